@@ -6,11 +6,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -20,8 +18,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/examples/selfsigned"
@@ -228,10 +224,7 @@ func TestACMERenewal(t *testing.T) {
 	e := ca.newEndpoint(t)
 	var replacing atomic.Int32
 	e.setFault(func(w http.ResponseWriter, r *http.Request, ca http.Handler) {
-		var request struct{ Payload string }
-		body, _ := io.ReadAll(r.Body) // the CA rejects an incomplete request
-		r.Body, _ = io.NopCloser(bytes.NewReader(body)), json.Unmarshal(body, &request)
-		if payload, _ := base64.RawURLEncoding.DecodeString(request.Payload); bytes.Contains(payload, []byte(`"replaces"`)) && replacing.Add(1) == 1 {
+		if _, payload := signedRequest(r); strings.Contains(payload, `"replaces"`) && replacing.Add(1) == 1 {
 			w.WriteHeader(http.StatusTooManyRequests)
 			return
 		}
@@ -249,40 +242,6 @@ func TestACMERenewal(t *testing.T) {
 	if n := replacing.Load(); n < 2 {
 		t.Errorf(`%d orders had "replaces", want the failed one and its retry`, n)
 	}
-}
-
-// TestACMEDynamicUpdate obtains a wildcard certificate through the name server Knot.
-func TestACMEDynamicUpdate(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	knotd, ca, addr, server := program.Require(t, "knotd"), startCA(t, nil), freeAddress(t), loopback.FreeAddr(t)
-	secret := base64.StdEncoding.EncodeToString([]byte("a TSIG secret of thirty-two bytes"))
-	zone := ca.writeFile("zone", []byte("$TTL 60\n@ SOA ns hostmaster 1 60 60 60 60\n@ NS ns\nns A 127.0.0.1\n_acme-challenge.alias CNAME _acme-challenge.lb\n"))
-	conf := ca.writeFile("knot.conf", fmt.Appendf(nil, "server:\n  rundir: %[1]s\n  listen: %s@%d\ndatabase:\n  storage: %[1]s\n"+
-		"key:\n  - id: weir\n    algorithm: hmac-sha256\n    secret: %[4]s\nacl:\n  - id: update\n    key: weir\n    action: update\n"+
-		"zone:\n  - domain: test\n    file: %s\n    acl: update\n", ca.dir, server.Addr(), server.Port(), secret, zone))
-	p, err := process.Start(process.Options{Name: "knotd", Program: knotd, Args: []string{"-c", conf}, LogFile: filepath.Join(ca.dir, "knot.output")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { p.Stop(syscall.SIGKILL, testTimeout) })
-	checkRecords := func(name string, rrtype uint16, want int) error {
-		response, err := dns.Exchange(new(dns.Msg).SetQuestion(name, rrtype), server.String())
-		if err == nil && len(response.Answer) != want {
-			err = fmt.Errorf("%s has the records %v", name, response.Answer)
-		}
-		return err
-	}
-	if err := p.AwaitReady(t.Context(), testTimeout, func() error { return checkRecords("test.", dns.TypeSOA, 1) }); err != nil {
-		t.Fatal(err)
-	}
-	ca.txtTargets.set(server.String())
-	e, update := ca.newEndpoint(t), "challenge dns; dns_update "+server.String()+" key=weir delay=0 secret="
-	w := startWeir(t, e.issuer("ca", update+ca.writeFile("tsig", []byte(secret+"\n"))+";")+e.issuer("wrong", update+"data:d3Jvbmc=;")+
-		autoServer(addr, "wild.test *.wild.test *.alias.test", "")+autoServer(addr, "wrong.test", "wrong"))
-	ca.awaitCertificate(w, addr, "any.wild.test", nil)
-	w.awaitLog(`the name server rejected the TSIG signature with BADSIG; check "dns_update"`)
-	w.await(func() error { return checkRecords("_acme-challenge.wild.test.", dns.TypeTXT, 0) })
 }
 
 // TestACMEDocumentedSites runs the sites of the README and of the certificates guide. An issuer is added, which takes

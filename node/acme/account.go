@@ -1,12 +1,12 @@
 package acme
 
 import (
+	"cmp"
 	"context"
+	"crypto"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/json"
-	"fmt"
-	"net/http"
+	"errors"
 	"slices"
 	"time"
 
@@ -15,113 +15,188 @@ import (
 	"github.com/weir-lb/weir/node/store"
 )
 
-// maxClockSkew is how far this node's clock may be from the CA's. Beyond it, renewal times are meaningless.
-const maxClockSkew = 15 * time.Minute
-
-// caSession is the connection to a CA for one attempt to order or check a certificate.
-type caSession struct {
-	*issuer
-	client    *acme.Client
-	transport *transport
-	directory acme.Directory
-	account   acme.Account
+// storedAccount is an account document with its place in the store.
+type storedAccount struct {
+	account
+	store       *store.Store
+	documentKey string
+	revision    uint64
 }
 
-func newCASession(is *issuer, userAgent string) *caSession {
-	t := &transport{next: is.transport}
-	return &caSession{issuer: is, transport: t, client: &acme.Client{Directory: is.URI, HTTPClient: t.httpClient(), UserAgent: userAgent, PollTimeout: 2 * issuanceTimeout}}
-}
-
-// connect fetches the CA's ACME directory and compares the CA's clock with this node's. The acmez library fetches the
-// directory too, but under a process-wide lock, where a CA that does not respond would block all other issuers.
-func (s *caSession) connect(ctx context.Context) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URI, nil)
+func (a *storedAccount) save(ctx context.Context) (err error) {
+	a.revision, err = a.store.Write(ctx, a.toStoreWrite(a.documentKey, a.revision))
 	if err != nil {
-		return err
-	}
-	request.Header.Set("User-Agent", s.client.UserAgent)
-	response, err := s.client.HTTPClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode >= 500 || response.StatusCode == http.StatusTooManyRequests {
-		return fmt.Errorf("ACME directory %s returned HTTP status %d", s.URI, response.StatusCode)
-	}
-	if err := json.NewDecoder(response.Body).Decode(&s.directory); err != nil || s.directory.NewOrder == "" {
-		return transientErrorf(`%s is not an ACME directory (status %d); check "uri"`, s.URI, response.StatusCode)
-	}
-	if s.directory.Meta == nil {
-		s.directory.Meta = &acme.DirectoryMeta{}
-	}
-	if caTime, err := http.ParseTime(response.Header.Get("Date")); err == nil && time.Since(caTime).Abs() > maxClockSkew {
-		return transientErrorf("this node's clock differs from the CA's by %v; synchronize it with NTP", time.Since(caTime).Abs().Round(time.Minute))
+		return storeError{err}
 	}
 	return nil
 }
 
-// accountDocumentKey returns the store key of the ACME account, a hash of the CA's URI, the account key and the
-// external key ID.
-func (s *caSession) accountDocumentKey() string {
-	var public []byte
-	if s.accountKey != nil {
-		public, _ = x509.MarshalPKIXPublicKey(s.accountKey.Public()) // cannot fail for ECDSA and RSA
+// accountPublicKey returns the public key of "account_key FILE" in DER, or nil.
+func (is *issuer) accountPublicKey() []byte {
+	if is.accountKey == nil {
+		return nil
 	}
-	return accountKeyPrefix + hashOf(s.URI, s.AccountKeyType, public, s.ExternalKeyID)
+	public, _ := x509.MarshalPKIXPublicKey(is.accountKey.Public()) // cannot fail for ECDSA and RSA
+	return public
 }
 
-// login loads the ACME account from the store, and registers or updates it with the CA if necessary. lostURL is the URL
-// of an account that the CA no longer knows, or empty.
-func (s *caSession) login(ctx context.Context, st *store.Store, lostURL string) error {
-	s.accountMu.Lock()
-	defer s.accountMu.Unlock()
-	key := s.accountDocumentKey()
-	doc, revision, err := load[account](st, key)
+// accountDocumentKey returns the store key of the ACME account, a hash of the CA's URI, the account key and the
+// external key ID.
+func (is *issuer) accountDocumentKey() string {
+	return accountKeyPrefix + hashOf(is.URI, is.AccountKeyType, is.accountPublicKey(), is.ExternalKeyID)
+}
+
+// withAccount makes the stored account the session's, and calls f while no other job of the issuer can change it.
+func (s *caSession) withAccount(ctx context.Context, st *store.Store, f func(*storedAccount) error) (err error) {
+	select {
+	case s.accountLock <- struct{}{}:
+		defer func() { <-s.accountLock }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	a := &storedAccount{store: st, documentKey: s.accountDocumentKey()}
+	a.account, a.revision, err = load[account](st, a.documentKey)
 	if err != nil {
 		return storeError{err}
 	}
-	save := func() error {
-		if revision, err = st.Write(ctx, doc.toStoreWrite(key, revision)); err != nil {
-			return storeError{err}
-		}
-		return nil
-	}
-	// Store the new account key before registering, so that it cannot be lost: an external account binding (EAB) key
-	// may be valid for only one registration.
-	if s.accountKey == nil && doc.Key == nil {
-		if doc.Key, err = generateKey(s.AccountKeyType); err != nil {
-			return err
-		}
-		if err := save(); err != nil {
-			return err
-		}
-	}
-	s.account = acme.Account{PrivateKey: s.accountKey, Location: doc.URL, Contact: s.Contacts}
+	s.account = acme.Account{PrivateKey: s.accountKey, Location: a.URL}
 	if s.accountKey == nil {
-		if s.account.PrivateKey, err = parseKey(doc.Key); err != nil {
-			return storeError{err}
-		}
-	}
-	switch {
-	case doc.URL == lostURL || doc.URL == "":
-		err = s.register(ctx)
-	case len(s.Contacts) > 0 && !slices.Equal(doc.Contacts, s.Contacts):
-		if _, err = s.client.UpdateAccount(ctx, s.account); problemType(err) == acme.ProblemTypeAccountDoesNotExist {
-			err = s.register(ctx)
-		}
-	default:
-		return nil
+		s.account.PrivateKey, err = s.loadOrGenerateKey(ctx, a, &a.Key)
 	}
 	if err != nil {
 		return err
 	}
-	doc.URL, doc.Contacts = s.account.Location, s.Contacts
-	return save()
+	return f(a)
 }
 
-// register creates the account, or finds the one that exists for its key.
-func (s *caSession) register(ctx context.Context) error {
-	request := acme.Account{PrivateKey: s.account.PrivateKey, Contact: s.Contacts, TermsOfServiceAgreed: s.AcceptTerms}
+// loadOrGenerateKey returns the key in a field of a. It stores a new key before it is registered, so that it cannot be
+// lost: an external account binding (EAB) key may be valid for only one registration.
+func (s *caSession) loadOrGenerateKey(ctx context.Context, a *storedAccount, field *[]byte) (key crypto.Signer, err error) {
+	if *field == nil {
+		*field, err = generateKey(s.AccountKeyType)
+		if err == nil {
+			err = a.save(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	key, err = parseKey(*field)
+	if err != nil {
+		return nil, storeError{err}
+	}
+	return key, nil
+}
+
+// login loads the ACME account from the store, and registers it with the CA if necessary.
+func (s *caSession) login(ctx context.Context, st *store.Store) error {
+	return s.withAccount(ctx, st, func(a *storedAccount) error {
+		if a.URL != "" {
+			return nil
+		}
+		if err := s.register(ctx, a, s.account.PrivateKey); err != nil {
+			return s.registrationFailure(err)
+		}
+		return a.save(ctx)
+	})
+}
+
+// updateContacts sends the configured contacts to the CA if they have changed.
+func (s *caSession) updateContacts(ctx context.Context, st *store.Store) error {
+	return s.withAccount(ctx, st, func(a *storedAccount) error {
+		if len(s.Contacts) == 0 || slices.Equal(a.Contacts, s.Contacts) {
+			return nil
+		}
+		request := s.account
+		request.Contact = s.Contacts
+		if _, err := s.client.UpdateAccount(ctx, request); err != nil {
+			return err
+		}
+		a.Contacts = s.Contacts
+		return a.save(ctx)
+	})
+}
+
+// mayConcernAccount reports whether the rejection of an order can mean that its account is unusable. A CA that has given
+// the account's URL to another key reports a malformed signature.
+func mayConcernAccount(err error) bool {
+	types := []string{acme.ProblemTypeAccountDoesNotExist, acme.ProblemTypeUnauthorized, acme.ProblemTypeMalformed}
+	return slices.Contains(types, problemType(err))
+}
+
+// isDeactivated reports whether the error of a request for the account itself means that the CA refuses its key (RFC 8555,
+// 7.3.6).
+func isDeactivated(err error) bool { return problemType(err) == acme.ProblemTypeUnauthorized }
+
+// accountStatusError returns the error that other CAs respond with, for a CA that returns an account that is not valid.
+func accountStatusError(a *acme.Account) error {
+	if a.Status == "" || a.Status == acme.StatusValid {
+		return nil
+	}
+	return acme.Problem{Type: acme.ProblemTypeUnauthorized, Detail: "the account has status " + a.Status}
+}
+
+// errAccountIsValid is the result of recoverAccount if there is nothing to recover.
+var errAccountIsValid = errors.New("the account is valid")
+
+// recoverAccount finds out whether the CA has rejected an order because it has forgotten or deactivated the account, and
+// if so registers again.
+func (s *caSession) recoverAccount(ctx context.Context, st *store.Store, rejection error) error {
+	rejectedURL := s.account.Location
+	return s.withAccount(ctx, st, func(a *storedAccount) error {
+		if a.URL != rejectedURL { // another job has recovered it
+			return nil
+		}
+		err := rejection
+		if problemType(rejection) != acme.ProblemTypeAccountDoesNotExist {
+			err = s.checkAccount(ctx)
+		}
+		if !s.isRejection(err) {
+			return cmp.Or(err, errAccountIsValid)
+		}
+		if !isDeactivated(err) {
+			err = s.register(ctx, a, s.account.PrivateKey)
+		}
+		if isDeactivated(err) {
+			err = s.registerNewKey(ctx, a)
+		}
+		if err != nil {
+			return s.registrationFailure(err)
+		}
+		return a.save(ctx)
+	})
+}
+
+// checkAccount returns an error unless the CA accepts the session's account.
+func (s *caSession) checkAccount(ctx context.Context) error {
+	current, err := s.client.UpdateAccount(ctx, s.account) // an empty update (RFC 8555, 7.3.3)
+	if err != nil {
+		return err
+	}
+	return accountStatusError(&current)
+}
+
+// registerNewKey replaces a deactivated account. The old one stays in a until the CA has accepted the new one, so that a CA
+// that refuses all requests for a while does not cost a working account.
+func (s *caSession) registerNewKey(ctx context.Context, a *storedAccount) error {
+	if s.accountKey != nil {
+		return nonTransientErrorf(`the CA refuses the account of %s; replace that key or remove "account_key", and reload`, s.AccountKeyFile)
+	}
+	key, err := s.loadOrGenerateKey(ctx, a, &a.NextKey)
+	if err != nil {
+		return err
+	}
+	if err := s.register(ctx, a, key); err != nil {
+		return err
+	}
+	a.Key = a.NextKey
+	a.NextKey = nil
+	return nil
+}
+
+// register creates the account for key, or finds the one that exists, and records it in the session and in a.
+func (s *caSession) register(ctx context.Context, a *storedAccount, key crypto.Signer) error {
+	request := acme.Account{PrivateKey: key, Contact: s.Contacts, TermsOfServiceAgreed: s.AcceptTerms}
 	if s.externalAccountKey != nil {
 		binding := acme.EAB{KeyID: s.ExternalKeyID, MACKey: base64.RawURLEncoding.EncodeToString(s.externalAccountKey)}
 		if err := request.SetExternalAccountBinding(ctx, s.client, binding); err != nil {
@@ -129,19 +204,32 @@ func (s *caSession) register(ctx context.Context) error {
 		}
 	}
 	created, err := s.client.NewAccount(ctx, request)
-	meta, rejected := s.directory.Meta, err != nil && !s.transport.classify(err, time.Now()).transient
-	switch {
-	case rejected && meta.TermsOfService != "" && !s.AcceptTerms:
-		return nonTransientErrorf(`the CA requires that you accept its terms of service; read %s and add "accept_terms_of_service" to the issuer`, sanitizeForLog(meta.TermsOfService))
-	case rejected && meta.ExternalAccountRequired && s.externalAccountKey == nil:
-		return nonTransientErrorf(`the CA requires external account binding; add "external_account_key" to the issuer`)
-	case rejected && s.externalAccountKey != nil:
-		return nonTransientErrorf(`cannot register the ACME account: %v; check "external_account_key"`, s.transport.classify(err, time.Now()))
-	case err != nil:
+	if err == nil {
+		err = accountStatusError(&created)
+	}
+	if err != nil {
 		return err
-	case created.Location == "":
+	}
+	if created.Location == "" {
 		return nonTransientErrorf("the CA returned an account without a URL")
 	}
-	s.account.Location = created.Location
+	s.account = acme.Account{PrivateKey: key, Location: created.Location}
+	a.URL = created.Location
+	a.Contacts = s.Contacts
 	return nil
+}
+
+// registrationFailure adds the likely fix to the CA's rejection of an account.
+func (s *caSession) registrationFailure(err error) error {
+	switch meta := s.directory.Meta; {
+	case isStoreError(err), errors.As(err, new(*issuanceFailure)), !s.isRejection(err):
+	case meta.TermsOfService != "" && !s.AcceptTerms:
+		return nonTransientErrorf(`the CA requires that you accept its terms of service; read %s and add "accept_terms_of_service" to the issuer`,
+			sanitizeForLog(meta.TermsOfService))
+	case meta.ExternalAccountRequired && s.externalAccountKey == nil:
+		return nonTransientErrorf(`the CA requires external account binding; add "external_account_key" to the issuer`)
+	case s.externalAccountKey != nil:
+		return nonTransientErrorf(`cannot register the ACME account: %v; check "external_account_key"`, s.transport.classify(err, time.Now()))
+	}
+	return err
 }

@@ -5,49 +5,88 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 const (
 	dnsTimeout   = 10 * time.Second
 	dnsRecordTTL = 10  // TTL of DNS-01 challenge records, in seconds
 	tsigFudge    = 300 // seconds of clock skew that the server should accept
+	maxAliases   = 8
 )
 
-// updateDNS adds or removes the TXT records of the DNS-01 challenges, if the issuer has dns_update. It reports whether
-// there were any.
-func (is *issuer) updateDNS(ctx context.Context, list []challenge, add bool) (updated bool, err error) {
-	for _, c := range list {
-		if c.Type != config.ChallengeDNS01 || is.DNSUpdate == nil {
-			continue
-		}
-		if err := is.updateRecord(ctx, dnsChallengePrefix+c.Name+".", c.toACME().DNS01KeyAuthorization(), add); err != nil {
-			return updated, transientErrorf(`dynamic update of %s%s at %s failed: %v; check "dns_update" and the server's update policy`, dnsChallengePrefix, c.Name, is.DNSUpdate.Server, err)
-		}
-		updated = true
-	}
-	return updated, nil
+// needsDNSUpdate reports whether c is published with dns_update, rather than answered by the nodes.
+func (is *issuer) needsDNSUpdate(c challenge) bool {
+	return c.Type == config.ChallengeDNS01 && is.DNSUpdate != nil
 }
 
-// updateRecord adds or removes one TXT value under name through a DNS update. It keeps the name's other TXT values,
-// because validating a domain and its wildcard needs two at once.
-func (is *issuer) updateRecord(ctx context.Context, name, value string, add bool) error {
-	name, zone, err := is.findZone(ctx, name)
+// dnsUpdater adds or removes the TXT records of one order. It does not ask a server again that has not responded, so that
+// an outage costs one timeout instead of one per name.
+type dnsUpdater struct {
+	*issuer
+	serverErr   error
+	resolverErr error
+}
+
+// update adds or removes the TXT record of a DNS-01 challenge.
+func (u *dnsUpdater) update(ctx context.Context, c challenge, add bool) error {
+	name := dnsChallengePrefix + c.Name
+	if err := u.updateNameOrAlias(ctx, name+".", c.toACME().DNS01KeyAuthorization(), add); err != nil {
+		return transientErrorf(`dynamic update of %s at %s failed: %v; check "dns_update" and the server's update policy`,
+			name, u.DNSUpdate.Server, err)
+	}
+	return nil
+}
+
+// updateNameOrAlias updates the first name in the CNAME chain from name for which the server accepts that. Trying before
+// following tells a CNAME record of the name itself, which makes the update fail, from one that a wildcard synthesizes,
+// which the new record overrides.
+func (u *dnsUpdater) updateNameOrAlias(ctx context.Context, name, value string, add bool) error {
+	if _, ok := dns.IsDomainName(name); !ok {
+		return errors.New("the name is too long for DNS")
+	}
+	for range maxAliases {
+		err := u.updateRecord(ctx, name, value, add)
+		if err == nil || u.serverErr != nil {
+			return err
+		}
+		target, lookupErr := u.lookupCNAME(ctx, name)
+		if lookupErr != nil {
+			return fmt.Errorf("%w, and its CNAME record cannot be looked up: %w", err, lookupErr)
+		}
+		if target == "" {
+			return err
+		}
+		name = target
+	}
+	return errors.New("too many CNAME records")
+}
+
+// updateRecord adds or removes one TXT value of name. It keeps the other values, because validating a domain and its
+// wildcard needs two at once.
+func (u *dnsUpdater) updateRecord(ctx context.Context, name, value string, add bool) error {
+	zone, err := u.findZone(ctx, name)
 	if err != nil {
 		return err
 	}
 	update := new(dns.Msg).SetUpdate(zone)
-	record := []dns.RR{&dns.TXT{Hdr: dns.RR_Header{Name: name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: dnsRecordTTL}, Txt: []string{value}}}
+	// Without this prerequisite, the server would report success and ignore the record (RFC 2136, 3.4.2.2). Wildcards do
+	// not apply to it (1.1.3).
+	update.RRsetNotUsed([]dns.RR{&dns.CNAME{Hdr: dns.RR_Header{Name: name, Rrtype: dns.TypeCNAME}}})
+	header := dns.RR_Header{Name: name, Rrtype: dns.TypeTXT, Class: dns.ClassINET, Ttl: dnsRecordTTL}
+	record := []dns.RR{&dns.TXT{Hdr: header, Txt: []string{value}}}
 	if add {
 		update.Insert(record)
 	} else {
 		update.Remove(record)
 	}
-	response, err := is.exchangeDNS(ctx, update.SetTsig(is.DNSUpdate.KeyName, is.DNSUpdate.Algorithm+".", tsigFudge, time.Now().Unix()))
+	response, err := u.exchange(ctx, update.SetTsig(u.DNSUpdate.KeyName, u.DNSUpdate.Algorithm+".", tsigFudge, time.Now().Unix()))
 	switch {
 	case response != nil && response.IsTsig() != nil && response.IsTsig().Error != 0:
 		return fmt.Errorf("the name server rejected the TSIG signature with %s", dns.RcodeToString[int(response.IsTsig().Error)])
@@ -57,42 +96,90 @@ func (is *issuer) updateRecord(ctx context.Context, name, value string, add bool
 	return err
 }
 
-// findZone follows any CNAMEs from name and returns the final name (owner), at which the challenge's TXT record
-// belongs, and the DNS zone that contains it.
-func (is *issuer) findZone(ctx context.Context, name string) (owner, zone string, err error) {
-	const maxAliases = 8
-	for range maxAliases {
-		response, err := is.exchangeDNS(ctx, new(dns.Msg).SetQuestion(name, dns.TypeSOA))
+// findZone returns the server's zone that contains name.
+func (u *dnsUpdater) findZone(ctx context.Context, name string) (string, error) {
+	for _, labelStart := range dns.Split(name) {
+		ancestor := name[labelStart:]
+		response, err := u.exchange(ctx, new(dns.Msg).SetQuestion(ancestor, dns.TypeSOA))
 		if err != nil {
-			return "", "", err
+			return "", err
 		}
-		if len(response.Answer) > 0 {
-			if alias, ok := response.Answer[0].(*dns.CNAME); ok {
-				name = alias.Target
-				continue
-			}
+		if cnameTarget(response, ancestor) != "" {
+			continue // any SOA record is that of the target; an alias is never a zone's apex, so its parent is in the same zone
 		}
 		for _, record := range append(response.Answer, response.Ns...) {
 			if soa, ok := record.(*dns.SOA); ok {
-				return name, soa.Hdr.Name, nil
+				return soa.Hdr.Name, nil
 			}
 		}
-		return "", "", fmt.Errorf("the name server is not authoritative for %s (%s)", name, dns.RcodeToString[response.Rcode])
+		return "", fmt.Errorf("the name server is not authoritative for %s (%s)", name, dns.RcodeToString[response.Rcode])
 	}
-	return "", "", errors.New("too many CNAME records")
+	return "", fmt.Errorf("the name server has no zone for %s", name)
 }
 
-func (is *issuer) exchangeDNS(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
-	client := dns.Client{
-		Net: "tcp", Timeout: dnsTimeout, Dialer: newDialer(is.Resolver),
-		TsigSecret: map[string]string{is.DNSUpdate.KeyName: base64.StdEncoding.EncodeToString(is.tsigSecret)},
-	}
-	conn, err := client.DialContext(ctx, is.DNSUpdate.Server)
+// lookupCNAME returns the name for which name is an alias, or "". It asks the resolver unless name is in the server's zones.
+func (u *dnsUpdater) lookupCNAME(ctx context.Context, name string) (string, error) {
+	response, err := u.exchange(ctx, new(dns.Msg).SetQuestion(name, dns.TypeCNAME))
 	if err != nil {
+		return "", err
+	}
+	if target := cnameTarget(response, name); target != "" || response.Authoritative {
+		return target, nil
+	}
+	if u.resolverErr != nil {
+		return "", u.resolverErr
+	}
+	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
+	defer cancel()
+	resolver := newResolver(u.Resolver)
+	if resolver == nil {
+		resolver = &net.Resolver{PreferGo: true} // with the C library, the result for a name without addresses varies
+	}
+	target, err := resolver.LookupCNAME(ctx, name)
+	dnsErr, isDNSErr := errors.AsType[*net.DNSError](err)
+	switch {
+	case ascii.EqualFold(target, name), isDNSErr && dnsErr.IsNotFound:
+		return "", nil
+	case isDNSErr:
+		err = errors.New(dnsErr.Err) // the full text names the system's name server, even if another one was asked
+		if dnsErr.IsTimeout {
+			u.resolverErr = err
+		}
+	}
+	return target, err
+}
+
+// cnameTarget returns the target of the CNAME record for name in a response, or "".
+func cnameTarget(response *dns.Msg, name string) string {
+	for _, record := range response.Answer {
+		if alias, ok := record.(*dns.CNAME); ok && ascii.EqualFold(alias.Hdr.Name, name) {
+			return alias.Target
+		}
+	}
+	return ""
+}
+
+// exchange sends a message to the server of dns_update. A response with an invalid signature comes with an error.
+func (u *dnsUpdater) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
+	if u.serverErr != nil {
+		return nil, u.serverErr
+	}
+	client := dns.Client{
+		Net:        "tcp",
+		Timeout:    dnsTimeout,
+		Dialer:     newDialer(u.Resolver),
+		TsigSecret: map[string]string{u.DNSUpdate.KeyName: base64.StdEncoding.EncodeToString(u.tsigSecret)},
+	}
+	conn, err := client.DialContext(ctx, u.DNSUpdate.Server)
+	if err != nil {
+		u.serverErr = err
 		return nil, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })() // the DNS client observes ctx's deadline but not its cancellation
 	response, _, err := client.ExchangeWithConnContext(ctx, m, conn)
+	if errors.As(err, new(net.Error)) {
+		u.serverErr = err
+	}
 	return response, err
 }

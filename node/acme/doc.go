@@ -9,11 +9,15 @@
 // installs it on all nodes.
 //
 //	job.go        one run for a certificate: fallback, failures, renewal information
-//	issuer.go     the configuration, with its files loaded
-//	account.go    the session with a CA: directory, clock check and account
-//	transport.go  HTTP with limits, and the response headers that acmez does not expose
-//	verify.go     keys, signing requests, and checks of what the CA returns
-//	schedule.go   renewal times (RFC 9773) and backoff
-//	errors.go     messages that name the cause and the fix
+//	validate.go   the challenges of an order: selection, publication and outcome
+//	tlsalpn.go    one TLS-ALPN-01 challenge per name at a time
 //	dnsupdate.go  DNS-01 by dynamic update (RFC 2136)
+//	issuer.go     the configuration, with its files loaded
+//	session.go    the session with a CA: directory and clock check
+//	account.go    registration, and recovery of an account that the CA has forgotten or deactivated
+//	transport.go  HTTP with limits, and the response headers that acmez does not expose
+//	poll.go       waiting for the CA
+//	verify.go     keys, signing requests, and checks of what the CA returns
+//	schedule.go   renewal times (RFC 9773), backoff, and which challenge type to try next
+//	errors.go     messages that name the cause and the fix
 package acme

@@ -3,6 +3,7 @@ package acme
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/node/store"
@@ -30,7 +31,7 @@ type renewalSchedule struct {
 	WindowStart time.Time `json:"window_start,omitzero"` // start of the CA's suggested renewal window, in which RenewAt was chosen
 	WindowEnd   time.Time `json:"window_end,omitzero"`
 	CheckAt     time.Time `json:"check_at,omitzero"`  // when to query the CA's renewal window again; zero if the CA offers none
-	Rotation    int       `json:"rotation,omitempty"` // position, in the list of usable challenge types, of the one that last succeeded
+	Rotation    int       `json:"rotation,omitempty"` // position of the challenge type to start with, for names that Validated lacks
 
 	// Failed attempts since the current certificate was issued.
 	Failures         int                  `json:"failures,omitempty"`
@@ -39,6 +40,10 @@ type renewalSchedule struct {
 	RetryAt          time.Time            `json:"retry_at,omitzero"`
 	RateLimitedUntil map[string]time.Time `json:"rate_limited_until,omitempty"` // when each CA's rate limit ends, by issuer URI
 	Settings         string               `json:"settings,omitempty"`           // hash of the issuer settings at the last failure
+
+	// Challenge types by name. Older versions drop these fields and use Rotation, which costs only attempts.
+	Validated         map[string]string `json:"validated,omitempty"`          // the type that last succeeded
+	FailedValidations map[string]string `json:"failed_validations,omitempty"` // the type that has failed since; see failedValidationKey
 }
 
 // order is an ACME certificate order that is still in progress. It is stored encrypted.
@@ -49,6 +54,19 @@ type order struct {
 	URL        string      `json:"url,omitempty"` // empty until the CA has created the order
 	StartedAt  time.Time   `json:"started_at"`
 	Challenges []challenge `json:"challenges,omitempty"`
+}
+
+// maxOrderAge is how long an order is resumed. Some CAs never finish an order, or keep failing on it.
+const maxOrderAge = 30 * time.Minute
+
+// isExpired reports whether the order should be replaced. A start in the future means that the clock was wrong.
+func (o *order) isExpired(now time.Time) bool { return now.Sub(o.StartedAt).Abs() > maxOrderAge }
+
+// addChallenge adds c unless the order has it. Earlier challenges stay, so that their DNS records are removed in the end.
+func (o *order) addChallenge(c challenge) {
+	if !slices.Contains(o.Challenges, c) {
+		o.Challenges = append(o.Challenges, c)
+	}
 }
 
 // challenge holds what any node needs to answer one ACME domain validation challenge.
@@ -65,6 +83,7 @@ type account struct {
 	Key      []byte   `json:"key,omitempty"` // the account's private key in PEM; empty if the configuration names a key file
 	URL      string   `json:"url,omitempty"` // the account's URL at the CA; empty until registered
 	Contacts []string `json:"contacts,omitempty"`
+	NextKey  []byte   `json:"next_key,omitempty"` // replaces the Key of a deactivated account once it is registered
 }
 
 // load reads a document. If it does not exist, the value is zero and the revision 0.

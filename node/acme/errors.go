@@ -23,6 +23,8 @@ type storeError struct{ error }
 // Unwrap returns the cause.
 func (e storeError) Unwrap() error { return e.error }
 
+func isStoreError(err error) bool { return errors.As(err, new(storeError)) }
+
 // issuanceFailure is why an attempt with one issuer failed.
 type issuanceFailure struct {
 	text             string    // the cause and, if known, the fix
@@ -56,6 +58,11 @@ func problemText(p *acme.Problem) string {
 	return fmt.Sprintf("%s (%s)", text, strings.TrimPrefix(p.Type, acme.ProblemTypeNamespace))
 }
 
+// isRateLimit reports whether the last request has failed with err because of a rate limit.
+func (t *transport) isRateLimit(err error) bool {
+	return problemType(err) == acme.ProblemTypeRateLimited || t.lastStatus == http.StatusTooManyRequests
+}
+
 // classify converts an error from a request to the CA into an issuanceFailure, which gives its cause and whether it is
 // transient.
 func (t *transport) classify(err error, now time.Time) *issuanceFailure {
@@ -71,14 +78,14 @@ func (t *transport) classify(err error, now time.Time) *issuanceFailure {
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	netErr, isNetErr := errors.AsType[net.Error](err)
 	switch {
-	case problem.Type == acme.ProblemTypeRateLimited || t.lastStatus == http.StatusTooManyRequests:
+	case t.isRateLimit(err):
 		f := transientErrorf("the CA's rate limit is exceeded: %s; weir waits as long as the CA requests", text)
 		f.rateLimitedUntil = now.Add(max(t.retryAfter, time.Second))
 		return f
 	case t.lastStatus >= 500 || problem.Type == acme.ProblemTypeBadNonce:
 		f := transientErrorf("the CA is unavailable: %s; check its status page", text)
 		if t.retryAfter > 0 {
-			f.rateLimitedUntil = now.Add(t.retryAfter)
+			f.rateLimitedUntil = now.Add(min(t.retryAfter, maxOutageRetryAfter))
 		}
 		return f
 	case isProblem:
@@ -107,16 +114,27 @@ func hintForProblemType(problemType string) string {
 	return ""
 }
 
-// validationFailure returns the issuanceFailure that describes why the CA could not validate a domain's ACME
-// authorization.
-func validationFailure(authz *acme.Authorization) *issuanceFailure {
+// authorizationFailure describes an authorization that has ended without being valid.
+func authorizationFailure(authz *acme.Authorization) *issuanceFailure {
 	name := sanitizeForLog(authz.IdentifierValue())
 	for i := range authz.Challenges {
 		if c := &authz.Challenges[i]; c.Error != nil {
-			return nonTransientErrorf("%s validation of %s failed: %s; %s", sanitizeForLog(c.Type), name, sanitizeForLog(problemText(c.Error)), validationHint(c.Type, c.Error.Type, name))
+			return challengeFailure(name, c)
 		}
 	}
 	return nonTransientErrorf("the CA's authorization for %s has status %s", name, sanitizeForLog(authz.Status))
+}
+
+// challengeFailure describes why the CA could not validate a challenge.
+func challengeFailure(name string, c *acme.Challenge) *issuanceFailure {
+	reason := "the CA gives no reason"
+	var problemType string
+	if c.Error != nil {
+		reason = sanitizeForLog(problemText(c.Error))
+		problemType = c.Error.Type
+	}
+	hint := validationHint(c.Type, problemType, name)
+	return nonTransientErrorf("%s validation of %s failed: %s; %s", sanitizeForLog(c.Type), name, reason, hint)
 }
 
 func validationHint(challengeType, problemType, name string) string {

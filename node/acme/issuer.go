@@ -38,7 +38,7 @@ type issuer struct {
 	settingsHash       string // hash of the settings that can make an order fail, including those of the fallback issuer
 	transport          *http.Transport
 
-	accountMu sync.Mutex // serializes ACME account registration
+	accountLock chan struct{} // holds a value while a job uses the stored account; unlike a mutex, waiting for it can be canceled
 
 	rateLimitMu           sync.Mutex
 	consecutiveRateLimits int       // consecutive attempts that the CA has rate-limited
@@ -71,7 +71,7 @@ func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (
 }
 
 func newIssuer(conf *config.ACMEIssuer, files *cert.FileLoader) (*issuer, error) {
-	is := &issuer{ACMEIssuer: conf}
+	is := &issuer{ACMEIssuer: conf, accountLock: make(chan struct{}, 1)}
 	var roots *x509.CertPool
 	var err error
 	if conf.TrustedCertificate != "" {
@@ -97,6 +97,9 @@ func newIssuer(conf *config.ACMEIssuer, files *cert.FileLoader) (*issuer, error)
 	}
 	is.settingsHash = hashOf(conf.URI, conf.AcceptTerms, conf.Contacts, conf.Challenges, conf.Profile, conf.ProfileRequired, conf.CommonNameInCSR,
 		conf.SkipVerify, conf.TrustedCertificate, conf.AccountKeyFile, conf.ExternalKeyID, is.externalAccountKey, conf.DNSUpdate, is.tsigSecret)
+	if is.accountKey != nil {
+		is.settingsHash = hashOf(is.settingsHash, is.accountPublicKey())
+	}
 	is.transport = &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
 		DialContext:         newDialer(conf.Resolver).DialContext,
@@ -109,14 +112,18 @@ func newIssuer(conf *config.ACMEIssuer, files *cert.FileLoader) (*issuer, error)
 
 // newDialer returns a dialer that looks up names with the configured resolver, if there is one.
 func newDialer(conf *config.Resolver) *net.Dialer {
-	d := &net.Dialer{Timeout: 10 * time.Second}
-	if conf != nil {
-		var queries atomic.Uint32
-		d.Resolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, conf.Servers[queries.Add(1)%uint32(len(conf.Servers))])
-		}}
+	return &net.Dialer{Timeout: 10 * time.Second, Resolver: newResolver(conf)}
+}
+
+// newResolver returns a resolver that asks the configured name servers in turn, or nil for the system's.
+func newResolver(conf *config.Resolver) *net.Resolver {
+	if conf == nil {
+		return nil
 	}
-	return d
+	var queries atomic.Uint32
+	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, conf.Servers[queries.Add(1)%uint32(len(conf.Servers))])
+	}}
 }
 
 // readSecret returns the secret in a file or after "data:". It returns nil if source is empty.

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,11 +25,12 @@ type certificateJob struct {
 	conf    *config.ACMECertificate
 	issuer  *issuer
 
-	schedule           renewalSchedule
-	scheduleRevision   uint64            // store revision of the schedule document
-	order              *order            // the unfinished ACME order, or nil
-	leaf               *x509.Certificate // the current certificate, or nil
-	challengeTypeIndex int               // index into the usable ACME challenge types, modulo their number, of the one to try
+	schedule         renewalSchedule
+	scheduleRevision uint64            // store revision of the schedule document
+	order            *order            // the unfinished ACME order, or nil
+	leaf             *x509.Certificate // the current certificate, or nil
+	renewalRequested bool              // this job serves a "weir cert renew" request
+	requestCleared   bool              // and has removed it from the store
 }
 
 // run orders the certificate or checks its renewal window, whichever is due. A failed ACME order is recorded in the
@@ -37,10 +39,11 @@ func (j *certificateJob) run(ctx context.Context) error {
 	if err := j.load(ctx); err != nil {
 		return err
 	}
-	now, requested := time.Now(), certs.RenewalRequestRevision(j.store, j.conf.ID) != 0
+	now := time.Now()
+	j.renewalRequested = certs.RenewalRequestRevision(j.store, j.conf.ID) != 0
 	switch {
-	case requested || !j.schedule.nextOrderTime(j.leaf != nil, j.issuer.settingsHash, now).After(now):
-		return j.renew(ctx, requested)
+	case j.renewalRequested || !j.schedule.nextOrderTime(j.leaf != nil, j.issuer.settingsHash, now).After(now):
+		return j.renew(ctx)
 	case j.schedule.needsRenewalInfoCheck(now):
 		return j.checkRenewalInfo(ctx)
 	}
@@ -60,6 +63,7 @@ func (j *certificateJob) load(ctx context.Context) (err error) {
 	}
 	if revision != 0 {
 		j.order = &stored
+		j.order.forgetTLSALPNChallenges()
 	}
 	current, err := certs.GetCertificate(j.store, j.conf.ID)
 	if current == nil || err != nil {
@@ -73,11 +77,17 @@ func (j *certificateJob) load(ctx context.Context) (err error) {
 }
 
 // commit stores the certificate's renewal schedule together with writes. It fails if another node has changed the
-// schedule.
-func (j *certificateJob) commit(ctx context.Context, writes ...store.Write) (err error) {
-	if j.scheduleRevision, err = j.store.Write(ctx, append(writes, j.schedule.toStoreWrite(j.conf.ID, j.scheduleRevision))...); err != nil {
+// schedule. The first commit removes the renewal request that the job serves; a later request is left for the next job.
+func (j *certificateJob) commit(ctx context.Context, writes ...store.Write) error {
+	if j.renewalRequested && !j.requestCleared {
+		writes = append(writes, certs.ClearRenewalRequest(j.conf.ID))
+	}
+	revision, err := j.store.Write(ctx, append(writes, j.schedule.toStoreWrite(j.conf.ID, j.scheduleRevision))...)
+	if err != nil {
 		return storeError{err}
 	}
+	j.scheduleRevision = revision
+	j.requestCleared = j.renewalRequested
 	return nil
 }
 
@@ -85,13 +95,15 @@ func (j *certificateJob) logf(level errorlog.Level, format string, args ...any) 
 	j.manager.logf(level, "certificate %s: %s", j.conf.ID, fmt.Sprintf(format, args...))
 }
 
-// renew orders a new certificate from the issuer and, if that fails, from its fallback issuer. requested means that an
-// operator asked for the renewal, in which case recorded CA rate limits are ignored.
-func (j *certificateJob) renew(ctx context.Context, requested bool) error {
-	// Move on to the next ACME challenge type after each rejected order. After a manual renewal request or a change of
-	// issuer settings, start again with the type that last succeeded.
-	if j.challengeTypeIndex = j.schedule.Rotation; !requested && j.schedule.Settings == j.issuer.settingsHash {
-		j.challengeTypeIndex += j.schedule.Rejections
+// renew orders a new certificate from the issuer and, if that fails, from its fallback issuer. At an operator's request
+// it drops any unfinished order and ignores recorded rate limits.
+func (j *certificateJob) renew(ctx context.Context) error {
+	if j.renewalRequested {
+		j.discardOrder(ctx)
+	}
+	// Something may have been fixed, so start again with the challenge types that last succeeded.
+	if j.renewalRequested || j.schedule.Settings != j.issuer.settingsHash {
+		j.schedule.FailedValidations = nil
 	}
 	issuers := j.issuer.selfAndFallback()
 	if last := issuers[len(issuers)-1]; j.schedule.Ordering && j.order != nil {
@@ -106,13 +118,17 @@ func (j *certificateJob) renew(ctx context.Context, requested bool) error {
 	}
 	var failures []*issuanceFailure
 	for _, is := range issuers {
-		f, err := j.tryIssuer(ctx, is, requested)
+		start := time.Now()
+		f, err := j.tryIssuer(ctx, is)
 		if f == nil {
 			return err
 		}
 		f.text = is.Name + ": " + f.text
-		if failures = append(failures, f); !f.transient || j.issuer.fallback != nil {
-			j.discardOrder(ctx, is)
+		failures = append(failures, f)
+		// An order that expires during an attempt is kept, so that the next attempt can collect a late certificate.
+		resumable := f.transient && j.issuer.fallback == nil
+		if j.order != nil && (!resumable || j.order.isExpired(start)) {
+			j.discardOrder(ctx)
 		}
 		if is.fallback != nil {
 			j.logf(errorlog.Warn, "%v; trying the fallback issuer %s", f, is.fallback.Name)
@@ -122,11 +138,11 @@ func (j *certificateJob) renew(ctx context.Context, requested bool) error {
 }
 
 // tryIssuer runs an order with one issuer. Both results are nil if the certificate was issued.
-func (j *certificateJob) tryIssuer(ctx context.Context, is *issuer, requested bool) (*issuanceFailure, error) {
-	if until := j.schedule.RateLimitedUntil[is.URI]; time.Now().Before(until) && time.Until(until) <= maxRetryAfter && !requested {
+func (j *certificateJob) tryIssuer(ctx context.Context, is *issuer) (*issuanceFailure, error) {
+	if until := j.schedule.RateLimitedUntil[is.URI]; time.Now().Before(until) && time.Until(until) <= maxRetryAfter && !j.renewalRequested {
 		return &issuanceFailure{text: "the CA's rate limit lasts until " + formatTime(until), transient: true, rateLimitedUntil: until}, nil
 	}
-	if is.isPaused(time.Now()) && !requested {
+	if is.isPaused(time.Now()) && !j.renewalRequested {
 		return transientErrorf("the CA is rate-limiting this account"), nil
 	}
 	timeout := issuanceTimeout
@@ -137,10 +153,13 @@ func (j *certificateJob) tryIssuer(ctx context.Context, is *issuer, requested bo
 	defer cancel()
 	s := newCASession(is, j.manager.opts.UserAgent)
 	err := j.obtainCertificate(attemptCtx, s)
-	if err == nil {
+	switch {
+	case err == nil:
 		is.recordAttempt(time.Time{}, time.Now())
-	}
-	if err == nil || ctx.Err() != nil || errors.As(err, new(storeError)) {
+		return nil, nil
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case isStoreError(err):
 		return nil, err
 	}
 	f := s.transport.classify(err, time.Now())
@@ -155,14 +174,26 @@ func (j *certificateJob) tryIssuer(ctx context.Context, is *issuer, requested bo
 }
 
 // discardOrder removes the order's DNS records and forgets it. The next commit must delete it from the store.
-func (j *certificateJob) discardOrder(ctx context.Context, is *issuer) {
-	if j.order == nil || j.order.IssuerURI != is.URI {
+func (j *certificateJob) discardOrder(ctx context.Context) {
+	o := j.order
+	if o == nil {
 		return
 	}
-	if _, err := is.updateDNS(ctx, j.order.Challenges, false); err != nil {
-		j.logf(errorlog.Warn, "cannot remove a challenge record: %v", err)
-	}
 	j.order = nil
+	issuers := j.issuer.selfAndFallback()
+	i := slices.IndexFunc(issuers, func(is *issuer) bool { return is.URI == o.IssuerURI && is.DNSUpdate != nil })
+	if i < 0 {
+		return
+	}
+	updater := &dnsUpdater{issuer: issuers[i]}
+	for _, c := range o.Challenges {
+		if !updater.needsDNSUpdate(c) {
+			continue
+		}
+		if err := updater.update(ctx, c, false); err != nil {
+			j.logf(errorlog.Warn, "cannot remove a challenge record: %v", err)
+		}
+	}
 }
 
 // commitFailure records the failures of all issuers and schedules the next attempt.
@@ -176,7 +207,7 @@ func (j *certificateJob) commitFailure(ctx context.Context, failures []*issuance
 	s.recordFailure(transient, j.leaf, now)
 	s.RetryAt, s.Settings = later(s.RetryAt, limitedUntil), j.issuer.settingsHash
 	status := certs.Status{Issuer: j.currentIssuer().Name, NextRenewal: s.RetryAt, LastError: strings.Join(texts, ". "), LastErrorAt: now, Failures: s.Failures}
-	if err := j.commit(ctx, j.order.toStoreWrite(j.conf.ID), certs.PutStatus(j.conf.ID, status), certs.ClearRenewalRequest(j.conf.ID)); err != nil {
+	if err := j.commit(ctx, j.order.toStoreWrite(j.conf.ID), certs.PutStatus(j.conf.ID, status)); err != nil {
 		return fmt.Errorf("%s; cannot save the failure in the certificate's status: %w", status.LastError, err)
 	}
 	j.logf(errorlog.Error, "%s; next attempt at %s", status.LastError, formatTime(s.RetryAt))

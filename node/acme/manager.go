@@ -42,6 +42,7 @@ type Manager struct {
 	opts          Options
 	config        atomic.Pointer[Config]
 	configChanged chan struct{}
+	tlsALPNLocks  nameLocks
 }
 
 // NewManager returns a Manager without a configuration.
@@ -96,10 +97,11 @@ type scheduler struct {
 // certificateState is the scheduler's view of a certificate.
 type certificateState struct {
 	schedule          renewalSchedule
-	scheduleRevision  uint64 // store revision of the schedule document
-	jobRunning        bool
-	consecutiveErrors int       // consecutive jobs that ended with an error
-	retryAt           time.Time // no job starts before this time; set after an error
+	scheduleRevision  uint64             // store revision of the schedule document
+	cancelJob         context.CancelFunc // nil unless a job is running
+	renewalRequest    uint64             // store revision of the "weir cert renew" request when the running job started, or 0
+	consecutiveErrors int                // consecutive jobs that ended with an error
+	retryAt           time.Time          // no job starts before this time; set after an error
 }
 
 type jobResult struct {
@@ -116,6 +118,7 @@ func (m *Manager) runJobsWhileLeader(ctx context.Context) {
 	tick := time.NewTicker(schedulerTickInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil && m.opts.Store.IsLeader() && m.hasCertificates() {
+		s.cancelSupersededJobs()
 		s.startDueJobs(ctx, m.config.Load(), time.Now())
 		select {
 		case <-ctx.Done():
@@ -146,19 +149,40 @@ func (s *scheduler) startDueJobs(ctx context.Context, cfg *Config, now time.Time
 		if s.numJobsByIssuer[d.conf.Issuer.Name] >= maxJobsPerIssuer {
 			continue
 		}
-		s.numJobsByIssuer[d.conf.Issuer.Name]++
-		s.certificates[d.conf.ID].jobRunning = true
-		j := &certificateJob{manager: s.Manager, store: s.opts.Store, conf: d.conf, issuer: cfg.issuers[d.conf.Issuer]}
-		s.jobs.Go(func() {
-			select {
-			case s.jobResults <- jobResult{j, j.run(ctx)}:
-			case <-ctx.Done():
-			}
-		})
+		s.startJob(ctx, d.conf, cfg.issuers[d.conf.Issuer])
 	}
 	if now.After(s.nextCleanupTime) {
 		s.nextCleanupTime = now.Add(certificateCleanupInterval)
 		s.jobs.Go(func() { s.deleteObsoleteCertificates(ctx, cfg, now) })
+	}
+}
+
+func (s *scheduler) startJob(ctx context.Context, conf *config.ACMECertificate, is *issuer) {
+	s.numJobsByIssuer[conf.Issuer.Name]++
+	jobCtx, cancel := context.WithCancel(ctx)
+	state := s.certificates[conf.ID]
+	state.cancelJob = cancel
+	state.renewalRequest = certs.RenewalRequestRevision(s.opts.Store, conf.ID)
+	j := &certificateJob{manager: s.Manager, store: s.opts.Store, conf: conf, issuer: is}
+	s.jobs.Go(func() {
+		defer cancel()
+		select {
+		case s.jobResults <- jobResult{j, j.run(jobCtx)}:
+		case <-ctx.Done():
+		}
+	})
+}
+
+// cancelSupersededJobs ends the jobs whose certificate an operator has since asked to renew, because they may be waiting
+// for a CA that has stalled.
+func (s *scheduler) cancelSupersededJobs() {
+	for id, state := range s.certificates {
+		if state.cancelJob == nil {
+			continue
+		}
+		if request := certs.RenewalRequestRevision(s.opts.Store, id); request != 0 && request != state.renewalRequest {
+			state.cancelJob()
+		}
 	}
 }
 
@@ -169,7 +193,7 @@ func (s *scheduler) nextJobTime(id string, exists bool, is *issuer, now time.Tim
 		state = &certificateState{}
 		s.certificates[id] = state
 	}
-	if state.jobRunning || now.Before(state.retryAt) {
+	if state.cancelJob != nil || now.Before(state.retryAt) {
 		return now.Add(schedulerTickInterval)
 	}
 	if _, revision, _ := s.opts.Store.Get(scheduleKeyPrefix + id); revision != state.scheduleRevision {
@@ -192,7 +216,7 @@ func (s *scheduler) nextJobTime(id string, exists bool, is *issuer, now time.Tim
 
 func (s *scheduler) finishJob(r jobResult) {
 	state := s.certificates[r.conf.ID]
-	state.jobRunning = false
+	state.cancelJob = nil
 	s.numJobsByIssuer[r.conf.Issuer.Name]--
 	switch {
 	case r.err == nil:

@@ -173,16 +173,24 @@ func TestSelectChallenge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	const http01, alpn = config.ChallengeHTTP01, config.ChallengeTLSALPN01
 	for _, c := range []struct {
-		rotation         int
+		schedule         string
 		httpStatus, want string
 	}{
-		{0, acme.StatusPending, "http-01"}, {1, acme.StatusPending, "tls-alpn-01"}, {2, acme.StatusPending, "http-01"}, {1, acme.StatusProcessing, "http-01"},
+		{`{}`, acme.StatusPending, http01},
+		{`{"rotation": 1}`, acme.StatusPending, alpn},
+		{`{"rotation": 2}`, acme.StatusPending, http01},
+		{`{"rotation": 1}`, acme.StatusProcessing, http01},
+		{`{"rotation": 1, "validated": {"a.test": "http-01"}}`, acme.StatusPending, http01},
+		{`{"validated": {"a.test": "http-01"}, "failed_validations": {"ca a.test": "http-01"}}`, acme.StatusPending, alpn},
+		{`{"failed_validations": {"ca b.test": "http-01", "fallback a.test": "http-01"}}`, acme.StatusPending, http01},
 	} {
-		j.challengeTypeIndex = c.rotation
-		authz := &acme.Authorization{Identifier: identifierOf("a.test"), Challenges: []acme.Challenge{{Type: "dns-01"}, {Type: "tls-alpn-01"}, {Type: "http-01", Status: c.httpStatus}}}
-		if got, err := j.selectChallenge(newCASession(j.issuer, ""), authz); got.Type != c.want {
-			t.Errorf("%+v: got %s, %v", c, got.Type, err)
+		j.schedule, err = decode[renewalSchedule]([]byte(c.schedule))
+		offered := []acme.Challenge{{Type: "dns-01"}, {Type: alpn}, {Type: http01, Status: c.httpStatus}}
+		got := j.usableChallenges(j.issuer, &acme.Authorization{Identifier: identifierOf("a.test"), Challenges: offered})
+		if err != nil || len(got) != 2 || got[0].Type != c.want {
+			t.Errorf("%+v: got %v, %v", c, got, err)
 		}
 	}
 }

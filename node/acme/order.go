@@ -3,9 +3,8 @@ package acme
 import (
 	"context"
 	"crypto"
+	"errors"
 	"fmt"
-	"net/http"
-	"slices"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -20,7 +19,6 @@ const (
 	previousLeaderOrderWait = 3 * time.Second
 	// stopGracePeriod is how long an ACME order that is being placed may take to finish once this node starts to stop.
 	stopGracePeriod = 2 * time.Second
-	pollInterval    = 250 * time.Millisecond
 )
 
 // obtainCertificate places or continues an order with one issuer, and commits the certificate.
@@ -28,15 +26,17 @@ func (j *certificateJob) obtainCertificate(ctx context.Context, s *caSession) er
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
-	if err := s.login(ctx, j.store, ""); err != nil {
+	if err := s.login(ctx, j.store); err != nil {
 		return err
 	}
+	if err := s.updateContacts(ctx, j.store); isStoreError(err) {
+		return err
+	} else if err != nil { // an order does not need the contacts
+		j.logf(errorlog.Warn, "cannot update the contacts of the account with %s: %v", s.Name, s.transport.classify(err, time.Now()))
+	}
 	remote, err := j.resumeOrPlaceOrder(ctx, s)
-	if problemType(err) == acme.ProblemTypeAccountDoesNotExist {
-		if err = s.login(ctx, j.store, s.account.Location); err == nil {
-			j.order.URL = ""
-			remote, err = j.resumeOrPlaceOrder(ctx, s)
-		}
+	if mayConcernAccount(err) && s.isRejection(err) {
+		remote, err = j.placeOrderWithRecoveredAccount(ctx, s, err)
 	}
 	if err != nil {
 		return err
@@ -56,26 +56,58 @@ func (j *certificateJob) obtainCertificate(ctx context.Context, s *caSession) er
 	return j.downloadCertificate(ctx, s, remote.Certificate, key)
 }
 
-// resumeOrPlaceOrder returns the stored ACME order, or places a new one. It commits to the replicated store before
-// contacting the CA, so that only one node places the order.
-func (j *certificateJob) resumeOrPlaceOrder(ctx context.Context, s *caSession) (acme.Order, error) {
-	if j.order == nil || j.order.IssuerURI != s.URI {
-		key, err := generateKey(j.conf.KeyType)
-		if err != nil {
-			return acme.Order{}, err
-		}
-		j.order = &order{IssuerURI: s.URI, Key: key, StartedAt: time.Now()}
+// placeOrderWithRecoveredAccount places the order again if the CA's rejection was due to the account.
+func (j *certificateJob) placeOrderWithRecoveredAccount(ctx context.Context, s *caSession, rejection error) (acme.Order, error) {
+	failure := s.transport.classify(rejection, time.Now())
+	switch err := s.recoverAccount(ctx, j.store, rejection); {
+	case errors.Is(err, errAccountIsValid):
+		return acme.Order{}, failure
+	case isStoreError(err):
+		return acme.Order{}, err
+	case err != nil:
+		recoveryFailure := s.transport.classify(err, time.Now())
+		recoveryFailure.text = fmt.Sprintf("%v; cannot recover the account: %v", failure, recoveryFailure)
+		return acme.Order{}, recoveryFailure
 	}
+	j.logf(errorlog.Warn, "%s: %v; continuing with the newly registered account %s", s.Name, failure, sanitizeForLog(s.account.Location))
+	return j.placeOrder(ctx, s)
+}
+
+// resumeOrPlaceOrder returns the stored ACME order, or places a new one if that cannot succeed any more. It commits to the
+// replicated store before contacting the CA, so that only one node works on the order.
+func (j *certificateJob) resumeOrPlaceOrder(ctx context.Context, s *caSession) (acme.Order, error) {
 	j.schedule.Ordering = true
-	if err := j.commit(ctx, j.order.toStoreWrite(j.conf.ID), certs.ClearRenewalRequest(j.conf.ID)); err != nil {
+	if j.order == nil || j.order.IssuerURI != s.URI || j.order.URL == "" {
+		return j.placeOrder(ctx, s)
+	}
+	if err := j.commit(ctx); err != nil {
 		return acme.Order{}, err
 	}
-	if j.order.URL != "" {
-		j.logf(errorlog.Notice, "resuming the pending ACME order with issuer %s", s.Name)
-		remote, err := s.client.GetOrder(ctx, s.account, acme.Order{Location: j.order.URL})
-		if s.transport.lastStatus != http.StatusNotFound {
-			return remote, err
-		}
+	j.logf(errorlog.Notice, "resuming the pending ACME order with issuer %s", s.Name)
+	remote, err := s.client.GetOrder(ctx, s.account, acme.Order{Location: j.order.URL})
+	switch {
+	case ctx.Err() != nil, remote.Status == acme.StatusValid:
+		return remote, err
+	case j.order.isExpired(time.Now()):
+		j.logf(errorlog.Warn, "dropping the order of %s, which %s has not finished", formatTime(j.order.StartedAt), s.Name)
+	case s.isRejection(err):
+		j.logf(errorlog.Warn, "dropping the order with %s: %v", s.Name, s.transport.classify(err, time.Now()))
+	default:
+		return remote, err
+	}
+	return j.placeOrder(ctx, s)
+}
+
+// placeOrder places a new order, which replaces any stored one.
+func (j *certificateJob) placeOrder(ctx context.Context, s *caSession) (acme.Order, error) {
+	j.discardOrder(ctx)
+	key, err := generateKey(j.conf.KeyType)
+	if err != nil {
+		return acme.Order{}, err
+	}
+	j.order = &order{IssuerURI: s.URI, Key: key, StartedAt: time.Now()}
+	if err := j.commit(ctx, j.order.toStoreWrite(j.conf.ID)); err != nil {
+		return acme.Order{}, err
 	}
 	j.logf(errorlog.Notice, "ordering a new certificate from issuer %s", s.Name)
 	// Let this step finish during a shutdown or upgrade: if the CA accepts the ACME order but it is not committed to
@@ -83,15 +115,15 @@ func (j *certificateJob) resumeOrPlaceOrder(ctx context.Context, s *caSession) (
 	uninterrupted, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGracePeriod, cancel) })()
-	remote, err := j.placeOrder(uninterrupted, s)
+	remote, err := j.sendNewOrder(uninterrupted, s)
 	if err != nil {
 		return remote, err
 	}
-	j.order.URL, j.order.Challenges = remote.Location, nil
+	j.order.URL = remote.Location
 	return remote, j.commit(uninterrupted, j.order.toStoreWrite(j.conf.ID))
 }
 
-func (j *certificateJob) placeOrder(ctx context.Context, s *caSession) (acme.Order, error) {
+func (j *certificateJob) sendNewOrder(ctx context.Context, s *caSession) (acme.Order, error) {
 	var request acme.Order
 	for _, name := range j.conf.Names {
 		request.Identifiers = append(request.Identifiers, identifierOf(name))
@@ -108,8 +140,10 @@ func (j *certificateJob) placeOrder(ctx context.Context, s *caSession) (acme.Ord
 		request.Replaces, _ = acme.ARIUniqueIdentifier(j.leaf) // ignore the error: an order need not name the certificate that it renews
 	}
 	remote, err := s.client.NewOrder(ctx, s.account, request)
-	if err != nil && request.Replaces != "" && !s.transport.classify(err, time.Now()).transient {
-		request.Replaces = "" // retry without Replaces: the old certificate may be replaced already, or belong to another account
+	// The old certificate may be replaced already or belong to another account, and some CAs fail on the field itself. Only
+	// under a rate limit is it worth keeping, because it can lift the limit.
+	if err != nil && request.Replaces != "" && !s.transport.isRateLimit(err) {
+		request.Replaces = ""
 		remote, err = s.client.NewOrder(ctx, s.account, request)
 	}
 	if err == nil && remote.Location == "" {
@@ -118,114 +152,27 @@ func (j *certificateJob) placeOrder(ctx context.Context, s *caSession) (acme.Ord
 	return remote, err
 }
 
-// authorize completes the authorizations that are not valid yet.
-func (j *certificateJob) authorize(ctx context.Context, s *caSession, urls []string) error {
-	var pending []acme.Authorization
-	var selected []acme.Challenge
-	var list []challenge
-	for _, url := range urls {
-		authz, err := s.client.GetAuthorization(ctx, s.account, url)
-		switch {
-		case err != nil:
-			return err
-		case authz.Status == acme.StatusValid:
-			continue
-		case authz.Status != acme.StatusPending:
-			return validationFailure(&authz)
-		}
-		c, err := j.selectChallenge(s, &authz)
-		if err != nil {
-			return err
-		}
-		pending, selected = append(pending, authz), append(selected, c)
-		list = append(list, challenge{Type: c.Type, Name: authz.Identifier.Value, Token: c.Token, KeyAuthorization: c.KeyAuthorization})
-	}
-	if len(list) == 0 {
-		return nil
-	}
-	if err := j.publishChallenges(ctx, s, list); err != nil {
-		return err
-	}
-	for _, c := range selected {
-		if c.Status != acme.StatusPending {
-			continue
-		}
-		// Ignore a "malformed" error: the CA returns it if a previous Raft leader has just started this validation.
-		if _, err := s.client.InitiateChallenge(ctx, s.account, c); err != nil && problemType(err) != acme.ProblemTypeMalformed {
-			return err
-		}
-	}
-	for i := range pending {
-		switch authz, err := s.client.PollAuthorization(ctx, s.account, pending[i]); {
-		case authz.Status == acme.StatusInvalid:
-			return validationFailure(&authz)
-		case err != nil:
-			return err
-		}
-	}
-	return nil
-}
-
-// selectChallenge returns the challenge to answer.
-func (j *certificateJob) selectChallenge(s *caSession, authz *acme.Authorization) (acme.Challenge, error) {
-	name := authz.IdentifierValue()
-	if !slices.Contains(j.conf.Names, name) {
-		return acme.Challenge{}, nonTransientErrorf("the CA requested validation of %s, which was not ordered", sanitizeForLog(name))
-	}
-	var usable []acme.Challenge
-	for _, challengeType := range s.ChallengesFor(name) {
-		if i := slices.IndexFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Type == challengeType }); i >= 0 {
-			usable = append(usable, authz.Challenges[i])
-		}
-	}
-	if usable == nil {
-		return acme.Challenge{}, nonTransientErrorf(`the CA offers none of the challenges %v for %s; change "challenge"`, s.ChallengesFor(name), name)
-	}
-	for _, c := range usable {
-		if c.Status == acme.StatusProcessing {
-			return c, nil
-		}
-	}
-	return usable[max(j.challengeTypeIndex, 0)%len(usable)], nil
-}
-
-// publishChallenges publishes ACME challenges wherever the CA may validate them.
-func (j *certificateJob) publishChallenges(ctx context.Context, s *caSession, list []challenge) error {
-	for _, c := range list { // keep the order's earlier challenges, so that their DNS records are removed later
-		if !slices.Contains(j.order.Challenges, c) {
-			j.order.Challenges = append(j.order.Challenges, c)
-		}
-	}
-	if err := j.commit(ctx, j.order.toStoreWrite(j.conf.ID)); err != nil {
-		return err
-	}
-	updated, err := s.updateDNS(ctx, list, true)
-	if err == nil && updated {
-		err = sleep(ctx, s.DNSUpdate.Delay)
-	}
-	if list = challengesServedByNodes(list, s.issuer); err == nil && len(list) > 0 {
-		err = j.manager.awaitChallengesOnAllNodes(ctx, list)
-	}
-	return err
-}
-
 // finalize requests the certificate for an ACME order, unless a previous Raft leader already has, and waits until the
 // CA has issued it.
 func (j *certificateJob) finalize(ctx context.Context, s *caSession, remote acme.Order, key crypto.Signer) (acme.Order, error) {
+	poller := newPoller(s.transport)
 	for polls := 0; ; polls++ {
 		var err error
 		switch remote.Status {
 		case acme.StatusValid:
 			return remote, nil
 		case acme.StatusReady:
-			csr, err := signingRequest(j.conf, key, s.CommonNameInCSR)
-			if err != nil {
-				return remote, err
-			}
-			return s.client.FinalizeOrder(ctx, s.account, remote, csr)
+			remote, err = j.sendSigningRequest(ctx, s, remote, key)
 		case acme.StatusPending, acme.StatusProcessing:
-			if polls > 0 {
-				err = sleep(ctx, max(s.transport.retryAfter, pollInterval))
+			if polls > 0 { // the first status may date from before the validations
+				err = poller.wait(ctx)
+			}
+			if errors.Is(err, errPollTimeout) {
+				return remote, transientErrorf("the CA has left the order in status %q since %s; check its status page",
+					remote.Status, formatTime(j.order.StartedAt))
+			}
+			if err == nil {
+				remote, err = s.client.GetOrder(ctx, s.account, remote)
 			}
 		default:
 			if remote.Error != nil {
@@ -233,13 +180,23 @@ func (j *certificateJob) finalize(ctx context.Context, s *caSession, remote acme
 			}
 			return remote, fmt.Errorf("the ACME order has status %s", remote.Status)
 		}
-		if err == nil {
-			remote, err = s.client.GetOrder(ctx, s.account, remote)
-		}
 		if err != nil {
 			return remote, err
 		}
 	}
+}
+
+// sendSigningRequest finalizes an order that is ready, and returns its new state.
+func (j *certificateJob) sendSigningRequest(ctx context.Context, s *caSession, remote acme.Order, key crypto.Signer) (acme.Order, error) {
+	csr, err := signingRequest(j.conf, key, s.CommonNameInCSR)
+	if err != nil {
+		return remote, err
+	}
+	remote, err = s.client.FinalizeOrder(ctx, s.account, remote, csr)
+	if remote.Status != acme.StatusReady { // the CA has returned the order; acmez makes an error of every status but "valid"
+		return remote, nil
+	}
+	return remote, err
 }
 
 // downloadCertificate fetches and verifies the certificate, then stores it and deletes the finished ACME order in one
@@ -262,13 +219,15 @@ func (j *certificateJob) downloadCertificate(ctx context.Context, s *caSession, 
 	if err != nil {
 		return err
 	}
+	previous := j.schedule
 	j.schedule = scheduleAfterIssuance(leaf, s.URI, chains[0].RenewalInfo, time.Now())
-	j.schedule.Rotation = j.challengeTypeIndex
+	j.schedule.Rotation = previous.Rotation
+	j.schedule.Validated = previous.Validated
 	status := certs.PutStatus(j.conf.ID, certs.Status{Issuer: s.Name, NextRenewal: j.schedule.RenewAt})
 	if err := j.commit(ctx, put, status, (*order)(nil).toStoreWrite(j.conf.ID)); err != nil {
 		return err
 	}
 	j.logf(errorlog.Notice, "issued by %s, valid until %s; next renewal at %s", s.Name, formatTime(leaf.NotAfter), formatTime(j.schedule.RenewAt))
-	j.discardOrder(ctx, s.issuer)
+	j.discardOrder(ctx)
 	return nil
 }

@@ -117,12 +117,6 @@ func (m *Manager) requestConfirmation(ctx context.Context, id string, list []cha
 	return response, err
 }
 
-// challengesServedByNodes returns the challenges that weir nodes answer: all except DNS-01 challenges published with
-// dns_update.
-func challengesServedByNodes(list []challenge, is *issuer) []challenge {
-	return slices.DeleteFunc(slices.Clone(list), func(c challenge) bool { return c.Type == config.ChallengeDNS01 && is.DNSUpdate != nil })
-}
-
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

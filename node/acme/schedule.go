@@ -3,6 +3,7 @@ package acme
 import (
 	"crypto/x509"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -85,8 +86,8 @@ func scheduleAfterIssuance(leaf *x509.Certificate, issuerURI string, info *acme.
 // recordFailure records a failed certificate order and schedules the retry. leaf is the current certificate, or nil.
 func (s *renewalSchedule) recordFailure(transient bool, leaf *x509.Certificate, now time.Time) {
 	// Retry delays after the CA rejects an order. They are long because Let's Encrypt allows only five failed
-	// validations per name and hour.
-	steps, n := []time.Duration{time.Minute, 10 * time.Minute, 100 * time.Minute, day}, s.Rejections
+	// validations per name and hour. The last is hours, not days, because a name may need one attempt per challenge type.
+	steps, n := []time.Duration{time.Minute, 10 * time.Minute, 100 * time.Minute, 2 * time.Hour}, s.Rejections
 	if transient {
 		steps, n = []time.Duration{15 * time.Second, time.Minute, 10 * time.Minute, time.Hour}, s.Failures-s.Rejections
 	} else {
@@ -98,6 +99,43 @@ func (s *renewalSchedule) recordFailure(transient bool, leaf *x509.Certificate, 
 	}
 	s.Failures++
 	s.Ordering, s.FailedAt, s.RetryAt = false, now, randomTime(now.Add(delay), now.Add(delay+delay/10))
+}
+
+// recordValidation records the outcome of a challenge for a name.
+func (s *renewalSchedule) recordValidation(is *issuer, name, challengeType string, valid bool) {
+	if s.Validated == nil {
+		s.Validated = map[string]string{}
+	}
+	if s.FailedValidations == nil {
+		s.FailedValidations = map[string]string{}
+	}
+	if valid {
+		s.Validated[name] = challengeType
+		delete(s.FailedValidations, failedValidationKey(is, name))
+	} else {
+		s.FailedValidations[failedValidationKey(is, name)] = challengeType
+	}
+}
+
+// failedValidationKey includes the issuer, so that both an issuer and its fallback try every challenge type.
+func failedValidationKey(is *issuer, name string) string { return is.Name + " " + name }
+
+// orderChallengeTypes rotates a name's challenge types so that they start after the one that has failed, or else with the
+// one that last succeeded.
+func (s *renewalSchedule) orderChallengeTypes(is *issuer, name string) []string {
+	types := is.ChallengesFor(name)
+	if len(types) == 0 {
+		return nil
+	}
+	first := max(s.Rotation, 0)
+	if i := slices.Index(types, s.Validated[name]); i >= 0 {
+		first = i
+	}
+	if i := slices.Index(types, s.FailedValidations[failedValidationKey(is, name)]); i >= 0 {
+		first = i + 1
+	}
+	first %= len(types)
+	return slices.Concat(types[first:], types[:first])
 }
 
 // nextOrderTime returns when to order the next certificate. settings is the hash of the current issuer settings.

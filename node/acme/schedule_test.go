@@ -78,7 +78,7 @@ func TestBackoff(t *testing.T) {
 		leaf      *x509.Certificate
 		want      []time.Duration
 	}{
-		"rejected":    {false, testLeaf(90 * day), []time.Duration{time.Minute, 10 * time.Minute, 100 * time.Minute, day, day}},
+		"rejected":    {false, testLeaf(90 * day), []time.Duration{time.Minute, 10 * time.Minute, 100 * time.Minute, 2 * time.Hour, 2 * time.Hour}},
 		"transient":   {true, nil, []time.Duration{15 * time.Second, time.Minute, 10 * time.Minute, time.Hour, time.Hour}},
 		"short-lived": {false, testLeaf(20 * time.Hour), []time.Duration{time.Minute, 10 * time.Minute, time.Hour, time.Hour}},
 	} {

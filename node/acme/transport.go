@@ -1,19 +1,24 @@
 package acme
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/mholt/acmez/v3/acme"
 )
 
 // Limits on one issuance attempt, to guard against a slow or broken CA.
 const (
-	issuanceTimeout        = 10 * time.Minute
+	issuanceTimeout        = 3 * pollTimeout
 	requestTimeout         = 30 * time.Second
 	maxRequestsPerIssuance = 5000
 	maxResponseSize        = 1 << 20
-	maxRetryAfter          = 7 * day // the longest of Let's Encrypt's rate limit periods
+	maxRetryAfter          = 7 * day   // the longest of Let's Encrypt's rate limit periods
+	maxOutageRetryAfter    = time.Hour // for a 5xx response: unlike a rate limit, an outage may end early
 )
 
 // transport sends the HTTP requests of one issuance attempt to the CA, one at a time.
@@ -22,10 +27,25 @@ type transport struct {
 	numRequests int
 	lastStatus  int           // HTTP status of the last response; 0 if the request failed
 	retryAfter  time.Duration // Retry-After of the CA's last response; 0 if it had none
+	directory   []byte        // JSON; see serveDirectory
+}
+
+// localDirectoryScheme marks the URLs that serveDirectory returns.
+const localDirectoryScheme = "weir-directory"
+
+// serveDirectory returns a URL at which t itself serves d. acmez would fetch the CA's directory under a process-wide lock,
+// where one CA that stalls blocks all others, and would miss any change for the 12 hours that it caches each URL.
+func (t *transport) serveDirectory(d *acme.Directory) string {
+	t.directory = encode(d)
+	return localDirectoryScheme + "://" + hashOf(d)
 }
 
 // RoundTrip implements http.RoundTripper.
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Scheme == localDirectoryScheme {
+		header := http.Header{"Content-Type": {"application/json"}}
+		return &http.Response{StatusCode: http.StatusOK, Header: header, Body: io.NopCloser(bytes.NewReader(t.directory))}, nil
+	}
 	t.lastStatus, t.retryAfter = 0, 0
 	if t.numRequests++; t.numRequests > maxRequestsPerIssuance {
 		return nil, errors.New("too many HTTP requests to the CA for one ACME order")

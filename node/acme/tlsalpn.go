@@ -1,0 +1,105 @@
+package acme
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/store"
+)
+
+// A TLS-ALPN-01 handshake carries a name but no token, so the nodes can answer only one challenge per name. Only the job
+// that holds a name's lock stores such a challenge, and it first withdraws those that other orders have left behind.
+
+// nameLocks is a set of mutexes, one per name. The zero value is ready to use.
+type nameLocks struct {
+	mu   sync.Mutex
+	held map[string]chan struct{} // closed on unlock
+}
+
+// lock waits until all names are free, and then takes them at once, so that two callers cannot deadlock.
+func (l *nameLocks) lock(ctx context.Context, names []string) (unlock func(), err error) {
+	unlocked := make(chan struct{})
+	for busy := l.tryLock(names, unlocked); busy != nil; busy = l.tryLock(names, unlocked) {
+		select {
+		case <-busy:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		for _, name := range names {
+			delete(l.held, name)
+		}
+		close(unlocked)
+	}, nil
+}
+
+// tryLock takes all names and returns nil, or returns the channel of a name that is taken.
+func (l *nameLocks) tryLock(names []string, unlocked chan struct{}) (busy <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, name := range names {
+		if busy := l.held[name]; busy != nil {
+			return busy
+		}
+	}
+	if l.held == nil {
+		l.held = map[string]chan struct{}{}
+	}
+	for _, name := range names {
+		l.held[name] = unlocked
+	}
+	return nil
+}
+
+// tlsALPNNames returns the names of the TLS-ALPN-01 challenges in list.
+func tlsALPNNames(list []challenge) (names []string) {
+	for _, c := range list {
+		if c.Type == config.ChallengeTLSALPN01 {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// forgetTLSALPNChallenges removes the TLS-ALPN-01 challenges from a job's copy of its order, so that a later commit cannot
+// publish them again without the lock.
+func (o *order) forgetTLSALPNChallenges() {
+	o.Challenges = slices.DeleteFunc(o.Challenges, func(c challenge) bool { return c.Type == config.ChallengeTLSALPN01 })
+}
+
+// withdrawOtherTLSALPNChallenges removes the TLS-ALPN-01 challenges for names from the stored orders of other certificates.
+func (j *certificateJob) withdrawOtherTLSALPNChallenges(ctx context.Context, names []string) error {
+	conflicts := func(c challenge) bool { return c.Type == config.ChallengeTLSALPN01 && slices.Contains(names, c.Name) }
+	for entry, list := range j.manager.opts.Responder.challengesFromStore() {
+		hasConflict := slices.ContainsFunc(list, func(c pendingChallenge) bool { return conflicts(c.challenge) })
+		if !hasConflict || entry.Key == orderKeyPrefix+j.conf.ID {
+			continue
+		}
+		if err := withdrawChallenges(ctx, j.store, entry.Key[len(orderKeyPrefix):], conflicts); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withdrawChallenges removes the matching challenges from a stored order, which its own job may be changing or deleting.
+func withdrawChallenges(ctx context.Context, st *store.Store, id string, match func(challenge) bool) error {
+	for {
+		o, revision, err := load[order](st, orderKeyPrefix+id)
+		if err != nil || !slices.ContainsFunc(o.Challenges, match) {
+			return err
+		}
+		o.Challenges = slices.DeleteFunc(o.Challenges, match)
+		write := o.toStoreWrite(id)
+		write.IfRevision = &revision
+		if _, err := st.Write(ctx, write); !errors.Is(err, store.ErrConflict) {
+			return err
+		}
+	}
+}

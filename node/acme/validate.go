@@ -1,0 +1,239 @@
+package acme
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/mholt/acmez/v3/acme"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/errorlog"
+)
+
+// validation is the attempt to complete one pending authorization.
+type validation struct {
+	authz      acme.Authorization
+	candidates []acme.Challenge // the usable challenges; the first is the selected one
+	dnsErr     error            // why DNS-01 was skipped, if it was
+}
+
+func (v *validation) name() string { return v.authz.IdentifierValue() }
+
+func (v *validation) selected() challenge {
+	c := &v.candidates[0]
+	return challenge{Type: c.Type, Name: v.authz.Identifier.Value, Token: c.Token, KeyAuthorization: c.KeyAuthorization}
+}
+
+// authorize completes the authorizations that are not valid yet.
+func (j *certificateJob) authorize(ctx context.Context, s *caSession, urls []string) error {
+	validations, err := j.planValidations(ctx, s, urls)
+	if err != nil || len(validations) == 0 {
+		return err
+	}
+	if err := j.publishDNSRecords(ctx, s, validations); err != nil {
+		return err
+	}
+	var served []challenge
+	for _, v := range validations {
+		if c := v.selected(); !s.needsDNSUpdate(c) {
+			served = append(served, c)
+		}
+	}
+	unlock, err := j.manager.tlsALPNLocks.lock(ctx, tlsALPNNames(served))
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if err := j.publishOnNodes(ctx, served); err != nil {
+		return err
+	}
+	for _, v := range validations {
+		if v.candidates[0].Status != acme.StatusPending {
+			continue
+		}
+		// Ignore a "malformed" error: the CA returns it if a previous Raft leader has just started this validation.
+		_, err := s.client.InitiateChallenge(ctx, s.account, v.candidates[0])
+		if err != nil && problemType(err) != acme.ProblemTypeMalformed {
+			return err
+		}
+	}
+	return j.awaitValidations(ctx, s, validations)
+}
+
+// planValidations fetches the authorizations, and returns a validation for each that is pending.
+func (j *certificateJob) planValidations(ctx context.Context, s *caSession, urls []string) (validations []*validation, err error) {
+	for _, url := range urls {
+		authz, err := s.client.GetAuthorization(ctx, s.account, url)
+		if err != nil {
+			return nil, err
+		}
+		name := authz.IdentifierValue()
+		switch {
+		case authz.Status == acme.StatusValid:
+			continue
+		case !slices.Contains(j.conf.Names, name):
+			return nil, nonTransientErrorf("the CA requested validation of %s, which was not ordered", sanitizeForLog(name))
+		case authz.Status != acme.StatusPending:
+			i := slices.IndexFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Error != nil })
+			if i < 0 {
+				return nil, authorizationFailure(&authz)
+			}
+			j.schedule.recordValidation(s.issuer, name, authz.Challenges[i].Type, false)
+			return nil, challengeFailure(name, &authz.Challenges[i])
+		}
+		candidates := j.usableChallenges(s.issuer, &authz)
+		if len(candidates) == 0 {
+			return nil, nonTransientErrorf(`the CA offers none of the challenges %v for %s; change "challenge"`, s.ChallengesFor(name), name)
+		}
+		validations = append(validations, &validation{authz: authz, candidates: candidates})
+	}
+	return validations, nil
+}
+
+// usableChallenges returns the challenges that both the CA and the issuer's settings allow, in the order in which to try
+// them. One that the CA is validating already comes first.
+func (j *certificateJob) usableChallenges(is *issuer, authz *acme.Authorization) (usable []acme.Challenge) {
+	name := authz.IdentifierValue()
+	for _, challengeType := range j.schedule.orderChallengeTypes(is, name) {
+		switch i := slices.IndexFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Type == challengeType }); {
+		case i < 0:
+		case authz.Challenges[i].Status == acme.StatusProcessing:
+			usable = slices.Insert(usable, 0, authz.Challenges[i])
+		default:
+			usable = append(usable, authz.Challenges[i])
+		}
+	}
+	return usable
+}
+
+// publishDNSRecords adds the records of the selected DNS-01 challenges by dynamic update. A validation whose update fails
+// moves on to its next challenge in the same order, because the CA has not tried anything yet.
+func (j *certificateJob) publishDNSRecords(ctx context.Context, s *caSession, validations []*validation) error {
+	validations = slices.DeleteFunc(slices.Clone(validations), func(v *validation) bool { return !s.needsDNSUpdate(v.selected()) })
+	if len(validations) == 0 {
+		return nil
+	}
+	// Store the challenges first, so that the next leader can remove their records after a crash.
+	for _, v := range validations {
+		j.order.addChallenge(v.selected())
+	}
+	if err := j.commit(ctx, j.order.toStoreWrite(j.conf.ID)); err != nil {
+		return err
+	}
+	updater := &dnsUpdater{issuer: s.issuer}
+	var delay time.Duration
+	for _, v := range validations {
+		c := v.selected()
+		v.dnsErr = updater.update(ctx, c, true)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case v.dnsErr == nil:
+			delay = s.DNSUpdate.Delay
+			continue
+		}
+		j.order.Challenges = slices.DeleteFunc(j.order.Challenges, func(stored challenge) bool { return stored == c })
+		v.candidates = slices.DeleteFunc(v.candidates, func(c acme.Challenge) bool { return c.Type == config.ChallengeDNS01 })
+		if len(v.candidates) == 0 {
+			return v.dnsErr
+		}
+		j.logf(errorlog.Warn, "%v; trying %s instead", v.dnsErr, v.candidates[0].Type)
+	}
+	return sleep(ctx, delay)
+}
+
+// publishOnNodes stores the challenges that the nodes answer themselves, and waits until all nodes can. The caller holds
+// the locks of the names with TLS-ALPN-01 challenges.
+func (j *certificateJob) publishOnNodes(ctx context.Context, list []challenge) error {
+	if len(list) == 0 {
+		return nil
+	}
+	if err := j.withdrawOtherTLSALPNChallenges(ctx, tlsALPNNames(list)); err != nil {
+		return storeError{err}
+	}
+	for _, c := range list {
+		j.order.addChallenge(c)
+	}
+	write := j.order.toStoreWrite(j.conf.ID)
+	j.order.forgetTLSALPNChallenges()
+	if err := j.commit(ctx, write); err != nil {
+		return err
+	}
+	return j.manager.awaitChallengesOnAllNodes(ctx, list)
+}
+
+// awaitValidations waits for the outcome of every validation, so that each name learns whether its challenge type works.
+// It returns the first failure.
+func (j *certificateJob) awaitValidations(ctx context.Context, s *caSession, validations []*validation) error {
+	var first *issuanceFailure
+	var abandoned []string
+	poller := newPoller(s.transport)
+	for _, v := range validations {
+		failure, err := v.await(ctx, s, poller)
+		if err != nil && first == nil {
+			return err
+		}
+		if err != nil {
+			break
+		}
+		j.schedule.recordValidation(s.issuer, v.name(), v.selected().Type, failure == nil)
+		if failure == nil {
+			continue
+		}
+		if v.authz.Status == acme.StatusPending {
+			abandoned = append(abandoned, v.authz.Location)
+		}
+		if v.dnsErr != nil {
+			failure.text += "; dns-01 was skipped: " + v.dnsErr.Error()
+		}
+		if first == nil {
+			first = failure
+		}
+	}
+	if first == nil {
+		return nil
+	}
+	// A CA may put a pending authorization into the next order again. Not every CA supports deactivation.
+	for _, url := range abandoned {
+		if _, err := s.client.DeactivateAuthorization(ctx, s.account, url); err != nil {
+			break
+		}
+	}
+	return first
+}
+
+// await polls the authorization until it has an outcome. Both results are nil if it is valid.
+func (v *validation) await(ctx context.Context, s *caSession, poller *poller) (*issuanceFailure, error) {
+	for {
+		authz, err := s.client.GetAuthorization(ctx, s.account, v.authz.Location)
+		if err != nil {
+			return nil, err
+		}
+		v.authz.Status = authz.Status
+		c := &v.candidates[0]
+		if i := slices.IndexFunc(authz.Challenges, func(other acme.Challenge) bool { return other.Type == c.Type }); i >= 0 {
+			c = &authz.Challenges[i]
+		}
+		// A CA that retries by itself keeps the challenge "processing" (RFC 8555, 8.2). step-ca does not retry, and leaves
+		// the authorization "pending" after any failure, and often the challenge too.
+		hasFailed := c.Status == acme.StatusInvalid || (c.Status == acme.StatusPending && c.Error != nil)
+		switch {
+		case authz.Status == acme.StatusValid:
+			return nil, nil
+		case hasFailed:
+			return challengeFailure(v.name(), c), nil
+		case authz.Status != acme.StatusPending:
+			return authorizationFailure(&authz), nil
+		}
+		switch err := poller.wait(ctx); {
+		case errors.Is(err, errPollTimeout) && c.Error != nil:
+			return challengeFailure(v.name(), c), nil
+		case errors.Is(err, errPollTimeout):
+			return nonTransientErrorf("the CA has not finished the %s validation of %s within %v; check the CA", c.Type, v.name(), pollTimeout), nil
+		case err != nil:
+			return nil, err
+		}
+	}
+}
