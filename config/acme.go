@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"net/netip"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -27,9 +27,6 @@ const (
 	acmeCertVar        = "$acme_certificate"
 	acmeKeyVar         = "$acme_certificate_key"
 )
-
-// maxACMENames is the number of names that public CAs allow in one certificate.
-const maxACMENames = 100
 
 // ACME holds the ACME issuers and contacts declared in an http or stream block. Those declared in http can also be used
 // in stream, and vice versa.
@@ -141,26 +138,6 @@ func setACMECertificate(s *blockScope, d *Directive) error {
 	return nil
 }
 
-// acmeIdentifiers returns the DNS names or IP address that an ACME certificate needs for a lower-case server_name, or
-// nil if the name cannot be certified.
-func acmeIdentifiers(name string) []string {
-	if addr, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil && addr.Zone() == "" {
-		return []string{addr.Unmap().String()}
-	}
-	name = strings.TrimSuffix(name, ".")
-	base, withWWW := strings.CutPrefix(name, ".")
-	if !withWWW {
-		base = strings.TrimPrefix(name, "*.")
-	}
-	switch {
-	case !isDomainName(base) || strings.Contains(base, "_"):
-		return nil
-	case withWWW:
-		return []string{base, "www." + base}
-	}
-	return []string{name}
-}
-
 // resolveACME collects the certificates to order from ACME CAs. In each server's TLS settings, it replaces
 // "ssl_certificate auto", $acme_certificate and $acme_certificate_key with the certificate's "managed:ID" reference.
 func (b *builder) resolveACME() {
@@ -228,13 +205,25 @@ func (b *builder) resolveServerACME(srv *Server) error {
 	case request == nil:
 		return nil
 	}
-	c, err := b.addACMECertificate(srv, request)
+	list, err := b.addACMECertificates(srv, request)
 	if err != nil {
 		return err
 	}
-	srv.ACMECertificateID = c.ID
-	t.Certificates = withValueReplaced(t.Certificates, acmeCertVar, ManagedCertPrefix+c.ID)
-	t.CertificateKeys = withValueReplaced(t.CertificateKeys, acmeKeyVar, ManagedCertPrefix+c.ID)
+	srv.ACMECertificateID = list[0].ID
+	var references []string
+	for _, c := range slices.Backward(list) { // the last one serves clients that send no SNI name
+		references = append(references, ManagedCertPrefix+c.ID)
+	}
+	last := len(references) - 1
+	t.Certificates = withValueReplaced(t.Certificates, acmeCertVar, references[last])
+	t.CertificateKeys = withValueReplaced(t.CertificateKeys, acmeKeyVar, references[last])
+	if i >= 0 {
+		others := textsAt(references[:last], t.Certificates[i].Pos)
+		t.Certificates = slices.Concat(t.Certificates[:i], others, t.Certificates[i:])
+		t.CertificateKeys = slices.Concat(t.CertificateKeys[:i], others, t.CertificateKeys[i:])
+	} else if len(list) > 1 {
+		b.warn(request.pos, "$acme_certificate names only the first of this server's ACME certificates", `use "ssl_certificate auto"`)
+	}
 	return nil
 }
 
@@ -257,43 +246,57 @@ func withValueReplaced(list []Text, old, value string) []Text {
 	return list
 }
 
-// addACMECertificate returns the ACME certificate that r describes, adding it if it is new. Servers that need the same
-// certificate share it.
-func (b *builder) addACMECertificate(srv *Server, r *acmeCertRequest) (*ACMECertificate, error) {
+// addACMECertificates returns the ACME certificate that r describes, or several if its names exceed the limit of the
+// issuer's profile.
+func (b *builder) addACMECertificates(srv *Server, r *acmeCertRequest) (list []*ACMECertificate, err error) {
 	issuer, err := b.issuerFor(r)
 	if err != nil {
 		return nil, err
 	}
-	names := r.names
-	if len(names) == 0 {
-		names = b.acmeEligibleNames(srv, issuer)
+	requested := textsAt(r.names, r.pos)
+	if len(requested) == 0 {
+		requested = b.acmeEligibleNames(srv, issuer)
 	}
-	if len(names) == 0 {
+	if len(requested) == 0 {
 		err := srv.Pos.Errorf(`this server has no "server_name" for which an ACME certificate can be ordered`)
 		err.Hint = `add a name such as example.com, or use "ssl_reject_handshake on" in a default server`
 		return nil, err
 	}
-	c := &ACMECertificate{Pos: r.pos, Subject: names[0], KeyType: r.keyType, Issuer: issuer}
+	names := b.certifiableNames(requested, issuer)
 	// Drop names that a wildcard in the list already covers, because CAs reject such orders.
-	c.Names = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool {
+	distinct := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool {
 		label, parent, _ := strings.Cut(name, ".")
 		return label != "*" && slices.Contains(names, "*."+parent)
 	})
-	if len(c.Names) > maxACMENames {
-		return nil, r.pos.Errorf(`a certificate can have at most %d names, not %d; split the server`, maxACMENames, len(c.Names))
+	if len(distinct) > maxACMENames {
+		return nil, r.pos.Errorf(`a certificate can have at most %d names, not %d; split the server`, maxACMENames, len(distinct))
 	}
-	if !slices.Contains(c.Names, c.Subject) {
-		c.Subject = c.Names[0]
+	for _, group := range splitNames(distinct, issuer.maxNames()) {
+		c := &ACMECertificate{Pos: r.pos, Names: group, Subject: names[0], KeyType: r.keyType, Issuer: issuer}
+		if !slices.Contains(group, c.Subject) {
+			c.Subject = group[0]
+		}
+		list = append(list, b.addACMECertificate(c))
 	}
+	if len(list) > 1 {
+		const format = "the issuer's profile allows %d names in a certificate, so the server's %d names are split over %d certificates"
+		b.warn(r.pos, fmt.Sprintf(format, issuer.maxNames(), len(distinct), len(list)), "")
+	}
+	return list, nil
+}
+
+// addACMECertificate adds c to the configuration and returns it, or returns an equal one that another server has added.
+func (b *builder) addACMECertificate(c *ACMECertificate) *ACMECertificate {
 	c.ID = acmeCertificateID(c)
 	if existing := b.acme.byID[c.ID]; existing != nil {
-		return existing, nil
+		return existing
 	}
 	if b.acme.byID == nil {
 		b.acme.byID = map[string]*ACMECertificate{}
 	}
-	b.acme.byID[c.ID], b.cfg.ACMECertificates = c, append(b.cfg.ACMECertificates, c)
-	return c, nil
+	b.acme.byID[c.ID] = c
+	b.cfg.ACMECertificates = append(b.cfg.ACMECertificates, c)
+	return c
 }
 
 // acmeCertificateID returns c's shortest DNS name plus a hash of its CA, key type and names. Certificates are stored
@@ -301,21 +304,7 @@ func (b *builder) addACMECertificate(srv *Server, r *acmeCertRequest) (*ACMECert
 func acmeCertificateID(c *ACMECertificate) string {
 	name := slices.MinFunc(c.Names, func(a, b string) int { return cmp.Compare(len(a), len(b)) })
 	sum := sha256.Sum256([]byte(c.Issuer.URI + "\n" + string(c.KeyType) + "\n" + strings.Join(c.Names, " ")))
-	return strings.NewReplacer("*", "_", ":", "_").Replace(name) + "-" + hex.EncodeToString(sum[:4])
-}
-
-// acmeEligibleNames returns the server's names that the issuer can validate, and warns about the others.
-func (b *builder) acmeEligibleNames(srv *Server, issuer *ACMEIssuer) (names []string) {
-	for _, n := range srv.Names {
-		switch list := acmeIdentifiers(n.Name); {
-		case n.Name == "" || n.Name == "_":
-		case n.Kind == NameRegex || list == nil:
-			b.warn(n.Pos, `server name "`+n.Name+`" is left out of the ACME certificate, because it is not a DNS name or an IP address`, "")
-		case n.Kind == NameLeadingWildcard && !b.canUseDNS01(issuer):
-			b.warn(n.Pos, `server name "`+n.Name+`" is left out of the ACME certificate, because a wildcard requires the dns-01 challenge`, hintDNS01)
-		default:
-			names = append(names, list...)
-		}
-	}
-	return names
+	suffix := "-" + hex.EncodeToString(sum[:4])
+	name = name[:min(len(name), maxManagedCertNameLen-len(suffix))]
+	return strings.NewReplacer("*", "_", ":", "_").Replace(name) + suffix
 }

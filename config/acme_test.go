@@ -51,6 +51,75 @@ func TestACMECertificates(t *testing.T) {
 	}
 }
 
+// nameOfLength returns a name under .com of n bytes, for n from 198 to 260.
+func nameOfLength(n int) string {
+	return strings.Repeat("x", n-196) + "." + strings.Repeat(strings.Repeat("a", 63)+".", 3) + "com"
+}
+
+func TestACMELeavesOutNamesThatTheCANeverCertifies(t *testing.T) {
+	t.Parallel()
+	issuer := func(uri, lines string) string { return "acme_issuer ca { uri " + uri + "; " + lines + " } " }
+	const internal = "localhost 10.0.0.5 web01 app.internal"
+	const update = "dns_update 127.0.0.1 key=k secret=data:YQ==;"
+	for _, c := range []struct{ issuer, kept, leftOut string }{
+		{testTerms, "example.com", internal},
+		{testTerms, "a.co.uk a.github.io b.xn--p1ai", "co.uk printer.local nas.home.arpa a.lan a.test a-.com a.b.c.d.e.f.g.h.i.j.com"},
+		{testTerms, "example.com", "8.8.8.8"},
+		{testTerms, nameOfLength(201) + " " + nameOfLength(253), nameOfLength(254)},
+		{issuer(LetsEncryptURI, "profile shortlived;"), "2600::1 8.8.8.8", "127.0.0.1 ::1 100.64.0.1 169.254.0.1 192.0.2.1 fd00::1"},
+		{issuer("https://acme-staging-v02.api.letsencrypt.org/directory", update), "*.example.com", "*.internal *.co.uk"},
+		{issuer("https://acme.zerossl.com/v2/DV90", ""), "8.8.8.8 example.com", internal},
+		{issuer("https://ca.test", update), "*." + nameOfLength(237), "*." + nameOfLength(238)},
+		{issuer("https://ca.notletsencrypt.org", ""), "10.0.0.5 app.internal localhost web01", ""},
+	} {
+		cfg, err := loadACME("http { " + c.issuer + autoServer("server_name "+c.leftOut+" "+c.kept+";") + "}")
+		if err != nil {
+			t.Errorf("%+v: %v", c, err)
+			continue
+		}
+		cert := cfg.ACMECertificates[0]
+		if got := strings.Join(cert.Names, " "); got != c.kept || CheckManagedCertName(cert.ID) != nil {
+			t.Errorf("%s: certificate %s is for %s, want %s", c.issuer, cert.ID, got, c.kept)
+		}
+		for name := range strings.FieldsSeq(c.leftOut) {
+			if !slices.ContainsFunc(cfg.Warnings, func(w Warning) bool { return strings.Contains(w.Msg, `"`+name+`" is left out`) }) {
+				t.Errorf("no warning about %s", name)
+			}
+		}
+	}
+}
+
+func TestACMESplitsNamesOverTheProfileLimit(t *testing.T) {
+	t.Parallel()
+	names := "2600::1"
+	for i := range 29 {
+		names += fmt.Sprintf(" 1-%d.example.com", i)
+	}
+	for lines, want := range map[string][]int{
+		"":                    {30},
+		"profile classic;":    {30},
+		"profile shortlived;": {25, 5},
+		"fallback small;":     {25, 5},
+	} {
+		cfg, err := loadACME("http { acme_issuer ca { uri https://ca.test; " + lines + " } " +
+			"acme_issuer small { uri https://small.test; profile tlsserver; } " + autoServer("server_name "+names+";") + "}")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []int
+		for _, c := range cfg.ACMECertificates {
+			got = append(got, len(c.Names))
+		}
+		tls, first := cfg.HTTP.Servers[0].TLS, cfg.ACMECertificates[0]
+		if !slices.Equal(got, want) || len(tls.Certificates) != len(want) || !slices.Equal(tls.Certificates, tls.CertificateKeys) {
+			t.Fatalf("%s: certificates with %v names, want %v; the server has %v", lines, got, want, tls.Certificates)
+		}
+		if !slices.Contains(first.Names, "2600::1") || tls.Certificates[len(want)-1].Value != ManagedCertPrefix+first.ID {
+			t.Errorf("%s: the certificate for clients without SNI lacks the IP address", lines)
+		}
+	}
+}
+
 // TestACMECertificateID pins the ID, because stored certificates are found by it.
 func TestACMECertificateID(t *testing.T) {
 	t.Parallel()
@@ -131,6 +200,7 @@ func TestACMEDiagnostics(t *testing.T) {
 		testIssuer + autoServer(""):              `no "server_name" for which an ACME certificate can be ordered`,
 		autoServer("acme_certificate b a.test;"): `unknown "acme_issuer" "b"`,
 
+		testTerms + autoServer("server_name localhost;"):            `the ACME order for server name "localhost" will fail`,
 		testIssuer + autoServer("server_name a.test bücher.test;"):  "is left out of the ACME certificate",
 		testIssuer + autoServer("server_name a.test *.a.test;"):     "a wildcard requires the dns-01 challenge",
 		testIssuer + autoServer("acme_certificate ca *.a.test;"):    `no challenge that can validate "*.a.test"`,

@@ -126,7 +126,7 @@ func setClusterDNS(s *blockScope, d *Directive) error {
 		switch {
 		case name == "zone" && dns.Zone == "":
 			value = ascii.ToLower(strings.TrimSuffix(value, "."))
-			dns.Zone, ok = value+".", isDomainName(value)
+			dns.Zone, ok = value+".", isDomainName(value) && len(value) <= maxZoneNameLen
 		case name == "address":
 			a, err := netip.ParseAddr(value)
 			dns.Addresses, ok = append(dns.Addresses, a), err == nil && a.Zone() == "" && !a.IsUnspecified() && !a.Is4In6()
@@ -142,9 +142,14 @@ func setClusterDNS(s *blockScope, d *Directive) error {
 	return nil
 }
 
-// isDomainName reports whether s is a valid zone name without a trailing dot.
+const (
+	maxDomainNameLen = 253
+	maxZoneNameLen   = 200 // leaves space for subdomains
+)
+
+// isDomainName reports whether s is a valid lower-case DNS name without a trailing dot.
 func isDomainName(s string) bool {
-	if len(s) > 200 { // below the DNS name limit, to leave space for subdomains
+	if len(s) > maxDomainNameLen {
 		return false
 	}
 	for label := range strings.SplitSeq(s, ".") {

@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"slices"
@@ -139,6 +140,9 @@ func (s *certificateSet) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certif
 		return nil, notYetIssuedError(strings.TrimPrefix(s.slots[0].name, config.ManagedCertPrefix))
 	}
 	c := selectCertificate(snap.preferred, hello)
+	if len(snap.preferred) < len(s.slots) {
+		c = cmp.Or(s.findManagedByName(snap, hello), c)
+	}
 	response := snap.staplers[c].response()
 	if response == nil {
 		return c, nil
@@ -146,4 +150,22 @@ func (s *certificateSet) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certif
 	stapled := *c
 	stapled.OCSPStaple = response
 	return &stapled, nil
+}
+
+// findManagedByName returns the managed certificate for the client's SNI name if no preferred certificate covers it, or nil.
+// A server has several with one key type if its names exceed the CA's limit for one certificate.
+func (s *certificateSet) findManagedByName(snap *certificateSnapshot, hello *tls.ClientHelloInfo) *tls.Certificate {
+	covers := func(c *tls.Certificate) bool { return c.Leaf.VerifyHostname(hello.ServerName) == nil }
+	if hello.ServerName == "" || slices.ContainsFunc(snap.preferred, covers) {
+		return nil
+	}
+	for i, c := range snap.bySlot {
+		if c != nil && s.slots[i].files == nil && covers(c) && hello.SupportsCertificate(c) == nil {
+			return c
+		}
+	}
+	if slices.Contains(snap.bySlot, nil) { // the name may belong to one that is not issued yet
+		return s.managedCerts.findCertForSNI(hello)
+	}
+	return nil
 }
