@@ -41,8 +41,10 @@ type realRegistry struct {
 	*cluster
 	host, apps *network.Host
 	url        string
+	serverLine string // the parameters of a server line that selects the instances
 	adminAPI   *http.Client
-	set        func([]registry.Endpoint) // replaces the instances of the service "web"
+	set        func([]registry.Endpoint)                 // replaces the instances of the service "web"
+	create     func(service string, e registry.Endpoint) // registers another service, or replaces its instance
 }
 
 func startRealRegistry(t *testing.T, kind string) *realRegistry {
@@ -69,7 +71,8 @@ func startRealRegistry(t *testing.T, kind string) *realRegistry {
 		n.mainConf = fmt.Sprintf("discovery %s { address %s; token_file %s/token; trusted_certificate %[3]s/cert.pem; timeout 1m; %s }", kind, r.url, c.dir, settings)
 	}
 	c.locationConf = "proxy_next_upstream off;" // a retry would hide a request to a stopped server
-	c.writeConf("upstream app { zone app 64k; server web discovery=" + kind + " " + params + "; }")
+	r.serverLine = "discovery=" + kind + " " + params
+	c.writeConf("upstream app { zone app 64k; server web " + r.serverLine + "; }")
 	c.start()
 	return r
 }
@@ -170,11 +173,15 @@ func (r *realRegistry) startConsul() (settings, params string) {
 		verify_incoming_https = true
 		acl { enabled = true, default_policy = "deny", tokens { master = "administrator" } }`, r.dir))
 	p := r.run("consul", "agent -dev -bind 127.0.0.1 -config-file DIR/consul.hcl -client "+r.host.Addr.String())
-	r.awaitCall(p, "PUT", "/v1/acl/policy", object{"Name": "weir", "Rules": `service "web" { policy = "read" } node_prefix "" { policy = "read" }`})
+	r.awaitCall(p, "PUT", "/v1/acl/policy", object{"Name": "weir", "Rules": `service_prefix "web" { policy = "read" } node_prefix "" { policy = "read" }`})
 	var token struct{ SecretID string }
 	_ = json.Unmarshal(r.mustCall("PUT", "/v1/acl/token", object{"Policies": []object{{"Name": "weir"}}}), &token) // weir rejects an empty token
 	r.writeFile("token", []byte(token.SecretID))
 	r.mustCall("PUT", "/v1/catalog/register", object{"Node": "apps", "Address": "10.99.0.1", "Service": object{"Service": "web", "Port": 1, "Tags": []string{"staging"}}})
+	r.create = func(service string, e registry.Endpoint) {
+		instance := object{"Service": service, "Address": e.Addr.Addr(), "Port": e.Addr.Port(), "Tags": []string{"production"}}
+		r.mustCall("PUT", "/v1/catalog/register", object{"Node": "apps", "Address": "10.99.0.1", "Service": instance})
+	}
 	var before map[netip.AddrPort]registry.Endpoint
 	r.set = func(list []registry.Endpoint) {
 		var ops []object
@@ -192,6 +199,9 @@ func (r *realRegistry) startConsul() (settings, params string) {
 			if _, kept := after[addr]; !kept {
 				ops = append(ops, object{"Service": object{"Verb": "delete", "Node": "apps", "Service": object{"ID": addr, "Service": "web"}}})
 			}
+		}
+		if len(list) == 0 { // also the instance with another tag
+			ops = append(ops, object{"Service": object{"Verb": "delete", "Node": "apps", "Service": object{"ID": "web", "Service": "web"}}})
 		}
 		for batch := range slices.Chunk(ops, 64) {
 			r.mustCall("PUT", "/v1/txn", batch)
@@ -220,6 +230,12 @@ func (r *realRegistry) startKubernetes() (settings, params string) {
 	r.writeFile("token", []byte(token.Status.Token))
 	const path = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices"
 	r.mustCall("POST", path, registry.EndpointSlice("other", "other", []registry.Endpoint{{Addr: netip.MustParseAddrPort("10.99.0.1:1")}}))
+	r.create = func(service string, e registry.Endpoint) {
+		slice := registry.EndpointSlice(service, service, []registry.Endpoint{e})
+		if _, err := r.call("POST", path, slice); err != nil {
+			r.mustCall("PUT", path+"/"+service, slice)
+		}
+	}
 	var before [][]registry.Endpoint
 	r.set = func(list []registry.Endpoint) {
 		after := slices.Collect(slices.Chunk(slices.Clone(list), 100))
@@ -364,7 +380,47 @@ func (r *realRegistry) checkAllReached(n int) {
 	}
 }
 
-// With real Consul and Kubernetes, a rolling replacement loses no request, and two nodes confirm a mass removal.
+// awaitServer waits until an upstream has exactly one server on each node.
+func (r *realRegistry) awaitServer(upstream string, e registry.Endpoint) {
+	r.t.Helper()
+	for _, n := range r.nodes {
+		r.await(n.name+" has the server of "+upstream, func() error {
+			u, err := n.client().Upstream(r.t.Context(), upstream)
+			if err == nil && (len(u.Servers[0].Peers) != 1 || u.Servers[0].Peers[0].Addr != e.Addr.String()) {
+				err = fmt.Errorf("it has %+v", u.Servers[0].Peers)
+			}
+			return err
+		})
+	}
+}
+
+// addServices adds n services with an upstream each, and checks that the nodes follow them over a few connections.
+func (r *realRegistry) addServices(n int) {
+	conf := "upstream app { zone app 64k; server web " + r.serverLine + "; }"
+	for i := range n {
+		name := fmt.Sprint("web-s", i)
+		r.create(name, numberedEndpoint(i, 5000))
+		conf += fmt.Sprintf("upstream %s { zone %[1]s 64k; server %[1]s %s; }", name, r.serverLine)
+	}
+	r.writeConf(conf)
+	for _, node := range r.nodes {
+		node.cli("-s", "reload")
+	}
+	for i := 0; i < n; i += n / 10 {
+		r.awaitServer(fmt.Sprint("web-s", i), numberedEndpoint(i, 5000))
+	}
+	r.create("web-s0", numberedEndpoint(0, 5001))
+	r.awaitServer("web-s0", numberedEndpoint(0, 5001))
+	for _, node := range r.nodes {
+		out, err := node.host.Command("ss", "-Htn", "state", "established", "dst", r.host.Addr.String()).Output()
+		if conns := bytes.Count(out, []byte("\n")); err != nil || conns == 0 || conns > 10 {
+			r.t.Errorf("%s has %d connections to the registry: %v", node.name, conns, err)
+		}
+	}
+}
+
+// With real Consul and Kubernetes, a rolling replacement loses no request, and two nodes confirm a mass removal. More services
+// than Consul accepts connections work, and a deleted service loses its servers.
 func TestRealRegistries(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
@@ -375,6 +431,8 @@ func TestRealRegistries(t *testing.T) {
 			r.replaceUnderLoad(10)
 			r.apply(r.serveMany(250)[:3])
 			r.checkAllReached(3)
+			r.addServices(250)
+			r.apply(nil)
 		})
 	}
 }

@@ -49,8 +49,8 @@ func runDiscoveryFailures(t *testing.T) (measured string) {
 		}, {
 			dnstest.Response{Rcode: dnstest.NameError},
 			func() { consul.SetEndpoints(); kubernetes.SetEndpoints() },
-			[]string{"unresolved/app", "upstream_down/app", "discovery/consul", "unresolved/k8s"},
-			[]string{"app: app.example:1 is not resolved", "not registered in Consul", "app: no server is up"},
+			[]string{"unresolved/app", "upstream_down/app", "unresolved/consul", "unresolved/k8s"},
+			[]string{"app: app.example:1 is not resolved", "consul: web has no servers", "app: no server is up"},
 		}, {
 			dnstest.Response{Silent: true},
 			func() {},

@@ -33,7 +33,14 @@ type DiscoveryProvider struct {
 	NamespaceFile                                              string // file that holds the default Kubernetes namespace
 
 	LocalityMeta string // the key of Consul's service or node metadata that holds a locality
+
+	// KeepNotFound keeps an upstream's servers when their service is no longer registered.
+	KeepNotFound bool `fingerprint:"omitzero"`
 }
+
+// InCluster reports whether the provider is the API server of the Kubernetes cluster in which weir runs. Address is then only
+// the fallback for a pod whose environment does not name the API server.
+func (p *DiscoveryProvider) InCluster() bool { return p.NamespaceFile == serviceAccountDir+"namespace" }
 
 // Files returns the files that the provider reads.
 func (p *DiscoveryProvider) Files() []string {
@@ -53,11 +60,19 @@ func (m *Main) FindProvider(name string) *DiscoveryProvider {
 // other lines.
 type ServiceSelector struct {
 	Provider   string `json:"provider"`
-	Tags       string `json:"tags,omitempty"`       // Consul: required tags, sorted and separated by commas
-	Datacenter string `json:"datacenter,omitempty"` // used only by Consul
-	Namespace  string `json:"namespace,omitempty"`  // used only by Kubernetes
-	Port       string `json:"port,omitempty"`       // Kubernetes: the name of a Service port, or a target port number
+	Tags       string `json:"tags,omitempty"`                             // Consul: required tags, sorted and separated by commas
+	Datacenter string `json:"datacenter,omitempty"`                       // used only by Consul
+	Namespace  string `json:"namespace,omitempty"`                        // used only by Kubernetes
+	Port       string `json:"port,omitempty"`                             // Kubernetes: the name of a Service port, or a target port number
+	IPFamily   string `json:"ip_family,omitempty" fingerprint:"omitzero"` // IPv4Only, IPv6Only, BothIPFamilies or empty
 }
+
+// The values of the server parameter ip_family. Without it, only a dual-stack pod is restricted to one family, IPv4.
+const (
+	IPv4Only       = "ipv4"
+	IPv6Only       = "ipv6"
+	BothIPFamilies = "both"
+)
 
 // IsZero reports whether the server line has no discovery= parameter.
 func (s ServiceSelector) IsZero() bool { return s.Provider == "" }
@@ -67,7 +82,10 @@ func (s ServiceSelector) IsZero() bool { return s.Provider == "" }
 func (s ServiceSelector) String() string { return strings.Join(s.args(), " ") }
 
 func (s ServiceSelector) args() (words []string) {
-	for _, p := range [][2]string{{"discovery", s.Provider}, {"tag", s.Tags}, {"datacenter", s.Datacenter}, {"namespace", s.Namespace}, {"port", s.Port}} {
+	for _, p := range [][2]string{
+		{"discovery", s.Provider}, {"tag", s.Tags}, {"datacenter", s.Datacenter}, {"namespace", s.Namespace}, {"port", s.Port},
+		{"ip_family", s.IPFamily},
+	} {
 		if p[1] != "" {
 			words = append(words, p[0]+"="+p[1])
 		}
@@ -122,6 +140,7 @@ func setDiscoveryProvider(s *blockScope, d *Directive) error {
 		"certificate": file(&p.Certificate), "certificate_key": file(&p.CertificateKey),
 		"server_name": stringSetter(func(*blockScope) *string { return &p.ServerName }),
 		"timeout":     msecSetter(func(*blockScope) *time.Duration { return &p.Timeout }),
+		"not_found":   p.setNotFound,
 	}
 	if p.Kind == Consul {
 		p.LocalityMeta, setters["locality_meta"] = "zone", stringSetter(func(*blockScope) *string { return &p.LocalityMeta })
@@ -175,6 +194,14 @@ func (p *DiscoveryProvider) setAddress(_ *blockScope, d *Directive) error {
 		return d.Pos.Errorf(`invalid address "%s": expected http://HOST[:PORT] or https://HOST[:PORT]`, d.Args[0])
 	}
 	p.Address = hp.String()
+	return nil
+}
+
+func (p *DiscoveryProvider) setNotFound(_ *blockScope, d *Directive) error {
+	if d.Args[0] != "keep" && d.Args[0] != "remove" {
+		return d.Pos.Errorf(`invalid value "%s" in "not_found" directive, it must be "keep" or "remove"`, d.Args[0])
+	}
+	p.KeepNotFound = d.Args[0] == "keep"
 	return nil
 }
 
@@ -242,6 +269,8 @@ func (u *UpstreamServer) configFileOnlyField(name string) *string {
 		return &u.Discovery.Namespace
 	case "port":
 		return &u.Discovery.Port
+	case "ip_family":
+		return &u.Discovery.IPFamily
 	case "locality":
 		return &u.Locality
 	}
@@ -283,6 +312,8 @@ func (u *UpstreamServer) checkDiscoveryParams() error {
 		return u.Pos.Errorf(`"%s" requires the "discovery" parameter`, u.Discovery)
 	case u.Resolve || u.Service != "":
 		return u.Pos.Errorf(`"discovery" cannot be combined with "resolve" or "service"`)
+	case !slices.Contains([]string{"", IPv4Only, IPv6Only, BothIPFamilies}, u.Discovery.IPFamily):
+		return u.Pos.Errorf(`invalid parameter "ip_family=%s", it must be "ipv4", "ipv6" or "both"`, u.Discovery.IPFamily)
 	case u.PortSet:
 		return u.Pos.Errorf(`service "%s" may not have a port: the discovery provider supplies it`, u.Address)
 	case !u.HasHostname() || !isWordWithDotsOrHyphens(u.Host) || u.Host[0] == '.':

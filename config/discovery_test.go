@@ -9,11 +9,11 @@ import (
 
 func TestDiscoveryConfig(t *testing.T) {
 	t.Parallel()
-	cfg, err := loadText(`stream { upstream db { zone db; prefer_locality min_servers=2; server pg discovery=kubernetes namespace=data port=sql; } }
+	cfg, err := loadText(`stream { upstream db { zone db; prefer_locality min_servers=2; server pg discovery=kubernetes namespace=data port=sql ip_family=ipv6; } }
 		http { upstream app { zone app; server web discovery=east tag=v2 tag=a,v2 datacenter=dc2 locality=z1; } }
 		locality z1; discovery kubernetes { }
 		discovery consul east { address https://[fd00::1]:8501/; token_file token; timeout 3s; }
-		discovery kubernetes remote { address https://k8s.example; }`)
+		discovery kubernetes remote { address https://k8s.example; not_found keep; }`)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func TestDiscoveryConfig(t *testing.T) {
 		{Kind: Kubernetes, Name: "kubernetes", Address: "kubernetes.default.svc:443", TLS: true, Timeout: 10 * time.Second,
 			TokenFile: serviceAccountDir + "token", TrustedCertificate: serviceAccountDir + "ca.crt", NamespaceFile: serviceAccountDir + "namespace"},
 		{Kind: Consul, Name: "east", Address: "[fd00::1]:8501", TLS: true, Timeout: 3 * time.Second, TokenFile: "/etc/weir/token", LocalityMeta: "zone"},
-		{Kind: Kubernetes, Name: "remote", Address: "k8s.example:443", TLS: true, Timeout: 10 * time.Second}, // without the pod's token
+		{Kind: Kubernetes, Name: "remote", Address: "k8s.example:443", TLS: true, Timeout: 10 * time.Second, KeepNotFound: true}, // without the pod's token
 	} {
 		got := *cfg.FindProvider(want.Name)
 		if got.Pos = (Pos{}); !reflect.DeepEqual(got, want) {
@@ -33,7 +33,7 @@ func TestDiscoveryConfig(t *testing.T) {
 		line := u.Servers[0].Line()
 		text = AppendServerLine(text, &line)
 	}
-	if want := "server web discovery=east tag=a,v2 datacenter=dc2 locality=z1;\nserver pg discovery=kubernetes namespace=data port=sql;\n"; string(text) != want {
+	if want := "server web discovery=east tag=a,v2 datacenter=dc2 locality=z1;\nserver pg discovery=kubernetes namespace=data port=sql ip_family=ipv6;\n"; string(text) != want {
 		t.Errorf("got %s", text)
 	}
 }
@@ -54,6 +54,9 @@ func TestDiscoveryConfigErrors(t *testing.T) {
 		block("discovery kubernetes { certificate c; }"):                       "must be used together",
 		block("discovery kubernetes { token_file $a; }"):                       "must not be empty or contain variables",
 		block("discovery kubernetes { locality_meta a; }"):                     `unknown directive "locality_meta"`,
+		block("discovery kubernetes { not_found on; }"):                        `it must be "keep" or "remove"`,
+		upstream("zone z; server web discovery=consul ip_family=4;"):           `invalid parameter "ip_family=4"`,
+		upstream("server 10.0.0.1 ip_family=ipv4;"):                            `requires the "discovery" parameter`,
 		block("locality 'a b';"):                                               "invalid value",
 		upstream("zone z; server web discovery=nomad;"):                        `unknown discovery provider "nomad"`,
 		upstream("server web discovery=consul;"):                               `requires a "zone" directive`,

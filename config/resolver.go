@@ -127,7 +127,11 @@ type Query struct {
 	Resolver *Resolver     // DNS resolver to query; its name servers must be IP addresses, not host names
 	Timeout  time.Duration // time limit for one DNS query, across all name servers
 
-	Provider *DiscoveryProvider // discovery provider to query instead of DNS; set if Discovery is set
+	// Provider is the discovery provider to query instead of DNS; it is set if Discovery is set. Resolver is then optional, and
+	// resolves the host names that the provider returns.
+	Provider *DiscoveryProvider
+	// Stored holds the service's servers from an earlier process or another node. They are kept while the provider may be hiding them.
+	Stored []Record
 }
 
 // Record is an SRV record with the addresses of its target. A lookup without a service yields a single Record with only

@@ -3,9 +3,16 @@
 //
 // # Consul and Kubernetes
 //
-// [Registries] follows a service with Consul's blocking queries (consul.go), or by listing and watching Kubernetes
-// EndpointSlices (kubernetes.go). registry.go retries, limits the rate of updates, and keeps the last good set after a
-// failure. registryclient.go sends the requests and bounds the responses.
+// [Registries] follows services in both. The services of a provider share one client (registryclient.go), which bounds the
+// connections and the responses.
+//
+// consul.go queries one service, and consulacl.go decides whether instances are gone or only hidden from the token. A few
+// services have a blocking query each. For more, consulcatalog.go watches their datacenter and tells them when to query.
+//
+// kubernetes.go lists and watches the EndpointSlices of a namespace, and endpointslice.go selects a Service's endpoints.
+//
+// Both pass endpoints to registry.go, which resolves host names (hostname.go), limits the rate of updates, and keeps the last
+// good set after a failure.
 //
 // # DNS
 //

@@ -10,32 +10,31 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
-	"time"
-
-	"github.com/weir-lb/weir/config"
+	"sync"
 )
 
-// maxEndpointSliceEntries limits the sum of a Service's number of EndpointSlices and number of serving endpoints. It
-// exceeds maxEndpointsPerService because an endpoint can be in two slices.
-const maxEndpointSliceEntries = 3 * maxEndpointsPerService
+const (
+	serviceNameLabel = "kubernetes.io/service-name"
+	// endpointSlicePageSize is the number of EndpointSlices in one response of a list.
+	endpointSlicePageSize = 500
+)
 
-// endpointSlice is an EndpointSlice of discovery.k8s.io/v1.
-type endpointSlice struct {
-	Metadata struct{ Name, ResourceVersion string }
-	Ports    []struct {
-		Name string
-		Port int
-	}
-	Endpoints []struct {
-		Addresses  []string
-		Zone       string
-		Conditions struct {
-			Ready, Serving *bool // Kubernetes endpoint conditions; nil counts as true
-			Terminating    bool
-		}
-	}
+// errSelectorChanged ends the watch of a single Service when another one is needed.
+var errSelectorChanged = errors.New("the watch does not cover all Services")
+
+// kubernetesNamespace follows the watched Services of a namespace with one list and watch: of their EndpointSlices if there is
+// only one Service, or else of all EndpointSlices.
+type kubernetesNamespace struct {
+	registryScope
+	started signal // the first Service has been added
+
+	mu          sync.Mutex
+	watches     map[string]map[*registryWatch]bool // by the name of the Service
+	onlyService string                             // empty once there has been a second Service
+	restart     context.CancelCauseFunc            // ends the current list or watch
+	cache       *endpointSliceCache                // nil unless the watch is running
+	err         error                              // why it is not
 }
 
 // endpointSliceEvent is an event from a Kubernetes watch of EndpointSlices. Object is an EndpointSlice, or a Status if Type is
@@ -48,57 +47,137 @@ type endpointSliceEvent struct {
 	}
 }
 
-// endpointSliceCache is the local copy of a Service's EndpointSlices.
-type endpointSliceCache struct {
-	port                  string                 // Service port name or target port number
-	slices                map[string]endpointSet // by EndpointSlice name
-	numSlicesAndEndpoints int                    // number of EndpointSlices plus serving endpoints; at most maxEndpointSliceEntries
-	resourceVersion       string
+func (scope registryScope) startKubernetesNamespace(ctx context.Context) *kubernetesNamespace {
+	n := &kubernetesNamespace{registryScope: scope, started: newSignal()}
+	go func() {
+		if n.started.wait(ctx) {
+			n.retryWatch(ctx, n.follow, n.setError)
+		}
+	}()
+	return n
 }
 
-// watchKubernetes lists a Service's EndpointSlices and reports their changes until a request fails.
-func (w *registryWatch) watchKubernetes(ctx context.Context) error {
-	namespace, err := w.client.readTokenOrNameFile(w.provider.NamespaceFile)
+// add reports the endpoints of a Service to w until ctx is done.
+func (n *kubernetesNamespace) add(ctx context.Context, w *registryWatch) {
+	name := w.query.Host
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.watches == nil {
+		n.watches = map[string]map[*registryWatch]bool{}
+		n.onlyService = name
+		n.started.notify()
+	}
+	if n.onlyService != "" && n.onlyService != name {
+		n.onlyService = ""
+		if n.restart != nil {
+			n.restart(errSelectorChanged)
+		}
+	}
+	if n.watches[name] == nil {
+		n.watches[name] = map[*registryWatch]bool{}
+	}
+	n.watches[name][w] = true
+	if n.err != nil {
+		w.setError(n.err)
+	}
+	n.publish(name)
+	context.AfterFunc(ctx, func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		delete(n.watches[name], w)
+		if len(n.watches[name]) == 0 {
+			delete(n.watches, name)
+		}
+	})
+}
+
+// publish reports the endpoints of a Service to its watches, if the cache has them. n.mu must be held.
+func (n *kubernetesNamespace) publish(service string) {
+	if n.cache == nil || !n.cache.covers(service) {
+		return
+	}
+	for w := range n.watches[service] {
+		w.setEndpoints(n.cache.endpoints(service, w.query.Discovery))
+	}
+}
+
+// setError reports a failed request to all watches.
+func (n *kubernetesNamespace) setError(err error) {
+	if statusCode(err) == http.StatusUnauthorized {
+		n.client.transport.CloseIdleConnections() // a renewed client certificate needs a new connection
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.cache = nil
+	n.err = err
+	for _, watches := range n.watches {
+		for w := range watches {
+			w.setError(err)
+		}
+	}
+}
+
+// follow reports the changes of the Services until a request fails.
+func (n *kubernetesNamespace) follow(ctx context.Context) error {
+	namespace, err := n.client.readTokenOrNameFile(n.client.conf.NamespaceFile)
 	if err != nil {
 		return err
 	}
-	namespace = cmp.Or(w.Discovery.Namespace, namespace, "default")
-	path := "/apis/discovery.k8s.io/v1/namespaces/" + namespace + "/endpointslices"
+	path := "/apis/discovery.k8s.io/v1/namespaces/" + cmp.Or(n.name, namespace, "default") + "/endpointslices"
+	var limiter rateLimiter
 	for {
-		s := &endpointSliceCache{port: w.Discovery.Port, slices: map[string]endpointSet{}}
-		err := w.listEndpointSlices(ctx, path, s)
-		resumed := false
-		for err == nil {
-			if err = w.watchEndpointSlices(ctx, path, s); err == nil {
-				resumed = true
-				sleep(ctx, w.limiter.reserve())
-			}
+		resumed, err := n.listAndWatch(ctx, path, &limiter)
+		if errors.Is(err, errSelectorChanged) {
+			continue
 		}
 		// 410 Gone means that the resource version has expired. That is normal, unless it comes right after a list
 		// request.
-		if status, ok := errors.AsType[*statusError](err); !ok || status.Code != http.StatusGone {
+		if statusCode(err) != http.StatusGone {
 			return err
 		}
-		if delay := w.limiter.reserve(); delay > 0 && !resumed {
+		if delay := limiter.reserve(minPublishInterval); delay > 0 && !resumed {
 			return err
 		}
 	}
 }
 
-func (w *registryWatch) endpointSliceQuery() url.Values {
-	return url.Values{"labelSelector": {"kubernetes.io/service-name=" + w.Host}}
+// listAndWatch fills a new cache and keeps it up to date. resumed reports whether the server ended a watch normally before the error.
+func (n *kubernetesNamespace) listAndWatch(ctx context.Context, path string, limiter *rateLimiter) (resumed bool, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	n.mu.Lock()
+	cache := newEndpointSliceCache(n.onlyService)
+	n.restart = cancel
+	n.mu.Unlock()
+	err = n.list(ctx, path, cache)
+	for err == nil {
+		err = n.watch(ctx, path, cache)
+		if err == nil {
+			resumed = true
+			sleep(ctx, limiter.reserve(minPublishInterval))
+		}
+	}
+	return resumed, cmp.Or(context.Cause(ctx), err)
 }
 
-// listEndpointSlices fetches a Service's EndpointSlices from the Kubernetes API into s, page by page.
-func (w *registryWatch) listEndpointSlices(ctx context.Context, path string, s *endpointSliceCache) error {
-	query := w.endpointSliceQuery()
-	query.Set("limit", "500")
-	for range maxEndpointSliceEntries / 500 {
-		r, err := w.client.get(ctx, path, query, 0, 0)
+// query returns the parameters that select the cache's EndpointSlices.
+func (c *endpointSliceCache) query() url.Values {
+	if c.onlyService == "" {
+		return url.Values{"labelSelector": {serviceNameLabel}}
+	}
+	return url.Values{"labelSelector": {serviceNameLabel + "=" + c.onlyService}}
+}
+
+// list fetches the EndpointSlices into c, page by page.
+func (n *kubernetesNamespace) list(ctx context.Context, path string, c *endpointSliceCache) error {
+	query := c.query()
+	query.Set("limit", strconv.Itoa(endpointSlicePageSize))
+	for range c.maxEntries / endpointSlicePageSize {
+		r, err := n.client.get(ctx, path, query, 0, 0)
 		if err != nil {
 			return err
 		}
-		next, err := s.decodePage(r)
+		next, err := c.decodePage(r)
 		r.close()
 		if err != nil || next == "" {
 			return err
@@ -108,8 +187,8 @@ func (w *registryWatch) listEndpointSlices(ctx context.Context, path string, s *
 	return errors.New("the list of EndpointSlices has too many pages")
 }
 
-// decodePage adds one page of a list to s, and returns the token for the next page, if any.
-func (s *endpointSliceCache) decodePage(r *registryResponse) (next string, err error) {
+// decodePage adds one page of a list to c, and returns the token for the next page, if any.
+func (c *endpointSliceCache) decodePage(r *registryResponse) (next string, err error) {
 	var metadata struct{ ResourceVersion, Continue string }
 	err = r.decodeElements('{', func(name string) error {
 		switch name {
@@ -121,161 +200,92 @@ func (s *endpointSliceCache) decodePage(r *registryResponse) (next string, err e
 				if err := r.decode(&slice); err != nil {
 					return err
 				}
-				return s.put(&slice)
+				return c.put(&slice)
 			})
 		}
 		return r.decode(new(json.RawMessage))
 	})
-	if s.resourceVersion = metadata.ResourceVersion; err == nil && s.resourceVersion == "" {
-		err = errors.New("the response has no resourceVersion; check that the address is the Kubernetes API server")
+	if err != nil {
+		return "", err
 	}
-	return metadata.Continue, err
+	if metadata.ResourceVersion == "" {
+		return "", errors.New("the response has no resourceVersion; check that the address is the Kubernetes API server")
+	}
+	r.drain()
+	c.resourceVersion = metadata.ResourceVersion
+	return metadata.Continue, nil
 }
 
-// watchEndpointSlices publishes the endpoints in s, and then applies and publishes the watch events after s.resourceVersion. It
-// returns nil when the server ends the watch.
-func (w *registryWatch) watchEndpointSlices(ctx context.Context, path string, s *endpointSliceCache) error {
-	query := w.endpointSliceQuery()
+// watch puts c to use, and then applies and publishes the events after c.resourceVersion. It returns nil when the server ends
+// the watch.
+func (n *kubernetesNamespace) watch(ctx context.Context, path string, c *endpointSliceCache) error {
+	query := c.query()
 	maps.Copy(query, url.Values{
-		"watch": {"1"}, "resourceVersion": {s.resourceVersion}, "allowWatchBookmarks": {"true"}, "timeoutSeconds": {strconv.Itoa(int(longPollTimeout.Seconds()))},
+		"watch":               {"1"},
+		"resourceVersion":     {c.resourceVersion},
+		"allowWatchBookmarks": {"true"},
+		"timeoutSeconds":      {strconv.Itoa(int(longPollTimeout.Seconds()))},
 	})
-	r, err := w.client.get(ctx, path, query, 0, longPollTimeout)
+	r, err := n.client.get(ctx, path, query, 0, longPollTimeout)
 	if err != nil {
 		return err // publish nothing until the watch request succeeds: if RBAC allows list but not watch, the status would flap between success and error
 	}
 	defer r.close()
-	w.publishEndpoints(s.endpoints())
-	events, readErr := make(chan *endpointSliceEvent), error(nil)
-	go func() {
-		defer close(events)
-		for {
-			e := &endpointSliceEvent{}
-			if readErr = r.decode(e); readErr != nil {
-				return
-			}
-			select {
-			case events <- e:
-			case <-r.ctx.Done():
-				readErr = context.Cause(r.ctx)
-				return
-			}
-		}
-	}()
-	var reportDue <-chan time.Time // timer for the next publish; non-nil while s has unpublished changes
+	n.setCache(c)
 	for {
-		select {
-		case <-reportDue:
-			reportDue = nil
-			w.publishEndpoints(s.endpoints())
-		case e, ok := <-events:
-			if !ok && errors.Is(readErr, io.EOF) {
-				return nil // the server ended the watch; the next watch request publishes any pending changes
-			} else if !ok {
-				return readErr
-			}
-			if err := s.apply(e); err != nil {
-				return err
-			}
-			if reportDue == nil && e.Type != "BOOKMARK" {
-				reportDue = time.After(w.limiter.reserve())
-			}
+		var e endpointSliceEvent
+		err := r.decode(&e)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = n.apply(c, &e)
+		}
+		if err != nil {
+			return err
 		}
 	}
 }
 
-// apply updates s with an event.
-func (s *endpointSliceCache) apply(e *endpointSliceEvent) error {
+// setCache publishes the endpoints of all Services if c is a new cache.
+func (n *kubernetesNamespace) setCache(c *endpointSliceCache) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.cache == c {
+		return
+	}
+	n.cache = c
+	n.err = nil
+	for service := range n.watches {
+		n.publish(service)
+	}
+}
+
+// apply updates c with an event and publishes the result.
+func (n *kubernetesNamespace) apply(c *endpointSliceCache, e *endpointSliceEvent) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	slice := &e.Object.endpointSlice
-	s.resourceVersion = cmp.Or(slice.Metadata.ResourceVersion, s.resourceVersion)
+	c.resourceVersion = cmp.Or(string(slice.Metadata.ResourceVersion), c.resourceVersion)
+	oldService := c.serviceOf[slice.Metadata.Name]
 	switch e.Type {
 	case "ADDED", "MODIFIED":
-		return s.put(slice)
+		if err := c.put(slice); err != nil {
+			return err
+		}
 	case "DELETED":
-		s.remove(slice.Metadata.Name)
+		c.remove(slice.Metadata.Name)
 	case "BOOKMARK":
+		return nil
 	case "ERROR":
 		return &e.Object.statusError
 	default:
 		return fmt.Errorf("malformed response: unknown event type %.32q", e.Type)
 	}
-	return nil
-}
-
-func (s *endpointSliceCache) remove(name string) {
-	if old, ok := s.slices[name]; ok {
-		s.numSlicesAndEndpoints -= 1 + len(old.records)
-		delete(s.slices, name)
-	}
-}
-
-// put adds or replaces an EndpointSlice in the cache.
-func (s *endpointSliceCache) put(slice *endpointSlice) error {
-	name := slice.Metadata.Name
-	if name == "" || len(name) > 253 {
-		return errors.New("malformed response: an EndpointSlice has no valid name")
-	}
-	s.remove(name)
-	set := slice.endpoints(s.port)
-	s.slices[name] = set
-	if s.numSlicesAndEndpoints += 1 + len(set.records); s.numSlicesAndEndpoints > maxEndpointSliceEntries {
-		return errTooManyEndpoints
+	service := c.serviceOf[slice.Metadata.Name]
+	n.publish(service)
+	if oldService != service {
+		n.publish(oldService)
 	}
 	return nil
-}
-
-// endpoints returns the endpoints of the slice that are ready, or terminating but still serving.
-func (slice *endpointSlice) endpoints(portName string) (set endpointSet) {
-	if len(slice.Endpoints) == 0 {
-		return set
-	}
-	port, err := slice.findPort(portName)
-	if err != nil {
-		return endpointSet{err: err}
-	}
-	isTrue := func(condition *bool) bool { return condition == nil || *condition }
-	for _, e := range slice.Endpoints {
-		c := e.Conditions
-		if len(e.Addresses) > 0 && (c.Terminating && isTrue(c.Serving) || !c.Terminating && isTrue(c.Ready)) {
-			set.add(e.Addresses[0], port, config.Record{Weight: 1, Locality: e.Zone, Terminating: c.Terminating})
-		}
-	}
-	return set
-}
-
-// findPort returns the port with the given name or number, or the only port if want is empty.
-func (slice *endpointSlice) findPort(want string) (int, error) {
-	var known []string
-	for _, p := range slice.Ports {
-		number := strconv.Itoa(p.Port)
-		if want == "" && len(slice.Ports) == 1 || want != "" && (want == p.Name || want == number) {
-			return p.Port, nil
-		}
-		known = append(known, cmp.Or(p.Name, number))
-	}
-	known = known[:min(len(known), 10)]
-	if slices.Sort(known); want == "" {
-		return 0, fmt.Errorf(`the Service has several ports %.32q; select one with "port="`, known)
-	}
-	return 0, fmt.Errorf("the Service has no port %q, only %.32q", want, known)
-}
-
-// endpoints merges the endpoints of all EndpointSlices. A slice that lacks the wanted port is an error only if no other
-// slice has endpoints, because pods can have different ports during a rollout.
-func (s *endpointSliceCache) endpoints() (set endpointSet) {
-	if len(s.slices) == 0 { // no EndpointSlice means a wrong name or namespace: even a Service without pods has an empty one
-		return endpointSet{err: errors.New("the Service has no EndpointSlice; check its name and namespace")}
-	}
-	for _, name := range slices.Sorted(maps.Keys(s.slices)) {
-		slice := s.slices[name]
-		set = endpointSet{append(set.records, slice.records...), cmp.Or(set.warning, slice.warning), cmp.Or(set.err, slice.err)}
-	}
-	if len(set.records) > 0 {
-		set.err = nil
-	}
-	if !slices.ContainsFunc(set.records, func(r config.Record) bool { return !r.Terminating }) {
-		for i := range set.records { // no endpoint is ready, so fall back to the terminating ones, as kube-proxy does
-			set.records[i].Terminating = false
-		}
-	}
-	return set
 }

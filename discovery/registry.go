@@ -1,14 +1,16 @@
 package discovery
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // Limits on the work and memory that a service registry (Consul or Kubernetes) can cause.
@@ -27,138 +29,220 @@ const (
 	longPollTimeout = 30 * time.Second
 )
 
-var errTooManyEndpoints = fmt.Errorf("the service has more than %d endpoints", maxEndpointsPerService)
+// registryTask is the name of the background tasks that watch a registry.
+const registryTask = "service discovery"
+
+var (
+	errTooManyEndpoints = fmt.Errorf("the service has more than %d endpoints", maxEndpointsPerService)
+	errServiceNotFound  = errors.New(`the service is not registered, and "not_found keep" keeps its servers`)
+)
 
 // Registries is the Provider for service registries with an HTTP API: Consul and Kubernetes. It is safe for concurrent use
 // and outlives reloads.
 type Registries struct {
 	// ReadFile reads tokens and certificates.
 	ReadFile func(name string) ([]byte, error)
+	// Resolver resolves the host names of endpoints for queries that have a resolver.
+	Resolver *Resolver
+	// Tasks restarts a watch after a panic. It may be nil.
+	Tasks *task.Supervisor
 
-	dial    dialFunc // nil except in tests
-	watches watchTable[registryWatchKey]
+	dial           dialFunc        // nil except in tests
+	lookupNetIP    lookupNetIPFunc // nil except in tests
+	init           sync.Once
+	systemResolver *systemResolver
+	watches        watchTable[registryWatchKey]
+	clients        sharedTable[config.DiscoveryProvider, *registryClient]
+	datacenters    sharedTable[registryScope, *consulDatacenter]
+	namespaces     sharedTable[registryScope, *kubernetesNamespace]
 }
 
-// registryWatchKey identifies a Consul or Kubernetes watch by provider and service. Queries with equal keys share one
-// watch.
+// registryWatchKey identifies a Consul or Kubernetes watch. Queries with equal keys share one watch.
 type registryWatchKey struct {
 	provider config.DiscoveryProvider
-	config.Question
+	question config.Question
+	resolver watchKey
 }
 
-// registryWatch watches the endpoints of one Consul or Kubernetes service.
-type registryWatch struct {
-	registryWatchKey
-	client     *registryClient
-	publish    func(WatchUpdate)
-	lastUpdate WatchUpdate
-	limiter    publishRateLimiter
+// registryScope identifies a Consul datacenter or a Kubernetes namespace, whose services share their watch requests.
+type registryScope struct {
+	client *registryClient
+	tasks  *task.Supervisor
+	name   string // empty for the default one
 }
 
 // Watch implements Provider. q.Provider must be set.
 func (r *Registries) Watch(q config.Query, notify func(WatchUpdate)) (stop func()) {
-	key := registryWatchKey{*q.Provider, q.Question}
+	key := registryWatchKey{provider: *q.Provider, question: q.Question}
 	key.provider.Pos = config.Pos{} // leave the source position out of the key, so that a reload that only moves the discovery block keeps the watch
+	r.init.Do(func() { r.systemResolver = newSystemResolver(r.lookupNetIP, r.Tasks) })
+	var hostResolver Provider = r.systemResolver
+	if q.Resolver != nil {
+		key.resolver = newWatchKey("", config.Query{Resolver: q.Resolver, Timeout: q.Timeout})
+		hostResolver = r.Resolver
+	}
 	return r.watches.subscribe(key, notify, func(ctx context.Context, publish func(WatchUpdate)) {
-		w := &registryWatch{registryWatchKey: key, publish: publish}
-		for failures := 1; ; failures++ {
-			start := time.Now()
-			err := r.watchUntilError(ctx, w)
-			if ctx.Err() != nil {
-				return
-			}
-			w.reportFailure(err)
-			if time.Since(start) > 2*longPollTimeout { // reset the backoff only if the watch ran for a long time before it failed
-				failures = 1
-			}
-			sleep(ctx, retryDelay(min(failures, maxBackoffSteps)))
+		w := &registryWatch{query: q, changed: newSignal()}
+		w.hosts = hostTable{resolver: hostResolver, query: config.Query{Resolver: q.Resolver, Timeout: q.Timeout}, changed: w.changed}
+		client := r.clients.acquire(ctx, key.provider, func(ctx context.Context) *registryClient {
+			c := newRegistryClient(&key.provider, r.ReadFile, r.dial)
+			context.AfterFunc(ctx, c.transport.CloseIdleConnections)
+			return c
+		})
+		if key.provider.Kind == config.Consul {
+			scope := registryScope{client: client, tasks: r.Tasks, name: q.Discovery.Datacenter}
+			r.datacenters.acquire(ctx, scope, scope.startConsulDatacenter).add(ctx, w)
+		} else {
+			scope := registryScope{client: client, tasks: r.Tasks, name: q.Discovery.Namespace}
+			r.namespaces.acquire(ctx, scope, scope.startKubernetesNamespace).add(ctx, w)
 		}
+		defer w.hosts.watch(nil)
+		r.Tasks.Loop(ctx.Done(), registryTask, func() { w.run(ctx, publish) })
 	})
 }
 
-// watchUntilError publishes changes of the service until a request fails. Each call rereads the TLS certificates, so that a
-// retry uses renewed ones.
-func (r *Registries) watchUntilError(ctx context.Context, w *registryWatch) (err error) {
-	if w.client, err = newRegistryClient(&w.provider, r.ReadFile, r.dial); err != nil {
-		return err
+// retryWatch calls watch until ctx is done. After each failure it calls report and backs off.
+func (scope registryScope) retryWatch(ctx context.Context, watch func(context.Context) error, report func(error)) {
+	for failures := 1; ; failures++ {
+		start := time.Now()
+		err := scope.tasks.Run(registryTask, func() error { return watch(ctx) })
+		if ctx.Err() != nil {
+			return
+		}
+		report(err)
+		if time.Since(start) > 2*longPollTimeout { // reset the backoff only if the watch ran for a long time before it failed
+			failures = 1
+		}
+		sleep(ctx, retryDelay(min(failures, maxBackoffSteps)))
 	}
-	defer w.client.transport.CloseIdleConnections()
-	if w.provider.Kind == config.Consul {
-		return w.watchConsul(ctx)
-	}
-	return w.watchKubernetes(ctx)
 }
 
-// endpointSet holds a service's endpoints from Consul or Kubernetes, or the error of the lookup.
-type endpointSet struct {
-	records []config.Record // one record for each endpoint address
-	warning error           // non-fatal problem that may leave the records incomplete or stale
-	err     error           // why there is no result
+// registryWatch turns the endpoints of one Consul or Kubernetes service into updates.
+type registryWatch struct {
+	query   config.Query
+	changed signal
+
+	hosts      hostTable   // used only by run
+	lastUpdate WatchUpdate // used only by run
+
+	mu  sync.Mutex
+	set *endpointSet // the last good set, or nil
+	err error        // why set may be outdated
 }
 
-// add adds an endpoint to the set, or sets s.warning if the endpoint is not usable as an upstream server. An invalid
-// r.Locality is treated as empty.
-func (s *endpointSet) add(host string, port int, r config.Record) {
-	addr, err := netip.ParseAddr(host)
-	if err != nil || addr.Zone() != "" || addr.Unmap().IsUnspecified() || addr.IsMulticast() || port < 1 || port > 65535 {
-		s.warning = cmp.Or(s.warning, fmt.Errorf("ignoring instances without a valid IP address and port, such as %.64q port %d", host, port))
+// setEndpoints reports the result of a lookup. The caller must not modify s.endpoints afterward.
+func (w *registryWatch) setEndpoints(s endpointSet) {
+	if s.notFound && w.query.Provider.KeepNotFound {
+		s.err = errServiceNotFound
+	}
+	if s.err != nil {
+		w.setError(s.err)
 		return
 	}
-	if !config.IsLocalityName(r.Locality) {
-		r.Locality = ""
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	unchanged := w.set != nil && slices.Equal(w.set.endpoints, s.endpoints) && sameError(w.set.warning, s.warning)
+	if !unchanged || w.err != nil {
+		w.changed.notify()
 	}
-	r.Addrs, r.Port = []netip.Addr{addr.Unmap()}, uint16(port)
-	s.records = append(s.records, r)
+	w.set = &s
+	w.err = nil
 }
 
-// publishEndpoints publishes a set of endpoints, sorted and deduplicated so that all nodes get the same list.
-func (w *registryWatch) publishEndpoints(s endpointSet) {
-	byAddress := func(a, b config.Record) int {
-		return cmp.Or(a.Addrs[0].Compare(b.Addrs[0]), cmp.Compare(a.Port, b.Port))
+// setError reports a failed lookup. The last good endpoints stay.
+func (w *registryWatch) setError(err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !sameError(w.err, err) {
+		w.changed.notify()
 	}
-	slices.SortFunc(s.records, func(a, b config.Record) int {
-		if order := byAddress(a, b); order != 0 {
-			return order
+	w.err = err
+}
+
+// run publishes an update whenever the endpoints, the error or the addresses of a host name change, until ctx is done.
+func (w *registryWatch) run(ctx context.Context, publish func(WatchUpdate)) {
+	var limiter rateLimiter
+	for w.changed.wait(ctx) {
+		sleep(ctx, limiter.reserve(minPublishInterval))
+		w.changed.clear()
+		if w.updateResult() {
+			publish(w.lastUpdate)
 		}
-		switch { // Among endpoints with the same address only the first is kept, so sort terminating pods last: a new pod may reuse the address.
-		case a.Terminating == b.Terminating:
-			return cmp.Or(cmp.Compare(b.Weight, a.Weight), cmp.Compare(b.Locality, a.Locality))
-		case a.Terminating:
-			return 1
-		}
-		return -1
-	})
-	records := slices.CompactFunc(s.records, func(a, b config.Record) bool { return byAddress(a, b) == 0 })
-	switch {
-	case s.err != nil:
-		w.reportFailure(s.err)
-	case len(records) > maxEndpointsPerService:
-		w.reportFailure(errTooManyEndpoints)
-	case len(records) == 0 && s.warning != nil:
-		w.reportFailure(s.warning)
-	default:
-		if w.lastUpdate = (WatchUpdate{Records: records, NameNotFound: len(records) == 0, Err: s.warning}); s.warning != nil {
-			w.lastUpdate.Failure = PartialFailure
-		}
-		w.publish(w.lastUpdate)
 	}
 }
 
-// reportFailure publishes an error together with the last known endpoints.
-func (w *registryWatch) reportFailure(err error) {
-	w.lastUpdate.Err, w.lastUpdate.Failure = err, TotalFailure
-	w.publish(w.lastUpdate)
+// updateResult updates w.lastUpdate. It returns false if there is nothing to publish yet.
+func (w *registryWatch) updateResult() bool {
+	w.mu.Lock()
+	set, err := w.set, w.err
+	w.mu.Unlock()
+	if set != nil {
+		w.hosts.watch(set.endpoints)
+		update, pending := set.resolve(w.hosts.result, w.query.Discovery.IPFamily)
+		switch {
+		case pending && (len(update.Records) == 0 || !w.lastUpdate.IsResolved()): // do not drop servers that are about to be resolved
+			if err == nil {
+				return false
+			}
+		case update.Failure != TotalFailure:
+			w.lastUpdate = update
+		case err == nil:
+			err = update.Err
+		}
+	}
+	if err != nil {
+		w.lastUpdate.Err, w.lastUpdate.Failure = err, TotalFailure
+	}
+	return true
 }
 
-// publishRateLimiter is a token bucket of maxPublishBurst tokens that gains one per minPublishInterval. The zero value is full.
-type publishRateLimiter struct{ bucketFullAt time.Time }
+// storedEndpoints returns the endpoints that the service had before this watch began.
+func (w *registryWatch) storedEndpoints() (list []endpoint) {
+	for _, r := range w.query.Stored {
+		if i := slices.IndexFunc(r.Addrs, netip.Addr.IsValid); i >= 0 {
+			list = append(list, endpoint{host: r.Addrs[i].String(), port: int(r.Port), weight: r.Weight, locality: r.Locality})
+		}
+	}
+	return list
+}
 
-// reserve takes a token and returns how long to wait before using it.
-func (l *publishRateLimiter) reserve() time.Duration {
+// rateLimiter is a token bucket of maxPublishBurst tokens. The zero value is full.
+type rateLimiter struct{ bucketFullAt time.Time }
+
+// reserve takes a token that comes back after interval, and returns how long to wait before using it.
+func (l *rateLimiter) reserve(interval time.Duration) time.Duration {
 	now := time.Now()
 	if l.bucketFullAt.Before(now) {
 		l.bucketFullAt = now
 	}
-	l.bucketFullAt = l.bucketFullAt.Add(minPublishInterval)
-	return max(0, l.bucketFullAt.Sub(now)-maxPublishBurst*minPublishInterval)
+	l.bucketFullAt = l.bucketFullAt.Add(interval)
+	return max(0, l.bucketFullAt.Sub(now)-maxPublishBurst*interval)
+}
+
+// signal wakes one goroutine. Notifications that it has not received yet count as one.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+func (s signal) clear() {
+	select {
+	case <-s:
+	default:
+	}
+}
+
+// wait waits for a notification. It returns false if ctx is done.
+func (s signal) wait(ctx context.Context) bool {
+	select {
+	case <-s:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,15 +21,19 @@ import (
 	"github.com/weir-lb/weir/internal/testing/registry"
 )
 
-// registryFixture watches the service "web" on an HTTP server that it reaches through pipes, so that time can be fake.
+// registryFixture watches services on an HTTP server that it reaches through pipes, so that time can be fake.
 type registryFixture struct {
-	t     *testing.T
-	conns chan net.Conn
+	t          *testing.T
+	conns      chan net.Conn
+	dials      atomic.Int64
+	server     *http.Server
+	provider   *config.DiscoveryProvider
+	registries *Registries
 
 	mu       sync.Mutex
 	files    map[string]string
 	requests []string
-	updates  []WatchUpdate
+	updates  map[string][]WatchUpdate // by service
 }
 
 func (f *registryFixture) Accept() (net.Conn, error) {
@@ -57,17 +62,27 @@ func (f *registryFixture) readFile(name string) ([]byte, error) {
 	return nil, fs.ErrNotExist
 }
 
-// watchRegistry starts a watch. It must be called in a synctest bubble.
-func watchRegistry(t *testing.T, kind config.ProviderKind, selector config.ServiceSelector, h http.Handler) *registryFixture {
-	f := &registryFixture{t: t, conns: make(chan net.Conn), files: map[string]string{"token": "\ufefffirst\r\n", "namespace": "shop"}}
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// newRegistryFixture starts the server. It must be called in a synctest bubble.
+func newRegistryFixture(t *testing.T, kind config.ProviderKind, h http.Handler) *registryFixture {
+	f := &registryFixture{
+		t:       t,
+		conns:   make(chan net.Conn),
+		files:   map[string]string{"token": "\ufefffirst\r\n", "namespace": "shop"},
+		updates: map[string][]WatchUpdate{},
+		provider: &config.DiscoveryProvider{
+			Kind: kind, Address: "registry.test:80", Timeout: 10 * time.Second, TokenFile: "token", NamespaceFile: "namespace", LocalityMeta: "zone",
+		},
+	}
+	f.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f.mu.Lock()
 		f.requests = append(f.requests, r.Host+r.RequestURI)
 		f.mu.Unlock()
 		h.ServeHTTP(w, r)
 	})}
-	go server.Serve(f) //nolint:errcheck // it ends with the test
-	r := &Registries{ReadFile: f.readFile, dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	go f.server.Serve(f) //nolint:errcheck // it ends with the test
+	t.Cleanup(func() { f.server.Close() })
+	f.registries = &Registries{ReadFile: f.readFile, Resolver: New(), dial: func(context.Context, string, string) (net.Conn, error) {
+		f.dials.Add(1)
 		client, server := net.Pipe()
 		select {
 		case f.conns <- server:
@@ -76,35 +91,66 @@ func watchRegistry(t *testing.T, kind config.ProviderKind, selector config.Servi
 			return nil, net.ErrClosed
 		}
 	}}
-	selector.Provider = string(kind)
-	provider := &config.DiscoveryProvider{Kind: kind, Address: "registry.test:80", Timeout: 10 * time.Second, TokenFile: "token", NamespaceFile: "namespace", LocalityMeta: "zone"}
-	stop := r.Watch(config.Query{Question: config.Question{Host: "web", Discovery: selector}, Provider: provider}, func(u WatchUpdate) {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.updates = append(f.updates, u)
-	})
-	t.Cleanup(func() {
-		stop()
-		server.Close()
-	})
+	f.registries.lookupNetIP = f.lookupHost
 	return f
 }
 
-// after advances the fake time, and returns the updates and requests so far.
+// lookupHost replaces the system resolver. A file with the name of a host holds its addresses, or "fail".
+func (f *registryFixture) lookupHost(_ context.Context, _, host string) (addrs []netip.Addr, err error) {
+	text, err := f.readFile(host)
+	if err != nil || string(text) == "fail" {
+		return nil, &net.DNSError{IsNotFound: err != nil}
+	}
+	for addr := range strings.FieldsSeq(string(text)) {
+		addrs = append(addrs, netip.MustParseAddr(addr))
+	}
+	return addrs, nil
+}
+
+// watch starts a watch of the service q.Host.
+func (f *registryFixture) watch(q config.Query) {
+	q.Discovery.Provider, q.Provider = string(f.provider.Kind), f.provider
+	f.t.Cleanup(f.registries.Watch(q, func(u WatchUpdate) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.updates[q.Host] = append(f.updates[q.Host], u)
+	}))
+}
+
+func serviceQuery(name string) config.Query {
+	return config.Query{Question: config.Question{Host: name}}
+}
+
+// watchRegistry starts a watch of the service "web". It must be called in a synctest bubble.
+func watchRegistry(t *testing.T, kind config.ProviderKind, selector config.ServiceSelector, h http.Handler) *registryFixture {
+	f := newRegistryFixture(t, kind, h)
+	f.watch(config.Query{Question: config.Question{Host: "web", Discovery: selector}})
+	return f
+}
+
+// after advances the fake time, and returns the updates of "web" and all requests so far.
 func (f *registryFixture) after(d time.Duration) ([]WatchUpdate, []string) {
 	time.Sleep(d) // simulated time
 	synctest.Wait()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.updates), slices.Clone(f.requests)
+	return slices.Clone(f.updates["web"]), slices.Clone(f.requests)
 }
 
 // expect checks the last update after d. wantErr is a part of its error, or empty.
 func (f *registryFixture) expect(d time.Duration, want, wantErr string) {
 	f.t.Helper()
-	updates, _ := f.after(d)
+	f.after(d)
+	f.expectService("web", want, wantErr)
+}
+
+func (f *registryFixture) expectService(name, want, wantErr string) {
+	f.t.Helper()
+	f.mu.Lock()
+	updates := f.updates[name]
+	f.mu.Unlock()
 	if len(updates) == 0 {
-		f.t.Fatal("no update")
+		f.t.Fatal("no update of", name)
 	}
 	u := updates[len(updates)-1]
 	var list []string
@@ -126,7 +172,7 @@ func (f *registryFixture) expect(d time.Duration, want, wantErr string) {
 		got = "unknown"
 	}
 	if got != want || (u.Err == nil) != (wantErr == "") || (u.Failure == NoFailure) != (wantErr == "") || u.Err != nil && !strings.Contains(u.Err.Error(), wantErr) {
-		f.t.Errorf("got %q with failure %d, %v; want %q with error %q", got, u.Failure, u.Err, want, wantErr)
+		f.t.Fatalf("%s: got %q with failure %d, %v; want %q with error %q", name, got, u.Failure, u.Err, want, wantErr)
 	}
 }
 
@@ -251,15 +297,14 @@ func TestConsulInstances(t *testing.T) {
 			{"Service":{"Address":"10.0.0.4","Port":80},"Checks":[{"Status":"critical"},{"Status":"warning"}]}]`, "10.0.0.1:80*9 10.0.0.2:80*2", ""},
 		{"a,b", `[{"Service":{"Address":"10.0.0.1","Port":80,"Tags":["B","c","a"]}},{"Service":{"Address":"10.0.0.2","Port":80,"Tags":["a"]}}]`, "10.0.0.1:80", ""},
 		{"a", `[{"Service":{"Address":"10.0.0.1","Port":80}}]`, "", ""},
-		{"", `[{"Service":{"Address":"10.0.0.1","Port":80}},{"Service":{"Address":"10.0.0.1","Port":80}},{"Service":{"Address":"db.test","Port":80}}]`, "10.0.0.1:80", `such as "db.test" port 80`},
-		{"", `[{"Service":{"Address":"0.0.0.0","Port":80}},{"Service":{"Address":"10.0.0.1","Port":65616}}]`, "unknown", "without a valid IP address and port"},
-		{"a", `[{}]`, "unknown", "without a valid IP address and port"},
-		{"", `[]`, "unknown", "not registered in Consul, or the token may not read it"},
+		{"", `[{"Service":{"Address":"10.0.0.1","Port":80}},{"Service":{"Address":"10.0.0.1","Port":80}},{"Service":{"Address":"db.test","Port":80}}]`, "10.0.0.1:80", `cannot resolve the instance "db.test": 3: Host not found`},
+		{"", `[{"Service":{"Address":"0.0.0.0","Port":80}},{"Service":{"Address":"10.0.0.1","Port":65616}}]`, "", "without a valid address and port"},
+		{"a", `[{}]`, "unknown", "an instance has no address"},
 		{"", `[{"Service":{"Address":"10.0.0.1","Port":80}}`, "unknown", "incomplete response"},
 		{"", `[{"Service":{"Port":"80"}}]`, "unknown", "malformed response"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			watchRegistry(t, config.Consul, config.ServiceSelector{Tags: c.tags}, respondWith(200, c.body)).expect(0, c.want, c.wantErr)
+			watchRegistry(t, config.Consul, config.ServiceSelector{Tags: c.tags}, respondWith(200, c.body)).expect(time.Second, c.want, c.wantErr)
 		})
 	}
 }
@@ -268,8 +313,8 @@ func TestConsulInstances(t *testing.T) {
 func TestConsulIndex(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		indexes := make(chan string, 5)
-		for _, index := range []string{"7", "9", "3", "0", ""} {
+		indexes := make(chan string, 6)
+		for _, index := range []string{"7", "7", "9", "3", "0", ""} {
 			indexes <- index
 		}
 		f := watchRegistry(t, config.Consul, config.ServiceSelector{Datacenter: "dc2"}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -278,7 +323,7 @@ func TestConsulIndex(t *testing.T) {
 		}))
 		f.expect(minPublishInterval, "10.0.0.1:80", "no valid X-Consul-Index header")
 		_, requests := f.after(0)
-		if got := strings.ReplaceAll(strings.Join(requests, " "), "registry.test:80/v1/health/service/web?dc=dc2", "."); got != ". .&index=7&wait=30s .&index=9&wait=30s . .&index=1&wait=30s" {
+		if got := strings.ReplaceAll(strings.Join(requests, " "), "registry.test:80/v1/health/service/web?dc=dc2", "."); got != ".&stale= . .&index=7&wait=30s .&index=9&wait=30s . .&index=1&wait=30s" {
 			t.Error(got)
 		}
 	})
@@ -307,7 +352,10 @@ func TestKubernetesEndpoints(t *testing.T) {
 		{"http", []string{`{"metadata":{"name":"a"},"ports":null,"endpoints":null}`}, "", ""},
 		{"", []string{sliceJSON("a", "1", twoPorts, one)}, "unknown", `the Service has several ports ["http" "metrics"]; select one with "port="`},
 		{"web", []string{sliceJSON("a", "1", http80, one)}, "unknown", `the Service has no port "web", only ["http"]`},
-		{"", nil, "unknown", "the Service has no EndpointSlice"},
+		{"", nil, "", ""},
+		{"8080", []string{sliceJSON("a", "1", "", one)}, "10.0.0.1:8080", ""},
+		{"8080", []string{sliceJSON("a", "1", `{"name":"","port":null}`, one)}, "10.0.0.1:8080", ""},
+		{"http", []string{sliceJSON("a", "1", "", one)}, "unknown", `the Service has no ports; set "port=" to a number`},
 		{"", []string{"{}"}, "unknown", "an EndpointSlice has no valid name"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -369,6 +417,8 @@ func FuzzRegistryResponse(f *testing.F) {
 	slice := sliceJSON("a", "1", `{"port":80}`, `{"addresses":["10.0.0.1"],"zone":"a","conditions":{"terminating":true}}`)
 	f.Add(`[{"Node":{"Address":"10.0.0.1"},"Service":{"Port":80,"Tags":["a"],"Weights":{"Passing":2,"Warning":-1}},"Checks":[{"Status":"passing"}]}]`)
 	f.Add(`{"metadata":{"resourceVersion":"1"},"items":[` + slice + `]}`)
+	f.Add(`[{"Node":"a","CheckID":"b","Status":"passing","ServiceName":"web","ModifyIndex":7}]`)
+	f.Add(`{"consul":[],"web":["a","b"]}`)
 	f.Add(`{"type":"ADDED","object":` + slice + `}`)
 	f.Fuzz(func(t *testing.T, body string) {
 		response := func() *registryResponse {
@@ -376,20 +426,23 @@ func FuzzRegistryResponse(f *testing.F) {
 			r.decoder = json.NewDecoder(r)
 			return r
 		}
-		w := &registryWatch{publish: func(u WatchUpdate) {
+		check := func(set endpointSet) {
+			u, _ := set.resolve(func(string) *WatchUpdate { return nil }, "")
 			for i, r := range u.Records {
 				at := netip.AddrPortFrom(r.Addrs[0], r.Port)
-				if !at.IsValid() || r.Port == 0 || r.Weight == 0 || i > 0 && netip.AddrPortFrom(u.Records[i-1].Addrs[0], u.Records[i-1].Port).Compare(at) >= 0 {
+				if !at.IsValid() || r.Port == 0 || i > 0 && netip.AddrPortFrom(u.Records[i-1].Addrs[0], u.Records[i-1].Port).Compare(at) >= 0 {
 					t.Fatalf("%+v", u.Records)
 				}
 			}
-		}}
-		if set, err := w.decodeConsulInstances(response()); err == nil {
-			w.publishEndpoints(set)
 		}
-		s, e := &endpointSliceCache{slices: map[string]endpointSet{}}, &endpointSliceEvent{}
-		if _, err := s.decodePage(response()); err == nil || response().decode(e) == nil && s.apply(e) == nil {
-			w.publishEndpoints(s.endpoints())
+		if instances, err := decodeConsulInstances(response(), "", "zone"); err == nil {
+			check(endpointSet{endpoints: instances})
+		}
+		_, _ = decodeCheckDigests(response())
+		_, _ = decodeServiceDigests(response())
+		c, e := newEndpointSliceCache("web"), &endpointSliceEvent{}
+		if _, err := c.decodePage(response()); err == nil || response().decode(e) == nil && new(kubernetesNamespace).apply(c, e) == nil {
+			check(c.endpoints("web", config.ServiceSelector{}))
 		}
 	})
 }

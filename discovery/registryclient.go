@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"time"
 
@@ -27,29 +28,80 @@ var errJSONValueTooLarge = fmt.Errorf("the discovery provider's response has an 
 
 type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// registryClient sends GET requests to a registry. It uses no HTTP proxy and follows no redirect, so that the token goes
-// only to the configured address.
+// maxConcurrentRequests limits the requests to a registry that are waiting for a connection or for the response headers, not
+// counting Consul's blocking queries.
+const maxConcurrentRequests = 4
+
+// registryClient sends the GET requests for all services of a provider. It uses no HTTP proxy and follows no redirect, so that
+// the token goes only to the configured address.
 type registryClient struct {
 	conf      *config.DiscoveryProvider
+	address   string // host:port
 	readFile  func(name string) ([]byte, error)
+	dial      dialFunc
 	transport *http.Transport
+	// requestSlots makes a burst of requests reuse connections. Without it, each would dial before the first one has learned
+	// that the server multiplexes.
+	requestSlots chan struct{}
 }
 
-func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]byte, error), dial dialFunc) (*registryClient, error) {
+func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]byte, error), dial dialFunc) *registryClient {
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: conf.Timeout}).DialContext
 	}
-	c := &registryClient{conf: conf, readFile: readFile}
-	tlsConfig, err := c.loadTLSConfig()
-	c.transport = &http.Transport{
-		DialContext: dial, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: conf.Timeout, MaxResponseHeaderBytes: 64 << 10, IdleConnTimeout: longPollTimeout,
+	c := &registryClient{
+		conf:         conf,
+		address:      providerAddress(conf),
+		readFile:     readFile,
+		dial:         dial,
+		requestSlots: make(chan struct{}, maxConcurrentRequests),
 	}
-	return c, err
+	c.transport = &http.Transport{
+		DialContext:            dial,
+		DialTLSContext:         c.dialTLS,
+		ForceAttemptHTTP2:      true,
+		HTTP2:                  &http.HTTP2Config{SendPingTimeout: longPollTimeout / 2, PingTimeout: conf.Timeout},
+		MaxIdleConnsPerHost:    maxConcurrentRequests + maxBlockingQueries,
+		IdleConnTimeout:        2 * longPollTimeout,
+		MaxResponseHeaderBytes: 64 << 10,
+	}
+	return c
+}
+
+// providerAddress returns the host and port of a provider. In a pod, the environment takes precedence over the DNS name of the
+// API server, which a pod in the host's network cannot resolve.
+func providerAddress(conf *config.DiscoveryProvider) string {
+	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
+	if !conf.InCluster() || host == "" {
+		return conf.Address
+	}
+	return net.JoinHostPort(host, cmp.Or(port, "443"))
+}
+
+// dialTLS reads the certificates for each connection, so that it uses renewed ones.
+func (c *registryClient) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
+	conf, err := c.loadTLSConfig()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.conf.Timeout)
+	defer cancel()
+	plain, err := c.dial(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	conn := tls.Client(plain, conf)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = plain.Close() // the handshake error is the one to report
+		return nil, err
+	}
+	return conn, nil
 }
 
 // CheckCredentialFiles returns an error if a provider's token or certificates cannot be used. It sends no request.
 func (r *Registries) CheckCredentialFiles(conf *config.DiscoveryProvider) error {
-	c, err := newRegistryClient(conf, r.ReadFile, nil)
+	c := newRegistryClient(conf, r.ReadFile, nil)
+	_, err := c.loadTLSConfig()
 	if err == nil {
 		_, err = c.readTokenOrNameFile(conf.TokenFile)
 	}
@@ -57,7 +109,8 @@ func (r *Registries) CheckCredentialFiles(conf *config.DiscoveryProvider) error 
 }
 
 func (c *registryClient) loadTLSConfig() (*tls.Config, error) {
-	conf := &tls.Config{ServerName: c.conf.ServerName}
+	host, _, _ := net.SplitHostPort(c.address) // an invalid address fails when it is dialed
+	conf := &tls.Config{ServerName: cmp.Or(c.conf.ServerName, host), NextProtos: []string{"h2", "http/1.1"}}
 	if name := c.conf.TrustedCertificate; name != "" {
 		text, err := c.readText(name)
 		if err != nil {
@@ -115,24 +168,29 @@ func (e *statusError) Error() string {
 	return text
 }
 
+// statusCode returns the code of a statusError, or 0 for any other error.
+func statusCode(err error) int {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return e.Code
+	}
+	return 0
+}
+
 // registryResponse is a response with status 200 whose body is JSON.
 type registryResponse struct {
 	header             http.Header
+	token              string // the token of the request
 	decoder            *json.Decoder
 	body               io.Reader
-	jsonValueBytesLeft int // bytes that may still be read for the JSON value being decoded
+	readErr            error // the last error of body
+	jsonValueBytesLeft int   // bytes that may still be read for the JSON value being decoded
+	elements           int   // the number of elements that decodeElements has reached
 	ctx                context.Context
 	close              func()
 }
 
-// get sends a request. The headers must arrive within headerWait and the whole response within bodyWait, each plus the
-// configured timeout. The caller must close the response.
-func (c *registryClient) get(ctx context.Context, path string, query url.Values, headerWait, bodyWait time.Duration) (*registryResponse, error) {
-	token, err := c.readTokenOrNameFile(c.conf.TokenFile) // read for each request, because tokens rotate
-	if err != nil {
-		return nil, err
-	}
-	target := &url.URL{Scheme: "http", Host: c.conf.Address, Path: path, RawQuery: query.Encode()}
+func (c *registryClient) newRequest(path string, query url.Values, token string) *http.Request {
+	target := &url.URL{Scheme: "http", Host: c.address, Path: path, RawQuery: query.Encode()}
 	if c.conf.TLS {
 		target.Scheme = "https"
 	}
@@ -144,21 +202,45 @@ func (c *registryClient) get(ctx context.Context, path string, query url.Values,
 	default:
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
+	return req
+}
+
+// roundTrip sends a request. Unless it is a blocking query, it first waits for one of the requestSlots.
+func (c *registryClient) roundTrip(req *http.Request, blocking bool) (*http.Response, error) {
+	if !blocking {
+		select {
+		case c.requestSlots <- struct{}{}:
+			defer func() { <-c.requestSlots }()
+		case <-req.Context().Done():
+			return nil, req.Context().Err()
+		}
+	}
+	return c.transport.RoundTrip(req)
+}
+
+// get sends a request. The headers must arrive within headerWait and the whole response within bodyWait, each plus the
+// configured timeout. The caller must close the response.
+func (c *registryClient) get(ctx context.Context, path string, query url.Values, headerWait, bodyWait time.Duration) (*registryResponse, error) {
+	token, err := c.readTokenOrNameFile(c.conf.TokenFile) // read for each request, because tokens rotate
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	start := time.Now()
-	deadline := time.AfterFunc(headerWait+c.conf.Timeout, func() { cancel(fmt.Errorf("request to %s timed out", c.conf.Address)) })
-	resp, err := c.transport.RoundTrip(req.WithContext(ctx))
+	deadline := time.AfterFunc(headerWait+c.conf.Timeout, func() { cancel(fmt.Errorf("request to %s timed out", c.address)) })
+	resp, err := c.roundTrip(c.newRequest(path, query, token).WithContext(ctx), headerWait > 0)
 	if err != nil {
 		deadline.Stop()
 		defer cancel(nil)
-		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("request to %s failed: %w", c.conf.Address, withoutSocketAddresses(err)))
+		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("request to %s failed: %w", c.address, withoutSocketAddresses(err)))
 	}
 	deadline.Reset(bodyWait + c.conf.Timeout - time.Since(start))
-	r := &registryResponse{header: resp.Header, body: resp.Body, jsonValueBytesLeft: maxJSONValueSize, ctx: ctx, close: func() {
+	r := &registryResponse{header: resp.Header, token: token, body: resp.Body, jsonValueBytesLeft: maxJSONValueSize, ctx: ctx}
+	r.close = func() {
 		deadline.Stop()
 		_ = resp.Body.Close() // a Close error does not matter for a response body
 		cancel(nil)
-	}}
+	}
 	r.decoder = json.NewDecoder(r)
 	if resp.StatusCode == http.StatusOK {
 		return r, nil
@@ -188,7 +270,13 @@ func (r *registryResponse) Read(p []byte) (int, error) {
 	}
 	n, err := r.body.Read(p[:min(len(p), r.jsonValueBytesLeft)])
 	r.jsonValueBytesLeft -= n
+	r.readErr = err
 	return n, err
+}
+
+// drain reads the little that follows the last JSON value, so that the connection can be reused.
+func (r *registryResponse) drain() {
+	_, _ = io.CopyN(io.Discard, r.body, 4<<10) // after an error, the connection is just not reused
 }
 
 // decode decodes the next JSON value. The error wraps io.EOF if the response ended before it.
@@ -211,6 +299,7 @@ func (r *registryResponse) decodeElements(open json.Delim, each func(name string
 			}
 		}
 		name, _ := token.(string)
+		r.elements++
 		if err := each(name); err != nil {
 			return err
 		}
@@ -223,13 +312,26 @@ func (r *registryResponse) decodeElements(open json.Delim, each func(name string
 
 // describeReadError explains an error from reading the response.
 func (r *registryResponse) describeReadError(err error) error {
-	switch _, isNetwork := errors.AsType[*net.OpError](err); {
+	switch {
 	case err == nil, errors.Is(err, errJSONValueTooLarge):
 		return err
 	case r.ctx.Err() != nil:
 		return context.Cause(r.ctx)
-	case isNetwork, errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+	case errors.Is(err, r.readErr), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("incomplete response: %w", withoutSocketAddresses(err))
 	}
 	return fmt.Errorf("malformed response: %.200s", err)
+}
+
+// maxNameLength is the length of the longest DNS name, and of the longest name of a Kubernetes object.
+const maxNameLength = 253
+
+// boundedString is a JSON string that stays in memory after its response. One that is too long for any name is cut off, but
+// remains too long.
+type boundedString string
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (s *boundedString) UnmarshalText(text []byte) error {
+	*s = boundedString(text[:min(len(text), maxNameLength+2)]) // one for a trailing dot, and one too many
+	return nil
 }

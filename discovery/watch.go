@@ -24,6 +24,10 @@ type watchKey struct {
 	keepRecordsOnNotFound bool
 }
 
+func newWatchKey(name string, q config.Query) watchKey {
+	return watchKey{cacheKey: newCacheKey(name, q.Resolver), service: q.Service, timeout: q.Timeout, keepRecordsOnNotFound: q.Resolver.KeepNotFound}
+}
+
 // watcher periodically resolves one name. Only its own goroutine uses it.
 type watcher struct {
 	resolver *Resolver
@@ -47,7 +51,7 @@ func (r *Resolver) Watch(q config.Query, notify func(WatchUpdate)) (stop func())
 		notify(WatchUpdate{NameNotFound: true, Err: errNotFound})
 		return func() {}
 	}
-	k := watchKey{cacheKey: newCacheKey(name, q.Resolver), service: q.Service, timeout: q.Timeout, keepRecordsOnNotFound: q.Resolver.KeepNotFound}
+	k := newWatchKey(name, q)
 	return r.watches.subscribe(k, notify, func(ctx context.Context, publish func(WatchUpdate)) {
 		w := &watcher{resolver: r, key: k, query: q, cache: watchCache{}, publish: publish}
 		for ctx.Err() == nil {

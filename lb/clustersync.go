@@ -72,10 +72,12 @@ func (p *PreparedConfig) SetDNSAnswer(key config.UpstreamKey, q config.Question,
 func (z *upstreamState) buildDNSQueries(conf *config.Config, key config.UpstreamKey, questions []config.Question) []DNSQuery {
 	var list []DNSQuery
 	for _, q := range questions {
+		query := config.Query{Question: q, Resolver: z.resolver, Timeout: z.resolverTimeout}
 		if !q.Discovery.IsZero() {
-			list = append(list, DNSQuery{key, config.Query{Question: q, Provider: conf.FindProvider(q.Discovery.Provider)}})
-		} else if z.resolver != nil {
-			list = append(list, DNSQuery{key, config.Query{Question: q, Resolver: z.resolver, Timeout: z.resolverTimeout}})
+			query.Provider = conf.FindProvider(q.Discovery.Provider)
+		}
+		if query.Provider != nil || query.Resolver != nil {
+			list = append(list, DNSQuery{key, query})
 		}
 	}
 	return list

@@ -27,6 +27,7 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	resolver := discovery.New()
 	resolver.SetTasks(o.Tasks)
 	syncer := statesync.New(resolver, o.Log)
+	syncer.ServiceRegistries.Tasks = o.Tasks
 	if o.ReadFile != nil {
 		syncer.ServiceRegistries.ReadFile = o.ReadFile
 	}

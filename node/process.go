@@ -33,9 +33,11 @@ func setMaxProcs(n int) {
 func incrementMaxProcs() { runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) }
 
 // preservedEnvVars returns the environment variables that are kept without an env directive: TZ as in nginx, the Go
-// runtime's, some of which it rereads, and WEIR_CONF for weir's subprocesses.
+// runtime's, some of which it rereads, WEIR_CONF for weir's subprocesses, and the address of the Kubernetes API server.
 func preservedEnvVars() []string {
-	return []string{"TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK", "WEIR_CONF"}
+	return []string{
+		"TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK", "WEIR_CONF", "KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT",
+	}
 }
 
 // buildEnvironment returns the environment that results from the env directives, as "NAME=value". Later directives win.

@@ -108,7 +108,11 @@ func (f *Syncer) applyLookupRoles() {
 	}
 	f.mu.Unlock()
 	for _, watch := range begin {
-		watch.stopLookups = f.providerOf(&watch.query).Watch(watch.query.Query, func(update discovery.WatchUpdate) { f.onLookupUpdate(watch, update) })
+		query := watch.query.Query
+		if query.Provider != nil {
+			query.Stored, _ = f.endpoints.get(dnsQueryOf(watch.query))
+		}
+		watch.stopLookups = f.providerOf(&watch.query).Watch(query, func(update discovery.WatchUpdate) { f.onLookupUpdate(watch, update) })
 	}
 	for _, watch := range end {
 		watch.stopLookups()

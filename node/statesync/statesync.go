@@ -75,7 +75,8 @@ type Syncer struct {
 // New returns a Syncer. Until Attach connects it to a cluster, it only resolves DNS names.
 func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 	return &Syncer{
-		ServiceRegistries: discovery.Registries{ReadFile: os.ReadFile}, resolver: resolver, log: log, lookupErrors: map[state.DNSQuery]string{},
+		ServiceRegistries: discovery.Registries{ReadFile: os.ReadFile, Resolver: resolver},
+		resolver:          resolver, log: log, lookupErrors: map[state.DNSQuery]string{},
 		lastAppliedKeyvalState: &state.State{}, cancelStateFileImport: func() {}, startupSyncProgress: make(chan struct{}, 1),
 		peerIndex:   peerIndex{unknownPeerReports: map[uint64][]gossip.HealthReport{}},
 		configDrift: configDrift{configHashByNode: map[string][]byte{}, diffsByNode: map[string]string{}, fingerprintFetchFailed: map[string]bool{}},

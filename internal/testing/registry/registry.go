@@ -1,171 +1,136 @@
-// Package registry is a fake service registry for tests. It serves one service through both the Consul health API and the
-// Kubernetes EndpointSlice API, whatever name a client asks for.
+// Package registry is a fake service registry for tests. It serves the same services through Consul's HTTP API and the Kubernetes
+// EndpointSlice API. cluster-test/registry_programs_test.go checks weir against the real programs.
 package registry
 
 import (
-	"cmp"
-	"encoding/json"
-	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 )
 
-// Endpoint is an instance of the service.
+// Endpoint is an instance of a service.
 type Endpoint struct {
 	Addr        netip.AddrPort
+	Host        string // if set, the registry has this name in place of the IP address
 	Zone        string
+	Node        string // the Consul node, or the name of the pod
 	NotReady    bool
 	Terminating bool // the pod is shutting down; the Consul API reports the instance as critical
+	Unchecked   bool // the instance has no health check in Consul
+}
+
+func (e *Endpoint) host() string {
+	if e.Host != "" {
+		return e.Host
+	}
+	return e.Addr.Addr().String()
 }
 
 // Server is an http.Handler. The zero value has no endpoints and requires no token.
 type Server struct {
-	mu                    sync.Mutex
-	version               int
-	endpoints             []Endpoint
-	token                 string
-	customResponseHandler http.HandlerFunc
-	changed               chan struct{}
+	mu    sync.Mutex
+	state state
 }
 
-func (s *Server) update(change func()) {
+// state is the content of a Server at one version. Its slices and maps are never modified.
+type state struct {
+	version               int
+	changed               chan struct{}
+	anyService            service            // the answer for every name, as long as services is empty
+	services              map[string]service // by name
+	token                 string
+	consul                ConsulOptions
+	customResponseHandler http.HandlerFunc // if not nil, handles the request instead of the normal response
+}
+
+type service struct {
+	version   int // of the last change
+	endpoints []Endpoint
+	deleted   bool
+}
+
+// find returns the service with the given name.
+func (s *state) find(name string) service {
+	if found, ok := s.services[name]; ok {
+		return found
+	}
+	if len(s.services) == 0 {
+		return s.anyService
+	}
+	return service{deleted: true}
+}
+
+func (s *Server) update(change func(*state)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	change()
-	s.version++
-	if s.changed != nil {
-		close(s.changed)
+	s.state.version++
+	change(&s.state)
+	if s.state.changed != nil {
+		close(s.state.changed)
 	}
-	s.changed = make(chan struct{})
+	s.state.changed = make(chan struct{})
 }
 
-// SetEndpoints replaces the endpoints.
+// SetEndpoints replaces the endpoints of a server that has one service, whatever name a client asks for.
 func (s *Server) SetEndpoints(list ...Endpoint) {
-	s.update(func() { s.endpoints = slices.Clone(list) })
+	s.update(func(s *state) { s.anyService = service{version: s.version, endpoints: slices.Clone(list)} })
+}
+
+// SetService replaces the endpoints of one of several services.
+func (s *Server) SetService(name string, list ...Endpoint) {
+	s.putService(name, service{endpoints: slices.Clone(list)})
+}
+
+// DeleteService removes a service. Unlike a Kubernetes Service without endpoints, it then has no EndpointSlice.
+func (s *Server) DeleteService(name string) { s.putService(name, service{deleted: true}) }
+
+func (s *Server) putService(name string, value service) {
+	s.update(func(s *state) {
+		value.version = s.version
+		services := map[string]service{}
+		maps.Copy(services, s.services)
+		services[name] = value
+		s.services = services
+	})
 }
 
 // RequireToken makes the server reject later requests that lack this authentication token.
-func (s *Server) RequireToken(token string) { s.update(func() { s.token = token }) }
+func (s *Server) RequireToken(token string) { s.update(func(s *state) { s.token = token }) }
 
 // SetCustomResponseHandler ends the watch requests in progress and makes h handle all later requests. nil restores the normal
 // responses.
 func (s *Server) SetCustomResponseHandler(h http.HandlerFunc) {
-	s.update(func() { s.customResponseHandler = h })
+	s.update(func(s *state) { s.customResponseHandler = h })
 }
 
-// snapshot is the state of a Server at one version.
-type snapshot struct {
-	version               string
-	endpoints             []Endpoint
-	changed               <-chan struct{}
-	customResponseHandler http.HandlerFunc // if not nil, handles the request instead of the normal response
-}
-
-func (s *Server) snapshot(r *http.Request) snapshot {
+// snapshot returns the current state as it applies to a request.
+func (s *Server) snapshot(r *http.Request) state {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.changed == nil {
-		s.changed = make(chan struct{})
+	if s.state.changed == nil {
+		s.state.changed = make(chan struct{})
 	}
-	now := snapshot{strconv.Itoa(s.version + 1), s.endpoints, s.changed, s.customResponseHandler}
-	if s.token != "" && r.Header.Get("X-Consul-Token") != s.token && r.Header.Get("Authorization") != "Bearer "+s.token {
+	now := s.state
+	if now.token != "" && r.Header.Get("X-Consul-Token") != now.token && r.Header.Get("Authorization") != "Bearer "+now.token {
 		now.customResponseHandler = func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "token rejected", http.StatusForbidden) }
 	}
 	return now
 }
 
-// waitForChange blocks until the server's state changes from now and returns the new state, or false if the client disconnects
-// first.
-func (s *Server) waitForChange(r *http.Request, now snapshot) (snapshot, bool) {
-	select {
-	case <-now.changed:
-		return s.snapshot(r), true
-	case <-r.Context().Done():
-		return now, false
-	}
-}
-
 // Object is a JSON object.
 type Object = map[string]any
 
-// ServeHTTP serves Consul blocking queries and Kubernetes list and watch requests.
+// ServeHTTP serves Consul's queries and Kubernetes list and watch requests.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	now, query, out := s.snapshot(r), r.URL.Query(), json.NewEncoder(w)
-	if now.customResponseHandler == nil && query.Get("index") == now.version {
-		now, _ = s.waitForChange(r, now)
-	}
-	switch {
+	switch now := s.snapshot(r); {
 	case now.customResponseHandler != nil:
 		now.customResponseHandler(w, r)
-	case strings.HasPrefix(r.URL.Path, "/v1/health/service/"):
-		w.Header().Set("X-Consul-Index", now.version)
-		_ = out.Encode(consulInstances(now.endpoints))
-	case !query.Has("watch"):
-		_ = out.Encode(Object{"metadata": Object{"resourceVersion": now.version}, "items": endpointSlices(now)})
-	case query.Get("resourceVersion") != now.version: // old resource versions are not stored, so watching from one returns 410 Gone
-		_ = out.Encode(Object{"type": "ERROR", "object": Object{"code": http.StatusGone, "message": "too old resource version"}})
+	case strings.HasPrefix(r.URL.Path, "/v1/"):
+		s.serveConsul(w, r, now)
 	default:
-		for ok := true; ok && now.customResponseHandler == nil; {
-			w.(http.Flusher).Flush()
-			before := endpointSlices(now)
-			now, ok = s.waitForChange(r, now)
-			after := endpointSlices(now)
-			for _, slice := range after {
-				_ = out.Encode(Object{"type": "MODIFIED", "object": slice})
-			}
-			for _, slice := range before[min(len(after), len(before)):] {
-				_ = out.Encode(Object{"type": "DELETED", "object": slice})
-			}
-		}
-	}
-}
-
-func consulInstances(endpoints []Endpoint) []Object {
-	list := []Object{}
-	for _, e := range endpoints {
-		status := "passing"
-		if e.NotReady || e.Terminating {
-			status = "critical"
-		}
-		list = append(list, Object{
-			"Service": Object{"Address": e.Addr.Addr(), "Port": e.Addr.Port(), "Meta": Object{"zone": e.Zone}},
-			"Checks":  []Object{{"Status": status}},
-		})
-	}
-	return list
-}
-
-// endpointSlices returns one Kubernetes EndpointSlice for each port number, or a single empty one.
-func endpointSlices(now snapshot) (list []Object) {
-	rest := slices.SortedStableFunc(slices.Values(now.endpoints), func(a, b Endpoint) int { return cmp.Compare(a.Addr.Port(), b.Addr.Port()) })
-	for len(rest) > 0 || len(list) == 0 {
-		n := 0
-		for n < len(rest) && rest[n].Addr.Port() == rest[0].Addr.Port() {
-			n++
-		}
-		slice := EndpointSlice("app", fmt.Sprint("app-", len(list)), rest[:n])
-		slice["metadata"].(Object)["resourceVersion"] = now.version
-		list, rest = append(list, slice), rest[n:]
-	}
-	return list
-}
-
-// EndpointSlice returns the Kubernetes object for IPv4 endpoints that all have the same port, which it names "http".
-func EndpointSlice(service, name string, endpoints []Endpoint) Object {
-	var list, ports []Object
-	for _, e := range endpoints {
-		ports = []Object{{"name": "http", "port": e.Addr.Port()}}
-		list = append(list, Object{
-			"addresses": []netip.Addr{e.Addr.Addr()}, "zone": e.Zone,
-			"conditions": Object{"ready": !e.NotReady && !e.Terminating, "serving": !e.NotReady, "terminating": e.Terminating},
-		})
-	}
-	return Object{
-		"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4", "ports": ports, "endpoints": list,
-		"metadata": Object{"name": name, "labels": Object{"kubernetes.io/service-name": service}},
+		s.serveKubernetes(w, r, now)
 	}
 }
