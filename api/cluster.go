@@ -30,7 +30,7 @@ func clusterEndpoints() []endpoint {
 		{path: "", get: listClusterEndpoints, endpointDoc: doc("List the endpoints", []string{})},
 		{path: "openapi", get: openAPIDocument, endpointDoc: doc("Get this OpenAPI document", nil)},
 		{path: "health", get: withAdminService(getHealthSummary), endpointDoc: doc("Get the health summary of the cluster", admin.Health{})},
-		{path: "history", get: withAdminService(getMetricsHistory), endpointDoc: doc("Get time series of the last 24 hours", admin.TimeSeries{}, "range", "kind", "protocol", "name", "location", "by", "columns")},
+		{path: "history", get: withAdminService(getMetricsHistory), endpointDoc: doc("Get time series of the last 24 hours", admin.TimeSeries{}, "range", "kind", "protocol", "name", "location", "by", "columns", "step")},
 		{path: "history/events", get: withAdminService(listHistoryEvents), endpointDoc: doc("List the events of the last 24 hours, newest first", admin.EventList{}, "range", "kind", "object", "limit")},
 		{path: "cluster", get: withAdminService(getClusterSummary), endpointDoc: doc("Get the cluster's leader, quorum and virtual IPs", clusterObject{})},
 		{path: "nodes", get: withAdminService(listNodes), endpointDoc: doc("List the nodes of the cluster", []nodeObject{})},

@@ -17,11 +17,11 @@ const defaultEventListLimit, maxEventListLimit = 200, 1000
 
 func getHealthSummary(c *apiCall) (any, error) { return c.admin.Health(c.r.Context()), nil }
 
-// timeRangeParam parses the query parameter "range" as a duration. It returns fallback if the parameter is absent.
-func (c *apiCall) timeRangeParam(fallback time.Duration) (time.Duration, error) {
-	length, err := time.ParseDuration(cmp.Or(c.r.URL.Query().Get("range"), fallback.String()))
+// durationParam parses a query parameter that is a length of time in the history. It returns fallback if the parameter is absent.
+func (c *apiCall) durationParam(name string, fallback time.Duration) (time.Duration, error) {
+	length, err := time.ParseDuration(cmp.Or(c.r.URL.Query().Get(name), fallback.String()))
 	if err != nil || length < time.Second || length > history.MaxRetention {
-		return 0, errorf(http.StatusBadRequest, "BadParameter", `query parameter "range" must be a duration from 1s to 24h, such as 5m`)
+		return 0, errorf(http.StatusBadRequest, "BadParameter", "query parameter %q must be a duration from 1s to 24h, such as 5m", name)
 	}
 	return length, nil
 }
@@ -35,14 +35,15 @@ func (c *apiCall) checkEnumParam(name string, values ...string) error {
 }
 
 func getMetricsHistory(c *apiCall) (any, error) {
-	length, err := c.timeRangeParam(5 * time.Minute)
-	err = cmp.Or(err, c.checkEnumParam("kind", "total", "server", "location", "upstream"), c.checkEnumParam("protocol", "http", "stream"), c.checkEnumParam("by", "node"))
+	length, err := c.durationParam("range", 5*time.Minute)
+	step, stepErr := c.durationParam("step", time.Second)
+	err = cmp.Or(err, stepErr, c.checkEnumParam("kind", "total", "server", "location", "upstream"), c.checkEnumParam("protocol", "http", "stream"), c.checkEnumParam("by", "node"))
 	if err != nil {
 		return nil, err
 	}
 	q := c.r.URL.Query()
 	key := stats.Key{Kind: cmp.Or(stats.SeriesKind(q.Get("kind")), stats.Total), Protocol: q.Get("protocol"), Name: q.Get("name"), Location: q.Get("location")}
-	out := c.admin.Series(c.r.Context(), admin.SeriesQuery{Range: length, Key: key, ByNode: q.Get("by") != ""})
+	out := c.admin.Series(c.r.Context(), admin.SeriesQuery{Range: length, Step: step, Key: key, ByNode: q.Get("by") != ""})
 	if q.Has("columns") {
 		for i := range out.Series {
 			filterSeriesColumns(&out.Series[i], strings.Split(q.Get("columns"), ","))
@@ -68,7 +69,7 @@ func filterSeriesColumns(s *admin.SeriesColumns, names []string) {
 }
 
 func listHistoryEvents(c *apiCall) (any, error) {
-	length, rangeErr := c.timeRangeParam(history.MaxRetention)
+	length, rangeErr := c.durationParam("range", history.MaxRetention)
 	limit, limitErr := c.limitQueryParam(defaultEventListLimit, maxEventListLimit)
 	if err := cmp.Or(rangeErr, limitErr, c.checkEnumParam("kind", history.EventKinds()...)); err != nil {
 		return nil, err

@@ -61,12 +61,14 @@ func (w routeMetricsWriter) writeMetricsOfKind(kind stats.SeriesKind, m routeMet
 		fmt.Fprintf(w, "%s{%s} %d\n", m.sentBytes.name, labels, c.Sent)
 	}
 	for labels, c := range w.metricFamily(kind, m.latency, "histogram") {
-		h, upTo := &c.Latency, uint64(0)
-		for i, bound := range stats.LatencyBounds {
-			upTo += h.Buckets[i]
+		buckets := c.Latency.Coarse()
+		var upTo uint64
+		for i, bound := range stats.CoarseBounds {
+			upTo += buckets[i]
 			fmt.Fprintf(w, "%s_bucket{%s,le=\"%g\"} %d\n", m.latency.name, labels, bound.Seconds(), upTo)
 		}
-		fmt.Fprintf(w, "%[1]s_bucket{%[2]s,le=\"+Inf\"} %[3]d\n%[1]s_sum{%[2]s} %[4]g\n%[1]s_count{%[2]s} %[3]d\n", m.latency.name, labels, h.Count(), float64(h.SumMicros)/1e6)
+		fmt.Fprintf(w, "%[1]s_bucket{%[2]s,le=\"+Inf\"} %[3]d\n%[1]s_sum{%[2]s} %[4]g\n%[1]s_count{%[2]s} %[3]d\n",
+			m.latency.name, labels, c.Latency.Count(), float64(c.LatencySumMicros)/1e6)
 	}
 }
 

@@ -100,16 +100,16 @@ func (s *canaryReleaseSet) active() map[canary.Plan]*canary.Split {
 func (s *canaryReleaseSet) stateCodec() upgradeStateCodec {
 	type savedRelease struct {
 		Plan    canary.Plan
-		Samples [2]canary.Sample
+		Samples [2]canary.CompactSample
 	}
 	byID := map[string]*canary.Split{}
 	for p, split := range s.active() {
 		byID[p.ID] = split
 	}
-	return newSingleValueStateCodec("release", byID, func(split *canary.Split) savedRelease { return savedRelease{split.Plan, split.Samples()} },
+	return newSingleValueStateCodec("release", byID, func(split *canary.Split) savedRelease { return savedRelease{split.Plan, split.Save()} },
 		func(split *canary.Split, v savedRelease) {
 			if v.Plan == split.Plan {
-				split.AddSamples(&v.Samples)
+				split.Load(&v.Samples)
 			}
 		})
 }

@@ -30,12 +30,13 @@ func twoSamples() (before, now topSample) {
 		m.setHealth(admin.HealthFromStatus(m.takenAt, m.Status, nil, m.upstreams))
 		node := admin.NewNodeActivity(m.Traffic, m.upstreams)
 		counts := stats.Counts{Classes: [6]uint64{2: 990 * n, 5: 10 * n}, FailedAttempts: 3 * n}
-		counts.Latency.Buckets[1], counts.Latency.Buckets[6] = 900*n, 100*n
+		counts.Latency.Record(400*time.Microsecond, 900*n)
+		counts.Latency.Record(20*time.Millisecond, 100*n)
 		for _, key := range []stats.Key{
 			{Kind: stats.Total, Protocol: "http"}, {Kind: stats.Upstream, Protocol: "http", Name: "app"},
 			{Kind: stats.Location, Protocol: "http", Name: "example.com:443", Location: "/api/"}, {Kind: stats.Server, Protocol: "stream", Name: "*:5432"},
 		} {
-			node.Series = append(node.Series, stats.Sample{Key: key, Counts: counts})
+			node.Series = append(node.Series, stats.Sample{Key: key, Counts: counts.Compact()})
 		}
 		node.Top = []stats.TopRow{
 			{TopKey: stats.TopKey{Client: "203.0.113.7"}, Requests: 900}, {TopKey: stats.TopKey{Client: "203.0.113.8"}, Requests: 9, Errors: 9},

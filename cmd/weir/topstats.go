@@ -75,18 +75,19 @@ type clusterCounterDelta struct {
 }
 
 func (d *clusterCounterDelta) addNodeDelta(before, now *admin.NodeActivity) {
-	oldSeries := map[stats.Key]*stats.Counts{}
+	oldSeries := map[stats.Key]*stats.CompactCounts{}
 	for i := range before.Series {
 		oldSeries[before.Series[i].Key] = &before.Series[i].Counts
 	}
 	for _, s := range now.Series {
+		counts := s.Counts.Expand()
 		if old := oldSeries[s.Key]; old != nil {
-			s.Counts.Sub(old)
+			counts.Sub(old.Expand())
 		}
 		if sum := d.countsByRoute[s.Key]; sum != nil {
-			s.Counts.Add(sum)
+			counts.Add(sum)
 		}
-		d.countsByRoute[s.Key] = &s.Counts
+		d.countsByRoute[s.Key] = counts
 	}
 	oldPeers := map[peerKey]admin.Peer{}
 	for _, p := range before.Peers {

@@ -132,8 +132,8 @@ func formatLatency(ms float64) string {
 	switch {
 	case ms == 0:
 		return "-"
-	case ms < 1:
-		return fmt.Sprintf("%.2f", ms)
+	case ms < 100: // fewer than three digits would add to the error of the estimate
+		return fmt.Sprintf("%.3g", ms)
 	}
 	return formatCompactNumber(ms)
 }

@@ -5,6 +5,8 @@ package canary
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-lb/weir/lb/stats"
 )
 
 // Side selects the stable or the canary upstream of a canary release.
@@ -73,12 +75,19 @@ func (s *Split) Samples() (both [2]Sample) {
 	return both
 }
 
-// AddSamples adds the stable and canary counts from the other process of a binary upgrade.
-func (s *Split) AddSamples(both *[2]Sample) {
+// Save returns the stable and canary counts for the other process of a binary upgrade.
+func (s *Split) Save() [2]CompactSample {
+	both := s.Samples()
+	return [2]CompactSample{both[Stable].Compact(), both[Canary].Compact()}
+}
+
+// Load adds the result of Save in the other process of a binary upgrade.
+func (s *Split) Load(both *[2]CompactSample) {
 	for side := range both {
 		c := &s.counters[side]
-		c.errors.Add(both[side].Errors)
-		for i, n := range both[side].Latency {
+		sample := both[side].Expand()
+		c.errors.Add(sample.Errors)
+		for i, n := range sample.Latency {
 			c.latency[i].Add(n)
 		}
 	}
@@ -87,7 +96,7 @@ func (s *Split) AddSamples(both *[2]Sample) {
 // Counters is a Sample that requests update concurrently, with one atomic addition each.
 type Counters struct {
 	errors  atomic.Uint64
-	latency [numLatencyBuckets]atomic.Uint64
+	latency [stats.NumBuckets]atomic.Uint64
 }
 
 // Record counts a failed request as an error, and a successful one in the latency histogram.
@@ -95,6 +104,6 @@ func (c *Counters) Record(failed bool, latency time.Duration) {
 	if failed {
 		c.errors.Add(1)
 	} else {
-		c.latency[bucketOf(latency)].Add(1)
+		c.latency[stats.BucketOf(latency)].Add(1)
 	}
 }

@@ -1,9 +1,9 @@
 package stats
 
-import "time"
+import "math"
 
-// Counts holds the cumulative request counters of one server, location or upstream, or of the total. The field names
-// are part of the upgrade and RPC formats (docs/internals/formats.md).
+// Counts holds the cumulative request counters of one server, location or upstream, or of the total. It takes 2 KB, so
+// anything that keeps many of them uses CompactCounts.
 type Counts struct {
 	// Classes counts finished requests by the first digit of the status that the client received. Index 0 is for
 	// statuses outside 100 to 599.
@@ -11,8 +11,9 @@ type Counts struct {
 	Received, Sent uint64 // bytes from and to clients
 	// FailedAttempts counts the upstream attempts that failed as max_fails defines it, whether or not a retry
 	// succeeded. It is set only for upstreams and totals.
-	FailedAttempts uint64
-	Latency        Histogram
+	FailedAttempts   uint64
+	LatencySumMicros uint64 // a time.Duration would overflow within weeks on a busy cluster
+	Latency          Histogram
 }
 
 // IsError reports whether a response status counts as an error in the statistics, that is, whether it is 5xx.
@@ -24,21 +25,29 @@ func (c *Counts) Requests() uint64 { return sum(c.Classes[:]) }
 // Errors returns the number of 5xx responses.
 func (c *Counts) Errors() uint64 { return c.Classes[5] }
 
+// IsZero reports whether nothing has been counted.
+func (c *Counts) IsZero() bool { return c.Requests() == 0 && c.FailedAttempts == 0 }
+
 // Add adds o to c.
-func (c *Counts) Add(o *Counts) { c.combine(o, func(a, b uint64) uint64 { return a + b }) }
+func (c *Counts) Add(o *Counts) {
+	c.combineCounters(o, func(a, b uint64) uint64 { return a + b })
+	c.Latency.Add(&o.Latency)
+}
 
 // Sub subtracts o from c. No counter goes below zero.
-func (c *Counts) Sub(o *Counts) { c.combine(o, func(a, b uint64) uint64 { return a - min(a, b) }) }
+func (c *Counts) Sub(o *Counts) {
+	c.combineCounters(o, func(a, b uint64) uint64 { return a - min(a, b) })
+	c.Latency.Sub(&o.Latency)
+}
 
-func (c *Counts) combine(o *Counts, f func(a, b uint64) uint64) {
+func (c *Counts) combineCounters(o *Counts, f func(a, b uint64) uint64) {
 	for i := range c.Classes {
 		c.Classes[i] = f(c.Classes[i], o.Classes[i])
 	}
-	for i := range c.Latency.Buckets {
-		c.Latency.Buckets[i] = f(c.Latency.Buckets[i], o.Latency.Buckets[i])
-	}
-	c.Received, c.Sent, c.FailedAttempts = f(c.Received, o.Received), f(c.Sent, o.Sent), f(c.FailedAttempts, o.FailedAttempts)
-	c.Latency.SumMicros = f(c.Latency.SumMicros, o.Latency.SumMicros)
+	c.Received = f(c.Received, o.Received)
+	c.Sent = f(c.Sent, o.Sent)
+	c.FailedAttempts = f(c.FailedAttempts, o.FailedAttempts)
+	c.LatencySumMicros = f(c.LatencySumMicros, o.LatencySumMicros)
 }
 
 func sum[T uint32 | uint64](list []T) (total uint64) {
@@ -48,43 +57,83 @@ func sum[T uint32 | uint64](list []T) (total uint64) {
 	return total
 }
 
-// LatencyBounds holds the inclusive upper bounds of the latency buckets.
-var LatencyBounds = [...]time.Duration{
-	250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond,
-	10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond,
-	500 * time.Millisecond, time.Second, 2500 * time.Millisecond, 5 * time.Second, 10 * time.Second, 30 * time.Second, time.Minute,
+// counters holds the fields of Counts other than the histogram.
+type counters struct {
+	classes          [6]uint64
+	received, sent   uint64
+	failedAttempts   uint64
+	latencySumMicros uint64
 }
 
-// Histogram is a latency distribution.
-type Histogram struct {
-	Buckets   [len(LatencyBounds) + 1]uint64 // samples per bucket, not cumulative; the last bucket has no upper bound
-	SumMicros uint64                         // sum of the latencies in microseconds; a time.Duration would overflow within weeks on a busy cluster
+// seriesCounts is the form in which a Series keeps its Counts: with only the range of buckets that has been used, which
+// is a third of them for latencies from 1 ms to 1 s.
+type seriesCounts struct {
+	counters
+	firstBucket int
+	buckets     []uint32
+	overflow    *Histogram // what did not fit in buckets, or nil
 }
 
-func latencyBucket(d time.Duration) (i int) {
-	for i < len(LatencyBounds) && d > LatencyBounds[i] {
-		i++
+// addCounts adds counters and the buckets of a Histogram to s. It allocates only if the range of buckets grows.
+func addCounts[T uint8 | uint64](s *seriesCounts, c *counters, buckets []T) {
+	for i, n := range c.classes {
+		s.classes[i] += n
 	}
-	return i
-}
-
-// Count returns the number of samples.
-func (h *Histogram) Count() uint64 { return sum(h.Buckets[:]) }
-
-// Quantile estimates the q-quantile by linear interpolation within its bucket, like histogram_quantile in Prometheus.
-// It returns 0 without samples, and at most the last of LatencyBounds.
-func (h *Histogram) Quantile(q float64) time.Duration {
-	rank := q * float64(h.Count())
-	if rank == 0 {
-		return 0
-	}
-	var lower time.Duration
-	for i, upper := range LatencyBounds {
-		n := float64(h.Buckets[i])
-		if rank <= n {
-			return lower + time.Duration(float64(upper-lower)*rank/n)
+	s.received += c.received
+	s.sent += c.sent
+	s.failedAttempts += c.failedAttempts
+	s.latencySumMicros += c.latencySumMicros
+	for i, n := range buckets {
+		if n > 0 {
+			s.addToBucket(i, uint64(n))
 		}
-		rank, lower = rank-n, upper
 	}
-	return lower
+}
+
+func (s *seriesCounts) addToBucket(bucket int, n uint64) {
+	s.include(bucket)
+	n += uint64(s.buckets[bucket-s.firstBucket])
+	if n > math.MaxUint32 {
+		if s.overflow == nil {
+			s.overflow = new(Histogram)
+		}
+		s.overflow[bucket] += n
+		n = 0
+	}
+	s.buckets[bucket-s.firstBucket] = uint32(n)
+}
+
+// bucketsPerAllocation is the step in which the range of a seriesCounts grows.
+const bucketsPerAllocation = 16
+
+// include extends the range of buckets so that it contains the given one.
+func (s *seriesCounts) include(bucket int) {
+	if bucket >= s.firstBucket && bucket < s.firstBucket+len(s.buckets) {
+		return
+	}
+	start := bucket - bucket%bucketsPerAllocation
+	if s.buckets == nil {
+		s.firstBucket = start
+	}
+	end := min(max(start+bucketsPerAllocation, s.firstBucket+len(s.buckets)), NumBuckets)
+	start = min(start, s.firstBucket)
+	buckets := make([]uint32, end-start)
+	copy(buckets[s.firstBucket-start:], s.buckets)
+	s.firstBucket = start
+	s.buckets = buckets
+}
+
+func (s *seriesCounts) expand() (c Counts) {
+	c.Classes = s.classes
+	c.Received = s.received
+	c.Sent = s.sent
+	c.FailedAttempts = s.failedAttempts
+	c.LatencySumMicros = s.latencySumMicros
+	if s.overflow != nil {
+		c.Latency = *s.overflow
+	}
+	for i, n := range s.buckets {
+		c.Latency[s.firstBucket+i] += uint64(n)
+	}
+	return c
 }

@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+	"time"
 )
 
-// The worst case: every shard exists, every location has had requests, and there has been an upgrade.
+// The worst case: every shard exists, every location has had requests of 1 ms to 10 s, and there has been an upgrade.
 func TestMemoryOf10000Locations(t *testing.T) {
 	heap := func() int64 {
 		var m runtime.MemStats
@@ -22,13 +23,15 @@ func TestMemoryOf10000Locations(t *testing.T) {
 	var list []*Series
 	for i := range 10_000 {
 		s := c.NewSeries(Key{Location, "http", "example.com:443", fmt.Sprint("/location/", i)}, nil)
-		s.Record(&RequestResult{Status: 200})
+		for latency := time.Millisecond; latency < 10*time.Second; latency += latency / 4 {
+			s.Record(&RequestResult{Status: 200, Latency: latency})
+		}
 		byKey[s.Key], list = s, append(list, s)
 	}
 	c.Export(list, true)
 	used := heap() - before
 	runtime.KeepAlive([]any{c, byKey, list})
-	if t.Logf("%.1f MB", float64(used)/1e6); used > 20e6 {
-		t.Errorf("got %d bytes, want at most 20 MB", used)
+	if t.Logf("%.1f MB", float64(used)/1e6); used > 25e6 {
+		t.Errorf("got %d bytes, want at most 25 MB", used)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"hash/maphash"
 	"iter"
+	"math"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -63,24 +64,8 @@ type Series struct {
 	nameHash       uint64
 
 	mu                 sync.Mutex
-	counts             *Counts // nil until the series has had traffic
-	countsAtLastExport *Counts // the part of counts that the other process of a binary upgrade already has, or nil
-}
-
-// addCounts adds counts to *to, which it allocates if necessary.
-func addCounts(to **Counts, counts *Counts) {
-	if *to == nil {
-		*to = new(Counts)
-	}
-	(*to).Add(counts)
-}
-
-// countsFlushedFromShards returns the counts that the per-CPU shards have flushed to s so far. s.mu must be held.
-func (s *Series) countsFlushedFromShards() Counts {
-	if s.counts == nil {
-		return Counts{}
-	}
-	return *s.counts
+	counts             seriesCounts   // what the shards have flushed so far
+	countsAtLastExport *CompactCounts // the part of counts that the other process of a binary upgrade already has, or nil
 }
 
 const (
@@ -101,13 +86,14 @@ type counterShard struct {
 
 type seriesCacheSlot struct {
 	series *Series // the series whose counts this cache slot holds; nil if the slot is free
-	counts Counts
+	counters
+	latency [NumBuckets]uint8 // the slot is flushed before a bucket overflows
 }
 
 func (s *seriesCacheSlot) flush() {
 	if to := s.series; to != nil {
 		to.mu.Lock()
-		addCounts(&to.counts, &s.counts)
+		addCounts(&to.counts, &s.counters, s.latency[:])
 		to.mu.Unlock()
 		*s = seriesCacheSlot{}
 	}
@@ -115,13 +101,13 @@ func (s *seriesCacheSlot) flush() {
 
 // countsOf returns this shard's unflushed counts for series s, first flushing any other series that occupies its cache
 // slot.
-func (h *counterShard) countsOf(s *Series) *Counts {
+func (h *counterShard) countsOf(s *Series) *seriesCacheSlot {
 	slot := &h.seriesCache[s.shardCacheSlot]
 	if slot.series != s {
 		slot.flush()
 		slot.series = s
 	}
-	return &slot.counts
+	return slot
 }
 
 // Collector gathers one load balancer's request statistics in per-CPU shards. It is safe for concurrent use.
@@ -189,19 +175,22 @@ type RequestResult struct {
 
 // Record counts a request for s, for its ancestors, and for the upstreams that it tried.
 func (s *Series) Record(r *RequestResult) {
-	class, bucket := r.Status/100, latencyBucket(r.Latency)
+	class, bucket := r.Status/100, BucketOf(r.Latency)
 	if class < 0 || class > 5 {
 		class = 0
 	}
 	h := s.collector.acquireShard()
 	count := func(to *Series) {
 		c := h.countsOf(to)
-		c.Classes[class]++
-		c.Received += uint64(r.BytesReceived)
-		c.Sent += uint64(r.BytesSent)
+		c.classes[class]++
+		c.received += uint64(r.BytesReceived)
+		c.sent += uint64(r.BytesSent)
 		if r.Latency >= 0 {
-			c.Latency.Buckets[bucket]++
-			c.Latency.SumMicros += uint64((r.Latency + time.Microsecond/2) / time.Microsecond)
+			c.latency[bucket]++
+			c.latencySumMicros += uint64((r.Latency + time.Microsecond/2) / time.Microsecond)
+		}
+		if c.latency[bucket] == math.MaxUint8 {
+			c.flush()
 		}
 	}
 	for to := s; to != nil; to = to.parent {
@@ -218,7 +207,7 @@ func (s *Series) Record(r *RequestResult) {
 func (s *Series) RecordFailedAttempt() {
 	h := s.collector.acquireShard()
 	for to := s; to != nil; to = to.parent {
-		h.countsOf(to).FailedAttempts++
+		h.countsOf(to).failedAttempts++
 	}
 	s.collector.releaseShard(h)
 }
@@ -237,7 +226,7 @@ func (c *Collector) ReadCounts(list []*Series) iter.Seq2[Key, Counts] {
 		c.flush()
 		for _, s := range list {
 			s.mu.Lock()
-			counts := s.countsFlushedFromShards()
+			counts := s.counts.expand()
 			s.mu.Unlock()
 			if !yield(s.Key, counts) {
 				return
@@ -249,7 +238,7 @@ func (c *Collector) ReadCounts(list []*Series) iter.Seq2[Key, Counts] {
 // Sample holds the counts of the statistics series that its key identifies.
 type Sample struct {
 	Key    Key
-	Counts Counts
+	Counts CompactCounts
 }
 
 // Export returns the counts of list for transfer between the old and new process of a binary upgrade: all of them, or
@@ -258,13 +247,14 @@ func (c *Collector) Export(list []*Series, all bool) (samples []Sample) {
 	c.flush()
 	for _, s := range list {
 		s.mu.Lock()
-		delta := s.countsFlushedFromShards()
+		counts := s.counts.expand()
+		delta := counts
 		if !all && s.countsAtLastExport != nil {
-			delta.Sub(s.countsAtLastExport)
+			delta.Sub(s.countsAtLastExport.Expand())
 		}
-		if delta != (Counts{}) {
-			s.countsAtLastExport = new(s.countsFlushedFromShards())
-			samples = append(samples, Sample{s.Key, delta})
+		if !delta.IsZero() {
+			s.countsAtLastExport = new(counts.Compact())
+			samples = append(samples, Sample{s.Key, delta.Compact()})
 		}
 		s.mu.Unlock()
 	}
@@ -273,11 +263,17 @@ func (c *Collector) Export(list []*Series, all bool) (samples []Sample) {
 
 // Import adds counts received from the other process of a binary upgrade to s, but not to its parent series. If shared
 // is true, they are recorded as already known to that process, so an incremental Export does not send them back.
-func (s *Series) Import(counts *Counts, shared bool) {
+func (s *Series) Import(compact *CompactCounts, shared bool) {
+	c := compact.Expand()
+	added := counters{classes: c.Classes, received: c.Received, sent: c.Sent, failedAttempts: c.FailedAttempts, latencySumMicros: c.LatencySumMicros}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	addCounts(&s.counts, counts)
-	if shared {
-		addCounts(&s.countsAtLastExport, counts)
+	addCounts(&s.counts, &added, c.Latency[:])
+	if !shared {
+		return
 	}
+	if s.countsAtLastExport != nil {
+		c.Add(s.countsAtLastExport.Expand())
+	}
+	s.countsAtLastExport = new(c.Compact())
 }

@@ -11,28 +11,6 @@ import (
 	"time"
 )
 
-func TestQuantile(t *testing.T) {
-	for _, c := range []struct {
-		samples []time.Duration
-		q       float64
-		want    time.Duration
-	}{
-		{nil, 0.5, 0},
-		{[]time.Duration{250 * time.Microsecond}, 0.5, 125 * time.Microsecond},
-		{[]time.Duration{600 * time.Microsecond, 700 * time.Microsecond}, 0.5, 750 * time.Microsecond},
-		{[]time.Duration{0, 0, 0, time.Second}, 1, time.Second},
-		{[]time.Duration{time.Hour}, 0.99, time.Minute},
-	} {
-		var h Histogram
-		for _, d := range c.samples {
-			h.Buckets[latencyBucket(d)]++
-		}
-		if got := h.Quantile(c.q); got != c.want {
-			t.Errorf("quantile %v of %v = %v, want %v", c.q, c.samples, got, c.want)
-		}
-	}
-}
-
 // There are more locations than slots, so that requests evict each other's counts while a reader flushes them.
 func TestConcurrentCountsAreExact(t *testing.T) {
 	const locations, workers, rounds = 3 * cacheSlotsPerKind, 8, 20
@@ -62,8 +40,9 @@ func TestConcurrentCountsAreExact(t *testing.T) {
 			n *= locations
 			failed = n
 		}
-		want := Counts{Classes: [6]uint64{5: n}, Received: n, Sent: 2 * n, FailedAttempts: failed, Latency: Histogram{SumMicros: 1000 * n}}
-		if want.Latency.Buckets[2] = n; got != want {
+		want := Counts{Classes: [6]uint64{5: n}, Received: n, Sent: 2 * n, FailedAttempts: failed, LatencySumMicros: 1000 * n}
+		want.Latency.Record(time.Millisecond, n)
+		if got != want {
 			t.Errorf("%v: got %+v, want %+v", key, got, want)
 		}
 	}

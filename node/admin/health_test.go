@@ -213,16 +213,16 @@ func TestMergeSeries(t *testing.T) {
 	t.Parallel()
 	end := noon.Add(2 * time.Second)
 	w, lists := history.NewWindow(end, time.Hour), [][]history.Series{}
-	for bucket, requests := range map[int]uint64{0: 90, 11: 10} {
+	for latency, requests := range map[time.Duration]uint64{time.Millisecond: 90, time.Second: 10} {
 		c := stats.Counts{Classes: [6]uint64{2: requests}}
-		c.Latency.Buckets[bucket] = requests
+		c.Latency.Record(latency, requests)
 		var h history.History
 		h.Record(noon, func(yield func(stats.Key, stats.Counts) bool) { yield(stats.Key{Kind: stats.Total}, c) })
-		lists = append(lists, h.Series(w, func(stats.Key) bool { return true }, 1))
+		lists = append(lists, h.Series(history.Query{Window: w, Histograms: true}, 1))
 	}
 	coverage := Coverage{Nodes: []string{"a", "b"}}
 	s := mergeSeries(w, end, lists, coverage, false).Series[0]
-	if got := fmt.Sprint(s.Total.Requests, s.Requests[358:], s.P50[358], *s.P50[359], *s.P95[359]); got != "100 [0 50] <nil> 0.139 750" {
+	if got := fmt.Sprint(s.Total.Requests, s.Requests[358:], s.P50[358], *s.P50[359], *s.P95[359]); got != "100 [0 50] <nil> 0.957 957" {
 		t.Errorf("got %s", got)
 	}
 	if got := mergeSeries(w, end, lists, coverage, true).Series; len(got) != 2 || got[1].Node != "b" || got[0].Total.Requests+got[1].Total.Requests != 100 {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"math"
 	"time"
 
 	"github.com/weir-lb/weir/lb"
@@ -45,7 +44,7 @@ type LatencyHistogram struct {
 	Percentiles
 }
 
-// Percentiles are estimated from a histogram. They are 0 without samples.
+// Percentiles are estimated from a stats.Histogram, to within 5%. They are 0 without samples.
 type Percentiles struct {
 	P50 float64 `json:"p50_ms"`
 	P95 float64 `json:"p95_ms"`
@@ -54,18 +53,16 @@ type Percentiles struct {
 
 // PercentilesOf returns the percentiles of h.
 func PercentilesOf(h *stats.Histogram) Percentiles {
-	return Percentiles{toMillis(h.Quantile(0.5)), toMillis(h.Quantile(0.95)), toMillis(h.Quantile(0.99))}
+	return Percentiles{stats.Milliseconds(h.Quantile(0.5)), stats.Milliseconds(h.Quantile(0.95)), stats.Milliseconds(h.Quantile(0.99))}
 }
-
-// toMillis converts d to milliseconds with three decimals.
-func toMillis(d time.Duration) float64 { return math.Round(d.Seconds()*1e6) / 1e3 }
 
 func newRouteStats(k stats.Key, c *stats.Counts) RouteStats {
 	n := &c.Classes
+	buckets := c.Latency.Coarse()
 	return RouteStats{
 		Key: k, Requests: c.Requests(), Errors: c.Errors(), FailedAttempts: c.FailedAttempts,
 		Responses: ResponseCounts{n[0], n[1], n[2], n[3], n[4], n[5]}, Received: c.Received, Sent: c.Sent,
-		Latency: LatencyHistogram{c.Latency.Buckets[:], float64(c.Latency.SumMicros) / 1e3, PercentilesOf(&c.Latency)},
+		Latency: LatencyHistogram{buckets[:], float64(c.LatencySumMicros) / 1e3, PercentilesOf(&c.Latency)},
 	}
 }
 

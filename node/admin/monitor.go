@@ -44,7 +44,7 @@ const (
 // The RPC methods of the monitor, with their request and response types.
 const (
 	rpcHealth        = "health-report"  // takes null, returns healthReport
-	rpcHistorySeries = "history-series" // takes seriesRequest, returns []history.Series
+	rpcHistorySeries = "history-series" // takes history.Query, returns []history.Series
 	rpcEvents        = "history-events" // takes EventQuery, returns []history.Event
 )
 

@@ -39,12 +39,12 @@ func (svc *Service) setUpCanaryReleases() {
 func (svc *Service) ReleaseController() *release.Controller { return svc.canaryController }
 
 func (svc *Service) recentTraffic(ctx context.Context, upstream string) (sum stats.Counts) {
-	q := seriesRequest{history.NewWindow(time.Now().Truncate(time.Second), canaryBaselinePeriod), stats.Key{Kind: stats.Upstream, Protocol: "http", Name: upstream}}
-	lists, _ := queryCluster(ctx, svc, rpcHistorySeries, q, func() []history.Series { return svc.localHistory(q) })
+	w := history.NewWindow(time.Now().Truncate(time.Second), canaryBaselinePeriod)
+	lists, _ := svc.queryHistories(ctx, w, stats.Key{Kind: stats.Upstream, Protocol: "http", Name: upstream})
 	for _, list := range lists {
 		for _, s := range list {
-			for _, counts := range s.CountsByStep(q.Window) {
-				sum.Add(&counts)
+			for _, counts := range s.CountsByStep(w) {
+				sum.Add(counts.Expand())
 			}
 		}
 	}

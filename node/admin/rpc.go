@@ -26,9 +26,9 @@ const (
 	rpcPeerHealthView = "views"    // returns PeerHealthView
 	rpcAPIGet         = "show"     // takes a URL path, returns APIResponse
 	rpcProcessStatus  = "process"  // takes UpgradeRequest or null, returns ProcessStatus
-	rpcRouteStats     = "routes"   // takes RouteQuery, returns []stats.Sample
+	rpcRouteStats     = "routes"   // takes sampleRequest, returns []stats.Sample
 	rpcTopRankings    = "top"      // returns []stats.TopRow
-	rpcNodeActivity   = "activity" // returns NodeActivity
+	rpcNodeActivity   = "activity" // takes sampleRequest, returns NodeActivity
 	rpcTraces         = "traces"   // takes TraceQuery, returns []TracedRequest
 )
 

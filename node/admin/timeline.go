@@ -17,7 +17,8 @@ import (
 // SeriesQuery selects time series from the history.
 type SeriesQuery struct {
 	Range  time.Duration
-	Key    stats.Key // selects the series; its empty fields match everything
+	Step   time.Duration // the time that a point covers; it is rounded up to a multiple of the history's resolution
+	Key    stats.Key     // selects the series; its empty fields match everything
 	ByNode bool
 }
 
@@ -56,12 +57,6 @@ type SeriesTotal struct {
 	P99            *float64 `json:"p99_ms"`
 }
 
-// seriesRequest is the request of rpcHistorySeries.
-type seriesRequest struct {
-	Window history.Window `json:"window"`
-	Key    stats.Key      `json:"key"`
-}
-
 const (
 	// maxSeries limits the number of series in a TimeSeries. Each node contributes up to twice as many, because its top
 	// series may differ from the cluster's.
@@ -71,43 +66,54 @@ const (
 	maxStatsRecordingLag = 200 * time.Millisecond
 )
 
-func (svc *Service) localHistory(r seriesRequest) []history.Series {
-	return svc.monitor.history.Series(r.Window, func(k stats.Key) bool {
-		want := r.Key
-		return k == stats.Key{Kind: cmp.Or(want.Kind, k.Kind), Protocol: cmp.Or(want.Protocol, k.Protocol), Name: cmp.Or(want.Name, k.Name), Location: cmp.Or(want.Location, k.Location)}
-	}, 2*maxSeries)
+func (svc *Service) localHistory(q history.Query) []history.Series {
+	return svc.monitor.history.Series(q, 2*maxSeries)
+}
+
+// queryHistories returns the time series of each node that match key, with their latency histograms.
+func (svc *Service) queryHistories(ctx context.Context, w history.Window, key stats.Key) ([][]history.Series, Coverage) {
+	return queryAllWithTimeout(ctx, svc.members(), func(ctx context.Context, n Node) (list []history.Series, err error) {
+		for {
+			q := history.Query{Window: w, Key: key, Histograms: true, Offset: len(list)}
+			page, err := newNodeQueryFunc(svc, rpcHistorySeries, q, func() []history.Series { return svc.localHistory(q) })(ctx, n)
+			list = append(list, page...)
+			if len(page) == 0 || !page[len(page)-1].More {
+				return list, err
+			}
+		}
+	})
 }
 
 // Series returns the matching time series that had requests in the queried period, from all nodes. Series with errors
 // come first, then the busiest.
 func (svc *Service) Series(ctx context.Context, q SeriesQuery) TimeSeries {
 	end := time.Now().Add(-maxStatsRecordingLag).Truncate(time.Second)
-	request := seriesRequest{history.NewWindow(end, q.Range), q.Key}
-	lists, coverage := queryCluster(ctx, svc, rpcHistorySeries, request, func() []history.Series { return svc.localHistory(request) })
-	return mergeSeries(request.Window, end, lists, coverage, q.ByNode)
+	w := history.NewWindow(end, q.Range)
+	w.PointLength = (q.Step + w.Step - 1).Truncate(w.Step)
+	lists, coverage := svc.queryHistories(ctx, w, q.Key)
+	return mergeSeries(w, end, lists, coverage, q.ByNode)
 }
 
 // mergeSeries combines the time series in lists, which has one element per node in coverage.Nodes. The last time step
 // of w lasts until end.
 func mergeSeries(w history.Window, end time.Time, lists [][]history.Series, coverage Coverage, byNode bool) TimeSeries {
-	out := TimeSeries{w.Start.UTC(), w.Step.Milliseconds(), w.Steps, coverage, []SeriesColumns{}}
-	totals := map[stats.Key]*stats.Counts{}
-	for _, s := range slices.Concat(lists...) {
-		totals[s.Key] = cmp.Or(totals[s.Key], &stats.Counts{})
-		for _, counts := range s.CountsByStep(w) {
-			totals[s.Key].Add(&counts)
-		}
+	start, length := w.PointStart(0), max(w.PointLength, w.Step)
+	pointOf := func(step int) int { return int(w.PointStart(step).Sub(start) / length) }
+	points := make([]stats.Counts, pointOf(w.Steps-1)+1)
+	seconds := make([]float64, len(points)) // the part of each point that lies in the window
+	for step := range w.Steps {
+		seconds[pointOf(step)] += min(w.Step, end.Sub(w.Start)-time.Duration(step)*w.Step).Seconds()
 	}
-	steps := make([]stats.Counts, w.Steps)
+	out := TimeSeries{Start: start.UTC(), StepMS: length.Milliseconds(), Points: len(points), Coverage: coverage, Series: []SeriesColumns{}}
 	flush := func(key stats.Key, node string) {
-		out.Series = append(out.Series, buildSeriesColumns(key, node, steps, w, end))
-		clear(steps)
+		out.Series = append(out.Series, buildSeriesColumns(key, node, points, seconds))
+		clear(points)
 	}
-	for _, key := range history.TopKeysByRelevance(totals, maxSeries) {
+	for _, key := range history.TopKeysByRelevance(w, slices.Concat(lists...), maxSeries) {
 		for n, list := range lists {
 			if i := slices.IndexFunc(list, func(s history.Series) bool { return s.Key == key }); i >= 0 {
 				for step, counts := range list[i].CountsByStep(w) {
-					steps[step].Add(&counts)
+					points[pointOf(step)].Add(counts.Expand())
 				}
 				if byNode {
 					flush(key, coverage.Nodes[n])
@@ -121,21 +127,22 @@ func mergeSeries(w history.Window, end time.Time, lists [][]history.Series, cove
 	return out
 }
 
-func buildSeriesColumns(key stats.Key, node string, steps []stats.Counts, w history.Window, end time.Time) SeriesColumns {
+func buildSeriesColumns(key stats.Key, node string, points []stats.Counts, seconds []float64) SeriesColumns {
 	s := SeriesColumns{Key: key, Node: node}
 	var sum stats.Counts
-	for i := range steps {
-		c := &steps[i]
+	for i := range points {
+		c := &points[i]
 		sum.Add(c)
-		seconds := min(w.Step, end.Sub(w.Start)-time.Duration(i)*w.Step).Seconds()
-		add := func(column *[]float64, n uint64) { *column = append(*column, roundTo3Decimals(float64(n)/seconds)) }
+		add := func(column *[]float64, n uint64) { *column = append(*column, roundTo3Decimals(float64(n)/seconds[i])) }
 		add(&s.Requests, c.Requests())
 		add(&s.Errors, c.Errors())
 		add(&s.Responses4xx, c.Classes[4])
 		add(&s.FailedAttempts, c.FailedAttempts)
 		add(&s.Received, c.Received)
 		add(&s.Sent, c.Sent)
-		s.P50, s.P95, s.P99 = append(s.P50, latencyPercentile(c, 50)), append(s.P95, latencyPercentile(c, 95)), append(s.P99, latencyPercentile(c, 99))
+		s.P50 = append(s.P50, latencyPercentile(c, 50))
+		s.P95 = append(s.P95, latencyPercentile(c, 95))
+		s.P99 = append(s.P99, latencyPercentile(c, 99))
 	}
 	s.Total = SeriesTotal{sum.Requests(), sum.Errors(), sum.FailedAttempts, latencyPercentile(&sum, 50), latencyPercentile(&sum, 95), latencyPercentile(&sum, 99)}
 	return s
@@ -143,10 +150,11 @@ func buildSeriesColumns(key stats.Key, node string, steps []stats.Counts, w hist
 
 // latencyPercentile returns a latency in milliseconds, or nil without samples.
 func latencyPercentile(c *stats.Counts, percent float64) *float64 {
-	if c.Latency.Count() == 0 {
+	latency := c.Latency.Quantile(percent / 100)
+	if latency == 0 {
 		return nil
 	}
-	return new(roundTo3Decimals(c.Latency.Quantile(percent/100).Seconds() * 1000))
+	return new(stats.Milliseconds(latency))
 }
 
 func roundTo3Decimals(x float64) float64 { return math.Round(x*1000) / 1000 }

@@ -1,8 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"maps"
+	"iter"
 	"slices"
 	"time"
 
@@ -14,8 +15,8 @@ const MaxTopListLen = 100
 
 // RouteQuery selects the series of Service.Routes. Empty fields match everything.
 type RouteQuery struct {
-	Kind stats.SeriesKind `json:"kind,omitempty"`
-	Node string           `json:"-"` // node name or ID
+	Kind stats.SeriesKind
+	Node string // node name or ID
 }
 
 // selectNodes returns the node with the given name or ID, or all nodes if node is empty.
@@ -27,14 +28,60 @@ func (svc *Service) selectNodes(node string) ([]Node, error) {
 	return []Node{n}, err
 }
 
-// localSeries returns this node's series that have had traffic.
-func (svc *Service) localSeries(q RouteQuery) (list []stats.Sample) {
-	for key, counts := range svc.balancer.Stats() {
-		if (q.Kind == "" || key.Kind == q.Kind) && counts != (stats.Counts{}) {
-			list = append(list, stats.Sample{Key: key, Counts: counts})
+// sampleRequest is the request of rpcRouteStats and rpcNodeActivity. Older versions send and read only Kind.
+type sampleRequest struct {
+	Kind stats.SeriesKind `json:"kind,omitempty"`
+	// Histograms asks for the latency histograms. To stay within the size limit of an RPC, the response then has at
+	// most samplesPerPage series, the first ones whose keys follow After.
+	Histograms bool       `json:"histograms,omitempty"`
+	After      *stats.Key `json:"after,omitempty"`
+}
+
+const samplesPerPage = 1000
+
+// skips reports whether a series belongs to an earlier page.
+func (r sampleRequest) skips(key stats.Key) bool { return r.After != nil && key.Compare(*r.After) <= 0 }
+
+// localSeries returns this node's series that have had traffic, sorted by key.
+func (svc *Service) localSeries(r sampleRequest) []stats.Sample { return r.page(svc.balancer.Stats()) }
+
+// page returns the series of source that r selects.
+func (r sampleRequest) page(source iter.Seq2[stats.Key, stats.Counts]) (list []stats.Sample) {
+	for key, counts := range source {
+		if counts.IsZero() || key.Kind != cmp.Or(r.Kind, key.Kind) || r.skips(key) {
+			continue
+		}
+		s := stats.Sample{Key: key, Counts: counts.Compact()}
+		if !r.Histograms {
+			s.Counts.Latency.Histogram = nil
+		}
+		list = append(list, s)
+		if r.Histograms && len(list) == samplesPerPage {
+			break
 		}
 	}
 	return list
+}
+
+// appendRemainingPages returns list, the first page of the response to r, with the pages that follow it.
+func (r sampleRequest) appendRemainingPages(list []stats.Sample, query func(sampleRequest) ([]stats.Sample, error)) ([]stats.Sample, error) {
+	for page := list; len(page) == samplesPerPage; {
+		r.After = &page[len(page)-1].Key
+		next, err := query(r)
+		if err != nil {
+			return nil, err
+		}
+		page = slices.DeleteFunc(next, func(s stats.Sample) bool { return r.skips(s.Key) }) // an older version repeats them
+		list = append(list, page...)
+	}
+	return list, nil
+}
+
+// newSampleQueryFunc returns a function that fetches one page of a node's series.
+func (svc *Service) newSampleQueryFunc(ctx context.Context, n Node) func(sampleRequest) ([]stats.Sample, error) {
+	return func(r sampleRequest) ([]stats.Sample, error) {
+		return newNodeQueryFunc(svc, rpcRouteStats, r, func() []stats.Sample { return svc.localSeries(r) })(ctx, n)
+	}
 }
 
 // Routes returns the statistics of virtual servers, locations and upstreams, summed over the nodes that respond.
@@ -46,23 +93,28 @@ func (svc *Service) Routes(ctx context.Context, q RouteQuery) (RouteStatsList, e
 	if err != nil {
 		return RouteStatsList{}, err
 	}
-	lists, coverage := queryAllWithTimeout(ctx, nodes, newNodeQueryFunc(svc, rpcRouteStats, q, func() []stats.Sample { return svc.localSeries(q) }))
-	sums := map[stats.Key]*stats.Counts{}
-	for _, list := range lists {
-		for i := range list {
-			if s := &list[i]; sums[s.Key] == nil {
-				sums[s.Key] = &s.Counts
-			} else {
-				sums[s.Key].Add(&s.Counts)
-			}
+	lists, coverage := queryAllWithTimeout(ctx, nodes, func(ctx context.Context, n Node) ([]stats.Sample, error) {
+		query := svc.newSampleQueryFunc(ctx, n)
+		request := sampleRequest{Kind: q.Kind, Histograms: true}
+		list, err := query(request)
+		if err != nil {
+			return nil, err
 		}
-	}
+		return request.appendRemainingPages(list, query)
+	})
 	r := RouteStatsList{Time: time.Now().UTC().Truncate(time.Millisecond), Coverage: coverage, Routes: []RouteStats{}}
-	for _, bound := range stats.LatencyBounds {
-		r.BoundsMS = append(r.BoundsMS, toMillis(bound))
+	for _, bound := range stats.CoarseBounds {
+		r.BoundsMS = append(r.BoundsMS, stats.Milliseconds(bound))
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(sums), stats.Key.Compare) {
-		r.Routes = append(r.Routes, newRouteStats(key, sums[key]))
+	samples := slices.Concat(lists...)
+	slices.SortFunc(samples, func(a, b stats.Sample) int { return a.Key.Compare(b.Key) })
+	var sum stats.Counts
+	for i, s := range samples {
+		sum.Add(s.Counts.Expand())
+		if i == len(samples)-1 || samples[i+1].Key != s.Key {
+			r.Routes = append(r.Routes, newRouteStats(s.Key, &sum))
+			sum = stats.Counts{}
+		}
 	}
 	return r, nil
 }
@@ -104,14 +156,22 @@ func NewNodeActivity(traffic TrafficStatus, upstreams []Upstream) NodeActivity {
 	return a
 }
 
-func (svc *Service) localActivity(struct{}) NodeActivity {
+func (svc *Service) localActivity(r sampleRequest) NodeActivity {
 	a := NewNodeActivity(svc.trafficStatus(), svc.Upstreams(""))
-	a.Series, a.Top = svc.localSeries(RouteQuery{}), svc.localTopRows(struct{}{})
+	a.Series, a.Top = svc.localSeries(r), svc.localTopRows(struct{}{})
 	return a
 }
 
 // Activity returns the counters of every node that responds.
 func (svc *Service) Activity(ctx context.Context) ClusterActivity {
-	nodes, coverage := queryCluster(ctx, svc, rpcNodeActivity, nil, func() NodeActivity { return svc.localActivity(struct{}{}) })
+	request := sampleRequest{Histograms: true}
+	query := newNodeQueryFunc(svc, rpcNodeActivity, request, func() NodeActivity { return svc.localActivity(request) })
+	nodes, coverage := queryAllWithTimeout(ctx, svc.members(), func(ctx context.Context, n Node) (NodeActivity, error) {
+		a, err := query(ctx, n)
+		if err == nil {
+			a.Series, err = request.appendRemainingPages(a.Series, svc.newSampleQueryFunc(ctx, n))
+		}
+		return a, err
+	})
 	return ClusterActivity{coverage, nodes}
 }

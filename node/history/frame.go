@@ -13,29 +13,52 @@ const (
 	// maxIntervalStatsBytes limits the size of a frame, the encoded counts of one time step. It is enough for 100 to 200 time
 	// series.
 	maxIntervalStatsBytes = 3400
-	maxSeriesPerInterval  = 256
-	pointerBytes          = 8
+	// maxIntervalHistogramBytes limits the size of a frame's latency histograms. It is enough for 100 time series whose
+	// latencies each span a factor of 300. The less relevant series of a full frame keep only their coarse buckets.
+	maxIntervalHistogramBytes = 8 << 10
+	maxSeriesPerInterval      = 256
+	pointerBytes              = 8
 )
 
 // intervalStats holds the request counts of all time series for one time step, also called a frame. It is immutable.
 type intervalStats struct {
-	startUnixSec  int64 // start of the time step
-	seriesKeys    []*stats.Key
-	encodedCounts []byte // the counts of each key, encoded by appendCounts
+	startUnixSec int64 // start of the time step
+	seriesKeys   []*stats.Key
+	encodedCounts
+}
+
+// encodedCounts is a sequence of request counts. The histograms are separate, because older versions do not know them.
+type encodedCounts struct {
+	counters   []byte // each written by appendCounters
+	histograms []byte // each with its length as a varint; they may end before the counters do
+}
+
+// add appends c, with its histogram.
+func (e *encodedCounts) add(c *stats.CompactCounts) {
+	e.counters = appendCounters(e.counters, c)
+	e.histograms = append(binary.AppendUvarint(e.histograms, uint64(len(c.Latency.Histogram))), c.Latency.Histogram...)
+}
+
+// next removes the first counts from e and returns them.
+func (e *encodedCounts) next() (c stats.CompactCounts) {
+	c, e.counters = readCounters(e.counters)
+	size, rest := readUvarint(e.histograms)
+	size = min(size, uint64(len(rest)))
+	c.Latency.Histogram, e.histograms = rest[:size], rest[size:]
+	return c
 }
 
 // seriesCounts pairs the key of a time series with its request counts.
 type seriesCounts struct {
 	key    stats.Key
-	counts stats.Counts
+	counts stats.CompactCounts
 }
 
 // allEntries yields the key and request counts of each time series in f.
-func (f intervalStats) allEntries(yield func(stats.Key, stats.Counts) bool) {
+func (f intervalStats) allEntries(yield func(stats.Key, stats.CompactCounts) bool) {
 	rest := f.encodedCounts
 	for _, key := range f.seriesKeys {
-		var counts stats.Counts
-		if counts, rest = readCounts(rest); !yield(*key, counts) {
+		if !yield(*key, rest.next()) {
 			return
 		}
 	}
@@ -50,21 +73,32 @@ func (h *History) mergeIntoInterval(f intervalStats, added []seriesCounts) inter
 	}
 	for key, counts := range f.allEntries {
 		if i, ok := positions[key]; ok {
-			list[i].counts.Add(&counts)
+			sum := counts.Expand()
+			sum.Add(list[i].counts.Expand())
+			list[i].counts = sum.Compact()
 		} else {
 			list = append(list, seriesCounts{key, counts})
 		}
 	}
 	var keys []*stats.Key
-	var data []byte
+	var data encodedCounts
+	var counterBytes, histogramBytes int // how much of data is within the limits
 	for i := range topSeriesByRelevance(list, maxSeriesPerInterval) {
-		longer := appendCounts(data, &list[i].counts)
-		if len(longer)+pointerBytes*(i+1) > maxIntervalStatsBytes {
+		data.add(&list[i].counts)
+		if len(data.counters)+pointerBytes*(i+1) > maxIntervalStatsBytes {
 			break
 		}
-		keys, data = append(keys, h.internKey(list[i].key)), longer
+		keys = append(keys, h.internKey(list[i].key))
+		counterBytes = len(data.counters)
+		if len(data.histograms) <= maxIntervalHistogramBytes {
+			histogramBytes = len(data.histograms)
+		}
 	}
-	return intervalStats{f.startUnixSec, slices.Clone(keys), slices.Clone(data)} // clone to drop the slices' spare capacity
+	return intervalStats{ // clone to drop the slices' spare capacity
+		startUnixSec:  f.startUnixSec,
+		seriesKeys:    slices.Clone(keys),
+		encodedCounts: encodedCounts{slices.Clone(data.counters[:counterBytes]), slices.Clone(data.histograms[:histogramBytes])},
+	}
 }
 
 // topSeriesByRelevance sorts list (overall totals first, then by errors, then by requests) and returns its first n time
@@ -86,11 +120,11 @@ func compareRelevance(a, b *seriesCounts) int {
 	return a.key.Compare(b.key)
 }
 
-const numCounterFields = len(stats.Counts{}.Classes) + 3 + len(stats.Histogram{}.Buckets)
+const numCounterFields = len(stats.Counts{}.Classes) + 3 + len(stats.CoarseBuckets{})
 
 // counterFields returns pointers to the counters of c that the statistics history stores. Their order must not change:
 // it is part of the binary upgrade and RPC formats.
-func counterFields(c *stats.Counts) (list [numCounterFields]*uint64) {
+func counterFields(c *stats.CompactCounts) (list [numCounterFields]*uint64) {
 	list[0], list[1], list[2] = &c.Received, &c.Sent, &c.FailedAttempts
 	for i := range c.Classes {
 		list[3+i] = &c.Classes[i]
@@ -101,8 +135,8 @@ func counterFields(c *stats.Counts) (list [numCounterFields]*uint64) {
 	return list
 }
 
-// appendCounts appends a bit mask of the counters that are not zero, and those counters, all as varints.
-func appendCounts(b []byte, c *stats.Counts) []byte {
+// appendCounters appends a bit mask of the counters that are not zero, and those counters, all as varints.
+func appendCounters(b []byte, c *stats.CompactCounts) []byte {
 	var mask uint64
 	list := counterFields(c)
 	for i, n := range list {
@@ -119,8 +153,8 @@ func appendCounts(b []byte, c *stats.Counts) []byte {
 	return b
 }
 
-// readCounts decodes the output of appendCounts. Counters that a newer version has added are skipped.
-func readCounts(b []byte) (c stats.Counts, rest []byte) {
+// readCounters decodes the output of appendCounters. Counters that a newer version has added are skipped.
+func readCounters(b []byte) (c stats.CompactCounts, rest []byte) {
 	list := counterFields(&c)
 	mask, b := readUvarint(b)
 	for i := 0; mask>>i != 0; i++ {
@@ -147,19 +181,28 @@ func readUvarint(b []byte) (n uint64, rest []byte) {
 // Series holds one node's request counts over time for one key, such as a virtual server or upstream. It is sent to
 // other nodes.
 type Series struct {
-	Key  stats.Key `json:"key"`
-	Data []byte    `json:"data"` // for each time step with requests: its index as a varint, then its encoded request counts
+	Key        stats.Key `json:"key"`
+	Data       []byte    `json:"data"`                 // for each time step with requests: its index as a varint, then its counters
+	Histograms []byte    `json:"histograms,omitempty"` // for each of those steps: its latency histogram
+	More       bool      `json:"more,omitempty"`       // further series match the query, but did not fit in the result
+}
+
+// add appends the counts of a time step.
+func (s *Series) add(index int, c *stats.CompactCounts) {
+	data := encodedCounts{binary.AppendUvarint(s.Data, uint64(index)), s.Histograms}
+	data.add(c)
+	s.Data, s.Histograms = data.counters, data.histograms
 }
 
 // CountsByStep yields the index and request counts of each time step that had requests. It stops at an index outside
 // window w.
-func (s *Series) CountsByStep(w Window) iter.Seq2[int, stats.Counts] {
-	return func(yield func(int, stats.Counts) bool) {
-		for rest := s.Data; len(rest) > 0; {
+func (s *Series) CountsByStep(w Window) iter.Seq2[int, stats.CompactCounts] {
+	return func(yield func(int, stats.CompactCounts) bool) {
+		rest := encodedCounts{s.Data, s.Histograms}
+		for len(rest.counters) > 0 {
 			var index uint64
-			var counts stats.Counts
-			index, rest = readUvarint(rest)
-			if counts, rest = readCounts(rest); index >= uint64(w.Steps) || !yield(int(index), counts) {
+			index, rest.counters = readUvarint(rest.counters)
+			if index >= uint64(w.Steps) || !yield(int(index), rest.next()) {
 				return
 			}
 		}

@@ -22,8 +22,7 @@ const MaxRetention = 24 * time.Hour
 // resolution is the length of a time step and how long steps of that length are retained.
 type resolution struct{ step, retention time.Duration }
 
-// resolutions lists the history's resolutions, finest first. Each retains about 300 time steps of at most maxIntervalStatsBytes
-// each.
+// resolutions lists the history's resolutions, finest first. Each retains about 300 time steps of limited size.
 var resolutions = [...]resolution{
 	{time.Second, 5 * time.Minute}, {10 * time.Second, time.Hour}, {time.Minute, 6 * time.Hour}, {5 * time.Minute, MaxRetention},
 }
@@ -42,9 +41,11 @@ type History struct {
 
 // recordedSeriesCounts holds the cumulative request counts of a time series as of the last History.Record.
 type recordedSeriesCounts struct {
-	key           *stats.Key // interned, so that all time steps share one copy
-	encodedCounts string
+	key *stats.Key // interned, so that all time steps share one copy
+	encodedCounts
 }
+
+func (r recordedSeriesCounts) counts() stats.CompactCounts { return r.next() }
 
 // internKey returns a canonical pointer for key, so that all time steps share one copy.
 func (h *History) internKey(key stats.Key) *stats.Key {
@@ -85,26 +86,27 @@ func (h *History) countDeltas(source CumulativeCountsSeq, advance bool) (list []
 	if h.lastRecordedCounts == nil {
 		h.lastRecordedCounts = map[stats.Key]recordedSeriesCounts{}
 	}
-	var buf []byte
 	active := 0
 	for key, counts := range source {
 		if key.Kind != stats.Total && len(list) == 0 {
 			return nil // the overall totals, which come first, are unchanged, so no other time series has changed
 		}
-		if counts == (stats.Counts{}) {
+		if counts.IsZero() {
 			continue
 		}
 		active++
-		before := h.lastRecordedCounts[key].encodedCounts
-		if buf = appendCounts(buf[:0], &counts); string(buf) == before {
+		before := h.lastRecordedCounts[key].counts()
+		if counts.Classes == before.Classes && counts.FailedAttempts == before.FailedAttempts {
 			continue
 		}
 		if advance {
-			h.lastRecordedCounts[key] = recordedSeriesCounts{h.internKey(key), string(buf)}
+			recorded := recordedSeriesCounts{key: h.internKey(key)}
+			recorded.add(new(counts.Compact()))
+			h.lastRecordedCounts[key] = recorded
 		}
-		old, _ := readCounts([]byte(before))
-		counts.Sub(&old)
-		if list = append(list, seriesCounts{key, counts}); len(list) == 4*maxSeriesPerInterval {
+		counts.Sub(before.Expand())
+		list = append(list, seriesCounts{key, counts.Compact()})
+		if len(list) == 4*maxSeriesPerInterval {
 			list = topSeriesByRelevance(list, maxSeriesPerInterval)
 		}
 	}
@@ -118,7 +120,7 @@ func (h *History) countDeltas(source CumulativeCountsSeq, advance bool) (list []
 func (h *History) forgetRemovedSeries(source CumulativeCountsSeq) {
 	kept := map[stats.Key]recordedSeriesCounts{}
 	for key, counts := range source {
-		if before, ok := h.lastRecordedCounts[key]; ok && counts != (stats.Counts{}) {
+		if before, ok := h.lastRecordedCounts[key]; ok && !counts.IsZero() {
 			kept[key] = before
 		}
 	}
@@ -132,26 +134,28 @@ func hasErrors(list []seriesCounts) bool {
 // Snapshot is the serialized form of a History, passed to the new process in an upgrade. The field names are part of
 // the upgrade format (docs/internals/formats.md).
 type Snapshot struct {
-	Keys      []stats.Key
-	Frames    []SavedFrame
-	Baseline  map[int]string // cumulative request counts at the last History.Record, encoded, by index in Keys
-	LastError time.Time
-	Events    map[string][]Event
+	Keys               []stats.Key
+	Frames             []SavedFrame
+	Baseline           map[int]string // cumulative request counts at the last History.Record, encoded, by index in Keys
+	BaselineHistograms map[int]string // the latency histograms of Baseline
+	LastError          time.Time
+	Events             map[string][]Event
 }
 
 // SavedFrame holds the request counts of one time step in a Snapshot.
 type SavedFrame struct {
-	Step  time.Duration
-	Start int64
-	Keys  []int // indexes in Snapshot.Keys
-	Data  []byte
+	Step       time.Duration
+	Start      int64
+	Keys       []int // indexes in Snapshot.Keys
+	Data       []byte
+	Histograms []byte
 }
 
 // Save returns a snapshot of the whole history.
 func (h *History) Save() Snapshot {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	s := Snapshot{Baseline: map[int]string{}, LastError: h.lastErrorTime, Events: map[string][]Event{}}
+	s := Snapshot{Baseline: map[int]string{}, BaselineHistograms: map[int]string{}, LastError: h.lastErrorTime, Events: map[string][]Event{}}
 	indexes := map[stats.Key]int{}
 	index := func(key stats.Key) int {
 		if _, known := indexes[key]; !known {
@@ -161,7 +165,7 @@ func (h *History) Save() Snapshot {
 	}
 	for i, list := range h.intervalsByResolution {
 		for _, f := range list {
-			saved := SavedFrame{Step: resolutions[i].step, Start: f.startUnixSec, Data: f.encodedCounts}
+			saved := SavedFrame{Step: resolutions[i].step, Start: f.startUnixSec, Data: f.counters, Histograms: f.histograms}
 			for _, key := range f.seriesKeys {
 				saved.Keys = append(saved.Keys, index(*key))
 			}
@@ -169,7 +173,8 @@ func (h *History) Save() Snapshot {
 		}
 	}
 	for key, b := range h.lastRecordedCounts {
-		s.Baseline[index(key)] = b.encodedCounts
+		s.Baseline[index(key)] = string(b.counters)
+		s.BaselineHistograms[index(key)] = string(b.histograms)
 	}
 	for kind, list := range h.eventsByKind {
 		s.Events[kind] = slices.Clone(list)
@@ -189,7 +194,11 @@ func (h *History) Load(s *Snapshot) {
 		return &s.Keys[i]
 	}
 	for _, saved := range s.Frames {
-		f := intervalStats{startUnixSec: saved.Start, encodedCounts: saved.Data, seriesKeys: make([]*stats.Key, len(saved.Keys))}
+		f := intervalStats{
+			startUnixSec:  saved.Start,
+			seriesKeys:    make([]*stats.Key, len(saved.Keys)),
+			encodedCounts: encodedCounts{saved.Data, saved.Histograms},
+		}
 		for j, i := range saved.Keys {
 			f.seriesKeys[j] = key(i)
 		}
@@ -199,6 +208,6 @@ func (h *History) Load(s *Snapshot) {
 	}
 	h.lastRecordedCounts, h.lastErrorTime, h.eventsByKind = map[stats.Key]recordedSeriesCounts{}, s.LastError, s.Events
 	for i, counts := range s.Baseline {
-		h.lastRecordedCounts[*key(i)] = recordedSeriesCounts{key(i), counts}
+		h.lastRecordedCounts[*key(i)] = recordedSeriesCounts{key(i), encodedCounts{[]byte(counts), []byte(s.BaselineHistograms[i])}}
 	}
 }

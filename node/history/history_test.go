@@ -37,7 +37,8 @@ func newCounters(locations int) *counters {
 
 func (c *counters) count(location int, ok, failed uint64) {
 	added := stats.Counts{Classes: [6]uint64{2: ok, 5: failed}, Received: 300 * ok, Sent: 9000 * ok}
-	added.Latency.Buckets[3], added.Latency.Buckets[9] = ok, failed
+	added.Latency.Record(2*time.Millisecond, ok)
+	added.Latency.Record(200*time.Millisecond, failed)
 	c.total.Add(&added)
 	c.locations[location].Add(&added)
 }
@@ -53,7 +54,7 @@ func (c *counters) all(yield func(stats.Key, stats.Counts) bool) {
 // describe returns "index:requests/errors" for each step of a series.
 func describe(h *History, w Window, key stats.Key) string {
 	var steps []string
-	for _, s := range h.Series(w, func(k stats.Key) bool { return k == key }, 1) {
+	for _, s := range h.Series(Query{Window: w, Key: key}, 1) {
 		for i, c := range s.CountsByStep(w) {
 			steps = append(steps, fmt.Sprintf("%d:%d/%d", i, c.Requests(), c.Errors()))
 		}
@@ -177,7 +178,9 @@ func TestMemoryLimit(t *testing.T) {
 	before, h, now := heap(), &History{}, noon
 	for i := range c.keys {
 		c.count(i, 1e9, 0)
+		c.locations[i].Latency = wideHistogram()
 	}
+	counts := c.locations[0].Compact()
 	h.Record(now, c.all)
 	next := 0
 	for _, r := range slices.Backward(resolutions[:]) {
@@ -185,7 +188,7 @@ func TestMemoryLimit(t *testing.T) {
 			var added []seriesCounts
 			for range maxSeriesPerInterval {
 				next = (next + 1) % len(c.keys)
-				added = append(added, seriesCounts{c.keys[next], c.locations[next]})
+				added = append(added, seriesCounts{c.keys[next], counts})
 			}
 			i := slices.Index(resolutions[:], r)
 			h.intervalsByResolution[i] = append(h.intervalsByResolution[i], h.mergeIntoInterval(intervalStats{startUnixSec: now.Unix()}, added))
@@ -195,8 +198,8 @@ func TestMemoryLimit(t *testing.T) {
 		h.AddEvent(Event{Kind: EventKinds()[i%len(EventKinds())], Object: fmt.Sprint("app 192.0.2.1:", i), Text: strings.Repeat("x", 1000), Nodes: []string{"lb1"}})
 	}
 	used := float64(heap()-before) / 1e6
-	if t.Logf("%.1f MB", used); used > 10 {
-		t.Errorf("the history uses %.1f MB, want at most 10", used)
+	if t.Logf("%.1f MB", used); used > 20 {
+		t.Errorf("the history uses %.1f MB, want at most 20", used)
 	}
 	runtime.KeepAlive([]any{h, c})
 }
@@ -237,6 +240,14 @@ func TestSaveAndLoad(t *testing.T) {
 	if got := describe(&loaded, NewWindow(noon.Add(2*time.Second), 2*time.Second), c.keys[0]); got != "0:5/1 1:2/0" {
 		t.Errorf("got %q", got)
 	}
+	q := Query{Window: NewWindow(noon.Add(2*time.Second), time.Minute), Key: totalKey, Histograms: true}
+	var sum stats.Counts
+	for _, counts := range loaded.Series(q, 1)[0].CountsByStep(q.Window) {
+		sum.Add(counts.Expand())
+	}
+	if sum != c.total {
+		t.Errorf("got %v, want %v", sum, c.total)
+	}
 	if got := loaded.Events(func(*Event) bool { return true }, 9); len(got) != 1 || got[0].Text != "reloaded" {
 		t.Errorf("got events %v", got)
 	}
@@ -245,23 +256,73 @@ func TestSaveAndLoad(t *testing.T) {
 // TestEncoding pins what processes and nodes of different versions exchange.
 func TestEncoding(t *testing.T) {
 	t.Parallel()
-	c := stats.Counts{Received: 1, Sent: 2, FailedAttempts: 3, Classes: [6]uint64{4, 5: 5}}
+	c := stats.CompactCounts{Received: 1, Sent: 2, FailedAttempts: 3, Classes: [6]uint64{4, 5: 5}}
 	c.Latency.Buckets[0], c.Latency.Buckets[17] = 6, 300
-	if got, want := hex.EncodeToString(appendCounts(nil, &c)), "8f868020010203040506ac02"; got != want {
+	if got, want := hex.EncodeToString(appendCounters(nil, &c)), "8f868020010203040506ac02"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
 func FuzzReadCounts(f *testing.F) {
-	f.Add([]byte("\x8f\x86\x80\x20\x01\x02\x03\x04\x05\x06\xac\x02"))
-	f.Add([]byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x01"))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		for i, c := range (&Series{Data: append([]byte{0}, data...)}).CountsByStep(Window{Steps: 3}) {
-			if again, rest := readCounts(appendCounts(nil, &c)); again != c || len(rest) > 0 || i >= 3 {
+	f.Add([]byte("\x8f\x86\x80\x20\x01\x02\x03\x04\x05\x06\xac\x02"), []byte("\x03\x00\x07\x06"))
+	f.Add([]byte("\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x01"), []byte("\xff\x01"))
+	f.Fuzz(func(t *testing.T, data, histograms []byte) {
+		s := Series{Data: append([]byte{0}, data...), Histograms: histograms}
+		for i, c := range s.CountsByStep(Window{Steps: 3}) {
+			var e encodedCounts
+			e.add(&c)
+			if again := e.next(); *again.Expand() != *c.Expand() || len(e.counters)+len(e.histograms) > 0 || i >= 3 {
 				t.Errorf("step %d: got %v, want %v", i, again, c)
 			}
 		}
 	})
+}
+
+// wideHistogram returns a sample in each bucket from 3 ms to 1 s.
+func wideHistogram() (h stats.Histogram) {
+	for i := stats.BucketOf(3 * time.Millisecond); i <= stats.BucketOf(time.Second); i++ {
+		h[i] = 1
+	}
+	return h
+}
+
+// A hundred busy routes keep their histograms in every step. They do not fit in one result, so it has pages.
+func TestHistogramsOfBusyRoutes(t *testing.T) {
+	t.Parallel()
+	const routes, seconds = 100, 100
+	var h History
+	c := newCounters(routes)
+	added := stats.Counts{Latency: wideHistogram()}
+	added.Classes[2] = added.Latency.Count()
+	for second := range time.Duration(seconds) {
+		for i := range routes {
+			c.locations[i].Add(&added)
+			c.total.Add(&added)
+		}
+		h.Record(noon.Add(second*time.Second), c.all)
+	}
+	for _, pointLength := range []time.Duration{0, 7 * time.Second} {
+		q := Query{Window: NewWindow(noon.Add(seconds*time.Second), 5*time.Minute), Key: stats.Key{Kind: stats.Location}, Histograms: true}
+		q.Window.PointLength = pointLength
+		list := h.Series(q, routes)
+		if more := list[len(list)-1].More; more != (pointLength == 0) {
+			t.Errorf("points of %v: More is %v after %d series", pointLength, more, len(list))
+		}
+		q.Offset = len(list)
+		sums := map[stats.Key]stats.Counts{}
+		for _, s := range append(list, h.Series(q, routes)...) {
+			sum := sums[s.Key]
+			for _, counts := range s.CountsByStep(q.Window) {
+				sum.Add(counts.Expand())
+			}
+			sums[s.Key] = sum
+		}
+		for i, key := range c.keys {
+			if sums[key] != c.locations[i] {
+				t.Fatalf("points of %v, %v: got %v, want %v", pointLength, key, sums[key], c.locations[i])
+			}
+		}
+	}
 }
 
 func TestMergeShowsEachChangeOnce(t *testing.T) {

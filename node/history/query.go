@@ -1,7 +1,8 @@
 package history
 
 import (
-	"encoding/binary"
+	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,6 +14,14 @@ type Window struct {
 	Start time.Time     `json:"start"`
 	Step  time.Duration `json:"step"`
 	Steps int           `json:"steps"`
+	// PointLength is the time that one point of a result covers, a multiple of Step. Zero means Step. Points begin at
+	// multiples of their length, so the first and the last one may lie partly outside the window.
+	PointLength time.Duration `json:"point_length,omitempty"`
+}
+
+// PointStart returns the start of the point that contains step i.
+func (w Window) PointStart(i int) time.Time {
+	return w.Start.Add(time.Duration(i) * w.Step).Truncate(max(w.PointLength, w.Step))
 }
 
 // NewWindow returns a window of the given length, at most MaxRetention, that covers the time up to end. It uses the
@@ -21,56 +30,110 @@ func NewWindow(end time.Time, length time.Duration) Window {
 	length = min(max(length, time.Second), MaxRetention)
 	step := resolutions[slices.IndexFunc(resolutions[:], func(r resolution) bool { return r.retention >= length })].step
 	steps := (length + step - 1) / step
-	return Window{end.Add(-time.Second).Truncate(step).Add(-(steps - 1) * step), step, int(steps)}
+	return Window{Start: end.Add(-time.Second).Truncate(step).Add(-(steps - 1) * step), Step: step, Steps: int(steps)}
 }
 
 // maxSeriesResultBytes keeps the result of History.Series within the size limit of an RPC.
 const maxSeriesResultBytes = 600 << 10
 
-// Series returns up to limit time series that had requests in w and whose keys match. It prefers the totals, then the
+// Query selects time series. It is the request of an RPC (docs/internals/formats.md).
+type Query struct {
+	Window     Window    `json:"window"`
+	Key        stats.Key `json:"key"`                  // its empty fields match everything
+	Histograms bool      `json:"histograms,omitempty"` // include the latency histograms, not only their coarse buckets
+	Offset     int       `json:"offset,omitempty"`     // the number of series to skip, to continue after Series.More
+}
+
+func (q *Query) matches(k stats.Key) bool {
+	return k == stats.Key{
+		Kind:     cmp.Or(q.Key.Kind, k.Kind),
+		Protocol: cmp.Or(q.Key.Protocol, k.Protocol),
+		Name:     cmp.Or(q.Key.Name, k.Name),
+		Location: cmp.Or(q.Key.Location, k.Location),
+	}
+}
+
+// Series returns up to limit time series that match q and had requests in its window. It prefers the totals, then the
 // series with the most errors, then the busiest.
-func (h *History) Series(w Window, match func(stats.Key) bool, limit int) (list []Series) {
+func (h *History) Series(q Query, limit int) (list []Series) {
+	w := q.Window
 	var frames []intervalStats
 	h.mu.Lock()
 	if i := slices.IndexFunc(resolutions[:], func(r resolution) bool { return r.step == w.Step }); i >= 0 {
 		frames = slices.Clone(h.intervalsByResolution[i])
 	}
 	h.mu.Unlock()
-	data, totals := map[stats.Key][]byte{}, map[stats.Key]*stats.Counts{}
+	byKey := map[stats.Key]Series{}
 	for _, f := range frames {
 		index := time.Unix(f.startUnixSec, 0).Sub(w.Start) / w.Step
 		if index < 0 || int(index) >= w.Steps {
 			continue
 		}
 		for key, counts := range f.allEntries {
-			if !match(key) {
-				continue
+			if q.matches(key) {
+				s := byKey[key]
+				s.Key = key
+				s.add(int(index), &counts)
+				byKey[key] = s
 			}
-			if totals[key] == nil {
-				totals[key] = &stats.Counts{}
-			}
-			totals[key].Add(&counts)
-			data[key] = appendCounts(binary.AppendUvarint(data[key], uint64(index)), &counts)
 		}
 	}
+	keys := TopKeysByRelevance(w, slices.Collect(maps.Values(byKey)), limit)
 	size := 0
-	for _, key := range TopKeysByRelevance(totals, limit) {
-		if size += len(data[key]); size > maxSeriesResultBytes {
+	for _, key := range keys[min(max(q.Offset, 0), len(keys)):] {
+		s := byKey[key]
+		if w.PointLength > w.Step {
+			s = s.sumByPoint(w)
+		}
+		if !q.Histograms {
+			s.Histograms = nil
+		}
+		size += len(s.Data) + len(s.Histograms)
+		if size > maxSeriesResultBytes && len(list) > 0 {
+			list[len(list)-1].More = true
 			break
 		}
-		list = append(list, Series{key, data[key]})
+		list = append(list, s)
 	}
 	return list
 }
 
-// TopKeysByRelevance returns up to limit keys: the totals, then the series with the most errors, then the busiest.
-func TopKeysByRelevance(totals map[stats.Key]*stats.Counts, limit int) (keys []stats.Key) {
-	list := make([]seriesCounts, 0, len(totals))
-	for key, counts := range totals {
-		list = append(list, seriesCounts{key, *counts})
+// sumByPoint returns s with the counts of each point of w in one of its steps, which makes it smaller to send.
+func (s *Series) sumByPoint(w Window) Series {
+	out := Series{Key: s.Key}
+	var sum stats.Counts
+	previous := -1
+	for index, counts := range s.CountsByStep(w) {
+		if previous >= 0 && !w.PointStart(index).Equal(w.PointStart(previous)) {
+			out.add(previous, new(sum.Compact()))
+			sum = stats.Counts{}
+		}
+		sum.Add(counts.Expand())
+		previous = index
 	}
-	for i := range topSeriesByRelevance(list, limit) {
-		keys = append(keys, list[i].key)
+	out.add(previous, new(sum.Compact()))
+	return out
+}
+
+// TopKeysByRelevance returns up to limit keys of list: the totals, then those with the most errors in w, then the
+// busiest. Series with the same key are added.
+func TopKeysByRelevance(w Window, list []Series, limit int) (keys []stats.Key) {
+	classes := map[stats.Key][6]uint64{}
+	for _, s := range list {
+		sum := classes[s.Key]
+		for _, counts := range s.CountsByStep(w) {
+			for i, n := range counts.Classes {
+				sum[i] += n
+			}
+		}
+		classes[s.Key] = sum
+	}
+	totals := make([]seriesCounts, 0, len(classes))
+	for key, sum := range classes {
+		totals = append(totals, seriesCounts{key, stats.CompactCounts{Classes: sum}})
+	}
+	for i := range topSeriesByRelevance(totals, limit) {
+		keys = append(keys, totals[i].key)
 	}
 	return keys
 }
@@ -132,7 +195,7 @@ func (h *History) hasNewErrors(source CumulativeCountsSeq) bool {
 		if key.Kind != stats.Total {
 			break
 		}
-		if before, _ := readCounts([]byte(h.lastRecordedCounts[key].encodedCounts)); counts.Errors() > before.Errors() {
+		if before := h.lastRecordedCounts[key].counts(); counts.Errors() > before.Errors() {
 			return true
 		}
 	}

@@ -332,15 +332,14 @@ func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release)
 }
 
 // baselineSampleFromStats converts an upstream's statistics to the baseline that a canary is compared with. The
-// statistics measure the duration of whole requests, in wide histogram buckets, so the baseline overestimates latency
-// and causes no false rollback.
+// statistics measure the duration of whole requests, not the time to the response header, so the baseline
+// overestimates latency and causes no false rollback.
 func baselineSampleFromStats(c stats.Counts) *canary.Sample {
 	s := &canary.Sample{Errors: c.Errors()}
 	successes := c.Requests() - c.Errors()
-	for i, n := range slices.Backward(c.Latency.Buckets[:]) { // count only successful requests, taking them from the slowest buckets, since the histogram also includes failures
-		n = min(n, successes)
-		s.AddSuccesses(n, stats.LatencyBounds[min(i, len(stats.LatencyBounds)-1)])
-		successes -= n
+	for i, n := range slices.Backward(c.Latency[:]) { // count only successful requests, taking them from the slowest buckets, since the histogram also includes failures
+		s.Latency[i] = min(n, successes)
+		successes -= s.Latency[i]
 	}
 	return s
 }

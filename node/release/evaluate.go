@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/proportion"
 	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/lb/stats"
 )
 
 // comparisonResult is the result of comparing the canary upstream with the stable one.
@@ -82,20 +83,13 @@ func errorRate(s *canary.Sample) proportion.Sample {
 // latencyZScore returns how strongly the sample shows that the canary's q-quantile latency exceeds the tolerated
 // latency. It tests whether more than 1-q of the canary's requests are slower than that.
 func latencyZScore(stable, candidate *canary.Sample, q, ratio float64) float64 {
-	usual, n := stable.Quantile(q), stable.Successes()
+	usual, n := stable.Latency.Quantile(q), stable.Successes()
 	tolerated := max(time.Duration(float64(usual)*ratio), usual+latencyMargin)
-	return proportion.ZScore(proportion.Sample{Hits: candidate.CountSlowerThan(tolerated), Trials: candidate.Successes()},
+	return proportion.ZScore(proportion.Sample{Hits: candidate.Latency.CountAbove(tolerated), Trials: candidate.Successes()},
 		proportion.Sample{Hits: uint64((1-q)*float64(n) + 0.5), Trials: n})
 }
 
 func describeLatency(stable, candidate *canary.Sample, q float64) string {
-	return fmt.Sprintf("p%.0f latency %g ms on the canary, compared with %g ms on the stable upstream", 100*q, milliseconds(candidate.Quantile(q)), milliseconds(stable.Quantile(q)))
-}
-
-// milliseconds rounds d for display.
-func milliseconds(d time.Duration) float64 {
-	if d >= 10*time.Millisecond {
-		d = d.Round(time.Millisecond)
-	}
-	return float64(d.Round(100*time.Microsecond)) / float64(time.Millisecond)
+	return fmt.Sprintf("p%.0f latency %g ms on the canary, compared with %g ms on the stable upstream",
+		100*q, stats.Milliseconds(candidate.Latency.Quantile(q)), stats.Milliseconds(stable.Latency.Quantile(q)))
 }

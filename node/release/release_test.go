@@ -29,7 +29,7 @@ func newRelease(t testing.TB, spec Spec) (*releasesDocument, *Release) {
 
 func sample(requests, errors uint64, latency time.Duration) (s canary.Sample) {
 	s.Errors = errors
-	s.AddSuccesses(requests-errors, latency)
+	s.Latency.Record(latency, requests-errors)
 	return s
 }
 
@@ -38,7 +38,7 @@ func TestDecide(t *testing.T) {
 	const ms, over = time.Millisecond, 5 * time.Minute
 	good, none := sample(1000, 0, 20*ms), canary.Sample{}
 	slowTail := sample(800, 0, 20*ms)
-	slowTail.AddSuccesses(200, time.Second)
+	slowTail.Latency.Record(time.Second, 200)
 	for _, c := range []struct {
 		steps             []int
 		paused            bool
@@ -48,7 +48,7 @@ func TestDecide(t *testing.T) {
 		want              string
 	}{
 		{stable: good, candidate: good, elapsed: time.Minute, want: "the current release step ends in 4m0s"},
-		{stable: good, candidate: good, elapsed: over, want: "advanced from 5% to 25%: 5xx rate 0.0% (0 of 1000) on the canary, compared with 0.0% (0 of 1000) on the stable upstream; p95 latency 20 ms on the canary, compared with 20 ms on the stable upstream"},
+		{stable: good, candidate: good, elapsed: over, want: "advanced from 5% to 25%: 5xx rate 0.0% (0 of 1000) on the canary, compared with 0.0% (0 of 1000) on the stable upstream; p95 latency 20.3 ms on the canary, compared with 20.3 ms on the stable upstream"},
 		{stable: good, candidate: sample(99, 99, 0), elapsed: over, want: "waiting for requests: the canary has received 99 of the 100 needed"},
 		{stable: none, candidate: good, elapsed: over, want: "waiting for requests: the stable upstream has received 0 of the 100 needed"},
 		{stable: good, candidate: sample(100, 50, ms), want: "rolled back at 5%: 5xx rate 50.0% (50 of 100) on the canary, compared with 0.0% (0 of 1000) on the stable upstream"},
@@ -56,7 +56,7 @@ func TestDecide(t *testing.T) {
 		{stable: sample(1000, 10, ms), candidate: sample(100, 5, ms), elapsed: over, want: "waiting for a larger sample"},
 		{stable: sample(1e7, 1e5, ms), candidate: sample(1e7, 1.1e5, ms), elapsed: over, want: "advanced"}, // significant, but small
 		{stable: good, candidate: sample(100, 0, time.Second), elapsed: time.Minute, want: "the current release step ends"},
-		{stable: good, candidate: sample(100, 0, time.Second), elapsed: over / 2, want: "rolled back at 5%: p95 latency 1049 ms on the canary, compared with 20 ms on the stable upstream"},
+		{stable: good, candidate: sample(100, 0, time.Second), elapsed: over / 2, want: "rolled back at 5%: p95 latency 957 ms on the canary, compared with 20.3 ms on the stable upstream"},
 		{stable: good, candidate: slowTail, elapsed: over, want: "rolled back at 5%: p95 latency"},
 		{stable: sample(1000, 0, ms), candidate: sample(1000, 0, 8*ms), elapsed: over, want: "advanced"},
 		{paused: true, stable: good, candidate: good, elapsed: over, want: "paused"},
@@ -178,8 +178,9 @@ func TestNewerDocumentIsRejected(t *testing.T) {
 func TestBaselineOverestimatesLatency(t *testing.T) {
 	t.Parallel()
 	c := stats.Counts{Classes: [6]uint64{2: 40, 5: 60}}
-	c.Latency.Buckets[0], c.Latency.Buckets[8] = 60, 40 // up to 100 ms
-	if s := baselineSampleFromStats(c); s.Requests() != 100 || s.Errors != 60 || s.Quantile(0.5) < 100*time.Millisecond {
+	c.Latency.Record(time.Millisecond, 60)
+	c.Latency.Record(100*time.Millisecond, 40)
+	if s := baselineSampleFromStats(c); s.Requests() != 100 || s.Errors != 60 || s.Latency.Quantile(0.5) < 95*time.Millisecond {
 		t.Errorf("%+v", requestStatsOf(s))
 	}
 }

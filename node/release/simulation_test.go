@@ -33,7 +33,7 @@ func (v *version) serve(rng *rand.Rand, requests int, s *canary.Sample) {
 		if latency := v[rng.IntN(len(v))]; latency < 0 {
 			s.Errors++
 		} else {
-			s.AddSuccesses(1, latency)
+			s.Latency.Record(latency, 1)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/lb/stats"
 )
 
 // Status is the state of a canary release as reported to operators.
@@ -34,7 +35,7 @@ type RequestStats struct {
 }
 
 func requestStatsOf(s *canary.Sample) RequestStats {
-	return RequestStats{s.Requests(), s.Errors, milliseconds(s.Quantile(0.5)), milliseconds(s.Quantile(0.95))}
+	return RequestStats{s.Requests(), s.Errors, stats.Milliseconds(s.Latency.Quantile(0.5)), stats.Milliseconds(s.Latency.Quantile(0.95))}
 }
 
 func (r *Release) comparisonStats(samples *[2]canary.Sample) *ComparisonStats {
