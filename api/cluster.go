@@ -29,6 +29,7 @@ func clusterEndpoints() []endpoint {
 	return append([]endpoint{
 		{path: "", get: listClusterEndpoints, endpointDoc: doc("List the endpoints", []string{})},
 		{path: "openapi", get: openAPIDocument, endpointDoc: doc("Get this OpenAPI document", nil)},
+		{path: "access", get: getAccess, endpointDoc: doc("Get what this API location allows", accessObject{})},
 		{path: "health", get: withAdminService(getHealthSummary), endpointDoc: doc("Get the health summary of the cluster", admin.Health{})},
 		{path: "history", get: withAdminService(getMetricsHistory), endpointDoc: doc("Get time series of the last 24 hours", admin.TimeSeries{}, "range", "kind", "protocol", "name", "location", "by", "columns", "step")},
 		{path: "history/events", get: withAdminService(listHistoryEvents), endpointDoc: doc("List the events of the last 24 hours, newest first", admin.EventList{}, "range", "kind", "object", "limit")},
@@ -51,7 +52,7 @@ func clusterEndpoints() []endpoint {
 		{path: "certificates/{name}/renew", post: renewCertificate, endpointDoc: doc("Order a new certificate from the ACME CA now", certRenewalResponse{})},
 		{path: "requests", get: withAdminService(listRequestTraces), endpointDoc: doc("List recent failed, retried or slow requests", []admin.TracedRequest{}, admin.TraceFilterNames()...)},
 		{path: "requests/{id}", get: withAdminService(listRequestTraces), endpointDoc: doc("Get the trace of one request", admin.TracedRequest{})},
-		{path: "routes", get: withAdminService(getRouteStats), endpointDoc: doc("Get the statistics of virtual servers, locations and upstreams", admin.RouteStatsList{}, "kind", "node")},
+		{path: "routes", get: withAdminService(getRouteStats), endpointDoc: doc("Get the statistics of virtual servers, locations and upstreams", admin.RouteStatsList{}, "kind", "node", "idle")},
 		{path: "top", get: withAdminService(getTopClientsAndPaths), endpointDoc: doc("List the top clients and paths; needs details=on", admin.TopRankings{}, "limit")},
 		{path: "events", get: withAdminService(streamEvents), endpointDoc: doc("Stream cluster updates as server-sent events", http.HandlerFunc(nil))},
 		{path: "here/figures", get: getLocalTrafficStats},

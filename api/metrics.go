@@ -23,6 +23,7 @@ import (
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/release"
 )
 
 // Metrics implements lb.AdminHandlerFactory. It serves this node's counters in the Prometheus format.
@@ -118,6 +119,12 @@ var (
 	resolverResponsesTotal = metricSpec{"weir_resolver_responses_total", "Total DNS responses received by a resolver, by outcome.", []string{"resolver", "outcome"}}
 
 	healthProblemsMetric = metricSpec{"weir_health_problems", "Problems in the cluster's health summary, as in weir status, by severity: critical, warning or notice.", []string{"severity"}}
+	healthProblemInfo    = metricSpec{"weir_health_problem_info", "Always 1; the labels describe a problem or notice of the cluster's health summary.", []string{"severity", "kind", "object"}}
+
+	configVersionMetric = metricSpec{"weir_configuration_version", "Version of the shared configuration that this node runs; 0 if it has none yet.", nil}
+	rolloutInfo         = metricSpec{"weir_configuration_rollout_info", "Always 1; the labels describe the latest rollout of the shared configuration.", []string{"version", "phase"}}
+	releaseInfo         = metricSpec{"weir_release_info", "Always 1; the labels describe the latest canary release of an upstream.", []string{"upstream", "canary", "state"}}
+	releaseRatioMetric  = metricSpec{"weir_release_canary_ratio", "Share of an upstream's clients that its latest release sends to the canary.", []string{"upstream", "canary"}}
 
 	degradedNodesMetric    = metricSpec{"weir_cluster_nodes_ailing", "Degraded nodes, by problem: out of sync, different configuration or older version.", []string{"trouble"}}
 	nodeAliveMetric        = metricSpec{"weir_cluster_node_alive", "1 if a node is reachable from this node, else 0.", []string{"node"}}
@@ -327,6 +334,8 @@ func (c *metricsScrape) collectCluster() {
 		return
 	}
 	c.collectClusterHealth(a.Health(context.Background()))
+	c.collectReleases(a.ReleaseController().ApplyStoredReleases())
+	c.collectSharedConfig()
 	status := a.Status()
 	c.emitGauge(appliedIndexMetric, float64(status.Applied))
 	if status.Cluster == nil {
@@ -349,11 +358,42 @@ func (c *metricsScrape) collectCluster() {
 
 func (c *metricsScrape) collectClusterHealth(h admin.Health) {
 	counts := map[admin.Severity]float64{}
+	distinct := map[[3]string]bool{} // the failing servers of an upstream share a series
 	for _, p := range slices.Concat(h.Problems, h.Notices) {
 		counts[p.Severity]++
+		distinct[[3]string{string(p.Severity), p.Kind, p.Object}] = true
+	}
+	for labels := range distinct {
+		c.emitGauge(healthProblemInfo, 1, labels[:]...)
 	}
 	for _, severity := range admin.Severities() {
 		c.emitGauge(healthProblemsMetric, counts[severity], string(severity))
+	}
+}
+
+// collectReleases emits the latest release of each upstream. list is sorted newest first.
+func (c *metricsScrape) collectReleases(list []*release.Release) {
+	seen := map[string]bool{}
+	for _, r := range list {
+		if seen[r.Upstream] {
+			continue
+		}
+		seen[r.Upstream] = true
+		c.emitGauge(releaseInfo, 1, r.Upstream, r.To, string(r.State))
+		c.emitGauge(releaseRatioMetric, float64(r.CanaryPercent())/100, r.Upstream, r.To)
+	}
+}
+
+func (c *metricsScrape) collectSharedConfig() {
+	service := c.rolloutService.Load()
+	if service == nil {
+		return
+	}
+	if version, shared := service.ActiveVersion(); shared {
+		c.emitGauge(configVersionMetric, float64(version))
+	}
+	if r := service.LatestRollout(); r != nil {
+		c.emitGauge(rolloutInfo, 1, strconv.Itoa(r.Version), string(r.Phase))
 	}
 }
 

@@ -14,8 +14,12 @@ func (c *apiCall) limitQueryParam(fallback, maximum int) (int, error) {
 }
 
 func getRouteStats(c *apiCall) (any, error) {
+	if err := c.checkEnumParam("idle", "true", "false"); err != nil {
+		return nil, err
+	}
 	query := c.r.URL.Query()
-	r, err := c.admin.Routes(c.r.Context(), admin.RouteQuery{Kind: stats.SeriesKind(query.Get("kind")), Node: query.Get("node")})
+	q := admin.RouteQuery{Kind: stats.SeriesKind(query.Get("kind")), Node: query.Get("node"), Idle: query.Get("idle") == "true"}
+	r, err := c.admin.Routes(c.r.Context(), q)
 	return r, nodeQueryErrorToAPIError(err)
 }
 

@@ -123,6 +123,7 @@ func (d *dashboardTest) siteConf() string {
 			listen LISTEN; listen LISTEN_TLS ssl; ssl_certificate %[3]s.crt; ssl_certificate_key %[3]s.key; server_name shop.example; status_zone shop;
 			location / { proxy_pass http://app; health_check uri=/health interval=200ms; }
 			location /api/ { proxy_pass http://app; limit_req zone=clients burst=100; }
+			location /unused { proxy_pass http://discovered; }
 			location /static/ { proxy_pass http://app; proxy_cache pages; proxy_cache_valid 1m; }
 		}`, ns.Addr, many.String(), filepath.Join(d.dir, "shop"))
 }
@@ -164,6 +165,13 @@ func (w window) follow(links ...string) {
 	}
 }
 
+// checkNoFailedRequests checks that nothing that the page has loaded was an error, which browser and server would log.
+func (w window) checkNoFailedRequests() {
+	w.t.Helper()
+	w.eval(`{ const failed = performance.getEntriesByType('resource').find((e) => e.responseStatus >= 400);
+		if (failed) throw new Error(failed.name + ': ' + failed.responseStatus); }`)
+}
+
 // awaitPositive waits until the first matching element shows a number above 0.
 func (w window) awaitPositive(selector string) {
 	w.t.Helper()
@@ -179,6 +187,10 @@ func (d *dashboardTest) checkOverview() {
 		w.awaitTexts(".chart .bad dd", "0/s")
 		w.awaitText("#busiest", "/api/")
 	})
+	d.desktop.checkNoFailedRequests()
+	d.desktop.awaitTrue("document.querySelector('.chart .line').getAttribute('d').split('L').length <= 61")
+	d.desktop.awaitTrue("[...document.querySelectorAll('.graph')].every((e) => " +
+		"e.querySelector('.scale').getBoundingClientRect().right <= e.querySelector('svg').getBoundingClientRect().left)")
 	d.desktop.click(".ranges button", "24h")
 	d.desktop.awaitText(".tiles", "Requests in 24h")
 	d.desktop.awaitTrue("/^\\d+ \\w+, /.test(document.querySelector('.axis').innerText)") // the axis starts on another day
@@ -196,9 +208,27 @@ func (d *dashboardTest) checkRoutes() {
 		w.awaitPositive("#caches [data-label=Responses]")
 		w.awaitPositive("#limits [data-label=Passed]")
 	})
+	d.checkSorting()
+	d.desktop.awaitTexts("#locations [data-label=Upstream]", "app,app,app,discovered")
 	d.desktop.fill("[type=search]", "/API/")
 	d.desktop.awaitTexts("#locations td.name", "/api/")
 	d.visit("route", []string{"Routes", "/api/"}, func(w window) { w.awaitPositive(".chart dd") })
+}
+
+// checkSorting sorts the locations by text and by a number, in both directions. /unused has no value, so it stays last.
+func (d *dashboardTest) checkSorting() {
+	w := d.desktop
+	for _, step := range []struct{ header, order, want string }{
+		{"Location", "ascending", "/,/api/,/static/,/unused"},
+		{"Location", "descending", "/unused,/static/,/api/,/"},
+		{"Requests", "descending", "/,*,*,/unused"},
+		{"Requests", "ascending", "*,*,/,/unused"},
+	} {
+		w.click("#locations th button", step.header)
+		w.awaitText("#locations th[aria-sort="+step.order+"]", step.header)
+		w.awaitTrue(fmt.Sprintf("new RegExp(%q).test([...document.querySelectorAll('#locations td.name a')].map((e) => e.innerText).join())",
+			"^"+strings.ReplaceAll(step.want, "*", "[^,]+")+"$"))
+	}
 }
 
 func (d *dashboardTest) checkUpstreams() {
@@ -406,5 +436,6 @@ func (d *dashboardTest) checkStandalone(open openWindow) {
 		w.awaitText(view.selector, view.text)
 		w.awaitTrue("![...document.querySelectorAll('button')].some((e) => /Edit|Add/.test(e.innerText))")
 		w.checkPage("standalone-" + view.links[0])
+		w.checkNoFailedRequests()
 	}
 }

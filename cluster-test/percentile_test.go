@@ -58,12 +58,13 @@ func (c *percentileCluster) startRelease() {
 }
 
 func (c *percentileCluster) send() {
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}} // or some would reach the old process of an upgrade
 	var requests sync.WaitGroup
 	for _, n := range c.nodes {
 		for i := range requestsPerNode {
 			c.sent++
 			requests.Go(func() {
-				resp, err := http.Get(fmt.Sprintf("http://%s/?%d", n.addr, 300+i*30/requestsPerNode))
+				resp, err := client.Get(fmt.Sprintf("http://%s/?%d", n.addr, 300+i*30/requestsPerNode))
 				if err != nil {
 					c.t.Error(err)
 					return

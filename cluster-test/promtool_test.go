@@ -27,7 +27,19 @@ func promSeries() [][3]string {
 		{`process_cpu_seconds_total{}`, "0+1x70", "0+1x70"},
 		{`process_resident_memory_bytes{}`, "1x70", "1x70"},
 		{`weir_configuration_load_timestamp_seconds{}`, "1x70", "1+1x70"},
-		{`weir_requests_total{}`, "0+60x70", "0+60x70"},
+		{`weir_build_info{version="1"}`, "1x70", "1x70"},
+		{`weir_configuration_version{}`, "1x70", "1x70"},
+		{`weir_configuration_rollout_info{version="2",phase="rolled_back"}`, "_", "1x70"},
+		{`weir_release_info{upstream="app",canary="next",state="running"}`, "1x70", "1x70"},
+		{`weir_release_canary_ratio{upstream="app",canary="next"}`, "1x70", "1x70"},
+		{`weir_health_problem_info{severity="critical",kind="upstream_down",object="app"}`, "_", "1x70"},
+		{`weir_virtual_server_requests_total{virtual_server="shop",class="2xx"}`, "0+60x70", "0+60x70"},
+		{`weir_virtual_server_requests_total{virtual_server="shop",class="5xx"}`, "0+1x70", "0+30x70"},
+		{`weir_location_requests_total{virtual_server="shop",location="/",class="5xx"}`, "0+1x70", "0+30x70"},
+		{`weir_location_latency_seconds_bucket{virtual_server="shop",location="/",le="0.1"}`, "0+60x70", "0+60x70"},
+		{`weir_location_latency_seconds_bucket{virtual_server="shop",location="/",le="+Inf"}`, "0+60x70", "0+60x70"},
+		{`weir_upstream_requests_total{upstream="app",class="2xx"}`, "0+60x70", "0+60x70"},
+		{`weir_upstream_requests_total{upstream="app",class="5xx"}`, "0+1x70", "0+30x70"},
 		{`weir_requests_in_work{}`, "1x70", "1x70"},
 		{`weir_connections{state="idle"}`, "1x70", "1x70"},
 		{`weir_connections_accepted_total{}`, "0+1x70", "0+1x70"},
@@ -46,8 +58,8 @@ func promSeries() [][3]string {
 		{`weir_upstream_server_fails_total{` + server + `}`, "0x70", "0+1x70"},
 		{`weir_upstream_server_responses_total{` + server + `,code="200"}`, "0+60x70", "0+60x70"},
 		{`weir_upstream_server_responses_total{` + server + `,code="500"}`, "0+1x70", "0+30x70"},
-		{`weir_upstream_server_response_seconds_bucket{` + server + `,le="0.1"}`, "0+60x70", "0+60x70"},
-		{`weir_upstream_server_response_seconds_bucket{` + server + `,le="+Inf"}`, "0+60x70", "0+60x70"},
+		{`weir_upstream_latency_seconds_bucket{upstream="app",le="0.1"}`, "0+60x70", "0+60x70"},
+		{`weir_upstream_latency_seconds_bucket{upstream="app",le="+Inf"}`, "0+60x70", "0+60x70"},
 		{`weir_upstream_queued_requests{upstream="app"}`, "0x70", "3x70"},
 		{`weir_upstream_queued_requests{upstream="empty"}`, "_", "0x70"},
 		{`weir_cache_responses_total{cache="c",status="HIT"}`, "0+1x70", "0+1x70"},
@@ -101,7 +113,7 @@ func TestPromtool(t *testing.T) {
 	for _, m := range regexp.MustCompile(`alert: (\w+)`).FindAllSubmatch(rules, -1) {
 		outage[`count(ALERTS{alertname="`+string(m[1])+`",alertstate="firing"}) > bool 0`] = 1
 	}
-	variables := strings.NewReplacer("$__rate_interval", "5m", "$instance", ".*", "$upstream", ".*")
+	variables := strings.NewReplacer("$__rate_interval", "5m", "$instance", ".*", "$upstream", ".*", "$virtual_server", ".*")
 	for _, m := range regexp.MustCompile(`"expr": (".*"),`).FindAllSubmatch(read("grafana.json"), -1) {
 		var expr string
 		if err := json.Unmarshal(m[1], &expr); err != nil {

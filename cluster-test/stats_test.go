@@ -84,6 +84,7 @@ func TestClusterStats(t *testing.T) {
 		n.http = fmt.Sprintf(`upstream retried { server unix:%[1]s/none max_fails=0; server %[3]s backup; } upstream dead { server unix:%[1]s/none; }
 			server { listen %[2]s; set_real_ip_from 127.0.0.0/8; real_ip_header X-Client;
 				location ~ '^/(retry|"\.)' { proxy_pass http://retried; } location /dead { proxy_pass http://dead; }
+				location /idle { proxy_pass http://dead; if ($arg_a) { proxy_pass http://retried; } }
 				location /api/ { api; } location /details/ { api details=on; } location = /metrics { metrics; } }`, c.dir, n.addr, app)
 		n.writeConf()
 	}
@@ -115,6 +116,11 @@ func TestClusterStats(t *testing.T) {
 		"/api/weir/1/routes?kind=x":                            {"BadParameter"},
 		"/api/weir/1/routes?node=x":                            {"NodeNotFound"},
 		"/api/weir/1/routes?node=" + two.name:                  {`"nodes":["` + two.name + `"]`, `"location":"/dead","requests":2,`},
+		"/api/weir/1/routes?kind=location":                     {`"upstreams":["dead"]`, "!/idle"},
+		"/api/weir/1/routes?kind=location&idle=true":           {`"location":"/idle","requests":0,`, `"upstreams":["dead","retried"]`, "!/metrics"},
+		"/api/weir/1/history?step=10s&range=1m":                {`"step_ms":10000,`},
+		"/api/weir/1/history?step=0":                           {"BadParameter"},
+		"/details/weir/1/access":                               {`{"write":false,"details":true}`},
 		"/api/weir/1/top":                                      {"DetailsDisabled"},
 		"/api/weir/1/requests":                                 {`"location":"/dead"`, "!private", "!203.0.113.7"},
 		"/api/weir/1/here/requests":                            {`"location":"/dead"`, "!private", "!203.0.113.7"},

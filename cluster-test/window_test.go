@@ -124,6 +124,7 @@ func (w window) checkPage(name string) {
 	w.awaitTrue("!/Loading|NaN|Infinity|undefined|null|\\[object|could not be loaded/.test(document.body.innerText)")
 	w.awaitTrue("[document.documentElement, ...document.querySelectorAll('.scroll')].every((e) => e.scrollWidth <= e.clientWidth)")
 	w.awaitTrue("!document.querySelector('blink, path[d*=NaN]')")
+	w.awaitTrue("[...document.querySelectorAll('th')].every((e) => e.textContent === '' || e.querySelector('button'))") // every column sorts
 	if dir := os.Getenv("WEIR_SCREENSHOTS"); dir != "" {
 		png, err := chromedp.Run(w.ctx, chromedp.FullScreenshot(100))
 		if err == nil {

@@ -34,7 +34,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	c.g = &generation{
 		conf: conf, varTable: variable.NewTable(), upstreams: map[config.UpstreamKey]*upstreamState{}, upstreamsByLowerName: map[string]*upstreamState{}, sessionZones: map[string]*stickyLearnZone{},
 		serverZones: map[string]*statuszone.Zone{}, locationZones: map[string]*statuszone.Zone{}, streamZones: map[string]*statuszone.Zone{}, keyvals: keyval.Zones{},
-		statsSeries: map[stats.Key]*stats.Series{},
+		statsSeries: map[stats.Key]*stats.Series{}, routes: routeUpstreams{},
 	}
 	c.g.Generation = site.New(b.lastGenerationID.Add(1), c.g.close)
 	if g := b.currentGen.Load(); g != nil {
@@ -42,7 +42,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	}
 	c.proxyEnv = proxy.CompileEnv{
 		OwnListeners: c.g.OwnListeners,
-		VarTable:     c.g.varTable, FindFixedTarget: c.compileProxyTarget, ResolveTarget: c.targetResolver(), CertFiles: &c.certFiles, ConfPrefix: conf.ConfPrefix,
+		VarTable:     c.g.varTable, FindFixedTarget: c.compileLocationTarget, ResolveTarget: c.targetResolver(), CertFiles: &c.certFiles, ConfPrefix: conf.ConfPrefix,
 		ShedIdle: c.b.shedIdleConns, Listeners: c.b.sockets, AllowedUnixSockets: conf.AllowedSockets(),
 	}
 	if err := errors.Join(c.compileHTTP(conf.HTTP), c.compileStream(conf.Stream)); err != nil {

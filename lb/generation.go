@@ -48,6 +48,7 @@ type generation struct {
 
 	statsSeries  map[stats.Key]*stats.Series
 	sortedSeries []*stats.Series
+	routes       routeUpstreams
 
 	upstreamHealthChecks []health.UpstreamChecks // active health checks by upstream
 	certificates         certificateList

@@ -24,6 +24,7 @@ func (c *compiler) compileLocation(conf *config.Location) *site.Location {
 	for _, step := range []func(*site.Location) error{c.compileStatusZone, c.compileLogging, c.compileTracing, c.compileRewrites, c.compileAccess, c.compileResolver, c.compileContent} {
 		c.addError(step(l))
 	}
+	c.addRoute(l)
 	return l
 }
 

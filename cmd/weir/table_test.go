@@ -70,3 +70,23 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 		t.Errorf("printable text was changed to %s", got)
 	}
 }
+
+func TestLongCellDoesNotWidenTable(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("größer ", 70) + "end"
+	var table textTable
+	table.addRow("SINCE", "PROBLEM", "SEVERITY")
+	table.addRow("12:00", long, "critical")
+	table.addRow("12:01", "short", "warning")
+
+	piped := strings.Split(table.format(0), "\n")
+	if len(piped) != 4 || len(piped[0]) > 100 || len(piped[2]) > 100 || piped[1] != "12:00  "+long+"  critical" {
+		t.Errorf("in a pipe, want one line per row and only the long one wide:\n%s", table.format(0))
+	}
+	screen := table.format(50)
+	want := "SINCE  PROBLEM                      SEVERITY\n12:00  größer größer größer größer  critical\n"
+	want += strings.Repeat("       größer größer größer größer\n", 16) + "       größer größer end\n12:01  short                        warning\n"
+	if screen != want {
+		t.Errorf("on a terminal, got\n%s\nwant\n%s", screen, want)
+	}
+}

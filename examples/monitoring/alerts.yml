@@ -44,13 +44,26 @@ groups:
           description: "`weir upstream list {{ $labels.upstream }}` shows the reason and the start time."
 
       - alert: WeirErrors
+        # What clients received, so it includes the 502s of weir itself when no backend responds.
         expr: |
-          sum by (upstream) (rate(weir_upstream_server_responses_total{code=~"5.."}[5m]))
-            / sum by (upstream) (rate(weir_upstream_server_responses_total[5m])) > 0.05
+          sum by (virtual_server) (rate(weir_virtual_server_requests_total{class="5xx"}[5m]))
+            / (sum by (virtual_server) (rate(weir_virtual_server_requests_total[5m])) > 0) > 0.05
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the responses from upstream {{ $labels.upstream }} are 5xx errors"
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.virtual_server }} fail with a 5xx status"
+          description: "`weir requests` lists them."
+
+      - alert: WeirUpstreamErrors
+        # An upstream can fail although it serves too little of its virtual server's traffic for WeirErrors.
+        expr: |
+          sum by (upstream) (rate(weir_upstream_requests_total{class="5xx"}[5m]))
+            / (sum by (upstream) (rate(weir_upstream_requests_total[5m])) > 0) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests for upstream {{ $labels.upstream }} fail with a 5xx status"
+          description: "`weir upstream list {{ $labels.upstream }}` shows the state of its servers."
 
       - alert: WeirQueue
         expr: sum by (instance, upstream) (weir_upstream_queued_requests) > 0
@@ -61,7 +74,8 @@ groups:
           description: "All servers have reached max_conns."
 
       - alert: WeirNoQuorum
-        expr: min(weir_cluster_quorum) == 0
+        # A partitioned node reports 0 although the others have a quorum.
+        expr: max(weir_cluster_quorum) == 0
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -173,11 +173,12 @@ func (s *demo) appProbe(i int) func() error {
 }
 
 // generateTraffic sends a few requests per second to each node until ctx is done, so that the dashboard has something to
-// show. The requests have no cookie, so they reach both backends.
+// show. The requests have no cookie, so they reach both backends, and name one of many users, so they reach both sides of
+// the release.
 func (s *demo) generateTraffic(ctx context.Context) {
 	for ctx.Err() == nil {
 		n := s.nodes[rand.N(nodeCount)]
-		url := fmt.Sprintf("https://localhost:%d/webapp/slow?ms=%d", n.httpsPort, 5+rand.N(40))
+		url := fmt.Sprintf("https://localhost:%d/webapp/slow?ms=%d&user=%d", n.httpsPort, 5+rand.N(40), rand.N(1000))
 		_ = s.checkStatus(url, http.StatusOK) // fails while the user has stopped the node
 		select {
 		case <-ctx.Done():

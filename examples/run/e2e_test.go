@@ -44,6 +44,7 @@ type example struct {
 	*process.Process
 	ports  map[string]string // by environment variable
 	dir    string
+	bin    string // directory
 	output string // path
 	client *http.Client
 }
@@ -54,20 +55,8 @@ func startExample(t *testing.T) *example {
 	chdirToRepoRoot(t)
 	bin := t.TempDir()
 	build(t, bin, "./cmd/weir", "./examples/run", "./examples/app/twin")
-	e := &example{ports: freePorts(t), dir: t.TempDir(), output: filepath.Join(bin, "output")}
-	environment := []string{"WEIR=" + filepath.Join(bin, "weir"), "TWIN=" + filepath.Join(bin, "twin"), "RUN_DIR=" + e.dir, "RESTART_AFTER=" + restartAfter.String()}
-	for name, port := range e.ports {
-		environment = append(environment, name+"="+port)
-	}
-	var err error
-	e.Process, err = process.Start(process.Options{Name: "make run", Program: filepath.Join(bin, "run"), LogFile: e.output, Env: environment})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { e.Stop(syscall.SIGTERM, testTimeout) })
-	if err := e.AwaitReady(t.Context(), testTimeout, e.outputContains("Ctrl-C stops everything")); err != nil {
-		t.Fatal(err)
-	}
+	e := &example{ports: freePorts(t), dir: t.TempDir(), bin: bin, output: filepath.Join(bin, "output")}
+	e.start(t)
 	jar, err := cookiejar.New(nil)
 	if err != nil {
 		t.Fatal(err)
@@ -79,6 +68,24 @@ func startExample(t *testing.T) *example {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return e
+}
+
+// start runs the command and waits for its instructions.
+func (e *example) start(t *testing.T) {
+	t.Helper()
+	environment := []string{"WEIR=" + filepath.Join(e.bin, "weir"), "TWIN=" + filepath.Join(e.bin, "twin"), "RUN_DIR=" + e.dir, "RESTART_AFTER=" + restartAfter.String()}
+	for name, port := range e.ports {
+		environment = append(environment, name+"="+port)
+	}
+	var err error
+	e.Process, err = process.Start(process.Options{Name: "make run", Program: filepath.Join(e.bin, "run"), LogFile: e.output, Env: environment})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { e.Stop(syscall.SIGTERM, testTimeout) })
+	if err := e.AwaitReady(t.Context(), testTimeout, e.outputContains("Ctrl-C stops everything")); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // outputContains returns a probe that succeeds once text has been printed.
@@ -142,6 +149,7 @@ func TestExampleEndToEnd(t *testing.T) {
 	}
 
 	e.checkStatusCommand(t)
+	e.checkFeatures(t)
 	e.killNode(t)
 	e.killUnderLoad(t)
 	if err := e.AwaitReady(t.Context(), testTimeout, e.outputContains("backend one exited")); err != nil {
@@ -166,6 +174,34 @@ func TestExampleEndToEnd(t *testing.T) {
 			t.Errorf("something still listens on port %s", port)
 		}
 	}
+
+	e.start(t) // in the same directory
+	e.checkFeatures(t)
+}
+
+// checkFeatures checks what the dashboard shows under Releases, Configuration and Key-value.
+func (e *example) checkFeatures(t *testing.T) {
+	t.Helper()
+	for path, want := range map[string]string{
+		"releases":        `"state":"running".*"stable":\{"requests":[1-9].*"canary":\{"requests":[1-9]`,
+		"config":          `"current":2,`,
+		"keyvals/blocked": `"matched":2,`,
+	} {
+		if err := e.AwaitReady(t.Context(), testTimeout, func() error {
+			resp, err := e.client.Get("http://127.0.0.1:" + e.ports["DASHBOARD_PORT"] + "/api/weir/1/" + path)
+			if err != nil {
+				return err
+			}
+			defer resp.Body.Close()
+			body, err := io.ReadAll(resp.Body)
+			if err == nil && !regexp.MustCompile(want).Match(body) {
+				err = fmt.Errorf("%s: want %s in %s", path, want, body)
+			}
+			return err
+		}); err != nil {
+			t.Error(err)
+		}
+	}
 }
 
 // checkStatusCommand runs the printed export line in another directory, and checks that commands then work without options
@@ -178,8 +214,8 @@ func (e *example) checkStatusCommand(t *testing.T) {
 		cmd.Dir = t.TempDir()
 		out, err := cmd.CombinedOutput()
 		// The last columns are REQUESTS, FAILS and SOURCE.
-		if busy := regexp.MustCompile(`(?m) [1-9]\d* +0 +[a-z]+$`).FindAll(out, -1); err != nil || len(busy) != 2 {
-			return fmt.Errorf("want a healthy cluster with requests on two backends, got error %v and:\n%s", err, out)
+		if busy := regexp.MustCompile(`(?m) [1-9]\d* +0 +[a-z]+$`).FindAll(out, -1); err != nil || len(busy) != 4 {
+			return fmt.Errorf("want a healthy cluster with requests on two backends of two upstreams, got error %v and:\n%s", err, out)
 		}
 		return nil
 	}); err != nil {

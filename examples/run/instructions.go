@@ -11,7 +11,7 @@ import (
 func (s *demo) printInstructions(w io.Writer, services []*service) {
 	first, last, backend, node := s.nodes[0], s.nodes[nodeCount-1], services[0], services[len(services)-1]
 	fmt.Fprintf(w, `
-weir is running: %d nodes in front of 2 backends, with health checks and some background traffic.
+weir is running: %d nodes in front of 2 backends, with health checks, a canary release and background traffic.
 
   Dashboard    http://localhost:%d/
   Application  https://localhost:%d/webapp/  (self-signed certificate; the other nodes use ports up to %d)
@@ -27,11 +27,15 @@ Then try these, and watch the dashboard or run "weir status" after each:
   kill -9 %-9d # stop %s: its traffic fails over to the other backend
   kill -9 %-9d # stop %s: the other nodes keep serving
 
+  weir release status                             # compare both sides; "weir release abort nodejs" ends the release
+  weir keyval set blocked 127.0.0.1 1 --ttl 20s   # block yourself on all nodes
+  weir config apply %s   # roll out your edits of this file
+
 A stopped process restarts after %v. "weir help" lists all commands; errors are logged to
 %s.
 Your own requests are logged below. Ctrl-C stops everything.
 
-`, backend.PID(), backend, node.PID(), node, s.restartAfter, first.logPath("error.log"))
+`, backend.PID(), backend, node.PID(), node, shellQuote(s.sitePath()), s.restartAfter, first.logPath("error.log"))
 }
 
 // shellQuote quotes a word for pasting into a shell, if necessary.

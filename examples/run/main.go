@@ -1,6 +1,7 @@
 // Command run implements `make run`. It starts two example backends and a three-node weir cluster in front of them, on
-// unprivileged ports of 127.0.0.1 with a self-signed certificate. Once everything is ready, it prints things to try,
-// sends background traffic, tails the access logs and restarts processes that exit. Ctrl-C stops them all.
+// unprivileged ports of 127.0.0.1 with a self-signed certificate. It applies a shared configuration and starts a canary
+// release. It then prints things to try, sends background traffic, tails the access logs and restarts processes that exit.
+// Ctrl-C stops them all.
 //
 // Environment variables set the ports: HTTP_PORT (8080), HTTPS_PORT (8443) and DASHBOARD_PORT (8090) for the first
 // node, with the following ports for the others; CLUSTER_PORT (7946) and the next five for cluster traffic; APP1_PORT
@@ -49,7 +50,11 @@ func run() error {
 	if err := start(ctx, services[:len(s.appPorts)]); err != nil {
 		return err
 	}
-	if err := start(ctx, services[len(s.appPorts):]); err != nil {
+	nodes := services[len(s.appPorts):]
+	if err := start(ctx, nodes); err != nil {
+		return err
+	}
+	if err := s.deploy(ctx, nodes); err != nil {
 		return err
 	}
 	go s.generateTraffic(ctx)

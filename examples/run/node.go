@@ -59,10 +59,10 @@ func (n *node) confPath() string { return filepath.Join(n.dir, "weir.conf") }
 
 func (n *node) logPath(name string) string { return filepath.Join(n.dir, "logs", name) }
 
-// prepare clears the node's directory and writes its configuration: the files in examples/ with the node's ports and a
-// cluster block.
+// prepare clears the node's directory and writes what differs between the nodes: its own configuration file, and the
+// listen directives that the shared configuration includes.
 func (n *node) prepare() error {
-	for _, part := range []string{"logs", "data"} { // remove leftovers of the previous run
+	for _, part := range []string{"logs", "data", "local"} { // remove leftovers of the previous run
 		if err := os.RemoveAll(filepath.Join(n.dir, part)); err != nil {
 			return err
 		}
@@ -70,35 +70,26 @@ func (n *node) prepare() error {
 			return err
 		}
 	}
-	s := n.demo
-	change := strings.NewReplacer(
-		"\nhttp {\n", "\nhttp {\n"+s.httpsPortMap(), fmt.Sprintf("$host:%d", defaultHTTPSPort), "$host:$https_port",
-		fmt.Sprint(":", defaultHTTPPort), fmt.Sprint(":", n.httpPort), fmt.Sprint(":", defaultHTTPSPort), fmt.Sprint(":", n.httpsPort),
-		fmt.Sprint(":", defaultDashboardPort), fmt.Sprint(":", n.dashboardPort),
-		fmt.Sprint(":", defaultApp1Port), fmt.Sprint(":", s.appPorts[0]), fmt.Sprint(":", defaultApp2Port), fmt.Sprint(":", s.appPorts[1]),
-		"../run/ssl/", "../ssl/", "\nevents {}\n", n.clusterBlock()+"\nevents {}\n",
-	)
-	for _, name := range []string{"weir.conf", "nodejs-basic.conf", "dashboard.conf"} {
-		text, err := os.ReadFile(filepath.Join(s.root, "examples", name))
-		if err != nil {
-			return err
-		}
-		if err := os.WriteFile(filepath.Join(n.dir, name), []byte(change.Replace(string(text))), 0o644); err != nil {
-			return err
-		}
+	main, _, err := n.demo.readMainConf()
+	if err != nil {
+		return err
 	}
-	return nil
+	return writeFiles(n.dir, map[string]string{
+		"weir.conf":            main + n.clusterBlock() + sharedConfigBlock,
+		"local/http.conf":      fmt.Sprintf("listen 127.0.0.1:%d;\n", n.httpPort),
+		"local/https.conf":     fmt.Sprintf("listen 127.0.0.1:%d ssl;\n", n.httpsPort),
+		"local/dashboard.conf": fmt.Sprintf("listen 127.0.0.1:%d;\n", n.dashboardPort),
+	})
 }
 
-// httpsPortMap returns a map block from each node's HTTP port to its HTTPS port, so that the http block is the same on
-// all nodes.
-func (s *demo) httpsPortMap() string {
-	text := "    map $server_port $https_port {\n"
-	for _, n := range s.nodes {
-		text += fmt.Sprintf("        %d %d;\n", n.httpPort, n.httpsPort)
-	}
-	return text + "    }\n\n"
+const sharedConfigBlock = `
+# The http block is in ../site.conf. After you edit it, run "weir config apply" on it.
+shared_config {
+    ports 1-65535;
+    write logs;
+    local local;
 }
+`
 
 func (n *node) clusterBlock() string {
 	join := ""
@@ -122,11 +113,19 @@ func (n *node) start() (*process.Process, error) {
 	return process.Start(process.Options{Name: n.name, Program: n.demo.weir, Args: []string{"-p", n.dir, "-c", n.confPath()}, LogFile: n.logPath("weir.log")})
 }
 
-// probe checks that the cluster is healthy and that both listeners work. The HTTPS request goes through to a backend.
-func (n *node) probe() error {
-	if out, err := exec.Command(n.demo.weir, "status", "-c", n.confPath()).CombinedOutput(); err != nil {
-		return fmt.Errorf("weir status: %w: %s", err, out)
+// run runs a weir command on the node.
+func (n *node) run(args ...string) error {
+	if out, err := exec.Command(n.demo.weir, append(args, "-c", n.confPath())...).CombinedOutput(); err != nil {
+		return fmt.Errorf("weir %s: %w: %s", strings.Join(args, " "), err, out)
 	}
+	return nil
+}
+
+// checkHealthy checks that the node runs and that its cluster has no problem.
+func (n *node) checkHealthy() error { return n.run("status") }
+
+// checkServing checks that both listeners work. The HTTPS request goes through to a backend.
+func (n *node) checkServing() error {
 	if err := n.demo.checkStatus(fmt.Sprintf("http://127.0.0.1:%d/webapp/", n.httpPort), http.StatusMovedPermanently); err != nil {
 		return err
 	}

@@ -125,18 +125,23 @@ func TestPortsInTheConfiguration(t *testing.T) {
 	if err := second.prepare(); err != nil {
 		t.Fatal(err)
 	}
+	if err := s.writeSite(true); err != nil {
+		t.Fatal(err)
+	}
 	all := ""
-	for _, name := range []string{"weir.conf", "nodejs-basic.conf", "dashboard.conf"} {
-		text, err := os.ReadFile(filepath.Join(second.dir, name))
+	for _, name := range []string{"n2/weir.conf", "n2/local/http.conf", "n2/local/https.conf", "site.conf", "nodejs-basic.conf", "dashboard.conf"} {
+		text, err := os.ReadFile(filepath.Join(s.dir, name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		all += string(text)
 	}
 	for _, want := range []string{
-		"listen      127.0.0.1:82;", "listen      127.0.0.1:445 ssl;", "return 301 https://$host:$https_port$request_uri;",
+		"listen 127.0.0.1:82;", "listen 127.0.0.1:445 ssl;", "return 301 https://$host:$https_port$request_uri;",
 		"81 444;", "82 445;", "83 446;",
-		"server 127.0.0.1:82;", "server 127.0.0.1:83;", "ssl_certificate     ../ssl/localhost.crt;",
+		"server 127.0.0.1:82;", "server 127.0.0.1:83;", "ssl_certificate     ssl/localhost.crt;",
+		"include @local/http.conf;", "include @local/https.conf;", "include @local/dashboard.conf;",
+		"include features.conf;", "release_key", "if ($blocked)",
 		"node    n2;", "listen  127.0.0.1:92;", "join    127.0.0.1:90 127.0.0.1:92 127.0.0.1:94;",
 	} {
 		if !strings.Contains(all, want) {

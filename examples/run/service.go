@@ -33,7 +33,7 @@ func (s *demo) services() (list []*service) {
 	for _, n := range s.nodes {
 		list = append(list, &service{
 			kind: "node", name: n.name, stopSignal: syscall.SIGQUIT,
-			run: n.start, probe: n.probe, wrapError: n.withErrorLog,
+			run: n.start, probe: n.checkHealthy, wrapError: n.withErrorLog,
 		})
 	}
 	return list

@@ -237,8 +237,9 @@ func (c *Collector) ReadCounts(list []*Series) iter.Seq2[Key, Counts] {
 
 // Sample holds the counts of the statistics series that its key identifies.
 type Sample struct {
-	Key    Key
-	Counts CompactCounts
+	Key       Key
+	Counts    CompactCounts
+	Upstreams []string `json:",omitempty"` // of a virtual server or location, if an RPC asks for them
 }
 
 // Export returns the counts of list for transfer between the old and new process of a binary upgrade: all of them, or
@@ -254,7 +255,7 @@ func (c *Collector) Export(list []*Series, all bool) (samples []Sample) {
 		}
 		if !delta.IsZero() {
 			s.countsAtLastExport = new(counts.Compact())
-			samples = append(samples, Sample{s.Key, delta.Compact()})
+			samples = append(samples, Sample{Key: s.Key, Counts: delta.Compact()})
 		}
 		s.mu.Unlock()
 	}

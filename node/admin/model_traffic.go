@@ -12,7 +12,7 @@ type RouteStatsList struct {
 	Time time.Time `json:"time"`
 	Coverage
 	BoundsMS []float64    `json:"bounds_ms"` // upper bounds of the latency buckets; an extra last bucket is unbounded
-	Routes   []RouteStats `json:"routes"`    // virtual servers, locations and upstreams that have had traffic
+	Routes   []RouteStats `json:"routes"`    // virtual servers, locations and upstreams
 }
 
 // RouteStats holds the request statistics of one virtual server, location or upstream.
@@ -25,6 +25,7 @@ type RouteStats struct {
 	Received       uint64           `json:"received"` // bytes received
 	Sent           uint64           `json:"sent"`     // bytes sent
 	Latency        LatencyHistogram `json:"latency"`
+	Upstreams      []string         `json:"upstreams,omitempty"` // those that a virtual server or location names without variables
 }
 
 // ResponseCounts counts responses by status class.

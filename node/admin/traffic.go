@@ -17,6 +17,7 @@ const MaxTopListLen = 100
 type RouteQuery struct {
 	Kind stats.SeriesKind
 	Node string // node name or ID
+	Idle bool   // include what has had no traffic
 }
 
 // selectNodes returns the node with the given name or ID, or all nodes if node is empty.
@@ -35,6 +36,8 @@ type sampleRequest struct {
 	// most samplesPerPage series, the first ones whose keys follow After.
 	Histograms bool       `json:"histograms,omitempty"`
 	After      *stats.Key `json:"after,omitempty"`
+	Upstreams  bool       `json:"upstreams,omitempty"` // name the upstreams of each route
+	Idle       bool       `json:"idle,omitempty"`      // include the series without traffic
 }
 
 const samplesPerPage = 1000
@@ -42,16 +45,26 @@ const samplesPerPage = 1000
 // skips reports whether a series belongs to an earlier page.
 func (r sampleRequest) skips(key stats.Key) bool { return r.After != nil && key.Compare(*r.After) <= 0 }
 
-// localSeries returns this node's series that have had traffic, sorted by key.
-func (svc *Service) localSeries(r sampleRequest) []stats.Sample { return r.page(svc.balancer.Stats()) }
+// localSeries returns this node's series, sorted by key.
+func (svc *Service) localSeries(r sampleRequest) []stats.Sample {
+	return r.page(svc.balancer.Stats(), svc.balancer.RouteUpstreams)
+}
 
 // page returns the series of source that r selects.
-func (r sampleRequest) page(source iter.Seq2[stats.Key, stats.Counts]) (list []stats.Sample) {
+func (r sampleRequest) page(source iter.Seq2[stats.Key, stats.Counts], upstreamsOf func(stats.Key) ([]string, bool)) (list []stats.Sample) {
 	for key, counts := range source {
-		if counts.IsZero() || key.Kind != cmp.Or(r.Kind, key.Kind) || r.skips(key) {
+		if key.Kind != cmp.Or(r.Kind, key.Kind) || r.skips(key) {
+			continue
+		}
+		upstreams, isRoute := upstreamsOf(key)
+		listedIfIdle := r.Idle && (isRoute || key.Kind == stats.Upstream)
+		if counts.IsZero() && !listedIfIdle {
 			continue
 		}
 		s := stats.Sample{Key: key, Counts: counts.Compact()}
+		if r.Upstreams {
+			s.Upstreams = upstreams
+		}
 		if !r.Histograms {
 			s.Counts.Latency.Histogram = nil
 		}
@@ -95,7 +108,7 @@ func (svc *Service) Routes(ctx context.Context, q RouteQuery) (RouteStatsList, e
 	}
 	lists, coverage := queryAllWithTimeout(ctx, nodes, func(ctx context.Context, n Node) ([]stats.Sample, error) {
 		query := svc.newSampleQueryFunc(ctx, n)
-		request := sampleRequest{Kind: q.Kind, Histograms: true}
+		request := sampleRequest{Kind: q.Kind, Histograms: true, Upstreams: true, Idle: q.Idle}
 		list, err := query(request)
 		if err != nil {
 			return nil, err
@@ -109,11 +122,17 @@ func (svc *Service) Routes(ctx context.Context, q RouteQuery) (RouteStatsList, e
 	samples := slices.Concat(lists...)
 	slices.SortFunc(samples, func(a, b stats.Sample) int { return a.Key.Compare(b.Key) })
 	var sum stats.Counts
+	var upstreams []string
 	for i, s := range samples {
 		sum.Add(s.Counts.Expand())
+		upstreams = append(upstreams, s.Upstreams...)
 		if i == len(samples)-1 || samples[i+1].Key != s.Key {
-			r.Routes = append(r.Routes, newRouteStats(s.Key, &sum))
+			route := newRouteStats(s.Key, &sum)
+			slices.Sort(upstreams)
+			route.Upstreams = slices.Compact(upstreams)
+			r.Routes = append(r.Routes, route)
 			sum = stats.Counts{}
+			upstreams = nil
 		}
 	}
 	return r, nil

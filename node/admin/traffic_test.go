@@ -27,7 +27,7 @@ func TestSamplePagesCoverEachSeriesOnce(t *testing.T) {
 				if olderNode {
 					r = sampleRequest{Kind: r.Kind}
 				}
-				return r.page(source), nil
+				return r.page(source, func(stats.Key) ([]string, bool) { return nil, true }), nil
 			}
 			request := sampleRequest{Histograms: true}
 			first, _ := query(request)

@@ -46,6 +46,14 @@ func (r *Release) comparisonStats(samples *[2]canary.Sample) *ComparisonStats {
 	return s
 }
 
+// CanaryPercent returns the share of the clients that r sends to the canary. It is 0 once r has ended.
+func (r *Release) CanaryPercent() int {
+	if !r.ControlsRouting() {
+		return 0
+	}
+	return r.trafficSplitPlan().Percent
+}
+
 // status returns the status of r without the statistics of its current step.
 func (r *Release) status() Status {
 	s := Status{Release: *r, Percent: r.trafficSplitPlan().Percent}

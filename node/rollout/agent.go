@@ -310,6 +310,24 @@ func (s *Service) AwaitVersion(ctx context.Context, onDelay func()) (activated b
 	return false
 }
 
+// ActiveVersion returns the number of the version that this node runs, or 0 if there is none yet. shared is false if the
+// node uses its own file instead.
+func (s *Service) ActiveVersion() (number int, shared bool) {
+	local := &s.localState
+	local.mu.Lock()
+	defer local.mu.Unlock()
+	return local.activeVersion.Number, local.localSharedConfigBlock != nil
+}
+
+// LatestRollout returns the latest rollout that this node knows, ignoring finished dry runs, or nil. It queries no other node.
+func (s *Service) LatestRollout() *Rollout {
+	c, err := readCatalog(s.Store)
+	if err != nil || c.latestRollout() == nil {
+		return nil
+	}
+	return &c.latestRollout().Rollout
+}
+
 // PortsClosedReason returns why the client ports must stay closed until the shared configuration is active, or "" if
 // they may open.
 func (s *Service) PortsClosedReason() string {

@@ -42,20 +42,22 @@ export function chart(title, times, format, lines) {
     return h('div', { class: l.color }, h('dt', null, h('i', { 'aria-hidden': 'true' }), l.name), h('dd', null, typeof n === 'number' ? format(n) : '–'));
   };
   const axisLabel = (/** @type {number} */ t) => h('span', null, span > 600000 ? timestamp(t).slice(0, -3) : timestamp(t));
+  const timeLabels = span > 12 * 3600000 ? [0, 1] : [0, 0.5, 1]; // labels with a date need the room
   return h('figure', { class: 'chart card', key: title },
     h('figcaption', null, h('h2', null, title), h('span', { class: 'dim' }, hovered >= 0 && timestamp(times[hovered])), h('dl', null, lines.map(legend))),
-    h('div', { class: 'plot', onpointermove, onpointerleave: () => hover(0) },
-      h('svg', { viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: 'none', 'aria-hidden': 'true' },
-        [0, height / 2, height].map((y) => h('line', { class: 'grid', x1: 0, x2: width, y1: y, y2: y })),
-        lines.map((l, i) => paths(xs, l, top, i === 0)).reverse(),
-        hovered >= 0 && h('line', { class: 'cursor', x1: xs[hovered], x2: xs[hovered], y1: 0, y2: height })),
-      h('span', { class: 'max' }, format(top)), h('span', { class: 'half' }, format(top / 2))),
-    h('div', { class: 'axis', 'aria-hidden': 'true' }, [0, 0.5, 1].map((share) => axisLabel(begin + share * span))));
+    h('div', { class: 'graph', 'aria-hidden': 'true' },
+      h('div', { class: 'scale' }, h('span', null, format(top)), h('span', null, format(top / 2)), h('span', null, 0)),
+      h('div', { class: 'plot', onpointermove, onpointerleave: () => hover(0) },
+        h('svg', { viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: 'none' },
+          [0, height / 2, height].map((y) => h('line', { class: 'grid', x1: 0, x2: width, y1: y, y2: y })),
+          lines.map((l, i) => paths(xs, l, top, i === 0)).reverse(),
+          hovered >= 0 && h('line', { class: 'cursor', x1: xs[hovered], x2: xs[hovered], y1: 0, y2: height }))),
+      h('div', { class: 'axis' }, timeLabels.map((share) => axisLabel(begin + share * span)))));
 }
 
-/** latest returns the mean of the last few values, which is steadier than the last one, or null if they are all missing. @param {Values} values */
-export function latest(values) {
-  const last = values.slice(-3).filter((n) => n !== null);
+/** latest returns the mean of the last two values, because the last one may cover only a second, or null if both are missing. @param {Values} values */
+function latest(values) {
+  const last = values.slice(-2).filter((n) => n !== null);
   return last.length > 0 ? last.reduce((a, b) => a + b) / last.length : null;
 }
 

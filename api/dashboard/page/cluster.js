@@ -1,13 +1,11 @@
 // @ts-check
 // The cluster: nodes, virtual IPs, certificates, TLS handshakes and resolvers.
 
-import { latest } from './chart.js';
-import { elapsed, matchesSearch, offset, pageSize, pager, panel, searchBox, severities, status, table, tag, tiles } from './components.js';
-import { connections, health, isAlive, nodeAPI, nodes } from './data.js';
+import { elapsed, matchesSearch, numberColumn, offset, pageSize, pager, panel, searchBox, severities, status, table, tag, tiles } from './components.js';
+import { connections, currentRates, health, isAlive, nodeAPI, nodes } from './data.js';
 import { h } from './dom.js';
 import { count, duration, percent, rate, sum, timestamp } from './format.js';
 import { poll } from './poll.js';
-import { tableColumns } from './traffic.js';
 import { resolverPanel } from './zones.js';
 
 /** @import { Severity } from './components.js' */
@@ -37,16 +35,16 @@ export function cluster() {
 
 /** @param {ClusterNode[]} members */
 function nodePanel(members) {
-  const series = poll(`weir/1/history?by=node&columns=${tableColumns}`).data?.series ?? [];
+  const series = currentRates({ by: 'node' }) ?? [];
   return panel('nodes', 'Nodes', null, table([
     { header: 'Node', kind: 'name', cell: (n) => [h('b', null, n.name), n.self && tag('this node'), h('small', null, n.address)] },
     { header: 'State', kind: 'state', cell: (n) => status(...nodeStates[n.state], !isAlive(n) && [n.state === 'left' && 'shut down, ', elapsed(n.since)]) },
     { header: 'Role', cell: (n) => ({ learner: 'non-voter', alone: 'standalone' }[/** @type {'alone'} */ (n.role)] ?? n.role) },
     { header: 'Version', cell: (n) => n.version || '–' },
-    { header: 'Configuration', cell: configuration },
-    { header: 'Rate', kind: 'number', cell: (n) => (isAlive(n) ? rate(sum(series.filter((/** @type {any} */ s) => s.node === n.name), (s) => latest(s.requests) ?? 0)) : '–') },
-    { header: 'Connections', kind: 'number', minor: true, cell: (n) => connections(n)?.toLocaleString('en') ?? '–' },
-    { header: 'Uptime', kind: 'number', minor: true, cell: (n) => (n.uptime_ms ? duration(n.uptime_ms) : '–') },
+    { header: 'Configuration', cell: configuration, sort: (n) => Date.parse(n.configuration_since ?? '') },
+    numberColumn('Rate', (n) => (isAlive(n) ? sum(series.filter((s) => s.node === n.name), (s) => s.rate) : null), rate),
+    numberColumn('Connections', connections, count, { minor: true }),
+    numberColumn('Uptime', (n) => n.uptime_ms || null, duration, { minor: true }),
   ], members, (n) => `${n.name} ${n.address}`));
 }
 
@@ -80,11 +78,14 @@ function certificatePanel() {
   };
   return list.length > 0 && panel('certificates', 'Certificates', searchBox('Search certificates'), table([
     { header: 'Names', kind: 'name', cell: (c) => [h('b', { title: c.names.join(', ') }, c.names.slice(0, 3).join(', ') || 'not added', c.names.length > 3 && ', …'), h('small', null, c.file)] },
-    { header: 'Expires', kind: 'state', cell: (c) => status(severityOfObject(c.file), c.not_after && !c.pending ? countdown(c.not_after, 'expired') : 'pending', c.last_error) },
+    {
+      header: 'Expires', kind: 'state', sort: (c) => Date.parse(c.not_after ?? ''),
+      cell: (c) => status(severityOfObject(c.file), c.not_after && !c.pending ? countdown(c.not_after, 'expired') : 'pending', c.last_error),
+    },
     { header: 'Issuer', minor: true, cell: (c) => c.issuer },
     { header: 'Nodes', cell: (c) => c.nodes.join(', ') },
-    { header: 'Next renewal', minor: true, cell: renewal },
-  ], rows.slice(offset(), offset() + pageSize), (c) => c.key), pager(rows.length));
+    { header: 'Next renewal', minor: true, cell: renewal, sort: (c) => Date.parse(c.next_renewal ?? '') },
+  ], rows, (c) => c.key, { first: offset(), size: pageSize }), pager(rows.length));
 }
 
 /** handshakePanel lists the TLS handshakes with clients, by node. @param {ClusterNode[]} members */
@@ -92,8 +93,8 @@ function handshakePanel(members) {
   const rows = members.filter(isAlive).map((n) => ({ name: n.name, ...nodeAPI(n, 'ssl').data })).filter((n) => n.handshakes + n.handshakes_failed > 0);
   return rows.length > 0 && panel('tls', 'TLS handshakes', null, table([
     { header: 'Node', kind: 'name', cell: (n) => h('b', null, n.name) },
-    { header: 'Handshakes', kind: 'number', cell: (n) => count(n.handshakes) },
-    { header: 'Resumed', kind: 'number', cell: (n) => percent(n.session_reuses, n.handshakes) },
-    { header: 'Failed', kind: 'number', cell: (n) => count(n.handshakes_failed) },
+    numberColumn('Handshakes', (n) => n.handshakes, count),
+    numberColumn('Resumed', (n) => n.session_reuses / n.handshakes, (share) => percent(share, 1)),
+    numberColumn('Failed', (n) => n.handshakes_failed, count),
   ], rows, (n) => n.name));
 }

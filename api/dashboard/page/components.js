@@ -104,29 +104,72 @@ export function pager(total, size = pageSize) {
 }
 
 /**
- * Column defines a table column. Numbers are right-aligned, and minor columns are hidden on narrow screens.
- * @template T @typedef {{ header: string, cell: (row: T) => Child, kind?: 'number' | 'name' | 'state' | 'action', minor?: boolean, sort?: (row: T) => number }} Column
+ * Column defines a table column. Numbers are right-aligned, and minor columns are hidden on narrow screens. A column
+ * sorts by the value of sort, or else by the text of its cells.
+ * @template T
+ * @typedef {{ header: string, cell: (row: T) => Child, kind?: 'number' | 'name' | 'state' | 'action', minor?: boolean,
+ *   sort?: (row: T) => number | null | undefined }} Column
  */
 
-/** table renders rows. Columns that are false are omitted. @template T @param {(Column<T> | false)[]} list @param {T[]} rows @param {(row: T) => string | number} key */
-export function table(list, rows, key) {
+/** numberColumn returns a column that shows and sorts by a number. Without one, a cell has a dash.
+ * @template T @param {string} header @param {(row: T) => number | null | undefined} value @param {(n: number) => Child} format
+ * @param {{ minor?: boolean }} [options] @returns {Column<T>} */
+export function numberColumn(header, value, format, options) {
+  const cell = (/** @type {T} */ row) => {
+    const n = value(row) ?? NaN;
+    return Number.isNaN(n) ? '–' : format(n);
+  };
+  return { header, kind: 'number', cell, sort: value, ...options };
+}
+
+/** table renders rows in the order that the user has selected. Columns that are false are omitted.
+ * @template T @param {(Column<T> | false)[]} list @param {T[]} rows @param {(row: T) => string | number} key
+ * @param {{ first?: number, size?: number }} [page] the part of the sorted rows to show */
+export function table(list, rows, key, { first = 0, size = Infinity } = {}) {
   const columns = list.filter((c) => c !== false);
+  const cells = (/** @type {T} */ row) => columns.map((c) => h('td', { class: classOf(c), 'data-label': c.header }, c.cell(row)));
   return h('div', { class: 'scroll' }, h('table', null,
     h('thead', null, h('tr', null, columns.map(columnHeader))),
-    h('tbody', null, rows.map((row) => h('tr', { key: key(row) }, columns.map((c) => h('td', { class: classOf(c), 'data-label': c.header }, c.cell(row))))))));
+    h('tbody', null, sorted(columns, rows).slice(first, first + size).map((row) => h('tr', { key: key(row) }, cells(row))))));
 }
 
-/** @param {Column<any>} c */
+/** pageOrderNote says that a column sorts only the page that the API has returned. @param {(Column<any> | false)[]} columns @param {number} total */
+export const pageOrderNote = (columns, total) => total > pageSize && columns.some((c) => c && isSelected(c)) &&
+  h('p', { key: 'order', class: 'note' }, icon('info'), 'Only the rows of this page are sorted. Use the search to narrow the list.');
+
+/** isSelected reports whether the user sorts by a column. @param {Column<any>} c */
+const isSelected = (c) => c.header !== '' && c.header === param('sort');
+
+/** direction returns the order of a selected column: numbers start with the highest, and text with A. @param {Column<any>} c */
+const direction = (c) => (Boolean(c.sort) === Boolean(param('reverse')) ? 'ascending' : 'descending');
+
+/** columnHeader renders a button that sorts by the column, then reverses the order, and then restores the default. @param {Column<any>} c */
 function columnHeader(c) {
-  const selected = c.sort && param('sort') === c.header;
-  return h('th', { scope: 'col', class: classOf(c), 'aria-sort': selected && 'descending' },
-    c.sort ? button(c.header, () => setParams({ sort: selected ? '' : c.header }), { title: `Sort by ${c.header}` }) : c.header);
+  const selected = isSelected(c);
+  const next = { sort: selected && param('reverse') ? '' : c.header, reverse: selected && !param('reverse') ? 1 : '' };
+  return h('th', { scope: 'col', class: classOf(c), 'aria-sort': selected && direction(c) },
+    c.header && button(c.header, () => setParams(next), { title: `Sort by ${c.header}` }));
 }
 
-/** sorted returns the rows in descending order of the selected column, if any. @template T @param {Column<T>[]} columns @param {T[]} rows */
-export function sorted(columns, rows) {
-  const value = columns.find((c) => c.header === param('sort'))?.sort;
-  return value ? rows.toSorted((a, b) => value(b) - value(a)) : rows;
+const collator = new Intl.Collator('en', { numeric: true });
+
+/** textOf returns the text that a cell shows. @param {Child} child @returns {string} */
+function textOf(child) {
+  if (Array.isArray(child)) return child.map(textOf).join(' ').trim();
+  if (child === null || child === undefined || child === false) return '';
+  return typeof child === 'object' ? textOf(child.children) : String(child);
+}
+
+/** sorted returns the rows in the order of the selected column, if any. Rows without a value come last.
+ * @template T @param {Column<T>[]} columns @param {T[]} rows */
+function sorted(columns, rows) {
+  const c = columns.find(isSelected);
+  if (!c) return rows;
+  const sign = direction(c) === 'ascending' ? 1 : -1;
+  const list = rows.map((row) => ({ row, number: c.sort ? c.sort(row) ?? NaN : 0, text: c.sort ? '' : textOf(c.cell(row)) }));
+  const known = list.filter((r) => !Number.isNaN(r.number));
+  known.sort((a, b) => sign * (a.number - b.number || collator.compare(a.text, b.text)));
+  return [...known, ...list.filter((r) => Number.isNaN(r.number))].map((r) => r.row);
 }
 
 /** @param {Column<any>} c */

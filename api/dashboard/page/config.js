@@ -2,7 +2,8 @@
 // The shared configuration: its versions and their diffs, the rollout, and the state of each node.
 
 import { encode } from './api.js';
-import { empty, icon, link, loading, panel, properties, status, table, tag } from './components.js';
+import { empty, icon, link, loading, numberColumn, panel, properties, status, table, tag } from './components.js';
+import { access } from './data.js';
 import { h } from './dom.js';
 import { bytes, count, duration, timestamp } from './format.js';
 import { href, param } from './navigation.js';
@@ -51,10 +52,10 @@ export function config() {
       versions.length > 0 && panel('versions', 'Versions', null, table([
         { header: 'Version', kind: 'name', cell: (v) => [versionLink(v.version), v.why && h('small', null, v.why)] },
         { header: 'State', kind: 'state', cell: (v) => stateOf(v.state, v.reason) },
-        { header: 'Created', cell: (v) => timestamp(v.created) },
+        { header: 'Created', cell: (v) => timestamp(v.created), sort: (v) => Date.parse(v.created) },
         { header: 'By', cell: (v) => v.author },
-        { header: 'Files', kind: 'number', minor: true, cell: (v) => count(v.files) },
-        { header: 'Size', kind: 'number', minor: true, cell: (v) => bytes(v.bytes) },
+        numberColumn('Files', (v) => v.files, count, { minor: true }),
+        numberColumn('Size', (v) => v.bytes, bytes, { minor: true }),
       ], versions, (v) => v.version)),
     ],
   };
@@ -71,10 +72,10 @@ const rolloutPanel = (r) => panel('rollout', 'Latest rollout', null, properties(
 
 /** @param {ConfigVersion} v @returns {View} */
 function versionView(v) {
-  /** @type {Resource<ConfigDiff>} */
-  const { data: diff, error } = poll(`weir/1/config/versions/${encode(v.version)}/diff`, { interval: 60000, optional: true });
+  /** @type {Partial<Resource<ConfigDiff>>} */
+  const { data: diff, error } = access()?.write ? poll(`weir/1/config/versions/${encode(v.version)}/diff`, { interval: 60000, optional: true }) : {};
   const files = diff?.files ?? [];
-  const message = error?.code === 'WriteDisabled' ? empty('A configuration may contain secrets, so its contents need ', h('code', null, 'api write=on'), '. On a node, run ', h('code', null, 'weir config diff'), '.') :
+  const message = access()?.write === false ? empty('A configuration may contain secrets, so its contents need ', h('code', null, 'api write=on'), '. On a node, run ', h('code', null, 'weir config diff'), '.') :
     error ? empty(error.message) : !diff ? loading() : files.length === 0 && empty('No file changed.');
   return {
     title: `Version ${v.version}`, parent: link(href('config'), 'Configuration'), content: [

@@ -2,11 +2,11 @@
 // The API paths that several views read.
 
 import { encode, query } from './api.js';
-import { range } from './navigation.js';
+import { range, ranges } from './navigation.js';
 import { poll } from './poll.js';
 
 /** @import { Resource } from './poll.js' */
-/** @import { ClusterNode, Health, History, Params, ServerPage } from './types.d.ts' */
+/** @import { ClusterNode, Health, History, Params, Series, ServerPage } from './types.d.ts' */
 
 /** health is also how the page detects that its own node is unreachable. @returns {Resource<Health>} */
 export const health = () => poll('weir/1/health', { interval: 1000, timeout: 6000, optional: true, background: true });
@@ -18,7 +18,23 @@ export const nodes = () => poll('weir/1/nodes').data ?? [];
 export const isAlive = (node) => node.state !== 'unreachable' && node.state !== 'left';
 
 /** history returns the selected series over the selected time range. @param {Params} selector @returns {History | undefined} */
-export const history = (selector) => poll(`weir/1/history?${query(selector)}`, { params: { range: range() }, interval: range() === '5m' ? 2000 : 10000 }).data;
+export function history(selector) {
+  const params = { range: range(), step: ranges.get(range())?.step };
+  return poll(`weir/1/history?${query(selector)}`, { params, interval: range() === '5m' ? 2000 : 10000 }).data;
+}
+
+const rateSeconds = 10;
+
+/** currentRates returns the selected series that had requests in the last seconds, with their rate. @param {Params} selector
+ * @returns {(Series & { rate: number })[] | undefined} */
+export function currentRates(selector) {
+  /** @type {History | undefined} */
+  const recent = poll(`weir/1/history?${query({ ...selector, range: `${rateSeconds}s`, columns: 'requests' })}`).data;
+  return recent?.series.map((s) => ({ ...s, rate: s.total.requests / rateSeconds }));
+}
+
+/** access tells what the API location allows. @returns {{ write: boolean, details: boolean } | undefined} */
+export const access = () => poll('weir/1/access', { interval: 30000, optional: true }).data;
 
 /** servers returns a page of servers. The retained responses span about ten seconds by default. @param {Params} selector @param {Params} [params] @param {number} [keep] @returns {Resource<ServerPage>} */
 export const servers = (selector, params, keep = 6) => poll(`weir/1/servers?${query(selector)}`, { params, keep });

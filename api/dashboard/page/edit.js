@@ -3,7 +3,7 @@
 
 import { APIError, request, get, encode } from './api.js';
 import { button, icon } from './components.js';
-import { nodes, servers } from './data.js';
+import { access, nodes, servers } from './data.js';
 import { h } from './dom.js';
 import { plural } from './format.js';
 import { refresh, reload } from './poll.js';
@@ -22,12 +22,9 @@ let openForm;
 let lastResult;
 let toastTimer = 0;
 
-/** detectWriteAccess deletes a server that cannot exist: a read-only API responds with 405, not 404. */
-export async function detectWriteAccess() {
-  const result = await request('DELETE', '9/http/upstreams/-/servers/-').catch((e) => e);
-  writable = result?.status === 404 && result.code !== '';
-  if (result?.status === 0 || result?.status >= 500) setTimeout(detectWriteAccess, 2000);
-  refresh();
+/** updateWriteAccess sets writable. The page calls it before each render. */
+export function updateWriteAccess() {
+  writable = access()?.write ?? false;
 }
 
 /** submitChange runs a change, then closes the dialog and shows the result. An error stays in the dialog. @param {() => Promise<Change | string | undefined>} change */

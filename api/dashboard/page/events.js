@@ -41,7 +41,7 @@ function load(filter) {
   /** @type {Change[]} */
   const changes = poll('weir/1/changes', { params: { limit: filter.object ? maxEvents : filter.limit } }).data ?? [];
   if (!data) return {};
-  const start = Date.now() - (ranges.get(filter.range) ?? 0) * 60000;
+  const start = Date.now() - (ranges.get(filter.range)?.minutes ?? 0) * 60000;
   /** @type {Entry[]} */
   const list = [
     ...data.events.filter((/** @type {ClusterEvent} */ e) => e.kind !== 'change'), // changes has the same ones, with what Undo needs

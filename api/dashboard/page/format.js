@@ -13,11 +13,11 @@ export function rate(n) {
   return `${n < 10 ? Number(n.toFixed(n < 1 ? 2 : 1)) : count(n)}/s`;
 }
 
-/** latency formats a response time given in milliseconds. @param {number | null | undefined} ms */
+/** latency formats a response time given in milliseconds. Fewer digits would add to the error of a percentile. @param {number | null | undefined} ms */
 export function latency(ms) {
   if (typeof ms !== 'number' || !Number.isFinite(ms) || ms < 0) return '–';
-  if (ms < 1000) return `${ms < 10 ? Number(ms.toFixed(ms < 1 ? 2 : 1)) : Math.round(ms)} ms`;
-  return `${(ms / 1000).toFixed(ms < 10000 ? 1 : 0)} s`;
+  const rounded = Number(ms.toPrecision(3));
+  return rounded < 1000 ? `${rounded} ms` : `${rounded / 1000} s`;
 }
 
 /** bytes formats a size. @param {number} n */

@@ -2,7 +2,8 @@
 // Key-value zones and their entries.
 
 import { encode, request } from './api.js';
-import { button, empty, link, loading, offset, pageSize, pager, panel, protocolTag, searchBox, table, tiles } from './components.js';
+import { button, empty, link, loading, numberColumn, offset, pageOrderNote, pageSize, pager, panel, protocolTag, searchBox, table, tiles } from './components.js';
+import { access } from './data.js';
 import { h } from './dom.js';
 import { dialogButtons, openDialog, submitChange, writable } from './edit.js';
 import { bytes, count, duration } from './format.js';
@@ -10,6 +11,7 @@ import { href, param } from './navigation.js';
 import { poll } from './poll.js';
 import { detailsHint } from './requests.js';
 
+/** @import { Column } from './components.js' */
 /** @import { Resource } from './poll.js' */
 /** @import { KeyvalEntry, KeyvalPage, KeyvalZone, View } from './types.d.ts' */
 
@@ -36,25 +38,33 @@ export function keyvals() {
       { header: 'Zone', kind: 'name', cell: (z) => [link(href('keyvals', { name: z.name }), z.name), protocolTag(z)] },
       { header: 'Type', minor: true, cell: (z) => z.type },
       { header: 'Stored on', cell: scope },
-      { header: 'TTL', kind: 'number', minor: true, cell: ttl },
-      { header: 'Entries', kind: 'number', cell: (z) => count(z.entries) },
-      { header: 'Memory', kind: 'number', cell: usage },
+      { header: 'TTL', kind: 'number', minor: true, cell: ttl, sort: (z) => z.timeout_ms || null },
+      numberColumn('Entries', (z) => z.entries, count),
+      { header: 'Memory', kind: 'number', cell: usage, sort: (z) => z.used },
     ], zones, (z) => z.name))],
   };
 }
 
 /** @param {KeyvalZone} zone */
 function entryPanel(zone) {
+  if (!access()?.details) return panel('entries', 'Entries', null, detailsHint('keys and values'));
   /** @type {Resource<KeyvalPage>} */
   const { data: page, error } = poll(`weir/1/keyvals/${encode(zone.name)}`, { params: { search: param('search').trim(), offset: offset(), limit: pageSize }, optional: true });
-  if (error?.code === 'DetailsDisabled') return panel('entries', 'Entries', null, detailsHint('keys and values'));
+  /** @type {(Column<KeyvalEntry> | false)[]} */
+  const columns = [
+    { header: 'Key', kind: 'name', cell: (e) => h('b', { class: 'clipped', title: e.key }, e.key) },
+    { header: 'Value', kind: 'state', cell: (e) => h('span', { class: 'clipped', title: e.value }, e.value) },
+    Boolean(page?.entries.some((e) => e.expires)) && {
+      header: 'Expires', kind: 'number', sort: (e) => Date.parse(e.expires ?? ''),
+      cell: (e) => (e.expires ? `in ${duration(Date.parse(e.expires) - Date.now())}` : 'never'),
+    },
+    writable && { header: '', kind: 'action', cell: (e) => button('Edit', () => editEntry(zone, e), { 'aria-label': `Edit ${e.key}` }) },
+  ];
   return panel('entries', 'Entries', [searchBox('Search keys and values'), writable && button('Add entry', () => editEntry(zone))],
-    error ? empty(error.message) : !page ? loading() : [page.entries.length === 0 ? empty(param('search') ? 'No matching entries.' : 'No entries.') : table([
-      { header: 'Key', kind: 'name', cell: (e) => h('b', { class: 'clipped', title: e.key }, e.key) },
-      { header: 'Value', kind: 'state', cell: (e) => h('span', { class: 'clipped', title: e.value }, e.value) },
-      page.entries.some((e) => e.expires) && { header: 'Expires', kind: 'number', cell: (e) => (e.expires ? `in ${duration(Date.parse(e.expires) - Date.now())}` : 'never') },
-      writable && { header: '', kind: 'action', cell: (e) => button('Edit', () => editEntry(zone, e), { 'aria-label': `Edit ${e.key}` }) },
-    ], page.entries, (e) => e.key), pager(page.matched)]);
+    error ? empty(error.message) : !page ? loading() : [
+      page.entries.length === 0 ? empty(param('search') ? 'No matching entries.' : 'No entries.') : table(columns, page.entries, (e) => e.key),
+      pageOrderNote(columns, page.matched), pager(page.matched),
+    ]);
 }
 
 /** editEntry opens the dialog that changes an entry, or adds one. @param {KeyvalZone} zone @param {KeyvalEntry} [entry] */

@@ -6,7 +6,7 @@ import { button, icon, severities } from './components.js';
 import { config } from './config.js';
 import { health, nodes } from './data.js';
 import { h } from './dom.js';
-import { detectWriteAccess, dialog, toast } from './edit.js';
+import { dialog, toast, updateWriteAccess } from './edit.js';
 import { events } from './events.js';
 import { duration, timestamp } from './format.js';
 import { keyvals } from './keyvals.js';
@@ -34,6 +34,7 @@ const views = [
 
 /** @returns {Child[]} */
 function page() {
+  updateWriteAccess();
   const current = views.find((v) => v.name === currentView()) ?? views[0];
   const { data: status, error } = health();
   const self = nodes().find((n) => n.self)?.name;
@@ -88,4 +89,3 @@ document.addEventListener('keydown', (e) => {
   search.focus();
 });
 start(page);
-detectWriteAccess();

@@ -7,8 +7,11 @@ import { refresh } from './poll.js';
 
 /** @import { Params } from './types.d.ts' */
 
-/** ranges maps each time range to its length in minutes. */
-export const ranges = new Map([['5m', 5], ['15m', 15], ['1h', 60], ['6h', 360], ['24h', 1440]]);
+/** ranges has the length of each time range, and the time that one point of its charts covers. */
+export const ranges = new Map([
+  ['5m', { minutes: 5, step: '5s' }], ['15m', { minutes: 15, step: '20s' }], ['1h', { minutes: 60, step: '1m' }],
+  ['6h', { minutes: 360, step: '5m' }], ['24h', { minutes: 1440, step: '20m' }],
+]);
 
 /** currentView returns the name of the current view. */
 export const currentView = () => location.hash.slice(1).split('?')[0];

@@ -2,8 +2,8 @@
 // Recent failed, retried and slow requests of all nodes, the details of one, and the top clients and paths.
 
 import { encode } from './api.js';
-import { empty, link, loading, offset, pager, panel, properties, searchBox, select, status, table } from './components.js';
-import { nodes } from './data.js';
+import { empty, link, loading, numberColumn, offset, pager, panel, properties, searchBox, select, status, table } from './components.js';
+import { access, nodes } from './data.js';
 import { h } from './dom.js';
 import { count, latency, timestamp } from './format.js';
 import { href, param, range } from './navigation.js';
@@ -22,7 +22,8 @@ export function requests() {
 }
 
 /** detailsHint explains how to enable the data that the API withholds. @param {string} what */
-export const detailsHint = (what) => empty(`To show ${what}, add `, h('code', null, 'details=on'), ' to the ', h('code', null, 'api'), ' directive.');
+export const detailsHint = (what) => (!access() ? loading() :
+  empty(`To show ${what}, add `, h('code', null, 'details=on'), ' to the ', h('code', null, 'api'), ' directive.'));
 
 /** @param {number} code */
 const statusCode = (code) => h('span', { class: code >= 500 ? 'bad' : '' }, code);
@@ -46,29 +47,30 @@ function tracePanel() {
   return panel('requests', 'Failed, retried and slow requests', controls,
     !list ? loading() : list.length === 0 ? empty(`No matching requests in the last ${range()}. To record slow requests too, use `, h('code', null, 'trace_requests'), '.') : [table([
       { header: 'Request', kind: 'name', cell: (r) => [h('a', { class: 'clipped', href: href('requests', { id: r.id }) }, requestLine(r)), h('small', null, r.host || r.server)] },
-      { header: 'Time', cell: (r) => h('span', { class: 'nowrap' }, timestamp(r.time)) },
+      { header: 'Time', cell: (r) => h('span', { class: 'nowrap' }, timestamp(r.time)), sort: (r) => Date.parse(r.time) },
       list.some((r) => r.client) && { header: 'Client', cell: (r) => r.client },
       { header: 'Node', minor: true, cell: (r) => r.node },
       { header: 'Upstream attempts', minor: true, cell: (r) => (r.attempts.length > 0 ? r.attempts.slice(0, 3).map((a) => outcome(a, `${a.server}: `)) : 'none') },
-      { header: 'Status', kind: 'number', cell: (r) => statusCode(r.status) },
-      { header: 'Duration', kind: 'number', cell: (r) => traceTime(r.duration_ms) },
-    ], list.slice(offset(), offset() + pageSize), (r) => `${r.node} ${r.id}`), pager(list.length, pageSize)]);
+      numberColumn('Status', (r) => r.status, statusCode),
+      numberColumn('Duration', (r) => r.duration_ms, traceTime),
+    ], list, (r) => `${r.node} ${r.id}`, { first: offset(), size: pageSize }), pager(list.length, pageSize)]);
 }
 
 /** @param {Attempt} a @param {string} prefix */
 const outcome = (a, prefix) => status(!a.error && a.status > 0 && a.status < 500 ? 'good' : 'bad', prefix + (a.error || a.status));
 
 function topPanels() {
+  if (!access()?.details) return panel('top', 'Top clients and paths', null, detailsHint('client addresses and paths'));
   /** @type {Resource<Top>} */
   const { data: top, error } = poll('weir/1/top', { interval: 5000, optional: true });
-  if (error) return panel('top', 'Top clients and paths', null, error.code === 'DetailsDisabled' ? detailsHint('client addresses and paths') : empty(error.message));
+  if (error) return panel('top', 'Top clients and paths', null, empty(error.message));
   const order = param('top') ? '_by_errors' : '';
   /** @type {(kind: 'clients' | 'paths', header: string, name: (e: TopEntry) => string | undefined) => import('./types.d.ts').Vnode} */
   const topPanel = (kind, header, name) => panel(`top-${kind}`, `Top ${kind} in the last 5m`, select('top', 'Order', [['', 'By requests'], ['errors', 'By errors']]),
     !top ? loading() : top[`${kind}${order}`].length === 0 ? empty(order ? 'No errors.' : 'No requests.') : table([
       { header, kind: 'name', cell: (e) => [h('a', { class: 'clipped', href: href('requests', { search: name(e) }) }, name(e)), h('small', null, e.server)] },
-      { header: 'Requests', kind: 'number', cell: (e) => count(e.requests) },
-      { header: '5xx', kind: 'number', cell: (e) => h('span', { class: e.errors ? 'bad' : '' }, count(e.errors)) },
+      numberColumn('Requests', (e) => e.requests, count),
+      numberColumn('5xx', (e) => e.errors, (n) => h('span', { class: n ? 'bad' : '' }, count(n))),
     ], top[`${kind}${order}`], (e) => `${e.server} ${name(e)}`));
   return h('div', { key: 'top', class: 'columns' }, topPanel('clients', 'Client', (e) => e.client), topPanel('paths', 'Path', (e) => e.path));
 }
@@ -90,9 +92,9 @@ function requestDetails(id) {
       panel('attempts', 'Upstream attempts', null, r.attempts.length === 0 ? empty('The request was not sent to any server.') : table([
         { header: 'Server', kind: 'name', cell: (a) => link(href('upstreams', { search: a.server }), a.server) },
         { header: 'Result', kind: 'state', cell: (a) => outcome(a, '') },
-        { header: 'Connect', kind: 'number', cell: (a) => traceTime(a.connect_ms) },
-        { header: 'Headers', kind: 'number', cell: (a) => traceTime(a.header_ms) },
-        { header: 'Total', kind: 'number', cell: (a) => traceTime(a.response_ms) },
+        numberColumn('Connect', (a) => a.connect_ms, traceTime),
+        numberColumn('Headers', (a) => a.header_ms, traceTime),
+        numberColumn('Total', (a) => a.response_ms, traceTime),
       ], r.attempts, (a) => r.attempts.indexOf(a))),
       r.left_out.length > 0 && panel('excluded', 'Servers that were not available', null, table([
         { header: 'Server', kind: 'name', cell: (s) => h('b', null, s.server) }, { header: 'State', cell: (s) => s.reason },

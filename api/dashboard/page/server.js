@@ -2,7 +2,7 @@
 // One upstream server: its state and counters on each node, live charts, and its events.
 
 import { chart } from './chart.js';
-import { button, elapsed, empty, labelOf, link, loading, panel, properties, severityOf, status, table, tag } from './components.js';
+import { button, elapsed, empty, labelOf, link, loading, numberColumn, panel, properties, severityOf, status, table, tag } from './components.js';
 import { servers } from './data.js';
 import { h } from './dom.js';
 import { editServer, writable } from './edit.js';
@@ -70,16 +70,17 @@ function liveCharts(recent, id) {
 /** @param {Server} s */
 function nodePanel(s) {
   const rows = s.views.map((v) => ({ ...v, counters: s.counters.find((c) => c.node === v.node || !v.node) }));
-  /** @type {(header: string, minor: boolean, text: (c: ServerCounters) => string) => import('./components.js').Column<typeof rows[0]>} */
-  const column = (header, minor, text) => ({ header, minor, kind: 'number', cell: (r) => (r.counters ? text(r.counters) : '–') });
   return panel('views', 'By node, since its start', null, table([
     { header: 'Node', kind: 'name', cell: (r) => h('b', null, r.node || 'this node') },
     { header: 'State', kind: 'state', cell: (r) => status(severityOf(r.state), labelOf(r.state), reasonOf(r)) },
-    column('Attempts', false, (c) => count(c.requests)),
-    column('Errors', false, (c) => count(c.errors)),
-    column('Mean latency', false, (c) => latency(c.response_ms / c.timed)),
-    column('Active', true, (c) => count(c.active)),
-    column('Times unavailable', true, (c) => count(c.unavail)),
-    column('Failed health checks', true, (c) => (c.checks > 0 ? `${count(c.failed_checks)} of ${count(c.checks)}` : '–')),
+    numberColumn('Attempts', (r) => r.counters?.requests, count),
+    numberColumn('Errors', (r) => r.counters?.errors, count),
+    numberColumn('Mean latency', ({ counters: c }) => c && c.response_ms / c.timed, latency),
+    numberColumn('Active', (r) => r.counters?.active, count, { minor: true }),
+    numberColumn('Times unavailable', (r) => r.counters?.unavail, count, { minor: true }),
+    {
+      header: 'Failed health checks', kind: 'number', minor: true, sort: (r) => r.counters?.failed_checks,
+      cell: ({ counters: c }) => (c?.checks ? `${count(c.failed_checks)} of ${count(c.checks)}` : '–'),
+    },
   ], rows, (r) => r.node));
 }

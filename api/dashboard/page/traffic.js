@@ -1,17 +1,18 @@
 // @ts-check
 // Charts and table columns for the history of a route, an upstream or all traffic.
 
-import { chart, latest, sparkline } from './chart.js';
-import { missingNodes } from './components.js';
+import { chart, sparkline } from './chart.js';
+import { missingNodes, numberColumn } from './components.js';
+import { currentRates, history } from './data.js';
 import { h } from './dom.js';
 import { bytes, count, latency, percent, rate } from './format.js';
 import { range } from './navigation.js';
 
 /** @import { Column } from './components.js' */
-/** @import { Child, History, Protocol, Route, Series, Totals } from './types.d.ts' */
+/** @import { Child, History, Params, Protocol, Route, Series, Totals } from './types.d.ts' */
 
 /** tableColumns selects the history columns that trafficColumns needs. */
-export const tableColumns = 'requests,errors';
+const tableColumns = 'requests,errors';
 
 /** maxSeries is how many series the API returns at most. */
 export const maxSeries = 50;
@@ -54,16 +55,34 @@ const errorShare = (t) => h('span', { class: t?.errors ? 'bad' : '', title: t &&
 /** trafficTiles returns the totals of a series over the time range. @param {Totals | undefined} t @returns {[string, Child][]} */
 export const trafficTiles = (t) => [[`Requests in ${range()}`, count(t?.requests ?? 0)], [`5xx in ${range()}`, errorShare(t)], [`p95 in ${range()}`, latency(t?.p95_ms)]];
 
-/** trafficColumns returns the columns for rows with a series. Rate is current; the others cover the time range. @returns {Column<{ series?: Series }>[]} */
+/** @typedef {{ series?: Series, rate?: number }} Traffic */
+
+/** loadTraffic returns the selected history, and a function that finds a route's part of it. @param {Params} selector */
+export function loadTraffic(selector) {
+  const recent = history({ ...selector, columns: tableColumns });
+  const current = currentRates(selector);
+  const series = new Map(recent?.series.map((s) => [routeKey(s), s]));
+  const rates = new Map(current?.map((s) => [routeKey(s), s.rate]));
+  const idleRate = current && current.length < maxSeries ? 0 : undefined; // a full list may lack routes that have traffic
+  /** @type {(r: Omit<Route, 'kind'>) => Traffic} */
+  const trafficOf = (r) => ({ series: series.get(routeKey(r)), rate: rates.get(routeKey(r)) ?? idleRate });
+  return { recent, trafficOf };
+}
+
+/** @param {Traffic} r */
+const requestsSparkline = ({ series: s }) =>
+  s && sparkline([{ name: 'all', color: 'accent', values: s.requests }, { name: '5xx', color: 'bad', values: s.errors }]);
+
+/** trafficColumns returns the columns for the result of trafficOf. Rate is current; the others cover the time range. @returns {Column<Traffic>[]} */
 export function trafficColumns() {
-  const current = (/** @type {Series | undefined} */ s) => (s && latest(s.requests)) ?? 0;
-  /** @type {(p: 'p50' | 'p95' | 'p99') => Column<{ series?: Series }>} */
-  const percentile = (p) => ({ header: p, kind: 'number', minor: p !== 'p95', cell: (r) => latency(r.series?.total[`${p}_ms`]), sort: (r) => r.series?.total[`${p}_ms`] ?? 0 });
+  const requests = (/** @type {Traffic} */ r) => r.series?.total.requests;
+  /** @type {(p: 'p50' | 'p95' | 'p99') => Column<Traffic>} */
+  const percentile = (p) => numberColumn(p, (r) => r.series?.total[`${p}_ms`], latency, { minor: p !== 'p95' });
   return [
-    { header: `Last ${range()}`, kind: 'number', minor: true, cell: ({ series: s }) => s && sparkline([{ name: 'all', color: 'accent', values: s.requests }, { name: '5xx', color: 'bad', values: s.errors }]) },
-    { header: 'Rate', kind: 'number', cell: (r) => (r.series ? rate(current(r.series)) : '–'), sort: (r) => current(r.series) },
-    { header: 'Requests', kind: 'number', minor: true, cell: (r) => (r.series ? count(r.series.total.requests) : '–'), sort: (r) => r.series?.total.requests ?? 0 },
-    { header: '5xx', kind: 'number', cell: (r) => errorShare(r.series?.total), sort: (r) => (r.series ? r.series.total.errors / r.series.total.requests || 0 : 0) },
+    { header: `Last ${range()}`, kind: 'number', minor: true, cell: requestsSparkline, sort: requests },
+    numberColumn('Rate', (r) => r.rate, rate),
+    numberColumn('Requests', requests, count, { minor: true }),
+    { header: '5xx', kind: 'number', cell: (r) => errorShare(r.series?.total), sort: ({ series: s }) => s && s.total.errors / s.total.requests },
     percentile('p50'), percentile('p95'), percentile('p99'),
   ];
 }

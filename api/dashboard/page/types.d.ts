@@ -16,6 +16,9 @@ export interface Health { well: boolean; severity: 'ok' | 'warning' | 'critical'
 // Route identifies a series of statistics: all traffic, a virtual server, a location or an upstream.
 export interface Route { kind: 'total' | 'server' | 'location' | 'upstream'; protocol: Protocol; name?: string; location?: string }
 
+// ConfiguredRoute is a route with the upstreams that its configuration names.
+export interface ConfiguredRoute extends Route { upstreams?: string[] }
+
 export type Values = (number | null)[];
 
 export interface Totals { requests: number; errors: number; failed_attempts: number; p50_ms: number | null; p95_ms: number | null; p99_ms: number | null }

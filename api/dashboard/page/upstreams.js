@@ -1,18 +1,22 @@
 // @ts-check
 // Upstreams and their servers. The API searches and pages the servers, so their number does not matter to the page.
 
-import { button, empty, labelOf, link, loading, matchesSearch, offset, pageSize, pager, panel, protocolTag, searchBox, severityOf, sorted, table, tag, tiles } from './components.js';
+import {
+  button, empty, labelOf, link, loading, matchesSearch, numberColumn, offset, pageOrderNote, pageSize, pager, panel, protocolTag, searchBox,
+  severityOf, table, tag, tiles,
+} from './components.js';
 import { history, servers } from './data.js';
 import { h } from './dom.js';
 import { editServer, writable } from './edit.js';
 import { count, latency, rate, sum } from './format.js';
 import { href, param } from './navigation.js';
 import { serverDetails, serverRates, serverState } from './server.js';
-import { busiestFirst, routeKey, tableColumns, trafficColumns, trafficDetails, trafficTiles } from './traffic.js';
+import { busiestFirst, loadTraffic, routeKey, trafficColumns, trafficDetails, trafficTiles } from './traffic.js';
 
 /** @import { Column } from './components.js' */
 /** @import { Resource } from './poll.js' */
-/** @import { Protocol, Series, ServerPage, State, Upstream, View } from './types.d.ts' */
+/** @import { Traffic } from './traffic.js' */
+/** @import { Protocol, ServerPage, State, Upstream, View } from './types.d.ts' */
 
 /** @returns {View} */
 export function upstreams() {
@@ -37,17 +41,17 @@ function serversUp(u) {
 
 /** @param {ServerPage | undefined} page */
 function upstreamPanel(page) {
-  const series = new Map(history({ kind: 'upstream', columns: tableColumns })?.series.map((s) => [routeKey(s), s]));
-  /** @type {Column<Upstream & { series?: Series }>[]} */
+  const { trafficOf } = loadTraffic({ kind: 'upstream' });
+  /** @type {Column<Upstream & Traffic>[]} */
   const columns = [
     { header: 'Upstream', kind: 'name', cell: (u) => [link(href('upstreams', { protocol: u.protocol, name: u.name }), u.name), protocolTag(u)] },
     { header: 'Servers', kind: 'state', cell: serversUp, sort: (u) => serverCount(u) - (u.states.up ?? 0) },
     ...trafficColumns(),
   ];
   const withMatch = new Set(page?.servers.map((s) => s.upstream));
-  const rows = (page?.upstreams ?? []).filter((u) => matchesSearch(u.name) || withMatch.has(u.name)).map((u) => ({ ...u, series: series.get(routeKey(u)) }));
+  const rows = (page?.upstreams ?? []).filter((u) => matchesSearch(u.name) || withMatch.has(u.name)).map((u) => ({ ...u, ...trafficOf(u) }));
   return panel('upstreams', 'Upstreams', searchBox('Search servers'),
-    rows.length > 0 ? table(columns, sorted(columns, rows.sort(busiestFirst)).slice(0, pageSize), routeKey) : page ? empty(page.upstreams.length > 0 ? 'No matching upstreams.' : 'The configuration has no upstreams.') : loading(),
+    rows.length > 0 ? table(columns, rows.sort(busiestFirst), routeKey, { size: pageSize }) : page ? empty(page.upstreams.length > 0 ? 'No matching upstreams.' : 'The configuration has no upstreams.') : loading(),
     rows.length > pageSize && h('footer', null, `Showing ${pageSize} of ${count(rows.length)}. Use the search to find the others.`));
 }
 
@@ -57,20 +61,25 @@ function serverPanel({ data: page, recent }, within) {
   const changeable = new Set(page.upstreams.filter((u) => u.changeable).map(routeKey));
   const rows = page.servers.map((s) => ({ ...s, rates: serverRates(recent[0].data, s) }));
   const controls = within && [searchBox('Search servers'), writable && within.changeable && button('Add server', () => editServer(within))];
-  return panel('servers', 'Servers', controls, rows.length === 0 ? empty(param('search') ? 'No matching servers.' : 'No servers.') : table([
+  const errors = (/** @type {number} */ n) => h('span', { class: n > 0 ? 'bad' : '', title: '5xx responses and attempts without a response' }, rate(n));
+  /** @type {(Column<typeof rows[0]> | false)[]} */
+  const columns = [
     { header: 'Server', kind: 'name', cell: (s) => [link(href('upstreams', { protocol: s.protocol, name: s.upstream, server: s.id }), s.server), s.backup && tag('backup'), h('small', null, [!within && s.upstream, s.name !== s.server && s.name].filter(Boolean).join(', '))] },
     { header: 'State', kind: 'state', cell: serverState },
-    { header: 'Rate', kind: 'number', cell: (s) => (s.rates ? rate(s.rates.requests) : '–') },
-    { header: 'Errors', kind: 'number', cell: (s) => (s.rates ? h('span', { class: s.rates.errors > 0 ? 'bad' : '', title: '5xx responses and attempts without a response' }, rate(s.rates.errors)) : '–') },
-    { header: 'Mean latency', kind: 'number', cell: (s) => latency(s.rates?.latency) },
-    { header: 'Active', kind: 'number', minor: true, cell: (s) => count(sum(s.counters, (c) => c.active)) },
-    { header: 'Weight', kind: 'number', minor: true, cell: (s) => s.weight },
+    numberColumn('Rate', (s) => s.rates?.requests, rate),
+    numberColumn('Errors', (s) => s.rates?.errors, errors),
+    numberColumn('Mean latency', (s) => s.rates?.latency, latency),
+    numberColumn('Active', (s) => sum(s.counters, (c) => c.active), count, { minor: true }),
+    numberColumn('Weight', (s) => s.weight, count, { minor: true }),
     writable && {
       header: '', kind: 'action',
       cell: (s) => changeable.has(routeKey({ protocol: s.protocol, name: s.upstream })) && button('Edit', () => editServer({ protocol: s.protocol, name: s.upstream }, s), { 'aria-label': `Edit ${s.server}` }),
     },
-  ], rows, (s) => s.id), pager(page.matched),
-  writable && within && !within.changeable && h('footer', null, 'To change these servers here, add a "zone" directive to the upstream.'));
+  ];
+  return panel('servers', 'Servers', controls,
+    rows.length === 0 ? empty(param('search') ? 'No matching servers.' : 'No servers.') : table(columns, rows, (s) => s.id),
+    pageOrderNote(columns, page.matched), pager(page.matched),
+    writable && within && !within.changeable && h('footer', null, 'To change these servers here, add a "zone" directive to the upstream.'));
 }
 
 /** @param {Protocol} protocol @param {string} name @returns {View} */

@@ -1,7 +1,7 @@
 // @ts-check
 // Tables of status zones, caches, limits and resolvers, summed over all nodes. An unused feature has no table.
 
-import { panel, table } from './components.js';
+import { numberColumn, panel, table } from './components.js';
 import { isAlive, nodeAPI, nodes } from './data.js';
 import { h } from './dom.js';
 import { bytes, count, percent, rate, sum } from './format.js';
@@ -10,7 +10,7 @@ import { bytes, count, percent, rate, sum } from './format.js';
 
 /**
  * Row is a zone of the NGINX Plus API. total and perSecond sum one of its counters over all nodes.
- * @typedef {{ name: string, total: (counter: Counter) => number, perSecond: (counter: Counter, format: (n: number) => string) => string }} Row
+ * @typedef {{ name: string, total: (counter: Counter) => number, perSecond: (counter: Counter) => number | undefined }} Row
  * @typedef {(zone: any) => number | undefined} Counter
  */
 
@@ -25,15 +25,14 @@ function zoneRows(path, suffix = '') {
     return {
       name: name + suffix,
       total: (counter) => sum(resources, (r) => read(r.data, counter)),
-      perSecond: (counter, format) => (measured.length === 0 ? '–' : format(sum(measured, ([a, b]) => (1000 * Math.max(0, read(b.data, counter) - read(a.data, counter))) / (b.at - a.at)))),
+      perSecond: (counter) => (measured.length === 0 ? undefined :
+        sum(measured, ([a, b]) => (1000 * Math.max(0, read(b.data, counter) - read(a.data, counter))) / (b.at - a.at))),
     };
   });
 }
 
-/** @param {string} id @param {string} title @param {Row[]} rows @param {[string, (row: Row) => string][]} numbers */
-function zonePanel(id, title, rows, numbers) {
-  /** @type {Column<Row>[]} */
-  const columns = numbers.map(([header, cell], i) => ({ header, cell, kind: 'number', minor: i > 2 }));
+/** @param {string} id @param {string} title @param {Row[]} rows @param {Column<Row>[]} columns */
+function zonePanel(id, title, rows, columns) {
   return rows.length > 0 && panel(id, title, null, table([{ header: 'Zone', kind: 'name', cell: (r) => h('b', null, r.name) }, ...columns], rows, (r) => r.name));
 }
 
@@ -46,29 +45,32 @@ export function zonePanels() {
   /** @type {Counter} */ const misses = (c) => c.miss.responses + c.expired.responses + c.bypass.responses;
   return [
     zonePanel('zones', 'Status zones', zones, [
-      ['Rate', (r) => r.perSecond(requests, rate)],
-      ['4xx', (r) => r.perSecond((z) => (z.responses ?? z.sessions)['4xx'], rate)],
-      ['5xx', (r) => r.perSecond((z) => (z.responses ?? z.sessions)['5xx'], rate)],
-      ['Sent', (r) => r.perSecond((z) => z.sent, (n) => `${bytes(n)}/s`)],
-      ['Total', (r) => count(r.total(requests))],
+      numberColumn('Rate', (r) => r.perSecond(requests), rate),
+      numberColumn('4xx', (r) => r.perSecond((z) => (z.responses ?? z.sessions)['4xx']), rate),
+      numberColumn('5xx', (r) => r.perSecond((z) => (z.responses ?? z.sessions)['5xx']), rate),
+      numberColumn('Sent', (r) => r.perSecond((z) => z.sent), (n) => `${bytes(n)}/s`, { minor: true }),
+      numberColumn('Total', (r) => r.total(requests), count, { minor: true }),
     ]),
     h('div', { key: 'zone-panels', class: 'columns' },
       zonePanel('caches', 'Caches', zoneRows('http/caches'), [
-        ['Hit ratio', (r) => percent(r.total(hits), r.total(hits) + r.total(misses))],
-        ['Responses', (r) => count(r.total(hits) + r.total(misses))],
-        ['Size', (r) => [r.total((c) => c.size), r.total((c) => c.max_size)].filter((n, i) => n || i === 0).map(bytes).join(' of ')],
+        numberColumn('Hit ratio', (r) => r.total(hits) / (r.total(hits) + r.total(misses)), (share) => percent(share, 1)),
+        numberColumn('Responses', (r) => r.total(hits) + r.total(misses), count),
+        {
+          header: 'Size', kind: 'number', sort: (r) => r.total((c) => c.size),
+          cell: (r) => [r.total((c) => c.size), r.total((c) => c.max_size)].filter((n, i) => n || i === 0).map(bytes).join(' of '),
+        },
       ]),
       zonePanel('limits', 'Rate and connection limits', limits, [
-        ['Passed', (r) => count(r.total((l) => l.passed))],
-        ['Delayed', (r) => count(r.total((l) => l.delayed))],
-        ['Rejected', (r) => count(r.total((l) => l.rejected))],
+        numberColumn('Passed', (r) => r.total((l) => l.passed), count),
+        numberColumn('Delayed', (r) => r.total((l) => l.delayed), count),
+        numberColumn('Rejected', (r) => r.total((l) => l.rejected), count),
       ])),
   ];
 }
 
 /** resolverPanel renders the DNS statistics of the resolver zones. */
 export const resolverPanel = () => zonePanel('resolvers', 'Resolvers', zoneRows('resolvers'), [
-  ['Queries', (r) => count(r.total((z) => sum(Object.values(z.requests), Number)))],
-  ['Succeeded', (r) => count(r.total((z) => z.responses.noerror))],
-  ['Failed', (r) => count(r.total((z) => sum(Object.values(z.responses), Number) - z.responses.noerror))],
+  numberColumn('Queries', (r) => r.total((z) => sum(Object.values(z.requests), Number)), count),
+  numberColumn('Succeeded', (r) => r.total((z) => z.responses.noerror), count),
+  numberColumn('Failed', (r) => r.total((z) => sum(Object.values(z.responses), Number) - z.responses.noerror), count),
 ]);
