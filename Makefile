@@ -115,8 +115,8 @@ compare: build ## Compare weir's responses with nginx's on generated configurati
 	@$(GO) build -o bin/compare ./cluster-test/compare
 	@exec $(ISOLATE) bin/compare
 
-crash: need-go ## Search generated configurations for a request that crashes weir or exhausts its memory. Options: SEED=1, COUNT=1000.
-	@$(SLOW) CRASH_SEED=$(SEED) CRASH_COUNT=$(or $(COUNT),1000) $(GOTEST) -count=1 -timeout 0 -run TestNoRequestCrashes ./cluster-test/compare
+crash: need-go ## Search for a request, configuration or runtime change that crashes weir or exhausts its memory. Options: SEED=1, COUNT=1000.
+	@$(SLOW) CRASH_SEED=$(SEED) CRASH_COUNT=$(or $(COUNT),1000) $(GOTEST) -count=1 -timeout 0 -run 'TestNo(Request|Configuration)Crashes' ./cluster-test/compare
 
 profile: build ## Profile one benchmark case, for example CASE=get-1k.
 	@$(GO) build -o bin/bench ./cluster-test/bench

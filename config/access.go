@@ -26,8 +26,8 @@ type LimitExcept struct {
 
 func accessDirectives() []directiveSpec {
 	return []directiveSpec{
-		{name: "allow", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, apply: addAccessRule},
-		{name: "deny", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, apply: addAccessRule},
+		{name: "allow", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, compiledOnce: true, apply: addAccessRule},
+		{name: "deny", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, compiledOnce: true, apply: addAccessRule},
 		{name: "satisfy", allowedContexts: inHTTPServerLocation, allowedArgs: args1, apply: enumSetter(func(s *blockScope) *bool { return &s.settings.SatisfyAny },
 			keywordValue[bool]{"all", false}, keywordValue[bool]{"any", true})},
 		{name: "limit_except", allowedContexts: InLocation, allowedArgs: args1OrMore | argsBlock, apply: setLimitExcept},

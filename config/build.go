@@ -17,6 +17,9 @@ type builder struct {
 	lookalikeChars    map[Pos]*lookalikeChar
 	upstreamsByName   map[string]*Upstream // keyed by lower-case name; built after all upstreams are parsed
 
+	excessInheritedCost int64 // see chargeInheritedSettings
+	portsInRanges       int   // ports in all listen ranges so far
+
 	declarations map[declarationKey]any
 	acme         acmeBuildState
 }
@@ -36,6 +39,7 @@ type blockScope struct {
 	blockDirective       *Directive  // directive that opened the block; nil in the main context
 	parent               *blockScope // enclosing scope; nil in the main context
 	seenDirectives       map[string]bool
+	inheritedCost        int            // cost of the directives of this and the enclosing blocks that every location compiles again
 	afterDirectivesFuncs []func() error // run after the block's own directives are applied, for example to build child blocks
 
 	mainConfig        *Main
@@ -82,6 +86,9 @@ func appendOverridingInherited[T any](s *blockScope, key string, list *[]T, v ..
 func (s *blockScope) applyBlock(list []*Directive) (ok bool) {
 	before := s.errorCount
 	for _, d := range list {
+		if len(s.cfg.Errors) > maxErrors {
+			break
+		}
 		s.addError(s.applyDirective(d))
 	}
 	for _, build := range s.afterDirectivesFuncs {
@@ -98,7 +105,16 @@ func (b *builder) addError(err error) {
 	}
 }
 
+// maxErrors is the number of errors at which loading stops.
+const maxErrors = 1000
+
 func (c *Config) appendError(err error) {
+	if len(c.Errors) > maxErrors {
+		return
+	}
+	if len(c.Errors) == maxErrors {
+		err = &Error{Msg: "too many errors", File: c.File}
+	}
 	e, ok := errors.AsType[*Error](err)
 	if !ok {
 		e = &Error{Msg: err.Error(), Err: err}
@@ -122,6 +138,9 @@ func (s *blockScope) applyDirective(d *Directive) error {
 	}
 	if v := s.opts.sharedConfigLoader; v != nil {
 		v.currentDirective = d
+	}
+	if r.allowedContexts&inHTTPServerLocation == inHTTPServerLocation && !r.compiledOnce {
+		s.inheritedCost += d.cost()
 	}
 	err = r.apply(s, d)
 	if s.streamSettings != nil {

@@ -93,6 +93,14 @@ type Buffers struct {
 	Size   int64
 }
 
+// maxBufferBytes caps the size of a set of buffers, so that it cannot overflow.
+const maxBufferBytes = 1 << 30
+
+// TotalSize returns the size of all buffers together, at most 1 GB.
+func (b Buffers) TotalSize() int {
+	return int(min(int64(min(b.Number, maxBufferBytes))*min(b.Size, maxBufferBytes), maxBufferBytes))
+}
+
 // TriStateFlag is a tri-state flag: default, on or off.
 type TriStateFlag uint8
 

@@ -29,6 +29,9 @@ type Main struct {
 // WorkerProcessesAuto is "worker_processes auto".
 const WorkerProcessesAuto = -1
 
+// maxWorkers is the number of worker processes that nginx can start.
+const maxWorkers = 1024
+
 // Workers returns the number of worker processes that nginx would run. weir is a single process, so it multiplies
 // per-worker limits by this number.
 func (m *Main) Workers() int {
@@ -38,7 +41,7 @@ func (m *Main) Workers() int {
 	case WorkerProcessesAuto:
 		return runtime.NumCPU()
 	}
-	return m.WorkerProcesses
+	return min(m.WorkerProcesses, maxWorkers)
 }
 
 // Env is one env directive.

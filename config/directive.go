@@ -92,6 +92,7 @@ type directiveSpec struct {
 	acceptedIfOff        bool                // the directive is rejected unless its argument is "off", which matches weir's behavior
 	rejectOnlyIf         func(*builder) bool // for an unsupported directive: it is an error if this returns true, and otherwise ignored
 	suppressNoEffectNote bool                // emit no Note that the directive has no effect
+	compiledOnce         bool                // the locations that inherit the directive share its compiled form
 	apply                directiveSetter
 }
 

@@ -5,6 +5,8 @@
 // directive specs (directive.go). A spec lists the blocks in which its directive is allowed, how many arguments it
 // takes, and its [State].
 //
+// expansion.go limits what a few lines can expand to, and files.go the files that they can name.
+//
 // Each feature has one file, such as proxy.go, tls.go or cache.go, with its model types, defaults, table of specs,
 // setters and checks. allSpecs joins the tables. Directives that weir does not need are in ignored.go, and those of
 // features that it lacks in unsupported.go.

@@ -52,14 +52,16 @@ func setGeo(s *blockScope, d *Directive) error {
 			return err
 		}
 	}
+	g.Entries = slices.DeleteFunc(g.Entries, func(e GeoEntry) bool { return e == GeoEntry{} })
 	s.httpBlock.Geos = append(s.httpBlock.Geos, g)
 	return nil
 }
 
-// geoBlock is the parsing state of a geo block.
+// geoBlock is the parsing state of a geo block. Until its end, a deleted network remains in Entries as a zero entry.
 type geoBlock struct {
 	*Geo
-	entryIndex map[geoKey]int // index of each entry in Geo.Entries; cleared by a "delete" line and rebuilt on demand
+	entryIndex    map[geoKey]int // index of each entry in Geo.Entries, except deleted ones; nil if it must be rebuilt
+	rangesScanned int            // entries that "delete" lines have compared with their range
 }
 
 // geoKey is the network or range of an entry.
@@ -163,6 +165,9 @@ func (g *geoBlock) addEntry(s *blockScope, e GeoEntry, key string) {
 	old.Value = e.Value
 }
 
+// maxRangesScanned limits the time that deleting ranges takes: the number of ranges times the number of "delete" lines.
+const maxRangesScanned = 100_000_000
+
 func (g *geoBlock) deleteEntry(s *blockScope, d *Directive) error {
 	e, err := g.parseEntry(s, d, d.Args[0])
 	if err != nil {
@@ -171,11 +176,16 @@ func (g *geoBlock) deleteEntry(s *blockScope, d *Directive) error {
 	what := "network"
 	if g.Ranges {
 		what = "address range"
+		g.rangesScanned += len(g.Entries)
+		if g.rangesScanned > maxRangesScanned {
+			return d.Pos.Errorf(`too many "delete" lines for a "geo" block with %d ranges`, len(g.Entries))
+		}
 		if g.removeRange(e.Low, e.High) {
 			return nil
 		}
 	} else if i, found := g.findEntry(&e); found {
-		g.Entries, g.entryIndex = slices.Delete(g.Entries, i, i+1), nil
+		g.Entries[i] = GeoEntry{}
+		delete(g.entryIndex, e.key())
 		return nil
 	}
 	s.warn(d.Pos, "no "+what+` "`+d.Args[0]+`" to delete`, "")

@@ -47,6 +47,10 @@ func setHTTP(s *blockScope, d *Directive) error {
 
 // checkServers runs the checks of addresses, names and TLS settings that http and stream share.
 func (b *builder) checkServers(h *HTTP) {
+	if err := h.checkServerNameCount(); err != nil {
+		b.addError(err)
+		return
+	}
 	for _, a := range listenAddresses(h, func(*Listen) bool { return true }, b.addError) {
 		a.applySSLOnDirective()
 		b.checkServerNames(a)

@@ -27,6 +27,7 @@ type lexer struct {
 	offset             int
 	line               int // current line number; 0 for directives from the command line
 	words              []string
+	isRepeated         bool           // the text has been parsed before, for another include
 	firstLookalikeChar *lookalikeChar // first invisible or confusable character outside quotes since the last call to next
 }
 

@@ -87,15 +87,19 @@ func (s *blockScope) addListens(d *Directive, l Listen, last uint16) error {
 	if err := l.checkUDP(d); err != nil {
 		return err
 	}
+	if last > l.Port {
+		s.portsInRanges += int(last-l.Port) + 1
+		if s.portsInRanges > maxPortsInRanges {
+			return d.Pos.Errorf(`the ranges of all "listen" directives have more than %d ports`, maxPortsInRanges)
+		}
+	}
 	for port := int(l.Port); port <= int(last); port++ {
 		l.Port = uint16(port)
 		if l.Addr.IsValid() {
 			l.Addr = netip.AddrPortFrom(l.Addr.Addr(), l.Port)
 		}
-		for _, old := range s.server.Listens {
-			if old.Key() == l.Key() {
-				return d.Pos.Errorf("a duplicate listen %s", l.Key())
-			}
+		if !s.markDirectiveSeen("listen " + l.Key()) {
+			return d.Pos.Errorf("a duplicate listen %s", l.Key())
 		}
 		s.server.Listens = append(s.server.Listens, l)
 	}
@@ -310,6 +314,7 @@ type listenAddress struct {
 	listenWithSocketOptions *Listen // the directive that sets socket options, if any
 	explicitDefaultServer   *Server // the server marked default_server, if any
 	servers                 []*Server
+	listens                 []*Listen // the directive of each of servers
 	ssl                     bool
 }
 
@@ -346,6 +351,7 @@ func listenAddresses(h *HTTP, selected func(*Listen) bool, report func(error)) [
 
 func (a *listenAddress) addServer(srv *Server, l *Listen) error {
 	a.servers = append(a.servers, srv)
+	a.listens = append(a.listens, l)
 	a.ssl = a.ssl || l.SSL
 	if l.OptionsSet {
 		if a.listenWithSocketOptions != nil {

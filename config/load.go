@@ -30,8 +30,8 @@ type Options struct {
 
 	DefaultPort uint16 // port of a server without listen; 0 means 80 when run as root, otherwise 8000
 
-	ReadFile func(name string) ([]byte, error)      // os.ReadFile if nil
-	Glob     func(pattern string) ([]string, error) // filepath.Glob if nil
+	ReadFile func(name string) ([]byte, error)      // ReadFile if nil
+	Glob     func(pattern string) ([]string, error) // Glob if nil
 
 	sharedConfigLoader *sharedConfigLoader // set only while loading a version of the cluster's shared configuration
 }
@@ -65,10 +65,10 @@ func (o Options) withDefaults() (*Options, error) {
 		}
 	}
 	if o.ReadFile == nil {
-		o.ReadFile = os.ReadFile
+		o.ReadFile = ReadFile
 	}
 	if o.Glob == nil {
-		o.Glob = filepath.Glob
+		o.Glob = Glob
 	}
 	return &o, nil
 }
@@ -133,6 +133,7 @@ func (b *builder) buildModel(tree []*Directive) {
 		b.checkStream(b.cfg.Stream)
 	}
 	b.finishUpstreamHealthChecks()
+	b.scaleLargeHashRings()
 	switch {
 	case !parsedOK: // after a parse error, drop the later errors: they may only be its consequences
 		b.cfg.Errors = b.cfg.Errors[:numErrors]

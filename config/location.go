@@ -82,6 +82,9 @@ func locationDirectives() []directiveSpec {
 // complete.
 func setLocation(s *blockScope, d *Directive) error {
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
+		if s.excessInheritedCost > maxExcessInheritedCost { // already reported
+			return nil
+		}
 		loc, err := newLocation(s, d)
 		if err != nil {
 			return err

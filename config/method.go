@@ -45,6 +45,8 @@ type BalancingMethod struct {
 	Two        bool            // for Random: choose two servers at random and use the better one
 	Time       LeastTimeMetric // metric for least_time and "random two"; with "random two", LeastTimeNone means least_conn
 	Inflight   bool            // for LeastTime: include unfinished requests in the measurement
+
+	ScaleRing bool `fingerprint:"omitzero"` // for Consistent: the weights are too large for a hash ring like nginx's
 }
 
 // LeastTimeMetric is what least_time measures.

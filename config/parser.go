@@ -1,9 +1,11 @@
 package config
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/weir-lb/weir/internal/errno"
 )
@@ -27,11 +29,13 @@ type Directive struct {
 type parser struct {
 	opts            *Options
 	files           []File
-	includePatterns []string               // the includes with wildcards
-	openedFiles     map[string]bool        // set of the names in p.files
+	includePatterns []string            // the includes with wildcards
+	textByName      map[string][]byte   // the text of each of p.files
+	namesByPattern  map[string][]string // the matches of each of includePatterns
+	budget          includeBudget
 	lookalikeChars  map[Pos]*lookalikeChar // first invisible or confusable character of a directive, by the directive's position
 	errs            []error                // parsing of a file stops at its first syntax error; other files continue
-	depthExceeded   bool                   // an include cycle was found; no more files are read
+	limitExceeded   bool                   // includes form a cycle or repeat too much; no more files are read
 	includeBaseDir  string                 // base directory for relative include paths
 	isStateFile     bool                   // parsing an upstream's state file; include is forbidden, because non-root users may write it
 }
@@ -39,27 +43,51 @@ type parser struct {
 // parseFile reads and parses a file. at is the position of the include directive, or zero; an error opening the file is
 // reported there.
 func (p *parser) parseFile(name string, at Pos, depth int) []*Directive {
-	if p.depthExceeded {
+	if p.limitExceeded {
 		return nil
 	}
+	if p.budget.isExceeded() {
+		p.limitExceeded = true
+		p.addError(at.Errorf("files are included too many times"))
+		return nil
+	}
+	text, known := p.textByName[name]
+	if !known {
+		var err error
+		text, err = p.readFile(name, at)
+		if err != nil {
+			p.addError(err)
+			return nil
+		}
+	}
+	l := newLexer(name, text)
+	l.isRepeated = p.budget.addFile(text)
+	return p.parseToEOF(l, depth)
+}
+
+// readFile reads a file for the first time, and records it.
+func (p *parser) readFile(name string, at Pos) ([]byte, error) {
 	text, err := p.opts.ReadFile(name)
 	if err != nil {
-		p.errs = append(p.errs, openError(name, at, err))
-		return nil
+		return nil, openError(name, at, err)
 	}
-	if text, err = NormalizeFileText(text); err != nil {
-		p.errs = append(p.errs, Pos{name, 1}.Errorf("%v", err))
-		return nil
+	text, err = NormalizeFileText(text)
+	if err != nil {
+		return nil, Pos{name, 1}.Errorf("%v", err)
 	}
-	// Record a file only once, even if it is included twice, so that -T prints it once.
-	if p.openedFiles == nil {
-		p.openedFiles = map[string]bool{}
+	if p.textByName == nil {
+		p.textByName = map[string][]byte{}
 	}
-	if !p.openedFiles[name] {
-		p.openedFiles[name] = true
-		p.files = append(p.files, File{Name: name, Text: text, At: at})
+	p.textByName[name] = text
+	p.files = append(p.files, File{Name: name, Text: text, At: at})
+	return text, nil
+}
+
+func (p *parser) addError(err error) {
+	p.errs = append(p.errs, err)
+	if len(p.errs) > maxErrors {
+		p.limitExceeded = true
 	}
-	return p.parseToEOF(newLexer(name, text), depth)
 }
 
 func openError(name string, at Pos, err error) *Error {
@@ -73,7 +101,7 @@ func (p *parser) parseToEOF(l *lexer, depth int) []*Directive {
 		err = l.position().Errorf(`unexpected "}"`)
 	}
 	if err != nil {
-		p.errs = append(p.errs, err)
+		p.addError(err)
 	}
 	return list
 }
@@ -100,6 +128,9 @@ func (p *parser) parseBlock(l *lexer, depth int) (list []*Directive, closed bool
 			return list, end == endCloseBrace, nil
 		}
 		d := &Directive{Name: words[0], Args: append([]string(nil), words[1:]...), Pos: l.position(), Open: end == endOpenBrace}
+		if l.isRepeated {
+			p.budget.repeatedCost += int64(d.cost())
+		}
 		if d.Open && l.line == 0 {
 			return list, false, l.position().Errorf("block directives are not supported in -g option")
 		}
@@ -112,7 +143,7 @@ func (p *parser) parseBlock(l *lexer, depth int) (list []*Directive, closed bool
 				return list, false, err
 			}
 			if err != nil {
-				p.errs = append(p.errs, err)
+				p.addError(err)
 			}
 			list = append(list, included...)
 			continue
@@ -150,10 +181,10 @@ func (p *parser) expandInclude(d *Directive, depth int) ([]*Directive, error) {
 		return nil, d.Pos.Errorf(`directive "include" is not terminated by ";"`)
 	case len(d.Args) != 1:
 		return nil, argCountError(d)
-	case p.depthExceeded:
+	case p.limitExceeded:
 		return nil, nil
 	case depth >= maxNestingDepth:
-		p.depthExceeded = true
+		p.limitExceeded = true
 		return nil, d.Pos.Errorf("blocks and includes are nested too deeply")
 	}
 	name := absPath(p.includeBaseDir, d.Args[0])
@@ -163,8 +194,11 @@ func (p *parser) expandInclude(d *Directive, depth int) ([]*Directive, error) {
 	if !strings.ContainsAny(name, "*?[") {
 		return p.parseFile(name, d.Pos, depth+1), nil
 	}
-	p.includePatterns = append(p.includePatterns, name)
 	names, err := p.glob(name)
+	if errors.Is(err, syscall.E2BIG) {
+		p.limitExceeded = true
+		return nil, d.Pos.Errorf(`"%s" matches more than %d files or directories`, name, maxGlobMatches)
+	}
 	if err != nil {
 		return nil, &Error{Msg: "glob() \"" + name + "\" failed (" + errno.Text(err) + ")", File: d.Pos.File, Line: d.Pos.Line, Err: err}
 	}
@@ -177,9 +211,21 @@ func (p *parser) expandInclude(d *Directive, depth int) ([]*Directive, error) {
 
 // glob expands a pattern as the shell does: results are sorted, and a leading wildcard does not match hidden files.
 func (p *parser) glob(pattern string) ([]string, error) {
+	if names, known := p.namesByPattern[pattern]; known {
+		return names, nil
+	}
+	p.includePatterns = append(p.includePatterns, pattern)
 	names, err := p.opts.Glob(strings.ReplaceAll(pattern, "[!", "[^"))
+	if err != nil {
+		return nil, err
+	}
 	want := strings.Split(pattern, "/")
-	return slices.DeleteFunc(names, func(name string) bool { return wildcardMatchesDotfile(want, strings.Split(name, "/")) }), err
+	names = slices.DeleteFunc(names, func(name string) bool { return wildcardMatchesDotfile(want, strings.Split(name, "/")) })
+	if p.namesByPattern == nil {
+		p.namesByPattern = map[string][]string{}
+	}
+	p.namesByPattern[pattern] = names
+	return names, nil
 }
 
 func wildcardMatchesDotfile(pattern, name []string) bool {

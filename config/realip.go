@@ -24,7 +24,7 @@ func defaultRealIP() RealIP { return RealIP{Header: "X-Real-IP"} }
 
 func realIPDirectives() []directiveSpec {
 	return []directiveSpec{
-		repeatableHTTPSpec("set_real_ip_from", args1, setRealIPFrom),
+		{name: "set_real_ip_from", allowedContexts: inHTTPServerLocation, allowedArgs: args1, repeatable: true, compiledOnce: true, apply: setRealIPFrom},
 		httpDirectiveSpec("real_ip_header", args1, stringSetter(func(s *blockScope) *string { return &s.settings.RealIP.Header })),
 		httpDirectiveSpec("real_ip_recursive", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.RealIP.Recursive })),
 	}

@@ -44,6 +44,9 @@ func setReferers(s *blockScope, d *Directive) error {
 		case a == "blocked":
 			r.Blocked = true
 		case a == "server_names":
+			if !s.markDirectiveSeen("valid_referers server_names") {
+				continue
+			}
 			known := len(s.server.Names)
 			r.addServerNames(s.server.Names, d.Pos)
 			// "valid_referers server_names" also covers server_name directives later in the block. Add those names in

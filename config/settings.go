@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 	"unsafe"
 )
@@ -249,7 +250,7 @@ func (s *blockScope) applyInheritingBlock(list []*Directive, settings **Settings
 	// Finish this block's settings before its child blocks are built, because they inherit them.
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() (err error) {
 		if s.streamSettings == nil {
-			err = s.finishSettings(outer)
+			err = cmp.Or(s.chargeInheritedSettings(), s.finishSettings(outer))
 		}
 		s.settings = s.settings.shareUnchangedWithParent(outer)
 		*settings = s.settings

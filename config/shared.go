@@ -1,7 +1,6 @@
 package config
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -52,7 +51,7 @@ func sharedConfigDirectives() []directiveSpec {
 
 func setSharedConfig(s *blockScope, d *Directive) error {
 	opts := *s.opts
-	opts.ReadFile, opts.Glob = os.ReadFile, StrictGlob // the shared configuration must read local files directly, never through the privileged helper process
+	opts.ReadFile, opts.Glob = ReadFile, StrictGlob // the shared configuration must read local files directly, never through the privileged helper process
 	c := &SharedConfig{Pos: d.Pos, loadOptions: &opts}
 	for _, line := range d.Block {
 		s.addError(c.parseLine(s, line))

@@ -222,11 +222,8 @@ func (a *listenAddress) applySSLOnDirective() {
 	if a.defaultServer().TLS.Pos.On.IsZero() || a.firstListen.QUIC {
 		return
 	}
-	for _, srv := range a.servers {
-		for i := range srv.Listens {
-			l := &srv.Listens[i]
-			l.SSL = l.SSL || l.Key() == a.firstListen.Key()
-		}
+	for _, l := range a.listens {
+		l.SSL = true
 	}
 }
 

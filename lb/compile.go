@@ -2,6 +2,7 @@ package lb
 
 import (
 	"errors"
+	"math"
 	"sync"
 
 	"github.com/weir-lb/weir/config"
@@ -129,21 +130,29 @@ func (c *compiler) compileHTTPServers(h *config.HTTP) error {
 	return c.groupByAddress(servers)
 }
 
+// Larger values in the configuration act as these.
+const (
+	maxHeaderFields        = math.MaxUint16 // request.Header indexes its fields with 16 bits
+	maxHTTP2Streams        = 1 << 24
+	maxHTTP2RecvBufferSize = 1 << 20 // each connection that is being read takes a whole buffer
+)
+
 func (c *compiler) compileServer(conf *config.Server) (*site.Server, error) {
+	maxHeaderSize := conf.LargeHeaderBuffers.TotalSize()
+	maxLineSize := int(min(conf.LargeHeaderBuffers.Size, int64(maxHeaderSize)))
 	s := &site.Server{Conf: conf, Name: []byte(primaryServerName(conf)), StatusZone: c.statusZone(conf.StatusZone, serverZones), HTTP1Limits: http1.Limits{
-		MaxStartLineSize: int(conf.LargeHeaderBuffers.Size), MaxFieldSize: int(conf.LargeHeaderBuffers.Size),
-		MaxHeaderSize: int(conf.LargeHeaderBuffers.Size) * conf.LargeHeaderBuffers.Number,
-		MaxFields:     conf.MaxHeaders, AllowUnderscores: conf.UnderscoresInHeaders, IgnoreInvalidHeaders: conf.IgnoreInvalidHeaders,
+		MaxStartLineSize: maxLineSize, MaxFieldSize: maxLineSize, MaxHeaderSize: maxHeaderSize,
+		MaxFields: min(conf.MaxHeaders, maxHeaderFields), AllowUnderscores: conf.UnderscoresInHeaders, IgnoreInvalidHeaders: conf.IgnoreInvalidHeaders,
 		AllowConnect: conf.HasTunnel,
 	}}
 	s.HTTP2Limits = http2.Limits{
-		MaxStreams: conf.HTTP2.MaxStreams, InitialStreamWindow: int32(conf.HTTP2.BodyPrereadWindow),
+		MaxStreams: min(conf.HTTP2.MaxStreams, maxHTTP2Streams), InitialStreamWindow: int32(conf.HTTP2.BodyPrereadWindow),
 		HeaderLimits: multiplex.HeaderLimits{
 			MaxHeaderSize: s.HTTP1Limits.MaxHeaderSize, MaxHeaderFieldSize: s.HTTP1Limits.MaxFieldSize, MaxHeaderFields: s.HTTP1Limits.MaxFields,
 			AllowUnderscores: s.HTTP1Limits.AllowUnderscores, IgnoreInvalidHeaders: s.HTTP1Limits.IgnoreInvalidHeaders,
 		},
 	}
-	s.HTTP2ReadBuffers = c.http2RecvBufferPool(int(conf.HTTP2.RecvBufferSize))
+	s.HTTP2ReadBuffers = c.http2RecvBufferPool(int(min(conf.HTTP2.RecvBufferSize, maxHTTP2RecvBufferSize)))
 	c.apiPath, c.locationScope.server = findAPIPath(conf.Locations), conf
 	c.addLocationSeries(conf)
 	s.DefaultLocation = c.compileLocation(conf.DefaultLocation())

@@ -48,6 +48,7 @@ type compiler struct {
 	oldLimitZones                limit.Zones
 	apiPath                      string // path of the current server's first api location, or ""
 	locationScope                locationScope
+	inheritedLists               inheritedLists
 	usesOTel                     bool // a location traces requests or handles trace context
 	httpOrStreamBlockState
 

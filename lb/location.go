@@ -63,7 +63,7 @@ func (c *compiler) compileIfBlocks(s *route.Script) (list []*site.Location) {
 
 // compileAccess compiles the access phase: realip, limits and access control.
 func (c *compiler) compileAccess(l *site.Location) (err error) {
-	if l.RealIP, err = access.NewRealIP(l.Conf.RealIP, lookupHost); err != nil {
+	if l.RealIP, err = c.inheritedLists.compileRealIP(l.Conf.RealIP); err != nil {
 		return err
 	}
 	if l.RealIP != nil {
@@ -113,7 +113,7 @@ func (c *compiler) compileLimits(l *site.Location) error {
 // accessChecks compiles the checks that `satisfy` combines, in nginx's order.
 func (c *compiler) accessChecks(l *site.Location) (checks []access.Checker, err error) {
 	if len(l.Conf.AccessRules) > 0 {
-		checks = append(checks, access.CompileIPRules(l.Conf.AccessRules))
+		checks = append(checks, c.inheritedLists.compileIPRules(l.Conf.AccessRules))
 	}
 	basic, err := access.NewBasicAuth(&l.Conf.AuthSettings, c.g.varTable, c.b.passwordFiles, c.g.conf)
 	if err != nil {

@@ -31,7 +31,7 @@ type Options struct {
 	// ACMEChallengeResponse returns the response to an open HTTP-01 challenge, or nil for any other token.
 	ACMEChallengeResponse func(token []byte) []byte
 
-	// ReadFile reads the certificates, keys, passwords and lists named in a configuration; the default is os.ReadFile.
+	// ReadFile reads the certificates, keys, passwords and lists named in a configuration; the default is config.ReadFile.
 	// It is not used for file names computed during a handshake, because clients influence those.
 	ReadFile func(name string) ([]byte, error)
 	// CertFileVersion detects changes to certificate files; the default is cert.StatFileVersion.

@@ -117,11 +117,11 @@ func resolveHostPort(to string) (string, error) {
 // compileStreamAccess compiles realip, access rules and limit_conn for a stream server.
 func (c *compiler) compileStreamAccess(s *stream.Server) (err error) {
 	conf := s.DefaultLocation.Conf
-	if s.RealIP, err = access.NewRealIP(conf.RealIP, lookupHost); err != nil {
+	if s.RealIP, err = c.inheritedLists.compileRealIP(conf.RealIP); err != nil {
 		return err
 	}
 	if len(conf.AccessRules) > 0 {
-		s.Access = access.NewSatisfyHandler(conf.Settings, access.CompileIPRules(conf.AccessRules))
+		s.Access = access.NewSatisfyHandler(conf.Settings, c.inheritedLists.compileIPRules(conf.AccessRules))
 	}
 	if len(conf.LimitConn) > 0 {
 		s.ConnLimit, err = limit.NewConnLimiter(&conf.LimitSettings, c.varTable, c.limitZones)

@@ -2,6 +2,7 @@ package lb
 
 import (
 	"errors"
+	"math"
 	"net/netip"
 	"strconv"
 
@@ -31,7 +32,7 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 	}
 	idle := keepaliveLimits(&u.Keepalive)
 	if u.Keepalive.Explicit {
-		idle.MaxIdleConns *= c.g.conf.Workers()
+		idle.MaxIdleConns = int(min(int64(min(idle.MaxIdleConns, math.MaxInt32))*int64(c.g.conf.Workers()), math.MaxInt32))
 	}
 	p, err := c.preparePool(cfg, idle)
 	if err != nil {

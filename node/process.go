@@ -12,6 +12,9 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
+// maxProcsOnSmallHosts caps GOMAXPROCS unless the host has more CPUs. Each processor costs memory, threads and sockets.
+const maxProcsOnSmallHosts = 64
+
 // setMaxProcs applies worker_processes. With auto, the default, the GOMAXPROCS variable decides, or else the runtime,
 // which tracks the CPU count and the cgroup quota.
 func setMaxProcs(n int) {
@@ -22,6 +25,7 @@ func setMaxProcs(n int) {
 		runtime.SetDefaultGOMAXPROCS()
 		return
 	}
+	n = min(n, max(runtime.NumCPU(), maxProcsOnSmallHosts))
 	if n != runtime.GOMAXPROCS(0) {
 		runtime.GOMAXPROCS(n)
 	}

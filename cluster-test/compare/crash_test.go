@@ -33,14 +33,19 @@ const maxPeakMemory = 256 << 20
 func TestNoRequestCrashes(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
+	c := newCrashHarness(t)
+	forEachCrashSeed(t, "15", func(t *testing.T, seed uint64) { c.run(t, rand.New(rand.NewPCG(seed, 2))) })
+}
+
+// forEachCrashSeed runs a subtest for each seed that CRASH_SEED and CRASH_COUNT choose.
+func forEachCrashSeed(t *testing.T, defaultCount string, run func(t *testing.T, seed uint64)) {
 	first, err := strconv.ParseUint(cmp.Or(os.Getenv("CRASH_SEED"), "1"), 10, 64)
-	count, err2 := strconv.ParseUint(cmp.Or(os.Getenv("CRASH_COUNT"), "15"), 10, 64)
+	count, err2 := strconv.ParseUint(cmp.Or(os.Getenv("CRASH_COUNT"), defaultCount), 10, 64)
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
 	}
-	c := newCrashHarness(t)
 	for seed := first; seed < first+count; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { c.run(t, rand.New(rand.NewPCG(seed, 2))) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { run(t, seed) })
 	}
 }
 
@@ -138,12 +143,19 @@ func (c *crashHarness) run(t *testing.T, r *rand.Rand) {
 	if size := <-peak; size > maxPeakMemory {
 		t.Errorf("the process has used %d MB", size>>20)
 	}
-	log, _ := os.ReadFile(filepath.Join(c.dir, "output.log"))
-	if i := regexp.MustCompile(`goroutine \d+ |fatal error:`).FindIndex(log); i != nil {
-		t.Errorf("panic:\n%s", log[max(0, i[0]-200):min(len(log), i[0]+3000)])
-	}
+	c.checkLogForPanic(t)
 	if t.Failed() || os.Getenv("CRASH_COUNT") == "1" {
 		t.Logf("configuration:\n%s", text)
+	}
+}
+
+var panicOutput = regexp.MustCompile(`goroutine \d+ |fatal error:`)
+
+func (c *crashHarness) checkLogForPanic(t *testing.T) {
+	t.Helper()
+	log, _ := os.ReadFile(filepath.Join(c.dir, "output.log"))
+	if i := panicOutput.FindIndex(log); i != nil {
+		t.Errorf("panic:\n%s", log[max(0, i[0]-200):min(len(log), i[0]+3000)])
 	}
 }
 

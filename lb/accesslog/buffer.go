@@ -17,7 +17,11 @@ type bufferOptions struct {
 	gzipLevel     int           // compression level; 0 means off
 }
 
-// bufferedSink buffers lines until the buffer is full or the oldest line has waited for the flush interval.
+// maxBufferSize caps the buffer= parameter. Larger writes would be no faster.
+const maxBufferSize = 32 << 20
+
+// bufferedSink buffers lines until the buffer is full or the oldest line has waited for the flush interval. The buffers
+// grow with the lines that they hold.
 type bufferedSink struct {
 	file        *errorlog.File
 	opts        bufferOptions
@@ -37,10 +41,8 @@ type bufferedSink struct {
 }
 
 func newBufferedSink(f *errorlog.File, o bufferOptions, report *errorReporter) (*bufferedSink, error) {
-	b := &bufferedSink{
-		file: f, opts: o, errReporter: report, flushThreshold: o.size,
-		buf: make([]byte, 0, o.size), spareBuf: make([]byte, 0, o.size),
-	}
+	o.size = min(o.size, maxBufferSize)
+	b := &bufferedSink{file: f, opts: o, errReporter: report, flushThreshold: o.size}
 	if o.gzipLevel > 0 {
 		var err error
 		if b.compressor, err = gzip.NewWriterLevel(&b.gzipBuf, o.gzipLevel); err != nil {
@@ -96,7 +98,7 @@ func (b *bufferedSink) flushAndUnlock() {
 	b.buf = b.spareBuf[:0]
 	b.mu.Unlock()
 	if int64(cap(full)) > 2*b.opts.size {
-		b.spareBuf = make([]byte, 0, b.opts.size)
+		b.spareBuf = nil
 	} else {
 		b.spareBuf = full
 	}

@@ -4,9 +4,9 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"os"
 	"strings"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/yield"
 )
 
@@ -14,7 +14,7 @@ import (
 // the same files therefore share memory, and a password file that is a named pipe is read only once. The zero value is
 // ready to use. It is not safe for concurrent use, and each generation needs a new one because files change.
 type FileLoader struct {
-	// ReadFile reads a file, possibly with more privileges than this process has. If nil, os.ReadFile is used.
+	// ReadFile reads a file, possibly with more privileges than this process has. If nil, config.ReadFile is used.
 	ReadFile func(name string) ([]byte, error)
 	// FileVersion returns a text that changes when the named file changes. If nil, StatFileVersion is used.
 	FileVersion func(name string) (string, error)
@@ -47,7 +47,7 @@ func (f *FileLoader) warn(format string, args ...any) {
 // Read returns the contents of a file.
 func (f *FileLoader) Read(name string) ([]byte, error) {
 	if f.ReadFile == nil {
-		return os.ReadFile(name)
+		return config.ReadFile(name)
 	}
 	return f.ReadFile(name)
 }

@@ -136,7 +136,7 @@ func (f *stateFile) rewrite(name string, list []Entry) error {
 // or is the only user of the store.
 func (s *store) load(name string) error {
 	info, _ := os.Stat(name) // stat before reading, so that a concurrent write is detected later
-	raw, err := os.ReadFile(name)
+	raw, err := config.ReadFile(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("open() %q failed (%s)", name, errno.Text(err))
 	}

@@ -102,7 +102,7 @@ func (x *upstreamFetch) parseHeader(parse func(*request.Header, *http1.StatusLin
 		short := errors.Is(err, io.ErrShortBuffer)
 		switch {
 		case short && len(buf) < x.fetcher.responseHeaderLimits.MaxHeaderSize:
-			x.conn.Grow(x.fetcher.responseHeaderLimits.MaxHeaderSize)
+			x.conn.Grow(min(2*len(buf), x.fetcher.responseHeaderLimits.MaxHeaderSize))
 		case short:
 			return x.invalidResponse(&request.Error{Reason: "upstream sent too big header"})
 		case err != nil:

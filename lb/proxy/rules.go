@@ -35,7 +35,7 @@ func (c *compiler) compileResponseRules(conf *config.Location) responseRules {
 		PassTrailers: ps.PassTrailers, UsesTunnelPass: k.servesOnlyConnectMethod, InterceptErrors: ps.InterceptErrors, Buffering: ps.Buffering,
 		hiddenHeaders: hiddenHeaders(ps, k), ignoredHeaderMask: ignoredHeaders(ps, k),
 		redirectRules: c.compileRedirects(conf.Proxy, ps), cookieRules: c.compileCookieRules(ps),
-		maxBufferBytes:  int(ps.Buffers.Size) * int(ps.Buffers.Number),
+		maxBufferBytes:  ps.Buffers.TotalSize(),
 		maxTempFileSize: ps.MaxTempFileSize, tempDir: ps.TempPath.Path,
 	}
 }

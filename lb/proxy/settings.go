@@ -142,7 +142,7 @@ func (s *fetchSettings) copyFrom(conf *config.Location) {
 		s.requestLineSuffix, s.isHTTP10 = []byte(" HTTP/1.0\r\n"), true
 	}
 	s.bodyBuffering = request.NewBufferOptions(conf.Settings)
-	size := int(ps.BufferSize)
+	size := config.Buffers{Number: 1, Size: ps.BufferSize}.TotalSize()
 	s.responseHeaderLimits = http1.Limits{MaxStartLineSize: size, MaxFieldSize: size, MaxHeaderSize: size, AllowUnderscores: true, IgnoreInvalidHeaders: true}
 }
 

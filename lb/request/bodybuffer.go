@@ -72,9 +72,12 @@ func (b *Body) BufferIfFullyReceived(maxMemory int64) bool {
 	return ok
 }
 
+// maxPreallocatedBody limits the memory that a Content-Length reserves before the body has arrived.
+const maxPreallocatedBody = 1 << 20
+
 func (b *Body) readAll(opts BodyBufferOptions) *Error {
 	if b.DeclaredLength > 0 && opts.MaxMemory > 0 {
-		b.InMemory = make([]byte, 0, min(b.DeclaredLength, opts.MaxMemory))
+		b.InMemory = make([]byte, 0, min(b.DeclaredLength, opts.MaxMemory, maxPreallocatedBody))
 	}
 	for {
 		p, err := b.Next()

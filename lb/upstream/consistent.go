@@ -1,22 +1,31 @@
 package upstream
 
 import (
-	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
 	"sort"
 	"strings"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // consistentHash maps keys to peers with a ketama ring, compatible with Cache::Memcached::Fast. Adding or removing a
 // server remaps few keys.
-type consistentHash struct{}
+type consistentHash struct {
+	scaleRing bool // scale the weights down even if this upstream's are within config.MaxUnscaledRingWeight
+}
 
 // pointsPerWeight is the number of ring points per unit of server weight.
 const pointsPerWeight = 160
+
+// A ring that is scaled down has at most maxScaledPointsPerServer points for each server, and maxScaledPoints in total
+// unless that leaves fewer than pointsPerWeight for an average server.
+const (
+	maxScaledPointsPerServer = 1 << 12
+	maxScaledPoints          = 1 << 21
+)
 
 // hashRing is the consistent hash ring of a pool's primary or backup peers. All peers with the same server name, such
 // as the addresses of one host, share that name's points on the ring.
@@ -25,22 +34,29 @@ type hashRing struct {
 	peerIndexesByServer [][]int32   // peer indexes for each entry of serverNames
 	collidingPoints     []ringPoint // points left off the ring because an earlier server line has the same hash
 	serverNames         []string    // distinct server names, indexed by ringPoint.nameIndex
-	numPointsPerServer  []int       // number of ring points for each entry of serverNames
+	numPointsPerServer  []int64     // number of ring points for each entry of serverNames
 }
 
-type ringPoint struct {
-	hash      uint32
-	nameIndex uint32 // index into hashRing.serverNames
+// ringPoint holds a hash and an index into hashRing.serverNames. Points sort by hash; on a collision the earlier server
+// line wins.
+type ringPoint uint64
+
+func newRingPoint(hash uint32, nameIndex int) ringPoint {
+	return ringPoint(hash)<<32 | ringPoint(nameIndex)
 }
 
-// sortKey orders points on the ring. On a hash collision the earlier server line wins.
-func (p ringPoint) sortKey() uint64 { return uint64(p.hash)<<32 | uint64(p.nameIndex) }
+func (p ringPoint) hash() uint32   { return uint32(p >> 32) }
+func (p ringPoint) nameIndex() int { return int(uint32(p)) }
 
-func (consistentHash) prepare(g, before *peerGroup) {
-	r, known := newRing(g), &hashRing{}
+func (m consistentHash) prepare(g, before *peerGroup) {
+	known := &hashRing{}
 	if before != nil {
-		known = before.methodState.(*hashRing)
+		if ring, ok := before.methodState.(*hashRing); ok { // a reload may have changed the method
+			known = ring
+		}
 	}
+	r := newRing(g)
+	r.limitPoints(m.scaleRing)
 	r.placePoints(known)
 	g.methodState = r
 }
@@ -57,7 +73,7 @@ func (consistentHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 		a.hashSeeded, a.hash = true, r.findPointIndex(crc32.ChecksumIEEE(a.HashKey))
 	}
 	for {
-		name := r.points[a.hash%uint32(len(r.points))].nameIndex
+		name := r.points[a.hash%uint32(len(r.points))].nameIndex()
 		if i := g.roundRobinAmong(r.peerIndexesByServer[name], a, now); i >= 0 {
 			return i
 		}
@@ -100,7 +116,7 @@ func newRing(g *peerGroup) *hashRing {
 		}
 		names[i] = name
 		sizes[name]++
-		r.numPointsPerServer[name] = max(r.numPointsPerServer[name], int(g.pickStates[i].weight)*pointsPerWeight)
+		r.numPointsPerServer[name] = max(r.numPointsPerServer[name], int64(g.pickStates[i].weight)*pointsPerWeight)
 	}
 	r.peerIndexesByServer = make([][]int32, len(sizes))
 	rest := make([]int32, len(names))
@@ -113,36 +129,61 @@ func newRing(g *peerGroup) *hashRing {
 	return r
 }
 
+// limitPoints reduces the number of points if the ring would be too large, or if scale is set. All servers are divided by
+// the same power of two, so that most changes to the servers leave the points of the others as they are.
+func (r *hashRing) limitPoints(scale bool) {
+	counts := r.numPointsPerServer
+	if len(counts) == 1 { // every key maps to the only server
+		counts[0] = 1
+		return
+	}
+	var total, largest int64
+	for _, n := range counts {
+		total += n
+		largest = max(largest, n)
+	}
+	if !scale && total <= config.MaxUnscaledRingWeight*pointsPerWeight {
+		return
+	}
+	maxTotal := max(maxScaledPoints, int64(len(counts))*pointsPerWeight)
+	shift := 0
+	for largest>>shift > maxScaledPointsPerServer || total>>shift > maxTotal {
+		shift++
+	}
+	for i := range counts {
+		counts[i] = max(counts[i]>>shift, 1)
+	}
+}
+
 // placePoints fills the hash ring, reusing the points of servers that are also on known, the previous ring. With 10,000
 // servers, computing and sorting all points would take a thousand times as long as adding one server's.
 func (r *hashRing) placePoints(known *hashRing) {
-	var extra []ringPoint
+	if slices.Equal(r.serverNames, known.serverNames) && slices.Equal(r.numPointsPerServer, known.numPointsPerServer) {
+		r.points, r.collidingPoints = known.points, known.collidingPoints
+		return
+	}
 	now := r.mapServerIndexesFrom(known)
-	unchanged := make([]bool, len(r.serverNames))
-	for _, name := range now {
-		if name >= 0 {
-			unchanged[name] = true
-		}
+	var total int64
+	for _, n := range r.numPointsPerServer {
+		total += n
 	}
-	for name := range r.serverNames {
-		if !unchanged[name] {
-			extra = r.appendPoints(extra, uint32(name))
-		}
-	}
-	for _, p := range known.collidingPoints {
-		if name := now[p.nameIndex]; name >= 0 {
-			extra = append(extra, ringPoint{p.hash, uint32(name)})
-		}
-	}
-	slices.SortFunc(extra, func(p, q ringPoint) int { return cmp.Compare(p.sortKey(), q.sortKey()) })
-	r.points = make([]ringPoint, 0, len(known.points)+len(extra))
-	for _, p := range known.points {
-		name := now[p.nameIndex]
+	// The points to add are sorted at the end of the ring's own memory. The merge fills it from the start, and cannot
+	// overtake them.
+	memory := make([]ringPoint, total)
+	extra := r.appendPointsNotOn(memory[:0], known, now)
+	slices.Sort(extra)
+	start := len(memory) - len(extra)
+	copy(memory[start:], extra)
+	extra = memory[start:]
+
+	r.points = memory[:0]
+	for _, old := range known.points {
+		name := now[old.nameIndex()]
 		if name < 0 {
 			continue
 		}
-		p.nameIndex = uint32(name)
-		for len(extra) > 0 && extra[0].sortKey() < p.sortKey() {
+		p := newRingPoint(old.hash(), name)
+		for len(extra) > 0 && extra[0] < p {
 			r.addPoint(extra[0])
 			extra = extra[1:]
 		}
@@ -153,9 +194,31 @@ func (r *hashRing) placePoints(known *hashRing) {
 	}
 }
 
+// appendPointsNotOn appends the points of r that cannot be copied from known.points. now is the result of
+// mapServerIndexesFrom.
+func (r *hashRing) appendPointsNotOn(points []ringPoint, known *hashRing, now []int) []ringPoint {
+	unchanged := make([]bool, len(r.serverNames))
+	for _, name := range now {
+		if name >= 0 {
+			unchanged[name] = true
+		}
+	}
+	for name := range r.serverNames {
+		if !unchanged[name] {
+			points = r.appendPoints(points, name)
+		}
+	}
+	for _, p := range known.collidingPoints {
+		if name := now[p.nameIndex()]; name >= 0 {
+			points = append(points, newRingPoint(p.hash(), name))
+		}
+	}
+	return points
+}
+
 // addPoint appends p to the ring, or to collidingPoints if another point has its hash.
 func (r *hashRing) addPoint(p ringPoint) {
-	if n := len(r.points); n > 0 && r.points[n-1].hash == p.hash {
+	if n := len(r.points); n > 0 && r.points[n-1].hash() == p.hash() {
 		r.collidingPoints = append(r.collidingPoints, p)
 		return
 	}
@@ -185,13 +248,13 @@ func (r *hashRing) mapServerIndexesFrom(known *hashRing) []int {
 
 // appendPoints appends the ring points of the server name with the given index. Each point is hashed from the previous
 // one, so the first points do not depend on the total number.
-func (r *hashRing) appendPoints(points []ringPoint, name uint32) []ringPoint {
+func (r *hashRing) appendPoints(points []ringPoint, name int) []ringPoint {
 	host, port := splitServer(r.serverNames[name])
 	base := crc32.ChecksumIEEE([]byte(host + "\x00" + port))
 	var prev [4]byte
 	for range r.numPointsPerServer[name] {
 		hash := crc32.Update(base, crc32.IEEETable, prev[:])
-		points = append(points, ringPoint{hash, name})
+		points = append(points, newRingPoint(hash, name))
 		binary.LittleEndian.PutUint32(prev[:], hash)
 	}
 	return points
@@ -211,5 +274,5 @@ func splitServer(server string) (host, port string) {
 
 // findPointIndex returns the index of the first point at or after hash. An index past the last point wraps around to the first.
 func (r *hashRing) findPointIndex(hash uint32) uint32 {
-	return uint32(sort.Search(len(r.points), func(i int) bool { return r.points[i].hash >= hash }))
+	return uint32(sort.Search(len(r.points), func(i int) bool { return r.points[i].hash() >= hash }))
 }

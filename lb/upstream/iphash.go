@@ -72,7 +72,8 @@ func newCumulativeWeights(g *peerGroup) cumulativeWeights {
 // findPeerIndex returns the index of the peer that w, a value below the total weight, selects: the first whose
 // cumulative weight exceeds w.
 func (s cumulativeWeights) findPeerIndex(w int64) int {
-	if i := int(w * int64(len(s)) / s[len(s)-1]); w < s[i] && (i == 0 || w >= s[i-1]) {
+	i := max(int(w*int64(len(s))/s[len(s)-1]), 0) // the product can overflow, which only makes the guess wrong
+	if w < s[i] && (i == 0 || w >= s[i-1]) {
 		return i // Fast path: the guess i, proportional to w, was right, as it always is if all weights are equal.
 	}
 	return sort.Search(len(s), func(i int) bool { return s[i] > w })

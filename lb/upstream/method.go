@@ -25,7 +25,7 @@ func newMethod(m *config.BalancingMethod, src rand.Source) balancingMethod {
 		return ipHash{}
 	case config.Hash:
 		if m.Consistent {
-			return consistentHash{}
+			return consistentHash{scaleRing: m.ScaleRing}
 		}
 		return keyHash{}
 	case config.Random:

@@ -69,7 +69,10 @@ func CompileRegex(t *Table, conf config.Regex) (*Regex, error) {
 // compile uses the linear-time engine if it supports the pattern, and the backtracking engine otherwise.
 func (x *Regex) compile(tr *translatedRegex) error {
 	var linearErr error
-	if tr.backtrackReason == "" {
+	if tr.backtrackReason == "" && repeatsTooMuch(tr.text) {
+		x.backtrackReason = "large counted repetitions"
+	}
+	if x.backtrackReason == "" {
 		src := tr.text
 		if x.conf.NoCase {
 			src = "(?i)" + src

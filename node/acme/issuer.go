@@ -45,7 +45,7 @@ type issuer struct {
 	pausedUntil           time.Time // after repeated rate limiting, no issuance attempt with this CA starts before this time
 }
 
-// NewConfig loads the files of the issuers that cfg uses. readFile may be nil for os.ReadFile.
+// NewConfig loads the files of the issuers that cfg uses. readFile may be nil for config.ReadFile.
 func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (*Config, error) {
 	c := &Config{source: cfg, issuers: map[*config.ACMEIssuer]*issuer{}}
 	local := &cert.FileLoader{ReadFile: readFile}

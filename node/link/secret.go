@@ -10,7 +10,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
@@ -69,7 +68,7 @@ func ParseSecret(text []byte) (*Secret, error) {
 
 // ReadSecret reads a secret file.
 func ReadSecret(file string) (*Secret, error) {
-	text, err := os.ReadFile(file)
+	text, err := config.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 	}

@@ -182,7 +182,7 @@ func (c *Client) sendOpForNewestConfig(op uint32) (*os.File, error) {
 
 // ReadFile reads a file, through the privileged process if access is denied and the configuration names it.
 func (c *Client) ReadFile(name string) ([]byte, error) {
-	text, err := os.ReadFile(name)
+	text, err := config.ReadFile(name)
 	if !c.shouldRetryPrivileged(err) {
 		return text, err
 	}

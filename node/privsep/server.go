@@ -263,18 +263,14 @@ func (s *privilegedServer) openFile(path string, flag int) (*os.File, error) {
 	return s.account.safeOpen(path, flag)
 }
 
-// readFile reads a file of at most maxMessageSize bytes.
+// readFile reads a file that the configuration names.
 func (s *privilegedServer) readFile(path string) ([]byte, error) {
 	f, err := s.openFile(path, os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxMessageSize+1))
-	if len(text) > maxMessageSize {
-		return nil, errFileTooLarge(path)
-	}
-	return text, err
+	return config.ReadOpenFile(f)
 }
 
 func (s *privilegedServer) readConfiguredFile(inv *privilegedResources, item uint32) ([]byte, error) {

@@ -3,8 +3,11 @@ package privsep
 import (
 	"bytes"
 	"encoding/gob"
+	"errors"
 	"path/filepath"
 	"syscall"
+
+	"github.com/weir-lb/weir/config"
 )
 
 // configSnapshot records the configuration files that the privileged process read, so that the serving process can
@@ -12,7 +15,7 @@ import (
 type configSnapshot struct {
 	Load  uint32              // identifies this configuration in later requests
 	Files map[string][]byte   // contents by file name
-	None  map[string]uint32   // errno of each file that could not be read
+	None  map[string]uint32   // errno of each file that could not be read, and of each pattern with too many matches
 	Why   []string            // explanations of why files could not be read
 	Names map[string][]string // matches of each glob pattern
 
@@ -62,10 +65,16 @@ func (snap *configSnapshot) rereadAll() {
 // glob implements the glob function of config.Options, recording or replaying the matches.
 func (snap *configSnapshot) glob(pattern string) ([]string, error) {
 	if snap.readFromDisk == nil {
+		if snap.None[pattern] == uint32(syscall.E2BIG) {
+			return nil, syscall.E2BIG
+		}
 		_, err := filepath.Match(pattern, "") // validate the pattern, to return the same error as filepath.Glob would
 		return snap.Names[pattern], err
 	}
-	names, err := filepath.Glob(pattern)
+	names, err := config.Glob(pattern)
+	if errors.Is(err, syscall.E2BIG) {
+		snap.None[pattern] = uint32(syscall.E2BIG)
+	}
 	snap.Names[pattern] = names
 	return names, err
 }

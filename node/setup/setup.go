@@ -79,7 +79,7 @@ func PrepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 		if name == before.File {
 			return p.newText, nil
 		}
-		return os.ReadFile(name)
+		return config.ReadFile(name)
 	}
 	if p.Config, err = config.Load(o); err != nil {
 		return nil, err

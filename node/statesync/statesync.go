@@ -16,7 +16,6 @@ package statesync
 import (
 	"context"
 	"math"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,7 +74,7 @@ type Syncer struct {
 // New returns a Syncer. Until Attach connects it to a cluster, it only resolves DNS names.
 func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 	return &Syncer{
-		ServiceRegistries: discovery.Registries{ReadFile: os.ReadFile, Resolver: resolver},
+		ServiceRegistries: discovery.Registries{ReadFile: config.ReadFile, Resolver: resolver},
 		resolver:          resolver, log: log, lookupErrors: map[state.DNSQuery]string{},
 		lastAppliedKeyvalState: &state.State{}, cancelStateFileImport: func() {}, startupSyncProgress: make(chan struct{}, 1),
 		peerIndex:   peerIndex{unknownPeerReports: map[uint64][]gossip.HealthReport{}},

@@ -1,0 +1,92 @@
+package config
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// Limits of the files that a configuration names.
+const (
+	maxFileSize = 512 << 20
+	// maxUnsizedFileSize applies to a file whose size is not known in advance, such as a pipe or /dev/zero.
+	maxUnsizedFileSize = 16 << 20
+	// maxGlobMatches limits the names that match a pattern or its directories. Symbolic links that form a loop, as in
+	// /proc, multiply them with every wildcard.
+	maxGlobMatches = 200_000
+)
+
+// ReadFile is like os.ReadFile, for a file that a configuration names. It fails with EFBIG if the file is too large.
+func ReadFile(name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return ReadOpenFile(f)
+}
+
+// ReadOpenFile is like ReadFile, for a file that is already open.
+func ReadOpenFile(f *os.File) ([]byte, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	errTooLarge := &fs.PathError{Op: "read", Path: f.Name(), Err: syscall.EFBIG}
+	if info.Size() > maxFileSize {
+		return nil, errTooLarge
+	}
+	limit := info.Size() + maxUnsizedFileSize
+	text := bytes.NewBuffer(make([]byte, 0, info.Size()+bytes.MinRead))
+	n, err := text.ReadFrom(io.LimitReader(f, limit+1))
+	if n > limit {
+		return nil, errTooLarge
+	}
+	return text.Bytes(), err
+}
+
+// Glob is like filepath.Glob, for the pattern of an include. It fails with E2BIG if too many names match.
+func Glob(pattern string) ([]string, error) { return glob(pattern, false) }
+
+// StrictGlob is like Glob, but fails if a directory that could hold a match exists and cannot be read. Glob skips such a
+// directory, as nginx does, so included files would be missing without a trace.
+func StrictGlob(pattern string) ([]string, error) { return glob(pattern, true) }
+
+func glob(pattern string, strict bool) (names []string, err error) {
+	parent, last := filepath.Split(pattern)
+	if _, err := filepath.Match(last, ""); err != nil {
+		return nil, err
+	}
+	dirs := []string{filepath.Clean(parent)}
+	if strings.ContainsAny(parent, `*?[\`) {
+		dirs, err = glob(strings.TrimRight(parent, "/"), strict)
+		if err != nil {
+			return nil, err
+		}
+	}
+	for _, dir := range dirs {
+		entries, err := os.ReadDir(dir)
+		isAbsent := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+		if strict && err != nil && !isAbsent {
+			return nil, err
+		}
+		for _, entry := range entries {
+			matches, err := filepath.Match(last, entry.Name())
+			if err != nil {
+				return nil, err
+			}
+			if matches {
+				names = append(names, filepath.Join(dir, entry.Name()))
+			}
+		}
+		if len(names) > maxGlobMatches {
+			return nil, syscall.E2BIG
+		}
+	}
+	return names, nil
+}

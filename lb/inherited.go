@@ -1,0 +1,58 @@
+package lb
+
+import (
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/access"
+)
+
+// inheritedLists holds the compiled address lists of a configuration. They can have thousands of entries, so the
+// locations that inherit a list share its compiled form. The zero value is ready to use.
+type inheritedLists struct {
+	ipRules map[listIdentity[config.AccessRule]]*access.IPRules
+	realIPs map[realIPIdentity]*access.RealIP
+}
+
+// listIdentity identifies a list of a configuration. An inherited list is the same slice as the original.
+type listIdentity[T any] struct {
+	first  *T
+	length int
+}
+
+func identityOf[T any](list []T) listIdentity[T] {
+	if len(list) == 0 {
+		return listIdentity[T]{}
+	}
+	return listIdentity[T]{first: &list[0], length: len(list)}
+}
+
+type realIPIdentity struct {
+	from      listIdentity[config.RealIPSource]
+	header    string
+	recursive bool
+}
+
+// compileIPRules compiles allow and deny directives.
+func (l *inheritedLists) compileIPRules(rules []config.AccessRule) *access.IPRules {
+	if l.ipRules == nil {
+		l.ipRules = map[listIdentity[config.AccessRule]]*access.IPRules{}
+	}
+	key := identityOf(rules)
+	if l.ipRules[key] == nil {
+		l.ipRules[key] = access.CompileIPRules(rules)
+	}
+	return l.ipRules[key]
+}
+
+// compileRealIP compiles set_real_ip_from and its settings. It returns nil if the list is empty.
+func (l *inheritedLists) compileRealIP(conf config.RealIP) (*access.RealIP, error) {
+	if l.realIPs == nil {
+		l.realIPs = map[realIPIdentity]*access.RealIP{}
+	}
+	key := realIPIdentity{from: identityOf(conf.From), header: conf.Header, recursive: conf.Recursive}
+	if compiled := l.realIPs[key]; compiled != nil {
+		return compiled, nil
+	}
+	compiled, err := access.NewRealIP(conf, lookupHost)
+	l.realIPs[key] = compiled
+	return compiled, err
+}
