@@ -88,7 +88,10 @@ type acmeBuildState struct {
 
 func acmeDirectives() []directiveSpec {
 	return []directiveSpec{
-		{name: "acme_issuer", allowedContexts: InHTTP | InStream, allowedArgs: args1 | argsBlock, repeatable: true, apply: setACMEIssuer},
+		{name: "acme_issuer", allowedContexts: InHTTP | InStream, allowedArgs: args1 | argsBlock, repeatable: true, apply: setACMEIssuer,
+			secretsInBlock: secretFinders{
+				"account_key": keyFileFrom(0), "external_account_key": keyFileFrom(1), "dns_update": keyFileParam("key", "algorithm", "delay"),
+			}},
 		{name: "acme_contact", allowedContexts: InHTTP | InStream, allowedArgs: args1OrMore, apply: setACMEContact},
 		{name: "acme_certificate", allowedContexts: InServer | InStreamServer, allowedArgs: args1OrMore, apply: setACMECertificate},
 		{name: "acme_shared_zone", allowedContexts: InHTTP, allowedArgs: args1, supportLevel: Ignored, supportNote: "certificates are stored in the data directory, without a size limit"},

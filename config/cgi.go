@@ -57,7 +57,7 @@ func cgiDirectives() []directiveSpec {
 	for _, k := range []UpstreamKind{KindFastCGI, KindUWSGI, KindSCGI} {
 		specs = slices.Concat(specs, []directiveSpec{
 			{name: k.DirectiveName("pass"), allowedContexts: InLocation | InLocationIf, allowedArgs: args1, apply: k.setPass},
-			repeatableHTTPSpec(k.DirectiveName("param"), args2|args3, k.setParam),
+			repeatableHTTPSpec(k.DirectiveName("param"), args2|args3, k.setParam).withSecret(credentialValue),
 		}, k.bufferingDirectives(), k.responseDirectives(), k.connDirectives(), k.cacheDirectives())
 	}
 	return append(specs, KindUWSGI.tlsDirectives()...)

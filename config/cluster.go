@@ -56,7 +56,7 @@ func clusterDirectives() []directiveSpec {
 		{name: "expect", allowedContexts: InCluster, allowedArgs: args1, apply: setExpectedNodes},
 		{name: "address", allowedContexts: InCluster, allowedArgs: args1OrMore, repeatable: true, apply: setVirtualIP},
 		{name: "dns", allowedContexts: InCluster, allowedArgs: args1OrMore, apply: setClusterDNS},
-		{name: "secret", allowedContexts: InCluster, allowedArgs: args1, apply: setSecretFile},
+		{name: "secret", allowedContexts: InCluster, allowedArgs: args1, secret: keyFileFrom(0), apply: setSecretFile},
 	}
 }
 

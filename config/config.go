@@ -61,10 +61,11 @@ func (c *Config) Upstreams() (list []*Upstream) {
 	return list
 }
 
-// DumpFiles writes each configuration file after a line with its name, as -T does.
+// DumpFiles writes each configuration file after a line with its name, as -T does. Secrets are left out.
 func (c *Config) DumpFiles(w io.Writer) error {
+	redactor := NewRedactor()
 	for _, f := range c.Files {
-		if _, err := fmt.Fprintf(w, "# configuration file %s:\n%s\n", f.Name, f.Text); err != nil {
+		if _, err := fmt.Fprintf(w, "# configuration file %s:\n%s\n", f.Name, redactor.Redact(f.Text)); err != nil {
 			return fmt.Errorf("dump configuration file %s: %w", f.Name, err)
 		}
 	}

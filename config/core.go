@@ -69,7 +69,7 @@ func mainDirectives() []directiveSpec {
 		}},
 		{name: "daemon", allowedContexts: InMain, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.mainConfig.Daemon }),
 			supportNote: "off by default, and always off in a systemd service with Type=notify"},
-		{name: "env", allowedContexts: InMain, allowedArgs: args1, repeatable: true, apply: setEnv},
+		{name: "env", allowedContexts: InMain, allowedArgs: args1, repeatable: true, secret: credentialAfter("="), apply: setEnv},
 		{name: "events", allowedContexts: InMain, allowedArgs: args0 | argsBlock, apply: func(s *blockScope, d *Directive) error {
 			s.childScope(d, InEvents).applyBlock(d.Block)
 			return nil

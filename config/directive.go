@@ -93,6 +93,8 @@ type directiveSpec struct {
 	rejectOnlyIf         func(*builder) bool // for an unsupported directive: it is an error if this returns true, and otherwise ignored
 	suppressNoEffectNote bool                // emit no Note that the directive has no effect
 	compiledOnce         bool                // the locations that inherit the directive share its compiled form
+	secret               secretFinder        // marks the arguments that no output may show
+	secretsInBlock       secretFinders       // the same for the directives in its block, if they have no spec in allSpecs
 	apply                directiveSetter
 }
 

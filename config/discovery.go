@@ -114,7 +114,8 @@ const serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount/"
 
 func discoveryDirectives() []directiveSpec {
 	return []directiveSpec{
-		{name: "discovery", allowedContexts: InMain, allowedArgs: args1 | args2 | argsBlock, repeatable: true, apply: setDiscoveryProvider},
+		{name: "discovery", allowedContexts: InMain, allowedArgs: args1 | args2 | argsBlock, repeatable: true, apply: setDiscoveryProvider,
+			secretsInBlock: secretFinders{"token_file": keyFileFrom(0), "certificate_key": keyFileFrom(0)}},
 		{name: "locality", allowedContexts: InMain | InCluster, allowedArgs: args1, apply: setNodeLocality},
 		{name: "prefer_locality", allowedContexts: InUpstream | InStreamUpstream, allowedArgs: args0 | args1 | args2, apply: setLocalityPreference},
 	}

@@ -7,6 +7,8 @@
 //
 // expansion.go limits what a few lines can expand to, and files.go the files that they can name.
 //
+// A spec also marks the arguments that are secret (secret.go), and redact.go keeps those out of all output.
+//
 // Each feature has one file, such as proxy.go, tls.go or cache.go, with its model types, defaults, table of specs,
 // setters and checks. allSpecs joins the tables. Directives that weir does not need are in ignored.go, and those of
 // features that it lacks in unsupported.go.

@@ -48,7 +48,7 @@ func http3Directives() []directiveSpec {
 			spec("quic_gso", argsFlag, invertedFlagSetter(func(s *blockScope) *bool { return &s.serverSettings.HTTP3.GSOOff })),
 			spec("quic_host_key", args1, confFileSetter(func(s *blockScope) (*string, *Pos) {
 				return &s.serverSettings.HTTP3.HostKeyFile, &s.serverSettings.HTTP3.HostKeyPos
-			})),
+			})).withSecret(keyFileFrom(0)),
 			earlyData,
 			{name: "http3_hq", allowedContexts: inHTTPServer, allowedArgs: argsFlag, supportLevel: NotImplemented,
 				supportNote: "HTTP/0.9 over QUIC, which only interoperability tests use, is not implemented"},

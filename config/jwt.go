@@ -46,7 +46,7 @@ func jwtDirectives() []directiveSpec {
 		{name: "auth_jwt", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1 | args2, apply: setJWT},
 		{name: "auth_jwt_type", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, apply: enumSetter(func(s *blockScope) *JWTType { return &s.settings.JWT.Type },
 			keywordValue[JWTType]{"signed", JWTSigned}, keywordValue[JWTType]{"encrypted", JWTEncrypted}, keywordValue[JWTType]{"nested", JWTNested})},
-		{name: "auth_jwt_key_file", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, apply: func(s *blockScope, d *Directive) error {
+		{name: "auth_jwt_key_file", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, secret: keyFileFrom(0), apply: func(s *blockScope, d *Directive) error {
 			appendOverridingInherited(s, d.Name, &s.settings.JWT.KeyFiles, s.confFileName(d))
 			return nil
 		}},

@@ -109,6 +109,7 @@ func (b *builder) finish() (*Config, error) {
 	cfg := b.cfg
 	cfg.reportLookalikes(b.lookalikeChars)
 	cfg.sortDiagnostics()
+	cfg.redactDiagnostics()
 	if len(cfg.Errors) > 0 {
 		return nil, &LoadError{cfg}
 	}
@@ -118,6 +119,7 @@ func (b *builder) finish() (*Config, error) {
 // buildModel builds the Config from the parsed directive tree and then validates it.
 func (b *builder) buildModel(tree []*Directive) {
 	main := &blockScope{builder: b, blockType: InMain, seenDirectives: map[string]bool{}, mainConfig: &b.cfg.Main}
+	b.checkSecretArgs(tree)
 	main.applyBlock(tree)
 	if b.cfg.Shared != nil && b.cfg.Own == nil {
 		b.addError(main.completeSharedConfig())

@@ -37,7 +37,7 @@ func moreHeadersDirectives() []directiveSpec {
 	}
 	return []directiveSpec{
 		spec("more_set_headers", "-s -t -a", response), spec("more_clear_headers", "-s -t", response),
-		spec("more_set_input_headers", "-t -r", request), spec("more_clear_input_headers", "-t", request),
+		spec("more_set_input_headers", "-t -r", request).withSecret(credentialAfter(":")), spec("more_clear_input_headers", "-t", request),
 	}
 }
 

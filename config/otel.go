@@ -49,7 +49,8 @@ const (
 
 func otelDirectives() []directiveSpec {
 	return []directiveSpec{
-		{name: "otel_exporter", allowedContexts: InHTTP, allowedArgs: args0 | argsBlock, apply: setOTelExporter},
+		{name: "otel_exporter", allowedContexts: InHTTP, allowedArgs: args0 | argsBlock, apply: setOTelExporter,
+			secretsInBlock: secretFinders{"header": secretFrom(1)}},
 		{name: "otel_service_name", allowedContexts: InHTTP, allowedArgs: args1, apply: stringSetter(func(s *blockScope) *string { return &s.httpBlock.OTel.ServiceName })},
 		{name: "otel_resource_attr", allowedContexts: InHTTP, allowedArgs: args2, repeatable: true, apply: setOTelResourceAttr},
 		httpDirectiveSpec("otel_trace", args1, setOTelTrace),

@@ -185,7 +185,7 @@ func (k UpstreamKind) bufferingDirectives() []directiveSpec {
 
 // setHeaderDirective returns proxy_set_header or its equivalent.
 func (k UpstreamKind) setHeaderDirective() directiveSpec {
-	return directiveSpec{name: k.DirectiveName("set_header"), allowedContexts: inHTTPServerLocation, allowedArgs: args2, repeatable: true, apply: func(s *blockScope, d *Directive) error {
+	return directiveSpec{name: k.DirectiveName("set_header"), allowedContexts: inHTTPServerLocation, allowedArgs: args2, repeatable: true, secret: credentialValue, apply: func(s *blockScope, d *Directive) error {
 		appendOverridingInherited(s, d.Name, &k.settingsIn(s).SetHeaders, SetHeader{Pos: d.Pos, Name: d.Args[0], Value: d.argText(1)})
 		return nil
 	}, supportNote: "setting Content-Length or Transfer-Encoding has no effect: weir derives both from the body that it sends"}

@@ -39,8 +39,9 @@ func (k UpstreamKind) tlsDirectives() []directiveSpec {
 		httpDirectiveSpec(prefix+"ssl_certificate_key", args1, func(s *blockScope, d *Directive) error {
 			t(s).CertificateKey = s.confPathText(d)
 			return nil
-		}),
-		httpDirectiveSpec(prefix+"ssl_password_file", args1, confFileSetter(func(s *blockScope) (*string, *Pos) { return &t(s).PasswordFile, &t(s).Pos.PasswordFile })),
+		}).withSecret(keyFileFrom(0)),
+		httpDirectiveSpec(prefix+"ssl_password_file", args1, confFileSetter(func(s *blockScope) (*string, *Pos) { return &t(s).PasswordFile, &t(s).Pos.PasswordFile })).
+			withSecret(keyFileFrom(0)),
 		httpDirectiveSpec(prefix+"ssl_ciphers", args1, func(s *blockScope, d *Directive) error {
 			t(s).Ciphers, t(s).Pos.Ciphers = d.Args[0], d.Pos
 			return nil

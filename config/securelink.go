@@ -10,8 +10,8 @@ type SecureLink struct {
 func secureLinkDirectives() []directiveSpec {
 	return []directiveSpec{
 		httpDirectiveSpec("secure_link", args1, setSecureLink),
-		httpDirectiveSpec("secure_link_md5", args1, setSecureLink),
-		httpDirectiveSpec("secure_link_secret", args1, setSecureLink),
+		httpDirectiveSpec("secure_link_md5", args1, setSecureLink).withSecret(secretFrom(0)),
+		httpDirectiveSpec("secure_link_secret", args1, setSecureLink).withSecret(secretFrom(0)),
 	}
 }
 

@@ -61,7 +61,7 @@ type StickyKey struct {
 func stickyDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "sticky", allowedContexts: InUpstream, allowedArgs: argsAny, apply: setSticky},
-		{name: "sticky_key", allowedContexts: InHTTP, allowedArgs: args1, repeatable: true, apply: setStickyKey},
+		{name: "sticky_key", allowedContexts: InHTTP, allowedArgs: args1, repeatable: true, secret: keyFileFrom(0), apply: setStickyKey},
 		{name: "sticky_accept", allowedContexts: InHTTP | InUpstream, allowedArgs: args1, apply: setStickyAcceptNginx},
 	}
 }

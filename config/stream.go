@@ -134,7 +134,7 @@ func streamSessionDirectives() []directiveSpec {
 		spec("mqtt", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.streamSettings.MQTT })),
 		spec("mqtt_buffers", args2, setMQTTBuffers),
 		{name: "mqtt_rewrite_buffer_size", allowedContexts: InStreamServer, allowedArgs: args1, apply: sizeSetter(func(s *blockScope) *int64 { return &s.streamSettings.MQTTBufferSize })},
-		{name: "mqtt_set_connect", allowedContexts: InStreamServer, allowedArgs: args2, repeatable: true, apply: setMQTTConnect},
+		{name: "mqtt_set_connect", allowedContexts: InStreamServer, allowedArgs: args2, repeatable: true, secret: credentialValue, apply: setMQTTConnect},
 		spec("preread_buffer_size", args1, sizeSetter(func(s *blockScope) *int64 { return &s.streamSettings.PrereadBufferSize })),
 		spec("preread_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.streamSettings.PrereadTimeout })),
 		spec("health_check_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.streamSettings.CheckTimeout })),

@@ -81,8 +81,8 @@ func tlsDirectives() []directiveSpec {
 			return nil
 		}},
 		{name: "ssl_certificate", allowedContexts: inHTTPServer, allowedArgs: args1, repeatable: true, apply: setCertificate},
-		{name: "ssl_certificate_key", allowedContexts: inHTTPServer, allowedArgs: args1, repeatable: true, apply: setCertificateKey},
-		{name: "ssl_password_file", allowedContexts: inHTTPServer, allowedArgs: args1, apply: confFileSetter(func(s *blockScope) (*string, *Pos) {
+		{name: "ssl_certificate_key", allowedContexts: inHTTPServer, allowedArgs: args1, repeatable: true, secret: keyFileFrom(0), apply: setCertificateKey},
+		{name: "ssl_password_file", allowedContexts: inHTTPServer, allowedArgs: args1, secret: keyFileFrom(0), apply: confFileSetter(func(s *blockScope) (*string, *Pos) {
 			return &s.serverSettings.TLS.PasswordFile, &s.serverSettings.TLS.Pos.PasswordFile
 		})},
 		{name: "ssl_protocols", allowedContexts: inHTTPServer, allowedArgs: args1OrMore, repeatable: true, apply: tlsProtocolsSetter(func(s *blockScope) (*[]string, *Pos) {
@@ -104,7 +104,7 @@ func tlsDirectives() []directiveSpec {
 			nginxDifference: "session tickets expire after at most 7 days, even if the timeout is longer"},
 		{name: "ssl_session_tickets", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.serverSettings.TLS.SessionTickets }),
 			nginxDifference: "turning tickets off disables TLS session resumption, because weir has no session cache"},
-		{name: "ssl_session_ticket_key", allowedContexts: inHTTPServer, allowedArgs: args1, repeatable: true, apply: func(s *blockScope, d *Directive) error {
+		{name: "ssl_session_ticket_key", allowedContexts: inHTTPServer, allowedArgs: args1, repeatable: true, secret: keyFileFrom(0), apply: func(s *blockScope, d *Directive) error {
 			s.serverSettings.TLS.Pos.SessionTicketKeys = d.Pos
 			appendOverridingInherited(s, d.Name, &s.serverSettings.TLS.SessionTicketKeys, s.pathFromConfDir(d.Args[0]))
 			return nil

@@ -48,7 +48,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	}
 	if err := errors.Join(c.compileHTTP(conf.HTTP), c.compileStream(conf.Stream)); err != nil {
 		c.g.close()
-		return nil, err
+		return nil, conf.RedactError(err)
 	}
 	c.sortSeries()
 	c.g.certificates = certificateList{c.certFiles.Slots(), c.certFiles.NewWatcher()}

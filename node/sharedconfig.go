@@ -254,7 +254,7 @@ func checkCurrentSharedConfig(own *config.Config, logger *nodeLogger) (*config.C
 	var cfg *config.Config
 	load := func() (err error) {
 		if err = b.Validate(); err == nil {
-			cfg, err = config.LoadSharedConfig(own, b)
+			cfg, err = config.LoadSharedConfig(own, config.RedactedFiles{SharedConfigFiles: b})
 		}
 		return err
 	}

@@ -175,7 +175,7 @@ func nginxFlagsHelp(file string) [][2]string {
 		{"-v", "Show the version and exit"},
 		{"-V", "Show the version and build options and exit"},
 		{"-t", "Test the configuration and exit"},
-		{"-T", "Test the configuration, print it and exit"},
+		{"-T", "Test the configuration, print it without secrets and exit"},
 		{"-q", "Print only errors when testing the configuration"},
 		{"-s signal", "Signal the running weir: stop, quit, reopen or reload"},
 		{"-p prefix", "Base of relative paths (default: the configuration file's directory)"},

@@ -120,7 +120,7 @@ func displayName(name string) string {
 	if strings.HasPrefix(name, "data:") {
 		return "data:"
 	}
-	return name
+	return config.RedactPrivateKeys(name) // a variable may hold a key without the prefix
 }
 
 func certificateDERs(list []*pem.Block) [][]byte {

@@ -58,7 +58,7 @@ func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (
 	for _, conf := range cfg.ACMEIssuers() {
 		is, err := newIssuer(conf, files)
 		if err != nil {
-			return nil, conf.Pos.Errorf(`"acme_issuer" "%s": %v`, conf.Name, err)
+			return nil, cfg.RedactError(conf.Pos.Errorf(`"acme_issuer" "%s": %v`, conf.Name, err))
 		}
 		c.issuers[conf] = is
 	}

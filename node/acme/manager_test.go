@@ -64,11 +64,12 @@ func TestIssuerFileErrors(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{"/text": "key = 1", "/empty": "\n", "/utf16": "\xff\xfea\x00"}
 	for issuer, want := range map[string]string{
-		"external_account_key id /text;":        `"external_account_key": the secret must consist of a base64-encoded key and nothing else`,
-		"external_account_key id /utf16;":       "UTF-16",
-		"dns_update a key=k secret=/empty;":     `read the TSIG secret of "dns_update": the secret must consist of a base64-encoded key and nothing else`,
-		"account_key /text;":                    `"/text"`,
-		"ssl_trusted_certificate /missing.crt;": `"/missing.crt"`,
+		"external_account_key id /text;":                    `"external_account_key": the secret must consist of a base64-encoded key and nothing else`,
+		"external_account_key id /utf16;":                   "UTF-16",
+		"dns_update a key=k secret=/empty;":                 `read the TSIG secret of "dns_update": the secret must consist of a base64-encoded key and nothing else`,
+		"external_account_key id U0VDUkVUU0VDUkVUU0VDUkVU;": "/(hidden)",
+		"account_key /text;":                                `"/text"`,
+		"ssl_trusted_certificate /missing.crt;":             `"/missing.crt"`,
 	} {
 		if _, err := loadConfig(issuer, files); err == nil || !strings.Contains(err.Error(), want) || !strings.HasSuffix(err.Error(), "weir.conf:1") {
 			t.Errorf("%s: got %v, want %s and the position", issuer, err, want)

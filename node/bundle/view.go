@@ -2,11 +2,12 @@ package bundle
 
 import (
 	"bytes"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/rogpeppe/go-internal/diff"
+
+	"github.com/weir-lb/weir/config"
 )
 
 // FileView is a file of a configuration bundle, with its secrets removed for display.
@@ -20,10 +21,11 @@ type FileView struct {
 // RedactedFiles returns the bundle's files for display, main file first. It omits the contents of those marked Hidden,
 // such as keys.
 func (b *Bundle) RedactedFiles() (list []FileView) {
+	redactor := config.NewRedactor()
 	for _, f := range b.Files {
 		view, at := FileView{Name: f.Name, Bytes: len(f.Data), Hidden: f.Hidden}, len(list)
 		if !f.Hidden {
-			view.Text = string(redact(f.Data))
+			view.Text = string(redactor.Redact(f.Data))
 		}
 		if f.Name == b.Main {
 			at = 0
@@ -32,11 +34,6 @@ func (b *Bundle) RedactedFiles() (list []FileView) {
 	}
 	return list
 }
-
-var inlinePrivateKey = regexp.MustCompile(`(?s)(-----BEGIN [A-Z ]*PRIVATE KEY-----).*?(-----END [A-Z ]*PRIVATE KEY-----|\z)`)
-
-// redact removes the private keys that a configuration file contains, as in "ssl_certificate_key data:...".
-func redact(text []byte) []byte { return inlinePrivateKey.ReplaceAll(text, []byte("$1 (hidden) $2")) }
 
 // Kinds of changes to a file.
 const (
@@ -64,6 +61,7 @@ func Diff(from, to *Bundle) []FileChange {
 	}
 	slices.Sort(names)
 	changes := []FileChange{}
+	redactor := config.NewRedactor()
 	for _, name := range slices.Compact(names) {
 		before, after, c := from.find(name), to.find(name), FileChange{Name: name, Change: FileChanged}
 		switch {
@@ -75,7 +73,8 @@ func Diff(from, to *Bundle) []FileChange {
 			continue
 		}
 		if !before.Hidden && !after.Hidden {
-			unified := string(diff.Diff("", redact(before.Data), "", redact(after.Data)))
+			oldText, newText := redactor.RedactChange(before.Data, after.Data)
+			unified := string(diff.Diff("", oldText, "", newText))
 			c.Diff = unified[strings.Index(unified, "\n@@")+1:]
 		}
 		c.Hidden = c.Diff == "" && len(before.Data)+len(after.Data) > 0

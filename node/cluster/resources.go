@@ -40,7 +40,7 @@ func OpenStartupResources(cfg *config.Config, owner link.FileOwner, retryAsUser 
 		conf := *cfg.Cluster
 		r.ClusterConfig = &conf
 		if r.configuredSecret, err = readSecret(&conf); err != nil {
-			return nil, err
+			return nil, cfg.RedactError(err)
 		}
 		if conf.Listen, err = ListenAddr(&conf); err != nil {
 			return nil, err
@@ -120,7 +120,7 @@ func CheckStartupResources(cfg *config.Config) error {
 		return nil
 	}
 	_, err := readSecret(cfg.Cluster)
-	return err
+	return cfg.RedactError(err)
 }
 
 // Close releases the data directory and the port.

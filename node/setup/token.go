@@ -46,7 +46,7 @@ func TokenFromConfig(cfg *config.Config, seeds []string) (*Token, error) {
 		secret, err = link.ReadSecret(c.Secret)
 	}
 	if err != nil {
-		return nil, err
+		return nil, cfg.RedactError(err)
 	}
 	t := &Token{Secret: secret.Bytes(), Directives: [][]string{{"name", c.Name}, append([]string{"join"}, seeds...)}, SharedConfig: cfg.Shared != nil}
 	for _, p := range c.Allow {

@@ -49,7 +49,7 @@ func (f *Syncer) providerOf(q *lb.DNSQuery) discovery.Provider {
 func (f *Syncer) CheckProviders(cfg *config.Config) error {
 	for _, p := range cfg.Providers {
 		if err := f.ServiceRegistries.CheckCredentialFiles(p); err != nil {
-			return p.Pos.Errorf("discovery provider %q: %v", p.Name, err)
+			return cfg.RedactError(p.Pos.Errorf("discovery provider %q: %v", p.Name, err))
 		}
 	}
 	return nil
