@@ -171,6 +171,16 @@ func (c *apiCall) commitChange(do func(admin.WriteOptions) (admin.Result, error)
 	return o.Index, nil
 }
 
+// commitServerChange is commitChange for the servers of an upstream. A response to a rejected change has their current ETag.
+func (c *apiCall) commitServerChange(do func(admin.WriteOptions) (admin.Result, error)) (index uint64, err error) {
+	index, err = c.commitChange(do)
+	if err != nil && c.admin != nil {
+		etag, _ := c.admin.ReadUpstream(c.r.Context(), string(c.upstreamKey()), func() {})
+		admin.SetETag(c.responseHeader, etag)
+	}
+	return index, err
+}
+
 // readServerAfterWrite returns the response to a server change that committed at the given Raft log index. It reads the
 // server again, so that the body and its ETag describe the same state. If a later change has superseded this one, it
 // returns want, the expected result, with an ETag that no If-Match can match.
@@ -218,7 +228,7 @@ func addServer(c *apiCall) (any, error) {
 		return nil, err
 	}
 	id := added.LineID(u.Config.Key())
-	index, err := c.commitChange(func(w admin.WriteOptions) (admin.Result, error) {
+	index, err := c.commitServerChange(func(w admin.WriteOptions) (admin.Result, error) {
 		return c.admin.AddServer(c.r.Context(), w, string(c.upstreamKey()), admin.AddServerRequest{Server: address, Parameters: p})
 	})
 	if err != nil {
@@ -304,7 +314,7 @@ func editServer(c *apiCall) (any, error) {
 	if err := applyServerEdit(u.Config, &line, &edit); err != nil {
 		return nil, err
 	}
-	index, err := c.commitChange(func(w admin.WriteOptions) (admin.Result, error) {
+	index, err := c.commitServerChange(func(w admin.WriteOptions) (admin.Result, error) {
 		return c.admin.EditServer(c.r.Context(), w, string(c.upstreamKey()), serverRefByID(id), edit)
 	})
 	if err != nil {
@@ -317,7 +327,6 @@ func editServer(c *apiCall) (any, error) {
 func handleNoOpServerPatch(c *apiCall) (any, error) {
 	o, err := getServer(c)
 	if want := admin.ParseIfMatch(c.r.Header); err == nil && len(want) > 0 && !slices.Contains(want, strings.Trim(c.responseHeader.Get("ETag"), `"`)) {
-		c.responseHeader.Del("ETag")
 		err = adminErrorToAPIError(admin.UpstreamModifiedError(c.pathParams[0]))
 	}
 	return o, err
@@ -363,7 +372,7 @@ func removeServer(c *apiCall) (any, error) {
 		return nil, errorf(http.StatusBadRequest, "UpstreamServerImmutable", "server is immutable")
 	}
 	_, id := findServerLine(u, o.ID)
-	_, err = c.commitChange(func(w admin.WriteOptions) (admin.Result, error) {
+	_, err = c.commitServerChange(func(w admin.WriteOptions) (admin.Result, error) {
 		return c.admin.RemoveServer(c.r.Context(), w, string(c.upstreamKey()), serverRefByID(id))
 	})
 	if err != nil {

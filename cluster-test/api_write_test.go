@@ -79,8 +79,12 @@ func TestAPIConcurrentWrites(t *testing.T) {
 		t.Errorf("100 concurrent PATCHes without If-Match: got %v, want all 200", got)
 	}
 	second := w.serversRequest("GET", path, "", "*", nil).Header.Get("ETag")
-	if got := w.serversRequest("DELETE", path, "", first, nil); got.StatusCode != 412 {
-		t.Errorf("DELETE with a stale ETag: got %s, want 412", got.Status)
+	for _, r := range []struct{ method, path, body string }{
+		{"DELETE", path, ""}, {"PATCH", path, `{"weight":1}`}, {"PATCH", path, `{}`}, {"POST", "", `{"server":"127.0.0.1:15"}`},
+	} {
+		if got := w.serversRequest(r.method, r.path, r.body, first, nil); got.StatusCode != 412 || got.Header.Get("ETag") != second {
+			t.Errorf("%v with a stale ETag: got %s and ETag %s, want 412 and %s", r, got.Status, got.Header.Get("ETag"), second)
+		}
 	}
 	if got := w.serversRequest("PATCH", path, `{"weight":1}`, `"other", `+second, nil); got.StatusCode != 200 || got.Header.Get("ETag") == second || got.Header.Get("ETag") == "" {
 		t.Errorf("write with the current ETag: %s, ETag %s after %s; want 200 and a new ETag", got.Status, got.Header.Get("ETag"), second)

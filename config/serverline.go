@@ -87,6 +87,16 @@ func (p *ServerParams) ApplyEdit(e *ServerEdit) {
 	}
 }
 
+// ResetIfEqual gives each parameter its default value if it has the value that e sets.
+func (p *ServerParams) ResetIfEqual(e *ServerEdit) {
+	params, edit, defaults := reflect.ValueOf(p).Elem(), reflect.ValueOf(e).Elem(), reflect.ValueOf(DefaultServerParams())
+	for i := range params.NumField() {
+		if v := edit.Field(serverParamsFieldOffset + i); !v.IsNil() && v.Elem().Equal(params.Field(i)) {
+			params.Field(i).Set(defaults.Field(i))
+		}
+	}
+}
+
 // Merge returns the parameters that are set in p or o. Values in o take precedence.
 func (p OptionalParams[T]) Merge(o *OptionalParams[T]) OptionalParams[T] {
 	to, from := reflect.ValueOf(&p).Elem(), reflect.ValueOf(o).Elem()

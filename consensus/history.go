@@ -26,7 +26,7 @@ type changeHistory struct {
 	fileHasNewerFormat bool // a newer weir version wrote the history file, so it must not be overwritten
 }
 
-// record adds p to the history, unless p is nil. Recording the same entry again changes nothing. A different entry at
+// record adds p to the history, unless p is nil. Recording the same entry again only completes it. A different entry at
 // the same log index comes from another Raft log, and replaces the history from that index on.
 func (h *changeHistory) record(p *state.HistoryEntry) {
 	if p == nil {
@@ -36,6 +36,10 @@ func (h *changeHistory) record(p *state.HistoryEntry) {
 	defer h.mu.Unlock()
 	at, known := h.find(p.Index)
 	if known && h.entries[at].At == p.At {
+		if h.entries[at].Configured == nil && p.Configured != nil { // an older version recorded less
+			h.entries[at].Configured = p.Configured
+			h.dirty = true
+		}
 		return
 	}
 	h.entries = append(h.entries[:at], *p)

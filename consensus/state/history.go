@@ -18,6 +18,8 @@ type Note struct {
 	// Action names a bulk change, such as "reset", which may affect many servers. Without an Action, a history entry
 	// that lists two servers describes one server whose ID changed.
 	Action string `json:"action,omitempty"`
+	// Configured holds the lines that the changed servers had in their file, which a later change may rewrite.
+	Configured map[ServerID]config.ServerLine `json:"configured,omitempty"`
 }
 
 // UpstreamRevision identifies one version of an upstream's runtime changes. The leader checks it before proposing, so it never
@@ -39,7 +41,7 @@ const maxChangeNoteSize = 4096
 // Encode returns the note as JSON, or nil if it is empty or too large.
 func (n *Note) Encode() []byte {
 	text, err := json.Marshal(n)
-	if err != nil || *n == (Note{}) || len(text) > maxChangeNoteSize {
+	if err != nil || string(text) == "{}" || len(text) > maxChangeNoteSize {
 		return nil
 	}
 	return text
@@ -156,10 +158,33 @@ func NewHistoryEntry(c *Command, note []byte, before, next *State, r Result) *Hi
 	if imported, ok := c.Change.(*ImportHistory); ok {
 		p = imported.Entry
 	}
+	if batch, ok := c.Change.(*Batch); ok && c.Actor == StateFileActor && len(p.Servers) > 0 {
+		p.Configured = importedLines(*batch)
+	}
 	if p.Index = next.appliedIndex; len(p.Servers) == 0 {
 		return nil
 	}
 	return &p
+}
+
+// StateFileActor is the actor of the commands that import the servers of an upstream's state file.
+const StateFileActor = "state file"
+
+// importedLines returns the lines of a state file from the batch that imports it, without the edits that the batch applies.
+func importedLines(batch Batch) map[ServerID]config.ServerLine {
+	lines := map[ServerID]config.ServerLine{}
+	for _, change := range batch {
+		switch c := change.(type) {
+		case *AddServer:
+			lines[c.ID] = c.Server
+		case *EditServer:
+			if line, ok := lines[c.ID]; ok && c.NewID != 0 && c.Edit == (config.ServerEdit{}) { // the line was added under a temporary ID
+				delete(lines, c.ID)
+				lines[c.NewID] = line
+			}
+		}
+	}
+	return lines
 }
 
 // changedServers returns the servers whose overrides differ from those in before, or nil if there are more than limit.

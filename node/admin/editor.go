@@ -19,12 +19,13 @@ import (
 type upstreamEditor struct {
 	conf               *config.Upstream
 	committedEdits     state.UpstreamEdits
-	currentPeers       func() []*upstream.Peer // returns the upstream's current peers in a new slice
-	resultNote         string                  // caveat about the change, returned as Result.Note
-	historyAction      string                  // action name under which the change history records this edit
-	lastMatchedAddress string                  // address of the most recently matched server, for the change history
-	addedServerID      state.ServerID          // ID of the most recently added server
-	replacedServerID   state.ServerID          // ID of the server that changeAddress is replacing
+	currentPeers       func() []*upstream.Peer              // returns the upstream's current peers in a new slice
+	resultNote         string                               // caveat about the change, returned as Result.Note
+	historyAction      string                               // action name under which the change history records this edit
+	lastMatchedAddress string                               // address of the most recently matched server, for the change history
+	lastMatchedLine    map[state.ServerID]config.ServerLine // that server's line by its ID, if it is in a file
+	addedServerID      state.ServerID                       // ID of the most recently added server
+	replacedServerID   state.ServerID                       // ID of the server that changeAddress is replacing
 }
 
 // newUpstreamEditor returns an editor for conf. An upstream without a zone cannot be changed at runtime.
@@ -213,6 +214,9 @@ func (e *upstreamEditor) filterServers(match func(*config.ServerLine) bool) (lis
 		t := state.Target{Upstream: e.conf.Key(), ID: overlay.ServerID(e.conf.Key(), s), InConfig: configured}
 		if !slices.ContainsFunc(list, func(o state.Target) bool { return o.ID == t.ID }) {
 			list, e.lastMatchedAddress = append(list, t), s.Address
+			if configured {
+				e.lastMatchedLine = map[state.ServerID]config.ServerLine{t.ID: *s}
+			}
 		}
 	})
 	return list

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/statesync"
-	"github.com/weir-lb/weir/node/statesync/overlay"
 )
 
 // RecentChanges returns up to limit of the most recent server changes, newest first.
@@ -67,8 +66,8 @@ func serverName(c *ServerChangeRecord) (name string) {
 // describeChange describes what entry did to one server.
 func (svc *Service) describeChange(entry *state.HistoryEntry, first, last *state.ServerChange, lines serverLineIndex, undoable bool) ServerChangeRecord {
 	conf, _ := svc.findUpstream(string(first.Upstream))
-	c := ServerChangeRecord{Index: entry.Index, Time: time.UnixMilli(entry.At).UTC(), Actor: entry.Actor, Reason: entry.Reason, Undoes: entry.Undoes, CanUndo: conf != nil && undoable,
-		Before: buildServerSnapshot(first, &first.Before, lines.lookup(conf, first.ID)), After: buildServerSnapshot(last, &last.After, lines.lookup(conf, last.ID))}
+	c := ServerChangeRecord{Index: entry.Index, Time: time.UnixMilli(entry.At).UTC(), Actor: entry.Actor, Reason: entry.Reason, Undoes: entry.Undoes, CanUndo: conf != nil && undoable}
+	c.Before, c.After = lines.snapshots(conf, entry, first, last)
 	c.Protocol, c.Upstream = first.Upstream.Split()
 	if i := strings.LastIndex(entry.Actor, " on "); i >= 0 {
 		c.Actor, c.Node = entry.Actor[:i], entry.Actor[i+len(" on "):]
@@ -87,42 +86,6 @@ func (svc *Service) describeChange(entry *state.HistoryEntry, first, last *state
 		c.Action = "edit"
 	}
 	return c
-}
-
-// serverLineIndex indexes the server lines of the active configuration by ID.
-type serverLineIndex map[config.UpstreamKey]map[state.ServerID]*config.ServerLine
-
-// lookup returns a server line of an upstream, or nil.
-func (f serverLineIndex) lookup(u *config.Upstream, id state.ServerID) *config.ServerLine {
-	if u == nil {
-		return nil
-	}
-	if f[u.Key()] == nil {
-		f[u.Key()] = map[state.ServerID]*config.ServerLine{}
-		for i := range u.Servers {
-			line := u.Servers[i].Line()
-			f[u.Key()][overlay.ServerID(u.Key(), &line)] = &line
-		}
-	}
-	return f[u.Key()][id]
-}
-
-// buildServerSnapshot returns a server's settings before or after a change, by applying the runtime overrides a to its
-// configured line, if any. It returns nil if the server did not exist then.
-func buildServerSnapshot(change *state.ServerChange, a *state.ServerOverrides, line *config.ServerLine) *ServerSnapshot {
-	merged := config.ServerLine{ServerParams: config.DefaultServerParams()}
-	switch {
-	case a.Added != nil:
-		merged = *a.Added
-	case a.Removed || change.Before.Added != nil || change.After.Added != nil: // the server did not exist at that point in the history, even if the configuration file has it now
-		return nil
-	case line != nil:
-		merged = *line
-	}
-	if a.Edit != nil {
-		merged.ApplyEdit(a.Edit)
-	}
-	return &ServerSnapshot{Server: merged.Address, Parameters: merged.NonDefaultParams(), AdminState: string(a.AdminState)}
 }
 
 // Undo reverts a server change, unless the servers have changed again since.

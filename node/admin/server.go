@@ -119,7 +119,8 @@ func (svc *Service) editUpstream(ctx context.Context, w WriteOptions, name strin
 		if err != nil {
 			return nil, e.toError(err)
 		}
-		command.Note, note = state.Note{Reason: w.Reason, Server: e.lastMatchedAddress, Action: e.historyAction}, e.resultNote
+		command.Note = state.Note{Reason: w.Reason, Server: e.lastMatchedAddress, Action: e.historyAction, Configured: e.lastMatchedLine}
+		note = e.resultNote
 		return c, nil
 	})
 	result.Note = cmp.Or(result.Note, note)

@@ -133,7 +133,7 @@ func (f *Syncer) logIgnoredStateLines(ctx context.Context, cfg *config.Config) {
 
 func (f *Syncer) proposeStateFileServers(ctx context.Context, cfg *config.Config) {
 	for _, batch := range overlay.StateFileImportBatches(cfg, f.cluster.State()) {
-		result, err := f.cluster.Raft().Propose(ctx, state.Command{Actor: "state file", Change: batch})
+		result, err := f.cluster.Raft().Propose(ctx, state.Command{Actor: state.StateFileActor, Change: batch})
 		switch {
 		case err != nil:
 			return
