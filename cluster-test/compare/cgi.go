@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -56,8 +57,10 @@ func newCGITrial(number uint64) trial {
 	for _, name := range []string{"rewrite", "set", "try_files", "error_page", "add_header", "expires", "gzip", "charset", "auth_request", "underscores_in_headers", "root"} {
 		all[name] = general[name]
 	}
-	// weir also sets $proxy_host for these protocols.
-	all["add_header"] = slices.DeleteFunc(all["add_header"], func(s string) bool { return strings.Contains(s, "$proxy_host") })
+	// weir also sets $proxy_host for these protocols, and $request_length differs between HTTP/2 and HTTP/3.
+	all["add_header"] = slices.DeleteFunc(all["add_header"], func(s string) bool {
+		return strings.Contains(s, "$proxy_host") || strings.Contains(s, "$request_length")
+	})
 	pass, params := protocol+"_pass ", "include PARAMS/"+protocol+"_params;"
 	for i, own := range all[protocol+"_param"] { // a block with parameters inherits none, and the server needs CONTENT_LENGTH
 		all[protocol+"_param"][i] = own + "; " + strings.TrimSuffix(params, ";")
@@ -83,6 +86,10 @@ func newCGITrial(number uint64) trial {
 		}
 		if !q.abort && len(q.response.chunks) > 1 && r.IntN(4) > 0 { // nginx buffers these protocols, so each further chunk costs chunkTimeout
 			q.response.chunks = []string{strings.Join(q.response.chunks, "")}
+		}
+		if odd := pick(r, slices.Sorted(maps.Keys(oddHeaders()))); r.IntN(4) == 0 && !strings.HasPrefix(odd, "Status:") { // uwsgi_pass forwards Status
+			q.response = newOddResponse(odd)
+			q.abort = false
 		}
 		t.requests = append(t.requests, q)
 	}
@@ -272,7 +279,7 @@ func (o *origin) respondCGI(conn net.Conn, q *cgiRequest, a response, got chan s
 	case a.framing == "length":
 		header += fmt.Sprintf("Content-Length: %d\r\n", len(strings.Join(a.chunks, "")))
 	}
-	header += strings.Join(append(slices.Clone(a.headers), "X-Protocol: cgi", "\r\n"), "\r\n")
+	header += strings.Join(slices.Concat(a.oddLines(), a.headers, []string{"X-Protocol: cgi", "\r\n"}), "\r\n")
 	if unusual && fastcgi {
 		write(recordStdout, header[:10])
 		write(recordStderr, "a notice")

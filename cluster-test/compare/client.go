@@ -29,9 +29,9 @@ const requestTimeout = 5 * time.Second
 func send(p *proxy, q *request, onData func()) clientResult {
 	var resp *http.Response
 	var err error
-	if q.protocol == "h2" {
+	if q.protocol == "h2" || q.protocol == "h3" {
 		var done func()
-		resp, done, err = sendHTTP2(p, q)
+		resp, done, err = sendMultiplexed(p, q)
 		defer done()
 	} else {
 		var conn net.Conn
@@ -135,9 +135,22 @@ func sendHTTP1(conn net.Conn, q *request) (*http.Response, error) {
 	return http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: q.method})
 }
 
-func sendHTTP2(p *proxy, q *request) (resp *http.Response, done func(), err error) {
-	transport := &http.Transport{ForceAttemptHTTP2: true, DisableCompression: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, ServerName: "a"}}
-	done = transport.CloseIdleConnections
+// newTransport returns a transport for "h2" or "h3", and the function that closes it.
+func newTransport(protocol string) (http.RoundTripper, func(), error) {
+	config := &tls.Config{InsecureSkipVerify: true, ServerName: "a"}
+	if protocol == "h3" {
+		return newHTTP3Transport(config)
+	}
+	transport := &http.Transport{ForceAttemptHTTP2: true, DisableCompression: true, TLSClientConfig: config}
+	return transport, transport.CloseIdleConnections, nil
+}
+
+// sendMultiplexed sends the request over HTTP/2 or HTTP/3.
+func sendMultiplexed(p *proxy, q *request) (resp *http.Response, done func(), err error) {
+	transport, done, err := newTransport(q.protocol)
+	if err != nil {
+		return nil, done, err
+	}
 	target, query, hasQuery := strings.Cut(q.target, "?")
 	path, err := url.PathUnescape(target)
 	if err != nil {

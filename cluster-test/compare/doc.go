@@ -6,16 +6,19 @@
 // A case is a configuration and its requests, generated deterministically from a seed. A case that differs is rerun,
 // minimized and printed with its seed. Intentional differences are listed in known.go with their reasons.
 //
-//	sample.go   sample arguments for each directive, and why the other directives are excluded
-//	conf.go     configuration generator
-//	focus.go    cases on one subject: set, derived variables, non-ASCII text, subrequests
-//	request.go  requests and the upstream server's responses
-//	cgi.go      cases for FastCGI, uwsgi and SCGI, compared by the parameters that the application sees
-//	origin.go   the upstream server
-//	client.go   the client: HTTP/1.1, TLS and HTTP/2
-//	proxy.go    nginx and weir as processes
-//	trial.go    running one case on both and comparing the results
-//	shrink.go   minimizing a case
+//	sample.go       sample arguments for each directive, and why the other directives are excluded
+//	conf.go         configuration generator
+//	focus.go        cases on one subject: set, derived variables, non-ASCII text, subrequests
+//	request.go      requests and the upstream server's responses
+//	cgi.go          cases for FastCGI, uwsgi and SCGI, compared by the parameters that the application sees
+//	oddheader.go    unusual response headers of applications
+//	application.go  cases with real PHP-FPM and uWSGI, which run the scripts in apps
+//	http3.go        HTTP/3, which is compared with weir's HTTP/2; the cases of the three files above run over each protocol
+//	origin.go       the upstream server
+//	client.go       the client: HTTP/1.1, TLS and HTTP/2
+//	proxy.go        nginx and weir as processes
+//	trial.go        running one case on both and comparing the results
+//	shrink.go       minimizing a case
 //
 // Each seed also generates a stream case: TCP, TLS and UDP sessions, compared by the bytes received, the backend that
 // responds and the access log.

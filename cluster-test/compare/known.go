@@ -8,6 +8,9 @@ import (
 
 // knownReason returns the reason for an intentional difference, or "" if d is unexpected.
 func knownReason(d difference) string {
+	if d.what == differsInHTTP3 {
+		return ""
+	}
 	for _, k := range []struct{ lines, reason string }{
 		{"Accept-Ranges: bytes", "weir sends Accept-Ranges wherever it serves ranges itself, including cached locations"},
 		{"Content-Length: 0 Transfer-Encoding: chunked", "weir sends Content-Length: 0 for an empty body"},
@@ -46,7 +49,7 @@ func knownReason(d difference) string {
 		{"upstream", `Content-Length: \d+\nFraming: \n`, `\nFraming: chunked`, "nginx sends Content-Length for a chunked body that it has fully received"},
 		{"fields", `Accept-Ranges: bytes \| bytes`, `Accept-Ranges: bytes(\n|$)`, "nginx repeats the header"},
 		{"fields", `Expires: .* \| `, `Expires: [^|]*\n`, "nginx repeats a header that comes with X-Accel-Redirect and is set again"},
-		{"fields", `Content-Type: (text/html|image/gif); charset=utf-8(\n|$)`, `Content-Type: (text/html|image/gif)(\n|$)`, "weir's built-in pages and images have no charset, even after X-Accel-Redirect"},
+		{"fields", `Content-Type: (text/html|image/gif); charset=(?i:utf-8)(\n|$)`, `Content-Type: (text/html|image/gif)(\n|$)`, "weir's built-in pages and images have no charset, even after X-Accel-Redirect"},
 		{"fields", `trailer X-Trailer: .* \| `, `trailer X-Trailer: [^|]*$`, "nginx repeats a trailer after add_after_body"},
 		{"fields", `X-Own: 200`, `X-Own: 206`, "nginx evaluates add_header before it applies Range"},
 		{"upstream", `body: ""$`, `(?s)Content-Length: 25000\n.*body: "body`, "weir sets $request_body even if the body is buffered to a file"},

@@ -24,7 +24,7 @@ import (
 const usage = `usage: compare
 
   SEED=n     seed of the first case (1)
-  COUNT=n    number of cases (100); a third as many use FastCGI, uwsgi and SCGI
+  COUNT=n    number of cases (100); a third as many use FastCGI, uwsgi and SCGI, each over HTTP/1, 2 and 3
   WEIR=file  the weir binary (bin/weir)`
 
 // paramsDir holds the packages' fastcgi_params and similar files.
@@ -59,44 +59,83 @@ func compare(ctx context.Context, getenv func(string) string, w io.Writer) error
 	if err := os.CopyFS(filepath.Join(dir, "params"), os.DirFS(paramsDir)); err != nil {
 		return fmt.Errorf("copy the parameter files; run compare in the repository's root: %w", err)
 	}
-	inHTTP, err := p.compareTrials(ctx, series{"HTTP", newTrial, seed, count}, w)
-	if err != nil {
-		return err
+	all := []series{
+		{kind: "HTTP", generate: newTrial, count: count},
+		{kind: "FastCGI, uwsgi and SCGI", generate: newCGITrial, count: max(count/3, min(count, 3)), overEachProtocol: true},
+		{kind: "odd header", generate: newOriginOddHeaderTrial, count: min(count, 3), overEachProtocol: true},
 	}
-	inCGI, err := p.compareTrials(ctx, series{"FastCGI, uwsgi and SCGI", newCGITrial, seed, max(count/3, min(count, 3))}, w)
-	if err != nil {
+	servers, err := startApplicationServers(ctx, dir)
+	switch {
+	case errors.Is(err, exec.ErrNotFound) && getenv("WEIR_NEED_PROGRAMS") == "":
+		fmt.Fprintln(w, "skipping PHP-FPM and uWSGI:", err)
+	case err != nil:
 		return err
+	default:
+		defer servers.stop()
+		if err := p.checkApplicationsRespond(ctx, servers); err != nil {
+			return err
+		}
+		all = append(all, series{kind: "PHP-FPM and uWSGI", generate: servers.newTrial, count: max(count/25, min(count, 4)), overEachProtocol: true})
+	}
+	found := 0
+	for _, s := range all {
+		differing, err := p.compareSeries(ctx, s, seed, w)
+		if err != nil {
+			return err
+		}
+		found += differing
 	}
 	inStream, err := p.compareStream(ctx, seed, count, w)
 	if err != nil {
 		return err
 	}
-	if found := inHTTP + inCGI + inStream; found > 0 {
-		return fmt.Errorf("%d cases differ", found)
+	if found+inStream > 0 {
+		return fmt.Errorf("%d cases differ", found+inStream)
 	}
 	return ctx.Err()
 }
 
 // series is a run of consecutive cases of one kind.
 type series struct {
-	kind        string
-	generate    func(seed uint64) trial
-	seed, count uint64
+	kind             string
+	generate         func(seed uint64) trial
+	count            uint64
+	overEachProtocol bool // each case runs over HTTP/1, HTTP/2 and HTTP/3
 }
 
-// compareTrials runs a series and returns how many of its cases differ.
-func (p *proxyPair) compareTrials(ctx context.Context, s series, w io.Writer) (found int, err error) {
+// compareSeries runs a series and returns how many of its cases differ.
+func (p *proxyPair) compareSeries(ctx context.Context, s series, seed uint64, w io.Writer) (found int, err error) {
 	start, skipped, tried := time.Now(), 0, 0
-	for n := s.seed; n < s.seed+s.count && ctx.Err() == nil; n++ {
-		t := s.generate(n)
-		list, err := p.run(ctx, &t)
-		tried += len(t.requests)
+	for n := seed; n < seed+s.count && ctx.Err() == nil; n++ {
+		trials := []trial{s.generate(n)}
+		if s.overEachProtocol {
+			trials = overEachProtocol(trials[0])
+		}
+		for _, t := range trials {
+			tried += len(t.requests)
+		}
+		differs, err := p.compareCase(ctx, n, trials, w)
 		switch {
 		case errors.Is(err, errRejectedByNginx):
 			skipped++
-			continue
 		case err != nil:
 			return 0, fmt.Errorf("%s case %d: %w", s.kind, n, err)
+		case differs:
+			found++
+		}
+	}
+	fmt.Fprintf(w, "%d %s cases from seed %d with %d requests in %.0f s: %d passed, %d failed, %d skipped\n",
+		s.count, s.kind, seed, tried, time.Since(start).Seconds(), int(s.count)-found-skipped, found, skipped)
+	return found, nil
+}
+
+// compareCase runs the trials of one case, and reports the first unknown difference that reproduces. The other differences
+// usually have the same cause.
+func (p *proxyPair) compareCase(ctx context.Context, number uint64, trials []trial, w io.Writer) (differs bool, err error) {
+	for _, t := range trials {
+		list, err := p.run(ctx, &t)
+		if err != nil {
+			return false, err
 		}
 		for _, d := range list {
 			if knownReason(d) != "" {
@@ -105,18 +144,15 @@ func (p *proxyPair) compareTrials(ctx context.Context, s series, w io.Writer) (f
 			smaller := t
 			again, err := p.shrink(ctx, &smaller, d)
 			if err != nil {
-				return 0, err
+				return false, err
 			}
 			if again != nil {
-				found++
-				report(w, n, &smaller, again)
-				break // the other differences usually have the same cause
+				report(w, number, &smaller, again)
+				return true, nil
 			}
 		}
 	}
-	fmt.Fprintf(w, "%d %s cases from seed %d with %d requests in %.0f s: %d passed, %d failed, %d skipped\n",
-		s.count, s.kind, s.seed, tried, time.Since(start).Seconds(), int(s.count)-found-skipped, found, skipped)
-	return found, nil
+	return false, nil
 }
 
 func report(w io.Writer, number uint64, t *trial, d *difference) {
@@ -129,7 +165,11 @@ func report(w io.Writer, number uint64, t *trial, d *difference) {
 		}
 		fmt.Fprintf(w, "%s%s\n", mark, q)
 	}
-	fmt.Fprintf(w, "nginx: %s\nweir:  %s\n\n", strings.ReplaceAll(d.nginx, "\n", "\n       "), strings.ReplaceAll(d.weir, "\n", "\n       "))
+	format := "nginx: %s\nweir:  %s\n\n"
+	if d.what == differsInHTTP3 {
+		format = "h2:    %s\nh3:    %s\n\n"
+	}
+	fmt.Fprintf(w, format, strings.ReplaceAll(d.nginx, "\n", "\n       "), strings.ReplaceAll(d.weir, "\n", "\n       "))
 }
 
 // newProxyPair sets up nginx and weir, their upstream servers and the files that both serve.
@@ -163,11 +203,20 @@ func newProxyPair(dir, weir string) (*proxyPair, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.weir, err = make("weir-", "127.0.0.3:", weir, func(dir, conf string) []string {
+	weirArgs := func(dir, conf string) []string {
 		return []string{"-p", dir, "-c", conf, "-e", "stderr", "-g", "pid " + dir + "/pid;"}
-	})
+	}
+	p.weir, err = make("weir-", "127.0.0.3:", weir, weirArgs)
+	if err != nil {
+		return nil, err
+	}
+	p.weirHTTP3, err = make("weir3", "127.0.0.6:", weir, weirArgs)
+	if err != nil {
+		return nil, err
+	}
+	p.weirHTTP3.usesHTTP3 = true
 	p.refusing = "127.0.0.4:" + ports[3]
-	return p, err
+	return p, nil
 }
 
 // writeFiles creates the shared document root and a certificate.

@@ -112,6 +112,9 @@ func (o *origin) record(seen string, readErr error, a *response, got chan struct
 	}
 	if o.seen = append(o.seen, seen); len(o.seen) > 1 { // avoid a redirect loop
 		a.headers = slices.DeleteFunc(slices.Clone(a.headers), func(f string) bool { return strings.HasPrefix(f, "X-Accel-Redirect:") })
+		if strings.HasPrefix(a.odd, "X-Accel-Redirect:") {
+			a.odd = ""
+		}
 	}
 	return true
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/process"
 )
 
-// proxy is nginx or weir, with its own directory and addresses. Both names have the same length, so responses that
+// proxy is nginx or weir, with its own directory and addresses. All names have the same length, so responses that
 // contain them do too.
 type proxy struct {
 	name     string
@@ -26,7 +26,13 @@ type proxy struct {
 	tlsAddr  string
 	origin   *origin
 	running  *process.Process
+
+	usesHTTP3 bool // it gets all requests over HTTP/3
 }
+
+func (p *proxy) isNginx() bool { return p.name == "nginx" }
+
+func (p *proxy) logFile() string { return filepath.Join(p.dir, "output.log") }
 
 // configError is a proxy's error message for a rejected configuration.
 type configError struct {
@@ -52,7 +58,7 @@ func (p *proxy) start(ctx context.Context, conf string) error {
 	if err := os.MkdirAll(filepath.Join(p.dir, "temp"), 0o700); err != nil {
 		return err
 	}
-	file, log := filepath.Join(p.dir, "proxy.conf"), filepath.Join(p.dir, "output.log")
+	file, log := filepath.Join(p.dir, "proxy.conf"), p.logFile()
 	if err := os.WriteFile(file, []byte(conf), 0o644); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -9,7 +10,7 @@ import (
 
 // request is a client request together with the upstream server's response to it.
 type request struct {
-	protocol string // "plain", "tls", "h2"
+	protocol string // "plain", "tls", "h2", "h3"
 	method   string
 	target   string
 	host     string
@@ -19,6 +20,24 @@ type request struct {
 	chunked  bool // chunked request body
 	abort    bool // the client disconnects after the first body bytes
 	response response
+
+	alsoHTTP3     bool // weir's response over HTTP/3 is compared with that over HTTP/2
+	toApplication bool // the upstream server is a real application, not origin
+}
+
+// forProxy returns the request that is sent to x.
+func (r *request) forProxy(x *proxy) *request {
+	q := *r
+	if x.isNginx() {
+		q.response.odd = cmp.Or(oddHeaders()[q.response.odd], q.response.odd)
+	}
+	if x.usesHTTP3 {
+		q.protocol = "h3"
+	}
+	if q.toApplication {
+		q.headers = append(slices.Clone(q.headers), respondHeader(q.response))
+	}
+	return &q
 }
 
 // response is what the upstream server sends.
@@ -27,6 +46,7 @@ type response struct {
 	headers []string
 	chunks  []string // body; each is sent once the client has the previous one, or after a timeout
 	framing string   // "length", "chunked", "close"
+	odd     string   // a key of oddHeaders, or empty
 }
 
 // String summarizes the request for reports.
@@ -52,6 +72,9 @@ func (r *request) String() string {
 	fmt.Fprintf(&s, "\n      upstream: %d, %s, chunks of %v bytes", r.response.status, r.response.framing, sizes)
 	for _, f := range r.response.headers {
 		s.WriteString(", " + f)
+	}
+	if r.response.odd != "" {
+		fmt.Fprintf(&s, ", %q", r.response.odd)
 	}
 	return s.String()
 }

@@ -23,6 +23,7 @@ type trial struct {
 // proxyPair is nginx and weir, side by side.
 type proxyPair struct {
 	nginx, weir *proxy
+	weirHTTP3   *proxy // a second weir; see http3.go
 	files       string // directory of www, a.crt and a.key
 	refusing    string // an address that refuses connections
 }
@@ -31,7 +32,7 @@ type proxyPair struct {
 type difference struct {
 	request *request // nil if the configuration itself was rejected
 	what    string   // one word: status, fields, body, upstream, …
-	nginx   string
+	nginx   string   // for differsInHTTP3, weir's response over HTTP/2
 	weir    string
 }
 
@@ -52,6 +53,7 @@ var errRejectedByNginx = errors.New("nginx rejects the configuration")
 
 // run runs a trial on both proxies, after removing the directives that nginx rejects.
 func (p *proxyPair) run(ctx context.Context, t *trial) ([]difference, error) {
+	defer p.weirHTTP3.stop()
 	defer p.weir.stop()
 	defer p.nginx.stop()
 	for range 30 {
@@ -71,7 +73,14 @@ func (p *proxyPair) run(ctx context.Context, t *trial) ([]difference, error) {
 }
 
 func (p *proxyPair) compare(ctx context.Context, t *trial, text string) ([]difference, error) {
-	if err := p.weir.start(ctx, p.weir.expandConf(text, p.files, p.refusing)); err != nil {
+	proxies := []*proxy{p.nginx, p.weir}
+	comparesHTTP3 := slices.ContainsFunc(t.requests, func(q *request) bool { return q.alsoHTTP3 })
+	err := p.weir.start(ctx, p.weir.expandConf(text, p.files, p.refusing))
+	if err == nil && comparesHTTP3 {
+		proxies = append(proxies, p.weirHTTP3)
+		err = p.weirHTTP3.start(ctx, p.weirHTTP3.expandConf(withQUIC(text), p.files, p.refusing))
+	}
+	if err != nil {
 		if ctx.Err() != nil {
 			return nil, err
 		}
@@ -79,15 +88,19 @@ func (p *proxyPair) compare(ctx context.Context, t *trial, text string) ([]diffe
 	}
 	var all []difference
 	for _, q := range t.requests {
-		var got [2]clientResult
-		var both sync.WaitGroup
-		for i, x := range []*proxy{p.nginx, p.weir} {
-			x.origin.expect(q.response)
-			both.Go(func() { got[i] = send(x, q, x.origin.received) })
+		got := make([]clientResult, len(proxies))
+		var clients sync.WaitGroup
+		for i, x := range proxies {
+			own := q.forProxy(x)
+			x.origin.expect(own.response)
+			clients.Go(func() { got[i] = send(x, own, x.origin.received) })
 		}
-		both.Wait()
+		clients.Wait()
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
+		}
+		if comparesHTTP3 { // first, because diff edits the headers
+			all = append(all, p.diffHTTP3(q, got[1], got[2])...)
 		}
 		all = append(all, p.diff(q, got[0], got[1])...)
 	}
@@ -130,8 +143,8 @@ func (p *proxyPair) diff(q *request, nginx, weir clientResult) []difference {
 		return all
 	}
 	add("fields", strings.Join(nginx.headers, "\n"), strings.Join(weir.headers, "\n"))
-	boundary := regexp.MustCompile(`--\d{20}`) // varies per response
-	add("body", abbreviate(boundary.ReplaceAllString(nginx.body, "--")), abbreviate(boundary.ReplaceAllString(p.normalizeWeirText(weir.body), "--")))
+	add("body", abbreviate(multipartBoundary.ReplaceAllString(nginx.body, "--")),
+		abbreviate(multipartBoundary.ReplaceAllString(p.normalizeWeirText(weir.body), "--")))
 	add("end", nginx.end, weir.end)
 	seenN, lateN, cutN := p.nginx.origin.observed()
 	seenW, lateW, cutW := p.weir.origin.observed()
@@ -144,7 +157,13 @@ func (p *proxyPair) diff(q *request, nginx, weir clientResult) []difference {
 }
 
 // normalizeWeirText replaces weir's addresses, directory and name with nginx's.
-func (p *proxyPair) normalizeWeirText(text string) string {
-	return strings.NewReplacer(p.weir.httpAddr, p.nginx.httpAddr, p.weir.tlsAddr, p.nginx.tlsAddr, p.weir.origin.ln.Addr().String(), p.nginx.origin.ln.Addr().String(),
-		p.weir.dir, p.nginx.dir, "<center>weir</center>", "<center>nginx</center>").Replace(text)
+func (p *proxyPair) normalizeWeirText(text string) string { return p.normalizeText(p.weir, text) }
+
+// normalizeText is normalizeWeirText for the weir process x.
+func (p *proxyPair) normalizeText(x *proxy, text string) string {
+	return strings.NewReplacer(x.httpAddr, p.nginx.httpAddr, x.tlsAddr, p.nginx.tlsAddr, x.origin.ln.Addr().String(), p.nginx.origin.ln.Addr().String(),
+		x.dir, p.nginx.dir, "<center>weir</center>", "<center>nginx</center>").Replace(text)
 }
+
+// multipartBoundary matches the boundary of a multi-range response, which varies.
+var multipartBoundary = regexp.MustCompile(`--\d{20}`)
