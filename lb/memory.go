@@ -63,7 +63,7 @@ func (b *Balancer) watchMemory() {
 			continue
 		}
 		b.lowMemoryWarning.log(b.options.Log, "%d MB of memory are not enough, closing slow connections", softMemoryLimit()>>20)
-		if clients.ShedSlow() == 0 {
+		if clients.ShedForMemory() == 0 {
 			recheck = time.After(lowMemoryRecheckInterval)
 			continue
 		}

@@ -17,6 +17,8 @@ type QUICController interface {
 	Shutdown()
 	// IdleTime reports whether the connection has no request, for how long, and whether it has had any.
 	IdleTime() (d time.Duration, hadRequest, idle bool)
+	// UnreadBytes estimates the data that has been received and not yet read.
+	UnreadBytes() int64
 	// CloseIdle closes the connection gracefully, but without a grace period for new requests. It must not block.
 	CloseIdle()
 }

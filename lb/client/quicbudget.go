@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+	"slices"
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/lb/wire"
@@ -78,6 +80,27 @@ func (s *ConnSet) shedQUIC() {
 		s.releaseQUICConnMemory(q)
 		q.controller.CloseIdle()
 	}
+}
+
+// abortLargestQUICConns aborts some of the connections whose unread data alone exceeds their estimate, and returns how many.
+// Flow control allows each of them several megabytes. s.mu must be held.
+func (s *ConnSet) abortLargestQUICConns() int {
+	type largeConn struct {
+		conn   *Conn
+		unread int64
+	}
+	var large []largeConn
+	for c, q := range s.quicConns {
+		if unread := q.controller.UnreadBytes(); unread > QUICConnMemory {
+			large = append(large, largeConn{conn: c, unread: unread})
+		}
+	}
+	slices.SortFunc(large, func(a, b largeConn) int { return cmp.Compare(b.unread, a.unread) })
+	victims := large[:(len(large)+closeOneInNConnsForMemory-1)/closeOneInNConnsForMemory]
+	for _, victim := range victims {
+		s.abort(victim.conn)
+	}
+	return len(victims)
 }
 
 // MarkQUICEstablished counts a connection that AddQUIC has registered toward the budget. Call it after the handshake, so

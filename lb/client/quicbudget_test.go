@@ -13,11 +13,14 @@ type fakeQUICConn struct {
 	Conn
 	idleSince time.Time // zero while it has requests
 	closed    string
+	unread    int64
 }
 
 func (c *fakeQUICConn) Wake()      {}
 func (c *fakeQUICConn) Shutdown()  { c.closed = "aborted" }
 func (c *fakeQUICConn) CloseIdle() { c.closed = "gracefully" }
+
+func (c *fakeQUICConn) UnreadBytes() int64 { return c.unread }
 
 func (c *fakeQUICConn) IdleTime() (time.Duration, bool, bool) {
 	return time.Since(c.idleSince), true, !c.idleSince.IsZero()
@@ -91,7 +94,7 @@ func TestShedsSlowestClient(t *testing.T) {
 	t.Parallel()
 	for name, shed := range map[string]func(*ConnSet){
 		"descriptors": func(s *ConnSet) { s.Shed() },
-		"memory":      func(s *ConnSet) { s.ShedSlow() },
+		"memory":      func(s *ConnSet) { s.ShedForMemory() },
 		"QUIC budget": func(s *ConnSet) { s.HasQUICCapacity() },
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -111,4 +114,24 @@ func TestShedsSlowestClient(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestShedForMemoryClosesMostUnreadData(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimulatedSet(0)
+		small, large, largest := addQUICConn(s, 1), addQUICConn(s, 1), addQUICConn(s, 1)
+		small.unread, large.unread, largest.unread = 64<<10, 1<<20, 8<<20
+		for _, want := range []*fakeQUICConn{largest, large} {
+			n := s.ShedForMemory()
+			synctest.Wait()
+			if n != 1 || want.closed != "aborted" {
+				t.Fatalf("%d closed; the one with %d unread bytes: %q", n, want.unread, want.closed)
+			}
+			s.Remove(&want.Conn)
+		}
+		if s.ShedForMemory() != 0 {
+			t.Error("a connection with little unread data was closed")
+		}
+	})
 }

@@ -15,8 +15,8 @@ const (
 	// closed before one that paused a single download long ago.
 	maxRankedLag = 10 * time.Second
 
-	closeOneInNSlowConns          = 32
-	closeOneInNSlowConnsForMemory = 4 // more, because the next round has to wait for a garbage collection
+	closeOneInNSlowConns      = 32
+	closeOneInNConnsForMemory = 4 // more, because the next round has to wait for a garbage collection
 )
 
 // slowConn is a connection whose client keeps its requests waiting.
@@ -81,13 +81,14 @@ func (s *ConnSet) abort(c *Conn) {
 	c.Shutdown()
 }
 
-// ShedSlow frees memory by closing some of the slowest clients, and returns how many.
-func (s *ConnSet) ShedSlow() int {
+// ShedForMemory closes some of the slowest clients, and some of the QUIC connections with the most unread data. It returns
+// how many.
+func (s *ConnSet) ShedForMemory() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var found shedCandidates
 	for c := range s.conns {
 		found.addIfWaiting(c)
 	}
-	return s.abortSlowest(found.slow, closeOneInNSlowConnsForMemory)
+	return s.abortSlowest(found.slow, closeOneInNConnsForMemory) + s.abortLargestQUICConns()
 }

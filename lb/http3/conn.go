@@ -83,7 +83,8 @@ type Conn struct {
 	flood       floodGuard
 	tasks       sync.WaitGroup // counts the connection's goroutines and active requests
 	closeReason atomic.Pointer[ConnError]
-	closingIdle atomic.Bool // CloseIdle has been called
+	closingIdle atomic.Bool  // CloseIdle has been called
+	bytesRead   atomic.Int64 // from all request streams
 
 	// Owned by the goroutine that runs Serve.
 	control                *quic.SendStream
@@ -135,6 +136,14 @@ func (c *Conn) IdleTime() (d time.Duration, hadRequest, idle bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Since(c.idleSince), c.nextStreamID > 0, c.activeRequests == 0
+}
+
+// UnreadBytes estimates how much data from the client quic-go is holding, which it does not report: data on streams that
+// are not being read, or that follows a gap.
+func (c *Conn) UnreadBytes() int64 {
+	const packetOverhead = 64 // a short header, the authentication tag and an ACK frame
+	stats := c.quic.ConnectionStats()
+	return int64(stats.BytesReceived) - int64(stats.PacketsReceived)*packetOverhead - c.bytesRead.Load()
 }
 
 // CloseIdle sends the final GOAWAY at once, and closes the connection as soon as its last response has been delivered. It

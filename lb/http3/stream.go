@@ -62,14 +62,16 @@ func (t *streamTask) Run() {
 // meteredReader is the receiving side of a Stream. It records how long reads wait for the client.
 type meteredReader Stream
 
-func (r *meteredReader) Read(p []byte) (int, error) {
+func (r *meteredReader) Read(p []byte) (n int, err error) {
 	if r.ExtendedConnect { // the client of a tunnel owes no data
-		return r.quic.Read(p)
+		n, err = r.quic.Read(p)
+	} else {
+		meter := r.conn.handler.WaitMeter()
+		meter.BeginWait()
+		n, err = r.quic.Read(p)
+		meter.EndWait(n)
 	}
-	meter := r.conn.handler.WaitMeter()
-	meter.BeginWait()
-	n, err := r.quic.Read(p)
-	meter.EndWait(n)
+	r.conn.bytesRead.Add(int64(n))
 	return n, err
 }
 
