@@ -7,5 +7,5 @@ type accessObject struct {
 }
 
 func getAccess(c *apiCall) (any, error) {
-	return accessObject{Write: c.writeAllowed, Details: c.requireSensitiveDataAccess() == nil}, nil
+	return accessObject{Write: c.writeAllowed, Details: c.checkDetailsAccess() == nil}, nil
 }

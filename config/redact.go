@@ -285,7 +285,7 @@ func (b *builder) checkSecretArgsWith(finders secretFinders, list []*Directive) 
 			hasPlaceholder := strings.Contains(arg, hiddenSecret) || strings.Contains(arg, hiddenNewSecret)
 			switch {
 			case hasPlaceholder && finders.find(d.Name, d.Args, i) != "":
-				err := d.Pos.Errorf(`the secret in "%s" is a placeholder from the output of weir`, d.Name)
+				err := d.Pos.Errorf(`the secret in "%s" is a marker from the output of weir`, d.Name)
 				err.Hint = "write the real value"
 				b.addError(err)
 			case strings.HasSuffix(d.Name, "ssl_certificate_key") && strings.HasPrefix(arg, "-----BEGIN"):

@@ -128,7 +128,7 @@ func TestRedactedTextCanBeTestedButNotServed(t *testing.T) {
 	_, sharedErr := LoadSharedConfig(own, version)
 	_, localErr := loadText(string(text))
 	for _, err := range []error{sharedErr, localErr} {
-		if !strings.Contains(fmt.Sprint(err), `the secret in "secure_link_secret" is a placeholder`) {
+		if !strings.Contains(fmt.Sprint(err), `the secret in "secure_link_secret" is a marker`) {
 			t.Errorf("got %v", err)
 		}
 	}

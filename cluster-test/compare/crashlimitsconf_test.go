@@ -15,7 +15,7 @@ import (
 //
 //	%N  a number    %S  a size    %D  a time    %L  a number that is never small, for rates
 //
-// No placeholder ever chooses an address or a port.
+// No marker ever chooses an address or a port.
 
 // extremeSamples returns templates for the directives that take numbers. Those with a simple syntax come from the
 // reference, so that new directives are covered.
@@ -74,7 +74,7 @@ func extremeAPICalls() []string {
 // extremeGenerator generates configurations with extreme numbers.
 type extremeGenerator struct{ *generator }
 
-// expand replaces the placeholders in a template.
+// expand replaces the markers in a template.
 func (m *extremeGenerator) expand(template string) string {
 	large := []string{"1000000", "1000000000", "2147483647", "4294967296", "1099511627776", "4611686018427387904", "9223372036854775807"}
 	values := map[string][]string{
