@@ -37,9 +37,11 @@ func (c *compiler) collectHealthChecks(l *site.Location, fetcher *proxy.Fetcher)
 
 // collectUpstreamHealthChecks records the health checks in upstream blocks.
 func (c *compiler) collectUpstreamHealthChecks(upstreams []*config.Upstream) error {
+	env := c.proxyEnv
+	env.FindFixedTarget = c.compileProxyTarget // such a check belongs to no route
 	for _, u := range upstreams {
 		for _, s := range u.CheckServers {
-			h, err := proxy.New(s.Locations[0], &c.proxyEnv)
+			h, err := proxy.New(s.Locations[0], &env)
 			if err == nil {
 				err = c.collectHealthChecks(site.NewLocation(s.Locations[0], c.g.Generation, c.g.varTable, c.addError), h.Source.(*proxy.Fetcher))
 			}

@@ -12,23 +12,23 @@ import (
 
 // routeUpstreams holds the virtual servers and locations whose requests the statistics count, each with the sorted names
 // of the upstreams that it passes them to.
-type routeUpstreams map[stats.Key][]string
+type routeUpstreams map[*stats.Series][]string
 
-// add records a route with further upstreams. A location adds both to its virtual server too.
-func (r routeUpstreams) add(key stats.Key, upstreams ...string) {
-	if key.Kind == stats.Location {
-		r.add(stats.Key{Kind: stats.Server, Protocol: key.Protocol, Name: key.Name}, upstreams...)
+// recordRoute records a route with further upstreams. A location adds both to its virtual server too.
+func (g *generation) recordRoute(route *stats.Series, upstreams ...string) {
+	if route.Kind == stats.Location {
+		g.recordRoute(g.statsSeries[stats.Key{Kind: stats.Server, Protocol: route.Protocol, Name: route.Name}], upstreams...)
 	}
-	if key.Location == stats.NoLocation {
+	if route.Location == stats.NoLocation {
 		return
 	}
-	list := r[key]
+	list := g.routes[route]
 	for _, name := range upstreams {
 		if i, found := slices.BinarySearch(list, name); !found {
 			list = slices.Insert(list, i, name)
 		}
 	}
-	r[key] = list
+	g.routes[route] = list
 }
 
 // addRoute records a compiled location, unless it serves monitoring. Such a location does not make its virtual server a
@@ -36,7 +36,7 @@ func (r routeUpstreams) add(key stats.Key, upstreams ...string) {
 func (c *compiler) addRoute(l *site.Location) {
 	isFallback := l.Stats.Location == stats.NoLocation && len(c.locationScope.server.Locations) > 0
 	if !l.IsMonitoringEndpoint && !isFallback {
-		c.g.routes.add(l.Stats.Key)
+		c.g.recordRoute(l.Stats)
 	}
 }
 
@@ -45,7 +45,7 @@ func (c *compiler) compileLocationTarget(p *config.ProxyPass) (*proxy.Target, er
 	target, err := c.compileProxyTarget(p)
 	if err == nil {
 		series := cmp.Or(c.locationStatsSeries[c.locationScope.location], c.locationStatsSeries[nil])
-		c.g.routes.add(series.Key, target.Stats.Name)
+		c.g.recordRoute(series, target.Stats.Name)
 	}
 	return target, err
 }
@@ -54,7 +54,7 @@ func (c *compiler) compileLocationTarget(p *config.ProxyPass) (*proxy.Target, er
 // the active configuration has it, other than for monitoring. The result is read-only.
 func (b *Balancer) RouteUpstreams(key stats.Key) (upstreams []string, isRoute bool) {
 	if g := b.currentGen.Load(); g != nil {
-		upstreams, isRoute = g.routes[key]
+		upstreams, isRoute = g.routes[g.statsSeries[key]]
 	}
 	return upstreams, isRoute
 }

@@ -69,7 +69,7 @@ func (c *compiler) compileStreamServer(conf *config.Server) (*stream.Server, err
 	own := &config.Location{Pos: conf.Pos, Settings: conf.Clone()}
 	own.ProxySettings.IgnoreClientAbort = true // do not watch the client for a disconnect
 	s.DefaultLocation = &site.Location{Conf: own, Generation: c.g.Generation, Stats: c.serverSeries("stream", conf)}
-	c.g.routes.add(s.DefaultLocation.Stats.Key)
+	c.g.recordRoute(s.DefaultLocation.Stats)
 	var err error
 	if s.Script, err = c.compileScript(conf.Rewrite); err != nil {
 		return nil, err
@@ -176,7 +176,9 @@ func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 	if err != nil {
 		return err
 	}
-	c.g.routes.add(s.DefaultLocation.Stats.Key, target.Stats.Name)
+	if s.DefaultLocation != nil { // nil for the health checks of an upstream block
+		c.g.recordRoute(s.DefaultLocation.Stats, target.Stats.Name)
+	}
 	s.ResolveTarget = func(*request.Request) (*connect.UpstreamTarget, int) { return &target.UpstreamTarget, 0 }
 	return nil
 }

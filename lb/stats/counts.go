@@ -124,6 +124,9 @@ func (s *seriesCounts) include(bucket int) {
 }
 
 func (s *seriesCounts) expand() (c Counts) {
+	if s == nil {
+		return c
+	}
 	c.Classes = s.classes
 	c.Received = s.received
 	c.Sent = s.sent

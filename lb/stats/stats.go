@@ -64,8 +64,16 @@ type Series struct {
 	nameHash       uint64
 
 	mu                 sync.Mutex
-	counts             seriesCounts   // what the shards have flushed so far
+	counts             *seriesCounts  // what the shards have flushed so far; nil until the series has had traffic
 	countsAtLastExport *CompactCounts // the part of counts that the other process of a binary upgrade already has, or nil
+}
+
+// allocatedCounts returns s.counts, which it allocates if necessary. s.mu must be held.
+func (s *Series) allocatedCounts() *seriesCounts {
+	if s.counts == nil {
+		s.counts = new(seriesCounts)
+	}
+	return s.counts
 }
 
 const (
@@ -93,7 +101,7 @@ type seriesCacheSlot struct {
 func (s *seriesCacheSlot) flush() {
 	if to := s.series; to != nil {
 		to.mu.Lock()
-		addCounts(&to.counts, &s.counters, s.latency[:])
+		addCounts(to.allocatedCounts(), &s.counters, s.latency[:])
 		to.mu.Unlock()
 		*s = seriesCacheSlot{}
 	}
@@ -269,7 +277,7 @@ func (s *Series) Import(compact *CompactCounts, shared bool) {
 	added := counters{classes: c.Classes, received: c.Received, sent: c.Sent, failedAttempts: c.FailedAttempts, latencySumMicros: c.LatencySumMicros}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	addCounts(&s.counts, &added, c.Latency[:])
+	addCounts(s.allocatedCounts(), &added, c.Latency[:])
 	if !shared {
 		return
 	}
