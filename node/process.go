@@ -12,12 +12,13 @@ import (
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
-// maxProcsOnSmallHosts caps GOMAXPROCS unless the host has more CPUs. Each processor costs memory, threads and sockets.
+// maxProcsOnSmallHosts caps worker_processes unless the host has more CPUs. Each processor costs memory, threads and sockets.
 const maxProcsOnSmallHosts = 64
 
 // setMaxProcs applies worker_processes. With auto, the default, the GOMAXPROCS variable decides, or else the runtime,
 // which tracks the CPU count and the cgroup quota.
 func setMaxProcs(n int) {
+	n = min(n, max(runtime.NumCPU(), maxProcsOnSmallHosts))
 	if n <= 0 {
 		n, _ = strconv.Atoi(os.Getenv("GOMAXPROCS")) // parse $GOMAXPROCS here because SetDefaultGOMAXPROCS ignores it; like the runtime, ignore an invalid value
 	}
@@ -25,7 +26,6 @@ func setMaxProcs(n int) {
 		runtime.SetDefaultGOMAXPROCS()
 		return
 	}
-	n = min(n, max(runtime.NumCPU(), maxProcsOnSmallHosts))
 	if n != runtime.GOMAXPROCS(0) {
 		runtime.GOMAXPROCS(n)
 	}
