@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/weir-lb/weir/internal/ascii"
 )
@@ -26,7 +27,7 @@ func (r directiveSpec) withSecret(find secretFinder) directiveSpec {
 
 // indexSecretFinders returns the finders of all directives. They apply in every context, since an included file is also
 // shown on its own, and a misplaced directive is no less secret.
-func indexSecretFinders() secretFinders {
+var indexSecretFinders = sync.OnceValue(func() secretFinders {
 	finders := secretFinders{}
 	for _, spec := range allSpecs() {
 		if spec.secret != nil {
@@ -35,7 +36,7 @@ func indexSecretFinders() secretFinders {
 		maps.Copy(finders, spec.secretsInBlock)
 	}
 	return finders
-}
+})
 
 // find returns the secret in args[i] of the named directive, or "".
 func (f secretFinders) find(name string, args []string, i int) string {
