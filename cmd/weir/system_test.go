@@ -143,7 +143,9 @@ func TestTransparentWithUser(t *testing.T) {
 	s = newInstance(t)
 	s.write("one", "user nobody;", "")
 	s.start().write("one", "user nobody;", server)
-	s.signal("reload")
+	if stderr, code := s.weir("-s", "reload"); code != 0 || !strings.Contains(stderr, `"proxy_bind" requires a restart`) {
+		t.Errorf("-s reload: exit code %d, stderr: %s", code, stderr)
+	}
 	s.waitForLog("this process has dropped CAP_NET_RAW")
 }
 

@@ -8,11 +8,12 @@ import (
 	"github.com/weir-lb/weir/lb/stats"
 )
 
-// Sample holds the error count and latency histogram of the stable or the canary upstream of a release.
+// Sample holds the error count and latency histogram of the stable or the canary upstream of a release. Its JSON form is that of
+// CompactSample; the tags name the same fields in the OpenAPI document.
 type Sample struct {
-	Errors uint64
+	Errors uint64 `json:"errors"`
 	// Latency has only successful requests, so that an upstream that fails quickly does not look fast.
-	Latency stats.Histogram
+	Latency stats.Histogram `json:"latency"`
 }
 
 // Add adds o to s.

@@ -32,7 +32,7 @@ func loadConfig(issuer string, files map[string]string) (*Config, error) {
 		if text, ok := files[name]; ok {
 			return []byte(text), nil
 		}
-		return nil, os.ErrNotExist
+		return nil, &os.PathError{Op: "open", Path: name, Err: os.ErrNotExist}
 	}
 	cfg, err := config.Load(config.Options{ReadFile: read})
 	if err != nil {
