@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
@@ -172,7 +173,7 @@ func queryAllNodes[T any](ctx context.Context, a *admin.Service, path string, f 
 	ctx, cancel := context.WithTimeout(ctx, nodeQueryTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var wg sync.WaitGroup
+	var wg task.Group
 	for _, n := range a.Members() {
 		if !n.Alive {
 			continue

@@ -50,6 +50,7 @@ type endpointSliceEvent struct {
 func (scope registryScope) startKubernetesNamespace(ctx context.Context) *kubernetesNamespace {
 	n := &kubernetesNamespace{registryScope: scope, started: newSignal()}
 	go func() {
+		defer n.tasks.Recover(registryTask)
 		if n.started.wait(ctx) {
 			n.retryWatch(ctx, n.follow, n.setError)
 		}

@@ -17,6 +17,7 @@ import (
 // openLogs creates the set of access logs for an http or stream block.
 func (c *compiler) openLogs(h *config.HTTP) *accesslog.LogSet {
 	o := accesslog.Options{Outputs: c.b.options.Logs, Variables: c.varTable, Formats: h.LogFormats, ErrorLog: c.b.options.Log, BaseDir: c.g.conf.Prefix}
+	o.Tasks = c.b.options.Tasks
 	o.IncludeTraceIDs = h.OTel.Exporter != nil
 	if c.block != config.InStream { // stream (TCP/UDP) sessions have no document root
 		o.DocumentRootExists = documentRootExists

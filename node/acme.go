@@ -20,6 +20,7 @@ func (n *Node) setUpACME(plane *dataPlane) {
 	responder := acme.NewResponder(n.cluster.Store())
 	manager := acme.NewManager(acme.Options{
 		Store: n.cluster.Store(), Responder: responder, Peers: acmePeers{n.cluster}, Log: n.logger.errorLogger(), UserAgent: "weir/" + n.opts.Version,
+		Tasks:           n.tasks,
 		ClientPortsOpen: func() bool { return plane.Readiness() != lb.Starting },
 	})
 	plane.acme.manager, plane.acme.responder = manager, responder

@@ -50,7 +50,7 @@ func newBufferedSink(f *errorlog.File, o bufferOptions, report *errorReporter) (
 		}
 	}
 	if o.flushInterval > 0 {
-		b.flushTimer = time.AfterFunc(math.MaxInt64, b.Flush) // the maximum delay keeps the timer from firing before b.flushTimer is assigned
+		b.flushTimer = time.AfterFunc(math.MaxInt64, b.flushOnTimer) // the maximum delay keeps the timer from firing before b.flushTimer is assigned
 		b.flushTimer.Stop()
 	}
 	f.AddFlusher(b)
@@ -73,6 +73,8 @@ func (b *bufferedSink) write(line []byte) {
 	}
 	b.mu.Unlock()
 }
+
+func (b *bufferedSink) flushOnTimer() { b.errReporter.tasks.Do("access log flush", b.Flush) }
 
 // Flush writes the buffered lines.
 func (b *bufferedSink) Flush() {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -18,6 +19,7 @@ type Options struct {
 	Variables       variable.Namespace  // variables available to formats
 	Formats         []*config.LogFormat
 	ErrorLog        *errorlog.Logger // receives write errors; may be nil
+	Tasks           *task.Supervisor // may be nil
 	BaseDir         string           // base directory for relative log paths that contain variables
 	IncludeTraceIDs bool             // the weir_json log format includes the OpenTelemetry IDs
 	// DocumentRootExists reports whether the request's document root exists. Files with variables in their path are written
@@ -124,7 +126,7 @@ func (s *LogSet) fileSink(a *config.AccessLog, path string) (sink, error) {
 	if err != nil {
 		return nil, errorWithConfigPos(a.Pos, err)
 	}
-	buffer, err := newBufferedSink(f, cmp.Or(b, bufferOptions{size: maxBatchBytes}), &errorReporter{log: s.opts.ErrorLog})
+	buffer, err := newBufferedSink(f, cmp.Or(b, bufferOptions{size: maxBatchBytes}), &errorReporter{log: s.opts.ErrorLog, tasks: s.opts.Tasks})
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}

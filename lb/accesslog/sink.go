@@ -3,6 +3,7 @@ package accesslog
 import (
 	"io"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
@@ -28,7 +29,8 @@ func (d *directSink) close() error { return d.out.Close() }
 
 // errorReporter logs a sink's write errors, at most once a minute.
 type errorReporter struct {
-	log *errorlog.Logger
+	log   *errorlog.Logger
+	tasks *task.Supervisor // receives the panics of timed flushes
 
 	limiter errorlog.WriteErrorLimiter
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/certs"
 	"github.com/weir-lb/weir/node/store"
@@ -35,6 +36,7 @@ type Options struct {
 	ClientPortsOpen func() bool // reports whether this node accepts clients
 	Log             *errorlog.Logger
 	UserAgent       string
+	Tasks           *task.Supervisor // may be nil
 }
 
 // Manager orders and renews the configured certificates while its node is the Raft leader.
@@ -153,7 +155,7 @@ func (s *scheduler) startDueJobs(ctx context.Context, cfg *Config, now time.Time
 	}
 	if now.After(s.nextCleanupTime) {
 		s.nextCleanupTime = now.Add(certificateCleanupInterval)
-		s.jobs.Go(func() { s.deleteObsoleteCertificates(ctx, cfg, now) })
+		s.jobs.Go(func() { s.opts.Tasks.Do("certificate cleanup", func() { s.deleteObsoleteCertificates(ctx, cfg, now) }) })
 	}
 }
 
@@ -166,8 +168,9 @@ func (s *scheduler) startJob(ctx context.Context, conf *config.ACMECertificate, 
 	j := &certificateJob{manager: s.Manager, store: s.opts.Store, conf: conf, issuer: is}
 	s.jobs.Go(func() {
 		defer cancel()
+		err := s.opts.Tasks.Run("certificate order", func() error { return j.run(jobCtx) })
 		select {
-		case s.jobResults <- jobResult{j, j.run(jobCtx)}:
+		case s.jobResults <- jobResult{j, err}:
 		case <-ctx.Done():
 		}
 	})

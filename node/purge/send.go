@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/task"
 	cachestore "github.com/weir-lb/weir/lb/cache/store"
 	"github.com/weir-lb/weir/lb/errorlog"
 )
@@ -75,7 +75,7 @@ func (s *Service) send(ctx context.Context, list []Purge) map[string]error {
 	for _, b := range splitIntoBatches(list, s.opts.SelfID) {
 		body, _ := json.Marshal(b) // cannot fail: a batch has only strings and bytes
 		errs := make([]error, len(peers))
-		var calls sync.WaitGroup
+		var calls task.Group
 		for i, id := range peers {
 			if errs[i] = failed[id]; errs[i] == nil { // skip a node that failed on an earlier batch, so that a hung node costs only one timeout
 				calls.Go(func() { errs[i] = s.callNode(ctx, id, body) })
@@ -109,7 +109,7 @@ func (s *Service) resendOutbox(ctx context.Context) {
 	s.mu.Lock()
 	pending := slices.Clone(s.persistentState.Outbox)
 	s.mu.Unlock()
-	var calls sync.WaitGroup
+	var calls task.Group
 	for _, id := range s.opts.OtherNodeIDs() {
 		calls.Go(func() {
 			sent := map[string]bool{}

@@ -23,11 +23,16 @@ func (w *backgroundTasks) init() {
 func (w *backgroundTasks) start(z *Zone) {
 	w.once.Do(func() {
 		z.loadPurgeLog()
-		w.wg.Go(z.runLoader)
-		w.wg.Go(z.runManager)
-		w.wg.Go(z.runDeletedFileCheck)
+		z.startTask("cache loader", z.runLoader)
+		z.startTask("cache manager", z.runManager)
+		z.startTask("check for deleted cache files", z.runDeletedFileCheck)
 	})
 	z.wakeManager()
+}
+
+// startTask runs loop in a goroutine that shutdown waits for, and restarts it after a panic.
+func (z *Zone) startTask(name string, loop func()) {
+	z.background.wg.Go(func() { z.conf.Load().Tasks.Loop(z.background.stop, name, loop) })
 }
 
 // shutdown stops the background goroutines and closes all open entries.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/errorlog"
 )
 
@@ -27,6 +28,7 @@ type Options struct {
 	LoaderLimits  BatchLimits // throttles indexing of existing files
 	PurgerLimits  BatchLimits // throttles the scan after a prefix purge
 	Log           *errorlog.Logger
+	Tasks         *task.Supervisor // may be nil
 }
 
 // BatchLimits throttles background work. A batch ends after Files files or when Threshold has elapsed, and the next

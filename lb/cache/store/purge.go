@@ -242,7 +242,7 @@ func (z *Zone) startPurger() {
 	default:
 	}
 	z.prefixPurges.purgerRunning = true
-	z.background.wg.Go(z.runPurger)
+	z.startTask("cache purger", z.runPurger)
 }
 
 // purgeRetryInterval is the delay before repeating a scan for purged cache files that could not handle every file.
