@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/measured"
@@ -15,7 +16,10 @@ import (
 )
 
 // TestIndexMemory does not run in parallel, since it measures the process's memory.
-func TestIndexMemory(t *testing.T) {
+// The fake clock stands still, so the check for deleted files does not drop the records, which have no files.
+func TestIndexMemory(t *testing.T) { synctest.Test(t, testIndexMemory) }
+
+func testIndexMemory(t *testing.T) {
 	const keys, most = 100_000, 20 << 20
 	z := newTestZone(t, Options{KeysZoneSize: 2 * keys * zoneBytesPerKey})
 	before := heapSize()
