@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -91,6 +92,13 @@ func (s *applicationServers) newTrial(number uint64) trial {
 	socket := sockets[number%uint64(len(sockets))]
 	t := newOddHeaderTrial(socket.protocol, "unix:"+filepath.Join(s.dir, socket.name),
 		socket.protocol+"_param SCRIPT_FILENAME "+s.dir+"/respond.php;")
+	if socket.protocol == "uwsgi" {
+		// uWSGI sends an HTTP status line. After one, weir tolerates a space in a header name, as it does with proxy_pass.
+		t.requests = slices.DeleteFunc(t.requests, func(q *request) bool {
+			name, _, hasColon := strings.Cut(q.response.odd, ":")
+			return hasColon && strings.Contains(name, " ")
+		})
+	}
 	r := rand.New(rand.NewPCG(number, 4))
 	for range 30 {
 		t.requests = append(t.requests, newRequest(r))
