@@ -77,6 +77,23 @@ func (c *consulServer) put(path string, body registry.Object) (created struct{ I
 	return created
 }
 
+// awaitResponse waits until the response to a GET request contains want.
+func (c *consulServer) awaitResponse(path, want string) {
+	c.t.Helper()
+	err := c.AwaitReady(c.t.Context(), testTimeout, func() error {
+		resp, err := (&http.Client{Timeout: testTimeout}).Get(c.url + path)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		text, _ := io.ReadAll(resp.Body)
+		return containsAll(string(text), want)
+	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
 func (c *consulServer) register(host string, port uint16) {
 	c.put("/v1/catalog/register", registry.Object{"Node": "apps", "Address": host, "Service": registry.Object{"Service": "web", "Port": port}})
 }
@@ -106,16 +123,9 @@ func TestRealConsulWithoutACLs(t *testing.T) {
 	c.register("127.0.0.1", e[0].Addr.Port())
 	w.awaitBackends(2, "127.0.0.1")
 
+	c.awaitResponse("/v1/health/service/web?stale", `"Service":"web"`) // a follower learns of a commit after the leader
 	other.Stop(syscall.SIGKILL, testTimeout)
-	w.await(func() error {
-		resp, err := w.http.Get(c.url + "/v1/status/leader")
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		leader, _ := io.ReadAll(resp.Body)
-		return containsAll(string(leader), `""`)
-	})
+	c.awaitResponse("/v1/status/leader", `""`)
 	late := c.startWeir("", e[1])
 	late.awaitBackends(2, "127.0.0.1")
 	late.awaitLog("the instances are from a stale read")
