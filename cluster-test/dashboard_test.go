@@ -201,7 +201,10 @@ func (d *dashboardTest) checkOverview() {
 
 func (d *dashboardTest) checkRoutes() {
 	d.visit("routes", []string{"Routes"}, func(w window) {
-		w.awaitTexts("#virtual-servers td.name", "shop.example"+strings.TrimPrefix(d.nodes[0].addr, "127.0.0.1")) // not the dashboard's own requests
+		w.awaitTrue("document.querySelectorAll('#virtual-servers td.name').length === 3") // each node's, but not the dashboard's own
+		busy := "shop.example" + strings.TrimPrefix(d.nodes[0].addr, "127.0.0.1")
+		w.fill("[type=search]", busy)
+		w.awaitTexts("#virtual-servers td.name", busy)
 		w.awaitPositive("#locations [data-label=Rate]")
 		w.awaitPositive("#locations [data-label=p95]")
 		w.awaitPositive("#zones [data-label=Total]")
@@ -211,7 +214,7 @@ func (d *dashboardTest) checkRoutes() {
 	d.checkSorting()
 	d.desktop.awaitTexts("#locations [data-label=Upstream]", "app,app,app,discovered")
 	d.desktop.fill("[type=search]", "/API/")
-	d.desktop.awaitTexts("#locations td.name", "/api/")
+	d.desktop.awaitTexts("#locations td.name", "/api/,/api/,/api/")
 	d.visit("route", []string{"Routes", "/api/"}, func(w window) { w.awaitPositive(".chart dd") })
 }
 

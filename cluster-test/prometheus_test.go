@@ -182,11 +182,15 @@ func TestPrometheusDuringOutage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.upstream = fmt.Sprintf(`upstream app { server %[1]s; health_check interval=200ms; } upstream good { zone good 64k; server %[2]s; }
+	c.upstream = fmt.Sprintf(`upstream app { zone app 64k; server %[1]s; health_check interval=200ms; } upstream good { zone good 64k; server %[2]s; }
 		upstream next { server %[2]s; } proxy_cache_path cache keys_zone=pages:1m max_size=1m; limit_req_zone $uri zone=all:1m rate=9999r/s;`,
 		backend.addr, startFailingBackend(t, "good", new(atomic.Int64)))
+	c.upstream += "server { include @local/tls.conf; ssl_certificate shop.crt; ssl_certificate_key shop.key; }"
+	for _, n := range c.nodes {
+		writeTree(t, n.path("local"), map[string]string{"tls.conf": "listen " + freeAddress(t) + " ssl;"})
+	}
 	first := c.nodes[0]
-	c.mustApply(first, "--now", c.site("monitored", `status_zone shop; ssl_certificate shop.crt; ssl_certificate_key shop.key;
+	c.mustApply(first, "--now", c.site("monitored", `status_zone shop;
 		location = /metrics { metrics; } location /good { proxy_pass http://good; proxy_cache pages; limit_req zone=all burst=99 nodelay; }`))
 	first.awaitOutput("running, step 1", "release", "start", "good", "--to", "next", "--request", strings.Repeat("1", 32))
 	p.await("without traffic", "", func(v monitoringView) error {

@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -99,8 +100,11 @@ func (c *crashHarness) pruneRejected(t *testing.T, conf *block) string {
 		}
 		before := len(removed)
 		for _, m := range regexp.MustCompile(`(?m)\[emerg\] .* in \S*/proxy\.conf:(\d+)`).FindAllSubmatch(out, -1) {
-			if line, _ := strconv.Atoi(string(m[1])); !owners[line-1].fixed {
-				removed[owners[line-1]] = true
+			line, _ := strconv.Atoi(string(m[1]))
+			// Some errors, such as that of a server's weight, are reported at the enclosing block.
+			candidates := append([]*block{owners[line-1]}, owners[line-1].children...)
+			if i := slices.IndexFunc(candidates, func(b *block) bool { return !b.fixed && !removed[b] }); i >= 0 {
+				removed[candidates[i]] = true
 			}
 		}
 		if len(removed) == before {

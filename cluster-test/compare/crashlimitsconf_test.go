@@ -28,7 +28,7 @@ func extremeSamples() map[string][]string {
 		"resolver":   {"REFUSING valid=%D"}, "otel_exporter": {"{ endpoint REFUSING; interval %D; batch_size %N; batch_count %N; }"},
 		// These must agree with each other, so they come together.
 		"proxy_buffers": {}, "proxy_max_temp_file_size": {}, "proxy_buffer_size": {
-			"100000m; proxy_buffers 4 100000m; proxy_max_temp_file_size 0", "4k; proxy_buffers %L 4k; proxy_max_temp_file_size %L",
+			"100000m; proxy_buffers 4 100000m; proxy_max_temp_file_size 0", "4k; proxy_buffers 2147483647 4k; proxy_max_temp_file_size %L",
 		},
 		"keepalive": {"%N"}, "queue": {"%N timeout=%D"}, "retry_budget": {"20% min=%N"}, "prefer_locality": {"min_servers=%N"},
 		"outlier_detection": {"min_requests=%N", "time=%D max_time=%D", "slow_start=%D"},
