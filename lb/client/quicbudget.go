@@ -16,7 +16,7 @@ const (
 	QUICConnMemory    = 128 << 10
 	quicRequestMemory = 32 << 10
 
-	shedQUICAtOneInNFree = 8 // shedding starts when an eighth of the budget is left, so that new clients need not wait
+	quicReserveDivisor = 8 // the last eighth of the budget is for new clients, so that they need not wait for shedding
 )
 
 // quicBudget is the estimated memory of all QUIC connections and its limit, in bytes.
@@ -34,26 +34,31 @@ func (s *ConnSet) SetQUICBudget(limit int64) { s.quicBudget.limit.Store(limit) }
 // SetLowMemory makes the QUIC budget count as exhausted while the process is short of memory, whatever the estimates say.
 func (s *ConnSet) SetLowMemory(low bool) { s.quicBudget.lowMemory.Store(low) }
 
-// HasQUICCapacity reports whether the budget allows another QUIC connection or request. If it is nearly used up, some idle
-// or slow QUIC connections are closed.
-func (s *ConnSet) HasQUICCapacity() bool {
+// HasQUICCapacity reports whether the budget allows another QUIC connection or request, with or without its reserve. If only
+// that is left, some idle or slow QUIC connections are closed.
+func (s *ConnSet) HasQUICCapacity(useReserve bool) bool {
 	b := &s.quicBudget
-	limit := b.limit.Load()
 	if b.lowMemory.Load() {
 		s.shedQUIC()
 		return false
 	}
-	if limit > 0 && b.used.Load() >= limit-limit/shedQUICAtOneInNFree {
-		b.reached.Store(true)
-		s.shedQUIC()
+	limit := b.limit.Load()
+	unreserved := limit - limit/quicReserveDivisor
+	if limit == 0 || b.used.Load() < unreserved {
+		return true
 	}
-	return limit == 0 || b.used.Load() < limit
+	b.reached.Store(true)
+	s.shedQUIC()
+	if useReserve {
+		return b.used.Load() < limit
+	}
+	return b.used.Load() < unreserved
 }
 
 // CheckQUICBudget sheds connections as HasQUICCapacity does, and reports whether the budget was nearly used up since the
 // previous call.
 func (s *ConnSet) CheckQUICBudget() (reached bool) {
-	s.HasQUICCapacity()
+	s.HasQUICCapacity(false)
 	return s.quicBudget.reached.Swap(false)
 }
 

@@ -55,7 +55,7 @@ func TestQUICBudgetShedsLongestIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimulatedSet(8 * QUICConnMemory)
 		var all []*fakeQUICConn
-		for s.HasQUICCapacity() && len(all) < 100 {
+		for s.HasQUICCapacity(true) && len(all) < 100 {
 			all = append(all, addQUICConn(s, 0))
 			time.Sleep(5 * time.Millisecond) // simulated
 		}
@@ -64,7 +64,7 @@ func TestQUICBudgetShedsLongestIdle(t *testing.T) {
 		}
 		for range 10 {
 			time.Sleep(time.Second) // simulated
-			s.HasQUICCapacity()
+			s.HasQUICCapacity(true)
 		}
 		for i, c := range all {
 			if (c.closed == "gracefully") != (i < 2) {
@@ -83,7 +83,7 @@ func TestLowMemoryHoldsBackQUIC(t *testing.T) {
 	s := NewSet(nil, nil)
 	for _, low := range []bool{true, false} {
 		s.SetLowMemory(low)
-		if s.HasQUICCapacity() == low {
+		if s.HasQUICCapacity(true) == low {
 			t.Errorf("low memory is %v, and so is the capacity", low)
 		}
 	}
@@ -95,7 +95,7 @@ func TestShedsSlowestClient(t *testing.T) {
 	for name, shed := range map[string]func(*ConnSet){
 		"descriptors": func(s *ConnSet) { s.Shed() },
 		"memory":      func(s *ConnSet) { s.ShedForMemory() },
-		"QUIC budget": func(s *ConnSet) { s.HasQUICCapacity() },
+		"QUIC budget": func(s *ConnSet) { s.HasQUICCapacity(true) },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSimulatedSet(QUICConnMemory)
@@ -134,4 +134,16 @@ func TestShedForMemoryClosesMostUnreadData(t *testing.T) {
 			t.Error("a connection with little unread data was closed")
 		}
 	})
+}
+
+func TestQUICBudgetKeepsReserve(t *testing.T) {
+	t.Parallel()
+	s := NewSet(nil, nil)
+	s.SetQUICBudget(8 * quicRequestMemory)
+	for range 7 {
+		s.BeginQUICRequest()
+	}
+	if s.HasQUICCapacity(false) || !s.HasQUICCapacity(true) {
+		t.Error("the last eighth is not reserved")
+	}
 }

@@ -77,7 +77,7 @@ func (m *http3Conn) Policy() http3.ClosePolicy {
 }
 
 // HasCapacity implements http3.Handler. WaitMeter is promoted from wire.Socket.
-func (m *http3Conn) HasCapacity() bool { return m.front.clients.HasQUICCapacity() }
+func (m *http3Conn) HasCapacity() bool { return m.front.clients.HasQUICCapacity(false) }
 
 // NewStream implements http3.Handler.
 func (m *http3Conn) NewStream(early bool) *http3.Stream {

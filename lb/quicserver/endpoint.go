@@ -123,15 +123,18 @@ func (e *endpoint) admitConn(ctx context.Context, client *quic.ClientInfo) (cont
 	if e.key.settings == (Settings{}) || e.key.socket.refusesNewConns() {
 		return nil, errRefused
 	}
-	handshakeDone := e.server.handshakes.acquire(client.RemoteAddr.(*net.UDPAddr))
+	remote := client.RemoteAddr.(*net.UDPAddr)
+	handshakeDone := e.server.handshakes.acquire(remote)
 	if handshakeDone == nil {
 		return nil, errRefused
 	}
 	e.numConns.Add(1)
+	e.server.clients.add(remote.AddrPort().Addr(), 1)
 	context.AfterFunc(ctx, func() {
 		defer e.server.options.Tasks.Recover("QUIC handshake")
 		handshakeDone()
 		e.numConns.Add(-1)
+		e.server.clients.add(remote.AddrPort().Addr(), -1)
 	})
 	return e.server.options.ConnContext(context.WithValue(ctx, handshakeDoneKey{}, handshakeDone), e.key.listener), nil
 }

@@ -56,8 +56,7 @@ func (h *handshakeLimiter) count() int {
 
 // acquire counts a handshake until the first call of release. It returns nil if a limit has been reached.
 func (h *handshakeLimiter) acquire(remote *net.UDPAddr) (release func()) {
-	addr := remote.AddrPort().Addr().Unmap()
-	client, _ := addr.Prefix(min(addr.BitLen(), 64)) // cannot fail: the prefix length fits the address
+	client := clientNetwork(remote.AddrPort().Addr())
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.total >= maxHandshakes>>h.limitShift || h.byClient[client] >= maxHandshakesPerClient>>h.limitShift {

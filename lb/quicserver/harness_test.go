@@ -38,6 +38,8 @@ type testProcess struct {
 	set      *listen.SocketSet
 	settings atomic.Pointer[Settings]
 	log      lockedBuffer
+
+	onlyReserveLeft atomic.Bool
 }
 
 type lockedBuffer struct {
@@ -71,7 +73,7 @@ func newTestProcess(t *testing.T, name string) *testProcess {
 			}
 			return s
 		},
-		HasCapacity: func() bool { return true },
+		HasCapacity: func(useReserve bool) bool { return useReserve || !p.onlyReserveLeft.Load() },
 		ConnContext: func(ctx context.Context, _ *listen.Socket) context.Context { return ctx },
 		Accept:      func(c *quic.Conn) { go p.echo(c) },
 	})

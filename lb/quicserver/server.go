@@ -27,8 +27,9 @@ type Options struct {
 	// Settings returns the settings for new connections to a local address. The zero value refuses them.
 	Settings func(socket *listen.Socket, local netip.AddrPort) Settings
 	// HasCapacity reports whether there is memory for another connection. If not, its first packets are dropped. The client
-	// repeats them, as with a full TCP backlog.
-	HasCapacity func() bool
+	// repeats them, as with a full TCP backlog. useReserve is set for a client with few connections, so that one with many
+	// cannot lock it out.
+	HasCapacity func(useReserve bool) bool
 	// ConnContext returns the context of a new connection.
 	ConnContext func(context.Context, *listen.Socket) context.Context
 	// Accept receives each connection, usually before its handshake is complete. It must not block.
@@ -41,6 +42,7 @@ type Server struct {
 	id                  processID
 	hostID              func() string
 	handshakes          handshakeLimiter
+	clients             clientCounter
 	processLiveness     processLivenessChecker
 	smallBufferWarnOnce sync.Once // ensures that the warning about small socket buffers is logged only once
 
@@ -251,7 +253,7 @@ func (s *Server) settingsFor(k *socket, p *packet) (*listen.Socket, Settings, []
 
 // endpointForNewConn returns the endpoint for a packet that may start a connection, or nil to drop the packet.
 func (s *Server) endpointForNewConn(k *socket, p *packet) *endpoint {
-	if !s.options.HasCapacity() {
+	if !s.options.HasCapacity(s.clients.mayUseReserve(p.remote.Addr())) {
 		return nil
 	}
 	listener, settings, secrets := s.settingsFor(k, p)

@@ -5,9 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
+	"maps"
 	"math"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -361,5 +363,30 @@ func TestHandshakeFitsSmallestPath(t *testing.T) {
 	addr, client := loopback.FreeAddr(t), newTestClient(t)
 	newTestProcess(t, "a").listen(addr)
 	client.maxDatagramSize.Store(1200)
+	client.dial(addr, "a")
+}
+
+// When little capacity is left, a client with many connections waits until it has closed one.
+func TestReserveIsForClientsWithFewConns(t *testing.T) {
+	t.Parallel()
+	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	p := newTestProcess(t, "a").listen(addr)
+	var last *quic.Conn
+	for range maxReserveConnsPerClient {
+		conn, err := client.tryDial(addr)
+		must(t, err)
+		last = conn
+	}
+	p.onlyReserveLeft.Store(true)
+	p.mu.RLock()
+	k := slices.Collect(maps.Values(p.sockets))[0]
+	p.mu.RUnlock()
+	admits := func(remote string) bool {
+		return p.endpointForNewConn(k, &packet{remote: netip.MustParseAddrPort(remote), local: addr.Addr()}) != nil
+	}
+	if admits("127.0.0.1:1") || !admits("127.0.0.2:1") {
+		t.Error("the reserve is not kept for the other client")
+	}
+	must(t, last.CloseWithError(0, ""))
 	client.dial(addr, "a")
 }
