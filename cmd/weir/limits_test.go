@@ -22,6 +22,7 @@ func TestLimits(t *testing.T) {
 		{"worker_processes 3; worker_rlimit_nofile 777;", 3, 3 * 777},
 		{"worker_rlimit_nofile 777; worker_processes auto;", 0, runtime.NumCPU() * 777},
 		{"worker_rlimit_nofile 777;", 0, 777},
+		{"worker_rlimit_nofile 1;", 0, 128},
 		{"worker_processes 4; worker_rlimit_nofile 4000;", 4, 4 * 4000},
 	} {
 		s := newInstance(t)

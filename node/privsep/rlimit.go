@@ -21,8 +21,14 @@ func totalOpenFileLimit(m *config.Main) int64 {
 	if perWorker > limit/workers {
 		return max(perWorker, limit)
 	}
-	return perWorker * workers
+	if perWorker == 0 {
+		return 0
+	}
+	return max(perWorker*workers, minOpenFileLimit)
 }
+
+// minOpenFileLimit keeps a tiny worker_rlimit_nofile from blocking the control socket, and so the way to correct it.
+const minOpenFileLimit = 128
 
 // setFileLimit sets the descriptor limit to n, or to the hard limit if that is denied. By default the Go runtime has
 // already raised it to the hard limit. The hard limit is never lowered, so that a later reload can raise the limit
