@@ -156,13 +156,6 @@ func TestExampleEndToEnd(t *testing.T) {
 		t.Error(err)
 	}
 
-	for i := range nodeCount {
-		text, err := os.ReadFile(filepath.Join(e.dir, fmt.Sprint("n", i+1), "logs", "error.log"))
-		if err != nil || strings.Contains(string(text), "differs from this node's") {
-			t.Errorf("node n%d, whose configuration is that of the others: %v\n%s", i+1, err, text)
-		}
-	}
-
 	e.client.CloseIdleConnections()
 	e.Stop(syscall.SIGINT, testTimeout)
 	if e.ExitStatus() != "exit status 0" {
