@@ -96,14 +96,19 @@ func TestLoopThroughSeveralListenersEnds(t *testing.T) {
 // The connection limit ends the test even if loops are not detected.
 func TestLoopThroughHTTPAndStreamEnds(t *testing.T) {
 	t.Parallel()
-	b := lbtest.New(t)
-	reload(t, b, streamConf(`server { listen unix:%[1]s/stream; proxy_pass unix:%[1]s/http; }`, b.Dir)+`
-		http {
-			limit_conn_zone all zone=z:64k; limit_conn z 50;
-			server { listen 127.0.0.1:8080; listen unix:`+b.Dir+`/http; location / { proxy_pass http://unix:`+b.Dir+`/stream; } }
-		}`)
-	b.Get(frontAddr, "/")
-	b.Errors.Await(t, "proxy loop")
+	for name, pass := range map[string]string{"HTTP/1": "proxy_pass http://", "gRPC": "grpc_pass "} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := lbtest.New(t)
+			reload(t, b, streamConf(`server { listen unix:%[1]s/stream; proxy_pass unix:%[1]s/http; }`, b.Dir)+`
+				http {
+					limit_conn_zone all zone=z:64k; limit_conn z 50; http2 on; http2_max_concurrent_streams 2;
+					server { listen 127.0.0.1:8080; listen unix:`+b.Dir+`/http; location / { `+pass+`unix:`+b.Dir+`/stream; } }
+				}`)
+			b.Get(frontAddr, "/")
+			b.Errors.Await(t, "proxy loop")
+		})
+	}
 }
 
 // A session may return to a listener if it is routed elsewhere the second time.

@@ -32,6 +32,7 @@ type conn struct {
 	responseTruncated bool                  // the last response is incomplete, so the close must not look like its normal end
 	// plainHTTPOnTLSPort is set if plaintext HTTP arrived on a TLS port.
 	plainHTTPOnTLSPort  bool
+	proxyHops           uint8  // how often weir has proxied the connection to its own listeners; see connect.Hop
 	requestCount        uint32 // requests on this connection, including the current one
 	lastWaitStartMillis uint32 // when the connection last began to wait for a request, in milliseconds on the wire.Now clock
 }

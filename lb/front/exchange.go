@@ -45,8 +45,9 @@ func (x *exchange) begin(c *conn, info *client.ConnInfo, g *site.Generation) {
 	x.r.ConnRequestCount, x.r.Start = uint64(c.requestCount), time.Now()
 	x.r.Log = c.listenAddress.DefaultServer.DefaultLocation.Log
 	if c.requestCount == 1 {
-		x.r.ProxyHops = uint8(c.listenAddress.OwnListener.TakeHopCount(info))
+		c.proxyHops = uint8(c.listenAddress.OwnListener.TakeHopCount(info))
 	}
+	x.r.ProxyHops = c.proxyHops
 }
 
 // initState resets x and sets its connection, generation and address.

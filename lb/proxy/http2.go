@@ -16,7 +16,11 @@ func (http2Protocol) acquire(x *upstreamFetch, peer *upstream.Peer, _ bool) *att
 	}
 	ctx := &lazyDialCtx{x: x}
 	defer ctx.stop()
+	x.streamHop.Announce()
 	client, fresh, err := x.Target.IdleConns.ReserveStreamOrDial(ctx.start(), peer, x.connProfile, x.fetcher.ReadTimeout)
+	if !fresh || err != nil {
+		x.streamHop.Cancel()
+	}
 	x.http2Client = client
 	x.connReused = !fresh
 	if err != nil {
