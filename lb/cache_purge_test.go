@@ -153,6 +153,7 @@ func TestPurgeTargets(t *testing.T) {
 			location /assets/ { PASS; proxy_cache a; location /assets/img/ { PASS; proxy_cache b; } location /assets/js/ { PASS; } }
 			location = "/a b" { PASS; proxy_cache a; }
 			location /private/ { deny all; set $k private; PASS; proxy_cache a; proxy_cache_key $k$uri; }
+			location /signed/ { if ($arg_s = "") { return 403; } PASS; proxy_cache a; proxy_cache_key $uri; }
 			location /old/ { rewrite ^/old/(.*) /new/$1; }
 			location /new/ { internal; PASS; proxy_cache a; proxy_cache_key $uri; }
 			location /if/ { proxy_cache b; if ($http_x) { PASS; } }
@@ -163,12 +164,21 @@ func TestPurgeTargets(t *testing.T) {
 			location / { try_files $uri @app; }
 			location @app { PASS; proxy_cache a; }
 			location ~ \.php$ { try_files $uri =404; PASS; proxy_cache b; }
+		}
+		server { listen 127.0.0.1:8080; server_name staff; auth_basic staff; auth_basic_user_file users;
+			location / { try_files $uri @app; }
+			location @app { PASS; proxy_cache a; }
 		} }`, "PASS", "proxy_pass http://127.0.0.1:1"))
 	for target, want := range map[string]string{
-		"site/*":           "a /new/*, a private/private/*, a site/a%20b*, a site/assets/*, b site/assets/img/*, b site/if/*, b site/video/*; 1 skipped",
+		"site/*":           "a /new/*, a /signed/*, a private/private/*, a site/a%20b*, a site/assets/*, b site/assets/img/*, b site/if/*, b site/video/*; 1 skipped",
 		"site/as*":         "a site/assets/*, b site/assets/img/*",
 		"site/assets/js/*": "a site/assets/js/*",
 		"site/private/a*":  "a private/private/a*",
+		"site/private/a":   "a private/private/a",
+		"site/signed/a":    "a /signed/a",
+		"site/if/a":        "b site/if/a",
+		"site/other/a":     "does not reach a cache",
+		"staff/a":          "a staff/a",
 		"site/old/a*":      "a /new/a*",
 		"site/assets/a":    "a site/assets/a",
 		"site/video/a":     "b site/video/abytes=*",
@@ -227,4 +237,20 @@ func TestCGICacheMissWithNotModified(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestPurgeTargetsNeedNoClientCertificate(t *testing.T) {
+	t.Parallel()
+	b := lbtest.New(t)
+	writeTestPKI(t, b)
+	reload(t, b, `events {} http { proxy_cache_path a keys_zone=a:1m;
+		server { listen 127.0.0.1:8443 ssl; ssl_certificate certs/server.crt; ssl_certificate_key certs/server.key;
+			ssl_verify_client on; ssl_client_certificate certs/ca.crt;
+			location / { proxy_pass http://127.0.0.1:1; proxy_cache a; proxy_cache_key $uri; } } }`)
+	for _, path := range []string{"/a", "/a*"} {
+		found, err := b.PurgeTargets(lb.ExplainRequest{URL: "https://" + b.Addr("127.0.0.1:8443") + path})
+		if err != nil || len(found.Keys) != 1 || found.Keys[0].Key != path {
+			t.Errorf("%s: got %v, %v", path, found, err)
+		}
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/front"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
@@ -57,20 +58,23 @@ type purgeSearch struct {
 
 // search adds the key of q's URL, and for a prefix those of the locations below it.
 func (s *purgeSearch) search(q ExplainRequest) error {
-	m, err := s.g.dryRunRequest(&q)
+	m, err := s.dryRunRequest(&q)
 	if err != nil {
 		return err
 	}
 	s.add(&q, s.b.httpServer.Explain(s.g.Generation, m))
-	if !s.isPrefix {
+	locations, selected := s.b.httpServer.DryRunLocations(s.g.Generation, m)
+	if selected == nil {
 		return nil
+	}
+	if !s.isPrefix {
+		return s.searchLocation(q, selected)
 	}
 	u, err := url.Parse(q.URL)
 	if err != nil {
 		return err
 	}
 	prefix, pathIsPrefix := strings.CutSuffix(u.Path, "*") // otherwise the "*" is in the query
-	locations := s.b.httpServer.DryRunLocations(s.g.Generation, m)
 	enclosing := longestPrefixLocation(locations, prefix)
 	for _, loc := range locations {
 		switch {
@@ -90,7 +94,7 @@ func (s *purgeSearch) search(q ExplainRequest) error {
 
 // searchLocation adds the keys that q would have in loc and its if blocks, and wherever it is really routed.
 func (s *purgeSearch) searchLocation(q ExplainRequest, loc *site.Location) error {
-	m, err := s.g.dryRunRequest(&q)
+	m, err := s.dryRunRequest(&q)
 	if err != nil {
 		return err
 	}
@@ -101,6 +105,16 @@ func (s *purgeSearch) searchLocation(q ExplainRequest, loc *site.Location) error
 		}
 	}
 	return nil
+}
+
+// dryRunRequest returns q as the request of an authorized client, because those fill the cache.
+func (s *purgeSearch) dryRunRequest(q *ExplainRequest) (*front.DryRunRequest, error) {
+	m, err := s.g.dryRunRequest(q)
+	if err != nil {
+		return nil, err
+	}
+	m.SkipsAccess = true
+	return m, nil
 }
 
 // add records the cache key that a dry run of q reached, if any.

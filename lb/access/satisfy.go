@@ -32,7 +32,7 @@ func NewSatisfyHandler(conf *config.Settings, checks ...Checker) *SatisfyHandler
 
 // Serve implements request.Handler. Subrequests are allowed because their parent has been.
 func (s *SatisfyHandler) Serve(r *request.Request) request.Action {
-	if r.Parent != nil {
+	if r.Parent != nil || r.SkipsAccess() {
 		return request.Next
 	}
 	denied, added := 0, len(r.Response.AddedHeaders)

@@ -26,6 +26,8 @@ type DryRunRequest struct {
 	TLS        bool
 	SNIName    string // SNI name
 	RawHeader  []byte
+
+	SkipsAccess bool // see request.Explanation
 }
 
 // Explain traces a request through generation g, step by step, up to the peer that it would be sent to.
@@ -37,13 +39,15 @@ func (f *Front) Explain(g *site.Generation, m *DryRunRequest) *request.Explanati
 	return x.r.Explanation
 }
 
-// DryRunLocations returns the locations of the virtual server that a request would reach.
-func (f *Front) DryRunLocations(g *site.Generation, m *DryRunRequest) []*site.Location {
+// DryRunLocations returns the locations of the virtual server that a request would reach, and the one that its path
+// selects. Both are nil if the request is rejected before that.
+func (f *Front) DryRunLocations(g *site.Generation, m *DryRunRequest) (all []*site.Location, selected *site.Location) {
 	x, ok := f.beginDryRun(g, m)
 	if !ok || x.selectServer() != request.Next {
-		return nil
+		return nil, nil
 	}
-	return x.srv.Locations.All()
+	match, _ := x.findLocation()
+	return x.srv.Locations.All(), match.Value
 }
 
 // ExplainContent is like Explain, but assumes that the request reaches loc and is served by content, which is loc or
@@ -74,7 +78,7 @@ func (f *Front) beginDryRun(g *site.Generation, m *DryRunRequest) (x *dryRunExch
 	}
 	x.begin(c, &c.ConnInfo, g)
 	r := &x.r
-	r.Explanation = &request.Explanation{}
+	r.Explanation = &request.Explanation{SkipsAccess: m.SkipsAccess}
 	r.Out = x
 	r.Explainf("address: %s", m.ListenName)
 	if _, bad := m.Address.ParseRequest(r, m.RawHeader); bad != nil {

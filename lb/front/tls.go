@@ -107,7 +107,7 @@ func (x *exchange) checkTLS() int {
 		return statusTooEarly
 	}
 	info, ok := x.r.Conn.TLS.(*cert.ConnInfo)
-	if !ok || !x.srv.VerifiesClients() {
+	if !ok || !x.srv.VerifiesClients() || r.SkipsAccess() {
 		return 0
 	}
 	v := info.ClientVerification
