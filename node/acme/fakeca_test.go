@@ -45,6 +45,8 @@ type caFaults struct {
 	intercept func(w http.ResponseWriter, r *caRequest) bool
 	// stall is a resource whose requests get no response.
 	stall string
+	// hangingChallenge is a challenge type that is validated within its request, and times out, as in step-ca.
+	hangingChallenge string
 	// validate returns the outcome of a validation, or nil for the regular one.
 	validate func(name, challengeType string) *validationResult
 	// neverIssue leaves orders "processing", also after the fault has ended.
@@ -66,6 +68,10 @@ type fakeOrder struct {
 type fakeAuthorization struct {
 	acme.Authorization
 	id int
+}
+
+func (a *fakeAuthorization) challenge(challengeType string) *acme.Challenge {
+	return &a.Challenges[slices.IndexFunc(a.Challenges, func(c acme.Challenge) bool { return c.Type == challengeType })]
 }
 
 // caRequest is a request for /PREFIX/RESOURCE/ID/DETAIL.
@@ -149,6 +155,12 @@ func (ca *fakeCA) RoundTrip(r *http.Request) (*http.Response, error) {
 		switch {
 		case ca.faults.stall == request.resource:
 			stalls = true
+		case request.resource == "challenge" && request.detail == ca.faults.hangingChallenge:
+			stalls = true
+			c := ca.authzs[request.id].challenge(request.detail)
+			time.AfterFunc(30*time.Second+100*time.Millisecond, func() {
+				ca.update(func() { c.Error = &acme.Problem{Type: acme.ProblemTypeConnection, Detail: "no route"} })
+			})
 		case ca.faults.intercept != nil && ca.faults.intercept(w, request):
 		case request.resource == "directory":
 			w.Write(encode(acme.Directory{
@@ -225,7 +237,7 @@ func (ca *fakeCA) serveAccount(w http.ResponseWriter, r *caRequest, account *fak
 		w.Write(encode(authz.Authorization))
 	case "challenge":
 		authz := ca.authzs[r.id]
-		c := &authz.Challenges[slices.IndexFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Type == r.detail })]
+		c := authz.challenge(r.detail)
 		c.Status = acme.StatusProcessing
 		ca.startValidation(authz, c)
 		w.Write(encode(c))

@@ -151,6 +151,7 @@ func caMisbehaviors() map[string]caMisbehavior {
 		"only the challenge invalid":         {endValidations(pending, invalid, "no route"), failed},
 		"authorization invalid":              {endValidations(invalid, invalid, "no route"), failed},
 		"challenge pending":                  {endValidations(pending, pending, ""), "has not finished the http-01 validation of a.test"},
+		"validation hangs in its request":    {caFaults{hangingChallenge: config.ChallengeHTTP01}, failed},
 		"order processing":                   {caFaults{neverIssue: true}, `left the order in status "processing"`},
 		"503 for a week": {caFaults{intercept: func(w http.ResponseWriter, _ *caRequest) bool {
 			w.Header().Set("Retry-After", "604800")
@@ -315,6 +316,26 @@ func TestEachNameFindsItsChallenge(t *testing.T) {
 			n.awaitIssuance(10 * time.Minute)
 			n.requestRenewal()
 			n.awaitIssuance(10 * time.Second)
+		})
+	}
+}
+
+func TestChallengeThatCannotBeStartedGivesWay(t *testing.T) {
+	t.Parallel()
+	failHTTP01 := func(status int, problemType string) caFaults {
+		return caFaults{intercept: func(w http.ResponseWriter, r *caRequest) bool {
+			return r.detail == config.ChallengeHTTP01 && writeProblem(w, status, problemType)
+		}}
+	}
+	for name, faults := range map[string]caFaults{
+		"hangs": {hangingChallenge: config.ChallengeHTTP01},
+		"500":   failHTTP01(500, "serverInternal"),
+		"403":   failHTTP01(403, "unauthorized"),
+	} {
+		runWithCA(t, name, func(t *testing.T, n *testNode) {
+			n.ca.setFaults(faults)
+			n.start("", "a.test b.test c.test d.test")
+			n.awaitIssuance(2 * time.Minute)
 		})
 	}
 }

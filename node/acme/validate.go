@@ -26,6 +26,14 @@ func (v *validation) selected() challenge {
 	return challenge{Type: c.Type, Name: v.authz.Identifier.Value, Token: c.Token, KeyAuthorization: c.KeyAuthorization}
 }
 
+// selectedIn returns the selected challenge as a later copy of the authorization shows it.
+func (v *validation) selectedIn(authz *acme.Authorization) *acme.Challenge {
+	if i := slices.IndexFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Type == v.candidates[0].Type }); i >= 0 {
+		return &authz.Challenges[i]
+	}
+	return &v.candidates[0]
+}
+
 // authorize completes the authorizations that are not valid yet.
 func (j *certificateJob) authorize(ctx context.Context, s *caSession, urls []string) error {
 	validations, err := j.planValidations(ctx, s, urls)
@@ -49,17 +57,60 @@ func (j *certificateJob) authorize(ctx context.Context, s *caSession, urls []str
 	if err := j.publishOnNodes(ctx, served); err != nil {
 		return err
 	}
-	for _, v := range validations {
-		if v.candidates[0].Status != acme.StatusPending {
-			continue
-		}
-		// Ignore a "malformed" error: the CA returns it if a previous Raft leader has just started this validation.
-		_, err := s.client.InitiateChallenge(ctx, s.account, v.candidates[0])
-		if err != nil && problemType(err) != acme.ProblemTypeMalformed {
-			return err
+	for i, v := range validations {
+		if err := v.start(ctx, s); err != nil {
+			return j.explainFailedStart(ctx, s, validations[i:], err)
 		}
 	}
 	return j.awaitValidations(ctx, s, validations)
+}
+
+// start asks the CA to validate the selected challenge.
+func (v *validation) start(ctx context.Context, s *caSession) error {
+	if v.candidates[0].Status != acme.StatusPending {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout) // acmez would repeat a request that times out for minutes
+	defer cancel()
+	_, err := s.client.InitiateChallenge(ctx, s.account, v.candidates[0])
+	if problemType(err) == acme.ProblemTypeMalformed { // a previous Raft leader has just started this validation
+		return nil
+	}
+	return err
+}
+
+// lateOutcomeWait is how long a CA gets to record the outcome of a validation whose request has failed.
+const lateOutcomeWait = 2 * time.Second
+
+// explainFailedStart returns why the first of the remaining validations could not be started. The cause may be the challenge
+// rather than the CA: step-ca validates within the request, which times out if a firewall drops the packets. So unless the CA
+// is down, the remaining names with that challenge type move on to their next one.
+func (j *certificateJob) explainFailedStart(ctx context.Context, s *caSession, remaining []*validation, err error) error {
+	failure := s.transport.classify(err, time.Now())
+	if !failure.rateLimitedUntil.IsZero() {
+		return failure
+	}
+	if err := sleep(ctx, lateOutcomeWait); err != nil {
+		return err
+	}
+	v := remaining[0]
+	authz, err := s.client.GetAuthorization(ctx, s.account, v.authz.Location)
+	if err != nil {
+		return failure
+	}
+	c := v.selectedIn(&authz)
+	if c.Status == acme.StatusValid || c.Status == acme.StatusProcessing { // only the response was lost
+		return failure
+	}
+	for _, other := range remaining {
+		if other.selected().Type == c.Type {
+			j.schedule.recordValidation(s.issuer, other.name(), c.Type, false)
+		}
+	}
+	if c.Error != nil {
+		return challengeFailure(v.name(), c)
+	}
+	return failure
 }
 
 // planValidations fetches the authorizations, and returns a validation for each that is pending.
@@ -212,10 +263,7 @@ func (v *validation) await(ctx context.Context, s *caSession, poller *poller) (*
 			return nil, err
 		}
 		v.authz.Status = authz.Status
-		c := &v.candidates[0]
-		if i := slices.IndexFunc(authz.Challenges, func(other acme.Challenge) bool { return other.Type == c.Type }); i >= 0 {
-			c = &authz.Challenges[i]
-		}
+		c := v.selectedIn(&authz)
 		// A CA that retries by itself keeps the challenge "processing" (RFC 8555, 8.2). step-ca does not retry, and leaves
 		// the authorization "pending" after any failure, and often the challenge too.
 		hasFailed := c.Status == acme.StatusInvalid || (c.Status == acme.StatusPending && c.Error != nil)
