@@ -63,7 +63,7 @@ func TestACMELeavesOutNamesThatTheCANeverCertifies(t *testing.T) {
 	const update = "dns_update 127.0.0.1 key=k secret=data:YQ==;"
 	for _, c := range []struct{ issuer, kept, leftOut string }{
 		{testTerms, "example.com", internal},
-		{testTerms, "a.co.uk a.github.io b.xn--p1ai", "co.uk printer.local nas.home.arpa a.lan a.test a-.com a.b.c.d.e.f.g.h.i.j.com"},
+		{testTerms, "a.co.uk a.github.io b.xn--p1ai", "co.uk printer.local nas.home.arpa a.onion a.lan a.test a-.com a.b.c.d.e.f.g.h.i.j.com"},
 		{testTerms, "example.com", "8.8.8.8"},
 		{testTerms, nameOfLength(201) + " " + nameOfLength(253), nameOfLength(254)},
 		{issuer(LetsEncryptURI, "profile shortlived;"), "2600::1 8.8.8.8", "127.0.0.1 ::1 100.64.0.1 169.254.0.1 192.0.2.1 fd00::1"},

@@ -163,7 +163,7 @@ func isPublicDomainName(name string) bool {
 			return false
 		}
 	}
-	if strings.HasSuffix(name, ".arpa") { // home.arpa and reverse zones
+	if strings.HasSuffix(name, ".arpa") || strings.HasSuffix(name, ".onion") { // in the list of public suffixes, but not for hosts in the DNS
 		return false
 	}
 	suffix, isICANN := publicsuffix.PublicSuffix(name)
