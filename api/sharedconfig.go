@@ -90,6 +90,9 @@ func applyConfig(c *apiCall, service *rollout.Service) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := body.AddStandardIncludes(); err != nil {
+		return nil, admin.Errorf(admin.BadRequest, "%v", err)
+	}
 	return service.Apply(c.r.Context(), w, &body)
 }
 

@@ -93,6 +93,23 @@ func TestSharedConfigAPI(t *testing.T) {
 		}
 	})
 
+	t.Run("packaged includes", func(t *testing.T) {
+		files := []bundle.File{{Name: "site.conf", Data: []byte("http { include mime.types; }")}}
+		body, err := json.Marshal(rollout.ApplyRequest{Bundle: bundle.Bundle{Dir: "/site", Main: "site.conf", Files: files}, DryRun: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := apiRequest(t, "POST", "http://"+n.addr+"/rw/weir/1/config/versions", string(body))
+		var result rollout.Result
+		if err := json.Unmarshal([]byte(r.body), &result); err != nil || result.Rollout == nil {
+			t.Fatalf("got %d %.300s", r.status, r.body)
+		}
+		c.awaitPhase(n, result.Rollout, rollout.DryRunPassed)
+		if result.Rollout.Phase != rollout.DryRunPassed {
+			t.Errorf("the version was refused: %v", result.Rollout.Errors)
+		}
+	})
+
 	t.Run("size of a version", func(t *testing.T) {
 		for size, want := range map[int]string{bundle.MaxBytes - 1<<16: "200 ", bundle.MaxBytes: "limited to 8 MB", 2 * bundle.MaxBytes: "413 "} {
 			text := "http { }\n" + strings.Repeat("#"+strings.Repeat("x", 1022)+"\n", size>>10)

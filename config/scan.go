@@ -1,6 +1,7 @@
 package config
 
 import (
+	"iter"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -45,4 +46,24 @@ func GuessPIDAndDataPaths(opts Options) (pids, dirs []string) {
 		}
 	}
 	return pids, dirs
+}
+
+// IncludeArgs returns the arguments of the include directives in the text of one file, up to its first syntax error.
+func IncludeArgs(text []byte) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		text, err := NormalizeFileText(text)
+		if err != nil {
+			return
+		}
+		l := newLexer("", text)
+		for {
+			words, end, err := l.next()
+			if err != nil || end == endFile {
+				return
+			}
+			if len(words) == 2 && words[0] == "include" && !yield(words[1]) {
+				return
+			}
+		}
+	}
 }

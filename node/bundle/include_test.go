@@ -65,3 +65,26 @@ func TestWildcardIncludeIsNeverSkipped(t *testing.T) {
 		}
 	}
 }
+
+func TestPostedBundleGetsTheStandardIncludesOfAPackedOne(t *testing.T) {
+	t.Parallel()
+	files := map[string]string{
+		"site.conf":     "http { include mime.types; include conf.d/*.conf; # include scgi_params;\n}",
+		"conf.d/a.conf": `server { include "./fastcgi_params"; include proxy_params; return 200 "include uwsgi_params;"; }`,
+		"proxy_params":  "proxy_set_header X-Own 1;",
+	}
+	packed, err := Pack(writeFiles(t, files)+"/site.conf", PackOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	posted := &Bundle{Dir: "/etc/weir", Main: "site.conf"}
+	for name, text := range files {
+		posted.Files = append(posted.Files, File{Name: name, Data: []byte(text)})
+	}
+	if err := posted.AddStandardIncludes(); err != nil {
+		t.Fatal(err)
+	}
+	if len(posted.Files) != 5 || posted.Digest() != packed.Digest() {
+		t.Errorf("%d files, want 5; difference from the packed bundle: %v", len(posted.Files), Diff(packed, posted))
+	}
+}

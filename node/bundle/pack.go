@@ -94,6 +94,27 @@ func (p *packer) readStandardInclude(name string, notFound error) ([]byte, error
 	return data, err
 }
 
+// AddStandardIncludes validates a bundle that was not made by Pack, and adds the packaged files that it includes but lacks,
+// such as mime.types. Unlike Pack it reads no file, because the sender of such a bundle has no right to those of the node.
+func (b *Bundle) AddStandardIncludes() error {
+	if err := b.Validate(); err != nil {
+		return err
+	}
+	for _, f := range slices.Clone(b.Files) {
+		for arg := range config.IncludeArgs(f.Data) {
+			name := b.bundleNameOf(b.absPathOf(arg))
+			i, found := b.search(name)
+			if found {
+				continue
+			}
+			if data, isStandard := linux.StandardInclude(name); isStandard {
+				b.Files = slices.Insert(b.Files, i, File{Name: name, Data: data})
+			}
+		}
+	}
+	return nil
+}
+
 func (p *packer) read(path string) ([]byte, error) {
 	if len(p.Files) == MaxFiles {
 		return nil, errTooManyFiles
