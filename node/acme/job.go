@@ -102,7 +102,7 @@ func (j *certificateJob) renew(ctx context.Context) error {
 		j.discardOrder(ctx)
 	}
 	// Something may have been fixed, so start again with the challenge types that last succeeded.
-	if j.renewalRequested || j.schedule.Settings != j.issuer.settingsHash {
+	if j.followsOperatorAction() {
 		j.schedule.FailedValidations = nil
 	}
 	issuers := j.issuer.selfAndFallback()
@@ -135,6 +135,11 @@ func (j *certificateJob) renew(ctx context.Context) error {
 		}
 	}
 	return j.commitFailure(ctx, failures)
+}
+
+// followsOperatorAction reports whether an operator has requested this attempt, or has changed the issuer since the last failure.
+func (j *certificateJob) followsOperatorAction() bool {
+	return j.renewalRequested || (j.schedule.Failures > 0 && j.schedule.Settings != j.issuer.settingsHash)
 }
 
 // tryIssuer runs an order with one issuer. Both results are nil if the certificate was issued.
@@ -204,8 +209,13 @@ func (j *certificateJob) commitFailure(ctx context.Context, failures []*issuance
 		texts, transient, limitedUntil = append(texts, f.text), transient && f.transient, earlier(limitedUntil, f.rateLimitedUntil)
 	}
 	s, now := &j.schedule, time.Now()
+	retrySoon := j.followsOperatorAction() // the fix may concern a challenge type that this attempt has not reached
 	s.recordFailure(transient, j.leaf, now)
-	s.RetryAt, s.Settings = later(s.RetryAt, limitedUntil), j.issuer.settingsHash
+	if retrySoon {
+		s.RetryAt = earlier(s.RetryAt, now.Add(time.Minute))
+	}
+	s.RetryAt = later(s.RetryAt, limitedUntil)
+	s.Settings = j.issuer.settingsHash
 	status := certs.Status{Issuer: j.currentIssuer().Name, NextRenewal: s.RetryAt, LastError: strings.Join(texts, ". "), LastErrorAt: now, Failures: s.Failures}
 	if err := j.commit(ctx, j.order.toStoreWrite(j.conf.ID), certs.PutStatus(j.conf.ID, status)); err != nil {
 		return fmt.Errorf("%s; cannot save the failure in the certificate's status: %w", status.LastError, err)

@@ -340,6 +340,23 @@ func TestChallengeThatCannotBeStartedGivesWay(t *testing.T) {
 	}
 }
 
+func TestOperatorNeedNotWaitForTheSecondChallenge(t *testing.T) {
+	t.Parallel()
+	for name, retry := range map[string]func(n *testNode){
+		"renew":        (*testNode).requestRenewal,
+		"new settings": func(n *testNode) { n.start("contact new@a.test;", "a.test") },
+	} {
+		runWithCA(t, name, func(t *testing.T, n *testNode) {
+			n.ca.setFaults(endValidations(acme.StatusInvalid, acme.StatusInvalid, "no route"))
+			n.start("", "a.test")
+			n.awaitFailures(4, 3*time.Hour)
+			n.ca.setFaults(caFaults{hangingChallenge: config.ChallengeHTTP01})
+			retry(n)
+			n.awaitIssuance(2 * time.Minute)
+		})
+	}
+}
+
 func TestOneTLSALPNValidationPerName(t *testing.T) {
 	t.Parallel()
 	runWithCA(t, "concurrent orders", func(t *testing.T, n *testNode) {
