@@ -87,6 +87,7 @@ type stickyLearnZone struct {
 
 // upstreamState holds an upstream and its state that survives reloads: peer counters and idle connections.
 type upstreamState struct {
+	conf        *config.Upstream // nil for the implicit upstream of a proxy_pass to a host
 	upstream    *upstream.Upstream
 	idleConns   *connect.ConnPool
 	proxyTarget *proxy.Target

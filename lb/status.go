@@ -60,10 +60,8 @@ func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {
 // servers. It reports whether the upstream exists.
 func (b *Balancer) UpstreamServers(key config.UpstreamKey) (UpstreamStatus, bool) {
 	if g := b.currentGen.Load(); g != nil {
-		for _, u := range g.conf.Upstreams() {
-			if u.Key() == key {
-				return UpstreamStatus{Config: u, Servers: g.upstreams[key].upstream.Servers(), AdminStates: g.upstreams[key].upstream.AdminStates()}, true
-			}
+		if u := g.upstreams[key]; u != nil && u.conf != nil {
+			return UpstreamStatus{Config: u.conf, Servers: u.upstream.Servers(), AdminStates: u.upstream.AdminStates()}, true
 		}
 	}
 	return UpstreamStatus{}, false

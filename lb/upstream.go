@@ -38,6 +38,7 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 	if err != nil {
 		return u.Pos.Errorf("%v", err)
 	}
+	p.conf = u
 	if p.resolver, err = c.resolveNameServers(u.Resolver); err != nil {
 		return err
 	}

@@ -75,11 +75,11 @@ func (u *Upstream) PeersRevision() uint64 { return u.peersRevision.Load() }
 func (u *Upstream) SetDNSAnswer(q config.Question, a []config.Record) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !slices.Contains(u.inputs.dnsQueries(), q) {
-		return nil
-	}
 	before, known := u.inputs.dnsAnswers[q]
 	if known && slices.EqualFunc(before, a, config.Record.Equal) {
+		return nil
+	}
+	if !slices.ContainsFunc(u.inputs.serverLines(), func(s Server) bool { return s.DNSQuery == q }) {
 		return nil
 	}
 	u.inputs.dnsAnswers[q] = a
@@ -240,8 +240,10 @@ func (s *poolInputs) dnsQueries() []config.Question {
 		return nil
 	}
 	var list []config.Question
-	for _, line := range l.lines {
-		if q := line.DNSQuery; q != (config.Question{}) && !slices.Contains(list, q) {
+	seen := map[config.Question]bool{{}: true}
+	for i := range l.lines {
+		if q := l.lines[i].DNSQuery; !seen[q] {
+			seen[q] = true
 			list = append(list, q)
 		}
 	}

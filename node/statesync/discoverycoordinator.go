@@ -42,6 +42,9 @@ const (
 	// proposeTimeout bounds one proposal. proposeRetryInterval is the delay after a failed one.
 	proposeTimeout       = 10 * time.Second
 	proposeRetryInterval = 3 * time.Second
+	// pausePerQuery, times the number of names and services, is the pause after a pass over all of them. It bounds the CPU time
+	// that frequent changes take, and lets them share a Raft command.
+	pausePerQuery = 100 * time.Microsecond
 )
 
 // discoveryCoordinator shares the lookups of DNS names, and of Consul and Kubernetes services (see endpoints.go), among the
@@ -69,7 +72,7 @@ type discoveryCoordinator struct {
 
 	lastFailoverCheck       time.Time                    // used only by runDiscoveryCoordinator
 	retryAt                 map[state.DNSQuery]time.Time // earliest retry of each failed proposal; used only by runDiscoveryCoordinator
-	publishedLookupFailures map[state.DNSQuery]bool      // names for which this node has published a failure; guarded by Syncer.watchMu
+	publishedLookupFailures map[uint64]bool              // query hashes for which this node has published a failure; guarded by Syncer.watchMu
 }
 
 func (c *discoveryCoordinator) wake() {
@@ -90,15 +93,28 @@ func (c *discoveryCoordinator) committedRecords(q state.DNSQuery) ([]config.Reco
 	return a.Records, ok
 }
 
-// role returns this node's current role in resolving a DNS name or service.
-func (c *discoveryCoordinator) role(q state.DNSQuery) lookupRole {
+// clusterView holds what the roles of all queries depend on.
+type clusterView struct {
+	aliveNodeIDs []string
+	leaderless   bool
+}
+
+func (c *discoveryCoordinator) view() clusterView {
+	if c == nil {
+		return clusterView{}
+	}
+	return clusterView{aliveNodeIDs: c.aliveNodeIDs(), leaderless: c.isLeaderless()}
+}
+
+// role returns this node's role in resolving a DNS name or service. hash is queryHash(q).
+func (c *discoveryCoordinator) role(view clusterView, q state.DNSQuery, hash uint64) lookupRole {
 	if c == nil {
 		return rolePerformLookup | roleUseLocalResult
 	}
 	_, known := c.committedRecords(q)
-	first, second := c.resolverNodes(q)
-	role := lookupRoleOf(c.selfID, first, second, known, c.isLeaderless())
-	if failure, _ := c.lookupFailure(c.selfID, q); failure != discovery.NoFailure {
+	first, second := c.resolverNodes(hash, view.aliveNodeIDs)
+	role := lookupRoleOf(c.selfID, first, second, known, view.leaderless)
+	if failure, _ := c.lookupFailure(c.selfID, hash); failure != discovery.NoFailure {
 		role |= rolePerformLookup // after a failure, keep resolving, or this node would never learn that its lookups work again
 	}
 	return role
@@ -123,12 +139,12 @@ func lookupRoleOf(self, first, second string, committed, noLeader bool) lookupRo
 	return role
 }
 
-// chooseResolverNodes picks the primary and the secondary node that resolve DNS query q for the cluster, preferring nodes
-// from earlier groups. A result is "" if there are too few nodes.
-func chooseResolverNodes(q state.DNSQuery, groups ...[]string) (first, second string) {
+// chooseResolverNodes picks the primary and the secondary node that resolve the query with the given hash, preferring
+// nodes from earlier groups. A result is "" if there are too few nodes.
+func chooseResolverNodes(hash uint64, groups ...[]string) (first, second string) {
 	var list []string
 	for _, nodes := range groups {
-		list = append(list, health.ProberNodesForPeer(queryHash(q), nodes)...)
+		list = append(list, health.ProberNodesForPeer(hash, nodes)...)
 	}
 	list = append(list, "", "")
 	return list[0], list[1]
@@ -165,7 +181,14 @@ func (f *Syncer) runDiscoveryCoordinator(ctx context.Context) {
 		}
 		f.reassignLookupRoles()
 		f.proposeAnswers(ctx)
+		sleepCtx(ctx, time.Duration(f.numWatches())*pausePerQuery)
 	}
+}
+
+func (f *Syncer) numWatches() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.discoveryWatches)
 }
 
 // reassignLookupRoles recomputes which names this node resolves, and applies the answers committed to Raft.
@@ -185,12 +208,29 @@ func (f *Syncer) proposeAnswers(ctx context.Context) {
 		c.lastFailoverCheck = time.Now()
 	}
 	retryAt := map[state.DNSQuery]time.Time{}
+	var updates []endpointsUpdate
+	dnsAnswers := map[state.DNSQuery]discovery.WatchUpdate{}
 	for q, watch := range f.uncommittedAnswers() {
 		if time.Now().Before(c.retryAt[q]) {
 			retryAt[q] = c.retryAt[q]
-		} else if (watch.role&roleProposeResult != 0 || checkPrimary && c.isPrimaryResolverFailing(ctx, q)) && !c.proposeAnswer(ctx, q, watch.localResult) {
+			continue
+		}
+		isResponsible := watch.role&roleProposeResult != 0 || (checkPrimary && c.isPrimaryResolverFailing(ctx, q))
+		switch {
+		case !isResponsible:
+		case q.Discovery.IsZero():
+			dnsAnswers[q] = watch.localResult
+		default:
+			updates = append(updates, c.endpoints.newUpdate(q, watch.localResult.Records))
+		}
+	}
+	for q, answer := range dnsAnswers {
+		if !c.proposeAnswer(ctx, q, answer) {
 			retryAt[q] = time.Now().Add(proposeRetryInterval)
 		}
+	}
+	for _, q := range c.proposeEndpoints(ctx, updates) {
+		retryAt[q] = time.Now().Add(proposeRetryInterval)
 	}
 	c.retryAt = retryAt
 }
@@ -211,15 +251,11 @@ func (f *Syncer) uncommittedAnswers() map[state.DNSQuery]discoveryWatch {
 	return list
 }
 
-// proposeAnswer proposes a DNS or service discovery answer to Raft and reports whether it was accepted.
+// proposeAnswer proposes a DNS answer to Raft and reports whether it was accepted.
 func (c *discoveryCoordinator) proposeAnswer(ctx context.Context, q state.DNSQuery, update discovery.WatchUpdate) bool {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	propose := c.proposeDNSRecords
-	if !q.Discovery.IsZero() {
-		propose = c.proposeEndpoints
-	}
-	accepted := propose(ctx, q, update.Records)
+	accepted := c.proposeDNSRecords(ctx, q, update.Records)
 	if accepted {
 		c.markAnswerConfirmed(q)
 	}
@@ -252,10 +288,9 @@ func providerName(q state.DNSQuery) string {
 // markAnswerConfirmed records and logs that the answer for q no longer awaits a second node's confirmation.
 func (c *discoveryCoordinator) markAnswerConfirmed(q state.DNSQuery) {
 	c.mu.Lock()
-	logged := c.unconfirmedQueries[q]
-	delete(c.unconfirmedQueries, q)
-	c.mu.Unlock()
-	if logged {
+	defer c.mu.Unlock()
+	if c.unconfirmedQueries[q] {
+		delete(c.unconfirmedQueries, q)
 		c.log.Logf(errorlog.Notice, 0, "upstream %q: resumed updating the server list from %s lookups of %s", q.Upstream, providerName(q), q.Question)
 	}
 }
@@ -263,10 +298,9 @@ func (c *discoveryCoordinator) markAnswerConfirmed(q state.DNSQuery) {
 // markAnswerUnconfirmed logs, once, that the answer for q awaits a second node's confirmation.
 func (c *discoveryCoordinator) markAnswerUnconfirmed(q state.DNSQuery) {
 	c.mu.Lock()
-	logged := c.unconfirmedQueries[q]
-	c.unconfirmedQueries[q] = true
-	c.mu.Unlock()
-	if !logged {
+	defer c.mu.Unlock()
+	if !c.unconfirmedQueries[q] {
+		c.unconfirmedQueries[q] = true
 		c.log.Logf(errorlog.Error, 0, "upstream %q: the %s answer for %q removes more than half of the servers; keeping them until a second node confirms the answer", q.Upstream, providerName(q), q.Question)
 	}
 }
@@ -293,7 +327,7 @@ type lookupResult struct {
 // findConfirmingNode asks the other nodes that resolve q for their DNS records. It returns the ID of a node for whose
 // records confirms returns true, or "".
 func (c *discoveryCoordinator) findConfirmingNode(ctx context.Context, q state.DNSQuery, confirms func([]config.Record) bool) string {
-	first, second := c.resolverNodes(q)
+	first, second := c.resolverNodes(queryHash(q), c.aliveNodeIDs())
 	for _, other := range []string{first, second} {
 		if other == c.selfID || other == "" {
 			continue
@@ -308,7 +342,7 @@ func (c *discoveryCoordinator) findConfirmingNode(ctx context.Context, q state.D
 // isPrimaryResolverFailing reports whether the node that normally resolves q for the cluster is unreachable or has no
 // usable result.
 func (c *discoveryCoordinator) isPrimaryResolverFailing(ctx context.Context, q state.DNSQuery) bool {
-	first, _ := c.resolverNodes(q)
+	first, _ := c.resolverNodes(queryHash(q), c.aliveNodeIDs())
 	remote, err := c.fetchResult(ctx, first, q)
 	return err != nil || !remote.Known || remote.Failing
 }
@@ -338,12 +372,8 @@ func (f *Syncer) handleLookupResult(_ context.Context, body []byte) ([]byte, err
 	}
 	q := request.DNSQuery
 	q.Discovery = request.Selector
-	var remote lookupResult
-	f.mu.Lock()
-	if watch := f.discoveryWatches[q]; watch != nil {
-		remote = lookupResult{Known: watch.localResult.IsResolved(), Failing: watch.localResult.Failure == discovery.TotalFailure, Records: watch.localResult.Records}
-	}
-	f.mu.Unlock()
+	result := f.localLookupResult(q)
+	remote := lookupResult{Known: result.IsResolved(), Failing: result.Failure == discovery.TotalFailure, Records: result.Records}
 	if !q.Discovery.IsZero() {
 		remote.Records, remote.Endpoints = nil, encodeEndpoints(remote.Records)
 	}

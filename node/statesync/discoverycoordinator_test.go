@@ -28,9 +28,9 @@ func TestDNSRoles(t *testing.T) {
 	t.Parallel()
 	s := state.DNSQuery{Upstream: "app", Question: config.Question{Host: "app.example"}}
 	nodes := []string{"a", "b", "c", "d", "e"}
-	first, second := chooseResolverNodes(s, nodes)
+	first, second := chooseResolverNodes(queryHash(s), nodes)
 	slices.Reverse(nodes)
-	if f2, s2 := chooseResolverNodes(s, nodes); first == second || f2 != first || s2 != second {
+	if f2, s2 := chooseResolverNodes(queryHash(s), nodes); first == second || f2 != first || s2 != second {
 		t.Errorf("%s, %s; in another order %s, %s", first, second, f2, s2)
 	}
 	for _, self := range nodes {
@@ -51,12 +51,12 @@ func TestDNSRoles(t *testing.T) {
 			}
 		}
 	}
-	if f, s := chooseResolverNodes(s, []string{"a"}); f != "a" || s != "" {
+	if f, s := chooseResolverNodes(queryHash(s), []string{"a"}); f != "a" || s != "" {
 		t.Errorf("alone: %q, %q", f, s)
 	}
 	shares := map[string]int{}
 	for i := range 1000 {
-		f, _ := chooseResolverNodes(state.DNSQuery{Upstream: "app", Question: config.Question{Host: fmt.Sprintf("app%d.example", i)}}, nodes)
+		f, _ := chooseResolverNodes(queryHash(state.DNSQuery{Upstream: "app", Question: config.Question{Host: fmt.Sprintf("app%d.example", i)}}), nodes)
 		shares[f]++
 	}
 	for _, id := range nodes {
@@ -335,4 +335,21 @@ func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) 
 		hasLeader: func() bool { return false }, lastLeaderSeen: time.Now(), leaderlessTimeout: 1, wakeup: make(chan struct{}, 1), unconfirmedQueries: map[state.DNSQuery]bool{},
 	}
 	return f, logged
+}
+
+func TestPanicInRoleAssignmentReleasesLocks(t *testing.T) {
+	t.Parallel()
+	q := appQuery()
+	f, _ := newLeaderlessSync(t, q, nil)
+	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{q: {}}
+	f.discoveryCoordinator.committedState = func() *state.State { panic("injected") }
+	func() {
+		defer func() { _ = recover() }()
+		f.reassignLookupRoles()
+		t.Error("no panic")
+	}()
+	if !f.mu.TryLock() {
+		t.Error("the mutex is still held")
+	}
+	f.mu.Unlock()
 }

@@ -3,7 +3,6 @@ package statesync
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -36,43 +35,64 @@ func (f *Syncer) getGossipRecord(node string, kind uint8, key uint64) []byte {
 	return nil
 }
 
-// lookupFailure returns the extent and error text of the lookup failure that a node has published for a name.
-func (c *discoveryCoordinator) lookupFailure(node string, q state.DNSQuery) (discovery.FailureExtent, string) {
+// lookupFailure returns the extent and error text of the lookup failure that a node has published for a query hash.
+func (c *discoveryCoordinator) lookupFailure(node string, hash uint64) (discovery.FailureExtent, string) {
 	if c.gossipRecords != nil {
-		if value := c.gossipRecords.getGossipRecord(node, recordKindLookupFailure, queryHash(q)); len(value) > 0 {
+		if value := c.gossipRecords.getGossipRecord(node, recordKindLookupFailure, hash); len(value) > 0 {
 			return min(discovery.FailureExtent(value[0]), discovery.TotalFailure), strings.ToValidUTF8(string(value[1:]), "")
 		}
 	}
 	return discovery.NoFailure, ""
 }
 
-// resolverNodes returns the primary and the secondary node that resolve q for the cluster, preferring nodes whose
+// resolverNodes returns the primary and the secondary node that resolve the query with the given hash, preferring nodes whose
 // lookups of it fail least.
-func (c *discoveryCoordinator) resolverNodes(q state.DNSQuery) (first, second string) {
+func (c *discoveryCoordinator) resolverNodes(hash uint64, alive []string) (first, second string) {
 	var groups [discovery.TotalFailure + 1][]string
-	for _, node := range c.aliveNodeIDs() {
-		failure, _ := c.lookupFailure(node, q)
+	for _, node := range alive {
+		failure, _ := c.lookupFailure(node, hash)
 		groups[failure] = append(groups[failure], node)
 	}
-	return chooseResolverNodes(q, groups[:]...)
+	return chooseResolverNodes(hash, groups[:]...)
 }
 
 // localLookupResults returns the last results of this node's lookups.
 func (f *Syncer) localLookupResults() map[state.DNSQuery]discovery.WatchUpdate {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	results := map[state.DNSQuery]discovery.WatchUpdate{}
+	results := make(map[state.DNSQuery]discovery.WatchUpdate, len(f.discoveryWatches))
 	for q, watch := range f.discoveryWatches {
 		results[q] = watch.localResult
 	}
 	return results
 }
 
-// failedLookups returns the last results of the lookups that have failed on this node.
-func (f *Syncer) failedLookups() map[state.DNSQuery]discovery.WatchUpdate {
-	failed := f.localLookupResults()
-	maps.DeleteFunc(failed, func(_ state.DNSQuery, u discovery.WatchUpdate) bool { return u.Failure == discovery.NoFailure })
-	return failed
+// localLookupResult returns the last result of this node's lookups of q, or the zero value.
+func (f *Syncer) localLookupResult(q state.DNSQuery) discovery.WatchUpdate {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if watch := f.discoveryWatches[q]; watch != nil {
+		return watch.localResult
+	}
+	return discovery.WatchUpdate{}
+}
+
+// watchedQuery is a DNS name or service with the outcome of this node's last lookup.
+type watchedQuery struct {
+	state.DNSQuery
+	hash    uint64
+	failure discovery.FailureExtent
+	err     error
+}
+
+func (f *Syncer) watchedQueries() []watchedQuery {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	list := make([]watchedQuery, 0, len(f.discoveryWatches))
+	for q, watch := range f.discoveryWatches {
+		list = append(list, watchedQuery{DNSQuery: q, hash: watch.hash, failure: watch.localResult.Failure, err: watch.localResult.Err})
+	}
+	return list
 }
 
 // publishLookupFailures publishes in gossip which DNS and service lookups fail on this node. f.watchMu must be held.
@@ -81,17 +101,19 @@ func (f *Syncer) publishLookupFailures() {
 	if c == nil || c.gossipRecords == nil {
 		return
 	}
-	before := c.publishedLookupFailures
-	c.publishedLookupFailures = map[state.DNSQuery]bool{}
-	for q, result := range f.failedLookups() {
-		c.gossipRecords.putGossipRecord(recordKindLookupFailure, queryHash(q), append([]byte{byte(result.Failure)}, lookupErrorText(result.Err)...))
-		c.publishedLookupFailures[q] = true
-	}
-	for q := range before {
-		if !c.publishedLookupFailures[q] {
-			c.gossipRecords.putGossipRecord(recordKindLookupFailure, queryHash(q), nil)
+	failing := map[uint64]bool{}
+	for _, q := range f.watchedQueries() {
+		if q.failure != discovery.NoFailure {
+			c.gossipRecords.putGossipRecord(recordKindLookupFailure, q.hash, append([]byte{byte(q.failure)}, lookupErrorText(q.err)...))
+			failing[q.hash] = true
 		}
 	}
+	for hash := range c.publishedLookupFailures {
+		if !failing[hash] {
+			c.gossipRecords.putGossipRecord(recordKindLookupFailure, hash, nil)
+		}
+	}
+	c.publishedLookupFailures = failing
 }
 
 // DNSProblems returns status messages for the lookups that fail on any node, and for answers that wait for a second
@@ -100,31 +122,39 @@ func (f *Syncer) DNSProblems() (list []string) {
 	add := func(q state.DNSQuery, format string, args ...any) {
 		list = append(list, fmt.Sprintf("%s: ", q.Upstream)+fmt.Sprintf(format, args...))
 	}
-	for q := range f.localLookupResults() {
-		if !q.Discovery.IsZero() && f.endpoints.problem(q) != "" {
-			add(q, "%s", f.endpoints.problem(q))
+	queries := f.watchedQueries()
+	for _, q := range queries {
+		if q.Discovery.IsZero() {
+			continue
+		}
+		if problem := f.endpoints.problem(q.DNSQuery); problem != "" {
+			add(q.DNSQuery, "%s", problem)
 		}
 	}
 	if f.discoveryCoordinator == nil {
-		for q, result := range f.failedLookups() {
-			add(q, "%s lookup of %s fails: %s", providerName(q), q.Question, lookupErrorText(result.Err))
+		for _, q := range queries {
+			if q.failure != discovery.NoFailure {
+				add(q.DNSQuery, "%s lookup of %s fails: %s", providerName(q.DNSQuery), q.Question, lookupErrorText(q.err))
+			}
 		}
 		slices.Sort(list)
 		return list
 	}
-	alive, failedHere := f.discoveryCoordinator.aliveNodeIDs(), f.failedLookups()
-	for _, query := range f.Balancer.DNSQueries() {
-		q := dnsQueryOf(query)
+	alive := f.discoveryCoordinator.aliveNodeIDs()
+	for _, q := range queries {
 		var nodes []string
 		var cause string
 		for _, node := range alive {
-			if failure, text := f.discoveryCoordinator.lookupFailure(node, q); failure != discovery.NoFailure {
+			if failure, text := f.discoveryCoordinator.lookupFailure(node, q.hash); failure != discovery.NoFailure {
 				nodes, cause = append(nodes, f.cluster.NodeName(node)), text
 			}
 		}
-		cause = cmp.Or(lookupErrorText(failedHere[q].Err), cause) // prefer the local error text, because gossip truncates it
-		if slices.Sort(nodes); len(nodes) > 0 {
-			add(q, "%s lookup of %s fails on %s: %s", providerName(q), q.Question, strings.Join(nodes, ", "), cause)
+		if q.failure != discovery.NoFailure {
+			cause = cmp.Or(lookupErrorText(q.err), cause) // prefer the local error text, because gossip truncates it
+		}
+		slices.Sort(nodes)
+		if len(nodes) > 0 {
+			add(q.DNSQuery, "%s lookup of %s fails on %s: %s", providerName(q.DNSQuery), q.Question, strings.Join(nodes, ", "), cause)
 		}
 	}
 	for q := range f.uncommittedAnswers() {

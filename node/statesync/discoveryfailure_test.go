@@ -43,7 +43,8 @@ func TestDNSFailover(t *testing.T) {
 	for _, n := range nodes {
 		awaitDNSProblem(t, n, "")
 	}
-	eventually(t, "the third node stops resolving", func() bool { return nodes[2].syncer.discoveryCoordinator.role(appQuery()) == roleNone })
+	c := nodes[2].syncer.discoveryCoordinator
+	eventually(t, "the third node stops resolving", func() bool { return c.role(c.view(), appQuery(), queryHash(appQuery())) == roleNone })
 }
 
 // TestPartialDNSAnswerIsFollowed checks that changes are followed while AAAA queries fail, and that a node without a

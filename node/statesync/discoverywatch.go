@@ -21,6 +21,7 @@ const reloadDNSWaitTimeout = 2 * time.Second
 // discoveryWatch is a DNS name, or a service of a discovery provider, in the active configuration.
 type discoveryWatch struct {
 	query       lb.DNSQuery
+	hash        uint64 // queryHash of query
 	role        lookupRole
 	stopLookups func()                // nil if this node does not resolve the name
 	localResult discovery.WatchUpdate // this node's latest lookup result
@@ -68,32 +69,43 @@ func (f *Syncer) committedRecords(q state.DNSQuery) ([]config.Record, bool) {
 func (f *Syncer) SetDNSWatches(queries []lb.DNSQuery) {
 	f.watchMu.Lock()
 	defer f.watchMu.Unlock()
-	f.mu.Lock()
-	before := f.discoveryWatches
-	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{}
-	for _, q := range queries {
-		watch := &discoveryWatch{query: q, role: roleNone}
-		if old := before[dnsQueryOf(q)]; old != nil {
-			watch.localResultNewerThanRaft, watch.localResultNeededAt = old.localResultNewerThanRaft, old.localResultNeededAt
+	before := f.replaceWatches(queries)
+	defer func() { // only after the new watches have started, so that they take over the running lookups
+		for _, old := range before {
+			if old.stopLookups != nil {
+				old.stopLookups()
+			}
 		}
-		f.discoveryWatches[dnsQueryOf(q)] = watch
-	}
-	maps.DeleteFunc(f.lookupErrors, func(q state.DNSQuery, _ string) bool { return f.discoveryWatches[q] == nil })
-	f.mu.Unlock()
+	}()
 	f.applyLookupRoles()
-	for _, old := range before {
-		if old.stopLookups != nil {
-			old.stopLookups()
-		}
-	}
 }
 
-// applyLookupRoles starts and stops lookups according to this node's current role for each name. f.watchMu must be held.
-func (f *Syncer) applyLookupRoles() {
-	var begin, end []*discoveryWatch
+// replaceWatches creates a watch without a role for each query, and returns the previous watches.
+func (f *Syncer) replaceWatches(queries []lb.DNSQuery) map[state.DNSQuery]*discoveryWatch {
 	f.mu.Lock()
+	defer f.mu.Unlock()
+	before := f.discoveryWatches
+	f.discoveryWatches = make(map[state.DNSQuery]*discoveryWatch, len(queries))
+	for _, q := range queries {
+		key := dnsQueryOf(q)
+		watch := &discoveryWatch{query: q, hash: queryHash(key), role: roleNone}
+		if old := before[key]; old != nil {
+			watch.localResultNewerThanRaft = old.localResultNewerThanRaft
+			watch.localResultNeededAt = old.localResultNeededAt
+		}
+		f.discoveryWatches[key] = watch
+	}
+	maps.DeleteFunc(f.lookupErrors, func(q state.DNSQuery, _ string) bool { return f.discoveryWatches[q] == nil })
+	return before
+}
+
+// updateRoles sets the role of each watch, and returns those whose lookups must begin or end. f.watchMu must be held.
+func (f *Syncer) updateRoles() (begin, end []*discoveryWatch) {
+	view := f.discoveryCoordinator.view()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	for key, watch := range f.discoveryWatches {
-		role := f.discoveryCoordinator.role(key)
+		role := f.discoveryCoordinator.role(view, key, watch.hash)
 		if role&roleUseLocalResult != 0 {
 			watch.localResultNeededAt = time.Now()
 		} else if f.isAwaitingHandover(watch) {
@@ -106,7 +118,12 @@ func (f *Syncer) applyLookupRoles() {
 		}
 		watch.role = role
 	}
-	f.mu.Unlock()
+	return begin, end
+}
+
+// applyLookupRoles starts and stops lookups according to this node's current role for each name. f.watchMu must be held.
+func (f *Syncer) applyLookupRoles() {
+	begin, end := f.updateRoles()
 	for _, watch := range begin {
 		query := watch.query.Query
 		if query.Provider != nil {
@@ -147,18 +164,25 @@ func (f *Syncer) clearLookupResult(watch *discoveryWatch) {
 // activeRecords returns the DNS records that the balancer should use for a name: those committed to Raft, or this
 // node's own lookup result if it has roleUseLocalResult. ok reports whether any are known.
 func (f *Syncer) activeRecords(watch *discoveryWatch) (records []config.Record, ok bool) {
-	f.mu.Lock()
-	local, result := watch.role&roleUseLocalResult != 0, watch.localResult
-	local = local && result.IsResolved()
-	isNewest := local && (watch.localResultNewerThanRaft || result.Failure != discovery.TotalFailure)
-	watch.localResultNewerThanRaft = isNewest
-	f.mu.Unlock()
+	result, usable, isNewest := f.checkLocalResult(watch)
 	if !isNewest {
-		if records, ok = f.committedRecords(dnsQueryOf(watch.query)); ok || !local {
+		if records, ok = f.committedRecords(dnsQueryOf(watch.query)); ok || !usable {
 			return records, ok
 		}
 	}
 	return result.Records, true
+}
+
+// checkLocalResult returns this node's lookup result for a name, whether the node may use it, and whether it is newer than
+// the committed one.
+func (f *Syncer) checkLocalResult(watch *discoveryWatch) (result discovery.WatchUpdate, usable, isNewest bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	result = watch.localResult
+	usable = watch.role&roleUseLocalResult != 0 && result.IsResolved()
+	isNewest = usable && (watch.localResultNewerThanRaft || result.Failure != discovery.TotalFailure)
+	watch.localResultNewerThanRaft = isNewest
+	return result, usable, isNewest
 }
 
 // applyRecords passes the current DNS or service discovery records of a watched name to the balancer.
@@ -181,14 +205,9 @@ func (f *Syncer) Close() { f.SetDNSWatches(nil) }
 // onLookupUpdate handles a lookup result and logs changes in its error state.
 func (f *Syncer) onLookupUpdate(watch *discoveryWatch, update discovery.WatchUpdate) {
 	q := &watch.query
-	key, errText := dnsQueryOf(*q), lookupErrorText(update.Err)
-	f.mu.Lock()
-	watch.localResult = update
-	local := watch.role&roleUseLocalResult != 0
-	before := f.lookupErrors[key]
-	f.lookupErrors[key] = errText
-	f.mu.Unlock()
-	if local && update.IsResolved() {
+	errText := lookupErrorText(update.Err)
+	role, before := f.setLocalResult(watch, update, errText)
+	if role&roleUseLocalResult != 0 && update.IsResolved() {
 		f.applyRecords(watch)
 	}
 	f.discoveryCoordinator.wake()
@@ -202,6 +221,17 @@ func (f *Syncer) onLookupUpdate(watch *discoveryWatch, update discovery.WatchUpd
 	default:
 		f.logLookupError(watch, update)
 	}
+}
+
+// setLocalResult records a lookup result. It returns the role of the watch and the previous error text.
+func (f *Syncer) setLocalResult(watch *discoveryWatch, update discovery.WatchUpdate, errText string) (role lookupRole, oldErrText string) {
+	key := dnsQueryOf(watch.query)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	watch.localResult = update
+	oldErrText = f.lookupErrors[key]
+	f.lookupErrors[key] = errText
+	return watch.role, oldErrText
 }
 
 // lookupErrorText returns a stable description of err, or "" for nil. It omits the number of failing targets, which

@@ -64,7 +64,7 @@ func TestClusterSharesDNSAnswers(t *testing.T) {
 	}
 	querying := func() (list []int) {
 		for i, l := range nodes {
-			if l.syncer.discoveryCoordinator.role(name)&rolePerformLookup != 0 {
+			if c := l.syncer.discoveryCoordinator; c.role(c.view(), name, queryHash(name))&rolePerformLookup != 0 {
 				list = append(list, i)
 			}
 		}
@@ -74,7 +74,7 @@ func TestClusterSharesDNSAnswers(t *testing.T) {
 	ns.SetHost("app.example", 1, s.net+"12")
 	all("200 OK two", nodes)
 
-	first, _ := chooseResolverNodes(name, nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
+	first, _ := chooseResolverNodes(queryHash(name), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
 	i := slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.cluster.SelfID()) == first })
 	nodes[i].stop()
 	rest := slices.Delete(slices.Clone(nodes), i, i+1)
@@ -98,7 +98,7 @@ func startWithSeparateDNS(t *testing.T, s *testCluster, addrs ...string) (nodes 
 			return ok && l.numAlive() == 3 && l.cluster.NumKnownNodes() == 3 // until then, no confirmation is needed
 		})
 	}
-	first, second := chooseResolverNodes(appQuery(), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
+	first, second := chooseResolverNodes(queryHash(appQuery()), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
 	at := func(id string) int {
 		return slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.cluster.SelfID()) == id })
 	}
@@ -134,7 +134,7 @@ func TestDNSWithoutLeader(t *testing.T) {
 	for _, l := range nodes[:2] {
 		s.startNode(t, l.index, l.conf)
 	}
-	eventually(t, "the committed answer", func() bool { return idle.get(t) == "200 OK one" && c.role(appQuery())&roleUseLocalResult == 0 })
+	eventually(t, "the committed answer", func() bool { return idle.get(t) == "200 OK one" && c.role(c.view(), appQuery(), queryHash(appQuery()))&roleUseLocalResult == 0 })
 }
 
 // An answer that removes three of four servers changes nothing on any node until the secondary resolver gets it too.

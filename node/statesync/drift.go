@@ -36,13 +36,17 @@ func (f *Syncer) updateFingerprint(cfg *config.Config) {
 	}
 	own := fingerprintOf(cfg)
 	own.Cluster = hashSharedClusterDirectives(f.cluster.Config()) // use the cluster block from startup; a reload does not change it
+	f.setLocalFingerprint(own)
+	f.putGossipRecord(recordKindConfigHash, 0, own.gossipRecordValue())
+}
+
+func (f *Syncer) setLocalFingerprint(own configFingerprint) {
 	f.driftMu.Lock()
+	defer f.driftMu.Unlock()
 	f.configDrift.localFingerprint = own
 	for id := range f.configDrift.configHashByNode {
 		f.startConfigComparison(id)
 	}
-	f.driftMu.Unlock()
-	f.putGossipRecord(recordKindConfigHash, 0, own.gossipRecordValue())
 }
 
 // ConfigHash identifies the active configuration. It is equal on nodes with the same load balancing configuration.
@@ -65,11 +69,22 @@ func (f *Syncer) onGossipRecords(list []gossip.Record) {
 		if r.Kind != recordKindConfigHash || len(r.Value) < 8 {
 			continue
 		}
-		f.driftMu.Lock()
-		f.configDrift.configHashByNode[r.OriginNode] = bytes.Clone(r.Value)
-		f.driftMu.Unlock()
+		f.setConfigHash(r.OriginNode, bytes.Clone(r.Value))
 		f.startConfigComparison(r.OriginNode)
 	}
+}
+
+func (f *Syncer) setConfigHash(id string, hash []byte) {
+	f.driftMu.Lock()
+	defer f.driftMu.Unlock()
+	f.configDrift.configHashByNode[id] = hash
+}
+
+// configHashes returns this node's fingerprint and the hash that node id has published.
+func (f *Syncer) configHashes(id string) (own configFingerprint, other []byte) {
+	f.driftMu.Lock()
+	defer f.driftMu.Unlock()
+	return f.configDrift.localFingerprint, f.configDrift.configHashByNode[id]
 }
 
 // retryConfigComparisons repeats the comparisons that failed.
@@ -88,28 +103,32 @@ func (f *Syncer) startConfigComparison(id string) {
 
 // compareConfig compares a node's configuration with this node's and logs when the result changes.
 func (f *Syncer) compareConfig(id string) {
-	f.driftMu.Lock()
-	own, sum := f.configDrift.localFingerprint, f.configDrift.configHashByNode[id]
-	f.driftMu.Unlock()
+	own, sum := f.configHashes(id)
 	diff, err := "", error(nil)
 	if !bytes.HasPrefix(own.gossipRecordValue(), sum) {
 		diff, err = f.fetchConfigDiff(id, &own)
 	}
-	f.driftMu.Lock()
-	before := f.configDrift.diffsByNode[id]
-	if err != nil {
-		f.configDrift.fingerprintFetchFailed[id] = true // retry later: the other node may still be joining
-		diff = before
-	}
-	f.configDrift.diffsByNode[id] = diff
-	f.driftMu.Unlock()
+	changed := f.recordConfigDiff(id, diff, err)
 	switch {
-	case diff == before:
+	case !changed:
 	case diff == "":
 		f.log.Logf(errorlog.Notice, 0, "cluster: the configuration of node %q matches this node's again", f.cluster.NodeName(id))
 	default:
 		f.log.Logf(errorlog.Warn, 0, "cluster: the configuration of node %q differs from this node's: %s", f.cluster.NodeName(id), diff)
 	}
+}
+
+// recordConfigDiff stores the outcome of a comparison with node id, and reports whether the differences have changed.
+func (f *Syncer) recordConfigDiff(id, diff string, err error) bool {
+	f.driftMu.Lock()
+	defer f.driftMu.Unlock()
+	if err != nil {
+		f.configDrift.fingerprintFetchFailed[id] = true // retry later: the other node may still be joining
+		return false
+	}
+	before := f.configDrift.diffsByNode[id]
+	f.configDrift.diffsByNode[id] = diff
+	return diff != before
 }
 
 // fetchConfigDiff fetches node id's configuration hashes and describes how they differ from own, which are this node's.

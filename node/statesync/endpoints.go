@@ -31,9 +31,8 @@ const (
 	maxEndpointsSize = 8 << 20
 	// unusedEndpointsTTL is how long the endpoints of a removed server line are kept, in case the change is reverted.
 	unusedEndpointsTTL = 10 * time.Minute
-	// Before it stores a removal of endpoints, a node polls a second node up to maxRemovalConfirmPolls times,
-	// removalConfirmPollInterval apart, to confirm the removal.
-	maxRemovalConfirmPolls     = 30
+	// Before it stores a mass removal of endpoints, a node polls a second node for up to removalConfirmTimeout to confirm it.
+	removalConfirmTimeout      = 750 * time.Millisecond
 	removalConfirmPollInterval = 25 * time.Millisecond
 )
 
@@ -51,14 +50,22 @@ type endpoint struct {
 	Terminating bool   `json:"terminating,omitempty"`
 }
 
+// gzipWriters holds compressors, each of which takes a megabyte to create.
+var gzipWriters = sync.Pool{New: func() any {
+	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed+1) // the level is valid
+	return z
+}}
+
 func encodeEndpoints(records []config.Record) []byte {
 	doc := endpointsDocument{Version: endpointsVersion}
 	for _, r := range records {
 		doc.Records = append(doc.Records, endpoint{r, r.Locality, r.Terminating})
 	}
 	var b bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed+1) // ignore the errors: the gzip level is valid, and writing to a bytes.Buffer cannot fail
-	_ = json.NewEncoder(z).Encode(doc)
+	z := gzipWriters.Get().(*gzip.Writer)
+	defer gzipWriters.Put(z)
+	z.Reset(&b)
+	_ = json.NewEncoder(z).Encode(doc) // writing to a bytes.Buffer cannot fail
 	_ = z.Close()
 	return b.Bytes()
 }
@@ -133,33 +140,91 @@ func (s *endpointStore) get(q state.DNSQuery) ([]config.Record, bool) {
 	return e.records, e.revision != 0 && e.decodeErr == nil
 }
 
-func (s *endpointStore) lockAndLoad(q state.DNSQuery) *storedEndpoints {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.load(q)
+// endpointsUpdate replaces the stored endpoints of a service, unless they have changed in the meantime.
+type endpointsUpdate struct {
+	query   state.DNSQuery
+	old     *storedEndpoints
+	records []config.Record
 }
 
-// put stores records as the endpoints of service q if approve, called with the currently stored ones, returns true. It
-// reports whether they were stored.
-func (s *endpointStore) put(ctx context.Context, q state.DNSQuery, records []config.Record, approve func(old []config.Record) bool) bool {
-	e := s.lockAndLoad(q)
-	err := e.decodeErr // never overwrite a document that this weir version cannot decode
-	if err == nil {
-		if !approve(e.records) {
-			return false
-		}
-		_, err = s.documents.Write(ctx, store.Write{Key: endpointsKey(q), Data: encodeEndpoints(records), IfRevision: &e.revision})
-	}
-	if _, noQuorum := errors.AsType[*consensus.NoQuorumError](err); err == nil || noQuorum || ctx.Err() != nil || errors.Is(err, store.ErrConflict) {
-		return err == nil // do not report a write conflict, a cancellation or a lost quorum, which the status already shows
-	}
+func (s *endpointStore) newUpdate(q state.DNSQuery, records []config.Record) endpointsUpdate {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if problem := fmt.Sprintf("cannot store the endpoints of %s: %v", q.Question, err); problem != e.lastWriteError {
-		e.lastWriteError = problem
-		s.log.Logf(errorlog.Error, 0, "upstream %q: %s", q.Upstream, problem)
+	return endpointsUpdate{query: q, old: s.load(q), records: records}
+}
+
+// put stores updates with as few Raft commands as possible, and returns the queries of those that were not stored.
+func (s *endpointStore) put(ctx context.Context, updates []endpointsUpdate) (failed []state.DNSQuery) {
+	var writes []store.Write
+	byKey := map[string]endpointsUpdate{}
+	for _, u := range updates {
+		if err := u.old.decodeErr; err != nil { // never overwrite a document that this weir version cannot decode
+			s.reportWriteError(u, err)
+			failed = append(failed, u.query)
+			continue
+		}
+		key := endpointsKey(u.query)
+		byKey[key] = u
+		writes = append(writes, store.Write{Key: key, Data: encodeEndpoints(u.records), IfRevision: &u.old.revision})
 	}
-	return false
+	for key, err := range s.writeAll(ctx, writes) {
+		failed = append(failed, byKey[key].query)
+		_, noQuorum := errors.AsType[*consensus.NoQuorumError](err) // the status already shows that
+		if !noQuorum && ctx.Err() == nil && !errors.Is(err, store.ErrConflict) {
+			s.reportWriteError(byKey[key], err)
+		}
+	}
+	return failed
+}
+
+// writeAll commits independent conditional writes in batches. It returns the errors of those that failed, by key.
+func (s *endpointStore) writeAll(ctx context.Context, writes []store.Write) map[string]error {
+	errs := map[string]error{}
+	for _, batch := range store.SplitWrites(writes) {
+		for len(batch) > 0 {
+			_, err := s.documents.Write(ctx, batch...)
+			if err == nil {
+				break
+			}
+			var retry []store.Write // one conflict rejects the whole batch
+			for _, w := range batch {
+				if errors.Is(err, store.ErrConflict) && s.revision(w.Key) == *w.IfRevision {
+					retry = append(retry, w)
+				}
+				errs[w.Key] = err
+			}
+			if len(retry) == len(batch) { // this node has not applied the conflicting write yet
+				break
+			}
+			for _, w := range retry {
+				delete(errs, w.Key)
+			}
+			batch = retry
+		}
+	}
+	return errs
+}
+
+func (s *endpointStore) revision(key string) uint64 {
+	_, revision, _ := s.documents.Get(key) // Get returns the revision even on error
+	return revision
+}
+
+// reportWriteError records why an update was not stored, and logs that once.
+func (s *endpointStore) reportWriteError(u endpointsUpdate, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if problem := fmt.Sprintf("cannot store the endpoints of %s: %v", u.query.Question, err); problem != u.old.lastWriteError {
+		u.old.lastWriteError = problem
+		s.log.Logf(errorlog.Error, 0, "upstream %q: %s", u.query.Upstream, problem)
+	}
+}
+
+// forget drops the decoded copy of a document.
+func (s *endpointStore) forget(key string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.byKey, key)
 }
 
 // problem returns why the endpoints of a query could not be stored, or "".
@@ -169,27 +234,64 @@ func (s *endpointStore) problem(q state.DNSQuery) string {
 	return s.load(q).lastWriteError
 }
 
-// proposeEndpoints stores a Consul or Kubernetes endpoint list for all nodes and reports whether it was accepted.
-func (c *discoveryCoordinator) proposeEndpoints(ctx context.Context, q state.DNSQuery, records []config.Record) bool {
-	return c.endpoints.put(ctx, q, records, func(old []config.Record) bool {
-		if !c.committedState().IsMassServerRemoval(old, records) {
-			return true
+// proposeEndpoints stores Consul and Kubernetes endpoint lists for all nodes, and returns the queries of those that were not
+// accepted. Mass removals wait for a second node, without holding up the other updates.
+func (c *discoveryCoordinator) proposeEndpoints(ctx context.Context, updates []endpointsUpdate) (failed []state.DNSQuery) {
+	var harmless, removals []endpointsUpdate
+	for _, u := range updates {
+		if c.committedState().IsMassServerRemoval(u.old.records, u.records) {
+			removals = append(removals, u)
+		} else {
+			harmless = append(harmless, u)
 		}
-		// The two nodes' endpoint lists need not be equal, since a busy service changes between their reads. The
-		// confirming node must only agree that the removed endpoints are gone.
-		remaining := addressesOf(records)
-		confirms := func(remote []config.Record) bool {
-			remoteHas := addressesOf(remote)
-			return !slices.ContainsFunc(old, func(r config.Record) bool { return !remaining[addressOf(r)] && remoteHas[addressOf(r)] })
-		}
-		for poll := 1; c.findConfirmingNode(ctx, q, confirms) == ""; poll++ {
-			if poll == maxRemovalConfirmPolls || c.isAnswerUnconfirmed(q) || !sleepCtx(ctx, removalConfirmPollInterval) {
-				c.markAnswerUnconfirmed(q)
-				return false
+	}
+	failed = c.commitEndpoints(ctx, harmless)
+	deadline := time.Now().Add(removalConfirmTimeout)
+	for len(removals) > 0 {
+		isLastPoll := time.Now().After(deadline)
+		var confirmed, waiting []endpointsUpdate
+		for _, u := range removals {
+			switch {
+			case c.isRemovalConfirmed(ctx, u):
+				confirmed = append(confirmed, u)
+			case isLastPoll || c.isAnswerUnconfirmed(u.query):
+				c.markAnswerUnconfirmed(u.query)
+				failed = append(failed, u.query)
+			default:
+				waiting = append(waiting, u)
 			}
 		}
-		return true
-	})
+		failed = append(failed, c.commitEndpoints(ctx, confirmed)...)
+		removals = waiting
+		if len(removals) > 0 && !sleepCtx(ctx, removalConfirmPollInterval) {
+			break
+		}
+	}
+	return failed
+}
+
+// commitEndpoints stores updates that need no further confirmation, and returns the queries of those that failed.
+func (c *discoveryCoordinator) commitEndpoints(ctx context.Context, updates []endpointsUpdate) (failed []state.DNSQuery) {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	failed = c.endpoints.put(ctx, updates)
+	for _, u := range updates {
+		if c.isAnswerUnconfirmed(u.query) && !slices.Contains(failed, u.query) {
+			c.markAnswerConfirmed(u.query)
+		}
+	}
+	return failed
+}
+
+// isRemovalConfirmed reports whether a second node agrees that the endpoints that u removes are gone. The two nodes' lists
+// need not be equal, since a busy service changes between their reads.
+func (c *discoveryCoordinator) isRemovalConfirmed(ctx context.Context, u endpointsUpdate) bool {
+	remaining := addressesOf(u.records)
+	confirms := func(remote []config.Record) bool {
+		remoteHas := addressesOf(remote)
+		return !slices.ContainsFunc(u.old.records, func(r config.Record) bool { return !remaining[addressOf(r)] && remoteHas[addressOf(r)] })
+	}
+	return c.findConfirmingNode(ctx, u.query, confirms) != ""
 }
 
 // addressOf returns the address of a record from Consul or Kubernetes, which has exactly one.
@@ -211,18 +313,21 @@ func addressesOf(records []config.Record) map[netip.AddrPort]bool {
 // saveEndpoints stores a standalone node's endpoints whenever they change, so that they survive a restart.
 func (f *Syncer) saveEndpoints(ctx context.Context) {
 	for {
-		var retry <-chan time.Time
-		for q, result := range f.localLookupResults() {
+		var updates []endpointsUpdate
+		results := f.localLookupResults()
+		for q, result := range results {
 			if q.Discovery.IsZero() || !result.IsResolved() || result.Failure == discovery.TotalFailure {
 				continue
 			}
-			if stored, ok := f.endpoints.get(q); ok && sameRecords(stored, result.Records) {
-				continue
-			}
-			if !f.endpoints.put(ctx, q, result.Records, func([]config.Record) bool { return true }) {
-				retry = time.After(time.Second)
+			if stored, ok := f.endpoints.get(q); !ok || !sameRecords(stored, result.Records) {
+				updates = append(updates, f.endpoints.newUpdate(q, result.Records))
 			}
 		}
+		var retry <-chan time.Time
+		if failed := f.endpoints.put(ctx, updates); len(failed) > 0 {
+			retry = time.After(time.Second)
+		}
+		sleepCtx(ctx, time.Duration(len(results))*pausePerQuery)
 		select {
 		case <-ctx.Done():
 			return
@@ -245,19 +350,17 @@ func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, delay t
 	s := f.endpoints
 	unused := slices.DeleteFunc(s.documents.List(endpointsKeyPrefix), func(e store.Entry) bool { return used[e.Key] })
 	for len(unused) > 0 && sleepCtx(ctx, delay) {
-		unused = slices.DeleteFunc(unused, func(e store.Entry) bool {
-			if len(f.ConfigDiffs()) > 0 {
-				return false
+		if len(f.ConfigDiffs()) > 0 {
+			continue
+		}
+		var writes []store.Write
+		for _, e := range unused {
+			s.forget(e.Key)
+			if revision := s.revision(e.Key); revision != 0 {
+				writes = append(writes, store.Write{Key: e.Key, Delete: true, IfRevision: &revision})
 			}
-			s.mu.Lock()
-			delete(s.byKey, e.Key)
-			s.mu.Unlock()
-			_, revision, _ := s.documents.Get(e.Key) // only the revision is needed, and Get returns it even on error
-			if revision == 0 {
-				return true
-			}
-			_, err := s.documents.Write(ctx, store.Write{Key: e.Key, Delete: true, IfRevision: &revision})
-			return err == nil
-		})
+		}
+		errs := s.writeAll(ctx, writes)
+		unused = slices.DeleteFunc(unused, func(e store.Entry) bool { return errs[e.Key] == nil })
 	}
 }

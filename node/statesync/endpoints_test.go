@@ -3,6 +3,8 @@ package statesync
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -10,6 +12,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
@@ -30,7 +34,9 @@ func newTestEndpointStore(t *testing.T) *endpointStore {
 	return &endpointStore{documents: storetest.New(t), log: log, byKey: map[string]*storedEndpoints{}}
 }
 
-func approveAll([]config.Record) bool { return true }
+func putEndpoints(t *testing.T, s *endpointStore, q state.DNSQuery, records []config.Record) bool {
+	return len(s.put(t.Context(), []endpointsUpdate{s.newUpdate(q, records)})) == 0
+}
 
 // The largest service fits in one Raft command, even with addresses and ports that compress badly.
 func TestLargestServiceFits(t *testing.T) {
@@ -41,7 +47,7 @@ func TestLargestServiceFits(t *testing.T) {
 		records[i] = config.Record{Addrs: []netip.Addr{addr}, Port: uint16(20000 + rng.IntN(12000)), Weight: 1, Locality: fmt.Sprint("eu-west-", rng.IntN(3)), Terminating: i%50 == 0}
 	}
 	s, q := newTestEndpointStore(t), serviceQuery("web")
-	s.put(t.Context(), q, records, approveAll)
+	putEndpoints(t, s, q, records)
 	if got, _ := s.get(q); !sameRecords(got, records) {
 		t.Errorf("%d endpoints are stored: %s", len(got), s.problem(q))
 	}
@@ -57,7 +63,7 @@ func TestNewerEndpointsAreLeftUntouched(t *testing.T) {
 	if _, err := s.documents.Write(t.Context(), store.Write{Key: "discovery/app web discovery=consul", Data: newer.Bytes()}); err != nil {
 		t.Fatal(err)
 	}
-	if _, known := s.get(q); known || s.put(t.Context(), q, nil, approveAll) || !strings.Contains(s.problem(q), "a newer version of weir") {
+	if _, known := s.get(q); known || putEndpoints(t, s, q, nil) || !strings.Contains(s.problem(q), "a newer version of weir") {
 		t.Errorf("known: %v, problem: %q", known, s.problem(q))
 	}
 	if data, _, _ := s.documents.Get(endpointsKey(q)); !bytes.Equal(data, newer.Bytes()) {
@@ -70,7 +76,7 @@ func TestUnusedEndpointsAreDeleted(t *testing.T) {
 	f := New(discovery.New(), nil)
 	f.endpoints = newTestEndpointStore(t)
 	for _, name := range []string{"old", "web"} {
-		f.endpoints.put(t.Context(), serviceQuery(name), nil, approveAll)
+		putEndpoints(t, f.endpoints, serviceQuery(name), nil)
 	}
 	cfg := parseAt(t, "/weir.conf", "discovery consul { address http://127.0.0.1:1; } http { upstream app { zone app; server web discovery=consul; } }")
 	f.pruneEndpoints(t.Context(), cfg, 0)
@@ -124,4 +130,106 @@ func FuzzDecodeEndpoints(f *testing.F) {
 			}
 		}
 	})
+}
+
+func numberedRecords(n int) (list []config.Record) {
+	for i := range n {
+		list = append(list, config.Record{Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})}, Port: 80})
+	}
+	return list
+}
+
+// newSyncerWithServices returns a standalone Syncer that has found one endpoint for each of n services, and its Raft log.
+func newSyncerWithServices(t *testing.T, n int) (*Syncer, *storetest.Log) {
+	f, raft := New(discovery.New(), nil), storetest.NewLog(t)
+	f.endpoints = newTestEndpointStore(t)
+	f.endpoints.documents = raft.NewNode(nil)
+	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{}
+	for i := range n {
+		watch := &discoveryWatch{role: roleProposeResult, localResult: discovery.WatchUpdate{Records: numberedRecords(1)}}
+		f.discoveryWatches[serviceQuery(fmt.Sprint("web", i))] = watch
+	}
+	return f, raft
+}
+
+func addCoordinator(f *Syncer, raft *storetest.Log) *discoveryCoordinator {
+	f.discoveryCoordinator = &discoveryCoordinator{
+		selfID:             "a",
+		aliveNodeIDs:       func() []string { return []string{"a", "b"} },
+		committedState:     raft.State,
+		endpoints:          f.endpoints,
+		log:                f.endpoints.log,
+		unconfirmedQueries: map[state.DNSQuery]bool{},
+	}
+	return f.discoveryCoordinator
+}
+
+func TestManyServicesShareRaftWrites(t *testing.T) {
+	t.Parallel()
+	const services = 1000
+	for _, clustered := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f, raft := newSyncerWithServices(t, services)
+			if clustered {
+				addCoordinator(f, raft)
+				f.proposeAnswers(t.Context())
+			} else {
+				go f.saveEndpoints(t.Context())
+				synctest.Wait()
+			}
+			if stored := len(f.endpoints.documents.List(endpointsKeyPrefix)); stored != services || raft.State().Index() > 2 {
+				t.Errorf("clustered %v: %d services stored with %d writes", clustered, stored, raft.State().Index())
+			}
+			f.pruneEndpoints(t.Context(), &config.Config{}, 0)
+			if raft.State().HasDocuments() || raft.State().Index() > 4 {
+				t.Errorf("clustered %v: documents left: %v, %d writes", clustered, raft.State().HasDocuments(), raft.State().Index())
+			}
+		})
+	}
+}
+
+// Mass removals wait for the second node together, and only those that it confirms are stored.
+func TestMassRemovalsAreConfirmedTogether(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f, raft := newSyncerWithServices(t, 10)
+		c := addCoordinator(f, raft)
+		members := newFakeLog(t, strings.Repeat("a", 32), appQuery(), numberedRecords(1))
+		c.committedState = func() *state.State { return members.state }
+		for q := range f.discoveryWatches {
+			putEndpoints(t, f.endpoints, q, numberedRecords(5))
+		}
+		start := time.Now()
+		c.requestLookupResult = func(_ context.Context, _ string, body []byte) ([]byte, error) {
+			records := numberedRecords(5)
+			if bytes.Contains(body, []byte("web3")) && time.Since(start) > 100*time.Millisecond {
+				records = numberedRecords(1)
+			}
+			return json.Marshal(lookupResult{Known: true, Endpoints: encodeEndpoints(records)})
+		}
+		f.proposeAnswers(t.Context())
+		if took := time.Since(start); took > time.Second {
+			t.Errorf("other changes had to wait for %v", took)
+		}
+		for q := range f.discoveryWatches {
+			stored, _ := f.endpoints.get(q)
+			if confirmed := q.Host == "web3"; (len(stored) == 1) != confirmed || c.isAnswerUnconfirmed(q) == confirmed {
+				t.Errorf("%s has %d endpoints, unconfirmed: %v", q.Host, len(stored), c.isAnswerUnconfirmed(q))
+			}
+		}
+	})
+}
+
+func TestConflictFailsOnlyOneUpdateOfABatch(t *testing.T) {
+	t.Parallel()
+	s := newTestEndpointStore(t)
+	a, b := serviceQuery("a"), serviceQuery("b")
+	updates := []endpointsUpdate{s.newUpdate(a, numberedRecords(1)), s.newUpdate(b, numberedRecords(1))}
+	putEndpoints(t, s, a, numberedRecords(2))
+	failed := s.put(t.Context(), updates)
+	ofA, _ := s.get(a)
+	ofB, _ := s.get(b)
+	if len(failed) != 1 || failed[0] != a || len(ofA) != 2 || len(ofB) != 1 {
+		t.Errorf("failed: %v, a: %v, b: %v", failed, ofA, ofB)
+	}
 }

@@ -46,12 +46,11 @@ func (c *liveNodes) set(members []gossip.Member) {
 		}
 	}
 	c.mu.Lock()
-	changed := !maps.Equal(c.incarnations, now)
-	c.incarnations, c.startingNodes = now, starting
-	c.mu.Unlock()
-	if changed {
+	defer c.mu.Unlock()
+	if !maps.Equal(c.incarnations, now) {
 		notify(c.wakeup)
 	}
+	c.incarnations, c.startingNodes = now, starting
 }
 
 func (c *liveNodes) get() (now map[string]nodeIncarnation, starting map[string]bool) {

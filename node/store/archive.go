@@ -92,5 +92,5 @@ func (s *Store) PlanImport(a *Archive) ([][]Write, error) {
 			writes = append(writes, Write{Key: doc.Key, Data: data, Encrypt: doc.Confidential, IncludeInBackup: true})
 		}
 	}
-	return splitIntoRaftCommands(writes), nil
+	return SplitWrites(writes), nil
 }

@@ -170,7 +170,7 @@ func (s *Store) reencrypt(ctx context.Context) (decryptErr error) {
 		doc := st.Document(key)
 		writes = append(writes, Write{Key: key, Data: data, Encrypt: true, IncludeInBackup: doc.Backup, IfRevision: &doc.Revision})
 	}
-	for _, group := range splitIntoRaftCommands(writes) {
+	for _, group := range SplitWrites(writes) {
 		var batch state.Batch
 		for _, w := range group {
 			change := s.toChange(st, w)

@@ -181,8 +181,8 @@ func (s *Store) commit(ctx context.Context, batch state.Batch) (uint64, error) {
 	return result.Index, nil
 }
 
-// splitIntoRaftCommands divides writes into groups that each fit into one Raft command.
-func splitIntoRaftCommands(writes []Write) (groups [][]Write) {
+// SplitWrites divides writes into groups that each fit into one call of Write. It keeps their order.
+func SplitWrites(writes []Write) (groups [][]Write) {
 	const overhead = 200 // per document, for its JSON fields and encryption
 	size := 0
 	for _, w := range writes {
