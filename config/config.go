@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"io"
+	"math"
+	"math/bits"
 )
 
 // Config is a complete configuration, loaded from a main file and its includes. It is immutable after Load returns.
@@ -99,7 +101,15 @@ const maxBufferBytes = 1 << 30
 
 // TotalSize returns the size of all buffers together, at most 1 GB.
 func (b Buffers) TotalSize() int {
-	return int(min(int64(min(b.Number, maxBufferBytes))*min(b.Size, maxBufferBytes), maxBufferBytes))
+	return int(min(saturatingMul(int64(b.Number), b.Size), maxBufferBytes))
+}
+
+// saturatingMul returns the product of two non-negative numbers, or math.MaxInt64 if that overflows.
+func saturatingMul(a, b int64) int64 {
+	if hi, lo := bits.Mul64(uint64(a), uint64(b)); hi == 0 && lo <= math.MaxInt64 {
+		return int64(lo)
+	}
+	return math.MaxInt64
 }
 
 // TriStateFlag is a tri-state flag: default, on or off.

@@ -148,3 +148,23 @@ func TestGlob(t *testing.T) {
 		t.Errorf("symbolic links in a loop: %v", err)
 	}
 }
+
+func TestHugeBuffersAreAccepted(t *testing.T) {
+	t.Parallel()
+	for _, text := range []string{
+		"proxy_buffers 4611686018427387905 4k;",
+		"proxy_buffers 4 4611686018427387904; proxy_max_temp_file_size 0;",
+	} {
+		if _, err := Load(testOptions(map[string]string{testMain: "events { } http { server { location / { proxy_pass http://127.0.0.1;" + text + "} } }"})); err != nil {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestTooLargeWeightIsReportedAtItsLine(t *testing.T) {
+	t.Parallel()
+	_, err := Load(testOptions(map[string]string{testMain: "events { } http { upstream u {\nserver 127.0.0.1 weight=2147483648;\n} }"}))
+	if want := `invalid parameter "weight=2147483648" in ` + testMain + ":2"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}

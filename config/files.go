@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/weir-lb/weir/internal/fifo"
 )
 
 // Limits of the files that a configuration names.
@@ -21,9 +23,10 @@ const (
 	maxGlobMatches = 200_000
 )
 
-// ReadFile is like os.ReadFile, for a file that a configuration names. It fails with EFBIG if the file is too large.
+// ReadFile is like os.ReadFile, for a file that a configuration names. It fails with EFBIG if the file is too large,
+// and with ETIMEDOUT if it is a pipe or device that does not end in time.
 func ReadFile(name string) ([]byte, error) {
-	f, err := os.Open(name)
+	f, err := fifo.OpenFile(name, os.O_RDONLY, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -31,7 +34,7 @@ func ReadFile(name string) ([]byte, error) {
 	return ReadOpenFile(f)
 }
 
-// ReadOpenFile is like ReadFile, for a file that is already open.
+// ReadOpenFile is like ReadFile, for a file that was opened with O_NONBLOCK.
 func ReadOpenFile(f *os.File) ([]byte, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -43,7 +46,7 @@ func ReadOpenFile(f *os.File) ([]byte, error) {
 	}
 	limit := info.Size() + maxUnsizedFileSize
 	text := bytes.NewBuffer(make([]byte, 0, info.Size()+bytes.MinRead))
-	n, err := text.ReadFrom(io.LimitReader(f, limit+1))
+	n, err := text.ReadFrom(io.LimitReader(fifo.NewReader(f), limit+1))
 	if n > limit {
 		return nil, errTooLarge
 	}

@@ -373,7 +373,7 @@ func isBindAddress(s string) bool {
 
 // bufferSizeOrDefault returns the effective value of proxy_busy_buffers_size or proxy_temp_file_write_size.
 func (p *ProxySettings) bufferSizeOrDefault(size int64) int64 {
-	return cmp.Or(size, 2*max(p.BufferSize, p.Buffers.Size))
+	return cmp.Or(size, saturatingMul(2, max(p.BufferSize, p.Buffers.Size)))
 }
 
 // checkBufferSizes enforces nginx's constraints between buffer sizes.
@@ -389,7 +389,7 @@ func (p *ProxySettings) checkBufferSizes(k UpstreamKind, at Pos) error {
 	case busy < largest:
 		return fail(`"proxy_busy_buffers_size" must be equal to or greater than the maximum of ` +
 			`the value of "proxy_buffer_size" and one of the "proxy_buffers"`)
-	case busy > int64(p.Buffers.Number-1)*p.Buffers.Size:
+	case busy > saturatingMul(int64(p.Buffers.Number-1), p.Buffers.Size):
 		return fail(`"proxy_busy_buffers_size" must be less than the size of all "proxy_buffers" minus one buffer`)
 	case tempWrite < largest:
 		return fail(`"proxy_temp_file_write_size" must be equal to or greater than the maximum of ` +

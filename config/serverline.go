@@ -65,13 +65,15 @@ func DefaultServerParams() ServerParams {
 // Check returns an error for parameter values that no upstream accepts, such as a weight below 1.
 func (p *ServerParams) Check() error {
 	switch {
-	case p.Weight < 1 || p.Weight > math.MaxInt32:
+	case !isValidWeight(p.Weight):
 		return fmt.Errorf("invalid weight %d", p.Weight)
 	case p.MaxConns < 0 || p.MaxFails < 0 || p.FailTimeout < 0 || p.SlowStart < 0:
 		return errors.New("max_conns, max_fails, fail_timeout and slow_start must not be negative")
 	}
 	return nil
 }
+
+func isValidWeight(weight int) bool { return weight >= 1 && weight <= math.MaxInt32 }
 
 // serverParamsFieldOffset is the index in OptionalParams at which the fields of ServerParams begin, in the same order. Fields
 // are accessed by index because thousands of lines are processed and lookup by name is 100 times slower.
@@ -328,7 +330,7 @@ func (u *UpstreamServer) parseParam(d *Directive, p string) (ok bool, err error)
 	switch at := at.(type) {
 	case *int:
 		*at, ok = parseNumber(v)
-		return ok && (name != "weight" || *at > 0), nil
+		return ok && (name != "weight" || isValidWeight(*at)), nil
 	case *time.Duration:
 		*at, ok = parseTime(v, true)
 		return ok, nil

@@ -232,7 +232,7 @@ func setStreamPassDirective(s *blockScope, d *Directive) error {
 func setMQTTBuffers(s *blockScope, d *Directive) error {
 	var b Buffers
 	err := buffersSetter(func(*blockScope) *Buffers { return &b })(s, d)
-	s.streamSettings.MQTTBufferSize = int64(b.Number) * b.Size
+	s.streamSettings.MQTTBufferSize = saturatingMul(int64(b.Number), b.Size)
 	return err
 }
 

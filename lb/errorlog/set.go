@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+
+	"github.com/weir-lb/weir/internal/fifo"
 )
 
 // Options configures an OutputSet. The zero value uses the settings of the current process.
@@ -52,7 +54,7 @@ func NewOutputSet(o Options) *OutputSet {
 // OpenAppend opens a log file for appending, and creates it if it is missing. A path that leads to this process's
 // stdout or stderr also works when that is a socket, as under journald, which Linux cannot open by name.
 func OpenAppend(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, filePerm)
+	f, err := fifo.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, filePerm)
 	var named syscall.Stat_t
 	if !errors.Is(err, syscall.ENXIO) || syscall.Stat(path, &named) != nil {
 		return f, err

@@ -17,6 +17,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-lb/weir/internal/fifo"
 )
 
 // Cache is a set of files that share a parser. T is the parsed form of a file.
@@ -147,7 +149,7 @@ func stampOf(s *syscall.Stat_t) fileStamp {
 func (f *File[T]) reload(now time.Time) (value T, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	file, err := os.Open(f.name)
+	file, err := fifo.OpenFile(f.name, os.O_RDONLY, 0)
 	if err != nil {
 		return value, err
 	}
@@ -161,7 +163,7 @@ func (f *File[T]) reload(now time.Time) (value T, err error) {
 	if last := f.current.Load(); last.isCurrent(&r.stamp) {
 		return last.parsedContent, nil
 	}
-	text, err := io.ReadAll(io.LimitReader(file, maxFileSize+1))
+	text, err := io.ReadAll(io.LimitReader(fifo.NewReader(file), maxFileSize+1))
 	if err != nil {
 		return value, err
 	}

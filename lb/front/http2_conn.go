@@ -274,8 +274,7 @@ const maxStreamBuffer = 256 << 10
 
 func (s *http2Stream) configure(conf *config.Location, r *request.Request) {
 	s.MaxDataFrameSize = int(conf.HTTP2ChunkSize)
-	buffers := &conf.UpstreamSettings().Buffers
-	s.SendBufferSize = min(buffers.Number*int(buffers.Size), maxStreamBuffer)
+	s.SendBufferSize = min(conf.UpstreamSettings().Buffers.TotalSize(), maxStreamBuffer)
 	if r.Response.Status < 300 && !r.Response.CloseConn && !r.Body.ExpectContinue && !s.ExtendedConnect && conf.LingeringClose != config.LingeringOff {
 		s.LingerTime = conf.LingeringTime // read the rest of the request body only after a success: after an error the client stops sending by itself
 	}

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/fifo"
 )
 
 // maxFileSize limits how much of a pid file is read.
@@ -46,7 +47,7 @@ func Write(name string, pid int) error {
 }
 
 func writeInPlace(name string, text []byte) error {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := fifo.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {
 		return fmt.Errorf("open() \"%s\" failed (%w)", name, errno.Of(err))
 	}
@@ -62,13 +63,13 @@ func writeInPlace(name string, text []byte) error {
 
 // Read returns the PID in a pid file.
 func Read(name string) (int, error) {
-	f, err := os.Open(name)
+	f, err := fifo.OpenFile(name, os.O_RDONLY, 0)
 	if err != nil {
 		return 0, fmt.Errorf("open() \"%s\" failed (%w)", name, errno.Of(err))
 	}
 	defer f.Close()
 	var text [maxFileSize]byte
-	n, err := f.Read(text[:])
+	n, err := fifo.NewReader(f).Read(text[:])
 	if err != nil && !errors.Is(err, io.EOF) {
 		return 0, fmt.Errorf("read() \"%s\" failed (%w)", name, errno.Of(err))
 	}

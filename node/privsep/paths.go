@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/fifo"
 )
 
 // logFileMode is the mode of a log file, before the umask.
@@ -129,7 +130,7 @@ func (a *WorkerAccount) safeOpen(path string, flag int) (*os.File, error) {
 		return nil, err
 	}
 	if dir == "" {
-		return os.OpenFile(path, flag, logFileMode)
+		return fifo.OpenFile(path, flag, logFileMode)
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {

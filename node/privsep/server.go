@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/fifo"
 	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/fdpass"
@@ -258,7 +259,7 @@ func (s *privilegedServer) loadConfig() ([]byte, error) {
 // which is after the configuration has been read once.
 func (s *privilegedServer) openFile(path string, flag int) (*os.File, error) {
 	if s.account == nil {
-		return os.OpenFile(path, flag, logFileMode)
+		return fifo.OpenFile(path, flag, logFileMode)
 	}
 	return s.account.safeOpen(path, flag)
 }

@@ -1,6 +1,10 @@
 package zone
 
-import "sync"
+import (
+	"math"
+	"math/bits"
+	"sync"
+)
 
 // bytesPerBucket is how many bytes of a limit_req_zone nginx uses for each IPv4 client address. weir uses less.
 const bytesPerBucket = 128
@@ -79,7 +83,15 @@ func (z *LeakyBuckets) lockShard(key *Key) *requestShard {
 // excessAfterRequests returns the bucket's level after n simultaneous requests. The first request into an empty bucket leaves
 // it at 0.
 func (b *bucket) excessAfterRequests(n, rate, now int64) int64 {
-	return max(b.excess-rate*max(now-b.updatedMillis, 0)/1000+1000, 0) + (n-1)*1000
+	return max(b.excess-leaked(rate, max(now-b.updatedMillis, 0))+1000, 0) + (n-1)*1000
+}
+
+// leaked returns how much leaks out of a bucket in millis. It saturates at more than any bucket holds.
+func leaked(rate, millis int64) int64 {
+	if hi, lo := bits.Mul64(uint64(rate), uint64(millis)); hi == 0 && lo <= math.MaxInt64 {
+		return int64(lo) / 1000
+	}
+	return math.MaxInt64 / 1000
 }
 
 // findOrCreateBucket returns a key's bucket, creating it if necessary.

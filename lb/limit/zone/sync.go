@@ -55,7 +55,7 @@ func (z *LeakyBuckets) AddRemoteCounts(list []KeyRequestCount, rate, at int64) {
 		if b := s.findOrCreateBucket(&c.Key, rate, at); at >= b.updatedMillis {
 			b.excess, b.updatedMillis = b.excessAfterRequests(int64(c.N), rate, at), at
 		} else {
-			b.excess += max(int64(c.N)*1000-rate*(b.updatedMillis-at)/1000, 0)
+			b.excess += max(int64(c.N)*1000-leaked(rate, b.updatedMillis-at), 0)
 		}
 		s.mu.Unlock()
 	}

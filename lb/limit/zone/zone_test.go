@@ -2,6 +2,7 @@ package zone
 
 import (
 	"encoding/binary"
+	"math"
 	"testing"
 )
 
@@ -217,5 +218,16 @@ func TestHoldersAreProbedOnlyAtTheirLimit(t *testing.T) {
 	}
 	if got, want := [...]probeCounter{released, first, second, other}, [...]probeCounter{0, 1, 1, 0}; got != want {
 		t.Errorf("probes: got %v, want %v", got, want)
+	}
+}
+
+func TestHighRateEmptiesBucketAfterLongIdleTime(t *testing.T) {
+	t.Parallel()
+	const rate, hour = math.MaxInt32 * 1000, 3600_000
+	for now := int64(hour); now < 100*hour; now += hour {
+		b := bucket{excess: 5000}
+		if excess := b.excessAfterRequests(1, rate, now); excess != 0 {
+			t.Fatalf("after %d hours, the excess is %d", now/hour, excess)
+		}
 	}
 }
