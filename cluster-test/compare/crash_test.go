@@ -101,7 +101,7 @@ func (c *crashHarness) pruneRejected(t *testing.T, conf *block) string {
 		before := len(removed)
 		for _, m := range regexp.MustCompile(`(?m)\[emerg\] .* in \S*/proxy\.conf:(\d+)`).FindAllSubmatch(out, -1) {
 			line, _ := strconv.Atoi(string(m[1]))
-			// Some errors, such as that of a server's weight, are reported at the enclosing block.
+			// Some errors, such as those of conflicting directives, are reported at the enclosing block.
 			candidates := append([]*block{owners[line-1]}, owners[line-1].children...)
 			if i := slices.IndexFunc(candidates, func(b *block) bool { return !b.fixed && !removed[b] }); i >= 0 {
 				removed[candidates[i]] = true
@@ -153,7 +153,7 @@ func (c *crashHarness) run(t *testing.T, r *rand.Rand) {
 	}
 }
 
-var panicOutput = regexp.MustCompile(`goroutine \d+ |fatal error:`)
+var panicOutput = regexp.MustCompile(`goroutine \d+ |fatal error:|panic in background task`)
 
 func (c *crashHarness) checkLogForPanic(t *testing.T) {
 	t.Helper()

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -27,6 +28,7 @@ func TestNoConfigurationCrashes(t *testing.T) {
 	t.Parallel()
 	c := newLimitHarness(t)
 	samples := extremeSamples()
+	t.Run("templates", c.checkTemplates)
 	forEachCrashSeed(t, "5", func(t *testing.T, seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		m := &extremeGenerator{newGeneratorFor(r, samples)}
@@ -69,7 +71,7 @@ func (c *limitHarness) startWith(t *testing.T, text string) {
 }
 
 // runCommand runs weir with args, and fails the test unless it succeeds or ends with an error message of its own.
-func (c *limitHarness) runCommand(t *testing.T, args ...string) (succeeded bool) {
+func (c *limitHarness) runCommand(t *testing.T, args ...string) (out []byte, succeeded bool) {
 	t.Helper()
 	out, err := exec.Command(c.program, args...).CombinedOutput()
 	t.Logf("%.200s: %v: %.300s", strings.Join(args[len(c.limitArgs):], " "), err, out)
@@ -77,7 +79,7 @@ func (c *limitHarness) runCommand(t *testing.T, args ...string) (succeeded bool)
 	if panicOutput.Match(out) || err != nil && (exit == nil || !exit.Exited()) {
 		t.Fatalf("the command has crashed: %v\n%.3000s", err, out)
 	}
-	return err == nil
+	return out, err == nil
 }
 
 // reload tests a configuration and then reloads it, whatever the result of the test.
@@ -115,7 +117,7 @@ func (c *limitHarness) reloadShape(t *testing.T, r *rand.Rand, shape extremeShap
 }
 
 func (c *limitHarness) sendRequests(r *rand.Rand) {
-	for _, target := range []string{"/", "/cached/a", "/big.txt", "/ring"} {
+	for _, target := range []string{"/", "/cached/a", "/big.txt", "/ring", "/rolling"} {
 		q := newCrashRequest(r)
 		q.target = target
 		c.origin.expect(q.response)
@@ -128,29 +130,67 @@ func (c *limitHarness) sendRequests(r *rand.Rand) {
 	}
 }
 
+// control runs a command against the running weir.
+func (c *limitHarness) control(t *testing.T, command string) (out []byte, succeeded bool) {
+	t.Helper()
+	socket := pidfile.ControlSocketPath(filepath.Join(c.dir, "pid"))
+	words := strings.Fields(c.expandConf(command, c.files, c.refusing))
+	return c.runCommand(t, append(append(c.limitArgs[:3:3], words...), "--socket", socket)...)
+}
+
+// callAPI sends a call that is written as in extremeAPICalls.
+func (c *limitHarness) callAPI(t *testing.T, call string) (status, body string) {
+	t.Helper()
+	parts := strings.SplitN(c.expandConf(call, c.files, c.refusing)+" ", " ", 3)
+	q := &request{protocol: "plain", method: parts[0], target: "/api/" + parts[1], host: c.httpAddr, body: strings.TrimSpace(parts[2])}
+	a := send(c.proxy, q, func() {})
+	t.Logf("%s %s %.100s: %s %.200s", q.method, q.target, q.body, a.status, a.body)
+	return a.status, a.body
+}
+
+// checkTemplates requires weir to understand each command and API call. Extreme values may be refused, so a wrong
+// command, flag, route or query parameter would otherwise pass without testing anything.
+func (c *limitHarness) checkTemplates(t *testing.T) {
+	m := &extremeGenerator{newGeneratorFor(rand.New(rand.NewPCG(1, 3)), nil)}
+	c.startWith(t, c.pruneRejected(t, m.config(0)))
+	defer c.stop()
+	ordinary := strings.NewReplacer("%N", "100", "%D", "60s")
+	missingObject := regexp.MustCompile(`change 100 not found|UpstreamServerNotFound`) // the number 100 names nothing
+	for _, template := range extremeCommands() {
+		if out, ok := c.control(t, ordinary.Replace(template)); !ok && !missingObject.Match(out) {
+			t.Errorf("weir %s: %s", template, out)
+		}
+	}
+	for _, template := range extremeAPICalls() {
+		if status, body := c.callAPI(t, ordinary.Replace(template)); !strings.HasPrefix(status, "2") && !missingObject.MatchString(body) {
+			t.Errorf("%s: %s %s", template, status, body)
+		}
+		for _, param := range regexp.MustCompile(`[?&]\w+=`).FindAllString(template, -1) {
+			call := ordinary.Replace(strings.Replace(template, param, param+"x", 1))
+			if status, _ := c.callAPI(t, call); !strings.HasPrefix(status, "400") {
+				t.Errorf("%s: %s, so the parameter is ignored", call, status)
+			}
+		}
+	}
+}
+
 // changeAtRuntime runs commands and API calls with extreme arguments.
 func (c *limitHarness) changeAtRuntime(t *testing.T, m *extremeGenerator) {
 	t.Helper()
-	expand := func(template string) string { return c.expandConf(m.expand(template), c.files, c.refusing) }
-	socket := pidfile.ControlSocketPath(filepath.Join(c.dir, "pid"))
-	for range 4 {
-		words := strings.Fields(expand(pick(m.Rand, extremeCommands())))
-		c.runCommand(t, append(append(c.limitArgs[:3:3], words...), "--socket", socket)...)
+	for range 6 {
+		c.control(t, m.expand(pick(m.Rand, extremeCommands())))
 	}
-	for range 8 {
-		call := strings.SplitN(expand(pick(m.Rand, extremeAPICalls()))+" ", " ", 3)
-		q := &request{protocol: "plain", method: call[0], target: "/api/" + call[1], host: c.httpAddr, body: strings.TrimSpace(call[2])}
-		a := send(c.proxy, q, func() {})
-		t.Logf("%s %s %.100s: %s %.200s", q.method, q.target, q.body, a.status, a.body)
+	for _, template := range extremeAPICalls() {
+		c.callAPI(t, m.expand(template))
 	}
+	c.callAPI(t, "POST 9/http/keyvals/pairs "+strings.Repeat(`{"a":[`, 9000))
 }
 
 // checkAlive fails the test unless weir still answers on its control socket and has logged no panic.
 func (c *limitHarness) checkAlive(t *testing.T) {
 	t.Helper()
 	c.checkLogForPanic(t)
-	socket := pidfile.ControlSocketPath(filepath.Join(c.dir, "pid"))
-	if !c.runCommand(t, append(c.limitArgs[:3:3], "upstream", "history", "--socket", socket)...) {
+	if _, ok := c.control(t, "upstream history"); !ok {
 		c.checkLogForPanic(t)
 		t.Fatal("weir does not answer")
 	}

@@ -28,7 +28,8 @@ func extremeSamples() map[string][]string {
 		"resolver":   {"REFUSING valid=%D"}, "otel_exporter": {"{ endpoint REFUSING; interval %D; batch_size %N; batch_count %N; }"},
 		// These must agree with each other, so they come together.
 		"proxy_buffers": {}, "proxy_max_temp_file_size": {}, "proxy_buffer_size": {
-			"100000m; proxy_buffers 4 100000m; proxy_max_temp_file_size 0", "4k; proxy_buffers 2147483647 4k; proxy_max_temp_file_size %L",
+			"100000m; proxy_buffers %L 100000m; proxy_max_temp_file_size 0",
+			"4k; proxy_buffers %L 4k; proxy_max_temp_file_size %L",
 		},
 		"keepalive": {"%N"}, "queue": {"%N timeout=%D"}, "retry_budget": {"20% min=%N"}, "prefer_locality": {"min_servers=%N"},
 		"outlier_detection": {"min_requests=%N", "time=%D max_time=%D", "slow_start=%D"},
@@ -51,10 +52,12 @@ func extremeSamples() map[string][]string {
 // extremeCommands returns templates for the arguments of weir.
 func extremeCommands() []string {
 	return []string{
-		"upstream set ring ORIGIN weight=%N", "upstream set ring REFUSING weight=%N", "upstream add ring ORIGIN route=r%N weight=%N",
-		"upstream set app ORIGIN weight=%N max_conns=%N max_fails=%N", "upstream set app REFUSING fail_timeout=%D slow_start=%D",
+		"upstream set ring ORIGIN weight=%N", "upstream add ring REFUSING weight=%N", "upstream set ring REFUSING weight=%N",
+		"upstream set app ORIGIN weight=%N max_conns=%N max_fails=%N", "upstream set app ORIGIN fail_timeout=%D --wait %D",
+		"upstream add rolling REFUSING slow_start=%D weight=%N",
 		"upstream undo %N", "keyval set pairs key%N value --ttl %D", "requests --since %D --slow %D", "requests --limit %N",
-		"release start app --to ring --steps %N --interval %D --min-requests %N", "release start app --to ring --interval %D", "release abort app",
+		"release start app --to ring --steps %N --interval %D", "release abort app",
+		"release start rolling --to ring --min-requests %N --latency-ratio %N", "release abort rolling",
 	}
 }
 
@@ -62,12 +65,15 @@ func extremeCommands() []string {
 func extremeAPICalls() []string {
 	return []string{
 		`POST 9/http/upstreams/ring/servers {"server": "ORIGIN", "route": "api%N", "weight": %N}`,
-		`POST 9/http/upstreams/app/servers {"server": "ORIGIN", "route": "api%N", "max_conns": %N, "fail_timeout": "%D", "slow_start": "%D"}`,
-		`POST 9/http/keyvals/pairs {"key%N": {"value": "a", "expire": %N}}`,
-		"POST 9/http/keyvals/pairs " + strings.Repeat(`{"a":[`, 9000),
+		`POST 9/http/upstreams/rolling/servers {"server": "ORIGIN", "route": "api%N", "max_conns": %N, "fail_timeout": "%D", "slow_start": "%D"}`,
+		`PATCH 9/http/upstreams/rolling/servers/0 {"weight": %N, "max_fails": %N}`,
+		`POST 9/http/keyvals/pairs {"api%N": {"value": "a", "expire": %N}}`,
+		`POST weir/1/releases/app {"to": "ring", "steps": [%N], "interval_ms": %N000, "min_requests": %N, "latency_ratio": %N}`,
+		"POST weir/1/releases/app/abort",
 		"GET 9/http/upstreams/ring/servers/%N", "GET 9/slabs", "GET 9/http/caches", "GET weir/1/changes?limit=%N", "POST weir/1/changes/%N/undo",
-		"GET weir/1/servers?offset=%N&limit=%N", "GET weir/1/history?range=%D", "GET weir/1/events?range=%D&limit=%N",
-		"GET weir/1/traces?limit=%N&since=%D&min_ms=%N", "GET weir/1/top?limit=%N", "GET weir/1/health",
+		"GET weir/1/servers?offset=%N&limit=%N", "GET weir/1/keyvals/pairs?offset=%N&limit=%N",
+		"GET weir/1/history?range=%D&step=%D", "GET weir/1/history/events?range=%D&limit=%N",
+		"GET weir/1/requests?limit=%N&since=%D&min_ms=%N", "GET weir/1/top?limit=%N", "GET weir/1/health",
 	}
 }
 
@@ -117,6 +123,7 @@ func (m *extremeGenerator) config(limit int) *block {
 	server.children = append(server.children,
 		m.block("location /", "location", limit, []string{"proxy_pass http://app;"}, check, "client_max_body_size 0;"),
 		m.block("location /ring", "location", limit, []string{"proxy_pass http://ring;"}),
+		m.block("location /rolling", "location", 0, []string{"proxy_pass http://rolling;"}),
 		m.block("location /cached/", "location", limit, []string{"proxy_pass http://app;", "proxy_set_header Range $slice_range;"}, "proxy_cache CACHE;"),
 		m.block("location /big.txt", "location", limit, []string{"gzip on;", "gzip_types *;"}))
 	http := m.block("http", "http", limit, []string{
@@ -126,6 +133,7 @@ func (m *extremeGenerator) config(limit int) *block {
 	}, "proxy_cache_path TEMP/cache keys_zone=CACHE:%S max_size=%S inactive=%D loader_files=%N manager_files=%N manager_sleep=%D;")
 	http.children = append(http.children, server,
 		m.block("upstream app", "upstream", limit/8, []string{method, "zone app " + size() + ";", "server ORIGIN;"}, servers...),
+		m.block("upstream rolling", "upstream", 0, []string{"zone rolling 1m;", "server ORIGIN;"}),
 		m.block("upstream ring", "upstream", limit/8, []string{"hash $uri consistent;", "zone ring 1m;", "server ORIGIN;"}, servers[:2]...))
 
 	stream := m.block("stream", "stream", limit, nil)
