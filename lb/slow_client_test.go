@@ -64,6 +64,49 @@ func TestShedsStalledClients(t *testing.T) {
 	}
 }
 
+// A WebSocket or stream session is closed if its client stops reading, but not if it is merely silent.
+func TestShedsStalledRelays(t *testing.T) {
+	t.Parallel()
+	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\n")
+		if c.Target == "/silent" {
+			c.Echo()
+			return
+		}
+		for chunk, err := make([]byte, 64<<10), error(nil); err == nil; {
+			_, err = c.Conn.Write(chunk)
+		}
+	})
+	const streamAddr = "127.0.0.1:9000"
+	b := lbtest.New(t)
+	reload(t, b, `events { }
+		http { server { listen `+frontAddr+`; send_timeout 1h; location / {
+			proxy_pass http://`+be.Addr()+`; proxy_http_version 1.1; proxy_read_timeout 1h;
+			proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;
+		} } }
+		stream { server { listen `+streamAddr+`; proxy_pass `+be.Addr()+`; proxy_timeout 1h; } }`)
+	upgrade := func(addr, path string) *lbtest.Client {
+		c := b.Dial(addr)
+		c.Send("GET " + path + " HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\n")
+		c.Expect("HTTP/1.1 101")
+		return c
+	}
+	upgrade(frontAddr, "/silent")
+	upgrade(streamAddr, "/silent")
+	upgrade(frontAddr, "/stalled")
+	upgrade(streamAddr, "/stalled")
+
+	onlySilentRemain := func() bool {
+		b.ShedIdleConns()
+		return b.OpenClientConns() <= 2
+	}
+	lbtest.Await(t, onlySilentRemain, func() string { return "a stalled relay is not shed" })
+	lbtest.Await(t, func() bool { return !b.ShedIdleConns() }, func() string { return "a silent relay counts as stalled" })
+	if open := b.OpenClientConns(); open != 2 {
+		t.Errorf("%d of 2 silent relays remain", open)
+	}
+}
+
 // stallDownloads starts to read a response in each protocol, and returns the request lines.
 func stallDownloads(t *testing.T, b *lbtest.Balancer, path string) []string {
 	t.Helper()

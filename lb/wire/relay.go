@@ -79,6 +79,7 @@ type Relay struct {
 	lastTransferAt int64 // when data was last transferred, as returned by Now
 	timer          *time.Timer
 	running        bool // started and not yet ended
+	waitsForClient bool // the client's WaitMeter counts the relay as waiting
 
 	connecting                bool      // Relay.Connect has registered the server socket with the event loop
 	connectCond               sync.Cond // wakes Relay.Connect on an event from the server socket
@@ -216,7 +217,21 @@ func (x *Relay) runBothDirections(e epoll.Event) error {
 			x.FirstServerByteAt = x.lastTransferAt
 		}
 	}
+	x.meterClient(x.toClient.isWriteBlocked(), x.toClient.bytesTransferred-received)
 	return err
+}
+
+// meterClient records in the client's WaitMeter that it has accepted n bytes, and whether more are waiting for it, as a
+// blocking write does. x.mu must be held.
+func (x *Relay) meterClient(blocked bool, n int64) {
+	if x.waitsForClient && (n > 0 || !blocked) {
+		x.waitsForClient = false
+		x.Client.endWriteWait(int(n))
+	}
+	if blocked && !x.waitsForClient {
+		x.waitsForClient = true
+		x.Client.beginWriteWait()
+	}
 }
 
 // runDirection transfers data in direction f if the event affects it, and rearms epoll if work remains. back is the
@@ -257,6 +272,7 @@ func (x *Relay) finishAndUnlock(done bool, err error) (ended bool) {
 	}
 	x.running, x.Err = false, err
 	x.BytesToServer, x.BytesFromServer = x.toServer.bytesTransferred, x.toClient.bytesTransferred
+	x.meterClient(false, 0)
 	x.setTimer(0)
 	x.loop.remove(x)
 	x.toServer.pipe.free()
