@@ -14,7 +14,6 @@ func unsupervisedGoroutines() map[string]string {
 	const (
 		noNode     = "it runs in a command, outside a node"
 		privileged = "it runs in the privileged process, whose state cannot be rebuilt; the worker exits with it, and systemd restarts both"
-		sharedConn = "it works under the lock of a multiplexed connection, which a recovered panic would leave locked; requests recover themselves"
 		noLogic    = "it only makes a system call or wakes a waiter"
 	)
 	return map[string]string{
@@ -24,9 +23,7 @@ func unsupervisedGoroutines() map[string]string {
 		"node/privsep":                         privileged,
 		"node/address enqueue":                 privileged,
 		"node/address probeConnFor":            privileged,
-		"lb/http2":                             sharedConn,
-		"lb/http3":                             sharedConn,
-		"lb/multiplex":                         sharedConn,
+		"lb/multiplex":                         "each Task recovers its own panics",
 		"discovery acquire":                    "it only drops a reference",
 		"lb/client Park":                       noLogic,
 		"lb/listen countConnForBurstDetection": noLogic,

@@ -53,8 +53,15 @@ func (g *Gossip) sendersTo(names []string) (list []*memberSender) {
 
 // pruneAndRestartSenders drops the senders of long-dead members, and restarts those whose member has returned.
 func (g *Gossip) pruneAndRestartSenders(now time.Time) {
-	var resumable []*memberSender
+	for _, s := range g.pruneSenders(now) {
+		s.ensureRunning()
+	}
+}
+
+// pruneSenders drops the senders of long-dead members, and returns those that have data for a live one.
+func (g *Gossip) pruneSenders(now time.Time) (resumable []*memberSender) {
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	for id, s := range g.memberSenders {
 		m, known := g.members.find(id)
 		switch {
@@ -67,10 +74,7 @@ func (g *Gossip) pruneAndRestartSenders(now time.Time) {
 			delete(g.memberSenders, id)
 		}
 	}
-	g.mu.Unlock()
-	for _, s := range resumable {
-		s.ensureRunning()
-	}
+	return resumable
 }
 
 // requestSync schedules a full anti-entropy exchange with the member.
@@ -83,21 +87,25 @@ func (s *memberSender) requestSync() {
 
 // pushVersionVector sends the version vector entries that have changed since the last push.
 func (s *memberSender) pushVersionVector(vector map[nodeID]recordVersion) {
-	s.mu.Lock()
-	if s.stream == nil {
-		s.fullSyncDue = true
-		s.mu.Unlock()
-		s.ensureRunning()
-		return
+	stream, changed := s.takeVersionChanges(vector)
+	if stream == nil {
+		s.requestSync()
+	} else if len(changed) > 0 {
+		stream.send(encodeVersionVectorFrame(frameVersionVector, false, changed))
 	}
-	changed := maps.Clone(vector)
+}
+
+// takeVersionChanges returns the current stream, if any, and the entries of vector to send on it. It records them as sent.
+func (s *memberSender) takeVersionChanges(vector map[nodeID]recordVersion) (stream *memberStream, changed map[nodeID]recordVersion) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stream == nil {
+		return nil, nil
+	}
+	changed = maps.Clone(vector)
 	maps.DeleteFunc(changed, func(id nodeID, m recordVersion) bool { return s.sentVersionVector[id] == m })
 	maps.Copy(s.sentVersionVector, changed)
-	t := s.stream
-	s.mu.Unlock()
-	if len(changed) > 0 {
-		t.send(encodeVersionVectorFrame(frameVersionVector, false, changed))
-	}
+	return s.stream, changed
 }
 
 // ensureRunning wakes the current connection's writer, and starts the sender's goroutine if it is not running.
@@ -112,20 +120,24 @@ func (s *memberSender) ensureRunning() {
 	}
 }
 
+// stopIfDone marks the sender as stopped if it has nothing to send or cannot send it, and reports whether it did.
+func (s *memberSender) stopIfDone() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	pending := s.fullSyncDue || s.queue.hasUnacked()
+	s.running = pending && s.g.ctx.Err() == nil && s.g.members.isAlive(s.memberID)
+	return !s.running
+}
+
 // run connects and reconnects, with backoff, while data is pending.
 func (s *memberSender) run() {
 	backoff := minBackoff
 	for {
 		began := time.Now()
 		err := s.connect()
-		s.mu.Lock()
-		pending := s.fullSyncDue || s.queue.hasUnacked()
-		if !pending || s.g.ctx.Err() != nil || !s.g.members.isAlive(s.memberID) {
-			s.running = false
-			s.mu.Unlock()
+		if s.stopIfDone() {
 			return
 		}
-		s.mu.Unlock()
 		if err != nil {
 			s.g.logger.logThrottled("info", "connect"+s.memberID.String(), "gossip: connection to node "+s.memberID.String()+": "+err.Error()+"; retrying")
 		}

@@ -35,7 +35,8 @@ var (
 	errUpgrading    = errors.New("a binary upgrade is in progress; retry when the new process is serving")
 )
 
-// runMainLoop handles commands one at a time until one stops the node.
+// runMainLoop handles commands one at a time until one stops the node. A panic fails only its command or reload, except
+// during the handover of an upgrade: it is then unknown which process owns the sockets and the data directory.
 func (n *Node) runMainLoop(commands <-chan Command) error {
 	l := &mainLoop{Node: n}
 	defer l.abortPendingCommands()
@@ -45,7 +46,7 @@ func (n *Node) runMainLoop(commands <-chan Command) error {
 		case <-startupDone:
 			startupDone = nil
 			n.logger.stopStderrOutput()
-			n.alertOnError("cannot report readiness", n.opts.OnReady())
+			n.alertOnError("cannot report readiness", n.tasks.Run("readiness notification", n.opts.OnReady))
 		case cmd, open := <-commands:
 			if !open {
 				cmd = Command{Kind: Stop, Cause: "the node's command channel was closed"}
@@ -84,8 +85,21 @@ func (n *Node) runMainLoop(commands <-chan Command) error {
 	}
 }
 
-// handleCommand starts executing a command.
+// handleCommand starts executing a command, and fails it after a panic.
 func (l *mainLoop) handleCommand(cmd Command) {
+	err := l.tasks.Run("control command", func() error {
+		l.startCommand(cmd)
+		return nil
+	})
+	if err != nil {
+		select {
+		case cmd.resultCh <- err:
+		default: // the command came from a signal, or already has its result
+		}
+	}
+}
+
+func (l *mainLoop) startCommand(cmd Command) {
 	l.logger.logf(errorlog.Notice, "%s, %s", cmd.Cause, cmd.Kind.logText()) // the same format in which nginx logs a signal
 	switch {
 	case cmd.Kind == Stop && l.newProc != nil:
@@ -138,13 +152,15 @@ func (l *mainLoop) handleCommand(cmd Command) {
 
 // finishReload applies the result of a reload and starts the queued one, if any.
 func (l *mainLoop) finishReload(pending *pendingConfig) {
-	err := l.applyReload(pending, l.drainDone != nil)
-	if !pending.reuseLocalConfig { // record only ordinary reloads; a shared configuration rollout records its own events
-		l.admin.RecordLifecycleEvent("configuration reload", err)
-	}
-	if err == nil && pending.bundleToValidate == nil {
-		l.oldProc.NotifyReloaded()
-	}
+	err := l.tasks.Run(reloadTaskName, func() error { return l.applyReload(pending, l.drainDone != nil) })
+	l.tasks.Do(reloadTaskName, func() {
+		if !pending.reuseLocalConfig { // record only ordinary reloads; a shared configuration rollout records its own events
+			l.admin.RecordLifecycleEvent("configuration reload", err)
+		}
+		if err == nil && pending.bundleToValidate == nil {
+			l.oldProc.NotifyReloaded()
+		}
+	})
 	sendResult(err, l.reloadWaiters...)
 	l.reloadDone, l.reloadWaiters = nil, nil
 	if l.reloadQueued && l.drainDone == nil {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -79,5 +80,35 @@ func TestNodeKeepsServingAndReportsPanickedTasks(t *testing.T) {
 		if health.Healthy || !slices.ContainsFunc(health.Problems, isReport) {
 			t.Errorf("the health summary does not name %q: %+v", name, health)
 		}
+	}
+}
+
+func TestPanicWhileApplyingFailsOnlyThatReload(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t)
+	var starts atomic.Int32
+	h.started = func() {
+		if starts.Add(1) == 2 {
+			panic("activation bug")
+		}
+	}
+	n := h.run().node
+	if err := reloadAs(n, "ann"); err == nil || !strings.Contains(err.Error(), "internal error") {
+		t.Errorf("a reload that panics: %v", err)
+	}
+	h.stderr.wait(t, `panic in background task "configuration reload": activation bug`)
+	if err := reloadAs(n, "ann"); err != nil {
+		t.Errorf("the next reload: %v", err)
+	}
+	h.stop()
+}
+
+func TestPanicFailsOnlyItsCommand(t *testing.T) {
+	t.Parallel()
+	l := &mainLoop{Node: &Node{tasks: task.NewSupervisor(func(string) {})}} // the missing logger causes the panic
+	result := make(chan error, 1)
+	l.handleCommand(Command{Kind: ReopenLogs, resultCh: result})
+	if err := <-result; err == nil || !strings.Contains(err.Error(), "internal error") {
+		t.Errorf("got %v", err)
 	}
 }

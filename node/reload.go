@@ -9,6 +9,8 @@ import (
 	"github.com/weir-lb/weir/node/rollout"
 )
 
+const reloadTaskName = "configuration reload"
+
 // pendingConfig is a configuration prepared by a reload, or the error that prevented it.
 type pendingConfig struct {
 	localConfig         *config.Config // the node's local configuration, without the shared configuration
@@ -92,14 +94,16 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 	}
 	n.cfg, n.sharedConfigVersion = pending.cfg, pending.sharedConfigVersion
 	n.alertOnError("cannot close the previous error log", n.logger.replaceLog(pending.log, pending.logsToStderr))
-	if pending.cfg.Own != nil && !pending.reuseLocalConfig {
-		n.logger.logDiagnostics(pending.localConfig)
-	}
-	n.logger.logDiagnostics(pending.cfg)
-	n.logSharedConfigVersion()
-	n.recordUnappliedChanges(pending)
-	n.applyOpenFileLimit(pending.cfg)
-	n.setCrashOutput(pending.cfg)
+	n.tasks.Do(reloadTaskName, func() { // the generation holds its new sockets, so it must start even if one of these steps panics
+		if pending.cfg.Own != nil && !pending.reuseLocalConfig {
+			n.logger.logDiagnostics(pending.localConfig)
+		}
+		n.logger.logDiagnostics(pending.cfg)
+		n.logSharedConfigVersion()
+		n.recordUnappliedChanges(pending)
+		n.applyOpenFileLimit(pending.cfg)
+		n.setCrashOutput(pending.cfg)
+	})
 	n.logNewGeneration(pending.generation.Start())
 	n.passConfigToCluster(pending.cfg)
 	if !pending.reuseLocalConfig {

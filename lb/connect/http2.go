@@ -78,21 +78,14 @@ func (g *ConnPool) reserveStreamLocked(s *peerConns, f *DialProfile, now int64) 
 func (g *ConnPool) ReserveStreamOrDial(ctx context.Context, p *upstream.Peer, f *DialProfile, handshake time.Duration) (c *http2.Client, fresh bool, err error) {
 	s := connListsOfPeer(p)
 	for {
-		g.mu.Lock()
-		if c := g.reserveStreamLocked(s, f, wire.Now()); c != nil {
-			g.mu.Unlock()
+		c, d, mustDial := g.reserveStreamOrPendingDial(s, f)
+		if c != nil {
 			return c, false, nil
 		}
-		d := s.findPendingDial(f)
-		if d == nil {
-			d = &pendingDial{profile: f, streamSlotsLeft: max(s.maxStreams, 1) - 1, done: make(chan struct{})}
-			s.pendingDials = append(s.pendingDials, d)
-			g.mu.Unlock()
+		if mustDial {
 			c, err := g.dialHTTP2(ctx, d, p, f, handshake)
 			return c, true, err
 		}
-		d.streamSlotsLeft--
-		g.mu.Unlock()
 		select {
 		case <-d.done:
 		case <-ctx.Done():
@@ -115,10 +108,27 @@ func (s *peerConns) findPendingDial(f *DialProfile) *pendingDial {
 	return nil
 }
 
+// reserveStreamOrPendingDial reserves a stream on an open connection, or else on a pending dial. If that is a new one, the
+// caller must dial.
+func (g *ConnPool) reserveStreamOrPendingDial(s *peerConns, f *DialProfile) (c *http2.Client, d *pendingDial, mustDial bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if c := g.reserveStreamLocked(s, f, wire.Now()); c != nil {
+		return c, nil, false
+	}
+	if d := s.findPendingDial(f); d != nil {
+		d.streamSlotsLeft--
+		return nil, d, false
+	}
+	d = &pendingDial{profile: f, streamSlotsLeft: max(s.maxStreams, 1) - 1, done: make(chan struct{})}
+	s.pendingDials = append(s.pendingDials, d)
+	return nil, d, true
+}
+
 // dialHTTP2 dials a connection, reserves a stream for the caller and wakes the waiters.
 func (g *ConnPool) dialHTTP2(ctx context.Context, d *pendingDial, p *upstream.Peer, f *DialProfile, handshake time.Duration) (*http2.Client, error) {
 	c := &http2Conn{peer: p, profile: f, pool: g}
-	d.err = c.connect(ctx, handshake)
+	d.err = g.Tasks.Run(http2.ClientTaskName, func() error { return c.connect(ctx, handshake) })
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s := connListsOfPeer(p)
@@ -151,21 +161,27 @@ func (c *http2Conn) connect(ctx context.Context, handshake time.Duration) error 
 	}
 	c.stream.SetReadTimeout(wire.Now(), 0)
 	c.stream.SetWriteTimeout(http2WriteTimeout)
-	c.client = http2.NewClient(&c.stream)
+	c.client = http2.NewClient(&c.stream, c.pool.Tasks)
 	return nil
 }
 
 // run reads until the connection ends, then removes it from the pool and closes it.
 func (c *http2Conn) run() {
-	c.client.CloseWithError(c.pool.Tasks.Run("HTTP/2 upstream connection", c.readLoop))
+	tasks := c.pool.Tasks
+	defer tasks.Recover(http2.ClientTaskName)
+	defer c.stream.Close() // the connection's streams have already received the error
+	defer c.removeFromPool()
+	c.client.CloseWithError(tasks.Run(http2.ClientTaskName, c.readLoop))
+}
+
+func (c *http2Conn) removeFromPool() {
 	g := c.pool
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	same := func(x *http2Conn) bool { return x == c }
 	s := connListsOfPeer(c.peer)
 	s.http2Conns = slices.DeleteFunc(s.http2Conns, same)
 	g.http2Conns = slices.DeleteFunc(g.http2Conns, same)
-	g.mu.Unlock()
-	_ = c.stream.Close() // the connection's streams have already received the error
 }
 
 var http2ReadBufferPool = sync.Pool{New: func() any { return new([64 << 10]byte) }}
@@ -205,8 +221,9 @@ func (c *http2Conn) readLoop() error {
 }
 
 // sweepHTTP2Conns retires connections that have been idle too long, exceed the idle limit, or belong to a removed peer.
-// g.mu must be held.
 func (g *ConnPool) sweepHTTP2Conns(now int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	idle := 0
 	for i := len(g.http2Conns) - 1; i >= 0; i-- {
 		c := g.http2Conns[i]

@@ -109,9 +109,16 @@ func (g *ConnPool) Release(c *Conn, now int64) {
 	c.Free()
 	c.wantLargeBuffer = false
 	c.ClearInterrupt()
+	if victim := g.addIdle(c, now); victim != nil {
+		_ = victim.Close() // an idle connection has no data to lose
+	}
+}
+
+// addIdle makes c idle if the limits allow it. It returns the connection to close, if any: c or the oldest one.
+func (g *ConnPool) addIdle(c *Conn, now int64) (victim *Conn) {
 	s := connListsOfPeer(c.Peer)
-	var victim *Conn
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	g.numBusy--
 	limit := g.maxIdleConns(now)
 	switch {
@@ -125,10 +132,7 @@ func (g *ConnPool) Release(c *Conn, now int64) {
 		c.idleSince = now
 		g.linkIdle(s, c)
 	}
-	g.mu.Unlock()
-	if victim != nil {
-		_ = victim.Close() // an idle connection has no data to lose
-	}
+	return victim
 }
 
 // Discard closes a connection that cannot be reused, and stops counting it as in use. c is nil if the dial failed.
@@ -195,9 +199,7 @@ func (g *ConnPool) unlinkIdle(s *peerConns, c *Conn) {
 // about once a second.
 func (g *ConnPool) Sweep() {
 	now := wire.Now()
-	g.mu.Lock()
 	g.sweepHTTP2Conns(now)
-	g.mu.Unlock()
 	broken := g.findBrokenIdleConns(now)
 	g.closeIdleFunc(func(c *Conn) bool {
 		if broken[c] && c.CheckIdle() != nil { // check again, because c may have been in use at the first check
@@ -246,21 +248,25 @@ func (g *ConnPool) ShedIdle() int {
 
 // closeIdleFunc closes the idle connections for which shouldClose returns true and returns their number.
 func (g *ConnPool) closeIdleFunc(shouldClose func(*Conn) bool) int {
-	var closing []*Conn
-	g.mu.Lock()
-	for c := g.oldestIdle; c != nil; {
-		newer := c.newerIdleInPool
-		if shouldClose(c) {
-			g.unlinkIdle(c.Peer.IdleConns().(*peerConns), c)
-			closing = append(closing, c)
-		}
-		c = newer
-	}
-	g.mu.Unlock()
+	closing := g.removeIdleFunc(shouldClose)
 	for _, c := range closing {
 		_ = c.Close() // an idle connection has no data to lose
 	}
 	return len(closing)
+}
+
+func (g *ConnPool) removeIdleFunc(shouldRemove func(*Conn) bool) (removed []*Conn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for c := g.oldestIdle; c != nil; {
+		newer := c.newerIdleInPool
+		if shouldRemove(c) {
+			g.unlinkIdle(c.Peer.IdleConns().(*peerConns), c)
+			removed = append(removed, c)
+		}
+		c = newer
+	}
+	return removed
 }
 
 // NumIdle returns the number of idle connections.
@@ -272,10 +278,10 @@ func (g *ConnPool) NumIdle() int {
 
 // Close closes all idle connections. Shared HTTP/2 connections close when their exchanges finish.
 func (g *ConnPool) Close() {
+	g.closeIdleFunc(func(*Conn) bool { return true })
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	for _, s := range g.http2Conns {
 		s.client.StopReuse()
 	}
-	g.mu.Unlock()
-	g.closeIdleFunc(func(*Conn) bool { return true })
 }

@@ -86,6 +86,7 @@ func New(o Options) (*Front, error) {
 	}
 	f.clients = client.NewSet(f.serve, f.closeWatchers)
 	f.clients.SetTasks(o.Tasks)
+	f.streamWorkers.Tasks = o.Tasks
 	f.http1ExchangePool.New = func() any { return newHTTP1Exchange() }
 	f.outputBufferPool.New = func() any { out := make([]byte, outputBufferSize); return &out }
 	f.http2ExchangePool.New = func() any { return newHTTP2Exchange() }

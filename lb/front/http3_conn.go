@@ -32,10 +32,7 @@ type http3Conn struct {
 // AcceptQUIC serves a QUIC connection as HTTP/3 on its own goroutine. Its handshake may be incomplete.
 func (f *Front) AcceptQUIC(qc *quic.Conn) {
 	m := qc.Context().Value(http3ConnKey{}).(*http3Conn)
-	m.mu.Lock()
-	m.quic, m.http3 = qc, http3.NewConn(qc, m, &f.streamWorkers, m.Number)
-	maxHeaderSize := m.listenAddress.MaxHeaderSize()
-	m.mu.Unlock()
+	maxHeaderSize := m.attach(qc)
 	if !f.clients.AddQUIC(&m.Conn, m.http3) {
 		go m.http3.Shutdown()
 		return
@@ -52,6 +49,15 @@ func (f *Front) AcceptQUIC(qc *quic.Conn) {
 			m.logError(errorlog.Info, err.Error())
 		}
 	}()
+}
+
+// attach ties m to its QUIC connection, and returns the header size to advertise.
+func (m *http3Conn) attach(qc *quic.Conn) (maxHeaderSize int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.quic = qc
+	m.http3 = http3.NewConn(qc, m, &m.front.streamWorkers, m.Number)
+	return m.listenAddress.MaxHeaderSize()
 }
 
 func (m *http3Conn) logError(level errorlog.Level, reason string) {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/site"
@@ -33,12 +34,10 @@ func (f *Front) QUICConnContext(ctx context.Context, socket *listen.Socket) cont
 func (f *Front) QUICTLSConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, // session tickets are handled by the per-server tls.Config that SNI selects
-		GetConfigForClient: func(hello *tls.ClientHelloInfo) (config *tls.Config, err error) {
-			err = f.clients.Tasks().Run("QUIC handshake", func() (err error) { // crypto/tls calls this on a goroutine of its own
-				config, err = hello.Context().Value(http3ConnKey{}).(*http3Conn).configForClient(hello)
-				return err
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			return runHandshakeCallback(f.clients.Tasks(), func() (*tls.Config, error) {
+				return hello.Context().Value(http3ConnKey{}).(*http3Conn).configForClient(hello)
 			})
-			return config, err
 		},
 	}
 }
@@ -80,7 +79,36 @@ func (m *http3Conn) configForClient(hello *tls.ClientHelloInfo) (*tls.Config, er
 			return session, err
 		}
 	}
+	superviseCallbacks(config, m.front.clients.Tasks())
 	return config, nil
+}
+
+// superviseCallbacks makes a panic in a callback of config fail only the handshake. With QUIC, crypto/tls calls them on a
+// goroutine of its own.
+func superviseCallbacks(config *tls.Config, tasks *task.Supervisor) {
+	if get := config.GetCertificate; get != nil {
+		config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return runHandshakeCallback(tasks, func() (*tls.Certificate, error) { return get(hello) })
+		}
+	}
+	if unwrap := config.UnwrapSession; unwrap != nil {
+		config.UnwrapSession = func(ticket []byte, state tls.ConnectionState) (*tls.SessionState, error) {
+			return runHandshakeCallback(tasks, func() (*tls.SessionState, error) { return unwrap(ticket, state) })
+		}
+	}
+	if wrap := config.WrapSession; wrap != nil {
+		config.WrapSession = func(state tls.ConnectionState, session *tls.SessionState) ([]byte, error) {
+			return runHandshakeCallback(tasks, func() ([]byte, error) { return wrap(state, session) })
+		}
+	}
+}
+
+func runHandshakeCallback[T any](tasks *task.Supervisor, callback func() (T, error)) (result T, err error) {
+	err = tasks.Run("QUIC handshake", func() (err error) {
+		result, err = callback()
+		return err
+	})
+	return result, err
 }
 
 func udpAddrPort(addr net.Addr) netip.AddrPort {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -46,6 +47,7 @@ const (
 // may call Receive. All other methods are safe for concurrent use.
 type Client struct {
 	transport Transport
+	tasks     *task.Supervisor
 	createdAt int64 // a wire.Now timestamp
 
 	mu           sync.Mutex
@@ -78,9 +80,9 @@ type Client struct {
 }
 
 // NewClient returns a client for a new connection. The connection preface is sent with the first request.
-func NewClient(t Transport) *Client {
+func NewClient(t Transport, tasks *task.Supervisor) *Client {
 	c := &Client{
-		transport: t, createdAt: wire.Now(), peerSettings: DefaultSettings(), nextStreamID: 1,
+		transport: t, tasks: tasks, createdAt: wire.Now(), peerSettings: DefaultSettings(), nextStreamID: 1,
 		sendWindow: NewSendWindow(DefaultSettings().InitialWindow), recvWindow: NewRecvWindow(maxWindow),
 	}
 	c.idleSince, c.lastReadAt = c.createdAt, c.createdAt
@@ -154,9 +156,9 @@ func (c *Client) closeIfDone() {
 // StopReuse prevents new streams. The connection closes when the last stream ends.
 func (c *Client) StopReuse() {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.closing = true
 	c.closeIfDone()
-	c.mu.Unlock()
 }
 
 // IdleSince returns the time (wire.Now) at which the connection became idle. ok is false while a stream is active.

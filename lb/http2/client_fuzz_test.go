@@ -29,7 +29,7 @@ func FuzzClient(f *testing.F) {
 		"\x00\x00\x01\x000\x00\x00\x00\x030\x00\x00\x05\x01\x05\x00\x00\x00\x01X\x00X\x010"), 0)
 	f.Fuzz(func(t *testing.T, in []byte, cut int) {
 		m := newMemTransport()
-		c := NewClient(m)
+		c := NewClient(m, nil)
 		var streams []*ClientStream
 		for range 3 {
 			if !c.ReserveStream(wire.Now(), &ClientLimits{}) {

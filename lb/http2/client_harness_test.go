@@ -84,7 +84,7 @@ func newFakeServer(t *testing.T, settings string) *fakeServer {
 	f := &fakeServer{t: t, m: newMemTransport()}
 	f.enc = hpack.NewEncoder(&f.encoded)
 	f.dec = hpack.NewDecoder(4096, func(h hpack.HeaderField) { f.fields = append(f.fields, h.Name+"="+h.Value) })
-	f.c = NewClient(f.m)
+	f.c = NewClient(f.m, nil)
 	if settings != "-" {
 		f.send(strings.TrimSpace("settings " + settings))
 		f.waitForWrites()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"runtime"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -72,10 +73,7 @@ func (c *Client) swapOutput() []byte {
 // writeLoop has taken over.
 func (c *Client) tryWriteOutput() bool {
 	buf := c.swapOutput()
-	c.mu.Unlock()
-	n, err := c.transport.TryWrite(buf)
-	wouldBlock := err == nil && (n < len(buf) || c.transport.Pending())
-	c.mu.Lock()
+	n, wouldBlock, err := c.tryWrite(buf)
 	switch {
 	case err != nil:
 		c.handleWriteError(err)
@@ -88,27 +86,51 @@ func (c *Client) tryWriteOutput() bool {
 	return true
 }
 
-// writeLoop runs on its own goroutine and writes until the queue is empty.
+// ClientTaskName identifies the goroutines of upstream connections to the supervisor.
+const ClientTaskName = "HTTP/2 upstream connection"
+
+// tryWrite writes p without blocking. A panic counts as a failed write. c.mu must be held and is released during the write.
+func (c *Client) tryWrite(p []byte) (n int, wouldBlock bool, err error) {
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	err = c.tasks.Run(ClientTaskName, func() (err error) {
+		n, err = c.transport.TryWrite(p)
+		wouldBlock = err == nil && (n < len(p) || c.transport.Pending())
+		return err
+	})
+	return n, wouldBlock, err
+}
+
+// writeLoop runs on its own goroutine and writes rest, and then the queue until it is empty.
 func (c *Client) writeLoop(rest []byte) {
-	for {
-		if _, err := c.transport.Write(rest); err != nil {
-			c.mu.Lock()
-			c.handleWriteError(err)
-			c.mu.Unlock()
-			return
+	defer c.tasks.Recover(ClientTaskName)
+	err := c.tasks.Run(ClientTaskName, func() error {
+		for more := true; more; rest, more = c.nextOutput(rest) {
+			if _, err := c.transport.Write(rest); err != nil {
+				return err
+			}
 		}
+		return nil
+	})
+	if err != nil {
 		c.mu.Lock()
-		if cap(rest) > cap(c.spareOutBuf) {
-			c.spareOutBuf = rest[:0]
-		}
-		if len(c.outBuf) == 0 {
-			c.finishWriting()
-			c.mu.Unlock()
-			return
-		}
-		rest = c.swapOutput()
-		c.mu.Unlock()
+		defer c.mu.Unlock()
+		c.handleWriteError(err)
 	}
+}
+
+// nextOutput takes back a buffer that has been written and returns the next one. If there is none, it ends the write.
+func (c *Client) nextOutput(written []byte) (next []byte, more bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if cap(written) > cap(c.spareOutBuf) {
+		c.spareOutBuf = written[:0]
+	}
+	if len(c.outBuf) == 0 {
+		c.finishWriting()
+		return nil, false
+	}
+	return c.swapOutput(), true
 }
 
 // finishWriting runs when all output has been written: it wakes streams blocked on sending and closes the connection if
@@ -124,10 +146,12 @@ func (c *Client) handleWriteError(err error) {
 	c.writing, c.closing = false, true
 	c.outBuf = nil
 	c.writeErr = err
-	c.wakeBlockedStreams()
-	if c.activeStreams == 0 || errors.Is(err, errPeerNotReading) || errors.Is(err, wire.ErrTimeout) {
+	_, panicked := errors.AsType[*task.PanicError](err)
+	peerMayNotClose := panicked || errors.Is(err, errPeerNotReading) || errors.Is(err, wire.ErrTimeout)
+	if c.activeStreams == 0 || peerMayNotClose {
 		c.transport.Shutdown()
 	}
+	c.wakeBlockedStreams()
 }
 
 // wakeBlockedStreams wakes all streams that are blocked on sending.

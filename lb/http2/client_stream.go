@@ -284,10 +284,10 @@ func (s *ClientStream) Trailers(h *request.Header, buf []byte) {
 func (s *ClientStream) Cancel() {
 	c := s.c
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	s.cancel()
 	s.sendBlocked = false
 	c.flush()
-	c.mu.Unlock()
 	s.writeWaiter.wake()
 }
 
@@ -303,6 +303,7 @@ func (s *ClientStream) cancel() {
 func (s *ClientStream) Close() {
 	c := s.c
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	s.cancel()
 	c.removeStream(s)
 	c.releaseStreamSlot()
@@ -310,5 +311,4 @@ func (s *ClientStream) Close() {
 	c.closeIfDone()
 	s.bodyBuf, s.lastChunk = releaseBodyBuffer(s.bodyBuf), releaseBodyBuffer(s.lastChunk)
 	s.next, c.freeStreams = c.freeStreams, s
-	c.mu.Unlock()
 }

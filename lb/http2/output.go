@@ -91,11 +91,7 @@ func (c *ServerConn) flushNow() {
 	for o.queuedBuf != nil && c.err == nil {
 		b := o.queuedBuf
 		o.queuedBuf, o.queuedControlFrames, o.sending = nil, 0, true
-		c.mu.Unlock()
-		n, err := c.transport.TryWrite(b.b)
-		c.transport.WaitMeter().AddProgress(n)
-		wouldBlock := err == nil && (n < len(b.b) || c.transport.Pending())
-		c.mu.Lock()
+		n, wouldBlock, err := c.tryWrite(b.b)
 		if wouldBlock {
 			o.unsentBuf, o.unsentOffset = b, n
 			c.workerTaskStarted()
@@ -112,11 +108,25 @@ func (c *ServerConn) flushNow() {
 	}
 }
 
+// tryWrite writes p without blocking. A panic counts as a failed write. c.mu must be held and is released during the write.
+func (c *ServerConn) tryWrite(p []byte) (n int, wouldBlock bool, err error) {
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	err = c.workers.Tasks.Run(serverTaskName, func() (err error) {
+		n, err = c.transport.TryWrite(p)
+		c.transport.WaitMeter().AddProgress(n)
+		wouldBlock = err == nil && (n < len(p) || c.transport.Pending())
+		return err
+	})
+	return n, wouldBlock, err
+}
+
 // flushAfterYield flushes the output and calls workerTaskDone. If other tasks are running, it first yields the goroutine, so
 // that their frames can join the same write.
 func (c *ServerConn) flushAfterYield() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	defer c.workerTaskDone()
 	if o := &c.output; c.numWorkerTasks > 1 && o.queuedBuf != nil && !o.sending && !o.flushScheduled {
 		o.flushScheduled = true
 		c.mu.Unlock()
@@ -125,15 +135,17 @@ func (c *ServerConn) flushAfterYield() {
 		o.flushScheduled = false
 	}
 	c.flush()
-	c.workerTaskDone()
 }
 
 // writeUnsent finishes a partial write, blocking if necessary.
 func (c *ServerConn) writeUnsent() {
 	o := &c.output
-	err := c.transport.Write(o.unsentBuf.b[o.unsentOffset:]) // no lock needed: only this goroutine uses the buffer now
+	err := c.workers.Tasks.Run(serverTaskName, func() error {
+		return c.transport.Write(o.unsentBuf.b[o.unsentOffset:]) // no lock needed: only this goroutine uses the buffer now
+	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	defer c.workerTaskDone()
 	o.unsentBuf.free()
 	o.unsentBuf, o.sending = nil, false
 	if err != nil {
@@ -142,7 +154,6 @@ func (c *ServerConn) writeUnsent() {
 		c.scheduleStreams()
 		c.flush()
 	}
-	c.workerTaskDone()
 }
 
 // workerTaskStarted counts a worker task that serves a request or finishes a write, and marks the connection as active. c.mu

@@ -126,9 +126,13 @@ func NewServerConn(h Handler, w ServerTransport, workers *multiplex.WorkerPool, 
 	return c
 }
 
-// Receive processes bytes from the client. An error is a *ConnError, which the caller must pass to Fail. Only the
-// connection's reading goroutine may call it.
+// Receive processes bytes from the client. The caller must pass an error to Fail; it is a *ConnError, except after a
+// panic. Only the connection's reading goroutine may call it.
 func (c *ServerConn) Receive(p []byte) error {
+	return c.workers.Tasks.Run(serverTaskName, func() error { return c.receive(p) })
+}
+
+func (c *ServerConn) receive(p []byte) error {
 	if c.prefaceBytesRead < len(Preface) {
 		n := min(len(Preface)-c.prefaceBytesRead, len(p))
 		if string(p[:n]) != Preface[c.prefaceBytesRead:c.prefaceBytesRead+n] {
@@ -163,17 +167,22 @@ func (c *ServerConn) handleStreamError(err error) error {
 	if !ok {
 		return err
 	}
-	c.mu.Lock()
-	if s := c.findStream(e.Stream); s != nil {
-		c.closeStream(s, err)
-	}
-	c.resetStream(e.Stream, e.Code)
-	c.mu.Unlock()
+	c.failStream(e)
 	c.handler.OnStreamError(e.Error())
 	if e.Code == RefusedStream {
 		return c.floodGuard.countAndCheckLimit(floodClientResets, 1) // count a refused stream toward the rapid reset limit: handlers still running for streams that the client reset may be what used up MaxStreams
 	}
 	return c.floodGuard.countAndCheckLimit(floodServerResets, 1)
+}
+
+// failStream closes and resets the stream of e.
+func (c *ServerConn) failStream(e *StreamError) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s := c.findStream(e.Stream); s != nil {
+		c.closeStream(s, e)
+	}
+	c.resetStream(e.Stream, e.Code)
 }
 
 // findStream returns the open stream with the given ID, or nil. c.mu must be held.

@@ -167,16 +167,13 @@ func (c *ServerConn) handleRSTStream(h *FrameHeader, p []byte) error {
 		return connError(ProtocolError, "RST_STREAM frame on an idle stream")
 	}
 	c.mu.Lock()
-	s, early := c.findStream(h.Stream), false
-	if s != nil {
-		early = c.floodGuard.inputArrivedAt.Sub(s.openedAt) < rapidResetMaxStreamAge
-		c.closeStream(s, multiplex.ErrClientReset)
-	}
-	c.mu.Unlock()
-	switch {
-	case s == nil:
+	defer c.mu.Unlock()
+	s := c.findStream(h.Stream)
+	if s == nil {
 		return c.floodGuard.countAndCheckLimit(floodUselessFrames, 1)
-	case early:
+	}
+	c.closeStream(s, multiplex.ErrClientReset)
+	if c.floodGuard.inputArrivedAt.Sub(s.openedAt) < rapidResetMaxStreamAge {
 		return c.floodGuard.countAndCheckLimit(floodClientResets, 1)
 	}
 	return nil

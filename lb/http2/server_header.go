@@ -71,20 +71,26 @@ func (c *ServerConn) handleHeaders(h *FrameHeader, p []byte) error {
 	return streamErr
 }
 
+// admitStream reports whether a new stream comes after the final GOAWAY, and whether it exceeds the limit.
+func (c *ServerConn) admitStream(id uint32) (draining, full bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.drainState == drainAwaitingFirstRequest && c.err == nil {
+		c.sendFirstGoAwayAndPing()
+	}
+	draining = c.drainState == drainFinalGoAwaySent
+	if draining {
+		c.recordReset(id) // ignore further frames on this stream
+	}
+	full = len(c.streams) >= c.limits.MaxStreams || c.numWorkerTasks >= 2*c.limits.MaxStreams
+	return draining, full
+}
+
 // openStream opens a request stream, or returns an error to refuse it. After the final GOAWAY it returns nil, nil and
 // the stream is ignored.
 func (c *ServerConn) openStream(id uint32) (*ServerStream, error) {
 	c.lastStreamID = id
-	c.mu.Lock()
-	if c.drainState == drainAwaitingFirstRequest && c.err == nil {
-		c.sendFirstGoAwayAndPing()
-	}
-	draining := c.drainState == drainFinalGoAwaySent
-	if draining {
-		c.recordReset(id) // ignore further frames on this stream
-	}
-	full := len(c.streams) >= c.limits.MaxStreams || c.numWorkerTasks >= 2*c.limits.MaxStreams
-	c.mu.Unlock()
+	draining, full := c.admitStream(id)
 	switch {
 	case draining:
 		return nil, nil

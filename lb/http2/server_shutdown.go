@@ -23,6 +23,24 @@ func (c *ServerConn) Fail(err error) {
 	c.abortStreams(err)
 }
 
+const serverTaskName = "HTTP/2 connection"
+
+// supervise calls f, and ends the connection if f panics. c.mu must not be held.
+func (c *ServerConn) supervise(f func()) {
+	err := c.workers.Tasks.Run(serverTaskName, func() error {
+		f()
+		return nil
+	})
+	if err == nil {
+		return
+	}
+	defer c.workers.Tasks.Recover(serverTaskName) // the state that caused the first panic may cause another
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.handler.Wake()
+	c.abortStreams(multiplex.ErrConnClosed)
+}
+
 // Wait blocks until all of the connection's tasks have finished. Receive must not be called afterward.
 func (c *ServerConn) Wait() {
 	c.mu.Lock()
@@ -40,8 +58,8 @@ func (c *ServerConn) Wait() {
 // Flush sends the frames queued by Receive. It never blocks.
 func (c *ServerConn) Flush() {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.flush()
-	c.mu.Unlock()
 }
 
 // Drain starts a graceful shutdown (RFC 9113, 6.8) by sending a first GOAWAY. The final GOAWAY follows once the client

@@ -239,14 +239,21 @@ type streamTask ServerStream
 
 func (t *streamTask) Run() {
 	s, c := (*ServerStream)(t), t.c
-	c.handler.Serve(s)
-	c.finishStream(s)
+	c.supervise(func() {
+		c.handler.Serve(s)
+		c.finishStream(s)
+		c.handler.Release(s)
+	})
+	c.supervise(c.flushAfterYield)
 }
 
 // writeTask is the worker task that finishes a partial write.
 type writeTask ServerConn
 
-func (t *writeTask) Run() { (*ServerConn)(t).writeUnsent() }
+func (t *writeTask) Run() {
+	c := (*ServerConn)(t)
+	c.supervise(c.writeUnsent)
+}
 
 // bodyDiscardTimeout is how long to wait for the rest of a request once its response is complete.
 const bodyDiscardTimeout = time.Second
@@ -315,6 +322,7 @@ func (c *ServerConn) discardUnreadBody(s *ServerStream) {
 // finishStream cleans up after Serve returns, and resets the stream if it is incomplete.
 func (c *ServerConn) finishStream(s *ServerStream) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if s.sendClosed && !s.recvClosed {
 		c.waitForRequestEnd(s)
 	}
@@ -338,7 +346,4 @@ func (c *ServerConn) finishStream(s *ServerStream) {
 			t.Stop()
 		}
 	}
-	c.mu.Unlock()
-	c.handler.Release(s)
-	c.flushAfterYield()
 }

@@ -113,7 +113,7 @@ func NewConn(qc *quic.Conn, h Handler, workers *multiplex.WorkerPool, number uin
 // if that was the reason, or else nil. maxHeaderSize is advertised to the client.
 func (c *Conn) Serve(maxHeaderSize int) *ConnError {
 	if c.openControlStream(maxHeaderSize) {
-		c.tasks.Go(c.acceptRequests)
+		c.goSupervised(c.acceptRequests)
 		c.enforceClosePolicy()
 	}
 	c.tasks.Wait()
@@ -161,6 +161,22 @@ func (c *Conn) closeOnError(err error) {
 	}
 }
 
+const taskName = "HTTP/3 connection"
+
+// supervise calls f, and closes the connection if f panics.
+func (c *Conn) supervise(f func()) {
+	err := c.workers.Tasks.Run(taskName, func() error {
+		f()
+		return nil
+	})
+	if err != nil {
+		c.closeOnError(&ConnError{InternalError, "internal error"})
+	}
+}
+
+// goSupervised calls supervise on a new goroutine, which Serve waits for.
+func (c *Conn) goSupervised(f func()) { c.tasks.Go(func() { c.supervise(f) }) }
+
 // openControlStream sends SETTINGS. It closes the connection and returns false if that fails.
 func (c *Conn) openControlStream(maxHeaderSize int) bool {
 	var err error
@@ -193,7 +209,7 @@ func (c *Conn) acceptUnidirectionalStreams() {
 		if err != nil {
 			return
 		}
-		c.tasks.Go(func() {
+		c.goSupervised(func() {
 			c.closeOnError(reader.read(s))
 			s.CancelRead(quic.StreamErrorCode(StreamCreationError))
 			s.ReleaseStreamCredit()
@@ -248,7 +264,8 @@ func (c *Conn) startRequest(qs *quic.Stream) bool {
 	if state == drainAwaitingFirstRequest {
 		c.Wake()
 	}
-	s := c.handler.NewStream(!c.HandshakeComplete())
+	var s *Stream
+	c.supervise(func() { s = c.handler.NewStream(!c.HandshakeComplete()) })
 	if s == nil {
 		c.requestEnded()
 		return false
@@ -291,7 +308,7 @@ func (c *Conn) enforceClosePolicy() {
 	c.idleSince = time.Now()
 	c.mu.Unlock()
 	c.handler.OnHandshakeComplete()
-	c.tasks.Go(c.acceptUnidirectionalStreams)
+	c.goSupervised(c.acceptUnidirectionalStreams)
 	timer := time.NewTimer(pingInterval)
 	defer timer.Stop()
 	for {

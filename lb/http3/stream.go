@@ -45,18 +45,26 @@ type streamTask Stream
 
 func (t *streamTask) Run() {
 	s, c := (*Stream)(t), t.conn
-	s.Stream.Reset(request.HTTP30)
-	s.reader.reset(&s.Stream, (*meteredReader)(s), &s.Limits, &c.flood)
-	s.responseWriter.reset()
-	s.LingerTime = 0
-	s.serve()
+	c.supervise(func() {
+		s.Stream.Reset(request.HTTP30)
+		s.reader.reset(&s.Stream, (*meteredReader)(s), &s.Limits, &c.flood)
+		s.responseWriter.reset()
+		s.LingerTime = 0
+		s.serve()
+	})
+	c.supervise(s.release)
+	c.requestEnded()
+}
+
+// release returns the stream to the Handler.
+func (s *Stream) release() {
+	c := s.conn
 	if s.watcher != nil {
 		s.watcher.close()
 	}
 	s.quic.ReleaseStreamCredit() // let the client open another stream only now, so that it cannot exceed the stream limit by resetting streams
 	s.clearForReuse()
 	c.handler.Release(s)
-	c.requestEnded()
 }
 
 // meteredReader is the receiving side of a Stream. It records how long reads wait for the client.
@@ -181,8 +189,10 @@ func (s *Stream) cancelOnUploadReset() {
 		return
 	}
 	stream := s.quic
+	tasks := s.conn.workers.Tasks
 	stream.SetReceiveFinalSizeCallback(func(int64) {
 		go func() { // the callback must not block, but a read waits for any other read
+			defer tasks.Recover(taskName)
 			_, err := stream.Read(nil) // tells a reset from a regular end
 			if reset, ok := errors.AsType[*quic.StreamError](err); ok && reset.Remote {
 				stream.CancelWrite(quic.StreamErrorCode(RequestIncomplete))
@@ -207,7 +217,9 @@ func (s *Stream) WatchClose(onClose func()) {
 	s.cancelOnUploadReset()
 	if s.watcher == nil {
 		w, stream := &closeWatcher{}, s.quic
+		tasks := s.conn.workers.Tasks
 		w.stop = context.AfterFunc(stream.Context(), func() {
+			defer tasks.Recover(taskName)
 			if closeReason(stream) != nil {
 				w.notify()
 			}

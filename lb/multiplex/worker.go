@@ -4,12 +4,17 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // A WorkerPool runs streams on reusable goroutines. Idle workers are reused in LIFO order, to take advantage of their
 // grown stacks. One pool serves all connections of a subsystem. The zero value is ready to use, and all methods are
 // safe for concurrent use.
 type WorkerPool struct {
+	// Tasks supervises the connections that use the pool. A Task must recover its own panics, to close its connection.
+	Tasks *task.Supervisor
+
 	groups [numWorkerGroups]workerGroup
 }
 

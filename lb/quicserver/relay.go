@@ -243,12 +243,17 @@ func (s *Server) readProcessLink(l *processLink) {
 		case kind == messagePacket:
 			s.receiveRelayed(buf[:n])
 		case (kind == messageClaimSocket || kind == messageReleaseSocket) && n >= 1+8:
-			s.mu.Lock()
-			if k := s.sockets[socketID(binary.BigEndian.Uint64(buf[1:]))]; k != nil {
-				k.setReadByOtherProcess(l, kind == messageClaimSocket)
-			}
-			s.mu.Unlock()
+			s.recordClaim(l, socketID(binary.BigEndian.Uint64(buf[1:])), kind == messageClaimSocket)
 		}
+	}
+}
+
+// recordClaim records that the process behind l has claimed or released a socket.
+func (s *Server) recordClaim(l *processLink, id socketID, claimed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if k := s.sockets[id]; k != nil {
+		k.setReadByOtherProcess(l, claimed)
 	}
 }
 

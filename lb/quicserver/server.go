@@ -162,9 +162,20 @@ func (s *Server) isSocketClosedAndUnused(k *socket) bool {
 
 // closeEndpointsAndSockets closes the selected endpoints, and the selected sockets with all their endpoints.
 func (s *Server) closeEndpointsAndSockets(selectEndpoint func(*endpoint) bool, selectSocket func(*socket) bool) {
-	var endpoints []*endpoint
-	var sockets []*socket
+	endpoints, sockets := s.removeEndpointsAndSockets(selectEndpoint, selectSocket)
+	for _, e := range endpoints { // without s.mu: closing an endpoint waits for callbacks that take it
+		_ = e.transport.Close() // cannot fail, because the transport does not own the socket
+	}
+	for _, k := range sockets {
+		k.closeFD()
+	}
+}
+
+func (s *Server) removeEndpointsAndSockets(
+	selectEndpoint func(*endpoint) bool, selectSocket func(*socket) bool,
+) (endpoints []*endpoint, sockets []*socket) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	for id, k := range s.sockets {
 		if selectSocket(k) {
 			sockets = append(sockets, k)
@@ -180,13 +191,7 @@ func (s *Server) closeEndpointsAndSockets(selectEndpoint func(*endpoint) bool, s
 			delete(s.endpointsByKey, e.key)
 		}
 	}
-	s.mu.Unlock() // unlock first: closing an endpoint waits for callbacks that take s.mu
-	for _, e := range endpoints {
-		_ = e.transport.Close() // cannot fail, because the transport does not own the socket
-	}
-	for _, k := range sockets {
-		k.closeFD()
-	}
+	return endpoints, sockets
 }
 
 // Close closes all sockets. The clients of remaining connections are not notified.

@@ -101,8 +101,8 @@ type seriesCacheSlot struct {
 func (s *seriesCacheSlot) flush() {
 	if to := s.series; to != nil {
 		to.mu.Lock()
+		defer to.mu.Unlock()
 		addCounts(to.allocatedCounts(), &s.counters, s.latency[:])
-		to.mu.Unlock()
 		*s = seriesCacheSlot{}
 	}
 }
@@ -163,11 +163,15 @@ func (c *Collector) releaseShard(h *counterShard) {
 func (c *Collector) eachShard(f func(*counterShard)) {
 	for i := range c.shards {
 		if h := c.shards[i].Load(); h != nil {
-			h.mu.Lock()
-			f(h)
-			h.mu.Unlock()
+			h.withLock(f)
 		}
 	}
+}
+
+func (h *counterShard) withLock(f func(*counterShard)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f(h)
 }
 
 // RequestResult describes a finished request or stream session.
@@ -188,6 +192,7 @@ func (s *Series) Record(r *RequestResult) {
 		class = 0
 	}
 	h := s.collector.acquireShard()
+	defer s.collector.releaseShard(h)
 	count := func(to *Series) {
 		c := h.countsOf(to)
 		c.classes[class]++
@@ -208,16 +213,15 @@ func (s *Series) Record(r *RequestResult) {
 		count(to)
 	}
 	h.recordClientAndPath(s, r)
-	s.collector.releaseShard(h)
 }
 
 // RecordFailedAttempt counts a failed upstream attempt in s, an upstream's series, and in its ancestors.
 func (s *Series) RecordFailedAttempt() {
 	h := s.collector.acquireShard()
+	defer s.collector.releaseShard(h)
 	for to := s; to != nil; to = to.parent {
 		h.countsOf(to).failedAttempts++
 	}
-	s.collector.releaseShard(h)
 }
 
 func (c *Collector) flush() {
@@ -233,14 +237,17 @@ func (c *Collector) ReadCounts(list []*Series) iter.Seq2[Key, Counts] {
 	return func(yield func(Key, Counts) bool) {
 		c.flush()
 		for _, s := range list {
-			s.mu.Lock()
-			counts := s.counts.expand()
-			s.mu.Unlock()
-			if !yield(s.Key, counts) {
+			if !yield(s.Key, s.flushedCounts()) {
 				return
 			}
 		}
 	}
+}
+
+func (s *Series) flushedCounts() Counts {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.counts.expand()
 }
 
 // Sample holds the counts of the statistics series that its key identifies.
@@ -255,19 +262,26 @@ type Sample struct {
 func (c *Collector) Export(list []*Series, all bool) (samples []Sample) {
 	c.flush()
 	for _, s := range list {
-		s.mu.Lock()
-		counts := s.counts.expand()
-		delta := counts
-		if !all && s.countsAtLastExport != nil {
-			delta.Sub(s.countsAtLastExport.Expand())
-		}
-		if !delta.IsZero() {
-			s.countsAtLastExport = new(counts.Compact())
+		if delta := s.export(all); !delta.IsZero() {
 			samples = append(samples, Sample{Key: s.Key, Counts: delta.Compact()})
 		}
-		s.mu.Unlock()
 	}
 	return samples
+}
+
+// export returns all counts of s, or those since the last export.
+func (s *Series) export(all bool) Counts {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	counts := s.counts.expand()
+	delta := counts
+	if !all && s.countsAtLastExport != nil {
+		delta.Sub(s.countsAtLastExport.Expand())
+	}
+	if !delta.IsZero() {
+		s.countsAtLastExport = new(counts.Compact())
+	}
+	return delta
 }
 
 // Import adds counts received from the other process of a binary upgrade to s, but not to its parent series. If shared

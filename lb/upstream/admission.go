@@ -32,16 +32,22 @@ func (p *Pool) applyAdminAndHealth(stateOf peerStateFunc) {
 // cloneWithAdminAndHealth returns a replacement for p with the same peers but new admin states and health statuses. It shares
 // all immutable data with p, so a health change copies little more than the state that Pick reads.
 func (p *Pool) cloneWithAdminAndHealth(stateOf peerStateFunc) *Pool {
+	next := p.replaceWithClone()
+	next.applyAdminAndHealth(stateOf)
+	return next
+}
+
+// replaceWithClone deactivates p and returns an active copy.
+func (p *Pool) replaceWithClone() *Pool {
 	next := *p
 	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
 	p.deactivate()
 	next.primary = p.primary.clone()
 	if p.backup != nil {
 		next.backup = p.backup.clone()
 	}
 	next.activate()
-	p.shared.mu.Unlock()
-	next.applyAdminAndHealth(stateOf)
 	return &next
 }
 

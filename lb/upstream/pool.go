@@ -173,12 +173,11 @@ func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 		a.switchPool(p)
 	}
 	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
 	if p.shared.queue.first != nil && p.HasQueue() { // requests are waiting in the upstream's queue, so this one must not get a peer before them
-		p.shared.mu.Unlock()
 		return nil, ErrNoLiveUpstreams
 	}
 	peer := p.pick(a)
-	p.shared.mu.Unlock()
 	if peer == nil {
 		return nil, ErrNoLiveUpstreams
 	}

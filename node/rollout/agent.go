@@ -60,6 +60,12 @@ type canaryObservation struct {
 	failureReason, summary string
 }
 
+func (a *localRolloutState) withLock(f func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f()
+}
+
 // update applies change to the state and wakes the goroutines that wait for a change.
 func (a *localRolloutState) update(change func()) {
 	a.mu.Lock()
@@ -85,16 +91,21 @@ func (s *Service) TargetVersion() (TargetVersion, error) {
 	if err != nil {
 		return TargetVersion{}, err
 	}
+	v := s.beginLoad(c)
+	b, err := readBundle(s.Store, v)
+	return TargetVersion{b, v.id()}, err
+}
+
+// beginLoad records the state before a configuration is loaded, and returns the version that c assigns to this node.
+func (s *Service) beginLoad(c *versionCatalog) *storedVersion {
 	total, a := s.Host.Traffic(), &s.localState
 	a.mu.Lock()
+	defer a.mu.Unlock()
 	a.trafficBeforeConfigLoad = a.traffic.recentSinceActivation(total)
 	if r := c.runningRollout(); a.localSharedConfigBlock == nil && r != nil && r.Phase == WatchingCanary && r.CanaryID == s.Cluster.SelfID() {
 		a.canaryObservation = canaryObservation{rolloutID: r.ID, failureReason: "weir was restarted while the new version was being watched for errors"}
 	}
-	v := s.targetVersionLocked(c)
-	a.mu.Unlock()
-	b, err := readBundle(s.Store, v)
-	return TargetVersion{b, v.id()}, err
+	return s.targetVersionLocked(c)
 }
 
 // RecordActivation records the configuration that this node has started to serve. own is the shared_config block of its
@@ -210,17 +221,24 @@ func (s *Service) checkCanaryErrors(rolloutID string) {
 	})
 }
 
+// nextActivation returns the version that c assigns to this node, and whether to activate it now.
+func (s *Service) nextActivation(c *versionCatalog) (target versionID, due bool) {
+	a := &s.localState
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	target = s.targetVersionLocked(c).id()
+	if target == a.activeVersion || target != a.failedVersion {
+		a.activationErr, a.retryDelay = nil, 0
+	}
+	due = target != a.activeVersion && (a.activationErr == nil || !time.Now().Before(a.retryAt))
+	return target, due
+}
+
 // activateTarget activates the configuration version that c assigns to this node, unless it is already active. A
 // failure is retried with backoff, since its cause, such as a port in use, may go away.
 func (s *Service) activateTarget(ctx context.Context, c *versionCatalog) {
 	a := &s.localState
-	a.mu.Lock()
-	target := s.targetVersionLocked(c).id()
-	if target == a.activeVersion || target != a.failedVersion {
-		a.activationErr, a.retryDelay = nil, 0
-	}
-	due := target != a.activeVersion && (a.activationErr == nil || !time.Now().Before(a.retryAt))
-	a.mu.Unlock()
+	target, due := s.nextActivation(c)
 	if !due {
 		return
 	}
@@ -280,17 +298,24 @@ func (s *Service) AwaitVersion(ctx context.Context, onDelay func()) (activated b
 	a := &s.localState
 	for triedSync, caughtUp := false, false; ctx.Err() == nil; {
 		c, err := readCatalog(s.Store)
-		a.mu.Lock()
-		changed, failed := a.changed, a.activationErr != nil
-		// A node that has neither local http or stream blocks nor a shared version must first catch up with Raft.
-		// Otherwise it would report ready while the cluster has a shared configuration that it lacks.
-		mustSync := a.localSharedConfigBlock != nil && (!triedSync || !caughtUp && !a.localSharedConfigBlock.HasOwnBlocks && a.activeVersion == versionID{})
-		if a.localSharedConfigBlock == nil || !mustSync && err == nil && s.targetVersionLocked(c).id() == a.activeVersion {
-			activated, a.numActivations = a.numActivations > 0, 0
-			a.mu.Unlock()
+		var changed <-chan struct{}
+		var failed, mustSync, ready bool
+		a.withLock(func() {
+			changed = a.changed
+			failed = a.activationErr != nil
+			block := a.localSharedConfigBlock
+			// A node that has neither local http or stream blocks nor a shared version must first catch up with Raft.
+			// Otherwise it would report ready while the cluster has a shared configuration that it lacks.
+			mustSync = block != nil && (!triedSync || !caughtUp && !block.HasOwnBlocks && a.activeVersion == versionID{})
+			ready = block == nil || (!mustSync && err == nil && s.targetVersionLocked(c).id() == a.activeVersion)
+			if ready {
+				activated = a.numActivations > 0
+				a.numActivations = 0
+			}
+		})
+		if ready {
 			return activated
 		}
-		a.mu.Unlock()
 		if failed || mustSync && triedSync {
 			onDelay()
 		}

@@ -51,12 +51,16 @@ func (z *LeakyBuckets) TakeUnsynced(list []KeyRequestCount) []KeyRequestCount {
 // updated later than at, the amount that would have leaked out in between is not added.
 func (z *LeakyBuckets) AddRemoteCounts(list []KeyRequestCount, rate, at int64) {
 	for _, c := range list {
-		s := z.lockShard(&c.Key)
-		if b := s.findOrCreateBucket(&c.Key, rate, at); at >= b.updatedMillis {
-			b.excess, b.updatedMillis = b.excessAfterRequests(int64(c.N), rate, at), at
-		} else {
-			b.excess += max(int64(c.N)*1000-leaked(rate, b.updatedMillis-at), 0)
-		}
-		s.mu.Unlock()
+		z.addRemoteCount(c, rate, at)
+	}
+}
+
+func (z *LeakyBuckets) addRemoteCount(c KeyRequestCount, rate, at int64) {
+	s := z.lockShard(&c.Key)
+	defer s.mu.Unlock()
+	if b := s.findOrCreateBucket(&c.Key, rate, at); at >= b.updatedMillis {
+		b.excess, b.updatedMillis = b.excessAfterRequests(int64(c.N), rate, at), at
+	} else {
+		b.excess += max(int64(c.N)*1000-leaked(rate, b.updatedMillis-at), 0)
 	}
 }
