@@ -5,9 +5,3 @@ func (b *Balancer) ShedIdleConns() bool { return b.shedIdleConns() }
 
 // SetQUICBudget replaces the memory budget of QUIC connections, which a parallel test cannot lower through the process's limits.
 func (b *Balancer) SetQUICBudget(bytes int64) { b.httpServer.Clients().SetQUICBudget(bytes) }
-
-// OpenClientConns returns the number of HTTP and stream connections.
-func (b *Balancer) OpenClientConns() int64 {
-	open, _ := b.httpServer.Clients().Count()
-	return open
-}

@@ -6,8 +6,13 @@ import (
 	"strings"
 )
 
-// knownReason returns the reason for an intentional difference, or "" if d is unexpected.
-func knownReason(d difference) string {
+// knownReason returns the reason for an intentional difference in the trial t, or "" if d is unexpected.
+func knownReason(t *trial, d difference) string {
+	conf, _ := render(t.conf, t.removed)
+	streamsBodies := strings.Contains(conf, "request_buffering off")
+	if (d.what == "upstream" || d.what == differsInHTTP3) && streamsBodies && withoutRedirectedBody(d.nginx) == withoutRedirectedBody(d.weir) {
+		return "after an internal redirect, an unbuffered body is sent again only if all of it had arrived before the first request"
+	}
 	if d.what == differsInHTTP3 {
 		return ""
 	}
@@ -37,6 +42,12 @@ func knownReason(d difference) string {
 	}
 	if d.what == "fields" && strings.Contains("\n"+d.weir, "\nAge: ") && sameWithout("Accept-Ranges: |Age: |Content-Length: |Transfer-Encoding: ") {
 		return "weir sends the age and the length of a cached response"
+	}
+	if d.what == "fields" && d.request.protocol == "h2" && d.request.response.status == 204 && sameWithout("Content-Type: ") {
+		return "nginx drops the Content-Type of a 204 response over HTTP/2, but not over HTTP/1"
+	}
+	if d.what == "fields" && d.request.response.status != 200 && sameWithout("Accept-Ranges: ") {
+		return "in a cached location, weir sends Accept-Ranges only with status 200"
 	}
 	if d.what == "upstream" && strings.Count(d.nginx, "HTTP_HOST=") < strings.Count(d.weir, "HTTP_HOST=") && sameWithout("HTTP_HOST=") {
 		return "weir sends HTTP_HOST even with *_pass_request_headers off, as newer nginx does"
@@ -94,6 +105,12 @@ func withoutBody(seen string) string {
 		}
 	}
 	return strings.Join(requests, "\n--\n")
+}
+
+// withoutRedirectedBody removes the body and its length from all upstream requests but the first.
+func withoutRedirectedBody(seen string) string {
+	first, rest, _ := strings.Cut(seen, "\n--\n")
+	return first + regexp.MustCompile(`(?m)^((HTTP_)?CONTENT_LENGTH=|body: ).*\n?`).ReplaceAllString(rest, "")
 }
 
 // onlyWeirAppliedConditions reports whether weir honored a Range or conditional header where nginx sent the full

@@ -138,7 +138,7 @@ func (p *proxyPair) compareCase(ctx context.Context, number uint64, trials []tri
 			return false, err
 		}
 		for _, d := range list {
-			if knownReason(d) != "" {
+			if knownReason(&t, d) != "" {
 				continue
 			}
 			smaller := t

@@ -15,7 +15,9 @@ func (p *proxyPair) shrink(ctx context.Context, t *trial, of difference) (*diffe
 		if err != nil {
 			return false // the removed part is required
 		}
-		at := slices.IndexFunc(list, func(d difference) bool { return d.what == of.what && d.request == of.request && knownReason(d) == "" })
+		at := slices.IndexFunc(list, func(d difference) bool {
+			return d.what == of.what && d.request == of.request && knownReason(&smaller, d) == ""
+		})
 		if at < 0 {
 			return false
 		}
