@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -33,6 +34,16 @@ func asUser(t *testing.T, dir string, command ...string) []string {
 	}
 	user := fmt.Sprint(nobody)
 	return append([]string{program.Require(t, "setpriv"), "--reuid", user, "--regid", user, "--clear-groups", "--pdeathsig", "KILL"}, command...)
+}
+
+// runAsUser runs the command of asUser to its end. The kernel kills that command when the thread that started it exits,
+// and other tests dispose of threads, so this goroutine keeps its own.
+func runAsUser(t *testing.T, dir string, command ...string) ([]byte, error) {
+	t.Helper()
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	command = asUser(t, dir, command...)
+	return exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput()
 }
 
 // sharedTempDir returns a temporary directory that, unlike t.TempDir, other users can access.
@@ -183,8 +194,7 @@ func TestStreamPostgres(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := filepath.Join(dir, "0")
-	initdb := asUser(t, dir, filepath.Join(filepath.Dir(postgres), "initdb"), "-N", "-A", "trust", "-U", "test", "--no-locale", "-D", first)
-	if out, err := exec.CommandContext(t.Context(), initdb[0], initdb[1:]...).CombinedOutput(); err != nil {
+	if out, err := runAsUser(t, dir, filepath.Join(filepath.Dir(postgres), "initdb"), "-N", "-A", "trust", "-U", "test", "--no-locale", "-D", first); err != nil {
 		t.Fatalf("initdb: %v: %s", err, out)
 	}
 	if out, err := exec.CommandContext(t.Context(), "cp", "-a", first, filepath.Join(dir, "1")).CombinedOutput(); err != nil {
