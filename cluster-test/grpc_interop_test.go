@@ -79,9 +79,9 @@ func runInteropClient(t *testing.T, addr, secure string) {
 }
 
 // TestGRPCBusyStream checks that Go's client, which sends a PING after each received message to probe the link, is not
-// disconnected for it.
+// disconnected for it. It is not parallel: while other tests keep all threads busy, the Go runtime polls the network only
+// every 10 ms, and each of the round trips needs several polls.
 func TestGRPCBusyStream(t *testing.T) {
-	t.Parallel()
 	g := startGreeter(t, "one")
 	b := startGRPCProxy(t, false, "", "location / { grpc_pass "+g.addr+"; }")
 	s := openStream(t, timeoutContext(t), dialGRPC(t, b.Addr("127.0.0.1:8080"), false), "Both")
