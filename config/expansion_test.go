@@ -37,7 +37,6 @@ func TestExpansionIsLimited(t *testing.T) {
 		files map[string]string
 		want  string
 	}{
-		"includes of a block":   {doublingIncludes(numbered(20, "server { }")), "files are included too many times"},
 		"includes of a comment": {doublingIncludes("#" + long), "files are included too many times"},
 		"includes of an error":  {doublingIncludes("}"), "too many errors"},
 		"port ranges":           {http(numbered(5, "server { listen 127.0.0.#:1-65535; }")), "more than 262144 ports"},
@@ -55,6 +54,19 @@ func TestExpansionIsLimited(t *testing.T) {
 				t.Errorf("got %.300v, want %q", err, c.want)
 			}
 		})
+	}
+}
+
+// Building the model of the directives read so far would take several times the memory that the limit allows.
+func TestRefusedIncludesAreNotBuilt(t *testing.T) {
+	t.Parallel()
+	_, err := Load(testOptions(doublingIncludes(numbered(20, "server { }"))))
+	failed, ok := errors.AsType[*LoadError](err)
+	if !ok || !strings.Contains(err.Error(), "files are included too many times") {
+		t.Fatalf("got %.300v", err)
+	}
+	if failed.Config.HTTP != nil {
+		t.Errorf("%d servers were built", len(failed.Config.HTTP.Servers))
 	}
 }
 

@@ -62,7 +62,11 @@ func (p *parser) parseFile(name string, at Pos, depth int) []*Directive {
 	}
 	l := newLexer(name, text)
 	l.isRepeated = p.budget.addFile(text)
-	return p.parseToEOF(l, depth)
+	list := p.parseToEOF(l, depth)
+	if p.limitExceeded && p.budget.isExceeded() {
+		return nil // the model of these directives would take several times the memory that the limit allows
+	}
+	return list
 }
 
 // readFile reads a file for the first time, and records it.
