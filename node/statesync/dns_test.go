@@ -134,7 +134,9 @@ func TestDNSWithoutLeader(t *testing.T) {
 	for _, l := range nodes[:2] {
 		s.startNode(t, l.index, l.conf)
 	}
-	eventually(t, "the committed answer", func() bool { return idle.get(t) == "200 OK one" && c.role(c.view(), appQuery(), queryHash(appQuery()))&roleUseLocalResult == 0 })
+	eventually(t, "the committed answer", func() bool {
+		return idle.get(t) == "200 OK one" && c.role(c.view(), appQuery(), queryHash(appQuery()))&roleUseLocalResult == 0
+	})
 }
 
 // An answer that removes three of four servers changes nothing on any node until the secondary resolver gets it too.
