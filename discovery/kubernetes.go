@@ -105,7 +105,7 @@ func (n *kubernetesNamespace) publish(service string) {
 // setError reports a failed request to all watches.
 func (n *kubernetesNamespace) setError(err error) {
 	if statusCode(err) == http.StatusUnauthorized {
-		n.client.transport.CloseIdleConnections() // a renewed client certificate needs a new connection
+		n.client.closeIdleConns() // a renewed client certificate needs a new connection
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -86,7 +86,7 @@ func (r *Registries) Watch(q config.Query, notify func(WatchUpdate)) (stop func(
 		w.hosts = hostTable{resolver: hostResolver, query: config.Query{Resolver: q.Resolver, Timeout: q.Timeout}, changed: w.changed}
 		client := r.clients.acquire(ctx, key.provider, func(ctx context.Context) *registryClient {
 			c := newRegistryClient(&key.provider, r.ReadFile, r.dial)
-			context.AfterFunc(ctx, c.transport.CloseIdleConnections)
+			context.AfterFunc(ctx, c.closeIdleConns)
 			return c
 		})
 		if key.provider.Kind == config.Consul {

@@ -23,12 +23,14 @@ import (
 
 // registryFixture watches services on an HTTP server that it reaches through pipes, so that time can be fake.
 type registryFixture struct {
-	t          *testing.T
-	conns      chan net.Conn
-	dials      atomic.Int64
-	server     *http.Server
-	provider   *config.DiscoveryProvider
-	registries *Registries
+	t     *testing.T
+	conns chan net.Conn
+	dials atomic.Int64
+	// redialDelay is the time that each connection but the first takes to open.
+	redialDelay time.Duration
+	server      *http.Server
+	provider    *config.DiscoveryProvider
+	registries  *Registries
 
 	mu       sync.Mutex
 	files    map[string]string
@@ -82,7 +84,9 @@ func newRegistryFixture(t *testing.T, kind config.ProviderKind, h http.Handler) 
 	go f.server.Serve(f) //nolint:errcheck // it ends with the test
 	t.Cleanup(func() { f.server.Close() })
 	f.registries = &Registries{ReadFile: f.readFile, Resolver: New(), dial: func(context.Context, string, string) (net.Conn, error) {
-		f.dials.Add(1)
+		if f.dials.Add(1) > 1 && f.redialDelay > 0 {
+			sleep(t.Context(), f.redialDelay)
+		}
 		client, server := net.Pipe()
 		select {
 		case f.conns <- server:

@@ -40,6 +40,9 @@ type registryClient struct {
 	readFile  func(name string) ([]byte, error)
 	dial      dialFunc
 	transport *http.Transport
+	// queryTransport sends the requests that take one of the requestSlots. For Consul it has at most one connection per slot.
+	// Otherwise each of thousands of queries could start a dial, and leave it running when another connection becomes idle.
+	queryTransport *http.Transport
 	// requestSlots makes a burst of requests reuse connections. Without it, each would dial before the first one has learned
 	// that the server multiplexes.
 	requestSlots chan struct{}
@@ -65,7 +68,17 @@ func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]
 		IdleConnTimeout:        2 * longPollTimeout,
 		MaxResponseHeaderBytes: 64 << 10,
 	}
+	c.queryTransport = c.transport // a Kubernetes watch keeps its connection after it has left its slot
+	if conf.Kind == config.Consul {
+		c.queryTransport = c.transport.Clone()
+		c.queryTransport.MaxConnsPerHost = maxConcurrentRequests
+	}
 	return c
+}
+
+func (c *registryClient) closeIdleConns() {
+	c.transport.CloseIdleConnections()
+	c.queryTransport.CloseIdleConnections()
 }
 
 // providerAddress returns the host and port of a provider. In a pod, the environment takes precedence over the DNS name of the
@@ -207,15 +220,16 @@ func (c *registryClient) newRequest(path string, query url.Values, token string)
 
 // roundTrip sends a request. Unless it is a blocking query, it first waits for one of the requestSlots.
 func (c *registryClient) roundTrip(req *http.Request, blocking bool) (*http.Response, error) {
-	if !blocking {
-		select {
-		case c.requestSlots <- struct{}{}:
-			defer func() { <-c.requestSlots }()
-		case <-req.Context().Done():
-			return nil, req.Context().Err()
-		}
+	if blocking {
+		return c.transport.RoundTrip(req)
 	}
-	return c.transport.RoundTrip(req)
+	select {
+	case c.requestSlots <- struct{}{}:
+		defer func() { <-c.requestSlots }()
+	case <-req.Context().Done():
+		return nil, req.Context().Err()
+	}
+	return c.queryTransport.RoundTrip(req)
 }
 
 // get sends a request. The headers must arrive within headerWait and the whole response within bodyWait, each plus the

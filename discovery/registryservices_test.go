@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -40,6 +41,10 @@ func TestDeletedServiceLosesItsServers(t *testing.T) {
 		})
 	}
 }
+
+// maxConsulConnections allows for the short queries, and twice for the blocking queries of three lists and of the first
+// services: net/http also completes the dial of a request that has got another connection meanwhile.
+const maxConsulConnections = maxConcurrentRequests + 2*(3+maxBlockingQueries)
 
 // Many services share a few connections. Changes, an outage and a service that is added later all arrive.
 func TestManyServicesShareConnections(t *testing.T) {
@@ -78,7 +83,7 @@ func TestManyServicesShareConnections(t *testing.T) {
 		f.expect(minPublishInterval, "", "")
 		setAll("10.0.0.2")
 		expectAll(time.Minute, "10.0.0.2", "")
-		if dials := f.dials.Load(); dials > 15 {
+		if dials := f.dials.Load(); dials > maxConsulConnections {
 			t.Errorf("%d connections", dials)
 		}
 
@@ -87,6 +92,28 @@ func TestManyServicesShareConnections(t *testing.T) {
 		setAll("10.0.0.3")
 		s.SetCustomResponseHandler(nil)
 		expectAll(30*time.Second, "10.0.0.3", "")
+	})
+}
+
+// While connections are slow to open, the queries that an open one serves must not each leave another dial behind.
+func TestSlowConsulConnectionsDoNotMultiply(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const services = 250
+		var s registry.Server
+		f := newRegistryFixture(t, config.Consul, &s)
+		f.redialDelay = time.Second
+		for i := range services {
+			s.SetService(fmt.Sprint("s", i), endpointAt("10.0.0.1:80"))
+			f.watch(serviceQuery(fmt.Sprint("s", i)))
+		}
+		f.after(5 * time.Second)
+		for i := range services {
+			f.expectService(fmt.Sprint("s", i), "10.0.0.1:80", "")
+		}
+		if dials := f.dials.Load(); dials > maxConsulConnections {
+			t.Errorf("%d connections", dials)
+		}
 	})
 }
 
