@@ -166,12 +166,18 @@ func (g *Gossip) syncMemberList(id nodeID) {
 	}
 }
 
-// exchangeMemberLists exchanges member lists with a member over TCP, in the background. memberlist logs any error.
-func (g *Gossip) exchangeMemberLists(id nodeID) {
-	if m, known := g.members.find(id); known {
-		// Gossip.Close does not wait for this goroutine, which can take TCPTimeout if the member is down.
-		go g.opts.Tasks.Do("gossip join", func() { _, _ = g.memberlist.Join([]string{m.Addr}) })
-	}
+// exchangeMemberLists exchanges member lists with a member over TCP, in the background. It returns a channel that is closed
+// when the exchange has ended. memberlist logs any error.
+func (g *Gossip) exchangeMemberLists(id nodeID) <-chan struct{} {
+	done := make(chan struct{})
+	// Gossip.Close does not wait for this goroutine, which can take TCPTimeout if the member is down.
+	go g.opts.Tasks.Do("gossip join", func() {
+		defer close(done)
+		if m, known := g.members.find(id); known {
+			_, _ = g.memberlist.Join([]string{m.Addr})
+		}
+	})
+	return done
 }
 
 // shouldPullRecords reports whether to request the records that node id has published, up to version m. It returns

@@ -162,11 +162,25 @@ func (g *Gossip) SetMeta(m NodeMeta, timeout time.Duration) {
 	// of the same length. Update the local metadata without waiting (a timeout of 1 ns), and also push it to other
 	// members over TCP.
 	_ = g.memberlist.UpdateNode(1)
+	var exchanges []<-chan struct{}
 	for _, id := range g.broadcastTargets() {
-		g.exchangeMemberLists(id)
+		exchanges = append(exchanges, g.exchangeMemberLists(id))
 	}
-	if timeout > 0 {
-		_ = g.memberlist.UpdateNode(timeout) // UpdateNode fails only by timing out
+	if timeout <= 0 {
+		return
+	}
+	deadline := time.After(timeout)
+	_ = g.memberlist.UpdateNode(timeout) // UpdateNode fails only by timing out
+	if !m.Restarting {
+		return
+	}
+	// The node is about to leave. A member that has not received this last update by then would report a failure.
+	for _, done := range exchanges {
+		select {
+		case <-done:
+		case <-deadline:
+			return
+		}
 	}
 }
 

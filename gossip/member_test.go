@@ -48,7 +48,8 @@ func TestConcurrentMetaUpdates(t *testing.T) {
 	})
 }
 
-// TestCleanStopWithoutPackets checks that the others learn of a clean stop even if its broadcast is lost.
+// TestCleanStopWithoutPackets checks that the others learn of a clean stop even if its broadcast is lost, and its
+// connections take longer than the broadcast.
 func TestCleanStopWithoutPackets(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		simulate(t, 3, 1, func(s *simulation) {
@@ -56,6 +57,7 @@ func TestCleanStopWithoutPackets(t *testing.T) {
 			s.net.udp = false
 			s.net.mu.Unlock()
 			stopping := s.nodes[2]
+			stopping.host.dialDelay.Store(int64(800 * time.Millisecond))
 			m := *stopping.localMeta.Load()
 			m.Restarting = true
 			stopping.SetMeta(m, time.Second)

@@ -37,6 +37,7 @@ type host struct {
 	conns         map[*simConn]bool
 	closed        chan struct{}
 	sent          atomic.Int64 // bytes
+	dialDelay     atomic.Int64 // extra nanoseconds for each connection that the host opens
 
 	recording bool // whether incoming packets are recorded
 	recorded  []*memberlist.Packet
@@ -156,7 +157,7 @@ func (h *host) Dial(_ context.Context, addr string) (net.Conn, error) {
 }
 
 func (h *host) dial(addr string, backlog func(*host) chan net.Conn) (net.Conn, error) {
-	time.Sleep(2 * simDelay) // simulated handshake
+	time.Sleep(2*simDelay + time.Duration(h.dialDelay.Load())) // simulated handshake
 	n := h.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
