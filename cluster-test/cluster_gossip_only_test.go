@@ -8,18 +8,18 @@ import (
 
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // joinGossipOnly announces a node that has the initial gossip key but no cluster port, so it never joins Raft.
 func (c *cluster) joinGossipOnly(name string) (stop func()) {
 	c.t.Helper()
-	secret, err := link.ReadSecret(c.secret)
+	secret, err := transport.ReadSecret(c.secret)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	node, err := gossip.Open(gossip.Options{
-		ID: link.NewIdentity().ID, Cluster: "shop", Listen: netip.MustParseAddrPort(freeAddress(c.t)), EncryptionKeys: [][]byte{secret.GossipKey()},
+		ID: transport.NewIdentity().ID, Cluster: "shop", Listen: netip.MustParseAddrPort(freeAddress(c.t)), EncryptionKeys: [][]byte{secret.GossipKey()},
 		Meta: gossip.NodeMeta{Name: name, Boot: 1, Link: freeAddress(c.t)}, Log: func(_, _ string) {},
 	})
 	if err != nil {

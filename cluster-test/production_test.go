@@ -139,7 +139,7 @@ func (f *docRunner) holder() *network.Machine {
 }
 
 // powerOffHolder powers off the node that holds the virtual IP. With parallel tests on few CPUs failover may take
-// longer than documented; package address checks the timing.
+// longer than documented; package vip checks the timing.
 func (f *docRunner) powerOffHolder() {
 	f.t.Helper()
 	f.awaitSite("http://192.168.33.20/webapp/")

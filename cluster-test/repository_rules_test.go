@@ -123,9 +123,9 @@ func TestRepositoryRules(t *testing.T) {
 func packageLayers() map[string]int {
 	return map[string]int{
 		"internal/ascii": -2, "internal/jsonescape": -2, "internal/suggest": -1, "internal/testtier": -2, "internal/errno": -1, "internal/confine": -1, "internal/runas": -1, "internal/durable": -1, "lb/epoll": -1, "lb/yield": -1, "lb/statuszone": -1, "lb/stats": -1, "lb/preread": -1,
-		"config": 0, "discovery/dnstest": 0, "lb/listen": 0, "lb/errorlog": 0, "lb/wire": 0,
+		"config": 0, "discovery/dnstest": 0, "lb/listen": 0, "internal/errorlog": 0, "lb/wire": 0,
 		"config/reference": 1, "config/reference/generate": 2,
-		"node/bundle": 1, "node/fdpass": 0, "node/pidfile": 0, "node/link": 1, "gossip": 1, "lb/variable": 1, "lb/cache/store": 1, "lb/cert": 1, "lb/upstream": 1, "lb/limit/zone": 1, "discovery": 1, "discovery/zone": 1, "node/address": 1,
+		"node/bundle": 1, "node/fdpass": 0, "node/pidfile": 0, "node/transport": 1, "gossip": 1, "lb/variable": 1, "lb/cache/store": 1, "lb/tlsconfig": 1, "lb/upstream": 1, "lb/limit/zone": 1, "discovery": 1, "discovery/zone": 1, "node/vip": 1,
 		"internal/task": -2, "internal/fifo": -2,
 		"internal/proportion": -1, "lb/canary": 0, "node/release": 9, "node/outlier": 9,
 		"lb/filecache": 0, "lb/mp4": 0, "lb/jwt": 1, "lb/htpasswd": 1, "lb/datagram": 1, "lb/quicserver": 1,
@@ -135,9 +135,9 @@ func packageLayers() map[string]int {
 		"lb/request":   3,
 		"node/cluster": 3, "node/statesync/overlay": 3, "node/statesync": 9,
 		"lb/http1": 4, "lb/http2": 4, "lb/http3": 4, "lb/multiplex": 4, "lb/route": 4, "lb/access": 4, "lb/limit": 4, "lb/cache": 4, "lb/static": 4,
-		"lb/connect": 5, "lb/otel": 5, "lb/filter": 5, "lb/cgi": 5, "lb/fastcgi": 1, "lb/uwsgi": 1, "lb/scgi": 1,
+		"lb/connpool": 5, "lb/otel": 5, "lb/filter": 5, "lb/cgi": 5, "lb/fastcgi": 1, "lb/uwsgi": 1, "lb/scgi": 1,
 		"lb/proxy": 6, "lb/health": 6, "lb/site": 6,
-		"lb/front": 7, "lb/stream": 7,
+		"lb/httpserver": 7, "lb/stream": 7,
 		"lb":            8,
 		"api/dashboard": 0, "cmd/package/linux": 0,
 		"lb/lbtest": 9, "node/admin": 10,
@@ -153,7 +153,7 @@ func packageLayers() map[string]int {
 func importAllowlists() map[string][]string {
 	return map[string][]string{
 		"lb/upstream": {"config"},
-		"lb/client":   {"lb/cert", "lb/listen", "lb/wire"}, // and therefore no HTTP
+		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
 		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},
 		"lb/http2":    {"lb/multiplex", "lb/request", "lb/variable", "lb/wire"},
@@ -168,9 +168,9 @@ func importAllowlists() map[string][]string {
 func independentPackages() [][]string {
 	return [][]string{
 		{"lb/access", "lb/limit", "lb/cache", "lb/proxy"},
-		{"lb/front", "lb/connect"},
-		{"lb/front", "lb/proxy"},
-		{"lb/front", "lb/health"},
+		{"lb/httpserver", "lb/connpool"},
+		{"lb/httpserver", "lb/proxy"},
+		{"lb/httpserver", "lb/health"},
 		{"gossip", "consensus", "discovery"},
 	}
 }
@@ -241,17 +241,17 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"github.com/miekg/dns":                     {"node/acme", "cluster-test", "discovery", "discovery/dnstest", "discovery/zone"},
 		"golang.org/x/net/http2":                   {"lb/http2", "cluster-test/bench"},
 		"github.com/pires/go-proxyproto":           {"lb/listen"},
-		"github.com/quic-go/quic-go":               {"lb/quicserver", "lb/http3", "lb/front", "lb/lbtest", "lb", "cluster-test", "cluster-test/bench", "cluster-test/compare"},
+		"github.com/quic-go/quic-go":               {"lb/quicserver", "lb/http3", "lb/httpserver", "lb/lbtest", "lb", "cluster-test", "cluster-test/bench", "cluster-test/compare"},
 		"github.com/quic-go/qpack":                 {"lb/http3", "lb/lbtest", "cluster-test/bench"},
 		"golang.org/x/net/publicsuffix":            {"config"},
 		"golang.org/x/net/ipv4":                    {"lb/quicserver"},
 		"github.com/dlclark/regexp2":               {"lb/variable"},
 		"github.com/lestrrat-go/strftime":          {"lb/request"},
-		"golang.org/x/crypto":                      {"lb/cert", "lb/upstream", "lb/htpasswd", "lb/preread", "cluster-test"},
-		"golang.org/x/sys":                         {"internal/fifo", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield", "lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/address", "node/privsep", "node/upgrade", "cluster-test/network"},
+		"golang.org/x/crypto":                      {"lb/tlsconfig", "lb/upstream", "lb/htpasswd", "lb/preread", "cluster-test"},
+		"golang.org/x/sys":                         {"internal/fifo", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield", "lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/vip", "node/privsep", "node/upgrade", "cluster-test/network"},
 		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},
 		"github.com/andybalholm/brotli":            {"lb/filter", "lb/lbtest"},
-		"github.com/youmark/pkcs8":                 {"lb/cert"},
+		"github.com/youmark/pkcs8":                 {"lb/tlsconfig"},
 		"github.com/GehirnInc/crypt":               {"lb/htpasswd"},
 		"github.com/go-crypt/x":                    {"lb/htpasswd"},
 		"github.com/go-jose/go-jose/v4":            {"lb/jwt"},
@@ -271,8 +271,8 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"google.golang.org/protobuf":               {"lb/otel"},
 		"github.com/dunglas/httpsfv":               {"lb/cache"},
 		"github.com/maxmind/mmdbwriter":            {"lb"},
-		"github.com/vishvananda/netlink":           {"node/address"},
-		"github.com/mdlayher/ndp":                  {"node/address"},
+		"github.com/vishvananda/netlink":           {"node/vip"},
+		"github.com/mdlayher/ndp":                  {"node/vip"},
 		"golang.org/x/text":                        {"lb/variable"},
 		"golang.org/x/term":                        {"cmd/weir"},
 	}
@@ -391,7 +391,7 @@ func checkFileLength(t *testing.T, h repository) {
 }
 
 func checkFunctionLength(t *testing.T, h repository) {
-	mainFlows := []string{"lb/front/serve.go", "lb/proxy/fetch.go"}
+	mainFlows := []string{"lb/httpserver/serve.go", "lb/proxy/fetch.go"}
 	for _, s := range h.files {
 		limit := 80
 		if slices.Contains(mainFlows, s.path) {

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/loopback"
 )
 
-// tcpStream carries frames over plain TCP, as package link does over TLS.
+// tcpStream carries frames over plain TCP, as package transport does over TLS.
 type tcpStream struct{ net.Listener }
 
 func (s tcpStream) Dial(ctx context.Context, addr string) (net.Conn, error) {

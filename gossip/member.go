@@ -21,7 +21,7 @@ type NodeMeta struct {
 	Draining   bool // the node is draining: it is finishing its active requests
 	Restarting bool // the node is stopping and will be back immediately
 	Refused    bool // the node is excluded from Raft until an operator intervenes
-	// Addresses is the node's virtual IP status, encoded by package node/address in at most 255 bytes. Older binaries
+	// Addresses is the node's virtual IP status, encoded by package node/vip in at most 255 bytes. Older binaries
 	// leave it empty.
 	Addresses string
 }

@@ -4,10 +4,10 @@ import (
 	"bytes"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -31,7 +31,7 @@ func (c *compiler) answerACMEChallenges(servers []*site.Server) {
 // AddACMEVariables adds $acme_certificate and $acme_certificate_key. Both hold "managed:ID", the name of the server's
 // certificate, once it is issued. Where they are direct arguments of ssl_certificate or ssl_certificate_key, package
 // config has already replaced them with that name.
-func AddACMEVariables(t *variable.Table, managed *cert.ManagedStore) {
+func AddACMEVariables(t *variable.Table, managed *tlsconfig.ManagedStore) {
 	get := func(s variable.Source) ([]byte, bool) {
 		l, ok := s.(*request.Request).Location.(*site.Location)
 		if !ok || managed.Certificate(l.ACMECertificateID) == nil {

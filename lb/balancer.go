@@ -7,11 +7,10 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/lb/cache"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/filecache"
-	"github.com/weir-lb/weir/lb/front"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/htpasswd"
+	"github.com/weir-lb/weir/lb/httpserver"
 	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/listen"
@@ -19,6 +18,7 @@ import (
 	"github.com/weir-lb/weir/lb/quicserver"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/stream"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/yield"
 )
@@ -28,14 +28,14 @@ import (
 type Balancer struct {
 	options            Options
 	sockets            *listen.SocketSet
-	httpServer         *front.Front
+	httpServer         *httpserver.Front
 	quicServer         *quicserver.Server
 	streamServer       *stream.Streams
-	ticketKeys         *cert.TicketKeys
+	ticketKeys         *tlsconfig.TicketKeys
 	rsaSigningCPUSlots *yield.CPUSlots
-	managedCerts       *cert.ManagedStore
+	managedCerts       *tlsconfig.ManagedStore
 	stopCertWatcher    atomic.Pointer[context.CancelFunc]
-	ocsp               *cert.OCSPClient
+	ocsp               *tlsconfig.OCSPClient
 	stickyKeys         *stickyKeys
 	clusterPublisher   *clusterPublisher
 	upstreamTable      upstream.Table

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 )
 
 // Certificate describes a server certificate of the active configuration.
@@ -45,12 +45,12 @@ func (b *Balancer) Certificates() (list []Certificate) {
 }
 
 // ManagedCertificates returns the certificates that servers select with "managed:ID".
-func (b *Balancer) ManagedCertificates() *cert.ManagedStore { return b.managedCerts }
+func (b *Balancer) ManagedCertificates() *tlsconfig.ManagedStore { return b.managedCerts }
 
 // certificateList holds a generation's server certificates.
 type certificateList struct {
-	certSlots []*cert.Slot
-	watcher   *cert.Watcher // nil without certificate files
+	certSlots []*tlsconfig.Slot
+	watcher   *tlsconfig.Watcher // nil without certificate files
 }
 
 // watchCertificates starts watching the certificate files of g, and stops watching those of the previous generation. A

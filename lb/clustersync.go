@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/keyval"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -117,7 +117,7 @@ func (b *Balancer) Peers() []upstream.PeerID {
 }
 
 // OCSPResponse returns the OCSP response for id to another node that requests it through ClusterSync.ShareStaple.
-func (b *Balancer) OCSPResponse(id cert.StapleID) (response []byte, err error) {
+func (b *Balancer) OCSPResponse(id tlsconfig.StapleID) (response []byte, err error) {
 	return b.ocsp.StapleResponse(id)
 }
 

@@ -7,8 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/http2"
@@ -20,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -27,9 +27,9 @@ import (
 // compile builds the runtime form of a configuration (a generation), without activating it.
 func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	c := &compiler{
-		b: b, seenErrs: map[string]bool{}, loggers: map[string]*errorlog.Logger{}, ticketKeysByFiles: map[string]*cert.TicketKeys{},
+		b: b, seenErrs: map[string]bool{}, loggers: map[string]*errorlog.Logger{}, ticketKeysByFiles: map[string]*tlsconfig.TicketKeys{},
 		warnedPositions: map[config.Pos]bool{}, resolversWithResolvedServers: map[*config.Resolver]*config.Resolver{}, lacksIPv6: sync.OnceValue(lacksIPv6),
-		certFiles: cert.FileLoader{ReadFile: b.fileReader(conf), FileVersion: b.options.CertFileVersion, ManagedCerts: b.managedCerts,
+		certFiles: tlsconfig.FileLoader{ReadFile: b.fileReader(conf), FileVersion: b.options.CertFileVersion, ManagedCerts: b.managedCerts,
 			RSALimiter: b.rsaSigningCPUSlots, Warn: func(text string) { b.options.Log.Log(errorlog.Warn, 0, text) }},
 	}
 	c.g = &generation{
@@ -64,7 +64,7 @@ func (b *Balancer) fileReader(conf *config.Config) func(string) ([]byte, error) 
 		if data, ok := conf.PackedFile(name); ok {
 			return data, nil
 		}
-		return (&cert.FileLoader{ReadFile: b.options.ReadFile}).Read(name)
+		return (&tlsconfig.FileLoader{ReadFile: b.options.ReadFile}).Read(name)
 	}
 }
 

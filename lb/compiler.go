@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/accesslog"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -37,9 +37,9 @@ type compiler struct {
 	seenErrs                     map[string]bool                       // messages in errs, for deduplication
 	oldUpstreams                 map[config.UpstreamKey]*upstreamState // the upstreams of the active generation
 	loggers                      map[string]*errorlog.Logger
-	ticketKeysByFiles            map[string]*cert.TicketKeys           // TLS session ticket keys, by the names of their files
+	ticketKeysByFiles            map[string]*tlsconfig.TicketKeys      // TLS session ticket keys, by the names of their files
 	recvBufPool                  *sync.Pool                            // buffers of http2_recv_buffer_size
-	certFiles                    cert.FileLoader                       // certificates and passwords read so far
+	certFiles                    tlsconfig.FileLoader                  // certificates and passwords read so far
 	resolversWithResolvedServers map[*config.Resolver]*config.Resolver // maps each resolver to a copy whose name server host names are replaced by addresses
 	warnedPositions              map[config.Pos]bool                   // positions of the directives for which a warning has been logged
 	proxyEnv                     proxy.CompileEnv

@@ -128,7 +128,7 @@ func (p *testPKI) writeCRL(name string, by *testCA, revoked ...*x509.Certificate
 	p.b.Write("certs/"+name+".crl", string(pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der})))
 }
 
-// copyEncryptedKey copies an encrypted key from package cert's testdata, since this test cannot create one.
+// copyEncryptedKey copies an encrypted key from package tlsconfig's testdata, since this test cannot create one.
 func (p *testPKI) copyEncryptedKey() {
 	p.t.Helper()
 	for from, to := range map[string]string{"rsa.crt": "locked.crt", "rsa-pbes2-aes128.key": "locked.key", "passwords": "password"} {

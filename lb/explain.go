@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/lb/front"
+	"github.com/weir-lb/weir/lb/httpserver"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stream"
@@ -149,7 +149,7 @@ func (q *ExplainRequest) rawHeader() ([]byte, error) {
 
 // dryRunRequest selects the listen address that the request would reach. Among those with the URL's port it prefers the
 // one equal to the URL's host, then a wildcard, then the first.
-func (g *generation) dryRunRequest(q *ExplainRequest) (*front.DryRunRequest, error) {
+func (g *generation) dryRunRequest(q *ExplainRequest) (*httpserver.DryRunRequest, error) {
 	header, err := q.rawHeader()
 	if err != nil {
 		return nil, err
@@ -190,7 +190,7 @@ func (g *generation) dryRunRequest(q *ExplainRequest) (*front.DryRunRequest, err
 		return nil, fmt.Errorf("the URL is https, but listen address %s has no ssl parameter", g.listenSpecs[best.ListenIndex].Name())
 	}
 	spec := &g.listenSpecs[best.ListenIndex]
-	return &front.DryRunRequest{
+	return &httpserver.DryRunRequest{
 		Address: best, ListenName: spec.Name(), LocalAddr: spec.Addr, Client: q.client(),
 		TLS: u.Scheme == "https", SNIName: u.Hostname(), RawHeader: header,
 	}, nil

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/accesslog"
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/cache/store"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/limit"
@@ -89,7 +89,7 @@ type stickyLearnZone struct {
 type upstreamState struct {
 	conf        *config.Upstream // nil for the implicit upstream of a proxy_pass to a host
 	upstream    *upstream.Upstream
-	idleConns   *connect.ConnPool
+	idleConns   *connpool.ConnPool
 	proxyTarget *proxy.Target
 	stateFile   *stateFile // nil without a state directive
 
@@ -99,7 +99,7 @@ type upstreamState struct {
 
 	// The following fields are prepared during compilation and applied only when this configuration is activated.
 	pendingChange   *upstream.PreparedChange
-	keepaliveLimits connect.KeepaliveLimits
+	keepaliveLimits connpool.KeepaliveLimits
 }
 
 // cacheZoneSet holds a generation's cache zones by name. A zone outlives the generation as long as another generation has it

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/cache"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/front"
 	"github.com/weir-lb/weir/lb/health"
+	"github.com/weir-lb/weir/lb/httpserver"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/quicserver"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -85,8 +85,8 @@ func (b *Balancer) upgradeStateCodecs(g *generation) []upgradeStateCodec {
 		}
 	}
 	list := []upgradeStateCodec{
-		newSingleValueStateCodec("clients", map[string]*front.Front{"": b.httpServer}, (*front.Front).SaveStats, (*front.Front).LoadStats),
-		newSingleValueStateCodec("ticket keys", map[string]*cert.TicketKeys{"": b.ticketKeys}, (*cert.TicketKeys).Save, (*cert.TicketKeys).Load),
+		newSingleValueStateCodec("clients", map[string]*httpserver.Front{"": b.httpServer}, (*httpserver.Front).SaveStats, (*httpserver.Front).LoadStats),
+		newSingleValueStateCodec("ticket keys", map[string]*tlsconfig.TicketKeys{"": b.ticketKeys}, (*tlsconfig.TicketKeys).Save, (*tlsconfig.TicketKeys).Load),
 		newSingleValueStateCodec("quic", map[string]*quicserver.Server{"": b.quicServer}, (*quicserver.Server).Save, (*quicserver.Server).Load),
 		newSingleValueStateCodec("server zone", g.serverZones, (*statuszone.Zone).Save, (*statuszone.Zone).Load),
 		newSingleValueStateCodec("location zone", g.locationZones, (*statuszone.Zone).Save, (*statuszone.Zone).Load),

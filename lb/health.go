@@ -8,13 +8,13 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/site"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -117,7 +117,7 @@ func (w *pendingHealthCheck) build(c *compiler, s *config.Server) (*health.Check
 func (w *pendingHealthCheck) probeRequest(s *config.Server, line string, fields [][2]string, slots int) *request.Request {
 	conn, host := &client.ConnInfo{Start: time.Now()}, probeHost(s, string(w.upstream.upstream.Key()))
 	if i := slices.IndexFunc(s.Listens, func(l config.Listen) bool { return l.SSL }); i >= 0 {
-		conn.TLS = &cert.ConnInfo{}
+		conn.TLS = &tlsconfig.ConnInfo{}
 		conn.Local = s.Listens[i].Addr
 	} else if len(s.Listens) > 0 {
 		conn.Local = s.Listens[0].Addr

@@ -13,10 +13,10 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -214,7 +214,7 @@ func (reportRecorder) QuerySession(context.Context, string, upstream.SessionKey)
 func (reportRecorder) QueryKey(context.Context, uint16) bool { return true }
 
 // ShareStaple implements lb.ClusterSync.
-func (reportRecorder) ShareStaple(_ context.Context, _ cert.StapleID, fetch func() error, _ func([]byte) error) error {
+func (reportRecorder) ShareStaple(_ context.Context, _ tlsconfig.StapleID, fetch func() error, _ func([]byte) error) error {
 	return fetch()
 }
 

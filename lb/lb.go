@@ -9,17 +9,17 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/access"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/lb/front"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/htpasswd"
+	"github.com/weir-lb/weir/lb/httpserver"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/quicserver"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/stream"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/wire"
 	"github.com/weir-lb/weir/lb/yield"
 )
@@ -31,15 +31,15 @@ func New(o Options) (*Balancer, error) {
 	}
 	warn := func(err error) { o.Log.Logf(errorlog.Warn, 0, "%v", err) }
 	b := &Balancer{stats: stats.NewCollector(), spanExporters: otel.NewExporterGroup(),
-		options: o, ticketKeys: cert.NewTicketKeys(), stickyKeys: newStickyKeys(o.ClusterSync, o.Tasks), clusterPublisher: newPublisher(o.ClusterSync),
+		options: o, ticketKeys: tlsconfig.NewTicketKeys(), stickyKeys: newStickyKeys(o.ClusterSync, o.Tasks), clusterPublisher: newPublisher(o.ClusterSync),
 		passwordFiles: htpasswd.NewFileCache(warn), jwtKeyFiles: access.NewJWTKeyFileCache(warn), stop: make(chan struct{}),
 	}
-	var share cert.ClusterOCSPFetchFunc
+	var share tlsconfig.ClusterOCSPFetchFunc
 	checks := health.CheckerOptions{Log: o.Log, Tasks: o.Tasks}
 	if o.ClusterSync != nil {
 		share, checks.SendReport = o.ClusterSync.ShareStaple, o.ClusterSync.Report
 	}
-	b.ocsp = cert.NewOCSPClient(func(text string) { o.Log.Logf(errorlog.Error, 0, "%s", text) }, share)
+	b.ocsp = tlsconfig.NewOCSPClient(func(text string) { o.Log.Logf(errorlog.Error, 0, "%s", text) }, share)
 	b.ocsp.Tasks = o.Tasks
 	b.sockets = listen.New(listen.Config{
 		Tasks: o.Tasks,
@@ -53,8 +53,8 @@ func New(o Options) (*Balancer, error) {
 	if b.rsaSigningCPUSlots, err = yield.New(); err != nil {
 		return nil, err
 	}
-	b.managedCerts = cert.NewManagedStore(b.rsaSigningCPUSlots)
-	if b.httpServer, err = front.New(front.Options{
+	b.managedCerts = tlsconfig.NewManagedStore(b.rsaSigningCPUSlots)
+	if b.httpServer, err = httpserver.New(httpserver.Options{
 		Log: o.Log, Tasks: o.Tasks, Version: o.Version, CountConnsAwaitingData: b.sockets.NumConnsAwaitingData, ShedConns: b.shedIdleConns,
 		ServeNonHTTP: func(nc net.Conn, s *listen.Socket) bool { return b.streamServer.Serve(nc, s) },
 	}); err != nil {

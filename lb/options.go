@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -34,7 +34,7 @@ type Options struct {
 	// ReadFile reads the certificates, keys, passwords and lists named in a configuration; the default is config.ReadFile.
 	// It is not used for file names computed during a handshake, because clients influence those.
 	ReadFile func(name string) ([]byte, error)
-	// CertFileVersion detects changes to certificate files; the default is cert.StatFileVersion.
+	// CertFileVersion detects changes to certificate files; the default is tlsconfig.StatFileVersion.
 	CertFileVersion func(name string) (string, error)
 	// Bind, RemoveSocket and BlockNewConns, if set, replace the socket operations of the same purpose in listen.Config,
 	// so that a privileged process can perform them.
@@ -72,8 +72,8 @@ type ClusterSync interface {
 	// latest when ctx is done.
 	QueryKey(ctx context.Context, id uint16) (notFound bool)
 	// ShareStaple obtains an OCSP response from the nodes responsible for querying the responder; see
-	// cert.ClusterOCSPFetchFunc.
-	ShareStaple(ctx context.Context, id cert.StapleID, fetch func() error, install func(response []byte) error) error
+	// tlsconfig.ClusterOCSPFetchFunc.
+	ShareStaple(ctx context.Context, id tlsconfig.StapleID, fetch func() error, install func(response []byte) error) error
 }
 
 // Resolver resolves host names that are known only at request time, using the name servers of a `resolver` directive.

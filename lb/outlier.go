@@ -2,8 +2,8 @@ package lb
 
 import (
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -13,7 +13,7 @@ func (b *Balancer) Upstream(key config.UpstreamKey) *upstream.Upstream {
 }
 
 // RetryBudget returns the retry budget of an active upstream, or nil.
-func (b *Balancer) RetryBudget(key config.UpstreamKey) *connect.RetryBudget {
+func (b *Balancer) RetryBudget(key config.UpstreamKey) *connpool.RetryBudget {
 	if g := b.currentGen.Load(); g != nil && g.upstreams[key] != nil {
 		return g.upstreams[key].proxyTarget.RetryBudget
 	}

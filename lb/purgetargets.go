@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/front"
+	"github.com/weir-lb/weir/lb/httpserver"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
@@ -108,7 +108,7 @@ func (s *purgeSearch) searchLocation(q ExplainRequest, loc *site.Location) error
 }
 
 // dryRunRequest returns q as the request of an authorized client, because those fill the cache.
-func (s *purgeSearch) dryRunRequest(q *ExplainRequest) (*front.DryRunRequest, error) {
+func (s *purgeSearch) dryRunRequest(q *ExplainRequest) (*httpserver.DryRunRequest, error) {
 	m, err := s.g.dryRunRequest(q)
 	if err != nil {
 		return nil, err

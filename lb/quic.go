@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/quicserver"
 	"github.com/weir-lb/weir/lb/site"

@@ -12,10 +12,10 @@ import (
 
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -117,7 +117,7 @@ func (n *fakeNode) QueryKey(context.Context, uint16) (none bool) {
 }
 
 // ShareStaple implements lb.ClusterSync.
-func (*fakeNode) ShareStaple(_ context.Context, _ cert.StapleID, fetch func() error, _ func([]byte) error) error {
+func (*fakeNode) ShareStaple(_ context.Context, _ tlsconfig.StapleID, fetch func() error, _ func([]byte) error) error {
 	return fetch()
 }
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -39,16 +39,16 @@ func TestShedIdleConns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	named := connect.NewConnPool(connect.KeepaliveLimits{MaxIdleConns: 8, MaxRequests: 100})
+	named := connpool.NewConnPool(connpool.KeepaliveLimits{MaxIdleConns: 8, MaxRequests: 100})
 	b.currentGen.Store(&generation{upstreams: map[config.UpstreamKey]*upstreamState{config.UpstreamKeyOf(config.InHTTP, "u"): {idleConns: named}}})
 	onDemand, err := b.onDemandUpstreams.getOrCreate(proxyDestination{host: "v"}, []netip.Addr{addr.AddrPort.Addr()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, idle := range []*connect.ConnPool{named, onDemand.IdleConns} {
+	for _, idle := range []*connpool.ConnPool{named, onDemand.IdleConns} {
 		for _, since := range []time.Duration{time.Minute, -time.Minute} {
 			idle.IncrementBusyConns()
-			c, err := connect.Dial(t.Context(), peer, &connect.DialProfile{}, 0)
+			c, err := connpool.Dial(t.Context(), peer, &connpool.DialProfile{}, 0)
 			if err != nil {
 				t.Fatal(err)
 			}

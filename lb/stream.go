@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/access"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
@@ -131,7 +131,7 @@ func (c *compiler) compileStreamAccess(s *stream.Server) (err error) {
 
 func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 	conf, pass := &s.Conf.Stream, s.Conf.Stream.Proxy
-	o := connect.DialOptions{
+	o := connpool.DialOptions{
 		Variables: c.varTable, CertFileLoader: &c.certFiles, ConfPrefix: c.g.conf.ConfPrefix, Bind: s.Conf.ProxySettings.Bind,
 		TCPKeepalive: s.Conf.ProxySettings.SocketKeepalive, Pos: pass.Pos, ShedIdleConns: c.b.shedIdleConns,
 		ConnectTimeout: s.Conf.ProxySettings.ConnectTimeout, AllowedUnixSockets: c.g.conf.AllowedSockets(),
@@ -144,13 +144,13 @@ func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 		t := s.Conf.ProxySettings.TLS
 		if t.Name.IsZero() {
 			t.Name = config.Text{Value: pass.Host, Pos: pass.Pos}
-			if pass.Vars { // with variables, the whole proxy_pass value is the TLS server name; cert.Client strips any port
+			if pass.Vars { // with variables, the whole proxy_pass value is the TLS server name; tlsconfig.Client strips any port
 				t.Name = pass.URL
 			}
 		}
 		o.TLS = &t
 	}
-	if s.Dialer, err = connect.NewSettings(&o); err != nil {
+	if s.Dialer, err = connpool.NewSettings(&o); err != nil {
 		return err
 	}
 	for i, rate := range []config.Text{conf.UploadRate, conf.DownloadRate} {
@@ -179,15 +179,15 @@ func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 	if s.DefaultLocation != nil { // nil for the health checks of an upstream block
 		c.g.recordRoute(s.DefaultLocation.Stats, target.Stats.Name)
 	}
-	s.ResolveTarget = func(*request.Request) (*connect.UpstreamTarget, int) { return &target.UpstreamTarget, 0 }
+	s.ResolveTarget = func(*request.Request) (*connpool.UpstreamTarget, int) { return &target.UpstreamTarget, 0 }
 	return nil
 }
 
 // streamTargetResolver returns a function that resolves text, a stream proxy_pass value with variables, to an upstream
 // or address for each session.
-func (c *compiler) streamTargetResolver(text *variable.Template) func(*request.Request) (*connect.UpstreamTarget, int) {
+func (c *compiler) streamTargetResolver(text *variable.Template) func(*request.Request) (*connpool.UpstreamTarget, int) {
 	resolve := c.targetResolver()
-	return func(r *request.Request) (*connect.UpstreamTarget, int) {
+	return func(r *request.Request) (*connpool.UpstreamTarget, int) {
 		written := text.Value(r)
 		host, port, err := config.ParseAddress(string(written))
 		if err != nil {

@@ -3,12 +3,12 @@ package lb
 import (
 	"fmt"
 
-	"github.com/weir-lb/weir/lb/front"
+	"github.com/weir-lb/weir/lb/httpserver"
 	"github.com/weir-lb/weir/lb/request"
 )
 
 // stubStatus implements the `stub_status` directive, nginx's plain-text counters.
-type stubStatus struct{ front *front.Front }
+type stubStatus struct{ front *httpserver.Front }
 
 // Serve implements request.Handler.
 func (s *stubStatus) Serve(r *request.Request) request.Action {

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/site"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 )
 
 // compileTLS compiles a server's TLS settings. A server without a certificate uses that of def, the default server of
@@ -32,7 +32,7 @@ func (c *compiler) compileTLS(s, def *site.Server) error {
 			return err
 		}
 	}
-	if s.TLS, err = cert.NewServer(o); err != nil {
+	if s.TLS, err = tlsconfig.NewServer(o); err != nil {
 		return tlsErrorPos(err, conf, from).Errorf("%v", err)
 	}
 	s.TLSWithHTTP2 = s.TLS.WithALPN(append([]string{"h2"}, o.ALPN...)...)
@@ -45,7 +45,7 @@ func (c *compiler) compileTLS(s, def *site.Server) error {
 // tlsErrorPos returns the configuration position to report for err: that of the ssl_* directive naming the file that
 // failed to load, or else that of the server block.
 func tlsErrorPos(err error, conf *config.Server, from *config.TLS) config.Pos {
-	fileErr, ok := errors.AsType[*cert.FileError](err)
+	fileErr, ok := errors.AsType[*tlsconfig.FileError](err)
 	if !ok {
 		return conf.Pos
 	}
@@ -86,7 +86,7 @@ func (c *compiler) logUnsupportedTLSEntries(directive, kind string, ignored []st
 
 // ticketKeys returns the keys from ssl_session_ticket_key files, read once for all servers that name the same files.
 // Without files it returns the balancer's own keys, which survive reloads.
-func (c *compiler) ticketKeys(t *config.TLS) (*cert.TicketKeys, error) {
+func (c *compiler) ticketKeys(t *config.TLS) (*tlsconfig.TicketKeys, error) {
 	if len(t.SessionTicketKeys) == 0 {
 		return c.b.ticketKeys, nil
 	}
@@ -113,10 +113,10 @@ func hasVariableCerts(t *config.TLS) bool {
 	return false
 }
 
-// tlsServerOptions converts the ssl_* settings in t to cert.ServerOptions. The certificate settings are taken from the
+// tlsServerOptions converts the ssl_* settings in t to tlsconfig.ServerOptions. The certificate settings are taken from the
 // second argument, which differs from t for a server that uses its default server's certificate.
-func (c *compiler) tlsServerOptions(t, from *config.TLS) *cert.ServerOptions {
-	o := &cert.ServerOptions{
+func (c *compiler) tlsServerOptions(t, from *config.TLS) *tlsconfig.ServerOptions {
+	o := &tlsconfig.ServerOptions{
 		FileLoader: &c.certFiles, PasswordFile: from.PasswordFile, Protocols: t.Protocols, Ciphers: t.Ciphers, Curves: t.ECDHCurve,
 		ALPN:              []string{"http/1.1", "http/1.0"},
 		SessionTicketsOff: !t.SessionTickets || t.SessionCache.Off, SessionTimeout: t.SessionTimeout,
@@ -124,18 +124,18 @@ func (c *compiler) tlsServerOptions(t, from *config.TLS) *cert.ServerOptions {
 		CRLFile: t.CRL, VerifyDepth: t.VerifyDepth, RejectHandshake: from.RejectHandshake,
 	}
 	if from.OCSP.Staple {
-		o.Stapling = cert.StaplingOptions{Client: c.b.ocsp, ResponseFile: from.OCSP.StapleFile, ResponderURL: from.OCSP.StapleResponder}
+		o.Stapling = tlsconfig.StaplingOptions{Client: c.b.ocsp, ResponseFile: from.OCSP.StapleFile, ResponderURL: from.OCSP.StapleResponder}
 	}
 	if t.OCSP.Check != config.OCSPCheckNone && t.VerifyClient != config.VerifyClientOff {
-		o.OCSPCheck = cert.OCSPCheckOptions{Client: c.b.ocsp, LeafOnly: t.OCSP.Check == config.OCSPCheckLeaf, ResponderURL: t.OCSP.CheckResponder, CacheSize: t.OCSP.Cache}
+		o.OCSPCheck = tlsconfig.OCSPCheckOptions{Client: c.b.ocsp, LeafOnly: t.OCSP.Check == config.OCSPCheckLeaf, ResponderURL: t.OCSP.CheckResponder, CacheSize: t.OCSP.Cache}
 	}
 	for i := range from.Certificates {
-		o.KeyPairs = append(o.KeyPairs, cert.KeyPair{Certificate: from.Certificates[i].Value, Key: from.CertificateKeys[i].Value})
+		o.KeyPairs = append(o.KeyPairs, tlsconfig.KeyPair{Certificate: from.Certificates[i].Value, Key: from.CertificateKeys[i].Value})
 	}
 	return o
 }
 
-var verifyModes = map[config.VerifyClient]cert.VerifyMode{
-	config.VerifyClientOff: cert.VerifyOff, config.VerifyClientOn: cert.VerifyOn,
-	config.VerifyClientOptional: cert.VerifyOptional, config.VerifyClientOptionalNoCA: cert.VerifyOptionalNoCA,
+var verifyModes = map[config.VerifyClient]tlsconfig.VerifyMode{
+	config.VerifyClientOff: tlsconfig.VerifyOff, config.VerifyClientOn: tlsconfig.VerifyOn,
+	config.VerifyClientOptional: tlsconfig.VerifyOptional, config.VerifyClientOptionalNoCA: tlsconfig.VerifyOptionalNoCA,
 }

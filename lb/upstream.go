@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/variable"
@@ -46,11 +46,11 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 		return u.StatePos.Errorf("%v", err)
 	}
 	p.resolverTimeout = u.ResolverTimeout
-	p.proxyTarget = &proxy.Target{UpstreamTarget: connect.UpstreamTarget{Name: u.Name, PeerPool: p.upstream.PoolPointer(), IdleConns: p.idleConns, Stats: c.upstreamSeries(cfg.Key)}}
+	p.proxyTarget = &proxy.Target{UpstreamTarget: connpool.UpstreamTarget{Name: u.Name, PeerPool: p.upstream.PoolPointer(), IdleConns: p.idleConns, Stats: c.upstreamSeries(cfg.Key)}}
 	if p.proxyTarget.Sticky, err = proxy.NewSticky(c.varTable, &u.Sticky); err != nil {
 		return err
 	}
-	p.proxyTarget.RetryBudget = connect.NewRetryBudget(u.RetryBudget, c.b.RetryBudget(cfg.Key))
+	p.proxyTarget.RetryBudget = connpool.NewRetryBudget(u.RetryBudget, c.b.RetryBudget(cfg.Key))
 	if err := c.compileCanarySettings(&u.Release, &p.proxyTarget.CanarySettings); err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 }
 
 // preparePool builds an upstream's peers, reusing the state of the active upstream with the same name.
-func (c *compiler) preparePool(cfg upstream.Config, limits connect.KeepaliveLimits) (*upstreamState, error) {
+func (c *compiler) preparePool(cfg upstream.Config, limits connpool.KeepaliveLimits) (*upstreamState, error) {
 	change, err := c.b.upstreamTable.Prepare(cfg)
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (c *compiler) preparePool(cfg upstream.Config, limits connect.KeepaliveLimi
 	if known := c.oldUpstreams[cfg.Key]; known != nil {
 		p.idleConns = known.idleConns
 	} else {
-		p.idleConns = connect.NewConnPool(limits)
+		p.idleConns = connpool.NewConnPool(limits)
 		p.idleConns.Tasks = c.b.options.Tasks
 	}
 	c.g.upstreams[cfg.Key] = p
@@ -107,7 +107,7 @@ func (c *compiler) compileProxyTarget(p *config.ProxyPass) (*proxy.Target, error
 	if err != nil {
 		return nil, p.Pos.Errorf("%v", err)
 	}
-	z.proxyTarget = &proxy.Target{UpstreamTarget: connect.UpstreamTarget{Name: p.Host, PeerPool: z.upstream.PoolPointer(), IdleConns: z.idleConns, Stats: c.upstreamSeries(z.upstream.Key())}}
+	z.proxyTarget = &proxy.Target{UpstreamTarget: connpool.UpstreamTarget{Name: p.Host, PeerPool: z.upstream.PoolPointer(), IdleConns: z.idleConns, Stats: c.upstreamSeries(z.upstream.Key())}}
 	return z.proxyTarget, nil
 }
 

@@ -6,8 +6,8 @@ import (
 	"os"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/access"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/filter"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/otel"

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/node/address"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/privsep"
+	"github.com/weir-lb/weir/node/vip"
 )
 
 // CheckOptions controls what Check prints besides warnings and errors.
@@ -71,7 +71,7 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 		return err
 	}
 	if cfg.Cluster != nil {
-		for _, problem := range append(address.CheckVirtualIPs(cfg.Cluster.Addresses), cluster.GatewayWarnings(cfg.Cluster)...) {
+		for _, problem := range append(vip.CheckVirtualIPs(cfg.Cluster.Addresses), cluster.GatewayWarnings(cfg.Cluster)...) {
 			logger.logf(errorlog.Warn, "%s", problem)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/link"
 	"github.com/weir-lb/weir/node/statesync/overlay"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // testCluster gives a test's nodes a private loopback network and a directory.
@@ -32,7 +32,7 @@ func newTestCluster(t *testing.T) *testCluster {
 	t.Helper()
 	s := &testCluster{dir: t.TempDir(), net: loopback.ReserveSubnet(t)}
 	s.secret = filepath.Join(s.dir, "secret")
-	if err := os.WriteFile(s.secret, link.NewSecret().Format(), 0o600); err != nil {
+	if err := os.WriteFile(s.secret, transport.NewSecret().Format(), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -280,7 +280,7 @@ func TestUnauthenticatedNodesRejected(t *testing.T) {
 	eventually(t, "a leader", func() bool { id, _ := host.cluster.Raft().Leader(); return id != "" })
 
 	other := filepath.Join(s.dir, "other")
-	if err := os.WriteFile(other, link.NewSecret().Format(), 0o600); err != nil {
+	if err := os.WriteFile(other, transport.NewSecret().Format(), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	join := fmt.Sprintf("join %s1:7946; expect 2;", s.net)
@@ -295,7 +295,7 @@ func TestUnauthenticatedNodesRejected(t *testing.T) {
 		}
 	}
 
-	secret, err := link.ReadSecret(s.secret)
+	secret, err := transport.ReadSecret(s.secret)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -303,7 +303,7 @@ func TestUnauthenticatedNodesRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	guest, err := link.Open(link.Options{Listener: port, Identity: link.NewIdentity(), Cluster: "test", Secrets: []*link.Secret{secret}, Log: func(string) {}})
+	guest, err := transport.Open(transport.Options{Listener: port, Identity: transport.NewIdentity(), Cluster: "test", Secrets: []*transport.Secret{secret}, Log: func(string) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -359,7 +359,7 @@ func TestSecretRotation(t *testing.T) {
 	if r := a.propose(t, &state.CreateKey{Ring: state.ClusterSecretRing, ID: 1, Secret: bytes.Repeat([]byte{7}, 32)}); r.Code != state.Accepted {
 		t.Fatalf("%+v", r)
 	}
-	want, err := link.SecretFromBytes(bytes.Repeat([]byte{7}, 32))
+	want, err := transport.SecretFromBytes(bytes.Repeat([]byte{7}, 32))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,8 @@
 //	cluster    membership: starts and stops Raft and gossip
 //	store      replicated documents: certificates, shared configurations, releases
 //	acme       obtains and renews certificates
-//	link       authenticated node-to-node RPC
-//	address    virtual IPs
+//	transport  authenticated node-to-node RPC
+//	vip        virtual IPs
 //	statesync  moves state between the balancer and Raft, gossip and DNS
 //	purge      repeats cache purges on all nodes
 //	setup      the files and the token of "weir cluster init" and "weir cluster join"

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // StarterConfig is a minimal configuration for new users.

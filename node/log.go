@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // nodeLogger writes to the main error log, and also to stderr while a user is waiting for the command to finish. It is

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/upgrade"
 )

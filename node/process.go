@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // maxProcsOnSmallHosts caps worker_processes unless the host has more CPUs. Each processor costs memory, threads and sockets.

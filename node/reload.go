@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/rollout"
 )

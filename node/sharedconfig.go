@@ -9,18 +9,18 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/runas"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/history"
-	"github.com/weir-lb/weir/node/link"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/rollout"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // This file connects package rollout, which distributes the shared configuration, to the node. Activating a version is
@@ -224,7 +224,7 @@ func (c rolloutCluster) Call(ctx context.Context, nodeID, request string, respon
 	if err == nil {
 		return cluster.DecodeResponse(text, response)
 	}
-	if failed, ok := errors.AsType[*link.CallError](err); ok && failed.HandlerNotRun && errors.As(err, new(*link.HandlerError)) {
+	if failed, ok := errors.AsType[*transport.CallError](err); ok && failed.HandlerNotRun && errors.As(err, new(*transport.HandlerError)) {
 		return rollout.ErrUnsupported
 	}
 	return err

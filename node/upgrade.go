@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/upgrade"

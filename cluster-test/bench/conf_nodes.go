@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const joinTimeout = 30 * time.Second
@@ -45,7 +45,7 @@ func clusterConf(s setup) string {
 // writeSecret generates the cluster secret.
 func (s *setup) writeSecret() error {
 	s.secret = filepath.Join(s.dir, "secret")
-	return os.WriteFile(s.secret, link.NewSecret().Format(), 0o600)
+	return os.WriteFile(s.secret, transport.NewSecret().Format(), 0o600)
 }
 
 // startOtherNodes starts the rest of the cluster on all CPUs, then pins those nodes to the load generator's CPUs. Nodes

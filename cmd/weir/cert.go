@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/admin"
 )
 
@@ -88,12 +88,12 @@ func certificateState(c *admin.Certificate, now time.Time) string {
 // addCertificate implements `weir cert add`. The CLI process reads the files itself, with the user's permissions, so
 // that errors include the file names.
 func addCertificate(ctx context.Context, e *commandInvocation) error {
-	name, files := e.args[0], cert.KeyPair{Certificate: e.args[1], Key: e.args[len(e.args)-1]}
-	loaded, err := (&cert.FileLoader{ReadFile: readCertificateFile}).LoadCertificate(files, "")
+	name, files := e.args[0], tlsconfig.KeyPair{Certificate: e.args[1], Key: e.args[len(e.args)-1]}
+	loaded, err := (&tlsconfig.FileLoader{ReadFile: readCertificateFile}).LoadCertificate(files, "")
 	if err != nil {
 		return err
 	}
-	chain, key, err := cert.EncodeKeyPair(loaded)
+	chain, key, err := tlsconfig.EncodeKeyPair(loaded)
 	if err != nil {
 		return err
 	}

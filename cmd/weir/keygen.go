@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const keygenUsage = "usage: weir keygen [sticky] FILE"
@@ -37,7 +37,7 @@ func generateKeyFile(args []string) error {
 	case len(args) == 1 && args[0] == "sticky":
 		return errors.New("usage: weir keygen sticky FILE")
 	case len(args) == 1:
-		return createSecretFile(args[0], link.NewSecret().Format())
+		return createSecretFile(args[0], transport.NewSecret().Format())
 	case len(args) == 2 && args[0] == "sticky":
 		var secret [upstream.KeySize]byte
 		_, _ = rand.Read(secret[:]) // rand.Read never returns an error; it crashes instead

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // TestKeygen checks that each key is new, readable only by its owner, and never overwrites a file.
@@ -43,7 +43,7 @@ func TestKeygen(t *testing.T) {
 	if code, stderr := weir("keygen", secret); code != 0 || stderr != "" {
 		t.Fatal(code, stderr)
 	}
-	if _, err := link.ReadSecret(secret); err != nil {
+	if _, err := transport.ReadSecret(secret); err != nil {
 		t.Error(err)
 	}
 	if len(seen) != 2 {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/filecache"
 	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/request"

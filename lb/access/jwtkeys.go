@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/filecache"
 	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/request"

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // Concurrent unbuffered lines need few writes, each of whole lines and atomic on a pipe, and no line stays buffered.

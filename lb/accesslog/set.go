@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/variable"
 )
 

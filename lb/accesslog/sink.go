@@ -3,8 +3,8 @@ package accesslog
 import (
 	"io"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // sink is a destination for whole lines. It is safe for concurrent use.

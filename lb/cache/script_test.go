@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/golden"
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/cache/store"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )

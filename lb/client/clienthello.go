@@ -1,12 +1,12 @@
 package client
 
-import "github.com/weir-lb/weir/lb/cert"
+import "github.com/weir-lb/weir/lb/tlsconfig"
 
 // ClientHelloVars implements TLSInfo for a connection that has sent only its ClientHello. It provides the `$ssl_…`
 // variables for the server name, ciphers and curves.
 type ClientHelloVars struct {
 	ServerName string
-	Hello      *cert.ClientHello
+	Hello      *tlsconfig.ClientHello
 }
 
 // ClientVerify implements TLSInfo.

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -113,10 +113,10 @@ type HandshakeOptions struct {
 	Timeout      time.Duration
 	AttachConfig AttachConfigFunc
 	// SelectServer picks the server by SNI. It is called during each handshake.
-	SelectServer func(hello *tls.ClientHelloInfo, helloInfo *cert.ClientHello) *cert.Server
+	SelectServer func(hello *tls.ClientHelloInfo, helloInfo *tlsconfig.ClientHello) *tlsconfig.Server
 	// VerifyClientCert verifies the client certificate.
-	VerifyClientCert func(*tls.ConnectionState) cert.VerifyResult
-	// NeedsClientHello reports whether any variable uses the ClientHello. If not, SelectServer gets a nil *cert.ClientHello.
+	VerifyClientCert func(*tls.ConnectionState) tlsconfig.VerifyResult
+	// NeedsClientHello reports whether any variable uses the ClientHello. If not, SelectServer gets a nil *tlsconfig.ClientHello.
 	NeedsClientHello func() bool
 }
 
@@ -132,13 +132,13 @@ func (c *Conn) StartTLS(h *HandshakeOptions) (plain bool, err error) {
 	}
 	needsHello := h.NeedsClientHello()
 	if needsHello {
-		c.CaptureFirstBytes(cert.HelloPrefixLen)
+		c.CaptureFirstBytes(tlsconfig.HelloPrefixLen)
 	}
-	var helloInfo *cert.ClientHello
-	var challenge *cert.Server
-	config := cert.ListenerConfig(func(hello *tls.ClientHelloInfo) *cert.Server {
+	var helloInfo *tlsconfig.ClientHello
+	var challenge *tlsconfig.Server
+	config := tlsconfig.ListenerConfig(func(hello *tls.ClientHelloInfo) *tlsconfig.Server {
 		if needsHello {
-			helloInfo = cert.NewClientHello(hello)
+			helloInfo = tlsconfig.NewClientHello(hello)
 		}
 		s := h.SelectServer(hello, helloInfo)
 		if challenge = s.ACMEChallengeServer(hello); challenge != nil {
@@ -157,7 +157,7 @@ func (c *Conn) StartTLS(h *HandshakeOptions) (plain bool, err error) {
 	}
 	c.set.memTrimmer.recordConnSetup()
 	state := c.Stream.TLS().ConnectionState()
-	info := cert.NewConnInfo(&state, h.VerifyClientCert(&state))
+	info := tlsconfig.NewConnInfo(&state, h.VerifyClientCert(&state))
 	if helloInfo != nil {
 		info.Hello = helloInfo.WithSessionID(c.TakeCapturedBytes())
 	}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )

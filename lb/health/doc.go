@@ -14,7 +14,7 @@
 //	schedule.go   probe scheduling
 //	nodes.go      assigning peers to nodes
 //	result.go     handling probe results
-//	tally.go      counting consecutive results
+//	counters.go   counting consecutive results
 //	report.go     reports and failure reasons
 //	received.go   reports from other nodes
 //	cluster.go    sharing the work as nodes join and leave

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -15,7 +15,7 @@ import (
 type ProbeEndpoint struct {
 	peer   *upstream.Peer // a copy of the upstream's peer, so that probes do not share its state with client traffic
 	pool   atomic.Pointer[upstream.Pool]
-	target connect.UpstreamTarget
+	target connpool.UpstreamTarget
 }
 
 func newProbeEndpoint(p *upstream.Peer, check *Check) *ProbeEndpoint {
@@ -30,13 +30,13 @@ func newProbeEndpoint(p *upstream.Peer, check *Check) *ProbeEndpoint {
 	if err != nil {
 		panic(err) // a pool of one server without limits is always valid
 	}
-	limits := connect.KeepaliveLimits{MaxRequests: math.MaxInt, MaxLifetime: check.KeepaliveTime}
+	limits := connpool.KeepaliveLimits{MaxRequests: math.MaxInt, MaxLifetime: check.KeepaliveTime}
 	if check.KeepaliveTime > 0 {
 		limits.MaxIdleConns = 1
 	}
 	endpoint := &ProbeEndpoint{peer: pool.Peers()[0]}
 	endpoint.pool.Store(pool)
-	endpoint.target = connect.UpstreamTarget{Name: string(name), PeerPool: &endpoint.pool, IdleConns: connect.NewConnPool(limits)}
+	endpoint.target = connpool.UpstreamTarget{Name: string(name), PeerPool: &endpoint.pool, IdleConns: connpool.NewConnPool(limits)}
 	return endpoint
 }
 
@@ -48,7 +48,7 @@ func (p *ProbeEndpoint) close() {
 
 // SweepIdleConns closes the keepalive connections of probes that their peers have closed. It is called about once a second.
 func (c *Checker) SweepIdleConns() {
-	var pools []*connect.ConnPool
+	var pools []*connpool.ConnPool
 	c.mu.Lock()
 	for _, t := range c.probeQueue {
 		if t.endpoint != nil && t.check.KeepaliveTime > 0 {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -20,7 +20,7 @@ import (
 // ProbeClient sends probes like proxied requests, with the location's connection settings and protocol.
 type ProbeClient interface {
 	// RoundTrip sends a probe, stores the response header in r and appends the response body to body.
-	RoundTrip(ctx context.Context, at *connect.UpstreamTarget, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error)
+	RoundTrip(ctx context.Context, at *connpool.UpstreamTarget, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error)
 }
 
 // HTTPProber sends a check's request and matches the response. All endpoints of the check share it. It implements
@@ -81,7 +81,7 @@ func failureReasonOf(err error) FailureReason {
 		return ReasonMalformed
 	case isHTTP2:
 		return ReasonConnClosed
-	case errors.As(err, new(*connect.HandshakeError)):
+	case errors.As(err, new(*connpool.HandshakeError)):
 		return ReasonTLS
 	case errors.Is(err, wire.ErrTimeout):
 		return ReasonTimeout

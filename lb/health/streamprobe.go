@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/datagram"
 	"github.com/weir-lb/weir/lb/variable"
 	"github.com/weir-lb/weir/lb/wire"
@@ -19,7 +19,7 @@ import (
 // StreamProber checks that a TCP or UDP server accepts a session and, optionally, sends an expected response. It
 // implements Prober.
 type StreamProber struct {
-	ConnectProfile *connect.DialProfile
+	ConnectProfile *connpool.DialProfile
 	Timeout        time.Duration
 	UDP            bool
 
@@ -59,7 +59,7 @@ func (s *StreamProber) Probe(ctx context.Context, p *ProbeEndpoint) ProbeResult 
 // dial opens a connection or a datagram socket.
 func (s *StreamProber) dial(ctx context.Context, p *ProbeEndpoint) (io.ReadWriteCloser, error) {
 	if !s.UDP {
-		c, err := connect.Dial(ctx, p.peer, s.ConnectProfile, s.Timeout)
+		c, err := connpool.Dial(ctx, p.peer, s.ConnectProfile, s.Timeout)
 		if err != nil {
 			return nil, err
 		}

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // Timeout is how long the package waits for an expected event.

@@ -1,5 +1,5 @@
 // Package multiplex holds what the HTTP/2 and HTTP/3 servers have in common, so that both accept and send exactly the
-// same headers and package front serves both with one exchange.
+// same headers and package httpserver serves both with one exchange.
 //
 //	stream.go           the state and errors of a request stream
 //	field.go            validation of header names and values

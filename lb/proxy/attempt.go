@@ -5,7 +5,7 @@ import (
 	"io"
 	"syscall"
 
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/request"
@@ -17,18 +17,18 @@ import (
 // process it.
 const maxUnprocessedRequestRetries = 2
 
-// Attempt implements connect.Attempter.
-func (x *upstreamFetch) Attempt(peer *upstream.Peer) (upstream.AttemptOutcome, connect.RetryDecision) {
+// Attempt implements connpool.Attempter.
+func (x *upstreamFetch) Attempt(peer *upstream.Peer) (upstream.AttemptOutcome, connpool.RetryDecision) {
 	if x.r.Explanation != nil { // dry run for weir explain
 		x.explainCGIScriptParams()
-		return upstream.AttemptOutcome{Now: x.Now, HeaderTime: -1}, connect.GiveUp
+		return upstream.AttemptOutcome{Now: x.Now, HeaderTime: -1}, connpool.GiveUp
 	}
 	x.lastFailure = x.attempt(peer)
 	if x.lastFailure == nil {
 		x.lastFailure = x.checkRetryableStatus()
 	}
 	if x.lastFailure == nil {
-		return upstream.AttemptOutcome{}, connect.Succeeded
+		return upstream.AttemptOutcome{}, connpool.Succeeded
 	}
 	return x.failAttempt(x.lastFailure)
 }

@@ -2,7 +2,7 @@
 // their responses to clients.
 //
 // It has two halves, and a cache may sit between them. The Fetcher (fetch.go) reads the request body and runs
-// connect.RetryState, the retry loop shared with package stream, until a peer responds, the tries or time run out, or
+// connpool.RetryState, the retry loop shared with package stream, until a peer responds, the tries or time run out, or
 // retry.go forbids a retry. The Handler (handler.go) streams the response to the client. The halves meet at
 // request.Fetcher and request.ResponseBody: the first knows nothing about a location's response rules, and the second
 // nothing about peers. A fetch holds the state of one request; it is pooled to avoid allocations.

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/cgi"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/fastcgi"
 	"github.com/weir-lb/weir/lb/request"
 )

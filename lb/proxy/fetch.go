@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/canary"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/request"
@@ -19,7 +19,7 @@ import (
 
 // Target is an upstream to which requests are proxied, with its sticky session and canary release settings.
 type Target struct {
-	connect.UpstreamTarget
+	connpool.UpstreamTarget
 	Sticky *StickySettings // nil without sticky sessions
 
 	CanaryRelease  atomic.Pointer[CanaryRelease] // the canary release in progress for this upstream, or nil
@@ -32,8 +32,8 @@ type Fetcher struct {
 	proto         upstreamProtocol
 	fixedTarget   *Target     // nil if resolved per request
 	resolveTarget ResolveFunc // used if the target contains variables
-	connSettings  *connect.DialSettings
-	ownListeners  *connect.OwnListenerSet
+	connSettings  *connpool.DialSettings
+	ownListeners  *connpool.OwnListenerSet
 	useTLS        bool   // whether fixedTarget uses TLS
 	proxyHost     []byte // $proxy_host and $proxy_port of a fixed target
 	proxyPort     []byte
@@ -41,7 +41,7 @@ type Fetcher struct {
 
 // upstreamFetch is the upstream state of one request across all its attempts.
 type upstreamFetch struct {
-	connect.RetryState
+	connpool.RetryState
 	fetcher                *Fetcher
 	r                      *request.Request
 	canaryRelease          *CanaryRelease  // the canary release in progress for the location's upstream, or nil
@@ -61,12 +61,12 @@ type upstreamFetch struct {
 	attemptsBeforeRedirect int             // number of upstream attempts made before an internal redirect to this handler
 	lastFailure            *attemptFailure // failure of the last attempt, or nil
 	requestSent            bool            // part of the request may have reached a peer
-	connProfile            *connect.DialProfile
+	connProfile            *connpool.DialProfile
 	useTLS                 bool
-	streamHop              connect.Hop // set if the attempt's peer is one of weir's own stream listeners
-	errorLogPhase          string      // the attempt's current step, as worded in the error log
+	streamHop              connpool.Hop // set if the attempt's peer is one of weir's own stream listeners
+	errorLogPhase          string       // the attempt's current step, as worded in the error log
 
-	conn        *connect.Conn // the upstream connection; unused for HTTP/2
+	conn        *connpool.Conn // the upstream connection; unused for HTTP/2
 	bodyDecoder http1.BodyDecoder
 
 	http2Client   *http2.Client       // HTTP/2 only: a connection with a reserved stream, or nil
@@ -132,7 +132,7 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 	}
 
 	// Try peers until one responds.
-	x.Begin(connect.RetryLimits{Tries: h.NextUpstreamTries, Timeout: h.NextUpstreamTimeout}, r)
+	x.Begin(connpool.RetryLimits{Tries: h.NextUpstreamTries, Timeout: h.NextUpstreamTimeout}, r)
 	if r.Explanation != nil {
 		x.Pool = x.Pool.CloneForDryRun()
 	}
@@ -144,7 +144,7 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 	if side != nil {
 		x.recordCanaryResult(side, start, err)
 	}
-	if err == connect.ErrAttemptsExhausted {
+	if err == connpool.ErrAttemptsExhausted {
 		return nil, x.respondWithFailure()
 	} else if err != nil {
 		return nil, x.rejectNoPeer(err)
@@ -155,7 +155,7 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 	return x, request.Next
 }
 
-// Pick implements connect.Attempter. It prefers the sticky peer and queues the request if no peer is available.
+// Pick implements connpool.Attempter. It prefers the sticky peer and queues the request if no peer is available.
 func (x *upstreamFetch) Pick() (peer *upstream.Peer, err error) {
 	x.queueTime = -1
 	if x.r.ExplainEnabled() {

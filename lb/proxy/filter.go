@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
 )

@@ -2,7 +2,7 @@ package proxy
 
 import (
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 )
 

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // testTimeout limits every wait in these tests.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/request"
 )
@@ -195,7 +195,7 @@ func (http1Protocol) bodyBytesRemaining(x *upstreamFetch) int64 {
 
 // http1BodyWriter writes a request body with HTTP/1 framing.
 type http1BodyWriter struct {
-	*connect.Conn
+	*connpool.Conn
 	chunked  bool
 	frameBuf []byte
 }

@@ -3,18 +3,18 @@ package proxy
 import (
 	"strconv"
 
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// hopsHeader carries the hop count from weir to its own HTTP listeners; see connect.Hop. No other server sees it.
+// hopsHeader carries the hop count from weir to its own HTTP listeners; see connpool.Hop. No other server sees it.
 var hopsHeader = []byte("Weir-Hops")
 
 // nextHopCount returns the value of hopsHeader for a request to peer, or 0 if none is needed. If peer is one of weir's
 // stream listeners, it sets x.streamHop instead. It fails if weir keeps proxying the request to itself.
 func (x *upstreamFetch) nextHopCount(peer *upstream.Peer) (hops int, f *attemptFailure) {
 	r := x.r
-	x.streamHop = connect.Hop{}
+	x.streamHop = connpool.Hop{}
 	own := x.fetcher.ownListeners
 	if !own.MayContain(&peer.Addr) || x.healthCheckHeader != nil {
 		return 0, nil

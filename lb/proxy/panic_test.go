@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -74,14 +74,14 @@ func TestPanicInHelperGoroutine(t *testing.T) {
 }
 
 // silentPeer returns a connection that never receives data.
-func silentPeer(t *testing.T) *connect.Conn {
+func silentPeer(t *testing.T) *connpool.Conn {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
-	c := &connect.Conn{}
+	c := &connpool.Conn{}
 	nc, err := net.Dial("tcp", l.Addr().String())
 	if err == nil {
 		err = c.Init(nc)

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
@@ -21,7 +21,7 @@ type Probe struct {
 
 	encodedRequest []byte  // the bytes to send: the Header field, or the encoded parameters for a CGI protocol
 	fetcher        Fetcher // a copy of the location's Fetcher, without client-related settings
-	connProfile    *connect.DialProfile
+	connProfile    *connpool.DialProfile
 	options        ProbeOptions
 }
 
@@ -76,14 +76,14 @@ func (p *Probe) Key() string {
 
 // RoundTrip sends the probe to a peer, stores the response header in r and appends the response body to body. The whole
 // response must arrive within one read timeout.
-func (p *Probe) RoundTrip(ctx context.Context, at *connect.UpstreamTarget, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error) {
+func (p *Probe) RoundTrip(ctx context.Context, at *connpool.UpstreamTarget, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error) {
 	x := fetchPool.Get().(*upstreamFetch)
 	defer x.free()
 	x.fetcher, x.r, x.proto, x.connProfile, x.healthCheckHeader = &p.fetcher, r, p.fetcher.proto, p.connProfile, p.encodedRequest
 	x.Target, x.queueTime, x.attemptsBeforeRedirect = at, -1, 0
 	x.body = newReplacementBody(r, p.options.Body)
 	r.MethodID, r.Out = p.options.Request.MethodID, &probeClientStub{ctx: ctx}
-	x.Begin(connect.RetryLimits{}, r)
+	x.Begin(connpool.RetryLimits{}, r)
 	x.AttemptStart = x.Now
 	f := x.attempt(peer)
 	if x.statusLine.Status == 101 { // a health check requests no upgrade, so treat 101 like any other status

@@ -3,7 +3,7 @@ package proxy
 import (
 	"time"
 
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -57,7 +57,7 @@ func (nonMultiplexedConnector) acquire(x *upstreamFetch, peer *upstream.Peer, fr
 	}
 	ctx := &lazyDialCtx{x: x}
 	x.streamHop.Announce()
-	c, err := connect.Dial(ctx, peer, x.connProfile, x.fetcher.ReadTimeout)
+	c, err := connpool.Dial(ctx, peer, x.connProfile, x.fetcher.ReadTimeout)
 	ctx.stop() // before x.peerConn is set, because handleClientAbort reads it on another goroutine
 	if err != nil {
 		x.streamHop.Cancel()
@@ -69,7 +69,7 @@ func (nonMultiplexedConnector) acquire(x *upstreamFetch, peer *upstream.Peer, fr
 }
 
 func (x *upstreamFetch) dialFailure(err error) *attemptFailure {
-	if connect.IsHandshakeError(err) {
+	if connpool.IsHandshakeError(err) {
 		x.errorLogPhase = phaseHandshaking
 	}
 	return x.classifyError(err)

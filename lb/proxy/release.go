@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/canary"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/variable"
 	"github.com/weir-lb/weir/lb/wire"
@@ -86,7 +86,7 @@ func (x *upstreamFetch) recordCanaryResult(c *canary.Counters, start int64, err 
 	switch {
 	case err == nil:
 		c.Record(x.statusLine.Status >= 500, time.Duration(x.Now-start))
-	case errors.Is(err, upstream.ErrClientGone), err == connect.ErrAttemptsExhausted && x.lastFailure.causedByClient:
+	case errors.Is(err, upstream.ErrClientGone), err == connpool.ErrAttemptsExhausted && x.lastFailure.causedByClient:
 		c.Record(false, time.Duration(wire.Now()-start))
 	default:
 		c.Record(true, 0)

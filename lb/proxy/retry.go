@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -65,7 +65,7 @@ func (x *upstreamFetch) classifyError(err error) *attemptFailure {
 		f.retryCondition, f.message = config.NextUpstreamOnInvalidHeader, err.Error()+" "+phase
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		f.message = "upstream prematurely closed connection " + phase
-	case connect.IsResourceError(err):
+	case connpool.IsResourceError(err):
 		f.isLocalError, f.status, f.message = true, http.StatusInternalServerError, err.Error()+" "+phase
 	case errors.As(err, &callErr): // the error already names the failed system call
 		f.message = err.Error() + " " + phase
@@ -126,7 +126,7 @@ func (x *upstreamFetch) checkRetryableStatus() *attemptFailure {
 }
 
 // failAttempt ends a failed attempt and decides whether to retry.
-func (x *upstreamFetch) failAttempt(f *attemptFailure) (upstream.AttemptOutcome, connect.RetryDecision) {
+func (x *upstreamFetch) failAttempt(f *attemptFailure) (upstream.AttemptOutcome, connpool.RetryDecision) {
 	a := x.currentAttempt()
 	if a.Status == 0 {
 		a.Status = f.status
@@ -140,9 +140,9 @@ func (x *upstreamFetch) failAttempt(f *attemptFailure) (upstream.AttemptOutcome,
 	x.notifyAttemptEnded(f.message)
 	const notPeerFailure = config.NextUpstreamOnHTTP403 | config.NextUpstreamOnHTTP404 | config.NextUpstreamOnDenied
 	next := f.retryCondition&notPeerFailure != 0
-	decision := connect.GiveUp
+	decision := connpool.GiveUp
 	if !f.causedByClient && !f.isLocalError && x.mayRetry(f.retryCondition) {
-		decision = connect.Retry
+		decision = connpool.Retry
 	}
 	return upstream.AttemptOutcome{
 		Now: x.Now, Status: a.Status, HeaderTime: -1, ResponseTime: a.ResponseTime,
@@ -150,7 +150,7 @@ func (x *upstreamFetch) failAttempt(f *attemptFailure) (upstream.AttemptOutcome,
 	}, decision
 }
 
-// PeerDisabled implements connect.Attempter.
+// PeerDisabled implements connpool.Attempter.
 func (x *upstreamFetch) PeerDisabled() {
 	x.setLogURL(x.currentAttempt().Addr)
 	x.r.LogError(errorlog.Warn, "upstream server temporarily disabled "+x.errorLogPhase)

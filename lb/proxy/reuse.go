@@ -4,7 +4,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -14,7 +14,7 @@ import (
 // acquireIdle returns a keepalive connection to the peer, or nil. It always checks the connection for unread data or
 // EOF, however briefly it was idle, because unsolicited data would become this client's response. Skipping the check
 // would save only 3 to 4 %.
-func (x *upstreamFetch) acquireIdle(peer *upstream.Peer) *connect.Conn {
+func (x *upstreamFetch) acquireIdle(peer *upstream.Peer) *connpool.Conn {
 	for {
 		c := x.Target.IdleConns.Acquire(peer, x.connProfile, x.Now)
 		if c == nil || c.CheckIdle() == nil {

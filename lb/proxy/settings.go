@@ -7,11 +7,11 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/confine"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -60,13 +60,13 @@ type CompileEnv struct {
 	FindFixedTarget func(p *config.ProxyPass) (*Target, error)
 	// ResolveTarget finds the upstream of a proxy_pass with variables, per request.
 	ResolveTarget ResolveFunc
-	CertFiles     *cert.FileLoader // cache of certificate and key files; may be nil
+	CertFiles     *tlsconfig.FileLoader // cache of certificate and key files; may be nil
 	// ConfPrefix is the base directory for relative paths from variables.
 	ConfPrefix string
-	ShedIdle   func() bool       // closes idle connections when file descriptors run low; see connect.DialProfile
+	ShedIdle   func() bool       // closes idle connections when file descriptors run low; see connpool.DialProfile
 	Listeners  *listen.SocketSet // used to close upstream connections in batches; may be nil
 	// OwnListeners holds the configuration's listen addresses, for detecting proxy loops. It may be nil.
-	OwnListeners *connect.OwnListenerSet
+	OwnListeners *connpool.OwnListenerSet
 
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
 }

@@ -6,8 +6,8 @@ import (
 	"strconv"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/request"
 )
 
@@ -147,8 +147,8 @@ func proxyHostAndPort(p *config.ProxyPass) (host, port []byte) {
 }
 
 // newConnSettings compiles a location's upstream connection settings.
-func newConnSettings(pass *config.ProxyPass, ps *config.ProxySettings, env *CompileEnv) (*connect.DialSettings, error) {
-	o := connect.DialOptions{
+func newConnSettings(pass *config.ProxyPass, ps *config.ProxySettings, env *CompileEnv) (*connpool.DialSettings, error) {
+	o := connpool.DialOptions{
 		Variables: env.VarTable, CertFileLoader: env.CertFiles, ConfPrefix: env.ConfPrefix, Bind: ps.Bind, TCPKeepalive: ps.SocketKeepalive, Pos: pass.Pos,
 		ShedIdleConns: env.ShedIdle, AllowedUnixSockets: env.AllowedUnixSockets,
 	}
@@ -168,5 +168,5 @@ func newConnSettings(pass *config.ProxyPass, ps *config.ProxySettings, env *Comp
 		}
 		o.TLS = &t
 	}
-	return connect.NewSettings(&o)
+	return connpool.NewSettings(&o)
 }

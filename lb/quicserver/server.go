@@ -14,8 +14,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 )
 

@@ -3,7 +3,7 @@ package request
 import (
 	"fmt"
 
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // Explanation is the trace of a simulated request (`weir explain`). Such a request never reaches a peer, a client or a

@@ -1,6 +1,6 @@
 package request
 
-import "github.com/weir-lb/weir/lb/errorlog"
+import "github.com/weir-lb/weir/internal/errorlog"
 
 // Action is a handler's result. It selects the next step of the handler chain.
 type Action uint8

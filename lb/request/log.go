@@ -3,7 +3,7 @@ package request
 import (
 	"fmt"
 
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/variable"
 )
 

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // newLoggedRequest returns a request and the string that receives its error log.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/lestrrat-go/strftime"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/variable"
@@ -73,7 +73,7 @@ type Metadata struct {
 	Conn *client.ConnInfo
 	// ConnRequestCount is the number of requests on the connection so far, including this one.
 	ConnRequestCount      uint64
-	ProxyHops             uint8            // how often weir has proxied the connection to its own listeners; see connect.Hop
+	ProxyHops             uint8            // how often weir has proxied the connection to its own listeners; see connpool.Hop
 	IsUDPSession          bool             // a UDP stream session: the datagrams from one client to one address
 	evaluatingErrorLogTag bool             // an error_log_tag is being evaluated
 	Log                   *errorlog.Logger // the location's error log

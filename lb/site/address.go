@@ -1,7 +1,7 @@
 package site
 
 import (
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/route"
 )
 
@@ -12,7 +12,7 @@ type Address struct {
 	HTTP2             bool // the listen directive has the http2 parameter; a server block can also enable HTTP/2
 	QUIC              bool // a UDP address for HTTP/3; TLS is set too
 	ProxyProtocol     bool
-	OwnListener       *connect.OwnListener
+	OwnListener       *connpool.OwnListener
 	DefaultServer     *Server
 	Hosts             *route.HostTable[*Server]
 	headerLimits      headerLimits

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/static"
@@ -18,7 +18,7 @@ type Generation struct {
 	Number           uint64
 	NumVariableSlots int // number of cached variable values per request
 	Addresses        []*Address
-	OwnListeners     *connect.OwnListenerSet
+	OwnListeners     *connpool.OwnListenerSet
 	SocketBindings   map[*listen.Socket]*listen.SocketBinding // maps each socket to its listen addresses
 	Retired          chan struct{}                            // closed once this generation has been replaced and its last request has finished
 	Tracer           Tracer                                   // notified of each finished request; may be nil
@@ -40,7 +40,7 @@ type Tracer interface {
 
 // New returns a generation with one reference. close is called after its last request and tunnel have ended.
 func New(number uint64, close func()) *Generation {
-	g := &Generation{Number: number, OwnListeners: &connect.OwnListenerSet{}, Retired: make(chan struct{}), onClose: close}
+	g := &Generation{Number: number, OwnListeners: &connpool.OwnListenerSet{}, Retired: make(chan struct{}), onClose: close}
 	g.refs.Store(1)
 	g.refsIncludingTunnels.Store(1)
 	return g

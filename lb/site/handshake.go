@@ -5,16 +5,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
 // CountHandshake calls count with the outcome of a TLS handshake, and again if client certificate verification failed.
 func CountHandshake(err error, state client.TLSInfo, count func(statuszone.HandshakeOutcome)) {
 	count(handshakeOutcome(err, state))
-	if info, ok := state.(*cert.ConnInfo); ok && err == nil {
+	if info, ok := state.(*tlsconfig.ConnInfo); ok && err == nil {
 		if o, failed := clientCertFailure(&info.ClientVerification); failed {
 			count(o)
 		}
@@ -24,7 +24,7 @@ func CountHandshake(err error, state client.TLSInfo, count func(statuszone.Hands
 // handshakeOutcome classifies a handshake result. crypto/tls has no typed errors for this, so it matches on the
 // message.
 func handshakeOutcome(err error, state client.TLSInfo) statuszone.HandshakeOutcome {
-	if info, ok := state.(*cert.ConnInfo); err == nil {
+	if info, ok := state.(*tlsconfig.ConnInfo); err == nil {
 		if ok && info.Resumed() {
 			return statuszone.SessionResumed
 		}
@@ -48,9 +48,9 @@ func handshakeOutcome(err error, state client.TLSInfo) statuszone.HandshakeOutco
 }
 
 // clientCertFailure returns the reason why client certificate verification failed, if it did.
-func clientCertFailure(v *cert.VerifyResult) (o statuszone.HandshakeOutcome, failed bool) {
+func clientCertFailure(v *tlsconfig.VerifyResult) (o statuszone.HandshakeOutcome, failed bool) {
 	switch {
-	case v.RejectStatus == cert.StatusNoCert:
+	case v.RejectStatus == tlsconfig.StatusNoCert:
 		return statuszone.NoClientCert, true
 	case v.Expired():
 		return statuszone.ExpiredCert, true

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/accesslog"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/filter"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/request"

@@ -4,11 +4,11 @@ import (
 	"sync"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 )
 
 // Server is one compiled virtual server.
@@ -19,8 +19,8 @@ type Server struct {
 	DefaultLocation  *Location // settings that apply if no location matches
 	Script           *route.Script
 	Locations        *route.LocationTable[*Location]
-	TLS              *cert.Server // nil if the server has no ssl listen address
-	TLSWithHTTP2     *cert.Server // like TLS, but offers HTTP/2 through ALPN
+	TLS              *tlsconfig.Server // nil if the server has no ssl listen address
+	TLSWithHTTP2     *tlsconfig.Server // like TLS, but offers HTTP/2 through ALPN
 	HTTP2Limits      http2.Limits
 	HTTP2ReadBuffers *sync.Pool
 

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 )
 

@@ -8,13 +8,13 @@ import (
 	"net/netip"
 	"os"
 
-	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -23,7 +23,7 @@ import (
 type conn struct {
 	client.Conn
 	*session
-	upstreamConn       *connect.Conn // nil until connected
+	upstreamConn       *connpool.Conn // nil until connected
 	relay              wire.Relay
 	bufferedClientData []byte // client data read before connecting upstream
 }
@@ -101,12 +101,12 @@ func (c *conn) runPrereadAndContent() {
 	c.startRelay()
 }
 
-func (c *conn) connect(p *upstream.Peer, f *connect.DialProfile) (err error) {
+func (c *conn) connect(p *upstream.Peer, f *connpool.DialProfile) (err error) {
 	var relay *wire.Relay // the relay for the event loop pool; stays nil if the session will copy its data in user space, as with TLS
 	if c.streams.relayPool != nil && c.IsPlaintext() && f.TLS == nil {
 		relay = &c.relay
 	}
-	if c.upstreamConn, err = connect.DialForRelay(context.Background(), relay, p, f, f.ConnectTimeout); err != nil {
+	if c.upstreamConn, err = connpool.DialForRelay(context.Background(), relay, p, f, f.ConnectTimeout); err != nil {
 		c.relay.AbortConnect()
 		return err
 	}
@@ -157,7 +157,7 @@ func (c *conn) handshake() (status int) {
 	plain, err := c.StartTLS(&client.HandshakeOptions{
 		Timeout: c.server.Conf.Stream.HandshakeTimeout, AttachConfig: c.canKeepWaitingAfterReload, SelectServer: c.selectTLSServer,
 		NeedsClientHello: func() bool { return c.listenAddress.RecordClientHello },
-		VerifyClientCert: func(state *tls.ConnectionState) cert.VerifyResult { return c.server.TLS.VerifyClient(state) },
+		VerifyClientCert: func(state *tls.ConnectionState) tlsconfig.VerifyResult { return c.server.TLS.VerifyClient(state) },
 	})
 	if err != nil || !plain {
 		site.CountHandshake(err, c.ConnInfo.TLS, c.countTLSHandshake)
@@ -170,12 +170,12 @@ func (c *conn) handshake() (status int) {
 		c.r.LogError(errorlog.Info, "peer closed connection in SSL handshake while SSL handshaking")
 	case errors.Is(err, wire.ErrTimeout):
 		c.r.LogError(errorlog.Info, "SSL handshake timed out (110: Connection timed out) while SSL handshaking")
-	case cert.IsHandshakeRejected(err):
+	case tlsconfig.IsHandshakeRejected(err):
 		c.r.LogError(errorlog.Info, "handshake rejected while SSL handshaking")
 	case err != nil:
 		c.r.Logf(errorlog.Info, "SSL_do_handshake() failed (%v) while SSL handshaking", err)
 	default:
-		info, ok := c.ConnInfo.TLS.(*cert.ConnInfo)
+		info, ok := c.ConnInfo.TLS.(*tlsconfig.ConnInfo)
 		if !ok || !c.server.VerifiesClients() || info.ClientVerification.RejectStatus == 0 {
 			return 0
 		}
@@ -192,7 +192,7 @@ func (c *conn) countTLSHandshake(o statuszone.HandshakeOutcome) {
 }
 
 // selectTLSServer returns the TLS settings for the client's SNI name.
-func (c *conn) selectTLSServer(hello *tls.ClientHelloInfo, offer *cert.ClientHello) *cert.Server {
+func (c *conn) selectTLSServer(hello *tls.ClientHelloInfo, offer *tlsconfig.ClientHello) *tlsconfig.Server {
 	c.sni = hello.ServerName
 	c.selectServer()
 	c.ConnInfo.TLS = client.ClientHelloVars{ServerName: hello.ServerName, Hello: offer} // set the TLS variables now, so that a failed handshake can be logged with them

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -15,7 +15,7 @@ import (
 
 // connectUpstream resolves proxy_pass and calls dial for its peers until one succeeds. A nonzero status ends the
 // session.
-func (x *session) connectUpstream(dial func(*upstream.Peer, *connect.DialProfile) error) (status int) {
+func (x *session) connectUpstream(dial func(*upstream.Peer, *connpool.DialProfile) error) (status int) {
 	conf, r := x.server.Conf.ProxySettings, &x.r
 	x.countActiveInStatusZone()
 	if x.server.ProxyPassValue == nil {
@@ -27,7 +27,7 @@ func (x *session) connectUpstream(dial func(*upstream.Peer, *connect.DialProfile
 		return x.statusOrEvalError(status)
 	}
 	x.dial = dial
-	x.attempts.Begin(connect.RetryLimits{Tries: conf.NextUpstreamTries, Timeout: conf.NextUpstreamTimeout}, r)
+	x.attempts.Begin(connpool.RetryLimits{Tries: conf.NextUpstreamTries, Timeout: conf.NextUpstreamTimeout}, r)
 	if r.Explanation != nil {
 		x.attempts.Pool = x.attempts.Pool.CloneForDryRun()
 	}
@@ -43,7 +43,7 @@ func (x *session) runAttempts() (status int) {
 		x.mustReleasePeer = true
 		return 0
 	}
-	if err != connect.ErrAttemptsExhausted {
+	if err != connpool.ErrAttemptsExhausted {
 		r.Attempts = append(r.Attempts, request.Attempt{Addr: x.attempts.Target.Name, UpstreamStats: x.attempts.Target.Stats, ConnectTime: -1, HeaderTime: -1})
 		r.UpstreamURL = []byte(x.attempts.Target.Name)
 		r.Logf(errorlog.Error, "%v while connecting to upstream", err)
@@ -51,7 +51,7 @@ func (x *session) runAttempts() (status int) {
 	return x.statusOrEvalError(502)
 }
 
-// Pick selects the upstream peer for the session's next connection attempt. It implements connect.Attempter.
+// Pick selects the upstream peer for the session's next connection attempt. It implements connpool.Attempter.
 func (x *session) Pick() (*upstream.Peer, error) {
 	if x.r.ExplainEnabled() {
 		return x.pickPeerAndExplain()
@@ -59,11 +59,11 @@ func (x *session) Pick() (*upstream.Peer, error) {
 	return x.attempts.Pool.Pick(&x.attempts.PickArgs)
 }
 
-// Attempt connects to peer p and returns the outcome and whether to try another peer. It implements connect.Attempter.
-func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connect.RetryDecision) {
+// Attempt connects to peer p and returns the outcome and whether to try another peer. It implements connpool.Attempter.
+func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connpool.RetryDecision) {
 	r := &x.r
 	if r.Explanation != nil { // a dry run picks a peer but does not connect to it
-		return upstream.AttemptOutcome{Now: x.attempts.Now, HeaderTime: -1}, connect.GiveUp
+		return upstream.AttemptOutcome{Now: x.attempts.Now, HeaderTime: -1}, connpool.GiveUp
 	}
 	r.Attempts = append(r.Attempts, request.Attempt{Addr: p.AddrText, ServerName: p.ServerName, UpstreamStats: x.attempts.Target.Stats, ConnectTime: -1, HeaderTime: -1, ResponseTime: -1})
 	a := &r.Attempts[len(r.Attempts)-1]
@@ -73,7 +73,7 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connect.Re
 	}
 	x.attempts.Now = wire.Now()
 	if r.EvalFailed() { // a failed variable evaluation does not count against the upstream server
-		return upstream.AttemptOutcome{Now: x.attempts.Now, HeaderTime: -1}, connect.GiveUp
+		return upstream.AttemptOutcome{Now: x.attempts.Now, HeaderTime: -1}, connpool.GiveUp
 	}
 	elapsed := time.Duration(x.attempts.Now - x.attempts.AttemptStart)
 	if err == nil {
@@ -82,22 +82,22 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connect.Re
 			x.attempts.Pool.RecordHeaderTime(&x.attempts.PickArgs, elapsed, x.attempts.Now)
 		}
 		if r.IsUDPSession {
-			return upstream.AttemptOutcome{}, connect.SucceededUnconfirmed
+			return upstream.AttemptOutcome{}, connpool.SucceededUnconfirmed
 		}
-		return upstream.AttemptOutcome{}, connect.Succeeded
+		return upstream.AttemptOutcome{}, connpool.Succeeded
 	}
 	a.ResponseTime = elapsed
 	r.UpstreamURL = []byte(p.AddrText)
 	r.LogError(errorlog.Error, connectErrorText(err))
-	decision := connect.GiveUp
+	decision := connpool.GiveUp
 	if x.server.Conf.Stream.NextUpstream {
-		decision = connect.Retry
+		decision = connpool.Retry
 	}
-	return upstream.AttemptOutcome{Now: x.attempts.Now, Failed: !connect.IsResourceError(err), HeaderTime: -1, ResponseTime: elapsed}, decision
+	return upstream.AttemptOutcome{Now: x.attempts.Now, Failed: !connpool.IsResourceError(err), HeaderTime: -1, ResponseTime: elapsed}, decision
 }
 
 // dialUnlessLoop connects to peer p, unless weir keeps proxying the session to itself.
-func (x *session) dialUnlessLoop(p *upstream.Peer, profile *connect.DialProfile) error {
+func (x *session) dialUnlessLoop(p *upstream.Peer, profile *connpool.DialProfile) error {
 	hop, err := x.nextHop(&p.Addr)
 	if err != nil {
 		return err
@@ -115,17 +115,17 @@ func (x *session) takeHopCount() {
 	x.r.ProxyHops = uint8(x.listenAddress.OwnListener.TakeHopCount(x.r.Conn))
 }
 
-func (x *session) nextHop(to *upstream.Addr) (connect.Hop, error) {
+func (x *session) nextHop(to *upstream.Addr) (connpool.Hop, error) {
 	return x.site.OwnListeners.NextHop(x.r.Conn, int(x.r.ProxyHops), to, x.r.IsUDPSession)
 }
 
-// PeerDisabled logs that max_fails has temporarily disabled the peer. It implements connect.Attempter.
+// PeerDisabled logs that max_fails has temporarily disabled the peer. It implements connpool.Attempter.
 func (x *session) PeerDisabled() {
 	x.r.LogError(errorlog.Warn, "upstream server temporarily disabled while connecting to upstream")
 }
 
 // dialProfile returns the dial settings for this client, including the PROXY protocol header.
-func (x *session) dialProfile() (*connect.DialProfile, error) {
+func (x *session) dialProfile() (*connpool.DialProfile, error) {
 	conf := &x.server.Conf.Stream
 	p, err := x.server.Dialer.Profile(&x.r, conf.SSL)
 	if err != nil {
@@ -163,7 +163,7 @@ func (x *session) latencyForLeastTime(a *request.Attempt) time.Duration {
 // connectErrorText formats a connect error for the log.
 func connectErrorText(err error) string {
 	phase := " while connecting to upstream"
-	if connect.IsHandshakeError(err) {
+	if connpool.IsHandshakeError(err) {
 		phase = " while SSL handshaking to upstream"
 	}
 	if errors.Is(err, wire.ErrTimeout) {

@@ -4,7 +4,7 @@
 // A session is a request.Request with no HTTP fields set, so it shares addresses, limits, access rules, variables, logs
 // and upstreams with HTTP. A TCP session goes through these steps, driven by run in conn.go:
 //
-//	1  accept     lb/listen dispatches the connection at once, since the server may speak first; package front
+//	1  accept     lb/listen dispatches the connection at once, since the server may speak first; package httpserver
 //	              offers each connection to Serve in streams.go
 //	2  address    read the PROXY header; start with the address's default server
 //	3  admission  realip, set, limit_conn, allow and deny, in admit.go

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/datagram"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -118,7 +118,7 @@ func (x *udpFlow) open() (to datagram.Flow, response []byte, ok bool) {
 }
 
 // setPeer records the peer for the flow. UDP has no handshake, so only responses show whether the peer is up.
-func (x *udpFlow) setPeer(p *upstream.Peer, f *connect.DialProfile) error {
+func (x *udpFlow) setPeer(p *upstream.Peer, f *connpool.DialProfile) error {
 	flow, err := f.DatagramFlow(p)
 	if err != nil {
 		return err
@@ -188,7 +188,7 @@ func (x *udpFlow) recordFailure(cause error) {
 	r.UpstreamURL = []byte(a.Addr)
 	r.Logf(errorlog.Error, "%v while proxying %s", formatSyscallError(cause), phase)
 	x.mustReleasePeer = false
-	localErr := connect.IsResourceError(cause) || errors.Is(cause, syscall.EAGAIN) || errors.Is(cause, syscall.EADDRINUSE) // EAGAIN and EADDRINUSE mean that this host is out of local ports
+	localErr := connpool.IsResourceError(cause) || errors.Is(cause, syscall.EAGAIN) || errors.Is(cause, syscall.EADDRINUSE) // EAGAIN and EADDRINUSE mean that this host is out of local ports
 	if x.attempts.EndAttempt(upstream.AttemptOutcome{Now: wire.Now(), Failed: !localErr, HeaderTime: -1, ResponseTime: a.ResponseTime}) {
 		x.PeerDisabled()
 	}

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/datagram"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -37,9 +37,9 @@ func TestPanicReleasesResources(t *testing.T) {
 		held.Release() // as if replaced by a reload
 		f := &udpFlow{session: session{streams: s, site: held, server: &Server{Server: site.Server{Conf: &config.Server{}, DefaultLocation: &site.Location{}}}, mustReleasePeer: true}}
 		x := &f.session
-		x.attempts.Target = &connect.UpstreamTarget{PeerPool: &atomic.Pointer[upstream.Pool]{}}
+		x.attempts.Target = &connpool.UpstreamTarget{PeerPool: &atomic.Pointer[upstream.Pool]{}}
 		x.attempts.Target.PeerPool.Store(pool)
-		x.attempts.Begin(connect.RetryLimits{}, nil)
+		x.attempts.Begin(connpool.RetryLimits{}, nil)
 		if _, err := pool.Pick(&x.attempts.PickArgs); err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +63,7 @@ func TestPanicReleasesResources(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.r.Conn = &c.ConnInfo
-			if c.upstreamConn, err = connect.WrapConn(behind); err != nil {
+			if c.upstreamConn, err = connpool.WrapConn(behind); err != nil {
 				t.Fatal(err)
 			}
 			s.clients.Add(&c.Conn)

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/weir-lb/weir/lb/connect"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/upstream"
 )
@@ -25,7 +25,7 @@ func (c *conn) passToListener(to string) {
 	}
 	end, err := c.handOff(to)
 	if err == nil {
-		c.upstreamConn, err = connect.WrapConn(end)
+		c.upstreamConn, err = connpool.WrapConn(end)
 	}
 	if err != nil {
 		c.r.Logf(errorlog.Error, "%v while passing the session", err)

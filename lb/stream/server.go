@@ -4,7 +4,7 @@ import (
 	"net"
 
 	"github.com/weir-lb/weir/lb/access"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
@@ -36,7 +36,7 @@ type Address struct {
 	Name              []byte
 	TLS               bool
 	ProxyProtocol     bool
-	OwnListener       *connect.OwnListener
+	OwnListener       *connpool.OwnListener
 	DefaultServer     *Server
 	Hosts             *route.HostTable[*Server]
 	RecordClientHello bool // keep the TLS ClientHello's data, because the configuration's variables use it
@@ -59,10 +59,10 @@ type Server struct {
 	ProxyPassValue *variable.Template // the proxy_pass directive, or nil
 
 	// ResolveTarget returns a session's upstream. A nonzero status ends the session; the reason has been logged.
-	ResolveTarget       func(r *request.Request) (target *connect.UpstreamTarget, status int)
-	MayNeedDNSLookup    bool                  // ResolveTarget may need a DNS lookup
-	Dialer              *connect.DialSettings // upstream connection settings
-	UploadDownloadRates [2]*variable.Template // proxy_upload_rate and proxy_download_rate, in bytes per second
+	ResolveTarget       func(r *request.Request) (target *connpool.UpstreamTarget, status int)
+	MayNeedDNSLookup    bool                   // ResolveTarget may need a DNS lookup
+	Dialer              *connpool.DialSettings // upstream connection settings
+	UploadDownloadRates [2]*variable.Template  // proxy_upload_rate and proxy_download_rate, in bytes per second
 
 	MQTTClientID, MQTTUsername, MQTTPassword *variable.Template // from mqtt_set_connect; nil keeps the client's value
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/client"
-	"github.com/weir-lb/weir/lb/connect"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/statuszone"
@@ -26,8 +26,8 @@ type session struct {
 	preread *prereadValues // results of ssl_preread or mqtt_preread, or nil
 	route   sessionRoute
 
-	dial                func(*upstream.Peer, *connect.DialProfile) error
-	attempts            connect.RetryState
+	dial                func(*upstream.Peer, *connpool.DialProfile) error
+	attempts            connpool.RetryState
 	bindAddr            netip.AddrPort // the local address from proxy_bind, as evaluated for the first attempt
 	mustReleasePeer     bool           // an upstream peer was picked and must be released when the session ends
 	countedInStatusZone bool           // the session is counted as active in its server's status zone

@@ -85,7 +85,7 @@ const timeUnset = math.MinInt64 / 4
 type peerRecord struct {
 	hotState             *peerHotState
 	identity             peerIdentity
-	idleConns            atomic.Value // the peer's idle keepalive connections; managed by package connect
+	idleConns            atomic.Value // the peer's idle keepalive connections; managed by package connpool
 	retired              atomic.Bool
 	lastFailureAtSeconds int64    // time of the last failure; nginx calls it "accessed"
 	slowStartBeganAt     int64    // start of slow start in ns, or timeUnset
@@ -132,7 +132,7 @@ type peerCounters struct {
 	Selected  int64 // when the peer was last picked, in ns
 }
 
-// IdleConns returns the value stored by InitIdleConns, or nil. Package connect keeps the peer's idle connections there, so they
+// IdleConns returns the value stored by InitIdleConns, or nil. Package connpool keeps the peer's idle connections there, so they
 // survive reloads.
 func (p *Peer) IdleConns() any { return p.record.idleConns.Load() }
 

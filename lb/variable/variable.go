@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // Source is the request or stream session from which variables are read. It is used by one goroutine at a time.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 )
 
 // Config is the ACME part of a configuration, with the files that it names loaded.
@@ -48,8 +48,8 @@ type issuer struct {
 // NewConfig loads the files of the issuers that cfg uses. readFile may be nil for config.ReadFile.
 func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (*Config, error) {
 	c := &Config{source: cfg, issuers: map[*config.ACMEIssuer]*issuer{}}
-	local := &cert.FileLoader{ReadFile: readFile}
-	files := &cert.FileLoader{ReadFile: func(name string) ([]byte, error) {
+	local := &tlsconfig.FileLoader{ReadFile: readFile}
+	files := &tlsconfig.FileLoader{ReadFile: func(name string) ([]byte, error) {
 		if text, ok := cfg.PackedFile(name); ok {
 			return text, nil
 		}
@@ -70,7 +70,7 @@ func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (
 	return c, nil
 }
 
-func newIssuer(conf *config.ACMEIssuer, files *cert.FileLoader) (*issuer, error) {
+func newIssuer(conf *config.ACMEIssuer, files *tlsconfig.FileLoader) (*issuer, error) {
 	is := &issuer{ACMEIssuer: conf, accountLock: make(chan struct{}, 1)}
 	var roots *x509.CertPool
 	var err error
@@ -127,7 +127,7 @@ func newResolver(conf *config.Resolver) *net.Resolver {
 }
 
 // readSecret returns the secret in a file or after "data:". It returns nil if source is empty.
-func readSecret(source string, files *cert.FileLoader) ([]byte, error) {
+func readSecret(source string, files *tlsconfig.FileLoader) ([]byte, error) {
 	if source == "" {
 		return nil, nil
 	}

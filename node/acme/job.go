@@ -12,7 +12,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/certs"
 	"github.com/weir-lb/weir/node/store"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // validation is the attempt to complete one pending authorization.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 )
 
 // generateKey returns a new private key in PEM.
@@ -44,7 +44,7 @@ func generateKey(keyType config.KeyType) ([]byte, error) {
 }
 
 func parseKey(text []byte) (crypto.Signer, error) {
-	return new(cert.FileLoader).LoadPrivateKey("data:" + string(text))
+	return new(tlsconfig.FileLoader).LoadPrivateKey("data:" + string(text))
 }
 
 // isAccountKey reports whether acmez can sign requests with key.

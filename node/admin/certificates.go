@@ -11,9 +11,9 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/certs"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -170,11 +170,11 @@ func (svc *Service) AddCertificate(ctx context.Context, w WriteOptions, name str
 	if svc.cluster.DataDir() == "" {
 		return Result{}, Errorf(BadRequest, `cannot store the certificate: the configuration has no "data" directive, so it would be lost at the next restart`)
 	}
-	parsed, err := cert.ParseKeyPair([]byte(r.Chain), []byte(r.Key))
+	parsed, err := tlsconfig.ParseKeyPair([]byte(r.Chain), []byte(r.Key))
 	if err != nil {
 		return Result{}, Errorf(BadRequest, "%v", err)
 	}
-	if err := cert.CheckValidity("the certificate", parsed.Leaf, time.Now()); err != nil {
+	if err := tlsconfig.CheckValidity("the certificate", parsed.Leaf, time.Now()); err != nil {
 		return Result{}, Errorf(BadRequest, "%v; check the file and this node's clock", err)
 	}
 	write, err := certs.PutCertificate(name, []byte(r.Chain), []byte(r.Key))

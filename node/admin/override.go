@@ -10,7 +10,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/statesync/overlay"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/link"
 	"github.com/weir-lb/weir/node/purge"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // PurgeRequest selects cached responses, either by URL or by zone and key. A URL or key that ends in "*" matches by
@@ -75,8 +75,8 @@ func (svc *Service) PurgeCache(ctx context.Context, q PurgeRequest) (r PurgeResu
 		}
 	}
 	for _, m := range members {
-		callErr, _ := errors.AsType[*link.CallError](failed[m.ID])
-		handlerErr, responded := errors.AsType[*link.HandlerError](failed[m.ID])
+		callErr, _ := errors.AsType[*transport.CallError](failed[m.ID])
+		handlerErr, responded := errors.AsType[*transport.HandlerError](failed[m.ID])
 		switch {
 		case failed[m.ID] == nil:
 			r.Nodes = append(r.Nodes, m.DisplayName())

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // For a cluster-wide view, a node queries all others concurrently for their local data. A node that times out or runs
@@ -176,8 +176,8 @@ func (svc *Service) findMember(node string) (Node, error) {
 // callMember sends an RPC to another node and decodes the response.
 func (svc *Service) callMember(ctx context.Context, m Node, method string, body []byte, into any) error {
 	response, err := svc.cluster.Call(ctx, m.ID, method, body)
-	callErr, isCallErr := errors.AsType[*link.CallError](err)
-	handlerErr, isHandlerErr := errors.AsType[*link.HandlerError](err)
+	callErr, isCallErr := errors.AsType[*transport.CallError](err)
+	handlerErr, isHandlerErr := errors.AsType[*transport.HandlerError](err)
 	switch {
 	case err == nil:
 		err = cluster.DecodeResponse(response, into)

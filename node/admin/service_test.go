@@ -9,7 +9,7 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 func errorText(err error) string {
@@ -27,7 +27,7 @@ func (ignoreState) OnState(*state.State) {}
 // A rotation is rejected while the previous key is still pending.
 func TestRotatePending(t *testing.T) {
 	t.Parallel()
-	c := cluster.New(cluster.Options{StartupResources: &cluster.StartupResources{Identity: link.NewIdentity()}, Observer: ignoreState{}})
+	c := cluster.New(cluster.Options{StartupResources: &cluster.StartupResources{Identity: transport.NewIdentity()}, Observer: ignoreState{}})
 	if err := c.Open(); err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/examples/selfsigned"
-	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
@@ -72,7 +72,7 @@ func TestInstaller(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := storetest.NewLog(t)
-		writer, managed := log.NewNode(nil), cert.NewManagedStore(nil)
+		writer, managed := log.NewNode(nil), tlsconfig.NewManagedStore(nil)
 		installer := NewInstaller(log.NewNode(nil), managed, nil)
 		want := func(name string) {
 			t.Helper()

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -89,7 +89,7 @@ func GetCertificate(s *store.Store, id string) (*Certificate, error) {
 		return nil, err
 	}
 	c := &Certificate{Chain: []byte(d.Chain), Key: []byte(d.Key), Revision: revision}
-	parsed, err := cert.ParseKeyPair(c.Chain, c.Key)
+	parsed, err := tlsconfig.ParseKeyPair(c.Chain, c.Key)
 	if err != nil {
 		return nil, fmt.Errorf("stored certificate %q: %w", id, err)
 	}
@@ -100,9 +100,9 @@ func GetCertificate(s *store.Store, id string) (*Certificate, error) {
 // PutCertificate returns the store write that saves a PEM certificate chain and its private key. It checks that they match, and
 // drops all other text, so that a key in the chain's file is not stored as part of the chain.
 func PutCertificate(id string, chain, key []byte) (store.Write, error) {
-	parsed, err := cert.ParseKeyPair(chain, key)
+	parsed, err := tlsconfig.ParseKeyPair(chain, key)
 	if err == nil {
-		chain, key, err = cert.EncodeKeyPair(parsed)
+		chain, key, err = tlsconfig.EncodeKeyPair(parsed)
 	}
 	if err != nil {
 		return store.Write{}, err

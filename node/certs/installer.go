@@ -4,16 +4,16 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/cert"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/store"
 )
 
 // Installer copies the stored certificates into the balancer. It is safe for concurrent use.
 type Installer struct {
 	store        *store.Store
-	managedCerts *cert.ManagedStore
+	managedCerts *tlsconfig.ManagedStore
 	log          *errorlog.Logger
 
 	mu        sync.Mutex
@@ -27,7 +27,7 @@ type installResult struct {
 }
 
 // NewInstaller returns an Installer that has installed nothing yet.
-func NewInstaller(s *store.Store, managed *cert.ManagedStore, log *errorlog.Logger) *Installer {
+func NewInstaller(s *store.Store, managed *tlsconfig.ManagedStore, log *errorlog.Logger) *Installer {
 	return &Installer{store: s, managedCerts: managed, log: log, installed: map[string]installResult{}}
 }
 

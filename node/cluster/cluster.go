@@ -20,32 +20,32 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery/zone"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/node/address"
-	"github.com/weir-lb/weir/node/link"
 	"github.com/weir-lb/weir/node/store"
+	"github.com/weir-lb/weir/node/transport"
+	"github.com/weir-lb/weir/node/vip"
 )
 
-// Cluster owns a node's Raft instance, its gossip instance, and the node-to-node transport (package link) that both
+// Cluster owns a node's Raft instance, its gossip instance, and the node-to-node transport (package transport) that both
 // use. A standalone node runs single-node Raft without that transport or gossip, and opens no cluster port.
 type Cluster struct {
 	opts               Options
 	startupResources   *StartupResources
 	log                *errorlog.Logger
 	store              *store.Store
-	rpcHandlers        map[string]link.Handler
+	rpcHandlers        map[string]transport.Handler
 	tasksToStartOnOpen []func() // each starts a background task registered with RunWhileOpen
 	dnsTXTRecordSource zone.TXTSource
-	link               atomic.Pointer[link.Link]           // nil on a standalone node
+	link               atomic.Pointer[transport.Link]      // nil on a standalone node
 	consensus          atomic.Pointer[consensus.Consensus] // nil until opened
 	gossip             atomic.Pointer[gossip.Gossip]       // nil until opened
 	joinAddrs          atomic.Pointer[[]netip.AddrPort]
 	selfMeta           atomic.Pointer[gossip.NodeMeta] // this node's gossip metadata
 	metaMu             sync.Mutex                      // serializes updates of selfMeta
-	vipAgent           atomic.Pointer[address.Agent]   // nil without virtual IPs
+	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
 	recentRPCContacts  recentContactTable
 	stopHooks          []stopHook
 	beforeServingHooks []func()
@@ -63,8 +63,8 @@ type Cluster struct {
 	admissionRecheckPending atomic.Bool // a check for connected nodes that are no longer admitted is already scheduled
 
 	keysMu         sync.Mutex
-	clusterSecrets []*link.Secret // the first secret signs this node's TLS certificate
-	gossipKeyring  [][]byte       // gossip keys: the first encrypts, all decrypt
+	clusterSecrets []*transport.Secret // the first secret signs this node's TLS certificate
+	gossipKeyring  [][]byte            // gossip keys: the first encrypts, all decrypt
 }
 
 // stopHook is a named function that stops one cluster component, such as Raft or gossip.
@@ -100,13 +100,13 @@ type Options struct {
 	RaftStoreCheckCommand func(dir string) (*exec.Cmd, error)
 
 	BindDNSSocket func(*listen.AddressSpec) (*os.File, error)           // opens the DNS server's sockets
-	VIPHolder     func([]config.VirtualIP) (address.VIPHolder, error)   // adds and removes virtual IPs
+	VIPHolder     func([]config.VirtualIP) (vip.VIPHolder, error)       // adds and removes virtual IPs
 	DrainIPs      func(addrs []netip.Addr, lost bool) (released func()) // drains the connections to virtual IPs that this node gives up
 }
 
 // New returns a Cluster that is not open yet.
 func New(o Options) *Cluster {
-	c := &Cluster{opts: o, startupResources: o.StartupResources, log: o.Log, rpcHandlers: map[string]link.Handler{}, lastMemberStates: map[string]memberState{}}
+	c := &Cluster{opts: o, startupResources: o.StartupResources, log: o.Log, rpcHandlers: map[string]transport.Handler{}, lastMemberStates: map[string]memberState{}}
 	c.store = store.New(raftLog{c}, c.startupResources.configuredSecret, func(err error) { c.log.Logf(errorlog.Error, 0, "cluster: %v", err) })
 	c.recentRPCContacts.byNodeID = map[string]nodeContact{}
 	c.Handle(rpcConsensus, c.handleConsensus)
@@ -287,7 +287,7 @@ func (c *Cluster) Raft() *consensus.Consensus { return c.consensus.Load() }
 func (c *Cluster) Gossip() *gossip.Gossip { return c.gossip.Load() }
 
 // Link returns the node-to-node link, or nil on a standalone node and before Open.
-func (c *Cluster) Link() *link.Link { return c.link.Load() }
+func (c *Cluster) Link() *transport.Link { return c.link.Load() }
 
 // Config returns the cluster block that the node started with, or nil on a standalone node.
 func (c *Cluster) Config() *config.Cluster { return c.startupResources.ClusterConfig }
@@ -300,20 +300,20 @@ func (c *Cluster) SelfID() state.NodeID { return state.NodeID(c.startupResources
 
 func (c *Cluster) openLink() error {
 	res := c.startupResources
-	l, err := link.Open(link.Options{
-		Listener: res.linkListener, Identity: res.Identity, Cluster: res.ClusterConfig.Name, Secrets: []*link.Secret{res.configuredSecret},
+	l, err := transport.Open(transport.Options{
+		Listener: res.linkListener, Identity: res.Identity, Cluster: res.ClusterConfig.Name, Secrets: []*transport.Secret{res.configuredSecret},
 		AllowAddr: res.addrFilter(), AdmitNode: c.admitNode, AdmitRPCCaller: c.admitRPCCaller,
 		RPCHandlers: c.rpcHandlers, Tasks: c.opts.Tasks,
 		Log: func(text string) { c.log.Logf(errorlog.Warn, 0, "cluster: %s", text) },
 	})
-	c.clusterSecrets = []*link.Secret{res.configuredSecret}
+	c.clusterSecrets = []*transport.Secret{res.configuredSecret}
 	c.link.Store(l)
 	return err
 }
 
 // admitNode rejects connections with removed nodes and nodes with the wrong key. An unknown node may connect: it may be
 // joining, or this node's membership table may be stale.
-func (c *Cluster) admitNode(p link.RemoteNode) error {
+func (c *Cluster) admitNode(p transport.RemoteNode) error {
 	s, id := c.State(), state.NodeID(p.ID)
 	n, known := s.Node(id)
 	switch {
@@ -329,7 +329,7 @@ func (c *Cluster) admitNode(p link.RemoteNode) error {
 
 // admitRPCCaller returns an error if node p may not open an RPC connection. Unlike admitNode it accepts removed nodes, so
 // that one that was offline learns of its removal. RPC handlers reveal nothing else to a removed node.
-func (c *Cluster) admitRPCCaller(p link.RemoteNode) error {
+func (c *Cluster) admitRPCCaller(p transport.RemoteNode) error {
 	if n, _ := c.State().Node(state.NodeID(p.ID)); n.Removed && bytes.Equal(n.PublicKey, p.PublicKey) {
 		return nil
 	}
@@ -351,7 +351,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		key := res.configuredSecret.StickyKey()
 		options.InitialStickyKey = state.Key{ID: upstream.KeyID((*[upstream.KeySize]byte)(key)), Secret: key}
 		options.DiscoveryAddrs, options.AliveNodeAppliedIndexes, options.SendRPC = c.LinkAddrs, c.appliedIndexes, c.callConsensus
-		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*link.Conn).RemoteNode().ID) }
+		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }
 	}
 	raft, err := consensus.Open(options)
 	if err != nil {

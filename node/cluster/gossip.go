@@ -12,8 +12,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 func (c *Cluster) openGossip() error {
@@ -34,7 +34,7 @@ func (c *Cluster) openGossip() error {
 		ID: res.Identity.ID, Cluster: res.ClusterConfig.Name, Listen: res.ClusterConfig.Listen, EncryptionKeys: c.gossipKeyring, Meta: meta,
 		LargeCluster: max(res.ClusterConfig.Expect, len(res.ClusterConfig.Join), c.NumKnownNodes()) > largeClusterThreshold,
 		Stream:       c.Link().GossipLayer(),
-		RemoteNodeID: func(conn net.Conn) string { return conn.(*link.Conn).RemoteNode().ID },
+		RemoteNodeID: func(conn net.Conn) string { return conn.(*transport.Conn).RemoteNode().ID },
 		AllowAddr:    res.addrFilter(),
 		AdmitMember:  c.admitMember, ExpectedMembers: c.knownGossipAddrs,
 		OnMembersChanged: c.onMembers,

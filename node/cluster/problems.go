@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // A live node can be out of sync with Raft because of a different cluster secret, a full disk or a firewalled port.
@@ -68,16 +68,16 @@ func nodeProblem(m *gossip.Member, leader state.NodeID, response []byte, err err
 	if err == nil {
 		err = json.Unmarshal(response, &status)
 	}
-	if authErr, ok := errors.AsType[*link.ClusterMismatchError](err); ok {
+	if authErr, ok := errors.AsType[*transport.ClusterMismatchError](err); ok {
 		return authErr.Error()
 	}
-	if refused, ok := errors.AsType[*link.RefusedError](err); ok {
+	if refused, ok := errors.AsType[*transport.RefusedError](err); ok {
 		return "rejects connections from this node: " + refused.Reason
 	}
-	if _, old := errors.AsType[*link.HandlerError](err); old {
+	if _, old := errors.AsType[*transport.HandlerError](err); old {
 		return "" // the node runs an older version without this RPC
 	}
-	if failed, ok := errors.AsType[*link.CallError](err); ok && failed.Busy {
+	if failed, ok := errors.AsType[*transport.CallError](err); ok && failed.Busy {
 		return ""
 	}
 	if opErr, ok := errors.AsType[*net.OpError](err); ok && opErr.Op == "remote error" {

@@ -11,26 +11,26 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // StartupResources holds what Raft and gossip depend on: the node's identity, its data directory, and whatever must be
 // opened before privileges are dropped.
 type StartupResources struct {
 	DataDir          string // data directory; if empty, nothing is persisted
-	Identity         *link.Identity
+	Identity         *transport.Identity
 	ClusterConfig    *config.Cluster // nil on a standalone node, as are the fields below; otherwise its Listen is set
-	configuredSecret *link.Secret
+	configuredSecret *transport.Secret
 	linkListener     net.Listener // TCP listener of the node-to-node link
 }
 
 // OpenStartupResources opens the data directory, node identity and cluster port that cfg names, for a process that will
 // run as owner. retryAsUser must call its argument, and call it again as owner if permission is denied.
-func OpenStartupResources(cfg *config.Config, owner link.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
+func OpenStartupResources(cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
 	r := &StartupResources{DataDir: cfg.Data, ClusterConfig: cfg.Cluster}
 	var err error
 	if r.DataDir == "" {
-		r.Identity = link.NewIdentity()
+		r.Identity = transport.NewIdentity()
 		return r, nil
 	}
 	if err := retryAsUser(func() error { return durable.MkdirAll(r.DataDir, 0o700) }); err != nil {
@@ -46,9 +46,9 @@ func OpenStartupResources(cfg *config.Config, owner link.FileOwner, retryAsUser 
 			return nil, err
 		}
 	}
-	openIdentity := link.OpenIdentity
+	openIdentity := transport.OpenIdentity
 	if cfg.Cluster == nil {
-		openIdentity = link.OpenStandaloneIdentity
+		openIdentity = transport.OpenStandaloneIdentity
 	}
 	err = retryAsUser(func() (err error) {
 		r.Identity, err = openIdentity(r.DataDir, owner)
@@ -91,12 +91,12 @@ func (r *StartupResources) Reopen() error {
 }
 
 // readSecret reads the cluster secret. It rejects a world-accessible file.
-func readSecret(conf *config.Cluster) (*link.Secret, error) {
+func readSecret(conf *config.Cluster) (*transport.Secret, error) {
 	info, err := os.Stat(conf.Secret)
 	if err == nil && info.Mode().Perm()&0o007 != 0 {
 		return nil, conf.Pos.Errorf(`cluster secret file %q is accessible to all users; restrict it with "chmod 600"`, conf.Secret)
 	}
-	s, err := link.ReadSecret(conf.Secret)
+	s, err := transport.ReadSecret(conf.Secret)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, conf.Pos.Errorf(`cluster secret: %v; create it with "weir keygen FILE" and copy it to all nodes`, err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // RPC methods that this package serves.
@@ -31,11 +31,11 @@ const RPCTimeout = 500 * time.Millisecond
 var ErrNotMember = errors.New("the calling node has not joined the cluster")
 
 // Handle registers an RPC handler for all callers that have the cluster secret. It must be called before Open.
-func (c *Cluster) Handle(method string, h link.Handler) { c.rpcHandlers[method] = h }
+func (c *Cluster) Handle(method string, h transport.Handler) { c.rpcHandlers[method] = h }
 
 // HandleMembersOnly is like Handle, but rejects callers that have not joined.
 func (c *Cluster) HandleMembersOnly(method string, h func(ctx context.Context, body []byte) ([]byte, error)) {
-	c.Handle(method, func(ctx context.Context, from link.RemoteNode, body []byte) ([]byte, error) {
+	c.Handle(method, func(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
 		if !c.IsMember(from) {
 			return nil, ErrNotMember
 		}
@@ -56,11 +56,11 @@ func (c *Cluster) HandleJSON(method string, h func(ctx context.Context, body str
 }
 
 // IsMember reports whether the replicated membership table admits node n.
-func (c *Cluster) IsMember(n link.RemoteNode) bool {
+func (c *Cluster) IsMember(n transport.RemoteNode) bool {
 	return c.State().IsMemberWithKey(state.NodeID(n.ID), n.PublicKey)
 }
 
-func (c *Cluster) handleConsensus(ctx context.Context, from link.RemoteNode, body []byte) ([]byte, error) {
+func (c *Cluster) handleConsensus(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
 	raft := c.Raft()
 	if raft == nil {
 		return nil, errors.New("node is still starting: Raft is not running yet")
@@ -71,7 +71,7 @@ func (c *Cluster) handleConsensus(ctx context.Context, from link.RemoteNode, bod
 // callConsensus sends a consensus message to another node and returns the response.
 func (c *Cluster) callConsensus(ctx context.Context, addr string, body []byte) ([]byte, error) {
 	response, err := c.Link().Call(ctx, addr, rpcConsensus, body)
-	if failed, ok := errors.AsType[*link.CallError](err); ok && failed.HandlerNotRun {
+	if failed, ok := errors.AsType[*transport.CallError](err); ok && failed.HandlerNotRun {
 		return nil, &consensus.NotDeliveredError{Err: err}
 	}
 	return response, err

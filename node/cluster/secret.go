@@ -10,18 +10,18 @@ import (
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // validSecrets returns the cluster secrets that this node accepts, starting with the one that signs node certificates.
 // These are the secrets committed through Raft, plus the configured one for a grace period after its first rotation.
-func validSecrets(s *state.State, configured *link.Secret, now time.Time) []*link.Secret {
-	var list []*link.Secret
+func validSecrets(s *state.State, configured *transport.Secret, now time.Time) []*transport.Secret {
+	var list []*transport.Secret
 	used, active := 0, -1 // used counts the cluster secrets that are or were active; active is the active one's index in the key ring, or -1
 	ring := s.KeyRing(state.ClusterSecretRing)
 	for i, k := range ring {
-		secret, err := link.SecretFromBytes(k.Secret)
+		secret, err := transport.SecretFromBytes(k.Secret)
 		if err != nil { // cannot happen: the ring only accepts keys of the right size
 			continue
 		}
@@ -32,14 +32,14 @@ func validSecrets(s *state.State, configured *link.Secret, now time.Time) []*lin
 			used++
 		}
 		if k.State == state.KeyActive {
-			active, list = i, append([]*link.Secret{secret}, list...)
+			active, list = i, append([]*transport.Secret{secret}, list...)
 		} else {
 			list = append(list, secret)
 		}
 	}
 	switch {
 	case active < 0:
-		return append([]*link.Secret{configured}, list...)
+		return append([]*transport.Secret{configured}, list...)
 	case used == 1 && inKeyRotationGracePeriod(ring[active], now):
 		return append(list, configured)
 	}
@@ -57,7 +57,7 @@ func isActiveKey(k state.Key) bool { return k.State == state.KeyActive }
 // gossipKeys returns the gossip encryption keys; the first encrypts and all decrypt. Until the cluster commits gossip
 // keys, it returns one derived from the cluster secret. That key still decrypts for a grace period afterward, for nodes
 // that have not caught up.
-func gossipKeys(s *state.State, secret *link.Secret, now time.Time) [][]byte {
+func gossipKeys(s *state.State, secret *transport.Secret, now time.Time) [][]byte {
 	var list [][]byte
 	ring := s.KeyRing(state.GossipKeyRing)
 	active := slices.IndexFunc(ring, isActiveKey)
@@ -86,7 +86,7 @@ func (c *Cluster) applySecrets(s *state.State) {
 	defer c.keysMu.Unlock()
 	now := time.Now()
 	secrets := validSecrets(s, c.startupResources.configuredSecret, now)
-	if !slices.EqualFunc(secrets, c.clusterSecrets, (*link.Secret).Equal) {
+	if !slices.EqualFunc(secrets, c.clusterSecrets, (*transport.Secret).Equal) {
 		if err := c.Link().SetSecrets(secrets); err != nil {
 			c.log.Logf(errorlog.Alert, 0, "cluster: cannot apply the rotated cluster secret: %v", err)
 			return
@@ -111,7 +111,7 @@ func (c *Cluster) applySecrets(s *state.State) {
 const RotatedSecretFile = "cluster.secret"
 
 // saveSecret writes a committed secret to the data directory, where an operator can copy it to new nodes.
-func (c *Cluster) saveSecret(s *link.Secret) {
+func (c *Cluster) saveSecret(s *transport.Secret) {
 	file := filepath.Join(c.startupResources.DataDir, RotatedSecretFile)
 	if err := durable.WriteFile(file, s.Format(), 0o600); err != nil {
 		c.log.Logf(errorlog.Alert, 0, "cluster: cannot save the rotated cluster secret: open() %q failed (%s)", file, errno.Text(err))

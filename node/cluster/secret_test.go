@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // key32 returns a key whose bytes are all n.
@@ -37,7 +37,7 @@ func (l *timedLog) add(t *testing.T, c state.Change) {
 // No node is locked out before it can know the next secret, and the old secret eventually expires.
 func TestSecretGracePeriod(t *testing.T) {
 	t.Parallel()
-	configured, err := link.SecretFromBytes(key32(100))
+	configured, err := transport.SecretFromBytes(key32(100))
 	if err != nil {
 		t.Fatal(err)
 	}

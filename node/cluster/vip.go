@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/node/address"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/vip"
 )
 
 // prepareVIPs creates the agent that holds the virtual IPs assigned to this node. It returns the addresses that this
@@ -18,11 +18,11 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 	conf := c.Config()
 	clients := conf.DNS.ClientFacingAddrs(conf.Listen.Addr())
 	if len(conf.Addresses) == 0 {
-		var list []address.VIPClaim
+		var list []vip.VIPClaim
 		for _, a := range clients {
-			list = append(list, address.VIPClaim{Addr: a, IsNodeOwnAddr: true})
+			list = append(list, vip.VIPClaim{Addr: a, IsNodeOwnAddr: true})
 		}
-		return address.EncodeClaims(list), nil
+		return vip.EncodeClaims(list), nil
 	}
 	for _, warning := range GatewayWarnings(conf) {
 		c.log.Logf(errorlog.Warn, 0, "%s", warning)
@@ -31,7 +31,7 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 	if err != nil {
 		return "", err
 	}
-	agent := address.New(address.Options{
+	agent := vip.New(vip.Options{
 		VirtualIPs: conf.Addresses, ClientFacingAddrs: clients, SelfID: string(c.SelfID()), NodeName: conf.Node,
 		Holder: holder, GetClusterView: c.clusterViewForVIPs, Log: c.logf, Tasks: c.opts.Tasks, DrainIPs: c.opts.DrainIPs,
 		GossipVIPClaims: func(claims string) { c.updateGossipMeta(0, func(m *gossip.NodeMeta) { m.Addresses = claims }) },
@@ -47,7 +47,7 @@ func GatewayWarnings(conf *config.Cluster) (list []string) {
 	}
 	for i := range conf.Addresses {
 		v := &conf.Addresses[i]
-		if text := address.GatewayWarning(v); text != "" {
+		if text := vip.GatewayWarning(v); text != "" {
 			list = append(list, fmt.Sprintf("virtual IP %s: %s in %s", v.Addr(), text, v.Pos))
 		}
 	}
@@ -71,9 +71,9 @@ func (c *Cluster) releaseVIPs() error {
 func (c *Cluster) HandOverVIPs(limit time.Duration) error { return c.vipAgent.Load().HandOver(limit) }
 
 // clusterViewForVIPs returns the current gossip view of the cluster for virtual IP assignment.
-func (c *Cluster) clusterViewForVIPs() address.ClusterView {
+func (c *Cluster) clusterViewForVIPs() vip.ClusterView {
 	self, alive, left := string(c.SelfID()), 1, 0
-	var v address.ClusterView
+	var v vip.ClusterView
 	for _, m := range c.Members() {
 		if m.ID == self {
 			continue
@@ -86,12 +86,12 @@ func (c *Cluster) clusterViewForVIPs() address.ClusterView {
 		v.Nodes = append(v.Nodes, vipNode(m.ID, &m.NodeMeta, m.Alive))
 	}
 	v.Nodes = append(v.Nodes, vipNode(self, c.selfMeta.Load(), !c.gossipStopped.Load()))
-	v.Connectivity = address.ConnectivityOf(c.NumKnownNodes(), alive, left, alive > 1 && c.Gossip().Isolated())
+	v.Connectivity = vip.ConnectivityOf(c.NumKnownNodes(), alive, left, alive > 1 && c.Gossip().Isolated())
 	return v
 }
 
-func vipNode(id string, m *gossip.NodeMeta, alive bool) address.Node {
-	n := address.Node{ID: id, Name: m.Name, Alive: alive, Claims: address.DecodeClaims(m.Addresses)}
+func vipNode(id string, m *gossip.NodeMeta, alive bool) vip.Node {
+	n := vip.Node{ID: id, Name: m.Name, Alive: alive, Claims: vip.DecodeClaims(m.Addresses)}
 	switch {
 	case !alive && m.Restarting:
 		n.NotReadyReason = "has stopped"
@@ -113,7 +113,7 @@ func vipNode(id string, m *gossip.NodeMeta, alive bool) address.Node {
 
 // HeldVIPs returns the virtual IPs that a node claims to hold.
 func HeldVIPs(m *gossip.NodeMeta) (list []string) {
-	for _, c := range address.DecodeClaims(m.Addresses) {
+	for _, c := range vip.DecodeClaims(m.Addresses) {
 		if c.Held && !c.IsNodeOwnAddr {
 			list = append(list, c.Addr.String())
 		}
@@ -124,7 +124,7 @@ func HeldVIPs(m *gossip.NodeMeta) (list []string) {
 // VIPStatus describes a virtual IP.
 type VIPStatus struct {
 	Address        string
-	Holders        []address.Node
+	Holders        []vip.Node
 	Problem        string // why this node cannot hold the address, or ""
 	Warning        string // set if no gateway is known for the virtual IP
 	NoFailoverNode bool   // no other node could take over the virtual IP from this one
@@ -137,11 +137,11 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 		v := &c.Config().Addresses[i]
 		status := VIPStatus{Address: v.Addr().String(), Problem: c.vipAgent.Load().VIPProblem(i)}
 		if c.NumKnownNodes() > 1 {
-			status.Warning = address.GatewayWarning(v)
+			status.Warning = vip.GatewayWarning(v)
 		}
 		here, standby := false, false
 		for _, n := range nodes {
-			at := slices.IndexFunc(n.Claims, func(claim address.VIPClaim) bool { return !claim.IsNodeOwnAddr && claim.Addr == v.Addr() })
+			at := slices.IndexFunc(n.Claims, func(claim vip.VIPClaim) bool { return !claim.IsNodeOwnAddr && claim.Addr == v.Addr() })
 			if at < 0 || !n.Alive {
 				continue
 			}

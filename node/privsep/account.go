@@ -11,9 +11,9 @@ import (
 	"strconv"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/runas"
-	"github.com/weir-lb/weir/lb/errorlog"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // WorkerAccount is the user and group that the serving process runs as.
@@ -27,11 +27,11 @@ type WorkerAccount struct {
 }
 
 // FileOwner returns the user and group that should own the files in the data directory. The receiver may be nil.
-func (a *WorkerAccount) FileOwner() link.FileOwner {
+func (a *WorkerAccount) FileOwner() transport.FileOwner {
 	if a == nil {
-		return link.FileOwner{UID: -1, GID: -1}
+		return transport.FileOwner{UID: -1, GID: -1}
 	}
-	return link.FileOwner{UID: a.uid, GID: a.gid}
+	return transport.FileOwner{UID: a.uid, GID: a.gid}
 }
 
 // RetryAsUser calls f, and calls it again as the worker user if permission is denied, which can happen to root without

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/runas"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // DropPrivileges permanently switches the process to the worker user and group. It drops all capabilities, except

@@ -4,13 +4,13 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/weir-lb/weir/lb/cert"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 )
 
-// FileVersion returns the cert.FileVersion of a file, through the privileged process if access is denied and the
+// FileVersion returns the tlsconfig.FileVersion of a file, through the privileged process if access is denied and the
 // configuration names it.
 func (c *Client) FileVersion(name string) (string, error) {
-	version, err := cert.StatFileVersion(name)
+	version, err := tlsconfig.StatFileVersion(name)
 	if !c.shouldRetryPrivileged(err) {
 		return version, err
 	}
@@ -43,5 +43,5 @@ func (s *privilegedServer) fileVersion(inv *privilegedResources, item uint32) ([
 	if err != nil {
 		return nil, err
 	}
-	return []byte(cert.FileVersion(info)), nil
+	return []byte(tlsconfig.FileVersion(info)), nil
 }

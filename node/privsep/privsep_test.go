@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
-	"github.com/weir-lb/weir/node/address"
 	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/vip"
 )
 
 // testPrivsep runs the privileged side in the test process and records its warnings.
@@ -252,7 +252,7 @@ func TestPrivsepKeepsInitialVIPs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		states, err := m.Hold(0, address.InMajority)
+		states, err := m.Hold(0, vip.InMajority)
 		if len(states) != len(list) || err != nil {
 			t.Errorf("%s: %d addresses, %v", addresses, len(states), err)
 		}

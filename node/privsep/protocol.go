@@ -52,7 +52,7 @@ const (
 	opOpenSharedConfigLog             // open a log that shared_config allows, whose path follows as in opStartNewProcess
 	opBindSharedConfigTCP             // bind a TCP socket to Address and the port in Item, if shared_config allows it
 	opBindSharedConfigUDP             // like opBindSharedConfigTCP, for UDP
-	opFileVersion                     // return a file's cert.FileVersion
+	opFileVersion                     // return a file's tlsconfig.FileVersion
 )
 
 // itemOldProcessPIDFile is the Item value with which opWritePID writes the old process's pid file.

@@ -15,8 +15,8 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/fifo"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/pidfile"

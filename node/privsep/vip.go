@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/address"
 	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/vip"
 )
 
 // The privileged process configures virtual IPs in the kernel for the serving process. These requests use their own
@@ -23,22 +23,22 @@ import (
 // vipRequest is a request on the virtual IP connection. It can only select among the configured addresses.
 type vipRequest struct {
 	Want         uint64 // the virtual IPs to hold, as a bit set of their indexes
-	Connectivity address.Connectivity
+	Connectivity vip.Connectivity
 	HandOver     bool // selects VIPHolder.HandOver instead of VIPHolder.Hold
 }
 
 // vipResponse is the response to a vipRequest.
 type vipResponse struct {
-	States  []address.VIPState
+	States  []vip.VIPState
 	Pending bool   `json:",omitempty"` // the result of HandOver: some address has not been adopted by the new process yet
 	Error   string `json:",omitempty"`
 }
 
 // VIPHolder returns the object that adds and removes the virtual IPs. It delegates to the privileged process, if there
 // is one.
-func (c *Client) VIPHolder(list []config.VirtualIP) (address.VIPHolder, error) {
+func (c *Client) VIPHolder(list []config.VirtualIP) (vip.VIPHolder, error) {
 	if c == nil {
-		return address.NewVIPManager(list), nil
+		return vip.NewVIPManager(list), nil
 	}
 	f, err := c.sendOpForNewestConfig(opOpenVIPConn)
 	if err != nil {
@@ -51,7 +51,7 @@ func (c *Client) VIPHolder(list []config.VirtualIP) (address.VIPHolder, error) {
 	return &vipClient{conn: conn, reader: bufio.NewReader(conn)}, nil
 }
 
-// vipClient is an address.VIPHolder that delegates to the privileged process.
+// vipClient is an vip.VIPHolder that delegates to the privileged process.
 type vipClient struct {
 	conn             net.Conn
 	reader           *bufio.Reader
@@ -61,10 +61,10 @@ type vipClient struct {
 
 var errTimeout = errors.New(`the privileged process ("weir: keeper") does not respond; it may be stopped`)
 
-// call sends a virtual IP request to the privileged process and waits up to address.VIPHolderCallTimeout for the
+// call sends a virtual IP request to the privileged process and waits up to vip.VIPHolderCallTimeout for the
 // response. It does not queue a request behind an unanswered one, because it would be stale when executed.
 func (c *vipClient) call(req vipRequest) (resp vipResponse, err error) {
-	err = c.conn.SetDeadline(time.Now().Add(address.VIPHolderCallTimeout))
+	err = c.conn.SetDeadline(time.Now().Add(vip.VIPHolderCallTimeout))
 	if err == nil && c.awaitingResponse {
 		err = c.readResponse(new(vipResponse))
 	}
@@ -95,22 +95,22 @@ func (c *vipClient) readResponse(resp *vipResponse) error {
 	return json.Unmarshal(text, resp)
 }
 
-// Hold implements address.VIPHolder.
-func (c *vipClient) Hold(want address.VIPIndexSet, connectivity address.Connectivity) ([]address.VIPState, error) {
+// Hold implements vip.VIPHolder.
+func (c *vipClient) Hold(want vip.VIPIndexSet, connectivity vip.Connectivity) ([]vip.VIPState, error) {
 	resp, err := c.call(vipRequest{Want: uint64(want), Connectivity: connectivity})
 	return resp.States, err
 }
 
-// HandOver implements address.VIPHolder.
+// HandOver implements vip.VIPHolder.
 func (c *vipClient) HandOver() (pending bool, err error) {
 	resp, err := c.call(vipRequest{HandOver: true})
 	return resp.Pending, err
 }
 
-// Close implements address.VIPHolder. Closing the connection releases the addresses too, but the explicit request waits
+// Close implements vip.VIPHolder. Closing the connection releases the addresses too, but the explicit request waits
 // until they are gone.
 func (c *vipClient) Close() error {
-	_, err := c.Hold(0, address.InMajority)
+	_, err := c.Hold(0, vip.InMajority)
 	return errors.Join(err, c.conn.Close())
 }
 
@@ -124,7 +124,7 @@ func (s *privilegedServer) openVIPConn(inv *privilegedResources) (*os.File, erro
 	if s.virtualIPs == nil {
 		s.virtualIPs = inv.virtualIPs
 	}
-	m := address.NewVIPManager(s.virtualIPs)
+	m := vip.NewVIPManager(s.virtualIPs)
 	s.vipConns = append(s.vipConns, ours)
 	s.vipGoroutines.Go(func() {
 		defer ours.Close()
@@ -135,7 +135,7 @@ func (s *privilegedServer) openVIPConn(inv *privilegedResources) (*os.File, erro
 }
 
 // serveVIPRequests serves a connection until it closes.
-func serveVIPRequests(conn io.ReadWriter, m *address.VIPManager) {
+func serveVIPRequests(conn io.ReadWriter, m *vip.VIPManager) {
 	encoder := json.NewEncoder(conn)
 	for {
 		var req vipRequest
@@ -147,7 +147,7 @@ func serveVIPRequests(conn io.ReadWriter, m *address.VIPManager) {
 		if req.HandOver {
 			resp.Pending, err = m.HandOver()
 		} else {
-			resp.States, err = m.Hold(address.VIPIndexSet(req.Want), req.Connectivity)
+			resp.States, err = m.Hold(vip.VIPIndexSet(req.Want), req.Connectivity)
 		}
 		if err != nil {
 			resp.Error = fmt.Sprint(err)

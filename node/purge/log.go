@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/internal/durable"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/store"
 )
 

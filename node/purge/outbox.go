@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/durable"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // stateFile, in the data directory, holds a savedState.

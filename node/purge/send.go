@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	cachestore "github.com/weir-lb/weir/lb/cache/store"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // PurgeRPC is the method that delivers a batch to HandleRPC.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // redialInterval is how long a replica waits before it reconnects to the primary process, which holds the cluster

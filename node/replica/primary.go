@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // replicationUpdate and updateAck alternate on the stream between the primary and a replica, encoded by gob. The field

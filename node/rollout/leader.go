@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/store"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/store"

@@ -25,7 +25,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // secretFile is the name of the secret file, next to the configuration file.
@@ -40,7 +40,7 @@ type PendingFileChanges struct {
 	Config *config.Config // the configuration with the cluster block
 	Listen netip.AddrPort // the cluster address that the node will listen on
 
-	secret           *link.Secret
+	secret           *transport.Secret
 	oldText, newText []byte // the configuration file before and after the cluster block is added
 }
 
@@ -55,7 +55,7 @@ func PrepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 		return nil, fmt.Errorf(`this node already belongs to cluster %q, see the "cluster" block in %s; "weir cluster token" prints the token for more nodes`, c.Name, c.Pos)
 	}
 	p := &PendingFileChanges{}
-	if p.secret, err = link.SecretFromBytes(t.Secret); err != nil {
+	if p.secret, err = transport.SecretFromBytes(t.Secret); err != nil {
 		return nil, err
 	}
 	if p.oldText, err = os.ReadFile(before.File); err != nil {
@@ -138,8 +138,8 @@ func (p *PendingFileChanges) CheckJoin(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("bind() to %s failed (%w)", p.Listen.Addr(), errno.Of(err))
 	}
-	l, err := link.Open(link.Options{
-		Listener: listener, Identity: link.NewIdentity(), Cluster: c.Name, Secrets: []*link.Secret{p.secret},
+	l, err := transport.Open(transport.Options{
+		Listener: listener, Identity: transport.NewIdentity(), Cluster: c.Name, Secrets: []*transport.Secret{p.secret},
 		Log: func(string) {},
 	})
 	if err != nil {
@@ -164,7 +164,7 @@ func (p *PendingFileChanges) CheckJoin(ctx context.Context) error {
 const seedConnectTimeout = 10 * time.Second
 
 // queryNodeNames authenticates to an existing cluster node and returns the names of the members, or why that failed.
-func queryNodeNames(ctx context.Context, l *link.Link, seed config.JoinAddress) (names []string, problem string) {
+func queryNodeNames(ctx context.Context, l *transport.Link, seed config.JoinAddress) (names []string, problem string) {
 	ctx, cancel := context.WithTimeout(ctx, seedConnectTimeout)
 	defer cancel()
 	addr := net.JoinHostPort(seed.Host, strconv.Itoa(int(seed.Port)+1))
@@ -173,9 +173,9 @@ func queryNodeNames(ctx context.Context, l *link.Link, seed config.JoinAddress) 
 		err = json.Unmarshal(response, &names)
 	}
 	switch {
-	case err == nil, errors.As(err, new(*link.HandlerError)): // a HandlerError comes from an older weir that lacks the RPC but has accepted the secret
+	case err == nil, errors.As(err, new(*transport.HandlerError)): // a HandlerError comes from an older weir that lacks the RPC but has accepted the secret
 		return names, ""
-	case errors.As(err, new(*link.ClusterMismatchError)):
+	case errors.As(err, new(*transport.ClusterMismatchError)):
 		return nil, fmt.Sprintf(`the node at %s rejects the token's secret; "weir cluster token" on that node prints the current token`, addr)
 	}
 	return nil, fmt.Sprintf("the node at %s is unreachable (%v); check that weir runs there and that the firewall allows TCP ports %d and %d and UDP port %[3]d",

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 func tokenWith(line ...string) *Token {
@@ -89,7 +89,7 @@ func TestPlan(t *testing.T) {
 		t.Errorf("token: %v, %v", got, err)
 	}
 
-	rotated := link.NewSecret()
+	rotated := transport.NewSecret()
 	if err := os.Mkdir(cfg.Data, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // Token holds what a node needs to join a cluster. It contains the cluster secret.
@@ -31,7 +31,7 @@ const tokenPrefix = "weir1-"
 // NewToken returns the token of a new cluster, with a random secret. Each virtual IP is an address with a prefix
 // length.
 func NewToken(name string, virtualIPs []string) *Token {
-	t := &Token{Secret: link.NewSecret().Bytes(), Directives: [][]string{{"name", name}}, SharedConfig: true}
+	t := &Token{Secret: transport.NewSecret().Bytes(), Directives: [][]string{{"name", name}}, SharedConfig: true}
 	for _, a := range virtualIPs {
 		t.Directives = append(t.Directives, []string{"address", a})
 	}
@@ -41,9 +41,9 @@ func NewToken(name string, virtualIPs []string) *Token {
 // TokenFromConfig returns the token of the cluster that cfg belongs to. seeds are the gossip addresses of its nodes.
 func TokenFromConfig(cfg *config.Config, seeds []string) (*Token, error) {
 	c := cfg.Cluster
-	secret, err := link.ReadSecret(filepath.Join(cfg.Data, cluster.RotatedSecretFile))
+	secret, err := transport.ReadSecret(filepath.Join(cfg.Data, cluster.RotatedSecretFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		secret, err = link.ReadSecret(c.Secret)
+		secret, err = transport.ReadSecret(c.Secret)
 	}
 	if err != nil {
 		return nil, cfg.RedactError(err)
@@ -89,7 +89,7 @@ func ParseToken(text []byte) (*Token, error) {
 		return nil, fmt.Errorf(`invalid join token: it must start with %q; "weir cluster token" on a member prints one`, tokenPrefix)
 	}
 	t := &Token{}
-	if text, err = base64.RawURLEncoding.DecodeString(encoded); err != nil || json.Unmarshal(text, t) != nil || len(t.Secret) != link.SecretSize {
+	if text, err = base64.RawURLEncoding.DecodeString(encoded); err != nil || json.Unmarshal(text, t) != nil || len(t.Secret) != transport.SecretSize {
 		return nil, errors.New("invalid join token: it is incomplete or damaged; copy it again")
 	}
 	for _, line := range t.Directives {

@@ -18,8 +18,8 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/dnstest"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // One node resolves and proposes, one confirms, and the others wait. Without a committed answer or a leader, each node

@@ -15,11 +15,11 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const testTimeout = 30 * time.Second
@@ -37,7 +37,7 @@ func newTestCluster(t *testing.T) *testCluster {
 	t.Helper()
 	s := &testCluster{dir: t.TempDir(), net: loopback.ReserveSubnet(t)}
 	s.secret = filepath.Join(s.dir, "secret")
-	if err := os.WriteFile(s.secret, link.NewSecret().Format(), 0o600); err != nil {
+	if err := os.WriteFile(s.secret, transport.NewSecret().Format(), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -84,7 +84,7 @@ func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...fun
 	if cfg.Cluster != nil {
 		balancer.ClusterSync = f
 	}
-	resources, err := cluster.OpenStartupResources(cfg, link.FileOwner{UID: -1, GID: -1}, func(run func() error) error { return run() })
+	resources, err := cluster.OpenStartupResources(cfg, transport.FileOwner{UID: -1, GID: -1}, func(run func() error) error { return run() })
 	check(err)
 	f.Balancer, err = lb.New(balancer)
 	check(err)

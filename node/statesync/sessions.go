@@ -11,11 +11,11 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // maxNodesForFullReplication is the largest cluster in which every node stores every learned sticky session. In larger
@@ -41,7 +41,7 @@ type sessionSync struct {
 	otherNodeIDs             func() []string // lists the other live nodes
 	nodeIDsNotInGossip       func() []string // lists live nodes that gossip does not know yet
 	balancer                 balancerSharedState
-	localOCSPResponse        func(cert.StapleID) ([]byte, error) // returns the local OCSP response
+	localOCSPResponse        func(tlsconfig.StapleID) ([]byte, error) // returns the local OCSP response
 	committedState           func() *state.State
 	deriveBootstrapStickyKey func(*state.State) []byte // returns the sticky key derived from the cluster secret
 	sendSessions             func(to []string, zone string, list []gossip.StickySession) error
@@ -207,7 +207,7 @@ const remoteOCSPFetchTimeout = 15 * time.Second
 // ShareStaple gets a certificate's OCSP response from one of up to three nodes assigned to query the OCSP responder, in
 // order of preference, and passes it to accept. If they fail or run an older weir, this node calls fetch to query the
 // responder itself.
-func (s *sessionSync) ShareStaple(ctx context.Context, id cert.StapleID, fetch func() error, accept func(response []byte) error) error {
+func (s *sessionSync) ShareStaple(ctx context.Context, id tlsconfig.StapleID, fetch func() error, accept func(response []byte) error) error {
 	from := health.ProberNodesForPeer(binary.BigEndian.Uint64(id[:]), append(s.otherNodeIDs(), s.selfID))
 	if !slices.Contains(from, s.selfID) {
 		from = append(from, s.selfID)
@@ -225,7 +225,7 @@ func (s *sessionSync) ShareStaple(ctx context.Context, id cert.StapleID, fetch f
 	return localErr
 }
 
-func (s *sessionSync) fetchStapleFrom(ctx context.Context, node string, id cert.StapleID, accept func(response []byte) error) error {
+func (s *sessionSync) fetchStapleFrom(ctx context.Context, node string, id tlsconfig.StapleID, accept func(response []byte) error) error {
 	ctx, cancel := context.WithTimeout(ctx, remoteOCSPFetchTimeout)
 	defer cancel()
 	response, err := s.callNode(ctx, node, rpcOCSPStaple, id[:])
@@ -236,11 +236,11 @@ func (s *sessionSync) fetchStapleFrom(ctx context.Context, node string, id cert.
 }
 
 // handleStaple serves rpcOCSPStaple. OCSP responses are public, so it also serves nodes that have not joined yet.
-func (s *sessionSync) handleStaple(_ context.Context, _ link.RemoteNode, body []byte) ([]byte, error) {
-	if len(body) != len(cert.StapleID{}) {
-		return nil, fmt.Errorf("invalid OCSP staple request: ID has %d bytes, want %d", len(body), len(cert.StapleID{}))
+func (s *sessionSync) handleStaple(_ context.Context, _ transport.RemoteNode, body []byte) ([]byte, error) {
+	if len(body) != len(tlsconfig.StapleID{}) {
+		return nil, fmt.Errorf("invalid OCSP staple request: ID has %d bytes, want %d", len(body), len(tlsconfig.StapleID{}))
 	}
-	return s.localOCSPResponse(cert.StapleID(body))
+	return s.localOCSPResponse(tlsconfig.StapleID(body))
 }
 
 // applyNewerStickyKeys applies the sticky cookie keys in another node's response if that node's Raft state is newer,

@@ -18,13 +18,13 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // sessionCluster is a set of nodes that learn sessions, each with a table, gossip and an encrypted link over loopback.
 type sessionCluster struct {
 	t      *testing.T
-	secret *link.Secret
+	secret *transport.Secret
 	nodes  []*sessionNode
 	count  int // sessions learned so far
 }
@@ -33,7 +33,7 @@ type sessionCluster struct {
 type sessionNode struct {
 	*sessionSync
 	table      *upstream.SessionTable
-	link       *link.Link
+	link       *transport.Link
 	gossip     *gossip.Gossip
 	pending    chan struct{}
 	cancel     context.CancelFunc
@@ -44,7 +44,7 @@ type sessionNode struct {
 // startSessionCluster starts the nodes and waits until all see each other.
 func startSessionCluster(t *testing.T, nodes int) *sessionCluster {
 	t.Helper()
-	w := &sessionCluster{t: t, secret: link.NewSecret()}
+	w := &sessionCluster{t: t, secret: transport.NewSecret()}
 	for range nodes {
 		w.nodes = append(w.nodes, w.start())
 	}
@@ -64,9 +64,9 @@ func (w *sessionCluster) start() *sessionNode {
 		w.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(w.t.Context())
-	id := link.NewIdentity()
+	id := transport.NewIdentity()
 	n := &sessionNode{table: upstream.NewSessionTable(64<<20, time.Hour), pending: make(chan struct{}, 1), cancel: cancel}
-	n.link, err = link.Open(link.Options{Listener: listener, Identity: id, Cluster: "shop", Secrets: []*link.Secret{w.secret}, Log: func(string) {}})
+	n.link, err = transport.Open(transport.Options{Listener: listener, Identity: id, Cluster: "shop", Secrets: []*transport.Secret{w.secret}, Log: func(string) {}})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func (w *sessionCluster) start() *sessionNode {
 	n.gossip, err = gossip.Open(gossip.Options{
 		ID: id.ID, Cluster: "shop", Listen: netip.MustParseAddrPort("127.0.0.1:0"), EncryptionKeys: [][]byte{make([]byte, 32)},
 		Meta:   gossip.NodeMeta{Name: id.ID, Link: listener.Addr().String(), Boot: 1, Ready: true},
-		Stream: n.link.GossipLayer(), RemoteNodeID: func(c net.Conn) string { return c.(*link.Conn).RemoteNode().ID },
+		Stream: n.link.GossipLayer(), RemoteNodeID: func(c net.Conn) string { return c.(*transport.Conn).RemoteNode().ID },
 		OnMembersChanged: n.liveNodes.set, OnStickySessions: n.onSessions, Log: func(string, string) {},
 	})
 	if err != nil {

@@ -15,10 +15,10 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/lb/cert"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // fakeCluster is a set of nodes that share sessions over a fake network.
@@ -137,7 +137,7 @@ func (w *fakeCluster) call(from, node, verb string, body []byte) ([]byte, error)
 	case verb == rpcFindSession:
 		return c.handleFindSession(context.Background(), body)
 	case verb == rpcOCSPStaple:
-		return c.handleStaple(context.Background(), link.RemoteNode{}, body)
+		return c.handleStaple(context.Background(), transport.RemoteNode{}, body)
 	case verb == rpcPushSessions:
 		zone, list, err := gossip.DecodeSessions(body, time.Now())
 		c.onSessions(zone, list)
@@ -285,7 +285,7 @@ func TestShareStaple(t *testing.T) {
 		for range nodes {
 			queried, has := map[string]bool{}, map[string]string{}
 			for id, n := range w.nodes {
-				n.localOCSPResponse = func(cert.StapleID) ([]byte, error) {
+				n.localOCSPResponse = func(tlsconfig.StapleID) ([]byte, error) {
 					queried[id] = true
 					if has[id] == "" && !unable[id] {
 						has[id] = "asked by " + id
@@ -298,8 +298,8 @@ func TestShareStaple(t *testing.T) {
 			}
 			first := ""
 			for id, n := range w.nodes {
-				err := n.ShareStaple(t.Context(), cert.StapleID{1}, func() error {
-					_, err := n.localOCSPResponse(cert.StapleID{1})
+				err := n.ShareStaple(t.Context(), tlsconfig.StapleID{1}, func() error {
+					_, err := n.localOCSPResponse(tlsconfig.StapleID{1})
 					return err
 				}, func(response []byte) error { has[id] = string(response); return nil })
 				if first = cmp.Or(first, has[id]); err != nil || has[id] != first {
@@ -362,7 +362,7 @@ func TestQueryKey(t *testing.T) {
 			t.Errorf("%q is answered %q", bad, answer)
 		}
 	}
-	if answer, err := a.handleStaple(t.Context(), link.RemoteNode{}, []byte("[")); err == nil {
+	if answer, err := a.handleStaple(t.Context(), transport.RemoteNode{}, []byte("[")); err == nil {
 		t.Errorf("answered %q", answer)
 	}
 	if answer, err := a.handleFindStickyKey(context.Background(), []byte("[")); err == nil {

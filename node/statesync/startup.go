@@ -14,10 +14,10 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // Startup sync: before it opens its client ports, a clustered node fetches the learned sessions and sticky cookie keys
@@ -276,7 +276,7 @@ func (s *syncRoundSummary) add(r nodeSyncResult) {
 	if err == nil || errors.Is(err, errNotSynced) {
 		s.numSameClusterNodes++
 	}
-	if _, authErr := errors.AsType[*link.ClusterMismatchError](err); authErr {
+	if _, authErr := errors.AsType[*transport.ClusterMismatchError](err); authErr {
 		if s.numOtherClusterNodes++; s.otherClusterErrText == "" || err.Error() < s.otherClusterErrText {
 			s.otherClusterErrText = err.Error()
 		}
@@ -364,12 +364,12 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 	}
 	for {
 		text, err := f.cluster.Link().Call(ctx, addr, rpcStartupSync, body)
-		if _, old := errors.AsType[*link.HandlerError](err); old {
+		if _, old := errors.AsType[*transport.HandlerError](err); old {
 			<-ctx.Done() // an older weir lacks this RPC but pushes its sticky sessions on its own, so wait for them until the deadline
 			return false, errSyncUnsupported
 		}
 		var resp startupSyncResponse
-		if authErr, ok := errors.AsType[*link.ClusterMismatchError](err); ok {
+		if authErr, ok := errors.AsType[*transport.ClusterMismatchError](err); ok {
 			return false, fmt.Errorf("the node at %s belongs to a different cluster: %w", addr, authErr)
 		}
 		if err == nil {
@@ -402,7 +402,7 @@ func isDialError(err error) bool {
 }
 
 // handleStartupSync serves rpcStartupSync.
-func (f *Syncer) handleStartupSync(ctx context.Context, from link.RemoteNode, body []byte) ([]byte, error) {
+func (f *Syncer) handleStartupSync(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
 	var q startupSyncRequest
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("decode startup sync request: %w", err)
@@ -426,7 +426,7 @@ func (f *Syncer) isNodeIncarnationAlive(id string, boot uint64) bool {
 }
 
 // handlePushSessions serves rpcPushSessions by storing the sessions.
-func (f *Syncer) handlePushSessions(_ context.Context, from link.RemoteNode, body []byte) ([]byte, error) {
+func (f *Syncer) handlePushSessions(_ context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
 	if f.clientPortsOpen.Load() && !f.cluster.IsMember(from) {
 		return nil, cluster.ErrNotMember
 	}

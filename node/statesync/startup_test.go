@@ -20,7 +20,7 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // stickyLearnUpstream is an upstream with shared learned sessions.
@@ -40,7 +40,7 @@ func (l *testNode) hasSession(id string) bool {
 type fakeSyncNode struct {
 	net.Listener
 	site  *testCluster
-	link  *link.Link
+	link  *transport.Link
 	mu    sync.Mutex
 	conns []net.Conn
 }
@@ -48,7 +48,7 @@ type fakeSyncNode struct {
 // startFakeSyncNode starts a fakeSyncNode with the given node number, which calls answer for each sync request.
 func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(context.Context, *fakeSyncNode) (startupSyncResponse, error)) {
 	t.Helper()
-	secret, err := link.ReadSecret(s.secret)
+	secret, err := transport.ReadSecret(s.secret)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(co
 	if i.Listener, err = net.Listen("tcp", fmt.Sprintf("%s%d:7947", s.net, number)); err != nil {
 		t.Fatal(err)
 	}
-	handlers := map[string]link.Handler{rpcStartupSync: func(ctx context.Context, _ link.RemoteNode, _ []byte) ([]byte, error) {
+	handlers := map[string]transport.Handler{rpcStartupSync: func(ctx context.Context, _ transport.RemoteNode, _ []byte) ([]byte, error) {
 		a, err := answer(ctx, i)
 		if err != nil {
 			return nil, err
@@ -65,7 +65,7 @@ func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(co
 	}}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.link, err = link.Open(link.Options{Listener: i, Identity: link.NewIdentity(), Cluster: "test", Secrets: []*link.Secret{secret}, RPCHandlers: handlers, Log: func(string) {}})
+	i.link, err = transport.Open(transport.Options{Listener: i, Identity: transport.NewIdentity(), Cluster: "test", Secrets: []*transport.Secret{secret}, RPCHandlers: handlers, Log: func(string) {}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,11 +24,11 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/link"
 	"github.com/weir-lb/weir/node/statesync/overlay"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // Syncer connects a balancer to service discovery and to the cluster. It implements lb.ClusterSync and cluster.Observer.
@@ -113,7 +113,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 		wakeup: make(chan struct{}, 1), unconfirmedQueries: map[state.DNSQuery]bool{}, leaderlessTimeout: leaderlessTimeout, handoverTimeout: handoverTimeout,
 	}
 	c.HandleMembersOnly(rpcLookupResult, f.handleLookupResult)
-	c.Handle(rpcFindSession, func(ctx context.Context, from link.RemoteNode, body []byte) ([]byte, error) {
+	c.Handle(rpcFindSession, func(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
 		if !c.IsMember(from) && !c.IsJoining(from.ID) { // also serve a node that is still joining: it already has clients and receives sticky sessions by gossip
 			return nil, cluster.ErrNotMember
 		}

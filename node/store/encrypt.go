@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const (
@@ -39,7 +39,7 @@ func (s *Store) encryptionKeys(st *state.State) [][]byte {
 	}
 	keys := [][]byte{s.configuredSecret.DocumentEncryptionKey()}
 	for _, k := range st.KeyRing(state.ClusterSecretRing) {
-		secret, err := link.SecretFromBytes(k.Secret)
+		secret, err := transport.SecretFromBytes(k.Secret)
 		switch {
 		case err != nil: // cannot happen: the ring only accepts keys of the right size
 		case k.State == state.KeyActive:

@@ -17,7 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/node/link"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // MaxWriteSize is the maximum total size of the data in one call of Write, in bytes.
@@ -44,7 +44,7 @@ type Log interface {
 // Store gives access to the replicated documents. It is safe for concurrent use.
 type Store struct {
 	log              Log
-	configuredSecret *link.Secret // nil on a standalone node, which encrypts nothing
+	configuredSecret *transport.Secret // nil on a standalone node, which encrypts nothing
 	logError         func(error)
 
 	mu           sync.Mutex
@@ -54,7 +54,7 @@ type Store struct {
 }
 
 // New returns a Store on log. The caller passes each applied state to OnState. logError receives errors of background work.
-func New(log Log, configuredSecret *link.Secret, logError func(error)) *Store {
+func New(log Log, configuredSecret *transport.Secret, logError func(error)) *Store {
 	return &Store{log: log, configuredSecret: configuredSecret, logError: logError, lastState: &state.State{}, changed: make(chan struct{})}
 }
 

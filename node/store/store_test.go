@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/node/link"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 const privateKey = "the private key"
@@ -52,9 +52,9 @@ func apply(t *testing.T, l *storetest.Log, c state.Change) state.ResultCode {
 	return result.Code
 }
 
-func rotate(t *testing.T, l *storetest.Log, id uint16) *link.Secret {
+func rotate(t *testing.T, l *storetest.Log, id uint16) *transport.Secret {
 	t.Helper()
-	secret := link.NewSecret()
+	secret := transport.NewSecret()
 	apply(t, l, &state.CreateKey{Ring: state.ClusterSecretRing, ID: id, Secret: secret.Bytes()})
 	apply(t, l, &state.ActivateKey{Ring: state.ClusterSecretRing, ID: id})
 	return secret
@@ -94,7 +94,7 @@ func TestListSpansTableChunks(t *testing.T) {
 
 func TestWriteSizeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := storetest.NewLog(t).NewNode(link.NewSecret())
+		s := storetest.NewLog(t).NewNode(transport.NewSecret())
 		write(t, s, store.Write{Key: "a", Data: make([]byte, store.MaxWriteSize), Encrypt: true})
 		if _, err := s.Write(t.Context(), store.Write{Key: "a", Data: make([]byte, store.MaxWriteSize+1)}); err == nil {
 			t.Error("a write above the limit succeeded")
@@ -133,14 +133,14 @@ func TestSnapshotAndDeltaCarryDocuments(t *testing.T) {
 
 func TestRotationReencrypts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, configured := storetest.NewLog(t), link.NewSecret()
+		l, configured := storetest.NewLog(t), transport.NewSecret()
 		s := l.NewNode(configured)
 		revision := writePrivateKey(t, s)
 		before := l.State().Document("cert/a").Data
 		if bytes.Contains(before, []byte(privateKey)) {
 			t.Error("the document is stored unencrypted")
 		}
-		if _, _, err := l.NewNode(link.NewSecret()).Get("cert/a"); err == nil {
+		if _, _, err := l.NewNode(transport.NewSecret()).Get("cert/a"); err == nil {
 			t.Error("another secret decrypts the document")
 		}
 		newNode := l.NewNode(rotate(t, l, 1)) // knows only the new secret
@@ -154,7 +154,7 @@ func TestRotationReencrypts(t *testing.T) {
 
 func TestOldSecretOutlivesInterruptedReencryption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, configured := storetest.NewLog(t), link.NewSecret()
+		l, configured := storetest.NewLog(t), transport.NewSecret()
 		s, _ := l.NewNode(configured), l.NewNode(configured)
 		rotate(t, l, 1)
 		writePrivateKey(t, s)
@@ -179,7 +179,7 @@ func TestStandaloneNodeEncryptsWhenItGetsASecret(t *testing.T) {
 		l := storetest.NewLog(t)
 		writePrivateKey(t, l.NewNode(nil))
 		l.Leader.Store(1)
-		s := l.NewNode(link.NewSecret())
+		s := l.NewNode(transport.NewSecret())
 		synctest.Wait()
 		if !l.State().Document("cert/a").Encrypted {
 			t.Error("the document is still unencrypted")
@@ -219,7 +219,7 @@ func restore(t *testing.T, s *store.Store, a *store.Archive) {
 
 func TestRestoreAfterRotations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, configured := storetest.NewLog(t), link.NewSecret()
+		l, configured := storetest.NewLog(t), transport.NewSecret()
 		s := l.NewNode(configured)
 		writePrivateKey(t, s)
 		old := export(t, l, s)
@@ -231,7 +231,7 @@ func TestRestoreAfterRotations(t *testing.T) {
 		restore(t, l.NewNode(current), old)
 		restore(t, storetest.NewLog(t).NewNode(configured), recent)
 		restore(t, storetest.NewLog(t).NewNode(current), recent)
-		for _, secret := range []*link.Secret{link.NewSecret(), nil} {
+		for _, secret := range []*transport.Secret{transport.NewSecret(), nil} {
 			if _, err := storetest.NewLog(t).NewNode(secret).PlanImport(recent); err == nil {
 				t.Error("a node without the secret can restore the archive")
 			}

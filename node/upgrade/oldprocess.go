@@ -8,9 +8,9 @@ import (
 	"os"
 	"sync"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/errorlog"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/replica"
 )

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/control"
 )
 

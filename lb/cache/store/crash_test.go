@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // writerDirEnv is the environment variable that makes the test binary write to a cache directory until it is killed.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/errorlog"
+	"github.com/weir-lb/weir/internal/errorlog"
 )
 
 // diskOp is a kind of disk operation that can fail. While one keeps failing, requests bypass the cache and the error is

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // Options are the settings of a zone, from one proxy_cache_path directive.

@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/golden"
-	"github.com/weir-lb/weir/lb/errorlog"
 )
 
 // TestScripts runs testdata/*.txt in fake time. Each line is a command, a comment (#), or the expected output of the

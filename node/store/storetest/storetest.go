@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/node/link"
 	"github.com/weir-lb/weir/node/store"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // Log is a replicated log in memory. Each write is applied on all its nodes at once.
@@ -37,7 +37,7 @@ func NewLog(t testing.TB) *Log {
 func New(t testing.TB) *store.Store { return NewLog(t).NewNode(nil) }
 
 // NewNode adds a node with the given configured secret, which may be nil, and returns its store.
-func (l *Log) NewNode(secret *link.Secret) *store.Store {
+func (l *Log) NewNode(secret *transport.Secret) *store.Store {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := store.New(node{l, int32(len(l.stores))}, secret, func(error) {})

@@ -1,0 +1,262 @@
+package httpserver
+
+import (
+	"io"
+	"net/netip"
+	"strings"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/lb/access"
+	"github.com/weir-lb/weir/lb/limit"
+	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/route"
+	"github.com/weir-lb/weir/lb/site"
+	"github.com/weir-lb/weir/lb/static"
+	"github.com/weir-lb/weir/lb/tlsconfig"
+	"github.com/weir-lb/weir/lb/variable"
+)
+
+// DryRunRequest is a synthetic request that `weir explain` traces through the configuration.
+type DryRunRequest struct {
+	Address    *site.Address
+	ListenName string         // name of the listen address
+	LocalAddr  netip.AddrPort // IP and port of Address
+	Client     netip.Addr
+	TLS        bool
+	SNIName    string // SNI name
+	RawHeader  []byte
+
+	SkipsAccess bool // see request.Explanation
+}
+
+// Explain traces a request through generation g, step by step, up to the peer that it would be sent to.
+func (f *Front) Explain(g *site.Generation, m *DryRunRequest) *request.Explanation {
+	x, ok := f.beginDryRun(g, m)
+	if ok {
+		x.handle()
+	}
+	return x.r.Explanation
+}
+
+// DryRunLocations returns the locations of the virtual server that a request would reach, and the one that its path
+// selects. Both are nil if the request is rejected before that.
+func (f *Front) DryRunLocations(g *site.Generation, m *DryRunRequest) (all []*site.Location, selected *site.Location) {
+	x, ok := f.beginDryRun(g, m)
+	if !ok || x.selectServer() != request.Next {
+		return nil, nil
+	}
+	match, _ := x.findLocation()
+	return x.srv.Locations.All(), match.Value
+}
+
+// ExplainContent is like Explain, but assumes that the request reaches loc and is served by content, which is loc or
+// one of its if blocks. Rewrite directives run only to set variables and the path, and access is not checked.
+func (f *Front) ExplainContent(g *site.Generation, m *DryRunRequest, loc, content *site.Location) *request.Explanation {
+	x, ok := f.beginDryRun(g, m)
+	if ok && x.selectServer() == request.Next {
+		x.srv.Script.Run(&x.r, x)
+		x.enterLocation(loc)
+		loc.RewriteScript.Run(&x.r, x)
+		x.enterLocation(content)
+		content.Handlers[len(content.Handlers)-1].Serve(&x.r)
+	}
+	return x.r.Explanation
+}
+
+// beginDryRun parses a request into a new exchange. ok is false if the request is malformed.
+func (f *Front) beginDryRun(g *site.Generation, m *DryRunRequest) (x *dryRunExchange, ok bool) {
+	x = &dryRunExchange{}
+	c := &x.conn
+	c.front, c.listenAddress = f, m.Address
+	c.plainHTTPOnTLSPort = m.Address.TLS && !m.TLS
+	c.Remote, c.Local = netip.AddrPortFrom(m.Client, 50000), m.LocalAddr
+	c.RemoteText = m.Client.AppendTo(nil)
+	if m.TLS {
+		c.sniServer, _, _ = m.Address.ServerForSNI([]byte(ascii.ToLower(m.SNIName)))
+		c.ConnInfo.TLS = &tlsconfig.ConnInfo{}
+	}
+	x.begin(c, &c.ConnInfo, g)
+	r := &x.r
+	r.Explanation = &request.Explanation{SkipsAccess: m.SkipsAccess}
+	r.Out = x
+	r.Explainf("address: %s", m.ListenName)
+	if _, bad := m.Address.ParseRequest(r, m.RawHeader); bad != nil {
+		x.rejectMalformed(bad)
+		return x, false
+	}
+	r.Body.Source = x
+	return x, true
+}
+
+// dryRunExchange is the exchange of a DryRunRequest.
+type dryRunExchange struct {
+	exchange
+	request.DiscardWriter // discards all output except the header
+	conn                  conn
+}
+
+// explainServer reports which virtual server was selected and why.
+func (x *exchange) explainServer() {
+	name := string(x.srv.Name)
+	if name == "" {
+		name = "(unnamed)"
+	}
+	x.r.Explainf("server: %s, %s, in %s", name, x.serverMatchReason(), x.srv.Conf.Pos)
+}
+
+// serverMatchReason describes which server name matched.
+func (x *exchange) serverMatchReason() string {
+	host := string(x.r.Host)
+	if host == "" {
+		return "default server, because the request has no host"
+	}
+	for _, n := range x.srv.Conf.Names {
+		if matchesName(&n, host) {
+			return "server_name " + n.Name + " matches " + host
+		}
+	}
+	for _, n := range x.srv.Conf.Names {
+		if n.Kind == config.NameRegex && matchesRegex(&n, host) {
+			return "server_name ~" + n.Name + " matches " + host
+		}
+	}
+	return "default server, because no server_name matches " + host
+}
+
+// matchesName reports whether an exact or wildcard server name matches host.
+func matchesName(n *config.ServerName, host string) bool {
+	switch n.Kind {
+	case config.NameExact:
+		return n.Name == host
+	case config.NameLeadingWildcard:
+		return strings.HasSuffix(host, n.Name[1:])
+	case config.NameDotWildcard:
+		return host == n.Name[1:] || strings.HasSuffix(host, n.Name)
+	case config.NameTrailingWildcard:
+		return strings.HasPrefix(host, n.Name[:len(n.Name)-1])
+	}
+	return false
+}
+
+func matchesRegex(n *config.ServerName, host string) bool {
+	x, err := variable.CompileRegex(nil, config.Regex{Pattern: n.Name, NoCase: n.Name != ascii.ToLower(n.Name), Pos: n.Pos})
+	if err != nil {
+		return false
+	}
+	found, err := x.Find([]byte(host))
+	return err == nil && found != nil
+}
+
+// explainLocation reports which location was selected and why.
+func (x *exchange) explainLocation() {
+	conf := x.loc.Conf
+	how := ""
+	switch conf.Kind {
+	case config.MatchPrefix:
+		how = conf.Pattern + ", longest prefix match for " + string(x.r.Path)
+		if conf.Pattern == "" {
+			x.r.Explainf("location: none matches %s; the server block's settings apply", x.r.Path)
+			return
+		}
+	case config.MatchExact:
+		how = "= " + conf.Pattern + ", exact match"
+	case config.MatchPrefixSkipRegex:
+		how = "^~ " + conf.Pattern + ", longest prefix match for " + string(x.r.Path)
+	case config.MatchRegex:
+		how = "~ " + conf.Pattern + ", first regular expression that matches " + string(x.r.Path)
+	case config.MatchRegexNoCase:
+		how = "~* " + conf.Pattern + ", first regular expression that matches " + string(x.r.Path)
+	case config.MatchNamed:
+		how = conf.Pattern + ", named location"
+	case config.MatchIfBlock:
+		how = "if block whose condition is true"
+	case config.MatchLimitExcept:
+		how = "limit_except block for method " + string(x.r.MethodName())
+	}
+	x.r.Explainf("location: %s, in %s", how, conf.Pos)
+}
+
+// explainContentHandler adds handler h to the `weir explain` output. If last is set, h is the location's content
+// handler; otherwise it runs before that.
+func (x *exchange) explainContentHandler(h request.Handler, last bool) {
+	conf := x.loc.Conf
+	switch {
+	case !last:
+		x.explainPreContentHandler(h)
+	case conf.API != config.APIOff:
+		x.r.Explainf("content: api")
+	case conf.Dashboard:
+		x.r.Explainf("content: dashboard")
+	case conf.Metrics:
+		x.r.Explainf("content: metrics")
+	case conf.Live:
+		x.r.Explainf("content: live")
+	case conf.Ready:
+		x.r.Explainf("content: ready")
+	case conf.StubStatus:
+		x.r.Explainf("content: stub_status")
+	case conf.CachePurge != nil:
+		x.r.Explainf("content: %s", conf.CachePurge.Kind.DirectiveName("cache_purge"))
+	case conf.Proxy != nil:
+		x.r.Explainf("content: %s %s in %s", conf.Proxy.Kind.DirectiveName("pass"), conf.Proxy.URL.Value, conf.Proxy.Pos)
+	default:
+		x.r.Explainf("content: static files from %s", x.loc.Root.Value(&x.r))
+	}
+}
+
+// explainPreContentHandler adds a handler that runs before the content phase to the `weir explain` output.
+func (x *exchange) explainPreContentHandler(h request.Handler) {
+	switch h.(type) {
+	case *access.RealIP:
+		x.r.Explainf("realip: connection address is %s", x.r.ClientAddrText)
+	case *limit.RateLimiter:
+		x.r.Explainf("limit_req: %d rate limits apply", len(x.loc.Conf.LimitReq))
+	case *limit.ConnLimiter:
+		x.r.Explainf("limit_conn: %d connection limits apply", len(x.loc.Conf.LimitConn))
+	case *access.SatisfyHandler:
+		if rules := len(x.loc.Conf.AccessRules); rules > 0 {
+			x.r.Explainf("access: %d allow/deny rules checked for client %s", rules, x.r.ClientAddrText)
+		}
+	case *static.TryFiles:
+		x.r.Explainf("try_files: in %s", x.loc.Conf.TryFiles.Pos)
+	}
+}
+
+// explainScriptResult adds the response produced by rewrite-module directives, such as return, to the `weir explain`
+// output.
+func (x *exchange) explainScriptResult(o *route.ScriptResult) {
+	switch {
+	case o.Location != nil:
+		x.r.Explainf("return: status %d, redirect to %s", o.Status, o.Location)
+	case len(o.Body) > 0:
+		x.r.Explainf("return: status %d with a body", o.Status)
+	default:
+		x.r.Explainf("return: status %d", o.Status)
+	}
+}
+
+// WriteHeader implements request.ResponseWriter. It describes the response instead of sending it.
+func (x *dryRunExchange) WriteHeader() error {
+	x.finalizeHeader()
+	if x.mustAbortOnVariableError() {
+		return request.ErrEvaluation
+	}
+	p := &x.r.Response
+	p.HeadersSent = true
+	if len(p.Location) > 0 {
+		x.r.Explainf("response: %d, Location: %s", p.Status, p.Location)
+		return nil
+	}
+	x.r.Explainf("response: %d", p.Status)
+	return nil
+}
+
+// Next implements request.BodySource. The body is always empty, regardless of the headers.
+func (x *dryRunExchange) Next() ([]byte, error) { return nil, io.EOF }
+
+// ReadIfComplete implements request.BodySource.
+func (x *dryRunExchange) ReadIfComplete() ([]byte, bool) { return nil, true }
+
+// Cancel implements request.BodySource.
+func (x *dryRunExchange) Cancel() {}

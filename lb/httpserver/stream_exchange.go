@@ -1,0 +1,341 @@
+package httpserver
+
+import (
+	"errors"
+	"io"
+	"os"
+	"runtime/debug"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/client"
+	"github.com/weir-lb/weir/lb/http1"
+	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/multiplex"
+	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/site"
+	"github.com/weir-lb/weir/lb/wire"
+)
+
+// clientStream is the transport of one HTTP/2 or HTTP/3 request. The methods are documented on http2.ServerStream.
+type clientStream interface {
+	Read() ([]byte, error)
+	ReadWithTimeout(timeout time.Duration) ([]byte, error)
+	ReadBufferedBody() ([]byte, bool)
+	CancelRead()
+
+	WriteInterim(status int, h *request.Header) error
+	WriteHeader(o *multiplex.ResponseHeaderOptions) error
+	Write(p []byte, end bool) error
+	WriteOrBuffer(p []byte, end bool) (slow bool, err error)
+	Flush() error
+	TryFlush() (pending bool, err error)
+	Finish(end bool) error
+	WriteTrailers(h *request.Header) error
+
+	WatchClose(onClose func())
+	UnwatchClose()
+	Sleep(d time.Duration) error
+	ReleaseConnLimits()
+	BytesSent() int64
+	Err() error
+
+	// configure applies the location's HTTP/2- or HTTP/3-specific settings to the stream before the response header is
+	// written.
+	configure(conf *config.Location, r *request.Request)
+}
+
+// streamExchange is the state of an active HTTP/2 or HTTP/3 request.
+type streamExchange struct {
+	exchange
+	stream clientStream
+	state  *multiplex.Stream // the part of x.stream that is common to HTTP/2 and HTTP/3
+
+	headerOptions multiplex.ResponseHeaderOptions // kept here because a local variable would escape to the heap
+	hasTrailers   bool                            // add_trailer applies to the response
+}
+
+// newStreamExchange returns an exchange that is permanently tied to stream.
+func newStreamExchange(stream clientStream, state *multiplex.Stream) *streamExchange {
+	x := &streamExchange{stream: stream, state: state}
+	state.Request, state.UserData = &x.r, x
+	return x
+}
+
+func (x *streamExchange) begin(c *conn, info *client.ConnInfo, g *site.Generation) {
+	x.exchange.begin(c, info, g)
+	x.r.Out = x
+	x.r.Body.Source = x
+	x.hasTrailers = false
+}
+
+// serve runs one request through the phases and logs it.
+func (x *streamExchange) serve() {
+	defer x.recoverPanic()
+	x.c.requestCounters().total.Add(1)
+	x.markActive()
+	if bad := x.validateRequest(); bad != nil {
+		x.rejectMalformed(bad)
+	} else {
+		x.handle()
+	}
+	if x.r.LimitConnStatus != zone.NotChecked {
+		x.stream.ReleaseConnLimits()
+	}
+	x.markInactive()
+	x.finish()
+}
+
+// validateRequest validates the headers as a whole, using the HTTP/1 rules.
+func (x *streamExchange) validateRequest() *request.Error {
+	switch {
+	case x.state.MalformedReason != "":
+		return clientError(400, x.state.MalformedReason)
+	case x.state.HeadersTooLarge:
+		return clientError(494, "client sent too large request while reading client request headers")
+	}
+	if r := &x.r; r.MethodID == request.MethodOptions && string(r.Header.Bytes(r.Target)) == "*" {
+		return clientError(400, "client sent invalid :path header: \"*\"") // "OPTIONS *" is unsupported, as in HTTP/1
+	}
+	return http1.CheckRequest(&x.r)
+}
+
+// finish logs the request and releases its generation.
+func (x *streamExchange) finish() {
+	r := &x.r
+	switch {
+	case x.isTunnel:
+		_ = x.stream.Finish(true) // fails only if the client is gone
+	case errors.Is(x.stream.Err(), multiplex.ErrClientTimeout):
+		r.LogError(errorlog.Info, msgSendTimeout)
+	case x.clientGoneWhileThrottled:
+		r.LogError(errorlog.Info, errClientGone.Error())
+	}
+	if r.Response.CancelledByUpstream {
+		x.state.Canceled = true
+	}
+	r.Response.BytesSent = x.stream.BytesSent()
+	if x.loc != nil && x.loc.Conf.PostAction != "" {
+		_ = x.stream.Flush() // send the response before post_action and logging run; fails only if the client is gone
+	}
+	x.runPostAction()
+	x.logRequest()
+	r.Body.Release()
+	x.release()
+}
+
+// recoverPanic logs a panic and ends only this request.
+func (x *streamExchange) recoverPanic() {
+	if panicValue := recover(); panicValue != nil {
+		x.c.front.log.Logf(errorlog.Alert, x.c.Number, "panic serving request: %v\n%s", panicValue, debug.Stack())
+		x.markInactive()
+		x.release()
+	}
+}
+
+// Next implements request.BodySource.
+func (x *streamExchange) Next() ([]byte, error) {
+	if x.r.Body.ExpectContinue {
+		x.r.Body.ExpectContinue = false
+		if err := x.WriteInterim(100, nil); err != nil {
+			return nil, clientError(499, "client closed connection")
+		}
+	}
+	x.state.BodyTimeout = x.loc.Conf.ClientBodyTimeout
+	p, err := x.stream.Read()
+	switch {
+	case err == nil:
+		return p, x.checkBodySize(len(p))
+	case err == io.EOF:
+		return nil, err
+	case err == multiplex.ErrClientTimeout:
+		x.requestTruncated = true
+		return nil, clientError(408, "client timed out (110: Connection timed out)")
+	case err == multiplex.ErrCancelled: // canceled by weir; the client still expects a response
+		return nil, clientError(400, "reading of the request body was canceled")
+	}
+	if bad, ok := errors.AsType[multiplex.ProtocolError](err); ok {
+		return nil, clientError(400, bad.Violation())
+	}
+	x.requestTruncated = true
+	return nil, clientError(400, "client prematurely closed stream")
+}
+
+// ReadIfComplete implements request.BodySource.
+func (x *streamExchange) ReadIfComplete() ([]byte, bool) {
+	if x.r.Body.Framing != request.FramingLength {
+		return nil, false
+	}
+	return x.stream.ReadBufferedBody()
+}
+
+// Cancel implements request.BodySource.
+func (x *streamExchange) Cancel() { x.stream.CancelRead() }
+
+func (x *streamExchange) WriteHeader() error {
+	x.finalizeHeader()
+	r := &x.r
+	p := &r.Response
+	if x.state.ExtendedConnect && p.Status >= 200 && p.Status < 300 {
+		// Send a 502: an extended CONNECT client would take a 2xx for a successful protocol switch.
+		p.Status, p.ReasonPhrase = 502, nil
+	}
+	x.configureStream()
+	x.hasTrailers = !p.NoBody && x.loc.Trailers.AppliesTo(p.Status)
+	o := &x.headerOptions
+	*o = multiplex.ResponseHeaderOptions{
+		Server: x.serverToken(), Date: x.dateHeader(),
+		EndStream: p.NoBody || p.Length == 0 && !x.hasTrailers,
+	}
+	if !p.LastModified.IsZero() {
+		o.LastModified = r.Arena().CommitScratch(http1.AppendDate(r.Arena().Scratch(), p.LastModified))
+	}
+	out := x.loc.Filters.WrapBodyWriter(r, x)
+	if x.mustAbortOnVariableError() {
+		return request.ErrEvaluation
+	}
+	r.Out = out
+	p.HeadersSent = true
+	return x.stream.WriteHeader(o)
+}
+
+// configureStream applies send_timeout and the location's HTTP/2- or HTTP/3-specific settings to the stream.
+func (x *streamExchange) configureStream() {
+	x.state.SendTimeout = x.loc.Conf.SendTimeout
+	x.stream.configure(x.loc.Conf, &x.r)
+}
+
+// bodyComplete reports whether the declared length has been written and no trailers follow.
+func (x *streamExchange) bodyComplete() bool {
+	p := &x.r.Response
+	return p.Length >= 0 && p.BodyBytesSent >= p.Length && !x.hasTrailers
+}
+
+func (x *streamExchange) Write(p []byte) error {
+	if x.r.Response.NoBody || len(p) == 0 {
+		return nil
+	}
+	x.r.Response.BodyBytesSent += int64(len(p))
+	return x.stream.Write(p, x.bodyComplete())
+}
+
+func (x *streamExchange) Pause(d time.Duration) error {
+	if err := x.Flush(); err != nil {
+		return err
+	}
+	if err := x.stream.Sleep(d); err != nil {
+		x.clientGoneWhileThrottled = true
+		return errClientGone
+	}
+	return nil
+}
+
+func (x *streamExchange) TryWrite(p []byte) (behind bool, err error) {
+	if x.r.Response.NoBody || len(p) == 0 {
+		return false, nil
+	}
+	x.r.Response.BodyBytesSent += int64(len(p))
+	return x.stream.WriteOrBuffer(p, x.bodyComplete())
+}
+
+func (x *streamExchange) TryFlush() (rest bool, err error) { return x.stream.TryFlush() }
+
+// Splice implements request.ResponseWriter. It moves nothing, because the body must be framed.
+func (x *streamExchange) Splice(*wire.Socket, int64, time.Duration) (res wire.SpliceResult) {
+	return res
+}
+
+func (x *streamExchange) Flush() error { return x.stream.Flush() }
+
+func (x *streamExchange) End(trailers *request.Header) error {
+	r := &x.r
+	if r.Response.NoBody {
+		r.Response.Completed = true
+		return x.stream.Err()
+	}
+	if x.hasTrailers || trailers != nil {
+		trailers = x.loc.Trailers.Append(r, trailers)
+		r.Response.Trailers = trailers
+	}
+	err := x.stream.Finish(trailers == nil)
+	if err == nil && trailers != nil {
+		err = x.stream.WriteTrailers(trailers)
+	}
+	r.Response.Completed = err == nil
+	return err
+}
+
+func (x *streamExchange) WriteInterim(status int, h *request.Header) error {
+	return x.stream.WriteInterim(status, h)
+}
+
+func (x *streamExchange) SendFile(f *os.File, offset, n int64) error {
+	if x.r.Response.NoBody || n == 0 {
+		return nil
+	}
+	buf := x.c.front.outputBufferPool.Get().(*[]byte) // borrow an HTTP/1 output buffer, which holds one full-size frame
+	defer x.c.front.outputBufferPool.Put(buf)
+	return request.CopyFile(x, f, offset, n, (*buf)[:outputBufferSize])
+}
+
+func (x *streamExchange) Watch(onClose func()) { x.stream.WatchClose(onClose) }
+
+func (x *streamExchange) Unwatch() { x.stream.UnwatchClose() }
+
+// Tunnel implements request.ResponseWriter. When an HTTP/1 upstream switches protocols, an extended CONNECT (RFC 8441, RFC 9220) client gets
+// a 200.
+func (x *streamExchange) Tunnel() (request.Tunnel, bool) {
+	if !x.state.ExtendedConnect {
+		return nil, false
+	}
+	p := &x.r.Response
+	p.Status, p.NoBody, p.Length = 200, false, -1
+	x.loc.Filters.FilterHeader(&x.r)
+	if p.Header != nil {
+		p.Header.SkipForwardingByName([]byte("Sec-WebSocket-Accept"))
+	}
+	x.configureStream()
+	p.HeadersSent = true
+	if err := x.stream.WriteHeader(&multiplex.ResponseHeaderOptions{Server: x.serverToken(), Date: x.dateHeader()}); err != nil {
+		return nil, false
+	}
+	if err := x.stream.Flush(); err != nil {
+		return nil, false
+	}
+	x.gen.ConvertToTunnelRef()
+	x.isTunnel = true
+	return &streamTunnel{x.stream}, true
+}
+
+// streamTunnel is a stream that carries another protocol.
+type streamTunnel struct{ s clientStream }
+
+// ReadLoop implements request.Tunnel.
+func (t *streamTunnel) ReadLoop(handle func(p []byte) error, deadline func() (until int64)) error {
+	for {
+		p, err := t.s.ReadWithTimeout(time.Duration(deadline() - wire.Now()))
+		switch {
+		case err == nil:
+			err = handle(p)
+		case err == io.EOF:
+			return nil
+		case err == multiplex.ErrClientTimeout && deadline() > wire.Now():
+			continue
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// Write implements request.Tunnel.
+func (t *streamTunnel) Write(p []byte) (int, error) {
+	if err := t.s.Write(p, false); err != nil {
+		return 0, err
+	}
+	return len(p), t.s.Flush()
+}
+
+// Interrupt implements request.Tunnel.
+func (t *streamTunnel) Interrupt() { t.s.CancelRead() }

@@ -1,0 +1,171 @@
+package tlsconfig
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+)
+
+// KeyPair names the files of a certificate chain and its private key, which may be the same file. Either field may
+// instead hold inline PEM after the prefix "data:".
+type KeyPair struct {
+	Certificate string
+	Key         string
+}
+
+// Resolve returns p with prefix prepended to relative file names.
+func (p KeyPair) Resolve(prefix string) KeyPair {
+	for _, name := range []*string{&p.Certificate, &p.Key} {
+		if !strings.HasPrefix(*name, "data:") && !strings.HasPrefix(*name, config.ManagedCertPrefix) && !filepath.IsAbs(*name) {
+			*name = prefix + *name
+		}
+	}
+	return p
+}
+
+// loadKeyPair reads a certificate chain, leaf first, and its key in PKCS#1, PKCS#8 or SEC1 form. If the key is encrypted, the
+// passwords are tried in order. Errors use nginx's wording and identify the file.
+func (f *FileLoader) loadKeyPair(p KeyPair, passwords [][]byte) (*tls.Certificate, error) {
+	c, err := f.loadChain(p.Certificate)
+	if err != nil {
+		return nil, &FileError{p.Certificate, err}
+	}
+	key, err := f.loadKey(p.Key, passwords)
+	if err != nil {
+		return nil, &FileError{p.Key, err}
+	}
+	if err := checkKeyMatches(c.Leaf, key); err != nil {
+		return nil, &FileError{p.Key, opensslError(fmt.Sprintf("SSL_CTX_use_PrivateKey(%q)", displayName(p.Key)), err.Error()+chainOrderHint(key, c.Certificate))}
+	}
+	c.PrivateKey = throttleIfRSA(key, f.RSALimiter)
+	f.warnIfOutsideValidity(fmt.Sprintf("certificate %q", displayName(p.Certificate)), c.Leaf)
+	for i, der := range c.Certificate[1:] {
+		if next, err := x509.ParseCertificate(der); err == nil { // an intermediate that crypto/x509 cannot parse is still sent to clients
+			f.warnIfOutsideValidity(fmt.Sprintf("certificate %d of %q", i+2, displayName(p.Certificate)), next)
+		}
+	}
+	return c, nil
+}
+
+// chainOrderHint returns a hint for the error message if key belongs to a certificate other than the first in the
+// chain.
+func chainOrderHint(key crypto.Signer, chain [][]byte) string {
+	for i, der := range chain {
+		if c, err := x509.ParseCertificate(der); err == nil && checkKeyMatches(c, key) == nil {
+			return fmt.Sprintf(": the key matches certificate %d of the chain; move that certificate to the top of the file", i+1)
+		}
+	}
+	return ""
+}
+
+// warnIfOutsideValidity warns if c has expired or is not yet valid.
+func (f *FileLoader) warnIfOutsideValidity(what string, c *x509.Certificate) {
+	if err := CheckValidity(what, c, time.Now()); err != nil {
+		f.warn("%v", err)
+	}
+}
+
+// loadChain reads a certificate chain. Only the leaf must be parsable by crypto/x509.
+func (f *FileLoader) loadChain(name string) (*tls.Certificate, error) {
+	fail := func(call, reason string) (*tls.Certificate, error) {
+		return nil, fmt.Errorf("cannot load certificate %q: %w", displayName(name), opensslError(call, reason))
+	}
+	text, err := f.readPEM(name)
+	if err != nil {
+		return fail("BIO_new_file()", readErrorReason(err))
+	}
+	list, err := decodePEMBlocks(text)
+	if err != nil {
+		return fail("PEM_read_bio_X509()", err.Error())
+	}
+	c := &tls.Certificate{Certificate: certificateDERs(list)}
+	if len(c.Certificate) == 0 {
+		return fail("PEM_read_bio_X509_AUX()", reasonNoStartLine+":Expecting: TRUSTED CERTIFICATE"+wrongContentHint("certificate", text, list))
+	}
+	if c.Leaf, err = x509.ParseCertificate(c.Certificate[0]); err != nil {
+		return fail("PEM_read_bio_X509()", fmt.Sprintf("cannot parse the first certificate in the file: %v", certificateParseError(c.Certificate[0], err)))
+	}
+	for i, der := range c.Certificate {
+		if _, ok := parseDERSequence(der); !ok {
+			return fail("PEM_read_bio_X509()", fmt.Sprintf("certificate %d is malformed", i+1))
+		}
+	}
+	return c, nil
+}
+
+func (f *FileLoader) loadKey(name string, passwords [][]byte) (crypto.Signer, error) {
+	text, err := f.readPEM(name)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load certificate key %q: %w", displayName(name), opensslError("BIO_new_file()", readErrorReason(err)))
+	}
+	key, err := parseKey(text, passwords)
+	if err != nil {
+		return nil, fmt.Errorf("cannot load certificate key %q: %w", displayName(name), opensslError("PEM_read_bio_PrivateKey()", err.Error()))
+	}
+	return key, nil
+}
+
+// displayName returns a file name for messages, hiding inline certificates and keys.
+func displayName(name string) string {
+	if strings.HasPrefix(name, "data:") {
+		return "data:"
+	}
+	return config.RedactPrivateKeys(name) // a variable may hold a key without the prefix
+}
+
+func certificateDERs(list []*pem.Block) [][]byte {
+	var found [][]byte
+	for _, block := range list {
+		switch block.Type {
+		case "CERTIFICATE", "X509 CERTIFICATE":
+			found = append(found, block.Bytes)
+		case "TRUSTED CERTIFICATE": // OpenSSL appends its trust settings to the certificate
+			found = append(found, firstDERElement(block.Bytes))
+		}
+	}
+	return found
+}
+
+func checkKeyMatches(leaf *x509.Certificate, key crypto.Signer) error {
+	if reflect.TypeOf(leaf.PublicKey) != reflect.TypeOf(key.Public()) {
+		return errors.New(reasonKeyTypeMismatch)
+	}
+	public, ok := leaf.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
+	if !ok || !public.Equal(key.Public()) {
+		return errors.New(reasonKeyMismatch)
+	}
+	return nil
+}
+
+// loadPasswords returns the lines of an ssl_password_file, which may be a named pipe. It skips empty lines, since an
+// empty password encrypts nothing.
+func (f *FileLoader) loadPasswords(file string) ([][]byte, error) {
+	text, err := f.Read(file)
+	if err != nil {
+		return nil, openError(file, err)
+	}
+	if text, err = config.NormalizeFileText(text); err != nil {
+		return nil, fmt.Errorf("%q: %w", file, err)
+	}
+	var list [][]byte
+	for line := range bytes.Lines(text) {
+		line = bytes.TrimRight(line, "\r\n")
+		if len(line) > 4096 {
+			return nil, fmt.Errorf("too long line in %q", file)
+		}
+		if len(line) > 0 {
+			list = append(list, line)
+		}
+	}
+	return list, nil
+}

@@ -1,0 +1,151 @@
+package tlsconfig
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/lb/yield"
+)
+
+// ManagedStore holds the certificates that are installed at runtime instead of being read from files. Servers select them
+// with "managed:ID". It outlives generations and is safe for concurrent use.
+type ManagedStore struct {
+	rsaLimiter            *yield.CPUSlots
+	acmeChallengeCertFunc atomic.Pointer[func(serverName string) *tls.Certificate]
+
+	mu    sync.RWMutex
+	slots map[string]*Slot // by ID
+}
+
+// NewManagedStore returns an empty ManagedStore. rsaLimiter may be nil.
+func NewManagedStore(rsaLimiter *yield.CPUSlots) *ManagedStore {
+	return &ManagedStore{rsaLimiter: rsaLimiter, slots: map[string]*Slot{}}
+}
+
+// slot returns the Slot that holds the managed certificate with this ID, creating an empty one if needed.
+func (m *ManagedStore) slot(id string) *Slot {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.slots[id] == nil {
+		m.slots[id] = &Slot{name: config.ManagedCertPrefix + id}
+	}
+	return m.slots[id]
+}
+
+// Install sets a certificate from PEM text. New handshakes use it at once. On error the previous one stays in use.
+func (m *ManagedStore) Install(id string, chain, key []byte) error {
+	c, err := (&FileLoader{RSALimiter: m.rsaLimiter}).parseKeyPair(chain, key)
+	if err == nil {
+		m.slot(id).set(c)
+	}
+	return err
+}
+
+// Remove removes a certificate. Servers that select it have no certificate until a new one is installed.
+func (m *ManagedStore) Remove(id string) { m.slot(id).set(nil) }
+
+// Certificate returns an installed certificate, or nil. The caller must not modify it.
+func (m *ManagedStore) Certificate(id string) *tls.Certificate {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if s := m.slots[id]; s != nil {
+		return s.current.Load()
+	}
+	return nil
+}
+
+func notYetIssuedError(id string) error {
+	return fmt.Errorf(`certificate %q has not been issued or added yet; see "weir cert list"`, id)
+}
+
+// findCertForSNI returns the managed certificate that covers the client's SNI name and expires last, or nil if none is
+// unexpired. It is served while a server's new certificate is not issued yet, so that the existing names keep working
+// after a name is added.
+func (m *ManagedStore) findCertForSNI(hello *tls.ClientHelloInfo) (best *tls.Certificate) {
+	if hello.ServerName == "" {
+		return nil
+	}
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	latest := time.Now()
+	for _, s := range m.slots {
+		if c := s.current.Load(); c != nil && c.Leaf.NotAfter.After(latest) && c.Leaf.VerifyHostname(hello.ServerName) == nil && hello.SupportsCertificate(c) == nil {
+			best, latest = c, c.Leaf.NotAfter
+		}
+	}
+	return best
+}
+
+// acmeChallengeALPN is the ALPN name of the TLS-ALPN-01 challenge (RFC 8737).
+const acmeChallengeALPN = "acme-tls/1"
+
+// SetACMEChallengeCertFunc sets the function that returns the TLS-ALPN-01 certificate for a lowercase server name, or nil if
+// the name has no open challenge.
+func (m *ManagedStore) SetACMEChallengeCertFunc(source func(serverName string) *tls.Certificate) {
+	m.acmeChallengeCertFunc.Store(&source)
+}
+
+// ACMEChallengeServer returns a Server that presents the challenge certificate if hello is for a pending TLS-ALPN-01
+// challenge, and otherwise nil. That Server does not authenticate clients, so the caller must close the connection
+// after the handshake.
+func (s *Server) ACMEChallengeServer(hello *tls.ClientHelloInfo) *Server {
+	if len(hello.SupportedProtos) != 1 || hello.SupportedProtos[0] != acmeChallengeALPN || s == nil || s.managedCerts == nil {
+		return nil
+	}
+	source := s.managedCerts.acmeChallengeCertFunc.Load()
+	if source == nil || *source == nil {
+		return nil
+	}
+	c := (*source)(ascii.ToLower(hello.ServerName))
+	if c == nil {
+		return nil
+	}
+	return &Server{config: &tls.Config{Certificates: []tls.Certificate{*c}, NextProtos: []string{acmeChallengeALPN}, SessionTicketsDisabled: true}}
+}
+
+// ParseKeyPair parses a certificate chain, leaf first, and its unencrypted key from PEM text, and checks that they match.
+func ParseKeyPair(chain, key []byte) (*tls.Certificate, error) {
+	return new(FileLoader).parseKeyPair(chain, key)
+}
+
+func (f *FileLoader) parseKeyPair(chain, key []byte) (*tls.Certificate, error) {
+	return f.loadKeyPair(KeyPair{"data:" + string(chain), "data:" + string(key)}, nil)
+}
+
+// EncodeKeyPair returns the chain and the key of c as PEM text.
+func EncodeKeyPair(c *tls.Certificate) (chain, key []byte, err error) {
+	if len(c.Certificate) == 0 {
+		return nil, nil, errors.New("the certificate chain is empty")
+	}
+	private := c.PrivateKey
+	if throttled, ok := private.(throttledRSAKey); ok {
+		private = throttled.PrivateKey
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(private)
+	if err != nil {
+		return nil, nil, fmt.Errorf("encode the private key: %w", err)
+	}
+	for _, der := range c.Certificate {
+		chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
+	}
+	return chain, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
+}
+
+// CheckValidity returns an error if c has expired or is not yet valid. The error text starts with what.
+func CheckValidity(what string, c *x509.Certificate, now time.Time) error {
+	switch {
+	case now.After(c.NotAfter):
+		return fmt.Errorf("%s has expired: it was valid until %s", what, formatTime(c.NotAfter))
+	case now.Before(c.NotBefore):
+		return fmt.Errorf("%s is not valid until %s", what, formatTime(c.NotBefore))
+	}
+	return nil
+}

@@ -1,0 +1,239 @@
+package transport
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errno"
+)
+
+// File names in the data directory.
+const (
+	identityFile = "node.json"
+	lockFile     = "node.lock"
+)
+
+// NodeID identifies a node for the lifetime of its data directory: 32 hexadecimal digits. A host that loses the
+// directory becomes a new node, whatever its name.
+type NodeID = string
+
+// Identity holds a node's ID and private key.
+type Identity struct {
+	ID         NodeID
+	PrivateKey ed25519.PrivateKey
+	// BootCount counts the node's starts. RunID is random, and distinguishes two starts with the same BootCount after
+	// the data directory was copied or rolled back.
+	BootCount uint64
+	RunID     uint64
+
+	// Replaced is why a standalone node's previous identity was unusable, or nil.
+	Replaced error
+
+	standalone        bool
+	dataDirLock       *os.File
+	deferredFileWrite func(*Identity, FileOwner) error // writes the identity file; nil if no write is pending
+}
+
+// identityJSON is the format of the node's identity file. Every start rewrites the file and drops unknown fields, so a
+// new field that older binaries must not drop requires raising the file's "version".
+type identityJSON struct {
+	ID   NodeID `json:"id"`
+	Seed []byte `json:"key"` // seed of the node's Ed25519 private key
+	Boot uint64 `json:"boot"`
+}
+
+// NewIdentity returns a new random identity without a data directory.
+func NewIdentity() *Identity {
+	id, seed := make([]byte, 16), make([]byte, ed25519.SeedSize)
+	_, _ = rand.Read(id) // rand.Read never returns an error
+	_, _ = rand.Read(seed)
+	return &Identity{ID: hex.EncodeToString(id), PrivateKey: ed25519.NewKeyFromSeed(seed), BootCount: 1, RunID: newRunID()}
+}
+
+func newRunID() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:])
+	return binary.BigEndian.Uint64(b[:])
+}
+
+// FileOwner is the user and group ID to give a file. An ID of -1 keeps the process's own.
+type FileOwner struct{ UID, GID int }
+
+// OpenIdentity reads the identity in a data directory, or creates one if there is none. It increments the boot counter
+// on disk before it returns, unless the disk cannot be written: see PersistBootCount. The directory is locked until Close,
+// so that two processes cannot run as one node. An unreadable file is an error and never yields a new identity.
+//
+// The files belong to owner, so that user can still use the directory if startup fails later.
+func OpenIdentity(dir string, owner FileOwner) (*Identity, error) {
+	return openIdentity(dir, owner, false, writeIdentityTo(dir))
+}
+
+// OpenStandaloneIdentity is like OpenIdentity for a node without a cluster. No other node knows its identity, so a corrupt
+// one is replaced, and a new one need not be on disk before the node starts.
+func OpenStandaloneIdentity(dir string, owner FileOwner) (*Identity, error) {
+	return openIdentity(dir, owner, true, writeIdentityTo(dir))
+}
+
+func writeIdentityTo(dir string) func(*Identity, FileOwner) error {
+	return func(i *Identity, owner FileOwner) error { return i.write(dir, owner) }
+}
+
+func openIdentity(dir string, owner FileOwner, standalone bool, save func(*Identity, FileOwner) error) (*Identity, error) {
+	lock, err := lockDir(dir, owner)
+	if err != nil {
+		return nil, err
+	}
+	i, err := readIdentity(filepath.Join(dir, identityFile))
+	isNew := err != nil
+	switch {
+	case err == nil:
+		i.BootCount++
+	case errors.Is(err, fs.ErrNotExist):
+		i = NewIdentity()
+	case !errors.Is(err, errCorruptIdentity):
+		return nil, errors.Join(err, lock.Close())
+	case standalone:
+		i = NewIdentity()
+		i.Replaced = err
+	default:
+		const advice = `to rejoin as a new node, move the data directory away, run "weir cluster remove" on another node, and start this one again`
+		return nil, errors.Join(fmt.Errorf("%w; %s", err, advice), lock.Close())
+	}
+	err = save(i, owner)
+	if durable.IsDiskError(err) && (standalone || !isNew) {
+		i.deferredFileWrite = save
+	} else if err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	i.standalone = standalone
+	i.dataDirLock = lock
+	return i, nil
+}
+
+// Reopen locks the data directory again after Close. It increments BootCount, because another process may have run as
+// this node in between.
+func (i *Identity) Reopen(dir string) error {
+	next, err := openIdentity(dir, FileOwner{-1, -1}, i.standalone, writeIdentityTo(dir))
+	if err != nil {
+		return err
+	}
+	if next.ID != i.ID && !i.standalone {
+		return errors.Join(fmt.Errorf("data directory %q now belongs to a different node ID", dir), next.Close())
+	}
+	i.BootCount, i.RunID, i.dataDirLock, i.deferredFileWrite = next.BootCount, next.RunID, next.dataDirLock, next.deferredFileWrite
+	return nil
+}
+
+// PersistBootCount ensures that BootCount, the number of times the node has started, is on disk. Until it succeeds, the
+// node may serve clients but must not take part in Raft, because its next start would reuse the same count. It is not
+// safe for concurrent use.
+func (i *Identity) PersistBootCount() error {
+	if i.deferredFileWrite == nil {
+		return nil
+	}
+	if err := i.deferredFileWrite(i, FileOwner{-1, -1}); err != nil {
+		return fmt.Errorf("save the node's restart counter: %w", err)
+	}
+	i.deferredFileWrite = nil
+	return nil
+}
+
+// Close unlocks the data directory.
+func (i *Identity) Close() error {
+	lock := i.dataDirLock
+	if i.dataDirLock = nil; lock == nil {
+		return nil
+	}
+	return lock.Close()
+}
+
+// PublicKey returns the key by which other nodes authenticate this node.
+func (i *Identity) PublicKey() ed25519.PublicKey { return i.PrivateKey.Public().(ed25519.PublicKey) }
+
+// openLockFile opens the file that locks a data directory. flock needs no write access, so a disk that cannot be written
+// does not keep the node from starting.
+func openLockFile(dir string, owner FileOwner) (*os.File, error) {
+	name := filepath.Join(dir, lockFile)
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
+	if err == nil {
+		if err := f.Chown(owner.UID, owner.GID); err != nil && !durable.IsDiskError(err) {
+			return nil, errors.Join(fmt.Errorf("fchown() %q failed (%w)", name, errno.Of(err)), f.Close())
+		}
+		return f, nil
+	}
+	if durable.IsDiskError(err) {
+		f, err = os.OpenFile(name, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
+		if errors.Is(err, fs.ErrNotExist) {
+			f, err = os.Open(dir)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open() %q failed (%w)", name, errno.Of(err))
+	}
+	return f, nil
+}
+
+func lockDir(dir string, owner FileOwner) (*os.File, error) {
+	f, err := openLockFile(dir, owner)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		err = fmt.Errorf("data directory %q is in use by another process (%w)", dir, errno.Of(err))
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+func readIdentity(name string) (*Identity, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, fmt.Errorf("open() %q failed (%w)", name, errno.Of(err))
+	}
+	var j identityJSON
+	switch err := durable.DecodeVersionedJSON(text, 1, &j); {
+	case errors.Is(err, durable.ErrNewerFormat):
+		return nil, fmt.Errorf("read %q: %w; run the newer version of weir", name, err)
+	case err != nil:
+		return nil, corruptIdentityError(name, err)
+	}
+	if !isNodeID(j.ID) || len(j.Seed) != ed25519.SeedSize || j.Boot == 0 {
+		return nil, corruptIdentityError(name, errors.New("node ID, key or boot counter is missing or invalid"))
+	}
+	return &Identity{ID: j.ID, PrivateKey: ed25519.NewKeyFromSeed(j.Seed), BootCount: j.Boot, RunID: newRunID()}, nil
+}
+
+var errCorruptIdentity = errors.New("corrupt")
+
+func corruptIdentityError(name string, cause error) error {
+	return fmt.Errorf("node identity file %q is %w: %w", name, errCorruptIdentity, cause)
+}
+
+// isNodeID reports whether s is 32 lower-case hexadecimal digits.
+func isNodeID(s string) bool {
+	b, err := hex.DecodeString(s)
+	return err == nil && len(b) == 16 && hex.EncodeToString(b) == s
+}
+
+// write durably replaces the identity file.
+func (i *Identity) write(dir string, owner FileOwner) error {
+	text, err := json.Marshal(identityJSON{ID: i.ID, Seed: i.PrivateKey.Seed(), Boot: i.BootCount})
+	if err != nil {
+		return err
+	}
+	name := filepath.Join(dir, identityFile)
+	if err := durable.WriteFileWithOwner(name, append(text, '\n'), 0o600, owner.UID, owner.GID); err != nil {
+		return fmt.Errorf("write %q: %w", name, errno.Of(err))
+	}
+	return nil
+}

@@ -1,0 +1,118 @@
+package vip
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"maps"
+	"net/netip"
+	"slices"
+)
+
+// Node is a cluster member with its claims on virtual IPs.
+type Node struct {
+	ID             string
+	Name           string
+	NotReadyReason string // why Ready is false, for log messages
+	Alive          bool
+	Ready          bool // the node accepts clients
+	Claims         []VIPClaim
+}
+
+// AssignVIPs chooses a node for each address that some ready node can hold. It depends only on the nodes' claims, so all
+// nodes with the same view compute the same result:
+//
+//   - a preferred node holds its address;
+//   - otherwise an address stays with its holder;
+//   - an address without a holder goes to the node that has the fewest;
+//   - while a node has at least two more than another, one of them moves.
+func AssignVIPs(nodes []Node) map[netip.Addr]string {
+	p := vipAssignment{candidateNodes: map[netip.Addr][]string{}, ownerByAddr: map[netip.Addr]string{}, addrCountByNode: map[string]int{}, pinnedToPreferredNode: map[netip.Addr]bool{}}
+	holders, preferred := map[netip.Addr][]string{}, map[netip.Addr][]string{}
+	for i := range nodes {
+		n := &nodes[i]
+		if !n.Ready {
+			continue
+		}
+		for _, c := range n.Claims {
+			if c.IsNodeOwnAddr {
+				continue
+			}
+			p.candidateNodes[c.Addr] = append(p.candidateNodes[c.Addr], n.ID)
+			if c.Held {
+				holders[c.Addr] = append(holders[c.Addr], n.ID)
+			}
+			if c.NodeIsPreferred {
+				preferred[c.Addr] = append(preferred[c.Addr], n.ID)
+			}
+		}
+	}
+	addrs := slices.SortedFunc(maps.Keys(p.candidateNodes), netip.Addr.Compare)
+	for _, a := range addrs {
+		if list := preferred[a]; list != nil {
+			p.assignLeastLoaded(a, list)
+			p.pinnedToPreferredNode[a] = true
+		} else if list := holders[a]; list != nil {
+			p.assignLeastLoaded(a, list)
+		}
+	}
+	for _, a := range addrs {
+		if p.ownerByAddr[a] == "" {
+			p.assignLeastLoaded(a, p.candidateNodes[a])
+		}
+	}
+	for p.rebalanceOne(addrs) {
+	}
+	return p.ownerByAddr
+}
+
+// vipAssignment is the working state of AssignVIPs.
+type vipAssignment struct {
+	candidateNodes        map[netip.Addr][]string // nodes that can hold each virtual IP
+	ownerByAddr           map[netip.Addr]string
+	addrCountByNode       map[string]int // number of addresses assigned to each node
+	pinnedToPreferredNode map[netip.Addr]bool
+}
+
+// assignLeastLoaded assigns virtual IP a to whichever of nodes has the fewest virtual IPs.
+func (p *vipAssignment) assignLeastLoaded(a netip.Addr, nodes []string) {
+	id := slices.MinFunc(nodes, func(x, y string) int {
+		return cmp.Or(cmp.Compare(p.addrCountByNode[x], p.addrCountByNode[y]), compareByHash(a, x, y))
+	})
+	if previous := p.ownerByAddr[a]; previous != "" {
+		p.addrCountByNode[previous]--
+	}
+	p.ownerByAddr[a] = id
+	p.addrCountByNode[id]++
+}
+
+// rebalanceOne moves one virtual IP to a node that has at least two fewer virtual IPs than the current owner, and
+// reports whether it moved one.
+func (p *vipAssignment) rebalanceOne(addrs []netip.Addr) bool {
+	best, gap := netip.Addr{}, 1
+	for _, a := range addrs {
+		if p.pinnedToPreferredNode[a] {
+			continue
+		}
+		least := p.addrCountByNode[slices.MinFunc(p.candidateNodes[a], func(x, y string) int { return cmp.Compare(p.addrCountByNode[x], p.addrCountByNode[y]) })]
+		if d := p.addrCountByNode[p.ownerByAddr[a]] - least; d > gap {
+			best, gap = a, d
+		}
+	}
+	if gap > 1 {
+		p.assignLeastLoaded(best, p.candidateNodes[best])
+	}
+	return gap > 1
+}
+
+// compareByHash orders nodes by a hash of the address and the node ID, so that ties spread addresses across nodes.
+func compareByHash(a netip.Addr, x, y string) int {
+	if x == y {
+		return 0
+	}
+	rank := func(id string) []byte {
+		sum := sha256.Sum256(append(a.AsSlice(), id...))
+		return sum[:]
+	}
+	return bytes.Compare(rank(x), rank(y))
+}

@@ -1,0 +1,58 @@
+package vip
+
+import "time"
+
+// confirmConflicts probes again for the held virtual IPs that another host has claimed, so that only a repeated claim
+// counts. The other host may have released the IP since, and if this machine then yielded too, none would hold it.
+func (m *VIPManager) confirmConflicts() {
+	if m.connectivity != InMajority {
+		return // this machine's probes may get lost
+	}
+	probed := false
+	for i := range m.vips {
+		v, h := &m.vips[i], &m.localStates[i]
+		if !h.isHeld() || h.pendingReleaseReason != "" {
+			continue
+		}
+		if w, err := m.probeConnFor(h.iface, v.Addr().Is6()); err == nil && w.lastHolder(v.Addr()).receivedAt.After(h.lastConflictAt) {
+			w.clearLastHolder(v.Addr())
+			m.probe(w, v, h.iface)
+			h.announcedAt, probed = time.Time{}, true // clients may have cached the other host's MAC address
+		}
+	}
+	if probed {
+		time.Sleep(conflictProbeDuration / conflictProbeCount)
+	}
+}
+
+// resolveConflict returns why this machine must give up a virtual IP, or "". holder is the last other host that claimed
+// the address, and rival the last that probed for it.
+func (h *localVIPState) resolveConflict(self vipContender, holder, rival receivedVIPMessage) string {
+	if time.Since(rival.receivedAt) > gatewaySilenceTimeout {
+		rival = receivedVIPMessage{}
+	}
+	if !holder.receivedAt.After(h.lastConflictAt) {
+		h.conflictSince = time.Time{}
+	} else if h.conflictSince.IsZero() {
+		h.conflictSince = time.Now()
+	}
+	// Wait for the other holder's next probe, which carries its rank. Without the rank, this machine could yield by MAC
+	// address while the other yields by rank.
+	if !h.conflictSince.IsZero() && (rival.mac == holder.mac || time.Since(h.conflictSince) >= leaseRenewInterval) {
+		h.lastConflictAt = holder.receivedAt
+		if rival.mac == holder.mac {
+			holder.rank = rival.rank
+		}
+		if holder.beats(self) {
+			h.conflictWinnerMAC = holder.mac
+			return "host " + holder.mac + " also holds this IP (address conflict)"
+		}
+		h.announcedAt = time.Time{} // this machine keeps the contested IP; announce it now to the other holder and its clients
+	}
+	// Yield the virtual IP to a better-connected host, but not right after acquiring it: a process that has just
+	// started may rank low only because it has not found the other nodes yet.
+	if rival.rank > self.rank && time.Since(h.acquiredAt) > vipLeaseDuration {
+		return "this node cannot reach the cluster, and host " + rival.mac + ", which has better connectivity, is taking over the IP"
+	}
+	return ""
+}

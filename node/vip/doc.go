@@ -1,0 +1,15 @@
+// Package vip implements virtual IP failover: it keeps the cluster's virtual IPs on live nodes. It needs no
+// consensus. Every node learns the claims of all nodes from gossip and computes the same assignment (assign.go).
+//
+// An Agent applies this node's part of the assignment (agent.go) through a VIPManager, which needs root privileges and
+// may therefore run in another process (manager.go). Three mechanisms keep an address from being on two nodes:
+//
+//   - A node acquires an address only if no host answers probes for it (probeconn.go, arp.go, neighbor.go).
+//   - The address is added to the kernel with a two-second lease, so it disappears when the renewing process dies. A process
+//     that stalled for longer does not renew it, but probes again.
+//   - A holder keeps probing, which reveals a second holder after a network partition. The higher rank keeps the address;
+//     on a tie, the lower MAC address does (connectivity.go).
+//
+// Split-brain protection: a node without a majority may be the one that is partitioned. It holds addresses only while
+// their gateway responds, and releases them to a higher-ranked node that probes for them.
+package vip

@@ -1,0 +1,45 @@
+package vip
+
+import (
+	"bytes"
+	"net"
+	"net/netip"
+	"time"
+)
+
+// ICMP message types (RFC 792, RFC 4443).
+const (
+	echoRequest4, echoReply4 = 8, 0
+	echoRequest6, echoReply6 = 128, 129
+)
+
+// ping reports whether a host answers an ICMP echo request within pingTimeout. Unlike ARP, the request and its response
+// are subject to this machine's firewall.
+func (linuxKernel) ping(l netInterface, host netip.Addr) bool {
+	// Type, code, checksum, identifier, sequence number. The kernel computes the checksum for IPv6.
+	network, request, response := "ip4:1", []byte{echoRequest4, 0, 0x17, 0x27, 'w', 'e', 'i', 's'}, byte(echoReply4)
+	if host.Is6() {
+		network, request[0], response = "ip6:58", echoRequest6, echoReply6
+	}
+	to := &net.IPAddr{IP: host.AsSlice()}
+	if host.Is6() && host.IsLinkLocalUnicast() {
+		to.Zone = l.name
+	}
+	conn, err := net.DialIP(network, nil, to)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	if _, err := conn.Write(request); err != nil || conn.SetReadDeadline(time.Now().Add(pingTimeout)) != nil {
+		return false
+	}
+	for b := make([]byte, 128); ; {
+		n, _, err := conn.ReadFromIP(b)
+		if err != nil {
+			return false
+		}
+		if n == len(request) && b[0] == response && bytes.Equal(b[4:n], request[4:]) {
+			return true
+		}
+	}
+}

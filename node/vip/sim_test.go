@@ -1,0 +1,530 @@
+package vip
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+)
+
+// simNetwork is a network of nodes in simulated time. Its gossip declares a silent node dead after deadAfter.
+type simNetwork struct {
+	t                *testing.T
+	addresses        []config.VirtualIP
+	mu               sync.Mutex
+	hosts            []*host
+	gatewayPartition int
+	arpCache         map[netip.Addr]string // the clients' ARP cache
+	noGateway        bool                  // the hosts have no gateway
+	noPing           bool                  // the gateway answers ARP only
+	bridged          bool                  // the gateway is reachable from all partitions
+	rejoin           time.Time             // when gossip resumes between healed partitions
+	end              chan struct{}
+	running          sync.WaitGroup
+}
+
+const (
+	deadAfter     = 2500 * time.Millisecond
+	isolatedAfter = 1600 * time.Millisecond
+	// unconfirmedAfter replaces deadAfter for a host that no other host answers, in a network of three or more.
+	unconfirmedAfter = 9 * time.Second
+)
+
+var simGateway = netip.MustParseAddr("10.0.0.254")
+
+// host is a simulated machine with its weir process. It implements system.
+type host struct {
+	*simNetwork
+	id             int
+	partition      int
+	up             bool
+	ready          bool
+	left           bool // it has stopped cleanly
+	firewall       bool // drops all IP packets, but no ARP
+	mute           bool // the other hosts receive nothing from it
+	cannotOpenConn bool
+	rejectsAddrs   bool          // its kernel rejects every address
+	frozen         chan struct{} // closed when the process resumes; nil while it runs
+	inAddOrRenew   bool          // the process freezes inside addOrRenew
+	claims         []VIPClaim
+	seen           map[int]time.Time
+	receivedClaims map[int][]VIPClaim
+	addrs          map[netip.Addr]time.Time // with their expiry times
+	conns          []*simConn
+	agent          *Agent
+	acquisitions   int
+	warned         int // lost addresses that were drained while the host still had them
+}
+
+// newSimNetwork returns a network whose hosts run no agent yet.
+func newSimNetwork(t *testing.T, nodes, addresses int) *simNetwork {
+	s := &simNetwork{t: t, end: make(chan struct{}), arpCache: map[netip.Addr]string{}}
+	for i := range addresses {
+		s.addresses = append(s.addresses, config.VirtualIP{Prefix: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 24), Interface: "eth0"})
+	}
+	for i := range nodes {
+		s.hosts = append(s.hosts, &host{simNetwork: s, id: i, up: true, ready: true, seen: map[int]time.Time{}, receivedClaims: map[int][]VIPClaim{}, addrs: map[netip.Addr]time.Time{}})
+	}
+	return s
+}
+
+// runSimulation starts a simulated network and runs f in it.
+func runSimulation(t *testing.T, nodes, addresses int, f func(s *simNetwork), prepare ...func(s *simNetwork)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimNetwork(t, nodes, addresses)
+		for _, p := range prepare {
+			p(s)
+		}
+		for _, h := range s.hosts {
+			s.start(h)
+		}
+		s.running.Go(s.gossip)
+		f(s)
+		for _, h := range s.hosts {
+			s.unfreeze(h)
+			if h.agent != nil {
+				h.agent.Close()
+			}
+		}
+		time.Sleep(time.Minute) // addresses being handed over are renewed in the background
+		close(s.end)
+		s.running.Wait()
+	})
+}
+
+func (s *simNetwork) start(h *host) {
+	name := fmt.Sprint("node", h.id)
+	agent := New(Options{
+		VirtualIPs: s.addresses, SelfID: name, NodeName: name, Holder: newVIPManager(s.addresses, h), GetClusterView: h.view,
+		GossipVIPClaims: func(msg string) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			h.claims = DecodeClaims(msg)
+		},
+		DrainIPs: func(addrs []netip.Addr, lost bool) func() {
+			if !lost {
+				time.Sleep(400 * time.Millisecond)
+				return func() {}
+			}
+			s.withLock(func() {
+				for _, a := range addrs {
+					if h.has(a) {
+						h.warned++
+					}
+				}
+			})
+			return func() {}
+		},
+		Log: func(level, format string, arg ...any) {
+			s.t.Logf("%s %s: %s: %s", time.Now().Format("05.000"), name, level, fmt.Sprintf(format, arg...))
+		},
+	})
+	s.withLock(func() { h.agent, h.claims = agent, DecodeClaims(agent.InitialClaims()) })
+	h.agent.Start()
+}
+
+// gossip distributes the nodes' claims every 100 ms.
+func (s *simNetwork) gossip() {
+	for {
+		select {
+		case <-s.end:
+			return
+		case <-time.After(100 * time.Millisecond):
+		}
+		s.mu.Lock()
+		for _, h := range s.hosts {
+			for _, o := range s.hosts {
+				split := time.Now().Before(s.rejoin) && time.Since(h.seen[o.id]) > deadAfter
+				// A firewall on input lets updates out, and each one makes its node count as alive again.
+				update := o.firewall && !slices.Equal(h.receivedClaims[o.id], o.claims)
+				if h.partition == o.partition && o.up && o.frozen == nil && !h.firewall && (!o.firewall || update) && !h.mute && !o.mute && !split {
+					h.seen[o.id], h.receivedClaims[o.id] = time.Now(), o.claims
+				}
+			}
+			h.agent.Wake()
+		}
+		s.mu.Unlock()
+	}
+}
+
+func (h *host) view() ClusterView {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var v ClusterView
+	alive, left, isolated, timeout := 0, 0, true, deadAfter
+	for _, o := range h.hosts {
+		isolated = isolated && (o == h || time.Since(h.seen[o.id]) > isolatedAfter)
+	}
+	if isolated && len(h.hosts) > 2 {
+		timeout = unconfirmedAfter
+	}
+	for _, o := range h.hosts {
+		n := Node{ID: fmt.Sprint("node", o.id), Name: fmt.Sprint("node", o.id), NotReadyReason: "is dead", Claims: h.receivedClaims[o.id]}
+		if o.left {
+			left++
+		} else if o == h || time.Since(h.seen[o.id]) < timeout {
+			n.Ready, n.NotReadyReason = o.ready, "drains"
+			alive++
+		}
+		v.Nodes = append(v.Nodes, n)
+	}
+	v.Connectivity = ConnectivityOf(len(h.hosts), alive, left, isolated && alive > 1)
+	return v
+}
+
+// has reports whether the host's kernel has an address. h.mu must be held.
+func (h *host) has(a netip.Addr) bool { return time.Now().Before(h.addrs[a]) }
+
+func (h *host) findInterface(*config.VirtualIP) (netInterface, error) {
+	h.waitIfFrozen(false)
+	return netInterface{"eth0", 2, h.mac(), true}, nil
+}
+
+// waitIfFrozen blocks while the process is frozen at this point.
+func (h *host) waitIfFrozen(inAddOrRenew bool) {
+	h.mu.Lock()
+	frozen := h.frozen
+	if h.inAddOrRenew != inAddOrRenew {
+		frozen = nil
+	}
+	h.mu.Unlock()
+	if frozen != nil {
+		<-frozen
+	}
+}
+
+func (h *host) addOrRenew(_ netInterface, a netip.Addr, lifetime time.Duration) error {
+	h.waitIfFrozen(true)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.rejectsAddrs {
+		return errors.New("permission denied")
+	}
+	if !h.has(a) {
+		h.acquisitions++
+	}
+	h.addrs[a] = time.Now().Add(lifetime)
+	return nil
+}
+
+func (h *host) remove(_ netInterface, a netip.Addr) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.addrs, a)
+	return nil
+}
+
+func (h *host) addresses() (map[netip.Addr]kernelAddrStatus, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	found := map[netip.Addr]kernelAddrStatus{}
+	for a := range h.addrs {
+		if time.Until(h.addrs[a]) > vipLeaseDuration/2 {
+			found[a] = addrAddedByWeir
+		} else if h.has(a) {
+			found[a] = addrLeaseExpiring
+		}
+	}
+	return found, nil
+}
+
+func (h *host) gateway(netInterface, bool) netip.Addr {
+	if h.noGateway {
+		return netip.Addr{}
+	}
+	return simGateway
+}
+
+func (h *host) ping(netInterface, netip.Addr) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return (h.bridged || h.partition == h.gatewayPartition) && !h.firewall && !h.noPing
+}
+
+func (h *host) networks(netInterface) []netip.Prefix { return nil }
+func (h *host) hasCapabilities() bool                { return true }
+
+func (h *host) openProbeConn(netInterface, bool) (probeConn, error) {
+	w := &simConn{h, make(chan probeMessage, 100), make(chan struct{})}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.cannotOpenConn {
+		return nil, errors.New("no link-local address")
+	}
+	h.conns = append(h.conns, w)
+	return w, nil
+}
+
+// simConn is the simulated ARP socket of a host.
+type simConn struct {
+	h      *host
+	inbox  chan probeMessage
+	closed chan struct{}
+}
+
+func (w *simConn) probe(a netip.Addr, r connectivityRank) error {
+	w.h.mu.Lock()
+	defer w.h.mu.Unlock()
+	if a == simGateway && (w.h.bridged || w.h.partition == w.h.gatewayPartition) {
+		w.inbox <- probeMessage{addr: a, vipContender: vipContender{mac: "02:ff"}}
+	}
+	for _, o := range w.h.hosts {
+		if o != w.h && o.partition == w.h.partition && o.has(a) && !o.mute && !w.h.mute {
+			w.inbox <- probeMessage{addr: a, vipContender: vipContender{mac: o.mac()}}
+		}
+	}
+	w.broadcast(probeMessage{a, vipContender{w.h.mac(), r}, true})
+	return nil
+}
+
+func (w *simConn) announce(a netip.Addr, mac net.HardwareAddr) error {
+	w.h.mu.Lock()
+	defer w.h.mu.Unlock()
+	w.h.arpCache[a] = cmp.Or(mac.String(), w.h.mac())
+	w.broadcast(probeMessage{a, vipContender{mac: w.h.arpCache[a]}, false})
+	return nil
+}
+
+func (h *host) mac() string { return fmt.Sprintf("02:00:00:00:00:%02x", h.id) }
+
+// broadcast delivers a message to the other hosts in the partition. The lock must be held.
+func (w *simConn) broadcast(msg probeMessage) {
+	for _, o := range w.h.hosts {
+		if o != w.h && o.partition == w.h.partition && !w.h.mute {
+			for _, other := range o.conns {
+				select {
+				case other.inbox <- msg:
+				default:
+				}
+			}
+		}
+	}
+}
+
+func (w *simConn) receive() (probeMessage, error) {
+	select {
+	case msg := <-w.inbox:
+		return msg, nil
+	case <-w.closed:
+		return probeMessage{}, errors.New("closed")
+	}
+}
+
+func (w *simConn) close() { close(w.closed) }
+
+// measureOutage advances time by d. Over all addresses, it returns the longest time without a holder in the gateway's
+// partition, and the longest time with two holders that can reach each other.
+func (s *simNetwork) measureOutage(d time.Duration) (gap, double time.Duration) {
+	const step = 5 * time.Millisecond
+	without, twice := map[netip.Addr]time.Duration{}, map[netip.Addr]time.Duration{}
+	for range d / step {
+		time.Sleep(step)
+		s.mu.Lock()
+		for _, v := range s.addresses {
+			holders := map[int]int{}
+			for _, h := range s.hosts {
+				if h.has(v.Addr()) && !h.firewall {
+					holders[h.partition]++
+				}
+			}
+			without[v.Addr()] += step
+			if holders[s.gatewayPartition] > 0 {
+				without[v.Addr()] = 0
+			}
+			most := 0
+			for _, n := range holders {
+				most = max(most, n)
+			}
+			twice[v.Addr()] += step
+			if most < 2 {
+				twice[v.Addr()] = 0
+			}
+			gap, double = max(gap, without[v.Addr()]), max(double, twice[v.Addr()])
+		}
+		s.mu.Unlock()
+	}
+	return gap, double
+}
+
+// expect advances time by d and checks the results of measureOutage against gap and double.
+func (s *simNetwork) expect(what string, d, gap, double time.Duration) {
+	s.t.Helper()
+	g, two := s.measureOutage(d)
+	s.t.Logf("%s: %v without a holder, %v with two", what, g, two)
+	if g > gap || two > double {
+		s.t.Errorf("%s: %v without a holder, want at most %v; %v with two, want at most %v", what, g, gap, two, double)
+	}
+}
+
+// holder returns the host that has the first address.
+func (s *simNetwork) holder() *host {
+	s.t.Helper()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, h := range s.hosts {
+		if h.has(s.addresses[0].Addr()) && !h.firewall {
+			return h
+		}
+	}
+	s.t.Fatal("no node has the address")
+	return nil
+}
+
+func (s *simNetwork) withLock(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+func (s *simNetwork) freeze(h *host, inAddOrRenew bool) {
+	s.withLock(func() { h.frozen, h.inAddOrRenew = make(chan struct{}), inAddOrRenew })
+}
+
+func (s *simNetwork) unfreeze(h *host) {
+	s.withLock(func() {
+		if h.frozen != nil {
+			close(h.frozen)
+			h.frozen = nil
+		}
+	})
+}
+
+// The longest allowed outages when a node drains and when it dies.
+const (
+	gapMoved = time.Second
+	gapDead  = 3 * time.Second
+)
+
+// TestFailover checks that an address moves to exactly one other node when its holder drains, dies, hangs or is
+// partitioned.
+func TestFailover(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{2, 3, 5} {
+		runSimulation(t, nodes, nodes, func(s *simNetwork) {
+			s.expect("beginning", 10*time.Second, gapDead, 0)
+
+			h := s.holder()
+			s.withLock(func() { h.ready = false })
+			s.expect("draining", 5*time.Second, gapMoved, 0)
+			if s.holder() == h {
+				t.Error("a node that drains keeps the address")
+			}
+			s.withLock(func() { h.ready = true })
+			s.expect("ready again", 10*time.Second, gapMoved, 0)
+
+			h = s.holder()
+			s.freeze(h, false)
+			s.expect("frozen", 8*time.Second, gapDead, 0)
+			s.unfreeze(h)
+			s.expect("woken", 10*time.Second, gapMoved, 0)
+
+			h = s.holder()
+			s.withLock(func() { h.partition = 1 })
+			s.expect("cut off", 10*time.Second, gapDead, 0)
+			s.withLock(func() {
+				if len(h.addrs) > 0 && nodes > 1 {
+					for a := range h.addrs {
+						if h.has(a) {
+							t.Errorf("%v stays on a partitioned node", a)
+						}
+					}
+				}
+				h.partition = 0
+			})
+			s.expect("whole again", 10*time.Second, gapMoved, 0)
+		})
+	}
+}
+
+// TestFrozenDuringRenewal checks that a process stopped just before it renews a lease resolves the conflict as soon as
+// it resumes.
+func TestFrozenDuringRenewal(t *testing.T) {
+	t.Parallel()
+	runSimulation(t, 3, 1, func(s *simNetwork) {
+		s.expect("beginning", 10*time.Second, gapDead, 0)
+		h := s.holder()
+		s.freeze(h, true)
+		s.expect("frozen", 8*time.Second, gapDead, 0)
+		s.unfreeze(h)
+		s.expect("woken", 10*time.Second, 0, 5*time.Millisecond)
+	})
+}
+
+// TestBriefPartition checks that only one holder remains if a partition heals just as both sides have the address.
+func TestBriefPartition(t *testing.T) {
+	t.Parallel()
+	for after := 2400 * time.Millisecond; after < 4*time.Second; after += 100 * time.Millisecond {
+		runSimulation(t, 3, 1, func(s *simNetwork) {
+			s.expect("beginning", 10*time.Second, gapDead, 0)
+			h := s.holder()
+			s.withLock(func() { h.partition = 1 })
+			s.expect("cut off", after, gapDead, 0)
+			s.withLock(func() { h.partition = 0 })
+			s.expect("whole again", 10*time.Second, gapDead, 600*time.Millisecond)
+		})
+	}
+}
+
+// TestLastOfThree checks that the last of three nodes holds all addresses, because the gateway responds.
+func TestLastOfThree(t *testing.T) {
+	t.Parallel()
+	runSimulation(t, 3, 3, func(s *simNetwork) {
+		s.expect("beginning", 10*time.Second, gapDead, 0)
+		for _, h := range s.hosts[1:] {
+			s.freeze(h, false)
+		}
+		s.expect("alone", 8*time.Second, gapDead, 0)
+		if n := len(s.hosts[0].addrs); n != 3 {
+			t.Errorf("the last node has %d addresses", n)
+		}
+		s.withLock(func() { s.gatewayPartition = 7 })
+		s.measureOutage(3 * time.Second)
+		s.withLock(func() {
+			for _, v := range s.addresses {
+				if s.hosts[0].has(v.Addr()) {
+					t.Errorf("%v stays though the gateway is silent", v.Addr())
+				}
+			}
+			if n := s.hosts[0].warned; n != 3 {
+				t.Errorf("clients were notified for %d addresses, want 3", n)
+			}
+		})
+	})
+}
+
+// TestHandOver checks that a new process on the same machine adopts the addresses of the old one without a failover.
+func TestHandOver(t *testing.T) {
+	t.Parallel()
+	runSimulation(t, 3, 3, func(s *simNetwork) {
+		s.expect("beginning", 10*time.Second, gapDead, 0)
+		h := s.holder()
+		before := map[*host]int{}
+		s.withLock(func() {
+			for _, h := range s.hosts {
+				before[h] = h.acquisitions
+			}
+		})
+		if err := h.agent.HandOver(15 * time.Second); err != nil {
+			t.Fatal(err)
+		}
+		s.withLock(func() { h.ready = false })
+		s.expect("entrusted", 5*time.Second, 0, 0)
+		s.start(h)
+		s.expect("starting", 3*time.Second, 0, 0)
+		s.withLock(func() { h.ready = true })
+		s.expect("taken up", 20*time.Second, 0, 0)
+		for _, h := range s.hosts {
+			if h.acquisitions != before[h] {
+				t.Errorf("node %d has taken an address", h.id)
+			}
+		}
+	})
+}
