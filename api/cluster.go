@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/release"
 )
 
 // The path prefix of weir's extensions to the NGINX Plus API. On any node, these endpoints describe the whole cluster.

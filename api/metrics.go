@@ -23,7 +23,7 @@ import (
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/release"
 )
 
 // Metrics implements lb.AdminHandlerFactory. It serves this node's counters in the Prometheus format.

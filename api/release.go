@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/release"
 )
 
 func listCanaryReleases(c *apiCall) (any, error) {

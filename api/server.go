@@ -17,7 +17,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/rollout"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // The supported range of NGINX Plus API versions.

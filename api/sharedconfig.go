@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/rollout"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // SetRolloutService sets the service that rolls out the cluster's shared configuration. A standalone node has none.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/release"
 )
 
 // TestNewFeaturesBesideOlderNode runs the features that store replicated documents beside a node of the second release, as

@@ -16,7 +16,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/release"
 )
 
 // coarseLatencyVersion is the released commit whose statistics have only the coarse latency buckets.

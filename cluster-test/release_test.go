@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/release"
 )
 
 // startFailingBackend starts a backend that responds with its name, and with status 500 to the given percentage of requests.

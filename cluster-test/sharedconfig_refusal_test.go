@@ -12,7 +12,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/bundle"
-	"github.com/weir-lb/weir/node/rollout"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // A node must never serve without rules that a wildcard includes.

@@ -28,7 +28,7 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
-	"github.com/weir-lb/weir/node/rollout"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // sharedCluster is a cluster whose nodes take their http block from the shared configuration. Each node's listen

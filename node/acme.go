@@ -3,8 +3,8 @@ package node
 import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/acme"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/feature/acme"
 )
 
 // acmeClient connects the balancer to the ACME client. Its manager and responder are nil in a dry run, which has no

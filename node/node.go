@@ -13,9 +13,9 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/purge"
+	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/privsep"
-	"github.com/weir-lb/weir/node/purge"
-	"github.com/weir-lb/weir/node/rollout"
 	"github.com/weir-lb/weir/node/statesync"
 	"github.com/weir-lb/weir/node/upgrade"
 )

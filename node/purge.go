@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/purge"
+	"github.com/weir-lb/weir/node/feature/purge"
 )
 
 // newPurgeService returns the service that propagates cache purges between nodes, or nil on a standalone node. The

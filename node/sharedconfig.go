@@ -17,9 +17,9 @@ import (
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/history"
 	"github.com/weir-lb/weir/node/privsep"
-	"github.com/weir-lb/weir/node/rollout"
 	"github.com/weir-lb/weir/node/transport"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/certs"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
 )

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/backup"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/backup"
 )
 
 // backupTimeout is the timeout of the backup and restore commands. It exceeds commandTimeout because a backup may have

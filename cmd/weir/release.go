@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/release"
 )
 
 // releaseOptions holds the options of `weir release start`.

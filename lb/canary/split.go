@@ -1,5 +1,5 @@
 // Package canary is the data plane of canary releases. It assigns each client to the stable or the canary upstream, and
-// counts the errors and latency of both. Package node/release decides how much traffic the canary gets.
+// counts the errors and latency of both. Package node/feature/release decides how much traffic the canary gets.
 package canary
 
 import (

@@ -11,7 +11,7 @@ type EjectionConfig struct {
 	SlowStart         time.Duration // minimum slow start duration for a peer whose ejection has ended
 }
 
-// Ejection excludes an outlier address, and all primary peers that have it, from load balancing. Package node/outlier
+// Ejection excludes an outlier address, and all primary peers that have it, from load balancing. Package node/feature/outlier
 // selects the outliers.
 type Ejection struct {
 	Addr   string    `json:"addr"`

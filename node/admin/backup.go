@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/keyval"
-	"github.com/weir-lb/weir/node/backup"
+	"github.com/weir-lb/weir/node/feature/backup"
 	"github.com/weir-lb/weir/node/statesync/overlay"
 	"github.com/weir-lb/weir/node/store"
 )

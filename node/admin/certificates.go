@@ -14,7 +14,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/tlsconfig"
-	"github.com/weir-lb/weir/node/certs"
+	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/store"
 )
 

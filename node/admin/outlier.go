@@ -3,7 +3,7 @@ package admin
 import (
 	"context"
 
-	"github.com/weir-lb/weir/node/outlier"
+	"github.com/weir-lb/weir/node/feature/outlier"
 )
 
 // rpcOutliers takes null and returns outlier.Report.

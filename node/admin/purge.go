@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/purge"
+	"github.com/weir-lb/weir/node/feature/purge"
 	"github.com/weir-lb/weir/node/transport"
 )
 

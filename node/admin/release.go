@@ -9,8 +9,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/history"
-	"github.com/weir-lb/weir/node/release"
 )
 
 // rpcCanaryReport takes []canary.Plan and returns []release.Report.

@@ -15,11 +15,11 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/certs"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/outlier"
-	"github.com/weir-lb/weir/node/purge"
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/outlier"
+	"github.com/weir-lb/weir/node/feature/purge"
+	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/statesync"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/rollout"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // Options configures a Socket.

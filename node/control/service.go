@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/release"
+	"github.com/weir-lb/weir/node/feature/release"
 )
 
 // Service is the part of [admin.Service] that the control socket exposes. The methods are documented there.

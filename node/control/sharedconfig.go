@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
-	"github.com/weir-lb/weir/node/rollout"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // The paths of the requests that upload a shared configuration bundle.

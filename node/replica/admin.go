@@ -17,7 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/rollout"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // adminEndpoint identifies the admin handler, API or metrics, that must serve a request.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/certs"
+	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/store"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/certs"
+	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )

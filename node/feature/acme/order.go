@@ -10,7 +10,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/certs"
+	"github.com/weir-lb/weir/node/feature/certs"
 )
 
 const (
