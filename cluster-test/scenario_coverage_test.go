@@ -2,8 +2,8 @@ package clustertest
 
 import (
 	"fmt"
-	"go/ast"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -51,24 +51,35 @@ func printCoveredScenarios() {
 // TestCoveringTestsExist checks that the tests named in coveredScenarios exist.
 func TestCoveringTestsExist(t *testing.T) {
 	t.Parallel()
-	there := map[string]bool{}
-	for _, s := range loadRepository(t).files {
-		for _, d := range s.ast.Decls {
-			if f, ok := d.(*ast.FuncDecl); ok {
-				there[s.dir+" "+f.Name.Name] = true
-			}
-		}
-	}
 	for _, p := range coveredScenarios() {
 		for part := range strings.SplitSeq(p.tests, "; ") {
 			words := strings.Fields(part)
+			source := readTestFiles(t, words[0])
 			for _, test := range words[1:] {
-				if !there[words[0]+" "+test] {
+				if !strings.Contains(source, "\nfunc "+test+"(") {
 					t.Errorf("%s: there is no %s in %s", p.id, test, words[0])
 				}
 			}
 		}
 	}
+}
+
+// readTestFiles returns the text of all test files in a directory of the repository.
+func readTestFiles(t *testing.T, dir string) string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(repoRoot, dir, "*_test.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var source strings.Builder
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		source.Write(text)
+	}
+	return source.String()
 }
 
 // TestReadmeScenarioMatchesSource checks that the scenario shown in README.md matches the code.

@@ -1,7 +1,6 @@
-// Package clustertest holds the integration tests, which run complete nodes, many of them in one process, and put them
-// through failure scenarios. repository_rules_test.go enforces the repository rules: allowed imports, which packages may use each
-// library, and maximum file length.
-package clustertest
+// Package repository holds the tests that only read the source tree: import layers, the users of each library, limits on the
+// length of files and functions, vocabulary, and the structure of the docs. It imports nothing from weir, so it builds quickly.
+package repository
 
 import (
 	"go/ast"
@@ -35,7 +34,7 @@ type repository struct {
 }
 
 // repoRoot is the directory of go.mod.
-const repoRoot = ".."
+const repoRoot = "../.."
 
 func loadRepository(t *testing.T) repository {
 	t.Helper()
@@ -116,189 +115,6 @@ func TestRepositoryRules(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { rule(t, h) })
 	}
-}
-
-// packageLayers returns the layer of each package. A package may import only lower layers. Every new package must be
-// assigned one here.
-func packageLayers() map[string]int {
-	return map[string]int{
-		"internal/ascii": -2, "internal/jsonescape": -2, "internal/suggest": -1, "internal/testtier": -2, "internal/errno": -1, "internal/confine": -1, "internal/runas": -1, "internal/durable": -1, "lb/epoll": -1, "lb/yield": -1, "lb/statuszone": -1, "lb/stats": -1, "lb/preread": -1,
-		"config": 0, "discovery/dnstest": 0, "lb/listen": 0, "internal/errorlog": 0, "lb/wire": 0,
-		"config/reference": 1, "config/reference/generate": 2,
-		"node/bundle": 1, "node/fdpass": 0, "node/pidfile": 0, "node/transport": 1, "gossip": 1, "lb/variable": 1, "lb/cache/store": 1, "lb/tlsconfig": 1, "lb/upstream": 1, "lb/limit/zone": 1, "discovery": 1, "discovery/zone": 1, "node/vip": 1,
-		"internal/task": -2, "internal/fifo": -2,
-		"internal/proportion": -1, "lb/canary": 0, "node/feature/release": 9, "node/feature/outlier": 9,
-		"lb/filecache": 0, "lb/mp4": 0, "lb/jwt": 1, "lb/htpasswd": 1, "lb/datagram": 1, "lb/quicserver": 1,
-		"lb/client": 2, "lb/accesslog": 2,
-		"lb/keyval": 2, "node/history": 2, "node/privsep": 2,
-		"consensus/state": 1, "consensus": 2, "node/feature/backup": 3, "node/feature/certs": 3, "node/store": 2, "node/feature/acme": 9, "node/store/storetest": 3,
-		"lb/request":   3,
-		"node/cluster": 3, "node/statesync/overlay": 3, "node/statesync": 9,
-		"lb/http1": 4, "lb/http2": 4, "lb/http3": 4, "lb/multiplex": 4, "lb/route": 4, "lb/access": 4, "lb/limit": 4, "lb/cache": 4, "lb/static": 4,
-		"lb/connpool": 5, "lb/otel": 5, "lb/filter": 5, "lb/cgi": 5, "lb/fastcgi": 1, "lb/uwsgi": 1, "lb/scgi": 1,
-		"lb/proxy": 6, "lb/health": 6, "lb/site": 6,
-		"lb/httpserver": 7, "lb/stream": 7,
-		"lb":            8,
-		"api/dashboard": 0, "cmd/package/linux": 0,
-		"lb/lbtest": 9, "node/admin": 10,
-		"node/feature/rollout": 11, "api": 12, "node/control": 12, "node/replica": 12,
-		"node/upgrade":       13,
-		"node/feature/purge": 4, "node/setup": 5,
-		"node":     14,
-		"cmd/weir": 15, "cmd/package": 15, "cmd/entrypoint": 15, "cluster-test": 15,
-	}
-}
-
-// importAllowlists lists the only internal imports of packages that are more restricted than their layer.
-func importAllowlists() map[string][]string {
-	return map[string][]string{
-		"lb/upstream": {"config"},
-		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire"}, // and therefore no HTTP
-		"lb/http1":    {"lb/request", "lb/variable"},
-		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},
-		"lb/http2":    {"lb/multiplex", "lb/request", "lb/variable", "lb/wire"},
-		"consensus":   {"config", "consensus/state", "internal/durable"},
-		"discovery":   {"config"},
-
-		"consensus/state": {"config", "internal/durable"},
-	}
-}
-
-// independentPackages lists groups of packages that must not import each other.
-func independentPackages() [][]string {
-	return [][]string{
-		{"lb/access", "lb/limit", "lb/cache", "lb/proxy"},
-		{"lb/httpserver", "lb/connpool"},
-		{"lb/httpserver", "lb/proxy"},
-		{"lb/httpserver", "lb/health"},
-		{"gossip", "consensus", "discovery"},
-	}
-}
-
-// isSupportPackage reports whether dir exists only for examples, tests or benchmarks. Production code must not import
-// it.
-func isSupportPackage(dir string) bool {
-	return strings.HasPrefix(dir, "examples/") || strings.HasPrefix(dir, "cluster-test/") || strings.HasPrefix(dir, "internal/testing/")
-}
-
-func checkImportLayers(t *testing.T, h repository) {
-	levels := packageLayers()
-	for _, s := range h.files {
-		if s.test {
-			continue
-		}
-		from, known := levels[s.dir]
-		if !known && !isSupportPackage(s.dir) {
-			t.Errorf("%s: package %s has no level in repository_rules_test.go", s.path, s.dir)
-			continue
-		}
-		for _, path := range s.imports() {
-			to, ours := strings.CutPrefix(path, module)
-			if !ours {
-				continue
-			}
-			if reason := importViolation(s.dir, to, from, levels); reason != "" {
-				t.Errorf("%s imports %s: %s", s.path, to, reason)
-			}
-		}
-	}
-}
-
-// importViolation returns why dir may not import to, or "" if it may.
-func importViolation(dir, to string, from int, levels map[string]int) string {
-	cluster := []string{"gossip", "consensus", "consensus/state", "discovery", "discovery/dnstest", "api", "node"}
-	allowed, limited := importAllowlists()[dir]
-	switch {
-	case isSupportPackage(dir), isSupportPackage(to) && dir == "lb/lbtest": // lbtest is test support too
-		return ""
-	case isSupportPackage(to):
-		return "it is only for examples and tests"
-	case levels[to] > from, levels[to] == from && !slices.Contains(allowed, to):
-		return "only lower layers may be imported"
-	case limited && !slices.Contains(allowed, to) && to != "internal/ascii" && to != "internal/task":
-		return "it may import only " + strings.Join(allowed, ", ")
-	case (dir == "lb" || strings.HasPrefix(dir, "lb/")) && slices.Contains(cluster, to):
-		return "lb must not depend on cluster packages"
-	}
-	for _, group := range independentPackages() {
-		if slices.Contains(group, dir) && slices.Contains(group, to) {
-			return "these packages must be independent"
-		}
-	}
-	return ""
-}
-
-func checkLibraryUsers(t *testing.T, h repository) {
-	homes := map[string][]string{
-		"github.com/hashicorp/memberlist":          {"gossip"},
-		"github.com/hashicorp/raft":                {"consensus"},
-		"github.com/hashicorp/raft-boltdb":         {"consensus"},
-		"github.com/hashicorp/go-hclog":            {"consensus"},
-		"go.etcd.io/bbolt":                         {"consensus"},
-		"github.com/anishathalye/porcupine":        {"consensus", "cluster-test"},
-		"github.com/mholt/acmez/v3":                {"node/feature/acme"},
-		"github.com/rogpeppe/go-internal":          {"node/bundle"},
-		"github.com/miekg/dns":                     {"node/feature/acme", "cluster-test", "discovery", "discovery/dnstest", "discovery/zone"},
-		"golang.org/x/net/http2":                   {"lb/http2", "cluster-test/bench"},
-		"github.com/pires/go-proxyproto":           {"lb/listen"},
-		"github.com/quic-go/quic-go":               {"lb/quicserver", "lb/http3", "lb/httpserver", "lb/lbtest", "lb", "cluster-test", "cluster-test/bench", "cluster-test/compare"},
-		"github.com/quic-go/qpack":                 {"lb/http3", "lb/lbtest", "cluster-test/bench"},
-		"golang.org/x/net/publicsuffix":            {"config"},
-		"golang.org/x/net/ipv4":                    {"lb/quicserver"},
-		"github.com/dlclark/regexp2":               {"lb/variable"},
-		"github.com/lestrrat-go/strftime":          {"lb/request"},
-		"golang.org/x/crypto":                      {"lb/tlsconfig", "lb/upstream", "lb/htpasswd", "lb/preread", "cluster-test"},
-		"golang.org/x/sys":                         {"internal/fifo", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield", "lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/vip", "node/privsep", "node/upgrade", "cluster-test/network"},
-		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},
-		"github.com/andybalholm/brotli":            {"lb/filter", "lb/lbtest"},
-		"github.com/youmark/pkcs8":                 {"lb/tlsconfig"},
-		"github.com/GehirnInc/crypt":               {"lb/htpasswd"},
-		"github.com/go-crypt/x":                    {"lb/htpasswd"},
-		"github.com/go-jose/go-jose/v4":            {"lb/jwt"},
-		"github.com/hashicorp/go-sockaddr":         {"gossip"},
-		"github.com/hashicorp/go-msgpack/v2":       {"consensus"},
-		"github.com/prometheus/client_golang":      {"api", "cluster-test"},
-		"github.com/prometheus/common":             {"api", "cluster-test"},
-		"github.com/prometheus/prometheus":         {"cluster-test"},
-		"go.yaml.in/yaml/v2":                       {"cluster-test"},
-		"github.com/getkin/kin-openapi":            {"cluster-test"},
-		"google.golang.org/grpc":                   {"cluster-test", "lb/otel"},
-		"go.opentelemetry.io/proto/otlp":           {"lb/otel"},
-		"github.com/chromedp/chromedp":             {"cluster-test"},
-		"github.com/nginxinc/nginx-plus-go-client": {"cluster-test"},
-		"github.com/oschwald/maxminddb-golang/v2":  {"lb/variable"},
-		"google.golang.org/genproto":               {"lb/otel"},
-		"google.golang.org/protobuf":               {"lb/otel"},
-		"github.com/dunglas/httpsfv":               {"lb/cache"},
-		"github.com/maxmind/mmdbwriter":            {"lb"},
-		"github.com/vishvananda/netlink":           {"node/vip"},
-		"github.com/mdlayher/ndp":                  {"node/vip"},
-		"golang.org/x/text":                        {"lb/variable"},
-		"golang.org/x/term":                        {"cmd/weir"},
-	}
-	for _, s := range h.files {
-		for _, path := range s.imports() {
-			for library, dirs := range homes {
-				if (path == library || strings.HasPrefix(path, library+"/")) && !slices.Contains(dirs, s.dir) {
-					t.Errorf("%s imports %s, which only %s may import", s.path, path, strings.Join(dirs, ", "))
-				}
-			}
-			first, _, _ := strings.Cut(path, "/")
-			if strings.Contains(first, ".") && !strings.HasPrefix(path, module) && !slices.ContainsFunc(keys(homes), func(library string) bool {
-				return path == library || strings.HasPrefix(path, library+"/")
-			}) {
-				t.Errorf("%s imports %s, which is not listed in repository_rules_test.go", s.path, path)
-			}
-		}
-	}
-}
-
-func keys(m map[string][]string) []string {
-	var all []string
-	for key := range m {
-		all = append(all, key)
-	}
-	return all
 }
 
 func checkPackageComments(t *testing.T, h repository) {

@@ -1,0 +1,222 @@
+package repository
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// packageLayers lists the packages by layer, from the lowest to the highest. A package may import only lower layers. Every new
+// package must be added here.
+func packageLayers() [][]string {
+	return [][]string{
+		{"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/task", "internal/testtier"},
+		{
+			"internal/confine", "internal/durable", "internal/errno", "internal/proportion", "internal/runas", "internal/suggest",
+			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/yield",
+		},
+		{
+			"api/dashboard", "cmd/package/linux", "config", "discovery/dnstest",
+			"internal/errorlog",
+			"lb/canary", "lb/filecache", "lb/listen", "lb/mp4", "lb/wire",
+			"node/fdpass", "node/pidfile",
+		},
+		{
+			"config/reference", "consensus/state", "discovery", "discovery/zone", "gossip",
+			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
+			"lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
+			"node/bundle", "node/transport", "node/vip",
+		},
+		{
+			"config/reference/generate", "consensus",
+			"lb/accesslog", "lb/client", "lb/keyval",
+			"node/history", "node/privsep", "node/store",
+		},
+		{
+			"lb/request",
+			"node/cluster", "node/feature/backup", "node/feature/certs", "node/statesync/overlay", "node/store/storetest",
+		},
+		{
+			"lb/access", "lb/cache", "lb/http1", "lb/http2", "lb/http3", "lb/limit", "lb/multiplex", "lb/route", "lb/static",
+			"node/feature/purge",
+		},
+		{"lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
+		{"lb/health", "lb/proxy", "lb/site"},
+		{"lb/httpserver", "lb/stream"},
+		{"lb"},
+		{"lb/lbtest", "node/feature/acme", "node/feature/outlier", "node/feature/release", "node/statesync"},
+		{"node/admin"},
+		{"node/feature/rollout"},
+		{"api", "node/control", "node/replica"},
+		{"node/upgrade"},
+		{"node"},
+		{"cmd/entrypoint", "cmd/package", "cmd/weir"},
+	}
+}
+
+// importAllowlists lists the only internal imports of packages that are more restricted than their layer.
+func importAllowlists() map[string][]string {
+	return map[string][]string{
+		"lb/upstream": {"config"},
+		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire"}, // and therefore no HTTP
+		"lb/http1":    {"lb/request", "lb/variable"},
+		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},
+		"lb/http2":    {"lb/multiplex", "lb/request", "lb/variable", "lb/wire"},
+		"consensus":   {"config", "consensus/state", "internal/durable"},
+		"discovery":   {"config"},
+
+		"consensus/state": {"config", "internal/durable"},
+	}
+}
+
+// independentPackages lists groups of packages that must not import each other.
+func independentPackages() [][]string {
+	return [][]string{
+		{"lb/access", "lb/limit", "lb/cache", "lb/proxy"},
+		{"lb/httpserver", "lb/connpool"},
+		{"lb/httpserver", "lb/proxy"},
+		{"lb/httpserver", "lb/health"},
+		{"gossip", "consensus", "discovery"},
+	}
+}
+
+// isSupportPackage reports whether dir exists only for examples, tests or benchmarks. Production code must not import
+// it.
+func isSupportPackage(dir string) bool {
+	return strings.HasPrefix(dir, "examples/") || strings.HasPrefix(dir, "cluster-test/") || strings.HasPrefix(dir, "internal/testing/")
+}
+
+func checkImportLayers(t *testing.T, h repository) {
+	levels := map[string]int{}
+	for level, dirs := range packageLayers() {
+		for _, dir := range dirs {
+			levels[dir] = level
+		}
+	}
+	for _, s := range h.files {
+		if s.test {
+			continue
+		}
+		from, known := levels[s.dir]
+		if !known && !isSupportPackage(s.dir) {
+			t.Errorf("%s: package %s is missing from packageLayers", s.path, s.dir)
+			continue
+		}
+		for _, path := range s.imports() {
+			to, ours := strings.CutPrefix(path, module)
+			if !ours {
+				continue
+			}
+			if reason := importViolation(s.dir, to, from, levels); reason != "" {
+				t.Errorf("%s imports %s: %s", s.path, to, reason)
+			}
+		}
+	}
+}
+
+// importViolation returns why dir may not import to, or "" if it may.
+func importViolation(dir, to string, from int, levels map[string]int) string {
+	cluster := []string{"gossip", "consensus", "consensus/state", "discovery", "discovery/dnstest", "api", "node"}
+	allowed, limited := importAllowlists()[dir]
+	switch {
+	case isSupportPackage(dir), isSupportPackage(to) && dir == "lb/lbtest": // lbtest is test support too
+		return ""
+	case isSupportPackage(to):
+		return "it is only for examples and tests"
+	case levels[to] > from, levels[to] == from && !slices.Contains(allowed, to):
+		return "only lower layers may be imported"
+	case limited && !slices.Contains(allowed, to) && to != "internal/ascii" && to != "internal/task":
+		return "it may import only " + strings.Join(allowed, ", ")
+	case (dir == "lb" || strings.HasPrefix(dir, "lb/")) && slices.Contains(cluster, to):
+		return "lb must not depend on cluster packages"
+	}
+	for _, group := range independentPackages() {
+		if slices.Contains(group, dir) && slices.Contains(group, to) {
+			return "these packages must be independent"
+		}
+	}
+	return ""
+}
+
+func checkLibraryUsers(t *testing.T, h repository) {
+	homes := map[string][]string{
+		"github.com/hashicorp/memberlist":          {"gossip"},
+		"github.com/hashicorp/raft":                {"consensus"},
+		"github.com/hashicorp/raft-boltdb":         {"consensus"},
+		"github.com/hashicorp/go-hclog":            {"consensus"},
+		"go.etcd.io/bbolt":                         {"consensus"},
+		"github.com/anishathalye/porcupine":        {"consensus", "cluster-test"},
+		"github.com/mholt/acmez/v3":                {"node/feature/acme"},
+		"github.com/rogpeppe/go-internal":          {"node/bundle"},
+		"github.com/miekg/dns":                     {"node/feature/acme", "cluster-test", "discovery", "discovery/dnstest", "discovery/zone"},
+		"golang.org/x/net/http2":                   {"lb/http2", "cluster-test/bench"},
+		"github.com/pires/go-proxyproto":           {"lb/listen"},
+		"github.com/quic-go/quic-go":               {"lb/quicserver", "lb/http3", "lb/httpserver", "lb/lbtest", "lb", "cluster-test", "cluster-test/bench", "cluster-test/compare"},
+		"github.com/quic-go/qpack":                 {"lb/http3", "lb/lbtest", "cluster-test/bench"},
+		"golang.org/x/net/publicsuffix":            {"config"},
+		"golang.org/x/net/ipv4":                    {"lb/quicserver"},
+		"github.com/dlclark/regexp2":               {"lb/variable"},
+		"github.com/lestrrat-go/strftime":          {"lb/request"},
+		"golang.org/x/crypto":                      {"lb/tlsconfig", "lb/upstream", "lb/htpasswd", "lb/preread", "cluster-test"},
+		"golang.org/x/sys":                         {"internal/fifo", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield", "lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/vip", "node/privsep", "node/upgrade", "cluster-test/network"},
+		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},
+		"github.com/andybalholm/brotli":            {"lb/filter", "lb/lbtest"},
+		"github.com/youmark/pkcs8":                 {"lb/tlsconfig"},
+		"github.com/GehirnInc/crypt":               {"lb/htpasswd"},
+		"github.com/go-crypt/x":                    {"lb/htpasswd"},
+		"github.com/go-jose/go-jose/v4":            {"lb/jwt"},
+		"github.com/hashicorp/go-sockaddr":         {"gossip"},
+		"github.com/hashicorp/go-msgpack/v2":       {"consensus"},
+		"github.com/prometheus/client_golang":      {"api", "cluster-test"},
+		"github.com/prometheus/common":             {"api", "cluster-test"},
+		"github.com/prometheus/prometheus":         {"cluster-test"},
+		"go.yaml.in/yaml/v2":                       {"cluster-test"},
+		"github.com/getkin/kin-openapi":            {"cluster-test"},
+		"google.golang.org/grpc":                   {"cluster-test", "lb/otel"},
+		"go.opentelemetry.io/proto/otlp":           {"lb/otel"},
+		"github.com/chromedp/chromedp":             {"cluster-test"},
+		"github.com/nginxinc/nginx-plus-go-client": {"cluster-test"},
+		"github.com/oschwald/maxminddb-golang/v2":  {"lb/variable"},
+		"google.golang.org/genproto":               {"lb/otel"},
+		"google.golang.org/protobuf":               {"lb/otel"},
+		"github.com/dunglas/httpsfv":               {"lb/cache"},
+		"github.com/maxmind/mmdbwriter":            {"lb"},
+		"github.com/vishvananda/netlink":           {"node/vip"},
+		"github.com/mdlayher/ndp":                  {"node/vip"},
+		"golang.org/x/text":                        {"lb/variable"},
+		"golang.org/x/term":                        {"cmd/weir"},
+	}
+	for _, s := range h.files {
+		user := s.dir
+		if isIntegrationTestPackage(s.dir) {
+			user = "cluster-test"
+		}
+		for _, path := range s.imports() {
+			for library, dirs := range homes {
+				if (path == library || strings.HasPrefix(path, library+"/")) && !slices.Contains(dirs, user) {
+					t.Errorf("%s imports %s, which only %s may import", s.path, path, strings.Join(dirs, ", "))
+				}
+			}
+			first, _, _ := strings.Cut(path, "/")
+			if strings.Contains(first, ".") && !strings.HasPrefix(path, module) && !slices.ContainsFunc(keys(homes), func(library string) bool {
+				return path == library || strings.HasPrefix(path, library+"/")
+			}) {
+				t.Errorf("%s imports %s, which is not listed in checkLibraryUsers", s.path, path)
+			}
+		}
+	}
+}
+
+// isIntegrationTestPackage reports whether dir is a package of cluster-test that shares the libraries allowed for "cluster-test".
+func isIntegrationTestPackage(dir string) bool {
+	tools := []string{"cluster-test/bench", "cluster-test/compare", "cluster-test/network"}
+	return strings.HasPrefix(dir, "cluster-test/") && !slices.Contains(tools, dir)
+}
+
+func keys(m map[string][]string) []string {
+	var all []string
+	for key := range m {
+		all = append(all, key)
+	}
+	return all
+}
