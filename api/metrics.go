@@ -75,7 +75,7 @@ var (
 	connectionsTotal       = metricSpec{"weir_connections_accepted_total", "Total client connections accepted.", nil}
 	openConnectionsMetric  = metricSpec{"weir_connections", "Open client connections, by state: active (a request is in flight) or idle.", []string{"state"}}
 	requestsTotal          = metricSpec{"weir_requests_total", "Total client requests received.", nil}
-	inFlightRequestsMetric = metricSpec{"weir_requests_in_work", "Client requests currently in flight.", nil}
+	inFlightRequestsMetric = metricSpec{"weir_requests_in_flight", "Client requests currently in flight.", nil}
 	handshakesTotal        = metricSpec{"weir_tls_handshakes_total", "Total TLS handshakes with clients, by outcome.", []string{"outcome"}}
 
 	certExpiryMetric        = metricSpec{"weir_tls_certificate_expiry_timestamp_seconds", "Unix time at which a server certificate expires; name is its first DNS name.", []string{"file", "name"}}
@@ -98,7 +98,7 @@ var (
 
 	serverStateMetric       = metricSpec{"weir_upstream_server_state", "Always 1; the state label is the current state of the upstream server.", []string{"upstream", "server", "state"}}
 	serverRequestsTotal     = metricSpec{"weir_upstream_server_requests_total", "Total requests sent to an upstream server.", []string{"upstream", "server"}}
-	serverActiveRequests    = metricSpec{"weir_upstream_server_requests_in_work", "Requests currently in flight to an upstream server.", []string{"upstream", "server"}}
+	serverActiveRequests    = metricSpec{"weir_upstream_server_requests_in_flight", "Requests currently in flight to an upstream server.", []string{"upstream", "server"}}
 	serverResponsesTotal    = metricSpec{"weir_upstream_server_responses_total", "Total responses from an upstream server, by status code.", []string{"upstream", "server", "code"}}
 	serverResponseSeconds   = metricSpec{"weir_upstream_server_response_seconds", "Time an upstream server took to send a complete response.", []string{"upstream", "server"}}
 	serverFailsTotal        = metricSpec{"weir_upstream_server_fails_total", "Total failed attempts to proxy to an upstream server.", []string{"upstream", "server"}}
@@ -126,13 +126,25 @@ var (
 	releaseInfo         = metricSpec{"weir_release_info", "Always 1; the labels describe the latest canary release of an upstream.", []string{"upstream", "canary", "state"}}
 	releaseRatioMetric  = metricSpec{"weir_release_canary_ratio", "Share of an upstream's clients that its latest release sends to the canary.", []string{"upstream", "canary"}}
 
-	degradedNodesMetric    = metricSpec{"weir_cluster_nodes_ailing", "Degraded nodes, by problem: out of sync, different configuration or older version.", []string{"trouble"}}
+	degradedNodesMetric    = metricSpec{"weir_cluster_nodes_degraded", "Degraded nodes, by the kind of problem.", []string{"problem"}}
 	nodeAliveMetric        = metricSpec{"weir_cluster_node_alive", "1 if a node is reachable from this node, else 0.", []string{"node"}}
 	quorumMetric           = metricSpec{"weir_cluster_quorum", "1 if the cluster has a quorum and can commit changes, else 0.", nil}
 	leaderMetric           = metricSpec{"weir_cluster_leader", "1 if this node is the Raft leader, else 0.", nil}
 	virtualIPHoldersMetric = metricSpec{"weir_cluster_address_nodes", "Nodes that hold a virtual IP; 1 except during a failover.", []string{"address"}}
 	appliedIndexMetric     = metricSpec{"weir_cluster_applied_index", "Raft log index of the last change applied on this node.", nil}
 )
+
+// The deprecated metrics. Each has the same values as the metric that replaces it.
+var (
+	deprecatedInFlightRequests     = metricSpec{"weir_requests_in_work", deprecatedFor(inFlightRequestsMetric), nil}
+	deprecatedServerActiveRequests = metricSpec{"weir_upstream_server_requests_in_work", deprecatedFor(serverActiveRequests), serverActiveRequests.labels}
+	deprecatedDegradedNodes        = metricSpec{"weir_cluster_nodes_ailing", deprecatedFor(degradedNodesMetric), []string{"trouble"}}
+)
+
+// deprecatedFor returns the help text of a deprecated metric.
+func deprecatedFor(replacement metricSpec) string {
+	return "Deprecated: use " + replacement.name + ". " + replacement.help
+}
 
 func (m *metricSpec) desc() *prometheus.Desc {
 	return prometheus.NewDesc(m.name, m.help, m.labels, nil)
@@ -152,6 +164,7 @@ func (m *metricsCollector) Collect(out chan<- prometheus.Metric) {
 	c.emitGauge(openConnectionsMetric, float64(a.IdleConns), "idle")
 	c.emitCounter(requestsTotal, float64(a.Requests))
 	c.emitGauge(inFlightRequestsMetric, float64(a.RequestsInFlight))
+	c.emitGauge(deprecatedInFlightRequests, float64(a.RequestsInFlight))
 	c.collectTLSHandshakes(a.TLS)
 	for name, z := range a.ServerZones {
 		c.collectStatusZone("server", name, z)
@@ -318,6 +331,7 @@ func (c *metricsScrape) collectUpstreamServer(name, addr string, peers []*upstre
 	c.emitGauge(serverStateMetric, 1, name, addr, sum.State.String())
 	c.emitCounter(serverRequestsTotal, float64(sum.Requests), name, addr)
 	c.emitGauge(serverActiveRequests, float64(sum.ActiveRequests), name, addr)
+	c.emitGauge(deprecatedServerActiveRequests, float64(sum.ActiveRequests), name, addr)
 	c.emitCounter(serverFailsTotal, float64(sum.Fails), name, addr)
 	c.emitCounter(serverUnavailableTotal, float64(sum.TimesDisabled), name, addr)
 	for status, n := range sum.Responses {
@@ -343,17 +357,23 @@ func (c *metricsScrape) collectCluster() {
 	}
 	c.emitGauge(quorumMetric, boolToFloat(status.Cluster.Quorum))
 	c.emitGauge(leaderMetric, boolToFloat(status.Cluster.Role == admin.RoleLeader))
-	for problem, n := range map[string]int{
-		"out_of_step": len(status.Cluster.OutOfSync), "another_configuration": len(status.Cluster.ConfigDiffs), "older_version": len(status.Cluster.Outdated),
-	} {
-		c.emitGauge(degradedNodesMetric, float64(n), problem)
-	}
+	c.collectDegradedNodes(status.Cluster)
 	for _, ip := range status.Cluster.VirtualIPs {
 		c.emitGauge(virtualIPHoldersMetric, float64(len(ip.Nodes)), ip.Address)
 	}
 	for _, m := range a.Members() {
 		c.emitGauge(nodeAliveMetric, boolToFloat(m.Alive), m.String())
 	}
+}
+
+func (c *metricsScrape) collectDegradedNodes(status *admin.ClusterStatus) {
+	emit := func(problem, deprecatedLabel string, nodes int) {
+		c.emitGauge(degradedNodesMetric, float64(nodes), problem)
+		c.emitGauge(deprecatedDegradedNodes, float64(nodes), deprecatedLabel)
+	}
+	emit("out_of_sync", "out_of_step", len(status.OutOfSync))
+	emit("configuration_drift", "another_configuration", len(status.ConfigDiffs))
+	emit("older_version", "older_version", len(status.Outdated))
 }
 
 func (c *metricsScrape) collectClusterHealth(h admin.Health) {

@@ -40,7 +40,7 @@ func promSeries() [][3]string {
 		{`weir_location_latency_seconds_bucket{virtual_server="shop",location="/",le="+Inf"}`, "0+60x70", "0+60x70"},
 		{`weir_upstream_requests_total{upstream="app",class="2xx"}`, "0+60x70", "0+60x70"},
 		{`weir_upstream_requests_total{upstream="app",class="5xx"}`, "0+1x70", "0+30x70"},
-		{`weir_requests_in_work{}`, "1x70", "1x70"},
+		{`weir_requests_in_flight{}`, "1x70", "1x70"},
 		{`weir_connections{state="idle"}`, "1x70", "1x70"},
 		{`weir_connections_accepted_total{}`, "0+1x70", "0+1x70"},
 		{`weir_tls_handshakes_total{outcome="failed"}`, "0x70", "0+1x70"},
@@ -74,7 +74,7 @@ func promSeries() [][3]string {
 		{`weir_cluster_node_alive{node="lb3",instance="lb2"}`, "1x70", "0x70"},
 		{`weir_cluster_node_alive{node="lb3",instance="lb3"}`, "1x70", "1x70"},
 		{`weir_cluster_address_nodes{address="192.0.2.1"}`, "1x70", "0x70"},
-		{`weir_cluster_nodes_ailing{trouble="older_version"}`, "0x70", "1x70"},
+		{`weir_cluster_nodes_degraded{problem="older_version"}`, "0x70", "1x70"},
 	}
 }
 

@@ -98,12 +98,12 @@ groups:
           summary: "No node holds the virtual IP {{ $labels.address }}"
           description: "Clients cannot connect to this address. The error log of each node explains why it does not acquire it."
 
-      - alert: WeirNodeAiling
-        expr: max by (trouble) (weir_cluster_nodes_ailing) > 0
+      - alert: WeirNodeDegraded
+        expr: max by (problem) (weir_cluster_nodes_degraded) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} weir nodes are degraded: {{ $labels.trouble }}"
+          summary: "{{ $value }} weir nodes are degraded: {{ $labels.problem }}"
           description: "`weir status` lists the nodes and their problems."
 
       # Two weeks before expiry, or in the last fifth of a shorter lifetime.
