@@ -28,8 +28,13 @@ func accessDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "allow", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, compiledOnce: true, apply: addAccessRule},
 		{name: "deny", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, compiledOnce: true, apply: addAccessRule},
-		{name: "satisfy", allowedContexts: inHTTPServerLocation, allowedArgs: args1, apply: enumSetter(func(s *blockScope) *bool { return &s.settings.SatisfyAny },
-			keywordValue[bool]{"all", false}, keywordValue[bool]{"any", true})},
+		{
+			name:            "satisfy",
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     args1,
+			apply: enumSetter(func(s *blockScope) *bool { return &s.settings.SatisfyAny },
+				keywordValue[bool]{"all", false}, keywordValue[bool]{"any", true}),
+		},
 		{name: "limit_except", allowedContexts: InLocation, allowedArgs: args1OrMore | argsBlock, apply: setLimitExcept},
 	}
 }
@@ -44,7 +49,8 @@ func addAccessRule(s *blockScope, d *Directive) error {
 	case "unix:":
 		r.Unix = true
 	default:
-		if r.Prefix, ok = s.parseNetwork(d, a); !ok {
+		r.Prefix, ok = s.parseNetwork(d, a)
+		if !ok {
 			return invalidParam(d, a)
 		}
 	}

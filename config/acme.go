@@ -94,7 +94,13 @@ func acmeDirectives() []directiveSpec {
 			}},
 		{name: "acme_contact", allowedContexts: InHTTP | InStream, allowedArgs: args1OrMore, apply: setACMEContact},
 		{name: "acme_certificate", allowedContexts: InServer | InStreamServer, allowedArgs: args1OrMore, apply: setACMECertificate},
-		{name: "acme_shared_zone", allowedContexts: InHTTP, allowedArgs: args1, supportLevel: Ignored, supportNote: "certificates are stored in the data directory, without a size limit"},
+		{
+			name:            "acme_shared_zone",
+			allowedContexts: InHTTP,
+			allowedArgs:     args1,
+			supportLevel:    Ignored,
+			supportNote:     "certificates are stored in the data directory, without a size limit",
+		},
 	}
 }
 
@@ -103,7 +109,8 @@ func setACMEContact(s *blockScope, d *Directive) error {
 	a := &s.httpBlock.ACME
 	for _, arg := range d.Args {
 		if arg == "accept_terms_of_service" {
-			a.AcceptTerms, s.acme.acceptTerms = true, true
+			a.AcceptTerms = true
+			s.acme.acceptTerms = true
 			continue
 		}
 		contact, err := parseContact(d, arg)
@@ -123,7 +130,8 @@ func setACMECertificate(s *blockScope, d *Directive) error {
 	r := &acmeCertRequest{pos: d.Pos, issuer: d.Args[0], keyType: DefaultKeyType}
 	for _, arg := range d.Args[1:] {
 		if value, ok := strings.CutPrefix(arg, "key="); ok {
-			if r.keyType, ok = parseKeyType(value); !ok {
+			r.keyType, ok = parseKeyType(value)
+			if !ok {
 				return invalidKeyType(d, value)
 			}
 			continue
@@ -183,7 +191,8 @@ func (b *builder) defaultDataDir(statePath string) string {
 }
 
 func (b *builder) resolveServerACME(srv *Server) error {
-	t, request := &srv.TLS, b.acme.requests[srv]
+	t := &srv.TLS
+	request := b.acme.requests[srv]
 	if len(t.Certificates) == 1 && t.Certificates[0].Value == sslCertificateAuto && len(t.CertificateKeys) == 0 {
 		at := t.Certificates[0].Pos
 		if request == nil && (t.RejectHandshake || !srv.servesTLS() && t.Pos.On.IsZero()) {
@@ -191,7 +200,8 @@ func (b *builder) resolveServerACME(srv *Server) error {
 			return nil
 		}
 		request = cmp.Or(request, &acmeCertRequest{pos: at, keyType: DefaultKeyType})
-		t.Certificates, t.CertificateKeys = []Text{{acmeCertVar, at}}, []Text{{acmeKeyVar, at}}
+		t.Certificates = []Text{{acmeCertVar, at}}
+		t.CertificateKeys = []Text{{acmeKeyVar, at}}
 	}
 	b.treatAutoAsFileName(t)
 	i := slices.IndexFunc(t.Certificates, func(c Text) bool { return c.Value == acmeCertVar })
@@ -203,7 +213,8 @@ func (b *builder) resolveServerACME(srv *Server) error {
 	case request == nil && i >= 0 && srv.servesTLS() && !t.RejectHandshake:
 		return srv.Pos.Errorf(`no "acme_certificate" is defined for "ssl_certificate $acme_certificate"`)
 	case request == nil && i >= 0:
-		t.Certificates, t.CertificateKeys = nil, nil
+		t.Certificates = nil
+		t.CertificateKeys = nil
 		return nil
 	case request == nil:
 		return nil

@@ -32,16 +32,20 @@ func TestACMECertificates(t *testing.T) {
 		{testIssuer + autoServer("acme_certificate ca A.test [::1] key=rsa;"), "ca [::1 a.test] rsa:2048 [tls-alpn-01]"},
 		{testIssuer + "ssl_certificate auto; server { listen 80; server_name c.test; } server { listen 443 ssl; ssl_reject_handshake on; } " +
 			"server { listen 443 ssl; server_name a.test; } server { listen 444 ssl; server_name a.test; }", "ca [a.test] ecdsa:256 [http-01 tls-alpn-01]"},
-		{"acme_issuer ca { uri https://ca.test/dir; challenge http; state_path off; } acme_shared_zone zone=a:1m; server { listen 443 ssl; server_name a.test; " +
-			"acme_certificate ca; ssl_certificate $acme_certificate; ssl_certificate_key $acme_certificate_key; ssl_certificate_cache max=2; }",
-			"ca [a.test] ecdsa:256 [http-01]"},
+		{
+			"acme_issuer ca { uri https://ca.test/dir; challenge http; state_path off; } " +
+				"acme_shared_zone zone=a:1m; server { listen 443 ssl; server_name a.test; " +
+				"acme_certificate ca; ssl_certificate $acme_certificate; ssl_certificate_key $acme_certificate_key; ssl_certificate_cache max=2; }",
+			"ca [a.test] ecdsa:256 [http-01]",
+		},
 	} {
 		cfg, err := loadACME("http { " + c.http + " }")
 		if err != nil || len(cfg.ACMECertificates) != 1 {
 			t.Errorf("%s: want one certificate; error: %v", c.http, err)
 			continue
 		}
-		cert, srv := cfg.ACMECertificates[0], cfg.HTTP.Servers[len(cfg.HTTP.Servers)-1]
+		cert := cfg.ACMECertificates[0]
+		srv := cfg.HTTP.Servers[len(cfg.HTTP.Servers)-1]
 		if got := fmt.Sprint(cert.Issuer.Name, " ", cert.Names, " ", cert.KeyType, " ", cert.Issuer.Challenges); got != c.want {
 			t.Errorf("%s:\n got %s\nwant %s", c.http, got, c.want)
 		}
@@ -110,7 +114,8 @@ func TestACMESplitsNamesOverTheProfileLimit(t *testing.T) {
 		for _, c := range cfg.ACMECertificates {
 			got = append(got, len(c.Names))
 		}
-		tls, first := cfg.HTTP.Servers[0].TLS, cfg.ACMECertificates[0]
+		tls := cfg.HTTP.Servers[0].TLS
+		first := cfg.ACMECertificates[0]
 		if !slices.Equal(got, want) || len(tls.Certificates) != len(want) || !slices.Equal(tls.Certificates, tls.CertificateKeys) {
 			t.Fatalf("%s: certificates with %v names, want %v; the server has %v", lines, got, want, tls.Certificates)
 		}
@@ -151,7 +156,9 @@ func TestACMEDataDirectory(t *testing.T) {
 		{"", "", "state_path /acme;", "/acme/weir"},
 		{"", "", "state_path off;", ""},
 	} {
-		o := testOptions(map[string]string{testMain: c.main + " http { acme_issuer ca { uri https://ca.test; " + c.issuer + " } " + autoServer("server_name a.test;") + "}"})
+		o := testOptions(map[string]string{
+			testMain: c.main + " http { acme_issuer ca { uri https://ca.test; " + c.issuer + " } " + autoServer("server_name a.test;") + "}",
+		})
 		o.Prefix = c.prefix
 		cfg, err := Load(o)
 		if err != nil {
@@ -207,8 +214,10 @@ func TestACMEDiagnostics(t *testing.T) {
 		testIssuer + autoServer("acme_certificate ca a.*;"):         `invalid name "a.*"`,
 		testIssuer + autoServer("acme_certificate ca key=ed25519;"): `invalid key type "ed25519"`,
 
-		testIssuer + "server { listen 443 ssl; ssl_certificate $acme_certificate; ssl_certificate_key $acme_certificate_key; }": `no "acme_certificate" is defined`,
-		testIssuer + "server { listen 443 ssl; ssl_certificate $acme_certificate; ssl_certificate_key k; }":                     `requires "ssl_certificate_key $acme_certificate_key"`,
+		testIssuer + "server { listen 443 ssl; ssl_certificate $acme_certificate; " +
+			"ssl_certificate_key $acme_certificate_key; }": `no "acme_certificate" is defined`,
+		testIssuer + "server { listen 443 ssl; ssl_certificate $acme_certificate; " +
+			"ssl_certificate_key k; }": `requires "ssl_certificate_key $acme_certificate_key"`,
 	} {
 		if got := formatDiagnostics(map[string]string{testMain: "http { " + text + " }"}); !strings.Contains(got, want) {
 			t.Errorf("%s:\n got %s\nwant %s", text, got, want)

@@ -130,8 +130,10 @@ func setACMEIssuer(s *blockScope, d *Directive) error {
 		return d.Pos.Errorf(`duplicate "acme_issuer" "%s"`, d.Args[0])
 	}
 	is := &ACMEIssuer{Pos: d.Pos, Name: d.Args[0], AccountKeyType: DefaultKeyType}
-	s.httpBlock.ACME.Issuers, s.acme.issuers = append(s.httpBlock.ACME.Issuers, is), append(s.acme.issuers, is)
-	specs, block := is.directiveSpecs(), s.childScope(d, s.blockType)
+	s.httpBlock.ACME.Issuers = append(s.httpBlock.ACME.Issuers, is)
+	s.acme.issuers = append(s.acme.issuers, is)
+	specs := is.directiveSpecs()
+	block := s.childScope(d, s.blockType)
 	for _, line := range d.Block {
 		spec, known := specs[line.Name]
 		switch {
@@ -211,7 +213,8 @@ func (is *ACMEIssuer) setExternalKey(s *blockScope, d *Directive) error {
 	if d.Args[0] == "" || d.Args[1] == "" {
 		return directiveError(d, "invalid value")
 	}
-	is.ExternalKeyID, is.ExternalKey = d.Args[0], s.resolveSecretPath(d.Args[1])
+	is.ExternalKeyID = d.Args[0]
+	is.ExternalKey = s.resolveSecretPath(d.Args[1])
 	return nil
 }
 
@@ -224,7 +227,9 @@ func (b *builder) resolveSecretPath(arg string) string {
 }
 
 func (is *ACMEIssuer) setProfile(_ *blockScope, d *Directive) error {
-	if is.Profile, is.ProfileRequired = d.Args[0], len(d.Args) == 2; is.ProfileRequired && d.Args[1] != "require" {
+	is.Profile = d.Args[0]
+	is.ProfileRequired = len(d.Args) == 2
+	if is.ProfileRequired && d.Args[1] != "require" {
 		return invalidParam(d, d.Args[1])
 	}
 	return nil
@@ -243,11 +248,14 @@ func (is *ACMEIssuer) setDNSUpdate(s *blockScope, d *Directive) error {
 		switch name {
 		case "key":
 			value = ascii.ToLower(strings.TrimSuffix(value, "."))
-			u.KeyName, ok = value+".", isDomainName(value)
+			u.KeyName = value + "."
+			ok = isDomainName(value)
 		case "secret":
-			u.Secret, ok = s.resolveSecretPath(value), value != ""
+			u.Secret = s.resolveSecretPath(value)
+			ok = value != ""
 		case "algorithm":
-			u.Algorithm, ok = value, slices.Contains([]string{"hmac-sha1", "hmac-sha224", "hmac-sha256", "hmac-sha384", "hmac-sha512"}, value)
+			u.Algorithm = value
+			ok = slices.Contains([]string{"hmac-sha1", "hmac-sha224", "hmac-sha256", "hmac-sha384", "hmac-sha512"}, value)
 		case "delay":
 			u.Delay, ok = parseTime(value, false)
 			ok = ok && u.Delay <= time.Hour
@@ -298,7 +306,8 @@ func (b *builder) inheritIssuerSettings(is *ACMEIssuer, h *HTTP) {
 	if len(is.Contacts) == 0 {
 		is.Contacts = b.acme.contacts
 	}
-	is.AcceptTerms, is.Resolver = is.AcceptTerms || b.acme.acceptTerms, h.Resolver
+	is.AcceptTerms = is.AcceptTerms || b.acme.acceptTerms
+	is.Resolver = h.Resolver
 }
 
 // issuerFor returns the ACME issuer for a certificate. If r names none, that is the first acme_issuer, or else Let's
@@ -383,7 +392,8 @@ func (b *builder) checkChallenges(c *ACMECertificate) error {
 				continue
 			}
 			err := c.Pos.Errorf(`issuer "%s" has no challenge that can validate "%s"`, is.Name, name)
-			if err.Hint = "add a server that listens on port 80, or on port 443 with ssl"; strings.HasPrefix(name, "*.") {
+			err.Hint = "add a server that listens on port 80, or on port 443 with ssl"
+			if strings.HasPrefix(name, "*.") {
 				err.Hint = "a wildcard requires the dns-01 challenge: " + hintDNS01
 			}
 			return err

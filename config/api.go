@@ -26,8 +26,11 @@ func setAPI(s *blockScope, d *Directive) error {
 	for _, p := range d.Args {
 		if access, ok := lookupKeyword([]keywordValue[APIAccess]{{"write=on", APIWrite}, {"write=off", APIRead}}, p); ok {
 			l.API = access
-		} else if l.APIDetails, ok = lookupKeyword([]keywordValue[bool]{{"details=on", true}, {"details=off", false}}, p); !ok {
-			return invalidParam(d, p)
+		} else {
+			l.APIDetails, ok = lookupKeyword([]keywordValue[bool]{{"details=on", true}, {"details=off", false}}, p)
+			if !ok {
+				return invalidParam(d, p)
+			}
 		}
 	}
 	s.location.copyContentHandler(&l)
@@ -57,11 +60,14 @@ const maxTracedRequests = 100_000
 
 // setTraceRequests parses "trace_requests number [slow=time] [if=condition]" and "trace_requests off".
 func setTraceRequests(s *blockScope, d *Directive) error {
-	t, ok := &s.httpBlock.Trace, false
-	if t.Off = len(d.Args) == 1 && d.Args[0] == "off"; t.Off {
+	t := &s.httpBlock.Trace
+	ok := false
+	t.Off = len(d.Args) == 1 && d.Args[0] == "off"
+	if t.Off {
 		return nil
 	}
-	if t.Number, ok = parseNumber(d.Args[0]); !ok || t.Number < 1 || t.Number > maxTracedRequests {
+	t.Number, ok = parseNumber(d.Args[0])
+	if !ok || t.Number < 1 || t.Number > maxTracedRequests {
 		return d.Pos.Errorf(`invalid number "%s"`, d.Args[0])
 	}
 	for _, p := range d.Args[1:] {
@@ -71,7 +77,8 @@ func setTraceRequests(s *blockScope, d *Directive) error {
 		case "slow":
 			t.Slow, ok = parseTime(v, false)
 		case "if":
-			t.If, ok = Text{Value: v, Pos: d.Pos}, v != ""
+			t.If = Text{Value: v, Pos: d.Pos}
+			ok = v != ""
 			d.argsWithVars = append(d.argsWithVars, t.If)
 		}
 		if !ok {
@@ -88,7 +95,8 @@ func (b *builder) lintAPI() {
 			continue
 		}
 		for _, l := range flattenLocations(srv.Locations) {
-			if l.API != APIWrite || l.Kind == MatchLimitExcept || l.Kind == MatchIfBlock || l.Internal || l.hasAccessControl() || l.LimitExcept != nil && l.LimitExcept.Body.hasAccessControl() {
+			if l.API != APIWrite || l.Kind == MatchLimitExcept || l.Kind == MatchIfBlock || l.Internal ||
+				l.hasAccessControl() || l.LimitExcept != nil && l.LimitExcept.Body.hasAccessControl() {
 				continue
 			}
 			b.warn(l.Pos, `"api write=on" without access control lets any client change upstreams`,
@@ -126,15 +134,37 @@ func apiDirectives() []directiveSpec {
 func trafficStatusDirectives() []directiveSpec {
 	accepted := func(reason, suffixes string) []directiveSpec {
 		names := "vhost_traffic_status_" + strings.ReplaceAll(suffixes, " ", " vhost_traffic_status_")
-		return specsForNames(directiveSpec{allowedContexts: inHTTPServerLocation, allowedArgs: argsAny, supportLevel: NotImplemented, supportNote: reason, repeatable: true}, names)
+		return specsForNames(directiveSpec{
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     argsAny,
+			supportLevel:    NotImplemented,
+			supportNote:     reason,
+			repeatable:      true,
+		}, names)
 	}
 	const reasonOwnMetrics = `weir has its own Prometheus metrics; use "status_zone" to count a server or location, and "metrics" to serve them`
 	return slices.Concat(
 		[]directiveSpec{
-			{name: "vhost_traffic_status_display", allowedContexts: InLocation, allowedArgs: args0 | args1, apply: contentHandlerSetter(Location{Metrics: true}),
-				nginxDifference: `it serves weir's own Prometheus metrics, like "metrics"`},
-			{name: "vhost_traffic_status_display", allowedContexts: InServer, supportLevel: Refused, supportNote: "at server level it would answer every request; move it into a location"},
-			{name: "vhost_traffic_status", allowedContexts: inHTTPServerLocation, allowedArgs: argsFlag, supportLevel: NotImplemented, supportNote: reasonOwnMetrics},
+			{
+				name:            "vhost_traffic_status_display",
+				allowedContexts: InLocation,
+				allowedArgs:     args0 | args1,
+				apply:           contentHandlerSetter(Location{Metrics: true}),
+				nginxDifference: `it serves weir's own Prometheus metrics, like "metrics"`,
+			},
+			{
+				name:            "vhost_traffic_status_display",
+				allowedContexts: InServer,
+				supportLevel:    Refused,
+				supportNote:     "at server level it would answer every request; move it into a location",
+			},
+			{
+				name:            "vhost_traffic_status",
+				allowedContexts: inHTTPServerLocation,
+				allowedArgs:     argsFlag,
+				supportLevel:    NotImplemented,
+				supportNote:     reasonOwnMetrics,
+			},
 		},
 		accepted(reasonOwnMetrics, "zone dump display_format display_jsonp display_sum_key filter filter_by_host filter_by_set_key "+
 			"filter_check_duplicate filter_max_node set_by_filter average_method histogram_buckets bypass_stats stats_by_upstream "+

@@ -21,11 +21,21 @@ type AuthSettings struct {
 // authDirectives returns the directives for authentication, signed links and referer checks.
 func authDirectives() []directiveSpec {
 	return slices.Concat(jwtDirectives(), secureLinkDirectives(), refererDirectives(), []directiveSpec{
-		{name: "auth_basic", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, apply: textSetter(func(s *blockScope) *Text { return &s.settings.AuthBasic })},
-		{name: "auth_basic_user_file", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, apply: func(s *blockScope, d *Directive) error {
-			s.settings.AuthBasicUserFile = s.confFileName(d)
-			return nil
-		}},
+		{
+			name:            "auth_basic",
+			allowedContexts: inHTTPServerLocation | InLimitExcept,
+			allowedArgs:     args1,
+			apply:           textSetter(func(s *blockScope) *Text { return &s.settings.AuthBasic }),
+		},
+		{
+			name:            "auth_basic_user_file",
+			allowedContexts: inHTTPServerLocation | InLimitExcept,
+			allowedArgs:     args1,
+			apply: func(s *blockScope, d *Directive) error {
+				s.settings.AuthBasicUserFile = s.confFileName(d)
+				return nil
+			},
+		},
 		httpDirectiveSpec("auth_delay", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.settings.AuthDelay })),
 	})
 }

@@ -24,10 +24,21 @@ const (
 func autoindexDirectives() []directiveSpec {
 	return []directiveSpec{
 		httpDirectiveSpec("autoindex", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.AutoIndex })),
-		{name: "autoindex_format", allowedContexts: inHTTPServerLocation, allowedArgs: args1, apply: enumSetter(func(s *blockScope) *AutoIndexFormat { return &s.settings.Listing.Format },
-			keywordValue[AutoIndexFormat]{"html", AutoIndexHTML}, keywordValue[AutoIndexFormat]{"xml", AutoIndexXML}, keywordValue[AutoIndexFormat]{"json", AutoIndexJSON}, keywordValue[AutoIndexFormat]{"jsonp", AutoIndexJSONP})},
+		{
+			name:            "autoindex_format",
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     args1,
+			apply: enumSetter(func(s *blockScope) *AutoIndexFormat { return &s.settings.Listing.Format },
+				keywordValue[AutoIndexFormat]{"html", AutoIndexHTML}, keywordValue[AutoIndexFormat]{"xml", AutoIndexXML},
+				keywordValue[AutoIndexFormat]{"json", AutoIndexJSON}, keywordValue[AutoIndexFormat]{"jsonp", AutoIndexJSONP}),
+		},
 		httpDirectiveSpec("autoindex_exact_size", argsFlag, invertedFlagSetter(func(s *blockScope) *bool { return &s.settings.RoundedSizes })),
 		httpDirectiveSpec("autoindex_localtime", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.LocalTimes })),
-		{name: "random_index", allowedContexts: InLocation, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.settings.RandomIndex })},
+		{
+			name:            "random_index",
+			allowedContexts: InLocation,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.settings.RandomIndex }),
+		},
 	}
 }

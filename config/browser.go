@@ -39,7 +39,8 @@ func browserDirectives() []directiveSpec {
 func setModernBrowser(s *blockScope, d *Directive) error {
 	b := &s.settings.Browsers
 	if s.markDirectiveSeen("list " + d.Name) {
-		b.Modern, b.Unlisted = nil, false
+		b.Modern = nil
+		b.Unlisted = false
 	}
 	if len(d.Args) == 1 && d.Args[0] == "unlisted" {
 		b.Unlisted = true
@@ -70,13 +71,17 @@ func setModernBrowser(s *blockScope, d *Directive) error {
 
 // BrowserVersion parses the version at the start of text into a single number.
 func BrowserVersion[T string | []byte](text T) int {
-	version, part, scale := 0, 0, 1000000
+	version := 0
+	part := 0
+	scale := 1000000
 	for i := range len(text) {
 		switch c := text[i]; {
 		case '0' <= c && c <= '9' && part < 1e6:
 			part = part*10 + int(c-'0')
 		case c == '.':
-			version, part, scale = version+part*scale, 0, scale/100
+			version = version + part*scale
+			part = 0
+			scale = scale / 100
 		default:
 			return version + part*scale
 		}

@@ -57,7 +57,11 @@ type blockScope struct {
 // childScope returns the scope for block d inside s.
 func (s *blockScope) childScope(d *Directive, in Context) *blockScope {
 	c := *s
-	c.blockType, c.blockDirective, c.parent, c.seenDirectives, c.afterDirectivesFuncs = in, d, s, map[string]bool{}, nil
+	c.blockType = in
+	c.blockDirective = d
+	c.parent = s
+	c.seenDirectives = map[string]bool{}
+	c.afterDirectivesFuncs = nil
 	return &c
 }
 

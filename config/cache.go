@@ -124,7 +124,8 @@ func defaultCacheSettings() CacheSettings {
 
 // cacheDirectives returns the cache directives of protocol k, such as proxy_cache or fastcgi_cache.
 func (k UpstreamKind) cacheDirectives() []directiveSpec {
-	prefix, c := k.DirectiveName(""), func(s *blockScope) *CacheSettings { return &k.settingsIn(s).Cache }
+	prefix := k.DirectiveName("")
+	c := func(s *blockScope) *CacheSettings { return &k.settingsIn(s).Cache }
 	return []directiveSpec{
 		{name: prefix + "cache_path", allowedContexts: InHTTP, allowedArgs: args2OrMore, repeatable: true, apply: k.setCachePath},
 		httpDirectiveSpec(prefix+"cache", args1, k.setCache),
@@ -136,17 +137,30 @@ func (k UpstreamKind) cacheDirectives() []directiveSpec {
 		repeatableHTTPSpec(prefix+"cache_bypass", args1OrMore, textListSetter(func(s *blockScope) *[]Text { return &c(s).Bypass })),
 		repeatableHTTPSpec(prefix+"no_cache", args1OrMore, textListSetter(func(s *blockScope) *[]Text { return &c(s).NoStore })),
 		repeatableHTTPSpec(prefix+"cache_purge", args1OrMore, k.setCachePurge),
-		repeatableHTTPSpec(prefix+"cache_use_stale", args1OrMore, bitmaskSetter(func(s *blockScope) *UseStaleConditions { return &c(s).UseStale }, supportedFailureConditions(k, useStaleKeywords())...)),
+		repeatableHTTPSpec(prefix+"cache_use_stale", args1OrMore,
+			bitmaskSetter(func(s *blockScope) *UseStaleConditions { return &c(s).UseStale },
+				supportedFailureConditions(k, useStaleKeywords())...)),
 		httpDirectiveSpec(prefix+"cache_background_update", argsFlag, flagSetter(func(s *blockScope) *bool { return &c(s).Background })),
 		httpDirectiveSpec(prefix+"cache_revalidate", argsFlag, flagSetter(func(s *blockScope) *bool { return &c(s).Revalidate })),
 		httpDirectiveSpec(prefix+"cache_lock", argsFlag, flagSetter(func(s *blockScope) *bool { return &c(s).Lock })),
 		httpDirectiveSpec(prefix+"cache_lock_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &c(s).LockTimeout })),
 		httpDirectiveSpec(prefix+"cache_lock_age", args1, msecSetter(func(s *blockScope) *time.Duration { return &c(s).LockAge })),
 		httpDirectiveSpec(prefix+"cache_max_range_offset", args1, offsetSetter(func(s *blockScope) *int64 { return &c(s).MaxRangeOffset })),
-		{name: prefix + "cache_rfc", allowedContexts: inHTTPServerLocation, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &c(s).RFC }),
-			supportNote: "weir extension: follows RFC 9111 where nginx's caching deviates from it; on by default"},
-		{name: prefix + "cache_heuristic", allowedContexts: inHTTPServerLocation, allowedArgs: args1, apply: secondsSetter(func(s *blockScope) *time.Duration { return &c(s).Heuristic }),
-			supportNote: "weir extension: a response without explicit freshness is cached for 10% of the time since its Last-Modified date, up to this limit"},
+		{
+			name:            prefix + "cache_rfc",
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &c(s).RFC }),
+			supportNote:     "weir extension: follows RFC 9111 where nginx's caching deviates from it; on by default",
+		},
+		{
+			name:            prefix + "cache_heuristic",
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     args1,
+			apply:           secondsSetter(func(s *blockScope) *time.Duration { return &c(s).Heuristic }),
+			supportNote: "weir extension: " +
+				"a response without explicit freshness is cached for 10% of the time since its Last-Modified date, up to this limit",
+		},
 		httpDirectiveSpec(prefix+"force_ranges", argsFlag, flagSetter(func(s *blockScope) *bool { return &c(s).ForceRanges })),
 		httpDirectiveSpec(prefix+"store", args1, k.setStore),
 		httpDirectiveSpec(prefix+"store_access", args1|args2|args3, k.setStoreAccess),
@@ -210,13 +224,15 @@ func (c *CachePath) parseParam(d *Directive, name, v string) error {
 	ok := true
 	switch name {
 	case "levels":
-		if c.Levels, ok = parseCacheLevels(v); !ok {
+		c.Levels, ok = parseCacheLevels(v)
+		if !ok {
 			return d.Pos.Errorf(`invalid "levels" "levels=%s"`, v)
 		}
 		return nil
 	case "keys_zone":
 		zone, bytes, _ := strings.Cut(v, ":")
-		if c.Size, ok = parseSize(bytes); !ok || zone == "" || c.Size < minKeysZoneSize {
+		c.Size, ok = parseSize(bytes)
+		if !ok || zone == "" || c.Size < minKeysZoneSize {
 			return d.Pos.Errorf(`invalid keys zone size "keys_zone=%s"`, v)
 		}
 		c.Zone = zone
@@ -272,7 +288,8 @@ func (k UpstreamKind) setCache(s *blockScope, d *Directive) error {
 	if s.seenDirectives[k.DirectiveName("store")] && c.Store.On {
 		return directiveError(d, `is incompatible with "`+k.DirectiveName("store")+`"`)
 	}
-	c.Zone, c.Store.On = d.argText(0), false
+	c.Zone = d.argText(0)
+	c.Store.On = false
 	return nil
 }
 
@@ -289,7 +306,8 @@ func (k UpstreamKind) setCacheValid(s *blockScope, d *Directive) error {
 		return nil
 	}
 	for _, a := range d.Args[:last] {
-		status, ok := 0, true
+		status := 0
+		ok := true
 		if a != "any" {
 			status, ok = parseNumber(a)
 			ok = ok && status >= 100 && status <= 599
@@ -305,7 +323,8 @@ func (k UpstreamKind) setCacheValid(s *blockScope, d *Directive) error {
 // setStore parses "on", "off" or a file name.
 func (k UpstreamKind) setStore(s *blockScope, d *Directive) error {
 	c := &k.settingsIn(s).Cache
-	c.Store.On, c.Store.Path = false, Text{}
+	c.Store.On = false
+	c.Store.Path = Text{}
 	switch d.Args[0] {
 	case "off":
 		return nil
@@ -316,7 +335,8 @@ func (k UpstreamKind) setStore(s *blockScope, d *Directive) error {
 	if s.seenDirectives[k.DirectiveName("cache")] && !c.Zone.IsZero() {
 		return directiveError(d, `is incompatible with "`+k.DirectiveName("cache")+`"`)
 	}
-	c.Store.On, c.Zone = true, Text{}
+	c.Store.On = true
+	c.Zone = Text{}
 	return s.rejectInSharedConfig(d, d.Name)
 }
 

@@ -35,7 +35,9 @@ func cgiSettings(s *blockScope, k UpstreamKind) *ProxySettings {
 	}
 	p := defaultProxySettings(s.opts)
 	p.TempPath.Path = absPath(s.opts.StateDir, k.DirectiveName("temp"))
-	p.RedirectOff, p.Cache.ConvertHead, p.Cache.Key = true, false, Text{}
+	p.RedirectOff = true
+	p.Cache.ConvertHead = false
+	p.Cache.Key = Text{}
 	s.cgiSettingsByKind[k] = &p
 	return &p
 }
@@ -75,7 +77,8 @@ func (k UpstreamKind) setParam(s *blockScope, d *Directive) error {
 
 // finishCGISettings completes and checks the settings of a location with a CGI protocol.
 func (b *builder) finishCGISettings(l *Location) error {
-	k, c := l.Proxy.Kind, &l.Proxy.UpstreamSettings.Cache
+	k := l.Proxy.Kind
+	c := &l.Proxy.UpstreamSettings.Cache
 	c.Slice = l.ProxySettings.Cache.Slice // FastCGI, uwsgi and SCGI use the same "slice" directive as proxy_pass
 	if !c.Zone.IsZero() && c.Key.IsZero() {
 		c.Key = Text{Value: fallbackCacheKey, Pos: c.Zone.Pos}

@@ -12,9 +12,11 @@ import (
 func sampleArguments() map[string]string {
 	samples := map[string]string{}
 	for args, names := range map[string]string{
-		"on":           "bind_dynamic cache_background_update cache_lock cache_revalidate force_ranges ignore_client_abort intercept_errors socket_keepalive ssl_server_name ssl_verify store",
-		"off":          "buffering cache_rfc pass_request_body pass_request_headers request_buffering ssl_session_reuse",
-		"7":            "cache_heuristic cache_lock_age cache_lock_timeout cache_max_range_offset cache_min_uses cache_valid connect_timeout limit_rate next_upstream_timeout next_upstream_tries read_timeout send_timeout ssl_verify_depth",
+		"on": "bind_dynamic cache_background_update cache_lock cache_revalidate force_ranges " +
+			"ignore_client_abort intercept_errors socket_keepalive ssl_server_name ssl_verify store",
+		"off": "buffering cache_rfc pass_request_body pass_request_headers request_buffering ssl_session_reuse",
+		"7": "cache_heuristic cache_lock_age cache_lock_timeout cache_max_range_offset cache_min_uses cache_valid " +
+			"connect_timeout limit_rate next_upstream_timeout next_upstream_tries read_timeout send_timeout ssl_verify_depth",
 		"$uri":         "allow_upstream bind cache cache_bypass cache_key cache_purge no_cache ssl_certificate ssl_certificate_key ssl_name",
 		"Expires":      "hide_header ignore_headers pass_header ssl_ciphers ssl_crl ssl_password_file ssl_trusted_certificate temp_path",
 		"8k":           "buffer_size max_temp_file_size",
@@ -61,7 +63,8 @@ func TestCGIDirectivesMatchProxy(t *testing.T) {
 			locations = strings.ReplaceAll(locations, "_cache_key a", "_cache_min_uses 1")
 		}
 		at := map[string]string{context: directives}
-		cfg, err := loadText("http { " + at["http"] + " server { " + at["server"] + " location / { " + locations + at["location"] + " } } server { listen 81; " + locations + "} }")
+		cfg, err := loadText("http { " + at["http"] + " server { " + at["server"] +
+			" location / { " + locations + at["location"] + " } } server { listen 81; " + locations + "} }")
 		if err != nil {
 			t.Fatal(directives, err)
 		}
@@ -71,7 +74,9 @@ func TestCGIDirectivesMatchProxy(t *testing.T) {
 		return list
 	}
 	own := strings.Fields("pass param cache_path index split_path_info keep_conn catch_stderr modifier1 modifier2") // see lb/cgi_test.go
-	samples, base, users := sampleArguments(), load("", ""), map[string][]string{}
+	samples := sampleArguments()
+	base := load("", "")
+	users := map[string][]string{}
 	for _, d := range Directives() {
 		if family, name, _ := strings.Cut(d.Name, "_"); d.State == Supported && slices.Contains(families[1:], family) && !slices.Contains(own, name) {
 			users[name] = append(users[name], family)
@@ -88,7 +93,8 @@ func TestCGIDirectivesMatchProxy(t *testing.T) {
 				return changedFields(map[string]any{}, "", reflect.ValueOf(base[i]), reflect.ValueOf(got[i]))
 			}
 			for i := range got {
-				family, want := families[i%4], changes(0)
+				family := families[i%4]
+				want := changes(0)
 				if len(want) == 0 {
 					t.Fatalf("proxy_%s has no effect", name)
 				}

@@ -48,9 +48,24 @@ func defaultCharsetSettings() CharsetSettings {
 
 func charsetDirectives() []directiveSpec {
 	return []directiveSpec{
-		{name: "charset", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1, apply: charsetSetter(func(s *blockScope) *Text { return &s.settings.Charset.Target })},
-		{name: "source_charset", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1, apply: charsetSetter(func(s *blockScope) *Text { return &s.settings.Charset.Source })},
-		{name: "override_charset", allowedContexts: inHTTPServerLocationIf, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.settings.Charset.Override })},
+		{
+			name:            "charset",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args1,
+			apply:           charsetSetter(func(s *blockScope) *Text { return &s.settings.Charset.Target }),
+		},
+		{
+			name:            "source_charset",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args1,
+			apply:           charsetSetter(func(s *blockScope) *Text { return &s.settings.Charset.Source }),
+		},
+		{
+			name:            "override_charset",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.settings.Charset.Override }),
+		},
 		repeatableHTTPSpec("charset_types", args1OrMore, mediaTypesSetter(func(s *blockScope) *MediaTypes { return &s.settings.Charset.Types })),
 		{name: "charset_map", allowedContexts: InHTTP, allowedArgs: args2 | argsBlock, repeatable: true, apply: setCharsetMap},
 	}
@@ -105,7 +120,8 @@ func setCharsetMap(s *blockScope, d *Directive) error {
 	for c := range m.Forward {
 		m.Forward[c] = '?'
 		if c < utf8.RuneSelf {
-			m.Forward[c], m.Reverse[rune(c)] = rune(c), byte(c)
+			m.Forward[c] = rune(c)
+			m.Reverse[rune(c)] = byte(c)
 		}
 	}
 	for _, line := range d.Block {
@@ -133,7 +149,8 @@ func (m *CharsetMap) parseLine(d *Directive) error {
 	if !ok {
 		return d.Pos.Errorf(`invalid value "%s"`, d.Args[0])
 	}
-	m.Forward[from], m.Reverse[to] = to, byte(from)
+	m.Forward[from] = to
+	m.Reverse[to] = byte(from)
 	return nil
 }
 
@@ -157,7 +174,8 @@ func (m *CharsetMap) parseTargetCode(code string) (rune, bool) {
 
 // requireCharsetMap rejects a charset conversion that has no charset_map.
 func (c *CharsetSettings) requireCharsetMap() error {
-	from, to := c.Source.Value, c.Target.Value
+	from := c.Source.Value
+	to := c.Target.Value
 	if from == "" || to == "" || hasVars(from) || hasVars(to) || ascii.EqualFold(from, to) {
 		return nil
 	}

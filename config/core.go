@@ -59,10 +59,22 @@ func mainDirectives() []directiveSpec {
 			supportNote: "weir runs as one process; the value limits how many CPUs it uses, and the default is auto"},
 		{name: "worker_rlimit_nofile", allowedContexts: InMain, allowedArgs: args1, apply: setWorkerRlimitNofile,
 			supportNote: "weir multiplies the value by `worker_processes`, to allow as many open files as all nginx workers together"},
-		{name: "worker_shutdown_timeout", allowedContexts: InMain, allowedArgs: args1, apply: msecSetter(func(s *blockScope) *time.Duration { return &s.mainConfig.WorkerShutdown }),
-			supportNote: "applies to graceful shutdown and upgrades, not to reloads: a reload never closes active requests, WebSockets or TCP sessions"},
-		{name: "shutdown_delay", allowedContexts: InMain, allowedArgs: args1, apply: msecSetter(func(s *blockScope) *time.Duration { return &s.mainConfig.ShutdownDelay }),
-			supportNote: "weir extension: after a graceful shutdown begins, the node reports that it is draining but accepts connections for this long"},
+		{
+			name:            "worker_shutdown_timeout",
+			allowedContexts: InMain,
+			allowedArgs:     args1,
+			apply:           msecSetter(func(s *blockScope) *time.Duration { return &s.mainConfig.WorkerShutdown }),
+			supportNote: "applies to graceful shutdown and upgrades, not to reloads: " +
+				"a reload never closes active requests, WebSockets or TCP sessions",
+		},
+		{
+			name:            "shutdown_delay",
+			allowedContexts: InMain,
+			allowedArgs:     args1,
+			apply:           msecSetter(func(s *blockScope) *time.Duration { return &s.mainConfig.ShutdownDelay }),
+			supportNote: "weir extension: after a graceful shutdown begins, " +
+				"the node reports that it is draining but accepts connections for this long",
+		},
 		{name: "pid", allowedContexts: InMain, allowedArgs: args1, apply: func(s *blockScope, d *Directive) error {
 			s.mainConfig.PID = s.writablePathFromPrefix(d.Args[0])
 			return nil
@@ -79,7 +91,9 @@ func mainDirectives() []directiveSpec {
 }
 
 func setUser(s *blockScope, d *Directive) error {
-	s.mainConfig.User, s.mainConfig.Group, s.mainConfig.UserPos = d.Args[0], d.Args[0], d.Pos
+	s.mainConfig.User = d.Args[0]
+	s.mainConfig.Group = d.Args[0]
+	s.mainConfig.UserPos = d.Pos
 	if len(d.Args) == 2 {
 		s.mainConfig.Group = d.Args[1]
 	}

@@ -137,7 +137,8 @@ func (c *Config) Diagnostics() []Diagnostic {
 	var harmless []string
 	for _, n := range c.Notes {
 		switch {
-		case n.State != Ignored, n.Directive == "zone_sync" && c.Cluster == nil: // ignoring zone_sync matters without a cluster: zones are then not synchronized at all
+		case n.State != Ignored, n.Directive == "zone_sync" && c.Cluster == nil:
+			// Ignoring zone_sync matters without a cluster: zones are then not synchronized at all.
 			list = append(list, n)
 		case !slices.Contains(harmless, n.Directive):
 			harmless = append(harmless, n.Directive)
@@ -180,14 +181,16 @@ func sortByPosition[R Diagnostic](files []File, list []R) {
 	}
 	var includePath func(p Pos) []int
 	includePath = func(p Pos) []int {
-		i, line := index[p.File], lineOf(p)
+		i := index[p.File]
+		line := lineOf(p)
 		if i == 0 || files[i-1].At.IsZero() {
 			return []int{i, line}
 		}
 		return append(includePath(files[i-1].At), i, line)
 	}
 	slices.SortStableFunc(list, func(a, b R) int {
-		p, q := a.position(), b.position()
+		p := a.position()
+		q := b.position()
 		if p.File == q.File {
 			return cmp.Compare(lineOf(p), lineOf(q))
 		}

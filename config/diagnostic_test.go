@@ -50,11 +50,16 @@ error: "worker_processes" directive invalid value in weir.conf:7
 		}, "error: open() \"no.conf\" failed (2: No such file or directory) in weir.conf:2\n" +
 			"error: unexpected end of file, expecting \"}\" in a.inc:1\nerror: unexpected \"}\" in b.inc:1\n"},
 		{"consequences", map[string]string{testMain: "http {\nupstream u { srver a; }\nserver { listen 443 ssl; ssl_certificat x;\nproxy_cache c; } }"},
-			"error: unknown directive \"srver\" in weir.conf:2 (did you mean \"server\"?)\nerror: unknown directive \"ssl_certificat\" in weir.conf:3 (did you mean \"ssl_certificate\"?)\n"},
-		{"several errors from whole-configuration checks", map[string]string{testMain: "http { proxy_cache c;\nserver { listen 443 ssl; location / { } }\nserver { location / { health_check; } } }"},
+			"error: unknown directive \"srver\" in weir.conf:2 (did you mean \"server\"?)\n" +
+				"error: unknown directive \"ssl_certificat\" in weir.conf:3 (did you mean \"ssl_certificate\"?)\n"},
+		{"several errors from whole-configuration checks",
+			map[string]string{
+				testMain: "http { proxy_cache c;\nserver { listen 443 ssl; location / { } }\nserver { location / { health_check; } } }",
+			},
 			"error: \"proxy_cache\" zone \"c\" is unknown in weir.conf:1\n" +
 				"error: no \"ssl_certificate\" is defined for the \"listen ... ssl\" directive in weir.conf:2\n" +
-				"error: \"health_check\" requires \"proxy_pass\", \"grpc_pass\", \"fastcgi_pass\", \"uwsgi_pass\" or \"scgi_pass\" without variables in the same location in weir.conf:3\n"},
+				"error: \"health_check\" requires \"proxy_pass\", \"grpc_pass\", \"fastcgi_pass\", " +
+				"\"uwsgi_pass\" or \"scgi_pass\" without variables in the same location in weir.conf:3\n"},
 	} {
 		if got := formatDiagnostics(c.files); got != c.want {
 			t.Errorf("%s:\ngot\n%swant\n%s", c.name, got, c.want)
@@ -122,7 +127,8 @@ func TestUnusedModuleSettingsAreIgnored(t *testing.T) {
 			t.Errorf("%s: %s", c.text, got)
 		}
 	}
-	if got := formatDiagnostics(map[string]string{testMain: "http { } stream { server { listen 1; return a; js_preread a.b; } }"}); !strings.Contains(got, refused) {
+	got := formatDiagnostics(map[string]string{testMain: "http { } stream { server { listen 1; return a; js_preread a.b; } }"})
+	if !strings.Contains(got, refused) {
 		t.Errorf("stream: %s", got)
 	}
 }
@@ -146,7 +152,8 @@ func TestUnprotectedAPIWarning(t *testing.T) {
 		{"listen 80; location /api { api write=on; auth_basic x; auth_basic_user_file y; }", false},
 		{"listen 80; location /api { api write=on; auth_request /who; }", false},
 	} {
-		if got := formatDiagnostics(map[string]string{testMain: "http { server { " + c.text + " } }"}); strings.Contains(got, "lets any client change upstreams") != c.open {
+		got := formatDiagnostics(map[string]string{testMain: "http { server { " + c.text + " } }"})
+		if strings.Contains(got, "lets any client change upstreams") != c.open {
 			t.Errorf("%s: %q", c.text, got)
 		}
 	}

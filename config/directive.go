@@ -154,7 +154,8 @@ func repeatableHTTPSpec(name string, a argSpec, set directiveSetter) directiveSp
 
 // ignoredBecause returns r marked as Ignored. Its setter still validates the arguments.
 func (r directiveSpec) ignoredBecause(reason string) directiveSpec {
-	r.supportLevel, r.supportNote = Ignored, reason
+	r.supportLevel = Ignored
+	r.supportNote = reason
 	return r
 }
 

@@ -144,7 +144,8 @@ func setDiscoveryProvider(s *blockScope, d *Directive) error {
 		"not_found":   p.setNotFound,
 	}
 	if p.Kind == Consul {
-		p.LocalityMeta, setters["locality_meta"] = "zone", stringSetter(func(*blockScope) *string { return &p.LocalityMeta })
+		setters["locality_meta"] = stringSetter(func(*blockScope) *string { return &p.LocalityMeta })
+		p.LocalityMeta = "zone"
 	}
 	for _, line := range d.Block {
 		set := setters[line.Name]
@@ -173,7 +174,9 @@ func setDiscoveryProvider(s *blockScope, d *Directive) error {
 // useServiceAccount fills in the in-cluster defaults from the pod's Kubernetes service account. They never apply to an
 // explicitly configured address, which would otherwise receive the pod's token.
 func (p *DiscoveryProvider) useServiceAccount() {
-	p.Address, p.TLS, p.NamespaceFile = "kubernetes.default.svc:443", true, serviceAccountDir+"namespace"
+	p.Address = "kubernetes.default.svc:443"
+	p.TLS = true
+	p.NamespaceFile = serviceAccountDir + "namespace"
 	if p.TokenFile == "" {
 		p.TokenFile = serviceAccountDir + "token"
 	}
@@ -293,7 +296,8 @@ func rejectConfigFileOnlyParams(at Pos, params []string) error {
 // Repeated tag= parameters accumulate.
 func parseConfigFileOnlyParam(at *string, name, value string) (ok bool) {
 	if name != "tag" {
-		ok, *at = *at == "" && isNodeName(value), value
+		ok = *at == "" && isNodeName(value)
+		*at = value
 		return ok
 	}
 	if *at != "" {

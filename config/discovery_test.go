@@ -24,7 +24,8 @@ func TestDiscoveryConfig(t *testing.T) {
 		{Kind: Kubernetes, Name: "remote", Address: "k8s.example:443", TLS: true, Timeout: 10 * time.Second, KeepNotFound: true}, // without the pod's token
 	} {
 		got := *cfg.FindProvider(want.Name)
-		if got.Pos = (Pos{}); !reflect.DeepEqual(got, want) {
+		got.Pos = (Pos{})
+		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	}
@@ -33,7 +34,8 @@ func TestDiscoveryConfig(t *testing.T) {
 		line := u.Servers[0].Line()
 		text = AppendServerLine(text, &line)
 	}
-	if want := "server web discovery=east tag=a,v2 datacenter=dc2 locality=z1;\nserver pg discovery=kubernetes namespace=data port=sql ip_family=ipv6;\n"; string(text) != want {
+	if want := "server web discovery=east tag=a,v2 datacenter=dc2 locality=z1;\n" +
+		"server pg discovery=kubernetes namespace=data port=sql ip_family=ipv6;\n"; string(text) != want {
 		t.Errorf("got %s", text)
 	}
 }

@@ -95,7 +95,9 @@ func (d *dumper) writeStruct(name string, v, def reflect.Value) {
 	inner := &dumper{indent: d.indent + 1, defaults: d.defaults}
 	inner.writeFields(v, def)
 	text := inner.out.String()
-	if one := strings.Join(strings.Fields(text), " "); (v.NumField() < 20 || v.Type() == reflect.TypeFor[Location]()) && len(one) < 100 && !strings.Contains(text, strings.Repeat("  ", d.indent+2)) {
+	one := strings.Join(strings.Fields(text), " ")
+	if (v.NumField() < 20 || v.Type() == reflect.TypeFor[Location]()) &&
+		len(one) < 100 && !strings.Contains(text, strings.Repeat("  ", d.indent+2)) {
 		d.line("%s%s %s", name, formatPos(v), one)
 		return
 	}

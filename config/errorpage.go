@@ -22,14 +22,17 @@ func errorPageDirectives() []directiveSpec {
 // setErrorPage parses "code... [=[response]] page" into one entry per code.
 func setErrorPage(s *blockScope, d *Directive) error {
 	last := len(d.Args) - 1
-	codes, response := d.Args[:last], 0
+	codes := d.Args[:last]
+	response := 0
 	if eq, ok := strings.CutPrefix(d.Args[last-1], "="); ok {
-		codes, response = d.Args[:last-1], -1
+		codes = d.Args[:last-1]
+		response = -1
 		if len(codes) == 0 {
 			return d.Pos.Errorf(`invalid value "%s"`, d.Args[0])
 		}
 		if eq != "" {
-			if response, ok = parseNumber(eq); !ok {
+			response, ok = parseNumber(eq)
+			if !ok {
 				return d.Pos.Errorf(`invalid value "=%s"`, eq)
 			}
 		}

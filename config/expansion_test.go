@@ -167,7 +167,9 @@ func TestHugeBuffersAreAccepted(t *testing.T) {
 		"proxy_buffers 4611686018427387905 4k;",
 		"proxy_buffers 4 4611686018427387904; proxy_max_temp_file_size 0;",
 	} {
-		if _, err := Load(testOptions(map[string]string{testMain: "events { } http { server { location / { proxy_pass http://127.0.0.1;" + text + "} } }"})); err != nil {
+		if _, err := Load(testOptions(map[string]string{
+			testMain: "events { } http { server { location / { proxy_pass http://127.0.0.1;" + text + "} } }",
+		})); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 	}

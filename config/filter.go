@@ -79,13 +79,45 @@ func defaultFilterSettings() FilterSettings {
 
 func filterDirectives() []directiveSpec {
 	return slices.Concat([]directiveSpec{
-		{name: "add_header", allowedContexts: inHTTPServerLocationIf, allowedArgs: args2 | args3, repeatable: true, apply: addHeaderSetter(func(s *blockScope) *[]AddHeader { return &s.settings.AddHeaders })},
-		{name: "add_trailer", allowedContexts: inHTTPServerLocationIf, allowedArgs: args2 | args3, repeatable: true, apply: addHeaderSetter(func(s *blockScope) *[]AddHeader { return &s.settings.AddTrailers })},
-		{name: "add_header_inherit", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1, apply: headerInheritSetter(func(s *blockScope) *HeaderInheritMode { return &s.settings.AddHeaderInherit })},
-		{name: "add_trailer_inherit", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1, apply: headerInheritSetter(func(s *blockScope) *HeaderInheritMode { return &s.settings.AddTrailerInherit })},
+		{
+			name:            "add_header",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args2 | args3,
+			repeatable:      true,
+			apply:           addHeaderSetter(func(s *blockScope) *[]AddHeader { return &s.settings.AddHeaders }),
+		},
+		{
+			name:            "add_trailer",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args2 | args3,
+			repeatable:      true,
+			apply:           addHeaderSetter(func(s *blockScope) *[]AddHeader { return &s.settings.AddTrailers }),
+		},
+		{
+			name:            "add_header_inherit",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args1,
+			apply:           headerInheritSetter(func(s *blockScope) *HeaderInheritMode { return &s.settings.AddHeaderInherit }),
+		},
+		{
+			name:            "add_trailer_inherit",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args1,
+			apply:           headerInheritSetter(func(s *blockScope) *HeaderInheritMode { return &s.settings.AddTrailerInherit }),
+		},
 		{name: "expires", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1 | args2, apply: setExpires},
-		{name: "limit_rate", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1, apply: sizeTextSetter(func(s *blockScope) *Text { return &s.settings.LimitRate })},
-		{name: "limit_rate_after", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1, apply: sizeTextSetter(func(s *blockScope) *Text { return &s.settings.LimitRateAfter })},
+		{
+			name:            "limit_rate",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args1,
+			apply:           sizeTextSetter(func(s *blockScope) *Text { return &s.settings.LimitRate }),
+		},
+		{
+			name:            "limit_rate_after",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args1,
+			apply:           sizeTextSetter(func(s *blockScope) *Text { return &s.settings.LimitRateAfter }),
+		},
 	}, charsetDirectives(), subFilterDirectives(), ssiDirectives(), additionDirectives(), compressionDirectives(), moreHeadersDirectives())
 }
 
@@ -104,7 +136,8 @@ func addHeaderSetter(at func(*blockScope) *[]AddHeader) directiveSetter {
 }
 
 func headerInheritSetter(at func(*blockScope) *HeaderInheritMode) directiveSetter {
-	return enumSetter(at, keywordValue[HeaderInheritMode]{"on", InheritOn}, keywordValue[HeaderInheritMode]{"off", InheritOff}, keywordValue[HeaderInheritMode]{"merge", InheritMerge})
+	return enumSetter(at, keywordValue[HeaderInheritMode]{"on", InheritOn},
+		keywordValue[HeaderInheritMode]{"off", InheritOff}, keywordValue[HeaderInheritMode]{"merge", InheritMerge})
 }
 
 // setExpires parses "[modified] time", "@time", "epoch", "max", "off", or text with variables that evaluates to one of
@@ -144,10 +177,12 @@ func ParseExpires(v string, modified bool) (Expires, bool) {
 	case modified:
 		e.Kind = ExpiresAfterModified
 	case strings.HasPrefix(v, "@"):
-		e.Kind, v = ExpiresDaily, v[1:]
+		e.Kind = ExpiresDaily
+		v = v[1:]
 	}
 	if rest, ok := strings.CutPrefix(v, "-"); ok && e.Kind != ExpiresDaily {
-		v, sign = rest, -1
+		v = rest
+		sign = -1
 	} else if rest, ok := strings.CutPrefix(v, "+"); ok {
 		v = rest
 	}

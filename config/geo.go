@@ -211,6 +211,7 @@ func (g *geoBlock) removeRange(low, high netip.Addr) (found bool) {
 			remaining = append(remaining, e)
 		}
 	}
-	g.Entries, g.entryIndex = remaining, nil
+	g.Entries = remaining
+	g.entryIndex = nil
 	return found
 }

@@ -53,7 +53,13 @@ type GeoIPSettings struct {
 
 func geoIPDirectives() []directiveSpec {
 	legacy := func(name string, vars ...GeoIPVar) directiveSpec {
-		return directiveSpec{name: name, allowedContexts: InHTTP, allowedArgs: args1 | args2, apply: legacyGeoIPSetter(vars), nginxDifference: "the database must be in MaxMind's .mmdb format, not the legacy .dat format"}
+		return directiveSpec{
+			name:            name,
+			allowedContexts: InHTTP,
+			allowedArgs:     args1 | args2,
+			apply:           legacyGeoIPSetter(vars),
+			nginxDifference: "the database must be in MaxMind's .mmdb format, not the legacy .dat format",
+		}
 	}
 	proxies := func(name string, of func(*blockScope) *GeoIPProxies) []directiveSpec {
 		return []directiveSpec{
@@ -65,22 +71,30 @@ func geoIPDirectives() []directiveSpec {
 				of(s).From = append(of(s).From, p)
 				return nil
 			}},
-			{name: name + "_recursive", allowedContexts: InHTTP, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &of(s).Recursive })},
+			{
+				name:            name + "_recursive",
+				allowedContexts: InHTTP,
+				allowedArgs:     argsFlag,
+				apply:           flagSetter(func(s *blockScope) *bool { return &of(s).Recursive }),
+			},
 		}
 	}
 	variable := func(name string, path ...string) GeoIPVar { return GeoIPVar{Name: name, Paths: [][]string{path}} }
 	withForm := func(form GeoIPValueFormat, v GeoIPVar) GeoIPVar { v.Form = form; return v }
 	return slices.Concat([]directiveSpec{
 		{name: "geoip2", allowedContexts: InHTTP, allowedArgs: args1 | argsBlock, repeatable: true, apply: setGeoIP2,
-			supportNote: "compatible with the third-party geoip2 module; the database is loaded into memory, and the previous one stays in use if a reload fails"},
+			supportNote: "compatible with the third-party geoip2 module; " +
+				"the database is loaded into memory, and the previous one stays in use if a reload fails"},
 		legacy("geoip_country", variable("geoip_country_code", "country", "iso_code"), variable("geoip_country_name", "country", "names", "en"),
 			withForm(GeoIPAlpha3, variable("geoip_country_code3", "country", "iso_code"))),
 		legacy("geoip_city", variable("geoip_city_country_code", "country", "iso_code"), variable("geoip_city_country_name", "country", "names", "en"),
 			withForm(GeoIPAlpha3, variable("geoip_city_country_code3", "country", "iso_code")), variable("geoip_city_continent_code", "continent", "code"),
 			variable("geoip_region", "subdivisions", "0", "iso_code"), variable("geoip_region_name", "subdivisions", "0", "names", "en"),
-			variable("geoip_city", "city", "names", "en"), variable("geoip_postal_code", "postal", "code"), variable("geoip_dma_code", "location", "metro_code"),
+			variable("geoip_city", "city", "names", "en"), variable("geoip_postal_code", "postal", "code"),
+			variable("geoip_dma_code", "location", "metro_code"),
 			variable("geoip_area_code", "location", "area_code"), // only obsolete GeoIP databases have area codes
-			withForm(GeoIPDegrees, variable("geoip_latitude", "location", "latitude")), withForm(GeoIPDegrees, variable("geoip_longitude", "location", "longitude"))),
+			withForm(GeoIPDegrees, variable("geoip_latitude", "location", "latitude")),
+			withForm(GeoIPDegrees, variable("geoip_longitude", "location", "longitude"))),
 		legacy("geoip_org", GeoIPVar{Name: "geoip_org", Paths: [][]string{{"organization"}, {"autonomous_system_organization"}, {"isp"}}}),
 	}, proxies("geoip_proxy", func(s *blockScope) *GeoIPProxies { return &s.httpBlock.GeoIP }),
 		proxies("geoip2_proxy", func(s *blockScope) *GeoIPProxies { return &s.httpBlock.GeoIP2 }))
@@ -128,7 +142,8 @@ func setGeoIP2(s *blockScope, d *Directive) error {
 			return argCountError(line)
 		default:
 			var ok bool
-			if g.Reload, ok = parseTime(line.Args[0], true); !ok {
+			g.Reload, ok = parseTime(line.Args[0], true)
+			if !ok {
 				return directiveError(line, "invalid value")
 			}
 		}
@@ -139,7 +154,8 @@ func setGeoIP2(s *blockScope, d *Directive) error {
 // parseGeoIPVar parses "$name [default=…] [source=…] path…" or "$name metadata NAME".
 func parseGeoIPVar(d *Directive) (v GeoIPVar, err error) {
 	v.Pos = d.Pos
-	if v.Name, err = parseVariableName(d, d.Name); err != nil {
+	v.Name, err = parseVariableName(d, d.Name)
+	if err != nil {
 		return v, err
 	}
 	var path []string
@@ -157,7 +173,8 @@ func parseGeoIPVar(d *Directive) (v GeoIPVar, err error) {
 		return v, d.Pos.Errorf(`no database lookup path is specified for variable "$%s"`, v.Name)
 	}
 	if path[0] == "metadata" {
-		v.Metadata, path = true, path[1:]
+		v.Metadata = true
+		path = path[1:]
 		if len(path) != 1 || path[0] != "build_epoch" && path[0] != "last_check" && path[0] != "last_change" {
 			return v, d.Pos.Errorf(`"metadata" of "$%s" must be build_epoch, last_check or last_change`, v.Name)
 		}

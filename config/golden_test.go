@@ -76,7 +76,8 @@ func goldenOutput(files map[string]string) string {
 
 // splitFiles splits the input of a golden file at lines like "-- name --".
 func splitFiles(input string) map[string]string {
-	files, name := map[string]string{}, testMain
+	files := map[string]string{}
+	name := testMain
 	for _, line := range strings.SplitAfter(input, "\n") {
 		if n, ok := strings.CutPrefix(strings.TrimSpace(line), "-- "); ok && strings.HasSuffix(n, " --") {
 			name = path.Join("/etc/weir", strings.TrimSuffix(n, " --"))

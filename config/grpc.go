@@ -7,8 +7,10 @@ import "slices"
 func defaultGRPCSettings(o *Options) ProxySettings {
 	p := defaultProxySettings(o)
 	p.HTTPVersion = HTTP20
-	p.Buffering, p.RequestBuffering = false, false
-	p.PassTrailers, p.RedirectOff = true, true
+	p.Buffering = false
+	p.RequestBuffering = false
+	p.PassTrailers = true
+	p.RedirectOff = true
 	return p
 }
 

@@ -58,11 +58,13 @@ func setHealthCheck(s *blockScope, d *Directive) error {
 		case s.blockType != InStreamServer:
 			ok = h.parseParam(p)
 		case p == "udp":
-			h.UDP, ok = true, true
+			h.UDP = true
+			ok = true
 		case !onlyHTTP:
 			ok = h.parseParam(p)
 		}
-		if seen[name] = true; !ok {
+		seen[name] = true
+		if !ok {
 			return invalidParam(d, p)
 		}
 	}
@@ -113,7 +115,8 @@ func (h *HealthCheck) parseParam(p string) (ok bool) {
 		return ok && h.Passes > 0
 	case "port":
 		n, valid := parseNumber(v)
-		h.Port, ok = uint16(n), valid && n > 0 && n <= 65535
+		h.Port = uint16(n)
+		ok = valid && n > 0 && n <= 65535
 	default:
 		return h.parseProbeParam(name, v)
 	}
@@ -124,13 +127,17 @@ func (h *HealthCheck) parseParam(p string) (ok bool) {
 func (h *HealthCheck) parseProbeParam(name, v string) (ok bool) {
 	switch name {
 	case "uri":
-		h.URI, ok = v, strings.HasPrefix(v, "/") && !strings.ContainsFunc(v, func(c rune) bool { return c <= ' ' || c == 0x7f })
+		h.URI = v
+		ok = strings.HasPrefix(v, "/") && !strings.ContainsFunc(v, func(c rune) bool { return c <= ' ' || c == 0x7f })
 	case "match":
-		h.MatchName, ok = v, v != ""
+		h.MatchName = v
+		ok = v != ""
 	case "type":
-		h.GRPC, ok = v == "grpc", v == "grpc" || v == "http"
+		h.GRPC = v == "grpc"
+		ok = v == "grpc" || v == "http"
 	case "grpc_service":
-		h.GRPCService, ok = v, true
+		h.GRPCService = v
+		ok = true
 	case "grpc_status":
 		h.GRPCStatus, ok = parseNumber(v)
 	}
@@ -144,7 +151,8 @@ func (b *builder) checkHealthCheck(l *Location, h *HealthCheck) error {
 	}
 	p := l.Proxy
 	if p == nil || p.Vars {
-		return h.Pos.Errorf(`"health_check" requires "proxy_pass", "grpc_pass", "fastcgi_pass", "uwsgi_pass" or "scgi_pass" without variables in the same location`)
+		return h.Pos.Errorf(`"health_check" requires "proxy_pass", "grpc_pass", "fastcgi_pass", ` +
+			`"uwsgi_pass" or "scgi_pass" without variables in the same location`)
 	}
 	if h.GRPC && l.UpstreamSettings().HTTPVersion != HTTP20 {
 		return h.Pos.Errorf(`"type=grpc" requires "grpc_pass"`)
@@ -165,7 +173,8 @@ func (b *builder) checkStreamHealthCheck(block *HTTP, p *ProxyPass, h *HealthChe
 
 func (b *builder) resolveHealthCheckMatch(block *HTTP, h *HealthCheck) error {
 	if h.MatchName != "" {
-		if h.Match = findDeclared[Match](b, block, "match", h.MatchName); h.Match == nil {
+		h.Match = findDeclared[Match](b, block, "match", h.MatchName)
+		if h.Match == nil {
 			return h.Pos.Errorf(`unknown match "%s"`, h.MatchName)
 		}
 	}

@@ -35,7 +35,9 @@ func setHTTP(s *blockScope, d *Directive) error {
 	h.LogFormats = []*LogFormat{combinedFormat()}
 	recordDeclaration(s.builder, h, "log_format", "combined", h.LogFormats[0])
 	c := s.childScope(d, InHTTP)
-	c.httpBlock, c.settings, c.serverSettings = h, &h.Settings, &h.ServerSettings
+	c.httpBlock = h
+	c.settings = &h.Settings
+	c.serverSettings = &h.ServerSettings
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
 		h.ErrorLogs = s.mainConfig.ErrorLogs
 		s.cfg.HTTP = h

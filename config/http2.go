@@ -22,8 +22,18 @@ const (
 // http2Directives returns the client-side HTTP/2 directives.
 func http2Directives() []directiveSpec {
 	return []directiveSpec{
-		{name: "http2", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.serverSettings.HTTP2.On })},
-		{name: "http2_max_concurrent_streams", allowedContexts: inHTTPServer, allowedArgs: args1, apply: numberSetter(func(s *blockScope) *int { return &s.serverSettings.HTTP2.MaxStreams })},
+		{
+			name:            "http2",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.serverSettings.HTTP2.On }),
+		},
+		{
+			name:            "http2_max_concurrent_streams",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           numberSetter(func(s *blockScope) *int { return &s.serverSettings.HTTP2.MaxStreams }),
+		},
 		{name: "http2_recv_buffer_size", allowedContexts: InHTTP, allowedArgs: args1, apply: setHTTP2RecvBufferSize},
 		{name: "http2_body_preread_size", allowedContexts: inHTTPServer, allowedArgs: args1, apply: setHTTP2PrereadSize},
 		httpDirectiveSpec("http2_chunk_size", args1, setHTTP2ChunkSize),

@@ -42,7 +42,9 @@ func http3Directives() []directiveSpec {
 	return slices.Concat(
 		[]directiveSpec{
 			spec("http3", argsFlag, invertedFlagSetter(func(s *blockScope) *bool { return &s.serverSettings.HTTP3.Off })),
-			spec("http3_max_concurrent_streams", args1, boundedNumberSetter(1, maxHTTP3Streams, func(s *blockScope) *int { return &s.serverSettings.HTTP3.MaxStreams })),
+			spec("http3_max_concurrent_streams", args1, boundedNumberSetter(1, maxHTTP3Streams, func(s *blockScope) *int {
+				return &s.serverSettings.HTTP3.MaxStreams
+			})),
 			spec("http3_stream_buffer_size", args1, setHTTP3StreamBufferSize),
 			spec("quic_retry", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.serverSettings.HTTP3.Retry })),
 			spec("quic_gso", argsFlag, invertedFlagSetter(func(s *blockScope) *bool { return &s.serverSettings.HTTP3.GSOOff })),
@@ -143,7 +145,8 @@ func (b *builder) checkQUICAddresses() (err error) {
 
 // overlapsUDP reports whether other is a UDP address that would share a socket with l.
 func (l *Listen) overlapsUDP(other Listen) bool {
-	a, b := l.Addr.Addr(), other.Addr.Addr()
+	a := l.Addr.Addr()
+	b := other.Addr.Addr()
 	return other.UDP && l.Port == other.Port && l.Host == other.Host && a.Is4() == b.Is4() && (a == b || a.IsUnspecified() || b.IsUnspecified())
 }
 
@@ -175,7 +178,8 @@ func withoutHTTP3(list []AddHeader) []AddHeader {
 				s = ascii.TrimSpace(s)
 				return strings.HasPrefix(s, "h3") || strings.HasPrefix(s, "quic=")
 			})
-			if h.Value.Value = ascii.TrimSpace(strings.Join(services, ",")); h.Value.Value == "" {
+			h.Value.Value = ascii.TrimSpace(strings.Join(services, ","))
+			if h.Value.Value == "" {
 				continue
 			}
 		}

@@ -17,7 +17,8 @@ func TestListenQUIC(t *testing.T) {
 		t.Fatal(err, cfg.Warnings)
 	}
 	a, b := cfg.HTTP.Servers[0], cfg.HTTP.Servers[1]
-	if len(a.Listens) != 2 || a.Listens[0].QUIC || !a.Listens[1].QUIC || a.Listens[1].Key() != "0.0.0.0:443 udp" || len(b.Listens) != 1 || len(a.AddHeaders) != 1 {
+	if len(a.Listens) != 2 || a.Listens[0].QUIC || !a.Listens[1].QUIC ||
+		a.Listens[1].Key() != "0.0.0.0:443 udp" || len(b.Listens) != 1 || len(a.AddHeaders) != 1 {
 		t.Errorf("listens %+v and %+v, headers %v", a.Listens, b.Listens, a.AddHeaders)
 	}
 	if want := (HTTP3{MaxStreams: 7, StreamBufferSize: 1 << 20, Retry: true, GSOOff: true, EarlyData: true}); a.HTTP3 != want {

@@ -44,37 +44,74 @@ type JWTVariable struct {
 func jwtDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "auth_jwt", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1 | args2, apply: setJWT},
-		{name: "auth_jwt_type", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, apply: enumSetter(func(s *blockScope) *JWTType { return &s.settings.JWT.Type },
-			keywordValue[JWTType]{"signed", JWTSigned}, keywordValue[JWTType]{"encrypted", JWTEncrypted}, keywordValue[JWTType]{"nested", JWTNested})},
-		{name: "auth_jwt_key_file", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, secret: keyFileFrom(0), apply: func(s *blockScope, d *Directive) error {
-			appendOverridingInherited(s, d.Name, &s.settings.JWT.KeyFiles, s.confFileName(d))
-			return nil
-		}},
-		{name: "auth_jwt_key_request", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1, repeatable: true, apply: textListSetter(func(s *blockScope) *[]Text { return &s.settings.JWT.KeyRequests })},
-		{name: "auth_jwt_key_cache", allowedContexts: inHTTPServerLocation, allowedArgs: args1, apply: msecSetter(func(s *blockScope) *time.Duration { return &s.settings.JWT.KeyCache }),
-			supportNote: "applies only to keys from auth_jwt_key_request; keys from a file are cached until the file changes"},
+		{
+			name:            "auth_jwt_type",
+			allowedContexts: inHTTPServerLocation | InLimitExcept,
+			allowedArgs:     args1,
+			apply: enumSetter(func(s *blockScope) *JWTType { return &s.settings.JWT.Type },
+				keywordValue[JWTType]{"signed", JWTSigned}, keywordValue[JWTType]{"encrypted", JWTEncrypted},
+				keywordValue[JWTType]{"nested", JWTNested}),
+		},
+		{
+			name:            "auth_jwt_key_file",
+			allowedContexts: inHTTPServerLocation | InLimitExcept,
+			allowedArgs:     args1,
+			repeatable:      true,
+			secret:          keyFileFrom(0),
+			apply: func(s *blockScope, d *Directive) error {
+				appendOverridingInherited(s, d.Name, &s.settings.JWT.KeyFiles, s.confFileName(d))
+				return nil
+			},
+		},
+		{
+			name:            "auth_jwt_key_request",
+			allowedContexts: inHTTPServerLocation | InLimitExcept,
+			allowedArgs:     args1,
+			repeatable:      true,
+			apply:           textListSetter(func(s *blockScope) *[]Text { return &s.settings.JWT.KeyRequests }),
+		},
+		{
+			name:            "auth_jwt_key_cache",
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     args1,
+			apply:           msecSetter(func(s *blockScope) *time.Duration { return &s.settings.JWT.KeyCache }),
+			supportNote:     "applies only to keys from auth_jwt_key_request; keys from a file are cached until the file changes",
+		},
 		httpDirectiveSpec("auth_jwt_leeway", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.settings.JWT.Leeway })),
-		{name: "auth_jwt_require", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1OrMore, repeatable: true, apply: func(s *blockScope, d *Directive) error {
-			r, err := parseAuthRequirement(d, 401, 401, 403)
-			appendOverridingInherited(s, d.Name, &s.settings.JWT.Require, r)
-			return err
-		}},
+		{
+			name:            "auth_jwt_require",
+			allowedContexts: inHTTPServerLocation | InLimitExcept,
+			allowedArgs:     args1OrMore,
+			repeatable:      true,
+			apply: func(s *blockScope, d *Directive) error {
+				r, err := parseAuthRequirement(d, 401, 401, 403)
+				appendOverridingInherited(s, d.Name, &s.settings.JWT.Require, r)
+				return err
+			},
+		},
 		{name: "auth_jwt_claim_set", allowedContexts: InHTTP, allowedArgs: args2OrMore, repeatable: true, apply: setJWTVariable},
 		{name: "auth_jwt_header_set", allowedContexts: InHTTP, allowedArgs: args2OrMore, repeatable: true, apply: setJWTVariable},
-		{name: "auth_require", allowedContexts: inHTTPServerLocation | InLimitExcept, allowedArgs: args1OrMore, repeatable: true, apply: func(s *blockScope, d *Directive) error {
-			if len(d.Args) == 1 && d.Args[0] == "off" {
-				appendOverridingInherited[AuthRequirement](s, d.Name, &s.settings.Require)
-				return nil
-			}
-			r, err := parseAuthRequirement(d, 403, 400, 599)
-			appendOverridingInherited(s, d.Name, &s.settings.Require, r)
-			return err
-		}},
+		{
+			name:            "auth_require",
+			allowedContexts: inHTTPServerLocation | InLimitExcept,
+			allowedArgs:     args1OrMore,
+			repeatable:      true,
+			apply: func(s *blockScope, d *Directive) error {
+				if len(d.Args) == 1 && d.Args[0] == "off" {
+					appendOverridingInherited[AuthRequirement](s, d.Name, &s.settings.Require)
+					return nil
+				}
+				r, err := parseAuthRequirement(d, 403, 400, 599)
+				appendOverridingInherited(s, d.Name, &s.settings.Require, r)
+				return err
+			},
+		},
 	}
 }
 
 func setJWT(s *blockScope, d *Directive) error {
-	s.settings.JWT.Realm, s.settings.JWT.Token = d.argText(0), Text{}
+	s.settings.JWT.Realm = d.argText(0)
+	s.settings.JWT.Token = Text{}
 	if len(d.Args) == 2 {
 		token, ok := strings.CutPrefix(d.Args[1], "token=")
 		if !ok || !strings.HasPrefix(token, "$") {

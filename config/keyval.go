@@ -58,7 +58,8 @@ func setKeyvalZone(s *blockScope, d *Directive) error {
 		case name == "zone" && hasValue:
 			var bytes string
 			z.Name, bytes, _ = strings.Cut(v, ":")
-			if z.Size, ok = parseSize(bytes); !ok || z.Name == "" {
+			z.Size, ok = parseSize(bytes)
+			if !ok || z.Name == "" {
 				return d.Pos.Errorf(`invalid zone size "%s"`, a)
 			}
 			if z.Size < 8*pageSize {
@@ -106,7 +107,8 @@ func setKeyval(s *blockScope, d *Directive) error {
 	}
 	k := &Keyval{Pos: d.Pos, Key: d.argText(0), Name: name}
 	var ok bool
-	if k.Zone, ok = strings.CutPrefix(d.Args[2], "zone="); !ok || k.Zone == "" {
+	k.Zone, ok = strings.CutPrefix(d.Args[2], "zone=")
+	if !ok || k.Zone == "" {
 		return invalidParam(d, d.Args[2])
 	}
 	s.httpBlock.Keyvals = append(s.httpBlock.Keyvals, k)

@@ -40,7 +40,8 @@ func (l *lexer) position() Pos { return Pos{l.fileName, l.line} }
 // next reads the words up to the next ";", "{", "}" or the end of the text.
 // The words are valid until the next call.
 func (l *lexer) next() ([]string, directiveTerminator, error) {
-	l.words, l.firstLookalikeChar = l.words[:0], nil
+	l.words = l.words[:0]
+	l.firstLookalikeChar = nil
 	for {
 		l.skipSpace()
 		if l.offset >= len(l.text) {
@@ -148,7 +149,10 @@ func (l *lexer) checkCharAfterClosingQuote() error {
 // scanUnquoted scans an unquoted word. An opening brace directly after a dollar sign is part of the word, to allow
 // ${name}.
 func (l *lexer) scanUnquoted() error {
-	start, startLine, dollar, plain := l.offset, l.line, false, l.text[l.offset] != '`'
+	start := l.offset
+	startLine := l.line
+	dollar := false
+	plain := l.text[l.offset] != '`'
 	for l.offset < len(l.text) {
 		c := l.text[l.offset]
 		switch {

@@ -66,9 +66,20 @@ func limitDirectives() []directiveSpec {
 	} {
 		specs = append(specs,
 			httpDirectiveSpec(name+"_status", args1, boundedNumberSetter(400, 599, func(s *blockScope) *int { return &at(s).Status })),
-			directiveSpec{name: name + "_log_level", allowedContexts: inHTTPServerLocation, allowedArgs: args1, apply: enumSetter(func(s *blockScope) *string { return &at(s).LogLevel },
-				keywordValue[string]{"info", "info"}, keywordValue[string]{"notice", "notice"}, keywordValue[string]{"warn", "warn"}, keywordValue[string]{"error", "error"})},
-			directiveSpec{name: name + "_dry_run", allowedContexts: inHTTPServerLocation, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &at(s).DryRun })},
+			directiveSpec{
+				name:            name + "_log_level",
+				allowedContexts: inHTTPServerLocation,
+				allowedArgs:     args1,
+				apply: enumSetter(func(s *blockScope) *string { return &at(s).LogLevel },
+					keywordValue[string]{"info", "info"}, keywordValue[string]{"notice", "notice"},
+					keywordValue[string]{"warn", "warn"}, keywordValue[string]{"error", "error"}),
+			},
+			directiveSpec{
+				name:            name + "_dry_run",
+				allowedContexts: inHTTPServerLocation,
+				allowedArgs:     argsFlag,
+				apply:           flagSetter(func(s *blockScope) *bool { return &at(s).DryRun }),
+			},
 		)
 	}
 	return specs
@@ -121,7 +132,8 @@ func (z *LimitZone) parseZone(arg, v string) error {
 	if size < 8*pageSize {
 		return z.Pos.Errorf(`zone "%s" is too small`, arg)
 	}
-	z.Name, z.Size = name, size
+	z.Name = name
+	z.Size = size
 	return nil
 }
 
@@ -129,7 +141,8 @@ func (z *LimitZone) parseZone(arg, v string) error {
 func (z *LimitZone) parseRate(arg, v string) error {
 	scale := 1
 	if rest, ok := strings.CutSuffix(v, "r/m"); ok {
-		v, scale = rest, 60
+		v = rest
+		scale = 60
 	} else {
 		v = strings.TrimSuffix(v, "r/s")
 	}

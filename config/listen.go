@@ -77,7 +77,9 @@ func setListen(s *blockScope, d *Directive) error {
 	}
 	err := s.addListens(d, l, last)
 	if l.QUIC { // errors in a QUIC listener are deferred: checkQUIC decides whether they are fatal
-		s.server.QUIC, s.server.firstQUICListenErr, err = d.Pos, cmp.Or(s.server.firstQUICListenErr, err), nil
+		s.server.QUIC = d.Pos
+		s.server.firstQUICListenErr = cmp.Or(s.server.firstQUICListenErr, err)
+		err = nil
 	}
 	return err
 }
@@ -151,13 +153,16 @@ func (l *Listen) parseAddress(s string) (last uint16, errMsg string) {
 		l.Unix = hp.unixPath
 		return 0, errMsg
 	}
-	host, ports := "*", s
+	host := "*"
+	ports := s
 	if !hasPort(s) {
-		host, ports = s, "80"
+		host = s
+		ports = "80"
 	} else if i := strings.LastIndexByte(s, ':'); i >= 0 {
 		host, ports = s[:i], s[i+1:]
 	}
-	if l.Port, last, errMsg = parsePorts(ports); errMsg != "" {
+	l.Port, last, errMsg = parsePorts(ports)
+	if errMsg != "" {
 		return 0, errMsg
 	}
 	switch {
@@ -230,9 +235,11 @@ func (l *Listen) parseParam(s *blockScope, d *Directive, p string) error {
 		s.addAdviceNote(d.Pos, "listen ... http2",
 			`the "listen ... http2" directive is deprecated, use the "http2" directive instead`)
 	case "quic":
-		l.QUIC, l.UDP = true, true
+		l.QUIC = true
+		l.UDP = true
 	default:
-		l.OptionsSet, l.Options.Bind = true, true
+		l.OptionsSet = true
+		l.Options.Bind = true
 		return l.parseSocketOption(s, d, p)
 	}
 	return nil

@@ -44,12 +44,14 @@ func (o Options) withDefaults() (*Options, error) {
 	o.StateDir = cmp.Or(o.StateDir, DefaultStateDir)
 	var err error
 	if o.Prefix != "" {
-		if o.Prefix, err = filepath.Abs(o.Prefix); err != nil {
+		o.Prefix, err = filepath.Abs(o.Prefix)
+		if err != nil {
 			return nil, &Error{Msg: "resolve prefix path: " + err.Error(), Err: err}
 		}
 		o.File = absPath(o.Prefix, o.File)
 	}
-	if o.File, err = filepath.Abs(o.File); err != nil {
+	o.File, err = filepath.Abs(o.File)
+	if err != nil {
 		return nil, &Error{Msg: "resolve configuration file path: " + err.Error(), Err: err}
 	}
 	o.Prefix = cmp.Or(o.Prefix, filepath.Dir(o.File))
@@ -96,7 +98,8 @@ func Load(opts Options) (*Config, error) {
 
 // newBuilder returns a builder for cfg that starts with the parser's files and errors.
 func (p *parser) newBuilder(cfg *Config) *builder {
-	cfg.Files, cfg.includePatterns = p.files, p.includePatterns
+	cfg.Files = p.files
+	cfg.includePatterns = p.includePatterns
 	b := &builder{opts: p.opts, cfg: cfg, specsByName: indexSpecs(), lookalikeChars: p.lookalikeChars, declarations: map[declarationKey]any{}}
 	for _, err := range p.errs {
 		b.addError(err)
@@ -125,7 +128,8 @@ func (b *builder) buildModel(tree []*Directive) {
 		b.addError(main.completeSharedConfig())
 	}
 	b.reportRefusedDirectives()
-	numErrors, parsedOK := len(b.cfg.Errors), b.errorCount == 0
+	numErrors := len(b.cfg.Errors)
+	parsedOK := b.errorCount == 0
 	b.resolveACME()
 	if b.cfg.HTTP != nil {
 		b.checkHTTP()

@@ -29,7 +29,8 @@ func writeFiles(t *testing.T, files map[string]string) string {
 func TestLoadReadsFiles(t *testing.T) {
 	t.Parallel()
 	dir := writeFiles(t, map[string]string{
-		"etc/weir.conf":    "pid run/weir.pid;\nhttp { ssl_certificate a.pem; ssl_certificate_key a.key; include c.d/[!x]*.conf; include one.inc; include one.inc; }\n",
+		"etc/weir.conf": "pid run/weir.pid;\nhttp { ssl_certificate a.pem; " +
+			"ssl_certificate_key a.key; include c.d/[!x]*.conf; include one.inc; include one.inc; }\n",
 		"etc/one.inc":      "# nothing\n",
 		"etc/c.d/b.conf":   "server { listen 2; }",
 		"etc/c.d/a.conf":   "server { listen 1; root html; }",
@@ -107,7 +108,8 @@ func TestLoadErrors(t *testing.T) {
 func TestGlobals(t *testing.T) {
 	t.Parallel()
 	o := testOptions(map[string]string{testMain: "worker_processes 3; stream {}", "/etc/weir/x.inc": "env B;"})
-	o.Globals, o.ErrorLog = "daemon on; include x.inc;", "stderr"
+	o.Globals = "daemon on; include x.inc;"
+	o.ErrorLog = "stderr"
 	cfg, err := Load(o)
 	if err != nil {
 		t.Fatal(err)

@@ -69,7 +69,12 @@ func locationDirectives() []directiveSpec {
 			return nil
 		}},
 		{name: "stub_status", allowedContexts: InLocation, allowedArgs: args0 | args1, apply: contentHandlerSetter(Location{StubStatus: true})},
-		{name: "stub_status", allowedContexts: InServer, supportLevel: Refused, supportNote: "at server level it would answer every request; move it into a location"},
+		{
+			name:            "stub_status",
+			allowedContexts: InServer,
+			supportLevel:    Refused,
+			supportNote:     "at server level it would answer every request; move it into a location",
+		},
 		{name: "ready", allowedContexts: InLocation, allowedArgs: args0, apply: contentHandlerSetter(Location{Ready: true}),
 			supportNote: "weir extension: readiness probe; returns 200 if the node can serve clients, otherwise 503 with the reason"},
 		{name: "live", allowedContexts: InLocation, allowedArgs: args0, apply: contentHandlerSetter(Location{Live: true}),
@@ -118,16 +123,24 @@ func newLocation(s *blockScope, d *Directive) (*Location, error) {
 	loc := &Location{Pos: d.Pos}
 	pattern := d.Args[len(d.Args)-1]
 	if len(d.Args) == 2 {
-		kind, ok := lookupKeyword([]keywordValue[LocationMatchKind]{{"=", MatchExact}, {"^~", MatchPrefixSkipRegex}, {"~", MatchRegex}, {"~*", MatchRegexNoCase}}, d.Args[0])
+		kind, ok := lookupKeyword([]keywordValue[LocationMatchKind]{
+			{"=", MatchExact},
+			{"^~", MatchPrefixSkipRegex},
+			{"~", MatchRegex},
+			{"~*", MatchRegexNoCase},
+		}, d.Args[0])
 		if !ok {
 			return nil, d.Pos.Errorf(`invalid location modifier "%s"`, d.Args[0])
 		}
-		loc.Kind, loc.Pattern = kind, pattern
+		loc.Kind = kind
+		loc.Pattern = pattern
 	} else {
-		loc.Kind, loc.Pattern = MatchPrefix, pattern
+		loc.Kind = MatchPrefix
+		loc.Pattern = pattern
 		for _, m := range []keywordValue[LocationMatchKind]{{"=", MatchExact}, {"^~", MatchPrefixSkipRegex}, {"~*", MatchRegexNoCase}, {"~", MatchRegex}} {
 			if rest, ok := strings.CutPrefix(pattern, m.name); ok {
-				loc.Kind, loc.Pattern = m.value, rest
+				loc.Kind = m.value
+				loc.Pattern = rest
 				break
 			}
 		}
@@ -173,8 +186,16 @@ func contentHandlerSetter(handler Location) directiveSetter {
 
 // copyContentHandler replaces l's content handler with that of o.
 func (l *Location) copyContentHandler(o *Location) {
-	l.Proxy, l.StubStatus, l.Ready, l.Live, l.EmptyGIF, l.PseudoStreaming, l.API = o.Proxy, o.StubStatus, o.Ready, o.Live, o.EmptyGIF, o.PseudoStreaming, o.API
-	l.Metrics, l.Dashboard, l.APIDetails = o.Metrics, o.Dashboard, o.APIDetails
+	l.Proxy = o.Proxy
+	l.StubStatus = o.StubStatus
+	l.Ready = o.Ready
+	l.Live = o.Live
+	l.EmptyGIF = o.EmptyGIF
+	l.PseudoStreaming = o.PseudoStreaming
+	l.API = o.API
+	l.Metrics = o.Metrics
+	l.Dashboard = o.Dashboard
+	l.APIDetails = o.APIDetails
 	l.CachePurge = o.CachePurge
 }
 

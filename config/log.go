@@ -111,7 +111,8 @@ func setErrorLog(s *blockScope, d *Directive) error {
 	}
 	levels := d.Args[1:]
 	if i := slices.Index(levels, "json"); i >= 0 {
-		e.JSON, levels = true, slices.Concat(levels[:i], levels[i+1:])
+		e.JSON = true
+		levels = slices.Concat(levels[:i], levels[i+1:])
 	}
 	for i, level := range levels {
 		switch {
@@ -265,7 +266,8 @@ func setLogFormat(s *blockScope, d *Directive) error {
 	var text strings.Builder
 	for n, part := range parts {
 		i := strings.LastIndexByte(part, '$')
-		if more := strings.Join(parts[n+1:], ""); i >= 0 && more != "" && isAlnumUnderscore(part[i+1:]+more[:1]) { // when joining log_format strings, rewrite a trailing $name as ${name}, or the next string would become part of the name
+		// When joining log_format strings, rewrite a trailing $name as ${name}, or the next string would become part of the name.
+		if more := strings.Join(parts[n+1:], ""); i >= 0 && more != "" && isAlnumUnderscore(part[i+1:]+more[:1]) {
 			part = part[:i] + "${" + part[i+1:] + "}"
 		}
 		text.WriteString(part)
@@ -328,17 +330,20 @@ func (a *AccessLog) parseParams(s *blockScope, d *Directive) error {
 		ok := true
 		switch {
 		case name == "buffer":
-			if a.Buffer, ok = parseSize(v); !ok || a.Buffer == 0 {
+			a.Buffer, ok = parseSize(v)
+			if !ok || a.Buffer == 0 {
 				return d.Pos.Errorf(`invalid buffer size "%s"`, v)
 			}
 		case name == "flush":
-			if a.Flush, ok = parseTime(v, false); !ok || a.Flush == 0 {
+			a.Flush, ok = parseTime(v, false)
+			if !ok || a.Flush == 0 {
 				return d.Pos.Errorf(`invalid flush time "%s"`, v)
 			}
 		case p == "gzip":
 			a.Gzip = 1
 		case name == "gzip":
-			if a.Gzip, ok = parseNumber(v); !ok || a.Gzip < 1 || a.Gzip > 9 {
+			a.Gzip, ok = parseNumber(v)
+			if !ok || a.Gzip < 1 || a.Gzip > 9 {
 				return d.Pos.Errorf(`invalid compression level "%s"`, v)
 			}
 		case name == "if" && v != "":

@@ -13,7 +13,8 @@ const maxManagedCertNameLen = 253
 func CheckManagedCertName(name string) error {
 	const wordChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 	if name == "" || len(name) > maxManagedCertNameLen || strings.Trim(name, wordChars+".-") != "" || !strings.Contains(wordChars, name[:1]) {
-		return fmt.Errorf(`invalid certificate name %q: use up to %d letters, digits, "_", "." and "-", and do not start with "." or "-"`, name, maxManagedCertNameLen)
+		return fmt.Errorf(`invalid certificate name %q: use up to %d letters, digits, "_", "." and "-", and do not start with "." or "-"`,
+			name, maxManagedCertNameLen)
 	}
 	return nil
 }

@@ -84,7 +84,8 @@ func (m *Map) parseLine(s *blockScope, d *Directive) error {
 		return nil
 	case m.Numeric:
 		var ok bool
-		if e.Low, e.High, ok = parseNumberRange(d.Name); !ok {
+		e.Low, e.High, ok = parseNumberRange(d.Name)
+		if !ok {
 			return d.Pos.Errorf(`invalid number or range "%s"`, d.Name)
 		}
 		if !s.markDirectiveSeen(d.Name) {
@@ -110,9 +111,13 @@ func (m *Map) parseLine(s *blockScope, d *Directive) error {
 func parseNumberRange(s string) (low, high uint64, ok bool) {
 	from, to, isRange := strings.Cut(s, "-")
 	if maxVal, ok := strings.CutPrefix(s, "<="); ok {
-		from, to, isRange = "0", maxVal, true
+		from = "0"
+		to = maxVal
+		isRange = true
 	} else if minVal, ok := strings.CutPrefix(s, ">="); ok {
-		from, to, isRange = minVal, strconv.Itoa(math.MaxInt), true
+		from = minVal
+		to = strconv.Itoa(math.MaxInt)
+		isRange = true
 	}
 	if !isRange {
 		to = from

@@ -149,7 +149,8 @@ func (m *Match) parseStatus(d *Directive) error {
 	m.Status = &MatchStatus{}
 	list := d.Args
 	if len(list) > 0 && list[0] == "!" {
-		m.Status.Not, list = true, list[1:]
+		m.Status.Not = true
+		list = list[1:]
 	}
 	if len(list) == 0 {
 		return argCountError(d)
@@ -183,14 +184,21 @@ func (m *Match) parseHeader(d *Directive) error {
 	case len(a) == 1:
 		h.Name = a[0]
 	case len(a) == 2 && a[0] == "!":
-		h.Name, h.Op = a[1], MatchAbsent
+		h.Name = a[1]
+		h.Op = MatchAbsent
 	case len(a) == 3:
 		h.Name = a[0]
-		op, ok := lookupKeywordExact([]keywordValue[HeaderMatchOp]{{"=", MatchEqual}, {"!=", MatchNotEqual}, {"~", MatchHeaderRegex}, {"!~", MatchHeaderNotRegex}}, a[1])
+		op, ok := lookupKeywordExact([]keywordValue[HeaderMatchOp]{
+			{"=", MatchEqual},
+			{"!=", MatchNotEqual},
+			{"~", MatchHeaderRegex},
+			{"!~", MatchHeaderNotRegex},
+		}, a[1])
 		if !ok {
 			return invalidParam(d, a[1])
 		}
-		if h.Op = op; op == MatchHeaderRegex || op == MatchHeaderNotRegex {
+		h.Op = op
+		if op == MatchHeaderRegex || op == MatchHeaderNotRegex {
 			h.Regex = &Regex{Pattern: a[2], Pos: d.Pos}
 		} else {
 			h.Value = a[2]

@@ -92,7 +92,13 @@ func (m *BalancingMethod) Description() string {
 func balancingMethodDirectives() (specs []directiveSpec) {
 	for kind, m := range balancingMethodSpecs() {
 		if m.parse != nil {
-			specs = append(specs, directiveSpec{name: m.name, allowedContexts: InUpstream, allowedArgs: m.args, repeatable: true, apply: balancingMethodSetter(BalancingMethodKind(kind), m.parse)})
+			specs = append(specs, directiveSpec{
+				name:            m.name,
+				allowedContexts: InUpstream,
+				allowedArgs:     m.args,
+				repeatable:      true,
+				apply:           balancingMethodSetter(BalancingMethodKind(kind), m.parse),
+			})
 		}
 	}
 	return specs

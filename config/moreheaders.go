@@ -29,11 +29,17 @@ func moreHeadersDirectives() []directiveSpec {
 	response := func(s *blockScope) *[]HeaderEdit { return &s.settings.ResponseHeaderEdits }
 	request := func(s *blockScope) *[]HeaderEdit { return &s.settings.RequestHeaderEdits }
 	spec := func(name, options string, at func(*blockScope) *[]HeaderEdit) directiveSpec {
-		return directiveSpec{name: name, allowedContexts: inHTTPServerLocationIf, allowedArgs: args1OrMore, repeatable: true, apply: func(s *blockScope, d *Directive) error {
-			edit, err := parseHeaderEdit(s, d, ascii.Fields(options))
-			*at(s) = append(slices.Clip(*at(s)), edit) // a nested block appends to the inherited header edits instead of replacing them
-			return err
-		}}
+		return directiveSpec{
+			name:            name,
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args1OrMore,
+			repeatable:      true,
+			apply: func(s *blockScope, d *Directive) error {
+				edit, err := parseHeaderEdit(s, d, ascii.Fields(options))
+				*at(s) = append(slices.Clip(*at(s)), edit) // a nested block appends to the inherited header edits instead of replacing them
+				return err
+			},
+		}
 	}
 	return []directiveSpec{
 		spec("more_set_headers", "-s -t -a", response), spec("more_clear_headers", "-s -t", response),
@@ -49,7 +55,8 @@ func parseHeaderEdit(s *blockScope, d *Directive, options []string) (e HeaderEdi
 		switch arg := d.Args[i]; {
 		case arg == "":
 		case arg[0] != '-':
-			hasHeader, err = true, e.addHeader(s, d, arg)
+			hasHeader = true
+			err = e.addHeader(s, d, arg)
 		case !slices.Contains(options, arg):
 			err = d.Pos.Errorf(`invalid option "%s" in "%s" directive, it must be one of %s`, arg, d.Name, strings.Join(options, ", "))
 		case arg == "-a":
@@ -99,7 +106,8 @@ func (e *HeaderEdit) addHeader(s *blockScope, d *Directive, arg string) error {
 	// A wrong value in these headers would make the receiver misread where the message ends.
 	framing := []string{"Transfer-Encoding", "Content-Length"}
 	if !strings.HasSuffix(d.Name, "_input_headers") {
-		if framing = append(framing, "Connection"); h.Value.Value == "" && ascii.EqualFold(h.Name, "Content-Length") {
+		framing = append(framing, "Connection")
+		if h.Value.Value == "" && ascii.EqualFold(h.Name, "Content-Length") {
 			framing = nil // removing Content-Length is safe: the body is then chunked
 		}
 	}

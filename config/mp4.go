@@ -36,7 +36,15 @@ func mp4Directives() []directiveSpec {
 	return []directiveSpec{
 		{name: "flv", allowedContexts: InLocation, allowedArgs: args0, apply: contentHandlerSetter(Location{PseudoStreaming: PseudoStreamingFLV})},
 		{name: "mp4", allowedContexts: InLocation, allowedArgs: args0, apply: contentHandlerSetter(Location{PseudoStreaming: PseudoStreamingMP4})},
-		{name: "mp4_buffer_size", allowedContexts: inHTTPServerLocation, allowedArgs: args1, supportLevel: Ignored, supportNote: "the MP4 metadata buffer is sized automatically", suppressNoEffectNote: true, apply: validateSize},
+		{
+			name:                 "mp4_buffer_size",
+			allowedContexts:      inHTTPServerLocation,
+			allowedArgs:          args1,
+			supportLevel:         Ignored,
+			supportNote:          "the MP4 metadata buffer is sized automatically",
+			suppressNoEffectNote: true,
+			apply:                validateSize,
+		},
 		httpDirectiveSpec("mp4_max_buffer_size", args1, sizeSetter(func(s *blockScope) *int64 { return &s.settings.MP4.MaxMoovSize })),
 		httpDirectiveSpec("mp4_start_key_frame", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.MP4.KeyFrame })),
 		httpDirectiveSpec("mp4_limit_rate", args1, setMP4LimitRate),
@@ -54,7 +62,8 @@ func setMP4LimitRate(s *blockScope, d *Directive) error {
 		*rate = 1100
 	default:
 		var ok bool
-		if *rate, ok = parseFixedPoint(d.Args[0], 3); !ok || *rate == 0 {
+		*rate, ok = parseFixedPoint(d.Args[0], 3)
+		if !ok || *rate == 0 {
 			return directiveError(d, "invalid value")
 		}
 	}

@@ -35,14 +35,30 @@ func ocspDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "ssl_stapling", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &o(s).Staple }),
 			nginxDifference: "the OCSP responder's host name is resolved by the system resolver, not by the resolver directive"},
-		{name: "ssl_stapling_file", allowedContexts: inHTTPServer, allowedArgs: args1, apply: confFileSetter(func(s *blockScope) (*string, *Pos) { return &o(s).StapleFile, &o(s).StapleFilePos })},
-		{name: "ssl_stapling_responder", allowedContexts: inHTTPServer, allowedArgs: args1, apply: ocspResponderSetter(func(s *blockScope) *string { return &o(s).StapleResponder })},
+		{
+			name:            "ssl_stapling_file",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           confFileSetter(func(s *blockScope) (*string, *Pos) { return &o(s).StapleFile, &o(s).StapleFilePos }),
+		},
+		{
+			name:            "ssl_stapling_responder",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           ocspResponderSetter(func(s *blockScope) *string { return &o(s).StapleResponder }),
+		},
 		{name: "ssl_stapling_verify", allowedContexts: inHTTPServer, allowedArgs: argsFlag, supportLevel: Ignored,
 			supportNote: "OCSP responses are always verified against the certificate's issuer"},
 		{name: "ssl_ocsp", allowedContexts: inHTTPServer, allowedArgs: args1, apply: enumSetter(func(s *blockScope) *OCSPCheckMode { return &o(s).Check },
-			keywordValue[OCSPCheckMode]{"off", OCSPCheckNone}, keywordValue[OCSPCheckMode]{"on", OCSPCheckChain}, keywordValue[OCSPCheckMode]{"leaf", OCSPCheckLeaf}),
+			keywordValue[OCSPCheckMode]{"off", OCSPCheckNone}, keywordValue[OCSPCheckMode]{"on", OCSPCheckChain},
+			keywordValue[OCSPCheckMode]{"leaf", OCSPCheckLeaf}),
 			nginxDifference: "the OCSP responder's host name is resolved by the system resolver, not by the resolver directive"},
-		{name: "ssl_ocsp_responder", allowedContexts: inHTTPServer, allowedArgs: args1, apply: ocspResponderSetter(func(s *blockScope) *string { return &o(s).CheckResponder })},
+		{
+			name:            "ssl_ocsp_responder",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           ocspResponderSetter(func(s *blockScope) *string { return &o(s).CheckResponder }),
+		},
 		{name: "ssl_ocsp_cache", allowedContexts: inHTTPServer, allowedArgs: args1, apply: setOCSPCache},
 	}
 }
@@ -60,7 +76,8 @@ func ocspResponderSetter(at func(*blockScope) *string) directiveSetter {
 // setOCSPCache parses "off" or "shared:name:size".
 func setOCSPCache(s *blockScope, d *Directive) error {
 	cache := &s.serverSettings.TLS.OCSP.Cache
-	if *cache = 0; d.Args[0] == "off" {
+	*cache = 0
+	if d.Args[0] == "off" {
 		return nil
 	}
 	zone, shared := strings.CutPrefix(d.Args[0], "shared:")

@@ -22,9 +22,15 @@ type OpenFileLimits struct {
 func openFileCacheDirectives() []directiveSpec {
 	return []directiveSpec{
 		httpDirectiveSpec("open_file_cache", args1|args2, downgradeErrorToWarning(setOpenFileCache)),
-		httpDirectiveSpec("open_file_cache_valid", args1, downgradeErrorToWarning(secondsSetter(func(s *blockScope) *time.Duration { return &s.settings.OpenFileCache.Valid }))),
-		httpDirectiveSpec("open_file_cache_min_uses", args1, downgradeErrorToWarning(numberSetter(func(s *blockScope) *int { return &s.settings.OpenFileCache.MinUses }))),
-		httpDirectiveSpec("open_file_cache_errors", argsFlag, downgradeErrorToWarning(flagSetter(func(s *blockScope) *bool { return &s.settings.OpenFileCache.Errors }))),
+		httpDirectiveSpec("open_file_cache_valid", args1, downgradeErrorToWarning(secondsSetter(func(s *blockScope) *time.Duration {
+			return &s.settings.OpenFileCache.Valid
+		}))),
+		httpDirectiveSpec("open_file_cache_min_uses", args1, downgradeErrorToWarning(numberSetter(func(s *blockScope) *int {
+			return &s.settings.OpenFileCache.MinUses
+		}))),
+		httpDirectiveSpec("open_file_cache_errors", argsFlag, downgradeErrorToWarning(flagSetter(func(s *blockScope) *bool {
+			return &s.settings.OpenFileCache.Errors
+		}))),
 	}
 }
 
@@ -42,12 +48,14 @@ func downgradeErrorToWarning(set directiveSetter) directiveSetter {
 }
 
 func setOpenFileCache(s *blockScope, d *Directive) error {
-	limits, off := &OpenFileLimits{Inactive: time.Minute}, false
+	limits := &OpenFileLimits{Inactive: time.Minute}
+	off := false
 	for _, arg := range d.Args {
 		ok := false
 		switch name, value, _ := strings.Cut(arg, "="); {
 		case arg == "off":
-			off, ok = true, true
+			off = true
+			ok = true
 		case name == "max":
 			limits.Max, ok = parseNumber(value)
 		case name == "inactive":

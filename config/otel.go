@@ -51,7 +51,12 @@ func otelDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "otel_exporter", allowedContexts: InHTTP, allowedArgs: args0 | argsBlock, apply: setOTelExporter,
 			secretsInBlock: secretFinders{"header": secretFrom(1)}},
-		{name: "otel_service_name", allowedContexts: InHTTP, allowedArgs: args1, apply: stringSetter(func(s *blockScope) *string { return &s.httpBlock.OTel.ServiceName })},
+		{
+			name:            "otel_service_name",
+			allowedContexts: InHTTP,
+			allowedArgs:     args1,
+			apply:           stringSetter(func(s *blockScope) *string { return &s.httpBlock.OTel.ServiceName }),
+		},
 		{name: "otel_resource_attr", allowedContexts: InHTTP, allowedArgs: args2, repeatable: true, apply: setOTelResourceAttr},
 		httpDirectiveSpec("otel_trace", args1, setOTelTrace),
 		httpDirectiveSpec("otel_trace_context", args1, enumSetter(func(s *blockScope) *TraceContextMode { return &s.settings.Tracing.Context },
@@ -104,7 +109,8 @@ func setOTelExporter(s *blockScope, d *Directive) error {
 		"batch_count":         boundedNumberSetter(1, 1<<10, func(*blockScope) *int { return &e.BatchCount }),
 	}
 	for _, line := range d.Block {
-		set, isHeader := setters[line.Name], line.Name == "header"
+		set := setters[line.Name]
+		isHeader := line.Name == "header"
 		switch {
 		case set == nil:
 			return unknownDirective(line, slices.Sorted(maps.Keys(setters))...)

@@ -59,7 +59,8 @@ func setOutlierDetection(s *blockScope, d *Directive) error {
 			return d.Pos.Errorf(`invalid parameter "%s", it must be %s`, p, want)
 		}
 	}
-	switch o.MaxEjectionTime = cmp.Or(o.MaxEjectionTime, max(5*time.Minute, o.EjectionTime)); {
+	o.MaxEjectionTime = cmp.Or(o.MaxEjectionTime, max(5*time.Minute, o.EjectionTime))
+	switch {
 	case o.MaxEjectionTime < o.EjectionTime:
 		return d.Pos.Errorf(`"max_time" must not be less than "time"`)
 	case o.ErrorMargin == 0 && o.LatencyRatio == 0:
@@ -78,12 +79,15 @@ func (o *OutlierDetection) parseParam(name, value string) (want string, ok bool)
 	}
 	switch name {
 	case "errors":
-		if o.ErrorMargin, ok = parseWholePercent(value, 99); value == "off" {
-			o.ErrorMargin, ok = 0, true
+		o.ErrorMargin, ok = parseWholePercent(value, 99)
+		if value == "off" {
+			o.ErrorMargin = 0
+			ok = true
 		}
 		return `from 1% to 99%, or "off"`, ok
 	case "latency":
-		if o.LatencyRatio, ok = parseNumber(value); value == "off" {
+		o.LatencyRatio, ok = parseNumber(value)
+		if value == "off" {
 			o.LatencyRatio = 0
 		}
 		return `a whole factor from 2 to 1000, or "off"`, value == "off" || ok && o.LatencyRatio >= 2 && o.LatencyRatio <= 1000
@@ -104,13 +108,16 @@ func (o *OutlierDetection) parseParam(name, value string) (want string, ok bool)
 }
 
 func setRetryBudget(s *blockScope, d *Directive) error {
-	b, ok := RetryBudget{MinRetries: 10}, false
-	if b.Percent, ok = parseWholePercent(d.Args[0], 100); !ok {
+	b := RetryBudget{MinRetries: 10}
+	ok := false
+	b.Percent, ok = parseWholePercent(d.Args[0], 100)
+	if !ok {
 		return d.Pos.Errorf(`invalid value "%s" in "%s" directive, it must be from 1%% to 100%%`, d.Args[0], d.Name)
 	}
 	if len(d.Args) == 2 {
 		value, named := strings.CutPrefix(d.Args[1], "min=")
-		if b.MinRetries, ok = parseNumber(value); !named || !ok {
+		b.MinRetries, ok = parseNumber(value)
+		if !named || !ok {
 			return invalidParam(d, d.Args[1])
 		}
 	}

@@ -144,7 +144,8 @@ func defaultProxySettings(o *Options) ProxySettings {
 
 // proxyDirectives returns the proxy_* directives.
 func proxyDirectives() []directiveSpec {
-	k, p := KindHTTP, KindHTTP.settingsIn
+	k := KindHTTP
+	p := KindHTTP.settingsIn
 	specs := []directiveSpec{
 		{name: "proxy_pass", allowedContexts: InLocation | InLocationIf | InLimitExcept, allowedArgs: args1, apply: setProxyPass},
 		k.setHeaderDirective(),
@@ -165,7 +166,8 @@ func proxyDirectives() []directiveSpec {
 
 // bufferingDirectives returns the directives for passing and buffering requests and responses, which gRPC lacks.
 func (k UpstreamKind) bufferingDirectives() []directiveSpec {
-	prefix, p := k.DirectiveName(""), k.settingsIn
+	prefix := k.DirectiveName("")
+	p := k.settingsIn
 	return []directiveSpec{
 		httpDirectiveSpec(prefix+"pass_request_headers", argsFlag, flagSetter(func(s *blockScope) *bool { return &p(s).PassHeaders })),
 		httpDirectiveSpec(prefix+"pass_request_body", argsFlag, flagSetter(func(s *blockScope) *bool { return &p(s).PassBody })),
@@ -185,17 +187,28 @@ func (k UpstreamKind) bufferingDirectives() []directiveSpec {
 
 // setHeaderDirective returns proxy_set_header or its equivalent.
 func (k UpstreamKind) setHeaderDirective() directiveSpec {
-	return directiveSpec{name: k.DirectiveName("set_header"), allowedContexts: inHTTPServerLocation, allowedArgs: args2, repeatable: true, secret: credentialValue, apply: func(s *blockScope, d *Directive) error {
-		appendOverridingInherited(s, d.Name, &k.settingsIn(s).SetHeaders, SetHeader{Pos: d.Pos, Name: d.Args[0], Value: d.argText(1)})
-		return nil
-	}, supportNote: "setting Content-Length or Transfer-Encoding has no effect: weir derives both from the body that it sends"}
+	return directiveSpec{
+		name:            k.DirectiveName("set_header"),
+		allowedContexts: inHTTPServerLocation,
+		allowedArgs:     args2,
+		repeatable:      true,
+		secret:          credentialValue,
+		apply: func(s *blockScope, d *Directive) error {
+			appendOverridingInherited(s, d.Name, &k.settingsIn(s).SetHeaders, SetHeader{Pos: d.Pos, Name: d.Args[0], Value: d.argText(1)})
+			return nil
+		},
+		supportNote: "setting Content-Length or Transfer-Encoding has no effect: weir derives both from the body that it sends",
+	}
 }
 
 // responseDirectives returns the directives for the status and headers of upstream responses.
 func (k UpstreamKind) responseDirectives() []directiveSpec {
-	prefix, p := k.DirectiveName(""), k.settingsIn
+	prefix := k.DirectiveName("")
+	p := k.settingsIn
 	return []directiveSpec{
-		repeatableHTTPSpec(prefix+"next_upstream", args1OrMore, bitmaskSetter(func(s *blockScope) *NextUpstreamConditions { return &p(s).NextUpstream }, supportedFailureConditions(k, nextUpstreamKeywords())...)),
+		repeatableHTTPSpec(prefix+"next_upstream", args1OrMore,
+			bitmaskSetter(func(s *blockScope) *NextUpstreamConditions { return &p(s).NextUpstream },
+				supportedFailureConditions(k, nextUpstreamKeywords())...)),
 		repeatableHTTPSpec(prefix+"hide_header", args1, wordListSetter(func(s *blockScope) *[]string { return &p(s).HideHeaders })),
 		repeatableHTTPSpec(prefix+"pass_header", args1, wordListSetter(func(s *blockScope) *[]string { return &p(s).PassResponseHeaders })),
 		repeatableHTTPSpec(prefix+"ignore_headers", args1OrMore, keywordListSetter(func(s *blockScope) *[]string { return &p(s).IgnoreHeaders },
@@ -208,7 +221,8 @@ func (k UpstreamKind) responseDirectives() []directiveSpec {
 
 // connDirectives returns the protocol-independent directives for upstream connections.
 func (k UpstreamKind) connDirectives() []directiveSpec {
-	prefix, p := k.DirectiveName(""), k.settingsIn
+	prefix := k.DirectiveName("")
+	p := k.settingsIn
 	return []directiveSpec{
 		httpDirectiveSpec(prefix+"connect_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &p(s).ConnectTimeout })),
 		httpDirectiveSpec(prefix+"send_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &p(s).SendTimeout })),
@@ -244,7 +258,8 @@ func nextUpstreamKeywords() []keywordValue[NextUpstreamConditions] {
 func setProxyRedirect(s *blockScope, d *Directive) error {
 	p := s.settings.ProxySettings
 	off, err := clearListIfOff(s, d, &p.Redirects)
-	if p.RedirectOff = off; off || err != nil {
+	p.RedirectOff = off
+	if off || err != nil {
 		return err
 	}
 	r := ProxyRedirect{Pos: d.Pos, Default: len(d.Args) == 1}
@@ -347,7 +362,8 @@ func proxyBindSetter(p func(*blockScope) *ProxySettings) directiveSetter {
 			if d.Args[1] != "transparent" {
 				return invalidParam(d, d.Args[1])
 			}
-			b.Transparent, s.cfg.Transparent = true, true
+			b.Transparent = true
+			s.cfg.Transparent = true
 			s.addError(s.rejectInSharedConfig(d, d.Name+" ... transparent"))
 		}
 		if d.Args[0] == "off" {
@@ -382,7 +398,8 @@ func (p *ProxySettings) checkBufferSizes(k UpstreamKind, at Pos) error {
 		return at.Errorf("%s", strings.ReplaceAll(text, "proxy_", k.DirectiveName("")))
 	}
 	largest := max(p.BufferSize, p.Buffers.Size)
-	busy, tempWrite := p.bufferSizeOrDefault(p.BusyBuffersSize), p.bufferSizeOrDefault(p.TempFileWriteSize)
+	busy := p.bufferSizeOrDefault(p.BusyBuffersSize)
+	tempWrite := p.bufferSizeOrDefault(p.TempFileWriteSize)
 	switch {
 	case p.Buffers.Number < 2:
 		return fail(`there must be at least 2 "proxy_buffers"`)

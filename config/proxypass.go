@@ -47,8 +47,12 @@ func setProxyPass(s *blockScope, d *Directive) error {
 	if errMsg != "" {
 		return d.Pos.Errorf(`%s in upstream "%s"`, errMsg, rest)
 	}
-	p.Host, p.Port, p.PortSet, p.Unix = hp.host, hp.port, hp.portSet, hp.unixPath
-	p.URI, p.HasURI = hp.uri, hp.uri != ""
+	p.Host = hp.host
+	p.Port = hp.port
+	p.PortSet = hp.portSet
+	p.Unix = hp.unixPath
+	p.URI = hp.uri
+	p.HasURI = hp.uri != ""
 	if strings.HasPrefix(p.URI, "?") {
 		p.URI = "/" + p.URI
 	}
@@ -71,7 +75,8 @@ func setProxyPass(s *blockScope, d *Directive) error {
 
 // cutScheme removes the scheme from a URL and returns the rest and the default port.
 func cutScheme(url string) (rest string, port uint16, ok bool) {
-	if rest, ok = cutPrefixFold(url, "https://"); ok {
+	rest, ok = cutPrefixFold(url, "https://")
+	if ok {
 		return rest, 443, true
 	}
 	rest, ok = cutPrefixFold(url, "http://")
@@ -84,7 +89,10 @@ func (p *ProxyPass) setAddress(d *Directive, address string) error {
 	if errMsg != "" {
 		return d.Pos.Errorf(`%s in upstream "%s"`, errMsg, address)
 	}
-	p.Host, p.Port, p.PortSet, p.Unix = hp.host, hp.port, hp.portSet, hp.unixPath
+	p.Host = hp.host
+	p.Port = hp.port
+	p.PortSet = hp.portSet
+	p.Unix = hp.unixPath
 	switch {
 	case p.Unix != "":
 		p.HostHeader = "localhost"
@@ -163,7 +171,8 @@ func (b *builder) lintMixedTLSUpstreams() {
 			first[u] = p
 		case first[u].TLS != p.TLS:
 			warned[u] = true
-			plain, tls := first[u], p
+			plain := first[u]
+			tls := p
 			if plain.TLS {
 				plain, tls = tls, plain
 			}

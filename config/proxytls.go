@@ -30,7 +30,8 @@ func defaultProxyTLS() ProxyTLS {
 
 // tlsDirectives returns the …ssl_* directives for upstream connections.
 func (k UpstreamKind) tlsDirectives() []directiveSpec {
-	prefix, t := k.DirectiveName(""), func(s *blockScope) *ProxyTLS { return &k.settingsIn(s).TLS }
+	prefix := k.DirectiveName("")
+	t := func(s *blockScope) *ProxyTLS { return &k.settingsIn(s).TLS }
 	return []directiveSpec{
 		httpDirectiveSpec(prefix+"ssl_certificate", args1, func(s *blockScope, d *Directive) error {
 			t(s).Certificate = s.confPathText(d)
@@ -40,7 +41,9 @@ func (k UpstreamKind) tlsDirectives() []directiveSpec {
 			t(s).CertificateKey = s.confPathText(d)
 			return nil
 		}).withSecret(keyFileFrom(0)),
-		httpDirectiveSpec(prefix+"ssl_password_file", args1, confFileSetter(func(s *blockScope) (*string, *Pos) { return &t(s).PasswordFile, &t(s).Pos.PasswordFile })).
+		httpDirectiveSpec(prefix+"ssl_password_file", args1, confFileSetter(func(s *blockScope) (*string, *Pos) {
+			return &t(s).PasswordFile, &t(s).Pos.PasswordFile
+		})).
 			withSecret(keyFileFrom(0)),
 		httpDirectiveSpec(prefix+"ssl_ciphers", args1, func(s *blockScope, d *Directive) error {
 			t(s).Ciphers, t(s).Pos.Ciphers = d.Args[0], d.Pos

@@ -94,7 +94,8 @@ func (s *secretScanner) scan(text []byte, base int, withComments bool) {
 	l := newLexer("", text)
 	var words []rawWord
 	for {
-		gapStart, previousLine := l.offset, l.line
+		gapStart := l.offset
+		previousLine := l.line
 		l.skipSpace()
 		if withComments {
 			s.scanComments(text[gapStart:l.offset], base+gapStart)
@@ -152,7 +153,8 @@ func (s *secretScanner) addDirective(words []rawWord) {
 
 // scanRawWord scans the word at the lexer's position, even if it is malformed or too long.
 func (l *lexer) scanRawWord() rawWord {
-	start, quote := l.offset, l.text[l.offset]
+	start := l.offset
+	quote := l.text[l.offset]
 	l.words = l.words[:0]
 	if quote != '"' && quote != '\'' {
 		for len(l.words) == 0 && l.offset < len(l.text) {
@@ -181,13 +183,15 @@ func (c *Config) messageRedactor() func(string) string {
 	if c.Own != nil {
 		files = slices.Concat(files, c.Own.Files)
 	}
-	r, forms := NewRedactor(), map[string]bool{}
+	r := NewRedactor()
+	forms := map[string]bool{}
 	for _, f := range files {
 		for _, secret := range r.findSecrets(f.Text) {
 			value := unescape([]byte(secret.text))
 			for _, form := range []string{secret.text, value, strings.TrimPrefix(filepath.Clean(value), "/")} {
 				quoted := strconv.Quote(form)
-				forms[form], forms[quoted[1:len(quoted)-1]] = true, true
+				forms[form] = true
+				forms[quoted[1:len(quoted)-1]] = true
 			}
 		}
 	}

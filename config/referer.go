@@ -56,7 +56,8 @@ func setReferers(s *blockScope, d *Directive) error {
 				return nil
 			})
 		default:
-			name, path := a, ""
+			name := a
+			path := ""
 			if slash := strings.IndexByte(a, '/'); slash > 0 && a[0] != '~' {
 				name, path = a[:slash], a[slash:]
 			}
@@ -84,7 +85,8 @@ func setReferers(s *blockScope, d *Directive) error {
 func (r *Referers) addPattern(n *ServerName, at Pos, path string) {
 	p := RefererPattern{Pos: at, Host: n.Name, Path: path}
 	if n.Kind == NameRegex {
-		p.Host, p.Regex = "", &Regex{Pattern: n.Name, NoCase: true, Pos: at}
+		p.Host = ""
+		p.Regex = &Regex{Pattern: n.Name, NoCase: true, Pos: at}
 	}
 	r.Pages = append(r.Pages, p)
 }

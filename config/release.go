@@ -8,8 +8,18 @@ type CanarySettings struct {
 
 func releaseDirectives() []directiveSpec {
 	return []directiveSpec{
-		{name: "release_key", allowedContexts: InUpstream, allowedArgs: args1, apply: requireVariablesInArgs(textSetter(func(s *blockScope) *Text { return &s.upstream.Release.Key }))},
-		{name: "release_force", allowedContexts: InUpstream, allowedArgs: args1OrMore, apply: requireVariablesInArgs(textListSetter(func(s *blockScope) *[]Text { return &s.upstream.Release.Force }))},
+		{
+			name:            "release_key",
+			allowedContexts: InUpstream,
+			allowedArgs:     args1,
+			apply:           requireVariablesInArgs(textSetter(func(s *blockScope) *Text { return &s.upstream.Release.Key })),
+		},
+		{
+			name:            "release_force",
+			allowedContexts: InUpstream,
+			allowedArgs:     args1OrMore,
+			apply:           requireVariablesInArgs(textListSetter(func(s *blockScope) *[]Text { return &s.upstream.Release.Force })),
+		},
 	}
 }
 

@@ -66,13 +66,17 @@ func (r *Resolver) parseArg(d *Directive, a string) error {
 	case "valid":
 		r.Valid, ok = parseTime(v, true)
 	case "ipv4":
-		r.NoIPv4, ok = v == "off", v == "on" || v == "off"
+		r.NoIPv4 = v == "off"
+		ok = v == "on" || v == "off"
 	case "ipv6":
-		r.NoIPv6, ok = v == "off", v == "on" || v == "off"
+		r.NoIPv6 = v == "off"
+		ok = v == "on" || v == "off"
 	case "status_zone":
-		r.StatusZone, ok = v, v != ""
+		r.StatusZone = v
+		ok = v != ""
 	case "nxdomain": // the nxdomain parameter is a weir extension
-		r.KeepNotFound, ok = v == "keep", v == "keep" || v == "remove"
+		r.KeepNotFound = v == "keep"
+		ok = v == "keep" || v == "remove"
 	default:
 		ok = false
 	}

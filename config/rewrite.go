@@ -125,7 +125,8 @@ func setReturn(s *blockScope, d *Directive) error {
 			r.Text = d.argText(1)
 		}
 	case !ok && len(d.Args) == 1 && isURL(d.Args[0]):
-		r.Code, r.Text = 302, d.argText(0)
+		r.Code = 302
+		r.Text = d.argText(0)
 	default:
 		return d.Pos.Errorf(`invalid return code "%s"`, d.Args[0])
 	}
@@ -139,7 +140,8 @@ func setRewrite(s *blockScope, d *Directive) error {
 		return d.Pos.Errorf("empty replacement")
 	}
 	if isURL(r.Replacement.Value) {
-		r.External, r.Flag = true, RewriteRedirect
+		r.External = true
+		r.Flag = RewriteRedirect
 	}
 	if len(d.Args) == 3 {
 		flag, ok := lookupKeywordExact([]keywordValue[RewriteFlag]{
@@ -154,7 +156,8 @@ func setRewrite(s *blockScope, d *Directive) error {
 		}
 	}
 	if v, ok := strings.CutSuffix(r.Replacement.Value, "?"); ok {
-		r.Replacement.Value, r.DropArgs = v, true
+		r.Replacement.Value = v
+		r.DropArgs = true
 	}
 	s.addInstruction(r)
 	return nil
@@ -163,7 +166,8 @@ func setRewrite(s *blockScope, d *Directive) error {
 func setVariable(s *blockScope, d *Directive) error {
 	set, err := parseSet(d)
 	if err == nil {
-		set.Escape, set.Unescape = d.Name == "set_escape_uri", d.Name == "set_unescape_uri"
+		set.Escape = d.Name == "set_escape_uri"
+		set.Unescape = d.Name == "set_unescape_uri"
 		s.addInstruction(set)
 	}
 	return err
@@ -219,7 +223,8 @@ func parseCondition(d *Directive) (Condition, error) {
 	if !strings.HasSuffix(w[last], ")") {
 		return invalid(w[last])
 	}
-	if w[last] = strings.TrimSuffix(w[last], ")"); w[last] == "" {
+	w[last] = strings.TrimSuffix(w[last], ")")
+	if w[last] == "" {
 		w = w[:last]
 	}
 	if len(w) > 0 && w[0] == "" {
@@ -250,9 +255,11 @@ func parseVariableCondition(d *Directive, w []string) (Condition, error) {
 	c.Negate = op != w[1]
 	switch op {
 	case "=":
-		c.Test, c.Value = ConditionEqual, Text{Value: w[2], Pos: d.Pos}
+		c.Test = ConditionEqual
+		c.Value = Text{Value: w[2], Pos: d.Pos}
 	case "~", "~*":
-		c.Test, c.Regex = ConditionRegex, Regex{Pattern: w[2], NoCase: op == "~*", Pos: d.Pos}
+		c.Test = ConditionRegex
+		c.Regex = Regex{Pattern: w[2], NoCase: op == "~*", Pos: d.Pos}
 	default:
 		return c, d.Pos.Errorf(`unexpected "%s" in condition`, w[1])
 	}
@@ -261,6 +268,11 @@ func parseVariableCondition(d *Directive, w []string) (Condition, error) {
 
 func parseFileCondition(d *Directive, w []string) (Condition, bool) {
 	op := strings.TrimPrefix(w[0], "!")
-	test, ok := lookupKeywordExact([]keywordValue[ConditionKind]{{"-f", ConditionIsFile}, {"-d", ConditionIsDir}, {"-e", ConditionPathExists}, {"-x", ConditionIsExecutable}}, op)
+	test, ok := lookupKeywordExact([]keywordValue[ConditionKind]{
+		{"-f", ConditionIsFile},
+		{"-d", ConditionIsDir},
+		{"-e", ConditionPathExists},
+		{"-x", ConditionIsExecutable},
+	}, op)
 	return Condition{Test: test, Negate: op != w[0], Value: Text{Value: w[1], Pos: d.Pos}}, ok
 }

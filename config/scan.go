@@ -17,7 +17,8 @@ func GuessPIDAndDataPaths(opts Options) (pids, dirs []string) {
 	}
 	directive := regexp.MustCompile(`(?:^|[\s;{}])(pid|data|include)\s+(?:"([^"]+)"|'([^']+)'|([^\s;{}"']+))`)
 	comment := regexp.MustCompile(`(?:^|[\s;{}])#.*`)
-	texts, seen := []string{o.Globals}, map[string]bool{}
+	texts := []string{o.Globals}
+	seen := map[string]bool{}
 	read := func(name string) {
 		if seen[name] {
 			return
@@ -31,7 +32,8 @@ func GuessPIDAndDataPaths(opts Options) (pids, dirs []string) {
 	for i := 0; i < len(texts); i++ {
 		for line := range strings.Lines(texts[i]) {
 			for _, m := range directive.FindAllStringSubmatch(comment.ReplaceAllString(line, ""), -1) {
-				switch value := m[2] + m[3] + m[4]; m[1] {
+				value := m[2] + m[3] + m[4]
+				switch m[1] {
 				case "pid":
 					pids = append(pids, absPath(o.Prefix, value))
 				case "data":

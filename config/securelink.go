@@ -26,9 +26,11 @@ func setSecureLink(s *blockScope, d *Directive) error {
 	case "secure_link_secret":
 		*l = SecureLink{Secret: d.Args[0]}
 	case "secure_link":
-		l.Link, l.Secret = d.argText(0), ""
+		l.Link = d.argText(0)
+		l.Secret = ""
 	default:
-		l.MD5, l.Secret = d.argText(0), ""
+		l.MD5 = d.argText(0)
+		l.Secret = ""
 	}
 	return nil
 }

@@ -86,14 +86,50 @@ func serverDirectives() []directiveSpec {
 		{name: "listen", allowedContexts: InServer, allowedArgs: args1OrMore, repeatable: true, apply: setListen},
 		{name: "server_name", allowedContexts: InServer, allowedArgs: args1OrMore, repeatable: true, apply: setServerName},
 
-		{name: "client_header_timeout", allowedContexts: inHTTPServer, allowedArgs: args1, apply: msecSetter(func(s *blockScope) *time.Duration { return &s.serverSettings.ClientHeaderTimeout })},
-		{name: "client_header_buffer_size", allowedContexts: inHTTPServer, allowedArgs: args1, apply: sizeSetter(func(s *blockScope) *int64 { return &s.serverSettings.ClientHeaderBufferSize }),
-			supportLevel: Ignored, supportNote: "the header buffer grows automatically, up to the limit set by large_client_header_buffers"},
-		{name: "large_client_header_buffers", allowedContexts: inHTTPServer, allowedArgs: args2, apply: buffersSetter(func(s *blockScope) *Buffers { return &s.serverSettings.LargeHeaderBuffers })},
-		{name: "max_headers", allowedContexts: inHTTPServer, allowedArgs: args1, apply: numberSetter(func(s *blockScope) *int { return &s.serverSettings.MaxHeaders })},
-		{name: "ignore_invalid_headers", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.serverSettings.IgnoreInvalidHeaders })},
-		{name: "underscores_in_headers", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.serverSettings.UnderscoresInHeaders })},
-		{name: "merge_slashes", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.serverSettings.MergeSlashes })},
+		{
+			name:            "client_header_timeout",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           msecSetter(func(s *blockScope) *time.Duration { return &s.serverSettings.ClientHeaderTimeout }),
+		},
+		{
+			name:            "client_header_buffer_size",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           sizeSetter(func(s *blockScope) *int64 { return &s.serverSettings.ClientHeaderBufferSize }),
+			supportLevel:    Ignored,
+			supportNote:     "the header buffer grows automatically, up to the limit set by large_client_header_buffers",
+		},
+		{
+			name:            "large_client_header_buffers",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args2,
+			apply:           buffersSetter(func(s *blockScope) *Buffers { return &s.serverSettings.LargeHeaderBuffers }),
+		},
+		{
+			name:            "max_headers",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           numberSetter(func(s *blockScope) *int { return &s.serverSettings.MaxHeaders }),
+		},
+		{
+			name:            "ignore_invalid_headers",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.serverSettings.IgnoreInvalidHeaders }),
+		},
+		{
+			name:            "underscores_in_headers",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.serverSettings.UnderscoresInHeaders }),
+		},
+		{
+			name:            "merge_slashes",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.serverSettings.MergeSlashes }),
+		},
 	}
 }
 
@@ -102,7 +138,8 @@ func setServer(s *blockScope, d *Directive) error {
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
 		srv := &Server{Pos: d.Pos, ServerSettings: s.httpBlock.ServerSettings}
 		c := s.childScope(d, InServer)
-		c.server, c.serverSettings = srv, &srv.ServerSettings
+		c.server = srv
+		c.serverSettings = &srv.ServerSettings
 		c.applyInheritingBlock(d.Block, &srv.Settings, &s.httpBlock.Settings)
 		srv.moveQUICListensLast()
 		if len(srv.Listens) == 0 && srv.QUIC.IsZero() {

@@ -10,7 +10,9 @@ func BenchmarkServerLines(b *testing.B) {
 	var lines []ServerLine
 	for i := range 1000 {
 		s := ServerLine{Address: fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255), ServerParams: DefaultServerParams()}
-		s.Weight, s.MaxConns, s.Backup = 2, i, i%2 > 0
+		s.Weight = 2
+		s.MaxConns = i
+		s.Backup = i%2 > 0
 		lines = append(lines, s)
 	}
 	var text []byte

@@ -81,7 +81,8 @@ const serverParamsFieldOffset = 2
 
 // ApplyEdit applies the non-nil fields of e to p.
 func (p *ServerParams) ApplyEdit(e *ServerEdit) {
-	to, from := reflect.ValueOf(p).Elem(), reflect.ValueOf(e).Elem()
+	to := reflect.ValueOf(p).Elem()
+	from := reflect.ValueOf(e).Elem()
 	for i := range to.NumField() {
 		if v := from.Field(serverParamsFieldOffset + i); !v.IsNil() {
 			to.Field(i).Set(v.Elem())
@@ -91,7 +92,9 @@ func (p *ServerParams) ApplyEdit(e *ServerEdit) {
 
 // ResetIfEqual gives each parameter its default value if it has the value that e sets.
 func (p *ServerParams) ResetIfEqual(e *ServerEdit) {
-	params, edit, defaults := reflect.ValueOf(p).Elem(), reflect.ValueOf(e).Elem(), reflect.ValueOf(DefaultServerParams())
+	params := reflect.ValueOf(p).Elem()
+	edit := reflect.ValueOf(e).Elem()
+	defaults := reflect.ValueOf(DefaultServerParams())
 	for i := range params.NumField() {
 		if v := edit.Field(serverParamsFieldOffset + i); !v.IsNil() && v.Elem().Equal(params.Field(i)) {
 			params.Field(i).Set(defaults.Field(i))
@@ -101,7 +104,8 @@ func (p *ServerParams) ResetIfEqual(e *ServerEdit) {
 
 // Merge returns the parameters that are set in p or o. Values in o take precedence.
 func (p OptionalParams[T]) Merge(o *OptionalParams[T]) OptionalParams[T] {
-	to, from := reflect.ValueOf(&p).Elem(), reflect.ValueOf(o).Elem()
+	to := reflect.ValueOf(&p).Elem()
+	from := reflect.ValueOf(o).Elem()
 	for i := range to.NumField() {
 		if v := from.Field(i); !v.IsNil() {
 			to.Field(i).Set(v)
@@ -119,7 +123,8 @@ func serverParamNames() [11]string {
 // serverParamField returns a pointer to the field that holds the named server parameter, such as "max_fails", or nil if there
 // is none. The argument "of" points to a ServerParams or an OptionalParams.
 func serverParamField(of any, name string) any {
-	v, names := reflect.ValueOf(of).Elem(), serverParamNames()
+	v := reflect.ValueOf(of).Elem()
+	names := serverParamNames()
 	if i := slices.Index(names[len(names)-v.NumField():], name); i >= 0 {
 		return v.Field(i).Addr().Interface()
 	}
@@ -138,7 +143,9 @@ func (s *ServerLine) NonDefaultParams() (p OptionalParams[string]) {
 	if s.ServerParams == defaults { // fast path without reflection: most servers have only default parameters
 		return p
 	}
-	line, defaultValues, given := reflect.ValueOf(&s.ServerParams).Elem(), reflect.ValueOf(&defaults).Elem(), reflect.ValueOf(&p).Elem()
+	line := reflect.ValueOf(&s.ServerParams).Elem()
+	defaultValues := reflect.ValueOf(&defaults).Elem()
+	given := reflect.ValueOf(&p).Elem()
 	for i := range line.NumField() {
 		v := line.Field(i)
 		if v.Equal(defaultValues.Field(i)) {
@@ -183,17 +190,24 @@ func (p *OptionalParams[T]) Args() (words []string) {
 func ParseParams(words []string) (p OptionalParams[string], err error) {
 	for _, word := range words {
 		name, value, hasValue := strings.Cut(word, "=")
-		given, ok := false, false
+		given := false
+		ok := false
 		switch at := serverParamField(&p, name).(type) {
 		case **int:
 			var n int
 			n, err = strconv.Atoi(value)
-			given, ok, *at = *at != nil, err == nil, &n
+			given = *at != nil
+			ok = err == nil
+			*at = &n
 		case **string:
-			given, ok, *at = *at != nil, hasValue, &value
+			given = *at != nil
+			ok = hasValue
+			*at = &value
 		case **bool:
 			on := value != "off"
-			given, ok, *at = *at != nil, !hasValue || value == "on" || !on, &on
+			given = *at != nil
+			ok = !hasValue || value == "on" || !on
+			*at = &on
 		}
 		switch {
 		case !ok:

@@ -12,7 +12,8 @@ func TestParseParams(t *testing.T) {
 	for _, c := range []struct{ in, out, fails string }{
 		{"", "", ""},
 		{"backup weight=2 fail_timeout=5s route=a=b", "weight=2 fail_timeout=5s route=a=b backup", ""},
-		{"drain=off down=on resolve max_conns=0 max_fails=0 service=http slow_start=1m", "service=http resolve max_conns=0 max_fails=0 slow_start=1m down drain=off", ""},
+		{"drain=off down=on resolve max_conns=0 max_fails=0 service=http slow_start=1m",
+			"service=http resolve max_conns=0 max_fails=0 slow_start=1m down drain=off", ""},
 		{"weight=", "", `invalid parameter "weight="`},
 		{"weight=x", "", `invalid parameter "weight=x"`},
 		{"weight", "", `invalid parameter "weight"`},
@@ -35,7 +36,8 @@ func TestParseParams(t *testing.T) {
 // ServerParams and OptionalParams must list their fields in the same order.
 func TestParamFieldOrder(t *testing.T) {
 	t.Parallel()
-	params, given := reflect.TypeFor[ServerParams](), reflect.TypeFor[ServerEdit]()
+	params := reflect.TypeFor[ServerParams]()
+	given := reflect.TypeFor[ServerEdit]()
 	if given.NumField() != serverParamsFieldOffset+params.NumField() {
 		t.Fatalf("%d and %d fields", params.NumField(), given.NumField())
 	}
@@ -44,7 +46,10 @@ func TestParamFieldOrder(t *testing.T) {
 		return name
 	}
 	for i := range params.NumField() {
-		if a, b := params.Field(i), given.Field(serverParamsFieldOffset+i); a.Name != b.Name || name(a) != serverParamNames()[serverParamsFieldOffset+i] || name(b) != name(a) || reflect.PointerTo(a.Type) != b.Type {
+		a := params.Field(i)
+		b := given.Field(serverParamsFieldOffset + i)
+		if a.Name != b.Name || name(a) != serverParamNames()[serverParamsFieldOffset+i] ||
+			name(b) != name(a) || reflect.PointerTo(a.Type) != b.Type {
 			t.Errorf("%s stands where %s does", a.Name, b.Name)
 		}
 	}

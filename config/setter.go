@@ -114,7 +114,8 @@ func stringSetter(at func(*blockScope) *string) directiveSetter {
 // optionalStringSetter is like stringSetter, but stores "" if the argument equals none.
 func optionalStringSetter(none string, at func(*blockScope) *string) directiveSetter {
 	return func(s *blockScope, d *Directive) error {
-		if *at(s) = d.Args[0]; d.Args[0] == none {
+		*at(s) = d.Args[0]
+		if d.Args[0] == none {
 			*at(s) = ""
 		}
 		return nil
@@ -165,7 +166,8 @@ func confFileSetter(at func(*blockScope) (*string, *Pos)) directiveSetter {
 	return func(s *blockScope, d *Directive) error {
 		name, pos := at(s)
 		*pos = d.Pos
-		if *name = d.Args[0]; *name != "" {
+		*name = d.Args[0]
+		if *name != "" {
 			*name = s.pathFromConfDir(d.Args[0])
 		}
 		return nil

@@ -165,9 +165,12 @@ func requestDirectives() []directiveSpec {
 		httpDirectiveSpec("client_max_body_size", args1, offsetSetter(func(s *blockScope) *int64 { return &s.settings.ClientMaxBodySize })),
 		httpDirectiveSpec("client_body_buffer_size", args1, sizeSetter(func(s *blockScope) *int64 { return &s.settings.ClientBodyBufferSize })),
 		httpDirectiveSpec("client_body_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.settings.ClientBodyTimeout })),
-		httpDirectiveSpec("client_body_temp_path", args1|args2|args3|args4, tempPathSetter(func(s *blockScope) *TempPath { return &s.settings.ClientBodyTempPath })),
+		httpDirectiveSpec("client_body_temp_path", args1|args2|args3|args4, tempPathSetter(func(s *blockScope) *TempPath {
+			return &s.settings.ClientBodyTempPath
+		})),
 		httpDirectiveSpec("client_body_in_file_only", args1, enumSetter(func(s *blockScope) *BodyInFileMode { return &s.settings.BodyFile },
-			keywordValue[BodyInFileMode]{"off", BodyFileOff}, keywordValue[BodyInFileMode]{"on", BodyFileOn}, keywordValue[BodyInFileMode]{"clean", BodyFileClean})),
+			keywordValue[BodyInFileMode]{"off", BodyFileOff}, keywordValue[BodyInFileMode]{"on", BodyFileOn},
+			keywordValue[BodyInFileMode]{"clean", BodyFileClean})),
 		httpDirectiveSpec("client_body_in_single_buffer", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.ClientBodyInSingleBuffer })).
 			ignoredBecause("a request body held in memory is always in a single buffer"),
 
@@ -177,9 +180,11 @@ func requestDirectives() []directiveSpec {
 			ignoredBecause("a reload never closes idle keepalive connections"),
 		httpDirectiveSpec("keepalive_time", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.settings.KeepaliveTime })),
 		httpDirectiveSpec("keepalive_requests", args1, numberSetter(func(s *blockScope) *int { return &s.settings.KeepaliveRequests })),
-		repeatableHTTPSpec("keepalive_disable", args1OrMore, keywordListSetter(func(s *blockScope) *[]string { return &s.settings.KeepaliveDisable }, "none", "msie6", "safari")),
+		repeatableHTTPSpec("keepalive_disable", args1OrMore,
+			keywordListSetter(func(s *blockScope) *[]string { return &s.settings.KeepaliveDisable }, "none", "msie6", "safari")),
 		httpDirectiveSpec("lingering_close", args1, enumSetter(func(s *blockScope) *LingeringCloseMode { return &s.settings.LingeringClose },
-			keywordValue[LingeringCloseMode]{"off", LingeringOff}, keywordValue[LingeringCloseMode]{"on", LingeringOn}, keywordValue[LingeringCloseMode]{"always", LingeringAlways})),
+			keywordValue[LingeringCloseMode]{"off", LingeringOff}, keywordValue[LingeringCloseMode]{"on", LingeringOn},
+			keywordValue[LingeringCloseMode]{"always", LingeringAlways})),
 		httpDirectiveSpec("lingering_time", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.settings.LingeringTime })),
 		httpDirectiveSpec("lingering_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.settings.LingeringTimeout })),
 		httpDirectiveSpec("reset_timedout_connection", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.ResetTimedoutConnection })),
@@ -190,7 +195,8 @@ func requestDirectives() []directiveSpec {
 		httpDirectiveSpec("absolute_redirect", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.AbsoluteRedirect })),
 		httpDirectiveSpec("etag", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.ETag })),
 		httpDirectiveSpec("if_modified_since", args1, enumSetter(func(s *blockScope) *IfModifiedSinceMode { return &s.settings.IfModifiedSince },
-			keywordValue[IfModifiedSinceMode]{"off", ModifiedSinceOff}, keywordValue[IfModifiedSinceMode]{"exact", ModifiedSinceExact}, keywordValue[IfModifiedSinceMode]{"before", ModifiedSinceBefore})),
+			keywordValue[IfModifiedSinceMode]{"off", ModifiedSinceOff}, keywordValue[IfModifiedSinceMode]{"exact", ModifiedSinceExact},
+			keywordValue[IfModifiedSinceMode]{"before", ModifiedSinceBefore})),
 		httpDirectiveSpec("max_ranges", args1, numberSetter(func(s *blockScope) *int { return &s.settings.MaxRanges })),
 		httpDirectiveSpec("chunked_transfer_encoding", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.ChunkedTransferEncoding })),
 		repeatableHTTPSpec("early_hints", args1OrMore, textListSetter(func(s *blockScope) *[]Text { return &s.settings.EarlyHints })),
@@ -204,7 +210,8 @@ func setKeepaliveTimeout(s *blockScope, d *Directive) error {
 	}
 	s.settings.KeepaliveTimeout = t // without a second argument, KeepaliveHeader keeps its inherited value
 	if len(d.Args) == 2 {
-		if s.settings.KeepaliveHeader, ok = parseTime(d.Args[1], true); !ok {
+		s.settings.KeepaliveHeader, ok = parseTime(d.Args[1], true)
+		if !ok {
 			return directiveError(d, "invalid value")
 		}
 	}
@@ -214,8 +221,11 @@ func setKeepaliveTimeout(s *blockScope, d *Directive) error {
 // Clone returns a shallow copy of s that also has its own ProxySettings and GRPCSettings, so that assigning to its
 // fields does not affect s.
 func (s *Settings) Clone() *Settings {
-	own, proxy, grpc := *s, *s.ProxySettings, *s.GRPCSettings
-	own.ProxySettings, own.GRPCSettings = &proxy, &grpc
+	own := *s
+	proxy := *s.ProxySettings
+	grpc := *s.GRPCSettings
+	own.ProxySettings = &proxy
+	own.GRPCSettings = &grpc
 	return &own
 }
 

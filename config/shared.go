@@ -51,7 +51,9 @@ func sharedConfigDirectives() []directiveSpec {
 
 func setSharedConfig(s *blockScope, d *Directive) error {
 	opts := *s.opts
-	opts.ReadFile, opts.Glob = ReadFile, StrictGlob // the shared configuration must read local files directly, never through the privileged helper process
+	// The shared configuration must read local files directly, never through the privileged helper process.
+	opts.ReadFile = ReadFile
+	opts.Glob = StrictGlob
 	c := &SharedConfig{Pos: d.Pos, loadOptions: &opts}
 	for _, line := range d.Block {
 		s.addError(c.parseLine(s, line))
@@ -100,8 +102,10 @@ func (c *SharedConfig) parseLine(s *blockScope, d *Directive) error {
 // completeSharedConfig finishes the shared_config block once the local file's main context is parsed. It adds an empty
 // http block if the file has neither http nor stream, and computes the allowed directories.
 func (s *blockScope) completeSharedConfig() error {
-	cfg, c := s.cfg, s.cfg.Shared
-	if c.HasOwnBlocks = len(cfg.HTTPAndStreamBlocks()) > 0; !c.HasOwnBlocks {
+	cfg := s.cfg
+	c := s.cfg.Shared
+	c.HasOwnBlocks = len(cfg.HTTPAndStreamBlocks()) > 0
+	if !c.HasOwnBlocks {
 		s.childScope(nil, InMain).applyBlock([]*Directive{{Name: "http", Open: true, Pos: c.Pos}})
 	}
 	if cfg.Cluster == nil {
@@ -115,8 +119,10 @@ func (s *blockScope) completeSharedConfig() error {
 	if c.LocalDir != "" {
 		readable = append(readable, c.LocalDir)
 	}
-	c.Servable, c.Readable = confine.New(c.Read, protected), confine.New(readable, protected)
-	c.Writable, c.Connectable = confine.New(c.Write, protected), confine.New(c.Sockets, protected)
+	c.Servable = confine.New(c.Read, protected)
+	c.Readable = confine.New(readable, protected)
+	c.Writable = confine.New(c.Write, protected)
+	c.Connectable = confine.New(c.Sockets, protected)
 	for k := range NumUpstreamKinds {
 		if k := UpstreamKind(k); k.IsCGI() {
 			c.TempDirs = append(c.TempDirs, filepath.Join(s.opts.StateDir, k.DirectiveName("temp")))
@@ -145,9 +151,12 @@ func (c *SharedConfig) checkWriteDirs(cfg *Config, protected []string) error {
 		}
 		for _, pattern := range cfg.includePatterns {
 			wildcard := strings.IndexAny(pattern, "*?[")
-			base, inSubdirs := filepath.Dir(pattern[:wildcard+1]), strings.Contains(pattern[wildcard:], "/")
+			base := filepath.Dir(pattern[:wildcard+1])
+			inSubdirs := strings.Contains(pattern[wildcard:], "/")
 			if confine.Contains(dir, base) || inSubdirs && confine.Contains(base, dir) {
-				return c.Pos.Errorf(`"write" directory "%s" must not contain the included files "%s", which a shared configuration could then create`, dir, pattern)
+				return c.Pos.Errorf(
+					`"write" directory "%s" must not contain the included files "%s", which a shared configuration could then create`,
+					dir, pattern)
 			}
 		}
 	}

@@ -39,7 +39,9 @@ func loadOwnFile(t *testing.T, lines string) (own *Config, dir string, err error
 		os.Mkdir(dir+"/www", 0o755), os.Mkdir(dir+"/local", 0o755), os.Mkdir(dir+"/logs", 0o755), os.Mkdir(dir+"/data", 0o755),
 		os.Symlink("../data", dir+"/www/link"), os.Symlink("../weir.conf", dir+"/logs/link"),
 		os.WriteFile(dir+"/local/listen.conf", []byte("listen 8081;"), 0o644),
-		os.WriteFile(dir+"/weir.conf", []byte("user nobody; include conf.d/*.conf; cluster { name c; node n; listen 127.0.0.1; secret secret; data data; } shared_config { "+lines+" }"), 0o644),
+		os.WriteFile(dir+"/weir.conf",
+			[]byte("user nobody; include conf.d/*.conf; cluster { name c; node n; listen 127.0.0.1; "+
+				"secret secret; data data; } shared_config { "+lines+" }"), 0o644),
 	} {
 		if err != nil {
 			t.Fatal(err)
@@ -63,7 +65,8 @@ func TestLoadVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if cfg.User != "nobody" || cfg.Env != nil || cfg.Cluster != own.Cluster || !strings.Contains(fmt.Sprint(cfg.Warnings), `ignoring "user", "env", "cluster"`) {
+	if cfg.User != "nobody" || cfg.Env != nil || cfg.Cluster != own.Cluster ||
+		!strings.Contains(fmt.Sprint(cfg.Warnings), `ignoring "user", "env", "cluster"`) {
 		t.Errorf("the version changed local settings, or did so silently: %+v %v", cfg.Main, cfg.Warnings)
 	}
 	s := cfg.HTTP.Servers[0]
@@ -90,7 +93,12 @@ func TestVersionIsConfined(t *testing.T) {
 			"server { location / { proxy_pass http://unix:DIR/data/control.sock:/; } }", "access_log syslog:server=unix:DIR/x,tag=a;",
 		},
 		"cannot contain variables": {
-			"access_log $x;", "access_log logs/$host;", "ssl_certificate $x;", "proxy_ssl_certificate_key www/$x;", "auth_basic_user_file $x;", "auth_jwt_key_file www/$x;",
+			"access_log $x;",
+			"access_log logs/$host;",
+			"ssl_certificate $x;",
+			"proxy_ssl_certificate_key www/$x;",
+			"auth_basic_user_file $x;",
+			"auth_jwt_key_file www/$x;",
 		},
 		"does not allow it": {"include DIR/secret;", "include @local/../weir.conf;", "include ../..DIR/www/link/x;"},
 	} {
@@ -105,8 +113,15 @@ func TestVersionIsConfined(t *testing.T) {
 
 func TestSharedConfigErrors(t *testing.T) {
 	for lines, want := range map[string]string{
-		"write .;": "must not contain", "write /;": "must not contain", "write data;": "must not contain", "write conf.d;": "must not contain the included files",
-		"port 80;": `did you mean "ports"`, "ports 0;": "invalid port", "read;": "invalid number of arguments", "local a; local b;": "is duplicate", "read $x;": "invalid parameter",
+		"write .;":          "must not contain",
+		"write /;":          "must not contain",
+		"write data;":       "must not contain",
+		"write conf.d;":     "must not contain the included files",
+		"port 80;":          `did you mean "ports"`,
+		"ports 0;":          "invalid port",
+		"read;":             "invalid number of arguments",
+		"local a; local b;": "is duplicate",
+		"read $x;":          "invalid parameter",
 	} {
 		if _, _, err := loadOwnFile(t, lines); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", lines, err, want)
@@ -128,7 +143,9 @@ func TestDirectivesResolvePathsThroughConfinement(t *testing.T) {
 			t.Fatal(err)
 		}
 		// setter.go has pathFromConfDir and writablePathFromPrefix, and static.go has pathText.
-		if got, want := len(direct.FindAll(text, -1)), map[string]int{"setter.go": 2, "static.go": 1}[name]; got != want && !strings.HasSuffix(name, "_test.go") {
+		got := len(direct.FindAll(text, -1))
+		want := map[string]int{"setter.go": 2, "static.go": 1}[name]
+		if got != want && !strings.HasSuffix(name, "_test.go") {
 			t.Errorf("%s resolves %d file names directly, want %d; use confPath or prefixPath", name, got, want)
 		}
 	}

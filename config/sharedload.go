@@ -56,9 +56,26 @@ type sharedConfigLoader struct {
 // configuration. own must have a shared_config block. The error is a *[LoadError].
 func LoadSharedConfig(own *Config, files SharedConfigFiles) (*Config, error) {
 	o := *own.Shared.loadOptions
-	v := &sharedConfigLoader{files: files, permissions: own.Shared, localConfigOpts: own.Shared.loadOptions, packedFiles: map[string][]byte{}, mainFileDir: filepath.Dir(files.MainFile())}
-	o.ReadFile, o.Glob, o.sharedConfigLoader = v.readInclude, v.glob, v
-	cfg := &Config{File: own.File, Prefix: own.Prefix, ConfPrefix: own.ConfPrefix, Main: own.Main, Cluster: own.Cluster, Shared: own.Shared, Own: own, packedFiles: v.packedFiles}
+	v := &sharedConfigLoader{
+		files:           files,
+		permissions:     own.Shared,
+		localConfigOpts: own.Shared.loadOptions,
+		packedFiles:     map[string][]byte{},
+		mainFileDir:     filepath.Dir(files.MainFile()),
+	}
+	o.ReadFile = v.readInclude
+	o.Glob = v.glob
+	o.sharedConfigLoader = v
+	cfg := &Config{
+		File:        own.File,
+		Prefix:      own.Prefix,
+		ConfPrefix:  own.ConfPrefix,
+		Main:        own.Main,
+		Cluster:     own.Cluster,
+		Shared:      own.Shared,
+		Own:         own,
+		packedFiles: v.packedFiles,
+	}
 	p := &parser{opts: &o, includeBaseDir: v.mainFileDir, lookalikeChars: map[Pos]*lookalikeChar{}}
 	tree := p.parseFile(files.MainFile(), Pos{}, 0)
 	b := p.newBuilder(cfg)
@@ -74,7 +91,8 @@ func LoadSharedConfig(own *Config, files SharedConfigFiles) (*Config, error) {
 // node-local files are unavailable.
 func RequestReferencedFiles(files SharedConfigFiles) []*Error {
 	noFile := func(string) ([]byte, error) { return nil, nil }
-	o, _ := Options{File: files.MainFile(), ReadFile: noFile, Glob: func(string) ([]string, error) { return nil, nil }}.withDefaults() // withDefaults cannot fail for an absolute file name
+	// withDefaults cannot fail for an absolute file name.
+	o, _ := Options{File: files.MainFile(), ReadFile: noFile, Glob: func(string) ([]string, error) { return nil, nil }}.withDefaults()
 	_, err := LoadSharedConfig(&Config{Prefix: "/", Shared: &SharedConfig{LocalDir: PackedFilePathPrefix, loadOptions: o}}, files)
 	if failed, ok := errors.AsType[*LoadError](err); ok {
 		return failed.Config.Errors
@@ -141,7 +159,8 @@ func (v *sharedConfigLoader) resolve(name string) (path string, isLocal bool) {
 	return absPath(v.mainFileDir, name), false
 }
 
-var errReadNotAllowed = errors.New(`the file is not part of the shared configuration, and "read" or "local" in this node's "shared_config" block does not allow it`)
+var errReadNotAllowed = errors.New(
+	`the file is not part of the shared configuration, and "read" or "local" in this node's "shared_config" block does not allow it`)
 
 var errNoLocalDir = errors.New(`this node's "shared_config" block has no "local" directory`)
 
@@ -223,7 +242,8 @@ func (b *builder) sharedFilePath(name string) string {
 // to any path.
 func (b *builder) rejectVariablePath(name string) (rejected bool) {
 	v := b.opts.sharedConfigLoader
-	if rejected = v != nil && strings.Contains(name, "$"); rejected {
+	rejected = v != nil && strings.Contains(name, "$")
+	if rejected {
 		b.addError(v.currentDirective.Pos.Errorf(`the file name of "%s" cannot contain variables in a shared configuration`, v.currentDirective.Name))
 	}
 	return rejected

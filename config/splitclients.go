@@ -39,11 +39,13 @@ func setSplitClients(s *blockScope, d *Directive) error {
 		p := SplitPart{Pos: line.Pos, Value: line.argText(0)}
 		if line.Name != "*" {
 			var ok bool
-			if p.Percent, ok = parsePercent(line.Name); !ok || p.Percent == 0 {
+			p.Percent, ok = parsePercent(line.Name)
+			if !ok || p.Percent == 0 {
 				return line.Pos.Errorf(`invalid percent value "%s"`, line.Name)
 			}
 		}
-		if sum += p.Percent; sum > 100*100 {
+		sum += p.Percent
+		if sum > 100*100 {
 			return d.End.Errorf("percent total is greater than 100%%")
 		}
 		c.Parts = append(c.Parts, p)

@@ -20,10 +20,17 @@ const sslCommandNginxDiff = "MinProtocol, MaxProtocol, Protocol, CipherString, C
 // sslCommandDirectives returns the ssl_conf_command directives for clients and upstreams.
 func sslCommandDirectives() []directiveSpec {
 	command := func(name string, in Context, at func(*blockScope) *[]SSLCommand) directiveSpec {
-		return directiveSpec{name: name, allowedContexts: in, allowedArgs: args2, repeatable: true, nginxDifference: sslCommandNginxDiff, apply: func(s *blockScope, d *Directive) error {
-			appendOverridingInherited(s, d.Name, at(s), SSLCommand{d.Pos, d.Args[0], d.Args[1]})
-			return nil
-		}}
+		return directiveSpec{
+			name:            name,
+			allowedContexts: in,
+			allowedArgs:     args2,
+			repeatable:      true,
+			nginxDifference: sslCommandNginxDiff,
+			apply: func(s *blockScope, d *Directive) error {
+				appendOverridingInherited(s, d.Name, at(s), SSLCommand{d.Pos, d.Args[0], d.Args[1]})
+				return nil
+			},
+		}
 	}
 	return []directiveSpec{
 		command("ssl_conf_command", inHTTPServer, func(s *blockScope) *[]SSLCommand { return &s.serverSettings.TLS.Commands }),
@@ -59,9 +66,11 @@ func (t sslCommandTarget) apply(list []SSLCommand) error {
 		case "protocol":
 			ok = t.applyProtocolList(&c)
 		case "cipherstring":
-			*t.ciphers, *t.ciphersPos = c.Value, c.Pos
+			*t.ciphers = c.Value
+			*t.ciphersPos = c.Pos
 		case "curves", "groups":
-			*t.curves, *t.curvesPos = c.Value, c.Pos
+			*t.curves = c.Value
+			*t.curvesPos = c.Pos
 		case "ciphersuites":
 			ok = !slices.ContainsFunc(strings.Split(c.Value, ":"), func(name string) bool { return indexFold(tls13CipherSuites(), name) < 0 })
 		case "options":

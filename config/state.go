@@ -17,7 +17,8 @@ func setStateFile(s *blockScope, d *Directive) error {
 	}
 	opts := s.opts
 	if v := opts.sharedConfigLoader; v != nil { // read an upstream's state file from this node's disk, even when loading the cluster's shared configuration
-		if opts = v.localConfigOpts; !v.permissions.Writable.Allows(u.State) {
+		opts = v.localConfigOpts
+		if !v.permissions.Writable.Allows(u.State) {
 			return nil // no second error: writablePathFromPrefix has already reported the forbidden path
 		}
 	}

@@ -19,15 +19,30 @@ func TestAppendServer(t *testing.T) {
 		server UpstreamServer
 		want   string
 	}{
-		{with(func(s *UpstreamServer) { s.Address, s.Host, s.Port = "10.0.0.1", "10.0.0.1", 80 }), "server 10.0.0.1;\n"},
 		{with(func(s *UpstreamServer) {
-			s.Address, s.Unix = "unix:/run/a b", "/run/a b"
-			s.Weight, s.MaxConns, s.MaxFails, s.FailTimeout = 5, 10, 0, time.Minute
-			s.Backup, s.Down = true, true
+			s.Address = "10.0.0.1"
+			s.Host = "10.0.0.1"
+			s.Port = 80
+		}), "server 10.0.0.1;\n"},
+		{with(func(s *UpstreamServer) {
+			s.Address = "unix:/run/a b"
+			s.Unix = "/run/a b"
+			s.Weight = 5
+			s.MaxConns = 10
+			s.MaxFails = 0
+			s.FailTimeout = time.Minute
+			s.Backup = true
+			s.Down = true
 		}), "server \"unix:/run/a b\" weight=5 max_conns=10 max_fails=0 fail_timeout=60s backup down;\n"},
 		{with(func(s *UpstreamServer) {
-			s.Address, s.Host, s.Port = "app.example", "app.example", 80
-			s.Service, s.Resolve, s.Route, s.SlowStart, s.Drain = "http", true, `a;"b\`, 30*time.Second, true
+			s.Address = "app.example"
+			s.Host = "app.example"
+			s.Port = 80
+			s.Service = "http"
+			s.Resolve = true
+			s.Route = `a;"b\`
+			s.SlowStart = 30 * time.Second
+			s.Drain = true
 		}), "server app.example service=http resolve slow_start=30s \"route=a;\\\"b\\\\\" drain;\n"},
 	} {
 		line := c.server.Line()
@@ -46,7 +61,8 @@ func TestAppendServer(t *testing.T) {
 		if read.Pos != (Pos{"/etc/weir/u.state", 2}) {
 			t.Errorf("read at %s", read.Pos)
 		}
-		if read.Pos = (Pos{}); !reflect.DeepEqual(read, c.server) {
+		read.Pos = (Pos{})
+		if !reflect.DeepEqual(read, c.server) {
 			t.Errorf("read  %+v\nwrote %+v", read, c.server)
 		}
 	}

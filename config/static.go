@@ -41,12 +41,20 @@ func staticDirectives() []directiveSpec {
 	return append(openFileCacheDirectives(), []directiveSpec{
 		{name: "root", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1, apply: setRoot},
 		{name: "alias", allowedContexts: InLocation, allowedArgs: args1, apply: setAlias},
-		{name: "index", allowedContexts: inHTTPServerLocation, allowedArgs: args1OrMore, repeatable: true, apply: setIndex, supportNote: `a file name with a ".." segment returns 404; use root or alias to reach another directory`},
+		{
+			name:            "index",
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     args1OrMore,
+			repeatable:      true,
+			apply:           setIndex,
+			supportNote:     `a file name with a ".." segment returns 404; use root or alias to reach another directory`,
+		},
 		httpDirectiveSpec("disable_symlinks", args1|args2, setSymlinks),
 		httpDirectiveSpec("default_type", args1, stringSetter(func(s *blockScope) *string { return &s.settings.DefaultType })),
 		repeatableHTTPSpec("types", args0|argsBlock, setTypes),
 		{name: "try_files", allowedContexts: InServer | InLocation, allowedArgs: args2OrMore, apply: setTryFiles,
-			supportNote: `a file name with a ".." segment is treated as missing, and returns 404 if it is the fallback; use root or alias to reach another directory`},
+			supportNote: `a file name with a ".." segment is treated as missing, and returns 404 if it is the fallback; ` +
+				`use root or alias to reach another directory`},
 	}...)
 }
 
@@ -129,7 +137,8 @@ func setTryFiles(s *blockScope, d *Directive) error {
 		if !ok || n > 999 {
 			return d.Pos.Errorf(`invalid code "=%s"`, code)
 		}
-		t.Code, t.Last = n, Text{}
+		t.Code = n
+		t.Last = Text{}
 	}
 	if s.location != nil {
 		s.location.TryFiles = t
@@ -162,12 +171,17 @@ func setSymlinks(s *blockScope, d *Directive) error {
 	l := SymlinkPolicy{Servable: s.settings.Symlinks.Servable}
 	given := ""
 	for i, a := range d.Args {
-		rule, ok := lookupKeywordExact([]keywordValue[SymlinkRule]{{"off", SymlinksFollowed}, {"on", SymlinksRefused}, {"if_not_owner", SymlinksIfSameOwner}}, a)
+		rule, ok := lookupKeywordExact([]keywordValue[SymlinkRule]{
+			{"off", SymlinksFollowed},
+			{"on", SymlinksRefused},
+			{"if_not_owner", SymlinksIfSameOwner},
+		}, a)
 		switch {
 		case ok && given != "":
 			return d.Pos.Errorf(`duplicate parameters "%s %s"`, given, a)
 		case ok:
-			l.Rule, given = rule, a
+			l.Rule = rule
+			given = a
 		case strings.HasPrefix(a, "from="):
 			l.From = d.argText(i)
 			l.From.Value = strings.TrimPrefix(a, "from=")

@@ -117,7 +117,8 @@ func setModuleSticky(s *blockScope, d *Directive) error {
 
 // parse parses the arguments of sticky cookie.
 func (c *StickyCookie) parse(d *Directive) error {
-	if c.Name = d.Args[1]; c.Name == "" {
+	c.Name = d.Args[1]
+	if c.Name == "" {
 		return directiveError(d, "empty cookie name")
 	}
 	seen := map[string]bool{}
@@ -174,7 +175,8 @@ func (c *StickyCookie) setExpires(value string) string {
 		return ""
 	}
 	var ok bool
-	if c.Expires, ok = parseTime(value, true); !ok {
+	c.Expires, ok = parseTime(value, true)
+	if !ok {
 		return `invalid "expires" parameter value`
 	}
 	return ""
@@ -239,7 +241,8 @@ func (l *StickyLearn) setZone(value string) string {
 	case n < 8*pageSize:
 		return "zone is too small"
 	}
-	l.Zone, l.Size = name, n
+	l.Zone = name
+	l.Size = n
 	return ""
 }
 
@@ -248,7 +251,8 @@ func (l *StickyLearn) setTimeout(value string) string {
 		return "duplicate timeout"
 	}
 	var ok bool
-	if l.Timeout, ok = parseTime(value, false); !ok || l.Timeout == 0 {
+	l.Timeout, ok = parseTime(value, false)
+	if !ok || l.Timeout == 0 {
 		return "invalid timeout"
 	}
 	return ""

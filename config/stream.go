@@ -85,9 +85,11 @@ func streamDirectives(http []directiveSpec) []directiveSpec {
 		reuse(InStreamUpstream, "server zone resolver resolver_timeout state least_conn hash random least_time outlier_detection retry_budget health_check"),
 		reuse(inStreamAndServer, "allow deny set_real_ip_from limit_conn limit_conn_log_level limit_conn_dry_run "+
 			"access_log error_log resolver resolver_timeout"),
-		reuse(inStreamAndServer, "proxy_connect_timeout proxy_next_upstream_tries proxy_next_upstream_timeout proxy_bind proxy_bind_dynamic proxy_socket_keepalive "+
+		reuse(inStreamAndServer, "proxy_connect_timeout proxy_next_upstream_tries "+
+			"proxy_next_upstream_timeout proxy_bind proxy_bind_dynamic proxy_socket_keepalive "+
 			"proxy_ssl_certificate proxy_ssl_certificate_key proxy_ssl_password_file proxy_ssl_ciphers proxy_ssl_protocols proxy_ssl_name "+
-			"proxy_ssl_server_name proxy_ssl_session_reuse proxy_ssl_trusted_certificate proxy_ssl_crl proxy_ssl_verify proxy_ssl_verify_depth proxy_ssl_conf_command"),
+			"proxy_ssl_server_name proxy_ssl_session_reuse proxy_ssl_trusted_certificate "+
+			"proxy_ssl_crl proxy_ssl_verify proxy_ssl_verify_depth proxy_ssl_conf_command"),
 		reuse(inStreamAndServer, "ssl_certificate ssl_certificate_key ssl_password_file ssl_protocols ssl_ciphers ssl_prefer_server_ciphers "+
 			"ssl_ecdh_curve ssl_session_cache ssl_session_timeout ssl_session_tickets ssl_session_ticket_key ssl_client_certificate "+
 			"ssl_trusted_certificate ssl_crl ssl_verify_client ssl_verify_depth ssl_reject_handshake ssl_conf_command"),
@@ -123,8 +125,20 @@ func streamSessionDirectives() []directiveSpec {
 		spec("proxy_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.streamSettings.Timeout })),
 		spec("proxy_next_upstream", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.streamSettings.NextUpstream })),
 		spec("proxy_ssl", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.streamSettings.SSL })),
-		{name: "ssl_alpn", allowedContexts: inStreamAndServer, allowedArgs: args1OrMore, repeatable: true, apply: wordListSetter(func(s *blockScope) *[]string { return &s.streamSettings.ALPN })},
-		{name: "proxy_ssl_alpn", allowedContexts: inStreamAndServer, allowedArgs: args1OrMore, repeatable: true, apply: wordListSetter(func(s *blockScope) *[]string { return &s.streamSettings.ProxyALPN })},
+		{
+			name:            "ssl_alpn",
+			allowedContexts: inStreamAndServer,
+			allowedArgs:     args1OrMore,
+			repeatable:      true,
+			apply:           wordListSetter(func(s *blockScope) *[]string { return &s.streamSettings.ALPN }),
+		},
+		{
+			name:            "proxy_ssl_alpn",
+			allowedContexts: inStreamAndServer,
+			allowedArgs:     args1OrMore,
+			repeatable:      true,
+			apply:           wordListSetter(func(s *blockScope) *[]string { return &s.streamSettings.ProxyALPN }),
+		},
 		spec("proxy_protocol", args1, enumSetter(func(s *blockScope) *int { return &s.streamSettings.ProxyProtocol },
 			keywordValue[int]{"off", 0}, keywordValue[int]{"on", 1}, keywordValue[int]{"v2", 2})),
 		spec("proxy_half_close", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.streamSettings.HalfClose })),
@@ -133,7 +147,12 @@ func streamSessionDirectives() []directiveSpec {
 		spec("mqtt_preread", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.streamSettings.MQTTPreread })),
 		spec("mqtt", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.streamSettings.MQTT })),
 		spec("mqtt_buffers", args2, setMQTTBuffers),
-		{name: "mqtt_rewrite_buffer_size", allowedContexts: InStreamServer, allowedArgs: args1, apply: sizeSetter(func(s *blockScope) *int64 { return &s.streamSettings.MQTTBufferSize })},
+		{
+			name:            "mqtt_rewrite_buffer_size",
+			allowedContexts: InStreamServer,
+			allowedArgs:     args1,
+			apply:           sizeSetter(func(s *blockScope) *int64 { return &s.streamSettings.MQTTBufferSize }),
+		},
 		{name: "mqtt_set_connect", allowedContexts: InStreamServer, allowedArgs: args2, repeatable: true, secret: credentialValue, apply: setMQTTConnect},
 		spec("preread_buffer_size", args1, sizeSetter(func(s *blockScope) *int64 { return &s.streamSettings.PrereadBufferSize })),
 		spec("preread_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.streamSettings.PrereadTimeout })),
@@ -151,7 +170,10 @@ func setStream(s *blockScope, d *Directive) error {
 	h.AccessLogs = nil
 	h.RealIP.Header = "proxy_protocol"
 	c := s.childScope(d, InStream)
-	c.httpBlock, c.settings, c.serverSettings, c.streamSettings = h, &h.Settings, &h.ServerSettings, &h.Stream
+	c.httpBlock = h
+	c.settings = &h.Settings
+	c.serverSettings = &h.ServerSettings
+	c.streamSettings = &h.Stream
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
 		h.ErrorLogs = s.mainConfig.ErrorLogs
 		s.cfg.Stream = h
@@ -166,7 +188,9 @@ func setStreamServer(s *blockScope, d *Directive) error {
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
 		srv := &Server{Pos: d.Pos, ServerSettings: s.httpBlock.ServerSettings, Stream: StreamServer{StreamSettings: s.httpBlock.Stream}}
 		c := s.childScope(d, InStreamServer)
-		c.server, c.serverSettings, c.streamSettings = srv, &srv.ServerSettings, &srv.Stream.StreamSettings
+		c.server = srv
+		c.serverSettings = &srv.ServerSettings
+		c.streamSettings = &srv.Stream.StreamSettings
 		parsedOK := c.applyInheritingBlock(d.Block, &srv.Settings, &s.httpBlock.Settings)
 		if len(srv.Names) == 0 {
 			srv.Names = []ServerName{{}}
@@ -197,7 +221,9 @@ func (s *blockScope) isStreamHandlerOptional() bool {
 // setStreamProxyPass parses proxy_pass in a stream server.
 func setStreamProxyPass(s *blockScope, d *Directive) error {
 	p := &ProxyPass{Pos: d.Pos, URL: d.argText(0), TLS: true} // checkStreamProxyPass later replaces TLS with the value of proxy_ssl
-	s.server.Stream.Proxy, s.server.Stream.Return, s.server.Stream.Pass = p, nil, nil
+	s.server.Stream.Proxy = p
+	s.server.Stream.Return = nil
+	s.server.Stream.Pass = nil
 	if hasVars(p.URL.Value) {
 		p.Vars = true
 		return nil
@@ -207,7 +233,9 @@ func setStreamProxyPass(s *blockScope, d *Directive) error {
 
 func setStreamReturn(s *blockScope, d *Directive) error {
 	text := d.argText(0)
-	s.server.Stream.Proxy, s.server.Stream.Return, s.server.Stream.Pass = nil, &text, nil
+	s.server.Stream.Proxy = nil
+	s.server.Stream.Return = &text
+	s.server.Stream.Pass = nil
 	return nil
 }
 
@@ -224,7 +252,9 @@ func setStreamPassDirective(s *blockScope, d *Directive) error {
 			return d.Pos.Errorf(`%s in "%s" of the "pass" directive`, errMsg, to.Value)
 		}
 	}
-	s.server.Stream.Proxy, s.server.Stream.Return, s.server.Stream.Pass = nil, nil, &to
+	s.server.Stream.Proxy = nil
+	s.server.Stream.Return = nil
+	s.server.Stream.Pass = &to
 	return nil
 }
 
@@ -237,7 +267,8 @@ func setMQTTBuffers(s *blockScope, d *Directive) error {
 }
 
 func setMQTTConnect(s *blockScope, d *Directive) error {
-	c, value := &s.server.Stream.MQTTConnect, d.argText(1)
+	c := &s.server.Stream.MQTTConnect
+	value := d.argText(1)
 	field := map[string]**Text{"clientid": &c.ClientID, "username": &c.Username, "password": &c.Password}[d.Args[0]]
 	if field == nil {
 		return d.Pos.Errorf(`unknown field %q in "mqtt_set_connect" directive, it must be "clientid", "username" or "password"`, d.Args[0])
@@ -284,7 +315,8 @@ func (b *builder) checkStreamProxyPass(h *HTTP, srv *Server) error {
 			return err
 		}
 	}
-	if p.TLS = srv.Stream.SSL; !p.TLS {
+	p.TLS = srv.Stream.SSL
+	if !p.TLS {
 		return nil
 	}
 	if len(srv.ProxySettings.TLS.Commands) > 0 {
@@ -299,7 +331,13 @@ func (b *builder) checkStreamProxyPass(h *HTTP, srv *Server) error {
 // zoneSyncDirectives returns the directives that NGINX Plus uses to synchronize zones between instances.
 func zoneSyncDirectives() []directiveSpec {
 	specsFor := func(in Context, a argSpec, repeatable bool, names string) []directiveSpec {
-		return specsForNames(directiveSpec{allowedContexts: in, allowedArgs: a, supportLevel: Ignored, repeatable: repeatable, supportNote: `weir synchronizes zones between the nodes of a cluster; configure a "cluster" block instead`}, names)
+		return specsForNames(directiveSpec{
+			allowedContexts: in,
+			allowedArgs:     a,
+			supportLevel:    Ignored,
+			repeatable:      repeatable,
+			supportNote:     `weir synchronizes zones between the nodes of a cluster; configure a "cluster" block instead`,
+		}, names)
 	}
 	sync := specsFor(InStreamServer, args0, false, "zone_sync")
 	sync[0].apply = func(s *blockScope, _ *Directive) error {

@@ -19,11 +19,21 @@ func subrequestDirectives() []directiveSpec {
 	return []directiveSpec{
 		httpDirectiveSpec("auth_request", args1, optionalStringSetter("off", func(s *blockScope) *string { return &s.settings.AuthRequest })),
 		repeatableHTTPSpec("auth_request_set", args2, setAuthRequestSet),
-		{name: "internal_redirect", allowedContexts: InServer | InLocation, allowedArgs: args1, apply: textSetter(func(s *blockScope) *Text { return &s.settings.InternalRedirect })},
+		{
+			name:            "internal_redirect",
+			allowedContexts: InServer | InLocation,
+			allowedArgs:     args1,
+			apply:           textSetter(func(s *blockScope) *Text { return &s.settings.InternalRedirect }),
+		},
 		{name: "mirror", allowedContexts: inHTTPServerLocation, allowedArgs: args1, repeatable: true, apply: setMirror,
 			supportNote: "mirror requests never delay the client; while those in flight hold 64 MB, new ones are dropped and the drop is logged"},
 		httpDirectiveSpec("mirror_request_body", argsFlag, invertedFlagSetter(func(s *blockScope) *bool { return &s.settings.MirrorNoBody })),
-		{name: "post_action", allowedContexts: inHTTPServerLocationIf, allowedArgs: args1, apply: stringSetter(func(s *blockScope) *string { return &s.settings.PostAction })},
+		{
+			name:            "post_action",
+			allowedContexts: inHTTPServerLocationIf,
+			allowedArgs:     args1,
+			apply:           stringSetter(func(s *blockScope) *string { return &s.settings.PostAction }),
+		},
 		httpDirectiveSpec("log_subrequest", argsFlag, flagSetter(func(s *blockScope) *bool { return &s.settings.LogSubrequest })),
 	}
 }

@@ -98,7 +98,8 @@ func (c *Config) reportLookalikes(lookalikes map[Pos]*lookalikeChar) {
 	reported := map[*lookalikeChar]bool{}
 	for i, e := range c.Errors {
 		if s := lookalikes[e.position()]; s != nil {
-			c.Errors[i], reported[s] = s.toError(), true
+			c.Errors[i] = s.toError()
+			reported[s] = true
 		}
 	}
 	for _, s := range lookalikes {
@@ -123,7 +124,8 @@ func NormalizeJSON(text []byte) ([]byte, error) {
 	err = json.Unmarshal(text, new(json.RawMessage))
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		before := text[:syntax.Offset-1]
-		line, column := 1+bytes.Count(before, []byte("\n")), len(before)-bytes.LastIndexByte(before, '\n')
+		line := 1 + bytes.Count(before, []byte("\n"))
+		column := len(before) - bytes.LastIndexByte(before, '\n')
 		err = fmt.Errorf("line %d, column %d: %w", line, column, err)
 	}
 	return nil, err

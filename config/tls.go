@@ -74,7 +74,8 @@ func defaultTLS() TLS {
 func tlsDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "ssl", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: func(s *blockScope, d *Directive) error {
-			if s.serverSettings.TLS.Pos.On = (Pos{}); !ascii.EqualFold(d.Args[0], "off") {
+			s.serverSettings.TLS.Pos.On = (Pos{})
+			if !ascii.EqualFold(d.Args[0], "off") {
 				s.serverSettings.TLS.Pos.On = d.Pos
 			}
 			s.warn(d.Pos, `the "ssl" directive is deprecated, use the "listen ... ssl" directive instead`, "")
@@ -82,48 +83,104 @@ func tlsDirectives() []directiveSpec {
 		}},
 		{name: "ssl_certificate", allowedContexts: inHTTPServer, allowedArgs: args1, repeatable: true, apply: setCertificate},
 		{name: "ssl_certificate_key", allowedContexts: inHTTPServer, allowedArgs: args1, repeatable: true, secret: keyFileFrom(0), apply: setCertificateKey},
-		{name: "ssl_password_file", allowedContexts: inHTTPServer, allowedArgs: args1, secret: keyFileFrom(0), apply: confFileSetter(func(s *blockScope) (*string, *Pos) {
-			return &s.serverSettings.TLS.PasswordFile, &s.serverSettings.TLS.Pos.PasswordFile
-		})},
-		{name: "ssl_protocols", allowedContexts: inHTTPServer, allowedArgs: args1OrMore, repeatable: true, apply: tlsProtocolsSetter(func(s *blockScope) (*[]string, *Pos) {
-			return &s.serverSettings.TLS.Protocols, &s.serverSettings.TLS.Pos.Protocols
-		}), supportNote: "SSLv2 and SSLv3 are not supported; TLSv1 and TLSv1.1 work if listed"},
+		{
+			name:            "ssl_password_file",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			secret:          keyFileFrom(0),
+			apply: confFileSetter(func(s *blockScope) (*string, *Pos) {
+				return &s.serverSettings.TLS.PasswordFile, &s.serverSettings.TLS.Pos.PasswordFile
+			}),
+		},
+		{
+			name:            "ssl_protocols",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1OrMore,
+			repeatable:      true,
+			apply: tlsProtocolsSetter(func(s *blockScope) (*[]string, *Pos) {
+				return &s.serverSettings.TLS.Protocols, &s.serverSettings.TLS.Pos.Protocols
+			}),
+			supportNote: "SSLv2 and SSLv3 are not supported; TLSv1 and TLSv1.1 work if listed",
+		},
 		{name: "ssl_ciphers", allowedContexts: inHTTPServer, allowedArgs: args1, apply: func(s *blockScope, d *Directive) error {
-			s.serverSettings.TLS.Ciphers, s.serverSettings.TLS.Pos.Ciphers = d.Args[0], d.Pos
+			s.serverSettings.TLS.Ciphers = d.Args[0]
+			s.serverSettings.TLS.Pos.Ciphers = d.Pos
 			return nil
 		}, nginxDifference: "the list selects the allowed ciphers, but their order and the TLS 1.3 cipher suites are not configurable"},
-		{name: "ssl_prefer_server_ciphers", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.serverSettings.TLS.PreferServerCiphers }),
-			supportLevel: Ignored, supportNote: "Go's TLS library chooses the cipher order, based on hardware support on both sides"},
+		{
+			name:            "ssl_prefer_server_ciphers",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.serverSettings.TLS.PreferServerCiphers }),
+			supportLevel:    Ignored,
+			supportNote:     "Go's TLS library chooses the cipher order, based on hardware support on both sides",
+		},
 		{name: "ssl_ecdh_curve", allowedContexts: inHTTPServer, allowedArgs: args1, apply: func(s *blockScope, d *Directive) error {
-			s.serverSettings.TLS.ECDHCurve, s.serverSettings.TLS.Pos.ECDHCurve = d.Args[0], d.Pos
+			s.serverSettings.TLS.ECDHCurve = d.Args[0]
+			s.serverSettings.TLS.Pos.ECDHCurve = d.Pos
 			return nil
 		}, nginxDifference: "the list selects the allowed curves, but their order is not configurable"},
 		{name: "ssl_session_cache", allowedContexts: inHTTPServer, allowedArgs: args1 | args2, apply: setSessionCache,
 			supportLevel: Ignored, supportNote: "TLS sessions are resumed only with session tickets, which need no cache"},
-		{name: "ssl_session_timeout", allowedContexts: inHTTPServer, allowedArgs: args1, apply: secondsSetter(func(s *blockScope) *time.Duration { return &s.serverSettings.TLS.SessionTimeout }),
-			nginxDifference: "session tickets expire after at most 7 days, even if the timeout is longer"},
-		{name: "ssl_session_tickets", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.serverSettings.TLS.SessionTickets }),
-			nginxDifference: "turning tickets off disables TLS session resumption, because weir has no session cache"},
-		{name: "ssl_session_ticket_key", allowedContexts: inHTTPServer, allowedArgs: args1, repeatable: true, secret: keyFileFrom(0), apply: func(s *blockScope, d *Directive) error {
-			s.serverSettings.TLS.Pos.SessionTicketKeys = d.Pos
-			appendOverridingInherited(s, d.Name, &s.serverSettings.TLS.SessionTicketKeys, s.pathFromConfDir(d.Args[0]))
-			return nil
-		}, nginxDifference: "the key file format is the same, but weir and nginx cannot decrypt each other's session tickets"},
+		{
+			name:            "ssl_session_timeout",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           secondsSetter(func(s *blockScope) *time.Duration { return &s.serverSettings.TLS.SessionTimeout }),
+			nginxDifference: "session tickets expire after at most 7 days, even if the timeout is longer",
+		},
+		{
+			name:            "ssl_session_tickets",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.serverSettings.TLS.SessionTickets }),
+			nginxDifference: "turning tickets off disables TLS session resumption, because weir has no session cache",
+		},
+		{
+			name:            "ssl_session_ticket_key",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			repeatable:      true,
+			secret:          keyFileFrom(0),
+			apply: func(s *blockScope, d *Directive) error {
+				s.serverSettings.TLS.Pos.SessionTicketKeys = d.Pos
+				appendOverridingInherited(s, d.Name, &s.serverSettings.TLS.SessionTicketKeys, s.pathFromConfDir(d.Args[0]))
+				return nil
+			},
+			nginxDifference: "the key file format is the same, but weir and nginx cannot decrypt each other's session tickets",
+		},
 		{name: "ssl_client_certificate", allowedContexts: inHTTPServer, allowedArgs: args1, apply: confFileSetter(func(s *blockScope) (*string, *Pos) {
 			return &s.serverSettings.TLS.ClientCertificate, &s.serverSettings.TLS.Pos.ClientCertificate
 		})},
 		{name: "ssl_trusted_certificate", allowedContexts: inHTTPServer, allowedArgs: args1, apply: confFileSetter(func(s *blockScope) (*string, *Pos) {
 			return &s.serverSettings.TLS.TrustedCertificate, &s.serverSettings.TLS.Pos.TrustedCertificate
 		})},
-		{name: "ssl_crl", allowedContexts: inHTTPServer, allowedArgs: args1, apply: confFileSetter(func(s *blockScope) (*string, *Pos) { return &s.serverSettings.TLS.CRL, &s.serverSettings.TLS.Pos.CRL })},
+		{
+			name:            "ssl_crl",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply: confFileSetter(func(s *blockScope) (*string, *Pos) {
+				return &s.serverSettings.TLS.CRL, &s.serverSettings.TLS.Pos.CRL
+			}),
+		},
 		{name: "ssl_verify_client", allowedContexts: inHTTPServer, allowedArgs: args1, apply: func(s *blockScope, d *Directive) error {
 			s.serverSettings.TLS.Pos.VerifyClient = d.Pos
 			return enumSetter(func(s *blockScope) *VerifyClient { return &s.serverSettings.TLS.VerifyClient },
 				keywordValue[VerifyClient]{"off", VerifyClientOff}, keywordValue[VerifyClient]{"on", VerifyClientOn},
 				keywordValue[VerifyClient]{"optional", VerifyClientOptional}, keywordValue[VerifyClient]{"optional_no_ca", VerifyClientOptionalNoCA})(s, d)
 		}},
-		{name: "ssl_verify_depth", allowedContexts: inHTTPServer, allowedArgs: args1, apply: numberSetter(func(s *blockScope) *int { return &s.serverSettings.TLS.VerifyDepth })},
-		{name: "ssl_reject_handshake", allowedContexts: inHTTPServer, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.serverSettings.TLS.RejectHandshake })},
+		{
+			name:            "ssl_verify_depth",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     args1,
+			apply:           numberSetter(func(s *blockScope) *int { return &s.serverSettings.TLS.VerifyDepth }),
+		},
+		{
+			name:            "ssl_reject_handshake",
+			allowedContexts: inHTTPServer,
+			allowedArgs:     argsFlag,
+			apply:           flagSetter(func(s *blockScope) *bool { return &s.serverSettings.TLS.RejectHandshake }),
+		},
 	}
 }
 
@@ -203,7 +260,8 @@ func setSessionCache(s *blockScope, d *Directive) error {
 			if n < 8*pageSize {
 				return d.Pos.Errorf(`session cache "%s" is too small`, a)
 			}
-			c.Name, c.Size = name, n
+			c.Name = name
+			c.Size = n
 		default:
 			return invalid(a)
 		}

@@ -18,7 +18,14 @@ func tunnelSettings(s *blockScope) *ProxySettings {
 // tunnelDirectives returns the directives for a CONNECT forward proxy.
 func tunnelDirectives() []directiveSpec {
 	ignored := func(name, reason string) directiveSpec {
-		return directiveSpec{name: name, allowedContexts: inHTTPServerLocation, allowedArgs: args1, supportLevel: Ignored, supportNote: reason, apply: validateSize}
+		return directiveSpec{
+			name:            name,
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     args1,
+			supportLevel:    Ignored,
+			supportNote:     reason,
+			apply:           validateSize,
+		}
 	}
 	return slices.Concat([]directiveSpec{
 		{name: "tunnel_pass", allowedContexts: InServer | InLocation | InLocationIf, allowedArgs: args0 | args1, apply: setTunnelPass,

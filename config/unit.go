@@ -87,7 +87,9 @@ func parseTime(s string, seconds bool) (time.Duration, bool) {
 			return 0, false
 		}
 		s = s[digits:]
-		unit, rank, length := time.Second, 2, 0
+		unit := time.Second
+		rank := 2
+		length := 0
 		if s != "" {
 			unit, rank, length = parseTimeUnit(s)
 		}
@@ -124,7 +126,8 @@ func parseHostPort(s string, port uint16, uri bool) (hostPort, string) {
 		if !uri {
 			return hp, "invalid host"
 		}
-		s, hp.uri = s[:i], s[i:]
+		hp.uri = s[i:]
+		s = s[:i]
 	}
 	rest := ""
 	if strings.HasPrefix(s, "[") {
@@ -132,7 +135,8 @@ func parseHostPort(s string, port uint16, uri bool) (hostPort, string) {
 		if i < 0 {
 			return hp, "invalid host"
 		}
-		hp.host, rest = s[:i+1], s[i+1:]
+		hp.host = s[:i+1]
+		rest = s[i+1:]
 		if rest != "" && rest[0] != ':' {
 			return hp, "invalid host"
 		}
@@ -141,14 +145,16 @@ func parseHostPort(s string, port uint16, uri bool) (hostPort, string) {
 		if i < 0 {
 			i = len(s)
 		}
-		hp.host, rest = s[:i], s[i:]
+		hp.host = s[:i]
+		rest = s[i:]
 	}
 	if rest != "" {
 		n, ok := parseNumber(rest[1:])
 		if !ok || n < 1 || n > math.MaxUint16 {
 			return hp, "invalid port"
 		}
-		hp.port, hp.portSet = uint16(n), true
+		hp.port = uint16(n)
+		hp.portSet = true
 	}
 	if hp.host == "" || hp.host == "[]" {
 		return hp, "no host"

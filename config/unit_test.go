@@ -76,7 +76,8 @@ func TestParseTime(t *testing.T) {
 		{"9223372036854775807", 0, false, false},
 	} {
 		for _, seconds := range []bool{false, true} {
-			want, wantOK := c.want, c.ok
+			want := c.want
+			wantOK := c.ok
 			if seconds {
 				wantOK = c.seconds
 			}

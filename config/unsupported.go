@@ -52,7 +52,14 @@ func refusedSpecs(in Context, reason, names string) []directiveSpec {
 // responses.
 func refusedDirectives() []directiveSpec {
 	unlessOff := func(in Context, reason, names string) []directiveSpec {
-		return specsForNames(directiveSpec{allowedContexts: in, allowedArgs: argsAny, supportLevel: Refused, supportNote: reason, repeatable: true, acceptedIfOff: true}, names)
+		return specsForNames(directiveSpec{
+			allowedContexts: in,
+			allowedArgs:     argsAny,
+			supportLevel:    Refused,
+			supportNote:     reason,
+			repeatable:      true,
+			acceptedIfOff:   true,
+		}, names)
 	}
 	onlyIf := func(isUsed func(*builder) bool, specs []directiveSpec) []directiveSpec {
 		for i := range specs {
@@ -106,10 +113,25 @@ func notImplementedDirectives() []directiveSpec {
 	// silent returns specs that ignore directives of an unsupported module without a notice. The user gets an error
 	// anyway for enabling the module or using its variables.
 	silent := func(in Context, reason, names string) []directiveSpec {
-		return specsForNames(directiveSpec{allowedContexts: in, allowedArgs: argsAny, supportLevel: NotImplemented, supportNote: reason, repeatable: true, suppressNoEffectNote: true}, names)
+		return specsForNames(directiveSpec{
+			allowedContexts:      in,
+			allowedArgs:          argsAny,
+			supportLevel:         NotImplemented,
+			supportNote:          reason,
+			repeatable:           true,
+			suppressNoEffectNote: true,
+		}, names)
 	}
 	block := func(reason, name string) directiveSpec {
-		return directiveSpec{name: name, allowedContexts: InHTTP, allowedArgs: argsAny | argsBlock, supportLevel: NotImplemented, supportNote: reason, repeatable: true, suppressNoEffectNote: true}
+		return directiveSpec{
+			name:                 name,
+			allowedContexts:      InHTTP,
+			allowedArgs:          argsAny | argsBlock,
+			supportLevel:         NotImplemented,
+			supportNote:          reason,
+			repeatable:           true,
+			suppressNoEffectNote: true,
+		}
 	}
 	return slices.Concat(
 		[]directiveSpec{
@@ -118,7 +140,13 @@ func notImplementedDirectives() []directiveSpec {
 			noted(inHTTPServer, argsFlag, "TLS certificate compression is not implemented", "ssl_certificate_compression"),
 			block(reasonNoOIDC, "oidc_provider"),
 		},
-		specsForNames(directiveSpec{allowedContexts: inHTTPServerLocation, allowedArgs: argsAny, supportLevel: NotImplemented, supportNote: reasonNoXSLT, repeatable: true},
+		specsForNames(directiveSpec{
+			allowedContexts: inHTTPServerLocation,
+			allowedArgs:     argsAny,
+			supportLevel:    NotImplemented,
+			supportNote:     reasonNoXSLT,
+			repeatable:      true,
+		},
 			"xml_entities xml_external_entities xslt_last_modified xslt_param xslt_string_param xslt_types"),
 		silent(inHTTPServerLocation, reasonNoHLS, "f4f_buffer_size hls_buffers hls_forward_args hls_fragment hls_mp4_buffer_size hls_mp4_max_buffer_size"),
 		silent(inHTTPServerLocation, reasonNoImageFilter, "image_filter_buffer image_filter_interlace image_filter_jpeg_quality image_filter_sharpen "+
@@ -127,8 +155,20 @@ func notImplementedDirectives() []directiveSpec {
 		silent(InHTTP, reasonNoPerl, "perl_modules perl_require"),
 		// These directives define variables that weir lacks. They produce a Note, to explain the error that using such
 		// a variable causes.
-		specsForNames(directiveSpec{allowedContexts: InHTTP, allowedArgs: argsAny, supportLevel: NotImplemented, supportNote: reasonNoPerl, repeatable: true}, "perl_set"),
-		specsForNames(directiveSpec{allowedContexts: inHTTPServerLocationIf | InLimitExcept, allowedArgs: argsAny, supportLevel: NotImplemented, supportNote: reasonNoNJS, repeatable: true}, "js_set js_var"),
+		specsForNames(directiveSpec{
+			allowedContexts: InHTTP,
+			allowedArgs:     argsAny,
+			supportLevel:    NotImplemented,
+			supportNote:     reasonNoPerl,
+			repeatable:      true,
+		}, "perl_set"),
+		specsForNames(directiveSpec{
+			allowedContexts: inHTTPServerLocationIf | InLimitExcept,
+			allowedArgs:     argsAny,
+			supportLevel:    NotImplemented,
+			supportNote:     reasonNoNJS,
+			repeatable:      true,
+		}, "js_set js_var"),
 		silent(InMain|inHTTPServerLocation|InLocationIf|InLimitExcept, reasonNoNJS, njsDirectiveNames),
 		silent(InHTTP, reasonNoSessionLog, "session_log_format session_log_zone"),
 		silent(inHTTPServerLocation, reasonNoLegacyPlusAPI, "status_format"),

@@ -98,7 +98,12 @@ func upstreamDirectives() []directiveSpec {
 		spec("resolver_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.upstream.ResolverTimeout })),
 		spec("queue", args1|args2, setQueue),
 		spec("state", args1, setStateFile),
-		{name: "ntlm", allowedContexts: InUpstream, supportLevel: Refused, supportNote: "NTLM authentication needs a dedicated upstream connection for each client, which is not implemented"},
+		{
+			name:            "ntlm",
+			allowedContexts: InUpstream,
+			supportLevel:    Refused,
+			supportNote:     "NTLM authentication needs a dedicated upstream connection for each client, which is not implemented",
+		},
 	})
 }
 
@@ -110,7 +115,8 @@ func setUpstream(s *blockScope, d *Directive) error {
 	}
 	u := &Upstream{Pos: d.Pos, Name: name, Keepalive: DefaultKeepalive()}
 	c := s.childScope(d, InUpstream)
-	if u.Stream = s.blockType == InStream; u.Stream {
+	u.Stream = s.blockType == InStream
+	if u.Stream {
 		c.blockType = InStreamUpstream
 	}
 	c.upstream = u
@@ -142,7 +148,8 @@ func setUpstreamZone(s *blockScope, d *Directive) error {
 	if d.Args[0] == "" {
 		return d.Pos.Errorf(`invalid zone name "%s"`, d.Args[0])
 	}
-	u.Zone, u.ZoneSize = d.Args[0], 0
+	u.Zone = d.Args[0]
+	u.ZoneSize = 0
 	if len(d.Args) == 1 {
 		return nil
 	}
@@ -166,13 +173,16 @@ func setKeepalive(s *blockScope, d *Directive) error {
 		return d.Pos.Errorf(`invalid value "%s" in "%s" directive`, d.Args[0], d.Name)
 	}
 	k := &s.upstream.Keepalive
-	k.Connections, k.Local, k.Explicit = n, false, true
+	k.Connections = n
+	k.Local = false
+	k.Explicit = true
 	if len(d.Args) == 2 {
 		if d.Args[1] != "local" {
 			return invalidParam(d, d.Args[1])
 		}
 		k.Local = true
-		s.addCompatibilityNote(d, "keepalive ... local", Ignored, "idle connections are shared between locations only if their upstream connection settings are the same")
+		s.addCompatibilityNote(d, "keepalive ... local", Ignored,
+			"idle connections are shared between locations only if their upstream connection settings are the same")
 	}
 	return nil
 }
@@ -181,12 +191,14 @@ func setKeepalive(s *blockScope, d *Directive) error {
 func setQueue(s *blockScope, d *Directive) error {
 	q := Queue{Pos: d.Pos, Timeout: defaultQueueTimeout}
 	var ok bool
-	if q.Length, ok = parseNumber(d.Args[0]); !ok || q.Length == 0 {
+	q.Length, ok = parseNumber(d.Args[0])
+	if !ok || q.Length == 0 {
 		return d.Pos.Errorf(`invalid value "%s" in "%s" directive`, d.Args[0], d.Name)
 	}
 	if len(d.Args) == 2 {
 		v, named := strings.CutPrefix(d.Args[1], "timeout=")
-		if q.Timeout, ok = parseTime(v, false); !named || !ok || q.Timeout == 0 {
+		q.Timeout, ok = parseTime(v, false)
+		if !named || !ok || q.Timeout == 0 {
 			return invalidParam(d, d.Args[1])
 		}
 	}

@@ -13,19 +13,23 @@ func setUpstreamHealthCheck(s *blockScope, d *Directive) error {
 	pass := &ProxyPass{Pos: d.Pos, URL: Text{Value: u.Name, Pos: d.Pos}, Host: u.Name, HostHeader: u.Name, Port: 80}
 	srv := &Server{Pos: d.Pos, Names: []ServerName{{}}}
 	c := s.childScope(d, InStreamServer)
-	if c.server = srv; u.Stream {
+	c.server = srv
+	if u.Stream {
 		srv.Stream.Proxy = pass
 	} else {
-		c.blockType, c.location = InLocation, &Location{Pos: d.Pos, Proxy: pass}
+		c.blockType = InLocation
+		c.location = &Location{Pos: d.Pos, Proxy: pass}
 		srv.Locations = []*Location{c.location}
 	}
 	common := *d
 	common.Args = slices.DeleteFunc(slices.Clone(d.Args), func(p string) bool {
 		switch host, isHost := strings.CutPrefix(p, "host="); {
 		case p == "ssl" && !pass.TLS:
-			pass.TLS, pass.Port = true, 443
+			pass.TLS = true
+			pass.Port = 443
 		case isHost && !u.Stream && srv.Names[0].Name == "" && isHostHeader(host):
-			pass.HostHeader, srv.Names[0].Name = host, host
+			pass.HostHeader = host
+			srv.Names[0].Name = host
 		default:
 			return false
 		}
@@ -51,8 +55,10 @@ func isHostHeader(s string) bool {
 func (b *builder) finishUpstreamHealthChecks() {
 	for _, u := range b.cfg.Upstreams() {
 		for _, srv := range u.CheckServers {
-			if h := b.cfg.Stream; u.Stream {
-				srv.Settings, srv.Stream.StreamSettings = &h.Settings, h.Stream
+			h := b.cfg.Stream
+			if u.Stream {
+				srv.Settings = &h.Settings
+				srv.Stream.StreamSettings = h.Stream
 				srv.Stream.SSL = h.Stream.SSL || srv.Stream.Proxy.TLS
 				b.addError(b.checkStreamProxyPass(h, srv))
 				continue

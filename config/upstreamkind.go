@@ -69,7 +69,8 @@ func (k UpstreamKind) setPass(s *blockScope, d *Directive) error {
 		p.UpstreamSettings = k.settingsIn(s)
 	}
 	s.location.copyContentHandler(&Location{Proxy: p})
-	if p.Vars = hasVars(p.URL.Value); p.Vars {
+	p.Vars = hasVars(p.URL.Value)
+	if p.Vars {
 		return nil
 	}
 	address := p.URL.Value
@@ -77,7 +78,8 @@ func (k UpstreamKind) setPass(s *blockScope, d *Directive) error {
 		if rest, ok := cutPrefixFold(address, k.Scheme(false)); ok {
 			address = rest
 		} else if rest, ok := cutPrefixFold(address, k.Scheme(true)); ok {
-			address, p.TLS = rest, true
+			address = rest
+			p.TLS = true
 		}
 	}
 	return p.setAddress(d, address)

@@ -51,7 +51,8 @@ const (
 func userIDDirectives() []directiveSpec {
 	return []directiveSpec{
 		httpDirectiveSpec("userid", args1, enumSetter(func(s *blockScope) *UserIDMode { return &s.settings.UserID.Mode },
-			keywordValue[UserIDMode]{"off", UserIDOff}, keywordValue[UserIDMode]{"log", UserIDLog}, keywordValue[UserIDMode]{"v1", UserIDV1}, keywordValue[UserIDMode]{"on", UserIDOn})),
+			keywordValue[UserIDMode]{"off", UserIDOff}, keywordValue[UserIDMode]{"log", UserIDLog},
+			keywordValue[UserIDMode]{"v1", UserIDV1}, keywordValue[UserIDMode]{"on", UserIDOn})),
 		httpDirectiveSpec("userid_name", args1, stringSetter(func(s *blockScope) *string { return &s.settings.UserID.Name })),
 		httpDirectiveSpec("userid_domain", args1, optionalStringSetter("none", func(s *blockScope) *string { return &s.settings.UserID.Domain })),
 		httpDirectiveSpec("userid_path", args1, stringSetter(func(s *blockScope) *string { return &s.settings.UserID.Path })),
@@ -60,7 +61,8 @@ func userIDDirectives() []directiveSpec {
 		httpDirectiveSpec("userid_mark", args1, setUserIDMark),
 		httpDirectiveSpec("userid_flags", args1OrMore, bitmaskSetter(func(s *blockScope) *UserIDFlags { return &s.settings.UserID.Flags },
 			keywordValue[UserIDFlags]{"off", 0}, keywordValue[UserIDFlags]{"secure", UserIDSecure}, keywordValue[UserIDFlags]{"httponly", UserIDHTTPOnly},
-			keywordValue[UserIDFlags]{"samesite=strict", UserIDSameSiteStrict}, keywordValue[UserIDFlags]{"samesite=lax", UserIDSameSiteLax}, keywordValue[UserIDFlags]{"samesite=none", UserIDSameSiteNone})),
+			keywordValue[UserIDFlags]{"samesite=strict", UserIDSameSiteStrict}, keywordValue[UserIDFlags]{"samesite=lax", UserIDSameSiteLax},
+			keywordValue[UserIDFlags]{"samesite=none", UserIDSameSiteNone})),
 		httpDirectiveSpec("userid_service", args1, func(s *blockScope, d *Directive) error {
 			s.settings.UserID.Service = new(int)
 			return numberSetter(func(s *blockScope) *int { return s.settings.UserID.Service })(s, d)
@@ -70,7 +72,8 @@ func userIDDirectives() []directiveSpec {
 
 func setUserIDExpires(s *blockScope, d *Directive) error {
 	u := &s.settings.UserID
-	u.Expires, u.ExpiresMax = 0, d.Args[0] == "max"
+	u.Expires = 0
+	u.ExpiresMax = d.Args[0] == "max"
 	if u.ExpiresMax || d.Args[0] == "off" {
 		return nil
 	}

@@ -35,9 +35,11 @@ const maxAdvertisedAddrBytes = 255
 func setVirtualIP(s *blockScope, d *Directive) error {
 	v := VirtualIP{Pos: d.Pos}
 	var err error
-	if v.Prefix, err = netip.ParsePrefix(d.Args[0]); err != nil {
+	v.Prefix, err = netip.ParsePrefix(d.Args[0])
+	if err != nil {
 		var a netip.Addr
-		if a, err = netip.ParseAddr(d.Args[0]); err == nil && a.Zone() == "" {
+		a, err = netip.ParseAddr(d.Args[0])
+		if err == nil && a.Zone() == "" {
 			v.Prefix = netip.PrefixFrom(a, a.BitLen())
 		}
 	}
@@ -52,7 +54,8 @@ func setVirtualIP(s *blockScope, d *Directive) error {
 	}
 	rest := d.Args[1:]
 	if len(rest) > 1 && rest[0] == "dev" && isInterfaceName(rest[1]) {
-		v.Interface, rest = rest[1], rest[2:]
+		v.Interface = rest[1]
+		rest = rest[2:]
 	}
 	if v.Interface == "" && v.Prefix.IsSingleIP() {
 		return d.Pos.Errorf(`virtual IP "%s" requires a prefix length, as in "%s/24", or an interface, as in "dev eth0"`, a, a)
@@ -126,10 +129,12 @@ func setClusterDNS(s *blockScope, d *Directive) error {
 		switch {
 		case name == "zone" && dns.Zone == "":
 			value = ascii.ToLower(strings.TrimSuffix(value, "."))
-			dns.Zone, ok = value+".", isDomainName(value) && len(value) <= maxZoneNameLen
+			dns.Zone = value + "."
+			ok = isDomainName(value) && len(value) <= maxZoneNameLen
 		case name == "address":
 			a, err := netip.ParseAddr(value)
-			dns.Addresses, ok = append(dns.Addresses, a), err == nil && a.Zone() == "" && !a.IsUnspecified() && !a.Is4In6()
+			dns.Addresses = append(dns.Addresses, a)
+			ok = err == nil && a.Zone() == "" && !a.IsUnspecified() && !a.Is4In6()
 		}
 		if !ok {
 			return invalidParam(d, p)
@@ -170,7 +175,8 @@ func (c *Cluster) checkAdvertisedAddrSize() error {
 	for i := range c.Addresses {
 		count(c.Addresses[i].Addr())
 	}
-	for _, a := range c.DNS.ClientFacingAddrs(cmp.Or(c.Listen.Addr(), netip.IPv6Unspecified())) { // without a cluster listen address, assume IPv6, the larger encoding
+	// Without a cluster listen address, assume IPv6, the larger encoding.
+	for _, a := range c.DNS.ClientFacingAddrs(cmp.Or(c.Listen.Addr(), netip.IPv6Unspecified())) {
 		count(a)
 	}
 	if size > maxAdvertisedAddrBytes {

@@ -48,7 +48,8 @@ func TestNextAddrChange(t *testing.T) {
 		{"1 2 3", "2 3 1", "2 3 1"},
 		{"1 2 3", "1 3 3", "1 b 3"}, // the last node gets the address, the earlier one a dummy
 	} {
-		s, log := &state.State{}, []raftServer{}
+		s := &state.State{}
+		log := []raftServer{}
 		for i, addr := range strings.Fields(c.table) {
 			id := state.NodeID(strings.Repeat(string(rune('a'+i)), 32))
 			s = withNode(t, s, state.JoinNode{ID: id, Name: string(id), Addr: addr})
@@ -81,7 +82,8 @@ func TestNewNodeAtAnOldAddress(t *testing.T) {
 		dead := w.all()[2]
 		dead.kill()
 		next := w.add(t.TempDir(), 3)
-		next.addr, next.o.Addr = dead.addr, dead.addr
+		next.o.Addr = dead.addr
+		next.addr = dead.addr
 		next.start()
 		w.waitStable()
 		w.all()[0].addServers(t, 1, 1)

@@ -16,7 +16,8 @@ func publishStates(t *testing.T, await func(c *Consensus, index uint64)) (publis
 	last := uint64(0)
 	c := &Consensus{appliedState: newAppliedState(), ctx: ctx, opts: Options{OnStateChange: func(s *state.State) {
 		time.Sleep(50 * time.Millisecond) // synctest fake time
-		published, last = published+1, s.Index()
+		published = published + 1
+		last = s.Index()
 	}}}
 	go c.publishLoop()
 	for index := range uint64(400) {

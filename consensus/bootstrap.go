@@ -68,7 +68,8 @@ func nextBootstrapStep(self helloMessage, others []helloMessage) bootstrapStep {
 func findDuplicateName(list []helloMessage) (a, b helloMessage, found bool) {
 	named := map[string]helloMessage{}
 	for _, b = range list {
-		if a, found = named[b.Name]; found && b.Name != "" && a.ID != b.ID { // the oldest weir versions send no name
+		a, found = named[b.Name]
+		if found && b.Name != "" && a.ID != b.ID { // the oldest weir versions send no name
 			return a, b, true
 		}
 		named[b.Name] = b
@@ -103,7 +104,8 @@ func (b *bootstrapState) grantPromise(id state.NodeID, now time.Time) bool {
 	if b.permittedBootstrapper != "" && b.permittedBootstrapper != id && now.Before(b.promiseExpiry) {
 		return false
 	}
-	b.permittedBootstrapper, b.promiseExpiry = id, now.Add(bootstrapPromiseTTL)
+	b.permittedBootstrapper = id
+	b.promiseExpiry = now.Add(bootstrapPromiseTTL)
 	return true
 }
 
@@ -134,9 +136,20 @@ func (c *Consensus) isBootstrapped() bool {
 // this node knows about the requester.
 func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
 	s := c.State()
-	h := &helloMessage{ID: c.opts.ID, Name: c.opts.Name, Addr: c.opts.Addr, Cluster: c.opts.Cluster, Expect: c.opts.BootstrapExpect, Boot: c.opts.BootCount, Run: c.opts.RunID}
-	h.ClusterID, h.Epoch = s.Cluster().ID, s.Cluster().Epoch
-	h.Formed, h.HasSpace, h.Clock = c.isBootstrapped(), c.hasDiskSpaceToLead(), c.opts.now().UnixMilli()
+	h := &helloMessage{
+		ID:      c.opts.ID,
+		Name:    c.opts.Name,
+		Addr:    c.opts.Addr,
+		Cluster: c.opts.Cluster,
+		Expect:  c.opts.BootstrapExpect,
+		Boot:    c.opts.BootCount,
+		Run:     c.opts.RunID,
+	}
+	h.ClusterID = s.Cluster().ID
+	h.Epoch = s.Cluster().Epoch
+	h.Formed = c.isBootstrapped()
+	h.HasSpace = c.hasDiskSpaceToLead()
+	h.Clock = c.opts.now().UnixMilli()
 	e, _ := c.engine()
 	h.RaftStopped = e == nil
 	h.Leader, _ = c.Leader()
@@ -145,7 +158,9 @@ func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
 	c.bootstrap.mu.Unlock()
 	if requester != nil {
 		if n, ok := s.Node(requester.ID); ok {
-			h.KnownBoot, h.KnownRun, h.Removed = n.Boot, n.Run, n.Removed
+			h.KnownBoot = n.Boot
+			h.KnownRun = n.Run
+			h.Removed = n.Removed
 		}
 		if requester.Join != nil && h.ClusterID != "" { // simulate the requester's join, to report in the response why it would be rejected
 			_, r := s.Apply(state.Command{Change: requester.Join}, s.Index()+1, s.LogTime())
@@ -196,7 +211,9 @@ func (c *Consensus) collectHellos(ctx context.Context) (list []helloMessage) {
 func (c *Consensus) remoteAddrs() []string {
 	targets := c.opts.DiscoveryAddrs()
 	if n, known := c.State().Node(c.opts.ID); known {
-		targets = append(targets, n.Addr) // include the address that the node table has for this node: if this node runs on a copied data directory, the original responds there
+		// Include the address that the node table has for this node: if this node runs on a copied data directory, the
+		// original responds there.
+		targets = append(targets, n.Addr)
 	}
 	slices.Sort(targets)
 	return slices.DeleteFunc(slices.Compact(targets), func(addr string) bool { return addr == c.opts.Addr })
@@ -257,7 +274,9 @@ func (c *Consensus) isInOtherCluster(addr string, h *helloMessage) bool {
 		return false
 	}
 	if _, warned := c.warnedOtherClusterAddrs.LoadOrStore(addr, true); !warned {
-		c.opts.Log.Warn(fmt.Sprintf("cluster: ignoring the node at %s: it belongs to a different cluster that is also named %q (cluster ID %s, expected %s)", addr, c.opts.Cluster, h.ClusterID, own))
+		c.opts.Log.Warn(fmt.Sprintf(
+			"cluster: ignoring the node at %s: it belongs to a different cluster that is also named %q (cluster ID %s, expected %s)",
+			addr, c.opts.Cluster, h.ClusterID, own))
 	}
 	return true
 }
@@ -272,7 +291,8 @@ func (c *Consensus) helloInterval() time.Duration {
 // it or another node bootstraps.
 func (c *Consensus) joinOrBootstrap(ctx context.Context, i *raftInstance) {
 	for !c.isBootstrapped() {
-		self, others := *c.localHello(nil), c.collectHellos(ctx)
+		self := *c.localHello(nil)
+		others := c.collectHellos(ctx)
 		c.setBootstrapWaitReason(bootstrapWaitReason(self, others))
 		step := nextBootstrapStep(self, others)
 		c.bootstrap.setInitialMembers(step.memberIDs)

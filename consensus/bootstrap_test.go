@@ -58,7 +58,8 @@ func TestNextBootstrapStep(t *testing.T) {
 		for _, id := range s.memberIDs {
 			got += string(id)
 		}
-		if got = strings.TrimSpace(got); got != c.want {
+		got = strings.TrimSpace(got)
+		if got != c.want {
 			t.Errorf("%s: %s: %s, not %s", c.what, c.nodes, got, c.want)
 		}
 	}
@@ -66,7 +67,8 @@ func TestNextBootstrapStep(t *testing.T) {
 
 func TestPromiseIsExclusive(t *testing.T) {
 	t.Parallel()
-	f, now := &bootstrapState{}, time.Unix(1000, 0)
+	f := &bootstrapState{}
+	now := time.Unix(1000, 0)
 	for i, id := range []state.NodeID{"a", "a", "b"} {
 		if got := f.grantPromise(id, now); got != (id == "a") {
 			t.Errorf("%d: to %s: %t", i, id, got)
@@ -81,7 +83,8 @@ func TestPromiseIsExclusive(t *testing.T) {
 func TestBootstrapInAnyOrder(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		times := timeBootstraps(t, 30, Timeouts{})
-		if slices.Sort(times); times[len(times)-1] > 5*time.Second {
+		slices.Sort(times)
+		if times[len(times)-1] > 5*time.Second {
 			t.Errorf("bootstrap took %v", times)
 		}
 	})

@@ -17,7 +17,8 @@ func bootstrapWaitReason(self helloMessage, others []helloMessage) string {
 		return "" // another node already belongs to a cluster; this node will join it or log why it cannot
 	}
 	if a, b, duplicate := findDuplicateName(append([]helloMessage{self}, others...)); duplicate {
-		return fmt.Sprintf(`cluster not formed: the nodes at %s and %s are both named %q; set a unique "node" name in each "cluster" block and restart them`, a.Addr, b.Addr, a.Name)
+		return fmt.Sprintf(`cluster not formed: the nodes at %s and %s are both named %q; `+
+			`set a unique "node" name in each "cluster" block and restart them`, a.Addr, b.Addr, a.Name)
 	}
 	others = slices.CompactFunc(others, func(a, b helloMessage) bool { return a.ID == b.ID })
 	present := 1
@@ -26,16 +27,21 @@ func bootstrapWaitReason(self helloMessage, others []helloMessage) string {
 		case h.Expect == self.Expect:
 			present++
 		case self.Expect > 0 && h.Expect > 0:
-			return fmt.Sprintf(`cluster not formed: "expect" is %d on this node, but the node at %s has %d; set the same value on all initial nodes`, self.Expect, h.Addr, h.Expect)
+			return fmt.Sprintf(
+				`cluster not formed: "expect" is %d on this node, but the node at %s has %d; set the same value on all initial nodes`,
+				self.Expect, h.Addr, h.Expect)
 		}
 	}
 	switch {
-	case self.Expect < 1 && present <= len(others): // this node lacks "expect" (the initial cluster size) but others have it, so wait for them to bootstrap the cluster
+	case self.Expect < 1 && present <= len(others):
+		// This node lacks "expect" (the initial cluster size) but others have it, so wait for them to bootstrap the cluster.
 		return fmt.Sprintf(`cluster not formed: waiting for the nodes that set "expect" to bootstrap it (%d found so far)`, len(others)+1-present)
 	case self.Expect < 1 && len(others) == 0:
 		return `cluster not formed: found no cluster to join, and this node cannot bootstrap one without "expect" in its "cluster" block`
 	case self.Expect < 1:
-		return fmt.Sprintf(`cluster not formed: none of the %d nodes found sets "expect"; add "expect %d;" to their "cluster" blocks and restart them`, present, present)
+		return fmt.Sprintf(
+			`cluster not formed: none of the %d nodes found sets "expect"; add "expect %d;" to their "cluster" blocks and restart them`,
+			present, present)
 	case len(others) == 0 && self.Expect > 1:
 		return fmt.Sprintf(`cluster not formed: found 1 of %d nodes (this one); no other node responds at the "join" addresses`, self.Expect)
 	case present < self.Expect:

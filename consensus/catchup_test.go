@@ -52,7 +52,8 @@ func TestStopTakesSnapshot(t *testing.T) {
 		var last state.Result
 		for id := range state.ServerID(minEntriesForStopSnapshot) {
 			var err error
-			if last, err = others[0].up().Propose(t.Context(), addServer(id+1)); err != nil {
+			last, err = others[0].up().Propose(t.Context(), addServer(id+1))
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -32,7 +32,8 @@ func (c *Consensus) shouldResetLogTime(ctx context.Context, i *raftInstance) boo
 		return false
 	}
 	c.logTimeInFutureSince = time.Now() // reset the timer, so that if the voters' clocks disagree, they are not queried again at once
-	voters, inSync := i.voters(), 0
+	voters := i.voters()
+	inSync := 0
 	hellos := c.collectHellos(ctx)
 	for _, id := range voters {
 		if id == c.opts.ID || slices.ContainsFunc(hellos, func(h helloMessage) bool {

@@ -28,11 +28,14 @@ func (s skewedStore) StoreLogs(logs []*raft.Log) error {
 func TestLogTimeResetAfterLeaderClockSkew(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
-		by, late := map[*testNode]*atomic.Int64{}, map[*testNode]*atomic.Int64{}
+		by := map[*testNode]*atomic.Int64{}
+		late := map[*testNode]*atomic.Int64{}
 		for range 3 {
 			node := w.add("", 3)
-			ahead, behind := &atomic.Int64{}, &atomic.Int64{}
-			by[node], late[node] = ahead, behind
+			ahead := &atomic.Int64{}
+			behind := &atomic.Int64{}
+			by[node] = ahead
+			late[node] = behind
 			node.o.Timeouts = Timeouts{}
 			node.o.wrapStore = func(s raftStore) raftStore { return skewedStore{s, ahead} }
 			node.o.now = func() time.Time { return time.Now().Add(-time.Duration(behind.Load())) }
@@ -43,7 +46,10 @@ func TestLogTimeResetAfterLeaderClockSkew(t *testing.T) {
 		const years = 10 * 365 * 24 * time.Hour
 		by[leader].Store(int64(years))
 		key := NewKey(leader.up().State().KeyRing(state.StickyKeyRing))
-		if r, err := leader.up().Propose(t.Context(), state.Command{Change: &state.CreateKey{Ring: state.StickyKeyRing, ID: key.ID, Secret: key.Secret}}); err != nil || r.Code != state.Accepted {
+		r, err := leader.up().Propose(t.Context(), state.Command{
+			Change: &state.CreateKey{Ring: state.StickyKeyRing, ID: key.ID, Secret: key.Secret},
+		})
+		if err != nil || r.Code != state.Accepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		w.eventually("the key is active", func() bool { return leader.up().State().KeyRing(state.StickyKeyRing)[1].State == state.KeyActive })

@@ -36,7 +36,8 @@ func (n *commitNotifier) stop() {
 
 // notifyCommit sends the commit index to all followers immediately.
 func (i *raftInstance) notifyCommit() {
-	servers, s := i.servers(), i.commitNotifier
+	servers := i.servers()
+	s := i.commitNotifier
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	select {
@@ -95,7 +96,8 @@ func (i *raftInstance) sendCommitIndex(to raftServer) (behind bool) {
 // sendEmptyAppend sends an AppendEntries request without entries. Unlike replication, it does not wait for an
 // unreachable follower.
 func (i *raftInstance) sendEmptyAppend(to raftServer, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	id, addr := raft.ServerID(to.id), raft.ServerAddress(to.addr)
+	id := raft.ServerID(to.id)
+	addr := raft.ServerAddress(to.addr)
 	if t, ok := i.trans.(*transport); ok {
 		return t.retryOnStaleConn(func() error { return t.NetworkTransport.AppendEntries(id, dialTarget(id, addr), req, resp) })
 	}

@@ -349,7 +349,8 @@ func (c *Consensus) engine() (commitEngine, error) {
 // setEngine records e as the running commitEngine. If e is nil, reason is why Raft is stopped.
 func (c *Consensus) setEngine(e commitEngine, reason error) {
 	c.mu.Lock()
-	c.activeEngine, c.raftStopErr = e, reason
+	c.activeEngine = e
+	c.raftStopErr = reason
 	c.mu.Unlock()
 	c.engineOrLeaderChanged.notify()
 }

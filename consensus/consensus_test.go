@@ -81,7 +81,8 @@ func TestThreeNodesReplicate(t *testing.T) {
 			}
 		}
 		s := w.all()[0].up().State()
-		if len(s.KeyRing(state.StickyKeyRing)) != 1 || len(s.KeyRing(state.TLSTicketKeyRing)) != 1 || len(s.KeyRing(state.GossipKeyRing)) != 1 || s.Cluster().Name != "shop" {
+		if len(s.KeyRing(state.StickyKeyRing)) != 1 || len(s.KeyRing(state.TLSTicketKeyRing)) != 1 ||
+			len(s.KeyRing(state.GossipKeyRing)) != 1 || s.Cluster().Name != "shop" {
 			t.Errorf("new cluster lacks its name or keys: %+v", s.Cluster())
 		}
 	})
@@ -89,7 +90,10 @@ func TestThreeNodesReplicate(t *testing.T) {
 
 func TestOpenValidatesOptions(t *testing.T) {
 	t.Parallel()
-	for what, o := range map[string]Options{"no id": {}, "stream without cluster options": {ID: "00000000000000000000000000000001", RaftStreams: &testStream{}}} {
+	for what, o := range map[string]Options{
+		"no id":                          {},
+		"stream without cluster options": {ID: "00000000000000000000000000000001", RaftStreams: &testStream{}},
+	} {
 		if c, err := Open(o); err == nil || c != nil {
 			t.Errorf("%s: %v", what, err)
 		}

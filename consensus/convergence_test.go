@@ -121,7 +121,8 @@ func TestStuckTransferEndsInstance(t *testing.T) {
 // A component that does not stop is abandoned, and a slow step is logged once.
 func TestSlowStepsAreLogged(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		node, never := newNetwork(t).add("", 1), make(chan struct{})
+		node := newNetwork(t).add("", 1)
+		never := make(chan struct{})
 		defer close(never)
 		o := &node.o
 		o.Timeouts.DiskOperation = time.Second

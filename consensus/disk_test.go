@@ -124,7 +124,8 @@ func TestDiskTurnsReadOnly(t *testing.T) {
 			}
 			w.eventually(what+": Raft stops on the node", func() bool { return strings.Contains(node.up().Status().StopReason, "read-only") })
 			<-time.After(30 * time.Second) // covers many retries
-			if text := strings.Join(node.lines(), ""); strings.Count(text, "Raft failed on this node") != failures[node] || strings.Count(text, "resumed") != failures[node]-1 {
+			text := strings.Join(node.lines(), "")
+			if strings.Count(text, "Raft failed on this node") != failures[node] || strings.Count(text, "resumed") != failures[node]-1 {
 				t.Errorf("%s: unexpected log: %s", what, text)
 			}
 			if !hasServer(others[1].up().State(), 3) || node.up().State().Cluster().ID == "" {
@@ -183,7 +184,8 @@ func TestCorruptStoreIsQuarantined(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if text = damage(text); text == nil {
+			text = damage(text)
+			if text == nil {
 				err = os.Remove(node.o.storePath())
 			} else {
 				err = os.WriteFile(node.o.storePath(), text, 0o600)
@@ -276,10 +278,12 @@ func TestStandaloneWithCorruptStore(t *testing.T) {
 			t.Fatal(err)
 		}
 		for id := state.ServerID(2); id < 4; id++ {
-			if c, err = Open(o); err != nil {
+			c, err = Open(o)
+			if err != nil {
 				t.Fatal(err)
 			}
-			if r, err := c.Propose(t.Context(), addServer(id)); err != nil || r.Code != state.Accepted || !hasServer(c.State(), 1) || !hasServer(c.State(), id) {
+			r, err := c.Propose(t.Context(), addServer(id))
+			if err != nil || r.Code != state.Accepted || !hasServer(c.State(), 1) || !hasServer(c.State(), id) {
 				t.Errorf("%+v, %v", r, err)
 			}
 			if err := c.Close(); err != nil {
@@ -312,9 +316,11 @@ func TestLowDiskSpace(t *testing.T) {
 		w := newNetwork(t)
 		free := map[*testNode]*atomic.Uint64{}
 		for range 3 {
-			node, left := w.add(t.TempDir(), 3), &atomic.Uint64{}
+			node := w.add(t.TempDir(), 3)
+			left := &atomic.Uint64{}
 			left.Store(1 << 40)
-			free[node], node.o.freeSpace = left, func(string) (uint64, error) { return left.Load(), nil }
+			free[node] = left
+			node.o.freeSpace = func(string) (uint64, error) { return left.Load(), nil }
 			node.start()
 		}
 		w.waitStable()

@@ -10,11 +10,14 @@ import (
 // nodesWithFreeSpace returns three stopped nodes and the adjustable free space of each.
 func nodesWithFreeSpace(t *testing.T, left uint64) (w *network, free map[*testNode]*atomic.Uint64) {
 	t.Helper()
-	w, free = newNetwork(t), map[*testNode]*atomic.Uint64{}
+	w = newNetwork(t)
+	free = map[*testNode]*atomic.Uint64{}
 	for range 3 {
-		node, capacity := w.add(t.TempDir(), 3), &atomic.Uint64{}
+		node := w.add(t.TempDir(), 3)
+		capacity := &atomic.Uint64{}
 		capacity.Store(left)
-		free[node], node.o.freeSpace = capacity, func(string) (uint64, error) { return capacity.Load(), nil }
+		free[node] = capacity
+		node.o.freeSpace = func(string) (uint64, error) { return capacity.Load(), nil }
 	}
 	return w, free
 }
@@ -56,7 +59,9 @@ func TestAllDisksAreAlmostFull(t *testing.T) {
 				capacity.Store(0)
 			}
 		}
-		w.eventually("the remaining node logs the stopped voters", func() bool { return others[1].hasLogged("2 of 3 voters are unreachable or not running Raft: ") })
+		w.eventually("the remaining node logs the stopped voters", func() bool {
+			return others[1].hasLogged("2 of 3 voters are unreachable or not running Raft: ")
+		})
 	})
 }
 
@@ -69,7 +74,8 @@ func TestNoSpaceForACluster(t *testing.T) {
 		}
 		<-time.After(time.Minute)
 		for _, node := range w.all() {
-			if why := node.up().Status().StopReason; !strings.Contains(why, "16 MiB free") || !strings.Contains(why, "32 MiB") || node.countLines("free up disk space") != 1 {
+			why := node.up().Status().StopReason
+			if !strings.Contains(why, "16 MiB free") || !strings.Contains(why, "32 MiB") || node.countLines("free up disk space") != 1 {
 				t.Errorf("status %q, log %q", why, node.lines())
 			}
 			free[node].Store(1 << 40)

@@ -15,7 +15,10 @@ func (n *testNode) clone(t *testing.T) *testNode {
 		t.Fatal(err)
 	}
 	c := n.net.add(dir, 3)
-	c.o.ID, c.o.Name, c.o.PublicKey, c.starts = n.o.ID, n.o.Name, n.o.PublicKey, n.starts
+	c.o.ID = n.o.ID
+	c.o.Name = n.o.Name
+	c.o.PublicKey = n.o.PublicKey
+	c.starts = n.starts
 	return c
 }
 

@@ -39,7 +39,8 @@ func (i *raftInstance) setElectionTimeout(canLead bool) {
 	if conf.HeartbeatTimeout == timeout {
 		return
 	}
-	conf.HeartbeatTimeout, conf.ElectionTimeout = timeout, timeout
+	conf.HeartbeatTimeout = timeout
+	conf.ElectionTimeout = timeout
 	if err := i.raft.ReloadConfig(conf); err != nil {
 		i.opts.Log.Warn(fmt.Sprintf("cluster: cannot set the Raft election timeout: %v", err))
 	}

@@ -101,7 +101,8 @@ func TestBrokenConnectionsAreNotALeaderCrash(t *testing.T) {
 		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
 		w.waitLeaderKnown(leader)
-		i, term := others[0].instance(), leader.instance().raft.CurrentTerm()
+		i := others[0].instance()
+		term := leader.instance().raft.CurrentTerm()
 		for range 5 {
 			w.breakConns(leader, others[0])
 			if d := others[0].up().probeLeader(t.Context(), i); d != nil {
@@ -141,8 +142,14 @@ func TestACandidateHasNoLeader(t *testing.T) {
 		w := newNetwork(t)
 		hooks := map[*testNode]*atomic.Pointer[func()]{}
 		for range 3 {
-			node, hook := w.add("", 3), new(atomic.Pointer[func()])
-			node.o.Timeouts = Timeouts{Heartbeat: 2 * time.Second, LeaderLease: time.Second, DiskOperation: time.Minute, MaintenanceInterval: 50 * time.Millisecond}
+			node := w.add("", 3)
+			hook := new(atomic.Pointer[func()])
+			node.o.Timeouts = Timeouts{
+				Heartbeat:           2 * time.Second,
+				LeaderLease:         time.Second,
+				DiskOperation:       time.Minute,
+				MaintenanceInterval: 50 * time.Millisecond,
+			}
 			node.o.wrapStore = func(s raftStore) raftStore { return &termHookStore{s, hook} }
 			hooks[node] = hook
 			node.start()
@@ -150,11 +157,16 @@ func TestACandidateHasNoLeader(t *testing.T) {
 		w.waitStable()
 		leader, others := w.leader()
 		w.waitLeaderKnown(leader)
-		next, voting, open := others[0], make(chan struct{}), make(chan struct{})
+		next := others[0]
+		voting := make(chan struct{})
+		open := make(chan struct{})
 		gate := sync.OnceFunc(func() { close(voting); <-open })
 		hooks[next].Store(&gate)
-		request := raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.o.ID), Addr: []byte(leader.addr)}}
-		if err := leader.instance().trans.TimeoutNow(raft.ServerID(next.o.ID), raft.ServerAddress(next.addr), &request, &raft.TimeoutNowResponse{}); err != nil {
+		request := raft.TimeoutNowRequest{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.o.ID), Addr: []byte(leader.addr)},
+		}
+		if err := leader.instance().trans.TimeoutNow(raft.ServerID(next.o.ID),
+			raft.ServerAddress(next.addr), &request, &raft.TimeoutNowResponse{}); err != nil {
 			t.Fatal(err)
 		}
 		<-voting

@@ -75,7 +75,8 @@ func TestFailStopFailsOnceAndPermanently(t *testing.T) {
 		"disk full": func() error { return errors.New("disk full") },
 		"bad page":  func() error { panic("bad page") },
 	} {
-		f, calls := &errorRecorder{}, 0
+		f := &errorRecorder{}
+		calls := 0
 		g := newFailStopStore(&brokenStore{raft.NewInmemStore(), func() error { calls++; return hook() }}, time.Minute, f.add)
 		for range 3 {
 			if err := g.StoreLog(&raft.Log{Index: 1}); err == nil {
@@ -92,7 +93,8 @@ func TestFailStopFailsOnceAndPermanently(t *testing.T) {
 func TestFailStopStaysFailedAfterHungWrite(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, disk := &errorRecorder{}, make(chan struct{})
+		f := &errorRecorder{}
+		disk := make(chan struct{})
 		under := &brokenStore{raft.NewInmemStore(), func() error { <-disk; return nil }}
 		g := newFailStopStore(under, storeTimeout, f.add)
 		start := time.Now()
@@ -133,7 +135,8 @@ func TestFailStopBlocksWhereRaftPanics(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			g := newFailStopStore(&brokenStore{raft.NewInmemStore(), func() error { return errors.New("EIO") }}, storeTimeout, (&errorRecorder{}).add)
 			g.raftStarted.Store(true)
-			ended, answered := make(chan struct{}), false
+			ended := make(chan struct{})
+			answered := false
 			go func() {
 				defer close(ended)
 				answered = call(g) == nil
@@ -146,7 +149,8 @@ func TestFailStopBlocksWhereRaftPanics(t *testing.T) {
 			}
 			g.unblockFailedCalls()
 			g.unblockFailedCalls()
-			if <-ended; answered != (what == "term") {
+			<-ended
+			if answered != (what == "term") {
 				t.Errorf("%s: answered: %t", what, answered)
 			}
 		})
@@ -202,7 +206,8 @@ func TestFSMAppliesLogAndStops(t *testing.T) {
 	var text bytes.Buffer
 	_, broken := io.Pipe()
 	broken.Close()
-	whole, half := &memorySink{Writer: &text}, &memorySink{Writer: broken}
+	whole := &memorySink{Writer: &text}
+	half := &memorySink{Writer: broken}
 	if err := snap.Persist(whole); err != nil || !whole.closed || whole.cancelled {
 		t.Errorf("%v, %+v", err, whole)
 	}

@@ -13,7 +13,8 @@ import (
 func TestPendingWritesReturnOnShutdown(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		for range 10 { // hashicorp/raft would lose about half of them
-			applying, goOn := make(chan struct{}, 1), make(chan struct{})
+			applying := make(chan struct{}, 1)
+			goOn := make(chan struct{})
 			o := Options{Dir: t.TempDir(), ID: "00000000000000000000000000000001"}
 			o.decodeCommand = func(b []byte) (state.Command, error) {
 				c, err := state.Decode(b)
@@ -31,7 +32,8 @@ func TestPendingWritesReturnOnShutdown(t *testing.T) {
 				t.Fatal(err)
 			}
 			var writers sync.WaitGroup
-			write := func(id state.ServerID) { writers.Go(func() { _, _ = c.Propose(t.Context(), addServer(id)) }) } // may fail: the node is closed concurrently
+			// May fail: the node is closed concurrently.
+			write := func(id state.ServerID) { writers.Go(func() { _, _ = c.Propose(t.Context(), addServer(id)) }) }
 			write(1)
 			<-applying
 			write(2)

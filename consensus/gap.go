@@ -33,7 +33,8 @@ func (s gapFreeLogStore) deleteEntriesBeforeGap() error {
 	last, err := s.LastIndex()
 	err = errors.Join(firstErr, err)
 	for i := last; err == nil && i > first; i-- {
-		if err = s.GetLog(i, new(raft.Log)); errors.Is(err, raft.ErrLogNotFound) {
+		err = s.GetLog(i, new(raft.Log))
+		if errors.Is(err, raft.ErrLogNotFound) {
 			return s.DeleteRange(first, i)
 		}
 	}

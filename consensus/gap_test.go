@@ -73,14 +73,16 @@ func updateSnapshotMeta(t *testing.T, path string) {
 	sum.Write(text)
 	name := filepath.Join(filepath.Dir(path), "meta.json")
 	var meta map[string]any
-	if text, err = os.ReadFile(name); err == nil {
+	text, err = os.ReadFile(name)
+	if err == nil {
 		err = json.Unmarshal(text, &meta)
 	}
 	if err == nil {
 		meta["CRC"] = sum.Sum(nil)
 		text, err = json.Marshal(meta)
 	}
-	if err = errors.Join(err, os.WriteFile(name, text, 0o600)); err != nil {
+	err = errors.Join(err, os.WriteFile(name, text, 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -170,11 +172,14 @@ func TestStateFromNewerVersion(t *testing.T) {
 			}
 			put(newer)
 			node.start()
-			w.eventually(what+": the newer format is refused", func() bool { return strings.Contains(node.up().Status().StopReason, state.ErrNewerFormat.Error()) })
+			w.eventually(what+": the newer format is refused", func() bool {
+				return strings.Contains(node.up().Status().StopReason, state.ErrNewerFormat.Error())
+			})
 			leader.addServers(t, 10, 1)
 			<-time.After(time.Minute)
 			node.stop()
-			if now, err := os.ReadFile(path); err != nil || string(now) != newer || node.hasLogged("quarantine") || !node.hasLogged("Run the weir version that wrote the data") {
+			if now, err := os.ReadFile(path); err != nil || string(now) != newer ||
+				node.hasLogged("quarantine") || !node.hasLogged("Run the weir version that wrote the data") {
 				t.Errorf("%s: %v; log: %q", what, err, node.lines())
 			}
 			put(string(text))
@@ -208,7 +213,8 @@ func (n *testNode) withLog(t *testing.T, f func(log raft.LogStore, first, last u
 	defer log.Close()
 	first, firstErr := log.FirstIndex()
 	last, err := log.LastIndex()
-	if err = errors.Join(firstErr, err); err != nil {
+	err = errors.Join(firstErr, err)
+	if err != nil {
 		t.Fatal(err)
 	}
 	f(log, first, last)

@@ -30,7 +30,8 @@ func decodeHardState(text []byte) (h hardState, err error) {
 	if len(text) < 16 {
 		return h, fmt.Errorf("stored Raft term and vote are truncated: got %d bytes, want at least 16", len(text))
 	}
-	h.term, h.voteTerm = binary.BigEndian.Uint64(text), binary.BigEndian.Uint64(text[8:])
+	h.term = binary.BigEndian.Uint64(text)
+	h.voteTerm = binary.BigEndian.Uint64(text[8:])
 	if len(text) > 16 {
 		h.votedFor = append([]byte(nil), text[16:]...)
 	}
@@ -53,13 +54,16 @@ func (s *hardStateStore) load() (h hardState, err error) {
 	if !isNotFound(err) {
 		return h, err
 	}
-	if h.term, err = s.raftStore.GetUint64([]byte(keyTerm)); err != nil && !isNotFound(err) {
+	h.term, err = s.raftStore.GetUint64([]byte(keyTerm))
+	if err != nil && !isNotFound(err) {
 		return h, err
 	}
-	if h.voteTerm, err = s.raftStore.GetUint64([]byte(keyVoteTerm)); err != nil && !isNotFound(err) {
+	h.voteTerm, err = s.raftStore.GetUint64([]byte(keyVoteTerm))
+	if err != nil && !isNotFound(err) {
 		return h, err
 	}
-	if h.votedFor, err = s.raftStore.Get([]byte(keyVotedFor)); err != nil && !isNotFound(err) {
+	h.votedFor, err = s.raftStore.Get([]byte(keyVotedFor))
+	if err != nil && !isNotFound(err) {
 		return h, err
 	}
 	return h, nil
@@ -91,7 +95,10 @@ func (s *hardStateStore) Set(key, val []byte) error {
 	if string(key) != keyVotedFor {
 		return s.raftStore.Set(key, val)
 	}
-	return s.update(func(h *hardState) { h.voteTerm, h.votedFor = s.voteTerm, val })
+	return s.update(func(h *hardState) {
+		h.voteTerm = s.voteTerm
+		h.votedFor = val
+	})
 }
 
 // GetUint64 implements raft.StableStore.

@@ -43,7 +43,8 @@ func (h *changeHistory) record(p *state.HistoryEntry) {
 		return
 	}
 	h.entries = append(h.entries[:at], *p)
-	h.entries, h.dirty = h.entries[max(0, len(h.entries)-MaxHistoryEntries):], true
+	h.entries = h.entries[max(0, len(h.entries)-MaxHistoryEntries):]
+	h.dirty = true
 }
 
 func (h *changeHistory) all() []state.HistoryEntry {
@@ -63,7 +64,8 @@ func (h *changeHistory) merge(list []state.HistoryEntry) {
 	defer h.mu.Unlock()
 	for _, p := range list {
 		if at, known := h.find(p.Index); !known && len(p.Servers) > 0 {
-			h.entries, h.dirty = slices.Insert(h.entries, at, p), true
+			h.entries = slices.Insert(h.entries, at, p)
+			h.dirty = true
 		}
 	}
 	h.entries = h.entries[max(0, len(h.entries)-MaxHistoryEntries):]
@@ -108,7 +110,8 @@ func (h *changeHistory) load(dir string) error {
 
 func (h *changeHistory) save(dir string) error {
 	h.mu.Lock()
-	list, changed := slices.Clone(h.entries), h.dirty
+	list := slices.Clone(h.entries)
+	changed := h.dirty
 	h.dirty = false
 	h.mu.Unlock()
 	if h.fileHasNewerFormat || !changed {

@@ -65,7 +65,8 @@ func TestConditionalChangeRetry(t *testing.T) {
 		}
 		defer c.Close()
 		command := addServer(1)
-		command.RequestID, command.IfRevision = NewRequestID(), &state.UpstreamRevision{Upstream: command.Change.(*state.AddServer).Upstream}
+		command.RequestID = NewRequestID()
+		command.IfRevision = &state.UpstreamRevision{Upstream: command.Change.(*state.AddServer).Upstream}
 		for range 2 {
 			if r, err := c.Propose(t.Context(), command); err != nil || r.Code != state.Accepted || r.Index != 1 {
 				t.Errorf("%+v, %v", r, err)
@@ -81,7 +82,9 @@ func TestConditionalChangeRetry(t *testing.T) {
 // Changes that could not be saved are saved once space is available.
 func TestHistoryOnAFullDisk(t *testing.T) {
 	t.Parallel()
-	dir, h, again := t.TempDir(), changeHistory{}, changeHistory{}
+	dir := t.TempDir()
+	h := changeHistory{}
+	again := changeHistory{}
 	h.merge([]state.HistoryEntry{{Index: 1, Servers: make([]state.ServerChange, 1)}})
 	if h.save(dir) == nil {
 		t.Fatal("save succeeded without the state directory")

@@ -41,7 +41,13 @@ type raftInstance struct {
 // openInstance opens the store and starts Raft. mux is nil if the node is standalone.
 func openInstance(o *Options, b *appliedStateHolder, mux *streamMux, changed *eventNotifier) (*raftInstance, error) {
 	defer o.warnIfSlow("opening the log")()
-	i := &raftInstance{opts: o, fatalErr: make(chan error, 1), engineOrLeaderChanged: changed, commitNotifier: newCommitNotifier(), verifyLeaderSem: make(chan struct{}, maxPendingVerifyLeader)}
+	i := &raftInstance{
+		opts:                  o,
+		fatalErr:              make(chan error, 1),
+		engineOrLeaderChanged: changed,
+		commitNotifier:        newCommitNotifier(),
+		verifyLeaderSem:       make(chan struct{}, maxPendingVerifyLeader),
+	}
 	i.futures.tasks = o.Tasks
 	i.followerLagging = make(chan struct{}, 1)
 	rawStore, snapshots, err := o.openStore()
@@ -62,7 +68,8 @@ func openInstance(o *Options, b *appliedStateHolder, mux *streamMux, changed *ev
 			o.OnSnapshotInstall()
 		}
 	}
-	if i.hadRaftState, err = raft.HasExistingState(i.store, i.store, snapshots); err != nil {
+	i.hadRaftState, err = raft.HasExistingState(i.store, i.store, snapshots)
+	if err != nil {
 		return nil, errors.Join(err, i.closeStore())
 	}
 	if i.hadRaftState && b.latest().Cluster().ID == "" {
@@ -73,7 +80,8 @@ func openInstance(o *Options, b *appliedStateHolder, mux *streamMux, changed *ev
 		i.streamLayer = mux.newLayer(o.Addr)
 	}
 	i.trans = o.newTransport(i.streamLayer)
-	if err = i.recoverLog(conf, snapshots, b.latest()); err == nil {
+	err = i.recoverLog(conf, snapshots, b.latest())
+	if err == nil {
 		err = i.start(conf, snapshots)
 	}
 	if err != nil {
@@ -141,10 +149,13 @@ func (i *raftInstance) start(conf *raft.Config, snapshots raft.SnapshotStore) er
 func (o *Options) raftConfig() *raft.Config {
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(o.ID)
-	conf.HeartbeatTimeout, conf.ElectionTimeout = o.Timeouts.Heartbeat, o.Timeouts.Heartbeat
+	conf.HeartbeatTimeout = o.Timeouts.Heartbeat
+	conf.ElectionTimeout = o.Timeouts.Heartbeat
 	conf.LeaderLeaseTimeout = o.Timeouts.LeaderLease
 	conf.CommitTimeout = o.Timeouts.Heartbeat // a long CommitTimeout does not delay writes, because notifyCommit sends the commit index at once
-	conf.SnapshotInterval, conf.SnapshotThreshold, conf.TrailingLogs = time.Minute, 2048, 4096
+	conf.SnapshotInterval = time.Minute
+	conf.SnapshotThreshold = 2048
+	conf.TrailingLogs = 4096
 	conf.MaxAppendEntries = maxAppendEntries
 	conf.BatchApplyCh = false     // with a buffered apply channel, Apply's enqueue timeout would not work
 	conf.ShutdownOnRemove = false // keep Raft running if it removes this node: only weir's replicated node table decides whether a node is removed

@@ -132,7 +132,8 @@ func (c *Consensus) registerNodeLoop() {
 
 // joinRejectedError returns the error for a hello response that says the cluster would reject this node's join request.
 func joinRejectedError(h helloMessage) error {
-	return fmt.Errorf("%w: %s. If this machine lost its data directory, run \"weir cluster remove NAME\" on another node; otherwise give this node a different name", errNodeRejected, h.Refusal)
+	return fmt.Errorf("%w: %s. If this machine lost its data directory, run \"weir cluster remove NAME\" on another node; "+
+		"otherwise give this node a different name", errNodeRejected, h.Refusal)
 }
 
 // setJoinErr records why the cluster rejects this node. err is nil if the node was admitted or found no cluster.
@@ -227,13 +228,22 @@ func (c *Consensus) canJoinVia(id state.NodeID) bool {
 
 // newJoinNodeChange returns the change that registers this node in the node table.
 func (c *Consensus) newJoinNodeChange() *state.JoinNode {
-	return &state.JoinNode{ID: c.opts.ID, Name: c.opts.Name, PublicKey: c.opts.PublicKey, Addr: c.opts.Addr, Boot: c.opts.BootCount, Run: c.opts.RunID, Level: c.opts.codec.HighestFeatureLevel()}
+	return &state.JoinNode{
+		ID:        c.opts.ID,
+		Name:      c.opts.Name,
+		PublicKey: c.opts.PublicKey,
+		Addr:      c.opts.Addr,
+		Boot:      c.opts.BootCount,
+		Run:       c.opts.RunID,
+		Level:     c.opts.codec.HighestFeatureLevel(),
+	}
 }
 
 // isRegistered reports whether this node has registered in the replicated node table since it last started.
 func (c *Consensus) isRegistered() bool {
 	n, ok := c.State().Node(c.opts.ID)
-	return ok && n.Boot == c.opts.BootCount && n.Run == c.opts.RunID && n.Addr == c.opts.Addr && n.Name == c.opts.Name && n.Level == c.opts.codec.HighestFeatureLevel() && !n.Removed
+	return ok && n.Boot == c.opts.BootCount && n.Run == c.opts.RunID && n.Addr == c.opts.Addr &&
+		n.Name == c.opts.Name && n.Level == c.opts.codec.HighestFeatureLevel() && !n.Removed
 }
 
 // detectMissedRecovery detects, while there is no leader, that the cluster went through a forced recovery without this

@@ -91,7 +91,8 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 		e, _ := c.engine()
 		switch {
 		case err == nil:
-			written, failing = s, false
+			written = s
+			failing = false
 		case e != nil && !failing: // log only the first failure, and only while Raft runs; otherwise the disk error was already logged
 			failing = true
 			c.opts.Log.Warn(fmt.Sprintf("cluster: cannot save last known good state: %v", err))
@@ -99,7 +100,8 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 	}
 	tick := time.NewTicker(lastGoodSaveInterval)
 	defer tick.Stop()
-	seen, ticks := written, 0
+	seen := written
+	ticks := 0
 	for checked := written; ; {
 		published := c.appliedState.statePublished.wait()
 		if s := c.State(); s != checked {
@@ -163,16 +165,19 @@ func (c *Consensus) saveLastGood() error {
 	// Omit the cached command results: they would make up most of the file, and the saved state is never used to
 	// deduplicate retries.
 	w := bufio.NewWriter(f)
-	if err = c.State().WithoutCachedResults().WriteSnapshot(w); err == nil {
+	err = c.State().WithoutCachedResults().WriteSnapshot(w)
+	if err == nil {
 		err = w.Flush()
 	}
 	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return err
 	}
-	if err = durable.Rename(path+".tmp", path); err == nil {
+	err = durable.Rename(path+".tmp", path)
+	if err == nil {
 		err = c.appliedState.history.save(c.opts.Dir)
 	}
 	return err

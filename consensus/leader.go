@@ -89,7 +89,8 @@ func (i *raftInstance) commitChange(ctx context.Context, change state.Change) er
 // forced recovery, the identity and first encryption keys of a new cluster, a reset of log timestamps that are in the
 // future, or a key rotation step.
 func (c *Consensus) nextMaintenanceProposal(ctx context.Context, i *raftInstance) state.Change {
-	s, standalone := i.fsm.state(), c.opts.isStandalone()
+	s := i.fsm.state()
+	standalone := c.opts.isStandalone()
 	if s.Cluster().Epoch < i.recoveryEpoch {
 		return &state.RaiseRecoveryEpoch{To: i.recoveryEpoch}
 	}
@@ -157,7 +158,9 @@ type livenessTracker struct{ nodes map[state.NodeID]nodeLiveness }
 
 // update records which nodes are alive now.
 func (t *livenessTracker) update(c *Consensus, i *raftInstance) {
-	now, present, index := c.opts.now(), c.opts.AliveNodeAppliedIndexes(), i.fsm.state().Index()
+	now := c.opts.now()
+	present := c.opts.AliveNodeAppliedIndexes()
+	index := i.fsm.state().Index()
 	track := func(id state.NodeID) {
 		applied, ok := present[id]
 		alive := ok && applied+maxAliveNodeLogLag >= index || id == c.opts.ID
@@ -180,7 +183,8 @@ func (t *livenessTracker) list(servers map[state.NodeID]raftServer, leader state
 	for id, s := range servers {
 		n := raftServerHealth{ID: id, Voter: s.voter, Leader: id == leader}
 		if was, tracked := t.nodes[id]; tracked { // a server that was only just added has no liveness record yet
-			n.Alive, n.TimeSinceAliveChanged = was.alive, now.Sub(was.since)
+			n.Alive = was.alive
+			n.TimeSinceAliveChanged = now.Sub(was.since)
 		}
 		list = append(list, n)
 	}
@@ -194,7 +198,8 @@ func (c *Consensus) reconcileMembership(ctx context.Context, i *raftInstance, he
 	if c.opts.isStandalone() {
 		return false, nil
 	}
-	current, servers := i.fsm.state(), map[state.NodeID]raftServer{}
+	current := i.fsm.state()
+	servers := map[state.NodeID]raftServer{}
 	for _, s := range i.servers() {
 		servers[s.id] = s
 		n, ok := current.Node(s.id)

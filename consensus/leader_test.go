@@ -103,7 +103,8 @@ func TestNoQuorum(t *testing.T) {
 		var none *NoQuorumError
 		from := time.Now()
 		_, err := left.ProposeWithLeaderTimeout(t.Context(), addServer(2), 0)
-		if !errors.As(err, &none) || !slices.Equal(none.Unreachable, []state.NodeID{all[0].o.ID, all[1].o.ID}) || none.VoterCount != 3 || time.Since(from) > 5*time.Second {
+		if !errors.As(err, &none) || !slices.Equal(none.Unreachable, []state.NodeID{all[0].o.ID, all[1].o.ID}) ||
+			none.VoterCount != 3 || time.Since(from) > 5*time.Second {
 			t.Errorf("after %v: %v, %+v", time.Since(from), err, none)
 		}
 		if _, err := left.ProposeWithLeaderTimeout(t.Context(), addServer(2), 100*time.Millisecond); !errors.As(err, &none) {
@@ -162,7 +163,8 @@ func TestRelay(t *testing.T) {
 		// before, which it does for a while.
 		leader, others := w.leader()
 		w.waitLeaderKnown(leader)
-		far, id := others[0], leader.o.ID
+		far := others[0]
+		id := leader.o.ID
 		e, _ := far.up().engine()
 		w.cut(far, leader)
 		entry, err := func() ([]byte, error) { c := addServer(1); return c.Encode() }()

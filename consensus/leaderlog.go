@@ -36,7 +36,8 @@ func (l *leaderLogger) logChanges(c *Consensus) {
 		l.loggedClusterMembership = true
 		c.logNotice("this node is a member of cluster %q (ID %s)", s.Cluster().Name, s.Cluster().ID)
 		if s.Cluster().Name != c.opts.Cluster {
-			c.opts.Log.Warn(fmt.Sprintf("cluster: name mismatch: the data directory belongs to cluster %q, but the configuration says %q; both clusters will reject this node", s.Cluster().Name, c.opts.Cluster))
+			c.opts.Log.Warn(fmt.Sprintf("cluster: name mismatch: the data directory belongs to cluster %q, "+
+				"but the configuration says %q; both clusters will reject this node", s.Cluster().Name, c.opts.Cluster))
 		}
 	}
 	id, _ := c.Leader()
@@ -52,7 +53,8 @@ func (l *leaderLogger) logChanges(c *Consensus) {
 	if !known || id == l.lastLoggedLeader && !l.loggedNoLeader {
 		return // the leader was already logged, or is not in the node table yet and is logged once it registers
 	}
-	l.lastLoggedLeader, l.loggedNoLeader = id, false
+	l.lastLoggedLeader = id
+	l.loggedNoLeader = false
 	if id == c.opts.ID {
 		c.logNotice("this node is the leader")
 	} else {
@@ -70,7 +72,8 @@ func (l *leaderLogger) logNoLeader(c *Consensus) {
 		why := "all voters are reachable"
 		missing, voters := c.unresponsiveVoters()
 		if len(missing) > 0 {
-			why = fmt.Sprintf(`%d of %d voters are unreachable or not running Raft: %s; see "weir cluster members"`, len(missing), voters, strings.Join(c.nodeNames(missing), ", "))
+			why = fmt.Sprintf(`%d of %d voters are unreachable or not running Raft: %s; see "weir cluster members"`,
+				len(missing), voters, strings.Join(c.nodeNames(missing), ", "))
 		}
 		c.opts.Log.Warn(fmt.Sprintf("cluster: no leader: %s; changes are rejected until a leader is elected, client traffic is not affected", why))
 	}

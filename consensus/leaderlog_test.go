@@ -31,7 +31,8 @@ func TestLeaderChangesAreLogged(t *testing.T) {
 		leader.stop()
 		other.stop()
 		w.eventually("the missing leader is logged", func() bool { return left.lastLeaderLineHas("cluster: no leader") })
-		late := leaderLogger{loggedClusterMembership: true, noLeaderSince: time.Now().Add(-time.Hour)} // the node's own logger may have started waiting before any node stopped
+		// The node's own logger may have started waiting before any node stopped.
+		late := leaderLogger{loggedClusterMembership: true, noLeaderSince: time.Now().Add(-time.Hour)}
 		late.logNoLeader(left.up())
 		if !left.hasLogged("2 of 3 voters are unreachable or not running Raft: ") || !late.loggedNoLeader {
 			t.Errorf("%q", left.lines())

@@ -18,14 +18,17 @@ type FeatureLevelError struct {
 
 // Error returns a message that names the outdated nodes.
 func (e *FeatureLevelError) Error() string {
-	return fmt.Sprintf("the change requires feature level %d, which the weir version on %s does not support; nothing was changed, upgrade all nodes and retry", e.Level, strings.Join(e.Nodes, ", "))
+	return fmt.Sprintf("the change requires feature level %d, which the weir version on %s does not support; "+
+		"nothing was changed, upgrade all nodes and retry", e.Level, strings.Join(e.Nodes, ", "))
 }
 
 // checkFeatureLevel returns a *FeatureLevelError if a node's binary does not support the given feature level. Servers that are
 // not in the node table yet are assumed to support only state.FeatureLevelBase.
 func checkFeatureLevel(s *state.State, level uint16, servers []raftServer) error {
 	if level == state.FeatureLevelDocuments && s.HasDocuments() {
-		return nil // skip the check: once the state has a Document, outdated nodes cannot apply the log anyway, and they must not block a configuration rollback or certificate renewal
+		// Skip the check: once the state has a Document, outdated nodes cannot apply the log anyway, and they must not
+		// block a configuration rollback or certificate renewal.
+		return nil
 	}
 	e := &FeatureLevelError{Level: level}
 	if level > s.FeatureLevel() {
@@ -74,7 +77,8 @@ func (c *Consensus) awaitNodeRegistrations(ctx context.Context, i *raftInstance)
 	ctx, cancel := context.WithTimeout(ctx, 2*c.opts.Timeouts.Heartbeat)
 	defer cancel()
 	for {
-		changed, current := c.appliedState.statePublished.wait(), i.fsm.state()
+		changed := c.appliedState.statePublished.wait()
+		current := i.fsm.state()
 		if !slices.ContainsFunc(i.servers(), func(s raftServer) bool { _, registered := current.Node(s.id); return !registered }) {
 			return
 		}

@@ -66,7 +66,8 @@ func TestClusterLevel(t *testing.T) {
 		return s
 	}
 	gone := table(3, 1)
-	if s, _ = gone.Apply(state.Command{Change: &state.RemoveNode{ID: state.NodeID(strings.Repeat("b", 32))}}, 3, time.UnixMilli(5)); s.FeatureLevel() != 3 {
+	s, _ = gone.Apply(state.Command{Change: &state.RemoveNode{ID: state.NodeID(strings.Repeat("b", 32))}}, 3, time.UnixMilli(5))
+	if s.FeatureLevel() != 3 {
 		t.Errorf("level = %d, want 3: a removed node must not count", s.FeatureLevel())
 	}
 	for _, c := range []struct {
@@ -164,7 +165,10 @@ func TestTheLeaderWaitsForOlderNodes(t *testing.T) {
 		old, leader := w.all()[0], w.all()[1]
 		w.makeLeader(leader)
 		key := NewKey(leader.up().State().KeyRing(state.StickyKeyRing))
-		if r, err := leader.up().Propose(t.Context(), state.Command{Change: &state.CreateKey{Ring: state.StickyKeyRing, ID: key.ID, Secret: key.Secret}}); err != nil || r.Code != state.Accepted {
+		r, err := leader.up().Propose(t.Context(), state.Command{
+			Change: &state.CreateKey{Ring: state.StickyKeyRing, ID: key.ID, Secret: key.Secret},
+		})
+		if err != nil || r.Code != state.Accepted {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		keyState := func() state.KeyState {

@@ -46,8 +46,11 @@ func serverModel() porcupine.Model {
 		},
 		Init: func() any { return 0 },
 		Step: func(st, input, output any) (bool, any) {
-			was, in, out := st.(int), input.(call), output.(outcome)
-			next, code := was, state.Accepted
+			was := st.(int)
+			in := input.(call)
+			out := output.(outcome)
+			next := was
+			code := state.Accepted
 			switch {
 			case in.kind == "read":
 				return out.weight == was, was

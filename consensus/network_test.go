@@ -47,7 +47,13 @@ type testNode struct {
 
 // testTimeouts returns short timeouts, with some margin for a busy machine.
 func testTimeouts() Timeouts {
-	return Timeouts{Heartbeat: 250 * time.Millisecond, LeaderLease: 200 * time.Millisecond, MaintenanceInterval: 50 * time.Millisecond, StoreReopenDelay: 50 * time.Millisecond, Write: 10 * time.Second}
+	return Timeouts{
+		Heartbeat:           250 * time.Millisecond,
+		LeaderLease:         200 * time.Millisecond,
+		MaintenanceInterval: 50 * time.Millisecond,
+		StoreReopenDelay:    50 * time.Millisecond,
+		Write:               10 * time.Second,
+	}
 }
 
 // inFakeTime runs a parallel test in a synctest bubble.
@@ -78,11 +84,21 @@ func (n *network) add(dir string, expect int) *testNode {
 	defer n.mu.Unlock()
 	i := len(n.nodes) + 1
 	node := &testNode{net: n}
-	node.o = Options{Dir: dir, ID: state.NodeID(fmt.Sprintf("%032x", i)), Name: fmt.Sprintf("lb%d", i), PublicKey: make([]byte, 32), Cluster: "shop", BootstrapExpect: expect, Timeouts: testTimeouts()}
+	node.o = Options{
+		Dir:             dir,
+		ID:              state.NodeID(fmt.Sprintf("%032x", i)),
+		Name:            fmt.Sprintf("lb%d", i),
+		PublicKey:       make([]byte, 32),
+		Cluster:         "shop",
+		BootstrapExpect: expect,
+		Timeouts:        testTimeouts(),
+	}
 	node.o.PublicKey[0] = byte(i)
 	node.addr = fmt.Sprintf("10.0.0.%d:7946", i)
 	node.o.Addr = node.addr
-	node.o.DiscoveryAddrs, node.o.AliveNodeAppliedIndexes, node.o.SendRPC = n.addresses, node.aliveNodes, node.call
+	node.o.DiscoveryAddrs = n.addresses
+	node.o.AliveNodeAppliedIndexes = node.aliveNodes
+	node.o.SendRPC = node.call
 	node.o.RemoteNodeID = n.remoteID
 	node.o.OnStateChange = func(s *state.State) { node.mu.Lock(); node.published = s; node.mu.Unlock() }
 	node.o.OnSnapshotInstall = func() { node.mu.Lock(); node.snapshotInstalls++; node.mu.Unlock() }
@@ -128,7 +144,8 @@ func (n *testNode) start() *testNode {
 	n.mu.Lock()
 	n.starts++
 	n.left = false
-	n.o.BootCount, n.o.RunID = n.starts, rand.Uint64()
+	n.o.BootCount = n.starts
+	n.o.RunID = rand.Uint64()
 	n.stream = &testStream{node: n, conns: make(chan net.Conn), closed: make(chan struct{})}
 	o := n.o
 	o.RaftStreams = n.stream
@@ -190,7 +207,8 @@ func (n *network) isolate(node *testNode) {
 func (n *network) cut(a, b *testNode) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cuts[[2]*testNode{a, b}], n.cuts[[2]*testNode{b, a}] = true, true
+	n.cuts[[2]*testNode{a, b}] = true
+	n.cuts[[2]*testNode{b, a}] = true
 	n.breakLocked(a, b)
 }
 
@@ -384,7 +402,8 @@ func (n *network) waitStable() {
 func (n *network) leader() (leader *testNode, others []*testNode) {
 	n.t.Helper()
 	n.eventually("a leader", func() bool {
-		leader, others = nil, nil
+		leader = nil
+		others = nil
 		for _, node := range n.all() {
 			c := node.up()
 			switch {
@@ -402,7 +421,13 @@ func (n *network) leader() (leader *testNode, others []*testNode) {
 
 // addServer returns a command that adds a server.
 func addServer(id state.ServerID) state.Command {
-	return state.Command{Actor: "test", Change: &state.AddServer{Target: state.Target{Upstream: "app", ID: id}, Server: config.ServerLine{Address: fmt.Sprintf("10.0.0.%d:80", id), ServerParams: config.ServerParams{Weight: 1}}}}
+	return state.Command{
+		Actor: "test",
+		Change: &state.AddServer{
+			Target: state.Target{Upstream: "app", ID: id},
+			Server: config.ServerLine{Address: fmt.Sprintf("10.0.0.%d:80", id), ServerParams: config.ServerParams{Weight: 1}},
+		},
+	}
 }
 
 // hasServer reports whether s has an added server with this ID.

@@ -28,7 +28,8 @@ type pipeBuffer struct {
 
 // newPipe returns both ends of a connection between two addresses.
 func newPipe(a, b string) (net.Conn, net.Conn) {
-	there, back := &pipeBuffer{}, &pipeBuffer{}
+	there := &pipeBuffer{}
+	back := &pipeBuffer{}
 	return &pipe{in: back, out: there, addr: raftAddr(a), peer: raftAddr(b)}, &pipe{in: there, out: back, addr: raftAddr(b), peer: raftAddr(a)}
 }
 

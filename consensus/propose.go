@@ -110,7 +110,13 @@ func (c *Consensus) ProposeWithLeaderTimeout(ctx context.Context, cmd state.Comm
 	if err != nil {
 		return state.Result{}, err
 	}
-	r, err := c.callLeader(ctx, rpcRequest{Kind: rpcPropose, Entry: entry, Note: cmd.Note.Encode(), IfRevision: cmd.IfRevision, IfKeyval: cmd.IfKeyval}, leaderTimeout)
+	r, err := c.callLeader(ctx, rpcRequest{
+		Kind:       rpcPropose,
+		Entry:      entry,
+		Note:       cmd.Note.Encode(),
+		IfRevision: cmd.IfRevision,
+		IfKeyval:   cmd.IfKeyval,
+	}, leaderTimeout)
 	switch {
 	case errors.Is(err, errOutcomeUnknown):
 		return state.Result{}, &OutcomeUnknownError{cmd.RequestID, err}
@@ -170,11 +176,14 @@ const (
 func (c *Consensus) callLeader(ctx context.Context, m rpcRequest, leaderTimeout time.Duration) (rpcResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeouts.Write)
 	defer cancel()
-	began, unknownErr, triedOthers := time.Now(), error(nil), false
+	began := time.Now()
+	var unknownErr error
+	triedOthers := false
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		changed := c.engineOrLeaderChanged.wait()
 		r, err := c.callLeaderOnce(ctx, m)
-		if errors.Is(err, errNoLeader) && !triedOthers && time.Since(began) > 2*c.opts.Timeouts.Heartbeat { // still no leader after an election's duration: another node may know one, so forward through it
+		// Still no leader after an election's duration: another node may know one, so forward through it.
+		if errors.Is(err, errNoLeader) && !triedOthers && time.Since(began) > 2*c.opts.Timeouts.Heartbeat {
 			triedOthers = true
 			r, err = c.forwardViaOtherNodes(ctx, m, err, c.addrsOfNodesKnowingLeader)
 		}
@@ -291,7 +300,8 @@ func (c *Consensus) relayToLeader(ctx context.Context, e commitEngine, leader st
 		if _, ok := alive[s.id]; !ok || !s.voter || s.id == leader || s.id == c.opts.ID {
 			continue
 		}
-		if r, err = c.callNode(ctx, c.resolveAddr(s.id, s.addr), m); !errors.Is(err, errNoLeader) {
+		r, err = c.callNode(ctx, c.resolveAddr(s.id, s.addr), m)
+		if !errors.Is(err, errNoLeader) {
 			return r, err
 		}
 	}
@@ -326,7 +336,8 @@ func (c *Consensus) handleAsLeader(ctx context.Context, e commitEngine, m rpcReq
 	case rpcPropose:
 		i, ok := e.(*raftInstance)
 		if ok {
-			if err = i.checkEntryFeatureLevel(m.Entry); errors.As(err, new(*FeatureLevelError)) {
+			err = i.checkEntryFeatureLevel(m.Entry)
+			if errors.As(err, new(*FeatureLevelError)) {
 				c.awaitNodeRegistrations(ctx, i)
 				err = i.checkEntryFeatureLevel(m.Entry)
 			}
@@ -335,7 +346,8 @@ func (c *Consensus) handleAsLeader(ctx context.Context, e commitEngine, m rpcReq
 			return r, err
 		}
 		if ok {
-			if r.Result = c.precheckJoinOrRemoval(ctx, i, m.Entry); r.Result != nil {
+			r.Result = c.precheckJoinOrRemoval(ctx, i, m.Entry)
+			if r.Result != nil {
 				return r, nil
 			}
 		}
@@ -426,12 +438,14 @@ func (c *Consensus) callNode(ctx context.Context, addr string, m rpcRequest) (r 
 func (c *Consensus) noQuorumError(why error) error {
 	e := &NoQuorumError{Err: why}
 	if engine, reason := c.engine(); engine == nil {
-		e.Err, e.LocalRaftStopped = reason, true
+		e.Err = reason
+		e.LocalRaftStopped = true
 	}
 	s := c.Status()
 	if err := c.joinRejection(); err != nil {
 		return &NodeRejectedError{err}
 	}
-	e.VoterCount, e.Unreachable = len(s.Voters), s.Unreachable
+	e.VoterCount = len(s.Voters)
+	e.Unreachable = s.Unreachable
 	return e
 }

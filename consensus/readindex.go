@@ -17,7 +17,8 @@ import (
 // sent before the call. A former leader finds such responses when it resumes after a pause.
 func (i *raftInstance) readIndex(ctx context.Context) (uint64, error) {
 	term := i.lastCaughtUpLeaderTerm.Load()
-	index, sentBefore := i.fsm.state().Index(), i.heartbeats.lastSent.Load()
+	index := i.fsm.state().Index()
+	sentBefore := i.heartbeats.lastSent.Load()
 	for i.raft.CurrentTerm() == term {
 		if err := i.verifyLeader(ctx); err != nil {
 			return 0, fmt.Errorf("%w: %w", errNoLeader, err)

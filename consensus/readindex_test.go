@@ -29,7 +29,8 @@ func TestReadIgnoresEarlierResponses(t *testing.T) {
 		time.Sleep(testTimeouts().Heartbeat / 4) // long enough for a heartbeat to each follower
 		w.mu.Lock()
 		for _, other := range others { // unlike isolate, keep the connections and their responses
-			w.cuts[[2]*testNode{leader, other}], w.cuts[[2]*testNode{other, leader}] = true, true
+			w.cuts[[2]*testNode{leader, other}] = true
+			w.cuts[[2]*testNode{other, leader}] = true
 		}
 		w.mu.Unlock()
 		for _, p := range pipes {

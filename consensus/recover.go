@@ -59,7 +59,8 @@ func (c *Consensus) Recover(cluster string) error {
 // entry that formed the cluster was applied.
 func (c *Consensus) clusterIdentity() state.Cluster {
 	own := c.State().Cluster()
-	if e, _ := c.engine(); own.ID == "" {
+	e, _ := c.engine()
+	if own.ID == "" {
 		if i, ok := e.(*raftInstance); ok {
 			return i.clusterIdentityFromLog
 		}
@@ -106,7 +107,8 @@ func (o *Options) pendingRecoveryEpoch() (uint32, error) {
 // recoverLog makes this node the only voter, using its Raft log if it has one and otherwise its last known good state.
 // It acts only during a forced recovery from lost quorum, or when a standalone node has lost its log.
 func (i *raftInstance) recoverLog(conf *raft.Config, snapshots raft.SnapshotStore, lastGood *state.State) (err error) {
-	if i.recoveryEpoch, err = i.opts.pendingRecoveryEpoch(); err != nil {
+	i.recoveryEpoch, err = i.opts.pendingRecoveryEpoch()
+	if err != nil {
 		return err
 	}
 	self := voterConfiguration([]raftServer{{id: i.opts.ID, addr: i.opts.raftServerAddr()}})

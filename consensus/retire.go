@@ -24,9 +24,11 @@ func (l *leavingNodes) add(id state.NodeID, boot uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.bootCounts == nil {
-		l.bootCounts, l.awaitingReplacement = map[state.NodeID]uint64{}, map[state.NodeID]bool{}
+		l.bootCounts = map[state.NodeID]uint64{}
+		l.awaitingReplacement = map[state.NodeID]bool{}
 	}
-	l.bootCounts[id], l.awaitingReplacement[id] = boot, true
+	l.bootCounts[id] = boot
+	l.awaitingReplacement[id] = true
 }
 
 func (l *leavingNodes) stopAwaitingReplacement(id state.NodeID) {
@@ -130,7 +132,8 @@ func (c *Consensus) prepareNodeRemoval(ctx context.Context, i *raftInstance, rem
 		return nil // the node is dead or a non-voter, so removing it cannot lose the quorum
 	}
 	c.replaceLeavingVoter(ctx, i, remove.ID)
-	voters, present := 0, c.opts.AliveNodeAppliedIndexes()
+	voters := 0
+	present := c.opts.AliveNodeAppliedIndexes()
 	var missing []state.NodeID
 	for _, s := range i.servers() {
 		if !s.voter || s.id == remove.ID {
@@ -148,5 +151,9 @@ func (c *Consensus) prepareNodeRemoval(ctx context.Context, i *raftInstance, rem
 	if len(missing) > 0 {
 		why = "unreachable voters: " + strings.Join(c.nodeNames(missing), ", ")
 	}
-	return &state.Result{Code: state.Conflict, Reason: fmt.Sprintf("cannot remove node %q: the cluster would lose its quorum (%s); retry when more voters are reachable, or when a new node has been up for %v", c.nodeNames([]state.NodeID{remove.ID})[0], why, minUptimeForPromotion)}
+	return &state.Result{
+		Code: state.Conflict,
+		Reason: fmt.Sprintf("cannot remove node %q: the cluster would lose its quorum (%s); retry when more voters are reachable, "+
+			"or when a new node has been up for %v", c.nodeNames([]state.NodeID{remove.ID})[0], why, minUptimeForPromotion),
+	}
 }

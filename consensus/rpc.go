@@ -23,15 +23,16 @@ const maxForwardHops = 2
 
 // rpcRequest is a request from one node to another.
 type rpcRequest struct {
-	Kind           string                  `json:"kind"`
-	Hops           int                     `json:"hops,omitempty"`    // how many times the request has been forwarded
-	Entry          []byte                  `json:"entry,omitempty"`   // the encoded command; set for rpcPropose
-	Note           []byte                  `json:"note,omitempty"`    // the command's history annotation (state.Note), encoded
-	IfRevision     *state.UpstreamRevision `json:"if,omitempty"`      // if set, reject the command if the upstream has changed since this revision
-	IfKeyval       *state.KeyvalCondition  `json:"if_pair,omitempty"` // reject if the keyval entry has changed
-	Node           state.NodeID            `json:"node,omitempty"`    // the requester for rpcReplaceVoter, rpcReadmit and rpcBootstrapPromise; the old leader for rpcTransferLeadership
-	InitialMembers []state.NodeID          `json:"set,omitempty"`     // set for rpcBootstrapPromise
-	Hello          *helloMessage           `json:"hello,omitempty"`   // the sender's identity and status
+	Kind       string                  `json:"kind"`
+	Hops       int                     `json:"hops,omitempty"`    // how many times the request has been forwarded
+	Entry      []byte                  `json:"entry,omitempty"`   // the encoded command; set for rpcPropose
+	Note       []byte                  `json:"note,omitempty"`    // the command's history annotation (state.Note), encoded
+	IfRevision *state.UpstreamRevision `json:"if,omitempty"`      // if set, reject the command if the upstream has changed since this revision
+	IfKeyval   *state.KeyvalCondition  `json:"if_pair,omitempty"` // reject if the keyval entry has changed
+	// The requester for rpcReplaceVoter, rpcReadmit and rpcBootstrapPromise; the old leader for rpcTransferLeadership.
+	Node           state.NodeID   `json:"node,omitempty"`
+	InitialMembers []state.NodeID `json:"set,omitempty"`   // set for rpcBootstrapPromise
+	Hello          *helloMessage  `json:"hello,omitempty"` // the sender's identity and status
 }
 
 // Response codes.

@@ -18,7 +18,8 @@ func (c *Consensus) HandleRPC(ctx context.Context, from state.NodeID, body []byt
 	}
 	var r rpcResponse
 	var levelErr *FeatureLevelError
-	switch err = c.authorize(from, &m); {
+	err = c.authorize(from, &m)
+	switch {
 	case err != nil:
 	case m.Kind == rpcHello:
 		r.Hello = c.localHello(m.Hello)

@@ -13,7 +13,9 @@ func TestRPCAuthorization(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		w := startCluster(t, 3, inMemory)
 		c := w.all()[0].up()
-		member, other, fresh := w.all()[1].o.ID, w.all()[2].o.ID, state.NodeID("000000000000000000000000000000ff")
+		member := w.all()[1].o.ID
+		other := w.all()[2].o.ID
+		fresh := state.NodeID("000000000000000000000000000000ff")
 		encoded := func(change state.Change) []byte {
 			entry, err := (&state.Command{Change: change}).Encode()
 			if err != nil {
@@ -21,7 +23,8 @@ func TestRPCAuthorization(t *testing.T) {
 			}
 			return entry
 		}
-		add, join := encoded(addServer(1).Change), encoded(&state.JoinNode{ID: fresh, Name: "lb9", PublicKey: make([]byte, 32), Addr: "a:1"})
+		add := encoded(addServer(1).Change)
+		join := encoded(&state.JoinNode{ID: fresh, Name: "lb9", PublicKey: make([]byte, 32), Addr: "a:1"})
 		for _, line := range []struct {
 			what    string
 			from    state.NodeID

@@ -185,7 +185,8 @@ func TestStandaloneLeavesLogOfClusterAlone(t *testing.T) {
 		member.stop()
 
 		n := newStandaloneNode(t)
-		n.o.Dir, n.o.ID = member.o.Dir, member.o.ID
+		n.o.Dir = member.o.Dir
+		n.o.ID = member.o.ID
 		n.start()
 		<-time.After(10 * time.Second) // simulated
 		_, err := n.Propose(t.Context(), addServer(2))

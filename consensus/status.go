@@ -48,7 +48,8 @@ func (c *Consensus) Status() Status {
 		return s
 	}
 	if i, ok := e.(*raftInstance); ok {
-		s.Term, s.LastIndex = i.raft.CurrentTerm(), i.raft.LastIndex()
+		s.Term = i.raft.CurrentTerm()
+		s.LastIndex = i.raft.LastIndex()
 	}
 	s.WaitingFor = c.currentBootstrapWaitReason()
 	s.Leader, _ = e.leader()

@@ -125,7 +125,8 @@ func preallocate(path string, size int64) error {
 
 // openBolt opens the bbolt store, converting panics into errors.
 func openBolt(path string) (*boltStore, error) {
-	s, options := &boltStore{}, boltOptions(false)
+	s := &boltStore{}
+	options := boltOptions(false)
 	options.OpenFile = func(name string, flag int, perm os.FileMode) (_ *os.File, err error) {
 		s.file, err = os.OpenFile(name, flag, perm)
 		return s.file, err
@@ -205,7 +206,8 @@ func checkBolt(path string, snapshotIndex uint64) error {
 		}
 		return first
 	})
-	if err = errors.Join(err, db.Close()); err != nil {
+	err = errors.Join(err, db.Close())
+	if err != nil {
 		return err
 	}
 	s, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: boltOptions(true)})

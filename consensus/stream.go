@@ -144,7 +144,8 @@ func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 	id, addr, _ := strings.Cut(string(to), "@")
 	c, err := l.mux.stream.Dial(ctx, l.mux.resolveAddr(state.NodeID(id), addr))
 	if err == nil {
-		if err = l.mux.verifyRemoteID(c, state.NodeID(id)); err != nil {
+		err = l.mux.verifyRemoteID(c, state.NodeID(id))
+		if err != nil {
 			_ = c.Close() // the connection was never used
 		}
 	}

@@ -188,7 +188,8 @@ func (c *Consensus) runInstance(mux *streamMux) error {
 // quarantineIfCorrupt quarantines the log and marks it as lost if err means that it is corrupt or has diverged. It
 // returns err.
 func (c *Consensus) quarantineIfCorrupt(err error) error {
-	corrupt := errors.Is(err, ErrStoreCorrupt) || errors.Is(err, state.ErrCorruptSnapshot) || errors.Is(err, state.ErrCorruptCommand) || errors.Is(err, errMissedRecovery)
+	corrupt := errors.Is(err, ErrStoreCorrupt) || errors.Is(err, state.ErrCorruptSnapshot) ||
+		errors.Is(err, state.ErrCorruptCommand) || errors.Is(err, errMissedRecovery)
 	if !corrupt || c.opts.Dir == "" {
 		return err
 	}

@@ -69,7 +69,8 @@ func TestCommitIndexRequest(t *testing.T) {
 		if m := others[0].instance().commitIndexRequest(); m != nil {
 			t.Errorf("follower status: %+v", m)
 		}
-		if m := leader.instance().commitIndexRequest(); m == nil || m.PrevLogEntry == 0 || m.PrevLogEntry != m.LeaderCommitIndex || m.PrevLogTerm != m.Term || len(m.Entries) > 0 {
+		m := leader.instance().commitIndexRequest()
+		if m == nil || m.PrevLogEntry == 0 || m.PrevLogEntry != m.LeaderCommitIndex || m.PrevLogTerm != m.Term || len(m.Entries) > 0 {
 			t.Errorf("%+v", m)
 		}
 	})

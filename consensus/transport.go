@@ -52,7 +52,8 @@ var errDial = errors.New("cannot connect to node")
 func (t *transport) retryOnStaleConn(send func() error) (err error) {
 	began := time.Now()
 	for range maxIdleConns + 1 {
-		if err = send(); err == nil || errors.Is(err, errDial) || time.Since(began) > t.staleConnRetryWindow {
+		err = send()
+		if err == nil || errors.Is(err, errDial) || time.Since(began) > t.staleConnRetryWindow {
 			break
 		}
 	}
@@ -76,7 +77,8 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 
 func (t *transport) appendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	send := func() error { return t.NetworkTransport.AppendEntries(id, dialTarget(id, to), req, resp) }
-	if heartbeat := len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0; heartbeat { // the same test that hashicorp/raft uses to recognize a heartbeat
+	// The same test that hashicorp/raft uses to recognize a heartbeat.
+	if heartbeat := len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0; heartbeat {
 		return t.sendHeartbeat(state.NodeID(id), resp, send)
 	}
 	err := t.retryOnStaleConn(send)
@@ -96,7 +98,8 @@ func (t *transport) sendHeartbeat(id state.NodeID, resp *raft.AppendEntriesRespo
 		return t.retryOnStaleConn(send)
 	}
 	for left := 4; ; left-- {
-		voters, delay := i.voters(), 7*i.opts.Timeouts.Heartbeat/10
+		voters := i.voters()
+		delay := 7 * i.opts.Timeouts.Heartbeat / 10
 		if slices.Contains(voters, id) {
 			seq := i.heartbeats.lastSent.Add(1)
 			err := t.retryOnStaleConn(send)
@@ -105,8 +108,11 @@ func (t *transport) sendHeartbeat(id state.NodeID, resp *raft.AppendEntriesRespo
 			}
 			return err
 		}
-		if len(voters) < maxVoters { // with too few voters, this non-voter may soon be promoted and count toward the leader lease, so send heartbeats more often than the lease timeout
-			delay, left = 4*i.opts.Timeouts.Heartbeat/10, 0
+		// With too few voters, this non-voter may soon be promoted and count toward the leader lease, so send
+		// heartbeats more often than the lease timeout.
+		if len(voters) < maxVoters {
+			delay = 4 * i.opts.Timeouts.Heartbeat / 10
+			left = 0
 		}
 		select {
 		case <-time.After(delay - time.Duration(time.Now().UnixNano())%delay):
@@ -150,10 +156,12 @@ type appendPipeline struct {
 // heartbeats anyway, so such a request only tests the connection. No caller waits for the response.
 func (p *appendPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	i := p.trans.raftInstance.Load()
-	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.lastCommitIndex && i != nil && time.Since(p.lastSent) < 5*i.opts.Timeouts.Heartbeat && !i.isVoter(p.followerID) {
+	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.lastCommitIndex && i != nil &&
+		time.Since(p.lastSent) < 5*i.opts.Timeouts.Heartbeat && !i.isVoter(p.followerID) {
 		return nil, nil
 	}
-	p.lastCommitIndex, p.lastSent = req.LeaderCommitIndex, time.Now()
+	p.lastCommitIndex = req.LeaderCommitIndex
+	p.lastSent = time.Now()
 	if n := len(req.Entries); n == maxAppendEntries && i != nil && req.Entries[n-1].Index < i.raft.LastIndex() {
 		signalNonBlocking(i.followerLagging) // trigger the next batch: hashicorp/raft otherwise sends one only when a new entry is appended
 	}
@@ -167,7 +175,8 @@ func (p *appendPipeline) Consumer() <-chan raft.AppendFuture { return p.response
 func (p *appendPipeline) Close() error {
 	p.closeOnce.Do(func() { close(p.closed) })
 	if i := p.trans.raftInstance.Load(); i != nil {
-		signalNonBlocking(i.followerLagging) // trigger replication: entries in flight on the closed pipeline would otherwise be resent only after the next append
+		// Trigger replication: entries in flight on the closed pipeline would otherwise be resent only after the next append.
+		signalNonBlocking(i.followerLagging)
 	}
 	return p.AppendPipeline.Close()
 }
@@ -191,7 +200,9 @@ func (p *appendPipeline) forwardResponses() {
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *transport) InstallSnapshot(
+	id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	return t.NetworkTransport.InstallSnapshot(id, dialTarget(id, to), req, resp, data)
 }
 

@@ -43,7 +43,12 @@ func newPlainTransport(t *testing.T) (*transport, *plainLayer) {
 		t.Fatal(err)
 	}
 	layer := &plainLayer{l, make(chan net.Conn, 16)}
-	under := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: layer, MaxPool: maxIdleConns, Timeout: 20 * time.Second, Logger: newRaftLogger(slog.New(slog.DiscardHandler))})
+	under := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  layer,
+		MaxPool: maxIdleConns,
+		Timeout: 20 * time.Second,
+		Logger:  newRaftLogger(slog.New(slog.DiscardHandler)),
+	})
 	t.Cleanup(func() { under.Close() })
 	go func() {
 		for rpc := range under.Consumer() {

@@ -49,7 +49,10 @@ type membershipStep struct {
 // it, or until it has been dead for a day. No step leaves the live voters without a majority. If the majority would
 // depend on a newly promoted node, that node must have been alive for minUptimeForPromotion.
 func nextMembershipStep(nodes []raftServerHealth) membershipStep {
-	voters, alive, stable, expected := 0, 0, 0, 0
+	voters := 0
+	alive := 0
+	stable := 0
+	expected := 0
 	for _, n := range nodes {
 		if n.Alive || n.TimeSinceAliveChanged < deadNodeRemovalDelay {
 			expected++

@@ -43,7 +43,8 @@ func isResponseTo(q, m *dns.Msg) bool {
 	if len(m.Question) == 0 {
 		return m.Rcode == dns.RcodeFormatError || m.Rcode == dns.RcodeNotImplemented
 	}
-	want, got := q.Question[0], m.Question[0]
+	want := q.Question[0]
+	got := m.Question[0]
 	return len(m.Question) == 1 && got.Qtype == want.Qtype && got.Qclass == want.Qclass && ascii.EqualFold(got.Name, want.Name)
 }
 
@@ -53,7 +54,8 @@ func parseAnswer(m *dns.Msg, name string, qtype uint16) dnsAnswer {
 	a := dnsAnswer{ttl: maxTTL}
 	owner := name
 	for hops := 0; ; hops++ {
-		if a.collectRecords(m, owner, qtype); len(a.addrs) > 0 || len(a.srvTargets) > 0 {
+		a.collectRecords(m, owner, qtype)
+		if len(a.addrs) > 0 || len(a.srvTargets) > 0 {
 			return a
 		}
 		target, ttl := cnameTarget(m, owner)
@@ -64,7 +66,8 @@ func parseAnswer(m *dns.Msg, name string, qtype uint16) dnsAnswer {
 			a.cnameChainTooLong = true
 			return a
 		}
-		owner, a.ttl = target, min(a.ttl, ttl)
+		owner = target
+		a.ttl = min(a.ttl, ttl)
 	}
 	if m.Rcode == dns.RcodeSuccess && !ascii.EqualFold(owner, name) {
 		a.unresolvedCNAME = owner
@@ -88,7 +91,8 @@ func (a *dnsAnswer) collectRecords(m *dns.Msg, owner string, qtype uint16) {
 		}
 	}
 	a.addrs = normalizeAddrs(a.addrs)
-	if a.srvTargets = sortSRVTargets(a.srvTargets); len(a.srvTargets) > 0 {
+	a.srvTargets = sortSRVTargets(a.srvTargets)
+	if len(a.srvTargets) > 0 {
 		a.additionalSectionAddrs = additionalSectionAddrs(m)
 	}
 }
@@ -175,7 +179,8 @@ func canonicalName(host string) (string, bool) {
 		default:
 			return "", false
 		}
-		if label++; label > 63 {
+		label++
+		if label > 63 {
 			return "", false
 		}
 	}

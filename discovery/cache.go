@@ -205,10 +205,12 @@ func (w *watcher) buildUpdate(targets []config.Record) WatchUpdate {
 	for _, r := range list {
 		var err error
 		r.Addrs, err = w.cachedAddrs(r.Target)
-		if r.Addrs = r.Addrs[:min(len(r.Addrs), remaining)]; w.key.service == "" {
+		r.Addrs = r.Addrs[:min(len(r.Addrs), remaining)]
+		if w.key.service == "" {
 			r.Target = ""
 		}
-		if remaining -= len(r.Addrs); len(r.Addrs) > 0 {
+		remaining -= len(r.Addrs)
+		if len(r.Addrs) > 0 {
 			records = append(records, r)
 		}
 		errs.add(r.Target, err)
@@ -275,7 +277,8 @@ func (s *lookupErrorSummary) add(target string, err error) {
 		s.numOtherErrs++
 		return
 	}
-	if s.firstErr = err; target != "" {
+	s.firstErr = err
+	if target != "" {
 		s.firstErr = fmt.Errorf("SRV target %s: %w", strings.TrimSuffix(target, "."), err)
 	}
 }

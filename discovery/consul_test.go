@@ -61,7 +61,8 @@ func TestConsulEmptyAnswer(t *testing.T) {
 				if c.anonymous {
 					f.provider.TokenFile = ""
 				}
-				before, after := options{ACLs: c.options.ACLs, Legacy: legacy}, c.options
+				before := options{ACLs: c.options.ACLs, Legacy: legacy}
+				after := c.options
 				after.Legacy = legacy
 				s.SetConsulOptions(before)
 				s.SetService("web", instanceOn("a", "10.0.0.1:80"))
@@ -89,7 +90,10 @@ func TestConsulPartlyFilteredAnswer(t *testing.T) {
 	t.Parallel()
 	const problem = "some instances are hidden"
 	forConsulModes(t, "", func(_ *testing.T, s *registry.Server, f *registryFixture, start func()) {
-		a, b, c, d := instanceOn("a", "10.0.0.1:80"), instanceOn("b", "10.0.0.2:80"), instanceOn("c", "10.0.0.3:80"), instanceOn("d", "10.0.0.4:80")
+		a := instanceOn("a", "10.0.0.1:80")
+		b := instanceOn("b", "10.0.0.2:80")
+		c := instanceOn("c", "10.0.0.3:80")
+		d := instanceOn("d", "10.0.0.4:80")
 		s.SetService("web", a, b, c)
 		start()
 		f.expect(time.Second, "10.0.0.1:80 10.0.0.2:80 10.0.0.3:80", "")
@@ -109,7 +113,8 @@ func TestConsulFilteredAnswerKeepsStoredServers(t *testing.T) {
 		var s registry.Server
 		s.SetConsulOptions(registry.ConsulOptions{ACLs: true, HiddenNode: "a"})
 		s.SetService("web", instanceOn("a", "10.0.0.1:80"), instanceOn("b", "10.0.0.2:80"))
-		f, q := newRegistryFixture(t, config.Consul, &s), serviceQuery("web")
+		f := newRegistryFixture(t, config.Consul, &s)
+		q := serviceQuery("web")
 		q.Stored = []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1")}, Port: 80, Weight: 3, Locality: "z"}}
 		f.watch(q)
 		f.expect(0, "10.0.0.1:80*3@z 10.0.0.2:80", "some instances are hidden")
@@ -161,7 +166,8 @@ func TestConsulBusyCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const services = 500
 		var s registry.Server
-		f, web := newRegistryFixture(t, config.Consul, &s), endpointAt("10.0.0.1:80")
+		f := newRegistryFixture(t, config.Consul, &s)
+		web := endpointAt("10.0.0.1:80")
 		s.SetService("web", web)
 		f.watch(serviceQuery("web"))
 		for i := range services - 1 {

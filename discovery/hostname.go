@@ -99,9 +99,11 @@ func (r *systemResolver) follow(ctx context.Context, host string, publish func(W
 		case isDNSErr && dnsErr.IsNotFound:
 			u = WatchUpdate{NameNotFound: true, Err: errNotFound}
 		case isDNSErr && dnsErr.IsTimeout:
-			u.Err, u.Failure = &Error{Code: TimedOut}, TotalFailure
+			u.Err = &Error{Code: TimedOut}
+			u.Failure = TotalFailure
 		default:
-			u.Err, u.Failure = &Error{Code: ServerFailure}, TotalFailure
+			u.Err = &Error{Code: ServerFailure}
+			u.Failure = TotalFailure
 		}
 		publish(u)
 		sleep(ctx, refreshDelay(systemRefreshInterval))

@@ -64,7 +64,8 @@ func mergeResults(parts []lookupResult) lookupResult {
 	for _, p := range parts {
 		merged.addrs = append(merged.addrs, p.addrs...)
 		if p.err != nil {
-			failed, merged.oneAddrFamilyFailed = p.err, true
+			failed = p.err
+			merged.oneAddrFamilyFailed = true
 		}
 		if p.err != nil || len(p.addrs) > 0 {
 			merged.ttl = min(merged.ttl, p.ttl)
@@ -76,7 +77,8 @@ func mergeResults(parts []lookupResult) lookupResult {
 		merged.addrs = slices.Compact(merged.addrs)
 		return merged
 	}
-	if merged.err = failed; failed == nil {
+	merged.err = failed
+	if failed == nil {
 		merged.err = &Error{Code: NotFound}
 		for _, p := range parts {
 			merged.ttl = min(merged.ttl, p.ttl)
@@ -106,7 +108,8 @@ func (l *lookup) resolve(ctx context.Context, name string, qtype uint16) (dnsAns
 		if a.cnameChainTooLong {
 			return dnsAnswer{}, &Error{Code: NotFound, Cause: errCNAMEChain}
 		}
-		if ttl = min(ttl, a.ttl); a.unresolvedCNAME == "" {
+		ttl = min(ttl, a.ttl)
+		if a.unresolvedCNAME == "" {
 			a.ttl = ttl
 			return a, nil
 		}
@@ -128,7 +131,8 @@ func (l *lookup) query(ctx context.Context, name string, qtype uint16) (m *dns.M
 		if m != nil || rcodeErr != nil {
 			return m, rcodeErr
 		}
-		if sleep(ctx, minQueryRoundInterval-time.Since(began)); ctx.Err() != nil {
+		sleep(ctx, minQueryRoundInterval-time.Since(began))
+		if ctx.Err() != nil {
 			return nil, l.contextError(ctx)
 		}
 	}

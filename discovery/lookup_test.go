@@ -222,7 +222,12 @@ func TestCacheIsBounded(t *testing.T) {
 
 // For any response, the parsed answer is bounded, sorted and of the requested type.
 func FuzzResponse(f *testing.F) {
-	for qtype, data := range map[uint16]string{dns.TypeA: "A 10.0.0.1", dns.TypeCNAME: "CNAME b.example.", dns.TypeTXT: "TXT x", dns.TypeSRV: "SRV 1 2 3 b.example."} {
+	for qtype, data := range map[uint16]string{
+		dns.TypeA:     "A 10.0.0.1",
+		dns.TypeCNAME: "CNAME b.example.",
+		dns.TypeTXT:   "TXT x",
+		dns.TypeSRV:   "SRV 1 2 3 b.example.",
+	} {
 		m := (&dns.Msg{}).SetReply(newQuery("a.example.", dns.TypeA, 7))
 		if qtype == dns.TypeSRV {
 			m.SetReply(newQuery("a.example.", dns.TypeSRV, 7))
@@ -256,7 +261,8 @@ func checkAnswer(t *testing.T, a dnsAnswer, qtype uint16) {
 	if qtype == dns.TypeA && len(a.srvTargets) > 0 || qtype == dns.TypeSRV && len(a.addrs) > 0 {
 		t.Error("records of another type")
 	}
-	if !slices.IsSortedFunc(a.addrs, netip.Addr.Compare) || !slices.IsSortedFunc(a.srvTargets, func(a, b config.Record) int { return int(a.Priority) - int(b.Priority) }) {
+	if !slices.IsSortedFunc(a.addrs, netip.Addr.Compare) ||
+		!slices.IsSortedFunc(a.srvTargets, func(a, b config.Record) int { return int(a.Priority) - int(b.Priority) }) {
 		t.Error("not sorted")
 	}
 	for _, addr := range a.addrs {

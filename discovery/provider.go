@@ -105,7 +105,8 @@ func (t *watchTable[K]) unsubscribe(key K, w *sharedWatch, id int) {
 	defer t.mu.Unlock()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if delete(w.subscribers, id); len(w.subscribers) == 0 && t.byKey[key] == w {
+	delete(w.subscribers, id)
+	if len(w.subscribers) == 0 && t.byKey[key] == w {
 		w.cancel()
 		delete(t.byKey, key)
 	}

@@ -174,7 +174,8 @@ func (w *registryWatch) run(ctx context.Context, publish func(WatchUpdate)) {
 // updateResult updates w.lastUpdate. It returns false if there is nothing to publish yet.
 func (w *registryWatch) updateResult() bool {
 	w.mu.Lock()
-	set, err := w.set, w.err
+	set := w.set
+	err := w.err
 	w.mu.Unlock()
 	if set != nil {
 		w.hosts.watch(set.endpoints)
@@ -191,7 +192,8 @@ func (w *registryWatch) updateResult() bool {
 		}
 	}
 	if err != nil {
-		w.lastUpdate.Err, w.lastUpdate.Failure = err, TotalFailure
+		w.lastUpdate.Err = err
+		w.lastUpdate.Failure = TotalFailure
 	}
 	return true
 }

@@ -113,7 +113,8 @@ func (f *registryFixture) lookupHost(_ context.Context, _, host string) (addrs [
 
 // watch starts a watch of the service q.Host.
 func (f *registryFixture) watch(q config.Query) {
-	q.Discovery.Provider, q.Provider = string(f.provider.Kind), f.provider
+	q.Discovery.Provider = string(f.provider.Kind)
+	q.Provider = f.provider
 	f.t.Cleanup(f.registries.Watch(q, func(u WatchUpdate) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -175,7 +176,8 @@ func (f *registryFixture) expectService(name, want, wantErr string) {
 	if !u.IsResolved() {
 		got = "unknown"
 	}
-	if got != want || (u.Err == nil) != (wantErr == "") || (u.Failure == NoFailure) != (wantErr == "") || u.Err != nil && !strings.Contains(u.Err.Error(), wantErr) {
+	if got != want || (u.Err == nil) != (wantErr == "") || (u.Failure == NoFailure) != (wantErr == "") ||
+		u.Err != nil && !strings.Contains(u.Err.Error(), wantErr) {
 		f.t.Fatalf("%s: got %q with failure %d, %v; want %q with error %q", name, got, u.Failure, u.Err, want, wantErr)
 	}
 }
@@ -239,8 +241,9 @@ func TestRegistryBadResponses(t *testing.T) {
 		want    string
 		runFor  time.Duration
 	}{
-		"server error":  {respondWith(500, "No cluster leader\x1b[2J\n"), `500 Internal Server Error: "No cluster leader\x1b[2J"`, time.Minute},
-		"unauthorized":  {respondWith(401, `{"kind":"Status","message":"expired"}`), `401 Unauthorized (check the token and its permissions): "expired"`, time.Minute},
+		"server error": {respondWith(500, "No cluster leader\x1b[2J\n"), `500 Internal Server Error: "No cluster leader\x1b[2J"`, time.Minute},
+		"unauthorized": {respondWith(401, `{"kind":"Status","message":"expired"}`),
+			`401 Unauthorized (check the token and its permissions): "expired"`, time.Minute},
 		"always gone":   {respondWith(410, ""), "410 Gone", time.Minute},
 		"redirect":      {respondWith(302, ""), "302 Found", time.Minute},
 		"HTML":          {respondWith(200, "<html>"), "malformed response: invalid character '<'", time.Minute},
@@ -299,9 +302,19 @@ func TestConsulInstances(t *testing.T) {
 			{"Service":{"Address":"10.0.0.2","Port":80,"Weights":{"Passing":9,"Warning":2}},"Checks":[{"Status":"warning"},{"Status":"passing"}]},
 			{"Service":{"Address":"10.0.0.3","Port":80,"Weights":{"Passing":9,"Warning":0}},"Checks":[{"Status":"warning"}]},
 			{"Service":{"Address":"10.0.0.4","Port":80},"Checks":[{"Status":"critical"},{"Status":"warning"}]}]`, "10.0.0.1:80*9 10.0.0.2:80*2", ""},
-		{"a,b", `[{"Service":{"Address":"10.0.0.1","Port":80,"Tags":["B","c","a"]}},{"Service":{"Address":"10.0.0.2","Port":80,"Tags":["a"]}}]`, "10.0.0.1:80", ""},
+		{
+			"a,b",
+			`[{"Service":{"Address":"10.0.0.1","Port":80,"Tags":["B","c","a"]}},{"Service":{"Address":"10.0.0.2","Port":80,"Tags":["a"]}}]`,
+			"10.0.0.1:80",
+			"",
+		},
 		{"a", `[{"Service":{"Address":"10.0.0.1","Port":80}}]`, "", ""},
-		{"", `[{"Service":{"Address":"10.0.0.1","Port":80}},{"Service":{"Address":"10.0.0.1","Port":80}},{"Service":{"Address":"db.test","Port":80}}]`, "10.0.0.1:80", `cannot resolve the instance "db.test": 3: Host not found`},
+		{
+			"",
+			`[{"Service":{"Address":"10.0.0.1","Port":80}},{"Service":{"Address":"10.0.0.1","Port":80}},{"Service":{"Address":"db.test","Port":80}}]`,
+			"10.0.0.1:80",
+			`cannot resolve the instance "db.test": 3: Host not found`,
+		},
 		{"", `[{"Service":{"Address":"0.0.0.0","Port":80}},{"Service":{"Address":"10.0.0.1","Port":65616}}]`, "", "without a valid address and port"},
 		{"a", `[{}]`, "unknown", "an instance has no address"},
 		{"", `[{"Service":{"Address":"10.0.0.1","Port":80}}`, "unknown", "incomplete response"},
@@ -327,7 +340,8 @@ func TestConsulIndex(t *testing.T) {
 		}))
 		f.expect(minPublishInterval, "10.0.0.1:80", "no valid X-Consul-Index header")
 		_, requests := f.after(0)
-		if got := strings.ReplaceAll(strings.Join(requests, " "), "registry.test:80/v1/health/service/web?dc=dc2", "."); got != ".&stale= . .&index=7&wait=30s .&index=9&wait=30s . .&index=1&wait=30s" {
+		got := strings.ReplaceAll(strings.Join(requests, " "), "registry.test:80/v1/health/service/web?dc=dc2", ".")
+		if got != ".&stale= . .&index=7&wait=30s .&index=9&wait=30s . .&index=1&wait=30s" {
 			t.Error(got)
 		}
 	})
@@ -350,8 +364,18 @@ func TestKubernetesEndpoints(t *testing.T) {
 		{"", []string{sliceJSON("a", "1", http80, `{"addresses":["10.0.0.1","10.0.0.9"],"zone":"z1"},`+terminating+`,{"addresses":[]},
 			{"addresses":["10.0.0.3"],"conditions":{"ready":false}},{"addresses":["10.0.0.4"],"conditions":{"serving":false,"terminating":true}}`)}, "10.0.0.1:80@z1 10.0.0.2:80!", ""},
 		{"", []string{sliceJSON("a", "1", http80, terminating)}, "10.0.0.2:80", ""},
-		{"", []string{sliceJSON("a", "1", http80, one+","+terminating), sliceJSON("b", "1", http80, `{"addresses":["10.0.0.2"]}`)}, "10.0.0.1:80 10.0.0.2:80", ""},
-		{"http", []string{sliceJSON("a", "1", http80, one), sliceJSON("b", "1", twoPorts, `{"addresses":["fd00::1"]}`), sliceJSON("c", "1", `{"port":1}`, one)}, "10.0.0.1:80 [fd00::1]:8080", ""},
+		{"", []string{sliceJSON("a", "1", http80, one+","+terminating), sliceJSON("b", "1", http80, `{"addresses":["10.0.0.2"]}`)},
+			"10.0.0.1:80 10.0.0.2:80", ""},
+		{
+			"http",
+			[]string{
+				sliceJSON("a", "1", http80, one),
+				sliceJSON("b", "1", twoPorts, `{"addresses":["fd00::1"]}`),
+				sliceJSON("c", "1", `{"port":1}`, one),
+			},
+			"10.0.0.1:80 [fd00::1]:8080",
+			"",
+		},
 		{"9100", []string{sliceJSON("a", "1", twoPorts, one)}, "10.0.0.1:9100", ""},
 		{"http", []string{`{"metadata":{"name":"a"},"ports":null,"endpoints":null}`}, "", ""},
 		{"", []string{sliceJSON("a", "1", twoPorts, one)}, "unknown", `the Service has several ports ["http" "metrics"]; select one with "port="`},
@@ -444,7 +468,8 @@ func FuzzRegistryResponse(f *testing.F) {
 		}
 		_, _ = decodeCheckDigests(response())
 		_, _ = decodeServiceDigests(response())
-		c, e := newEndpointSliceCache("web"), &endpointSliceEvent{}
+		c := newEndpointSliceCache("web")
+		e := &endpointSliceEvent{}
 		if _, err := c.decodePage(response()); err == nil || response().decode(e) == nil && new(kubernetesNamespace).apply(c, e) == nil {
 			check(c.endpoints("web", config.ServiceSelector{}))
 		}

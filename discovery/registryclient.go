@@ -84,7 +84,8 @@ func (c *registryClient) closeIdleConns() {
 // providerAddress returns the host and port of a provider. In a pod, the environment takes precedence over the DNS name of the
 // API server, which a pod in the host's network cannot resolve.
 func providerAddress(conf *config.DiscoveryProvider) string {
-	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
+	host := os.Getenv("KUBERNETES_SERVICE_HOST")
+	port := os.Getenv("KUBERNETES_SERVICE_PORT")
 	if !conf.InCluster() || host == "" {
 		return conf.Address
 	}
@@ -129,7 +130,8 @@ func (c *registryClient) loadTLSConfig() (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		if conf.RootCAs = x509.NewCertPool(); !conf.RootCAs.AppendCertsFromPEM([]byte(text)) {
+		conf.RootCAs = x509.NewCertPool()
+		if !conf.RootCAs.AppendCertsFromPEM([]byte(text)) {
 			return nil, fmt.Errorf("no PEM certificate in %q", name)
 		}
 	}
@@ -137,7 +139,8 @@ func (c *registryClient) loadTLSConfig() (*tls.Config, error) {
 		chain, chainErr := c.readText(c.conf.Certificate)
 		key, keyErr := c.readText(c.conf.CertificateKey)
 		pair, err := tls.X509KeyPair([]byte(chain), []byte(key))
-		if err = cmp.Or(chainErr, keyErr, err); err != nil {
+		err = cmp.Or(chainErr, keyErr, err)
+		if err != nil {
 			return nil, fmt.Errorf("cannot load certificate %q: %w", c.conf.Certificate, err)
 		}
 		conf.Certificates = []tls.Certificate{pair}
@@ -308,7 +311,8 @@ func (r *registryResponse) decodeElements(open json.Delim, each func(name string
 	}
 	for err == nil && r.decoder.More() {
 		if open == '{' {
-			if token, err = r.decoder.Token(); err != nil {
+			token, err = r.decoder.Token()
+			if err != nil {
 				break
 			}
 		}

@@ -182,12 +182,14 @@ func TestEndpointHostNameUsesUpstreamResolver(t *testing.T) {
 	t.Parallel()
 	var s registry.Server
 	s.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("0.0.0.0:80"), Host: "db.test"})
-	server, ns := httptest.NewServer(&s), dnstest.Start(t)
+	server := httptest.NewServer(&s)
+	ns := dnstest.Start(t)
 	t.Cleanup(server.Close)
 	ns.On("db.test", "A", dnstest.Response{Records: []string{"db.test. 60 IN A 10.0.0.1"}})
 	q := serviceQuery("web")
 	q.Provider = &config.DiscoveryProvider{Kind: config.Consul, Address: server.Listener.Addr().String(), Timeout: time.Minute}
-	q.Resolver, q.Timeout = &config.Resolver{Servers: []string{ns.Addr}, NoIPv6: true}, time.Minute
+	q.Resolver = &config.Resolver{Servers: []string{ns.Addr}, NoIPv6: true}
+	q.Timeout = time.Minute
 	r := &Registries{Resolver: New()}
 	r.lookupNetIP = func(context.Context, string, string) ([]netip.Addr, error) { return nil, net.ErrClosed }
 	if got := fmt.Sprint(awaitRecords(t, r, q)); !strings.Contains(got, "[10.0.0.1]") {
@@ -200,7 +202,8 @@ func TestKubernetesInCluster(t *testing.T) {
 	var s registry.Server
 	s.SetEndpoints(endpointAt("10.0.0.1:80"))
 	server := httptest.NewUnstartedServer(&s)
-	server.EnableHTTP2, server.TLS = true, &tls.Config{}
+	server.EnableHTTP2 = true
+	server.TLS = &tls.Config{}
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	address := server.Listener.Addr().String()
@@ -232,7 +235,8 @@ func TestKubernetesInCluster(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 50 {
 		q := serviceQuery("web")
-		q.Provider, q.Discovery.Namespace = cfg.Providers[0], fmt.Sprint("namespace", i)
+		q.Provider = cfg.Providers[0]
+		q.Discovery.Namespace = fmt.Sprint("namespace", i)
 		wg.Go(func() { awaitRecords(t, r, q) })
 	}
 	wg.Wait()

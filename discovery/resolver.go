@@ -164,7 +164,9 @@ func (e *lookupEntry) run(ctx context.Context, k cacheKey, tasks *task.Superviso
 		got.ttl = k.ttlOverride
 	}
 	// Callers that are already waiting use the answer even if its TTL is 0.
-	e.addrs, e.err, e.expires = got.addrs, got.err, time.Now().Add(got.ttl)
+	e.addrs = got.addrs
+	e.err = got.err
+	e.expires = time.Now().Add(got.ttl)
 	close(e.done)
 }
 
@@ -172,7 +174,8 @@ func (e *lookupEntry) run(ctx context.Context, k cacheKey, tasks *task.Superviso
 func (r *Resolver) releaseLookup(k cacheKey, e *lookupEntry, cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e.waiters--; e.waiters > 0 || e.isDone() {
+	e.waiters--
+	if e.waiters > 0 || e.isDone() {
 		return
 	}
 	e.cancel(cause)

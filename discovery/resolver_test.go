@@ -166,7 +166,8 @@ func TestThousandsOfRecords(t *testing.T) {
 func TestFailoverToNextServer(t *testing.T) {
 	t.Parallel()
 	unused := loopback.FreeAddr(t).String()
-	bad, good := dnstest.Start(t), dnstest.Start(t)
+	bad := dnstest.Start(t)
+	good := dnstest.Start(t)
 	bad.On("a.example", "A", dnstest.Response{Rcode: dns.RcodeServerFailure})
 	good.On("a.example", "A", dnstest.Response{Records: []string{"a.example. 0 IN A 10.0.0.1"}})
 	r := discovery.New()

@@ -66,7 +66,8 @@ func additionalSectionAddrs(m *dns.Msg) map[question]dnsAnswer {
 			if !known {
 				a.ttl = maxTTL
 			}
-			a.addrs, a.ttl = append(a.addrs, addr), min(a.ttl, ttlDuration(h.Ttl))
+			a.addrs = append(a.addrs, addr)
+			a.ttl = min(a.ttl, ttlDuration(h.Ttl))
 			all[k] = a
 		}
 	}

@@ -38,7 +38,8 @@ type ResponseCounts struct {
 // statusZoneCounters is the atomic form of ZoneStatus.
 type statusZoneCounters struct {
 	nameQueries, srvQueries atomic.Uint64
-	responses               [len(countedResponseCodes) + 1]atomic.Uint64 // indexed like countedResponseCodes; the last element counts all other DNS response codes
+	// Indexed like countedResponseCodes; the last element counts all other DNS response codes.
+	responses [len(countedResponseCodes) + 1]atomic.Uint64
 }
 
 // countedResponseCodes lists the codes that have their own counter; 0 is success.

@@ -76,7 +76,8 @@ func (w *watcher) refresh(ctx context.Context) time.Duration {
 	if ctx.Err() != nil {
 		return 0
 	}
-	w.lastUpdate, w.hasUpdate = w.buildUpdate(targets), true
+	w.lastUpdate = w.buildUpdate(targets)
+	w.hasUpdate = true
 	w.publish(w.lastUpdate)
 	return w.cache.untilNextRefresh(time.Now())
 }

@@ -43,12 +43,14 @@ func (w *fakeDNS) set(changes ...string) {
 }
 
 func (w *fakeDNS) exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
-	name, qtype := q.Question[0].Name, dns.TypeToString[q.Question[0].Qtype]
+	name := q.Question[0].Name
+	qtype := dns.TypeToString[q.Question[0].Qtype]
 	w.mu.Lock()
 	configured, known := w.answers[name+" "+qtype]
 	w.queries[name+" "+qtype]++
 	w.order = append(w.order, server)
-	ttl, extra := w.ttl, w.extra
+	ttl := w.ttl
+	extra := w.extra
 	if server == w.dead {
 		configured = "silence"
 	}
@@ -197,7 +199,11 @@ func TestWatch(t *testing.T) {
 				for i, s := range c.steps {
 					w.set(s.changes...)
 					if i == 0 {
-						stop := r.Watch(config.Query{Question: config.Question{Host: "App", Service: c.service}, Resolver: &c.conf, Timeout: 5 * time.Second}, func(n WatchUpdate) {
+						stop := r.Watch(config.Query{
+							Question: config.Question{Host: "App", Service: c.service},
+							Resolver: &c.conf,
+							Timeout:  5 * time.Second,
+						}, func(n WatchUpdate) {
 							if summary != "=" && summary != "" {
 								summary += "; "
 							}
@@ -268,7 +274,11 @@ func TestEmptyFamily(t *testing.T) {
 		w.set("app. A: 10.0.0.1", "app. AAAA: ")
 		r := New()
 		r.exchange = w.exchange
-		stop := r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: &config.Resolver{Servers: []string{"ns"}}, Timeout: time.Second}, func(WatchUpdate) {})
+		stop := r.Watch(config.Query{
+			Question: config.Question{Host: "app"},
+			Resolver: &config.Resolver{Servers: []string{"ns"}},
+			Timeout:  time.Second,
+		}, func(WatchUpdate) {})
 		defer stop()
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
@@ -289,7 +299,8 @@ func TestAdditionalSectionAvoidsQueries(t *testing.T) {
 		r.exchange = w.exchange
 		var got string
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true, Valid: time.Second}
-		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second}, func(n WatchUpdate) { got = formatUpdate(n) })
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second},
+			func(n WatchUpdate) { got = formatUpdate(n) })
 		defer stop()
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
@@ -315,7 +326,8 @@ func TestManyTargets(t *testing.T) {
 		r.exchange = w.exchange
 		var got []WatchUpdate
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
-		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second}, func(n WatchUpdate) { got = append(got, n) })
+		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: time.Second},
+			func(n WatchUpdate) { got = append(got, n) })
 		defer stop()
 		time.Sleep(70 * time.Second)
 		synctest.Wait()
@@ -342,7 +354,8 @@ func TestUnresponsiveTargets(t *testing.T) {
 		began := time.Now()
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
 		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: 5 * time.Second}, func(n WatchUpdate) {
-			if got = n; len(n.Records) == 2 && at == 0 {
+			got = n
+			if len(n.Records) == 2 && at == 0 {
 				at = time.Since(began)
 			}
 		})
@@ -364,7 +377,11 @@ func TestUnresponsiveFamily(t *testing.T) {
 		r := New()
 		r.exchange = w.exchange
 		got := ""
-		stop := r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: &config.Resolver{Servers: []string{"ns"}}, Timeout: 30 * time.Second}, func(n WatchUpdate) { got = formatUpdate(n) })
+		stop := r.Watch(config.Query{
+			Question: config.Question{Host: "app"},
+			Resolver: &config.Resolver{Servers: []string{"ns"}},
+			Timeout:  30 * time.Second,
+		}, func(n WatchUpdate) { got = formatUpdate(n) })
 		defer stop()
 		time.Sleep(5*time.Second + time.Millisecond)
 		synctest.Wait()
@@ -410,7 +427,9 @@ func TestWatchersShareQueries(t *testing.T) {
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true}
 		var summary [2]string
 		follow := func(i int) func() {
-			return r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: time.Second}, func(n WatchUpdate) { summary[i] = formatUpdate(n) })
+			return r.Watch(config.Query{Question: config.Question{Host: "app"}, Resolver: conf, Timeout: time.Second}, func(n WatchUpdate) {
+				summary[i] = formatUpdate(n)
+			})
 		}
 		stop := follow(0)
 		time.Sleep(time.Minute)
@@ -452,7 +471,8 @@ func TestUnresponsiveServerIsQueriedLast(t *testing.T) {
 			t.Errorf("the unresponsive server got %d queries, want 1: %v", n, w.order)
 		}
 		w.mu.Lock()
-		w.dead, w.order = "", nil
+		w.dead = ""
+		w.order = nil
 		w.mu.Unlock()
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -472,7 +492,11 @@ func TestCounters(t *testing.T) {
 		r := New()
 		r.exchange = w.exchange
 		conf := &config.Resolver{Servers: []string{"ns"}, NoIPv6: true, StatusZone: "z", Valid: time.Hour}
-		stop := r.Watch(config.Query{Question: config.Question{Host: "app", Service: "http"}, Resolver: conf, Timeout: 500 * time.Millisecond}, func(WatchUpdate) {})
+		stop := r.Watch(config.Query{
+			Question: config.Question{Host: "app", Service: "http"},
+			Resolver: conf,
+			Timeout:  500 * time.Millisecond,
+		}, func(WatchUpdate) {})
 		time.Sleep(900 * time.Millisecond)
 		stop()
 		synctest.Wait()

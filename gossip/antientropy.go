@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	neighborPushDelay         = 30 * time.Millisecond  // delay that batches changed records before they are pushed to neighbor nodes over TCP
-	hashMismatchSyncDelay     = 100 * time.Millisecond // delay before syncing with a member whose version vector hash differs; packets in flight may resolve the difference
+	neighborPushDelay = 30 * time.Millisecond // delay that batches changed records before they are pushed to neighbor nodes over TCP
+	// Delay before syncing with a member whose version vector hash differs; packets in flight may resolve the difference.
+	hashMismatchSyncDelay     = 100 * time.Millisecond
 	recordPullDedupWindow     = 500 * time.Millisecond // for this long, records requested from one member are not requested from others
 	minMemberListSyncInterval = time.Second
 	maintenanceInterval       = 500 * time.Millisecond
@@ -30,7 +31,12 @@ func (g *Gossip) versionVector() map[nodeID]recordVersion {
 
 // ackPayload returns this node's status for a ping ack.
 func (g *Gossip) ackPayload() pingAckPayload {
-	return pingAckPayload{bootCount: g.opts.Meta.Boot, versionVectorHash: hashVersionVector(g.versionVector()), appliedIndex: g.appliedIndex.Load(), clientConns: uint16(g.localClientConns.Load())}
+	return pingAckPayload{
+		bootCount:         g.opts.Meta.Boot,
+		versionVectorHash: hashVersionVector(g.versionVector()),
+		appliedIndex:      g.appliedIndex.Load(),
+		clientConns:       uint16(g.localClientConns.Load()),
+	}
 }
 
 // onPingAck handles a member's ping ack, and starts anti-entropy if its version vector hash differs from this node's.
@@ -38,7 +44,8 @@ func (g *Gossip) onPingAck(id nodeID, d pingAckPayload) {
 	g.lastPingAckUnixNanos.Store(time.Now().UnixNano())
 	g.members.update(id, func(m *Member) {
 		if m.Boot == d.bootCount {
-			m.ClientConns, m.AppliedIndex = d.clientConns, max(m.AppliedIndex, d.appliedIndex)
+			m.ClientConns = d.clientConns
+			m.AppliedIndex = max(m.AppliedIndex, d.appliedIndex)
 		}
 	})
 	if hashVersionVector(g.versionVector()) == d.versionVectorHash {
@@ -122,8 +129,10 @@ func (g *Gossip) maintenanceLoop() {
 // requests those that this node lacks.
 func (g *Gossip) onVersionVector(t *memberStream, complete bool, theirs map[nodeID]recordVersion) {
 	ours := g.versionVector()
-	wants, toSend := map[nodeID]recordVersion{}, map[nodeID]recordVersion{}
-	behind, differ := false, false
+	wants := map[nodeID]recordVersion{}
+	toSend := map[nodeID]recordVersion{}
+	behind := false
+	differ := false
 	for id, m := range theirs {
 		o, alive := ours[id]
 		switch {

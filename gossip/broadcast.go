@@ -119,7 +119,8 @@ func (g *Gossip) rejectNonMemberBatch(b recordBatch) {
 			return
 		}
 		g.logger.logThrottled("error", "twin", fmt.Sprintf(
-			"gossip: another process uses this node's ID (its boot number is %d, ours %d); check whether the data directory was copied", b.originBootCount, g.opts.Meta.Boot))
+			"gossip: another process uses this node's ID (its boot number is %d, ours %d); check whether the data directory was copied",
+			b.originBootCount, g.opts.Meta.Boot))
 	}
 	g.counters.unknownSender.Add(1)
 }
@@ -128,7 +129,8 @@ func (g *Gossip) rejectNonMemberBatch(b recordBatch) {
 func (g *Gossip) reportRecordLimitExceeded(b recordBatch, out mergeResult) {
 	if out.numDropped > 0 {
 		g.counters.droppedRecords.Add(uint64(out.numDropped))
-		g.logger.logThrottled("warn", "full"+b.originNode.String(), fmt.Sprintf("gossip: node %s exceeds the per-node record limit; dropping its excess records", b.originNode))
+		g.logger.logThrottled("warn", "full"+b.originNode.String(),
+			fmt.Sprintf("gossip: node %s exceeds the per-node record limit; dropping its excess records", b.originNode))
 	}
 }
 
@@ -140,7 +142,8 @@ func (g *Gossip) deliverRecords(b recordBatch) {
 			continue
 		}
 		r := wireReader{unread: e.value}
-		if applied := r.uvarint(); !r.failed {
+		applied := r.uvarint()
+		if !r.failed {
 			g.members.update(b.originNode, func(m *Member) { m.AppliedIndex = max(m.AppliedIndex, applied) })
 			g.dispatcher.queueMembersEvent()
 		}

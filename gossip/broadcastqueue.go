@@ -44,7 +44,8 @@ func (q *broadcastQueue) add(b recordBatch, now time.Time, immediate bool) bool 
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if now.Sub(q.rateLimitWindowStart) > udpRateLimitWindow {
-		q.rateLimitWindowStart, q.recordsSentInWindow = now, 0
+		q.rateLimitWindowStart = now
+		q.recordsSentInWindow = 0
 	}
 	if urgent := b.needsImmediateSend(); urgent && q.recordsSentInWindow+len(b.entries) > maxUDPRecordsPerWindow {
 		q.recordsSentInWindow = maxUDPRecordsPerWindow
@@ -88,7 +89,8 @@ func (q *broadcastQueue) setClusterSize(n int) {
 	defer q.mu.Unlock()
 	q.clusterSize = n
 	if n <= 1 {
-		q.piggybackRecords, q.immediateBatches = nil, nil
+		q.piggybackRecords = nil
+		q.immediateBatches = nil
 	}
 }
 
@@ -115,7 +117,8 @@ func (q *broadcastQueue) piggybackMessages(overhead, limit int) (messages [][]by
 		}
 		if b == nil {
 			b = &recordBatch{originNode: r.originNode, originBootCount: r.originBootCount}
-			batches[r.originNode], order = b, append(order, r.originNode)
+			batches[r.originNode] = b
+			order = append(order, r.originNode)
 		}
 		free -= need
 		b.entries = append(b.entries, r.recordEntry)
@@ -132,11 +135,14 @@ func (q *broadcastQueue) piggybackMessages(overhead, limit int) (messages [][]by
 // encodePackets packs batches into as few messages as possible. Each message holds records from one publishing node.
 func encodePackets(batches []recordBatch) (messages [][]byte) {
 	for _, b := range batches {
-		size, from := packetHeaderSize, 0
+		size := packetHeaderSize
+		from := 0
 		for i, e := range b.entries {
-			if size += entrySize(e); size > maxPacketSize {
+			size += entrySize(e)
+			if size > maxPacketSize {
 				messages = append(messages, recordBatch{b.originNode, b.originBootCount, b.entries[from:i]}.encode())
-				size, from = packetHeaderSize+entrySize(e), i
+				size = packetHeaderSize + entrySize(e)
+				from = i
 			}
 		}
 		messages = append(messages, recordBatch{b.originNode, b.originBootCount, b.entries[from:]}.encode())

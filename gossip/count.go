@@ -23,11 +23,17 @@ const (
 // once: counts are dropped if a member is unreachable for two seconds or its queue is too long.
 func (g *Gossip) SendRateLimitCounts(to []string, zone string, list []RateLimitCount) {
 	var messages []queuedMessage
-	expires, timestamp := time.Now().Add(rateLimitCountTTL), g.timestampFrame()
+	expires := time.Now().Add(rateLimitCountTTL)
+	timestamp := g.timestampFrame()
 	for rest := list; len(rest) > 0; {
 		chunk := rest[:min(len(rest), maxRateLimitCountsPerMessage)]
 		rest = rest[len(chunk):]
-		messages = append(messages, queuedMessage{kind: messageKindRateLimitCounts, payload: encodeRateLimitCounts(zone, chunk), expires: expires, timestampFrame: timestamp})
+		messages = append(messages, queuedMessage{
+			kind:           messageKindRateLimitCounts,
+			payload:        encodeRateLimitCounts(zone, chunk),
+			expires:        expires,
+			timestampFrame: timestamp,
+		})
 	}
 	for _, s := range g.sendersTo(to) {
 		s.queue.enqueue(messages, maxRateLimitQueueBytes)
@@ -51,7 +57,8 @@ func decodeRateLimitCounts(b []byte) (zone string, list []RateLimitCount, err er
 		var c RateLimitCount
 		copy(c.Key[:], r.nextBytes(len(c.Key)))
 		n := r.uvarint()
-		if c.N = uint32(n); uint64(c.N) != n {
+		c.N = uint32(n)
+		if uint64(c.N) != n {
 			return "", nil, errMalformed
 		}
 		list = append(list, c)

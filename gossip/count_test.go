@@ -48,7 +48,8 @@ func TestCountAcksAreBatched(t *testing.T) {
 			o.Stream = countingStream{o.Stream, &reads}
 			o.OnRateLimitCounts = func(string, []RateLimitCount, time.Duration) { received.Add(1) }
 		}
-		a, b := s.startNode(0, 1), s.startNode(1, 1)
+		a := s.startNode(0, 1)
+		b := s.startNode(1, 1)
 		if n, err := a.Join(t.Context(), []string{b.addr}); n != 1 || err != nil {
 			t.Fatal(n, err)
 		}
@@ -89,7 +90,9 @@ func TestExpiredCountsAreDropped(t *testing.T) {
 	t.Parallel()
 	var q sendQueue
 	now := time.Now()
-	session, late, fresh := queuedMessage{payload: []byte("s"), numSessions: 1}, queuedMessage{payload: []byte("late"), expires: now.Add(-time.Second)}, queuedMessage{payload: []byte("f"), expires: now.Add(time.Hour)}
+	session := queuedMessage{payload: []byte("s"), numSessions: 1}
+	late := queuedMessage{payload: []byte("late"), expires: now.Add(-time.Second)}
+	fresh := queuedMessage{payload: []byte("f"), expires: now.Add(time.Hour)}
 	if !q.enqueue([]queuedMessage{session, late, fresh}, 6) || q.enqueue([]queuedMessage{fresh}, 6) || !q.enqueue([]queuedMessage{session}, maxSendQueueBytes) {
 		t.Error("the reserved queue capacity is not available")
 	}

@@ -41,7 +41,8 @@ func (m *frameDelayMeter) observe(sent, received time.Duration) {
 		m.lateFramesSince = received
 	}
 	if !m.hasMinClockOffset || offset < m.minClockOffset || received-m.lateFramesSince > latencyBaselineResetAfter {
-		m.hasMinClockOffset, m.minClockOffset = true, offset
+		m.hasMinClockOffset = true
+		m.minClockOffset = offset
 	}
 	m.lastDelay = max(offset-m.minClockOffset-jitterTolerance, 0)
 }

@@ -123,7 +123,8 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 // NotifyConflict implements memberlist.ConflictDelegate.
 func (d delegate) NotifyConflict(known, other *memberlist.Node) {
 	defer d.g.opts.Tasks.Recover(delegateTaskName)
-	d.g.logger.logRejection(&d.g.counters.unknownSender, other.Address(), fmt.Sprintf("duplicate node ID: node %s is already running at %s", known.Name, known.Address()))
+	d.g.logger.logRejection(&d.g.counters.unknownSender, other.Address(),
+		fmt.Sprintf("duplicate node ID: node %s is already running at %s", known.Name, known.Address()))
 }
 
 // onMemberAlive records a member that has joined or changed.
@@ -132,7 +133,8 @@ func (g *Gossip) onMemberAlive(id nodeID, m Member) {
 		g.table.dropNodeRecords(id, m.Boot)
 		if prevBoot > m.Boot {
 			g.logger.logThrottled("warn", "back"+m.ID, fmt.Sprintf(
-				"gossip: boot number of node %s went back to %d from %d; check whether its data directory was restored from an old copy", m.ID, m.Boot, prevBoot))
+				"gossip: boot number of node %s went back to %d from %d; check whether its data directory was restored from an old copy",
+				m.ID, m.Boot, prevBoot))
 		}
 	}
 	g.membersChanged()

@@ -75,8 +75,10 @@ func (d *eventDispatcher) queueRecords(b recordBatch) {
 // queueSessions queues sticky sessions for OnStickySessions. It returns false if too many are pending.
 func (d *eventDispatcher) queueSessions(zone string, list []StickySession) (ok bool) {
 	d.updateAndWake(func() {
-		if ok = d.numPendingSessions < maxPendingSessions; ok {
-			d.pendingSessions, d.numPendingSessions = append(d.pendingSessions, sessionBatch{zone, list}), d.numPendingSessions+len(list)
+		ok = d.numPendingSessions < maxPendingSessions
+		if ok {
+			d.pendingSessions = append(d.pendingSessions, sessionBatch{zone, list})
+			d.numPendingSessions = d.numPendingSessions + len(list)
 		}
 	})
 	return ok
@@ -92,8 +94,15 @@ func (g *Gossip) dispatchLoop() {
 			return
 		}
 		d.mu.Lock()
-		list, inSync, records, sessions := d.membersChanged, d.inSyncEventPending, d.pendingRecords, d.pendingSessions
-		d.membersChanged, d.inSyncEventPending, d.pendingRecords, d.pendingSessions, d.numPendingSessions = false, false, nil, nil, 0
+		list := d.membersChanged
+		inSync := d.inSyncEventPending
+		records := d.pendingRecords
+		sessions := d.pendingSessions
+		d.membersChanged = false
+		d.inSyncEventPending = false
+		d.pendingRecords = nil
+		d.pendingSessions = nil
+		d.numPendingSessions = 0
 		d.mu.Unlock()
 		if list && g.opts.OnMembersChanged != nil {
 			g.opts.Tasks.Do("member change handler", func() { g.opts.OnMembersChanged(g.members.all()) })

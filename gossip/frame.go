@@ -120,7 +120,8 @@ func deltaFrames(d recordDelta) (frames [][]byte) {
 		if n == len(d.entries) {
 			return frames
 		}
-		d.entries, d.afterSeq = d.entries[n:], part.throughSeq
+		d.entries = d.entries[n:]
+		d.afterSeq = part.throughSeq
 	}
 }
 

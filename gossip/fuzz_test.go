@@ -11,7 +11,16 @@ import (
 // seedMessages returns one message of each kind, as the fuzzing corpus.
 func seedMessages() map[byte][]byte {
 	marks := map[nodeID]recordVersion{writerID(3): {2, 300}}
-	d := recordDelta{recordBatch: recordBatch{writerID(3), 2, []recordEntry{{recordKindAndKey{kindHealthReport, 7}, 300, HealthReport{Status: 3, Reason: 1}.toEntry().value}}}, afterSeq: 200, throughSeq: 301, isFullState: true}
+	d := recordDelta{
+		recordBatch: recordBatch{
+			writerID(3),
+			2,
+			[]recordEntry{{recordKindAndKey{kindHealthReport, 7}, 300, HealthReport{Status: 3, Reason: 1}.toEntry().value}},
+		},
+		afterSeq:    200,
+		throughSeq:  301,
+		isFullState: true,
+	}
 	return map[byte][]byte{
 		0:                  d.recordBatch.encode(),
 		frameHello:         streamHello{writerID(3), 2, 9}.encode(frameHello)[frameHeaderSize:],
@@ -36,48 +45,62 @@ func FuzzDecoders(f *testing.F) {
 		switch what {
 		case 0:
 			var b, c recordBatch
-			if b, err = decodeBatch(body); err == nil {
+			b, err = decodeBatch(body)
+			if err == nil {
 				c, again = decodeBatch(b.encode())
 			}
-			first, second = b, c
+			first = b
+			second = c
 		case frameHello:
 			var a, b streamHello
-			if a, err = decodeHello(body); err == nil {
+			a, err = decodeHello(body)
+			if err == nil {
 				b, again = decodeHello(a.encode(frameHello)[frameHeaderSize:])
 			}
-			first, second = a, b
+			first = a
+			second = b
 		case frameVersionVector:
 			var a, b map[nodeID]recordVersion
 			var complete bool
-			if complete, a, err = decodeVersionVector(body); err == nil {
+			complete, a, err = decodeVersionVector(body)
+			if err == nil {
 				_, b, again = decodeVersionVector(encodeVersionVectorFrame(frameVersionVector, complete, a)[frameHeaderSize:])
 			}
-			first, second = a, b
+			first = a
+			second = b
 		case frameDelta:
 			var a, b recordDelta
-			if a, err = decodeDelta(body); err == nil {
+			a, err = decodeDelta(body)
+			if err == nil {
 				b, again = decodeDelta(a.encode()[frameHeaderSize:])
 			}
-			first, second = a, b
+			first = a
+			second = b
 		case frameMessage:
 			var a, b []StickySession
 			var zone string
-			if zone, a, err = DecodeSessions(body, time.Unix(0, 0)); err == nil {
+			zone, a, err = DecodeSessions(body, time.Unix(0, 0))
+			if err == nil {
 				_, b, again = DecodeSessions(EncodeSessions(zone, a), time.Unix(0, 0))
 			}
-			first, second = a, b
+			first = a
+			second = b
 		case frameAck + 1:
 			var a, b pingAckPayload
-			if a, err = decodeAck(body); err == nil {
+			a, err = decodeAck(body)
+			if err == nil {
 				b, again = decodeAck(a.encode())
 			}
-			first, second = a, b
+			first = a
+			second = b
 		case frameAck + 2:
 			var a, b NodeMeta
-			if a, err = decodeMeta(body); err == nil {
+			a, err = decodeMeta(body)
+			if err == nil {
 				b, again = decodeMeta(a.encode())
 			}
-			first, second = a, b
+			first = a
+			second = b
 		default:
 			if _, got, err := readFrame(bytes.NewReader(body)); err == nil && len(got) > len(body) {
 				t.Error("the frame is longer than the input")
@@ -100,7 +123,15 @@ func FuzzFrames(f *testing.F) {
 	}
 	n := newNetwork(1)
 	h := n.connect(0)
-	g, err := Open(Options{ID: idOf(0), Cluster: "shop", EncryptionKeys: [][]byte{keyOf(1)}, Meta: NodeMeta{Boot: 1}, Stream: h, Transport: h, Log: func(string, string) {}})
+	g, err := Open(Options{
+		ID:             idOf(0),
+		Cluster:        "shop",
+		EncryptionKeys: [][]byte{keyOf(1)},
+		Meta:           NodeMeta{Boot: 1},
+		Stream:         h,
+		Transport:      h,
+		Log:            func(string, string) {},
+	})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -163,7 +194,10 @@ func TestReportClampsFields(t *testing.T) {
 	t.Parallel()
 	now := time.UnixMilli(1_800_000_000_123)
 	for _, c := range []struct{ in, want HealthReport }{
-		{HealthReport{PeerKey: 1, Status: 2, Reason: 12, StatusSince: now, ProbeLatency: time.Millisecond}, HealthReport{PeerKey: 1, Status: 2, Reason: 12, StatusSince: now, ProbeLatency: time.Millisecond}},
+		{
+			HealthReport{PeerKey: 1, Status: 2, Reason: 12, StatusSince: now, ProbeLatency: time.Millisecond},
+			HealthReport{PeerKey: 1, Status: 2, Reason: 12, StatusSince: now, ProbeLatency: time.Millisecond},
+		},
 		{HealthReport{StatusSince: now, ProbeLatency: 3 * time.Hour}, HealthReport{StatusSince: now, ProbeLatency: (1<<32 - 1) * time.Microsecond}},
 		{HealthReport{StatusSince: now, ProbeLatency: -time.Hour}, HealthReport{StatusSince: now}},
 		{HealthReport{PeerKey: 2, Withdrawn: true, Status: 3, StatusSince: now}, HealthReport{PeerKey: 2, Withdrawn: true}},

@@ -92,14 +92,19 @@ func (g *Gossip) openMembership() error {
 	c.Logger = log.New(g.logger, "", 0)
 	c.Keyring = g.keyring
 	d := delegate{g}
-	c.Delegate, c.Events, c.Alive, c.Ping, c.Conflict = d, d, d, d, d
+	c.Delegate = d
+	c.Events = d
+	c.Alive = d
+	c.Ping = d
+	c.Conflict = d
 	t, err := g.opts.transport(c)
 	if err != nil {
 		return err
 	}
 	b := g.newLimitedTransport(t)
 	c.Transport = b
-	if g.memberlist, err = memberlist.Create(c); err != nil {
+	g.memberlist, err = memberlist.Create(c)
+	if err != nil {
 		b.Shutdown()
 		return fmt.Errorf("gossip: %w", err)
 	}

@@ -42,7 +42,8 @@ func keyOf(i byte) []byte { return bytes.Repeat([]byte{i}, encryptionKeySize) }
 
 // recordCallbacks installs callbacks that record everything.
 func (n *testNode) recordCallbacks(o *Options) {
-	n.reports, n.sessions = map[string]map[uint64]HealthReport{}, map[string][]StickySession{}
+	n.reports = map[string]map[uint64]HealthReport{}
+	n.sessions = map[string][]StickySession{}
 	locked := func(f func()) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -112,7 +113,8 @@ func startNode(t *testing.T, i int, change func(*Options)) *testNode {
 	if change != nil {
 		change(&o)
 	}
-	if n.Gossip, err = Open(o); err != nil {
+	n.Gossip, err = Open(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Close() })
@@ -154,7 +156,16 @@ func TestThreeNodes(t *testing.T) {
 		n.mu.Lock()
 		r := n.reports[idOf(0)][7]
 		n.mu.Unlock()
-		if want := (HealthReport{ReporterNode: idOf(0), BootCount: 1, Seq: 1, PeerKey: 7, Status: 3, Reason: 1, StatusSince: since, ProbeLatency: 3 * time.Millisecond}); r != want {
+		if want := (HealthReport{
+			ReporterNode: idOf(0),
+			BootCount:    1,
+			Seq:          1,
+			PeerKey:      7,
+			Status:       3,
+			Reason:       1,
+			StatusSince:  since,
+			ProbeLatency: 3 * time.Millisecond,
+		}); r != want {
 			t.Errorf("got %+v, want %+v", r, want)
 		}
 	}
@@ -194,7 +205,8 @@ func TestThreeNodes(t *testing.T) {
 // TestSendSessions checks that learned sessions are delivered, and resent after a connection breaks.
 func TestSendSessions(t *testing.T) {
 	t.Parallel()
-	a, b := startNode(t, 0, nil), startNode(t, 1, nil)
+	a := startNode(t, 0, nil)
+	b := startNode(t, 1, nil)
 	if n, err := a.Join(t.Context(), []string{b.Addr()}); n != 1 || err != nil {
 		t.Fatal(n, err)
 	}

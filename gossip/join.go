@@ -58,7 +58,8 @@ func (g *Gossip) JoinLoop(ctx context.Context, targets func() []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.ctx, cancel)()
-	wait, lastConnected := minJoinDelay, time.Now()
+	wait := minJoinDelay
+	lastConnected := time.Now()
 	for ctx.Err() == nil {
 		if missing := g.unjoinedAddrs(targets()); len(missing) > 0 {
 			joinCtx, done := context.WithTimeout(ctx, maxJoinDelay)
@@ -70,7 +71,9 @@ func (g *Gossip) JoinLoop(ctx context.Context, targets func() []string) {
 		}
 		delay := wait
 		if len(g.members.otherAliveIDs()) > 0 {
-			delay, wait, lastConnected = rejoinInterval, minJoinDelay, time.Now()
+			delay = rejoinInterval
+			wait = minJoinDelay
+			lastConnected = time.Now()
 		}
 		select {
 		case <-time.After(delay/2 + rand.N(delay)):

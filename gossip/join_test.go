@@ -37,7 +37,8 @@ func TestJoinErrorIsConcise(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	closing := closingListener(t)
-	if _, err := startNode(t, 2, nil).Join(t.Context(), []string{closing}); err == nil || err.Error() != closing+": connection closed by the remote node; check that it has the same cluster name" {
+	_, err := startNode(t, 2, nil).Join(t.Context(), []string{closing})
+	if err == nil || err.Error() != closing+": connection closed by the remote node; check that it has the same cluster name" {
 		t.Errorf("%v", err)
 	}
 }
@@ -71,10 +72,14 @@ func TestJoinRejectionReasons(t *testing.T) {
 		change func(*Options)
 		words  string
 	}{
-		{func(o *Options) { o.EncryptionKeys = [][]byte{keyOf(9)} }, ": cannot decrypt the response: the node has a different cluster secret or has not admitted this node yet"},
+		{
+			func(o *Options) { o.EncryptionKeys = [][]byte{keyOf(9)} },
+			": cannot decrypt the response: the node has a different cluster secret or has not admitted this node yet",
+		},
 		{func(o *Options) { o.Cluster = "other" }, ": connection closed by the remote node; check that it has the same cluster name"},
 	} {
-		n, outsider := startNode(t, 0, nil), startNode(t, 1, c.change)
+		n := startNode(t, 0, nil)
+		outsider := startNode(t, 1, c.change)
 		if _, err := outsider.Join(t.Context(), []string{n.Addr()}); err == nil || err.Error() != n.Addr()+c.words {
 			t.Errorf("%v, want %s", err, c.words)
 		}

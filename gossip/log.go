@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	maxKeyMismatchHosts   = 1024
-	keyMismatchLogDelay   = 10 * time.Second // how long a host may use an unknown encryption key before that is logged; it may be joining or about to learn a new key
-	keyMismatchResetAfter = time.Minute      // once a host has sent no unknown encryption key for this long, its keyMismatchLogDelay starts over
+	maxKeyMismatchHosts = 1024
+	// How long a host may use an unknown encryption key before that is logged; it may be joining or about to learn a new key.
+	keyMismatchLogDelay   = 10 * time.Second
+	keyMismatchResetAfter = time.Minute // once a host has sent no unknown encryption key for this long, its keyMismatchLogDelay starts over
 )
 
 // logger writes this package's log. It is safe for concurrent use.
@@ -59,7 +60,8 @@ func (l *logger) rejectUnknownKey(from string) {
 		host = from
 	}
 	l.mu.Lock()
-	s, now := l.keyMismatches[host], time.Now()
+	s := l.keyMismatches[host]
+	now := time.Now()
 	if s == nil || now.Sub(s.lastSeen) >= keyMismatchResetAfter {
 		if len(l.keyMismatches) >= maxKeyMismatchHosts {
 			clear(l.keyMismatches)
@@ -158,7 +160,8 @@ func memberlistLogRules() []memberlistLogRule {
 		{"but UDP probes failed", func(l *logger, _, text string) {
 			l.statsCounters.tcpOnlyPings.Add(1)
 			l.lastTCPOnlyPingAckTime.Store(time.Now().UnixNano())
-			l.logThrottled("warn", "packets lost", "gossip: UDP probes fail although TCP works: "+text+"; check that the firewall allows UDP on the gossip port")
+			l.logThrottled("warn", "packets lost",
+				"gossip: UDP probes fail although TCP works: "+text+"; check that the firewall allows UDP on the gossip port")
 		}},
 		{"handler queue full", func(l *logger, _, text string) {
 			l.statsCounters.droppedPackets.Add(1)

@@ -63,8 +63,12 @@ func decodeMeta(b []byte) (NodeMeta, error) {
 		m.Level = binary.BigEndian.Uint16(part)
 	}
 	flags := r.byte()
-	m.Ready, m.Draining, m.Restarting, m.Refused = flags&1 != 0, flags&2 != 0, flags&4 != 0, flags&8 != 0
-	m.Name, m.Link = r.shortString(), r.shortString()
+	m.Ready = flags&1 != 0
+	m.Draining = flags&2 != 0
+	m.Restarting = flags&4 != 0
+	m.Refused = flags&8 != 0
+	m.Name = r.shortString()
+	m.Link = r.shortString()
 	if r.hasMore() {
 		m.Addresses = r.shortString()
 	}
@@ -107,12 +111,15 @@ func (r *memberList) markAlive(id nodeID, addr string, m NodeMeta) (prevBoot uin
 	}
 	if known.Boot != m.Boot {
 		prevBoot = known.Boot
-		known.AppliedIndex, known.ClientConns = 0, 0
+		known.AppliedIndex = 0
+		known.ClientConns = 0
 	}
 	if !known.Alive {
-		known.Alive, known.AliveChangedAt = true, time.Now()
+		known.Alive = true
+		known.AliveChangedAt = time.Now()
 	}
-	known.Addr, known.NodeMeta = addr, m
+	known.Addr = addr
+	known.NodeMeta = m
 	return prevBoot
 }
 
@@ -124,7 +131,8 @@ func (r *memberList) markDead(id nodeID) {
 	if m == nil || !m.Alive {
 		return
 	}
-	m.Alive, m.AliveChangedAt = false, time.Now()
+	m.Alive = false
+	m.AliveChangedAt = time.Now()
 	if len(r.members) > maxMembersBeforePruning {
 		maps.DeleteFunc(r.members, func(_ nodeID, m *Member) bool { return !m.Alive })
 	}

@@ -109,17 +109,24 @@ func (o *Options) transport(c *memberlist.Config) (memberlist.NodeAwareTransport
 // docs/internals/cluster-protocol.md.
 func (o *Options) memberlistConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
-	c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = 400*time.Millisecond, 200*time.Millisecond, 3
-	c.GossipInterval, c.GossipNodes = 100*time.Millisecond, 4
+	c.ProbeInterval = 400 * time.Millisecond
+	c.ProbeTimeout = 200 * time.Millisecond
+	c.SuspicionMult = 3
+	c.GossipInterval = 100 * time.Millisecond
+	c.GossipNodes = 4
 	if o.LargeCluster {
-		c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = time.Second, 500*time.Millisecond, 4
+		c.ProbeInterval = time.Second
+		c.ProbeTimeout = 500 * time.Millisecond
+		c.SuspicionMult = 4
 	}
 	c.TCPTimeout = 5 * time.Second
 	c.DeadNodeReclaimTime = 5 * time.Second // a node may come back at another address
 	c.EnableCompression = false             // compression costs more than it saves
 	c.UDPBufferSize = 1200                  // a longer packet could be fragmented
 	c.HandoffQueueDepth = 4096
-	c.Name, c.Label = o.ID, "weir/"+o.Cluster
-	c.BindAddr, c.BindPort = o.Listen.Addr().String(), int(o.Listen.Port())
+	c.Name = o.ID
+	c.Label = "weir/" + o.Cluster
+	c.BindAddr = o.Listen.Addr().String()
+	c.BindPort = int(o.Listen.Port())
 	return c
 }

@@ -25,7 +25,8 @@ func (w *propagationTracker) observe(node int, list []HealthReport) {
 	defer w.mu.Unlock()
 	for _, r := range list {
 		if r.PeerKey == w.key && w.left[node] {
-			if delete(w.left, node); len(w.left) == 0 {
+			delete(w.left, node)
+			if len(w.left) == 0 {
 				w.done <- time.Now()
 			}
 		}
@@ -104,7 +105,8 @@ func (s *simulation) publishBurst(reports, writers int) (took time.Duration, per
 			n.want -= reports / writers // exclude its own; reports is a multiple of writers
 		}
 	}
-	sent, begin := s.bytesSent(), time.Now()
+	sent := s.bytesSent()
+	begin := time.Now()
 	for range reports {
 		s.key++
 		s.nodes[s.key%uint64(writers)].PublishReport(HealthReport{PeerKey: s.key, Status: 3, StatusSince: begin})
@@ -171,7 +173,8 @@ func TestMeasurePropagation(t *testing.T) {
 		var perNode int64
 		for range storms {
 			d, bytes := s.publishBurst(1000, 50)
-			took, perNode = max(took, d), max(perNode, bytes)
+			took = max(took, d)
+			perNode = max(perNode, bytes)
 		}
 		checkBurstCost(t, "1,000 health updates of all", took, perNode)
 		s.net.setLoss(0.2)

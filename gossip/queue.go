@@ -119,7 +119,9 @@ func (q *sendQueue) clear() (sessions int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	sessions = q.pendingSessionsLocked()
-	q.messages, q.numSentOnConn, q.payloadBytes = nil, 0, 0
+	q.messages = nil
+	q.numSentOnConn = 0
+	q.payloadBytes = 0
 	return sessions
 }
 

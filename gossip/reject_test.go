@@ -41,13 +41,15 @@ func TestUnauthenticatedNodesAreRejected(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			n, outsider := startNode(t, 0, nil), startNode(t, 1, c.change)
+			n := startNode(t, 0, nil)
+			outsider := startNode(t, 1, c.change)
 			for range 3 {
 				if _, err := outsider.Join(t.Context(), []string{n.Addr()}); err == nil {
 					t.Error("Join succeeded, want an error")
 				}
 				// The same over UDP.
-				err := outsider.memberlist.SendToAddress(memberlist.Address{Addr: n.Addr()}, recordBatch{nodeID{15: 2}, 1, []recordEntry{{recordKindAndKey{MinCustomRecordKind, 1}, 1, nil}}}.encode())
+				err := outsider.memberlist.SendToAddress(memberlist.Address{Addr: n.Addr()},
+					recordBatch{nodeID{15: 2}, 1, []recordEntry{{recordKindAndKey{MinCustomRecordKind, 1}, 1, nil}}}.encode())
 				if err != nil {
 					t.Error(err)
 				}
@@ -224,9 +226,18 @@ func TestImpostors(t *testing.T) {
 				t.Errorf("node 1 is now %+v", m)
 			}
 			before := target.Stats().UnknownSender
-			target.handlePacket(recordBatch{nodeID{15: 99}, 1, []recordEntry{{recordKindAndKey{kindHealthReport, 1}, 1, HealthReport{Status: 3}.toEntry().value}}}.encode())
-			target.handlePacket(recordBatch{target.selfID, 5, []recordEntry{{recordKindAndKey{kindHealthReport, 1}, 1, HealthReport{Status: 3}.toEntry().value}}}.encode())
-			target.handlePacket(recordBatch{target.selfID, 1, []recordEntry{{recordKindAndKey{kindHealthReport, 1}, 1, nil}}}.encode()) // the target has published nothing yet
+			target.handlePacket(recordBatch{
+				nodeID{15: 99},
+				1,
+				[]recordEntry{{recordKindAndKey{kindHealthReport, 1}, 1, HealthReport{Status: 3}.toEntry().value}},
+			}.encode())
+			target.handlePacket(recordBatch{
+				target.selfID,
+				5,
+				[]recordEntry{{recordKindAndKey{kindHealthReport, 1}, 1, HealthReport{Status: 3}.toEntry().value}},
+			}.encode())
+			// The target has published nothing yet.
+			target.handlePacket(recordBatch{target.selfID, 1, []recordEntry{{recordKindAndKey{kindHealthReport, 1}, 1, nil}}}.encode())
 			target.handlePacket([]byte("nonsense"))
 			s.sleep(time.Second)
 			if got := target.Stats(); got.UnknownSender != before+3 || got.MalformedMessages != 1 || target.reportCount() != 0 {
@@ -250,7 +261,8 @@ func TestAdmit(t *testing.T) {
 			return nil
 		}
 	})
-	good, bad := startNode(t, 1, nil), startNode(t, 2, nil)
+	good := startNode(t, 1, nil)
+	bad := startNode(t, 2, nil)
 	for _, other := range []*testNode{good, bad} {
 		_, _ = other.Join(t.Context(), []string{n.Addr()})
 	}
@@ -285,20 +297,29 @@ func TestReplay(t *testing.T) {
 func TestUnknownKeyGracePeriod(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		lines, counts := 0, &counters{}
+		lines := 0
+		counts := &counters{}
 		j := newLogger(func(string, string) { lines++ }, counts)
 		for _, tt := range []struct {
 			after                  time.Duration
 			lines                  int
 			early, unauthenticated uint64
-		}{{0, 0, 1, 0}, {time.Second, 0, 2, 0}, {keyMismatchResetAfter, 0, 3, 0}, {keyMismatchLogDelay / 2, 0, 4, 0}, {keyMismatchLogDelay / 2, 1, 2, 3}, {time.Second, 1, 2, 4}} {
+		}{
+			{0, 0, 1, 0},
+			{time.Second, 0, 2, 0},
+			{keyMismatchResetAfter, 0, 3, 0},
+			{keyMismatchLogDelay / 2, 0, 4, 0},
+			{keyMismatchLogDelay / 2, 1, 2, 3},
+			{time.Second, 1, 2, 4},
+		} {
 			time.Sleep(tt.after)
 			fmt.Fprintln(j, "[ERR] memberlist: Decrypt packet failed: no key from=10.0.0.1:7946")
 			if lines != tt.lines {
 				t.Errorf("%v later: %d lines, want %d", tt.after, lines, tt.lines)
 			}
 			if s := counts.stats(); s.UnknownKeyInGrace != tt.early || s.Unauthenticated != tt.unauthenticated {
-				t.Errorf("%v later: UnknownKeyInGrace = %d, Unauthenticated = %d; want %d and %d", tt.after, s.UnknownKeyInGrace, s.Unauthenticated, tt.early, tt.unauthenticated)
+				t.Errorf("%v later: UnknownKeyInGrace = %d, Unauthenticated = %d; want %d and %d",
+					tt.after, s.UnknownKeyInGrace, s.Unauthenticated, tt.early, tt.unauthenticated)
 			}
 		}
 	})
@@ -308,14 +329,16 @@ func TestUnknownKeyGracePeriod(t *testing.T) {
 func TestMemberlistLog(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]string{
-		"[DEBUG] memberlist: Stream connection from=1.2.3.4:5":                                            "",
-		"[INFO] memberlist: Marking x as failed":                                                          "",
-		"[ERR] memberlist: Push/Pull with x failed: dial":                                                 "info gossip: Push/Pull with x failed: dial",
-		"[WARN] memberlist: Was able to connect to x over TCP but UDP probes failed, network":             "warn gossip: UDP probes fail",
-		"[ERR] memberlist: discarding packet with unacceptable label \"x\": from=1.2.3.4:5":               "warn gossip: rejected traffic from 1.2.3.4:5: wrong or missing cluster name",
+		"[DEBUG] memberlist: Stream connection from=1.2.3.4:5":                                "",
+		"[INFO] memberlist: Marking x as failed":                                              "",
+		"[ERR] memberlist: Push/Pull with x failed: dial":                                     "info gossip: Push/Pull with x failed: dial",
+		"[WARN] memberlist: Was able to connect to x over TCP but UDP probes failed, network": "warn gossip: UDP probes fail",
+		"[ERR] memberlist: discarding packet with unacceptable label \"x\": from=1.2.3.4:5": "warn gossip: rejected " +
+			"traffic from 1.2.3.4:5: wrong or missing cluster name",
 		"[ERR] memberlist: failed to receive: no installed keys could decrypt the message from=1.2.3.4:5": "", // within the grace period
-		"[ERR] memberlist: failed to receive: EOF from=1.2.3.4:5":                                         "warn gossip: rejected traffic from 1.2.3.4:5: not a gossip connection",
-		"[WARN] memberlist: handler queue full, dropping message (8) from=1.2.3.4:5":                      "warn gossip: handler queue full",
+		"[ERR] memberlist: failed to receive: EOF from=1.2.3.4:5": "warn gossip: rejected " +
+			"traffic from 1.2.3.4:5: not a gossip connection",
+		"[WARN] memberlist: handler queue full, dropping message (8) from=1.2.3.4:5": "warn gossip: handler queue full",
 		"no mark at all": "info gossip: no mark at all",
 	} {
 		got := ""

@@ -46,7 +46,8 @@ func (r Record) decodeReport() (HealthReport, error) {
 	if len(r.Value) < encodedReportSize {
 		return HealthReport{}, errMalformed
 	}
-	out.Status, out.Reason = r.Value[0]>>6, r.Value[0]&63
+	out.Status = r.Value[0] >> 6
+	out.Reason = r.Value[0] & 63
 	out.StatusSince = time.UnixMilli(int64(binary.BigEndian.Uint64(r.Value[1:])))
 	out.ProbeLatency = time.Duration(binary.BigEndian.Uint32(r.Value[9:])) * time.Microsecond
 	return out, nil

@@ -233,7 +233,8 @@ func TestSlowCallback(t *testing.T) {
 		s := &simulation{t: t, net: newNetwork(1), nodes: make([]*simNode, 2)}
 		defer s.closeAll()
 		var mu sync.Mutex
-		calls, last := 0, map[uint64]uint8{}
+		calls := 0
+		last := map[uint64]uint8{}
 		s.change = func(o *Options) {
 			if o.ID == idOf(1) {
 				o.OnHealthReports = func(list []HealthReport) {
@@ -247,7 +248,8 @@ func TestSlowCallback(t *testing.T) {
 				}
 			}
 		}
-		a, b := s.startNode(0, 1), s.startNode(1, 1)
+		a := s.startNode(0, 1)
+		b := s.startNode(1, 1)
 		if _, err := b.Join(t.Context(), []string{a.addr}); err != nil {
 			t.Fatal(err)
 		}

@@ -71,7 +71,8 @@ func DecodeSessions(b []byte, now time.Time) (zone string, list []StickySession,
 	for r.hasMore() {
 		var s StickySession
 		copy(s.Key[:], r.nextBytes(len(s.Key)))
-		s.Server, s.Seen = r.uint64(), min(int64(r.uint64()), latest)
+		s.Server = r.uint64()
+		s.Seen = min(int64(r.uint64()), latest)
 		list = append(list, s)
 	}
 	return zone, list, r.finish()

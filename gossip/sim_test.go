@@ -166,13 +166,15 @@ func (h *host) dial(addr string, backlog func(*host) chan net.Conn) (net.Conn, e
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s is out of reach", addr)}
 	}
 	a, b := net.Pipe()
-	near, far := &simConn{Conn: a, owner: h, from: h, to: to}, &simConn{Conn: b, owner: to, from: h, to: to}
+	near := &simConn{Conn: a, owner: h, from: h, to: to}
+	far := &simConn{Conn: b, owner: to, from: h, to: to}
 	select {
 	case backlog(to) <- far:
 	default:
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s is too busy", addr)}
 	}
-	h.conns[near], to.conns[far] = true, true
+	h.conns[near] = true
+	to.conns[far] = true
 	return near, nil
 }
 

@@ -4,8 +4,10 @@ import "sync/atomic"
 
 // Stats holds counters since Open.
 type Stats struct {
-	Unauthenticated   uint64 // packets and streams with a wrong key or from another cluster
-	UnknownKeyInGrace uint64 // packets and streams with an unknown encryption key, during the sender's grace period; if it keeps using the key, they count as Unauthenticated
+	Unauthenticated uint64 // packets and streams with a wrong key or from another cluster
+	// Packets and streams with an unknown encryption key, during the sender's grace period; if it keeps using the key,
+	// they count as Unauthenticated.
+	UnknownKeyInGrace uint64
 	DisallowedAddr    uint64 // packets and streams from addresses that AllowAddr rejects
 	MalformedMessages uint64 // messages that could not be decoded
 	OversizedStreams  uint64 // streams that exceeded the size limit
@@ -26,8 +28,17 @@ type counters struct {
 
 func (c *counters) stats() Stats {
 	return Stats{
-		Unauthenticated: c.unauthenticated.Load(), UnknownKeyInGrace: c.unknownKeyInGrace.Load(), DisallowedAddr: c.disallowedAddr.Load(), MalformedMessages: c.malformedMessages.Load(), OversizedStreams: c.oversizedStreams.Load(), ReplayedRecords: c.replayedRecords.Load(),
-		UnknownSender: c.unknownSender.Load(), DroppedPackets: c.droppedPackets.Load(), DroppedRecords: c.droppedRecords.Load(), SessionsDropped: c.sessionsDropped.Load(), SessionsSent: c.sessionsSent.Load(),
-		TCPOnlyPings: c.tcpOnlyPings.Load(),
+		Unauthenticated:   c.unauthenticated.Load(),
+		UnknownKeyInGrace: c.unknownKeyInGrace.Load(),
+		DisallowedAddr:    c.disallowedAddr.Load(),
+		MalformedMessages: c.malformedMessages.Load(),
+		OversizedStreams:  c.oversizedStreams.Load(),
+		ReplayedRecords:   c.replayedRecords.Load(),
+		UnknownSender:     c.unknownSender.Load(),
+		DroppedPackets:    c.droppedPackets.Load(),
+		DroppedRecords:    c.droppedRecords.Load(),
+		SessionsDropped:   c.sessionsDropped.Load(),
+		SessionsSent:      c.sessionsSent.Load(),
+		TCPOnlyPings:      c.tcpOnlyPings.Load(),
 	}
 }

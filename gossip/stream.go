@@ -193,7 +193,8 @@ func (s *memberStream) handleFrame(frameType byte, body []byte) error {
 		return r.finish()
 	case frameAck:
 		r := wireReader{unread: body}
-		if seq := r.uvarint(); s.sender != nil && !r.failed {
+		seq := r.uvarint()
+		if s.sender != nil && !r.failed {
 			s.sender.g.counters.sessionsSent.Add(uint64(s.sender.queue.acknowledge(seq)))
 		}
 		return r.finish()
@@ -204,7 +205,8 @@ func (s *memberStream) handleFrame(frameType byte, body []byte) error {
 // handleMessage delivers a message, unless it is a duplicate, and schedules its ack.
 func (s *memberStream) handleMessage(body []byte) error {
 	r := wireReader{unread: body}
-	seq, kind := r.uvarint(), r.byte()
+	seq := r.uvarint()
+	kind := r.byte()
 	if r.failed {
 		return errMalformed
 	}
@@ -300,11 +302,13 @@ func (s *memberStream) writeLoop() {
 // pendingFrames collects the frames to write now.
 func (s *memberStream) pendingFrames() (frames [][]byte) {
 	s.mu.Lock()
-	frames, s.queuedFrames = s.queuedFrames, nil
+	frames = s.queuedFrames
+	s.queuedFrames = nil
 	deltasDue := s.pendingDeltaRequests
 	s.pendingDeltaRequests = nil
 	if s.lastReceivedSeq > s.lastAckedSeq {
-		s.lastAckedSeq, s.unackedBytes = s.lastReceivedSeq, 0
+		s.lastAckedSeq = s.lastReceivedSeq
+		s.unackedBytes = 0
 		frames = append(frames, finishFrame(binary.AppendUvarint(newFrame(frameAck), s.lastReceivedSeq)))
 	}
 	s.mu.Unlock()

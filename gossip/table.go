@@ -132,7 +132,8 @@ func (l *nodeRecords) merge(entries []recordEntry, out *mergeResult) {
 			l.markSeen(e.seq)
 			continue
 		}
-		if e.seq <= l.maxPrunedTombstoneSeq && l.entries[e.recordKindAndKey] == nil { // ignore the entry: it may have been deleted by a tombstone that has since been pruned
+		// Ignore the entry: it may have been deleted by a tombstone that has since been pruned.
+		if e.seq <= l.maxPrunedTombstoneSeq && l.entries[e.recordKindAndKey] == nil {
 			continue
 		}
 		if l.put(e, now) {
@@ -231,7 +232,8 @@ func (t *recordTable) deltaSince(writer nodeID, m recordVersion) (d recordDelta,
 	}
 	d = recordDelta{recordBatch: recordBatch{originNode: writer, originBootCount: l.bootCount}, afterSeq: m.seq, throughSeq: l.highestContiguousSeq}
 	if m.bootCount != l.bootCount || m.seq < l.maxPrunedTombstoneSeq {
-		d.afterSeq, d.isFullState = 0, true
+		d.afterSeq = 0
+		d.isFullState = true
 	}
 	for _, h := range l.entries {
 		if h.seq > d.afterSeq && h.seq <= d.throughSeq {

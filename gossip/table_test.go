@@ -37,7 +37,11 @@ func writerID(i byte) nodeID { return nodeID{15: i} }
 func randomBatches(rng *rand.Rand, records int) (all []recordBatch) {
 	for boot := range uint64(2) {
 		for seq := range records {
-			e := recordEntry{recordKindAndKey: recordKindAndKey{MinCustomRecordKind, rng.Uint64N(6)}, seq: uint64(seq + 1), value: fmt.Appendf(nil, "%c", 'a'+rng.IntN(26))}
+			e := recordEntry{
+				recordKindAndKey: recordKindAndKey{MinCustomRecordKind, rng.Uint64N(6)},
+				seq:              uint64(seq + 1),
+				value:            fmt.Appendf(nil, "%c", 'a'+rng.IntN(26)),
+			}
 			all = append(all, recordBatch{writerID(2), boot + 1, []recordEntry{e}})
 		}
 	}
@@ -75,7 +79,8 @@ func TestDeltas(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 8))
-		from, to := newRecordTable(writerID(1), 1), newRecordTable(writerID(3), 1)
+		from := newRecordTable(writerID(1), 1)
+		to := newRecordTable(writerID(3), 1)
 		for _, b := range randomBatches(rng, 60) {
 			from.merge(b)
 			if rng.IntN(3) > 0 {
@@ -156,8 +161,12 @@ func TestTable(t *testing.T) {
 func TestTombstones(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		writer, late := newRecordTable(writerID(2), 1), newRecordTable(writerID(3), 1)
-		records := []recordEntry{{recordKindAndKey: recordKindAndKey{MinCustomRecordKind, 1}, value: []byte("a")}, {recordKindAndKey: recordKindAndKey{MinCustomRecordKind, 2}, value: []byte("b")}}
+		writer := newRecordTable(writerID(2), 1)
+		late := newRecordTable(writerID(3), 1)
+		records := []recordEntry{
+			{recordKindAndKey: recordKindAndKey{MinCustomRecordKind, 1}, value: []byte("a")},
+			{recordKindAndKey: recordKindAndKey{MinCustomRecordKind, 2}, value: []byte("b")},
+		}
 		for _, e := range records {
 			b, changed, _ := writer.publish(e)
 			if !changed {
@@ -203,7 +212,8 @@ func TestStateLimits(t *testing.T) {
 	for i := range uint64(maxRecordsPerNode) {
 		own.publish(recordEntry{recordKindAndKey: recordKindAndKey{MinCustomRecordKind, i}, value: []byte{1}})
 	}
-	if _, changed, full := own.publish(recordEntry{recordKindAndKey: recordKindAndKey{MinCustomRecordKind, maxRecordsPerNode}, value: []byte{1}}); changed || !full || own.localSeq() != maxRecordsPerNode {
+	_, changed, full := own.publish(recordEntry{recordKindAndKey: recordKindAndKey{MinCustomRecordKind, maxRecordsPerNode}, value: []byte{1}})
+	if changed || !full || own.localSeq() != maxRecordsPerNode {
 		t.Error("a node can publish more than maxRecordsPerNode records")
 	}
 	if out.numDropped != 10 || len(out.newRecords.entries) != maxRecordsPerNode || len(l.outOfOrderSeqs) != maxOutOfOrderSeqs || l.highestContiguousSeq != 0 {
@@ -227,7 +237,8 @@ func TestNeighbors(t *testing.T) {
 				t.Errorf("of %d nodes, one has %d neighbours", size, n)
 			}
 		}
-		reached, steps := map[nodeID]bool{all[0]: true}, 0
+		reached := map[nodeID]bool{all[0]: true}
+		steps := 0
 		for ; len(reached) < size && steps < 10; steps++ {
 			for id := range maps.Clone(reached) {
 				for _, other := range of[id] {
@@ -314,16 +325,22 @@ func TestBroadcastQueue(t *testing.T) {
 // Applied indexes are only piggybacked, which leaves immediate packets for urgent records.
 func TestAppliedIndexIsOnlyPiggybacked(t *testing.T) {
 	t.Parallel()
-	q, now := &broadcastQueue{clusterSize: 50}, time.Now()
+	q := &broadcastQueue{clusterSize: 50}
+	now := time.Now()
 	for i := range 2 * maxUDPRecordsPerWindow {
-		if !q.add(recordBatch{originNode: nodeID{byte(i)}, originBootCount: 1, entries: []recordEntry{{recordKindAndKey: recordKindAndKey{kind: kindAppliedIndex}}}}, now, true) {
+		if !q.add(recordBatch{
+			originNode:      nodeID{byte(i)},
+			originBootCount: 1,
+			entries:         []recordEntry{{recordKindAndKey: recordKindAndKey{kind: kindAppliedIndex}}},
+		}, now, true) {
 			t.Fatalf("no capacity for the applied index of node %d", i+1)
 		}
 	}
 	if hot := q.popImmediateBatches(); len(hot) > 0 {
 		t.Errorf("%d records are sent immediately, want 0", len(hot))
 	}
-	if !q.add(recordBatch{originBootCount: 1, entries: []recordEntry{{recordKindAndKey: recordKindAndKey{kind: kindHealthReport}}}}, now, true) || len(q.popImmediateBatches()) != 1 {
+	if !q.add(recordBatch{originBootCount: 1, entries: []recordEntry{{recordKindAndKey: recordKindAndKey{kind: kindHealthReport}}}},
+		now, true) || len(q.popImmediateBatches()) != 1 {
 		t.Error("a health report is not sent immediately after the applied indexes")
 	}
 	if riding := q.piggybackMessages(2, maxPacketSize); len(riding) == 0 {

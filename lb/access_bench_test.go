@@ -23,7 +23,8 @@ func BenchmarkAccessControl(b *testing.B) {
 	least := make([]cost, len(clients))
 	for n := 0; b.Loop(); n++ {
 		i := n % len(clients)
-		if c := clients[i].cost(b, 200); n < 2*len(clients) { // the first rounds are warm-up
+		c := clients[i].cost(b, 200)
+		if n < 2*len(clients) { // the first rounds are warm-up
 			least[i] = c
 		} else {
 			least[i] = least[i].lowest(c)

@@ -34,7 +34,8 @@ func TestBufferedLog(t *testing.T) {
 			t.Error(r)
 		}
 	}
-	slow, c := b.Dial(frontAddr), b.Dial(frontAddr)
+	slow := b.Dial(frontAddr)
+	c := b.Dial(frontAddr)
 	slow.Send("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n")
 	be.AwaitCalls(t, 1)
 	send(c, "/a")

@@ -39,7 +39,8 @@ func (c *compiler) groupByAddress(servers []*site.Server) error {
 			if l.DefaultServer {
 				a.DefaultServer = s
 			}
-			a.TLS, a.QUIC = a.TLS || l.SSL || l.QUIC, l.QUIC
+			a.TLS = a.TLS || l.SSL || l.QUIC
+			a.QUIC = l.QUIC
 			a.HTTP2 = a.HTTP2 || l.HTTP2
 			a.ProxyProtocol = a.ProxyProtocol || l.ProxyProtocol
 			a.AddServerLimits(s)
@@ -87,7 +88,10 @@ func (c *compiler) listenSpec(l *config.Listen) (listen.AddressSpec, error) {
 	s := listen.AddressSpec{Addr: l.Addr, UnixPath: l.Unix, UDP: l.UDP, SeparateSocket: l.Options.Bind || l.OptionsSet, Options: listenOptions(&l.Options)}
 	s.Options.FreeBind = l.Addr.IsValid() && c.g.conf.Cluster.IsVirtualIP(l.Addr.Addr())
 	if l.QUIC { // no SO_REUSEPORT or separate socket: QUIC packets are routed by connection ID, not by client address
-		s.QUIC, s.BindFailureIsNonFatal, s.SeparateSocket, s.Options.ReusePort = true, true, false, false
+		s.QUIC = true
+		s.BindFailureIsNonFatal = true
+		s.SeparateSocket = false
+		s.Options.ReusePort = false
 	}
 	if l.Host != "" {
 		addrs, err := lookupHost(l.Host)
@@ -148,7 +152,8 @@ func (c *compiler) markLiveReadyListeners() error {
 	if c.g.conf.HTTP == nil {
 		return nil
 	}
-	hasProbe, hasProxy := map[string]bool{}, map[string]bool{}
+	hasProbe := map[string]bool{}
+	hasProxy := map[string]bool{}
 	for _, s := range c.g.conf.HTTP.Servers {
 		probe, proxy := hasProbeOrProxyLocations(s.Locations)
 		for i := range s.Listens {
@@ -156,7 +161,8 @@ func (c *compiler) markLiveReadyListeners() error {
 			if err != nil {
 				return err
 			}
-			hasProbe[spec.Name()], hasProxy[spec.Name()] = hasProbe[spec.Name()] || probe, hasProxy[spec.Name()] || proxy
+			hasProbe[spec.Name()] = hasProbe[spec.Name()] || probe
+			hasProxy[spec.Name()] = hasProxy[spec.Name()] || proxy
 		}
 	}
 	for i := range c.g.listenSpecs {
@@ -176,7 +182,8 @@ func hasProbeOrProxyLocations(list []*config.Location) (hasProbe, hasProxy bool)
 			}
 		}
 		probe, proxy := hasProbeOrProxyLocations(inner)
-		hasProbe, hasProxy = hasProbe || probe || l.Ready || l.Live, hasProxy || proxy || l.Proxy != nil
+		hasProbe = hasProbe || probe || l.Ready || l.Live
+		hasProxy = hasProxy || proxy || l.Proxy != nil
 	}
 	return hasProbe, hasProxy
 }

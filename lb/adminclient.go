@@ -99,7 +99,8 @@ func (c *compiler) wrapChecksToRecordUser(conf *config.Location, checks []access
 
 // adminClientInfoFunc returns the function that describes the clients of a privileged API location.
 func (c *compiler) adminClientInfoFunc(details bool) func(*request.Request) AdminClient {
-	slot, names := c.authUserVarSlot(), route.NewHostTable(false)
+	slot := c.authUserVarSlot()
+	names := route.NewHostTable(false)
 	for _, name := range c.locationScope.server.Names {
 		_, err := names.Add(c.g.varTable, name, true)
 		c.addError(err)
@@ -120,7 +121,8 @@ const maxUserNameLen = 64
 // printableUserName escapes and shortens a user name: a password file or a token may hold any bytes.
 func printableUserName(name []byte) string {
 	quoted := strconv.Quote(string(name))
-	if quoted = quoted[1 : len(quoted)-1]; len(quoted) > maxUserNameLen {
+	quoted = quoted[1 : len(quoted)-1]
+	if len(quoted) > maxUserNameLen {
 		return strings.ToValidUTF8(quoted[:maxUserNameLen], "") + "…"
 	}
 	return quoted

@@ -39,7 +39,9 @@ func startZeroAllocBackend(tb testing.TB, response, terminator string, body int)
 			}
 			go func() {
 				defer conn.Close()
-				out, last, in := []byte(response), []byte(terminator), make([]byte, 64<<10)
+				out := []byte(response)
+				last := []byte(terminator)
+				in := make([]byte, 64<<10)
 				for n := 0; ; {
 					m, err := conn.Read(in[n:])
 					if err != nil {
@@ -143,45 +145,82 @@ func steadyCases() []steadyCase {
 		{name: "spliced", response: "HTTP/1.1 200 OK\r\nContent-Length: 66000\r\n\r\n" + strings.Repeat("y", 66000)},
 		{name: "chunked", response: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n"},
 		{name: "access_log", http: "access_log access.log combined;"},
-		{name: "access_log upstream variables", http: `log_format f '$remote_addr [$time_local] "$request" $status $upstream_addr $upstream_status $upstream_response_time $request_time'; access_log access.log f;`},
+		{
+			name: "access_log upstream variables",
+			http: `log_format f '$remote_addr [$time_local] "$request" $status $upstream_addr ` +
+				`$upstream_status $upstream_response_time $request_time'; access_log access.log f;`,
+		},
 		{name: "access_log buffer", http: "access_log access.log combined buffer=64k;"},
 		{name: "access_log weir_json", http: "access_log access.log weir_json;"},
 		{name: "otel", http: `otel_exporter { endpoint COLLECTOR; } split_clients $otel_trace_id $sampled { 10% on; * off; }`,
 			location: "otel_trace $sampled; otel_trace_context propagate;"},
 		{name: "add_header", location: "add_header X-Addr $upstream_addr; add_header X-Id fixed always;"},
-		{name: "map", http: `map $http_upgrade $up { default upgrade; '' ""; } map $uri $area { ~^/(?<part>\w+) $part; default none; }`, location: "proxy_set_header Connection $up; proxy_set_header X-Area $area;", groups: 1},
-		{name: "proxy_set_header", location: "proxy_set_header Host $host; proxy_set_header X-Real-IP $remote_addr; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_set_header X-Forwarded-Proto $scheme;"},
+		{
+			name:     "map",
+			http:     `map $http_upgrade $up { default upgrade; '' ""; } map $uri $area { ~^/(?<part>\w+) $part; default none; }`,
+			location: "proxy_set_header Connection $up; proxy_set_header X-Area $area;",
+			groups:   1,
+		},
+		{
+			name: "proxy_set_header",
+			location: "proxy_set_header Host $host; proxy_set_header X-Real-IP $remote_addr; " +
+				"proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_set_header X-Forwarded-Proto $scheme;",
+		},
 		{name: "rules", location: "allow 127.0.0.0/8; deny all; proxy_hide_header X-Powered-By; proxy_cookie_path / /a; expires 1h;"},
-		{name: "auth_basic", location: "auth_basic x; auth_basic_user_file " + users + ";", request: "GET / HTTP/1.1\r\nHost: a\r\nAuthorization: Basic YXByMTpzZWNyZXQ=\r\n\r\n"},
+		{
+			name:     "auth_basic",
+			location: "auth_basic x; auth_basic_user_file " + users + ";",
+			request:  "GET / HTTP/1.1\r\nHost: a\r\nAuthorization: Basic YXByMTpzZWNyZXQ=\r\n\r\n",
+		},
 		{name: "rewrite", location: "rewrite ^/(.*)$ /x/$1 break; if ($args) { return 403; } set $v $uri; proxy_set_header X-V $v;", groups: 1},
 		{name: "browser", request: "GET /a/b?c=d HTTP/1.1\r\nHost: example.com\r\nUser-Agent: Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36\r\n" +
-			"Accept: text/html\r\nAccept-Language: en\r\nAccept-Encoding: gzip, br\r\nCookie: a=b; c=d\r\nReferer: http://example.com/\r\nConnection: keep-alive\r\n\r\n"},
+			"Accept: text/html\r\nAccept-Language: en\r\nAccept-Encoding: gzip, br\r\n" +
+			"Cookie: a=b; c=d\r\nReferer: http://example.com/\r\nConnection: keep-alive\r\n\r\n"},
 		{name: "sticky cookie", group: "sticky cookie srv expires=1h domain=$host path=/;"},
 		{name: "sticky learn", group: "sticky learn create=$arg_s lookup=$arg_s zone=s:64k;", request: "GET /?s=1 HTTP/1.1\r\nHost: a\r\n\r\n"},
 		{name: "release", release: true},
-		{name: "release sticky", release: true, group: "release_key $uri; release_force $http_x_release; sticky route $arg_r;", request: "GET /?r=1 HTTP/1.1\r\nHost: a\r\n\r\n"},
+		{
+			name:    "release sticky",
+			release: true,
+			group:   "release_key $uri; release_force $http_x_release; sticky route $arg_r;",
+			request: "GET /?r=1 HTTP/1.1\r\nHost: a\r\n\r\n",
+		},
 		{name: "outlier_detection and retry_budget", group: "outlier_detection; retry_budget 20%;"},
 		{name: "prefer_locality", main: "locality a;", server: " locality=a", group: "prefer_locality; server 127.0.0.1:9 locality=b;"},
 		{name: "cache", http: "proxy_cache_path cache keys_zone=c:1m; proxy_cache c; proxy_cache_valid 1h;"},
 		{name: "cache of a file", http: "proxy_cache_path cache keys_zone=c:1m; proxy_cache c; proxy_cache_valid 1h;",
 			response: "HTTP/1.1 200 OK\r\nContent-Length: 66000\r\n\r\n" + strings.Repeat("y", 66000)},
 		{name: "cache bypassed", http: "proxy_cache_path cache keys_zone=c:1m; proxy_cache c;"},
-		{name: "limits", http: "limit_req_zone $binary_remote_addr zone=a:1m rate=1000000r/s; limit_conn_zone $binary_remote_addr zone=b:1m; limit_conn b 9;", location: "limit_req zone=a burst=1000 nodelay;"},
+		{
+			name:     "limits",
+			http:     "limit_req_zone $binary_remote_addr zone=a:1m rate=1000000r/s; limit_conn_zone $binary_remote_addr zone=b:1m; limit_conn b 9;",
+			location: "limit_req zone=a burst=1000 nodelay;",
+		},
 		{name: "fastcgi", fastCGI: true, location: params, request: "GET / HTTP/1.1\r\nHost: a\r\nCookie: a=b\r\nX-A: 1\r\nCookie: c=d\r\n\r\n"},
 		{name: "fastcgi post", fastCGI: true, location: params, request: post},
 		{name: "fastcgi split", fastCGI: true, location: params + `fastcgi_split_path_info ^(/i)(.*)$; fastcgi_param PATH_INFO $fastcgi_path_info;`},
-		{name: "fastcgi cache", fastCGI: true, location: params, http: "fastcgi_cache_path cache keys_zone=c:1m; fastcgi_cache c; fastcgi_cache_key $uri; fastcgi_cache_valid 1h;"},
+		{
+			name:     "fastcgi cache",
+			fastCGI:  true,
+			location: params,
+			http:     "fastcgi_cache_path cache keys_zone=c:1m; fastcgi_cache c; fastcgi_cache_key $uri; fastcgi_cache_valid 1h;",
+		},
 		{name: "static file", location: "root " + filepath.Dir(users) + ";", request: staticFile},
 		{name: "open_file_cache", http: "open_file_cache max=9;", location: "root " + filepath.Dir(users) + "; try_files $uri =404;", request: staticFile},
 		{name: "try_files", location: "try_files $uri $uri/ @app; } location @app { proxy_pass http://u;"},
 		{name: "return", location: "return 200 $uri;"},
-		{name: "auth_request", location: "auth_request /auth; auth_request_set $who $upstream_http_server; proxy_set_header X-Who $who; location = /auth { internal; proxy_pass http://u; proxy_pass_request_body off; }"},
+		{
+			name: "auth_request",
+			location: "auth_request /auth; auth_request_set $who $upstream_http_server; proxy_set_header X-Who $who; " +
+				"location = /auth { internal; proxy_pass http://u; proxy_pass_request_body off; }",
+		},
 	}
 }
 
 // start starts the case's balancer and returns a client for it.
 func (c *steadyCase) start(tb testing.TB) *repeatClient {
-	request, response := c.request, c.response
+	request := c.request
+	response := c.response
 	if request == "" {
 		request = "GET /index HTTP/1.1\r\nHost: a\r\n\r\n"
 	}
@@ -202,11 +241,16 @@ func (c *steadyCase) start(tb testing.TB) *repeatClient {
 	}
 	terminator := "\r\n\r\n"
 	if c.fastCGI {
-		content, terminator, body = "fastcgi_pass u;", "\x01\x05\x00\x01\x00\x00\x00\x00", ""
+		content = "fastcgi_pass u;"
+		terminator = "\x01\x05\x00\x01\x00\x00\x00\x00"
+		body = ""
 		response = lbtest.FastCGIRecord(6, "Status: 200 OK\r\nContent-Length: 1024\r\n\r\n"+strings.Repeat("y", 1024)) + lbtest.FastCGIEnd
 	}
 	http += " upstream v2 { keepalive 8; keepalive_requests 1000000000; server " + startZeroAllocBackend(tb, response, terminator, len(body)) + "; }"
-	conf := c.main + "error_log stderr error; events {} http { keepalive_requests 1000000000; " + http + " upstream u { keepalive 8; keepalive_requests 1000000000; server " + startZeroAllocBackend(tb, response, terminator, len(body)) + c.server + "; server " + startZeroAllocBackend(tb, response, terminator, len(body)) + c.server + "; " + c.group + " }" +
+	conf := c.main + "error_log stderr error; events {} http { keepalive_requests 1000000000; " + http +
+		" upstream u { keepalive 8; keepalive_requests 1000000000; server " +
+		startZeroAllocBackend(tb, response, terminator, len(body)) + c.server + "; server " +
+		startZeroAllocBackend(tb, response, terminator, len(body)) + c.server + "; " + c.group + " }" +
 		" server { listen 127.0.0.1:8080; location / { " + content + c.location + " } } }"
 	b := lbtest.Start(tb, conf)
 	if c.release {
@@ -272,7 +316,8 @@ func BenchmarkGuardedRequest(b *testing.B) {
 	var cases [2]steadyCase
 	for _, c := range steadyCases() {
 		if c.name == "auth_basic" {
-			cases[0], cases[1] = c, c
+			cases[0] = c
+			cases[1] = c
 		}
 	}
 	cases[0].location = ""
@@ -339,7 +384,8 @@ func benchmarkOverhead(b *testing.B, name string) {
 
 // TestStreamUDPReuse checks that new clients create little garbage, which would delay existing clients during a flood.
 func TestStreamUDPReuse(t *testing.T) {
-	b := lbtest.Start(t, streamConf("error_log errors.log; server { listen 127.0.0.1:9000 udp; proxy_pass %s; proxy_responses 1; }", startPacketServer(t, "one")))
+	b := lbtest.Start(t, streamConf("error_log errors.log; server { listen 127.0.0.1:9000 udp; proxy_pass %s; proxy_responses 1; }",
+		startPacketServer(t, "one")))
 	c := dialPackets(t, b, "127.0.0.1:9000")
 	c.roundTrip("a")
 	const sessions = 300

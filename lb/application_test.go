@@ -38,7 +38,8 @@ func TestApplications(t *testing.T) {
 			conf := "events {}\nhttp {\ntypes { text/html html; text/css css; application/javascript js; }\n" + string(text) + "}\n"
 			checkApplicationWarnings(t, conf)
 			upstream := lbtest.StartBackend(t, fakeApplication)
-			b, other := lbtest.New(t), lbtest.New(t)
+			b := lbtest.New(t)
+			other := lbtest.New(t)
 			if _, err := b.Reload(localConf(t, b, conf, upstream.Addr())); err != nil {
 				t.Fatal(err)
 			}
@@ -137,8 +138,10 @@ func visitApplication(t *testing.T, s scriptTarget, conf string) (responses []st
 	record := func(r *lbtest.Response) { responses = append(responses, ports.Replace(normalizeResponse(t, r))) }
 	record(s.Dial(frontAddr).Do("GET /a?b=c" + fields)) // usually redirects to https
 	record(dial().Do("GET /login HTTP/1.1\nHost: server.test"))
-	for _, path := range []string{"/", "/page?private_token=1", "/assets/app.js", "/web/static/app.js", "/_matrix/client/versions", "/.well-known/matrix/server",
-		"/.well-known/carddav", "/api/v4/users", "/static/0123abcd/app.js", "/http-bind?room=a", "/stylesheets/a.css", "/missing/app.js"} {
+	for _, path := range []string{
+		"/", "/page?private_token=1", "/assets/app.js", "/web/static/app.js", "/_matrix/client/versions", "/.well-known/matrix/server",
+		"/.well-known/carddav", "/api/v4/users", "/static/0123abcd/app.js", "/http-bind?room=a", "/stylesheets/a.css", "/missing/app.js",
+	} {
 		record(dial().Do("GET " + path + fields))
 	}
 	c := dial()
@@ -148,7 +151,8 @@ func visitApplication(t *testing.T, s scriptTarget, conf string) (responses []st
 	for _, path := range []string{"/websocket", "/api/v1/streaming", "/api/live/ws", "/xmpp-websocket", "/api/v4/websocket"} {
 		c := dial()
 		r := c.Do("GET " + path + fields + "\nConnection: Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==")
-		if record(r); r.Status == 101 {
+		record(r)
+		if r.Status == 101 {
 			c.Send("hello")
 			c.Expect("hello")
 		}

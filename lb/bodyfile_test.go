@@ -18,7 +18,8 @@ func TestBodyInFileOnly(t *testing.T) {
 	read := func(c *lbtest.Call) {
 		text, err := os.ReadFile(c.Header("X-File"))
 		if c.Header("X-File") == "" {
-			text, err = []byte("no file"), nil
+			text = []byte("no file")
+			err = nil
 		}
 		if err != nil {
 			text = []byte(err.Error())

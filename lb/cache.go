@@ -23,9 +23,18 @@ func (c *compiler) openCaches(h *config.HTTP) error {
 	}
 	for _, p := range h.CachePaths {
 		o := store.Options{
-			Name: p.Zone, Path: p.Path, DirLevels: p.Levels, KeysZoneSize: p.Size, InactiveTimeout: p.Inactive, MaxSize: p.MaxSize,
-			MinFree: p.MinFree, ManagerLimits: store.BatchLimits(p.Manager), LoaderLimits: store.BatchLimits(p.Loader), PurgerLimits: store.BatchLimits(p.Purger), Log: log,
-			Tasks: c.b.options.Tasks,
+			Name:            p.Zone,
+			Path:            p.Path,
+			DirLevels:       p.Levels,
+			KeysZoneSize:    p.Size,
+			InactiveTimeout: p.Inactive,
+			MaxSize:         p.MaxSize,
+			MinFree:         p.MinFree,
+			ManagerLimits:   store.BatchLimits(p.Manager),
+			LoaderLimits:    store.BatchLimits(p.Loader),
+			PurgerLimits:    store.BatchLimits(p.Purger),
+			Log:             log,
+			Tasks:           c.b.options.Tasks,
 		}
 		if p.UseTempPath {
 			o.TempPath = cmp.Or(p.TempPath, h.ProxySettings.TempPath.Path)

@@ -14,7 +14,8 @@ func TestDateOfCachedResponses(t *testing.T) {
 	t.Parallel()
 	made := time.Now().Add(-time.Hour).UTC().Format("Mon, 02 Jan 2006 15:04:05 GMT")
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
-		status, fields := 200, []string{"Date: " + made}
+		status := 200
+		fields := []string{"Date: " + made}
 		if c.Header("X-More") == "missing" {
 			status = 404
 		}

@@ -170,7 +170,8 @@ func TestPurgeTargets(t *testing.T) {
 			location @app { PASS; proxy_cache a; }
 		} }`, "PASS", "proxy_pass http://127.0.0.1:1"))
 	for target, want := range map[string]string{
-		"site/*":           "a /new/*, a /signed/*, a private/private/*, a site/a%20b*, a site/assets/*, b site/assets/img/*, b site/if/*, b site/video/*; 1 skipped",
+		"site/*": "a /new/*, a /signed/*, a private/private/*, a site/a%20b*, " +
+			"a site/assets/*, b site/assets/img/*, b site/if/*, b site/video/*; 1 skipped",
 		"site/as*":         "a site/assets/*, b site/assets/img/*",
 		"site/assets/js/*": "a site/assets/js/*",
 		"site/private/a*":  "a private/private/a*",

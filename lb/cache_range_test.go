@@ -86,7 +86,10 @@ func TestTruncatedResponseIsCompleted(t *testing.T) {
 // ETag names, and is complete unless the server cut it off.
 func TestRangesOfChangingFile(t *testing.T) {
 	t.Parallel()
-	for name, more := range map[string]string{"ranges passed on": "proxy_set_header Range $http_range; proxy_set_header If-Range $http_if_range;", "whole": ""} {
+	for name, more := range map[string]string{
+		"ranges passed on": "proxy_set_header Range $http_range; proxy_set_header If-Range $http_if_range;",
+		"whole":            "",
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s, addr := startRangeServer(t)
@@ -121,7 +124,8 @@ func TestRangesOfChangingFile(t *testing.T) {
 							want = want[:len(r.Body)]
 						}
 						if err != nil || r.Body != want {
-							t.Errorf("%q: %s with ETag %s and Content-Range %s, %d bytes: %v", request, r.Line, r.Header("ETag"), r.Header("Content-Range"), len(r.Body), err)
+							t.Errorf("%q: %s with ETag %s and Content-Range %s, %d bytes: %v",
+								request, r.Line, r.Header("ETag"), r.Header("Content-Range"), len(r.Body), err)
 							return
 						}
 					}
@@ -189,7 +193,8 @@ func TestRangePartsHaveCharset(t *testing.T) {
 	for _, path := range []string{"/a.txt", "/cached"} {
 		w.Get(frontAddr, path)
 		r := w.Dial(frontAddr).Do("GET " + path + " HTTP/1.1\nHost: h\nRange: bytes=1-2,4-5")
-		if r.Status != 206 || strings.Contains(r.Header("Content-Type"), "charset") || strings.Count(r.Body, "Content-Type: text/plain; charset=utf-8\r\n") != 2 {
+		if r.Status != 206 || strings.Contains(r.Header("Content-Type"), "charset") ||
+			strings.Count(r.Body, "Content-Type: text/plain; charset=utf-8\r\n") != 2 {
 			t.Errorf("%s: %v", path, r)
 		}
 	}

@@ -32,7 +32,8 @@ func TestCacheStoresUnmodifiedResponse(t *testing.T) {
 	b := lbtest.Start(t, cacheConf(be, "proxy_cache_key $arg_k; proxy_hide_header X-A;", `location /b { proxy_pass http://up; proxy_cache backcache;
 		proxy_cache_key $arg_k; proxy_pass_header Server; add_header X-C 3; }`))
 	first := b.Get(frontAddr, "/?k=1")
-	if first.Header("X-Cache") != "MISS" || !strings.HasPrefix(first.Header("Set-Cookie"), "srv_id=") || first.Header("X-A") != "" || first.Header("X-Hop") != "" {
+	if first.Header("X-Cache") != "MISS" || !strings.HasPrefix(first.Header("Set-Cookie"), "srv_id=") ||
+		first.Header("X-A") != "" || first.Header("X-Hop") != "" {
 		t.Error(first)
 	}
 	// A client may get the whole response before it is stored. Uncached responses have a cookie.
@@ -109,7 +110,8 @@ func TestCacheOutlivesReload(t *testing.T) {
 	if r := other.Get(frontAddr, "/"); r.Header("X-Cache") != "HIT" {
 		t.Error(r)
 	}
-	if _, err := b.Reload(strings.Replace(cacheConf(be, "", ""), "keys_zone", "levels=1:2 keys_zone", 1)); err == nil || !strings.Contains(err.Error(), "previously different levels") {
+	_, err := b.Reload(strings.Replace(cacheConf(be, "", ""), "keys_zone", "levels=1:2 keys_zone", 1))
+	if err == nil || !strings.Contains(err.Error(), "previously different levels") {
 		t.Error(err)
 	}
 }
@@ -147,7 +149,8 @@ func TestLongResponses(t *testing.T) {
 				t.Errorf("%d calls", n)
 			}
 			c := b.Dial(frontAddr)
-			if r := c.Do(get + "\nRange: bytes=700000-700015,5-9"); r.Status != 206 || !strings.Contains(r.Body, body[700000:700016]) || !strings.Contains(r.Body, "\r\n\r\n56789\r\n") {
+			r := c.Do(get + "\nRange: bytes=700000-700015,5-9")
+			if r.Status != 206 || !strings.Contains(r.Body, body[700000:700016]) || !strings.Contains(r.Body, "\r\n\r\n56789\r\n") {
 				t.Errorf("%s, %d bytes", r.Line, len(r.Body))
 			}
 			if r := c.Do(get + "\nRange: bytes=-100"); r.Body != body[len(body)-100:] {
@@ -203,7 +206,8 @@ func TestCacheSkipsUpgrades(t *testing.T) {
 		c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: echo\r\nConnection: upgrade\r\n\r\n")
 		c.Echo()
 	})
-	b := lbtest.Start(t, cacheConf(be, `proxy_cache_valid any 1h; proxy_cache_lock on; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;`, ""))
+	b := lbtest.Start(t, cacheConf(be,
+		`proxy_cache_valid any 1h; proxy_cache_lock on; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade;`, ""))
 	for range 2 {
 		c := b.Dial(frontAddr)
 		c.Send("GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: echo\r\n\r\n")

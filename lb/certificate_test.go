@@ -155,7 +155,8 @@ func TestCertificateByName(t *testing.T) {
 	if got := send("three"); !strings.Contains(got, "internal error") {
 		t.Errorf("without a certificate: %q", got)
 	}
-	b.Errors.Await(t, `[error] 1#1: *4 cannot load certificate "`+b.Dir+`/three.crt": BIO_new_file() failed (SSL: error:system library::No such file or directory`)
+	b.Errors.Await(t, `[error] 1#1: *4 cannot load certificate "`+b.Dir+
+		`/three.crt": BIO_new_file() failed (SSL: error:system library::No such file or directory`)
 	// A new certificate is used without a reload.
 	writeKeyPair(t, b, "three", ecKey(t))
 	if got := send("three"); got != "three" {
@@ -257,7 +258,8 @@ func TestTicketKeys(t *testing.T) {
 		{"tickets off", one, one + "ssl_session_tickets off;", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a, b := start(c.first), start(c.second)
+			a := start(c.first)
+			b := start(c.second)
 			if got := resumes(t, a.Addr(tlsAddr), b.Addr(tlsAddr)); got != c.want {
 				t.Errorf("resumed: %v", got)
 			}
@@ -372,7 +374,8 @@ func TestInvalidCertificatesAreLogged(t *testing.T) {
 	if err := b.Check(cfg); err != nil {
 		t.Fatal(err)
 	}
-	want := `[warn] 1#1: "ssl_certificate" is valid for a.example but not for server name a.example.org, b.example: clients will reject it in ` + b.Dir + "/weir.conf:3"
+	want := `[warn] 1#1: "ssl_certificate" is valid for a.example but not for server name a.example.org, ` +
+		`b.example: clients will reject it in ` + b.Dir + "/weir.conf:3"
 	if got := b.Errors.String(); strings.Count(got, "ssl_certificate") != 1 || !strings.Contains(got, want) {
 		t.Errorf("got %s\nwant %s", got, want)
 	}
@@ -387,7 +390,8 @@ func TestFileErrorsPointToDirective(t *testing.T) {
 	b.Write("not", "text")
 	for i, files := range [][5]string{{"not", "a.key", "a.crt", "a.crt", ""}, {"a.crt", "b.key", "a.crt", "a.crt", ""}, {"a.crt", "a.key", "not", "a.crt", ""},
 		{"a.crt", "a.key", "a.crt", "not", ""}, {"a.crt", "a.key", "a.crt", "a.crt", "ssl_crl not;"}} {
-		_, err := b.Reload(fmt.Sprintf("events {} http { server { listen 127.0.0.1:8443 ssl; ssl_verify_client on;\nssl_certificate %s;\nssl_certificate_key %s;\n"+
+		_, err := b.Reload(fmt.Sprintf("events {} http { server { listen 127.0.0.1:8443 ssl; "+
+			"ssl_verify_client on;\nssl_certificate %s;\nssl_certificate_key %s;\n"+
 			"ssl_client_certificate %s;\nssl_trusted_certificate %s;\n%s } }", files[0], files[1], files[2], files[3], files[4]))
 		if want := fmt.Sprintf(" in %s/weir.conf:%d", b.Dir, i+2); err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%v, want%s", err, want)

@@ -29,7 +29,8 @@ func (b *Balancer) Certificates() (list []Certificate) {
 		if installed := b.managedCerts.Certificate(order.ID); installed != nil {
 			c.Leaf = installed.Leaf
 		}
-		seen[[2]string{c.File}], list = true, append(list, c)
+		seen[[2]string{c.File}] = true
+		list = append(list, c)
 	}
 	for _, s := range g.certificates.certSlots {
 		c := Certificate{File: s.Name(), Leaf: s.Leaf(), LastError: s.LastError()}
@@ -38,7 +39,8 @@ func (b *Balancer) Certificates() (list []Certificate) {
 			key[1] = string(c.Leaf.Signature)
 		}
 		if !seen[key] {
-			seen[key], list = true, append(list, c)
+			seen[key] = true
+			list = append(list, c)
 		}
 	}
 	return list

@@ -68,7 +68,8 @@ func TestCGIParameters(t *testing.T) {
 		first := map[string]string{"scgi": "CONTENT_LENGTH=0\n"}[t.protocol]
 		long := strings.Repeat("x", 300)
 		for request, want := range map[string]string{
-			"GET /a%20b HTTP/1.1\nHost: Example.com:81\nX-A: 1\nCookie: a=b\nProxy: evil\nX-User: evil\nx_user: evil\nx-a: 2\nCookie: c=d\nConnection: te\nL: " + long: "A=\nA=/a b\n" +
+			"GET /a%20b HTTP/1.1\nHost: Example.com:81\nX-A: 1\nCookie: a=b\nProxy: evil\nX-User: evil\n" +
+				"x_user: evil\nx-a: 2\nCookie: c=d\nConnection: te\nL: " + long: "A=\nA=/a b\n" +
 				"HTTP_X_USER=me\nHTTP_HOST=example.com:81\nHTTP_X_A=1, 2\nHTTP_COOKIE=a=b; c=d\nHTTP_CONNECTION=te\nHTTP_L=" + long + "\n",
 			"GET http://a/?b=1 HTTP/1.1\nHost: other":    "A=\nB=1\nA=/\nHTTP_X_USER=me\nHTTP_HOST=a\n",
 			"PUT /inherited HTTP/1.1\nHost: a\nX-A: 1":   "REQUEST_METHOD=PUT\nREQUEST_URI=/inherited\nCONTENT_LENGTH=\nHTTP_HOST=a\n",
@@ -111,11 +112,14 @@ func TestCGIRequestBody(t *testing.T) {
 				c.Exit("\r\n<" + length + ">" + c.Body + ".")
 			})
 			for _, size := range []int{0, 5, 200_001} {
-				body, c := strings.Repeat("abcdefg", size)[:size], b.Dial(frontAddr)
+				body := strings.Repeat("abcdefg", size)[:size]
+				c := b.Dial(frontAddr)
 				c.Send(fmt.Sprintf("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", size, body))
 				t.expect(c.ReadResponse(), 200, fmt.Sprintf("<%d>%s.", size, body))
 			}
-			body, c, length := strings.Repeat("x", 200_000), b.Dial(frontAddr), "200000"
+			body := strings.Repeat("x", 200_000)
+			c := b.Dial(frontAddr)
+			length := "200000"
 			if t.protocol == "fastcgi" && buffering == "off" {
 				length = ""
 			}
@@ -143,7 +147,8 @@ func TestCGIResponse(t *testing.T) {
 		c := b.Dial(frontAddr)
 		get := func(path string) *lbtest.Response { return c.Do("GET " + path + " HTTP/1.1\nHost: a") }
 		r := get("/status")
-		if t.expect(r, 404, "body"); r.Line != "HTTP/1.1 404 Gone Away" || r.Header("Server") != "app" || r.Header("X-Accel-Expires")+r.Header("X-Hide") != "" ||
+		t.expect(r, 404, "body")
+		if r.Line != "HTTP/1.1 404 Gone Away" || r.Header("Server") != "app" || r.Header("X-Accel-Expires")+r.Header("X-Hide") != "" ||
 			(r.Header("Status") != "") != (t.protocol == "uwsgi") || !strings.Contains(strings.Join(r.Headers, "\n"), "Content-Type: a/b") {
 			t.Error(r)
 		}
@@ -181,7 +186,8 @@ func TestCGIStreamedResponse(t *testing.T) {
 			c.Exit("last")
 		})
 		c := b.Dial(frontAddr)
-		if c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n"); c.ReadHEADResponse().Status != 200 {
+		c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+		if c.ReadHEADResponse().Status != 200 {
 			t.Fatal("no response")
 		}
 		c.Expect("first")
@@ -226,7 +232,8 @@ func TestCGIRetryAndSticky(t *testing.T) {
 		b := t.start("upstream a { "+servers+" sticky cookie srv; } upstream b { "+servers+" }",
 			"CGI_next_upstream error http_503; add_header X-Status $upstream_status; location / { CGI_pass a; } location /b { CGI_pass b; }")
 		r := b.Get(frontAddr, "/")
-		if t.expect(r, 200, "good"); r.Header("X-Status") != "502, 503, 200" {
+		t.expect(r, 200, "good")
+		if r.Header("X-Status") != "502, 503, 200" {
 			t.Error(r)
 		}
 		cookie, _, _ := strings.Cut(r.Header("Set-Cookie"), ";")
@@ -268,7 +275,8 @@ func TestCGICache(t *testing.T) {
 			{"GET /etag", `If_None_Match: "1"`, "MISS", "tagged"},
 			{"GET /etag", "", "REVALIDATED", "tagged"},
 		} {
-			if r := c.Do(step.request + " HTTP/1.1\nHost: a\n" + step.header); r.Status >= 300 || r.Header("X-Cache") != step.cache || !strings.Contains(r.Body, step.body) {
+			r := c.Do(step.request + " HTTP/1.1\nHost: a\n" + step.header)
+			if r.Status >= 300 || r.Header("X-Cache") != step.cache || !strings.Contains(r.Body, step.body) {
 				t.Errorf("%+v: got %s", step, r)
 			}
 		}
@@ -292,7 +300,8 @@ func TestCGICacheStoresNoHEADResponse(t *testing.T) {
 		t.expect(b.Get(frontAddr, "/auth"), 200, "GET")
 		c.Do("GET /stale HTTP/1.1\nHost: a")
 		c.Do("HEAD /stale HTTP/1.1\nHost: a")
-		if app.AwaitCalls(t, 4); app.Calls()[3] != "GET /stale" {
+		app.AwaitCalls(t, 4)
+		if app.Calls()[3] != "GET /stale" {
 			t.Errorf("got calls %q, want a background update with GET", app.Calls())
 		}
 	})
@@ -341,7 +350,8 @@ func TestUWSGIOverTLS(t *testing.T) {
 	b := lbtest.New(t)
 	writeTestPKI(t, b)
 	socket := "unix:" + b.Dir + "/s"
-	load(t, b, `stream { server { listen `+socket+` ssl; ssl_certificate certs/server.crt; ssl_certificate_key certs/server.key; proxy_pass `+app.Addr()+`; } }`+
+	load(t, b, `stream { server { listen `+socket+
+		` ssl; ssl_certificate certs/server.crt; ssl_certificate_key certs/server.key; proxy_pass `+app.Addr()+`; } }`+
 		site(`uwsgi_modifier1 5; uwsgi_modifier2 9; uwsgi_ssl_verify on; uwsgi_ssl_trusted_certificate certs/ca.crt; uwsgi_ssl_name server.test;
 			location / { uwsgi_pass suwsgi://`+socket+`; }
 			location /variable { set $to `+socket+`; uwsgi_pass suwsgi://$to; }
@@ -371,7 +381,8 @@ func TestFastCGIScriptName(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", path, got, want)
 		}
 	}
-	if _, err := b.Reload(site(`location / { fastcgi_split_path_info (a); }`)); err == nil || !strings.Contains(err.Error(), `pattern "(a)" must have 2 captures`) {
+	_, err := b.Reload(site(`location / { fastcgi_split_path_info (a); }`))
+	if err == nil || !strings.Contains(err.Error(), `pattern "(a)" must have 2 captures`) {
 		t.Errorf("got error %v", err)
 	}
 }
@@ -392,7 +403,8 @@ func TestFastCGIKeepConn(t *testing.T) {
 		app := cgi.backend(func(call *lbtest.Call) {
 			call.Send(lbtest.FastCGIRecord(6, "\nok") + lbtest.FastCGIRecord(6, "") + lbtest.FastCGIEnd + c.extra)
 		})
-		b := cgi.start("fastcgi_cache_path cache keys_zone=c:1m; upstream u { server "+app.Addr()+"; "+c.upstream+" }", "location / { fastcgi_pass u; "+c.location+" }")
+		b := cgi.start("fastcgi_cache_path cache keys_zone=c:1m; upstream u { server "+app.Addr()+"; "+c.upstream+" }",
+			"location / { fastcgi_pass u; "+c.location+" }")
 		client := b.Dial(frontAddr)
 		for _, path := range []string{"/a", "/b", "/c"} {
 			cgi.expect(client.Do("GET "+path+" HTTP/1.1\nHost: a"), 200, "ok")
@@ -405,14 +417,16 @@ func TestFastCGIKeepConn(t *testing.T) {
 
 func TestFastCGIRecords(t *testing.T) {
 	t.Parallel()
-	cgi, record := cgiTest{t, "fastcgi"}, lbtest.FastCGIRecord
+	cgi := cgiTest{t, "fastcgi"}
+	record := lbtest.FastCGIRecord
 	for _, c := range []struct {
 		records   string
 		status    int
 		truncated bool
 		log       string
 	}{
-		{record(6, "A: ") + record(7, "one\ntwo.\n") + record(6, "b\n") + record(6, "\nok") + lbtest.FastCGIEnd, 200, false, `FastCGI sent in stderr: "one\x0Atwo" while reading response header`},
+		{record(6, "A: ") + record(7, "one\ntwo.\n") + record(6, "b\n") + record(6, "\nok") + lbtest.FastCGIEnd,
+			200, false, `FastCGI sent in stderr: "one\x0Atwo" while reading response header`},
 		{record(6, "\nok") + record(7, "Fatal") + lbtest.FastCGIEnd, 200, false, `FastCGI sent in stderr: "Fatal" while reading upstream`},
 		{record(7, strings.Repeat("x", 16380)+"Fatal") + record(6, "\nok") + lbtest.FastCGIEnd, 502, false, `matches "fastcgi_catch_stderr"`},
 		{record(6, "Content-Length: 2\n\nok"), 200, false, ""},

@@ -93,7 +93,8 @@ func serveUncounted(tb testing.TB, response string) string {
 	tb.Cleanup(func() { ln.Close() })
 	serve := func(conn net.Conn) {
 		defer conn.Close()
-		in, out := bufio.NewReader(conn), []byte(response)
+		in := bufio.NewReader(conn)
+		out := []byte(response)
 		for {
 			line, err := in.ReadSlice('\n')
 			if string(line) == "\r\n" {
@@ -169,14 +170,17 @@ func ioCalls(tb testing.TB) (calls int) {
 // TestClusterAddsNoRequestCost checks that cluster sync adds no allocations or I/O calls to requests.
 func TestClusterAddsNoRequestCost(t *testing.T) {
 	const warm, minRounds, n = 200, 10, 100
-	alone, shared := startShared(t, false), startShared(t, true)
+	alone := startShared(t, false)
+	shared := startShared(t, true)
 	alone.cost(t, warm)
 	shared.cost(t, warm)
 	// Machine load changes how often the runtime wakes its poller. That affects some rounds, but not all.
-	without, with := alone.cost(t, n), shared.cost(t, n)
+	without := alone.cost(t, n)
+	with := shared.cost(t, n)
 	isWithinLimits := func() bool { return with.allocations < 0.05 && with.calls <= without.calls+0.5 }
 	for round := 1; round < maxCostRounds && (round < minRounds || !isWithinLimits()); round++ {
-		without, with = without.lowest(alone.cost(t, n)), with.lowest(shared.cost(t, n))
+		without = without.lowest(alone.cost(t, n))
+		with = with.lowest(shared.cost(t, n))
 	}
 	t.Logf("without %+v, with %+v", without, with)
 	if with.allocations >= 0.05 {
@@ -191,11 +195,14 @@ func TestClusterAddsNoRequestCost(t *testing.T) {
 func TestMeasureClusterRequests(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
 	const rounds, n, goal = 20, 5000, 300
-	alone, shared := startShared(t, false), startShared(t, true)
+	alone := startShared(t, false)
+	shared := startShared(t, true)
 	var without, with []float64
 	for range rounds / 2 { // each goes first equally often
-		without, with = append(without, alone.cost(t, n).nanoseconds), append(with, shared.cost(t, n).nanoseconds)
-		with, without = append(with, shared.cost(t, n).nanoseconds), append(without, alone.cost(t, n).nanoseconds)
+		without = append(without, alone.cost(t, n).nanoseconds)
+		with = append(with, shared.cost(t, n).nanoseconds)
+		with = append(with, shared.cost(t, n).nanoseconds)
+		without = append(without, alone.cost(t, n).nanoseconds)
 	}
 	slices.Sort(without)
 	slices.Sort(with)

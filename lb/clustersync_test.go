@@ -63,7 +63,8 @@ func TestServersChangeDuringRequest(t *testing.T) {
 func TestStateFile(t *testing.T) {
 	t.Parallel()
 	b := lbtest.New(t)
-	conf := `events {} http { upstream app { zone app 64k; state ` + b.Write("app.state", "") + `; } server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }`
+	conf := `events {} http { upstream app { zone app 64k; state ` + b.Write("app.state", "") +
+		`; } server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }`
 	for _, name := range []string{"one", "two"} {
 		backend := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, name) })
 		b.Write("app.state", "server "+backend.Addr()+" max_fails=2;\n")
@@ -107,7 +108,8 @@ func TestStateFileFollowsChanges(t *testing.T) {
 	expectFile(before)
 	plain := upstream.Server{ServerParams: config.DefaultServerParams()}
 	byName := plain
-	byName.Name, byName.DNSQuery = "app.example", config.Question{Host: "app.example", Service: "http"}
+	byName.Name = "app.example"
+	byName.DNSQuery = config.Question{Host: "app.example", Service: "http"}
 	changes := upstream.ServerEdits{
 		Removed:     map[upstream.ServerID]bool{upstream.NewServerID("app", "127.0.0.1:1"): true},
 		Added:       []upstream.AddedServer{{ChangeIndex: 2, Server: byName}},

@@ -33,18 +33,34 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 			RSALimiter: b.rsaSigningCPUSlots, Warn: func(text string) { b.options.Log.Log(errorlog.Warn, 0, text) }},
 	}
 	c.g = &generation{
-		conf: conf, varTable: variable.NewTable(), upstreams: map[config.UpstreamKey]*upstreamState{}, upstreamsByLowerName: map[string]*upstreamState{}, sessionZones: map[string]*stickyLearnZone{},
-		serverZones: map[string]*statuszone.Zone{}, locationZones: map[string]*statuszone.Zone{}, streamZones: map[string]*statuszone.Zone{}, keyvals: keyval.Zones{},
-		statsSeries: map[stats.Key]*stats.Series{}, routes: routeUpstreams{},
+		conf:                 conf,
+		varTable:             variable.NewTable(),
+		upstreams:            map[config.UpstreamKey]*upstreamState{},
+		upstreamsByLowerName: map[string]*upstreamState{},
+		sessionZones:         map[string]*stickyLearnZone{},
+		serverZones:          map[string]*statuszone.Zone{},
+		locationZones:        map[string]*statuszone.Zone{},
+		streamZones:          map[string]*statuszone.Zone{},
+		keyvals:              keyval.Zones{},
+		statsSeries:          map[stats.Key]*stats.Series{},
+		routes:               routeUpstreams{},
 	}
 	c.g.Generation = site.New(b.lastGenerationID.Add(1), c.g.close)
 	if g := b.currentGen.Load(); g != nil {
-		c.oldUpstreams, c.oldSessionZones, c.oldLimitZones = g.upstreams, g.sessionZones, g.limitZones
+		c.oldUpstreams = g.upstreams
+		c.oldSessionZones = g.sessionZones
+		c.oldLimitZones = g.limitZones
 	}
 	c.proxyEnv = proxy.CompileEnv{
-		OwnListeners: c.g.OwnListeners,
-		VarTable:     c.g.varTable, FindFixedTarget: c.compileLocationTarget, ResolveTarget: c.targetResolver(), CertFiles: &c.certFiles, ConfPrefix: conf.ConfPrefix,
-		ShedIdle: c.b.shedIdleConns, Listeners: c.b.sockets, AllowedUnixSockets: conf.AllowedSockets(),
+		OwnListeners:       c.g.OwnListeners,
+		VarTable:           c.g.varTable,
+		FindFixedTarget:    c.compileLocationTarget,
+		ResolveTarget:      c.targetResolver(),
+		CertFiles:          &c.certFiles,
+		ConfPrefix:         conf.ConfPrefix,
+		ShedIdle:           c.b.shedIdleConns,
+		Listeners:          c.b.sockets,
+		AllowedUnixSockets: conf.AllowedSockets(),
 	}
 	if err := errors.Join(c.compileHTTP(conf.HTTP), c.compileStream(conf.Stream)); err != nil {
 		c.g.close()
@@ -153,7 +169,8 @@ func (c *compiler) compileServer(conf *config.Server) (*site.Server, error) {
 		},
 	}
 	s.HTTP2ReadBuffers = c.http2RecvBufferPool(int(min(conf.HTTP2.RecvBufferSize, maxHTTP2RecvBufferSize)))
-	c.apiPath, c.locationScope.server = findAPIPath(conf.Locations), conf
+	c.apiPath = findAPIPath(conf.Locations)
+	c.locationScope.server = conf
 	c.addLocationSeries(conf)
 	s.DefaultLocation = c.compileLocation(conf.DefaultLocation())
 	var err error

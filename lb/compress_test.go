@@ -78,7 +78,8 @@ func TestGzipSizeMatchesNginx(t *testing.T) {
 		page += string(text)
 	}
 	page = page[:30<<10]
-	conf := site("gzip on; default_type text/html; root PREFIX; location /1/ { gzip_comp_level 1; } location /5/ { gzip_comp_level 5; } location /9/ { gzip_comp_level 9; }")
+	conf := site("gzip on; default_type text/html; root PREFIX; location /1/ { gzip_comp_level 1; } " +
+		"location /5/ { gzip_comp_level 5; } location /9/ { gzip_comp_level 9; }")
 	b := lbtest.New(t)
 	for _, level := range []string{"1", "5", "9"} {
 		b.Write(level+"/page", page)

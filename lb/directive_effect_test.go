@@ -104,7 +104,8 @@ func TestBytesSentIncludesFailedAttempt(t *testing.T) {
 // connection.
 func TestSocketKeepalive(t *testing.T) {
 	t.Parallel()
-	arrived, answer := make(chan net.Conn), make(chan bool)
+	arrived := make(chan net.Conn)
+	answer := make(chan bool)
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		arrived <- c.Conn
 		<-answer
@@ -164,7 +165,8 @@ func socketTimer(t *testing.T, conn net.Conn) string {
 		ip := p.Addr().As4()
 		return fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], p.Port())
 	}
-	local, remote := address(conn.RemoteAddr()), address(conn.LocalAddr())
+	local := address(conn.RemoteAddr())
+	remote := address(conn.LocalAddr())
 	table, err := os.ReadFile("/proc/net/tcp")
 	if err != nil {
 		t.Fatal(err)

@@ -38,11 +38,14 @@ func TestInheritance(t *testing.T) {
 		{"resolver_timeout", "1s", "2s"},
 		{"send_timeout", "1s", "2s"},
 	} {
-		one, two := c.name+" "+c.one+";", c.name+" "+c.two+";"
+		one := c.name + " " + c.one + ";"
+		two := c.name + " " + c.two + ";"
 		settings := func(http, server, location string) *config.Settings {
 			return locationSettings(t, b, http, server, location)
 		}
-		none, first, second := settings("", "", ""), settings("", "", one), settings("", "", two)
+		none := settings("", "", "")
+		first := settings("", "", one)
+		second := settings("", "", two)
 		if reflect.DeepEqual(none, first) || reflect.DeepEqual(first, second) {
 			t.Errorf("%s: the sample values do not differ", c.name)
 		}

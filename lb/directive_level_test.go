@@ -88,7 +88,8 @@ func TestUpstreamKeepalive(t *testing.T) {
 	for _, directive := range []string{"keepalive_timeout 1ms;", "keepalive_time 1ms;"} {
 		t.Run(directive, func(t *testing.T) {
 			t.Parallel()
-			short, plain := lbtest.StartBackend(t, lbtest.EchoRequest), lbtest.StartBackend(t, lbtest.EchoRequest)
+			short := lbtest.StartBackend(t, lbtest.EchoRequest)
+			plain := lbtest.StartBackend(t, lbtest.EchoRequest)
 			b := lbtest.Start(t, `events {} http {
 				upstream short { server `+short.Addr()+`; `+directive+` } upstream plain { keepalive_requests 1000000; server `+plain.Addr()+`; }
 				server { listen 127.0.0.1:8080; keepalive_timeout 1h; keepalive_time 1h; keepalive_requests 1000000;

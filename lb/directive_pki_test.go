@@ -43,7 +43,8 @@ type testCA struct {
 // Each certificate has NAME.crt and NAME.key and is valid for NAME.test.
 func writeTestPKI(t *testing.T, b *lbtest.Balancer) {
 	p := &testPKI{t: t, b: b}
-	ca, foreign := p.newCA("ca", nil), p.newCA("foreign", nil)
+	ca := p.newCA("ca", nil)
+	foreign := p.newCA("foreign", nil)
 	middle := p.newCA("middle", ca)
 	for _, name := range []string{"server", "other", "client"} {
 		p.leaf(name, ca, "")
@@ -69,9 +70,11 @@ func (p *testPKI) template(name string) *x509.Certificate {
 
 func (p *testPKI) sign(template *x509.Certificate, key crypto.Signer, by *testCA) (*x509.Certificate, string) {
 	p.t.Helper()
-	parent, signer := template, key
+	parent := template
+	signer := key
 	if by != nil {
-		parent, signer = by.cert, by.key
+		parent = by.cert
+		signer = by.key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), signer)
 	if err != nil {
@@ -86,7 +89,8 @@ func (p *testPKI) sign(template *x509.Certificate, key crypto.Signer, by *testCA
 
 func (p *testPKI) newCA(name string, by *testCA) *testCA {
 	template := p.template(name)
-	template.IsCA, template.BasicConstraintsValid = true, true
+	template.IsCA = true
+	template.BasicConstraintsValid = true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	a := &testCA{key: ecKey(p.t)}
 	a.cert, a.pem = p.sign(template, a.key, by)

@@ -28,7 +28,9 @@ func requestDuringDrain(t *testing.T, secure bool) (took time.Duration) {
 	if secure {
 		addr = tlsAddr
 	}
-	client, began, drained := b.Dial(addr), time.Now(), make(chan struct{})
+	client := b.Dial(addr)
+	began := time.Now()
+	drained := make(chan struct{})
 	go func() { defer close(drained); b.MustDrain() }()
 	lbtest.Await(t, func() bool { return len(b.Addrs()) == 0 }, func() string { return "it still listens" })
 	var err error

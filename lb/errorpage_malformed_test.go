@@ -57,7 +57,8 @@ func TestErrorPageForMalformedHTTP1Request(t *testing.T) {
 func TestErrorPageForMalformedPseudoHeaders(t *testing.T) {
 	t.Parallel()
 	b := startErrorPageSite(t)
-	h2, h3 := newFramer(t, b.Dial(frontAddr)), b.DialHTTP3(tlsAddr)
+	h2 := newFramer(t, b.Dial(frontAddr))
+	h3 := b.DialHTTP3(tlsAddr)
 	const method, scheme, path, authority = ":method: POST", ":scheme: https", ":path: /", ":authority: a"
 	for i, c := range []struct {
 		fields []string

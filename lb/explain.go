@@ -41,7 +41,8 @@ func Explain(o Options, conf *config.Config, q ExplainRequest) (lines []string, 
 		return nil, err
 	}
 	defer func() {
-		if closeErr := b.Close(); err == nil {
+		closeErr := b.Close()
+		if err == nil {
 			err = closeErr
 		}
 	}()
@@ -114,7 +115,12 @@ func (b *Balancer) explainStreamSession(g *generation, q *ExplainRequest, at str
 	}
 	if best >= 0 {
 		local := g.listenSpecs[g.streamSite.FirstListenIndex+best].Addr
-		return b.streamServer.Explain(g.streamSite, &stream.DryRunSession{Address: g.streamSite.Addresses[best], Local: local, Client: q.client(), SNIName: host}), nil
+		return b.streamServer.Explain(g.streamSite, &stream.DryRunSession{
+			Address: g.streamSite.Addresses[best],
+			Local:   local,
+			Client:  q.client(),
+			SNIName: host,
+		}), nil
 	}
 	return nil, fmt.Errorf("no stream server listens on %s; configured listen addresses: %s", at, cmp.Or(strings.Join(all, ", "), "none"))
 }
@@ -180,7 +186,8 @@ func (g *generation) dryRunRequest(q *ExplainRequest) (*httpserver.DryRunRequest
 			r += 3
 		}
 		if r > rank {
-			best, rank = a, r
+			best = a
+			rank = r
 		}
 	}
 	if best == nil {

@@ -16,7 +16,8 @@ import (
 // explainCase parses one request of a test file: "? METHOD URL", then indented lines with headers and "from ADDRESS".
 func explainCase(lines []string) (q lb.ExplainRequest) {
 	words := strings.Fields(lines[0])
-	q.Method, q.URL = words[1], words[2]
+	q.Method = words[1]
+	q.URL = words[2]
 	for _, l := range lines[1:] {
 		if from, ok := strings.CutPrefix(l, "  from "); ok {
 			q.Client = netip.MustParseAddr(from)
@@ -74,7 +75,8 @@ func explainAll(cases string, cfg *config.Config, dir string) string {
 	for part := range strings.SplitSeq(strings.TrimSpace(cases), "\n\n") {
 		var requestLines []string
 		for line := range strings.Lines(part) {
-			if line = strings.TrimRight(line, "\n"); !strings.HasPrefix(line, "=") {
+			line = strings.TrimRight(line, "\n")
+			if !strings.HasPrefix(line, "=") {
 				requestLines = append(requestLines, line)
 			}
 		}
@@ -96,7 +98,8 @@ func TestExplainedInLog(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := lbtest.Start(t, "error_log stderr debug; events {} http { upstream u { server 127.0.0.1:1 down; server "+be.Addr()+"; }"+
-		" server { listen 127.0.0.1:8080; server_name a; location / { error_log stderr debug; proxy_pass http://u; } location /quiet { error_log stderr info; proxy_pass http://u; } } }")
+		" server { listen 127.0.0.1:8080; server_name a; location / { error_log stderr debug; "+
+		"proxy_pass http://u; } location /quiet { error_log stderr info; proxy_pass http://u; } } }")
 	c := b.Dial(frontAddr)
 	for _, path := range []string{"/quiet", "/loud"} {
 		if r := c.Do("GET " + path + " HTTP/1.1\nHost: a"); r.Status != 200 {

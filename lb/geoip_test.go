@@ -32,7 +32,11 @@ func geoDatabase(t *testing.T, city string) string {
 	place := mmdbtype.Map{
 		"country": country, "continent": mmdbtype.Map{"code": mmdbtype.String("EU")}, "city": named(city),
 		"subdivisions": mmdbtype.Slice{region}, "postal": mmdbtype.Map{"code": mmdbtype.String("10117")},
-		"location":                       mmdbtype.Map{"latitude": mmdbtype.Float64(52.52), "longitude": mmdbtype.Float64(-13.40501), "metro_code": mmdbtype.Uint16(7)},
+		"location": mmdbtype.Map{
+			"latitude":   mmdbtype.Float64(52.52),
+			"longitude":  mmdbtype.Float64(-13.40501),
+			"metro_code": mmdbtype.Uint16(7),
+		},
 		"autonomous_system_organization": mmdbtype.String("Example AG"), "is_anycast": mmdbtype.Bool(true),
 	}
 	for network, value := range map[string]mmdbtype.DataType{

@@ -79,7 +79,8 @@ func (b *Balancer) upgradeStateCodecs(g *generation) []upgradeStateCodec {
 	clockBase := now.UnixNano() - wire.Now() // Unix nanoseconds at which the wire.Now clock read 0
 	limits := func(name string, zones limit.Zones) []upgradeStateCodec {
 		return []upgradeStateCodec{
-			newSingleValueStateCodec(name+" counts", zones, func(z *limit.Zone) []uint64 { n := z.OutcomeCounters().Counts(); return n[:] }, func(z *limit.Zone, n []uint64) { z.OutcomeCounters().Add(n) }),
+			newSingleValueStateCodec(name+" counts", zones, func(z *limit.Zone) []uint64 { n := z.OutcomeCounters().Counts(); return n[:] },
+				func(z *limit.Zone, n []uint64) { z.OutcomeCounters().Add(n) }),
 			newChunkedStateCodec(name, zones, func(z *limit.Zone) iter.Seq[[]byte] { return z.Save(clockBase / int64(time.Millisecond)) },
 				func(z *limit.Zone, saved []byte) { z.Load(saved, clockBase/int64(time.Millisecond)) }),
 		}
@@ -107,8 +108,10 @@ func (b *Balancer) upgradeStateCodecs(g *generation) []upgradeStateCodec {
 	list = append(list, limits("limit", g.limitZones)...)
 	list = append(list, limits("stream limit", g.streamLimitZones)...)
 	return append(list,
-		newSingleValueStateCodec("cache counts", g.caches.zones, func(z *cacheZone) []cache.StatusCounts { return z.Counts() }, func(z *cacheZone, n []cache.StatusCounts) { z.AddCounts(n) }),
-		newChunkedStateCodec("cache", g.caches.zones, func(z *cacheZone) iter.Seq[[]byte] { return z.ExportIndex() }, func(z *cacheZone, saved []byte) { z.ImportIndex(saved) }))
+		newSingleValueStateCodec("cache counts", g.caches.zones, func(z *cacheZone) []cache.StatusCounts { return z.Counts() },
+			func(z *cacheZone, n []cache.StatusCounts) { z.AddCounts(n) }),
+		newChunkedStateCodec("cache", g.caches.zones, func(z *cacheZone) iter.Seq[[]byte] { return z.ExportIndex() },
+			func(z *cacheZone, saved []byte) { z.ImportIndex(saved) }))
 }
 
 // SaveUpgradeState writes the zone state for a new process: server health, learned sessions, limits, the cache index, ticket

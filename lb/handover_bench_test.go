@@ -20,7 +20,8 @@ func BenchmarkHandOver(b *testing.B) {
 		sticky learn create=$upstream_cookie_sid lookup=$cookie_sid zone=learned:64m timeout=1h sync; }
 		server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }`
 	from := lbtest.Start(b, conf)
-	sessions, counts := make([]upstream.LearnedSession, many), make([]zone.KeyRequestCount, many)
+	sessions := make([]upstream.LearnedSession, many)
+	counts := make([]zone.KeyRequestCount, many)
 	for i := range many {
 		id := binary.BigEndian.AppendUint64(nil, uint64(i))
 		sessions[i] = upstream.LearnedSession{Key: upstream.SessionKeyOf(id), Server: 1, Seen: time.Now().Add(-time.Duration(i) * time.Microsecond).UnixNano()}
@@ -54,7 +55,8 @@ func BenchmarkHandOver(b *testing.B) {
 		if kept := to.SessionSyncStats().Sessions; kept != many {
 			b.Fatalf("%d sessions", kept)
 		}
-		_, _ = near.Close(), far.Close()
+		_ = near.Close()
+		_ = far.Close()
 		b.StartTimer()
 	}
 }

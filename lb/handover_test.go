@@ -35,7 +35,8 @@ func savedState(t *testing.T, b *lbtest.Balancer) *bytes.Buffer {
 // TestStateSurvivesUpgrade checks that all client-visible state carries over to the new process.
 func TestStateSurvivesUpgrade(t *testing.T) {
 	t.Parallel()
-	checks, hold := atomic.Int64{}, make(chan struct{})
+	checks := atomic.Int64{}
+	hold := make(chan struct{})
 	defer close(hold)
 	serve := func(name string) *lbtest.Backend {
 		return lbtest.StartBackend(t, func(c *lbtest.Call) {
@@ -51,7 +52,9 @@ func TestStateSurvivesUpgrade(t *testing.T) {
 			}
 		})
 	}
-	one, two, gone := serve("one"), serve("two"), loopback.RefusingAddr(t).String()
+	one := serve("one")
+	two := serve("two")
+	gone := loopback.RefusingAddr(t).String()
 	both := "server " + one.Addr() + "; server " + two.Addr() + "; "
 	conf := `events {} http { limit_req_zone $request_method zone=slow:32k rate=1r/m; keyval_zone zone=pairs:32k; keyval $uri $pair zone=pairs;
 		proxy_cache_path ` + t.TempDir() + ` keys_zone=kept:1m;
@@ -74,7 +77,9 @@ func TestStateSurvivesUpgrade(t *testing.T) {
 		return b
 	}
 	a := start()
-	lbtest.Await(t, func() bool { return checks.Load() == 2 && a.Get(frontAddr, "/checked").Status == 200 }, func() string { return "the servers are not checked" })
+	lbtest.Await(t, func() bool { return checks.Load() == 2 && a.Get(frontAddr, "/checked").Status == 200 }, func() string {
+		return "the servers are not checked"
+	})
 	home := a.Get(frontAddr, "/login").Body
 	for range 3 {
 		a.Get(frontAddr, "/ill")

@@ -21,12 +21,18 @@ import (
 // collectHealthChecks records a location's health checks. They are built later, once all variables are known.
 func (c *compiler) collectHealthChecks(l *site.Location, fetcher *proxy.Fetcher) error {
 	for i := range l.Conf.HealthChecks {
-		w := pendingHealthCheck{conf: &l.Conf.HealthChecks[i], location: l, upstream: c.g.upstreams[config.UpstreamKeyOf(config.InHTTP, l.Conf.Proxy.Host)], fetcher: fetcher}
+		w := pendingHealthCheck{
+			conf:     &l.Conf.HealthChecks[i],
+			location: l,
+			upstream: c.g.upstreams[config.UpstreamKeyOf(config.InHTTP, l.Conf.Proxy.Host)],
+			fetcher:  fetcher,
+		}
 		if w.conf.GRPC {
 			w.matcher = health.GRPCMatcher{Status: w.conf.GRPCStatus}
 		} else {
 			var err error
-			if w.matcher, err = health.NewMatch(c.g.varTable, w.conf.Match); err != nil {
+			w.matcher, err = health.NewMatch(c.g.varTable, w.conf.Match)
+			if err != nil {
 				return err
 			}
 		}
@@ -88,14 +94,17 @@ func mapLocationsToServer(servers map[*config.Location]*config.Server, s *config
 // build creates the health check; s is the enclosing server block.
 func (w *pendingHealthCheck) build(c *compiler, s *config.Server) (*health.Check, error) {
 	h := w.conf
-	method, uri := "GET", h.URI
+	method := "GET"
+	uri := h.URI
 	o := proxy.ProbeOptions{
 		Headers:  [][2]string{{"User-Agent", "weir/" + c.b.options.Version + " (health check)"}},
 		ReadBody: w.matcher.WantsBody(), KeepAlive: h.KeepaliveTime > 0,
 	}
 	switch {
 	case h.GRPC:
-		method, uri, o.Body = "POST", health.GRPCCheckPath, health.GRPCCheckBody(h.GRPCService)
+		method = "POST"
+		uri = health.GRPCCheckPath
+		o.Body = health.GRPCCheckBody(h.GRPCService)
 		o.Headers = append(o.Headers, [2]string{"Content-Type", "application/grpc"}, [2]string{"TE", "trailers"})
 	case h.KeepaliveTime == 0:
 		o.Headers = append(o.Headers, [2]string{"Connection", "close"})
@@ -106,16 +115,27 @@ func (w *pendingHealthCheck) build(c *compiler, s *config.Server) (*health.Check
 		return nil, err
 	}
 	return &health.Check{
-		Key: w.settingsFingerprint(&o, p), MatchName: h.MatchName, Description: describeProbe(p.Header), Interval: h.Interval, Jitter: h.Jitter, FailThreshold: h.Fails, PassThreshold: h.Passes,
-		IsNodeLocal: h.Local, Mandatory: h.Mandatory, Persistent: h.Persistent, Port: h.Port, KeepaliveTime: h.KeepaliveTime,
-		Prober: &health.HTTPProber{Client: p, NumVariableSlots: c.g.NumVariableSlots, Matcher: w.matcher},
+		Key:           w.settingsFingerprint(&o, p),
+		MatchName:     h.MatchName,
+		Description:   describeProbe(p.Header),
+		Interval:      h.Interval,
+		Jitter:        h.Jitter,
+		FailThreshold: h.Fails,
+		PassThreshold: h.Passes,
+		IsNodeLocal:   h.Local,
+		Mandatory:     h.Mandatory,
+		Persistent:    h.Persistent,
+		Port:          h.Port,
+		KeepaliveTime: h.KeepaliveTime,
+		Prober:        &health.HTTPProber{Client: p, NumVariableSlots: c.g.NumVariableSlots, Matcher: w.matcher},
 	}, nil
 }
 
 // probeRequest returns the synthetic request from which a health check probe is built, as if a client with an unknown
 // address had requested the location.
 func (w *pendingHealthCheck) probeRequest(s *config.Server, line string, fields [][2]string, slots int) *request.Request {
-	conn, host := &client.ConnInfo{Start: time.Now()}, probeHost(s, string(w.upstream.upstream.Key()))
+	conn := &client.ConnInfo{Start: time.Now()}
+	host := probeHost(s, string(w.upstream.upstream.Key()))
 	if i := slices.IndexFunc(s.Listens, func(l config.Listen) bool { return l.SSL }); i >= 0 {
 		conn.TLS = &tlsconfig.ConnInfo{}
 		conn.Local = s.Listens[i].Addr
@@ -124,7 +144,10 @@ func (w *pendingHealthCheck) probeRequest(s *config.Server, line string, fields 
 	}
 	r := &request.Request{}
 	r.Reset(conn, slots)
-	r.Start, r.Version, r.ServerName, r.Host = conn.Start, request.HTTP11, []byte(primaryServerName(s)), []byte(host)
+	r.Start = conn.Start
+	r.Version = request.HTTP11
+	r.ServerName = []byte(primaryServerName(s))
+	r.Host = []byte(host)
 	w.location.AssignToRequest(r)
 	method, _, _ := strings.Cut(line, " ")
 	r.Method.End = uint32(len(method))
@@ -171,7 +194,8 @@ func (w *pendingHealthCheck) settingsFingerprint(o *proxy.ProbeOptions, p *proxy
 	var b strings.Builder
 	h := w.conf
 	bare := *h
-	bare.Pos, bare.Match = config.Pos{}, nil
+	bare.Pos = config.Pos{}
+	bare.Match = nil
 	fmt.Fprintf(&b, "%+v\n%s%s\n", bare, o.Request.Header.Buf, p.Key())
 	for _, f := range w.location.Conf.UpstreamSettings().SetHeaders {
 		fmt.Fprintf(&b, "field %q %q\n", f.Name, f.Value.Value)
@@ -219,7 +243,8 @@ func (b *Balancer) HealthCheckStatus(name config.UpstreamKey) []health.PeerStatu
 func (g *generation) addHealthCheck(u *upstream.Upstream, check *health.Check) {
 	i := slices.IndexFunc(g.upstreamHealthChecks, func(p health.UpstreamChecks) bool { return p.Upstream == u })
 	if i < 0 {
-		i, g.upstreamHealthChecks = len(g.upstreamHealthChecks), append(g.upstreamHealthChecks, health.UpstreamChecks{Upstream: u})
+		i = len(g.upstreamHealthChecks)
+		g.upstreamHealthChecks = append(g.upstreamHealthChecks, health.UpstreamChecks{Upstream: u})
 	}
 	g.upstreamHealthChecks[i].Checks = append(g.upstreamHealthChecks[i].Checks, check)
 }

@@ -20,7 +20,8 @@ func TestHealthCheckReinstatesHTTP(t *testing.T) {
 		}
 		c.Respond(200, "ok")
 	}
-	one, two := lbtest.StartBackend(t, answer), lbtest.StartBackend(t, answer)
+	one := lbtest.StartBackend(t, answer)
+	two := lbtest.StartBackend(t, answer)
 	b := lbtest.Start(t, fmt.Sprintf(`events {} http { upstream u { zone u 64k; server %s fail_timeout=1h; server %s fail_timeout=1h; }
 		server { listen 127.0.0.1:8080; location / { proxy_pass http://u; health_check interval=1h; } } }`, one.Addr(), two.Addr()))
 	for round := 1; round <= 3; round++ {
@@ -74,7 +75,8 @@ func TestRecoveredServerWithLongResponse(t *testing.T) {
 		c.Hang()
 	})
 	lbtest.Await(t, fromPrimary, b.Errors.String)
-	if c = b.Dial("127.0.0.1:8080"); !fromPrimary() {
+	c = b.Dial("127.0.0.1:8080")
+	if !fromPrimary() {
 		t.Error("the primary is still disabled")
 	}
 }

@@ -19,7 +19,8 @@ func shareChecks(t *testing.T, conf string, server string) (all []*lbtest.Balanc
 	var ids []string
 	reports := make([]reportRecorder, count)
 	for i := range reports {
-		ids, reports[i] = append(ids, fmt.Sprint("node ", i)), make(reportRecorder, 1000)
+		ids = append(ids, fmt.Sprint("node ", i))
+		reports[i] = make(reportRecorder, 1000)
 		all = append(all, lbtest.New(t, func(o *lb.Options) { o.ClusterSync = reports[i] }))
 	}
 	end := make(chan struct{})
@@ -64,7 +65,8 @@ func shareChecks(t *testing.T, conf string, server string) (all []*lbtest.Balanc
 // request informs all nodes. When it recovers, its probers inform the remaining node.
 func TestHealthCheckShared(t *testing.T) {
 	t.Parallel()
-	healthy, faulty := newCheckedBackend(t), newCheckedBackend(t)
+	healthy := newCheckedBackend(t)
+	faulty := newCheckedBackend(t)
 	all, other := shareChecks(t, checkedSite(healthy, faulty, "", "health_check interval=1h;"), faulty.Addr())
 	if n := faulty.probes.Load(); n < 2 || n > 3 { // the third prober may learn it from the others
 		t.Errorf("%d probes of one server", n)
@@ -80,14 +82,16 @@ func TestHealthCheckShared(t *testing.T) {
 	}
 	lbtest.Await(t, func() bool { // it has probed or received a report; a running check is closed, the next refused
 		log := other.Errors.String()
-		return strings.Contains(log, "peer is unhealthy (refused") || strings.Contains(log, "peer is unhealthy (connect()") || strings.Contains(log, "peer is unhealthy (closed")
+		return strings.Contains(log, "peer is unhealthy (refused") ||
+			strings.Contains(log, "peer is unhealthy (connect()") || strings.Contains(log, "peer is unhealthy (closed")
 	}, other.Errors.String)
 }
 
 // TestHealthCheckLocal has each node run its own checks.
 func TestHealthCheckLocal(t *testing.T) {
 	t.Parallel()
-	healthy, faulty := newCheckedBackend(t), newCheckedBackend(t)
+	healthy := newCheckedBackend(t)
+	faulty := newCheckedBackend(t)
 	all, _ := shareChecks(t, checkedSite(healthy, faulty, "", "health_check interval=20ms local;"), faulty.Addr())
 	for _, b := range all {
 		for _, s := range b.HealthCheckStatus("app") {

@@ -86,7 +86,8 @@ func checkedSite(a, b *checkedBackend, more, check string) string {
 // after the failed probe.
 func TestHealthCheck(t *testing.T) {
 	t.Parallel()
-	healthy, faulty := newCheckedBackend(t), newCheckedBackend(t)
+	healthy := newCheckedBackend(t)
+	faulty := newCheckedBackend(t)
 	b := lbtest.Start(t, checkedSite(healthy, faulty, "", "health_check match=good interval=50ms uri=/healthz?deep=1;"))
 	send := func(n int) {
 		t.Helper()
@@ -137,7 +138,8 @@ func TestHealthCheck(t *testing.T) {
 // and that checking stops with the last health_check.
 func TestHealthCheckReload(t *testing.T) {
 	t.Parallel()
-	healthy, faulty := newCheckedBackend(t), newCheckedBackend(t)
+	healthy := newCheckedBackend(t)
+	faulty := newCheckedBackend(t)
 	faulty.unhealthy.Store(true)
 	site := func(check string) string {
 		return checkedSite(healthy, faulty, "", "proxy_set_header X-Request-ID $request_id; "+check)
@@ -173,7 +175,8 @@ func TestHealthCheckReload(t *testing.T) {
 // TestHealthCheckReportsToCluster checks that each change is reported exactly once.
 func TestHealthCheckReportsToCluster(t *testing.T) {
 	t.Parallel()
-	healthy, faulty := newCheckedBackend(t), newCheckedBackend(t)
+	healthy := newCheckedBackend(t)
+	faulty := newCheckedBackend(t)
 	faulty.unhealthy.Store(true)
 	reports := make(reportRecorder, 100)
 	b := lbtest.New(t, func(o *lb.Options) { o.ClusterSync = reports })
@@ -252,7 +255,8 @@ func TestHealthCheckResolvedServers(t *testing.T) {
 // TestHealthCheckSettings checks that probes use all of a location's request settings, although there is no client.
 func TestHealthCheckSettings(t *testing.T) {
 	t.Parallel()
-	app, other := newCheckedBackend(t), newCheckedBackend(t)
+	app := newCheckedBackend(t)
+	other := newCheckedBackend(t)
 	b := lbtest.Start(t, checkedSite(app, other, "map $http_upgrade $connection_upgrade { default upgrade; '' close; }", `
 		proxy_set_header Host www.example.com; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for; proxy_set_header X-Real-IP $remote_addr;
 		proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $connection_upgrade; proxy_set_header User-Agent "ours (health check)";
@@ -262,7 +266,9 @@ func TestHealthCheckSettings(t *testing.T) {
 	lbtest.Await(t, func() bool { return app.probes.Load() > 0 }, func() string { return "no probe" })
 	app.mu.Lock()
 	defer app.mu.Unlock()
-	if p := app.probe; !strings.HasPrefix(p, "GET / HTTP/1.1\nX-Site: shop\nHost: www.example.com\nConnection: close\nUser-Agent: ours (health check)\nX-All: ") || strings.Contains(p, "Upgrade:") {
+	p := app.probe
+	if !strings.HasPrefix(p, "GET / HTTP/1.1\nX-Site: shop\nHost: www.example.com\nConnection: close\n"+
+		"User-Agent: ours (health check)\nX-All: ") || strings.Contains(p, "Upgrade:") {
 		t.Errorf("probe %q", p)
 	}
 }

@@ -14,7 +14,8 @@ import (
 // TestHealthCheckInUpstream checks an upstream that only a variable selects, also across a reload.
 func TestHealthCheckInUpstream(t *testing.T) {
 	t.Parallel()
-	good, bad := newCheckedBackend(t), newCheckedBackend(t)
+	good := newCheckedBackend(t)
+	bad := newCheckedBackend(t)
 	bad.unhealthy.Store(true)
 	conf := fmt.Sprintf(`events {} http { access_log off;
 		upstream green { zone green 64k; server %s; server %s; health_check uri=/health host=shop.example match=ok interval=50ms mandatory; }

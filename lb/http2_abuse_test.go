@@ -46,8 +46,11 @@ func abuses() map[string]struct {
 			}
 			return raw(http2.FrameContinuation, 0, 1, "\x00\x01a\x01b")
 		}, "header block too large (ENHANCE_YOUR_CALM)"},
-		"SETTINGS": {func(*framer, uint32) string { return raw(http2.FrameSettings, 0, 0, "\x00\x04\x00\x00\x00\x01") }, "too many SETTINGS frames (ENHANCE_YOUR_CALM)"},
-		"PING":     {func(*framer, uint32) string { return raw(http2.FramePing, 0, 0, "12345678") }, "too many PING frames (ENHANCE_YOUR_CALM)"},
+		"SETTINGS": {
+			func(*framer, uint32) string { return raw(http2.FrameSettings, 0, 0, "\x00\x04\x00\x00\x00\x01") },
+			"too many SETTINGS frames (ENHANCE_YOUR_CALM)",
+		},
+		"PING": {func(*framer, uint32) string { return raw(http2.FramePing, 0, 0, "12345678") }, "too many PING frames (ENHANCE_YOUR_CALM)"},
 		"empty DATA": {func(f *framer, i uint32) string {
 			if i == 0 {
 				return get(f, 1, http2.FlagEndHeaders)

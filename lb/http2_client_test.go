@@ -116,7 +116,8 @@ func (f *framer) next() (got frame, ok bool) {
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		if f.rest = rest; whole {
+		f.rest = rest
+		if whole {
 			return f.decode(h, string(payload)), true
 		}
 		buf := make([]byte, 64<<10)
@@ -169,7 +170,8 @@ func (f *framer) readUntil(kind http2.FrameType, stream uint32) []frame {
 		if !ok {
 			f.t.Fatalf("the connection ended before a frame of type %d on stream %d: %+v", kind, stream, all)
 		}
-		if all = append(all, got); got.Type == kind && got.Stream == stream {
+		all = append(all, got)
+		if got.Type == kind && got.Stream == stream {
 			return all
 		}
 	}
@@ -178,7 +180,8 @@ func (f *framer) readUntil(kind http2.FrameType, stream uint32) []frame {
 // readResponse returns a stream's status and body as "200 body", or "reset CODE" if it was reset.
 func (f *framer) readResponse(stream uint32) string {
 	f.t.Helper()
-	status, body := "", ""
+	status := ""
+	body := ""
 	for {
 		got, ok := f.next()
 		switch {

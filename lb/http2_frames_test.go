@@ -60,7 +60,8 @@ func TestResetStreamIsAnInvalidHeader(t *testing.T) {
 			var resets atomic.Int64
 			c := start("upstream u { server "+resettingBackend(t, code, &resets)+"; server "+good+" backup; }",
 				"location / { grpc_pass u; grpc_next_upstream invalid_header; }")
-			if c.expect("200 ok", "/"); resets.Load() != 1 {
+			c.expect("200 ok", "/")
+			if resets.Load() != 1 {
 				t.Errorf("%v: %d resets", code, resets.Load())
 			}
 		}

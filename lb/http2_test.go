@@ -91,7 +91,8 @@ func (a *h2Requester) do(line, body, want string) *http.Response {
 		a.t.Fatal(err)
 	}
 	if body == "" {
-		req.Body, req.ContentLength = nil, 0
+		req.Body = nil
+		req.ContentLength = 0
 	}
 	req.Header.Set("X-A", "b")
 	res, err := a.client.Transport.RoundTrip(req)
@@ -207,7 +208,11 @@ func TestHTTP2GoAway(t *testing.T) {
 		act  func(b *lbtest.Balancer, f *framer)
 		want string
 	}{
-		{"requests", func(b *lbtest.Balancer, f *framer) { f.sendHeaders(3, true, "GET /") }, "goaway 2147483647, ping, headers 3, data 3, headers 5, data 5, goaway 5"},
+		{
+			"requests",
+			func(b *lbtest.Balancer, f *framer) { f.sendHeaders(3, true, "GET /") },
+			"goaway 2147483647, ping, headers 3, data 3, headers 5, data 5, goaway 5",
+		},
 		{"drain", func(b *lbtest.Balancer, f *framer) { go b.MustDrain() }, "goaway 2147483647, ping, headers 5, data 5, goaway 5"},
 		{"reload", func(b *lbtest.Balancer, f *framer) {
 			reload(t, b, strings.Replace(h2Site(plain), "listen 127.0.0.1:8080", "listen 127.0.0.1:8081", 1))
@@ -257,11 +262,13 @@ func TestHTTP2GoAway(t *testing.T) {
 func TestHTTP2WebSocket(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
-		if c.Header("Upgrade") != "websocket" || !strings.EqualFold(c.Header("Connection"), "upgrade") || c.Method != "GET" || len(c.Header("Sec-WebSocket-Key")) != 24 {
+		if c.Header("Upgrade") != "websocket" || !strings.EqualFold(c.Header("Connection"), "upgrade") ||
+			c.Method != "GET" || len(c.Header("Sec-WebSocket-Key")) != 24 {
 			c.Respond(200, "no upgrade: "+c.RawHeader)
 			return
 		}
-		c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: x\r\nSec-WebSocket-Protocol: chat\r\n\r\n")
+		c.Send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
+			"Sec-WebSocket-Accept: x\r\nSec-WebSocket-Protocol: chat\r\n\r\n")
 		buf := make([]byte, 5)
 		if _, err := io.ReadFull(c.Conn, buf); err != nil {
 			t.Error(err)
@@ -441,7 +448,8 @@ func TestHTTP2ResponseBeforePostAction(t *testing.T) {
 		return time.Since(began)
 	}
 	for range 10 { // one of them escapes interference from other tests; the connection's reader would flush after a second
-		if took("/"); took("/told") < 700*time.Millisecond {
+		took("/")
+		if took("/told") < 700*time.Millisecond {
 			return
 		}
 	}

@@ -43,7 +43,12 @@ func TestHTTP2Timeouts(t *testing.T) {
 	}{
 		{"idle", func(f *framer) { f.sendHeaders(1, true, "GET /") }, ":status: 200, goaway NO_ERROR", ""},
 		{"no request sent", func(*framer) {}, "goaway NO_ERROR", "client timed out (110: Connection timed out) while waiting for request"},
-		{"in the middle of a frame", func(f *framer) { f.Send("\x00\x00\x09\x01\x04\x00\x00") }, "goaway NO_ERROR", "client timed out (110: Connection timed out) while processing HTTP/2 connection"},
+		{
+			"in the middle of a frame",
+			func(f *framer) { f.Send("\x00\x00\x09\x01\x04\x00\x00") },
+			"goaway NO_ERROR",
+			"client timed out (110: Connection timed out) while processing HTTP/2 connection",
+		},
 		{"a body that stops", func(f *framer) {
 			f.batch(func() {
 				f.sendHeaders(1, false, "POST /up", "content-length: 10")
@@ -72,7 +77,8 @@ func TestHTTP2LongUpload(t *testing.T) {
 	b := startH2(t, `client_header_timeout 2s; location / { proxy_pass http://`+be.Addr()+`; }`)
 	f := newFramer(t, b.Dial(frontAddr))
 	f.sendHeaders(1, false, "POST /")
-	wire, body := "", ""
+	wire := ""
+	body := ""
 	for i := range 80 {
 		chunk := strings.Repeat("x", 50+i%40)
 		body += chunk
@@ -93,14 +99,16 @@ func TestHTTP2LongUpload(t *testing.T) {
 // Each stream uses the configuration that is active when it starts.
 func TestHTTP2Reload(t *testing.T) {
 	t.Parallel()
-	arrived, answer := make(chan struct{}), make(chan struct{})
+	arrived := make(chan struct{})
+	answer := make(chan struct{})
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		close(arrived)
 		<-answer
 		c.Respond(200, "slow")
 	})
 	site := func(word string) string {
-		return `location / { add_header X-Site ` + word + ` always; return 200 "` + word + `"; } location /up { add_header X-Site ` + word + `; proxy_pass http://` + be.Addr() + `; }`
+		return `location / { add_header X-Site ` + word + ` always; return 200 "` + word +
+			`"; } location /up { add_header X-Site ` + word + `; proxy_pass http://` + be.Addr() + `; }`
 	}
 	b := startH2(t, site("one"))
 	f := newFramer(t, b.Dial(frontAddr))
@@ -133,7 +141,8 @@ func TestStalledClient(t *testing.T) {
 			client := b.Dial(c.front)
 			if c.front == tlsAddr {
 				var err error
-				if client, err = client.TLS(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{c.protocol}}); err != nil {
+				client, err = client.TLS(&tls.Config{InsecureSkipVerify: true, NextProtos: []string{c.protocol}})
+				if err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -16,7 +16,8 @@ func TestHTTP3MalformedRequests(t *testing.T) {
 	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := startH3(t, `location / { proxy_pass http://`+be.Addr()+`; }`)
 	c := b.DialHTTP3(tlsAddr)
-	request, data := lbtest.HTTP3Request, lbtest.HTTP3Data
+	request := lbtest.HTTP3Request
+	data := lbtest.HTTP3Data
 	const mismatch = "client sent a body whose length does not match Content-Length"
 	for _, bad := range []struct{ frames, logged string }{
 		{request("GET /", "connection: close"), `connection-specific header "connection"`},
@@ -44,7 +45,8 @@ func TestHTTP3MalformedRequests(t *testing.T) {
 		lbtest.Await(t, func() bool { return strings.Contains(b.Errors.String()[before:], bad.logged) }, func() string { return "not logged: " + bad.logged })
 	}
 	empty := c.Start(lbtest.HTTP3Frame(0x21, ""))
-	if empty.ReadResponse(); empty.ResetCode() != uint64(http3.RequestIncomplete) {
+	empty.ReadResponse()
+	if empty.ResetCode() != uint64(http3.RequestIncomplete) {
 		t.Error("a stream without headers:", empty.Err)
 	}
 	checkResponse(t, c.Do(request("GET /good")), "200 ")
@@ -87,7 +89,9 @@ func TestHTTP3ConnectionErrors(t *testing.T) {
 	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := startH3(t, `keepalive_requests 100000; location / { proxy_pass http://`+be.Addr()+`; }`)
 	normal := b.DialHTTP3(tlsAddr)
-	post, frame, control := lbtest.HTTP3Request("POST /"), lbtest.HTTP3Frame, lbtest.HTTP3ControlStream
+	post := lbtest.HTTP3Request("POST /")
+	frame := lbtest.HTTP3Frame
+	control := lbtest.HTTP3ControlStream
 	for name, bad := range map[string]struct {
 		request        string
 		unidirectional []string

@@ -38,7 +38,8 @@ func TestHTTP3Drain(t *testing.T) {
 		t.Errorf("GOAWAY frames with stream IDs %d and %d", first, final)
 	}
 	late := c.Start(lbtest.HTTP3Request("GET /"))
-	if late.ReadResponse(); late.ResetCode() != uint64(http3.RequestRejected) {
+	late.ReadResponse()
+	if late.ResetCode() != uint64(http3.RequestRejected) {
 		t.Error("a request after the final GOAWAY:", late.Err)
 	}
 	close(release)

@@ -120,7 +120,8 @@ func TestHTTP3Lingering(t *testing.T) {
 		s := c.Open(lbtest.HTTP3Request("POST " + path))
 		checkResponse(t, s.ReadResponse(), "403 ")
 		_, err := io.WriteString(s, lbtest.HTTP3Data(longText()))
-		if stop, _ := err.(*quic.StreamError); (err != nil) != wantStopped || wantStopped && (stop == nil || stop.ErrorCode != quic.StreamErrorCode(http3.NoError)) {
+		stop, _ := err.(*quic.StreamError)
+		if (err != nil) != wantStopped || wantStopped && (stop == nil || stop.ErrorCode != quic.StreamErrorCode(http3.NoError)) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
@@ -183,7 +184,8 @@ func TestHTTP3TruncatedResponse(t *testing.T) {
 		c.Close()
 	})
 	s := startH3(t, `location / { proxy_pass http://`+be.Addr()+`; }`).DialHTTP3(tlsAddr).Start(lbtest.HTTP3Request("GET /"))
-	if r := s.ReadResponse(); s.ResetCode() != uint64(http3.InternalError) {
+	r := s.ReadResponse()
+	if s.ResetCode() != uint64(http3.InternalError) {
 		t.Error(r, s.Err)
 	}
 }
@@ -191,7 +193,8 @@ func TestHTTP3TruncatedResponse(t *testing.T) {
 // A client that does not read releases the upstream, because the response is spooled, and later gets all of it.
 func TestHTTP3SlowClient(t *testing.T) {
 	t.Parallel()
-	body, sent := strings.Repeat(longText(), 16), make(chan struct{})
+	body := strings.Repeat(longText(), 16)
+	sent := make(chan struct{})
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		c.Respond(200, body, "Connection: close")
 		c.Hang()
@@ -250,7 +253,8 @@ func TestHTTP3RequestTimeouts(t *testing.T) {
 
 	reload(t, b, h3Site(`client_header_timeout 50ms;`))
 	s := c.Open(lbtest.HTTP3Request("GET /")[:5])
-	if s.ReadResponse(); s.ResetCode() != uint64(http3.RequestIncomplete) {
+	s.ReadResponse()
+	if s.ResetCode() != uint64(http3.RequestIncomplete) {
 		t.Error("incomplete headers:", s.Err)
 	}
 	if calls := be.Calls(); slices.Contains(calls, "POST /up HTTP/1.1") {

@@ -41,7 +41,8 @@ func TestHTTP3VirtualServersAndClientCertificates(t *testing.T) {
 		{"other.test", "off.test", "", "other", "421 "},
 	} {
 		config := &tls.Config{ServerName: c.sni, InsecureSkipVerify: true}
-		if path := filepath.Join(b.Dir, "certs", c.clientCert); c.clientCert != "" {
+		path := filepath.Join(b.Dir, "certs", c.clientCert)
+		if c.clientCert != "" {
 			config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 				pair, err := tls.LoadX509KeyPair(path+".crt", path+".key")
 				return &pair, err
@@ -88,7 +89,8 @@ func startUDPRelay(t *testing.T, server string) *udpRelay {
 			send(buf[:n], sender)
 		}
 	}
-	inner, outer := listen("127.0.0.1"), [2]*net.UDPConn{listen("127.0.0.1"), listen("127.0.0.2")}
+	inner := listen("127.0.0.1")
+	outer := [2]*net.UDPConn{listen("127.0.0.1"), listen("127.0.0.2")}
 	r := &udpRelay{addr: inner.LocalAddr().String()}
 	var client atomic.Pointer[netip.AddrPort]
 	go forward(inner, func(p []byte, sender netip.AddrPort) {
@@ -168,7 +170,8 @@ func TestHTTP3EarlyData(t *testing.T) {
 	relay.muted[0].Store(true) // the handshake cannot complete
 	c := relay.dial(t, resumableConfig(t, b, "a"))
 	post := lbtest.HTTP3Request("POST /post", "content-length: 1") + lbtest.HTTP3Data("a")
-	earlyGet, earlyPost := c.Start(lbtest.HTTP3Request("GET /get")), c.Start(post)
+	earlyGet := c.Start(lbtest.HTTP3Request("GET /get"))
+	earlyPost := c.Start(post)
 	b.Access.AwaitLines(t, 2)
 	relay.muted[0].Store(false)
 	checkResponse(t, earlyGet.ReadResponse(), "200 early=1.")

@@ -54,7 +54,8 @@ func TestRequestAfterASecond(t *testing.T) {
 func TestIdleConnectionsAreParked(t *testing.T) {
 	b := lbtest.Start(t, site("location / { return 200 ok; }"))
 	awaitParked(t, "front.(*conn).serveLoop(", func(sendsRequest bool) {
-		if c := b.Dial(frontAddr); sendsRequest {
+		c := b.Dial(frontAddr)
+		if sendsRequest {
 			c.Do(get)
 		}
 	})
@@ -65,7 +66,8 @@ func TestIdleHTTP2IsParked(t *testing.T) {
 	b := startH2(t, "keepalive_timeout 8s; location / { return 200 ok; }")
 	var last *framer
 	awaitParked(t, "front.(*http2Conn).serve(", func(sendsRequest bool) {
-		if last = newFramer(t, b.Dial(frontAddr)); sendsRequest {
+		last = newFramer(t, b.Dial(frontAddr))
+		if sendsRequest {
 			last.sendHeaders(1, true, "GET /")
 			last.readResponse(1)
 		}
@@ -117,7 +119,8 @@ func TestHTTP2IsParkedAfterLateInput(t *testing.T) {
 	b := startH2(t, "keepalive_timeout 1h; client_header_timeout 1h; location / { return 200 ok; }")
 	var all []*framer
 	awaitParked(t, "front.(*http2Conn).serve(", func(bool) {
-		if all = append(all, newFramer(t, b.Dial(frontAddr))); len(all) > 100 {
+		all = append(all, newFramer(t, b.Dial(frontAddr)))
+		if len(all) > 100 {
 			earlier := all[len(all)-101]
 			earlier.sendHeaders(1, true, "GET /")
 			earlier.readResponse(1)

@@ -69,7 +69,8 @@ func TestJSONAccessLog(t *testing.T) {
 
 func TestOwnFormatReplacesJSONAccessLog(t *testing.T) {
 	t.Parallel()
-	b := lbtest.Start(t, `events {} http { log_format weir_json 'own $status'; access_log access.log weir_json; server { listen 127.0.0.1:8080; return 204; } }`)
+	b := lbtest.Start(t, `events {} http { log_format weir_json 'own $status'; `+
+		`access_log access.log weir_json; server { listen 127.0.0.1:8080; return 204; } }`)
 	b.Get(frontAddr, "/")
 	if got := b.Access.AwaitLines(t, 1)[0]; got != "own 204" {
 		t.Errorf("got %q, want the configured format", got)

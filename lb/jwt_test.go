@@ -37,7 +37,9 @@ func TestJWTRequireSeesOnlyTheVerifiedToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	role := func(secret, kid, role string) string { return hs256(secret, kid, `{"role":"`+role+`"}`) }
-	forged, user, admin := role("theirs", "staff", "admin"), role("ours", "", "user"), role("ours", "staff", "admin")
+	forged := role("theirs", "staff", "admin")
+	user := role("ours", "", "user")
+	admin := role("ours", "staff", "admin")
 	for _, c := range []struct {
 		name, host, path, bearer, cookie string
 		want                             int

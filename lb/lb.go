@@ -37,7 +37,8 @@ func New(o Options) (*Balancer, error) {
 	var share tlsconfig.ClusterOCSPFetchFunc
 	checks := health.CheckerOptions{Log: o.Log, Tasks: o.Tasks}
 	if o.ClusterSync != nil {
-		share, checks.SendReport = o.ClusterSync.ShareStaple, o.ClusterSync.Report
+		share = o.ClusterSync.ShareStaple
+		checks.SendReport = o.ClusterSync.Report
 	}
 	b.ocsp = tlsconfig.NewOCSPClient(func(text string) { o.Log.Logf(errorlog.Error, 0, "%s", text) }, share)
 	b.ocsp.Tasks = o.Tasks
@@ -50,14 +51,16 @@ func New(o Options) (*Balancer, error) {
 		ReportError:   b.logSocketError,
 	})
 	var err error
-	if b.rsaSigningCPUSlots, err = yield.New(); err != nil {
+	b.rsaSigningCPUSlots, err = yield.New()
+	if err != nil {
 		return nil, err
 	}
 	b.managedCerts = tlsconfig.NewManagedStore(b.rsaSigningCPUSlots)
-	if b.httpServer, err = httpserver.New(httpserver.Options{
+	b.httpServer, err = httpserver.New(httpserver.Options{
 		Log: o.Log, Tasks: o.Tasks, Version: o.Version, CountConnsAwaitingData: b.sockets.NumConnsAwaitingData, ShedConns: b.shedIdleConns,
 		ServeNonHTTP: func(nc net.Conn, s *listen.Socket) bool { return b.streamServer.Serve(nc, s) },
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
 	b.streamServer = stream.New(stream.Options{Log: o.Log, Clients: b.httpServer.Clients(), TLSStats: &b.httpServer.TLS, HandOffToListener: b.sockets.HandOff})

@@ -56,7 +56,8 @@ func TestHeaderByteByByte(t *testing.T) {
 	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	b := lbtest.Start(t, site("location / { proxy_pass http://"+be.Addr()+"; }"))
 	c := b.Dial(frontAddr)
-	request := "POST /x HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n10;x=y\r\n0123456789abcdef\r\n0\r\n\r\nGET /y HTTP/1.1\r\nHost: a\r\n\r\n"
+	request := "POST /x HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n" +
+		"abc\r\n10;x=y\r\n0123456789abcdef\r\n0\r\n\r\nGET /y HTTP/1.1\r\nHost: a\r\n\r\n"
 	for i := range len(request) {
 		c.Send(request[i : i+1])
 	}
@@ -81,9 +82,23 @@ func TestTimeouts(t *testing.T) {
 		errors, line string
 	}{
 		{"nothing", "", nil, "client timed out (110: Connection timed out) while waiting for request, client: 127.0.0.1, server: 127.0.0.1:", ""},
-		{"half a line", "GET / HT", nil, "client timed out (110: Connection timed out) while reading client request line, client: 127.0.0.1, server: , request: \"GET / HT\"\n", `408 "GET / HT"`},
-		{"incomplete headers", "GET / HTTP/1.1\r\nHost: a\r\n", nil, "client timed out (110: Connection timed out) while reading client request headers, client: 127.0.0.1, server: , request: \"GET / HTTP/1.1\", host: \"a\"", `408 "GET / HTTP/1.1"`},
-		{"half a body", "POST /p HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\nx", nil, `client timed out (110: Connection timed out), client: 127.0.0.1, server: , request: "POST /p HTTP/1.1"`, `408 "POST /p HTTP/1.1"`},
+		{
+			"half a line",
+			"GET / HT",
+			nil,
+			"client timed out (110: Connection timed out) while reading client request line, client: 127.0.0.1, server: , request: \"GET / HT\"\n",
+			`408 "GET / HT"`,
+		},
+		{
+			"incomplete headers",
+			"GET / HTTP/1.1\r\nHost: a\r\n",
+			nil,
+			"client timed out (110: Connection timed out) while reading client request headers, " +
+				"client: 127.0.0.1, server: , request: \"GET / HTTP/1.1\", host: \"a\"",
+			`408 "GET / HTTP/1.1"`,
+		},
+		{"half a body", "POST /p HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\nx", nil,
+			`client timed out (110: Connection timed out), client: 127.0.0.1, server: , request: "POST /p HTTP/1.1"`, `408 "POST /p HTTP/1.1"`},
 		{"the next request", "GET / HTTP/1.1\r\nHost: a\r\n\r\n", []int{200}, "", `200 "GET / HTTP/1.1"`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -209,7 +224,8 @@ func TestResetTimedoutConnection(t *testing.T) {
 	be := lbtest.StartBackend(t, lbtest.EchoRequest)
 	for _, reset := range []bool{false, true} {
 		flag := map[bool]string{false: "off", true: "on"}[reset]
-		b := lbtest.Start(t, site("client_body_timeout 50ms; lingering_close off; reset_timedout_connection "+flag+"; location / { proxy_pass http://"+be.Addr()+"; }"))
+		b := lbtest.Start(t, site("client_body_timeout 50ms; lingering_close off; reset_timedout_connection "+flag+
+			"; location / { proxy_pass http://"+be.Addr()+"; }"))
 		c := b.Dial(frontAddr)
 		c.Send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 10\r\n\r\nx")
 		_, err := io.ReadAll(c)
@@ -223,7 +239,8 @@ func TestCloseEndsEverything(t *testing.T) {
 	t.Parallel()
 	be := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Hang() })
 	b := lbtest.Start(t, site("location / { return 200 ok; } location /slow { proxy_pass http://"+be.Addr()+"; }"))
-	idle, slow := b.Dial(frontAddr), b.Dial(frontAddr)
+	idle := b.Dial(frontAddr)
+	slow := b.Dial(frontAddr)
 	idle.Do(get)
 	slow.Send("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n")
 	be.AwaitCalls(t, 1)

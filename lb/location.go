@@ -21,7 +21,9 @@ func (c *compiler) compileLocation(conf *config.Location) *site.Location {
 	l := site.NewLocation(conf, c.g.Generation, c.g.varTable, c.addError)
 	l.ACMECertificateID = c.locationScope.server.ACMECertificateID
 	l.Stats = cmp.Or(c.locationStatsSeries[c.locationScope.location], c.locationStatsSeries[nil])
-	for _, step := range []func(*site.Location) error{c.compileStatusZone, c.compileLogging, c.compileTracing, c.compileRewrites, c.compileAccess, c.compileResolver, c.compileContent} {
+	for _, step := range []func(*site.Location) error{
+		c.compileStatusZone, c.compileLogging, c.compileTracing, c.compileRewrites, c.compileAccess, c.compileResolver, c.compileContent,
+	} {
 		c.addError(step(l))
 	}
 	c.addRoute(l)
@@ -30,7 +32,8 @@ func (c *compiler) compileLocation(conf *config.Location) *site.Location {
 
 // compileRewrites compiles the rewrite script and the if and limit_except blocks.
 func (c *compiler) compileRewrites(l *site.Location) (err error) {
-	if l.RewriteScript, err = c.compileScript(l.Conf.Rewrite); err != nil {
+	l.RewriteScript, err = c.compileScript(l.Conf.Rewrite)
+	if err != nil {
 		return err
 	}
 	l.IfBlocks = c.compileIfBlocks(l.RewriteScript)
@@ -63,7 +66,8 @@ func (c *compiler) compileIfBlocks(s *route.Script) (list []*site.Location) {
 
 // compileAccess compiles the access phase: realip, limits and access control.
 func (c *compiler) compileAccess(l *site.Location) (err error) {
-	if l.RealIP, err = c.inheritedLists.compileRealIP(l.Conf.RealIP); err != nil {
+	l.RealIP, err = c.inheritedLists.compileRealIP(l.Conf.RealIP)
+	if err != nil {
 		return err
 	}
 	if l.RealIP != nil {
@@ -149,9 +153,11 @@ func (c *compiler) compileContent(l *site.Location) error {
 	}
 	switch {
 	case l.Conf.API != config.APIOff || l.Conf.Metrics || l.Conf.Dashboard:
-		l.IsMonitoringEndpoint, l.Handlers = true, append(l.Handlers, c.adminHandler(l.Conf))
+		l.IsMonitoringEndpoint = true
+		l.Handlers = append(l.Handlers, c.adminHandler(l.Conf))
 	case l.Conf.Live || l.Conf.Ready:
-		l.IsMonitoringEndpoint, l.Handlers = true, append(l.Handlers, &livenessReadinessHandler{c.b, l.Conf.Ready})
+		l.IsMonitoringEndpoint = true
+		l.Handlers = append(l.Handlers, &livenessReadinessHandler{c.b, l.Conf.Ready})
 	case l.Conf.EmptyGIF:
 		l.Handlers = append(l.Handlers, &static.EmptyGIF{IfModifiedSince: l.Conf.IfModifiedSince})
 	case l.Conf.StubStatus:
@@ -170,7 +176,8 @@ func (c *compiler) compileContent(l *site.Location) error {
 		if l.Conf.UpstreamSettings().Cache.PurgeMethod != nil {
 			c.addError(c.addPurgeHandler(l, fetcher.SetProxyHost))
 		}
-		if h.Source, err = c.wrapWithCache(l, fetcher); err != nil {
+		h.Source, err = c.wrapWithCache(l, fetcher)
+		if err != nil {
 			return err
 		}
 		l.Handlers = append(l.Handlers, h)

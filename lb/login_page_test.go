@@ -25,7 +25,8 @@ func TestLoginExamples(t *testing.T) {
 		b := lbtest.New(t)
 		b.Write("users", "ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n")
 		b.Write("keys.json", `{"keys":[{"k":"ZmFudGFzdGljand0","kty":"oct","kid":"0001"}]}`)
-		reload(t, b, "events {} http {"+strings.NewReplacer("listen 80;", "listen "+frontAddr+";", "192.168.33.11:8080", be.Addr(), "192.168.1.0/24", "127.0.0.1").Replace(example)+"}")
+		reload(t, b, "events {} http {"+
+			strings.NewReplacer("listen 80;", "listen "+frontAddr+";", "192.168.33.11:8080", be.Addr(), "192.168.1.0/24", "127.0.0.1").Replace(example)+"}")
 		return b.Dial(frontAddr)
 	}
 	c := start("Basic auth")

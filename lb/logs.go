@@ -42,13 +42,15 @@ func (c *compiler) openOverriddenLogs(h *config.HTTP) {
 }
 
 func (c *compiler) compileLogging(l *site.Location) (err error) {
-	if l.ErrorLogTagTemplates, err = variable.CompileNamed(c.varTable, l.Conf.ErrorLogTags); err != nil {
+	l.ErrorLogTagTemplates, err = variable.CompileNamed(c.varTable, l.Conf.ErrorLogTags)
+	if err != nil {
 		return err
 	}
 	if c.b.options.Logs == nil {
 		return nil
 	}
-	if l.Log, err = c.errorLog(l.Conf.ErrorLogs); err != nil {
+	l.Log, err = c.errorLog(l.Conf.ErrorLogs)
+	if err != nil {
 		return err
 	}
 	l.AccessLog, err = c.accessLogs.Open(l.Conf.AccessLogs)

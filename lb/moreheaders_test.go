@@ -62,7 +62,8 @@ func TestMoreInputHeaders(t *testing.T) {
 	c := b.Dial(frontAddr)
 	body := strings.Repeat("0123456789", 20_000)
 	for range 2 { // the second request shows that the connection's buffer is intact
-		c.Send(fmt.Sprintf("POST /a%%0d%%0aX-Forged:1 HTTP/1.1\r\nHost: a\r\nConnection: x-user, X-Hop\r\nX-Hop: 1\r\nContent-Type: a/b\r\nContent-Length: %d\r\n\r\n%s", len(body), body))
+		c.Send(fmt.Sprintf("POST /a%%0d%%0aX-Forged:1 HTTP/1.1\r\nHost: a\r\nConnection: x-user, X-Hop\r\n"+
+			"X-Hop: 1\r\nContent-Type: a/b\r\nContent-Length: %d\r\n\r\n%s", len(body), body))
 		header, echoed, _ := strings.Cut(c.ReadResponse().Body, "\n\n")
 		for line, want := range map[string]bool{
 			"X-User: ada": true, "X-Path: /a  X-Forged:1": true, "Content-Length: 200000": true, "X-Hop": false, "Content-Type": false, "X-Forged": false,

@@ -25,11 +25,15 @@ func TestPseudoStreamingMatchesNginx(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{"/first.mp4", "/last.mp4", "/key/first.mp4"} {
-		for _, args := range []string{"", "start=0", "start=4", "start=2.5", "start=4.1&end=6.4", "end=3", "start=6.019&end=90", "start=11", "start=x", "end=0"} {
+		for _, args := range []string{
+			"", "start=0", "start=4", "start=2.5", "start=4.1&end=6.4", "end=3", "start=6.019&end=90", "start=11", "start=x", "end=0",
+		} {
 			request := fmt.Sprintf("GET %s?%s HTTP/1.1\nHost: a", path, args)
-			got, want := b.Dial(frontAddr).Do(request), n.Dial(frontAddr).Do(request)
+			got := b.Dial(frontAddr).Do(request)
+			want := n.Dial(frontAddr).Do(request)
 			if got.Line != want.Line || got.Header("ETag") != want.Header("ETag") || !strings.HasPrefix(got.Body, "<html>") && got.Body != want.Body {
-				t.Errorf("%s?%s: %s, %d bytes, nginx %s, %d bytes; they differ from byte %d on", path, args, got.Line, len(got.Body), want.Line, len(want.Body), firstDifference(got.Body, want.Body))
+				t.Errorf("%s?%s: %s, %d bytes, nginx %s, %d bytes; they differ from byte %d on",
+					path, args, got.Line, len(got.Body), want.Line, len(want.Body), firstDifference(got.Body, want.Body))
 			}
 		}
 	}

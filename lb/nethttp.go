@@ -20,7 +20,10 @@ func (c *compiler) adminHandler(conf *config.Location) request.Handler {
 	a := c.b.options.Admin
 	switch {
 	case a == nil:
-		return httpAdapter{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }), adminRequestCount: &c.b.adminRequests}
+		return httpAdapter{
+			Handler:           http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }),
+			adminRequestCount: &c.b.adminRequests,
+		}
 	case conf.Metrics:
 		return httpAdapter{Handler: a.Metrics(), adminRequestCount: &c.b.adminRequests}
 	case conf.Dashboard:
@@ -90,17 +93,25 @@ func (h httpAdapter) Serve(r *request.Request) request.Action {
 
 func toHTTPRequest(ctx context.Context, r *request.Request) *http.Request {
 	q := &http.Request{
-		Method: string(r.MethodName()), Host: string(r.Header.Bytes(r.HostRaw)), RequestURI: string(r.URI()),
-		URL: &url.URL{Path: string(r.Path), RawQuery: string(r.Args)}, Header: http.Header{}, ContentLength: r.Body.DeclaredLength,
-		Proto: "HTTP/" + strconv.Itoa(int(r.Version/10)) + "." + strconv.Itoa(int(r.Version%10)), ProtoMajor: int(r.Version / 10), ProtoMinor: int(r.Version % 10),
-		RemoteAddr: net.JoinHostPort(string(r.ClientAddrText), strconv.Itoa(int(r.ClientPort))), Body: io.NopCloser(&httpBody{body: &r.Body}),
+		Method:        string(r.MethodName()),
+		Host:          string(r.Header.Bytes(r.HostRaw)),
+		RequestURI:    string(r.URI()),
+		URL:           &url.URL{Path: string(r.Path), RawQuery: string(r.Args)},
+		Header:        http.Header{},
+		ContentLength: r.Body.DeclaredLength,
+		Proto:         "HTTP/" + strconv.Itoa(int(r.Version/10)) + "." + strconv.Itoa(int(r.Version%10)),
+		ProtoMajor:    int(r.Version / 10),
+		ProtoMinor:    int(r.Version % 10),
+		RemoteAddr:    net.JoinHostPort(string(r.ClientAddrText), strconv.Itoa(int(r.ClientPort))),
+		Body:          io.NopCloser(&httpBody{body: &r.Body}),
 	}
 	for i := range r.Header.Fields {
 		f := &r.Header.Fields[i]
 		q.Header.Add(string(r.Header.Name(f)), string(r.Header.Value(f)))
 	}
 	if r.Body.Framing == request.FramingNone {
-		q.Body, q.ContentLength = http.NoBody, 0
+		q.Body = http.NoBody
+		q.ContentLength = 0
 	}
 	return q.WithContext(ctx)
 }
@@ -113,7 +124,8 @@ type httpBody struct {
 
 func (b *httpBody) Read(p []byte) (n int, err error) {
 	for len(b.unread) == 0 {
-		if b.unread, err = b.body.Next(); err != nil {
+		b.unread, err = b.body.Next()
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -140,7 +152,9 @@ func (w *httpWriter) WriteHeader(status int) {
 	}
 	w.wroteHeader = true
 	p := &w.r.Response
-	p.Status, p.GeneratedLocally, p.Length = status, true, -1
+	p.Status = status
+	p.GeneratedLocally = true
+	p.Length = -1
 	if n, err := strconv.ParseInt(w.header.Get("Content-Length"), 10, 64); err == nil {
 		p.Length = n
 	}
@@ -175,7 +189,8 @@ func (w *httpWriter) Flush() {
 	if w.err != nil {
 		return
 	}
-	if w.setError(w.r.Out.Flush()); w.err == nil && !w.watchingClientClose {
+	w.setError(w.r.Out.Flush())
+	if w.err == nil && !w.watchingClientClose {
 		w.watchingClientClose = true
 		w.r.Out.Watch(w.cancel)
 	}

@@ -21,7 +21,8 @@ import (
 // answerOCSP has OpenSSL answer an OCSP request for the certificates in certs/, of which "revoked" is revoked.
 func answerOCSP(t *testing.T, b *lbtest.Balancer, query []byte) []byte {
 	t.Helper()
-	openssl, certs := program.Require(t, "openssl"), filepath.Join(b.Dir, "certs")
+	openssl := program.Require(t, "openssl")
+	certs := filepath.Join(b.Dir, "certs")
 	index := ""
 	for _, name := range []string{"server", "client", "revoked"} {
 		out, err := exec.Command(openssl, "x509", "-in", filepath.Join(certs, name+".crt"), "-noout", "-serial").Output()
@@ -90,7 +91,8 @@ func TestStapling(t *testing.T) {
 	var response []byte
 	lbtest.Await(t, func() bool { response = stapled(); return response != nil }, func() string { return "nothing is stapled: " + b.Errors.String() })
 	file := b.Write("staple.der", string(response))
-	if output, err := exec.Command("openssl", "ocsp", "-respin", file, "-noverify", "-resp_text").Output(); err != nil || !strings.Contains(string(output), "Cert Status: good") {
+	output, err := exec.Command("openssl", "ocsp", "-respin", file, "-noverify", "-resp_text").Output()
+	if err != nil || !strings.Contains(string(output), "Cert Status: good") {
 		t.Errorf("%s %v", output, err)
 	}
 	for _, c := range []struct{ more, log string }{
@@ -119,7 +121,8 @@ func TestStapling(t *testing.T) {
 func TestOCSPOfClients(t *testing.T) {
 	testtier.Slow(t)
 	program.Require(t, "nginx")
-	b, other := lbtest.New(t), lbtest.New(t)
+	b := lbtest.New(t)
+	other := lbtest.New(t)
 	writeTestPKI(t, b)
 	if err := os.CopyFS(filepath.Join(other.Dir, "certs"), os.DirFS(filepath.Join(b.Dir, "certs"))); err != nil {
 		t.Fatal(err)
@@ -131,7 +134,8 @@ func TestOCSPOfClients(t *testing.T) {
 		{unreachable, "ssl_ocsp on;"},
 		{unreachable, "ssl_ocsp off;"},
 	} {
-		conf := "events {}\nhttp {\nserver { listen 127.0.0.1:8080; } server { listen 127.0.0.1:8443 ssl; ssl_certificate certs/server.crt; ssl_certificate_key certs/server.key;" +
+		conf := "events {}\nhttp {\nserver { listen 127.0.0.1:8080; } server { listen 127.0.0.1:8443 ssl; " +
+			"ssl_certificate certs/server.crt; ssl_certificate_key certs/server.key;" +
 			"ssl_protocols TLSv1.2; ssl_client_certificate certs/ca.crt; ssl_verify_client on; ssl_ocsp_responder " + c.responder + "; " + c.settings +
 			"error_page 495 =200 /told; location / { return 200 \"$ssl_client_verify\"; } } }"
 		if _, err := b.Reload(conf); err != nil {
@@ -144,7 +148,11 @@ func TestOCSPOfClients(t *testing.T) {
 				t.Fatal(err)
 			}
 			send := func(s scriptTarget) string {
-				c, err := s.Dial("127.0.0.1:8443").TLS(&tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{pair}, MaxVersion: tls.VersionTLS12})
+				c, err := s.Dial("127.0.0.1:8443").TLS(&tls.Config{
+					InsecureSkipVerify: true,
+					Certificates:       []tls.Certificate{pair},
+					MaxVersion:         tls.VersionTLS12,
+				})
 				if err != nil {
 					return err.Error()
 				}

@@ -62,7 +62,8 @@ func (t *onDemandUpstreamCache) getOrCreate(k proxyDestination, addrs []netip.Ad
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if z = t.byDestination[k]; z == nil {
+	z = t.byDestination[k]
+	if z == nil {
 		z = t.add(k)
 	}
 	z.lastUsed = wire.Now()
@@ -100,7 +101,11 @@ func (z *onDemandUpstream) setAddrs(k proxyDestination, addrs []netip.Addr) erro
 		server.Addrs = append(server.Addrs, upstream.Addr{AddrPort: netip.AddrPortFrom(a, k.port)})
 	}
 	before := z.pool.Load()
-	next, err := upstream.NewPool(upstream.Config{Key: config.UpstreamKeyOf(config.InHTTP, k.host), Servers: []upstream.Server{server}, AllowNoServers: true}, before)
+	next, err := upstream.NewPool(upstream.Config{
+		Key:            config.UpstreamKeyOf(config.InHTTP, k.host),
+		Servers:        []upstream.Server{server},
+		AllowNoServers: true,
+	}, before)
 	if err != nil {
 		return err
 	}
@@ -114,12 +119,15 @@ func (z *onDemandUpstream) setAddrs(k proxyDestination, addrs []netip.Addr) erro
 func (t *onDemandUpstreamCache) evictOne() {
 	const evictionSampleSize = 16 // map iteration order is random enough
 	var victim proxyDestination
-	seen, oldest := 0, int64(0)
+	seen := 0
+	oldest := int64(0)
 	for k, z := range t.byDestination {
 		if seen == 0 || z.lastUsed < oldest {
-			victim, oldest = k, z.lastUsed
+			victim = k
+			oldest = z.lastUsed
 		}
-		if seen++; seen == evictionSampleSize {
+		seen++
+		if seen == evictionSampleSize {
 			break
 		}
 	}

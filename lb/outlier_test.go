@@ -45,7 +45,8 @@ func TestEjections(t *testing.T) {
 		addrs[i] = lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, fmt.Sprint(i)) }).Addr()
 	}
 	conf := func(directive string, servers int) string {
-		return "http { upstream app { " + directive + " server " + strings.Join(addrs[:servers], "; server ") + "; } server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }"
+		return "http { upstream app { " + directive + " server " + strings.Join(addrs[:servers], "; server ") +
+			"; } server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }"
 	}
 	b := lbtest.Start(t, conf("outlier_detection slow_start=1d;", 4))
 	expect := func(want string) {

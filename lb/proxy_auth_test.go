@@ -29,7 +29,8 @@ func TestTunnelUsesProxyAuthentication(t *testing.T) {
 		connect := "CONNECT " + be.Addr() + " HTTP/1.1\nHost: " + be.Addr()
 		for _, header := range []string{"", "\nAuthorization: " + credentials} {
 			r := b.Dial(frontAddr).Do(connect + header)
-			if r.Line != "HTTP/1.1 407 Proxy Authentication Required" || r.Header("Proxy-Authenticate") != `Basic realm="proxy"` || r.Header("WWW-Authenticate") != "" {
+			if r.Line != "HTTP/1.1 407 Proxy Authentication Required" ||
+				r.Header("Proxy-Authenticate") != `Basic realm="proxy"` || r.Header("WWW-Authenticate") != "" {
 				t.Fatalf("%s: %v", check, r)
 			}
 		}

@@ -41,7 +41,12 @@ type clusterPublisher struct {
 }
 
 func newPublisher(o ClusterSync) *clusterPublisher {
-	return &clusterPublisher{cluster: o, sessionsPending: make(chan struct{}, 1), sessionBatchFull: make(chan struct{}, 1), limitCountsPending: make(chan struct{}, 1)}
+	return &clusterPublisher{
+		cluster:            o,
+		sessionsPending:    make(chan struct{}, 1),
+		sessionBatchFull:   make(chan struct{}, 1),
+		limitCountsPending: make(chan struct{}, 1),
+	}
 }
 
 // signalSessionUpdates is called by a sticky session table when it has updates waiting to be sent to other nodes.
@@ -87,7 +92,8 @@ func (l *clusterPublisher) remoteSessionLookupFunc(zone string) func(upstream.Se
 		ctx, cancel := context.WithTimeout(context.Background(), sessionQueryTimeout)
 		defer cancel()
 		l.sessionQueriesSent.Add(1)
-		if session, ok = l.cluster.QuerySession(ctx, zone, key); ok {
+		session, ok = l.cluster.QuerySession(ctx, zone, key)
+		if ok {
 			l.sessionQueryHits.Add(1)
 		}
 		return session, ok
@@ -101,7 +107,8 @@ func (l *clusterPublisher) publishLimitCounts(g *generation) (batchDelay time.Du
 		if !z.Conf.Sync {
 			continue
 		}
-		if l.limitCountBuf = z.Requests.TakeUnsynced(l.limitCountBuf[:0]); len(l.limitCountBuf) > 0 {
+		l.limitCountBuf = z.Requests.TakeUnsynced(l.limitCountBuf[:0])
+		if len(l.limitCountBuf) > 0 {
 			batchDelay = l.cluster.PublishCounts(name, l.limitCountBuf)
 		}
 	}

@@ -65,7 +65,9 @@ func TestQueue(t *testing.T) {
 		`/first 200 \[200\] \[-\] \[` + regexp.QuoteMeta(app.Addr()) + `\]`, `/overflow 502 \[502\] \[` + seconds, `/leaver 499 \[499\] \[` + seconds,
 		`/brief 502 \[502\] \[(0\.0[5-9]|0\.[1-9]|[1-9])`, `/second 200 \[200\] \[` + seconds, // at least the 50 ms queue timeout
 	} {
-		lbtest.Await(t, func() bool { return regexp.MustCompile(want).MatchString(log.String()) }, func() string { return want + " is not in\n" + log.String() })
+		lbtest.Await(t, func() bool { return regexp.MustCompile(want).MatchString(log.String()) }, func() string {
+			return want + " is not in\n" + log.String()
+		})
 	}
 	for _, want := range []string{
 		"upstream queue is full while connecting to upstream", "upstream queue timed out while connecting to upstream",

@@ -40,7 +40,8 @@ func (c *compiler) addQUICServer(a *site.Address, s *site.Server) error {
 			settings.HostKey = sha256.Sum256(key)
 		}
 	}
-	settings.EarlyData = settings.EarlyData || s.Conf.HTTP3.EarlyData // enable 0-RTT if any server on the address enables it; the TLS handshake still rejects it for the other servers
+	// Enable 0-RTT if any server on the address enables it; the TLS handshake still rejects it for the other servers.
+	settings.EarlyData = settings.EarlyData || s.Conf.HTTP3.EarlyData
 	if c.g.quicSettings == nil {
 		c.g.quicSettings = map[*site.Address]quicserver.Settings{}
 	}

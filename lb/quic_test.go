@@ -49,7 +49,8 @@ func (s *lastToken) Put(_ string, t *quic.ClientToken) { s.Store(t) }
 // traceHandshake connects, checks the response to a request, and waits for an address validation token.
 func traceHandshake(t *testing.T, b *lbtest.Balancer, tokens *lastToken, want string) *handshakeTrace {
 	t.Helper()
-	trace, before := &handshakeTrace{}, tokens.Load()
+	trace := &handshakeTrace{}
+	before := tokens.Load()
 	c, err := b.DialHTTP3With(tlsAddr, &tls.Config{InsecureSkipVerify: true}, &quic.Config{
 		TokenStore: tokens, Tracer: func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace { return trace },
 	})
@@ -86,7 +87,8 @@ func TestQUICHostKey(t *testing.T) {
 		clusterKey byte
 		wantRetry  bool
 	}{{"one", 1, true}, {"one", 2, false}, {"two", 2, true}, {"", 2, true}, {"", 2, false}, {"", 3, true}} {
-		b, conf := startH3(t, ""), "quic_retry on; return 200;"
+		b := startH3(t, "")
+		conf := "quic_retry on; return 200;"
 		if c.hostKey != "" {
 			conf += "quic_host_key " + b.Write("host.key", c.hostKey) + ";"
 		}

@@ -38,7 +38,8 @@ func (b *Balancer) SetCanaryReleases(plans []canary.Plan) {
 	defer s.mu.Unlock()
 	next := map[canary.Plan]*canary.Split{}
 	for _, p := range plans {
-		if next[p] = s.trafficSplits[p]; next[p] == nil {
+		next[p] = s.trafficSplits[p]
+		if next[p] == nil {
 			next[p] = canary.NewSplit(p)
 		}
 	}

@@ -78,7 +78,8 @@ func TestReleaseKey(t *testing.T) {
 	s := startReleaseSite(t, "release_key $http_x_user;")
 	split := canary.NewSplit(s.split(50))
 	for i := range 20 {
-		name, addr := fmt.Sprint("user", i), [16]byte{10: 0xff, 11: 0xff, 12: 10, 15: byte(i)}
+		name := fmt.Sprint("user", i)
+		addr := [16]byte{10: 0xff, 11: 0xff, 12: 10, 15: byte(i)}
 		s.expect([]string{"app", "v2"}[split.SideForClientKey([]byte(name))], "X-User: "+name, "X-Real-IP: 10.0.0.1")
 		s.expect([]string{"app", "v2"}[split.SideForClientKey(addr[:])], fmt.Sprint("X-Real-IP: 10.0.0.", i))
 	}
@@ -146,7 +147,8 @@ func TestReleaseAcrossReloadAndUpgrade(t *testing.T) {
 	s.split(100)
 	s.expect("v2")
 	lines, err := s.Explain(lb.ExplainRequest{Method: "GET", URL: "http://" + s.Addr(frontAddr)})
-	if want := "release: app to v2 at 100%; the request goes to the canary side, v2: selected by the client's address"; !strings.Contains(strings.Join(lines, "\n"), want) {
+	want := "release: app to v2 at 100%; the request goes to the canary side, v2: selected by the client's address"
+	if !strings.Contains(strings.Join(lines, "\n"), want) {
 		t.Errorf("explain: %q, %v", lines, err)
 	}
 	s.expectCounts(p, "0/0 1/2")

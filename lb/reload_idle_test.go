@@ -30,7 +30,8 @@ func TestIdleConnectionsReleaseGenerations(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, siteReturning("zero"))
 	first := activateWeak(t, b, siteReturning("one"))
-	c, fresh := b.Dial(frontAddr), b.Dial(frontAddr)
+	c := b.Dial(frontAddr)
+	fresh := b.Dial(frontAddr)
 	if r := c.Do(get); r.Body != "one" {
 		t.Fatal(r)
 	}

@@ -24,13 +24,16 @@ func TestReloadBetweenWildcardAndAddress(t *testing.T) {
 			t.Parallel()
 			backend := startPacketServer(t, "one")
 			conf := func(listen string) string {
-				web, tcp := fmt.Sprintf(listen, 8080), fmt.Sprintf(listen, 9000)
+				web := fmt.Sprintf(listen, 8080)
+				tcp := fmt.Sprintf(listen, 9000)
 				return fmt.Sprintf(`events {} http { access_log off; server { listen %s; return 200 ok; } }
 					stream { server { listen %s; return ok; } server { listen %[2]s udp; proxy_pass %s; } }`, web, tcp, backend)
 			}
 			b := lbtest.Start(t, conf(c.address))
-			web, tcp := fmt.Sprintf(c.address, 8080), fmt.Sprintf(c.address, 9000)
-			kept, udp := []*lbtest.Client{}, dialPackets(t, b, tcp)
+			web := fmt.Sprintf(c.address, 8080)
+			tcp := fmt.Sprintf(c.address, 9000)
+			kept := []*lbtest.Client{}
+			udp := dialPackets(t, b, tcp)
 			served, stop := connectContinuously(t, b.Addr(tcp))
 			defer stop()
 			for _, listen := range []string{c.wildcard, c.address, c.wildcard, c.address} {
@@ -93,7 +96,8 @@ func connectContinuously(t *testing.T, addr string) (served *atomic.Int64, stop 
 				}
 				conn.SetDeadline(time.Now().Add(lbtest.Timeout))
 				got, err := io.ReadAll(conn)
-				if conn.Close(); err != nil || string(got) != "ok" {
+				conn.Close()
+				if err != nil || string(got) != "ok" {
 					t.Errorf("got %q, %v", got, err)
 					return
 				}

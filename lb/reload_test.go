@@ -49,7 +49,8 @@ const get = "GET / HTTP/1.1\nHost: a"
 func TestReloadKeepsIdleConnections(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, siteReturning("one"))
-	c, fresh := b.Dial(frontAddr), b.Dial(frontAddr)
+	c := b.Dial(frontAddr)
+	fresh := b.Dial(frontAddr)
 	if r := c.Do(get); r.Body != "one" {
 		t.Fatal(r)
 	}
@@ -133,7 +134,8 @@ func TestReloadChangesListeners(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	two := `events {} http { server { listen 127.0.0.1:8081; listen unix:` + path + `; location / { return 200 "two $server_addr"; } } }`
 	b := lbtest.Start(t, siteReturning("one"))
-	idle, fresh := b.Dial(frontAddr), b.Dial(frontAddr)
+	idle := b.Dial(frontAddr)
+	fresh := b.Dial(frontAddr)
 	idle.Do(get)
 	old := b.Addr(frontAddr)
 	reload(t, b, two)
@@ -177,7 +179,8 @@ func TestReloadFails(t *testing.T) {
 		var err error
 		if tt.name == "address in use" {
 			var cfg *config.Config
-			if cfg, err = b.Load(tt.conf); err != nil {
+			cfg, err = b.Load(tt.conf)
+			if err != nil {
 				t.Fatal(err)
 			}
 			l := &cfg.HTTP.Servers[0].Listens[1]
@@ -206,7 +209,9 @@ func TestDrain(t *testing.T) {
 		c.Respond(200, "late")
 	})
 	b := lbtest.Start(t, site("location / { return 200 ok; } location /slow { proxy_pass http://"+be.Addr()+"; }"))
-	idle, fresh, slow := b.Dial(frontAddr), b.Dial(frontAddr), b.Dial(frontAddr)
+	idle := b.Dial(frontAddr)
+	fresh := b.Dial(frontAddr)
+	slow := b.Dial(frontAddr)
 	idle.Do(get)
 	slow.Send("GET /slow HTTP/1.1\r\nHost: a\r\n\r\n")
 	be.AwaitCalls(t, 1)

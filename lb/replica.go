@@ -63,7 +63,8 @@ type ReplicaCursor struct {
 // KeyvalChanges returns the keyval changes that, according to c, the other process of a binary upgrade has not been
 // sent yet, and advances c.
 func (b *Balancer) KeyvalChanges(c *ReplicaCursor) map[string]*keyval.Delta {
-	changes, next := map[string]*keyval.Delta{}, map[string]keyval.ReplicaCursor{}
+	changes := map[string]*keyval.Delta{}
+	next := map[string]keyval.ReplicaCursor{}
 	for name, z := range b.Keyvals() {
 		if z.Shared {
 			continue

@@ -69,7 +69,8 @@ func TestRequestsAroundInitialBufferSize(t *testing.T) {
 	const header = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %04d\r\n\r\n"
 	for _, size := range []int{511, 512, 1023, 1024, 1025, 5000} {
 		b := lbtest.Start(t, "events {} http { server { listen 127.0.0.1:8080; location / { proxy_pass http://"+be.Addr()+"; } } }")
-		c, body := b.Dial("127.0.0.1:8080"), strings.Repeat("x", size-len(header))
+		c := b.Dial("127.0.0.1:8080")
+		body := strings.Repeat("x", size-len(header))
 		for range 2 {
 			c.Send(strings.Repeat(fmt.Sprintf(header, len(body))+body, 2))
 			for range 2 {

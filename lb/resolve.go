@@ -19,7 +19,8 @@ import (
 // targetResolver returns the function that resolves a proxy_pass with variables. It tries upstream names first, then IP
 // addresses; a host name needs a resolver.
 func (c *compiler) targetResolver() proxy.ResolveFunc {
-	b, g := c.b, c.g
+	b := c.b
+	g := c.g
 	return func(r *request.Request, host string, port uint16) (*proxy.Target, int) {
 		if path, ok := strings.CutPrefix(host, "unix:"); ok {
 			return b.onDemandProxyTarget(r, proxyDestination{host: path, isUnixSocket: true}, nil)
@@ -57,7 +58,8 @@ func (b *Balancer) resolveTarget(r *request.Request, host string, port uint16) (
 	addrs, ok := b.options.Resolver.CachedAddrs(host, conf)
 	if !ok {
 		var status int
-		if addrs, status = b.queryDNS(r, host, conf); status != 0 {
+		addrs, status = b.queryDNS(r, host, conf)
+		if status != 0 {
 			return nil, status
 		}
 	}

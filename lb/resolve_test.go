@@ -220,7 +220,8 @@ func TestDisconnectWhileResolving(t *testing.T) {
 	for name, ignore := range map[string]string{"heeded": "", "ignored": "proxy_ignore_client_abort on;"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			waiting, cancelled := make(chan struct{}), make(chan error, 1)
+			waiting := make(chan struct{})
+			cancelled := make(chan error, 1)
 			n := &fakeResolver{hold: func(ctx context.Context) error {
 				close(waiting)
 				<-ctx.Done()

@@ -40,7 +40,9 @@ func TestSharedSettingsStayApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tls, own, plain := cfg.HTTP.Servers[0].Locations[0], cfg.HTTP.Servers[0].Locations[1], cfg.HTTP.Servers[0].Locations[2]
+	tls := cfg.HTTP.Servers[0].Locations[0]
+	own := cfg.HTTP.Servers[0].Locations[1]
+	plain := cfg.HTTP.Servers[0].Locations[2]
 	if tls.ProxySettings.TLS.Ciphers != "OWN" || strings.Contains(plain.ProxySettings.TLS.Ciphers, "OWN") {
 		t.Errorf("ciphers are %q and %q", tls.ProxySettings.TLS.Ciphers, plain.ProxySettings.TLS.Ciphers)
 	}

@@ -89,7 +89,8 @@ var (
 func streamNeutral(transcript []string, trailers bool) (lines []string) {
 	var cookies []string
 	for _, line := range transcript {
-		switch line = strings.ReplaceAll(strings.ToLower(line), "https", "http"); {
+		line = strings.ReplaceAll(strings.ToLower(line), "https", "http")
+		switch {
 		case connectionHeaderLine.MatchString(line), trailers && strings.HasPrefix(line, "<   content-length:"):
 		case strings.HasPrefix(line, "<   | cookie:"):
 			cookies = append(cookies, line)
@@ -138,7 +139,8 @@ func (g *streamGateway) dialHTTP2(addr string) streamRoundTrip {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	f, lastID := newFramer(g.t, c), -1
+	f := newFramer(g.t, c)
+	lastID := -1
 	return func(line string, fields []string, body string) func() *lbtest.Response {
 		lastID += 2
 		id := uint32(lastID)
@@ -212,7 +214,9 @@ func (c *gatewayConn) readRequest(r *bufio.Reader) (fields []string, body string
 		if !isField {
 			break
 		}
-		switch name, value = strings.ToLower(name), strings.TrimSpace(value); name {
+		name = strings.ToLower(name)
+		value = strings.TrimSpace(value)
+		switch name {
 		case "host":
 			fields[0] = value
 		case "connection":

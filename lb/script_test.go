@@ -281,7 +281,9 @@ func TestScriptsSendEveryRequest(t *testing.T) {
 // runSteps runs the case's steps and returns the actual transcript.
 func (c *scriptCase) runSteps(t *testing.T, s scriptTarget, replacer *strings.Replacer) (got []string) {
 	var client *lbtest.Client
-	out, head, logged := "", false, 0
+	out := ""
+	head := false
+	logged := 0
 	for _, line := range c.steps {
 		mark := ""
 		if line != "" {
@@ -350,7 +352,8 @@ func readResponseLines(client *lbtest.Client, head bool, replacer *strings.Repla
 	packed := "" // describes the body's compression
 	if coding := r.Header("Content-Encoding"); coding != "" {
 		if text, err := r.Decompress(); err == nil && text != r.Body {
-			r.Body, packed = text, "("+coding+") "
+			r.Body = text
+			packed = "(" + coding + ") "
 		}
 	}
 	if r.Body != "" && (!strings.HasPrefix(r.Body, "<html>") || strings.Contains(r.Body, "<pre>")) {

@@ -24,13 +24,20 @@ type SessionSyncStats struct {
 // SessionSyncStats returns the statistics of session synchronization.
 func (b *Balancer) SessionSyncStats() SessionSyncStats {
 	l := b.clusterPublisher
-	st := SessionSyncStats{RemoteLookups: l.sessionQueriesSent.Load(), RemoteLookupHits: l.sessionQueryHits.Load(), SkippedRemoteLookups: l.sessionQueriesSkipped.Load()}
+	st := SessionSyncStats{
+		RemoteLookups:        l.sessionQueriesSent.Load(),
+		RemoteLookupHits:     l.sessionQueryHits.Load(),
+		SkippedRemoteLookups: l.sessionQueriesSkipped.Load(),
+	}
 	if g := b.currentGen.Load(); g != nil {
 		for _, s := range g.sessionZones {
 			if s.conf.Sync {
 				table := s.sessions.Status()
 				st.HasSyncedZone = true
-				st.Sessions, st.Capacity, st.Evicted, st.DroppedUpdates = st.Sessions+table.Used, st.Capacity+table.Limit, st.Evicted+table.Evicted, st.DroppedUpdates+table.DroppedUpdates
+				st.Sessions = st.Sessions + table.Used
+				st.Capacity = st.Capacity + table.Limit
+				st.Evicted = st.Evicted + table.Evicted
+				st.DroppedUpdates = st.DroppedUpdates + table.DroppedUpdates
 			}
 		}
 	}
@@ -111,12 +118,15 @@ func scanSessions(table *upstream.SessionTable, f func([]upstream.LearnedSession
 	since := int64(0)
 	for range maxSessionTableScans {
 		var at upstream.SessionCursor
-		began, chunks, last := time.Now().UnixNano(), 0, false
+		began := time.Now().UnixNano()
+		chunks := 0
+		last := false
 		for ; !last; chunks++ {
 			list := table.NextPage(&at, upstream.UpdateBatchSize)
 			last = len(list) < upstream.UpdateBatchSize
 			if old := slices.IndexFunc(list, func(l upstream.LearnedSession) bool { return l.Seen < since }); old >= 0 {
-				list, last = list[:old], true
+				list = list[:old]
+				last = true
 			}
 			if len(list) > 0 && !f(list) {
 				return false

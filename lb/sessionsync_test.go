@@ -19,9 +19,11 @@ func TestScanSessions(t *testing.T) {
 	for n := range sessions {
 		table.Bind(key(n), 1, true, time.Now().UnixNano())
 	}
-	scanned, chunks := map[upstream.SessionKey]bool{}, 0
+	scanned := map[upstream.SessionKey]bool{}
+	chunks := 0
 	scanSessions(table, func(list []upstream.LearnedSession) bool {
-		if chunks++; chunks == 1 { // the oldest, which are scanned last
+		chunks++
+		if chunks == 1 { // the oldest, which are scanned last
 			for n := range 2 * upstream.UpdateBatchSize {
 				table.Bind(key(n), 1, false, time.Now().UnixNano())
 			}

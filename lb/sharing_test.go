@@ -97,7 +97,8 @@ func (n *fakeNode) PublishCounts(name string, list []zone.KeyRequestCount) time.
 // QuerySession implements lb.ClusterSync.
 func (n *fakeNode) QuerySession(_ context.Context, zone string, key upstream.SessionKey) (l upstream.LearnedSession, ok bool) {
 	for _, o := range n.others() {
-		if l, ok = o.FindSession(zone, key); ok {
+		l, ok = o.FindSession(zone, key)
+		if ok {
 			break
 		}
 	}
@@ -206,9 +207,13 @@ func (c stickyClients) await(t *testing.T, at *fakeNode) {
 func TestCookiesOnEveryNode(t *testing.T) {
 	t.Parallel()
 	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
-	site, backends := strings.Replace(cookieSite, "KEYS", "", 1), threeBackends(t)
-	a, b := f.join(t, site, backends), f.join(t, site, backends)
-	next, active, retiring := upstream.KeyStaged, upstream.KeyActive, upstream.KeyRetiring
+	site := strings.Replace(cookieSite, "KEYS", "", 1)
+	backends := threeBackends(t)
+	a := f.join(t, site, backends)
+	b := f.join(t, site, backends)
+	next := upstream.KeyStaged
+	active := upstream.KeyActive
+	retiring := upstream.KeyRetiring
 	f.rotate(t, nil, stickyKey(1, active))
 	all := newClients(t, a, 20)
 	if n := all.visit(t, b, "on another node"); n != 0 {
@@ -241,8 +246,11 @@ func TestCookiesOnEveryNode(t *testing.T) {
 func TestCookiesOnPartitionedNodes(t *testing.T) {
 	t.Parallel()
 	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
-	site, backends := strings.Replace(cookieSite, "KEYS", "", 1), threeBackends(t)
-	a, b, c := f.join(t, site, backends), f.join(t, site, backends), f.join(t, site, backends)
+	site := strings.Replace(cookieSite, "KEYS", "", 1)
+	backends := threeBackends(t)
+	a := f.join(t, site, backends)
+	b := f.join(t, site, backends)
+	c := f.join(t, site, backends)
 	f.rotate(t, nil, stickyKey(1, upstream.KeyActive))
 	for _, n := range []*fakeNode{b, c} {
 		n.setPartitioned(true)
@@ -256,7 +264,8 @@ func TestCookiesOnPartitionedNodes(t *testing.T) {
 	all := newClients(t, a, 30)
 	servers := map[string]bool{}
 	for i, client := range all {
-		there, elsewhere := getSticky(t, b.Balancer, "/", client.cookie), getSticky(t, c.Balancer, "/", client.cookie)
+		there := getSticky(t, b.Balancer, "/", client.cookie)
+		elsewhere := getSticky(t, c.Balancer, "/", client.cookie)
 		if there.server != elsewhere.server || there.cookie != client.cookie || elsewhere.cookie != client.cookie {
 			t.Errorf("client %d: %+v, on two partitioned nodes %+v, %+v", i, client, there, elsewhere)
 		}
@@ -304,7 +313,8 @@ func TestSessionsOnEveryNode(t *testing.T) {
 	t.Parallel()
 	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
 	backends := threeBackends(t)
-	a, b := f.join(t, learnSite, backends), f.join(t, learnSite, backends)
+	a := f.join(t, learnSite, backends)
+	b := f.join(t, learnSite, backends)
 	const sessions = 50
 	var home stickyClients
 	for i := range sessions {
@@ -356,7 +366,8 @@ func TestSessionsOnEveryNode(t *testing.T) {
 // otherwise.
 func TestTicketsOnEveryNode(t *testing.T) {
 	t.Parallel()
-	one, two := [32]byte{1}, [32]byte{2}
+	one := [32]byte{1}
+	two := [32]byte{2}
 	const file = "ssl_session_ticket_key one.key;"
 	for _, c := range []struct {
 		name, body    string
@@ -394,7 +405,8 @@ func TestSharedLimit(t *testing.T) {
 	f := &fakeCluster{reachable: map[*fakeNode]bool{}}
 	conf := `events {} http { limit_req_zone $request_method zone=all:32k rate=1r/m sync; limit_req_zone $request_method zone=own:32k rate=1r/m;
 		server { listen 127.0.0.1:8080; location / { limit_req zone=all; stub_status; } location /own { limit_req zone=own; stub_status; } } }`
-	a, b := f.join(t, conf, nil), f.join(t, conf, nil)
+	a := f.join(t, conf, nil)
+	b := f.join(t, conf, nil)
 	for path, want := range map[string]int{"/own": 200, "/": 503} {
 		if r := a.Get(frontAddr, path); r.Status != 200 {
 			t.Fatal(r)
@@ -416,7 +428,8 @@ func TestSharedLimitBatchesCounts(t *testing.T) {
 	f := &fakeCluster{reachable: map[*fakeNode]bool{}, batchDelay: 100 * time.Millisecond}
 	conf := `events {} http { limit_req_zone $request_method zone=all:32k rate=1000r/s sync;
 		server { listen 127.0.0.1:8080; location / { limit_req zone=all burst=100 nodelay; stub_status; } } }`
-	a, b := f.join(t, conf, nil), f.join(t, conf, nil)
+	a := f.join(t, conf, nil)
+	b := f.join(t, conf, nil)
 	began := time.Now()
 	for batches := int64(1); batches <= 3; batches++ {
 		if r := a.Get(frontAddr, "/"); r.Status != 200 {

@@ -47,7 +47,8 @@ type shedWarning struct {
 }
 
 func (w *shedWarning) log(log *errorlog.Logger, format string, args ...any) {
-	now, last := wire.Now(), w.loggedAt.Load()
+	now := wire.Now()
+	last := w.loggedAt.Load()
 	isDue := last == 0 || now-last >= int64(shedWarningInterval)
 	if isDue && w.loggedAt.CompareAndSwap(last, now) {
 		log.Logf(errorlog.Warn, 0, format, args...)

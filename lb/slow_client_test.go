@@ -35,7 +35,9 @@ func TestShedsStalledClients(t *testing.T) {
 	if err := os.Truncate(b.Write("file", ""), 1<<30); err != nil {
 		t.Fatal(err)
 	}
-	patient1, patient2, patient3 := b.Dial(frontAddr), newFramer(t, b.Dial(frontAddr)), b.DialHTTP3(tlsAddr)
+	patient1 := b.Dial(frontAddr)
+	patient2 := newFramer(t, b.Dial(frontAddr))
+	patient3 := b.DialHTTP3(tlsAddr)
 	patient1.Send("GET /app/patient HTTP/1.1\r\nHost: a\r\n\r\n")
 	patient2.sendHeaders(1, true, "GET /app/patient")
 	patientStream := patient3.Start(lbtest.HTTP3Request("GET /app/patient"))

@@ -54,7 +54,8 @@ func (s *stateFile) save(lines []upstream.Server) error {
 	if err := durable.WriteFile(s.path, text, 0o644); err != nil {
 		return fmt.Errorf("write upstream state file: %w", err)
 	}
-	s.lastSavedContent, s.needsRewrite = text, false
+	s.lastSavedContent = text
+	s.needsRewrite = false
 	return nil
 }
 

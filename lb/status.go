@@ -49,7 +49,14 @@ func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {
 	for _, u := range g.conf.Upstreams() {
 		if key == "" || u.Key() == key {
 			r := g.upstreams[u.Key()].upstream
-			list = append(list, UpstreamStatus{Config: u, Servers: r.Servers(), AdminStates: r.AdminStates(), Pool: r.Pool().Status(wire.Now()), QueuedRequests: r.Pool().QueueLen(), IdleConns: g.upstreams[u.Key()].idleConns.NumIdle()})
+			list = append(list, UpstreamStatus{
+				Config:         u,
+				Servers:        r.Servers(),
+				AdminStates:    r.AdminStates(),
+				Pool:           r.Pool().Status(wire.Now()),
+				QueuedRequests: r.Pool().QueueLen(),
+				IdleConns:      g.upstreams[u.Key()].idleConns.NumIdle(),
+			})
 		}
 	}
 	slices.SortFunc(list, func(a, b UpstreamStatus) int { return cmp.Compare(a.Config.Key(), b.Config.Key()) })

@@ -19,7 +19,8 @@ func (c *compiler) loadStickyKeys(files []config.StickyKey) error {
 		if err != nil {
 			return f.Pos.Errorf("%v", err)
 		}
-		if key.State = upstream.KeyRetiring; i == 0 {
+		key.State = upstream.KeyRetiring
+		if i == 0 {
 			key.State = upstream.KeyActive
 		}
 		list = append(list, key)
@@ -55,7 +56,9 @@ func (c *compiler) compileSticky(u *config.Upstream) upstream.StickyConfig {
 	out := upstream.StickyConfig{CookieName: conf.Cookie.Name, Lifetime: conf.Cookie.Expires}
 	switch conf.Kind {
 	case config.StickyCookieKind:
-		out.Kind, out.Keys, out.AcceptPlaintextIDs = upstream.StickyCookie, &c.b.stickyKeys.activeKeys, c.acceptsNginxStickyIDs(u)
+		out.Kind = upstream.StickyCookie
+		out.Keys = &c.b.stickyKeys.activeKeys
+		out.AcceptPlaintextIDs = c.acceptsNginxStickyIDs(u)
 		out.AwaitCookieKey = c.b.stickyKeys.awaitMissingKey
 	case config.StickyRouteKind:
 		out.Kind = upstream.StickyRoute

@@ -138,7 +138,9 @@ func TestStickyOverReloads(t *testing.T) {
 			servers+"sticky route $cookie_srv;",
 			servers+"sticky learn create=$arg_new lookup=$cookie_srv zone=sessions:64k;"), "DIR", b.Dir)
 	}
-	one, two, three := "server unix:DIR/1 route=one; ", "server unix:DIR/2 route=two; ", "server unix:DIR/3 route=three; "
+	one := "server unix:DIR/1 route=one; "
+	two := "server unix:DIR/2 route=two; "
+	three := "server unix:DIR/3 route=three; "
 	load(t, b, conf(one+two))
 	var home [3]stickyResult
 	for home[0] = (stickyResult{}); home[0].server != "1"; {
@@ -190,7 +192,8 @@ func TestCookieTimes(t *testing.T) {
 // arrive, but not from a failed attempt. An upgrade response has the cookie too.
 func TestStickyLearnTiming(t *testing.T) {
 	t.Parallel()
-	going, release := make(chan bool, 2), make(chan bool)
+	going := make(chan bool, 2)
+	release := make(chan bool)
 	serve := func(name string) func(*lbtest.Call) {
 		return func(c *lbtest.Call) {
 			_, path, _ := strings.Cut(c.Target[1:], "/")
@@ -213,7 +216,8 @@ func TestStickyLearnTiming(t *testing.T) {
 			}
 		}
 	}
-	one, two := lbtest.StartBackend(t, serve("1")), lbtest.StartBackend(t, serve("2"))
+	one := lbtest.StartBackend(t, serve("1"))
+	two := lbtest.StartBackend(t, serve("2"))
 	both := "server " + one.Addr() + " max_fails=0; server " + two.Addr() + " max_fails=0; "
 	learn := "sticky learn create=$upstream_cookie_sid lookup=$cookie_sid zone="
 	b := lbtest.Start(t, "events {} http { access_log off; proxy_next_upstream error http_502; proxy_buffering off; "+
@@ -222,7 +226,8 @@ func TestStickyLearnTiming(t *testing.T) {
 		"location /u2 { proxy_pass http://u2; proxy_set_header Upgrade x; proxy_set_header Connection upgrade; } } }")
 	tied := func(upstream, sid string) bool {
 		t.Helper()
-		c, who := b.Dial(frontAddr), map[string]bool{}
+		c := b.Dial(frontAddr)
+		who := map[string]bool{}
 		for range 4 {
 			c.Send("GET /" + upstream + "/who HTTP/1.1\r\nHost: a\r\nCookie: sid=" + sid + "\r\n\r\n")
 			who[c.ReadResponse().Body] = true
@@ -271,7 +276,8 @@ func readUntil(t *testing.T, c *lbtest.Client, text string) string {
 // weights.
 func TestBalancersShareCookies(t *testing.T) {
 	t.Parallel()
-	one, two := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "1") }), lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "2") })
+	one := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "1") })
+	two := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "2") })
 	start := func(key, servers string) *lbtest.Balancer {
 		b := lbtest.New(t)
 		writeKey(b, "s.key", key)

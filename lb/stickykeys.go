@@ -44,7 +44,8 @@ func newStickyKeys(o ClusterSync, tasks *task.Supervisor) *stickyKeys {
 func (k *stickyKeys) setFileKeys(files *upstream.KeyRing, standalone bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.fileKeys, k.standalone = files, standalone
+	k.fileKeys = files
+	k.standalone = standalone
 	k.updateActive()
 }
 

@@ -71,7 +71,8 @@ func (c *compiler) compileStreamServer(conf *config.Server) (*stream.Server, err
 	s.DefaultLocation = &site.Location{Conf: own, Generation: c.g.Generation, Stats: c.serverSeries("stream", conf)}
 	c.g.recordRoute(s.DefaultLocation.Stats)
 	var err error
-	if s.Script, err = c.compileScript(conf.Rewrite); err != nil {
+	s.Script, err = c.compileScript(conf.Rewrite)
+	if err != nil {
 		return nil, err
 	}
 	for _, step := range []func(*site.Location) error{c.compileLogging, c.compileResolver} {
@@ -88,7 +89,8 @@ func (c *compiler) compileStreamServer(conf *config.Server) (*stream.Server, err
 	}
 	if conf.Stream.Pass != nil {
 		to := *conf.Stream.Pass
-		if to.Value, err = resolveHostPort(to.Value); err != nil {
+		to.Value, err = resolveHostPort(to.Value)
+		if err != nil {
 			return nil, to.Pos.Errorf(`host not found in "%s" of the "pass" directive: %v`, conf.Stream.Pass.Value, err)
 		}
 		s.PassListenerAddr, err = variable.CompileConfig(c.varTable, to)
@@ -117,7 +119,8 @@ func resolveHostPort(to string) (string, error) {
 // compileStreamAccess compiles realip, access rules and limit_conn for a stream server.
 func (c *compiler) compileStreamAccess(s *stream.Server) (err error) {
 	conf := s.DefaultLocation.Conf
-	if s.RealIP, err = c.inheritedLists.compileRealIP(conf.RealIP); err != nil {
+	s.RealIP, err = c.inheritedLists.compileRealIP(conf.RealIP)
+	if err != nil {
 		return err
 	}
 	if len(conf.AccessRules) > 0 {
@@ -130,13 +133,15 @@ func (c *compiler) compileStreamAccess(s *stream.Server) (err error) {
 }
 
 func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
-	conf, pass := &s.Conf.Stream, s.Conf.Stream.Proxy
+	conf := &s.Conf.Stream
+	pass := s.Conf.Stream.Proxy
 	o := connpool.DialOptions{
 		Variables: c.varTable, CertFileLoader: &c.certFiles, ConfPrefix: c.g.conf.ConfPrefix, Bind: s.Conf.ProxySettings.Bind,
 		TCPKeepalive: s.Conf.ProxySettings.SocketKeepalive, Pos: pass.Pos, ShedIdleConns: c.b.shedIdleConns,
 		ConnectTimeout: s.Conf.ProxySettings.ConnectTimeout, AllowedUnixSockets: c.g.conf.AllowedSockets(),
 	}
-	if s.ProxyPassValue, err = variable.CompileConfig(c.varTable, pass.URL); err != nil {
+	s.ProxyPassValue, err = variable.CompileConfig(c.varTable, pass.URL)
+	if err != nil {
 		return err
 	}
 	if conf.SSL {
@@ -150,11 +155,13 @@ func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 		}
 		o.TLS = &t
 	}
-	if s.Dialer, err = connpool.NewSettings(&o); err != nil {
+	s.Dialer, err = connpool.NewSettings(&o)
+	if err != nil {
 		return err
 	}
 	for i, rate := range []config.Text{conf.UploadRate, conf.DownloadRate} {
-		if s.UploadDownloadRates[i], err = variable.CompileConfig(c.varTable, rate); err != nil {
+		s.UploadDownloadRates[i], err = variable.CompileConfig(c.varTable, rate)
+		if err != nil {
 			return err
 		}
 	}
@@ -164,12 +171,14 @@ func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 		if from == nil {
 			continue
 		}
-		if *to, err = variable.CompileConfig(c.varTable, *from); err != nil {
+		*to, err = variable.CompileConfig(c.varTable, *from)
+		if err != nil {
 			return err
 		}
 	}
 	if pass.Vars {
-		s.MayNeedDNSLookup, s.ResolveTarget = true, c.streamTargetResolver(s.ProxyPassValue)
+		s.MayNeedDNSLookup = true
+		s.ResolveTarget = c.streamTargetResolver(s.ProxyPassValue)
 		return nil
 	}
 	target, err := c.compileProxyTarget(pass)
@@ -230,7 +239,8 @@ func (c *compiler) groupStreamByAddress(site *stream.Site, servers []*stream.Ser
 					return l.Pos.Errorf("a duplicate listen %s: the address is already used in the http block", spec.Name())
 				}
 				a = &stream.Address{Name: []byte(spec.Name()), DefaultServer: s}
-				byKey[key], specIndex[key] = a, len(c.g.listenSpecs)
+				byKey[key] = a
+				specIndex[key] = len(c.g.listenSpecs)
 				site.Addresses = append(site.Addresses, a)
 				c.g.listenSpecs = append(c.g.listenSpecs, spec)
 			} else if l.OptionsSet {
@@ -239,7 +249,8 @@ func (c *compiler) groupStreamByAddress(site *stream.Site, servers []*stream.Ser
 			if l.DefaultServer {
 				a.DefaultServer = s
 			}
-			a.TLS, a.ProxyProtocol = a.TLS || l.SSL, a.ProxyProtocol || l.ProxyProtocol
+			a.TLS = a.TLS || l.SSL
+			a.ProxyProtocol = a.ProxyProtocol || l.ProxyProtocol
 			all = append(all, serverAtAddress{a, s})
 		}
 	}

@@ -172,7 +172,8 @@ func TestStreamProxySSLNameFromVariable(t *testing.T) {
 
 func TestStreamExpectIgnoresCase(t *testing.T) {
 	t.Parallel()
-	one, two := startLineServer(t, "one"), startLineServer(t, "two")
+	one := startLineServer(t, "one")
+	two := startLineServer(t, "two")
 	b := lbtest.New(t)
 	for _, step := range []struct{ expect, log string }{{"~ ONE", "peer is unhealthy"}, {"~* ONE", "peer is healthy"}} {
 		reload(t, b, streamConf(`match m { expect %s; } upstream u { zone u 64k; server %s; server %s; }
@@ -204,7 +205,8 @@ func TestStreamRateChunks(t *testing.T) {
 // TestStreamDropOnChangedProxyPass checks that proxy_session_drop ends the sessions that a reload routes elsewhere, and only those.
 func TestStreamDropOnChangedProxyPass(t *testing.T) {
 	t.Parallel()
-	one, two := startLineServer(t, "one"), startLineServer(t, "two")
+	one := startLineServer(t, "one")
+	two := startLineServer(t, "two")
 	conf := func(address, name string) string {
 		return streamConf(`proxy_session_drop on; upstream a { server %[1]s; } upstream b { server %[2]s; }
 			server { listen 127.0.0.1:9000; proxy_pass %[3]s; } server { listen 127.0.0.1:9001; proxy_pass %[4]s; }

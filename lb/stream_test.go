@@ -86,13 +86,15 @@ func readLine(t *testing.T, c *lbtest.Client) string {
 }
 
 func streamConf(rest string, a ...any) string {
-	return "events {}\nstream {\nlog_format told '$status $bytes_sent $bytes_received $upstream_addr'; access_log access.log told;\n" + fmt.Sprintf(rest, a...) + "\n}\n"
+	return "events {}\nstream {\nlog_format told '$status $bytes_sent $bytes_received $upstream_addr'; access_log access.log told;\n" +
+		fmt.Sprintf(rest, a...) + "\n}\n"
 }
 
 // TestStream checks that the server can speak first, and that a session outlives its configuration.
 func TestStream(t *testing.T) {
 	t.Parallel()
-	one, two := startLineServer(t, "one"), startLineServer(t, "two")
+	one := startLineServer(t, "one")
+	two := startLineServer(t, "two")
 	b := lbtest.Start(t, streamConf("server { listen 127.0.0.1:9000; proxy_pass %s; }", one.Addr()))
 	c := b.Dial("127.0.0.1:9000")
 	if name := readLine(t, c); name != "one" {
@@ -177,7 +179,8 @@ func TestStreamLatencyWhoeverSendsFirst(t *testing.T) {
 // TestStreamConnectTimeout checks that a connect timeout fails over to the next server, for each way of connecting.
 func TestStreamConnectTimeout(t *testing.T) {
 	t.Parallel()
-	hanging, next := loopback.HangingAddr(t), startLineServer(t, "next")
+	hanging := loopback.HangingAddr(t)
+	next := startLineServer(t, "next")
 	for _, way := range []string{"", "proxy_socket_keepalive on;", "proxy_download_rate 1m;"} {
 		b := lbtest.Start(t, streamConf(`upstream u { server %s; server %s backup; }
 			server { listen 127.0.0.1:9000; proxy_pass u; proxy_connect_timeout 1s; %s }`, hanging, next.Addr(), way))
@@ -193,7 +196,8 @@ func TestStreamConnectTimeout(t *testing.T) {
 // servers last.
 func TestStreamAttempts(t *testing.T) {
 	t.Parallel()
-	one, spare := startLineServer(t, "one"), startLineServer(t, "spare")
+	one := startLineServer(t, "one")
+	spare := startLineServer(t, "spare")
 	dead := loopback.RefusingAddr(t)
 	b := lbtest.Start(t, streamConf(`upstream u { server %s; server %s max_conns=1; server %s backup; }
 		server { listen 127.0.0.1:9000; proxy_pass u; }
@@ -347,7 +351,8 @@ func TestStreamRates(t *testing.T) {
 		readLine(t, c)
 		begun := time.Now()
 		exchangeLine(t, c, strings.Repeat("a", 90))
-		if exchangeLine(t, c, "b"); time.Since(begun) < 800*time.Millisecond {
+		exchangeLine(t, c, "b")
+		if time.Since(begun) < 800*time.Millisecond {
 			t.Errorf("%s: %v", port, time.Since(begun))
 		}
 	}
@@ -390,7 +395,8 @@ func TestStreamNames(t *testing.T) {
 // TestStreamHealth checks that a server that fails its expect check gets no new sessions and loses existing ones.
 func TestStreamHealth(t *testing.T) {
 	t.Parallel()
-	one, two := startLineServer(t, "one"), startLineServer(t, "two")
+	one := startLineServer(t, "one")
+	two := startLineServer(t, "two")
 	const rest = `match greeting { send "a\\x0a"; expect %q; }
 		upstream u { zone u 64k; server %s; server %s backup; }
 		server { listen 127.0.0.1:9000; proxy_pass u; proxy_session_drop on; health_check interval=20ms match=greeting; health_check_timeout 1s; }`

@@ -12,7 +12,8 @@ import (
 // configuration still allows it and still leads to its server.
 func TestStreamUDPFollowsReload(t *testing.T) {
 	t.Parallel()
-	one, two := startPacketServer(t, "one"), startPacketServer(t, "two")
+	one := startPacketServer(t, "one")
+	two := startPacketServer(t, "two")
 	names := strings.NewReplacer("ONE", one, "TWO", two)
 	conf := func(servers, rest string) string {
 		return names.Replace(streamConf("upstream u { %s } server { listen 127.0.0.1:9000 udp; %s }", servers, rest))

@@ -72,13 +72,16 @@ func (c *packetClient) roundTrip(words string) string {
 // TestStreamUDP checks that a client keeps its server, also across reloads, and that TCP can use the same port.
 func TestStreamUDP(t *testing.T) {
 	t.Parallel()
-	one, two, tcp := startPacketServer(t, "one"), startPacketServer(t, "two"), startLineServer(t, "tcp")
+	one := startPacketServer(t, "one")
+	two := startPacketServer(t, "two")
+	tcp := startLineServer(t, "tcp")
 	conf := func(servers string) string {
 		return streamConf(`upstream u { %s } server { listen 127.0.0.1:9000 udp; proxy_pass u; } server { listen 127.0.0.1:9000; proxy_pass %s; }
 			server { listen 127.0.0.1:9001 udp; set $to u; proxy_pass $to; }`, servers, tcp.Addr())
 	}
 	b := lbtest.Start(t, conf("server "+one+"; server "+two+";"))
-	first, second := dialPackets(t, b, "127.0.0.1:9000"), dialPackets(t, b, "127.0.0.1:9000")
+	first := dialPackets(t, b, "127.0.0.1:9000")
+	second := dialPackets(t, b, "127.0.0.1:9000")
 	if a, b := first.roundTrip("a"), second.roundTrip("b"); a != "one a" || b != "two b" {
 		t.Errorf("%q and %q", a, b)
 	}
@@ -168,7 +171,8 @@ func TestStreamUDPEnd(t *testing.T) {
 // TestStreamUDPDrop checks that proxy_session_drop moves a client off a server that became unavailable.
 func TestStreamUDPDrop(t *testing.T) {
 	t.Parallel()
-	one, two := startPacketServer(t, "one"), startPacketServer(t, "two")
+	one := startPacketServer(t, "one")
+	two := startPacketServer(t, "two")
 	conf := func(how string) string {
 		return streamConf("upstream u { server %s%s; server %s; } server { listen 127.0.0.1:9000 udp; proxy_pass u; proxy_session_drop on; }", one, how, two)
 	}
@@ -190,11 +194,13 @@ func TestStreamUDPHealth(t *testing.T) {
 	t.Parallel()
 	for _, healthy := range []string{"two", "one"} {
 		b := lbtest.New(t)
-		one, two := startPacketServer(t, "one"), startPacketServerAt(t, "two", "unixgram", b.Dir+"/s")
+		one := startPacketServer(t, "one")
+		two := startPacketServerAt(t, "two", "unixgram", b.Dir+"/s")
 		reload(t, b, streamConf(`match m { send a; expect "%s a"; } upstream u { zone u 64k; server %s; server unix:%s; }
 			server { listen 127.0.0.1:9000 udp; proxy_pass u; proxy_responses 1; health_check udp interval=20ms match=m; health_check_timeout 1s; }`,
 			healthy, one, two))
-		c, got := dialPackets(t, b, "127.0.0.1:9000"), ""
+		c := dialPackets(t, b, "127.0.0.1:9000")
+		got := ""
 		lbtest.Await(t, func() bool {
 			got = c.roundTrip("b") + c.roundTrip("b") + c.roundTrip("b")
 			return got == strings.Repeat(healthy+" b", 3)
@@ -219,7 +225,8 @@ func TestStreamUDPRates(t *testing.T) {
 	if line := b.Access.AwaitLines(t, 1)[0]; !strings.HasPrefix(line, "200 200 196 ") {
 		t.Errorf("the log: %q", line)
 	}
-	c, begun := dialPackets(t, b, "127.0.0.1:9000"), time.Now()
+	c = dialPackets(t, b, "127.0.0.1:9000")
+	begun := time.Now()
 	if got := c.roundTrip(long) + c.roundTrip("b"); got != "one "+long+"one b" || time.Since(begun) < time.Second {
 		t.Errorf("%q after %v", got, time.Since(begun))
 	}
@@ -228,7 +235,8 @@ func TestStreamUDPRates(t *testing.T) {
 // TestStreamUDPWithoutPort checks that running out of source ports does not count as a server failure.
 func TestStreamUDPWithoutPort(t *testing.T) {
 	t.Parallel()
-	one, two := startPacketServer(t, "one"), startPacketServer(t, "two")
+	one := startPacketServer(t, "one")
+	two := startPacketServer(t, "two")
 	b := lbtest.Start(t, streamConf(`upstream u { server %s; server %s; } server { listen 127.0.0.1:9000 udp; proxy_pass u; proxy_bind %[1]s; }
 		server { listen 127.0.0.1:9001 udp; proxy_pass u; }`, one, two))
 	if _, err := dialPackets(t, b, "127.0.0.1:9000").Write([]byte("a")); err != nil {

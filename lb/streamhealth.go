@@ -54,7 +54,8 @@ func (c *compiler) buildStreamCheck(s *stream.Server, h *config.HealthCheck, slo
 	version := s.Conf.Stream.ProxyProtocol
 	if version != 0 {
 		own := *profile
-		if own.Preamble, err = listen.AppendProxyHeader(nil, version, netip.AddrPort{}, netip.AddrPort{}); err != nil {
+		own.Preamble, err = listen.AppendProxyHeader(nil, version, netip.AddrPort{}, netip.AddrPort{})
+		if err != nil {
 			return nil, h.Pos.Errorf("%v", err)
 		}
 		profile = &own
@@ -62,18 +63,21 @@ func (c *compiler) buildStreamCheck(s *stream.Server, h *config.HealthCheck, slo
 	p := &health.StreamProber{ConnectProfile: profile, Timeout: s.Conf.Stream.CheckTimeout, UDP: h.UDP}
 	description := "connect"
 	bare := *h
-	bare.Pos, bare.Match = config.Pos{}, nil
+	bare.Pos = config.Pos{}
+	bare.Match = nil
 	key := fmt.Sprintf("%+v %v %s %s", bare, p.Timeout, profile.ConnReuseKey, profile.CertFilesFingerprint)
 	if version != 0 {
 		key += fmt.Sprintf(" PROXY %d", version)
 	}
 	if h.Match != nil && h.Match.Session != nil {
 		m := h.Match.Session
-		p.Send, p.Expect = []byte(m.Send), []byte(m.Expect)
+		p.Send = []byte(m.Send)
+		p.Expect = []byte(m.Expect)
 		description = fmt.Sprintf("send: %q", m.Send)
 		key += fmt.Sprintf(" %q %q", m.Send, m.Expect)
 		if m.Regex != nil {
-			if p.ExpectRegex, err = variable.CompileRegex(c.varTable, *m.Regex); err != nil {
+			p.ExpectRegex, err = variable.CompileRegex(c.varTable, *m.Regex)
+			if err != nil {
 				return nil, err
 			}
 			key += " ~ " + m.Regex.Pattern

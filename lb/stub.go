@@ -32,10 +32,12 @@ func (p *livenessReadinessHandler) Serve(r *request.Request) request.Action {
 	if r.MethodID != request.MethodGet && r.MethodID != request.MethodHead {
 		return r.Reject(405)
 	}
-	status, word := 200, "alive"
+	status := 200
+	word := "alive"
 	if p.checksReadiness {
 		now := p.b.Readiness()
-		if word = now.String(); now != Ready {
+		word = now.String()
+		if now != Ready {
 			status = 503
 		}
 	}
@@ -45,6 +47,7 @@ func (p *livenessReadinessHandler) Serve(r *request.Request) request.Action {
 
 // sendText sends a short text/plain response.
 func sendText(r *request.Request, status int, text string) request.Action {
-	r.Response.Status, r.Response.ContentType = status, []byte("text/plain")
+	r.Response.Status = status
+	r.Response.ContentType = []byte("text/plain")
 	return r.SendBody([]byte(text))
 }

@@ -58,7 +58,10 @@ func TestAuthRequestNeedsNoBody(t *testing.T) {
 	t.Parallel()
 	const some = "7\r\nwelcome\r\n"
 	for name, c := range map[string]struct{ body, more string }{
-		"none": {}, "some": {body: some}, "much": {body: strings.Repeat("1000\r\n"+strings.Repeat("x", 4096)+"\r\n", 100)}, "with a rate": {some, "set $limit_rate 1m;"},
+		"none":        {},
+		"some":        {body: some},
+		"much":        {body: strings.Repeat("1000\r\n"+strings.Repeat("x", 4096)+"\r\n", 100)},
+		"with a rate": {some, "set $limit_rate 1m;"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -233,7 +236,8 @@ func TestAuthRequestIsCached(t *testing.T) {
 			proxy_pass http://`+auth.Addr()+`; } } }`)
 	c := b.Dial(frontAddr)
 	for range 3 {
-		if r := c.Do("GET /x HTTP/1.1\nHost: a\nCookie: s=joe\nIf-None-Match: \"e\"\nRange: bytes=1-2"); r.Status != 200 || !strings.Contains(r.Body, "X-User: joe") {
+		r := c.Do("GET /x HTTP/1.1\nHost: a\nCookie: s=joe\nIf-None-Match: \"e\"\nRange: bytes=1-2")
+		if r.Status != 200 || !strings.Contains(r.Body, "X-User: joe") {
 			t.Errorf("%v", r)
 		}
 		if r := c.Do("GET /x HTTP/1.1\nHost: a\nCookie: s=eve"); r.Status != 401 || r.Header("WWW-Authenticate") != "Bearer" {

@@ -26,7 +26,8 @@ func TestTextPage(t *testing.T) {
 	b.Write("pages/menu.html", "menu")
 	b.Write("html/footer.html", "footer")
 	load(t, b, "events {} http { types { text/html html; }"+
-		strings.NewReplacer("listen 80;", "listen "+frontAddr+"; location = /footer.html { root html; }", "192.168.33.11:8080", be.Addr(), "/srv/www", b.Dir).Replace(example)+"}")
+		strings.NewReplacer("listen 80;", "listen "+frontAddr+"; location = /footer.html { root html; }",
+			"192.168.33.11:8080", be.Addr(), "/srv/www", b.Dir).Replace(example)+"}")
 	for path, want := range map[string]string{
 		"/":             "<head><script src=/own.js></script></head>https://a/x https://a/y",
 		"/pages/a.html": "[menu]footer",

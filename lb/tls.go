@@ -14,13 +14,15 @@ import (
 // compileTLS compiles a server's TLS settings. A server without a certificate uses that of def, the default server of
 // its address.
 func (c *compiler) compileTLS(s, def *site.Server) error {
-	conf, from := s.Conf, &s.Conf.TLS
+	conf := s.Conf
+	from := &s.Conf.TLS
 	if len(from.Certificates) == 0 && !from.RejectHandshake {
 		from = &def.Conf.TLS
 	}
 	o := c.tlsServerOptions(&conf.TLS, from)
 	var err error
-	if o.TicketKeys, err = c.ticketKeys(&conf.TLS); err != nil {
+	o.TicketKeys, err = c.ticketKeys(&conf.TLS)
+	if err != nil {
 		return conf.TLS.Pos.SessionTicketKeys.Errorf("%v", err)
 	}
 	if c.block == config.InStream {
@@ -28,11 +30,13 @@ func (c *compiler) compileTLS(s, def *site.Server) error {
 	}
 	if !from.RejectHandshake && hasVariableCerts(from) {
 		o.DynamicCertificates = true
-		if s.DynamicCertificates, err = site.NewDynamicCertificates(from, c.varTable, &c.certFiles, c.g.conf.ConfPrefix); err != nil {
+		s.DynamicCertificates, err = site.NewDynamicCertificates(from, c.varTable, &c.certFiles, c.g.conf.ConfPrefix)
+		if err != nil {
 			return err
 		}
 	}
-	if s.TLS, err = tlsconfig.NewServer(o); err != nil {
+	s.TLS, err = tlsconfig.NewServer(o)
+	if err != nil {
 		return tlsErrorPos(err, conf, from).Errorf("%v", err)
 	}
 	s.TLSWithHTTP2 = s.TLS.WithALPN(append([]string{"h2"}, o.ALPN...)...)
@@ -127,7 +131,12 @@ func (c *compiler) tlsServerOptions(t, from *config.TLS) *tlsconfig.ServerOption
 		o.Stapling = tlsconfig.StaplingOptions{Client: c.b.ocsp, ResponseFile: from.OCSP.StapleFile, ResponderURL: from.OCSP.StapleResponder}
 	}
 	if t.OCSP.Check != config.OCSPCheckNone && t.VerifyClient != config.VerifyClientOff {
-		o.OCSPCheck = tlsconfig.OCSPCheckOptions{Client: c.b.ocsp, LeafOnly: t.OCSP.Check == config.OCSPCheckLeaf, ResponderURL: t.OCSP.CheckResponder, CacheSize: t.OCSP.Cache}
+		o.OCSPCheck = tlsconfig.OCSPCheckOptions{
+			Client:       c.b.ocsp,
+			LeafOnly:     t.OCSP.Check == config.OCSPCheckLeaf,
+			ResponderURL: t.OCSP.CheckResponder,
+			CacheSize:    t.OCSP.Cache,
+		}
 	}
 	for i := range from.Certificates {
 		o.KeyPairs = append(o.KeyPairs, tlsconfig.KeyPair{Certificate: from.Certificates[i].Value, Key: from.CertificateKeys[i].Value})

@@ -16,7 +16,8 @@ import (
 // openssl connects with openssl s_client and returns its output.
 func openssl(t *testing.T, addr, args string) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), program.Require(t, "openssl"), append([]string{"s_client", "-connect", addr, "-ign_eof"}, strings.Fields(args)...)...)
+	cmd := exec.CommandContext(t.Context(), program.Require(t, "openssl"),
+		append([]string{"s_client", "-connect", addr, "-ign_eof"}, strings.Fields(args)...)...)
 	cmd.Stdin = strings.NewReader("GET / HTTP/1.0\n\n")
 	out, _ := cmd.CombinedOutput() // the exit status is irrelevant
 	return string(out)
@@ -76,7 +77,8 @@ func TestSessionOfOpenSSL(t *testing.T) {
 			load(t, b, conf)
 			return b
 		}
-		a, other := start(), start()
+		a := start()
+		other := start()
 		file := filepath.Join(t.TempDir(), "session")
 		if out := openssl(t, a.Addr(tlsAddr), version+" -sess_out "+file); !strings.Contains(out, "\nNew, TLSv1") {
 			t.Fatal(out)

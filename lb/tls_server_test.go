@@ -104,7 +104,8 @@ func TestReloadReverifiesClients(t *testing.T) {
 		}
 		return c
 	}
-	c, multiplexed := dial("http/1.1"), newFramer(t, dial("h2"))
+	c := dial("http/1.1")
+	multiplexed := newFramer(t, dial("h2"))
 	if r := c.Do(get); r.Body != "SUCCESS" {
 		t.Fatal(r)
 	}

@@ -38,7 +38,8 @@ func startTLS(t *testing.T, conf string) *tlsFixture {
 		certificate, private := selfSigned(t, name, ecKey(t))
 		b.Write(name+".crt", certificate)
 		var err error
-		if *to, err = tls.X509KeyPair([]byte(certificate), []byte(private)); err != nil {
+		*to, err = tls.X509KeyPair([]byte(certificate), []byte(private))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -196,7 +197,8 @@ func TestRejectedHandshakeIsLogged(t *testing.T) {
 func TestReloadOfClientRules(t *testing.T) {
 	t.Parallel()
 	b := startTLS(t, tlsServers("", "on"))
-	c, open := b.dial("closed", &b.client), b.dial("open", nil)
+	c := b.dial("closed", &b.client)
+	open := b.dial("open", nil)
 	rawRequest := "GET / HTTP/1.1\nHost: closed"
 	for i := range 3 {
 		if r := c.Do(rawRequest); r.Status != 200 || !strings.HasPrefix(r.Body, "closed SUCCESS") {

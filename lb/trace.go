@@ -46,7 +46,8 @@ func (c *compiler) compileTracer(conf config.RequestTraceSettings) (err error) {
 	if conf.Off {
 		return nil
 	}
-	if t.requestID, err = variable.Compile(c.g.varTable, "$request_id"); err == nil && conf.If.Value != "" {
+	t.requestID, err = variable.Compile(c.g.varTable, "$request_id")
+	if err == nil && conf.If.Value != "" {
 		t.condition, err = variable.Compile(c.g.varTable, conf.If.Value)
 	}
 	c.g.Tracer = t
@@ -56,27 +57,44 @@ func (c *compiler) compileTracer(conf config.RequestTraceSettings) (err error) {
 // Ended implements site.Tracer. It records a trace if the request failed, was retried, was slow or matches the
 // condition.
 func (t *tracer) Ended(r *request.Request, route *stats.Series, elapsed time.Duration) {
-	if r.Response.Status < 500 && len(r.Attempts) < 2 && (t.conf.Slow == 0 || elapsed < t.conf.Slow) && (t.condition == nil || !variable.IsTrue(t.condition.Value(r))) {
+	if r.Response.Status < 500 && len(r.Attempts) < 2 && (t.conf.Slow == 0 || elapsed < t.conf.Slow) &&
+		(t.condition == nil || !variable.IsTrue(t.condition.Value(r))) {
 		return
 	}
 	if t.allowTrace(wire.MonoTime(r.Start.Add(elapsed)) / int64(time.Second)) {
 		o := t.newTrace(r, elapsed)
-		o.Client, o.Server, o.Location = string(r.ClientAddrText), route.Name, route.Location
+		o.Client = string(r.ClientAddrText)
+		o.Server = route.Name
+		o.Location = route.Location
 		t.add(maxTraces(t.g.conf), false, o)
 	}
 }
 
 // newTrace copies the traced data out of r.
 func (t *tracer) newTrace(r *request.Request, elapsed time.Duration) *Traced {
-	uri, method, host := RedactURI(string(r.URI())), r.MethodName(), r.Host
+	uri := RedactURI(string(r.URI()))
+	method := r.MethodName()
+	host := r.Host
 	o := &Traced{
-		ID: string(t.requestID.Value(r)), Time: r.Start.UTC().Truncate(time.Millisecond),
-		Method: string(method[:min(len(method), maxTraceMethodOrHostLen)]), Host: string(host[:min(len(host), maxTraceMethodOrHostLen)]), URI: strings.Clone(uri[:min(len(uri), maxTraceURILen)]),
-		Status: r.Response.Status, DurationMS: elapsed.Milliseconds(), Attempts: []TracedAttempt{}, Excluded: []ExcludedServer{},
+		ID:         string(t.requestID.Value(r)),
+		Time:       r.Start.UTC().Truncate(time.Millisecond),
+		Method:     string(method[:min(len(method), maxTraceMethodOrHostLen)]),
+		Host:       string(host[:min(len(host), maxTraceMethodOrHostLen)]),
+		URI:        strings.Clone(uri[:min(len(uri), maxTraceURILen)]),
+		Status:     r.Response.Status,
+		DurationMS: elapsed.Milliseconds(),
+		Attempts:   []TracedAttempt{},
+		Excluded:   []ExcludedServer{},
 	}
 	for i := range r.Attempts[:min(len(r.Attempts), maxServersPerTrace)] {
 		a := &r.Attempts[i]
-		attempt := TracedAttempt{Server: a.Addr, ConnectMS: millisOrMinusOne(a.ConnectTime), HeaderMS: millisOrMinusOne(a.HeaderTime), ResponseMS: millisOrMinusOne(a.ResponseTime), Status: a.Status}
+		attempt := TracedAttempt{
+			Server:     a.Addr,
+			ConnectMS:  millisOrMinusOne(a.ConnectTime),
+			HeaderMS:   millisOrMinusOne(a.HeaderTime),
+			ResponseMS: millisOrMinusOne(a.ResponseTime),
+			Status:     a.Status,
+		}
 		switch {
 		case a.Status == 504:
 			attempt.Error = "timed out"
@@ -89,8 +107,10 @@ func (t *tracer) newTrace(r *request.Request, elapsed time.Duration) *Traced {
 	}
 	if u := t.g.upstreams[config.UpstreamKeyOf(config.InHTTP, string(r.ProxyHost))]; u != nil && len(r.Attempts) > 0 {
 		o.Upstream = string(r.ProxyHost)
-		if last := r.Attempts[len(r.Attempts)-1].UpstreamStats; last != nil && u.proxyTarget.CanaryRelease.Load() != nil { // during a canary release, the upstream used may differ from the one in proxy_pass
-			o.Upstream, u = last.Name, cmp.Or(t.g.upstreams[config.UpstreamKey(last.Name)], u)
+		// During a canary release, the upstream used may differ from the one in proxy_pass.
+		if last := r.Attempts[len(r.Attempts)-1].UpstreamStats; last != nil && u.proxyTarget.CanaryRelease.Load() != nil {
+			o.Upstream = last.Name
+			u = cmp.Or(t.g.upstreams[config.UpstreamKey(last.Name)], u)
 		}
 		for _, p := range u.upstream.Pool().UnavailablePeers(wire.Now(), maxServersPerTrace) {
 			o.Excluded = append(o.Excluded, ExcludedServer{p.AddrText, p.State.String()})
@@ -113,7 +133,8 @@ func RedactURI(uri string) string {
 			segments[i] = name + ";" + redactParams(params, ";")
 		}
 	}
-	if path = strings.Join(segments, "/"); hasQuery {
+	path = strings.Join(segments, "/")
+	if hasQuery {
 		return path + "?" + redactParams(query, "&")
 	}
 	return path

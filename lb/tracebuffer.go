@@ -30,9 +30,11 @@ func (t *traceBuffer) allowTrace(second int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if second > t.currentSecond {
-		t.currentSecond, t.tracesThisSecond = second, 0
+		t.currentSecond = second
+		t.tracesThisSecond = 0
 	}
-	if t.tracesThisSecond++; t.tracesThisSecond >= maxTracesPerSecond {
+	t.tracesThisSecond++
+	if t.tracesThisSecond >= maxTracesPerSecond {
 		t.rateLimitedUntil.Store(t.currentSecond + 1)
 	}
 	return t.tracesThisSecond <= maxTracesPerSecond
@@ -64,7 +66,8 @@ func (t *traceBuffer) export(all bool) (traces []*Traced) {
 	defer t.mu.Unlock()
 	for i := range t.entries {
 		if e := &t.entries[i]; all || !e.knownToOtherUpgradeProcess {
-			e.knownToOtherUpgradeProcess, traces = true, append(traces, e.Traced)
+			e.knownToOtherUpgradeProcess = true
+			traces = append(traces, e.Traced)
 		}
 	}
 	return traces

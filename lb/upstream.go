@@ -39,15 +39,25 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 		return u.Pos.Errorf("%v", err)
 	}
 	p.conf = u
-	if p.resolver, err = c.resolveNameServers(u.Resolver); err != nil {
+	p.resolver, err = c.resolveNameServers(u.Resolver)
+	if err != nil {
 		return err
 	}
-	if p.stateFile, err = newStateFile(u); err != nil {
+	p.stateFile, err = newStateFile(u)
+	if err != nil {
 		return u.StatePos.Errorf("%v", err)
 	}
 	p.resolverTimeout = u.ResolverTimeout
-	p.proxyTarget = &proxy.Target{UpstreamTarget: connpool.UpstreamTarget{Name: u.Name, PeerPool: p.upstream.PoolPointer(), IdleConns: p.idleConns, Stats: c.upstreamSeries(cfg.Key)}}
-	if p.proxyTarget.Sticky, err = proxy.NewSticky(c.varTable, &u.Sticky); err != nil {
+	p.proxyTarget = &proxy.Target{
+		UpstreamTarget: connpool.UpstreamTarget{
+			Name:      u.Name,
+			PeerPool:  p.upstream.PoolPointer(),
+			IdleConns: p.idleConns,
+			Stats:     c.upstreamSeries(cfg.Key),
+		},
+	}
+	p.proxyTarget.Sticky, err = proxy.NewSticky(c.varTable, &u.Sticky)
+	if err != nil {
 		return err
 	}
 	p.proxyTarget.RetryBudget = connpool.NewRetryBudget(u.RetryBudget, c.b.RetryBudget(cfg.Key))
@@ -55,7 +65,8 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 		return err
 	}
 	if u.Method.Kind == config.Hash {
-		if p.proxyTarget.HashKey, err = variable.Compile(c.varTable, u.Method.Key.Value); err != nil {
+		p.proxyTarget.HashKey, err = variable.Compile(c.varTable, u.Method.Key.Value)
+		if err != nil {
 			return u.Method.Pos.Errorf("%v", err)
 		}
 	}
@@ -107,7 +118,14 @@ func (c *compiler) compileProxyTarget(p *config.ProxyPass) (*proxy.Target, error
 	if err != nil {
 		return nil, p.Pos.Errorf("%v", err)
 	}
-	z.proxyTarget = &proxy.Target{UpstreamTarget: connpool.UpstreamTarget{Name: p.Host, PeerPool: z.upstream.PoolPointer(), IdleConns: z.idleConns, Stats: c.upstreamSeries(z.upstream.Key())}}
+	z.proxyTarget = &proxy.Target{
+		UpstreamTarget: connpool.UpstreamTarget{
+			Name:      p.Host,
+			PeerPool:  z.upstream.PoolPointer(),
+			IdleConns: z.idleConns,
+			Stats:     c.upstreamSeries(z.upstream.Key()),
+		},
+	}
 	return z.proxyTarget, nil
 }
 

@@ -23,7 +23,8 @@ func TestRequestAfterServerClosed(t *testing.T) {
 				end(c)
 				closed <- struct{}{}
 			})
-			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+"; keepalive 8; } server { listen "+frontAddr+"; location / { proxy_pass http://u; } } }")
+			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+
+				"; keepalive 8; } server { listen "+frontAddr+"; location / { proxy_pass http://u; } } }")
 			c := b.Dial(frontAddr)
 			for range 100 {
 				c.Send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi")
@@ -55,7 +56,8 @@ func TestExtraBytesAfterResponse(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			answered, sent := make(chan struct{}, 1), make(chan struct{}, 1)
+			answered := make(chan struct{}, 1)
+			sent := make(chan struct{}, 1)
 			server := lbtest.StartBackend(t, func(c *lbtest.Call) {
 				if c.Header("Faulty") == "" {
 					c.Respond(200, "right")
@@ -66,7 +68,8 @@ func TestExtraBytesAfterResponse(t *testing.T) {
 				c.Send(response.late)
 				sent <- struct{}{}
 			})
-			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+"; keepalive 8; } server { listen "+frontAddr+"; location / { proxy_pass http://u; } } }")
+			b := lbtest.Start(t, "events {} http { upstream u { server "+server.Addr()+
+				"; keepalive 8; } server { listen "+frontAddr+"; location / { proxy_pass http://u; } } }")
 			c := b.Dial(frontAddr)
 			for range 20 {
 				c.Do("GET / HTTP/1.1\nHost: a\nFaulty: yes")
@@ -90,9 +93,11 @@ func TestHeadersSentBeforeLateBody(t *testing.T) {
 	})
 	b := lbtest.Start(t, "events {} http { server { listen "+frontAddr+"; location / { proxy_pass http://"+server.Addr()+"; } } }")
 	for range 20 { // one of them escapes interference from other tests
-		c, began := b.Dial(frontAddr), time.Now()
+		c := b.Dial(frontAddr)
+		began := time.Now()
 		c.Send("GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-		if c.ReadHEADResponse(); time.Since(began) < 150*time.Millisecond {
+		c.ReadHEADResponse()
+		if time.Since(began) < 150*time.Millisecond {
 			return
 		}
 	}

@@ -37,7 +37,8 @@ func TestNewUserID(t *testing.T) {
 	second, _ := visit("/", "uid=short")
 	id := decode(first)
 	at := time.Unix(int64(binary.BigEndian.Uint32(id[4:])), 0)
-	if string(id[:4]) != "\x7f\x00\x00\x01" || time.Since(at).Abs() > time.Minute || id[15] != 2 || first == second || !strings.HasPrefix(body, "uid=0100007F") {
+	if string(id[:4]) != "\x7f\x00\x00\x01" || time.Since(at).Abs() > time.Minute ||
+		id[15] != 2 || first == second || !strings.HasPrefix(body, "uid=0100007F") {
 		t.Errorf("%q, %q, %q", first, second, body)
 	}
 	if again, _ := visit("/", first); again != "" {

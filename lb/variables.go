@@ -30,7 +30,9 @@ func (c *compiler) compileVariables(h *config.HTTP) error {
 	if c.g.conf.ACMECertificates != nil { // a configuration without ACME may use these variable names for its own
 		AddACMEVariables(t, c.b.ManagedCertificates())
 	}
-	c.secureLinks, c.referers, c.jwtVariables = access.NewSecureLinks(t), access.NewRefererRules(t), access.NewJWTVariables(t)
+	c.secureLinks = access.NewSecureLinks(t)
+	c.referers = access.NewRefererRules(t)
+	c.jwtVariables = access.NewJWTVariables(t)
 	c.addError(c.jwtVariables.Declare(h.JWTVariables))
 	return c.compileVariableBlocks(h)
 }

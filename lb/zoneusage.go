@@ -16,7 +16,8 @@ const approxPeerBytes = 512
 // ZoneUsages returns the zones of upstreams, caches, limits, learned sessions and keyval by name. Zones with one name are
 // added up.
 func (b *Balancer) ZoneUsages() map[string]ZoneUsage {
-	g, zones := b.currentGen.Load(), map[string]ZoneUsage{}
+	g := b.currentGen.Load()
+	zones := map[string]ZoneUsage{}
 	add := func(name string, z ZoneUsage) {
 		sum := zones[name]
 		zones[name] = ZoneUsage{max(sum.Size, z.Size), sum.Used + z.Used, sum.Entries + z.Entries, sum.Sync || z.Sync, sum.UnsentChanges + z.UnsentChanges}
@@ -32,7 +33,8 @@ func (b *Balancer) ZoneUsages() map[string]ZoneUsage {
 			usage := ZoneUsage{Size: conf.Size}
 			if z := g.caches.zones[conf.Zone]; z != nil {
 				s := z.Stats()
-				usage.Used, usage.Entries = s.KeyCount*conf.Size/s.MaxKeys, s.KeyCount
+				usage.Used = s.KeyCount * conf.Size / s.MaxKeys
+				usage.Entries = s.KeyCount
 			}
 			add(conf.Zone, usage)
 		}

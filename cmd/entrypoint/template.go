@@ -81,7 +81,8 @@ func expandTemplateDir(dir, suffix, out string, values map[string]string) (n int
 			return err
 		}
 		to := filepath.Join(out, strings.TrimSuffix(strings.TrimPrefix(path, filepath.Clean(dir)), suffix))
-		if err = os.MkdirAll(filepath.Dir(to), 0o755); err == nil {
+		err = os.MkdirAll(filepath.Dir(to), 0o755)
+		if err == nil {
 			err = os.WriteFile(to, []byte(substituteVars(string(text), values)), 0o644)
 		}
 		if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {

@@ -29,8 +29,14 @@ func TestSubstitute(t *testing.T) {
 // TestExpandDir checks that templates keep their relative paths, including behind Kubernetes-style symlinks.
 func TestExpandDir(t *testing.T) {
 	t.Parallel()
-	dir, out := t.TempDir(), t.TempDir()
-	for name, text := range map[string]string{"..data/site.conf.template": "listen $PORT;", "sub/b.conf.template": "b", "..data/linked/c.conf.template": "c", "other.conf": "$PORT"} {
+	dir := t.TempDir()
+	out := t.TempDir()
+	for name, text := range map[string]string{
+		"..data/site.conf.template":     "listen $PORT;",
+		"sub/b.conf.template":           "b",
+		"..data/linked/c.conf.template": "c",
+		"other.conf":                    "$PORT",
+	} {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)

@@ -64,7 +64,8 @@ func (a *tarBuilder) build(modTime time.Time) ([]byte, error) {
 	err := a.err
 	for _, name := range names {
 		e := a.entries[name]
-		e.header.Name, e.header.ModTime = name, modTime
+		e.header.Name = name
+		e.header.ModTime = modTime
 		if e.header.Typeflag == tar.TypeDir {
 			e.header.Name += "/"
 		}

@@ -42,7 +42,9 @@ func (r *releaseBuilder) writeImage(binary, arch string) error {
 	manifest.Annotations = map[string]string{"org.opencontainers.image.ref.name": tag, "io.containerd.image.name": "docker.io/library/weir:" + tag}
 	a.addFile("index.json", mustJSON(map[string]any{"schemaVersion": 2, "manifests": []ociDescriptor{manifest}}), 0o644)
 	a.addFile("oci-layout", mustJSON(map[string]any{"imageLayoutVersion": "1.0.0"}), 0o644)
-	a.addFile("manifest.json", mustJSON([]any{map[string]any{"Config": config.path(), "RepoTags": []string{"weir:" + tag}, "Layers": []string{layer.path()}}}), 0o644)
+	a.addFile("manifest.json", mustJSON([]any{
+		map[string]any{"Config": config.path(), "RepoTags": []string{"weir:" + tag}, "Layers": []string{layer.path()}},
+	}), 0o644)
 	text, err := a.build(r.commitTime)
 	if err != nil {
 		return err

@@ -34,7 +34,8 @@ func (r *releaseBuilder) buildImageLayer(binary, arch string) ([]byte, error) {
 	a.addSymlink("var/log/nginx/error.log", "/dev/stderr")
 	a.addSymlink("var/log/weir", "nginx")
 	a.addDir("var/cache/nginx", 0o755)
-	a.addSymlink("var/lib/weir", "/var/cache/nginx") // with a read-only root file system, users already mount a writable volume at /var/cache/nginx, so store weir's data there
+	// With a read-only root file system, users already mount a writable volume at /var/cache/nginx, so store weir's data there.
+	a.addSymlink("var/lib/weir", "/var/cache/nginx")
 	a.addDir("docker-entrypoint.d", 0o755)
 	a.addDir("run", 0o755)
 	a.addSymlink("var/run", "/run")

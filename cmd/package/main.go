@@ -35,7 +35,8 @@ func main() {
 	var archs, kinds string
 	flag.StringVar(&r.outDir, "out", "bin/packages", "output directory")
 	flag.StringVar(&archs, "arch", "amd64,arm64", "comma-separated target architectures")
-	flag.StringVar(&kinds, "kind", "program,deb,rpm,image", "comma-separated artifacts to build: program, deb, rpm, image, or files (the image's root file system)")
+	flag.StringVar(&kinds, "kind", "program,deb,rpm,image",
+		"comma-separated artifacts to build: program, deb, rpm, image, or files (the image's root file system)")
 	flag.StringVar(&r.version, "version", "", "version to use instead of the one derived from git")
 	flag.StringVar(&r.hostBinaryPath, "program", "", "existing native binary to package instead of building one")
 	flag.StringVar(&r.nfpmModule, "nfpm", "", "nfpm as module@version")
@@ -52,7 +53,8 @@ func (r *releaseBuilder) buildAll(archs, kinds []string) (err error) {
 	if err := os.MkdirAll(r.outDir, 0o755); err != nil {
 		return err
 	}
-	if r.stagingDir, err = os.MkdirTemp("", "weir-packages"); err != nil {
+	r.stagingDir, err = os.MkdirTemp("", "weir-packages")
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(r.stagingDir)) }()
@@ -128,7 +130,8 @@ func (r *releaseBuilder) prepareHostBinaryAndVersion() (err error) {
 		}
 		_, name, _ := strings.Cut(line, "weir/")
 		name, _, _ = strings.Cut(name, " ")
-		if r.version, err = versionOfCheckout(name); err != nil {
+		r.version, err = versionOfCheckout(name)
+		if err != nil {
 			return err
 		}
 	}

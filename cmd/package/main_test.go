@@ -11,7 +11,10 @@ import (
 func TestRemoveOtherVersions(t *testing.T) {
 	t.Parallel()
 	r := releaseBuilder{outDir: t.TempDir(), version: "0.2.0~5"}
-	files := []string{"mine.txt", "weir", "weir-mine.conf", "weir-0.2.0~5-1.x86_64.rpm", "weir_0.2.0~4_amd64", "weir_0.2.0~4_amd64.deb", "weir_0.2.0~5_amd64.deb"}
+	files := []string{
+		"mine.txt", "weir", "weir-mine.conf", "weir-0.2.0~5-1.x86_64.rpm",
+		"weir_0.2.0~4_amd64", "weir_0.2.0~4_amd64.deb", "weir_0.2.0~5_amd64.deb",
+	}
 	for _, name := range files {
 		if err := os.WriteFile(filepath.Join(r.outDir, name), nil, 0o644); err != nil {
 			t.Fatal(err)

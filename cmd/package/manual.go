@@ -48,7 +48,8 @@ func (r *releaseBuilder) stageDocs() error {
 	if err != nil {
 		return err
 	}
-	text = manPageBody(strings.ReplaceAll(reference.ManPageMarkdown(), "\n##", "\n####")) // demote the headings, so that each directive is a man page subsection
+	// Demote the headings, so that each directive is a man page subsection.
+	text = manPageBody(strings.ReplaceAll(reference.ManPageMarkdown(), "\n##", "\n####"))
 	return r.stageManPage("weir.conf", 5, "weir configuration file", "# EXAMPLE\n\n"+codeBlock(string(example))+"\n# DESCRIPTION\n"+text)
 }
 
@@ -72,7 +73,8 @@ func manPageBody(page string) string {
 func (r *releaseBuilder) stageManPage(name string, section int, about, text string) error {
 	header := fmt.Sprintf("%% %s %d \"%s\" \"weir %s\"\n\n# NAME\n\n%s - %s\n\n", name, section, r.commitTime.Format(time.DateOnly), r.version, name, about)
 	cmd := exec.Command("go", "run", r.md2manModule)
-	cmd.Stdin, cmd.Stderr = strings.NewReader(header+text), os.Stderr
+	cmd.Stdin = strings.NewReader(header + text)
+	cmd.Stderr = os.Stderr
 	page, err := cmd.Output()
 	if err != nil {
 		return fmt.Errorf("%s: %w", r.md2manModule, err)

@@ -59,7 +59,8 @@ func (r *releaseBuilder) stageLicenses() error {
 
 // writeSBOM writes a CycloneDX SBOM for a binary.
 func (r *releaseBuilder) writeSBOM(binary string) error {
-	return runCommand(exec.Command("go", "run", r.cyclonedxModule, "bin", "-json", "-noserial", "-notimestamp", "-version", r.version, "-output", binary+".cdx.json", binary))
+	return runCommand(exec.Command("go", "run", r.cyclonedxModule, "bin", "-json", "-noserial",
+		"-notimestamp", "-version", r.version, "-output", binary+".cdx.json", binary))
 }
 
 // writeChecksums writes SHA256SUMS for all artifacts.

@@ -85,12 +85,17 @@ func variableHelp(name string) []string {
 // wrap removes the backquotes from text and breaks it into lines. The first line starts with prefix, and the others
 // are indented.
 func wrap(prefix string, indent int, text string) string {
-	done, line, space := "", prefix, ""
+	done := ""
+	line := prefix
+	space := ""
 	for _, word := range ascii.Fields(strings.ReplaceAll(text, "`", "")) {
 		if space != "" && len(line)+len(word) >= lineWidth {
-			done, line, space = done+line+"\n", strings.Repeat(" ", indent), ""
+			done = done + line + "\n"
+			line = strings.Repeat(" ", indent)
+			space = ""
 		}
-		line, space = line+space+word, " "
+		line = line + space + word
+		space = " "
 	}
 	return done + line + "\n"
 }

@@ -71,7 +71,8 @@ func linkDirectives(text, dir string, sections []*section) string {
 	var pairs []string
 	for _, s := range sections {
 		for _, e := range s.entries {
-			if code := "`" + e.name + "`"; strings.Contains(e.name, "_") {
+			code := "`" + e.name + "`"
+			if strings.Contains(e.name, "_") {
 				pairs = append(pairs, "- "+code+":", "- "+code+":", code, fmt.Sprintf("[%s](%s%s#%s)", code, dir, s.page, e.name))
 			}
 		}

@@ -54,7 +54,8 @@ func parse(text string) (sections []*section) {
 		switch key {
 		case "#":
 			s = &section{docEntry: docEntry{name: value, attributes: map[string]string{}}}
-			sections, e = append(sections, s), &s.docEntry
+			sections = append(sections, s)
+			e = &s.docEntry
 		case "==":
 			if name, _, _ := strings.Cut(value, " "); name != e.name || e.text != "" {
 				e = &docEntry{name: name, attributes: map[string]string{}}
@@ -127,19 +128,27 @@ func (s *section) copySimilarDirectiveDocs(rows []config.DirectiveSupport, byNam
 	}
 	rename := func(text string) string { return renameWords(text, pairs) }
 	for pair := range slices.Chunk(pairs, 2) {
-		model, name := byName[pair[0]], pair[1]
+		model := byName[pair[0]]
+		name := pair[1]
 		if byName[name] != nil || model == nil {
 			continue
 		}
 		from := model[0]
-		e := &docEntry{name: name, attributes: map[string]string{}, text: rename(from.text), syntaxForms: mapSlice(from.syntaxForms, rename), params: mapSlice(from.params, rename)}
+		e := &docEntry{
+			name:        name,
+			attributes:  map[string]string{},
+			text:        rename(from.text),
+			syntaxForms: mapSlice(from.syntaxForms, rename),
+			params:      mapSlice(from.params, rename),
+		}
 		for _, key := range []string{"default", "unset", "own", "nginx"} {
 			e.attributes[key] = rename(from.attributes[key])
 		}
 		if e.attributes["own"] != "" {
 			e.example = rename(from.example)
 		}
-		s.entries, byName[name] = append(s.entries, e), []*docEntry{e}
+		s.entries = append(s.entries, e)
+		byName[name] = []*docEntry{e}
 	}
 	slices.SortFunc(s.entries, func(a, b *docEntry) int { return strings.Compare(a.name, b.name) })
 }

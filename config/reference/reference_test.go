@@ -45,7 +45,8 @@ func TestEverySupportedDirectiveHasText(t *testing.T) {
 
 func TestEntriesAreWellFormed(t *testing.T) {
 	t.Parallel()
-	code, sentenceEnd := regexp.MustCompile("`[^`]*`"), regexp.MustCompile(`\.( |$)`)
+	code := regexp.MustCompile("`[^`]*`")
+	sentenceEnd := regexp.MustCompile(`\.( |$)`)
 	for _, s := range directiveSections() {
 		seen := map[string]bool{}
 		for _, e := range s.entries {
@@ -158,7 +159,8 @@ func TestDefaults(t *testing.T) {
 		for _, row := range e.directiveSupport {
 			context := row.In[0]
 			with := modelWith(context, directive)
-			same, isExempt := maps.Equal(with, without), slices.Contains(exempt, e.name) || slices.Contains(exempt, e.name+" in "+context)
+			same := maps.Equal(with, without)
+			isExempt := slices.Contains(exempt, e.name) || slices.Contains(exempt, e.name+" in "+context)
 			switch {
 			case same && isExempt:
 				t.Errorf("%s in %s needs no exemption", e.name, context)
@@ -201,7 +203,8 @@ func TestExamplesLoad(t *testing.T) {
 
 func TestPagesAreUpToDate(t *testing.T) {
 	t.Parallel()
-	dir, pages := os.DirFS("../../docs/reference"), Pages()
+	dir := os.DirFS("../../docs/reference")
+	pages := Pages()
 	for name, want := range pages {
 		if got, err := fs.ReadFile(dir, name); err != nil || string(got) != want {
 			t.Errorf("docs/reference/%s is out of date; run go generate ./config/reference", name)

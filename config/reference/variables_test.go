@@ -40,7 +40,8 @@ func TestEveryVariableHasText(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	httpTable, streamTable := variable.NewTable(), variable.NewTable()
+	httpTable := variable.NewTable()
+	streamTable := variable.NewTable()
 	request.AddVariables(httpTable, request.ProcessInfo{ConnCounts: func() (_, _, _, _ int64) { return }})
 	filter.AddUserIDVariables(httpTable)
 	proxy.AddVariables(httpTable)

@@ -21,7 +21,14 @@ func (c *SetAdminState) applyWithAddress(d *draftState, address string) *rejecti
 	case AdminStateUp, AdminStateDrain, AdminStateDown:
 		// The server need not exist: peers come and go with DNS answers, and the admin state applies once the peer
 		// appears.
-		e.AdminStates = e.AdminStates.with(c.ID, AdminStateRecord{State: c.State, Actor: d.actor, Reason: c.Reason, Since: d.lastLogTimestampMillis, Modified: d.appliedIndex, Address: address})
+		e.AdminStates = e.AdminStates.with(c.ID, AdminStateRecord{
+			State:    c.State,
+			Actor:    d.actor,
+			Reason:   c.Reason,
+			Since:    d.lastLogTimestampMillis,
+			Modified: d.appliedIndex,
+			Address:  address,
+		})
 	default:
 		return reject(Invalid, "unknown admin state %q", c.State)
 	}

@@ -112,18 +112,23 @@ func decodeEnvelope(b []byte) (h envelopeHeader, payload []byte, err error) {
 	if len(b) > MaxCommandSize || len(b) < envelopeHeaderSize+1+4+4 || binary.BigEndian.Uint16(b) != commandMagic {
 		return h, nil, fmt.Errorf("%w: bad magic number or size (%d bytes)", ErrCorruptCommand, len(b))
 	}
-	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
+	body := b[:len(b)-4]
+	sum := binary.BigEndian.Uint32(b[len(b)-4:])
 	if checksum(body) != sum {
 		return h, nil, fmt.Errorf("%w: checksum mismatch", ErrCorruptCommand)
 	}
-	h.changeKind, h.featureLevel, h.flags = binary.BigEndian.Uint16(b[2:]), binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:])
+	h.changeKind = binary.BigEndian.Uint16(b[2:])
+	h.featureLevel = binary.BigEndian.Uint16(b[4:])
+	h.flags = binary.BigEndian.Uint16(b[6:])
 	copy(h.requestID[:], b[8:])
 	rest := body[envelopeHeaderSize:]
 	n := int(rest[0])
-	if rest = rest[1:]; len(rest) < n+4 {
+	rest = rest[1:]
+	if len(rest) < n+4 {
 		return h, nil, fmt.Errorf("%w: truncated actor name", ErrCorruptCommand)
 	}
-	h.actor, rest = string(rest[:n]), rest[n:]
+	h.actor = string(rest[:n])
+	rest = rest[n:]
 	if !utf8.ValidString(h.actor) || uint64(binary.BigEndian.Uint32(rest)) != uint64(len(rest)-4) {
 		return h, nil, fmt.Errorf("%w: invalid actor name or payload length", ErrCorruptCommand)
 	}
@@ -150,12 +155,14 @@ func (v Codec) Decode(b []byte) (Command, error) {
 		return Command{}, err
 	}
 	c := Command{RequestID: h.requestID, Actor: h.actor, SkipIfUnknown: h.flags&flagSkipIfUnknown != 0}
-	k, newest := v.kindByWireID(h.changeKind), v.HighestFeatureLevel()
+	k := v.kindByWireID(h.changeKind)
+	newest := v.HighestFeatureLevel()
 	switch {
 	case h.featureLevel > newest && c.SkipIfUnknown:
 		return c, nil
 	case h.featureLevel > newest:
-		return Command{}, fmt.Errorf("%w: command type %d requires feature level %d, this binary supports up to %d", ErrNewerFormat, h.changeKind, h.featureLevel, newest)
+		return Command{}, fmt.Errorf("%w: command type %d requires feature level %d, this binary supports up to %d",
+			ErrNewerFormat, h.changeKind, h.featureLevel, newest)
 	case k == nil:
 		return Command{}, fmt.Errorf("%w: feature level %d has no command type %d", ErrCorruptCommand, h.featureLevel, h.changeKind)
 	}
@@ -188,7 +195,8 @@ type batchItem struct {
 
 // MarshalJSON encodes each change with its kind.
 func (b Batch) MarshalJSON() ([]byte, error) {
-	list, known := make([]batchItem, 0, len(b)), NewCodec()
+	list := make([]batchItem, 0, len(b))
+	known := NewCodec()
 	for _, c := range b {
 		k, err := known.kindOf(c)
 		if err == nil && k.WireID == batchWireID {

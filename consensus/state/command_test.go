@@ -14,19 +14,37 @@ import (
 
 // sampleChanges returns a populated change of each kind.
 func sampleChanges() []Change {
-	weight, why := 3, "new disk"
+	weight := 3
+	why := "new disk"
 	at := Target{Upstream: "shop", ID: 1<<64 - 1, InConfig: true, IfModified: 7}
 	return []Change{
 		&Batch{&DropDNSAnswer{DNSQuery{"shop", config.Question{Host: "a"}}}, &RaiseRecoveryEpoch{To: 1}},
-		&FormCluster{Name: "shop", ID: "00"}, &RaiseRecoveryEpoch{To: 4},
-		&AddServer{Target: at, Server: config.ServerLine{Address: "a", ServerParams: config.ServerParams{Weight: 1}}}, &EditServer{Target: at, Edit: config.ServerEdit{Weight: &weight}},
-		&RemoveServer{at}, &RestoreServer{at}, &SetAdminState{Target: at, State: AdminStateDrain, Reason: why},
-		&PutDNSAnswer{DNSQuery: DNSQuery{"shop", config.Question{Host: "a"}}, Records: []config.Record{{Target: "t"}}}, &DropDNSAnswer{DNSQuery{Question: config.Question{Host: "b"}}},
-		&CreateKey{ID: 1, Secret: Secret{1}}, &ActivateKey{ID: 2}, &DropKey{ID: 3}, &JoinNode{Name: "lb1"}, &RemoveNode{ID: "x"}, &MarkStateFileImported{Upstream: "shop"}, &ResetLogTime{},
-		&AddKeyvals{Zone: "z", Entries: map[string]KeyvalEntry{"a": {Value: "1"}}}, &EditKeyval{Zone: "z", Key: "a"}, &ClearKeyvals{Zone: "z"},
-		&SetAddressAdminState{SetAdminState{Target: at, State: AdminStateDown}, "192.0.2.1:80"}, &ImportHistory{HistoryEntry{Actor: "alice"}},
+		&FormCluster{Name: "shop", ID: "00"},
+		&RaiseRecoveryEpoch{To: 4},
+		&AddServer{Target: at, Server: config.ServerLine{Address: "a", ServerParams: config.ServerParams{Weight: 1}}},
+		&EditServer{Target: at, Edit: config.ServerEdit{Weight: &weight}},
+		&RemoveServer{at},
+		&RestoreServer{at},
+		&SetAdminState{Target: at, State: AdminStateDrain, Reason: why},
+		&PutDNSAnswer{DNSQuery: DNSQuery{"shop", config.Question{Host: "a"}}, Records: []config.Record{{Target: "t"}}},
+		&DropDNSAnswer{DNSQuery{Question: config.Question{Host: "b"}}},
+		&CreateKey{ID: 1, Secret: Secret{1}},
+		&ActivateKey{ID: 2},
+		&DropKey{ID: 3},
+		&JoinNode{Name: "lb1"},
+		&RemoveNode{ID: "x"},
+		&MarkStateFileImported{Upstream: "shop"},
+		&ResetLogTime{},
+		&AddKeyvals{Zone: "z", Entries: map[string]KeyvalEntry{"a": {Value: "1"}}},
+		&EditKeyval{Zone: "z", Key: "a"},
+		&ClearKeyvals{Zone: "z"},
+		&SetAddressAdminState{SetAdminState{Target: at, State: AdminStateDown}, "192.0.2.1:80"},
+		&ImportHistory{HistoryEntry{Actor: "alice"}},
 		&WriteDocument{Key: "a/b", Document: &Document{Data: []byte("c"), Encrypted: true, SecretID: 2}, IfRevision: new(uint64(0))},
-		&ImportBackup{Servers: []ImportedServer{{"shop", SavedServer{ID: 1, AdminState: &AdminStateRecord{State: AdminStateUp}}, true}}, Entries: []EditKeyval{{Zone: "z", Key: "a"}}},
+		&ImportBackup{
+			Servers: []ImportedServer{{"shop", SavedServer{ID: 1, AdminState: &AdminStateRecord{State: AdminStateUp}}, true}},
+			Entries: []EditKeyval{{Zone: "z", Key: "a"}},
+		},
 	}
 }
 
@@ -84,7 +102,8 @@ func TestDecodeCommandsFromOtherVersions(t *testing.T) {
 		{"a newer kind", envelopeHeader{changeKind: 999, featureLevel: MaxFeatureLevel + 1}, `{}`, ErrNewerFormat},
 		{"a newer kind that may be skipped", envelopeHeader{changeKind: 999, featureLevel: MaxFeatureLevel + 1, flags: flagSkipIfUnknown}, `{}`, nil},
 		{"a known kind with a new field", envelopeHeader{changeKind: kindRaiseEpoch, featureLevel: MaxFeatureLevel + 1}, `{"to":1,"more":2}`, ErrNewerFormat},
-		{"a skippable known kind with a new field", envelopeHeader{changeKind: kindRaiseEpoch, featureLevel: MaxFeatureLevel + 1, flags: flagSkipIfUnknown}, `{"to":1,"more":2}`, nil},
+		{"a skippable known kind with a new field",
+			envelopeHeader{changeKind: kindRaiseEpoch, featureLevel: MaxFeatureLevel + 1, flags: flagSkipIfUnknown}, `{"to":1,"more":2}`, nil},
 		{"an unknown kind of our level", envelopeHeader{changeKind: 999, featureLevel: MaxFeatureLevel, flags: flagSkipIfUnknown}, `{}`, ErrCorruptCommand},
 		{"an unknown field", envelopeHeader{changeKind: kindRaiseEpoch, featureLevel: MaxFeatureLevel}, `{"to":1,"more":2}`, ErrCorruptCommand},
 		{"two values", envelopeHeader{changeKind: kindRaiseEpoch, featureLevel: MaxFeatureLevel}, `{"to":1}{}`, ErrCorruptCommand},

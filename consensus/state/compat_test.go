@@ -43,7 +43,8 @@ func TestFirstVersionCompatibility(t *testing.T) {
 		}
 		checkBytes(t, "the command", again, written)
 		var r Result
-		if s, r = s.Apply(c, uint64(i+1), time.UnixMilli(int64(1000*(i+1)))); r.Code != Accepted {
+		s, r = s.Apply(c, uint64(i+1), time.UnixMilli(int64(1000*(i+1))))
+		if r.Code != Accepted {
 			t.Errorf("%s: %+v", line, r)
 		}
 	}

@@ -23,7 +23,8 @@ type KeyvalDelta struct {
 // DeltaFrom returns the difference that turns base into s.
 func (s *State) DeltaFrom(base *State) (*StateDelta, error) {
 	rest := s.WithoutCachedResults()
-	rest.keyvals, rest.documents = nil, nil
+	rest.keyvals = nil
+	rest.documents = nil
 	var snapshot bytes.Buffer
 	if err := rest.WriteSnapshot(&snapshot); err != nil {
 		return nil, err
@@ -48,12 +49,16 @@ func (s *State) ApplyDelta(d *StateDelta) (*State, error) {
 	}
 	documents := map[string]*Document{}
 	for key, doc := range d.Documents {
-		if documents[key] = nil; doc.Revision != 0 {
+		documents[key] = nil
+		if doc.Revision != 0 {
 			documents[key] = &doc
 		}
 	}
-	next.keyvals, next.documents = s.keyvals, s.documents.withChanges(documents)
-	if len(s.keyvals) == 0 { // empty base state, as for the first delta: build the keyval table in bulk, because inserting entries one at a time would be quadratic
+	next.keyvals = s.keyvals
+	next.documents = s.documents.withChanges(documents)
+	// Empty base state, as for the first delta: build the keyval table in bulk, because inserting entries one at a time
+	// would be quadratic.
+	if len(s.keyvals) == 0 {
 		var all []tableEntry[string, KeyvalEntry]
 		for i := range d.Pairs {
 			all = append(all, tableEntry[string, KeyvalEntry]{keyvalKey(d.Pairs[i].Zone, d.Pairs[i].Key), &d.Pairs[i].Pair})
@@ -64,7 +69,8 @@ func (s *State) ApplyDelta(d *StateDelta) (*State, error) {
 		}
 	}
 	for _, change := range d.Pairs {
-		if at := keyvalKey(change.Zone, change.Key); change.Removed {
+		at := keyvalKey(change.Zone, change.Key)
+		if change.Removed {
 			next.keyvals = next.keyvals.without(at)
 		} else {
 			next.keyvals = next.keyvals.with(at, change.Pair)

@@ -19,7 +19,8 @@ func TestDelta(t *testing.T) {
 		}
 		return b.String()
 	}
-	state, replica := &State{}, &State{}
+	state := &State{}
+	replica := &State{}
 	for i, step := range []struct {
 		change Change
 		size   int // number of entries in the delta
@@ -46,7 +47,8 @@ func TestDelta(t *testing.T) {
 		}
 		follow(&State{}, &State{})
 		var size int
-		if replica, size = follow(state, replica); size != step.size {
+		replica, size = follow(state, replica)
+		if size != step.size {
 			t.Errorf("step %d: the delta has %d entries, want %d", i, size, step.size)
 		}
 		state = next

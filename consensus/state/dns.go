@@ -95,7 +95,8 @@ func sortedRecords(records []config.Record) []config.Record {
 	for _, r := range records {
 		addrs := slices.Clone(r.Addrs)
 		slices.SortFunc(addrs, netip.Addr.Compare)
-		if r.Addrs = slices.Compact(addrs); len(addrs) == 0 {
+		r.Addrs = slices.Compact(addrs)
+		if len(addrs) == 0 {
 			r.Addrs = nil
 		}
 		out = append(out, r)
@@ -124,7 +125,8 @@ func dropsMostServers(before, after []config.Record) bool {
 	each(after, func(p endpoint) { remaining[p] = true })
 	all, gone := 0, 0
 	each(before, func(p endpoint) {
-		if all++; !remaining[p] {
+		all++
+		if !remaining[p] {
 			gone++
 		}
 	})

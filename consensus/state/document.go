@@ -84,7 +84,8 @@ func (w *WriteDocument) apply(d *draftState) *rejection {
 		return nil
 	}
 	doc := *w.Document
-	if doc.Revision = d.appliedIndex; w.KeepRevision && current != 0 {
+	doc.Revision = d.appliedIndex
+	if w.KeepRevision && current != 0 {
 		doc.Revision = current
 	}
 	d.documents = d.documents.with(w.Key, doc)

@@ -86,7 +86,9 @@ func (e *UpstreamEdits) Overrides(id ServerID) (a ServerOverrides) {
 	}
 	_, a.Removed = e.Removed.Get(id)
 	admin, _ := e.AdminStates.Get(id)
-	a.AdminState, a.Reason, a.Address = admin.State, admin.Reason, admin.Address
+	a.AdminState = admin.State
+	a.Reason = admin.Reason
+	a.Address = admin.Address
 	return a
 }
 
@@ -109,7 +111,9 @@ func (s *State) UndoChange(p *HistoryEntry) Change {
 func (a *ServerOverrides) changesToRestore(now *ServerOverrides, at Target) (steps Batch) {
 	to := func(inConfig bool) Target {
 		t := at
-		t.InConfig, at.IfModified = inConfig, 0 // set IfModified only on the first change: applying that one would make the check fail for the rest
+		// Set IfModified only on the first change: applying that one would make the check fail for the rest.
+		t.InConfig = inConfig
+		at.IfModified = 0
 		return t
 	}
 	switch {
@@ -147,7 +151,8 @@ func NewHistoryEntry(c *Command, note []byte, before, next *State, r Result) *Hi
 	if r.Code != Accepted || r.Index != next.appliedIndex {
 		return nil
 	}
-	p, limit := HistoryEntry{At: next.lastLogTimestampMillis, Actor: c.Actor}, maxServersPerHistoryEntry
+	p := HistoryEntry{At: next.lastLogTimestampMillis, Actor: c.Actor}
+	limit := maxServersPerHistoryEntry
 	if len(note) > 0 && len(note) <= maxChangeNoteSize {
 		_ = json.Unmarshal(note, &p.Note) // the change is recorded even if its note is invalid
 	}
@@ -161,7 +166,8 @@ func NewHistoryEntry(c *Command, note []byte, before, next *State, r Result) *Hi
 	if batch, ok := c.Change.(*Batch); ok && c.Actor == StateFileActor && len(p.Servers) > 0 {
 		p.Configured = importedLines(*batch)
 	}
-	if p.Index = next.appliedIndex; len(p.Servers) == 0 {
+	p.Index = next.appliedIndex
+	if len(p.Servers) == 0 {
 		return nil
 	}
 	return &p
@@ -193,7 +199,8 @@ func (s *State) changedServers(before *State, limit int) (list []ServerChange) {
 		return nil
 	}
 	s.upstreamEdits.Diff(before.upstreamEdits, func(key config.UpstreamKey, old, now *UpstreamEdits) {
-		from, to := cmp.Or(old, &UpstreamEdits{}), cmp.Or(now, &UpstreamEdits{})
+		from := cmp.Or(old, &UpstreamEdits{})
+		to := cmp.Or(now, &UpstreamEdits{})
 		for _, id := range to.changedIDs(from) {
 			if a, b := from.Overrides(id), to.Overrides(id); !reflect.DeepEqual(a, b) {
 				list = append(list, ServerChange{key, id, a, b})

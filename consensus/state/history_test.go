@@ -13,7 +13,8 @@ import (
 // ordinary change.
 func TestUndo(t *testing.T) {
 	t.Parallel()
-	weight, route := 5, "b"
+	weight := 5
+	route := "b"
 	written := Target{Upstream: "app", ID: 7, InConfig: true}
 	added := Target{Upstream: "app", ID: 8}
 	server := config.ServerLine{Address: "10.0.0.8:80", ServerParams: config.DefaultServerParams()}
@@ -29,7 +30,8 @@ func TestUndo(t *testing.T) {
 		&RestoreServer{Target: written},
 		&Batch{&RemoveServer{Target: written}, &AddServer{Target: added, Server: server}},
 	}
-	s, history := &State{}, []*HistoryEntry{}
+	s := &State{}
+	history := []*HistoryEntry{}
 	index := uint64(0)
 	do := func(c Change) []ServerChange {
 		t.Helper()
@@ -40,7 +42,8 @@ func TestUndo(t *testing.T) {
 			t.Fatalf("%+v: %+v", c, r)
 		}
 		last := NewHistoryEntry(&command, []byte(`{"why":"a test"}`), s, next, r)
-		s, history = next, append(history, last)
+		s = next
+		history = append(history, last)
 		if last == nil || last.Index != index || last.Reason != "a test" {
 			t.Fatalf("%+v: recorded as %+v", c, last)
 		}

@@ -31,7 +31,8 @@ type SavedServer struct {
 // ExportUpstreams returns the runtime changes of all upstreams.
 func (s *State) ExportUpstreams() (list []SavedUpstream) {
 	for key, e := range s.upstreamEdits.All() {
-		u, ids := SavedUpstream{Name: key, Seeded: e.Seeded}, e.ChangedServerIDs()
+		u := SavedUpstream{Name: key, Seeded: e.Seeded}
+		ids := e.ChangedServerIDs()
 		slices.SortStableFunc(ids, func(a, b ServerID) int { return cmp.Compare(e.addedServerPosition(a), e.addedServerPosition(b)) })
 		for _, id := range ids {
 			u.Servers = append(u.Servers, e.savedServer(id))
@@ -51,10 +52,12 @@ func (e *UpstreamEdits) savedServer(id ServerID) SavedServer {
 	a := e.Overrides(id)
 	saved := SavedServer{ID: id, Added: a.Added, Edit: a.Edit}
 	if r, ok := e.Removed.Get(id); ok {
-		r.Modified, saved.Removed = 0, &r
+		saved.Removed = &r
+		r.Modified = 0
 	}
 	if o, ok := e.AdminStates.Get(id); ok {
-		o.Modified, saved.AdminState = 0, &o
+		saved.AdminState = &o
+		o.Modified = 0
 	}
 	return saved
 }
@@ -118,7 +121,10 @@ func (s *ImportedServer) applyTo(d *draftState) *rejection {
 		return r
 	}
 	position := e.addedServerPosition(s.ID)
-	e.Added, e.Edited, e.Removed, e.AdminStates = e.Added.without(s.ID), e.Edited.without(s.ID), e.Removed.without(s.ID), e.AdminStates.without(s.ID)
+	e.Added = e.Added.without(s.ID)
+	e.Edited = e.Edited.without(s.ID)
+	e.Removed = e.Removed.without(s.ID)
+	e.AdminStates = e.AdminStates.without(s.ID)
 	if s.Added != nil {
 		if s.Append || position == 0 {
 			position = max(d.appliedIndex, e.LastPosition+1)
@@ -145,16 +151,19 @@ func (c ImportedKey) applyTo(d *draftState) *rejection {
 	if c.Ring != StickyKeyRing && c.Ring != TLSTicketKeyRing || len(c.Key.Secret) != 32 {
 		return reject(Invalid, "only 32-byte sticky cookie and TLS ticket keys can be imported")
 	}
-	ring, k := d.keyRings[c.Ring], c.Key
+	ring := d.keyRings[c.Ring]
+	k := c.Key
 	switch i := ring.indexByID(k.ID); {
 	case i >= 0:
 		d.keyRings[c.Ring] = slices.Clone(ring)
 		d.keyRings[c.Ring][i].Secret = k.Secret
 		return nil
 	case len(ring) == 0: // the first key of an empty key ring must be active
-		k.State, k.Since = KeyActive, d.lastLogTimestampMillis
+		k.State = KeyActive
+		k.Since = d.lastLogTimestampMillis
 	case k.State != KeyRetiring:
-		k.State, k.Since = KeyRetiring, d.lastLogTimestampMillis
+		k.State = KeyRetiring
+		k.Since = d.lastLogTimestampMillis
 	}
 	k.Index = d.appliedIndex
 	d.keyRings[c.Ring] = append(KeyRing{k}, ring...)
@@ -226,7 +235,8 @@ func (p *importPlan) commandWithSpaceFor(item any) *ImportBackup {
 	text, _ := json.Marshal(item) // a marshaling error is reported later, when the whole command is encoded
 	size := len(text) + 32
 	if n := len(p.commands); n == 0 || p.lastCommandSize+size > MaxCommandSize*3/4 || len(p.commands[n-1].Servers) == MaxServersPerChange {
-		p.commands, p.lastCommandSize = append(p.commands, &ImportBackup{}), 0
+		p.commands = append(p.commands, &ImportBackup{})
+		p.lastCommandSize = 0
 	}
 	p.lastCommandSize += size
 	return p.commands[len(p.commands)-1]
@@ -238,14 +248,18 @@ func (p *importPlan) addServer(s ImportedServer) {
 }
 
 func (p *importPlan) planServerUpdates(u *SavedUpstream, e *UpstreamEdits) {
-	if e.Seeded && !u.Seeded { // leave the upstream unchanged: its state file was imported after the backup was made, so restoring would drop that file's servers
+	// Leave the upstream unchanged: its state file was imported after the backup was made, so restoring would drop that
+	// file's servers.
+	if e.Seeded && !u.Seeded {
 		return
 	}
-	last, moved := uint64(0), false
+	last := uint64(0)
+	moved := false
 	for _, server := range u.Servers {
 		if server.Added != nil { // restore the order of added servers too: hash-based balancing depends on it
 			position := e.addedServerPosition(server.ID)
-			last, moved = position, moved || position <= last
+			moved = moved || position <= last
+			last = position
 		}
 		if move := moved && server.Added != nil; move || !reflect.DeepEqual(server, e.savedServer(server.ID)) {
 			p.addServer(ImportedServer{u.Name, server, move})
@@ -278,7 +292,8 @@ func (p *importPlan) planKeyvals(s *State, zones map[string]map[string]KeyvalEnt
 		c.Entries = append(c.Entries, e)
 	}
 	for zone, entries := range zones {
-		for _, key := range slices.Sorted(maps.Keys(entries)) { // in key order, so that applying each command copies few chunks of the copy-on-write keyval table
+		// In key order, so that applying each command copies few chunks of the copy-on-write keyval table.
+		for _, key := range slices.Sorted(maps.Keys(entries)) {
 			entry := entries[key]
 			if now, ok := s.keyvals.Get(keyvalKey(zone, key)); !ok || now != entry {
 				add(EditKeyval{Zone: zone, Key: key, Entry: &entry})

@@ -32,10 +32,13 @@ func randomState(t *testing.T, r *rand.Rand, changes, servers int) *State {
 	s := &State{}
 	for range changes {
 		n := 1 + r.IntN(servers)
-		at, key := Target{Upstream: config.UpstreamKey("ab"[n%2:][:1]), ID: ServerID(n), InConfig: n%3 == 0}, fmt.Sprint(n)
+		at := Target{Upstream: config.UpstreamKey("ab"[n%2:][:1]), ID: ServerID(n), InConfig: n%3 == 0}
+		key := fmt.Sprint(n)
 		s, _ = applyEncoded(t, s, []Change{
 			&AddServer{Target: at, Server: config.ServerLine{Address: key, ServerParams: config.DefaultServerParams()}},
-			&EditServer{Target: at, Edit: config.ServerEdit{Weight: &n}}, &RemoveServer{at}, &SetAddressAdminState{SetAdminState{Target: at, State: AdminStateDown}, key},
+			&EditServer{Target: at, Edit: config.ServerEdit{Weight: &n}},
+			&RemoveServer{at},
+			&SetAddressAdminState{SetAdminState{Target: at, State: AdminStateDown}, key},
 			&AddKeyvals{Zone: "z", Entries: map[string]KeyvalEntry{key: {Value: strings.Repeat("v", r.IntN(2000))}}},
 		}[r.IntN(5)])
 	}
@@ -52,18 +55,22 @@ func saveAll(s *State) *SavedState {
 func TestImportMakesStatesEqual(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(30) {
-		r, changes, servers := rand.New(rand.NewPCG(seed, 0)), 40, 12
+		r := rand.New(rand.NewPCG(seed, 0))
+		changes := 40
+		servers := 12
 		if seed == 0 {
 			changes, servers = 3000, 5000
 		}
-		want, s := saveAll(randomState(t, r, changes, servers)), randomState(t, r, changes, servers)
+		want := saveAll(randomState(t, r, changes, servers))
+		s := randomState(t, r, changes, servers)
 		plan := s.PlanImport(want)
 		if (len(plan) > 1) != (seed == 0) {
 			t.Errorf("seed %d: %d commands", seed, len(plan))
 		}
 		for _, c := range plan {
 			var result Result
-			if s, result = applyEncoded(t, s, c); result.Code != Accepted {
+			s, result = applyEncoded(t, s, c)
+			if result.Code != Accepted {
 				t.Fatalf("seed %d: %+v", seed, result)
 			}
 		}
@@ -82,7 +89,9 @@ func TestImportedKeysRetire(t *testing.T) {
 	s := &State{lastLogTimestampMillis: now}
 	s.keyRings[StickyKeyRing] = KeyRing{key(9, KeyActive, now)}
 	saved := KeyRing{key(1, KeyRetiring, 0), key(2, KeyRetiring, now-5), key(3, KeyActive, now-5), key(4, KeyNext, now)}
-	s, _ = applyEncoded(t, s, s.PlanImport(&SavedState{KeyRings: map[KeyRingKind]KeyRing{StickyKeyRing: saved, TLSTicketKeyRing: saved, ClusterSecretRing: saved}})[0])
+	s, _ = applyEncoded(t, s, s.PlanImport(&SavedState{
+		KeyRings: map[KeyRingKind]KeyRing{StickyKeyRing: saved, TLSTicketKeyRing: saved, ClusterSecretRing: saved},
+	})[0])
 	var got []string
 	for _, ring := range s.keyRings {
 		for _, k := range ring {
@@ -98,15 +107,20 @@ func TestImportedKeysRetire(t *testing.T) {
 func TestImportedKeyWithTakenID(t *testing.T) {
 	t.Parallel()
 	now := (100 * 24 * time.Hour).Milliseconds()
-	own, saved := bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
+	own := bytes.Repeat([]byte{1}, 32)
+	saved := bytes.Repeat([]byte{2}, 32)
 	for since, want := range map[int64][]byte{now - 5: saved, 0: own} { // a key that would have expired by now is not imported
 		s := &State{lastLogTimestampMillis: now}
 		s.keyRings[StickyKeyRing] = KeyRing{{ID: 1, State: KeyActive, Since: now, Secret: own}}
 		before := s
-		for _, c := range s.PlanImport(&SavedState{KeyRings: map[KeyRingKind]KeyRing{StickyKeyRing: {{ID: 1, State: KeyActive, Since: since, Secret: saved}}}}) {
+		for _, c := range s.PlanImport(&SavedState{
+			KeyRings: map[KeyRingKind]KeyRing{StickyKeyRing: {{ID: 1, State: KeyActive, Since: since, Secret: saved}}},
+		}) {
 			s, _ = applyEncoded(t, s, c)
 		}
-		if r := s.keyRings[StickyKeyRing]; len(r) != 1 || r[0].State != KeyActive || !bytes.Equal(r[0].Secret, want) || !bytes.Equal(before.keyRings[StickyKeyRing][0].Secret, own) {
+		r := s.keyRings[StickyKeyRing]
+		if len(r) != 1 || r[0].State != KeyActive || !bytes.Equal(r[0].Secret, want) ||
+			!bytes.Equal(before.keyRings[StickyKeyRing][0].Secret, own) {
 			t.Errorf("key from %d: %v, secret %x", since, r, []byte(r[0].Secret))
 		}
 	}
@@ -118,7 +132,8 @@ func TestAddressStateNeedsNewerVersion(t *testing.T) {
 	at := Target{Upstream: "app", ID: 1}
 	change := &SetAddressAdminState{SetAdminState{Target: at, State: AdminStateDown}, "192.0.2.1:80"}
 	entry, err := (&Command{Change: change}).Encode()
-	if _, old := slices.DeleteFunc(NewCodec(), func(k ChangeKind) bool { return k.FeatureLevel > FeatureLevelKeyval }).Decode(entry); err != nil || !errors.Is(old, ErrNewerFormat) {
+	_, old := slices.DeleteFunc(NewCodec(), func(k ChangeKind) bool { return k.FeatureLevel > FeatureLevelKeyval }).Decode(entry)
+	if err != nil || !errors.Is(old, ErrNewerFormat) {
 		t.Errorf("level 3 decodes it: %v, %v", err, old)
 	}
 	set, _ := applyEncoded(t, &State{}, change)

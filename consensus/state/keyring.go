@@ -83,7 +83,8 @@ func (k KeyRingKind) RotationSchedule() RotationSchedule {
 // NextRotationStep returns the next rotation step for the leader to propose, or nil. newKey is used if a key must be created.
 // applied is the lowest applied index among live nodes: a key is activated only when all of them can decrypt with it.
 func (r KeyRing) NextRotationStep(kind KeyRingKind, now time.Time, applied uint64, newKey Key) Change {
-	rot, ms := kind.RotationSchedule(), now.UnixMilli()
+	rot := kind.RotationSchedule()
+	ms := now.UnixMilli()
 	for _, k := range r {
 		if k.State == KeyRetiring && ms-k.Since >= rot.RetiredKeyRetention.Milliseconds() {
 			return &DropKey{Ring: kind, ID: k.ID}
@@ -180,7 +181,9 @@ func (c *ActivateKey) apply(d *draftState) *rejection {
 }
 
 func (r KeyRing) setState(i int, state KeyState, d *draftState) {
-	r[i].State, r[i].Since, r[i].Index = state, d.lastLogTimestampMillis, d.appliedIndex
+	r[i].State = state
+	r[i].Since = d.lastLogTimestampMillis
+	r[i].Index = d.appliedIndex
 }
 
 // DropKey removes a replaced (KeyRetiring) key whose retention has expired. With Revoke it removes any inactive key

@@ -11,7 +11,8 @@ import (
 // TestKeyvalCommands applies a sequence of keyval commands, and checks that snapshots include the entries.
 func TestKeyvalCommands(t *testing.T) {
 	t.Parallel()
-	s, at := &State{}, time.UnixMilli(1_000_000)
+	s := &State{}
+	at := time.UnixMilli(1_000_000)
 	one := func(zone, key, value string, until int64) *AddKeyvals {
 		return &AddKeyvals{Zone: zone, Entries: map[string]KeyvalEntry{key: {value, until}}}
 	}

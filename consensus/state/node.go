@@ -80,10 +80,21 @@ func (j *JoinNode) apply(d *draftState) *rejection {
 	if r := j.checkIdentity(d); r != nil {
 		return r
 	}
-	next := Node{Name: j.Name, PublicKey: bytes.Clone(j.PublicKey), Addr: j.Addr, Boot: j.Boot, Run: j.Run, Level: j.Level, Joined: d.appliedIndex, Modified: d.appliedIndex, Epoch: d.cluster.Epoch}
+	next := Node{
+		Name:      j.Name,
+		PublicKey: bytes.Clone(j.PublicKey),
+		Addr:      j.Addr,
+		Boot:      j.Boot,
+		Run:       j.Run,
+		Level:     j.Level,
+		Joined:    d.appliedIndex,
+		Modified:  d.appliedIndex,
+		Epoch:     d.cluster.Epoch,
+	}
 	if old, ok := d.nodes.Get(j.ID); ok {
 		if j.Boot < old.Boot || j.Boot == old.Boot && j.Run != old.Run {
-			return reject(Forbidden, "the data directory of node %q was restored from an old copy (the cluster has already seen start number %d)", j.Name, old.Boot)
+			return reject(Forbidden, "the data directory of node %q was restored from an "+
+				"old copy (the cluster has already seen start number %d)", j.Name, old.Boot)
 		}
 		next.Joined = old.Joined
 	}
@@ -94,12 +105,14 @@ func (j *JoinNode) apply(d *draftState) *rejection {
 // checkIdentity rejects a removed node, and one that uses another node's ID, name or key.
 func (j *JoinNode) checkIdentity(d *draftState) *rejection {
 	for id, n := range d.nodes.All() {
-		sameID, sameKey := id == j.ID, bytes.Equal(n.PublicKey, j.PublicKey)
+		sameID := id == j.ID
+		sameKey := bytes.Equal(n.PublicKey, j.PublicKey)
 		switch {
 		case n.Removed && (sameID || sameKey):
 			return reject(Forbidden, "node %q was removed from the cluster", n.Name)
 		case sameID && !sameKey:
-			return reject(Forbidden, "public key mismatch: node %q first joined with a key other than %s", n.Name, base64.RawStdEncoding.EncodeToString(j.PublicKey))
+			return reject(Forbidden, "public key mismatch: node %q first joined with a key other than %s",
+				n.Name, base64.RawStdEncoding.EncodeToString(j.PublicKey))
 		case !sameID && sameKey:
 			return reject(Forbidden, "public key is already used by node %q", n.Name)
 		case !sameID && !n.Removed && n.Name == j.Name:
@@ -122,7 +135,8 @@ func (c *RemoveNode) apply(d *draftState) *rejection {
 	case n.Removed:
 		return nil
 	}
-	n.Removed, n.Modified = true, d.appliedIndex
+	n.Removed = true
+	n.Modified = d.appliedIndex
 	d.nodes = d.nodes.with(c.ID, n)
 	return nil
 }

@@ -8,13 +8,14 @@ type ServerID uint64
 
 // UpstreamEdits holds the committed runtime changes of one upstream.
 type UpstreamEdits struct {
-	Modified     uint64                                  `json:"modified"`         // log index of the last change
-	LastPosition uint64                                  `json:"last,omitempty"`   // highest AddedServer.Position (sort order) assigned so far
-	Seeded       bool                                    `json:"seeded,omitempty"` // the servers in the upstream's "state" file have been imported as added servers
-	Added        sortedTable[ServerID, AddedServer]      `json:"added,omitempty"`
-	Edited       sortedTable[ServerID, EditedServer]     `json:"changed,omitempty"`
-	Removed      sortedTable[ServerID, RemovedServer]    `json:"removed,omitempty"`
-	AdminStates  sortedTable[ServerID, AdminStateRecord] `json:"orders,omitempty"`
+	Modified     uint64 `json:"modified"`       // log index of the last change
+	LastPosition uint64 `json:"last,omitempty"` // highest AddedServer.Position (sort order) assigned so far
+	// The servers in the upstream's "state" file have been imported as added servers.
+	Seeded      bool                                    `json:"seeded,omitempty"`
+	Added       sortedTable[ServerID, AddedServer]      `json:"added,omitempty"`
+	Edited      sortedTable[ServerID, EditedServer]     `json:"changed,omitempty"`
+	Removed     sortedTable[ServerID, RemovedServer]    `json:"removed,omitempty"`
+	AdminStates sortedTable[ServerID, AdminStateRecord] `json:"orders,omitempty"`
 }
 
 // AddedServer is a server that was added at runtime.

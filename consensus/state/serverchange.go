@@ -59,7 +59,8 @@ func (a *AddServer) apply(d *draftState) *rejection {
 	if r != nil {
 		return r
 	}
-	n := AddedServer{Position: max(d.appliedIndex, e.LastPosition+1), Modified: d.appliedIndex, Server: a.Server} // the log index is not a unique Position, because servers added in one batch share it
+	// The log index is not a unique Position, because servers added in one batch share it.
+	n := AddedServer{Position: max(d.appliedIndex, e.LastPosition+1), Modified: d.appliedIndex, Server: a.Server}
 	if old, ok := e.Added.Get(a.ID); ok {
 		switch {
 		case old.Server == a.Server:
@@ -110,7 +111,8 @@ func (c *EditServer) apply(d *draftState) *rejection {
 		return reject(NotFound, "server not found in upstream %q", c.Upstream)
 	}
 	old, _ := e.Edited.Get(c.ID)
-	merged, line := old.Edit.Merge(&c.Edit), config.ServerLine{Address: "line", ServerParams: config.DefaultServerParams()}
+	merged := old.Edit.Merge(&c.Edit)
+	line := config.ServerLine{Address: "line", ServerParams: config.DefaultServerParams()}
 	line.ApplyEdit(&merged)
 	if r := validateServer(&line); r != nil {
 		return r
@@ -155,7 +157,9 @@ func (c *RemoveServer) apply(d *draftState) *rejection {
 		return reject(NotFound, "server not found in upstream %q", c.Upstream)
 	}
 	_, added := e.Added.Get(c.ID)
-	e.Added, e.Edited, e.AdminStates = e.Added.without(c.ID), e.Edited.without(c.ID), e.AdminStates.without(c.ID)
+	e.Added = e.Added.without(c.ID)
+	e.Edited = e.Edited.without(c.ID)
+	e.AdminStates = e.AdminStates.without(c.ID)
 	if c.InConfig || !added {
 		e.Removed = e.Removed.with(c.ID, RemovedServer{Modified: d.appliedIndex, Actor: d.actor})
 	}
@@ -173,7 +177,8 @@ func (c *RestoreServer) apply(d *draftState) *rejection {
 	if r != nil {
 		return r
 	}
-	e.Edited, e.Removed = e.Edited.without(c.ID), e.Removed.without(c.ID)
+	e.Edited = e.Edited.without(c.ID)
+	e.Removed = e.Removed.without(c.ID)
 	c.storeEdits(d, e)
 	return nil
 }
@@ -198,7 +203,8 @@ func (m *MarkStateFileImported) apply(d *draftState) *rejection {
 	case e.Seeded:
 		return nil
 	}
-	e.Seeded, e.Modified = true, d.appliedIndex
+	e.Seeded = true
+	e.Modified = d.appliedIndex
 	d.upstreamEdits = d.upstreamEdits.with(m.Upstream, e)
 	return nil
 }

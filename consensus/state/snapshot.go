@@ -224,11 +224,16 @@ type snapshotReader struct {
 // buildState returns the state, or an error if the records are out of order.
 func (s *snapshotReader) buildState() (*State, error) {
 	results, ok := newResultCache(s.cachedResults)
-	if !ok || !entriesSortedAndNonNil(s.upstreams) || !entriesSortedAndNonNil(s.dnsAnswers) || !entriesSortedAndNonNil(s.nodes) || !entriesSortedAndNonNil(s.keyvals) || !entriesSortedAndNonNil(s.documents) {
+	if !ok || !entriesSortedAndNonNil(s.upstreams) || !entriesSortedAndNonNil(s.dnsAnswers) ||
+		!entriesSortedAndNonNil(s.nodes) || !entriesSortedAndNonNil(s.keyvals) || !entriesSortedAndNonNil(s.documents) {
 		return nil, fmt.Errorf("%w: records are out of order", ErrCorruptSnapshot)
 	}
 	state := &s.state
-	state.upstreamEdits, state.dnsAnswers, state.nodes, state.recentResults, state.keyvals = tableOf(s.upstreams), tableOf(s.dnsAnswers), tableOf(s.nodes), results, tableOf(s.keyvals)
+	state.upstreamEdits = tableOf(s.upstreams)
+	state.dnsAnswers = tableOf(s.dnsAnswers)
+	state.nodes = tableOf(s.nodes)
+	state.recentResults = results
+	state.keyvals = tableOf(s.keyvals)
 	state.documents = tableOf(s.documents)
 	return state, nil
 }
@@ -239,7 +244,9 @@ func (s *snapshotReader) addRecord(kind byte, text []byte) error {
 	case recordStateHeader:
 		var b stateHeaderRecord
 		err := unmarshalStrict(text, &b)
-		s.state.appliedIndex, s.state.lastLogTimestampMillis, s.state.cluster = b.Index, b.Now, b.Cluster
+		s.state.appliedIndex = b.Index
+		s.state.lastLogTimestampMillis = b.Now
+		s.state.cluster = b.Cluster
 		return err
 	case recordUpstream:
 		return appendRecord(&s.upstreams, text)

@@ -17,7 +17,8 @@ import (
 // populatedState returns a state with data of every type.
 func populatedState(t testing.TB, servers int) *State {
 	t.Helper()
-	s, at := &State{}, time.UnixMilli(1000)
+	s := &State{}
+	at := time.UnixMilli(1000)
 	do := func(c Change) {
 		next, r := s.Apply(Command{RequestID: RequestID{byte(s.appliedIndex), byte(s.appliedIndex >> 8), 1}, Actor: "a", Change: c}, s.appliedIndex+1, at)
 		if r.Code != Accepted {
@@ -28,7 +29,10 @@ func populatedState(t testing.TB, servers int) *State {
 	id := "000102030405060708090a0b0c0d0e0f"
 	do(&FormCluster{Name: "shop", ID: id})
 	for i := range servers {
-		do(&AddServer{Target: Target{Upstream: "shop", ID: ServerID(i + 1)}, Server: config.ServerLine{Address: fmt.Sprint("a", i), ServerParams: config.ServerParams{Weight: 1}}})
+		do(&AddServer{
+			Target: Target{Upstream: "shop", ID: ServerID(i + 1)},
+			Server: config.ServerLine{Address: fmt.Sprint("a", i), ServerParams: config.ServerParams{Weight: 1}},
+		})
 	}
 	do(&SetAdminState{Target: Target{Upstream: "shop", ID: 1}, State: AdminStateDown})
 	do(&PutDNSAnswer{DNSQuery: DNSQuery{"shop", config.Question{Host: "a"}}, Records: []config.Record{{Target: "t"}}})
@@ -71,7 +75,8 @@ func TestNewerSnapshotsAreRefusedAsSuch(t *testing.T) {
 		"a key ring": strings.Replace(text, `{"kind":0,`, `{"kind":9,`, 1),
 	} {
 		sum := sha256.Sum256([]byte(newer))
-		if _, err := ReadSnapshot(strings.NewReader(newer + string(sum[:]))); newer == text || !errors.Is(err, ErrNewerFormat) || errors.Is(err, ErrCorruptSnapshot) {
+		_, err := ReadSnapshot(strings.NewReader(newer + string(sum[:])))
+		if newer == text || !errors.Is(err, ErrNewerFormat) || errors.Is(err, ErrCorruptSnapshot) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -81,7 +86,8 @@ func TestNewerSnapshotsAreRefusedAsSuch(t *testing.T) {
 type failingWriter struct{ n int }
 
 func (f *failingWriter) Write(b []byte) (int, error) {
-	if f.n -= len(b); f.n < 0 {
+	f.n -= len(b)
+	if f.n < 0 {
 		return 0, errors.New("disk full")
 	}
 	return len(b), nil
@@ -138,7 +144,8 @@ func TestRingNextChange(t *testing.T) {
 	t.Parallel()
 	fresh := Key{ID: 9, Secret: make(Secret, 32)}
 	hours := func(h float64) time.Time { return time.UnixMilli(int64(h * 3600e3)) }
-	active, next := Key{ID: 1, State: KeyActive}, Key{ID: 2, State: KeyNext, Index: 5}
+	active := Key{ID: 1, State: KeyActive}
+	next := Key{ID: 2, State: KeyNext, Index: 5}
 	for _, c := range []struct {
 		what    string
 		ring    KeyRing
@@ -163,7 +170,8 @@ func TestRingNextChange(t *testing.T) {
 func TestAdmission(t *testing.T) {
 	t.Parallel()
 	s := populatedState(t, 0)
-	id, key := NodeID("000102030405060708090a0b0c0d0e0f"), make([]byte, 32)
+	id := NodeID("000102030405060708090a0b0c0d0e0f")
+	key := make([]byte, 32)
 	if !s.IsMemberWithKey(id, key) || s.IsMemberWithKey(id, key[:31]) || s.IsMemberWithKey("x", key) {
 		t.Error("Admits must match both ID and key")
 	}
@@ -174,9 +182,11 @@ func TestAdmission(t *testing.T) {
 }
 
 func BenchmarkApply(b *testing.B) {
-	s, weight := populatedState(b, 5000), 1
+	s := populatedState(b, 5000)
+	weight := 1
 	for b.Loop() {
 		weight = weight%9 + 1
-		s, _ = s.Apply(Command{Change: &EditServer{Target: Target{Upstream: "shop", ID: 50}, Edit: config.ServerEdit{Weight: &weight}}}, s.appliedIndex+1, time.UnixMilli(0))
+		s, _ = s.Apply(Command{Change: &EditServer{Target: Target{Upstream: "shop", ID: 50}, Edit: config.ServerEdit{Weight: &weight}}},
+			s.appliedIndex+1, time.UnixMilli(0))
 	}
 }

@@ -57,7 +57,8 @@ func (s *State) Apply(c Command, index uint64, at time.Time) (*State, Result) {
 		return s, Result{Index: s.appliedIndex, Code: Invalid, Reason: "Raft log index has already been applied"}
 	}
 	d := draftState{State: *s, actor: c.Actor}
-	d.appliedIndex, d.commandTimestampMillis = index, at.UnixMilli()
+	d.appliedIndex = index
+	d.commandTimestampMillis = at.UnixMilli()
 	d.lastLogTimestampMillis = max(s.lastLogTimestampMillis, d.commandTimestampMillis)
 	d.expireResults()
 	unchanged := d.State
@@ -68,7 +69,8 @@ func (s *State) Apply(c Command, index uint64, at time.Time) (*State, Result) {
 	if c.Change != nil { // a nil Change is a skippable command from a newer weir version, and is skipped
 		if r := c.Change.apply(&d); r != nil {
 			d.State = unchanged
-			result.Code, result.Reason = r.code, r.reason
+			result.Code = r.code
+			result.Reason = r.reason
 		}
 	}
 	d.cacheResult(c.RequestID, result)
@@ -98,7 +100,8 @@ func (f *FormCluster) apply(d *draftState) *rejection {
 	case d.cluster.ID != "":
 		return reject(AlreadyExists, "cluster is already formed with ID %s", d.cluster.ID)
 	}
-	d.cluster.Name, d.cluster.ID = f.Name, f.ID
+	d.cluster.Name = f.Name
+	d.cluster.ID = f.ID
 	return nil
 }
 

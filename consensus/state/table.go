@@ -75,7 +75,8 @@ func (t sortedTable[K, V]) Diff(before sortedTable[K, V], f func(key K, old, now
 			if was[0].Value != is[0].Value {
 				f(is[0].Key, was[0].Value, is[0].Value)
 			}
-			was, is = was[1:], is[1:]
+			was = was[1:]
+			is = is[1:]
 		}
 	}
 }
@@ -86,11 +87,14 @@ func possiblyChangedEntries[K cmp.Ordered, V any](a, b sortedTable[K, V]) (onlyA
 	for len(a) > 0 || len(b) > 0 {
 		switch {
 		case len(a) > 0 && len(b) > 0 && &a[0][0] == &b[0][0] && len(a[0]) == len(b[0]):
-			a, b = a[1:], b[1:]
+			a = a[1:]
+			b = b[1:]
 		case len(b) == 0 || len(a) > 0 && a[0][0].Key <= b[0][0].Key:
-			onlyA, a = append(onlyA, a[0]...), a[1:]
+			onlyA = append(onlyA, a[0]...)
+			a = a[1:]
 		default:
-			onlyB, b = append(onlyB, b[0]...), b[1:]
+			onlyB = append(onlyB, b[0]...)
+			b = b[1:]
 		}
 	}
 	return onlyA, onlyB
@@ -212,7 +216,8 @@ func (t sortedTable[K, V]) withChanges(changes map[K]*V) (next sortedTable[K, V]
 			}
 		}
 		slices.SortFunc(merged, func(a, b tableEntry[K, V]) int { return cmp.Compare(a.Key, b.Key) })
-		next, keys = append(next, tableOf(merged)...), keys[n:]
+		next = append(next, tableOf(merged)...)
+		keys = keys[n:]
 	}
 	return next
 }

@@ -22,7 +22,8 @@ func TestTable(t *testing.T) {
 		next := version{want: maps.Clone(from.want)}
 		key := rng.IntN(1500)
 		if rng.IntN(4000) > step { // grow first, then shrink
-			next.table, next.want[key] = from.table.with(key, step), step
+			next.table = from.table.with(key, step)
+			next.want[key] = step
 		} else {
 			next.table = from.table.without(key)
 			delete(next.want, key)
@@ -48,9 +49,11 @@ func TestChanges(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	var now sortedTable[int, int]
 	for step := range 400 {
-		before, want := now, map[int]string{}
+		before := now
+		want := map[int]string{}
 		for range rng.IntN(20) {
-			if key := rng.IntN(900); rng.IntN(4) > step/100 {
+			key := rng.IntN(900)
+			if rng.IntN(4) > step/100 {
 				now = now.with(key, step)
 			} else {
 				now = now.without(key)
@@ -117,7 +120,8 @@ func TestTableSame(t *testing.T) {
 			t.Errorf("%v: %t", other, !want)
 		}
 	}
-	if b := a.with("b", 2); a.SharesAllChunks(b) || !a.SharesAllChunks(a.without("c")) || !(sortedTable[string, int]{}).SharesAllChunks(sortedTable[string, int]{}) {
+	b := a.with("b", 2)
+	if a.SharesAllChunks(b) || !a.SharesAllChunks(a.without("c")) || !(sortedTable[string, int]{}).SharesAllChunks(sortedTable[string, int]{}) {
 		t.Error("Same gives the wrong answer")
 	}
 }

@@ -133,7 +133,8 @@ func (s *Server) Wait(t testing.TB, n int) {
 	deadline := time.After(time.Minute)
 	for {
 		s.mu.Lock()
-		have, changed := len(s.queries), s.changed
+		have := len(s.queries)
+		changed := s.changed
 		s.mu.Unlock()
 		if have >= n {
 			return
@@ -157,7 +158,8 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	s.changed = make(chan struct{})
 	response := Response{Rcode: dns.RcodeNameError}
 	if list := s.script[name]; len(list) > 0 {
-		if response = list[0]; len(list) > 1 {
+		response = list[0]
+		if len(list) > 1 {
 			s.script[name] = list[1:]
 		}
 	}
@@ -188,11 +190,13 @@ func (s *Server) write(w dns.ResponseWriter, q *dns.Msg, r *Response, network st
 	m.Compress = true
 	switch {
 	case r.NoEDNS && q.IsEdns0() != nil:
-		m.Rcode, m.Question = dns.RcodeFormatError, nil
+		m.Rcode = dns.RcodeFormatError
+		m.Question = nil
 	case r.Truncated && network == "udp":
 		m.Truncated = true
 	default:
-		m.Answer, m.Extra = parseRecords(r.Records), append(m.Extra, parseRecords(r.Extra)...)
+		m.Answer = parseRecords(r.Records)
+		m.Extra = append(m.Extra, parseRecords(r.Extra)...)
 	}
 	if r.Shuffle {
 		rand.Shuffle(len(m.Answer), func(i, j int) { m.Answer[i], m.Answer[j] = m.Answer[j], m.Answer[i] })
@@ -204,7 +208,9 @@ func (s *Server) write(w dns.ResponseWriter, q *dns.Msg, r *Response, network st
 		m.Question[0].Name = "other.example."
 	}
 	if network == "udp" && m.Len() > max(dns.MinMsgSize, udpSize(q.IsEdns0())) {
-		m.Answer, m.Extra, m.Truncated = nil, nil, true
+		m.Answer = nil
+		m.Extra = nil
+		m.Truncated = true
 	}
 	_ = w.WriteMsg(m)
 }

@@ -126,7 +126,8 @@ func (s *Server) respond(q *dns.Msg) *dns.Msg {
 	var addrs []netip.Addr
 	for _, n := range nodes {
 		if name == s.zoneName && n.Ready || name == s.nodeDomainName(n.Name) {
-			addrs, exists = append(addrs, n.Addrs...), true
+			addrs = append(addrs, n.Addrs...)
+			exists = true
 		}
 		// A node name may contain dots, so name may be a parent domain of a node's name. NXDOMAIN would deny every name
 		// below it (RFC 8020).
@@ -160,7 +161,8 @@ func (s *Server) answerTXT(response *dns.Msg, question dns.Question) bool {
 		return false
 	}
 	for _, value := range s.lookupTXT(ascii.ToLower(question.Name), s.zoneName) {
-		if response.Authoritative = true; question.Qtype == dns.TypeTXT {
+		response.Authoritative = true
+		if question.Qtype == dns.TypeTXT {
 			response.Answer = append(response.Answer, &dns.TXT{Hdr: rrHeader(question.Name, dns.TypeTXT, 0), Txt: []string{value}})
 		}
 	}

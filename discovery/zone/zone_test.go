@@ -51,7 +51,8 @@ func listen(t *testing.T) (net.PacketConn, net.Listener) {
 		if err == nil {
 			return udp, tcp
 		}
-		if _ = udp.Close(); try == 10 {
+		_ = udp.Close()
+		if try == 10 {
 			t.Fatal(err)
 		}
 	}

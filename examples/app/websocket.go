@@ -139,7 +139,8 @@ func readFrame(r io.Reader) (op byte, fin bool, payload []byte, err error) {
 	if _, err := io.ReadFull(r, header[:2]); err != nil {
 		return 0, false, nil, err
 	}
-	op, fin = header[0]&0x0f, header[0]&0x80 != 0
+	op = header[0] & 0x0f
+	fin = header[0]&0x80 != 0
 	size := uint64(header[1] & 0x7f)
 	if header[0]&0x70 != 0 || header[1]&0x80 == 0 || op >= opClose && (size > 125 || !fin) {
 		return 0, false, nil, closeError(closeProtocolError)

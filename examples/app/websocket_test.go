@@ -82,7 +82,8 @@ func serverFrame(t *testing.T, r *bufio.Reader) (first byte, payload string) {
 
 func TestWebSocket(t *testing.T) {
 	join := func(parts ...[]byte) []byte { return bytes.Join(parts, nil) }
-	long, longer := strings.Repeat("m", 300), strings.Repeat("l", 70_000)
+	long := strings.Repeat("m", 300)
+	longer := strings.Repeat("l", 70_000)
 	cases := []struct {
 		name  string
 		send  []byte

@@ -68,14 +68,18 @@ func newDemo(getenv func(string) string) (*demo, error) {
 		fallback int
 		count    int // number of consecutive ports
 	}{
-		{"HTTP_PORT", &s.httpPort, defaultHTTPPort, nodeCount}, {"HTTPS_PORT", &s.httpsPort, defaultHTTPSPort, nodeCount}, {"DASHBOARD_PORT", &s.dashboardPort, defaultDashboardPort, nodeCount},
+		{"HTTP_PORT", &s.httpPort, defaultHTTPPort, nodeCount},
+		{"HTTPS_PORT", &s.httpsPort, defaultHTTPSPort, nodeCount},
+		{"DASHBOARD_PORT", &s.dashboardPort, defaultDashboardPort, nodeCount},
 		{"CLUSTER_PORT", &s.clusterPort, config.DefaultClusterPort, 2 * nodeCount},
-		{"APP1_PORT", &s.appPorts[0], defaultApp1Port, 1}, {"APP2_PORT", &s.appPorts[1], defaultApp2Port, 1},
+		{"APP1_PORT", &s.appPorts[0], defaultApp1Port, 1},
+		{"APP2_PORT", &s.appPorts[1], defaultApp2Port, 1},
 	}
 	for _, p := range ports {
 		*p.port = p.fallback
 		if text := getenv(p.name); text != "" {
-			if *p.port, err = strconv.Atoi(text); err != nil || *p.port < 1 || *p.port+p.count > 65536 {
+			*p.port, err = strconv.Atoi(text)
+			if err != nil || *p.port < 1 || *p.port+p.count > 65536 {
 				return nil, fmt.Errorf("%s=%s is not a valid port", p.name, text)
 			}
 		}
@@ -91,7 +95,8 @@ func newDemo(getenv func(string) string) (*demo, error) {
 	}
 	s.dir = cmp.Or(getenv("RUN_DIR"), s.dir)
 	s.addNodes()
-	if s.restartAfter, err = time.ParseDuration(cmp.Or(getenv("RESTART_AFTER"), "30s")); err != nil {
+	s.restartAfter, err = time.ParseDuration(cmp.Or(getenv("RESTART_AFTER"), "30s"))
+	if err != nil {
 		return nil, fmt.Errorf("RESTART_AFTER: %w", err)
 	}
 	return s, s.chooseApp(getenv("TWIN"))

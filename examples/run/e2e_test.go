@@ -73,7 +73,12 @@ func startExample(t *testing.T) *example {
 // start runs the command and waits for its instructions.
 func (e *example) start(t *testing.T) {
 	t.Helper()
-	environment := []string{"WEIR=" + filepath.Join(e.bin, "weir"), "TWIN=" + filepath.Join(e.bin, "twin"), "RUN_DIR=" + e.dir, "RESTART_AFTER=" + restartAfter.String()}
+	environment := []string{
+		"WEIR=" + filepath.Join(e.bin, "weir"),
+		"TWIN=" + filepath.Join(e.bin, "twin"),
+		"RUN_DIR=" + e.dir,
+		"RESTART_AFTER=" + restartAfter.String(),
+	}
 	for name, port := range e.ports {
 		environment = append(environment, name+"="+port)
 	}

@@ -9,7 +9,10 @@ import (
 
 // printInstructions prints the URLs and commands to try.
 func (s *demo) printInstructions(w io.Writer, services []*service) {
-	first, last, backend, node := s.nodes[0], s.nodes[nodeCount-1], services[0], services[len(services)-1]
+	first := s.nodes[0]
+	last := s.nodes[nodeCount-1]
+	backend := services[0]
+	node := services[len(services)-1]
 	fmt.Fprintf(w, `
 weir is running: %d nodes in front of 2 backends, with health checks, a canary release and background traffic.
 

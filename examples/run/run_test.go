@@ -29,7 +29,14 @@ func chdirToRepoRoot(t *testing.T) { t.Chdir(filepath.Join("..", "..")) }
 func freePorts(t *testing.T) map[string]string {
 	t.Helper()
 	ports := map[string]string{}
-	for name, together := range map[string]int{"HTTP_PORT": nodeCount, "HTTPS_PORT": nodeCount, "DASHBOARD_PORT": nodeCount, "CLUSTER_PORT": 2 * nodeCount, "APP1_PORT": 1, "APP2_PORT": 1} {
+	for name, together := range map[string]int{
+		"HTTP_PORT":      nodeCount,
+		"HTTPS_PORT":     nodeCount,
+		"DASHBOARD_PORT": nodeCount,
+		"CLUSTER_PORT":   2 * nodeCount,
+		"APP1_PORT":      1,
+		"APP2_PORT":      1,
+	} {
 		ports[name] = fmt.Sprint(loopback.FreePortRange(t, together).Port())
 	}
 	return ports

@@ -42,7 +42,8 @@ func (s *demo) services() (list []*service) {
 // start starts the services concurrently and waits until all are ready.
 func start(ctx context.Context, services []*service) (err error) {
 	for _, a := range services {
-		if a.Process, err = a.run(); err != nil {
+		a.Process, err = a.run()
+		if err != nil {
 			return err
 		}
 	}
@@ -70,7 +71,8 @@ func stop(services []*service) {
 
 // supervise restarts exited services after restartAfter, until ctx is done.
 func supervise(ctx context.Context, services []*service, restartAfter time.Duration) error {
-	exited, restart := make(chan *service), make(chan *service)
+	exited := make(chan *service)
+	restart := make(chan *service)
 	notify := func(c chan *service, a *service) {
 		select {
 		case c <- a:

@@ -124,7 +124,8 @@ func IsValid(dir, name string) bool {
 	if err != nil {
 		return false
 	}
-	if block, _ = pem.Decode(secret); block == nil {
+	block, _ = pem.Decode(secret)
+	if block == nil {
 		return false
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)

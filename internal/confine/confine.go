@@ -66,14 +66,16 @@ const maxSymlinks = 40
 // follows dangling links and accepts missing components. It returns procDir (/proc, which is never allowed) for a path
 // that cannot be resolved, and for one that leads through /proc, whose links do not have ordinary targets.
 func resolve(path string) string {
-	at, rest := "/", path
+	at := "/"
+	rest := path
 	for links := 0; rest != ""; {
 		var name string
 		name, rest, _ = strings.Cut(rest, "/")
 		next := filepath.Join(at, name)
 		info, err := os.Lstat(next)
 		switch {
-		case next == procDir, err != nil && slices.Contains(strings.Split(rest, "/"), ".."): // reject ".." after a missing directory: it cannot be resolved now, but could be once MkdirAll creates that directory
+		case next == procDir, err != nil && slices.Contains(strings.Split(rest, "/"), ".."):
+			// Reject ".." after a missing directory: it cannot be resolved now, but could be once MkdirAll creates that directory.
 			return procDir
 		case err != nil:
 			return filepath.Join(next, rest)
@@ -82,10 +84,12 @@ func resolve(path string) string {
 			continue
 		}
 		target, err := os.Readlink(next)
-		if links++; err != nil || links > maxSymlinks {
+		links++
+		if err != nil || links > maxSymlinks {
 			return procDir
 		}
-		if rest = target + "/" + rest; filepath.IsAbs(target) {
+		rest = target + "/" + rest
+		if filepath.IsAbs(target) {
 			at = "/"
 		}
 	}

@@ -30,7 +30,8 @@ func WriteFileWithOwner(name string, text []byte, mode fs.FileMode, uid, gid int
 		return err
 	}
 	_, err = f.Write(text)
-	if err = errors.Join(err, f.Chmod(mode), f.Chown(uid, gid), f.Sync(), f.Close()); err != nil {
+	err = errors.Join(err, f.Chmod(mode), f.Chown(uid, gid), f.Sync(), f.Close())
+	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
 	if err := os.Rename(f.Name(), name); err != nil {
@@ -44,7 +45,8 @@ func Rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	fromDir, toDir := filepath.Dir(from), filepath.Dir(to)
+	fromDir := filepath.Dir(from)
+	toDir := filepath.Dir(to)
 	err := SyncDir(toDir)
 	if fromDir != toDir {
 		err = errors.Join(err, SyncDir(fromDir))

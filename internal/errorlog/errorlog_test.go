@@ -79,7 +79,8 @@ func TestLongLineIsTruncated(t *testing.T) {
 func TestLevels(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	few, many := filepath.Join(dir, "few"), filepath.Join(dir, "many")
+	few := filepath.Join(dir, "few")
+	many := filepath.Join(dir, "many")
 	set := NewOutputSet(Options{})
 	l, err := set.Open([]Target{{Level: Error, Path: few}, {Level: Info, Path: many}})
 	if err != nil {

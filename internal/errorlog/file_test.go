@@ -36,7 +36,8 @@ func TestFileIsShared(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "log")
 	s := NewOutputSet(Options{})
-	a, b := mustOpen(t, s, path), mustOpen(t, s, path)
+	a := mustOpen(t, s, path)
+	b := mustOpen(t, s, path)
 	if a != b {
 		t.Fatal("one path was opened twice")
 	}
@@ -60,7 +61,8 @@ func TestFileIsShared(t *testing.T) {
 func TestReopenAfterRename(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	path, rotated := filepath.Join(dir, "log"), filepath.Join(dir, "log.1")
+	path := filepath.Join(dir, "log")
+	rotated := filepath.Join(dir, "log.1")
 	s := NewOutputSet(Options{})
 	f := mustOpen(t, s, path)
 	write(t, f, "one\n")
@@ -113,10 +115,12 @@ func (h *fakeFlusher) Flush() {
 func TestReopenFlushesFirst(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	path, rotated := filepath.Join(dir, "log"), filepath.Join(dir, "log.1")
+	path := filepath.Join(dir, "log")
+	rotated := filepath.Join(dir, "log.1")
 	s := NewOutputSet(Options{})
 	f := mustOpen(t, s, path)
-	stays, leaves := &fakeFlusher{f, "held back\n"}, &fakeFlusher{f, "detached\n"}
+	stays := &fakeFlusher{f, "held back\n"}
+	leaves := &fakeFlusher{f, "detached\n"}
 	f.AddFlusher(stays)
 	f.AddFlusher(leaves)
 	f.RemoveFlusher(leaves)

@@ -30,7 +30,9 @@ func (l *Logger) appendJSONLine(dst []byte, level Level, conn uint64, message st
 	members = append(members, fields...)
 
 	const minTruncatedValueLen = 64 // JSON values are not cut below this length; whole fields are dropped instead
-	start, limit, end := len(dst), maxLineLen, "}\n"
+	start := len(dst)
+	limit := maxLineLen
+	end := "}\n"
 	for {
 		dst = dst[:start]
 		for _, f := range members {

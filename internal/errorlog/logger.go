@@ -126,7 +126,8 @@ func (l *Logger) Log(level Level, conn uint64, message string, fields ...Context
 				*buf = l.appendLine((*buf)[:0], level, conn, withFields(message, fields))
 			}
 			if err := o.writer.writeLine(level, *buf); err != nil && l.writeErrLimiter.Allow() {
-				_, _ = l.stderr.Write(l.appendLine(nil, Alert, 0, "error log: "+err.Error())) // writing the log failed, so report that on stderr; a failure there cannot be reported
+				// Writing the log failed, so report that on stderr; a failure there cannot be reported.
+				_, _ = l.stderr.Write(l.appendLine(nil, Alert, 0, "error log: "+err.Error()))
 			}
 		}
 	}
@@ -139,9 +140,11 @@ func withFields(message string, fields []ContextField) string {
 	}
 	text := append(make([]byte, 0, 512), message...)
 	for _, f := range fields {
-		name, quote := f.Name, `"`
+		name := f.Name
+		quote := `"`
 		if f.TextFormatLabel != "" {
-			name, quote = f.TextFormatLabel, ""
+			name = f.TextFormatLabel
+			quote = ""
 		}
 		text = append(text, ", "+name+": "+quote...)
 		text = append(append(text, f.Value...), quote...)

@@ -99,7 +99,8 @@ func (s *OutputSet) OpenSyslog(o SyslogOptions) (*Syslog, error) {
 	l := s.syslogs[o]
 	if l == nil {
 		var err error
-		if l, err = newSyslog(s, o); err != nil {
+		l, err = newSyslog(s, o)
+		if err != nil {
 			return nil, err
 		}
 		s.syslogs[o] = l

@@ -75,7 +75,8 @@ func parseLine(t *testing.T, line string) map[string]any {
 	}
 	for attr := range strings.FieldsSeq(rest) {
 		key, value, _ := strings.Cut(attr, "=")
-		in, path := out, strings.Split(key, ".")
+		in := out
+		path := strings.Split(key, ".")
 		for _, group := range path[:len(path)-1] {
 			if _, ok := in[group]; !ok {
 				in[group] = map[string]any{}

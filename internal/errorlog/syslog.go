@@ -56,17 +56,20 @@ var facilities = []string{
 
 func newSyslog(s *OutputSet, o SyslogOptions) (*Syslog, error) {
 	l := &Syslog{set: s, opts: o, severity: cmp.Or(o.Severity, Info)}
-	if l.facility = slices.Index(facilities, cmp.Or(o.Facility, "local7")); l.facility < 0 {
+	l.facility = slices.Index(facilities, cmp.Or(o.Facility, "local7"))
+	if l.facility < 0 {
 		return nil, fmt.Errorf("unknown syslog facility %q", o.Facility)
 	}
 	if path, ok := strings.CutPrefix(o.Server, "unix:"); ok {
-		l.network, l.address = "unixgram", path
+		l.network = "unixgram"
+		l.address = path
 	} else {
 		addr, err := net.ResolveUDPAddr("udp", o.Server)
 		if err != nil {
 			return nil, fmt.Errorf("host not found in syslog server %q: %w", o.Server, err)
 		}
-		l.network, l.address = "udp", addr.String()
+		l.network = "udp"
+		l.address = addr.String()
 	}
 	l.hostAndTag = cmp.Or(o.Tag, "nginx") + ": "
 	if !o.NoHost && s.hostname != "" {
@@ -131,7 +134,8 @@ func (l *Syslog) dial() error {
 	if l.packet == nil {
 		l.packet = make([]byte, 0, maxSyslogHeader+maxLineLen)
 	}
-	l.conn, l.rawConn = conn, raw
+	l.conn = conn
+	l.rawConn = raw
 	return nil
 }
 

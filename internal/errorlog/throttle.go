@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	throttleWindow             = 10 * time.Minute // period over which a Throttle counts and limits log messages
-	maxThrottleKeys            = 1024             // distinct message keys that one Throttle tracks
-	maxLinesPerRejectionReason = 10               // log lines per rejection reason and throttleWindow; a per-host limit is not enough, as addresses can be spoofed
+	throttleWindow  = 10 * time.Minute // period over which a Throttle counts and limits log messages
+	maxThrottleKeys = 1024             // distinct message keys that one Throttle tracks
+	// Log lines per rejection reason and throttleWindow; a per-host limit is not enough, as addresses can be spoofed.
+	maxLinesPerRejectionReason = 10
 )
 
 // Throttle rate-limits repeated log messages by key. The zero value is ready to use and safe for concurrent use.

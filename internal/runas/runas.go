@@ -18,7 +18,8 @@ func User(uid, gid int, f func() error) error {
 	defer runtime.UnlockOSThread()
 	switchTo := func(real, uid, gid int) {
 		const unchangedID = ^uintptr(0)
-		_, _, _ = syscall.RawSyscall(syscall.SYS_SETRESUID, uintptr(real), unchangedID, unchangedID) // raw syscall, because syscall.Setresuid would change all threads
+		// Raw syscall, because syscall.Setresuid would change all threads.
+		_, _, _ = syscall.RawSyscall(syscall.SYS_SETRESUID, uintptr(real), unchangedID, unchangedID)
 		_ = syscall.Setfsgid(gid)
 		_ = syscall.Setfsuid(uid)
 	}

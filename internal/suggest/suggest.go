@@ -8,13 +8,15 @@ import "github.com/weir-lb/weir/internal/ascii"
 // the candidate that sorts first.
 func Closest(word string, candidates []string) string {
 	word = ascii.ToLower(word)
-	best, limit := "", min(len(word)/3, 2)
+	best := ""
+	limit := min(len(word)/3, 2)
 	for _, c := range candidates {
 		if len(c) > len(word)+limit || len(c) < len(word)-limit {
 			continue
 		}
 		if d := distance(word, c); d < limit || d == limit && (best == "" || c < best) {
-			best, limit = c, d
+			best = c
+			limit = d
 		}
 	}
 	return best

@@ -90,7 +90,8 @@ func TestRules(t *testing.T) {
 
 // newRequest returns a request from an address and the lines of its error log.
 func newRequest(addr string) (*request.Request, *[]string) {
-	r, lines := &request.Request{}, new([]string)
+	r := &request.Request{}
+	lines := new([]string)
 	conn := &client.ConnInfo{RemoteText: []byte(addr)}
 	if addr != "unix:" {
 		conn.Remote = netip.AddrPortFrom(netip.MustParseAddr(addr), 5000)
@@ -173,7 +174,9 @@ func TestNoAllocations(t *testing.T) {
 	conn := *r.Conn
 	if n := testing.AllocsPerRun(100, func() {
 		r.Arena().Reset()
-		r.Client, r.ClientPort, r.ClientAddrText = conn.Remote.Addr(), conn.Remote.Port(), conn.RemoteText
+		r.Client = conn.Remote.Addr()
+		r.ClientPort = conn.Remote.Port()
+		r.ClientAddrText = conn.RemoteText
 		allow.Serve(r)
 		realip.Serve(r)
 	}); n != 0 || string(r.ClientAddrText) != "2001:db8::1" {

@@ -22,12 +22,15 @@ type cachedFileRef[T any] struct {
 }
 
 func newCachedFileRef[T any](name config.Text, t *variable.Table, files *filecache.Cache[T], cfg *config.Config) (f cachedFileRef[T], err error) {
-	f.fileCache, f.baseDir = files, cfg.ConfPrefix
-	if f.name, err = variable.CompileConfig(t, name); err != nil {
+	f.fileCache = files
+	f.baseDir = cfg.ConfPrefix
+	f.name, err = variable.CompileConfig(t, name)
+	if err != nil {
 		return f, err
 	}
 	if text, ok := cfg.PackedFile(name.Value); ok {
-		if f.fixedNameFile, err = files.NewInMemoryFile(name.Value, text); err != nil {
+		f.fixedNameFile, err = files.NewInMemoryFile(name.Value, text)
+		if err != nil {
 			return f, name.Pos.Errorf("%v", err)
 		}
 	} else if name, static := f.name.ConstantValue(); static {
@@ -53,7 +56,8 @@ func (f *cachedFileRef[T]) resolve(r *request.Request) (*filecache.File[T], erro
 
 // logReadError logs a failure to read a file, in nginx's wording.
 func logReadError(r *request.Request, name string, err error) {
-	reason, level := err.Error(), errorlog.Crit
+	reason := err.Error()
+	level := errorlog.Crit
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		call := "open"
 		if e.Op == "read" {

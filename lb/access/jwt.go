@@ -33,7 +33,8 @@ func (t *JWTVariables) NewJWTAuth(loc request.Location, conf *config.JWT, files 
 	}
 	j := &JWTAuth{tokenType: conf.Type, leeway: conf.Leeway, vars: t}
 	var err error
-	if j.realm, err = variable.CompileConfig(t.table, conf.Realm); err != nil {
+	j.realm, err = variable.CompileConfig(t.table, conf.Realm)
+	if err != nil {
 		return nil, err
 	}
 	if !conf.Token.IsZero() {
@@ -58,7 +59,8 @@ func (t *JWTVariables) NewJWTAuth(loc request.Location, conf *config.JWT, files 
 		}
 		j.keySetFetchers = append(j.keySetFetchers, &keySetFetcher{path: text, ttl: conf.KeyCache, cacheByPath: map[string]*cachedKeySet{}})
 	}
-	if j.requirements, err = NewAuthRequireHandler(conf.Require, t.table); err != nil {
+	j.requirements, err = NewAuthRequireHandler(conf.Require, t.table)
+	if err != nil {
 		return nil, err
 	}
 	t.byLocation[loc] = j
@@ -87,7 +89,9 @@ func (j *JWTAuth) authenticate(r *request.Request) int {
 	j.vars.clearVerifiedToken(r) // drop claims verified in an earlier location, so that $jwt_ variables in key file names describe this request's current token
 	unverified := *r.CachedVar(j.vars.unverifiedTokenSlot)
 	verified, status := j.verify(r, text)
-	*r.CachedVar(j.vars.unverifiedTokenSlot) = unverified // restore the record of which token was read unverified: verify may have read claims to build key file names, but no variable caches those
+	// Restore the record of which token was read unverified: verify may have read claims to build key file names, but
+	// no variable caches those.
+	*r.CachedVar(j.vars.unverifiedTokenSlot) = unverified
 	if status != 0 {
 		return status
 	}
@@ -163,7 +167,8 @@ func (j *JWTAuth) verify(r *request.Request, text []byte) (verified *jwt.Token, 
 	}
 	var err error
 	for _, keys := range sets {
-		if verified, err = keys.Verify(text, j.tokenType); err == nil {
+		verified, err = keys.Verify(text, j.tokenType)
+		if err == nil {
 			return verified, 0
 		}
 	}

@@ -56,7 +56,8 @@ func (q *keySetFetcher) fetchKeys(r *request.Request, path []byte) (*jwt.KeySet,
 		next.keys = last.keys
 	} else {
 		var err error
-		if next.keys, err = jwt.ParseKeySet(body.data); err != nil {
+		next.keys, err = jwt.ParseKeySet(body.data)
+		if err != nil {
 			return nil, fmt.Errorf("%q: %w", path, err)
 		}
 		for _, err := range next.keys.SkippedKeyErrors {

@@ -22,12 +22,21 @@ type JWTVariables struct {
 
 	// Indexes into the per-request variable cache, for the verified token, its claims and its payload.
 	tokenSlot, claimsSlot, payloadSlot int
-	unverifiedTokenSlot                int // index in the per-request variable cache of the JWT whose claims were read before verification; its Found is false if several different JWTs were read
+	// Index in the per-request variable cache of the JWT whose claims were read before verification; its Found is false
+	// if several different JWTs were read.
+	unverifiedTokenSlot int
 }
 
 // NewJWTVariables registers the $jwt_… variables.
 func NewJWTVariables(t *variable.Table) *JWTVariables {
-	k := &JWTVariables{table: t, byLocation: map[request.Location]*JWTAuth{}, tokenSlot: t.NewSlot(), claimsSlot: t.NewSlot(), payloadSlot: t.NewSlot(), unverifiedTokenSlot: t.NewSlot()}
+	k := &JWTVariables{
+		table:               t,
+		byLocation:          map[request.Location]*JWTAuth{},
+		tokenSlot:           t.NewSlot(),
+		claimsSlot:          t.NewSlot(),
+		payloadSlot:         t.NewSlot(),
+		unverifiedTokenSlot: t.NewSlot(),
+	}
 	for prefix, object := range map[string]func(*request.Request) []byte{"jwt_claim_": k.claimsJSON, "jwt_header_": k.headerJSON} {
 		t.AddPrefix(prefix, func(name string) variable.Variable {
 			return variable.Variable{Get: func(s variable.Source) ([]byte, bool) {

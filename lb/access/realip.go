@@ -93,7 +93,8 @@ func (p *RealIP) Serve(r *request.Request) request.Action {
 		return request.Next
 	}
 	arena := r.Arena()
-	r.Client, r.ClientPort = client.Addr(), client.Port()
+	r.Client = client.Addr()
+	r.ClientPort = client.Port()
 	r.ClientAddrText = arena.CommitScratch(client.Addr().AppendTo(arena.Scratch()))
 	return request.Next
 }
@@ -132,7 +133,9 @@ func (p *RealIP) clientFromForwardedFor(h *request.Header, direct netip.Addr) (c
 		}
 		next, more, ok := p.trustedProxies.ClientAddr(h.Value(f), direct, p.recursive)
 		if ok {
-			client, found, direct = next, true, next.Addr()
+			client = next
+			found = true
+			direct = next.Addr()
 		}
 		if !ok || !more || !p.recursive {
 			break
@@ -151,7 +154,9 @@ func (t *TrustedProxies) ClientAddr(list []byte, nearest netip.Addr, recursive b
 		if !ok {
 			return client, false, found
 		}
-		client, nearest, found = a, a.Addr(), true
+		client = a
+		nearest = a.Addr()
+		found = true
 		if !recursive || at == 0 {
 			return client, true, true
 		}

@@ -68,7 +68,8 @@ func (s *SatisfyHandler) deny(r *request.Request, status int, byRule bool) reque
 	if isAuthChallengeStatus(status) && s.authDelay > 0 {
 		r.LogError(errorlog.Info, "delaying unauthorized request")
 		if err := r.Out.Pause(s.authDelay); err != nil {
-			r.Response.Status, r.Response.Aborted = 499, true
+			r.Response.Status = 499
+			r.Response.Aborted = true
 			return request.Done
 		}
 	}

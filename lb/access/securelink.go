@@ -49,10 +49,12 @@ func (l SecureLinksByLocation) Add(at request.Location, conf *config.SecureLink,
 	}
 	x := &secureLink{secret: []byte(conf.Secret)}
 	var err error
-	if x.linkTemplate, err = variable.CompileConfig(t, conf.Link); err != nil {
+	x.linkTemplate, err = variable.CompileConfig(t, conf.Link)
+	if err != nil {
 		return err
 	}
-	if x.md5Template, err = variable.CompileConfig(t, conf.MD5); err != nil {
+	x.md5Template, err = variable.CompileConfig(t, conf.MD5)
+	if err != nil {
 		return err
 	}
 	l[at] = x

@@ -23,7 +23,8 @@ func FuzzLinksAndReferers(f *testing.F) {
 	}
 	t := variable.NewTable()
 	request.AddVariables(t, request.ProcessInfo{})
-	links, pages := NewSecureLinks(t), NewRefererRules(t)
+	links := NewSecureLinks(t)
+	pages := NewRefererRules(t)
 	text := func(s string) config.Text { return config.Text{Value: s, Pos: config.Pos{Line: 1}} }
 	if err := links.Add(stubLocation{}, &config.SecureLink{Link: text("$http_x_link"), MD5: text("nobody knows this")}, t); err != nil {
 		f.Fatal(err)

@@ -26,7 +26,9 @@ type groupCommitSink struct {
 	*bufferedSink
 	pendingLines atomic.Int32 // log lines waiting for the next write, which is done by the goroutine that added the first of them
 
-	yieldBackoffWrites, writesUntilNextYield int // after a yield that gathered few lines: how many writes skip yielding, and how many of those remain; used only by the flushing goroutine
+	// After a yield that gathered few lines: how many writes skip yielding, and how many of those remain; used only by
+	// the flushing goroutine.
+	yieldBackoffWrites, writesUntilNextYield int
 }
 
 func (b *groupCommitSink) write(line []byte) {

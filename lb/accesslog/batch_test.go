@@ -32,7 +32,8 @@ func TestConcurrentLinesAreBatched(t *testing.T) {
 		all.Go(func() { l.Write(sourceWithA(fmt.Sprintf("%0*d", length-1, i))) })
 	}
 	all.Wait()
-	writes, lines := 0, map[string]bool{}
+	writes := 0
+	lines := map[string]bool{}
 	for buf := make([]byte, 2*maxBatchBytes); ; writes++ {
 		n, _, err := syscall.Recvfrom(pair[1], buf, syscall.MSG_DONTWAIT)
 		if err != nil {

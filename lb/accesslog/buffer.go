@@ -45,7 +45,8 @@ func newBufferedSink(f *errorlog.File, o bufferOptions, report *errorReporter) (
 	b := &bufferedSink{file: f, opts: o, errReporter: report, flushThreshold: o.size}
 	if o.gzipLevel > 0 {
 		var err error
-		if b.compressor, err = gzip.NewWriterLevel(&b.gzipBuf, o.gzipLevel); err != nil {
+		b.compressor, err = gzip.NewWriterLevel(&b.gzipBuf, o.gzipLevel)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -71,7 +71,9 @@ func appendDefaultEscaped(dst, value []byte, found bool) []byte {
 // lines are long enough for the fast path to matter.
 func needsNoEscaping(w uint64) bool {
 	const lowBitOfEachByte, highBitOfEachByte = 0x0101010101010101, 0x8080808080808080
-	quote, slash, del := w^('"'*lowBitOfEachByte), w^('\\'*lowBitOfEachByte), w^(0x7f*lowBitOfEachByte)
+	quote := w ^ ('"' * lowBitOfEachByte)
+	slash := w ^ ('\\' * lowBitOfEachByte)
+	del := w ^ (0x7f * lowBitOfEachByte)
 	// Each term tests all eight bytes at once. Subtracting 1 from every byte sets the high bit of a byte that was zero,
 	// and subtracting ' ' sets that of a control character. A borrow can flag a byte wrongly only if a lower byte is a
 	// real match.

@@ -56,9 +56,11 @@ func (f jsonFormat) Append(dst []byte, s variable.Source) []byte {
 	dst = append(dst, `{"time":"`...)
 	dst = append(time.Now().AppendFormat(dst, errorlog.JSONTimeLayout), '"')
 	for i := range f {
-		m, start := &f[i], len(dst)
+		m := &f[i]
+		start := len(dst)
 		if value, _ := m.get(s); len(value) > 0 {
-			if dst = m.appendValue(append(dst, m.textBeforeValue...), value); len(dst) == start+len(m.textBeforeValue) {
+			dst = m.appendValue(append(dst, m.textBeforeValue...), value)
+			if len(dst) == start+len(m.textBeforeValue) {
 				dst = dst[:start]
 			}
 		}
@@ -78,7 +80,8 @@ func appendNumber(dst, value []byte) []byte {
 		return dst
 	}
 	for len(whole) > 1 && whole[0] == '0' {
-		whole, value = whole[1:], value[1:]
+		whole = whole[1:]
+		value = value[1:]
 	}
 	return append(dst, value...)
 }

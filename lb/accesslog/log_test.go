@@ -43,7 +43,8 @@ func TestNilLog(t *testing.T) {
 func TestSeveralLogs(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	one, two := filepath.Join(dir, "one"), filepath.Join(dir, "two")
+	one := filepath.Join(dir, "one")
+	two := filepath.Join(dir, "two")
 	s, errs := newSet(t, nil)
 	conditional := logTo(two, "a")
 	conditional.If = config.Text{Value: "$loggable"}
@@ -104,7 +105,8 @@ func TestFlushTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newSet(t, nil)
 		a := logTo(path, "a")
-		a.Buffer, a.Flush = 100, 5*time.Second
+		a.Buffer = 100
+		a.Flush = 5 * time.Second
 		l := mustOpen(t, s, a)
 		steps := []struct {
 			wait  time.Duration
@@ -139,7 +141,8 @@ func TestGzip(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log.gz")
 	s, _ := newSet(t, nil)
 	a := logTo(path, "a")
-	a.Buffer, a.Gzip = 64, 6
+	a.Buffer = 64
+	a.Gzip = 6
 	l := mustOpen(t, s, a)
 	var want strings.Builder
 	for i := range 100 {
@@ -187,7 +190,8 @@ func TestOneSinkForOnePath(t *testing.T) {
 	s, _ := newSet(t, nil)
 	a := logTo(path, "a")
 	a.Buffer = 1000
-	x, y := mustOpen(t, s, a), mustOpen(t, s, a)
+	x := mustOpen(t, s, a)
+	y := mustOpen(t, s, a)
 	x.Write(sourceWithA("1"))
 	y.Write(sourceWithA("2"))
 	x.Write(sourceWithA("3"))
@@ -220,8 +224,15 @@ func TestOpenErrors(t *testing.T) {
 		{"condition", change(path(dir+"/x"), func(a *config.AccessLog) { a.If = config.Text{Value: "$no", Pos: pos} }), `unknown "no" variable in c:1`},
 		{"path", path(dir + "/$no"), `unknown "no" variable in c:1`},
 		{"buffered variable", change(path(dir+"/$host"), func(a *config.AccessLog) { a.Buffer = 1 }), `buffered logs cannot have variables in name in c:1`},
-		{"conflict", change(path(dir+"/taken"), func(a *config.AccessLog) { a.Buffer = 1 }), `access_log "` + dir + `/taken" already defined with conflicting parameters in c:1`},
-		{"gzip level", change(path(dir+"/x"), func(a *config.AccessLog) { a.Buffer, a.Gzip = 1, 99 }), `gzip: invalid compression level: 99`},
+		{
+			"conflict",
+			change(path(dir+"/taken"), func(a *config.AccessLog) { a.Buffer = 1 }),
+			`access_log "` + dir + `/taken" already defined with conflicting parameters in c:1`,
+		},
+		{"gzip level", change(path(dir+"/x"), func(a *config.AccessLog) {
+			a.Buffer = 1
+			a.Gzip = 99
+		}), `gzip: invalid compression level: 99`},
 	}
 	for _, test := range tests {
 		s, _ := newSet(t, nil)
@@ -389,7 +400,9 @@ func TestConcurrentWriters(t *testing.T) {
 	t.Parallel()
 	a := logTo(filepath.Join(t.TempDir(), "log"), "a")
 	writeConcurrently(t, a)
-	a.Path.Value, a.Buffer, a.Flush = a.Path.Value+"-buffered", 256, time.Millisecond
+	a.Path.Value = a.Path.Value + "-buffered"
+	a.Buffer = 256
+	a.Flush = time.Millisecond
 	writeConcurrently(t, a)
 }
 

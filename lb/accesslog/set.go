@@ -46,10 +46,15 @@ type openedSink struct {
 // NewLogSet returns an empty LogSet.
 func NewLogSet(o Options) *LogSet {
 	return &LogSet{
-		opts:              o,
-		formats:           map[string]formatter{},
-		sinks:             map[string]openedSink{},
-		variablePathFiles: &variablePathFileCache{outputs: o.Outputs, pathPrefix: o.BaseDir, errReporter: &errorReporter{log: o.ErrorLog}, byName: map[string]*list.Element{}},
+		opts:    o,
+		formats: map[string]formatter{},
+		sinks:   map[string]openedSink{},
+		variablePathFiles: &variablePathFileCache{
+			outputs:     o.Outputs,
+			pathPrefix:  o.BaseDir,
+			errReporter: &errorReporter{log: o.ErrorLog},
+			byName:      map[string]*list.Element{},
+		},
 	}
 }
 
@@ -70,11 +75,13 @@ func (s *LogSet) Open(logs []config.AccessLog) (*Log, error) {
 }
 
 func (s *LogSet) compileDirective(a *config.AccessLog) (e logDirective, err error) {
-	if e.format, err = s.compileFormat(a); err != nil {
+	e.format, err = s.compileFormat(a)
+	if err != nil {
 		return e, err
 	}
 	if !a.If.IsZero() {
-		if e.condition, err = variable.CompileConfig(s.opts.Variables, a.If); err != nil {
+		e.condition, err = variable.CompileConfig(s.opts.Variables, a.If)
+		if err != nil {
 			return e, err
 		}
 	}
@@ -82,7 +89,8 @@ func (s *LogSet) compileDirective(a *config.AccessLog) (e logDirective, err erro
 		e.sink, err = s.syslogSink(a)
 		return e, err
 	}
-	if e.path, err = variable.CompileConfig(s.opts.Variables, a.Path); err != nil {
+	e.path, err = variable.CompileConfig(s.opts.Variables, a.Path)
+	if err != nil {
 		return e, err
 	}
 	if path, static := e.path.ConstantValue(); static {
@@ -144,7 +152,8 @@ func (s *LogSet) syslogSink(a *config.AccessLog) (sink, error) {
 	}
 	if a.Syslog.Severity != "" {
 		var err error
-		if o.Severity, err = errorlog.ParseLevel(a.Syslog.Severity); err != nil {
+		o.Severity, err = errorlog.ParseLevel(a.Syslog.Severity)
+		if err != nil {
 			return nil, errorWithConfigPos(a.Pos, err)
 		}
 	}

@@ -49,11 +49,12 @@ type locationSettings struct {
 	slicingEnabled                                       bool
 	slicesWhenCacheOff                                   bool // the slice directive applies even when proxy_cache is off
 	revalidatesInBackground                              bool // a stale response is served while a background request refreshes it
-	cgiUsesClientMethod                                  bool // the upstream is FastCGI, uwsgi or SCGI, which gets the client's method ($request_method) even in a subrequest
-	keyIncludesMethod                                    bool
-	keyIncludesSlice                                     bool
-	keyUsesOnlyURLVars                                   bool   // the cache key uses only URL variables, none that could identify a client
-	configuredRangeHeader                                string // value of "proxy_set_header Range"; empty if unset or cleared
+	// The upstream is FastCGI, uwsgi or SCGI, which gets the client's method ($request_method) even in a subrequest.
+	cgiUsesClientMethod   bool
+	keyIncludesMethod     bool
+	keyIncludesSlice      bool
+	keyUsesOnlyURLVars    bool   // the cache key uses only URL variables, none that could identify a client
+	configuredRangeHeader string // value of "proxy_set_header Range"; empty if unset or cleared
 }
 
 // New compiles the cache of a location whose proxy_cache is on, or that UsesSlices.
@@ -72,7 +73,8 @@ func New(o Options) (*Cache, error) {
 	c.cachePolicy = cachePolicy{followsRFC9111: conf.RFC, statusLifetimes: conf.Valid, maxHeuristicSeconds: int64(conf.Heuristic / time.Second)}
 	for _, h := range ps.SetHeaders {
 		if request.LookupHeaderID([]byte(h.Name)) == request.HeaderRange || h.Name == "HTTP_RANGE" {
-			c.configuredRangeHeader, c.keyIncludesRange = h.Value.Value, strings.Contains(conf.Key.Value, "$http_range")
+			c.configuredRangeHeader = h.Value.Value
+			c.keyIncludesRange = strings.Contains(conf.Key.Value, "$http_range")
 		}
 	}
 	for _, name := range ps.IgnoreHeaders {
@@ -82,7 +84,8 @@ func New(o Options) (*Cache, error) {
 		return nil, err
 	}
 	if name, ok := c.zoneName.ConstantValue(); ok && !conf.Zone.IsZero() {
-		if c.staticZone = o.FindZone(string(name)); c.staticZone == nil {
+		c.staticZone = o.FindZone(string(name))
+		if c.staticZone == nil {
 			return nil, fmt.Errorf("unknown cache zone %q", name)
 		}
 	}
@@ -90,10 +93,12 @@ func New(o Options) (*Cache, error) {
 }
 
 func (c *Cache) compileVariables(table *variable.Table, conf *config.CacheSettings) (err error) {
-	if c.zoneName, err = variable.CompileConfig(table, conf.Zone); err != nil {
+	c.zoneName, err = variable.CompileConfig(table, conf.Zone)
+	if err != nil {
 		return err
 	}
-	if c.keyTemplate, err = variable.CompileConfig(table, conf.Key); err != nil {
+	c.keyTemplate, err = variable.CompileConfig(table, conf.Key)
+	if err != nil {
 		return err
 	}
 	for _, t := range []struct {
@@ -125,7 +130,8 @@ func (c *Cache) resolveZone(r *request.Request) (z *Zone, ok bool) {
 	if len(name) == 0 || string(name) == "off" {
 		return nil, true
 	}
-	if z = c.findZone(string(name)); z == nil {
+	z = c.findZone(string(name))
+	if z == nil {
 		r.LogError(errorlog.Error, `cache "`+string(name)+`" not found`)
 	}
 	return z, z != nil
@@ -190,7 +196,8 @@ func (l *cacheLookup) findVariant() *store.Entry {
 	}
 	e.Release()
 	l.variantKey = l.primaryCacheKey.VariantKey(d)
-	if e = l.z.Get(l.variantKey, l.keyText, l.now); e != nil && e.Meta().VariantDigest != d {
+	e = l.z.Get(l.variantKey, l.keyText, l.now)
+	if e != nil && e.Meta().VariantDigest != d {
 		e.Release()
 		return nil
 	}

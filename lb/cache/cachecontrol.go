@@ -59,7 +59,8 @@ func (c *cacheControl) parse(list []byte) {
 // nextDirective splits the first directive off list. Its argument may be a token or a quoted string.
 func nextDirective(list []byte) (name, arg []byte, hasArg bool, rest []byte) {
 	name, rest = cutToken(list, directiveSeparators+`="`)
-	if arg = bytes.TrimLeft(rest, " \t"); len(arg) == 0 || arg[0] != '=' {
+	arg = bytes.TrimLeft(rest, " \t")
+	if len(arg) == 0 || arg[0] != '=' {
 		return name, nil, false, rest
 	}
 	arg = bytes.TrimLeft(arg[1:], " \t")
@@ -107,7 +108,8 @@ func (c *cacheControl) setDirective(name, arg []byte, hasArg bool) {
 	case is("min-fresh"):
 		c.minFresh = parseDeltaSeconds(arg)
 	case is("max-stale"):
-		if c.maxStale = maxDeltaSeconds; hasArg {
+		c.maxStale = maxDeltaSeconds
+		if hasArg {
 			c.maxStale = parseDeltaSeconds(arg)
 		}
 	case is("stale-while-revalidate"):

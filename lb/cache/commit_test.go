@@ -41,7 +41,8 @@ func TestResponseIsStoredBeforeClientHasAllOfIt(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newFixture(t, "proxy_cache_valid any 1h; "+c.conf)
 			defer w.z.Close()
-			w.response, w.fetch = c.response, w.scriptedResponse
+			w.response = c.response
+			w.fetch = w.scriptedResponse
 			r := w.newRequest(c.request)
 			body, _ := w.c.Fetch(r)
 			defer body.Close()
@@ -63,7 +64,8 @@ func TestFileIsStoredBeforeClientHasAllOfIt(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newFixture(t, "")
 			defer w.z.Close()
-			w.response, w.fetch = response, w.scriptedResponse
+			w.response = response
+			w.fetch = w.scriptedResponse
 			path := filepath.Join(t.TempDir(), "file")
 			w.conf.ProxySettings.Cache.Store.Path = config.Text{Value: path}
 			files, err := cache.NewFileStore(cache.FileStoreOptions{Location: w.conf, Variables: w.table, NextFetcher: w})

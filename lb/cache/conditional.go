@@ -13,7 +13,8 @@ import (
 // applyConditionalHeaders evaluates the client's conditional and Range headers against a full response. It takes ownership of
 // body. length is -1 if not yet known.
 func (l *cacheLookup) applyConditionalHeaders(body request.ResponseBody, m *store.Meta, length int64) (request.ResponseBody, request.Action) {
-	c, r := l.c, l.r
+	c := l.c
+	r := l.r
 	l.setAcceptRanges(m)
 	h := &r.Header
 	if r.Parent != nil || r.Response.Status != http.StatusOK || r.MethodID == request.MethodPost || !isConditional(h) {
@@ -71,7 +72,11 @@ func (c *Cache) checkPreconditions(h *request.Header, v request.Validators) int 
 func (l *cacheLookup) setNotModified() request.Action {
 	r := l.r
 	p := &r.Response
-	p.Status, p.ReasonPhrase, p.Length, p.NoBody, p.AcceptRanges = http.StatusNotModified, nil, -1, true, false
+	p.Status = http.StatusNotModified
+	p.ReasonPhrase = nil
+	p.Length = -1
+	p.NoBody = true
+	p.AcceptRanges = false
 	r.UpstreamHeader.SkipForwardingSet(request.NewHeaderSet(request.HeaderContentType, request.HeaderContentEncoding, request.HeaderAcceptRanges))
 	return request.Next
 }
@@ -111,9 +116,12 @@ func (l *cacheLookup) servePartialContent(body request.ResponseBody, ranges []re
 		p.Length = ranges[0].Len()
 		p.Add("Content-Range", r.Arena().CommitScratch(request.AppendContentRange(r.Arena().Scratch(), ranges[0], length)))
 	}
-	p.Status, p.ReasonPhrase, p.AcceptRanges = http.StatusPartialContent, nil, false
+	p.Status = http.StatusPartialContent
+	p.ReasonPhrase = nil
+	p.AcceptRanges = false
 	if b, ok := body.(*storedBody); ok {
-		b.ranges, b.multipart = ranges, p.Multipart
+		b.ranges = ranges
+		b.multipart = p.Multipart
 		return b, request.Next
 	}
 	return &rangeBody{ResponseBody: body, from: ranges[0].Start, to: ranges[0].End}, request.Next
@@ -150,12 +158,14 @@ func chunkLen(p request.Chunk) int64 {
 // trimChunk returns the bytes of p that lie between from and to, or false if there are none. start is p's offset in the
 // body.
 func trimChunk(p request.Chunk, start, from, to int64) (request.Chunk, bool) {
-	first, last := max(from-start, 0), min(to-start, chunkLen(p))
+	first := max(from-start, 0)
+	last := min(to-start, chunkLen(p))
 	if first >= last {
 		return p, false
 	}
 	if p.File != nil {
-		p.Offset, p.Length = p.Offset+first, last-first
+		p.Offset = p.Offset + first
+		p.Length = last - first
 		return p, true
 	}
 	p.Bytes = p.Bytes[first:last:last]
@@ -185,7 +195,8 @@ func firstRangeStart(v []byte) (from int64, ok bool) {
 		if c < '0' || c > '9' || from > 1<<50 {
 			break
 		}
-		from, ok = 10*from+int64(c-'0'), true
+		from = 10*from + int64(c-'0')
+		ok = true
 	}
 	return from, ok
 }

@@ -12,8 +12,10 @@ import (
 func (c *Cache) explain(r *request.Request, z *Zone) (request.ResponseBody, request.Action) {
 	l := cacheLookup{c: c, r: r, z: z, now: r.Start.Unix(), keyText: c.cacheKey(r)}
 	r.Explainf("cache %q: key %q", z.Name(), l.keyText)
-	if e := r.Explanation; r.Main() == r {
-		e.CacheZone, e.CacheKey = z.Name(), string(l.keyText)
+	e := r.Explanation
+	if r.Main() == r {
+		e.CacheZone = z.Name()
+		e.CacheKey = string(l.keyText)
 		e.CacheSliced = c.slicingEnabled && (!c.keyIncludesSlice || strings.HasSuffix(c.Key.Value, "$slice_range"))
 	}
 	switch {

@@ -69,14 +69,16 @@ func (l *cacheLookup) finishFetch(retry bool) {
 }
 
 func (l *cacheLookup) fetchAndStore(s request.CacheStatus) (request.ResponseBody, request.Action) {
-	c, r := l.c, l.r
+	c := l.c
+	r := l.r
 	switch {
 	case l.sendsHEADUpstream() && !l.canStoreHEADResponse():
 		return l.passThrough(s, ResponseToHEAD)
 	case c.MaxRangeOffset >= 0 && !l.isBackgroundUpdate && c.exceedsMaxRangeOffset(r):
 		return l.passThrough(s, RangeBeyondMaxOffset)
 	}
-	l.cacheStatus, r.Cache.Status = s, s
+	l.cacheStatus = s
+	r.Cache.Status = s
 	conditional := l.prepareUpstreamRequest()
 	l.registerPendingFetch()
 	body, action := c.next.Fetch(r)
@@ -92,7 +94,8 @@ func (l *cacheLookup) fetchAndStore(s request.CacheStatus) (request.ResponseBody
 		l.finishFetch(true)
 		return l.serveEntry(l.detachStaleEntry(), request.CacheStale)
 	}
-	if body = l.mergeWithParts(body); body == nil {
+	body = l.mergeWithParts(body)
+	if body == nil {
 		return l.fetchAndStore(s)
 	}
 	l.releaseEntries()
@@ -102,8 +105,14 @@ func (l *cacheLookup) fetchAndStore(s request.CacheStatus) (request.ResponseBody
 // prepareUpstreamRequest requests the full response from the upstream. If the stored response has validators it makes the
 // request conditional, and reports whether it did.
 func (l *cacheLookup) prepareUpstreamRequest() (conditional bool) {
-	c, r := l.c, l.r
-	r.FetchOptions = request.FetchOptions{StripConditionalAndRange: true, ConvertHeadToGet: r.MethodID == request.MethodHead && c.ConvertHead, IgnoreClientAbort: !l.isBackgroundUpdate, Range: r.Cache.SliceRange}
+	c := l.c
+	r := l.r
+	r.FetchOptions = request.FetchOptions{
+		StripConditionalAndRange: true,
+		ConvertHeadToGet:         r.MethodID == request.MethodHead && c.ConvertHead,
+		IgnoreClientAbort:        !l.isBackgroundUpdate,
+		Range:                    r.Cache.SliceRange,
+	}
 	switch {
 	case l.sendsHEADUpstream(): // a conditional request would save nothing
 		return false
@@ -121,7 +130,8 @@ func (l *cacheLookup) prepareUpstreamRequest() (conditional bool) {
 		at := time.Unix(m.LastModified, 0).UTC()
 		r.FetchOptions.LastModified = r.Arena().CommitScratch(at.AppendFormat(r.Arena().Scratch(), http.TimeFormat))
 	}
-	r.Cache.ETag, r.Cache.LastModified = r.FetchOptions.ETag, r.FetchOptions.LastModified
+	r.Cache.ETag = r.FetchOptions.ETag
+	r.Cache.LastModified = r.FetchOptions.LastModified
 	return r.FetchOptions.ETag != nil || r.FetchOptions.LastModified != nil
 }
 
@@ -138,7 +148,8 @@ func (l *cacheLookup) handleFetchError(action request.Action) (request.ResponseB
 		return l.serveEntry(l.detachStaleEntry(), request.CacheStale)
 	}
 	strict := l.c.followsRFC9111 && l.staleEntry.Meta().Flags&(flagMustRevalidate|flagSMaxAge|flagNoCache) != 0
-	if l.releaseEntries(); strict { // a response that must be revalidated yields 504 if the upstream fails (RFC 9111, 5.2.2.2)
+	l.releaseEntries()
+	if strict { // a response that must be revalidated yields 504 if the upstream fails (RFC 9111, 5.2.2.2)
 		return nil, r.Reject(http.StatusGatewayTimeout)
 	}
 	return nil, action
@@ -146,7 +157,8 @@ func (l *cacheLookup) handleFetchError(action request.Action) (request.ResponseB
 
 // canServeStaleOn reports whether the stale entry may be served after the given failure.
 func (l *cacheLookup) canServeStaleOn(failure config.UseStaleConditions) bool {
-	c, m := l.c, l.staleEntry.Meta()
+	c := l.c
+	m := l.staleEntry.Meta()
 	until := m.StaleIfError
 	if failure&staleIfErrorFailures == 0 {
 		until = 0
@@ -178,8 +190,11 @@ func (c *Cache) servesStaleWhileUpdating() bool { return c.UseStale&config.Stale
 
 // storeIfCacheable stores a cacheable response while it streams to the client.
 func (l *cacheLookup) storeIfCacheable(body request.ResponseBody) (request.ResponseBody, request.Action) {
-	if span, total := l.storablePartRange(l.r.Response.Status); total > 0 && span.Len() == total { // a 206 response that covers the whole body is stored as a 200
-		l.r.Response.Status, l.r.Response.ReasonPhrase, l.r.Response.Length = http.StatusOK, nil, total
+	// A 206 response that covers the whole body is stored as a 200.
+	if span, total := l.storablePartRange(l.r.Response.Status); total > 0 && span.Len() == total {
+		l.r.Response.Status = http.StatusOK
+		l.r.Response.ReasonPhrase = nil
+		l.r.Response.Length = total
 		l.r.UpstreamHeader.SkipForwarding(request.HeaderContentRange)
 		l.servesUpstream206AsFull = true
 	}
@@ -310,7 +325,8 @@ func (l *cacheLookup) buildMeta(header *request.Header, status int) (m store.Met
 	if !l.c.honorsHeader(request.HeaderVary) {
 		return m, Stored
 	}
-	if m.Vary, reason = joinVary(l.r.Arena(), header); reason == Stored && m.Vary != nil {
+	m.Vary, reason = joinVary(l.r.Arena(), header)
+	if reason == Stored && m.Vary != nil {
 		m.VariantDigest = variantDigest(l.r, m.Vary)
 	}
 	return m, reason
@@ -321,12 +337,14 @@ func (l *cacheLookup) buildMeta(header *request.Header, status int) (m store.Met
 // all clients would share the response.
 func (l *cacheLookup) hasAuthorization() bool {
 	r := l.r
-	return r.Header.Has(request.HeaderAuthorization) && !r.HeadersHiddenFromUpstream.Has(request.HeaderAuthorization) && (r.SubrequestDepth == 0 || l.c.keyUsesOnlyURLVars)
+	return r.Header.Has(request.HeaderAuthorization) && !r.HeadersHiddenFromUpstream.Has(request.HeaderAuthorization) &&
+		(r.SubrequestDepth == 0 || l.c.keyUsesOnlyURLVars)
 }
 
 func setValidators(m *store.Meta, header *request.Header) {
 	v := validatorsFromHeader(header)
-	if m.ETag = v.ETag; !v.LastModified.IsZero() {
+	m.ETag = v.ETag
+	if !v.LastModified.IsZero() {
 		m.LastModified = v.LastModified.Unix()
 	}
 }
@@ -374,7 +392,8 @@ func (f *cacheFillBody) Next() (request.Chunk, error) {
 		if !stored {
 			f.fill.Abort()
 		}
-		if f.finish(false); !stored {
+		f.finish(false)
+		if !stored {
 			f.lookup.explainNotStored(Truncated)
 		}
 	default:

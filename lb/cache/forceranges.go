@@ -62,7 +62,10 @@ func (f forceRangesSettings) apply(r *request.Request, body request.ResponseBody
 	case request.RangePartial:
 		r.UpstreamHeader.SkipForwarding(request.HeaderContentRange)
 		p.Add("Content-Range", r.Arena().CommitScratch(request.AppendContentRange(r.Arena().Scratch(), ranges[0], p.Length)))
-		p.Status, p.ReasonPhrase, p.Length, p.AcceptRanges = http.StatusPartialContent, nil, ranges[0].Len(), false
+		p.Status = http.StatusPartialContent
+		p.ReasonPhrase = nil
+		p.Length = ranges[0].Len()
+		p.AcceptRanges = false
 		return &rangeBody{ResponseBody: body, from: ranges[0].Start, to: ranges[0].End}, request.Next
 	}
 	return body, request.Next

@@ -52,8 +52,11 @@ type freshness struct {
 }
 
 func (t *freshness) copyTo(m *store.Meta) {
-	m.FreshUntil, m.StaleWhileRevalidate, m.StaleIfError = t.freshUntil, t.staleWhileRevalidate, t.staleIfError
-	m.Age, m.Flags = t.initialAgeSeconds, t.flags
+	m.FreshUntil = t.freshUntil
+	m.StaleWhileRevalidate = t.staleWhileRevalidate
+	m.StaleIfError = t.staleIfError
+	m.Age = t.initialAgeSeconds
+	m.Flags = t.flags
 }
 
 func (p *cachePolicy) honorsHeader(id request.HeaderID) bool { return p.ignoredHeaders&(1<<id) == 0 }
@@ -99,12 +102,14 @@ func (p *cachePolicy) evaluateByNginxRules(k *candidateResponse, t *freshness) N
 		return SetsCookie
 	}
 	c := p.responseCacheControl(k)
-	t.staleWhileRevalidate, t.staleIfError = max(c.staleWhileRevalidate, 0), max(c.staleIfError, 0)
+	t.staleWhileRevalidate = max(c.staleWhileRevalidate, 0)
+	t.staleIfError = max(c.staleIfError, 0)
 	until, accel := p.parseAccelExpires(k)
 	if accel {
 		return t.applyAccelExpires(until)
 	}
-	lifetime, found := int64(0), false
+	lifetime := int64(0)
+	found := false
 	if p.honorsHeader(request.HeaderCacheControl) {
 		switch {
 		case c.noStore:
@@ -114,7 +119,8 @@ func (p *cachePolicy) evaluateByNginxRules(k *candidateResponse, t *freshness) N
 		case c.noCache || c.noCacheFields != nil:
 			return ResponseNoCache
 		}
-		if lifetime = c.maxAge; c.sMaxAge >= 0 {
+		lifetime = c.maxAge
+		if c.sMaxAge >= 0 {
 			lifetime = c.sMaxAge
 		}
 		if lifetime == 0 {
@@ -127,10 +133,12 @@ func (p *cachePolicy) evaluateByNginxRules(k *candidateResponse, t *freshness) N
 		if !ok || at.Unix() < k.now {
 			return AlreadyStale
 		}
-		lifetime, found = at.Unix()-k.now, true
+		lifetime = at.Unix() - k.now
+		found = true
 	}
 	if !found {
-		if lifetime = p.lifetimeForStatus(k.status); lifetime <= 0 {
+		lifetime = p.lifetimeForStatus(k.status)
+		if lifetime <= 0 {
 			lifetime = p.heuristicLifetime(k)
 		}
 		if lifetime <= 0 {
@@ -263,9 +271,11 @@ func (p *cachePolicy) evaluateByRFC9111(k *candidateResponse, t *freshness) NotS
 		return RequestHasAuthorization
 	}
 	t.applyCacheControl(&c)
-	lifetime, found := c.sMaxAge, c.sMaxAge >= 0
+	lifetime := c.sMaxAge
+	found := c.sMaxAge >= 0
 	if !found {
-		lifetime, found = c.maxAge, c.maxAge >= 0
+		lifetime = c.maxAge
+		found = c.maxAge >= 0
 	}
 	if !found && !isTargeted && p.honorsHeader(request.HeaderExpires) {
 		lifetime, found = expiresLifetime(k)
@@ -293,7 +303,8 @@ func (t *freshness) setServeStaleLimits(c *cacheControl) {
 		t.flags |= flagMustRevalidate
 		return
 	}
-	t.staleWhileRevalidate, t.staleIfError = max(c.staleWhileRevalidate, 0), max(c.staleIfError, 0)
+	t.staleWhileRevalidate = max(c.staleWhileRevalidate, 0)
+	t.staleIfError = max(c.staleIfError, 0)
 }
 
 // setLifetimeByRFC9111 sets the expiry time (RFC 9111, 4.2.1). lifetime is the response's explicit lifetime, or -1 if it has
@@ -306,19 +317,25 @@ func (p *cachePolicy) setLifetimeByRFC9111(k *candidateResponse, lifetime int64,
 	case lifetime >= 0 && !known:
 		lifetime = age // invalid Age: treat as expired
 	case lifetime < 0:
-		if lifetime = p.lifetimeForStatus(k.status); lifetime > 0 {
+		lifetime = p.lifetimeForStatus(k.status)
+		if lifetime > 0 {
 			age = 0 // a proxy_cache_valid lifetime starts now, so ignore the response's age
-		} else if lifetime = p.heuristicLifetime(k); (lifetime <= 0 || !known) && !mustRevalidate {
-			return NoFreshnessLifetime
+		} else {
+			lifetime = p.heuristicLifetime(k)
+			if (lifetime <= 0 || !known) && !mustRevalidate {
+				return NoFreshnessLifetime
+			}
 		}
 	}
 	if mustRevalidate {
-		if t.setFreshUntil(k.now); !k.hasValidator {
+		t.setFreshUntil(k.now)
+		if !k.hasValidator {
 			return ResponseNoCache
 		}
 		return Stored
 	}
-	if t.setFreshUntil(k.now + lifetime - age); t.freshUntil <= k.now && !k.hasValidator && t.staleWhileRevalidate <= k.now && t.staleIfError <= k.now {
+	t.setFreshUntil(k.now + lifetime - age)
+	if t.freshUntil <= k.now && !k.hasValidator && t.staleWhileRevalidate <= k.now && t.staleIfError <= k.now {
 		return AlreadyStale
 	}
 	return Stored

@@ -48,7 +48,9 @@ func FuzzStoredHead(f *testing.F) {
 		var h request.Header
 		decodeHeader(&h, stored)
 		for i := range h.Fields {
-			_, _ = h.Name(&h.Fields[i]), h.Value(&h.Fields[i]) // no panic
+			// No panic.
+			_ = h.Name(&h.Fields[i])
+			_ = h.Value(&h.Fields[i])
 		}
 		if name == "" || bytes.ContainsAny([]byte(name), ": \t\r\n") || bytes.ContainsAny([]byte(value), "\r\n") || value == "" ||
 			request.LookupHeaderID([]byte(name)) == request.HeaderContentLength || request.LookupHeaderID([]byte(name)) == request.HeaderTrailer {

@@ -55,7 +55,8 @@ func (c *Cache) fetchWithCacheOff(r *request.Request) (request.ResponseBody, req
 
 // fetch serves the stored response if it is usable, and otherwise fetches from the upstream.
 func (l *cacheLookup) fetch() (request.ResponseBody, request.Action) {
-	c, r := l.c, l.r
+	c := l.c
+	r := l.r
 	l.keyText = c.cacheKey(r)
 	if r.Cache.SliceRange != nil && !c.keyIncludesSlice {
 		keyText := append(r.Arena().Scratch(), l.keyText...)
@@ -151,7 +152,8 @@ func (l *cacheLookup) missStatus() request.CacheStatus {
 // tryServeStale handles an entry that has expired or that the client wants revalidated. If allowed, it serves the entry
 // while it is being updated. The last result reports whether the request was handled.
 func (l *cacheLookup) tryServeStale(why entryUsability) (request.ResponseBody, request.Action, bool) {
-	c, m := l.c, l.staleEntry.Meta()
+	c := l.c
+	m := l.staleEntry.Meta()
 	if why == entryNeedsRevalidation || l.requestCacheControl.noCache || l.requestCacheControl.maxAge >= 0 {
 		return nil, 0, false
 	}
@@ -205,7 +207,8 @@ func (l *cacheLookup) acquireLock() lockResult {
 	}
 	f, acquired := l.z.inflightFetches.acquire(l.variantKey, now, c.LockAge)
 	if acquired {
-		l.fetchHoldingLock, l.lockKey = f, l.variantKey
+		l.fetchHoldingLock = f
+		l.lockKey = l.variantKey
 		if l.storedSinceLookup() {
 			l.finishFetch(true)
 			return lockRetryLookup

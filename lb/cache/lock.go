@@ -84,7 +84,8 @@ func (s *fetchGroup) setPurgeRegistration(f *inflightFetch, x *store.PendingFetc
 // cache lock.
 func (s *fetchGroup) setFill(f *inflightFetch, fill *store.Fill) {
 	s.mu.Lock()
-	f.fill, f.fillStartedAt = fill, time.Now()
+	f.fill = fill
+	f.fillStartedAt = time.Now()
 	s.mu.Unlock()
 	close(f.outcomeKnown)
 }

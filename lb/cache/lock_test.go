@@ -43,13 +43,15 @@ func (o *origin) fetch(r *request.Request) (request.ResponseBody, request.Action
 			r.UpstreamHeader.Add([]byte(name), []byte(value))
 		}
 	}
-	r.Response.Status, r.Response.ReasonPhrase = 200, nil
+	r.Response.Status = 200
+	r.Response.ReasonPhrase = nil
 	r.Response.Length = int64(len(strings.Join(o.chunks, "")))
 	if o.truncates {
 		r.Response.Length++
 	}
 	if r.FetchOptions.ETag != nil {
-		r.Response.Status, r.Response.Length = 304, 0
+		r.Response.Status = 304
+		r.Response.Length = 0
 		return &scriptBody{}, request.Next
 	}
 	return &slowBody{scriptBody{chunks: append([]string(nil), o.chunks...), truncates: o.truncates}}, request.Next
@@ -69,7 +71,8 @@ func (w *fixture) requestConcurrently(n int, lines ...string) map[string]int {
 			body, _ := w.c.Fetch(r)
 			if body != nil {
 				var err error
-				if text, err = readAll(body, r); err != nil {
+				text, err = readAll(body, r)
+				if err != nil {
 					text += " broken"
 				}
 				body.Close()
@@ -105,23 +108,48 @@ func TestLockCollapsesFetches(t *testing.T) {
 			want: map[string]int{"MISS a 3s": 1, "MISS a 4s": 4}},
 		{name: "timeout: then without the cache", conf: lock + "proxy_cache_lock_timeout 2s; proxy_cache_lock_age 1m;",
 			origin: &origin{latency: 5 * time.Second, chunks: []string{"a"}}, fetches: 5, want: map[string]int{"MISS a 7s": 1, "MISS a 9s": 4}},
-		{name: "age: then one more may try", conf: lock + "proxy_cache_lock_timeout 1m; proxy_cache_lock_age 1500ms;",
-			origin: &origin{latency: 3 * time.Second, chunks: []string{"a"}}, fetches: 3, want: map[string]int{"MISS a 5s": 1, "MISS a 6.5s": 1, "MISS a 8s": 1, "HIT a 4.5s": 2}},
+		{
+			name:    "age: then one more may try",
+			conf:    lock + "proxy_cache_lock_timeout 1m; proxy_cache_lock_age 1500ms;",
+			origin:  &origin{latency: 3 * time.Second, chunks: []string{"a"}},
+			fetches: 3,
+			want:    map[string]int{"MISS a 5s": 1, "MISS a 6.5s": 1, "MISS a 8s": 1, "HIT a 4.5s": 2},
+		},
 		{name: "a fetch that fails: the next one tries", conf: lock,
 			origin: &origin{latency: time.Second, failure: request.FailureConnection}, fetches: 5,
 			want: map[string]int{"MISS none 1s": 1, "MISS none 2s": 1, "MISS none 3s": 1, "MISS none 4s": 1, "MISS none 5s": 1}},
 		{name: "one that breaks off looks so to all", conf: lock,
 			origin: &origin{chunks: []string{"a"}, truncates: true}, fetches: 1, want: map[string]int{"MISS a broken 2s": 1, "HIT a broken 2s": 4}},
-		{name: "expired, lock: one", conf: lock,
-			origin: &origin{chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2, want: map[string]int{"EXPIRED a 2s": 1, "HIT a 1s": 4}},
+		{
+			name:    "expired, lock: one",
+			conf:    lock,
+			origin:  &origin{chunks: []string{"a"}},
+			before:  "GET /",
+			wait:    20 * time.Second,
+			fetches: 2,
+			want:    map[string]int{"EXPIRED a 2s": 1, "HIT a 1s": 4},
+		},
 		{name: "expired, revalidated: one", conf: lock,
 			origin: &origin{latency: time.Second, headers: `ETag: "1"`, chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2,
 			want: map[string]int{"REVALIDATED a 1s": 1, "HIT a 1s": 4}},
-		{name: "expired, updating: the others do not wait", conf: "proxy_cache_valid 10s; proxy_cache_use_stale updating;",
-			origin: &origin{chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2, want: map[string]int{"EXPIRED a 2s": 1, "UPDATING a 0s": 4}},
-		{name: "stale-while-revalidate: nobody waits", conf: "",
-			origin: &origin{headers: "Cache-Control: max-age=10, stale-while-revalidate=100", chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second, fetches: 2,
-			want: map[string]int{"STALE a 0s": 1, "UPDATING a 0s": 4}},
+		{
+			name:    "expired, updating: the others do not wait",
+			conf:    "proxy_cache_valid 10s; proxy_cache_use_stale updating;",
+			origin:  &origin{chunks: []string{"a"}},
+			before:  "GET /",
+			wait:    20 * time.Second,
+			fetches: 2,
+			want:    map[string]int{"EXPIRED a 2s": 1, "UPDATING a 0s": 4},
+		},
+		{
+			name:    "stale-while-revalidate: nobody waits",
+			conf:    "",
+			origin:  &origin{headers: "Cache-Control: max-age=10, stale-while-revalidate=100", chunks: []string{"a"}},
+			before:  "GET /",
+			wait:    20 * time.Second,
+			fetches: 2,
+			want:    map[string]int{"STALE a 0s": 1, "UPDATING a 0s": 4},
+		},
 		{name: "clients' no-cache: one question a second", conf: "proxy_cache_valid 1h;",
 			origin: &origin{latency: time.Second / 2, headers: `ETag: "1"`, chunks: []string{"a"}}, before: "GET /", wait: 20 * time.Second,
 			lines: []string{"GET /", "Cache-Control: no-cache"}, fetches: 2, want: map[string]int{"REVALIDATED a 500ms": 1, "HIT a 500ms": 4}},
@@ -328,7 +356,12 @@ func TestUnstoredResponsesAreCounted(t *testing.T) {
 			body, _ := w.c.Fetch(r)
 			r.Response.BodyBytesSent = 3
 			body.Close()
-			if got, want := w.z.CountsForStatus(c.status), (cache.StatusCounts{Responses: 1, Bytes: 3, ResponsesKept: c.stored, BytesKept: 3 * c.stored}); got != want {
+			if got, want := w.z.CountsForStatus(c.status), (cache.StatusCounts{
+				Responses:     1,
+				Bytes:         3,
+				ResponsesKept: c.stored,
+				BytesKept:     3 * c.stored,
+			}); got != want {
 				t.Errorf("%+v: got %+v, want %+v", c, got, want)
 			}
 		})
@@ -372,7 +405,8 @@ func TestPanicInBackgroundRefresh(t *testing.T) {
 		}
 		for want := 1; want <= 2; want++ {
 			got := w.requestConcurrently(1, "GET /")
-			if synctest.Wait(); got["STALE a 0s"] != 1 || updates != want {
+			synctest.Wait()
+			if got["STALE a 0s"] != 1 || updates != want {
 				t.Errorf("%v after %d updates", got, updates)
 			}
 		}

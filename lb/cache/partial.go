@@ -25,11 +25,13 @@ func isStrongETag(tag []byte) bool { return len(tag) > 2 && tag[0] == '"' }
 func (l *cacheLookup) storablePartRange(status int) (span request.Range, total int64) {
 	r := l.r
 	tag, _ := r.UpstreamHeader.Get(request.HeaderETag)
-	if status != http.StatusPartialContent || !l.c.followsRFC9111 || l.c.keyIncludesRange || r.Cache.SliceRange != nil || r.MethodID == request.MethodPost || !isStrongETag(tag) {
+	if status != http.StatusPartialContent || !l.c.followsRFC9111 || l.c.keyIncludesRange ||
+		r.Cache.SliceRange != nil || r.MethodID == request.MethodPost || !isStrongETag(tag) {
 		return span, 0
 	}
 	value, _ := r.UpstreamHeader.Get(request.HeaderContentRange)
-	if span, total = parseContentRange(value); r.Response.Length >= 0 && r.Response.Length != span.Len() {
+	span, total = parseContentRange(value)
+	if r.Response.Length >= 0 && r.Response.Length != span.Len() {
 		total = 0
 	}
 	return span, total
@@ -64,8 +66,11 @@ func (l *cacheLookup) partKey(m *store.Meta, value []byte) (key store.Key, ok bo
 
 // commitPartial stores the received prefix of a truncated response, if the rest can be requested later.
 func (f *cacheFillBody) commitPartial() bool {
-	l, m, total := &f.lookup, *f.fill.Meta(), f.fill.Length()
-	if !l.c.followsRFC9111 || m.Status != http.StatusOK || !isStrongETag(m.ETag) || m.Flags&flagRangesUnsupported != 0 || f.bytesRead == 0 || f.bytesRead >= total ||
+	l := &f.lookup
+	m := *f.fill.Meta()
+	total := f.fill.Length()
+	if !l.c.followsRFC9111 || m.Status != http.StatusOK || !isStrongETag(m.ETag) ||
+		m.Flags&flagRangesUnsupported != 0 || f.bytesRead == 0 || f.bytesRead >= total ||
 		l.r.MethodID == request.MethodPost || l.r.Cache.SliceRange != nil {
 		return false
 	}
@@ -75,7 +80,8 @@ func (f *cacheFillBody) commitPartial() bool {
 	if !ok {
 		return false
 	}
-	m.Status, m.Flags = http.StatusPartialContent, m.Flags|flagPartialContent
+	m.Status = http.StatusPartialContent
+	m.Flags = m.Flags | flagPartialContent
 	m.Header = slices.Concat(m.Header, []byte("Content-Range: "), value, []byte("\r\n"))
 	if f.fill.CommitPartialResponse(key, m) != nil {
 		return false
@@ -86,7 +92,8 @@ func (f *cacheFillBody) commitPartial() bool {
 
 // removeCoveredParts removes the cached partial responses whose ranges lie within the newly stored response.
 func (f *cacheFillBody) removeCoveredParts() {
-	l, m := &f.lookup, f.fill.Meta()
+	l := &f.lookup
+	m := f.fill.Meta()
 	span := request.Range{End: math.MaxInt64}
 	if l.needsRangeInCacheKey(m) {
 		span = newStoredPart(l.primaryCacheKey, m, 0).byteRange
@@ -122,7 +129,8 @@ func newStoredPart(key store.Key, m *store.Meta, length int64) storedPartialResp
 	var header request.Header
 	decodeHeader(&header, m.Header)
 	value, _ := header.Get(request.HeaderContentRange)
-	if a.byteRange, a.totalLength = parseContentRange(value); a.byteRange.Len() != length || !isStrongETag(m.ETag) {
+	a.byteRange, a.totalLength = parseContentRange(value)
+	if a.byteRange.Len() != length || !isStrongETag(m.ETag) {
 		a.totalLength = 0
 	}
 	return a
@@ -153,10 +161,12 @@ func (l *cacheLookup) serveFromParts() (body request.ResponseBody, action reques
 	if !l.c.followsRFC9111 || l.r.MethodID == request.MethodPost || l.r.Cache.SliceRange != nil {
 		return nil, 0, false
 	}
-	if l.partialResponses = l.usableParts(); len(l.partialResponses.parts) == 0 {
+	l.partialResponses = l.usableParts()
+	if len(l.partialResponses.parts) == 0 {
 		return nil, 0, false
 	}
-	if body, action, done = l.serveFromSinglePart(); done {
+	body, action, done = l.serveFromSinglePart()
+	if done {
 		return body, action, true
 	}
 	if l.partialResponses.missingRange.Len() == 0 {
@@ -169,9 +179,11 @@ func (l *cacheLookup) serveFromParts() (body request.ResponseBody, action reques
 	m := *p.newest().meta
 	l.setFullResponseHeader(&m, p.totalLength())
 	m.Header = l.r.Arena().CommitScratch(encodeHeader(l.r.Arena().Scratch(), nil, &l.r.UpstreamHeader))
-	l.cacheStatus, l.r.Cache.Status = request.CacheHit, request.CacheHit
+	l.cacheStatus = request.CacheHit
+	l.r.Cache.Status = request.CacheHit
 	l.registerPendingFetch()
-	if body, action = l.startCacheFill(&bodyFromPartialResponses{partialResponseSet: p}, m); body != nil {
+	body, action = l.startCacheFill(&bodyFromPartialResponses{partialResponseSet: p}, m)
+	if body != nil {
 		l.addAgeAndDateHeaders(&m)
 	}
 	return body, action, true
@@ -180,8 +192,11 @@ func (l *cacheLookup) serveFromParts() (body request.ResponseBody, action reques
 // serveFromSinglePart serves a request that needs only one cached partial response: a range within it, a conditional
 // request or HEAD.
 func (l *cacheLookup) serveFromSinglePart() (body request.ResponseBody, action request.Action, done bool) {
-	r, before, newest := l.r, l.r.Response, l.partialResponses.newest()
-	m, total := *newest.meta, newest.totalLength
+	r := l.r
+	before := l.r.Response
+	newest := l.partialResponses.newest()
+	m := *newest.meta
+	total := newest.totalLength
 	l.setFullResponseHeader(&m, total) // set the headers first, because applyPreconditionsAndRange reads them
 	a, ok := l.findPartCoveringRequest(&m)
 	var e *store.Entry
@@ -212,7 +227,9 @@ func (l *cacheLookup) serveFromSinglePart() (body request.ResponseBody, action r
 // findPartCoveringRequest returns a cached partial response that alone satisfies the request. m describes the full
 // response.
 func (l *cacheLookup) findPartCoveringRequest(m *store.Meta) (a storedPartialResponse, ok bool) {
-	r, newest, v := l.r, *l.partialResponses.newest(), validatorsFromMeta(m)
+	r := l.r
+	newest := *l.partialResponses.newest()
+	v := validatorsFromMeta(m)
 	if r.Parent != nil { // a subrequest needs the full body
 		return a, false
 	}
@@ -236,7 +253,8 @@ func (l *cacheLookup) findPartCoveringRequest(m *store.Meta) (a storedPartialRes
 
 // setFullResponseHeader converts a part's metadata into the status and headers of the full response.
 func (l *cacheLookup) setFullResponseHeader(m *store.Meta, total int64) {
-	m.Status, m.Flags = http.StatusOK, m.Flags&^flagPartialContent
+	m.Status = http.StatusOK
+	m.Flags = m.Flags &^ flagPartialContent
 	l.setResponseHeader(m, total)
 	l.r.Response.ReasonPhrase = nil // drop the stored reason phrase, which belongs to the 206 response
 	l.r.UpstreamHeader.SkipForwarding(request.HeaderContentRange)
@@ -252,12 +270,15 @@ func (l *cacheLookup) detachParts() partialResponseSet {
 // requestMissingRange sets Range and If-Range so that the upstream sends only the bytes missing from the cached partial
 // responses, if the resource is unchanged. A Range set by proxy_set_header takes precedence.
 func (l *cacheLookup) requestMissingRange() {
-	p, r := &l.partialResponses, l.r
-	canSetRange := l.c.configuredRangeHeader == "" || l.c.configuredRangeHeader == "$http_range" && !r.Header.Has(request.HeaderRange) && !r.Header.Has(request.HeaderIfRange)
+	p := &l.partialResponses
+	r := l.r
+	canSetRange := l.c.configuredRangeHeader == "" ||
+		l.c.configuredRangeHeader == "$http_range" && !r.Header.Has(request.HeaderRange) && !r.Header.Has(request.HeaderIfRange)
 	if p.missingRange.Len() == p.totalLength() || !canSetRange {
 		return
 	}
-	if p.openEntries(l); p.missingRange.Len() == p.totalLength() {
+	p.openEntries(l)
+	if p.missingRange.Len() == p.totalLength() {
 		return
 	}
 	r.FetchOptions.Range = r.Arena().CommitScratch(appendRange(r.Arena().Scratch(), p.missingRange))
@@ -268,7 +289,8 @@ func (l *cacheLookup) requestMissingRange() {
 // mergeWithParts combines the cached partial responses with the missing range, fetched in body. It returns nil if they
 // do not match, and the caller must then fetch the full response.
 func (l *cacheLookup) mergeWithParts(body request.ResponseBody) request.ResponseBody {
-	p, r := l.detachParts(), l.r
+	p := l.detachParts()
+	r := l.r
 	status := r.Response.Status
 	if !p.missingRangeRequested || status != http.StatusPartialContent && status != http.StatusRequestedRangeNotSatisfiable {
 		p.release()

@@ -21,7 +21,8 @@ func (w *fixture) serveRanges(o *origin, text string) {
 			value, _ = r.Header.Get(request.HeaderRange)
 		}
 		body, action := o.fetch(r)
-		from, to := 0, len(text)-1
+		from := 0
+		to := len(text) - 1
 		if _, err := fmt.Sscanf(string(value), "bytes=%d-%d", &from, &to); err == nil {
 			r.Response.Status = 206
 			r.UpstreamHeader.Add([]byte("Content-Range"), fmt.Appendf(nil, "bytes %d-%d/%d", from, to, len(text)))

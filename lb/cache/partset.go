@@ -124,7 +124,8 @@ func (a *bodyFromPartialResponses) nextStoredChunk() (request.Chunk, error) {
 	if a.offset < a.missingRange.Start {
 		end = min(end, a.missingRange.Start)
 	}
-	at, n := a.offset-from.byteRange.Start, end-a.offset
+	at := a.offset - from.byteRange.Start
+	n := end - a.offset
 	p, ok := from.entry.Bytes()
 	if ok {
 		p = p[at : at+n]

@@ -17,7 +17,10 @@ func FuzzGap(f *testing.F) {
 		var p partialResponseSet
 		for i := 0; i+1 < len(spans); i += 2 {
 			start := int64(spans[i] % total)
-			p.parts = append(p.parts, storedPartialResponse{totalLength: total, byteRange: request.Range{Start: start, End: min(start+1+int64(spans[i+1]%total), total)}})
+			p.parts = append(p.parts, storedPartialResponse{
+				totalLength: total,
+				byteRange:   request.Range{Start: start, End: min(start+1+int64(spans[i+1]%total), total)},
+			})
 		}
 		p.computeMissingRange()
 		for at := range p.totalLength() {

@@ -65,9 +65,11 @@ func (h *PurgeHandler) Serve(r *request.Request) request.Action {
 	if h.cache.setProxyHost != nil {
 		h.cache.setProxyHost(r)
 	}
-	key, purge := h.cache.cacheKey(r), z.removeEverywhere
+	key := h.cache.cacheKey(r)
+	purge := z.removeEverywhere
 	if h.method != nil && h.method.WholeZone {
-		key, purge = []byte("*"), z.purgeEverywhere
+		key = []byte("*")
+		purge = z.purgeEverywhere
 	}
 	switch {
 	case r.EvalFailed():

@@ -28,11 +28,32 @@ func TestPurgeAppliesToInflightFetches(t *testing.T) {
 		{name: "in the body", target: "/a", at: time.Second / 2, first: "MISS old 2s"},
 		{name: "in the body, by prefix", target: "/*", at: time.Second / 2, first: "MISS old 2s"},
 		{name: "before the headers, under a lock", conf: "proxy_cache_lock on;", target: "/a", latency: 2 * time.Second, at: time.Second, first: "MISS old 4s"},
-		{name: "before the headers, under a lock, by prefix", conf: "proxy_cache_lock on;", target: "/*", latency: 2 * time.Second, at: time.Second, first: "MISS old 4s"},
+		{
+			name:    "before the headers, under a lock, by prefix",
+			conf:    "proxy_cache_lock on;",
+			target:  "/*",
+			latency: 2 * time.Second,
+			at:      time.Second,
+			first:   "MISS old 4s",
+		},
 		{name: "in the body, under a lock", conf: "proxy_cache_lock on;", target: "/a", at: time.Second / 2, first: "MISS old 2s"},
 		{name: "in the body, under a lock, by prefix", conf: "proxy_cache_lock on;", target: "/*", at: time.Second / 2, first: "MISS old 2s"},
-		{name: "a revalidation", target: "/a", old: `Cache-Control: max-age=1|ETag: "1"`, latency: 2 * time.Second, at: time.Second, first: "REVALIDATED old 2s"},
-		{name: "a revalidation, by prefix", target: "/*", old: `Cache-Control: max-age=1|ETag: "1"`, latency: 2 * time.Second, at: time.Second, first: "REVALIDATED old 2s"},
+		{
+			name:    "a revalidation",
+			target:  "/a",
+			old:     `Cache-Control: max-age=1|ETag: "1"`,
+			latency: 2 * time.Second,
+			at:      time.Second,
+			first:   "REVALIDATED old 2s",
+		},
+		{
+			name:    "a revalidation, by prefix",
+			target:  "/*",
+			old:     `Cache-Control: max-age=1|ETag: "1"`,
+			latency: 2 * time.Second,
+			at:      time.Second,
+			first:   "REVALIDATED old 2s",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -10,14 +10,17 @@ import (
 
 // serveRevalidated serves the stored response after a 304 and renews its lifetime.
 func (l *cacheLookup) serveRevalidated(body request.ResponseBody) (request.ResponseBody, request.Action) {
-	r, e := l.r, l.detachStaleEntry()
+	r := l.r
+	e := l.detachStaleEntry()
 	body.Close()
 	old := e.Meta()
 	if tag, ok := r.UpstreamHeader.Get(request.HeaderETag); ok && len(old.ETag) > 0 && !weakETagMatch(tag, old.ETag) {
 		// The 304 refers to a different version, so the stored one is useless.
 		l.z.Delete(e)
 		e.Release()
-		r.FetchOptions, r.Cache.ETag, r.Cache.LastModified = request.FetchOptions{}, nil, nil
+		r.FetchOptions = request.FetchOptions{}
+		r.Cache.ETag = nil
+		r.Cache.LastModified = nil
 		return l.fetchAndStore(request.CacheExpired)
 	}
 	var header *request.Header
@@ -41,10 +44,13 @@ func (l *cacheLookup) serveRevalidated(body request.ResponseBody) (request.Respo
 	case l.c.followsRFC9111:
 		m.Header = encodeHeader(nil, reason, header, l.headersNotToStore[:]...)
 	default:
-		m.Header, m.ETag, m.LastModified = old.Header, old.ETag, old.LastModified
+		m.Header = old.Header
+		m.ETag = old.ETag
+		m.LastModified = old.LastModified
 		m.Flags = old.Flags
 	}
-	m.Vary, m.VariantDigest = old.Vary, old.VariantDigest
+	m.Vary = old.Vary
+	m.VariantDigest = old.VariantDigest
 	next := l.z.UpdateMeta(e, m, l.pendingFetch)
 	e.Release()
 	l.finishFetch(true)
@@ -122,7 +128,9 @@ func (l *cacheLookup) startBackgroundUpdate() bool {
 func (l *cacheLookup) runBackgroundUpdate() error {
 	defer l.finishFetch(true) // release waiters even after a panic
 	l.staleEntry = l.z.Get(l.variantKey, l.keyText, l.now)
-	l.r.MethodID, l.r.Internal = request.MethodGet, true // Internal makes $request_method report GET too, instead of the client's method
+	// Internal makes $request_method report GET too, instead of the client's method.
+	l.r.MethodID = request.MethodGet
+	l.r.Internal = true
 	body, _ := l.fetchAndStore(request.CacheExpired)
 	if body != nil {
 		body.Close()

@@ -60,7 +60,8 @@ func newFixture(t *testing.T, conf string) *fixture {
 	w := &fixture{t: t, table: variable.NewTable()}
 	request.AddVariables(w.table, request.ProcessInfo{})
 	w.table.Add(variable.Variable{Name: "proxy_host", Get: func(variable.Source) ([]byte, bool) { return []byte("up"), true }})
-	text := `http { proxy_cache_path ` + t.TempDir() + `/c keys_zone=c:1m; server { listen 80; location / { proxy_pass http://up; proxy_cache c; ` + conf + ` } } }`
+	text := `http { proxy_cache_path ` + t.TempDir() +
+		`/c keys_zone=c:1m; server { listen 80; location / { proxy_pass http://up; proxy_cache c; ` + conf + ` } } }`
 	file := filepath.Join(t.TempDir(), "weir.conf")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -78,7 +79,8 @@ func newFixture(t *testing.T, conf string) *fixture {
 	})
 	p := loaded.HTTP.CachePaths[0]
 	o := store.Options{Name: p.Zone, Path: p.Path, KeysZoneSize: p.Size, InactiveTimeout: p.Inactive, Log: w.log}
-	if w.z, err = new(cache.ZoneSet).Open(o); err != nil {
+	w.z, err = new(cache.ZoneSet).Open(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	w.z.Start(o)
@@ -106,14 +108,19 @@ func (w *fixture) newRequest(lines []string) *request.Request {
 	r.RequestLine = request.Span{End: uint32(len(line))}
 	r.Method = request.Span{End: uint32(len(method))}
 	r.Target = request.Span{Off: r.Method.End + 1, End: r.Method.End + 1 + uint32(len(target))}
-	r.MethodID, r.Version = request.LookupMethodID([]byte(method)), request.HTTP11
+	r.MethodID = request.LookupMethodID([]byte(method))
+	r.Version = request.HTTP11
 	path, args, _ := strings.Cut(target, "?")
-	r.Path, r.Args = []byte(path), []byte(args)
+	r.Path = []byte(path)
+	r.Args = []byte(args)
 	for _, f := range lines[1:] {
 		name, value, _ := strings.Cut(f, ":")
 		r.Header.Add([]byte(name), []byte(strings.TrimSpace(value)))
 	}
-	r.Start, r.Log, r.Out, r.Location = time.Now(), w.log, request.DiscardWriter{}, w
+	r.Start = time.Now()
+	r.Log = w.log
+	r.Out = request.DiscardWriter{}
+	r.Location = w
 	return r
 }
 
@@ -140,7 +147,12 @@ func (w *fixture) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 	for _, f := range []struct {
 		name  string
 		value []byte
-	}{{"If-None-Match", r.FetchOptions.ETag}, {"If-Modified-Since", r.FetchOptions.LastModified}, {"Range", r.FetchOptions.Range}, {"If-Range", r.FetchOptions.IfRange}} {
+	}{
+		{"If-None-Match", r.FetchOptions.ETag},
+		{"If-Modified-Since", r.FetchOptions.LastModified},
+		{"Range", r.FetchOptions.Range},
+		{"If-Range", r.FetchOptions.IfRange},
+	} {
 		if f.value != nil {
 			options += " " + f.name + ": " + string(f.value)
 		}
@@ -204,7 +216,9 @@ func (w *fixture) scriptedResponse(r *request.Request) (request.ResponseBody, re
 	if length == -2 {
 		length = int64(len(strings.Join(b.chunks, "")))
 	}
-	r.Response.Status, r.Response.ReasonPhrase, r.Response.Length = status, nil, length
+	r.Response.Status = status
+	r.Response.ReasonPhrase = nil
+	r.Response.Length = length
 	r.Response.NoBody = r.MethodID == request.MethodHead
 	return b, request.Next
 }
@@ -235,7 +249,8 @@ func (b *scriptBody) Close()           {}
 // doRequest sends a request through the cache and records the response.
 func (w *fixture) doRequest(lines []string) {
 	r := w.newRequest(lines)
-	w.clientRequest, w.done = r, make(chan struct{})
+	w.clientRequest = r
+	w.done = make(chan struct{})
 	defer close(w.done)
 	body, action := w.c.Fetch(r)
 	if body == nil {
@@ -349,7 +364,8 @@ func runScript(t *testing.T, lines []string) (got string) {
 	var out, requestLines []string
 	for len(lines) > 0 && strings.HasPrefix(lines[0], "conf:") {
 		conf += strings.TrimPrefix(lines[0], "conf:") + "\n"
-		out, lines = append(out, lines[0]), lines[1:]
+		out = append(out, lines[0])
+		lines = lines[1:]
 	}
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t, conf)
@@ -361,7 +377,9 @@ func runScript(t *testing.T, lines []string) (got string) {
 			w.doRequest(requestLines)
 			synctest.Wait()
 			out = append(out, w.output...)
-			requestLines, w.output, w.response = nil, nil, nil
+			requestLines = nil
+			w.output = nil
+			w.response = nil
 		}
 		for _, line := range lines {
 			mark, rest, _ := strings.Cut(line, " ")

@@ -33,7 +33,10 @@ func (l *cacheLookup) serveEntry(e *store.Entry, s request.CacheStatus) (request
 // newStoredBody returns a response body that reads from e.
 func (l *cacheLookup) newStoredBody(e *store.Entry, s request.CacheStatus) *storedBody {
 	b := storedBodyPool.Get().(*storedBody)
-	b.entry, b.z, b.r, b.cacheStatus = e, l.z, l.r, s
+	b.entry = e
+	b.z = l.z
+	b.r = l.r
+	b.cacheStatus = s
 	b.singleRange[0] = request.Range{End: e.Len()}
 	b.ranges = b.singleRange[:1]
 	l.r.Cache.Status = s
@@ -44,9 +47,11 @@ func (l *cacheLookup) newStoredBody(e *store.Entry, s request.CacheStatus) *stor
 func (l *cacheLookup) setResponseHeader(m *store.Meta, length int64) {
 	r := l.r
 	p := &r.Response
-	p.Status, p.Length = m.Status, length
+	p.Status = m.Status
+	p.Length = length
 	p.NoBody = r.MethodID == request.MethodHead || isBodylessStatus(m.Status)
-	if p.ReasonPhrase = decodeHeader(&r.UpstreamHeader, m.Header); len(p.ReasonPhrase) == 0 {
+	p.ReasonPhrase = decodeHeader(&r.UpstreamHeader, m.Header)
+	if len(p.ReasonPhrase) == 0 {
 		p.ReasonPhrase = nil // HTTP/2 has no reason phrase
 	}
 	r.UpstreamTrailers.Reset(nil)
@@ -156,10 +161,12 @@ func (l *cacheLookup) serveConcurrentFill() (body request.ResponseBody, action r
 	}
 	l.releaseEntries()
 	l.now = time.Now().Unix()
-	l.cacheStatus, l.r.Cache.Status = request.CacheHit, request.CacheHit
+	l.cacheStatus = request.CacheHit
+	l.r.Cache.Status = request.CacheHit
 	l.setResponseHeader(m, fill.Length())
 	b := &concurrentFillBody{r: l.r, z: l.z, reader: reader, remaining: fill.Length()}
-	if body, action = l.applyConditionalHeaders(b, m, fill.Length()); body != nil {
+	body, action = l.applyConditionalHeaders(b, m, fill.Length())
+	if body != nil {
 		l.addAgeAndDateHeaders(m)
 	}
 	return body, action, true

@@ -42,12 +42,16 @@ func (c *Cache) fetchSliced(r *request.Request, z *Zone) (request.ResponseBody, 
 		s.logError("unexpected range in slice response")
 		return nil, r.Reject(http.StatusBadGateway)
 	}
-	s.sliceBody, s.readOffset, s.rangeEnd = body, start, s.totalLength
+	s.sliceBody = body
+	s.readOffset = start
+	s.rangeEnd = s.totalLength
 	tag, _ := r.UpstreamHeader.Get(request.HeaderETag)
 	s.etag = bytes.Clone(tag)
 	r.UpstreamHeader.SkipForwarding(request.HeaderContentRange)
 	p := &r.Response
-	p.Status, p.ReasonPhrase, p.Length = http.StatusOK, nil, s.totalLength
+	p.Status = http.StatusOK
+	p.ReasonPhrase = nil
+	p.Length = s.totalLength
 	return s.applyPreconditionsAndRange()
 }
 
@@ -102,7 +106,9 @@ func parseContentRange(v []byte) (span request.Range, total int64) {
 	v, ok := bytes.CutPrefix(v, []byte("bytes "))
 	first, rest, ok2 := bytes.Cut(v, []byte("-"))
 	last, all, ok3 := bytes.Cut(rest, []byte("/"))
-	from, to, total := parseDecimal(first), parseDecimal(last), parseDecimal(all)
+	from := parseDecimal(first)
+	to := parseDecimal(last)
+	total = parseDecimal(all)
 	if !ok || !ok2 || !ok3 || from < 0 || to < from || total <= to {
 		return request.Range{}, 0
 	}
@@ -116,7 +122,8 @@ func (s *slicedBody) applyPreconditionsAndRange() (request.ResponseBody, request
 	setValidators(&m, &s.r.UpstreamHeader)
 	body, action := l.applyConditionalHeaders(s, &m, s.totalLength)
 	if t, ok := body.(*rangeBody); ok { // drop the rangeBody wrapper, because slicedBody can serve the range itself
-		s.rangeStart, s.rangeEnd = t.from, t.to
+		s.rangeStart = t.from
+		s.rangeEnd = t.to
 		body = s
 	}
 	if s.r.MethodID == request.MethodHead {
@@ -166,7 +173,8 @@ func (s *slicedBody) openNextSlice() error {
 	s.sliceBody.Close()
 	s.sliceBody = nil
 	s.subrequest = cmp.Or(s.subrequest, s.r).CloneDetached() // use a new subrequest for each slice, so that memory does not grow with the number of slices
-	s.subrequest.Start, s.subrequest.Out = time.Now(), sliceSubrequestWriter{r: s.r}
+	s.subrequest.Start = time.Now()
+	s.subrequest.Out = sliceSubrequestWriter{r: s.r}
 	if s.r.Response.HeadersSent && !s.r.Response.WrittenByOtherGoroutine {
 		if err := s.r.Out.Flush(); err != nil {
 			return request.ErrClientClosed
@@ -176,7 +184,8 @@ func (s *slicedBody) openNextSlice() error {
 	total := s.totalLength
 	s.subrequest.Response = request.Response{Length: -1}
 	body, _ := s.fetchSlice(s.subrequest)
-	if s.sliceBody = body; body == nil || s.subrequest.Response.Status != http.StatusPartialContent {
+	s.sliceBody = body
+	if body == nil || s.subrequest.Response.Status != http.StatusPartialContent {
 		s.logError("unexpected status in slice response")
 		return sliceMismatchError()
 	}

@@ -37,7 +37,8 @@ func TestLockLimitsApplyToStalledBody(t *testing.T) {
 				first := o.fetches.Load() == 0
 				body, action := o.fetch(r)
 				if first {
-					body, r.Response.Length = &stalledBody{scriptBody: scriptBody{chunks: []string{"x", "y"}}}, 2
+					body = &stalledBody{scriptBody: scriptBody{chunks: []string{"x", "y"}}}
+					r.Response.Length = 2
 				}
 				return body, action
 			}

@@ -49,7 +49,8 @@ func variantDigest(r *request.Request, vary []byte) [md5.Size]byte {
 	for list := vary; len(list) > 0; {
 		var name []byte
 		name, list, _ = bytes.Cut(list, []byte(","))
-		if name = ascii.TrimSpace(name); r.HeadersHiddenFromUpstream == 0 || !r.HeadersHiddenFromUpstream.Has(request.LookupHeaderID(name)) {
+		name = ascii.TrimSpace(name)
+		if r.HeadersHiddenFromUpstream == 0 || !r.HeadersHiddenFromUpstream.Has(request.LookupHeaderID(name)) {
 			dst = appendHeaderValues(dst, &r.Header, name)
 		}
 		dst = append(dst, '\n')

@@ -30,7 +30,8 @@ func TestSideOfIsProportionalAndMonotonic(t *testing.T) {
 func TestSideOfIsPinned(t *testing.T) {
 	t.Parallel()
 	for id, want := range map[string]string{"a": "scscsscsssccccsccsccscss", "b": "sscssscssccccscsccscsscs"} {
-		s, got := NewSplit(Plan{ID: id, Percent: 50}), ""
+		s := NewSplit(Plan{ID: id, Percent: 50})
+		got := ""
 		for i := range 24 {
 			got += s.SideForClientKey(fmt.Append(nil, "user", i)).String()[:1]
 		}

@@ -36,7 +36,8 @@ func HeaderName(param string) (string, bool) {
 // ParseResponse is like http1.ParseResponse for a response without a status line. The status comes from the Status
 // header. Without one it is 302 if there is a Location header, and otherwise 200.
 func ParseResponse(h *request.Header, line *http1.StatusLine, buf []byte, lim *http1.Limits) (n int, err *request.Error) {
-	if n, err = http1.ParseCGIHeader(h, buf, lim); n == 0 {
+	n, err = http1.ParseCGIHeader(h, buf, lim)
+	if n == 0 {
 		return 0, err
 	}
 	*line = http1.StatusLine{}
@@ -71,7 +72,8 @@ func ParseResponseOrHTTP(h *request.Header, line *http1.StatusLine, buf []byte, 
 // the body lasts until the application's output ends. See http1.ResponseFraming for the results.
 func ResponseFraming(method request.MethodID, status int, h *request.Header) (f request.Framing, length int64, err *request.Error) {
 	removeRedundantLengths(h)
-	switch length, err = http1.ResponseContentLength(h); {
+	length, err = http1.ResponseContentLength(h)
+	switch {
 	case err != nil, length == 0, method == request.MethodHead, status == 204, status == 304:
 		return request.FramingNone, length, err
 	case length > 0:

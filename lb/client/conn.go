@@ -32,8 +32,10 @@ type Conn struct {
 
 // Init initializes c from an accepted connection.
 func (c *Conn) Init(set *ConnSet, nc net.Conn, socket *listen.Socket) error {
-	c.set, c.Listener = set, socket
-	c.Number, c.Start = set.numAccepted.Add(1), time.Now()
+	c.set = set
+	c.Listener = socket
+	c.Number = set.numAccepted.Add(1)
+	c.Start = time.Now()
 	if err := c.Stream.Init(nc); err != nil {
 		return err
 	}
@@ -43,7 +45,8 @@ func (c *Conn) Init(set *ConnSet, nc net.Conn, socket *listen.Socket) error {
 		c.copyHandoffTLSInfo(accepted.Handoff)
 	}
 	if ok && accepted.Remote().IsValid() {
-		c.Remote, c.Local = accepted.Remote(), accepted.Local()
+		c.Remote = accepted.Remote()
+		c.Local = accepted.Local()
 		c.RemoteText = c.Remote.Addr().AppendTo(make([]byte, 0, len("255.255.255.255")))
 		return nil
 	}
@@ -141,7 +144,8 @@ func (c *Conn) StartTLS(h *HandshakeOptions) (plain bool, err error) {
 			helloInfo = tlsconfig.NewClientHello(hello)
 		}
 		s := h.SelectServer(hello, helloInfo)
-		if challenge = s.ACMEChallengeServer(hello); challenge != nil {
+		challenge = s.ACMEChallengeServer(hello)
+		if challenge != nil {
 			return challenge
 		}
 		return s

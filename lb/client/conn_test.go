@@ -58,7 +58,8 @@ func (e *echoServer) serveLines(c *Conn, bind AttachConfigFunc, served, parked b
 		}
 		n, err := c.Read(buf)
 		c.MarkBusy()
-		if waits = err == wire.ErrInterrupted && c.ShouldStayOpenAfterWake(served, bind); waits {
+		waits = err == wire.ErrInterrupted && c.ShouldStayOpenAfterWake(served, bind)
+		if waits {
 			continue
 		}
 		if err == nil {
@@ -175,7 +176,8 @@ func TestSecondWakeKeepsDrainGracePeriod(t *testing.T) {
 		t.Error("the grace period was extended")
 	}
 	s.SetDraining(false)
-	if wake(); c.AwaitingRequestInDrain() {
+	wake()
+	if c.AwaitingRequestInDrain() {
 		t.Error("the connection still awaits its last request after the drain was undone")
 	}
 }

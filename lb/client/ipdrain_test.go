@@ -13,7 +13,8 @@ func TestDrainIPsLateConnections(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := NewSet(nil, func() {})
-		here, there := netip.MustParseAddrPort("192.0.2.1:443"), netip.MustParseAddrPort("192.0.2.2:443")
+		here := netip.MustParseAddrPort("192.0.2.1:443")
+		there := netip.MustParseAddrPort("192.0.2.2:443")
 		enter := func(at netip.AddrPort) (*Conn, bool) {
 			c := &Conn{set: s, ConnInfo: ConnInfo{Start: time.Now(), Local: at}}
 			c.state.Store(stateWoken) // waiting, with no socket to interrupt

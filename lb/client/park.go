@@ -35,7 +35,8 @@ func (c *Conn) Park(watcher *wire.IdleWatcher, r Resumer) bool {
 		return false
 	}
 	if watcher.Arm(&c.Socket, &p.watch) != nil { // fails if the kernel is out of memory
-		return !c.state.CompareAndSwap(stateParked, stateIdle) // undo the park; if the swap fails, a concurrent wake is already resuming c, so report it as parked
+		// Undo the park; if the swap fails, a concurrent wake is already resuming c, so report it as parked.
+		return !c.state.CompareAndSwap(stateParked, stateIdle)
 	}
 	switch end := c.ReadDeadline(); {
 	case end == 0:

@@ -31,14 +31,17 @@ type quicConn struct {
 
 // InitQUIC initializes c for a QUIC connection on a shared UDP socket. Of c.Stream, only the WaitMeter may be used.
 func (c *Conn) InitQUIC(set *ConnSet, socket *listen.Socket) {
-	c.set, c.Listener = set, socket
-	c.Number, c.Start = set.numAccepted.Add(1), time.Now()
+	c.set = set
+	c.Listener = socket
+	c.Number = set.numAccepted.Add(1)
+	c.Start = time.Now()
 	c.state.Store(stateQUIC)
 }
 
 // SetRemote sets the client's address.
 func (i *ConnInfo) SetRemote(remote netip.AddrPort) {
-	i.Remote, i.RemoteText = remote, remote.Addr().AppendTo(nil)
+	i.Remote = remote
+	i.RemoteText = remote.Addr().AppendTo(nil)
 }
 
 // LocalNetAddr returns the address that the client connected to.

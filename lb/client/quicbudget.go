@@ -64,7 +64,8 @@ func (s *ConnSet) CheckQUICBudget() (reached bool) {
 
 // shedQUIC closes some idle or slow QUIC connections, at most once per shedInterval.
 func (s *ConnSet) shedQUIC() {
-	now, next := wire.Now(), s.quicBudget.nextShed.Load()
+	now := wire.Now()
+	next := s.quicBudget.nextShed.Load()
 	if now < next || !s.quicBudget.nextShed.CompareAndSwap(next, now+int64(shedInterval)) {
 		return
 	}

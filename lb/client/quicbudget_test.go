@@ -101,7 +101,9 @@ func TestShedsSlowestClient(t *testing.T) {
 			s := newSimulatedSet(QUICConnMemory)
 			paused := addQUICConn(s, 1)
 			time.Sleep(time.Hour) // simulated
-			idle, stalled, reading := addQUICConn(s, 0), addQUICConn(s, 100), addQUICConn(s, 200)
+			idle := addQUICConn(s, 0)
+			stalled := addQUICConn(s, 100)
+			reading := addQUICConn(s, 200)
 			time.Sleep(time.Second) // simulated
 			reading.WaitMeter().AddProgress(10 << 20)
 			fresh := addQUICConn(s, 300)
@@ -120,8 +122,12 @@ func TestShedForMemoryClosesMostUnreadData(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimulatedSet(0)
-		small, large, largest := addQUICConn(s, 1), addQUICConn(s, 1), addQUICConn(s, 1)
-		small.unread, large.unread, largest.unread = 64<<10, 1<<20, 8<<20
+		small := addQUICConn(s, 1)
+		large := addQUICConn(s, 1)
+		largest := addQUICConn(s, 1)
+		small.unread = 64 << 10
+		large.unread = 1 << 20
+		largest.unread = 8 << 20
 		for _, want := range []*fakeQUICConn{largest, large} {
 			n := s.ShedForMemory()
 			synctest.Wait()

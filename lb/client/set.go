@@ -42,7 +42,8 @@ type ConnSet struct {
 // the last connection is gone after Close.
 func NewSet(serve func(net.Conn, *listen.Socket), onClosed func()) *ConnSet {
 	s := &ConnSet{onAllClosed: onClosed, conns: map[*Conn]struct{}{}, quicConns: map[*Conn]*quicConn{}, allConnsClosed: make(chan struct{})}
-	s.workers.serveConn, s.workers.onNewGoroutine = serve, s.memTrimmer.recordConnSetup
+	s.workers.serveConn = serve
+	s.workers.onNewGoroutine = s.memTrimmer.recordConnSetup
 	return s
 }
 

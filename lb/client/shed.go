@@ -87,7 +87,8 @@ func (s *ConnSet) Shed() (candidates int) {
 	}
 	var found shedCandidates
 	for c := range s.conns {
-		state, since := c.state.Load(), idleStamp(c.idleSinceStamp.Load())
+		state := c.state.Load()
+		since := idleStamp(c.idleSinceStamp.Load())
 		awaitsRequest := state == stateIdle || state == stateParked || state == statePartialRequest
 		if awaitsRequest && since&idleStampValid != 0 {
 			found.addIdle(c, since, toMillis(now))

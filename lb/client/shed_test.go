@@ -50,11 +50,14 @@ func TestShedIdleSparesUnansweredClients(t *testing.T) {
 	now := wire.Now()
 	awaited.SetIdleSince(now-int64(time.Minute), false)
 	answered.SetIdleSince(now-int64(time.Minute-100*time.Millisecond), true)
-	s.conns[awaited], s.conns[answered] = struct{}{}, struct{}{}
-	if s.Shed(); awaited.ShouldShed() || !answered.ShouldShed() {
+	s.conns[awaited] = struct{}{}
+	s.conns[answered] = struct{}{}
+	s.Shed()
+	if awaited.ShouldShed() || !answered.ShouldShed() {
 		t.Error("it ends before one that has rested for nearly as long after a response")
 	}
-	if s.Shed(); !awaited.ShouldShed() {
+	s.Shed()
+	if !awaited.ShouldShed() {
 		t.Error("it does not end when there is no other")
 	}
 }

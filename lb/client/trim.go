@@ -7,8 +7,10 @@ import (
 
 // Thresholds for running the garbage collector after a burst of new connections; see memoryTrimmer.
 const (
-	minConnSetupsForGC          = 500 // a GC run is worthwhile after this many TLS handshakes and new goroutines: 500 handshakes leave about 10 MB of garbage, 500 goroutines about 1 MB
-	maxConnSetupsPerSecondForGC = 20  // a burst of new connections is over once TLS handshakes plus new goroutines per second drop to this
+	// A GC run is worthwhile after this many TLS handshakes and new goroutines: 500 handshakes leave about 10 MB of
+	// garbage, 500 goroutines about 1 MB.
+	minConnSetupsForGC          = 500
+	maxConnSetupsPerSecondForGC = 20 // a burst of new connections is over once TLS handshakes plus new goroutines per second drop to this
 )
 
 // memoryTrimmer frees memory after a burst of handshakes or new long-lived connections. A handshake leaves garbage and
@@ -34,7 +36,8 @@ func (t *memoryTrimmer) shouldRunGC() bool {
 		t.gcRunsLeft = 0
 		return false
 	case t.connSetupsSinceGC >= minConnSetupsForGC:
-		t.connSetupsSinceGC, t.gcRunsLeft = 0, 2
+		t.connSetupsSinceGC = 0
+		t.gcRunsLeft = 2
 	case t.gcRunsLeft == 0:
 		return false
 	}

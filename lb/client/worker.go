@@ -59,7 +59,8 @@ func (w *workerPool) run(a connTask) {
 		} else {
 			w.serveConn(a.conn, a.socket)
 		}
-		if next = w.addIdle(next); next == nil {
+		next = w.addIdle(next)
+		if next == nil {
 			return
 		}
 		a, more = <-next

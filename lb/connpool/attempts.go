@@ -77,7 +77,10 @@ var ErrAttemptsExhausted = errors.New("all upstream attempts failed")
 // and sticky session into the PickArgs field.
 func (a *RetryState) Begin(l RetryLimits, client variable.Source) {
 	a.Now = wire.Now()
-	a.Pool, a.limits, a.firstAttemptStart, a.triesMade = a.Target.PeerPool.Load(), l, a.Now, 0
+	a.Pool = a.Target.PeerPool.Load()
+	a.limits = l
+	a.firstAttemptStart = a.Now
+	a.triesMade = 0
 	a.triesLeft = a.Pool.DefaultTries()
 	if l.Tries > 0 {
 		a.triesLeft = min(a.triesLeft, l.Tries)
@@ -94,7 +97,8 @@ func (a *RetryState) Begin(l RetryLimits, client variable.Source) {
 // Clear resets a for another client but retains its memory.
 func (a *RetryState) Clear() {
 	a.PickArgs.Reset()
-	a.Pool, a.Target = nil, nil
+	a.Pool = nil
+	a.Target = nil
 }
 
 // Run makes attempts until one succeeds. It returns Pick's error or ErrAttemptsExhausted on failure.
@@ -105,7 +109,8 @@ func (a *RetryState) Run(x Attempter) error {
 		}
 		a.triesLeft--
 		a.triesMade++
-		a.AttemptStart, a.PickArgs.Now = a.Now, a.Now
+		a.AttemptStart = a.Now
+		a.PickArgs.Now = a.Now
 		peer, err := x.Pick()
 		if err != nil {
 			return err
@@ -146,7 +151,8 @@ func (a *RetryState) CanRetry() bool {
 		return ok
 	}
 	if a.triesAtLastRetryBudgetCheck != a.triesMade {
-		a.triesAtLastRetryBudgetCheck, a.budgetAllowedRetry = a.triesMade, b.reserveRetry()
+		a.triesAtLastRetryBudgetCheck = a.triesMade
+		a.budgetAllowedRetry = b.reserveRetry()
 	}
 	return a.budgetAllowedRetry
 }

@@ -21,7 +21,8 @@ func newBindAddress(t *variable.Table, b config.ProxyBind) (x bindAddress, err e
 		return x, nil
 	}
 	x.transparent = b.Transparent
-	if x.addrTemplate, err = variable.CompileConfig(t, b.Address); err != nil {
+	x.addrTemplate, err = variable.CompileConfig(t, b.Address)
+	if err != nil {
 		return x, err
 	}
 	literal, static := x.addrTemplate.ConstantValue()
@@ -29,7 +30,8 @@ func newBindAddress(t *variable.Table, b config.ProxyBind) (x bindAddress, err e
 		return x, nil
 	}
 	x.addrTemplate = nil
-	if x.staticAddr, static = parseLocalAddress(string(literal)); !static {
+	x.staticAddr, static = parseLocalAddress(string(literal))
+	if !static {
 		return x, b.Address.Pos.Errorf(`invalid address "%s"`, literal)
 	}
 	return x, nil
@@ -50,7 +52,8 @@ func (b *bindAddress) apply(p *DialProfile, addr netip.AddrPort) {
 	if !addr.IsValid() {
 		return
 	}
-	p.BindAddr, p.Transparent = addr, b.transparent
+	p.BindAddr = addr
+	p.Transparent = b.transparent
 	p.ConnReuseKey += " from " + addr.String()
 }
 

@@ -18,17 +18,22 @@ func (f *DialProfile) setBindOptions(network, _ string, c syscall.RawConn) error
 	err := c.Control(func(fd uintptr) {
 		// Without IP_BIND_ADDRESS_NO_PORT, bind() reserves a port for all destinations; with it, connect() picks one
 		// per destination.
-		level, option := syscall.IPPROTO_IP, optionBindAddressNoPort
+		level := syscall.IPPROTO_IP
+		option := optionBindAddressNoPort
 		if f.BindAddr.Port() != 0 {
-			level, option = syscall.SOL_SOCKET, syscall.SO_REUSEADDR
+			level = syscall.SOL_SOCKET
+			option = syscall.SO_REUSEADDR
 		}
 		_ = syscall.SetsockoptInt(int(fd), level, option, 1) // ignore errors: old kernels lack the option and work without it
 		if !f.Transparent {
 			return
 		}
-		level, option = syscall.IPPROTO_IP, syscall.IP_TRANSPARENT // needs CAP_NET_RAW or CAP_NET_ADMIN
+		// Needs CAP_NET_RAW or CAP_NET_ADMIN.
+		level = syscall.IPPROTO_IP
+		option = syscall.IP_TRANSPARENT
 		if strings.HasSuffix(network, "6") {
-			level, option = syscall.IPPROTO_IPV6, optionIPv6Transparent
+			level = syscall.IPPROTO_IPV6
+			option = optionIPv6Transparent
 		}
 		sockErr = syscall.SetsockoptInt(int(fd), level, option, 1)
 	})

@@ -43,7 +43,8 @@ func (b *readBuffer) Buffered() []byte {
 func (b *readBuffer) Consume(n int) {
 	b.readPos += n
 	if b.readPos == b.writePos {
-		b.readPos, b.writePos = 0, 0
+		b.readPos = 0
+		b.writePos = 0
 	}
 }
 
@@ -53,7 +54,8 @@ func (b *readBuffer) AcquireBuffer() []byte {
 	case b.buf != nil:
 	case b.wantLargeBuffer && b.largeBuffersInUse.Load() < maxLargeBuffers:
 		b.largeBuffersInUse.Add(1)
-		b.buf, b.countedInLargeBuffers = largeBufferPool.Get().(*[]byte), true
+		b.buf = largeBufferPool.Get().(*[]byte)
+		b.countedInLargeBuffers = true
 	default:
 		b.buf = smallBufferPool.Get().(*[]byte)
 	}
@@ -75,7 +77,10 @@ func (b *readBuffer) Free() {
 	if b.countedInLargeBuffers {
 		b.largeBuffersInUse.Add(-1)
 	}
-	b.buf, b.readPos, b.writePos, b.countedInLargeBuffers = nil, 0, 0, false
+	b.buf = nil
+	b.readPos = 0
+	b.writePos = 0
+	b.countedInLargeBuffers = false
 }
 
 // makeSpace returns free space after the buffered bytes, for reading the rest of an incomplete response header.
@@ -83,7 +88,8 @@ func (b *readBuffer) makeSpace() ([]byte, error) {
 	switch {
 	case b.writePos < len(*b.buf):
 	case b.readPos > 0:
-		b.readPos, b.writePos = 0, copy(*b.buf, b.Buffered())
+		b.writePos = copy(*b.buf, b.Buffered())
+		b.readPos = 0
 	case len(*b.buf) < largeBufferSize:
 		b.moveTo(largeBufferPool.Get().(*[]byte))
 	default:
@@ -101,5 +107,6 @@ func (b *readBuffer) Grow(size int) {
 func (b *readBuffer) moveTo(buf *[]byte) {
 	n := copy(*buf, b.Buffered())
 	b.Free()
-	b.buf, b.writePos = buf, n
+	b.buf = buf
+	b.writePos = n
 }

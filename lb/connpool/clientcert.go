@@ -23,10 +23,12 @@ func newDynamicCert(o *DialOptions) (*dynamicCert, error) {
 	}
 	id := &dynamicCert{confPrefix: o.ConfPrefix}
 	var err error
-	if id.certPath, err = variable.CompileConfig(o.Variables, t.Certificate); err != nil {
+	id.certPath, err = variable.CompileConfig(o.Variables, t.Certificate)
+	if err != nil {
 		return nil, err
 	}
-	if id.keyPath, err = variable.CompileConfig(o.Variables, t.CertificateKey); err != nil {
+	id.keyPath, err = variable.CompileConfig(o.Variables, t.CertificateKey)
+	if err != nil {
 		return nil, err
 	}
 	id.loader, err = tlsconfig.NewDynamicCertLoader(o.CertFileLoader, t.PasswordFile)
@@ -36,7 +38,8 @@ func newDynamicCert(o *DialOptions) (*dynamicCert, error) {
 // load returns the certificate that c's variables select, and its file name. An empty name means no certificate.
 func (id *dynamicCert) load(c Client) (name string, clientCert *tls.Certificate, err error) {
 	certificate, err := id.certPath.EvalSafePath(c)
-	if name = string(certificate); name == "" {
+	name = string(certificate)
+	if name == "" {
 		return "", nil, err
 	}
 	key, err := id.keyPath.EvalSafePath(c)

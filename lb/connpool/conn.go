@@ -48,7 +48,8 @@ func (c *Conn) EnlargeReceiveWindow() {
 // UseLargeReads prepares for reading a long response into memory. Until the connection returns to pool g, it reads into
 // large buffers. TLS connections keep small buffers, because a read returns at most one record.
 func (c *Conn) UseLargeReads(g *ConnPool) {
-	c.wantLargeBuffer, c.largeBuffersInUse = c.IsPlaintext(), &g.largeBuffersInUse
+	c.wantLargeBuffer = c.IsPlaintext()
+	c.largeBuffersInUse = &g.largeBuffersInUse
 	c.EnlargeReceiveWindow()
 }
 
@@ -114,5 +115,6 @@ func (c *Conn) idleExpired(limit time.Duration, now int64) bool {
 
 // isReusable reports whether the keepalive limits allow another exchange.
 func (c *Conn) isReusable(k *KeepaliveLimits, now int64) bool {
-	return c.requestsSent < k.MaxRequests && (k.MaxLifetime <= 0 || now-c.createdAt < int64(k.MaxLifetime)) && (!c.OccupiesBackendProcess || k.MaxIdleConns != AutoPoolSize)
+	return c.requestsSent < k.MaxRequests && (k.MaxLifetime <= 0 || now-c.createdAt < int64(k.MaxLifetime)) &&
+		(!c.OccupiesBackendProcess || k.MaxIdleConns != AutoPoolSize)
 }

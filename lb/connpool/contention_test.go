@@ -10,7 +10,9 @@ import (
 
 // BenchmarkContendedConnPool measures how long a request holds the pool's lock while other CPUs compete for it.
 func BenchmarkContendedConnPool(b *testing.B) {
-	pool, profile, peer := NewConnPool(KeepaliveLimits{MaxIdleConns: 1000, MaxRequests: math.MaxInt}), &DialProfile{}, contendedPeer(b)
+	pool := NewConnPool(KeepaliveLimits{MaxIdleConns: 1000, MaxRequests: math.MaxInt})
+	profile := &DialProfile{}
+	peer := contendedPeer(b)
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			c := pool.Acquire(peer, profile, 0)
@@ -23,7 +25,9 @@ func BenchmarkContendedConnPool(b *testing.B) {
 }
 
 func contendedPeer(b *testing.B) *upstream.Peer {
-	pool, err := upstream.NewPool(upstream.Config{Servers: []upstream.Server{{Name: "s", Addrs: []upstream.Addr{{Path: "/s"}}, ServerParams: config.DefaultServerParams()}}}, nil)
+	pool, err := upstream.NewPool(upstream.Config{
+		Servers: []upstream.Server{{Name: "s", Addrs: []upstream.Addr{{Path: "/s"}}, ServerParams: config.DefaultServerParams()}},
+	}, nil)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -65,7 +65,8 @@ func DialForRelay(ctx context.Context, relay *wire.Relay, p *upstream.Peer, f *D
 	}
 	if socket, ok := nc.(*listen.Conn); ok && f.BatchCloseSocketSet != nil {
 		f.BatchCloseSocketSet.EnableBatchedClose(socket)
-		c.closeAfterOneRequest, c.delaysACKs = true, p.Addr.Path == "" && f.TLS == nil
+		c.closeAfterOneRequest = true
+		c.delaysACKs = p.Addr.Path == "" && f.TLS == nil
 	}
 	return c, nil
 }
@@ -133,7 +134,8 @@ func dialSocket(ctx context.Context, to *upstream.Addr, f *DialProfile, relay *w
 		return d.DialContext(ctx, "unix", to.Path)
 	}
 	if f.BindAddr.IsValid() {
-		d.LocalAddr, d.Control = net.TCPAddrFromAddrPort(f.BindAddr), f.setBindOptions
+		d.LocalAddr = net.TCPAddrFromAddrPort(f.BindAddr)
+		d.Control = f.setBindOptions
 	}
 	return d.DialContext(ctx, "tcp", to.AddrPort.String())
 }

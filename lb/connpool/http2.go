@@ -75,7 +75,9 @@ func (g *ConnPool) reserveStreamLocked(s *peerConns, f *DialProfile, now int64) 
 
 // ReserveStreamOrDial is like ReserveStream, but if no connection has capacity it dials one or waits for a pending dial,
 // until ctx is done. fresh reports whether the connection was dialed for this caller.
-func (g *ConnPool) ReserveStreamOrDial(ctx context.Context, p *upstream.Peer, f *DialProfile, handshake time.Duration) (c *http2.Client, fresh bool, err error) {
+func (g *ConnPool) ReserveStreamOrDial(
+	ctx context.Context, p *upstream.Peer, f *DialProfile, handshake time.Duration,
+) (c *http2.Client, fresh bool, err error) {
 	s := connListsOfPeer(p)
 	for {
 		c, d, mustDial := g.reserveStreamOrPendingDial(s, f)
@@ -212,7 +214,8 @@ func (c *http2Conn) readLoop() error {
 			if err == nil {
 				err = c.client.Receive(buf[:n])
 			}
-			if readErr = err; err != nil {
+			readErr = err
+			if err != nil {
 				return true
 			}
 		}

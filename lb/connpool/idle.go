@@ -151,18 +151,22 @@ func (g *ConnPool) maxIdleConns(now int64) int {
 		return g.limits.MaxIdleConns
 	}
 	if now-g.peakWindowStart > int64(time.Minute) {
-		g.prevPeakBusy, g.peakBusy, g.peakWindowStart = g.peakBusy, g.numBusy, now
+		g.prevPeakBusy = g.peakBusy
+		g.peakBusy = g.numBusy
+		g.peakWindowStart = now
 	}
 	return max(minAutoPoolSize, g.peakBusy, g.prevPeakBusy)
 }
 
 func (g *ConnPool) linkIdle(s *peerConns, c *Conn) {
-	c.olderIdleOfPeer, c.newerIdleOfPeer = s.newestIdle, nil
+	c.olderIdleOfPeer = s.newestIdle
+	c.newerIdleOfPeer = nil
 	if s.newestIdle != nil {
 		s.newestIdle.newerIdleOfPeer = c
 	}
 	s.newestIdle = c
-	c.olderIdleInPool, c.newerIdleInPool = g.newestIdle, nil
+	c.olderIdleInPool = g.newestIdle
+	c.newerIdleInPool = nil
 	if g.newestIdle != nil {
 		g.newestIdle.newerIdleInPool = c
 	} else {
@@ -191,7 +195,10 @@ func (g *ConnPool) unlinkIdle(s *peerConns, c *Conn) {
 	} else {
 		g.oldestIdle = c.newerIdleInPool
 	}
-	c.olderIdleOfPeer, c.newerIdleOfPeer, c.newerIdleInPool, c.olderIdleInPool = nil, nil, nil, nil
+	c.olderIdleOfPeer = nil
+	c.newerIdleOfPeer = nil
+	c.newerIdleInPool = nil
+	c.olderIdleInPool = nil
 	g.numIdle--
 }
 

@@ -108,7 +108,9 @@ func TestGroupReusesNewestConn(t *testing.T) {
 	_, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 	g := connpool.NewConnPool(connpool.KeepaliveLimits{MaxIdleConns: 8, MaxRequests: 100})
 	profile := &connpool.DialProfile{}
-	a, b, c := dial(t, g, peer, profile), dial(t, g, peer, profile), dial(t, g, peer, profile)
+	a := dial(t, g, peer, profile)
+	b := dial(t, g, peer, profile)
+	c := dial(t, g, peer, profile)
 	for _, x := range []*connpool.Conn{a, b, c} {
 		g.Release(x, wire.Now())
 	}
@@ -150,7 +152,8 @@ func TestGroupLimits(t *testing.T) {
 			if n := g.NumIdle(); n != c.idle {
 				t.Errorf("%d idle, want %d", n, c.idle)
 			}
-			if g.Close(); g.NumIdle() != 0 {
+			g.Close()
+			if g.NumIdle() != 0 {
 				t.Error("idle ones are left")
 			}
 		})
@@ -165,14 +168,16 @@ func TestGroupRequests(t *testing.T) {
 	c := dial(t, g, peer, &connpool.DialProfile{})
 	end := <-f.accepted
 	simulateExchange(t, c, end)
-	if g.Release(c, wire.Now()); g.NumIdle() != 1 {
+	g.Release(c, wire.Now())
+	if g.NumIdle() != 1 {
 		t.Fatal("closed after the first request")
 	}
 	if g.Acquire(peer, &connpool.DialProfile{}, wire.Now()) != c {
 		t.Fatal("not lent")
 	}
 	simulateExchange(t, c, end)
-	if g.Release(c, wire.Now()); g.NumIdle() != 0 {
+	g.Release(c, wire.Now())
+	if g.NumIdle() != 0 {
 		t.Error("kept after the second request")
 	}
 }
@@ -203,7 +208,8 @@ func TestGroupDiscardsConnWithUnreadData(t *testing.T) {
 	if err := c.Fill(); err != nil {
 		t.Fatal(err)
 	}
-	if g.Release(c, wire.Now()); g.NumIdle() != 0 {
+	g.Release(c, wire.Now())
+	if g.NumIdle() != 0 {
 		t.Error("a connection with unread bytes was kept")
 	}
 }
@@ -237,7 +243,8 @@ func TestGroupDiscardsConnWithExtraTLSRecords(t *testing.T) {
 			t.Fatalf("%q %v", c.Buffered(), err)
 		}
 		c.Consume(1)
-		if g.Release(c, wire.Now()); g.NumIdle() != kept {
+		g.Release(c, wire.Now())
+		if g.NumIdle() != kept {
 			t.Errorf("%d connections are kept after %d records", g.NumIdle(), records)
 		}
 	}
@@ -248,14 +255,17 @@ func TestSweep(t *testing.T) {
 	f := listen(t)
 	pool, peer := poolOf(t, upstream.Addr{AddrPort: f.addr})
 	g := connpool.NewConnPool(connpool.KeepaliveLimits{MaxIdleConns: 8, MaxRequests: 100, IdleTimeout: time.Minute})
-	old, fresh := dial(t, g, peer, &connpool.DialProfile{}), dial(t, g, peer, &connpool.DialProfile{})
+	old := dial(t, g, peer, &connpool.DialProfile{})
+	fresh := dial(t, g, peer, &connpool.DialProfile{})
 	g.Release(old, wire.Now()-int64(time.Hour))
 	g.Release(fresh, wire.Now())
-	if g.Sweep(); g.NumIdle() != 1 {
+	g.Sweep()
+	if g.NumIdle() != 1 {
 		t.Errorf("%d idle", g.NumIdle())
 	}
 	pool.Retire()
-	if g.Sweep(); g.NumIdle() != 0 {
+	g.Sweep()
+	if g.NumIdle() != 0 {
 		t.Error("connections of a peer that is gone are left")
 	}
 }
@@ -322,9 +332,11 @@ func TestDialErrors(t *testing.T) {
 		text string
 	}{
 		{"refused", t.Context(), upstream.Addr{AddrPort: loopback.RefusingAddr(t)}, nil, syscall.ECONNREFUSED, "connect() failed (111: Connection refused)"},
-		{"no socket", t.Context(), upstream.Addr{Path: filepath.Join(t.TempDir(), "none")}, nil, syscall.ENOENT, "connect() failed (2: No such file or directory)"},
+		{"no socket", t.Context(), upstream.Addr{Path: filepath.Join(t.TempDir(), "none")},
+			nil, syscall.ENOENT, "connect() failed (2: No such file or directory)"},
 		{"cancelled", done, upstream.Addr{AddrPort: silent.addr}, nil, wire.ErrInterrupted, "interrupted"},
-		{"handshake too slow", t.Context(), upstream.Addr{AddrPort: silent.addr}, &tls.Config{InsecureSkipVerify: true}, wire.ErrTimeout, "SSL handshake timed out"},
+		{"handshake too slow", t.Context(), upstream.Addr{AddrPort: silent.addr},
+			&tls.Config{InsecureSkipVerify: true}, wire.ErrTimeout, "SSL handshake timed out"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -384,7 +396,8 @@ func TestLargeBuffersAreLimited(t *testing.T) {
 		c := dial(t, g, peer, &connpool.DialProfile{})
 		<-f.accepted
 		c.UseLargeReads(g)
-		conns, held = append(conns, c), held+len(c.AcquireBuffer())
+		conns = append(conns, c)
+		held = held + len(c.AcquireBuffer())
 	}
 	if want := 32*128<<10 + 18*16<<10; held != want {
 		t.Errorf("they hold %d bytes, want %d", held, want)

@@ -61,7 +61,8 @@ func (s *OwnListenerSet) MayContain(addr *upstream.Addr) bool {
 
 // find returns the listener that a connection to addr would reach, or nil. local is an IP address of this host.
 func (s *OwnListenerSet) find(addr upstream.Addr, udp bool, local netip.Addr) (found *OwnListener) {
-	ip, port := addr.AddrPort.Addr(), addr.AddrPort.Port()
+	ip := addr.AddrPort.Addr()
+	port := addr.AddrPort.Port()
 	switch ip { // the kernel connects to the loopback address instead
 	case netip.IPv4Unspecified():
 		ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})

@@ -22,9 +22,11 @@ func sockaddrOf(to netip.AddrPort) *sockaddr {
 	port := to.Port()<<8 | to.Port()>>8 // network byte order
 	sa := &sockaddr{loopback: to.Addr().IsLoopback()}
 	if addr := to.Addr().Unmap(); addr.Is4() {
-		sa.family, sa.v4 = syscall.AF_INET, syscall.RawSockaddrInet4{Family: syscall.AF_INET, Port: port, Addr: addr.As4()}
+		sa.family = syscall.AF_INET
+		sa.v4 = syscall.RawSockaddrInet4{Family: syscall.AF_INET, Port: port, Addr: addr.As4()}
 	} else {
-		sa.family, sa.v6 = syscall.AF_INET6, syscall.RawSockaddrInet6{Family: syscall.AF_INET6, Port: port, Addr: addr.As16()}
+		sa.family = syscall.AF_INET6
+		sa.v6 = syscall.RawSockaddrInet6{Family: syscall.AF_INET6, Port: port, Addr: addr.As16()}
 	}
 	return sa
 }

@@ -54,13 +54,21 @@ type DialSettings struct {
 
 // NewSettings compiles o. Errors include the position of the offending directive.
 func NewSettings(o *DialOptions) (*DialSettings, error) {
-	s := &DialSettings{plainProfile: DialProfile{TCPKeepalive: o.TCPKeepalive, ConnectTimeout: o.ConnectTimeout, ShedIdleConns: o.ShedIdleConns, BatchCloseSocketSet: o.BatchCloseSocketSet}}
+	s := &DialSettings{
+		plainProfile: DialProfile{
+			TCPKeepalive:        o.TCPKeepalive,
+			ConnectTimeout:      o.ConnectTimeout,
+			ShedIdleConns:       o.ShedIdleConns,
+			BatchCloseSocketSet: o.BatchCloseSocketSet,
+		},
+	}
 	s.plainProfile.AllowedUnixSockets = o.AllowedUnixSockets
 	if o.TCPKeepalive {
 		s.plainProfile.ConnReuseKey = "keepalive"
 	}
 	var err error
-	if s.bind, err = newBindAddress(o.Variables, o.Bind); err != nil {
+	s.bind, err = newBindAddress(o.Variables, o.Bind)
+	if err != nil {
 		return nil, err
 	}
 	s.bind.apply(&s.plainProfile, s.bind.staticAddr)
@@ -74,14 +82,17 @@ func NewSettings(o *DialOptions) (*DialSettings, error) {
 
 func (s *DialSettings) compileTLS(o *DialOptions) error {
 	var err error
-	if s.tlsServerName, err = variable.CompileConfig(o.Variables, o.TLS.Name); err != nil {
+	s.tlsServerName, err = variable.CompileConfig(o.Variables, o.TLS.Name)
+	if err != nil {
 		return err
 	}
 	name, fixed := s.tlsServerName.ConstantValue()
-	if s.dynamicCert, err = newDynamicCert(o); err != nil {
+	s.dynamicCert, err = newDynamicCert(o)
+	if err != nil {
 		return err
 	}
-	if s.alpn, err = compileALPN(o); err != nil {
+	s.alpn, err = compileALPN(o)
+	if err != nil {
 		return err
 	}
 	s.tlsHasNoVariables = fixed && s.dynamicCert == nil && s.alpn == nil
@@ -96,12 +107,15 @@ func (s *DialSettings) compileTLS(o *DialOptions) error {
 	if s.dynamicCert != nil {
 		options.KeyPair = tlsconfig.KeyPair{}
 	}
-	if s.tlsClient, err = tlsconfig.NewClient(&options); err != nil {
+	s.tlsClient, err = tlsconfig.NewClient(&options)
+	if err != nil {
 		return errorPos(err, o).Errorf("%v", err)
 	}
 	s.tlsProfile = s.plainProfile
 	s.tlsProfile.TLS = s.tlsClient.Config()
-	t.Pos, t.Name, t.Commands = config.ProxyTLSDirectivePositions{}, config.Text{}, nil
+	t.Pos = config.ProxyTLSDirectivePositions{}
+	t.Name = config.Text{}
+	t.Commands = nil
 	t.Certificate.Pos, t.CertificateKey.Pos = config.Pos{}, config.Pos{}
 	s.tlsProfile.ConnReuseKey = fmt.Sprintf("%s tls %s %+v", s.plainProfile.ConnReuseKey, options.UpstreamName, t)
 	s.tlsProfile.CertFilesFingerprint = s.tlsClient.TrustSettingsHash()
@@ -122,7 +136,8 @@ func compileALPN(o *DialOptions) (list []*variable.Template, err error) {
 	}
 	list = make([]*variable.Template, len(o.ALPN))
 	for i, protocol := range o.ALPN {
-		if list[i], err = variable.CompileConfig(o.Variables, config.Text{Value: protocol, Pos: o.Pos}); err != nil {
+		list[i], err = variable.CompileConfig(o.Variables, config.Text{Value: protocol, Pos: o.Pos})
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -165,7 +180,8 @@ func (s *DialSettings) Profile(c Client, secure bool) (*DialProfile, error) {
 		p = &s.tlsProfile
 		if !s.tlsHasNoVariables {
 			var err error
-			if p, err = s.dynamicProfile(c); err != nil {
+			p, err = s.dynamicProfile(c)
+			if err != nil {
 				return nil, err
 			}
 		}

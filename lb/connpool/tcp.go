@@ -71,7 +71,8 @@ func connectAndWait(ctx context.Context, c *listen.Conn, sa *sockaddr, timeout t
 	var state error
 	var stop func() bool // unregisters the ctx callback
 	waitErr := raw.Write(func(fd uintptr) bool {
-		if state = sa.connect(int(fd)); state != syscall.EINPROGRESS {
+		state = sa.connect(int(fd))
+		if state != syscall.EINPROGRESS {
 			return true
 		}
 		if stop == nil {

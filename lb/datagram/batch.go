@@ -67,7 +67,8 @@ func (b *messageBatch) reset(n int) {
 		*m = unix.Msghdr{Iov: &b.iovecs[i]}
 		m.SetIovlen(1)
 		if b.fromClients {
-			m.Name, m.Namelen = &b.rawAddrs[i][0], uint32(len(b.rawAddrs[i]))
+			m.Name = &b.rawAddrs[i][0]
+			m.Namelen = uint32(len(b.rawAddrs[i]))
 			m.Control = &b.controlMsgs[i].bytes()[0]
 			m.SetControllen(controlMsgSize)
 		}
@@ -143,7 +144,9 @@ func (b *messageBatch) data(i int) []byte {
 // prepareSendToUpstream readies received message i for sending on a connected socket.
 func (b *messageBatch) prepareSendToUpstream(i int) {
 	m := &b.messages[i]
-	m.Hdr.Name, m.Hdr.Namelen, m.Hdr.Control = nil, 0, nil
+	m.Hdr.Name = nil
+	m.Hdr.Namelen = 0
+	m.Hdr.Control = nil
 	m.Hdr.SetControllen(0)
 	b.iovecs[i].SetLen(int(m.Len))
 }
@@ -151,18 +154,24 @@ func (b *messageBatch) prepareSendToUpstream(i int) {
 // prepareSendToClient readies received message i for sending to a client.
 func (b *messageBatch) prepareSendToClient(i int, to *clientKey) {
 	m := &b.messages[i]
-	m.Hdr.Name, m.Hdr.Namelen = &to.remote[0], to.remote.size()
+	m.Hdr.Name = &to.remote[0]
+	m.Hdr.Namelen = to.remote.size()
 	b.iovecs[i].SetLen(int(m.Len))
 	if to.local == (pktInfo{}) {
 		return
 	}
-	level, kind, size := unix.IPPROTO_IP, unix.IP_PKTINFO, unix.SizeofInet4Pktinfo
+	level := unix.IPPROTO_IP
+	kind := unix.IP_PKTINFO
+	size := unix.SizeofInet4Pktinfo
 	if to.remote.family() == unix.AF_INET6 {
-		level, kind, size = unix.IPPROTO_IPV6, unix.IPV6_PKTINFO, unix.SizeofInet6Pktinfo
+		level = unix.IPPROTO_IPV6
+		kind = unix.IPV6_PKTINFO
+		size = unix.SizeofInet6Pktinfo
 	}
 	c := &b.controlMsgs[i]
 	header := (*unix.Cmsghdr)(unsafe.Pointer(c))
-	header.Level, header.Type = int32(level), int32(kind)
+	header.Level = int32(level)
+	header.Type = int32(kind)
 	header.SetLen(unix.CmsgLen(size))
 	copy(c.bytes()[controlHeaderSize:], to.local[:size])
 	m.Hdr.Control = &c.bytes()[0]

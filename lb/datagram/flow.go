@@ -110,7 +110,8 @@ const maxBytesSavedForRetry = 64 << 20
 // datagram was refused, so only the latest is known to be undelivered.
 func (l *Listener) saveForRetry(f *activeFlow, data []byte) {
 	if f.datagramSavedForRetry == nil || len(data) > cap(f.datagramSavedForRetry) {
-		if l.dropRetryData(f); l.retryDatagramBytes+len(data) > maxBytesSavedForRetry {
+		l.dropRetryData(f)
+		if l.retryDatagramBytes+len(data) > maxBytesSavedForRetry {
 			return
 		}
 		f.datagramSavedForRetry = make([]byte, len(data))
@@ -163,7 +164,8 @@ func (l *Listener) markFlowActive(f *activeFlow) {
 		f.unlink()
 	}
 	root := &f.lruList.root
-	f.prev, f.next = root.prev, root
+	f.prev = root.prev
+	f.next = root
 	f.prev.next, root.prev = f, f
 	f.lastActiveAt = l.now
 }
@@ -193,7 +195,8 @@ func (l *Listener) evictOneFlow() bool {
 	var victim *activeFlow
 	for _, q := range l.lruLists {
 		f := q.first()
-		if f != nil && (victim == nil || !q.holdsMultiDatagramFlows && victim.lruList.holdsMultiDatagramFlows || q.holdsMultiDatagramFlows == victim.lruList.holdsMultiDatagramFlows && f.lastActiveAt < victim.lastActiveAt) {
+		if f != nil && (victim == nil || !q.holdsMultiDatagramFlows && victim.lruList.holdsMultiDatagramFlows ||
+			q.holdsMultiDatagramFlows == victim.lruList.holdsMultiDatagramFlows && f.lastActiveAt < victim.lastActiveAt) {
 			victim = f
 		}
 	}

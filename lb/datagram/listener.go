@@ -87,7 +87,8 @@ func Serve(socket *os.File, o Options) (*Listener, error) {
 	}
 	var initErr error
 	err = raw.Control(func(fd uintptr) { initErr = l.init(int(fd)) })
-	if err = errors.Join(err, initErr); err != nil {
+	err = errors.Join(err, initErr)
+	if err != nil {
 		return nil, errors.Join(err, l.free())
 	}
 	l.Budget.add(l)
@@ -109,21 +110,26 @@ func (l *Listener) init(fd int) (err error) {
 		l.boundAddr = netip.AddrPortFrom(addrWithZone(at.Addr, at.ZoneId), uint16(at.Port))
 	}
 	if l.boundAddr.Addr().IsUnspecified() { // on a wildcard socket, request each datagram's destination address, since clients may send to different ones
-		level, option := unix.IPPROTO_IP, unix.IP_PKTINFO
+		level := unix.IPPROTO_IP
+		option := unix.IP_PKTINFO
 		if l.boundAddr.Addr().Is6() {
-			level, option = unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO
+			level = unix.IPPROTO_IPV6
+			option = unix.IPV6_RECVPKTINFO
 		}
 		if err := unix.SetsockoptInt(fd, level, option, 1); err != nil {
 			return os.NewSyscallError("setsockopt(IP_PKTINFO)", err)
 		}
 	}
-	if l.requestBatch, err = newMessageBatch(true); err != nil {
+	l.requestBatch, err = newMessageBatch(true)
+	if err != nil {
 		return err
 	}
-	if l.responseBatch, err = newMessageBatch(false); err != nil {
+	l.responseBatch, err = newMessageBatch(false)
+	if err != nil {
 		return err
 	}
-	if l.epoll, err = epoll.Open(); err != nil {
+	l.epoll, err = epoll.Open()
+	if err != nil {
 		return err
 	}
 	return l.epoll.Add(fd, epoll.Readable)
@@ -317,7 +323,8 @@ func (l *Listener) readRequests() {
 func (l *Listener) openBackloggedFlows() {
 	for range maxNewFlowsPerPoll {
 		for n := l.backlog.next(); n != nil; n = l.backlog.nextOfClient(n) {
-			if l.dispatchBuffered(&n.clientKey, l.backlog.data(n)); l.flowsByClient[n.clientKey] == nil {
+			l.dispatchBuffered(&n.clientKey, l.backlog.data(n))
+			if l.flowsByClient[n.clientKey] == nil {
 				break
 			}
 		}
@@ -353,7 +360,8 @@ func (l *Listener) dispatch(from *clientKey, i, end int) int {
 		// forward failed because of an earlier datagram and closed the flow. This datagram opens a new flow, possibly
 		// to another server.
 	}
-	if f = l.openFlow(from, i); f == nil {
+	f = l.openFlow(from, i)
+	if f == nil {
 		return 1
 	}
 	return max(1, l.forward(f, i, end))
@@ -364,14 +372,17 @@ func (l *Listener) forward(f *activeFlow, i, end int) (n int) {
 	if f.Flow.MaxClientDatagrams > 0 {
 		end = min(end, i+f.Flow.MaxClientDatagrams-int(f.FlowStats.Requests.Datagrams))
 	}
-	if f.Flow.ResponsesPerRequest == 0 || f.FlowStats.Requests.Datagrams == 0 { // send a single datagram if no responses are expected, since each then needs its own flow, or if it is the flow's first, which tests whether the server is reachable
+	// send a single datagram if no responses are expected, since each then needs its own flow, or if it is the flow's
+	// first, which tests whether the server is reachable.
+	if f.Flow.ResponsesPerRequest == 0 || f.FlowStats.Requests.Datagrams == 0 {
 		end = i + 1
 	}
 	if f.UploadRate > 0 {
 		if f.nextUploadAt > l.now {
 			return 1 // over the upload rate: drop the datagram, since the shared socket cannot slow down just one client
 		}
-		f.nextUploadAt, end = l.nextSendTime(f.nextUploadAt, len(l.requestBatch.data(i)), f.UploadRate), i+1
+		f.nextUploadAt = l.nextSendTime(f.nextUploadAt, len(l.requestBatch.data(i)), f.UploadRate)
+		end = i + 1
 	}
 	for k := i; k < end; k++ {
 		l.requestBatch.prepareSendToUpstream(k)
@@ -404,7 +415,8 @@ func (l *Listener) forward(f *activeFlow, i, end int) (n int) {
 func (l *Listener) send(f *activeFlow, i, end int) (n int, err error) {
 	if len(f.FirstDatagramPrefix) > 0 {
 		end = i + 1
-		l.firstDatagramIovecs[0].Base, l.firstDatagramIovecs[1] = &f.FirstDatagramPrefix[0], l.requestBatch.iovecs[i]
+		l.firstDatagramIovecs[0].Base = &f.FirstDatagramPrefix[0]
+		l.firstDatagramIovecs[1] = l.requestBatch.iovecs[i]
 		l.firstDatagramIovecs[0].SetLen(len(f.FirstDatagramPrefix))
 		l.requestBatch.messages[i].Hdr.Iov = &l.firstDatagramIovecs[0]
 		l.requestBatch.messages[i].Hdr.SetIovlen(len(l.firstDatagramIovecs))
@@ -415,7 +427,8 @@ func (l *Listener) send(f *activeFlow, i, end int) (n int, err error) {
 		n, err = mmsg(unix.SYS_SENDMMSG, int(f.upstreamFD), l.requestBatch.messages[i:end])
 	}
 	if len(f.FirstDatagramPrefix) > 0 {
-		l.requestBatch.messages[i].Len = uint32(l.firstDatagramIovecs[1].Len) // restore the payload length: the kernel's byte count includes FirstDatagramPrefix
+		// Restore the payload length: the kernel's byte count includes FirstDatagramPrefix.
+		l.requestBatch.messages[i].Len = uint32(l.firstDatagramIovecs[1].Len)
 	}
 	switch err {
 	case nil:
@@ -480,7 +493,9 @@ func (l *Listener) connect(f *activeFlow) error {
 	for fd >= len(l.flowsByFD) {
 		l.flowsByFD = append(l.flowsByFD, make([]*activeFlow, max(64, len(l.flowsByFD)))...)
 	}
-	f.upstreamFD, l.flowsByFD[fd], f.assumeServerReachableAt = int32(fd), f, l.now+maxICMPDelay
+	l.flowsByFD[fd] = f
+	f.upstreamFD = int32(fd)
+	f.assumeServerReachableAt = l.now + maxICMPDelay
 	return nil
 }
 
@@ -505,9 +520,11 @@ func (l *Listener) failover(f *activeFlow, cause error) bool {
 		}
 		l.disconnect(f)
 		f.Flow = next
-		if cause = l.connect(f); cause == nil && f.datagramSavedForRetry != nil {
+		cause = l.connect(f)
+		if cause == nil && f.datagramSavedForRetry != nil {
 			_, err := unix.Write(int(f.upstreamFD), slices.Concat(f.FirstDatagramPrefix, f.datagramSavedForRetry))
-			f.FirstDatagramPrefix, cause = nil, os.NewSyscallError("send", err)
+			f.FirstDatagramPrefix = nil
+			cause = os.NewSyscallError("send", err)
 		}
 		if cause == nil {
 			return true

@@ -58,7 +58,8 @@ func (h *fakeOpener) open(local netip.AddrPort, first []byte) (Flow, []byte, boo
 		return Flow{}, append([]byte("no "), first...), false
 	}
 	f := h.flow
-	f.ServerAddr, f.Owner = h.servers[h.opened%len(h.servers)], h
+	f.ServerAddr = h.servers[h.opened%len(h.servers)]
+	f.Owner = h
 	h.opened++
 	h.local = local
 	return f, nil, true
@@ -118,7 +119,8 @@ func serve(t testing.TB, address string, h *fakeOpener, o Options) netip.AddrPor
 	if err := unix.Bind(fd, sa); err != nil {
 		t.Fatal(err)
 	}
-	if o.FlowOpener = h; o.ReportError == nil {
+	o.FlowOpener = h
+	if o.ReportError == nil {
 		o.ReportError = func(err error) { t.Errorf("reported: %v", err) }
 	}
 	l, err := Serve(socket, o)
@@ -310,7 +312,11 @@ func TestServerGone(t *testing.T) {
 func TestFailover(t *testing.T) {
 	t.Parallel()
 	gone := loopback.FreeAddr(t)
-	h := &fakeOpener{failover: true, flow: Flow{ResponsesPerRequest: -1, FirstDatagramPrefix: []byte("PROXY ")}, servers: []netip.AddrPort{gone, server(t, "", 1)}}
+	h := &fakeOpener{
+		failover: true,
+		flow:     Flow{ResponsesPerRequest: -1, FirstDatagramPrefix: []byte("PROXY ")},
+		servers:  []netip.AddrPort{gone, server(t, "", 1)},
+	}
 	c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{}))
 	sendText(t, c, "one")
 	expectText(t, c, "PROXY one")
@@ -326,7 +332,8 @@ func TestOpenAsync(t *testing.T) {
 	t.Parallel()
 	h := &fakeOpener{slow: make(chan struct{}), flow: Flow{ResponsesPerRequest: -1}, servers: []netip.AddrPort{server(t, "", 1)}}
 	at := serve(t, "127.0.0.1:0", h, Options{})
-	waiting, other := dialUDP(t, at), dialUDP(t, at)
+	waiting := dialUDP(t, at)
+	other := dialUDP(t, at)
 	sendText(t, waiting, "slow")
 	sendText(t, waiting, "second")
 	for range 3 {
@@ -354,7 +361,10 @@ func TestLocalResponse(t *testing.T) {
 
 func TestClosedByOwner(t *testing.T) {
 	t.Parallel()
-	h := &fakeOpener{flow: Flow{ResponsesPerRequest: -1, FirstDatagramPrefix: []byte("PROXY ")}, servers: []netip.AddrPort{server(t, "a:", 1), server(t, "b:", 1)}}
+	h := &fakeOpener{
+		flow:    Flow{ResponsesPerRequest: -1, FirstDatagramPrefix: []byte("PROXY ")},
+		servers: []netip.AddrPort{server(t, "a:", 1), server(t, "b:", 1)},
+	}
 	c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{}))
 	sendText(t, c, "one")
 	expectText(t, c, "a:PROXY one")
@@ -400,7 +410,8 @@ func TestEvictionSparesActiveClient(t *testing.T) {
 // TestBudget checks that idle listeners leave their share to a busy one, and get it back when they have clients.
 func TestBudget(t *testing.T) {
 	t.Parallel()
-	servers, budget := []netip.AddrPort{server(t, "", 1)}, &FDBudget{MaxFDs: 20}
+	servers := []netip.AddrPort{server(t, "", 1)}
+	budget := &FDBudget{MaxFDs: 20}
 	var handlers [5]*fakeOpener
 	var addrs [5]netip.AddrPort
 	for i := range handlers {
@@ -450,7 +461,8 @@ func TestBacklogKeepsOrder(t *testing.T) {
 	far := listenUDP(t, "127.0.0.1:0")
 	h := &fakeOpener{flow: Flow{ResponsesPerRequest: -1}, servers: []netip.AddrPort{addressOf(far)}}
 	at := serve(t, "127.0.0.1:0", h, Options{})
-	first, c := dialUDP(t, at), dialUDP(t, at)
+	first := dialUDP(t, at)
+	c := dialUDP(t, at)
 	h.mu.Lock() // blocks the listener
 	sendText(t, first, "first")
 	for i := range 3 * batchSize {

@@ -61,7 +61,8 @@ func TestDatagramTooLongForThePath(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	far, reported := listenUDP(t, "127.0.0.1:0"), make(chan error, 1)
+	far := listenUDP(t, "127.0.0.1:0")
+	reported := make(chan error, 1)
 	h := &fakeOpener{flow: Flow{ResponsesPerRequest: -1}, servers: []netip.AddrPort{addressOf(far)}}
 	c := dialUDP(t, serve(t, "127.0.0.1:0", h, Options{ReportError: func(err error) { reported <- err }}))
 	sendText(t, c, "long")

@@ -17,7 +17,8 @@ func (l *Listener) nextSendTime(due int64, size int, rate int64) int64 {
 // throttle charges a response to the flow's download rate. If that is exceeded, further responses wait in the socket
 // until due.
 func (l *Listener) throttle(f *activeFlow, size int) {
-	if f.nextDownloadAt = l.nextSendTime(f.nextDownloadAt, size, f.DownloadRate); f.nextDownloadAt <= l.now {
+	f.nextDownloadAt = l.nextSendTime(f.nextDownloadAt, size, f.DownloadRate)
+	if f.nextDownloadAt <= l.now {
 		return
 	}
 	l.reportError(l.epoll.Remove(int(f.upstreamFD)))
@@ -37,7 +38,8 @@ func (l *Listener) resumeThrottled() {
 		l.markFlowActive(f)
 		l.reportError(l.epoll.Add(int(f.upstreamFD), epoll.Readable))
 	}
-	if l.throttledFlows = slices.Delete(l.throttledFlows, 0, n); len(l.throttledFlows) > 0 {
+	l.throttledFlows = slices.Delete(l.throttledFlows, 0, n)
+	if len(l.throttledFlows) > 0 {
 		l.scheduleExpiry(l.throttledFlows[0].nextDownloadAt)
 	}
 }

@@ -23,7 +23,8 @@ func Dial(f *Flow) (*os.File, error) {
 func dial(f *Flow) (fd int, err error) {
 	family, to := sockaddr(f.ServerAddr)
 	if f.UnixPath != "" {
-		family, to = unix.AF_UNIX, &unix.SockaddrUnix{Name: f.UnixPath}
+		family = unix.AF_UNIX
+		to = &unix.SockaddrUnix{Name: f.UnixPath}
 	}
 	fd, err = unix.Socket(family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -45,9 +46,11 @@ func dial(f *Flow) (fd int, err error) {
 
 func bind(fd, family int, f *Flow) error {
 	if f.Transparent {
-		level, option := unix.IPPROTO_IP, unix.IP_TRANSPARENT
+		level := unix.IPPROTO_IP
+		option := unix.IP_TRANSPARENT
 		if family == unix.AF_INET6 {
-			level, option = unix.IPPROTO_IPV6, unix.IPV6_TRANSPARENT
+			level = unix.IPPROTO_IPV6
+			option = unix.IPV6_TRANSPARENT
 		}
 		if err := unix.SetsockoptInt(fd, level, option, 1); err != nil {
 			return os.NewSyscallError("setsockopt(IP_TRANSPARENT)", err)

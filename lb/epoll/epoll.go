@@ -44,7 +44,8 @@ func Open() (*Instance, error) {
 		return nil, errors.Join(err, syscall.Close(fd))
 	}
 	i := &Instance{file: os.NewFile(uintptr(fd), "epoll"), fd: fd}
-	if i.rawConn, err = i.file.SyscallConn(); err != nil {
+	i.rawConn, err = i.file.SyscallConn()
+	if err != nil {
 		return nil, errors.Join(err, i.file.Close())
 	}
 	return i, nil
@@ -78,7 +79,8 @@ func (i *Instance) Wait(handle func(list []Event)) error {
 	err := i.rawConn.Read(func(uintptr) bool {
 		for {
 			n, err := i.poll(handle)
-			if pollErr = err; err != nil {
+			pollErr = err
+			if err != nil {
 				return true
 			}
 			if n < len(i.eventBuf) { // all pending events were read, so wait until the epoll descriptor is readable again

@@ -21,7 +21,10 @@ func pipe(t *testing.T) (r, w int) {
 	if err := syscall.Pipe2(fds[:], syscall.O_CLOEXEC|syscall.O_NONBLOCK); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = syscall.Close(fds[0]), syscall.Close(fds[1]) })
+	t.Cleanup(func() {
+		_ = syscall.Close(fds[0])
+		_ = syscall.Close(fds[1])
+	})
 	return fds[0], fds[1]
 }
 
@@ -128,7 +131,8 @@ func TestManyAtOnce(t *testing.T) {
 		if err := w.Add(r, epoll.Readable|epoll.OneShot); err != nil {
 			t.Fatal(err)
 		}
-		want, fill = append(want, int32(r)), append(fill, f)
+		want = append(want, int32(r))
+		fill = append(fill, f)
 	}
 	for _, f := range fill {
 		writeByte(t, f)
@@ -137,7 +141,8 @@ func TestManyAtOnce(t *testing.T) {
 		got = append(got, w.next(t))
 	}
 	slices.Sort(want)
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("got events for %v, want %v", got, want)
 	}
 }

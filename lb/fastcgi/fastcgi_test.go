@@ -7,12 +7,14 @@ import (
 )
 
 func TestRequest(t *testing.T) {
-	q, long := RequestEncoder{KeepConn: true}, strings.Repeat("v", 128)
+	q := RequestEncoder{KeepConn: true}
+	long := strings.Repeat("v", 128)
 	got, err := q.End(q.AppendParam(q.Begin([]byte("old"), 0), []byte("A"), []byte(long)))
 	want := "\x01\x01\x00\x01\x00\x08\x00\x00" + "\x00\x01\x01\x00\x00\x00\x00\x00" +
 		"\x01\x04\x00\x01\x00\x86\x02\x00" + "\x01\x80\x00\x00\x80A" + long + "\x00\x00" + "\x01\x04\x00\x01\x00\x00\x00\x00" +
 		"\x01\x05\x00\x01\x00\x02\x06\x00" + "hi\x00\x00\x00\x00\x00\x00" + "\x01\x05\x00\x01\x00\x00\x00\x00"
-	if got = AppendStdin(got, []byte("hi"), true); err != nil || string(got) != want {
+	got = AppendStdin(got, []byte("hi"), true)
+	if err != nil || string(got) != want {
 		t.Errorf("got %q, %v\nwant %q", got, err, want)
 	}
 	if got, _ := q.End(q.Begin(nil, 0)); len(got) != 24 {
@@ -37,7 +39,8 @@ func decode(input []byte, step int) string {
 		stream, skipped, data, err := d.Next(input[pos:end])
 		pos += skipped + len(data)
 		streams[stream] += string(data)
-		if d.Advance(len(data)); len(data) > 0 {
+		d.Advance(len(data))
+		if len(data) > 0 {
 			continue
 		}
 		if err != nil || end == len(input) {

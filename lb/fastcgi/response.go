@@ -37,7 +37,9 @@ func (d *Decoder) Next(src []byte) (t RecordType, skipped int, data []byte, err 
 
 // startRecord parses a record header.
 func (d *Decoder) startRecord(h []byte) error {
-	t, id, length := RecordType(h[1]), binary.BigEndian.Uint16(h[2:]), int(binary.BigEndian.Uint16(h[4:]))
+	t := RecordType(h[1])
+	id := binary.BigEndian.Uint16(h[2:])
+	length := int(binary.BigEndian.Uint16(h[4:]))
 	switch {
 	case h[0] != protocolVersion:
 		return fmt.Errorf("upstream sent unsupported FastCGI protocol version: %d", h[0])
@@ -48,9 +50,12 @@ func (d *Decoder) startRecord(h []byte) error {
 	case t == Stdout && length > 0 && d.stdoutClosed:
 		return fmt.Errorf("upstream sent %d bytes after the end of FastCGI stdout", length)
 	}
-	d.recordType, d.contentLeft, d.paddingLeft = t, length, int(h[6])
+	d.recordType = t
+	d.contentLeft = length
+	d.paddingLeft = int(h[6])
 	if t == typeEndRequest { // skip the content of END_REQUEST as padding: the exit status does not affect the response
-		d.contentLeft, d.paddingLeft = 0, d.paddingLeft+length
+		d.contentLeft = 0
+		d.paddingLeft = d.paddingLeft + length
 	}
 	d.stdoutClosed = d.stdoutClosed || t == typeEndRequest || t == Stdout && length == 0
 	return nil

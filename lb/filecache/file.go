@@ -59,7 +59,8 @@ func (f *Cache[T]) NewInMemoryFile(name string, text []byte) (*File[T], error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	file, r := &File[T]{cache: f, name: name}, &snapshot[T]{parsedContent: content}
+	file := &File[T]{cache: f, name: name}
+	r := &snapshot[T]{parsedContent: content}
 	r.lastStatNanos.Store(math.MaxInt64) // no file backs this entry, so it must never be due for a stat call
 	file.current.Store(r)
 	return file, nil
@@ -170,7 +171,8 @@ func (f *File[T]) reload(now time.Time) (value T, err error) {
 	if len(text) > maxFileSize {
 		return value, fmt.Errorf("file %s exceeds the size limit of %d MB; check the path", f.name, maxFileSize>>20)
 	}
-	if r.parsedContent, err = f.cache.parse(f.name, text); err != nil {
+	r.parsedContent, err = f.cache.parse(f.name, text)
+	if err != nil {
 		return value, fmt.Errorf("%s: %w", f.name, err)
 	}
 	f.current.Store(r)

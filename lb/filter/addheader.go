@@ -66,10 +66,12 @@ func (list addedHeaders) filterHeader(r *request.Request) {
 			continue
 		}
 		switch v := h.value.Value(r); {
-		case h.id == request.HeaderETag || h.id == request.HeaderLastModified || h.id == request.HeaderAge: // these headers take a single value, so replace any existing one
+		case h.id == request.HeaderETag || h.id == request.HeaderLastModified || h.id == request.HeaderAge:
+			// These headers take a single value, so replace any existing one.
 			p.Set(h.id, v)
 		case len(v) > 0:
-			if (h.id == request.HeaderCacheControl || h.id == request.HeaderExpires) && !p.Header.WillForward(request.HeaderCacheControl) && !p.Header.WillForward(request.HeaderExpires) {
+			if (h.id == request.HeaderCacheControl || h.id == request.HeaderExpires) &&
+				!p.Header.WillForward(request.HeaderCacheControl) && !p.Header.WillForward(request.HeaderExpires) {
 				p.RemoveAgeAndCachedDate()
 			}
 			p.Add(h.name, v)

@@ -19,7 +19,8 @@ func compileCharset(conf *config.Location, table *variable.Table) (c *charsetFil
 		return nil, nil
 	}
 	c = &charsetFilter{CharsetSettings: &conf.Charset}
-	if c.targetCharset, err = variable.CompileConfig(table, conf.Charset.Target); err != nil {
+	c.targetCharset, err = variable.CompileConfig(table, conf.Charset.Target)
+	if err != nil {
 		return nil, err
 	}
 	c.sourceCharset, err = variable.CompileConfig(table, conf.Charset.Source)

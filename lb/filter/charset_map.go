@@ -81,7 +81,8 @@ func (d *recodeFilter) filterBody(r *request.Request, next request.ResponseWrite
 	if r.CharsetConversionID == 0 {
 		return next
 	}
-	m, reverse := d.Sets.Maps[r.CharsetConversionID/2-1], r.CharsetConversionID%2 == 1
+	m := d.Sets.Maps[r.CharsetConversionID/2-1]
+	reverse := r.CharsetConversionID%2 == 1
 	switch {
 	case m.TargetIsUTF8() != d.usesUTF8Maps:
 		return next
@@ -154,7 +155,8 @@ func (w *fromUTF8Recoder) write(dst, p []byte) ([]byte, error) {
 func (w *fromUTF8Recoder) recode(dst, p []byte) []byte {
 	for len(p) > 0 {
 		if p[0] < utf8.RuneSelf {
-			dst, p = append(dst, p[0]), p[1:]
+			dst = append(dst, p[0])
+			p = p[1:]
 			continue
 		}
 		if !utf8.FullRune(p) {

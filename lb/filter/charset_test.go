@@ -33,14 +33,21 @@ func TestRecode(t *testing.T) {
 		}
 		m.Forward['a'] = 'a'
 	}
-	cyrillic.Forward[0xc0], cyrillic.Forward[0xc1], single.Forward[0xc0] = 'ю', 'а', 0xfe
+	cyrillic.Forward[0xc0] = 'ю'
+	cyrillic.Forward[0xc1] = 'а'
+	single.Forward[0xc0] = 0xfe
 	for _, tt := range []struct {
 		name     string
 		by       func() bodyRewriter
 		in, want string
 	}{
 		{"to UTF-8", func() bodyRewriter { return (*charsetMapRecoder)(cyrillic) }, "a\xc0\xc1\xc2", "aюа?"},
-		{"from UTF-8", func() bodyRewriter { return &fromUTF8Recoder{runeToByte: cyrillic.Reverse} }, "aю€😀\xffа\xe2\x82x\xe2\xe2\x82", "a\xc0&#8364;&#128512;?\xc1??x?"},
+		{
+			"from UTF-8",
+			func() bodyRewriter { return &fromUTF8Recoder{runeToByte: cyrillic.Reverse} },
+			"aю€😀\xffа\xe2\x82x\xe2\xe2\x82",
+			"a\xc0&#8364;&#128512;?\xc1??x?",
+		},
 		{"bytes", func() bodyRewriter { return (*charsetMapRecoder)(single) }, "a\xc0\xc1", "a\xfe?"},
 		{"bytes back", func() bodyRewriter { return (*reverseCharsetMapRecoder)(single) }, "a\xfe\xc1", "a\xc0?"},
 	} {

@@ -121,7 +121,8 @@ func parseQValue(b []byte) int {
 	if digits[0] != '0' && digits[0] != '1' || len(digits) > 5 || len(digits) > 1 && digits[1] != '.' {
 		return 0
 	}
-	weight, unit := int(digits[0]-'0')*1000, 100
+	weight := int(digits[0]-'0') * 1000
+	unit := 100
 	for _, c := range digits[min(2, len(digits)):] {
 		if c < '0' || c > '9' {
 			return 0

@@ -58,7 +58,8 @@ func TestCompressors(t *testing.T) {
 	for coding, pools := range compressorPools {
 		for level, pool := range pools {
 			for range 2 {
-				r, s := &request.Request{}, &sink{capacity: -1}
+				r := &request.Request{}
+				s := &sink{capacity: -1}
 				r.Reset(&client.ConnInfo{}, 0)
 				r.Out = newRewritingWriter(r, s, acquireCompressor(r, pool))
 				if err := errors.Join(r.Out.Write(text), r.Out.End(nil)); err != nil {
@@ -85,11 +86,13 @@ func TestCompressors(t *testing.T) {
 func TestCompressorFlush(t *testing.T) {
 	t.Parallel()
 	for coding, pools := range compressorPools {
-		r, s := &request.Request{}, &sink{capacity: -1}
+		r := &request.Request{}
+		s := &sink{capacity: -1}
 		r.Reset(&client.ConnInfo{}, 0)
 		r.Response.Unbuffered = true
 		r.Out = newRewritingWriter(r, s, acquireCompressor(r, pools[1]))
-		got, chunk := []byte(nil), make([]byte, 100)
+		var got []byte
+		chunk := make([]byte, 100)
 		var in chunkReader
 		plain := io.Reader(nil)
 		for _, word := range []string{"one", "two", "three"} {
@@ -103,7 +106,8 @@ func TestCompressorFlush(t *testing.T) {
 			}
 			for len(got) < len("onetwothree") && !bytes.HasSuffix(got, []byte(word)) {
 				n, err := plain.Read(chunk)
-				if got = append(got, chunk[:n]...); err != nil {
+				got = append(got, chunk[:n]...)
+				if err != nil {
 					t.Fatalf("%s: %q, then %v", coding, got, err)
 				}
 			}
@@ -122,7 +126,8 @@ func (p *chunkReader) Read(b []byte) (int, error) {
 		return 0, errTooEarly
 	}
 	n := copy(b, (*p)[0])
-	if (*p)[0] = (*p)[0][n:]; len((*p)[0]) == 0 {
+	(*p)[0] = (*p)[0][n:]
+	if len((*p)[0]) == 0 {
 		*p = (*p)[1:]
 	}
 	return n, nil
@@ -149,7 +154,8 @@ func TestDecompressor(t *testing.T) {
 	}
 	whole := gzipped(t, text)
 	for _, step := range []int{1, 7, 1000, len(whole)} {
-		r, s := &request.Request{}, &sink{capacity: -1}
+		r := &request.Request{}
+		s := &sink{capacity: -1}
 		r.Reset(&client.ConnInfo{}, 0)
 		r.Out = newRewritingWriter(r, s, newDecompressor(r))
 		for rest := whole; len(rest) > 0; {
@@ -170,8 +176,13 @@ func TestDecompressor(t *testing.T) {
 func TestDecompressorErrors(t *testing.T) {
 	t.Parallel()
 	whole := gzipped(t, []byte("some text"))
-	for name, body := range map[string][]byte{"cut": whole[:len(whole)-9], "no gzip": []byte("some text, as it is"), "wrong sum": append(whole[:len(whole)-8:len(whole)-8], "12345678"...)} {
-		r, s := &request.Request{}, &sink{capacity: -1}
+	for name, body := range map[string][]byte{
+		"cut":       whole[:len(whole)-9],
+		"no gzip":   []byte("some text, as it is"),
+		"wrong sum": append(whole[:len(whole)-8:len(whole)-8], "12345678"...),
+	} {
+		r := &request.Request{}
+		s := &sink{capacity: -1}
 		r.Reset(&client.ConnInfo{}, 0)
 		u := newDecompressor(r)
 		r.Out = newRewritingWriter(r, s, u)
@@ -205,7 +216,8 @@ func TestDecompressorMemoryIsBounded(t *testing.T) {
 	if err := z.Close(); err != nil {
 		t.Fatal(err)
 	}
-	r, s := &request.Request{}, &sink{capacity: 1 << 10}
+	r := &request.Request{}
+	s := &sink{capacity: 1 << 10}
 	r.Reset(&client.ConnInfo{}, 0)
 	r.Out = newRewritingWriter(r, s, newDecompressor(r))
 	defer r.Release()

@@ -48,7 +48,8 @@ func (c *compressFilter) selectCoding(r *request.Request) (best *contentCoding) 
 		}
 		p.VaryAcceptEncoding = c.negotiator.conf.GzipVary
 		if q := c.negotiator.qValue(r, x.name); q > bestQuality {
-			best, bestQuality = x, q
+			best = x
+			bestQuality = q
 		}
 	}
 	return best
@@ -56,7 +57,9 @@ func (c *compressFilter) selectCoding(r *request.Request) (best *contentCoding) 
 
 func (c *compressFilter) filterHeader(r *request.Request) {
 	x := c.selectCoding(r)
-	r.Response.AppliedContentEncoding, r.Response.UncompressedBytesSoFar, r.Response.UncompressedLength = x.name, 0, r.Response.Length
+	r.Response.AppliedContentEncoding = x.name
+	r.Response.UncompressedBytesSoFar = 0
+	r.Response.UncompressedLength = r.Response.Length
 	r.Response.Set(request.HeaderContentEncoding, x.headerValue)
 	markBodyRewritten(r)
 }

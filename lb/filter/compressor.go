@@ -25,7 +25,8 @@ type bodyCompressor struct {
 // acquireCompressor takes a compressor from pool for a request.
 func acquireCompressor(r *request.Request, pool *sync.Pool) *bodyCompressor {
 	p := pool.Get().(*bodyCompressor)
-	p.r, p.pool = r, pool
+	p.r = r
+	p.pool = pool
 	p.Reset((*compressorOutputWriter)(p))
 	return p
 }
@@ -41,7 +42,9 @@ func (p *compressorOutputWriter) Write(b []byte) (int, error) {
 // Release implements request.Resource.
 func (p *bodyCompressor) Release() {
 	pool := p.pool
-	p.r, p.pool, p.output = nil, nil, nil
+	p.r = nil
+	p.pool = nil
+	p.output = nil
 	pool.Put(p)
 }
 

@@ -17,7 +17,8 @@ func newExpiresFilter(conf *config.Location, table *variable.Table) (f Filter, e
 	case config.ExpiresOff:
 		return f, nil
 	case config.ExpiresVariable:
-		if text, err = variable.CompileConfig(table, conf.Expires.Value); err != nil {
+		text, err = variable.CompileConfig(table, conf.Expires.Value)
+		if err != nil {
 			return f, err
 		}
 	}
@@ -64,7 +65,8 @@ func computeExpiry(e config.Expires, text []byte, now, modified time.Time) (x ex
 		if len(text) == 0 {
 			return x, false
 		}
-		if e, ok = config.ParseExpires(string(text), e.Modified); !ok {
+		e, ok = config.ParseExpires(string(text), e.Modified)
+		if !ok {
 			return x, false
 		}
 	}

@@ -69,7 +69,9 @@ var (
 
 // decompress yields the decompressed body in chunks.
 func (d *decompressor) decompress(yield func([]byte) bool) {
-	z, in, out := gzipReaderPool.Get().(*gzip.Reader), gunzipInputPool.Get().(*bufio.Reader), gunzipOutputPool.Get().(*[16 << 10]byte)
+	z := gzipReaderPool.Get().(*gzip.Reader)
+	in := gunzipInputPool.Get().(*bufio.Reader)
+	out := gunzipOutputPool.Get().(*[16 << 10]byte)
 	defer func() {
 		in.Reset(nil)
 		gzipReaderPool.Put(z)
@@ -78,7 +80,8 @@ func (d *decompressor) decompress(yield func([]byte) bool) {
 	}()
 	d.yield = yield
 	in.Reset(d)
-	if d.err = z.Reset(in); d.err == io.EOF { // an empty body is not gzip data and needs no decoding
+	d.err = z.Reset(in)
+	if d.err == io.EOF { // an empty body is not gzip data and needs no decoding
 		d.err = nil
 		return
 	}

@@ -25,7 +25,8 @@ func TestPacer(t *testing.T) {
 		{"less than a millisecond is no pause", 1 << 20, 0, 0, 100, []chunk{{0, 100}}},
 	} {
 		r := &request.Request{}
-		r.LimitRateBytesPerSec, r.LimitRateAfterBytes = tt.rate, tt.after
+		r.LimitRateBytesPerSec = tt.rate
+		r.LimitRateAfterBytes = tt.after
 		var p ratePacer
 		var got []chunk
 		for at, sent := tt.begin, int64(0); sent < tt.body && len(got) < 100; {
@@ -64,7 +65,8 @@ func TestPacerWaitsForAByte(t *testing.T) {
 	if n != 0 || wait < 2*time.Second || wait > 2200*time.Millisecond {
 		t.Error(n, wait)
 	}
-	if n, wait = p.bytesAllowedNow(r, wait, 30, 5); n != 1 || wait != 0 {
+	n, wait = p.bytesAllowedNow(r, wait, 30, 5)
+	if n != 1 || wait != 0 {
 		t.Error(n, wait)
 	}
 }

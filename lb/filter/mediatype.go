@@ -30,7 +30,8 @@ func cutCharset(value []byte) (mediaType, charset []byte) {
 		if i < 0 {
 			return value, nil
 		}
-		mediaType, at = value[:at+i], at+i+1
+		mediaType = value[:at+i]
+		at = at + i + 1
 		const name = "charset="
 		parameter := bytes.TrimLeft(value[at:], " ")
 		if len(parameter) < len(name) || !request.EqualFold(parameter[:len(name)], []byte(name)) {

@@ -17,7 +17,11 @@ func TestCompressorMemory(t *testing.T) {
 	for random := rand.New(rand.NewPCG(1, 2)); len(text) < 1<<20; {
 		text = append(strconv.AppendInt(append(text, "<li>item "...), random.Int64N(5000), 36), "</li>\n"...)
 	}
-	conf := config.CompressionSettings{Gzip: config.CompressorSettings{Level: 1}, Brotli: config.CompressorSettings{Level: 6}, Zstd: config.CompressorSettings{Level: 1}}
+	conf := config.CompressionSettings{
+		Gzip:   config.CompressorSettings{Level: 1},
+		Brotli: config.CompressorSettings{Level: 6},
+		Zstd:   config.CompressorSettings{Level: 1},
+	}
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
@@ -38,7 +42,8 @@ func TestCompressorMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 			held := heap() - before
-			if t.Logf("%s, %d bytes: %d kB", c.name, size, held/1000); held > 2_000_000 {
+			t.Logf("%s, %d bytes: %d kB", c.name, size, held/1000)
+			if held > 2_000_000 {
 				t.Errorf("%s holds %d bytes for a body of %d", c.name, held, size)
 			}
 			runtime.KeepAlive(p)

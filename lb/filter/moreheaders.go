@@ -30,7 +30,8 @@ func compileHeaderEdits(conf []config.HeaderEdit, table *variable.Table) (list [
 			if !h.Prefix {
 				h.id = request.LookupHeaderID([]byte(h.Name))
 			}
-			if h.value, err = variable.CompileConfig(table, h.Value); err != nil {
+			h.value, err = variable.CompileConfig(table, h.Value)
+			if err != nil {
 				return nil, err
 			}
 			e.headers = append(e.headers, h)
@@ -112,7 +113,8 @@ func (h *editedHeader) removeFrom(p *request.Response) {
 	case request.HeaderDate:
 		p.OmitDate = true
 	case request.HeaderContentLength:
-		p.Length, p.AcceptRanges = -1, false
+		p.Length = -1
+		p.AcceptRanges = false
 	case request.HeaderLocation:
 		p.Location = nil
 	case request.HeaderContentType, request.HeaderETag, request.HeaderLastModified:

@@ -104,7 +104,8 @@ func isExpired(r *request.Request, expires []byte) bool {
 	}
 	now := time.Now()
 	if date, ok := responseHeader(&r.Response, request.HeaderDate); ok {
-		if now, ok = request.ParseDate(date); !ok {
+		now, ok = request.ParseDate(date)
+		if !ok {
 			return false
 		}
 	}

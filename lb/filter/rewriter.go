@@ -21,7 +21,10 @@ type bodyRewriter interface {
 // newRewritingWriter returns a ResponseWriter that passes the body through rw to next.
 func newRewritingWriter(r *request.Request, next request.ResponseWriter, rw bodyRewriter) *rewritingWriter {
 	o := rewritingWriterPool.Get().(*rewritingWriter)
-	o.ResponseWriter, o.r, o.bodyRewriter, o.inputChunkSize = next, r, rw, rewriteChunkSize
+	o.ResponseWriter = next
+	o.r = r
+	o.bodyRewriter = rw
+	o.inputChunkSize = rewriteChunkSize
 	mediaType, _ := cutCharset(contentType(&r.Response))
 	o.isEventStream = request.EqualFold(mediaType, "text/event-stream")
 	r.Attach(o)
@@ -50,7 +53,8 @@ func markBodyDynamic(r *request.Request, keepValidators bool) {
 // clearContentLength removes Content-Length and Accept-Ranges.
 func clearContentLength(r *request.Request) {
 	p := &r.Response
-	p.Length, p.AcceptRanges = -1, false
+	p.Length = -1
+	p.AcceptRanges = false
 	if p.Header != nil {
 		p.Header.SkipForwarding(request.HeaderContentLength)
 		p.Header.SkipForwarding(request.HeaderAcceptRanges)
@@ -60,7 +64,8 @@ func clearContentLength(r *request.Request) {
 // weakenETag makes a strong ETag weak and removes a malformed one.
 func weakenETag(r *request.Request) {
 	p := &r.Response
-	tag, generated := p.ETag, true
+	tag := p.ETag
+	generated := true
 	if p.Header.WillForward(request.HeaderETag) {
 		tag, _ = p.Header.Get(request.HeaderETag)
 		generated = false
@@ -110,7 +115,8 @@ func (o *rewritingWriter) Release() {
 	if rw, ok := o.bodyRewriter.(request.Resource); ok {
 		rw.Release()
 	}
-	output, backlog := o.pendingOutput[:0], o.deferredInput[:0]
+	output := o.pendingOutput[:0]
+	backlog := o.deferredInput[:0]
 	if cap(output) > maxPooledBufferSize {
 		output = nil
 	}
@@ -138,11 +144,13 @@ func (o *rewritingWriter) Write(p []byte) error {
 
 func (o *rewritingWriter) write(p []byte) (err error) {
 	for len(p) > 0 {
-		if p, err = o.rewriteChunk(p); err != nil {
+		p, err = o.rewriteChunk(p)
+		if err != nil {
 			return err
 		}
 		if len(o.pendingOutput) >= outputBytesBeforeWrite {
-			if err = o.writeOutput(); err != nil {
+			err = o.writeOutput()
+			if err != nil {
 				return err
 			}
 		}
@@ -182,11 +190,13 @@ func (o *rewritingWriter) TryWrite(p []byte) (behind bool, err error) {
 		return true, nil
 	}
 	for len(p) > 0 && !behind {
-		if p, err = o.rewriteChunk(p); err != nil {
+		p, err = o.rewriteChunk(p)
+		if err != nil {
 			return false, err
 		}
 		if len(o.pendingOutput) >= outputBytesBeforeWrite {
-			if behind, err = o.tryWriteOutput(); err != nil {
+			behind, err = o.tryWriteOutput()
+			if err != nil {
 				return false, err
 			}
 		}
@@ -247,18 +257,22 @@ func (o *rewritingWriter) Flush() error {
 }
 
 func (o *rewritingWriter) TryFlush() (rest bool, err error) {
-	if rest, err = o.ResponseWriter.TryFlush(); rest || err != nil {
+	rest, err = o.ResponseWriter.TryFlush()
+	if rest || err != nil {
 		return rest, err
 	}
 	backlog := o.deferredInput
 	o.deferredInput = nil // detach the buffer, because TryWrite may defer part of this input again
-	if rest, err = o.TryWrite(backlog); rest || err != nil {
+	rest, err = o.TryWrite(backlog)
+	if rest || err != nil {
 		return rest, err
 	}
-	if err = o.flushRewriter(); err != nil {
+	err = o.flushRewriter()
+	if err != nil {
 		return false, err
 	}
-	if rest, err = o.tryWriteOutput(); rest || err != nil {
+	rest, err = o.tryWriteOutput()
+	if rest || err != nil {
 		return rest, err
 	}
 	return o.ResponseWriter.TryFlush()
@@ -269,10 +283,12 @@ func (o *rewritingWriter) End(trailers *request.Header) error {
 		return err
 	}
 	var err error
-	if o.pendingOutput, err = o.bodyRewriter.end(o.pendingOutput); err != nil {
+	o.pendingOutput, err = o.bodyRewriter.end(o.pendingOutput)
+	if err != nil {
 		return err
 	}
-	if err = o.writeOutput(); err != nil {
+	err = o.writeOutput()
+	if err != nil {
 		return err
 	}
 	return o.ResponseWriter.End(trailers)

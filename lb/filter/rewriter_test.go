@@ -91,7 +91,9 @@ func (d *doubler) end(dst []byte) ([]byte, error) {
 func (d *doubler) Release() { d.releases++ }
 
 func newRewriteFixture(capacity int) (*request.Request, *sink, *doubler) {
-	r, s, rw := &request.Request{}, &sink{capacity: capacity}, &doubler{}
+	r := &request.Request{}
+	s := &sink{capacity: capacity}
+	rw := &doubler{}
 	r.Reset(&client.ConnInfo{}, 0)
 	r.Out = newRewritingWriter(r, s, rw)
 	return r, s, rw
@@ -226,7 +228,8 @@ func TestMarkRewritten(t *testing.T) {
 		r := &request.Request{}
 		r.Reset(&client.ConnInfo{}, 0)
 		p := &r.Response
-		p.Length, p.AcceptRanges = 5, true
+		p.Length = 5
+		p.AcceptRanges = true
 		if tt.own != "" {
 			p.ETag = []byte(tt.own)
 		}

@@ -82,11 +82,13 @@ func (w *ssiPageRewriter) write(dst, p []byte) ([]byte, error) {
 		}
 		w.inCommand = false
 		var err error
-		if dst, err = w.runCommand(dst); err != nil {
+		dst, err = w.runCommand(dst)
+		if err != nil {
 			return dst, err
 		}
 		if len(dst) > maxPooledBufferSize { // flush now to bound dst, because a short SSI command can output a long value
-			if dst, err = writePending(w.next, dst); err != nil {
+			dst, err = writePending(w.next, dst)
+			if err != nil {
 				return dst, err
 			}
 		}
@@ -112,14 +114,18 @@ func (w *ssiPageRewriter) copyText(dst, p []byte) (written, rest []byte) {
 			if i < 0 {
 				return w.emit(dst, p), nil
 			}
-			dst, p, w.prefixBytesMatched = w.emit(dst, p[:i]), p[i+1:], 1
+			dst = w.emit(dst, p[:i])
+			p = p[i+1:]
+			w.prefixBytesMatched = 1
 		case p[0] != ssiCommandPrefix[w.prefixBytesMatched]:
 			dst = w.emit(dst, []byte(ssiCommandPrefix[:w.prefixBytesMatched]))
 			w.prefixBytesMatched = 0
 		default:
 			p = p[1:]
-			if w.prefixBytesMatched++; w.prefixBytesMatched == len(ssiCommandPrefix) {
-				w.prefixBytesMatched, w.inCommand = 0, true
+			w.prefixBytesMatched++
+			if w.prefixBytesMatched == len(ssiCommandPrefix) {
+				w.prefixBytesMatched = 0
+				w.inCommand = true
 				w.command = ssiCommand{maxValueLen: int(w.ValueLength)}
 				return dst, p
 			}

@@ -51,7 +51,8 @@ func (w *ssiPageRewriter) dispatchCommand(dst []byte) ([]byte, error) {
 		return dst, ssiError(c.parseErr)
 	}
 	name := string(c.name)
-	known, required := ssiParameters[name].paramNames, ssiParameters[name].requiredCount
+	known := ssiParameters[name].paramNames
+	required := ssiParameters[name].requiredCount
 	isBranchCommand := name == "elif" || name == "else" || name == "endif"
 	switch {
 	case known == nil && w.outputEnabled:
@@ -85,11 +86,15 @@ func (w *ssiPageRewriter) dispatchCommand(dst []byte) ([]byte, error) {
 	case "if", "elif":
 		return dst, w.evalIf(name)
 	case "else":
-		w.outputEnabled, w.ifBranch = !w.branchTaken, ssiInElse
+		w.outputEnabled = !w.branchTaken
+		w.ifBranch = ssiInElse
 	case "endif":
-		w.outputEnabled, w.branchTaken, w.ifBranch = true, false, ssiOutsideIf
+		w.outputEnabled = true
+		w.branchTaken = false
+		w.ifBranch = ssiOutsideIf
 	case "block":
-		w.blockName, w.outputEnabled = c.paramValue("name"), false
+		w.blockName = c.paramValue("name")
+		w.outputEnabled = false
 	case "endblock":
 		return dst, w.endBlock()
 	}
@@ -149,10 +154,14 @@ func (w *ssiPageRewriter) evalIf(name string) error {
 	isTrue, err := w.evalCondition(w.command.paramValue("expr"))
 	switch {
 	case w.sharedState.EvalFailed || w.r.EvalFailed(): // evaluating the condition failed, so skip all branches of this "if"
-		w.outputEnabled, w.branchTaken, w.ifBranch = false, true, ssiInIf
+		w.outputEnabled = false
+		w.branchTaken = true
+		w.ifBranch = ssiInIf
 		return cmp.Or(err, error(ssiError("")))
 	case err == nil:
-		w.outputEnabled, w.branchTaken, w.ifBranch = isTrue, isTrue, ssiInIf
+		w.outputEnabled = isTrue
+		w.branchTaken = isTrue
+		w.ifBranch = ssiInIf
 	}
 	return err
 }
@@ -173,14 +182,18 @@ func (w *ssiPageRewriter) endBlock() (err error) {
 	if _, known := w.sharedState.Blocks[string(w.blockName)]; !known {
 		err = w.storeWithinSizeLimit(w.sharedState.Blocks, string(w.blockName), w.blockBody)
 	}
-	w.blockName, w.blockBody, w.outputEnabled = nil, nil, true
+	w.blockName = nil
+	w.blockBody = nil
+	w.outputEnabled = true
 	return err
 }
 
 // runInclude writes a subrequest's response into the page or into a variable.
 func (w *ssiPageRewriter) runInclude(dst []byte) ([]byte, error) {
 	c := &w.command
-	target, set, stub := c.paramValue("virtual"), c.paramValue("set"), c.paramValue("stub")
+	target := c.paramValue("virtual")
+	set := c.paramValue("set")
+	stub := c.paramValue("stub")
 	if err := w.checkInclude(); err != nil {
 		return dst, err
 	}
@@ -195,10 +208,12 @@ func (w *ssiPageRewriter) runInclude(dst []byte) ([]byte, error) {
 	if stub != nil && !known {
 		return dst, ssiErrorf(`"stub"="%s" for "include" not found`, stub)
 	}
-	if w.sharedState.NumIncludes++; w.sharedState.NumIncludes > ssiMaxIncludes {
+	w.sharedState.NumIncludes++
+	if w.sharedState.NumIncludes > ssiMaxIncludes {
 		return dst, ssiErrorf(`request reference counter overflow while processing "%s"`, path)
 	}
-	if dst, err = writePending(w.next, dst); err != nil {
+	dst, err = writePending(w.next, dst)
+	if err != nil {
 		return dst, err
 	}
 	out := w.next
@@ -225,8 +240,10 @@ func (w *ssiPageRewriter) runInclude(dst []byte) ([]byte, error) {
 		}
 		err = w.setVariable(set, buffer.buf)
 	case stub != nil && !buffer.overflowed && (len(buffer.buf) == 0 || isLocalErrorResponse(s)):
-		inner := w.newPageRewriter(s, w.next) // the included response was empty or an error, so output the SSI block named by stub=, at the subrequest's nesting depth
-		if dst, err = inner.write(dst, block); err == nil {
+		// The included response was empty or an error, so output the SSI block named by stub=, at the subrequest's nesting depth.
+		inner := w.newPageRewriter(s, w.next)
+		dst, err = inner.write(dst, block)
+		if err == nil {
 			dst, err = inner.end(dst)
 		}
 	case stub != nil:
@@ -243,7 +260,9 @@ func isLocalErrorResponse(s *request.Request) bool {
 // checkInclude rejects missing, invalid or conflicting parameters of an SSI "include" command.
 func (w *ssiPageRewriter) checkInclude() error {
 	c := &w.command
-	virtual, file, wait := c.paramValue("virtual"), c.paramValue("file"), c.paramValue("wait")
+	virtual := c.paramValue("virtual")
+	file := c.paramValue("file")
+	wait := c.paramValue("wait")
 	switch {
 	case virtual != nil && file != nil:
 		return ssiErrorf(`inclusion may be either virtual="%s" or file="%s"`, virtual, file)

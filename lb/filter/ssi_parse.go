@@ -59,7 +59,8 @@ func (s *ssiCommand) parseByte(c byte) (end bool) {
 		case isBlank(c):
 			s.state = ssiBeforeParam
 		case c == '-':
-			s.state, s.closingDashes = ssiInClosingTag, 1
+			s.state = ssiInClosingTag
+			s.closingDashes = 1
 		default:
 			p := s.currentParam()
 			s.setSyntaxError(c, `unexpected "%c" symbol after "%s" value of "%s" parameter in "%s" SSI command`, c, p.value, p.name, s.name)
@@ -84,7 +85,9 @@ func (s *ssiCommand) parseByte(c byte) (end bool) {
 
 // setSyntaxError records a syntax error at c. The rest of the command is skipped.
 func (s *ssiCommand) setSyntaxError(c byte, format string, args ...any) {
-	s.parseErr, s.state, s.closingDashes = fmt.Sprintf(format, args...), ssiSkipInvalid, 0
+	s.parseErr = fmt.Sprintf(format, args...)
+	s.state = ssiSkipInvalid
+	s.closingDashes = 0
 	if c == '-' {
 		s.closingDashes = 1
 	}
@@ -96,12 +99,14 @@ func (s *ssiCommand) parseName(c byte) {
 	switch {
 	case s.state == ssiBeforeName:
 		if !isBlank(c) {
-			s.name, s.state = append(s.name, c), ssiInName
+			s.name = append(s.name, c)
+			s.state = ssiInName
 		}
 	case isBlank(c):
 		s.state = ssiBeforeParam
 	case c == '-':
-		s.state, s.closingDashes = ssiInClosingTag, 1
+		s.state = ssiInClosingTag
+		s.closingDashes = 1
 	case len(s.name) == ssiMaxNameLen:
 		s.setSyntaxError(c, `the "%s%c..." SSI command is too long`, s.name, c)
 	default:
@@ -117,11 +122,13 @@ func (s *ssiCommand) parseParam(c byte) {
 		switch {
 		case isBlank(c):
 		case c == '-':
-			s.state, s.closingDashes = ssiInClosingTag, 1
+			s.state = ssiInClosingTag
+			s.closingDashes = 1
 		case len(s.params) > ssiMaxParams: // do not store more parameters; checkParams rejects the command
 			s.state = ssiInParamName
 		default:
-			s.params, s.state = append(s.params, ssiParam{name: []byte{c}}), ssiInParamName
+			s.params = append(s.params, ssiParam{name: []byte{c}})
+			s.state = ssiInParamName
 		}
 		return
 	}
@@ -131,7 +138,9 @@ func (s *ssiCommand) parseParam(c byte) {
 	case s.state != ssiBeforeValue && c == '=':
 		s.state = ssiBeforeValue
 	case s.state == ssiBeforeValue && (c == '"' || c == '\''):
-		p.quote, p.value, s.state = c, nil, ssiInValue
+		p.quote = c
+		p.value = nil
+		s.state = ssiInValue
 	case s.state == ssiBeforeValue:
 		s.setSyntaxError(c, `unexpected "%c" symbol before value of "%s" parameter in "%s" SSI command`, c, p.name, s.name)
 	case s.state == ssiBeforeEqual:

@@ -20,11 +20,13 @@ type fakeSubrequests struct {
 func (p fakeSubrequests) Subrequest(path, args []byte, out request.ResponseWriter) *request.Request {
 	s := &request.Request{}
 	s.Reset(&client.ConnInfo{}, 0)
-	s.SubrequestRunner, s.Path = p, path
+	s.SubrequestRunner = p
+	s.Path = path
 	s.Response.Status = 200
 	text, ok := p.texts[string(path)]
 	if !ok {
-		s.Response.Status, s.Response.GeneratedLocally = 404, true
+		s.Response.Status = 404
+		s.Response.GeneratedLocally = true
 		text = "no " + string(path)
 	}
 	if len(args) > 0 {
@@ -42,11 +44,14 @@ func (p fakeSubrequests) Subrequest(path, args []byte, out request.ResponseWrite
 // renderSSI processes page in chunks of n bytes and returns the output.
 func renderSSI(t testing.TB, page string, n int) string {
 	t.Helper()
-	r, client, table := &request.Request{}, &sink{capacity: -1}, variable.NewTable()
+	r := &request.Request{}
+	client := &sink{capacity: -1}
+	table := variable.NewTable()
 	table.Add(variable.Variable{Name: "uri", Get: func(s variable.Source) ([]byte, bool) { return s.(*request.Request).Path, true }})
 	table.Add(variable.Variable{Name: "nothing", Get: func(variable.Source) ([]byte, bool) { return nil, true }})
 	reset(r)
-	r.Path, r.SubrequestRunner = []byte("/dir/page"), fakeSubrequests{texts: map[string]string{"/a": "A", "/dir/b": "B", "/empty": "", "/long": ""}}
+	r.Path = []byte("/dir/page")
+	r.SubrequestRunner = fakeSubrequests{texts: map[string]string{"/a": "A", "/dir/b": "B", "/empty": "", "/long": ""}}
 	s := &ssiFilter{&config.SSISettings{ValueLength: 60}, table}
 	r.Out = newRewritingWriter(r, client, s.newPageRewriter(r, client))
 	for i := 0; i < len(page); i += n {
@@ -155,7 +160,8 @@ func (d recursiveSubrequests) Subrequest(path, _ []byte, _ request.ResponseWrite
 	}
 	s := &request.Request{}
 	reset(s)
-	s.Path, s.SubrequestRunner = path, recursiveSubrequests{n: d.n + 1}
+	s.Path = path
+	s.SubrequestRunner = recursiveSubrequests{n: d.n + 1}
 	return s
 }
 
@@ -172,7 +178,8 @@ func FuzzSSI(f *testing.F) {
 		if len(page) > 4096 {
 			return
 		}
-		whole, parts := renderSSI(t, page, max(len(page), 1)), renderSSI(t, page, int(n)+1)
+		whole := renderSSI(t, page, max(len(page), 1))
+		parts := renderSSI(t, page, int(n)+1)
 		if whole != parts {
 			t.Errorf("whole %q, in parts %q", whole, parts)
 		}

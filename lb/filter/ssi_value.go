@@ -16,11 +16,13 @@ import (
 func (w *ssiPageRewriter) lookupVariable(name []byte) (value []byte, found bool) {
 	lower := string(ascii.ToLower(name))
 	if len(lower) == 1 && '0' <= lower[0] && lower[0] <= '9' {
-		if value, found = w.sharedState.Captures.Group(int(lower[0] - '0')); found {
+		value, found = w.sharedState.Captures.Group(int(lower[0] - '0'))
+		if found {
 			return value, true
 		}
 	}
-	if value, found = w.sharedState.Variables[lower]; found {
+	value, found = w.sharedState.Variables[lower]
+	if found {
 		return value, true
 	}
 	v, known := w.variables.Find(lower)
@@ -47,17 +49,21 @@ func (w *ssiPageRewriter) expandVariables(text []byte) ([]byte, error) {
 			case len(out)+len(value) > variable.MaxBytesPerRequest:
 				return nil, w.sizeLimitError()
 			}
-			out, i = append(out, value...), n
+			out = append(out, value...)
+			i = n
 		case text[i] == '\\':
-			if i++; i == len(text) {
+			i++
+			if i == len(text) {
 				break
 			}
 			if !strings.ContainsRune(`\'"$`, rune(text[i])) {
 				out = append(out, '\\')
 			}
-			out, i = append(out, text[i]), i+1
+			out = append(out, text[i])
+			i = i + 1
 		default:
-			out, i = append(out, text[i]), i+1
+			out = append(out, text[i])
+			i = i + 1
 		}
 	}
 	return out, nil
@@ -105,7 +111,8 @@ func (w *ssiPageRewriter) evalCondition(expr []byte) (bool, error) {
 	right, same := bytes.CutPrefix(rest, []byte("="))
 	if !same {
 		var differs bool
-		if right, differs = bytes.CutPrefix(rest, []byte("!=")); !differs {
+		right, differs = bytes.CutPrefix(rest, []byte("!="))
+		if !differs {
 			return false, ssiErrorf(`invalid expression in "%s"`, expr)
 		}
 	}
@@ -174,7 +181,8 @@ func (w *ssiPageRewriter) runEcho(dst []byte) ([]byte, error) {
 	c := &w.command
 	value, found := w.lookupVariable(c.paramValue("var"))
 	if !found {
-		if value = c.paramValue("default"); value == nil {
+		value = c.paramValue("default")
+		if value == nil {
 			value = []byte("(none)")
 		}
 	}

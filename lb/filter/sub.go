@@ -22,10 +22,12 @@ func newSubFilter(conf *config.Location, table *variable.Table) (f Filter, err e
 	s := &subFilter{SubFilterSettings: &conf.Sub}
 	for _, c := range conf.Sub.Filters {
 		var p subRule
-		if p.pattern, err = variable.CompileConfig(table, c.Pattern); err != nil {
+		p.pattern, err = variable.CompileConfig(table, c.Pattern)
+		if err != nil {
 			return f, err
 		}
-		if p.replacement, err = variable.CompileConfig(table, c.With); err != nil {
+		p.replacement, err = variable.CompileConfig(table, c.With)
+		if err != nil {
 			return f, err
 		}
 		s.rules = append(s.rules, p)

@@ -52,7 +52,8 @@ func TestSubstituteMatchesReplacer(t *testing.T) {
 		return string(b)
 	}
 	for range 2000 {
-		pairs, in := []string{text(4), "X", text(4), "Y"}, text(40)
+		pairs := []string{text(4), "X", text(4), "Y"}
+		in := text(40)
 		want := strings.NewReplacer(pairs...).Replace(in)
 		w := newSubstitutor(false, pairs...)
 		if got := writeAll(t, w, in, 1+r.IntN(5)); got != want {

@@ -37,7 +37,11 @@ type uidVariables struct {
 func AddUserIDVariables(t *variable.Table) {
 	slot := t.NewSlot()
 	reset := func(s variable.Source) ([]byte, bool) { return s.CachedVar(slot).Value, true }
-	t.Add(variable.Variable{Name: "uid_reset", Get: reset, Set: func(s variable.Source, value []byte) { *s.CachedVar(slot) = variable.CachedValue{Value: value} }})
+	t.Add(variable.Variable{
+		Name: "uid_reset",
+		Get:  reset,
+		Set:  func(s variable.Source, value []byte) { *s.CachedVar(slot) = variable.CachedValue{Value: value} },
+	})
 	got := t.AddCached("uid_got", func(s variable.Source) ([]byte, bool) {
 		r := s.(*request.Request)
 		site, ok := r.Location.(UserIDSettingsProvider)

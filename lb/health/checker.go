@@ -77,9 +77,11 @@ type Checker struct {
 	crossCheckLimiter        crossCheckProbeLimiter // limits the extra probes that double-check other nodes' health reports
 	nextReportSweep          time.Time              // when to scan next for nodes that have stopped reporting
 	someNodeStoppedReporting bool                   // the last scan found a node that has stopped reporting
-	newProberReportDeadline  time.Time              // after a cluster membership change, nodes newly assigned to probe a peer have until this time to report on it
-	suspectedPeers           []*checkedPeer         // peers that this node reported to the cluster after failed requests, although it is not assigned to probe them
-	heldDownPeers            []*checkedPeer         // peers held down by flap damping, without duplicates
+	// After a cluster membership change, nodes newly assigned to probe a peer have until this time to report on it.
+	newProberReportDeadline time.Time
+	// peers that this node reported to the cluster after failed requests, although it is not assigned to probe them.
+	suspectedPeers []*checkedPeer
+	heldDownPeers  []*checkedPeer // peers held down by flap damping, without duplicates
 }
 
 // checkedUpstream is an upstream that has health checks.
@@ -146,8 +148,14 @@ type probeTask struct {
 func NewChecker(o CheckerOptions) *Checker {
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Checker{
-		opts: o, bootID: uint64(time.Now().UnixNano()), ctx: ctx, cancel: cancel, wake: make(chan struct{}, 1), upstreams: map[config.UpstreamKey]*checkedUpstream{},
-		peersWithFailedRequests: make(chan upstream.PeerID, maxPendingFailureReports), nodes: newNodeList(ClusterNodes{}),
+		opts:                    o,
+		bootID:                  uint64(time.Now().UnixNano()),
+		ctx:                     ctx,
+		cancel:                  cancel,
+		wake:                    make(chan struct{}, 1),
+		upstreams:               map[config.UpstreamKey]*checkedUpstream{},
+		peersWithFailedRequests: make(chan upstream.PeerID, maxPendingFailureReports),
+		nodes:                   newNodeList(ClusterNodes{}),
 	}
 	c.wg.Go(func() { o.Tasks.Loop(ctx.Done(), "health check scheduler", c.run) })
 	return c
@@ -247,7 +255,8 @@ func (c *Checker) syncPeers(g *checkedUpstream, checksChanged bool) {
 		}
 		s.lastSeenInSyncPeersRound = g.syncPeersRound
 		known := s.peer != nil && s.peer.Same(p)
-		s.peer, s.duplicatePeers = p, nil
+		s.peer = p
+		s.duplicatePeers = nil
 		if known && !checksChanged {
 			continue
 		}

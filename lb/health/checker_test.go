@@ -79,10 +79,15 @@ func (s *scenario) configure(servers string, checks ...*Check) {
 	cfg := upstream.Config{Key: "u", AllowNoServers: true}
 	for n := range strings.FieldsSeq(servers) {
 		addr := netip.MustParseAddrPort("10.0.0." + n + ":80")
-		cfg.Servers = append(cfg.Servers, upstream.Server{Name: addr.String(), ServerParams: config.ServerParams{Weight: 1, MaxFails: 1}, Addrs: []upstream.Addr{{AddrPort: addr}}})
+		cfg.Servers = append(cfg.Servers, upstream.Server{
+			Name:         addr.String(),
+			ServerParams: config.ServerParams{Weight: 1, MaxFails: 1},
+			Addrs:        []upstream.Addr{{AddrPort: addr}},
+		})
 	}
 	for _, c := range checks {
-		if c.Prober = s; c.Mandatory {
+		c.Prober = s
+		if c.Mandatory {
 			cfg.InitialHealth = upstream.HealthChecking
 		}
 	}
@@ -168,7 +173,10 @@ func TestCheckerInterval(t *testing.T) {
 // Probes are more frequent while the status is changing, and return to the interval afterwards.
 func TestCheckerFasterWhileChanging(t *testing.T) {
 	runScenario(t, func(s *scenario) {
-		s.configure("1", newCheck(func(c *Check) { c.FailThreshold, c.PassThreshold = 3, 2 }))
+		s.configure("1", newCheck(func(c *Check) {
+			c.FailThreshold = 3
+			c.PassThreshold = 2
+		}))
 		time.Sleep(4 * time.Second)
 		s.expectProbes("0 1", "1 1")
 		s.setFailing("1", true)
@@ -192,7 +200,8 @@ func TestCheckerFasterWhileChanging(t *testing.T) {
 		if !slices.Equal(s.log, want) {
 			t.Errorf("log %q", s.log)
 		}
-		if got, want := strings.Join(s.reports, "; "), "10.0.0.1:80 up none; 10.0.0.1:80 suspect status; 10.0.0.1:80 down status; 10.0.0.1:80 up none"; got != want {
+		if got, want := strings.Join(s.reports, "; "), "10.0.0.1:80 up none; "+
+			"10.0.0.1:80 suspect status; 10.0.0.1:80 down status; 10.0.0.1:80 up none"; got != want {
 			t.Errorf("reports %s, want %s", got, want)
 		}
 	})
@@ -201,10 +210,17 @@ func TestCheckerFasterWhileChanging(t *testing.T) {
 func TestCheckerFastBounds(t *testing.T) {
 	runScenario(t, func(s *scenario) {
 		s.setFailing("1", true)
-		s.configure("1", newCheck(func(c *Check) { c.Interval, c.FailThreshold = 300*time.Millisecond, 3 }))
+		s.configure("1", newCheck(func(c *Check) {
+			c.Interval = 300 * time.Millisecond
+			c.FailThreshold = 3
+		}))
 		time.Sleep(250 * time.Millisecond)
 		s.expectProbes("0 1", "0.1 1", "0.2 1")
-		s.configure("1", newCheck(func(c *Check) { c.Key, c.Interval, c.FailThreshold = "slow", time.Hour, 2 }))
+		s.configure("1", newCheck(func(c *Check) {
+			c.Key = "slow"
+			c.Interval = time.Hour
+			c.FailThreshold = 2
+		}))
 		time.Sleep(2 * time.Second)
 		s.expectProbes("0.25 1", "1.25 1")
 	})
@@ -238,7 +254,8 @@ func TestCheckerStaggersProbes(t *testing.T) {
 			var at float64
 			var who string
 			fmt.Sscan(p, &at, &who)
-			if perStroke[int(at*4)]++; at*4 != float64(int(at*4)) {
+			perStroke[int(at*4)]++
+			if at*4 != float64(int(at*4)) {
 				t.Errorf("a non-urgent probe starts at %g, between ticks", at)
 			}
 		}
@@ -259,12 +276,15 @@ func TestCheckerJitter(t *testing.T) {
 		time.Sleep(1000 * time.Second)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		last, low, high := 0.0, 10.0, 0.0
+		last := 0.0
+		low := 10.0
+		high := 0.0
 		for i, p := range s.probes {
 			var at float64
 			fmt.Sscan(p, &at)
 			if i > 0 {
-				low, high = min(low, at-last), max(high, at-last)
+				low = min(low, at-last)
+				high = max(high, at-last)
 			}
 			last = at
 		}
@@ -289,7 +309,12 @@ func TestCheckerSlowPeer(t *testing.T) {
 
 func TestCheckerMandatory(t *testing.T) {
 	runScenario(t, func(s *scenario) {
-		mandatory := func() *Check { return newCheck(func(c *Check) { c.Mandatory, c.PassThreshold = true, 2 }) }
+		mandatory := func() *Check {
+			return newCheck(func(c *Check) {
+				c.Mandatory = true
+				c.PassThreshold = 2
+			})
+		}
 		s.setFailing("2", true)
 		s.configure("1 2", mandatory())
 		time.Sleep(time.Millisecond)
@@ -307,7 +332,12 @@ func TestCheckerMandatory(t *testing.T) {
 func TestCheckerReload(t *testing.T) {
 	runScenario(t, func(s *scenario) {
 		with := func(key string, persistent bool) *Check {
-			return newCheck(func(c *Check) { c.Key, c.Mandatory, c.Persistent, c.PassThreshold = key, true, persistent, 2 })
+			return newCheck(func(c *Check) {
+				c.Key = key
+				c.Mandatory = true
+				c.Persistent = persistent
+				c.PassThreshold = 2
+			})
 		}
 		s.setFailing("2", true)
 		s.configure("1 2", with("a", false))
@@ -342,7 +372,10 @@ func TestCheckerReload(t *testing.T) {
 func TestCheckerSeveralChecks(t *testing.T) {
 	runScenario(t, func(s *scenario) {
 		s.setFailing("1", true)
-		s.configure("1", newCheck(nil), newCheck(func(c *Check) { c.Key, c.FailThreshold = "b", 2 }))
+		s.configure("1", newCheck(nil), newCheck(func(c *Check) {
+			c.Key = "b"
+			c.FailThreshold = 2
+		}))
 		s.expect("unhealthy")
 		time.Sleep(4 * time.Second)
 		s.setFailing("1", false)
@@ -365,7 +398,11 @@ func TestCheckerSeveralChecks(t *testing.T) {
 func TestCheckerResolvedPeers(t *testing.T) {
 	runScenario(t, func(s *scenario) {
 		q := config.Question{Host: "app"}
-		cfg := upstream.Config{Key: "u", AllowNoServers: true, Servers: []upstream.Server{{Name: "app", ServerParams: config.ServerParams{Weight: 1}, DNSQuery: q, Port: 80}}}
+		cfg := upstream.Config{
+			Key:            "u",
+			AllowNoServers: true,
+			Servers:        []upstream.Server{{Name: "app", ServerParams: config.ServerParams{Weight: 1}, DNSQuery: q, Port: 80}},
+		}
 		change, err := s.table.Prepare(cfg)
 		if err == nil {
 			err = s.table.Commit([]*upstream.PreparedChange{change})

@@ -33,7 +33,8 @@ func (b *crossCheckProbeLimiter) allow(now time.Time) bool {
 func (c *Checker) SetNodes(n ClusterNodes) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	now, next := time.Now(), newNodeList(n)
+	now := time.Now()
+	next := newNodeList(n)
 	if next.equal(&c.nodes) {
 		return
 	}
@@ -118,7 +119,8 @@ func (c *Checker) assignProbers(s *checkedPeer) bool {
 	if assigned == s.isAssignedProber {
 		return false
 	}
-	if s.isAssignedProber = assigned; !assigned {
+	s.isAssignedProber = assigned
+	if !assigned {
 		c.stopProbing(s)
 		return true
 	}
@@ -149,7 +151,10 @@ func (c *Checker) assignProbers(s *checkedPeer) bool {
 func (c *Checker) stopProbing(s *checkedPeer) {
 	s.isTemporaryProber = false
 	for _, t := range s.probeTasks {
-		t.statusTracker, t.useFastestInterval, t.rerunWhenProbeEnds, t.otherNodeWantsReport = checkStatusTracker{}, false, false, false
+		t.statusTracker = checkStatusTracker{}
+		t.useFastestInterval = false
+		t.rerunWhenProbeEnds = false
+		t.otherNodeWantsReport = false
 		c.suspendTask(t)
 	}
 	s.setLocalStatus(StatusUnknown)
@@ -176,11 +181,18 @@ func (s *checkedPeer) reportTTL() time.Duration {
 
 // collectHealthInputs collects the inputs for a peer's health status.
 func (c *Checker) collectHealthInputs(s *checkedPeer, now time.Time) HealthInputs {
-	e := HealthInputs{PreviousClusterStatus: s.clusterStatus, LocalStatus: s.localStatus, IsProber: s.isAssignedProber, Mandatory: s.checkedUpstream.isMandatory(), PassesLocallyDespiteDown: s.localPassOverridesClusterDown(now)}
+	e := HealthInputs{
+		PreviousClusterStatus:    s.clusterStatus,
+		LocalStatus:              s.localStatus,
+		IsProber:                 s.isAssignedProber,
+		Mandatory:                s.checkedUpstream.isMandatory(),
+		PassesLocallyDespiteDown: s.localPassOverridesClusterDown(now),
+	}
 	if s.checkedUpstream.hasNodeLocalChecks() {
 		return e
 	}
-	e.AwaitingNewProberReports, e.HeldDown = now.Before(c.newProberReportDeadline), c.isCheckedBySeveralNodes(s) && s.damping.isHeldDown(now)
+	e.AwaitingNewProberReports = now.Before(c.newProberReportDeadline)
+	e.HeldDown = c.isCheckedBySeveralNodes(s) && s.damping.isHeldDown(now)
 	ttl := s.reportTTL()
 	for _, idx := range s.probers.nodeIndexes[:s.probers.n] {
 		if idx == 0 {

@@ -31,7 +31,8 @@ func TestClusterAgreesOnHealth(t *testing.T) {
 		c.advance(6 * time.Second)
 		c.expect(firstServer, repeatWord(7, "up"))
 		for i, n := range c.nodes {
-			if len(n.log) != 2 || !strings.Contains(n.log[0], "error: peer is unhealthy (refused), ") || !strings.Contains(n.log[1], "notice: peer is healthy, ") {
+			if len(n.log) != 2 || !strings.Contains(n.log[0], "error: peer is unhealthy (refused), ") ||
+				!strings.Contains(n.log[1], "notice: peer is healthy, ") {
 				t.Errorf("node %d: %q", i, n.log)
 			}
 		}
@@ -41,7 +42,10 @@ func TestClusterAgreesOnHealth(t *testing.T) {
 // A failed request on any node makes the server's probers probe it immediately.
 func TestClusterProbesAfterFailedRequest(t *testing.T) {
 	runCluster(t, 5, func(c *testCluster) {
-		c.configure(1, newCheck(func(c *Check) { c.Interval, c.FailThreshold = time.Hour, 3 }))
+		c.configure(1, newCheck(func(c *Check) {
+			c.Interval = time.Hour
+			c.FailThreshold = 3
+		}))
 		c.advance(time.Second)
 		_, off := c.probers(firstServer)
 		c.takeProbeCount()
@@ -90,7 +94,10 @@ func TestClusterOneNodeCannotReachServer(t *testing.T) {
 	for _, prober := range []bool{true, false} {
 		t.Run(fmt.Sprint("prober ", prober), func(t *testing.T) {
 			runCluster(t, 5, func(c *testCluster) {
-				c.configure(1, newCheck(func(c *Check) { c.FailThreshold, c.PassThreshold = 2, 2 }))
+				c.configure(1, newCheck(func(c *Check) {
+					c.FailThreshold = 2
+					c.PassThreshold = 2
+				}))
 				c.advance(10 * time.Second)
 				on, off := c.probers(firstServer)
 				cut := on[1]
@@ -155,7 +162,8 @@ func TestLocalChecksOverrideCluster(t *testing.T) {
 		c.setFailure(c.nodes[off[0]].id+" "+firstServer, ReasonUnreachable)
 		c.advance(20 * time.Second)
 		want := strings.Fields(repeatWord(6, "unhealthy"))
-		want[off[1]], want[off[2]] = "up", "up"
+		want[off[1]] = "up"
+		want[off[2]] = "up"
 		c.expect(firstServer, strings.Join(want, " "))
 		if now, _ := c.probers(firstServer); len(now) != 5 || !slices.Contains(now, off[1]) {
 			t.Errorf("probers = %v, want 5 nodes", now)
@@ -307,7 +315,8 @@ func TestSilentNodeReportsExpire(t *testing.T) {
 		c.expect(firstServer, "unhealthy up up")
 		c.setIsolated(false, 1, 2)
 		c.advance(3 * time.Second)
-		if e := c.nodes[0].checker.collectHealthInputs(c.nodes[0].checker.findPeer(c.nodes[0].checker.Status("u")[0].Peer), time.Now()); e.RemoteVotes[0] != StatusUp {
+		e := c.nodes[0].checker.collectHealthInputs(c.nodes[0].checker.findPeer(c.nodes[0].checker.Status("u")[0].Peer), time.Now())
+		if e.RemoteVotes[0] != StatusUp {
 			t.Errorf("evidence %+v after heartbeats", e)
 		}
 	})

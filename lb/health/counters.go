@@ -10,7 +10,8 @@ type checkStatusTracker struct {
 // add counts a result. fails and passes are the thresholds for changing the status.
 func (t *checkStatusTracker) add(passed bool, fails, passes int) {
 	if passed != t.contraryResultsArePasses {
-		t.contraryResultsArePasses, t.contraryResultsInARow = passed, 0
+		t.contraryResultsArePasses = passed
+		t.contraryResultsInARow = 0
 	}
 	if passed && t.status == StatusUp || !passed && t.status == StatusDown {
 		t.contraryResultsInARow = 0
@@ -19,9 +20,11 @@ func (t *checkStatusTracker) add(passed bool, fails, passes int) {
 	t.contraryResultsInARow++
 	switch {
 	case passed && t.contraryResultsInARow >= passes:
-		t.status, t.contraryResultsInARow = StatusUp, 0
+		t.status = StatusUp
+		t.contraryResultsInARow = 0
 	case !passed && t.contraryResultsInARow >= fails:
-		t.status, t.contraryResultsInARow = StatusDown, 0
+		t.status = StatusDown
+		t.contraryResultsInARow = 0
 	}
 }
 

@@ -51,10 +51,12 @@ func (c *Checker) updateDamping(s *checkedPeer, before CheckStatus, now time.Tim
 	case !c.isCheckedBySeveralNodes(s):
 		s.damping = flapDamping{}
 	case before == StatusDown:
-		s.damping.recoveredAt, s.damping.holdDownEnd = now, time.Time{}
+		s.damping.recoveredAt = now
+		s.damping.holdDownEnd = time.Time{}
 	case s.clusterStatus == StatusDown:
 		was := s.damping
-		if s.damping = was.afterFailure(now); s.damping.holdDown == 0 && len(c.heldDownPeers) == 0 {
+		s.damping = was.afterFailure(now)
+		if s.damping.holdDown == 0 && len(c.heldDownPeers) == 0 {
 			return
 		}
 		if s.checkedUpstream.fewerThanHalfPeersUp() {

@@ -102,7 +102,8 @@ func TestFlapDamping(t *testing.T) {
 		for i, n := range c.nodes {
 			held := 0
 			for _, line := range n.log {
-				if strings.HasPrefix(line, "warn: flap damping keeps peer down for ") && strings.HasSuffix(line, " after recovering, peer 10.0.0.1:80 in upstream \"u\"") {
+				if strings.HasPrefix(line, "warn: flap damping keeps peer down for ") &&
+					strings.HasSuffix(line, " after recovering, peer 10.0.0.1:80 in upstream \"u\"") {
 					held++
 				}
 			}
@@ -201,7 +202,10 @@ func TestNoDampingWithoutSharedChecks(t *testing.T) {
 	}{{1, false}, {3, true}} {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			runCluster(t, tt.nodes, func(c *testCluster) {
-				c.configure(2, newCheck(func(c *Check) { c.Interval, c.IsNodeLocal = 200*time.Millisecond, tt.local }))
+				c.configure(2, newCheck(func(c *Check) {
+					c.Interval = 200 * time.Millisecond
+					c.IsNodeLocal = tt.local
+				}))
 				c.advance(10 * time.Second)
 				for range 8 {
 					c.expectDowntime("unshared", c.failFor(firstServer, 600*time.Millisecond), 600*time.Millisecond)

@@ -21,7 +21,8 @@ func parseEvidence(t *testing.T, text string) HealthInputs {
 		}
 		switch w[0] {
 		case '[': // a prober
-			e.IsProber, e.LocalStatus = true, s
+			e.IsProber = true
+			e.LocalStatus = s
 		case '(': // not a prober
 			e.LocalStatus = s
 		default:
@@ -82,14 +83,16 @@ func TestHealthFromEvidence(t *testing.T) {
 		what it has not does not                              |  down (up) down down down | down unhealthy
 	`), "\n") {
 		f := strings.Split(line, "|")
-		title, want := strings.TrimSpace(f[0]), strings.Fields(f[2])
+		title := strings.TrimSpace(f[0])
+		want := strings.Fields(f[2])
 		if title != "" {
 			last = title
 		}
 		e := parseEvidence(t, f[1])
 		e.AwaitingNewProberReports = strings.HasSuffix(last, "settling")
 		e.HeldDown = strings.HasSuffix(last, "held")
-		e.Mandatory, e.PassesLocallyDespiteDown = strings.HasSuffix(last, "mandatory"), strings.HasSuffix(last, "proven")
+		e.Mandatory = strings.HasSuffix(last, "mandatory")
+		e.PassesLocallyDespiteDown = strings.HasSuffix(last, "proven")
 		nodes := e.ClusterStatus()
 		here := map[upstream.HealthStatus]string{
 			upstream.HealthUsable: "usable", upstream.HealthChecking: "checking", upstream.HealthUnhealthy: "unhealthy",

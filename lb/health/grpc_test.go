@@ -43,7 +43,10 @@ func TestParseServingStatus(t *testing.T) {
 			t.Errorf("%s: %d, %v; want %d", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "00", "00000000030801", "01000000020801", "000000000108", "00000000020d01", "0000000002120 9", "0000000001ff", "000000000208010000000000"} {
+	for _, text := range []string{
+		"", "00", "00000000030801", "01000000020801", "000000000108", "00000000020d01",
+		"0000000002120 9", "0000000001ff", "000000000208010000000000",
+	} {
 		body, err := hex.DecodeString(strings.ReplaceAll(text, " ", ""))
 		if err != nil {
 			t.Fatal(err)
@@ -88,7 +91,8 @@ func TestGRPCProbe(t *testing.T) {
 	message := func(hexText, status string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
-			if r.Method != "POST" || r.URL.Path != GRPCCheckPath || r.Header.Get("Content-Type") != "application/grpc" || !bytes.Equal(body, GRPCCheckBody("app.Store")) {
+			if r.Method != "POST" || r.URL.Path != GRPCCheckPath ||
+				r.Header.Get("Content-Type") != "application/grpc" || !bytes.Equal(body, GRPCCheckBody("app.Store")) {
 				w.WriteHeader(http.StatusBadRequest)
 				return
 			}

@@ -45,7 +45,8 @@ type clusterNode struct {
 
 // Probe implements Prober.
 func (n *clusterNode) Probe(ctx context.Context, p *ProbeEndpoint) ProbeResult {
-	c, addr := n.cluster, p.peer.AddrText
+	c := n.cluster
+	addr := p.peer.AddrText
 	c.mu.Lock()
 	c.probes++
 	n.probes[addr]++
@@ -80,7 +81,8 @@ func runCluster(t *testing.T, n int, act func(*testCluster)) {
 			node.table.Now = func() int64 { return int64(time.Since(c.start)) }
 			node.checker = NewChecker(CheckerOptions{
 				Log: errorlog.NewFuncLogger(errorlog.Info, func(l errorlog.Level, _ uint64, text string) {
-					node.log, node.lastLogAt = append(node.log, l.String()+": "+text), time.Since(c.start)
+					node.log = append(node.log, l.String()+": "+text)
+					node.lastLogAt = time.Since(c.start)
 				}),
 				SendReport: func(r PeerReport) {
 					r.Node = id
@@ -176,7 +178,11 @@ func (c *testCluster) configureOn(nodes []*clusterNode, n int, check *Check) {
 		cfg := upstream.Config{Key: "u", AllowNoServers: true}
 		for i := range n {
 			addr := netip.MustParseAddrPort(serverAddr(i + 1))
-			cfg.Servers = append(cfg.Servers, upstream.Server{Name: addr.String(), ServerParams: config.ServerParams{Weight: 1, MaxFails: 1}, Addrs: []upstream.Addr{{AddrPort: addr}}})
+			cfg.Servers = append(cfg.Servers, upstream.Server{
+				Name:         addr.String(),
+				ServerParams: config.ServerParams{Weight: 1, MaxFails: 1},
+				Addrs:        []upstream.Addr{{AddrPort: addr}},
+			})
 		}
 		own := *check
 		own.Prober = node
@@ -198,7 +204,8 @@ func (c *testCluster) configureOn(nodes []*clusterNode, n int, check *Check) {
 func (c *testCluster) setFailure(server string, reason FailureReason) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.failing[server] = reason; reason == ReasonNone {
+	c.failing[server] = reason
+	if reason == ReasonNone {
 		delete(c.failing, server)
 	}
 }

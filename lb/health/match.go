@@ -43,7 +43,8 @@ func NewMatch(t *variable.Table, conf *config.Match) (ResponseMatcher, error) {
 		test := headerTest{name: []byte(h.Name), op: h.Op, value: []byte(h.Value)}
 		if h.Regex != nil {
 			var err error
-			if test.regex, err = variable.CompileRegex(t, *h.Regex); err != nil {
+			test.regex, err = variable.CompileRegex(t, *h.Regex)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -51,7 +52,8 @@ func NewMatch(t *variable.Table, conf *config.Match) (ResponseMatcher, error) {
 	}
 	if b := conf.Body; b != nil {
 		var err error
-		if m.bodyRegex, err = variable.CompileRegex(t, b.Regex); err != nil {
+		m.bodyRegex, err = variable.CompileRegex(t, b.Regex)
+		if err != nil {
 			return nil, err
 		}
 		m.negateBody = b.Not
@@ -102,14 +104,16 @@ func statusMatches(m *config.MatchStatus, status int) bool {
 // present with no matching value.
 func (h *headerTest) matches(r *request.Request) bool {
 	header := &r.UpstreamHeader
-	seen, matched := false, false
+	seen := false
+	matched := false
 	for i := range header.Fields {
 		f := &header.Fields[i]
 		if !request.EqualFold(header.Name(f), h.name) {
 			continue
 		}
 		seen = true
-		switch value := header.Value(f); {
+		value := header.Value(f)
+		switch {
 		case h.regex != nil:
 			matched = matched || h.regex.Match(r, value)
 		default:

@@ -38,7 +38,8 @@ func newNodeList(n ClusterNodes) nodeList {
 	r := nodeList{ids: []string{n.SelfID}, idHashes: []uint64{hashNodeID(n.SelfID)}}
 	for _, id := range n.AliveIDs {
 		if id != n.SelfID {
-			r.ids, r.idHashes = append(r.ids, id), append(r.idHashes, hashNodeID(id))
+			r.ids = append(r.ids, id)
+			r.idHashes = append(r.idHashes, hashNodeID(id))
 		}
 	}
 	return r
@@ -78,7 +79,8 @@ func (r *nodeList) probers(key uint64) proberSet {
 		p.n = min(p.n+1, maxProbers)
 		copy(best[at+1:], best[at:p.n-1])
 		copy(p.nodeIndexes[at+1:], p.nodeIndexes[at:p.n-1])
-		best[at], p.nodeIndexes[at] = s, int32(i)
+		best[at] = s
+		p.nodeIndexes[at] = int32(i)
 	}
 	return p
 }

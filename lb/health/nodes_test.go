@@ -37,7 +37,8 @@ func TestProbersAreBalanced(t *testing.T) {
 				t.Fatalf("%d probers of %d nodes", len(list), n)
 			}
 			for i, id := range list {
-				if share[id]++; slices.Contains(list[:i], id) {
+				share[id]++
+				if slices.Contains(list[:i], id) {
 					t.Fatal("duplicate prober")
 				}
 			}
@@ -58,7 +59,8 @@ func TestProbersChangeMinimally(t *testing.T) {
 	slices.Reverse(fewer)
 	moved := 0
 	for _, key := range peerKeys(10000) {
-		before, after := ProberNodesForPeer(key, all), ProberNodesForPeer(key, fewer)
+		before := ProberNodesForPeer(key, all)
+		after := ProberNodesForPeer(key, fewer)
 		if i := slices.Index(before, all[0]); i >= 0 {
 			moved++
 			before = slices.Delete(slices.Clone(before), i, i+1)

@@ -56,11 +56,13 @@ func (q *HTTPProber) Probe(ctx context.Context, p *ProbeEndpoint) ProbeResult {
 	x.r.Reset(&x.conn, q.NumVariableSlots)
 	x.r.Start = time.Now()
 	var err error
-	if x.body, err = q.Client.RoundTrip(ctx, &p.target, p.peer, &x.r, x.body); err != nil {
+	x.body, err = q.Client.RoundTrip(ctx, &p.target, p.peer, &x.r, x.body)
+	if err != nil {
 		return ProbeResult{Reason: failureReasonOf(err), Detail: failureDetailOf(err)}
 	}
 	a := &x.r.Attempts[0]
-	a.ResponseTime, a.BodyBytesReceived = time.Since(x.r.Start), int64(len(x.body))
+	a.ResponseTime = time.Since(x.r.Start)
+	a.BodyBytesReceived = int64(len(x.body))
 	reason, detail := q.Matcher.Match(&x.r, x.body)
 	return ProbeResult{Reason: reason, Detail: detail}
 }

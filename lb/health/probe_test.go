@@ -102,7 +102,8 @@ func proberForLocation(t *testing.T, tests, location string, keep bool) *HTTPPro
 		match = conf.HTTP.Matches[0]
 	}
 	var answer ResponseMatcher
-	if answer, err = NewMatch(table, match); err != nil {
+	answer, err = NewMatch(table, match)
+	if err != nil {
 		t.Fatal(err)
 	}
 	at := conf.HTTP.Servers[0].Locations[0]
@@ -114,7 +115,8 @@ func proberForLocation(t *testing.T, tests, location string, keep bool) *HTTPPro
 	line := "GET / HTTP/1.1\r\n"
 	if at.Proxy.Kind == config.KindGRPC {
 		line = "POST " + GRPCCheckPath + " HTTP/1.1\r\n"
-		o.Body, o.ReadBody = GRPCCheckBody("app.Store"), true
+		o.Body = GRPCCheckBody("app.Store")
+		o.ReadBody = true
 		o.Headers = [][2]string{{"Content-Type", "application/grpc"}, {"TE", "trailers"}}
 	}
 	r := o.Request
@@ -133,7 +135,10 @@ func proberForLocation(t *testing.T, tests, location string, keep bool) *HTTPPro
 // endpointAt returns the endpoint for a server address.
 func endpointAt(t *testing.T, addr upstream.Addr, c *Check) *ProbeEndpoint {
 	t.Helper()
-	pool, err := upstream.NewPool(upstream.Config{Key: "u", Servers: []upstream.Server{{Name: "s", ServerParams: config.ServerParams{Weight: 1}, Addrs: []upstream.Addr{addr}}}}, nil)
+	pool, err := upstream.NewPool(upstream.Config{
+		Key:     "u",
+		Servers: []upstream.Server{{Name: "s", ServerParams: config.ServerParams{Weight: 1}, Addrs: []upstream.Addr{addr}}},
+	}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +315,8 @@ func TestProbeEndlessBody(t *testing.T) {
 			n, _ := io.WriteString(c, begin)
 			for chunk := make([]byte, 16<<10); ; {
 				m, err := c.Write(chunk)
-				if n += m; err != nil {
+				n += m
+				if err != nil {
 					sent <- n
 					return
 				}

@@ -39,7 +39,8 @@ func (l *reportStore) reporter(node string) *reportingNode {
 	w := l.reporters[node]
 	if w == nil {
 		if l.reporters == nil {
-			l.reporters, l.reportsByPeer = map[string]*reportingNode{}, map[upstream.PeerID][]receivedReport{}
+			l.reporters = map[string]*reportingNode{}
+			l.reportsByPeer = map[upstream.PeerID][]receivedReport{}
 		}
 		w = &reportingNode{}
 		l.reporters[node] = w
@@ -53,7 +54,8 @@ func (l *reportStore) merge(r PeerReport, now time.Time) bool {
 	if r.Boot < w.bootID {
 		return false
 	}
-	w.bootID, w.lastSeen = r.Boot, now
+	w.bootID = r.Boot
+	w.lastSeen = now
 	list := l.reportsByPeer[r.Peer]
 	i := slices.IndexFunc(list, func(h receivedReport) bool { return h.sender == w })
 	if i < 0 {

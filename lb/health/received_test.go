@@ -33,7 +33,8 @@ func TestReportStoreKeepsNewest(t *testing.T) {
 			l.merge(r, now)
 		}
 		for _, node := range []string{"n1", "n2"} {
-			a, b := l.lookup(peers[0], node, now, time.Second), l.lookup(peers[1], node, now, time.Second)
+			a := l.lookup(peers[0], node, now, time.Second)
+			b := l.lookup(peers[1], node, now, time.Second)
 			if a == nil || a.Boot != 3 || a.Seq != 1 || b != nil {
 				t.Fatalf("%s: %+v, %+v", node, a, b)
 			}
@@ -47,7 +48,8 @@ func TestReportStoreExpires(t *testing.T) {
 	now := time.Now()
 	var l reportStore
 	peer := upstream.PeerID{Addr: "a"}
-	if l.merge(PeerReport{Node: "n", Boot: 1, Seq: 1, Peer: peer}, now); l.lookup(peer, "n", now.Add(time.Second), time.Second) == nil {
+	l.merge(PeerReport{Node: "n", Boot: 1, Seq: 1, Peer: peer}, now)
+	if l.lookup(peer, "n", now.Add(time.Second), time.Second) == nil {
 		t.Error("not fresh after a second")
 	}
 	later := now.Add(2 * time.Second)

@@ -20,7 +20,8 @@ func (c *Checker) probeDisabledPeer(s *checkedPeer, now time.Time) {
 	s.becomeTemporaryProber()
 	for _, t := range s.probeTasks {
 		t.passedSinceMaxFails = false
-		if t.rerunWhenProbeEnds = t.isRunning; !t.isRunning { // a running probe may have started before the failed request, so repeat it when it ends
+		t.rerunWhenProbeEnds = t.isRunning
+		if !t.isRunning { // a running probe may have started before the failed request, so repeat it when it ends
 			c.unscheduleProbe(t)
 			c.scheduleProbe(t, now)
 		}

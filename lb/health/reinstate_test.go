@@ -9,7 +9,8 @@ import (
 
 // failRequest lets one request fail at every server, which disables them all on this node.
 func (n *clusterNode) failRequest() {
-	pool, args := n.table.Find("u").Pool(), upstream.PickArgs{Now: n.table.Now()}
+	pool := n.table.Find("u").Pool()
+	args := upstream.PickArgs{Now: n.table.Now()}
 	for {
 		if _, err := pool.Pick(&args); err != nil {
 			return

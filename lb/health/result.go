@@ -62,7 +62,8 @@ func (c *Checker) handleProbeResult(t *probeTask, f ProbeResult) {
 	}
 	now := time.Now()
 	c.recordResult(t, f, now)
-	if t.passedSinceMaxFails = f.Passed() && !t.rerunWhenProbeEnds; s.passesAllChecks() {
+	t.passedSinceMaxFails = f.Passed() && !t.rerunWhenProbeEnds
+	if s.passesAllChecks() {
 		c.reenablePeer(s)
 	}
 	if s.isTemporaryProber && !s.isAssignedProber && s.agreesWithCluster(f) {
@@ -92,7 +93,8 @@ func (s *checkedPeer) agreesWithCluster(f ProbeResult) bool {
 
 // recordResult adds a probe result to the task's pass/fail counts and recomputes this node's status for the peer.
 func (c *Checker) recordResult(t *probeTask, f ProbeResult, now time.Time) {
-	s, before := t.peer, t.statusTracker.status
+	s := t.peer
+	before := t.statusTracker.status
 	t.statusTracker.add(f.Passed(), t.check.FailThreshold, t.check.PassThreshold)
 	t.counts.add(f, before, t.statusTracker.status)
 	if f.Passed() {
@@ -112,7 +114,8 @@ func (c *Checker) recordResult(t *probeTask, f ProbeResult, now time.Time) {
 // setLocalStatus records the result of this node's checks.
 func (s *checkedPeer) setLocalStatus(status CheckStatus) {
 	if s.localStatus != status {
-		s.localStatus, s.localStatusSince = status, time.Now()
+		s.localStatus = status
+		s.localStatusSince = time.Now()
 	}
 	if status == StatusDown && s.clusterStatus == StatusDown {
 		s.confirmedDownLocally = true
@@ -145,7 +148,9 @@ func (c *Checker) updateHealth(s *checkedPeer) bool {
 	cluster := e.ClusterStatus()
 	if cluster != s.clusterStatus {
 		before := s.clusterStatus
-		s.clusterStatus, s.clusterStatusSince, s.confirmedDownLocally = cluster, now, cluster == StatusDown && s.localStatus == StatusDown
+		s.clusterStatus = cluster
+		s.clusterStatusSince = now
+		s.confirmedDownLocally = cluster == StatusDown && s.localStatus == StatusDown
 		c.updateDamping(s, before, now)
 		e.PassesLocallyDespiteDown = false
 		switch {
@@ -164,7 +169,8 @@ func (c *Checker) updateHealth(s *checkedPeer) bool {
 	if s.health == upstream.HealthUnhealthy && health == upstream.HealthUsable {
 		c.reenablePeer(s)
 	}
-	s.health, s.healthSince = health, now
+	s.health = health
+	s.healthSince = now
 	return true
 }
 
@@ -174,9 +180,13 @@ func (c *Checker) logHealthChangeAfterProbe(t *probeTask, f ProbeResult) {
 		c.logHealthChangeFromReports(s)
 		return
 	}
-	level, state, suffix := errorlog.Notice, "healthy", ""
+	level := errorlog.Notice
+	state := "healthy"
+	suffix := ""
 	if s.health == upstream.HealthUnhealthy {
-		level, state, suffix = errorlog.Error, "unhealthy ("+f.describe()+")", t.logSuffix()
+		level = errorlog.Error
+		state = "unhealthy (" + f.describe() + ")"
+		suffix = t.logSuffix()
 	}
 	c.opts.Log.Logf(level, 0, "peer is %s, health check %q of peer %s in upstream %q%s", state, t.check.MatchName, s.id.Addr, s.id.Upstream, suffix)
 }
@@ -191,10 +201,12 @@ func (t *probeTask) logSuffix() string {
 
 // logHealthChangeFromReports logs a health change caused by other nodes' reports.
 func (c *Checker) logHealthChangeFromReports(s *checkedPeer) {
-	level, state := errorlog.Notice, "healthy"
+	level := errorlog.Notice
+	state := "healthy"
 	switch s.health {
 	case upstream.HealthUnhealthy:
-		level, state = errorlog.Error, "unhealthy ("+s.unhealthyReason.String()+")"
+		level = errorlog.Error
+		state = "unhealthy (" + s.unhealthyReason.String() + ")"
 	case upstream.HealthChecking:
 		state = "unknown"
 	}

@@ -43,7 +43,12 @@ func (c *Checker) Save(key config.UpstreamKey) (list []SavedPeerHealth) {
 			Back: s.damping.recoveredAt, Until: s.damping.holdDownEnd, Hold: s.damping.holdDown,
 		}
 		for _, t := range s.probeTasks {
-			saved.Checks = append(saved.Checks, SavedCheck{t.statusTracker.status, t.statusTracker.contraryResultsArePasses, t.statusTracker.contraryResultsInARow, t.counts})
+			saved.Checks = append(saved.Checks, SavedCheck{
+				t.statusTracker.status,
+				t.statusTracker.contraryResultsArePasses,
+				t.statusTracker.contraryResultsInARow,
+				t.counts,
+			})
 		}
 		list = append(list, saved)
 	}
@@ -66,7 +71,8 @@ func (c *Checker) Load(list []SavedPeerHealth) {
 			changes.add(s)
 		}
 		if s.health == saved.Verdict {
-			s.healthSince, s.unhealthyReason = saved.Since, saved.Reason
+			s.healthSince = saved.Since
+			s.unhealthyReason = saved.Reason
 		}
 	}
 	changes.apply()
@@ -88,7 +94,8 @@ func (s *checkedPeer) restore(saved *SavedPeerHealth) {
 		s.setLocalStatus(combinedStatus(s.probeTasks))
 	}
 	if s.clusterStatus == StatusUnknown {
-		s.clusterStatus, s.lastFailure = saved.Nodes, saved.Failure
+		s.clusterStatus = saved.Nodes
+		s.lastFailure = saved.Failure
 		s.damping = flapDamping{recoveredAt: saved.Back, holdDownEnd: saved.Until, holdDown: saved.Hold}
 	}
 }

@@ -29,7 +29,8 @@ func (q probeTaskQueue) Len() int           { return len(q) }
 func (q probeTaskQueue) Less(i, j int) bool { return q[i].dueAt.Before(q[j].dueAt) }
 func (q probeTaskQueue) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
-	q[i].heapIndex, q[j].heapIndex = i, j
+	q[i].heapIndex = i
+	q[j].heapIndex = j
 }
 
 func (q *probeTaskQueue) Push(x any) {
@@ -103,7 +104,9 @@ func (c *Checker) startDueProbes() time.Duration {
 			next.endpoint = newProbeEndpoint(next.peer.peer, next.check)
 			next.endpoint.target.IdleConns.Tasks = c.opts.Tasks
 		}
-		next.isRunning, next.rerunWhenProbeEnds, next.startedAt = true, false, now
+		next.isRunning = true
+		next.rerunWhenProbeEnds = false
+		next.startedAt = now
 		check := next.check // Read the pointer now, because a reload may replace next.check while the probe runs.
 		c.wg.Go(func() { c.probe(next, check) })
 	}
@@ -119,7 +122,8 @@ func (c *Checker) nextProbeTime(t *probeTask, now time.Time, jitter time.Duratio
 	case t.rerunWhenProbeEnds:
 		wait, jitter = 0, 0
 	case t.statusTracker.isStatusChanging() && t.useFastestInterval:
-		wait, jitter = min(check.Interval, minFastProbeInterval), 0
+		wait = min(check.Interval, minFastProbeInterval)
+		jitter = 0
 	case t.statusTracker.isStatusChanging():
 		wait = min(check.Interval, max(check.Interval/fastProbesPerInterval, minFastProbeInterval), maxFastProbeInterval)
 	case !c.nodes.isStandalone() && check.Jitter == 0:
@@ -152,7 +156,8 @@ func (t *probeTask) roundUpToBatchingPeriod(at time.Time) time.Time {
 // own offset within the check interval, and the nodes that probe it are spread evenly over the interval. The result is
 // at least half an interval after the previous due time.
 func (t *probeTask) nextClusterAlignedTime(now time.Time) time.Time {
-	s, interval := t.peer, int64(t.check.Interval)
+	s := t.peer
+	interval := int64(t.check.Interval)
 	part := float64(s.idHash>>11) / (1 << 53)
 	if rank := s.probers.indexOfLocalNode(); rank > 0 {
 		part += float64(rank) / float64(s.probers.n)

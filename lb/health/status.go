@@ -18,7 +18,8 @@ type CheckCounts struct {
 // add counts a probe result and the status transition it caused.
 func (n *CheckCounts) add(f ProbeResult, from, to CheckStatus) {
 	n.Checks++
-	if n.Passed = f.Passed(); !n.Passed {
+	n.Passed = f.Passed()
+	if !n.Passed {
 		n.Fails++
 	}
 	if from != StatusDown && to == StatusDown {
@@ -61,7 +62,15 @@ func (c *Checker) Status(key config.UpstreamKey) []PeerStatus {
 	}
 	list := make([]PeerStatus, 0, len(g.peers))
 	for _, s := range g.peers {
-		st := PeerStatus{Peer: s.id, Health: s.health, Since: s.healthSince, Reason: s.unhealthyReason, Detail: s.failureDetail(), Cluster: s.clusterStatus, IsProber: s.isProbing()}
+		st := PeerStatus{
+			Peer:     s.id,
+			Health:   s.health,
+			Since:    s.healthSince,
+			Reason:   s.unhealthyReason,
+			Detail:   s.failureDetail(),
+			Cluster:  s.clusterStatus,
+			IsProber: s.isProbing(),
+		}
 		if st.Health == upstream.HealthUnhealthy && c.isCheckedBySeveralNodes(s) {
 			st.HoldDown = max(0, time.Until(s.damping.holdDownEnd))
 		}

@@ -44,7 +44,8 @@ func desCrypt(password []byte, salt int) string {
 			for i := range f {
 				f[i] ^= left[i]
 			}
-			left, right = right, f
+			left = right
+			right = f
 		}
 		left, right = right, left
 	}
@@ -66,7 +67,8 @@ func desKeys(password []byte) (keys [16][48]uint8) {
 			shifted--
 		}
 		for i, at := range desPC2 {
-			half, at := int(at-1)/28*28, int(at-1)%28
+			half := int(at-1) / 28 * 28
+			at := int(at-1) % 28
 			keys[round][i] = key[desPC1[half+(at+shifted)%28]-1]
 		}
 	}
@@ -101,7 +103,8 @@ func desEncode(left, right *[32]uint8) string {
 	for i := range 66 {
 		bit := uint8(0)
 		if i < 64 {
-			half, at := left, 7-i/8+i%8/2*8
+			half := left
+			at := 7 - i/8 + i%8/2*8
 			if i%2 == 0 {
 				half = right
 			}

@@ -67,11 +67,18 @@ func TestUnknownHashesNeverMatch(t *testing.T) {
 func TestFileFormatVariants(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{
-		"bob:{PLAIN}secret", "\ufeffbob:{PLAIN}secret\n", "# users\r\n\r\nbob:{PLAIN}secret\r\neve:{PLAIN}x\r\n", "bob:{PLAIN}secret:Bob of sales\n",
-		"\n \n\t# x\n  bob:{PLAIN}secret\n", "eve:x:y\rbob:{PLAIN}secret\r", "bob:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ= \n", "bob:{PLAIN}secret\nbob:{PLAIN}other\n",
+		"bob:{PLAIN}secret",
+		"\ufeffbob:{PLAIN}secret\n",
+		"# users\r\n\r\nbob:{PLAIN}secret\r\neve:{PLAIN}x\r\n",
+		"bob:{PLAIN}secret:Bob of sales\n",
+		"\n \n\t# x\n  bob:{PLAIN}secret\n",
+		"eve:x:y\rbob:{PLAIN}secret\r",
+		"bob:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ= \n",
+		"bob:{PLAIN}secret\nbob:{PLAIN}other\n",
 	} {
 		u, _ := parseUsers(t, text)
-		if !u.CheckPassword([]byte("bob"), []byte("secret")) || u.CheckPassword([]byte("bob"), []byte("other")) || u.CheckPassword([]byte("eve"), []byte("secret")) {
+		if !u.CheckPassword([]byte("bob"), []byte("secret")) ||
+			u.CheckPassword([]byte("bob"), []byte("other")) || u.CheckPassword([]byte("eve"), []byte("secret")) {
 			t.Errorf("%q was parsed incorrectly", text)
 		}
 	}
@@ -98,7 +105,8 @@ func TestSlowHashesAreCached(t *testing.T) { // not parallel, because it counts 
 	if n := made.Load(); n != 4 {
 		t.Errorf("%d hashes for one right password and three wrong ones", n)
 	}
-	name, secret := []byte("bob"), []byte("secret")
+	name := []byte("bob")
+	secret := []byte("secret")
 	if n := testing.AllocsPerRun(100, func() { u.CheckPassword(name, secret) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
@@ -107,7 +115,8 @@ func TestSlowHashesAreCached(t *testing.T) { // not parallel, because it counts 
 // Cached passwords and fast hashes do not wait while the slow hash limit is reached.
 func TestSlowHashesDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	begun, end := make(chan struct{}), make(chan struct{})
+	begun := make(chan struct{})
+	end := make(chan struct{})
 	u, _ := parseUsers(t, "eve:{PLAIN}secret\nann:$1$s$g6MVG540q1A9FJTwmPkOH0\n")
 	u.byName["bob"] = &user{passwordHash: passwordHash{isExpensiveToCompute: true, matches: func([]byte) bool {
 		close(begun)
@@ -146,8 +155,17 @@ func TestErrorsIncludeLineNumber(t *testing.T) {
 
 func FuzzUsers(f *testing.F) {
 	for _, text := range []string{
-		"bob:{PLAIN}secret\n", "\ufeffbob:x:y\r\n#\r\n", "a:$2y$04$lCZ7/dBhQG7dha9fm5gApu7Ofzbe3O9NgsBH5KD4S0X3Xu1EHjl2G", "a:$y$j75$ab./cdef$x", "a:$5$rounds=1000$b$c",
-		"a:$apr1$$", "a:{SSHA}5en6G6MezRroT3XKqkdPOmY/BfQ=", "a:abNANd1rDfiNc", "a:$6$rounds=-1$b$c", "a:$1$$$$", "a\r\rb",
+		"bob:{PLAIN}secret\n",
+		"\ufeffbob:x:y\r\n#\r\n",
+		"a:$2y$04$lCZ7/dBhQG7dha9fm5gApu7Ofzbe3O9NgsBH5KD4S0X3Xu1EHjl2G",
+		"a:$y$j75$ab./cdef$x",
+		"a:$5$rounds=1000$b$c",
+		"a:$apr1$$",
+		"a:{SSHA}5en6G6MezRroT3XKqkdPOmY/BfQ=",
+		"a:abNANd1rDfiNc",
+		"a:$6$rounds=-1$b$c",
+		"a:$1$$$$",
+		"a\r\rb",
 	} {
 		f.Add([]byte(text), []byte("secret"))
 	}

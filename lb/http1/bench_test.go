@@ -59,7 +59,8 @@ func codecWorkloads(tb testing.TB) map[string]func() {
 	}
 	chunks := AppendLastChunk(AppendChunk(AppendChunk(nil, make([]byte, 1000)), make([]byte, 50)), nil)
 	options := ResponseHeaderOptions{Server: []byte("weir"), Date: []byte("Thu, 01 Jan 1970 00:00:00 GMT"), KeepAlive: true}
-	path, host := []byte("/assets/application-3f2a.js"), []byte("www.example.com")
+	path := []byte("/assets/application-3f2a.js")
+	host := []byte("www.example.com")
 	return map[string]func(){
 		"request/small":   parse(smallRequest),
 		"request/browser": parse(browserRequest),
@@ -69,7 +70,8 @@ func codecWorkloads(tb testing.TB) map[string]func() {
 			SkipHopByHop(&h)
 			h.SkipForwarding(request.HeaderDate)
 			r.Response = request.Response{Status: line.Status, ReasonPhrase: h.Bytes(line.Reason), Length: 1024, Header: &h}
-			if out = AppendResponseHeader(out[:0], &r, &options); len(out) < 200 {
+			out = AppendResponseHeader(out[:0], &r, &options)
+			if len(out) < 200 {
 				fail(string(out))
 			}
 		},

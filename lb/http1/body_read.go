@@ -56,7 +56,8 @@ type BodyDecoder struct {
 func (d *BodyDecoder) Reset(f request.Framing, length int64, trailers *request.Header, lim *Limits) {
 	d.framing = f
 	d.chunkState = chunkSizeStart
-	d.bytesRemaining, d.sizeDigits = 0, 0
+	d.bytesRemaining = 0
+	d.sizeDigits = 0
 	d.chunkExtensionBytesLeft = maxExtensionBytes
 	d.trailers.reset(trailers, lim)
 	d.done = f == request.FramingNone || f == request.FramingLength && length <= 0
@@ -166,7 +167,8 @@ func (d *BodyDecoder) parseFramingByte(c byte) error {
 		if c != '\n' {
 			return ErrInvalidChunkSize
 		}
-		d.chunkState, d.sizeDigits = chunkData, 0
+		d.chunkState = chunkData
+		d.sizeDigits = 0
 		if d.bytesRemaining == 0 {
 			d.chunkState = chunkTrailer
 		}

@@ -15,7 +15,8 @@ func decode(d *BodyDecoder, src []byte, size int) (body string, rest []byte, err
 	held := []byte(nil)
 	for len(src) > 0 && !d.Done() {
 		n := min(size, len(src))
-		held, src = append(held, src[:n]...), src[n:]
+		held = append(held, src[:n]...)
+		src = src[n:]
 		for len(held) > 0 && !d.Done() {
 			chunk, used, err := d.Next(held)
 			out = append(out, chunk...)

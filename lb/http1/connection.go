@@ -22,7 +22,8 @@ func HasConnectionOption(h *request.Header, option string) bool {
 		}
 		for list := h.Value(&h.Fields[i]); len(list) > 0; {
 			var token []byte
-			if token, list = nextToken(list); ascii.EqualFold(token, option) {
+			token, list = nextToken(list)
+			if ascii.EqualFold(token, option) {
 				return true
 			}
 		}

@@ -21,7 +21,8 @@ func TestSkipHopByHop(t *testing.T) {
 		{"Host cannot be named away", "Connection: Host|Host: h|", "Host: h|"},
 		{"nor Content-Length", "Connection: Content-Length|Content-Length: 5|", "Content-Length: 5|"},
 		{"nor credentials", "Connection: authorization, Cookie|Authorization: a|Cookie: b|", "Authorization: a|Cookie: b|"},
-		{"headers that caches rely on are kept", "Connection: Cache-Control, Vary, Set-Cookie|Cache-Control: private|Vary: A|Set-Cookie: b|", "Cache-Control: private|Vary: A|Set-Cookie: b|"},
+		{"headers that caches rely on are kept", "Connection: Cache-Control, Vary, Set-Cookie|Cache-Control: private|Vary: A|Set-Cookie: b|",
+			"Cache-Control: private|Vary: A|Set-Cookie: b|"},
 		{"Trailer is forwarded", "Trailer: A|", "Trailer: A|"},
 		{"unless it is named", "Connection: trailer|Trailer: A|", ""},
 	}

@@ -23,7 +23,8 @@ func TestDates(t *testing.T) {
 }
 
 func BenchmarkDate(b *testing.B) {
-	buf, now := make([]byte, 0, 64), time.Now()
+	buf := make([]byte, 0, 64)
+	now := time.Now()
 	for b.Loop() {
 		buf = AppendCookieDate(buf[:0], now)
 	}

@@ -13,8 +13,10 @@ func InsertRequestHeader(r *request.Request, at int, name string, value []byte) 
 
 // InsertValidRequestHeader is InsertRequestHeader for a value without CR, LF and NUL.
 func InsertValidRequestHeader(r *request.Request, at int, name string, value []byte) {
-	h, arena := &r.Header, r.Arena()
-	if need := len(name) + len(value) + len(": \r\n"); cap(h.Buf)-len(h.Buf) < need { // copy Buf instead of growing it: the connection or a parent request owns it
+	h := &r.Header
+	arena := r.Arena()
+	// Copy Buf instead of growing it: the connection or a parent request owns it.
+	if need := len(name) + len(value) + len(": \r\n"); cap(h.Buf)-len(h.Buf) < need {
 		const spareHeaderBytes = 512 // extra bytes for headers inserted later
 		h.Buf = append(arena.Alloc(len(h.Buf) + need + spareHeaderBytes)[:0], h.Buf...)
 	}
@@ -26,7 +28,9 @@ func InsertValidRequestHeader(r *request.Request, at int, name string, value []b
 		return
 	}
 	if n, upper := hostNameLength(value); n > 0 {
-		r.HostRaw, r.HostName, r.HostHasUpper = f.Value, request.Span{Off: f.Value.Off, End: f.Value.Off + uint32(n)}, upper
+		r.HostRaw = f.Value
+		r.HostName = request.Span{Off: f.Value.Off, End: f.Value.Off + uint32(n)}
+		r.HostHasUpper = upper
 		r.Host = arena.CommitScratch(AppendLower(arena.Scratch(), value[:n]))
 	}
 }
@@ -39,7 +43,8 @@ func eraseConnectionOption(h *request.Header, option string) {
 		}
 		for list := h.Value(&h.Fields[i]); len(list) > 0; {
 			var token []byte
-			if token, list = nextToken(list); ascii.EqualFold(token, option) {
+			token, list = nextToken(list)
+			if ascii.EqualFold(token, option) {
 				for j := range token {
 					token[j] = ' '
 				}

@@ -19,7 +19,9 @@ import (
 //   - 6.3 (7): with neither header there is no body.
 func SetRequestFraming(r *request.Request) *request.Error {
 	b := &r.Body
-	b.Framing, b.DeclaredLength, b.ExpectContinue = request.FramingNone, 0, false
+	b.Framing = request.FramingNone
+	b.DeclaredLength = 0
+	b.ExpectContinue = false
 	b.DeclaredEmpty = false
 	if r.Header.PresentIDs()&framingHeaders == 0 {
 		return nil
@@ -35,14 +37,16 @@ func SetRequestFraming(r *request.Request) *request.Error {
 		if !isChunked(coding) {
 			return headerError(501, "client sent unknown \"Transfer-Encoding\": "+quoteExcerpt(coding))
 		}
-		b.Framing, b.DeclaredLength = request.FramingChunked, -1
+		b.Framing = request.FramingChunked
+		b.DeclaredLength = -1
 	case hasLength:
 		n, ok := parseContentLength(length)
 		if !ok {
 			return headerError(400, "client sent invalid \"Content-Length\" header")
 		}
 		if n > 0 {
-			b.Framing, b.DeclaredLength = request.FramingLength, n
+			b.Framing = request.FramingLength
+			b.DeclaredLength = n
 		}
 		b.DeclaredEmpty = n == 0
 	}
@@ -65,7 +69,8 @@ var framingHeaders = request.NewHeaderSet(request.HeaderContentLength, request.H
 //
 // After a 101 response the connection has switched protocols, which the caller handles.
 func ResponseFraming(method request.MethodID, line *StatusLine, h *request.Header) (f request.Framing, length int64, keepalive bool, err *request.Error) {
-	if length, err = ResponseContentLength(h); err != nil {
+	length, err = ResponseContentLength(h)
+	if err != nil {
 		return 0, -1, false, err
 	}
 	hasLength := length >= 0

@@ -110,7 +110,8 @@ func FuzzParseResponse(f *testing.F) {
 		}
 		checkSpans(t, &h, n)
 		framing, length, keep, err := ResponseFraming(request.MethodGet, &line, &h)
-		if err == nil && (line.Status < 100 || line.Status > 999 || keep && framing == request.FramingUntilClose || framing == request.FramingLength && length <= 0) {
+		if err == nil && (line.Status < 100 || line.Status > 999 ||
+			keep && framing == request.FramingUntilClose || framing == request.FramingLength && length <= 0) {
 			t.Fatalf("status %d, framing %d, length %d", line.Status, framing, length)
 		}
 	})
@@ -191,7 +192,8 @@ func rejectedOnlyByNetHTTP(r *request.Request) bool {
 	dropped := bytes.Count(head, []byte("\n")) > len(r.Header.Fields)+2 // more lines than the request line, the fields and the empty line
 	return err != nil ||                                                // net/http decodes the path eagerly
 		bytes.IndexByte(fragment, '%') >= 0 || // and the fragment, which weir discards
-		slices.ContainsFunc(r.Header.Fields, func(f request.HeaderField) bool { return bytes.ContainsFunc(r.Header.Value(&f), isControl) }) || // nginx forwards such values
+		// nginx forwards such values.
+		slices.ContainsFunc(r.Header.Fields, func(f request.HeaderField) bool { return bytes.ContainsFunc(r.Header.Value(&f), isControl) }) ||
 		dropped || // net/http rejects or keeps fields, but never drops them
 		r.Scheme.Len() > 0 && r.Header.Bytes(r.HostRaw)[0] == '[' || // net/http fully validates IPv6 addresses
 		r.Header.Has(request.HeaderTrailer) // net/http rejects trailer names that weir merely does not forward

@@ -40,7 +40,8 @@ func NormalizeHost(dst, raw []byte) (host, port []byte, ok bool) {
 		return nil, nil, false
 	}
 	rest := raw[name:]
-	if rest = bytes.TrimPrefix(rest, []byte(".")); len(rest) > 0 {
+	rest = bytes.TrimPrefix(rest, []byte("."))
+	if len(rest) > 0 {
 		port = rest[1:]
 	}
 	if !upper {
@@ -120,7 +121,8 @@ func ipv6LiteralEnd(raw []byte) (end int, upper, ok bool) {
 func isPort(p []byte) bool {
 	n := 0
 	for _, c := range p {
-		if n = 10*n + int(c-'0'); !isDigit(c) || n > 65535 {
+		n = 10*n + int(c-'0')
+		if !isDigit(c) || n > 65535 {
 			return false
 		}
 	}

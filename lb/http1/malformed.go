@@ -22,7 +22,9 @@ var bodyAndUpgradeHeaders = request.NewHeaderSet(
 // are ambiguous.
 func SanitizeMalformed(r *request.Request) {
 	if r.Version == 0 { // the request line is invalid, so its parts are unchecked
-		r.Target, r.Scheme, r.HostRaw = request.Span{}, request.Span{}, request.Span{}
+		r.Target = request.Span{}
+		r.Scheme = request.Span{}
+		r.HostRaw = request.Span{}
 	}
 	if r.MethodID != request.MethodHead {
 		r.MethodID = request.MethodGet

@@ -166,7 +166,8 @@ func (f *headerFieldReader) skipRepeatedCRs(buf []byte, i int) int {
 // 9112, 5.2).
 func (f *headerFieldReader) readField(buf []byte) (next int, status parseStatus) {
 	nameStop := indexNonNameByte(buf, f.pos)
-	colon, byteClasses := nameStop, uint8(0)
+	colon := nameStop
+	byteClasses := uint8(0)
 	if colon >= len(buf) || buf[colon] != ':' {
 		nameStop, colon, byteClasses, status = f.scanNameWithSpecialChars(buf)
 		if status == parseBadLine && f.canSkipInvalidLine(buf) {

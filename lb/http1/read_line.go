@@ -40,7 +40,8 @@ func (l *requestLineParser) parse(r *request.Request) parseStatus {
 func (l *requestLineParser) parseMethod(r *request.Request) parseStatus {
 	i := l.pos
 	if rest := l.buf[i:]; len(rest) > 4 && string(rest[:4]) == "GET " {
-		r.Method, r.MethodID = request.Span{Off: uint32(i), End: uint32(i + 3)}, request.MethodGet
+		r.Method = request.Span{Off: uint32(i), End: uint32(i + 3)}
+		r.MethodID = request.MethodGet
 		l.pos = i + 4
 		return parseOK
 	}
@@ -79,7 +80,8 @@ func (l *requestLineParser) parseTarget(r *request.Request) parseStatus {
 	if l.buf[end] != ' ' {
 		return parseBadLine
 	}
-	r.Scheme, r.HostRaw = request.Span{}, request.Span{}
+	r.Scheme = request.Span{}
+	r.HostRaw = request.Span{}
 	r.Target = request.Span{Off: uint32(i), End: uint32(end)}
 	l.pos = end + 1
 	if l.buf[i] != '/' {

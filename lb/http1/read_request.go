@@ -23,7 +23,8 @@ func ParseRequest(r *request.Request, buf []byte, lim *Limits) (n int, err *requ
 		return 0, requestLineError(r, start, status)
 	}
 	fields := headerFieldReader{header: &r.Header, limits: lim, section: requestSection, headerStart: start, pos: line.pos}
-	if status = fields.read(); status != parseOK {
+	status = fields.read()
+	if status != parseOK {
 		return 0, fieldError(buf[fields.pos:], status)
 	}
 	r.HeaderLength = int64(fields.pos - start)

@@ -224,7 +224,8 @@ func TestFieldNameRules(t *testing.T) {
 	}
 	for _, tt := range tests {
 		lim := nginxLimits()
-		lim.AllowUnderscores, lim.IgnoreInvalidHeaders = tt.underscores, tt.ignore
+		lim.AllowUnderscores = tt.underscores
+		lim.IgnoreInvalidHeaders = tt.ignore
 		var r request.Request
 		in := "GET / HTTP/1.1\r\nHost: h\r\n" + tt.name + ": v\r\n\r\n"
 		n, err := ParseRequest(&r, []byte(in), lim)

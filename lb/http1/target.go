@@ -39,7 +39,8 @@ func DecodePath(dst, raw []byte, mergeSlashes bool) (path []byte, plain bool, er
 	if !d.decode(raw) {
 		return nil, false, requestError(400, "client sent invalid request while reading client request line")
 	}
-	if path = d.out[d.pathStart:]; bytes.Equal(path, raw) { // the path was already normalized: its dots were not "." or ".." segments
+	path = d.out[d.pathStart:]
+	if bytes.Equal(path, raw) { // the path was already normalized: its dots were not "." or ".." segments
 		return raw, true, nil
 	}
 	return path, false, nil
@@ -130,7 +131,8 @@ func (d *pathDecoder) endSegment() (dots, ok bool) {
 	case ".":
 	case "..":
 		d.sawDotDot = true
-		if i = bytes.LastIndexByte(p[:i], '/'); i < 0 {
+		i = bytes.LastIndexByte(p[:i], '/')
+		if i < 0 {
 			return false, false
 		}
 	default:

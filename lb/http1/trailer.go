@@ -18,7 +18,10 @@ type trailerReader struct {
 
 // reset starts a new trailer section, reusing the buffer.
 func (t *trailerReader) reset(header *request.Header, lim *Limits) {
-	t.header, t.limits, t.lineStart, t.done = header, lim, 0, false
+	t.header = header
+	t.limits = lim
+	t.lineStart = 0
+	t.done = false
 	if t.header == nil {
 		t.header = &t.scratch
 	}

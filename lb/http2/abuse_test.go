@@ -54,8 +54,13 @@ func TestAbuse(t *testing.T) {
 		"SETTINGS flood": {hang, func(int) string { return "S" }, "client sent too many SETTINGS frames (ENHANCE_YOUR_CALM)", 101},
 		"window flips": {hang, func(i int) string { return fmt.Sprintf("S 4=%d", i%2*60000) },
 			"client sent too many SETTINGS frames (ENHANCE_YOUR_CALM)", 101},
-		"PING flood":     {hang, func(int) string { return "P x" }, "client sent too many PING frames (ENHANCE_YOUR_CALM)", 501},
-		"PRIORITY flood": {hang, func(i int) string { return "X 00000502000000000500000003ff" }, "client sent too many PRIORITY frames (ENHANCE_YOUR_CALM)", 1001},
+		"PING flood": {hang, func(int) string { return "P x" }, "client sent too many PING frames (ENHANCE_YOUR_CALM)", 501},
+		"PRIORITY flood": {
+			hang,
+			func(i int) string { return "X 00000502000000000500000003ff" },
+			"client sent too many PRIORITY frames (ENHANCE_YOUR_CALM)",
+			1001,
+		},
 		"PRIORITY_UPDATE flood": {hang, func(i int) string { return "X 00000710000000000000000001753d31" },
 			"client sent too many PRIORITY frames (ENHANCE_YOUR_CALM)", 1001},
 		"empty DATA": {hang, func(i int) string {
@@ -310,7 +315,8 @@ func TestResetWaitsForRequestEnd(t *testing.T) {
 			}
 			time.Sleep(bodyDiscardTimeout)
 			synctest.Wait()
-			if got += "; later " + r.received(); got != early+want {
+			got += "; later " + r.received()
+			if got != early+want {
 				t.Errorf("%s:\n got  %s\n want %s", rest, got, early+want)
 			}
 			if r.c.recvWindow.available+r.c.recvWindow.pendingUpdate != connRecvWindowSize || r.c.numWorkerTasks != 0 {
@@ -360,7 +366,8 @@ func TestStreamScheduling(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newServerTester(t, func(s *ServerStream) {
-			s.MaxDataFrameSize, s.SendBufferSize = 8<<10, 256<<10
+			s.MaxDataFrameSize = 8 << 10
+			s.SendBufferSize = 256 << 10
 			writeTextResponse(s, strings.Repeat("x", 128<<10))
 		})
 		r.start()
@@ -376,7 +383,8 @@ func TestStreamScheduling(t *testing.T) {
 			}
 		}
 		// Stream 1 may have filled the output before the others started.
-		if got := strings.Join(order, " "); len(order) != 4 || strings.Index(got, "D5") > strings.Index(got, "D3") || strings.Index(got, "D5") > strings.Index(got, "D7") {
+		got := strings.Join(order, " ")
+		if len(order) != 4 || strings.Index(got, "D5") > strings.Index(got, "D3") || strings.Index(got, "D5") > strings.Index(got, "D7") {
 			t.Errorf("ended in the order %s", got)
 		}
 	})
@@ -393,7 +401,8 @@ func TestBusyClientsAreNotFloods(t *testing.T) {
 	}{
 		"a PING for each message": {func(s *ServerStream) {
 			p := &s.Request.Response
-			p.Status, p.Length = 200, -1
+			p.Status = 200
+			p.Length = -1
 			_ = s.WriteHeader(&multiplex.ResponseHeaderOptions{})
 			for {
 				if _, err := s.Read(); err != nil {
@@ -464,7 +473,8 @@ func TestUnreadRequestIsDiscarded(t *testing.T) {
 						return
 					}
 					p := &s.Request.Response
-					p.Status, p.Length = 200, 5
+					p.Status = 200
+					p.Length = 5
 					_ = s.WriteHeader(&multiplex.ResponseHeaderOptions{})
 					read := make(chan error, 1)
 					go func() {

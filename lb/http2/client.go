@@ -85,7 +85,8 @@ func NewClient(t Transport, tasks *task.Supervisor) *Client {
 		transport: t, tasks: tasks, createdAt: wire.Now(), peerSettings: DefaultSettings(), nextStreamID: 1,
 		sendWindow: NewSendWindow(DefaultSettings().InitialWindow), recvWindow: NewRecvWindow(maxWindow),
 	}
-	c.idleSince, c.lastReadAt = c.createdAt, c.createdAt
+	c.idleSince = c.createdAt
+	c.lastReadAt = c.createdAt
 	c.readState.decoder = NewDecoder(clientHPACKTableSize, c.readState.onField)
 	c.outBuf = append(c.outBuf, Preface...)
 	c.outBuf = AppendSettings(c.outBuf,
@@ -135,7 +136,8 @@ func (c *Client) maxStreamsLocked() uint32 {
 
 // releaseStreamSlot releases one stream slot. c.mu must be held.
 func (c *Client) releaseStreamSlot() {
-	if c.activeStreams--; c.activeStreams == 0 {
+	c.activeStreams--
+	if c.activeStreams == 0 {
 		c.idleSince = wire.Now()
 		c.closing = c.closing || c.closeWhenIdle
 	}
@@ -180,7 +182,8 @@ func (c *Client) TrimMemory() {
 	if len(c.outBuf) == 0 {
 		c.outBuf = nil
 	}
-	c.spareOutBuf, c.freeStreams = nil, nil
+	c.spareOutBuf = nil
+	c.freeStreams = nil
 }
 
 // CloseWithError fails all streams after the connection has ended. err is io.EOF, an I/O error or the error from
@@ -191,7 +194,8 @@ func (c *Client) CloseWithError(err error) {
 	if c.closeErr != nil {
 		return
 	}
-	c.closing, c.closeErr = true, err
+	c.closing = true
+	c.closeErr = err
 	for s := c.openStreams; s != nil; s = s.next {
 		s.fail(c.streamFailureFromConnError(err))
 	}
@@ -218,7 +222,8 @@ func (c *Client) findStream(id uint32) *ClientStream {
 func (c *Client) addStream(s *ClientStream) {
 	slot := &c.streamsByID[s.id/2%maxClientStreams]
 	s.nextInBucket, *slot = *slot, s
-	s.prev, s.next = nil, c.openStreams
+	s.prev = nil
+	s.next = c.openStreams
 	if c.openStreams != nil {
 		c.openStreams.prev = s
 	}
@@ -239,5 +244,7 @@ func (c *Client) removeStream(s *ClientStream) {
 	if s.next != nil {
 		s.next.prev = s.prev
 	}
-	s.nextInBucket, s.prev, s.next = nil, nil, nil
+	s.nextInBucket = nil
+	s.prev = nil
+	s.next = nil
 }

@@ -27,7 +27,10 @@ func TestClientAllocations(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, frame := range [][]byte{status, body} {
-			frame[5], frame[6], frame[7], frame[8] = byte(s.id>>24), byte(s.id>>16), byte(s.id>>8), byte(s.id)
+			frame[5] = byte(s.id >> 24)
+			frame[6] = byte(s.id >> 16)
+			frame[7] = byte(s.id >> 8)
+			frame[8] = byte(s.id)
 			if err := f.c.Receive(frame); err != nil {
 				t.Fatal(err)
 			}

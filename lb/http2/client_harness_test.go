@@ -190,7 +190,8 @@ func (f *fakeServer) data(stream uint32, text string) []byte {
 		body = rest[2]
 	}
 	if after, ok := strings.CutPrefix(body, "end"); ok {
-		h.Flags, body = FlagEndStream, strings.TrimPrefix(after, " ")
+		h.Flags = FlagEndStream
+		body = strings.TrimPrefix(after, " ")
 	}
 	if count, ok := strings.CutPrefix(body, "×"); ok {
 		n, _ := strconv.Atoi(count)
@@ -236,7 +237,8 @@ func (f *fakeServer) received() string {
 	f.m.mu.Unlock()
 	var lines []string
 	if rest, ok := bytes.CutPrefix(b, []byte(Preface)); ok {
-		lines, b = append(lines, "preface"), rest
+		lines = append(lines, "preface")
+		b = rest
 	}
 	for len(b) > 0 {
 		h := parseFrameHeader(b)

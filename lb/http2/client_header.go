@@ -24,8 +24,10 @@ func (f *responseHeaderParser) begin(s *ClientStream) {
 	if s == nil || s.gotEndStream {
 		return
 	}
-	f.maxHeaderListSize, f.isTrailer = s.maxResponseHeaderSize, s.gotHeader
-	if f.header = &s.responseHeader; s.gotHeader {
+	f.maxHeaderListSize = s.maxResponseHeaderSize
+	f.isTrailer = s.gotHeader
+	f.header = &s.responseHeader
+	if s.gotHeader {
 		f.header = &s.trailers
 	}
 	f.header.Reset(f.header.Buf[:0])
@@ -37,14 +39,16 @@ func (v *clientReadState) onField(name, value string) {
 	if f.errMsg != "" {
 		return
 	}
-	if f.errMsg = f.addField(name, value); f.errMsg != "" {
+	f.errMsg = f.addField(name, value)
+	if f.errMsg != "" {
 		v.decoder.IgnoreRestOfBlock()
 	}
 }
 
 // addField adds a field to the header, or returns an error message if it is invalid.
 func (f *responseHeaderParser) addField(name, value string) (errMsg string) {
-	if f.headerListSize += len(name) + len(value) + hpackEntryOverhead; f.headerListSize > f.maxHeaderListSize {
+	f.headerListSize += len(name) + len(value) + hpackEntryOverhead
+	if f.headerListSize > f.maxHeaderListSize {
 		return "upstream sent too big header"
 	}
 	if len(name) > 0 && name[0] == ':' {
@@ -82,7 +86,8 @@ func (f *responseHeaderParser) addPseudoHeader(name, value string) (errMsg strin
 		return "upstream sent duplicate :status header"
 	}
 	status, _ := multiplex.ParseContentLength(value) // reuse the Content-Length parser, which accepts only digits
-	if f.status = int(status); len(value) != 3 || f.status < 100 || f.status == 101 {
+	f.status = int(status)
+	if len(value) != 3 || f.status < 100 || f.status == 101 {
 		return "upstream sent invalid :status header"
 	}
 	return ""
@@ -105,7 +110,9 @@ func (c *Client) handleHeaders(h *FrameHeader, p []byte) error {
 		s = nil
 	}
 	v := &c.readState
-	v.headerBlockStreamID, v.headerBlockStream, v.headerBlockEndsStream = h.Stream, s, h.Has(FlagEndStream)
+	v.headerBlockStreamID = h.Stream
+	v.headerBlockStream = s
+	v.headerBlockEndsStream = h.Has(FlagEndStream)
 	v.headerParser.begin(s)
 	v.decoder.Begin(v.headerParser.header != nil)
 	return c.decodeFragment(h, block)
@@ -130,7 +137,8 @@ func (c *Client) decodeFragment(h *FrameHeader, p []byte) error {
 		return err
 	}
 	s := v.headerBlockStream
-	v.headerBlockStreamID, v.headerBlockStream = 0, nil
+	v.headerBlockStreamID = 0
+	v.headerBlockStream = nil
 	if s == nil {
 		return nil
 	}
@@ -163,7 +171,8 @@ func (c *Client) finishHeaderBlock(s *ClientStream) (errMsg string) {
 	case f.status < 200:
 		return s.handleInterim(f.status, v.headerBlockEndsStream)
 	}
-	s.status, s.contentLength = f.status, f.contentLength
+	s.status = f.status
+	s.contentLength = f.contentLength
 	if s.status == 204 || s.status == 304 {
 		s.noResponseBody = true
 	}

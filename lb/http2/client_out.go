@@ -65,7 +65,8 @@ func (c *Client) shouldSkipFlush() bool {
 // swapOutput returns the queued output and switches to the spare buffer.
 func (c *Client) swapOutput() []byte {
 	buf := c.outBuf
-	c.outBuf, c.spareOutBuf = c.spareOutBuf[:0], nil
+	c.outBuf = c.spareOutBuf[:0]
+	c.spareOutBuf = nil
 	return buf
 }
 
@@ -143,7 +144,8 @@ func (c *Client) finishWriting() {
 
 // handleWriteError marks the connection as unwritable. Responses in flight are still read until the reader sees EOF.
 func (c *Client) handleWriteError(err error) {
-	c.writing, c.closing = false, true
+	c.writing = false
+	c.closing = true
 	c.outBuf = nil
 	c.writeErr = err
 	_, panicked := errors.AsType[*task.PanicError](err)

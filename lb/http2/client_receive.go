@@ -118,7 +118,8 @@ func (c *Client) handleFrame(h *FrameHeader, p []byte) error {
 		}
 		v.sawSettings = true
 	}
-	if v.uselessFrames++; v.uselessFrames > maxUselessFrames {
+	v.uselessFrames++
+	if v.uselessFrames > maxUselessFrames {
 		return connError(EnhanceYourCalm, "too many frames that carry no response data")
 	}
 	switch h.Type {

@@ -27,7 +27,8 @@ func (s *ClientStream) Write(p []byte, end bool) error {
 		}
 		n := c.appendData(s, p, end)
 		c.flush()
-		if p = p[n:]; len(p) == 0 {
+		p = p[n:]
+		if len(p) == 0 {
 			return nil
 		}
 		now := wire.Now()
@@ -36,7 +37,8 @@ func (s *ClientStream) Write(p []byte, end bool) error {
 		} else if deadline != 0 && now >= deadline {
 			return wire.ErrTimeout
 		}
-		if s.sendBlocked = !c.canSend(s); s.sendBlocked {
+		s.sendBlocked = !c.canSend(s)
+		if s.sendBlocked {
 			c.mu.Unlock()
 			s.writeWaiter.sleep(now, deadline)
 			c.mu.Lock()
@@ -74,7 +76,8 @@ func (c *Client) canSend(s *ClientStream) bool {
 // appendData queues as much of p as flow control and the output limit allow, and returns the number of bytes queued.
 func (c *Client) appendData(s *ClientStream, p []byte, end bool) (consumed int) {
 	for consumed < len(p) {
-		n := min(len(p)-consumed, s.sendWindow.Size(), c.sendWindow.Size(), clientOutputHighWater-len(c.outBuf), int(c.peerSettings.MaxFrameSize), DefaultFrameSize)
+		n := min(len(p)-consumed, s.sendWindow.Size(), c.sendWindow.Size(),
+			clientOutputHighWater-len(c.outBuf), int(c.peerSettings.MaxFrameSize), DefaultFrameSize)
 		if n <= 0 {
 			return consumed
 		}

@@ -53,7 +53,8 @@ const maxInterimResponses = 64
 
 func (c *Client) allocStream() *ClientStream {
 	if s := c.freeStreams; s != nil {
-		c.freeStreams, s.next = s.next, nil
+		c.freeStreams = s.next
+		s.next = nil
 		return s
 	}
 	s := &ClientStream{}
@@ -109,17 +110,34 @@ func (c *Client) Open(o *ClientRequest) (s *ClientStream, taken int, err error) 
 
 // init resets s for a new request. c.mu must be held.
 func (s *ClientStream) init(c *Client, o *ClientRequest) {
-	s.c, s.id = c, c.nextStreamID
+	s.c = c
+	s.id = c.nextStreamID
 	s.readWaiter.reset()
 	s.writeWaiter.reset()
-	s.readDeadline, s.writeTimeout, s.onSlowRead, s.slowReadCallbackAt, s.interrupted = 0, 0, nil, 0, false
-	s.sendWindow, s.recvWindow = NewSendWindow(c.peerSettings.InitialWindow), NewRecvWindow(clientStreamWindow)
-	s.sendBlocked, s.sentEndStream, s.wasReset = false, false, false
-	s.inStreamsToWake, s.hasNewInput, s.failure = false, false, nil
-	s.hasEarlyHints, s.interimResponses, s.status, s.gotHeader, s.noResponseBody = false, 0, 0, false, o.NoResponseBody
+	s.readDeadline = 0
+	s.writeTimeout = 0
+	s.onSlowRead = nil
+	s.slowReadCallbackAt = 0
+	s.interrupted = false
+	s.sendWindow = NewSendWindow(c.peerSettings.InitialWindow)
+	s.recvWindow = NewRecvWindow(clientStreamWindow)
+	s.sendBlocked = false
+	s.sentEndStream = false
+	s.wasReset = false
+	s.inStreamsToWake = false
+	s.hasNewInput = false
+	s.failure = nil
+	s.hasEarlyHints = false
+	s.interimResponses = 0
+	s.status = 0
+	s.gotHeader = false
+	s.noResponseBody = o.NoResponseBody
 	s.maxResponseHeaderSize = max(o.MaxResponseHeaderSize, minResponseHeaderLimit)
-	s.contentLength, s.bodyBytesReceived, s.gotEndStream = -1, 0, false
-	s.bodyBuf, s.lastChunk = s.bodyBuf[:0], s.lastChunk[:0]
+	s.contentLength = -1
+	s.bodyBytesReceived = 0
+	s.gotEndStream = false
+	s.bodyBuf = s.bodyBuf[:0]
+	s.lastChunk = s.lastChunk[:0]
 	s.responseHeader.Reset(s.responseHeader.Buf[:0])
 	s.trailers.Reset(s.trailers.Buf[:0])
 }
@@ -129,7 +147,8 @@ func (s *ClientStream) fail(f *StreamFailure) {
 	if s.failure == nil && !s.gotEndStream {
 		s.failure = f
 	}
-	s.hasNewInput, s.sendBlocked = true, false
+	s.hasNewInput = true
+	s.sendBlocked = false
 	s.readWaiter.wake()
 	s.writeWaiter.wake()
 }
@@ -148,7 +167,8 @@ func (s *ClientStream) SetWriteTimeout(d time.Duration) { s.writeTimeout = d }
 
 // OnSlowRead arranges for f to be called once, on the waiting goroutine, if the next Wait blocks for longer than after.
 func (s *ClientStream) OnSlowRead(now int64, after time.Duration, f func()) {
-	s.onSlowRead, s.slowReadCallbackAt = f, now+int64(after)
+	s.onSlowRead = f
+	s.slowReadCallbackAt = now + int64(after)
 }
 
 // Interrupt makes the current or next Wait return wire.ErrInterrupted.
@@ -164,7 +184,8 @@ func (s *ClientStream) Interrupt() {
 func (s *ClientStream) Wait() error {
 	for {
 		s.c.mu.Lock()
-		updated, interrupted := s.hasNewInput, s.interrupted
+		updated := s.hasNewInput
+		interrupted := s.interrupted
 		s.hasNewInput = false
 		s.c.mu.Unlock()
 		switch {
@@ -309,6 +330,7 @@ func (s *ClientStream) Close() {
 	c.releaseStreamSlot()
 	c.flush()
 	c.closeIfDone()
-	s.bodyBuf, s.lastChunk = releaseBodyBuffer(s.bodyBuf), releaseBodyBuffer(s.lastChunk)
+	s.bodyBuf = releaseBodyBuffer(s.bodyBuf)
+	s.lastChunk = releaseBodyBuffer(s.lastChunk)
 	s.next, c.freeStreams = c.freeStreams, s
 }

@@ -27,7 +27,8 @@ func TestClientRequests(t *testing.T) {
 			"headers 1 end :method=GET :scheme=http :path=/a?b=c :authority=h:1 accept=*/*"},
 		{"secure", ClientRequest{Header: []byte("GET / HTTP/1.1\r\nHost: h\r\n\r\n"), IsHTTPS: true, BodyComplete: true},
 			"headers 1 end :method=GET :scheme=https :path=/ :authority=h"},
-		{"host comes first regardless of its position", ClientRequest{Header: []byte("HEAD / HTTP/1.1\r\nX: y\r\nHoSt:  h \r\nA: b\r\n\r\n"), BodyComplete: true},
+		{"host comes first regardless of its position",
+			ClientRequest{Header: []byte("HEAD / HTTP/1.1\r\nX: y\r\nHoSt:  h \r\nA: b\r\n\r\n"), BodyComplete: true},
 			"headers 1 end :method=HEAD :scheme=http :path=/ :authority=h x=y a=b"},
 		{"no host", ClientRequest{Header: []byte("OPTIONS * HTTP/1.1\r\n\r\n"), BodyComplete: true},
 			"headers 1 end :method=OPTIONS :scheme=http :path=*"},
@@ -119,18 +120,40 @@ func TestClientResponses(t *testing.T) {
 		{"connection", "headers 1 end :status=200 connection=close", "upstream sent a connection-specific header", "rst 1 PROTOCOL_ERROR"},
 		{"transfer-encoding", "headers 1 end :status=200 transfer-encoding=chunked", "upstream sent a connection-specific header", "rst 1 PROTOCOL_ERROR"},
 		{"bad length", "headers 1 end :status=200 content-length=+1", "upstream sent invalid \"Content-Length\" header", "rst 1 PROTOCOL_ERROR"},
-		{"double length", "headers 1 end :status=200 content-length=0 content-length=0", "upstream sent invalid \"Content-Length\" header", "rst 1 PROTOCOL_ERROR"},
+		{"double length", "headers 1 end :status=200 content-length=0 content-length=0",
+			"upstream sent invalid \"Content-Length\" header", "rst 1 PROTOCOL_ERROR"},
 		{"interim that ends", "headers 1 end :status=103", "upstream ended the response without a final status", "rst 1 PROTOCOL_ERROR"},
 		{"data first", "data 1 a", "upstream sent invalid HTTP/2: DATA frame before the response headers (PROTOCOL_ERROR)", "rst 1 PROTOCOL_ERROR"},
 		{"data after the end", "headers 1 end :status=200; data 1 a", "200 [0] .", "rst 1 STREAM_CLOSED"},
-		{"too much data", "headers 1 :status=200 content-length=1; data 1 ab", "200 content-length=1 [1] ! upstream sent invalid HTTP/2: response body exceeds Content-Length or is not allowed for this response (PROTOCOL_ERROR)", "rst 1 PROTOCOL_ERROR"},
-		{"too little data", "headers 1 :status=200 content-length=3; data 1 end ab", "200 content-length=3 [3] ab! upstream sent invalid HTTP/2: less data than specified in \"Content-Length\" header (PROTOCOL_ERROR)", "rst 1 PROTOCOL_ERROR"},
-		{"announced, nothing sent", "headers 1 end :status=200 content-length=3", "upstream sent less or more data than specified in \"Content-Length\" header", "rst 1 PROTOCOL_ERROR"},
-		{"data without a body", "headers 1 :status=304; data 1 a", "304 [-1] ! upstream sent invalid HTTP/2: response body exceeds Content-Length or is not allowed for this response (PROTOCOL_ERROR)", "rst 1 PROTOCOL_ERROR"},
-		{"trailers that do not end", "headers 1 :status=200; data 1 a; headers 1 b=c", "200 [-1] a! upstream sent trailers without END_STREAM", "rst 1 PROTOCOL_ERROR"},
-		{"status in trailers", "headers 1 :status=200; headers 1 end :status=200", "200 [-1] ! upstream sent a pseudo-header in trailers", "rst 1 PROTOCOL_ERROR"},
-		{"window of the stream", "headers 1 :status=200; window 1 2147483647", "200 [-1] ! upstream sent invalid HTTP/2: flow control window overflow (FLOW_CONTROL_ERROR)", "rst 1 FLOW_CONTROL_ERROR"},
-		{"empty window update", "headers 1 :status=200; window 1 0", "200 [-1] ! upstream sent invalid HTTP/2: WINDOW_UPDATE frame with an increment of 0 (PROTOCOL_ERROR)", "rst 1 PROTOCOL_ERROR"},
+		{
+			"too much data",
+			"headers 1 :status=200 content-length=1; data 1 ab",
+			"200 content-length=1 [1] ! upstream sent invalid HTTP/2: " +
+				"response body exceeds Content-Length or is not allowed for this response (PROTOCOL_ERROR)",
+			"rst 1 PROTOCOL_ERROR",
+		},
+		{
+			"too little data",
+			"headers 1 :status=200 content-length=3; data 1 end ab",
+			"200 content-length=3 [3] ab! upstream sent invalid HTTP/2: less data than specified in \"Content-Length\" header (PROTOCOL_ERROR)",
+			"rst 1 PROTOCOL_ERROR",
+		},
+		{"announced, nothing sent", "headers 1 end :status=200 content-length=3",
+			"upstream sent less or more data than specified in \"Content-Length\" header", "rst 1 PROTOCOL_ERROR"},
+		{
+			"data without a body",
+			"headers 1 :status=304; data 1 a",
+			"304 [-1] ! upstream sent invalid HTTP/2: response body exceeds Content-Length or is not allowed for this response (PROTOCOL_ERROR)",
+			"rst 1 PROTOCOL_ERROR",
+		},
+		{"trailers that do not end", "headers 1 :status=200; data 1 a; headers 1 b=c",
+			"200 [-1] a! upstream sent trailers without END_STREAM", "rst 1 PROTOCOL_ERROR"},
+		{"status in trailers", "headers 1 :status=200; headers 1 end :status=200",
+			"200 [-1] ! upstream sent a pseudo-header in trailers", "rst 1 PROTOCOL_ERROR"},
+		{"window of the stream", "headers 1 :status=200; window 1 2147483647",
+			"200 [-1] ! upstream sent invalid HTTP/2: flow control window overflow (FLOW_CONTROL_ERROR)", "rst 1 FLOW_CONTROL_ERROR"},
+		{"empty window update", "headers 1 :status=200; window 1 0",
+			"200 [-1] ! upstream sent invalid HTTP/2: WINDOW_UPDATE frame with an increment of 0 (PROTOCOL_ERROR)", "rst 1 PROTOCOL_ERROR"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -178,9 +201,11 @@ func TestClientConnectionErrors(t *testing.T) {
 		{"interrupted block", "part 1 :status=200; data 1 a", "header block interrupted by another frame (PROTOCOL_ERROR)"},
 		{"block of two streams", "part 1 :status=200; continuation 3 a=b", "header block interrupted by another frame (PROTOCOL_ERROR)"},
 		{"padding", "headers 1 :status=200; raw 000002 00 08 00000001 05 61", "DATA frame with invalid padding (PROTOCOL_ERROR)"},
-		{"continuations", "part 1 :status=200; " + strings.Repeat("raw 000000 09 00 00000001; ", 70) + "continuation 1 a=b", "header block too large (ENHANCE_YOUR_CALM)"},
+		{"continuations", "part 1 :status=200; " + strings.Repeat("raw 000000 09 00 00000001; ", 70) + "continuation 1 a=b",
+			"header block too large (ENHANCE_YOUR_CALM)"},
 		{"pings", strings.Repeat("ping; ", 1001) + "ping", "too many frames that carry no response data (ENHANCE_YOUR_CALM)"},
-		{"empty data", "headers 1 :status=200; " + strings.Repeat("raw 000000 00 00 00000001; ", 1001) + "ping", "too many frames that carry no response data (ENHANCE_YOUR_CALM)"},
+		{"empty data", "headers 1 :status=200; " + strings.Repeat("raw 000000 00 00 00000001; ", 1001) + "ping",
+			"too many frames that carry no response data (ENHANCE_YOUR_CALM)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -252,7 +277,8 @@ func TestClientOversizedResponseHeader(t *testing.T) {
 func TestClientGoAway(t *testing.T) {
 	t.Parallel()
 	f := newFakeServer(t, "")
-	a, b := f.get(), f.get()
+	a := f.get()
+	b := f.get()
 	if err := f.send("goaway 1 NO_ERROR"); err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,8 @@ func NewDecoder(tableSize uint32, emit func(name, value string)) *Decoder {
 // Begin starts a header block. If wanted is false, the block is decoded only to keep the HPACK table in sync, and its
 // fields are not passed to the callback.
 func (d *Decoder) Begin(wanted bool) {
-	d.blockBytes, d.blockFrames = 0, 0
+	d.blockBytes = 0
+	d.blockFrames = 0
 	d.hpack.SetEmitEnabled(wanted)
 }
 

@@ -24,7 +24,8 @@ var dynamicTablePool = sync.Pool{New: func() any { return newDynamicTable() }}
 func (e *Encoder) SetTableSizeLimit(n uint32) {
 	n = min(n, maxTableSize)
 	if !e.hasTableSizeLimit {
-		e.hasTableSizeLimit, e.tableSizeLimit = true, maxTableSize
+		e.hasTableSizeLimit = true
+		e.tableSizeLimit = maxTableSize
 	}
 	if n == e.tableSizeLimit {
 		return
@@ -32,7 +33,8 @@ func (e *Encoder) SetTableSizeLimit(n uint32) {
 	if !e.sizeUpdatePending || n < e.minTableSizeLimit {
 		e.minTableSizeLimit = n
 	}
-	e.sizeUpdatePending, e.tableSizeLimit = true, n
+	e.sizeUpdatePending = true
+	e.tableSizeLimit = n
 	if e.table != nil {
 		e.table.resize(int(n))
 	}
@@ -44,12 +46,14 @@ func (e *Encoder) FreeDynamicTable() {
 		return
 	}
 	if !e.hasTableSizeLimit {
-		e.hasTableSizeLimit, e.tableSizeLimit = true, maxTableSize
+		e.hasTableSizeLimit = true
+		e.tableSizeLimit = maxTableSize
 	}
 	e.table.clear()
 	dynamicTablePool.Put(e.table)
 	e.table = nil
-	e.sizeUpdatePending, e.minTableSizeLimit = true, 0
+	e.sizeUpdatePending = true
+	e.minTableSizeLimit = 0
 	clear(e.recentFieldHashes[:])
 }
 

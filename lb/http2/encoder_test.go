@@ -112,7 +112,8 @@ func TestEncoderObeysLimits(t *testing.T) {
 func TestEncoderAllocatesNothing(t *testing.T) {
 	var e Encoder
 	dst := make([]byte, 0, 4096)
-	name, value := []byte("x-some"), []byte("value")
+	name := []byte("x-some")
+	value := []byte("value")
 	i := 0
 	n := testing.AllocsPerRun(500, func() {
 		dst = e.AppendStatus(e.Begin(dst[:0]), 302)
@@ -132,8 +133,10 @@ func FuzzEncoder(f *testing.F) {
 		var e Encoder
 		p := newPeer(t)
 		for len(data) > 2 {
-			op, n := data[0], min(int(data[1]), len(data)-2)
-			name, value := "x"+strings.Repeat("n", int(op)%5), string(data[2:2+n])
+			op := data[0]
+			n := min(int(data[1]), len(data)-2)
+			name := "x" + strings.Repeat("n", int(op)%5)
+			value := string(data[2 : 2+n])
 			data = data[2+n:]
 			switch op >> 5 {
 			case 6:

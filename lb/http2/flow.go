@@ -53,7 +53,8 @@ func (w *RecvWindow) Consume(n int) (update int32) {
 	if w.pendingUpdate < w.fullSize/2 {
 		return 0
 	}
-	update, w.pendingUpdate = w.pendingUpdate, 0
+	update = w.pendingUpdate
+	w.pendingUpdate = 0
 	w.available += update
 	return update
 }

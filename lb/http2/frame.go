@@ -120,13 +120,15 @@ func parseHeadersFrame(h *FrameHeader, p []byte) (block []byte, parent uint32, e
 		if len(p) == 0 {
 			return nil, 0, connError(FrameSizeError, "HEADERS frame too short for its padding")
 		}
-		padding, p = int(p[0]), p[1:]
+		padding = int(p[0])
+		p = p[1:]
 	}
 	if h.Has(FlagPriority) {
 		if len(p) < 5 {
 			return nil, 0, connError(FrameSizeError, "HEADERS frame too short for its priority")
 		}
-		parent, p = binary.BigEndian.Uint32(p)&maxStreamID, p[5:]
+		parent = binary.BigEndian.Uint32(p) & maxStreamID
+		p = p[5:]
 	}
 	if padding > len(p) {
 		return nil, 0, connError(ProtocolError, "HEADERS frame with invalid padding")
@@ -148,11 +150,13 @@ func wrapHeaderBlockInFrames(dst []byte, at int, stream uint32, endStream bool, 
 	}
 	block := bytes.Clone(dst[at+FrameHeaderSize:])
 	for dst = dst[:at]; len(block) > 0; block = block[h.Length:] {
-		if h.Length = min(len(block), maxSize); h.Length == len(block) {
+		h.Length = min(len(block), maxSize)
+		if h.Length == len(block) {
 			h.Flags |= FlagEndHeaders
 		}
 		dst = append(AppendFrameHeader(dst, h), block[:h.Length]...)
-		h.Type, h.Flags = FrameContinuation, 0
+		h.Type = FrameContinuation
+		h.Flags = 0
 	}
 	return dst
 }

@@ -28,7 +28,8 @@ func TestFrameReader(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if p = after; !ok {
+				p = after
+				if !ok {
 					break
 				}
 				got += fmt.Sprintf("%d:%d:%d:%d ", h.Type, h.Flags, h.Stream, len(payload))

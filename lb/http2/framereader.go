@@ -31,7 +31,8 @@ func (r *FrameReader) Next(p []byte) (h FrameHeader, payload, rest []byte, ok bo
 func (r *FrameReader) continuePartial(p []byte) (h FrameHeader, payload, rest []byte, ok bool, err error) {
 	if n := FrameHeaderSize - len(r.partialFrame); n > 0 {
 		n = min(n, len(p))
-		r.partialFrame, p = append(r.partialFrame, p[:n]...), p[n:]
+		r.partialFrame = append(r.partialFrame, p[:n]...)
+		p = p[n:]
 		if len(r.partialFrame) < FrameHeaderSize {
 			return h, nil, nil, false, nil
 		}
@@ -41,7 +42,8 @@ func (r *FrameReader) continuePartial(p []byte) (h FrameHeader, payload, rest []
 		return h, nil, nil, false, err
 	}
 	n := min(FrameHeaderSize+h.Length-len(r.partialFrame), len(p))
-	r.partialFrame, p = append(r.partialFrame, p[:n]...), p[n:]
+	r.partialFrame = append(r.partialFrame, p[:n]...)
+	p = p[n:]
 	if len(r.partialFrame) < FrameHeaderSize+h.Length {
 		return h, nil, nil, false, nil
 	}

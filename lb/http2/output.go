@@ -48,7 +48,8 @@ func (o *connOutput) commit(dst []byte) { o.queuedBuf.b = dst }
 // commitControlFrame is commit for a control frame triggered by the client. It enforces maxQueuedControlFrames.
 func (o *connOutput) commitControlFrame(dst []byte) error {
 	o.queuedBuf.b = dst
-	if o.queuedControlFrames++; o.queuedControlFrames > maxQueuedControlFrames {
+	o.queuedControlFrames++
+	if o.queuedControlFrames > maxQueuedControlFrames {
 		return connError(EnhanceYourCalm, "too many queued control frames: client is not reading")
 	}
 	return nil
@@ -90,10 +91,13 @@ func (c *ServerConn) flushNow() {
 	}
 	for o.queuedBuf != nil && c.err == nil {
 		b := o.queuedBuf
-		o.queuedBuf, o.queuedControlFrames, o.sending = nil, 0, true
+		o.queuedBuf = nil
+		o.queuedControlFrames = 0
+		o.sending = true
 		n, wouldBlock, err := c.tryWrite(b.b)
 		if wouldBlock {
-			o.unsentBuf, o.unsentOffset = b, n
+			o.unsentBuf = b
+			o.unsentOffset = n
 			c.workerTaskStarted()
 			c.workers.Go(c.workerGroup, (*writeTask)(c))
 			return
@@ -147,7 +151,8 @@ func (c *ServerConn) writeUnsent() {
 	defer c.mu.Unlock()
 	defer c.workerTaskDone()
 	o.unsentBuf.free()
-	o.unsentBuf, o.sending = nil, false
+	o.unsentBuf = nil
+	o.sending = false
 	if err != nil {
 		c.handleWriteError()
 	} else {
@@ -159,14 +164,16 @@ func (c *ServerConn) writeUnsent() {
 // workerTaskStarted counts a worker task that serves a request or finishes a write, and marks the connection as active. c.mu
 // must be held.
 func (c *ServerConn) workerTaskStarted() {
-	if c.numWorkerTasks++; c.numWorkerTasks == 1 {
+	c.numWorkerTasks++
+	if c.numWorkerTasks == 1 {
 		c.handler.SetActive(true)
 	}
 }
 
 // workerTaskDone records that a worker task has ended. c.mu must be held.
 func (c *ServerConn) workerTaskDone() {
-	if c.numWorkerTasks--; c.numWorkerTasks > 0 {
+	c.numWorkerTasks--
+	if c.numWorkerTasks > 0 {
 		return
 	}
 	c.idleSince = time.Now()

@@ -39,10 +39,12 @@ func (h *sendBuffer) peek() []byte { return h.chunks[0][h.offset:min(h.offset+h.
 
 // discard removes the first n bytes returned by peek.
 func (h *sendBuffer) discard(n int) {
-	h.offset, h.size = h.offset+n, h.size-n
+	h.offset = h.offset + n
+	h.size = h.size - n
 	if h.offset == sendChunkSize || h.size == 0 {
 		sendChunkPool.Put(h.chunks[0])
-		h.chunks, h.offset = slices.Delete(h.chunks, 0, 1), 0
+		h.chunks = slices.Delete(h.chunks, 0, 1)
+		h.offset = 0
 	}
 }
 

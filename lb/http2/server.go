@@ -170,7 +170,9 @@ func (c *ServerConn) handleStreamError(err error) error {
 	c.failStream(e)
 	c.handler.OnStreamError(e.Error())
 	if e.Code == RefusedStream {
-		return c.floodGuard.countAndCheckLimit(floodClientResets, 1) // count a refused stream toward the rapid reset limit: handlers still running for streams that the client reset may be what used up MaxStreams
+		// Count a refused stream toward the rapid reset limit: handlers still running for streams that the client reset
+		// may be what used up MaxStreams.
+		return c.floodGuard.countAndCheckLimit(floodClientResets, 1)
 	}
 	return c.floodGuard.countAndCheckLimit(floodServerResets, 1)
 }
@@ -197,9 +199,11 @@ func (c *ServerConn) findStream(id uint32) *ServerStream {
 func (c *ServerConn) removeStream(s *ServerStream) {
 	if i := slices.Index(c.streamIDs, s.id); i >= 0 {
 		end := len(c.streamIDs) - 1
-		c.streamIDs[i], c.streams[i] = c.streamIDs[end], c.streams[end]
+		c.streamIDs[i] = c.streamIDs[end]
+		c.streams[i] = c.streams[end]
 		c.streams[end] = nil
-		c.streamIDs, c.streams = c.streamIDs[:end], c.streams[:end]
+		c.streamIDs = c.streamIDs[:end]
+		c.streams = c.streams[:end]
 	}
 }
 
@@ -208,7 +212,8 @@ func (c *ServerConn) closeStream(s *ServerStream, reason error) {
 	if s.err == nil {
 		s.err = reason
 	}
-	s.recvClosed, s.sendClosed = true, true
+	s.recvClosed = true
+	s.sendClosed = true
 	c.removeStream(s)
 	c.writeQueue.remove(s)
 	s.sendBuf.clear()

@@ -27,7 +27,8 @@ func (h *noAllocHandler) NewStream() *ServerStream {
 }
 
 func (h *noAllocHandler) Serve(s *ServerStream) {
-	s.Request.Response.Status, s.Request.Response.Length = 200, int64(len(Preface))
+	s.Request.Response.Status = 200
+	s.Request.Response.Length = int64(len(Preface))
 	if s.WriteHeader(&h.header) == nil {
 		_ = s.Write(h.body, true)
 	}
@@ -73,7 +74,12 @@ func newRequester(t testing.TB) (doRequest func()) {
 		}
 		wire = e.Append(wire, []byte(":authority"), []byte("site.example"))
 		wire = e.Append(wire, []byte("user-agent"), []byte("a client of some kind"))
-		AppendFrameHeader(wire[:at], FrameHeader{Length: len(wire) - at - FrameHeaderSize, Type: FrameHeaders, Flags: FlagEndHeaders | FlagEndStream, Stream: id})
+		AppendFrameHeader(wire[:at], FrameHeader{
+			Length: len(wire) - at - FrameHeaderSize,
+			Type:   FrameHeaders,
+			Flags:  FlagEndHeaders | FlagEndStream,
+			Stream: id,
+		})
 		id += 2
 		if err := c.Receive(wire); err != nil {
 			t.Fatal(err)

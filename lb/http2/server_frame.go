@@ -91,13 +91,16 @@ func (c *ServerConn) deliverData(s *ServerStream, h *FrameHeader, data []byte) e
 			return c.markMalformed(s, multiplex.MsgContentLengthMismatch)
 		}
 	}
-	switch s.bodyBytesReceived += int64(len(data)); {
+	s.bodyBytesReceived += int64(len(data))
+	switch {
 	case !s.discardBody:
 		s.bodyBuf = append(s.bodyBuf, data...)
 	case s.LingerTime > 0:
 		c.returnFlowCredit(s, len(data))
 	default:
-		c.returnFlowCredit(nil, len(data)) // the body is being discarded: replenish only the connection's flow-control window, so that the client cannot send more on this stream
+		// The body is being discarded: replenish only the connection's flow-control window, so that the client cannot
+		// send more on this stream.
+		c.returnFlowCredit(nil, len(data))
 	}
 	if h.Has(FlagEndStream) {
 		c.endRequest(s)

@@ -56,7 +56,16 @@ type serverTester struct {
 }
 
 func testLimits() Limits {
-	return Limits{MaxStreams: 4, InitialStreamWindow: 65535, HeaderLimits: multiplex.HeaderLimits{MaxHeaderSize: 4096, MaxHeaderFieldSize: 1024, MaxHeaderFields: 30, IgnoreInvalidHeaders: true}}
+	return Limits{
+		MaxStreams:          4,
+		InitialStreamWindow: 65535,
+		HeaderLimits: multiplex.HeaderLimits{
+			MaxHeaderSize:        4096,
+			MaxHeaderFieldSize:   1024,
+			MaxHeaderFields:      30,
+			IgnoreInvalidHeaders: true,
+		},
+	}
 }
 
 // newServerTester must be called in a synctest bubble.
@@ -114,7 +123,8 @@ func (r *serverTester) LimitsFor(authority string) *multiplex.HeaderLimits {
 		return nil
 	}
 	l := testLimits()
-	l.MaxHeaderFieldSize, l.AllowUnderscores = 100, true
+	l.MaxHeaderFieldSize = 100
+	l.AllowUnderscores = true
 	return &l.HeaderLimits
 }
 
@@ -141,7 +151,8 @@ func (r *serverTester) Pending() bool { return false }
 func (r *serverTester) Write(p []byte) error {
 	for len(p) > 0 {
 		n, _ := r.TryWrite(p)
-		if p = p[n:]; len(p) > 0 {
+		p = p[n:]
+		if len(p) > 0 {
 			r.mu.Lock()
 			for r.writeBudget == 0 {
 				r.budgetCond.Wait()
@@ -216,7 +227,8 @@ func (r *serverTester) append(dst []byte, word string) []byte {
 		}
 		payload = r.encode(rest)
 	case 'D':
-		h.Type, payload = FrameData, []byte(rest)
+		h.Type = FrameData
+		payload = []byte(rest)
 	case 'R':
 		code, _ := strconv.Atoi(rest)
 		return AppendRSTStream(dst, h.Stream, ErrorCode(code))
@@ -326,7 +338,8 @@ func describe(f xhttp2.Frame) string {
 // writeTextResponse sends a complete response.
 func writeTextResponse(s *ServerStream, text string) {
 	p := &s.Request.Response
-	p.Status, p.Length = 200, int64(len(text))
+	p.Status = 200
+	p.Length = int64(len(text))
 	if s.WriteHeader(&multiplex.ResponseHeaderOptions{EndStream: text == ""}) == nil && text != "" {
 		_ = s.Write([]byte(text), true)
 		_ = s.Finish(true)

@@ -20,7 +20,11 @@ type headerBlock struct {
 // beginHeaderBlock starts a new block for s, invalidating the previous one. If s is nil, the block is discarded.
 func (c *ServerConn) beginHeaderBlock(h *FrameHeader, s *ServerStream, trailers bool) {
 	b := &c.headerBlock
-	b.unfinishedBlockStreamID, b.streamID, b.stream, b.isTrailer, b.endStream = h.Stream, h.Stream, s, trailers, h.Has(FlagEndStream)
+	b.unfinishedBlockStreamID = h.Stream
+	b.streamID = h.Stream
+	b.stream = s
+	b.isTrailer = trailers
+	b.endStream = h.Has(FlagEndStream)
 	switch {
 	case s == nil:
 	case trailers:
@@ -52,8 +56,11 @@ func (c *ServerConn) handleHeaders(h *FrameHeader, p []byte) error {
 		var s *ServerStream
 		s, streamErr = c.openStream(h.Stream)
 		c.beginHeaderBlock(h, s, false)
-	} else if streamErr, err = c.beginTrailers(h); err != nil {
-		return err
+	} else {
+		streamErr, err = c.beginTrailers(h)
+		if err != nil {
+			return err
+		}
 	}
 	if streamErr == nil && parent == h.Stream && h.Has(FlagPriority) {
 		streamErr = streamError(h.Stream, ProtocolError, "stream depends on itself")
@@ -177,7 +184,8 @@ func (c *ServerConn) finishHeaders() error {
 	c.mu.Lock()
 	s.recvClosed = b.endStream
 	s.bodyRemaining = contentLength
-	c.streamIDs, c.streams = append(c.streamIDs, s.id), append(c.streams, s)
+	c.streamIDs = append(c.streamIDs, s.id)
+	c.streams = append(c.streams, s)
 	c.workerTaskStarted()
 	c.mu.Unlock()
 	c.workers.Go(c.workerGroup, (*streamTask)(s))

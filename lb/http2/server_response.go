@@ -72,7 +72,8 @@ func (s *ServerStream) waitForOutputQueueSpace() error {
 		c.writeQueue.push(s)
 		timedOut := !s.waitForClient(waitWrite, until)
 		c.writeQueue.remove(s)
-		if s.waitingToSendHeader = false; timedOut {
+		s.waitingToSendHeader = false
+		if timedOut {
 			s.resetOnTimeout()
 		}
 	}
@@ -95,7 +96,8 @@ func (c *ServerConn) beginBlock(s *ServerStream) headerBlockWriter {
 
 // end frames the block and commits it to the output.
 func (w *headerBlockWriter) end(endStream bool) {
-	s, c := w.s, w.s.c
+	s := w.s
+	c := w.s.c
 	w.dst = wrapHeaderBlockInFrames(w.dst, w.frameOffset, s.id, endStream, DefaultFrameSize)
 	s.bytesSent += int64(len(w.dst) - w.frameOffset)
 	c.output.commit(w.dst)

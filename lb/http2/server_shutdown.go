@@ -118,7 +118,13 @@ func (c *ServerConn) State() ServerConnState {
 	partial := c.frameReader.HasPartial() || c.headerBlock.unfinishedBlockStreamID != 0 || c.prefaceBytesRead < len(Preface)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	st := ServerConnState{IsServingOrWriting: c.numWorkerTasks > 0, PartialFrame: partial, FramesRead: c.framesRead, HadRequest: c.lastStreamID > 0, Draining: c.drainState == drainFirstGoAwaySent || c.drainState == drainAwaitingFirstRequest}
+	st := ServerConnState{
+		IsServingOrWriting: c.numWorkerTasks > 0,
+		PartialFrame:       partial,
+		FramesRead:         c.framesRead,
+		HadRequest:         c.lastStreamID > 0,
+		Draining:           c.drainState == drainFirstGoAwaySent || c.drainState == drainAwaitingFirstRequest,
+	}
 	if !st.IsServingOrWriting {
 		st.IdleTime = time.Since(c.idleSince)
 	}
@@ -145,6 +151,8 @@ func (c *ServerConn) trimIfIdle() {
 	}
 	c.trimRequested = false
 	c.encoder.FreeDynamicTable()
-	c.responseFields, c.streamIDs, c.streams = multiplex.ResponseFields{}, nil, nil
+	c.responseFields = multiplex.ResponseFields{}
+	c.streamIDs = nil
+	c.streams = nil
 	clear(c.writeQueue.byUrgency[:])
 }

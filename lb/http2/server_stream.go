@@ -53,12 +53,28 @@ type ServerStream struct {
 
 func (s *ServerStream) init(c *ServerConn, id uint32) {
 	s.Reset(request.HTTP20)
-	s.MaxDataFrameSize, s.SendBufferSize, s.LingerTime = 0, 0, 0
-	s.c, s.id, s.openedAt, s.cond.L = c, id, c.floodGuard.inputArrivedAt, &c.mu
-	s.err, s.bodyErr, s.recvClosed, s.sendClosed, s.readCancelled, s.discardBody = nil, nil, false, false, false, false
-	s.bodyRemaining, s.bytesSent, s.bodyBytesReceived = -1, 0, 0
-	s.bodyBuf, s.lastReadChunk, s.sendBufLowWater = s.bodyBuf[:0], s.lastReadChunk[:0], 0
-	s.inWriteQueue, s.waitingToSendHeader, s.onClose = false, false, s.onClose[:0]
+	s.MaxDataFrameSize = 0
+	s.SendBufferSize = 0
+	s.LingerTime = 0
+	s.c = c
+	s.id = id
+	s.openedAt = c.floodGuard.inputArrivedAt
+	s.cond.L = &c.mu
+	s.err = nil
+	s.bodyErr = nil
+	s.recvClosed = false
+	s.sendClosed = false
+	s.readCancelled = false
+	s.discardBody = false
+	s.bodyRemaining = -1
+	s.bytesSent = 0
+	s.bodyBytesReceived = 0
+	s.bodyBuf = s.bodyBuf[:0]
+	s.lastReadChunk = s.lastReadChunk[:0]
+	s.sendBufLowWater = 0
+	s.inWriteQueue = false
+	s.waitingToSendHeader = false
+	s.onClose = s.onClose[:0]
 	s.recvWindow = NewRecvWindow(c.limits.InitialStreamWindow)
 	s.sendWindow = NewSendWindow(c.peerSettings.InitialWindow) // no lock needed: only the reading goroutine changes the peer's settings
 }
@@ -98,7 +114,8 @@ func (s *ServerStream) waitForClient(kind int, until time.Time) bool {
 	if kind == waitRead && s.ExtendedConnect {
 		return s.wait(kind, until)
 	}
-	meter, before := s.c.transport.WaitMeter(), s.bodyBytesReceived
+	meter := s.c.transport.WaitMeter()
+	before := s.bodyBytesReceived
 	meter.BeginWait()
 	inTime := s.wait(kind, until)
 	meter.EndWait(int(s.bodyBytesReceived - before))
@@ -238,7 +255,8 @@ func (s *ServerStream) Err() error {
 type streamTask ServerStream
 
 func (t *streamTask) Run() {
-	s, c := (*ServerStream)(t), t.c
+	s := (*ServerStream)(t)
+	c := t.c
 	c.supervise(func() {
 		c.handler.Serve(s)
 		c.finishStream(s)
@@ -261,7 +279,8 @@ const bodyDiscardTimeout = time.Second
 // waitForRequestEnd waits for the client to finish sending the request, without granting more flow control credit. This
 // avoids an early RST_STREAM, which makes many clients lose a complete response. c.mu must be held.
 func (c *ServerConn) waitForRequestEnd(s *ServerStream) {
-	s.discardBody, s.onClose = true, s.onClose[:0]
+	s.discardBody = true
+	s.onClose = s.onClose[:0]
 	c.discardUnreadBody(s)
 	c.flush()
 	for until := deadlineFromNow(bodyDiscardTimeout); !s.recvClosed; {
@@ -284,7 +303,8 @@ func (s *ServerStream) discardRequestBody() {
 	if !s.mustDiscardRestOfBody() {
 		return
 	}
-	s.discardBody, s.readCancelled = true, true
+	s.discardBody = true
+	s.readCancelled = true
 	s.cond.Broadcast()
 	c.growWindow(s)
 	c.discardUnreadBody(s)
@@ -295,7 +315,8 @@ func (s *ServerStream) discardRequestBody() {
 			break
 		}
 		if s.bodyBytesReceived != got && time.Now().Before(end) {
-			until, got = deadlineFromNow(bodyDiscardTimeout), s.bodyBytesReceived
+			until = deadlineFromNow(bodyDiscardTimeout)
+			got = s.bodyBytesReceived
 		}
 	}
 	s.LingerTime = 0
@@ -336,7 +357,9 @@ func (c *ServerConn) finishStream(s *ServerStream) {
 	case !s.recvClosed:
 		c.resetStream(s.id, NoError) // the rest of the request is not needed (RFC 9113, 8.1)
 	}
-	s.recvClosed, s.sendClosed, s.onClose = true, true, s.onClose[:0]
+	s.recvClosed = true
+	s.sendClosed = true
+	s.onClose = s.onClose[:0]
 	c.discardUnreadBody(s)
 	c.removeStream(s)
 	c.writeQueue.remove(s)

@@ -12,7 +12,8 @@ import (
 func TestTimerFiresBeforeWait(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c, s := &ServerConn{}, &ServerStream{}
+	c := &ServerConn{}
+	s := &ServerStream{}
 	s.init(c, 1)
 	ended := make(chan struct{})
 	go func() {

@@ -15,10 +15,13 @@ func TestProtocolViolations(t *testing.T) {
 	const refused = "H1e :status=400; R1 PROTOCOL_ERROR"
 	head := "GET / HTTP/2.0|host: a|"
 	for name, c := range map[string][2]string{
-		"a request":                   {"H1e get", echoed + head},
-		"a body":                      {"H1 post; D1 abc; D1e def", echoed + "POST / HTTP/2.0|host: a| body: abcdef"},
-		"an empty end":                {"H1 post; D1 abc; D1e", echoed + "POST / HTTP/2.0|host: a| body: abc"},
-		"trailers":                    {"H1 post; D1 abc; H1e x-t=1 content-length=3", echoed + "POST / HTTP/2.0|host: a| body: abc trailer: x-t trailer: content-length"},
+		"a request":    {"H1e get", echoed + head},
+		"a body":       {"H1 post; D1 abc; D1e def", echoed + "POST / HTTP/2.0|host: a| body: abcdef"},
+		"an empty end": {"H1 post; D1 abc; D1e", echoed + "POST / HTTP/2.0|host: a| body: abc"},
+		"trailers": {
+			"H1 post; D1 abc; H1e x-t=1 content-length=3",
+			echoed + "POST / HTTP/2.0|host: a| body: abc trailer: x-t trailer: content-length",
+		},
 		"a length that fits":          {"H1 post content-length=3; D1e abc", echoed + "POST / HTTP/2.0|host: a|content-length: 3| body: abc"},
 		"headers in several frames":   {"H1e+ get; C1+ a=b; C1 c=d", echoed + head + "a: b|c: d|"},
 		"cookies":                     {"H1e get cookie=a=1 x=y cookie=b=2", echoed + head + "x: y|cookie: a=1; b=2|"},
@@ -119,12 +122,24 @@ func TestProtocolViolations(t *testing.T) {
 		"depends on itself":                      {"X 00000b0125000000010000000100828487410161", "R1 PROTOCOL_ERROR"},
 		"too many streams":                       {"H1 post; H3 post; H5 post; H7 post; H9e get", "… R9 REFUSED_STREAM"},
 		"too large a header":                     {"H1e get a=" + strings.Repeat("x", 1100), "H1 :status=200 content-length=9; D1e too large"},
-		"as many headers as allowed":             {"H1e get" + strings.Repeat(" a=b", 29) + strings.Repeat(" cookie=c", 9), echoed + head + strings.Repeat("a: b|", 29) + "cookie: c" + strings.Repeat("; c", 8) + "|"},
-		"limits of another server":               {"H1e :method=GET :scheme=https :path=/ :authority=narrow a_b=1", echoed + "GET / HTTP/2.0|host: narrow|a_b: 1|"},
-		"too large for that":                     {"H1e :method=GET :scheme=https :path=/" + strings.Repeat("x", 200) + " :authority=narrow", "H1 :status=200 content-length=9; D1e too large"},
-		"one header too many":                    {"H1e get" + strings.Repeat(" a=b", 31), "H1 :status=200 content-length=9; D1e too large"},
-		"too many headers":                       {"H1e get" + strings.Repeat(" a=b", 40), "H1 :status=200 content-length=9; D1e too large"},
-		"too large a block":                      {"H1e+ get; C1+ a=" + strings.Repeat("x", 15000) + "; C1+ b=" + strings.Repeat("y", 15000), "G 1 ENHANCE_YOUR_CALM"},
+		"as many headers as allowed": {
+			"H1e get" + strings.Repeat(" a=b", 29) + strings.Repeat(" cookie=c", 9),
+			echoed + head + strings.Repeat("a: b|", 29) + "cookie: c" + strings.Repeat("; c", 8) + "|",
+		},
+		"limits of another server": {
+			"H1e :method=GET :scheme=https :path=/ :authority=narrow a_b=1",
+			echoed + "GET / HTTP/2.0|host: narrow|a_b: 1|",
+		},
+		"too large for that": {
+			"H1e :method=GET :scheme=https :path=/" + strings.Repeat("x", 200) + " :authority=narrow",
+			"H1 :status=200 content-length=9; D1e too large",
+		},
+		"one header too many": {"H1e get" + strings.Repeat(" a=b", 31), "H1 :status=200 content-length=9; D1e too large"},
+		"too many headers":    {"H1e get" + strings.Repeat(" a=b", 40), "H1 :status=200 content-length=9; D1e too large"},
+		"too large a block": {
+			"H1e+ get; C1+ a=" + strings.Repeat("x", 15000) + "; C1+ b=" + strings.Repeat("y", 15000),
+			"G 1 ENHANCE_YOUR_CALM",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

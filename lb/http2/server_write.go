@@ -44,7 +44,9 @@ func (s *ServerStream) WriteOrBuffer(p []byte, end bool) (slow bool, err error) 
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if end && s.mustDiscardRestOfBody() { // buffer p without ending the stream: the rest of the request body must be discarded first, which may block, so a later Write does both
+	// Buffer p without ending the stream: the rest of the request body must be discarded first, which may block, so a
+	// later Write does both.
+	if end && s.mustDiscardRestOfBody() {
 		s.sendBuf.write(p)
 		return false, s.err
 	}
@@ -90,7 +92,8 @@ func (s *ServerStream) enqueueData(p []byte, end bool, timeout time.Duration) (r
 	for written := 0; len(p) > 0 && s.err == nil; {
 		n := 0
 		if s.sendBuf.size == 0 && (written < streamBytesBeforeYield || c.writeQueue.numStreams == 0) {
-			if n = s.nextFrameSize(len(p)); n == 0 {
+			n = s.nextFrameSize(len(p))
+			if n == 0 {
 				c.flushNow()
 				n = s.nextFrameSize(len(p))
 			}

@@ -16,7 +16,8 @@ func TestFullOutputIsSentImmediately(t *testing.T) {
 		kept := -1
 		r := newServerTester(t, func(s *ServerStream) {
 			p := &s.Request.Response
-			p.Status, p.Length = 200, size
+			p.Status = 200
+			p.Length = size
 			s.SendBufferSize = 2 * size
 			_ = s.WriteHeader(&multiplex.ResponseHeaderOptions{})
 			s.c.mu.Lock()

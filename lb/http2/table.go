@@ -85,7 +85,8 @@ func (t *dynamicTable) add(nameHash, fieldHash uint32, name, value []byte) {
 		t.compact()
 	}
 	at := t.slot(t.nextSeq)
-	t.fieldHashes[at], t.nameHashes[at] = fieldHash, nameHash
+	t.fieldHashes[at] = fieldHash
+	t.nameHashes[at] = nameHash
 	t.entries[at] = tableEntry{uint32(len(t.buf)), uint16(len(name)), uint16(len(value))}
 	t.buf = append(append(t.buf, name...), value...)
 	t.size += need + hpackEntryOverhead
@@ -120,6 +121,9 @@ func (t *dynamicTable) resize(max int) {
 }
 
 func (t *dynamicTable) clear() {
-	t.oldestSeq, t.nextSeq, t.size, t.maxSize = 0, 0, 0, maxTableSize
+	t.oldestSeq = 0
+	t.nextSeq = 0
+	t.size = 0
+	t.maxSize = maxTableSize
 	t.buf = t.buf[:0]
 }

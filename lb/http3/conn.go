@@ -180,7 +180,8 @@ func (c *Conn) goSupervised(f func()) { c.tasks.Go(func() { c.supervise(f) }) }
 // openControlStream sends SETTINGS. It closes the connection and returns false if that fails.
 func (c *Conn) openControlStream(maxHeaderSize int) bool {
 	var err error
-	if c.control, err = c.quic.OpenUniStream(); err != nil {
+	c.control, err = c.quic.OpenUniStream()
+	if err != nil {
 		c.closeOnError(&ConnError{StreamCreationError, "client's stream limit does not allow the server to open its HTTP/3 control stream"})
 		return false
 	}
@@ -270,14 +271,16 @@ func (c *Conn) startRequest(qs *quic.Stream) bool {
 		c.requestEnded()
 		return false
 	}
-	s.conn, s.quic = c, qs
+	s.conn = c
+	s.quic = qs
 	c.workers.Go(c.workerGroup, (*streamTask)(s))
 	return true
 }
 
 func (c *Conn) requestEnded() {
 	c.mu.Lock()
-	if c.activeRequests--; c.activeRequests == 0 {
+	c.activeRequests--
+	if c.activeRequests == 0 {
 		c.idleSince = time.Now()
 	}
 	c.mu.Unlock()
@@ -330,7 +333,10 @@ func (c *Conn) enforceClosePolicy() {
 // Its caller must poll, because it is not woken when a request starts or ends.
 func (c *Conn) applyClosePolicy(p *ClosePolicy, now time.Time) (wait time.Duration) {
 	c.mu.Lock()
-	state, hadRequest, active, idle := c.drainState, c.nextStreamID > 0, c.activeRequests > 0, now.Sub(c.idleSince)
+	state := c.drainState
+	hadRequest := c.nextStreamID > 0
+	active := c.activeRequests > 0
+	idle := now.Sub(c.idleSince)
 	c.mu.Unlock()
 	if active {
 		idle = 0
@@ -369,7 +375,8 @@ func (c *Conn) applyClosePolicy(p *ClosePolicy, now time.Time) (wait time.Durati
 func (c *Conn) advanceDrain(now time.Time) {
 	c.mu.Lock()
 	c.drainState++
-	state, id := c.drainState, uint64(c.nextStreamID)
+	state := c.drainState
+	id := uint64(c.nextStreamID)
 	c.mu.Unlock()
 	c.drainStateSince = now
 	if state == drainFirstGoAwaySent {

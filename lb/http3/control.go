@@ -116,7 +116,8 @@ func checkSettings(p []byte) error {
 		case id == settingEnableConnectProtocol && value > 1:
 			return &ConnError{SettingsError, "client sent invalid SETTINGS_ENABLE_CONNECT_PROTOCOL"}
 		}
-		seen[id], p = true, p[n:]
+		seen[id] = true
+		p = p[n:]
 	}
 	return nil
 }

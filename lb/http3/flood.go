@@ -33,7 +33,8 @@ func (g *floodGuard) record(kind floodKind) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if now := time.Now(); now.Sub(g.periodStart) >= floodPeriod {
-		g.periodStart, g.counts = now, [numFloodKinds]int64{}
+		g.periodStart = now
+		g.counts = [numFloodKinds]int64{}
 		g.requests.Store(0)
 	}
 	g.counts[kind]++

@@ -108,10 +108,12 @@ func (r *frameReader) fill() error {
 	if r.eof {
 		return errTruncatedFrame
 	}
-	r.buf, r.pos = slices.Grow(r.buf[:copy(r.buf, r.buffered())], 1), 0
+	r.buf = slices.Grow(r.buf[:copy(r.buf, r.buffered())], 1)
+	r.pos = 0
 	n, err := r.src.Read(r.buf[len(r.buf):cap(r.buf)])
 	r.buf = r.buf[:len(r.buf)+n]
-	if r.eof = err == io.EOF; r.eof {
+	r.eof = err == io.EOF
+	if r.eof {
 		return nil
 	}
 	return err
@@ -127,7 +129,8 @@ func (r *frameReader) next() error {
 	}
 	for !r.atEOF() {
 		if frameType, length, n := parseVarintPair(r.buffered()); n > 0 {
-			r.frameType, r.remaining = frameType, length
+			r.frameType = frameType
+			r.remaining = length
 			r.pos += n
 			return nil
 		}

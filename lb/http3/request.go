@@ -54,15 +54,25 @@ type requestReader struct {
 }
 
 func (r *requestReader) reset(state *multiplex.Stream, src receiveStream, limits *multiplex.HeaderLimits, flood *floodGuard) {
-	r.state, r.src, r.limits, r.flood = state, src, limits, flood
+	r.state = state
+	r.src = src
+	r.limits = limits
+	r.flood = flood
 	r.frames.reset(src, headerReadSize)
-	r.bodyRemaining, r.hasPeekedFrame, r.sawHeader, r.sawTrailers, r.err = -1, false, false, false, nil
+	r.bodyRemaining = -1
+	r.hasPeekedFrame = false
+	r.sawHeader = false
+	r.sawTrailers = false
+	r.err = nil
 	r.canceled.Store(false)
 }
 
 // clearForReuse drops the references to the connection, and buffers that an unusual request made large.
 func (r *requestReader) clearForReuse() {
-	r.src, r.frames.src, r.limits, r.flood = nil, nil, nil, nil
+	r.src = nil
+	r.frames.src = nil
+	r.limits = nil
+	r.flood = nil
 	if cap(r.frames.buf) > multiplex.MaxReusedBufferSize {
 		r.frames.buf = nil
 		r.fields.FreeBuffers()
@@ -185,10 +195,12 @@ func (r *requestReader) read(timeout time.Duration) ([]byte, error) {
 	if err == nil {
 		return p, nil
 	}
-	if err = translateError(err); err == multiplex.ErrClientTimeout && r.canceled.Load() {
+	err = translateError(err)
+	if err == multiplex.ErrClientTimeout && r.canceled.Load() {
 		err = multiplex.ErrCancelled
 	}
-	if err != multiplex.ErrClientTimeout || !r.state.ExtendedConnect { // a timeout is not final for a tunnel (extended CONNECT), which may read again with a later deadline
+	// A timeout is not final for a tunnel (extended CONNECT), which may read again with a later deadline.
+	if err != multiplex.ErrClientTimeout || !r.state.ExtendedConnect {
 		r.err = err
 	}
 	return nil, err
@@ -208,7 +220,8 @@ func (r *requestReader) readChunk() ([]byte, error) {
 	if err != nil || r.bodyRemaining < 0 {
 		return p, err
 	}
-	if r.bodyRemaining -= int64(len(p)); r.bodyRemaining > 0 {
+	r.bodyRemaining -= int64(len(p))
+	if r.bodyRemaining > 0 {
 		return p, nil
 	}
 	if !f.atEOF() {

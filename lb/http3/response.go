@@ -49,7 +49,12 @@ type responseWriter struct {
 }
 
 func (w *responseWriter) reset() {
-	w.out, w.bytesSent, w.headerSent, w.responseFullyQueued, w.sendClosed, w.sendErr = w.out[:0], 0, false, false, false, nil
+	w.out = w.out[:0]
+	w.bytesSent = 0
+	w.headerSent = false
+	w.responseFullyQueued = false
+	w.sendClosed = false
+	w.sendErr = nil
 	if w.encoder == nil {
 		w.encoder = qpack.NewEncoder(&w.headerBlock)
 	}
@@ -59,7 +64,9 @@ func (w *responseWriter) reset() {
 func (w *responseWriter) freeLargeBuffers() {
 	if w.slowClientBuffer != nil {
 		slowClientBufferPool.Put(w.slowClientBuffer)
-		w.out, w.slowClientBuffer, w.spareOut = w.spareOut, nil, nil
+		w.out = w.spareOut
+		w.slowClientBuffer = nil
+		w.spareOut = nil
 	}
 	if cap(w.out) > multiplex.MaxReusedBufferSize {
 		w.out = nil
@@ -188,7 +195,9 @@ func (s *Stream) writeData(p []byte, end, block bool) (slow bool, err error) {
 	}
 	s.responseFullyQueued = s.responseFullyQueued || end
 	if len(s.out)+len(p) <= outputBufferSize {
-		if s.out, p = append(s.out, p...), nil; !end {
+		s.out = append(s.out, p...)
+		p = nil
+		if !end {
 			return false, nil
 		}
 	}
@@ -201,7 +210,8 @@ func (s *Stream) send(p []byte, block, flush bool) (slow bool, err error) {
 	if err := s.checkOpen(); err != nil || s.sendClosed {
 		return false, err
 	}
-	first, tail := s.out, []byte(nil)
+	first := s.out
+	var tail []byte
 	switch {
 	case !s.responseFullyQueued:
 	case len(p) > 0:
@@ -209,10 +219,13 @@ func (s *Stream) send(p []byte, block, flush bool) (slow bool, err error) {
 	case len(first) > maxFinalWriteSize:
 		first, tail = first[:len(first)-1], first[len(first)-1:]
 	default:
-		first, tail = nil, first
+		tail = first
+		first = nil
 	}
-	if first = s.transmit(first, block, nil); len(first) == 0 {
-		if p = s.transmit(p, block, nil); len(p) == 0 && s.responseFullyQueued && flush {
+	first = s.transmit(first, block, nil)
+	if len(first) == 0 {
+		p = s.transmit(p, block, nil)
+		if len(p) == 0 && s.responseFullyQueued && flush {
 			tail = s.transmitFinalBytes(tail, block)
 		}
 	}
@@ -220,7 +233,8 @@ func (s *Stream) send(p []byte, block, flush bool) (slow bool, err error) {
 		return false, s.sendErr
 	}
 	if n := len(first) + len(p) + len(tail); n > cap(s.out) && n <= slowClientBufferSize {
-		s.slowClientBuffer, s.spareOut = slowClientBufferPool.Get().(*[slowClientBufferSize]byte), s.out
+		s.slowClientBuffer = slowClientBufferPool.Get().(*[slowClientBufferSize]byte)
+		s.spareOut = s.out
 		s.out = s.slowClientBuffer[:0]
 	}
 	s.out = append(append(append(s.out[:0], first...), p...), tail...)
@@ -248,9 +262,11 @@ func (s *Stream) transmitFinalBytes(tail []byte, block bool) (rest []byte) {
 
 // transmit writes p while the client makes progress, and returns the rest. It sets s.sendErr on failure.
 func (s *Stream) transmit(p []byte, block bool, limiter func(int) int) (rest []byte) {
-	timeout, progress := s.SendTimeout, 1
+	timeout := s.SendTimeout
+	progress := 1
 	if !block {
-		timeout, progress = multiplex.SlowClientWriteWait, slowClientThresholdBytes
+		timeout = multiplex.SlowClientWriteWait
+		progress = slowClientThresholdBytes
 	}
 	meter := s.conn.handler.WaitMeter()
 	for len(p) > 0 {
@@ -259,7 +275,8 @@ func (s *Stream) transmit(p []byte, block bool, limiter func(int) int) (rest []b
 		n, err := s.quic.WriteWithLimit(p, limiter)
 		meter.EndWait(n)
 		p = p[n:]
-		switch err = translateError(err); {
+		err = translateError(err)
+		switch {
 		case err == nil, err == multiplex.ErrClientTimeout && n >= progress:
 		case err == multiplex.ErrClientTimeout && !block:
 			return p

@@ -44,7 +44,8 @@ const msgClientTimeout = "client timed out (110: Connection timed out)"
 type streamTask Stream
 
 func (t *streamTask) Run() {
-	s, c := (*Stream)(t), t.conn
+	s := (*Stream)(t)
+	c := t.conn
 	c.supervise(func() {
 		s.Stream.Reset(request.HTTP30)
 		s.reader.reset(&s.Stream, (*meteredReader)(s), &s.Limits, &c.flood)
@@ -150,7 +151,10 @@ func resetStream(s *quic.Stream, code ErrorCode) {
 
 // clearForReuse drops the references to the connection, and buffers that an unusual request made large.
 func (s *Stream) clearForReuse() {
-	s.conn, s.quic, s.watcher, s.HostLimits = nil, nil, nil, nil
+	s.conn = nil
+	s.quic = nil
+	s.watcher = nil
+	s.HostLimits = nil
 	s.FreeLargeHeaderBuffer()
 	s.reader.clearForReuse()
 	s.responseWriter.freeLargeBuffers()
@@ -216,7 +220,8 @@ type closeWatcher struct {
 func (s *Stream) WatchClose(onClose func()) {
 	s.cancelOnUploadReset()
 	if s.watcher == nil {
-		w, stream := &closeWatcher{}, s.quic
+		w := &closeWatcher{}
+		stream := s.quic
 		tasks := s.conn.workers.Tasks
 		w.stop = context.AfterFunc(stream.Context(), func() {
 			defer tasks.Recover(taskName)
@@ -251,7 +256,8 @@ func (w *closeWatcher) notify() {
 	for _, onClose := range w.callbacks {
 		onClose()
 	}
-	w.closed, w.callbacks = true, nil
+	w.closed = true
+	w.callbacks = nil
 }
 
 // close drops the remaining callbacks at the end of the request.

@@ -19,7 +19,8 @@ func (x *exchange) handleVariableError() request.Action {
 	if r.Response.HeadersSent || x.variableEvalFailures == maxVariableEvalFailures {
 		return request.Done
 	}
-	if x.variableEvalFailures++; x.variableEvalFailures == maxVariableEvalFailures {
+	x.variableEvalFailures++
+	if x.variableEvalFailures == maxVariableEvalFailures {
 		return x.failWithBuiltinPage(500)
 	}
 	r.Response.Clear()

@@ -21,7 +21,10 @@ func (c *conn) findCertificate(s *site.Server, hello *tls.ClientHelloInfo, hello
 	info := c.ConnInfo // copy, because the handshake is not finished and info.TLS gets temporary values
 	info.TLS = client.ClientHelloVars{ServerName: hello.ServerName, Hello: helloInfo}
 	r.Reset(&info, s.DefaultLocation.Generation.NumVariableSlots)
-	r.Start, r.ServerName, r.Location, r.Log = time.Now(), s.Name, s.DefaultLocation, s.DefaultLocation.Log
+	r.Start = time.Now()
+	r.ServerName = s.Name
+	r.Location = s.DefaultLocation
+	r.Log = s.DefaultLocation.Log
 	found, err := s.DynamicCertificates.Find(r, hello)
 	if err != nil {
 		return nil, certificateLoadError{err}

@@ -61,7 +61,8 @@ func (c *conn) attachConfigGeneration(g *site.Generation) bool {
 		}
 		c.sniServer = next
 	}
-	c.listenAddress, c.ConfigGeneration = addr, uint32(g.Number)
+	c.listenAddress = addr
+	c.ConfigGeneration = uint32(g.Number)
 	return true
 }
 
@@ -105,9 +106,12 @@ func (c *conn) close(linger *site.Location) {
 	opts := client.CloseOptions{SendRST: c.closeWithRST, ResponseTruncated: c.responseTruncated, UsedByOtherGoroutines: c.usedConcurrently}
 	switch {
 	case linger != nil:
-		opts.LingerTime, opts.LingerTimeout = linger.Conf.LingeringTime, linger.Conf.LingeringTimeout
-	case c.idleDeadlineSet && c.IsDraining(): // closing an idle connection during a drain: linger, so that a request already in transit gets EOF instead of a RST
-		opts.LingerTime, opts.LingerTimeout = closeLingerTime, closeLingerTime
+		opts.LingerTime = linger.Conf.LingeringTime
+		opts.LingerTimeout = linger.Conf.LingeringTimeout
+	case c.idleDeadlineSet && c.IsDraining():
+		// Closing an idle connection during a drain: linger, so that a request already in transit gets EOF instead of a RST.
+		opts.LingerTime = closeLingerTime
+		opts.LingerTimeout = closeLingerTime
 	}
 	c.CloseWith(opts)
 }

@@ -39,7 +39,9 @@ func (x *exchange) respondWithStatus() request.Action {
 // closeWithoutResponse ends the request without a response; status is only logged.
 func (x *exchange) closeWithoutResponse(status int) request.Action {
 	x.markForRSTIfConfigured()
-	x.r.Response.Status, x.r.Response.Aborted, x.r.ErrorPageStatusOverride = status, true, 0
+	x.r.Response.Status = status
+	x.r.Response.Aborted = true
+	x.r.ErrorPageStatusOverride = 0
 	return request.Done
 }
 
@@ -59,13 +61,15 @@ func (x *exchange) redirectToErrorPage(status int, page route.ResolvedErrorPage)
 	x.attributeStatsToLocation()
 	x.noFurtherErrorPages = x.noFurtherErrorPages || !x.loc.Conf.RecursiveErrorPages
 	r.ErrorPageStatusOverride = page.Status
-	location, added := r.Response.Location, r.Response.AddedHeaders
+	location := r.Response.Location
+	added := r.Response.AddedHeaders
 	r.Response.Clear()
 	r.Response.AddedHeaders = added // keep headers such as Content-Range and WWW-Authenticate, which belong to the original status
 	if page.Kind == route.PageRedirect {
 		r.ErrorPageStatusOverride = 0
 		r.Response.Location = page.Target
-		if status = page.Status; !route.IsRedirect(status) {
+		status = page.Status
+		if !route.IsRedirect(status) {
 			status = 302
 		}
 		return x.sendBuiltinPage(status)
@@ -99,7 +103,9 @@ func (x *exchange) sendBuiltinPage(status int) request.Action {
 	if r.ErrorPageStatusOverride != 0 {
 		clientStatus = r.ErrorPageStatusOverride
 	}
-	p.Header, p.ReasonPhrase, p.GeneratedLocally = nil, nil, true
+	p.Header = nil
+	p.ReasonPhrase = nil
+	p.GeneratedLocally = true
 	if statusClosesConn(status) {
 		p.CloseConn = true
 	}
@@ -140,7 +146,8 @@ func (f *Front) builtinPage(status, clientStatus int, withVersion bool) []byte {
 	case 401:
 		heading = "401 Authorization Required"
 	}
-	title, detail := heading, internalStatusReasons[status]
+	title := heading
+	detail := internalStatusReasons[status]
 	if detail != "" {
 		title = itoa(int64(clientStatus)) + " " + detail
 		detail = "<center>" + detail + "</center>\r\n"

@@ -42,7 +42,8 @@ func (x *exchange) begin(c *conn, info *client.ConnInfo, g *site.Generation) {
 	x.r.Reset(info, g.NumVariableSlots)
 	x.r.SubrequestRunner = x
 	x.r.SetShedFunc(c.front.shedConns)
-	x.r.ConnRequestCount, x.r.Start = uint64(c.requestCount), time.Now()
+	x.r.ConnRequestCount = uint64(c.requestCount)
+	x.r.Start = time.Now()
 	x.r.Log = c.listenAddress.DefaultServer.DefaultLocation.Log
 	if c.requestCount == 1 {
 		c.proxyHops = uint8(c.listenAddress.OwnListener.TakeHopCount(info))
@@ -52,9 +53,22 @@ func (x *exchange) begin(c *conn, info *client.ConnInfo, g *site.Generation) {
 
 // initState resets x and sets its connection, generation and address.
 func (x *exchange) initState(c *conn, g *site.Generation, a *site.Address, sni *site.Server) {
-	x.c, x.gen, x.listenAddress, x.sniServer, x.srv, x.loc = c, g, a, sni, nil, nil
-	x.statsSeries, x.variableEvalFailures = nil, 0
-	x.noFurtherErrorPages, x.requestMalformed, x.isTunnel, x.requestTruncated, x.closeWithRST, x.clientGoneWhileThrottled, x.noKeepalive, x.countedInStatusZone = false, false, false, false, false, false, false, false
+	x.c = c
+	x.gen = g
+	x.listenAddress = a
+	x.sniServer = sni
+	x.srv = nil
+	x.loc = nil
+	x.statsSeries = nil
+	x.variableEvalFailures = 0
+	x.noFurtherErrorPages = false
+	x.requestMalformed = false
+	x.isTunnel = false
+	x.requestTruncated = false
+	x.closeWithRST = false
+	x.clientGoneWhileThrottled = false
+	x.noKeepalive = false
+	x.countedInStatusZone = false
 }
 
 func (x *exchange) markActive() {
@@ -88,7 +102,13 @@ func (x *exchange) release() {
 
 // clearRefs drops all references to the connection and configuration before x is pooled.
 func (x *exchange) clearRefs() {
-	x.c, x.gen, x.listenAddress, x.sniServer, x.srv, x.loc, x.r.Conn = nil, nil, nil, nil, nil, nil, nil
+	x.c = nil
+	x.gen = nil
+	x.listenAddress = nil
+	x.sniServer = nil
+	x.srv = nil
+	x.loc = nil
+	x.r.Conn = nil
 }
 
 // markForRSTIfConfigured applies reset_timedout_connection after a client timeout or status 444.
@@ -101,10 +121,14 @@ func (x *exchange) finalizeHeader() {
 	r := &x.r
 	p := &r.Response
 	if r.ErrorPageStatusOverride != 0 {
-		if hasNoBody(p.Status) { // the error_page target returned a bodiless status such as 204, but the client gets ErrorPageStatusOverride, so send Content-Length: 0
-			p.NoBody, p.Length = true, 0
+		// The error_page target returned a bodiless status such as 204, but the client gets ErrorPageStatusOverride, so
+		// send Content-Length: 0.
+		if hasNoBody(p.Status) {
+			p.NoBody = true
+			p.Length = 0
 		}
-		p.Status, p.ReasonPhrase = r.ErrorPageStatusOverride, nil
+		p.Status = r.ErrorPageStatusOverride
+		p.ReasonPhrase = nil
 	}
 	if r.MethodID == request.MethodHead || hasNoBody(p.Status) {
 		p.NoBody = true

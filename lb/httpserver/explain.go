@@ -68,9 +68,11 @@ func (f *Front) ExplainContent(g *site.Generation, m *DryRunRequest, loc, conten
 func (f *Front) beginDryRun(g *site.Generation, m *DryRunRequest) (x *dryRunExchange, ok bool) {
 	x = &dryRunExchange{}
 	c := &x.conn
-	c.front, c.listenAddress = f, m.Address
+	c.front = f
+	c.listenAddress = m.Address
 	c.plainHTTPOnTLSPort = m.Address.TLS && !m.TLS
-	c.Remote, c.Local = netip.AddrPortFrom(m.Client, 50000), m.LocalAddr
+	c.Remote = netip.AddrPortFrom(m.Client, 50000)
+	c.Local = m.LocalAddr
 	c.RemoteText = m.Client.AppendTo(nil)
 	if m.TLS {
 		c.sniServer, _, _ = m.Address.ServerForSNI([]byte(ascii.ToLower(m.SNIName)))

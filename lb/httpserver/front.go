@@ -22,15 +22,17 @@ import (
 // Front serves HTTP client connections using the current configuration generation. Its methods are safe for concurrent
 // use.
 type Front struct {
-	log                        *errorlog.Logger
-	clients                    *client.ConnSet
-	serverToken                []byte
-	serveNonHTTP               func(net.Conn, *listen.Socket) bool
-	shedConns                  func() bool
-	countConnsAwaitingData     func() int64            // counts accepted connections that the listener has not handed over yet because they have sent no data; may be nil
-	disconnectWatcher          *wire.DisconnectWatcher // detects disconnects of clients that are waiting for a response
-	limitRateDisconnectWatcher *wire.DisconnectWatcher // detects disconnects during limit_rate delays; separate because disconnectWatcher may already be watching the same socket
-	idleWatcher                *wire.IdleWatcher       // reports new data on parked connections, which are idle and have no goroutine
+	log          *errorlog.Logger
+	clients      *client.ConnSet
+	serverToken  []byte
+	serveNonHTTP func(net.Conn, *listen.Socket) bool
+	shedConns    func() bool
+	// Counts accepted connections that the listener has not handed over yet because they have sent no data; may be nil.
+	countConnsAwaitingData func() int64
+	disconnectWatcher      *wire.DisconnectWatcher // detects disconnects of clients that are waiting for a response
+	// Detects disconnects during limit_rate delays; separate because disconnectWatcher may already be watching the same socket.
+	limitRateDisconnectWatcher *wire.DisconnectWatcher
+	idleWatcher                *wire.IdleWatcher // reports new data on parked connections, which are idle and have no goroutine
 	clock                      coarseClock
 	builtinPages               sync.Map  // cache of built-in error pages: builtinPageKey → []byte
 	http1ExchangePool          sync.Pool // pool of *http1Exchange
@@ -72,16 +74,23 @@ func New(o Options) (*Front, error) {
 		return nil, errors.Join(err, watcher.Close())
 	}
 	f := &Front{
-		log: o.Log, serverToken: []byte("weir/" + o.Version), countConnsAwaitingData: o.CountConnsAwaitingData, serveNonHTTP: o.ServeNonHTTP, disconnectWatcher: watcher, limitRateDisconnectWatcher: throttleWatcher,
-		shedConns: o.ShedConns,
+		log:                        o.Log,
+		serverToken:                []byte("weir/" + o.Version),
+		countConnsAwaitingData:     o.CountConnsAwaitingData,
+		serveNonHTTP:               o.ServeNonHTTP,
+		disconnectWatcher:          watcher,
+		limitRateDisconnectWatcher: throttleWatcher,
+		shedConns:                  o.ShedConns,
 	}
-	if f.http2YieldSlots, err = yield.New(); err != nil {
+	f.http2YieldSlots, err = yield.New()
+	if err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close())
 	}
 	// The callback yields, so that when many idle connections become readable at once, responses to the first requests
 	// are relayed before more are read. Otherwise all would be in flight together, each with its own stack, buffers and
 	// upstream connection.
-	if f.idleWatcher, err = wire.NewIdleWatcher(o.Tasks, func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() }); err != nil {
+	f.idleWatcher, err = wire.NewIdleWatcher(o.Tasks, func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() })
+	if err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close(), f.http2YieldSlots.Close())
 	}
 	f.clients = client.NewSet(f.serve, f.closeWatchers)
@@ -165,7 +174,9 @@ func (f *Front) putExchange(x *http1Exchange) {
 		x.in = make([]byte, inputBufferSize)
 	}
 	f.unmarkReadingHeader(x)
-	x.readPos, x.inputEnd, x.pipelined = 0, 0, false
+	x.readPos = 0
+	x.inputEnd = 0
+	x.pipelined = false
 	x.clearRefs()
 	f.http1ExchangePool.Put(x)
 }

@@ -60,10 +60,14 @@ func (f *Front) EnableArenaPoisoning() {
 
 // begin prepares x for the next request on c.
 func (x *http1Exchange) begin(c *conn, g *site.Generation) {
-	x.responseChunked, x.keepalive, x.clientIsSlow, x.sendTimedOut = false, false, false, false
+	x.responseChunked = false
+	x.keepalive = false
+	x.clientIsSlow = false
+	x.sendTimedOut = false
 	c.requestCount++
 	x.exchange.begin(c, &c.ConnInfo, g)
-	x.r.Out, x.r.DisconnectProbe.Socket = x, &c.Socket
+	x.r.Out = x
+	x.r.DisconnectProbe.Socket = &c.Socket
 	x.r.Pipelined = x.pipelined
 }
 
@@ -150,7 +154,8 @@ func (x *http1Exchange) readMoreBody() error {
 // bodyReadSpace returns free input space without overwriting the header, which is still in use.
 func (x *http1Exchange) bodyReadSpace() []byte {
 	const minFreeBufferBytes = inputBufferSize / 4
-	if start := x.headerEnd; len(x.in)-x.inputEnd < minFreeBufferBytes { // the buffer is nearly full: reuse the space of body bytes already consumed
+	start := x.headerEnd
+	if len(x.in)-x.inputEnd < minFreeBufferBytes { // the buffer is nearly full: reuse the space of body bytes already consumed
 		x.inputEnd = start + copy(x.in[start:], x.in[x.readPos:x.inputEnd])
 		x.readPos = start
 	}
@@ -178,7 +183,8 @@ func (x *http1Exchange) ReadIfComplete() ([]byte, bool) {
 // readChunkedIfComplete is ReadIfComplete for a chunked body. It consumes nothing unless the body is complete,
 // valid, within the size limit and without trailers; Next handles the other cases.
 func (x *http1Exchange) readChunkedIfComplete() ([]byte, bool) {
-	r, in := &x.r, x.in[x.readPos:x.inputEnd]
+	r := &x.r
+	in := x.in[x.readPos:x.inputEnd]
 	if !bytes.Contains(in, []byte("0\r\n\r\n")) {
 		return nil, false
 	}
@@ -191,7 +197,8 @@ func (x *http1Exchange) readChunkedIfComplete() ([]byte, bool) {
 		if err != nil || used == 0 {
 			return nil, false
 		}
-		body, in = append(body, chunk...), in[used:]
+		body = append(body, chunk...)
+		in = in[used:]
 	}
 	if limit := x.loc.Conf.ClientMaxBodySize; len(trailers.Fields) > 0 || limit > 0 && int64(len(body)) > limit {
 		return nil, false

@@ -10,7 +10,9 @@ func TestInputDoesNotGrowWithBody(t *testing.T) {
 		if head >= len(x.in) {
 			x.growInput(inputBufferSize)
 		}
-		x.headerEnd, x.readPos, x.inputEnd = head, head, head
+		x.headerEnd = head
+		x.readPos = head
+		x.inputEnd = head
 		for range 1000 {
 			space := x.bodyReadSpace()
 			x.inputEnd += min(len(space), 1448)

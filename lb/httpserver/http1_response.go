@@ -29,11 +29,13 @@ func (x *http1Exchange) releaseOutput() {
 	if x.pooledOutBuf == nil {
 		return
 	}
-	if c := cap(x.out); c > cap(*x.pooledOutBuf) && c <= 2*outputBufferSize { // keep the grown buffer for the pool, since chunked encoding would outgrow the old one again
+	// Keep the grown buffer for the pool, since chunked encoding would outgrow the old one again.
+	if c := cap(x.out); c > cap(*x.pooledOutBuf) && c <= 2*outputBufferSize {
 		*x.pooledOutBuf = x.out
 	}
 	x.c.front.outputBufferPool.Put(x.pooledOutBuf)
-	x.pooledOutBuf, x.out = nil, nil
+	x.pooledOutBuf = nil
+	x.out = nil
 }
 
 func (x *http1Exchange) WriteHeader() error {
@@ -41,8 +43,10 @@ func (x *http1Exchange) WriteHeader() error {
 	p := &r.Response
 	x.finalizeHeader()
 	if r.MethodID == request.MethodConnect {
-		if p.CloseConn = true; p.Status >= 200 && p.Status < 300 { // turn a 2xx into a 502: the client would take it to mean that the CONNECT tunnel is open
-			p.Status, p.ReasonPhrase = 502, nil
+		p.CloseConn = true
+		if p.Status >= 200 && p.Status < 300 { // turn a 2xx into a 502: the client would take it to mean that the CONNECT tunnel is open
+			p.Status = 502
+			p.ReasonPhrase = nil
 		}
 	}
 	mayChunk := !p.NoBody && r.Version >= request.HTTP11 && x.loc.Conf.ChunkedTransferEncoding
@@ -61,11 +65,13 @@ func (x *http1Exchange) WriteHeader() error {
 		Server: x.serverToken(), Chunked: x.responseChunked, KeepAlive: x.keepalive, KeepAliveValue: x.loc.KeepaliveHeader,
 	}
 	now := x.c.front.clock.headers.Load()
-	if o.Date = now.date; x.loc.ShowVersion {
+	o.Date = now.date
+	if x.loc.ShowVersion {
 		o.ServerDateLines = now.serverDateLines
 	}
 	if p.Date != nil || p.OmitDate || p.OmitServer {
-		o.Date, o.ServerDateLines = x.dateHeader(), nil
+		o.Date = x.dateHeader()
+		o.ServerDateLines = nil
 	}
 	x.acquireOutput()
 	from := len(x.out)
@@ -83,11 +89,14 @@ func (x *http1Exchange) WriteHeader() error {
 
 // canKeepAlive reports whether the connection can serve another request.
 func (x *http1Exchange) canKeepAlive() bool {
-	r, c, conf := &x.r, x.c, x.loc.Conf
+	r := &x.r
+	c := x.c
+	conf := x.loc.Conf
 	switch {
 	case r.Response.CloseConn || !http1.WantsKeepAlive(r) || c.IsDraining():
 		return false
-	case r.Body.ExpectContinue && !x.bodyDecoder.Done(): // the client was not sent 100 Continue and may or may not send the body, so the start of the next request is unknown
+	case r.Body.ExpectContinue && !x.bodyDecoder.Done():
+		// The client was not sent 100 Continue and may or may not send the body, so the start of the next request is unknown.
 		return false
 	case x.noKeepalive || conf.KeepaliveTimeout <= 0 || uint64(c.requestCount) >= uint64(conf.KeepaliveRequests):
 		return false
@@ -127,7 +136,8 @@ const minUnbufferedWriteSize = outputBufferSize / 2
 
 // writeBuffered buffers p and flushes when the buffer is full.
 func (x *http1Exchange) writeBuffered(p []byte) error {
-	if p = x.fillBuffer(p); len(p) == 0 {
+	p = x.fillBuffer(p)
+	if len(p) == 0 {
 		return nil
 	}
 	if err := x.Flush(); err != nil {
@@ -151,7 +161,8 @@ func (x *http1Exchange) TryWrite(p []byte) (behind bool, err error) {
 	if x.responseChunked {
 		x.out = http1.AppendChunkHeader(x.out, len(p))
 	}
-	if behind, err = x.writeNonBlocking(p); err == nil && x.responseChunked {
+	behind, err = x.writeNonBlocking(p)
+	if err == nil && x.responseChunked {
 		x.out = append(x.out, http1.ChunkTerminator...)
 	}
 	return behind, err
@@ -159,10 +170,12 @@ func (x *http1Exchange) TryWrite(p []byte) (behind bool, err error) {
 
 // writeNonBlocking is like writeBuffered, but buffers whatever cannot be written immediately.
 func (x *http1Exchange) writeNonBlocking(p []byte) (behind bool, err error) {
-	if p = x.fillBuffer(p); len(p) == 0 {
+	p = x.fillBuffer(p)
+	if len(p) == 0 {
 		return false, nil
 	}
-	if behind, err = x.TryFlush(); err == nil && !behind && len(p) >= minUnbufferedWriteSize {
+	behind, err = x.TryFlush()
+	if err == nil && !behind && len(p) >= minUnbufferedWriteSize {
 		var n int
 		n, err = x.tryWriteConn(p)
 		p = p[n:]
@@ -260,7 +273,8 @@ func (x *http1Exchange) Splice(src *wire.Socket, n int64, timeout time.Duration)
 	if r.Response.NoBody || x.responseChunked || !x.c.IsPlaintext() {
 		return res
 	}
-	if res.WriteErr = x.Flush(); res.WriteErr != nil {
+	res.WriteErr = x.Flush()
+	if res.WriteErr != nil {
 		return res
 	}
 	res = x.c.SpliceFrom(src, n, timeout)

@@ -20,7 +20,8 @@ const idleEOFCheckDelay = time.Second
 
 // prepareReadWait runs at the end of the read callback and sets the timeouts for the next wait.
 func (c *conn) prepareReadWait() connStep {
-	if now := wire.Now(); c.exchange.inputEnd > 0 {
+	now := wire.Now()
+	if c.exchange.inputEnd > 0 {
 		c.prepareHeaderWait(now)
 	} else if park := c.prepareIdleWait(now); park {
 		return stepPark
@@ -55,7 +56,8 @@ func (c *conn) prepareIdleWait(now int64) (park bool) {
 		if c.requestCount > 0 { // the first request's timeout runs from the start of the connection
 			c.SetReadTimeout(now, c.keepaliveTimeout)
 		}
-		if park = c.sentNoDataSinceAccept() || c.isMostlyIdle(now); park {
+		park = c.sentNoDataSinceAccept() || c.isMostlyIdle(now)
+		if park {
 			c.CancelSlowReadCallback()
 		} else {
 			c.OnSlowRead(now, idleEOFCheckDelay, nil)
@@ -117,9 +119,11 @@ func (c *conn) logIncompleteHeader(status int, reason string) {
 	}
 	x := c.exchange
 	x.begin(c, g)
-	x.srv, x.loc = c.listenAddress.DefaultServer, c.listenAddress.DefaultServer.DefaultLocation
+	x.srv = c.listenAddress.DefaultServer
+	x.loc = c.listenAddress.DefaultServer.DefaultLocation
 	r := &x.r
-	r.ServerName, r.Location = x.srv.Name, x.loc
+	r.ServerName = x.srv.Name
+	r.Location = x.loc
 	// Parse the partial header for the logs, ignoring the result.
 	_, _ = http1.ParseRequest(r, x.in[:x.inputEnd], &c.listenAddress.DefaultServer.HTTP1Limits)
 	phase := " while reading client request headers"

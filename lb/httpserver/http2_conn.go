@@ -121,7 +121,9 @@ func (m *http2Conn) park() bool {
 	if m.Park(m.front.idleWatcher, m) {
 		return true
 	}
-	m.OnSlowRead(wire.Now(), idleEOFCheckDelay, nil) // the connection could not be parked (left waiting without a goroutine), so keep this goroutine and retry after idleEOFCheckDelay
+	// The connection could not be parked (left waiting without a goroutine), so keep this goroutine and retry after
+	// idleEOFCheckDelay.
+	m.OnSlowRead(wire.Now(), idleEOFCheckDelay, nil)
 	return false
 }
 
@@ -129,7 +131,8 @@ func (m *http2Conn) park() bool {
 // parked (wait without a goroutine).
 func (m *http2Conn) onReadable(fd uintptr) bool {
 	m.maybeYieldCPU()
-	input := m.server().HTTP2ReadBuffers // keep the pool in a variable so that the read buffer returns to it, even if m.receive switches to a newer configuration
+	// Keep the pool in a variable so that the read buffer returns to it, even if m.receive switches to a newer configuration.
+	input := m.server().HTTP2ReadBuffers
 	buf := input.Get().(*[]byte)
 	for !m.readLoopDone {
 		n, err := m.ReadNow(fd, *buf)
@@ -177,7 +180,8 @@ func (m *http2Conn) maybeYieldCPU() {
 // receive passes bytes read from the client to the HTTP/2 frame parser. An error ends the read loop.
 func (m *http2Conn) receive(p []byte) {
 	if err := m.serverConn.Receive(p); err != nil {
-		m.closeReason, m.readLoopDone = err, true
+		m.closeReason = err
+		m.readLoopDone = true
 	}
 }
 

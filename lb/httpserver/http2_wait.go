@@ -18,14 +18,16 @@ import (
 // streams, which saves a fifth of the CPU time (the idle-20k-h2 benchmark).
 func (m *http2Conn) prepareReadWait(now int64) (park bool) {
 	st := m.serverConn.State()
-	if m.readLoopDone = m.readLoopDone || st.CanClose; m.readLoopDone {
+	m.readLoopDone = m.readLoopDone || st.CanClose
+	if m.readLoopDone {
 		return false
 	}
 	switch {
 	case !st.PartialFrame:
 		m.partialFrameSince = 0
 	case m.partialFrameSince == 0 || m.frameCountAtPartialFrame != st.FramesRead:
-		m.partialFrameSince, m.frameCountAtPartialFrame = now, st.FramesRead
+		m.partialFrameSince = now
+		m.frameCountAtPartialFrame = st.FramesRead
 	}
 	if !st.IsServingOrWriting {
 		m.SetIdleSince(now, m.requestCount > 0)
@@ -112,5 +114,6 @@ func (m *http2Conn) handleTimeout(now int64) {
 
 // closeIdle ends an idle connection with GOAWAY(NO_ERROR).
 func (m *http2Conn) closeIdle() {
-	m.closeReason, m.readLoopDone = &http2.ConnError{Code: http2.NoError}, true
+	m.closeReason = &http2.ConnError{Code: http2.NoError}
+	m.readLoopDone = true
 }

@@ -107,7 +107,9 @@ func (m *http3Conn) NewStream(early bool) *http3.Stream {
 		m.http3.Wake()
 	}
 	s := &x.stream.(*http3Stream).Stream
-	s.HeaderTimeout, s.Limits, s.HostLimits = m.server().Conf.ClientHeaderTimeout, m.listenAddress.StreamHeaderLimits(m.server()), m.listenAddress
+	s.HeaderTimeout = m.server().Conf.ClientHeaderTimeout
+	s.Limits = m.listenAddress.StreamHeaderLimits(m.server())
+	s.HostLimits = m.listenAddress
 	return s
 }
 
@@ -148,6 +150,7 @@ func newHTTP3Exchange() *streamExchange {
 
 func (s *http3Stream) configure(conf *config.Location, _ *request.Request) {
 	if conf.LingeringClose != config.LingeringOff && !s.ExtendedConnect {
-		s.LingerTime, s.LingerTimeout = conf.LingeringTime, conf.LingeringTimeout
+		s.LingerTime = conf.LingeringTime
+		s.LingerTimeout = conf.LingeringTimeout
 	}
 }

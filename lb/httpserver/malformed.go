@@ -8,15 +8,19 @@ import (
 
 // rejectMalformed responds to a request whose header is invalid or incomplete, in any protocol. Its body is never read.
 func (x *exchange) rejectMalformed(bad *request.Error) {
-	x.srv, x.loc = x.listenAddress.DefaultServer, x.listenAddress.DefaultServer.DefaultLocation
+	x.srv = x.listenAddress.DefaultServer
+	x.loc = x.listenAddress.DefaultServer.DefaultLocation
 	r := &x.r
-	r.ServerName, r.Location, r.Log = x.srv.Name, x.loc, x.loc.Log
+	r.ServerName = x.srv.Name
+	r.Location = x.loc
+	r.Log = x.loc.Log
 	r.LogError(errorlog.Info, bad.Error())
 	r.Response.CloseConn = true
 	r.Body.Framing = request.FramingNone
 	x.requestMalformed = true
 	if x.requestTruncated {
-		r.Response.Status, r.Response.Aborted = bad.Status, true
+		r.Response.Status = bad.Status
+		r.Response.Aborted = true
 		return
 	}
 	host, _, _ := http1.NormalizeHost(nil, http1.RawHost(r)) // an invalid host selects the default server

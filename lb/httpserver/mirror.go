@@ -13,7 +13,8 @@ const maxMirrorBytes, mirrorOverheadBytes, mirrorBodyFileSizeDivisor = 64 << 20,
 
 // Mirror implements request.SubrequestRunner.
 func (x *exchange) Mirror(path []byte, body bool) {
-	r, f := &x.r, x.c.front
+	r := &x.r
+	f := x.c.front
 	if r.Explanation != nil {
 		r.Explainf("mirror: request is mirrored to %s", path)
 		return
@@ -30,7 +31,8 @@ func (x *exchange) Mirror(path []byte, body bool) {
 	m.srv = x.srv
 	if body {
 		var err error
-		if m.r.Body, err = r.Body.Clone(); err != nil {
+		m.r.Body, err = r.Body.Clone()
+		if err != nil {
 			r.Logf(errorlog.Crit, "mirroring request to %q without its body: cannot share the body (%v)", path, err)
 		}
 	}

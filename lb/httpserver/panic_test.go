@@ -21,7 +21,8 @@ func TestPanicReleasesRequest(t *testing.T) {
 		},
 		"HTTP/2": func(c *conn, g *site.Generation) {
 			x := newHTTP2Exchange()
-			x.c, x.gen = c, g
+			x.c = c
+			x.gen = g
 			x.serve()
 		},
 	} {
@@ -56,10 +57,12 @@ func tcpPair(t *testing.T) (near, far net.Conn) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
-	if far, err = net.Dial("tcp", l.Addr().String()); err != nil {
+	far, err = net.Dial("tcp", l.Addr().String())
+	if err != nil {
 		t.Fatal(err)
 	}
-	if near, err = l.Accept(); err != nil {
+	near, err = l.Accept()
+	if err != nil {
 		t.Fatal(err)
 	}
 	return near, far

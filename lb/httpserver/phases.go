@@ -44,8 +44,11 @@ func (x *exchange) runPhases(v request.Action) {
 		case request.RepeatLocationLookup:
 			if x.r.NumInternalRedirects > route.MaxInternalRedirects {
 				v = x.failRedirectCycle()
-			} else if v = x.runServerRewrite(); v == request.Next {
-				v = x.selectLocation()
+			} else {
+				v = x.runServerRewrite()
+				if v == request.Next {
+					v = x.selectLocation()
+				}
 			}
 		case request.Next:
 			v = x.runHandlers()
@@ -107,7 +110,8 @@ func (x *exchange) decodePath() *request.Error {
 	if !plain {
 		path = r.Arena().CommitScratch(path)
 	}
-	r.Path, r.Args = path, args
+	r.Path = path
+	r.Args = args
 	return nil
 }
 
@@ -184,7 +188,9 @@ func (x *exchange) selectLocation() request.Action {
 			return r.Reject(404)
 		}
 		if e := loc.LimitExcept; e != nil && !e.Allows(r.MethodName()) {
-			loc = e.BlockLocation // limit_except restricts this method, so its block takes the location's place; the location's rewrite directives are skipped too
+			// limit_except restricts this method, so its block takes the location's place; the location's rewrite
+			// directives are skipped too.
+			loc = e.BlockLocation
 			x.enterLocation(loc)
 		}
 		if v := x.checkContentLength(); v != request.Next {
@@ -228,7 +234,8 @@ func (x *exchange) findLocation() (hit route.LocationMatch[*site.Location], foun
 		hit.Value, found = x.srv.Locations.Named(r.NamedLocation)
 		return hit, found
 	}
-	if hit = x.srv.Locations.Find(r.Path, r); !hit.Found {
+	hit = x.srv.Locations.Find(r.Path, r)
+	if !hit.Found {
 		hit.Value = x.srv.DefaultLocation
 	}
 	return hit, true
@@ -247,7 +254,8 @@ func (x *exchange) redirectWithSlash(to []byte) request.Action {
 // checkContentLength enforces client_max_body_size if the body size was declared or the body is already buffered. It
 // skips named locations, and subrequests: a mirrored body has already passed the limit of the original location.
 func (x *exchange) checkContentLength() request.Action {
-	r, limit := &x.r, x.loc.Conf.ClientMaxBodySize
+	r := &x.r
+	limit := x.loc.Conf.ClientMaxBodySize
 	length := max(r.Body.DeclaredLength, r.Body.BufferedSize)
 	if limit == 0 || r.NamedLocation != nil || r.Body.Framing == request.FramingNone || r.Parent != nil || length <= limit {
 		return request.Next

@@ -21,5 +21,6 @@ func (x *exchange) runPostAction() {
 	if response.Status < 300 {
 		response.Status = r.Response.Status
 	}
-	r.Response, r.ErrorPageStatusOverride = response, 0
+	r.Response = response
+	r.ErrorPageStatusOverride = 0
 }

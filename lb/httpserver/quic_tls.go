@@ -59,7 +59,9 @@ func (m *http3Conn) configForClient(hello *tls.ClientHelloInfo) (*tls.Config, er
 	if m.listenAddress.RecordClientHello {
 		m.hello = tlsconfig.NewClientHello(hello)
 	}
-	config, err := tlsconfig.ListenerConfig(func(hello *tls.ClientHelloInfo) *tlsconfig.Server { return m.selectTLSServer(hello, m.hello) }).GetConfigForClient(hello)
+	config, err := tlsconfig.ListenerConfig(func(hello *tls.ClientHelloInfo) *tlsconfig.Server {
+		return m.selectTLSServer(hello, m.hello)
+	}).GetConfigForClient(hello)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +71,9 @@ func (m *http3Conn) configForClient(hello *tls.ClientHelloInfo) (*tls.Config, er
 	}
 	config = config.Clone()
 	config.NextProtos = []string{"h3"}
-	config.MinVersion, config.MaxVersion = tls.VersionTLS13, 0 // as in nginx, ssl_protocols does not apply to QUIC
+	// As in nginx, ssl_protocols does not apply to QUIC.
+	config.MinVersion = tls.VersionTLS13
+	config.MaxVersion = 0
 	if unwrap := config.UnwrapSession; unwrap != nil && (!server.Conf.HTTP3.EarlyData || server.VerifiesClients()) {
 		config.UnwrapSession = func(ticket []byte, state tls.ConnectionState) (*tls.SessionState, error) {
 			session, err := unwrap(ticket, state)

@@ -118,10 +118,13 @@ func (c *conn) serveLoop() {
 		case stepServeBlocking:
 			next = c.serveBlocking()
 		case stepPark:
-			if parked = c.Park(c.front.idleWatcher, c); parked {
+			parked = c.Park(c.front.idleWatcher, c)
+			if parked {
 				return // do not touch the connection again: another goroutine may already have resumed it
 			}
-			c.OnSlowRead(wire.Now(), idleEOFCheckDelay, nil) // the connection could not be parked (left waiting without a goroutine), so keep this goroutine and retry after idleEOFCheckDelay
+			// The connection could not be parked (left waiting without a goroutine), so keep this goroutine and retry
+			// after idleEOFCheckDelay.
+			c.OnSlowRead(wire.Now(), idleEOFCheckDelay, nil)
 			next = stepRead
 		case stepSwitchToHTTP2:
 			parked = c.serveHTTP2(c.exchange.in[:c.exchange.inputEnd])
@@ -192,7 +195,8 @@ func (c *conn) serveBlocking() connStep {
 
 // onReadable is the callback of serveInReadCallback. It returns false to keep waiting, or true to continue with c.nextStep.
 func (c *conn) onReadable(fd uintptr) bool {
-	if c.nextStep = c.readInput(fd); c.nextStep == stepRead {
+	c.nextStep = c.readInput(fd)
+	if c.nextStep == stepRead {
 		c.nextStep = c.prepareReadWait()
 	}
 	return c.nextStep != stepRead
@@ -219,9 +223,12 @@ func (c *conn) readInput(fd uintptr) connStep {
 		}
 		c.MarkBusy()
 		c.idleDeadlineSet = false
-		if x.inputEnd += n; x.inputEnd == initialInputBufferSize && len(x.in) == initialInputBufferSize {
+		x.inputEnd += n
+		if x.inputEnd == initialInputBufferSize && len(x.in) == initialInputBufferSize {
 			x.growInput(inputBufferSize)
-			rest, _ := c.ReadNow(fd, x.in[x.inputEnd:]) // the first read filled the small initial buffer, so read on to get a short body too; an error here recurs on the next read
+			// The first read filled the small initial buffer, so read on to get a short body too; an error here recurs
+			// on the next read.
+			rest, _ := c.ReadNow(fd, x.in[x.inputEnd:])
 			x.inputEnd += rest
 		}
 		if next := c.serveBufferedRequests(); next != stepRead || c.ReadConsumedAllData(n, len(space)) {
@@ -292,7 +299,8 @@ func (x *http1Exchange) consumeRequestHeader(n int) {
 	r := &x.r
 	x.c.requestCounters().total.Add(1)
 	r.Header.Buf = x.in[:n:n]
-	x.readPos, x.headerEnd = n, n
+	x.readPos = n
+	x.headerEnd = n
 	x.c.front.unmarkReadingHeader(x)
 	x.bodyDecoder.Reset(r.Body.Framing, r.Body.DeclaredLength, &r.Body.Trailers, &x.c.listenAddress.DefaultServer.HTTP1Limits)
 	r.Body.Source = x
@@ -332,7 +340,8 @@ func (x *http1Exchange) finish() bool {
 	x.runPostAction()
 	x.logRequest()
 	x.r.Body.Release()
-	x.c.closeWithRST, x.c.responseTruncated = x.c.closeWithRST || x.closeWithRST, x.r.Response.Aborted
+	x.c.closeWithRST = x.c.closeWithRST || x.closeWithRST
+	x.c.responseTruncated = x.r.Response.Aborted
 	x.release()
 	if !keepalive {
 		return false

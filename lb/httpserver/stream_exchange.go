@@ -59,7 +59,8 @@ type streamExchange struct {
 // newStreamExchange returns an exchange that is permanently tied to stream.
 func newStreamExchange(stream clientStream, state *multiplex.Stream) *streamExchange {
 	x := &streamExchange{stream: stream, state: state}
-	state.Request, state.UserData = &x.r, x
+	state.Request = &x.r
+	state.UserData = x
 	return x
 }
 
@@ -179,7 +180,8 @@ func (x *streamExchange) WriteHeader() error {
 	p := &r.Response
 	if x.state.ExtendedConnect && p.Status >= 200 && p.Status < 300 {
 		// Send a 502: an extended CONNECT client would take a 2xx for a successful protocol switch.
-		p.Status, p.ReasonPhrase = 502, nil
+		p.Status = 502
+		p.ReasonPhrase = nil
 	}
 	x.configureStream()
 	x.hasTrailers = !p.NoBody && x.loc.Trailers.AppliesTo(p.Status)
@@ -290,7 +292,9 @@ func (x *streamExchange) Tunnel() (request.Tunnel, bool) {
 		return nil, false
 	}
 	p := &x.r.Response
-	p.Status, p.NoBody, p.Length = 200, false, -1
+	p.Status = 200
+	p.NoBody = false
+	p.Length = -1
 	x.loc.Filters.FilterHeader(&x.r)
 	if p.Header != nil {
 		p.Header.SkipForwardingByName([]byte("Sec-WebSocket-Accept"))

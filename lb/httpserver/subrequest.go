@@ -31,7 +31,8 @@ func (x *exchange) Subrequest(path, args []byte, out request.ResponseWriter) *re
 	s := x.c.front.subExchangePool.Get().(*subrequestExchange)
 	r.Attach(s)
 	s.begin(x, path, args)
-	if s.bodyWriter = out; out != nil {
+	s.bodyWriter = out
+	if out != nil {
 		s.r.HeadersHiddenFromUpstream |= request.RepresentationHeaders
 	}
 	s.serve()
@@ -42,7 +43,8 @@ func (s *subrequestExchange) begin(x *exchange, path, args []byte) {
 	s.initState(x.c, x.gen, x.listenAddress, x.sniServer)
 	s.srv = x.srv
 	x.r.InitSubrequest(&s.r, path, args)
-	s.r.Out, s.r.SubrequestRunner = s, &s.exchange
+	s.r.Out = s
+	s.r.SubrequestRunner = &s.exchange
 }
 
 // serve runs the subrequest through the phases and logs it if log_subrequest is on.
@@ -74,7 +76,8 @@ func (s *subrequestExchange) WriteHeader() error {
 	if s.mustAbortOnVariableError() {
 		return request.ErrEvaluation
 	}
-	s.r.Out, s.r.Response.HeadersSent = out, true
+	s.r.Out = out
+	s.r.Response.HeadersSent = true
 	return nil
 }
 
@@ -89,7 +92,8 @@ func (s *subrequestExchange) shouldForward(n int64) (bool, error) {
 	if p.NoBody || n == 0 {
 		return false, nil
 	}
-	if p.BodyBytesSent += n; s.bodyWriter == nil && p.BodyBytesSent > maxDiscardBytes {
+	p.BodyBytesSent += n
+	if s.bodyWriter == nil && p.BodyBytesSent > maxDiscardBytes {
 		return false, request.ErrClientClosed
 	}
 	return s.bodyWriter != nil, nil

@@ -12,7 +12,8 @@ func newLoggingExchange(lines *[]string) *exchange {
 	log := errorlog.NewFuncLogger(errorlog.Warn, func(_ errorlog.Level, _ uint64, line string) { *lines = append(*lines, line) })
 	c := &conn{front: &Front{log: log}}
 	x := &exchange{c: c}
-	x.r.Conn, x.r.Log = &c.ConnInfo, log
+	x.r.Conn = &c.ConnInfo
+	x.r.Log = log
 	return x
 }
 
@@ -47,7 +48,8 @@ func TestSubrequestDepthLimit(t *testing.T) {
 	var lines []string
 	x := newLoggingExchange(&lines)
 	x.r.SubrequestDepth = maxSubrequestDepth
-	if s := x.Subrequest([]byte("/again"), nil, nil); s != nil || len(lines) != 1 || lines[0] != `subrequests cycle while processing "/again", client: , server: ` {
+	s := x.Subrequest([]byte("/again"), nil, nil)
+	if s != nil || len(lines) != 1 || lines[0] != `subrequests cycle while processing "/again", client: , server: ` {
 		t.Errorf("%v, logged %q", s, lines)
 	}
 }

@@ -90,7 +90,9 @@ func (x *exchange) isMisdirected() bool {
 		v := &info.ClientVerification
 		return v.CertPresent && (v.ErrorCode != 0 || !s.TLS.SameCAs(x.srv.TLS))
 	}
-	return s.Conf.Pos != x.srv.Conf.Pos || !s.TLS.SameClientAuth(x.srv.TLS) // misdirected unless the handshake used this same server block; across reloads, compare by config file position and client authentication
+	// Misdirected unless the handshake used this same server block; across reloads, compare by config file position and
+	// client authentication.
+	return s.Conf.Pos != x.srv.Conf.Pos || !s.TLS.SameClientAuth(x.srv.TLS)
 }
 
 // checkTLS returns the error status for plaintext on a TLS port, early data that must not be replayed, or a failed
@@ -111,7 +113,8 @@ func (x *exchange) checkTLS() int {
 		return 0
 	}
 	v := info.ClientVerification
-	if !v.CertPresent && x.srv.Conf.TLS.VerifyClient == config.VerifyClientOn { // check here, because the handshake may have been with another virtual server that requested no certificate
+	// Check here, because the handshake may have been with another virtual server that requested no certificate.
+	if !v.CertPresent && x.srv.Conf.TLS.VerifyClient == config.VerifyClientOn {
 		v.RejectStatus = tlsconfig.StatusNoCert
 	}
 	if v.RejectStatus == 0 {

@@ -106,11 +106,14 @@ func (k *KeySet) verifyUncached(text string, kind config.JWTType) (*Token, error
 		if err != nil {
 			return nil, err
 		}
-		t.DecryptedPlaintext, t.Claims, text = inner, inner, string(inner)
+		t.DecryptedPlaintext = inner
+		t.Claims = inner
+		text = string(inner)
 	}
 	if kind != config.JWTEncrypted {
 		var err error
-		if t.Claims, err = k.verifySignature(text); err != nil {
+		t.Claims, err = k.verifySignature(text)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -38,7 +38,8 @@ func (t *Token) parseTimeClaims() error {
 	if err := json.Unmarshal(t.Claims, &all); err != nil || all == nil {
 		return errors.New("token claims are not a JSON object")
 	}
-	t.notBefore, t.expires = math.Inf(-1), math.Inf(1)
+	t.notBefore = math.Inf(-1)
+	t.expires = math.Inf(1)
 	for name, to := range map[string]*float64{"exp": &t.expires, "nbf": &t.notBefore} {
 		if raw, ok := all[name]; ok {
 			seconds, err := strconv.ParseFloat(string(raw), 64)

@@ -33,11 +33,13 @@ func generateKeys(t testing.TB) map[string]any {
 	}
 	all := map[string]any{"RSA": rsaKey, "oct": []byte(strings.Repeat("k", 64))}
 	for name, curve := range map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()} {
-		if all[name], err = ecdsa.GenerateKey(curve, rand.Reader); err != nil {
+		all[name], err = ecdsa.GenerateKey(curve, rand.Reader)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, all["Ed25519"], err = ed25519.GenerateKey(rand.Reader); err != nil {
+	_, all["Ed25519"], err = ed25519.GenerateKey(rand.Reader)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return all
@@ -122,10 +124,15 @@ func TestForgeries(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"no signature": none, "none in capitals": strings.Replace(none, part([]byte(`{"alg":"none"}`)), part([]byte(`{"alg":"NONE"}`)), 1),
+		"no signature":           none,
+		"none in capitals":       strings.Replace(none, part([]byte(`{"alg":"none"}`)), part([]byte(`{"alg":"NONE"}`)), 1),
 		"a public key as secret": sign(t, jose.HS256, der, claims),
-		"nothing":                "", "two parts": "a.b", "no claims": sign(t, jose.RS256, all["RSA"], `"x"`), "null": sign(t, jose.RS256, all["RSA"], `null`),
-		"a time that is none": sign(t, jose.RS256, all["RSA"], `{"exp":"tomorrow"}`), "a time in quotes": sign(t, jose.RS256, all["RSA"], `{"exp":"99999999999"}`),
+		"nothing":                "",
+		"two parts":              "a.b",
+		"no claims":              sign(t, jose.RS256, all["RSA"], `"x"`),
+		"null":                   sign(t, jose.RS256, all["RSA"], `null`),
+		"a time that is none":    sign(t, jose.RS256, all["RSA"], `{"exp":"tomorrow"}`),
+		"a time in quotes":       sign(t, jose.RS256, all["RSA"], `{"exp":"99999999999"}`),
 	} {
 		if _, err := set.Verify([]byte(text), config.JWTSigned); err == nil {
 			t.Errorf("%s holds", name)
@@ -168,7 +175,9 @@ func TestKeyUsageRestrictions(t *testing.T) {
 			}
 		}
 	}
-	for _, bad := range []string{"", "x", "[]", `{"kty":"oct","k":""}`, `{"keys":[{"kty":"RSA"}]}`, `{"keys":[{"kty":"oct"}]}`, `{"keys":[{}]}`, "\xff\xfe{\x00}\x00"} {
+	for _, bad := range []string{
+		"", "x", "[]", `{"kty":"oct","k":""}`, `{"keys":[{"kty":"RSA"}]}`, `{"keys":[{"kty":"oct"}]}`, `{"keys":[{}]}`, "\xff\xfe{\x00}\x00",
+	} {
 		if _, err := ParseKeySet([]byte(bad)); err == nil {
 			t.Errorf("ParseKeySet accepted %q", bad)
 		}
@@ -338,7 +347,13 @@ func FuzzOpen(f *testing.F) {
 }
 
 func FuzzParseKeys(f *testing.F) {
-	for _, text := range []string{`{"keys":[{"kty":"oct","k":"ZmFudGFzdGljand0","kid":"0001"}]}`, `{"kty":"RSA","n":"AQAB","e":"AQAB"}`, `{"kty":"EC","crv":"P-256","x":"AA","y":"AA"}`, "{", `{"keys":null}`} {
+	for _, text := range []string{
+		`{"keys":[{"kty":"oct","k":"ZmFudGFzdGljand0","kid":"0001"}]}`,
+		`{"kty":"RSA","n":"AQAB","e":"AQAB"}`,
+		`{"kty":"EC","crv":"P-256","x":"AA","y":"AA"}`,
+		"{",
+		`{"keys":null}`,
+	} {
 		f.Add([]byte(text))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -65,7 +65,9 @@ func (s *store) persist(name string, c *Change) error {
 		return s.file.append(name, p)
 	}
 	var list []Entry
-	if c.Op != OpClear { // keep the existing entries except the one that change c replaces or deletes; only its first key matters, since a change with several entries requires an empty zone
+	// Keep the existing entries except the one that change c replaces or deletes; only its first key matters, since a
+	// change with several entries requires an empty zone.
+	if c.Op != OpClear {
 		list = slices.DeleteFunc(s.liveEntries(), func(p Entry) bool { return p.Key == c.Entries[0].Key })
 	}
 	if c.Op != OpDelete {
@@ -127,7 +129,8 @@ func (f *stateFile) rewrite(name string, list []Entry) error {
 	if err := durable.WriteFile(name, append(text, fileTrailer...), 0o600); err != nil {
 		return err
 	}
-	f.jsonMembersEndOffset, f.sizeAfterLastRewrite = int64(len(text)), int64(len(text))
+	f.jsonMembersEndOffset = int64(len(text))
+	f.sizeAfterLastRewrite = int64(len(text))
 	f.lastStat, _ = os.Stat(name) // if Stat fails, lastStat is nil and the next change rewrites the file
 	return nil
 }
@@ -157,12 +160,16 @@ func (s *store) load(name string) error {
 // parseState decodes a keyval state file. intact is false if raw was not valid JSON and had to be repaired first.
 func parseState(raw []byte) (list []Entry, intact bool, err error) {
 	text := raw
-	if intact = json.Valid(raw); !intact {
-		if text, err = config.NormalizeFileText(raw); err == nil && len(bytes.Trim(text, jsonSpace)) == 0 {
+	intact = json.Valid(raw)
+	if !intact {
+		text, err = config.NormalizeFileText(raw)
+		if err == nil && len(bytes.Trim(text, jsonSpace)) == 0 {
 			return nil, false, nil
 		}
-		if text, err = config.NormalizeJSON(raw); err != nil {
-			if text = dropTornAppend(raw); !json.Valid(text) {
+		text, err = config.NormalizeJSON(raw)
+		if err != nil {
+			text = dropTornAppend(raw)
+			if !json.Valid(text) {
 				return nil, false, err
 			}
 		}

@@ -132,7 +132,8 @@ func TestUnwritableStateFileRefusesChange(t *testing.T) {
 	small := open(t, &StoreSet{}, &config.KeyvalZone{Name: "one", State: filepath.Join(t.TempDir(), "one.json")})
 	add(t, small, "key-1", "1")
 	for _, z := range []*Zone{small, openLarge(t)} {
-		dir, want := filepath.Dir(z.Conf.State), z.SortedEntries()
+		dir := filepath.Dir(z.Conf.State)
+		want := z.SortedEntries()
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}

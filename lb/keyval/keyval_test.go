@@ -72,7 +72,8 @@ func TestTypes(t *testing.T) {
 func TestRejectedChanges(t *testing.T) {
 	t.Parallel()
 	z := open(t, &StoreSet{}, &config.KeyvalZone{Name: "one", Size: 1000})
-	a, b := Entry{Key: "a", Value: "1"}, Entry{Key: "b", Value: "2"}
+	a := Entry{Key: "a", Value: "1"}
+	b := Entry{Key: "b", Value: "2"}
 	for i, c := range []struct {
 		change Change
 		want   error

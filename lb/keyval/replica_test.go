@@ -10,7 +10,8 @@ import (
 
 func TestReplicaReceivesOnlyChanges(t *testing.T) {
 	t.Parallel()
-	primary, replica := open(t, &StoreSet{}, &config.KeyvalZone{Name: "one"}), open(t, &StoreSet{}, &config.KeyvalZone{Name: "one"})
+	primary := open(t, &StoreSet{}, &config.KeyvalZone{Name: "one"})
+	replica := open(t, &StoreSet{}, &config.KeyvalZone{Name: "one"})
 	var cursor ReplicaCursor
 	sync := func(reset bool) {
 		t.Helper()

@@ -62,7 +62,9 @@ func (s *StoreSet) Activate(zones Zones) {
 	}
 	for name, z := range zones {
 		at := storeKey{name, z.Shared}
-		if old := s.stores[at]; old != nil && old != z.store { // the new configuration replaces the zone's store; copy the entries again, since they may have changed after Open copied them
+		// The new configuration replaces the zone's store; copy the entries again, since they may have changed after
+		// Open copied them.
+		if old := s.stores[at]; old != nil && old != z.store {
 			z.store.replaceAll(old.sortedEntries())
 		}
 		next[at] = z.store

@@ -211,12 +211,14 @@ func (s *store) replaceAll(list []Entry) {
 // replaceAllLocked atomically replaces all entries, skipping expired ones and keys that are invalid for the zone's type. It
 // reports whether every key was canonical. The caller holds writeMu.
 func (s *store) replaceAllLocked(list []Entry) (canonical bool) {
-	next, now := newStore(s.keyType), time.Now().UnixMilli()
+	next := newStore(s.keyType)
+	now := time.Now().UnixMilli()
 	canonical = true
 	for _, p := range list {
 		key, err := s.canonicalKey(p.Key)
 		canonical = canonical && key == p.Key
-		if p.Key = key; err == nil && p.isLiveAt(now) {
+		p.Key = key
+		if err == nil && p.isLiveAt(now) {
 			next.put(p)
 		}
 	}
@@ -238,7 +240,8 @@ func (s *store) put(p Entry) {
 		heap.Push(&s.entriesByExpiry, entry)
 	}
 	n := s.prefixLength(p.Key)
-	if s.countByPrefixLength[n]++; s.countByPrefixLength[n] == 1 {
+	s.countByPrefixLength[n]++
+	if s.countByPrefixLength[n] == 1 {
 		s.rebuildPrefixLengths()
 	}
 }
@@ -256,7 +259,8 @@ func (s *store) remove(key string) {
 		heap.Remove(&s.entriesByExpiry, p.heapIndex)
 	}
 	n := s.prefixLength(key)
-	if s.countByPrefixLength[n]--; s.countByPrefixLength[n] == 0 {
+	s.countByPrefixLength[n]--
+	if s.countByPrefixLength[n] == 0 {
 		delete(s.countByPrefixLength, n)
 		s.rebuildPrefixLengths()
 	}
@@ -292,7 +296,8 @@ func (h expiryHeap) Less(i, j int) bool { return h[i].Until < h[j].Until }
 
 func (h expiryHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].heapIndex, h[j].heapIndex = i, j
+	h[i].heapIndex = i
+	h[j].heapIndex = j
 }
 
 func (h *expiryHeap) Push(x any) {

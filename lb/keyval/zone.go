@@ -92,7 +92,8 @@ func (z *Zone) Get(key string) (Entry, bool) {
 // ExpiryAfter returns the expiry time (Entry.Until) of an entry that is set now with the given ttl. A ttl of 0 selects
 // the zone's timeout.
 func (z *Zone) ExpiryAfter(ttl time.Duration) int64 {
-	if ttl = cmp.Or(ttl, z.Conf.Timeout); ttl == 0 {
+	ttl = cmp.Or(ttl, z.Conf.Timeout)
+	if ttl == 0 {
 		return 0
 	}
 	return time.Now().Add(ttl).UnixMilli()
@@ -176,7 +177,8 @@ func (z *Zone) ResumeWrites() error {
 	s := z.store
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
-	s.writesSuspended, s.file = false, stateFile{}
+	s.writesSuspended = false
+	s.file = stateFile{}
 	if z.Shared || z.Conf.State == "" {
 		return nil
 	}
@@ -198,7 +200,8 @@ func (s *store) canonicalize(list []Entry) (size int64, err error) {
 		if err != nil || seen[key] {
 			return 0, ErrInvalidKey
 		}
-		p.Key, seen[key] = key, true
+		p.Key = key
+		seen[key] = true
 		size += p.size()
 	}
 	return size, nil

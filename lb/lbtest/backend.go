@@ -227,11 +227,13 @@ func (c *Call) readBody() bool {
 	var err error
 	if length := c.Header("Content-Length"); length != "" {
 		var n int64
-		if n, err = strconv.ParseInt(length, 10, 64); err == nil {
+		n, err = strconv.ParseInt(length, 10, 64)
+		if err == nil {
 			body, err = io.ReadAll(io.LimitReader(c.r, n))
 		}
 	} else if strings.EqualFold(c.Header("Transfer-Encoding"), "chunked") {
-		if body, err = io.ReadAll(httputil.NewChunkedReader(c.r)); err == nil {
+		body, err = io.ReadAll(httputil.NewChunkedReader(c.r))
+		if err == nil {
 			_, err = c.r.ReadString('\n') // trailers are not expected
 		}
 	}

@@ -163,9 +163,11 @@ func (b *Balancer) Addr(configured string) string {
 // Dial connects to a configured address, "127.0.0.1:8080" or "unix:PATH".
 func (b *Balancer) Dial(configured string) *Client {
 	b.tb.Helper()
-	network, addr := "unix", configured
+	network := "unix"
+	addr := configured
 	if len(configured) < 5 || configured[:5] != "unix:" {
-		network, addr = "tcp", b.Addr(configured)
+		network = "tcp"
+		addr = b.Addr(configured)
 	} else {
 		addr = configured[5:]
 	}

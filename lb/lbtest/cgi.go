@@ -52,7 +52,8 @@ func (c *Call) Print(text string) {
 
 // Exit sends the rest of the output and ends the request.
 func (c *Call) Exit(text string) {
-	if c.Print(text); c.backend.protocol == "fastcgi" {
+	c.Print(text)
+	if c.backend.protocol == "fastcgi" {
 		c.Send(FastCGIRecord(6, "") + FastCGIEnd)
 	}
 	if !c.KeepConn {
@@ -112,21 +113,26 @@ func (c *Call) readFastCGI() (pairs []string, ok bool) {
 		if !ok || !complete || h[0] != 1 || h[2:4] != "\x00\x01" {
 			return nil, false
 		}
-		if streams[h[1]] = append(streams[h[1]], content[:n]...); h[1] == 5 && n == 0 {
+		streams[h[1]] = append(streams[h[1]], content[:n]...)
+		if h[1] == 5 && n == 0 {
 			break
 		}
 	}
-	c.KeepConn, c.Body = streams[1][2] == 1, string(streams[5])
+	c.KeepConn = streams[1][2] == 1
+	c.Body = string(streams[5])
 	for p := streams[4]; len(p) > 0; {
 		var n [2]int
 		for i := range n {
 			if p[0] < 128 {
-				n[i], p = int(p[0]), p[1:]
+				n[i] = int(p[0])
+				p = p[1:]
 			} else {
-				n[i], p = int(binary.BigEndian.Uint32(p)&^(1<<31)), p[4:]
+				n[i] = int(binary.BigEndian.Uint32(p) &^ (1 << 31))
+				p = p[4:]
 			}
 		}
-		pairs, p = append(pairs, string(p[:n[0]]), string(p[n[0]:n[0]+n[1]])), p[n[0]+n[1]:]
+		pairs = append(pairs, string(p[:n[0]]), string(p[n[0]:n[0]+n[1]]))
+		p = p[n[0]+n[1]:]
 	}
 	return pairs, true
 }
@@ -137,7 +143,8 @@ func (c *Call) readUWSGI() (pairs []string, ok bool) {
 	c.Modifiers = [2]byte{h[0], h[3]}
 	for complete && len(p) > 0 {
 		n := 2 + (int(p[0]) | int(p[1])<<8)
-		pairs, p = append(pairs, p[2:n]), p[n:]
+		pairs = append(pairs, p[2:n])
+		p = p[n:]
 	}
 	return pairs, ok && complete
 }

@@ -100,7 +100,8 @@ func (c *Client) read(head bool) *Response {
 	c.SetReadDeadline(time.Now().Add(Timeout))
 	r := &Response{}
 	var ok bool
-	if r.Line, ok = c.readLine(); !ok {
+	r.Line, ok = c.readLine()
+	if !ok {
 		return r
 	}
 	if _, code, found := strings.Cut(r.Line, " "); found {
@@ -137,16 +138,19 @@ func (c *Client) readBody(r *Response) {
 	switch length := r.Header("Content-Length"); {
 	case strings.EqualFold(r.Header("Transfer-Encoding"), "chunked"):
 		body, err := io.ReadAll(httputil.NewChunkedReader(c.r))
-		r.Body, r.Truncated = string(body), c.connEnded(err) || !c.readHeaders(r)
+		r.Truncated = c.connEnded(err) || !c.readHeaders(r)
+		r.Body = string(body)
 	case length != "":
 		n, err := strconv.ParseInt(length, 10, 64)
 		if err != nil {
 			c.tb.Fatalf("Content-Length: %v", err)
 		}
 		body, err := io.ReadAll(io.LimitReader(c.r, n))
-		r.Body, r.Truncated = string(body), c.connEnded(err) || int64(len(body)) < n
+		r.Body = string(body)
+		r.Truncated = c.connEnded(err) || int64(len(body)) < n
 	default:
-		r.Body, r.CloseDelimited = c.ReadAll(), true
+		r.Body = c.ReadAll()
+		r.CloseDelimited = true
 	}
 }
 

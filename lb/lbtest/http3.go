@@ -73,7 +73,8 @@ func (b *Balancer) DialHTTP3(configured string) *HTTP3Client {
 func (b *Balancer) DialHTTP3With(configured string, tlsConfig *tls.Config, quicConfig *quic.Config) (*HTTP3Client, error) {
 	b.tb.Helper()
 	tlsConfig.NextProtos = []string{"h3"}
-	quicConfig.HandshakeIdleTimeout, quicConfig.MaxIdleTimeout = Timeout, 2*Timeout
+	quicConfig.HandshakeIdleTimeout = Timeout
+	quicConfig.MaxIdleTimeout = 2 * Timeout
 	conn, err := quic.DialAddr(context.Background(), b.Addr(configured), tlsConfig, quicConfig)
 	if err != nil {
 		return nil, err
@@ -198,8 +199,10 @@ func (s *HTTP3Stream) ReadFrame() (frameType uint64, payload string, err error) 
 	r := quicvarint.NewReader(s.r)
 	var length uint64
 	var text strings.Builder
-	if frameType, err = quicvarint.Read(r); err == nil {
-		if length, err = quicvarint.Read(r); err == nil {
+	frameType, err = quicvarint.Read(r)
+	if err == nil {
+		length, err = quicvarint.Read(r)
+		if err == nil {
 			_, err = io.CopyN(&text, r, int64(length))
 		}
 		if err == io.EOF {
@@ -223,7 +226,8 @@ func (s *HTTP3Stream) ReadResponse() *Response {
 			body.WriteString(payload)
 		}
 		if err != nil {
-			if r.Truncated = err != io.EOF; r.Truncated {
+			r.Truncated = err != io.EOF
+			if r.Truncated {
 				s.Err = err
 			}
 			break

@@ -51,7 +51,8 @@ func (f *mp4Track) trakBox(at int) string {
 	for i, c := range f.chunks {
 		offsets[i] = c + uint32(at)
 	}
-	samples, runs := uint32(f.samples), []uint32{0, 1, 1, uint32(f.perChunk), 1}
+	samples := uint32(f.samples)
+	runs := []uint32{0, 1, 1, uint32(f.perChunk), 1}
 	if last := f.samples % f.perChunk; last > 0 {
 		runs = []uint32{0, 2, 1, uint32(f.perChunk), 1, uint32(len(f.chunks)), uint32(last), 1}
 	}

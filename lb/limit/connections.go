@@ -87,7 +87,9 @@ func (h *ConnLimiter) ApplyLimits(r *request.Request) request.Action {
 			}
 			continue
 		}
-		for i := earlier; i < len(main.LimitConnSlots); i++ { // release only the limit_conn slots acquired in this call: in dry-run mode the request continues and keeps those it held before
+		// Release only the limit_conn slots acquired in this call: in dry-run mode the request continues and keeps
+		// those it held before.
+		for i := earlier; i < len(main.LimitConnSlots); i++ {
 			main.LimitConnSlots[i].Release()
 		}
 		main.LimitConnSlots = main.LimitConnSlots[:earlier]

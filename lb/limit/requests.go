@@ -99,7 +99,8 @@ func applyRateLimits(limits []rateLimitWithKey, now int64) (worst *rateLimitWith
 	last := len(limits) - 1
 	for i := range last {
 		worst = &limits[i]
-		if excess = worst.zone.peekExcess(worst.key, worst.milliReqPerSec, now); excess > worst.burst {
+		excess = worst.zone.peekExcess(worst.key, worst.milliReqPerSec, now)
+		if excess > worst.burst {
 			return worst, excess, -1
 		}
 	}
@@ -113,7 +114,9 @@ func applyRateLimits(limits []rateLimitWithKey, now int64) (worst *rateLimitWith
 		d := &limits[i]
 		found, _ := d.zone.countRequest(d.key, d.milliReqPerSec, math.MaxInt64, now)
 		if w := d.delayFor(found); w > wait {
-			worst, excess, wait = d, found, w
+			worst = d
+			excess = found
+			wait = w
 		}
 	}
 	return worst, excess, wait
@@ -127,7 +130,8 @@ func (l *rateLimit) delayFor(excess int64) time.Duration {
 // delayRequest pauses a request for d.
 func delayRequest(r *request.Request, d time.Duration) request.Action {
 	if err := r.Out.Pause(d); err != nil {
-		r.Response.Status, r.Response.Aborted = 499, true
+		r.Response.Status = 499
+		r.Response.Aborted = true
 		return request.Done
 	}
 	return request.Next

@@ -14,7 +14,8 @@ type Zone struct {
 	Requests    *zone.LeakyBuckets // set for limit_req_zone
 	Connections *zone.ConnCounts   // set for limit_conn_zone
 
-	otherProcessLimitReq atomic.Pointer[OtherProcessLimitReqFunc] // set during a binary upgrade while the other (old or new) process owns the limit_req buckets; counts requests there
+	// Set during a binary upgrade while the other (old or new) process owns the limit_req buckets; counts requests there.
+	otherProcessLimitReq atomic.Pointer[OtherProcessLimitReqFunc]
 }
 
 // OtherProcessLimitReqFunc calls zone.LeakyBuckets.CountRequest in the process that owns the buckets during an upgrade. reached is false if
@@ -72,7 +73,8 @@ func NewZones(list []*config.LimitZone, before Zones) Zones {
 		old := before[conf.Name]
 		switch {
 		case old != nil && old.Conf.Directive == conf.Directive && old.Conf.Key.Value == conf.Key.Value && old.Conf.Size == conf.Size:
-			z.Requests, z.Connections = old.Requests, old.Connections
+			z.Requests = old.Requests
+			z.Connections = old.Connections
 		case conf.Directive == "limit_req_zone":
 			z.Requests = zone.NewLeakyBuckets(conf.Size)
 		default:

@@ -35,7 +35,9 @@ func (l *fakeListener) Close() error { close(l.closed); return nil }
 
 // run starts an acceptor on the script. By default no idle connections can be shed.
 func (l *fakeListener) run(a *acceptor) *listenFD {
-	a.socket, a.accept, a.fdHeadroom.reaper = &Socket{name: "0.0.0.0:80"}, l.accept, &fdReaper{}
+	a.socket = &Socket{name: "0.0.0.0:80"}
+	a.accept = l.accept
+	a.fdHeadroom.reaper = &fdReaper{}
 	if a.fdHeadroom.shedIdle == nil {
 		a.fdHeadroom.shedIdle = func() bool { return false }
 	}

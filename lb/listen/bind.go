@@ -135,7 +135,8 @@ func setMinTTL(fd int, s *AddressSpec, ttl int) error {
 
 // sockaddr returns the address in the form that system calls take.
 func (s *AddressSpec) sockaddr() syscall.Sockaddr {
-	addr, port := s.Addr.Addr(), int(s.Addr.Port())
+	addr := s.Addr.Addr()
+	port := int(s.Addr.Port())
 	switch {
 	case s.UnixPath != "":
 		return &syscall.SockaddrUnix{Name: s.UnixPath}

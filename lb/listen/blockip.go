@@ -51,11 +51,17 @@ func dropSYNFilterFor(a netip.Addr) (filter []unix.SockFilter) {
 		opJumpIfEqual  = unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K
 		opLoadByte     = unix.BPF_LD | unix.BPF_B | unix.BPF_ABS
 	)
-	destination, kind := uint32(ipHeaderOffset+16), uint32(0x40)
+	destination := uint32(ipHeaderOffset + 16)
+	kind := uint32(0x40)
 	if a.Is6() {
-		destination, kind = ipHeaderOffset+24, 0x60
+		destination = ipHeaderOffset + 24
+		kind = 0x60
 	}
-	filter = []unix.SockFilter{{Code: opLoadByte, K: ipHeaderOffset}, {Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: ipVersionMask}, {Code: opJumpIfEqual, K: kind}}
+	filter = []unix.SockFilter{
+		{Code: opLoadByte, K: ipHeaderOffset},
+		{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: ipVersionMask},
+		{Code: opJumpIfEqual, K: kind},
+	}
 	for b := a.AsSlice(); len(b) > 0; b = b[4:] {
 		filter = append(filter, unix.SockFilter{Code: opLoadWord, K: destination}, unix.SockFilter{Code: opJumpIfEqual, K: binary.BigEndian.Uint32(b)})
 		destination += 4

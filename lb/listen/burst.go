@@ -33,7 +33,8 @@ func (l *listener) countConnForBurstDetection(s *Socket) {
 	r := &l.burstDetector
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.connCount++; r.connCount < burstMinConns {
+	r.connCount++
+	if r.connCount < burstMinConns {
 		return
 	}
 	if time.Since(r.windowStart) < burstWindow && !r.deferAcceptEnabled.Swap(true) {
@@ -43,7 +44,8 @@ func (l *listener) countConnForBurstDetection(s *Socket) {
 			r.deferAcceptEnabled.Store(false)
 		})
 	}
-	r.connCount, r.windowStart = 0, time.Now()
+	r.connCount = 0
+	r.windowStart = time.Now()
 }
 
 // setTCPDeferAccept turns TCP_DEFER_ACCEPT on or off. It does nothing if s.dispatchWithoutData is set, because the

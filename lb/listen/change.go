@@ -53,7 +53,8 @@ func (c *SocketSetChange) open(b *SocketBinding, spec *AddressSpec) error {
 	fds, err := socket.openFDs(&bind, c.set.fdCount(spec), c.set.open)
 	if err != nil && spec.BindFailureIsNonFatal {
 		socket.setUnbound(spec, err)
-		b.Socket, c.specsBySocket[socket] = socket, *spec
+		b.Socket = socket
+		c.specsBySocket[socket] = *spec
 		return nil
 	}
 	if err != nil {
@@ -68,7 +69,8 @@ func (c *SocketSetChange) open(b *SocketBinding, spec *AddressSpec) error {
 	if !exists {
 		fds = append(socket.fds, fds...) // inherited descriptors come first
 		socket.fds = nil                 // the descriptors stay in c.newFDs until Commit assigns them to the socket
-		socket.addr, socket.boundSpec = fds[0].ln.Addr(), specOf(fds[0].ln)
+		socket.addr = fds[0].ln.Addr()
+		socket.boundSpec = specOf(fds[0].ln)
 	}
 	b.Socket = socket
 	c.specsBySocket[socket] = *spec
@@ -89,7 +91,8 @@ func (c *SocketSetChange) Commit() error {
 	if s.closed {
 		return errors.Join(net.ErrClosed, c.discard())
 	}
-	c.finished, s.socketChangePending = true, false
+	c.finished = true
+	s.socketChangePending = false
 	var errs []error
 	for _, b := range c.bindings {
 		socket := b.Socket
@@ -104,7 +107,8 @@ func (c *SocketSetChange) Commit() error {
 	}
 	s.retiringSockets = make(map[*Socket]time.Time)
 	for _, socket := range c.replacedWildcardSockets {
-		s.sockets[socket.specKey], s.retiringSockets[socket] = socket, time.Time{}
+		s.sockets[socket.specKey] = socket
+		s.retiringSockets[socket] = time.Time{}
 		socket.fds = append(socket.fds, c.newFDs[socket]...)
 		delete(s.socketsAwaitingListen, socket)
 	}
@@ -134,7 +138,8 @@ func (c *SocketSetChange) Abort() error {
 
 // discard closes what the change opened and returns inherited descriptors to the unclaimed set.
 func (c *SocketSetChange) discard() error {
-	c.finished, c.set.socketChangePending = true, false
+	c.finished = true
+	c.set.socketChangePending = false
 	var errs []error
 	for socket, fds := range c.newFDs {
 		c.set.unclaimInheritedFDs(socket, fds)

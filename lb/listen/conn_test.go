@@ -45,7 +45,8 @@ func TestConnAddresses(t *testing.T) {
 		spec := AddressSpec{Addr: netip.MustParseAddrPort(address)}
 		spec.Options.DualStack = true
 		client, c := acceptOne(t, newFDReaper(), spec)
-		far, near := client.LocalAddr().(*net.TCPAddr), client.RemoteAddr().(*net.TCPAddr)
+		far := client.LocalAddr().(*net.TCPAddr)
+		near := client.RemoteAddr().(*net.TCPAddr)
 		if c.Remote() != unmapAddrPort(far.AddrPort()) || c.RemoteAddr().String() != c.Remote().String() {
 			t.Errorf("%s: client %v, %v; want %v", address, c.Remote(), c.RemoteAddr(), far)
 		}
@@ -126,7 +127,8 @@ func TestUnpolledConn(t *testing.T) {
 		if len(r.closedFiles) > 0 {
 			t.Errorf("%s: the descriptor was not released", name)
 		}
-		if fd = 0; c.TryWithoutNetpoller(content) || fd != 0 {
+		fd = 0
+		if c.TryWithoutNetpoller(content) || fd != 0 {
 			t.Errorf("%s: TryUnpolled ran the callback on a closed connection", name)
 		}
 		_, err := c.Read(make([]byte, 1))
@@ -182,14 +184,16 @@ func TestReaper(t *testing.T) {
 	if n := waiting(); n != reapBatchSize-1 {
 		t.Errorf("%d wait, want %d", n, reapBatchSize-1)
 	}
-	if retire(); waiting() != 0 {
+	retire()
+	if waiting() != 0 {
 		t.Errorf("%d closes are pending after a full batch", waiting())
 	}
 	retire()
 	if err := r.stop(); err != nil || waiting() != 0 {
 		t.Errorf("%d closes are pending after stop, %v", waiting(), err)
 	}
-	if retire(); waiting() != 0 {
+	retire()
+	if waiting() != 0 {
 		t.Errorf("%d closes are pending although the batcher has stopped", waiting())
 	}
 }

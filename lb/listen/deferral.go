@@ -47,7 +47,13 @@ func newFirstBytesWaiter(tasks *task.Supervisor, handle func(net.Conn, *Socket),
 	if err != nil {
 		return nil, err
 	}
-	d := &firstBytesWaiter{handleConn: handle, epoll: instance, numAwaitingData: numDeferred, recentConns: map[int32]connAwaitingData{}, olderConns: map[int32]connAwaitingData{}}
+	d := &firstBytesWaiter{
+		handleConn:      handle,
+		epoll:           instance,
+		numAwaitingData: numDeferred,
+		recentConns:     map[int32]connAwaitingData{},
+		olderConns:      map[int32]connAwaitingData{},
+	}
 	go tasks.Loop(nil, "deferred accept", d.run)
 	return d, nil
 }
@@ -66,10 +72,12 @@ func (d *firstBytesWaiter) dispatchOrDefer(c *Conn, s *Socket) {
 func (d *firstBytesWaiter) add(c *Conn, s *Socket) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.closed || !d.scheduleSweep() || d.epoll.Add(int(c.fd), epoll.Readable|epoll.PeerClosed|epoll.OneShot) != nil { // epoll.Add fails if the kernel is out of memory
+	// epoll.Add fails if the kernel is out of memory.
+	if d.closed || !d.scheduleSweep() || d.epoll.Add(int(c.fd), epoll.Readable|epoll.PeerClosed|epoll.OneShot) != nil {
 		return false
 	}
-	c.firstBytesWaiter, c.firstBytesWaitStart = d, time.Since(c.listener.openedAt)
+	c.firstBytesWaiter = d
+	c.firstBytesWaitStart = time.Since(c.listener.openedAt)
 	d.recentConns[c.fd] = connAwaitingData{c, s}
 	d.numAwaitingData.Add(1)
 	return true
@@ -134,7 +142,8 @@ func (d *firstBytesWaiter) dispatchAll(all map[int32]connAwaitingData) {
 	n := 0
 	for _, entry := range all {
 		d.handleConn(entry.conn, entry.socket)
-		if n++; n%maxAcceptBatch == 0 {
+		n++
+		if n%maxAcceptBatch == 0 {
 			runtime.Gosched()
 		}
 	}
@@ -147,7 +156,9 @@ func (d *firstBytesWaiter) rotateConnMaps() map[int32]connAwaitingData {
 	defer d.mu.Unlock()
 	late := d.olderConns
 	d.numAwaitingData.Add(-int64(len(late)))
-	d.olderConns, d.recentConns, d.sweepScheduled = d.recentConns, map[int32]connAwaitingData{}, false
+	d.olderConns = d.recentConns
+	d.recentConns = map[int32]connAwaitingData{}
+	d.sweepScheduled = false
 	if len(d.olderConns) > 0 {
 		d.scheduleSweep()
 	} else {

@@ -139,7 +139,8 @@ func TestClosedDeferralDispatchesAtOnce(t *testing.T) {
 		t.Error(err)
 	}
 	_, c := acceptOne(t, newFDReaper(), anyPort())
-	if h.dispatchOrDefer(c, nil); len(h.dispatched) != 1 {
+	h.dispatchOrDefer(c, nil)
+	if len(h.dispatched) != 1 {
 		t.Error("the connection was deferred, want it dispatched")
 	}
 }
@@ -194,9 +195,18 @@ func TestDeferralCloseRacesWithData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &firstBytesWaiter{handleConn: h.handleConn, numAwaitingData: new(atomic.Int64), epoll: instance, recentConns: map[int32]connAwaitingData{}, olderConns: map[int32]connAwaitingData{}, sweepScheduled: true}
+	d := &firstBytesWaiter{
+		handleConn:      h.handleConn,
+		numAwaitingData: new(atomic.Int64),
+		epoll:           instance,
+		recentConns:     map[int32]connAwaitingData{},
+		olderConns:      map[int32]connAwaitingData{},
+		sweepScheduled:  true,
+	}
 	d.dispatchOrDefer(c, nil)
-	noticed, ending, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	noticed := make(chan struct{})
+	ending := make(chan struct{})
+	ended := make(chan error, 1)
 	go instance.Wait(func(list []epoll.Event) {
 		close(noticed)
 		<-ending

@@ -54,11 +54,13 @@ func (s *SocketSet) awaitHandshakes() {
 			ports[uint16(tcp.Port)] = true
 		}
 	}
-	accepted, quiet := s.numAccepted.Load(), handshakeGracePeriod
+	accepted := s.numAccepted.Load()
+	quiet := handshakeGracePeriod
 	for end := time.Now().Add(maxHandshakeWait); time.Now().Before(end); quiet = queueOverflowGracePeriod {
 		time.Sleep(quiet)
 		before := accepted
-		if accepted = s.numAccepted.Load(); accepted == before && !hasSynRecvConns(ports) {
+		accepted = s.numAccepted.Load()
+		if accepted == before && !hasSynRecvConns(ports) {
 			return
 		}
 	}

@@ -70,7 +70,8 @@ func synRecvNetlinkRequest(family byte) []byte {
 	binary.NativeEndian.PutUint16(request[4:], unix.SOCK_DIAG_BY_FAMILY)
 	binary.NativeEndian.PutUint16(request[6:], unix.NLM_F_REQUEST|unix.NLM_F_DUMP)
 	body := request[unix.SizeofNlMsghdr:]
-	body[0], body[1] = family, unix.IPPROTO_TCP
+	body[0] = family
+	body[1] = unix.IPPROTO_TCP
 	binary.NativeEndian.PutUint32(body[4:], 1<<synRecv)
 	return request
 }

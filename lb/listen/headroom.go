@@ -45,7 +45,8 @@ func (h *fdHeadroom) maxConnsToAcceptNow() int {
 // accept error forces a recount.
 func (h *fdHeadroom) recordAccept(conns []*Conn, err error) {
 	for _, c := range conns {
-		h.acceptsUntilFDRecount, h.lastAcceptedFD = h.acceptsUntilFDRecount-1, int(c.fd)
+		h.acceptsUntilFDRecount = h.acceptsUntilFDRecount - 1
+		h.lastAcceptedFD = int(c.fd)
 	}
 	if err != nil {
 		h.acceptsUntilFDRecount = 0

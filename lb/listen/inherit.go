@@ -72,7 +72,9 @@ func (s *SocketSet) ImportFDs(fds []int, activated bool) error {
 func (s *SocketSet) BeginTakeoverFromOldProcess() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.listenDelayed, s.takingOverFromOldProcess, s.sharedWithOtherProcess = true, true, true
+	s.listenDelayed = true
+	s.takingOverFromOldProcess = true
+	s.sharedWithOtherProcess = true
 }
 
 func importListener(fd uintptr, r *fdReaper) (boundSocket, error) {
@@ -94,7 +96,8 @@ func specOf(ln boundSocket) AddressSpec {
 		ip, _ := netip.AddrFromSlice(addr.IP)
 		spec.Addr = netip.AddrPortFrom(ip.WithZone(addr.Zone), uint16(addr.Port))
 	case *net.UDPAddr:
-		spec.Addr, spec.UDP = addr.AddrPort(), true
+		spec.Addr = addr.AddrPort()
+		spec.UDP = true
 	case *net.UnixAddr:
 		spec.UnixPath = addr.Name
 	}

@@ -47,8 +47,10 @@ func duplicates(t *testing.T, files []*os.File) (fds []int) {
 
 func TestExportImport(t *testing.T) {
 	t.Parallel()
-	old, newSet := echoName(t), echoName(t)
-	kept, dropped := AddressSpec{Addr: freePort(t)}, AddressSpec{Addr: freePort(t)}
+	old := echoName(t)
+	newSet := echoName(t)
+	kept := AddressSpec{Addr: freePort(t)}
+	dropped := AddressSpec{Addr: freePort(t)}
 	path := AddressSpec{UnixPath: filepath.Join(t.TempDir(), "s")}
 	apply(t, old, kept, dropped, path)
 	if err := old.PauseAccepting(); err != nil {
@@ -143,7 +145,8 @@ func TestImportRefuses(t *testing.T) {
 // remove socket files until ResumeAccepting.
 func TestTakeover(t *testing.T) {
 	t.Parallel()
-	old, newSet := echoName(t), New(Config{
+	old := echoName(t)
+	newSet := New(Config{
 		OnAccept: func(c net.Conn, _ *Socket) { io.WriteString(c, "new"); c.Close() }, ReportError: func(err error) { t.Error(err) },
 	})
 	defer newSet.Close()

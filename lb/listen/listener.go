@@ -41,10 +41,12 @@ func newListener(file *os.File, r *fdReaper) (*listener, error) {
 	l := &listener{file: file, reaper: r, openedAt: time.Now()}
 	l.acceptFunc = l.acceptQueued
 	var err error
-	if l.raw, err = file.SyscallConn(); err == nil {
+	l.raw, err = file.SyscallConn()
+	if err == nil {
 		err = l.raw.Control(func(fd uintptr) { l.addr, l.acceptErr = localAddr(int(fd)) })
 	}
-	if err = errors.Join(err, l.acceptErr); err != nil {
+	err = errors.Join(err, l.acceptErr)
+	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	if tcp, ok := l.addr.(*net.TCPAddr); ok {
@@ -106,10 +108,12 @@ func (l *listener) acceptNow() ([]*Conn, error) {
 
 // acceptQueued is accept's callback. It returns false if the queue is empty.
 func (l *listener) acceptQueued(fd uintptr) bool {
-	l.acceptedConns, l.acceptErr = l.acceptedConns[:0], nil
+	l.acceptedConns = l.acceptedConns[:0]
+	l.acceptErr = nil
 	for len(l.acceptedConns) < l.acceptLimit && l.acceptErr == nil && hasPendingConn(fd) {
 		var c *Conn
-		if c, l.acceptErr = l.accept4(fd); c != nil {
+		c, l.acceptErr = l.accept4(fd)
+		if c != nil {
 			l.acceptedConns = append(l.acceptedConns, c)
 		} else if l.acceptErr == syscall.EAGAIN { // another process accepted the connection first
 			l.acceptErr = nil
@@ -122,7 +126,8 @@ func (l *listener) acceptQueued(fd uintptr) bool {
 // hasPendingConn reports whether the accept queue may be non-empty. Getting EAGAIN from accept4 costs several times as
 // much, because the kernel allocates a socket before it checks the queue.
 func hasPendingConn(fd uintptr) bool {
-	pfd, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, syscall.Timespec{}
+	pfd := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
+	now := syscall.Timespec{}
 	n, _, errno := syscall.RawSyscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&pfd)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)
 	return n != 0 || errno != 0
 }

@@ -23,7 +23,8 @@ func (e *UnboundError) Unwrap() error { return e.Err }
 func (s *Socket) setUnbound(spec *AddressSpec, err error) {
 	s.bindErr = err
 	if s.addr == nil {
-		s.addr, s.boundSpec = net.UDPAddrFromAddrPort(spec.Addr), *spec
+		s.addr = net.UDPAddrFromAddrPort(spec.Addr)
+		s.boundSpec = *spec
 	}
 }
 

@@ -15,7 +15,8 @@ import (
 
 // covers reports whether s is a wildcard that also receives traffic sent to o.
 func (s *AddressSpec) covers(o *AddressSpec) bool {
-	own, other := s.Addr.Addr(), o.Addr.Addr()
+	own := s.Addr.Addr()
+	other := o.Addr.Addr()
 	return s.isWildcard() && s.UDP == o.UDP && s.Addr.Port() == o.Addr.Port() && own != other && other.IsValid() &&
 		(own.Is4() == other.Is4() || own.Is6() && s.Options.DualStack)
 }
@@ -30,7 +31,8 @@ func (b *SocketBinding) Replaces(old *Socket, local net.Addr) bool {
 	if !ok || old == nil || !old.boundSpec.Addr.IsValid() {
 		return false
 	}
-	own, reached := &b.Socket.boundSpec, AddressSpec{Addr: unmapAddrPort(addr.AddrPort()), UDP: old.boundSpec.UDP}
+	own := &b.Socket.boundSpec
+	reached := AddressSpec{Addr: unmapAddrPort(addr.AddrPort()), UDP: old.boundSpec.UDP}
 	return own.covers(&reached) || own.Addr == reached.Addr && own.UDP == reached.UDP
 }
 
@@ -40,18 +42,22 @@ func (c *SocketSetChange) resolveOverlaps(specs []AddressSpec) error {
 	s := c.set
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	planned, wanted := len(c.bindings), map[string]bool{}
+	planned := len(c.bindings)
+	wanted := map[string]bool{}
 	for i := range planned {
 		wanted[c.bindings[i].boundSpec(specs).Key()] = true
 	}
 	for _, old := range s.socketsNotIn(wanted) {
-		overlaps, cover := false, -1
+		overlaps := false
+		cover := -1
 		for i := range planned {
 			spec := c.bindings[i].boundSpec(specs)
 			if !spec.overlaps(&old.boundSpec) {
 				continue
 			}
-			if overlaps, c.overlappingSpecKeys[spec.Key()] = true, true; spec.covers(&old.boundSpec) {
+			overlaps = true
+			c.overlappingSpecKeys[spec.Key()] = true
+			if spec.covers(&old.boundSpec) {
 				cover = i
 			}
 		}
@@ -61,14 +67,20 @@ func (c *SocketSetChange) resolveOverlaps(specs []AddressSpec) error {
 		fds := old.fds
 		if s.sockets[old.specKey] != old {
 			s.claimInheritedFDs(old)
-			fds, c.newFDs[old], old.fds = old.fds, old.fds, nil // move the inherited descriptors to c.newFDs; Commit restores them to old.fds
+			// Move the inherited descriptors to c.newFDs; Commit restores them to old.fds.
+			fds = old.fds
+			c.newFDs[old] = old.fds
+			old.fds = nil
 		}
 		if cover < 0 {
 			c.replacedWildcardSockets = append(c.replacedWildcardSockets, old)
 		} else {
-			alias, spec := c.bindings[cover], *c.bindings[cover].boundSpec(specs)
-			alias.Socket, spec.Addr = old, old.boundSpec.Addr
-			c.bindings, c.specsBySocket[old] = append(c.bindings, alias), spec
+			alias := c.bindings[cover]
+			spec := *c.bindings[cover].boundSpec(specs)
+			alias.Socket = old
+			spec.Addr = old.boundSpec.Addr
+			c.bindings = append(c.bindings, alias)
+			c.specsBySocket[old] = spec
 		}
 		if err := s.enableReusePort(fds); err != nil {
 			return &OpenError{Syscall: "setsockopt(SO_REUSEPORT)", Address: old.name, Err: err}
@@ -127,7 +139,8 @@ func (s *SocketSet) closeReplacedWildcards() error {
 			ports[socket.boundSpec.Addr.Port()] = true
 		}
 	}
-	handshakes, again := len(ports) > 0 && hasSynRecvConns(ports), false
+	handshakes := len(ports) > 0 && hasSynRecvConns(ports)
+	again := false
 	for socket, since := range s.retiringSockets {
 		if since.IsZero() {
 			since = time.Now()
@@ -136,7 +149,8 @@ func (s *SocketSet) closeReplacedWildcards() error {
 		// Keep the old socket open for a while: UDP responses are still sent through it, and TCP handshakes may be in
 		// progress.
 		if time.Since(since) < maxHandshakeWait && (socket.boundSpec.UDP || handshakes) {
-			if again = true; !s.acceptStopped {
+			again = true
+			if !s.acceptStopped {
 				s.startAccepting(socket)
 			}
 			continue

@@ -93,14 +93,16 @@ func ParseProxyHeader(header []byte) (*ProxyHeader, error) {
 	}
 	p := &ProxyHeader{Version: int(h.Version)}
 	if h.Version == 2 {
-		if p.TLVs, err = h.TLVs(); err != nil {
+		p.TLVs, err = h.TLVs()
+		if err != nil {
 			return nil, brokenHeaderError(header, err)
 		}
 	}
 	if h.Command.IsLocal() {
 		return p, nil
 	}
-	p.Source, p.Destination = addrPort(h.SourceAddr), addrPort(h.DestinationAddr)
+	p.Source = addrPort(h.SourceAddr)
+	p.Destination = addrPort(h.DestinationAddr)
 	return p, nil
 }
 
@@ -140,7 +142,8 @@ func brokenHeaderError(header []byte, cause error) error {
 func AppendProxyHeader(dst []byte, version int, source, destination netip.AddrPort) ([]byte, error) {
 	var src, to net.Addr
 	if source.IsValid() && destination.IsValid() {
-		src, to = net.TCPAddrFromAddrPort(unmapAddrPort(source)), net.TCPAddrFromAddrPort(unmapAddrPort(destination))
+		src = net.TCPAddrFromAddrPort(unmapAddrPort(source))
+		to = net.TCPAddrFromAddrPort(unmapAddrPort(destination))
 	}
 	if version == 1 && src == nil {
 		return append(dst, "PROXY UNKNOWN\r\n"...), nil

@@ -91,7 +91,9 @@ func TestReadProxyEnds(t *testing.T) {
 
 func TestAppendProxy(t *testing.T) {
 	t.Parallel()
-	a, b, c := netip.MustParseAddrPort("192.0.2.1:8080"), netip.MustParseAddrPort("192.0.2.2:443"), netip.MustParseAddrPort("[2001:db8::1]:1")
+	a := netip.MustParseAddrPort("192.0.2.1:8080")
+	b := netip.MustParseAddrPort("192.0.2.2:443")
+	c := netip.MustParseAddrPort("[2001:db8::1]:1")
 	tests := []struct {
 		version             int
 		source, destination netip.AddrPort

@@ -58,7 +58,8 @@ func replaceFDWithDevNull(null, fd int) bool {
 func (r *fdReaper) reap() error {
 	r.mu.Lock()
 	batch := r.closedFiles
-	r.closedFiles, r.spareFileList = r.spareFileList, nil
+	r.closedFiles = r.spareFileList
+	r.spareFileList = nil
 	r.mu.Unlock()
 	var errs []error
 	for i, file := range batch {

@@ -17,7 +17,8 @@ func TestReserveAddressAcceptsNoConnection(t *testing.T) {
 	host := fmt.Sprintf("127.77.%d.%d", os.Getpid()>>8&0xff, os.Getpid()&0xff) // no other test uses it
 	for _, text := range []string{host + ":7777", "[::ffff:" + host + "]:7778", "[::1]:7779"} {
 		t.Run(text, func(t *testing.T) {
-			spec, family := &AddressSpec{Addr: netip.MustParseAddrPort(text)}, syscall.AF_INET
+			spec := &AddressSpec{Addr: netip.MustParseAddrPort(text)}
+			family := syscall.AF_INET
 			if spec.Addr.Addr().Is6() {
 				family = syscall.AF_INET6
 			}

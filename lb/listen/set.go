@@ -60,10 +60,11 @@ type DatagramServer interface {
 type SocketSet struct {
 	config                   Config
 	reaper                   *fdReaper
-	outgoingConnStubListener *listener                        // a stub listener through which outgoing connections share the fdReaper for batched closes
-	firstBytesWaiter         atomic.Pointer[firstBytesWaiter] // holds connections until their first bytes arrive; nil until accepting starts, or if it could not be created
-	numConnsAwaitingData     atomic.Int64
-	numAccepted              atomic.Int64
+	outgoingConnStubListener *listener // a stub listener through which outgoing connections share the fdReaper for batched closes
+	// Holds connections until their first bytes arrive; nil until accepting starts, or if it could not be created.
+	firstBytesWaiter     atomic.Pointer[firstBytesWaiter]
+	numConnsAwaitingData atomic.Int64
+	numAccepted          atomic.Int64
 
 	mu                     sync.Mutex
 	sockets                map[string]*Socket     // active sockets by AddressSpec.Key
@@ -73,13 +74,16 @@ type SocketSet struct {
 	sharedWithOtherProcess bool // another weir process also uses the Unix socket files (binary upgrade)
 	closed                 bool
 
-	newConnsBlocked          bool                    // Drain is blocking new connections
-	listenDelayed            bool                    // configured sockets do not listen yet; see DelayListen
-	takingOverFromOldProcess bool                    // the old process of a binary upgrade still accepts, so even ExemptFromListenDelay sockets wait for StartListening
+	newConnsBlocked bool // Drain is blocking new connections
+	listenDelayed   bool // configured sockets do not listen yet; see DelayListen
+	// The old process of a binary upgrade still accepts, so even ExemptFromListenDelay sockets wait for StartListening.
+	takingOverFromOldProcess bool
 	socketsAwaitingListen    map[*Socket]AddressSpec // sockets that will listen once StartListening is called
 
-	tempReusePortSockets []boundSocket         // sockets with SO_REUSEPORT set temporarily, while a port moves between a wildcard and a specific address
-	retiringSockets      map[*Socket]time.Time // wildcard sockets to be closed because specific addresses replace them, with the time at which the replacements began to listen
+	tempReusePortSockets []boundSocket // sockets with SO_REUSEPORT set temporarily, while a port moves between a wildcard and a specific address
+	// Wildcard sockets to be closed because specific addresses replace them, with the time at which the replacements
+	// began to listen.
+	retiringSockets map[*Socket]time.Time
 }
 
 // New returns an empty set.
@@ -97,7 +101,13 @@ func New(config Config) *SocketSet {
 		config.RemoveSocketFile = os.Remove
 	}
 	r := newFDReaper()
-	return &SocketSet{config: config, sockets: make(map[string]*Socket), socketsAwaitingListen: make(map[*Socket]AddressSpec), reaper: r, outgoingConnStubListener: &listener{reaper: r}}
+	return &SocketSet{
+		config:                   config,
+		sockets:                  make(map[string]*Socket),
+		socketsAwaitingListen:    make(map[*Socket]AddressSpec),
+		reaper:                   r,
+		outgoingConnStubListener: &listener{reaper: r},
+	}
 }
 
 func (s *SocketSet) open(spec *AddressSpec) (boundSocket, error) {
@@ -128,7 +138,8 @@ func (s *SocketSet) DelayListen() {
 func (s *SocketSet) StartListening() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.listenDelayed, s.takingOverFromOldProcess = false, false
+	s.listenDelayed = false
+	s.takingOverFromOldProcess = false
 	var errs []error
 	for socket, spec := range s.socketsAwaitingListen {
 		errs = append(errs, s.activateSocket(socket, &spec))
@@ -140,11 +151,13 @@ func (s *SocketSet) StartListening() error {
 // activateSocket applies a socket's current options, listens and starts accepting.
 func (s *SocketSet) activateSocket(socket *Socket, spec *AddressSpec) error {
 	delete(s.socketsAwaitingListen, socket)
-	if socket.spec = *spec; len(socket.fds) == 0 {
+	socket.spec = *spec
+	if len(socket.fds) == 0 {
 		s.reportUnbound(socket)
 		return nil
 	}
-	socket.dispatchWithoutData.Store(spec.DispatchWithoutData || spec.Options.DeferAcceptTimeout > 0) // with TCP_DEFER_ACCEPT the kernel has already waited for data
+	// With TCP_DEFER_ACCEPT the kernel has already waited for data.
+	socket.dispatchWithoutData.Store(spec.DispatchWithoutData || spec.Options.DeferAcceptTimeout > 0)
 	for _, l := range socket.fds {
 		if err := configureAndListen(l.ln, spec, s.reportError); err != nil {
 			return err
@@ -167,7 +180,13 @@ func (s *SocketSet) Open(specs []AddressSpec) (*SocketSetChange, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &SocketSetChange{set: s, bindings: bindings, specsBySocket: make(map[*Socket]AddressSpec), newFDs: make(map[*Socket][]*listenFD), overlappingSpecKeys: map[string]bool{}}
+	c := &SocketSetChange{
+		set:                 s,
+		bindings:            bindings,
+		specsBySocket:       make(map[*Socket]AddressSpec),
+		newFDs:              make(map[*Socket][]*listenFD),
+		overlappingSpecKeys: map[string]bool{},
+	}
 	if err := s.markSocketChangePending(); err != nil {
 		return nil, err
 	}

@@ -85,7 +85,8 @@ func wantRefused(t *testing.T, address string) {
 func TestReload(t *testing.T) {
 	t.Parallel()
 	s := echoName(t)
-	a, b := AddressSpec{Addr: freePort(t)}, AddressSpec{Addr: freePort(t)}
+	a := AddressSpec{Addr: freePort(t)}
+	b := AddressSpec{Addr: freePort(t)}
 	first := apply(t, s, a)
 	wantAnswer(t, "tcp", a.Name(), a.Name())
 	wantRefused(t, b.Name())
@@ -113,7 +114,8 @@ func TestOpenFailsWithoutEffect(t *testing.T) {
 	}
 	defer taken.Close()
 	s := echoName(t)
-	old, fresh := AddressSpec{Addr: freePort(t)}, AddressSpec{Addr: freePort(t)}
+	old := AddressSpec{Addr: freePort(t)}
+	fresh := AddressSpec{Addr: freePort(t)}
 	apply(t, s, old)
 
 	bad := AddressSpec{Addr: taken.Addr().(*net.TCPAddr).AddrPort()}
@@ -135,7 +137,8 @@ func TestOpenFailsWithoutEffect(t *testing.T) {
 func TestAbort(t *testing.T) {
 	t.Parallel()
 	s := echoName(t)
-	old, fresh := AddressSpec{Addr: freePort(t)}, AddressSpec{Addr: freePort(t)}
+	old := AddressSpec{Addr: freePort(t)}
+	fresh := AddressSpec{Addr: freePort(t)}
 	path := AddressSpec{UnixPath: filepath.Join(t.TempDir(), "s")}
 	apply(t, s, old)
 	c, err := s.Open([]AddressSpec{fresh, path})
@@ -161,16 +164,19 @@ func TestAbort(t *testing.T) {
 // A bound address is reserved, but not served before the change is committed.
 func TestBoundPortIsReservedButNotServed(t *testing.T) {
 	t.Parallel()
-	first, second := echoName(t), echoName(t)
+	first := echoName(t)
+	second := echoName(t)
 	specs := []AddressSpec{{Addr: freePort(t)}, {Addr: freePort(t), Options: SocketOptions{Multipath: true}}, {UnixPath: filepath.Join(t.TempDir(), "s")}}
 	c, err := first.Open(specs)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, spec := range specs {
-		network, address := "tcp", spec.Name()
+		network := "tcp"
+		address := spec.Name()
 		if spec.UnixPath != "" {
-			network, address = "unix", spec.UnixPath
+			network = "unix"
+			address = spec.UnixPath
 		}
 		if got, err := dialAndRead(network, address); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("%s answered %q, %v before the change was applied", address, got, err)
@@ -247,7 +253,10 @@ func TestUnixSocket(t *testing.T) {
 func TestDelayListen(t *testing.T) {
 	t.Parallel()
 	s := echoName(t)
-	plain, early, dropped, later := AddressSpec{Addr: freePort(t)}, AddressSpec{Addr: freePort(t), ExemptFromListenDelay: true}, AddressSpec{Addr: freePort(t)}, AddressSpec{Addr: freePort(t)}
+	plain := AddressSpec{Addr: freePort(t)}
+	early := AddressSpec{Addr: freePort(t), ExemptFromListenDelay: true}
+	dropped := AddressSpec{Addr: freePort(t)}
+	later := AddressSpec{Addr: freePort(t)}
 	s.DelayListen()
 	apply(t, s, plain, early, dropped)
 	apply(t, s, plain, early)
@@ -412,9 +421,11 @@ func TestDrain(t *testing.T) {
 	var clients []net.Conn
 	for range 20 {
 		for _, spec := range specs {
-			network, address := "tcp", spec.Name()
+			network := "tcp"
+			address := spec.Name()
 			if spec.UnixPath != "" {
-				network, address = "unix", spec.UnixPath
+				network = "unix"
+				address = spec.UnixPath
 			}
 			c, err := net.Dial(network, address)
 			if err != nil {
@@ -464,7 +475,8 @@ func TestDrainServesHalfOpen(t *testing.T) {
 // A filter must not stay on a socket that another process may still use.
 func TestDrainOfInherited(t *testing.T) {
 	t.Parallel()
-	old, newSet := echoName(t), echoName(t)
+	old := echoName(t)
+	newSet := echoName(t)
 	spec := AddressSpec{Addr: freePort(t)}
 	apply(t, old, spec)
 	transferSockets(t, old, newSet)

@@ -79,7 +79,8 @@ func (s *Socket) openFDs(spec *AddressSpec, n int, open func(*AddressSpec) (boun
 
 // run starts the accept goroutine.
 func (l *listenFD) run(a *acceptor) {
-	l.stopAccept, l.acceptLoopDone = make(chan struct{}), make(chan struct{})
+	l.stopAccept = make(chan struct{})
+	l.acceptLoopDone = make(chan struct{})
 	go func() {
 		defer close(l.acceptLoopDone)
 		a.tasks.Loop(l.stopAccept, "accept loop", func() { a.run(l.stopAccept) })

@@ -38,14 +38,16 @@ func (p *udpSocket) run(s *Socket, serve func(*os.File, *Socket, *AddressSpec) (
 		if err := p.server.Close(); err != nil {
 			report(err)
 		}
-		p.server, p.paused = nil, false
+		p.server = nil
+		p.paused = false
 	}
 	switch {
 	case p.paused:
 		err = p.server.Resume()
 	case p.server == nil:
 		p.isQUIC = s.spec.QUIC
-		if p.server, err = serve(p.file, s, &s.spec); err != nil {
+		p.server, err = serve(p.file, s, &s.spec)
+		if err != nil {
 			p.server = nil
 		}
 	}

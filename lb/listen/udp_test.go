@@ -74,7 +74,8 @@ func TestDatagrams(t *testing.T) {
 	})
 	defer s.Close()
 	tcp := AddressSpec{Addr: loopback.FreeAddr(t)}
-	udp, other := AddressSpec{Addr: tcp.Addr, UDP: true}, AddressSpec{Addr: loopback.FreeAddr(t), UDP: true, Options: SocketOptions{ReusePort: true}}
+	udp := AddressSpec{Addr: tcp.Addr, UDP: true}
+	other := AddressSpec{Addr: loopback.FreeAddr(t), UDP: true, Options: SocketOptions{ReusePort: true}}
 	first := apply(t, s, tcp, udp)
 	wantEcho(t, udp.Name())
 	wantAnswer(t, "tcp", tcp.Name(), "")

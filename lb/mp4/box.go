@@ -27,7 +27,8 @@ func parseBoxHeader(b []byte, available int64) (h boxHeader, err error) {
 	case h.size == 0: // size 0 means that the box extends to the end of its container or the file
 		h.size = available
 	case h.size == 1 && len(b) >= 16:
-		h.headerSize, h.size = 16, int64(binary.BigEndian.Uint64(b[8:]))
+		h.headerSize = 16
+		h.size = int64(binary.BigEndian.Uint64(b[8:]))
 	}
 	if h.size < h.headerSize {
 		return h, fmt.Errorf("mp4 atom is too small:%d", h.size)
@@ -74,9 +75,11 @@ const (
 // findDuration locates the duration in an mvhd, tkhd or mdhd box. In version 1 boxes, both timestamps and the duration
 // have 64 bits.
 func findDuration(body []byte, skip int) (durationField, error) {
-	at, size := 4+2*4+skip, 4
+	at := 4 + 2*4 + skip
+	size := 4
 	if len(body) > 0 && body[0] != 0 {
-		at, size = 4+2*8+skip, 8
+		at = 4 + 2*8 + skip
+		size = 8
 	}
 	if len(body) < at+size {
 		return nil, errors.New("mp4 atom too small")

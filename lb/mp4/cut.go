@@ -79,7 +79,8 @@ func (c TrimOptions) readLayout(file io.ReaderAt, size int64) (l fileLayout, err
 				l.needsNoTrimming = true
 				return l, nil
 			}
-			if l.moov, err = readBoxBody(file, content, c.MaxMoovSize, "moov"); errors.Is(err, errTooLarge) {
+			l.moov, err = readBoxBody(file, content, c.MaxMoovSize, "moov")
+			if errors.Is(err, errTooLarge) {
 				err = fmt.Errorf("%w, you may want to increase mp4_max_buffer_size", err)
 			}
 		case "mdat":
@@ -150,7 +151,8 @@ func (m *movie) parse(moov []byte) error {
 			if err != nil {
 				return err
 			}
-			m.mvhd, m.timescale = b.body, length.timescale()
+			m.mvhd = b.body
+			m.timescale = length.timescale()
 			if m.trimOptions.trimDuration(length, m.timescale) < 0 {
 				return errors.New("mp4 start time exceeds file duration")
 			}
@@ -207,11 +209,13 @@ func (m *movie) buildTrimmedFile(ftyp []byte) (TrimmedFile, error) {
 	f := TrimmedFile{DataStart: math.MaxInt64}
 	for _, t := range m.tracks {
 		if len(t.selectedChunkOffsets) > 0 {
-			f.DataStart, f.DataEnd = min(f.DataStart, t.dataStart), max(f.DataEnd, t.dataEnd)
+			f.DataStart = min(f.DataStart, t.dataStart)
+			f.DataEnd = max(f.DataEnd, t.dataEnd)
 		}
 	}
 	if f.DataEnd == 0 { // no media samples lie in the requested time range
-		f.DataStart, f.DataEnd = m.mdat.to, m.mdat.to
+		f.DataStart = m.mdat.to
+		f.DataEnd = m.mdat.to
 	}
 	if m.trimOptions.LengthMillis == 0 {
 		f.DataEnd = m.mdat.to

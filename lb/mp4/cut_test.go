@@ -35,8 +35,10 @@ func readSamples(t *testing.T, file string) (tracks []string) {
 		return list
 	}
 	for i := range boxes["trak"] {
-		all, sample := "", 0
-		sizes, runs := numbers("stsz", i)[3:], numbers("stsc", i)[2:]
+		all := ""
+		sample := 0
+		sizes := numbers("stsz", i)[3:]
+		runs := numbers("stsc", i)[2:]
 		for chunk, at := range numbers("stco", i)[2:] {
 			for len(runs) > 3 && int(runs[3]) <= chunk+1 {
 				runs = runs[3:]
@@ -93,7 +95,8 @@ func TestCut(t *testing.T) {
 // The mvhd box may follow the tracks, but must be present.
 func TestCutWithMvhdLast(t *testing.T) {
 	t.Parallel()
-	file, cut := lbtest.SampleMP4(false), mp4.TrimOptions{StartMillis: 4019, LengthMillis: 2000, MaxMoovSize: 1 << 20}
+	file := lbtest.SampleMP4(false)
+	cut := mp4.TrimOptions{StartMillis: 4019, LengthMillis: 2000, MaxMoovSize: 1 << 20}
 	head := strings.Index(file, "mvhd") - 4
 	tracks := head + int(binary.BigEndian.Uint32([]byte(file[head:])))
 	end := strings.Index(file, "moov") - 4
@@ -142,7 +145,8 @@ func TestCutRejectsInvalidFiles(t *testing.T) {
 		fmt.Sprintf("mp4 moov atom is too large:%d, you may want to increase mp4_max_buffer_size", strings.Index(file, "mdat")-4-20-8) {
 		t.Error(err)
 	}
-	if _, err := (mp4.TrimOptions{StartMillis: 10001, MaxMoovSize: 1 << 20}).Trim(strings.NewReader(file), int64(len(file))); fmt.Sprint(err) != "mp4 start time exceeds file duration" {
+	_, err := (mp4.TrimOptions{StartMillis: 10001, MaxMoovSize: 1 << 20}).Trim(strings.NewReader(file), int64(len(file)))
+	if fmt.Sprint(err) != "mp4 start time exceeds file duration" {
 		t.Error(err)
 	}
 }

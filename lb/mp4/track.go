@@ -72,7 +72,8 @@ func (t *track) selectSamples(c TrimOptions, scale uint64) error {
 	if !ok {
 		return errors.New("start time is out mp4 stts samples")
 	}
-	t.firstSample, t.endSample = first, math.MaxUint64
+	t.firstSample = first
+	t.endSample = math.MaxUint64
 	if c.LengthMillis > 0 {
 		t.endSample, _, _ = sampleAt(times, begins+msToTicks(c.LengthMillis, scale))
 	}
@@ -93,12 +94,14 @@ func readUint32(b []byte) uint64 { return uint64(binary.BigEndian.Uint32(b)) }
 // Each stts entry is a sample count and a duration per sample.
 func sampleAt(times []byte, at uint64) (sample, begins uint64, ok bool) {
 	for ; len(times) > 0; times = times[8:] {
-		count, delta := readUint32(times), readUint32(times[4:])
+		count := readUint32(times)
+		delta := readUint32(times[4:])
 		if at-begins < count*delta {
 			n := (at - begins) / delta
 			return sample + n, begins + n*delta, true
 		}
-		sample, begins = sample+count, begins+count*delta
+		sample = sample + count
+		begins = begins + count*delta
 	}
 	return sample, begins, false
 }
@@ -107,7 +110,8 @@ func sampleAt(times []byte, at uint64) (sample, begins uint64, ok bool) {
 func sampleStartTime(times []byte, sample uint64) (at uint64) {
 	for ; len(times) > 0 && sample > 0; times = times[8:] {
 		n := min(sample, readUint32(times))
-		sample, at = sample-n, at+n*readUint32(times[4:])
+		sample = sample - n
+		at = at + n*readUint32(times[4:])
 	}
 	return at
 }
@@ -137,7 +141,8 @@ func (t *track) selectChunks(mdat byteRange) error {
 			return errors.New("no mp4 stsc atoms were found")
 		}
 		samplesPerChunk := readUint32(run[4:])
-		from, to := max(at, t.firstSample), min(at+samplesPerChunk, t.endSample)
+		from := max(at, t.firstSample)
+		to := min(at+samplesPerChunk, t.endSample)
 		if from < to {
 			begins := readChunkOffset(offsets, width) + size(at, from)
 			ends := begins + size(from, to)
@@ -156,7 +161,8 @@ func (t *track) addChunk(p byteRange, samples uint64, descIndex []byte) {
 	if len(t.selectedChunkOffsets) == 0 {
 		t.dataStart = p.from
 	}
-	t.dataStart, t.dataEnd = min(t.dataStart, p.from), max(t.dataEnd, p.to)
+	t.dataStart = min(t.dataStart, p.from)
+	t.dataEnd = max(t.dataEnd, p.to)
 	t.selectedChunkOffsets = append(t.selectedChunkOffsets, uint64(p.from))
 	if n := len(t.stscEntries); n > 0 && readUint32(t.stscEntries[n-8:]) == samples && string(t.stscEntries[n-4:]) == string(descIndex) {
 		return

@@ -56,9 +56,13 @@ func (t *track) appendSampleTables(b []byte) []byte {
 	}
 	b = appendTable(b, "stsc", t.boxesByType["stsc"], 12, func(b []byte) []byte { return append(b, t.stscEntries...) })
 	b = appendBox(b, "stsz", t.appendSampleSizes)
-	list, width, name := t.boxesByType["stco"], 4, "stco"
+	list := t.boxesByType["stco"]
+	width := 4
+	name := "stco"
 	if wide := t.boxesByType["co64"]; wide != nil {
-		list, width, name = wide, 8, "co64"
+		list = wide
+		width = 8
+		name = "co64"
 	}
 	return appendTable(b, name, list, width, func(b []byte) []byte {
 		t.chunkOffsetTablePos = len(b)

@@ -60,7 +60,15 @@ const (
 // BeginRequest starts reading the request headers of stream s. limits apply until the :authority is known and hosts
 // returns its virtual server's limits.
 func (b *RequestBuilder) BeginRequest(s *Stream, limits *HeaderLimits, hosts HostLimits) {
-	*b = RequestBuilder{stream: s, limits: limits, hostLimits: hosts, header: &s.Request.Header, cookies: b.cookies[:0], contentLength: -1, trailerBuf: b.trailerBuf}
+	*b = RequestBuilder{
+		stream:        s,
+		limits:        limits,
+		hostLimits:    hosts,
+		header:        &s.Request.Header,
+		cookies:       b.cookies[:0],
+		contentLength: -1,
+		trailerBuf:    b.trailerBuf,
+	}
 	b.header.Reset(s.headerBuf[:0])
 }
 
@@ -107,7 +115,8 @@ func (b *RequestBuilder) FinishRequest(size int, endStream bool) (contentLength 
 	if b.tooLarge {
 		b.errMsg = ""
 	}
-	if s.MalformedReason = b.errMsg; b.errMsg != "" {
+	s.MalformedReason = b.errMsg
+	if b.errMsg != "" {
 		b.contentLength = -1
 	}
 	if len(b.cookies) > 0 && !b.tooLarge {
@@ -115,7 +124,10 @@ func (b *RequestBuilder) FinishRequest(size int, endStream bool) (contentLength 
 	}
 	b.populateRequest(size, endStream)
 	s.HeadersTooLarge = b.tooLarge
-	b.stream, b.header, b.hostLimits = nil, nil, nil // an idle connection must not retain the request's memory
+	// An idle connection must not retain the request's memory.
+	b.stream = nil
+	b.header = nil
+	b.hostLimits = nil
 	return b.contentLength
 }
 
@@ -151,7 +163,8 @@ func (b *RequestBuilder) AddField(name, value string) {
 	}
 	b.headerSizeAsHTTP1 += len(name) + len(value) + 4
 	b.largestFieldSize = max(b.largestFieldSize, len(name)+len(value)+4)
-	if b.tooLarge = b.exceeds(l); b.tooLarge {
+	b.tooLarge = b.exceeds(l)
+	if b.tooLarge {
 		return
 	}
 	if !ValidValue(value) {
@@ -183,7 +196,8 @@ func (b *RequestBuilder) AddField(name, value string) {
 
 // exceeds reports whether the headers received so far exceed l.
 func (b *RequestBuilder) exceeds(l *HeaderLimits) bool {
-	return l.MaxHeaderFieldSize > 0 && b.largestFieldSize > l.MaxHeaderFieldSize || l.MaxHeaderSize > 0 && b.headerSizeAsHTTP1 > l.MaxHeaderSize || l.MaxHeaderFields > 0 && b.fieldCount > l.MaxHeaderFields
+	return l.MaxHeaderFieldSize > 0 && b.largestFieldSize > l.MaxHeaderFieldSize ||
+		l.MaxHeaderSize > 0 && b.headerSizeAsHTTP1 > l.MaxHeaderSize || l.MaxHeaderFields > 0 && b.fieldCount > l.MaxHeaderFields
 }
 
 // countsTowardMaxHeaders reports whether a field counts against max_headers. Pseudo-headers do not, and all cookie fields
@@ -204,15 +218,21 @@ func (b *RequestBuilder) addPseudoHeader(name, value string) {
 	var bit uint8
 	switch name {
 	case ":method":
-		bit, b.method = sawMethod, value
+		bit = sawMethod
+		b.method = value
 	case ":scheme":
-		bit, b.scheme = sawScheme, value
+		bit = sawScheme
+		b.scheme = value
 	case ":path":
-		bit, b.path = sawPath, value
+		bit = sawPath
+		b.path = value
 	case ":authority":
-		bit, b.authority, b.authorityLimits = sawAuthority, value, b.hostLimits.LimitsFor(value)
+		bit = sawAuthority
+		b.authority = value
+		b.authorityLimits = b.hostLimits.LimitsFor(value)
 	case ":protocol":
-		bit, b.protocol = sawProtocol, value
+		bit = sawProtocol
+		b.protocol = value
 	default:
 		b.errMsg = "client sent unknown pseudo-header \"" + sanitizeForLog(name) + "\""
 		return
@@ -398,9 +418,11 @@ func (b *RequestBuilder) populateRequest(size int, endStream bool) {
 		b.addWebSocketKey()
 	case endStream:
 	case b.contentLength >= 0:
-		body.Framing, body.DeclaredLength = request.FramingLength, b.contentLength
+		body.Framing = request.FramingLength
+		body.DeclaredLength = b.contentLength
 	default:
-		body.Framing, body.DeclaredLength = request.FramingChunked, -1
+		body.Framing = request.FramingChunked
+		body.DeclaredLength = -1
 	}
 	if v, ok := b.header.Get(request.HeaderExpect); ok && body.Framing != request.FramingNone {
 		body.ExpectContinue = request.EqualFold(v, "100-continue")

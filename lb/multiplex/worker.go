@@ -106,7 +106,8 @@ func (w *WorkerPool) Close() {
 		for _, wk := range g.idleWorkers {
 			close(wk)
 		}
-		g.idleWorkers, g.minIdleWorkersObserved = nil, 0
+		g.idleWorkers = nil
+		g.minIdleWorkersObserved = 0
 		g.mu.Unlock()
 	}
 }

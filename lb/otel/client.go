@@ -58,7 +58,8 @@ func newClient(conf *config.OTel, o *Options) (*client, error) {
 		c.header.Add(h.Name, h.Value.Value)
 	}
 	c.header.Set("User-Agent", "weir/"+o.Version)
-	scheme, host := "http://", e.Endpoint
+	scheme := "http://"
+	host := e.Endpoint
 	if e.TLS {
 		scheme = "https://"
 	}

@@ -40,7 +40,8 @@ func startCollector(t *testing.T, respond responder, options ...grpc.ServerOptio
 }
 
 func serveCollector(t *testing.T, ln net.Listener, respond responder, options ...grpc.ServerOption) *collector {
-	c, s := &collector{addr: ln.Addr().String(), respond: respond}, grpc.NewServer(options...)
+	c := &collector{addr: ln.Addr().String(), respond: respond}
+	s := grpc.NewServer(options...)
 	collectorpb.RegisterTraceServiceServer(s, c)
 	go s.Serve(ln)
 	t.Cleanup(s.Stop)

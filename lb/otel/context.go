@@ -124,11 +124,13 @@ func traceContextOf(r *request.Request) *request.TraceContext {
 
 func assignIDs(r *request.Request, l *LocationSettings) {
 	c := &r.Trace
-	c.SpanID, c.HasIDs = newID(), true
+	c.SpanID = newID()
+	c.HasIDs = true
 	if l.propagation&config.TraceExtract != 0 && extractParent(r) {
 		return
 	}
-	*(*[8]byte)(c.TraceID[:8]), *(*[8]byte)(c.TraceID[8:]) = newID(), newID()
+	*(*[8]byte)(c.TraceID[:8]) = newID()
+	*(*[8]byte)(c.TraceID[8:]) = newID()
 }
 
 // extractParent continues the client's trace, and reports whether it sent a valid traceparent.
@@ -136,7 +138,8 @@ func extractParent(r *request.Request) bool {
 	parent, ok := parseTraceparent(findTraceparent(&r.Header))
 	if ok {
 		c := &r.Trace
-		c.TraceID, c.ParentID = parent.TraceID, parent.ParentID
+		c.TraceID = parent.TraceID
+		c.ParentID = parent.ParentID
 		c.ParentSampled = parent.ParentSampled
 		c.IsTraceIDRandom = parent.IsTraceIDRandom
 	}
@@ -146,7 +149,8 @@ func extractParent(r *request.Request) bool {
 // injectTraceparent replaces the request's traceparent header, as nginx does, so that every upstream protocol forwards it and
 // proxy_set_header can override it. A tracestate that belongs to another trace is removed.
 func injectTraceparent(r *request.Request, sampled bool) {
-	c, h := traceContextOf(r), &r.Header
+	c := traceContextOf(r)
+	h := &r.Header
 	isStale := func(f *request.HeaderField) bool {
 		return isHeader(h, f, traceparent) || !hasParent(c) && isHeader(h, f, tracestate)
 	}

@@ -59,7 +59,8 @@ func appendBytes[T stringOrBytes](b []byte, field byte, v T) []byte {
 // the whole batch.
 func appendString[T stringOrBytes](b []byte, field byte, v T) []byte {
 	b, start := beginField(b, field)
-	if b = append(b, v[:min(len(v), maxStringLen)]...); !utf8.Valid(b[start:]) {
+	b = append(b, v[:min(len(v), maxStringLen)]...)
+	if !utf8.Valid(b[start:]) {
 		b = append(b[:start], bytes.ToValidUTF8(b[start:], []byte("\uFFFD"))...)
 	}
 	return endField(b, start)

@@ -196,7 +196,8 @@ func (e *Exporter) addSpan(conn uint64, span []byte) {
 		}
 	}
 	s.encodedSpans = protowire.AppendBytes(appendTag(s.encodedSpans, fieldScopeSpansSpans, protowire.BytesType), span)
-	if s.spanCount++; s.spanCount < e.conf.BatchSize && len(s.encodedSpans) < maxBatchBytes {
+	s.spanCount++
+	if s.spanCount < e.conf.BatchSize && len(s.encodedSpans) < maxBatchBytes {
 		return
 	}
 	select {

@@ -46,7 +46,8 @@ func TestTraceAcrossRetry(t *testing.T) {
 	t.Parallel()
 	c := startCollector(t, nil)
 	busy := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(503, "") })
-	good, dead := lbtest.StartBackend(t, echoContext), loopback.FreeAddr(t)
+	good := lbtest.StartBackend(t, echoContext)
+	dead := loopback.FreeAddr(t)
 	b := lbtest.Start(t, conf(c.addr+"; interval 10ms; header X-Key secret",
 		fmt.Sprintf(`otel_service_name edge; otel_resource_attr env prod; access_log access.log weir_json;
 			upstream app { server %s weight=9; server %s; server %s backup; }`, dead, busy.Addr(), good.Addr()),
@@ -54,19 +55,25 @@ func TestTraceAcrossRetry(t *testing.T) {
 
 	r := b.Dial(front).Do("PUT /api/x?y=1 HTTP/1.1\nHost: a\nUser-Agent: curl\nTraceParent: " + sampled + "\ntracestate: k=v\nConnection: traceparent")
 	spans := c.await(t, 4)
-	server, refused, retried, served := spans[0], spans[1], spans[2], spans[3]
+	server := spans[0]
+	refused := spans[1]
+	retried := spans[2]
+	served := spans[3]
 	if want := fmt.Sprintf("00-%s-%x-01 k=v", traceID, served.SpanId); r.Body != want {
 		t.Errorf("the backend got %q, want %q", r.Body, want)
 	}
-	if got := fmt.Sprintf("%s %v %x %s %t", server.Name, server.Kind, server.ParentSpanId, server.TraceState, isError(server)); got != "/api/ SPAN_KIND_SERVER "+parentID+" k=v false" {
+	got := fmt.Sprintf("%s %v %x %s %t", server.Name, server.Kind, server.ParentSpanId, server.TraceState, isError(server))
+	if got != "/api/ SPAN_KIND_SERVER "+parentID+" k=v false" {
 		t.Errorf("server span: got %s", got)
 	}
 	ids := map[string]bool{}
 	for _, s := range spans {
-		if ids[string(s.SpanId)] = true; fmt.Sprintf("%x", s.TraceId) != traceID || s.EndTimeUnixNano <= s.StartTimeUnixNano || s.EndTimeUnixNano > server.EndTimeUnixNano {
+		ids[string(s.SpanId)] = true
+		if fmt.Sprintf("%x", s.TraceId) != traceID || s.EndTimeUnixNano <= s.StartTimeUnixNano || s.EndTimeUnixNano > server.EndTimeUnixNano {
 			t.Errorf("got %v, want a span of trace %s within the server span", s, traceID)
 		}
-		if s != server && (s.Name != "app" || s.Kind != tracepb.Span_SPAN_KIND_CLIENT || !bytes.Equal(s.ParentSpanId, server.SpanId) || isError(s) != (s != served)) {
+		if s != server && (s.Name != "app" || s.Kind != tracepb.Span_SPAN_KIND_CLIENT ||
+			!bytes.Equal(s.ParentSpanId, server.SpanId) || isError(s) != (s != served)) {
 			t.Errorf("got %v, want a client span below the server span, of which only the last succeeds", s)
 		}
 	}
@@ -99,7 +106,8 @@ func TestTracingGuide(t *testing.T) {
 	}
 	_, example, _ := strings.Cut(string(page), "```nginx\n")
 	example, _, _ = strings.Cut(example, "```")
-	c, backend := startCollector(t, nil), lbtest.StartBackend(t, echoContext)
+	c := startCollector(t, nil)
+	backend := lbtest.StartBackend(t, echoContext)
 	b := lbtest.Start(t, "events {} http {"+strings.NewReplacer("127.0.0.1:4317", c.addr, "listen 80", "listen "+front,
 		"192.168.33.11:8080", loopback.FreeAddr(t).String(), "192.168.33.12:8080", backend.Addr()).Replace(example)+"}")
 	r := b.Get(front, "/")
@@ -168,7 +176,8 @@ func TestTracingAfterInternalRedirect(t *testing.T) {
 
 func TestConfigurationMayDefineTheVariables(t *testing.T) {
 	t.Parallel()
-	b := lbtest.Start(t, `events {} http { map $uri $otel_trace_id { default a; } server { listen `+front+`; set $otel_span_id b; return 200 $otel_trace_id$otel_span_id; } }`)
+	b := lbtest.Start(t, `events {} http { map $uri $otel_trace_id { default a; } server { listen `+front+
+		`; set $otel_span_id b; return 200 $otel_trace_id$otel_span_id; } }`)
 	if got := b.Get(front, "/").Body; got != "ab" {
 		t.Errorf("got %q, want ab", got)
 	}
@@ -197,14 +206,16 @@ func TestWhichRequestsHaveSpans(t *testing.T) {
 		var got []string
 		spans := c.await(t, seen+strings.Count(want, ",")+1)[seen:]
 		for _, s := range spans {
-			if got = append(got, s.Name); isError(s) {
+			got = append(got, s.Name)
+			if isError(s) {
 				got[len(got)-1] += " error"
 			}
 			if s != spans[0] && !bytes.Equal(s.ParentSpanId, spans[0].SpanId) {
 				t.Errorf("%q: span %s is not a child of the request", request, s.Name)
 			}
 		}
-		if seen += len(spans); strings.Join(got, ",") != want {
+		seen += len(spans)
+		if strings.Join(got, ",") != want {
 			t.Errorf("%q: got spans %q, want %q", request, got, want)
 		}
 		return spans[0]

@@ -27,11 +27,13 @@ type LocationSettings struct {
 func Compile(conf, server *config.OTelTracing, route string, t *variable.Table) (l *LocationSettings, err error) {
 	l = &LocationSettings{propagation: conf.Context, locationName: route, overridesServer: conf.Trace != server.Trace}
 	if !conf.Trace.IsZero() {
-		if l.sampleCondition, err = variable.CompileConfig(t, conf.Trace); err != nil {
+		l.sampleCondition, err = variable.CompileConfig(t, conf.Trace)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if l.spanName, err = variable.CompileConfig(t, conf.SpanName); err != nil {
+	l.spanName, err = variable.CompileConfig(t, conf.SpanName)
+	if err != nil {
 		return nil, err
 	}
 	l.attrs, err = variable.CompileNamed(t, conf.Attrs)
@@ -117,7 +119,8 @@ func (t *Tracer) RequestEnded(r *request.Request) {
 	if r.Observer == nil {
 		return
 	}
-	l, c := locationSettingsOf(r), &r.Trace
+	l := locationSettingsOf(r)
+	c := &r.Trace
 	s := newSpan(r, spanKindServer, c.SpanID, c.ParentID, 0)
 	if name := l.spanName.Value(r); len(name) > 0 {
 		setSpanName(s, name)
@@ -147,9 +150,11 @@ func (t *Tracer) RequestEnded(r *request.Request) {
 // addRequestAttrs adds the same span attributes as nginx's OpenTelemetry module, which uses the names of older semantic
 // conventions.
 func addRequestAttrs(s *spanBuilder, r *request.Request, route string) {
-	scheme, defaultPort := "http", uint16(80)
+	scheme := "http"
+	defaultPort := uint16(80)
 	if r.Conn.TLS != nil {
-		scheme, defaultPort = "https", 443
+		scheme = "https"
+		defaultPort = 443
 	}
 	agent, _ := r.Header.Get(request.HeaderUserAgent)
 	host := r.ServerName
@@ -180,7 +185,8 @@ func addRequestAttrs(s *spanBuilder, r *request.Request, route string) {
 // traceparent header sent to the backend.
 func (t *Tracer) AttemptStarted(r *request.Request) {
 	c := &r.Trace
-	c.AttemptSpanID, c.AttemptStart = newID(), time.Since(r.Start)
+	c.AttemptSpanID = newID()
+	c.AttemptStart = time.Since(r.Start)
 	if c.InjectedTraceparent.Len() > 0 {
 		putHex(r.Header.Bytes(c.InjectedTraceparent)[spanIDOffset:], c.AttemptSpanID[:])
 	}
@@ -188,7 +194,8 @@ func (t *Tracer) AttemptStarted(r *request.Request) {
 
 // AttemptEnded implements request.Observer. It records a client span.
 func (t *Tracer) AttemptEnded(r *request.Request, method []byte, upstream, problem string) {
-	c, last := &r.Trace, len(r.Attempts)-1
+	c := &r.Trace
+	last := len(r.Attempts) - 1
 	a := &r.Attempts[last]
 	s := newSpan(r, spanKindClient, c.AttemptSpanID, c.SpanID, c.AttemptStart)
 	setSpanName(s, upstream)

@@ -94,7 +94,8 @@ func (c *MQTTIdentity) parseConnectBody(s cryptobyte.String) error {
 			return errIncomplete
 		}
 	}
-	c.ClientID, c.Username = string(id), string(user)
+	c.ClientID = string(id)
+	c.Username = string(user)
 	return nil
 }
 

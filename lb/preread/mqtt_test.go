@@ -15,7 +15,8 @@ func packet(parts ...string) []byte {
 	head := []byte{0x10}
 	for n := len(body); ; {
 		b := byte(n & 0x7f)
-		if n >>= 7; n == 0 {
+		n >>= 7
+		if n == 0 {
 			return append(append(head, b), body...)
 		}
 		head = append(head, b|0x80)
@@ -34,14 +35,22 @@ func TestMQTT(t *testing.T) {
 		at    int // bytes before the end at which the result is known
 	}{
 		{"3.1.1", packet(mqttString("MQTT"), "\x04\x02", keep, mqttString("pump7")), MQTTIdentity{"pump7", ""}, 0},
-		{"3.1.1 with all", packet(mqttString("MQTT"), "\x04\xc6", keep, mqttString("pump7"), will, mqttString("ada"), mqttString("secret")), MQTTIdentity{"pump7", "ada"}, 8},
+		{"3.1.1 with all", packet(mqttString("MQTT"), "\x04\xc6", keep, mqttString("pump7"), will, mqttString("ada"), mqttString("secret")),
+			MQTTIdentity{"pump7", "ada"}, 8},
 		{"5", packet(mqttString("MQTT"), "\x05\x02", keep, properties, mqttString("pump7")), MQTTIdentity{"pump7", ""}, 0},
-		{"5 with all", packet(mqttString("MQTT"), "\x05\xc6", keep, properties, mqttString("pump7"), "\x02\x01\x01", will, mqttString("ada"), mqttString("secret")), MQTTIdentity{"pump7", "ada"}, 8},
+		{
+			"5 with all",
+			packet(mqttString("MQTT"), "\x05\xc6", keep, properties, mqttString("pump7"),
+				"\x02\x01\x01", will, mqttString("ada"), mqttString("secret")),
+			MQTTIdentity{"pump7", "ada"},
+			8,
+		},
 		{"no id", packet(mqttString("MQTT"), "\x05\x02", keep, "\x00", mqttString("")), MQTTIdentity{}, 0},
 		{"will without a name", packet(mqttString("MQTT"), "\x04\x06", keep, mqttString("pump7"), will), MQTTIdentity{"pump7", ""}, len(will)},
 	} {
 		for n := range len(tt.first) + 1 {
-			want, wait := tt.want, n < len(tt.first)-tt.at
+			want := tt.want
+			wait := n < len(tt.first)-tt.at
 			if wait {
 				want = MQTTIdentity{}
 			}
@@ -87,19 +96,29 @@ func FuzzMQTT(f *testing.F) {
 func TestRewrite(t *testing.T) {
 	t.Parallel()
 	const keep, behind = "\x00\x3c", "\x30\x00"
-	properties, will := "\x05\x11\x00\x00\x00\x0a", mqttString("gone")+mqttString(strings.Repeat("x", 300))
+	properties := "\x05\x11\x00\x00\x00\x0a"
+	will := mqttString("gone") + mqttString(strings.Repeat("x", 300))
 	name := mqttString("MQTT")
 	for what, tt := range map[string]struct {
 		first []byte
 		set   ConnectOverrides
 		want  []byte
 	}{
-		"nothing":        {packet(name, "\x04\x02", keep, mqttString("pump7")), ConnectOverrides{}, packet(name, "\x04\x02", keep, mqttString("pump7"))},
-		"the id":         {packet(name, "\x04\x02", keep, mqttString("pump7")), ConnectOverrides{ClientID: []byte("p")}, packet(name, "\x04\x02", keep, mqttString("p"))},
-		"a new user":     {packet(name, "\x04\x02", keep, mqttString("a")), ConnectOverrides{Username: []byte("u"), Password: []byte{}}, packet(name, "\x04\xc2", keep, mqttString("a"), mqttString("u"), mqttString(""))},
-		"all of 3.1.1":   {packet(name, "\x04\xc6", keep, mqttString("a"), will, mqttString("b"), mqttString("c")), ConnectOverrides{[]byte("1"), []byte("2"), []byte("3")}, packet(name, "\x04\xc6", keep, mqttString("1"), will, mqttString("2"), mqttString("3"))},
-		"the name in 5":  {packet(name, "\x05\xc6", keep, properties, mqttString("a"), "\x02\x01\x01", will, mqttString("b"), mqttString("c")), ConnectOverrides{Username: []byte("2")}, packet(name, "\x05\xc6", keep, properties, mqttString("a"), "\x02\x01\x01", will, mqttString("2"), mqttString("c"))},
-		"one that grows": {packet(name, "\x04\x02", keep, mqttString("a")), ConnectOverrides{ClientID: bytes.Repeat([]byte("i"), 20000)}, packet(name, "\x04\x02", keep, mqttString(strings.Repeat("i", 20000)))},
+		"nothing": {packet(name, "\x04\x02", keep, mqttString("pump7")), ConnectOverrides{}, packet(name, "\x04\x02", keep, mqttString("pump7"))},
+		"the id": {packet(name, "\x04\x02", keep, mqttString("pump7")),
+			ConnectOverrides{ClientID: []byte("p")}, packet(name, "\x04\x02", keep, mqttString("p"))},
+		"a new user": {packet(name, "\x04\x02", keep, mqttString("a")), ConnectOverrides{Username: []byte("u"), Password: []byte{}},
+			packet(name, "\x04\xc2", keep, mqttString("a"), mqttString("u"), mqttString(""))},
+		"all of 3.1.1": {packet(name, "\x04\xc6", keep, mqttString("a"), will, mqttString("b"), mqttString("c")),
+			ConnectOverrides{[]byte("1"), []byte("2"), []byte("3")},
+			packet(name, "\x04\xc6", keep, mqttString("1"), will, mqttString("2"), mqttString("3"))},
+		"the name in 5": {
+			packet(name, "\x05\xc6", keep, properties, mqttString("a"), "\x02\x01\x01", will, mqttString("b"), mqttString("c")),
+			ConnectOverrides{Username: []byte("2")},
+			packet(name, "\x05\xc6", keep, properties, mqttString("a"), "\x02\x01\x01", will, mqttString("2"), mqttString("c")),
+		},
+		"one that grows": {packet(name, "\x04\x02", keep, mqttString("a")), ConnectOverrides{ClientID: bytes.Repeat([]byte("i"), 20000)},
+			packet(name, "\x04\x02", keep, mqttString(strings.Repeat("i", 20000)))},
 	} {
 		for n := range tt.first {
 			if out, more, err := RewriteConnect(tt.first[:n], tt.set); !more || err != nil {

@@ -24,7 +24,8 @@ func RewriteConnect(first []byte, f ConnectOverrides) (out []byte, more bool, er
 		return nil, true, nil
 	}
 	packet, rest := s[:size], s[size:]
-	if packet, err = f.apply(packet); err != nil {
+	packet, err = f.apply(packet)
+	if err != nil {
 		return nil, false, ErrNotMQTT
 	}
 	out = append(binary.AppendUvarint([]byte{first[0]}, uint64(len(packet))), packet...)
@@ -33,7 +34,8 @@ func RewriteConnect(first []byte, f ConnectOverrides) (out []byte, more bool, er
 
 // apply returns packet with f's fields substituted. ParseConnect must have validated it up to the user name.
 func (f *ConnectOverrides) apply(packet cryptobyte.String) ([]byte, error) {
-	const protocolLevelOffset, flags, keepAliveEndOffset = 6, 7, 10 // byte offsets in the MQTT CONNECT packet of the protocol level, the connect flags and the data after the Keep Alive field
+	// byte offsets in the MQTT CONNECT packet of the protocol level, the connect flags and the data after the Keep Alive field.
+	const protocolLevelOffset, flags, keepAliveEndOffset = 6, 7, 10
 	has := packet[flags]
 	s := packet[keepAliveEndOffset:]
 	if err := skipProperties(&s, packet[protocolLevelOffset]); err != nil {
@@ -63,7 +65,8 @@ func (f *ConnectOverrides) apply(packet cryptobyte.String) ([]byte, error) {
 	b.AddBytes(header)
 	field := func(own, new []byte, flag byte) {
 		if new != nil {
-			own, has = new, has|flag
+			own = new
+			has = has | flag
 		}
 		if flag == 0 || has&flag != 0 {
 			b.AddUint16LengthPrefixed(func(b *cryptobyte.Builder) { b.AddBytes(own) })

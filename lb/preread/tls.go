@@ -28,7 +28,8 @@ func ParseClientHello(first []byte) (h ClientHello, more bool, err error) {
 	version, err := parseSSLv2Hello(first)
 	if err == ErrNotTLS {
 		var message cryptobyte.String
-		if message, err = reassembleHello(first); err == nil {
+		message, err = reassembleHello(first)
+		if err == nil {
 			version, err = h.parseMessage(message)
 		}
 	}
@@ -186,7 +187,8 @@ func SessionID(first []byte) []byte {
 	if len(first) <= sessionIDOffset || first[0] != recordTypeHandshake || first[recordHeaderLen] != typeClientHello {
 		return nil
 	}
-	n, id := int(first[sessionIDOffset]), first[sessionIDOffset+1:]
+	n := int(first[sessionIDOffset])
+	id := first[sessionIDOffset+1:]
 	if record := int(first[3])<<8 | int(first[4]); n == 0 || n > maxSessionIDLen || n > len(id) || recordHeaderLen+record < sessionIDOffset+1+n {
 		return nil
 	}

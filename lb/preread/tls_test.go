@@ -52,7 +52,8 @@ func inRecords(first []byte, size int) []byte {
 	var payload, out []byte
 	for len(first) > 0 {
 		n := int(first[3])<<8 | int(first[4])
-		payload, first = append(payload, first[5:5+n]...), first[5+n:]
+		payload = append(payload, first[5:5+n]...)
+		first = first[5+n:]
 	}
 	for part := range slices.Chunk(payload, size) {
 		out = append(append(out, 22, 3, 1, byte(len(part)>>8), byte(len(part))), part...)
@@ -166,7 +167,8 @@ func TestTLSOfOpenSSL(t *testing.T) {
 			}
 			var got ClientHello
 			first = append(first, buf[:n]...)
-			if got, more, err = ParseClientHello(first); !more && (err != nil || !reflect.DeepEqual(got, tt.want)) {
+			got, more, err = ParseClientHello(first)
+			if !more && (err != nil || !reflect.DeepEqual(got, tt.want)) {
 				t.Errorf("%s: %q, %v", tt.args, got, err)
 			}
 		}

@@ -21,7 +21,8 @@ func (x *upstreamFetch) checkPeerAllowed(peer *upstream.Peer) *attemptFailure {
 	}
 	if h.evalBindAddrPerAttempt {
 		var err error
-		if x.connProfile, err = h.connSettings.Profile(x.r, x.useTLS); err != nil {
+		x.connProfile, err = h.connSettings.Profile(x.r, x.useTLS)
+		if err != nil {
 			return &attemptFailure{retryCondition: config.NextUpstreamOnError, status: 500, message: err.Error() + " " + phaseConnecting, cause: err}
 		}
 	}

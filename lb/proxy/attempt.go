@@ -39,7 +39,13 @@ const maxInterimResponses = 64
 // attempt sends the request to a peer and waits for the response header.
 func (x *upstreamFetch) attempt(peer *upstream.Peer) *attemptFailure {
 	x.r.Attempts = append(x.r.Attempts, request.Attempt{
-		Addr: peer.AddrText, UpstreamStats: x.Target.Stats, ServerName: peer.ServerName, QueueTime: x.queueTime, ConnectTime: -1, HeaderTime: -1, ResponseTime: -1,
+		Addr:                  peer.AddrText,
+		UpstreamStats:         x.Target.Stats,
+		ServerName:            peer.ServerName,
+		QueueTime:             x.queueTime,
+		ConnectTime:           -1,
+		HeaderTime:            -1,
+		ResponseTime:          -1,
 		AfterInternalRedirect: x.attemptsBeforeRedirect > 0 && len(x.r.Attempts) == x.attemptsBeforeRedirect,
 	})
 	if o := x.r.Observer; o != nil {
@@ -67,7 +73,8 @@ func (x *upstreamFetch) attempt(peer *upstream.Peer) *attemptFailure {
 		if f := x.proto.acquire(x, peer, fresh); f != nil {
 			return f
 		}
-		if x.currentAttempt().ConnectTime = 0; !x.connReused {
+		x.currentAttempt().ConnectTime = 0
+		if !x.connReused {
 			x.currentAttempt().ConnectTime = x.elapsed()
 		}
 		f := x.proto.send(x)
@@ -114,7 +121,8 @@ func (x *upstreamFetch) awaitHeader() *attemptFailure {
 	}
 	elapsed := x.elapsed()
 	a := x.currentAttempt()
-	a.Status, a.HeaderTime = x.statusLine.Status, elapsed
+	a.Status = x.statusLine.Status
+	a.HeaderTime = elapsed
 	x.Pool.RecordHeaderTime(&x.PickArgs, elapsed, x.Now)
 	return x.proto.initFraming(x)
 }
@@ -143,7 +151,8 @@ func (x *upstreamFetch) failureFromWaitError(err error) *attemptFailure {
 		return &attemptFailure{status: e.Status, causedByClient: true, message: e.Error()}
 	}
 	f := x.classifyError(err)
-	if x.statusLine.Status == 0 && x.currentAttempt().BytesReceived == 0 && (x.conn == nil || len(x.conn.Buffered()) == 0) { // no response bytes have arrived, so the peer may have closed the connection while it was idle
+	// No response bytes have arrived, so the peer may have closed the connection while it was idle.
+	if x.statusLine.Status == 0 && x.currentAttempt().BytesReceived == 0 && (x.conn == nil || len(x.conn.Buffered()) == 0) {
 		f.maybeStaleConn = errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	}
 	if e, ok := errors.AsType[*http2.StreamFailure](err); ok {

@@ -57,7 +57,8 @@ func TestBindTransparent(t *testing.T) {
 	program.SkipIfDenied(t, "bind to any address", tried)
 	for _, c := range []struct{ name, conf, status, log string }{
 		{"not transparent", "proxy_bind 192.0.2.9;", "502 Bad Gateway", "failed (99: Cannot assign requested address) while connecting to upstream"},
-		{"transparent", "proxy_bind 192.0.2.9 transparent;", "504 Gateway Time-out", "upstream timed out (110: Connection timed out) while connecting to upstream"},
+		{"transparent", "proxy_bind 192.0.2.9 transparent;", "504 Gateway Time-out",
+			"upstream timed out (110: Connection timed out) while connecting to upstream"},
 		{"an address of this machine", "proxy_bind 127.0.0.9 transparent;", "200 OK", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {

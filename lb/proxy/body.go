@@ -51,9 +51,11 @@ type requestBodyWriter interface {
 
 // prepare gets the client's request body ready for the upstream: it buffers the body or sets up streaming.
 func (b *requestBody) prepare(x *upstreamFetch) *request.Error {
-	r, h := x.r, x.fetcher
+	r := x.r
+	h := x.fetcher
 	*b = requestBody{r: r, replayable: true}
-	if h.ReplacementBody != nil || !h.PassBody { // proxy_set_body or "proxy_pass_request_body off": the client's body is not sent, but $request_body may still need it
+	// proxy_set_body or "proxy_pass_request_body off": the client's body is not sent, but $request_body may still need it.
+	if h.ReplacementBody != nil || !h.PassBody {
 		if err := r.Body.Buffer(h.bodyBuffering); err != nil {
 			return err
 		}
@@ -76,7 +78,8 @@ func (b *requestBody) prepare(x *upstreamFetch) *request.Error {
 		b.length = r.Body.BufferedSize
 		return nil
 	}
-	b.replayable, b.maxRequestBodyVarSize = false, h.maxRequestBodyVarSize
+	b.replayable = false
+	b.maxRequestBodyVarSize = h.maxRequestBodyVarSize
 	b.length = r.Body.DeclaredLength
 	if r.Body.ExpectContinue { // send 100 Continue now, because later it could race with writing the response
 		r.Body.ExpectContinue = false
@@ -190,7 +193,8 @@ func (b *requestBody) write(u *bodyUpload, alreadySent int) error {
 		if err != nil {
 			return err
 		}
-		if sent += int64(len(p)); sent <= b.maxRequestBodyVarSize {
+		sent += int64(len(p))
+		if sent <= b.maxRequestBodyVarSize {
 			copied = append(copied, p...)
 		} else {
 			copied = nil

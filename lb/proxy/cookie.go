@@ -72,7 +72,8 @@ func (d *responseDelivery) rewriteCookie(f *request.HeaderField) {
 	}
 	for i := range rules.flags {
 		if rules.flags[i].matches(d.r, name) {
-			parts, changed = rules.flags[i].apply(d.r, parts), true
+			parts = rules.flags[i].apply(d.r, parts)
+			changed = true
 			break
 		}
 	}

@@ -36,7 +36,8 @@ func (p *fastCGIProtocol) writeHeader(x *upstreamFetch, _ int) *attemptFailure {
 
 func (*fastCGIProtocol) send(x *upstreamFetch) *attemptFailure {
 	x.fastCGIResponse = fastCGIResponse{}
-	x.bodyDecoder.Reset(request.FramingNone, 0, &x.r.UpstreamTrailers, &x.fetcher.responseHeaderLimits) // FramingNone disables splice(2), which cannot decode FastCGI records
+	// FramingNone disables splice(2), which cannot decode FastCGI records.
+	x.bodyDecoder.Reset(request.FramingNone, 0, &x.r.UpstreamTrailers, &x.fetcher.responseHeaderLimits)
 	x.conn.OccupiesBackendProcess = true
 	if x.body.fitsInSingleWrite() {
 		x.requestBuf = fastcgi.AppendStdin(x.requestBuf, x.body.inMemory(), true)
@@ -62,7 +63,8 @@ func (p *fastCGIProtocol) readHeader(x *upstreamFetch) *attemptFailure {
 			}
 			continue
 		}
-		before, header := len(x.cgiScratch), data
+		before := len(x.cgiScratch)
+		header := data
 		if before > 0 {
 			x.cgiScratch = append(x.cgiScratch, data...)
 			header = x.cgiScratch
@@ -103,7 +105,8 @@ func (x *upstreamFetch) peekStdout(catch []string) ([]byte, *request.Error) {
 		if stream == fastcgi.Stdout || len(data) == 0 {
 			return data, nil
 		}
-		if s.partialStderr = append(s.partialStderr, data...); !x.consumeRecordData(len(data)) {
+		s.partialStderr = append(s.partialStderr, data...)
+		if !x.consumeRecordData(len(data)) {
 			continue
 		}
 		text := s.partialStderr
@@ -145,11 +148,14 @@ func (*fastCGIProtocol) nextChunk(x *upstreamFetch) ([]byte, error) {
 	case s.bodyRemaining > 0 && s.recordDecoder.StdoutClosed():
 		return nil, errStdoutClosed()
 	case s.noBody && !s.recordDecoder.Done(): // the response has no body, so do not wait for the application's remaining output, as in nginx
-		s.skipRestOfResponse, x.connReusable = true, false
+		s.skipRestOfResponse = true
+		x.connReusable = false
 		return nil, nil
 	case s.bodyRemaining >= 0 && int64(len(data)) > s.bodyRemaining:
 		x.warnBodyExceedsLength()
-		data, s.skipRestOfResponse, x.connReusable = data[:s.bodyRemaining], true, false
+		data = data[:s.bodyRemaining]
+		s.skipRestOfResponse = true
+		x.connReusable = false
 	}
 	if s.bodyRemaining > 0 {
 		s.bodyRemaining -= int64(len(data))
@@ -168,7 +174,8 @@ func (*fastCGIProtocol) fillReadBuffer(x *upstreamFetch) error {
 	}
 	err := x.conn.Fill()
 	if errors.Is(err, io.EOF) && (s.bodyRemaining == 0 || s.recordDecoder.StdoutClosed()) {
-		s.skipRestOfResponse, x.connReusable = true, false
+		s.skipRestOfResponse = true
+		x.connReusable = false
 		return nil
 	}
 	return err

@@ -97,7 +97,10 @@ type upstreamFetch struct {
 
 var fetchPool = sync.Pool{New: func() any {
 	x := &upstreamFetch{}
-	x.beforeBodyReadBlocks, x.onSlowUpstream, x.onClientAbort, x.onIgnoredClientAbort = x.flushBeforeUpstreamRead, x.handleSlowUpstream, x.handleClientAbort, func() { x.continuesWithoutClient.Store(true) }
+	x.beforeBodyReadBlocks = x.flushBeforeUpstreamRead
+	x.onSlowUpstream = x.handleSlowUpstream
+	x.onClientAbort = x.handleClientAbort
+	x.onIgnoredClientAbort = func() { x.continuesWithoutClient.Store(true) }
 	return x
 }}
 
@@ -106,7 +109,9 @@ var fetchPool = sync.Pool{New: func() any {
 func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Action) {
 	x := fetchPool.Get().(*upstreamFetch)
 	defer x.freeIfNoResponse()
-	x.fetcher, x.r, x.proto = h, r, h.proto
+	x.fetcher = h
+	x.r = r
+	x.proto = h.proto
 	r.FetchFailure = request.FailureNone
 
 	// Find the upstream: the location's own, or the one its variables name.
@@ -177,7 +182,11 @@ func (x *upstreamFetch) rejectNoPeer(err error) request.Action {
 	x.setLogURL(x.Target.Name)
 	if errors.Is(err, upstream.ErrClientGone) {
 		x.currentAttempt().Status = statusClientGone
-		x.lastFailure = &attemptFailure{status: statusClientGone, causedByClient: true, message: "client prematurely closed connection while waiting in the upstream queue"}
+		x.lastFailure = &attemptFailure{
+			status:         statusClientGone,
+			causedByClient: true,
+			message:        "client prematurely closed connection while waiting in the upstream queue",
+		}
 		return x.respondWithFailure()
 	}
 	x.r.Logf(errorlog.Error, "%v "+phaseConnecting, err)
@@ -206,14 +215,28 @@ func (x *upstreamFetch) free() {
 	x.discardConn() // a connection is still held only if the attempt did not end normally
 	x.body.close()
 	x.Clear()
-	x.fetcher, x.r, x.sticky, x.connProfile, x.lastFailure, x.cancelDialOrQueueWait = nil, nil, nil, nil, nil, nil
-	x.canaryRelease, x.streamRequest = nil, http2.ClientRequest{}
-	x.stickyID, x.uri, x.healthCheckHeader, x.uriFromVariables, x.requestSent, x.connReusable = nil, nil, nil, nil, false, false
-	x.hasResponse, x.attemptEnded, x.firstBodyReadAt = false, false, 0
+	x.fetcher = nil
+	x.r = nil
+	x.sticky = nil
+	x.connProfile = nil
+	x.lastFailure = nil
+	x.cancelDialOrQueueWait = nil
+	x.canaryRelease = nil
+	x.streamRequest = http2.ClientRequest{}
+	x.stickyID = nil
+	x.uri = nil
+	x.healthCheckHeader = nil
+	x.uriFromVariables = nil
+	x.requestSent = false
+	x.connReusable = false
+	x.hasResponse = false
+	x.attemptEnded = false
+	x.firstBodyReadAt = 0
 	x.clientAborted.Store(false)
 	x.continuesWithoutClient.Store(false)
 	if cap(x.requestBuf)+cap(x.cgiScratch) > 64<<10 {
-		x.requestBuf, x.cgiScratch = nil, nil
+		x.requestBuf = nil
+		x.cgiScratch = nil
 	}
 	fetchPool.Put(x)
 }

@@ -12,7 +12,8 @@ import (
 
 // filterHeaders marks the response headers to hide and rewrites those that refer to the upstream.
 func (d *responseDelivery) filterHeaders() {
-	h, r := &d.h.responseRules, d.r
+	h := &d.h.responseRules
+	r := d.r
 	header := &r.UpstreamHeader
 	before := r.Response.Header
 	r.Response.Header = header
@@ -23,12 +24,16 @@ func (d *responseDelivery) filterHeaders() {
 	h.hiddenHeaders.markSkipped(header)
 	header.SkipForwarding(request.HeaderContentLength) // Content-Length is generated from the response's Length field instead
 	if r.Response.Status == http.StatusUpgradeRequired && r.Version < request.HTTP20 {
-		if v, ok := header.Get(request.HeaderUpgrade); ok && !h.hiddenHeaders.wellKnownIDs.Has(request.HeaderUpgrade) { // a 426 response must keep its Upgrade header (RFC 9110, 15.5.22)
+		// A 426 response must keep its Upgrade header (RFC 9110, 15.5.22).
+		if v, ok := header.Get(request.HeaderUpgrade); ok && !h.hiddenHeaders.wellKnownIDs.Has(request.HeaderUpgrade) {
 			r.Response.Add("Upgrade", v)
 		}
 	}
-	if r.Response.NoBody && r.MethodID != request.MethodHead && r.ErrorPageStatusOverride > 200 && r.ErrorPageStatusOverride != http.StatusNoContent && r.ErrorPageStatusOverride != http.StatusNotModified {
-		r.Response.NoBody, r.Response.Length = false, 0 // this response has no body, but it is sent with an overriding status that requires one, so send an empty body
+	if r.Response.NoBody && r.MethodID != request.MethodHead && r.ErrorPageStatusOverride > 200 &&
+		r.ErrorPageStatusOverride != http.StatusNoContent && r.ErrorPageStatusOverride != http.StatusNotModified {
+		// This response has no body, but it is sent with an overriding status that requires one, so send an empty body.
+		r.Response.NoBody = false
+		r.Response.Length = 0
 	}
 	if before != nil { // restore the headers kept from the earlier upstream response whose X-Accel-Redirect led here
 		r.Response.ContentType, _ = before.Get(request.HeaderContentType)
@@ -47,7 +52,8 @@ var interpretedResponseHeaders = request.NewHeaderSet(
 
 // applyRewritesAndAccelHeaders rewrites headers that refer to the upstream and applies X-Accel-* headers.
 func (d *responseDelivery) applyRewritesAndAccelHeaders(header *request.Header) {
-	h, r := &d.h.responseRules, d.r
+	h := &d.h.responseRules
+	r := d.r
 	for i := range header.Fields {
 		f := &header.Fields[i]
 		if header.IsForwardingSkipped(f) {
@@ -76,7 +82,8 @@ func (d *responseDelivery) applyRewritesAndAccelHeaders(header *request.Header) 
 func (d *responseDelivery) applyAccelLimitRate(f *request.HeaderField) {
 	n, err := strconv.ParseInt(string(d.r.UpstreamHeader.Value(f)), 10, 64)
 	if err == nil && n >= 0 && d.h.honorsHeader(request.HeaderXAccelLimitRate) {
-		d.r.LimitRateBytesPerSec, d.r.LimitRateOverridden = n, true
+		d.r.LimitRateBytesPerSec = n
+		d.r.LimitRateOverridden = true
 	}
 }
 
@@ -100,7 +107,11 @@ func (d *responseDelivery) accelRedirect() (request.Action, bool) {
 	}
 	r := d.r
 	d.filterHeaders()
-	r.Response.Status, r.Response.ReasonPhrase, r.Response.Length, r.Response.NoBody, r.Response.Location = 0, nil, -1, false, nil
+	r.Response.Status = 0
+	r.Response.ReasonPhrase = nil
+	r.Response.Length = -1
+	r.Response.NoBody = false
+	r.Response.Location = nil
 	d.keepHeadersForAccelRedirect()
 	if len(to) > 0 && to[0] == '@' {
 		return r.InternalRedirect(to, nil), true
@@ -120,7 +131,8 @@ func (d *responseDelivery) accelRedirect() (request.Action, bool) {
 // keepHeadersForAccelRedirect preserves the headers that survive X-Accel-Redirect. The new response header holds only
 // Content-Type and Accept-Ranges, which apply unless the target location gets them from an upstream or generates its own page.
 func (d *responseDelivery) keepHeadersForAccelRedirect() {
-	header, response := &d.r.UpstreamHeader, &d.r.Response
+	header := &d.r.UpstreamHeader
+	response := &d.r.Response
 	response.Header = &request.Header{AllLinesEndInCRLF: true}
 	for _, id := range [...]request.HeaderID{request.HeaderContentType, request.HeaderAcceptRanges} {
 		if value, _ := header.Get(id); len(value) > 0 && header.WillForward(id) {

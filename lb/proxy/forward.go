@@ -9,7 +9,8 @@ import (
 // forward sends a body chunk to the client. If the client falls behind and buffering is enabled, it starts buffering
 // the body in a spool.
 func (d *responseDelivery) forward(chunk request.Chunk) error {
-	r, p := d.r, chunk.Bytes
+	r := d.r
+	p := chunk.Bytes
 	switch {
 	case chunk.File != nil || chunk.ValidUntilClose:
 		if err := d.closeSpool(false); err != nil {
@@ -55,7 +56,8 @@ func (d *responseDelivery) forwardNonBlocking(p []byte) error {
 		switch {
 		case err != nil:
 			return err
-		case len(p) == 0 && (!behind || d.body.Remaining() == 0): // all of p was accepted, and the client is keeping up or the body has ended, so no buffering is needed
+		case len(p) == 0 && (!behind || d.body.Remaining() == 0):
+			// All of p was accepted, and the client is keeping up or the body has ended, so no buffering is needed.
 			return nil
 		case behind:
 			d.startSpool()
@@ -66,7 +68,9 @@ func (d *responseDelivery) forwardNonBlocking(p []byte) error {
 
 // startSpool starts buffering the body for the client.
 func (d *responseDelivery) startSpool() {
-	h, r, body := d.h, d.r, d.body
+	h := d.h
+	r := d.r
+	body := d.body
 	s := &spool{clientWriter: r.Out, tempDir: h.tempDir, maxMemoryBytes: h.maxBufferBytes, maxFileBytes: h.maxTempFileSize}
 	s.onFileOpen = func() {
 		body.SetLogContext()
@@ -76,7 +80,9 @@ func (d *responseDelivery) startSpool() {
 		body.SetLogContext()
 		r.LogError(errorlog.Crit, call+" \""+h.tempDir+"\" failed ("+errno.Text(err)+") while reading upstream")
 	}
-	d.spool, d.noSplice, r.Response.WrittenByOtherGoroutine = s, true, true
+	d.spool = s
+	d.noSplice = true
+	r.Response.WrittenByOtherGoroutine = true
 	s.start(r)
 }
 
@@ -86,6 +92,7 @@ func (d *responseDelivery) closeSpool(discard bool) error {
 		return nil
 	}
 	err := d.spool.close(discard)
-	d.spool, d.r.Response.WrittenByOtherGoroutine = nil, false
+	d.spool = nil
+	d.r.Response.WrittenByOtherGoroutine = false
 	return err
 }

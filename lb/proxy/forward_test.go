@@ -28,10 +28,12 @@ func (unfinishedBody) Remaining() int64 { return 1 }
 // A stream whose client does not read buffers only one frame; the spool takes the rest.
 func TestStalledStreamBuffersOneFrame(t *testing.T) {
 	t.Parallel()
-	out, h := &stalledStream{}, &Handler{}
+	out := &stalledStream{}
+	h := &Handler{}
 	h.maxBufferBytes = 1 << 20
 	r := &request.Request{}
-	r.Version, r.Out = request.HTTP20, out
+	r.Version = request.HTTP20
+	r.Out = out
 	d := responseDelivery{h: h, r: r, body: unfinishedBody{}}
 	const size = 128 << 10
 	if err := d.forward(request.Chunk{Bytes: bytes.Repeat([]byte("x"), size)}); err != nil {

@@ -88,19 +88,31 @@ func TestGRPCDirectives(t *testing.T) {
 		}, [3]string{"one", "b", p.String()}},
 		{"grpc_hide_header", "", "GET /", [3]string{"X-One", "X-Two", "X-Three"}, fields("X-One", "X-Two", "X-Three"), [3]string{",2,3,", "1,,3,", "1,2,,"}},
 		{"grpc_pass_header", "", "GET /", [3]string{"Server", "X-Pad", "Server"}, fields("Server", "X-Pad"), [3]string{"peer,4,", "weir/1.0,4,", "peer,4,"}},
-		{"grpc_ignore_headers", "", "GET /redirect", [3]string{"X-Accel-Redirect", "X-Accel-Charset", "X-Accel-Redirect Vary"}, summarize, [3]string{"200 peer", "200 elsewhere", "200 peer"}},
-		{"grpc_intercept_errors", "error_page 404 = /elsewhere;", "GET /missing", [3]string{"on", "off", "on"}, summarize, [3]string{"200 elsewhere", "404 peer", "200 elsewhere"}},
-		{"grpc_read_timeout", "", "GET /slow", [3]string{"60ms", "70ms", "80ms"}, status, [3]string{"504 Gateway Time-out", "504 Gateway Time-out", "504 Gateway Time-out"}},
+		{"grpc_ignore_headers", "", "GET /redirect", [3]string{"X-Accel-Redirect", "X-Accel-Charset", "X-Accel-Redirect Vary"},
+			summarize, [3]string{"200 peer", "200 elsewhere", "200 peer"}},
+		{"grpc_intercept_errors", "error_page 404 = /elsewhere;", "GET /missing",
+			[3]string{"on", "off", "on"}, summarize, [3]string{"200 elsewhere", "404 peer", "200 elsewhere"}},
+		{"grpc_read_timeout", "", "GET /slow", [3]string{"60ms", "70ms", "80ms"}, status,
+			[3]string{"504 Gateway Time-out", "504 Gateway Time-out", "504 Gateway Time-out"}},
 		{"grpc_buffer_size", "", "GET /big", [3]string{"4k", "256k", "64k"}, status, [3]string{"502 Bad Gateway", "200 OK", "502 Bad Gateway"}},
 		{"grpc_bind", "", "GET /", [3]string{"127.0.0.9", "off", "$arg_from"}, func(response string) string {
 			_, from, _ := strings.Cut(headerValues(response, "X-Saw"), "from=")
 			return from
 		}, [3]string{"127.0.0.9", "127.0.0.1", "127.0.0.1"}},
-		{"grpc_next_upstream", "upstream u { server " + p.String() + " max_fails=0; server " + p.String() + " max_fails=0; }", "GET /unavailable", [3]string{"http_503", "error", "http_503 non_idempotent"},
+		{"grpc_next_upstream", "upstream u { server " + p.String() + " max_fails=0; server " + p.String() + " max_fails=0; }",
+			"GET /unavailable", [3]string{"http_503", "error", "http_503 non_idempotent"},
 			fields("X-Status"), [3]string{"503, 503,", "503,", "503, 503,"}},
-		{"grpc_next_upstream_tries", "upstream u { server " + dead + " max_fails=0; server " + dead + " max_fails=0; server " + dead + " max_fails=0; }", "GET /", [3]string{"1", "2", "0"},
-			fields("X-Status"), [3]string{"502,", "502, 502,", "502, 502, 502,"}},
-		{"grpc_next_upstream_timeout", "upstream u { server " + p.String() + " max_fails=0; server " + p.String() + " max_fails=0; } grpc_read_timeout 50ms;", "GET /slow", [3]string{"20ms", "1m", "0"},
+		{
+			"grpc_next_upstream_tries",
+			"upstream u { server " + dead + " max_fails=0; server " + dead + " max_fails=0; server " + dead + " max_fails=0; }",
+			"GET /",
+			[3]string{"1", "2", "0"},
+			fields("X-Status"),
+			[3]string{"502,", "502, 502,", "502, 502, 502,"},
+		},
+		{"grpc_next_upstream_timeout",
+			"upstream u { server " + p.String() + " max_fails=0; server " + p.String() + " max_fails=0; } grpc_read_timeout 50ms;",
+			"GET /slow", [3]string{"20ms", "1m", "0"},
 			fields("X-Status"), [3]string{"504,", "504, 504,", "504, 504,"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -186,5 +198,6 @@ func TestGRPCConnectTimeout(t *testing.T) {
 	if response := f.get("/"); status(response) != "504 Gateway Time-out" {
 		t.Error(response)
 	}
-	f.log.await(t, `upstream timed out (110: Connection timed out) while connecting to upstream, client: 127.0.0.1, server: , request: "GET / HTTP/1.1", upstream: "grpc://`+addr+`/"`)
+	f.log.await(t, `upstream timed out (110: Connection timed out) while connecting to upstream, `+
+		`client: 127.0.0.1, server: , request: "GET / HTTP/1.1", upstream: "grpc://`+addr+`/"`)
 }

@@ -70,7 +70,8 @@ var methodGet = []byte("GET")
 
 // writeHTTPHeader writes the request line and headers to x.requestBuf, in HTTP/1 format.
 func (x *upstreamFetch) writeHTTPHeader(hops int) {
-	r, h := x.r, x.fetcher
+	r := x.r
+	h := x.fetcher
 	dst := append(x.requestBuf[:0], x.methodName()...)
 	dst = append(dst, ' ')
 	dst = append(dst, x.uri...)
@@ -98,7 +99,8 @@ func (x *upstreamFetch) writeHTTPHeader(hops int) {
 
 // appendSetHeaders appends the proxy_set_header headers. defaultHost replaces an empty Host.
 func (x *upstreamFetch) appendSetHeaders(dst, defaultHost []byte) []byte {
-	r, h := x.r, x.fetcher
+	r := x.r
+	h := x.fetcher
 	for i := range h.setHeaders {
 		f := &h.setHeaders[i]
 		if f.constantLine != nil {
@@ -162,7 +164,12 @@ type cacheRequestHeader struct {
 // the configuration overrides.
 func (x *upstreamFetch) headersRequestedByCache() [4]cacheRequestHeader {
 	w := &x.r.FetchOptions
-	list := [...]cacheRequestHeader{{request.HeaderIfNoneMatch, w.ETag}, {request.HeaderIfModifiedSince, w.LastModified}, {request.HeaderRange, w.Range}, {request.HeaderIfRange, w.IfRange}}
+	list := [...]cacheRequestHeader{
+		{request.HeaderIfNoneMatch, w.ETag},
+		{request.HeaderIfModifiedSince, w.LastModified},
+		{request.HeaderRange, w.Range},
+		{request.HeaderIfRange, w.IfRange},
+	}
 	for i := range list {
 		if w.IfRange == nil && x.fetcher.strippedHeaders.wellKnownIDs.Has(list[i].id) {
 			list[i].value = nil

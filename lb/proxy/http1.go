@@ -120,7 +120,8 @@ func (http1Protocol) initFraming(x *upstreamFetch) *attemptFailure {
 	if parseErr != nil {
 		return x.invalidResponse(parseErr)
 	}
-	if x.connReusable = keepAlive && (!x.fetcher.isHTTP10 || x.requestsKeepAlive()); x.r.UpstreamHeader.Has(request.HeaderKeepAlive) {
+	x.connReusable = keepAlive && (!x.fetcher.isHTTP10 || x.requestsKeepAlive())
+	if x.r.UpstreamHeader.Has(request.HeaderKeepAlive) {
 		x.conn.PeerIdleTimeout = parseKeepAliveTimeout(&x.r.UpstreamHeader)
 	}
 	x.bodyDecoder.Reset(f, length, &x.r.UpstreamTrailers, &x.fetcher.responseHeaderLimits)
@@ -206,7 +207,8 @@ func (b *http1BodyWriter) send(p []byte, last bool) error {
 		if len(p) > 0 {
 			b.frameBuf = http1.AppendChunk(b.frameBuf, p)
 		}
-		if p = b.frameBuf; last {
+		p = b.frameBuf
+		if last {
 			p = http1.AppendLastChunk(p, nil)
 		}
 	}

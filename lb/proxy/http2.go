@@ -10,7 +10,8 @@ import (
 type http2Protocol struct{}
 
 func (http2Protocol) acquire(x *upstreamFetch, peer *upstream.Peer, _ bool) *attemptFailure {
-	if x.http2Client = x.Target.IdleConns.ReserveStream(peer, x.connProfile, x.Now); x.http2Client != nil {
+	x.http2Client = x.Target.IdleConns.ReserveStream(peer, x.connProfile, x.Now)
+	if x.http2Client != nil {
 		x.connReused = true
 		return nil
 	}
@@ -38,15 +39,22 @@ func (http2Protocol) writeHeader(x *upstreamFetch, hops int) *attemptFailure {
 func (http2Protocol) send(x *upstreamFetch) *attemptFailure {
 	data := x.body.inMemory()
 	x.streamRequest = http2.ClientRequest{
-		Header: x.requestBuf, IsHTTPS: x.connProfile.TLS != nil, MaxResponseHeaderSize: x.fetcher.responseHeaderLimits.MaxHeaderSize, NoResponseBody: x.method() == request.MethodHead,
-		Body: data, BodyComplete: x.body.isEmpty() || data != nil,
+		Header:                x.requestBuf,
+		IsHTTPS:               x.connProfile.TLS != nil,
+		MaxResponseHeaderSize: x.fetcher.responseHeaderLimits.MaxHeaderSize,
+		NoResponseBody:        x.method() == request.MethodHead,
+		Body:                  data,
+		BodyComplete:          x.body.isEmpty() || data != nil,
 	}
 	s, taken, err := x.http2Client.Open(&x.streamRequest)
 	x.http2Client = nil
 	if err != nil {
 		return x.failureFromWaitError(err)
 	}
-	x.stream, x.peerConn, x.requestSent, x.streamEnded = s, s, true, false
+	x.stream = s
+	x.peerConn = s
+	x.requestSent = true
+	x.streamEnded = false
 	x.currentAttempt().BytesSent = s.BytesSent()
 	s.SetWriteTimeout(x.fetcher.SendTimeout)
 	x.armSlowUpstreamCallback(x.Now)
@@ -97,7 +105,8 @@ func (http2Protocol) nextChunk(x *upstreamFetch) ([]byte, error) {
 	a := x.currentAttempt()
 	a.BytesReceived += int64(len(p))
 	a.BodyBytesReceived += int64(len(p))
-	if x.streamEnded = done; done {
+	x.streamEnded = done
+	if done {
 		t := &x.r.UpstreamTrailers
 		x.stream.Trailers(t, x.r.Arena().Scratch())
 		t.Buf = x.r.Arena().CommitScratch(t.Buf)

@@ -51,7 +51,8 @@ func (c *frameConn) readRequest() (stream uint32, ok bool) {
 		if err != nil {
 			return 0, false
 		}
-		if c.in = rest; whole {
+		c.in = rest
+		if whole {
 			if h.Has(http2.FlagEndStream) && (h.Type == http2.FrameHeaders || h.Type == http2.FrameData) {
 				return h.Stream, true
 			}

@@ -84,7 +84,8 @@ func TestHTTP2Uploads(t *testing.T) {
 // A client disconnect or truncated body cancels only that client's upstream stream.
 func TestHTTP2ClientAbortCancelsOnlyItsStream(t *testing.T) {
 	t.Parallel()
-	begun, ended := make(chan bool, 4), make(chan string, 4)
+	begun := make(chan bool, 4)
+	ended := make(chan string, 4)
 	p := newH2Peer(t, false, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/wait":
@@ -149,8 +150,10 @@ func TestHTTP2Timeouts(t *testing.T) {
 	for _, c := range []struct{ request, want, log string }{
 		{rawRequest("GET /silent"), "504", "upstream timed out (110: Connection timed out) while reading response header from upstream"},
 		{rawRequest("GET /stops"), "200", "upstream timed out (110: Connection timed out) while reading upstream"},
-		{rawRequest("POST /unread", "Content-Length: 8000000") + strings.Repeat("x", 8000000), "504", "upstream timed out (110: Connection timed out) while sending request to upstream"},
-		{rawRequest("POST /grpc/unread", "Content-Length: 8000000") + strings.Repeat("x", 8000000), "504", "upstream timed out (110: Connection timed out) while sending request to upstream"},
+		{rawRequest("POST /unread", "Content-Length: 8000000") + strings.Repeat("x", 8000000), "504",
+			"upstream timed out (110: Connection timed out) while sending request to upstream"},
+		{rawRequest("POST /grpc/unread", "Content-Length: 8000000") + strings.Repeat("x", 8000000),
+			"504", "upstream timed out (110: Connection timed out) while sending request to upstream"},
 		{rawRequest("GET /"), "200", ""},
 	} {
 		c1 := f.dial()

@@ -46,7 +46,8 @@ func startH2Peer(t *testing.T, secure bool, conf *tls.Config, serve http.Handler
 		}
 	}
 	if secure {
-		p.EnableHTTP2, p.TLS = true, conf
+		p.EnableHTTP2 = true
+		p.TLS = conf
 		p.StartTLS()
 	} else {
 		p.Start()

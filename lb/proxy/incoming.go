@@ -47,7 +47,8 @@ func removeUnusableHeaders(h *request.Header) {
 
 func (x *upstreamFetch) Next() (request.Chunk, error) {
 	if x.firstBodyReadAt == 0 {
-		x.readBytesPerSecond, x.firstBodyReadAt = x.evalLimitRate(), x.Now
+		x.readBytesPerSecond = x.evalLimitRate()
+		x.firstBodyReadAt = x.Now
 	}
 	for !x.attemptEnded {
 		chunk, err := x.proto.nextChunk(x)
@@ -151,9 +152,11 @@ func (x *upstreamFetch) abortResponse(err error) error {
 	a := x.currentAttempt()
 	a.ResponseTime = x.elapsed()
 	x.setLogURL(a.Addr)
-	reqErr, level := &request.Error{Source: request.Upstream, Status: f.status, Reason: f.message}, errorlog.Error
+	reqErr := &request.Error{Source: request.Upstream, Status: f.status, Reason: f.message}
+	level := errorlog.Error
 	if e := x.body.clientError(); e != nil {
-		reqErr, level = e, errorlog.Info
+		reqErr = e
+		level = errorlog.Info
 	}
 	x.r.LogError(level, reqErr.Error())
 	x.attemptEnded = true

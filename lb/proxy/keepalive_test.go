@@ -28,7 +28,8 @@ func TestKeepalive(t *testing.T) {
 		{"the peer keeps it for an hour", "", "", "HTTP/1.1 200 OK\r\nKeep-Alive: max=9, Timeout=3600\r\nContent-Length: 2\r\n\r\nok", 1},
 		{"HTTP/1.0", "", "proxy_http_version 1.0;", "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok", 6},
 		{"HTTP/1.0, answered by 1.1", "", "proxy_http_version 1.0; proxy_set_header Connection '';", ok, 6},
-		{"HTTP/1.0, kept", "", `proxy_http_version 1.0; proxy_set_header Connection "keep-alive";`, "HTTP/1.0 200 OK\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok", 1},
+		{"HTTP/1.0, kept", "", `proxy_http_version 1.0; proxy_set_header Connection "keep-alive";`,
+			"HTTP/1.0 200 OK\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok", 1},
 		{"bytes after the response", "", "", ok + "x", 6},
 		{"a body where none may be", "", "", "HTTP/1.1 204 No\r\nContent-Length: 2\r\n\r\n", 6},
 	} {
@@ -91,7 +92,8 @@ func TestKeepaliveSkipsClosedConn(t *testing.T) {
 	for range 5 {
 		f.get("/")
 		<-closed
-		if s := f.roundTrip("POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 30000\r\n\r\n" + strings.Repeat("x", 30000)); !strings.HasPrefix(s, "HTTP/1.1 200") {
+		s := f.roundTrip("POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 30000\r\n\r\n" + strings.Repeat("x", 30000))
+		if !strings.HasPrefix(s, "HTTP/1.1 200") {
 			t.Fatalf("%s\n%s", clip(s), f.log)
 		}
 	}
@@ -132,7 +134,8 @@ func TestKeepaliveIgnoresUnsolicitedData(t *testing.T) {
 // Idle connections survive a reload, except those to removed servers.
 func TestKeepaliveReload(t *testing.T) {
 	t.Parallel()
-	p, other := peerWithResponses(t, ok), peerWithResponses(t, ok)
+	p := peerWithResponses(t, ok)
+	other := peerWithResponses(t, ok)
 	conf := func(to *peer) string {
 		return "upstream u { server " + to.String() + "; } server { listen LISTEN; location / { proxy_pass http://u; } }"
 	}

@@ -52,7 +52,8 @@ func newKeyPair(t *testing.T, name string) keyPair {
 			t.Fatal(err)
 		}
 	}
-	if p.tls, err = tls.X509KeyPair(certPEM, keyPEM); err != nil {
+	p.tls, err = tls.X509KeyPair(certPEM, keyPEM)
+	if err != nil {
 		t.Fatal(err)
 	}
 	p.pool.AppendCertsFromPEM(certPEM)

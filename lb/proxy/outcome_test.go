@@ -38,7 +38,8 @@ func TestInterceptErrors(t *testing.T) {
 // TestUpstreamVariables checks how $upstream_* values are joined across retries and internal redirects.
 func TestUpstreamVariables(t *testing.T) {
 	t.Parallel()
-	bad, good := refusingAddr(t), peerWithResponses(t, ok, ok, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", responseWithStatus(404))
+	bad := refusingAddr(t)
+	good := peerWithResponses(t, ok, ok, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", responseWithStatus(404))
 	f := start(t, `log_format up "$status [$upstream_addr] [$upstream_status] [$upstream_response_length] [$upstream_bytes_received]";
 		upstream u { server `+bad+` weight=100 max_fails=0; server `+good.String()+`; }
 		server { listen LISTEN; access_log DIR/up.log up;
@@ -71,7 +72,8 @@ func TestAbortIsLogged(t *testing.T) {
 		close(arrived)
 		c.waitClosed()
 	})
-	f := start(t, "log_format s \"$status $upstream_status\"; server { listen LISTEN; access_log DIR/s.log s; location / { proxy_pass http://"+p.String()+"; } }")
+	f := start(t, "log_format s \"$status $upstream_status\"; server { listen LISTEN; "+
+		"access_log DIR/s.log s; location / { proxy_pass http://"+p.String()+"; } }")
 	c := f.dial()
 	c.send("GET / HTTP/1.1\r\nHost: h\r\n\r\n")
 	<-arrived

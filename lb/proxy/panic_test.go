@@ -37,7 +37,8 @@ func TestPanicInHelperGoroutine(t *testing.T) {
 			d.startSpool()
 			_ = d.spool.write([]byte(chunk)) // the panic may have happened already
 			<-d.spool.done
-			if d.finish(); !r.Response.Aborted {
+			d.finish()
+			if !r.Response.Aborted {
 				t.Error("the response is not marked as aborted")
 			}
 		}
@@ -64,7 +65,9 @@ func TestPanicInHelperGoroutine(t *testing.T) {
 			r := &request.Request{}
 			r.Reset(&client.ConnInfo{}, 0)
 			r.Log = errorlog.NewFuncLogger(errorlog.Alert, func(_ errorlog.Level, _ uint64, line string) { lines = append(lines, line) })
-			r.Out, r.Body.Source, r.Body.Framing = panickingClient{}, panickingClient{}, request.FramingChunked
+			r.Out = panickingClient{}
+			r.Body.Source = panickingClient{}
+			r.Body.Framing = request.FramingChunked
 			serve(t, r)
 			if len(lines) != 1 || !strings.Contains(lines[0], "panic serving request: fault") || !strings.Contains(lines[0], "panic_test.go") {
 				t.Errorf("the log has %q", lines)

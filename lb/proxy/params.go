@@ -46,7 +46,8 @@ func (c *compiler) compileParams(ps *config.ProxySettings) (s cgiParamSettings, 
 		if header, ok := cgi.HeaderName(p.Name); ok {
 			compiled.ifNotEmpty = p.IfNotEmpty || p.Value.Value == "" // as in nginx, an empty value suppresses the client's header and sends no parameter
 			s.paramsBlockedFromClient = append(s.paramsBlockedFromClient, string(cgi.AppendParamName(nil, header)))
-			if compiled.headerID = request.LookupHeaderID([]byte(header)); compiled.headerID != request.HeaderOther {
+			compiled.headerID = request.LookupHeaderID([]byte(header))
+			if compiled.headerID != request.HeaderOther {
 				strip.add(header)
 			}
 		}
@@ -57,7 +58,8 @@ func (c *compiler) compileParams(ps *config.ProxySettings) (s cgiParamSettings, 
 
 // writeParams writes the request, without its body, to x.requestBuf: first the configured parameters, then the headers.
 func (x *upstreamFetch) writeParams(e cgiParamEncoder) *attemptFailure {
-	r, h := x.r, x.fetcher
+	r := x.r
+	h := x.fetcher
 	buf := e.Begin(x.requestBuf, x.body.length)
 	for i := range h.params {
 		p := &h.params[i]
@@ -79,7 +81,8 @@ func (x *upstreamFetch) writeParams(e cgiParamEncoder) *attemptFailure {
 		buf = x.appendHeaderParams(buf, e)
 	}
 	var err error
-	if x.requestBuf, err = e.End(buf); err != nil {
+	x.requestBuf, err = e.End(buf)
+	if err != nil {
 		return &attemptFailure{status: 500, isLocalError: true, message: err.Error(), cause: err}
 	}
 	return nil
@@ -117,14 +120,16 @@ func (s *cgiParamSettings) isBlockedFromClient(name []byte) bool {
 
 // appendJoinedValues appends the values of field i and of the later fields with its name, and marks those as skipped.
 func appendJoinedValues(dst []byte, h *request.Header, i int) []byte {
-	first, separator := &h.Fields[i], ", "
+	first := &h.Fields[i]
+	separator := ", "
 	if first.ID == request.HeaderCookie {
 		separator = "; "
 	}
 	dst = append(dst, h.Value(first)...)
 	for i++; i < len(h.Fields); i++ {
 		if f := &h.Fields[i]; f.ID == first.ID && request.EqualFold(h.Name(f), h.Name(first)) {
-			dst, f.SkipForwarding = append(append(dst, separator...), h.Value(f)...), true
+			dst = append(append(dst, separator...), h.Value(f)...)
+			f.SkipForwarding = true
 		}
 	}
 	return dst

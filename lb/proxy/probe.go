@@ -54,13 +54,17 @@ func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
 		}
 	}
 	p := &Probe{Header: append(header, "\r\n"...), fetcher: *h, connProfile: x.connProfile, options: o}
-	if p.encodedRequest = p.Header; h.upstreamKind.IsCGI() {
+	p.encodedRequest = p.Header
+	if h.upstreamKind.IsCGI() {
 		if f := h.proto.writeHeader(x, 0); f != nil {
 			return nil, f.cause
 		}
 		p.encodedRequest = x.requestBuf
 	}
-	p.fetcher.Method, p.fetcher.IgnoreClientAbort, p.fetcher.earlyHintsConditions, p.fetcher.isHTTP10 = nil, false, nil, false
+	p.fetcher.Method = nil
+	p.fetcher.IgnoreClientAbort = false
+	p.fetcher.earlyHintsConditions = nil
+	p.fetcher.isHTTP10 = false
 	return p, nil
 }
 
@@ -79,10 +83,17 @@ func (p *Probe) Key() string {
 func (p *Probe) RoundTrip(ctx context.Context, at *connpool.UpstreamTarget, peer *upstream.Peer, r *request.Request, body []byte) ([]byte, error) {
 	x := fetchPool.Get().(*upstreamFetch)
 	defer x.free()
-	x.fetcher, x.r, x.proto, x.connProfile, x.healthCheckHeader = &p.fetcher, r, p.fetcher.proto, p.connProfile, p.encodedRequest
-	x.Target, x.queueTime, x.attemptsBeforeRedirect = at, -1, 0
+	x.r = r
+	x.proto = p.fetcher.proto
+	x.fetcher = &p.fetcher
+	x.connProfile = p.connProfile
+	x.healthCheckHeader = p.encodedRequest
+	x.Target = at
+	x.queueTime = -1
+	x.attemptsBeforeRedirect = 0
 	x.body = newReplacementBody(r, p.options.Body)
-	r.MethodID, r.Out = p.options.Request.MethodID, &probeClientStub{ctx: ctx}
+	r.MethodID = p.options.Request.MethodID
+	r.Out = &probeClientStub{ctx: ctx}
 	x.Begin(connpool.RetryLimits{}, r)
 	x.AttemptStart = x.Now
 	f := x.attempt(peer)

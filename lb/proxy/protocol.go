@@ -52,7 +52,9 @@ func (nonMultiplexedConnector) acquire(x *upstreamFetch, peer *upstream.Peer, fr
 	if fresh {
 		x.Target.IdleConns.IncrementBusyConns()
 	} else if c := x.acquireIdle(peer); c != nil {
-		x.conn, x.peerConn, x.connReused = c, c, true
+		x.conn = c
+		x.peerConn = c
+		x.connReused = true
 		return nil
 	}
 	ctx := &lazyDialCtx{x: x}
@@ -64,7 +66,9 @@ func (nonMultiplexedConnector) acquire(x *upstreamFetch, peer *upstream.Peer, fr
 		x.Target.IdleConns.Discard(nil)
 		return x.dialFailure(err)
 	}
-	x.conn, x.peerConn, x.connReused = c, c, false
+	x.conn = c
+	x.peerConn = c
+	x.connReused = false
 	return nil
 }
 

@@ -20,7 +20,8 @@ func (x *upstreamFetch) waitInQueue(reason error) (*upstream.Peer, error) {
 	peer, pool, err := upstream.WaitForPeer(&x.PickArgs, upstream.WaitOptions{Pool: x.Target.PeerPool, Now: wire.Now, Done: canceled})
 	x.unwatchClientDisconnect()
 	x.cancelDialOrQueueWait = nil
-	x.Pool, x.Now = pool, wire.Now()
+	x.Pool = pool
+	x.Now = wire.Now()
 	if !errors.Is(err, upstream.ErrNoLiveUpstreams) {
 		x.queueTime = time.Duration(x.Now - x.AttemptStart)
 	}

@@ -28,7 +28,8 @@ type CanaryRelease struct {
 func (x *upstreamFetch) applyCanaryRelease() *canary.Counters {
 	rel := x.canaryRelease
 	side, reason, evaluated := x.chooseStableOrCanary()
-	x.Target, x.sticky = &rel.TargetsBySide[side].UpstreamTarget, rel.TargetsBySide[side].Sticky
+	x.Target = &rel.TargetsBySide[side].UpstreamTarget
+	x.sticky = rel.TargetsBySide[side].Sticky
 	if x.r.ExplainEnabled() {
 		x.r.Explainf("release: %s to %s at %d%%; the request goes to the %s side, %s: %s", rel.Upstream, rel.To, rel.Percent, side, x.Target.Name, reason)
 	}

@@ -59,14 +59,18 @@ func (x *upstreamFetch) classifyError(err error) *attemptFailure {
 	var callErr errno.Error
 	switch {
 	case errors.Is(err, wire.ErrTimeout):
-		f.retryCondition, f.status = config.NextUpstreamOnTimeout, http.StatusGatewayTimeout
+		f.retryCondition = config.NextUpstreamOnTimeout
+		f.status = http.StatusGatewayTimeout
 		f.message = "upstream timed out (110: Connection timed out) " + phase
 	case e != nil && e.Malformed, retryReset:
-		f.retryCondition, f.message = config.NextUpstreamOnInvalidHeader, err.Error()+" "+phase
+		f.retryCondition = config.NextUpstreamOnInvalidHeader
+		f.message = err.Error() + " " + phase
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		f.message = "upstream prematurely closed connection " + phase
 	case connpool.IsResourceError(err):
-		f.isLocalError, f.status, f.message = true, http.StatusInternalServerError, err.Error()+" "+phase
+		f.isLocalError = true
+		f.status = http.StatusInternalServerError
+		f.message = err.Error() + " " + phase
 	case errors.As(err, &callErr): // the error already names the failed system call
 		f.message = err.Error() + " " + phase
 	case errors.Is(err, syscall.EPIPE):

@@ -106,11 +106,23 @@ func TestFailureLogMessages(t *testing.T) {
 		name, conf, status, log string
 		script                  func(c *rawConn)
 	}{
-		{"reset", "", "502 Bad Gateway", "recv() failed (104: Connection reset by peer) while reading response header from upstream, client: 127.0.0.1", func(c *rawConn) {
-			c.readMessage()
-			_ = c.Conn.(*net.TCPConn).SetLinger(0)
-		}},
-		{"read timeout", "proxy_read_timeout 60ms;", "504 Gateway Time-out", "upstream timed out (110: Connection timed out) while reading response header from upstream", func(c *rawConn) { c.readMessage(); c.waitClosed() }},
+		{
+			"reset",
+			"",
+			"502 Bad Gateway",
+			"recv() failed (104: Connection reset by peer) while reading response header from upstream, client: 127.0.0.1",
+			func(c *rawConn) {
+				c.readMessage()
+				_ = c.Conn.(*net.TCPConn).SetLinger(0)
+			},
+		},
+		{
+			"read timeout",
+			"proxy_read_timeout 60ms;",
+			"504 Gateway Time-out",
+			"upstream timed out (110: Connection timed out) while reading response header from upstream",
+			func(c *rawConn) { c.readMessage(); c.waitClosed() },
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -125,7 +137,8 @@ func TestFailureLogMessages(t *testing.T) {
 		t.Parallel()
 		f := start(t, "server { listen LISTEN; location / { proxy_pass http://"+refusingAddr(t)+"; } }")
 		f.get("/x?y")
-		f.log.await(t, `connect() failed (111: Connection refused) while connecting to upstream, client: 127.0.0.1, server: , request: "GET /x?y HTTP/1.1", upstream: "http://127.0.0.1:`)
+		f.log.await(t, `connect() failed (111: Connection refused) while connecting to upstream, `+
+			`client: 127.0.0.1, server: , request: "GET /x?y HTTP/1.1", upstream: "http://127.0.0.1:`)
 	})
 	t.Run("connect timeout", func(t *testing.T) {
 		t.Parallel()

@@ -30,7 +30,8 @@ func (u *responseRules) honorsHeader(id request.HeaderID) bool {
 
 // compileResponseRules compiles the directives for delivering responses.
 func (c *compiler) compileResponseRules(conf *config.Location) responseRules {
-	ps, k := conf.UpstreamSettings(), traitsByKind[conf.Proxy.Kind]
+	ps := conf.UpstreamSettings()
+	k := traitsByKind[conf.Proxy.Kind]
 	return responseRules{
 		PassTrailers: ps.PassTrailers, UsesTunnelPass: k.servesOnlyConnectMethod, InterceptErrors: ps.InterceptErrors, Buffering: ps.Buffering,
 		hiddenHeaders: hiddenHeaders(ps, k), ignoredHeaderMask: ignoredHeaders(ps, k),

@@ -89,19 +89,23 @@ func New(conf *config.Location, env *CompileEnv) (*Handler, error) {
 
 // newFetcher compiles the directives for fetching responses.
 func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
-	pass, ps := conf.Proxy, conf.UpstreamSettings()
+	pass := conf.Proxy
+	ps := conf.UpstreamSettings()
 	h := &Fetcher{resolveTarget: env.ResolveTarget, ownListeners: env.OwnListeners, proto: traitsByKind[pass.Kind].newProtocol(ps)}
 	h.copyFrom(conf)
 	c := compiler{varTable: env.VarTable}
-	h.allowUpstreamConditions, h.earlyHintsConditions = c.compileTemplates(ps.Allow), c.compileTemplates(conf.EarlyHints)
+	h.allowUpstreamConditions = c.compileTemplates(ps.Allow)
+	h.earlyHintsConditions = c.compileTemplates(conf.EarlyHints)
 	h.limitRate = c.compileOptional(ps.LimitRate)
-	h.Method, h.ReplacementBody = c.compileOptional(ps.Method), c.compileOptional(ps.SetBody)
+	h.Method = c.compileOptional(ps.Method)
+	h.ReplacementBody = c.compileOptional(ps.SetBody)
 	if pass.Kind.IsCGI() {
 		h.cgiParamSettings, h.strippedHeaders = c.compileParams(ps)
 	} else {
 		h.setHeaders, h.strippedHeaders = c.compileSetHeaders(ps)
 	}
-	h.forwardsTEHeader = h.upstreamKindTraits.forwardsTEHeader && !slices.ContainsFunc(ps.SetHeaders, func(s config.SetHeader) bool { return ascii.EqualFold(s.Name, "TE") })
+	h.forwardsTEHeader = h.upstreamKindTraits.forwardsTEHeader &&
+		!slices.ContainsFunc(ps.SetHeaders, func(s config.SetHeader) bool { return ascii.EqualFold(s.Name, "TE") })
 	if env.VarTable.AnyVariableUsed("request_body") {
 		h.maxRequestBodyVarSize = conf.ClientBodyBufferSize
 	}
@@ -112,17 +116,21 @@ func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 		return nil, c.err
 	}
 	var err error
-	if h.connSettings, err = newConnSettings(pass, ps, env); err != nil {
+	h.connSettings, err = newConnSettings(pass, ps, env)
+	if err != nil {
 		return nil, err
 	}
-	if h.useTLS = pass.TLS; pass.Vars {
+	h.useTLS = pass.TLS
+	if pass.Vars {
 		return h, nil
 	}
 	h.proxyHost, h.proxyPort = proxyHostAndPort(pass)
 	if pass.HasURI {
-		h.replacementURI, h.locationPrefix = []byte(pass.URI), []byte(pass.Prefix)
+		h.replacementURI = []byte(pass.URI)
+		h.locationPrefix = []byte(pass.Prefix)
 	}
-	if h.fixedTarget, err = env.FindFixedTarget(pass); err != nil {
+	h.fixedTarget, err = env.FindFixedTarget(pass)
+	if err != nil {
 		return nil, err
 	}
 	return h, nil
@@ -131,15 +139,25 @@ func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 // copyFrom copies from conf the proxy settings that need no compilation.
 func (s *fetchSettings) copyFrom(conf *config.Location) {
 	ps := conf.UpstreamSettings()
-	s.PassHeaders, s.PassBody = ps.PassHeaders, ps.PassBody
-	s.IgnoreClientAbort, s.RequestBuffering = ps.IgnoreClientAbort, ps.RequestBuffering
-	s.ConnectTimeout, s.SendTimeout, s.ReadTimeout = ps.ConnectTimeout, ps.SendTimeout, ps.ReadTimeout
-	s.NextUpstream, s.NextUpstreamTries, s.NextUpstreamTimeout = ps.NextUpstream, ps.NextUpstreamTries, ps.NextUpstreamTimeout
-	s.upstreamKindTraits, s.upstreamKind, s.forwardsRequestTrailers = traitsByKind[conf.Proxy.Kind], conf.Proxy.Kind, ps.PassTrailers
-	s.clientMayChooseTarget, s.evalBindAddrPerAttempt = s.servesOnlyConnectMethod && conf.Proxy.Vars, ps.BindDynamic
+	s.PassHeaders = ps.PassHeaders
+	s.PassBody = ps.PassBody
+	s.IgnoreClientAbort = ps.IgnoreClientAbort
+	s.RequestBuffering = ps.RequestBuffering
+	s.ConnectTimeout = ps.ConnectTimeout
+	s.SendTimeout = ps.SendTimeout
+	s.ReadTimeout = ps.ReadTimeout
+	s.NextUpstream = ps.NextUpstream
+	s.NextUpstreamTries = ps.NextUpstreamTries
+	s.NextUpstreamTimeout = ps.NextUpstreamTimeout
+	s.upstreamKindTraits = traitsByKind[conf.Proxy.Kind]
+	s.upstreamKind = conf.Proxy.Kind
+	s.forwardsRequestTrailers = ps.PassTrailers
+	s.clientMayChooseTarget = s.servesOnlyConnectMethod && conf.Proxy.Vars
+	s.evalBindAddrPerAttempt = ps.BindDynamic
 	s.requestLineSuffix = []byte(" HTTP/1.1\r\n")
 	if ps.HTTPVersion == config.HTTP10 {
-		s.requestLineSuffix, s.isHTTP10 = []byte(" HTTP/1.0\r\n"), true
+		s.requestLineSuffix = []byte(" HTTP/1.0\r\n")
+		s.isHTTP10 = true
 	}
 	s.bodyBuffering = request.NewBufferOptions(conf.Settings)
 	size := config.Buffers{Number: 1, Size: ps.BufferSize}.TotalSize()

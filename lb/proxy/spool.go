@@ -70,7 +70,8 @@ func (s *spool) write(p []byte) error {
 // has unsent data.
 func (s *spool) store(p []byte) int {
 	if s.readOffset == s.writeOffset {
-		s.readOffset, s.writeOffset = 0, 0
+		s.readOffset = 0
+		s.writeOffset = 0
 		if n := min(len(p), s.maxMemoryBytes-len(s.buf)); n > 0 {
 			s.buf = append(s.buf, p[:n]...)
 			return n
@@ -145,7 +146,8 @@ func (s *spool) isIdle() bool {
 // memory is returned by swapping s.buf with the spare; data in the temporary file is read into the spare.
 func (s *spool) nextChunk(free *[]byte) (chunk []byte, err error) {
 	if len(s.buf) > 0 {
-		chunk, s.buf = s.buf, (*free)[:0]
+		chunk = s.buf
+		s.buf = (*free)[:0]
 		*free = chunk
 		return chunk, nil
 	}
@@ -157,7 +159,8 @@ func (s *spool) nextChunk(free *[]byte) (chunk []byte, err error) {
 	}
 	back := (*free)[:cap(*free)]
 	n, err := s.file.ReadAt(back[:min(int64(len(back)), s.writeOffset-s.readOffset)], s.readOffset)
-	if s.readOffset += int64(n); n > 0 {
+	s.readOffset += int64(n)
+	if n > 0 {
 		err = nil
 	}
 	return back[:n], err

@@ -14,7 +14,8 @@ import (
 // StickySettings specifies where a request's sticky session ID is read from and how it is set in the response. The
 // upstream's pool maps IDs to servers.
 type StickySettings struct {
-	requestSessionIDTemplates, responseSessionIDTemplates []*variable.Template // sources of the session ID in the request and in the response; the first non-empty value is used
+	// Sources of the session ID in the request and in the response; the first non-empty value is used.
+	requestSessionIDTemplates, responseSessionIDTemplates []*variable.Template
 	learnOnResponseHeader                                 bool
 	cookie                                                *stickyCookie // nil unless weir sets the cookie
 }
@@ -47,7 +48,8 @@ func NewSticky(t *variable.Table, conf *config.Sticky) (*StickySettings, error) 
 		s.cookie = c.compileStickyCookie(&conf.Cookie)
 		s.cookie.readFromRequest = presented.Get
 	}
-	s.requestSessionIDTemplates, s.responseSessionIDTemplates = c.compileTemplates(conf.Lookup), c.compileTemplates(conf.Learn.Create)
+	s.requestSessionIDTemplates = c.compileTemplates(conf.Lookup)
+	s.responseSessionIDTemplates = c.compileTemplates(conf.Learn.Create)
 	return s, c.err
 }
 
@@ -107,7 +109,9 @@ func (x *upstreamFetch) saveStickyPeer() {
 	case s == nil:
 	case s.cookie != nil:
 		x.setCookie(s.cookie)
-	case s.learnOnResponseHeader || x.Pool.IsSessionTableReplica(): // record the session now: during a binary upgrade, the client's next request may reach the other (old or new) process before this response ends
+	case s.learnOnResponseHeader || x.Pool.IsSessionTableReplica():
+		// Record the session now: during a binary upgrade, the client's next request may reach the other (old or new)
+		// process before this response ends.
 		x.learnSession()
 	}
 }
@@ -122,9 +126,11 @@ func (x *upstreamFetch) saveStickyPeerAfterResponse() {
 // learnSession implements `sticky learn`: it binds the session ID in the response, or else the one in the request, to
 // the current peer.
 func (x *upstreamFetch) learnSession() {
-	id, create := firstNonEmpty(x.sticky.responseSessionIDTemplates, x.r), true
+	id := firstNonEmpty(x.sticky.responseSessionIDTemplates, x.r)
+	create := true
 	if len(id) == 0 {
-		id, create = x.stickyID, false
+		id = x.stickyID
+		create = false
 	}
 	x.Pool.LearnSession(&x.PickArgs, id, create, x.wallTime().UnixNano())
 }
@@ -132,7 +138,8 @@ func (x *upstreamFetch) learnSession() {
 // setCookie adds the sticky cookie to the response, with attributes in nginx's order.
 func (x *upstreamFetch) setCookie(k *stickyCookie) {
 	r := x.r
-	domain, sameSite := k.domain.Value(r), k.sameSiteOf(r)
+	domain := k.domain.Value(r)
+	sameSite := k.sameSiteOf(r)
 	now := x.wallTime()
 	out := append(r.Arena().Scratch(), k.namePrefix...)
 	out = x.Pool.AppendStickyID(out, &x.PickArgs, &x.stickyState, now.Unix())

@@ -113,13 +113,15 @@ func streamSite(own keyPair, client, http, location string) string {
 	if client == "HTTP/1.1" {
 		listen = "LISTEN"
 	}
-	return http + " server { listen " + listen + "; http2 on; ssl_certificate " + own.cert + "; ssl_certificate_key " + own.key + "; location / { " + location + " } }"
+	return http + " server { listen " + listen + "; http2 on; ssl_certificate " + own.cert +
+		"; ssl_certificate_key " + own.key + "; location / { " + location + " } }"
 }
 
 // stream starts a request and returns the response with its body unread.
 func (f *testProxy) stream(client, path string) *http.Response {
 	f.t.Helper()
-	scheme, major := "https", 1
+	scheme := "https"
+	major := 1
 	switch client {
 	case "HTTP/1.1":
 		scheme = "http"
@@ -205,7 +207,8 @@ func TestChunksReachCacheWaiters(t *testing.T) {
 			t.Parallel()
 			confirmed := make(chan struct{})
 			peer := streamPeer(t, "http", trickleHandler(t, confirmed))
-			f := start(t, streamSite(own, client, "proxy_cache_path DIR/cache keys_zone=c:1m;", "proxy_pass http://"+peer+"; proxy_cache c; proxy_cache_lock on;"))
+			f := start(t, streamSite(own, client, "proxy_cache_path DIR/cache keys_zone=c:1m;",
+				"proxy_pass http://"+peer+"; proxy_cache c; proxy_cache_lock on;"))
 			for range 3 {
 				response := f.stream(client, "/")
 				defer response.Body.Close()

@@ -14,8 +14,10 @@ func TestStreamedBodyAfterInternalRedirect(t *testing.T) {
 		want                 string // the end of the second request
 	}{
 		{"error page", "HTTP/1.1 502 Bad\r\nContent-Length: 0\r\n\r\n", "Content-Length: 5\r\n\r\nhe", "\r\nContent-Length: 0\r\n\r\n"},
-		{"error page, chunked", "HTTP/1.1 502 Bad\r\nContent-Length: 0\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "\r\nContent-Length: 0\r\n\r\n"},
-		{"X-Accel-Redirect", "HTTP/1.1 200 OK\r\nX-Accel-Redirect: /b\r\nContent-Length: 0\r\n\r\n", "Content-Length: 5\r\n\r\nhe", "\r\nContent-Length: 0\r\n\r\n"},
+		{"error page, chunked", "HTTP/1.1 502 Bad\r\nContent-Length: 0\r\n\r\n",
+			"Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "\r\nContent-Length: 0\r\n\r\n"},
+		{"X-Accel-Redirect", "HTTP/1.1 200 OK\r\nX-Accel-Redirect: /b\r\nContent-Length: 0\r\n\r\n",
+			"Content-Length: 5\r\n\r\nhe", "\r\nContent-Length: 0\r\n\r\n"},
 		{"whole, error page", "HTTP/1.1 502 Bad\r\nContent-Length: 0\r\n\r\n", whole, "\r\nContent-Length: 5\r\n\r\nhello"},
 		{"whole, X-Accel-Redirect", "HTTP/1.1 200 OK\r\nX-Accel-Redirect: /b\r\nContent-Length: 0\r\n\r\n", whole, "\r\nContent-Length: 5\r\n\r\nhello"},
 	} {
@@ -28,7 +30,8 @@ func TestStreamedBodyAfterInternalRedirect(t *testing.T) {
 					cl.waitClosed()
 				})
 				second := peerWithResponses(t, ok)
-				f := start(t, "server { listen LISTEN; error_page 502 = /b; location / { proxy_request_buffering off; proxy_intercept_errors on; proxy_pass http://"+
+				f := start(t, "server { listen LISTEN; error_page 502 = /b; "+
+					"location / { proxy_request_buffering off; proxy_intercept_errors on; proxy_pass http://"+
 					first.String()+"; } location /b { "+buffering+" proxy_pass http://"+second.String()+"; } }")
 				cl := f.dial()
 				cl.send("POST / HTTP/1.1\r\nHost: h\r\n" + c.sent)
@@ -52,11 +55,16 @@ func TestRequestBodyVariable(t *testing.T) {
 	large := strings.Repeat("x", 100<<10) // more than client_body_buffer_size
 	cl := f.dial()
 	cl.send("POST /body HTTP/1.1\r\nHost: h\r\nContent-Length: " + itoa(len(large)) + "\r\n\r\n" + large)
-	if _, _ = cl.readMessage(); !strings.HasSuffix(p.nextRequest(t), "\r\n\r\n<>") {
+	_, _ = cl.readMessage()
+	if !strings.HasSuffix(p.nextRequest(t), "\r\n\r\n<>") {
 		t.Error("a partial body was forwarded as complete")
 	}
 	for path, want := range map[string]string{"/body": "\r\n\r\n<hello>", "/field": "\r\nX-Body: hello\r\n"} {
-		for _, parts := range [][2]string{{"Content-Length: 5\r\n\r\nhello", ""}, {"Content-Length: 5\r\n\r\nhe", "llo"}, {"Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "3\r\nllo\r\n0\r\n\r\n"}} {
+		for _, parts := range [][2]string{
+			{"Content-Length: 5\r\n\r\nhello", ""},
+			{"Content-Length: 5\r\n\r\nhe", "llo"},
+			{"Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n", "3\r\nllo\r\n0\r\n\r\n"},
+		} {
 			cl := f.dial()
 			cl.send("POST " + path + " HTTP/1.1\r\nHost: h\r\n" + parts[0])
 			cl.send(parts[1])

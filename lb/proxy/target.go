@@ -17,25 +17,35 @@ type ResolveFunc func(r *request.Request, host string, port uint16) (target *Tar
 
 // findTarget sets the request's upstream and connection profile. On failure it returns a non-zero HTTP status.
 func (x *upstreamFetch) findTarget() int {
-	h, target, secure := x.fetcher, x.fetcher.fixedTarget, x.fetcher.useTLS
+	h := x.fetcher
+	target := x.fetcher.fixedTarget
+	secure := x.fetcher.useTLS
 	if h.urlTemplate == nil {
-		x.r.ProxyHost, x.r.ProxyPort = h.proxyHost, h.proxyPort
+		x.r.ProxyHost = h.proxyHost
+		x.r.ProxyPort = h.proxyPort
 	} else {
 		u, err := h.parseURL(h.urlTemplate.Value(x.r))
 		if err != nil {
 			x.r.Logf(errorlog.Error, "%v", err)
 			return 500
 		}
-		secure, x.uriFromVariables = u.tls, u.uri
-		x.r.ProxyHost, x.r.ProxyPort = u.host, []byte(strconv.Itoa(int(u.port)))
+		secure = u.tls
+		x.uriFromVariables = u.uri
+		x.r.ProxyHost = u.host
+		x.r.ProxyPort = []byte(strconv.Itoa(int(u.port)))
 		var status int
-		if target, status = h.resolveTarget(x.r, string(u.hostname), u.port); status != 0 {
+		target, status = h.resolveTarget(x.r, string(u.hostname), u.port)
+		if status != 0 {
 			return status
 		}
 	}
-	x.Target, x.sticky, x.canaryRelease, x.useTLS = &target.UpstreamTarget, target.Sticky, target.CanaryRelease.Load(), secure
+	x.Target = &target.UpstreamTarget
+	x.sticky = target.Sticky
+	x.canaryRelease = target.CanaryRelease.Load()
+	x.useTLS = secure
 	var err error
-	if x.connProfile, err = h.connSettings.Profile(x.r, secure); err != nil {
+	x.connProfile, err = h.connSettings.Profile(x.r, secure)
+	if err != nil {
 		x.r.Logf(errorlog.Error, "%v", err)
 		return 500
 	}
@@ -45,12 +55,14 @@ func (x *upstreamFetch) findTarget() int {
 // SetProxyHost sets $proxy_host and $proxy_port before Fetch, for cache keys that use them. If the variables yield no
 // valid URL, they stay unset and Fetch reports the error.
 func (h *Fetcher) SetProxyHost(r *request.Request) {
-	r.ProxyHost, r.ProxyPort = h.proxyHost, h.proxyPort
+	r.ProxyHost = h.proxyHost
+	r.ProxyPort = h.proxyPort
 	if h.urlTemplate == nil {
 		return
 	}
 	if u, err := h.parseURL(h.urlTemplate.Value(r)); err == nil {
-		r.ProxyHost, r.ProxyPort = u.host, []byte(strconv.Itoa(int(u.port)))
+		r.ProxyHost = u.host
+		r.ProxyPort = []byte(strconv.Itoa(int(u.port)))
 	}
 }
 
@@ -76,10 +88,12 @@ func parseURL(raw []byte) (u dynamicURL, err error) {
 	rest, ok := bytes.CutPrefix(raw, []byte("http://"))
 	u.port = 80
 	if !ok {
-		if rest, ok = bytes.CutPrefix(raw, []byte("https://")); !ok {
+		rest, ok = bytes.CutPrefix(raw, []byte("https://"))
+		if !ok {
 			return u, fmt.Errorf("invalid URL prefix in %q", raw)
 		}
-		u.tls, u.port = true, 443
+		u.tls = true
+		u.port = 443
 	}
 	return u, u.parseAfterScheme(raw, rest)
 }
@@ -89,7 +103,8 @@ func parseURL(raw []byte) (u dynamicURL, err error) {
 func parseAddress(k config.UpstreamKind, raw []byte) (u dynamicURL, err error) {
 	rest := raw
 	if k.SupportsTLS() {
-		if rest, u.tls = bytes.CutPrefix(raw, []byte(k.Scheme(true))); !u.tls {
+		rest, u.tls = bytes.CutPrefix(raw, []byte(k.Scheme(true)))
+		if !u.tls {
 			rest = bytes.TrimPrefix(raw, []byte(k.Scheme(false)))
 		}
 	}
@@ -106,7 +121,8 @@ func parseAddress(k config.UpstreamKind, raw []byte) (u dynamicURL, err error) {
 func (u *dynamicURL) parseAfterScheme(raw, rest []byte) error {
 	if bytes.HasPrefix(rest, []byte("unix:")) {
 		path, uri, _ := bytes.Cut(rest[len("unix:"):], []byte(":"))
-		u.hostname, u.host = rest[:len("unix:")+len(path)], []byte("localhost")
+		u.hostname = rest[:len("unix:")+len(path)]
+		u.host = []byte("localhost")
 		switch {
 		case len(path) == 0:
 			return fmt.Errorf("no path in the unix domain socket in upstream %q", raw)
@@ -120,8 +136,11 @@ func (u *dynamicURL) parseAfterScheme(raw, rest []byte) error {
 	end := bytes.IndexAny(rest, "/?#")
 	if end < 0 {
 		end = len(rest)
-	} else if u.uri = rest[end:]; u.uri[0] != '/' {
-		u.uri = append([]byte("/"), u.uri...)
+	} else {
+		u.uri = rest[end:]
+		if u.uri[0] != '/' {
+			u.uri = append([]byte("/"), u.uri...)
+		}
 	}
 	u.host = rest[:end]
 	u.hostname = u.host
@@ -130,7 +149,8 @@ func (u *dynamicURL) parseAfterScheme(raw, rest []byte) error {
 		if err != nil || n == 0 {
 			return fmt.Errorf("invalid port in upstream %q", u.host)
 		}
-		u.hostname, u.port = u.host[:i], uint16(n)
+		u.hostname = u.host[:i]
+		u.port = uint16(n)
 	}
 	if len(u.hostname) == 0 {
 		return fmt.Errorf("no host in upstream %q", raw)

@@ -32,7 +32,8 @@ server.listen(0, '127.0.0.1', () => console.log(server.address().port));
 func TestUpstreamRenegotiates(t *testing.T) {
 	testtier.Slow(t)
 	node := program.Require(t, "node")
-	own, client := newKeyPair(t, "peer.example"), newKeyPair(t, "client.example")
+	own := newKeyPair(t, "peer.example")
+	client := newKeyPair(t, "client.example")
 	cmd := exec.CommandContext(t.Context(), node, "-e", renegotiating, own.key, own.cert)
 	out, err := cmd.StdoutPipe()
 	if err != nil {

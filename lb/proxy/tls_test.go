@@ -12,7 +12,8 @@ import (
 // TestUpstreamTLS tests the proxy_ssl_* and grpc_ssl_* directives against a peer with a certificate for peer.example.
 func TestUpstreamTLS(t *testing.T) {
 	t.Parallel()
-	own, other := newKeyPair(t, "peer.example"), newKeyPair(t, "client.example")
+	own := newKeyPair(t, "peer.example")
+	other := newKeyPair(t, "client.example")
 	for _, c := range []struct {
 		name, conf string
 		status     string
@@ -25,7 +26,12 @@ func TestUpstreamTLS(t *testing.T) {
 		{name: "server name of variables", conf: "proxy_ssl_server_name on; proxy_ssl_name $arg_n.example;", status: "200 OK", seen: "peer.example|"},
 		{name: "an address is not sent", conf: "proxy_ssl_server_name on;", status: "200 OK", seen: "|"},
 		{name: "verified", conf: "proxy_ssl_verify on; proxy_ssl_trusted_certificate OWN; proxy_ssl_name peer.example;", status: "200 OK", seen: "|"},
-		{name: "verified, name of variables", conf: "proxy_ssl_verify on; proxy_ssl_trusted_certificate OWN; proxy_ssl_name $arg_n.example;", status: "200 OK", seen: "|"},
+		{
+			name:   "verified, name of variables",
+			conf:   "proxy_ssl_verify on; proxy_ssl_trusted_certificate OWN; proxy_ssl_name $arg_n.example;",
+			status: "200 OK",
+			seen:   "|",
+		},
 		{
 			name: "wrong name", conf: "proxy_ssl_verify on; proxy_ssl_trusted_certificate OWN; proxy_ssl_name other.example;",
 			status: "502 Bad Gateway", log: `upstream SSL certificate does not match "other.example" while SSL handshaking to upstream`,
@@ -34,7 +40,13 @@ func TestUpstreamTLS(t *testing.T) {
 			name: "untrusted", conf: "proxy_ssl_verify on; proxy_ssl_trusted_certificate OTHER; proxy_ssl_name peer.example;",
 			status: "502 Bad Gateway", log: "upstream SSL certificate verify error: (18:self-signed certificate) while SSL handshaking to upstream",
 		},
-		{name: "client's certificate", conf: "proxy_ssl_certificate OTHER; proxy_ssl_certificate_key OTHERKEY;", status: "200 OK", seen: "|client.example", client: true},
+		{
+			name:   "client's certificate",
+			conf:   "proxy_ssl_certificate OTHER; proxy_ssl_certificate_key OTHERKEY;",
+			status: "200 OK",
+			seen:   "|client.example",
+			client: true,
+		},
 		{name: "no client's certificate", status: "502 Bad Gateway", log: "upstream", client: true},
 		{name: "protocol", conf: "proxy_ssl_protocols TLSv1.1;", status: "502 Bad Gateway", log: "SSL_do_handshake() failed"},
 	} {
@@ -43,7 +55,8 @@ func TestUpstreamTLS(t *testing.T) {
 			seen := make(chan string, 4)
 			conf := &tls.Config{Certificates: []tls.Certificate{own.tls}}
 			if c.client {
-				conf.ClientAuth, conf.ClientCAs = tls.RequireAndVerifyClientCert, other.pool
+				conf.ClientAuth = tls.RequireAndVerifyClientCert
+				conf.ClientCAs = other.pool
 			}
 			directives := strings.NewReplacer("OTHERKEY", other.key, "OTHER", other.cert, "OWN", own.cert).Replace(c.conf)
 			p := newTLSPeer(t, conf, func(cl *rawConn) {
@@ -121,7 +134,8 @@ func TestUpstreamTLSReuse(t *testing.T) {
 			if n := p.dialed.Load(); n != c.dialed {
 				t.Errorf("%d connections, want %d", n, c.dialed)
 			}
-			if <-resumed; c.dialed == 2 {
+			<-resumed
+			if c.dialed == 2 {
 				if got := <-resumed; got != c.resumed {
 					t.Errorf("resumed: %v", got)
 				}
@@ -133,7 +147,9 @@ func TestUpstreamTLSReuse(t *testing.T) {
 // A reload rereads the files, and connections opened with the old contents are not reused.
 func TestUpstreamTLSFilesChange(t *testing.T) {
 	t.Parallel()
-	own, one, two := newKeyPair(t, "peer.example"), newKeyPair(t, "one"), newKeyPair(t, "two")
+	own := newKeyPair(t, "peer.example")
+	one := newKeyPair(t, "one")
+	two := newKeyPair(t, "two")
 	seen := make(chan string, 10)
 	conf := &tls.Config{Certificates: []tls.Certificate{own.tls}, ClientAuth: tls.RequireAnyClientCert}
 	p := newTLSPeer(t, conf, func(cl *rawConn) {
@@ -168,7 +184,8 @@ func TestUpstreamTLSFilesChange(t *testing.T) {
 			put("trusted.pem", step.trusted)
 			put("cert.pem", step.shown)
 			put("key.pem", map[string]string{one.cert: one.key, two.cert: two.key}[step.shown])
-			f.reload(strings.ReplaceAll("server { listen LISTEN; location / { "+c.pass+"; PREFIXverify on; PREFIXname peer.example; PREFIXtrusted_certificate DIR/trusted.pem; "+
+			f.reload(strings.ReplaceAll("server { listen LISTEN; location / { "+c.pass+
+				"; PREFIXverify on; PREFIXname peer.example; PREFIXtrusted_certificate DIR/trusted.pem; "+
 				"PREFIXcertificate DIR/cert.pem; PREFIXcertificate_key DIR/key.pem; } }", "PREFIX", c.prefix))
 			if s := status(f.get("/")); s != step.status {
 				t.Errorf("%s: %s, want %s\n%s", c.pass, s, step.status, f.log)
@@ -187,7 +204,8 @@ func TestUpstreamTLSFileErrors(t *testing.T) {
 	own := newKeyPair(t, "a")
 	f := start(t, "server { listen LISTEN; }")
 	for _, directive := range []string{
-		"proxy_ssl_verify on; proxy_ssl_trusted_certificate DIR/none.pem;", "proxy_ssl_verify on; proxy_ssl_crl DIR/none.pem; proxy_ssl_trusted_certificate " + own.cert + ";",
+		"proxy_ssl_verify on; proxy_ssl_trusted_certificate DIR/none.pem;",
+		"proxy_ssl_verify on; proxy_ssl_crl DIR/none.pem; proxy_ssl_trusted_certificate " + own.cert + ";",
 		"proxy_ssl_certificate DIR/none.pem; proxy_ssl_certificate_key " + own.key + ";",
 		"proxy_ssl_certificate_key DIR/none.pem; proxy_ssl_certificate " + own.cert + ";",
 	} {
@@ -195,7 +213,8 @@ func TestUpstreamTLSFileErrors(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err = f.b.Prepare(c); err == nil || !strings.HasSuffix(err.Error(), "/weir.conf:5") {
+		_, err = f.b.Prepare(c)
+		if err == nil || !strings.HasSuffix(err.Error(), "/weir.conf:5") {
 			t.Errorf("%s: %v", directive, err)
 		}
 	}

@@ -31,7 +31,8 @@ type relayableBody interface{ relay(client request.Tunnel) }
 // proxy_read_timeout.
 func (d *responseDelivery) tunnel() request.Action {
 	r := d.r
-	r.Response.Length, r.Response.NoBody = -1, true
+	r.Response.Length = -1
+	r.Response.NoBody = true
 	d.filterHeaders()
 	r.Response.CloseConn = true
 	peer, ok := d.body.(relayableBody)
@@ -49,7 +50,8 @@ func (d *responseDelivery) tunnel() request.Action {
 // relay copies bytes between the client and the upstream over an upgraded connection. When both directions have closed,
 // it ends the upstream attempt and returns.
 func (x *upstreamFetch) relay(client request.Tunnel) {
-	a, c := x.currentAttempt(), x.conn
+	a := x.currentAttempt()
+	c := x.conn
 	c.StopDelayingACKs()
 	if plain, ok := client.(request.PlaintextTunnel); ok && c.IsPlaintext() && len(c.Buffered()) == 0 && x.relayInEventLoop(plain) {
 		return
@@ -105,7 +107,8 @@ func (x *upstreamFetch) relayInEventLoop(client request.PlaintextTunnel) bool {
 	}
 	x.conn.Free()
 	<-done
-	a, response := x.currentAttempt(), &x.r.Response
+	a := x.currentAttempt()
+	response := &x.r.Response
 	a.BytesSent += relay.BytesToServer
 	a.BytesReceived += relay.BytesFromServer
 	a.BodyBytesReceived += relay.BytesFromServer

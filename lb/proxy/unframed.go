@@ -43,7 +43,8 @@ func (p *uwsgiSCGIProtocol) nextChunk(x *upstreamFetch) ([]byte, error) {
 
 // initCGIResponse sets the length of a FastCGI, uwsgi or SCGI response and returns its framing.
 func (x *upstreamFetch) initCGIResponse() (request.Framing, *attemptFailure) {
-	r, status := x.r, x.statusLine.Status
+	r := x.r
+	status := x.statusLine.Status
 	framing, length, err := cgi.ResponseFraming(r.MethodID, status, &r.UpstreamHeader)
 	if err != nil {
 		return framing, x.invalidResponse(err)
@@ -51,7 +52,8 @@ func (x *upstreamFetch) initCGIResponse() (request.Framing, *attemptFailure) {
 	if i := r.UpstreamHeader.Index(request.HeaderContentType); i >= 0 { // PHP writes "Content-type"; like nginx, change that to "Content-Type"
 		copy(r.UpstreamHeader.Name(&r.UpstreamHeader.Fields[i]), "Content-Type")
 	}
-	r.Response.Length, r.Response.NoBody = length, r.MethodID == request.MethodHead || status == 204 || status == 304
+	r.Response.Length = length
+	r.Response.NoBody = r.MethodID == request.MethodHead || status == 204 || status == 304
 	return framing, nil
 }
 

@@ -35,7 +35,8 @@ func (p *closingPeer) Interrupt() { p.interrupted = p.x.body.upload.isRunning() 
 func TestBadBodyIsClientError(t *testing.T) {
 	t.Parallel()
 	r := &request.Request{}
-	r.Body.Source, r.Body.Framing = badBody{}, request.FramingChunked
+	r.Body.Source = badBody{}
+	r.Body.Framing = request.FramingChunked
 	x := &upstreamFetch{r: r, proto: http2Protocol{}, body: requestBody{r: r, length: -1}}
 	p := &closingPeer{x: x}
 	x.body.startUpload(p, 0)

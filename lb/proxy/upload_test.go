@@ -23,7 +23,8 @@ func TestRequestBody(t *testing.T) {
 		{"unbuffered", "proxy_request_buffering off;", "Content-Length: 327680\r\n", large, "Content-Length: 327680"},
 		{"unbuffered, small", "proxy_request_buffering off;", "Content-Length: 4\r\n", "body", "Content-Length: 4"},
 		{"unbuffered, chunked", "proxy_request_buffering off;", "Transfer-Encoding: chunked\r\n", large, "Transfer-Encoding: chunked"},
-		{"unbuffered, chunked, HTTP/1.0", "proxy_request_buffering off; proxy_http_version 1.0;", "Transfer-Encoding: chunked\r\n", large, "Content-Length: 327680"},
+		{"unbuffered, chunked, HTTP/1.0", "proxy_request_buffering off; proxy_http_version 1.0;",
+			"Transfer-Encoding: chunked\r\n", large, "Content-Length: 327680"},
 		{"not passed", "proxy_pass_request_body off;", "Content-Length: 327680\r\n", large, "Content-Length: 0"},
 		{"replaced", "proxy_set_body other;", "Content-Length: 4\r\n", "body", "Content-Length: 5"},
 		{"expected", "", "Expect: 100-continue\r\nContent-Length: 4\r\n", "body", "Content-Length: 4"},
@@ -142,7 +143,8 @@ func TestUploadFailures(t *testing.T) {
 	t.Parallel()
 	t.Run("client leaves, unbuffered", func(t *testing.T) {
 		t.Parallel()
-		came, gone := make(chan struct{}), make(chan struct{})
+		came := make(chan struct{})
+		gone := make(chan struct{})
 		p := newPeer(t, func(c *rawConn) {
 			c.readHeader()
 			_, _ = c.r.ReadString('!')
@@ -249,7 +251,8 @@ func TestClientAbort(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			arrived, ended := make(chan struct{}), make(chan bool, 1)
+			arrived := make(chan struct{})
+			ended := make(chan bool, 1)
 			p := newPeer(t, func(cl *rawConn) {
 				cl.readHeader()
 				close(arrived)

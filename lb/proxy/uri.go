@@ -9,10 +9,13 @@ import "github.com/weir-lb/weir/lb/request"
 //     "rewrite … break" is sent unchanged.
 //   - With variables, it is their value, or the client's URI if they give none.
 func (x *upstreamFetch) renderURI() {
-	r, h := x.r, x.fetcher
-	replace, whole := h.replacementURI, false
+	r := x.r
+	h := x.fetcher
+	replace := h.replacementURI
+	whole := false
 	if h.urlTemplate != nil {
-		replace, whole = x.uriFromVariables, true
+		replace = x.uriFromVariables
+		whole = true
 	}
 	switch {
 	case replace == nil && !r.URIChanged:

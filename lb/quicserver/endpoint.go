@@ -80,7 +80,8 @@ type endpoint struct {
 
 func newEndpoint(s *Server, id endpointID, key endpointKey) (*endpoint, error) {
 	e := &endpoint{packetConn: newPacketConn(key.socket, key.settings.GSO), server: s, key: key}
-	reset, token := s.resetKey(key.secret, &key.settings), deriveSecret(key.secret, "weir quic token key")
+	reset := s.resetKey(key.secret, &key.settings)
+	token := deriveSecret(key.secret, "weir quic token key")
 	e.transport = &quic.Transport{
 		Conn: e.packetConn, ConnectionIDGenerator: newConnIDPrefix(s.id, id, reset),
 		StatelessResetKey: (*quic.StatelessResetKey)(&reset), TokenGeneratorKey: (*quic.TokenGeneratorKey)(&token),

@@ -71,7 +71,8 @@ func (h *handshakeLimiter) acquire(remote *net.UDPAddr) (release func()) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.total--
-		if h.byClient[client]--; h.byClient[client] == 0 {
+		h.byClient[client]--
+		if h.byClient[client] == 0 {
 			delete(h.byClient, client)
 		}
 	})

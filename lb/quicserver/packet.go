@@ -42,7 +42,8 @@ func (p *packet) parseControl(oob []byte) {
 		if err != nil {
 			return
 		}
-		switch oob = rest; {
+		oob = rest
+		switch {
 		case h.Level == unix.IPPROTO_IP && h.Type == unix.IP_PKTINFO && len(data) == unix.SizeofInet4Pktinfo:
 			p.local = netip.AddrFrom4([4]byte(data[8:]))
 		case h.Level == unix.IPPROTO_IPV6 && h.Type == unix.IPV6_PKTINFO && len(data) == unix.SizeofInet6Pktinfo:
@@ -90,7 +91,8 @@ func cutGSOSegmentSize(oob []byte) (size int, others []byte) {
 		if err != nil {
 			break
 		}
-		if oob = rest; h.Level == unix.IPPROTO_UDP && h.Type == unix.UDP_SEGMENT {
+		oob = rest
+		if h.Level == unix.IPPROTO_UDP && h.Type == unix.UDP_SEGMENT {
 			size = int(binary.NativeEndian.Uint16(data))
 		} else {
 			others = appendControl(others, h.Level, h.Type, data)

@@ -70,12 +70,14 @@ func (c *packetConn) ReadBatch(messages []ipv4.Message, _ int) (n int, err error
 // quic-go uses as the source of its responses.
 func (c *packetConn) deliver(p *packet, m *ipv4.Message) {
 	if p.remote != c.remote {
-		c.remote, c.remoteAddr = p.remote, net.UDPAddrFromAddrPort(p.remote)
+		c.remoteAddr = net.UDPAddrFromAddrPort(p.remote)
+		c.remote = p.remote
 	}
 	if p.size > len(m.Buffers[0]) && p.hasLongHeader() {
 		m.Buffers[0] = make([]byte, p.size) // quic-go parses the buffer that it finds here, and sets its own again for the next read
 	}
-	m.Addr, m.N = c.remoteAddr, copy(m.Buffers[0], p.payload())
+	m.Addr = c.remoteAddr
+	m.N = copy(m.Buffers[0], p.payload())
 	m.NN = len(appendTOS(c.socket.appendSourceAddr(m.OOB[:0], p.local), p.tos))
 	packetPool.Put(p)
 }

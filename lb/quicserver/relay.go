@@ -226,8 +226,10 @@ func parsePacketMessage(b []byte, p *packet) bool {
 	if len(b) < packetHeaderLen {
 		return false
 	}
-	p.remote, p.local = (*sockaddr)(b[1:]).addrPort(), netip.AddrFrom16([16]byte(b[1+len(sockaddr{}):])).Unmap()
-	p.tos, p.size = b[packetHeaderLen-1], copy(p.data[:], b[packetHeaderLen:])
+	p.remote = (*sockaddr)(b[1:]).addrPort()
+	p.local = netip.AddrFrom16([16]byte(b[1+len(sockaddr{}):])).Unmap()
+	p.tos = b[packetHeaderLen-1]
+	p.size = copy(p.data[:], b[packetHeaderLen:])
 	return true
 }
 

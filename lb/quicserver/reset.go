@@ -60,8 +60,10 @@ func (s *Server) maybeSendStatelessReset(k *socket, p *packet, id connID) {
 		if !id.matchesResetKey(key) || id.process() != s.id && !s.processLiveness.isDead(id.process()) {
 			continue
 		}
-		reset, token := make([]byte, size), deriveSecret(key, string(id[:])) // token is the stateless reset token that quic-go sent to the client for this connection ID
-		rand.Read(reset)                                                     // crypto/rand.Read never fails
+		// token is the stateless reset token that quic-go sent to the client for this connection ID.
+		reset := make([]byte, size)
+		token := deriveSecret(key, string(id[:]))
+		rand.Read(reset) // crypto/rand.Read never fails
 		reset[0] = reset[0]&^longHeaderBit | fixedBit
 		copy(reset[size-resetTokenLen:], token[:])
 		_ = k.send(reset, k.appendSourceAddr(nil, p.local), p.remote) // errors are ignored: the client's next packet triggers another reset
@@ -85,9 +87,11 @@ func (r *processLivenessChecker) isDead(id processID) bool {
 		return true
 	}
 	if time.Since(r.windowStart) > time.Second {
-		r.checksInWindow, r.windowStart = 0, time.Now()
+		r.checksInWindow = 0
+		r.windowStart = time.Now()
 	}
-	if r.checksInWindow++; r.checksInWindow > maxProcessAliveChecksPerSec {
+	r.checksInWindow++
+	if r.checksInWindow > maxProcessAliveChecksPerSec {
 		return false
 	}
 	conn, err := net.DialUnix(relayNetwork, nil, relayAddr(id))

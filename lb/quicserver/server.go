@@ -103,7 +103,8 @@ func (s *Server) Serve(file *os.File, listener *listen.Socket, options *listen.S
 	}
 	k := s.sockets[id]
 	if k == nil {
-		if k, err = newSocket(s, file, id, listener.Addr().(*net.UDPAddr).AddrPort()); err != nil {
+		k, err = newSocket(s, file, id, listener.Addr().(*net.UDPAddr).AddrPort())
+		if err != nil {
 			return nil, err
 		}
 		s.sockets[id] = k
@@ -111,7 +112,8 @@ func (s *Server) Serve(file *os.File, listener *listen.Socket, options *listen.S
 	if warning := k.growBuffers(options.RcvBuf, options.SndBuf); warning != "" {
 		s.smallBufferWarnOnce.Do(func() { s.options.Log.Log(errorlog.Warn, 0, warning) })
 	}
-	k.listener, k.closing = listener, false
+	k.listener = listener
+	k.closing = false
 	return k, s.takeOverSocketReading(k)
 }
 
@@ -244,7 +246,8 @@ func (s *Server) route(k *socket, p *packet) (kept bool) {
 // the current one first.
 func (s *Server) settingsFor(k *socket, p *packet) (*listen.Socket, Settings, []Secret) {
 	s.mu.RLock()
-	listener, secrets := k.listener, s.clusterSecrets
+	listener := k.listener
+	secrets := s.clusterSecrets
 	if len(secrets) == 0 {
 		secrets = []Secret{s.ownSecret}
 	}
@@ -277,11 +280,13 @@ func (s *Server) endpointForNewConn(k *socket, p *packet) *endpoint {
 			s.lastEndpointID++
 		}
 		var err error
-		if e, err = newEndpoint(s, s.lastEndpointID, key); err != nil {
+		e, err = newEndpoint(s, s.lastEndpointID, key)
+		if err != nil {
 			s.options.Log.Logf(errorlog.Alert, 0, "cannot accept QUIC connections on %s: %v", k.addr, err)
 			return nil
 		}
-		s.endpoints[s.lastEndpointID], s.endpointsByKey[key] = e, e
+		s.endpoints[s.lastEndpointID] = e
+		s.endpointsByKey[key] = e
 	}
 	e.lastUsed = time.Now()
 	return e

@@ -23,7 +23,8 @@ import (
 
 func TestUpgradesKeepConnections(t *testing.T) {
 	t.Parallel()
-	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	addr := loopback.FreeAddr(t)
+	client := newTestClient(t)
 	processes := []*testProcess{newTestProcess(t, "a").listen(addr)}
 	conns := []*quic.Conn{client.dial(addr, "a")}
 	for _, name := range []string{"b", "c", "d"} {
@@ -44,7 +45,8 @@ func TestUpgradesKeepConnections(t *testing.T) {
 
 func TestRollback(t *testing.T) {
 	t.Parallel()
-	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	addr := loopback.FreeAddr(t)
+	client := newTestClient(t)
 	a := newTestProcess(t, "a").listen(addr)
 	toA := client.dial(addr, "a")
 	b := a.upgrade("b", addr)
@@ -60,7 +62,8 @@ func TestRollback(t *testing.T) {
 
 func TestUpgradeToProcessWithoutQUIC(t *testing.T) {
 	t.Parallel()
-	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	addr := loopback.FreeAddr(t)
+	client := newTestClient(t)
 	a := newTestProcess(t, "a").listen(addr)
 	conn := client.dial(addr, "a")
 	a.upgrade("b")
@@ -80,7 +83,8 @@ func expectRefused(t *testing.T, client *testClient, addr netip.AddrPort) {
 // A local user who connects to the relay socket must not be able to claim a socket.
 func TestLinkNeedsSecret(t *testing.T) {
 	t.Parallel()
-	a, other := newTestProcess(t, "a").listen(loopback.FreeAddr(t)), newTestProcess(t, "other")
+	a := newTestProcess(t, "a").listen(loopback.FreeAddr(t))
+	other := newTestProcess(t, "other")
 	conn, err := net.DialUnix(relayNetwork, nil, relayAddr(a.id))
 	must(t, err)
 	defer conn.Close()
@@ -93,10 +97,14 @@ func TestLinkNeedsSecret(t *testing.T) {
 
 func TestReloadKeepsConnections(t *testing.T) {
 	t.Parallel()
-	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	addr := loopback.FreeAddr(t)
+	client := newTestClient(t)
 	p := newTestProcess(t, "a").listen(addr)
 	first := client.dial(addr, "a")
-	p.configure(func(s *Settings) { s.AlwaysSendRetry, s.GSO = true, false }).SetClusterSecrets([]Secret{{1}})
+	p.configure(func(s *Settings) {
+		s.AlwaysSendRetry = true
+		s.GSO = false
+	}).SetClusterSecrets([]Secret{{1}})
 	second := client.dial(addr, "a")
 	if client.retries.Load() == 0 {
 		t.Error("the new settings do not apply")
@@ -125,7 +133,8 @@ func TestReloadKeepsConnections(t *testing.T) {
 func TestResponsesLeaveFromClientsDestination(t *testing.T) {
 	t.Parallel()
 	for _, wildcard := range []string{"0.0.0.0", "::"} {
-		addr, client := withIP(loopback.FreeAddr(t), "127.0.0.9"), newTestClient(t)
+		addr := withIP(loopback.FreeAddr(t), "127.0.0.9")
+		client := newTestClient(t)
 		if probe, err := listen.Bind(&listen.AddressSpec{Addr: netip.AddrPortFrom(netip.MustParseAddr(wildcard), 0), UDP: true}); err != nil {
 			continue // no IPv6
 		} else {
@@ -146,7 +155,8 @@ func TestResponsesLeaveFromClientsDestination(t *testing.T) {
 
 func TestBlockIPs(t *testing.T) {
 	t.Parallel()
-	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	addr := loopback.FreeAddr(t)
+	client := newTestClient(t)
 	p := newTestProcess(t, "a").listen(withIP(addr, "0.0.0.0"))
 	conn := client.dial(addr, "a")
 	p.BlockIPs([]netip.Addr{addr.Addr()})
@@ -179,7 +189,8 @@ func TestAddressTokensAreValidOnOtherNodes(t *testing.T) {
 		secret    byte
 		wantRetry bool
 	}{{1, true}, {1, false}, {2, true}} {
-		addr, client := loopback.FreeAddr(t), newTestClient(t)
+		addr := loopback.FreeAddr(t)
+		client := newTestClient(t)
 		client.tokens = tokens
 		newTestProcess(t, "a").configure(func(s *Settings) { s.AlwaysSendRetry = true }).listen(addr).SetClusterSecrets([]Secret{{c.secret}})
 		client.dial(addr, "a")
@@ -193,8 +204,11 @@ func TestAddressTokensAreValidOnOtherNodes(t *testing.T) {
 func TestStatelessResetAfterFailover(t *testing.T) {
 	t.Parallel()
 	for _, virtual := range []bool{true, false} {
-		addr, next, client := loopback.FreeAddr(t), loopback.FreeAddr(t), newTestClient(t)
-		a, b := newTestProcess(t, "a"), newTestProcess(t, "b")
+		addr := loopback.FreeAddr(t)
+		next := loopback.FreeAddr(t)
+		client := newTestClient(t)
+		a := newTestProcess(t, "a")
+		b := newTestProcess(t, "b")
 		if virtual {
 			b.hostID = func() string { return "another host" }
 			b.settings.Store(a.configure(func(s *Settings) { s.VirtualIP = addr.Addr() }).settings.Load())
@@ -221,8 +235,11 @@ func TestNoStatelessResetForLiveConnections(t *testing.T) {
 		{"the same address on another host", "127.0.0.1", false, true},
 		{"another virtual IP on another host", "127.0.0.2", true, true},
 	} {
-		addr, other, client := loopback.FreeAddr(t), withIP(loopback.FreeAddr(t), c.ip), newTestClient(t)
-		a, b := newTestProcess(t, "a"), newTestProcess(t, "b")
+		addr := loopback.FreeAddr(t)
+		other := withIP(loopback.FreeAddr(t), c.ip)
+		client := newTestClient(t)
+		a := newTestProcess(t, "a")
+		b := newTestProcess(t, "b")
 		if c.virtual {
 			b.settings.Store(a.configure(func(s *Settings) { s.VirtualIP = addr.Addr() }).settings.Load())
 		}
@@ -257,7 +274,8 @@ func junkInitial(version uint32) []byte {
 
 func TestInitialFlood(t *testing.T) {
 	t.Parallel()
-	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	addr := loopback.FreeAddr(t)
+	client := newTestClient(t)
 	p := newTestProcess(t, "a").listen(addr)
 	flooder, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(addr))
 	must(t, err)
@@ -329,7 +347,12 @@ func TestPacketMessageFormat(t *testing.T) {
 }
 
 func FuzzPacketMessage(f *testing.F) {
-	f.Add(appendPacketMessage(nil, &packet{remote: netip.MustParseAddrPort("[fe80::1%2]:1"), local: netip.IPv6Loopback(), size: 30, data: [maxPacketSize]byte{0xc0, 5: connIDLen}}))
+	f.Add(appendPacketMessage(nil, &packet{
+		remote: netip.MustParseAddrPort("[fe80::1%2]:1"),
+		local:  netip.IPv6Loopback(),
+		size:   30,
+		data:   [maxPacketSize]byte{0xc0, 5: connIDLen},
+	}))
 	f.Add(junkInitial(1))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var p, again packet
@@ -360,7 +383,8 @@ func TestHandshakeLimitsFollowMaxConns(t *testing.T) {
 // Until the path MTU is known, no datagram is larger than every path must support.
 func TestHandshakeFitsSmallestPath(t *testing.T) {
 	t.Parallel()
-	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	addr := loopback.FreeAddr(t)
+	client := newTestClient(t)
 	newTestProcess(t, "a").listen(addr)
 	client.maxDatagramSize.Store(1200)
 	client.dial(addr, "a")
@@ -369,7 +393,8 @@ func TestHandshakeFitsSmallestPath(t *testing.T) {
 // When little capacity is left, a client with many connections waits until it has closed one.
 func TestReserveIsForClientsWithFewConns(t *testing.T) {
 	t.Parallel()
-	addr, client := loopback.FreeAddr(t), newTestClient(t)
+	addr := loopback.FreeAddr(t)
+	client := newTestClient(t)
 	p := newTestProcess(t, "a").listen(addr)
 	var last *quic.Conn
 	for range maxReserveConnsPerClient {

@@ -80,10 +80,12 @@ func newSocket(s *Server, file *os.File, id socketID, addr netip.AddrPort) (*soc
 // report each packet's destination address.
 func setOptions(fd int, addr netip.Addr) error {
 	err := unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
-	level, packetInfo := unix.IPPROTO_IP, unix.IP_PKTINFO
+	level := unix.IPPROTO_IP
+	packetInfo := unix.IP_PKTINFO
 	if addr.Is6() {
 		err = unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_PROBE)
-		level, packetInfo = unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO
+		level = unix.IPPROTO_IPV6
+		packetInfo = unix.IPV6_RECVPKTINFO
 	}
 	if err == nil && addr.IsUnspecified() {
 		err = unix.SetsockoptInt(fd, level, packetInfo, 1)
@@ -126,7 +128,8 @@ func (k *socket) growBuffers(receive, send int) (warning string) {
 	if sysctls == "" {
 		return ""
 	}
-	return fmt.Sprintf("the UDP buffers of %s are too small for HTTP/3, which can cause packet loss under load; run \"sysctl -w%s\" and restart or upgrade weir", k.addr, sysctls)
+	return fmt.Sprintf("the UDP buffers of %s are too small for HTTP/3, which can cause packet loss under load; "+
+		"run \"sysctl -w%s\" and restart or upgrade weir", k.addr, sysctls)
 }
 
 func (k *socket) closeFD() {
@@ -162,7 +165,8 @@ type readBatch struct {
 
 // prepare sets up entry i of the recvmmsg batch to receive a datagram into p.
 func (b *readBatch) prepare(i int, p *packet) {
-	b.packets[i], b.iovecs[i].Base = p, &p.data[0]
+	b.packets[i] = p
+	b.iovecs[i].Base = &p.data[0]
 	b.iovecs[i].SetLen(len(p.data))
 	h := &b.messages[i].Hdr
 	*h = unix.Msghdr{Name: &b.senders[i][0], Namelen: uint32(len(b.senders[i])), Iov: &b.iovecs[i], Control: &b.controlMsgs[i][0]}
@@ -180,7 +184,10 @@ func (k *socket) readLoop(poller syscall.RawConn, stopped *atomic.Bool) {
 		for n := readBatchSize; n == readBatchSize && !stopped.Load(); {
 			n = k.receive(b)
 			for i, p := range b.packets[:n] {
-				p.remote, p.local, p.tos, p.size = b.senders[i].addrPort(), k.addr.Addr(), 0, int(b.messages[i].Len)
+				p.remote = b.senders[i].addrPort()
+				p.local = k.addr.Addr()
+				p.tos = 0
+				p.size = int(b.messages[i].Len)
 				p.parseControl(b.controlMsgs[i][:b.messages[i].Hdr.Controllen])
 				if k.server.route(k, p) {
 					p = newPacket()
@@ -250,7 +257,8 @@ func (k *socket) send(b, oob []byte, to netip.AddrPort) error {
 		_, _, errno := unix.RawSyscall(unix.SYS_SENDMSG, uintptr(k.fd), uintptr(unsafe.Pointer(&h)), unix.MSG_DONTWAIT)
 		switch {
 		case errno == unix.EAGAIN && !waited:
-			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(k.fd), Events: unix.POLLOUT}}, sendBufferWaitMillis) // wait for buffer space; the next sendmsg reports any error
+			// Wait for buffer space; the next sendmsg reports any error.
+			_, _ = unix.Poll([]unix.PollFd{{Fd: int32(k.fd), Events: unix.POLLOUT}}, sendBufferWaitMillis)
 		case errno == 0, errno == unix.EAGAIN, errno == unix.ENOBUFS, errno == unix.EPERM: // EPERM means that a firewall dropped the packet
 			return nil
 		default:

@@ -39,8 +39,10 @@ type Body struct {
 	// UnbufferedBodyCopy is a copy of a small body that was sent upstream unbuffered, for $request_body.
 	UnbufferedBodyCopy []byte
 
-	requestBodyFileVarOptions *BodyBufferOptions // where to create $request_body_file if that variable is read; nil unless the body exceeds client_body_buffer_size and has no named file
-	requestBodyFileVarPath    string             // the file name created on demand for $request_body_file
+	// Where to create $request_body_file if that variable is read; nil unless the body exceeds client_body_buffer_size
+	// and has no named file.
+	requestBodyFileVarOptions *BodyBufferOptions
+	requestBodyFileVarPath    string // the file name created on demand for $request_body_file
 }
 
 // BodySource reads a request body in chunks. HTTP/1 connections and HTTP/2 and HTTP/3 streams implement it.
@@ -57,14 +59,25 @@ type BodySource interface {
 
 func (b *Body) reset() {
 	b.Trailers.Reset(nil)
-	b.Framing, b.DeclaredLength, b.BytesReceived, b.ChunkFramingBytes, b.ExpectContinue, b.Source = FramingNone, 0, 0, 0, false, nil
+	b.Framing = FramingNone
+	b.DeclaredLength = 0
+	b.BytesReceived = 0
+	b.ChunkFramingBytes = 0
+	b.ExpectContinue = false
+	b.Source = nil
 	b.DeclaredEmpty = false
 	b.clearBuffered()
 }
 
 func (b *Body) clearBuffered() {
-	b.Buffered, b.InMemory, b.File, b.BufferedSize, b.removeFileOnRelease = false, nil, nil, 0, false
-	b.UnbufferedBodyCopy, b.requestBodyFileVarOptions, b.requestBodyFileVarPath = nil, nil, ""
+	b.Buffered = false
+	b.InMemory = nil
+	b.File = nil
+	b.BufferedSize = 0
+	b.removeFileOnRelease = false
+	b.UnbufferedBodyCopy = nil
+	b.requestBodyFileVarOptions = nil
+	b.requestBodyFileVarPath = ""
 	b.exceedsMaxMemory = false
 }
 

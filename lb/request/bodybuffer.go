@@ -26,7 +26,12 @@ type BodyBufferOptions struct {
 
 // NewBufferOptions returns the body buffering options of a location.
 func NewBufferOptions(s *config.Settings) BodyBufferOptions {
-	opts := BodyBufferOptions{MaxMemory: s.ClientBodyBufferSize, Dir: s.ClientBodyTempPath.Path, FileMode: s.BodyFile, SubdirLevels: s.ClientBodyTempPath.Levels}
+	opts := BodyBufferOptions{
+		MaxMemory:    s.ClientBodyBufferSize,
+		Dir:          s.ClientBodyTempPath.Path,
+		FileMode:     s.BodyFile,
+		SubdirLevels: s.ClientBodyTempPath.Levels,
+	}
 	if opts.FileMode != config.BodyFileOff {
 		opts.MaxMemory = -1
 	}
@@ -65,7 +70,9 @@ func (b *Body) BufferIfFullyReceived(maxMemory int64) bool {
 	}
 	p, ok := b.Source.ReadIfComplete()
 	if ok {
-		b.InMemory, b.BufferedSize, b.Buffered = p, int64(len(p)), true
+		b.InMemory = p
+		b.BufferedSize = int64(len(p))
+		b.Buffered = true
 		b.BytesReceived = b.BufferedSize
 		b.exceedsMaxMemory = b.BufferedSize > maxMemory
 	}
@@ -115,8 +122,10 @@ func (b *Body) appendChunk(p []byte, opts BodyBufferOptions) error {
 		if err != nil {
 			return fmt.Errorf("open() %q failed (%w)", opts.Dir, errno.Of(err))
 		}
-		b.File, b.removeFileOnRelease = file, opts.FileMode == config.BodyFileClean
-		p, b.InMemory = append(b.InMemory, p...), nil
+		b.File = file
+		b.removeFileOnRelease = opts.FileMode == config.BodyFileClean
+		p = append(b.InMemory, p...)
+		b.InMemory = nil
 	}
 	if _, err := b.File.Write(p); err != nil {
 		return fmt.Errorf("write() %q failed (%w)", opts.Dir, errno.Of(err))
@@ -145,7 +154,8 @@ func openUnnamed(dir string) (*os.File, error) {
 		return f, err
 	}
 	// The file system does not support O_TMPFILE: create a file and unlink it.
-	if f, err = os.CreateTemp(dir, ""); err != nil {
+	f, err = os.CreateTemp(dir, "")
+	if err != nil {
 		return nil, err
 	}
 	if err := os.Remove(f.Name()); err != nil {
@@ -159,7 +169,15 @@ func (b *Body) Clone() (c Body, err error) {
 	if !b.Buffered {
 		return c, nil
 	}
-	c = Body{Framing: b.Framing, DeclaredLength: b.DeclaredLength, BytesReceived: b.BytesReceived, Buffered: true, InMemory: bytes.Clone(b.InMemory), BufferedSize: b.BufferedSize, requestBodyFileVarOptions: b.requestBodyFileVarOptions}
+	c = Body{
+		Framing:                   b.Framing,
+		DeclaredLength:            b.DeclaredLength,
+		BytesReceived:             b.BytesReceived,
+		Buffered:                  true,
+		InMemory:                  bytes.Clone(b.InMemory),
+		BufferedSize:              b.BufferedSize,
+		requestBodyFileVarOptions: b.requestBodyFileVarOptions,
+	}
 	c.exceedsMaxMemory = b.exceedsMaxMemory
 	if b.File != nil {
 		fd, _, e := syscall.Syscall(syscall.SYS_FCNTL, b.File.Fd(), syscall.F_DUPFD_CLOEXEC, 0)
@@ -187,11 +205,14 @@ func (opts *BodyBufferOptions) createFile() (file *os.File, err error) {
 // createUniquePath calls try with random paths under Dir until one does not exist yet, and returns that path.
 func (opts *BodyBufferOptions) createUniquePath(try func(path string) error) (string, error) {
 	for {
-		name, dir := fmt.Sprintf("%010d", rand.Int64N(1e10)), opts.Dir
+		name := fmt.Sprintf("%010d", rand.Int64N(1e10))
+		dir := opts.Dir
 		end := len(name)
 		for _, n := range opts.SubdirLevels {
-			if n = min(n, end); n > 0 {
-				dir, end = filepath.Join(dir, name[end-n:end]), end-n
+			n = min(n, end)
+			if n > 0 {
+				dir = filepath.Join(dir, name[end-n:end])
+				end = end - n
 			}
 		}
 		if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -233,7 +254,8 @@ func (b *Body) saveAs(path string) error {
 		return err
 	}
 	_, err = io.Copy(file, body)
-	if err = errors.Join(err, file.Close()); err != nil {
+	err = errors.Join(err, file.Close())
+	if err != nil {
 		_ = os.Remove(path) // Ignore this error: the write error is the one to report.
 	}
 	return err
@@ -244,7 +266,8 @@ func (b *Body) saveAs(path string) error {
 func linkUnnamed(f *os.File, path string) bool {
 	const atSymlinkFollow = 0x400
 	atFDCWD := -100
-	from, to := fmt.Appendf(nil, "/proc/self/fd/%d\x00", f.Fd()), []byte(path+"\x00")
+	from := fmt.Appendf(nil, "/proc/self/fd/%d\x00", f.Fd())
+	to := []byte(path + "\x00")
 	_, _, e := syscall.Syscall6(syscall.SYS_LINKAT, uintptr(atFDCWD), uintptr(unsafe.Pointer(&from[0])),
 		uintptr(atFDCWD), uintptr(unsafe.Pointer(&to[0])), atSymlinkFollow, 0)
 	return e == 0

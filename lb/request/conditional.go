@@ -104,7 +104,8 @@ func (r *Request) RangeApplies(header *Header, v Validators) bool {
 	if !r.Header.Has(HeaderRange) {
 		return false
 	}
-	if before := r.Response.Header; header != nil {
+	before := r.Response.Header
+	if header != nil {
 		r.Response.Header = header
 		defer func() { r.Response.Header = before }()
 	}

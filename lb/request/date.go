@@ -9,7 +9,8 @@ import (
 // because old browsers add "; length=" to If-Modified-Since.
 func ParseDate(b []byte) (t time.Time, ok bool) {
 	b, _, _ = bytes.Cut(b, []byte(";"))
-	if t, ok = parseFixdate(b); ok {
+	t, ok = parseFixdate(b)
+	if ok {
 		return t, true
 	}
 	for _, form := range []string{time.RFC850, time.ANSIC} {

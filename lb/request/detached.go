@@ -29,8 +29,13 @@ func (r *Request) CloneDetached() *Request {
 		*p = bytes.Clone(*p)
 	}
 	s.UpstreamURL = nil
-	s.Cache, s.FetchOptions, s.FetchFailure = CacheInfo{}, FetchOptions{}, FailureNone
-	s.Out, s.SubrequestRunner, s.Parent, s.SSI = DiscardWriter{}, nil, nil, nil
+	s.Cache = CacheInfo{}
+	s.FetchOptions = FetchOptions{}
+	s.FetchFailure = FailureNone
+	s.Out = DiscardWriter{}
+	s.SubrequestRunner = nil
+	s.Parent = nil
+	s.SSI = nil
 	s.Response.reset()
 	return s
 }
@@ -39,7 +44,8 @@ func (r *Request) CloneDetached() *Request {
 func (h *Header) shallowCopyFrom(o *Header) {
 	fields := append(h.Fields[:0], o.Fields...)
 	*h = *o
-	h.Buf, h.Fields = o.Buf[:len(o.Buf):len(o.Buf)], fields
+	h.Buf = o.Buf[:len(o.Buf):len(o.Buf)]
+	h.Fields = fields
 }
 
 // DiscardWriter is a ResponseWriter that discards the response.

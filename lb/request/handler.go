@@ -54,19 +54,23 @@ type Location interface {
 // InternalRedirect redirects the request to the named location if path starts with "@", and otherwise to the decoded
 // path. It keeps the method and returns Reroute.
 func (r *Request) InternalRedirect(path, args []byte) Action {
-	r.Internal, r.NamedLocation = true, nil
+	r.Internal = true
+	r.NamedLocation = nil
 	if len(path) > 0 && path[0] == '@' {
 		r.NamedLocation = path
 		return RepeatLocationLookup
 	}
-	r.Path, r.Args, r.URIChanged = path, args, true
+	r.Path = path
+	r.Args = args
+	r.URIChanged = true
 	return RepeatLocationLookup
 }
 
 // SendBody sends the response with a body that is entirely in memory, and returns Done.
 func (r *Request) SendBody(body []byte) Action {
 	r.Response.Length = int64(len(body))
-	if r.Out.WriteHeader() != nil || r.Out.Write(body) != nil || r.Out.End(nil) != nil { // r.Out is read again for each call, because WriteHeader may replace it
+	// r.Out is read again for each call, because WriteHeader may replace it.
+	if r.Out.WriteHeader() != nil || r.Out.Write(body) != nil || r.Out.End(nil) != nil {
 		r.Response.Aborted = true
 	}
 	return Done

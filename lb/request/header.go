@@ -54,7 +54,9 @@ func (h *Header) Reset(buf []byte) {
 	h.Buf = buf
 	h.AllLinesEndInCRLF = true
 	h.Fields = h.Fields[:0]
-	h.presentIDs, h.repeatedIDs, h.skippedIDs = 0, 0, 0
+	h.presentIDs = 0
+	h.repeatedIDs = 0
+	h.skippedIDs = 0
 }
 
 // Bytes returns the bytes of a span.
@@ -81,7 +83,8 @@ func (h *Header) AppendEmpty(id HeaderID) *HeaderField {
 		h.indexField(id, n)
 	}
 	f := &h.Fields[n]
-	f.ID, f.SkipForwarding = id, false
+	f.ID = id
+	f.SkipForwarding = false
 	return f
 }
 
@@ -118,7 +121,8 @@ func (h *Header) DeleteFunc(del func(*HeaderField) bool) (first int) {
 	first = -1
 	for i := len(h.Fields) - 1; i >= 0; i-- {
 		if del(&h.Fields[i]) {
-			first, h.Fields = i, slices.Delete(h.Fields, i, i+1)
+			first = i
+			h.Fields = slices.Delete(h.Fields, i, i+1)
 		}
 	}
 	h.reindex()
@@ -126,7 +130,8 @@ func (h *Header) DeleteFunc(del func(*HeaderField) bool) (first int) {
 }
 
 func (h *Header) reindex() {
-	h.presentIDs, h.repeatedIDs = 0, 0
+	h.presentIDs = 0
+	h.repeatedIDs = 0
 	for i := range h.Fields {
 		if id := h.Fields[i].ID; id != HeaderOther {
 			h.indexField(id, i)

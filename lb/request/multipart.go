@@ -67,7 +67,8 @@ func (m *Multipart) AppendEnd(dst []byte) []byte {
 // bodyLength returns the length of the whole body.
 func (m *Multipart) bodyLength() int64 {
 	digits := func(n int64) int64 { return int64(len(strconv.AppendInt(make([]byte, 0, 20), n, 10))) }
-	partHeader := int64(len(m.AppendPartHeader(nil, Range{0, 1}))) - 2 // subtract the two digits of the sample range "0-0"; each part's real digits are added below
+	// Subtract the two digits of the sample range "0-0"; each part's real digits are added below.
+	partHeader := int64(len(m.AppendPartHeader(nil, Range{0, 1}))) - 2
 	n := int64(len(m.AppendEnd(nil)))
 	for _, r := range m.ranges {
 		n += partHeader + digits(r.Start) + digits(r.End-1) + r.Len()

@@ -45,7 +45,8 @@ func ParseRanges(dst []Range, value []byte, length int64, limit int) ([]Range, R
 			if total > math.MaxInt64-r.Len() {
 				return dst, RangeUnsatisfiable
 			}
-			dst, total = append(dst, r), total+r.Len()
+			dst = append(dst, r)
+			total = total + r.Len()
 		case r.Start == 0: // a range from 0 is unsatisfiable only for an empty resource, which is served whole
 			return dst, RangeIgnored
 		}
@@ -81,7 +82,8 @@ func (p *rangeParser) next() (r Range, ok bool) {
 		// Suffix range. As in nginx, a suffix of length 0 counts as past the end.
 		return Range{max(p.resourceLength-n, 0), p.resourceLength}, p.atEnd()
 	}
-	if r.Start, ok = p.parseNumber(); !ok {
+	r.Start, ok = p.parseNumber()
+	if !ok {
 		return r, false
 	}
 	p.skipSpaces()

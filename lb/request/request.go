@@ -147,7 +147,8 @@ type Metadata struct {
 	CharsetOverride                           []byte             // from X-Accel-Charset; overrides `charset`
 	DateFormat                                *strftime.Strftime // format of $date_gmt and $date_local, or nil for the default
 	SSI                                       *SSIState          // nil until an SSI command runs
-	CharsetConversionID                       int                // the charset_map that converts the response body: twice its 1-based index, plus 1 if reversed; 0 for none
+	// The charset_map that converts the response body: twice its 1-based index, plus 1 if reversed; 0 for none.
+	CharsetConversionID int
 }
 
 // Reset prepares r for the next request on a connection. slots is the number of cached values that the configuration's
@@ -162,7 +163,9 @@ func (r *Request) Reset(conn *client.ConnInfo, slots int) {
 	r.cachedVars = r.cachedVars[:slots]
 	clear(r.cachedVars)
 	r.Conn = conn
-	r.Client, r.ClientPort, r.ClientAddrText = conn.Remote.Addr(), conn.Remote.Port(), conn.RemoteText
+	r.Client = conn.Remote.Addr()
+	r.ClientPort = conn.Remote.Port()
+	r.ClientAddrText = conn.RemoteText
 }
 
 // resetBuffers empties the fields that own memory and keeps that memory for the next request.

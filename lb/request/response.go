@@ -105,7 +105,8 @@ func (p *Response) ModTime() time.Time {
 func (p *Response) reset() {
 	added := p.AddedHeaders[:0]
 	*p = Response{}
-	p.AddedHeaders, p.Length = added, -1
+	p.AddedHeaders = added
+	p.Length = -1
 }
 
 // Clear discards an unsent response so that another can replace it.
@@ -181,7 +182,8 @@ func CopyFile(out ResponseWriter, f *os.File, offset, n int64, buf []byte) error
 		if err := out.Write(buf[:m]); err != nil {
 			return err
 		}
-		offset, n = offset+int64(m), n-int64(m)
+		offset = offset + int64(m)
+		n = n - int64(m)
 	}
 	return nil
 }

@@ -29,7 +29,8 @@ func (r *Request) Subrequest(path, args []byte, out ResponseWriter) *Request {
 // SubrequestWithoutCredentials is Subrequest without the client's credentials, for a response that all clients share.
 func (r *Request) SubrequestWithoutCredentials(path, args []byte, out ResponseWriter) *Request {
 	defer func(own HeaderSet) { r.HeadersHiddenFromUpstream = own }(r.HeadersHiddenFromUpstream)
-	r.HeadersHiddenFromUpstream |= NewHeaderSet(HeaderAuthorization, HeaderCookie) // the subrequest inherits HeadersHiddenFromUpstream, so it does not send these upstream
+	// The subrequest inherits HeadersHiddenFromUpstream, so it does not send these upstream.
+	r.HeadersHiddenFromUpstream |= NewHeaderSet(HeaderAuthorization, HeaderCookie)
 	return r.Subrequest(path, args, out)
 }
 
@@ -60,14 +61,16 @@ func (r *Request) InitSubrequest(s *Request, path, args []byte) {
 // MoveBodyTo gives the initialized subrequest s the method of r and transfers r's body to it.
 func (r *Request) MoveBodyTo(s *Request) {
 	s.MethodID = r.MethodID
-	s.Body, r.Body = r.Body, Body{}
+	s.Body = r.Body
+	r.Body = Body{}
 }
 
 // EndSubrequest releases the subrequest's body and its references to the parent.
 func (s *Request) EndSubrequest() {
 	s.Body.Release()
 	s.resetBuffers()
-	s.Metadata, s.cachedVars = Metadata{}, nil
+	s.Metadata = Metadata{}
+	s.cachedVars = nil
 }
 
 // Main returns the top-level client request, which may be r itself.

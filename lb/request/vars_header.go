@@ -70,7 +70,8 @@ func matchesVarName[T string | []byte](name T, varName string) bool {
 func (n *headerVar) collectValues(h *Header, j *headerValueJoiner, includeSkipped bool) {
 	from := 0
 	if n.id != HeaderOther {
-		if from = h.Index(n.id); from < 0 {
+		from = h.Index(n.id)
+		if from < 0 {
 			return
 		}
 	}

@@ -152,7 +152,8 @@ func addURIVars(t *variable.Table) {
 
 // setArgs replaces the query string, after which the URI differs from the one that the client sent.
 func (r *Request) setArgs(value []byte) {
-	r.Args, r.URIChanged = value, true
+	r.Args = value
+	r.URIChanged = true
 }
 
 // QueryArg returns the query argument with the given case-insensitive name. One without an equals sign has no value.
@@ -171,13 +172,16 @@ var textAmpersand = []byte("&")
 
 // setLimitRate assigns $limit_rate from a size such as 100k (bytes per second). An invalid value is logged and ignored.
 func (r *Request) setLimitRate(value []byte) {
-	number, unit := value, int64(1)
+	number := value
+	unit := int64(1)
 	if n := len(value); n > 0 {
 		switch value[n-1] {
 		case 'k', 'K':
-			number, unit = value[:n-1], 1<<10
+			number = value[:n-1]
+			unit = 1 << 10
 		case 'm', 'M':
-			number, unit = value[:n-1], 1<<20
+			number = value[:n-1]
+			unit = 1 << 20
 		}
 	}
 	n, err := strconv.ParseInt(string(number), 10, 64)
@@ -185,7 +189,8 @@ func (r *Request) setLimitRate(value []byte) {
 		r.Logf(errorlog.Error, "invalid $limit_rate %q", value)
 		return
 	}
-	r.LimitRateBytesPerSec, r.LimitRateOverridden = n*unit, true
+	r.LimitRateBytesPerSec = n * unit
+	r.LimitRateOverridden = true
 }
 
 // RootDir returns the document root as a path that can be opened. For "root /" it returns "/", whereas $document_root

@@ -50,7 +50,8 @@ func parseRequest(t testing.TB, conn *client.ConnInfo, header string) *request.R
 	r.Target = request.Span{Off: at, End: at + uint32(len(words[1]))}
 	r.Version = request.HTTP11
 	path, args, _ := strings.Cut(words[1], "?")
-	r.Path, r.Args = []byte(path), []byte(args)
+	r.Path = []byte(path)
+	r.Args = []byte(args)
 	for f := range strings.SplitSeq(fields, "\n") {
 		if name, value, ok := strings.Cut(f, ": "); ok {
 			r.Header.Add([]byte(name), []byte(value))
@@ -206,7 +207,9 @@ func TestConnectionVariables(t *testing.T) {
 	c := newConn()
 	c.Proxied = &client.ProxyHeader{Source: netip.MustParseAddrPort("[2001:db8::1]:55"), Destination: netip.MustParseAddrPort("[2001:db8::2]:443")}
 	r := parseRequest(t, c, "GET / HTTP/1.1")
-	r.Client, r.ClientPort, r.ClientAddrText = netip.MustParseAddr("2001:db8::9"), 9, []byte("2001:db8::9")
+	r.Client = netip.MustParseAddr("2001:db8::9")
+	r.ClientPort = 9
+	r.ClientAddrText = []byte("2001:db8::9")
 	checkVars(t, r, `
 		remote_addr 2001:db8::9
 		remote_port 9
@@ -279,8 +282,13 @@ func TestResponseVariables(t *testing.T) {
 	t.Parallel()
 	r := parseRequest(t, newConn(), "GET / HTTP/1.1")
 	p := &r.Response
-	p.Status, p.HeaderBytesSent, p.BytesSent, p.Completed = 404, 54, 12399, true
-	p.ContentType, p.Location, p.ETag = []byte("text/html"), []byte("/x"), []byte(`"e"`)
+	p.Status = 404
+	p.HeaderBytesSent = 54
+	p.BytesSent = 12399
+	p.Completed = true
+	p.ContentType = []byte("text/html")
+	p.Location = []byte("/x")
+	p.ETag = []byte(`"e"`)
 	p.LastModified = time.Date(2026, 11, 3, 1, 2, 3, 0, time.FixedZone("", 3600))
 	p.Length = 99
 	p.Add("X-Add", []byte("one"))
@@ -309,7 +317,9 @@ func TestResponseVariables(t *testing.T) {
 		sent_http_transfer_encoding -
 		sent_trailer_x_sum 42
 	`)
-	p.Length, p.HeadersSent, p.CloseConn = -1, true, true
+	p.Length = -1
+	p.HeadersSent = true
+	p.CloseConn = true
 	checkVars(t, r, `
 		sent_http_content_length -
 		sent_http_connection close
@@ -420,7 +430,8 @@ func TestAssignments(t *testing.T) {
 		{"", 0, false}, {"100", 100, true}, {"4k", 4096, true}, {"2M", 2 << 20, true}, {"0", 0, true},
 		{"-1", 0, false}, {"x", 0, false}, {"k", 0, false}, {"9223372036854775807k", 0, false},
 	} {
-		r.LimitRateBytesPerSec, r.LimitRateOverridden = 0, false
+		r.LimitRateBytesPerSec = 0
+		r.LimitRateOverridden = false
 		set("limit_rate", tt.value)
 		if r.LimitRateBytesPerSec != tt.want || r.LimitRateOverridden != tt.set {
 			t.Errorf("set $limit_rate %q: %d %t", tt.value, r.LimitRateBytesPerSec, r.LimitRateOverridden)
@@ -443,11 +454,13 @@ func TestFileVariables(t *testing.T) {
 	r := parseRequest(t, newConn(), "GET /img/a.png HTTP/1.1\nHost: h")
 	r.Root = root
 	checkVars(t, r, "document_root /srv/h\nrequest_filename /srv/h/img/a.png\nrealpath_root -")
-	r.RootIsAlias, r.AliasPrefixLen = true, len("/img/")
+	r.RootIsAlias = true
+	r.AliasPrefixLen = len("/img/")
 	checkVars(t, r, "request_filename /srv/ha.png")
 	r.AliasPrefixLen = -1
 	checkVars(t, r, "request_filename /srv/h")
-	r.Root, r.RootIsAlias = nil, false
+	r.Root = nil
+	r.RootIsAlias = false
 	checkVars(t, r, "document_root \nrequest_filename /img/a.png")
 }
 
@@ -459,7 +472,9 @@ func (completeBody) ReadIfComplete() ([]byte, bool) { return []byte("abc"), true
 func TestBodyVariables(t *testing.T) {
 	t.Parallel()
 	r := parseRequest(t, newConn(), "POST / HTTP/1.1")
-	r.Body.Framing, r.Body.Source, r.Body.BytesReceived = request.FramingChunked, completeBody{}, 3
+	r.Body.Framing = request.FramingChunked
+	r.Body.Source = completeBody{}
+	r.Body.BytesReceived = 3
 	checkVars(t, r, "request_body -\ncontent_length -\nrequest_length "+strconv.Itoa(len("POST / HTTP/1.1\r\n\r\n")+3))
 	r.Body.BufferIfFullyReceived(3)
 	checkVars(t, r, "request_body abc\ncontent_length 3")

@@ -26,10 +26,12 @@ type ifCondition struct {
 func compileCondition(t *variable.Table, conf *config.Condition) (ifCondition, error) {
 	c := ifCondition{testKind: conf.Test, negate: conf.Negate}
 	var err error
-	if c.leftOperand, err = variable.CompileConfig(t, conf.Variable); err != nil {
+	c.leftOperand, err = variable.CompileConfig(t, conf.Variable)
+	if err != nil {
 		return c, err
 	}
-	if c.rightOperand, err = variable.CompileConfig(captureEscapingNamespace{t}, conf.Value); err != nil {
+	c.rightOperand, err = variable.CompileConfig(captureEscapingNamespace{t}, conf.Value)
+	if err != nil {
 		return c, err
 	}
 	if conf.Test == config.ConditionRegex {

@@ -65,7 +65,8 @@ func declareRewriteVariables(t *variable.Table, list []config.RewriteInstruction
 		case *config.Rewrite:
 			err = declareNamedCaptures(t, in.Regex.Pattern, in.Pos)
 		case *config.If:
-			if err = declareNamedCaptures(t, in.Condition.Regex.Pattern, in.Pos); err == nil && in.Body != nil {
+			err = declareNamedCaptures(t, in.Condition.Regex.Pattern, in.Pos)
+			if err == nil && in.Body != nil {
 				err = declareRewriteVariables(t, in.Body.Rewrite)
 			}
 		}

@@ -234,7 +234,8 @@ func (l *LocationTable[T]) find(path []byte, s variable.Source, match *LocationM
 	}
 	for i := range l.regexes {
 		if re := &l.regexes[i]; re.regex.Match(s, path) {
-			match.Value, match.Found = re.payload, true
+			match.Value = re.payload
+			match.Found = true
 			if re.nested != nil {
 				re.nested.find(path, s, match)
 			}
@@ -251,10 +252,12 @@ func (l *LocationTable[T]) findPrefix(path []byte, match *LocationMatch[T]) (loc
 	if i >= 0 && l.prefixNames[i] == string(path) {
 		p := &l.prefixes[i]
 		if p.exactLoc != nil {
-			match.Value, match.Found = p.exactLoc.payload, true
+			match.Value = p.exactLoc.payload
+			match.Found = true
 			return finalMatch, nil
 		}
-		match.Value, match.Found = p.prefixLoc.payload, true
+		match.Value = p.prefixLoc.payload
+		match.Found = true
 		return prefixMatch, p.prefixLoc
 	}
 	if j, ok := l.slashRedirects.find(path); ok {
@@ -263,7 +266,8 @@ func (l *LocationTable[T]) findPrefix(path []byte, match *LocationMatch[T]) (loc
 	}
 	for ; i >= 0; i = l.prefixes[i].parentPrefixIndex {
 		if p := &l.prefixes[i]; p.prefixLoc != nil && hasPrefix(path, p.name) {
-			match.Value, match.Found = p.prefixLoc.payload, true
+			match.Value = p.prefixLoc.payload
+			match.Found = true
 			return prefixMatch, p.prefixLoc
 		}
 	}
@@ -277,7 +281,9 @@ func hasPrefix(path []byte, name string) bool {
 // setSlashRedirect makes the match a redirect to the name of location p, which adds the missing trailing slash (/app to
 // /app/).
 func (match *LocationMatch[T]) setSlashRedirect(p *prefixEntry[T]) {
-	match.Value, match.Found, match.SlashRedirect = cmp.Or(p.exactLoc, p.prefixLoc).payload, true, p.slashRedirect
+	match.Value = cmp.Or(p.exactLoc, p.prefixLoc).payload
+	match.Found = true
+	match.SlashRedirect = p.slashRedirect
 }
 
 // searchPrefixNames returns the index of the greatest location name <= path, or -1. Every location that is a prefix of

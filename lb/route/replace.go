@@ -36,7 +36,8 @@ func compileRewrite(t *variable.Table, in *config.Rewrite) (scriptStep, error) {
 		return s, err
 	}
 	path, args, found := strings.Cut(text.Value, "?")
-	if s.path, err = variable.CompileConfig(t, config.Text{Value: path, Pos: text.Pos}); err != nil {
+	s.path, err = variable.CompileConfig(t, config.Text{Value: path, Pos: text.Pos})
+	if err != nil {
 		return nil, err
 	}
 	if found || in.DropArgs {
@@ -86,7 +87,8 @@ func (s *rewriteStep) run(r *request.Request, o *ScriptResult, self int) int {
 	if r.ExplainEnabled() {
 		r.Explainf("rewrite: %q matches %s in %s", s.regex, r.Path, s.regex.Pos())
 	}
-	r.Internal, r.URIChanged = true, true
+	r.Internal = true
+	r.URIChanged = true
 	if s.isRedirect {
 		s.redirect(r, o)
 		return endOfScript
@@ -98,7 +100,8 @@ func (s *rewriteStep) run(r *request.Request, o *ScriptResult, self int) int {
 	}
 	if len(path) == 0 {
 		r.LogError(errorlog.Error, "the rewritten URI has a zero length")
-		o.Action, o.Status = Respond, 500
+		o.Action = Respond
+		o.Status = 500
 		return endOfScript
 	}
 	r.Path = path
@@ -108,7 +111,8 @@ func (s *rewriteStep) run(r *request.Request, o *ScriptResult, self int) int {
 	o.Action = RepeatLocationLookup
 	switch s.flag {
 	case config.RewriteBreak:
-		o.Action, r.RewrittenWithBreak = Continue, true
+		o.Action = Continue
+		r.RewrittenWithBreak = true
 		return endOfScript
 	case config.RewriteLast:
 		return endOfScript
@@ -152,7 +156,9 @@ func (s *rewriteStep) redirect(r *request.Request, o *ScriptResult) {
 		}
 		url = joinInArena(r, url, sep, r.Args)
 	}
-	o.Action, o.Status, o.Location = Respond, 302, url
+	o.Action = Respond
+	o.Status = 302
+	o.Location = url
 	if s.flag == config.RewritePermanent {
 		o.Status = 301
 	}
@@ -172,7 +178,8 @@ func unescapeURL(dst, src []byte) []byte {
 		}
 		high, low, n := parseEscape(src[i:])
 		if n < 3 {
-			if i += n; i < len(src) {
+			i += n
+			if i < len(src) {
 				dst = append(dst, src[i])
 			}
 			continue
@@ -197,13 +204,15 @@ func parseEscape(b []byte) (high, low byte, n int) {
 	if len(b) < 2 {
 		return 0, 0, 1
 	}
-	if high, ok = request.Unhex(b[1]); !ok {
+	high, ok = request.Unhex(b[1])
+	if !ok {
 		return 0, 0, 1
 	}
 	if len(b) < 3 {
 		return high, 0, 2
 	}
-	if low, ok = request.Unhex(b[2]); !ok {
+	low, ok = request.Unhex(b[2])
+	if !ok {
 		return high, 0, 2
 	}
 	return high, low, 3

@@ -20,9 +20,11 @@ func PrependRespondStep(s *Script, body func(*request.Request) []byte) *Script {
 type earlyResponseStep func(*request.Request) []byte
 
 func (body earlyResponseStep) run(r *request.Request, o *ScriptResult, self int) int {
-	if o.Body = body(r); o.Body == nil {
+	o.Body = body(r)
+	if o.Body == nil {
 		return self + 1
 	}
-	o.Action, o.Status = Respond, 200
+	o.Action = Respond
+	o.Status = 200
 	return endOfScript
 }

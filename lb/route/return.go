@@ -18,7 +18,8 @@ type ReturnStep struct {
 // CompileReturn compiles a return directive.
 func CompileReturn(t variable.Namespace, in *config.Return) (*ReturnStep, error) {
 	f := &ReturnStep{status: in.Code}
-	if in.Text.Value == "" && (in.Text.Pos.IsZero() || in.Code >= 400) { // no body: the text is absent, or it is "" with an error status, which selects the error page
+	// No body: the text is absent, or it is "" with an error status, which selects the error page.
+	if in.Text.Value == "" && (in.Text.Pos.IsZero() || in.Code >= 400) {
 		return f, nil
 	}
 	var err error
@@ -87,7 +88,8 @@ func AppendLocation(dst []byte, b *AbsoluteRedirectOptions, location []byte) []b
 	if len(location) == 0 || location[0] != '/' || !b.Absolute {
 		return append(dst, location...)
 	}
-	port, defaultPort := b.LocalAddr.Port(), uint16(80)
+	port := b.LocalAddr.Port()
+	defaultPort := uint16(80)
 	dst = append(dst, "http"...)
 	if b.TLS {
 		dst = append(dst, 's')

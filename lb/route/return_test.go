@@ -38,13 +38,20 @@ func TestAppendLocation(t *testing.T) {
 		{port("192.0.2.1:443"), "/x", "http://asked.example:443/x"},
 		{with(func(b *route.AbsoluteRedirectOptions) { b.TLS = true }), "/x", "https://asked.example:8080/x"},
 		{with(func(b *route.AbsoluteRedirectOptions) {
-			b.TLS, b.LocalAddr = true, netip.MustParseAddrPort("[::1]:443")
+			b.TLS = true
+			b.LocalAddr = netip.MustParseAddrPort("[::1]:443")
 		}), "/x", "https://asked.example/x"},
-		{with(func(b *route.AbsoluteRedirectOptions) { b.TLS, b.LocalAddr = true, netip.MustParseAddrPort("[::1]:80") }), "/x", "https://asked.example:80/x"},
+		{with(func(b *route.AbsoluteRedirectOptions) {
+			b.TLS = true
+			b.LocalAddr = netip.MustParseAddrPort("[::1]:80")
+		}), "/x", "https://asked.example:80/x"},
 		{with(func(b *route.AbsoluteRedirectOptions) { b.IncludePort = false }), "/x", "http://asked.example/x"},
 		{with(func(b *route.AbsoluteRedirectOptions) { b.UseServerName = true }), "/x", "http://server.example:8080/x"},
 		{with(func(b *route.AbsoluteRedirectOptions) { b.Host = nil }), "/x", "http://192.0.2.1:8080/x"},
-		{with(func(b *route.AbsoluteRedirectOptions) { b.Host, b.LocalAddr = nil, netip.MustParseAddrPort("[::1]:81") }), "/x", "http://[::1]:81/x"},
+		{with(func(b *route.AbsoluteRedirectOptions) {
+			b.Host = nil
+			b.LocalAddr = netip.MustParseAddrPort("[::1]:81")
+		}), "/x", "http://[::1]:81/x"},
 		{with(func(b *route.AbsoluteRedirectOptions) { b.Absolute = false }), "/x", "/x"},
 		{with(func(b *route.AbsoluteRedirectOptions) { b.LocalAddr = netip.AddrPort{} }), "/x", "http://asked.example/x"},
 	} {
@@ -177,7 +184,10 @@ func TestScriptErrors(t *testing.T) {
 		{&config.If{Pos: pos, Condition: config.Condition{Variable: text}}, `unknown "nothing" variable in f:6`},
 		{&config.If{Pos: pos, Condition: config.Condition{Test: config.ConditionEqual, Value: text}}, `unknown "nothing" variable in f:6`},
 		{&config.If{Pos: pos, Condition: config.Condition{Test: config.ConditionRegex, Regex: config.Regex{Pattern: "[", Pos: pos}}}, "in f:6"},
-		{&config.If{Pos: pos, Body: &config.Location{Rewrite: []config.RewriteInstruction{&config.Set{Pos: pos, Name: "uri"}}}}, `the duplicate "uri" variable in f:6`},
+		{
+			&config.If{Pos: pos, Body: &config.Location{Rewrite: []config.RewriteInstruction{&config.Set{Pos: pos, Name: "uri"}}}},
+			`the duplicate "uri" variable in f:6`,
+		},
 	} {
 		table := variable.NewTable()
 		request.AddVariables(table, request.ProcessInfo{})
@@ -196,11 +206,13 @@ func TestScriptAllocatesNothing(t *testing.T) {
 		rewrite ^/old/ /new/page?y=$arg_x last;
 		location / { }`)
 	r := newRequest(t, s.table.NumSlots(), "/old/page?x=1")
-	path, args := r.Path, r.Args
+	path := r.Path
+	args := r.Args
 	var branch branchRecorder
 	if n := testing.AllocsPerRun(50, func() {
 		r.Arena().Reset()
-		r.Path, r.Args = path, args
+		r.Path = path
+		r.Args = args
 		if o := s.script.Run(r, &branch); o.Action != route.RepeatLocationLookup {
 			t.Fatal(o)
 		}

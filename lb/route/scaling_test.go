@@ -32,7 +32,8 @@ func TestMeasureLookupScaling(t *testing.T) {
 				times[i] = append(times[i], time.Since(began)/steps)
 			}
 		}
-		few, count := slices.Sorted(slices.Values(times[0]))[rounds/2], slices.Sorted(slices.Values(times[1]))[rounds/2]
+		few := slices.Sorted(slices.Values(times[0]))[rounds/2]
+		count := slices.Sorted(slices.Values(times[1]))[rounds/2]
 		if count-few > allowed {
 			t.Errorf("%s: %v among ten, %v among 10,000", kind, few, count)
 		}
@@ -50,7 +51,8 @@ func newLookupFunc(t *testing.T, kind string, count int) func(n int) bool {
 			name := fmt.Sprintf("shop%d.example.org", i)
 			texts[i] = []byte(name)
 			if kind == "wildcard host" {
-				texts[i], name = []byte("www."+name), "*."+name
+				texts[i] = []byte("www." + name)
+				name = "*." + name
 			}
 			if _, err := hosts.Add(nil, config.ServerName{Name: name}, i); err != nil {
 				t.Fatal(err)
@@ -63,7 +65,8 @@ func newLookupFunc(t *testing.T, kind string, count int) func(n int) bool {
 		l := &config.Location{Kind: config.MatchPrefix, Pattern: fmt.Sprintf("/area%d/", i)}
 		texts[i] = []byte(l.Pattern + "page.html")
 		if kind == "exact location" {
-			l.Kind, texts[i] = config.MatchExact, []byte(l.Pattern)
+			l.Kind = config.MatchExact
+			texts[i] = []byte(l.Pattern)
 		}
 		list = append(list, l)
 	}

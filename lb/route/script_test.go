@@ -163,8 +163,10 @@ func newRequest(t *testing.T, slots int, target string, fields ...string) *reque
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Host, r.ServerName = []byte("example.com"), []byte("example.com")
-	r.Path, r.Args = []byte(decoded), []byte(args)
+	r.Host = []byte("example.com")
+	r.ServerName = []byte("example.com")
+	r.Path = []byte(decoded)
+	r.Args = []byte(args)
 	return r
 }
 

@@ -24,7 +24,8 @@ func (Request) AppendParam(buf, name, value []byte) []byte {
 // appendString appends s and its terminator. A NUL in s becomes a space, because it would start another parameter.
 func appendString(buf, s []byte) []byte {
 	for i := bytes.IndexByte(s, 0); i >= 0; i = bytes.IndexByte(s, 0) {
-		buf, s = append(append(buf, s[:i]...), ' '), s[i+1:]
+		buf = append(append(buf, s[:i]...), ' ')
+		s = s[i+1:]
 	}
 	return append(append(buf, s...), 0)
 }

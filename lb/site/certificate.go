@@ -24,14 +24,16 @@ func NewDynamicCertificates(t *config.TLS, table *variable.Table, files *tlsconf
 		var pair [2]*variable.Template
 		for j, text := range []config.Text{t.Certificates[i], t.CertificateKeys[i]} {
 			var err error
-			if pair[j], err = variable.CompileConfig(table, text); err != nil {
+			pair[j], err = variable.CompileConfig(table, text)
+			if err != nil {
 				return nil, err
 			}
 		}
 		certs.fileNameTemplates = append(certs.fileNameTemplates, pair)
 	}
 	var err error
-	if certs.loader, err = tlsconfig.NewDynamicCertLoader(files, t.PasswordFile); err != nil {
+	certs.loader, err = tlsconfig.NewDynamicCertLoader(files, t.PasswordFile)
+	if err != nil {
 		return nil, t.Pos.PasswordFile.Errorf("%v", err)
 	}
 	return certs, nil
@@ -43,7 +45,8 @@ func (t *DynamicCertificates) Find(r *request.Request, hello *tls.ClientHelloInf
 	for i, x := range t.fileNameTemplates {
 		certificate, err := x[0].EvalSafePath(r)
 		key, keyErr := x[1].EvalSafePath(r)
-		if err = cmp.Or(err, keyErr); err != nil {
+		err = cmp.Or(err, keyErr)
+		if err != nil {
 			return nil, err
 		}
 		pairs[i] = tlsconfig.KeyPair{Certificate: string(certificate), Key: string(key)}.Resolve(t.baseDir)

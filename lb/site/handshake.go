@@ -24,7 +24,8 @@ func CountHandshake(err error, state client.TLSInfo, count func(statuszone.Hands
 // handshakeOutcome classifies a handshake result. crypto/tls has no typed errors for this, so it matches on the
 // message.
 func handshakeOutcome(err error, state client.TLSInfo) statuszone.HandshakeOutcome {
-	if info, ok := state.(*tlsconfig.ConnInfo); err == nil {
+	info, ok := state.(*tlsconfig.ConnInfo)
+	if err == nil {
 		if ok && info.Resumed() {
 			return statuszone.SessionResumed
 		}

@@ -16,7 +16,8 @@ type headerLimits struct {
 
 // AddServerLimits merges the request header limits of s into the address's.
 func (a *Address) AddServerLimits(s *Server) {
-	h, l := &a.headerLimits, &s.HTTP1Limits
+	h := &a.headerLimits
+	l := &s.HTTP1Limits
 	if h.maxOverServers == (http1.Limits{}) {
 		h.maxOverServers = *l
 	}
@@ -24,8 +25,10 @@ func (a *Address) AddServerLimits(s *Server) {
 		return
 	}
 	h.serverLimitsDiffer = true
-	h.maxOverServers.MaxStartLineSize, h.maxOverServers.MaxFieldSize = max(h.maxOverServers.MaxStartLineSize, l.MaxStartLineSize), max(h.maxOverServers.MaxFieldSize, l.MaxFieldSize)
-	h.maxOverServers.MaxHeaderSize, h.maxOverServers.MaxFields = max(h.maxOverServers.MaxHeaderSize, l.MaxHeaderSize), max(h.maxOverServers.MaxFields, l.MaxFields)
+	h.maxOverServers.MaxStartLineSize = max(h.maxOverServers.MaxStartLineSize, l.MaxStartLineSize)
+	h.maxOverServers.MaxFieldSize = max(h.maxOverServers.MaxFieldSize, l.MaxFieldSize)
+	h.maxOverServers.MaxHeaderSize = max(h.maxOverServers.MaxHeaderSize, l.MaxHeaderSize)
+	h.maxOverServers.MaxFields = max(h.maxOverServers.MaxFields, l.MaxFields)
 	h.maxOverServers.AllowConnect = h.maxOverServers.AllowConnect || l.AllowConnect
 }
 
@@ -34,7 +37,8 @@ func (a *Address) ParseRequest(r *request.Request, buf []byte) (n int, err *requ
 	if !a.headerLimits.serverLimitsDiffer {
 		return http1.ParseRequest(r, buf, &a.DefaultServer.HTTP1Limits)
 	}
-	if n, err = http1.ParseRequest(r, buf, &a.headerLimits.maxOverServers); n == 0 || err != nil {
+	n, err = http1.ParseRequest(r, buf, &a.headerLimits.maxOverServers)
+	if n == 0 || err != nil {
 		return n, err
 	}
 	host := r.Header.Bytes(r.HostName)
@@ -53,8 +57,11 @@ func (a *Address) HTTP2Limits(s *Server) http2.Limits {
 
 // StreamHeaderLimits returns the header limits for an HTTP/2 or HTTP/3 connection whose initial server is s.
 func (a *Address) StreamHeaderLimits(s *Server) multiplex.HeaderLimits {
-	l, widest := s.HTTP2Limits.HeaderLimits, &a.headerLimits.maxOverServers
-	l.MaxHeaderSize, l.MaxHeaderFieldSize, l.MaxHeaderFields = widest.MaxHeaderSize, widest.MaxFieldSize, widest.MaxFields
+	l := s.HTTP2Limits.HeaderLimits
+	widest := &a.headerLimits.maxOverServers
+	l.MaxHeaderSize = widest.MaxHeaderSize
+	l.MaxHeaderFieldSize = widest.MaxFieldSize
+	l.MaxHeaderFields = widest.MaxFields
 	return l
 }
 

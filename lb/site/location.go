@@ -76,7 +76,8 @@ type keepaliveDisabledBrowsers struct{ msie6, safari bool }
 // step, nil or not, to report.
 func NewLocation(conf *config.Location, g *Generation, table *variable.Table, report func(error)) *Location {
 	l := &Location{Conf: conf, Generation: g, MIMETypes: static.NewMIMETypes(conf.Settings)}
-	if l.AliasPrefixLen = len(conf.Root.Prefix); conf.Root.Alias && l.AliasPrefixLen == 0 {
+	l.AliasPrefixLen = len(conf.Root.Prefix)
+	if conf.Root.Alias && l.AliasPrefixLen == 0 {
 		l.AliasPrefixLen = -1
 	}
 	if s := conf.KeepaliveHeader; s > 0 {
@@ -100,8 +101,11 @@ func NewLocation(conf *config.Location, g *Generation, table *variable.Table, re
 
 // AssignToRequest makes l the location of r.
 func (l *Location) AssignToRequest(r *request.Request) {
-	r.Location, r.Log = l, l.Log
-	r.Root, r.RootIsAlias, r.AliasPrefixLen = l.Root, l.Conf.Root.Alias, l.AliasPrefixLen
+	r.Location = l
+	r.Log = l.Log
+	r.RootIsAlias = l.Conf.Root.Alias
+	r.Root = l.Root
+	r.AliasPrefixLen = l.AliasPrefixLen
 }
 
 // compileTemplates compiles the settings that may contain variables.

@@ -11,7 +11,8 @@ func (l *Location) compileSplitPathInfo(table *variable.Table) (err error) {
 	if conf == nil {
 		return nil
 	}
-	if l.splitPathInfo, err = variable.CompileRegex(table, *conf); err == nil && l.splitPathInfo.NumGroups() != 2 {
+	l.splitPathInfo, err = variable.CompileRegex(table, *conf)
+	if err == nil && l.splitPathInfo.NumGroups() != 2 {
 		return conf.Pos.Errorf(`pattern "%s" must have 2 captures`, conf.Pattern)
 	}
 	return err
@@ -23,7 +24,8 @@ func (l *Location) SplitScript(r *request.Request) (script, pathInfo []byte) {
 	if l.splitPathInfo != nil {
 		if pairs := r.MatchPathRegex(l.splitPathInfo); pairs != nil {
 			group := func(n int) []byte { return r.Path[max(pairs[2*n], 0):max(pairs[2*n+1], 0)] }
-			script, pathInfo = group(1), group(2)
+			script = group(1)
+			pathInfo = group(2)
 		}
 	}
 	if index := l.Conf.FastCGIScript.Index; index != "" && len(script) > 0 && script[len(script)-1] == '/' {

@@ -30,7 +30,9 @@ func (f *FileHandler) serveListing(r *request.Request, name []byte) request.Acti
 		return v
 	}
 	defer func() { _ = file.Close() }() // the directory was only read, so a Close error does not matter
-	r.Response.Status, r.Response.GeneratedLocally, r.Response.ContentType = http.StatusOK, true, []byte(format.contentType())
+	r.Response.Status = http.StatusOK
+	r.Response.GeneratedLocally = true
+	r.Response.ContentType = []byte(format.contentType())
 	err := r.Out.WriteHeader()
 	if err == nil && !r.Response.NoBody {
 		format.isUTF8 = strings.HasSuffix(ascii.ToLower(string(r.Response.ContentType)), "charset=utf-8")
@@ -75,7 +77,8 @@ func writeListing(r *request.Request, format *listingFormatter, d *sortedDirRead
 			if !ok {
 				continue
 			}
-			if out = format.appendItem(out, item); len(out) >= listingFlushSize {
+			out = format.appendItem(out, item)
+			if len(out) >= listingFlushSize {
 				if err := r.Out.Write(out); err != nil {
 					return err
 				}
@@ -99,7 +102,8 @@ func statEntry(r *request.Request, d *sortedDirReader, e dirEntry) (listingItem,
 	path := d.path(e.name)
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ELOOP) {
-		if info, err = os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		info, err = os.Lstat(path)
+		if errors.Is(err, fs.ErrNotExist) {
 			return listingItem{}, false
 		}
 	}

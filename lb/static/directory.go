@@ -51,9 +51,11 @@ func (d *sortedDirReader) nextBatch() ([]dirEntry, error) {
 		if d.lastReturned.name != "" && e.compare(d.lastReturned) <= 0 || truncated && e.compare(list[d.batchSize-1]) > 0 {
 			return
 		}
-		if list = append(list, e); len(list) == 2*d.batchSize {
+		list = append(list, e)
+		if len(list) == 2*d.batchSize {
 			slices.SortFunc(list, dirEntry.compare)
-			list, truncated = list[:d.batchSize], true
+			list = list[:d.batchSize]
+			truncated = true
 		}
 	})
 	slices.SortFunc(list, dirEntry.compare)

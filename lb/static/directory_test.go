@@ -73,8 +73,10 @@ func TestListingLines(t *testing.T) {
 	}{
 		{listingFormatter{isUTF8: true}, listingItem{dirEntry: dirEntry{name: strings.Repeat(wide, 9)}},
 			">" + strings.Repeat(wide, 7) + wide[:15] + "..&gt;</a> 06-May-2024 07:08                   0"},
-		{listingFormatter{isUTF8: true}, listingItem{dirEntry: dirEntry{name: wide, isDir: true}}, ">" + wide + "/</a>" + strings.Repeat(" ", 44) + "06-May-2024 07:08                   -"},
-		{listingFormatter{isUTF8: true}, listingItem{dirEntry: dirEntry{name: "\xff\xfe"}}, ">\xff\xfe</a>" + strings.Repeat(" ", 49) + "06-May-2024 07:08                   0"},
+		{listingFormatter{isUTF8: true}, listingItem{dirEntry: dirEntry{name: wide, isDir: true}},
+			">" + wide + "/</a>" + strings.Repeat(" ", 44) + "06-May-2024 07:08                   -"},
+		{listingFormatter{isUTF8: true}, listingItem{dirEntry: dirEntry{name: "\xff\xfe"}},
+			">\xff\xfe</a>" + strings.Repeat(" ", 49) + "06-May-2024 07:08                   0"},
 		{listingFormatter{Listing: config.Listing{RoundedSizes: true}}, listingItem{size: 9999}, "07:08    9999"},
 		{listingFormatter{Listing: config.Listing{RoundedSizes: true}}, listingItem{size: 10000}, "07:08     10K"},
 		{listingFormatter{Listing: config.Listing{RoundedSizes: true}}, listingItem{size: 1<<20 - 1}, "07:08   1024K"},
@@ -115,7 +117,8 @@ func BenchmarkList(b *testing.B) {
 	f := &FileHandler{listingSettings: config.Listing{AutoIndex: true}}
 	for b.Loop() {
 		r, out, _ := newRequest(b, "GET /")
-		if f.serveListing(r, []byte(dir+"/")); !out.ended {
+		f.serveListing(r, []byte(dir+"/"))
+		if !out.ended {
 			b.Fatal("the list is not complete")
 		}
 	}
@@ -137,7 +140,8 @@ func TestFLV(t *testing.T) {
 	} {
 		r, out, _ := newRequest(t, "GET /f.flv?"+args)
 		r.Root = root
-		if (&FileHandler{pseudoStream: PseudoStreamFLV, maxRanges: -1}).Serve(r); out.body.String() != want {
+		(&FileHandler{pseudoStream: PseudoStreamFLV, maxRanges: -1}).Serve(r)
+		if out.body.String() != want {
 			t.Errorf("%s: %q", args, out.body.String())
 		}
 	}

@@ -25,7 +25,10 @@ func (g *EmptyGIF) Serve(r *request.Request) request.Action {
 	v := request.Validators{LastModified: time.Unix(emptyGIFModTime, 0).UTC()}
 	p := &r.Response
 	p.Set(request.HeaderContentType, nil) // a Content-Type may be left over from the response that redirected here
-	p.Status, p.GeneratedLocally, p.ContentType, p.Length = http.StatusOK, true, []byte("image/gif"), int64(len(emptyGIFData))
+	p.Status = http.StatusOK
+	p.GeneratedLocally = true
+	p.ContentType = []byte("image/gif")
+	p.Length = int64(len(emptyGIFData))
 	if r.ErrorPageStatusOverride == 0 || r.ErrorPageStatusOverride == http.StatusOK { // any other status means an error page, which gets no Last-Modified
 		r.ErrorPageStatusOverride = 0
 		p.LastModified = v.LastModified
@@ -34,7 +37,10 @@ func (g *EmptyGIF) Serve(r *request.Request) request.Action {
 			p.Clear()
 			return r.Reject(http.StatusPreconditionFailed)
 		case http.StatusNotModified:
-			p.Status, p.ContentType, p.Length, p.NoBody = http.StatusNotModified, nil, -1, true
+			p.Status = http.StatusNotModified
+			p.ContentType = nil
+			p.Length = -1
+			p.NoBody = true
 		}
 	}
 	err := r.Out.WriteHeader()

@@ -80,7 +80,8 @@ func (f *FileHandler) Serve(r *request.Request) request.Action {
 		r.LogError(errorlog.Alert, `"alias" cannot be used in location "`+f.locationName+`" where URI was rewritten`)
 		return r.Reject(http.StatusInternalServerError)
 	}
-	root, path := r.Root.Value(r), pathUnderRoot(r)
+	root := r.Root.Value(r)
+	path := pathUnderRoot(r)
 	if n := len(r.Path); n > 0 && r.Path[n-1] == '/' {
 		return f.serveIndex(r, root, path)
 	}
@@ -111,7 +112,8 @@ func (f *FileHandler) Serve(r *request.Request) request.Action {
 	}
 	content := fileContent{openFile: file}
 	if f.pseudoStream != nil {
-		if content, err = f.pseudoStream(r, content); err != nil {
+		content, err = f.pseudoStream(r, content)
+		if err != nil {
 			r.LogError(errorlog.Error, quoted(name)+" "+err.Error())
 			return r.Reject(http.StatusInternalServerError)
 		}
@@ -138,12 +140,15 @@ func (f *FileHandler) rejectTraversal(r *request.Request, name []byte) request.A
 
 // rejectFileError logs a failed file operation and rejects the request with the matching status.
 func (f *FileHandler) rejectFileError(r *request.Request, call string, name []byte, err error) request.Action {
-	status, level := http.StatusInternalServerError, errorlog.Crit
+	status := http.StatusInternalServerError
+	level := errorlog.Crit
 	switch {
 	case isNotFound(err):
-		status, level = http.StatusNotFound, errorlog.Error
+		status = http.StatusNotFound
+		level = errorlog.Error
 	case isForbidden(err):
-		status, level = http.StatusForbidden, errorlog.Error
+		status = http.StatusForbidden
+		level = errorlog.Error
 	}
 	if status != http.StatusNotFound || f.logNotFound {
 		r.LogError(level, call+" "+quoted(name)+" failed ("+errno.Text(err)+")")

@@ -132,7 +132,8 @@ func newTestServer(t testing.TB, dir string) *testServer {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.roots, s.chains = append(s.roots, root), append(s.chains, append(chain, files))
+		s.roots = append(s.roots, root)
+		s.chains = append(s.chains, append(chain, files))
 	}
 	return s
 }
@@ -161,7 +162,8 @@ func (s *testServer) serve(r *request.Request) (v request.Action) {
 	for range 10 {
 		s.applyLocation(r)
 		for _, h := range s.chain(r) {
-			if v = h.Serve(r); v != request.Next {
+			v = h.Serve(r)
+			if v != request.Next {
 				break
 			}
 		}
@@ -186,7 +188,9 @@ func (s *testServer) chain(r *request.Request) []request.Handler { return s.chai
 // applyLocation sets the request fields that routing would set.
 func (s *testServer) applyLocation(r *request.Request) {
 	p := s.locations[s.find(r)]
-	r.Root, r.RootIsAlias, r.AliasPrefixLen = s.roots[s.find(r)], p.alias != "", len(p.prefix)
+	r.Root = s.roots[s.find(r)]
+	r.RootIsAlias = p.alias != ""
+	r.AliasPrefixLen = len(p.prefix)
 	if p.regex {
 		r.AliasPrefixLen = -1
 		r.Captures.Set(r.Path, []int{0, len(r.Path), len(p.prefix), len(r.Path)})
@@ -212,7 +216,8 @@ func TestFilesScript(t *testing.T) {
 		cases++
 		r, out, _ := newRequest(t, line)
 		if strings.HasPrefix(line, "GET /err/") {
-			r.ErrorPageStatusOverride, r.Path = 404, []byte("/f.txt")
+			r.ErrorPageStatusOverride = 404
+			r.Path = []byte("/f.txt")
 		}
 		if got := formatResponse(r, out, s.serve(r)); got != want {
 			t.Errorf("%s\n got %s\nwant %s", line, got, want)
@@ -258,7 +263,9 @@ func TestFilesLog(t *testing.T) {
 		response := formatResponse(r, out, s.serve(r))
 		log := strings.ReplaceAll(strings.Join(*lines, "; "), dir, "DIR")
 		if test.line == "GET /re/../f.txt" {
-			response, log = test.response, test.log // routing would reject such a path
+			// Routing would reject such a path.
+			response = test.response
+			log = test.log
 		}
 		if response != test.response || log != test.log {
 			t.Errorf("%s\n got %s, %q\nwant %s, %q", test.line, response, log, test.response, test.log)
@@ -299,7 +306,8 @@ func TestIndexErrors(t *testing.T) {
 	}
 	for _, test := range tests {
 		r, _, lines := newRequest(t, "GET /x")
-		if v := (&FileHandler{}).rejectIndexError(r, []byte("x"), test.err); v != request.SendStatusPage || r.Response.Status != test.status || strings.Join(*lines, ";") != test.log {
+		v := (&FileHandler{}).rejectIndexError(r, []byte("x"), test.err)
+		if v != request.SendStatusPage || r.Response.Status != test.status || strings.Join(*lines, ";") != test.log {
 			t.Errorf("%v: action %v, status %d, log %q", test.err, v, r.Response.Status, *lines)
 		}
 	}

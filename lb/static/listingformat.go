@@ -152,21 +152,25 @@ func (f *listingFormatter) appendHTMLItem(dst []byte, i listingItem) []byte {
 		dst = append(dst, '/')
 	}
 	dst = append(dst, `">`...)
-	label, width, rest := i.name, len(i.name), ""
+	label := i.name
+	width := len(i.name)
+	rest := ""
 	chars := f.isUTF8 && utf8.ValidString(i.name)
 	if chars {
 		width = utf8.RuneCountInString(i.name)
 	}
 	switch {
 	case width > nameColumnWidth:
-		rest, width = "..&gt;", nameColumnWidth
+		rest = "..&gt;"
+		width = nameColumnWidth
 		if chars {
 			label = string([]rune(label)[:nameColumnWidth-3])
 		} else {
 			label = label[:nameColumnWidth-3]
 		}
 	case i.isDir && width < nameColumnWidth:
-		rest, width = "/", width+1
+		rest = "/"
+		width = width + 1
 	}
 	dst = append(append(request.AppendHTMLEscaped(dst, []byte(label)), rest...), "</a>"...)
 	dst = append(dst, strings.Repeat(" ", nameColumnWidth-width+1)...)
@@ -185,11 +189,14 @@ func (f *listingFormatter) appendSize(dst []byte, i listingItem) []byte {
 	case i.size <= 9999:
 		return fmt.Appendf(dst, "%7d", i.size)
 	}
-	shift, unit := 10, 'K'
+	shift := 10
+	unit := 'K'
 	if i.size >= 1<<30 {
-		shift, unit = 30, 'G'
+		shift = 30
+		unit = 'G'
 	} else if i.size >= 1<<20 {
-		shift, unit = 20, 'M'
+		shift = 20
+		unit = 'M'
 	}
 	return fmt.Appendf(dst, "%6d%c", (i.size+1<<(shift-1))>>shift, unit)
 }

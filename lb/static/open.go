@@ -211,7 +211,9 @@ func (p symlinkPolicy) open(r *request.Request, name []byte) (f openFile, err er
 	}
 	var stat syscall.Stat_t
 	err = syscall.Fstat(f.fd, &stat)
-	f.mode, f.size, f.modTimeUnix = fileMode(&stat), stat.Size, stat.Mtim.Sec
+	f.mode = fileMode(&stat)
+	f.size = stat.Size
+	f.modTimeUnix = stat.Mtim.Sec
 	switch {
 	case err != nil || !f.mode.IsRegular():
 		f.close()

@@ -33,12 +33,17 @@ func (c *OpenFileCaches) get(limits *config.OpenFileLimits) *openFileCache {
 	if c.byDirective == nil {
 		var files syscall.Rlimit
 		_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) // cannot fail
-		c.byDirective, c.fdBudget.limit = map[*config.OpenFileLimits]*openFileCache{}, int64(files.Cur/4)
+		c.byDirective = map[*config.OpenFileLimits]*openFileCache{}
+		c.fdBudget.limit = int64(files.Cur / 4)
 	}
 	if c.byDirective[limits] == nil {
 		shards := min(max(limits.Max/minEntriesPerShard, 1), maxShards)
 		c.byDirective[limits] = &openFileCache{
-			shards: make([]cacheShard, shards), maxEntriesPerShard: limits.Max / shards, inactiveTimeout: limits.Inactive, seed: maphash.MakeSeed(), fdBudget: &c.fdBudget,
+			shards:             make([]cacheShard, shards),
+			maxEntriesPerShard: limits.Max / shards,
+			inactiveTimeout:    limits.Inactive,
+			seed:               maphash.MakeSeed(),
+			fdBudget:           &c.fdBudget,
 		}
 	}
 	return c.byDirective[limits]
@@ -116,17 +121,21 @@ func (s *cacheShard) remove(element *list.Element) {
 
 // open returns a file from the cache, or opens and caches it. Without needsContent, the result may lack a descriptor.
 func (c *openFileCache) open(r *request.Request, name []byte, policy symlinkPolicy, settings *config.OpenFileCache, needsContent bool) (openFile, error) {
-	s, now, uses := &c.shards[maphash.Bytes(c.seed, name)%uint64(len(c.shards))], r.Start, 1
+	s := &c.shards[maphash.Bytes(c.seed, name)%uint64(len(c.shards))]
+	now := r.Start
+	uses := 1
 	s.mu.Lock()
 	for last := s.lru.Back(); last != nil && now.Sub(last.Value.(*cacheEntry).lastUsed) > c.inactiveTimeout; last = s.lru.Back() {
 		s.remove(last)
 	}
 	if element := s.byName[string(name)]; element != nil {
 		e := element.Value.(*cacheEntry)
-		e.useCount, e.lastUsed = e.useCount+1, now
+		e.useCount = e.useCount + 1
+		e.lastUsed = now
 		s.lru.MoveToFront(element)
 		lacksContent := needsContent && e.err == nil && e.file.mode.IsRegular() && e.file.fd < 0
-		if uses = e.useCount; now.Sub(e.created) < settings.Valid && e.policy == policy && !lacksContent && (e.err == nil || settings.Errors) {
+		uses = e.useCount
+		if now.Sub(e.created) < settings.Valid && e.policy == policy && !lacksContent && (e.err == nil || settings.Errors) {
 			defer s.mu.Unlock()
 			return e.acquire()
 		}
@@ -141,7 +150,8 @@ func (c *openFileCache) open(r *request.Request, name []byte, policy symlinkPoli
 		c.fdBudget.numOpen.Add(1)
 		file, _ = e.acquire()
 	} else {
-		e.file.fd, e.file.largeFile = -1, nil
+		e.file.fd = -1
+		e.file.largeFile = nil
 	}
 	// Do not cache errors such as EMFILE, which are unrelated to the file.
 	s.replace(e, err == nil || settings.Errors && (isNotFound(err) || isForbidden(err)), c.maxEntriesPerShard)

@@ -22,7 +22,13 @@ type cacheFixture struct {
 func newCacheFixture(t *testing.T, change func(*config.OpenFileCache)) *cacheFixture {
 	t.Parallel()
 	f := &cacheFixture{t: t, dir: t.TempDir()}
-	s := &config.Settings{OpenFileCache: config.OpenFileCache{Limits: &config.OpenFileLimits{Max: 2, Inactive: 20 * time.Second}, Valid: 30 * time.Second, MinUses: 1}}
+	s := &config.Settings{
+		OpenFileCache: config.OpenFileCache{
+			Limits:  &config.OpenFileLimits{Max: 2, Inactive: 20 * time.Second},
+			Valid:   30 * time.Second,
+			MinUses: 1,
+		},
+	}
 	change(&s.OpenFileCache)
 	f.opener, _ = NewFileOpener(s, &f.caches, variables())
 	t.Cleanup(func() {

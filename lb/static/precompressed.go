@@ -64,7 +64,9 @@ func (p *precompressedFinder) openPreferredEncoding(r *request.Request, name []b
 			best.close()
 		}
 		file.contentEncoding = k.coding
-		best, bestQ, ok = file, q, true
+		best = file
+		bestQ = q
+		ok = true
 	}
 	return best, ok
 }

@@ -20,7 +20,8 @@ func PseudoStreamFLV(r *request.Request, o fileContent) (fileContent, error) {
 	text, _ := r.QueryArg("start")
 	start, err := strconv.ParseUint(string(text), 10, 63)
 	if err == nil && start > 0 && int64(start) < o.size {
-		o.mp4OrFLVHeader, o.offset = []byte(flvHeader), int64(start)
+		o.mp4OrFLVHeader = []byte(flvHeader)
+		o.offset = int64(start)
 	}
 	return o, nil
 }
@@ -30,9 +31,11 @@ func NewMP4PseudoStreamFunc(s config.MP4Settings) PseudoStreamFunc {
 	return func(r *request.Request, o fileContent) (fileContent, error) {
 		size := o.size
 		if s.Rate > 0 && !r.LimitRateOverridden {
-			if length, err := mp4.Duration(fdReaderAt(o.fd), size, s.MaxMoovSize); err == nil && length > 0 { // the rate limit is derived from the video's bit rate, so skip it if the duration cannot be read
+			// The rate limit is derived from the video's bit rate, so skip it if the duration cannot be read.
+			if length, err := mp4.Duration(fdReaderAt(o.fd), size, s.MaxMoovSize); err == nil && length > 0 {
 				perSecond := float64(size) / length.Seconds()
-				r.LimitRateBytesPerSec, r.LimitRateOverridden = max(int64(perSecond*float64(s.Rate)/1000), 1), true
+				r.LimitRateBytesPerSec = max(int64(perSecond*float64(s.Rate)/1000), 1)
+				r.LimitRateOverridden = true
 				r.LimitRateAfterBytes = int64(perSecond * s.RateAfter.Seconds())
 			}
 		}
@@ -46,7 +49,10 @@ func NewMP4PseudoStreamFunc(s config.MP4Settings) PseudoStreamFunc {
 			cut.LengthMillis = end - start
 		}
 		clip, err := cut.Trim(fdReaderAt(o.fd), size)
-		o.mp4OrFLVHeader, o.offset, o.trailingBytesOmitted, o.singleRangeOnly = clip.Header, clip.DataStart, size-clip.DataEnd, true
+		o.mp4OrFLVHeader = clip.Header
+		o.offset = clip.DataStart
+		o.trailingBytesOmitted = size - clip.DataEnd
+		o.singleRangeOnly = true
 		return o, err
 	}
 }

@@ -15,7 +15,9 @@ func (f *FileHandler) serveRandomIndex(r *request.Request, name []byte) request.
 		return v
 	}
 	defer func() { _ = file.Close() }() // the directory was only read, so a Close error does not matter
-	d, found, chosen := &sortedDirReader{file: file}, 0, ""
+	d := &sortedDirReader{file: file}
+	found := 0
+	chosen := ""
 	err := d.forEach(func(e dirEntry) {
 		if e.isDir {
 			return
@@ -23,7 +25,8 @@ func (f *FileHandler) serveRandomIndex(r *request.Request, name []byte) request.
 		if info, err := os.Stat(d.path(e.name)); err != nil || !info.Mode().IsRegular() {
 			return
 		}
-		if found++; rand.IntN(found) == 0 { // reservoir sampling: every file is equally likely to be chosen
+		found++
+		if rand.IntN(found) == 0 { // reservoir sampling: every file is equally likely to be chosen
 			chosen = e.name
 		}
 	})

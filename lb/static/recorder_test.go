@@ -70,7 +70,8 @@ func newRequest(t testing.TB, line string) (*request.Request, *responseRecorder,
 	t.Helper()
 	parts := strings.Split(line, " ; ")
 	method, target, _ := strings.Cut(parts[0], " ")
-	r, lines := &request.Request{}, new([]string)
+	r := &request.Request{}
+	lines := new([]string)
 	r.Reset(&client.ConnInfo{}, 0)
 	for _, field := range parts[1:] {
 		name, value, _ := strings.Cut(field, ":")
@@ -82,13 +83,15 @@ func newRequest(t testing.TB, line string) (*request.Request, *responseRecorder,
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Path, r.Args = []byte(path), []byte(args)
+	r.Path = []byte(path)
+	r.Args = []byte(args)
 	r.Log = errorlog.NewFuncLogger(errorlog.Debug, func(l errorlog.Level, _ uint64, m string) {
 		m, _, _ = strings.Cut(m, ", client: ")
 		*lines = append(*lines, l.String()+" "+m)
 	})
 	out := &responseRecorder{r: r, failAfter: -1}
-	r.Out, r.Location = out, unfilteredLocation{}
+	r.Out = out
+	r.Location = unfilteredLocation{}
 	return r, out, lines
 }
 

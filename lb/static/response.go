@@ -43,7 +43,8 @@ func (o *fileContent) writeRange(r *request.Request, part request.Range) error {
 
 // serveContent sends a file, handling conditional and Range headers.
 func (f *FileHandler) serveContent(r *request.Request, file *fileContent) request.Action {
-	size, v := file.length(), request.Validators{LastModified: time.Unix(file.modTimeUnix, 0)}
+	size := file.length()
+	v := request.Validators{LastModified: time.Unix(file.modTimeUnix, 0)}
 	if f.sendETag {
 		arena := r.Arena()
 		v.ETag = arena.CommitScratch(AppendETag(arena.Scratch(), v.LastModified, size))
@@ -53,7 +54,8 @@ func (f *FileHandler) serveContent(r *request.Request, file *fileContent) reques
 		// Error pages and subrequest responses are always sent in full and without Last-Modified, because they are not
 		// the resource that the client requested.
 		f.setHeaders(r, file, v)
-		p.LastModified, p.Length = time.Time{}, size
+		p.LastModified = time.Time{}
+		p.Length = size
 		return sendRange(r, file, request.Range{End: size})
 	}
 	r.ErrorPageStatusOverride = 0
@@ -62,13 +64,17 @@ func (f *FileHandler) serveContent(r *request.Request, file *fileContent) reques
 		return r.Reject(http.StatusPreconditionFailed)
 	case http.StatusNotModified:
 		f.setHeaders(r, &fileContent{}, v)
-		p.Status, p.ContentType, p.Length, p.NoBody = http.StatusNotModified, nil, -1, true
+		p.Status = http.StatusNotModified
+		p.ContentType = nil
+		p.Length = -1
+		p.NoBody = true
 		return sendRange(r, file, request.Range{})
 	}
 	f.setHeaders(r, file, v)
 	p.Length = size
 	var stackBuf [8]request.Range
-	ranges, outcome := stackBuf[:0], request.RangeIgnored
+	ranges := stackBuf[:0]
+	outcome := request.RangeIgnored
 	if value, ok := r.Header.Get(request.HeaderRange); ok && r.RangeApplies(nil, v) {
 		maxRanges := f.maxRanges
 		if file.singleRangeOnly && maxRanges != 0 {
@@ -79,7 +85,8 @@ func (f *FileHandler) serveContent(r *request.Request, file *fileContent) reques
 	arena := r.Arena()
 	switch outcome {
 	case request.RangeUnsatisfiable:
-		p.ETag, p.LastModified = nil, time.Time{}
+		p.ETag = nil
+		p.LastModified = time.Time{}
 		p.Set(request.HeaderContentEncoding, nil) // the 416 error page is not compressed, even if the file is
 		p.Add("Content-Range", arena.CommitScratch(request.AppendUnsatisfiedRange(arena.Scratch(), size)))
 		return r.Reject(http.StatusRequestedRangeNotSatisfiable)
@@ -98,9 +105,11 @@ func (f *FileHandler) serveContent(r *request.Request, file *fileContent) reques
 
 func (f *FileHandler) setHeaders(r *request.Request, file *fileContent, v request.Validators) {
 	p := &r.Response
-	p.Status, p.GeneratedLocally = http.StatusOK, true
+	p.Status = http.StatusOK
+	p.GeneratedLocally = true
 	f.mimeTypes.SetContentType(r)
-	p.ETag, p.LastModified = v.ETag, v.LastModified
+	p.ETag = v.ETag
+	p.LastModified = v.LastModified
 	if file.contentEncoding != "" {
 		p.Add("Content-Encoding", []byte(file.contentEncoding))
 	}

@@ -72,7 +72,8 @@ func (p symlinkPolicy) openCheckingSymlinks(name string) (fd int, err error) {
 	case from == 0:
 		start = "."
 	}
-	if fd, err = syscall.Open(start, dirOpenFlags, 0); err != nil {
+	fd, err = syscall.Open(start, dirOpenFlags, 0)
+	if err != nil {
 		return -1, err
 	}
 	for i, part := range parts {
@@ -101,7 +102,8 @@ func (p symlinkPolicy) openComponent(at int, part string, flags int) (int, error
 		return -1, err
 	}
 	defer func() { _ = syscall.Close(link) }()
-	if fd, err = syscall.Openat(at, part, flags, 0); err != nil {
+	fd, err = syscall.Openat(at, part, flags, 0)
+	if err != nil {
 		return -1, err
 	}
 	var from, to syscall.Stat_t

@@ -14,7 +14,8 @@ import (
 func TestSymlinkOwnerMismatch(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	own, other := filepath.Join(dir, "own"), filepath.Join(dir, "other")
+	own := filepath.Join(dir, "own")
+	other := filepath.Join(dir, "other")
 	if err := os.WriteFile(own, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -76,7 +76,8 @@ func BucketLatency(bucket int) time.Duration {
 	if bucket == 0 {
 		return minLatency
 	}
-	lower, upper := float64(bucketBounds[bucket-1]), float64(bucketBounds[bucket])
+	lower := float64(bucketBounds[bucket-1])
+	upper := float64(bucketBounds[bucket])
 	middle := time.Duration(2 * lower * upper / (lower + upper))
 	unit := time.Duration(1)
 	for middle/unit >= 1000 {

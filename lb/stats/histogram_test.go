@@ -105,7 +105,8 @@ func TestHandoverWithOlderVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	first, second := NewCollector().NewSeries(Key{Kind: Total}, nil), NewCollector().NewSeries(Key{Kind: Total}, nil)
+	first := NewCollector().NewSeries(Key{Kind: Total}, nil)
+	second := NewCollector().NewSeries(Key{Kind: Total}, nil)
 	for _, bound := range append(CoarseBounds[:], time.Hour) {
 		first.Record(&RequestResult{Status: 200, BytesReceived: 1, BytesSent: 2, Latency: bound})
 	}
@@ -115,8 +116,10 @@ func TestHandoverWithOlderVersion(t *testing.T) {
 	transfer(older, &returned)
 	second.Import(&returned[0].Counts, true)
 	counts := maps.Collect(second.collector.ReadCounts([]*Series{second}))[second.Key]
-	got, want := counts.Compact(), sent[0].Counts
-	got.Latency.Histogram, want.Latency.Histogram = nil, nil
+	got := counts.Compact()
+	want := sent[0].Counts
+	got.Latency.Histogram = nil
+	want.Latency.Histogram = nil
 	if fmt.Sprint(got) != fmt.Sprint(want) || slices.Contains(got.Latency.Buckets[:], 0) {
 		t.Errorf("got %v, want %v with a sample in each bucket", got, want)
 	}

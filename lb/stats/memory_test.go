@@ -16,7 +16,8 @@ func TestMemoryOf10000Locations(t *testing.T) {
 		return int64(m.HeapAlloc)
 	}
 	before := heap()
-	c, byKey := NewCollector(), map[Key]*Series{}
+	c := NewCollector()
+	byKey := map[Key]*Series{}
 	for i := range c.shards {
 		c.shards[i].Store(new(counterShard))
 	}
@@ -26,12 +27,14 @@ func TestMemoryOf10000Locations(t *testing.T) {
 		for latency := time.Millisecond; latency < 10*time.Second; latency += latency / 4 {
 			s.Record(&RequestResult{Status: 200, Latency: latency})
 		}
-		byKey[s.Key], list = s, append(list, s)
+		byKey[s.Key] = s
+		list = append(list, s)
 	}
 	c.Export(list, true)
 	used := heap() - before
 	runtime.KeepAlive([]any{c, byKey, list})
-	if t.Logf("%.1f MB", float64(used)/1e6); used > 25e6 {
+	t.Logf("%.1f MB", float64(used)/1e6)
+	if used > 25e6 {
 		t.Errorf("got %d bytes, want at most 25 MB", used)
 	}
 }

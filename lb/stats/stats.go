@@ -52,7 +52,8 @@ type Key struct {
 
 // Compare orders keys by kind, protocol, name and location.
 func (k Key) Compare(o Key) int {
-	return cmp.Or(cmp.Compare(k.Kind.index(), o.Kind.index()), cmp.Compare(k.Protocol, o.Protocol), cmp.Compare(k.Name, o.Name), cmp.Compare(k.Location, o.Location))
+	return cmp.Or(cmp.Compare(k.Kind.index(), o.Kind.index()), cmp.Compare(k.Protocol, o.Protocol),
+		cmp.Compare(k.Name, o.Name), cmp.Compare(k.Location, o.Location))
 }
 
 // Series accumulates the request statistics of one server, location or upstream, or of the total.
@@ -187,7 +188,8 @@ type RequestResult struct {
 
 // Record counts a request for s, for its ancestors, and for the upstreams that it tried.
 func (s *Series) Record(r *RequestResult) {
-	class, bucket := r.Status/100, BucketOf(r.Latency)
+	class := r.Status / 100
+	bucket := BucketOf(r.Latency)
 	if class < 0 || class > 5 {
 		class = 0
 	}

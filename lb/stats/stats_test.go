@@ -35,7 +35,8 @@ func TestConcurrentCountsAreExact(t *testing.T) {
 	}
 	wg.Wait()
 	for key, got := range c.ReadCounts(list) {
-		n, failed := uint64(workers*rounds), uint64(0)
+		n := uint64(workers * rounds)
+		failed := uint64(0)
 		if key.Kind != Location {
 			n *= locations
 			failed = n
@@ -77,7 +78,8 @@ func TestRollbackCountsEachRequestOnce(t *testing.T) {
 }
 
 func TestTopFindsHeavyHitters(t *testing.T) {
-	c, now := NewCollector(), time.Unix(1e9, 0)
+	c := NewCollector()
+	now := time.Unix(1e9, 0)
 	s := c.NewSeries(Key{Kind: Location, Name: "site:80"}, nil)
 	record := func(client, target string, status int) {
 		s.Record(&RequestResult{Status: status, EndUnixSec: now.Unix(), ClientAddr: []byte(client), RequestTarget: []byte(target)})
@@ -106,7 +108,8 @@ func TestTopFindsHeavyHitters(t *testing.T) {
 
 func TestTopWindowAndHandover(t *testing.T) {
 	start := time.Unix(6e8, 0)
-	from, to := NewCollector(), NewCollector()
+	from := NewCollector()
+	to := NewCollector()
 	s := from.NewSeries(Key{Kind: Location, Name: "site"}, nil)
 	for minute := range int64(3) {
 		s.Record(&RequestResult{EndUnixSec: start.Unix() + 60*minute, ClientAddr: []byte("a"), RequestTarget: []byte("/\xff" + strings.Repeat("x", 500))})

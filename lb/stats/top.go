@@ -83,7 +83,10 @@ func (t *topKTable) add(hash uint64, server string, text []byte, n uint64) *topK
 	if way < 0 {
 		way = slices.Index(s.spaceSavingCounts[:], slices.Min(s.spaceSavingCounts[:]))
 		e := &s.entries[way]
-		s.keyHashes[way], e.countsByMinute, e.serverName, e.clientOrPathLen = hash, [topKWindowMinutes]uint32{}, server, uint8(copy(e.clientOrPath[:], text))
+		s.keyHashes[way] = hash
+		e.countsByMinute = [topKWindowMinutes]uint32{}
+		e.serverName = server
+		e.clientOrPathLen = uint8(copy(e.clientOrPath[:], text))
 	}
 	s.spaceSavingCounts[way] += n
 	return &s.entries[way]
@@ -134,12 +137,20 @@ func (c *Collector) collectTopEntries(now time.Time, remove bool) (list []Export
 			for i := range t.buckets {
 				s := &t.buckets[i]
 				for way, weight := range s.spaceSavingCounts {
-					if e := &s.entries[way]; weight > 0 {
-						list = append(list, ExportedTopEntry{table, e.serverName, string(e.clientOrPath[:e.clientOrPathLen]), t.currentMinute, e.countsByMinute})
+					e := &s.entries[way]
+					if weight > 0 {
+						list = append(list, ExportedTopEntry{
+							table,
+							e.serverName,
+							string(e.clientOrPath[:e.clientOrPathLen]),
+							t.currentMinute,
+							e.countsByMinute,
+						})
 					}
 				}
 				if remove {
-					s.keyHashes, s.spaceSavingCounts = [entriesPerTopKBucket]uint64{}, [entriesPerTopKBucket]uint64{}
+					s.keyHashes = [entriesPerTopKBucket]uint64{}
+					s.spaceSavingCounts = [entriesPerTopKBucket]uint64{}
 				}
 			}
 		}
@@ -160,7 +171,8 @@ func (c *Collector) ImportTopEntries(now time.Time, list []ExportedTopEntry) {
 		if in.Table < 0 || in.Table >= numTopKTables {
 			continue
 		}
-		t, hash := &h.topKTables[in.Table], maphash.String(c.hashSeed, in.Text)
+		t := &h.topKTables[in.Table]
+		hash := maphash.String(c.hashSeed, in.Text)
 		if in.Table >= pathRequestsTable {
 			hash += maphash.String(c.hashSeed, in.Server)
 		}
@@ -217,7 +229,8 @@ func MergeTopRows(rows []TopRow) (merged []TopRow) {
 			merged[i].Requests += row.Requests
 			merged[i].Errors += row.Errors
 		} else {
-			index[row.TopKey], merged = len(merged), append(merged, row)
+			index[row.TopKey] = len(merged)
+			merged = append(merged, row)
 		}
 	}
 	for i := range merged { // every error is also a request, but a key may have been evicted from the request table and not from the error table

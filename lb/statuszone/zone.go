@@ -19,8 +19,9 @@ type counterShard struct {
 	bytesReceived     atomic.Int64
 	bytesSent         atomic.Int64
 	discardedRequests atomic.Uint64
-	statusClasses     [(maxStatus + 1 - minStatus) / 100]atomic.Pointer[statusClassCounters] // allocated on first use, because all classes together take 32 KB per zone
-	_                 [64]byte
+	// Allocated on first use, because all classes together take 32 KB per zone.
+	statusClasses [(maxStatus + 1 - minStatus) / 100]atomic.Pointer[statusClassCounters]
+	_             [64]byte
 }
 
 // Statuses from minStatus to maxStatus are counted individually.

@@ -20,7 +20,8 @@ func TestZone(t *testing.T) {
 	}
 	z.RecordRequest(3, RequestResult{Status: 999, Responded: true})
 	c := z.Counts()
-	if c.Processing != 1 || c.Received != 190 || c.Sent != 1900 || c.Discarded != 2 || c.Requests() != 21 || !maps.Equal(c.Statuses, map[int]uint64{200: 9, 201: 9}) {
+	if c.Processing != 1 || c.Received != 190 || c.Sent != 1900 || c.Discarded != 2 ||
+		c.Requests() != 21 || !maps.Equal(c.Statuses, map[int]uint64{200: 9, 201: 9}) {
 		t.Errorf("%+v", c)
 	}
 	z.Reset()

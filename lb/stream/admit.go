@@ -11,7 +11,8 @@ import (
 // checkAccess runs realip, set, limit_conn and the access rules of the current server, in nginx's order. A nonzero status
 // ends the session.
 func (x *session) checkAccess() (status int) {
-	s, r := x.server, &x.r
+	s := x.server
+	r := &x.r
 	if s.RealIP != nil {
 		s.RealIP.Serve(r)
 	}

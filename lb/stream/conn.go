@@ -78,7 +78,8 @@ func (c *conn) runPrereadAndContent() {
 		return
 	}
 	if text := c.server.ReturnText; text != nil {
-		if value := text.Value(&c.r); !c.r.EvalFailed() {
+		value := text.Value(&c.r)
+		if !c.r.EvalFailed() {
 			c.SetWriteTimeout(c.server.Conf.Stream.Timeout)
 			n, _ := c.Write(value) // ignore the error: the client may have disconnected
 			c.r.Response.BytesSent = int64(n)
@@ -106,7 +107,8 @@ func (c *conn) connect(p *upstream.Peer, f *connpool.DialProfile) (err error) {
 	if c.streams.relayPool != nil && c.IsPlaintext() && f.TLS == nil {
 		relay = &c.relay
 	}
-	if c.upstreamConn, err = connpool.DialForRelay(context.Background(), relay, p, f, f.ConnectTimeout); err != nil {
+	c.upstreamConn, err = connpool.DialForRelay(context.Background(), relay, p, f, f.ConnectTimeout)
+	if err != nil {
 		c.relay.AbortConnect()
 		return err
 	}
@@ -195,7 +197,8 @@ func (c *conn) countTLSHandshake(o statuszone.HandshakeOutcome) {
 func (c *conn) selectTLSServer(hello *tls.ClientHelloInfo, offer *tlsconfig.ClientHello) *tlsconfig.Server {
 	c.sni = hello.ServerName
 	c.selectServer()
-	c.ConnInfo.TLS = client.ClientHelloVars{ServerName: hello.ServerName, Hello: offer} // set the TLS variables now, so that a failed handshake can be logged with them
+	// Set the TLS variables now, so that a failed handshake can be logged with them.
+	c.ConnInfo.TLS = client.ClientHelloVars{ServerName: hello.ServerName, Hello: offer}
 	s := c.server
 	if s.DynamicCertificates == nil {
 		return s.TLS

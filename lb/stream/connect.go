@@ -16,14 +16,16 @@ import (
 // connectUpstream resolves proxy_pass and calls dial for its peers until one succeeds. A nonzero status ends the
 // session.
 func (x *session) connectUpstream(dial func(*upstream.Peer, *connpool.DialProfile) error) (status int) {
-	conf, r := x.server.Conf.ProxySettings, &x.r
+	conf := x.server.Conf.ProxySettings
+	r := &x.r
 	x.countActiveInStatusZone()
 	if x.server.ProxyPassValue == nil {
 		r.LogError(errorlog.Info, "no handler for server")
 		return 500
 	}
 	x.route.proxyPassValue = x.server.ProxyPassValue.Value(r)
-	if x.attempts.Target, status = x.server.ResolveTarget(r); status != 0 {
+	x.attempts.Target, status = x.server.ResolveTarget(r)
+	if status != 0 {
 		return x.statusOrEvalError(status)
 	}
 	x.dial = dial
@@ -65,7 +67,14 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connpool.R
 	if r.Explanation != nil { // a dry run picks a peer but does not connect to it
 		return upstream.AttemptOutcome{Now: x.attempts.Now, HeaderTime: -1}, connpool.GiveUp
 	}
-	r.Attempts = append(r.Attempts, request.Attempt{Addr: p.AddrText, ServerName: p.ServerName, UpstreamStats: x.attempts.Target.Stats, ConnectTime: -1, HeaderTime: -1, ResponseTime: -1})
+	r.Attempts = append(r.Attempts, request.Attempt{
+		Addr:          p.AddrText,
+		ServerName:    p.ServerName,
+		UpstreamStats: x.attempts.Target.Stats,
+		ConnectTime:   -1,
+		HeaderTime:    -1,
+		ResponseTime:  -1,
+	})
 	a := &r.Attempts[len(r.Attempts)-1]
 	profile, err := x.dialProfile()
 	if err == nil && !r.EvalFailed() {
@@ -77,7 +86,9 @@ func (x *session) Attempt(p *upstream.Peer) (upstream.AttemptOutcome, connpool.R
 	}
 	elapsed := time.Duration(x.attempts.Now - x.attempts.AttemptStart)
 	if err == nil {
-		a.ConnectTime, x.route.peer, x.route.validatedAgainstPool = elapsed, p, x.attempts.Pool
+		a.ConnectTime = elapsed
+		x.route.peer = p
+		x.route.validatedAgainstPool = x.attempts.Pool
 		if x.attempts.Pool.TimeMetric() == config.LeastTimeConnect {
 			x.attempts.Pool.RecordHeaderTime(&x.attempts.PickArgs, elapsed, x.attempts.Now)
 		}

@@ -28,9 +28,11 @@ func (s *Streams) Explain(site *Site, m *DryRunSession) []string {
 	status := x.checkAccess()
 	if status == 0 {
 		if m.Address.TLS {
-			info.TLS, x.sni = client.ClientHelloVars{ServerName: m.SNIName}, m.SNIName
+			info.TLS = client.ClientHelloVars{ServerName: m.SNIName}
+			x.sni = m.SNIName
 		} else if x.server.Conf.Stream.SSLPreread {
-			x.preread, x.sni = &prereadValues{clientHello: &preread.ClientHello{ServerName: m.SNIName}}, m.SNIName
+			x.preread = &prereadValues{clientHello: &preread.ClientHello{ServerName: m.SNIName}}
+			x.sni = m.SNIName
 		}
 		status = x.recheckAccess()
 		r.Explainf("server: in %s", x.server.Conf.Pos)

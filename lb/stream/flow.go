@@ -65,11 +65,16 @@ func (p *flowOpener) Open(n *datagram.FlowOpenRequest) (to datagram.Flow, respon
 	defer x.recoverPanic()
 	x.reset(s, site, address, p.socket)
 	x.clientInfo = client.ConnInfo{
-		Number: s.clients.NextConnNumber(), Start: time.Now(), Remote: n.ClientAddr, RemoteText: n.ClientAddr.Addr().AppendTo(x.clientInfo.RemoteText[:0]), Local: n.LocalAddr,
+		Number:     s.clients.NextConnNumber(),
+		Start:      time.Now(),
+		Remote:     n.ClientAddr,
+		RemoteText: n.ClientAddr.Addr().AppendTo(x.clientInfo.RemoteText[:0]),
+		Local:      n.LocalAddr,
 	}
 	x.initRequest(&x.clientInfo)
 	x.takeHopCount()
-	x.r.IsUDPSession, x.r.HeaderLength = true, int64(len(n.FirstDatagram))
+	x.r.IsUDPSession = true
+	x.r.HeaderLength = int64(len(n.FirstDatagram))
 	if x.r.LogEnabled(errorlog.Info) {
 		x.r.Logf(errorlog.Info, "udp client %s connected to %s", n.ClientAddr, address.Name)
 	}
@@ -78,7 +83,8 @@ func (p *flowOpener) Open(n *datagram.FlowOpenRequest) (to datagram.Flow, respon
 		return to, nil, false
 	}
 	if text := x.server.ReturnText; text != nil {
-		if value := text.Value(&x.r); !x.r.EvalFailed() {
+		value := text.Value(&x.r)
+		if !x.r.EvalFailed() {
 			response = append([]byte{}, value...)
 		}
 		x.r.Response.BytesSent = int64(len(response))
@@ -123,7 +129,8 @@ func (x *udpFlow) setPeer(p *upstream.Peer, f *connpool.DialProfile) error {
 	if err != nil {
 		return err
 	}
-	conf, rates := &x.server.Conf.Stream, x.evalRateLimits()
+	conf := &x.server.Conf.Stream
+	rates := x.evalRateLimits()
 	if x.r.EvalFailed() {
 		return request.ErrEvaluation
 	}
@@ -131,7 +138,8 @@ func (x *udpFlow) setPeer(p *upstream.Peer, f *connpool.DialProfile) error {
 	flow.IdleTimeout = conf.Timeout
 	flow.MaxClientDatagrams = conf.Requests
 	flow.ResponsesPerRequest = conf.Responses
-	flow.UploadRate, flow.DownloadRate = rates[0], rates[1]
+	flow.UploadRate = rates[0]
+	flow.DownloadRate = rates[1]
 	flow.Owner = x
 	x.flowSpec = flow
 	return nil
@@ -188,7 +196,8 @@ func (x *udpFlow) recordFailure(cause error) {
 	r.UpstreamURL = []byte(a.Addr)
 	r.Logf(errorlog.Error, "%v while proxying %s", formatSyscallError(cause), phase)
 	x.mustReleasePeer = false
-	localErr := connpool.IsResourceError(cause) || errors.Is(cause, syscall.EAGAIN) || errors.Is(cause, syscall.EADDRINUSE) // EAGAIN and EADDRINUSE mean that this host is out of local ports
+	// EAGAIN and EADDRINUSE mean that this host is out of local ports.
+	localErr := connpool.IsResourceError(cause) || errors.Is(cause, syscall.EAGAIN) || errors.Is(cause, syscall.EADDRINUSE)
 	if x.attempts.EndAttempt(upstream.AttemptOutcome{Now: wire.Now(), Failed: !localErr, HeaderTime: -1, ResponseTime: a.ResponseTime}) {
 		x.PeerDisabled()
 	}
@@ -198,10 +207,13 @@ func (x *udpFlow) recordFailure(cause error) {
 func (x *udpFlow) OnClose(c *datagram.FlowStats, cause error) {
 	defer x.recoverPanic()
 	r := &x.r
-	r.HeaderLength, r.Response.BytesSent = c.Requests.Bytes, c.Responses.Bytes
+	r.HeaderLength = c.Requests.Bytes
+	r.Response.BytesSent = c.Responses.Bytes
 	if len(r.Attempts) > 0 {
 		a := &r.Attempts[len(r.Attempts)-1]
-		a.BytesSent, a.BytesReceived, a.ResponseTime = a.BytesSent+r.HeaderLength, r.Response.BytesSent, time.Duration(wire.Now()-x.attempts.AttemptStart)
+		a.BytesReceived = r.Response.BytesSent
+		a.BytesSent = a.BytesSent + r.HeaderLength
+		a.ResponseTime = time.Duration(wire.Now() - x.attempts.AttemptStart)
 		if c.FirstResponseAt != 0 {
 			a.HeaderTime = time.Duration(c.FirstResponseAt - x.attempts.AttemptStart)
 		}

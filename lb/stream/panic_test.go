@@ -28,14 +28,22 @@ func TestPanicReleasesResources(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		panics, closed := 0, false
+		panics := 0
+		closed := false
 		log := errorlog.NewFuncLogger(errorlog.Alert, func(errorlog.Level, uint64, string) { panics++ })
 		s := New(Options{Log: log, Clients: client.NewSet(func(net.Conn, *listen.Socket) {}, func() {})})
 		held := &Site{Generation: site.New(1, func() { closed = true })}
 		held.Retain()
 		held.ConvertToTunnelRef()
 		held.Release() // as if replaced by a reload
-		f := &udpFlow{session: session{streams: s, site: held, server: &Server{Server: site.Server{Conf: &config.Server{}, DefaultLocation: &site.Location{}}}, mustReleasePeer: true}}
+		f := &udpFlow{
+			session: session{
+				streams:         s,
+				site:            held,
+				server:          &Server{Server: site.Server{Conf: &config.Server{}, DefaultLocation: &site.Location{}}},
+				mustReleasePeer: true,
+			},
+		}
 		x := &f.session
 		x.attempts.Target = &connpool.UpstreamTarget{PeerPool: &atomic.Pointer[upstream.Pool]{}}
 		x.attempts.Target.PeerPool.Store(pool)
@@ -49,7 +57,8 @@ func TestPanicReleasesResources(t *testing.T) {
 			if _, ok := f.NextServer(io.EOF); ok || panics != 1 {
 				t.Errorf("another server after %d panics: %t", panics, ok)
 			}
-			f.server.Conf.Stream.SessionDrop, f.attempts.Target = true, nil
+			f.server.Conf.Stream.SessionDrop = true
+			f.attempts.Target = nil
 			if !f.ShouldClose() || panics != 2 {
 				t.Errorf("the session continues after %d panics", panics)
 			}
@@ -63,7 +72,8 @@ func TestPanicReleasesResources(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.r.Conn = &c.ConnInfo
-			if c.upstreamConn, err = connpool.WrapConn(behind); err != nil {
+			c.upstreamConn, err = connpool.WrapConn(behind)
+			if err != nil {
 				t.Fatal(err)
 			}
 			s.clients.Add(&c.Conn)
@@ -96,13 +106,18 @@ func pair(t *testing.T) (near, far net.Conn) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if far, err = net.Dial("tcp", l.Addr().String()); err != nil {
+	far, err = net.Dial("tcp", l.Addr().String())
+	if err != nil {
 		t.Fatal(err)
 	}
-	if near, err = l.Accept(); err != nil {
+	near, err = l.Accept()
+	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = near.Close(), far.Close() })
+	t.Cleanup(func() {
+		_ = near.Close()
+		_ = far.Close()
+	})
 	if err := far.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,8 @@ func (c *conn) passToListener(to string) {
 		c.finish(status)
 		return
 	}
-	if accepted, ok := c.Stream.Conn().(*listen.Conn); ok && accepted.Handoff != nil { // a session may go through the pass directive only once, or two servers could hand it to each other in a loop
+	// A session may go through the pass directive only once, or two servers could hand it to each other in a loop.
+	if accepted, ok := c.Stream.Conn().(*listen.Conn); ok && accepted.Handoff != nil {
 		c.r.LogError(errorlog.Error, "session was already passed once, cannot pass it again to "+to)
 		c.finish(500)
 		return

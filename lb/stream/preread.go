@@ -24,7 +24,8 @@ func NewPrereadVariables(t *variable.Table) (p PrereadVariables, err error) {
 		"ssl_preread_server_name": &p.ServerName, "ssl_preread_alpn_protocols": &p.ALPN, "ssl_preread_protocol": &p.Protocol,
 		"mqtt_preread_clientid": &p.MQTTClientID, "mqtt_preread_username": &p.MQTTUsername,
 	} {
-		if *to, err = t.AddAssignable(name); err != nil {
+		*to, err = t.AddAssignable(name)
+		if err != nil {
 			return p, err
 		}
 	}

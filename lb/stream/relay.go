@@ -15,7 +15,8 @@ import (
 
 // startRelay relays between the client and the upstream until the session ends.
 func (c *conn) startRelay() {
-	conf, rates := &c.server.Conf.Stream, c.evalRateLimits()
+	conf := &c.server.Conf.Stream
+	rates := c.evalRateLimits()
 	if status := c.statusOrEvalError(0); status != 0 {
 		c.finish(status)
 		return
@@ -28,9 +29,13 @@ func (c *conn) startRelay() {
 			return
 		}
 	}
-	c.relay.Client, c.relay.Server, c.relay.AllowHalfClose, c.relay.OnDone = &c.Stream.Socket, &c.upstreamConn.Stream.Socket, true, c.onRelayDone
+	c.relay.Client = &c.Stream.Socket
+	c.relay.Server = &c.upstreamConn.Stream.Socket
+	c.relay.AllowHalfClose = true
+	c.relay.OnDone = c.onRelayDone
 	if c.mustReleasePeer { // true for proxy_pass; a session handed off by the pass directive gets its timeouts from the receiving listener
-		c.relay.IdleTimeout, c.relay.AllowHalfClose = conf.Timeout, conf.HalfClose
+		c.relay.IdleTimeout = conf.Timeout
+		c.relay.AllowHalfClose = conf.HalfClose
 		if conf.SessionDrop {
 			c.streams.registerDroppableConn(c)
 		}
@@ -47,11 +52,14 @@ func (c *conn) startRelay() {
 // onRelayDone records the relay's statistics and ends the session.
 func (c *conn) onRelayDone() {
 	defer c.recoverPanic()
-	x, r := &c.relay, &c.r
+	x := &c.relay
+	r := &c.r
 	x.BytesToServer += int64(len(c.bufferedClientData))
 	if c.mustReleasePeer {
 		a := &r.Attempts[len(r.Attempts)-1]
-		a.BytesSent, a.BytesReceived, a.ResponseTime = a.BytesSent+x.BytesToServer, x.BytesFromServer, time.Duration(wire.Now()-c.attempts.AttemptStart)
+		a.BytesSent = a.BytesSent + x.BytesToServer
+		a.BytesReceived = x.BytesFromServer
+		a.ResponseTime = time.Duration(wire.Now() - c.attempts.AttemptStart)
 		if x.FirstServerByteAt != 0 {
 			a.HeaderTime = time.Duration(x.FirstServerByteAt - c.attempts.AttemptStart)
 			if c.attempts.Pool.TimeMetric() == config.LeastTimeHeader {
@@ -59,7 +67,8 @@ func (c *conn) onRelayDone() {
 			}
 		}
 	}
-	r.HeaderLength, r.Response.BytesSent = x.BytesToServer, x.BytesFromServer
+	r.HeaderLength = x.BytesToServer
+	r.Response.BytesSent = x.BytesFromServer
 	if r.LogEnabled(errorlog.Info) {
 		c.logDisconnect()
 	}
@@ -77,7 +86,8 @@ func (c *conn) logDisconnect() {
 		c.r.LogError(errorlog.Info, "connection timed out (110: Connection timed out) while proxying connection")
 		return
 	}
-	up, down := strconv.FormatInt(x.BytesToServer, 10), strconv.FormatInt(x.BytesFromServer, 10)
+	up := strconv.FormatInt(x.BytesToServer, 10)
+	down := strconv.FormatInt(x.BytesFromServer, 10)
 	c.r.LogError(errorlog.Info, side+" disconnected, bytes from/to client:"+up+"/"+down+", bytes from/to upstream:"+down+"/"+up)
 }
 
@@ -103,7 +113,8 @@ func (x *userSpaceRelay) run() {
 	other := make(chan string)
 	go func() { other <- x.copyAndRecoverPanic(0, &x.BytesToServer) }()
 	panicText := x.copyAndRecoverPanic(1, &x.BytesFromServer)
-	if panicText = cmp.Or(<-other, panicText); panicText != "" {
+	panicText = cmp.Or(<-other, panicText)
+	if panicText != "" {
 		panic(panicText)
 	}
 }

@@ -32,7 +32,8 @@ func (x *session) routeOutdated() bool {
 	}
 	pool := x.attempts.Target.PeerPool.Load()
 	if pool == to.validatedAgainstPool {
-		return !x.attempts.Target.HostFromVariables && to.peer.Retired() // the peer pool has not been replaced, so the session's peer is gone only if its whole upstream was removed
+		// The peer pool has not been replaced, so the session's peer is gone only if its whole upstream was removed.
+		return !x.attempts.Target.HostFromVariables && to.peer.Retired()
 	}
 	to.validatedAgainstPool = pool
 	if drop {
@@ -57,7 +58,8 @@ func (x *session) validAfterReload() bool {
 	}
 	dry := &session{streams: x.streams, site: site, listenAddress: address, sni: x.sni, preread: x.preread}
 	dry.initRequest(info)
-	dry.r.IsUDPSession, dry.r.Explanation = x.r.IsUDPSession, &request.Explanation{}
+	dry.r.IsUDPSession = x.r.IsUDPSession
+	dry.r.Explanation = &request.Explanation{}
 	if dry.checkAccess() != 0 || dry.recheckAccess() != 0 || dry.server.ProxyPassValue == nil {
 		return false
 	}

@@ -34,21 +34,31 @@ type session struct {
 }
 
 func (x *session) reset(s *Streams, site *Site, address *Address, socket *listen.Socket) {
-	x.streams, x.site, x.listenAddress, x.server, x.mustReleasePeer, x.countedInStatusZone = s, site, address, address.DefaultServer, false, false
-	x.sni, x.preread, x.route = "", nil, sessionRoute{listenSocket: socket, validatedAgainstSite: site}
+	x.streams = s
+	x.site = site
+	x.listenAddress = address
+	x.server = address.DefaultServer
+	x.mustReleasePeer = false
+	x.countedInStatusZone = false
+	x.sni = ""
+	x.preread = nil
+	x.route = sessionRoute{listenSocket: socket, validatedAgainstSite: site}
 }
 
 // initRequest prepares x.r so that variables can be evaluated.
 func (x *session) initRequest(info *client.ConnInfo) {
 	r := &x.r
 	r.Reset(info, x.site.NumVariableSlots)
-	r.Start, r.ServerName = info.Start, x.listenAddress.Name
+	r.Start = info.Start
+	r.ServerName = x.listenAddress.Name
 	x.setServer(x.listenAddress.DefaultServer)
 }
 
 func (x *session) setServer(s *Server) {
 	x.server = s
-	x.r.Location, x.r.Log, x.r.Host = s.DefaultLocation, s.DefaultLocation.Log, s.Name
+	x.r.Location = s.DefaultLocation
+	x.r.Log = s.DefaultLocation.Log
+	x.r.Host = s.Name
 }
 
 // countActiveInStatusZone counts the session as active in its server's status zone. Call it once server selection is

@@ -49,7 +49,8 @@ func New(o Options) *Streams {
 func (s *Streams) SetSite(next *Site) {
 	if next != nil && s.relayPool == nil {
 		var err error
-		if s.relayPool, err = s.clients.RelayPool(); err != nil {
+		s.relayPool, err = s.clients.RelayPool()
+		if err != nil {
 			s.log.Logf(errorlog.Alert, 0, "cannot start the TCP relay event loops, stream sessions will use more memory and CPU: %v", err)
 		}
 	}

@@ -49,7 +49,8 @@ func (f *FileLoader) newVerifier(caFiles []string, crl string, depth int, usage 
 	}
 	if crl != "" {
 		var err error
-		if v.crls, err = f.loadCRLs(crl); err != nil {
+		v.crls, err = f.loadCRLs(crl)
+		if err != nil {
 			return nil, err
 		}
 		for _, l := range v.crls.lists {
@@ -77,7 +78,8 @@ func (f *FileLoader) loadCAs(file string) ([]*x509.Certificate, error) {
 		var list []*x509.Certificate
 		for i, der := range certificateDERs(found) {
 			var c *x509.Certificate
-			if c, err = x509.ParseCertificate(der); err == nil {
+			c, err = x509.ParseCertificate(der)
+			if err == nil {
 				list = append(list, c)
 				continue
 			}
@@ -135,7 +137,8 @@ func (v *chainVerifier) verifyChain(peerCerts []*x509.Certificate, now time.Time
 		options.Intermediates.AddCert(c)
 	}
 	chains, err := leaf.Verify(options)
-	if chains = slices.DeleteFunc(chains, v.trustedCAHasUntrustedIssuer); err != nil || len(chains) == 0 {
+	chains = slices.DeleteFunc(chains, v.trustedCAHasUntrustedIssuer)
+	if err != nil || len(chains) == 0 {
 		return nil, cmp.Or(validityErrorCode(leaf, now), v.chainErrorCode(peerCerts, err))
 	}
 	chain := slices.MinFunc(chains, func(a, b []*x509.Certificate) int { return len(a) - len(b) })

@@ -105,7 +105,8 @@ func (p *cipherParser) suiteMatcher(name string) (func(cipherSuite) bool, bool) 
 	var words []cipherAlias
 	for part := range strings.SplitSeq(name, "+") {
 		w, ok := cipherAliases[part]
-		if w.matchesNothing = aliasSelectsNothing(part); !ok && !w.matchesNothing {
+		w.matchesNothing = aliasSelectsNothing(part)
+		if !ok && !w.matchesNothing {
 			return nil, false
 		}
 		words = append(words, w)

@@ -72,7 +72,8 @@ func NewClient(o *ClientOptions) (*Client, error) {
 		if o.TrustedCAFile == "" {
 			return nil, errors.New(`no proxy_ssl_trusted_certificate for proxy_ssl_verify`)
 		}
-		if c.verifier, err = files.newVerifier([]string{o.TrustedCAFile}, o.CRLFile, o.VerifyDepth, x509.ExtKeyUsageServerAuth); err != nil {
+		c.verifier, err = files.newVerifier([]string{o.TrustedCAFile}, o.CRLFile, o.VerifyDepth, x509.ExtKeyUsageServerAuth)
+		if err != nil {
 			return nil, err
 		}
 	}

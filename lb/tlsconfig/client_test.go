@@ -39,8 +39,10 @@ func TestClientVerify(t *testing.T) {
 		{"wildcard", valid, ClientOptions{VerifyUpstream: true, TrustedCAFile: ca, UpstreamName: "a.wild.example"}, ""},
 		{"common name beside alternatives", valid, ClientOptions{VerifyUpstream: true, TrustedCAFile: ca, UpstreamName: "cn.example"},
 			`upstream SSL certificate does not match "cn.example"`},
-		{"common name alone", server(tlsCertificate(namelessKey, nameless)), ClientOptions{VerifyUpstream: true, TrustedCAFile: ca, UpstreamName: "cn.example"}, ""},
-		{"group name", valid, ClientOptions{VerifyUpstream: true, TrustedCAFile: ca, UpstreamName: "backend"}, `upstream SSL certificate does not match "backend"`},
+		{"common name alone", server(tlsCertificate(namelessKey, nameless)),
+			ClientOptions{VerifyUpstream: true, TrustedCAFile: ca, UpstreamName: "cn.example"}, ""},
+		{"group name", valid, ClientOptions{VerifyUpstream: true, TrustedCAFile: ca, UpstreamName: "backend"},
+			`upstream SSL certificate does not match "backend"`},
 		{"expired", server(tlsCertificate(expiredKey, expired)), ClientOptions{VerifyUpstream: true, TrustedCAFile: ca, UpstreamName: "up.example"},
 			"upstream SSL certificate verify error: (10:certificate has expired)"},
 		{"self-signed", server(tlsCertificate(selfKey, self)), ClientOptions{VerifyUpstream: true, TrustedCAFile: ca, UpstreamName: "up.example"},
@@ -88,7 +90,8 @@ func TestClientSessionReuse(t *testing.T) {
 		var state tls.ConnectionState
 		for range 2 {
 			var err error
-			if state, _, err, _ = handshake(t, server.Config(), c.Config()); err != nil {
+			state, _, err, _ = handshake(t, server.Config(), c.Config())
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -101,7 +104,11 @@ func TestClientSessionReuse(t *testing.T) {
 func TestClientCertificate(t *testing.T) {
 	t.Parallel()
 	other := newTestCA(t, "other")
-	server := newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, ClientVerify: VerifyOptional, ClientCAFile: writeCertFile(t, other.cert)})
+	server := newServer(t, ServerOptions{
+		KeyPairs:     []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")},
+		ClientVerify: VerifyOptional,
+		ClientCAFile: writeCertFile(t, other.cert),
+	})
 	c := newClient(t, ClientOptions{KeyPair: testKeyPair("rsa.crt", "rsa-pbes2-aes128.key"), PasswordFile: "testdata/passwords"})
 	state, _, err, _ := handshake(t, server.Config(), c.Config())
 	if err != nil || len(state.PeerCertificates) != 1 || state.PeerCertificates[0].Subject.CommonName != "rsa.example" {

@@ -99,7 +99,8 @@ func statKeyPair(p KeyPair) (s [2]fileStamp, err error) {
 			continue
 		}
 		var info fs.FileInfo
-		if info, err = os.Stat(name); err != nil {
+		info, err = os.Stat(name)
+		if err != nil {
 			return s, err
 		}
 		s[i] = fileStamp{modTime: info.ModTime(), size: info.Size()}

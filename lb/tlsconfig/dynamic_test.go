@@ -48,7 +48,8 @@ func TestDynamicMultipleCertificates(t *testing.T) {
 		tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256: "rsa.example", tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256: "ec.example",
 	} {
 		client := insecureClientConfig("a")
-		client.MaxVersion, client.CipherSuites = tls.VersionTLS12, []uint16{suite}
+		client.MaxVersion = tls.VersionTLS12
+		client.CipherSuites = []uint16{suite}
 		_, state, serverErr, err := handshake(t, config, client)
 		if err != nil || state.PeerCertificates[0].Subject.CommonName != want {
 			t.Errorf("%s: %v, %v", tls.CipherSuiteName(suite), err, serverErr)

@@ -35,7 +35,8 @@ func decryptWithPasswords(passwords [][]byte, decrypt func(password []byte) (any
 		if err == nil {
 			return key, nil
 		}
-		if lastErr = err; errors.As(err, new(unsupportedEncryptionError)) || errors.As(err, new(unsupportedKeyTypeError)) {
+		lastErr = err
+		if errors.As(err, new(unsupportedEncryptionError)) || errors.As(err, new(unsupportedKeyTypeError)) {
 			return nil, err // an unsupported algorithm or key type fails with every password
 		}
 	}
@@ -46,7 +47,8 @@ func decryptWithPasswords(passwords [][]byte, decrypt func(password []byte) (any
 type unsupportedEncryptionError string
 
 func (e unsupportedEncryptionError) Error() string {
-	return fmt.Sprintf("%s: the key is encrypted with %s, which is not supported; convert it with \"openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD.key -out NEW.key\"", reasonUnsupported, string(e))
+	return fmt.Sprintf("%s: the key is encrypted with %s, which is not supported; "+
+		"convert it with \"openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD.key -out NEW.key\"", reasonUnsupported, string(e))
 }
 
 // decryptLegacyPEM decrypts the format that OpenSSL wrote before version 3: a PKCS#1 or SEC1 key with Proc-Type and
@@ -128,7 +130,8 @@ func decryptPKCS8(der, password []byte) (any, error) {
 	var block cipher.Block
 	var iv []byte
 	var err error
-	switch params := info.Algorithm.Parameters.FullBytes; info.Algorithm.Algorithm.String() {
+	params := info.Algorithm.Parameters.FullBytes
+	switch info.Algorithm.Algorithm.String() {
 	case "1.2.840.113549.1.5.13":
 		if usesScrypt(params) {
 			key, _, err := pkcs8.ParsePrivateKey(der, password)
@@ -189,7 +192,8 @@ func newPBES2Cipher(params, password []byte) (cipher.Block, []byte, error) {
 	}
 	hashAlg := pkcs8Algorithm{newHash: sha1.New}
 	if len(derivation.Hash.Algorithm) > 0 {
-		if hashAlg, err = lookupAlgorithm(derivation.Hash.Algorithm); hashAlg.newHash == nil {
+		hashAlg, err = lookupAlgorithm(derivation.Hash.Algorithm)
+		if hashAlg.newHash == nil {
 			return nil, nil, cmp.Or(err, errMalformedKey)
 		}
 	}

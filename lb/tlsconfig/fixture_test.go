@@ -68,9 +68,11 @@ func (a *testCA) issue(o leafOptions) (*x509.Certificate, crypto.Signer) {
 	if o.isCA {
 		template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	}
-	parent, parentKey := template, crypto.Signer(key)
+	parent := template
+	parentKey := crypto.Signer(key)
 	if a.cert != nil {
-		parent, parentKey = a.cert, a.key
+		parent = a.cert
+		parentKey = a.key
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), parentKey)
 	if err != nil {

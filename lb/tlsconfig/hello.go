@@ -41,7 +41,8 @@ func (h *ClientHello) Ciphers() string {
 	}
 	names := make([]string, len(h.ciphers))
 	for i, id := range h.ciphers {
-		if names[i] = offeredCipherName(id); names[i] == "" {
+		names[i] = offeredCipherName(id)
+		if names[i] == "" {
 			names[i] = formatHexID(id)
 		}
 	}

@@ -49,8 +49,11 @@ func TestSessionID(t *testing.T) {
 			t.Errorf("%s: %q", tt.name, got)
 		}
 	}
-	i, j := NewConnInfo(&tls.ConnectionState{Version: tls.VersionTLS13}, VerifyResult{}), NewConnInfo(&tls.ConnectionState{Version: tls.VersionTLS13}, VerifyResult{})
-	first, again, other := i.sessionID(), i.sessionID(), j.sessionID()
+	i := NewConnInfo(&tls.ConnectionState{Version: tls.VersionTLS13}, VerifyResult{})
+	j := NewConnInfo(&tls.ConnectionState{Version: tls.VersionTLS13}, VerifyResult{})
+	first := i.sessionID()
+	again := i.sessionID()
+	other := j.sessionID()
 	if id, err := hex.DecodeString(first); err != nil || len(id) != 32 || again != first || other == first {
 		t.Errorf("TLS 1.3: %q, %q and %q", first, again, other)
 	}

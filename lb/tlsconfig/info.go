@@ -87,7 +87,8 @@ func (i *ConnInfo) VariableValue(name string) (value string, ok bool) {
 	case "session_id":
 		value = i.sessionID()
 	case "session_reused":
-		if value = "."; i.resumed {
+		value = "."
+		if i.resumed {
 			value = "r"
 		}
 	case "server_name":

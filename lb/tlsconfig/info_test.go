@@ -68,7 +68,8 @@ func TestInfoCertificateText(t *testing.T) {
 	if sslVariable(i, "client_raw_cert") != string(text) {
 		t.Errorf("raw: %q", sslVariable(i, "client_raw_cert"))
 	}
-	if got := strings.ReplaceAll(sslVariable(i, "client_cert"), "\n\t", "\n") + "\n"; got != string(text) || strings.Count(sslVariable(i, "client_cert"), "\t") != strings.Count(got, "\n")-1 {
+	got := strings.ReplaceAll(sslVariable(i, "client_cert"), "\n\t", "\n") + "\n"
+	if got != string(text) || strings.Count(sslVariable(i, "client_cert"), "\t") != strings.Count(got, "\n")-1 {
 		t.Errorf("header form: %q", sslVariable(i, "client_cert"))
 	}
 	escaped := sslVariable(i, "client_escaped_cert")
@@ -80,8 +81,16 @@ func TestInfoCertificateText(t *testing.T) {
 func TestInfoWithoutCertificate(t *testing.T) {
 	t.Parallel()
 	i := NewConnInfo(&tls.ConnectionState{}, VerifyResult{})
-	for _, got := range []string{sslVariable(i, "client_s_dn"), sslVariable(i, "client_serial"), sslVariable(i, "client_raw_cert"), sslVariable(i, "client_cert"), sslVariable(i, "client_escaped_cert"),
-		i.daysRemaining(time.Now()), sslVariable(i, "client_v_start"), sslVariable(i, "curve")} {
+	for _, got := range []string{
+		sslVariable(i, "client_s_dn"),
+		sslVariable(i, "client_serial"),
+		sslVariable(i, "client_raw_cert"),
+		sslVariable(i, "client_cert"),
+		sslVariable(i, "client_escaped_cert"),
+		i.daysRemaining(time.Now()),
+		sslVariable(i, "client_v_start"),
+		sslVariable(i, "curve"),
+	} {
 		if got != "" {
 			t.Errorf("got %q of no certificate", got)
 		}

@@ -45,7 +45,10 @@ func (f *FileLoader) loadKeyPair(p KeyPair, passwords [][]byte) (*tls.Certificat
 		return nil, &FileError{p.Key, err}
 	}
 	if err := checkKeyMatches(c.Leaf, key); err != nil {
-		return nil, &FileError{p.Key, opensslError(fmt.Sprintf("SSL_CTX_use_PrivateKey(%q)", displayName(p.Key)), err.Error()+chainOrderHint(key, c.Certificate))}
+		return nil, &FileError{
+			p.Key,
+			opensslError(fmt.Sprintf("SSL_CTX_use_PrivateKey(%q)", displayName(p.Key)), err.Error()+chainOrderHint(key, c.Certificate)),
+		}
 	}
 	c.PrivateKey = throttleIfRSA(key, f.RSALimiter)
 	f.warnIfOutsideValidity(fmt.Sprintf("certificate %q", displayName(p.Certificate)), c.Leaf)
@@ -92,7 +95,8 @@ func (f *FileLoader) loadChain(name string) (*tls.Certificate, error) {
 	if len(c.Certificate) == 0 {
 		return fail("PEM_read_bio_X509_AUX()", reasonNoStartLine+":Expecting: TRUSTED CERTIFICATE"+wrongContentHint("certificate", text, list))
 	}
-	if c.Leaf, err = x509.ParseCertificate(c.Certificate[0]); err != nil {
+	c.Leaf, err = x509.ParseCertificate(c.Certificate[0])
+	if err != nil {
 		return fail("PEM_read_bio_X509()", fmt.Sprintf("cannot parse the first certificate in the file: %v", certificateParseError(c.Certificate[0], err)))
 	}
 	for i, der := range c.Certificate {
@@ -154,7 +158,8 @@ func (f *FileLoader) loadPasswords(file string) ([][]byte, error) {
 	if err != nil {
 		return nil, openError(file, err)
 	}
-	if text, err = config.NormalizeFileText(text); err != nil {
+	text, err = config.NormalizeFileText(text)
+	if err != nil {
 		return nil, fmt.Errorf("%q: %w", file, err)
 	}
 	var list [][]byte

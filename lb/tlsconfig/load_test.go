@@ -27,7 +27,9 @@ func TestLoad(t *testing.T) {
 		{"rsa.crt", "rsa-scrypt.key", "passwords", ""},
 		{"rsa.crt", "rsa-pbes2-sha512.key", "passwords", ""},
 		{"rsa.crt", "rsa-pkcs12-des3.key", "passwords", ""},
-		{"rsa.crt", "rsa-pbes2-camellia.key", "passwords", "the key is encrypted with CAMELLIA-256-CBC, which is not supported; convert it with \"openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD.key -out NEW.key"},
+		{"rsa.crt", "rsa-pbes2-camellia.key", "passwords",
+			"the key is encrypted with CAMELLIA-256-CBC, which is not supported; " +
+				"convert it with \"openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD.key -out NEW.key"},
 		{"rsa.crt", "rsa-traditional-camellia.key", "passwords", "the key is encrypted with CAMELLIA-256-CBC, which"},
 		{"rsa.crt", "rsa-pkcs1.key", "passwords", ""},
 		{"rsa-pss.crt", "rsa-pss.key", "", "key type RSA-PSS is not supported"},
@@ -35,11 +37,13 @@ func TestLoad(t *testing.T) {
 		{"ed448.crt", "ed448-pbes2.key", "passwords", "key type Ed448 is not supported"},
 		{"secp256k1.crt", "ed448.key", "", "key type ECDSA on secp256k1 is not supported"},
 		{"rsa.crt", "x25519.key", "", "key type X25519 is not supported"},
-		{"no.crt", "rsa-pkcs1.key", "", `cannot load certificate "testdata/no.crt": BIO_new_file() failed (SSL: error:system library::No such file or directory`},
+		{"no.crt", "rsa-pkcs1.key", "",
+			`cannot load certificate "testdata/no.crt": BIO_new_file() failed (SSL: error:system library::No such file or directory`},
 		{"rsa.crt", "no.key", "", `cannot load certificate key "testdata/no.key": BIO_new_file() failed (SSL: error:system library::No such file or directory`},
 		{"garbage", "rsa-pkcs1.key", "", `cannot load certificate "testdata/garbage": PEM_read_bio_X509_AUX() failed (SSL: error:PEM routines::no start line`},
 		{"broken.crt", "rsa-pkcs1.key", "", `cannot load certificate "testdata/broken.crt": PEM_read_bio_X509() failed`},
-		{"rsa.crt", "garbage", "", `cannot load certificate key "testdata/garbage": PEM_read_bio_PrivateKey() failed (SSL: error:DECODER routines::unsupported`},
+		{"rsa.crt", "garbage", "",
+			`cannot load certificate key "testdata/garbage": PEM_read_bio_PrivateKey() failed (SSL: error:DECODER routines::unsupported`},
 		{"rsa.crt", "ec-sec1.key", "", `SSL_CTX_use_PrivateKey("testdata/ec-sec1.key") failed (SSL: error:x509 certificate routines::key type mismatch)`},
 		{"names.crt", "ec-sec1.key", "", ""},
 		{"rsa.crt", "rsa-traditional-des3.key", "", "the key is encrypted and no ssl_password_file is given"},
@@ -53,7 +57,8 @@ func TestLoad(t *testing.T) {
 		var passwords [][]byte
 		if tt.passwords != "" {
 			var err error
-			if passwords, err = new(FileLoader).loadPasswords(filepath.Join("testdata", tt.passwords)); err != nil {
+			passwords, err = new(FileLoader).loadPasswords(filepath.Join("testdata", tt.passwords))
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

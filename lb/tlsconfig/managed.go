@@ -77,8 +77,10 @@ func (m *ManagedStore) findCertForSNI(hello *tls.ClientHelloInfo) (best *tls.Cer
 	defer m.mu.RUnlock()
 	latest := time.Now()
 	for _, s := range m.slots {
-		if c := s.current.Load(); c != nil && c.Leaf.NotAfter.After(latest) && c.Leaf.VerifyHostname(hello.ServerName) == nil && hello.SupportsCertificate(c) == nil {
-			best, latest = c, c.Leaf.NotAfter
+		c := s.current.Load()
+		if c != nil && c.Leaf.NotAfter.After(latest) && c.Leaf.VerifyHostname(hello.ServerName) == nil && hello.SupportsCertificate(c) == nil {
+			best = c
+			latest = c.Leaf.NotAfter
 		}
 	}
 	return best

@@ -62,7 +62,8 @@ func (r *OCSPClient) Close() {
 
 // query returns the unverified OCSP response for c. If responder is empty, it uses the URL in the certificate.
 func (r *OCSPClient) query(c, issuer *x509.Certificate, responder string) ([]byte, error) {
-	if responder = cmp.Or(responder, responderURL(c)); responder == "" {
+	responder = cmp.Or(responder, responderURL(c))
+	if responder == "" {
 		return nil, fmt.Errorf("no OCSP responder URL in the certificate")
 	}
 	ocspRequest, err := ocsp.CreateRequest(c, issuer, nil)

@@ -20,7 +20,8 @@ import (
 // other, the last good one is used until it expires.
 func TestOnlyValidResponsesAreStapled(t *testing.T) {
 	t.Parallel()
-	ca, otherCA := newTestCA(t, "ca"), newTestCA(t, "stranger")
+	ca := newTestCA(t, "ca")
+	otherCA := newTestCA(t, "stranger")
 	leaf, _ := ca.issue(leafOptions{name: "site"})
 	other, _ := ca.issue(leafOptions{name: "other"})
 	makeResponse := func(by *testCA, of *x509.Certificate, status int, from, until time.Duration) string {
@@ -89,7 +90,9 @@ func TestResponderQueryInterval(t *testing.T) {
 		leaf, _ := ca.issue(leafOptions{name: "site", end: time.Now().Add(1000 * time.Hour)})
 		r := NewOCSPClient(func(string) {}, nil)
 		defer r.Close()
-		requests, works, valid := 0, true, 24*time.Hour
+		requests := 0
+		works := true
+		valid := 24 * time.Hour
 		r.client.Transport = roundTrip(func() (*http.Response, error) {
 			requests++
 			if !works {
@@ -116,7 +119,9 @@ func TestResponderQueryInterval(t *testing.T) {
 			{false, 0, time.Hour, 20, false},
 			{true, time.Minute, 9 * time.Minute, 3, true},
 		} {
-			works, valid, requests = c.works, c.valid, 0
+			works = c.works
+			valid = c.valid
+			requests = 0
 			for range c.over / time.Minute {
 				_, _ = r.StapleResponse(s.id)
 				time.Sleep(time.Minute)

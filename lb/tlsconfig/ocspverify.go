@@ -70,10 +70,12 @@ func decodeOCSP(der []byte) (*decodedOCSPResponse, error) {
 // statusOf returns the status for c's serial number. It strips the response's embedded certificates first, so that
 // package ocsp only parses it and checks no signature.
 func (d *decodedOCSPResponse) statusOf(c *x509.Certificate) (*ocsp.Response, error) {
-	envelope, basic := d.envelope, d.basicResponse
+	envelope := d.envelope
+	basic := d.basicResponse
 	basic.Certificates = nil
 	var err error
-	if envelope.Body.Basic, err = asn1.Marshal(basic); err != nil {
+	envelope.Body.Basic, err = asn1.Marshal(basic)
+	if err != nil {
 		return nil, err
 	}
 	der, err := asn1.Marshal(envelope)
@@ -117,7 +119,8 @@ func (d *decodedOCSPResponse) checkSigner(response *ocsp.Response, issuer *x509.
 		signer, parseErr := x509.ParseCertificate(raw.FullBytes)
 		switch {
 		case parseErr != nil || response.CheckSignatureFrom(signer) != nil:
-		case !bytes.Equal(signer.RawIssuer, issuer.RawSubject) || issuer.CheckSignature(signer.SignatureAlgorithm, signer.RawTBSCertificate, signer.Signature) != nil:
+		case !bytes.Equal(signer.RawIssuer, issuer.RawSubject) ||
+			issuer.CheckSignature(signer.SignatureAlgorithm, signer.RawTBSCertificate, signer.Signature) != nil:
 			err = fmt.Errorf("the OCSP signer %q was not issued by %q", signer.Subject, issuer.Subject)
 		case !slices.Contains(signer.ExtKeyUsage, x509.ExtKeyUsageOCSPSigning):
 			err = fmt.Errorf("the OCSP signer %q lacks the extended key usage OCSPSigning", signer.Subject)

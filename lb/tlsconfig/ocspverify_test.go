@@ -27,10 +27,12 @@ func goodResponse(t testing.TB, leaf, issuer, signer *x509.Certificate, key cryp
 	for _, c := range enclosed {
 		d.basicResponse.Certificates = append(d.basicResponse.Certificates, asn1.RawValue{FullBytes: c.Raw})
 	}
-	if d.envelope.Body.Basic, err = asn1.Marshal(d.basicResponse); err != nil {
+	d.envelope.Body.Basic, err = asn1.Marshal(d.basicResponse)
+	if err != nil {
 		t.Fatal(err)
 	}
-	if der, err = asn1.Marshal(d.envelope); err != nil {
+	der, err = asn1.Marshal(d.envelope)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return der
@@ -39,7 +41,8 @@ func goodResponse(t testing.TB, leaf, issuer, signer *x509.Certificate, key cryp
 func TestOCSPSigners(t *testing.T) {
 	t.Parallel()
 	root := newTestCA(t, "root")
-	ca, sibling := root.newIntermediate("ca"), root.newIntermediate("sibling")
+	ca := root.newIntermediate("ca")
+	sibling := root.newIntermediate("sibling")
 	leaf, leafKey := ca.issue(leafOptions{name: "client"})
 	signing := []x509.ExtKeyUsage{x509.ExtKeyUsageOCSPSigning}
 	byDelegate := func(from *testCA, o leafOptions, before ...*x509.Certificate) []byte {
@@ -86,7 +89,8 @@ func TestOCSPRevocationCountsAsRevoked(t *testing.T) {
 
 // FuzzDecodeOCSP checks that no input crashes the decoder, or is accepted for a CA that has signed nothing.
 func FuzzDecodeOCSP(f *testing.F) {
-	ca, other := newTestCA(f, "ca"), newTestCA(f, "ca")
+	ca := newTestCA(f, "ca")
+	other := newTestCA(f, "ca")
 	leaf, _ := ca.issue(leafOptions{name: "client"})
 	f.Add(goodResponse(f, leaf, ca.cert, other.cert, other.key, crypto.SHA1, other.cert))
 	f.Add(ocsp.TryLaterErrorResponse)

@@ -24,7 +24,9 @@ func TestCommonPEMFileVariants(t *testing.T) {
 	text := func(kind string, der []byte) string {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 	}
-	one, two, private := text("CERTIFICATE", leaf.Raw), text("CERTIFICATE", a.cert.Raw), text("PRIVATE KEY", secret)
+	one := text("CERTIFICATE", leaf.Raw)
+	two := text("CERTIFICATE", a.cert.Raw)
+	private := text("PRIVATE KEY", secret)
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(one, ""), "\x00") + "\x00"
 	for _, tt := range []struct{ name, certificate, key, failure string }{
 		{"as it is", one + two, private, ""},
@@ -47,7 +49,8 @@ func TestCommonPEMFileVariants(t *testing.T) {
 		{"no key", one, one + two, "the file contains no private key, only CERTIFICATE"},
 		{"indented", strings.ReplaceAll("\n"+one, "\n", "\n  "), private, "the -----BEGIN marker in line 2"},
 		{"other text", "see the wiki", private, "the file is not in PEM format"},
-		{"chain in the wrong order", two + one, private, "key values mismatch: the key matches certificate 2 of the chain; move that certificate to the top of the file"},
+		{"chain in the wrong order", two + one, private,
+			"key values mismatch: the key matches certificate 2 of the chain; move that certificate to the top of the file"},
 	} {
 		_, err := new(FileLoader).loadKeyPair(KeyPair{writeFile(t, []byte(tt.certificate)), writeFile(t, []byte(tt.key))}, nil)
 		wantError(t, tt.name, err, tt.failure)
@@ -61,7 +64,8 @@ func TestCommonPEMFileVariants(t *testing.T) {
 // with a negative serial number, does not affect the rest of the file.
 func TestUnparsableCertificateInBundle(t *testing.T) {
 	t.Parallel()
-	a, b := newTestCA(t, "a"), newTestCA(t, "b")
+	a := newTestCA(t, "a")
+	b := newTestCA(t, "b")
 	odd := bytes.Clone(b.cert.Raw)
 	serial, err := asn1.Marshal(b.cert.SerialNumber)
 	if err != nil {
@@ -107,7 +111,8 @@ func TestUnparsableCertificateInBundle(t *testing.T) {
 func TestValidityWarnings(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t, "ca")
-	past, future := time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
+	past := time.Now().Add(-time.Minute)
+	future := time.Now().Add(time.Hour)
 	load := func(o leafOptions) func(*FileLoader) error {
 		c, key := a.issue(o)
 		return func(f *FileLoader) error { _, err := f.LoadCertificate(writeKeyPair(t, key, c), ""); return err }

@@ -36,7 +36,8 @@ func ParseProtocols(words []string) (VersionRange, error) {
 		switch {
 		case !on:
 		case p.Min == 0:
-			p.Min, p.Max = version, version
+			p.Min = version
+			p.Max = version
 		case p.Max != version-1:
 			return VersionRange{}, fmt.Errorf("TLS protocols %q must be a contiguous range of versions", strings.Join(words, " "))
 		default:

@@ -71,7 +71,9 @@ func NewServer(o *ServerOptions) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.config, s.ignoredCiphersAndCurves.ciphers, s.ignoredCiphersAndCurves.curves = params.config(), params.ciphers.UnknownNames, params.ignoredCurves
+	s.config = params.config()
+	s.ignoredCiphersAndCurves.ciphers = params.ciphers.UnknownNames
+	s.ignoredCiphersAndCurves.curves = params.ignoredCurves
 	s.config.NextProtos = o.ALPN
 	certificates, err := loadCertificateSet(o, files)
 	if err != nil {
@@ -101,7 +103,8 @@ func (s *Server) IgnoredCurves() []string { return s.ignoredCiphersAndCurves.cur
 // names, are skipped.
 func (s *Server) NamesNotInCertificates(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return !strings.Contains(strings.Trim(name, ".*"), ".") || name[len(name)-1] == '*' || len(s.leafCerts) == 0 || slices.ContainsFunc(s.leafCerts, func(c *x509.Certificate) bool { return coversName(c, name) })
+		return !strings.Contains(strings.Trim(name, ".*"), ".") || name[len(name)-1] == '*' || len(s.leafCerts) == 0 ||
+			slices.ContainsFunc(s.leafCerts, func(c *x509.Certificate) bool { return coversName(c, name) })
 	})
 }
 
@@ -109,7 +112,8 @@ func (s *Server) NamesNotInCertificates(names []string) []string {
 func (s *Server) CertNamesSummary() string {
 	var names []string
 	for _, c := range s.leafCerts {
-		if names = append(names, c.DNSNames...); len(c.DNSNames) == 0 {
+		names = append(names, c.DNSNames...)
+		if len(c.DNSNames) == 0 {
 			names = append(names, c.Subject.CommonName)
 		}
 	}
@@ -200,7 +204,8 @@ func (s *Server) setCertificates(set *certificateSet, o *ServerOptions, files *F
 		return nil
 	}
 	if o.Stapling.Client != nil {
-		if set.stapling, err = files.newStaplerFactory(o.Stapling, s.verifier.trustedCerts); err != nil {
+		set.stapling, err = files.newStaplerFactory(o.Stapling, s.verifier.trustedCerts)
+		if err != nil {
 			return err
 		}
 	}
@@ -257,10 +262,12 @@ type tlsParams struct {
 }
 
 func parseTLSParams(protocols []string, ciphers, defaultCiphers, curves string) (p tlsParams, err error) {
-	if p.protocols, err = ParseProtocols(protocols); err != nil {
+	p.protocols, err = ParseProtocols(protocols)
+	if err != nil {
 		return p, err
 	}
-	if p.ciphers, err = ParseCiphers(cmp.Or(ciphers, defaultCiphers)); err != nil {
+	p.ciphers, err = ParseCiphers(cmp.Or(ciphers, defaultCiphers))
+	if err != nil {
 		return p, err
 	}
 	p.curves, p.ignoredCurves, err = ParseCurves(curves)

@@ -109,7 +109,8 @@ func TestTLSParametersApply(t *testing.T) {
 		t.Errorf("%s %v, %v", CipherName(state.CipherSuite), state.CurveID, err)
 	}
 	old := insecureClientConfig("")
-	old.MinVersion, old.MaxVersion = tls.VersionTLS10, tls.VersionTLS11
+	old.MinVersion = tls.VersionTLS10
+	old.MaxVersion = tls.VersionTLS11
 	_, _, _, err = handshake(t, s.Config(), old)
 	wantError(t, "old protocol", err, "protocol version")
 	other := insecureClientConfig("")
@@ -134,7 +135,8 @@ func TestNewServerErrors(t *testing.T) {
 		{"no CA", ServerOptions{KeyPairs: pair, ClientCAFile: "testdata/none"},
 			`SSL_CTX_load_verify_locations("testdata/none") failed (SSL: error:system library::No such file or directory)`},
 		{"bad CA", ServerOptions{KeyPairs: pair, TrustedCAFile: "testdata/garbage"},
-			`SSL_CTX_load_verify_locations("testdata/garbage") failed (SSL: error:x509 certificate routines::no certificate or crl found: the file is not in PEM format`},
+			`SSL_CTX_load_verify_locations("testdata/garbage") failed (SSL: ` +
+				`error:x509 certificate routines::no certificate or crl found: the file is not in PEM format`},
 		{"no CRL", ServerOptions{KeyPairs: pair, CRLFile: "testdata/none"}, `X509_LOOKUP_load_file("testdata/none") failed`},
 		{"bad CRL", ServerOptions{KeyPairs: pair, CRLFile: "testdata/garbage"}, "no certificate or crl found"},
 	}
@@ -146,7 +148,8 @@ func TestNewServerErrors(t *testing.T) {
 
 func TestClientCAsAreAdvertised(t *testing.T) {
 	t.Parallel()
-	named, silent := newTestCA(t, "named"), newTestCA(t, "silent")
+	named := newTestCA(t, "named")
+	silent := newTestCA(t, "silent")
 	s := newServer(t, ServerOptions{
 		KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, ClientVerify: VerifyOptional,
 		ClientCAFile: writeCertFile(t, named.cert), TrustedCAFile: writeCertFile(t, silent.cert),

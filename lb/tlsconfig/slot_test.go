@@ -9,7 +9,8 @@ import (
 // TestSplitCertificatesAreSelectedByName covers a server whose names are spread over several managed certificates.
 func TestSplitCertificatesAreSelectedByName(t *testing.T) {
 	t.Parallel()
-	ca, m := newTestCA(t, "ca"), NewManagedStore(nil)
+	ca := newTestCA(t, "ca")
+	m := NewManagedStore(nil)
 	var pairs []KeyPair
 	for _, id := range []string{"managed:third", "managed:second", "managed:first"} {
 		pairs = append(pairs, KeyPair{Certificate: id, Key: id})

@@ -98,13 +98,16 @@ func (s *ocspStapler) fetch() error {
 	if err == nil {
 		err = s.acceptResponse(response)
 	}
-	earliest, refreshAt := now.Add(stapleRetryInterval/2), now.Add(stapleRefreshInterval) // wait only half of stapleRetryInterval, so that the renewal due after the full interval is not skipped as too early
+	// Wait only half of stapleRetryInterval, so that the renewal due after the full interval is not skipped as too early.
+	earliest := now.Add(stapleRetryInterval / 2)
+	refreshAt := now.Add(stapleRefreshInterval)
 	if err != nil {
 		refreshAt = earliest
 	} else if a := s.currentResponse.Load(); !a.nextUpdate.IsZero() && a.nextUpdate.Add(-stapleRetryInterval).Before(refreshAt) {
 		refreshAt = a.nextUpdate.Add(-stapleRetryInterval)
 	}
-	s.lastErr, s.nextFetch = err, slices.MaxFunc([]time.Time{earliest, refreshAt}, time.Time.Compare)
+	s.lastErr = err
+	s.nextFetch = slices.MaxFunc([]time.Time{earliest, refreshAt}, time.Time.Compare)
 	return err
 }
 
@@ -165,12 +168,14 @@ type staplerFactory struct {
 }
 
 func (f *FileLoader) newStaplerFactory(o StaplingOptions, trusted []*x509.Certificate) (*staplerFactory, error) {
-	s := &staplerFactory{StaplingOptions: o, trusted: trusted, warn: (&FileLoader{Warn: f.Warn}).warn} // use a new FileLoader for warn, so that the method value does not keep f's file cache alive
+	// Use a new FileLoader for warn, so that the method value does not keep f's file cache alive.
+	s := &staplerFactory{StaplingOptions: o, trusted: trusted, warn: (&FileLoader{Warn: f.Warn}).warn}
 	if o.ResponseFile == "" {
 		return s, nil
 	}
 	var err error
-	if s.responseFromFile, err = f.Read(o.ResponseFile); err == nil {
+	s.responseFromFile, err = f.Read(o.ResponseFile)
+	if err == nil {
 		_, err = decodeOCSP(s.responseFromFile)
 	}
 	if err != nil {
@@ -183,7 +188,8 @@ func (f *FileLoader) newStaplerFactory(o StaplingOptions, trusted []*x509.Certif
 // isReplacement is set for a certificate that arrived after the configuration was loaded.
 func (s *staplerFactory) staplerFor(name string, c *tls.Certificate, isReplacement bool) *ocspStapler {
 	if s.ResponseFile != "" {
-		if isReplacement && !ocspResponseCoversCert(s.responseFromFile, c.Leaf) { // clients would reject a stapled OCSP response that is for a different certificate
+		// Clients would reject a stapled OCSP response that is for a different certificate.
+		if isReplacement && !ocspResponseCoversCert(s.responseFromFile, c.Leaf) {
 			s.warn(`"ssl_stapling_file" ignored, %q is not for the new certificate %q; update it and reload`, s.ResponseFile, name)
 			return nil
 		}

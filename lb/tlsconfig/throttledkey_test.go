@@ -50,7 +50,8 @@ func TestRSASigningIsThrottled(t *testing.T) {
 		t.Error(err)
 	}
 	for range 2 * runtime.GOMAXPROCS(0) { // without slots, signing never blocks
-		if sign(); <-signed != nil {
+		sign()
+		if <-signed != nil {
 			t.Error("signing failed after shutdown")
 		}
 	}

@@ -95,7 +95,8 @@ type SavedTicketKeys struct {
 func (t *TicketKeys) Save() (saved SavedTicketKeys) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if saved.Changed = t.rotatedAt.Load(); saved.Changed != 0 {
+	saved.Changed = t.rotatedAt.Load()
+	if saved.Changed != 0 {
 		for _, key := range t.keys {
 			saved.Keys = append(saved.Keys, key[:])
 		}

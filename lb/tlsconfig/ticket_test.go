@@ -18,7 +18,8 @@ func resume(t *testing.T, version uint16, first, second *tls.Config) bool {
 	var state tls.ConnectionState
 	for _, server := range []*tls.Config{first, second} {
 		var err error
-		if state, _, err, _ = handshake(t, server, client); err != nil {
+		state, _, err, _ = handshake(t, server, client)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -27,7 +28,8 @@ func resume(t *testing.T, version uint16, first, second *tls.Config) bool {
 
 func TestResumption(t *testing.T) {
 	t.Parallel()
-	keys, others := NewTicketKeys(), NewTicketKeys()
+	keys := NewTicketKeys()
+	others := NewTicketKeys()
 	server := func(k *TicketKeys, change func(*ServerOptions)) *tls.Config {
 		o := ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, TicketKeys: k}
 		if change != nil {
@@ -61,7 +63,8 @@ func TestResumption(t *testing.T) {
 
 func TestResumedClientIsVerifiedAgain(t *testing.T) {
 	t.Parallel()
-	one, two := newTestCA(t, "one"), newTestCA(t, "two")
+	one := newTestCA(t, "one")
+	two := newTestCA(t, "two")
 	c, key := one.issue(leafOptions{name: "client"})
 	keys := NewTicketKeys()
 	server := func(a *testCA) *Server {
@@ -71,7 +74,8 @@ func TestResumedClientIsVerifiedAgain(t *testing.T) {
 	client := insecureClientConfig("ec.example")
 	client.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	client.Certificates = tlsCertificate(key, c)
-	trusting, distrusting := server(one), server(two)
+	trusting := server(one)
+	distrusting := server(two)
 	state, _, err, _ := handshake(t, trusting.Config(), client)
 	if err != nil || trusting.VerifyClient(&state).String() != "SUCCESS" {
 		t.Fatal(trusting.VerifyClient(&state), err)
@@ -88,7 +92,8 @@ func TestResumedClientIsVerifiedAgain(t *testing.T) {
 
 func TestTicketKeyFiles(t *testing.T) {
 	t.Parallel()
-	a, b := writeFile(t, bytes.Repeat([]byte{1}, 48)), writeFile(t, bytes.Repeat([]byte{2}, 80))
+	a := writeFile(t, bytes.Repeat([]byte{1}, 48))
+	b := writeFile(t, bytes.Repeat([]byte{2}, 80))
 	load := func(files ...string) *tls.Config {
 		k, err := new(FileLoader).LoadTicketKeys(files)
 		if err != nil {

@@ -82,7 +82,8 @@ func (s *Server) VerifyClient(state *tls.ConnectionState) VerifyResult {
 	}
 	v := VerifyResult{CertPresent: true}
 	var chain []*x509.Certificate
-	if chain, v.ErrorCode = s.verifier.verifyChain(state.PeerCertificates, time.Now()); v.ErrorCode == 0 && s.ocspChecker != nil {
+	chain, v.ErrorCode = s.verifier.verifyChain(state.PeerCertificates, time.Now())
+	if v.ErrorCode == 0 && s.ocspChecker != nil {
 		v.ErrorCode = s.ocspChecker.check(chain)
 	}
 	v.Reason = verifyErrorText(v.ErrorCode)

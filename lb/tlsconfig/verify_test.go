@@ -11,10 +11,12 @@ import (
 // TestVerify expects the results of nginx with OpenSSL 3.0 for the same certificates.
 func TestVerify(t *testing.T) {
 	t.Parallel()
-	root, foreign := newTestCA(t, "root"), newTestCA(t, "foreign")
+	root := newTestCA(t, "root")
+	foreign := newTestCA(t, "foreign")
 	middle := root.newIntermediate("middle")
 	deep := middle.newIntermediate("deep")
-	past, future := time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
+	past := time.Now().Add(-time.Minute)
+	future := time.Now().Add(time.Hour)
 
 	type client struct {
 		chain []*x509.Certificate
@@ -78,7 +80,13 @@ func TestVerify(t *testing.T) {
 	}
 	ca := writeCertFile(t, root.cert)
 	for _, tt := range tests {
-		s := newServer(t, ServerOptions{KeyPairs: []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")}, ClientVerify: tt.mode, ClientCAFile: ca, CRLFile: tt.crl, VerifyDepth: 1})
+		s := newServer(t, ServerOptions{
+			KeyPairs:     []KeyPair{testKeyPair("ec.crt", "ec-sec1.key")},
+			ClientVerify: tt.mode,
+			ClientCAFile: ca,
+			CRLFile:      tt.crl,
+			VerifyDepth:  1,
+		})
 		config := insecureClientConfig("")
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return &tlsCertificate(tt.client.key, tt.client.chain...)[0], nil
@@ -107,7 +115,9 @@ func TestVerifyDepth(t *testing.T) {
 	direct, _ := root.issue(leafOptions{name: "direct"})
 	below, _ := middle.issue(leafOptions{name: "below"})
 	far, _ := deep.issue(leafOptions{name: "far"})
-	r, m, d := root.cert, middle.cert, deep.cert
+	r := root.cert
+	m := middle.cert
+	d := deep.cert
 	const good, noLocal, noIssuer = "SUCCESS", "FAILED:unable to get local issuer certificate", "FAILED:unable to get issuer certificate"
 	type list = []*x509.Certificate
 	tests := []struct {

@@ -126,7 +126,8 @@ func (w *Watcher) poll(s *Slot, now time.Time) (replaced bool, err error) {
 	if err != nil || !settled || version == f.loadedVersion && (f.retryAt.IsZero() || now.Before(f.retryAt)) {
 		return false, nil
 	}
-	f.loadedVersion, f.retryAt = version, now.Add(watchRetryInterval)
+	f.loadedVersion = version
+	f.retryAt = now.Add(watchRetryInterval)
 	c, err := w.loader.loadKeyPair(f.pair, f.passwords)
 	if err != nil {
 		return false, err

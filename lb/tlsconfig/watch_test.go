@@ -109,7 +109,8 @@ func TestWatchedFilesAreLoadedOnceTheyMatch(t *testing.T) {
 // TestWatchedSymlinks swaps the links to the files, as certbot does, and the link to their directory, as Kubernetes does.
 func TestWatchedSymlinks(t *testing.T) {
 	t.Parallel()
-	ca, dir := newTestCA(t, "ca"), t.TempDir()
+	ca := newTestCA(t, "ca")
+	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
 	link := func(target, name string) { must(t, os.Symlink(target, at("tmp")), os.Rename(at("tmp"), at(name))) }
 	for _, name := range []string{"one", "two", "three"} {
@@ -141,13 +142,15 @@ func TestPipesAndInlineDataAreNotWatched(t *testing.T) {
 }
 
 func newManagedServer(t *testing.T, m *ManagedStore, id string, o ServerOptions) *Server {
-	o.KeyPairs, o.FileLoader = []KeyPair{{"managed:" + id, "managed:" + id}}, &FileLoader{ManagedCerts: m}
+	o.KeyPairs = []KeyPair{{"managed:" + id, "managed:" + id}}
+	o.FileLoader = &FileLoader{ManagedCerts: m}
 	return newServer(t, o)
 }
 
 func TestManagedCertificates(t *testing.T) {
 	t.Parallel()
-	ca, m := newTestCA(t, "ca"), NewManagedStore(nil)
+	ca := newTestCA(t, "ca")
+	m := NewManagedStore(nil)
 	s := newManagedServer(t, m, "shop", ServerOptions{}).WithALPN("h2")
 	install := func(id string, o leafOptions) {
 		_, chain, key := ca.issuePEM(o)
@@ -178,7 +181,8 @@ func TestManagedCertificates(t *testing.T) {
 // TestReplacementKeepsSessionsAndGetsItsOwnStaple checks that the OCSP response of a certificate is never stapled to its replacement.
 func TestReplacementKeepsSessionsAndGetsItsOwnStaple(t *testing.T) {
 	t.Parallel()
-	ca, m := newTestCA(t, "ca"), NewManagedStore(nil)
+	ca := newTestCA(t, "ca")
+	m := NewManagedStore(nil)
 	client := NewOCSPClient(func(string) {}, nil)
 	client.Close() // the test supplies the responses
 	install := func() (response []byte) {
@@ -192,7 +196,10 @@ func TestReplacementKeepsSessionsAndGetsItsOwnStaple(t *testing.T) {
 	}
 	stapled := func(s *Server) string { return string(s.CertificateFor(&tls.ClientHelloInfo{}).OCSPStaple) }
 	first := install()
-	online := newManagedServer(t, m, "site", ServerOptions{TicketKeys: NewTicketKeys(), Stapling: StaplingOptions{Client: client, ResponderURL: "http://127.0.0.1:1"}})
+	online := newManagedServer(t, m, "site", ServerOptions{
+		TicketKeys: NewTicketKeys(),
+		Stapling:   StaplingOptions{Client: client, ResponderURL: "http://127.0.0.1:1"},
+	})
 	fromFile := newManagedServer(t, m, "site", ServerOptions{Stapling: StaplingOptions{Client: client, ResponseFile: writeFile(t, first)}})
 	if stapled(online) != string(first) || stapled(fromFile) != string(first) {
 		t.Error("the first response is not stapled")
@@ -209,7 +216,8 @@ func TestReplacementKeepsSessionsAndGetsItsOwnStaple(t *testing.T) {
 
 func TestSelectingACertificateDoesNotAllocate(t *testing.T) {
 	_, chain, key := newTestCA(t, "ca").issuePEM(leafOptions{name: "one"})
-	s, hello := newServer(t, ServerOptions{KeyPairs: []KeyPair{{writeFile(t, chain), writeFile(t, key)}}}), &tls.ClientHelloInfo{}
+	s := newServer(t, ServerOptions{KeyPairs: []KeyPair{{writeFile(t, chain), writeFile(t, key)}}})
+	hello := &tls.ClientHelloInfo{}
 	if n := testing.AllocsPerRun(100, func() { s.ACMEChallengeServer(hello); s.CertificateFor(hello) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}

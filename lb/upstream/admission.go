@@ -8,14 +8,16 @@ type peerStateFunc func(*Peer) (AdminState, HealthStatus)
 // applyAdminAndHealth determines which requests each peer accepts (all, only sticky ones, or none), taking admin state and
 // health from stateOf unless it is nil. It must be called before p is in use.
 func (p *Pool) applyAdminAndHealth(stateOf peerStateFunc) {
-	p.defaultTries, p.primary.locality = 0, localityState{}
+	p.defaultTries = 0
+	p.primary.locality = localityState{}
 	for _, g := range p.groups() {
 		for i := range g.peers {
 			peer := &g.peers[i]
 			if stateOf != nil {
 				peer.stateInputs.Admin, peer.stateInputs.Health = stateOf(peer)
 			}
-			peer.ejection, peer.stateInputs.Ejected = nil, false
+			peer.ejection = nil
+			peer.stateInputs.Ejected = false
 			peer.admissionPolicy = admissionOf(ComputeState(peer.stateInputs))
 			peer.pickState.connLimit = 0
 			if peer.admissionPolicy == admitAll {

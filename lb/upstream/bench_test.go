@@ -31,7 +31,9 @@ var (
 
 func pickRelease(p *Pool, a *PickArgs, now int64) {
 	a.Reset()
-	a.Now, a.HashKey, a.ClientAddr = now, benchKey, benchClient
+	a.Now = now
+	a.HashKey = benchKey
+	a.ClientAddr = benchClient
 	if _, err := p.Pick(a); err != nil {
 		panic(err)
 	}

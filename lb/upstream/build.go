@@ -27,13 +27,22 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 	if cfg.Rand == nil {
 		cfg.Rand = rand.NewPCG(rand.Uint64(), rand.Uint64())
 	}
-	p := &Pool{name: cfg.Key, methodConfig: cfg.Method, queueConfig: cfg.Queue, ejection: cfg.Ejection, method: newMethod(&cfg.Method, cfg.Rand), sticky: newStickyPolicy(cfg.Sticky, cfg.Key)}
+	p := &Pool{
+		name:         cfg.Key,
+		methodConfig: cfg.Method,
+		queueConfig:  cfg.Queue,
+		ejection:     cfg.Ejection,
+		method:       newMethod(&cfg.Method, cfg.Rand),
+		sticky:       newStickyPolicy(cfg.Sticky, cfg.Key),
+	}
 	if old == nil {
 		p.shared = &sharedPoolState{nextSlowStartStep: timeNever}
 	} else {
-		p.shared, p.previousPool = old.shared, old
+		p.shared = old.shared
+		p.previousPool = old
 	}
-	p.serverLines, p.locality = cfg.Servers, cfg.Locality
+	p.serverLines = cfg.Servers
+	p.locality = cfg.Locality
 	if same == 0 || !p.appendServers(&cfg, same) {
 		p.buildGroups(&cfg)
 	}
@@ -48,7 +57,8 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 		p.updateRecordIndex()
 	}
 	p.isSinglePeer = len(p.primary.peers) == 1 && p.backup == nil
-	p.hasSlowStart = cfg.Method.AllowsSlowStart() && !p.isSinglePeer && (cfg.Ejection.SlowStart > 0 || slices.ContainsFunc(cfg.Servers, func(s Server) bool { return s.SlowStart > 0 }))
+	p.hasSlowStart = cfg.Method.AllowsSlowStart() && !p.isSinglePeer &&
+		(cfg.Ejection.SlowStart > 0 || slices.ContainsFunc(cfg.Servers, func(s Server) bool { return s.SlowStart > 0 }))
 	p.applyAdminAndHealth(of)
 	return p, nil
 }
@@ -95,15 +105,23 @@ func validateServers(cfg *Config, checked int) error {
 // buildGroups creates the pool's primary and backup peers. Peers kept from the previous pool are simply copied if their
 // order is unchanged, as when servers are added or removed one at a time. Otherwise each one is looked up by identity.
 func (p *Pool) buildGroups(cfg *Config) {
-	known, total := p.previousPeerRecords(), 0
+	known := p.previousPeerRecords()
+	total := 0
 	for i := range cfg.Servers {
 		total += len(cfg.Servers[i].Addrs)
 	}
 	for _, inOrder := range []bool{p.previousPool != nil && !p.shared.hasDuplicateServerLines, false} {
-		b := &groupBuilder{cfg: cfg, previousPeerRecords: known, newRecord: newRecordAllocator(total, len(known) == 0), occurrencesByIdentity: map[peerIdentity]int{}, assumeSamePeerOrder: inOrder}
+		b := &groupBuilder{
+			cfg:                   cfg,
+			previousPeerRecords:   known,
+			newRecord:             newRecordAllocator(total, len(known) == 0),
+			occurrencesByIdentity: map[peerIdentity]int{},
+			assumeSamePeerOrder:   inOrder,
+		}
 		p.primary = b.buildGroup(false, p.previousPool)
 		p.backup = b.buildGroup(true, p.previousPool)
-		p.hasDuplicateServerLines, p.addedPeerRecords = b.hasDuplicateServerLines, b.addedPeerRecords
+		p.hasDuplicateServerLines = b.hasDuplicateServerLines
+		p.addedPeerRecords = b.addedPeerRecords
 		if !b.peersReordered {
 			break
 		}
@@ -127,14 +145,18 @@ type groupBuilder struct {
 
 func (b *groupBuilder) buildGroup(backup bool, base *Pool) *peerGroup {
 	g := &peerGroup{equalWeights: true, weightScale: 1, idIndex: &peerIndex{}}
-	servers, n := b.cfg.Servers, 0
+	servers := b.cfg.Servers
+	n := 0
 	for i := range servers {
 		if servers[i].Backup == backup {
 			n += len(servers[i].Addrs)
 		}
 	}
-	g.pickStates, g.peers = make([]peerPickState, n), make([]Peer, n)
-	g.records, g.inflight, g.rrStates = make([]*peerRecord, n), make([]*inflightStats, n), make([]*rrState, n)
+	g.pickStates = make([]peerPickState, n)
+	g.peers = make([]Peer, n)
+	g.records = make([]*peerRecord, n)
+	g.inflight = make([]*inflightStats, n)
+	g.rrStates = make([]*rrState, n)
 	g.loadCache = newPeerLoadCache(roundRobin{}, g.rrStates)
 	rest := base.peersOf(backup)
 	n = 0
@@ -179,7 +201,9 @@ func (b *groupBuilder) findPreviousPeer(rest *[]Peer, s *Server, addr Addr) *Pee
 			at++
 		}
 	}
-	if at == len(*rest) { // The peer was in the previous pool but is not among its unmatched peers (rest): it was reordered, or moved between primary and backup.
+	// The peer was in the previous pool but is not among its unmatched peers (rest): it was reordered, or moved between
+	// primary and backup.
+	if at == len(*rest) {
 		b.peersReordered = true
 		return nil
 	}
@@ -194,13 +218,31 @@ func (b *groupBuilder) findPreviousPeer(rest *[]Peer, s *Server, addr Addr) *Pee
 func newRecordAllocator(n int, contiguous bool) func() *peerRecord {
 	if !contiguous {
 		return func() *peerRecord {
-			return &peerRecord{hotState: &peerHotState{}, rrState: &rrState{}, inflight: &inflightStats{}, lastFailureAtSeconds: timeUnset, slowStartBeganAt: timeUnset, failureReportedAt: timeUnset}
+			return &peerRecord{
+				hotState:             &peerHotState{},
+				rrState:              &rrState{},
+				inflight:             &inflightStats{},
+				lastFailureAtSeconds: timeUnset,
+				slowStartBeganAt:     timeUnset,
+				failureReportedAt:    timeUnset,
+			}
 		}
 	}
-	hots, rrs, inflights := make([]peerHotState, n), make([]rrState, n), make([]inflightStats, n)
+	hots := make([]peerHotState, n)
+	rrs := make([]rrState, n)
+	inflights := make([]inflightStats, n)
 	return func() *peerRecord {
-		r := &peerRecord{hotState: &hots[0], rrState: &rrs[0], inflight: &inflights[0], lastFailureAtSeconds: timeUnset, slowStartBeganAt: timeUnset, failureReportedAt: timeUnset}
-		hots, rrs, inflights = hots[1:], rrs[1:], inflights[1:]
+		r := &peerRecord{
+			hotState:             &hots[0],
+			rrState:              &rrs[0],
+			inflight:             &inflights[0],
+			lastFailureAtSeconds: timeUnset,
+			slowStartBeganAt:     timeUnset,
+			failureReportedAt:    timeUnset,
+		}
+		hots = hots[1:]
+		rrs = rrs[1:]
+		inflights = inflights[1:]
 		return r
 	}
 }
@@ -216,15 +258,24 @@ type addrAndPreviousPeer struct {
 func (g *peerGroup) initPeer(n int, upstream config.UpstreamKey, s *Server, at addrAndPreviousPeer) {
 	p := &g.peers[n]
 	p.upstream = upstream
-	p.ServerName, p.Addr, p.Backup, p.hasSingleStaticAddr = s.Name, at.addr, s.Backup, s.hasSingleStaticAddr()
+	p.ServerName = s.Name
+	p.Addr = at.addr
+	p.Backup = s.Backup
+	p.hasSingleStaticAddr = s.hasSingleStaticAddr()
 	if o := at.previous; o != nil && p.hasSingleStaticAddr && o.hasSingleStaticAddr && o.ServerName == s.Name {
-		p.AddrText, p.StickyID, p.ID, p.ServerLineID, p.AdminStateKey = o.AddrText, o.StickyID, o.ID, o.ServerLineID, o.AdminStateKey
+		p.AddrText = o.AddrText
+		p.StickyID = o.StickyID
+		p.ID = o.ID
+		p.ServerLineID = o.ServerLineID
+		p.AdminStateKey = o.AdminStateKey
 	} else {
 		p.computeIDs(s)
 	}
 	p.stateInputs = StateInputs{Down: s.Down, Drain: s.Drain, Terminating: s.Terminating}
 	p.Locality = s.Locality
-	p.maxConns, p.weight, p.slowStartNanos = zeroToNoLimit(s.MaxConns), int32(s.Weight), int64(s.SlowStart)
+	p.maxConns = zeroToNoLimit(s.MaxConns)
+	p.weight = int32(s.Weight)
+	p.slowStartNanos = int64(s.SlowStart)
 	p.pickState = &g.pickStates[n]
 	*p.pickState = peerPickState{
 		weight:             int32(s.Weight),
@@ -244,11 +295,14 @@ func (s *Server) hasSingleStaticAddr() bool {
 // computeIDs sets the peer's address text and IDs.
 func (p *Peer) computeIDs(s *Server) {
 	p.AddrText = p.Addr.String()
-	p.StickyID, p.ID = plainStickyID(s.Route, p.AddrText), NewServerID(p.upstream, s.serverIDHashInput(p.AddrText))
-	if p.ServerLineID = s.ParentLineID; p.ServerLineID == 0 {
+	p.StickyID = plainStickyID(s.Route, p.AddrText)
+	p.ID = NewServerID(p.upstream, s.serverIDHashInput(p.AddrText))
+	p.ServerLineID = s.ParentLineID
+	if p.ServerLineID == 0 {
 		p.ServerLineID = s.LineID(p.upstream)
 	}
-	if p.AdminStateKey = p.ServerLineID; p.ID != p.ServerLineID {
+	p.AdminStateKey = p.ServerLineID
+	if p.ID != p.ServerLineID {
 		p.AdminStateKey = NewServerID(p.upstream, p.AddrText)
 	}
 }
@@ -263,7 +317,10 @@ func (b *groupBuilder) attachPeerRecord(g *peerGroup, n int, s *Server, before *
 	} else {
 		r = b.findOrCreateRecord(peerIdentity{serverLine: s.identity(), addr: p.AddrText, route: s.Route}, g, n)
 	}
-	p.record, g.records[n], g.rrStates[n], g.inflight[n] = r, r, r.rrState, r.inflight
+	p.record = r
+	g.records[n] = r
+	g.rrStates[n] = r.rrState
+	g.inflight[n] = r.inflight
 	p.pickState.hotState = r.hotState
 }
 
@@ -273,14 +330,17 @@ func (b *groupBuilder) findOrCreateRecord(id peerIdentity, g *peerGroup, n int) 
 	nth := b.occurrencesByIdentity[id]
 	b.occurrencesByIdentity[id]++
 	if nth > 0 {
-		b.hasDuplicateServerLines, b.peersReordered = true, b.assumeSamePeerOrder
+		b.hasDuplicateServerLines = true
+		b.peersReordered = b.assumeSamePeerOrder
 	}
 	id.duplicateIndex = nth
 	if r := b.previousPeerRecords[id]; r != nil {
 		return r
 	}
 	r := b.newRecord()
-	r.identity, r.loadCache, r.indexInGroup = id, g.loadCache, int32(n)
+	r.identity = id
+	r.loadCache = g.loadCache
+	r.indexInGroup = int32(n)
 	*r.hotState = peerHotState{failPeriodStart: timeUnset, roundedAvgLatencies: [2]int16{latencyBucketWidthMillis, latencyBucketWidthMillis}}
 	weight := g.pickStates[n].weight
 	*r.rrState = rrState{effectiveWeight: weight, weight: weight}

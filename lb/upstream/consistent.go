@@ -70,7 +70,8 @@ func (consistentHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 		return i
 	}
 	if !a.hashSeeded {
-		a.hashSeeded, a.hash = true, r.findPointIndex(crc32.ChecksumIEEE(a.HashKey))
+		a.hashSeeded = true
+		a.hash = r.findPointIndex(crc32.ChecksumIEEE(a.HashKey))
 	}
 	for {
 		name := r.points[a.hash%uint32(len(r.points))].nameIndex()
@@ -78,7 +79,8 @@ func (consistentHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 			return i
 		}
 		a.hash++
-		if a.pickRetries++; a.pickRetries > maxPickRetries {
+		a.pickRetries++
+		if a.pickRetries > maxPickRetries {
 			return roundRobin{}.pick(g, a, now)
 		}
 	}
@@ -105,14 +107,17 @@ func (g *peerGroup) roundRobinAmong(members []int32, a *PickArgs, now int64) int
 func newRing(g *peerGroup) *hashRing {
 	r := &hashRing{}
 	index := make(map[string]uint32, len(g.peers))
-	names, sizes := make([]uint32, len(g.peers)), []int{}
+	names := make([]uint32, len(g.peers))
+	sizes := []int{}
 	for i := range g.peers {
 		server := g.peers[i].ServerName
 		name, ok := index[server]
 		if !ok {
 			name = uint32(len(r.serverNames))
 			index[server] = name
-			r.serverNames, r.numPointsPerServer, sizes = append(r.serverNames, server), append(r.numPointsPerServer, 0), append(sizes, 0)
+			r.serverNames = append(r.serverNames, server)
+			r.numPointsPerServer = append(r.numPointsPerServer, 0)
+			sizes = append(sizes, 0)
 		}
 		names[i] = name
 		sizes[name]++
@@ -121,7 +126,8 @@ func newRing(g *peerGroup) *hashRing {
 	r.peerIndexesByServer = make([][]int32, len(sizes))
 	rest := make([]int32, len(names))
 	for name, n := range sizes {
-		r.peerIndexesByServer[name], rest = rest[:0:n], rest[n:]
+		r.peerIndexesByServer[name] = rest[:0:n]
+		rest = rest[n:]
 	}
 	for i, name := range names {
 		r.peerIndexesByServer[name] = append(r.peerIndexesByServer[name], int32(i))
@@ -159,7 +165,8 @@ func (r *hashRing) limitPoints(scale bool) {
 // servers, computing and sorting all points would take a thousand times as long as adding one server's.
 func (r *hashRing) placePoints(known *hashRing) {
 	if slices.Equal(r.serverNames, known.serverNames) && slices.Equal(r.numPointsPerServer, known.numPointsPerServer) {
-		r.points, r.collidingPoints = known.points, known.collidingPoints
+		r.points = known.points
+		r.collidingPoints = known.collidingPoints
 		return
 	}
 	now := r.mapServerIndexesFrom(known)

@@ -14,7 +14,8 @@ func hashAssignments(t *testing.T, p *Pool) (peers []string) {
 	t.Helper()
 	for n := range 300 {
 		var a PickArgs
-		a.HashKey, a.ClientAddr = fmt.Append(nil, "key", n), netip.AddrFrom4([4]byte{10, byte(n), byte(n * 7), 1})
+		a.HashKey = fmt.Append(nil, "key", n)
+		a.ClientAddr = netip.AddrFrom4([4]byte{10, byte(n), byte(n * 7), 1})
 		peer, err := p.Pick(&a)
 		if err != nil {
 			t.Fatal(err)
@@ -30,7 +31,12 @@ func hashAssignments(t *testing.T, p *Pool) (peers []string) {
 func TestHashIsDeterministicAcrossNodes(t *testing.T) {
 	t.Parallel()
 	const file = "10.0.0.1:80"
-	added := []AddedServer{{ChangeIndex: 7, Server: parseServerLine("10.0.0.7:80 weight=3")}, {ChangeIndex: 4, Server: parseServerLine("10.0.0.2:80")}, {ChangeIndex: 5, Server: parseServerLine("10.0.0.9:80 weight=2")}, {ChangeIndex: 6, Server: parseServerLine("10.0.0.3:80")}}
+	added := []AddedServer{
+		{ChangeIndex: 7, Server: parseServerLine("10.0.0.7:80 weight=3")},
+		{ChangeIndex: 4, Server: parseServerLine("10.0.0.2:80")},
+		{ChangeIndex: 5, Server: parseServerLine("10.0.0.9:80 weight=2")},
+		{ChangeIndex: 6, Server: parseServerLine("10.0.0.3:80")},
+	}
 	for _, kind := range []string{"hash", "consistent", "ip_hash"} {
 		t.Run(fmt.Sprint(kind), func(t *testing.T) {
 			t.Parallel()
@@ -52,7 +58,8 @@ func TestHashIsDeterministicAcrossNodes(t *testing.T) {
 				}
 				return r
 			}
-			a, b := node(0), node(1)
+			a := node(0)
+			b := node(1)
 			want := hashAssignments(t, a.Pool())
 			if got := hashAssignments(t, b.Pool()); !slices.Equal(got, want) {
 				t.Fatal("two nodes differ")

@@ -32,7 +32,8 @@ func (s *Server) expandDNSRecords(upstream config.UpstreamKey, records []config.
 			n++
 		}
 		tier := rest[:n]
-		if rest = rest[n:]; !first && (s.Backup || !backups) {
+		rest = rest[n:]
+		if !first && (s.Backup || !backups) {
 			break
 		}
 		out = append(out, s.expandSRVPriority(tier, s.Backup || !first)...)
@@ -47,15 +48,19 @@ func (s *Server) expandDNSRecords(upstream config.UpstreamKey, records []config.
 // so that it keeps its points on a consistent hash ring. The line's own weight and locality take precedence.
 func (s *Server) expandEndpoints(upstream config.UpstreamKey, records []config.Record) []Server {
 	endpoint := *s
-	endpoint.ID, endpoint.ParentLineID = s.DNSQuery.String(), s.LineID(upstream)
-	weights, out := config.NormalizedRecordWeights(records), make([]Server, 0, len(records))
+	endpoint.ID = s.DNSQuery.String()
+	endpoint.ParentLineID = s.LineID(upstream)
+	weights := config.NormalizedRecordWeights(records)
+	out := make([]Server, 0, len(records))
 	for i, r := range records {
 		if s.Weight == 1 {
 			endpoint.Weight = weights[i]
 		}
 		for _, addr := range addrsWithPort(r.Addrs, r.Port) {
-			endpoint.Name, endpoint.Addrs = addr.String(), []Addr{addr}
-			endpoint.Locality, endpoint.Terminating = cmp.Or(s.Locality, r.Locality), r.Terminating
+			endpoint.Name = addr.String()
+			endpoint.Addrs = []Addr{addr}
+			endpoint.Locality = cmp.Or(s.Locality, r.Locality)
+			endpoint.Terminating = r.Terminating
 			out = append(out, endpoint)
 		}
 	}
@@ -73,7 +78,8 @@ func (s *Server) expandSRVPriority(records []config.Record, backup bool) []Serve
 		sv := *s
 		sv.Name = r.Target + ":" + strconv.Itoa(int(r.Port))
 		sv.ID = s.identity() + " " + s.DNSQuery.Service + " " + sv.Name
-		sv.Addrs, sv.Backup = addrsWithPort(r.Addrs, r.Port), backup
+		sv.Addrs = addrsWithPort(r.Addrs, r.Port)
+		sv.Backup = backup
 		if s.Weight == 1 {
 			sv.Weight = weights[i]
 		}

@@ -54,7 +54,8 @@ func parseRecords(text string) (list []config.Record) {
 				}
 				*at = uint16(n)
 			}
-			r.Target, words = words[3], words[4:]
+			r.Target = words[3]
+			words = words[4:]
 		}
 		for _, w := range words {
 			r.Addrs = append(r.Addrs, netip.MustParseAddr(w))
@@ -158,7 +159,10 @@ func TestServerIDsAreStable(t *testing.T) {
 		{"app resolve service=http", "1 1 81 a. 10.0.0.7 10.0.0.8", "a.:81/10.0.0.7:81 a.:81/10.0.0.8:81"},
 	} {
 		l := parseServerLine(c.lines)
-		from := poolInputs{cfg: Config{Key: "u", Servers: []Server{l}, AllowNoServers: true}, dnsAnswers: map[config.Question][]config.Record{l.DNSQuery: parseRecords(c.answer)}}
+		from := poolInputs{
+			cfg:        Config{Key: "u", Servers: []Server{l}, AllowNoServers: true},
+			dnsAnswers: map[config.Question][]config.Record{l.DNSQuery: parseRecords(c.answer)},
+		}
 		p, err := from.buildPool(nil)
 		if err != nil {
 			t.Fatal(err)

@@ -19,17 +19,37 @@ func (p *Pool) CloneForDryRun() *Pool {
 
 // deepCopy returns a copy of g with its own peer records. The lock must be held.
 func (g *peerGroup) deepCopy(s *sharedPoolState) *peerGroup {
-	next, n := g.clone(), len(g.peers)
-	next.records, next.rrStates, next.inflight = make([]*peerRecord, n), make([]*rrState, n), make([]*inflightStats, n)
+	next := g.clone()
+	n := len(g.peers)
+	next.records = make([]*peerRecord, n)
+	next.rrStates = make([]*rrState, n)
+	next.inflight = make([]*inflightStats, n)
 	next.loadCache = newPeerLoadCache(g.loadCache.calculator, next.rrStates)
 	next.loadCache.inActivePool = true
 	for i, old := range g.records {
-		h, t, f := *old.hotState, *old.rrState, *old.inflight
+		h := *old.hotState
+		t := *old.rrState
+		f := *old.inflight
 		t.currentWeight = old.loadCache.loadIndex.currentWeight(int(old.indexInGroup))
-		r := &peerRecord{hotState: &h, rrState: &t, inflight: &f, loadCache: next.loadCache, indexInGroup: int32(i),
-			identity: old.identity, lastFailureAtSeconds: old.lastFailureAtSeconds, slowStartBeganAt: old.slowStartBeganAt, minSlowStartNanos: old.minSlowStartNanos, failureReportedAt: old.failureReportedAt, avgLatenciesMillis: old.avgLatenciesMillis}
-		next.records[i], next.rrStates[i], next.inflight[i] = r, &t, &f
-		next.pickStates[i].hotState, next.peers[i].record, next.peers[i].poolState = &h, r, s
+		r := &peerRecord{
+			hotState:             &h,
+			rrState:              &t,
+			inflight:             &f,
+			loadCache:            next.loadCache,
+			indexInGroup:         int32(i),
+			identity:             old.identity,
+			lastFailureAtSeconds: old.lastFailureAtSeconds,
+			slowStartBeganAt:     old.slowStartBeganAt,
+			minSlowStartNanos:    old.minSlowStartNanos,
+			failureReportedAt:    old.failureReportedAt,
+			avgLatenciesMillis:   old.avgLatenciesMillis,
+		}
+		next.records[i] = r
+		next.rrStates[i] = &t
+		next.inflight[i] = &f
+		next.pickStates[i].hotState = &h
+		next.peers[i].record = r
+		next.peers[i].poolState = s
 	}
 	return next
 }

@@ -26,7 +26,8 @@ func TestDryRun(t *testing.T) {
 			}
 			for i := range 3 * n {
 				var dry, live PickArgs
-				before, copied := pool.Status(0), pool.CloneForDryRun()
+				before := pool.Status(0)
+				copied := pool.CloneForDryRun()
 				predicted, _ := copied.Pick(&dry)
 				copied.Release(&dry, AttemptOutcome{Failed: true})
 				if !reflect.DeepEqual(pool.Status(0), before) {

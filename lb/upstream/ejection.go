@@ -39,19 +39,25 @@ func (p *Pool) applyEjections() {
 	if len(p.shared.ejections) == 0 {
 		return
 	}
-	up, byAddr := 0, map[string][]*Peer{}
+	up := 0
+	byAddr := map[string][]*Peer{}
 	for i := range p.primary.peers {
 		if peer := &p.primary.peers[i]; peer.admissionPolicy == admitAll {
-			up, byAddr[peer.AddrText] = up+1, append(byAddr[peer.AddrText], peer)
+			up = up + 1
+			byAddr[peer.AddrText] = append(byAddr[peer.AddrText], peer)
 		}
 	}
 	allowed := up * p.ejection.MaxEjectedPercent / 100
 	for i, e := range p.shared.ejections {
-		if allowed -= len(byAddr[e.Addr]); allowed < 0 {
+		allowed -= len(byAddr[e.Addr])
+		if allowed < 0 {
 			return
 		}
 		for _, peer := range byAddr[e.Addr] {
-			peer.ejection, peer.stateInputs.Ejected, peer.admissionPolicy, peer.pickState.connLimit = &p.shared.ejections[i], true, admitNone, 0
+			peer.ejection = &p.shared.ejections[i]
+			peer.stateInputs.Ejected = true
+			peer.admissionPolicy = admitNone
+			peer.pickState.connLimit = 0
 			p.defaultTries--
 		}
 	}
@@ -67,7 +73,8 @@ type AttemptCounts struct {
 
 // Add adds o to c.
 func (c *AttemptCounts) Add(o *AttemptCounts) {
-	c.Attempts, c.Errors = c.Attempts+o.Attempts, c.Errors+o.Errors
+	c.Attempts = c.Attempts + o.Attempts
+	c.Errors = c.Errors + o.Errors
 	for i, n := range o.Latency {
 		c.Latency[i] += n
 	}
@@ -85,13 +92,15 @@ func (p *Pool) AttemptCountsByAddr(stream bool) map[string]AttemptCounts {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	for i, r := range p.primary.records {
-		c, addr := &r.counters, p.primary.peers[i].AddrText
+		c := &r.counters
+		addr := p.primary.peers[i].AddrText
 		o := AttemptCounts{Attempts: c.Requests, Errors: c.Failures}
 		if !stream {
 			o = AttemptCounts{Latency: c.Latencies}
 			for _, list := range [][]statusCount{c.Responses.Few[:], c.Responses.More} {
 				for _, s := range list {
-					if o.Attempts += s.N; s.Status == 0 || s.Status >= 500 {
+					o.Attempts += s.N
+					if s.Status == 0 || s.Status >= 500 {
 						o.Errors += s.N
 					}
 				}

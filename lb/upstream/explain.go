@@ -107,7 +107,12 @@ func (p *Pool) candidates(a *PickArgs) (list []PickCandidate) {
 	now := a.Now / int64(time.Second)
 	for _, g := range p.groups() {
 		for i := range g.peers {
-			c := PickCandidate{Peer: &g.peers[i], ActiveRequests: int(g.pickStates[i].hotState.activeConns), Weight: int(g.peers[i].weight), Reason: p.skipReason(g, i, a, now)}
+			c := PickCandidate{
+				Peer:           &g.peers[i],
+				ActiveRequests: int(g.pickStates[i].hotState.activeConns),
+				Weight:         int(g.peers[i].weight),
+				Reason:         p.skipReason(g, i, a, now),
+			}
 			list = append(list, c)
 		}
 	}
@@ -116,7 +121,8 @@ func (p *Pool) candidates(a *PickArgs) (list []PickCandidate) {
 
 // skipReason returns why the peer at index i of g cannot be picked.
 func (p *Pool) skipReason(g *peerGroup, i int, a *PickArgs, now int64) PickReason {
-	peer, s := &g.peers[i], &g.pickStates[i]
+	peer := &g.peers[i]
+	s := &g.pickStates[i]
 	if g == p.group(a.usingBackups) && a.triedPeers.has(i) || peer.Backup && a.triedStickyBackupPlusOne == int32(i)+1 {
 		return ReasonAlreadyTried
 	}

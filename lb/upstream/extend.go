@@ -12,16 +12,26 @@ func (p *Pool) numUnchangedServerLines(servers []Server) int {
 // appendServers builds p quickly when cfg only adds servers after the first `same` ones: it copies the previous pool's
 // peers and appends the new ones. It reports whether that was possible.
 func (p *Pool) appendServers(cfg *Config, same int) bool {
-	base, more, total := p.previousPool, cfg.Servers[same:], 0
+	base := p.previousPool
+	more := cfg.Servers[same:]
+	total := 0
 	for i := range more {
-		if total += len(more[i].Addrs); more[i].Backup {
+		total += len(more[i].Addrs)
+		if more[i].Backup {
 			return false
 		}
 	}
-	if base.previousPool != nil || base.hasSlowStart || base.locality.Name != "" || p.shared.hasDuplicateServerLines { // With slow start or a locality preference, picks modify the previous pool's peer state, so it cannot be copied here without the upstream's lock.
+	// With slow start or a locality preference, picks modify the previous pool's peer state, so it cannot be copied
+	// here without the upstream's lock.
+	if base.previousPool != nil || base.hasSlowStart || base.locality.Name != "" || p.shared.hasDuplicateServerLines {
 		return false
 	}
-	b := &groupBuilder{cfg: cfg, previousPeerRecords: p.previousPeerRecords(), newRecord: newRecordAllocator(total, false), occurrencesByIdentity: map[peerIdentity]int{}}
+	b := &groupBuilder{
+		cfg:                   cfg,
+		previousPeerRecords:   p.previousPeerRecords(),
+		newRecord:             newRecordAllocator(total, false),
+		occurrencesByIdentity: map[peerIdentity]int{},
+	}
 	p.primary = base.primary.cloneAndGrow(total)
 	n := len(base.primary.peers)
 	for i := range more {
@@ -37,7 +47,8 @@ func (p *Pool) appendServers(cfg *Config, same int) bool {
 	if base.backup != nil {
 		p.backup = base.backup.clone()
 	}
-	p.addedPeerRecords, p.onlyAppendsPeers = b.addedPeerRecords, true
+	p.addedPeerRecords = b.addedPeerRecords
+	p.onlyAppendsPeers = true
 	return true
 }
 
@@ -45,8 +56,15 @@ func (p *Pool) appendServers(cfg *Config, same int) bool {
 func (g *peerGroup) cloneAndGrow(more int) *peerGroup {
 	n := len(g.peers) + more
 	next := &peerGroup{
-		pickStates: resizedCopy(g.pickStates, n), peers: resizedCopy(g.peers, n), records: resizedCopy(g.records, n), rrStates: resizedCopy(g.rrStates, n), inflight: resizedCopy(g.inflight, n),
-		idIndex: &peerIndex{}, totalWeight: g.totalWeight, equalWeights: g.equalWeights, weightScale: g.weightScale,
+		pickStates:   resizedCopy(g.pickStates, n),
+		peers:        resizedCopy(g.peers, n),
+		records:      resizedCopy(g.records, n),
+		rrStates:     resizedCopy(g.rrStates, n),
+		inflight:     resizedCopy(g.inflight, n),
+		idIndex:      &peerIndex{},
+		totalWeight:  g.totalWeight,
+		equalWeights: g.equalWeights,
+		weightScale:  g.weightScale,
 	}
 	next.loadCache = newPeerLoadCache(roundRobin{}, next.rrStates)
 	for i := range g.peers {

@@ -19,7 +19,9 @@ func (keyHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 		return i
 	}
 	if !a.hashSeeded {
-		a.hashSeeded, a.hash, a.rehashes = true, 0, 0
+		a.hashSeeded = true
+		a.hash = 0
+		a.rehashes = 0
 	}
 	for table := g.methodState.(cumulativeWeights); ; {
 		a.hash += memcachedHash(a.rehashes, a.HashKey)
@@ -28,7 +30,8 @@ func (keyHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 		if s := &g.pickStates[i]; !a.triedPeers.has(i) && s.isAvailable(s.hotState, now) {
 			return i
 		}
-		if a.pickRetries++; a.pickRetries > maxPickRetries {
+		a.pickRetries++
+		if a.pickRetries > maxPickRetries {
 			return roundRobin{}.pick(g, a, now)
 		}
 	}

@@ -23,7 +23,8 @@ func NewServerID(upstream config.UpstreamKey, name string) ServerID {
 //
 // With route=, the string is prefixed by the route and a slash; a server with one fixed address uses the route alone.
 func (s *Server) serverIDHashInput(addr string) string {
-	name, several := s.Name, len(s.Addrs) > 1
+	name := s.Name
+	several := len(s.Addrs) > 1
 	switch {
 	case s.DNSQuery.Service != "" && several:
 		name += "/" + addr

@@ -27,7 +27,8 @@ func TestIncrementalBuildMatchesFreshBuild(t *testing.T) {
 					for range 1 + rng.IntN(3) {
 						cfg.Servers = mutateServers(rng, cfg.Servers, cfg.Method)
 					}
-					before, known := now, now.recordsByIdentity()
+					before := now
+					known := now.recordsByIdentity()
 					now = mustPool(t, cfg, before)
 					compareToFresh(t, now, mustPool(t, cfg, nil), known)
 					retired := now.TakeOver(before)
@@ -69,14 +70,18 @@ func mutateServers(rng *rand.Rand, list []Server, m config.BalancingMethod) []Se
 func randomServer(rng *rand.Rand, m config.BalancingMethod) Server {
 	names := []int{6, 10_000}[rng.IntN(2)] // few names produce duplicate lines
 	n := rng.IntN(names)
-	s := Server{Name: fmt.Sprintf("10.1.%d.%d:80", n>>8, n&255), ServerParams: config.ServerParams{Weight: 1 + rng.IntN(2), MaxFails: 1, FailTimeout: time.Second}}
+	s := Server{
+		Name:         fmt.Sprintf("10.1.%d.%d:80", n>>8, n&255),
+		ServerParams: config.ServerParams{Weight: 1 + rng.IntN(2), MaxFails: 1, FailTimeout: time.Second},
+	}
 	s.Backup = m.AllowsBackup() && rng.IntN(5) == 0
 	s.Addrs = []Addr{{AddrPort: netip.MustParseAddrPort(s.Name)}}
 	switch rng.IntN(8) {
 	case 0:
 		s.Route = fmt.Sprint("r", n)
 	case 1:
-		s.Name, s.DNSQuery = "app", config.Question{Host: "app"}
+		s.Name = "app"
+		s.DNSQuery = config.Question{Host: "app"}
 		s.Addrs = append(s.Addrs, Addr{Path: fmt.Sprint("/run/", n)})
 	}
 	return s
@@ -94,12 +99,20 @@ func compareToFresh(t *testing.T, p, fresh *Pool, known map[peerIdentity]*peerRe
 			t.Fatalf("%d peers of weight %d, want %d of %d", len(g.peers), g.totalWeight, len(want.peers), want.totalWeight)
 		}
 		for i := range g.peers {
-			a, b := g.peers[i], want.peers[i]
+			a := g.peers[i]
+			b := want.peers[i]
 			id := b.record.identity
-			if r := g.records[i]; r.identity != id || known[id] != nil && r != known[id] || a.record != r || g.rrStates[i] != r.rrState || a.pickState.hotState != r.hotState {
+			r := g.records[i]
+			if r.identity != id || known[id] != nil && r != known[id] || a.record != r ||
+				g.rrStates[i] != r.rrState || a.pickState.hotState != r.hotState {
 				t.Fatalf("the record of %v was not reused", id)
 			}
-			a.pickState, a.record, a.poolState, b.pickState, b.record, b.poolState = nil, nil, nil, nil, nil, nil
+			a.pickState = nil
+			a.record = nil
+			a.poolState = nil
+			b.pickState = nil
+			b.record = nil
+			b.poolState = nil
 			if a != b {
 				t.Fatalf("peer %+v, want %+v", a, b)
 			}
@@ -149,7 +162,9 @@ func TestSingleServerChangeIsCheap(t *testing.T) {
 		for i, s := range servers(many + 100) {
 			e.Added = append(e.Added, AddedServer{ChangeIndex: uint64(i), Server: s})
 		}
-		all, n, index := e.Added, many, uint64(0)
+		all := e.Added
+		n := many
+		index := uint64(0)
 		lay := func(list []AddedServer) {
 			index++
 			if err := table.SetOverlay(Overlay{index, map[config.UpstreamKey]ServerEdits{"u": {Added: list}}}); err != nil {
@@ -196,7 +211,8 @@ func BenchmarkAddServer(b *testing.B) {
 			n := many + more
 			b.ReportAllocs()
 			for b.Loop() {
-				if n++; n > many+more {
+				n++
+				if n > many+more {
 					b.StopTimer()
 					lay(many)
 					n = many + 1

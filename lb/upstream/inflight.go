@@ -24,7 +24,8 @@ func (f *inflightStats) addRequest(now int64) {
 // removeRequest removes a request that was in flight for elapsed.
 func (f *inflightStats) removeRequest(elapsed time.Duration, now int64) {
 	f.startTimeSumMillis -= now/int64(time.Millisecond) - elapsed.Milliseconds()
-	if f.numRequests--; f.numRequests == 0 {
+	f.numRequests--
+	if f.numRequests == 0 {
 		f.startTimeSumMillis = 0 // discard accumulated rounding errors
 		return
 	}

@@ -23,7 +23,8 @@ func (ipHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 		return i
 	}
 	if !a.hashSeeded {
-		a.hashSeeded, a.hash = true, ipHashSeed
+		a.hashSeeded = true
+		a.hash = ipHashSeed
 	}
 	h := a.hash
 	for table := g.methodState.(cumulativeWeights); ; {
@@ -33,7 +34,8 @@ func (ipHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 			a.hash = h
 			return i
 		}
-		if a.pickRetries++; a.pickRetries > maxPickRetries {
+		a.pickRetries++
+		if a.pickRetries > maxPickRetries {
 			return roundRobin{}.pick(g, a, now)
 		}
 	}
@@ -48,7 +50,8 @@ func hashClientAddr(h uint32, addr netip.Addr) uint32 {
 		v4 := addr.As4()
 		copy(b[:], v4[:])
 	case addr.IsValid():
-		b, n = addr.As16(), 16
+		b = addr.As16()
+		n = 16
 	}
 	for _, c := range b[:n] {
 		h = (h*113 + uint32(c)) % ipHashMod

@@ -14,7 +14,8 @@ func (leastConn) pick(g *peerGroup, a *PickArgs, now int64) int {
 
 func (leastConn) load(g *peerGroup, i int, at int64) (load, until int64) {
 	s := &g.pickStates[i]
-	if load, until = s.zeroLoadIfAvailable(at); load == unavailablePeerLoad {
+	load, until = s.zeroLoadIfAvailable(at)
+	if load == unavailablePeerLoad {
 		return load, until
 	}
 	return g.weightedLoad(s, int64(s.hotState.activeConns)), timeNever

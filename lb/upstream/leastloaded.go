@@ -57,8 +57,11 @@ func (g *peerGroup) breakLeastTimeTie(first int) int {
 	states := g.rrStates[first:]
 	loads := g.loadCache.peerLoads[first:][:len(states)]
 	equal := loads[0]
-	load := int64(math.Round(math.Float64frombits(uint64(equal)) * float64(states[0].weight))) // equal holds the float bits of load/weight, so multiplying by the weight recovers the unweighted load.
-	best, lead, total := 0, int64(math.MinInt64), int64(0)
+	// equal holds the float bits of load/weight, so multiplying by the weight recovers the unweighted load.
+	load := int64(math.Round(math.Float64frombits(uint64(equal)) * float64(states[0].weight)))
+	best := 0
+	lead := int64(math.MinInt64)
+	total := int64(0)
 	for i, t := range states {
 		if loads[i] != equal {
 			continue
@@ -66,7 +69,8 @@ func (g *peerGroup) breakLeastTimeTie(first int) int {
 		weight, current := t.advance()
 		total += weight
 		if current > lead {
-			best, lead = i, current
+			best = i
+			lead = current
 			equal = sortableLoadPerWeight(load, g.pickStates[first+i].weight)
 		}
 	}

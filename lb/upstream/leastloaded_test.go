@@ -15,7 +15,9 @@ func TestOrderedQuotient(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	equal := 0
 	for range 200_000 {
-		a, v, w := rng.Int64N(1<<(1+rng.IntN(34))), 1+rng.Int32N(1<<(1+rng.IntN(16))), 1+rng.Int32N(1<<(1+rng.IntN(16)))
+		a := rng.Int64N(1 << (1 + rng.IntN(34)))
+		v := 1 + rng.Int32N(1<<(1+rng.IntN(16)))
+		w := 1 + rng.Int32N(1<<(1+rng.IntN(16)))
 		b := max(0, a*int64(w)/int64(v)+rng.Int64N(3)-1) // near a·w/v
 		want := cmp.Compare(a*int64(w), b*int64(v))
 		if want == 0 {
@@ -39,7 +41,8 @@ type poolFixture struct {
 // swapPool replaces the active pool with next.
 func (w *poolFixture) swapPool(next *Pool) {
 	next.TakeOver(w.pool)
-	w.pool, w.before = next, w.pool
+	w.before = w.pool
+	w.pool = next
 }
 
 // A pool that caches loads picks the same peers as one that recomputes them every time.
@@ -54,7 +57,9 @@ func TestLoadCacheMatchesRecomputation(t *testing.T) {
 			list := servers(3 + rng.IntN(30) + int(seed/4)*maxLinearScanPeers) // ranked from the fifth seed on
 			for i := range list {
 				list[i].Weight += rng.IntN(1 + int(seed%4))
-				list[i].MaxConns, list[i].MaxFails, list[i].FailTimeout = rng.IntN(2)*8, rng.IntN(3), time.Duration(1+rng.IntN(3))*time.Second
+				list[i].MaxConns = rng.IntN(2) * 8
+				list[i].MaxFails = rng.IntN(3)
+				list[i].FailTimeout = time.Duration(1+rng.IntN(3)) * time.Second
 			}
 			fixtures := make([]poolFixture, 2)
 			for i := range fixtures {
@@ -90,10 +95,13 @@ func comparePicks(t *testing.T, rng *rand.Rand, fixtures []poolFixture) {
 			fixtures[1].pool.deactivate()
 		}
 		now += rng.Int64N(int64(3*time.Millisecond)) + rng.Int64N(2)*rng.Int64N(2)*rng.Int64N(int64(100*time.Millisecond))
-		k, fails, again := rng.IntN(len(fixtures[0].args)), rng.IntN(20) == 0, rng.IntN(4) == 0
+		k := rng.IntN(len(fixtures[0].args))
+		fails := rng.IntN(20) == 0
+		again := rng.IntN(4) == 0
 		var picked [2]string
 		for i := range fixtures {
-			p, a := fixtures[i].pool, &fixtures[i].args[k]
+			p := fixtures[i].pool
+			a := &fixtures[i].args[k]
 			took := time.Duration(now - a.Now)
 			p.RecordHeaderTime(a, took/2, now)
 			p.Release(a, AttemptOutcome{Now: now, Failed: fails, Status: 200, HeaderTime: took / 2, ResponseTime: took})

@@ -37,11 +37,14 @@ func (m leastTime) pick(g *peerGroup, a *PickArgs, now int64) int {
 // moving average of in-flight request age. Most averages cannot change before a known time, so the update is skipped
 // until then.
 func (m leastTime) load(g *peerGroup, i int, at int64) (load, until int64) {
-	s, ms := &g.pickStates[i], at/int64(time.Millisecond)
-	if load, until = s.zeroLoadIfAvailable(at); load == unavailablePeerLoad {
+	s := &g.pickStates[i]
+	ms := at / int64(time.Millisecond)
+	load, until = s.zeroLoadIfAvailable(at)
+	if load == unavailablePeerLoad {
 		return load, until
 	}
-	if until = m.latencyDecayStart(s); ms >= until {
+	until = m.latencyDecayStart(s)
+	if ms >= until {
 		load, until = m.decayedLatencyBucket(s, g.records[i], at)
 		return g.weightedLoad(s, load*(1+int64(s.hotState.activeConns))), until
 	}
@@ -75,7 +78,9 @@ func (m leastTime) latencyDecayStart(s *peerPickState) int64 {
 
 // inflightLoad returns the load of a peer that has in-flight requests.
 func (m leastTime) inflightLoad(g *peerGroup, i int) int64 {
-	s, f, which := &g.pickStates[i], g.inflight[i], timeMetricIndex(m.metric)
+	s := &g.pickStates[i]
+	f := g.inflight[i]
+	which := timeMetricIndex(m.metric)
 	if f.roundedAvgLatencies[which] == 0 {
 		f.roundedAvgLatencies[which] = int16(roundLatencyToBucket(max(g.records[i].avgLatenciesMillis[which], f.avgAgeMillis)))
 	}
@@ -85,7 +90,9 @@ func (m leastTime) inflightLoad(g *peerGroup, i int) int64 {
 // updateInflightAverages samples the in-flight request age of each peer whose moving average of that age is still
 // changing. This rarely changes a peer's load.
 func (m leastTime) updateInflightAverages(g *peerGroup, a *PickArgs) {
-	l, ms, which := g.loadCache, a.Now/int64(time.Millisecond), timeMetricIndex(m.metric)
+	l := g.loadCache
+	ms := a.Now / int64(time.Millisecond)
+	which := timeMetricIndex(m.metric)
 	if !l.inActivePool || ms >= l.nextExpiry {
 		return // the load cache is inactive or has expired, so this pick recomputes the loads anyway
 	}
@@ -96,7 +103,8 @@ func (m leastTime) updateInflightAverages(g *peerGroup, a *PickArgs) {
 			continue
 		}
 		f := g.inflight[i]
-		if f.sampleMeanAge(ms); f.roundedAvgLatencies[which] == 0 {
+		f.sampleMeanAge(ms)
+		if f.roundedAvgLatencies[which] == 0 {
 			l.set(i, m.inflightLoad(g, int(i)))
 		}
 		if f.isAvgAgeStable(ms) {
@@ -125,7 +133,8 @@ func (m leastTime) decayedLatencyBucket(s *peerPickState, r *peerRecord, at int6
 // fail_timeout in which the peer was not picked, so that a once-slow peer gets traffic again.
 func (m leastTime) decayedAvgLatency(s *peerPickState, r *peerRecord, now int64) int64 {
 	t := r.avgLatenciesMillis[timeMetricIndex(m.metric)]
-	idle, timeout := now-s.hotState.failPeriodStart, int64(s.failTimeoutSeconds)
+	idle := now - s.hotState.failPeriodStart
+	timeout := int64(s.failTimeoutSeconds)
 	if idle > timeout && t > 0 {
 		t >>= min(uint64(idle/(timeout+1)), 63)
 	}

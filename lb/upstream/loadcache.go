@@ -43,7 +43,15 @@ type peerLoadCache struct {
 
 func newPeerLoadCache(of loadCalculator, states []*rrState) *peerLoadCache {
 	n := len(states)
-	return &peerLoadCache{calculator: of, loadIndex: peerLoadIndex{rrStates: states}, peerLoads: make([]int64, n), validUntil: make([]int64, n), stalePeerIndexes: make([]int32, 0, n), peersToRecomputeEveryPick: make([]int32, 0, n), tiedPeersBuf: make([]int32, n)}
+	return &peerLoadCache{
+		calculator:                of,
+		loadIndex:                 peerLoadIndex{rrStates: states},
+		peerLoads:                 make([]int64, n),
+		validUntil:                make([]int64, n),
+		stalePeerIndexes:          make([]int32, 0, n),
+		peersToRecomputeEveryPick: make([]int32, 0, n),
+		tiedPeersBuf:              make([]int32, n),
+	}
 }
 
 // invalidate marks the cached load of peer i as stale.
@@ -58,7 +66,9 @@ func (l *peerLoadCache) invalidate(i int32) {
 func (l *peerLoadCache) invalidateAll() {
 	l.loadIndex.removeAllPeers()
 	clear(l.validUntil)
-	l.stalePeerIndexes, l.peersToRecomputeEveryPick, l.nextExpiry = l.stalePeerIndexes[:0], l.peersToRecomputeEveryPick[:0], 0
+	l.stalePeerIndexes = l.stalePeerIndexes[:0]
+	l.peersToRecomputeEveryPick = l.peersToRecomputeEveryPick[:0]
+	l.nextExpiry = 0
 }
 
 // update recomputes the stale and expired peer loads before a pick. Peers that the request has already tried count as
@@ -90,7 +100,9 @@ func (l *peerLoadCache) update(g *peerGroup, a *PickArgs) {
 
 // updateAll recomputes all invalid and expired loads.
 func (l *peerLoadCache) updateAll(g *peerGroup, a *PickArgs, ms int64) {
-	l.stalePeerIndexes, l.peersToRecomputeEveryPick, l.nextExpiry = l.stalePeerIndexes[:0], l.peersToRecomputeEveryPick[:0], timeNever
+	l.stalePeerIndexes = l.stalePeerIndexes[:0]
+	l.peersToRecomputeEveryPick = l.peersToRecomputeEveryPick[:0]
+	l.nextExpiry = timeNever
 	for i, until := range l.validUntil {
 		if ms >= until {
 			l.recompute(g, a, int32(i))
@@ -101,7 +113,8 @@ func (l *peerLoadCache) updateAll(g *peerGroup, a *PickArgs, ms int64) {
 }
 
 func (l *peerLoadCache) recompute(g *peerGroup, a *PickArgs, i int32) {
-	load, until := int64(unavailablePeerLoad), int64(0)
+	load := int64(unavailablePeerLoad)
+	until := int64(0)
 	if !a.triedPeers.has(int(i)) {
 		load, until = l.calculator.load(g, int(i), a.Now)
 	}
@@ -155,9 +168,15 @@ func (l *peerLoadCache) invalidateTriedPeers(t *triedSet) {
 // minLoad returns the lowest load. Four independent accumulators let the CPU compare in parallel.
 func (l *peerLoadCache) minLoad() int64 {
 	rest := l.peerLoads
-	a, b, c, d := int64(unavailablePeerLoad), int64(unavailablePeerLoad), int64(unavailablePeerLoad), int64(unavailablePeerLoad)
+	a := int64(unavailablePeerLoad)
+	b := int64(unavailablePeerLoad)
+	c := int64(unavailablePeerLoad)
+	d := int64(unavailablePeerLoad)
 	for len(rest) >= 4 {
-		a, b, c, d = min(a, rest[0]), min(b, rest[1]), min(c, rest[2]), min(d, rest[3])
+		a = min(a, rest[0])
+		b = min(b, rest[1])
+		c = min(c, rest[2])
+		d = min(d, rest[3])
 		rest = rest[4:]
 	}
 	for _, load := range rest {
@@ -169,7 +188,8 @@ func (l *peerLoadCache) minLoad() int64 {
 // peersWithLoad returns the indexes of the peers with the given load, using a branch-free loop. The result is valid until
 // the next call.
 func (l *peerLoadCache) peersWithLoad(load int64) []int32 {
-	equal, n := l.tiedPeersBuf[:len(l.peerLoads)], 0
+	equal := l.tiedPeersBuf[:len(l.peerLoads)]
+	n := 0
 	for i, is := range l.peerLoads {
 		equal[n] = int32(i)
 		next := n + 1

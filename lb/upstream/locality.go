@@ -46,8 +46,10 @@ func (p *Pool) pickPreferringLocal(a *PickArgs, now int64) int {
 // countLocalPeers returns the number of primary peers in the node's locality, and how many of them can take a request.
 func (p *Pool) countLocalPeers(now int64) (available, total int) {
 	for i := range p.primary.peers {
-		if s := &p.primary.pickStates[i]; p.primary.peers[i].Locality == p.locality.Name {
-			if total++; s.isAvailable(s.hotState, now) {
+		s := &p.primary.pickStates[i]
+		if p.primary.peers[i].Locality == p.locality.Name {
+			total++
+			if s.isAvailable(s.hotState, now) {
 				available++
 			}
 		}
@@ -74,7 +76,8 @@ func (p *Pool) setRemotePeersExcluded(closed bool) {
 	g.locality.remotePeersExcluded = closed
 	for i := range g.peers {
 		if peer := &g.peers[i]; peer.admissionPolicy == admitAll && p.isRemote(peer) {
-			if peer.pickState.connLimit = peer.maxConns; closed {
+			peer.pickState.connLimit = peer.maxConns
+			if closed {
 				peer.pickState.connLimit = 0
 			}
 		}

@@ -13,9 +13,14 @@ import (
 
 // localityConfig returns an upstream whose first local servers are in the node's locality.
 func localityConfig(method string, local, total int) Config {
-	cfg := Config{Method: everyMethod[method], Servers: servers(total), Locality: LocalityConfig{"here", config.LocalityPreference{MinServers: 1, MinPercent: 70}}}
+	cfg := Config{
+		Method:   everyMethod[method],
+		Servers:  servers(total),
+		Locality: LocalityConfig{"here", config.LocalityPreference{MinServers: 1, MinPercent: 70}},
+	}
 	for i := range cfg.Servers {
-		if cfg.Servers[i].Locality = "there"; i < local {
+		cfg.Servers[i].Locality = "there"
+		if i < local {
 			cfg.Servers[i].Locality = "here"
 		}
 	}
@@ -25,7 +30,8 @@ func localityConfig(method string, local, total int) Config {
 // pickedLocalities starts many concurrent requests at time now and returns the localities of their peers.
 func pickedLocalities(t *testing.T, p *Pool, now time.Duration) string {
 	t.Helper()
-	seen, args := map[string]bool{}, make([]PickArgs, 300)
+	seen := map[string]bool{}
+	args := make([]PickArgs, 300)
 	for i := range args {
 		args[i].Now = int64(now)
 		peer, err := p.Pick(&args[i])
@@ -110,7 +116,8 @@ func TestLocalityLimitsAndSticky(t *testing.T) {
 	if got := pickedLocalities(t, mustPool(t, cfg, nil), 0); got != "here there" {
 		t.Errorf("below min_servers: %s", got)
 	}
-	cfg.Locality.MinServers, cfg.Servers[0].MaxConns = 1, 5
+	cfg.Locality.MinServers = 1
+	cfg.Servers[0].MaxConns = 5
 	if got := pickedLocalities(t, mustPool(t, cfg, nil), 0); got != "here there" {
 		t.Errorf("at max_conns: %s", got)
 	}

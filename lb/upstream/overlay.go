@@ -51,7 +51,8 @@ func (a *AddedServer) lineID(upstream config.UpstreamKey) ServerID {
 
 // sameServers reports whether e and o are equal apart from admin states.
 func (e *ServerEdits) sameServers(o *ServerEdits) bool {
-	return e.ReplacesStateFile == o.ReplacesStateFile && equalAddedServers(e.Added, o.Added) && reflect.DeepEqual(e.Changed, o.Changed) && maps.Equal(e.Removed, o.Removed)
+	return e.ReplacesStateFile == o.ReplacesStateFile && equalAddedServers(e.Added, o.Added) &&
+		reflect.DeepEqual(e.Changed, o.Changed) && maps.Equal(e.Removed, o.Removed)
 }
 
 // equalAddedServers reports whether two lists are equal. Usually they are the same slice or differ in length.
@@ -80,7 +81,9 @@ func (e *ServerEdits) applyTo(cfg *Config) []Server {
 		added = slices.SortedStableFunc(slices.Values(added), byIndex)
 	}
 	ids := lineIDs(configured, cfg.Key)
-	replacements, placed := map[ServerID]int{}, map[int]bool{} // replacements maps a configured line's ID to the index in added that replaces it; placed marks the indexes already used.
+	// replacements maps a configured line's ID to the index in added that replaces it; placed marks the indexes already used.
+	replacements := map[ServerID]int{}
+	placed := map[int]bool{}
 	for i := range added {
 		if len(ids) > 0 && ids[added[i].lineID(cfg.Key)] {
 			replacements[added[i].lineID(cfg.Key)] = i

@@ -61,9 +61,12 @@ func TestOverlay(t *testing.T) {
 		{"added with a name", "round_robin", a, "add 1 app resolve weight=2", a + " app=10.1.0.1:80*2 app=10.1.0.2:80*2 | up up up"},
 		{"a name changed", "round_robin", "app resolve", "change app weight=4", "app=10.1.0.1:80*4 app=10.1.0.2:80*4 | up up"},
 		{"a name removed", "round_robin", "app resolve, " + a, "remove app", a + " | up"},
-		{"an address of a name is no line", "round_robin", "app resolve", "remove 10.1.0.1:80; change 10.1.0.2:80 weight=3", "app=10.1.0.1:80 app=10.1.0.2:80 | up up"},
-		{"ordered", "round_robin", a + ", " + b + ", " + c, "order " + a + " drain; order " + b + " down; order " + c + " up", a + " " + b + " " + c + " | draining down up"},
-		{"a name ordered, and one of its addresses", "round_robin", "app resolve", "order app down; order 10.1.0.2:80 up", "app=10.1.0.1:80 app=10.1.0.2:80 | down up"},
+		{"an address of a name is no line", "round_robin", "app resolve",
+			"remove 10.1.0.1:80; change 10.1.0.2:80 weight=3", "app=10.1.0.1:80 app=10.1.0.2:80 | up up"},
+		{"ordered", "round_robin", a + ", " + b + ", " + c,
+			"order " + a + " drain; order " + b + " down; order " + c + " up", a + " " + b + " " + c + " | draining down up"},
+		{"a name ordered, and one of its addresses", "round_robin", "app resolve",
+			"order app down; order 10.1.0.2:80 up", "app=10.1.0.1:80 app=10.1.0.2:80 | down up"},
 		{"by route", "round_robin", a + " route=r, " + b, "change r weight=2; order r drain", a + "*2 " + b + " | draining up"},
 	} {
 		var table Table

@@ -67,7 +67,8 @@ func (t *triedSet) word(w int) uint64 {
 	if w < len(t.bits) {
 		return t.bits[w]
 	}
-	if w -= len(t.bits); w < len(t.overflowBits) {
+	w -= len(t.bits)
+	if w < len(t.overflowBits) {
 		return t.overflowBits[w]
 	}
 	return 0
@@ -78,7 +79,8 @@ func (t *triedSet) add(i int) {
 		return
 	}
 	t.n++
-	w, bit := i>>6, uint64(1)<<(i&63)
+	w := i >> 6
+	bit := uint64(1) << (i & 63)
 	if w < len(t.bits) {
 		t.bits[w] |= bit
 		return

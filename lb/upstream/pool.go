@@ -201,7 +201,8 @@ func (p *Pool) pick(a *PickArgs) *Peer {
 		a.countedAsInflight = true
 		peer.record.inflight.addRequest(a.Now)
 	}
-	a.pickedPeer, a.lastPeer = peer, peer
+	a.pickedPeer = peer
+	a.lastPeer = peer
 	return peer
 }
 
@@ -244,7 +245,8 @@ func (p *Pool) chooseBackup(a *PickArgs, now int64) int {
 	}
 	i := p.method.pick(p.backup, a, now)
 	if i < 0 && p.HasQueue() {
-		a.usingBackups, a.triedPeers = false, before
+		a.usingBackups = false
+		a.triedPeers = before
 	}
 	return i
 }
@@ -264,7 +266,8 @@ func (p *Pool) stickyBackupIndex(a *PickArgs, now int64) int {
 
 // recordPick updates peer i's counters and marks it as tried.
 func (g *peerGroup) recordPick(a *PickArgs, i int) *Peer {
-	s, peer := &g.pickStates[i], &g.peers[i]
+	s := &g.pickStates[i]
+	peer := &g.peers[i]
 	h := s.hotState
 	if now := a.Now / int64(time.Second); now-h.failPeriodStart > int64(s.failTimeoutSeconds) {
 		h.failPeriodStart = now
@@ -304,7 +307,8 @@ func (a *PickArgs) hasStickyServer() bool { return a.StickyServerID != 0 || len(
 
 // stickyPeerIndex returns the index of the request's sticky peer, or -1 if it is not in g.
 func (g *peerGroup) stickyPeerIndex(a *PickArgs) int {
-	i, ok := int32(0), false
+	i := int32(0)
+	ok := false
 	if a.StickyServerID != 0 {
 		i, ok = g.indexByServerID()[a.StickyServerID]
 	} else {
@@ -318,7 +322,8 @@ func (g *peerGroup) stickyPeerIndex(a *PickArgs) int {
 
 // acceptsSticky reports whether the peer at index i can take requests that are bound to it.
 func (g *peerGroup) acceptsSticky(i int, now int64) bool {
-	s, peer := &g.pickStates[i], &g.peers[i]
+	s := &g.pickStates[i]
+	peer := &g.peers[i]
 	return peer.admissionPolicy != admitNone && s.hotState.activeConns < peer.maxConns && s.withinFailLimit(s.hotState, now)
 }
 

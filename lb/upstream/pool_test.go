@@ -69,7 +69,10 @@ func TestNewPoolRejectsInvalidConfig(t *testing.T) {
 		{Config{}, `no servers in upstream "u"`},
 		{Config{Servers: []Server{{Name: "x", ServerParams: config.DefaultServerParams()}}}, `no servers in upstream "u"`},
 		{Config{Servers: edit(func(s *Server) { s.Weight = 0 })}, `server "10.0.0.1:80": invalid weight 0`},
-		{Config{Servers: edit(func(s *Server) { s.MaxConns = -1 })}, `server "10.0.0.1:80": max_conns, max_fails, fail_timeout and slow_start must not be negative`},
+		{
+			Config{Servers: edit(func(s *Server) { s.MaxConns = -1 })},
+			`server "10.0.0.1:80": max_conns, max_fails, fail_timeout and slow_start must not be negative`,
+		},
 		{Config{Method: everyMethod["hash"], Servers: edit(func(s *Server) { s.Backup = true })}, `balancing method does not support parameter "backup"`},
 	} {
 		c.cfg.Key = "u"
@@ -146,7 +149,8 @@ func TestPicksFollowWeights(t *testing.T) {
 			p.Release(&a, AttemptOutcome{HeaderTime: -1})
 		}
 		for _, s := range list {
-			share, want := float64(got[s.Name])/picks, float64(s.Weight)/float64(total)
+			share := float64(got[s.Name]) / picks
+			want := float64(s.Weight) / float64(total)
 			if math.Abs(share-want) > slack {
 				t.Errorf("%s: a server of weight %d got %.4f, want %.4f", name, s.Weight, share, want)
 			}
@@ -321,7 +325,14 @@ func TestCounters(t *testing.T) {
 		sum.Fails += v.Fails
 		sum.LastPickedAt = max(sum.LastPickedAt, v.LastPickedAt)
 	}
-	want := PeerStatus{Responses: map[int]uint64{0: 1, 200: 1, 204: 1, 301: 1, 404: 1, 500: 1, 999: 1}, Requests: 7, BytesSent: 70, BytesReceived: 700, Fails: 1, LastPickedAt: 7}
+	want := PeerStatus{
+		Responses:     map[int]uint64{0: 1, 200: 1, 204: 1, 301: 1, 404: 1, 500: 1, 999: 1},
+		Requests:      7,
+		BytesSent:     70,
+		BytesReceived: 700,
+		Fails:         1,
+		LastPickedAt:  7,
+	}
 	if !reflect.DeepEqual(sum, want) {
 		t.Errorf("got %+v\nwant %+v", sum, want)
 	}
@@ -369,7 +380,8 @@ func TestDowntime(t *testing.T) {
 	if v.DisabledFor != 4*time.Second {
 		t.Errorf("out for %v", v.DisabledFor)
 	}
-	if v = p.Status(80 * sec).Peers[0]; v.State != StateUp || v.DisabledFor != 0 {
+	v = p.Status(80 * sec).Peers[0]
+	if v.State != StateUp || v.DisabledFor != 0 {
 		t.Errorf("after fail_timeout, without any request: %+v", v)
 	}
 	for range 3 { // the lowered weight puts the peer last

@@ -36,7 +36,8 @@ type waiter struct {
 }
 
 func (q *waitQueue) push(p *waiter) {
-	p.prev, p.next = q.last, nil
+	p.prev = q.last
+	p.next = nil
 	if q.last != nil {
 		q.last.next = p
 	} else {
@@ -57,7 +58,8 @@ func (q *waitQueue) remove(p *waiter) {
 	} else {
 		q.last = p.prev
 	}
-	p.prev, p.next = nil, nil
+	p.prev = nil
+	p.next = nil
 	q.length--
 }
 
@@ -148,7 +150,9 @@ func (p *Pool) enqueue(a *PickArgs) (*waiter, error) {
 		return nil, ErrQueueFull
 	}
 	entry := &waiter{wake: make(chan struct{}, 1), isRetry: a.triedPeers.n > 0 || a.triedStickyBackupPlusOne > 0 || a.usingBackups}
-	if q.first != nil && q.first.isRetry { // The first queued request is a retry, so it may be ignoring a free peer that it has already tried. Wake it, so that it wakes the requests behind it, which may use that peer.
+	// The first queued request is a retry, so it may be ignoring a free peer that it has already tried. Wake it, so
+	// that it wakes the requests behind it, which may use that peer.
+	if q.first != nil && q.first.isRetry {
 		q.notify(q.first)
 	}
 	q.push(entry)
@@ -170,7 +174,8 @@ func (p *Pool) pickQueued(a *PickArgs, entry *waiter) (peer *Peer, picked bool) 
 	entry.notified = false
 	a.resetHashRetries()
 	next := entry.next
-	if peer = p.pick(a); peer == nil {
+	peer = p.pick(a)
+	if peer == nil {
 		if entry.isRetry { // the next queued request may be able to use a peer that this one has already tried
 			q.notify(next)
 		}
@@ -212,6 +217,7 @@ func (p *Pool) QueueLen() int {
 // resetHashRetries resets the hash method's retry count and hash, unless the request has already tried a peer.
 func (a *PickArgs) resetHashRetries() {
 	if a.triedPeers.n == 0 && !a.usingBackups {
-		a.pickRetries, a.hashSeeded = 0, false
+		a.pickRetries = 0
+		a.hashSeeded = false
 	}
 }

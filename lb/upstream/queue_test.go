@@ -191,7 +191,11 @@ func TestQueueWakesWhenServerBecomesUsable(t *testing.T) {
 			w.startRequest("a", nil)
 			w.startRequest("b", nil)
 			w.expect("a 10.0.0.1:80")
-			commit(w.t, &w.table, Config{Key: "u", Queue: w.queue, Servers: []Server{serverWithMaxConns("10.0.0.1:80", 1), serverWithMaxConns("10.0.0.2:80", 1)}})
+			commit(w.t, &w.table, Config{
+				Key:     "u",
+				Queue:   w.queue,
+				Servers: []Server{serverWithMaxConns("10.0.0.1:80", 1), serverWithMaxConns("10.0.0.2:80", 1)},
+			})
 			w.expect("b 10.0.0.2:80")
 		},
 		"a queue is given up": func(w *queueFixture) {

@@ -25,7 +25,8 @@ func (m random) pick(g *peerGroup, a *PickArgs, now int64) int {
 		if s := &g.pickStates[i]; !a.triedPeers.has(i) && s.isAvailable(s.hotState, now) {
 			return i
 		}
-		if a.pickRetries++; a.pickRetries > maxPickRetries {
+		a.pickRetries++
+		if a.pickRetries > maxPickRetries {
 			return roundRobin{}.pick(g, a, now)
 		}
 	}
@@ -58,7 +59,8 @@ func (m randomTwo) pick(g *peerGroup, a *PickArgs, now int64) int {
 		}
 		// Limit the random draws: if only one peer is available, a second distinct one is never found. The round-robin
 		// fallback can still pick that peer.
-		if a.pickRetries++; a.pickRetries > maxPickRetries {
+		a.pickRetries++
+		if a.pickRetries > maxPickRetries {
 			return roundRobin{}.pick(g, a, now)
 		}
 	}

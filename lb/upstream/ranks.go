@@ -65,7 +65,13 @@ func (r *peerLoadIndex) updatePeerLoad(i int32, load int64) {
 	case fullWeight:
 		at := r.findOrCreateClass(load, t.weight)
 		c := &r.classes[at]
-		r.heapNodes[i] = heapNode{relativeWeight: t.currentWeight - c.weightOffset, classIndex: at, firstChild: noPeer, nextSibling: noPeer, prevSiblingOrParent: noPeer}
+		r.heapNodes[i] = heapNode{
+			relativeWeight:      t.currentWeight - c.weightOffset,
+			classIndex:          at,
+			firstChild:          noPeer,
+			nextSibling:         noPeer,
+			prevSiblingOrParent: noPeer,
+		}
 		c.numPeers++
 		c.heapRoot = r.meld(c.heapRoot, i)
 	default:
@@ -103,7 +109,8 @@ func (r *peerLoadIndex) removePeer(i int32) {
 	case notInLoadIndex:
 		return
 	case noLoadClass:
-		n, last := slices.Index(r.peersWithoutLoadClass, i), len(r.peersWithoutLoadClass)-1
+		n := slices.Index(r.peersWithoutLoadClass, i)
+		last := len(r.peersWithoutLoadClass) - 1
 		r.peersWithoutLoadClass[n] = r.peersWithoutLoadClass[last]
 		r.peersWithoutLoadClass = r.peersWithoutLoadClass[:last]
 	default:
@@ -126,7 +133,8 @@ func (r *peerLoadIndex) removeAllPeers() {
 		}
 		p.classIndex = notInLoadIndex
 	}
-	r.classes, r.peersWithoutLoadClass = r.classes[:0], r.peersWithoutLoadClass[:0]
+	r.classes = r.classes[:0]
+	r.peersWithoutLoadClass = r.peersWithoutLoadClass[:0]
 }
 
 func (r *peerLoadIndex) currentWeight(i int) int64 {
@@ -138,7 +146,8 @@ func (r *peerLoadIndex) currentWeight(i int) int64 {
 
 // minLoad returns the lowest load and, if only one peer has it, that peer.
 func (r *peerLoadIndex) minLoad(loads []int64) (load int64, only int32) {
-	load, only = unavailablePeerLoad, noPeer
+	load = unavailablePeerLoad
+	only = noPeer
 	for i := range r.classes {
 		c := &r.classes[i]
 		if c.numPeers == 0 || c.load > load {
@@ -153,7 +162,8 @@ func (r *peerLoadIndex) minLoad(loads []int64) (load int64, only int32) {
 	}
 	for _, i := range r.peersWithoutLoadClass {
 		if loads[i] < load {
-			load, only = loads[i], i
+			load = loads[i]
+			only = i
 		} else if loads[i] == load {
 			only = noPeer
 		}
@@ -176,10 +186,12 @@ func (r *peerLoadIndex) leastLoaded(loads []int64) int {
 // advanceRoundRobin runs one round-robin step over the peers with the given load. It returns the winner, or -1, and the total
 // weight to subtract from it.
 func (r *peerLoadIndex) advanceRoundRobin(load int64, loads []int64) (best int, total int64) {
-	first, lead := noPeer, int64(math.MinInt64)
+	first := noPeer
+	lead := int64(math.MinInt64)
 	ahead := func(i int32, current int64) {
 		if current > lead || current == lead && i < first {
-			first, lead = i, current
+			first = i
+			lead = current
 		}
 	}
 	for i := range r.classes {
@@ -215,7 +227,9 @@ func (r *peerLoadIndex) subtractWeight(i int, total int64) {
 	c := &r.classes[p.classIndex]
 	r.removeFromHeap(c, int32(i))
 	p.relativeWeight -= total
-	p.firstChild, p.nextSibling, p.prevSiblingOrParent = noPeer, noPeer, noPeer
+	p.firstChild = noPeer
+	p.nextSibling = noPeer
+	p.prevSiblingOrParent = noPeer
 	c.heapRoot = r.meld(c.heapRoot, int32(i))
 }
 
@@ -242,8 +256,10 @@ func (r *peerLoadIndex) removeFromHeap(c *equalLoadPeerHeap, i int32) {
 func (r *peerLoadIndex) mergeSiblingHeaps(list int32) (top int32) {
 	pairs := noPeer
 	for list != noPeer {
-		one, other := list, r.heapNodes[list].nextSibling
-		if list = noPeer; other != noPeer {
+		one := list
+		other := r.heapNodes[list].nextSibling
+		list = noPeer
+		if other != noPeer {
 			list = r.heapNodes[other].nextSibling
 		}
 		pair := r.meld(one, other)
@@ -267,13 +283,16 @@ func (r *peerLoadIndex) meld(a, b int32) int32 {
 	case b == noPeer:
 		return a
 	}
-	p, q := &r.heapNodes[a], &r.heapNodes[b]
+	p := &r.heapNodes[a]
+	q := &r.heapNodes[b]
 	if q.relativeWeight > p.relativeWeight || q.relativeWeight == p.relativeWeight && b < a {
 		a, b, p, q = b, a, q, p
 	}
 	if p.firstChild != noPeer {
 		r.heapNodes[p.firstChild].prevSiblingOrParent = b
 	}
-	q.nextSibling, q.prevSiblingOrParent, p.firstChild = p.firstChild, a, b
+	q.nextSibling = p.firstChild
+	q.prevSiblingOrParent = a
+	p.firstChild = b
 	return a
 }

@@ -43,13 +43,16 @@ func (p *Pool) Release(a *PickArgs, o AttemptOutcome) (disabled bool) {
 
 // recordFailure counts a failure at time t and reports whether it disables the peer.
 func (p *Peer) recordFailure(t int64) bool {
-	s, h, r := p.pickState, p.pickState.hotState, p.record
+	s := p.pickState
+	h := p.pickState.hotState
+	r := p.record
 	now := t / int64(time.Second)
 	// Once fail_timeout has passed, a pick starts a new period and sends one trial request. If the period started after
 	// the last failure, the request that just failed was that trial.
 	probe := r.lastFailureAtSeconds < h.failPeriodStart
 	h.fails = min(h.fails+1, noLimit-1)
-	r.lastFailureAtSeconds, h.failPeriodStart = now, now
+	r.lastFailureAtSeconds = now
+	h.failPeriodStart = now
 	if s.maxFails == noLimit {
 		return false
 	}
@@ -59,7 +62,8 @@ func (p *Peer) recordFailure(t int64) bool {
 	}
 	c := &r.counters
 	if !c.Out {
-		c.Out, c.Downstart = true, t
+		c.Out = true
+		c.Downstart = t
 		c.Unavail++
 	}
 	return h.fails == s.maxFails || probe

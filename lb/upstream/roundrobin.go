@@ -57,7 +57,8 @@ func (g *peerGroup) advanceRoundRobin(a *PickArgs) (best int, total int64) {
 		weight, current := t.advance()
 		total += weight
 		if current > lead {
-			best, lead = i, current
+			best = i
+			lead = current
 		}
 	}
 	return best, total
@@ -72,7 +73,8 @@ func (g *peerGroup) advanceRoundRobinAmong(members []int32) (best int, total int
 		weight, current := states[i].advance()
 		total += weight
 		if current > lead {
-			best, lead = int(i), current
+			best = int(i)
+			lead = current
 		}
 	}
 	return best, total

@@ -32,11 +32,24 @@ func (u *Upstream) Save(epoch int64) SavedUpstream {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	sticky := p.shared.stickyCounts.status()
-	saved := SavedUpstream{Overflows: p.shared.queue.numRejectedWhenFull, Followed: sticky.SentToBoundPeer, Rebound: sticky.SentToOtherPeer, Refused: sticky.RejectedIDs[:]}
+	saved := SavedUpstream{
+		Overflows: p.shared.queue.numRejectedWhenFull,
+		Followed:  sticky.SentToBoundPeer,
+		Rebound:   sticky.SentToOtherPeer,
+		Refused:   sticky.RejectedIDs[:],
+	}
 	for _, r := range p.records() {
 		known := SavedPeer{
-			Line: r.identity.serverLine, Addr: r.identity.addr, Route: r.identity.route, Nth: r.identity.duplicateIndex,
-			Fails: r.hotState.fails, Checked: r.hotState.failPeriodStart, Accessed: r.lastFailureAtSeconds, Usable: r.slowStartBeganAt, Times: r.avgLatenciesMillis, Counters: r.counters,
+			Line:     r.identity.serverLine,
+			Addr:     r.identity.addr,
+			Route:    r.identity.route,
+			Nth:      r.identity.duplicateIndex,
+			Fails:    r.hotState.fails,
+			Checked:  r.hotState.failPeriodStart,
+			Accessed: r.lastFailureAtSeconds,
+			Usable:   r.slowStartBeganAt,
+			Times:    r.avgLatenciesMillis,
+			Counters: r.counters,
 		}
 		known.Counters.Responses.More = slices.Clone(known.Counters.Responses.More) // copy the slice, because active requests keep updating the original
 		known.shiftTimes(timeUnset, 0, epoch)
@@ -83,9 +96,14 @@ func (u *Upstream) Load(saved SavedUpstream, epoch int64) {
 			continue
 		}
 		k.shiftTimes(0, timeUnset, -epoch)
-		r.hotState.fails, r.hotState.failPeriodStart, r.lastFailureAtSeconds, r.slowStartBeganAt, r.counters = k.Fails, k.Checked, k.Accessed, k.Usable, k.Counters
+		r.hotState.fails = k.Fails
+		r.hotState.failPeriodStart = k.Checked
+		r.lastFailureAtSeconds = k.Accessed
+		r.slowStartBeganAt = k.Usable
+		r.counters = k.Counters
 		for i, ms := range k.Times {
-			r.avgLatenciesMillis[i], r.hotState.roundedAvgLatencies[i] = ms, int16(roundLatencyToBucket(ms))
+			r.avgLatenciesMillis[i] = ms
+			r.hotState.roundedAvgLatencies[i] = int16(roundLatencyToBucket(ms))
 		}
 		r.invalidateLoad()
 	}

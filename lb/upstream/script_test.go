@@ -71,7 +71,8 @@ func runScript(t *testing.T, text string) string {
 
 // resetStates clears the admin states and health statuses.
 func (s *script) resetStates() {
-	s.adminStates, s.health = map[string]AdminState{}, map[string]HealthStatus{}
+	s.adminStates = map[string]AdminState{}
+	s.health = map[string]HealthStatus{}
 }
 
 func (s *script) command(name string, args []string) string {
@@ -172,7 +173,8 @@ func (s *script) build(fromScratch bool) string {
 		old = nil
 		clear(s.held)
 	}
-	s.cfg.Key, s.cfg.Rand = "u", rand.NewPCG(1, 2)
+	s.cfg.Key = "u"
+	s.cfg.Rand = rand.NewPCG(1, 2)
 	p, err := NewPool(s.cfg, old)
 	s.cfg.Servers = nil
 	if err != nil {
@@ -226,7 +228,8 @@ func (s *script) picks(name string, args []string) string {
 	n := 1
 	if len(args) > 0 {
 		if i, err := strconv.Atoi(args[0]); err == nil {
-			n, args = i, args[1:]
+			n = i
+			args = args[1:]
 		}
 	}
 	var got []string

@@ -41,7 +41,8 @@ func NewServer(line *config.UpstreamServer) (s Server, unresolved bool) {
 	case fixed:
 		s.Addrs = []Addr{{AddrPort: at}}
 	case line.Resolve, !line.Discovery.IsZero():
-		s.DNSQuery, s.Port = line.Question(), line.Port
+		s.DNSQuery = line.Question()
+		s.Port = line.Port
 	default:
 		return s, true
 	}
@@ -51,7 +52,14 @@ func NewServer(line *config.UpstreamServer) (s Server, unresolved bool) {
 // ConfigLine returns the server as a configuration file line.
 func (s *Server) ConfigLine() config.ServerLine {
 	q := &s.DNSQuery
-	return config.ServerLine{Address: s.Name, Service: q.Service, Resolve: s.needsDNS() && q.Discovery.IsZero(), ServerParams: s.ServerParams, Discovery: q.Discovery, Locality: s.Locality}
+	return config.ServerLine{
+		Address:      s.Name,
+		Service:      q.Service,
+		Resolve:      s.needsDNS() && q.Discovery.IsZero(),
+		ServerParams: s.ServerParams,
+		Discovery:    q.Discovery,
+		Locality:     s.Locality,
+	}
 }
 
 // ConfigLineID returns the LineID of a server line.
@@ -83,7 +91,8 @@ func (s *Server) LineID(upstream config.UpstreamKey) ServerID {
 
 // equal reports whether two servers are the same in every field.
 func (s *Server) equal(o *Server) bool {
-	return s.ID == o.ID && s.Name == o.Name && slices.Equal(s.Addrs, o.Addrs) && s.DNSQuery == o.DNSQuery && s.Port == o.Port && s.ParentLineID == o.ParentLineID && s.ServerParams == o.ServerParams &&
+	return s.ID == o.ID && s.Name == o.Name && slices.Equal(s.Addrs, o.Addrs) && s.DNSQuery == o.DNSQuery &&
+		s.Port == o.Port && s.ParentLineID == o.ParentLineID && s.ServerParams == o.ServerParams &&
 		s.Locality == o.Locality && s.Terminating == o.Terminating
 }
 

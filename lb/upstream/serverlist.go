@@ -36,7 +36,9 @@ func (s *poolInputs) serverLines() []Server { return slices.Clip(s.effectiveServ
 // setConfig replaces both the configuration and the edits.
 func (s *poolInputs) setConfig(file Config, e ServerEdits) {
 	e.AdminStates = e.adminStatesByLineID(&file)
-	s.cfg, s.edits, s.cachedServerList = file, e, nil
+	s.cfg = file
+	s.edits = e
+	s.cachedServerList = nil
 }
 
 // adminStatesByLineID returns the operator's overrides (AdminState) by server line ID. Changing route= at run time
@@ -60,7 +62,8 @@ func (e *ServerEdits) adminStatesByLineID(file *Config) map[ServerID]AdminState 
 
 // setEdits replaces the edits. If e only appends servers to Added, the cost is proportional to the number of new ones.
 func (s *poolInputs) setEdits(e ServerEdits) {
-	before, l := s.edits, s.cachedServerList
+	before := s.edits
+	l := s.cachedServerList
 	s.setConfig(s.cfg, e)
 	if l == nil || !s.cfg.AllowNoServers || !before.isPrefixOf(&e) {
 		return
@@ -76,7 +79,8 @@ func (s *poolInputs) setEdits(e ServerEdits) {
 		}
 		next.lastChangeIndex = a.ChangeIndex
 		if a.Server.isValidFor(&s.cfg.Method) {
-			next.lines, next.needsDNS = append(next.lines, a.Server), next.needsDNS || a.Server.needsDNS()
+			next.lines = append(next.lines, a.Server)
+			next.needsDNS = next.needsDNS || a.Server.needsDNS()
 		}
 	}
 	s.cachedServerList = &next

@@ -29,7 +29,8 @@ func TestServerListMatchesEdits(t *testing.T) {
 			if err := table.SetOverlay(Overlay{index, map[config.UpstreamKey]ServerEdits{"u": e}}); err != nil {
 				t.Fatal(err)
 			}
-			r, want := table.Find("u"), e.applyTo(&cfg)
+			r := table.Find("u")
+			want := e.applyTo(&cfg)
 			if got := r.Servers(); !slices.EqualFunc(got, want, func(a, b Server) bool { return a.equal(&b) }) {
 				t.Fatalf("servers %+v, want %+v", got, want)
 			}
@@ -42,7 +43,8 @@ func TestServerListMatchesEdits(t *testing.T) {
 				t.Fatalf("DNSQueries() = %v, want queries: %v", r.DNSQueries(), wantQueries)
 			}
 			before = r.Pool()
-			if a := (PickArgs{HashKey: benchKey}); len(fresh.Servers) > 1 { // picks drive slow start
+			a := (PickArgs{HashKey: benchKey})
+			if len(fresh.Servers) > 1 { // picks drive slow start
 				if _, err := r.Pool().Pick(&a); err == nil {
 					r.Pool().Release(&a, AttemptOutcome{})
 				}

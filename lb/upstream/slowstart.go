@@ -46,14 +46,16 @@ func (p *Pool) slowStartNewPeers(old *Pool, now int64) {
 // beginSlowStart starts ramping up a peer's weight, for at least minLength. The lock must be held.
 func (p *Pool) beginSlowStart(peer *Peer, now int64, minLength time.Duration) {
 	if (peer.slowStartNanos > 0 || minLength > 0) && p.hasSlowStart {
-		peer.record.slowStartBeganAt, peer.record.minSlowStartNanos = now, int64(minLength)
+		peer.record.slowStartBeganAt = now
+		peer.record.minSlowStartNanos = int64(minLength)
 		p.shared.nextSlowStartStep = 0
 	}
 }
 
 // weightFraction returns the fraction of its weight that the peer has at time now.
 func (p *Peer) weightFraction(now int64) (num, denom int64) {
-	age, length := now-p.record.slowStartBeganAt, max(p.slowStartNanos, p.record.minSlowStartNanos)
+	age := now - p.record.slowStartBeganAt
+	length := max(p.slowStartNanos, p.record.minSlowStartNanos)
 	if p.record.slowStartBeganAt == timeUnset || age >= length {
 		return 1, 1
 	}
@@ -106,9 +108,11 @@ func (g *peerGroup) restoreWeights() {
 // updateWeights sets the weights for time now, multiplied by scale.
 func (g *peerGroup) updateWeights(scale int32, now int64) {
 	g.loadCache.invalidateAll()
-	g.totalWeight, g.equalWeights = 0, true
+	g.totalWeight = 0
+	g.equalWeights = true
 	for i := range g.pickStates {
-		p, s := &g.peers[i], &g.pickStates[i]
+		p := &g.peers[i]
+		s := &g.pickStates[i]
 		weight := int64(p.weight) * int64(scale)
 		if now != timeNever {
 			num, denom := p.weightFraction(now)
@@ -117,7 +121,8 @@ func (g *peerGroup) updateWeights(scale int32, now int64) {
 		t := g.rrStates[i]
 		t.rescale(int64(scale), int64(g.weightScale))
 		t.effectiveWeight += int32(weight - int64(s.weight)*int64(scale)/int64(g.weightScale))
-		s.weight, t.weight = int32(weight), int32(weight)
+		s.weight = int32(weight)
+		t.weight = int32(weight)
 		t.effectiveWeight = min(max(t.effectiveWeight, 0), t.weight)
 		g.totalWeight += weight
 		g.equalWeights = g.equalWeights && s.weight == g.pickStates[0].weight

@@ -35,7 +35,8 @@ func TestPickDoesNotScanAllPeers(t *testing.T) {
 	testtier.Slow(t)
 	const steps, factor = 200, 10
 	for _, name := range []string{"round_robin", "least_conn", "least_time"} {
-		few, many := mustPool(t, Config{Method: everyMethod[name], Servers: servers(100)}, nil), mustPool(t, Config{Method: everyMethod[name], Servers: servers(10_000)}, nil)
+		few := mustPool(t, Config{Method: everyMethod[name], Servers: servers(100)}, nil)
+		many := mustPool(t, Config{Method: everyMethod[name], Servers: servers(10_000)}, nil)
 		var args [2]PickArgs
 		least := [2]time.Duration{time.Hour, time.Hour}
 		for end := time.Now().Add(30 * time.Second); least[1] > factor*least[0] && time.Now().Before(end); {
@@ -96,7 +97,8 @@ func TestMeasurePickIsFlat(t *testing.T) {
 				times[i] = append(times[i], time.Since(began)/steps)
 			}
 		}
-		few, many := slices.Sorted(slices.Values(times[0]))[rounds/2], slices.Sorted(slices.Values(times[1]))[rounds/2]
+		few := slices.Sorted(slices.Values(times[0]))[rounds/2]
+		many := slices.Sorted(slices.Values(times[1]))[rounds/2]
 		if many-few > allowed {
 			t.Errorf("%s: %v among ten, %v among 10,000", name, few, many)
 		}

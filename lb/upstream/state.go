@@ -87,7 +87,9 @@ func ComputeState(f StateInputs) State {
 // IsAdminUp reports whether the server line and admin state allow all requests to the peer, regardless of its health.
 func (p *Peer) IsAdminUp() bool {
 	f := p.stateInputs
-	f.Health, f.Ejected, f.DisabledByMaxFails = HealthUsable, false, false
+	f.Health = HealthUsable
+	f.Ejected = false
+	f.DisabledByMaxFails = false
 	return ComputeState(f) == StateUp
 }
 

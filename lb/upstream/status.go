@@ -90,7 +90,13 @@ func (p *Pool) Status(now int64) PoolStatus {
 	locality := p.DescribeLocality(now)
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
-	st := PoolStatus{Key: p.name, RemovedPeersInUse: p.shared.numRemovedPeersInUse, QueueOverflows: p.shared.queue.numRejectedWhenFull, Sticky: p.shared.stickyCounts.status(), Locality: locality}
+	st := PoolStatus{
+		Key:               p.name,
+		RemovedPeersInUse: p.shared.numRemovedPeersInUse,
+		QueueOverflows:    p.shared.queue.numRejectedWhenFull,
+		Sticky:            p.shared.stickyCounts.status(),
+		Locality:          locality,
+	}
 	for _, peer := range p.Peers() {
 		st.Peers = append(st.Peers, peer.status(now, p.isSinglePeer))
 	}
@@ -117,18 +123,33 @@ func (p *Peer) state(now int64, single bool) State {
 }
 
 func (p *Peer) status(now int64, single bool) PeerStatus {
-	h, c := p.pickState.hotState, &p.record.counters
+	h := p.pickState.hotState
+	c := &p.record.counters
 	st := PeerStatus{
-		ServerName: p.ServerName, Addr: p.AddrText, ID: p.ID, ServerLineID: p.ServerLineID, AdminStateKey: p.AdminStateKey, Backup: p.Backup, Ejection: p.ejection,
-		Locality: p.Locality, Terminating: p.stateInputs.Terminating,
-		Weight: int(p.weight), ActiveRequests: int(h.activeConns),
-		Requests: c.Requests, Responses: c.Responses.byStatus(), BytesSent: c.Sent, BytesReceived: c.Received,
-		Fails: c.Failures, TimesDisabled: c.Unavail, Latencies: LatencyHistogram{c.Latency, c.Latencies}, LastPickedAt: c.Selected,
-		Downtime:      time.Duration(c.Downtime),
-		HeaderTime:    time.Duration(p.record.avgLatenciesMillis[timeMetricIndex(config.LeastTimeHeader)]) * time.Millisecond,
-		ResponseTime:  time.Duration(p.record.avgLatenciesMillis[timeMetricIndex(config.LeastTimeLastByte)]) * time.Millisecond,
-		ConnectTime:   time.Duration(c.Connect) * time.Millisecond,
-		FirstByteTime: time.Duration(c.FirstByte) * time.Millisecond,
+		ServerName:     p.ServerName,
+		Addr:           p.AddrText,
+		ID:             p.ID,
+		ServerLineID:   p.ServerLineID,
+		AdminStateKey:  p.AdminStateKey,
+		Backup:         p.Backup,
+		Ejection:       p.ejection,
+		Locality:       p.Locality,
+		Terminating:    p.stateInputs.Terminating,
+		Weight:         int(p.weight),
+		ActiveRequests: int(h.activeConns),
+		Requests:       c.Requests,
+		Responses:      c.Responses.byStatus(),
+		BytesSent:      c.Sent,
+		BytesReceived:  c.Received,
+		Fails:          c.Failures,
+		TimesDisabled:  c.Unavail,
+		Latencies:      LatencyHistogram{c.Latency, c.Latencies},
+		LastPickedAt:   c.Selected,
+		Downtime:       time.Duration(c.Downtime),
+		HeaderTime:     time.Duration(p.record.avgLatenciesMillis[timeMetricIndex(config.LeastTimeHeader)]) * time.Millisecond,
+		ResponseTime:   time.Duration(p.record.avgLatenciesMillis[timeMetricIndex(config.LeastTimeLastByte)]) * time.Millisecond,
+		ConnectTime:    time.Duration(c.Connect) * time.Millisecond,
+		FirstByteTime:  time.Duration(c.FirstByte) * time.Millisecond,
 	}
 	if p.maxConns != noLimit {
 		st.MaxConns = int(p.maxConns)
@@ -137,7 +158,8 @@ func (p *Peer) status(now int64, single bool) PeerStatus {
 		st.DownSince = c.Downstart
 		st.Downtime += time.Duration(now - c.Downstart)
 	}
-	if st.State = p.state(now, single); st.State == StateUnavail {
+	st.State = p.state(now, single)
+	if st.State == StateUnavail {
 		st.DisabledFor = time.Duration(now - c.Downstart)
 	}
 	return st

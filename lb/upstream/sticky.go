@@ -84,7 +84,8 @@ type StickyStatus struct {
 }
 
 func (c *stickyCounts) status() (s StickyStatus) {
-	s.SentToBoundPeer, s.SentToOtherPeer = c.sentToBoundPeer.Load(), c.sentToOtherPeer.Load()
+	s.SentToBoundPeer = c.sentToBoundPeer.Load()
+	s.SentToOtherPeer = c.sentToOtherPeer.Load()
 	for i := range c.rejectedIDs {
 		s.RejectedIDs[i] = c.rejectedIDs[i].Load()
 	}
@@ -118,7 +119,11 @@ func (p *Pool) IsSticky() bool { return p.sticky.Kind != NotSticky }
 // counted in the statistics. value must not change until the last call that uses t. Call BindSticky once per request,
 // before the first Pick.
 func (p *Pool) BindSticky(a *PickArgs, t *StickyState, value []byte, now int64) {
-	t.clientStickyID, t.server, t.canReuseCookieValue, t.decryptionKeyMissing, t.rejectReason = nil, 0, false, false, numRejectReasons
+	t.clientStickyID = nil
+	t.server = 0
+	t.canReuseCookieValue = false
+	t.decryptionKeyMissing = false
+	t.rejectReason = numRejectReasons
 	if len(value) == 0 {
 		return
 	}
@@ -179,11 +184,13 @@ func (p *Pool) bindByEncryptedID(ring *KeyRing, a *PickArgs, t *StickyState, val
 	}
 	age := now - o.issuedAt
 	if ok && age > s.lifetimeSeconds {
-		reason, ok = RejectExpired, false
+		reason = RejectExpired
+		ok = false
 	}
 	if ok {
 		a.StickyServerID = o.server
-		t.clientStickyID, t.server = value, o.server
+		t.clientStickyID = value
+		t.server = o.server
 		t.canReuseCookieValue = o.keyState != KeyRetiring && age < s.reissueAgeSeconds && age > -int64(maxClockSkew/time.Second)
 		return
 	}
@@ -198,13 +205,16 @@ func (p *Pool) bindByEncryptedID(ring *KeyRing, a *PickArgs, t *StickyState, val
 // bindByHashOfStickyID selects the request's peer by hashing a sticky cookie whose key this node does not have yet. All nodes
 // without the key choose the same peer, and the cookie is left unchanged for nodes that have it.
 func (p *Pool) bindByHashOfStickyID(a *PickArgs, t *StickyState, value []byte) {
-	t.clientStickyID, t.decryptionKeyMissing, t.rejectReason = value, true, RejectUnknownKey
+	t.clientStickyID = value
+	t.decryptionKeyMissing = true
+	t.rejectReason = RejectUnknownKey
 	p.shared.stickyCounts.rejectedIDs[RejectUnknownKey].Add(1)
 	best := uint64(0)
 	for i := range p.primary.peers {
 		peer := &p.primary.peers[i]
 		if score := rendezvousScore(value, peer.ID); peer.admissionPolicy == admitAll && (a.StickyServerID == 0 || score > best) {
-			a.StickyServerID, best = peer.ID, score
+			a.StickyServerID = peer.ID
+			best = score
 		}
 	}
 }

@@ -36,7 +36,11 @@ func encryptedPool(t testing.TB, name, cookie string, keys ...StickyKey) (*Pool,
 	t.Helper()
 	ring := new(atomic.Pointer[KeyRing])
 	ring.Store(mustKeys(t, keys...))
-	return mustPool(t, Config{Key: config.UpstreamKey(name), Servers: servers(2), Sticky: StickyConfig{Kind: StickyCookie, CookieName: cookie, Keys: ring}}, nil), ring
+	return mustPool(t, Config{
+		Key:     config.UpstreamKey(name),
+		Servers: servers(2),
+		Sticky:  StickyConfig{Kind: StickyCookie, CookieName: cookie, Keys: ring},
+	}, nil), ring
 }
 
 // requestWithCookie makes one request with the cookie value and returns the chosen peer and the new value.
@@ -154,7 +158,8 @@ func TestEncryptedIDLivesAsLongAsCookie(t *testing.T) {
 	}
 	for at, value := int64(today), first; at < today+24*3600; at += 59 * 60 {
 		var went string
-		if went, value = requestWithCookie(t, p, value, at); went != peer {
+		went, value = requestWithCookie(t, p, value, at)
+		if went != peer {
 			t.Fatalf("a client that comes every 59 minutes was moved after %d s", at-today)
 		}
 	}
@@ -217,14 +222,16 @@ func TestPlainIDsAreAccepted(t *testing.T) {
 	if !isSticky(t, p, sid, today) {
 		t.Error("not followed")
 	}
-	if requestWithCookie(t, p, "0123456789abcdef0123456789abcdef", today); p.Status(0).Sticky.RejectedIDs[RejectMalformed] != 1 {
+	requestWithCookie(t, p, "0123456789abcdef0123456789abcdef", today)
+	if p.Status(0).Sticky.RejectedIDs[RejectMalformed] != 1 {
 		t.Error("an unknown id is not counted")
 	}
 }
 
 func TestKeyRing(t *testing.T) {
 	t.Parallel()
-	one, two := testKey(1, KeyActive), testKey(2, KeyStaged)
+	one := testKey(1, KeyActive)
+	two := testKey(2, KeyStaged)
 	twin := two
 	twin.ID = one.ID
 	for name, list := range map[string][]StickyKey{

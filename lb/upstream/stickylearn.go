@@ -32,14 +32,15 @@ const zoneBytesPerSession = 96
 // SessionTable is a table of learned sessions with an idle timeout and LRU eviction. It is safe for concurrent use. Times
 // are Unix nanoseconds.
 type SessionTable struct {
-	mu                sync.Mutex
-	idleTimeoutNanos  int64
-	maxSessions       int
-	lruIndexByKey     map[SessionKey]int32
-	lru               sessionLRU
-	numEvicted        uint64 // sessions evicted because the table was full
-	updates           sessionUpdates
-	otherProcessTable atomic.Pointer[PrimarySessionTable] // during a binary upgrade, the authoritative table in the old or new process, which this table caches; see SetPrimary
+	mu               sync.Mutex
+	idleTimeoutNanos int64
+	maxSessions      int
+	lruIndexByKey    map[SessionKey]int32
+	lru              sessionLRU
+	numEvicted       uint64 // sessions evicted because the table was full
+	updates          sessionUpdates
+	// During a binary upgrade, the authoritative table in the old or new process, which this table caches; see SetPrimary.
+	otherProcessTable atomic.Pointer[PrimarySessionTable]
 }
 
 // NewSessionTable returns an empty table that uses at most about size bytes and keeps sessions for timeout after their last
@@ -135,7 +136,13 @@ type SessionTableStatus struct {
 func (s *SessionTable) Status() SessionTableStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return SessionTableStatus{Used: len(s.lruIndexByKey), Limit: s.maxSessions, Evicted: s.numEvicted, DroppedUpdates: s.updates.numDropped, Pending: len(s.updates.pending)}
+	return SessionTableStatus{
+		Used:           len(s.lruIndexByKey),
+		Limit:          s.maxSessions,
+		Evicted:        s.numEvicted,
+		DroppedUpdates: s.updates.numDropped,
+		Pending:        len(s.updates.pending),
+	}
 }
 
 // Expire removes expired sessions and should be called periodically. Lookups ignore expired sessions either way.

@@ -73,7 +73,10 @@ func TestSessionsSurviveClockChanges(t *testing.T) {
 	s.Bind(key(1), 1, true, 3600*sec)
 	s.Bind(key(2), 2, true, 10*sec)
 	s.Bind(key(3), 3, true, 11*sec)
-	if one, two, three := s.Find(key(1), 12*sec), s.Find(key(2), 12*sec), s.Find(key(3), 12*sec); one != 0 || two != 2 || three != 3 {
+	one := s.Find(key(1), 12*sec)
+	two := s.Find(key(2), 12*sec)
+	three := s.Find(key(3), 12*sec)
+	if one != 0 || two != 2 || three != 3 {
 		t.Errorf("found %d, %d, %d", one, two, three)
 	}
 }

@@ -58,16 +58,19 @@ func (o *sessionLRU) insertByLastUse(i, near int32) {
 	if near != 0 && o.at(near).Seen < e.Seen {
 		near = 0
 	}
-	after, last := near, o.oldest()
+	after := near
+	last := o.oldest()
 	for n := o.at(after).older; n != 0 && o.at(n).Seen > e.Seen; n = o.at(n).older {
 		if o.at(last).Seen > e.Seen {
 			after = last
 			break
 		}
-		after, last = n, o.at(last).newer
+		after = n
+		last = o.at(last).newer
 	}
 	before := o.at(after).older
-	e.newer, e.older = after, before
+	e.newer = after
+	e.older = before
 	o.at(after).older, o.at(before).newer = i, i
 }
 

@@ -30,7 +30,8 @@ func (s *SessionTable) UsedSince(t int64) (list []LearnedSession) {
 		if i := slices.IndexFunc(page, func(l LearnedSession) bool { return l.Seen < t }); i >= 0 {
 			page = page[:i]
 		}
-		if list = append(list, page...); len(page) < UpdateBatchSize {
+		list = append(list, page...)
+		if len(page) < UpdateBatchSize {
 			return list
 		}
 	}

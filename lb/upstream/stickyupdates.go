@@ -35,7 +35,8 @@ func (n *sessionUpdates) add(e *sessionEntry) {
 func (s *SessionTable) TrackUpdates(wake func(waiting int)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.updates.wakeSender = wake; wake == nil {
+	s.updates.wakeSender = wake
+	if wake == nil {
 		s.updates.pending = nil
 	}
 }
@@ -73,7 +74,8 @@ func (s *SessionTable) NextPage(p *SessionCursor, n int) []LearnedSession {
 	defer s.mu.Unlock()
 	var list []LearnedSession
 	for i := s.lru.resumeIndex(p); i != 0 && len(list) < n; i = s.lru.at(i).older {
-		p.lastIndex, p.lastSession = i, s.lru.at(i).LearnedSession
+		p.lastIndex = i
+		p.lastSession = s.lru.at(i).LearnedSession
 		list = append(list, p.lastSession)
 	}
 	return list

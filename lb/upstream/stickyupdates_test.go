@@ -101,7 +101,8 @@ func TestSessionPagination(t *testing.T) {
 	for i := range n {
 		s.Bind(key(i), ServerID(i+1), true, int64(i))
 	}
-	copied, held := NewSessionTable(1<<30, time.Hour), 0
+	copied := NewSessionTable(1<<30, time.Hour)
+	held := 0
 	var at SessionCursor
 	for chunk := s.NextPage(&at, UpdateBatchSize); len(chunk) > 0; chunk = s.NextPage(&at, UpdateBatchSize) {
 		held += len(chunk)
@@ -126,10 +127,14 @@ func TestUnknownSessionQueriesCluster(t *testing.T) {
 	queries := 0
 	var remote LearnedSession
 	s := NewSessionTable(1<<20, time.Hour)
-	p := mustPool(t, Config{Key: "u", Servers: servers(3), Sticky: StickyConfig{Kind: StickyLearn, Sessions: s, QueryCluster: func(SessionKey) (LearnedSession, bool) {
-		queries++
-		return remote, remote.Server != 0
-	}}}, nil)
+	p := mustPool(t, Config{
+		Key:     "u",
+		Servers: servers(3),
+		Sticky: StickyConfig{Kind: StickyLearn, Sessions: s, QueryCluster: func(SessionKey) (LearnedSession, bool) {
+			queries++
+			return remote, remote.Server != 0
+		}},
+	}, nil)
 	follow := func() ServerID {
 		var a PickArgs
 		p.BindSticky(&a, &StickyState{}, id, 100)

@@ -144,9 +144,11 @@ func (c *PreparedChange) apply(overlay Overlay) error {
 	r.inputs.setConfig(c.cfg, overlay.Upstreams[c.cfg.Key])
 	maps.Copy(r.inputs.dnsAnswers, c.dnsAnswers)
 	r.inputs.pruneDNSAnswers()
-	next, err := c.nextPool, error(nil)
+	next := c.nextPool
+	var err error
 	if r.inputsRevision != c.inputsRevision || overlay.Index != c.overlayIndex || len(c.dnsAnswers) > 0 {
-		if next, err = r.inputs.buildPool(r.activePool.Load()); err != nil {
+		next, err = r.inputs.buildPool(r.activePool.Load())
+		if err != nil {
 			next = c.nextPool
 		}
 	}

@@ -270,7 +270,8 @@ func BenchmarkSetHealth(b *testing.B) {
 // stream upstreams existed.
 func TestHTTPAndStreamUpstreamsWithSameName(t *testing.T) {
 	t.Parallel()
-	http, stream := config.UpstreamKeyOf(config.InHTTP, "db"), config.UpstreamKeyOf(config.InStream, "db")
+	http := config.UpstreamKeyOf(config.InHTTP, "db")
+	stream := config.UpstreamKeyOf(config.InStream, "db")
 	var table Table
 	overlay := Overlay{1, map[config.UpstreamKey]ServerEdits{stream: {Removed: map[ServerID]bool{NewServerID(stream, "10.0.0.1:80"): true}}}}
 	if err := table.SetOverlay(overlay); err != nil {
@@ -289,7 +290,8 @@ func TestHTTPAndStreamUpstreamsWithSameName(t *testing.T) {
 	}
 	expect(t, table.Find("db"), "10.0.0.1:80 10.0.0.2:80", "up up")
 	expect(t, table.Find(stream), "10.0.0.2:80", "up")
-	one, other := table.Find("db").Pool().Peers()[1], table.Find(stream).Pool().Peers()[0]
+	one := table.Find("db").Pool().Peers()[1]
+	other := table.Find(stream).Pool().Peers()[0]
 	if one.ID == other.ID || one.PeerID().Key() == other.PeerID().Key() {
 		t.Error("the servers have the same ID")
 	}

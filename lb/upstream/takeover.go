@@ -36,7 +36,9 @@ func (p *Pool) updateRecordIndex(retired ...*Peer) {
 		}
 	}
 	p.shared.hasDuplicateServerLines = p.hasDuplicateServerLines
-	p.previousPool, p.addedPeerRecords, p.onlyAppendsPeers = nil, nil, false
+	p.previousPool = nil
+	p.addedPeerRecords = nil
+	p.onlyAppendsPeers = false
 }
 
 // TakeOver activates p in place of old. Peers missing from p are marked as retired and returned, so that the caller can
@@ -87,7 +89,8 @@ func (p *Pool) activate() {
 		g.loadCache.inActivePool = true
 		g.loadCache.invalidateAll()
 		for i, r := range g.records {
-			r.loadCache, r.indexInGroup = g.loadCache, int32(i)
+			r.loadCache = g.loadCache
+			r.indexInGroup = int32(i)
 		}
 	}
 }

@@ -51,7 +51,8 @@ func (p *Pool) UnavailablePeers(now int64, limit int) (list []UnavailablePeer) {
 		if s.State == StateUnavail {
 			s.DisabledFor = time.Duration(now - peer.record.counters.Downstart)
 		}
-		if list = append(list, s); len(list) == limit {
+		list = append(list, s)
+		if len(list) == limit {
 			break
 		}
 	}

@@ -85,7 +85,8 @@ func (u *Upstream) SetDNSAnswer(q config.Question, a []config.Record) error {
 	u.inputs.dnsAnswers[q] = a
 	next, err := u.inputs.buildPool(u.activePool.Load())
 	if err != nil {
-		if u.inputs.dnsAnswers[q] = before; !known {
+		u.inputs.dnsAnswers[q] = before
+		if !known {
 			delete(u.inputs.dnsAnswers, q)
 		}
 		return err
@@ -98,7 +99,8 @@ func (u *Upstream) SetDNSAnswer(q config.Question, a []config.Record) error {
 func (u *Upstream) setEdits(e ServerEdits) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	before, oldList := u.inputs.edits, u.inputs.cachedServerList
+	before := u.inputs.edits
+	oldList := u.inputs.cachedServerList
 	u.inputs.setEdits(e)
 	if before.sameServers(&e) {
 		if !maps.Equal(before.AdminStates, u.inputs.edits.AdminStates) {
@@ -108,7 +110,8 @@ func (u *Upstream) setEdits(e ServerEdits) error {
 	}
 	next, err := u.inputs.buildPool(u.activePool.Load())
 	if err != nil {
-		u.inputs.edits, u.inputs.cachedServerList = before, oldList
+		u.inputs.edits = before
+		u.inputs.cachedServerList = oldList
 		return err
 	}
 	u.inputs.pruneDNSAnswers()
@@ -189,7 +192,8 @@ func (s *poolInputs) buildPool(old *Pool) (*Pool, error) {
 // swapPool activates next. u.mu must be held.
 func (u *Upstream) swapPool(next *Pool) {
 	before := u.activePool.Swap(next)
-	base, added := next.previousPool, next.addedPeerRecords
+	base := next.previousPool
+	added := next.addedPeerRecords
 	retired := next.TakeOver(before)
 	next.slowStartNewPeers(before, u.now())
 	next.wakeQueue()
@@ -215,7 +219,8 @@ func (u *Upstream) updatePeerCounts(added []*peerRecord, retired []*Peer) {
 	}
 	for _, p := range retired {
 		id := p.PeerID()
-		if u.peerCountByID[id]--; u.peerCountByID[id] == 0 {
+		u.peerCountByID[id]--
+		if u.peerCountByID[id] == 0 {
 			delete(u.peerCountByID, id)
 			delete(u.inputs.health, id)
 		}

@@ -43,7 +43,8 @@ func (g *Geo) Compile(t *Table) (err error) {
 		return g.conf.Pos.Errorf("%v", g.nameConflictErr)
 	}
 	if !g.conf.Source.IsZero() {
-		if g.addrTemplate, err = CompileConfig(t, g.conf.Source); err != nil {
+		g.addrTemplate, err = CompileConfig(t, g.conf.Source)
+		if err != nil {
 			return err
 		}
 	}
@@ -74,7 +75,8 @@ func addrToLookUp(s Source, source *Template, proxies []netip.Prefix, recursive 
 	switch {
 	case source != nil:
 		var ok bool
-		if addr, ok = ParseAddr(source.Value(s)); !ok {
+		addr, ok = ParseAddr(source.Value(s))
+		if !ok {
 			return addr, false
 		}
 	case client != nil:

@@ -19,7 +19,8 @@ func ForwardedAddr(client netip.Addr, list []byte, trusted []netip.Prefix, recur
 		if !ok {
 			return client
 		}
-		client, list = addr.Addr(), list[:at]
+		client = addr.Addr()
+		list = list[:at]
 		if !recursive {
 			return client
 		}
@@ -80,12 +81,15 @@ func ParseAddr(b []byte) (netip.Addr, bool) {
 // parseIPv4 accepts leading zeros, as nginx does, because some proxies send them. Octets are always decimal.
 func parseIPv4(b []byte) (addr netip.Addr, ok bool) {
 	var quad [4]byte
-	n, value, digits := 0, 0, 0
+	n := 0
+	value := 0
+	digits := 0
 	for _, c := range b {
 		switch {
 		case '0' <= c && c <= '9':
 			value = 10*value + int(c-'0')
-			if digits++; value > 255 {
+			digits++
+			if value > 255 {
 				return addr, false
 			}
 		case c == '.' && digits > 0 && n < 3:

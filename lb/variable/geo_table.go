@@ -22,7 +22,9 @@ func flattenRanges(entries []config.GeoEntry) []addrRange {
 		l := prioritizedRange{addrRange{e.Low.Unmap(), e.High.Unmap(), []byte(e.Value)}, 0, i}
 		if e.Prefix.IsValid() {
 			p := e.Prefix.Masked()
-			l.low, l.high, l.prefixLen = p.Addr(), lastAddr(p), p.Bits()
+			l.low = p.Addr()
+			l.high = lastAddr(p)
+			l.prefixLen = p.Bits()
 		}
 		ranges = append(ranges, l)
 	}

@@ -82,7 +82,8 @@ func (g *GeoIP) Compile(t *Table) (err error) {
 			return v.conf.Pos.Errorf("%v", v.nameConflictErr)
 		}
 		if !v.conf.Source.IsZero() {
-			if v.addrTemplate, err = CompileConfig(t, v.conf.Source); err != nil {
+			v.addrTemplate, err = CompileConfig(t, v.conf.Source)
+			if err != nil {
 				return err
 			}
 		}
@@ -103,7 +104,8 @@ func (g *GeoIP) load() error {
 	if err != nil {
 		return fmt.Errorf("open() %q failed (%w)", g.conf.File, errno.Of(err))
 	}
-	if e.db, err = maxminddb.OpenBytes(text); err != nil {
+	e.db, err = maxminddb.OpenBytes(text)
+	if err != nil {
 		return fmt.Errorf("%q is not a MaxMind DB (.mmdb) file (%w)", g.conf.File, err)
 	}
 	g.currentDB.Store(e)
@@ -127,7 +129,8 @@ func (g *GeoIP) reloadIfChanged() {
 // database returns the current database and starts a reload check if one is due.
 func (g *GeoIP) database() *loadedDB {
 	if g.conf.Reload > 0 && !strings.HasPrefix(g.conf.File, config.PackedFilePathPrefix) {
-		lastCheck, now := g.lastReloadCheck.Load(), time.Now().Unix()
+		lastCheck := g.lastReloadCheck.Load()
+		now := time.Now().Unix()
 		if now-lastCheck >= int64(g.conf.Reload/time.Second) && g.lastReloadCheck.CompareAndSwap(lastCheck, now) {
 			go g.opts.Tasks.Do("geoip2 reload", g.reloadIfChanged) // requests do not wait for the reload
 		}

@@ -18,7 +18,9 @@ type HostMap[T any] struct {
 // exists, Add keeps the old value and returns false.
 func (h *HostMap[T]) Add(name string, value T) (added bool) {
 	if h.exact == nil {
-		h.exact, h.leadingWildcards, h.trailingWildcards = map[string]T{}, map[string]T{}, map[string]T{}
+		h.exact = map[string]T{}
+		h.leadingWildcards = map[string]T{}
+		h.trailingWildcards = map[string]T{}
 	}
 	switch {
 	case strings.HasPrefix(name, "*."):
@@ -44,7 +46,8 @@ func addIfAbsent[T any](m map[string]T, key string, value T) bool {
 
 // Find looks up a lower-case name without allocating.
 func (h *HostMap[T]) Find(name []byte) (value T, found bool) {
-	if value, found = h.exact[string(name)]; found {
+	value, found = h.exact[string(name)]
+	if found {
 		return value, true
 	}
 	if len(h.leadingWildcards) > 0 {
@@ -54,7 +57,8 @@ func (h *HostMap[T]) Find(name []byte) (value T, found bool) {
 				break
 			}
 			rest = rest[dot+1:]
-			if value, found = h.leadingWildcards[string(rest)]; found {
+			value, found = h.leadingWildcards[string(rest)]
+			if found {
 				return value, true
 			}
 		}
@@ -66,7 +70,8 @@ func (h *HostMap[T]) Find(name []byte) (value T, found bool) {
 				break
 			}
 			rest = rest[:dot]
-			if value, found = h.trailingWildcards[string(rest)]; found {
+			value, found = h.trailingWildcards[string(rest)]
+			if found {
 				return value, true
 			}
 		}

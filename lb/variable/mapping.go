@@ -46,7 +46,8 @@ func (m *Mapping) Compile(t *Table) (err error) {
 	if m.nameConflictErr != nil {
 		return m.conf.Pos.Errorf("%v", m.nameConflictErr)
 	}
-	if m.keyTemplate, err = CompileConfig(t, m.conf.Source); err != nil {
+	m.keyTemplate, err = CompileConfig(t, m.conf.Source)
+	if err != nil {
 		return err
 	}
 	for i := range m.conf.Entries {
@@ -64,7 +65,8 @@ func (m *Mapping) addEntry(t *Table, e *config.MapEntry) error {
 	var regex *Regex
 	if e.Regex != nil {
 		var err error
-		if regex, err = CompileRegex(t, *e.Regex); err != nil {
+		regex, err = CompileRegex(t, *e.Regex)
+		if err != nil {
 			return err
 		}
 	}

@@ -140,7 +140,8 @@ func TestGeoLastRangeWins(t *testing.T) {
 	for range 200 {
 		var entries []config.GeoEntry
 		for i := range 1 + random.IntN(20) {
-			low, high := random.IntN(256), random.IntN(256)
+			low := random.IntN(256)
+			high := random.IntN(256)
 			entries = append(entries, config.GeoEntry{Low: at(min(low, high)), High: at(max(low, high)), Value: fmt.Sprint(i)})
 		}
 		checkFlattened(t, entries, func(e config.GeoEntry, a netip.Addr) (bool, int) {
@@ -159,10 +160,12 @@ func checkFlattened(t *testing.T, entries []config.GeoEntry, covers func(config.
 	x := mustCompile(t, table, "$v")
 	for i := range 256 {
 		a := netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
-		want, best := "none", -1
+		want := "none"
+		best := -1
 		for _, e := range entries {
 			if in, rank := covers(e, a); in && rank >= best {
-				want, best = e.Value, rank
+				want = e.Value
+				best = rank
 			}
 		}
 		key = a.String()

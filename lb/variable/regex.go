@@ -77,7 +77,8 @@ func (x *Regex) compile(tr *translatedRegex) error {
 		if x.conf.NoCase {
 			src = "(?i)" + src
 		}
-		if x.linearTimeEngine, linearErr = regexp.Compile(src); linearErr == nil {
+		x.linearTimeEngine, linearErr = regexp.Compile(src)
+		if linearErr == nil {
 			return nil
 		}
 		x.backtrackReason = strings.TrimPrefix(linearErr.Error(), "error parsing regexp: ")

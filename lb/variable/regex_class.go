@@ -22,7 +22,8 @@ func (t *regexTranslator) translateCharClass() error {
 		if t.src[t.pos] == ']' && !first {
 			t.pos++
 			t.out = append(t.out, ']')
-			t.lastAtomOffset, t.lastAtomHasQuantifier = start, false
+			t.lastAtomOffset = start
+			t.lastAtomHasQuantifier = false
 			return nil
 		}
 		if err := t.translateClassRange(); err != nil {

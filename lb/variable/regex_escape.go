@@ -170,13 +170,15 @@ func (t *regexTranslator) translateCharEscape(s string) (text string, n int, err
 
 // translateHexEscape translates \xhh and \x{hhh}.
 func (t *regexTranslator) translateHexEscape(s string) (text string, n int, err error) {
-	digits, n := "", 2
+	digits := ""
+	n = 2
 	if strings.HasPrefix(s[2:], "{") {
 		end := strings.IndexByte(s, '}')
 		if end < 0 {
 			return "", 0, errors.New(`missing } after \x{`)
 		}
-		digits, n = s[3:end], end+1
+		digits = s[3:end]
+		n = end + 1
 	} else {
 		for n < len(s) && n < 4 && strings.IndexByte("0123456789abcdefABCDEF", s[n]) >= 0 {
 			n++

@@ -95,7 +95,9 @@ func (t *regexTranslator) translateSpecialGroup(s string) error {
 // translateFlags translates (?imsx-imsx) and (?imsx-imsx:…). It drops flags that the translator handles itself or that have no
 // effect.
 func (t *regexTranslator) translateFlags(s string) error {
-	on, retained, next := true, []byte("(?"), t.currentGroup
+	on := true
+	retained := []byte("(?")
+	next := t.currentGroup
 	for i := 2; i < len(s); i++ {
 		switch c := s[i]; c {
 		case '-':

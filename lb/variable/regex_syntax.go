@@ -48,7 +48,8 @@ func translatePCRE(pattern string, slow bool) (*translatedRegex, error) {
 	t := &regexTranslator{src: pattern, forBacktracker: slow, lastAtomOffset: -1}
 	for verb := range strings.SplitSeq("(*UTF8) (*UTF) (*UCP)", " ") {
 		if rest, ok := strings.CutPrefix(t.src, verb); ok {
-			t.src, t.utf8Mode = rest, true
+			t.src = rest
+			t.utf8Mode = true
 		}
 	}
 	for t.pos < len(t.src) {
@@ -118,7 +119,8 @@ func (t *regexTranslator) escapeRune(r rune) string {
 
 // emitAtom appends s to the translated pattern as one atom, which a following quantifier applies to.
 func (t *regexTranslator) emitAtom(s string) {
-	t.lastAtomOffset, t.lastAtomHasQuantifier = len(t.out), false
+	t.lastAtomOffset = len(t.out)
+	t.lastAtomHasQuantifier = false
 	t.out = append(t.out, s...)
 }
 
@@ -222,7 +224,8 @@ func (t *regexTranslator) closeGroup() error {
 	start := t.currentGroup.startOffset
 	t.currentGroup = t.openGroups[len(t.openGroups)-1]
 	t.openGroups = t.openGroups[:len(t.openGroups)-1]
-	t.lastAtomOffset, t.lastAtomHasQuantifier = start, false
+	t.lastAtomOffset = start
+	t.lastAtomHasQuantifier = false
 	return nil
 }
 

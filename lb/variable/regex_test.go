@@ -24,7 +24,8 @@ func (s *fakeSource) Arena() *Arena                   { return &s.arena }
 func (s *fakeSource) CachedVar(slot int) *CachedValue { return &s.memos[slot] }
 
 func (s *fakeSource) SetCaptures(subject []byte, pairs []int) {
-	s.subject, s.pairs = subject, append(s.pairs[:0], pairs...)
+	s.subject = subject
+	s.pairs = append(s.pairs[:0], pairs...)
 }
 
 func (s *fakeSource) EvalBudget() *EvalBudget         { return &s.budget }
@@ -73,7 +74,8 @@ func TestRegexMatchesLikePCRE(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	section, cases := "", 0
+	section := ""
+	cases := 0
 	var x *Regex
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSuffix(line, "\n")

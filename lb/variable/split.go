@@ -34,10 +34,12 @@ func (s *SplitClients) Compile(t *Table) (err error) {
 	if s.nameConflictErr != nil {
 		return s.conf.Pos.Errorf("%v", s.nameConflictErr)
 	}
-	if s.keyTemplate, err = CompileConfig(t, s.conf.Source); err != nil {
+	s.keyTemplate, err = CompileConfig(t, s.conf.Source)
+	if err != nil {
 		return err
 	}
-	last, sum := uint64(0), 0
+	last := uint64(0)
+	sum := 0
 	for _, p := range s.conf.Parts {
 		value, err := CompileConfig(t, p.Value)
 		if err != nil {
@@ -47,7 +49,8 @@ func (s *SplitClients) Compile(t *Table) (err error) {
 		if p.Percent != 0 {
 			// Round each percentage separately, as nginx does, so that a client gets the same bucket as in nginx.
 			last += uint64(p.Percent) * math.MaxUint32 / 10000
-			if sum += p.Percent; sum < 10000 { // once the percentages add up to 100%, this bucket takes all remaining hashes
+			sum += p.Percent
+			if sum < 10000 { // once the percentages add up to 100%, this bucket takes all remaining hashes
 				part.hashUpperBound = last
 			}
 		}

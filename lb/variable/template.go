@@ -170,7 +170,8 @@ func (x *Template) AppendEscaped(dst []byte, s Source, escape EscapeFunc) []byte
 		}
 		v, found := p.get(s)
 		if !checkValueBytesLimit(s, len(dst)+len(v)) {
-			v, found = nil, false
+			v = nil
+			found = false
 		}
 		dst = escape(dst, v, found)
 	}
@@ -192,7 +193,8 @@ func (x *Template) Value(s Source) []byte {
 	}
 	// Collect all values before concatenating, because getters allocate from the same arena.
 	var stackBuf [16][]byte
-	values, total := stackBuf[:0], 0
+	values := stackBuf[:0]
+	total := 0
 	for i := range x.parts {
 		v := x.parts[i].literal
 		if get := x.parts[i].get; get != nil {

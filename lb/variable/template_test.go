@@ -156,7 +156,8 @@ func TestAddCached(t *testing.T) {
 		calls++
 		return []byte("v"), true
 	})
-	x, s := mustCompile(t, table, "$once$once"), &fakeSource{}
+	x := mustCompile(t, table, "$once$once")
+	s := &fakeSource{}
 	if got := string(x.Value(s)) + string(x.Value(s)); got != "vvvv" || calls != 1 {
 		t.Errorf("%q after %d calls", got, calls)
 	}

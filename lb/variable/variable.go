@@ -38,7 +38,8 @@ func (m *CachedValue) CloneValue() int {
 	if m.isPrivateCopy || len(m.Value) == 0 {
 		return 0
 	}
-	m.Value, m.isPrivateCopy = bytes.Clone(m.Value), true
+	m.Value = bytes.Clone(m.Value)
+	m.isPrivateCopy = true
 	return len(m.Value)
 }
 
@@ -164,7 +165,8 @@ func (t *Table) AddAssignable(name string) (*Variable, error) {
 		}
 		return v, nil
 	}
-	slot, prefixed := t.NewSlot(), t.newPrefixVariable(ascii.ToLower(name))
+	slot := t.NewSlot()
+	prefixed := t.newPrefixVariable(ascii.ToLower(name))
 	t.Add(Variable{
 		Name: name,
 		Get: func(s Source) ([]byte, bool) {

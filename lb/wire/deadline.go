@@ -40,12 +40,16 @@ func deadlineAfter(now int64, d time.Duration) int64 {
 // At that time a running Socket.Serve also calls its callback again, even if f is nil. If after is 0, f is called as
 // soon as a Read blocks, and not at all if data is already available.
 func (s *Socket) OnSlowRead(now int64, after time.Duration, f func()) {
-	s.onSlowRead, s.slowReadCallbackAt, s.notifyWhenReadBlocks = f, deadlineAfter(now, after), after == 0
+	s.onSlowRead = f
+	s.slowReadCallbackAt = deadlineAfter(now, after)
+	s.notifyWhenReadBlocks = after == 0
 }
 
 // CancelSlowReadCallback undoes OnSlowRead.
 func (s *Socket) CancelSlowReadCallback() {
-	s.onSlowRead, s.slowReadCallbackAt, s.notifyWhenReadBlocks = nil, 0, false
+	s.onSlowRead = nil
+	s.slowReadCallbackAt = 0
+	s.notifyWhenReadBlocks = false
 }
 
 // SlowReadTimerRunning reports whether the delay passed to the last OnSlowRead is still running.

@@ -74,10 +74,12 @@ func (f *relayDirection) copyChunk(chunk []byte) error {
 		return err
 	}
 	var flags uintptr
-	if f.spliceNextChunk = n == len(chunk); f.sawHangup && !f.spliceNextChunk {
+	f.spliceNextChunk = n == len(chunk)
+	if f.sawHangup && !f.spliceNextChunk {
 		// The source has closed: hold back this last data (MSG_MORE), so that it is sent together with the FIN of
 		// shutdown(2). close(2) would not do, because it discards unsent output if there is unread input.
-		flags, f.forwardEOF = syscall.MSG_MORE, true
+		flags = syscall.MSG_MORE
+		f.forwardEOF = true
 	}
 	rest, err := f.write(chunk[:n], flags)
 	f.unsent = bytes.Clone(rest)
@@ -91,7 +93,8 @@ func (f *relayDirection) copyChunk(chunk []byte) error {
 func (f *relayDirection) write(p []byte, flags uintptr) (rest []byte, err error) {
 	n, err := writeNonblocking(uintptr(f.dstFD), p, flags)
 	f.bytesTransferred += int64(n)
-	if f.writeFailed = err != nil && err != syscall.EAGAIN; f.writeFailed || n == len(p) {
+	f.writeFailed = err != nil && err != syscall.EAGAIN
+	if f.writeFailed || n == len(p) {
 		return nil, err
 	}
 	return p[n:], nil
@@ -104,8 +107,10 @@ func (f *relayDirection) splice() (err error) {
 		f.spliceNextChunk = false
 		return nil
 	}
-	if p.bufferedBytes, err = splice(uintptr(f.srcFD), uintptr(p.writeFD), pipeSize); p.bufferedBytes > 0 {
-		f.pipe, f.spliceNextChunk = p, p.bufferedBytes >= relayChunkSize
+	p.bufferedBytes, err = splice(uintptr(f.srcFD), uintptr(p.writeFD), pipeSize)
+	if p.bufferedBytes > 0 {
+		f.pipe = p
+		f.spliceNextChunk = p.bufferedBytes >= relayChunkSize
 		return f.drainPipe()
 	}
 	p.free()
@@ -117,7 +122,8 @@ func (f *relayDirection) splice() (err error) {
 func (f *relayDirection) drainPipe() error {
 	n, err := f.pipe.spliceTo(uintptr(f.dstFD))
 	f.bytesTransferred += int64(n)
-	if f.writeFailed = err != nil && err != syscall.EAGAIN; err != nil {
+	f.writeFailed = err != nil && err != syscall.EAGAIN
+	if err != nil {
 		return err
 	}
 	f.pipe.free()
@@ -134,7 +140,8 @@ func (f *relayDirection) handleError(err error) error {
 	if f.forwardEOF { // the shutdown(2) error is ignored: it means that the destination is gone, which the opposite relay direction detects
 		_, _, _ = syscall.RawSyscall(syscall.SYS_SHUTDOWN, uintptr(f.dstFD), syscall.SHUT_WR, 0)
 	}
-	if f.reachedEOF = err == io.EOF; f.reachedEOF {
+	f.reachedEOF = err == io.EOF
+	if f.reachedEOF {
 		return nil
 	}
 	return err

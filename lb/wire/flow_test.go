@@ -51,7 +51,8 @@ func TestFlowWithoutLargePipes(t *testing.T) {
 				t.Fatal(err)
 			}
 			sender.Close()
-			f, buf := relayDirection{srcFD: int32(from), dstFD: int32(to), sawHangup: true}, make([]byte, relayChunkSize)
+			f := relayDirection{srcFD: int32(from), dstFD: int32(to), sawHangup: true}
+			buf := make([]byte, relayChunkSize)
 			var got []byte
 			for !f.reachedEOF {
 				if _, err := f.transfer(buf); err != nil {
@@ -121,6 +122,9 @@ func socketPair(t *testing.T) (int, net.Conn) {
 		t.Fatal(err)
 	}
 	_ = file.Close() // peer has its own descriptor
-	t.Cleanup(func() { _, _ = syscall.Close(fds[0]), peer.Close() })
+	t.Cleanup(func() {
+		_ = syscall.Close(fds[0])
+		_ = peer.Close()
+	})
 	return fds[0], peer
 }

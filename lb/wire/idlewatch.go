@@ -69,8 +69,10 @@ func (w *IdleWatcher) Arm(s *Socket, watch *IdleWatch) error {
 	err := s.rawConn.Control(func(fd uintptr) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if addErr = w.epoll.Add(int(fd), events); addErr == nil {
-			w.byFD[int32(fd)], watch.registered = watch, true
+		addErr = w.epoll.Add(int(fd), events)
+		if addErr == nil {
+			w.byFD[int32(fd)] = watch
+			watch.registered = true
 		}
 	})
 	return errors.Join(err, addErr)

@@ -83,7 +83,8 @@ func (p *splicePipe) fill(src *Socket, n int64) error {
 
 // spliceFrom splices data from socket fd into the pipe. fill calls it when the socket may be readable.
 func (p *splicePipe) spliceFrom(fd uintptr) bool {
-	if p.bufferedBytes, p.spliceErr = splice(fd, uintptr(p.writeFD), p.maxSpliceBytes); p.bufferedBytes == 0 && p.spliceErr == nil {
+	p.bufferedBytes, p.spliceErr = splice(fd, uintptr(p.writeFD), p.maxSpliceBytes)
+	if p.bufferedBytes == 0 && p.spliceErr == nil {
 		p.spliceErr = io.ErrUnexpectedEOF
 	}
 	return p.spliceErr != syscall.EAGAIN
@@ -94,7 +95,8 @@ func (p *splicePipe) spliceTo(to uintptr) (moved int, err error) {
 	for p.bufferedBytes > 0 && err == nil {
 		var n int
 		n, err = splice(uintptr(p.readFD), to, p.bufferedBytes)
-		p.bufferedBytes, moved = p.bufferedBytes-n, moved+n
+		p.bufferedBytes = p.bufferedBytes - n
+		moved = moved + n
 	}
 	return moved, err
 }
@@ -105,7 +107,8 @@ func (p *splicePipe) readAll() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.bufferedBytes -= n; p.bufferedBytes > 0 {
+	p.bufferedBytes -= n
+	if p.bufferedBytes > 0 {
 		return nil, io.ErrUnexpectedEOF
 	}
 	return buf, nil

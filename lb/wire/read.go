@@ -75,9 +75,15 @@ func (s *Socket) read(out, in []byte, buffers BufferProvider) (int, error) {
 		s.readOp.readyCallback = s.readOp.tryRead
 	}
 	r := s.readOp
-	r.writeBuf, r.readBuf, r.buffers, r.bytesRead, r.err = out, in, buffers, 0, nil
+	r.writeBuf = out
+	r.readBuf = in
+	r.buffers = buffers
+	r.bytesRead = 0
+	r.err = nil
 	err := s.Serve(r.readyCallback)
-	r.writeBuf, r.readBuf, r.buffers = nil, nil, nil
+	r.writeBuf = nil
+	r.readBuf = nil
+	r.buffers = nil
 	if err != nil {
 		return 0, err
 	}
@@ -94,7 +100,8 @@ func (r *readOp) tryRead(fd uintptr) bool {
 	if r.buffers != nil {
 		r.readBuf = r.buffers.AcquireBuffer()
 	}
-	if r.bytesRead, r.err = ReadNow(fd, r.readBuf); r.err != syscall.EAGAIN {
+	r.bytesRead, r.err = ReadNow(fd, r.readBuf)
+	if r.err != syscall.EAGAIN {
 		return true
 	}
 	if r.buffers != nil {

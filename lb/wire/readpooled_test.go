@@ -24,7 +24,8 @@ func (l *countingProvider) AcquireBuffer() []byte {
 
 // ReleaseBuffer implements wire.BufferProvider.
 func (l *countingProvider) ReleaseBuffer() {
-	if l.released++; l.released == 1 && l.idle != nil {
+	l.released++
+	if l.released == 1 && l.idle != nil {
 		close(l.idle)
 	}
 }
@@ -52,7 +53,8 @@ func TestReadPooled(t *testing.T) {
 		if l.acquired != l.released+1 || s.IsPlaintext() && l.released == 0 {
 			t.Errorf("buffer acquired %d times, released %d times", l.acquired, l.released)
 		}
-		l.acquired, l.released = 0, 0
+		l.acquired = 0
+		l.released = 0
 		if _, err := s.Read(l.buf[:0]); l.acquired != 0 || err != nil {
 			t.Errorf("a read with its own buffer: acquired %d times, %v", l.acquired, err)
 		}

@@ -53,9 +53,15 @@ type tlsRecordConn struct {
 func newRecordConn(s *Socket) *tlsRecordConn { return &tlsRecordConn{Conn: s.conn, socket: s} }
 
 // enterCallback marks the start of a Socket.Serve callback, during which reads do not block.
-func (c *tlsRecordConn) enterCallback() { c.inServeCallback, c.socketDrained = true, false }
+func (c *tlsRecordConn) enterCallback() {
+	c.inServeCallback = true
+	c.socketDrained = false
+}
 
-func (c *tlsRecordConn) leaveCallback() { c.inServeCallback, c.socketDrained = false, false }
+func (c *tlsRecordConn) leaveCallback() {
+	c.inServeCallback = false
+	c.socketDrained = false
+}
 
 func (c *tlsRecordConn) Read(p []byte) (int, error) {
 	if c.inBuf == nil {
@@ -67,7 +73,8 @@ func (c *tlsRecordConn) Read(p []byte) (int, error) {
 	if more := min(n, cap(c.capturedFirstBytes)-len(c.capturedFirstBytes)); more > 0 {
 		c.capturedFirstBytes = append(c.capturedFirstBytes, p[:more]...)
 	}
-	if c.readPos += n; c.readPos == c.writePos {
+	c.readPos += n
+	if c.readPos == c.writePos {
 		c.releaseInput()
 	}
 	return n, nil
@@ -77,7 +84,8 @@ func (c *tlsRecordConn) fill() (err error) {
 	if c.socketDrained {
 		return errWouldBlock
 	}
-	c.inBuf, c.readPos = recordInputPool.Get().(*[recordBufferSize]byte), 0
+	c.inBuf = recordInputPool.Get().(*[recordBufferSize]byte)
+	c.readPos = 0
 	if c.inServeCallback {
 		c.writePos, err = ReadNow(uintptr(c.socket.fd), c.inBuf[:])
 		c.socketDrained = c.writePos < recordBufferSize && !c.readUntilEAGAIN
@@ -123,12 +131,15 @@ func (c *tlsRecordConn) Write(p []byte) (int, error) {
 func (c *tlsRecordConn) uncork(write func([]byte) (int, error)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.corked = false; c.outBuf == nil {
+	c.corked = false
+	if c.outBuf == nil {
 		return nil
 	}
 	n, err := write(c.outBuf.Bytes())
-	if c.outBuf.Next(n); c.outBuf.Len() == 0 || err != nil {
-		if c.outBuf.Reset(); c.outBuf.Cap() <= maxPooledBufferSize {
+	c.outBuf.Next(n)
+	if c.outBuf.Len() == 0 || err != nil {
+		c.outBuf.Reset()
+		if c.outBuf.Cap() <= maxPooledBufferSize {
 			recordOutputPool.Put(c.outBuf)
 		}
 		c.outBuf = nil

@@ -88,15 +88,18 @@ type Relay struct {
 
 // Add assigns a relay to an event loop. It must be called before any method of the relay.
 func (r *RelayPool) Add(x *Relay) {
-	x.loop, x.connectCond.L = r.loops[r.nextLoop.Add(1)%uint32(len(r.loops))], &x.mu
+	x.loop = r.loops[r.nextLoop.Add(1)%uint32(len(r.loops))]
+	x.connectCond.L = &x.mu
 }
 
 // Start starts relaying. If it returns an error, nothing was started.
 func (x *Relay) Start() (err error) {
-	client, server := x.Client.fd, x.Server.fd
+	client := x.Client.fd
+	server := x.Server.fd
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.toServer, x.toClient = relayDirection{srcFD: client, dstFD: server, forwardEOF: x.AllowHalfClose}, relayDirection{srcFD: server, dstFD: client, forwardEOF: x.AllowHalfClose}
+	x.toServer = relayDirection{srcFD: client, dstFD: server, forwardEOF: x.AllowHalfClose}
+	x.toClient = relayDirection{srcFD: server, dstFD: client, forwardEOF: x.AllowHalfClose}
 	if !x.connecting {
 		err = x.loop.add(x, server, relayEpollEvents)
 	} else if x.serverReadableBeforeStart {
@@ -109,7 +112,9 @@ func (x *Relay) Start() (err error) {
 		x.loop.remove(x)
 		return err
 	}
-	x.running, x.connecting, x.lastTransferAt = true, false, Now()
+	x.running = true
+	x.connecting = false
+	x.lastTransferAt = Now()
 	if left := x.timeLeft(x.lastTransferAt); left != noTimeout {
 		x.setTimer(left)
 	} else {
@@ -204,7 +209,8 @@ func (x *Relay) handleEvent(e epoll.Event) (ended bool) {
 
 // runBothDirections transfers data after an event, and updates the counters. x.mu must be held.
 func (x *Relay) runBothDirections(e epoll.Event) error {
-	sent, received := x.toServer.bytesTransferred, x.toClient.bytesTransferred
+	sent := x.toServer.bytesTransferred
+	received := x.toClient.bytesTransferred
 	err := x.runDirection(&x.toServer, &x.toClient, e)
 	x.EndedByServer = x.EndedByServer || x.toServer.writeFailed
 	if err == nil {
@@ -244,7 +250,8 @@ func (x *Relay) runDirection(f, back *relayDirection, e epoll.Event) error {
 		f.sawHangup = f.sawHangup || e.Events&^(epoll.Readable|epoll.Writable|epoll.Urgent) != 0
 		f.sawUrgentData = f.sawUrgentData || e.Events&epoll.Urgent != 0
 	}
-	wasBlocked, before := f.isWriteBlocked(), f.bytesTransferred
+	wasBlocked := f.isWriteBlocked()
+	before := f.bytesTransferred
 	more, err := f.transfer(x.loop.buf[:])
 	if f.isWriteBlocked() && (!wasBlocked || f.bytesTransferred != before) {
 		f.writeBlockedSince = Now()
@@ -257,7 +264,9 @@ func (x *Relay) runDirection(f, back *relayDirection, e epoll.Event) error {
 		return err
 	case more:
 		return x.loop.epoll.Modify(int(f.srcFD), relayEpollEventsWithWritable)
-	case f.isWriteBlocked() && !f.watchingWritable: // register for EPOLLOUT only once, because each epoll Modify call would trigger another event if the destination has unread input
+	case f.isWriteBlocked() && !f.watchingWritable:
+		// Register for EPOLLOUT only once, because each epoll Modify call would trigger another event if the destination
+		// has unread input.
 		f.watchingWritable = true
 		return x.loop.epoll.Modify(int(f.dstFD), relayEpollEventsWithWritable)
 	}
@@ -270,8 +279,10 @@ func (x *Relay) finishAndUnlock(done bool, err error) (ended bool) {
 		x.mu.Unlock()
 		return false
 	}
-	x.running, x.Err = false, err
-	x.BytesToServer, x.BytesFromServer = x.toServer.bytesTransferred, x.toClient.bytesTransferred
+	x.running = false
+	x.Err = err
+	x.BytesToServer = x.toServer.bytesTransferred
+	x.BytesFromServer = x.toClient.bytesTransferred
 	x.meterClient(false, 0)
 	x.setTimer(0)
 	x.loop.remove(x)

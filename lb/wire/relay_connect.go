@@ -19,7 +19,9 @@ func (x *Relay) Connect(fd int, timeout time.Duration, connect func(fd int) erro
 	if err := x.loop.add(x, int32(fd), relayEpollEventsWithWritable); err != nil {
 		return err
 	}
-	x.toClient.srcFD, x.connecting, x.serverReadableBeforeStart = int32(fd), true, false
+	x.toClient.srcFD = int32(fd)
+	x.connecting = true
+	x.serverReadableBeforeStart = false
 	due := deadlineAfter(Now(), timeout)
 	for x.setTimer(timeout); err == syscall.EINPROGRESS; err = connect(fd) {
 		if due != 0 && Now() >= due {

@@ -25,7 +25,10 @@ func newTestRelay(t *testing.T) (x *wire.Relay, client, server *net.TCPConn) {
 	t.Cleanup(func() { _ = relays.Close() })
 	near, client := streamPair(t)
 	behind, server := streamPair(t)
-	x = &wire.Relay{Client: &near.Socket, Server: &behind.Socket, OnDone: func() { _, _ = near.Close(), behind.Close() }}
+	x = &wire.Relay{Client: &near.Socket, Server: &behind.Socket, OnDone: func() {
+		_ = near.Close()
+		_ = behind.Close()
+	}}
 	relays.Add(x)
 	return x, client, server
 }
@@ -49,7 +52,8 @@ func TestStalledRelayUsesNoCPU(t *testing.T) {
 	testtier.Slow(t)
 	x, client, server := newTestRelay(t)
 	ended := make(chan struct{})
-	x.IdleTimeout, x.OnDone = time.Second, func() { close(ended) }
+	x.IdleTimeout = time.Second
+	x.OnDone = func() { close(ended) }
 	if err := x.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -68,7 +68,8 @@ func TestConnect(t *testing.T) {
 	connect := func(s *wire.Socket, within time.Duration, calls int) (err error) {
 		_ = s.Serve(func(fd uintptr) bool {
 			err = x.Connect(int(fd), within, func(int) error {
-				if calls--; calls > 0 {
+				calls--
+				if calls > 0 {
 					return syscall.EINPROGRESS
 				}
 				return nil

@@ -11,13 +11,16 @@ import (
 // sent and file bytes moved.
 func (s *Socket) SendFile(header []byte, f *os.File, offset, n int64) (sent int, moved int64, err error) {
 	// MSG_MORE puts the header in the same segment as the start of the file.
-	if sent, err = s.tryWriteFunc(func(fd uintptr) (int, error) { return writeNonblocking(fd, header, syscall.MSG_MORE) }); err == nil {
+	sent, err = s.tryWriteFunc(func(fd uintptr) (int, error) { return writeNonblocking(fd, header, syscall.MSG_MORE) })
+	if err == nil {
 		sent, err = s.writeBlocking(header, sent)
 	}
 	for err == nil && moved < n {
-		at, chunk := offset+moved, int(min(n-moved, sendfileChunkSize))
+		at := offset + moved
+		chunk := int(min(n-moved, sendfileChunkSize))
 		var m int
-		if m, err = s.withFD(func(fd uintptr) (int, error) { return sendFile(fd, f, at, chunk) }); err == syscall.EAGAIN {
+		m, err = s.withFD(func(fd uintptr) (int, error) { return sendFile(fd, f, at, chunk) })
+		if err == syscall.EAGAIN {
 			m, err = s.sendFileBlocking(f, at, chunk)
 		}
 		moved += int64(m)

@@ -57,7 +57,8 @@ func (s *Socket) Init(conn net.Conn) error {
 	}
 	*s = Socket{conn: conn, rawConn: raw}
 	if c, ok := conn.(lazilyPolledConn); ok {
-		s.fd, s.tryReadBeforePolling = c.Descriptor(), true
+		s.fd = c.Descriptor()
+		s.tryReadBeforePolling = true
 		return nil
 	}
 	return raw.Control(func(fd uintptr) { s.fd = int32(fd) })

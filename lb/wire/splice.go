@@ -25,7 +25,8 @@ func (s *Socket) SpliceFrom(src *Socket, n int64, timeout time.Duration) (res Sp
 	defer p.free()
 	for res.BytesMoved < n && res.WriteErr == nil && res.Unsent == nil {
 		src.SetReadTimeout(Now(), timeout)
-		if res.ReadErr = p.fill(src, n-res.BytesMoved); res.ReadErr != nil {
+		res.ReadErr = p.fill(src, n-res.BytesMoved)
+		if res.ReadErr != nil {
 			break
 		}
 		var moved int

@@ -209,7 +209,8 @@ func (s *Stream) ReadLoop(handle func(p []byte) error, deadline func() (until in
 				readErr = err
 				return true
 			}
-			if readErr = handle(buf[:n]); readErr != nil {
+			readErr = handle(buf[:n])
+			if readErr != nil {
 				return true
 			}
 		}

@@ -51,7 +51,8 @@ func (w *DisconnectWatcher) Watch(s *Socket, onClose func()) error {
 	err := s.rawConn.Control(func(fd uintptr) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if ctlErr = w.epoll.Add(int(fd), events); ctlErr == nil {
+		ctlErr = w.epoll.Add(int(fd), events)
+		if ctlErr == nil {
 			w.watchesByFD[int32(fd)] = []func(){onClose} // may replace the entry of a closed connection that had the same descriptor
 		} else if errors.Is(ctlErr, syscall.EEXIST) {
 			ctlErr = w.epoll.Modify(int(fd), events)

@@ -41,7 +41,10 @@ func streamPair(t *testing.T) (*wire.Stream, *net.TCPConn) {
 	if err := s.Init(a); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _, _ = s.Close(), b.Close() })
+	t.Cleanup(func() {
+		_ = s.Close()
+		_ = b.Close()
+	})
 	_ = b.SetDeadline(time.Now().Add(timeout))
 	s.SetReadTimeout(wire.Now(), timeout)
 	s.SetWriteTimeout(timeout)
@@ -162,7 +165,8 @@ func TestSlowReadCallbackAffectsCurrentWait(t *testing.T) {
 	pauses := 0
 	var again func()
 	again = func() {
-		if pauses++; pauses == 3 {
+		pauses++
+		if pauses == 3 {
 			_, _ = remote.Write([]byte("x"))
 			s.SetReadTimeout(wire.Now(), timeout)
 			return
@@ -361,7 +365,8 @@ func TestFirstReadSkipsPoller(t *testing.T) {
 		}
 		calls := 0
 		err = s.Serve(func(fd uintptr) bool {
-			if calls++; calls == 2 && !before { // Try found no data
+			calls++
+			if calls == 2 && !before { // Try found no data
 				send()
 			}
 			n, err := s.ReadNow(fd, make([]byte, 10))

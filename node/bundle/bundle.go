@@ -44,7 +44,8 @@ type File struct {
 }
 
 var (
-	errTooLarge     = fmt.Errorf("a version of the shared configuration is limited to %d MB; keep large files on the nodes, in a \"read\" directory of \"shared_config\"", MaxBytes>>20)
+	errTooLarge = fmt.Errorf("a version of the shared configuration is limited to %d MB; "+
+		"keep large files on the nodes, in a \"read\" directory of \"shared_config\"", MaxBytes>>20)
 	errTooManyFiles = fmt.Errorf("a version of the shared configuration is limited to %d files", MaxFiles)
 )
 
@@ -148,7 +149,8 @@ func (b *Bundle) Glob(pattern string) (paths []string, err error) {
 			paths = append(paths, path)
 		}
 	}
-	slices.SortFunc(paths, func(x, y string) int { return slices.Compare(strings.Split(x, "/"), strings.Split(y, "/")) }) // sort in the same order as filepath.Glob
+	// Sort in the same order as filepath.Glob.
+	slices.SortFunc(paths, func(x, y string) int { return slices.Compare(strings.Split(x, "/"), strings.Split(y, "/")) })
 	return paths, nil
 }
 

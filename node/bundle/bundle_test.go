@@ -47,7 +47,8 @@ func TestPack(t *testing.T) {
 		t.Errorf("packed %v, want %s", got, want)
 	}
 	moved := *b
-	if moved.Dir = "/elsewhere"; moved.Digest() != b.Digest() {
+	moved.Dir = "/elsewhere"
+	if moved.Digest() != b.Digest() {
 		t.Error("the digest depends on the directory")
 	}
 }
@@ -86,9 +87,22 @@ func TestDiffHidesSecrets(t *testing.T) {
 	inline := func(key string) []byte {
 		return []byte("ssl_certificate_key 'data:-----BEGIN EC PRIVATE KEY-----\n" + key + "\n-----END EC PRIVATE KEY-----';\n")
 	}
-	from := &Bundle{Files: []File{{"a", []byte("1\n2\n"), false}, {"gone", []byte("x\n"), false}, {"inline", inline("SECRET1"), false}, {"key", []byte("SECRET1"), true}, {"same", nil, false}}}
+	from := &Bundle{
+		Files: []File{
+			{"a", []byte("1\n2\n"), false},
+			{"gone", []byte("x\n"), false},
+			{"inline", inline("SECRET1"), false},
+			{"key", []byte("SECRET1"), true},
+			{"same", nil, false},
+		},
+	}
 	to := &Bundle{Files: []File{{"a", []byte("1\n3\n"), false}, {"inline", inline("SECRET2"), false}, {"key", []byte("SECRET2"), false}, {"same", nil, false}}}
-	want := []FileChange{{"a", FileChanged, false, "@@ -1,2 +1,2 @@\n 1\n-2\n+3\n"}, {"gone", FileRemoved, false, "@@ -1,1 +0,0 @@\n-x\n"}, {"inline", FileChanged, true, ""}, {"key", FileChanged, true, ""}}
+	want := []FileChange{
+		{"a", FileChanged, false, "@@ -1,2 +1,2 @@\n 1\n-2\n+3\n"},
+		{"gone", FileRemoved, false, "@@ -1,1 +0,0 @@\n-x\n"},
+		{"inline", FileChanged, true, ""},
+		{"key", FileChanged, true, ""},
+	}
 	if got := Diff(from, to); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}

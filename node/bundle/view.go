@@ -23,7 +23,8 @@ type FileView struct {
 func (b *Bundle) RedactedFiles() (list []FileView) {
 	redactor := config.NewRedactor()
 	for _, f := range b.Files {
-		view, at := FileView{Name: f.Name, Bytes: len(f.Data), Hidden: f.Hidden}, len(list)
+		view := FileView{Name: f.Name, Bytes: len(f.Data), Hidden: f.Hidden}
+		at := len(list)
 		if !f.Hidden {
 			view.Text = string(redactor.Redact(f.Data))
 		}
@@ -63,12 +64,16 @@ func Diff(from, to *Bundle) []FileChange {
 	changes := []FileChange{}
 	redactor := config.NewRedactor()
 	for _, name := range slices.Compact(names) {
-		before, after, c := from.find(name), to.find(name), FileChange{Name: name, Change: FileChanged}
+		before := from.find(name)
+		after := to.find(name)
+		c := FileChange{Name: name, Change: FileChanged}
 		switch {
 		case before == nil:
-			before, c.Change = &File{}, FileAdded
+			before = &File{}
+			c.Change = FileAdded
 		case after == nil:
-			after, c.Change = &File{}, FileRemoved
+			after = &File{}
+			c.Change = FileRemoved
 		case bytes.Equal(before.Data, after.Data):
 			continue
 		}

@@ -12,7 +12,8 @@ func TestDiffHidesSecretArguments(t *testing.T) {
 		text := "external_account_key kid data:" + key + ";\ndns_update 192.0.2.1 key=k secret=data:SECRET;\n"
 		return &Bundle{Files: []File{{Name: "issuer.conf", Data: []byte(text)}}}
 	}
-	from, to := version("SECRET1"), version("SECRET2")
+	from := version("SECRET1")
+	to := version("SECRET2")
 	want := "@@ -1,2 +1,2 @@\n-external_account_key kid data:(hidden);\n+external_account_key kid data:(hidden:new);\n" +
 		" dns_update 192.0.2.1 key=k secret=data:(hidden);\n"
 	if got := Diff(from, to)[0].Diff; got != want {

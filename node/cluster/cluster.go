@@ -51,7 +51,8 @@ type Cluster struct {
 	beforeServingHooks []func()
 	lastMemberStates   map[string]memberState // by node ID; used to log membership changes
 
-	raftStateDuringUpgrade atomic.Pointer[state.State] // during a binary upgrade, the cluster state sent by this node's other process while that one runs Raft; otherwise nil
+	// During a binary upgrade, the cluster state sent by this node's other process while that one runs Raft; otherwise nil.
+	raftStateDuringUpgrade atomic.Pointer[state.State]
 
 	ctx             atomic.Pointer[context.Context] // canceled by Close
 	backgroundTasks sync.WaitGroup                  // goroutines started by Cluster.Go
@@ -106,7 +107,13 @@ type Options struct {
 
 // New returns a Cluster that is not open yet.
 func New(o Options) *Cluster {
-	c := &Cluster{opts: o, startupResources: o.StartupResources, log: o.Log, rpcHandlers: map[string]transport.Handler{}, lastMemberStates: map[string]memberState{}}
+	c := &Cluster{
+		opts:             o,
+		startupResources: o.StartupResources,
+		log:              o.Log,
+		rpcHandlers:      map[string]transport.Handler{},
+		lastMemberStates: map[string]memberState{},
+	}
 	c.store = store.New(raftLog{c}, c.startupResources.configuredSecret, func(err error) { c.log.Logf(errorlog.Error, 0, "cluster: %v", err) })
 	c.recentRPCContacts.byNodeID = map[string]nodeContact{}
 	c.Handle(rpcConsensus, c.handleConsensus)
@@ -314,7 +321,8 @@ func (c *Cluster) openLink() error {
 // admitNode rejects connections with removed nodes and nodes with the wrong key. An unknown node may connect: it may be
 // joining, or this node's membership table may be stale.
 func (c *Cluster) admitNode(p transport.RemoteNode) error {
-	s, id := c.State(), state.NodeID(p.ID)
+	s := c.State()
+	id := state.NodeID(p.ID)
 	n, known := s.Node(id)
 	switch {
 	case !known:
@@ -344,13 +352,17 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		Tasks: c.opts.Tasks,
 	}
 	if res.ClusterConfig != nil {
-		options.Name, options.Addr = res.ClusterConfig.Node, config.NodeTCPAddr(res.ClusterConfig.Listen).String()
+		options.Name = res.ClusterConfig.Node
+		options.Addr = config.NodeTCPAddr(res.ClusterConfig.Listen).String()
 		options.RaftStreams = c.Link().RaftLayer()
 		options.OnSnapshotInstall = func() { go c.opts.Tasks.Do("change history sync", c.SyncChangeHistory) } // it ends with c.Context()
-		options.Cluster, options.BootstrapExpect = res.ClusterConfig.Name, res.ClusterConfig.Expect
+		options.Cluster = res.ClusterConfig.Name
+		options.BootstrapExpect = res.ClusterConfig.Expect
 		key := res.configuredSecret.StickyKey()
 		options.InitialStickyKey = state.Key{ID: upstream.KeyID((*[upstream.KeySize]byte)(key)), Secret: key}
-		options.DiscoveryAddrs, options.AliveNodeAppliedIndexes, options.SendRPC = c.LinkAddrs, c.appliedIndexes, c.callConsensus
+		options.DiscoveryAddrs = c.LinkAddrs
+		options.AliveNodeAppliedIndexes = c.appliedIndexes
+		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }
 	}
 	raft, err := consensus.Open(options)

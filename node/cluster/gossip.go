@@ -23,7 +23,8 @@ func (c *Cluster) openGossip() error {
 		Level: state.MaxFeatureLevel,
 	}
 	var err error
-	if meta.Addresses, err = c.prepareVIPs(); err != nil {
+	meta.Addresses, err = c.prepareVIPs()
+	if err != nil {
 		return err
 	}
 	c.selfMeta.Store(&meta)
@@ -122,7 +123,8 @@ const (
 
 // runPeriodicTasks runs the cluster's timers until ctx is done.
 func (c *Cluster) runPeriodicTasks(ctx context.Context) {
-	admission, secrets := time.NewTicker(admissionCheckInterval), time.NewTicker(secretExpiryInterval)
+	admission := time.NewTicker(admissionCheckInterval)
+	secrets := time.NewTicker(secretExpiryInterval)
 	defer admission.Stop()
 	defer secrets.Stop()
 	for {
@@ -177,7 +179,10 @@ func (c *Cluster) announceStop() bool {
 	if !raft.Removed() && raft.RejectionError() != nil {
 		return false
 	}
-	c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) { m.Ready, m.Restarting = false, true })
+	c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) {
+		m.Ready = false
+		m.Restarting = true
+	})
 	return true
 }
 
@@ -224,7 +229,10 @@ func (c *Cluster) JoinGossip(ctx context.Context, linkAddr string) {
 // SetDraining publishes in gossip whether this node is draining.
 func (c *Cluster) SetDraining(on bool) {
 	if c != nil && c.Gossip() != nil && !c.gossipStopped.Load() {
-		c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) { m.Ready, m.Draining = !on, on })
+		c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) {
+			m.Ready = !on
+			m.Draining = on
+		})
 	}
 }
 

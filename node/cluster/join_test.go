@@ -47,7 +47,11 @@ func (f fakeResolver) LookupSRV(_ context.Context, service, proto, name string) 
 // Addresses, host names and SRV names resolve, and one failed lookup does not affect the others.
 func TestJoinTargets(t *testing.T) {
 	t.Parallel()
-	names := fakeResolver{"lb.example.com": "10.0.0.1 10.0.0.2 ::ffff:10.0.0.2", "some.example.com": "10.0.2.9 10.0.3.9", "_weir._tcp.example.com": "9000:lb.example.com. 7946:gone.example.com."}
+	names := fakeResolver{
+		"lb.example.com":         "10.0.0.1 10.0.0.2 ::ffff:10.0.0.2",
+		"some.example.com":       "10.0.2.9 10.0.3.9",
+		"_weir._tcp.example.com": "9000:lb.example.com. 7946:gone.example.com.",
+	}
 	self := netip.MustParseAddrPort("10.0.0.1:7946")
 	for _, c := range []struct {
 		join         config.JoinAddress
@@ -58,9 +62,11 @@ func TestJoinTargets(t *testing.T) {
 		{config.JoinAddress{Host: "2001:db8::1", Port: 7000}, "[[2001:db8::1]:7000]", ""},
 		{config.JoinAddress{Host: "lb.example.com", Port: 7946}, "[10.0.0.2:7946]", ""},
 		{config.JoinAddress{Host: "nobody", Port: 7946}, "[]", "resolve join address nobody:7946: no such host"},
-		{config.JoinAddress{Host: "_weir._tcp.example.com", Service: true}, "[10.0.0.1:9000 10.0.0.2:9000]", "resolve join address gone.example.com:7946: no such host"},
+		{config.JoinAddress{Host: "_weir._tcp.example.com", Service: true},
+			"[10.0.0.1:9000 10.0.0.2:9000]", "resolve join address gone.example.com:7946: no such host"},
 		{config.JoinAddress{Host: "_none._tcp.example.com", Service: true}, "[]", "resolve join address _none._tcp.example.com: no such service"},
-		{config.JoinAddress{Host: "some.example.com", Port: 7946}, "[10.0.2.9:7946]", `join some.example.com: address 10.0.3.9 is not permitted by the "allow" directive of the cluster block`},
+		{config.JoinAddress{Host: "some.example.com", Port: 7946}, "[10.0.2.9:7946]",
+			`join some.example.com: address 10.0.3.9 is not permitted by the "allow" directive of the cluster block`},
 	} {
 		conf := &config.Cluster{Join: []config.JoinAddress{c.join}, Listen: self}
 		if c.join.Host == "some.example.com" {

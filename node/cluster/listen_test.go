@@ -16,15 +16,25 @@ func TestSelectListenAddr(t *testing.T) {
 		routes                         map[string]string // source address by destination
 		want                           string
 	}{
-		"listed in join":     {local: twoNetworks, seeds: "203.0.113.9:7946 10.0.0.5:8000", want: "10.0.0.5:8000"},
-		"route to a seed":    {local: twoNetworks, seeds: "10.9.0.1:7946", routes: map[string]string{"10.9.0.1": "10.0.0.5", "198.51.100.1": "203.0.113.5"}, want: "10.0.0.5:7946"},
+		"listed in join": {local: twoNetworks, seeds: "203.0.113.9:7946 10.0.0.5:8000", want: "10.0.0.5:8000"},
+		"route to a seed": {
+			local:  twoNetworks,
+			seeds:  "10.9.0.1:7946",
+			routes: map[string]string{"10.9.0.1": "10.0.0.5", "198.51.100.1": "203.0.113.5"},
+			want:   "10.0.0.5:7946",
+		},
 		"default route":      {local: twoNetworks, routes: map[string]string{"198.51.100.1": "203.0.113.5"}, want: "203.0.113.5:7946"},
 		"IPv6 default route": {local: "fd00::5/64 fd01::5/64", routes: map[string]string{"2001:db8::1": "fd01::5"}, want: "[fd01::5]:7946"},
 		"allow":              {local: twoNetworks, allow: "10.0.0.0/24", routes: map[string]string{"198.51.100.1": "203.0.113.5"}, want: "10.0.0.5:7946"},
 		"own name is loopback": {
 			local: twoNetworks, seeds: "127.0.0.1:7946 10.0.0.6:7946", routes: map[string]string{"127.0.0.1": "127.0.0.1"}, want: "10.0.0.5:7946"},
 		"virtual IP is the route's source": {
-			local: "10.0.0.20/24 " + twoNetworks, seeds: "10.0.0.6:7946", virtualIP: "10.0.0.20/24", routes: map[string]string{"10.0.0.6": "10.0.0.20"}, want: "10.0.0.5:7946"},
+			local:     "10.0.0.20/24 " + twoNetworks,
+			seeds:     "10.0.0.6:7946",
+			virtualIP: "10.0.0.20/24",
+			routes:    map[string]string{"10.0.0.6": "10.0.0.20"},
+			want:      "10.0.0.5:7946",
+		},
 		"ambiguous":     {local: twoNetworks, want: `cannot choose among this host's addresses [203.0.113.5 10.0.0.5]; define "listen"`},
 		"only loopback": {local: "127.0.0.1/8", want: "this host has no address"},
 	} {

@@ -51,7 +51,9 @@ func (c *Cluster) RejectionReason() string {
 // cluster is closing, which cancels the queries.
 func (c *Cluster) NodeProblems() map[string]string {
 	leader, _ := c.Raft().Leader()
-	ctx, members, problems := c.Context(), c.Members(), map[string]string{}
+	ctx := c.Context()
+	members := c.Members()
+	problems := map[string]string{}
 	c.CallAll(ctx, rpcRaftStatus, func(id string, response []byte, err error) {
 		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == id && m.Alive }); i >= 0 && ctx.Err() == nil {
 			if why := nodeProblem(&members[i], leader, response, err); why != "" {

@@ -39,10 +39,12 @@ func OpenStartupResources(cfg *config.Config, owner transport.FileOwner, retryAs
 	if cfg.Cluster != nil {
 		conf := *cfg.Cluster
 		r.ClusterConfig = &conf
-		if r.configuredSecret, err = readSecret(&conf); err != nil {
+		r.configuredSecret, err = readSecret(&conf)
+		if err != nil {
 			return nil, cfg.RedactError(err)
 		}
-		if conf.Listen, err = ListenAddr(&conf); err != nil {
+		conf.Listen, err = ListenAddr(&conf)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -69,7 +71,8 @@ func (r *StartupResources) listen() (err error) {
 		return nil
 	}
 	addr := config.NodeTCPAddr(r.ClusterConfig.Listen)
-	if r.linkListener, err = net.Listen("tcp", addr.String()); err != nil {
+	r.linkListener, err = net.Listen("tcp", addr.String())
+	if err != nil {
 		return fmt.Errorf("bind() to cluster port %s failed (%w)", addr, errno.Of(err))
 	}
 	return nil

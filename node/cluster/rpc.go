@@ -135,7 +135,8 @@ func DecodeResponse(text []byte, into any) error {
 		if err != nil {
 			return err
 		}
-		if text, err = io.ReadAll(io.LimitReader(r, maxDecompressedSize)); err != nil {
+		text, err = io.ReadAll(io.LimitReader(r, maxDecompressedSize))
+		if err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,9 @@ import (
 // These are the secrets committed through Raft, plus the configured one for a grace period after its first rotation.
 func validSecrets(s *state.State, configured *transport.Secret, now time.Time) []*transport.Secret {
 	var list []*transport.Secret
-	used, active := 0, -1 // used counts the cluster secrets that are or were active; active is the active one's index in the key ring, or -1
+	// used counts the cluster secrets that are or were active; active is the active one's index in the key ring, or -1.
+	used := 0
+	active := -1
 	ring := s.KeyRing(state.ClusterSecretRing)
 	for i, k := range ring {
 		secret, err := transport.SecretFromBytes(k.Secret)
@@ -32,7 +34,8 @@ func validSecrets(s *state.State, configured *transport.Secret, now time.Time) [
 			used++
 		}
 		if k.State == state.KeyActive {
-			active, list = i, append([]*transport.Secret{secret}, list...)
+			active = i
+			list = append([]*transport.Secret{secret}, list...)
 		} else {
 			list = append(list, secret)
 		}
@@ -96,7 +99,8 @@ func (c *Cluster) applySecrets(s *state.State) {
 		}
 		c.clusterSecrets = secrets
 	}
-	g, keys := c.Gossip(), gossipKeys(s, secrets[0], now)
+	g := c.Gossip()
+	keys := gossipKeys(s, secrets[0], now)
 	if g == nil || slices.EqualFunc(keys, c.gossipKeyring, bytes.Equal) {
 		return
 	}

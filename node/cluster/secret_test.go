@@ -29,7 +29,8 @@ func (l *timedLog) add(t *testing.T, c state.Change) {
 	l.index++
 	l.now = l.now.Add(time.Second)
 	var r state.Result
-	if l.state, r = l.state.Apply(state.Command{Change: c}, l.index, l.now); r.Code != state.Accepted {
+	l.state, r = l.state.Apply(state.Command{Change: c}, l.index, l.now)
+	if r.Code != state.Accepted {
 		t.Fatalf("%+v: %+v", c, r)
 	}
 }
@@ -49,7 +50,8 @@ func TestSecretGracePeriod(t *testing.T) {
 		}
 		out += " |"
 		for _, key := range gossipKeys(l.state, configured, l.now.Add(later)) {
-			if name := fmt.Sprint(" ", key[0]); bytes.Equal(key, configured.GossipKey()) {
+			name := fmt.Sprint(" ", key[0])
+			if bytes.Equal(key, configured.GossipKey()) {
 				out += " derived"
 			} else {
 				out += name

@@ -54,7 +54,8 @@ func (o *Options) checkRaftStore(dir string) error {
 		return fmt.Errorf("check Raft store integrity: %w", err)
 	}
 	var output bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &output, &output
+	cmd.Stdout = &output
+	cmd.Stderr = &output
 	if err := cmd.Start(); err != nil {
 		return consensus.CheckStore(dir) // check in-process: the binary may be inaccessible after a change of user
 	}

@@ -72,7 +72,9 @@ func (c *Cluster) HandOverVIPs(limit time.Duration) error { return c.vipAgent.Lo
 
 // clusterViewForVIPs returns the current gossip view of the cluster for virtual IP assignment.
 func (c *Cluster) clusterViewForVIPs() vip.ClusterView {
-	self, alive, left := string(c.SelfID()), 1, 0
+	self := string(c.SelfID())
+	alive := 1
+	left := 0
 	var v vip.ClusterView
 	for _, m := range c.Members() {
 		if m.ID == self {
@@ -139,7 +141,8 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 		if c.NumKnownNodes() > 1 {
 			status.Warning = vip.GatewayWarning(v)
 		}
-		here, standby := false, false
+		here := false
+		standby := false
 		for _, n := range nodes {
 			at := slices.IndexFunc(n.Claims, func(claim vip.VIPClaim) bool { return !claim.IsNodeOwnAddr && claim.Addr == v.Addr() })
 			if at < 0 || !n.Alive {
@@ -149,7 +152,8 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 				status.Holders = append(status.Holders, n)
 			}
 			self := n.ID == string(c.SelfID())
-			here, standby = here || self && n.Ready, standby || !self && n.Ready
+			here = here || self && n.Ready
+			standby = standby || !self && n.Ready
 		}
 		status.NoFailoverNode = here && !standby
 		list = append(list, status)

@@ -51,7 +51,9 @@ const (
 
 // AddEvent records an event.
 func (h *History) AddEvent(e Event) {
-	e.Time, e.Text, e.Key = e.Time.UTC().Truncate(time.Millisecond), truncateText(e.Text), truncateText(e.Key)
+	e.Time = e.Time.UTC().Truncate(time.Millisecond)
+	e.Text = truncateText(e.Text)
+	e.Key = truncateText(e.Key)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.eventsByKind == nil {
@@ -94,7 +96,9 @@ func sortEvents(list []Event) {
 // all those nodes.
 func MergeEvents(list []Event) []Event {
 	sortEvents(list)
-	merged, latest, ids := []Event{}, map[[2]string]int{}, map[string]int{}
+	merged := []Event{}
+	latest := map[[2]string]int{}
+	ids := map[string]int{}
 	for _, e := range list {
 		object := [2]string{e.Kind, e.Object}
 		if i, seen := latest[object]; seen && e.State != "" && e.State == merged[i].State {
@@ -102,10 +106,12 @@ func MergeEvents(list []Event) []Event {
 			continue
 		}
 		e.ID = fmt.Sprintf("%s/%s/%s/%d", e.Kind, e.Object, e.State, e.Time.UnixMilli())
-		if ids[e.ID]++; ids[e.ID] > 1 {
+		ids[e.ID]++
+		if ids[e.ID] > 1 {
 			e.ID += fmt.Sprint("/", ids[e.ID])
 		}
-		latest[object], merged = len(merged), append(merged, e)
+		latest[object] = len(merged)
+		merged = append(merged, e)
 	}
 	slices.Reverse(merged)
 	return merged

@@ -44,7 +44,8 @@ func (e *encodedCounts) next() (c stats.CompactCounts) {
 	c, e.counters = readCounters(e.counters)
 	size, rest := readUvarint(e.histograms)
 	size = min(size, uint64(len(rest)))
-	c.Latency.Histogram, e.histograms = rest[:size], rest[size:]
+	c.Latency.Histogram = rest[:size]
+	e.histograms = rest[size:]
 	return c
 }
 
@@ -67,7 +68,8 @@ func (f intervalStats) allEntries(yield func(stats.Key, stats.CompactCounts) boo
 // mergeIntoInterval returns a copy of time step f with added's request counts included. If not all time series fit in
 // maxIntervalStatsBytes, it keeps the overall totals, then the series with the most errors, then the busiest.
 func (h *History) mergeIntoInterval(f intervalStats, added []seriesCounts) intervalStats {
-	list, positions := slices.Clone(added), make(map[stats.Key]int, len(added))
+	list := slices.Clone(added)
+	positions := make(map[stats.Key]int, len(added))
 	for i := range list {
 		positions[list[i].key] = i
 	}
@@ -125,7 +127,9 @@ const numCounterFields = len(stats.Counts{}.Classes) + 3 + len(stats.CoarseBucke
 // counterFields returns pointers to the counters of c that the statistics history stores. Their order must not change:
 // it is part of the binary upgrade and RPC formats.
 func counterFields(c *stats.CompactCounts) (list [numCounterFields]*uint64) {
-	list[0], list[1], list[2] = &c.Received, &c.Sent, &c.FailedAttempts
+	list[0] = &c.Received
+	list[1] = &c.Sent
+	list[2] = &c.FailedAttempts
 	for i := range c.Classes {
 		list[3+i] = &c.Classes[i]
 	}
@@ -162,7 +166,8 @@ func readCounters(b []byte) (c stats.CompactCounts, rest []byte) {
 			continue
 		}
 		var n uint64
-		if n, b = readUvarint(b); i < len(list) {
+		n, b = readUvarint(b)
+		if i < len(list) {
 			*list[i] = n
 		}
 	}
@@ -191,7 +196,8 @@ type Series struct {
 func (s *Series) add(index int, c *stats.CompactCounts) {
 	data := encodedCounts{binary.AppendUvarint(s.Data, uint64(index)), s.Histograms}
 	data.add(c)
-	s.Data, s.Histograms = data.counters, data.histograms
+	s.Data = data.counters
+	s.Histograms = data.histograms
 }
 
 // CountsByStep yields the index and request counts of each time step that had requests. It stops at an index outside

@@ -66,7 +66,8 @@ func (h *History) Record(at time.Time, source CumulativeCountsSeq) {
 	}
 	for i, r := range resolutions {
 		start := at.Truncate(r.step).Unix()
-		list := slices.DeleteFunc(h.intervalsByResolution[i], func(f intervalStats) bool { // drop expired time steps, and future ones in case the clock was set back
+		// Drop expired time steps, and future ones in case the clock was set back.
+		list := slices.DeleteFunc(h.intervalsByResolution[i], func(f intervalStats) bool {
 			return f.startUnixSec > start || f.startUnixSec < start-int64(r.retention/time.Second)
 		})
 		switch last := len(list) - 1; {
@@ -159,7 +160,8 @@ func (h *History) Save() Snapshot {
 	indexes := map[stats.Key]int{}
 	index := func(key stats.Key) int {
 		if _, known := indexes[key]; !known {
-			indexes[key], s.Keys = len(s.Keys), append(s.Keys, key)
+			indexes[key] = len(s.Keys)
+			s.Keys = append(s.Keys, key)
 		}
 		return indexes[key]
 	}
@@ -206,7 +208,9 @@ func (h *History) Load(s *Snapshot) {
 			h.intervalsByResolution[i] = append(h.intervalsByResolution[i], f)
 		}
 	}
-	h.lastRecordedCounts, h.lastErrorTime, h.eventsByKind = map[stats.Key]recordedSeriesCounts{}, s.LastError, s.Events
+	h.lastRecordedCounts = map[stats.Key]recordedSeriesCounts{}
+	h.lastErrorTime = s.LastError
+	h.eventsByKind = s.Events
 	for i, counts := range s.Baseline {
 		h.lastRecordedCounts[*key(i)] = recordedSeriesCounts{key(i), encodedCounts{[]byte(counts), []byte(s.BaselineHistograms[i])}}
 	}

@@ -112,7 +112,8 @@ func TestIdleNodeReadsOnlyTheTotals(t *testing.T) {
 	h.Record(noon, c.all)
 	c.read = 0
 	h.Record(noon.Add(time.Second), c.all)
-	if h.RecentErrors(noon.Add(time.Second), c.all); c.read > 2 {
+	h.RecentErrors(noon.Add(time.Second), c.all)
+	if c.read > 2 {
 		t.Errorf("read %d series", c.read)
 	}
 }
@@ -154,12 +155,14 @@ func TestRecentErrors(t *testing.T) {
 		{"another error", 70, 0, 1, "1 of 1"},
 		{"a minute later", 132, 0, 0, ""},
 	} {
-		now, got := noon.Add(tt.second*time.Second), ""
+		now := noon.Add(tt.second * time.Second)
+		got := ""
 		c.count(0, tt.ok, tt.failed)
 		if list := h.RecentErrors(now, c.all); len(list) > 0 {
 			got = fmt.Sprint(list[1].Errors, " of ", list[1].Requests)
 		}
-		if h.Record(now, c.all); got != tt.want {
+		h.Record(now, c.all)
+		if got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.what, got, tt.want)
 		}
 	}
@@ -175,7 +178,9 @@ func TestMemoryLimit(t *testing.T) {
 		return m.HeapAlloc
 	}
 	c := newCounters(10_000)
-	before, h, now := heap(), &History{}, noon
+	before := heap()
+	h := &History{}
+	now := noon
 	for i := range c.keys {
 		c.count(i, 1e9, 0)
 		c.locations[i].Latency = wideHistogram()
@@ -195,10 +200,16 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	}
 	for i := range 2 * maxEventsPerKind * len(EventKinds()) {
-		h.AddEvent(Event{Kind: EventKinds()[i%len(EventKinds())], Object: fmt.Sprint("app 192.0.2.1:", i), Text: strings.Repeat("x", 1000), Nodes: []string{"lb1"}})
+		h.AddEvent(Event{
+			Kind:   EventKinds()[i%len(EventKinds())],
+			Object: fmt.Sprint("app 192.0.2.1:", i),
+			Text:   strings.Repeat("x", 1000),
+			Nodes:  []string{"lb1"},
+		})
 	}
 	used := float64(heap()-before) / 1e6
-	if t.Logf("%.1f MB", used); used > 20 {
+	t.Logf("%.1f MB", used)
+	if used > 20 {
 		t.Errorf("the history uses %.1f MB, want at most 20", used)
 	}
 	runtime.KeepAlive([]any{h, c})
@@ -257,7 +268,8 @@ func TestSaveAndLoad(t *testing.T) {
 func TestEncoding(t *testing.T) {
 	t.Parallel()
 	c := stats.CompactCounts{Received: 1, Sent: 2, FailedAttempts: 3, Classes: [6]uint64{4, 5: 5}}
-	c.Latency.Buckets[0], c.Latency.Buckets[17] = 6, 300
+	c.Latency.Buckets[0] = 6
+	c.Latency.Buckets[17] = 300
 	if got, want := hex.EncodeToString(appendCounters(nil, &c)), "8f868020010203040506ac02"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -337,7 +349,8 @@ func TestMergeShowsEachChangeOnce(t *testing.T) {
 		at(1, "b", ServerEvent, "failing"), at(6, "b", ServerEvent, "resolved"),
 		at(900, "late", ServerEvent, "failing"), at(8, "a", KeyvalEvent, ""), at(8, "a", KeyvalEvent, ""),
 	}) {
-		got, ids[e.ID] = append(got, fmt.Sprint(e.Time.Second(), e.Nodes, e.State)), true
+		got = append(got, fmt.Sprint(e.Time.Second(), e.Nodes, e.State))
+		ids[e.ID] = true
 	}
 	if want := "[8 [a] 8 [a] 7 [a late]failing 5 [a b]resolved 1 [a b]failing]"; fmt.Sprint(got) != want || len(ids) != len(got) {
 		t.Errorf("got %v with %d IDs, want %s", got, len(ids), want)

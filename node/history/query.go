@@ -162,7 +162,8 @@ func (h *History) RecentErrors(now time.Time, source CumulativeCountsSeq) (list 
 		return nil
 	}
 	sums := map[stats.Key]ErrorCount{}
-	for _, f := range slices.Backward(append(slices.Clone(h.intervalsByResolution[0]), h.mergeIntoInterval(intervalStats{startUnixSec: now.Unix()}, h.countDeltas(source, false)))) {
+	for _, f := range slices.Backward(append(slices.Clone(h.intervalsByResolution[0]),
+		h.mergeIntoInterval(intervalStats{startUnixSec: now.Unix()}, h.countDeltas(source, false)))) {
 		age := now.Sub(time.Unix(f.startUnixSec+1, 0))
 		if age > idleSeriesErrorRetention {
 			break

@@ -30,10 +30,12 @@ func Write(name string, pid int) error {
 	if err != nil {
 		return writeInPlace(name, text)
 	}
-	if _, err = temp.Write(text); err == nil {
+	_, err = temp.Write(text)
+	if err == nil {
 		err = temp.Chmod(0o644)
 	}
-	if closeErr := temp.Close(); err == nil {
+	closeErr := temp.Close()
+	if err == nil {
 		err = closeErr
 	}
 	if err == nil {
@@ -52,7 +54,8 @@ func writeInPlace(name string, text []byte) error {
 		return fmt.Errorf("open() \"%s\" failed (%w)", name, errno.Of(err))
 	}
 	_, err = f.Write(text)
-	if closeErr := f.Close(); err == nil {
+	closeErr := f.Close()
+	if err == nil {
 		err = closeErr
 	}
 	if err != nil {

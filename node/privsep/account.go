@@ -58,7 +58,8 @@ func (s nameService) lookupAccount(cfg *config.Config) (*WorkerAccount, error) {
 		return nil, cfg.UserPos.Errorf(`getpwnam("%s") failed`, cfg.User)
 	}
 	a := &WorkerAccount{name: cfg.User, keepCapNetRaw: cfg.Transparent}
-	if a.uid, err = strconv.Atoi(u.Uid); err != nil {
+	a.uid, err = strconv.Atoi(u.Uid)
+	if err != nil {
 		return nil, cfg.UserPos.Errorf(`user "%s" has a non-numeric UID`, cfg.User)
 	}
 	group := u.Gid
@@ -73,7 +74,8 @@ func (s nameService) lookupAccount(cfg *config.Config) (*WorkerAccount, error) {
 		// The "user" directive names no group, and no group has the user's name (as for nobody on Debian), so use the
 		// user's primary group.
 	}
-	if a.gid, err = strconv.Atoi(group); err != nil {
+	a.gid, err = strconv.Atoi(group)
+	if err != nil {
 		return nil, cfg.UserPos.Errorf(`the group of user "%s" has a non-numeric GID`, cfg.User)
 	}
 	a.groups, err = s.numericGroupIDs(u, a.gid)
@@ -123,12 +125,14 @@ func CheckWorkerUser(cfg *config.Config, euid int, log *errorlog.Logger) (*Worke
 	for _, u := range cfg.Upstreams() {
 		states[u.State] = true
 		if dir := filepath.Dir(u.State); u.State != "" && pathExists(dir) && !a.canReplaceDirEntry(dir, nil) {
-			log.Logf(errorlog.Warn, 0, `user "%s" cannot write to directory "%s", so runtime changes to upstream servers will not be saved to the state file in %s`, a.name, dir, u.StatePos)
+			log.Logf(errorlog.Warn, 0, `user "%s" cannot write to directory "%s", `+
+				`so runtime changes to upstream servers will not be saved to the state file in %s`, a.name, dir, u.StatePos)
 		}
 	}
 	for _, f := range cfg.Files {
 		if !states[f.Name] && a.canModify(f.Name) {
-			log.Logf(errorlog.Warn, 0, `user "%s" can modify configuration file "%s", which controls what weir opens as root; make it writable by root only`, a.name, f.Name)
+			log.Logf(errorlog.Warn, 0, `user "%s" can modify configuration file "%s", which controls what weir opens as root; `+
+				`make it writable by root only`, a.name, f.Name)
 		}
 	}
 	return a, nil

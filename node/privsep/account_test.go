@@ -45,7 +45,8 @@ func TestCheckUserAsNonRoot(t *testing.T) {
 	t.Parallel()
 	var cfg config.Config
 	var log warnings
-	cfg.User, cfg.UserPos = "nobody", config.Pos{File: "f", Line: 2}
+	cfg.User = "nobody"
+	cfg.UserPos = config.Pos{File: "f", Line: 2}
 	a, err := CheckWorkerUser(&cfg, 1000, log.logger())
 	if a != nil || err != nil {
 		t.Errorf("%v, %v", a, err)
@@ -64,7 +65,8 @@ func TestCheckUserWarns(t *testing.T) {
 	if err := os.WriteFile(key, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cfg.User, cfg.Group = "nobody", "nobody"
+	cfg.User = "nobody"
+	cfg.Group = "nobody"
 	server := &config.Server{Settings: emptySettings()}
 	server.TLS.CertificateKeys = []config.Text{{Value: key, Pos: config.Pos{File: "f", Line: 7}}}
 	state := &config.Upstream{State: "/state", StatePos: config.Pos{File: "f", Line: 9}}

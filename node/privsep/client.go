@@ -68,7 +68,8 @@ func Start(command func() (*exec.Cmd, error), log *errorlog.Logger) (*Client, er
 	// A new session shields the privileged process from signals sent to the node's process group.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	c := &Client{log: log, exited: make(chan struct{})}
-	if c.conn, err = fdpass.FileConn(ours); err != nil {
+	c.conn, err = fdpass.FileConn(ours)
+	if err != nil {
 		return nil, err
 	}
 	if err := cmd.Start(); err != nil {
@@ -197,7 +198,8 @@ func (c *Client) OpenLog(name string) (*os.File, error) {
 		return f, err
 	}
 	localErr := err
-	if _, f, err = c.requestConfiguredFile(localErr, opOpenLog, name); err == localErr {
+	_, f, err = c.requestConfiguredFile(localErr, opOpenLog, name)
+	if err == localErr {
 		return c.openSharedConfigLog(localErr, name)
 	}
 	return f, err
@@ -284,7 +286,9 @@ func (c *Client) writePIDFile(name string, item uint32) error {
 	if !c.shouldRetryPrivileged(err) {
 		return err
 	}
-	_, _, err = c.requestConfiguredResource(errNoConfig, func(*privilegedResources) (privRequest, bool) { return privRequest{Op: opWritePID, Item: item}, true })
+	_, _, err = c.requestConfiguredResource(errNoConfig, func(*privilegedResources) (privRequest, bool) {
+		return privRequest{Op: opWritePID, Item: item}, true
+	})
 	if err != nil {
 		return fmt.Errorf("open() \"%s\" failed (%w)", name, errno.Of(err))
 	}

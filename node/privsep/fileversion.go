@@ -24,7 +24,8 @@ func (s *privilegedServer) fileVersion(inv *privilegedResources, item uint32) ([
 	if int(item) >= len(inv.files) || inv.files[item].forWriting {
 		return nil, syscall.EINVAL
 	}
-	stat, path := os.Stat, inv.files[item].path
+	stat := os.Stat
+	path := inv.files[item].path
 	if s.account != nil {
 		dir, rest, err := s.account.findWorkerWritableParent(path)
 		if err != nil {
@@ -36,7 +37,8 @@ func (s *privilegedServer) fileVersion(inv *privilegedResources, item uint32) ([
 				return nil, err
 			}
 			defer root.Close()
-			stat, path = root.Stat, rest
+			stat = root.Stat
+			path = rest
 		}
 	}
 	info, err := stat(path)

@@ -128,7 +128,11 @@ func appendSettings(list []*config.Settings, locations []*config.Location, rewri
 	for _, l := range locations {
 		list = appendSettings(append(list, l.Settings), l.Locations, l.Rewrite)
 		if l.Proxy != nil && l.Proxy.Kind.IsCGI() { // FastCGI and similar protocols keep their settings in l.Proxy, not l.Settings
-			list = append(list, &config.Settings{ClientBodyTempPath: l.ClientBodyTempPath, ProxySettings: l.Proxy.UpstreamSettings, GRPCSettings: l.GRPCSettings})
+			list = append(list, &config.Settings{
+				ClientBodyTempPath: l.ClientBodyTempPath,
+				ProxySettings:      l.Proxy.UpstreamSettings,
+				GRPCSettings:       l.GRPCSettings,
+			})
 		}
 		if l.LimitExcept != nil {
 			list = appendSettings(list, []*config.Location{l.LimitExcept.Body}, nil)

@@ -32,7 +32,9 @@ func TestFileUses(t *testing.T) {
 	}
 	server.Rewrite = []config.RewriteInstruction{&config.Break{}, &config.If{Body: named("/l/if.log")}}
 	inner.LimitExcept = &config.LimitExcept{Body: named("/l/except.log")}
-	cfg := &config.Config{HTTP: &config.HTTP{Settings: *emptySettings(), Servers: []*config.Server{server}, StickyKeys: []config.StickyKey{{File: "/c/sticky"}}}}
+	cfg := &config.Config{
+		HTTP: &config.HTTP{Settings: *emptySettings(), Servers: []*config.Server{server}, StickyKeys: []config.StickyKey{{File: "/c/sticky"}}},
+	}
 	cfg.ErrorLogs = []config.ErrorLog{log}
 	var got []string
 	for _, u := range configuredFiles(cfg) {
@@ -42,7 +44,8 @@ func TestFileUses(t *testing.T) {
 		}
 		got = append(got, word+u.path)
 	}
-	want := "w:/l/error.log w:/l/inner.log r:/c/ca.pem r:/c/grpc.pem w:/l/except.log w:/l/if.log r:/c/a.pem r:/c/a.key r:/c/ticket r:/c/pass r:/c/crl.pem r:/c/sticky"
+	want := "w:/l/error.log w:/l/inner.log r:/c/ca.pem r:/c/grpc.pem w:/l/except.log " +
+		"w:/l/if.log r:/c/a.pem r:/c/a.key r:/c/ticket r:/c/pass r:/c/crl.pem r:/c/sticky"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, " "), want)
 	}

@@ -25,7 +25,8 @@ func TestReplacedFileIsNotRemoved(t *testing.T) {
 		if err := os.Chtimes(path, time.Time{}, time.Now().Add(-time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		if made, err = statCreatedFile(path); err != nil || !made.isUnchanged() {
+		made, err = statCreatedFile(path)
+		if err != nil || !made.isUnchanged() {
 			t.Fatalf("the socket is not recognized: %v", err)
 		}
 		l.Close()

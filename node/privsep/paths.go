@@ -39,10 +39,12 @@ func findReplaceableComponent(path string, replaceable func(dir string, entry fs
 		}
 		path = dir + "/" + path // not filepath.Join, which would resolve ".." before links
 	}
-	parent, names := "/", splitPath(path)
+	parent := "/"
+	names := splitPath(path)
 	for links := 0; len(names) > 0; {
 		if names[0] == ".." {
-			parent, names = filepath.Dir(parent), names[1:]
+			parent = filepath.Dir(parent)
+			names = names[1:]
 			continue
 		}
 		next := filepath.Join(parent, names[0])
@@ -53,12 +55,14 @@ func findReplaceableComponent(path string, replaceable func(dir string, entry fs
 		if err != nil {
 			return "", "", nil // ignore the error here; the caller gets it when opening the path
 		}
-		if names = names[1:]; entry.Mode().Type() != fs.ModeSymlink {
+		names = names[1:]
+		if entry.Mode().Type() != fs.ModeSymlink {
 			parent = next
 			continue
 		}
 		target, err := os.Readlink(next)
-		if links++; err != nil || links > maxSymlinks {
+		links++
+		if err != nil || links > maxSymlinks {
 			return "", "", errors.Join(err, syscall.ELOOP)
 		}
 		if filepath.IsAbs(target) {

@@ -51,7 +51,8 @@ func newTestPrivsep(t *testing.T, text string) *testPrivsep {
 	var ends [2]*net.UnixConn
 	for i, fd := range fds {
 		f := os.NewFile(uintptr(fd), "end")
-		if ends[i], err = fdpass.FileConn(f); err != nil {
+		ends[i], err = fdpass.FileConn(f)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -95,7 +96,8 @@ func readTestFile(t *testing.T, name string) string {
 // configure writes a configuration with text in its http block.
 func (k *testPrivsep) configure(t *testing.T, text string) {
 	t.Helper()
-	text = "user nobody;\npid DIR/weir.pid;\nerror_log DIR/error.log;\nhttp { access_log off; client_body_temp_path DIR/body; proxy_temp_path DIR/proxy;\n" + text + "\n}\n"
+	text = "user nobody;\npid DIR/weir.pid;\nerror_log DIR/error.log;\nhttp { access_log off; " +
+		"client_body_temp_path DIR/body; proxy_temp_path DIR/proxy;\n" + text + "\n}\n"
 	if err := os.WriteFile(k.file, []byte(strings.ReplaceAll(text, "DIR", k.dir)), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +239,8 @@ func TestPrivsepKeepsInitialVIPs(t *testing.T) {
 	k := newTestPrivsep(t, "")
 	var list []config.VirtualIP
 	for i, addresses := range []string{"address 192.0.2.1/32 dev lo; address 192.0.2.2/32 dev lo;", "address 192.0.2.2/32 dev lo;"} {
-		text := "user nobody; pid " + k.path("weir.pid") + "; cluster { name shop; node lb1; listen 127.0.0.1; data data; secret secret; " + addresses + " } http {}"
+		text := "user nobody; pid " + k.path("weir.pid") +
+			"; cluster { name shop; node lb1; listen 127.0.0.1; data data; secret secret; " + addresses + " } http {}"
 		if err := os.WriteFile(k.file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -314,7 +317,8 @@ func TestPrivsepLogsWorkerCrash(t *testing.T) {
 	if got := readTestFile(t, k.path("weir.pid")); got != "(missing)" {
 		t.Errorf("pid file: %s", got)
 	}
-	if got := readTestFile(t, k.path("error.log")); !strings.Contains(got, fmt.Sprintf("[alert] %d#%[1]d: serving process %d was killed or crashed", os.Getpid(), os.Getppid())) {
+	got := readTestFile(t, k.path("error.log"))
+	if !strings.Contains(got, fmt.Sprintf("[alert] %d#%[1]d: serving process %d was killed or crashed", os.Getpid(), os.Getppid())) {
 		t.Errorf("error log: %s", got)
 	}
 }
@@ -386,8 +390,10 @@ func TestAllowTraversal(t *testing.T) {
 // The worker user can write a directory and links configured paths in it to files that it may not access.
 func TestPrivsepRejectsRedirectedPaths(t *testing.T) {
 	t.Parallel()
-	k := newTestPrivsep(t, "server { ssl_certificate DIR/theirs/soft; ssl_certificate_key DIR/theirs/hard; ssl_crl DIR/theirs/inside; ssl_password_file DIR/theirs/root; access_log DIR/theirs/log; }")
-	theirs, secret := k.path("theirs"), k.path("secret")
+	k := newTestPrivsep(t, "server { ssl_certificate DIR/theirs/soft; ssl_certificate_key DIR/theirs/hard; "+
+		"ssl_crl DIR/theirs/inside; ssl_password_file DIR/theirs/root; access_log DIR/theirs/log; }")
+	theirs := k.path("theirs")
+	secret := k.path("secret")
 	if err := errors.Join(os.Mkdir(theirs, 0o755), os.WriteFile(secret, []byte("secret"), 0o600), os.WriteFile(k.path("theirs/root"), []byte("fine"), 0o600),
 		os.Symlink(secret, k.path("theirs/soft")), os.Link(secret, k.path("theirs/hard")), os.Symlink("root", k.path("theirs/inside")),
 		os.Symlink(secret, k.path("theirs/log")), os.Chown(theirs, nobody, nobody)); err != nil {
@@ -424,7 +430,15 @@ func TestUntrustedDir(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for name, mode := range map[string]os.FileMode{"root": 0o755, "theirs": 0o755, "open": 0o777, "sticky": 0o777 | os.ModeSticky, "group": 0o775, "theirs/sub": 0o755, "sticky/sub": 0o755} {
+	for name, mode := range map[string]os.FileMode{
+		"root":       0o755,
+		"theirs":     0o755,
+		"open":       0o777,
+		"sticky":     0o777 | os.ModeSticky,
+		"group":      0o775,
+		"theirs/sub": 0o755,
+		"sticky/sub": 0o755,
+	} {
 		must(errors.Join(os.MkdirAll(path(name), 0o755), os.Chmod(path(name), mode)))
 	}
 	must(errors.Join(os.Chown(path("theirs"), nobody, nobody), os.Chown(path("group"), 0, nobody)))
@@ -503,7 +517,8 @@ func TestConfigSnapshot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o.ReadFile, o.Glob = again.readFile, again.glob
+		o.ReadFile = again.readFile
+		o.Glob = again.glob
 		if _, got := config.Load(o); want == nil || got == nil || got.Error() != want.Error() {
 			t.Errorf("%s: %v, want %v", file, got, want)
 		}

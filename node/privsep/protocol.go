@@ -31,28 +31,30 @@ type privRequest struct {
 
 // Operations that the privileged process performs for the serving process.
 const (
-	opLoadConfig           = iota + 1 // read the configuration and return the text of its files
-	opReadFile                        // return a file's contents
-	opOpenLog                         // open a log file for appending
-	opBind                            // bind the socket of a listen directive
-	opWritePID                        // write the pid file
-	opOpenControlSocket               // create the control socket next to the pid file
-	opRaiseFileLimit                  // raise the descriptor limit to worker_rlimit_nofile
-	opMarkConfigActive                // mark the configuration active; remove any pid file or socket that it no longer names
-	opExit                            // the serving process is exiting normally
-	opOpenVIPConn                     // open a connection for virtual IP requests; see vip.go
-	opStartNewProcess                 // start a new binary; its path follows the request, and Item is the path's length
-	opKillNewProcess                  // kill the new process
-	opHandOverFiles                   // the sockets and pid file now belong to the new process of an upgrade
-	opReclaimFiles                    // take back the sockets and pid file after a failed upgrade
-	opBeginRollbackWindow             // until opAdoptUnixSocketFiles, leave the pid file and sockets in place if the serving process dies, because the old process then rolls back the upgrade
-	opAdoptUnixSocketFiles            // take ownership of the old process's Unix sockets
-	opBlockNewConns                   // block new connections to Address (:: means all) on the attached listening socket
-	opTestConfig                      // test the configuration with a new binary, whose path follows as in opStartNewProcess
-	opOpenSharedConfigLog             // open a log that shared_config allows, whose path follows as in opStartNewProcess
-	opBindSharedConfigTCP             // bind a TCP socket to Address and the port in Item, if shared_config allows it
-	opBindSharedConfigUDP             // like opBindSharedConfigTCP, for UDP
-	opFileVersion                     // return a file's tlsconfig.FileVersion
+	opLoadConfig        = iota + 1 // read the configuration and return the text of its files
+	opReadFile                     // return a file's contents
+	opOpenLog                      // open a log file for appending
+	opBind                         // bind the socket of a listen directive
+	opWritePID                     // write the pid file
+	opOpenControlSocket            // create the control socket next to the pid file
+	opRaiseFileLimit               // raise the descriptor limit to worker_rlimit_nofile
+	opMarkConfigActive             // mark the configuration active; remove any pid file or socket that it no longer names
+	opExit                         // the serving process is exiting normally
+	opOpenVIPConn                  // open a connection for virtual IP requests; see vip.go
+	opStartNewProcess              // start a new binary; its path follows the request, and Item is the path's length
+	opKillNewProcess               // kill the new process
+	opHandOverFiles                // the sockets and pid file now belong to the new process of an upgrade
+	opReclaimFiles                 // take back the sockets and pid file after a failed upgrade
+	// Until opAdoptUnixSocketFiles, leave the pid file and sockets in place if the serving process dies, because the
+	// old process then rolls back the upgrade.
+	opBeginRollbackWindow
+	opAdoptUnixSocketFiles // take ownership of the old process's Unix sockets
+	opBlockNewConns        // block new connections to Address (:: means all) on the attached listening socket
+	opTestConfig           // test the configuration with a new binary, whose path follows as in opStartNewProcess
+	opOpenSharedConfigLog  // open a log that shared_config allows, whose path follows as in opStartNewProcess
+	opBindSharedConfigTCP  // bind a TCP socket to Address and the port in Item, if shared_config allows it
+	opBindSharedConfigUDP  // like opBindSharedConfigTCP, for UDP
+	opFileVersion          // return a file's tlsconfig.FileVersion
 )
 
 // itemOldProcessPIDFile is the Item value with which opWritePID writes the old process's pid file.
@@ -114,7 +116,8 @@ func writeResponse(c *net.UnixConn, text []byte, f *os.File, opErr error) error 
 	}
 	var header responseHeader
 	if opErr != nil {
-		header.Errno, text = errnoOf(opErr), []byte(errorExplanation(opErr))
+		header.Errno = errnoOf(opErr)
+		text = []byte(errorExplanation(opErr))
 	}
 	header.Size = uint32(len(text))
 	b, err := binary.Append(nil, binary.LittleEndian, header)
@@ -136,7 +139,8 @@ func readResponse(c *net.UnixConn) (text []byte, f *os.File, err error) {
 		return nil, nil, err
 	}
 	text = make([]byte, header.Size)
-	if _, err = io.ReadFull(c, text); err != nil {
+	_, err = io.ReadFull(c, text)
+	if err != nil {
 		return nil, nil, err
 	}
 	if header.Errno != 0 {

@@ -14,7 +14,9 @@ import (
 // totalOpenFileLimit converts worker_rlimit_nofile to a limit for one process: the sum over all nginx workers, capped at Linux's
 // per-process maximum. 0 leaves the limit unchanged.
 func totalOpenFileLimit(m *config.Main) int64 {
-	perWorker, workers, limit := m.WorkerRlimitNofile, int64(m.Workers()), int64(math.MaxInt64)
+	perWorker := m.WorkerRlimitNofile
+	workers := int64(m.Workers())
+	limit := int64(math.MaxInt64)
 	if text, err := os.ReadFile("/proc/sys/fs/nr_open"); err == nil {
 		_, _ = fmt.Sscan(string(text), &limit) // nr_open always contains a number
 	}
@@ -39,10 +41,13 @@ func setFileLimit(n int64) (limit int64, err error) {
 		return 0, fmt.Errorf("getrlimit(RLIMIT_NOFILE) failed (%w)", errno.Of(err))
 	}
 	hard := files.Max
-	files.Cur, files.Max = uint64(n), max(hard, uint64(n))
-	if err = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
+	files.Cur = uint64(n)
+	files.Max = max(hard, uint64(n))
+	err = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files)
+	if err != nil {
 		err = fmt.Errorf("setrlimit(RLIMIT_NOFILE, %d) failed (%w)", n, errno.Of(err))
-		files.Cur, files.Max = hard, hard
+		files.Cur = hard
+		files.Max = hard
 		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // raising the soft limit to the hard limit needs no privileges
 	}
 	return int64(files.Cur), err

@@ -229,7 +229,8 @@ func (s *privilegedServer) loadConfig() ([]byte, error) {
 		return snap.encode()
 	}
 	if s.account == nil {
-		if s.account, err = findAccount(cfg); err != nil || s.account == nil {
+		s.account, err = findAccount(cfg)
+		if err != nil || s.account == nil {
 			return nil, &errnoWithMessage{syscall.EIO, `the "user" directive was removed or became invalid during startup`}
 		}
 		snap.rereadAll() // read the files again, now with the path safety checks for the worker user
@@ -384,7 +385,8 @@ func (s *privilegedServer) removeUnusedFiles(inv *privilegedResources) error {
 func (s *privilegedServer) cleanUp() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, conn := range s.vipConns { // close the virtual IP connections, which the serving process may leave open after an upgrade, so that their goroutines end
+	// close the virtual IP connections, which the serving process may leave open after an upgrade, so that their goroutines end.
+	for _, conn := range s.vipConns {
 		_ = conn.Close() // most of these connections are already closed
 	}
 	s.vipGoroutines.Wait()
@@ -409,6 +411,7 @@ func (s *privilegedServer) logWorkerCrash() error {
 	if err != nil {
 		return err
 	}
-	log.Logf(errorlog.Alert, 0, "serving process %d was killed or crashed, so its privileged process is exiting; restart weir unless another process has taken over", s.workerPID)
+	log.Logf(errorlog.Alert, 0, "serving process %d was killed or crashed, so its privileged process is exiting; "+
+		"restart weir unless another process has taken over", s.workerPID)
 	return log.Close()
 }

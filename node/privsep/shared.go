@@ -34,7 +34,8 @@ func (c *Client) openSharedConfigLog(localErr error, name string) (*os.File, err
 // allows that port.
 func (inv *privilegedResources) sharedConfigBindRequest(s *listen.AddressSpec) (req privRequest, allowed bool) {
 	req = bindRequest(uint32(s.Addr.Port()), s)
-	if req.Op = opBindSharedConfigTCP; s.UDP {
+	req.Op = opBindSharedConfigTCP
+	if s.UDP {
 		req.Op = opBindSharedConfigUDP
 	}
 	return req, s.UnixPath == "" && inv.allowsSharedConfigPort(req.Item)

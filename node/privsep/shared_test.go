@@ -52,8 +52,18 @@ func TestPrivsepConfinesSharedConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, allowed := range map[string]bool{
-		"logs/a.log": true, "created/a.log": true, "private": false, "weir.conf": false, "secret": false, "data/x": false, "logs/../private": false, "logs-other": false,
-		"logs/symlink": false, "created/dangling": false, "created/hardlink": false, "created/fifo": false,
+		"logs/a.log":       true,
+		"created/a.log":    true,
+		"private":          false,
+		"weir.conf":        false,
+		"secret":           false,
+		"data/x":           false,
+		"logs/../private":  false,
+		"logs-other":       false,
+		"logs/symlink":     false,
+		"created/dangling": false,
+		"created/hardlink": false,
+		"created/fifo":     false,
 	} {
 		if err := openLog(name); (err == nil) != allowed {
 			t.Errorf("log %s: %v", name, err)

@@ -39,7 +39,8 @@ func (snap *configSnapshot) readFile(name string) ([]byte, error) {
 		return nil, syscall.ENOENT
 	}
 	text, err := snap.readFromDisk(name)
-	if snap.totalBytes += len(text); snap.totalBytes > maxMessageSize/2 {
+	snap.totalBytes += len(text)
+	if snap.totalBytes > maxMessageSize/2 {
 		err = errFileTooLarge(name)
 	}
 	if err == nil {
@@ -56,7 +57,8 @@ func (snap *configSnapshot) readFile(name string) ([]byte, error) {
 // rereadAll reads all recorded files again.
 func (snap *configSnapshot) rereadAll() {
 	before := snap.Files
-	snap.Files, snap.totalBytes = map[string][]byte{}, 0
+	snap.Files = map[string][]byte{}
+	snap.totalBytes = 0
 	for name := range before {
 		_, _ = snap.readFile(name) // readFile records any error in the snapshot, for the serving process
 	}

@@ -25,10 +25,13 @@ func (s *privilegedServer) startNewProcess(path string) (*os.File, error) {
 // them back. s.mu must be held.
 func (s *privilegedServer) setFilesHandedOver(on bool) {
 	if on {
-		s.createdFiles, s.handedOverFiles, s.controlSocket = nil, s.createdFiles, ""
+		s.handedOverFiles = s.createdFiles
+		s.createdFiles = nil
+		s.controlSocket = ""
 		return
 	}
-	s.createdFiles, s.handedOverFiles = append(s.createdFiles, s.handedOverFiles...), nil
+	s.createdFiles = append(s.createdFiles, s.handedOverFiles...)
+	s.handedOverFiles = nil
 }
 
 // adoptUnixSocketFiles registers the configured Unix sockets for removal at exit, although the old process created them. s.mu
@@ -86,7 +89,8 @@ func (c *Client) TestConfigWithBinary(path string) error {
 // kills the new process.
 func (c *Client) StartUpgradeBinary(path string) (conn *os.File, kill func(), err error) {
 	conn, err = c.runBinary(opStartNewProcess, path)
-	return conn, func() { _ = c.sendOp(opKillNewProcess) }, err // kill ignores the error: it occurs only if the privileged process is gone, and then this process exits too
+	// kill ignores the error: it occurs only if the privileged process is gone, and then this process exits too.
+	return conn, func() { _ = c.sendOp(opKillNewProcess) }, err
 }
 
 // BeginRollbackWindow keeps the privileged process from removing the pid file and sockets, which the old process takes

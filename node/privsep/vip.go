@@ -88,7 +88,9 @@ func (c *vipClient) call(req vipRequest) (resp vipResponse, err error) {
 func (c *vipClient) readResponse(resp *vipResponse) error {
 	text, err := c.reader.ReadBytes('\n')
 	text = append(c.partialResponse, text...)
-	if c.awaitingResponse, c.partialResponse = err != nil, nil; c.awaitingResponse {
+	c.awaitingResponse = err != nil
+	c.partialResponse = nil
+	if c.awaitingResponse {
 		c.partialResponse = text
 		return err
 	}

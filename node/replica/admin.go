@@ -87,7 +87,8 @@ func (p *Replicator) serveAPIWrite(w http.ResponseWriter, r *http.Request, e adm
 		}
 	default:
 		w.Header().Set("Retry-After", "1")
-		writeError(w, http.StatusServiceUnavailable, "NotReady", "this process was replaced in an upgrade and cannot reach the new one; retry on a new connection")
+		writeError(w, http.StatusServiceUnavailable, "NotReady",
+			"this process was replaced in an upgrade and cannot reach the new one; retry on a new connection")
 	}
 }
 
@@ -211,5 +212,6 @@ func (p *Replicator) serveForwarded(w http.ResponseWriter, r *http.Request) {
 func writeError(w http.ResponseWriter, status int, code, text string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(map[string]any{"error": map[string]any{"status": status, "code": code, "text": text}}) // fails only if the client has disconnected
+	// Fails only if the client has disconnected.
+	_ = json.NewEncoder(w).Encode(map[string]any{"error": map[string]any{"status": status, "code": code, "text": text}})
 }

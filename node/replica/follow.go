@@ -74,7 +74,8 @@ func (p *Replicator) followPrimary(ctx context.Context) error {
 	if _, err := fmt.Fprintf(conn, "GET /follow?pid=%d HTTP/1.1\r\nHost: primary\r\n\r\n", os.Getpid()); err != nil {
 		return err
 	}
-	out, in := gob.NewEncoder(conn), gob.NewDecoder(conn)
+	out := gob.NewEncoder(conn)
+	in := gob.NewDecoder(conn)
 	silence := time.AfterFunc(primaryResponseTimeout, func() {
 		defer p.Tasks.Recover(replicationTaskName)
 		p.setReplicaRole(roleReplicaAwaitingPrimary)
@@ -88,16 +89,20 @@ func (p *Replicator) followPrimary(ctx context.Context) error {
 		}
 		silence.Stop()
 		if u.State != nil && state != nil {
-			if state, err = state.ApplyDelta(u.State); err == nil {
+			state, err = state.ApplyDelta(u.State)
+			if err == nil {
 				p.ApplyState(state)
 			} else {
-				p.Log.Logf(errorlog.Alert, 0, "cannot read the cluster state of the new process, routing the remaining clients by the last known state: %v", err)
+				p.Log.Logf(errorlog.Alert, 0,
+					"cannot read the cluster state of the new process, routing the remaining clients by the last known state: %v", err)
 			}
 		}
 		p.Balancer.ApplyUpdate(&u.Balancer)
 		if p.currentRole(ctx, false) == roleReplicaAwaitingPrimary {
-			p.keepaliveTransport.CloseIdleConnections()                                                                      // idle connections may lead to the previous primary process
-			_ = p.postToPrimary(ctx, "/sessions/put", putSessionsRequest{p.Balancer.SessionsUsedSince(unsent)}, &struct{}{}) // on error, the sticky sessions are sent to the next primary process
+			// Idle connections may lead to the previous primary process.
+			p.keepaliveTransport.CloseIdleConnections()
+			// On error, the sticky sessions are sent to the next primary process.
+			_ = p.postToPrimary(ctx, "/sessions/put", putSessionsRequest{p.Balancer.SessionsUsedSince(unsent)}, &struct{}{})
 			p.setReplicaRole(roleConnectedReplica)
 		}
 		unsent = time.Now().Add(-primaryResponseTimeout)

@@ -38,9 +38,15 @@ func gobSchema(t reflect.Type) string {
 func TestGobFormat(t *testing.T) {
 	t.Parallel()
 	for typ, want := range map[reflect.Type]string{
-		reflect.TypeFor[replicationUpdate](): "{State {Snapshot []uint8; Pairs []{Zone string; Key string; Pair {Value string; Until int64}; Removed bool}; Documents map[string]{Data []uint8; Revision uint64; Backup bool; Confidential bool; Encrypted bool; SecretID uint16}}; Balancer {Keyvals map[string]{Reset bool; Set []{Key string; Value string; Until int64}; Removed []string}; Verdicts map[{Upstream string; Server string; Addr string}]uint8; Sessions map[string][]{Key []uint8; Server uint64; Seen int64}; Purges []{Zone string; Key []uint8; Explicit bool}}}",
-		reflect.TypeFor[updateAck]():         "{Standby bool}",
-		reflect.TypeFor[forwardedRequest]():  "{Endpoint {Metrics bool; Base string; Write bool}; Method string; Host string; Path string; Query string; RequestURI string; RemoteAddr string; LocalAddr {IP []uint8; Port int; Zone string}; Client {Authenticated bool; User string; HostInServerName bool; Details bool}; Header map[string][]string; Body []uint8}",
+		reflect.TypeFor[replicationUpdate](): "{State {Snapshot []uint8; Pairs []{Zone string; Key string; Pair {Value string; " +
+			"Until int64}; Removed bool}; Documents map[string]{Data []uint8; Revision uint64; Backup bool; Confidential bool; " +
+			"Encrypted bool; SecretID uint16}}; Balancer {Keyvals map[string]{Reset bool; Set []{Key string; Value string; Until int64}; " +
+			"Removed []string}; Verdicts map[{Upstream string; Server string; Addr string}]uint8; Sessions map[string][]{Key []uint8; " +
+			"Server uint64; Seen int64}; Purges []{Zone string; Key []uint8; Explicit bool}}}",
+		reflect.TypeFor[updateAck](): "{Standby bool}",
+		reflect.TypeFor[forwardedRequest](): "{Endpoint {Metrics bool; Base string; Write bool}; Method string; Host string; " +
+			"Path string; Query string; RequestURI string; RemoteAddr string; LocalAddr {IP []uint8; Port int; Zone string}; " +
+			"Client {Authenticated bool; User string; HostInServerName bool; Details bool}; Header map[string][]string; Body []uint8}",
 	} {
 		if got := gobSchema(typ); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", typ, got, want)

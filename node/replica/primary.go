@@ -45,7 +45,8 @@ func (p *Replicator) ServeReplicas(expected int) {
 		p.replicas[expected] = &replicaConn{}
 		p.mu.Unlock()
 	}
-	l, done := p.connQueue.Listen(), make(chan struct{})
+	l := p.connQueue.Listen()
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer p.Tasks.Recover("replication to old processes")
@@ -83,7 +84,8 @@ func (p *Replicator) WaitForReplicas() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.syncSequence++
-	sequence, deadline := p.syncSequence, time.Now().Add(replicaAckTimeout)
+	sequence := p.syncSequence
+	deadline := time.Now().Add(replicaAckTimeout)
 	for _, f := range p.replicas {
 		select {
 		case f.wake <- struct{}{}:
@@ -99,7 +101,8 @@ func (p *Replicator) WaitForReplicas() {
 				pending = true
 			default:
 				f.lagging = true
-				p.Log.Logf(errorlog.Warn, 0, "old process %d has not applied a change within %s; its clients may be routed by outdated state", pid, replicaAckTimeout)
+				p.Log.Logf(errorlog.Warn, 0, "old process %d has not applied a change within %s; "+
+					"its clients may be routed by outdated state", pid, replicaAckTimeout)
 			}
 		}
 		if !pending {
@@ -137,21 +140,25 @@ func (p *Replicator) serveUpdateStream(w http.ResponseWriter, r *http.Request) {
 }
 
 func (p *Replicator) streamUpdates(f *replicaConn) error {
-	out, in := gob.NewEncoder(f.conn), gob.NewDecoder(f.conn)
+	out := gob.NewEncoder(f.conn)
+	in := gob.NewDecoder(f.conn)
 	tick := time.NewTicker(heartbeatInterval)
 	defer tick.Stop()
 	var cursor lb.ReplicaCursor
 	var response updateAck
-	sent, sessionsSent := &state.State{}, time.Now().Add(-nextPrimaryWaitTimeout)
+	sent := &state.State{}
+	sessionsSent := time.Now().Add(-nextPrimaryWaitTimeout)
 	for {
 		var u replicationUpdate
 		p.mu.Lock()
 		sequence := p.syncSequence
-		u.Balancer.Purges, f.pendingPurges = f.pendingPurges, nil
+		u.Balancer.Purges = f.pendingPurges
+		f.pendingPurges = nil
 		p.mu.Unlock()
 		if state := p.State(); state != sent {
 			var err error
-			if u.State, err = state.DeltaFrom(sent); err != nil {
+			u.State, err = state.DeltaFrom(sent)
+			if err != nil {
 				return err
 			}
 			sent = state
@@ -161,7 +168,8 @@ func (p *Replicator) streamUpdates(f *replicaConn) error {
 		if response.Standby {
 			now := time.Now()
 			u.Balancer.Sessions = p.Balancer.SessionsUsedSince(sessionsSent)
-			sessionsSent = now.Add(-heartbeatInterval) // start the next update one heartbeat earlier, so as not to miss a sticky session that is being stored right now
+			// Start the next update one heartbeat earlier, so as not to miss a sticky session that is being stored right now.
+			sessionsSent = now.Add(-heartbeatInterval)
 		}
 		if err := out.Encode(&u); err != nil {
 			return err
@@ -171,7 +179,8 @@ func (p *Replicator) streamUpdates(f *replicaConn) error {
 			return err
 		}
 		p.mu.Lock()
-		f.ackedSequence, f.lagging = sequence, f.lagging && sequence < p.syncSequence
+		f.ackedSequence = sequence
+		f.lagging = f.lagging && sequence < p.syncSequence
 		p.wakeWaiters()
 		p.mu.Unlock()
 		select {

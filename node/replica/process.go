@@ -86,11 +86,23 @@ type Replicator struct {
 
 // New returns a Replicator in the primary role.
 func New(o Options) *Replicator {
-	p := &Replicator{Options: o, stopReplication: func() {}, roleOrAckChanged: make(chan struct{}), replicas: map[int]*replicaConn{}, lastStatsSeqBySender: map[string]uint64{}}
+	p := &Replicator{
+		Options:              o,
+		stopReplication:      func() {},
+		roleOrAckChanged:     make(chan struct{}),
+		replicas:             map[int]*replicaConn{},
+		lastStatsSeqBySender: map[string]uint64{},
+	}
 	p.unackedStats.Sender = rand.Text()
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return p.connQueue.Dial(ctx) }
 	const maxConns = 64
-	p.keepaliveTransport = &http.Transport{DialContext: dial, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns, IdleConnTimeout: time.Minute, DisableCompression: true}
+	p.keepaliveTransport = &http.Transport{
+		DialContext:         dial,
+		MaxConnsPerHost:     maxConns,
+		MaxIdleConnsPerHost: maxConns,
+		IdleConnTimeout:     time.Minute,
+		DisableCompression:  true,
+	}
 	p.noKeepaliveTransport = &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true, ResponseHeaderTimeout: apiWriteTimeout}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ping", func(http.ResponseWriter, *http.Request) {})
@@ -101,7 +113,8 @@ func New(o Options) *Replicator {
 	mux.HandleFunc("POST /purge", jsonHandler(p, p.applyReplicaPurge))
 	mux.HandleFunc("POST /stats", p.serveStats)
 	mux.HandleFunc("POST /admin", p.serveForwarded)
-	p.replicationServer = &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)} // discard the HTTP server's error log: the replica process reports broken connections itself
+	// Discard the HTTP server's error log: the replica process reports broken connections itself.
+	p.replicationServer = &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
 	return p
 }
 
@@ -135,7 +148,8 @@ func (p *Replicator) SetConnQueue(q *ConnQueue) {
 // setRole changes the role and wakes waiters. p.mu must be held.
 func (p *Replicator) setRole(r processRole) {
 	if p.role != r {
-		p.role, p.roleChangedAt = r, time.Now()
+		p.role = r
+		p.roleChangedAt = time.Now()
 		p.wakeWaiters()
 	}
 }

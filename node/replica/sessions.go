@@ -58,7 +58,8 @@ func (p *Replicator) callPrimary(path string, request, response any, wait bool) 
 	ctx := context.Background()
 	r := p.currentRole(ctx, wait)
 	if r == roleConnectedReplica && p.postToPrimary(ctx, path, request, response) != nil && wait {
-		if r = p.currentRole(ctx, true); r == roleConnectedReplica { // retry once, in case another process became the primary during the call
+		r = p.currentRole(ctx, true)
+		if r == roleConnectedReplica { // retry once, in case another process became the primary during the call
 			_ = p.postToPrimary(ctx, path, request, response)
 		}
 	}
@@ -85,7 +86,8 @@ func (p *Replicator) postToPrimary(ctx context.Context, path string, request, re
 	if result.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s: %s", path, result.Status)
 	}
-	if body, err = io.ReadAll(result.Body); err != nil {
+	body, err = io.ReadAll(result.Body)
+	if err != nil {
 		return err
 	}
 	return json.Unmarshal(body, response)

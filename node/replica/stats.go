@@ -31,7 +31,9 @@ func (p *Replicator) reportStats(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			if p.currentRole(ctx, false) == roleConnectedReplica { // send statistics only once connected to the new primary process, which may not have received this process's state before that
+			// Send statistics only once connected to the new primary process, which may not have received this
+			// process's state before that.
+			if p.currentRole(ctx, false) == roleConnectedReplica {
 				_ = p.sendStats(ctx) // on error, the statistics are sent again at the next tick
 			}
 		}
@@ -89,7 +91,8 @@ func (p *Replicator) serveStats(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p.mu.Lock()
-	isPrimary, isNew := p.role == rolePrimary, request.Sequence > p.lastStatsSeqBySender[request.Sender]
+	isPrimary := p.role == rolePrimary
+	isNew := request.Sequence > p.lastStatsSeqBySender[request.Sender]
 	if isPrimary && isNew {
 		p.lastStatsSeqBySender[request.Sender] = request.Sequence
 	}

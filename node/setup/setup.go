@@ -52,19 +52,28 @@ func PrepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 		return nil, err
 	}
 	if c := before.Cluster; c != nil {
-		return nil, fmt.Errorf(`this node already belongs to cluster %q, see the "cluster" block in %s; "weir cluster token" prints the token for more nodes`, c.Name, c.Pos)
+		return nil, fmt.Errorf(
+			`this node already belongs to cluster %q, see the "cluster" block in %s; "weir cluster token" prints the token for more nodes`,
+			c.Name, c.Pos)
 	}
 	p := &PendingFileChanges{}
-	if p.secret, err = transport.SecretFromBytes(t.Secret); err != nil {
+	p.secret, err = transport.SecretFromBytes(t.Secret)
+	if err != nil {
 		return nil, err
 	}
-	if p.oldText, err = os.ReadFile(before.File); err != nil {
+	p.oldText, err = os.ReadFile(before.File)
+	if err != nil {
 		return nil, err
 	}
 	if before.Data == "" {
 		node.DataDir = cmp.Or(node.DataDir, config.DefaultStateDir)
 	}
-	block := formatClusterBlock(slices.Concat(t.Directives, [][]string{{"node", node.Name}, {"listen", node.Listen}, {"data", node.DataDir}, {"secret", secretFile}}))
+	block := formatClusterBlock(slices.Concat(t.Directives, [][]string{
+		{"node", node.Name},
+		{"listen", node.Listen},
+		{"data", node.DataDir},
+		{"secret", secretFile},
+	}))
 	if t.SharedConfig && before.Shared == nil {
 		block += "\n# After \"weir config apply\", the http and stream blocks come from the cluster instead of this file.\nshared_config {}\n"
 	}
@@ -81,10 +90,12 @@ func PrepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 		}
 		return config.ReadFile(name)
 	}
-	if p.Config, err = config.Load(o); err != nil {
+	p.Config, err = config.Load(o)
+	if err != nil {
 		return nil, err
 	}
-	if p.Listen, err = cluster.ListenAddr(p.Config.Cluster); err != nil {
+	p.Listen, err = cluster.ListenAddr(p.Config.Cluster)
+	if err != nil {
 		return nil, fmt.Errorf("%w, by passing --listen ADDRESS", stripFileAndLine(err))
 	}
 	if _, err := os.Lstat(p.Config.Cluster.Secret); !errors.Is(err, fs.ErrNotExist) {
@@ -150,7 +161,8 @@ func (p *PendingFileChanges) CheckJoin(ctx context.Context) error {
 	for _, seed := range c.Join {
 		names, problem := queryNodeNames(ctx, l, seed)
 		if slices.Contains(names, c.Node) {
-			return fmt.Errorf(`cluster %q already has a node named %q; choose another name with --node-name, or run "weir cluster remove %[2]s" on a member if this machine replaces it`, c.Name, c.Node)
+			return fmt.Errorf(`cluster %q already has a node named %q; choose another name with --node-name, `+
+				`or run "weir cluster remove %[2]s" on a member if this machine replaces it`, c.Name, c.Node)
 		}
 		if problem == "" {
 			return nil
@@ -178,7 +190,8 @@ func queryNodeNames(ctx context.Context, l *transport.Link, seed config.JoinAddr
 	case errors.As(err, new(*transport.ClusterMismatchError)):
 		return nil, fmt.Sprintf(`the node at %s rejects the token's secret; "weir cluster token" on that node prints the current token`, addr)
 	}
-	return nil, fmt.Sprintf("the node at %s is unreachable (%v); check that weir runs there and that the firewall allows TCP ports %d and %d and UDP port %[3]d",
+	return nil, fmt.Sprintf("the node at %s is unreachable (%v); "+
+		"check that weir runs there and that the firewall allows TCP ports %d and %d and UDP port %[3]d",
 		addr, err, seed.Port, seed.Port+1)
 }
 
@@ -193,7 +206,8 @@ func (p *PendingFileChanges) Apply() error {
 		return errors.Join(fmt.Errorf("open() %q failed (%w)", p.Config.File, errno.Of(err)), os.Remove(p.Config.Cluster.Secret))
 	}
 	_, err = f.Write(p.newText[len(p.oldText):])
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+	err = errors.Join(err, f.Sync(), f.Close())
+	if err != nil {
 		return errors.Join(err, p.Revert())
 	}
 	return nil

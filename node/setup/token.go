@@ -89,7 +89,8 @@ func ParseToken(text []byte) (*Token, error) {
 		return nil, fmt.Errorf(`invalid join token: it must start with %q; "weir cluster token" on a member prints one`, tokenPrefix)
 	}
 	t := &Token{}
-	if text, err = base64.RawURLEncoding.DecodeString(encoded); err != nil || json.Unmarshal(text, t) != nil || len(t.Secret) != transport.SecretSize {
+	text, err = base64.RawURLEncoding.DecodeString(encoded)
+	if err != nil || json.Unmarshal(text, t) != nil || len(t.Secret) != transport.SecretSize {
 		return nil, errors.New("invalid join token: it is incomplete or damaged; copy it again")
 	}
 	for _, line := range t.Directives {

@@ -46,7 +46,8 @@ func (f *Syncer) applyState(s *state.State) {
 // applyStickyAndTicketKeys passes the committed sticky and TLS ticket keys to the balancer. A standalone node without stored keys
 // keeps those that the balancer generated.
 func (f *Syncer) applyStickyAndTicketKeys(s *state.State) {
-	sticky, tickets := s.KeyRing(state.StickyKeyRing), s.KeyRing(state.TLSTicketKeyRing)
+	sticky := s.KeyRing(state.StickyKeyRing)
+	tickets := s.KeyRing(state.TLSTicketKeyRing)
 	if !f.isClustered() && len(sticky) == 0 {
 		return
 	}
@@ -65,7 +66,9 @@ func (f *Syncer) applyStickyAndTicketKeys(s *state.State) {
 	if !sameKeyRing(tickets, f.ticketRing) {
 		f.Balancer.SetTicketKeys(ticketKeys(tickets))
 	}
-	f.stickyRing, f.ticketRing, f.bootstrapStickyKey = sticky, tickets, bootstrapKey
+	f.stickyRing = sticky
+	f.ticketRing = tickets
+	f.bootstrapStickyKey = bootstrapKey
 }
 
 // sameKeyRing reports whether two rings have the same keys in the same states.
@@ -103,7 +106,8 @@ func (f *Syncer) importStateFiles(ctx context.Context, cfg *config.Config) {
 			return
 		}
 		if leader, _ := f.cluster.Raft().Leader(); state.Cluster().ID != "" && leader != "" {
-			if round++; leader == f.cluster.SelfID() || round > followerImportDelayRounds {
+			round++
+			if leader == f.cluster.SelfID() || round > followerImportDelayRounds {
 				f.proposeStateFileServers(ctx, cfg)
 			}
 		}
@@ -126,7 +130,9 @@ func (f *Syncer) logIgnoredStateLines(ctx context.Context, cfg *config.Config) {
 	}
 	for _, u := range cfg.Upstreams() {
 		if list := overlay.IgnoredStateFileLines(u, f.cluster.State()); len(list) > 0 {
-			f.log.Logf(errorlog.Notice, 0, `state file %q was rewritten because its entries for %s differed from the replicated state; use "weir upstream" to change servers instead of editing the file`, u.State, strings.Join(list[:min(len(list), 5)], ", "))
+			f.log.Logf(errorlog.Notice, 0,
+				`state file %q was rewritten because its entries for %s differed from the replicated state; `+
+					`use "weir upstream" to change servers instead of editing the file`, u.State, strings.Join(list[:min(len(list), 5)], ", "))
 		}
 	}
 }

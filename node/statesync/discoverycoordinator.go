@@ -268,7 +268,8 @@ func (c *discoveryCoordinator) proposeDNSRecords(ctx context.Context, q state.DN
 	change := &state.PutDNSAnswer{DNSQuery: q, Resolver: state.NodeID(c.selfID), Records: records}
 	if c.committedState().NeedsSecondNodeAnswer(change) {
 		confirms := func(remote []config.Record) bool { return sameRecords(remote, records) }
-		if change.ConfirmedBy = state.NodeID(c.findConfirmingNode(ctx, q, confirms)); change.ConfirmedBy == "" {
+		change.ConfirmedBy = state.NodeID(c.findConfirmingNode(ctx, q, confirms))
+		if change.ConfirmedBy == "" {
 			c.markAnswerUnconfirmed(q)
 			return false
 		}
@@ -301,7 +302,9 @@ func (c *discoveryCoordinator) markAnswerUnconfirmed(q state.DNSQuery) {
 	defer c.mu.Unlock()
 	if !c.unconfirmedQueries[q] {
 		c.unconfirmedQueries[q] = true
-		c.log.Logf(errorlog.Error, 0, "upstream %q: the %s answer for %q removes more than half of the servers; keeping them until a second node confirms the answer", q.Upstream, providerName(q), q.Question)
+		c.log.Logf(errorlog.Error, 0,
+			"upstream %q: the %s answer for %q removes more than half of the servers; keeping them until a second node confirms the answer",
+			q.Upstream, providerName(q), q.Question)
 	}
 }
 
@@ -358,7 +361,8 @@ func (c *discoveryCoordinator) fetchResult(ctx context.Context, node string, q s
 	if err != nil {
 		return remote, err
 	}
-	if err = json.Unmarshal(answer, &remote); err == nil && remote.Known && !q.Discovery.IsZero() {
+	err = json.Unmarshal(answer, &remote)
+	if err == nil && remote.Known && !q.Discovery.IsZero() {
 		remote.Records, err = decodeEndpoints(remote.Endpoints)
 	}
 	return remote, err
@@ -375,7 +379,8 @@ func (f *Syncer) handleLookupResult(_ context.Context, body []byte) ([]byte, err
 	result := f.localLookupResult(q)
 	remote := lookupResult{Known: result.IsResolved(), Failing: result.Failure == discovery.TotalFailure, Records: result.Records}
 	if !q.Discovery.IsZero() {
-		remote.Records, remote.Endpoints = nil, encodeEndpoints(remote.Records)
+		remote.Endpoints = encodeEndpoints(remote.Records)
+		remote.Records = nil
 	}
 	return json.Marshal(remote)
 }

@@ -69,7 +69,8 @@ func TestDNSRoles(t *testing.T) {
 // Order and duplicates do not matter.
 func TestSameRecords(t *testing.T) {
 	t.Parallel()
-	a, b := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
+	a := netip.MustParseAddr("10.0.0.1")
+	b := netip.MustParseAddr("10.0.0.2")
 	one := []config.Record{{Addrs: []netip.Addr{a, b}}}
 	for _, c := range []struct {
 		other []config.Record
@@ -94,7 +95,8 @@ type fakeLog struct {
 
 func (a *fakeLog) propose(_ context.Context, c state.Command) (state.Result, error) {
 	next, result := a.state.Apply(c, a.state.Index()+1, time.Now())
-	if a.state = next; result.Code != state.Accepted {
+	a.state = next
+	if result.Code != state.Accepted {
 		a.refused++
 	}
 	return result, nil
@@ -129,7 +131,8 @@ func TestMassRemovalNeedsConfirmation(t *testing.T) {
 		}
 		return list
 	}
-	self, other := strings.Repeat("a", 32), strings.Repeat("b", 32)
+	self := strings.Repeat("a", 32)
+	other := strings.Repeat("b", 32)
 	for _, c := range []struct {
 		name     string
 		response lookupResult
@@ -144,7 +147,8 @@ func TestMassRemovalNeedsConfirmation(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			stderr, committed := &output{}, newFakeLog(t, self, s, addrs(4))
+			stderr := &output{}
+			committed := newFakeLog(t, self, s, addrs(4))
 			coordinator := &discoveryCoordinator{
 				selfID: self, aliveNodeIDs: func() []string { return []string{self, other} }, unconfirmedQueries: map[state.DNSQuery]bool{},
 				log:            errorlog.NewFuncLogger(errorlog.Info, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(stderr, message) }),
@@ -191,7 +195,16 @@ func TestLeaderlessTimeout(t *testing.T) {
 			after time.Duration
 			led   bool
 			want  bool
-		}{{0, false, false}, {leaderlessTimeout - 1, false, false}, {1, false, true}, {time.Hour, false, true}, {1, true, false}, {time.Hour, true, false}, {leaderlessTimeout - 1, false, false}, {1, false, true}} {
+		}{
+			{0, false, false},
+			{leaderlessTimeout - 1, false, false},
+			{1, false, true},
+			{time.Hour, false, true},
+			{1, true, false},
+			{time.Hour, true, false},
+			{leaderlessTimeout - 1, false, false},
+			{1, false, true},
+		} {
 			time.Sleep(step.after)
 			led = step.led
 			if got := c.isLeaderless(); got != step.want {
@@ -204,7 +217,8 @@ func TestLeaderlessTimeout(t *testing.T) {
 // A node that has to resolve by itself again does not reuse its old result, since the committed answer is newer.
 func TestStaleLocalDNSResultIsDropped(t *testing.T) {
 	t.Parallel()
-	s, own := appQuery(), []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}}
+	s := appQuery()
+	own := []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}}
 	committed := []config.Record{{Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")}}}
 	f, logged := newLeaderlessSync(t, s, committed)
 	ns := dnstest.Start(t)
@@ -259,7 +273,8 @@ func TestLocalResultIsKeptUntilCommitted(t *testing.T) {
 		for _, step := range steps {
 			raft := testState{state: &state.State{}}
 			raft.mustApply(t, &state.PutDNSAnswer{DNSQuery: q, Records: at(step.committed)})
-			c.committedState, c.handoverTimeout = func() *state.State { return raft.state }, step.timeout
+			c.committedState = func() *state.State { return raft.state }
+			c.handoverTimeout = step.timeout
 			f.reassignLookupRoles()
 			if got, _ := f.activeRecords(watch); !sameRecords(got, at(step.want)) {
 				t.Errorf("%s: %+v: got %v", name, step, got)
@@ -319,7 +334,8 @@ func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) 
 	logged := &output{}
 	f := New(discovery.New(), errorlog.NewFuncLogger(errorlog.Notice, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(logged, message) }))
 	var err error
-	if f.Balancer, err = lb.New(lb.Options{}); err != nil {
+	f.Balancer, err = lb.New(lb.Options{})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -331,8 +347,14 @@ func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) 
 	a := testState{state: &state.State{}}
 	a.mustApply(t, &state.PutDNSAnswer{DNSQuery: s, Records: records})
 	f.discoveryCoordinator = &discoveryCoordinator{
-		selfID: "c", aliveNodeIDs: func() []string { return []string{"a", "b"} }, committedState: func() *state.State { return a.state },
-		hasLeader: func() bool { return false }, lastLeaderSeen: time.Now(), leaderlessTimeout: 1, wakeup: make(chan struct{}, 1), unconfirmedQueries: map[state.DNSQuery]bool{},
+		selfID:             "c",
+		aliveNodeIDs:       func() []string { return []string{"a", "b"} },
+		committedState:     func() *state.State { return a.state },
+		hasLeader:          func() bool { return false },
+		lastLeaderSeen:     time.Now(),
+		leaderlessTimeout:  1,
+		wakeup:             make(chan struct{}, 1),
+		unconfirmedQueries: map[state.DNSQuery]bool{},
 	}
 	return f, logged
 }

@@ -146,7 +146,8 @@ func (f *Syncer) DNSProblems() (list []string) {
 		var cause string
 		for _, node := range alive {
 			if failure, text := f.discoveryCoordinator.lookupFailure(node, q.hash); failure != discovery.NoFailure {
-				nodes, cause = append(nodes, f.cluster.NodeName(node)), text
+				nodes = append(nodes, f.cluster.NodeName(node))
+				cause = text
 			}
 		}
 		if q.failure != discovery.NoFailure {

@@ -166,7 +166,8 @@ func (f *Syncer) clearLookupResult(watch *discoveryWatch) {
 func (f *Syncer) activeRecords(watch *discoveryWatch) (records []config.Record, ok bool) {
 	result, usable, isNewest := f.checkLocalResult(watch)
 	if !isNewest {
-		if records, ok = f.committedRecords(dnsQueryOf(watch.query)); ok || !usable {
+		records, ok = f.committedRecords(dnsQueryOf(watch.query))
+		if ok || !usable {
 			return records, ok
 		}
 	}
@@ -247,8 +248,10 @@ func lookupErrorText(err error) string {
 }
 
 func (f *Syncer) logLookupError(watch *discoveryWatch, update discovery.WatchUpdate) {
-	q, addrs := &watch.query, 0
-	if records, _ := f.activeRecords(watch); !update.NameNotFound {
+	q := &watch.query
+	addrs := 0
+	records, _ := f.activeRecords(watch)
+	if !update.NameNotFound {
 		for _, r := range records {
 			addrs += len(r.Addrs)
 		}

@@ -106,7 +106,8 @@ func startWithSeparateDNS(t *testing.T, s *testCluster, addrs ...string) (nodes 
 	var sorted []*testNode
 	var sortedServers []*dnstest.Server
 	for _, i := range order {
-		sorted, sortedServers = append(sorted, nodes[i]), append(sortedServers, servers[i])
+		sorted = append(sorted, nodes[i])
+		sortedServers = append(sortedServers, servers[i])
 	}
 	return sorted, sortedServers
 }
@@ -118,7 +119,8 @@ func TestDNSWithoutLeader(t *testing.T) {
 	s := newTestCluster(t)
 	s.startBackends(t, "one", "two")
 	nodes, servers := startWithSeparateDNS(t, s, s.net+"11")
-	idle, ns := nodes[2], servers[2]
+	idle := nodes[2]
+	ns := servers[2]
 	ns.SetHost("app.example", 1, s.net+"12")
 	if got := idle.get(t); got != "200 OK one" {
 		t.Errorf("with a leader: %s", got)

@@ -104,7 +104,8 @@ func (f *Syncer) startConfigComparison(id string) {
 // compareConfig compares a node's configuration with this node's and logs when the result changes.
 func (f *Syncer) compareConfig(id string) {
 	own, sum := f.configHashes(id)
-	diff, err := "", error(nil)
+	diff := ""
+	var err error
 	if !bytes.HasPrefix(own.gossipRecordValue(), sum) {
 		diff, err = f.fetchConfigDiff(id, &own)
 	}

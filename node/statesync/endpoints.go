@@ -84,7 +84,8 @@ func decodeEndpoints(data []byte) ([]config.Record, error) {
 	}
 	var records []config.Record
 	for _, e := range doc.Records {
-		e.Record.Locality, e.Record.Terminating = e.Locality, e.Terminating
+		e.Record.Locality = e.Locality
+		e.Record.Terminating = e.Terminating
 		records = append(records, e.Record)
 	}
 	return records, nil

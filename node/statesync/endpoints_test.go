@@ -41,12 +41,20 @@ func putEndpoints(t *testing.T, s *endpointStore, q state.DNSQuery, records []co
 // The largest service fits in one Raft command, even with addresses and ports that compress badly.
 func TestLargestServiceFits(t *testing.T) {
 	t.Parallel()
-	rng, records := rand.New(rand.NewPCG(1, 2)), make([]config.Record, 10_000)
+	rng := rand.New(rand.NewPCG(1, 2))
+	records := make([]config.Record, 10_000)
 	for i := range records {
 		addr := netip.MustParseAddr(fmt.Sprintf("2001:db8:0:%x:%x:%x:%x:%x", i/50, rng.IntN(1<<16), rng.IntN(1<<16), rng.IntN(1<<16), rng.IntN(1<<16)))
-		records[i] = config.Record{Addrs: []netip.Addr{addr}, Port: uint16(20000 + rng.IntN(12000)), Weight: 1, Locality: fmt.Sprint("eu-west-", rng.IntN(3)), Terminating: i%50 == 0}
+		records[i] = config.Record{
+			Addrs:       []netip.Addr{addr},
+			Port:        uint16(20000 + rng.IntN(12000)),
+			Weight:      1,
+			Locality:    fmt.Sprint("eu-west-", rng.IntN(3)),
+			Terminating: i%50 == 0,
+		}
 	}
-	s, q := newTestEndpointStore(t), serviceQuery("web")
+	s := newTestEndpointStore(t)
+	q := serviceQuery("web")
 	putEndpoints(t, s, q, records)
 	if got, _ := s.get(q); !sameRecords(got, records) {
 		t.Errorf("%d endpoints are stored: %s", len(got), s.problem(q))
@@ -59,7 +67,8 @@ func TestNewerEndpointsAreLeftUntouched(t *testing.T) {
 	z := gzip.NewWriter(&newer)
 	fmt.Fprint(z, `{"version":2,"records":"another format"}`)
 	z.Close()
-	s, q := newTestEndpointStore(t), serviceQuery("web")
+	s := newTestEndpointStore(t)
+	q := serviceQuery("web")
 	if _, err := s.documents.Write(t.Context(), store.Write{Key: "discovery/app web discovery=consul", Data: newer.Bytes()}); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +98,8 @@ func TestUnusedEndpointsAreDeleted(t *testing.T) {
 func TestEndpointsOnLateAndIsolatedNode(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	s, nodes := newTestCluster(t), map[int]*testNode{}
+	s := newTestCluster(t)
+	nodes := map[int]*testNode{}
 	var shared, own registry.Server
 	start := func(i int, r *registry.Server) {
 		server := httptest.NewServer(r)
@@ -141,7 +151,8 @@ func numberedRecords(n int) (list []config.Record) {
 
 // newSyncerWithServices returns a standalone Syncer that has found one endpoint for each of n services, and its Raft log.
 func newSyncerWithServices(t *testing.T, n int) (*Syncer, *storetest.Log) {
-	f, raft := New(discovery.New(), nil), storetest.NewLog(t)
+	f := New(discovery.New(), nil)
+	raft := storetest.NewLog(t)
 	f.endpoints = newTestEndpointStore(t)
 	f.endpoints.documents = raft.NewNode(nil)
 	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{}
@@ -223,7 +234,8 @@ func TestMassRemovalsAreConfirmedTogether(t *testing.T) {
 func TestConflictFailsOnlyOneUpdateOfABatch(t *testing.T) {
 	t.Parallel()
 	s := newTestEndpointStore(t)
-	a, b := serviceQuery("a"), serviceQuery("b")
+	a := serviceQuery("a")
+	b := serviceQuery("b")
 	updates := []endpointsUpdate{s.newUpdate(a, numberedRecords(1)), s.newUpdate(b, numberedRecords(1))}
 	putEndpoints(t, s, a, numberedRecords(2))
 	failed := s.put(t.Context(), updates)

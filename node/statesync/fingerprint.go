@@ -134,7 +134,8 @@ const hashBufferSize = 4 << 10
 
 // endValue appends a separator after a hashed value, and writes the buffer to the digest if it is full.
 func (h *configHasher) endValue() {
-	if h.buf = append(h.buf, ';'); len(h.buf) > hashBufferSize {
+	h.buf = append(h.buf, ';')
+	if len(h.buf) > hashBufferSize {
 		_, _ = h.digest.Write(h.buf)
 		h.buf = h.buf[:0]
 	}
@@ -160,7 +161,11 @@ func (h *configHasher) typeInfoOf(t reflect.Type) *typeHashInfo {
 	if s := h.typeInfoCache[t]; s != nil {
 		return s
 	}
-	s := &typeHashInfo{isNodeSpecific: isNodeSpecificType(t), hashAsString: hashesAsString(t), hasIsZero: t.Implements(reflect.TypeFor[interface{ IsZero() bool }]())}
+	s := &typeHashInfo{
+		isNodeSpecific: isNodeSpecificType(t),
+		hashAsString:   hashesAsString(t),
+		hasIsZero:      t.Implements(reflect.TypeFor[interface{ IsZero() bool }]()),
+	}
 	h.typeInfoCache[t] = s
 	switch t {
 	case reflect.TypeFor[config.Listen]():
@@ -302,7 +307,11 @@ func isNodeSpecificType(t reflect.Type) bool {
 
 // withoutAddress returns l without its node-specific address and port.
 func withoutAddress(l config.Listen) config.Listen {
-	l.Text, l.Host, l.Port, l.Unix, l.Addr = "", "", 0, "", netip.AddrPort{}
+	l.Text = ""
+	l.Host = ""
+	l.Port = 0
+	l.Unix = ""
+	l.Addr = netip.AddrPort{}
 	return l
 }
 

@@ -12,22 +12,60 @@ import (
 // Equivalent configurations have the same fingerprint, and differences are named.
 func TestFingerprintDifferences(t *testing.T) {
 	t.Parallel()
-	const base = "http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }"
+	const base = "http { upstream a { server 10.0.0.1; server 10.0.0.2; } " +
+		"upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }"
 	for _, c := range []struct{ other, want string }{
 		{base, ""},
-		{"# a comment\nhttp {\n upstream a { server 10.0.0.1;\n server 10.0.0.2; } upstream b { server 10.0.0.3; }\n server { listen 80; location / { proxy_pass http://a; } } }", ""},
+		{
+			"# a comment\nhttp {\n upstream a { server 10.0.0.1;\n server 10.0.0.2; } " +
+				"upstream b { server 10.0.0.3; }\n server { listen 80; location / { proxy_pass http://a; } } }",
+			"",
+		},
 		{"cluster { name s; node x; listen 10.0.0.1; data d; secret s; } " + base, ""},
-		{"http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } server { listen 10.0.0.9:80; location / { proxy_pass http://a; } } }", ""},
-		{"error_log e; http { access_log a; upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }", ""},
-		{"http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } server { listen 81; location / { proxy_pass http://a; } } }", ""},
-		{"http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } server { listen 80 ssl; ssl_certificate c; ssl_certificate_key k; location / { proxy_pass http://a; } } }", "the http block, outside the upstream blocks"},
-		{"http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://b; } } }", "the http block, outside the upstream blocks"},
-		{"http { upstream a { server 10.0.0.1 weight=2; server 10.0.0.2; } upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }", `upstream "a"`},
-		{"http { upstream a { server 10.0.0.2; server 10.0.0.1; } upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }", `upstream "a"`},
-		{"http { upstream a { server 10.0.0.1; server 10.0.0.2; ip_hash; } upstream c { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }", `upstreams ["a" "b" "c"]`},
+		{
+			"http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } " +
+				"server { listen 10.0.0.9:80; location / { proxy_pass http://a; } } }",
+			"",
+		},
+		{
+			"error_log e; http { access_log a; upstream a { server 10.0.0.1; server 10.0.0.2; } " +
+				"upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }",
+			"",
+		},
+		{
+			"http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } " +
+				"server { listen 81; location / { proxy_pass http://a; } } }",
+			"",
+		},
+		{
+			"http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } " +
+				"server { listen 80 ssl; ssl_certificate c; ssl_certificate_key k; location / { proxy_pass http://a; } } }",
+			"the http block, outside the upstream blocks",
+		},
+		{
+			"http { upstream a { server 10.0.0.1; server 10.0.0.2; } upstream b { server 10.0.0.3; } " +
+				"server { listen 80; location / { proxy_pass http://b; } } }",
+			"the http block, outside the upstream blocks",
+		},
+		{
+			"http { upstream a { server 10.0.0.1 weight=2; server 10.0.0.2; } " +
+				"upstream b { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }",
+			`upstream "a"`,
+		},
+		{
+			"http { upstream a { server 10.0.0.2; server 10.0.0.1; } upstream b { server 10.0.0.3; } " +
+				"server { listen 80; location / { proxy_pass http://a; } } }",
+			`upstream "a"`,
+		},
+		{
+			"http { upstream a { server 10.0.0.1; server 10.0.0.2; ip_hash; } " +
+				"upstream c { server 10.0.0.3; } server { listen 80; location / { proxy_pass http://a; } } }",
+			`upstreams ["a" "b" "c"]`,
+		},
 		{"http {}", `upstreams ["a" "b"]`},
 	} {
-		one, other := fingerprintOf(parse(t, base)), fingerprintOf(parse(t, c.other))
+		one := fingerprintOf(parse(t, base))
+		other := fingerprintOf(parse(t, c.other))
 		if got := one.describeDifferences(&other); got != c.want || other.describeDifferences(&one) != got {
 			t.Errorf("%s: %q, want %q", c.other, got, c.want)
 		}
@@ -41,7 +79,8 @@ func TestFingerprintDifferences(t *testing.T) {
 func TestFingerprintIgnoresInstallPath(t *testing.T) {
 	t.Parallel()
 	const text = "http { server { listen 80 ssl; ssl_certificate c.crt; ssl_certificate_key c.key; root www; } }"
-	one, other := fingerprintOf(parseAt(t, "/opt/one/weir.conf", text)), fingerprintOf(parseAt(t, "/opt/other/weir.conf", text))
+	one := fingerprintOf(parseAt(t, "/opt/one/weir.conf", text))
+	other := fingerprintOf(parseAt(t, "/opt/other/weir.conf", text))
 	if got := one.describeDifferences(&other); got != "" {
 		t.Error(got)
 	}
@@ -92,7 +131,9 @@ func TestFingerprintIgnoresStateFiles(t *testing.T) {
 		}
 		return fingerprintOf(cfg)
 	}
-	before, after, other := load("", ""), load("", "server 10.0.0.1;\n"), load("ip_hash;", "server 10.0.0.1;\n")
+	before := load("", "")
+	after := load("", "server 10.0.0.1;\n")
+	other := load("ip_hash;", "server 10.0.0.1;\n")
 	if got := before.describeDifferences(&after); got != "" || before.combinedHash() != after.combinedHash() {
 		t.Errorf("with a server in the state file: %q", got)
 	}
@@ -128,7 +169,8 @@ func TestFingerprintOfClusterLines(t *testing.T) {
 		return &f
 	}
 	const a, b = "address 10.0.0.8/24;", "address 10.0.0.9/24;"
-	base, old := of(a+b), of("")
+	base := of(a + b)
+	old := of("")
 	old.Cluster = nil
 	for lines, want := range map[string]string{
 		b + a: "",

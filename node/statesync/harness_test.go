@@ -94,7 +94,8 @@ func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...fun
 	for _, set := range options {
 		set(&o)
 	}
-	n.cluster, n.syncer = cluster.New(o), f
+	n.cluster = cluster.New(o)
+	n.syncer = f
 	f.Attach(n.cluster)
 	if s.beforeOpen != nil {
 		s.beforeOpen(n.cluster)
@@ -219,7 +220,8 @@ func (a *testState) mustApply(t *testing.T, c state.Change) {
 	t.Helper()
 	var r state.Result
 	index := a.state.Index() + 1
-	if a.state, r = a.state.Apply(state.Command{Change: c}, index, time.Unix(int64(index), 0)); r.Code != state.Accepted {
+	a.state, r = a.state.Apply(state.Command{Change: c}, index, time.Unix(int64(index), 0))
+	if r.Code != state.Accepted {
 		t.Fatalf("apply %+v: %+v", c, r)
 	}
 }

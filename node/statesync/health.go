@@ -92,7 +92,8 @@ func (f *Syncer) refreshPeerIndex() {
 	if index.peersByKey != nil && revision == index.peersRevision {
 		return
 	}
-	index.peersRevision, index.peersByKey = revision, map[uint64]upstream.PeerID{}
+	index.peersRevision = revision
+	index.peersByKey = map[uint64]upstream.PeerID{}
 	for _, id := range f.Balancer.Peers() {
 		index.peersByKey[id.Key()] = id
 	}

@@ -13,7 +13,8 @@ import (
 func stickyKeys(r state.KeyRing, bootstrap []byte) (*upstream.KeyRing, error) {
 	list := make([]upstream.StickyKey, len(r), len(r)+1)
 	for i := range r {
-		k, keyState := &r[i], upstream.KeyRetiring
+		k := &r[i]
+		keyState := upstream.KeyRetiring
 		switch k.State {
 		case state.KeyNext:
 			keyState = upstream.KeyStaged
@@ -33,7 +34,8 @@ func stickyKeys(r state.KeyRing, bootstrap []byte) (*upstream.KeyRing, error) {
 		state = upstream.KeyActive
 	}
 	secret := [upstream.KeySize]byte(bootstrap)
-	if id := upstream.KeyID(&secret); !hasKey(r, id) { // also accept the key derived from the cluster secret, unless the ring already contains it, as in a new cluster
+	// Also accept the key derived from the cluster secret, unless the ring already contains it, as in a new cluster.
+	if id := upstream.KeyID(&secret); !hasKey(r, id) {
 		list = append(list, upstream.StickyKey{ID: id, State: state, Secret: secret})
 	}
 	return upstream.NewKeyRing(list)

@@ -37,7 +37,8 @@ func TestKeyRingConversion(t *testing.T) {
 	if got := ticketKeys(nil); got != nil {
 		t.Error(got)
 	}
-	if _, err := stickyKeys(state.KeyRing{{ID: 7, State: state.KeyActive, Secret: secret(1)[:31]}}, nil); err == nil || err.Error() != "sticky key 7 has 31 bytes, not 32" {
+	if _, err := stickyKeys(state.KeyRing{{ID: 7, State: state.KeyActive, Secret: secret(1)[:31]}}, nil); err == nil ||
+		err.Error() != "sticky key 7 has 31 bytes, not 32" {
 		t.Error(err)
 	}
 }

@@ -38,7 +38,8 @@ func newLiveNodes() *liveNodes { return &liveNodes{wakeup: make(chan struct{}, 1
 
 // set updates the live nodes and signals wakeup if they changed.
 func (c *liveNodes) set(members []gossip.Member) {
-	now, starting := map[string]nodeIncarnation{}, map[string]bool{}
+	now := map[string]nodeIncarnation{}
+	starting := map[string]bool{}
 	for i := range members {
 		if m := &members[i]; m.Alive {
 			now[m.ID] = nodeIncarnation{m.Boot, m.AliveChangedAt}
@@ -50,7 +51,8 @@ func (c *liveNodes) set(members []gossip.Member) {
 	if !maps.Equal(c.incarnations, now) {
 		notify(c.wakeup)
 	}
-	c.incarnations, c.startingNodes = now, starting
+	c.incarnations = now
+	c.startingNodes = starting
 }
 
 func (c *liveNodes) get() (now map[string]nodeIncarnation, starting map[string]bool) {
@@ -87,7 +89,8 @@ type memberChange struct {
 
 func newMemberChange(self string, before, after map[string]nodeIncarnation) memberChange {
 	m := memberChange{selfID: self, nodesNeedingSessions: map[string]bool{}}
-	m.nodesBefore, m.nodesAfter = withSelf(self, before), withSelf(self, after)
+	m.nodesBefore = withSelf(self, before)
+	m.nodesAfter = withSelf(self, after)
 	for id, now := range after {
 		if was, known := before[id]; id != self && (!known || was != now) {
 			m.nodesNeedingSessions[id] = true

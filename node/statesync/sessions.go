@@ -166,7 +166,8 @@ func (s *sessionSync) QuerySession(ctx context.Context, zone string, key upstrea
 	s.callAll(ctx, targets, rpcFindSession, body, func(response []byte) (done bool) {
 		var resp sessionResponse
 		if json.Unmarshal(response, &resp) == nil && resp.Known {
-			found, ok = upstream.LearnedSession{Key: key, Server: upstream.ServerID(resp.Server), Seen: resp.Seen}, true
+			found = upstream.LearnedSession{Key: key, Server: upstream.ServerID(resp.Server), Seen: resp.Seen}
+			ok = true
 		}
 		return ok
 	})
@@ -185,7 +186,9 @@ func (s *sessionSync) QueryKey(ctx context.Context, id uint16) (none bool) {
 	if err != nil || len(targets) == 0 {
 		return false
 	}
-	misses, found, localIndex := 0, false, s.committedState().Index()
+	misses := 0
+	found := false
+	localIndex := s.committedState().Index()
 	s.callAll(ctx, targets, rpcFindStickyKey, body, func(response []byte) (done bool) {
 		var resp stickyKeyResponse
 		if json.Unmarshal(response, &resp) != nil {
@@ -218,8 +221,11 @@ func (s *sessionSync) ShareStaple(ctx context.Context, id tlsconfig.StapleID, fe
 			if s.fetchStapleFrom(ctx, node, id, accept) == nil {
 				return nil
 			}
-		} else if localErr = fetch(); localErr == nil {
-			return nil
+		} else {
+			localErr = fetch()
+			if localErr == nil {
+				return nil
+			}
 		}
 	}
 	return localErr

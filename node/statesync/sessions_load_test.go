@@ -66,13 +66,25 @@ func (w *sessionCluster) start() *sessionNode {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	id := transport.NewIdentity()
 	n := &sessionNode{table: upstream.NewSessionTable(64<<20, time.Hour), pending: make(chan struct{}, 1), cancel: cancel}
-	n.link, err = transport.Open(transport.Options{Listener: listener, Identity: id, Cluster: "shop", Secrets: []*transport.Secret{w.secret}, Log: func(string) {}})
+	n.link, err = transport.Open(transport.Options{
+		Listener: listener,
+		Identity: id,
+		Cluster:  "shop",
+		Secrets:  []*transport.Secret{w.secret},
+		Log:      func(string) {},
+	})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	n.sessionSync = &sessionSync{selfID: id.ID, balancer: n, liveNodes: newLiveNodes(), otherNodeIDs: n.aliveOthers, sendSessions: func(to []string, zone string, list []gossip.StickySession) error {
-		return n.gossip.SendSessions(to, zone, list)
-	}}
+	n.sessionSync = &sessionSync{
+		selfID:       id.ID,
+		balancer:     n,
+		liveNodes:    newLiveNodes(),
+		otherNodeIDs: n.aliveOthers,
+		sendSessions: func(to []string, zone string, list []gossip.StickySession) error {
+			return n.gossip.SendSessions(to, zone, list)
+		},
+	}
 	n.gossip, err = gossip.Open(gossip.Options{
 		ID: id.ID, Cluster: "shop", Listen: netip.MustParseAddrPort("127.0.0.1:0"), EncryptionKeys: [][]byte{make([]byte, 32)},
 		Meta:   gossip.NodeMeta{Name: id.ID, Link: listener.Addr().String(), Boot: 1, Ready: true},
@@ -162,7 +174,9 @@ func (w *sessionCluster) learn(perSecond int, lasting time.Duration) (late time.
 	const step = 5 * time.Millisecond
 	tick := time.NewTicker(step)
 	defer tick.Stop()
-	began, before, first := time.Now(), time.Now(), w.count
+	began := time.Now()
+	before := time.Now()
+	first := w.count
 	due := func(d time.Duration) int { return int(d.Seconds() * float64(perSecond)) }
 	for w.count < first+due(lasting) {
 		<-tick.C
@@ -192,7 +206,8 @@ func (n *sessionNode) countMissing(below int) (lost int) {
 // waitSettled waits until sessions stop arriving, and returns the highest countMissing of the live nodes.
 func (w *sessionCluster) waitSettled(below int) (lost int) {
 	w.t.Helper()
-	before, sample := -1, time.NewTicker(300*time.Millisecond)
+	before := -1
+	sample := time.NewTicker(300 * time.Millisecond)
 	defer sample.Stop()
 	eventually(w.t, "no more sessions come", func() bool {
 		lost = 0
@@ -243,18 +258,23 @@ func TestSessionsAtRate(t *testing.T) {
 func TestMeasureSessionsAtRate(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
 	const lasting, kills = 20 * time.Second, 3
-	lost, count, most := 0, 0, int64(0)
+	lost := 0
+	count := 0
+	most := int64(0)
 	for range kills {
 		before := heapInUse()
 		w := startSessionCluster(t, 5)
 		w.learn(5000, lasting)
-		took, dropped := heapInUse()-before, w.dropped()
+		took := heapInUse() - before
+		dropped := w.dropped()
 		w.nodes[0].kill()
 		here := w.waitSettled(w.count)
 		if here*1000 > w.count || dropped > 0 {
 			t.Errorf("%d of %d sessions are lost, %d were dropped", here, w.count, dropped)
 		}
-		lost, count, most = lost+here, count+w.count, max(most, took)
+		lost = lost + here
+		count = count + w.count
+		most = max(most, took)
 		for _, n := range w.nodes {
 			n.kill()
 		}

@@ -18,7 +18,9 @@ func TestSessionsAfterPartition(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		w := newFakeCluster()
-		a, b, c := w.startNode(ctx, "a"), w.startNode(ctx, "b"), w.startNode(ctx, "c")
+		a := w.startNode(ctx, "a")
+		b := w.startNode(ctx, "b")
+		c := w.startNode(ctx, "c")
 		sees := func(n *fakeNode, ids ...string) {
 			var list []gossip.Member
 			for _, id := range ids {
@@ -31,7 +33,10 @@ func TestSessionsAfterPartition(t *testing.T) {
 		sees(b, "b", "c")
 		sees(c, "a", "b", "c") // c never considers a dead
 		const sessions = 200
-		w.withLock(func() { w.gone["b"], w.gone["c"] = true, true })
+		w.withLock(func() {
+			w.gone["b"] = true
+			w.gone["c"] = true
+		})
 		a.learn(0, sessions/2)
 		w.withLock(func() { w.gone = map[string]bool{"a": true} })
 		b.learn(sessions/2, sessions)
@@ -51,7 +56,8 @@ func TestSessionsAfterPartition(t *testing.T) {
 func TestSessionOfLeavingNode(t *testing.T) {
 	t.Parallel()
 	w := newFakeCluster()
-	n, leaving := w.startNode(t.Context(), "a"), w.startNode(t.Context(), "b")
+	n := w.startNode(t.Context(), "a")
+	leaving := w.startNode(t.Context(), "b")
 	n.callNode = func(context.Context, string, string, []byte) ([]byte, error) {
 		leaving.learn(0, 1)
 		return nil, net.ErrClosed

@@ -84,7 +84,8 @@ func (w *fakeCluster) startNode(ctx context.Context, id string) *fakeNode {
 		liveNodes: newLiveNodes(),
 	}
 	w.mu.Lock()
-	w.nodes[id], w.gone[id] = c, false
+	w.nodes[id] = c
+	w.gone[id] = false
 	w.boots[id]++
 	w.since[id] = time.Now()
 	w.mu.Unlock()
@@ -104,7 +105,12 @@ func (w *fakeCluster) broadcastMembers() {
 	defer w.mu.Unlock()
 	var list []gossip.Member
 	for id := range w.nodes {
-		list = append(list, gossip.Member{ID: id, Alive: !w.gone[id], AliveChangedAt: w.since[id], NodeMeta: gossip.NodeMeta{Boot: w.boots[id], Ready: id != w.starting}})
+		list = append(list, gossip.Member{
+			ID:             id,
+			Alive:          !w.gone[id],
+			AliveChangedAt: w.since[id],
+			NodeMeta:       gossip.NodeMeta{Boot: w.boots[id], Ready: id != w.starting},
+		})
 	}
 	for _, c := range w.nodes {
 		c.liveNodes.set(list)
@@ -129,7 +135,8 @@ func (w *fakeCluster) send(to []string, zone string, list []gossip.StickySession
 
 func (w *fakeCluster) call(from, node, verb string, body []byte) ([]byte, error) {
 	w.mu.Lock()
-	c, gone := w.nodes[node], w.gone[node] || w.gone[from]
+	c := w.nodes[node]
+	gone := w.gone[node] || w.gone[from]
 	w.mu.Unlock()
 	switch {
 	case gone:
@@ -208,7 +215,11 @@ func TestSessionReplication(t *testing.T) {
 				w.broadcastMembers()
 				check("one has gone")
 				w.startNode(ctx, "node0")
-				w.withLock(func() { w.sent, w.full, w.starting = 0, 7, "node0" })
+				w.withLock(func() {
+					w.sent = 0
+					w.full = 7
+					w.starting = "node0"
+				})
 				w.broadcastMembers()
 				check("it came back")
 				w.withLock(func() {
@@ -224,7 +235,10 @@ func TestSessionReplication(t *testing.T) {
 				w.withLock(func() { w.unreachable = "node1" }) // considered dead during the transfer, too briefly to be noticed
 				w.broadcastMembers()
 				time.Sleep(time.Minute)
-				w.withLock(func() { w.unreachable, w.since["node1"] = "", time.Now() })
+				w.withLock(func() {
+					w.unreachable = ""
+					w.since["node1"] = time.Now()
+				})
 				w.broadcastMembers()
 				check("it was not dead")
 				w.startNode(ctx, "another")
@@ -232,7 +246,8 @@ func TestSessionReplication(t *testing.T) {
 				check("one more")
 				for n := range sessions {
 					l, ok := w.nodes["another"].QuerySession(ctx, "zone", sessionOf(n))
-					if _, has := w.nodes["another"].FindSession("", sessionOf(n)); !has && (!ok || l.Server != upstream.ServerID(n+1) || l.Key != sessionOf(n)) {
+					_, has := w.nodes["another"].FindSession("", sessionOf(n))
+					if !has && (!ok || l.Server != upstream.ServerID(n+1) || l.Key != sessionOf(n)) {
 						t.Fatalf("QuerySession(%d) = %+v, %t", n, l, ok)
 					}
 				}
@@ -283,7 +298,8 @@ func TestShareStaple(t *testing.T) {
 		}
 		unable := map[string]bool{} // cannot reach the responder
 		for range nodes {
-			queried, has := map[string]bool{}, map[string]string{}
+			queried := map[string]bool{}
+			has := map[string]string{}
 			for id, n := range w.nodes {
 				n.localOCSPResponse = func(tlsconfig.StapleID) ([]byte, error) {
 					queried[id] = true
@@ -302,7 +318,8 @@ func TestShareStaple(t *testing.T) {
 					_, err := n.localOCSPResponse(tlsconfig.StapleID{1})
 					return err
 				}, func(response []byte) error { has[id] = string(response); return nil })
-				if first = cmp.Or(first, has[id]); err != nil || has[id] != first {
+				first = cmp.Or(first, has[id])
+				if err != nil || has[id] != first {
 					t.Fatalf("%d nodes, without %v: %s has %q, not %q: %v", nodes, unable, id, has[id], first, err)
 				}
 			}
@@ -354,7 +371,8 @@ func TestQueryKey(t *testing.T) {
 	if b.QueryKey(t.Context(), 7) {
 		t.Error("QueryKey reported the key as unknown although not all nodes were queried")
 	}
-	if b.sessionSync.otherNodeIDs = func() []string { return nil }; b.QueryKey(t.Context(), 7) {
+	b.sessionSync.otherNodeIDs = func() []string { return nil }
+	if b.QueryKey(t.Context(), 7) {
 		t.Error("QueryKey reported the key as unknown although no node was queried")
 	}
 	for _, bad := range []string{"", "{", `{"key":"AA=="}`} {

@@ -247,7 +247,9 @@ func (f *Syncer) runSyncRound(limit time.Duration) (summary syncRoundSummary, re
 	if summary.numSameClusterNodes > 0 || summary.numOtherClusterNodes == 0 || summary.numOtherClusterNodes == 1 && f.cluster.State().Cluster().ID != "" {
 		return summary, ""
 	}
-	return summary, summary.otherClusterErrText + `; give the "cluster" blocks of all nodes the same "name" and identical "secret" files (after a rotation, copy "cluster.secret" from a member's data directory), then restart this node`
+	return summary, summary.otherClusterErrText +
+		`; give the "cluster" blocks of all nodes the same "name" and identical "secret" files (after a rotation, ` +
+		`copy "cluster.secret" from a member's data directory), then restart this node`
 }
 
 // nodeSyncResult is the result of a sync with one node. A nil err means a complete sync.
@@ -277,7 +279,8 @@ func (s *syncRoundSummary) add(r nodeSyncResult) {
 		s.numSameClusterNodes++
 	}
 	if _, authErr := errors.AsType[*transport.ClusterMismatchError](err); authErr {
-		if s.numOtherClusterNodes++; s.otherClusterErrText == "" || err.Error() < s.otherClusterErrText {
+		s.numOtherClusterNodes++
+		if s.otherClusterErrText == "" || err.Error() < s.otherClusterErrText {
 			s.otherClusterErrText = err.Error()
 		}
 	}
@@ -290,7 +293,8 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 	defer cancel()
 	idleTimer := time.AfterFunc(syncIdleTimeout, cancel)
 	defer idleTimer.Stop()
-	results, done := make(chan nodeSyncResult), make(chan struct{})
+	results := make(chan nodeSyncResult)
+	done := make(chan struct{})
 	defer close(done)
 	requested := map[string]bool{config.NodeTCPAddr(f.cluster.Config().Listen).String(): true}
 	var waiting []string
@@ -299,7 +303,8 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 			if requested[addr] {
 				continue
 			}
-			requested[addr], waiting = true, append(waiting, addr)
+			requested[addr] = true
+			waiting = append(waiting, addr)
 			go func() {
 				r := nodeSyncResult{nodeAddr: addr}
 				r.err = f.cluster.Tasks().Run("startup sync", func() (err error) {
@@ -314,7 +319,8 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 		}
 	}
 	requestNew()
-	joinResolved, expired := f.cluster.JoinAddrsResolved(), ctx.Done()
+	joinResolved := f.cluster.JoinAddrsResolved()
+	expired := ctx.Done()
 	for (len(waiting) > 0 || joinResolved != nil) && !(sum.anyNodeSynced && f.noNodeAliveAt(waiting)) {
 		select {
 		case r := <-results:
@@ -326,7 +332,8 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 			joinResolved = nil
 			requestNew()
 		case <-expired: // the startup sync has timed out or was canceled; its pending requests end too
-			joinResolved, expired = nil, nil
+			joinResolved = nil
+			expired = nil
 		}
 	}
 	sum.timedOut = ctx.Err() != nil
@@ -345,7 +352,8 @@ func (f *Syncer) noteSyncProgress() {
 // startup sync, this node need not wait for those. It reports false while gossip knows no other node, as when this node
 // has not recovered the gossip keys after a crash.
 func (f *Syncer) noNodeAliveAt(addrs []string) bool {
-	return len(f.otherNodeIDs()) > 0 && !slices.ContainsFunc(f.cluster.Members(), func(m gossip.Member) bool { return m.Alive && slices.Contains(addrs, m.Link) })
+	return len(f.otherNodeIDs()) > 0 &&
+		!slices.ContainsFunc(f.cluster.Members(), func(m gossip.Member) bool { return m.Alive && slices.Contains(addrs, m.Link) })
 }
 
 // errNotSynced means that a cluster member had no state to send, or did not send it in time.
@@ -378,7 +386,9 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 		f.cluster.RecordRPCContact(resp.ID, addr)
 		if resp.Later {
 			f.noteSyncProgress()
-			f.cluster.JoinGossip(ctx, addr) // the node has not admitted this one yet: join gossip through it, as it may have rejected this node earlier or missed its restart
+			// The node has not admitted this one yet: join gossip through it, as it may have rejected this node earlier
+			// or missed its restart.
+			f.cluster.JoinGossip(ctx, addr)
 		}
 		switch {
 		case err != nil && !isDialError(err) && sleepCtx(ctx, syncRetryInterval):
@@ -410,7 +420,8 @@ func (f *Syncer) handleStartupSync(ctx context.Context, from transport.RemoteNod
 	f.cluster.RecordRPCContact(from.ID, q.Link)
 	resp := startupSyncResponse{ID: f.selfID, Leader: f.hasLeader()}
 	switch s := f.cluster.State(); {
-	case !f.clientPortsOpen.Load() || s.Cluster().ID == "" || f.cluster.Raft().RejectionError() != nil: // this node has not completed its own startup sync, so it has nothing to send
+	case !f.clientPortsOpen.Load() || s.Cluster().ID == "" || f.cluster.Raft().RejectionError() != nil:
+		// This node has not completed its own startup sync, so it has nothing to send.
 	case !s.IsMemberWithKey(state.NodeID(from.ID), from.PublicKey) || !f.isNodeIncarnationAlive(from.ID, q.Boot) || f.pushAllSessions(ctx, from.ID) != nil:
 		resp.Later = true
 	default:

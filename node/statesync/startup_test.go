@@ -53,7 +53,8 @@ func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(co
 		t.Fatal(err)
 	}
 	i := &fakeSyncNode{site: s}
-	if i.Listener, err = net.Listen("tcp", fmt.Sprintf("%s%d:7947", s.net, number)); err != nil {
+	i.Listener, err = net.Listen("tcp", fmt.Sprintf("%s%d:7947", s.net, number))
+	if err != nil {
 		t.Fatal(err)
 	}
 	handlers := map[string]transport.Handler{rpcStartupSync: func(ctx context.Context, _ transport.RemoteNode, _ []byte) ([]byte, error) {
@@ -65,7 +66,14 @@ func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(co
 	}}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.link, err = transport.Open(transport.Options{Listener: i, Identity: transport.NewIdentity(), Cluster: "test", Secrets: []*transport.Secret{secret}, RPCHandlers: handlers, Log: func(string) {}})
+	i.link, err = transport.Open(transport.Options{
+		Listener:    i,
+		Identity:    transport.NewIdentity(),
+		Cluster:     "test",
+		Secrets:     []*transport.Secret{secret},
+		RPCHandlers: handlers,
+		Log:         func(string) {},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +210,8 @@ func TestStartupSyncWithOtherNodesDown(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t)
 	for i, l := range s.startThreeNodes(t, stickyLearnUpstream) {
-		if l.stop(); i == 1 && strings.Contains(l.stderr.String(), notSyncedWarning) {
+		l.stop()
+		if i == 1 && strings.Contains(l.stderr.String(), notSyncedWarning) {
 			t.Errorf("the first node of a new cluster misses others:\n%s", l.stderr)
 		}
 	}
@@ -253,7 +262,10 @@ func TestNewNodeFetchesHistory(t *testing.T) {
 	eventually(t, "a cluster", func() bool { return first.cluster.NumKnownNodes() == 1 })
 	first.cluster.Raft().MergeHistory([]state.HistoryEntry{{Index: 1, Actor: "compacted", Servers: make([]state.ServerChange, 1)}})
 	n := s.startNode(t, 2, s.conf(2, 1, http))
-	add := &state.AddServer{Target: state.Target{Upstream: "app", ID: 1}, Server: config.ServerLine{Address: "127.0.0.1:2", ServerParams: config.DefaultServerParams()}}
+	add := &state.AddServer{
+		Target: state.Target{Upstream: "app", ID: 1},
+		Server: config.ServerLine{Address: "127.0.0.1:2", ServerParams: config.DefaultServerParams()},
+	}
 	if _, err := n.cluster.Raft().Propose(t.Context(), state.Command{Change: add}); err != nil {
 		t.Fatal(err)
 	}

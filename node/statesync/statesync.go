@@ -91,9 +91,16 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	}
 	self := string(c.SelfID())
 	f.sessionSync = &sessionSync{
-		tasks:  c.Tasks(),
-		selfID: self, balancer: f.Balancer, liveNodes: newLiveNodes(), callNode: c.Call, otherNodeIDs: c.OtherAliveNodes, nodeIDsNotInGossip: c.AliveNodesNotInGossip,
-		committedState: c.State, localOCSPResponse: f.Balancer.OCSPResponse, deriveBootstrapStickyKey: c.DeriveBootstrapStickyKey,
+		tasks:                    c.Tasks(),
+		selfID:                   self,
+		balancer:                 f.Balancer,
+		liveNodes:                newLiveNodes(),
+		callNode:                 c.Call,
+		otherNodeIDs:             c.OtherAliveNodes,
+		nodeIDsNotInGossip:       c.AliveNodesNotInGossip,
+		committedState:           c.State,
+		localOCSPResponse:        f.Balancer.OCSPResponse,
+		deriveBootstrapStickyKey: c.DeriveBootstrapStickyKey,
 		sendSessions: func(to []string, zone string, list []gossip.StickySession) error {
 			return c.Gossip().SendSessions(to, zone, list)
 		},
@@ -114,7 +121,8 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	}
 	c.HandleMembersOnly(rpcLookupResult, f.handleLookupResult)
 	c.Handle(rpcFindSession, func(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
-		if !c.IsMember(from) && !c.IsJoining(from.ID) { // also serve a node that is still joining: it already has clients and receives sticky sessions by gossip
+		// Also serve a node that is still joining: it already has clients and receives sticky sessions by gossip.
+		if !c.IsMember(from) && !c.IsJoining(from.ID) {
 			return nil, cluster.ErrNotMember
 		}
 		return f.handleFindSession(ctx, body)
@@ -142,8 +150,11 @@ func (f *Syncer) hasLeader() bool {
 
 // Subscribe implements cluster.Observer.
 func (f *Syncer) Subscribe(o *gossip.Options) {
-	o.OnHealthReports, o.OnRecordsInSync, o.OnRecords = f.onHealthReports, f.refreshHealthReports, f.onGossipRecords
-	o.OnStickySessions, o.OnRateLimitCounts = f.onSessions, f.onRateLimitCounts
+	o.OnHealthReports = f.onHealthReports
+	o.OnRecordsInSync = f.refreshHealthReports
+	o.OnRecords = f.onGossipRecords
+	o.OnStickySessions = f.onSessions
+	o.OnRateLimitCounts = f.onRateLimitCounts
 }
 
 // Run implements cluster.Observer.

@@ -33,7 +33,8 @@ const wrappedKeyAAD = "backup key"
 // with either the active cluster secret or the one in the configured secret file: after a rotation they differ until
 // the operator replaces that file, and a rebuilt cluster starts with the file.
 func (s *Store) Export(st *state.State) (*Archive, error) {
-	a, archiveKey := &Archive{}, make([]byte, keySize)
+	a := &Archive{}
+	archiveKey := make([]byte, keySize)
 	_, _ = rand.Read(archiveKey) // rand.Read never returns an error
 	if keys := s.encryptionKeys(st); len(keys) > 0 {
 		for _, key := range slices.CompactFunc([][]byte{keys[0], s.configuredSecret.DocumentEncryptionKey()}, bytes.Equal) {
@@ -77,11 +78,13 @@ func (s *Store) PlanImport(a *Archive) ([][]Write, error) {
 		}
 	}
 	if len(a.WrappedKeys) > 0 && len(archiveKeys) == 0 {
-		return nil, errors.New("the backup's certificates and other documents are encrypted with a cluster secret that this node does not have; start the cluster with that secret")
+		return nil, errors.New("the backup's certificates and other documents are encrypted with " +
+			"a cluster secret that this node does not have; start the cluster with that secret")
 	}
 	var writes []Write
 	for _, doc := range a.Documents {
-		data, ok := doc.Data, true
+		data := doc.Data
+		ok := true
 		if doc.Confidential && len(a.WrappedKeys) > 0 {
 			data, ok = decrypt(archiveKeys, doc.Data, doc.Key)
 		}

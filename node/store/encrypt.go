@@ -95,7 +95,8 @@ func (s *Store) plaintext(st *state.State, key string) ([]byte, error) {
 	}
 	data, ok := decrypt(s.encryptionKeys(st), doc.Data, key)
 	if !ok {
-		return nil, fmt.Errorf(`cannot decrypt replicated document %q: it was encrypted with another cluster secret; put that secret back, and change it only with "weir cluster keys rotate secret"`, key)
+		return nil, fmt.Errorf(`cannot decrypt replicated document %q: it was encrypted with another cluster secret; `+
+			`put that secret back, and change it only with "weir cluster keys rotate secret"`, key)
 	}
 	return data, nil
 }
@@ -106,7 +107,8 @@ func (s *Store) documentsToReencrypt(st *state.State) (stale []string) {
 	if s.configuredSecret == nil {
 		return nil
 	}
-	active, anyConfidential := activeSecretID(st), false
+	active := activeSecretID(st)
+	anyConfidential := false
 	isStale := func(doc *state.Document) bool { return !doc.Encrypted || doc.SecretID != active }
 	for key, doc := range st.Documents("") {
 		anyConfidential = anyConfidential || doc.Confidential

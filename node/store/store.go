@@ -101,7 +101,8 @@ func (s *Store) CheckNodeVersions() error {
 			names = append(names, n.Name)
 		}
 	})
-	if slices.Sort(names); names != nil {
+	slices.Sort(names)
+	if names != nil {
 		return fmt.Errorf("the weir version on %s does not support this; upgrade all nodes", strings.Join(names, ", "))
 	}
 	return nil
@@ -143,7 +144,8 @@ type Write struct {
 // Write commits the writes atomically and returns their revision once this node has applied them. The error is
 // ErrConflict or one of consensus.Consensus.Propose.
 func (s *Store) Write(ctx context.Context, writes ...Write) (revision uint64, err error) {
-	size, st := 0, s.log.State()
+	size := 0
+	st := s.log.State()
 	batch := make(state.Batch, len(writes))
 	for i, w := range writes {
 		size += len(w.Data)
@@ -163,7 +165,8 @@ func (s *Store) toChange(st *state.State, w Write) *state.WriteDocument {
 	change.Document = &state.Document{Data: slices.Clone(w.Data), Backup: w.IncludeInBackup, Confidential: w.Encrypt}
 	if keys := s.encryptionKeys(st); w.Encrypt && len(keys) > 0 {
 		change.Document.Data = encrypt(keys[0], w.Data, w.Key)
-		change.Document.Encrypted, change.Document.SecretID = true, activeSecretID(st)
+		change.Document.Encrypted = true
+		change.Document.SecretID = activeSecretID(st)
 	}
 	return change
 }
@@ -187,8 +190,10 @@ func SplitWrites(writes []Write) (groups [][]Write) {
 	size := 0
 	for _, w := range writes {
 		n := len(w.Key) + len(w.Data) + overhead
-		if size += n; len(groups) == 0 || size > MaxWriteSize {
-			groups, size = append(groups, nil), n
+		size += n
+		if len(groups) == 0 || size > MaxWriteSize {
+			groups = append(groups, nil)
+			size = n
 		}
 		groups[len(groups)-1] = append(groups[len(groups)-1], w)
 	}

@@ -123,7 +123,8 @@ func TestSnapshotAndDeltaCarryDocuments(t *testing.T) {
 	sent, err := l.State().DeltaFrom(base)
 	var wire bytes.Buffer
 	var received state.StateDelta
-	if err = errors.Join(err, gob.NewEncoder(&wire).Encode(sent), gob.NewDecoder(&wire).Decode(&received)); err != nil {
+	err = errors.Join(err, gob.NewEncoder(&wire).Encode(sent), gob.NewDecoder(&wire).Decode(&received))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if got := snapshot(base.ApplyDelta(&received)); got != want || len(received.Documents) != 2 {
@@ -133,7 +134,8 @@ func TestSnapshotAndDeltaCarryDocuments(t *testing.T) {
 
 func TestRotationReencrypts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, configured := storetest.NewLog(t), transport.NewSecret()
+		l := storetest.NewLog(t)
+		configured := transport.NewSecret()
 		s := l.NewNode(configured)
 		revision := writePrivateKey(t, s)
 		before := l.State().Document("cert/a").Data
@@ -154,8 +156,10 @@ func TestRotationReencrypts(t *testing.T) {
 
 func TestOldSecretOutlivesInterruptedReencryption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, configured := storetest.NewLog(t), transport.NewSecret()
-		s, _ := l.NewNode(configured), l.NewNode(configured)
+		l := storetest.NewLog(t)
+		configured := transport.NewSecret()
+		s := l.NewNode(configured)
+		_ = l.NewNode(configured)
 		rotate(t, l, 1)
 		writePrivateKey(t, s)
 		l.Leader.Store(-1)
@@ -193,7 +197,8 @@ func export(t *testing.T, l *storetest.Log, s *store.Store) (a *store.Archive) {
 	t.Helper()
 	exported, err := s.Export(l.State())
 	file, _ := json.Marshal(exported)
-	if err = errors.Join(err, json.Unmarshal(file, &a)); err != nil {
+	err = errors.Join(err, json.Unmarshal(file, &a))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if len(a.Documents) != 1 || bytes.Contains(a.Documents[0].Data, []byte(privateKey)) {
@@ -219,7 +224,8 @@ func restore(t *testing.T, s *store.Store, a *store.Archive) {
 
 func TestRestoreAfterRotations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, configured := storetest.NewLog(t), transport.NewSecret()
+		l := storetest.NewLog(t)
+		configured := transport.NewSecret()
 		s := l.NewNode(configured)
 		writePrivateKey(t, s)
 		old := export(t, l, s)

@@ -120,7 +120,8 @@ func (l *Link) serverHandshake(raw net.Conn) (c *Conn, protocol string, err erro
 		return nil, "", err
 	}
 	c.Conn = t
-	if protocol = t.ConnectionState().NegotiatedProtocol; protocol == "" {
+	protocol = t.ConnectionState().NegotiatedProtocol
+	if protocol == "" {
 		return nil, "", errors.New("remote node negotiated no ALPN protocol")
 	}
 	if err := t.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {

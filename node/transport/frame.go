@@ -54,7 +54,8 @@ type rpcRequest struct {
 
 func (q *rpcRequest) encode() ([]byte, error) {
 	if q.method == "" || len(q.method) > 255 || len(q.body) > MaxBodySize {
-		return nil, fmt.Errorf("invalid RPC %q with a body of %d bytes: the method name must have 1 to 255 bytes and the body at most %d", q.method, len(q.body), MaxBodySize)
+		return nil, fmt.Errorf("invalid RPC %q with a body of %d bytes: the method name must have 1 to 255 bytes and the body at most %d",
+			q.method, len(q.body), MaxBodySize)
 	}
 	b := append([]byte{byte(len(q.method))}, q.method...)
 	b = binary.BigEndian.AppendUint32(b, q.timeoutMS)
@@ -66,7 +67,9 @@ func decodeRequest(b []byte) (q rpcRequest, err error) {
 		return q, fmt.Errorf("%w: truncated request", errMalformedFrame)
 	}
 	n := 1 + int(b[0])
-	q.method, q.timeoutMS, q.body = string(b[1:n]), binary.BigEndian.Uint32(b[n:]), b[n+4:]
+	q.method = string(b[1:n])
+	q.timeoutMS = binary.BigEndian.Uint32(b[n:])
+	q.body = b[n+4:]
 	if len(q.body) > MaxBodySize {
 		return q, fmt.Errorf("%w: request body of %d bytes is too large", errMalformedFrame, len(q.body))
 	}

@@ -54,7 +54,8 @@ type identityJSON struct {
 
 // NewIdentity returns a new random identity without a data directory.
 func NewIdentity() *Identity {
-	id, seed := make([]byte, 16), make([]byte, ed25519.SeedSize)
+	id := make([]byte, 16)
+	seed := make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(id) // rand.Read never returns an error
 	_, _ = rand.Read(seed)
 	return &Identity{ID: hex.EncodeToString(id), PrivateKey: ed25519.NewKeyFromSeed(seed), BootCount: 1, RunID: newRunID()}
@@ -130,7 +131,10 @@ func (i *Identity) Reopen(dir string) error {
 	if next.ID != i.ID && !i.standalone {
 		return errors.Join(fmt.Errorf("data directory %q now belongs to a different node ID", dir), next.Close())
 	}
-	i.BootCount, i.RunID, i.dataDirLock, i.deferredFileWrite = next.BootCount, next.RunID, next.dataDirLock, next.deferredFileWrite
+	i.BootCount = next.BootCount
+	i.RunID = next.RunID
+	i.dataDirLock = next.dataDirLock
+	i.deferredFileWrite = next.deferredFileWrite
 	return nil
 }
 
@@ -151,7 +155,8 @@ func (i *Identity) PersistBootCount() error {
 // Close unlocks the data directory.
 func (i *Identity) Close() error {
 	lock := i.dataDirLock
-	if i.dataDirLock = nil; lock == nil {
+	i.dataDirLock = nil
+	if lock == nil {
 		return nil
 	}
 	return lock.Close()

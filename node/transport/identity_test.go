@@ -48,7 +48,8 @@ func TestIdentity(t *testing.T) {
 // a new node fails to start.
 func TestIdentityOnFullDisk(t *testing.T) {
 	t.Parallel()
-	dir, full := t.TempDir(), true
+	dir := t.TempDir()
+	full := true
 	count := func(i *Identity, owner FileOwner) error {
 		if full {
 			return fmt.Errorf("writing: %w", syscall.ENOSPC)

@@ -119,7 +119,8 @@ func (l *Link) SetSecrets(secrets []*Secret) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.trustedCAs, l.certificate = list, certificate
+	l.trustedCAs = list
+	l.certificate = certificate
 	return nil
 }
 
@@ -138,8 +139,10 @@ func (l *Link) Close() error {
 	err := l.opts.Listener.Close()
 	l.mu.Lock()
 	l.closed = true
-	handshakes, conns := l.handshakingConns, l.conns
-	l.handshakingConns, l.conns = nil, map[*Conn]struct{}{}
+	handshakes := l.handshakingConns
+	conns := l.conns
+	l.handshakingConns = nil
+	l.conns = map[*Conn]struct{}{}
 	l.mu.Unlock()
 	for _, c := range handshakes {
 		_ = c.Close()
@@ -169,7 +172,8 @@ func (l *Link) DisconnectUnadmittedNodes() {
 func (l *Link) tlsConfig(node *RemoteNode, protocols ...string) *tls.Config {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	cas, cluster := l.trustedCAs, l.opts.Cluster
+	cas := l.trustedCAs
+	cluster := l.opts.Cluster
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		Certificates:           []tls.Certificate{l.certificate},

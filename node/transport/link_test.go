@@ -75,7 +75,8 @@ func start(t *testing.T, o Options) testNode {
 	t.Helper()
 	var err error
 	if o.Listener == nil {
-		if o.Listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+		o.Listener, err = net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -88,7 +89,8 @@ func start(t *testing.T, o Options) testNode {
 	if o.Cluster == "" {
 		o.Cluster = "shop"
 	}
-	if n.Link, err = Open(o); err != nil {
+	n.Link, err = Open(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -155,7 +157,8 @@ func TestCall(t *testing.T) {
 func TestConcurrentCallsKeepConnections(t *testing.T) {
 	t.Parallel()
 	const burst = 32
-	arrived, release := make(chan struct{}, burst), make(chan struct{})
+	arrived := make(chan struct{}, burst)
+	release := make(chan struct{})
 	secrets := []*Secret{NewSecret()}
 	a := start(t, Options{Secrets: secrets})
 	b := start(t, Options{Secrets: secrets, RPCHandlers: map[string]Handler{"wait": func(ctx context.Context, _ RemoteNode, _ []byte) ([]byte, error) {
@@ -192,7 +195,8 @@ func TestConcurrentCallsKeepConnections(t *testing.T) {
 func TestCallBurst(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
-	a, b := start(t, Options{Secrets: secrets}), start(t, Options{Secrets: secrets, RPCHandlers: map[string]Handler{"echo": echo}})
+	a := start(t, Options{Secrets: secrets})
+	b := start(t, Options{Secrets: secrets, RPCHandlers: map[string]Handler{"echo": echo}})
 	var calls sync.WaitGroup
 	for range 2 * maxConcurrentHandshakes {
 		calls.Go(func() { _, _ = a.Call(timeoutContext(t), b.addr, "echo", nil) }) // may time out on a busy machine
@@ -227,7 +231,8 @@ func TestCallAfterRestart(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if listener, err = net.Listen("tcp", listener.Addr().String()); err != nil {
+		listener, err = net.Listen("tcp", listener.Addr().String())
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -243,7 +248,8 @@ func TestCallDeadline(t *testing.T) {
 	t.Parallel()
 	const callTimeout = 40 * time.Second // less than maxCallTimeout
 	secrets := []*Secret{NewSecret()}
-	until, gone := make(chan time.Time, 1), make(chan struct{})
+	until := make(chan time.Time, 1)
+	gone := make(chan struct{})
 	a := start(t, Options{Secrets: secrets})
 	b := start(t, Options{Secrets: secrets, RPCHandlers: map[string]Handler{"wait": func(ctx context.Context, _ RemoteNode, _ []byte) ([]byte, error) {
 		deadline, _ := ctx.Deadline()
@@ -308,7 +314,8 @@ func TestCallToBusyNode(t *testing.T) {
 func TestDialSharesLocalPorts(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
-	a, b := start(t, Options{Secrets: secrets}), start(t, Options{Secrets: secrets})
+	a := start(t, Options{Secrets: secrets})
+	b := start(t, Options{Secrets: secrets})
 	c, err := a.dial(timeoutContext(t), b.addr, protocolRPC)
 	if err != nil {
 		t.Fatal(err)
@@ -331,7 +338,8 @@ func TestDialSharesLocalPorts(t *testing.T) {
 func TestStreams(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
-	a, b := start(t, Options{Secrets: secrets}), start(t, Options{Secrets: secrets})
+	a := start(t, Options{Secrets: secrets})
+	b := start(t, Options{Secrets: secrets})
 	for _, s := range []struct{ from, to *StreamLayer }{{a.RaftLayer(), b.RaftLayer()}, {a.GossipLayer(), b.GossipLayer()}} {
 		out, err := s.from.Dial(timeoutContext(t), b.addr)
 		if err != nil {
@@ -354,7 +362,8 @@ func TestStreams(t *testing.T) {
 		if _, err := io.ReadFull(in, got); err != nil || string(got) != "entry" {
 			t.Errorf("%q, %v", got, err)
 		}
-		_, _ = in.Close(), out.Close()
+		_ = in.Close()
+		_ = out.Close()
 	}
 	if err := b.GossipLayer().Close(); err != nil {
 		t.Fatal(err)
@@ -385,7 +394,8 @@ func TestRefused(t *testing.T) {
 	}{
 		{"secret", Options{Secrets: []*Secret{NewSecret()}}, "has a different cluster secret", "cluster secret or cluster name differs"},
 		{"cluster", Options{Secrets: secrets, Cluster: "bank"}, `remote node is in cluster "shop", this node in "bank"`, "cluster name differs"},
-		{"identity", Options{Secrets: secrets, Identity: thief}, "rejected the connection: node " + known.ID + " is not admitted: it joined with another key", "it joined with another key"},
+		{"identity", Options{Secrets: secrets, Identity: thief},
+			"rejected the connection: node " + known.ID + " is not admitted: it joined with another key", "it joined with another key"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -502,7 +512,8 @@ func TestRemovalDuringHandshake(t *testing.T) {
 			}
 			return nil
 		}
-		a, b := start(t, options[0]), start(t, options[1])
+		a := start(t, options[0])
+		b := start(t, options[1])
 		stream, err := a.RaftLayer().Dial(timeoutContext(t), b.addr)
 		if err != nil {
 			continue
@@ -535,7 +546,8 @@ func TestAdmitCaller(t *testing.T) {
 // TestNewSecret checks that a new secret locks out nodes that have only the old one.
 func TestNewSecret(t *testing.T) {
 	t.Parallel()
-	old, next := NewSecret(), NewSecret()
+	old := NewSecret()
+	next := NewSecret()
 	a := start(t, Options{Secrets: []*Secret{old}, RPCHandlers: map[string]Handler{"echo": echo}})
 	b := start(t, Options{Secrets: []*Secret{old}, RPCHandlers: map[string]Handler{"echo": echo}})
 	call := func(from, to testNode) error {
@@ -599,7 +611,8 @@ func TestNoCertificate(t *testing.T) {
 func TestStalledHandshakesAreEvicted(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
-	a, b := start(t, Options{Secrets: secrets}), start(t, Options{Secrets: secrets, RPCHandlers: map[string]Handler{"echo": echo}})
+	a := start(t, Options{Secrets: secrets})
+	b := start(t, Options{Secrets: secrets, RPCHandlers: map[string]Handler{"echo": echo}})
 	for range maxConcurrentHandshakes + 10 {
 		c, err := net.Dial("tcp", b.addr)
 		if err != nil {
@@ -622,7 +635,8 @@ func TestStalledHandshakesAreEvicted(t *testing.T) {
 func TestOversizedFrame(t *testing.T) {
 	t.Parallel()
 	secrets := []*Secret{NewSecret()}
-	a, b := start(t, Options{Secrets: secrets}), start(t, Options{Secrets: secrets})
+	a := start(t, Options{Secrets: secrets})
+	b := start(t, Options{Secrets: secrets})
 	c, err := a.dial(timeoutContext(t), b.addr, protocolRPC)
 	if err != nil {
 		t.Fatal(err)

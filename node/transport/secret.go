@@ -72,7 +72,8 @@ func ReadSecret(file string) (*Secret, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 	}
-	if text, err = config.NormalizeFileText(text); err != nil {
+	text, err = config.NormalizeFileText(text)
+	if err != nil {
 		return nil, fmt.Errorf("%q: %w", file, err)
 	}
 	s, err := ParseSecret(text)
@@ -84,7 +85,8 @@ func ReadSecret(file string) (*Secret, error) {
 
 // Format returns the contents of a secret file, as ParseSecret reads it.
 func (s *Secret) Format() []byte {
-	return []byte("# weir cluster secret: use the same file on every node and keep it private; anyone who has it can join the cluster\n" + hex.EncodeToString(s.bytes[:]) + "\n")
+	return []byte("# weir cluster secret: use the same file on every node and keep it private; anyone who has it can join the cluster\n" +
+		hex.EncodeToString(s.bytes[:]) + "\n")
 }
 
 // deriveKey returns a 32-byte key for one purpose, using HKDF.

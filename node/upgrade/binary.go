@@ -29,7 +29,8 @@ func CheckBinary(path string) (resolved string, err error) {
 	if !filepath.IsAbs(path) {
 		return "", fmt.Errorf("%q is not an absolute path", path)
 	}
-	if resolved, err = filepath.EvalSymlinks(path); err != nil {
+	resolved, err = filepath.EvalSymlinks(path)
+	if err != nil {
 		return "", fmt.Errorf("open() \"%s\" failed (%w)", path, errno.Of(err))
 	}
 	return resolved, checkResolvedBinary(path, resolved)
@@ -149,7 +150,9 @@ func TestConfig(command CommandFunc, path string) error {
 	}
 	var output bytes.Buffer
 	cmd.Args = append(cmd.Args, "-t", "-q")
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = nil, &output, nil
+	cmd.Stdout = nil
+	cmd.Stderr = &output
+	cmd.SysProcAttr = nil
 	if err := cmd.Start(); err != nil {
 		return err
 	}

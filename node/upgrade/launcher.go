@@ -48,7 +48,8 @@ func startViaLauncher(cmd *exec.Cmd) (_ *os.Process, pidfd int, err error) {
 	}
 	defer r.Close()
 	// Use /proc/self/exe, because this binary's file has probably been replaced on disk.
-	cmd.Path, cmd.Args = "/proc/self/exe", append([]string{LauncherName, cmd.Path}, cmd.Args...)
+	cmd.Args = append([]string{LauncherName, cmd.Path}, cmd.Args...)
+	cmd.Path = "/proc/self/exe"
 	cmd.ExtraFiles = append(cmd.ExtraFiles, w)
 	if err := errors.Join(cmd.Run(), w.Close()); err != nil {
 		return nil, -1, err
@@ -61,7 +62,8 @@ func startViaLauncher(cmd *exec.Cmd) (_ *os.Process, pidfd int, err error) {
 	if err != nil {
 		return nil, -1, err
 	}
-	if pidfd, err = unix.PidfdOpen(pid, 0); err != nil {
+	pidfd, err = unix.PidfdOpen(pid, 0)
+	if err != nil {
 		pidfd = -1 // no pidfd: the process has already exited, or Linux is older than 5.3
 	}
 	process, err := os.FindProcess(pid)

@@ -169,7 +169,8 @@ func (p *NewProcess) HandleMessage(m HandoverMessage, open bool) {
 	var err error
 	switch m.kind {
 	case msgHello:
-		if err = json.Unmarshal(m.body, &p.remoteHello); err == nil {
+		err = json.Unmarshal(m.body, &p.remoteHello)
+		if err == nil {
 			err = p.conn.sendHello(p.opts.Version)
 		}
 	case msgRequestHandover:
@@ -177,8 +178,11 @@ func (p *NewProcess) HandleMessage(m HandoverMessage, open bool) {
 	case msgReadyToAccept:
 		err = p.handOverClients()
 	case msgServing:
-		p.stage, err = stageRollbackWindow, p.conn.setWriteTimeout(0)
-		p.opts.Log.Logf(errorlog.Notice, 0, "upgrade: new process %d (weir/%s) is accepting clients; this process stands by for %s in case of a rollback", p.remoteHello.PID, p.remoteHello.Version, p.opts.RollbackWindow)
+		p.stage = stageRollbackWindow
+		err = p.conn.setWriteTimeout(0)
+		p.opts.Log.Logf(errorlog.Notice, 0,
+			"upgrade: new process %d (weir/%s) is accepting clients; this process stands by for %s in case of a rollback",
+			p.remoteHello.PID, p.remoteHello.Version, p.opts.RollbackWindow)
 		p.startRollbackWindow()
 	case msgReloaded:
 		p.reloadPending = true
@@ -186,7 +190,8 @@ func (p *NewProcess) HandleMessage(m HandoverMessage, open bool) {
 		p.nodeDraining = bytes.Equal(m.body, []byte{1})
 		p.opts.Balancer.SetDraining(p.nodeDraining)
 	case msgRollback: // the new process asks for a rollback; it has released the data directory and is draining its clients
-		p.failureReason, p.kill = "the new process received a quit signal", func() {}
+		p.failureReason = "the new process received a quit signal"
+		p.kill = func() {}
 		p.handleExit()
 	case msgReopenLogs:
 		_ = p.opts.Node.ReopenLogs()
@@ -229,12 +234,15 @@ func (p *NewProcess) handOverResources() error {
 	if err := p.conn.send(msgReplicaConnQueue, nil, queue...); err != nil {
 		return err
 	}
-	p.stage, p.nodeDraining = stageResourcesHandedOver, p.opts.Balancer.Readiness() == lb.Draining
-	if marker, err := control.MarkUpgradeInProgress(p.opts.ControlSocket); err == nil { // if this fails, control socket commands fail during the upgrade instead of waiting
+	p.stage = stageResourcesHandedOver
+	p.nodeDraining = p.opts.Balancer.Readiness() == lb.Draining
+	// If this fails, control socket commands fail during the upgrade instead of waiting.
+	if marker, err := control.MarkUpgradeInProgress(p.opts.ControlSocket); err == nil {
 		p.clearUpgradeInProgress = func() { _ = marker.Close() }
 	}
 	p.opts.Node.ReleaseResources(p.remoteHello.supportsReplication())
-	if err := errors.Join(p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges), p.sendStream(msgStatsAndEventHistory, p.opts.Node.WriteHistory)); err != nil {
+	if err := errors.Join(p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges),
+		p.sendStream(msgStatsAndEventHistory, p.opts.Node.WriteHistory)); err != nil {
 		return err
 	}
 	return errors.Join(p.conn.sendFiles(msgSockets, own), p.conn.sendFiles(msgActivatedSockets, activated), p.conn.send(msgHandoverDone, nil))
@@ -295,7 +303,8 @@ func (p *NewProcess) handleExit() {
 	case stageRollbackWindow:
 		p.failureReason = "during the watch period, " + p.failureReason
 	}
-	p.stage, p.reacquireDeadline = stageRollingBack, time.Now().Add(reacquireResourcesTimeout)
+	p.stage = stageRollingBack
+	p.reacquireDeadline = time.Now().Add(reacquireResourcesTimeout)
 	b := p.opts.Balancer
 	b.ResumeAccept() // resume accepting clients before the slower rollback steps
 	if !p.nodeDraining && b.Readiness() == lb.Draining {

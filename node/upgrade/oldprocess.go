@@ -91,9 +91,11 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 			p.replicaConnQueue, err = replica.OpenQueue(m.fds)
 			m.fds = nil
 		case msgSockets:
-			in.Sockets, m.fds = append(in.Sockets, m.fds...), nil
+			in.Sockets = append(in.Sockets, m.fds...)
+			m.fds = nil
 		case msgActivatedSockets:
-			in.ActivatedSockets, m.fds = append(in.ActivatedSockets, m.fds...), nil
+			in.ActivatedSockets = append(in.ActivatedSockets, m.fds...)
+			m.fds = nil
 		}
 		return err
 	})
@@ -104,7 +106,8 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 // state to the old process. The caller then starts accepting. draining reports that "weir node drain" is active.
 func (p *OldProcess) TakeOver(b *lb.Balancer, r *replica.Replicator, log *errorlog.Logger) (draining bool, err error) {
 	if !p.rollbackWindowEnded && p.conn.send(msgReadyToAccept, nil) == nil {
-		if draining, err = p.receiveState(b, log); err != nil {
+		draining, err = p.receiveState(b, log)
+		if err != nil {
 			return false, err
 		}
 	}

@@ -25,25 +25,29 @@ type messageKind uint32
 
 // Message kinds, in protocol order. The old process is the one that is serving when the upgrade begins.
 const (
-	msgHello                messageKind = iota + 1 // sent by both processes: identifies the sender with a [helloBody]
-	msgRequestHandover                             // from the new process: the configuration is valid; release the cluster and the data directory
-	msgSockets                                     // from the old process: a batch of listening sockets
-	msgHandoverDone                                // from the old process: the cluster and the data directory are released, and all sockets are sent
-	msgReadyToAccept                               // from the new process: initialization succeeded; stop accepting clients
-	msgBalancerState                               // from the old process: a chunk of the balancer's state
-	msgStartAccepting                              // from the old process: it has stopped accepting clients and sent all state
-	msgServing                                     // from the new process: it is accepting clients
-	msgCommitUpgrade                               // from the old process: the upgrade is complete and cannot be rolled back; the old process will exit
-	msgReopenLogs                                  // from the new process: reopen the logs, which were rotated
-	msgRollback                                    // from the new process: roll back the upgrade; the new process exits after serving its current clients
-	msgStartupFailed                               // from the new process: it is exiting, with an error message
-	msgActivatedSockets                            // from the old process: like msgSockets, for sockets from socket activation
-	msgNodeWasDraining                             // from the old process, before msgStartAccepting: "weir node drain" is active
-	msgRuntimeChanges                              // from the old process, before msgHandoverDone: a chunk of the runtime changes, if there is no data directory
-	msgReplicaConnQueue                            // from the old process, before msgHandoverDone: the [replica.ConnQueue] through which old processes connect to the one that holds the cluster state
-	msgReloaded                                    // from the new process: it reloaded the configuration; reload too after a rollback
-	msgDrainChanged                                // from the new process: "weir node drain" (body 1) or "weir node up" (body 0) was run; keep that state after a rollback
-	msgStatsAndEventHistory                        // from the old process, before msgHandoverDone: a chunk of the history of statistics and events
+	msgHello            messageKind = iota + 1 // sent by both processes: identifies the sender with a [helloBody]
+	msgRequestHandover                         // from the new process: the configuration is valid; release the cluster and the data directory
+	msgSockets                                 // from the old process: a batch of listening sockets
+	msgHandoverDone                            // from the old process: the cluster and the data directory are released, and all sockets are sent
+	msgReadyToAccept                           // from the new process: initialization succeeded; stop accepting clients
+	msgBalancerState                           // from the old process: a chunk of the balancer's state
+	msgStartAccepting                          // from the old process: it has stopped accepting clients and sent all state
+	msgServing                                 // from the new process: it is accepting clients
+	msgCommitUpgrade                           // from the old process: the upgrade is complete and cannot be rolled back; the old process will exit
+	msgReopenLogs                              // from the new process: reopen the logs, which were rotated
+	msgRollback                                // from the new process: roll back the upgrade; the new process exits after serving its current clients
+	msgStartupFailed                           // from the new process: it is exiting, with an error message
+	msgActivatedSockets                        // from the old process: like msgSockets, for sockets from socket activation
+	msgNodeWasDraining                         // from the old process, before msgStartAccepting: "weir node drain" is active
+	// From the old process, before msgHandoverDone: a chunk of the runtime changes, if there is no data directory.
+	msgRuntimeChanges
+	// From the old process, before msgHandoverDone: the [replica.ConnQueue] through which old processes connect to the
+	// one that holds the cluster state.
+	msgReplicaConnQueue
+	msgReloaded // from the new process: it reloaded the configuration; reload too after a rollback
+	// From the new process: "weir node drain" (body 1) or "weir node up" (body 0) was run; keep that state after a rollback.
+	msgDrainChanged
+	msgStatsAndEventHistory // from the old process, before msgHandoverDone: a chunk of the history of statistics and events
 )
 
 // helloBody is the body of msgHello.
@@ -112,7 +116,8 @@ func (c *handoverConn) send(k messageKind, body []byte, files ...*os.File) error
 	}
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
-	if err = fdpass.Send(c.UnixConn, b, files...); err == nil && len(body) > 0 {
+	err = fdpass.Send(c.UnixConn, b, files...)
+	if err == nil && len(body) > 0 {
 		_, err = c.Write(body)
 	}
 	return err
@@ -159,14 +164,17 @@ func (w messageWriter) Write(p []byte) (n int, err error) {
 func (c *handoverConn) receive() (m HandoverMessage, err error) {
 	var h messageHeader
 	b := make([]byte, binary.Size(h))
-	if m.fds, err = fdpass.Receive(c.UnixConn, b, maxFilesPerMessage); err != nil {
+	m.fds, err = fdpass.Receive(c.UnixConn, b, maxFilesPerMessage)
+	if err != nil {
 		return m, io.EOF
 	}
-	if _, err = binary.Decode(b, binary.LittleEndian, &h); err == nil && h.Size > maxBodySize {
+	_, err = binary.Decode(b, binary.LittleEndian, &h)
+	if err == nil && h.Size > maxBodySize {
 		err = fmt.Errorf("handover message too large: %d bytes", h.Size)
 	}
 	if err == nil {
-		m.kind, m.body = h.Kind, make([]byte, h.Size)
+		m.kind = h.Kind
+		m.body = make([]byte, h.Size)
 		if _, readErr := io.ReadFull(c, m.body); readErr != nil {
 			err = io.EOF
 		}

@@ -21,7 +21,8 @@ func newConnPair(t *testing.T) (a, b *handoverConn) {
 		t.Fatal(err)
 	}
 	for i, end := range []**handoverConn{&a, &b} {
-		if *end, err = openConn(os.NewFile(uintptr(fds[i]), "line")); err != nil {
+		*end, err = openConn(os.NewFile(uintptr(fds[i]), "line"))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -73,7 +74,9 @@ func TestMessages(t *testing.T) {
 	if err := <-sent; err != nil {
 		t.Error(err)
 	}
-	if _, ended := got[msgStartAccepting]; !bytes.Equal(got[msgBalancerState], long) || !strings.Contains(string(got[msgHello]), `"version":"1.0"`) || descriptors != count || !ended {
+	_, ended := got[msgStartAccepting]
+	if !bytes.Equal(got[msgBalancerState], long) ||
+		!strings.Contains(string(got[msgHello]), `"version":"1.0"`) || descriptors != count || !ended {
 		t.Errorf("%d bytes of state, %s, %d files, %v", len(got[msgBalancerState]), got[msgHello], descriptors, ended)
 	}
 }
@@ -143,7 +146,8 @@ func TestWireFormat(t *testing.T) {
 	t.Parallel()
 	for i, k := range []messageKind{
 		msgHello, msgRequestHandover, msgSockets, msgHandoverDone, msgReadyToAccept, msgBalancerState, msgStartAccepting, msgServing, msgCommitUpgrade,
-		msgReopenLogs, msgRollback, msgStartupFailed, msgActivatedSockets, msgNodeWasDraining, msgRuntimeChanges, msgReplicaConnQueue, msgReloaded, msgDrainChanged, msgStatsAndEventHistory,
+		msgReopenLogs, msgRollback, msgStartupFailed, msgActivatedSockets, msgNodeWasDraining,
+		msgRuntimeChanges, msgReplicaConnQueue, msgReloaded, msgDrainChanged, msgStatsAndEventHistory,
 	} {
 		if int(k) != i+1 {
 			t.Errorf("kind %d now has number %d", i+1, k)

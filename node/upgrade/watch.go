@@ -91,7 +91,8 @@ func (p *NewProcess) ForwardReload() bool {
 	if p.stage == stageDone && p.messages == nil {
 		return false
 	}
-	if p.reloadPending = true; p.stage >= stageRollbackWindow {
+	p.reloadPending = true
+	if p.stage >= stageRollbackWindow {
 		p.opts.Log.Logf(errorlog.Notice, 0, "forwarding the reload to new process %d", p.remoteHello.PID)
 		if err := syscall.Kill(p.remoteHello.PID, syscall.SIGHUP); err != nil {
 			p.opts.Log.Logf(errorlog.Alert, 0, "failed to forward the reload to new process %d: %s", p.remoteHello.PID, err)

@@ -169,7 +169,8 @@ func (a *Agent) run() {
 
 // reconcile acquires and releases virtual IPs to match the current assignment, and returns when to run next.
 func (a *Agent) reconcile() time.Time {
-	view, contested := a.opts.GetClusterView(), false
+	view := a.opts.GetClusterView()
+	contested := false
 	for i := range view.Nodes {
 		if n := &view.Nodes[i]; n.ID == a.opts.SelfID {
 			n.Claims = a.ownClaims()
@@ -177,9 +178,11 @@ func (a *Agent) reconcile() time.Time {
 			// This node is isolated, so treat node n as unreachable now: without a third node to confirm it, gossip
 			// takes 7 s to declare n dead. ARP or NDP probes still keep this node from taking a virtual IP that n
 			// holds.
-			n.Ready, n.NotReadyReason = false, "is unreachable"
+			n.Ready = false
+			n.NotReadyReason = "is unreachable"
 		} else if claims := a.clearConflictingClaims(n.Claims); !slices.Equal(claims, n.Claims) {
-			n.Claims, contested = claims, contested || n.Ready
+			n.Claims = claims
+			contested = contested || n.Ready
 		}
 	}
 	owners := AssignVIPs(view.Nodes)
@@ -196,10 +199,12 @@ func (a *Agent) reconcile() time.Time {
 		a.nextVIPSyncTime = earliest(a.nextVIPSyncTime, a.lastVIPSyncTime.Add(acquireRetryInterval))
 	}
 	if now := time.Now(); want != a.assignedVIPs || view.Connectivity != a.connectivity || !now.Before(a.nextVIPSyncTime) {
-		before, released := a.vipStates, a.drainIPs(false, func(i int) bool { return !want.Has(i) })
+		before := a.vipStates
+		released := a.drainIPs(false, func(i int) bool { return !want.Has(i) })
 		a.syncHeldVIPs(want, view.Connectivity)
 		released()
-		a.lastVIPSyncTime, a.nextVIPSyncTime = now, now.Add(leaseRenewInterval)
+		a.lastVIPSyncTime = now
+		a.nextVIPSyncTime = now.Add(leaseRenewInterval)
 		for i := range a.vipStates {
 			if a.logVIPStateChange(i, before[i].Held, &view, owners) {
 				a.nextVIPSyncTime = now.Add(acquireRetryInterval)
@@ -243,7 +248,8 @@ func (a *Agent) drainIPs(lost bool, isReleased func(i int) bool) (released func(
 // syncHeldVIPs makes the machine hold the virtual IPs in want. Before removing an IP that was lost, it resets that IP's
 // client connections, while the machine can still send from it.
 func (a *Agent) syncHeldVIPs(want VIPIndexSet, connectivity Connectivity) {
-	a.assignedVIPs, a.connectivity = want, connectivity
+	a.assignedVIPs = want
+	a.connectivity = connectivity
 	a.holdAssignedVIPs()
 	for slices.ContainsFunc(a.vipStates, VIPState.isLost) {
 		released := a.drainIPs(true, func(i int) bool { return a.vipStates[i].isLost() })
@@ -267,7 +273,9 @@ func (a *Agent) holdAssignedVIPs() {
 // ownClaims returns what this node advertises in gossip about the addresses that it holds or can hold.
 func (a *Agent) ownClaims() (list []VIPClaim) {
 	for i := range a.opts.VirtualIPs {
-		if s, v := &a.vipStates[i], &a.opts.VirtualIPs[i]; s.Able {
+		s := &a.vipStates[i]
+		v := &a.opts.VirtualIPs[i]
+		if s.Able {
 			list = append(list, VIPClaim{Addr: v.Addr(), Held: s.Held || s.Left, NodeIsPreferred: v.Prefer == a.opts.NodeName})
 		}
 	}
@@ -323,7 +331,8 @@ func (a *Agent) publishLoop() {
 // logVIPStateChange logs state changes of virtual IP i, and reports whether this node wants it but has not acquired it
 // yet.
 func (a *Agent) logVIPStateChange(i int, held bool, view *ClusterView, owners map[netip.Addr]string) (pending bool) {
-	s, addr := &a.vipStates[i], a.opts.VirtualIPs[i].Addr()
+	s := &a.vipStates[i]
+	addr := a.opts.VirtualIPs[i].Addr()
 	switch {
 	case s.Held && !held:
 		a.opts.Log("notice", "virtual IP %s acquired: %s", addr, a.acquireReason(addr, view))
@@ -337,15 +346,18 @@ func (a *Agent) logVIPStateChange(i int, held bool, view *ClusterView, owners ma
 		if s.Why != a.loggedProblems[i] && !held {
 			a.opts.Log("warn", "virtual IP %s cannot be held by this node: %s", addr, s.Why)
 		}
-		a.acquirePendingSince[i], a.loggedProblems[i] = time.Time{}, s.Why
+		a.acquirePendingSince[i] = time.Time{}
+		a.loggedProblems[i] = s.Why
 		return false
 	}
 	if s.Held || !a.assignedVIPs.Has(i) {
-		a.acquirePendingSince[i], a.loggedProblems[i] = time.Time{}, ""
+		a.acquirePendingSince[i] = time.Time{}
+		a.loggedProblems[i] = ""
 		return false
 	}
 	if a.acquirePendingSince[i].IsZero() {
-		a.acquirePendingSince[i], a.loggedProblems[i] = time.Now(), ""
+		a.acquirePendingSince[i] = time.Now()
+		a.loggedProblems[i] = ""
 	}
 	if time.Since(a.acquirePendingSince[i]) > warnIfVIPNotAcquiredAfter && s.Why != a.loggedProblems[i] {
 		a.loggedProblems[i] = s.Why
@@ -375,7 +387,8 @@ func (a *Agent) releaseReason(i int, view *ClusterView, owners map[netip.Addr]st
 	if reason := a.vipStates[i].Why; reason != "" {
 		return reason
 	}
-	self, next := Node{NotReadyReason: "is not a cluster member"}, Node{}
+	self := Node{NotReadyReason: "is not a cluster member"}
+	next := Node{}
 	for _, n := range view.Nodes {
 		switch n.ID {
 		case a.opts.SelfID:

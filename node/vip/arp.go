@@ -64,11 +64,15 @@ func parseARP(b []byte) (probeMessage, bool) {
 	if len(b) < arpFrameSize {
 		return probeMessage{}, false
 	}
-	operation, sender, target := binary.BigEndian.Uint16(b[ethernetHeaderLen+6:]), b[ethernetHeaderLen+8:], b[ethernetHeaderLen+18:]
+	operation := binary.BigEndian.Uint16(b[ethernetHeaderLen+6:])
+	sender := b[ethernetHeaderLen+8:]
+	target := b[ethernetHeaderLen+18:]
 	msg := probeMessage{addr: netip.AddrFrom4([4]byte(sender[6:10]))}
 	msg.mac = net.HardwareAddr(sender[:6]).String()
 	if msg.addr.IsUnspecified() && operation == arpRequest {
-		msg.addr, msg.isProbe, msg.rank = netip.AddrFrom4([4]byte(target[6:10])), true, decodeRank(b[arpFrameSize:])
+		msg.addr = netip.AddrFrom4([4]byte(target[6:10]))
+		msg.isProbe = true
+		msg.rank = decodeRank(b[arpFrameSize:])
 	}
 	return msg, true
 }

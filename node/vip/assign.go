@@ -27,8 +27,14 @@ type Node struct {
 //   - an address without a holder goes to the node that has the fewest;
 //   - while a node has at least two more than another, one of them moves.
 func AssignVIPs(nodes []Node) map[netip.Addr]string {
-	p := vipAssignment{candidateNodes: map[netip.Addr][]string{}, ownerByAddr: map[netip.Addr]string{}, addrCountByNode: map[string]int{}, pinnedToPreferredNode: map[netip.Addr]bool{}}
-	holders, preferred := map[netip.Addr][]string{}, map[netip.Addr][]string{}
+	p := vipAssignment{
+		candidateNodes:        map[netip.Addr][]string{},
+		ownerByAddr:           map[netip.Addr]string{},
+		addrCountByNode:       map[string]int{},
+		pinnedToPreferredNode: map[netip.Addr]bool{},
+	}
+	holders := map[netip.Addr][]string{}
+	preferred := map[netip.Addr][]string{}
 	for i := range nodes {
 		n := &nodes[i]
 		if !n.Ready {
@@ -89,14 +95,18 @@ func (p *vipAssignment) assignLeastLoaded(a netip.Addr, nodes []string) {
 // rebalanceOne moves one virtual IP to a node that has at least two fewer virtual IPs than the current owner, and
 // reports whether it moved one.
 func (p *vipAssignment) rebalanceOne(addrs []netip.Addr) bool {
-	best, gap := netip.Addr{}, 1
+	best := netip.Addr{}
+	gap := 1
 	for _, a := range addrs {
 		if p.pinnedToPreferredNode[a] {
 			continue
 		}
-		least := p.addrCountByNode[slices.MinFunc(p.candidateNodes[a], func(x, y string) int { return cmp.Compare(p.addrCountByNode[x], p.addrCountByNode[y]) })]
+		least := p.addrCountByNode[slices.MinFunc(p.candidateNodes[a], func(x, y string) int {
+			return cmp.Compare(p.addrCountByNode[x], p.addrCountByNode[y])
+		})]
 		if d := p.addrCountByNode[p.ownerByAddr[a]] - least; d > gap {
-			best, gap = a, d
+			best = a
+			gap = d
 		}
 	}
 	if gap > 1 {

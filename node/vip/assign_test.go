@@ -19,7 +19,9 @@ func parseNodes(text string) (nodes []Node) {
 		for a := range strings.SplitSeq(list, ",") {
 			if a != "" {
 				n.Claims = append(n.Claims, VIPClaim{
-					Addr: netip.MustParseAddr("10.0.0." + strings.TrimRight(a, "*!")), Held: strings.Contains(a, "*"), NodeIsPreferred: strings.Contains(a, "!"),
+					Addr:            netip.MustParseAddr("10.0.0." + strings.TrimRight(a, "*!")),
+					Held:            strings.Contains(a, "*"),
+					NodeIsPreferred: strings.Contains(a, "!"),
 				})
 			}
 		}
@@ -76,15 +78,18 @@ func TestAssignInvariants(t *testing.T) {
 			changed := &nodes[r.IntN(len(nodes))]
 			changed.Ready = !changed.Ready
 			after := AssignVIPs(nodes)
-			loads, ready := map[string]int{}, 0
+			loads := map[string]int{}
+			ready := 0
 			for _, id := range after {
 				loads[id]++
 			}
-			least, most := addresses, 0
+			least := addresses
+			most := 0
 			for _, n := range nodes {
 				if n.Ready {
 					ready++
-					least, most = min(least, loads[n.ID]), max(most, loads[n.ID])
+					least = min(least, loads[n.ID])
+					most = max(most, loads[n.ID])
 				} else if loads[n.ID] > 0 {
 					t.Fatalf("seed %d, step %d: node %s is not ready and holds something", seed, step, n.ID)
 				}

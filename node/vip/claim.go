@@ -24,7 +24,12 @@ func EncodeClaims(list []VIPClaim) string {
 	var b []byte
 	for _, c := range list {
 		var flags byte
-		for bit, on := range map[byte]bool{claimFlagIPv6: c.Addr.Is6(), claimFlagHeld: c.Held, claimFlagPreferred: c.NodeIsPreferred, claimFlagNodeOwnAddr: c.IsNodeOwnAddr} {
+		for bit, on := range map[byte]bool{
+			claimFlagIPv6:        c.Addr.Is6(),
+			claimFlagHeld:        c.Held,
+			claimFlagPreferred:   c.NodeIsPreferred,
+			claimFlagNodeOwnAddr: c.IsNodeOwnAddr,
+		} {
 			if on {
 				flags |= bit
 			}
@@ -37,7 +42,8 @@ func EncodeClaims(list []VIPClaim) string {
 // DecodeClaims is the inverse of EncodeClaims. It stops at a truncated claim.
 func DecodeClaims(text string) (list []VIPClaim) {
 	for len(text) > 0 {
-		flags, size := text[0], 4
+		flags := text[0]
+		size := 4
 		if flags&claimFlagIPv6 != 0 {
 			size = 16
 		}

@@ -10,14 +10,17 @@ func (m *VIPManager) confirmConflicts() {
 	}
 	probed := false
 	for i := range m.vips {
-		v, h := &m.vips[i], &m.localStates[i]
+		v := &m.vips[i]
+		h := &m.localStates[i]
 		if !h.isHeld() || h.pendingReleaseReason != "" {
 			continue
 		}
 		if w, err := m.probeConnFor(h.iface, v.Addr().Is6()); err == nil && w.lastHolder(v.Addr()).receivedAt.After(h.lastConflictAt) {
 			w.clearLastHolder(v.Addr())
 			m.probe(w, v, h.iface)
-			h.announcedAt, probed = time.Time{}, true // clients may have cached the other host's MAC address
+			// Clients may have cached the other host's MAC address.
+			h.announcedAt = time.Time{}
+			probed = true
 		}
 	}
 	if probed {

@@ -98,7 +98,8 @@ func (m *VIPManager) checkGateway(v *config.VirtualIP, l netInterface) gatewaySt
 	if time.Since(u.lastCheck) < heldVIPProbeInterval {
 		return u
 	}
-	if u.gateway = gatewayOf(m.kernel, v, l); u.gateway.IsValid() && m.kernel.ping(l, u.gateway) {
+	u.gateway = gatewayOf(m.kernel, v, l)
+	if u.gateway.IsValid() && m.kernel.ping(l, u.gateway) {
 		u.lastPingReply = time.Now()
 	}
 	u.lastCheck = time.Now()

@@ -78,7 +78,10 @@ func TestPartitionHeals(t *testing.T) {
 			eachHolder(t, nodes, func(s *simNetwork, h *host) {
 				s.withLock(func() { h.partition = 1 })
 				s.expect("split", 12*time.Second, gapDead, 0)
-				s.withLock(func() { h.partition, s.rejoin = 0, time.Now().Add(rejoin) })
+				s.withLock(func() {
+					h.partition = 0
+					s.rejoin = time.Now().Add(rejoin)
+				})
 				s.expect("healing", 2*time.Second, 0, 1500*time.Millisecond)
 				s.checkOnly(s.holder())
 				s.expect("healed", 20*time.Second, 0, 0)
@@ -98,8 +101,10 @@ func TestWinnerIgnoresClaimOfHostThatYielded(t *testing.T) {
 	}{{1, 0}, {1, 1}, {2, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSimNetwork(t, 2, 1)
-			s.bridged, s.hosts[0].partition = true, 1
-			loser, winner := newVIPManager(s.addresses, s.hosts[0]), newVIPManager(s.addresses, s.hosts[1])
+			s.bridged = true
+			s.hosts[0].partition = 1
+			loser := newVIPManager(s.addresses, s.hosts[0])
+			winner := newVIPManager(s.addresses, s.hosts[1])
 			defer loser.Close()
 			defer winner.Close()
 			hold := func(m *VIPManager, want VIPIndexSet, c Connectivity) VIPState {
@@ -146,7 +151,11 @@ func TestLastNodeWithoutGateway(t *testing.T) {
 	eachHolder(t, 2, func(s *simNetwork, h *host) {
 		last := s.hosts[1-h.id]
 		h.agent.Close()
-		s.withLock(func() { h.left, h.up, h.agent = true, false, nil })
+		s.withLock(func() {
+			h.left = true
+			h.up = false
+			h.agent = nil
+		})
 		s.expect("left", 20*time.Second, gapMoved, 0)
 
 		// The new process does not know whether the other node left cleanly.

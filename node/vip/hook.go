@@ -37,7 +37,8 @@ func (h *hookRunner) enqueue(v *config.VirtualIP, event, iface string) {
 	}
 	h.startOnce.Do(func() { go h.runQueue() })
 	cmd := exec.Command(v.Run, event, v.Addr().String(), iface)
-	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+	cmd.Dir = "/"
+	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 	select {
 	case h.queue <- cmd:
 	default: // the queue is full because a hook hangs; drop this one

@@ -26,7 +26,8 @@ func writeScript(t *testing.T, path, script string, mode os.FileMode) {
 func TestHook(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	file, output := filepath.Join(dir, "hook"), filepath.Join(dir, "output")
+	file := filepath.Join(dir, "hook")
+	output := filepath.Join(dir, "output")
 	writeScript(t, file, `echo "$@" >>`+output, 0o755)
 	v := config.VirtualIP{Prefix: netip.MustParsePrefix("10.0.0.9/24"), Run: file}
 	h := newHookRunner()
@@ -44,7 +45,8 @@ func TestHook(t *testing.T) {
 func TestHookInUpgrade(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	file, output := filepath.Join(dir, "hook"), filepath.Join(dir, "output")
+	file := filepath.Join(dir, "hook")
+	output := filepath.Join(dir, "output")
 	writeScript(t, file, `echo "$@" >>`+output, 0o755)
 	runSimulation(t, 1, 1, func(s *simNetwork) {
 		s.expect("beginning", 10*time.Second, gapDead, 0)
@@ -66,7 +68,10 @@ func TestCheckHook(t *testing.T) {
 	t.Parallel()
 	program.RequireRoot(t)
 	dir := t.TempDir()
-	good, loose, link, plain := filepath.Join(dir, "good"), filepath.Join(dir, "loose"), filepath.Join(dir, "link"), filepath.Join(dir, "plain")
+	good := filepath.Join(dir, "good")
+	loose := filepath.Join(dir, "loose")
+	link := filepath.Join(dir, "link")
+	plain := filepath.Join(dir, "plain")
 	writeScript(t, good, "", 0o755)
 	writeScript(t, loose, "", 0o757)
 	writeScript(t, plain, "", 0o644)
@@ -83,8 +88,13 @@ func TestCheckHook(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
-		"": "", good: "", loose: "writable by other users", link: "symbolic link; use", plain: "not an executable file", filepath.Join(dir, "none"): "cannot find",
-		inner: "writable by other users",
+		"":                         "",
+		good:                       "",
+		loose:                      "writable by other users",
+		link:                       "symbolic link; use",
+		plain:                      "not an executable file",
+		filepath.Join(dir, "none"): "cannot find",
+		inner:                      "writable by other users",
 	} {
 		if got := unsafeHookReason(path); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: %q, want %q", path, got, want)

@@ -54,11 +54,15 @@ func (linuxKernel) findInterface(v *config.VirtualIP) (netInterface, error) {
 	var found netlink.Link
 	var err error
 	if v.Interface != "" {
-		if found, err = netlink.LinkByName(v.Interface); err != nil {
+		found, err = netlink.LinkByName(v.Interface)
+		if err != nil {
 			return netInterface{}, fmt.Errorf("look up network interface %q: %w", v.Interface, err)
 		}
-	} else if found, err = interfaceInNetwork(v.Prefix.Masked()); err != nil {
-		return netInterface{}, err
+	} else {
+		found, err = interfaceInNetwork(v.Prefix.Masked())
+		if err != nil {
+			return netInterface{}, err
+		}
 	}
 	const up = unix.IFF_UP | unix.IFF_RUNNING
 	attrs := found.Attrs()

@@ -106,7 +106,8 @@ func newVIPManager(list []config.VirtualIP, sys networkKernel) *VIPManager {
 func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPState, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.connectivity, m.vipsLostInConflict = connectivity, m.vipsLostInConflict&want
+	m.connectivity = connectivity
+	m.vipsLostInConflict = m.vipsLostInConflict & want
 	switch {
 	case !connectivity.maybePartitioned():
 		m.partitionSuspectedSince = time.Time{}
@@ -132,7 +133,8 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 
 // renewOrRelease renews or releases address i if this machine holds it, and returns its state.
 func (m *VIPManager) renewOrRelease(i int, wanted bool, found kernelAddrStatus) VIPState {
-	v, h := &m.vips[i], &m.localStates[i]
+	v := &m.vips[i]
+	h := &m.localStates[i]
 	l, reason := m.checkEligible(v, found)
 	if reason == "" && !h.isHeld() {
 		reason = m.cannotAcquireReason(i, l)
@@ -140,7 +142,8 @@ func (m *VIPManager) renewOrRelease(i int, wanted bool, found kernelAddrStatus) 
 	s := VIPState{Able: reason == "", Why: reason}
 	switch {
 	case !h.isHeld():
-		h.iface, s.Left = l, s.Able && (found == addrAddedByWeir || found == addrLeaseExpiring)
+		h.iface = l
+		s.Left = s.Able && (found == addrAddedByWeir || found == addrLeaseExpiring)
 		if s.Left && wanted {
 			return m.adoptFromOldProcess(i)
 		}
@@ -154,7 +157,8 @@ func (m *VIPManager) renewOrRelease(i int, wanted bool, found kernelAddrStatus) 
 	case l.index != h.iface.index:
 		s.Why = "the network interface of the virtual IP has changed"
 	default:
-		if s.Why = m.releaseReason(i); s.Why == "" {
+		s.Why = m.releaseReason(i)
+		if s.Why == "" {
 			s.Why = m.renew(i)
 		}
 	}
@@ -165,7 +169,8 @@ func (m *VIPManager) renewOrRelease(i int, wanted bool, found kernelAddrStatus) 
 		m.release(i)
 		return s
 	}
-	s.Held, h.pendingReleaseReason = true, s.Why
+	s.Held = true
+	h.pendingReleaseReason = s.Why
 	return s
 }
 
@@ -200,7 +205,8 @@ func (m *VIPManager) cannotAcquireReason(i int, l netInterface) string {
 
 // releaseReason returns why this machine must release virtual IP i, or "".
 func (m *VIPManager) releaseReason(i int) string {
-	v, h := &m.vips[i], &m.localStates[i]
+	v := &m.vips[i]
+	h := &m.localStates[i]
 	w, err := m.probeConnFor(h.iface, v.Addr().Is6())
 	if err != nil {
 		return "" // without a probe socket conflicts cannot be detected; keep the address
@@ -221,7 +227,8 @@ func (m *VIPManager) releaseReason(i int) string {
 	switch gateway := m.checkGateway(v, h.iface).gateway; {
 	case !gateway.IsValid() && m.connectivity == InMinority && !h.awaitsMajorityAfterUpgrade:
 		return reasonNoGateway
-	case gateway.IsValid() && time.Since(w.lastHolder(gateway).receivedAt) > gatewaySilenceTimeout && time.Since(m.partitionSuspectedSince) > gatewaySilenceTimeout:
+	case gateway.IsValid() && time.Since(w.lastHolder(gateway).receivedAt) > gatewaySilenceTimeout &&
+		time.Since(m.partitionSuspectedSince) > gatewaySilenceTimeout:
 		return reasonPartitioned(gateway)
 	}
 	return ""
@@ -239,7 +246,8 @@ func reasonPartitioned(gateway netip.Addr) string {
 // address, so renew returns a reason to release it instead.
 func (m *VIPManager) renew(i int) string {
 	h := &m.localStates[i]
-	before, now := h.renewedAt, time.Now()
+	before := h.renewedAt
+	now := time.Now()
 	if now.Sub(before) < vipLeaseDuration {
 		if err := m.kernel.addOrRenew(h.iface, m.vips[i].Addr(), vipLeaseDuration); err != nil {
 			return err.Error()
@@ -283,11 +291,13 @@ func (m *VIPManager) acquire(missing []int, states []VIPState) {
 	}
 	for _, i := range missing {
 		v := &m.vips[i]
-		if states[i].Why = m.finishAcquire(i, probeStart); states[i].Why != "" {
+		states[i].Why = m.finishAcquire(i, probeStart)
+		if states[i].Why != "" {
 			continue
 		}
 		m.hooks.enqueue(v, "take", m.localStates[i].iface.name)
-		states[i].Held, states[i].HookError = true, unsafeHookReason(v.Run)
+		states[i].Held = true
+		states[i].HookError = unsafeHookReason(v.Run)
 	}
 }
 
@@ -303,7 +313,8 @@ func (m *VIPManager) adoptFromOldProcess(i int) VIPState {
 
 // probeBeforeAcquire probes for an address that this machine is about to acquire.
 func (m *VIPManager) probeBeforeAcquire(i int) {
-	v, l := &m.vips[i], m.localStates[i].iface
+	v := &m.vips[i]
+	l := m.localStates[i].iface
 	if m.connectivity.maybePartitioned() && !m.checkGateway(v, l).gateway.IsValid() {
 		return // possibly partitioned and without a gateway: this node will not acquire the IP, and its probes would block other nodes
 	}
@@ -328,7 +339,8 @@ func (m *VIPManager) probe(w *recordingProbeConn, v *config.VirtualIP, l netInte
 // finishAcquire adds virtual IP i if no host answered the ARP or NDP probes for it. Otherwise it returns why the IP
 // cannot be acquired.
 func (m *VIPManager) finishAcquire(i int, probeStart time.Time) string {
-	v, l := &m.vips[i], m.localStates[i].iface
+	v := &m.vips[i]
+	l := m.localStates[i].iface
 	w, err := m.probeConnFor(l, v.Addr().Is6())
 	if err != nil {
 		return err.Error()
@@ -342,7 +354,8 @@ func (m *VIPManager) finishAcquire(i int, probeStart time.Time) string {
 	// The host that won a conflict over the virtual IP may not receive this node's ARP or NDP probes, and so not answer
 	// them. Look for probes sent by that host instead, which show that it still holds the IP.
 	rival := w.lastProber(v.Addr())
-	if (rival.receivedAt.After(probeStart) || m.vipsLostInConflict.Has(i) && time.Since(rival.receivedAt) < gatewaySilenceTimeout) && rival.beats(m.selfContender(v, l)) {
+	if (rival.receivedAt.After(probeStart) || m.vipsLostInConflict.Has(i) && time.Since(rival.receivedAt) < gatewaySilenceTimeout) &&
+		rival.beats(m.selfContender(v, l)) {
 		return "host " + rival.mac + " is about to acquire this IP"
 	}
 	if m.connectivity.maybePartitioned() {
@@ -361,7 +374,8 @@ func (m *VIPManager) finishAcquire(i int, probeStart time.Time) string {
 func (m *VIPManager) addAddress(i int) string {
 	h := &m.localStates[i]
 	if err := m.kernel.addOrRenew(h.iface, m.vips[i].Addr(), vipLeaseDuration); err != nil {
-		h.addFailureReason, h.addFailedAt = err.Error(), time.Now()
+		h.addFailureReason = err.Error()
+		h.addFailedAt = time.Now()
 		return h.addFailureReason
 	}
 	now := time.Now()
@@ -373,7 +387,8 @@ func (m *VIPManager) addAddress(i int) string {
 
 // announce sends a gratuitous ARP or neighbor advertisement for an address if one is due.
 func (m *VIPManager) announce(i int) {
-	h, pause := &m.localStates[i], announceSlowInterval
+	h := &m.localStates[i]
+	pause := announceSlowInterval
 	if time.Since(h.acquiredAt) < announceFastPeriod {
 		pause = announceFastInterval
 	}
@@ -398,9 +413,11 @@ func (m *VIPManager) HandOver() (pending bool, err error) {
 		return true, err
 	}
 	for i := range m.localStates {
-		h, a := &m.localStates[i], m.vips[i].Addr()
+		h := &m.localStates[i]
+		a := m.vips[i].Addr()
 		switch found, age := present[a], now.Sub(h.renewedAt); {
-		case age >= vipLeaseDuration || found != addrAddedByWeir && found != addrLeaseExpiring: // the virtual IP is not held, or the new process of the upgrade has released it
+		case age >= vipLeaseDuration || found != addrAddedByWeir && found != addrLeaseExpiring:
+			// The virtual IP is not held, or the new process of the upgrade has released it.
 			*h = localVIPState{}
 		case h.isHeld() || found == addrLeaseExpiring:
 			err = errors.Join(err, m.kernel.addOrRenew(h.iface, a, vipLeaseDuration))

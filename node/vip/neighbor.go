@@ -50,9 +50,11 @@ func parseNDP(message ndp.Message) (msg probeMessage, ok bool) {
 	var options []ndp.Option
 	switch m := message.(type) {
 	case *ndp.NeighborAdvertisement:
-		msg.addr, options = m.TargetAddress, m.Options
+		msg.addr = m.TargetAddress
+		options = m.Options
 	case *ndp.NeighborSolicitation:
-		msg.addr, options = m.TargetAddress, m.Options
+		msg.addr = m.TargetAddress
+		options = m.Options
 		msg.isProbe = slices.ContainsFunc(options, func(o ndp.Option) bool { return o.Code() == nonceOption })
 		if !msg.isProbe {
 			return msg, false

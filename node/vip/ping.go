@@ -17,9 +17,13 @@ const (
 // are subject to this machine's firewall.
 func (linuxKernel) ping(l netInterface, host netip.Addr) bool {
 	// Type, code, checksum, identifier, sequence number. The kernel computes the checksum for IPv6.
-	network, request, response := "ip4:1", []byte{echoRequest4, 0, 0x17, 0x27, 'w', 'e', 'i', 's'}, byte(echoReply4)
+	network := "ip4:1"
+	request := []byte{echoRequest4, 0, 0x17, 0x27, 'w', 'e', 'i', 's'}
+	response := byte(echoReply4)
 	if host.Is6() {
-		network, request[0], response = "ip6:58", echoRequest6, echoReply6
+		network = "ip6:58"
+		request[0] = echoRequest6
+		response = echoReply6
 	}
 	to := &net.IPAddr{IP: host.AsSlice()}
 	if host.Is6() && host.IsLinkLocalUnicast() {

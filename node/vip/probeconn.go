@@ -58,12 +58,14 @@ func (w *recordingProbeConn) readLoop(ownMAC string) {
 			return
 		}
 		if _, tracked := w.lastHolderByAddr[msg.addr]; tracked && msg.mac != ownMAC {
-			list, now := w.lastHolderByAddr, time.Now()
+			list := w.lastHolderByAddr
+			now := time.Now()
 			if msg.isProbe {
 				list = w.lastProberByAddr
 			}
 			// If several hosts probe for the same virtual IP at once, record the one that would win the conflict.
-			if known := list[msg.addr]; !msg.isProbe || msg.mac == known.mac || msg.beats(known.vipContender) || now.Sub(known.receivedAt) > conflictProbeDuration {
+			known := list[msg.addr]
+			if !msg.isProbe || msg.mac == known.mac || msg.beats(known.vipContender) || now.Sub(known.receivedAt) > conflictProbeDuration {
 				list[msg.addr] = receivedVIPMessage{msg.vipContender, now}
 			}
 		}
@@ -126,7 +128,12 @@ func (m *VIPManager) probeConnFor(l netInterface, ipv6 bool) (*recordingProbeCon
 		}
 		return nil, fmt.Errorf("%s is not available on interface %q: %w", protocol, l.name, err)
 	}
-	w := &recordingProbeConn{probeConn: opened, openedAt: time.Now(), lastHolderByAddr: map[netip.Addr]receivedVIPMessage{}, lastProberByAddr: map[netip.Addr]receivedVIPMessage{}}
+	w := &recordingProbeConn{
+		probeConn:        opened,
+		openedAt:         time.Now(),
+		lastHolderByAddr: map[netip.Addr]receivedVIPMessage{},
+		lastProberByAddr: map[netip.Addr]receivedVIPMessage{},
+	}
 	for i := range m.vips {
 		w.lastHolderByAddr[m.vips[i].Addr()] = receivedVIPMessage{}
 	}

@@ -71,7 +71,15 @@ func newSimNetwork(t *testing.T, nodes, addresses int) *simNetwork {
 		s.addresses = append(s.addresses, config.VirtualIP{Prefix: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 24), Interface: "eth0"})
 	}
 	for i := range nodes {
-		s.hosts = append(s.hosts, &host{simNetwork: s, id: i, up: true, ready: true, seen: map[int]time.Time{}, receivedClaims: map[int][]VIPClaim{}, addrs: map[netip.Addr]time.Time{}})
+		s.hosts = append(s.hosts, &host{
+			simNetwork:     s,
+			id:             i,
+			up:             true,
+			ready:          true,
+			seen:           map[int]time.Time{},
+			receivedClaims: map[int][]VIPClaim{},
+			addrs:          map[netip.Addr]time.Time{},
+		})
 	}
 	return s
 }
@@ -127,7 +135,10 @@ func (s *simNetwork) start(h *host) {
 			s.t.Logf("%s %s: %s: %s", time.Now().Format("05.000"), name, level, fmt.Sprintf(format, arg...))
 		},
 	})
-	s.withLock(func() { h.agent, h.claims = agent, DecodeClaims(agent.InitialClaims()) })
+	s.withLock(func() {
+		h.agent = agent
+		h.claims = DecodeClaims(agent.InitialClaims())
+	})
 	h.agent.Start()
 }
 
@@ -146,7 +157,8 @@ func (s *simNetwork) gossip() {
 				// A firewall on input lets updates out, and each one makes its node count as alive again.
 				update := o.firewall && !slices.Equal(h.receivedClaims[o.id], o.claims)
 				if h.partition == o.partition && o.up && o.frozen == nil && !h.firewall && (!o.firewall || update) && !h.mute && !o.mute && !split {
-					h.seen[o.id], h.receivedClaims[o.id] = time.Now(), o.claims
+					h.seen[o.id] = time.Now()
+					h.receivedClaims[o.id] = o.claims
 				}
 			}
 			h.agent.Wake()
@@ -159,7 +171,10 @@ func (h *host) view() ClusterView {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var v ClusterView
-	alive, left, isolated, timeout := 0, 0, true, deadAfter
+	alive := 0
+	left := 0
+	isolated := true
+	timeout := deadAfter
 	for _, o := range h.hosts {
 		isolated = isolated && (o == h || time.Since(h.seen[o.id]) > isolatedAfter)
 	}
@@ -171,7 +186,8 @@ func (h *host) view() ClusterView {
 		if o.left {
 			left++
 		} else if o == h || time.Since(h.seen[o.id]) < timeout {
-			n.Ready, n.NotReadyReason = o.ready, "drains"
+			n.Ready = o.ready
+			n.NotReadyReason = "drains"
 			alive++
 		}
 		v.Nodes = append(v.Nodes, n)
@@ -324,7 +340,8 @@ func (w *simConn) close() { close(w.closed) }
 // partition, and the longest time with two holders that can reach each other.
 func (s *simNetwork) measureOutage(d time.Duration) (gap, double time.Duration) {
 	const step = 5 * time.Millisecond
-	without, twice := map[netip.Addr]time.Duration{}, map[netip.Addr]time.Duration{}
+	without := map[netip.Addr]time.Duration{}
+	twice := map[netip.Addr]time.Duration{}
 	for range d / step {
 		time.Sleep(step)
 		s.mu.Lock()
@@ -347,7 +364,8 @@ func (s *simNetwork) measureOutage(d time.Duration) (gap, double time.Duration) 
 			if most < 2 {
 				twice[v.Addr()] = 0
 			}
-			gap, double = max(gap, without[v.Addr()]), max(double, twice[v.Addr()])
+			gap = max(gap, without[v.Addr()])
+			double = max(double, twice[v.Addr()])
 		}
 		s.mu.Unlock()
 	}
@@ -385,7 +403,10 @@ func (s *simNetwork) withLock(f func()) {
 }
 
 func (s *simNetwork) freeze(h *host, inAddOrRenew bool) {
-	s.withLock(func() { h.frozen, h.inAddOrRenew = make(chan struct{}), inAddOrRenew })
+	s.withLock(func() {
+		h.frozen = make(chan struct{})
+		h.inAddOrRenew = inAddOrRenew
+	})
 }
 
 func (s *simNetwork) unfreeze(h *host) {

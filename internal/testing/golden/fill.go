@@ -39,7 +39,8 @@ func fillWithSampleValues(v reflect.Value, n *int) {
 	case kind == reflect.Array:
 		fillWithSampleValues(v.Index(0), n)
 	case kind == reflect.Map:
-		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		key := reflect.New(v.Type().Key()).Elem()
+		value := reflect.New(v.Type().Elem()).Elem()
 		fillWithSampleValues(key, n)
 		fillWithSampleValues(value, n)
 		v.Set(reflect.MakeMap(v.Type()))

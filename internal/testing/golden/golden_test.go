@@ -16,7 +16,8 @@ func TestDiff(t *testing.T) {
 		{"a\nb\nc", "a\nx\nc", "first difference in line 2; want\na\nb\nc\n\ngot\na\nx\nc"},
 		{"a\nb", "a", "first difference in line 2; want\na\nb\n\ngot\na"},
 		{"a", "a\nb", "first difference in line 2; want\na\n\ngot\na\nb"},
-		{strings.Repeat("same\n", 9) + "b", strings.Repeat("same\n", 9) + "x", "first difference in line 10; want\n" + strings.Repeat("same\n", 6) + "b\n\ngot\n" + strings.Repeat("same\n", 6) + "x"},
+		{strings.Repeat("same\n", 9) + "b", strings.Repeat("same\n", 9) + "x",
+			"first difference in line 10; want\n" + strings.Repeat("same\n", 6) + "b\n\ngot\n" + strings.Repeat("same\n", 6) + "x"},
 	} {
 		if shown := Diff(lines(c.want), lines(c.got)); shown != c.shown {
 			t.Errorf("%q, %q: %q", c.want, c.got, shown)
@@ -45,7 +46,8 @@ func TestCompare(t *testing.T) {
 	}
 	for text, fails := range map[string]bool{"right\n": false, "right": true, "wrong\n": true} {
 		n := &failRecorder{TB: t}
-		if Compare(n, file, text); n.failed != fails {
+		Compare(n, file, text)
+		if n.failed != fails {
 			t.Errorf("%q: failed %v", text, n.failed)
 		}
 	}

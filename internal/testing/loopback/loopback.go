@@ -36,7 +36,8 @@ func FreePortRange(t testing.TB, ports int) netip.AddrPort {
 	for range 1000 {
 		first := minPort + rand.IntN(maxPort-minPort-ports)
 		var release func()
-		if release, err = reservePorts(first, ports); err == nil {
+		release, err = reservePorts(first, ports)
+		if err == nil {
 			t.Cleanup(release)
 			return netip.AddrPortFrom(host, uint16(first))
 		}
@@ -100,7 +101,8 @@ func ReserveSubnet(t testing.TB) string {
 	for range 1000 {
 		net := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(250))
 		var release func()
-		if release, err = lockAcrossProcesses("net-" + net); err == nil {
+		release, err = lockAcrossProcesses("net-" + net)
+		if err == nil {
 			t.Cleanup(release)
 			return net
 		}

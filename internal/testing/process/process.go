@@ -51,7 +51,8 @@ func Start(o Options) (*Process, error) {
 	}
 	cmd := command(o.Program, o.Args...)
 	cmd.Env = append(os.Environ(), o.Env...)
-	cmd.Stdout, cmd.Stderr = out, out
+	cmd.Stdout = out
+	cmd.Stderr = out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	p := &Process{name: o.Name, logFile: o.LogFile, done: make(chan struct{})}
 	started := make(chan error)

@@ -14,7 +14,8 @@ import (
 )
 
 func (s *Server) serveKubernetes(w http.ResponseWriter, r *http.Request, now state) {
-	query, out := r.URL.Query(), json.NewEncoder(w)
+	query := r.URL.Query()
+	out := json.NewEncoder(w)
 	switch {
 	case !query.Has("watch"):
 		items := []Object{}
@@ -48,7 +49,8 @@ func (s *Server) serveWatch(w http.ResponseWriter, r *http.Request, now state) {
 			if now.find(name).version == before.find(name).version {
 				continue
 			}
-			old, current := before.endpointSlices(name), now.endpointSlices(name)
+			old := before.endpointSlices(name)
+			current := now.endpointSlices(name)
 			for _, slice := range current {
 				_ = out.Encode(Object{"type": "MODIFIED", "object": slice})
 			}
@@ -87,7 +89,8 @@ func (s *state) endpointSlices(name string) (list []Object) {
 		}
 		slice := EndpointSlice(name, fmt.Sprint(name, "-", len(list)), rest[:n])
 		slice["metadata"].(Object)["resourceVersion"] = s.resourceVersion()
-		list, rest = append(list, slice), rest[n:]
+		list = append(list, slice)
+		rest = rest[n:]
 	}
 	return list
 }

@@ -244,7 +244,8 @@ func corruptFile(t *testing.T, path string, rng *rand.Rand) int {
 func TestConcurrentUse(t *testing.T) {
 	t.Parallel()
 	o := crashOptions(memoryDir(t), true)
-	o.KeysZoneSize, o.MaxSize = 70*zoneBytesPerKey, 2<<20
+	o.KeysZoneSize = 70 * zoneBytesPerKey
+	o.MaxSize = 2 << 20
 	o.Log = errorlog.NewFuncLogger(errorlog.Error, func(_ errorlog.Level, _ uint64, message string) { t.Error(message) })
 	z := newTestZone(t, o)
 	ended := make(chan error)

@@ -131,7 +131,8 @@ func verifyBody(f *os.File, h *fileHeader, buf []byte) error {
 			return err
 		}
 		sum = crc32.Update(sum, castagnoli(), buf[:n])
-		at, left = at+int64(n), left-int64(n)
+		at = at + int64(n)
+		left = left - int64(n)
 	}
 	if sum != h.bodyChecksum {
 		return errBodyChecksum

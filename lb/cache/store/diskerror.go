@@ -87,7 +87,8 @@ func (f *diskErrorTracker) markRecovered(z *Zone, op diskOp) {
 	f.mu.Lock()
 	s := &f.stateByOp[op]
 	shouldLog := s.failing && s.failureLogged
-	s.failing, s.failureLogged = false, false
+	s.failing = false
+	s.failureLogged = false
 	f.failingOpsMask.And(^uint32(1 << op))
 	f.mu.Unlock()
 	if shouldLog {

@@ -42,7 +42,8 @@ func TestFilesFromNewerVersion(t *testing.T) {
 	if _, err := os.Stat(file); err != nil {
 		t.Errorf("the file of a newer version was removed: %v", err)
 	}
-	if put(t, z, "/a", []byte("new")); !served(z, "/a") {
+	put(t, z, "/a", []byte("new"))
+	if !served(z, "/a") {
 		t.Error("the old file prevents storing a new response")
 	}
 	logger := z.purgeLogPath()
@@ -56,7 +57,8 @@ func TestFilesFromNewerVersion(t *testing.T) {
 	if served(z, "/a") || served(z, "/b") {
 		t.Error("an entry that a newer version may have purged is served")
 	}
-	if put(t, z, "/c", []byte("c")); !served(z, "/c") {
+	put(t, z, "/c", []byte("c"))
+	if !served(z, "/c") {
 		t.Error("an entry stored afterwards is not served")
 	}
 }

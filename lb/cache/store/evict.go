@@ -88,7 +88,9 @@ func (z *Zone) oldestKey() (key Key, lastUsed uint32, found bool) {
 		s := &z.indexShards[i]
 		s.mu.Lock()
 		if at := s.oldest(); at != 0 && (!found || s.records[at].lastUsed < lastUsed) {
-			key, lastUsed, found = s.records[at].key, s.records[at].lastUsed, true
+			key = s.records[at].key
+			lastUsed = s.records[at].lastUsed
+			found = true
 		}
 		s.mu.Unlock()
 	}
@@ -106,7 +108,8 @@ func (z *Zone) evict(key Key, lastUsed uint32) bool {
 		s.mu.Unlock()
 		return false
 	}
-	owned, stored := s.records[i].isKnownCacheFile, s.records[i].diskBlocks != 0
+	owned := s.records[i].isKnownCacheFile
+	stored := s.records[i].diskBlocks != 0
 	e := z.dropRecord(s, i, hash)
 	s.unlockAndReleaseEntry(e)
 	if stored {

@@ -101,7 +101,8 @@ func (z *Zone) BeginFill(o FillOptions) (*Fill, error) {
 		f.memBuffer = make([]byte, 0, max(o.Length, 0))
 	}
 	if f.pendingFetch == nil {
-		f.pendingFetch, f.ownsPendingFetch = z.AddPendingFetch(o.Key, o.KeyText), true
+		f.pendingFetch = z.AddPendingFetch(o.Key, o.KeyText)
+		f.ownsPendingFetch = true
 	}
 	return f, nil
 }
@@ -129,7 +130,8 @@ func (f *Fill) createTempFile() error {
 	}
 	b := newBody(nil, file)
 	b.fileOffset = f.header.bodyOffset
-	f.tempFile, f.tempPath = b, temp
+	f.tempFile = b
+	f.tempPath = temp
 	return nil
 }
 
@@ -188,7 +190,8 @@ func (f *Fill) write(p []byte) error {
 		return err
 	}
 	f.mu.Lock()
-	f.fileForReaders, f.memBuffer = f.tempFile, nil
+	f.fileForReaders = f.tempFile
+	f.memBuffer = nil
 	f.addBytesWritten(len(p))
 	f.mu.Unlock()
 	return nil
@@ -269,18 +272,24 @@ func (f *Fill) removeTempFile() {
 const maxBodyWrittenWithHeader = 16 << 10
 
 func (f *Fill) writeFile() error {
-	z, h := f.zone, &f.header
+	z := f.zone
+	h := &f.header
 	if limit := z.conf.Load().MaxSize; limit > 0 && h.bodyOffset+f.bytesWritten > limit {
 		return ErrTooLarge
 	}
-	h.bodyLen, h.bodyChecksum, h.slotSequence, h.writtenAt = f.bytesWritten, f.bodyChecksum, 1, z.nextUniqueUnixNano()
+	h.bodyLen = f.bytesWritten
+	h.bodyChecksum = f.bodyChecksum
+	h.slotSequence = 1
+	h.writtenAt = z.nextUniqueUnixNano()
 	small := f.tempFile == nil && len(f.memBuffer) <= maxBodyWrittenWithHeader
 	var first []byte
 	var err error
 	if small {
-		first, err = make([]byte, 0, int(h.bodyOffset)+len(f.memBuffer)), f.createTempFile()
+		first = make([]byte, 0, int(h.bodyOffset)+len(f.memBuffer))
+		err = f.createTempFile()
 	} else {
-		first, err = make([]byte, 0, h.bodyOffset), f.spillToTempFile()
+		first = make([]byte, 0, h.bodyOffset)
+		err = f.spillToTempFile()
 	}
 	if err != nil {
 		return err
@@ -338,7 +347,8 @@ func (z *Zone) addFileToIndex(key Key, size int64, fingerprint uint64) {
 	s.mu.Lock()
 	i := z.findOrInsert(s, &key, hash, uint32(time.Now().Unix()))
 	rec := &s.records[i]
-	rec.verifiedFileFingerprint, rec.isKnownCacheFile = fingerprint, true
+	rec.verifiedFileFingerprint = fingerprint
+	rec.isKnownCacheFile = true
 	z.setFileSize(rec, size)
 	old := z.detachOpenEntry(s, rec)
 	s.unlockAndReleaseEntry(old)

@@ -57,8 +57,10 @@ func (z *Zone) recentRecords(limit int) (list []indexRecord) {
 func (z *Zone) ImportIndex(saved []byte) {
 	z.loadPurgeLog()
 	for ; len(saved) >= exportedRecordSize; saved = saved[exportedRecordSize:] {
-		key, rest := Key(saved[:len(Key{})]), saved[len(Key{}):]
-		used, blocks := binary.LittleEndian.Uint32(rest), binary.LittleEndian.Uint32(rest[4:])
+		key := Key(saved[:len(Key{})])
+		rest := saved[len(Key{}):]
+		used := binary.LittleEndian.Uint32(rest)
+		blocks := binary.LittleEndian.Uint32(rest[4:])
 		s, hash := z.shardAndHash(&key)
 		s.mu.Lock()
 		i := z.findOrInsert(s, &key, hash, used)

@@ -107,8 +107,10 @@ func prologueChecksum(fixed, keyText []byte) uint32 {
 // appendSlot appends a header slot. Its checksum is seeded with the prologue's, so a slot is valid only in its own
 // file.
 func (h *fileHeader) appendSlot(dst []byte, seed uint32) []byte {
-	start, m := len(dst), &h.meta
-	u32, u64 := binary.LittleEndian.AppendUint32, binary.LittleEndian.AppendUint64
+	start := len(dst)
+	m := &h.meta
+	u32 := binary.LittleEndian.AppendUint32
+	u64 := binary.LittleEndian.AppendUint64
 	dst = u32(dst, 0) // checksum, filled in below
 	dst = u32(dst, uint32(m.encodedSize()))
 	dst = u64(dst, h.slotSequence)
@@ -181,17 +183,21 @@ func parseHeader(b []byte) (h fileHeader, err error) {
 		return h, errCorruptHeader
 	}
 	first := filePrologueSize + p.keyTextLen
-	newest, found := fileHeader{}, false
+	newest := fileHeader{}
+	found := false
 	for i := range 2 {
 		at := first + i*p.slotSize
 		if s, ok := parseHeaderSlot(b[at:at+p.slotSize], p.checksum); ok && (!found || s.slotSequence > newest.slotSequence) {
-			newest, found = s, true
+			newest = s
+			found = true
 		}
 	}
 	if !found {
 		return h, errCorruptHeader
 	}
-	newest.keyText, newest.slotSize, newest.bodyOffset = h.keyText, p.slotSize, int64(p.bodyOffset)
+	newest.keyText = h.keyText
+	newest.slotSize = p.slotSize
+	newest.bodyOffset = int64(p.bodyOffset)
 	return newest, nil
 }
 
@@ -203,19 +209,29 @@ func parseHeaderSlot(b []byte, seed uint32) (h fileHeader, ok bool) {
 	if used < headerSlotFixedSize || used > len(b) || crc32.Update(seed, castagnoli(), b[4:used]) != u32(0) {
 		return h, false
 	}
-	h.slotSequence, h.writtenAt, h.bodyLen, h.bodyChecksum = uint64(u64(8)), u64(16), u64(24), u32(32)
+	h.slotSequence = uint64(u64(8))
+	h.writtenAt = u64(16)
+	h.bodyLen = u64(24)
+	h.bodyChecksum = u32(32)
 	m := &h.meta
 	m.Flags = u32(36)
-	m.StoredAt, m.FreshUntil, m.LastModified = u64(40), u64(48), u64(56)
-	m.Age, m.StaleWhileRevalidate, m.StaleIfError = u64(64), u64(72), u64(80)
+	m.StoredAt = u64(40)
+	m.FreshUntil = u64(48)
+	m.LastModified = u64(56)
+	m.Age = u64(64)
+	m.StaleWhileRevalidate = u64(72)
+	m.StaleIfError = u64(80)
 	m.Status = int(u32(88) & 0xffff)
-	vary, etag := int(u32(88)>>16), int(u32(92))
+	vary := int(u32(88) >> 16)
+	etag := int(u32(92))
 	copy(m.VariantDigest[:], b[96:headerSlotFixedSize])
 	rest := b[headerSlotFixedSize:used]
 	if vary+etag > len(rest) || h.bodyLen < 0 {
 		return h, false
 	}
-	m.Vary, m.ETag, m.Header = rest[:vary:vary], rest[vary:vary+etag:vary+etag], rest[vary+etag:]
+	m.Vary = rest[:vary:vary]
+	m.ETag = rest[vary : vary+etag : vary+etag]
+	m.Header = rest[vary+etag:]
 	return h, true
 }
 
@@ -227,7 +243,9 @@ func (m *Meta) cloneSlices() {
 		all = append(all, p...)
 		return all[start:len(all):len(all)]
 	}
-	m.Vary, m.ETag, m.Header = clone(m.Vary), clone(m.ETag), clone(m.Header)
+	m.Vary = clone(m.Vary)
+	m.ETag = clone(m.ETag)
+	m.Header = clone(m.Header)
 }
 
 // fitsFileFormat reports whether m and keyText fit the file format.

@@ -98,7 +98,8 @@ func (s *indexShard) growBuckets(hash func(*Key) uint64) {
 	for i := s.records[0].lruOlder; i != 0; i = s.records[i].lruOlder {
 		r := &s.records[i]
 		b := s.bucket(hash(&r.key))
-		r.nextInBucket, *b = *b, i
+		r.nextInBucket = *b
+		*b = i
 	}
 }
 
@@ -122,8 +123,10 @@ func (s *indexShard) remove(i uint32, hash uint64) {
 
 func (s *indexShard) linkLRU(i, newer, older uint32) {
 	r := s.records
-	r[i].lruNewer, r[i].lruOlder = newer, older
-	r[newer].lruOlder, r[older].lruNewer = i, i
+	r[i].lruNewer = newer
+	r[i].lruOlder = older
+	r[newer].lruOlder = i
+	r[older].lruNewer = i
 }
 
 func (s *indexShard) unlinkLRU(i uint32) {

@@ -36,7 +36,8 @@ func (z *Zone) runLoader() {
 			if !z.sleep(rescanInterval) {
 				return
 			}
-			l.scanStart, l.isRescan = uint32(time.Now().Unix()), true
+			l.scanStart = uint32(time.Now().Unix())
+			l.isRescan = true
 			continue
 		case errors.Is(err, errZoneStopped):
 			return
@@ -86,7 +87,8 @@ func (l *indexLoader) scanDir(path string, depth int) error {
 
 // scanEntry handles one directory entry. It ignores names that do not fit the cache layout.
 func (l *indexLoader) scanEntry(dir string, e os.DirEntry, depth int) error {
-	z, name := l.z, e.Name()
+	z := l.z
+	name := e.Name()
 	if depth < len(z.dirLevels) {
 		if e.IsDir() && len(name) == z.dirLevels[depth] && isHex(name) {
 			return l.scanDir(filepath.Join(dir, name), depth+1)

@@ -16,7 +16,8 @@ type backgroundTasks struct {
 }
 
 func (w *backgroundTasks) init() {
-	w.stop, w.wakeManager = make(chan struct{}), make(chan struct{}, 1)
+	w.stop = make(chan struct{})
+	w.wakeManager = make(chan struct{}, 1)
 }
 
 // start launches the background goroutines on the first call. Later calls only wake the manager.

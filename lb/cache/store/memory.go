@@ -45,7 +45,8 @@ func (l *openEntrySet) init() {
 // add inserts e as the most recently used entry.
 func (l *openEntrySet) add(e *Entry) {
 	if n := len(l.freeIndexes); n > 0 {
-		e.indexInOpenEntrySet, l.freeIndexes = l.freeIndexes[n-1], l.freeIndexes[:n-1]
+		e.indexInOpenEntrySet = l.freeIndexes[n-1]
+		l.freeIndexes = l.freeIndexes[:n-1]
 		l.entries[e.indexInOpenEntrySet] = e
 	} else {
 		e.indexInOpenEntrySet = uint32(len(l.entries))
@@ -58,13 +59,17 @@ func (l *openEntrySet) remove(e *Entry) {
 	l.entries[e.indexInOpenEntrySet] = nil
 	l.freeIndexes = append(l.freeIndexes, e.indexInOpenEntrySet)
 	e.lruNewer.lruOlder, e.lruOlder.lruNewer = e.lruOlder, e.lruNewer
-	e.indexInOpenEntrySet, e.lruNewer, e.lruOlder = 0, nil, nil
+	e.indexInOpenEntrySet = 0
+	e.lruNewer = nil
+	e.lruOlder = nil
 }
 
 func (l *openEntrySet) linkAsNewest(e *Entry) {
 	first := l.lruSentinel.lruOlder
-	e.lruNewer, e.lruOlder = &l.lruSentinel, first
-	first.lruNewer, l.lruSentinel.lruOlder = e, e
+	e.lruNewer = &l.lruSentinel
+	e.lruOlder = first
+	first.lruNewer = e
+	l.lruSentinel.lruOlder = e
 }
 
 // touch marks e as the most recently used entry.
@@ -188,7 +193,15 @@ func (z *Zone) promoteToMemory(e *Entry) *Entry {
 	}
 	b := newBody(mem, nil)
 	b.length = e.body.length
-	next := &Entry{key: e.key, keyText: e.keyText, meta: e.meta, headerSlot: e.headerSlot, body: b, fileFingerprint: e.fileFingerprint, hits: hitsToKeepLargeBodyInMemory}
+	next := &Entry{
+		key:             e.key,
+		keyText:         e.keyText,
+		meta:            e.meta,
+		headerSlot:      e.headerSlot,
+		body:            b,
+		fileFingerprint: e.fileFingerprint,
+		hits:            hitsToKeepLargeBodyInMemory,
+	}
 	next.refs.Store(1)
 	next.pathCheckedAt.Store(e.pathCheckedAt.Load())
 	z.replaceOpenEntry(e, next)

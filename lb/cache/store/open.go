@@ -106,7 +106,8 @@ func (z *Zone) readEntry(f *os.File, req *openEntryParams) (e *Entry, size int64
 		}
 	}
 	b := newBody(nil, f)
-	b.fileOffset, b.length = h.bodyOffset, h.bodyLen
+	b.fileOffset = h.bodyOffset
+	b.length = h.bodyLen
 	e = &Entry{key: req.key, keyText: h.keyText, meta: h.meta, body: b, fileFingerprint: fingerprint, headerSlot: headerSlotInfo{
 		size: h.slotSize, sequence: h.slotSequence, writtenAt: h.writtenAt, bodyChecksum: h.bodyChecksum,
 	}, hits: 1}
@@ -150,7 +151,8 @@ func (z *Zone) registerOpenEntry(e *Entry, req *openEntryParams, size int64) {
 		return
 	}
 	rec := &s.records[z.findOrInsert(s, &req.key, hash, uint32(req.now))]
-	rec.verifiedFileFingerprint, rec.isKnownCacheFile = e.fileFingerprint, true
+	rec.verifiedFileFingerprint = e.fileFingerprint
+	rec.isKnownCacheFile = true
 	z.setFileSize(rec, size)
 	old := z.setOpenEntry(s, rec, e)
 	s.unlockAndReleaseEntry(old)

@@ -23,7 +23,9 @@ func (z *Zone) PartialResponseKeys(mainKey Key) (keys []Key) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := *s.bucket(hash); i != 0; i = s.records[i].nextInBucket {
-		if r := &s.records[i]; r.diskBlocks != 0 && r.key.halfSharedByVariants() == mainKey.halfSharedByVariants() && bytes.HasPrefix(r.key[:], []byte(partialResponseKeyPrefix)) {
+		r := &s.records[i]
+		if r.diskBlocks != 0 && r.key.halfSharedByVariants() == mainKey.halfSharedByVariants() &&
+			bytes.HasPrefix(r.key[:], []byte(partialResponseKeyPrefix)) {
 			keys = append(keys, r.key)
 		}
 	}
@@ -63,11 +65,13 @@ func (z *Zone) RemovePartialResponse(key Key) { _, _ = z.removeFile(key, 0) } //
 // fill as aborted.
 func (f *Fill) CommitPartialResponse(key Key, m Meta) error {
 	f.finish(fillAborted)
-	if m.cloneSlices(); f.err == nil && m.encodedSize() > f.header.slotSize {
+	m.cloneSlices()
+	if f.err == nil && m.encodedSize() > f.header.slotSize {
 		f.err = ErrTooLarge
 	}
 	if f.err == nil {
-		f.key, f.header.meta = key, m
+		f.key = key
+		f.header.meta = m
 		f.pendingFetch.setKey(key)
 		if f.tempFile != nil { // free the disk space preallocated for the missing bytes; if this fails, eviction frees it later
 			_ = f.tempFile.file.Truncate(f.header.bodyOffset + f.bytesWritten)

@@ -35,10 +35,12 @@ func (z *Zone) AddPendingFetch(key Key, keyText []byte) *PendingFetch {
 		x = &PendingFetch{zone: z}
 	}
 	x.purged.Store(false)
-	x.key, x.keyText = key, append(x.keyText[:0], keyText...)
+	x.key = key
+	x.keyText = append(x.keyText[:0], keyText...)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	x.prev, x.next = s.sentinel.prev, &s.sentinel
+	x.prev = s.sentinel.prev
+	x.next = &s.sentinel
 	x.prev.next, x.next.prev = x, x
 	return x
 }

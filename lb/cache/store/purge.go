@@ -69,7 +69,8 @@ func (z *Zone) Remove(text []byte) (found bool, err error) {
 	variants, err := z.variantKeys(key)
 	for _, k := range append(keys, variants...) {
 		removed, removeErr := z.removeFile(k, 0)
-		found, err = found || removed, errors.Join(err, removeErr)
+		found = found || removed
+		err = errors.Join(err, removeErr)
 	}
 	return found, err
 }
@@ -224,7 +225,8 @@ func parsePurgeLog(text string, now int64) (list purgeRuleList) {
 		until, err := strconv.ParseInt(at, 10, 64)
 		p, hexErr := hex.DecodeString(prefix)
 		if !found || err != nil || hexErr != nil {
-			p, until = nil, now
+			p = nil
+			until = now
 		}
 		list = append(list, purgeRule{prefix: p, purgedAt: until})
 	}
@@ -297,7 +299,8 @@ func (z *Zone) sweepPurgedFiles() (complete, stopped bool) {
 				s.mu.Unlock()
 				break
 			}
-			key, stored := s.records[at].key, s.records[at].diskBlocks != 0
+			key := s.records[at].key
+			stored := s.records[at].diskBlocks != 0
 			s.mu.Unlock()
 			if !stored {
 				continue

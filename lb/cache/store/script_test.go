@@ -348,7 +348,8 @@ func (s *script) hold(name, key string) string {
 	e := s.held[key]
 	switch name {
 	case "hold":
-		if e = s.z.Get(keyOf(key), textOf(key), time.Now().Unix()); e == nil {
+		e = s.z.Get(keyOf(key), textOf(key), time.Now().Unix())
+		if e == nil {
 			return "miss"
 		}
 		s.held[key] = e
@@ -466,7 +467,8 @@ type scriptReader struct {
 }
 
 func (s *script) fill(name string, args []string) string {
-	f, r := s.fills[args[0]], s.readers[args[0]]
+	f := s.fills[args[0]]
+	r := s.readers[args[0]]
 	var err error
 	switch name {
 	case "begin":

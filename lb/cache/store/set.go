@@ -31,7 +31,8 @@ func (s *ZoneSet) Open(o Options) (*Zone, error) {
 	z := s.zones[id]
 	if z == nil {
 		z = newZone(o)
-		z.zoneSet, z.canonicalDir = s, id
+		z.zoneSet = s
+		z.canonicalDir = id
 		if s.zones == nil {
 			s.zones = map[string]*Zone{}
 		}

@@ -117,7 +117,8 @@ func (z *Zone) rewriteFile(e, next *Entry, pending *PendingFetch) {
 	f, err := z.BeginFill(FillOptions{Key: e.key, KeyText: e.keyText, Meta: next.meta, Length: e.body.length, PendingFetch: pending})
 	if err == nil {
 		f.replacedFileFingerprint = e.fileFingerprint
-		if err = z.copyBody(f, e); err == nil {
+		err = z.copyBody(f, e)
+		if err == nil {
 			err = f.Commit()
 		} else {
 			f.Abort()

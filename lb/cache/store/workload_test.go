@@ -74,7 +74,8 @@ func (p *workload) store(text []byte) error {
 	}
 	body := bodyFor(head, size)
 	read := make(chan error, 1)
-	if r := f.Reader(0); p.rng.IntN(2) == 0 {
+	r := f.Reader(0)
+	if p.rng.IntN(2) == 0 {
 		go func() { read <- checkReader(r, body) }()
 	} else {
 		r.Close()

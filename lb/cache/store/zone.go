@@ -116,7 +116,13 @@ func (z *Zone) Get(key Key, keyText []byte, now int64) *Entry {
 	rec := &s.records[i]
 	s.touch(i, uint32(now))
 	if rec.openEntryIndex == 0 {
-		req := openEntryParams{key: key, keyText: keyText, now: now, shardRemovalsBeforeOpen: s.numRecordsRemoved, verifiedFileFingerprint: rec.verifiedFileFingerprint}
+		req := openEntryParams{
+			key:                     key,
+			keyText:                 keyText,
+			now:                     now,
+			shardRemovalsBeforeOpen: s.numRecordsRemoved,
+			verifiedFileFingerprint: rec.verifiedFileFingerprint,
+		}
 		stored := rec.diskBlocks != 0
 		s.mu.Unlock()
 		if !stored && !z.indexIncomplete.Load() {

@@ -15,7 +15,8 @@ func TestCapacityForAnyKeys(t *testing.T) {
 		"hashed values":  func(n int) []byte { return fmt.Appendf(nil, "%040d", n) },
 	} {
 		for _, size := range []int64{128 << 10, 1 << 20, 10 << 20} {
-			requests, connections := NewLeakyBuckets(size), NewConnCounts(size)
+			requests := NewLeakyBuckets(size)
+			connections := NewConnCounts(size)
 			forgotten, refused := 0, 0
 			for n := range int(size / bytesPerBucket) {
 				requests.CountRequest(KeyOf(value(n)), 1000, 0, 0)
@@ -41,7 +42,8 @@ func TestCapacityForAnyKeys(t *testing.T) {
 func TestShardedZoneIsBounded(t *testing.T) {
 	t.Parallel()
 	const size, capacity = 1 << 20, 1 << 20 / bytesPerConnKey
-	z, entered := NewConnCounts(size), 0
+	z := NewConnCounts(size)
+	entered := 0
 	for n := range 3 * capacity {
 		if _, entry := z.Acquire(key(n), 1, nil); entry == Acquired {
 			entered++

@@ -42,7 +42,8 @@ func NewConnCounts(size int64) *ConnCounts {
 	keys := max(int(size/bytesPerConnKey), 1)
 	z := &ConnCounts{shards: make([]connectionShard, shardCountFor(keys))}
 	for i := range z.shards {
-		z.shards[i].maxKeys, z.shards[i].connsByKey = maxKeysPerShard(keys, len(z.shards)), map[Key]int32{}
+		z.shards[i].maxKeys = maxKeysPerShard(keys, len(z.shards))
+		z.shards[i].connsByKey = map[Key]int32{}
 	}
 	return z
 }
@@ -81,7 +82,8 @@ func (z *ConnCounts) Acquire(key Key, limit int, owner SlotHolder) (Slot, Acquir
 	s.connsByKey[key] = n + 1
 	slot := Slot{zone: z, key: key}
 	if last := len(s.freeHolderIndexes) - 1; owner != nil && last >= 0 {
-		slot.holderIndex, s.freeHolderIndexes = s.freeHolderIndexes[last], s.freeHolderIndexes[:last]
+		slot.holderIndex = s.freeHolderIndexes[last]
+		s.freeHolderIndexes = s.freeHolderIndexes[:last]
 		s.slotHolders[slot.holderIndex-1] = slotHolderWithKey{key, owner}
 	} else if owner != nil {
 		s.slotHolders = append(s.slotHolders, slotHolderWithKey{key, owner})
@@ -108,7 +110,8 @@ func (p *Slot) Release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.holderIndex != 0 {
-		s.slotHolders[p.holderIndex-1], s.freeHolderIndexes = slotHolderWithKey{}, append(s.freeHolderIndexes, p.holderIndex)
+		s.slotHolders[p.holderIndex-1] = slotHolderWithKey{}
+		s.freeHolderIndexes = append(s.freeHolderIndexes, p.holderIndex)
 	}
 	if n := s.connsByKey[p.key]; n > 1 {
 		s.connsByKey[p.key] = n - 1

@@ -42,7 +42,9 @@ func NewLeakyBuckets(size int64) *LeakyBuckets {
 	z := &LeakyBuckets{shards: make([]requestShard, shardCountFor(keys))}
 	for i := range z.shards {
 		s := &z.shards[i]
-		s.maxKeys, s.bucketIndexByKey, s.buckets = maxKeysPerShard(keys, len(z.shards)), map[Key]int32{}, make([]bucket, 1)
+		s.maxKeys = maxKeysPerShard(keys, len(z.shards))
+		s.bucketIndexByKey = map[Key]int32{}
+		s.buckets = make([]bucket, 1)
 	}
 	return z
 }
@@ -64,10 +66,12 @@ func (z *LeakyBuckets) CountRequest(key Key, rate, burst, now int64) (excess int
 	s := z.lockShard(&key)
 	defer s.mu.Unlock()
 	b := s.findOrCreateBucket(&key, rate, now)
-	if excess = b.excessAfterRequests(1, rate, now); excess > burst {
+	excess = b.excessAfterRequests(1, rate, now)
+	if excess > burst {
 		return excess, false
 	}
-	b.excess, b.updatedMillis = excess, max(b.updatedMillis, now)
+	b.excess = excess
+	b.updatedMillis = max(b.updatedMillis, now)
 	if s.notifyUnsynced != nil {
 		s.recordUnsynced(key)
 	}
@@ -110,12 +114,14 @@ func (s *requestShard) findOrCreateBucket(key *Key, rate, now int64) *bucket {
 	}
 	i := int32(len(s.buckets))
 	if n := len(s.freeBucketIndexes); n > 0 {
-		i, s.freeBucketIndexes = s.freeBucketIndexes[n-1], s.freeBucketIndexes[:n-1]
+		i = s.freeBucketIndexes[n-1]
+		s.freeBucketIndexes = s.freeBucketIndexes[:n-1]
 	} else {
 		s.buckets = append(s.buckets, bucket{})
 	}
 	s.bucketIndexByKey[*key] = i
-	s.buckets[i] = bucket{key: *key, excess: -1000, updatedMillis: now} // excess is in thousandths of a request: start at minus one request, so that the first request brings it to 0
+	// excess is in thousandths of a request: start at minus one request, so that the first request brings it to 0.
+	s.buckets[i] = bucket{key: *key, excess: -1000, updatedMillis: now}
 	s.pushNewest(i)
 	return &s.buckets[i]
 }
@@ -130,8 +136,10 @@ func (s *requestShard) touch(i int32) {
 
 func (s *requestShard) pushNewest(i int32) {
 	newest := s.buckets[0].lruOlder
-	s.buckets[i].lruNewer, s.buckets[i].lruOlder = 0, newest
-	s.buckets[newest].lruNewer, s.buckets[0].lruOlder = i, i
+	s.buckets[i].lruNewer = 0
+	s.buckets[i].lruOlder = newest
+	s.buckets[newest].lruNewer = i
+	s.buckets[0].lruOlder = i
 }
 
 func (s *requestShard) unlink(i int32) {

@@ -43,7 +43,8 @@ func (z *LeakyBuckets) Load(saved []byte, rate, clockBase int64) {
 		s := z.lockShard(&key)
 		b := s.findOrCreateBucket(&key, rate, last)
 		if excess > b.excessAfterRequests(1, rate, last)-1000 {
-			b.excess, b.updatedMillis = excess, last
+			b.excess = excess
+			b.updatedMillis = last
 		}
 		s.mu.Unlock()
 	}

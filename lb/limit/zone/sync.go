@@ -12,7 +12,8 @@ func (z *LeakyBuckets) EnableSync(wake func()) {
 	for i := range z.shards {
 		s := &z.shards[i]
 		s.mu.Lock()
-		if s.notifyUnsynced = wake; wake == nil {
+		s.notifyUnsynced = wake
+		if wake == nil {
 			s.unsyncedCounts = nil
 		} else if s.unsyncedCounts == nil {
 			s.unsyncedCounts = map[Key]uint32{}
@@ -59,7 +60,8 @@ func (z *LeakyBuckets) addRemoteCount(c KeyRequestCount, rate, at int64) {
 	s := z.lockShard(&c.Key)
 	defer s.mu.Unlock()
 	if b := s.findOrCreateBucket(&c.Key, rate, at); at >= b.updatedMillis {
-		b.excess, b.updatedMillis = b.excessAfterRequests(int64(c.N), rate, at), at
+		b.excess = b.excessAfterRequests(int64(c.N), rate, at)
+		b.updatedMillis = at
 	} else {
 		b.excess += max(int64(c.N)*1000-leaked(rate, b.updatedMillis-at), 0)
 	}

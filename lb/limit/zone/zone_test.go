@@ -10,8 +10,11 @@ func key(n int) Key { return KeyOf(binary.BigEndian.AppendUint64(nil, uint64(n))
 
 func TestKeyOf(t *testing.T) {
 	t.Parallel()
-	seen, shards := map[Key]string{}, map[int]int{}
-	for _, value := range []string{"a", "a\x00", "", "\x00", "123456789012345", "1234567890123456", "1234567890123457", "123456789012345\x0f", "123456789012345\xff"} {
+	seen := map[Key]string{}
+	shards := map[int]int{}
+	for _, value := range []string{
+		"a", "a\x00", "", "\x00", "123456789012345", "1234567890123456", "1234567890123457", "123456789012345\x0f", "123456789012345\xff",
+	} {
 		k := KeyOf([]byte(value))
 		if other, taken := seen[k]; taken {
 			t.Errorf("%q and %q have one key", value, other)
@@ -85,7 +88,9 @@ func TestRequestsAreBounded(t *testing.T) {
 // TestShared checks that two synchronized zones each count the requests of both.
 func TestShared(t *testing.T) {
 	t.Parallel()
-	a, b, notified := NewLeakyBuckets(32<<10), NewLeakyBuckets(32<<10), 0
+	a := NewLeakyBuckets(32 << 10)
+	b := NewLeakyBuckets(32 << 10)
+	notified := 0
 	a.EnableSync(func() { notified++ })
 	for range 3 {
 		a.CountRequest(key(1), 1000, 2000, 0)
@@ -94,7 +99,8 @@ func TestShared(t *testing.T) {
 	a.CountRequest(key(2), 1000, 2000, 0)
 	b.CountRequest(key(1), 1000, 2000, 0)
 	updates := a.TakeUnsynced(nil)
-	if b.AddRemoteCounts(updates, 1000, 0); notified != 1 || len(updates) != 2 || len(a.TakeUnsynced(nil)) != 0 {
+	b.AddRemoteCounts(updates, 1000, 0)
+	if notified != 1 || len(updates) != 2 || len(a.TakeUnsynced(nil)) != 0 {
 		t.Errorf("notified %d times, updates: %v", notified, updates)
 	}
 	for n, want := range map[int]int64{1: 4000, 2: 1000, 3: 0} {
@@ -103,7 +109,8 @@ func TestShared(t *testing.T) {
 		}
 	}
 	a.EnableSync(nil)
-	if a.CountRequest(key(1), 1000, 9000, 0); notified != 1 || len(a.TakeUnsynced(nil)) != 0 {
+	a.CountRequest(key(1), 1000, 9000, 0)
+	if notified != 1 || len(a.TakeUnsynced(nil)) != 0 {
 		t.Error("a zone that is not shared has pending updates")
 	}
 }
@@ -167,7 +174,8 @@ func BenchmarkRequests(b *testing.B) {
 	address := []byte{192, 0, 2, 0}
 	b.ReportAllocs()
 	for n := range b.N {
-		address[3], address[2] = byte(n), byte(n>>8)
+		address[3] = byte(n)
+		address[2] = byte(n >> 8)
 		z.CountRequest(KeyOf(address), 1000_000, 1000_000, int64(n>>10))
 	}
 }
@@ -191,7 +199,8 @@ func BenchmarkConnections(b *testing.B) {
 	address := []byte{192, 0, 2, 0}
 	b.ReportAllocs()
 	for n := range b.N {
-		address[3], address[2] = byte(n), byte(n>>8)
+		address[3] = byte(n)
+		address[2] = byte(n >> 8)
 		p, _ := z.Acquire(KeyOf(address), 10, nil)
 		p.Release()
 	}

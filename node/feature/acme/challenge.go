@@ -74,7 +74,8 @@ func (r *Responder) challengesFromStore() map[store.Entry][]pendingChallenge {
 		}
 		orders[entry] = list
 	}
-	r.storeChanged, r.challengesByOrder = changed, orders
+	r.storeChanged = changed
+	r.challengesByOrder = orders
 	return orders
 }
 

@@ -93,7 +93,8 @@ func (t *transport) classify(err error, now time.Time) *issuanceFailure {
 	case isInvalid && invalid.Reason == x509.Expired:
 		return transientErrorf("cannot verify the CA's TLS certificate: %s; check this node's clock", text)
 	case errors.As(err, new(x509.UnknownAuthorityError)), errors.As(err, new(x509.HostnameError)):
-		return transientErrorf(`cannot verify the CA's TLS certificate: %s; check "uri" and "ssl_trusted_certificate", or install the system's CA certificates`, text)
+		return transientErrorf(`cannot verify the CA's TLS certificate: %s; `+
+			`check "uri" and "ssl_trusted_certificate", or install the system's CA certificates`, text)
 	case errors.Is(err, context.DeadlineExceeded), isNetErr && netErr.Timeout():
 		return transientErrorf("the CA did not respond in time: %s; check its status page and outbound HTTPS from this node", text)
 	case isNetErr:
@@ -146,7 +147,8 @@ func validationHint(challengeType, problemType, name string) string {
 	case problemType == acme.ProblemTypeCAA:
 		return "allow this CA in the domain's CAA records"
 	case challengeType == config.ChallengeDNS01:
-		return fmt.Sprintf(`check that %s%s is delegated to the cluster's "dns" zone, or is served by the "dns_update" server`, dnsChallengePrefix, strings.TrimPrefix(name, "*."))
+		return fmt.Sprintf(`check that %s%s is delegated to the cluster's "dns" zone, or is served by the "dns_update" server`,
+			dnsChallengePrefix, strings.TrimPrefix(name, "*."))
 	case problemType == acme.ProblemTypeDNS:
 		return fmt.Sprintf("create an A or AAAA record that points %s to weir", name)
 	case problemType == acme.ProblemTypeConnection:

@@ -63,7 +63,8 @@ func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (
 		c.issuers[conf] = is
 	}
 	for conf, is := range c.issuers {
-		if is.fallback = c.issuers[conf.Fallback]; is.fallback != nil {
+		is.fallback = c.issuers[conf.Fallback]
+		if is.fallback != nil {
 			is.settingsHash += is.fallback.settingsHash
 		}
 	}
@@ -75,23 +76,27 @@ func newIssuer(conf *config.ACMEIssuer, files *tlsconfig.FileLoader) (*issuer, e
 	var roots *x509.CertPool
 	var err error
 	if conf.TrustedCertificate != "" {
-		if roots, err = files.LoadCertPool(conf.TrustedCertificate); err != nil {
+		roots, err = files.LoadCertPool(conf.TrustedCertificate)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if conf.AccountKeyFile != "" {
-		if is.accountKey, err = files.LoadPrivateKey(conf.AccountKeyFile); err != nil {
+		is.accountKey, err = files.LoadPrivateKey(conf.AccountKeyFile)
+		if err != nil {
 			return nil, err
 		}
 		if !isAccountKey(is.accountKey) {
 			return nil, fmt.Errorf("account key %q must be an ECDSA or RSA key", conf.AccountKeyFile)
 		}
 	}
-	if is.externalAccountKey, err = readSecret(conf.ExternalKey, files); err != nil {
+	is.externalAccountKey, err = readSecret(conf.ExternalKey, files)
+	if err != nil {
 		return nil, fmt.Errorf(`"external_account_key": %w`, err)
 	}
 	if conf.DNSUpdate != nil {
-		if is.tsigSecret, err = readSecret(conf.DNSUpdate.Secret, files); err != nil {
+		is.tsigSecret, err = readSecret(conf.DNSUpdate.Secret, files)
+		if err != nil {
 			return nil, fmt.Errorf(`read the TSIG secret of "dns_update": %w`, err)
 		}
 	}
@@ -174,8 +179,11 @@ func (is *issuer) recordAttempt(limitedUntil, now time.Time) {
 	defer is.rateLimitMu.Unlock()
 	if limitedUntil.IsZero() {
 		is.consecutiveRateLimits = 0
-	} else if is.consecutiveRateLimits++; is.consecutiveRateLimits >= 3 {
-		is.pausedUntil = earlier(limitedUntil, now.Add(time.Minute))
+	} else {
+		is.consecutiveRateLimits++
+		if is.consecutiveRateLimits >= 3 {
+			is.pausedUntil = earlier(limitedUntil, now.Add(time.Minute))
+		}
 	}
 }
 

@@ -54,7 +54,8 @@ func (j *certificateJob) load(ctx context.Context) (err error) {
 	if err := j.store.Sync(ctx); err != nil { // a new Raft leader may not have applied all committed entries yet
 		return err
 	}
-	if j.schedule, j.scheduleRevision, err = load[renewalSchedule](j.store, scheduleKeyPrefix+j.conf.ID); err != nil {
+	j.schedule, j.scheduleRevision, err = load[renewalSchedule](j.store, scheduleKeyPrefix+j.conf.ID)
+	if err != nil {
 		return err
 	}
 	stored, revision, err := load[order](j.store, orderKeyPrefix+j.conf.ID)
@@ -69,7 +70,8 @@ func (j *certificateJob) load(ctx context.Context) (err error) {
 	if current == nil || err != nil {
 		return err
 	}
-	if j.leaf = current.Leaf; j.leaf.SerialNumber.Text(16) == j.schedule.Serial {
+	j.leaf = current.Leaf
+	if j.leaf.SerialNumber.Text(16) == j.schedule.Serial {
 		return nil
 	}
 	j.schedule = newSchedule(j.leaf, j.issuer.URI) // the schedule describes a different certificate than the stored one; start a new schedule
@@ -106,7 +108,8 @@ func (j *certificateJob) renew(ctx context.Context) error {
 		j.schedule.FailedValidations = nil
 	}
 	issuers := j.issuer.selfAndFallback()
-	if last := issuers[len(issuers)-1]; j.schedule.Ordering && j.order != nil {
+	last := issuers[len(issuers)-1]
+	if j.schedule.Ordering && j.order != nil {
 		if j.order.IssuerURI == last.URI && last.URI != j.issuer.URI {
 			issuers = []*issuer{last}
 		}
@@ -204,11 +207,15 @@ func (j *certificateJob) discardOrder(ctx context.Context) {
 // commitFailure records the failures of all issuers and schedules the next attempt.
 func (j *certificateJob) commitFailure(ctx context.Context, failures []*issuanceFailure) error {
 	var texts []string
-	transient, limitedUntil := true, failures[0].rateLimitedUntil
+	transient := true
+	limitedUntil := failures[0].rateLimitedUntil
 	for _, f := range failures {
-		texts, transient, limitedUntil = append(texts, f.text), transient && f.transient, earlier(limitedUntil, f.rateLimitedUntil)
+		texts = append(texts, f.text)
+		transient = transient && f.transient
+		limitedUntil = earlier(limitedUntil, f.rateLimitedUntil)
 	}
-	s, now := &j.schedule, time.Now()
+	s := &j.schedule
+	now := time.Now()
 	retrySoon := j.followsOperatorAction() // the fix may concern a challenge type that this attempt has not reached
 	s.recordFailure(transient, j.leaf, now)
 	if retrySoon {
@@ -251,8 +258,10 @@ func (j *certificateJob) checkRenewalInfo(ctx context.Context) error {
 		j.logf(errorlog.Warn, "cannot get renewal information from %s: %v", s.Name, s.transport.classify(err, time.Now()))
 	}
 	status := certs.Status{Issuer: s.Name, NextRenewal: j.schedule.RenewAt}
-	if errors.As(err, new(*issuanceFailure)) { // put the error in the certificate's status; a slow local clock, for example, would otherwise delay renewal unnoticed
-		status.LastError, status.LastErrorAt = s.Name+": "+err.Error(), time.Now()
+	// Put the error in the certificate's status; a slow local clock, for example, would otherwise delay renewal unnoticed.
+	if errors.As(err, new(*issuanceFailure)) {
+		status.LastError = s.Name + ": " + err.Error()
+		status.LastErrorAt = time.Now()
 	}
 	return j.commit(ctx, certs.PutStatus(j.conf.ID, status))
 }

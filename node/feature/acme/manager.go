@@ -211,7 +211,8 @@ func (s *scheduler) nextJobTime(id string, exists bool, is *issuer, now time.Tim
 	switch {
 	case state.schedule.needsRenewalInfoCheck(now):
 		return earlier(at, now)
-	case !exists && !state.schedule.Ordering: // new certificates queue behind overdue renewals, so that adding many sites cannot let existing certificates expire
+	case !exists && !state.schedule.Ordering:
+		// New certificates queue behind overdue renewals, so that adding many sites cannot let existing certificates expire.
 		return later(at, now)
 	}
 	return at
@@ -224,11 +225,13 @@ func (s *scheduler) finishJob(r jobResult) {
 	switch {
 	case r.err == nil:
 		state.consecutiveErrors = 0
-	case errors.Is(r.err, store.ErrConflict), errors.Is(r.err, context.Canceled): // not a failure: another node has changed the certificate's renewal schedule, or the job was canceled
+	case errors.Is(r.err, store.ErrConflict), errors.Is(r.err, context.Canceled):
+		// Not a failure: another node has changed the certificate's renewal schedule, or the job was canceled.
 		state.retryAt = time.Now().Add(schedulerTickInterval)
 	default:
 		delay := storeRetryDelay << min(state.consecutiveErrors, 6)
-		state.consecutiveErrors, state.retryAt = state.consecutiveErrors+1, time.Now().Add(delay)
+		state.consecutiveErrors = state.consecutiveErrors + 1
+		state.retryAt = time.Now().Add(delay)
 		r.logf(errorlog.Error, "%v; next attempt in %v", r.err, delay)
 	}
 }

@@ -64,12 +64,13 @@ func TestIssuerFileErrors(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{"/text": "key = 1", "/empty": "\n", "/utf16": "\xff\xfea\x00"}
 	for issuer, want := range map[string]string{
-		"external_account_key id /text;":                    `"external_account_key": the secret must consist of a base64-encoded key and nothing else`,
-		"external_account_key id /utf16;":                   "UTF-16",
-		"dns_update a key=k secret=/empty;":                 `read the TSIG secret of "dns_update": the secret must consist of a base64-encoded key and nothing else`,
+		"external_account_key id /text;":  `"external_account_key": the secret must consist of a base64-encoded key and nothing else`,
+		"external_account_key id /utf16;": "UTF-16",
+		"dns_update a key=k secret=/empty;": `read the TSIG secret of "dns_update": ` +
+			`the secret must consist of a base64-encoded key and nothing else`,
 		"external_account_key id U0VDUkVUU0VDUkVUU0VDUkVU;": "/(hidden)",
-		"account_key /text;":                                `"/text"`,
-		"ssl_trusted_certificate /missing.crt;":             `"/missing.crt"`,
+		"account_key /text;":                    `"/text"`,
+		"ssl_trusted_certificate /missing.crt;": `"/missing.crt"`,
 	} {
 		if _, err := loadConfig(issuer, files); err == nil || !strings.Contains(err.Error(), want) || !strings.HasSuffix(err.Error(), "weir.conf:1") {
 			t.Errorf("%s: got %v, want %s and the position", issuer, err, want)
@@ -114,11 +115,13 @@ func TestValidationWaitsForEveryLiveNode(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			peer := &onePeer{Manager: newTestManager(t, c.peerIssuer, nil)}
-			m, start := newTestManager(t, "", peer), time.Now()
+			m := newTestManager(t, "", peer)
+			start := time.Now()
 			mustWrite(t, m.opts.Store, stored)
 			time.AfterFunc(delay, func() { c.event(t, peer) })
 			err := m.awaitChallengesOnAllNodes(t.Context(), list)
-			if took := time.Since(start).Truncate(time.Second); took != c.want || (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			took := time.Since(start).Truncate(time.Second)
+			if took != c.want || (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
 				t.Errorf("%s: got %v after %v, want %q after %v", name, err, took, c.wantErr, c.want)
 			}
 		})
@@ -198,7 +201,8 @@ func TestSelectChallenge(t *testing.T) {
 
 func TestRenewalsPrecedeFirstOrders(t *testing.T) {
 	t.Parallel()
-	s, now := &scheduler{Manager: newTestManager(t, "", nil), certificates: map[string]*certificateState{}}, testTime(0)
+	s := &scheduler{Manager: newTestManager(t, "", nil), certificates: map[string]*certificateState{}}
+	now := testTime(0)
 	mustWrite(t, s.opts.Store, renewalSchedule{RenewAt: now.Add(-time.Second)}.toStoreWrite("old", 0))
 	if renewal, first := s.nextJobTime("old", true, &issuer{}, now), s.nextJobTime("new", false, &issuer{}, now); !renewal.Before(first) || first.After(now) {
 		t.Errorf("the renewal is due at %v and the first order at %v", renewal, first)
@@ -222,7 +226,8 @@ func TestNewerDocumentsAreLeftAlone(t *testing.T) {
 func TestSweepDeletesOnlyExpiredUnconfiguredCertificates(t *testing.T) {
 	t.Parallel()
 	m := newTestManager(t, "", nil)
-	cfg, s := m.config.Load(), m.opts.Store
+	cfg := m.config.Load()
+	s := m.opts.Store
 	configured := cfg.source.ACMECertificates[0].ID
 	pair, err := selfsigned.Generate(selfsigned.ECDSA, "a.test")
 	for _, id := range []string{configured, "removed", "uploaded"} {
@@ -233,10 +238,12 @@ func TestSweepDeletesOnlyExpiredUnconfiguredCertificates(t *testing.T) {
 		mustWrite(t, s, put)
 	}
 	mustWrite(t, s, renewalSchedule{}.toStoreWrite(configured, 0), renewalSchedule{}.toStoreWrite("removed", 0))
-	if m.deleteObsoleteCertificates(t.Context(), cfg, time.Now()); len(certs.IDs(s)) != 3 {
+	m.deleteObsoleteCertificates(t.Context(), cfg, time.Now())
+	if len(certs.IDs(s)) != 3 {
 		t.Errorf("before expiry: %v", certs.IDs(s))
 	}
-	if m.deleteObsoleteCertificates(t.Context(), cfg, time.Now().AddDate(10, 0, 0)); !slices.Equal(certs.IDs(s), []string{configured, "uploaded"}) {
+	m.deleteObsoleteCertificates(t.Context(), cfg, time.Now().AddDate(10, 0, 0))
+	if !slices.Equal(certs.IDs(s), []string{configured, "uploaded"}) {
 		t.Errorf("after expiry: %v", certs.IDs(s))
 	}
 }

@@ -50,7 +50,8 @@ func (j *certificateJob) obtainCertificate(ctx context.Context, s *caSession) er
 			return err
 		}
 	}
-	if remote, err = j.finalize(ctx, s, remote, key); err != nil {
+	remote, err = j.finalize(ctx, s, remote, key)
+	if err != nil {
 		return err
 	}
 	return j.downloadCertificate(ctx, s, remote.Certificate, key)
@@ -213,7 +214,8 @@ func (j *certificateJob) downloadCertificate(ctx context.Context, s *caSession, 
 	chain := selectChain(chains, s.PreferredChain)
 	leaf, err := verifyChain(chain, j.conf.Names, key, time.Now())
 	if err != nil {
-		return nonTransientErrorf("the CA returned an unusable certificate: %s; weir has discarded it, check the CA or use another issuer", sanitizeForLog(err.Error()))
+		return nonTransientErrorf("the CA returned an unusable certificate: %s; weir has discarded it, check the CA or use another issuer",
+			sanitizeForLog(err.Error()))
 	}
 	put, err := certs.PutCertificate(j.conf.ID, chain, j.order.Key)
 	if err != nil {

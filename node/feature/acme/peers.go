@@ -49,7 +49,8 @@ func (m *Manager) HandleConfirmChallenges(_ context.Context, body []byte) ([]byt
 }
 
 func (m *Manager) confirmChallenges(list []challenge) confirmResponse {
-	response, cfg := confirmResponse{Known: true, Ready: m.opts.ClientPortsOpen()}, m.config.Load()
+	response := confirmResponse{Known: true, Ready: m.opts.ClientPortsOpen()}
+	cfg := m.config.Load()
 	for _, c := range list {
 		response.Known = response.Known && m.opts.Responder.hasChallenge(c)
 		if cfg == nil || cfg.ignoresChallengeType(c.Type) {
@@ -76,7 +77,9 @@ func (m *Manager) awaitChallengesOnAllNodes(ctx context.Context, list []challeng
 			if confirmed[id] {
 				continue
 			}
-			name, response, err := "this node", m.confirmChallenges(list), error(nil)
+			name := "this node"
+			response := m.confirmChallenges(list)
+			var err error
 			if id != self {
 				name = "node " + m.opts.Peers.NodeName(id)
 				response, err = m.requestConfirmation(ctx, id, list)
@@ -89,7 +92,8 @@ func (m *Manager) awaitChallengesOnAllNodes(ctx context.Context, list []challeng
 			case !response.Ready && time.Since(start) < peerChallengeReadyTimeout:
 				pending = errors.New(name + " cannot answer the challenge yet")
 			case !response.Ready:
-				m.logf(errorlog.Warn, "%s cannot answer the challenge for %s: it accepts no clients, or its configuration does not use ACME", name, list[0].Name)
+				m.logf(errorlog.Warn, "%s cannot answer the challenge for %s: it accepts no clients, or its configuration does not use ACME",
+					name, list[0].Name)
 				fallthrough
 			default:
 				confirmed[id] = true

@@ -57,11 +57,13 @@ func (s *renewalSchedule) applyRenewalInfo(info *acme.RenewalInfo, leaf *x509.Ce
 	case info.RetryAfter != nil:
 		s.CheckAt = now.Add(min(max(info.RetryAfter.Sub(now), time.Minute), day))
 	}
-	start, end := info.SuggestedWindow.Start, info.SuggestedWindow.End
+	start := info.SuggestedWindow.Start
+	end := info.SuggestedWindow.End
 	if start.Equal(s.WindowStart) && end.Equal(s.WindowEnd) {
 		return // the CA's renewal window is unchanged: keep the random renewal time, since picking it again at each query would favor early times
 	}
-	s.WindowStart, s.WindowEnd = start, end
+	s.WindowStart = start
+	s.WindowEnd = end
 	// Some CAs suggest the certificate's whole lifetime as the renewal window. Renew in the middle part of the
 	// lifetime, which leaves time for retries.
 	if earliest := leaf.NotBefore.Add(lifetime(leaf) / 3); end.After(earliest) {
@@ -87,9 +89,11 @@ func scheduleAfterIssuance(leaf *x509.Certificate, issuerURI string, info *acme.
 func (s *renewalSchedule) recordFailure(transient bool, leaf *x509.Certificate, now time.Time) {
 	// Retry delays after the CA rejects an order. They are long because Let's Encrypt allows only five failed
 	// validations per name and hour. The last is hours, not days, because a name may need one attempt per challenge type.
-	steps, n := []time.Duration{time.Minute, 10 * time.Minute, 100 * time.Minute, 2 * time.Hour}, s.Rejections
+	steps := []time.Duration{time.Minute, 10 * time.Minute, 100 * time.Minute, 2 * time.Hour}
+	n := s.Rejections
 	if transient {
-		steps, n = []time.Duration{15 * time.Second, time.Minute, 10 * time.Minute, time.Hour}, s.Failures-s.Rejections
+		steps = []time.Duration{15 * time.Second, time.Minute, 10 * time.Minute, time.Hour}
+		n = s.Failures - s.Rejections
 	} else {
 		s.Rejections++
 	}
@@ -98,7 +102,9 @@ func (s *renewalSchedule) recordFailure(transient bool, leaf *x509.Certificate, 
 		delay = min(delay, max(lifetime(leaf)/20, time.Second))
 	}
 	s.Failures++
-	s.Ordering, s.FailedAt, s.RetryAt = false, now, randomTime(now.Add(delay), now.Add(delay+delay/10))
+	s.Ordering = false
+	s.FailedAt = now
+	s.RetryAt = randomTime(now.Add(delay), now.Add(delay+delay/10))
 }
 
 // recordValidation records the outcome of a challenge for a name.

@@ -19,7 +19,8 @@ func testLeaf(life time.Duration) *x509.Certificate {
 
 func testWindow(start, end time.Duration) *acme.RenewalInfo {
 	info := &acme.RenewalInfo{}
-	info.SuggestedWindow.Start, info.SuggestedWindow.End = testTime(start), testTime(end)
+	info.SuggestedWindow.Start = testTime(start)
+	info.SuggestedWindow.End = testTime(end)
 	return info
 }
 
@@ -41,7 +42,8 @@ func TestRenewalTime(t *testing.T) {
 		times := map[time.Time]bool{}
 		for range 100 {
 			at := scheduleAfterIssuance(testLeaf(c.life), "", c.info, testTime(0)).RenewAt
-			if times[at] = true; at.Before(testTime(c.from)) || at.After(testTime(c.to)) {
+			times[at] = true
+			if at.Before(testTime(c.from)) || at.After(testTime(c.to)) {
 				t.Fatalf("%s: renewal after %v, want %v to %v", name, at.Sub(testTime(0)), c.from, c.to)
 			}
 		}
@@ -53,7 +55,8 @@ func TestRenewalTime(t *testing.T) {
 
 func TestRenewalInfoUpdates(t *testing.T) {
 	t.Parallel()
-	leaf, now := testLeaf(90*day), testTime(day)
+	leaf := testLeaf(90 * day)
+	now := testTime(day)
 	s := scheduleAfterIssuance(leaf, "", testWindow(59*day, 61*day), testTime(0))
 	if s.needsRenewalInfoCheck(testTime(11*time.Hour)) || !s.needsRenewalInfoCheck(testTime(12*time.Hour)) {
 		t.Errorf("next query at %v, want after 12 hours", s.CheckAt)
@@ -62,11 +65,13 @@ func TestRenewalInfoUpdates(t *testing.T) {
 	for retryAfter, want := range map[time.Duration]time.Duration{time.Second: time.Minute, time.Hour: time.Hour, 9 * day: day} {
 		info := testWindow(59*day, 61*day)
 		info.RetryAfter = new(now.Add(retryAfter))
-		if s.applyRenewalInfo(info, leaf, now); s.RenewAt != chosen || s.CheckAt.Sub(now) != want {
+		s.applyRenewalInfo(info, leaf, now)
+		if s.RenewAt != chosen || s.CheckAt.Sub(now) != want {
 			t.Errorf("Retry-After %v: %+v; want the same renewal time and a query after %v", retryAfter, s, want)
 		}
 	}
-	if s.applyRenewalInfo(testWindow(time.Hour, 2*time.Hour), leaf, now); s.nextOrderTime(true, "", now).After(now) {
+	s.applyRenewalInfo(testWindow(time.Hour, 2*time.Hour), leaf, now)
+	if s.nextOrderTime(true, "", now).After(now) {
 		t.Errorf("renewal at %v although the window has passed", s.RenewAt)
 	}
 }
@@ -82,7 +87,8 @@ func TestBackoff(t *testing.T) {
 		"transient":   {true, nil, []time.Duration{15 * time.Second, time.Minute, 10 * time.Minute, time.Hour, time.Hour}},
 		"short-lived": {false, testLeaf(20 * time.Hour), []time.Duration{time.Minute, 10 * time.Minute, time.Hour, time.Hour}},
 	} {
-		s, now := renewalSchedule{Ordering: true}, testTime(0)
+		s := renewalSchedule{Ordering: true}
+		now := testTime(0)
 		for i, want := range c.want {
 			s.recordFailure(c.transient, c.leaf, now)
 			if got := s.nextOrderTime(c.leaf != nil, "", now).Sub(now); got < want || got > want+want/10 {
@@ -97,13 +103,17 @@ func TestBackoff(t *testing.T) {
 
 func TestIssuerPausesAfterRepeatedRateLimits(t *testing.T) {
 	t.Parallel()
-	is, now, limit := &issuer{}, testTime(0), testTime(day)
+	is := &issuer{}
+	now := testTime(0)
+	limit := testTime(day)
 	for _, until := range []time.Time{limit, limit, {}, limit, limit} {
-		if is.recordAttempt(until, now); is.isPaused(now) {
+		is.recordAttempt(until, now)
+		if is.isPaused(now) {
 			t.Fatal("limits for single names have paused the issuer")
 		}
 	}
-	if is.recordAttempt(limit, now); !is.isPaused(now) || is.isPaused(now.Add(time.Minute)) {
+	is.recordAttempt(limit, now)
+	if !is.isPaused(now) || is.isPaused(now.Add(time.Minute)) {
 		t.Errorf("paused until %v, want for a minute", is.pausedUntil)
 	}
 }

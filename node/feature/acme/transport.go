@@ -46,15 +46,18 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		header := http.Header{"Content-Type": {"application/json"}}
 		return &http.Response{StatusCode: http.StatusOK, Header: header, Body: io.NopCloser(bytes.NewReader(t.directory))}, nil
 	}
-	t.lastStatus, t.retryAfter = 0, 0
-	if t.numRequests++; t.numRequests > maxRequestsPerIssuance {
+	t.lastStatus = 0
+	t.retryAfter = 0
+	t.numRequests++
+	if t.numRequests > maxRequestsPerIssuance {
 		return nil, errors.New("too many HTTP requests to the CA for one ACME order")
 	}
 	response, err := t.next.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
-	t.lastStatus, t.retryAfter = response.StatusCode, parseRetryAfter(response.Header.Get("Retry-After"), time.Now())
+	t.lastStatus = response.StatusCode
+	t.retryAfter = parseRetryAfter(response.Header.Get("Retry-After"), time.Now())
 	response.Body = http.MaxBytesReader(nil, response.Body, maxResponseSize)
 	return response, nil
 }

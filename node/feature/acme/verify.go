@@ -131,7 +131,8 @@ func verifyChain(text []byte, names []string, key crypto.Signer, now time.Time) 
 	case len(chain) > 1 && leaf.CheckSignatureFrom(chain[1]) != nil:
 		return nil, errors.New("the certificate is not signed by the next certificate of its chain")
 	case !now.Before(leaf.NotAfter) || leaf.NotBefore.After(now.Add(maxClockSkew)):
-		return nil, fmt.Errorf("the certificate is valid from %s to %s, but this node's clock shows %s", formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now))
+		return nil, fmt.Errorf("the certificate is valid from %s to %s, but this node's clock shows %s",
+			formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now))
 	}
 	return leaf, nil
 }

@@ -86,7 +86,8 @@ func Decode(file []byte) (*Backup, error) {
 		return nil, errors.New("the backup is damaged: checksum mismatch")
 	}
 	b := &Backup{}
-	if err = json.Unmarshal(body, b); err == nil {
+	err = json.Unmarshal(body, b)
+	if err == nil {
 		err = b.validate()
 	}
 	if err != nil {

@@ -87,10 +87,15 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		s := &state.State{}
-		saved := &state.SavedState{Upstreams: b.Upstreams, KeyvalZones: b.Zones, KeyRings: map[state.KeyRingKind]state.KeyRing{state.StickyKeyRing: b.StickyKeys}}
+		saved := &state.SavedState{
+			Upstreams:   b.Upstreams,
+			KeyvalZones: b.Zones,
+			KeyRings:    map[state.KeyRingKind]state.KeyRing{state.StickyKeyRing: b.StickyKeys},
+		}
 		for _, c := range s.PlanImport(saved) {
 			var r state.Result
-			if s, r = s.Apply(state.Command{Change: c}, s.Index()+1, b.Created); r.Code != state.Accepted {
+			s, r = s.Apply(state.Command{Change: c}, s.Index()+1, b.Created)
+			if r.Code != state.Accepted {
 				t.Fatalf("import refused: %+v", r)
 			}
 		}

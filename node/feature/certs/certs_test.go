@@ -42,7 +42,8 @@ func put(t *testing.T, s *store.Store, id, name string) {
 
 func TestDocuments(t *testing.T) {
 	t.Parallel()
-	s, pair := storetest.New(t), generate(t, "a.test")
+	s := storetest.New(t)
+	pair := generate(t, "a.test")
 	if _, err := PutCertificate("a", pair.Certificate, generate(t, "b.test").Key); err == nil {
 		t.Error("accepted another certificate's key")
 	}
@@ -53,7 +54,8 @@ func TestDocuments(t *testing.T) {
 	}
 	next := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	commit(t, s, w, PutStatus("a", Status{NextRenewal: next, LastError: "refused"}), RequestRenewal("a"))
-	if c, err := GetCertificate(s, "a"); err != nil || c.Leaf.DNSNames[0] != "a.test" || !bytes.Equal(c.Chain, pair.Certificate) || !bytes.Equal(c.Key, pair.Key) {
+	if c, err := GetCertificate(s, "a"); err != nil || c.Leaf.DNSNames[0] != "a.test" ||
+		!bytes.Equal(c.Chain, pair.Certificate) || !bytes.Equal(c.Key, pair.Key) {
 		t.Errorf("Get: %v, %v", c, err)
 	}
 	if status, err := GetStatus(s, "a"); err != nil || !status.NextRenewal.Equal(next) || status.LastError != "refused" {
@@ -72,7 +74,8 @@ func TestInstaller(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		log := storetest.NewLog(t)
-		writer, managed := log.NewNode(nil), tlsconfig.NewManagedStore(nil)
+		writer := log.NewNode(nil)
+		managed := tlsconfig.NewManagedStore(nil)
 		installer := NewInstaller(log.NewNode(nil), managed, nil)
 		want := func(name string) {
 			t.Helper()
@@ -95,7 +98,8 @@ func TestInstaller(t *testing.T) {
 		want("two")
 		installed := managed.Certificate("a")
 		put(t, writer, "b", "other")
-		if synctest.Wait(); managed.Certificate("a") != installed {
+		synctest.Wait()
+		if managed.Certificate("a") != installed {
 			t.Error("an unchanged certificate was installed again")
 		}
 

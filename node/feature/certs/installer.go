@@ -62,7 +62,8 @@ func (in *Installer) Sync() {
 	next := make(map[string]installResult, len(entries))
 	for _, e := range entries {
 		id := strings.TrimPrefix(e.Key, keyPairDocumentPrefix)
-		if next[id] = in.installed[id]; next[id] == (installResult{revision: e.Revision}) {
+		next[id] = in.installed[id]
+		if next[id] == (installResult{revision: e.Revision}) {
 			continue
 		}
 		result := in.install(id)

@@ -27,8 +27,12 @@ func (c attemptsByAddr) add(o attemptsByAddr) {
 func (c attemptsByAddr) increaseSince(earlier attemptsByAddr) attemptsByAddr {
 	delta := attemptsByAddr{}
 	for addr, now := range c {
-		before, wasReset := earlier[addr], false
-		subtract := func(n *uint64, m uint64) { *n, wasReset = *n-m, wasReset || *n < m }
+		before := earlier[addr]
+		wasReset := false
+		subtract := func(n *uint64, m uint64) {
+			wasReset = wasReset || *n < m
+			*n = *n - m
+		}
 		subtract(&now.Attempts, before.Attempts)
 		subtract(&now.Errors, before.Errors)
 		for i := range now.Latency {
@@ -71,7 +75,8 @@ const minZScore = 5
 
 // outliers returns the outliers in w, worst first.
 func (w slidingWindow) outliers(conf *config.OutlierDetection) (list []outlier) {
-	sum, found := attemptsByAddr{}, map[string]bool{}
+	sum := attemptsByAddr{}
+	found := map[string]bool{}
 	for i, second := range w {
 		sum.add(second)
 		if n := i + 1; n < len(w) && (n < minWindowSeconds || n&(n-1) != 0) {
@@ -83,7 +88,8 @@ func (w slidingWindow) outliers(conf *config.OutlierDetection) (list []outlier) 
 		}
 		for addr, own := range sum {
 			if score, reason := compareWithOtherServers(&own, subtractCounts(all, &own), conf); score >= minZScore && !found[addr] {
-				list, found[addr] = append(list, outlier{addr, fmt.Sprintf("%s, measured over the last %d s", reason, i+1), score}), true
+				list = append(list, outlier{addr, fmt.Sprintf("%s, measured over the last %d s", reason, i+1), score})
+				found[addr] = true
 			}
 		}
 	}
@@ -92,7 +98,8 @@ func (w slidingWindow) outliers(conf *config.OutlierDetection) (list []outlier) 
 }
 
 func subtractCounts(all upstream.AttemptCounts, own *upstream.AttemptCounts) *upstream.AttemptCounts {
-	all.Attempts, all.Errors = all.Attempts-own.Attempts, all.Errors-own.Errors
+	all.Attempts = all.Attempts - own.Attempts
+	all.Errors = all.Errors - own.Errors
 	for i, n := range own.Latency {
 		all.Latency[i] -= n
 	}
@@ -111,9 +118,11 @@ func compareWithOtherServers(own, others *upstream.AttemptCounts, conf *config.O
 	if min(own.Attempts, others.Attempts) < uint64(conf.MinRequests) {
 		return 0, ""
 	}
-	ours, theirs := errorRate(own), errorRate(others)
+	ours := errorRate(own)
+	theirs := errorRate(others)
 	if conf.ErrorMargin > 0 && ours.Rate() >= max(minErrorRateRatio*theirs.Rate(), theirs.Rate()+float64(conf.ErrorMargin)/100) {
-		if score = proportion.ZScore(ours, theirs); score >= minZScore {
+		score = proportion.ZScore(ours, theirs)
+		if score >= minZScore {
 			return score, fmt.Sprintf("error rate %v on this server, compared with %v on the other servers", ours, theirs)
 		}
 	}
@@ -123,8 +132,10 @@ func compareWithOtherServers(own, others *upstream.AttemptCounts, conf *config.O
 	tolerated := max(medianLatency(others)*time.Duration(conf.LatencyRatio), minOutlierLatency)
 	for bucket := range len(own.Latency) - 1 {
 		if bound := upstream.LatencyBound(bucket); bound >= tolerated {
-			ours, theirs = fractionSlowerThan(own, bucket), fractionSlowerThan(others, bucket)
-			if score = proportion.ZScore(ours, theirs); score >= minZScore && ours.Rate() > 0.5 {
+			ours = fractionSlowerThan(own, bucket)
+			theirs = fractionSlowerThan(others, bucket)
+			score = proportion.ZScore(ours, theirs)
+			if score >= minZScore && ours.Rate() > 0.5 {
 				return score, fmt.Sprintf("latency above %v for %v of this server's responses, compared with %v on the other servers", bound, ours, theirs)
 			}
 			break
@@ -134,13 +145,15 @@ func compareWithOtherServers(own, others *upstream.AttemptCounts, conf *config.O
 }
 
 func errorRate(o *upstream.AttemptCounts) proportion.Sample {
-	return proportion.Sample{Hits: min(o.Errors, o.Attempts), Trials: o.Attempts} // cap errors at attempts: a stream session's failure may be counted in a later second than its attempt
+	// Cap errors at attempts: a stream session's failure may be counted in a later second than its attempt.
+	return proportion.Sample{Hits: min(o.Errors, o.Attempts), Trials: o.Attempts}
 }
 
 // fractionSlowerThan returns the share of responses in the latency histogram buckets above the given one.
 func fractionSlowerThan(o *upstream.AttemptCounts, bucket int) (share proportion.Sample) {
 	for i, n := range o.Latency {
-		if share.Trials += n; i > bucket {
+		share.Trials += n
+		if i > bucket {
 			share.Hits += n
 		}
 	}
@@ -155,7 +168,8 @@ func medianLatency(o *upstream.AttemptCounts) (lower time.Duration) {
 		if n > 0 && rank <= float64(n) {
 			return lower + time.Duration(float64(upper-lower)*rank/float64(n))
 		}
-		rank, lower = rank-float64(n), upper
+		rank = rank - float64(n)
+		lower = upper
 	}
 	return lower
 }

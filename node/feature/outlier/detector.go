@@ -85,7 +85,8 @@ func (d *Detector) Run(ctx context.Context) {
 	for {
 		var changed <-chan struct{}
 		if len(d.monitoredUpstreams()) > 0 {
-			if changed = d.opts.Store.Changed(); due == nil {
+			changed = d.opts.Store.Changed()
+			if due == nil {
 				due = time.After(time.Second)
 			}
 			d.applyEjections(time.Now())
@@ -136,7 +137,8 @@ func (d *Detector) applyEjections(now time.Time) {
 	for _, conf := range d.monitoredUpstreams() {
 		key := conf.Key()
 		doc, _, err := d.readEjections(key)
-		if d.logOnce("read", key, err); err == nil && len(doc.Records) > 0 {
+		d.logOnce("read", key, err)
+		if err == nil && len(doc.Records) > 0 {
 			applied[key], _ = doc.activeEjections(now, &conf.Outlier, d.upOrEjectedAddrs(key))
 		}
 		if u := d.opts.Balancer.Upstream(key); u != nil {
@@ -178,7 +180,8 @@ func (d *Detector) Report() Report {
 	if !d.running {
 		return nil
 	}
-	totals, report := Report{}, Report{}
+	totals := Report{}
+	report := Report{}
 	for _, conf := range d.monitoredUpstreams() {
 		key := conf.Key()
 		if u := d.opts.Balancer.Upstream(key); u != nil && u.Pool() != nil {
@@ -188,7 +191,8 @@ func (d *Detector) Report() Report {
 			report[key] = totals[key].increaseSince(earlier)
 		}
 	}
-	d.countsAtLastReport, d.lastReportTime = totals, time.Now()
+	d.countsAtLastReport = totals
+	d.lastReportTime = time.Now()
 	return report
 }
 
@@ -199,7 +203,8 @@ const writeTimeout = 5 * time.Second
 // ejections.
 func (d *Detector) detect(ctx context.Context, now time.Time) {
 	before := d.windows
-	if d.windows = nil; !d.allNodesSupportEjection() || !d.opts.Store.IsLeader() {
+	d.windows = nil
+	if !d.allNodesSupportEjection() || !d.opts.Store.IsLeader() {
 		return
 	}
 	d.windows = map[config.UpstreamKey]slidingWindow{}
@@ -207,7 +212,8 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	for _, conf := range d.monitoredUpstreams() {
-		key, second := conf.Key(), attemptsByAddr{}
+		key := conf.Key()
+		second := attemptsByAddr{}
 		doc, revision, err := d.readEjections(key)
 		if err != nil {
 			continue // skip this upstream; applyEjections logs the read error
@@ -215,10 +221,12 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 		for _, r := range reports {
 			second.add(r[key])
 		}
-		usable, w := d.upOrEjectedAddrs(key), before[key]
+		usable := d.upOrEjectedAddrs(key)
+		w := before[key]
 		ejected, _ := doc.activeEjections(now, &conf.Outlier, usable)
 		w.push(second, ejected)
-		if d.windows[key] = w; doc.ejectOutliers(now, &conf.Outlier, usable, w.outliers(&conf.Outlier)) {
+		d.windows[key] = w
+		if doc.ejectOutliers(now, &conf.Outlier, usable, w.outliers(&conf.Outlier)) {
 			d.writeEjections(ctx, key, doc, revision)
 		}
 	}

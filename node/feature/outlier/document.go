@@ -71,8 +71,12 @@ func (d *ejectionDocument) ejectOutliers(now time.Time, conf *config.OutlierDete
 			length = min(max(length, 2*d.Records[i].Until.Sub(d.Records[i].Since)), conf.MaxEjectionTime)
 			d.Records = slices.Delete(d.Records, i, i+1)
 		}
-		d.Records = append(d.Records, ejectionRecord{upstream.Ejection{Addr: o.addr, Reason: fmt.Sprintf("%s; server ejected for %v", o.reason, length), Since: now}, now.Add(length)})
-		spare, changed = spare-1, true
+		d.Records = append(d.Records, ejectionRecord{
+			upstream.Ejection{Addr: o.addr, Reason: fmt.Sprintf("%s; server ejected for %v", o.reason, length), Since: now},
+			now.Add(length),
+		})
+		spare = spare - 1
+		changed = true
 	}
 	return changed
 }

@@ -16,19 +16,28 @@ import (
 )
 
 func defaults() *config.OutlierDetection {
-	return &config.OutlierDetection{ErrorMargin: 5, LatencyRatio: 3, MinRequests: 20, EjectionTime: 30 * time.Second, MaxEjectionTime: 5 * time.Minute, MaxEjectedPercent: 50}
+	return &config.OutlierDetection{
+		ErrorMargin:       5,
+		LatencyRatio:      3,
+		MinRequests:       20,
+		EjectionTime:      30 * time.Second,
+		MaxEjectionTime:   5 * time.Minute,
+		MaxEjectedPercent: 50,
+	}
 }
 
 // simulateSecond returns the counts of 200 requests that are spread evenly over the servers. Server 0 has its own error rate.
 func simulateSecond(rng *rand.Rand, servers int, firstRate, otherRate float64) attemptsByAddr {
 	c := attemptsByAddr{}
 	for i := range servers {
-		o, rate := upstream.AttemptCounts{Attempts: uint64(200 / servers)}, otherRate
+		o := upstream.AttemptCounts{Attempts: uint64(200 / servers)}
+		rate := otherRate
 		if i == 0 {
 			rate = firstRate
 		}
 		for range o.Attempts {
-			if o.Latency[rng.IntN(5)]++; rng.Float64() < rate {
+			o.Latency[rng.IntN(5)]++
+			if rng.Float64() < rate {
 				o.Errors++
 			}
 		}
@@ -43,15 +52,18 @@ func TestSimulatedDetection(t *testing.T) {
 	for _, servers := range []int{2, 3, 5, 10} {
 		slowest := 0
 		for seed := range 25 {
-			rng, w := rand.New(rand.NewPCG(uint64(seed), 0)), slidingWindow{}
+			rng := rand.New(rand.NewPCG(uint64(seed), 0))
+			w := slidingWindow{}
 			for range 40 {
-				if w.push(simulateSecond(rng, servers, 0.01, 0.01), nil); len(w.outliers(defaults())) > 0 {
+				w.push(simulateSecond(rng, servers, 0.01, 0.01), nil)
+				if len(w.outliers(defaults())) > 0 {
 					t.Fatalf("%d equal servers, seed %d: %v", servers, seed, w.outliers(defaults()))
 				}
 			}
 			for second := 1; len(w.outliers(defaults())) == 0; second++ {
 				w.push(simulateSecond(rng, servers, 0.2, 0.01), nil)
-				if slowest = max(slowest, second); second > 8 {
+				slowest = max(slowest, second)
+				if second > 8 {
 					t.Fatalf("%d servers, seed %d: no outlier after 8 s", servers, seed)
 				}
 			}
@@ -83,7 +95,8 @@ func TestCompare(t *testing.T) {
 		{outcomes(1000, 0, 2), outcomes(1000, 0, 0), ""},   // slower, but below 25 ms
 		{outcomes(1000, 0, 5), outcomes(1000, 0, 3), ""},   // twice as slow
 		{outcomes(1000, 0, 14), outcomes(1000, 0, 14), ""}, // all are slow
-		{outcomes(50, 0, 7), outcomes(100, 0, 3), "latency above 250ms for 100.0% (50 of 50) of this server's responses, compared with 0.0% (0 of 100) on the other servers"},
+		{outcomes(50, 0, 7), outcomes(100, 0, 3),
+			"latency above 250ms for 100.0% (50 of 50) of this server's responses, compared with 0.0% (0 of 100) on the other servers"},
 	} {
 		if _, got := compareWithOtherServers(c.own, c.others, defaults()); got != c.want {
 			t.Errorf("case %d: got %q, want %q", i, got, c.want)
@@ -105,7 +118,9 @@ func TestCountsSinceIgnoresResets(t *testing.T) {
 
 func TestEjectionTimeGrowsAndResets(t *testing.T) {
 	t.Parallel()
-	d, now, usable := &ejectionDocument{}, time.Time{}, map[string]bool{"a": true, "b": true}
+	d := &ejectionDocument{}
+	now := time.Time{}
+	usable := map[string]bool{"a": true, "b": true}
 	var got []time.Duration
 	for _, pause := range []time.Duration{0, 0, time.Minute, 0, 0, 0, 5 * time.Minute} {
 		now = now.Add(pause)
@@ -113,7 +128,8 @@ func TestEjectionTimeGrowsAndResets(t *testing.T) {
 		if d.ejectOutliers(now.Add(time.Second), defaults(), usable, []outlier{{addr: "a"}, {addr: "b"}}) {
 			t.Error("an ejection was extended, or both servers were ejected")
 		}
-		got, now = append(got, d.Records[0].Until.Sub(now)), d.Records[0].Until
+		got = append(got, d.Records[0].Until.Sub(now))
+		now = d.Records[0].Until
 	}
 	if fmt.Sprint(got) != "[30s 1m0s 2m0s 4m0s 5m0s 5m0s 30s]" {
 		t.Error(got)
@@ -125,19 +141,27 @@ func TestDetector(t *testing.T) {
 	t.Parallel()
 	good := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "") })
 	bad := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(500, "") })
-	log, now := storetest.NewLog(t), time.Now()
+	log := storetest.NewLog(t)
+	now := time.Now()
 	var nodes []*Detector
 	var balancers []*lbtest.Balancer
 	for range 2 {
 		b := lbtest.Start(t, "http { upstream app { outlier_detection latency=off; server "+good.Addr()+" fail_timeout=1h; server "+bad.Addr()+
 			"; } server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }")
-		balancers, nodes = append(balancers, b), append(nodes, NewDetector(Options{Store: log.NewNode(nil), Balancer: b.Balancer, CollectReports: func(context.Context) (list []Report) {
-			for _, n := range nodes {
-				n.running, n.lastReportTime = true, time.Now() // a stalled machine must not make the report too old
-				list = append(list, n.Report())
-			}
-			return list
-		}}))
+		balancers = append(balancers, b)
+		nodes = append(nodes, NewDetector(Options{
+			Store:    log.NewNode(nil),
+			Balancer: b.Balancer,
+			CollectReports: func(context.Context) (list []Report) {
+				for _, n := range nodes {
+					// A stalled machine must not make the report too old.
+					n.running = true
+					n.lastReportTime = time.Now()
+					list = append(list, n.Report())
+				}
+				return list
+			},
+		}))
 	}
 	expect := func(at time.Time, want string) {
 		t.Helper()

@@ -47,8 +47,10 @@ func wholeZonePurges(list []Purge) (zones []Purge) {
 func splitIntoBatches(list []Purge, self string) (batches []batch) {
 	size := maxBatchBytes
 	for _, p := range list {
-		if size += p.size(); size > maxBatchBytes {
-			batches, size = append(batches, batch{Version: formatVersion, ID: rand.Text(), Confirmed: []string{self}}), p.size()
+		size += p.size()
+		if size > maxBatchBytes {
+			batches = append(batches, batch{Version: formatVersion, ID: rand.Text(), Confirmed: []string{self}})
+			size = p.size()
 		}
 		b := &batches[len(batches)-1]
 		b.Purges = append(b.Purges, p)

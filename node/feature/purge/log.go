@@ -68,10 +68,12 @@ func (s *Service) appendToLog(ctx context.Context, b *batch) error {
 	data, err := json.Marshal(b)
 	for err == nil {
 		var writes []store.Write
-		if writes, err = s.buildAppendWrites(data); err != nil {
+		writes, err = s.buildAppendWrites(data)
+		if err != nil {
 			break
 		}
-		if _, err = s.opts.Store.Write(ctx, writes...); !errors.Is(err, store.ErrConflict) {
+		_, err = s.opts.Store.Write(ctx, writes...)
+		if !errors.Is(err, store.ErrConflict) {
 			break
 		}
 		err = s.opts.Store.Sync(ctx)
@@ -87,7 +89,8 @@ func (s *Service) buildAppendWrites(data []byte) ([]store.Write, error) {
 	if err != nil {
 		return nil, err
 	}
-	head.Last, head.Size = head.Last+1, head.Size+len(data)
+	head.Last = head.Last + 1
+	head.Size = head.Size + len(data)
 	writes := []store.Write{{Key: entryKey(head.Last), Data: data}}
 	for head.Size > maxLogSize && head.Trimmed+1 < head.Last {
 		head.Trimmed++
@@ -99,7 +102,8 @@ func (s *Service) buildAppendWrites(data []byte) ([]store.Write, error) {
 		for _, p := range oldest.Purges {
 			head.TrimmedZones[p.Zone] = head.Trimmed
 		}
-		head.Size, writes = head.Size-size, append(writes, store.Write{Key: entryKey(head.Trimmed), Delete: true})
+		head.Size = head.Size - size
+		writes = append(writes, store.Write{Key: entryKey(head.Trimmed), Delete: true})
 	}
 	text, err := json.Marshal(&head)
 	return append(writes, store.Write{Key: purgeLogHeaderKey, Data: text, IfRevision: &revision}), err

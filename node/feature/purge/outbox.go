@@ -39,14 +39,16 @@ func (s *Service) loadStateFile() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.persistentState, s.stateFileFromNewerVersion = saved, errors.Is(err, durable.ErrNewerFormat)
+	s.persistentState = saved
+	s.stateFileFromNewerVersion = errors.Is(err, durable.ErrNewerFormat)
 }
 
 // updateStateFile changes the saved state with f and writes the state file.
 func (s *Service) updateStateFile(f func(*savedState)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f(&s.persistentState); s.stateFileFromNewerVersion {
+	f(&s.persistentState)
+	if s.stateFileFromNewerVersion {
 		return
 	}
 	s.persistentState.Version = formatVersion
@@ -66,7 +68,8 @@ func (s *Service) addToOutbox(batches []batch) {
 		return
 	}
 	s.updateStateFile(func(saved *savedState) {
-		if saved.Outbox = append(saved.Outbox, batches...); totalSize(saved.Outbox) > maxPendingPurgeBytes {
+		saved.Outbox = append(saved.Outbox, batches...)
+		if totalSize(saved.Outbox) > maxPendingPurgeBytes {
 			s.opts.Log.Logf(errorlog.Warn, 0, "cache purge: too many purges are pending; the nodes that missed them will purge the whole zone instead")
 			saved.Outbox = []batch{collapseToZonePurges(saved.Outbox)}
 		}
@@ -87,7 +90,8 @@ func (s *Service) flushOutbox(ctx context.Context) (err error) {
 	committed := map[string]bool{}
 	for i := 0; i < len(pending) && err == nil; i++ {
 		limit, cancel := context.WithTimeout(ctx, commitTimeout)
-		if err = s.appendToLog(limit, &pending[i]); err == nil {
+		err = s.appendToLog(limit, &pending[i])
+		if err == nil {
 			committed[pending[i].ID] = true
 		}
 		cancel()

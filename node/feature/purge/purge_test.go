@@ -53,7 +53,7 @@ func (c *testCluster) start(id, dir string) {
 	n := c.nodes[id]
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.running, n.Service = true, New(Options{
+	n.Service = New(Options{
 		SelfID: id, DataDir: dir, Store: c.log.NewNode(nil), Log: errorlog.NewFuncLogger(errorlog.Notice, func(errorlog.Level, uint64, string) {}),
 		OtherNodeIDs: func() []string {
 			return slices.DeleteFunc([]string{"a", "b", "c"}, func(o string) bool { return o == id })
@@ -61,7 +61,8 @@ func (c *testCluster) start(id, dir string) {
 		CallNode: func(ctx context.Context, to string, body []byte) error {
 			peer := c.nodes[to]
 			peer.mu.Lock()
-			running, s := peer.running, peer.Service
+			running := peer.running
+			s := peer.Service
 			peer.mu.Unlock()
 			if !running || ctx.Err() != nil {
 				return errors.New("unreachable")
@@ -76,6 +77,7 @@ func (c *testCluster) start(id, dir string) {
 			return nil
 		},
 	})
+	n.running = true
 	ctx, cancel := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup
 	n.Start(ctx, tasks.Go)
@@ -275,7 +277,8 @@ func TestNewerFormatsAreLeftUntouched(t *testing.T) {
 		a := c.nodes["a"]
 		file := filepath.Join(a.opts.DataDir, stateFile)
 		_, err := a.opts.Store.Write(t.Context(), store.Write{Key: purgeLogHeaderKey, Data: []byte(newer)})
-		if err = errors.Join(err, os.WriteFile(file, []byte(newer), 0o600)); err != nil {
+		err = errors.Join(err, os.WriteFile(file, []byte(newer), 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 		c.restart("a")

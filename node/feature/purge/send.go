@@ -37,7 +37,8 @@ func (s *Service) Enqueue(p Purge) {
 		return
 	}
 	q := &s.unsentPurges
-	q.Purges, q.size = append(q.Purges, Purge{p.Zone, bytes.Clone(p.Key)}), q.size+p.size()
+	q.Purges = append(q.Purges, Purge{p.Zone, bytes.Clone(p.Key)})
+	q.size = q.size + p.size()
 	if q.size > maxPendingPurgeBytes {
 		s.opts.Log.Logf(errorlog.Warn, 0, "cache purge: purges arrive faster than they can be sent; the other nodes will purge the whole zone instead")
 		*q = batch{Purges: wholeZonePurges(q.Purges)}
@@ -56,7 +57,8 @@ func (s *Service) runSender(ctx context.Context) {
 		running = ctx.Err() == nil
 		s.queueMu.Lock()
 		list := s.unsentPurges.Purges
-		s.unsentPurges, s.running = batch{}, running
+		s.unsentPurges = batch{}
+		s.running = running
 		s.queueMu.Unlock()
 		if len(s.send(ctx, list)) > 0 {
 			select {
@@ -70,14 +72,16 @@ func (s *Service) runSender(ctx context.Context) {
 // send delivers purges to all other nodes. It returns an error, by node ID, for each node that did not confirm every
 // purge, and saves the missed purges to be committed to the purge log.
 func (s *Service) send(ctx context.Context, list []Purge) map[string]error {
-	failed, peers := map[string]error{}, s.opts.OtherNodeIDs()
+	failed := map[string]error{}
+	peers := s.opts.OtherNodeIDs()
 	var unconfirmed []batch
 	for _, b := range splitIntoBatches(list, s.opts.SelfID) {
 		body, _ := json.Marshal(b) // cannot fail: a batch has only strings and bytes
 		errs := make([]error, len(peers))
 		var calls task.Group
 		for i, id := range peers {
-			if errs[i] = failed[id]; errs[i] == nil { // skip a node that failed on an earlier batch, so that a hung node costs only one timeout
+			errs[i] = failed[id]
+			if errs[i] == nil { // skip a node that failed on an earlier batch, so that a hung node costs only one timeout
 				calls.Go(func() { errs[i] = s.callNode(ctx, id, body) })
 			}
 		}

@@ -81,7 +81,8 @@ func (c *Controller) ApplyStoredReleases() []*Release {
 		}
 		c.opts.Log.Logf(level, 0, "%s: %s", r.Name(), r.LastLogEntry().Text)
 	}
-	c.appliedReleases, c.lastReadReleasesJSON = d, data
+	c.appliedReleases = d
+	c.lastReadReleasesJSON = data
 	return d.Releases
 }
 
@@ -130,10 +131,12 @@ func (c *Controller) evaluateAll(ctx context.Context) error {
 	// A promoted canary release needs no evaluation until one of its two upstreams is removed from the configuration,
 	// which completes it.
 	plans := slices.DeleteFunc(d.activePlans(), func(p canary.Plan) bool { return p.Promoted && c.checkCanaryUpstreams(p).Missing == "" })
-	totals, changed := c.collectClusterReports(ctx, plans), false
+	totals := c.collectClusterReports(ctx, plans)
+	changed := false
 	for _, r := range d.Releases {
 		if t := totals[r.ID]; t != nil {
-			state, step := r.State, r.Step
+			state := r.State
+			step := r.Step
 			c.evaluate(r, t)
 			changed = changed || r.State != state || r.Step != step
 		} else {
@@ -205,7 +208,8 @@ func (c *Controller) checkCanaryUpstreams(p canary.Plan) Report {
 	var sides [2]lb.UpstreamStatus
 	for i, name := range []string{p.Upstream, p.To} {
 		var found bool
-		if sides[i], found = c.opts.Balancer.UpstreamServers(config.UpstreamKey(name)); !found {
+		sides[i], found = c.opts.Balancer.UpstreamServers(config.UpstreamKey(name))
+		if !found {
 			return Report{Missing: fmt.Sprintf("upstream %q is not in the configuration", name)}
 		}
 	}
@@ -217,14 +221,19 @@ func (c *Controller) checkCanaryUpstreams(p canary.Plan) Report {
 		return Report{Problem: fmt.Sprintf("no server of upstream %q is up", p.To)}
 	}
 	if route := commonStickyRoute(&sides[canary.Stable], &sides[canary.Canary]); route != "" {
-		return Report{Problem: fmt.Sprintf("upstreams %q and %q both have a server with route=%s, so its sticky sessions would belong to both; use different routes", p.Upstream, p.To, route)}
+		return Report{
+			Problem: fmt.Sprintf(
+				"upstreams %q and %q both have a server with route=%s, so its sticky sessions would belong to both; use different routes",
+				p.Upstream, p.To, route),
+		}
 	}
 	return Report{}
 }
 
 // commonStickyRoute returns a route that identifies a sticky session in both upstreams, or "".
 func commonStickyRoute(a, b *lb.UpstreamStatus) string {
-	x, y := &a.Config.Sticky, &b.Config.Sticky
+	x := &a.Config.Sticky
+	y := &b.Config.Sticky
 	if x.Kind != y.Kind || x.Kind == config.NotSticky || x.Kind == config.StickyLearnKind || x.Cookie.Name != y.Cookie.Name {
 		return ""
 	}
@@ -248,9 +257,11 @@ func (c *Controller) collectClusterReports(ctx context.Context, plans []canary.P
 	if len(plans) == 0 {
 		return nil
 	}
-	byNode, all := c.opts.CollectReports(ctx, plans), map[string]*mergedCanaryReport{}
+	byNode := c.opts.CollectReports(ctx, plans)
+	all := map[string]*mergedCanaryReport{}
 	for i, p := range plans {
-		t, complete := &mergedCanaryReport{}, false
+		t := &mergedCanaryReport{}
+		complete := false
 		for node, reports := range byNode {
 			if i >= len(reports) {
 				continue
@@ -258,9 +269,11 @@ func (c *Controller) collectClusterReports(ctx context.Context, plans []canary.P
 			r := &reports[i]
 			t.stableAndCanarySamples[canary.Stable].Add(&r.Samples[canary.Stable])
 			t.stableAndCanarySamples[canary.Canary].Add(&r.Samples[canary.Canary])
-			t.missingUpstreamReason, complete = max(t.missingUpstreamReason, r.Missing), complete || r.Missing == ""
+			t.missingUpstreamReason = max(t.missingUpstreamReason, r.Missing)
+			complete = complete || r.Missing == ""
 			if problem := cmp.Or(r.Missing, r.Problem); problem != "" {
-				t.problem = max(t.problem, "on node "+node+", "+problem) // of several nodes' problems, keep the alphabetically last, so that the result does not depend on map order
+				// Of several nodes' problems, keep the alphabetically last, so that the result does not depend on map order.
+				t.problem = max(t.problem, "on node "+node+", "+problem)
 			}
 		}
 		if complete {
@@ -276,7 +289,8 @@ func (c *Controller) collectClusterReports(ctx context.Context, plans []canary.P
 func (t *mergedCanaryReport) decideNextStep(now time.Time, r *Release) (waiting string) {
 	next := *r
 	next.Log = slices.Clone(r.Log)
-	if waiting = next.decideNextStep(now, &t.stableAndCanarySamples); t.problem != "" && next.State != RolledBack {
+	waiting = next.decideNextStep(now, &t.stableAndCanarySamples)
+	if t.problem != "" && next.State != RolledBack {
 		return t.problem
 	}
 	*r = next
@@ -337,7 +351,8 @@ func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release)
 func baselineSampleFromStats(c stats.Counts) *canary.Sample {
 	s := &canary.Sample{Errors: c.Errors()}
 	successes := c.Requests() - c.Errors()
-	for i, n := range slices.Backward(c.Latency[:]) { // count only successful requests, taking them from the slowest buckets, since the histogram also includes failures
+	// Count only successful requests, taking them from the slowest buckets, since the histogram also includes failures.
+	for i, n := range slices.Backward(c.Latency[:]) {
 		s.Latency[i] = min(n, successes)
 		successes -= s.Latency[i]
 	}

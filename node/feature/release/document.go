@@ -133,13 +133,16 @@ func (d *releasesDocument) startRelease(now time.Time, o CommandOrigin, r *Relea
 		case other.InProgress():
 			return errorf(Conflict, `the %s is still %s; wait for it, or run "weir release abort %s"`, other.Name(), other.State, other.Upstream)
 		case other.State == Promoted:
-			return errorf(Conflict, `the %s is promoted; first make it permanent in the configuration, or undo it with "weir release abort %s"`, other.Name(), other.Upstream)
+			return errorf(Conflict, `the %s is promoted; first make it permanent in the configuration, `+
+				`or undo it with "weir release abort %s"`, other.Name(), other.Upstream)
 		}
 	}
 	if len(d.activePlans()) >= maxActiveReleases {
 		return errorf(Conflict, "%d releases are running or promoted; abort one, or make one permanent in the configuration", maxActiveReleases)
 	}
-	r.Step, r.StepStarted, r.Log = 1, now, nil
+	r.Step = 1
+	r.StepStarted = now
+	r.Log = nil
 	r.recordStateChange(Running, o.newLogEntry(now, fmt.Sprintf("started at %d%%", r.Steps[0])))
 	d.Releases = slices.Insert(d.Releases, 0, r)
 	return nil

@@ -47,13 +47,16 @@ func evaluate(stable, candidate *canary.Sample, c comparisonCriteria) (compariso
 	if n := candidate.Requests(); n < c.minRequests {
 		return canaryUndecided, fmt.Sprintf("waiting for requests: the canary has received %d of the %d needed", n, c.minRequests)
 	}
-	ours, theirs := errorRate(candidate), errorRate(stable)
+	ours := errorRate(candidate)
+	theirs := errorRate(stable)
 	reason := fmt.Sprintf("5xx rate %v on the canary, compared with %v on the stable upstream", ours, theirs)
 	if theirs.Trials < c.minRequests {
 		if !c.stableGetsNoNewClients {
 			return canaryUndecided, fmt.Sprintf("waiting for requests: the stable upstream has received %d of the %d needed", theirs.Trials, c.minRequests)
 		}
-		theirs.Trials, c.canaryWarmingUp = c.minRequests, true // count the stable upstream's missing requests, up to minRequests, as successes, and skip the latency comparison
+		// Count the stable upstream's missing requests, up to minRequests, as successes, and skip the latency comparison.
+		theirs.Trials = c.minRequests
+		c.canaryWarmingUp = true
 		reason = fmt.Sprintf("5xx rate %v on the canary; the stable upstream has too few requests to compare", ours)
 	}
 	score := 0.0
@@ -62,7 +65,8 @@ func evaluate(stable, candidate *canary.Sample, c comparisonCriteria) (compariso
 	}
 	for _, q := range []float64{0.5, 0.95} {
 		if s := latencyZScore(stable, candidate, q, c.toleratedLatencyRatio); s > max(score, borderlineCanaryZScore) && !c.canaryWarmingUp {
-			score, reason = s, describeLatency(stable, candidate, q)
+			score = s
+			reason = describeLatency(stable, candidate, q)
 		}
 	}
 	switch {
@@ -83,7 +87,8 @@ func errorRate(s *canary.Sample) proportion.Sample {
 // latencyZScore returns how strongly the sample shows that the canary's q-quantile latency exceeds the tolerated
 // latency. It tests whether more than 1-q of the canary's requests are slower than that.
 func latencyZScore(stable, candidate *canary.Sample, q, ratio float64) float64 {
-	usual, n := stable.Latency.Quantile(q), stable.Successes()
+	usual := stable.Latency.Quantile(q)
+	n := stable.Successes()
 	tolerated := max(time.Duration(float64(usual)*ratio), usual+latencyMargin)
 	return proportion.ZScore(proportion.Sample{Hits: candidate.Latency.CountAbove(tolerated), Trials: candidate.Successes()},
 		proportion.Sample{Hits: uint64((1-q)*float64(n) + 0.5), Trials: n})

@@ -60,7 +60,9 @@ func (s Spec) withDefaults() (Spec, error) {
 	if s.Steps == nil {
 		s.Steps = []int{5, 25, 50, 100}
 	}
-	s.IntervalMS, s.MinRequests, s.LatencyRatio = cmp.Or(s.IntervalMS, defaultStepDuration.Milliseconds()), cmp.Or(s.MinRequests, defaultMinRequests), cmp.Or(s.LatencyRatio, defaultLatencyRatio)
+	s.IntervalMS = cmp.Or(s.IntervalMS, defaultStepDuration.Milliseconds())
+	s.MinRequests = cmp.Or(s.MinRequests, defaultMinRequests)
+	s.LatencyRatio = cmp.Or(s.LatencyRatio, defaultLatencyRatio)
 	switch {
 	case s.Upstream == "" || s.To == "":
 		return s, errorf(Invalid, "a release needs the names of two upstreams: the stable one, and the canary to release to")
@@ -112,8 +114,10 @@ type LogEntry struct {
 const maxLogEntries = 2 * maxCanarySteps
 
 func (r *Release) recordStateChange(state State, rec LogEntry) {
-	r.State, rec.State = state, state
-	if r.Log = append(r.Log, rec); len(r.Log) > maxLogEntries {
+	r.State = state
+	rec.State = state
+	r.Log = append(r.Log, rec)
+	if len(r.Log) > maxLogEntries {
 		r.Log = slices.Delete(r.Log, 1, 2) // drop the oldest record except the first, which records the start
 	}
 }
@@ -145,7 +149,8 @@ func (r *Release) trafficSplitPlan() canary.Plan {
 // decideNextStep advances, promotes or rolls back a release in progress, given the counts of its current step. If the release stays
 // as it is, it returns what it is waiting for.
 func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample) (waiting string) {
-	percent, left := r.Steps[r.Step-1], r.StepStarted.Add(r.stepDuration()).Sub(now)
+	percent := r.Steps[r.Step-1]
+	left := r.StepStarted.Add(r.stepDuration()).Sub(now)
 	stable := r.stableOrBaselineSample(&samples[canary.Stable])
 	outcome, reason := evaluate(stable, &samples[canary.Canary], comparisonCriteria{
 		minRequests: r.MinRequests, toleratedLatencyRatio: r.LatencyRatio,
@@ -166,7 +171,9 @@ func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample) (wait
 		rec.Text = fmt.Sprintf("promoted after %d%%: %s", percent, reason)
 		r.recordStateChange(Promoted, rec)
 	default:
-		r.Step, r.StepStarted, r.Baseline = r.Step+1, now, stable
+		r.Step = r.Step + 1
+		r.StepStarted = now
+		r.Baseline = stable
 		rec.Text = fmt.Sprintf("advanced from %d%% to %d%%: %s", percent, r.Steps[r.Step-1], reason)
 		r.recordStateChange(Running, rec)
 	}

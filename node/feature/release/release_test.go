@@ -15,9 +15,11 @@ import (
 // newRelease returns a document with a release that started at the zero time.
 func newRelease(t testing.TB, spec Spec) (*releasesDocument, *Release) {
 	t.Helper()
-	spec.Upstream, spec.To = "app", "v2"
+	spec.Upstream = "app"
+	spec.To = "v2"
 	spec, err := spec.withDefaults()
-	d, r := &releasesDocument{Version: documentVersion}, &Release{ID: "1", Spec: spec}
+	d := &releasesDocument{Version: documentVersion}
+	r := &Release{ID: "1", Spec: spec}
 	if err == nil {
 		err = d.startRelease(time.Time{}, CommandOrigin{Actor: "ann"}, r)
 	}
@@ -36,7 +38,8 @@ func sample(requests, errors uint64, latency time.Duration) (s canary.Sample) {
 func TestDecide(t *testing.T) {
 	t.Parallel()
 	const ms, over = time.Millisecond, 5 * time.Minute
-	good, none := sample(1000, 0, 20*ms), canary.Sample{}
+	good := sample(1000, 0, 20*ms)
+	none := canary.Sample{}
 	slowTail := sample(800, 0, 20*ms)
 	slowTail.Latency.Record(time.Second, 200)
 	for _, c := range []struct {
@@ -48,26 +51,47 @@ func TestDecide(t *testing.T) {
 		want              string
 	}{
 		{stable: good, candidate: good, elapsed: time.Minute, want: "the current release step ends in 4m0s"},
-		{stable: good, candidate: good, elapsed: over, want: "advanced from 5% to 25%: 5xx rate 0.0% (0 of 1000) on the canary, compared with 0.0% (0 of 1000) on the stable upstream; p95 latency 20.3 ms on the canary, compared with 20.3 ms on the stable upstream"},
+		{
+			stable:    good,
+			candidate: good,
+			elapsed:   over,
+			want: "advanced from 5% to 25%: 5xx rate 0.0% (0 of 1000) on the canary, compared with 0.0% (0 of 1000) " +
+				"on the stable upstream; p95 latency 20.3 ms on the canary, compared with 20.3 ms on the stable upstream",
+		},
 		{stable: good, candidate: sample(99, 99, 0), elapsed: over, want: "waiting for requests: the canary has received 99 of the 100 needed"},
 		{stable: none, candidate: good, elapsed: over, want: "waiting for requests: the stable upstream has received 0 of the 100 needed"},
-		{stable: good, candidate: sample(100, 50, ms), want: "rolled back at 5%: 5xx rate 50.0% (50 of 100) on the canary, compared with 0.0% (0 of 1000) on the stable upstream"},
+		{
+			stable:    good,
+			candidate: sample(100, 50, ms),
+			want:      "rolled back at 5%: 5xx rate 50.0% (50 of 100) on the canary, compared with 0.0% (0 of 1000) on the stable upstream",
+		},
 		{stable: sample(1000, 500, ms), candidate: sample(100, 50, ms), elapsed: over, want: "advanced"},
 		{stable: sample(1000, 10, ms), candidate: sample(100, 5, ms), elapsed: over, want: "waiting for a larger sample"},
 		{stable: sample(1e7, 1e5, ms), candidate: sample(1e7, 1.1e5, ms), elapsed: over, want: "advanced"}, // significant, but small
 		{stable: good, candidate: sample(100, 0, time.Second), elapsed: time.Minute, want: "the current release step ends"},
-		{stable: good, candidate: sample(100, 0, time.Second), elapsed: over / 2, want: "rolled back at 5%: p95 latency 957 ms on the canary, compared with 20.3 ms on the stable upstream"},
+		{
+			stable:    good,
+			candidate: sample(100, 0, time.Second),
+			elapsed:   over / 2,
+			want:      "rolled back at 5%: p95 latency 957 ms on the canary, compared with 20.3 ms on the stable upstream",
+		},
 		{stable: good, candidate: slowTail, elapsed: over, want: "rolled back at 5%: p95 latency"},
 		{stable: sample(1000, 0, ms), candidate: sample(1000, 0, 8*ms), elapsed: over, want: "advanced"},
 		{paused: true, stable: good, candidate: good, elapsed: over, want: "paused"},
 		{paused: true, stable: good, candidate: sample(100, 50, ms), want: "rolled back"},
-		{steps: []int{100}, candidate: sample(100, 0, time.Second), elapsed: over, want: "promoted after 100%: 5xx rate 0.0% (0 of 100) on the canary; the stable upstream has too few requests"},
+		{
+			steps:     []int{100},
+			candidate: sample(100, 0, time.Second),
+			elapsed:   over,
+			want:      "promoted after 100%: 5xx rate 0.0% (0 of 100) on the canary; the stable upstream has too few requests",
+		},
 		{steps: []int{100}, candidate: sample(100, 50, ms), want: "rolled back"},
 		{steps: []int{100}, baseline: new(sample(1000, 500, ms)), candidate: sample(100, 50, ms), elapsed: over, want: "promoted"},
 		{steps: []int{100}, baseline: &good, candidate: slowTail, elapsed: over, want: "rolled back"},
 	} {
 		_, r := newRelease(t, Spec{Steps: c.steps})
-		if r.Baseline = c.baseline; c.paused {
+		r.Baseline = c.baseline
+		if c.paused {
 			r.State = Paused
 		}
 		got := r.decideNextStep(time.Time{}.Add(c.elapsed), &[2]canary.Sample{c.stable, c.candidate})
@@ -83,11 +107,14 @@ func TestDecide(t *testing.T) {
 func TestProblemPreventsAdvanceButNotRollback(t *testing.T) {
 	t.Parallel()
 	_, r := newRelease(t, Spec{})
-	good, later := sample(1000, 0, 0), time.Time{}.Add(time.Hour)
-	if got := (&mergedCanaryReport{stableAndCanarySamples: [2]canary.Sample{good, good}, problem: "no server"}).decideNextStep(later, r); got != "no server" || r.Step != 1 {
+	good := sample(1000, 0, 0)
+	later := time.Time{}.Add(time.Hour)
+	got := (&mergedCanaryReport{stableAndCanarySamples: [2]canary.Sample{good, good}, problem: "no server"}).decideNextStep(later, r)
+	if got != "no server" || r.Step != 1 {
 		t.Errorf("step %d, waiting for %q", r.Step, got)
 	}
-	if (&mergedCanaryReport{stableAndCanarySamples: [2]canary.Sample{good, sample(100, 100, 0)}, problem: "no server"}).decideNextStep(later, r); r.State != RolledBack {
+	(&mergedCanaryReport{stableAndCanarySamples: [2]canary.Sample{good, sample(100, 100, 0)}, problem: "no server"}).decideNextStep(later, r)
+	if r.State != RolledBack {
 		t.Errorf("state %s", r.State)
 	}
 }
@@ -105,7 +132,8 @@ func TestActions(t *testing.T) {
 		var got []string
 		for _, action := range Actions() {
 			d, r := newRelease(t, Spec{})
-			if r.State = from; d.applyAction(time.Time{}, CommandOrigin{}, "app", action) != nil {
+			r.State = from
+			if d.applyAction(time.Time{}, CommandOrigin{}, "app", action) != nil {
 				r.State = "error"
 			}
 			got = append(got, string(r.State))
@@ -132,14 +160,17 @@ func TestOverlappingReleasesAreRejected(t *testing.T) {
 
 func TestDocumentStaysSmall(t *testing.T) {
 	t.Parallel()
-	d, origin := &releasesDocument{Version: documentVersion}, CommandOrigin{Reason: strings.Repeat("<", 500)}
+	d := &releasesDocument{Version: documentVersion}
+	origin := CommandOrigin{Reason: strings.Repeat("<", 500)}
 	for i := range 60 {
 		name := fmt.Sprint("app", i)
-		if err := d.startRelease(time.Time{}, origin, &Release{Spec: Spec{Upstream: name, To: name + "b", Steps: []int{5}}}); (err != nil) != (i >= 30+maxActiveReleases) {
+		err := d.startRelease(time.Time{}, origin, &Release{Spec: Spec{Upstream: name, To: name + "b", Steps: []int{5}}})
+		if (err != nil) != (i >= 30+maxActiveReleases) {
 			t.Fatalf("release %d: %v", i, err)
 		}
 		for range 50 {
-			_, _ = d.applyAction(time.Time{}, origin, name, "pause"), d.applyAction(time.Time{}, origin, name, "resume")
+			_ = d.applyAction(time.Time{}, origin, name, "pause")
+			_ = d.applyAction(time.Time{}, origin, name, "resume")
 		}
 		if i < 30 {
 			_ = d.applyAction(time.Time{}, origin, name, "abort")
@@ -158,7 +189,8 @@ func TestReusedRevisionIsApplied(t *testing.T) {
 	c := NewController(Options{Balancer: lbtest.Start(t, "http {}").Balancer})
 	for _, state := range []State{Running, Aborted} {
 		d, r := newRelease(t, Spec{})
-		r.State, c.opts.Store = state, storetest.New(t)
+		r.State = state
+		c.opts.Store = storetest.New(t)
 		if err := c.writeReleases(t.Context(), d, 0); err != nil {
 			t.Fatal(err)
 		}

@@ -47,11 +47,13 @@ func simulate(t *testing.T, seed uint64, steps []int, stable, candidate *version
 	stable.serve(rng, 1000, r.Baseline)
 	var samples [2]canary.Sample
 	for now := (time.Time{}); r.InProgress(); {
-		step, percent := r.Step, r.trafficSplitPlan().Percent
+		step := r.Step
+		percent := r.trafficSplitPlan().Percent
 		stable.serve(rng, perSecond*(100-percent)/percent, &samples[canary.Stable])
 		candidate.serve(rng, perSecond, &samples[canary.Canary])
 		now = now.Add(time.Second)
-		if r.decideNextStep(now, &samples); r.Step != step {
+		r.decideNextStep(now, &samples)
+		if r.Step != step {
 			samples = [2]canary.Sample{}
 		} else if now.Sub(r.StepStarted) > seconds*time.Second {
 			t.Fatalf("seed %d: step %d takes more than 1,000 requests", seed, step)
@@ -63,7 +65,8 @@ func simulate(t *testing.T, seed uint64, steps []int, stable, candidate *version
 func TestSimulatedReleases(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
-	stable, gradual := newVersion(10, 80*ms), []int{5, 25, 50, 100}
+	stable := newVersion(10, 80*ms)
+	gradual := []int{5, 25, 50, 100}
 	for _, c := range []struct {
 		name          string
 		runs          int

@@ -57,7 +57,8 @@ func (r *Release) CanaryPercent() int {
 // status returns the status of r without the statistics of its current step.
 func (r *Release) status() Status {
 	s := Status{Release: *r, Percent: r.trafficSplitPlan().Percent}
-	s.Log, s.Baseline = slices.Clone(r.Log), nil
+	s.Log = slices.Clone(r.Log)
+	s.Baseline = nil
 	for _, rec := range r.Log {
 		if rec.Sides != nil && !r.InProgress() {
 			s.Sides = rec.Sides

@@ -78,7 +78,9 @@ func (a *localRolloutState) update(change func()) {
 // targetVersionLocked returns the configuration version that this node must run. A canary node reverts a failing version
 // without waiting for the leader, which it may be unable to reach.
 func (s *Service) targetVersionLocked(c *versionCatalog) *storedVersion {
-	if r := c.runningRollout(); r != nil && r.Phase == WatchingCanary && s.localState.canaryObservation.rolloutID == r.ID && s.localState.canaryObservation.failureReason != "" {
+	r := c.runningRollout()
+	if r != nil && r.Phase == WatchingCanary && s.localState.canaryObservation.rolloutID == r.ID &&
+		s.localState.canaryObservation.failureReason != "" {
 		return c.version(c.Current)
 	}
 	return c.targetVersion(s.Cluster.SelfID())
@@ -98,7 +100,8 @@ func (s *Service) TargetVersion() (TargetVersion, error) {
 
 // beginLoad records the state before a configuration is loaded, and returns the version that c assigns to this node.
 func (s *Service) beginLoad(c *versionCatalog) *storedVersion {
-	total, a := s.Host.Traffic(), &s.localState
+	total := s.Host.Traffic()
+	a := &s.localState
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.trafficBeforeConfigLoad = a.traffic.recentSinceActivation(total)
@@ -111,12 +114,17 @@ func (s *Service) beginLoad(c *versionCatalog) *storedVersion {
 // RecordActivation records the configuration that this node has started to serve. own is the shared_config block of its
 // local configuration file, or nil, and t is the shared version.
 func (s *Service) RecordActivation(own *config.SharedConfig, t TargetVersion) {
-	total, a := s.Host.Traffic(), &s.localState
+	total := s.Host.Traffic()
+	a := &s.localState
 	c, err := readCatalog(s.Store)
 	a.update(func() {
 		if err == nil {
 			if r := c.runningRollout(); r != nil && r.Phase == WatchingCanary && r.Candidate.id() == t.id && a.canaryObservation.rolloutID != r.ID {
-				a.canaryObservation = canaryObservation{rolloutID: r.ID, endTime: time.Now().Add(time.Duration(r.WatchMS) * time.Millisecond), trafficBefore: a.trafficBeforeConfigLoad}
+				a.canaryObservation = canaryObservation{
+					rolloutID:     r.ID,
+					endTime:       time.Now().Add(time.Duration(r.WatchMS) * time.Millisecond),
+					trafficBefore: a.trafficBeforeConfigLoad,
+				}
 			}
 		}
 		if a.activeVersion != t.id || a.localSharedConfigBlock == nil {
@@ -125,7 +133,9 @@ func (s *Service) RecordActivation(own *config.SharedConfig, t TargetVersion) {
 		if a.localSharedConfigBlock != nil && a.activeVersion != t.id {
 			a.numActivations++
 		}
-		a.localSharedConfigBlock, a.activeVersion, a.activationErr = own, t.id, nil
+		a.localSharedConfigBlock = own
+		a.activeVersion = t.id
+		a.activationErr = nil
 	})
 	select {
 	case s.wakeReconcileLoop <- struct{}{}:
@@ -165,7 +175,8 @@ func (s *Service) reconcile(ctx context.Context) (interval time.Duration) {
 	a := &s.localState
 	c, err := readCatalog(s.Store)
 	a.mu.Lock()
-	shared, validatedID := a.localSharedConfigBlock != nil, a.validation.rolloutID
+	shared := a.localSharedConfigBlock != nil
+	validatedID := a.validation.rolloutID
 	a.mu.Unlock()
 	if err != nil {
 		if shared {
@@ -209,7 +220,8 @@ func (s *Service) validate(ctx context.Context, r *storedRollout) {
 
 // checkCanaryErrors compares this canary node's error rate with its rate before it activated the new version.
 func (s *Service) checkCanaryErrors(rolloutID string) {
-	total, a := s.Host.Traffic(), &s.localState
+	total := s.Host.Traffic()
+	a := &s.localState
 	a.update(func() {
 		switch w, after := &a.canaryObservation, total.since(a.traffic.totalAtActivation); {
 		case w.rolloutID != rolloutID || w.failureReason != "":
@@ -228,7 +240,8 @@ func (s *Service) nextActivation(c *versionCatalog) (target versionID, due bool)
 	defer a.mu.Unlock()
 	target = s.targetVersionLocked(c).id()
 	if target == a.activeVersion || target != a.failedVersion {
-		a.activationErr, a.retryDelay = nil, 0
+		a.activationErr = nil
+		a.retryDelay = 0
 	}
 	due = target != a.activeVersion && (a.activationErr == nil || !time.Now().Before(a.retryAt))
 	return target, due
@@ -244,7 +257,9 @@ func (s *Service) activateTarget(ctx context.Context, c *versionCatalog) {
 	}
 	if err := s.Host.Activate(ctx); err != nil && ctx.Err() == nil {
 		a.update(func() {
-			a.failedVersion, a.activationErr, a.retryDelay = target, err, min(max(2*a.retryDelay, time.Second), time.Minute)
+			a.failedVersion = target
+			a.activationErr = err
+			a.retryDelay = min(max(2*a.retryDelay, time.Second), time.Minute)
 			a.retryAt = time.Now().Add(a.retryDelay)
 		})
 	}
@@ -268,8 +283,13 @@ func (s *Service) localReport(ctx context.Context, revision uint64) *nodeReport 
 		a.mu.Lock()
 	}
 	r := &nodeReport{
-		Revision: a.handledCatalogRevision, Shared: a.localSharedConfigBlock != nil, Ready: s.Host.IsReady(), Active: a.activeVersion, Storing: slices.Clone(a.uploadingRolloutIDs),
-		Requests: a.traffic.recent(s.Host.Traffic()).Requests, Error: errorText(a.activationErr),
+		Revision: a.handledCatalogRevision,
+		Shared:   a.localSharedConfigBlock != nil,
+		Ready:    s.Host.IsReady(),
+		Active:   a.activeVersion,
+		Storing:  slices.Clone(a.uploadingRolloutIDs),
+		Requests: a.traffic.recent(s.Host.Traffic()).Requests,
+		Error:    errorText(a.activationErr),
 	}
 	c, err := readCatalog(s.Store)
 	if err != nil || c.runningRollout() == nil {
@@ -277,12 +297,15 @@ func (s *Service) localReport(ctx context.Context, revision uint64) *nodeReport 
 	}
 	switch id := c.runningRollout().ID; {
 	case a.validation.rolloutID == id:
-		r.Refusal, r.Warnings = a.validation.rejectionReason, a.validation.warnings
-	case c.runningRollout().Phase == Validating && a.localSharedConfigBlock != nil: // the node's shared_config block was just added, so it has not validated the new configuration yet; report no progress
+		r.Refusal = a.validation.rejectionReason
+		r.Warnings = a.validation.warnings
+	case c.runningRollout().Phase == Validating && a.localSharedConfigBlock != nil:
+		// The node's shared_config block was just added, so it has not validated the new configuration yet; report no progress.
 		r.Revision = 0
 	}
 	if a.canaryObservation.rolloutID == c.runningRollout().ID {
-		r.WatchFailure, r.WatchResult = a.canaryObservation.failureReason, a.canaryObservation.summary
+		r.WatchFailure = a.canaryObservation.failureReason
+		r.WatchResult = a.canaryObservation.summary
 	}
 	return r
 }
@@ -322,7 +345,8 @@ func (s *Service) AwaitVersion(ctx context.Context, onDelay func()) (activated b
 		step, cancel := context.WithTimeout(ctx, startupSyncTimeout)
 		firstSync := !triedSync
 		if mustSync {
-			triedSync, caughtUp = true, s.Store.Sync(step) == nil
+			triedSync = true
+			caughtUp = s.Store.Sync(step) == nil
 		}
 		if !mustSync || !caughtUp && !firstSync {
 			select {
@@ -373,14 +397,16 @@ func (s *Service) PortsClosedReason() string {
 func (s *Service) Problems() (list []admin.Problem) {
 	a := &s.localState
 	a.mu.Lock()
-	shared, failed := a.localSharedConfigBlock != nil, a.activationErr != nil
+	shared := a.localSharedConfigBlock != nil
+	failed := a.activationErr != nil
 	a.mu.Unlock()
 	if !shared {
 		return nil
 	}
 	if failed {
 		name := s.Cluster.SelfName()
-		list = append(list, admin.NewProblem(admin.KindConfigVersionNotActive, name, "node "+name+" does not run the shared configuration's current version", "the node cannot load that configuration version"))
+		list = append(list, admin.NewProblem(admin.KindConfigVersionNotActive, name,
+			"node "+name+" does not run the shared configuration's current version", "the node cannot load that configuration version"))
 	}
 	c, err := readCatalog(s.Store)
 	if err != nil {
@@ -389,9 +415,11 @@ func (s *Service) Problems() (list []admin.Problem) {
 	switch r := c.latestRollout(); {
 	case r == nil || r.Version == 0:
 	case r.Phase == RolledBack || r.Phase == RollingBack:
-		list = append(list, admin.NewProblem(admin.KindConfigRollout, "", fmt.Sprintf("version %d of the shared configuration was rolled back", r.Version), r.Reason))
+		list = append(list, admin.NewProblem(admin.KindConfigRollout, "",
+			fmt.Sprintf("version %d of the shared configuration was rolled back", r.Version), r.Reason))
 	case !r.Phase.IsFinal():
-		list = append(list, admin.NewProblem(admin.KindConfigRollout, "", fmt.Sprintf("version %d of the shared configuration is being rolled out", r.Version), "applied by "+r.Author))
+		list = append(list, admin.NewProblem(admin.KindConfigRollout, "",
+			fmt.Sprintf("version %d of the shared configuration is being rolled out", r.Version), "applied by "+r.Author))
 	}
 	return list
 }
@@ -416,7 +444,8 @@ func (s *Service) recordPhaseChange(last rolloutPhase) rolloutPhase {
 		return last
 	}
 	r := &c.Rollouts[0]
-	text, level := "", errorlog.Notice
+	text := ""
+	level := errorlog.Notice
 	switch {
 	case last == rolloutPhase{r.ID, r.Phase} || r.DryRun:
 	case r.Phase == WatchingCanary:
@@ -424,9 +453,11 @@ func (s *Service) recordPhaseChange(last rolloutPhase) rolloutPhase {
 	case r.Phase == Done:
 		text = fmt.Sprintf("version %d, applied by %s, is now the current version", r.Version, r.Author)
 	case r.Phase == FailedBeforeActivation:
-		text, level = fmt.Sprintf("a version submitted by %s was refused: %s", r.Author, r.Reason), errorlog.Warn
+		text = fmt.Sprintf("a version submitted by %s was refused: %s", r.Author, r.Reason)
+		level = errorlog.Warn
 	case r.Phase == RolledBack:
-		text, level = fmt.Sprintf("version %d was rolled back: %s", r.Version, r.Reason), errorlog.Warn
+		text = fmt.Sprintf("version %d was rolled back: %s", r.Version, r.Reason)
+		level = errorlog.Warn
 	}
 	if text != "" {
 		s.Log.Logf(level, 0, "shared configuration: %s", text)

@@ -64,7 +64,9 @@ func readCatalog(s *store.Store) (*versionCatalog, error) {
 		err = json.Unmarshal(data, c)
 	}
 	if c.Format > formatVersion {
-		err = fmt.Errorf("the stored catalog of shared configurations has format version %d, but this binary supports only up to %d; upgrade this node", c.Format, formatVersion)
+		err = fmt.Errorf(
+			"the stored catalog of shared configurations has format version %d, but this binary supports only up to %d; upgrade this node",
+			c.Format, formatVersion)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the shared configuration: %w", err)
@@ -96,7 +98,8 @@ func updateCatalog(ctx context.Context, s *store.Store, change func(*versionCata
 			err = c.commit(ctx, s)
 		}
 		if errors.Is(err, store.ErrConflict) {
-			if err = s.Sync(ctx); err == nil {
+			err = s.Sync(ctx)
+			if err == nil {
 				continue
 			}
 		}
@@ -158,20 +161,26 @@ func (c *versionCatalog) beginRollout(r storedRollout) {
 func (c *versionCatalog) advanceRollout(r storedRollout) {
 	if r.Version == 0 && (r.Phase == WatchingCanary || r.Phase == Activating) {
 		c.LastNumber++
-		r.Version, r.Candidate.Number, r.Candidate.Previous = c.LastNumber, c.LastNumber, c.Current
+		r.Version = c.LastNumber
+		r.Candidate.Number = c.LastNumber
+		r.Candidate.Previous = c.Current
 		c.Versions = slices.Insert(c.Versions, 0, r.Candidate)
 	}
 	c.Rollouts[0] = r
-	switch v := c.version(r.Version); r.Phase {
+	v := c.version(r.Version)
+	switch r.Phase {
 	case WatchingCanary, Activating:
-		v.State, v.Reason = VersionRollingOut, ""
+		v.State = VersionRollingOut
+		v.Reason = ""
 	case RollingBack:
-		v.State, v.Reason = VersionRolledBack, r.Reason
+		v.State = VersionRolledBack
+		v.Reason = r.Reason
 	case Done:
 		if old := c.version(c.Current); old != nil {
 			old.State = VersionSuperseded
 		}
-		v.State, c.Current = VersionCurrent, r.Version
+		v.State = VersionCurrent
+		c.Current = r.Version
 	}
 	for i := len(c.Versions) - 1; r.Phase.IsFinal() && len(c.Versions) > maxVersions; i-- {
 		if c.Versions[i].Number != c.Current {

@@ -46,7 +46,8 @@ type chunkSet map[string][]byte
 func (set chunkSet) add(data []byte) (hashes []string) {
 	for chunk := range slices.Chunk(data, chunkSize) {
 		hash := fmt.Sprintf("%x", sha256.Sum256(chunk))
-		set[hash], hashes = chunk, append(hashes, hash)
+		set[hash] = chunk
+		hashes = append(hashes, hash)
 	}
 	return hashes
 }
@@ -54,7 +55,8 @@ func (set chunkSet) add(data []byte) (hashes []string) {
 // splitBundle splits a configuration bundle into chunks for storage. manifestHashes identifies the chunks that hold its
 // file list.
 func splitBundle(b *bundle.Bundle) (chunks chunkSet, manifestHashes []string) {
-	chunks, m := chunkSet{}, manifest{Dir: b.Dir, Main: b.Main, NodeDirs: b.NodeDirs}
+	chunks = chunkSet{}
+	m := manifest{Dir: b.Dir, Main: b.Main, NodeDirs: b.NodeDirs}
 	for _, f := range b.Files {
 		m.Files = append(m.Files, manifestFile{f.Name, f.Hidden, chunks.add(f.Data)})
 	}
@@ -72,7 +74,8 @@ func storeChunks(ctx context.Context, s *store.Store, chunks chunkSet) error {
 		var batch []store.Write
 		size := 0
 		for hash, data := range missing {
-			if size += len(data) + documentOverheadBytes; size > maxUploadBatchBytes {
+			size += len(data) + documentOverheadBytes
+			if size > maxUploadBatchBytes {
 				break
 			}
 			batch = append(batch, store.Write{Key: chunkPrefix + hash, Data: data, Encrypt: true, IncludeInBackup: true})
@@ -116,11 +119,13 @@ func readBundle(s *store.Store, v *storedVersion) (*bundle.Bundle, error) {
 		return nil, nil
 	}
 	m, err := readManifest(s, v)
-	b, remaining := &bundle.Bundle{Dir: m.Dir, Main: m.Main, NodeDirs: m.NodeDirs}, bundle.MaxBytes
+	b := &bundle.Bundle{Dir: m.Dir, Main: m.Main, NodeDirs: m.NodeDirs}
+	remaining := bundle.MaxBytes
 	for i := 0; err == nil && i < len(m.Files); i++ {
 		f := bundle.File{Name: m.Files[i].Name, Hidden: m.Files[i].Hidden}
 		f.Data, err = readChunks(s, m.Files[i].Chunks, remaining)
-		b.Files, remaining = append(b.Files, f), remaining-len(f.Data)
+		b.Files = append(b.Files, f)
+		remaining = remaining - len(f.Data)
 	}
 	if err == nil {
 		err = b.Validate()

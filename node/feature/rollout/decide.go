@@ -27,7 +27,8 @@ type nodeReport struct {
 	Warnings []string `json:"warnings,omitempty"` // warnings about the version that is being validated
 
 	WatchFailure string `json:"watch_failure,omitempty"`
-	WatchResult  string `json:"watch_result,omitempty"` // summary of the canary node's error rate, set once it has run the new configuration for the canary period without failing
+	// Summary of the canary node's error rate, set once it has run the new configuration for the canary period without failing.
+	WatchResult string `json:"watch_result,omitempty"`
 }
 
 // observedNode is what the leader knows about a node.
@@ -88,13 +89,16 @@ func (r storedRollout) nextPhaseAfterValidating(nodes []observedNode, elapsed ti
 	if canary == nil {
 		return r.fail(`no reachable node has a "shared_config" block in its local configuration file`)
 	}
-	switch r.Warnings = canary.report.Warnings; {
+	r.Warnings = canary.report.Warnings
+	switch {
 	case r.DryRun:
 		r.Phase = DryRunPassed
 	case r.WatchMS == 0:
 		r.Phase = Activating
 	default:
-		r.Phase, r.CanaryID, r.Canary = WatchingCanary, canary.id, canary.name
+		r.Phase = WatchingCanary
+		r.CanaryID = canary.id
+		r.Canary = canary.name
 	}
 	return r
 }
@@ -110,7 +114,8 @@ func (r storedRollout) nextPhaseAfterCanary(nodes []observedNode, elapsed time.D
 	case canary.report != nil && canary.report.WatchFailure != "":
 		return r.fail(fmt.Sprintf("on node %s, %s", canary.name, canary.report.WatchFailure))
 	case canary.report != nil && canary.report.WatchResult != "":
-		r.Phase, r.Note = Activating, fmt.Sprintf("on node %s, %s", canary.name, canary.report.WatchResult)
+		r.Phase = Activating
+		r.Note = fmt.Sprintf("on node %s, %s", canary.name, canary.report.WatchResult)
 	case elapsed > time.Duration(r.WatchMS)*time.Millisecond+phaseTimeout:
 		return r.fail(fmt.Sprintf("node %s did not report whether the new version raised its error rate", canary.name))
 	}
@@ -158,7 +163,8 @@ func (r *storedRollout) collectErrors(nodes []observedNode, get func(*nodeReport
 		if n.report == nil || get(n.report) == "" {
 			continue
 		}
-		if names = append(names, n.name); len(r.Errors) < maxNodeErrorsStored {
+		names = append(names, n.name)
+		if len(r.Errors) < maxNodeErrorsStored {
 			r.Errors = append(r.Errors, NodeMessage{n.name, get(n.report)})
 		}
 	}
@@ -167,7 +173,8 @@ func (r *storedRollout) collectErrors(nodes []observedNode, get func(*nodeReport
 
 // fail ends a rollout immediately if no node can have activated the new version, and otherwise starts a rollback.
 func (r storedRollout) fail(reason string) storedRollout {
-	if r.Reason = reason; r.Phase == StoringFiles || r.Phase == Validating {
+	r.Reason = reason
+	if r.Phase == StoringFiles || r.Phase == Validating {
 		r.Phase = FailedBeforeActivation
 	} else {
 		r.Phase = RollingBack

@@ -60,7 +60,9 @@ func TestDecide(t *testing.T) {
 	} {
 		r := storedRollout{Rollout: Rollout{ID: "id", Phase: tc.phase, WatchMS: 1000, DryRun: tc.options == "dry"}, UploaderID: "a"}
 		if tc.phase != Validating {
-			r.CanaryID, r.Canary, r.ReadyIDs = "a", "a", []string{"a", "b"}
+			r.CanaryID = "a"
+			r.Canary = "a"
+			r.ReadyIDs = []string{"a", "b"}
 		}
 		var nodes []observedNode
 		for i, state := range strings.Fields(tc.nodes) {

@@ -36,15 +36,19 @@ func (s *Service) runLeaderLoop(ctx context.Context) {
 			err = nil
 		case c.runningRollout() == nil:
 			if c.revision != cleanedRevision && s.Store.IsLeader() {
-				cleanedRevision, err = c.revision, deleteUnusedChunks(ctx, s.Store, c)
+				cleanedRevision = c.revision
+				err = deleteUnusedChunks(ctx, s.Store, c)
 			}
 		case !s.Store.IsLeader():
-			step, poll = "", time.After(pollInterval)
+			step = ""
+			poll = time.After(pollInterval)
 		default:
 			if r := c.runningRollout(); step != r.ID+string(r.Phase) {
-				step, stepStart = r.ID+string(r.Phase), time.Now()
+				step = r.ID + string(r.Phase)
+				stepStart = time.Now()
 			}
-			err, poll = s.commitNextPhaseIfDue(ctx, c, time.Since(stepStart)), time.After(pollInterval)
+			err = s.commitNextPhaseIfDue(ctx, c, time.Since(stepStart))
+			poll = time.After(pollInterval)
 		}
 		if err != nil && !errors.Is(err, store.ErrConflict) && ctx.Err() == nil {
 			s.Log.Logf(errorlog.Warn, 0, "shared configuration: cannot update the replicated state: %v", err)
@@ -60,7 +64,8 @@ func (s *Service) runLeaderLoop(ctx context.Context) {
 // commitNextPhaseIfDue commits the next phase of the rollout in progress, if it is due.
 func (s *Service) commitNextPhaseIfDue(ctx context.Context, c *versionCatalog, elapsed time.Duration) error {
 	r := c.runningRollout()
-	if r.Phase == StoringFiles && elapsed < pollInterval { // do not poll the nodes yet: most uploads finish within pollInterval, and a poll would delay the next phase
+	// Do not poll the nodes yet: most uploads finish within pollInterval, and a poll would delay the next phase.
+	if r.Phase == StoringFiles && elapsed < pollInterval {
 		return nil
 	}
 	nodes := s.collectNodeReports(ctx, c.revision)

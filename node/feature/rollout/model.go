@@ -113,7 +113,8 @@ type Status struct {
 // Redact removes the messages and directory names that may contain text from the configuration.
 func (s *Status) Redact() {
 	if s.Rollout != nil {
-		s.Rollout.Errors, s.Rollout.Warnings = nil, nil
+		s.Rollout.Errors = nil
+		s.Rollout.Warnings = nil
 	}
 	s.NodeDirs = nil
 	for i := range s.Nodes {

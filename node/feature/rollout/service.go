@@ -114,7 +114,9 @@ func (s *Service) requestReport(ctx context.Context, nodeID string, revision uin
 // was used before, it returns the rollout that the earlier request started.
 func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyRequest) (Result, error) {
 	r := s.newRollout(w, StoringFiles)
-	r.WatchMS, r.DryRun, r.UploaderID = *cmp.Or(req.WatchMS, new(DefaultCanaryPeriod.Milliseconds())), req.DryRun, s.Cluster.SelfID()
+	r.WatchMS = *cmp.Or(req.WatchMS, new(DefaultCanaryPeriod.Milliseconds()))
+	r.DryRun = req.DryRun
+	r.UploaderID = s.Cluster.SelfID()
 	if r.WatchMS < 0 || r.WatchMS > MaxCanaryPeriod.Milliseconds() {
 		return Result{}, admin.Errorf(admin.BadRequest, "the time to watch a new configuration for errors (--watch) must be between 0 and %s", MaxCanaryPeriod)
 	}
@@ -149,7 +151,8 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	if started := c.rollout(r.ID); started != nil && started.Candidate.Digest != r.Candidate.Digest {
 		return Result{}, admin.Errorf(admin.Conflict, "request ID %s was already used for different configuration files", r.ID)
 	} else if started != nil && started.Phase == StoringFiles {
-		if c, err = s.upload(ctx, r.ID, chunks); err != nil {
+		c, err = s.upload(ctx, r.ID, chunks)
+		if err != nil {
 			return Result{}, err
 		}
 	}
@@ -165,11 +168,13 @@ func (s *Service) upload(ctx context.Context, id string, chunks chunkSet) (c *ve
 	defer cancel()
 	for attempt := range uploadAttempts {
 		if attempt > 0 {
-			if err = s.Cluster.CatchUpForWrite(ctx); err != nil {
+			err = s.Cluster.CatchUpForWrite(ctx)
+			if err != nil {
 				break
 			}
 		}
-		if err = storeChunks(ctx, s.Store, chunks); err != nil {
+		err = storeChunks(ctx, s.Store, chunks)
+		if err != nil {
 			continue
 		}
 		c, err = updateCatalog(ctx, s.Store, func(c *versionCatalog) error {
@@ -195,15 +200,18 @@ func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req Rollba
 		if running := c.runningRollout(); running != nil && req.Version != 0 {
 			return errRolloutRunning(running)
 		} else if running != nil {
-			if id = running.ID; running.AbortID != "" {
+			id = running.ID
+			if running.AbortID != "" {
 				return errUnchanged
 			}
-			if running.AbortID = r.ID; running.Phase != RollingBack {
+			running.AbortID = r.ID
+			if running.Phase != RollingBack {
 				c.advanceRollout(running.fail("aborted by " + r.Author))
 			}
 			return nil
 		}
-		id, r.Version = r.ID, req.Version
+		id = r.ID
+		r.Version = req.Version
 		if current := c.version(c.Current); current != nil {
 			r.Version = cmp.Or(r.Version, current.Previous)
 		}
@@ -264,7 +272,8 @@ func (s *Service) convertStoreError(ctx context.Context, err error, requestID st
 	if err == nil {
 		return nil
 	}
-	if err = s.Cluster.WriteError(ctx, err); admin.CodeOf(err) == admin.OutcomeUnknown {
+	err = s.Cluster.WriteError(ctx, err)
+	if admin.CodeOf(err) == admin.OutcomeUnknown {
 		return &admin.Error{Code: admin.OutcomeUnknown, RequestID: requestID, Text: `outcome unknown: the rollout may have started; see "weir config status"`}
 	}
 	return err
@@ -329,7 +338,8 @@ func (s *Service) Diff(from, to int) (Diff, error) {
 	}
 	var before *bundle.Bundle
 	if number := cmp.Or(from, v.Previous); number != 0 {
-		if _, before, err = s.loadVersion(number); err == nil {
+		_, before, err = s.loadVersion(number)
+		if err == nil {
 			from = number
 		} else if from != 0 || admin.CodeOf(err) != admin.NotFound { // if from was omitted and the previous version has been deleted, that is not an error
 			return Diff{}, err

@@ -87,7 +87,8 @@ func (n *testNode) kill() {
 }
 
 func (n *testNode) Validate(_ context.Context, b *bundle.Bundle) ([]string, error) {
-	if <-time.After(loadTime); string(b.Files[0].Data) == "invalid on "+n.name {
+	<-time.After(loadTime)
+	if string(b.Files[0].Data) == "invalid on "+n.name {
 		return nil, errors.New("unknown directive")
 	}
 	return nil, nil
@@ -99,7 +100,8 @@ func (n *testNode) Activate(context.Context) error {
 		return err
 	}
 	<-time.After(loadTime)
-	if n.Traffic(); target.Bundle != nil {
+	n.Traffic()
+	if target.Bundle != nil {
 		n.mu.Lock()
 		n.text = string(target.Bundle.Files[0].Data)
 		n.served = append(n.served, n.text)
@@ -113,7 +115,8 @@ func (n *testNode) Traffic() RequestCounts {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	requests := uint64(time.Since(n.counted) / (10 * time.Millisecond))
-	if n.traffic.Requests += requests; n.text == "broken" {
+	n.traffic.Requests += requests
+	if n.text == "broken" {
 		n.traffic.Errors += requests
 	}
 	n.counted = n.counted.Add(time.Duration(requests) * 10 * time.Millisecond)
@@ -146,7 +149,10 @@ func (n *testNode) Call(ctx context.Context, id, request string, response any) e
 }
 
 func request(text string, watch time.Duration, more ...bundle.File) *ApplyRequest {
-	return &ApplyRequest{Bundle: bundle.Bundle{Dir: "/", Main: "a", Files: append(more, bundle.File{Name: "a", Data: []byte(text)})}, WatchMS: new(watch.Milliseconds())}
+	return &ApplyRequest{
+		Bundle:  bundle.Bundle{Dir: "/", Main: "a", Files: append(more, bundle.File{Name: "a", Data: []byte(text)})},
+		WatchMS: new(watch.Milliseconds()),
+	}
 }
 
 func newWrite() admin.WriteOptions {
@@ -174,7 +180,8 @@ func (c *testCluster) await(r Rollout, phase Phase) Rollout {
 	c.t.Helper()
 	for start := time.Now(); r.Phase != phase && !r.Phase.IsFinal(); {
 		var err error
-		if r, err = c.service().AwaitRollout(c.t.Context(), r.ID, r.Phase); err != nil || time.Since(start) > time.Hour {
+		r, err = c.service().AwaitRollout(c.t.Context(), r.ID, r.Phase)
+		if err != nil || time.Since(start) > time.Hour {
 			c.t.Fatalf("rollout is stuck in %s: %v", r.Phase, err)
 		}
 	}
@@ -183,7 +190,8 @@ func (c *testCluster) await(r Rollout, phase Phase) Rollout {
 
 func (c *testCluster) mustReach(r Rollout, phase Phase) Rollout {
 	c.t.Helper()
-	if r = c.await(r, phase); r.Phase != phase {
+	r = c.await(r, phase)
+	if r.Phase != phase {
 		c.t.Fatalf("rollout ended as %+v, want %s", r, phase)
 	}
 	synctest.Wait()
@@ -210,7 +218,8 @@ func TestRollout(t *testing.T) {
 		if _, err := c.service().Apply(t.Context(), newWrite(), request("other", 0)); admin.CodeOf(err) != admin.Conflict {
 			t.Errorf("a second rollout: %v", err)
 		}
-		if r = c.mustReach(r, RolledBack); !strings.Contains(r.Reason, "errors rose from 0.0%") {
+		r = c.mustReach(r, RolledBack)
+		if !strings.Contains(r.Reason, "errors rose from 0.0%") {
 			t.Errorf("rolled back as %+v", r)
 		}
 		c.expectServed("[first broken first] [first] [first]")
@@ -343,7 +352,8 @@ func TestNewerCatalogIsLeftAlone(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		s := c.nodes[0].store
 		revision, err := s.Write(t.Context(), store.Write{Key: catalogKey, Data: []byte(`{"version":2}`)})
-		if _, applyErr := c.service().Apply(t.Context(), newWrite(), request("second", 0)); err != nil || !strings.Contains(fmt.Sprint(applyErr), "upgrade this node") {
+		_, applyErr := c.service().Apply(t.Context(), newWrite(), request("second", 0))
+		if err != nil || !strings.Contains(fmt.Sprint(applyErr), "upgrade this node") {
 			t.Errorf("apply: %v, %v", err, applyErr)
 		}
 		<-time.After(5 * time.Second)

@@ -47,7 +47,8 @@ func (b *Builder) Build(s *state.State) (next upstream.Overlay, changed bool, er
 		}
 		edits[name] = cached
 	})
-	if changed = changed || len(edits) != len(b.editsByUpstream); !changed {
+	changed = changed || len(edits) != len(b.editsByUpstream)
+	if !changed {
 		return next, false, nil
 	}
 	b.overlayVersion++
@@ -79,7 +80,8 @@ func (b *Builder) DNSAnswersChanged(s *state.State) (changed bool) {
 // update converts the upstream's runtime changes e to the balancer's form, redoing only the parts that changed since
 // the last call.
 func (a *serverEditsCache) update(name config.UpstreamKey, e *state.UpstreamEdits) (failed error) {
-	before, out := &a.editsFromRaftState, &a.convertedServerEdits
+	before := &a.editsFromRaftState
+	out := &a.convertedServerEdits
 	out.ReplacesStateFile = e.Seeded
 	failed = a.updateAddedServers(name, e)
 	if out.Changed == nil || !e.Edited.SharesAllChunks(before.Edited) {
@@ -145,7 +147,8 @@ func mergeAddedServers(list, added []upstream.AddedServer, removed map[uint64]bo
 	next := make([]upstream.AddedServer, 0, len(list)+len(added))
 	for i := range list {
 		for len(added) > 0 && added[0].ChangeIndex < list[i].ChangeIndex {
-			next, added = append(next, added[0]), added[1:]
+			next = append(next, added[0])
+			added = added[1:]
 		}
 		if !removed[list[i].ChangeIndex] {
 			next = append(next, list[i])
@@ -161,7 +164,9 @@ func convertServer(s *config.ServerLine) (upstream.Server, error) {
 	if err != nil {
 		return upstream.Server{}, err
 	}
-	line.ServerParams, line.Service, line.Resolve = s.ServerParams, s.Service, true
+	line.ServerParams = s.ServerParams
+	line.Service = s.Service
+	line.Resolve = true
 	out, _ := upstream.NewServer(&line)
 	return out, nil
 }

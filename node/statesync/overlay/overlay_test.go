@@ -177,7 +177,8 @@ func (a *testState) mustApply(t *testing.T, c state.Change) {
 	t.Helper()
 	var r state.Result
 	index := a.state.Index() + 1
-	if a.state, r = a.state.Apply(state.Command{Change: c}, index, time.Unix(int64(index), 0)); r.Code != state.Accepted {
+	a.state, r = a.state.Apply(state.Command{Change: c}, index, time.Unix(int64(index), 0))
+	if r.Code != state.Accepted {
 		t.Fatalf("apply %+v: %+v", c, r)
 	}
 }

@@ -38,7 +38,8 @@ func StateFileImportBatches(conf *config.Config, s *state.State) (list []*state.
 // upstreamImportBatches returns the commands that import one upstream's state file. The last command marks the file as
 // imported; until then the file's lines still apply.
 func upstreamImportBatches(u *config.Upstream, e *state.UpstreamEdits) (list []*state.Batch) {
-	batch, seen := &state.Batch{}, map[state.ServerID]bool{}
+	batch := &state.Batch{}
+	seen := map[state.ServerID]bool{}
 	for i := range u.Servers {
 		s := u.Servers[i].Line()
 		id := ServerID(u.Key(), &s)
@@ -85,7 +86,9 @@ func IgnoredStateFileLines(u *config.Upstream, s *state.State) (list []string) {
 	for i := range u.Servers {
 		line := u.Servers[i].Line()
 		committed, found := e.Added.Get(ServerID(u.Key(), &line))
-		line.Down, line.Drain = committed.Server.Down, committed.Server.Drain // ignore down and drain in the comparison below: they are stored separately, as the server's admin state
+		// Ignore down and drain in the comparison below: they are stored separately, as the server's admin state.
+		line.Down = committed.Server.Down
+		line.Drain = committed.Server.Drain
 		if u.State != "" && e.Seeded && (!found || line != committed.Server) {
 			list = append(list, line.Address)
 		}
@@ -96,7 +99,8 @@ func IgnoredStateFileLines(u *config.Upstream, s *state.State) (list []string) {
 // ConditionalAddServerBatch returns a batch of changes that adds a server. The batch fails if that server was changed after e was
 // read, such as by a concurrent add on another node.
 func ConditionalAddServerBatch(at state.Target, s *config.ServerLine, e *state.UpstreamEdits) state.Batch {
-	if at.IfModified = e.LastChangeIndex(at.ID); at.IfModified != 0 {
+	at.IfModified = e.LastChangeIndex(at.ID)
+	if at.IfModified != 0 {
 		return state.Batch{&state.AddServer{Target: at, Server: *s}}
 	}
 	// AddServer does not fail if the server exists, but a rename to an existing ID does. So add the server under a

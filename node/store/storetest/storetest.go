@@ -66,7 +66,8 @@ func (l *Log) Propose(ctx context.Context, cmd state.Command) (state.Result, err
 	if err == nil {
 		cmd, err = state.Decode(entry)
 	}
-	if err = errors.Join(err, l.Sync(ctx)); err != nil {
+	err = errors.Join(err, l.Sync(ctx))
+	if err != nil {
 		return state.Result{}, err
 	}
 	l.mu.Lock()
