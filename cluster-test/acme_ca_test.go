@@ -18,7 +18,6 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -29,7 +28,6 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/internal/testing/process"
-	"github.com/weir-lb/weir/internal/testing/program"
 )
 
 // testCA is Pebble, Let's Encrypt's test CA, on loopback. It resolves every name to ports that forward each connection to
@@ -68,21 +66,10 @@ func (r *roundRobin) next() string {
 	return r.addrs[r.picks%len(r.addrs)]
 }
 
-// buildPebble builds the module's Pebble once, so that no test runs it while another one writes it, and returns its path.
-var buildPebble = sync.OnceValues(func() ([]byte, error) {
-	build := exec.Command("go", "tool", "-n", "pebble")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	return build.Output()
-})
-
 // startCA starts Pebble. settings are added to its configuration.
 func startCA(t *testing.T, settings map[string]any) *testCA {
 	t.Helper()
-	program.Require(t, "go")
-	binary, err := buildPebble()
-	if err != nil {
-		t.Fatalf("go tool -n pebble: %v", err)
-	}
+	binary := buildTool(t, "pebble")
 	ca := &testCA{t: t, dir: t.TempDir(), addr: freeAddress(t), management: freeAddress(t), roots: x509.NewCertPool()}
 	ca.client = &http.Client{Timeout: testTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, MaxIdleConnsPerHost: 32}} //nolint:gosec // loopback
 	t.Cleanup(ca.client.CloseIdleConnections)
@@ -100,7 +87,7 @@ func startCA(t *testing.T, settings map[string]any) *testCA {
 		t.Fatal(err)
 	}
 	p, err := process.Start(process.Options{
-		Name: "pebble", Program: strings.TrimSpace(string(binary)), LogFile: filepath.Join(ca.dir, "output"),
+		Name: "pebble", Program: binary, LogFile: filepath.Join(ca.dir, "output"),
 		Args: []string{"-config", ca.writeFile("pebble.json", text), "-dnsserver", ca.startResolver()},
 		Env:  []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0", "PEBBLE_ALTERNATE_ROOTS=1"},
 	})

@@ -1,96 +1,18 @@
 package clustertest
 
 import (
-	"flag"
 	"fmt"
 	"net"
-	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
-	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/weir-lb/weir/examples/app"
 	"github.com/weir-lb/weir/internal/testing/process"
-	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
 )
-
-// sharedBuild is the weir binary, built once for all tests in the same way as by make.
-type sharedBuild struct {
-	once sync.Once
-	dir  string
-	err  error
-}
-
-var weirBuild sharedBuild
-
-// TestMain doubles the default test parallelism, because these tests mostly wait for other processes. It removes the
-// shared files afterwards.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	const parallel = "test.parallel"
-	explicit := false
-	flag.Visit(func(f *flag.Flag) { explicit = explicit || f.Name == parallel })
-	if !explicit {
-		if err := flag.Set(parallel, strconv.Itoa(2*runtime.GOMAXPROCS(0))); err != nil {
-			panic(err)
-		}
-	}
-	// Closing any httptest.Server closes the idle connections of http.DefaultTransport. That can fail a parallel test's
-	// request, whose connection becomes idle just before a response without a body is delivered.
-	http.DefaultClient.Transport = http.DefaultTransport.(*http.Transport).Clone()
-	code := m.Run()
-	_ = os.RemoveAll(weirBuild.dir) // empty, or our own temporary directory
-	os.Exit(code)
-}
-
-// TestBuild builds what the other tests share. It is not parallel, so that the builds finish before the parallel tests
-// start and do not compete with them for CPUs.
-func TestBuild(t *testing.T) {
-	buildWeir(t)
-	t.Run("releases", func(t *testing.T) {
-		testtier.Slow(t)
-		buildCommit(t, firstVersion)
-		buildCommit(t, secondVersion)
-	})
-	t.Run("packages", func(t *testing.T) {
-		testtier.Slow(t)
-		program.RequireRoot(t)
-		buildCommit(t, packagedVersion)
-		packageOf(t, ".deb")
-	})
-}
-
-// buildWeir builds the binary with make's flags, reusing its build cache, and returns the path.
-func buildWeir(t *testing.T) string {
-	t.Helper()
-	compiler := program.Require(t, "go")
-	weirBuild.once.Do(func() { weirBuild.err = weirBuild.build(compiler) })
-	if weirBuild.err != nil {
-		t.Fatal(weirBuild.err)
-	}
-	return filepath.Join(weirBuild.dir, "weir")
-}
-
-func (b *sharedBuild) build(compiler string) (err error) {
-	if b.dir, err = os.MkdirTemp("", "weir"); err != nil {
-		return err
-	}
-	build := exec.Command(compiler, "build", "-trimpath", "-buildvcs=false", "-o", filepath.Join(b.dir, "weir"), "./cmd/weir")
-	build.Dir = repoRoot
-	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("go build: %w: %s", err, out)
-	}
-	return os.Chmod(b.dir, 0o755) // non-root users run it too
-}
 
 // weirProcess is weir as a child process in front of two example backends, with a changeable configuration.
 type weirProcess struct {

@@ -78,9 +78,9 @@ http { %s %s }
 func (n *clusterNode) start() {
 	t := n.cluster.t
 	t.Helper()
-	n.cluster.summary.awaitDetection()
+	n.cluster.beforeRepair()
 	_ = os.Remove(n.path("access.log")) // the counters start again too
-	started := n.cluster.model.starting(n)
+	started := n.cluster.onStart(n)
 	n.launch()
 	n.awaitServing()
 	started()
@@ -133,14 +133,14 @@ func (n *clusterNode) awaitRejected(why string) {
 // kill sends SIGKILL, simulating a power failure.
 func (n *clusterNode) kill() {
 	n.markDown()
-	n.cluster.model.stopping(n)
+	n.cluster.onStop(n)
 	n.Stop(syscall.SIGKILL, testTimeout)
 }
 
 // quit shuts the node down gracefully.
 func (n *clusterNode) quit() {
 	n.markDown()
-	stopped := n.cluster.model.stopping(n)
+	stopped := n.cluster.onStop(n)
 	n.Stop(syscall.SIGQUIT, testTimeout)
 	stopped()
 }
@@ -176,7 +176,7 @@ func (n *clusterNode) unplug() {
 // send sticky clients to the wrong backend.
 func (n *clusterNode) replug() {
 	n.cluster.t.Helper()
-	n.cluster.summary.awaitDetection()
+	n.cluster.beforeRepair()
 	n.host.Replug()
 	for name, addr := range n.cluster.apps {
 		n.cluster.await(n.name+" reaches "+name, func() error {

@@ -36,11 +36,14 @@ type cluster struct {
 	secret       string // path of the secret file
 	nodes        []*clusterNode
 	apps         map[string]string // addresses of the Node.js servers, by name
-	model        *model            // nil unless a failure scenario runs
-	summary      *summaryCheck     // likewise
 	logConf      string            // replaces "access_log off;" if set
 
 	clusterLines string // further directives of the cluster block
+
+	// Failure scenarios follow the faults and repairs through these hooks. By default they do nothing.
+	beforeRepair func()                                // called before a node is started or plugged in again
+	onStart      func(n *clusterNode) (started func()) // started is called once the node accepts clients
+	onStop       func(n *clusterNode) (stopped func()) // stopped is called only after a graceful shutdown
 }
 
 // newCluster prepares nodes on loopback without starting them.
@@ -58,7 +61,19 @@ func newClusterIn(t *testing.T, net *network.Network, nodes int) *cluster {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	t.Cleanup(func() { checkNoLeakedProcesses(t, dir) })
-	c := &cluster{t: t, net: net, dir: dir, binary: buildWeir(t), secret: filepath.Join(dir, "secret"), apps: map[string]string{}, hosts: map[string]*network.Host{}}
+	ignore := func(*clusterNode) func() { return func() {} }
+	c := &cluster{
+		t:            t,
+		net:          net,
+		dir:          dir,
+		binary:       buildWeir(t),
+		secret:       filepath.Join(dir, "secret"),
+		apps:         map[string]string{},
+		hosts:        map[string]*network.Host{},
+		beforeRepair: func() {},
+		onStart:      ignore,
+		onStop:       ignore,
+	}
 	c.clients = c.addHost("clients")
 	c.keygen(c.secret)
 	for i := range nodes {

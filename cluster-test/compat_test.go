@@ -1,85 +1,17 @@
 package clustertest
 
 import (
-	"archive/tar"
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"sync"
 	"testing"
 
-	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 )
-
-// The released commits. The current binary must read what they stored and form a cluster with them; see docs/internals/formats.md.
-const (
-	firstVersion  = "ff70aba" // all formats are version 1; it has no "weir upgrade", so it is upgraded by a restart
-	secondVersion = "262c154"
-)
-
-// commitBuild is the one-time build of an earlier commit.
-type commitBuild struct {
-	once sync.Once
-	err  error
-}
-
-var commitBuilds sync.Map // by commit
-
-// buildCommit builds a commit from git history and returns the binary's path.
-func buildCommit(t *testing.T, commit string) string {
-	t.Helper()
-	archive := program.GitArchive(t, repoRoot, commit)
-	dir := filepath.Join(filepath.Dir(buildWeir(t)), commit) // removed together with the current build
-	known, _ := commitBuilds.LoadOrStore(commit, &commitBuild{})
-	built := known.(*commitBuild)
-	built.once.Do(func() {
-		if built.err = extractTar(bytes.NewReader(archive), dir); built.err != nil {
-			return
-		}
-		build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-pgo=off", "-o", "weir", "./cmd/weir")
-		build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil {
-			built.err = fmt.Errorf("go build: %w: %s", err, out)
-		}
-	})
-	if built.err != nil {
-		t.Fatal(built.err)
-	}
-	return filepath.Join(dir, "weir")
-}
-
-func extractTar(r io.Reader, dir string) error {
-	files := tar.NewReader(r)
-	for {
-		h, err := files.Next()
-		switch {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return err
-		case h.Typeflag == tar.TypeDir:
-			err = os.MkdirAll(filepath.Join(dir, h.Name), 0o700)
-		case h.Typeflag == tar.TypeReg:
-			var text []byte
-			if text, err = io.ReadAll(files); err == nil {
-				err = errors.Join(os.MkdirAll(filepath.Dir(filepath.Join(dir, h.Name)), 0o700), os.WriteFile(filepath.Join(dir, h.Name), text, 0o600))
-			}
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
 
 // mixedCluster is a cluster whose nodes run one of two versions, with the changes made so far.
 type mixedCluster struct {

@@ -259,7 +259,7 @@ func TestNodeServersFollowDNS(t *testing.T) {
 	port := strings.TrimPrefix(freeAddress(t), "127.0.0.1:")
 	start := func(host string) *process.Process {
 		p, err := process.Start(process.Options{
-			Name: "app " + host, Program: nodejs, Args: []string{filepath.Join("..", "examples", "app", "server.js"), port, host},
+			Name: "app " + host, Program: nodejs, Args: []string{filepath.Join(repoRoot, "examples", "app", "server.js"), port, host},
 			Env: []string{"HOST=" + host}, LogFile: filepath.Join(t.TempDir(), "app.log"),
 		})
 		if err != nil {

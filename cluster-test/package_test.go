@@ -2,13 +2,10 @@ package clustertest
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/network"
@@ -18,53 +15,6 @@ import (
 
 // packagedVersion is the earlier commit whose packages the upgrade test starts from.
 const packagedVersion = "6a53922"
-
-var currentPackages struct {
-	once sync.Once
-	err  error
-}
-
-// packageOf returns the current package file with the given suffix. The packages are built once for all tests.
-func packageOf(t *testing.T, end string) string {
-	t.Helper()
-	weir := buildWeir(t)
-	dir := filepath.Join(filepath.Dir(weir), "packages") // removed together with the binary
-	currentPackages.once.Do(func() { currentPackages.err = makePackages(t, repoRoot, dir, "-version", "1.2~3", "-program", weir) })
-	if currentPackages.err != nil {
-		t.Fatal(currentPackages.err)
-	}
-	return onlyFile(t, dir, end)
-}
-
-func onlyFile(t *testing.T, dir, end string) string {
-	t.Helper()
-	files, err := filepath.Glob(dir + "/*" + end)
-	if err != nil || len(files) != 1 {
-		t.Fatalf("%s: %v, %v", dir, files, err)
-	}
-	return files[0]
-}
-
-// makePackages runs `make packages` in a checkout. It needs no network after `make package-tools`.
-func makePackages(t *testing.T, checkout, out string, flags ...string) error {
-	t.Helper()
-	modules, err := exec.Command(program.Require(t, "go"), "env", "GOMODCACHE").Output()
-	if err != nil {
-		return err
-	}
-	flags = append(flags, "-arch", runtime.GOARCH, "-out", out)
-	fetched := []string{"GOPROXY=file://" + strings.TrimSpace(string(modules)) + "/cache/download", "GOSUMDB=off"}
-	for _, proxy := range [][]string{fetched, nil} {
-		cmd := exec.Command(program.Require(t, "make"), "packages", "PACKAGES="+strings.Join(flags, " "))
-		cmd.Dir, cmd.Env = checkout, append(os.Environ(), proxy...)
-		text, failed := cmd.CombinedOutput()
-		if failed == nil {
-			return nil
-		}
-		err = fmt.Errorf("make packages: %w\n%s", failed, text)
-	}
-	return err
-}
 
 // TestDebianPackage runs the package lifecycle under a real systemd: install, reload, upgrade from an earlier commit,
 // remove and purge.

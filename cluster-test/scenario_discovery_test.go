@@ -29,9 +29,9 @@ func runDiscoveryFailures(t *testing.T) (measured string) {
 		n.writeConf()
 	}
 	c.start()
-	c.summary = c.newSummaryCheck()
-	c.summary.watchUntilCleanup(c.currentPIDs)
-	c.summary.checkClears()
+	summary := c.newSummaryCheck()
+	summary.watchUntilCleanup(c.currentPIDs)
+	summary.checkClears()
 	for _, step := range []struct {
 		dns        dnstest.Response
 		registries func()
@@ -58,10 +58,10 @@ func runDiscoveryFailures(t *testing.T) (measured string) {
 			[]string{"timed out", "servers up: 3 of 3"},
 		},
 	} {
-		c.summary.expect(step.faults...)
+		summary.expect(step.faults...)
 		ns.On("app.example", "A", step.dns)
 		step.registries()
-		c.summary.awaitDetection()
+		summary.awaitDetection()
 		for _, n := range c.nodes {
 			c.await("the status of "+n.name, func() error {
 				text, code := n.status()
@@ -69,7 +69,7 @@ func runDiscoveryFailures(t *testing.T) (measured string) {
 			})
 		}
 		repair()
-		c.summary.checkClears()
+		summary.checkClears()
 	}
-	return c.summary.result()
+	return summary.result()
 }

@@ -162,11 +162,8 @@ func (m *model) waited() time.Duration {
 }
 
 // starting records that a node is being launched. Call started once its ports are open; it must then have the logins of
-// the nodes it could reach meanwhile. It does nothing on a nil model.
+// the nodes it could reach meanwhile.
 func (m *model) starting(n *clusterNode) (started func()) {
-	if m == nil {
-		return func() {}
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	sources := map[*clusterNode]nodeModel{}
@@ -193,11 +190,8 @@ func (m *model) starting(n *clusterNode) (started func()) {
 }
 
 // stopping records that a node is being stopped. Call stopped after a graceful shutdown; the nodes it could reach must
-// then have all of its logins. It does nothing on a nil model.
+// then have all of its logins.
 func (m *model) stopping(n *clusterNode) (stopped func()) {
-	if m == nil {
-		return func() {}
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	ending := m.nodes[n]

@@ -66,6 +66,7 @@ func TestMeasureSummaryInCoveredScenarios(t *testing.T) {
 			}
 			d := &scenarioEnv{cluster: newClusterIn(t, net, s.nodes), net: &scenarioNetwork{Network: net}}
 			d.summary = &summaryCheck{t: t, await: d.await} // only a clock; each fault gets its own check
+			d.beforeRepair = d.summary.awaitDetection
 			d.summary.watchUntilCleanup(func() (pids []int) {
 				files, _ := filepath.Glob(filepath.Join(d.dir, "*", "weir.pid")) // the pattern is valid
 				for _, file := range files {

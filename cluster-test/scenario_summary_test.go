@@ -77,7 +77,7 @@ func (m *model) clock() time.Duration { return m.stamp(nil).at }
 
 // observableFaults returns what each node must name: every fault that it, or a node that it reaches, can observe.
 func (d *scenarioEnv) observableFaults() map[expectation]bool {
-	responsive, faults := d.model.responsive(), map[expectation]bool{}
+	responsive, faults := d.workload.model.responsive(), map[expectation]bool{}
 	reaches := func(a, b *network.Host) bool { return a == b || a.Reaches(b) }
 	for _, on := range responsive {
 		for _, observer := range responsive {

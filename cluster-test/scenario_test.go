@@ -26,6 +26,7 @@ type scenarioEnv struct {
 	net      *scenarioNetwork // nil on loopback
 	users    *sessionClients
 	workload *workload
+	summary  *summaryCheck
 	history  *opHistory
 	runCount int // number of runUnderLoad calls
 	notes    []string
@@ -58,7 +59,8 @@ func newScenarioEnv(t *testing.T, s scenario) *scenarioEnv {
 	}
 	d := &scenarioEnv{cluster: newClusterIn(t, net, s.nodes)}
 	d.summary = d.newSummaryCheck()
-	d.summary.faults, d.summary.clock = d.observableFaults, func() time.Duration { return d.model.clock() }
+	d.beforeRepair = d.summary.awaitDetection
+	d.summary.faults, d.summary.clock = d.observableFaults, func() time.Duration { return d.workload.model.clock() }
 	if net != nil {
 		d.net = &scenarioNetwork{Network: net, summary: d.summary}
 	}
@@ -223,8 +225,8 @@ func (d *scenarioEnv) sleep(while time.Duration) {
 
 // throttleCPU lets the nodes run for only 10 of every 50 ms.
 func (d *scenarioEnv) throttleCPU(lasting time.Duration) {
-	d.model.throttled.Store(true)
-	defer d.model.throttled.Store(false)
+	d.workload.model.throttled.Store(true)
+	defer d.workload.model.throttled.Store(false)
 	for over := time.Now().Add(lasting); time.Now().Before(over); {
 		for _, n := range d.nodes {
 			n.Signal(syscall.SIGSTOP)

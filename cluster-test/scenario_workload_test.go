@@ -115,7 +115,8 @@ func (w *workload) startServer(name string) (addr string) {
 func (w *workload) prepare() {
 	c := w.cluster
 	w.model = newModel(c)
-	c.model = w.model
+	c.onStart = w.model.starting
+	c.onStop = w.model.stopping
 	client := w.newClient(0)
 	defer client.http.CloseIdleConnections()
 	// A node shares sessions only once it has registered, a moment after the cluster forms. A synced write is accepted

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/cookiejar"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -129,7 +130,7 @@ func runChat(ctx context.Context, addr string, messages int) error {
 func TestSocketIOStickySessions(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	const dir = "../examples/chat"
+	dir := filepath.Join(repoRoot, "examples", "chat")
 	program.RequireNodeModules(t, dir)
 	f := newFarm(t, dir+"/server.js", 3, 2)
 	ended := make(chan error)

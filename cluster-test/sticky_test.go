@@ -211,7 +211,7 @@ func (c *userGroup) loginNewUsers(ctx context.Context, n int) map[string]int {
 func TestStickySessionsSurviveBackendChanges(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	f := newFarm(t, "../examples/app/server.js", 4, 2)
+	f := newFarm(t, filepath.Join(repoRoot, "examples", "app", "server.js"), 4, 2)
 	c := newUserGroup(f)
 	n1, n2, n3, n4 := f.servers[0], f.servers[1], f.servers[2], f.servers[3]
 	c.runDuring(t, "two servers", func() {})
@@ -244,7 +244,7 @@ func TestStickySessionsSurviveBackendChanges(t *testing.T) {
 // TestMeasureSticky applies random actions to the backends for ten minutes.
 func TestMeasureSticky(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
-	f := newFarm(t, "../examples/app/server.js", 6, 4)
+	f := newFarm(t, filepath.Join(repoRoot, "examples", "app", "server.js"), 6, 4)
 	c := newUserGroup(f)
 	rng := rand.New(rand.NewPCG(1, 2))
 	happened := map[string]int{}

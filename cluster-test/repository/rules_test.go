@@ -1,5 +1,5 @@
 // Package repository holds the tests that only read the source tree: import layers, the users of each library, limits on the
-// length of files and functions, vocabulary, and the structure of the docs. It imports nothing from weir, so it builds quickly.
+// length of files and functions, vocabulary, and the structure of the docs. It imports almost nothing, so it builds quickly.
 package repository
 
 import (

@@ -10,7 +10,10 @@ import (
 // elapsed real time. CI runs them.
 func Slow(t testing.TB) {
 	t.Helper()
-	if os.Getenv("WEIR_SLOW_TESTS") != "1" {
+	if !SlowEnabled() {
 		t.Skip("slow test; run it with make test-slow")
 	}
 }
+
+// SlowEnabled reports whether the slow tests run.
+func SlowEnabled() bool { return os.Getenv("WEIR_SLOW_TESTS") == "1" }
