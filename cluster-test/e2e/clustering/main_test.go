@@ -1,0 +1,14 @@
+// Package clustering tests how nodes work together: formation, failover, membership, shared state, service discovery, and
+// upgrades from earlier releases.
+package clustering
+
+import (
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// TestBuild is not parallel, so that the builds finish before the parallel tests start.
+func TestBuild(t *testing.T) { harness.BuildReleases(t) }

@@ -1,0 +1,205 @@
+package clustering
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// login creates a session on a node, and returns a function that checks its routing on any node.
+func login(s *harness.LoginSite, on *harness.Node) (check func(*harness.Node)) {
+	id := fmt.Sprint(s.IDs.Add(1))
+	_, home := s.Do(on, "GET", "/?login="+id, "")
+	return func(n *harness.Node) {
+		if _, got := s.Do(n, "GET", "/?sid="+id, ""); got != home {
+			s.T.Errorf("session %s from %s: %s routed it to backend %q, not %q", id, on.Name, n.Name, got, home)
+		}
+	}
+}
+
+func checkKeys(s *harness.LoginSite, n *harness.Node, zone string, keys []string) {
+	s.T.Helper()
+	_, all := s.Do(n, "GET", "/api/9/http/keyvals/"+zone, "")
+	for _, key := range keys {
+		if key == "" || !strings.Contains(all, key) {
+			s.T.Errorf("zone %s on %s lacks key %q, one of %d", zone, n.Name, key, len(keys))
+			return
+		}
+	}
+}
+
+// TestUpgradeKeepsClusterLogins logs in on each node and returns on the next, over keepalive connections, while all are upgraded.
+func TestUpgradeKeepsClusterLogins(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	s := harness.StartLoginSite(t, 3, harness.BuildWeir(t))
+	var clients sync.WaitGroup
+	var stop atomic.Bool
+	for i, n := range s.Nodes {
+		clients.Go(func() {
+			var local, synced []string
+			for !stop.Load() && !t.Failed() {
+				login(s, n)(s.Nodes[(i+1)%len(s.Nodes)])
+				local, synced = append(local, s.AddKey(n, "local")), append(synced, s.AddKey(n, "synced"))
+			}
+			checkKeys(s, n, "local", local)
+			checkKeys(s, n, "synced", synced)
+		})
+	}
+	defer clients.Wait()
+	defer stop.Store(true)
+	for _, n := range s.Nodes {
+		n.Upgrade()
+		s.AwaitFormed()
+	}
+}
+
+// TestUpgradeAcrossReplication upgrades from the last release whose old process gets no state from the new one, back to
+// it, and forward again.
+func TestUpgradeAcrossReplication(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	former := harness.BuildCommit(t, harness.SecondVersion)
+	s := harness.StartLoginSite(t, 1, former)
+	n := s.Nodes[0]
+	var checks []func(*harness.Node)
+	var local, synced []string
+	for _, binary := range []string{s.Binary, former, s.Binary, s.Binary} {
+		for range 6 {
+			checks = append(checks, login(s, n))
+		}
+		local, synced = append(local, s.AddKey(n, "local")), append(synced, s.AddKey(n, "synced"))
+		n.CLI("upgrade", "--binary", binary, "--watch", "300ms")
+		n.AdoptNewProcess()
+		for _, check := range checks {
+			check(n)
+		}
+		checkKeys(s, n, "local", local)
+		checkKeys(s, n, "synced", synced)
+	}
+	state, err := os.ReadFile(n.Path("keyval.json"))
+	if err != nil || !strings.Contains(string(state), local[0]) || strings.Contains(n.Log(), "[alert]") {
+		t.Errorf("state file: %v: %s\n%s", err, state, n.Log())
+	}
+}
+
+// get returns the response to a GET request with the cookie, if that is not empty. Its body is the backend's name.
+func get(s *harness.LoginSite, n *harness.Node, path, cookie string) (header http.Header, body string) {
+	s.T.Helper()
+	r, err := http.NewRequest("GET", "http://"+n.Addr+path, nil)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	if cookie != "" {
+		r.Header.Set("Cookie", cookie)
+	}
+	response, err := s.Client.Do(r)
+	if err != nil {
+		s.T.Fatalf("%s: %v", n.Name, err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		s.T.Fatalf("GET %s on %s: %s, %v", path, n.Name, response.Status, err)
+	}
+	return response.Header, string(text)
+}
+
+// addState creates one item of each kind of state through a node, and returns a function that checks them on all nodes.
+func addState(s *harness.LoginSite, on *harness.Node) (check func()) {
+	t := s.T
+	t.Helper()
+	id, weight, drain := s.IDs.Add(1), 3, "drain"
+	server, page := fmt.Sprint("127.0.0.2:", id), fmt.Sprint("/cached/", id)
+	client := on.Client()
+	client.RequestID = admin.NewRequestID() // makes retries idempotent
+	s.Await("a new server on "+on.Name, func() error {
+		_, err := client.AddServer(t.Context(), "edited", admin.AddServerRequest{Server: server, Parameters: admin.Parameters{Weight: &weight}})
+		return err
+	})
+	s.Await("a drain on "+on.Name, func() error {
+		_, err := on.Client().EditServer(t.Context(), "edited", server, admin.ServerEdit{AdminState: &drain, Reason: "a new disk"})
+		return err
+	})
+	checkLogin, local, synced := login(s, on), s.AddKey(on, "local"), s.AddKey(on, "synced")
+	var cookie, backend string
+	s.Await("an encrypted sticky cookie from "+on.Name, func() error { // until the node has the cluster's keys
+		header, body := get(s, on, "/cookie", "")
+		if cookie, _, _ = strings.Cut(header.Get("Set-Cookie"), ";"); len(cookie) < 60 {
+			return fmt.Errorf("got %q", cookie)
+		}
+		backend = body
+		return nil
+	})
+	s.Await("a cache hit on "+on.Name, func() error {
+		if header, _ := get(s, on, page, ""); header.Get("X-Cache") != "HIT" {
+			return fmt.Errorf("got %q", header.Get("X-Cache"))
+		}
+		return nil
+	})
+	wantServer := regexp.MustCompile("added " + server + " weight=3 drain by [^;]* because of a new disk;")
+	return func() {
+		t.Helper()
+		checkKeys(s, on, "local", []string{local})
+		if header, _ := get(s, on, page, ""); header.Get("X-Cache") != "HIT" {
+			t.Errorf("%s on %s: cache status %q, want HIT", page, on.Name, header.Get("X-Cache"))
+		}
+		for _, n := range s.Nodes {
+			s.Await("server "+server+" on "+n.Name, func() error {
+				if got := describeServers(t, n.Client()); !wantServer.MatchString(got) {
+					return errors.New(got)
+				}
+				return nil
+			})
+			s.Await("key "+synced+" on "+n.Name, func() error {
+				if _, all := s.Do(n, "GET", "/api/9/http/keyvals/synced", ""); synced == "" || !strings.Contains(all, synced) {
+					return errors.New(all)
+				}
+				return nil
+			})
+			for range 2 { // round robin would reach another backend
+				checkLogin(n)
+				if _, got := get(s, n, "/cookie", cookie); got != backend {
+					t.Errorf("cookie from %s: %s routed it to backend %q, want %q", on.Name, n.Name, got, backend)
+				}
+			}
+		}
+	}
+}
+
+// TestUpgradeReleasedCluster upgrades three nodes of the last release in place, one by one, and then downgrades them.
+// After each step every node must have all state created so far, by either version: added and drained servers, keyval
+// entries, learned sessions, cookie keys and its own cache.
+func TestUpgradeReleasedCluster(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	old := harness.BuildCommit(t, harness.SecondVersion)
+	s := harness.StartLoginSite(t, 3, old)
+	var checks []func()
+	for _, binary := range []string{s.Binary, old} {
+		for _, n := range s.Nodes {
+			checks = append(checks, addState(s, n))
+			s.Settle() // the release replicates sessions asynchronously
+			n.CLI("upgrade", "--binary", binary, "--watch", "300ms")
+			n.AdoptNewProcess()
+			s.AwaitFormed()
+			for _, check := range checks {
+				check()
+			}
+		}
+	}
+	for _, n := range s.Nodes {
+		n.CheckNoFormatErrors()
+	}
+}

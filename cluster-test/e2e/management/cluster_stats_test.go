@@ -1,0 +1,196 @@
+package management
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/common/expfmt"
+	prommodel "github.com/prometheus/common/model"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// checkContains fails the test unless text contains each of the strings, or lacks those that start with "!".
+func checkContains(t *testing.T, what, text string, want ...string) {
+	t.Helper()
+	for _, s := range want {
+		if absent, negated := strings.CutPrefix(s, "!"); strings.Contains(text, absent) == negated {
+			t.Errorf("%s: want %q in:\n%s", what, s, text)
+		}
+	}
+}
+
+// awaitComplete repeats a cluster-wide query until its result includes every node, and returns that result. A node that
+// does not respond within cluster.RPCTimeout is left out and reported as unreachable.
+func awaitComplete(c *harness.Cluster, query func() (text string, complete bool)) (text string) {
+	c.T.Helper()
+	c.Await("a result that includes all nodes", func() error {
+		var complete bool
+		if text, complete = query(); !complete {
+			return errors.New(text)
+		}
+		return nil
+	})
+	return text
+}
+
+// getComplete returns the body of an API response that includes every node.
+func getComplete(n *harness.Node, path string) string {
+	t := n.Cluster.T
+	t.Helper()
+	return awaitComplete(n.Cluster, func() (string, bool) {
+		resp, err := http.Get("http://" + n.Addr + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(body), resp.Header.Get("Weir-Missing-Nodes") == "" && !bytes.Contains(body, []byte(`"reason":"unreachable"`))
+	})
+}
+
+// cliComplete returns the output of a weir command that includes every node.
+func cliComplete(n *harness.Node, args ...string) string {
+	t := n.Cluster.T
+	t.Helper()
+	return awaitComplete(n.Cluster, func() (string, bool) {
+		out, err := exec.CommandContext(t.Context(), n.Cluster.Binary, append(args, "-p", n.Path(""), "-c", "weir.conf")...).CombinedOutput()
+		complete := !bytes.Contains(out, []byte("not included (unreachable)"))
+		if complete && err != nil {
+			t.Fatalf("weir %s on %s: %v: %s", args, n.Name, err, out)
+		}
+		return string(out), complete
+	})
+}
+
+// TestClusterStats checks the routes, top and requests views of a cluster without status_zone, zone or trace_requests.
+func TestClusterStats(t *testing.T) {
+	t.Parallel()
+	c, app := harness.NewCluster(t, 2), harness.StartNamedBackend(t, "app")
+	for _, n := range c.Nodes {
+		n.HTTP = fmt.Sprintf(`upstream retried { server unix:%[1]s/none max_fails=0; server %[3]s backup; } upstream dead { server unix:%[1]s/none; }
+			server { listen %[2]s; set_real_ip_from 127.0.0.0/8; real_ip_header X-Client;
+				location ~ '^/(retry|"\.)' { proxy_pass http://retried; } location /dead { proxy_pass http://dead; }
+				location /idle { proxy_pass http://dead; if ($arg_a) { proxy_pass http://retried; } }
+				location /api/ { api; } location /details/ { api details=on; } location = /metrics { metrics; } }`, c.Dir, n.Addr, app)
+		n.WriteConf()
+	}
+	c.Start()
+	one, two := c.Nodes[0], c.Nodes[1]
+	get := func(path string) string {
+		return apiRequest(t, http.MethodGet, "http://"+one.Addr+path, "").body
+	}
+	for _, n := range c.Nodes {
+		for _, path := range []string{"/retry", "/dead/private?token=secret", "/dead/private"} {
+			apiRequest(t, http.MethodGet, "http://"+n.Addr+path, "", "X-Client", "203.0.113.7")
+		}
+	}
+	c.Await("the counts of both nodes", func() error {
+		var r admin.RouteStatsList
+		err := json.Unmarshal([]byte(get("/api/weir/1/routes?kind=upstream")), &r)
+		got := ""
+		for _, u := range r.Routes {
+			got += fmt.Sprintln(u.Name, u.Requests, u.Errors, u.FailedAttempts, u.Latency.P50 > 0)
+		}
+		if want := "dead 4 4 4 true\nretried 2 0 2 true\n"; err != nil || got != want || strings.Count(get("/api/weir/1/requests"), `"node"`) != 6 {
+			return fmt.Errorf("got %q, %v, want %q and 6 traces", got, err, want)
+		}
+		return nil
+	})
+	for path, want := range map[string][]string{
+		"/api/9/http/server_zones":                             {"{}"},
+		"/api/weir/1/here/figures":                             {`"5xx":2},"upstreams"`},
+		"/api/weir/1/routes?kind=x":                            {"BadParameter"},
+		"/api/weir/1/routes?node=x":                            {"NodeNotFound"},
+		"/api/weir/1/routes?node=" + two.Name:                  {`"nodes":["` + two.Name + `"]`, `"location":"/dead","requests":2,`},
+		"/api/weir/1/routes?kind=location":                     {`"upstreams":["dead"]`, "!/idle"},
+		"/api/weir/1/routes?kind=location&idle=true":           {`"location":"/idle","requests":0,`, `"upstreams":["dead","retried"]`, "!/metrics"},
+		"/api/weir/1/history?step=10s&range=1m":                {`"step_ms":10000,`},
+		"/api/weir/1/history?step=0":                           {"BadParameter"},
+		"/details/weir/1/access":                               {`{"write":false,"details":true}`},
+		"/api/weir/1/top":                                      {"DetailsDisabled"},
+		"/api/weir/1/requests":                                 {`"location":"/dead"`, "!private", "!203.0.113.7"},
+		"/api/weir/1/here/requests":                            {`"location":"/dead"`, "!private", "!203.0.113.7"},
+		"/api/weir/1/requests?search=private":                  {"[]", "!status"},
+		"/api/weir/1/requests?client=203.0.113.7":              {"DetailsDisabled"},
+		"/details/weir/1/top?limit=1":                          {`"clients_by_errors":[{"client":"203.0.113.7","requests":6,"errors":4}]`, "/dead/private", "!secret"},
+		"/details/weir/1/requests?client=203.0.113.0/24":       {"/dead/private?token=…", "!secret", one.Name, two.Name},
+		"/details/weir/1/requests?client=203.0.114.0/24":       {"!status"},
+		"/details/weir/1/requests?status=5xx&node=" + two.Name: {`"status":502`, "!/retry", `!"node":"` + one.Name},
+		"/details/weir/1/requests?upstream=retried":            {"/retry", "!/dead"},
+		"/details/weir/1/requests?min_ms=3600000":              {"!status"},
+		"/details/weir/1/requests?since=1ns":                   {"!status"},
+		"/details/weir/1/requests?status=5x":                   {"BadParameter"},
+		"/metrics": {
+			`weir_upstream_requests_total{class="5xx",upstream="dead"} 2`, `weir_upstream_requests_total{class="5xx",upstream="retried"} 0`,
+			`weir_upstream_failed_attempts_total{upstream="retried"} 1`, `weir_upstream_latency_seconds_bucket{upstream="dead",le="0.00025"}`,
+			`weir_location_requests_total{class="5xx",virtual_server="` + one.Addr + `",location="/dead"} 2`, "!private",
+			`location="~ ^/(retry|\"\\.)"`,
+		},
+	} {
+		checkContains(t, path, getComplete(one, path), want...)
+	}
+	parser := expfmt.NewTextParser(prommodel.LegacyValidation)
+	if _, err := parser.TextToMetricFamilies(strings.NewReader(get("/metrics") + "\n")); err != nil {
+		t.Errorf("parse metrics: %v", err)
+	}
+	checkContains(t, "weir top", cliComplete(one, "top"), "P99", one.Addr+" /dead", two.Addr+" /dead", "203.0.113.7", "/dead/private")
+	list := cliComplete(two, "requests", "--status", "2xx", "--node", one.Name)
+	list = strings.ReplaceAll(list, c.Dir, "DIR") // its random name may contain that of a node
+	checkContains(t, "weir requests", list, "203.0.113.7", "/retry", "no connection", "!/dead", "!"+two.Name)
+	words := strings.Fields(list)
+	checkContains(t, "weir requests ID", cliComplete(two, "requests", words[len(words)-1]), "attempt 2", app+": status 200")
+
+	two.Kill()
+	checkContains(t, "weir requests", one.CLI("requests"), two.Name+" not included (unreachable)", "/dead")
+	checkContains(t, "routes", get("/api/weir/1/routes"), `"missing":[{"node":"`+two.Name+`","reason":"unreachable"}]`)
+}
+
+// TestStatsWithOlderNode checks that the views name a node of a released version and still show its traces.
+func TestStatsWithOlderNode(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := harness.NewCluster(t, 2)
+	v := &harness.MixedCluster{Cluster: c, OldBinary: harness.BuildCommit(t, harness.SecondVersion), NewBinary: c.Binary}
+	for _, n := range c.Nodes {
+		n.HTTP = fmt.Sprintf(`trace_requests 10; server { listen %s; location / { return 503; } location /api/ { api; } }`, n.Addr)
+		n.WriteConf()
+	}
+	current, older := c.Nodes[0], c.Nodes[1]
+	v.StartWith(current, v.NewBinary)
+	v.StartWith(older, v.OldBinary)
+	c.AwaitFormed()
+	for _, n := range c.Nodes {
+		apiRequest(t, http.MethodGet, "http://"+n.Addr+"/at/"+n.Name, "")
+	}
+	for _, n := range c.Nodes {
+		c.Await("the traces of both nodes", func() error {
+			if got := apiRequest(t, http.MethodGet, "http://"+n.Addr+"/api/weir/1/requests", "").body; strings.Count(got, "/at/") != 2 {
+				return fmt.Errorf("%s responds with %s", n.Name, got)
+			}
+			return nil
+		})
+	}
+	c.Await("the counts of the current node, and the older one as missing", func() error { // it is "unreachable" if it responds late
+		a, err := current.Client().TrafficCounters(t.Context())
+		if err != nil || !slices.Equal(a.Missing, []admin.MissingNode{{Node: older.Name, Reason: admin.ReasonOlderVersion}}) || a.ByNode[0].Series[0].Key.Kind != stats.Total {
+			return fmt.Errorf("got %+v, %v", a, err)
+		}
+		return nil
+	})
+	checkContains(t, "weir top with an older weir", older.CLI("top"), "requests/s")
+}

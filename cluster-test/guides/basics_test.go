@@ -1,0 +1,163 @@
+package guides
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/internal/testing/program"
+)
+
+func TestReverseProxyGuide(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	if err := os.Mkdir(filepath.Join(root, "assets"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(root, "assets", "app.js"), []byte("script"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	app, _ := harness.StartGuideBackend(t, "app")
+	w := harness.StartGuideExample(t, "reverse-proxy.md", "", "192.168.33.11:8080", app, "/srv/www", root)
+	for _, c := range []struct{ path, upgrade, body, header, value string }{
+		{"/headers", "", "example.com [127.0.0.1] [http] [] []", "X-Powered-By", ""},
+		{"/headers", "websocket", "example.com [127.0.0.1] [http] [websocket] [upgrade]", "X-Content-Type-Options", "nosniff"},
+		{"/api/users", "", "app/v2/users", "", ""},
+		{"/assets/app.js", "", "script", "Cache-Control", "max-age=604800"},
+		{"/blog/a", "", "301 Moved", "Location", "http://example.com" + w.Addr[strings.LastIndex(w.Addr, ":"):] + "/news/a"},
+	} {
+		if _, h, body := w.RoundTrip(c.path, "Upgrade", c.upgrade); !strings.Contains(body, c.body) || h.Get(c.header) != c.value {
+			t.Errorf("GET %s = %q with %v, want %q with %s: %s", c.path, body, h, c.body, c.header, c.value)
+		}
+	}
+}
+
+func TestLoadBalancingGuide(t *testing.T) {
+	t.Parallel()
+	a, statusA := harness.StartGuideBackend(t, "a")
+	b, statusB := harness.StartGuideBackend(t, "b")
+	backup, _ := harness.StartGuideBackend(t, "backup")
+	w := harness.StartGuideExample(t, "load-balancing.md", "", "192.168.33.11:8080", a, "192.168.33.12:8080", b, "192.168.33.13:8080", backup)
+	w.AwaitBackends(6, "a/ b/")
+	statusA.Store(http.StatusServiceUnavailable)
+	if got := w.SampleBackends(6); got != "b/" {
+		t.Errorf("responses while a fails = %q, want all from b", got)
+	}
+	statusB.Store(http.StatusServiceUnavailable)
+	w.AwaitBackends(6, "backup/")
+}
+
+func TestHealthChecksGuide(t *testing.T) {
+	t.Parallel()
+	a, _ := harness.StartGuideBackend(t, "a")
+	b, status := harness.StartGuideBackend(t, "b")
+	status.Store(http.StatusInternalServerError)
+	w := harness.StartGuideExample(t, "health-checks.md", "", "192.168.33.11:8080", a, "192.168.33.12:8080", b, "interval=5s", "interval=100ms")
+	quoted := harness.CodeBlocks(t, "docs/guides/health-checks.md", "## Unhealthy servers")[0].Text
+	for line := range strings.Lines(strings.ReplaceAll(quoted, "192.168.33.12:8080", b)) {
+		_, message, _ := strings.Cut(line, "] ")
+		w.AwaitLog(message) // first the failure, then the recovery
+		status.Store(0)
+	}
+
+	status.Store(http.StatusInternalServerError)
+	harness.StartGuideExample(t, "health-checks.md", "### Set a timeout", "192.168.33.11:8080", b).AwaitLog("peer is unhealthy")
+}
+
+func TestStickySessionsGuide(t *testing.T) {
+	t.Parallel()
+	a, _ := harness.StartGuideBackend(t, "a")
+	b, _ := harness.StartGuideBackend(t, "b")
+	w := harness.StartGuideExample(t, "sticky-sessions.md", "", "192.168.33.11:8080", a, "192.168.33.12:8080", b)
+	_, h, first := w.RoundTrip("/")
+	cookie, _, _ := strings.Cut(h.Get("Set-Cookie"), ";")
+	for range 4 {
+		if _, _, body := w.RoundTrip("/", "Cookie", cookie); body != first {
+			t.Errorf("GET / with cookie %q = %q, want %q", cookie, body, first)
+		}
+	}
+}
+
+func TestLoggingGuide(t *testing.T) {
+	t.Parallel()
+	app, _ := harness.StartGuideBackend(t, "app")
+	dir := t.TempDir()
+	w := harness.StartGuideExample(t, "logging.md", "", "192.168.33.11:8080", app, "/var/log/weir", dir)
+	w.Get("/health")
+	w.Get("/")
+	w.Await(func() error {
+		var entry struct {
+			URI     string `json:"request_uri"`
+			Backend string `json:"upstream_addr"`
+		}
+		text, _ := os.ReadFile(filepath.Join(dir, "access.log")) // an error shows as an empty log
+		if json.Unmarshal(text, &entry) != nil || entry.URI != "/" || entry.Backend != app {
+			return fmt.Errorf("access log = %q, want one JSON line for GET / from %s", text, app)
+		}
+		return nil
+	})
+}
+
+// TestProductionGettingStarted follows docs/guides/getting-started.md on a new machine.
+func TestProductionGettingStarted(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	program.Require(t, "node")
+	m, install := packageMachine(t, "web", "10.88.5.1")
+	m.Run(`systemd-run node -e 'require("http").createServer((_, res) => res.end("app")).listen(3000)' &&
+		curl -sS --retry 20 --retry-delay 1 --retry-connrefused http://127.0.0.1:3000/`)
+	m.Run(install)
+	f := &docRunner{t: t, machines: map[string]*network.Machine{"web": m}, adapt: func(_, text string) string { return text }}
+	f.runSection("docs/guides/getting-started.md", "## Proxy an application")
+	if got := m.Run("curl -fsS http://localhost/"); got != "app" {
+		t.Errorf("GET / = %q, want the application's response", got)
+	}
+}
+
+// TestProductionNodejs follows docs/guides/nodejs.md on five machines.
+func TestProductionNodejs(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	program.Require(t, "node")
+	program.Require(t, "sshd")
+	dir, deb := t.TempDir(), harness.PackageOf(t, ".deb")
+	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(dir, "id_ed25519")).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if err := os.Link(deb, filepath.Join(dir, "weir.deb")); err != nil {
+		t.Fatal(err)
+	}
+	net := network.New(t, "192.168.33.0/24")
+	net.Host("gateway", "192.168.33.1")
+	f := &docRunner{t: t, machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
+	f.adapt = func(machine, text string) string {
+		return strings.Replace(text, "192.168.33.21:7946", f.machines[machine].Addr.String()+":7946", 1)
+	}
+	for name, host := range map[string]int{"app1": 11, "app2": 12, "lb1": 21, "lb2": 22, "lb3": 23} {
+		f.machines[name] = net.Machine(name, fmt.Sprint("192.168.33.", host), dir)
+	}
+	const page = "docs/guides/nodejs.md"
+	f.runSection(page, "## Start the application")
+	var installing sync.WaitGroup
+	for _, name := range f.nodes {
+		installing.Go(func() {
+			f.machines[name].Run(`ip route add default via 192.168.33.1 &&
+				mkdir -p -m 700 .ssh && cp /weir/id_ed25519 .ssh/ && cp /weir/id_ed25519.pub .ssh/authorized_keys &&
+				echo 'StrictHostKeyChecking accept-new' >.ssh/config && echo 'UsePAM no' >/etc/ssh/sshd_config.d/quick.conf &&
+				systemctl -q enable --now ssh && rm -f /usr/sbin/policy-rc.d && dpkg -i /weir/weir.deb`)
+		})
+	}
+	installing.Wait()
+	for _, heading := range []string{"## One load balancer", "## Deploy without downtime", "## Grow to a cluster"} {
+		f.runSection(page, heading)
+	}
+	f.machines["app1"].Run("curl -fsS --retry 20 --retry-delay 1 --retry-all-errors http://192.168.33.20/ | grep 'Hello from app'")
+}

@@ -1,0 +1,258 @@
+package guides
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/examples/app"
+	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/node/control"
+)
+
+// TestProduction executes the operator documentation in order, on three machines with only the weir package installed.
+func TestProduction(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	f := startThreeMachines(t)
+	f.runSection("docs/guides/high-availability.md", "## Set up three nodes")
+	f.runSection("docs/guides/cluster-nodes.md", "## Restrict the cluster ports")
+	f.runSection("docs/guides/high-availability.md", "## Apply a configuration")
+	f.runSection("docs/guides/high-availability.md", "## Verify the cluster")
+	f.powerOffHolder()
+
+	f.installFakeCertbot()
+	f.runSection("docs/guides/certificates.md", "## Renew with certbot")
+	f.awaitSite("https://192.168.33.20/")
+	f.addNode()
+	f.runSection("docs/guides/high-availability.md", "## Verify the cluster")
+	f.checkServedDuring(1, func() {
+		f.runSection("docs/guides/upgrades.md", "## Reboot a node")
+		f.retry("lb1", "weir status") // the guide asks for a healthy cluster before an upgrade
+		one := *f                     // this takes ten seconds per node
+		one.nodes = f.nodes[:1]
+		one.runSection("docs/guides/upgrades.md", "## Upgrade the package")
+	})
+	f.runSection("docs/guides/high-availability.md", "## Verify the cluster")
+	f.runSection("docs/guides/backup.md", "## Create a backup")
+
+	f.machines["lb2"].PowerOff()
+	f.machines["lb3"].PowerOff()
+	f.runSection("docs/guides/troubleshooting.md", "## A majority of nodes is lost")
+	f.retry("lb1", `weir cluster status | grep -q "^quorum: *yes"`)
+	f.runSection("docs/guides/backup.md", "## Replace one lost node")
+	f.retry("lb1", "weir cluster remove lb2")
+	f.replaceMachine("lb3")
+	f.retry("lb1", "weir status")
+
+	f.machines["lb3"].PowerOff()
+	f.machines["lb1"].Run("dpkg --purge weir")
+	f.runSection("docs/guides/backup.md", "## Recover from the loss of all nodes")
+	f.retry("lb1", "weir status")
+	f.awaitSite("https://192.168.33.20/")
+}
+
+// retry runs a command until it succeeds, for conditions that take a moment, such as acquiring the virtual IP.
+func (f *docRunner) retry(machine, command string) {
+	f.t.Helper()
+	f.machines[machine].Run(fmt.Sprintf("timeout 60 bash -c 'until %s; do sleep 0.2; done'", command))
+}
+
+// get requests a page as a new client on the nodes' network.
+func (f *docRunner) get(url string, timeout time.Duration) error {
+	transport := &http.Transport{DialContext: f.client.Dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // its names are another test's
+	defer transport.CloseIdleConnections()
+	response, err := (&http.Client{Transport: transport, Timeout: timeout}).Get(url)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return errors.New(response.Status)
+	}
+	return nil
+}
+
+// awaitSite retries until the page loads and returns how long that took.
+func (f *docRunner) awaitSite(url string) time.Duration {
+	f.t.Helper()
+	startTime := time.Now()
+	for err := f.get(url, time.Second); err != nil; err = f.get(url, time.Second) {
+		if time.Since(startTime) > harness.Timeout {
+			f.t.Fatalf("%s: %v", url, err)
+		}
+	}
+	return time.Since(startTime)
+}
+
+// checkServedDuring sends requests continuously while do runs. On a busy machine one request may fail per move of the
+// virtual IP, but no others.
+func (f *docRunner) checkServedDuring(moves int, do func()) {
+	f.t.Helper()
+	done, asked, broken := make(chan struct{}), 0, 0
+	go func() {
+		defer close(done)
+		do()
+	}()
+	for ; ; asked++ {
+		select {
+		case <-done:
+			if f.t.Logf("%d requests meanwhile, %d broke off", asked, broken); broken > moves {
+				f.t.Errorf("more than %d", moves)
+			}
+			return
+		default:
+		}
+		if err := f.get("https://192.168.33.20/", harness.Timeout); err != nil {
+			broken++
+			f.t.Logf("request %d: %v", asked, err)
+		}
+	}
+}
+
+// holder returns the node that holds the site's virtual IP.
+func (f *docRunner) holder() *network.Machine {
+	f.t.Helper()
+	client := &control.Client{SocketPath: f.machines["lb1"].Path("/var/lib/weir/control.sock")}
+	for deadline := time.Now().Add(harness.Timeout); time.Now().Before(deadline); <-time.After(100 * time.Millisecond) {
+		members, _ := client.Members(f.t.Context())
+		for i := range members {
+			if len(members[i].VirtualIPs) > 0 {
+				return f.machines[members[i].NodeName.Name]
+			}
+		}
+	}
+	f.t.Fatal("no node holds the address")
+	return nil
+}
+
+// powerOffHolder powers off the node that holds the virtual IP. With parallel tests on few CPUs failover may take
+// longer than documented; package vip checks the timing.
+func (f *docRunner) powerOffHolder() {
+	f.t.Helper()
+	f.awaitSite("http://192.168.33.20/webapp/")
+	holder := f.holder()
+	holder.PowerOff()
+	f.t.Logf("%s held the address; the site is back after %v", holder.Name, f.awaitSite("http://192.168.33.20/webapp/"))
+	f.runSection("docs/guides/high-availability.md", "## Test failover")
+	holder.PowerOn()
+	f.runSection("docs/guides/high-availability.md", "## Verify the cluster")
+}
+
+// installFakeCertbot gives lb1 a certbot that issues a test certificate if its challenge is reachable through every
+// node, and then acts on its arguments.
+func (f *docRunner) installFakeCertbot() {
+	f.t.Helper()
+	l, err := f.machines["lb1"].Listen("tcp", ":8089")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "proof of "+r.Host) })) //nolint:errcheck,gosec // it ends with the test
+	f.t.Cleanup(func() { l.Close() })
+	const certbot = `#!/bin/bash
+set -e
+for node in 192.168.33.21 192.168.33.22 192.168.33.23; do
+	curl -sSf --resolve "example.com:80:$node" http://example.com/.well-known/acme-challenge/x | grep -q 'proof of 192.168.33.21:8089'
+done
+export RENEWED_LINEAGE=/etc/letsencrypt/live/example.com
+mkdir -p $RENEWED_LINEAGE
+cd $RENEWED_LINEAGE
+openssl req -x509 -newkey rsa:2048 -nodes -days 90 -subj /CN=example.com -addext subjectAltName=DNS:example.com -keyout privkey.pem -out fullchain.pem 2>/dev/null
+while [ "$1" != --deploy-hook ]; do shift; done
+exec "$2"
+`
+	if err := os.WriteFile(f.machines["lb1"].Path("/usr/local/bin/certbot"), []byte(certbot), 0o755); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// addNode adds lb4 as docs/guides/cluster-nodes.md describes, checks that it joins and serves HTTPS, and removes it again.
+func (f *docRunner) addNode() {
+	f.t.Helper()
+	f.runSection("docs/guides/cluster-nodes.md", "## Add a node")
+	lb4 := f.machines["lb4"]
+	f.retry("lb1", `weir cluster members | grep -q "^lb4 .* alive"`)
+	f.awaitSite("https://192.168.33.24/")
+	lb4.Run("systemctl stop weir")
+	f.retry("lb1", "weir cluster remove lb4")
+	lb4.PowerOff()
+}
+
+// clusterID returns the cluster ID that a node reports.
+func (f *docRunner) clusterID(node string) string {
+	status, err := (&control.Client{SocketPath: f.machines[node].Path("/var/lib/weir/control.sock")}).Status(f.t.Context())
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return status.Cluster.ID
+}
+
+// replaceMachine replaces a powered-off machine with a fresh one that has only weir, and joins it.
+func (f *docRunner) replaceMachine(node string) {
+	f.t.Helper()
+	m := f.machines[node]
+	m.PowerOn()
+	m.Run("dpkg --purge weir && dpkg -i weir_*.deb && ssh root@192.168.33.21 weir cluster token | weir cluster join -")
+}
+
+// startThreeMachines sets up the starting point of docs/guides/high-availability.md, with the backends. root can ssh between the
+// machines.
+func startThreeMachines(t *testing.T) *docRunner {
+	t.Helper()
+	program.Require(t, "sshd")
+	net := network.New(t, "192.168.33.0/24")
+	net.Host("gateway", "192.168.33.1")
+	for i := range 2 {
+		host := net.Host(fmt.Sprint("app", i+1), fmt.Sprint("192.168.33.", 11+i))
+		l, err := host.Listen("tcp", ":8080")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := http.Server{Handler: app.New(host.Name)}
+		go server.Serve(l) //nolint:errcheck // it ends with the test
+		t.Cleanup(func() { server.Close() })
+	}
+	dir := t.TempDir()
+	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(dir, "id_ed25519")).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	deb := harness.PackageOf(t, ".deb")
+	if err := os.Link(deb, filepath.Join(dir, filepath.Base(deb))); err != nil {
+		t.Fatal(err)
+	}
+	f := &docRunner{t: t, client: net.Host("client", "192.168.33.30"), machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
+	f.adapt = func(machine, text string) string {
+		text = regexp.MustCompile(`weir1-\w+…`).ReplaceAllStringFunc(text, func(string) string {
+			return regexp.MustCompile(`weir1-\S+`).FindString(*f.lastOutput["lb1"].Load())
+		})
+		text = strings.ReplaceAll(text, "--timeout 1m", "--timeout 2s")
+		return regexp.MustCompile(`--cluster-id [0-9a-f]+`).ReplaceAllStringFunc(text, func(string) string {
+			return "--cluster-id " + f.clusterID(machine)
+		})
+	}
+	f.lastOutput = map[string]*atomic.Pointer[string]{"lb1": {}}
+	var starting sync.WaitGroup
+	for i, name := range []string{"lb1", "lb2", "lb3", "lb4"} {
+		m := net.Machine(name, fmt.Sprint("192.168.33.", 21+i), dir)
+		f.machines[name] = m
+		starting.Go(func() {
+			m.Run(`rm -f /usr/sbin/policy-rc.d && ip route add default via 192.168.33.1 && cp /weir/*.deb . && mkdir -p -m 700 .ssh && cp /weir/id_ed25519 .ssh/ && cp /weir/id_ed25519.pub .ssh/authorized_keys &&
+				echo 'StrictHostKeyChecking accept-new' >.ssh/config && echo 'UsePAM no' >/etc/ssh/sshd_config.d/quick.conf && systemctl -q enable --now ssh`)
+		})
+	}
+	starting.Wait()
+	return f
+}

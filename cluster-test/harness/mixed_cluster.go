@@ -1,0 +1,33 @@
+package harness
+
+import (
+	"errors"
+)
+
+// MixedCluster is a cluster whose nodes run one of two versions, with the changes made so far.
+type MixedCluster struct {
+	*Cluster
+	OldBinary, NewBinary string
+	Want                 []string
+}
+
+// StartWith starts a node with the given binary.
+func (v *MixedCluster) StartWith(n *Node, program string) {
+	v.T.Helper()
+	v.Binary = program
+	n.Start()
+	v.Binary = v.NewBinary
+}
+
+// MakeLeader transfers leadership to n.
+func (v *MixedCluster) MakeLeader(n *Node) {
+	v.T.Helper()
+	v.Await(n.Name+" to be the leader", func() error {
+		leader := v.Leader()
+		if leader == n {
+			return nil
+		}
+		_, err := leader.Client().TransferLeadership(v.T.Context())
+		return errors.Join(errors.New("another node is the leader"), err)
+	})
+}

@@ -1,0 +1,55 @@
+package harness
+
+import (
+	"fmt"
+	"github.com/weir-lb/weir/internal/testing/program"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+)
+
+// PackageOf returns the current package file with the given suffix. The packages are built once for all tests of a process.
+func PackageOf(t *testing.T, suffix string) string {
+	t.Helper()
+	weir := BuildWeir(t)
+	dir := buildOnce(t, processPath(t, "packages"), func(output string) {
+		if err := MakePackages(t, RepoRoot, output, "-version", "1.2~3", "-program", weir); err != nil {
+			t.Fatal(err)
+		}
+	})
+	return OnlyFile(t, dir, suffix)
+}
+
+// OnlyFile returns the one file in dir whose name has the given suffix.
+func OnlyFile(t *testing.T, dir, suffix string) string {
+	t.Helper()
+	files, err := filepath.Glob(dir + "/*" + suffix)
+	if err != nil || len(files) != 1 {
+		t.Fatalf("%s: %v, %v", dir, files, err)
+	}
+	return files[0]
+}
+
+// MakePackages runs `make packages` in a checkout. It needs no network after `make package-tools`.
+func MakePackages(t *testing.T, checkout, out string, flags ...string) error {
+	t.Helper()
+	modules, err := exec.Command(program.Require(t, "go"), "env", "GOMODCACHE").Output()
+	if err != nil {
+		return err
+	}
+	flags = append(flags, "-arch", runtime.GOARCH, "-out", out)
+	fetched := []string{"GOPROXY=file://" + strings.TrimSpace(string(modules)) + "/cache/download", "GOSUMDB=off"}
+	for _, proxy := range [][]string{fetched, nil} {
+		cmd := exec.Command(program.Require(t, "make"), "packages", "PACKAGES="+strings.Join(flags, " "))
+		cmd.Dir, cmd.Env = checkout, append(os.Environ(), proxy...)
+		text, failed := cmd.CombinedOutput()
+		if failed == nil {
+			return nil
+		}
+		err = fmt.Errorf("make packages: %w\n%s", failed, text)
+	}
+	return err
+}
