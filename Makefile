@@ -22,16 +22,20 @@ ISOLATE := sh "$(CURDIR)/cluster-test/isolate.sh"
 # The timeout allows for a cold build cache, because some tests build weir. `make lint` runs vet.
 GOTEST = $(ISOLATE) $(GO) test $(NOPGO) -vet=off -timeout 20m
 
+# For the targets that select tests by name: it fails if none matches.
+GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/require-tests.sh" $(GOTEST) -count=1
+
 # Environments that enable the slow tests and the failure scenarios.
 SLOW      := WEIR_SLOW_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
-.PHONY: all build run pages packages package-tools test test-slow cluster soak race fuzz h2spec h2spec-fetch bench compare crash measure measure-docs profile lint staticcheck vet cover tidy clean help need-go
+.PHONY: all help need-go build run packages package-tools test test-slow race fuzz test-scenarios test-docs soak h2spec h2spec-fetch
+.PHONY: bench compare fuzz-config profile measure measure-docs lint staticcheck vet cover tidy clean cluster pages crash
 
 all: build test
 
 help: ## Show this list.
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 need-go:
 	@[ -n "$$($(GO) env GOTOOLCHAIN 2>/dev/null)" ] || { \
@@ -66,7 +70,7 @@ test-slow: need-go ## Run the fast and the slow tests. The slow ones use real ti
 # so packages that use synctest run on one thread.
 RACETEST = CGO_ENABLED=1 GORACE=halt_on_error=1 $(SLOW) $(GOTEST) -race -parallel 4 $(TESTFLAGS)
 race: need-go ## Run the fast and the slow tests with the race detector.
-	@list=$$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(PKG)) || exit 1; code=0; \
+	@list=$$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(PKG)) && [ -n "$$list" ] || exit 1; code=0; \
 	fake=$$(echo "$$list" | awk '/testing\/synctest/ { print $$1 }'); real=$$(echo "$$list" | awk '!/testing\/synctest/ { print $$1 }'); \
 	[ -z "$$fake" ] || $(RACETEST) -p 3 -cpu 1 $$fake || code=1; \
 	[ -z "$$real" ] || $(RACETEST) -p 2 $$real || code=1; \
@@ -78,7 +82,8 @@ race: need-go ## Run the fast and the slow tests with the race detector.
 FUZZBUILD = $(if $(SEED),-gcflags='github.com/weir-lb/weir/...=-d=libfuzzer',-fuzz .)
 FUZZCACHE = $(CURDIR)/bin/fuzz/$(if $(SEED),seeded,cache)
 fuzz: need-go ## Fuzz each target for FUZZTIME (10s). SEED=1 FUZZTIME=2000x runs a fixed number of seeded mutations.
-	@rm -rf bin/fuzz/seeded; mkdir -p bin/fuzz; $(GO) list -f '{{.ImportPath}} {{.Dir}}' $(PKG) | { while read -r pkg dir; do \
+	@list=$$($(GO) list -f '{{.ImportPath}} {{.Dir}}' $(PKG)) && [ -n "$$list" ] || exit 1; \
+	rm -rf bin/fuzz/seeded; mkdir -p bin/fuzz; echo "$$list" | { while read -r pkg dir; do \
 	  targets=$$(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' "$$dir"/*_test.go 2>/dev/null); \
 	  [ -n "$$targets" ] || continue; \
 	  $(GO) test $(NOPGO) -vet=off -ldflags=-w -c $(FUZZBUILD) -o bin/fuzz/test "$$pkg" || exit 1; \
@@ -92,17 +97,17 @@ fuzz: need-go ## Fuzz each target for FUZZTIME (10s). SEED=1 FUZZTIME=2000x runs
 	done; [ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }; }
 
 RUN = $(if $(SCENARIO),TestScenarios/$(SCENARIO),TestScenarios|VirtualIP)
-cluster: need-go ## Run the failure scenarios, in network namespaces if root. SCENARIO=T05 selects one; SCENARIO=T21 ROUNDS=20 repeats upgrades and restarts.
-	@cd cluster-test && $(SCENARIOS) $(GOTEST) -count=1 -parallel 4 $(TESTFLAGS) -run '$(RUN)'
+test-scenarios: need-go ## Run the failure scenarios, in network namespaces if root. SCENARIO=T05 selects one; SCENARIO=T21 ROUNDS=20 repeats upgrades and restarts.
+	@cd cluster-test/scenarios && $(SCENARIOS) $(GOTEST_SELECTED) -parallel 4 $(TESTFLAGS) -run '$(RUN)'
 
-pages: need-go ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
-	@cd cluster-test && $(SCENARIOS) $(GOTEST) -count=1 -run 'TestProduction|TestVagrant'
+test-docs: need-go ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
+	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant'
 
 soak: need-go ## Inject random failures into a cluster. SEED=n repeats a run; TIME=10m sets its duration.
-	@cd cluster-test && $(SCENARIOS) SEED=$(SEED) TIME=$(TIME) $(GOTEST) -count=1 -timeout 0 -run TestSoak
+	@cd cluster-test/scenarios && $(SCENARIOS) SEED=$(SEED) TIME=$(TIME) $(GOTEST_SELECTED) -timeout 0 -run TestSoak
 
 h2spec: h2spec-fetch ## Run the h2spec HTTP/2 conformance suite.
-	PATH="$(CURDIR)/bin:$$PATH" WEIR_NEED_PROGRAMS=1 $(SLOW) $(GOTEST) -count=1 -run TestH2spec ./cluster-test
+	PATH="$(CURDIR)/bin:$$PATH" WEIR_NEED_PROGRAMS=1 $(SLOW) $(GOTEST_SELECTED) -run TestH2spec ./cluster-test/e2e/traffic
 
 h2spec-fetch: need-go # download and build it
 	@GOBIN="$(CURDIR)/bin" $(GO) install $(H2SPEC)
@@ -115,8 +120,8 @@ compare: build ## Compare weir's responses with nginx's on generated configurati
 	@$(GO) build -o bin/compare ./cluster-test/compare
 	@exec $(ISOLATE) bin/compare
 
-crash: need-go ## Search for a request, configuration or runtime change that crashes weir or exhausts its memory. Options: SEED=1, COUNT=1000.
-	@$(SLOW) CRASH_SEED=$(SEED) CRASH_COUNT=$(or $(COUNT),1000) $(GOTEST) -count=1 -timeout 0 -run 'TestNo(Request|Configuration)Crashes' ./cluster-test/compare
+fuzz-config: need-go ## Search for a request, configuration or runtime change that crashes weir or exhausts its memory. Options: SEED=1, COUNT=1000.
+	@$(SLOW) CRASH_SEED=$(SEED) CRASH_COUNT=$(or $(COUNT),1000) $(GOTEST_SELECTED) -timeout 0 -run 'TestNo(Request|Configuration)Crashes' ./cluster-test/compare
 
 profile: build ## Profile one benchmark case, for example CASE=get-1k.
 	@$(GO) build -o bin/bench ./cluster-test/bench
@@ -150,3 +155,8 @@ tidy: need-go ## Run go mod tidy in both modules.
 
 clean: ## Remove build output and the files of make run.
 	rm -rf bin run
+
+# Former names of targets.
+cluster: test-scenarios
+pages: test-docs
+crash: fuzz-config

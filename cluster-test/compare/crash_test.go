@@ -30,7 +30,7 @@ const maxPeakMemory = 256 << 20
 // TestNoRequestCrashes runs the real binary on generated configurations that pass -t and sends it generated requests and
 // sessions. The process must not end, panic or exceed maxPeakMemory, and must be able to finish every request.
 //
-// A seed always gives the same case. CRASH_SEED and CRASH_COUNT choose the cases, as `make crash` does; WEIR names another binary.
+// A seed always gives the same case. CRASH_SEED and CRASH_COUNT choose the cases, as `make fuzz-config` does; WEIR names another binary.
 func TestNoRequestCrashes(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

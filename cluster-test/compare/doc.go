@@ -28,7 +28,7 @@
 //	stream_backend.go  the backends
 //	stream.go          running, comparing and minimizing a case; known differences
 //
-// TestNoRequestCrashes (`make crash`) uses the same generators without nginx, to find configurations in which a request
-// crashes weir or exhausts its memory. TestNoConfigurationCrashes, also part of `make crash`, tries extreme numbers, nesting
+// TestNoRequestCrashes (`make fuzz-config`) uses the same generators without nginx, to find configurations in which a request
+// crashes weir or exhausts its memory. TestNoConfigurationCrashes, also part of `make fuzz-config`, tries extreme numbers, nesting
 // and includes with -t, reloads and runtime changes, under limits of memory and CPU time.
 package main

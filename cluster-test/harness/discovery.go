@@ -44,7 +44,7 @@ func ARecords(name string, addrs ...string) dnstest.Response {
 
 // KubernetesObject holds the fields of a Kubernetes object that the test needs.
 type KubernetesObject struct {
-	Text string // the YAML document
+	Text string `yaml:"-"` // the YAML document
 	Kind string
 	Data map[string]string
 	Spec struct {
@@ -101,8 +101,6 @@ func NewRegistryCertificate(t *testing.T, addr netip.Addr) (certPEM, keyPEM []by
 	conf.RootCAs.AppendCertsFromPEM(certPEM)
 	return certPEM, keyPEM, conf
 }
-
-// These tests discover servers in a fake Consul and Kubernetes. registry_programs_test.go uses the real ones.
 
 // StartFakeRegistry serves a registry with TLS and a token, and returns the discovery block for it.
 func StartFakeRegistry(t *testing.T, kind string) (*registry.Server, string) {

@@ -198,10 +198,11 @@ func TestMakeHelp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	unlisted := []string{"all", "need-go", "staticcheck", "h2spec-fetch", "package-tools", "cluster", "pages", "crash"}
 	var targets []string
 	for _, m := range regexp.MustCompile(`(?m)^([a-z0-9-]+):(.*)$`).FindAllStringSubmatch(string(text), -1) {
 		targets = append(targets, m[1])
-		if inner := []string{"all", "need-go", "staticcheck", "h2spec-fetch", "package-tools"}; !strings.Contains(m[2], "## ") && !slices.Contains(inner, m[1]) {
+		if !strings.Contains(m[2], "## ") && !slices.Contains(unlisted, m[1]) {
 			t.Errorf("make %s has no sentence", m[1])
 		}
 	}

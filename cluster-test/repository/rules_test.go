@@ -78,6 +78,12 @@ func loadRepository(t *testing.T) repository {
 	return h
 }
 
+// harnessDir is the package of helpers that the integration tests share.
+const harnessDir = "cluster-test/harness"
+
+// isTestCode reports whether the rules for tests apply to the file.
+func (s sourceFile) isTestCode() bool { return s.test || s.dir == harnessDir }
+
 // imports returns the file's import paths.
 func (s sourceFile) imports() []string {
 	var paths []string
@@ -244,7 +250,7 @@ func (h repository) calls(s sourceFile, pkg string, names ...string) []int {
 
 func checkNoDirectSkips(t *testing.T, h repository) {
 	for _, s := range h.files {
-		if !s.test || s.dir == "internal/testing/program" {
+		if !s.isTestCode() || s.dir == "internal/testing/program" {
 			continue
 		}
 		for _, line := range h.calls(s, "exec", "LookPath") {

@@ -16,12 +16,15 @@ func checkNoSleepInTests(t *testing.T, h repository) {
 	packages := map[string][]*ast.File{}
 	lines := map[string][]string{}
 	for _, s := range h.files {
-		if s.test {
+		if s.isTestCode() {
 			packages[s.dir] = append(packages[s.dir], s.ast)
 			lines[h.fset.Position(s.ast.Pos()).Filename] = s.lines
 		}
 	}
-	for _, files := range packages {
+	for dir, files := range packages {
+		if isIntegrationTestPackage(dir) && dir != harnessDir {
+			files = slices.Concat(files, packages[harnessDir])
+		}
 		for pos, test := range findSleeps(files) {
 			if at := h.fset.Position(pos); !strings.Contains(lines[at.Filename][at.Line-1], "// simulated") {
 				t.Errorf("%s: %s sleeps; wait for the event, use testing/synctest, or call testtier.Slow", at, test)
@@ -101,9 +104,22 @@ func (f *sleepFinder) caller(fn *ast.FuncDecl) string {
 func (f *sleepFinder) mention(name string) { f.mentioned[name] = cmp.Or(f.mentioned[name], f.test) }
 
 func (f *sleepFinder) mentionType(x ast.Expr) {
-	if name, ok := x.(*ast.Ident); ok {
-		f.mention("type " + name.Name)
+	if name := helperName(x); name != "" {
+		f.mention("type " + name)
 	}
+}
+
+// helperName returns f for the expressions f and harness.f, and "" for any other.
+func helperName(x ast.Expr) string {
+	switch x := x.(type) {
+	case *ast.Ident:
+		return x.Name
+	case *ast.SelectorExpr:
+		if pkg, ok := x.X.(*ast.Ident); ok && pkg.Name == "harness" {
+			return x.Sel.Name
+		}
+	}
+	return ""
 }
 
 // visit records a sleep or a mentioned name. It is a callback for ast.Inspect.
@@ -139,7 +155,7 @@ func (f *sleepFinder) visit(n ast.Node) bool {
 		}
 		return !f.bubbles[name]
 	case *ast.SelectorExpr:
-		f.mention("." + n.Sel.Name)
+		f.mention(cmp.Or(helperName(n), "."+n.Sel.Name))
 		ast.Inspect(n.X, f.visit)
 		return false
 	case *ast.Ident:
@@ -187,6 +203,7 @@ func TestFindSleeps(t *testing.T) {
 		`for ; !done(); <-time.After(1) {}`:                 1,
 		`select { case <-time.After(1): }`:                  1,
 		`go nap(); x{}.doze()`:                              2,
+		`harness.nap(); harness.x{}.doze()`:                 2,
 		`synctest.Test(t, func() {}); nap()`:                1,
 		`t.Run("", func() { testtier.Slow(t) }); nap()`:     1,
 		`select { case <-time.After(1): nap(); case <-c: }`: 1,

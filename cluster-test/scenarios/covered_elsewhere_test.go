@@ -20,26 +20,26 @@ func coveredScenarios() []coveredScenario {
 		{"T10", "only the nodes that probe a backend cannot reach it", "lb/health TestClusterOneNodeCannotReachServer TestClusterPartitionedNodeChecksAll"},
 		{"T12", "updates arrive late, duplicated and out of order", "gossip TestMergeLaws TestReplay; consensus TestRetriesAreDeduplicated"},
 		{"T13", "clocks are skewed", "consensus TestLogTimeResetAfterLeaderClockSkew TestClockSkewIsLoggedOnce; lb/upstream TestFutureTimestampsAreCapped; node/admin TestClockSkew"},
-		{"T14", "disks are full", "consensus TestLowDiskSpace TestAllDisksAreAlmostFull TestHistoryOnAFullDisk; cluster-test TestClusterFullDisk TestStandaloneDiskFaults"},
+		{"T14", "disks are full", "consensus TestLowDiskSpace TestAllDisksAreAlmostFull TestHistoryOnAFullDisk; cluster-test/scenarios TestClusterFullDisk; cluster-test/e2e/management TestStandaloneDiskFaults"},
 		{"T15", "the leader's disk hangs", "consensus TestClusterConvergesAfterLeaderFaults TestLeaderDiskFailure TestFailStopStaysFailedAfterHungWrite"},
 		{"T16", "a disk fails during an election", "consensus TestDiskTurnsReadOnly TestFailStopFailsOnceAndPermanently"},
-		{"T17", "files in the data directory are corrupt", "consensus TestCorruptStoreIsQuarantined TestCorruptSnapshotAndLastGoodState TestStandaloneWithCorruptStore TestStoreTruncatedWhileOpen; cluster-test TestStandaloneDamagedFiles"},
-		{"T18", "a node returns with an old data directory, or after a long time", "cluster-test TestClusterDataRolledBack; consensus TestRestartAfterSnapshotInstall"},
-		{"T19", "a node loses its data directory or changes its address", "cluster-test TestClusterReportsOutOfSyncNodes TestMoveAllMachines"},
+		{"T17", "files in the data directory are corrupt", "consensus TestCorruptStoreIsQuarantined TestCorruptSnapshotAndLastGoodState TestStandaloneWithCorruptStore TestStoreTruncatedWhileOpen; cluster-test/e2e/management TestStandaloneDamagedFiles"},
+		{"T18", "a node returns with an old data directory, or after a long time", "cluster-test/e2e/clustering TestClusterDataRolledBack; consensus TestRestartAfterSnapshotInstall"},
+		{"T19", "a node loses its data directory or changes its address", "cluster-test/e2e/clustering TestClusterReportsOutOfSyncNodes TestMoveAllMachines"},
 		{"T20", "a removed node returns", "node TestRemovedWhileOffline"},
 		{"T22", "an upgrade fails, before or soon after the new process serves", "cmd/weir TestFailedUpgrade"},
 		{"T24", "200 operators change the same servers concurrently", "consensus TestNothingIsLostWhenTheLeaderDies"},
-		{"T25", "all machines are replaced, one by one", "cluster-test TestReplaceMachinesOneByOne; consensus TestVoteIsHandedOver"},
-		{"T26", "new nodes start at the same time, in any order", "cluster-test TestClusterForms; consensus TestPromiseIsExclusive TestManyStartAtOnce"},
-		{"T27", "gossip keys rotate while a node is down; foreign nodes connect", "gossip TestKeyRotation; cluster-test TestClusterRejectsForeignNodes"},
+		{"T25", "all machines are replaced, one by one", "cluster-test/e2e/clustering TestReplaceMachinesOneByOne; consensus TestVoteIsHandedOver"},
+		{"T26", "new nodes start at the same time, in any order", "cluster-test/e2e/clustering TestClusterForms; consensus TestPromiseIsExclusive TestManyStartAtOnce"},
+		{"T27", "gossip keys rotate while a node is down; foreign nodes connect", "gossip TestKeyRotation; cluster-test/e2e/clustering TestClusterRejectsForeignNodes"},
 		{"T28", "a node has a wrong certificate, or only the gossip key", "node TestUnauthenticatedNodesRejected; gossip TestImpostors"},
 		{"T30", "DNS times out, fails or gives inconsistent answers", "discovery TestWatch TestUnresponsiveServerIsQueriedLast; node/statesync TestMassRemovalNeedsConfirmation"},
 		{"T31", "DNS changes while there is no leader", "node/statesync TestDNSWithoutLeader"},
-		{"T33", "the virtual IP's holder stops, crashes, hangs or is partitioned", "cluster-test TestFailoverOfVirtualIP TestVirtualIPFirewall TestVirtualIPProcessFailures TestVirtualIPAfterPartition"},
-		{"T34", "a node crashes while it learns sessions", "cluster-test TestClusterSessionAffinity; node/statesync TestSessionsAtRate"},
-		{"T35", "clients exceed a cluster-wide rate limit", "cluster-test TestClusterWideRateLimit"},
+		{"T33", "the virtual IP's holder stops, crashes, hangs or is partitioned", "cluster-test/scenarios TestFailoverOfVirtualIP TestVirtualIPFirewall TestVirtualIPProcessFailures TestVirtualIPAfterPartition"},
+		{"T34", "a node crashes while it learns sessions", "cluster-test/e2e/clustering TestClusterSessionAffinity; node/statesync TestSessionsAtRate"},
+		{"T35", "clients exceed a cluster-wide rate limit", "cluster-test/e2e/clustering TestClusterWideRateLimit"},
 		{"T36", "100 nodes join, leave and are partitioned", "gossip TestLargeCluster TestJoinStorm TestPartition"},
-		{"T40", "a single node is killed during writes; it grows to three nodes", "cluster-test TestKillWhileWriting; consensus TestStandaloneGrowsAndIgnoresOtherCluster"},
+		{"T40", "a single node is killed during writes; it grows to three nodes", "cluster-test/e2e/management TestKillWhileWriting; consensus TestStandaloneGrowsAndIgnoresOtherCluster"},
 	}
 }
 
@@ -94,9 +94,9 @@ func TestReadmeScenarioMatchesSource(t *testing.T) {
 		}
 		return strings.Join(strings.Fields(string(text)), " ")
 	}
-	_, shown, _ := strings.Cut(words("README.md"), "```go ")
+	_, shown, _ := strings.Cut(words("../README.md"), "```go ")
 	shown, _, _ = strings.Cut(shown, " ```")
-	if shown == "" || !strings.Contains(words("scenario_network_test.go"), shown) {
+	if shown == "" || !strings.Contains(words("network_faults_test.go"), shown) {
 		t.Errorf("no scenario matches the README's example %q", shown)
 	}
 }

@@ -38,7 +38,7 @@ type detection struct {
 }
 
 // summaryCheck compares the health summaries of all nodes with the faults that a test has injected. It has a real-time
-// limit, so only the tests of "make cluster" may use it.
+// limit, so only the tests of "make test-scenarios" may use it.
 type summaryCheck struct {
 	t         *testing.T
 	await     func(what string, check func() error)

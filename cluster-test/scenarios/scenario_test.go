@@ -263,7 +263,7 @@ func (d *scenarioEnv) note(format string, took time.Duration) {
 	d.notes = append(d.notes, fmt.Sprintf(format, took.Seconds()))
 }
 
-// maxParallelScenarios is lower than the -parallel flag of "make cluster": the scenarios keep the CPUs busy, while the
+// maxParallelScenarios is lower than the -parallel flag of "make test-scenarios": the scenarios keep the CPUs busy, while the
 // virtual IP tests mostly wait.
 const maxParallelScenarios = 2
 

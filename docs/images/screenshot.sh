@@ -10,4 +10,4 @@ trap 'kill -TERM -$demo; wait' EXIT
 
 url=http://localhost:${DASHBOARD_PORT:-8090}/
 curl -fs -o /dev/null --retry 120 --retry-delay 1 --retry-all-errors "$url"
-WEIR_SCREENSHOT_URL=$url WEIR_NEED_PROGRAMS=1 go test -tags screenshot -vet=off -count=1 -run '^TestScreenshot$' ./cluster-test
+WEIR_SCREENSHOT_URL=$url WEIR_NEED_PROGRAMS=1 go test -tags screenshot -vet=off -count=1 -run '^TestScreenshot$' ./cluster-test/e2e/management

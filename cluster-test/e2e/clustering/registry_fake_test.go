@@ -25,6 +25,8 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 )
 
+// These tests discover servers in a fake Consul and Kubernetes. registry_real_test.go uses the real ones.
+
 // HTTP and stream upstreams follow a registry, and keep their servers across an outage and a reload.
 func TestServersFollowRegistry(t *testing.T) {
 	t.Parallel()

@@ -80,10 +80,10 @@ func SkipUnlessMeasuring(t testing.TB) {
 	}
 }
 
-// SkipUnlessScenariosEnabled skips a failure scenario unless WEIR_SCENARIOS is 1, as set by `make cluster`.
+// SkipUnlessScenariosEnabled skips a failure scenario unless WEIR_SCENARIOS is 1, as set by `make test-scenarios`.
 func SkipUnlessScenariosEnabled(t testing.TB) {
 	t.Helper()
 	if os.Getenv("WEIR_SCENARIOS") != "1" {
-		t.Skip("failure scenario; run it with make cluster, make pages or make soak")
+		t.Skip("failure scenario; run it with make test-scenarios, make test-docs or make soak")
 	}
 }

@@ -1,5 +1,5 @@
 // Package registry is a fake service registry for tests. It serves the same services through Consul's HTTP API and the Kubernetes
-// EndpointSlice API. cluster-test/registry_programs_test.go checks weir against the real programs.
+// EndpointSlice API. cluster-test/e2e/clustering/registry_real_test.go checks weir against the real programs.
 package registry
 
 import (

@@ -1,4 +1,4 @@
-// The JavaScript clients of client_test.go: Node.js with http or fetch, and a browser page with fetch and EventSource.
+// The JavaScript clients of clients_test.go: Node.js with http or fetch, and a browser page with fetch and EventSource.
 async function visitAll(origin, kind) {
   const said = [];
   const name = kind + Math.random().toString(36).slice(2);
