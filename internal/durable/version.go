@@ -10,6 +10,20 @@ import (
 // something important. The newer version can still use it.
 var ErrNewerFormat = errors.New("written by a newer version of weir")
 
+// NewerFormatError is ErrNewerFormat with the versions involved.
+type NewerFormatError struct {
+	Version    int // of the data
+	MaxVersion int // the newest that this binary supports
+}
+
+// Error implements error.
+func (e *NewerFormatError) Error() string {
+	return fmt.Sprintf("%v: format version %d, this binary supports up to %d", ErrNewerFormat, e.Version, e.MaxVersion)
+}
+
+// Unwrap returns ErrNewerFormat.
+func (e *NewerFormatError) Unwrap() error { return ErrNewerFormat }
+
 // DecodeVersionedJSON decodes a JSON file that another version of weir may have written. The file's "version" defaults to 1 and
 // increases only for changes that older readers must not ignore. A version above maxVersion returns ErrNewerFormat. Unknown
 // fields are ignored.
@@ -19,7 +33,7 @@ func DecodeVersionedJSON(text []byte, maxVersion int, into any) error {
 		return err
 	}
 	if header.Version > maxVersion {
-		return fmt.Errorf("%w: format version %d, this binary supports up to %d", ErrNewerFormat, header.Version, maxVersion)
+		return &NewerFormatError{Version: header.Version, MaxVersion: maxVersion}
 	}
 	return json.Unmarshal(text, into)
 }

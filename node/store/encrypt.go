@@ -95,8 +95,8 @@ func (s *Store) plaintext(st *state.State, key string) ([]byte, error) {
 	}
 	data, ok := decrypt(s.encryptionKeys(st), doc.Data, key)
 	if !ok {
-		return nil, fmt.Errorf(`cannot decrypt replicated document %q: it was encrypted with another cluster secret; `+
-			`put that secret back, and change it only with "weir cluster keys rotate secret"`, key)
+		return nil, fmt.Errorf(`%w %q: it was encrypted with another cluster secret; `+
+			`put that secret back, and change it only with "weir cluster keys rotate secret"`, ErrDecrypt, key)
 	}
 	return data, nil
 }

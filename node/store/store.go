@@ -1,6 +1,6 @@
 // Package store is a small replicated key-value store on the Raft state, for features whose data the state machine need
 // not understand: certificates, ACME orders, shared configurations, cache purges and releases. Each feature owns a key
-// prefix and versions its own documents.
+// prefix, and reads and writes its versioned JSON documents through Document.
 //
 // Reads are local and need no quorum. Writes are atomic, can be conditional, and can be made on any node. Confidential
 // documents are encrypted with a key derived from the cluster secret, and re-encrypted when that rotates (encrypt.go).
@@ -25,6 +25,9 @@ const MaxWriteSize = 256 << 10
 
 // ErrConflict means that a document did not have the revision that a write required.
 var ErrConflict = errors.New("concurrent modification")
+
+// ErrDecrypt means that none of this node's cluster secrets decrypts a document.
+var ErrDecrypt = errors.New("cannot decrypt replicated document")
 
 // Log is the replicated log that holds the documents.
 type Log interface {
@@ -139,15 +142,28 @@ type Write struct {
 	IncludeInBackup bool // include the document in backups
 	// IfRevision, if not nil, is the revision that the document must have. 0 means that it must not exist.
 	IfRevision *uint64
+
+	check func(*Store) error // set by Document; an error prevents the write
+}
+
+// If returns w on the condition that the document has the given revision.
+func (w Write) If(revision uint64) Write {
+	w.IfRevision = &revision
+	return w
 }
 
 // Write commits the writes atomically and returns their revision once this node has applied them. The error is
-// ErrConflict or one of consensus.Consensus.Propose.
+// ErrConflict, a Document's refusal, or one of consensus.Consensus.Propose.
 func (s *Store) Write(ctx context.Context, writes ...Write) (revision uint64, err error) {
 	size := 0
 	st := s.log.State()
 	batch := make(state.Batch, len(writes))
 	for i, w := range writes {
+		if w.check != nil {
+			if err := w.check(s); err != nil {
+				return 0, err
+			}
+		}
 		size += len(w.Data)
 		batch[i] = s.toChange(st, w)
 	}

@@ -24,7 +24,7 @@ type storedAccount struct {
 }
 
 func (a *storedAccount) save(ctx context.Context) (err error) {
-	a.revision, err = a.store.Write(ctx, a.toStoreWrite(a.documentKey, a.revision))
+	a.revision, err = a.store.Write(ctx, accountDocument(a.documentKey).Put(&a.account).If(a.revision))
 	if err != nil {
 		return storeError{err}
 	}
@@ -55,7 +55,7 @@ func (s *caSession) withAccount(ctx context.Context, st *store.Store, f func(*st
 		return ctx.Err()
 	}
 	a := &storedAccount{store: st, documentKey: s.accountDocumentKey()}
-	a.account, a.revision, err = load[account](st, a.documentKey)
+	a.account, a.revision, err = accountDocument(a.documentKey).Read(st)
 	if err != nil {
 		return storeError{err}
 	}

@@ -67,7 +67,7 @@ func (r *Responder) challengesFromStore() map[store.Entry][]pendingChallenge {
 		if !known {
 			// If the ACME order cannot be loaded, this node does not serve its challenges. The error is ignored here,
 			// because the node that placed the order reports that this node did not confirm them.
-			o, _, _ := load[order](r.store, entry.Key)
+			o, _, _ := orderDocument(strings.TrimPrefix(entry.Key, orderKeyPrefix)).Read(r.store)
 			for _, c := range o.Challenges {
 				list = append(list, pendingChallenge{c, sync.OnceValues(func() (*tls.Certificate, error) { return acmez.TLSALPN01ChallengeCert(c.toACME()) })})
 			}

@@ -21,7 +21,6 @@ const documentVersion = 1
 // renewalSchedule records when a certificate is next ordered or its renewal window checked. It is rewritten whenever the
 // certificate's ACME order changes.
 type renewalSchedule struct {
-	Version  int  `json:"version"`
 	Ordering bool `json:"ordering,omitempty"` // an issuance attempt is unfinished; a new Raft leader resumes it at once
 
 	// Fields that describe the current certificate.
@@ -48,7 +47,6 @@ type renewalSchedule struct {
 
 // order is an ACME certificate order that is still in progress. It is stored encrypted.
 type order struct {
-	Version    int         `json:"version"`
 	IssuerURI  string      `json:"issuer"`
 	Key        []byte      `json:"key"`           // the certificate's private key, in PEM
 	URL        string      `json:"url,omitempty"` // empty until the CA has created the order
@@ -79,59 +77,49 @@ type challenge struct {
 
 // account is an account with a CA. It is stored encrypted.
 type account struct {
-	Version  int      `json:"version"`
 	Key      []byte   `json:"key,omitempty"` // the account's private key in PEM; empty if the configuration names a key file
 	URL      string   `json:"url,omitempty"` // the account's URL at the CA; empty until registered
 	Contacts []string `json:"contacts,omitempty"`
 	NextKey  []byte   `json:"next_key,omitempty"` // replaces the Key of a deactivated account once it is registered
 }
 
-// load reads a document. If it does not exist, the value is zero and the revision 0.
-func load[T any](s *store.Store, key string) (doc T, revision uint64, err error) {
-	data, revision, err := s.Get(key)
-	if err == nil && revision != 0 {
-		doc, err = decode[T](data)
+func scheduleDocument(id string) store.Document[renewalSchedule] {
+	return store.Document[renewalSchedule]{
+		Key:             scheduleKeyPrefix + id,
+		Version:         documentVersion,
+		IncludeInBackup: true,
+		WrapError:       wrapReadError,
 	}
-	if err != nil {
-		err = fmt.Errorf("read %q: %w", key, err)
-	}
-	return doc, revision, err
 }
 
-func decode[T any](data []byte) (doc T, err error) {
-	var header struct {
-		Version int `json:"version"`
-	}
-	if err := json.Unmarshal(data, &header); err != nil {
-		return doc, err
-	}
-	if header.Version > documentVersion {
-		return doc, fmt.Errorf("the stored ACME data has format version %d, written by a newer weir; upgrade this node", header.Version)
-	}
-	err = json.Unmarshal(data, &doc)
-	return doc, err
+func orderDocument(id string) store.Document[order] {
+	return store.Document[order]{Key: orderKeyPrefix + id, Version: documentVersion, Encrypt: true, WrapError: wrapReadError}
 }
 
-func encode(doc any) []byte {
-	data, _ := json.Marshal(doc) // fails only for years beyond 9999, which neither JSON nor X.509 can supply
+func accountDocument(key string) store.Document[account] {
+	return store.Document[account]{Key: key, Version: documentVersion, Encrypt: true, IncludeInBackup: true, WrapError: wrapReadError}
+}
+
+func wrapReadError(key string, err error) error {
+	if version, ok := store.NewerVersion(err); ok {
+		err = fmt.Errorf("the stored ACME data has format version %d, written by a newer weir; upgrade this node", version)
+	}
+	return fmt.Errorf("read %q: %w", key, err)
+}
+
+func encode(value any) []byte {
+	data, _ := json.Marshal(value) // fails only for years beyond 9999, which neither JSON nor X.509 can supply
 	return data
 }
 
 func (s renewalSchedule) toStoreWrite(id string, ifRevision uint64) store.Write {
-	s.Version = documentVersion
-	return store.Write{Key: scheduleKeyPrefix + id, Data: encode(s), IncludeInBackup: true, IfRevision: &ifRevision}
+	return scheduleDocument(id).Put(&s).If(ifRevision)
 }
 
 // toStoreWrite returns the write that stores o, or deletes the order if o is nil.
 func (o *order) toStoreWrite(id string) store.Write {
 	if o == nil {
-		return store.Write{Key: orderKeyPrefix + id, Delete: true}
+		return orderDocument(id).Delete()
 	}
-	o.Version = documentVersion
-	return store.Write{Key: orderKeyPrefix + id, Data: encode(o), Encrypt: true}
-}
-
-func (a account) toStoreWrite(key string, ifRevision uint64) store.Write {
-	a.Version = documentVersion
-	return store.Write{Key: key, Data: encode(a), Encrypt: true, IncludeInBackup: true, IfRevision: &ifRevision}
+	return orderDocument(id).Put(o)
 }

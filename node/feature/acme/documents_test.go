@@ -23,13 +23,13 @@ func TestDocumentFormats(t *testing.T) {
 	storetest.Put(t, s, "acme/order/old", orderJSON)
 	storetest.Put(t, s, "acme/account/old", accountJSON)
 
-	schedule, _, scheduleErr := load[renewalSchedule](s, scheduleKeyPrefix+"old")
-	o, _, orderErr := load[order](s, orderKeyPrefix+"old")
-	a, _, accountErr := load[account](s, accountKeyPrefix+"old")
+	schedule, _, scheduleErr := scheduleDocument("old").Read(s)
+	o, _, orderErr := orderDocument("old").Read(s)
+	a, _, accountErr := accountDocument(accountKeyPrefix + "old").Read(s)
 	if err := errors.Join(scheduleErr, orderErr, accountErr); err != nil {
 		t.Fatal(err)
 	}
-	mustWrite(t, s, schedule.toStoreWrite("new", 0), o.toStoreWrite("new"), a.toStoreWrite(accountKeyPrefix+"new", 0))
+	mustWrite(t, s, schedule.toStoreWrite("new", 0), o.toStoreWrite("new"), accountDocument(accountKeyPrefix+"new").Put(&a))
 	log.Expect("acme/schedule/new", storetest.Stored{Data: scheduleJSON, Backup: true})
 	log.Expect("acme/order/new", storetest.Stored{Data: orderJSON, Confidential: true})
 	log.Expect("acme/account/new", storetest.Stored{Data: accountJSON, Confidential: true, Backup: true})

@@ -54,11 +54,11 @@ func (j *certificateJob) load(ctx context.Context) (err error) {
 	if err := j.store.Sync(ctx); err != nil { // a new Raft leader may not have applied all committed entries yet
 		return err
 	}
-	j.schedule, j.scheduleRevision, err = load[renewalSchedule](j.store, scheduleKeyPrefix+j.conf.ID)
+	j.schedule, j.scheduleRevision, err = scheduleDocument(j.conf.ID).Read(j.store)
 	if err != nil {
 		return err
 	}
-	stored, revision, err := load[order](j.store, orderKeyPrefix+j.conf.ID)
+	stored, revision, err := orderDocument(j.conf.ID).Read(j.store)
 	if err != nil {
 		return err
 	}

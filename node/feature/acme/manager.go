@@ -202,7 +202,7 @@ func (s *scheduler) nextJobTime(id string, exists bool, is *issuer, now time.Tim
 	if _, revision, _ := s.opts.Store.Get(scheduleKeyPrefix + id); revision != state.scheduleRevision {
 		// The error is ignored: an unreadable renewal schedule stays zero, which makes a job due at once, and that job
 		// reports the error.
-		state.schedule, state.scheduleRevision, _ = load[renewalSchedule](s.opts.Store, scheduleKeyPrefix+id)
+		state.schedule, state.scheduleRevision, _ = scheduleDocument(id).Read(s.opts.Store)
 	}
 	if certs.RenewalRequestRevision(s.opts.Store, id) != 0 {
 		return time.Time{}
@@ -249,7 +249,7 @@ func (m *Manager) deleteObsoleteCertificates(ctx context.Context, cfg *Config, n
 		if configured[id] || !isCertificateObsolete(m.opts.Store, id, now) {
 			continue
 		}
-		writes := append(certs.DeleteCertificate(id), (*order)(nil).toStoreWrite(id), store.Write{Key: entry.Key, Delete: true, IfRevision: &entry.Revision})
+		writes := append(certs.DeleteCertificate(id), orderDocument(id).Delete(), scheduleDocument(id).Delete().If(entry.Revision))
 		if _, err := m.opts.Store.Write(ctx, writes...); err != nil {
 			return // stop on a store error; the next deleteObsoleteCertificates call retries
 		}
@@ -258,8 +258,8 @@ func (m *Manager) deleteObsoleteCertificates(ctx context.Context, cfg *Config, n
 }
 
 func isCertificateObsolete(st *store.Store, id string, now time.Time) bool {
-	s, _, scheduleErr := load[renewalSchedule](st, scheduleKeyPrefix+id)
-	o, _, orderErr := load[order](st, orderKeyPrefix+id)
+	s, _, scheduleErr := scheduleDocument(id).Read(st)
+	o, _, orderErr := orderDocument(id).Read(st)
 	current, err := certs.GetCertificate(st, id)
 	lastUse := later(s.FailedAt, o.StartedAt)
 	if current != nil {

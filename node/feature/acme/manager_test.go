@@ -190,7 +190,7 @@ func TestSelectChallenge(t *testing.T) {
 		{`{"validated": {"a.test": "http-01"}, "failed_validations": {"ca a.test": "http-01"}}`, acme.StatusPending, alpn},
 		{`{"failed_validations": {"ca b.test": "http-01", "fallback a.test": "http-01"}}`, acme.StatusPending, http01},
 	} {
-		j.schedule, err = decode[renewalSchedule]([]byte(c.schedule))
+		j.schedule, err = scheduleDocument("id").Decode([]byte(c.schedule))
 		offered := []acme.Challenge{{Type: "dns-01"}, {Type: alpn}, {Type: http01, Status: c.httpStatus}}
 		got := j.usableChallenges(j.issuer, &acme.Authorization{Identifier: identifierOf("a.test"), Challenges: offered})
 		if err != nil || len(got) != 2 || got[0].Type != c.want {

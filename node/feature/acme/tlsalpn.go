@@ -2,7 +2,6 @@ package acme
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
@@ -90,16 +89,12 @@ func (j *certificateJob) withdrawOtherTLSALPNChallenges(ctx context.Context, nam
 
 // withdrawChallenges removes the matching challenges from a stored order, which its own job may be changing or deleting.
 func withdrawChallenges(ctx context.Context, st *store.Store, id string, match func(challenge) bool) error {
-	for {
-		o, revision, err := load[order](st, orderKeyPrefix+id)
-		if err != nil || !slices.ContainsFunc(o.Challenges, match) {
-			return err
+	_, err := orderDocument(id).Update(ctx, st, func(o *order) ([]store.Write, error) {
+		if !slices.ContainsFunc(o.Challenges, match) {
+			return nil, store.ErrUnchanged
 		}
 		o.Challenges = slices.DeleteFunc(o.Challenges, match)
-		write := o.toStoreWrite(id)
-		write.IfRevision = &revision
-		if _, err := st.Write(ctx, write); !errors.Is(err, store.ErrConflict) {
-			return err
-		}
-	}
+		return nil, nil
+	})
+	return err
 }

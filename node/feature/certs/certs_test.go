@@ -110,7 +110,11 @@ func TestInstaller(t *testing.T) {
 			t.Errorf("error for a newer format: %q", text)
 		}
 
-		commit(t, writer, DeleteCertificate("a")...)
+		if _, err := writer.Write(t.Context(), DeleteCertificate("a")...); err == nil {
+			t.Error("a certificate in a newer format was deleted")
+		}
+
+		commit(t, writer, store.Write{Key: keyPairDocumentPrefix + "a", Delete: true})
 		synctest.Wait()
 		want("")
 	})

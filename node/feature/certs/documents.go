@@ -2,7 +2,7 @@ package certs
 
 import (
 	"crypto/x509"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -21,11 +21,10 @@ const (
 // formatVersion is the version of all documents of this package.
 const formatVersion = 1
 
-// keyPairDocument is the stored form of a certificate. Both texts are PEM.
-type keyPairDocument struct {
-	Version int    `json:"version"`
-	Chain   string `json:"chain"`
-	Key     string `json:"key"`
+// keyPair is the stored form of a certificate. Both texts are PEM.
+type keyPair struct {
+	Chain string `json:"chain"`
+	Key   string `json:"key"`
 }
 
 // Certificate is a stored certificate.
@@ -45,46 +44,37 @@ type Status struct {
 	Failures    int       `json:"failures,omitempty"` // consecutive failed attempts
 }
 
-type statusDocument struct {
-	Version int `json:"version"`
-	Status
+func keyPairDocument(id string) store.Document[keyPair] {
+	return store.Document[keyPair]{
+		Key:             keyPairDocumentPrefix + id,
+		Version:         formatVersion,
+		Encrypt:         true,
+		IncludeInBackup: true,
+		WrapError:       wrapReadError,
+	}
 }
 
-// read decodes the stored document at key into into, and returns its revision, which is 0 if it is absent.
-func read(s *store.Store, key string, into any) (revision uint64, err error) {
-	data, revision, err := s.Get(key)
-	if err != nil || revision == 0 {
-		return revision, err
-	}
-	if err := decode(data, into); err != nil {
-		return revision, fmt.Errorf("stored document %q: %w", key, err)
-	}
-	return revision, nil
+func statusDocument(id string) store.Document[Status] {
+	return store.Document[Status]{Key: statusDocumentPrefix + id, Version: formatVersion, WrapError: wrapReadError}
 }
 
-func decode(data []byte, into any) error {
-	var header struct {
-		Version int `json:"version"`
-	}
-	if err := json.Unmarshal(data, &header); err != nil {
-		return err
-	}
-	if header.Version > formatVersion {
-		return fmt.Errorf("format version %d is newer than this binary supports; upgrade weir", header.Version)
-	}
-	return json.Unmarshal(data, into)
+func renewalRequestDocument(id string) store.Document[struct{}] {
+	return store.Document[struct{}]{Key: renewalRequestDocPrefix + id, Version: formatVersion, WrapError: wrapReadError}
 }
 
-// encode returns a document as JSON.
-func encode(document any) []byte {
-	data, _ := json.Marshal(document) // fails only for a time after the year 9999; reading the document back then returns an error
-	return data
+func wrapReadError(key string, err error) error {
+	if errors.Is(err, store.ErrDecrypt) {
+		return err // it names the document
+	}
+	if version, ok := store.NewerVersion(err); ok {
+		err = fmt.Errorf("format version %d is newer than this binary supports; upgrade weir", version)
+	}
+	return fmt.Errorf("stored document %q: %w", key, err)
 }
 
 // GetCertificate returns a stored certificate, or nil if there is none.
 func GetCertificate(s *store.Store, id string) (*Certificate, error) {
-	var d keyPairDocument
-	revision, err := read(s, keyPairDocumentPrefix+id, &d)
+	d, revision, err := keyPairDocument(id).Read(s)
 	if err != nil || revision == 0 {
 		return nil, err
 	}
@@ -107,13 +97,12 @@ func PutCertificate(id string, chain, key []byte) (store.Write, error) {
 	if err != nil {
 		return store.Write{}, err
 	}
-	data := encode(keyPairDocument{formatVersion, string(chain), string(key)})
-	return store.Write{Key: keyPairDocumentPrefix + id, Data: data, Encrypt: true, IncludeInBackup: true}, nil
+	return keyPairDocument(id).Put(&keyPair{Chain: string(chain), Key: string(key)}), nil
 }
 
 // DeleteCertificate returns the writes that remove a certificate with its status and renewal request.
 func DeleteCertificate(id string) []store.Write {
-	return []store.Write{{Key: keyPairDocumentPrefix + id, Delete: true}, {Key: statusDocumentPrefix + id, Delete: true}, ClearRenewalRequest(id)}
+	return []store.Write{keyPairDocument(id).Delete(), statusDocument(id).Delete(), ClearRenewalRequest(id)}
 }
 
 // IDs returns the IDs of the stored certificates, sorted.
@@ -126,19 +115,18 @@ func IDs(s *store.Store) (ids []string) {
 
 // GetStatus returns the status of a certificate, which is zero if none is stored.
 func GetStatus(s *store.Store, id string) (Status, error) {
-	var d statusDocument
-	_, err := read(s, statusDocumentPrefix+id, &d)
-	return d.Status, err
+	status, _, err := statusDocument(id).Read(s)
+	return status, err
 }
 
 // PutStatus returns the write that stores the status of a certificate.
 func PutStatus(id string, status Status) store.Write {
-	return store.Write{Key: statusDocumentPrefix + id, Data: encode(statusDocument{formatVersion, status})}
+	return statusDocument(id).Put(&status)
 }
 
 // RequestRenewal returns the write that asks the ACME client for a new order, regardless of its schedule and backoff.
 func RequestRenewal(id string) store.Write {
-	return store.Write{Key: renewalRequestDocPrefix + id, Data: encode(map[string]int{"version": formatVersion})}
+	return renewalRequestDocument(id).Put(&struct{}{})
 }
 
 // RenewalRequestRevision returns the store revision of the pending "weir cert renew" request for certificate id, or 0
@@ -150,5 +138,5 @@ func RenewalRequestRevision(s *store.Store, id string) (revision uint64) {
 
 // ClearRenewalRequest returns the write that removes a renewal request.
 func ClearRenewalRequest(id string) store.Write {
-	return store.Write{Key: renewalRequestDocPrefix + id, Delete: true}
+	return renewalRequestDocument(id).Delete()
 }

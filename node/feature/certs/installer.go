@@ -81,8 +81,7 @@ func (in *Installer) Sync() {
 }
 
 func (in *Installer) install(id string) installResult {
-	var d keyPairDocument
-	revision, err := read(in.store, keyPairDocumentPrefix+id, &d)
+	d, revision, err := keyPairDocument(id).Read(in.store)
 	if err == nil && revision != 0 {
 		err = in.managedCerts.Install(id, []byte(d.Chain), []byte(d.Key))
 	}

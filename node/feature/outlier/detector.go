@@ -10,7 +10,6 @@ package outlier
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -103,15 +102,6 @@ func (d *Detector) Run(ctx context.Context) {
 	}
 }
 
-func (d *Detector) readEjections(key config.UpstreamKey) (*ejectionDocument, uint64, error) {
-	data, revision, err := d.opts.Store.Get(keyPrefix + string(key))
-	if err != nil {
-		return nil, 0, err
-	}
-	doc, err := parseDocument(data)
-	return doc, revision, err
-}
-
 // upOrEjectedAddrs returns the addresses of an upstream's non-backup servers that are up or ejected as outliers. It
 // omits those that max_fails has disabled, so that an ejected server returns when the others fail outright.
 func (d *Detector) upOrEjectedAddrs(key config.UpstreamKey) map[string]bool {
@@ -136,7 +126,7 @@ func (d *Detector) applyEjections(now time.Time) {
 	applied := map[config.UpstreamKey][]upstream.Ejection{}
 	for _, conf := range d.monitoredUpstreams() {
 		key := conf.Key()
-		doc, _, err := d.readEjections(key)
+		doc, _, err := storedEjections(key).Read(d.opts.Store)
 		d.logOnce("read", key, err)
 		if err == nil && len(doc.Records) > 0 {
 			applied[key], _ = doc.activeEjections(now, &conf.Outlier, d.upOrEjectedAddrs(key))
@@ -214,7 +204,7 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 	for _, conf := range d.monitoredUpstreams() {
 		key := conf.Key()
 		second := attemptsByAddr{}
-		doc, revision, err := d.readEjections(key)
+		doc, revision, err := storedEjections(key).Read(d.opts.Store)
 		if err != nil {
 			continue // skip this upstream; applyEjections logs the read error
 		}
@@ -227,7 +217,7 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 		w.push(second, ejected)
 		d.windows[key] = w
 		if doc.ejectOutliers(now, &conf.Outlier, usable, w.outliers(&conf.Outlier)) {
-			d.writeEjections(ctx, key, doc, revision)
+			d.writeEjections(ctx, key, &doc, revision)
 		}
 	}
 }
@@ -245,10 +235,11 @@ func (d *Detector) allNodesSupportEjection() bool {
 }
 
 func (d *Detector) writeEjections(ctx context.Context, key config.UpstreamKey, doc *ejectionDocument, revision uint64) {
-	data, err := json.Marshal(doc)
-	if err == nil {
-		_, err = d.opts.Store.Write(ctx, store.Write{Key: keyPrefix + string(key), Data: data, Delete: len(doc.Records) == 0, IfRevision: &revision})
+	write := storedEjections(key).Put(doc)
+	if len(doc.Records) == 0 {
+		write = storedEjections(key).Delete()
 	}
+	_, err := d.opts.Store.Write(ctx, write.If(revision))
 	if !errors.Is(err, store.ErrConflict) && !errors.Is(err, context.Canceled) {
 		d.mu.Lock()
 		defer d.mu.Unlock()

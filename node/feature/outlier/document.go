@@ -1,13 +1,13 @@
 package outlier
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/store"
 )
 
 const (
@@ -18,7 +18,6 @@ const (
 
 // ejectionDocument holds the current and recent ejections of one upstream (docs/internals/formats.md).
 type ejectionDocument struct {
-	Version int              `json:"version"`
 	Records []ejectionRecord `json:"ejections"` // oldest first, one per address
 }
 
@@ -29,17 +28,15 @@ type ejectionRecord struct {
 	Until time.Time `json:"until"`
 }
 
-// parseDocument decodes a stored document, or returns an empty one for no data.
-func parseDocument(data []byte) (*ejectionDocument, error) {
-	d := &ejectionDocument{Version: documentVersion}
-	if len(data) == 0 {
-		return d, nil
+func storedEjections(key config.UpstreamKey) store.Document[ejectionDocument] {
+	return store.Document[ejectionDocument]{Key: keyPrefix + string(key), Version: documentVersion, WrapError: wrapReadError}
+}
+
+func wrapReadError(_ string, err error) error {
+	if version, ok := store.NewerVersion(err); ok {
+		return fmt.Errorf("the outlier ejections were stored by a newer version of weir (format %d); upgrade this node", version)
 	}
-	err := json.Unmarshal(data, d)
-	if d.Version > documentVersion {
-		err = fmt.Errorf("the outlier ejections were stored by a newer version of weir (format %d); upgrade this node", d.Version)
-	}
-	return d, err
+	return err
 }
 
 // activeEjections returns the ejections in effect at time now, and how many more servers may be ejected. usable holds the

@@ -14,15 +14,15 @@ func TestDocumentFormat(t *testing.T) {
 	s := log.NewNode(nil)
 	d := NewDetector(Options{Store: s})
 	storetest.Put(t, s, "outlier/app", stored)
-	doc, revision, err := d.readEjections("app")
+	doc, revision, err := storedEjections("app").Read(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.writeEjections(t.Context(), "copy", doc, 0)
+	d.writeEjections(t.Context(), "copy", &doc, 0)
 	log.Expect("outlier/copy", storetest.Stored{Data: stored})
 
 	doc.Records = nil
-	d.writeEjections(t.Context(), "app", doc, revision)
+	d.writeEjections(t.Context(), "app", &doc, revision)
 	if list := s.List("outlier/app"); list != nil {
 		t.Errorf("a document without ejections was kept: %v", list)
 	}
@@ -33,7 +33,7 @@ func TestNewerDocumentError(t *testing.T) {
 	const want = "the outlier ejections were stored by a newer version of weir (format 2); upgrade this node"
 	s := storetest.New(t)
 	storetest.Put(t, s, "outlier/app", `{"version":2}`)
-	if _, _, err := NewDetector(Options{Store: s}).readEjections("app"); fmt.Sprint(err) != want {
+	if _, _, err := storedEjections("app").Read(s); fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }

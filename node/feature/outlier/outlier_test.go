@@ -208,7 +208,7 @@ func TestDetector(t *testing.T) {
 func FuzzDocument(f *testing.F) {
 	f.Add([]byte(`{"version":1,"ejections":[{"addr":"a","since":"2026-01-01T00:00:00Z","until":"2026-01-01T00:01:00Z"}]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if d, err := parseDocument(data); err == nil {
+		if d, err := storedEjections("app").Decode(data); err == nil {
 			usable := map[string]bool{"a": true, "b": true, "c": true}
 			d.ejectOutliers(time.Time{}, defaults(), usable, []outlier{{addr: "a"}, {addr: "b"}})
 			if list, _ := d.activeEjections(time.Time{}, defaults(), usable); len(list) > 1 {

@@ -2,12 +2,10 @@ package purge
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -23,12 +21,28 @@ const maxLogSize = 1 << 20
 // purgeLogHeader is the header of the purge log. Every append replaces it with a conditional write, which serializes the
 // appends of all nodes.
 type purgeLogHeader struct {
-	Version int    `json:"version"`
 	Trimmed uint64 `json:"trimmed"` // purge log entries up to this number have been deleted
 	Last    uint64 `json:"last"`    // number of the newest purge log entry
 	Size    int    `json:"size"`    // total size of the purge log's entries, in bytes
 	// TrimmedZones maps each cache zone to the number of the newest deleted log entry that had a purge for it.
 	TrimmedZones map[string]uint64 `json:"trimmed_zones,omitempty"`
+}
+
+// logEntry is the stored form of a batch.
+type logEntry struct {
+	ID        string   `json:"id"`
+	Purges    []Purge  `json:"purges"`
+	Confirmed []string `json:"confirmed,omitempty"`
+}
+
+var headerDocument = store.Document[purgeLogHeader]{Key: purgeLogHeaderKey, Version: formatVersion, WrapError: wrapReadError}
+
+func entryDocument(number uint64) store.Document[logEntry] {
+	return store.Document[logEntry]{Key: entryKey(number), Version: formatVersion, WrapError: wrapReadError}
+}
+
+func wrapReadError(key string, err error) error {
+	return fmt.Errorf("read replicated document %s: %w", key, err)
 }
 
 // logPosition identifies an entry of the purge log by number and ID. The ID detects a number that was reused after
@@ -51,62 +65,39 @@ func (p logPosition) next(id string) logPosition {
 	return logPosition{p.Number + 1, id, earlier[max(0, len(earlier)-maxEarlierBatchIDs):]}
 }
 
-// readDocument decodes a document into v, and returns its size and revision. Both are 0 if it is absent.
-func (s *Service) readDocument(key string, v any) (size int, revision uint64, err error) {
-	data, revision, err := s.opts.Store.Get(key)
-	if err == nil && revision != 0 {
-		err = durable.DecodeVersionedJSON(data, formatVersion, v)
-	}
-	if err != nil {
-		err = fmt.Errorf("read replicated document %s: %w", key, err)
-	}
-	return len(data), revision, err
-}
-
 // appendToLog commits a batch to the replicated purge log, and deletes the oldest entries if the log is full.
 func (s *Service) appendToLog(ctx context.Context, b *batch) error {
-	data, err := json.Marshal(b)
-	for err == nil {
-		var writes []store.Write
-		writes, err = s.buildAppendWrites(data)
-		if err != nil {
-			break
-		}
-		_, err = s.opts.Store.Write(ctx, writes...)
-		if !errors.Is(err, store.ErrConflict) {
-			break
-		}
-		err = s.opts.Store.Sync(ctx)
-	}
+	entry := &logEntry{ID: b.ID, Purges: b.Purges, Confirmed: b.Confirmed}
+	_, err := headerDocument.Update(ctx, s.opts.Store, func(head *purgeLogHeader) ([]store.Write, error) {
+		return s.buildAppendWrites(head, entry)
+	})
 	return err
 }
 
-// buildAppendWrites returns the store writes that append an encoded batch to the purge log, based on this node's copy
-// of the log.
-func (s *Service) buildAppendWrites(data []byte) ([]store.Write, error) {
-	head := purgeLogHeader{Version: formatVersion, TrimmedZones: map[string]uint64{}}
-	_, revision, err := s.readDocument(purgeLogHeaderKey, &head)
-	if err != nil {
-		return nil, err
+// buildAppendWrites adds an entry to head, and returns the writes of the entries that this adds and deletes.
+func (s *Service) buildAppendWrites(head *purgeLogHeader, entry *logEntry) ([]store.Write, error) {
+	if head.TrimmedZones == nil {
+		head.TrimmedZones = map[string]uint64{}
 	}
-	head.Last = head.Last + 1
-	head.Size = head.Size + len(data)
-	writes := []store.Write{{Key: entryKey(head.Last), Data: data}}
+	head.Last++
+	put := entryDocument(head.Last).Put(entry)
+	head.Size += len(put.Data)
+	writes := []store.Write{put}
 	for head.Size > maxLogSize && head.Trimmed+1 < head.Last {
 		head.Trimmed++
-		var oldest batch
-		size, _, err := s.readDocument(entryKey(head.Trimmed), &oldest)
+		document := entryDocument(head.Trimmed)
+		oldest, _, err := document.Read(s.opts.Store)
 		if err != nil {
 			return nil, err
 		}
 		for _, p := range oldest.Purges {
 			head.TrimmedZones[p.Zone] = head.Trimmed
 		}
-		head.Size = head.Size - size
-		writes = append(writes, store.Write{Key: entryKey(head.Trimmed), Delete: true})
+		data, _, _ := s.opts.Store.Get(document.Key) // Get fails only for encrypted documents
+		head.Size -= len(data)
+		writes = append(writes, document.Delete())
 	}
-	text, err := json.Marshal(&head)
-	return append(writes, store.Write{Key: purgeLogHeaderKey, Data: text, IfRevision: &revision}), err
+	return writes, nil
 }
 
 // CatchUp applies the cache purges in the replicated purge log that this node has not applied yet.
@@ -131,16 +122,15 @@ var errLogTrimmedDuringRead = errors.New("old entries of the cache purge log wer
 
 // applyLog applies the purge log's entries after position at, and returns the position that it has reached.
 func (s *Service) applyLog(at logPosition) (logPosition, error) {
-	var head purgeLogHeader
-	_, headRevision, err := s.readDocument(purgeLogHeaderKey, &head)
+	head, headRevision, err := headerDocument.Read(s.opts.Store)
 	if err != nil || headRevision == 0 {
 		return at, err
 	}
 	// Read the purge log entry at the last applied position, or the newest entry if the log is shorter, to check that
 	// the log has not diverged. It can be shorter after a restart from an older Raft state or a recovery from a lost
 	// quorum.
-	var known batch
-	if _, _, err := s.readDocument(entryKey(min(at.Number, head.Last)), &known); err != nil {
+	known, _, err := entryDocument(min(at.Number, head.Last)).Read(s.opts.Store)
+	if err != nil {
 		return at, err
 	}
 	if at.Number > head.Last && slices.Contains(at.EarlierIDs, known.ID) {
@@ -159,8 +149,7 @@ func (s *Service) applyLog(at logPosition) (logPosition, error) {
 		at = logPosition{Number: head.Trimmed}
 	}
 	for at.Number < head.Last {
-		var b batch
-		_, revision, err := s.readDocument(entryKey(at.Number+1), &b)
+		b, revision, err := entryDocument(at.Number + 1).Read(s.opts.Store)
 		if err != nil {
 			return at, err
 		}

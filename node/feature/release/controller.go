@@ -47,28 +47,23 @@ func NewController(o Options) *Controller {
 	return &Controller{opts: o, upstreamMissingSince: map[string]time.Time{}}
 }
 
-func (c *Controller) readReleases() (*releasesDocument, uint64, error) {
-	data, revision, err := c.opts.Store.Get(documentKey)
-	if err != nil {
-		return nil, revision, err
-	}
-	d, err := parseDocument(data)
-	return d, revision, err
-}
-
 // ApplyStoredReleases passes the stored releases to the balancer, logs what has changed, and returns them, newest first. The result is
 // read-only. If the releases cannot be read, the previous ones stay active.
 func (c *Controller) ApplyStoredReleases() []*Release {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	data, _, _ := c.opts.Store.Get(documentKey) // Get fails only for encrypted documents
+	data, revision, _ := c.opts.Store.Get(documentKey) // Get fails only for encrypted documents
 	if c.appliedReleases != nil && bytes.Equal(data, c.lastReadReleasesJSON) {
 		return c.appliedReleases.Releases
 	}
-	d, err := parseDocument(data)
+	d := &releasesDocument{}
+	var err error
+	if revision != 0 {
+		*d, err = storedReleases.Decode(data)
+	}
 	if err != nil {
 		c.opts.Log.Logf(errorlog.Alert, 0, "cannot apply canary releases: %v", err)
-		d = cmp.Or(c.appliedReleases, &releasesDocument{})
+		d = cmp.Or(c.appliedReleases, d)
 	}
 	c.opts.Balancer.SetCanaryReleases(d.activePlans())
 	for _, r := range slices.Backward(d.Releases) {
@@ -124,7 +119,7 @@ func (c *Controller) Run(ctx context.Context) {
 
 // evaluateAll evaluates each active release once and stores the decisions.
 func (c *Controller) evaluateAll(ctx context.Context) error {
-	d, revision, err := c.readReleases()
+	d, revision, err := storedReleases.Read(c.opts.Store)
 	if err != nil {
 		return nil // ApplyStoredReleases has already logged the read error
 	}
@@ -148,7 +143,7 @@ func (c *Controller) evaluateAll(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	return c.writeReleases(ctx, d, revision)
+	return c.writeReleases(ctx, &d, revision)
 }
 
 // missingUpstreamGracePeriod is the longest that a release stays active after one of its upstreams is removed from the
@@ -177,10 +172,8 @@ func (c *Controller) evaluate(r *Release, t *mergedCanaryReport) {
 func timestamp() time.Time { return time.Now().UTC().Truncate(time.Millisecond) }
 
 func (c *Controller) writeReleases(ctx context.Context, d *releasesDocument, revision uint64) error {
-	data, err := d.encode(store.MaxWriteSize)
-	if err == nil {
-		_, err = c.opts.Store.Write(ctx, store.Write{Key: documentKey, Data: data, IncludeInBackup: true, IfRevision: &revision})
-	}
+	d.trim(store.MaxWriteSize)
+	_, err := c.opts.Store.Write(ctx, storedReleases.Put(d).If(revision))
 	c.ApplyStoredReleases()
 	return err
 }
@@ -299,7 +292,7 @@ func (t *mergedCanaryReport) decideNextStep(now time.Time, r *Release) (waiting 
 
 // Statuses returns all releases, newest first, with current statistics from all reachable nodes.
 func (c *Controller) Statuses(ctx context.Context) ([]Status, error) {
-	d, _, err := c.readReleases()
+	d, _, err := storedReleases.Read(c.opts.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -374,28 +367,26 @@ func (c *Controller) ApplyAction(ctx context.Context, o CommandOrigin, upstream,
 // updateReleases applies edit to the stored canary releases and commits them, retrying after a concurrent change. It
 // returns the upstream's latest release.
 func (c *Controller) updateReleases(ctx context.Context, o CommandOrigin, upstream string, edit func(*releasesDocument) error) (Status, error) {
-	for {
-		if err := c.opts.Store.Sync(ctx); err != nil {
-			return Status{}, err
-		}
-		d, revision, err := c.readReleases()
-		if err != nil {
-			return Status{}, err
-		}
-		if !d.hasAppliedRequest(o) {
-			err = edit(d)
-		}
-		r := d.latestRelease(upstream)
-		if err == nil && r == nil {
-			err = errorf(Conflict, "request ID %s was already used for another upstream", o.RequestID)
-		}
-		if err == nil {
-			err = c.writeReleases(ctx, d, revision)
-		}
-		if err == nil {
-			return r.status(), nil
-		} else if !errors.Is(err, store.ErrConflict) {
-			return Status{}, err
-		}
+	if err := c.opts.Store.Sync(ctx); err != nil {
+		return Status{}, err
 	}
+	var latest *Release
+	_, err := storedReleases.Update(ctx, c.opts.Store, func(d *releasesDocument) ([]store.Write, error) {
+		if !d.hasAppliedRequest(o) {
+			if err := edit(d); err != nil {
+				return nil, err
+			}
+		}
+		latest = d.latestRelease(upstream)
+		if latest == nil {
+			return nil, errorf(Conflict, "request ID %s was already used for another upstream", o.RequestID)
+		}
+		d.trim(store.MaxWriteSize)
+		return nil, nil
+	})
+	if err != nil {
+		return Status{}, err
+	}
+	c.ApplyStoredReleases()
+	return latest.status(), nil
 }

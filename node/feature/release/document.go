@@ -1,13 +1,14 @@
 package release
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/node/store"
 )
 
 // ErrorKind classifies an Error.
@@ -44,30 +45,34 @@ const (
 // releasesDocument holds all canary releases in one document, so that a conditional write can prevent two active
 // releases from sharing an upstream.
 type releasesDocument struct {
-	Version  int        `json:"version"`
 	Releases []*Release `json:"releases"` // newest first
 }
 
-// parseDocument decodes a stored document, or returns an empty one for no data.
-func parseDocument(data []byte) (*releasesDocument, error) {
-	d := &releasesDocument{Version: documentVersion}
-	if len(data) == 0 {
-		return d, nil
-	}
-	err := json.Unmarshal(data, d)
-	switch {
-	case d.Version > documentVersion:
-		return nil, errorf(Conflict, "the releases were stored by a newer version of weir (format %d); upgrade this node", d.Version)
-	case err != nil:
-		return nil, fmt.Errorf("invalid stored releases: %w", err)
-	case slices.ContainsFunc(d.Releases, func(r *Release) bool { return r == nil || r.Step < 1 || r.Step > len(r.Steps) || len(r.Log) == 0 }):
-		return nil, fmt.Errorf("invalid stored releases: a release has an invalid current step or an empty event log")
-	}
-	return d, nil
+var storedReleases = store.Document[releasesDocument]{
+	Key:             documentKey,
+	Version:         documentVersion,
+	IncludeInBackup: true,
+	Validate:        (*releasesDocument).validate,
+	WrapError: func(_ string, err error) error {
+		if version, ok := store.NewerVersion(err); ok {
+			return errorf(Conflict, "the releases were stored by a newer version of weir (format %d); upgrade this node", version)
+		}
+		return fmt.Errorf("invalid stored releases: %w", err)
+	},
 }
 
-// encode returns the stored form of d, which it first trims to at most maxSize bytes by dropping the oldest ended releases.
-func (d *releasesDocument) encode(maxSize int) ([]byte, error) {
+func (d *releasesDocument) validate() error {
+	for _, r := range d.Releases {
+		hasValidStep := r != nil && r.Step >= 1 && r.Step <= len(r.Steps)
+		if !hasValidStep || len(r.Log) == 0 {
+			return errors.New("a release has an invalid current step or an empty event log")
+		}
+	}
+	return nil
+}
+
+// trim reduces the stored form of d to at most maxSize bytes by dropping the oldest ended releases.
+func (d *releasesDocument) trim(maxSize int) {
 	for keep := maxEndedReleases; ; keep-- {
 		ended := 0
 		d.Releases = slices.DeleteFunc(d.Releases, func(r *Release) bool {
@@ -79,14 +84,14 @@ func (d *releasesDocument) encode(maxSize int) ([]byte, error) {
 			}
 			return !r.ControlsRouting() && ended > keep
 		})
-		if data, err := json.Marshal(d); err != nil || len(data) <= maxSize {
-			return data, err
+		if data, err := storedReleases.Encode(d); err != nil || len(data) <= maxSize {
+			return // the write reports an encoding error
 		}
 		if keep == 0 { // still too large: truncate each release's log, so that an abort can always be stored
 			for _, r := range d.Releases {
 				r.Log = r.Log[len(r.Log)-1:]
 			}
-			return json.Marshal(d)
+			return
 		}
 	}
 }

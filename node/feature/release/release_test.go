@@ -18,7 +18,7 @@ func newRelease(t testing.TB, spec Spec) (*releasesDocument, *Release) {
 	spec.Upstream = "app"
 	spec.To = "v2"
 	spec, err := spec.withDefaults()
-	d := &releasesDocument{Version: documentVersion}
+	d := &releasesDocument{}
 	r := &Release{ID: "1", Spec: spec}
 	if err == nil {
 		err = d.startRelease(time.Time{}, CommandOrigin{Actor: "ann"}, r)
@@ -160,7 +160,7 @@ func TestOverlappingReleasesAreRejected(t *testing.T) {
 
 func TestDocumentStaysSmall(t *testing.T) {
 	t.Parallel()
-	d := &releasesDocument{Version: documentVersion}
+	d := &releasesDocument{}
 	origin := CommandOrigin{Reason: strings.Repeat("<", 500)}
 	for i := range 60 {
 		name := fmt.Sprint("app", i)
@@ -177,8 +177,9 @@ func TestDocumentStaysSmall(t *testing.T) {
 		}
 	}
 	const limit = 256 << 10
-	data, _ := d.encode(limit)
-	if d, err := parseDocument(data); err != nil || len(data) > limit || len(d.activePlans()) != maxActiveReleases {
+	d.trim(limit)
+	data, _ := storedReleases.Encode(d)
+	if d, err := storedReleases.Decode(data); err != nil || len(data) > limit || len(d.activePlans()) != maxActiveReleases {
 		t.Errorf("%d bytes, %v", len(data), err)
 	}
 }
@@ -200,13 +201,6 @@ func TestReusedRevisionIsApplied(t *testing.T) {
 	}
 }
 
-func TestNewerDocumentIsRejected(t *testing.T) {
-	t.Parallel()
-	if _, err := parseDocument([]byte(`{"version":2,"releases":{}}`)); err == nil || !strings.Contains(err.Error(), "newer version") {
-		t.Error(err)
-	}
-}
-
 func TestBaselineOverestimatesLatency(t *testing.T) {
 	t.Parallel()
 	c := stats.Counts{Classes: [6]uint64{2: 40, 5: 60}}
@@ -219,11 +213,11 @@ func TestBaselineOverestimatesLatency(t *testing.T) {
 
 func FuzzDocument(f *testing.F) {
 	d, _ := newRelease(f, Spec{})
-	data, _ := d.encode(1 << 20)
+	data, _ := storedReleases.Encode(d)
 	f.Add(data)
 	f.Add([]byte(`{"version":1,"releases":[null,{"state":"running","step":3}]}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		d, err := parseDocument(data)
+		d, err := storedReleases.Decode(data)
 		if err != nil {
 			return
 		}

@@ -2,8 +2,6 @@ package rollout
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -19,13 +17,12 @@ const (
 
 // versionCatalog is the replicated state of the shared configuration. Its JSON form is a stored format.
 type versionCatalog struct {
-	Format     int             `json:"version"`
 	Current    int             `json:"current"`
 	LastNumber int             `json:"last_number"`
 	Versions   []storedVersion `json:"versions"` // newest first
 	Rollouts   []storedRollout `json:"rollouts"` // newest first; only the first can be in progress
 
-	revision uint64
+	revision uint64 // set by readCatalog
 }
 
 type storedVersion struct {
@@ -57,57 +54,39 @@ type storedRollout struct {
 	AbortID    string        `json:"abort_id,omitempty"`  // the ID of the request that aborted the rollout
 }
 
-func readCatalog(s *store.Store) (*versionCatalog, error) {
-	data, revision, err := s.Get(catalogKey)
-	c := &versionCatalog{revision: revision}
-	if err == nil && revision != 0 {
-		err = json.Unmarshal(data, c)
-	}
-	if c.Format > formatVersion {
-		err = fmt.Errorf(
-			"the stored catalog of shared configurations has format version %d, but this binary supports only up to %d; upgrade this node",
-			c.Format, formatVersion)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the shared configuration: %w", err)
-	}
-	return c, nil
+var catalogDocument = store.Document[versionCatalog]{
+	Key:             catalogKey,
+	Version:         formatVersion,
+	Encrypt:         true,
+	IncludeInBackup: true,
+	WrapError: func(_ string, err error) error {
+		if version, ok := store.NewerVersion(err); ok {
+			err = fmt.Errorf("the stored catalog of shared configurations has format version %d, "+
+				"but this binary supports only up to %d; upgrade this node", version, formatVersion)
+		}
+		return fmt.Errorf("read the shared configuration: %w", err)
+	},
 }
 
-// commit writes c, and any other documents, unless the catalog has changed since c was read.
-func (c *versionCatalog) commit(ctx context.Context, s *store.Store, other ...store.Write) error {
-	c.Format = formatVersion
-	data, err := json.Marshal(c)
-	if err == nil {
-		_, err = s.Write(ctx, append(other, store.Write{Key: catalogKey, Data: data, Encrypt: true, IncludeInBackup: true, IfRevision: &c.revision})...)
+func readCatalog(s *store.Store) (*versionCatalog, error) {
+	c, revision, err := catalogDocument.Read(s)
+	if err != nil {
+		return nil, err
 	}
+	c.revision = revision
+	return &c, nil
+}
+
+// commit writes c, and any other documents, unless the catalog has changed since readCatalog returned c.
+func (c *versionCatalog) commit(ctx context.Context, s *store.Store, other ...store.Write) error {
+	_, err := s.Write(ctx, append(other, catalogDocument.Put(c).If(c.revision))...)
 	return err
 }
 
-// errUnchanged ends updateCatalog without a write.
-var errUnchanged = errors.New("catalog unchanged")
-
-// updateCatalog applies change to the latest catalog and commits it, retrying after a concurrent write.
+// updateCatalog applies change to the latest catalog and commits it; see store.Document.Update.
 func updateCatalog(ctx context.Context, s *store.Store, change func(*versionCatalog) error) (*versionCatalog, error) {
-	for {
-		c, err := readCatalog(s)
-		if err == nil {
-			err = change(c)
-		}
-		if err == nil {
-			err = c.commit(ctx, s)
-		}
-		if errors.Is(err, store.ErrConflict) {
-			err = s.Sync(ctx)
-			if err == nil {
-				continue
-			}
-		}
-		if err == errUnchanged {
-			err = nil
-		}
-		return c, err
-	}
+	c, err := catalogDocument.Update(ctx, s, func(c *versionCatalog) ([]store.Write, error) { return nil, change(c) })
+	return &c, err
 }
 
 // version returns the stored configuration version with the given number, or nil.
@@ -120,7 +99,7 @@ func (c *versionCatalog) version(number int) *storedVersion {
 
 // rollout returns the recent rollout that was started or aborted by the request with the given ID, or nil.
 func (c *versionCatalog) rollout(id string) *storedRollout {
-	if i := slices.IndexFunc(c.Rollouts, func(r storedRollout) bool { return r.ID == id || r.AbortID == id && id != "" }); i >= 0 {
+	if i := slices.IndexFunc(c.Rollouts, func(r storedRollout) bool { return r.ID == id || (r.AbortID == id && id != "") }); i >= 0 {
 		return &c.Rollouts[i]
 	}
 	return nil
@@ -144,7 +123,7 @@ func (c *versionCatalog) latestRollout() *storedRollout {
 
 // targetVersion returns the configuration version that a node must run, or nil if there is none.
 func (c *versionCatalog) targetVersion(nodeID string) *storedVersion {
-	if r := c.runningRollout(); r != nil && (r.Phase == Activating || r.Phase == WatchingCanary && r.CanaryID == nodeID) {
+	if r := c.runningRollout(); r != nil && (r.Phase == Activating || (r.Phase == WatchingCanary && r.CanaryID == nodeID)) {
 		return &r.Candidate
 	}
 	return c.version(c.Current)

@@ -140,7 +140,7 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 			return errRolloutRunning(c.runningRollout())
 		}
 		if c.version(c.Current).id().Digest == r.Candidate.Digest {
-			return errUnchanged
+			return store.ErrUnchanged
 		}
 		c.beginRollout(r)
 		return nil
@@ -180,7 +180,7 @@ func (s *Service) upload(ctx context.Context, id string, chunks chunkSet) (c *ve
 		c, err = updateCatalog(ctx, s.Store, func(c *versionCatalog) error {
 			r := c.rollout(id)
 			if r == nil || r.Phase != StoringFiles {
-				return errUnchanged
+				return store.ErrUnchanged
 			}
 			r.Phase = Validating
 			return nil
@@ -202,7 +202,7 @@ func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req Rollba
 		} else if running != nil {
 			id = running.ID
 			if running.AbortID != "" {
-				return errUnchanged
+				return store.ErrUnchanged
 			}
 			running.AbortID = r.ID
 			if running.Phase != RollingBack {
@@ -223,7 +223,7 @@ func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req Rollba
 			return err
 		}
 		if v.Number == c.Current {
-			return errUnchanged
+			return store.ErrUnchanged
 		}
 		r.Candidate = *v
 		c.beginRollout(r)
@@ -259,7 +259,7 @@ func (s *Service) updateCatalogIdempotently(ctx context.Context, requestID strin
 	defer cancel()
 	c, err := updateCatalog(writeCtx, s.Store, func(c *versionCatalog) error {
 		if c.rollout(requestID) != nil {
-			return errUnchanged
+			return store.ErrUnchanged
 		}
 		return do(c)
 	})
