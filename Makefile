@@ -47,7 +47,7 @@ build: need-go ## Build bin/weir.
 	@CGO_ENABLED=0 GOWORK=off $(GO) build -trimpath -buildvcs=$(VCS) -o bin/weir ./cmd/weir
 
 run: build ## Run a demo until Ctrl-C: three weir nodes in front of two backends. Set ports with HTTP_PORT, HTTPS_PORT, DASHBOARD_PORT, CLUSTER_PORT, APP1_PORT, APP2_PORT.
-	@$(GO) build -o bin/twin ./examples/app/twin
+	@$(GO) build -o bin/demo-backend ./examples/app/demo-backend
 	@$(GO) build -o bin/run-example ./examples/run
 	@exec bin/run-example
 

@@ -42,7 +42,7 @@ Transfer/sec:     47.19MB
 
 // TestMain lets the test binary act as the minimal relay or the FastCGI backend, as the bench binary does.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && slices.Contains([]string{"floor", "fastcgi", "app"}, os.Args[1]) {
+	if len(os.Args) > 1 && slices.Contains([]string{"baseline", "fastcgi", "app"}, os.Args[1]) {
 		main()
 		return
 	}

@@ -68,7 +68,7 @@ type benchCase struct {
 	relayed  bool // TCP or UDP proxying instead of HTTP
 
 	quick      bool // part of QUICK=1
-	floor      bool // include the minimal relay of floor.go
+	baseline   bool // include the minimal relay of baseline.go
 	allProxies bool // include HAProxy and Caddy by default
 }
 
@@ -94,16 +94,16 @@ func browserHeaders() []string {
 func cases() []benchCase {
 	browser := browserHeaders()
 	return append([]benchCase{
-		{name: "get-1k", description: "1 KB GET, keepalive, 64 connections", conns: 64, path: "/1k", quick: true, allProxies: true, floor: true},
+		{name: "get-1k", description: "1 KB GET, keepalive, 64 connections", conns: 64, path: "/1k", quick: true, allProxies: true, baseline: true},
 		{name: "get-1k-c16", description: "1 KB GET, keepalive, 16 connections", conns: 16, path: "/1k"},
 		{name: "get-1k-c256", description: "1 KB GET, keepalive, 256 connections", conns: 256, path: "/1k"},
 		{name: "browser", description: "1 KB GET with a browser's header, 64 connections", conns: 64, path: "/1k", headers: browser},
 		{name: "logged", description: "1 KB GET with an unbuffered access log, 64 connections", conns: 64, path: "/1k", logged: true},
 		{name: "steady-4k", description: "1 KB GET, 4,000 requests/s over 32 connections", load: steady, rate: 4000, conns: 32, path: "/1k"},
-		{name: "half", description: "1 KB GET over 64 connections, at half of nginx's maximum rate", load: steady, rateFraction: 0.5, conns: 64, path: "/1k", allProxies: true, floor: true},
-		{name: "get-100k", description: "100 KB GET, keepalive, 64 connections", conns: 64, path: "/100k", quick: true, allProxies: true, floor: true},
-		{name: "post-200", description: "POST of 200 bytes, keepalive, 64 connections", conns: 64, path: "/1k", post: 200, allProxies: true, floor: true},
-		{name: "https-1k", description: "1 KB GET over HTTPS, keepalive, 64 connections", conns: 64, path: "/1k", key: ecdsa, quick: true, allProxies: true, floor: true},
+		{name: "half", description: "1 KB GET over 64 connections, at half of nginx's maximum rate", load: steady, rateFraction: 0.5, conns: 64, path: "/1k", allProxies: true, baseline: true},
+		{name: "get-100k", description: "100 KB GET, keepalive, 64 connections", conns: 64, path: "/100k", quick: true, allProxies: true, baseline: true},
+		{name: "post-200", description: "POST of 200 bytes, keepalive, 64 connections", conns: 64, path: "/1k", post: 200, allProxies: true, baseline: true},
+		{name: "https-1k", description: "1 KB GET over HTTPS, keepalive, 64 connections", conns: 64, path: "/1k", key: ecdsa, quick: true, allProxies: true, baseline: true},
 		{name: "new-conn", description: "1 KB GET, a new connection per request", conns: 64, path: "/1k", close: true, allProxies: true},
 		{name: "handshake-ecdsa", description: "a new TLS connection for each 1 KB GET, ECDSA P-256", conns: 64, path: "/1k", key: ecdsa, close: true},
 		{name: "handshake-rsa", description: "a new TLS connection for each 1 KB GET, RSA 2048", conns: 64, path: "/1k", key: rsa, close: true},
@@ -112,7 +112,7 @@ func cases() []benchCase {
 		{name: "nodes", description: "3,000 requests/s to the leader of 1, 3 and 50 nodes with cluster-wide rate limits", load: steady, rate: 3000, conns: 32, host: "shop.example.org", path: "/area37/1k", headers: browser, realistic: true, full: true, clustered: true, varyNodes: true},
 		{name: "nodes-busy", description: "the same at the maximum rate, over 64 connections", conns: 64, host: "shop.example.org", path: "/area37/1k", headers: browser, realistic: true, full: true, clustered: true, varyNodes: true},
 		{name: "sizes", description: "1 KB GET with ten hosts, locations and servers, and with 10,000 of one kind", conns: 64, host: "shop0.example.org", path: "/area7/1k", varySize: true},
-		{name: "sizes-floor", description: "the same through the minimal relay (floor), with 10 and 10,000 upstream connections", conns: 64, path: "/1k", varySize: true, floor: true},
+		{name: "sizes-baseline", description: "the same through the minimal relay (baseline), with 10 and 10,000 upstream connections", conns: 64, path: "/1k", varySize: true, baseline: true},
 		{name: "h2-1k", description: "1 KB GET by HTTP/2 over TLS, 16 connections of 32 streams", conns: 16, streams: 32, path: "/1k", key: ecdsa, allProxies: true},
 		{name: "h2-alone", description: "the same, answered by the proxy itself (return 200)", conns: 16, streams: 32, path: "/1k", key: ecdsa, noUpstream: true},
 		{name: "h2-100k", description: "100 KB GET by HTTP/2 over TLS, 16 connections of 32 streams", conns: 16, streams: 32, path: "/100k", key: ecdsa, allProxies: true},

@@ -12,12 +12,12 @@ type confSize struct{ hosts, locations, servers int }
 // The two sizes that are compared.
 const smallSize, largeSize = 10, 10_000
 
-// floorSizes is configurationSizes for the minimal relay, which only has servers. It is a separate case because the
+// baselineSizes is configurationSizes for the minimal relay, which only has servers. It is a separate case because the
 // backend cannot hold both its connections and weir's.
-func floorSizes() []proxy {
-	small, large := floorProxy(), floorProxy()
-	small.name, small.size.servers = "floor-few", smallSize
-	large.name, large.size.servers = "floor-servers", largeSize
+func baselineSizes() []proxy {
+	small, large := baselineProxy(), baselineProxy()
+	small.name, small.size.servers = "baseline-few", smallSize
+	large.name, large.size.servers = "baseline-servers", largeSize
 	return []proxy{small, large}
 }
 

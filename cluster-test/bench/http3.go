@@ -21,7 +21,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 )
 
-// http3Cases returns the HTTP/3 cases. Debian's nginx and HAProxy lack HTTP/3, so the baseline is a minimal proxy on
+// http3Cases returns the HTTP/3 cases. Debian's nginx and HAProxy lack HTTP/3, so the reference is a minimal proxy on
 // quic-go, the QUIC library that weir and Caddy use too.
 func http3Cases() []benchCase {
 	return []benchCase{
@@ -30,7 +30,7 @@ func http3Cases() []benchCase {
 	}
 }
 
-// http3Proxies returns the minimal proxy, those of list that serve HTTP/3, and the bare server that is the floor.
+// http3Proxies returns the minimal proxy, those of list that serve HTTP/3, and the bare server that is the baseline.
 func http3Proxies(list []proxy) []proxy {
 	quicGo := func(name string) proxy {
 		return proxy{
@@ -46,7 +46,7 @@ func http3Proxies(list []proxy) []proxy {
 			all = append(all, p)
 		}
 	}
-	return append(all, quicGo("quic-go-floor"))
+	return append(all, quicGo("quic-go-baseline"))
 }
 
 // quicGoMain runs the minimal proxy or the bare server until ctx is done.

@@ -25,7 +25,7 @@ docs measures the cases in docs/reference/performance.md and records them for ma
   QUICK=1        three cases in a minute
   ROUNDS=n       rounds of each case (15)
   SECONDS=n      length of one run (2)
-  PROXIES=a,b    measure these proxies only, in every case (nginx weir haproxy caddy floor); nginx is always included
+  PROXIES=a,b    measure these proxies only, in every case (nginx weir haproxy caddy baseline); nginx is always included
   WEIR=file      the weir binary (bin/weir)
   BEFORE=file    a second weir binary to compare with`
 
@@ -60,10 +60,10 @@ func mainError(ctx context.Context, args []string) error {
 		return loadMain(runDatagrams, args[1:])
 	case "http3":
 		return loadMain(runHTTP3, args[1:])
-	case "quic-go-proxy", "quic-go-floor":
+	case "quic-go-proxy", "quic-go-baseline":
 		return quicGoMain(ctx, command == "quic-go-proxy", args[1:])
-	case "floor":
-		return floorMain(ctx, args[1:])
+	case "baseline":
+		return baselineMain(ctx, args[1:])
 	case "fastcgi":
 		return fastcgiMain(ctx, args[1:])
 	case "echo":
@@ -156,7 +156,7 @@ func newBench(getenv func(string) string) (*bench, error) {
 func (b *bench) filterRequested(names []string) error {
 	for _, name := range names {
 		if !slices.ContainsFunc(b.proxies, func(p proxy) bool { return p.name == name }) {
-			return fmt.Errorf("unknown proxy %q in PROXIES; use nginx, weir, haproxy, caddy or floor", name)
+			return fmt.Errorf("unknown proxy %q in PROXIES; use nginx, weir, haproxy, caddy or baseline", name)
 		}
 	}
 	b.proxies = slices.DeleteFunc(b.proxies, func(p proxy) bool { return !slices.Contains(names, p.name) && p.name != "nginx" && p.name != "before" })

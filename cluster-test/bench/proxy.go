@@ -71,7 +71,7 @@ type proxy struct {
 	size          confSize // configuration size; see conf_sizes.go
 }
 
-// proxies returns all programs that can be benchmarked; nginx is the baseline. before is an optional second weir
+// proxies returns all programs that can be benchmarked; nginx is the reference. before is an optional second weir
 // binary.
 func proxies(weir, before string) []proxy {
 	all := func(benchCase) bool { return true }
@@ -118,7 +118,7 @@ func proxies(weir, before string) []proxy {
 			},
 			env: []string{"GOMAXPROCS=1"},
 		},
-		floorProxy(),
+		baselineProxy(),
 	}
 	if before != "" {
 		other := list[1]

@@ -162,8 +162,8 @@ func (b *bench) proxiesFor(c benchCase) []proxy {
 		return http3Proxies(b.proxies)
 	case c.varyNodes:
 		return b.clusterSizes()
-	case c.varySize && c.floor:
-		return floorSizes()
+	case c.varySize && c.baseline:
+		return baselineSizes()
 	case c.varySize:
 		return b.configurationSizes()
 	}

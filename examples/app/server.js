@@ -1,7 +1,7 @@
 'use strict';
 
 // A small backend for trying out a load balancer. Every response names its server, sessions are kept in memory, and each
-// path exercises one HTTP feature (see README.md). It has no dependencies. twin/ is the same application in Go, and
+// path exercises one HTTP feature (see README.md). It has no dependencies. demo-backend/ is the same application in Go, and
 // app_test.go tests both.
 
 const crypto = require('node:crypto');

@@ -99,7 +99,7 @@ func newDemo(getenv func(string) string) (*demo, error) {
 	if err != nil {
 		return nil, fmt.Errorf("RESTART_AFTER: %w", err)
 	}
-	return s, s.chooseApp(getenv("TWIN"))
+	return s, s.chooseApp(getenv("DEMO_BACKEND"))
 }
 
 // checkPortFree returns a helpful error if a port is in use.
@@ -116,7 +116,7 @@ func checkPortFree(name string, port int) error {
 }
 
 // chooseApp selects the Node.js backend if node works, and otherwise the Go one.
-func (s *demo) chooseApp(twin string) error {
+func (s *demo) chooseApp(backend string) error {
 	if node, err := exec.LookPath("node"); err == nil {
 		if version, err := exec.Command(node, "--version").Output(); err == nil {
 			s.app = []string{node, filepath.Join(s.root, "examples", "app", "server.js")}
@@ -124,12 +124,12 @@ func (s *demo) chooseApp(twin string) error {
 			return nil
 		}
 	}
-	twin = cmp.Or(twin, filepath.Join(s.root, "bin", "twin"))
-	if _, err := os.Stat(twin); err != nil {
-		return fmt.Errorf("cannot start the backends: Node.js is not installed and examples/app/twin is not built: %w", err)
+	backend = cmp.Or(backend, filepath.Join(s.root, "bin", "demo-backend"))
+	if _, err := os.Stat(backend); err != nil {
+		return fmt.Errorf("cannot start the backends: Node.js is not installed and examples/app/demo-backend is not built: %w", err)
 	}
-	s.app = []string{twin}
-	s.about = "starting two Go backends (examples/app/twin), because Node.js is not installed"
+	s.app = []string{backend}
+	s.about = "starting two Go backends (examples/app/demo-backend), because Node.js is not installed"
 	return nil
 }
 

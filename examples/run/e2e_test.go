@@ -54,7 +54,7 @@ func startExample(t *testing.T) *example {
 	t.Helper()
 	chdirToRepoRoot(t)
 	bin := t.TempDir()
-	build(t, bin, "./cmd/weir", "./examples/run", "./examples/app/twin")
+	build(t, bin, "./cmd/weir", "./examples/run", "./examples/app/demo-backend")
 	e := &example{ports: freePorts(t), dir: t.TempDir(), bin: bin, output: filepath.Join(bin, "output")}
 	e.start(t)
 	jar, err := cookiejar.New(nil)
@@ -75,7 +75,7 @@ func (e *example) start(t *testing.T) {
 	t.Helper()
 	environment := []string{
 		"WEIR=" + filepath.Join(e.bin, "weir"),
-		"TWIN=" + filepath.Join(e.bin, "twin"),
+		"DEMO_BACKEND=" + filepath.Join(e.bin, "demo-backend"),
 		"RUN_DIR=" + e.dir,
 		"RESTART_AFTER=" + restartAfter.String(),
 	}

@@ -76,14 +76,14 @@ func TestDemoWithoutNodeJS(t *testing.T) {
 	chdirToRepoRoot(t)
 	t.Setenv("PATH", t.TempDir())
 	ports := freePorts(t)
-	ports["TWIN"] = "/nowhere/twin"
-	if _, err := newDemo(env(ports)); err == nil || !strings.Contains(err.Error(), "Node.js is not installed and examples/app/twin is not built") {
+	ports["DEMO_BACKEND"] = "/nowhere/demo-backend"
+	if _, err := newDemo(env(ports)); err == nil || !strings.Contains(err.Error(), "Node.js is not installed and examples/app/demo-backend is not built") {
 		t.Errorf("without both: %v", err)
 	}
-	ports["TWIN"] = filepath.Join("Makefile") // any file will do
+	ports["DEMO_BACKEND"] = filepath.Join("Makefile") // any file will do
 	s, err := newDemo(env(ports))
 	if err != nil || !strings.Contains(s.about, "starting two Go backends") {
-		t.Errorf("with the twin: %v, %+v", err, s)
+		t.Errorf("with the Go backend: %v, %+v", err, s)
 	}
 }
 
@@ -94,7 +94,7 @@ func TestRunsUseSeparateDirs(t *testing.T) {
 	seen := map[string]bool{}
 	for range 2 {
 		ports := freePorts(t)
-		ports["TWIN"] = "Makefile"
+		ports["DEMO_BACKEND"] = "Makefile"
 		s, err := newDemo(env(ports))
 		if err != nil {
 			t.Fatal(err)

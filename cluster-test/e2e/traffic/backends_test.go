@@ -25,7 +25,7 @@ type backendSet struct {
 	noSticky   bool
 }
 
-// backendProcess is one backend of a farm.
+// backendProcess is one backend of a backendSet.
 type backendProcess struct {
 	*process.Process
 	name, addr, script string
@@ -123,13 +123,13 @@ http {
     access_log off;
     sticky_key sticky.key;
     map $http_upgrade $connection_upgrade { default upgrade; '' ''; }
-    upstream farm {
+    upstream backends {
         %s
     }
     server {
         listen %s;
         location / {
-            proxy_pass http://farm;
+            proxy_pass http://backends;
             proxy_set_header Upgrade $http_upgrade;
             proxy_set_header Connection $connection_upgrade;
         }

@@ -25,11 +25,11 @@ const (
 	stickyWorkers = 8 // concurrent requests
 )
 
-// userGroup is a set of clients, each signed in on one backend of a farm.
+// userGroup is a set of clients, each signed in on one backend of a backendSet.
 type userGroup struct {
-	farm    *backendSet
-	clients []*stickyUser
-	http    *http.Client
+	backends *backendSet
+	clients  []*stickyUser
+	http     *http.Client
 
 	mu     sync.Mutex
 	epochs map[string]int // by backend; incremented when it loses its sessions
@@ -46,7 +46,7 @@ type stickyUser struct {
 }
 
 func newUserGroup(f *backendSet) *userGroup {
-	c := &userGroup{farm: f, epochs: map[string]int{}, http: &http.Client{
+	c := &userGroup{backends: f, epochs: map[string]int{}, http: &http.Client{
 		Timeout:       harness.Timeout,
 		Transport:     &http.Transport{MaxIdleConnsPerHost: stickyWorkers},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -78,7 +78,7 @@ func (c *userGroup) recordFailure(format string, args ...any) {
 
 // request sends one request for a client and stores the response's cookies.
 func (c *userGroup) request(ctx context.Context, m *stickyUser, method, path, form string) (status int, server, body string, err error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.farm.Addr+path, strings.NewReader(form))
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.backends.Addr+path, strings.NewReader(form))
 	if err != nil {
 		return 0, "", "", err
 	}
@@ -181,7 +181,7 @@ func (c *userGroup) runDuring(t *testing.T, what string, action func()) {
 		}
 	}
 	if len(c.failures) > 0 {
-		t.Log(process.LastLines(filepath.Join(c.farm.Dir, "error.log"), 20))
+		t.Log(process.LastLines(filepath.Join(c.backends.Dir, "error.log"), 20))
 	}
 	c.failures = nil
 }

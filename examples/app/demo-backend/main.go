@@ -1,5 +1,5 @@
-// Command twin runs the example backend (package app) where Node.js is not installed. It takes the same environment and
-// arguments as server.js: PORT, HOST and NAME, or twin [PORT [NAME]].
+// Command demo-backend runs the example backend (package app) where Node.js is not installed. It takes the same environment and
+// arguments as server.js: PORT, HOST and NAME, or demo-backend [PORT [NAME]].
 package main
 
 import (

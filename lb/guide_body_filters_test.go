@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestTextPage checks that the body filter example in docs/guides/reverse-proxy.md does what its comments say.
-func TestTextPage(t *testing.T) {
+// TestBodyFilterGuide checks that the body filter example in docs/guides/reverse-proxy.md does what its comments say.
+func TestBodyFilterGuide(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/guides/reverse-proxy.md")
 	if err != nil {

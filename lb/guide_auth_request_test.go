@@ -8,9 +8,9 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestAuthenticationPage checks that the example in docs/guides/authentication.md redirects unauthenticated clients to the
+// TestAuthenticationGuide checks that the example in docs/guides/authentication.md redirects unauthenticated clients to the
 // login and passes the identity of others to the application.
-func TestAuthenticationPage(t *testing.T) {
+func TestAuthenticationGuide(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/guides/authentication.md")
 	if err != nil {

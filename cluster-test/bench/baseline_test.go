@@ -29,7 +29,7 @@ func (c corkedConn) Read(p []byte) (int, error) {
 }
 
 // The relay must serve a request that arrives together with the end of the TLS handshake.
-func TestFloorServesRequestSentWithHandshake(t *testing.T) {
+func TestBaselineServesRequestSentWithHandshake(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	program.Require(t, "nginx")
@@ -40,8 +40,8 @@ func TestFloorServesRequestSentWithHandshake(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop()
-	c := benchCase{name: "https", path: "/1k", key: ecdsa, floor: true}
-	in, err := floorProxy().start(t.Context(), b.base, c, "0")
+	c := benchCase{name: "https", path: "/1k", key: ecdsa, baseline: true}
+	in, err := baselineProxy().start(t.Context(), b.base, c, "0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestCachingPage checks that the first example in the caching docs caches public responses and never serves one user's
+// TestCachingGuide checks that the first example in the caching docs caches public responses and never serves one user's
 // page to another.
-func TestCachingPage(t *testing.T) {
+func TestCachingGuide(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/guides/caching.md")
 	if err != nil {

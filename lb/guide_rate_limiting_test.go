@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
-// TestLimitsPage checks that the example in docs/guides/rate-limiting.md does what its comments say.
-func TestLimitsPage(t *testing.T) {
+// TestRateLimitingGuide checks that the example in docs/guides/rate-limiting.md does what its comments say.
+func TestRateLimitingGuide(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../docs/guides/rate-limiting.md")
 	if err != nil {
