@@ -1,0 +1,193 @@
+package apiv1
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// normalize returns an output as the scripts hold it. Object keys are sorted. What varies between runs is replaced, and
+// keeps its JSON type: text by a word in angle brackets, and a number by -1.
+func (e *environment) normalize(o output) string {
+	if o.brief {
+		return o.status + "\n"
+	}
+	lines := []string{o.status}
+	for _, header := range o.headers {
+		lines = append(lines, strings.TrimSpace(e.normalizeText(header)))
+	}
+	stdout, stderr, hasStderr := strings.Cut(o.body, stderrMark)
+	lines = append(lines, e.normalizeBody(stdout)...)
+	if hasStderr {
+		lines = append(lines, strings.TrimSpace(stderrMark))
+		lines = append(lines, e.normalizeBody(stderr)...)
+	}
+	return strings.Join(lines, "\n") + "\n"
+}
+
+func (e *environment) normalizeBody(body string) (lines []string) {
+	if json.Valid([]byte(body)) {
+		var value any
+		decoder := json.NewDecoder(strings.NewReader(body))
+		decoder.UseNumber()
+		_ = decoder.Decode(&value) // it is valid
+		return []string{format(e.normalizeValue("", value), "", 0)}
+	}
+	for line := range strings.Lines(body) {
+		lines = append(lines, strings.TrimSpace("| "+e.normalizeText(line)))
+	}
+	return lines
+}
+
+type replacement struct {
+	pattern *regexp.Regexp
+	with    string
+}
+
+func replace(pattern, with string) replacement {
+	return replacement{pattern: regexp.MustCompile(pattern), with: with}
+}
+
+var textReplacements = []replacement{
+	replace(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)`, "<time>"),
+	replace(`-[0-9a-f]{8}\b`, "-<hex8>"),
+	replace(`\d+ of the last \d+`, "<number> of the last <number>"),
+	replace(`^[A-Z2-7]{12}$`, "<base32>"),
+	replace(`\bversion \d+\.\S+`, "version <version>"),
+	replace(`(Go value of type) \S+`, "$1 <type>"),
+	replace(`(is unreachable): .*`, "$1: <cause>"),
+	replace(`\b[0-9a-f]{64}\b`, "<hex64>"),
+	replace(`\b[0-9a-f]{32}\b`, "<hex32>"),
+	replace(`\b[0-9a-f]{16}\b`, "<hex16>"),
+	replace(`127\.0\.0\.1:\d{5}\b`, "127.0.0.1:<port>"),
+	replace(`^(X-Weir-.*Index|id): \d+$`, "$1: <number>"),
+	replace(`^Etag: "[^"]*\d[^"]*"$`, `Etag: "<tag>"`),
+	replace(`\b(change|index|pid|process) \d+`, "$1 <number>"),
+	replace(`(this weir serves /v1/).*`, "$1"), // later versions may follow
+}
+
+func (e *environment) normalizeText(text string) string {
+	text = strings.NewReplacer(e.bin.server, "$SERVER", e.dir, "$DIR", e.subnet+".", "$NET.").Replace(text)
+	if e.mask != nil {
+		text = e.mask.ReplaceAllString(text, "<masked>")
+	}
+	for _, r := range textReplacements {
+		text = r.pattern.ReplaceAllString(text, r.with)
+	}
+	return text
+}
+
+// pathPattern matches the paths of JSON values, such as ".nodes.index", that end in one of the space-separated patterns.
+// Array elements have the path of their array.
+func pathPattern(patterns string) *regexp.Regexp {
+	return regexp.MustCompile(`\.(` + strings.Join(strings.Fields(patterns), "|") + `)$`)
+}
+
+var (
+	// varyingNumbers may have any value.
+	varyingNumbers = pathPattern(`(uptime|p\d\d|sum|response|connect|header|duration)_ms ms \w*per_second seconds probes points applied
+		checks\.(fails|here)
+		traffic\.\w+ connections(\.\w+)? gossip\.\w+ sessions\.(sent|waiting|lost|asked) \w*_in_work idle_connections`)
+	// varyingPositives are either always 0 or never.
+	varyingPositives = pathPattern(`index modified undoes term pid id parent bytes [Ss]ent [Rr]eceived used boot
+		SumMicros checks failed_checks`)
+	// varyingStrings are either always empty or never.
+	varyingStrings = pathPattern(`(weir_)?version Histogram token hash configuration digest events\.id`)
+	// varyingSeries are arrays of measurements.
+	varyingSeries = pathPattern(`[Bb]uckets series\.(requests|errors|responses_4xx|failed_attempts|received|sent|p\d\d_ms)`)
+	// varyingMembers are present in some runs only.
+	varyingMembers = pathPattern(`gossip\.early`)
+	// unorderedArrays have no defined order.
+	unorderedArrays = pathPattern(`counters`)
+	userNames       = pathPattern(`actor who author`)
+)
+
+// environmentalKinds are the kinds of problems that depend on the machine and its load.
+var environmentalKinds = []any{"packet_loss", "clock_skew", "low_disk_space"}
+
+func (e *environment) normalizeValue(path string, value any) any {
+	switch v := value.(type) {
+	case map[string]any:
+		out := map[string]any{}
+		for key, member := range v {
+			if !varyingMembers.MatchString(path + "." + key) {
+				out[e.normalizeText(key)] = e.normalizeValue(path+"."+key, member)
+			}
+		}
+		return out
+	case []any:
+		return e.normalizeArray(path, v)
+	case json.Number:
+		if varyingNumbers.MatchString(path) || (v != "0" && varyingPositives.MatchString(path)) {
+			return -1
+		}
+	case string:
+		return e.normalizeString(path, v)
+	}
+	return value
+}
+
+func (e *environment) normalizeArray(path string, array []any) []any {
+	out := []any{}
+	for _, element := range array {
+		object, isObject := element.(map[string]any)
+		if !isObject && varyingSeries.MatchString(path) {
+			return []any{-1}
+		}
+		if !slices.Contains(environmentalKinds, object["kind"]) {
+			out = append(out, e.normalizeValue(path, element))
+		}
+	}
+	if unorderedArrays.MatchString(path) {
+		slices.SortFunc(out, func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
+	}
+	return out
+}
+
+func (e *environment) normalizeString(path, text string) string {
+	switch {
+	case text == "" || path == ".info.version":
+	case varyingStrings.MatchString(path):
+		return "<" + path[strings.LastIndex(path, ".")+1:] + ">"
+	case userNames.MatchString(path):
+		if rest, ok := strings.CutPrefix(text, e.user); ok {
+			text = "<user>" + rest
+		}
+	}
+	return e.normalizeText(strings.ReplaceAll(text, "by "+e.user, "by <user>"))
+}
+
+const maxColumns = 140
+
+// format returns a value as JSON with sorted keys. What fits on the line, of which used columns are taken, stays on it.
+func format(value any, indent string, used int) string {
+	var members []string
+	brackets := "[]"
+	inner := indent + "  "
+	switch v := value.(type) {
+	case map[string]any:
+		brackets = "{}"
+		for _, key := range slices.Sorted(maps.Keys(v)) {
+			name := format(key, "", 0) + ": "
+			members = append(members, name+format(v[key], inner, len(inner+name)))
+		}
+	case []any:
+		for _, element := range v {
+			members = append(members, format(element, inner, len(inner)))
+		}
+	default:
+		var text strings.Builder
+		encoder := json.NewEncoder(&text)
+		encoder.SetEscapeHTML(false)
+		_ = encoder.Encode(v) // a string, number, boolean or null
+		return strings.TrimSpace(text.String())
+	}
+	line := brackets[:1] + strings.Join(members, ", ") + brackets[1:]
+	if len(members) == 0 || (used+len(line) <= maxColumns && !strings.Contains(line, "\n")) {
+		return line
+	}
+	return brackets[:1] + "\n" + inner + strings.Join(members, ",\n"+inner) + "\n" + indent + brackets[1:]
+}
