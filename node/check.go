@@ -35,14 +35,15 @@ func Check(o Options, c CheckOptions) error {
 	if !c.Quiet {
 		logger.stderrLevel = errorlog.Notice
 	}
-	cfg, err := o.loadConfig()
+	local, err := o.loadConfig()
 	file := o.ConfigFile
 	if err == nil {
-		file = cfg.File
-		err = o.checkConfigOnHost(cfg, set, logger, c.Quiet)
+		file = local.File
+		err = o.checkConfigOnHost(local, set, logger, c.Quiet)
 	}
-	if err == nil && cfg.Shared != nil {
-		cfg, err = checkCurrentSharedConfig(cfg, logger)
+	var cfg *config.Config
+	if err == nil {
+		cfg, err = sourceOf(local).check(local, logger)
 	}
 	if err != nil {
 		logger.logLoadError(&o, err)
@@ -54,11 +55,21 @@ func Check(o Options, c CheckOptions) error {
 		logger.printf("configuration file %s test is successful", file)
 	}
 	if c.DumpWriter != nil {
-		if err := dumpConfig(cfg, c.DumpWriter); err != nil {
+		if err := dumpConfig(local, cfg, c.DumpWriter); err != nil {
 			return fmt.Errorf("dump configuration: %w", err)
 		}
 	}
 	return logger.close()
+}
+
+// dumpConfig writes the files of a configuration for -T: the local ones, then those that its source adds.
+func dumpConfig(local, cfg *config.Config, w io.Writer) error {
+	if cfg != local {
+		if err := local.DumpFiles(w); err != nil {
+			return err
+		}
+	}
+	return cfg.DumpFiles(w)
 }
 
 // checkConfigOnHost runs the checks that depend on the host.

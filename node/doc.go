@@ -35,8 +35,11 @@
 //	quit     drain.go    stop accepting and wait for the last request
 //	stop     node.go     stop the components in reverse order
 //
-// In a cluster the configuration is applied before the client ports open; see statesync/startup.go. With a shared
-// configuration, the http and stream blocks come from the replicated state; see sharedconfig.go.
+// In a cluster the configuration is applied before the client ports open; see statesync/startup.go.
+//
+// The http and stream blocks come from a configSource (source.go): the local file, or the shared configuration
+// (sharedsource.go). The local file selects it in sourceOf; start, reload, upgrade and -t use only the interface. A
+// source whose data has changed calls reloadFromSource.
 //
 // Check (-t), Signal (-s), Locate and Explain serve the command line and do not start a node.
 //

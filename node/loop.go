@@ -58,8 +58,8 @@ func (n *Node) runMainLoop(commands <-chan Command) error {
 			}
 		case cmd := <-n.controlCommands:
 			l.handleCommand(cmd)
-		case job := <-l.rolloutJobsIfIdle():
-			l.startRolloutJob(job)
+		case request := <-l.sourceReloadsIfIdle():
+			l.startSourceReload(request)
 		case <-n.privsep.Done():
 			n.logger.logf(errorlog.Alert, "%s", privsep.ErrExited)
 			return privsep.ErrExited
@@ -154,10 +154,10 @@ func (l *mainLoop) startCommand(cmd Command) {
 func (l *mainLoop) finishReload(pending *pendingConfig) {
 	err := l.tasks.Run(reloadTaskName, func() error { return l.applyReload(pending, l.drainDone != nil) })
 	l.tasks.Do(reloadTaskName, func() {
-		if !pending.reuseLocalConfig { // record only ordinary reloads; a shared configuration rollout records its own events
+		if !pending.requestedBySource { // a source records its own events
 			l.admin.RecordLifecycleEvent("configuration reload", err)
 		}
-		if err == nil && pending.bundleToValidate == nil {
+		if err == nil && pending.candidate == nil {
 			l.oldProc.NotifyReloaded()
 		}
 	})

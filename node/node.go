@@ -32,11 +32,11 @@ type Node struct {
 	cluster                *cluster.Cluster // this field, syncer and admin are nil if Options.NewBalancer supplied a custom balancer
 	syncer                 *statesync.Syncer
 	admin                  *admin.Service
-	cachePurgeService      *purge.Service        // nil on a standalone node
-	rollouts               *rollout.Service      // nil on a standalone node
-	sharedConfigVersion    rollout.TargetVersion // the version of the shared configuration in cfg, if any
-	privsep                *privsep.Client       // nil if the process keeps its initial privileges
-	oldProc                *upgrade.OldProcess   // nil unless started by an upgrade
+	cachePurgeService      *purge.Service      // nil on a standalone node
+	rollouts               *rollout.Service    // nil on a standalone node
+	sourceVersion          any                 // the loadedConfig.version of cfg
+	privsep                *privsep.Client     // nil if the process keeps its initial privileges
+	oldProc                *upgrade.OldProcess // nil unless started by an upgrade
 	cfg                    *config.Config
 	unapplied              unappliedChanges
 	pidFile                string
@@ -45,12 +45,12 @@ type Node struct {
 	oldProcessStatsHistory []byte              // statistics and events from the old process; nil once loaded
 	controlSocketFile      privsep.CreatedFile // the control socket, if it is next to the pid file
 
-	controlCommands  chan Command    // commands received on the control socket
-	rolloutJobs      chan rolloutJob // requests to validate or activate a shared configuration version
-	startupDone      <-chan struct{} // closed once startup has either opened the client ports or decided to leave them closed
-	configGeneration uint64          // number of the active configuration generation, starting at 1
-	shutdownStarted  chan struct{}   // closed when commands are no longer handled
-	shutdownDone     chan struct{}   // closed when all components have stopped
+	controlCommands  chan Command      // commands received on the control socket
+	sourceReloads    chan sourceReload // requests of the configuration source
+	startupDone      <-chan struct{}   // closed once startup has either opened the client ports or decided to leave them closed
+	configGeneration uint64            // number of the active configuration generation, starting at 1
+	shutdownStarted  chan struct{}     // closed when commands are no longer handled
+	shutdownDone     chan struct{}     // closed when all components have stopped
 	backgroundTasks  sync.WaitGroup
 	stopHooks        []stopHook // one per started component, in start order; shutdown runs them in reverse
 }
@@ -66,7 +66,7 @@ func New(o Options) (*Node, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{opts: o, controlCommands: make(chan Command), rolloutJobs: make(chan rolloutJob), shutdownStarted: make(chan struct{}), shutdownDone: make(chan struct{})}
+	n := &Node{opts: o, controlCommands: make(chan Command), sourceReloads: make(chan sourceReload), shutdownStarted: make(chan struct{}), shutdownDone: make(chan struct{})}
 	n.logSet = errorlog.NewOutputSet(errorlog.Options{Stderr: o.Stderr, Open: func(path string) (*os.File, error) { return n.privsep.OpenLog(path) }})
 	n.logger = openNodeLogger(&o, n.logSet)
 	n.tasks = task.NewSupervisor(func(message string) { n.logger.write(errorlog.Alert, 0, message) })

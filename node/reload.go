@@ -5,20 +5,18 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/bundle"
-	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 const reloadTaskName = "configuration reload"
 
 // pendingConfig is a configuration prepared by a reload, or the error that prevented it.
 type pendingConfig struct {
-	localConfig         *config.Config // the node's local configuration, without the shared configuration
-	reuseLocalConfig    bool           // reuse the active local configuration file instead of reading it again
-	bundleToValidate    *bundle.Bundle // if not nil, a shared configuration version to validate without activating it
-	sharedConfigVersion rollout.TargetVersion
+	requestedBySource bool // keep the active local configuration instead of reading its file again
+	// candidate, if not nil, makes the reload a dry run of the configuration that it returns.
+	candidate func(local *config.Config) (*config.Config, error)
 
-	cfg          *config.Config
+	localConfig *config.Config // the node's local configuration, without what its source adds
+	loadedConfig
 	log          *errorlog.Logger
 	logsToStderr bool
 	generation   Generation
@@ -44,21 +42,35 @@ func (n *Node) prepareConfigInBackground(pending *pendingConfig) chan *pendingCo
 	return built
 }
 
-// prepare runs every step that can fail. It leaves nothing open on error.
-func (pending *pendingConfig) prepare(n *Node) (err error) {
-	if !pending.reuseLocalConfig {
-		if pending.localConfig, err = n.loadConfig(); err != nil {
+// load reads the local configuration file, unless the active one is kept, and the source that it selects.
+func (pending *pendingConfig) load(n *Node) (err error) {
+	if !pending.requestedBySource {
+		pending.localConfig, err = n.loadConfig()
+		if err != nil {
 			return err
 		}
 	}
-	if err = pending.mergeSharedConfig(n); err != nil {
+	local := pending.localConfig
+	if pending.candidate != nil {
+		pending.cfg, err = pending.candidate(local)
+		return err
+	}
+	pending.loadedConfig, err = sourceOf(local).load(n, local)
+	return err
+}
+
+// prepare runs every step that can fail. It leaves nothing open on error.
+func (pending *pendingConfig) prepare(n *Node) (err error) {
+	if err := pending.load(n); err != nil {
 		return err
 	}
 	n.checkTempDirs(pending.cfg)
-	if pending.log, pending.logsToStderr, err = openMainLog(n.logSet, pending.cfg); err != nil {
+	pending.log, pending.logsToStderr, err = openMainLog(n.logSet, pending.cfg)
+	if err != nil {
 		return err
 	}
-	if pending.generation, err = n.balancer.Prepare(pending.cfg); err != nil {
+	pending.generation, err = n.balancer.Prepare(pending.cfg)
+	if err != nil {
 		return errors.Join(err, pending.log.Close())
 	}
 	return nil
@@ -76,7 +88,7 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 		discard()
 		return errShuttingDown
 	}
-	if pending.bundleToValidate != nil {
+	if pending.candidate != nil {
 		if err == nil {
 			discard()
 		}
@@ -92,21 +104,21 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 		n.logger.logf(errorlog.Notice, "reload failed; the previous configuration stays active")
 		return err
 	}
-	n.cfg, n.sharedConfigVersion = pending.cfg, pending.sharedConfigVersion
+	n.cfg = pending.cfg
+	n.sourceVersion = pending.version
 	n.alertOnError("cannot close the previous error log", n.logger.replaceLog(pending.log, pending.logsToStderr))
 	n.tasks.Do(reloadTaskName, func() { // the generation holds its new sockets, so it must start even if one of these steps panics
-		if pending.cfg.Own != nil && !pending.reuseLocalConfig {
+		if pending.cfg != pending.localConfig && !pending.requestedBySource {
 			n.logger.logDiagnostics(pending.localConfig)
 		}
-		n.logger.logDiagnostics(pending.cfg)
-		n.logSharedConfigVersion()
-		n.recordUnappliedChanges(pending)
+		n.logLoadedConfig(pending.loadedConfig)
+		n.recordUnappliedChanges(pending.loadedConfig)
 		n.applyOpenFileLimit(pending.cfg)
 		n.setCrashOutput(pending.cfg)
 	})
 	n.logNewGeneration(pending.generation.Start())
 	n.passConfigToCluster(pending.cfg)
-	if !pending.reuseLocalConfig {
+	if !pending.requestedBySource {
 		n.alertOnError("cannot remove the files of the previous configuration", n.privsep.MarkConfigActive())
 	}
 	return nil

@@ -39,12 +39,7 @@ func (n *Node) start() error {
 	}
 
 	// Prepare opens every listening socket and every file.
-	var generation Generation
-	if cfg.Shared == nil {
-		generation, err = n.balancer.Prepare(cfg)
-	} else {
-		generation, err = n.prepareInitialSharedConfig()
-	}
+	generation, err := n.prepareInitialConfig()
 	if err != nil {
 		return err
 	}
@@ -215,9 +210,7 @@ func (n *Node) passConfigToCluster(cfg *config.Config) {
 		n.admin.LogOverrides(cfg)
 		n.admin.OutlierDetector().ConfigChanged()
 	}
-	if n.rollouts != nil {
-		n.rollouts.RecordActivation(cfg.Shared, n.sharedConfigVersion)
-	}
+	n.reportActivationToRollouts(cfg)
 }
 
 // checkTempDirs warns about directories in which temporary files cannot be created, before requests fail on them.

@@ -24,7 +24,7 @@ type unappliedChanges struct {
 
 	mu            sync.Mutex
 	restartReason string // what waits for a restart, or ""
-	sharedReason  string // why a reload leaves the http and stream blocks unchanged, or ""
+	sourceReason  string // why a reload leaves the http and stream blocks unchanged, or ""
 }
 
 // setStartupConfig records the settings that only a start applies.
@@ -40,7 +40,7 @@ func (u *unappliedChanges) setStartupConfig(cfg *config.Config) {
 func (u *unappliedChanges) messages() []string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return slices.DeleteFunc([]string{u.restartReason, u.sharedReason}, func(text string) bool { return text == "" })
+	return slices.DeleteFunc([]string{u.restartReason, u.sourceReason}, func(text string) bool { return text == "" })
 }
 
 // problems returns a pending restart, for the health summary.
@@ -58,29 +58,18 @@ func (u *unappliedChanges) problems() []admin.Problem {
 }
 
 // recordUnappliedChanges records and logs what a newly activated configuration asks for in vain.
-func (n *Node) recordUnappliedChanges(pending *pendingConfig) {
-	cfg := pending.cfg
-	var restartReason, sharedReason string
-	if changed := n.directivesAwaitingRestart(cfg); changed != nil {
+func (n *Node) recordUnappliedChanges(loaded loadedConfig) {
+	var restartReason string
+	if changed := n.directivesAwaitingRestart(loaded.cfg); changed != nil {
 		restartReason = fmt.Sprintf(`a change to "%s" requires a restart; a reload does not apply it`, strings.Join(changed, `", "`))
 		n.logger.logf(errorlog.Warn, "%s", restartReason)
-	}
-	switch {
-	case cfg.Own == nil:
-	case cfg.Shared.HasOwnBlocks:
-		sharedReason = fmt.Sprintf(msgLocalBlocksIgnored, cfg.File)
-	default:
-		sharedReason = fmt.Sprintf(msgSharedBlocksKept, pending.sharedConfigVersion.Number())
 	}
 	u := &n.unapplied
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.restartReason = restartReason
-	u.sharedReason = sharedReason
+	u.sourceReason = loaded.notReloaded
 }
-
-const msgSharedBlocksKept = `the http and stream blocks are still those of version %d of the shared configuration; ` +
-	`change them with "weir config apply"`
 
 // directivesAwaitingRestart returns the directives whose values in cfg differ from those in effect.
 func (n *Node) directivesAwaitingRestart(cfg *config.Config) (names []string) {
