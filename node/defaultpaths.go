@@ -24,7 +24,12 @@ type defaultPaths struct {
 // a standard path, one below prefix is used instead. Without a prefix, only temporary files move, to the system's
 // temporary directory.
 func findDefaultPaths(prefix string) defaultPaths {
-	d := defaultPaths{config.DefaultStateDir, DefaultPIDFile, config.DefaultAccessLog, config.DefaultErrorLog}
+	d := defaultPaths{
+		stateDir:  config.DefaultStateDir,
+		pidFile:   DefaultPIDFile,
+		accessLog: config.DefaultAccessLog,
+		errorLog:  config.DefaultErrorLog,
+	}
 	if os.Geteuid() == 0 {
 		return d
 	}
@@ -60,14 +65,20 @@ func canCreate(path string) bool {
 // makeDefaultDirs creates the default log directory if cfg uses it, so that weir starts on a host without a package
 // install. Explicitly configured directories are never created.
 func makeDefaultDirs(cfg *config.Config) error {
-	dir := filepath.Dir(config.DefaultErrorLog)
-	used := slices.ContainsFunc(cfg.ErrorLogs, func(l config.ErrorLog) bool { return l.Path == config.DefaultErrorLog }) ||
-		cfg.HTTP != nil && slices.ContainsFunc(cfg.HTTP.AccessLogs, func(l config.AccessLog) bool { return l.Path.Value == config.DefaultAccessLog })
-	if !used {
+	if !usesDefaultLogDir(cfg) {
 		return nil
 	}
+	dir := filepath.Dir(config.DefaultErrorLog)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("mkdir() %q failed (%w)", dir, errno.Of(err))
 	}
 	return nil
+}
+
+func usesDefaultLogDir(cfg *config.Config) bool {
+	if slices.ContainsFunc(cfg.ErrorLogs, func(l config.ErrorLog) bool { return l.Path == config.DefaultErrorLog }) {
+		return true
+	}
+	isDefault := func(l config.AccessLog) bool { return l.Path.Value == config.DefaultAccessLog }
+	return cfg.HTTP != nil && slices.ContainsFunc(cfg.HTTP.AccessLogs, isDefault)
 }

@@ -41,7 +41,7 @@
 // (sharedsource.go). The local file selects it in sourceOf; start, reload, upgrade and -t use only the interface. A
 // source whose data has changed calls reloadFromSource.
 //
-// Check (-t), Signal (-s), Locate and Explain serve the command line and do not start a node.
+// Check (-t), Signal (-s), FindRunningInstance and Explain serve the command line and do not start a node.
 //
 // # Processes
 //

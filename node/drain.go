@@ -34,7 +34,8 @@ func (l *mainLoop) setNodeDrain(on bool) error {
 func (n *Node) startGracefulShutdown() chan error {
 	n.logger.logf(errorlog.Notice, "gracefully shutting down")
 	n.syncer.AnnounceDrain()
-	delay, limit := n.cfg.ShutdownDelay, n.cfg.WorkerShutdown
+	delay := n.cfg.ShutdownDelay
+	limit := n.cfg.WorkerShutdown
 	done := make(chan error, 1)
 	go func() {
 		select {
@@ -42,11 +43,12 @@ func (n *Node) startGracefulShutdown() chan error {
 		case <-n.shutdownStarted: // an immediate stop cuts shutdown_delay short
 			return
 		}
-		ctx, cancel := context.Background(), context.CancelFunc(func() {})
+		ctx := context.Background()
 		if limit > 0 {
+			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, limit)
+			defer cancel()
 		}
-		defer cancel()
 		done <- n.tasks.Run("graceful shutdown", func() error { return n.balancer.Drain(ctx) })
 	}()
 	return done

@@ -40,9 +40,15 @@ func (o *Options) loadConfig() (*config.Config, error) {
 // loadConfigWith reads the configuration through the given functions; see config.Options.
 func (o *Options) loadConfigWith(readFile func(string) ([]byte, error), glob func(string) ([]string, error)) (*config.Config, error) {
 	cfg, err := o.LoadConfig(config.Options{
-		File: o.ConfigFile, Prefix: o.Prefix, Globals: o.GlobalDirectives,
-		AccessLog: o.defaultPaths.accessLog, ErrorLog: o.fallbackErrorLogPath(), StateDir: o.defaultPaths.stateDir, DefaultPort: o.defaultPort,
-		ReadFile: readFile, Glob: glob,
+		File:        o.ConfigFile,
+		Prefix:      o.Prefix,
+		Globals:     o.GlobalDirectives,
+		AccessLog:   o.defaultPaths.accessLog,
+		ErrorLog:    o.fallbackErrorLogPath(),
+		StateDir:    o.defaultPaths.stateDir,
+		DefaultPort: o.defaultPort,
+		ReadFile:    readFile,
+		Glob:        glob,
 	})
 	if err != nil {
 		return nil, err
@@ -69,7 +75,8 @@ func (l *nodeLogger) logLoadError(o *Options, err error) {
 	} else {
 		l.logError(errorlog.Emerg, err)
 	}
-	switch confErr, ok := errors.AsType[*config.Error](err); {
+	confErr, ok := errors.AsType[*config.Error](err)
+	switch {
 	case ok && confErr.File == "" && errors.Is(err, fs.ErrNotExist):
 		l.printf("to get started, save this minimal configuration in that file and test it with \"weir -t\":\n\n%s", StarterConfig)
 	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0:

@@ -26,7 +26,7 @@ type RunningInstance struct {
 }
 
 // FindRunningInstance finds the control socket of the weir that runs a configuration file. If the file does not load, for instance in
-// the middle of an edit, Locate looks for a running weir that was started with it, and fails only if there is none.
+// the middle of an edit, it looks for a running weir that was started with it, and fails only if there is none.
 func FindRunningInstance(o Options) (*RunningInstance, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
@@ -37,7 +37,8 @@ func FindRunningInstance(o Options) (*RunningInstance, error) {
 func (o *Options) locateInstance() (*RunningInstance, error) {
 	cfg, problem := o.loadConfig()
 	if problem != nil {
-		if cfg = o.findRunningInstancePaths(); cfg == nil {
+		cfg = o.findRunningInstancePaths()
+		if cfg == nil {
 			return nil, problem
 		}
 	}
@@ -53,14 +54,21 @@ const socketProbeTimeout = 5 * time.Second
 func (o *Options) findRunningInstancePaths() *config.Config {
 	pids, dirs := config.GuessPIDAndDataPaths(config.Options{File: o.ConfigFile, Prefix: o.Prefix, Globals: o.GlobalDirectives})
 	if o.ConfigFile == config.DefaultFile {
-		pids, dirs = append(pids, o.defaultPaths.pidFile), append(dirs, config.DefaultStateDir)
+		pids = append(pids, o.defaultPaths.pidFile)
+		dirs = append(dirs, config.DefaultStateDir)
 	}
 	named := candidateConfigs(pids, dirs)
 	// Use a pid file named in the configuration even if no control socket responds: the process may be an older
 	// version, hang, or have no control socket.
-	guess, found := &config.Config{File: o.ConfigFile, Main: config.Main{PID: o.defaultPaths.pidFile}}, false
-	if i := slices.IndexFunc(pids, func(name string) bool { _, err := pidfile.Read(name); return err == nil }); i >= 0 {
-		guess.PID, found = pids[i], true
+	guess := &config.Config{File: o.ConfigFile, Main: config.Main{PID: o.defaultPaths.pidFile}}
+	found := false
+	hasPID := func(name string) bool {
+		_, err := pidfile.Read(name)
+		return err == nil
+	}
+	if i := slices.IndexFunc(pids, hasPID); i >= 0 {
+		guess.PID = pids[i]
+		found = true
 	}
 	for i, c := range append(named, candidateConfigs([]string{o.defaultPaths.pidFile}, []string{config.DefaultStateDir})...) {
 		ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
@@ -68,13 +76,15 @@ func (o *Options) findRunningInstancePaths() *config.Config {
 		cancel()
 		switch {
 		case err == nil && sameFile(running.File, o.ConfigFile):
-			c.File, c.PID = o.ConfigFile, running.PIDFile
+			c.File = o.ConfigFile
+			c.PID = running.PIDFile
 			return c
 		case i >= len(named) || errors.Is(err, os.ErrNotExist):
 		case err == nil:
 			return nil // these paths belong to a weir that runs a different configuration file
 		default:
-			guess.Data, found = cmp.Or(guess.Data, c.Data), true
+			guess.Data = cmp.Or(guess.Data, c.Data)
+			found = true
 		}
 	}
 	if !found {
@@ -97,9 +107,12 @@ func candidateConfigs(pids, dirs []string) (list []*config.Config) {
 
 // sameFile reports whether two paths name the same file, which need not exist.
 func sameFile(a, b string) bool {
+	if filepath.Clean(a) == filepath.Clean(b) {
+		return true
+	}
 	x, errA := os.Stat(a)
 	y, errB := os.Stat(b)
-	return filepath.Clean(a) == filepath.Clean(b) || errA == nil && errB == nil && os.SameFile(x, y)
+	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
 // ConfigLoadWarning returns a one-line form of ConfigLoadErr, or "" if there is none.

@@ -40,7 +40,8 @@ func openNodeLogger(o *Options, set *errorlog.OutputSet) *nodeLogger {
 	log, err := set.Open([]errorlog.Target{target})
 	switch {
 	case err == nil:
-		l.mainLog, l.logsToStderr = log, target.Stderr
+		l.mainLog = log
+		l.logsToStderr = target.Stderr
 	case o.ErrorLog != "":
 		l.logf(errorlog.Alert, "could not open error log file: %s", err)
 	}
@@ -86,7 +87,8 @@ func (l *nodeLogger) stopStderrOutput() {
 func (l *nodeLogger) replaceLog(log *errorlog.Logger, logsToStderr bool) error {
 	l.mu.Lock()
 	old := l.mainLog
-	l.mainLog, l.logsToStderr = log, logsToStderr
+	l.mainLog = log
+	l.logsToStderr = logsToStderr
 	l.mu.Unlock()
 	return old.Close()
 }

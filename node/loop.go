@@ -104,7 +104,8 @@ func (l *mainLoop) startCommand(cmd Command) {
 	switch {
 	case cmd.Kind == Stop && l.newProc != nil:
 		l.newProc.Stop()
-	case cmd.Kind == Stop && !l.oldProc.CanRollBack(): // also stop the old processes of earlier upgrades, unless one is waiting to roll back
+	case cmd.Kind == Stop && !l.oldProc.CanRollBack():
+		// Also stop the old processes of earlier upgrades, unless one is waiting to roll back.
 		l.signalEarlierProcesses(syscall.SIGTERM)
 	case cmd.Kind == Upgrade:
 		if err := l.startUpgrade(cmd); err != nil {
@@ -117,7 +118,8 @@ func (l *mainLoop) startCommand(cmd Command) {
 		l.waitForQuitAfterDrain = true
 		l.newProc.SkipRollbackWindow()
 	case cmd.Kind == Quit && l.waitForQuitAfterDrain:
-		if l.waitForQuitAfterDrain = false; len(l.drainDone) == 0 && l.drainedAwaitingQuit {
+		l.waitForQuitAfterDrain = false
+		if len(l.drainDone) == 0 && l.drainedAwaitingQuit {
 			l.drainDone <- nil
 		}
 	case cmd.Kind == Quit && l.newProc != nil:
@@ -138,9 +140,11 @@ func (l *mainLoop) startCommand(cmd Command) {
 		l.logger.logf(errorlog.Notice, "not reconfiguring: the process is shutting down")
 		sendResult(errShuttingDown, cmd.resultCh)
 	case cmd.Kind == Reload && l.reloadDone != nil:
-		l.reloadQueued, l.queuedReloadWaiters = true, append(l.queuedReloadWaiters, cmd.resultCh)
+		l.reloadQueued = true
+		l.queuedReloadWaiters = append(l.queuedReloadWaiters, cmd.resultCh)
 	case cmd.Kind == Reload:
-		l.reloadDone, l.reloadWaiters = l.startReload(), append(l.reloadWaiters, cmd.resultCh)
+		l.reloadDone = l.startReload()
+		l.reloadWaiters = append(l.reloadWaiters, cmd.resultCh)
 	case cmd.Kind == Drain || cmd.Kind == Undrain:
 		sendResult(l.setNodeDrain(cmd.Kind == Drain), cmd.resultCh)
 	case cmd.Kind == ReopenLogs:
@@ -162,10 +166,13 @@ func (l *mainLoop) finishReload(pending *pendingConfig) {
 		}
 	})
 	sendResult(err, l.reloadWaiters...)
-	l.reloadDone, l.reloadWaiters = nil, nil
+	l.reloadDone = nil
+	l.reloadWaiters = nil
 	if l.reloadQueued && l.drainDone == nil {
-		l.reloadDone, l.reloadWaiters = l.startReload(), l.queuedReloadWaiters
-		l.reloadQueued, l.queuedReloadWaiters = false, nil
+		l.reloadDone = l.startReload()
+		l.reloadWaiters = l.queuedReloadWaiters
+		l.reloadQueued = false
+		l.queuedReloadWaiters = nil
 	}
 }
 
@@ -179,7 +186,8 @@ func (l *mainLoop) abortPendingCommands() {
 	go func() {
 		defer l.tasks.Recover("configuration load")
 		if pending := <-l.reloadDone; pending.err == nil {
-			pending.generation.Discard() // discard the unapplied configuration; the error log that it opened stays open until the process exits
+			// Discard the unapplied configuration; the error log that it opened stays open until the process exits.
+			pending.generation.Discard()
 		}
 	}()
 }

@@ -12,7 +12,8 @@ import (
 func TestEachReloadHasItsOwnOutcome(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t)
-	unblock, building := make(chan struct{}), make(chan struct{})
+	unblock := make(chan struct{})
+	building := make(chan struct{})
 	h.prepare = func(n int) error {
 		if n != 2 {
 			return nil
@@ -22,7 +23,8 @@ func TestEachReloadHasItsOwnOutcome(t *testing.T) {
 		return errors.New("the first is broken")
 	}
 	n := h.run().node
-	first, second := make(chan error, 1), make(chan error, 1)
+	first := make(chan error, 1)
+	second := make(chan error, 1)
 	go func() { first <- reloadAs(n, "ann") }()
 	<-building
 	go func() { second <- reloadAs(n, "bob") }()
@@ -51,7 +53,8 @@ func TestShutdownDelay(t *testing.T) {
 		start := time.Now()
 		run := func() *harness {
 			h := newHarness(t)
-			h.cfg.ShutdownDelay, h.cfg.WorkerShutdown = delay, timeout
+			h.cfg.ShutdownDelay = delay
+			h.cfg.WorkerShutdown = timeout
 			h.drain = func(ctx context.Context) error {
 				if end, _ := ctx.Deadline(); time.Since(start) != delay || time.Until(end) != timeout {
 					t.Errorf("the drain began after %s with %s left, want %s and %s", time.Since(start), time.Until(end), delay, timeout)
@@ -61,7 +64,8 @@ func TestShutdownDelay(t *testing.T) {
 			h.run().send(Quit)
 			return h
 		}
-		stopped, waited := run(), run()
+		stopped := run()
+		waited := run()
 		stopped.stop()
 		if err := waited.waitExit(); err != nil {
 			t.Errorf("Run: %v", err)

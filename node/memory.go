@@ -34,7 +34,8 @@ const (
 func TuneMemory() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
-		(&gcTuner{gcPercent, []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}).armFinalizer()
+		tuner := &gcTuner{currentPercent: gcPercent, liveHeapSample: []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}
+		tuner.armFinalizer()
 	}
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return
@@ -95,9 +96,11 @@ func memoryLimit(read func(string) ([]byte, error)) int64 {
 // cgroupLimitFiles returns the files that may limit the memory of a process, given its /proc/self/cgroup: those of its
 // control group and of all ancestors, for cgroup v1 and v2. A container may see its own group as the root.
 func cgroupLimitFiles(groups string) (files []string) {
-	v1, v2 := "/", "/"
+	v1 := "/"
+	v2 := "/"
 	for line := range strings.Lines(groups) {
-		switch f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3); {
+		f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
+		switch {
 		case len(f) < 3:
 		case f[1] == "":
 			v2 = f[2]
@@ -107,7 +110,8 @@ func cgroupLimitFiles(groups string) (files []string) {
 	}
 	add := func(mount, group, name string) {
 		for group = path.Join("/", group); ; group = path.Dir(group) {
-			if files = append(files, path.Join(mount, group, name)); group == "/" {
+			files = append(files, path.Join(mount, group, name))
+			if group == "/" {
 				return
 			}
 		}
@@ -158,7 +162,9 @@ func readHeapStats() heapStats {
 		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
 	}
 	metrics.Read(s)
-	objects, live, free := s[1].Value.Uint64(), s[2].Value.Uint64(), s[3].Value.Uint64()
+	objects := s[1].Value.Uint64()
+	live := s[2].Value.Uint64()
+	free := s[3].Value.Uint64()
 	return heapStats{totalAllocBytes: s[0].Value.Uint64(), unusedBytes: objects - min(live, objects) + free}
 }
 

@@ -91,7 +91,8 @@ func TestIdleReleaser(t *testing.T) {
 		{70 * time.Second, 190 * mb, 70 * mb, true},
 		{200 * time.Second, 191 * mb, 15 * mb, false}, // not worth it
 	} {
-		if got := m.shouldRelease(heapStats{check.allocated, check.spare}, start.Add(check.at)); got != check.want {
+		got := m.shouldRelease(heapStats{totalAllocBytes: check.allocated, unusedBytes: check.spare}, start.Add(check.at))
+		if got != check.want {
 			t.Errorf("after %s: %t", check.at, got)
 		}
 	}

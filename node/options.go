@@ -48,8 +48,8 @@ type Options struct {
 	// The user directive requires it.
 	PrivilegedProcessCommand func() (*exec.Cmd, error)
 
-	// RaftStoreCheckCommand returns the command for a process that runs cluster.CheckRaftStore on a data directory, since a corrupt store can
-	// crash its reader. If nil, the check runs in-process.
+	// RaftStoreCheckCommand returns the command for a process that runs cluster.CheckRaftStore on a data directory, since a
+	// corrupt store can crash its reader. If nil, the check runs in-process.
 	RaftStoreCheckCommand func(dir string) (*exec.Cmd, error)
 
 	// Binary is the executable path that this process was started with. UpgradeCommand returns the command that runs a
@@ -128,15 +128,18 @@ func (o *Options) validate() error {
 	}
 	var err error
 	if o.Prefix != "" {
-		if o.Prefix, err = filepath.Abs(o.Prefix); err != nil {
+		o.Prefix, err = filepath.Abs(o.Prefix)
+		if err != nil {
 			return fmt.Errorf("resolve the prefix path (-p): %w", err)
 		}
 	}
-	if o.ConfigFile, err = absPath(o.Prefix, cmp.Or(o.ConfigFile, config.DefaultFile)); err != nil {
+	o.ConfigFile, err = absPath(o.Prefix, cmp.Or(o.ConfigFile, config.DefaultFile))
+	if err != nil {
 		return fmt.Errorf("resolve the configuration file path: %w", err)
 	}
 	if o.ErrorLog != "" && o.ErrorLog != StderrLogName {
-		if o.ErrorLog, err = absPath(cmp.Or(o.Prefix, filepath.Dir(o.ConfigFile)), o.ErrorLog); err != nil {
+		o.ErrorLog, err = absPath(cmp.Or(o.Prefix, filepath.Dir(o.ConfigFile)), o.ErrorLog)
+		if err != nil {
 			return fmt.Errorf("resolve the error log path (-e): %w", err)
 		}
 	}

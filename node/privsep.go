@@ -45,9 +45,12 @@ func RunPrivileged(o Options) error {
 		return err
 	}
 	return privsep.Run(privsep.Options{
-		LoadConfig: o.loadConfigWith, StateDir: o.defaultPaths.stateDir, MakeDefaultDirs: makeDefaultDirs,
+		LoadConfig:      o.loadConfigWith,
+		StateDir:        o.defaultPaths.stateDir,
+		MakeDefaultDirs: makeDefaultDirs,
 		OpenErrorLog: func(list []config.ErrorLog) (*errorlog.Logger, error) {
-			log, _, err := openMainLog(errorlog.NewOutputSet(errorlog.Options{Stderr: o.Stderr}), &config.Config{Main: config.Main{ErrorLogs: list}})
+			set := errorlog.NewOutputSet(errorlog.Options{Stderr: o.Stderr})
+			log, _, err := openMainLog(set, &config.Config{Main: config.Main{ErrorLogs: list}})
 			return log, err
 		},
 		StartUpgradeBinary: func(path string) (*os.File, func(), error) {

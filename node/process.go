@@ -20,7 +20,8 @@ const maxProcsOnSmallHosts = 64
 func setMaxProcs(n int) {
 	n = min(n, max(runtime.NumCPU(), maxProcsOnSmallHosts))
 	if n <= 0 {
-		n, _ = strconv.Atoi(os.Getenv("GOMAXPROCS")) // parse $GOMAXPROCS here because SetDefaultGOMAXPROCS ignores it; like the runtime, ignore an invalid value
+		// Parse $GOMAXPROCS here because SetDefaultGOMAXPROCS ignores it; like the runtime, ignore an invalid value.
+		n, _ = strconv.Atoi(os.Getenv("GOMAXPROCS"))
 	}
 	if n <= 0 {
 		runtime.SetDefaultGOMAXPROCS()
@@ -40,7 +41,8 @@ func incrementMaxProcs() { runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) }
 // runtime's, some of which it rereads, WEIR_CONF for weir's subprocesses, and the address of the Kubernetes API server.
 func preservedEnvVars() []string {
 	return []string{
-		"TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK", "WEIR_CONF", "KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT",
+		"TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "GOMEMLIMIT", "GOTRACEBACK", "WEIR_CONF",
+		"KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT",
 	}
 }
 

@@ -12,7 +12,10 @@ import (
 func TestEnvironment(t *testing.T) {
 	t.Parallel()
 	now := map[string]string{"TZ": "UTC", "PATH": "/bin", "A": "1", "GOGC": "50"}
-	lookup := func(name string) (string, bool) { v, ok := now[name]; return v, ok }
+	lookup := func(name string) (string, bool) {
+		v, ok := now[name]
+		return v, ok
+	}
 	tests := []struct {
 		name string
 		list []config.Env

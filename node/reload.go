@@ -95,7 +95,8 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 		return err
 	}
 	if err == nil {
-		if err = n.movePIDFile(pending.cfg); err != nil {
+		err = n.movePIDFile(pending.cfg)
+		if err != nil {
 			discard()
 		}
 	}
@@ -107,7 +108,8 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 	n.cfg = pending.cfg
 	n.sourceVersion = pending.version
 	n.alertOnError("cannot close the previous error log", n.logger.replaceLog(pending.log, pending.logsToStderr))
-	n.tasks.Do(reloadTaskName, func() { // the generation holds its new sockets, so it must start even if one of these steps panics
+	// The generation holds its new sockets, so it must start even if one of these steps panics.
+	n.tasks.Do(reloadTaskName, func() {
 		if pending.cfg != pending.localConfig && !pending.requestedBySource {
 			n.logger.logDiagnostics(pending.localConfig)
 		}
@@ -134,7 +136,8 @@ func (n *Node) loadConfig() (*config.Config, error) {
 
 // movePIDFile moves the pid file if the pid directive has changed.
 func (n *Node) movePIDFile(cfg *config.Config) error {
-	prev, next := n.pidFile, cfg.PID
+	prev := n.pidFile
+	next := cfg.PID
 	if prev == next {
 		return nil
 	}

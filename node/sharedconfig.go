@@ -78,7 +78,8 @@ func (h rolloutHost) Traffic() (t rollout.RequestCounts) {
 		if key.Kind != stats.Total { // Stats yields the Total series first, so stop at the first series of another kind
 			break
 		}
-		t.Requests, t.Errors = t.Requests+counts.Requests(), t.Errors+counts.Errors()
+		t.Requests += counts.Requests()
+		t.Errors += counts.Errors()
 	}
 	return t
 }
@@ -108,7 +109,8 @@ const unreachableNodeGracePeriod = 3 * time.Second
 
 func (c rolloutCluster) Members() (list []rollout.Member) {
 	for _, m := range c.KnownNodes() {
-		list = append(list, rollout.Member{ID: m.ID, Name: m.DisplayName(), Alive: m.Alive || !m.Stopped && time.Since(m.Since) < unreachableNodeGracePeriod})
+		inGracePeriod := !m.Stopped && time.Since(m.Since) < unreachableNodeGracePeriod
+		list = append(list, rollout.Member{ID: m.ID, Name: m.DisplayName(), Alive: m.Alive || inGracePeriod})
 	}
 	return list
 }

@@ -26,7 +26,13 @@ func Signal(o Options, name string) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
-	sig, ok := map[string]syscall.Signal{"stop": syscall.SIGTERM, "quit": syscall.SIGQUIT, "reopen": syscall.SIGUSR1, "reload": syscall.SIGHUP}[name]
+	signals := map[string]syscall.Signal{
+		"stop":   syscall.SIGTERM,
+		"quit":   syscall.SIGQUIT,
+		"reopen": syscall.SIGUSR1,
+		"reload": syscall.SIGHUP,
+	}
+	sig, ok := signals[name]
 	if !ok {
 		return fmt.Errorf("unknown signal %q", name)
 	}
@@ -43,7 +49,8 @@ func Signal(o Options, name string) error {
 	if location.ConfigLoadErr != nil {
 		logger.printf("[warn] %s", location.ConfigLoadWarning())
 	}
-	if err = o.deliverSignal(location.cfg, name, sig, set, logger); err == nil && name == "reload" {
+	err = o.deliverSignal(location.cfg, name, sig, set, logger)
+	if err == nil && name == "reload" {
 		logger.warnOfRuntimeOverrides(location.cfg)
 	}
 	return errors.Join(err, logger.close())
@@ -126,7 +133,8 @@ func tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (resu
 // keep serving. If the new process is not ready yet, stopOldProcess waits for it, unless immediate is set: an immediate
 // stop then ends both processes anyway.
 func stopOldProcess(cfg *config.Config, immediate bool) error {
-	for deadline := time.Now().Add(admin.DefaultUpgradeTimeout); time.Now().Before(deadline); time.Sleep(newProcessPollInterval) {
+	deadline := time.Now().Add(admin.DefaultUpgradeTimeout)
+	for time.Now().Before(deadline) {
 		old, err := pidfile.Read(pidfile.OldProcessPath(cfg.PID))
 		if err != nil {
 			return nil // the usual case: no old process has a pid file, so no binary upgrade is in progress
@@ -137,6 +145,7 @@ func stopOldProcess(cfg *config.Config, immediate bool) error {
 		if immediate {
 			return nil
 		}
+		time.Sleep(newProcessPollInterval)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), controlSocketHangTimeout)
 	defer cancel()
@@ -170,9 +179,11 @@ func cancelWhenUnresponsive(client *control.Client) (context.Context, context.Ca
 // unresponsiveError returns the error for a running weir that hangs or is suspended, including a hint on how to fix
 // that.
 func unresponsiveError(cfg *config.Config, name string) error {
-	process, hint := "the process", ""
+	process := "the process"
+	hint := ""
 	if pid, err := pidfile.Read(cfg.PID); err == nil {
-		process, hint = fmt.Sprintf("process %d", pid), fmt.Sprintf(" (kill -CONT %d)", pid)
+		process = fmt.Sprintf("process %d", pid)
+		hint = fmt.Sprintf(" (kill -CONT %d)", pid)
 	}
 	return fmt.Errorf("weir does not respond: %s is hung or stopped; the %s will run when it resumes%s; see the error log for the result",
 		process, name, hint)

@@ -30,7 +30,8 @@ type unappliedChanges struct {
 // setStartupConfig records the settings that only a start applies.
 func (u *unappliedChanges) setStartupConfig(cfg *config.Config) {
 	u.data = cfg.Data
-	u.user, u.group = cfg.User, cfg.Group
+	u.user = cfg.User
+	u.group = cfg.Group
 	u.cluster = clusterBlockWithoutFilePos(cfg)
 	u.env = cfg.Env
 	u.daemon = cfg.Daemon
@@ -88,7 +89,8 @@ func (n *Node) directivesAwaitingRestart(cfg *config.Config) (names []string) {
 	addIf(!slices.Equal(u.env, cfg.Env), "env")
 	addIf(u.daemon != cfg.Daemon, "daemon")
 	if cfg.Transparent && n.privsep != nil && !privsep.HasCapNetRaw() {
-		n.logger.logf(errorlog.Warn, `"proxy_bind ... transparent" will fail until a restart or "weir upgrade": this process has dropped CAP_NET_RAW`)
+		n.logger.logf(errorlog.Warn,
+			`"proxy_bind ... transparent" will fail until a restart or "weir upgrade": this process has dropped CAP_NET_RAW`)
 		names = append(names, "proxy_bind")
 	}
 	return names
@@ -107,7 +109,8 @@ func clusterBlockWithoutFilePos(cfg *config.Config) config.Cluster {
 	}
 	if block.DNS != nil {
 		dns := *block.DNS
-		dns.Pos, block.DNS = config.Pos{}, &dns
+		dns.Pos = config.Pos{}
+		block.DNS = &dns
 	}
 	return block
 }

@@ -53,13 +53,15 @@ func (l *mainLoop) checkCanUpgrade() error {
 	case l.newProc != nil:
 		return fmt.Errorf("an upgrade is already in progress (new process %d)", l.newProc.PID())
 	case l.oldProc.CanRollBack():
-		return fmt.Errorf("the previous upgrade is not complete: old process %d is still on standby for a rollback; retry in a few seconds", l.oldProc.PID())
+		return fmt.Errorf("the previous upgrade is not complete: old process %d is still on standby for a rollback; retry in a few seconds",
+			l.oldProc.PID())
 	case l.reloadDone != nil:
 		return errors.New("a reload is in progress; retry when it has finished")
 	case os.Getpid() == 1:
 		return errors.New("weir is PID 1, so its exit would stop the container; start a new container with the new binary instead")
 	case l.opts.CannotNotifySystemd:
-		return errors.New("the systemd unit lacks Type=notify, so systemd would kill the new process; restart weir instead, or add Type=notify and run: systemctl daemon-reload; systemctl restart weir")
+		return errors.New("the systemd unit lacks Type=notify, so systemd would kill the new process; " +
+			"restart weir instead, or add Type=notify and run: systemctl daemon-reload; systemctl restart weir")
 	}
 	return nil
 }
@@ -79,8 +81,15 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 		return err
 	}
 	l.newProc, err = upgrade.BeginHandover(conn, kill, upgrade.Options{
-		Node: l, Balancer: l.dataPlane().Balancer, Replication: l.dataPlane().replication, Log: l.logger.errorLogger(), Tasks: l.tasks,
-		Version: l.opts.Version, ControlSocket: controlSocketPath(l.cfg), Timeout: timeout, RollbackWindow: watch,
+		Node:           l,
+		Balancer:       l.dataPlane().Balancer,
+		Replication:    l.dataPlane().replication,
+		Log:            l.logger.errorLogger(),
+		Tasks:          l.tasks,
+		Version:        l.opts.Version,
+		ControlSocket:  controlSocketPath(l.cfg),
+		Timeout:        timeout,
+		RollbackWindow: watch,
 	})
 	if err != nil {
 		return err
@@ -181,7 +190,8 @@ func (l *mainLoop) Rejoin() error {
 // Rejoin's last error. It implements upgrade.Node.
 func (l *mainLoop) Promote(err error) error {
 	if err == nil {
-		l.syncer.SyncBeforeTakeover() // sync with the cluster before becoming the primary again, so that queued API requests can reach the other nodes
+		// Sync with the cluster before becoming the primary again, so that queued API requests can reach the other nodes.
+		l.syncer.SyncBeforeTakeover()
 	}
 	l.alertOnError("cannot reclaim the state files from the new process", l.dataPlane().replication.PromoteToPrimary())
 	if err == nil {
@@ -199,7 +209,8 @@ func (l *mainLoop) OnUpgradeRolledBack(err error, quit, reload bool) {
 	l.logger.logError(errorlog.Alert, err)
 	l.admin.RecordLifecycleEvent("upgrade", err)
 	sendResult(err, l.upgradeCommand.resultCh)
-	l.newProc, l.upgradeCommand = nil, Command{}
+	l.newProc = nil
+	l.upgradeCommand = Command{}
 	if quit && !l.waitForQuitAfterDrain {
 		l.drainDone = l.startGracefulShutdown()
 	}
@@ -214,8 +225,10 @@ func (l *mainLoop) OnUpgradeCompleted(pid int, version string) {
 	l.alertOnError("cannot notify the supervisor of the new process", l.opts.OnUpgraded(pid))
 	l.logger.logf(errorlog.Notice, "upgrade complete: new process %d has taken over; this process exits after its last connection", pid)
 	if result := l.upgradeCommand.upgradeResult; result != nil {
-		result.Before.Version, result.Before.PID = l.opts.Version, os.Getpid()
-		result.After.Version, result.After.PID = version, pid
+		result.Before.Version = l.opts.Version
+		result.Before.PID = os.Getpid()
+		result.After.Version = version
+		result.After.PID = pid
 	}
 	sendResult(nil, l.upgradeCommand.resultCh)
 	l.upgradeCommand = Command{}
@@ -229,11 +242,13 @@ func (n *Node) connectToOldProcess() (err error) {
 	if n.opts.OldProcessConn == nil {
 		return nil
 	}
-	if n.oldProc, err = upgrade.ConnectToOldProcess(n.opts.OldProcessConn, n.opts.Version); err == nil {
-		n.oldProc.Tasks = n.tasks
-		n.onStop("cannot close the connection to the old process", n.oldProc.Close)
+	n.oldProc, err = upgrade.ConnectToOldProcess(n.opts.OldProcessConn, n.opts.Version)
+	if err != nil {
+		return err
 	}
-	return err
+	n.oldProc.Tasks = n.tasks
+	n.onStop("cannot close the connection to the old process", n.oldProc.Close)
+	return nil
 }
 
 // awaitOldProcessResources waits until the old process has released the exclusive resources and sent its sockets.
@@ -249,7 +264,8 @@ func (n *Node) awaitOldProcessResources() error {
 	n.opts.InheritedSockets.Activated = append(n.opts.InheritedSockets.Activated, in.ActivatedSockets...)
 	n.oldProcessStatsHistory = in.StatsAndEventHistory
 	if len(in.RuntimeChanges) > 0 && n.cfg.Data == "" { // with a data directory, runtime changes are read from the Raft log instead
-		if n.oldProcessRaftState, err = state.ReadSnapshot(bytes.NewReader(in.RuntimeChanges)); err != nil {
+		n.oldProcessRaftState, err = state.ReadSnapshot(bytes.NewReader(in.RuntimeChanges))
+		if err != nil {
 			n.logger.logf(errorlog.Alert, "upgrade: failed to read the old process's runtime changes, which are lost: %s", err)
 		}
 	}
@@ -346,7 +362,9 @@ func (n *Node) returnResourcesToOldProcess(replicated bool) {
 	n.alertOnError("cannot stop accepting clients", n.dataPlane().PauseAccept())
 	n.releaseExclusiveResources(false, replicated)
 	n.alertOnError("cannot hand back the pid file and Unix sockets", n.privsep.SetFilesHandedOver(true))
-	n.pidFile, n.controlSocketFile = "", privsep.CreatedFile{} // the old process recreates the pid file and control socket, so do not remove them at exit
+	// The old process recreates the pid file and control socket, so do not remove them at exit.
+	n.pidFile = ""
+	n.controlSocketFile = privsep.CreatedFile{}
 }
 
 // signalEarlierProcesses forwards a signal to all old processes from earlier upgrades that still have clients. It skips the

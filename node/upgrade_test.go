@@ -16,7 +16,8 @@ func TestRollbackWithDNSPortTaken(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t)
 	at := s.net + "1:5353"
-	conf := strings.Replace(s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"), "expect 1;", "expect 1; dns "+at+" zone=lb.example;", 1)
+	conf := s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }")
+	conf = strings.Replace(conf, "expect 1;", "expect 1; dns "+at+" zone=lb.example;", 1)
 	l := s.startNode(t, 1, conf)
 	l.releaseExclusiveResources(true, false)
 	taken, err := net.ListenPacket("udp", at)
@@ -45,7 +46,12 @@ func TestRollbackRetriesWithoutBlockingCommands(t *testing.T) {
 	defer theirs.Close()
 	outcome := make(chan error, 1)
 	c := &mainLoop{Node: l.Node, upgradeCommand: Command{resultCh: outcome}}
-	c.newProc, err = upgrade.BeginHandover(ours, func() {}, upgrade.Options{Node: c, Balancer: c.dataPlane().Balancer, Replication: c.dataPlane().replication, Timeout: time.Hour})
+	c.newProc, err = upgrade.BeginHandover(ours, func() {}, upgrade.Options{
+		Node:        c,
+		Balancer:    c.dataPlane().Balancer,
+		Replication: c.dataPlane().replication,
+		Timeout:     time.Hour,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +93,8 @@ func TestUpgradeReadsPendingCommit(t *testing.T) {
 	}
 	defer theirs.Close()
 	c := &mainLoop{Node: &Node{balancer: l.balancer}}
-	if c.oldProc, err = upgrade.ConnectToOldProcess(ours, "test"); err != nil {
+	c.oldProc, err = upgrade.ConnectToOldProcess(ours, "test")
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.oldProc.Close()
