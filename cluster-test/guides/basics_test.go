@@ -111,6 +111,7 @@ func TestProductionGettingStarted(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
 	t.Parallel()
 	program.Require(t, "node")
+	program.Require(t, "pebble")
 	m, install := packageMachine(t, "web", "10.88.5.1")
 	m.Run(`systemd-run node -e 'require("http").createServer((_, res) => res.end("app")).listen(3000)' &&
 		curl -sS --retry 20 --retry-delay 1 --retry-connrefused http://127.0.0.1:3000/`)
@@ -120,6 +121,23 @@ func TestProductionGettingStarted(t *testing.T) {
 	if got := m.Run("curl -fsS http://localhost/"); got != "app" {
 		t.Errorf("GET / = %q, want the application's response", got)
 	}
+
+	// Pebble on the same machine stands in for Let's Encrypt.
+	m.Run(`set -e
+		echo '127.0.0.1 example.com' >>/etc/hosts
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ca.key -out /etc/weir/ca.crt \
+			-subj /CN=127.0.0.1 -addext subjectAltName=IP:127.0.0.1
+		echo '{"pebble": {"listenAddress": "127.0.0.1:14000", "certificate": "/etc/weir/ca.crt", "privateKey": "/root/ca.key",
+			"httpPort": 80, "tlsPort": 443}}' >pebble.json
+		systemd-run -E PEBBLE_VA_NOSLEEP=1 -E PEBBLE_WFE_NONCEREJECT=0 pebble -config /root/pebble.json
+		curl -ksS --retry 20 --retry-delay 1 --retry-connrefused https://127.0.0.1:14000/dir`)
+	f.adapt = func(_, text string) string {
+		const issuer = "acme_issuer pebble { uri https://127.0.0.1:14000/dir; ssl_trusted_certificate ca.crt; }"
+		return strings.Replace(text, "http {", "http { "+issuer, 1)
+	}
+	f.runSection("docs/guides/getting-started.md", "## Enable HTTPS")
+	f.retry("web", "curl -fksSL http://example.com/ | grep -qx app")
+	f.retry("web", "weir cert list | grep -qw valid")
 }
 
 // TestProductionNodejs follows docs/guides/nodejs.md on five machines.

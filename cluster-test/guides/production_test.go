@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -34,8 +33,9 @@ func TestProduction(t *testing.T) {
 	f.runSection("docs/guides/high-availability.md", "## Verify the cluster")
 	f.powerOffHolder()
 
-	f.installFakeCertbot()
-	f.runSection("docs/guides/certificates.md", "## Renew with certbot")
+	f.machines["lb1"].Run(`openssl req -x509 -newkey rsa:2048 -nodes -days 90 -keyout privkey.pem -out fullchain.pem \
+		-subj /CN=shop.example.com -addext subjectAltName=DNS:shop.example.com`)
+	f.runSection("docs/guides/certificates.md", "### Add a certificate to all nodes")
 	f.awaitSite("https://192.168.33.20/")
 	f.addNode()
 	f.runSection("docs/guides/high-availability.md", "## Verify the cluster")
@@ -150,33 +150,6 @@ func (f *docRunner) powerOffHolder() {
 	f.runSection("docs/guides/high-availability.md", "## Test failover")
 	holder.PowerOn()
 	f.runSection("docs/guides/high-availability.md", "## Verify the cluster")
-}
-
-// installFakeCertbot gives lb1 a certbot that issues a test certificate if its challenge is reachable through every
-// node, and then acts on its arguments.
-func (f *docRunner) installFakeCertbot() {
-	f.t.Helper()
-	l, err := f.machines["lb1"].Listen("tcp", ":8089")
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "proof of "+r.Host) })) //nolint:errcheck,gosec // it ends with the test
-	f.t.Cleanup(func() { l.Close() })
-	const certbot = `#!/bin/bash
-set -e
-for node in 192.168.33.21 192.168.33.22 192.168.33.23; do
-	curl -sSf --resolve "example.com:80:$node" http://example.com/.well-known/acme-challenge/x | grep -q 'proof of 192.168.33.21:8089'
-done
-export RENEWED_LINEAGE=/etc/letsencrypt/live/example.com
-mkdir -p $RENEWED_LINEAGE
-cd $RENEWED_LINEAGE
-openssl req -x509 -newkey rsa:2048 -nodes -days 90 -subj /CN=example.com -addext subjectAltName=DNS:example.com -keyout privkey.pem -out fullchain.pem 2>/dev/null
-while [ "$1" != --deploy-hook ]; do shift; done
-exec "$2"
-`
-	if err := os.WriteFile(f.machines["lb1"].Path("/usr/local/bin/certbot"), []byte(certbot), 0o755); err != nil {
-		f.t.Fatal(err)
-	}
 }
 
 // addNode adds lb4 as docs/guides/cluster-nodes.md describes, checks that it joins and serves HTTPS, and removes it again.

@@ -44,7 +44,7 @@ func TestTLSGuide(t *testing.T) {
 	address := harness.FreeAddress(t)
 	site = "pid weir.pid;\nerror_log error.log;\n" + strings.NewReplacer(
 		"127.0.0.1:3000", strings.TrimPrefix(application.URL, "http://"), "listen 80;", "listen "+harness.FreeAddress(t)+";",
-		"listen 443 ssl;", "listen "+address+" ssl;", "/etc/letsencrypt/live/example.com", dir,
+		"listen 443 ssl;", "listen "+address+" ssl;", "/etc/weir/ssl", dir,
 		"http {", "http { access_log off; client_body_temp_path body; proxy_temp_path proxy;").Replace(site)
 	if err := errors.Join(os.WriteFile(conf, []byte(site), 0o644), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
 		t.Fatal(err) // the user must be able to reach the temporary files
