@@ -77,7 +77,8 @@ func baselineMain(ctx context.Context, args []string) error {
 		return err
 	}
 	file, err := listener.File()
-	if err = errors.Join(err, listener.Close()); err != nil {
+	err = errors.Join(err, listener.Close())
+	if err != nil {
 		return err
 	}
 	defer file.Close()
@@ -85,7 +86,8 @@ func baselineMain(ctx context.Context, args []string) error {
 }
 
 func (r *baselineRelay) run(ctx context.Context, listener int) (err error) {
-	if r.epoll, err = syscall.EpollCreate1(0); err != nil {
+	r.epoll, err = syscall.EpollCreate1(0)
+	if err != nil {
 		return err
 	}
 	if err := errors.Join(syscall.Pipe(r.pipe[:]), r.watch(listener)); err != nil {
@@ -125,7 +127,9 @@ func (r *baselineRelay) accept(listener int) error {
 		return err
 	}
 	server, err := r.connect()
-	r.peerFD[client], r.peerFD[server], r.isUpstream[client] = server, client, false
+	r.peerFD[client] = server
+	r.peerFD[server] = client
+	r.isUpstream[client] = false
 	if r.tls != nil {
 		conn := &handshakeConn{baselineConn: baselineConn{fd: uintptr(client)}}
 		r.tlsConns[client] = tls.Server(conn, r.tls)
@@ -156,7 +160,8 @@ func (r *baselineRelay) rotate(from, to int) int {
 	next := r.spare[0]
 	r.spare = append(r.spare[1:], to)
 	delete(r.peerFD, to)
-	r.peerFD[from], r.peerFD[next] = next, from
+	r.peerFD[from] = next
+	r.peerFD[next] = from
 	return next
 }
 

@@ -138,13 +138,23 @@ func TestFillRatios(t *testing.T) {
 
 func TestTable(t *testing.T) {
 	t.Parallel()
-	s := sample{loadResult: loadResult{Requests: 1000, Took: time.Second, P50: time.Millisecond, P99: 2 * time.Millisecond, Failed: 1}, cpu: time.Second / 2, cost: 500}
+	s := sample{
+		loadResult: loadResult{Requests: 1000, Took: time.Second, P50: time.Millisecond, P99: 2 * time.Millisecond, Failed: 1},
+		cpu:        time.Second / 2,
+		cost:       500,
+	}
 	var b bytes.Buffer
 	printTable(&b, []row{
 		{benchCase: benchCase{name: "get"}, proxy: "weir", samples: []sample{s, s}, ratios: []float64{0.8, 0.84}, rssKB: 2048},
 		{benchCase: benchCase{name: "get"}, proxy: "nginx", failure: errors.New("it\n | broke")},
 		{benchCase: benchCase{name: "rest", load: idle}, proxy: "weir", samples: []sample{{cost: 5.5}}, ratios: []float64{9}, rssKB: 1024},
-		{benchCase: benchCase{name: "again", load: reloads}, proxy: "weir", samples: []sample{{cost: 40, loadResult: loadResult{P50: time.Millisecond, P99: 2 * time.Millisecond, Worst: 3 * time.Millisecond}}}},
+		{
+			benchCase: benchCase{name: "again", load: reloads},
+			proxy:     "weir",
+			samples: []sample{
+				{cost: 40, loadResult: loadResult{P50: time.Millisecond, P99: 2 * time.Millisecond, Worst: 3 * time.Millisecond}},
+			},
+		},
 	})
 	for _, want := range []string{
 		"| again | weir | 40.0 ms |  |  | 1 | | 1.00 | 2.00, worst 3.00 | | | 0 |\n",

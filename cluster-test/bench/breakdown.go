@@ -73,7 +73,8 @@ func (b *bench) printCaseBreakdown(ctx context.Context, w io.Writer, c benchCase
 	}
 	for _, s := range breakdowns {
 		slices.Sort(s.costs)
-		cost, all := s.costs[len(s.costs)/2], 0
+		cost := s.costs[len(s.costs)/2]
+		all := 0
 		for _, n := range s.samples {
 			all += n
 		}
@@ -137,7 +138,7 @@ func countCategories(r io.Reader, counts map[string]int) error {
 // work.
 func inRuntime(frame string) bool {
 	in := func(prefix string) bool { return strings.Contains(frame, " "+prefix) }
-	return in("runtime.") && !in("runtime.mem") || in("internal/poll.") || in("sync.") || in("internal/sync.")
+	return (in("runtime.") && !in("runtime.mem")) || in("internal/poll.") || in("sync.") || in("internal/sync.")
 }
 
 // categorize classifies a stack by its outermost recognized kernel frame, because a send over loopback also does the

@@ -45,7 +45,9 @@ var return1K = `return 200 "` + strings.Repeat("0123456789abcdef", 64) + `";`
 
 // nginxConf is weirConf plus temporary directories, because an ordinary user cannot write to nginx's default ones.
 func nginxConf(s setup) string {
-	s.healthChecks, s.clustered, s.sync = false, false, false
+	s.healthChecks = false
+	s.clustered = false
+	s.sync = false
 	if s.relayed {
 		return "load_module /usr/lib/nginx/modules/ngx_stream_module.so;\n" + weirConf(s)
 	}
@@ -151,9 +153,11 @@ func cacheConf(s setup) string {
 
 // relayConf configures TCP or UDP proxying.
 func relayConf(s setup) string {
-	servers, listen := s.backends, "backlog=4096"
+	servers := s.backends
+	listen := "backlog=4096"
 	if s.udp {
-		servers, listen = s.echoPorts, "udp"
+		servers = s.echoPorts
+		listen = "udp"
 	}
 	return userDirective() + fmt.Sprintf(`worker_processes 1;
 pid %[1]s/proxy.pid;
@@ -267,7 +271,8 @@ backend backends
 }
 
 func caddyConf(s setup) string {
-	site, tls := fmt.Sprintf("http://127.0.0.1:%d", s.port), ""
+	site := fmt.Sprintf("http://127.0.0.1:%d", s.port)
+	tls := ""
 	if s.key != plain {
 		site = fmt.Sprintf("https://127.0.0.1:%d", s.port)
 		tls = fmt.Sprintf("    tls %s/%s.crt %[1]s/%[2]s.key\n", s.ssl, s.key)

@@ -44,11 +44,13 @@ func writeLargeConf(b *strings.Builder, s setup) {
 			backlog = " backlog=4096"
 		}
 		kind := []keyType{ecdsa, rsa}[site%2]
-		fmt.Fprintf(b, "    server {\n        listen 127.0.0.1:%d%s;\n        listen 127.0.0.1:%d ssl%[2]s;\n        server_name shop%[4]d.example.org *.shop%[4]d.example.org;\n"+
+		fmt.Fprintf(b, "    server {\n        listen 127.0.0.1:%d%s;\n        listen 127.0.0.1:%d ssl%[2]s;\n"+
+			"        server_name shop%[4]d.example.org *.shop%[4]d.example.org;\n"+
 			"        ssl_certificate %[5]s/%[6]s.crt;\n        ssl_certificate_key %[5]s/%[6]s.key;\n        add_header X-Edition %[7]d;\n",
 			s.port, backlog, s.tlsPort, site, s.ssl, kind, s.revision)
 		for location := range locationsPerSite {
-			fmt.Fprintf(b, "        location /area%d/ {\n            proxy_pass http://pool%d/;\n            proxy_set_header X-Area %[1]d;\n", location, location%largeConfPools)
+			fmt.Fprintf(b, "        location /area%d/ {\n            proxy_pass http://pool%d/;\n"+
+				"            proxy_set_header X-Area %[1]d;\n", location, location%largeConfPools)
 			if s.healthChecks && site == 0 && location < largeConfPools {
 				b.WriteString("            health_check interval=5s;\n")
 			}

@@ -25,7 +25,8 @@ func (b *bench) clusterSizes() (list []proxy) {
 	for _, p := range b.weirs() {
 		for _, nodes := range []int{1, 3, maxNodes} {
 			size := p
-			size.name, size.nodes = fmt.Sprint(p.name, "-", nodes), nodes
+			size.name = fmt.Sprint(p.name, "-", nodes)
+			size.nodes = nodes
 			list = append(list, size)
 		}
 	}
@@ -72,8 +73,10 @@ func (b *bench) startOtherNodes(ctx context.Context, in *instance, c benchCase) 
 
 // joinNode starts a node and waits until the first node sees more than known nodes.
 func (b *bench) joinNode(ctx context.Context, in *instance, c benchCase, known int) error {
-	s, p := in.setup, in.proxy
-	s.seedPort, p.name = in.setup.clusterPort, fmt.Sprint(in.proxy.name, "-", known+1)
+	s := in.setup
+	p := in.proxy
+	s.seedPort = in.setup.clusterPort
+	p.name = fmt.Sprint(in.proxy.name, "-", known+1)
 	p.env = nil // only the first node is profiled
 	other, err := p.launch(s, c, b.proxyCPUs+","+b.loadCPUs)
 	if err != nil {

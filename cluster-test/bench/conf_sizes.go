@@ -15,9 +15,12 @@ const smallSize, largeSize = 10, 10_000
 // baselineSizes is configurationSizes for the minimal relay, which only has servers. It is a separate case because the
 // backend cannot hold both its connections and weir's.
 func baselineSizes() []proxy {
-	small, large := baselineProxy(), baselineProxy()
-	small.name, small.size.servers = "baseline-few", smallSize
-	large.name, large.size.servers = "baseline-servers", largeSize
+	small := baselineProxy()
+	large := baselineProxy()
+	small.name = "baseline-few"
+	small.size.servers = smallSize
+	large.name = "baseline-servers"
+	large.size.servers = largeSize
 	return []proxy{small, large}
 }
 
@@ -27,9 +30,15 @@ func (b *bench) configurationSizes() (list []proxy) {
 		for _, grown := range []struct {
 			name string
 			size confSize
-		}{{"few", confSize{smallSize, smallSize, smallSize}}, {"hosts", confSize{largeSize, smallSize, smallSize}}, {"locations", confSize{smallSize, largeSize, smallSize}}, {"servers", confSize{smallSize, smallSize, largeSize}}} {
+		}{
+			{"few", confSize{smallSize, smallSize, smallSize}},
+			{"hosts", confSize{largeSize, smallSize, smallSize}},
+			{"locations", confSize{smallSize, largeSize, smallSize}},
+			{"servers", confSize{smallSize, smallSize, largeSize}},
+		} {
 			one := p
-			one.name, one.size = p.name+"-"+grown.name, grown.size
+			one.name = p.name + "-" + grown.name
+			one.size = grown.size
 			list = append(list, one)
 		}
 	}

@@ -18,9 +18,11 @@ import (
 
 // fastcgiServer returns the upstream and server blocks of the FastCGI cases, with the parameters of fastcgi.conf.
 func fastcgiServer(s setup) string {
-	keepalive, settings := "", ""
+	keepalive := ""
+	settings := ""
 	if s.keepConn {
-		keepalive, settings = "keepalive 512; keepalive_requests 1000000000;", "fastcgi_keep_conn on;"
+		keepalive = "keepalive 512; keepalive_requests 1000000000;"
+		settings = "fastcgi_keep_conn on;"
 	}
 	if s.cached {
 		settings = "fastcgi_cache_key $scheme$host$request_uri;"
@@ -56,7 +58,8 @@ func (b *bench) startServers(ctx context.Context, command string, ports ...*int)
 	}
 	args := []string{"-c", b.loadCPUs, self, command}
 	for _, port := range ports {
-		if *port, err = freePort(); err != nil {
+		*port, err = freePort()
+		if err != nil {
 			return nil, err
 		}
 		args = append(args, fmt.Sprintf("127.0.0.1:%d", *port))
@@ -128,7 +131,8 @@ func serveFastCGI(conn net.Conn, response []byte) {
 		if _, err := io.ReadFull(r, record[:8]); err != nil {
 			return
 		}
-		kind, size := record[1], int(binary.BigEndian.Uint16(record[4:]))
+		kind := record[1]
+		size := int(binary.BigEndian.Uint16(record[4:]))
 		if _, err := io.ReadFull(r, record[:min(size+int(record[6]), len(record))]); err != nil {
 			return
 		}

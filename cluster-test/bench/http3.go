@@ -66,7 +66,8 @@ func quicGoMain(ctx context.Context, isProxy bool, args []string) error {
 	if err := cmp.Or(err, pairErr); err != nil {
 		return err
 	}
-	ln, err := quic.ListenAddr(fmt.Sprintf("127.0.0.1:%d", port), &tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{http3.NextProtoH3}}, nil)
+	ln, err := quic.ListenAddr(fmt.Sprintf("127.0.0.1:%d", port),
+		&tls.Config{Certificates: []tls.Certificate{pair}, NextProtos: []string{http3.NextProtoH3}}, nil)
 	if err != nil {
 		return err
 	}
@@ -146,7 +147,8 @@ func (c *backendConn) forward(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		if line = bytes.TrimSpace(line); len(line) == 0 {
+		line = bytes.TrimSpace(line)
+		if len(line) == 0 {
 			break
 		}
 		if name, value, ok := strings.Cut(string(line), ": "); ok && name != "Connection" {
@@ -155,7 +157,8 @@ func (c *backendConn) forward(w http.ResponseWriter, r *http.Request) error {
 	}
 	left, err := strconv.Atoi(w.Header().Get("Content-Length"))
 	for left > 0 && err == nil {
-		if _, err = c.r.Peek(1); err == nil {
+		_, err = c.r.Peek(1)
+		if err == nil {
 			chunk, _ := c.r.Peek(min(left, c.r.Buffered())) // these bytes are buffered
 			left -= len(chunk)
 			_, err = w.Write(chunk)

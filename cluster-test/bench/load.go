@@ -34,7 +34,8 @@ type loadResult struct {
 
 // requestHeader returns the case's request line and headers in wire format.
 func (c benchCase) requestHeader(addr string) string {
-	method, host := "GET", cmp.Or(c.host, addr)
+	method := "GET"
+	host := cmp.Or(c.host, addr)
 	var b strings.Builder
 	if c.post > 0 {
 		method = "POST"
@@ -83,7 +84,8 @@ func probe(addr string, c benchCase) error {
 	defer resp.Body.Close()
 	body := io.Reader(resp.Body)
 	if c.gzip > 0 {
-		if body, err = gzip.NewReader(body); err != nil {
+		body, err = gzip.NewReader(body)
+		if err != nil {
 			return fmt.Errorf("response is not compressed: %w", err)
 		}
 	}
@@ -119,7 +121,8 @@ func (b *bench) runWrk(ctx context.Context, in *instance, c benchCase, d time.Du
 		args = append(args, "-H", "Connection: close")
 	}
 	if c.post > 0 || c.site == phpSite {
-		script, text := filepath.Join(b.dir, c.name+".lua"), phpSiteScript
+		script := filepath.Join(b.dir, c.name+".lua")
+		text := phpSiteScript
 		if c.post > 0 {
 			text = fmt.Sprintf("wrk.method = 'POST'\nwrk.body = string.rep('x', %d)\n", c.post)
 		}
@@ -143,10 +146,12 @@ func parseWrk(text string) (loadResult, error) {
 		return o, fmt.Errorf("no request count in wrk's output: %s", text)
 	}
 	var err error
-	if o.Requests, err = strconv.Atoi(m[1]); err != nil {
+	o.Requests, err = strconv.Atoi(m[1])
+	if err != nil {
 		return o, fmt.Errorf("wrk: %w", err)
 	}
-	if o.Took, err = time.ParseDuration(m[2] + m[3]); err != nil {
+	o.Took, err = time.ParseDuration(m[2] + m[3])
+	if err != nil {
 		return o, fmt.Errorf("wrk: %w", err)
 	}
 	for percent, to := range map[string]*time.Duration{"50": &o.P50, "99": &o.P99} {
@@ -154,7 +159,8 @@ func parseWrk(text string) (loadResult, error) {
 		if m == nil {
 			return o, fmt.Errorf("wrk printed no %s%% line: %s", percent, text)
 		}
-		if *to, err = time.ParseDuration(m[1]); err != nil {
+		*to, err = time.ParseDuration(m[1])
+		if err != nil {
 			return o, fmt.Errorf("wrk: %w", err)
 		}
 	}

@@ -25,7 +25,8 @@ func (b *bench) startEchoServers(ctx context.Context) (stop func(), err error) {
 	}
 	args := []string{"-c", b.loadCPUs, self, "echo"}
 	for i := range b.base.echoPorts {
-		if b.base.echoPorts[i], err = freePort(); err != nil {
+		b.base.echoPorts[i], err = freePort()
+		if err != nil {
 			return nil, err
 		}
 		args = append(args, fmt.Sprintf("127.0.0.1:%d", b.base.echoPorts[i]))
@@ -138,7 +139,8 @@ func (a *udpClient) run(burst int, end time.Time) {
 		for missing := max(1, burst); missing > 0 && a.err == nil; missing-- {
 			_, a.err = a.conn.Read(response)
 			if errors.Is(a.err, os.ErrDeadlineExceeded) {
-				a.lost, a.err = a.lost+missing, nil
+				a.lost = a.lost + missing
+				a.err = nil
 				break
 			}
 			a.times = append(a.times, time.Since(now))
@@ -157,7 +159,8 @@ func runDatagrams(addr string, c benchCase, d time.Duration) (loadResult, error)
 	var all sync.WaitGroup
 	for i := range clients {
 		a := &clients[i]
-		if a.conn, err = net.DialUDP("udp", nil, to); err != nil {
+		a.conn, err = net.DialUDP("udp", nil, to)
+		if err != nil {
 			return loadResult{}, err
 		}
 		defer a.conn.Close()
@@ -177,8 +180,10 @@ func runDatagrams(addr string, c benchCase, d time.Duration) (loadResult, error)
 		times = append(times, a.times...)
 	}
 	slices.Sort(times)
-	if o.Requests = len(times); o.Requests > 0 {
-		o.P50, o.P99 = times[o.Requests/2], times[o.Requests*99/100]
+	o.Requests = len(times)
+	if o.Requests > 0 {
+		o.P50 = times[o.Requests/2]
+		o.P99 = times[o.Requests*99/100]
 	}
 	return o, nil
 }

@@ -58,7 +58,8 @@ func parseH2load(text string) (loadResult, error) {
 	}
 	var err error
 	for i, to := range []*time.Duration{&o.Took, &o.P99, &o.P50} {
-		if *to, err = time.ParseDuration([]string{m[1], l[1], l[2]}[i]); err != nil {
+		*to, err = time.ParseDuration([]string{m[1], l[1], l[2]}[i])
+		if err != nil {
 			return o, fmt.Errorf("h2load: %w", err)
 		}
 	}

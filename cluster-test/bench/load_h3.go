@@ -71,11 +71,13 @@ func (c *http3Client) get(buf *bytes.Buffer) error {
 	if _, readErr := buf.ReadFrom(s); err != nil || readErr != nil {
 		return cmp.Or(err, readErr)
 	}
-	status, size := "", 0
+	status := ""
+	size := 0
 	for buf.Len() > 0 {
 		kind, _ := quicvarint.Read(buf) // a truncated frame shows in the length
 		length, _ := quicvarint.Read(buf)
-		switch payload := buf.Next(int(length)); kind {
+		payload := buf.Next(int(length))
+		switch kind {
 		case frameHeaders:
 			field, _ := qpack.NewDecoder().Decode(payload)() // the status stays empty on error
 			status = field.Value
@@ -129,7 +131,9 @@ func runHTTP3(addr string, c benchCase, d time.Duration) (o loadResult, err erro
 		}
 	}
 	streams.Wait()
-	o.Requests, o.Took = len(times), time.Since(begin)
-	o.P50, o.P99 = time.Duration(quantile(times, 0.5)), time.Duration(quantile(times, 0.99))
+	o.Requests = len(times)
+	o.Took = time.Since(begin)
+	o.P50 = time.Duration(quantile(times, 0.5))
+	o.P99 = time.Duration(quantile(times, 0.99))
 	return o, nil
 }

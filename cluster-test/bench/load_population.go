@@ -37,7 +37,8 @@ func runPopulation(addr string, c benchCase, d time.Duration) (loadResult, error
 	if err != nil {
 		return loadResult{}, err
 	}
-	clients, start := make([]steadyClient, len(exchanges)), time.Now()
+	clients := make([]steadyClient, len(exchanges))
+	start := time.Now()
 	begin := start.Add(populationWarmup)
 	end := begin.Add(d)
 	var all sync.WaitGroup
@@ -85,12 +86,14 @@ func connectAll(addr string, c benchCase) ([]func() error, error) {
 		limit /= 2
 	}
 	const dialers = 200
-	exchanges, errs := make([]func() error, min(c.conns, limit)), make([]error, dialers)
+	exchanges := make([]func() error, min(c.conns, limit))
+	errs := make([]error, dialers)
 	var all sync.WaitGroup
 	for first := range dialers {
 		all.Go(func() {
 			for i := first; i < len(exchanges) && errs[first] == nil; i += dialers {
-				if exchanges[i], errs[first] = connectOne(addr, c); errs[first] == nil {
+				exchanges[i], errs[first] = connectOne(addr, c)
+				if errs[first] == nil {
 					errs[first] = exchanges[i]()
 				}
 			}
@@ -139,7 +142,8 @@ func connectOne(addr string, c benchCase) (exchange func() error, err error) {
 // connectHTTP2 is a minimal HTTP/2 client for one request at a time.
 func connectHTTP2(conn net.Conn, c benchCase) (exchange func() error, err error) {
 	var out bytes.Buffer
-	framer, stream := http2.NewFramer(&out, conn), uint32(1)
+	framer := http2.NewFramer(&out, conn)
+	stream := uint32(1)
 	out.WriteString(http2.ClientPreface)
 	framer.WriteSettings()
 	framer.WriteWindowUpdate(0, 1<<30)
@@ -161,7 +165,8 @@ func connectHTTP2(conn net.Conn, c benchCase) (exchange func() error, err error)
 					out.WriteTo(conn)
 				}
 			case *http2.DataFrame:
-				if received += len(f.Data()); f.StreamEnded() && received != 1<<10 {
+				received += len(f.Data())
+				if f.StreamEnded() && received != 1<<10 {
 					return fmt.Errorf("got %d bytes, want 1024", received)
 				} else if f.StreamEnded() {
 					return nil

@@ -35,7 +35,8 @@ func (b *bench) measureStarts(ctx context.Context, c benchCase) []row {
 				continue
 			}
 			s, err := b.sampleStart(ctx, candidates[i], c)
-			rows[i].samples, rows[i].failure = append(rows[i].samples, s), err
+			rows[i].samples = append(rows[i].samples, s)
+			rows[i].failure = err
 		}
 		fmt.Fprintf(b.progress, "  round %d of %d\r", round+1, b.rounds)
 	}
@@ -97,7 +98,8 @@ func (in *instance) fetchRevision(c benchCase) (string, error) {
 		return "", err
 	}
 	defer resp.Body.Close()
-	if _, err = io.Copy(io.Discard, resp.Body); err == nil && resp.StatusCode != http.StatusOK {
+	_, err = io.Copy(io.Discard, resp.Body)
+	if err == nil && resp.StatusCode != http.StatusOK {
 		err = fmt.Errorf("unexpected response %s", resp.Status)
 	}
 	return resp.Header.Get("X-Edition"), err
@@ -147,7 +149,8 @@ func (s *steadyClient) runUntilStopped(addr string, c benchCase, stop <-chan str
 			return
 		case <-tick.C:
 		}
-		begin, used := time.Now(), s.conn != nil
+		begin := time.Now()
+		used := s.conn != nil
 		err := s.send(addr, c)
 		if err != nil && used {
 			err = s.send(addr, c)
@@ -163,14 +166,16 @@ func (s *steadyClient) runUntilStopped(addr string, c benchCase, stop <-chan str
 // send sends a request, connecting first if needed.
 func (s *steadyClient) send(addr string, c benchCase) (err error) {
 	if s.conn == nil {
-		if s.conn, err = dial(addr, c); err != nil {
+		s.conn, err = dial(addr, c)
+		if err != nil {
 			s.conn = nil
 			return err
 		}
 		s.conn.SetDeadline(time.Now().Add(startTimeout))
 		s.r = bufio.NewReader(s.conn)
 	}
-	if err = s.exchange(); err != nil {
+	err = s.exchange()
+	if err != nil {
 		s.conn.Close()
 		s.conn = nil
 	}

@@ -48,7 +48,8 @@ func loadMain(run func(addr string, c benchCase, d time.Duration) (loadResult, e
 	if err != nil {
 		return err
 	}
-	if chosen[0].rate, err = strconv.Atoi(args[3]); err != nil {
+	chosen[0].rate, err = strconv.Atoi(args[3])
+	if err != nil {
 		return err
 	}
 	o, err := run(args[1], chosen[0], d)
@@ -73,7 +74,8 @@ func runSteady(addr string, c benchCase, d time.Duration) (loadResult, error) {
 		defer conn.Close()
 		conn.SetDeadline(time.Now().Add(d + 10*time.Second))
 		s := &clients[i]
-		s.conn, s.request = conn, []byte(c.requestHeader(addr)+strings.Repeat("x", c.post))
+		s.conn = conn
+		s.request = []byte(c.requestHeader(addr) + strings.Repeat("x", c.post))
 		length := &countingReader{r: conn}
 		s.r = bufio.NewReader(length)
 		if err := s.exchange(); err != nil {
@@ -163,7 +165,8 @@ func summarize(clients []steadyClient, took time.Duration) loadResult {
 	o.Requests = len(times)
 	if o.Requests > 0 {
 		slices.Sort(times)
-		o.P50, o.P99 = times[o.Requests/2], times[o.Requests*99/100]
+		o.P50 = times[o.Requests/2]
+		o.P99 = times[o.Requests*99/100]
 	}
 	return o
 }

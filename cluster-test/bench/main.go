@@ -84,7 +84,8 @@ func mainError(ctx context.Context, args []string) error {
 	if err := os.Setenv("OPENSSL_CONF", os.DevNull); err != nil {
 		return err
 	}
-	if b.dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
+	b.dir, err = os.MkdirTemp("", "weir-bench-")
+	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(b.dir)
@@ -117,7 +118,8 @@ func newBench(getenv func(string) string) (*bench, error) {
 	b := &bench{rounds: 15, duration: 2 * time.Second, progress: os.Stderr, explicitProxies: getenv("PROXIES") != ""}
 	quick := getenv("QUICK") != "" && getenv("QUICK") != "0"
 	if quick {
-		b.rounds, b.duration = 5, time.Second
+		b.rounds = 5
+		b.duration = time.Second
 	}
 	for name, to := range map[string]func(n int){
 		"ROUNDS": func(n int) { b.rounds = n }, "SECONDS": func(n int) { b.duration = time.Duration(n) * time.Second },
@@ -131,10 +133,12 @@ func newBench(getenv func(string) string) (*bench, error) {
 		}
 	}
 	var err error
-	if b.cases, err = selectCases(getenv("CASE"), quick); err != nil {
+	b.cases, err = selectCases(getenv("CASE"), quick)
+	if err != nil {
 		return nil, err
 	}
-	b.proxyCPUs, b.loadCPUs = "0", "0"
+	b.proxyCPUs = "0"
+	b.loadCPUs = "0"
 	switch n := runtime.NumCPU(); {
 	case n == 2:
 		b.loadCPUs = "1"

@@ -29,7 +29,8 @@ func samplePage(n int) []byte {
 	b.WriteString("<!DOCTYPE html>\n<html lang=\"en\"><head><title>Shop</title></head><body><ul>\n")
 	for b.Len() < n {
 		id := source.IntN(100_000)
-		fmt.Fprintf(&b, "<li class=\"item\"><a href=\"/products/%d\"><img src=\"/images/%d.webp\" alt=\"\"><h2>%s</h2></a><p>%s.</p><span class=\"price\">%d.%02d</span></li>\n",
+		fmt.Fprintf(&b, "<li class=\"item\"><a href=\"/products/%d\"><img src=\"/images/%d.webp\" "+
+			"alt=\"\"><h2>%s</h2></a><p>%s.</p><span class=\"price\">%d.%02d</span></li>\n",
 			id, id, text(3), text(10+source.IntN(30)), source.IntN(300), source.IntN(100))
 	}
 	return b.Bytes()[:n]

@@ -17,16 +17,75 @@ import (
 func productionCases() []benchCase {
 	const ms = time.Millisecond
 	return []benchCase{
-		{name: "burst-2k", description: "2,000 connections that each send 4 requests/s, all at the same moment", load: population, conns: 2000, thinkTime: 250 * ms, synchronized: true, path: "/1k", allProxies: true},
-		{name: "idle-20k", description: "20,000 connections with a request every 10 s on average; the backend takes 20 ms", load: population, conns: 20_000, thinkTime: 10_000 * ms, site: slowBackend, path: "/1k"},
-		{name: "idle-20k-h2", description: "the same by HTTP/2 over TLS", load: population, conns: 20_000, thinkTime: 10_000 * ms, site: slowBackend, streams: 1, key: ecdsa, path: "/1k"},
-		{name: "websockets", description: "10,000 WebSockets with a small message every 2 s on average", load: population, conns: 10_000, thinkTime: 2000 * ms, site: webSockets, path: "/1k"},
+		{
+			name:         "burst-2k",
+			description:  "2,000 connections that each send 4 requests/s, all at the same moment",
+			load:         population,
+			conns:        2000,
+			thinkTime:    250 * ms,
+			synchronized: true,
+			path:         "/1k",
+			allProxies:   true,
+		},
+		{
+			name:        "idle-20k",
+			description: "20,000 connections with a request every 10 s on average; the backend takes 20 ms",
+			load:        population,
+			conns:       20_000,
+			thinkTime:   10_000 * ms,
+			site:        slowBackend,
+			path:        "/1k",
+		},
+		{
+			name:        "idle-20k-h2",
+			description: "the same by HTTP/2 over TLS",
+			load:        population,
+			conns:       20_000,
+			thinkTime:   10_000 * ms,
+			site:        slowBackend,
+			streams:     1,
+			key:         ecdsa,
+			path:        "/1k",
+		},
+		{
+			name:        "websockets",
+			description: "10,000 WebSockets with a small message every 2 s on average",
+			load:        population,
+			conns:       10_000,
+			thinkTime:   2000 * ms,
+			site:        webSockets,
+			path:        "/1k",
+		},
 		{name: "try-files", description: "1 KB GET through try_files that ends at the proxy, 64 connections", conns: 64, site: tryFiles, path: "/1k"},
 		{name: "static-1k", description: "1 KB static file, 64 connections", conns: 64, site: staticFiles, path: "/assets/1k"},
 		{name: "static-cached", description: "the same with open_file_cache", conns: 64, site: cachedFiles, path: "/assets/1k"},
-		{name: "php-site", description: "one FastCGI page for every four static files of 1 KB and 30 KB, 64 connections", conns: 64, site: phpSite, fastcgi: true, path: "/1k"},
-		{name: "h2-2-workers", description: "as h2-1k, with two workers that share the CPUs with the load", conns: 16, streams: 32, key: ecdsa, workers: 2, path: "/1k", allProxies: true},
-		{name: "steady-2-workers", description: "as steady-4k, with two workers that share the CPUs with the load", load: steady, rate: 4000, conns: 32, workers: 2, path: "/1k"},
+		{
+			name:        "php-site",
+			description: "one FastCGI page for every four static files of 1 KB and 30 KB, 64 connections",
+			conns:       64,
+			site:        phpSite,
+			fastcgi:     true,
+			path:        "/1k",
+		},
+		{
+			name:        "h2-2-workers",
+			description: "as h2-1k, with two workers that share the CPUs with the load",
+			conns:       16,
+			streams:     32,
+			key:         ecdsa,
+			workers:     2,
+			path:        "/1k",
+			allProxies:  true,
+		},
+		{
+			name:        "steady-2-workers",
+			description: "as steady-4k, with two workers that share the CPUs with the load",
+			load:        steady,
+			rate:        4000,
+			conns:       32,
+			workers:     2,
+			path:        "/1k",
+		},
 	}
 }
 
@@ -58,15 +117,20 @@ end
 func siteServer(s setup) string {
 	root := "root " + filepath.Join(filepath.Dir(s.dir), "www") + "; sendfile on; tcp_nopush on;\n"
 	if s.site == phpSite {
-		return root + strings.Replace(fastcgiServer(s), "location / {", "location / { try_files $uri $uri/ /index.php?$args; }\n        location ~ \\.php$ {", 1)
+		return root + strings.Replace(fastcgiServer(s), "location / {",
+			"location / { try_files $uri $uri/ /index.php?$args; }\n        location ~ \\.php$ {", 1)
 	}
 	app := fmt.Sprintf("upstream app { server 127.0.0.1:%d; keepalive 512; keepalive_requests 1000000000; }\n", s.appPort)
-	before, locations := root, ""
+	before := root
+	locations := ""
 	switch s.site {
 	case slowBackend:
-		before, locations = app, "location / { proxy_pass http://app; }"
+		before = app
+		locations = "location / { proxy_pass http://app; }"
 	case webSockets:
-		before, locations = app, `location / { proxy_pass http://app; proxy_read_timeout 1h; proxy_buffer_size 4k; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade; }`
+		before = app
+		locations = `location / { proxy_pass http://app; proxy_read_timeout 1h; proxy_buffer_size 4k; ` +
+			`proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade; }`
 	case tryFiles:
 		locations = "location / { try_files $uri $uri/ @app; } location @app { proxy_pass http://backends; }"
 	case cachedFiles:
@@ -108,7 +172,8 @@ func appMain(ctx context.Context, addrs []string) error {
 			case upgrade:
 				io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\n")
 				for frame := make([]byte, len(webSocketMessage)); err == nil; {
-					if _, err = io.ReadFull(r, frame); err == nil {
+					_, err = io.ReadFull(r, frame)
+					if err == nil {
 						_, err = conn.Write(frame)
 					}
 				}

@@ -54,7 +54,8 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 	defer stop()
 	if c.varyNodes || c.varySize { // the largest
 		all := b.proxiesFor(c)
-		weir.nodes, weir.size = all[len(all)-1].nodes, all[len(all)-1].size
+		weir.nodes = all[len(all)-1].nodes
+		weir.size = all[len(all)-1].size
 	}
 	in, err := b.startAndWarmUp(ctx, weir, &c)
 	if in != nil {
@@ -132,7 +133,8 @@ func (v profiler) goProfiles(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	for _, part := range []struct{ name, index string }{{"profile", "cpu"}, {"allocs", "alloc_space"}, {"mutex", "delay"}} {
-		name, index := part.name, part.index
+		name := part.name
+		index := part.index
 		text, err := exec.CommandContext(ctx, "go", "tool", "pprof", "-top", "-nodecount=25", "-sample_index="+index,
 			filepath.Join(v.out, name)).CombinedOutput()
 		if err != nil {

@@ -122,7 +122,8 @@ func proxies(weir, before string) []proxy {
 	}
 	if before != "" {
 		other := list[1]
-		other.name, other.program = "before", before
+		other.name = "before"
+		other.program = before
 		list = slices.Insert(list, 2, other)
 	}
 	return list
@@ -170,17 +171,35 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.port, s.tlsPort, s.clusterPort = first, first+1, first+2
-	s.key, s.realistic, s.cached, s.noUpstream, s.gzip = c.key, c.realistic, c.cached, c.noUpstream, c.gzip
-	s.fastcgi, s.keepConn, s.site = c.fastcgi, c.keepConn, c.site
-	if s.workers, s.conns = c.workers, c.conns; c.workers > 1 {
+	s.port = first
+	s.tlsPort = first + 1
+	s.clusterPort = first + 2
+	s.key = c.key
+	s.realistic = c.realistic
+	s.cached = c.cached
+	s.noUpstream = c.noUpstream
+	s.gzip = c.gzip
+	s.fastcgi = c.fastcgi
+	s.keepConn = c.keepConn
+	s.site = c.site
+	s.workers = c.workers
+	s.conns = c.conns
+	if c.workers > 1 {
 		cpus = fmt.Sprintf("0-%d", runtime.NumCPU()-1)
 	}
-	s.resume, s.h2, s.h3 = !c.close, c.streams > 0, c.load == http3Load
-	s.relayed, s.udp = c.relayed, c.load == datagrams
-	s.largeConf, s.revision, s.clustered = c.usesLargeConf(), 1, c.clustered
-	s.full, s.sync, s.logged = c.full, c.varyNodes, c.logged
-	s.size, s.spliced = p.size, c.path != "/1k"
+	s.resume = !c.close
+	s.h2 = c.streams > 0
+	s.h3 = c.load == http3Load
+	s.relayed = c.relayed
+	s.udp = c.load == datagrams
+	s.largeConf = c.usesLargeConf()
+	s.revision = 1
+	s.clustered = c.clustered
+	s.full = c.full
+	s.sync = c.varyNodes
+	s.logged = c.logged
+	s.size = p.size
+	s.spliced = c.path != "/1k"
 	s.healthChecks = s.largeConf || s.full
 	s.dir = filepath.Join(s.dir, p.name+"-"+c.name)
 	if err := os.MkdirAll(filepath.Join(s.dir, "logs"), 0o755); err != nil {
@@ -225,7 +244,8 @@ func freePorts(n int) (int, error) {
 		return err == nil && l.Close() == nil
 	}
 	for range 100 {
-		first, found := 10_000+rand.IntN(2000-n), 0
+		first := 10_000 + rand.IntN(2000-n)
+		found := 0
 		for found < n && free(first+found) {
 			found++
 		}

@@ -66,7 +66,8 @@ func (b *bench) prepare(ctx context.Context) (stop func(), err error) {
 		}
 	}
 	for i := range b.base.backends {
-		if b.base.backends[i], err = freePort(); err != nil {
+		b.base.backends[i], err = freePort()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -169,7 +170,7 @@ func (b *bench) proxiesFor(c benchCase) []proxy {
 	}
 	return slices.DeleteFunc(slices.Clone(b.proxies), func(p proxy) bool {
 		usual := p.name == "nginx" || p.name == "weir" || p.name == "before" || c.allProxies
-		return !p.supports(c) || !usual && !b.explicitProxies
+		return !p.supports(c) || (!usual && !b.explicitProxies)
 	})
 }
 
@@ -312,7 +313,8 @@ func (b *bench) measureIdle(ctx context.Context, c benchCase) []row {
 				rows[i].rssKB, _ = residentKB(in.PID()) // the same call has just succeeded
 				in.stop()
 			}
-			rows[i].samples, rows[i].failure = append(rows[i].samples, s), err
+			rows[i].samples = append(rows[i].samples, s)
+			rows[i].failure = err
 		}
 		fmt.Fprintf(b.progress, "  round %d\r", round+1)
 	}

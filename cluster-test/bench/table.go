@@ -55,7 +55,8 @@ func printCosts(w io.Writer, rows []row) {
 
 // printTable writes the rows as Markdown.
 func printTable(w io.Writer, rows []row) {
-	fmt.Fprintln(w, "| case | proxy | cost per request | ratio to the first | interquartile range | rounds | requests/s | p50 ms | p99 ms | busy | RSS MB | failed |")
+	fmt.Fprintln(w, "| case | proxy | cost per request | ratio to the first | interquartile "+
+		"range | rounds | requests/s | p50 ms | p99 ms | busy | RSS MB | failed |")
 	fmt.Fprintln(w, "|---|---|--:|--:|---|--:|--:|--:|--:|--:|--:|--:|")
 	for _, r := range rows {
 		fmt.Fprintln(w, r.line())
@@ -70,7 +71,8 @@ func (r row) line() string {
 	if len(r.samples) == 0 {
 		return fmt.Sprintf("| %s | %s | not measured | | | | | | | | | |", r.benchCase.name, r.proxy)
 	}
-	ratio, iqr := "", ""
+	ratio := ""
+	iqr := ""
 	if len(r.ratios) > 0 {
 		ratio = fmt.Sprintf("%.2f", quantile(r.ratios, 0.5))
 		iqr = fmt.Sprintf("%.2f to %.2f", quantile(r.ratios, 0.25), quantile(r.ratios, 0.75))
@@ -99,7 +101,9 @@ func (r row) line() string {
 
 // startLine formats the row of a start or reload case: its duration and, for a reload, the request latencies during it.
 func (r row) startLine(took float64, ratio, iqr string) string {
-	meanwhile, failed, worst := " | ", 0, time.Duration(0)
+	meanwhile := " | "
+	failed := 0
+	worst := time.Duration(0)
 	for _, s := range r.samples {
 		failed += s.Failed
 		worst = max(worst, s.Worst)

@@ -30,7 +30,8 @@ func (t *timeSlicer) output(load *exec.Cmd) ([]byte, error) {
 		return load.CombinedOutput()
 	}
 	var out bytes.Buffer
-	load.Stdout, load.Stderr = &out, &out
+	load.Stdout = &out
+	load.Stderr = &out
 	if err := load.Start(); err != nil {
 		return nil, err
 	}

@@ -35,13 +35,15 @@ func cgiSamples(protocol string) map[string][]string {
 	if protocol == "scgi" {
 		own["request_buffering"] = []string{"on"} // otherwise nginx 1.22 sends the length of only the first part
 	}
-	all, proxy := map[string][]string{}, samples()
+	all := map[string][]string{}
+	proxy := samples()
 	for _, d := range config.Directives() {
 		name, ok := strings.CutPrefix(d.Name, protocol+"_")
 		if !ok || d.State != config.Supported {
 			continue
 		}
-		if all[d.Name] = own[name]; own[name] == nil {
+		all[d.Name] = own[name]
+		if own[name] == nil {
 			all[d.Name] = proxy["proxy_"+name]
 		}
 	}
@@ -54,14 +56,18 @@ func newCGITrial(number uint64) trial {
 	protocol := cgiProtocols()[number%3]
 	all := cgiSamples(protocol)
 	general := samples()
-	for _, name := range []string{"rewrite", "set", "try_files", "error_page", "add_header", "expires", "gzip", "charset", "auth_request", "underscores_in_headers", "root"} {
+	for _, name := range []string{
+		"rewrite", "set", "try_files", "error_page", "add_header", "expires",
+		"gzip", "charset", "auth_request", "underscores_in_headers", "root",
+	} {
 		all[name] = general[name]
 	}
 	// weir also sets $proxy_host for these protocols, and $request_length differs between HTTP/2 and HTTP/3.
 	all["add_header"] = slices.DeleteFunc(all["add_header"], func(s string) bool {
 		return strings.Contains(s, "$proxy_host") || strings.Contains(s, "$request_length")
 	})
-	pass, params := protocol+"_pass ", "include PARAMS/"+protocol+"_params;"
+	pass := protocol + "_pass "
+	params := "include PARAMS/" + protocol + "_params;"
 	for i, own := range all[protocol+"_param"] { // a block with parameters inherits none, and the server needs CONTENT_LENGTH
 		all[protocol+"_param"][i] = own + "; " + strings.TrimSuffix(params, ";")
 	}
@@ -70,11 +76,20 @@ func newCGITrial(number uint64) trial {
 	if protocol == "fastcgi" { // with a variable in the others, nginx does not redirect "/a" to "/a/", and weir does
 		variable = "set $to app; " + pass + "$to;"
 	}
-	g.contents = []string{pass + "app;", pass + "app;", pass + "app; " + params + protocol + "_param PATH_INFO $fastcgi_path_info;", pass + "two;", pass + "ORIGIN;", variable, ""}
+	g.contents = []string{
+		pass + "app;",
+		pass + "app;",
+		pass + "app; " + params + protocol + "_param PATH_INFO $fastcgi_path_info;",
+		pass + "two;",
+		pass + "ORIGIN;",
+		variable,
+		"",
+	}
 	// A cache zone belongs to one protocol.
 	g.http = slices.Concat(
 		slices.DeleteFunc(g.http, func(b *block) bool { return strings.HasPrefix(b.text, "proxy_cache_path") }),
-		fixed(params, protocol+"_temp_path TEMP;", protocol+"_cache_path TEMP/cache keys_zone=CACHE:1m;", protocol+"_cache_key $request_method$host$request_uri;"))
+		fixed(params, protocol+"_temp_path TEMP;", protocol+"_cache_path TEMP/cache keys_zone=CACHE:1m;",
+			protocol+"_cache_key $request_method$host$request_uri;"))
 	if r.IntN(3) == 0 {
 		g.http = append(g.http, &block{text: protocol + "_cache CACHE;"}, &block{text: protocol + "_cache_valid 200 302 1m;"})
 	}
@@ -178,24 +193,31 @@ func (q *cgiRequest) readFastCGI(r *bufio.Reader) error {
 		if err != nil {
 			return err
 		}
-		switch content = content[:size]; header[1] {
+		content = content[:size]
+		switch header[1] {
 		case recordBeginRequest:
-			q.protocol, q.keepConn = fmt.Sprintf("FastCGI %x %x", header[2:4], content), content[2]&1 != 0
+			q.protocol = fmt.Sprintf("FastCGI %x %x", header[2:4], content)
+			q.keepConn = content[2]&1 != 0
 		case recordParams:
 			length := func() (n int) {
 				if content[0] < 0x80 {
-					n, content = int(content[0]), content[1:]
+					n = int(content[0])
+					content = content[1:]
 				} else {
-					n, content = int(binary.BigEndian.Uint32(content)&^(1<<31)), content[4:]
+					n = int(binary.BigEndian.Uint32(content) &^ (1 << 31))
+					content = content[4:]
 				}
 				return n
 			}
 			for len(content) > 0 {
-				name, value := length(), length()
-				q.params, content = append(q.params, fmt.Sprintf("%s=%s", content[:name], content[name:name+value])), content[name+value:]
+				name := length()
+				value := length()
+				q.params = append(q.params, fmt.Sprintf("%s=%s", content[:name], content[name:name+value]))
+				content = content[name+value:]
 			}
 		case recordStdin:
-			if q.body = append(q.body, content...); size == 0 {
+			q.body = append(q.body, content...)
+			if size == 0 {
 				return nil
 			}
 		}
@@ -214,11 +236,13 @@ func (q *cgiRequest) readUWSGI(r *bufio.Reader) error {
 	}
 	next := func() (s string) {
 		if len(block) < 2 || 2+int(binary.LittleEndian.Uint16(block)) > len(block) {
-			block, err = nil, io.ErrUnexpectedEOF
+			block = nil
+			err = io.ErrUnexpectedEOF
 			return ""
 		}
 		end := 2 + int(binary.LittleEndian.Uint16(block))
-		s, block = string(block[2:end]), block[end:]
+		s = string(block[2:end])
+		block = block[end:]
 		return s
 	}
 	for len(block) > 0 {
@@ -238,7 +262,8 @@ func (q *cgiRequest) readSCGI(r *bufio.Reader) error {
 	block, err := readBytes(r, size+1)
 	text, ok := strings.CutSuffix(string(block), "\x00,")
 	words := strings.Split(text, "\x00")
-	if q.protocol = "SCGI, first " + words[0]; !ok || len(words)%2 != 0 {
+	q.protocol = "SCGI, first " + words[0]
+	if !ok || len(words)%2 != 0 {
 		return errors.Join(err, errors.New("invalid netstring"))
 	}
 	for pair := range slices.Chunk(words, 2) {
@@ -257,7 +282,8 @@ func (q *cgiRequest) readBody(r *bufio.Reader) (err error) {
 // respondCGI sends a response chunk by chunk. Since these protocols have no chunked encoding, that framing selects the
 // less usual forms instead: STDERR records and a split header for FastCGI, and an HTTP status line for the others.
 func (o *origin) respondCGI(conn net.Conn, q *cgiRequest, a response, got chan struct{}) bool {
-	fastcgi, unusual := strings.HasPrefix(q.protocol, "FastCGI"), a.framing == "chunked"
+	fastcgi := strings.HasPrefix(q.protocol, "FastCGI")
+	unusual := a.framing == "chunked"
 	var err error
 	write := func(kind byte, text string) {
 		if !fastcgi {
@@ -293,7 +319,8 @@ func (o *origin) respondCGI(conn net.Conn, q *cgiRequest, a response, got chan s
 		if i > 0 && !o.awaitDelivery(conn, got) {
 			return false
 		}
-		if write(recordStdout, p); err != nil {
+		write(recordStdout, p)
+		if err != nil {
 			o.setFlag(&o.aborted, got)
 			return false
 		}

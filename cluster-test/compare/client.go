@@ -35,7 +35,8 @@ func send(p *proxy, q *request, onData func()) clientResult {
 		defer done()
 	} else {
 		var conn net.Conn
-		if conn, err = dial(p, q.protocol); err == nil {
+		conn, err = dial(p, q.protocol)
+		if err == nil {
 			defer conn.Close()
 			resp, err = sendHTTP1(conn, q)
 		}
@@ -64,7 +65,8 @@ func send(p *proxy, q *request, onData func()) clientResult {
 			break
 		}
 	}
-	if a.body = gunzip(body.String()); q.abort {
+	a.body = gunzip(body.String())
+	if q.abort {
 		a.body = "" // the amount received by then is not deterministic
 	}
 	trailers := resp.Trailer
@@ -166,7 +168,8 @@ func sendMultiplexed(p *proxy, q *request) (resp *http.Response, done func(), er
 	}
 	if q.body != "" {
 		r.Body = io.NopCloser(strings.NewReader(q.body))
-		if r.ContentLength = int64(len(q.body)); q.chunked {
+		r.ContentLength = int64(len(q.body))
+		if q.chunked {
 			r.ContentLength = -1
 		}
 	}
@@ -181,7 +184,8 @@ func sendMultiplexed(p *proxy, q *request) (resp *http.Response, done func(), er
 func comparableHeaders(resp *http.Response, trailers http.Header) []string {
 	var list []string
 	for name, values := range resp.Header {
-		if name == "Date" || name == "Server" && strings.HasPrefix(values[0], "nginx") || name == "Server" && strings.HasPrefix(values[0], "weir") {
+		if name == "Date" || (name == "Server" && strings.HasPrefix(values[0], "nginx")) ||
+			(name == "Server" && strings.HasPrefix(values[0], "weir")) {
 			continue
 		}
 		value := strings.Join(values, " | ")

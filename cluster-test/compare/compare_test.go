@@ -12,17 +12,19 @@ import (
 // TestEveryDirectiveIsSampled fails for a supported directive that has neither a sample nor a reason for exclusion.
 func TestEveryDirectiveIsSampled(t *testing.T) {
 	t.Parallel()
-	samples, left := samples(), excludedDirectives()
+	samples := samples()
+	left := excludedDirectives()
 	known := map[string]bool{}
 	for _, d := range config.Directives() {
 		known[d.Name] = true
 		prefix, rest, _ := strings.Cut(d.Name, "_")
 		if slices.Contains(cgiProtocols(), prefix) {
-			if samples[d.Name] = cgiSamples(prefix)[d.Name]; samples[d.Name] == nil { // left out like its proxy_* counterpart
+			samples[d.Name] = cgiSamples(prefix)[d.Name]
+			if samples[d.Name] == nil { // left out like its proxy_* counterpart
 				left[d.Name] = left["proxy_"+rest]
 			}
 		}
-		if d.State != config.Supported || strings.HasPrefix(rest, "ssl_") && (prefix == "proxy" || prefix == "uwsgi") || prefix == "grpc" {
+		if d.State != config.Supported || (strings.HasPrefix(rest, "ssl_") && (prefix == "proxy" || prefix == "uwsgi")) || prefix == "grpc" {
 			continue // these have tests of their own
 		}
 		if (len(samples[d.Name]) > 0) == (left[d.Name] != "") {
@@ -42,7 +44,8 @@ func TestSeedsAreDeterministic(t *testing.T) {
 	t.Parallel()
 	differ := false
 	for n := range uint64(20) {
-		one, again := newTrial(n), newTrial(n)
+		one := newTrial(n)
+		again := newTrial(n)
 		a, _ := render(one.conf, nil)
 		b, _ := render(again.conf, nil)
 		if a != b || len(one.requests) != len(again.requests) || one.requests[3].String() != again.requests[3].String() {

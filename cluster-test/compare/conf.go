@@ -23,7 +23,8 @@ func (b *block) write(p *confWriter, indent string) {
 		return
 	}
 	line := func(text string) {
-		p.lines, p.owners = append(p.lines, indent+text), append(p.owners, b)
+		p.lines = append(p.lines, indent+text)
+		p.owners = append(p.owners, b)
 	}
 	if !b.isBlock {
 		line(b.text)
@@ -89,9 +90,21 @@ func newGenerator(r *rand.Rand) *generator { return newGeneratorFor(r, samples()
 // newGeneratorFor returns a generator that uses only the directives in samples.
 func newGeneratorFor(r *rand.Rand, samples map[string][]string) *generator {
 	m := &generator{Rand: r, samples: samples, byContext: map[string][]string{}, http: httpSkeleton(), contents: []string{
-		"proxy_pass http://app;", "proxy_pass http://app;", "proxy_pass http://app;", "proxy_pass http://app/;", "proxy_pass http://app/up/;", "proxy_pass http://two;",
-		"proxy_pass http://ORIGIN$request_uri;", "proxy_pass http://ORIGIN/v/$own?$args;", "proxy_pass http://app/$1;",
-		"", "", "alias DIR/a/;", "limit_except GET { deny all; }", "empty_gif;", "flv;",
+		"proxy_pass http://app;",
+		"proxy_pass http://app;",
+		"proxy_pass http://app;",
+		"proxy_pass http://app/;",
+		"proxy_pass http://app/up/;",
+		"proxy_pass http://two;",
+		"proxy_pass http://ORIGIN$request_uri;",
+		"proxy_pass http://ORIGIN/v/$own?$args;",
+		"proxy_pass http://app/$1;",
+		"",
+		"",
+		"alias DIR/a/;",
+		"limit_except GET { deny all; }",
+		"empty_gif;",
+		"flv;",
 	}}
 	for _, d := range config.Directives() {
 		if len(m.samples[d.Name]) == 0 {
@@ -122,7 +135,8 @@ func (m *generator) directives(in string, limit int) []*block {
 		}
 		names = append(names, name)
 		list = append(list, m.directive(name))
-		if repeats := []string{"add_header", "proxy_set_header", "rewrite", "error_page", "allow", "proxy_cache_valid"}; slices.Contains(repeats, name) && m.IntN(2) == 0 {
+		repeats := []string{"add_header", "proxy_set_header", "rewrite", "error_page", "allow", "proxy_cache_valid"}
+		if slices.Contains(repeats, name) && m.IntN(2) == 0 {
 			// With two Host headers nginx sends an invalid request (RFC 9112, 3.2), whereas weir sends one.
 			const host = "proxy_set_header Host "
 			if second := m.directive(name); !strings.HasPrefix(second.text, host) || !strings.HasPrefix(list[len(list)-1].text, host) {
@@ -156,7 +170,8 @@ func (m *generator) config() *block {
 	http.children = slices.Concat(m.http, m.directives("http", 4))
 	for _, names := range []string{"a", "b *.b.example"} {
 		s := &block{text: "server", isBlock: true, fixed: names == "a"}
-		s.children = fixed("listen PLAIN;", "listen SECURE ssl http2;", "server_name "+names+";", "ssl_certificate CERT;", "ssl_certificate_key KEY;", "set $own own;",
+		s.children = fixed("listen PLAIN;", "listen SECURE ssl http2;", "server_name "+names+";",
+			"ssl_certificate CERT;", "ssl_certificate_key KEY;", "set $own own;",
 			"location = /may { return 204; }", "location = /not { return 401; }")
 		s.children = append(s.children, m.directives("server", 4)...)
 		if m.IntN(4) == 0 {
@@ -192,6 +207,9 @@ func (m *generator) location(pattern string, limit int) *block {
 }
 
 func (m *generator) ifBlock(in string) *block {
-	when := pick(m.Rand, []string{"$arg_x", "$request_method = POST", "$http_x_a ~ ^(.)", "-f $request_filename", "!-e $request_filename", "$uri ~* /(b|e)", "$mapped != yes"})
+	when := pick(m.Rand, []string{
+		"$arg_x", "$request_method = POST", "$http_x_a ~ ^(.)", "-f $request_filename",
+		"!-e $request_filename", "$uri ~* /(b|e)", "$mapped != yes",
+	})
 	return &block{text: "if (" + when + ")", isBlock: true, children: append(m.directives(in, 2), m.directive("set"))}
 }

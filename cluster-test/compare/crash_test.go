@@ -86,7 +86,8 @@ func newCrashHarness(t *testing.T) *crashHarness {
 // pruneRejected removes the directives that -t rejects and returns the remaining configuration.
 func (c *crashHarness) pruneRejected(t *testing.T, conf *block) string {
 	t.Helper()
-	removed, file := map[*block]bool{}, filepath.Join(c.dir, "proxy.conf")
+	removed := map[*block]bool{}
+	file := filepath.Join(c.dir, "proxy.conf")
 	for {
 		text, owners := render(conf, removed)
 		text = strings.ReplaceAll(c.expandConf(text, c.files, c.refusing), "SESSION ", c.session+" ")

@@ -27,19 +27,45 @@ import (
 // samples.
 func httpTemplates() map[string][]string {
 	all := map[string][]string{
-		"set": {`%O "%T"`, `$args "%T"`, `$limit_rate "10000000%V"`, `$arg_x "%T"`, `$http_x_a "%T"`}, "auth_request_set": {`%O "%T"`},
-		"rewrite": {`"%R" "%P%T"`, `"%R" "%P?%T" last`, `"%R" "/%T" break`, `"%R" "%T" redirect`, `^ %P last`},
-		"return":  {`200 "%T"`, `302 "%T"`, `404`}, "internal_redirect": {`"%P?%T"`, `@named`},
-		"root": {`"DIR/%T"`, `"DIR%V"`}, "alias": {`"DIR/%T"`}, "index": {`"%T" %P`, `%P`}, "try_files": {`"/%T" "%P?%T"`, `$uri @named`, `%P %P`},
-		"disable_symlinks": {`on "from=%T"`}, "random_index": {"on"},
-		"error_page": {`404 500 502 "%P?%T"`, `401 403 404 500 = @named`, `404 500 = "/%T"`}, "recursive_error_pages": {"on"},
-		"auth_request": {"%P"}, "mirror": {"%P"}, "post_action": {"%P", "@named"}, "add_before_body": {"%P"}, "add_after_body": {"%P"},
-		"log_subrequest": {"on"}, "ssi": {"on"}, "slice": {"1k", "4"},
-		"access_log": {`TEMP/log all "if=%T"`, `"TEMP/log%T" all`}, "sub_filter": {`"%T" "%T"`, `0 "%T"`, `piece "%T"`},
-		"auth_jwt": {`"%T" token=%V`, `closed token=%V`, `closed`}, "auth_jwt_key_file": {`"DIR/%T"`, "DIR/keys.json"}, "auth_jwt_key_request": {`"%P?%T"`},
-		"auth_jwt_require": {"%V"}, "auth_require": {"%V"}, "auth_basic_user_file": {`"DIR/%T"`}, "valid_referers": {`"~%R"`}, "gzip_disable": {`"%R"`},
-		"proxy_redirect": {`"~%R" "%T"`, `"%T" "%T"`}, "proxy_cookie_path": {`"~%R" "%T"`}, "proxy_cookie_domain": {`"%T" "%T"`}, "proxy_cookie_flags": {`"%T" %V`},
-		"proxy_cache": {"CACHE", "%V"}, "proxy_cache_valid": {"any 1m"}, "proxy_cache_background_update": {"on"}, "proxy_store": {`"TEMP/store/%T"`},
+		"set":                           {`%O "%T"`, `$args "%T"`, `$limit_rate "10000000%V"`, `$arg_x "%T"`, `$http_x_a "%T"`},
+		"auth_request_set":              {`%O "%T"`},
+		"rewrite":                       {`"%R" "%P%T"`, `"%R" "%P?%T" last`, `"%R" "/%T" break`, `"%R" "%T" redirect`, `^ %P last`},
+		"return":                        {`200 "%T"`, `302 "%T"`, `404`},
+		"internal_redirect":             {`"%P?%T"`, `@named`},
+		"root":                          {`"DIR/%T"`, `"DIR%V"`},
+		"alias":                         {`"DIR/%T"`},
+		"index":                         {`"%T" %P`, `%P`},
+		"try_files":                     {`"/%T" "%P?%T"`, `$uri @named`, `%P %P`},
+		"disable_symlinks":              {`on "from=%T"`},
+		"random_index":                  {"on"},
+		"error_page":                    {`404 500 502 "%P?%T"`, `401 403 404 500 = @named`, `404 500 = "/%T"`},
+		"recursive_error_pages":         {"on"},
+		"auth_request":                  {"%P"},
+		"mirror":                        {"%P"},
+		"post_action":                   {"%P", "@named"},
+		"add_before_body":               {"%P"},
+		"add_after_body":                {"%P"},
+		"log_subrequest":                {"on"},
+		"ssi":                           {"on"},
+		"slice":                         {"1k", "4"},
+		"access_log":                    {`TEMP/log all "if=%T"`, `"TEMP/log%T" all`},
+		"sub_filter":                    {`"%T" "%T"`, `0 "%T"`, `piece "%T"`},
+		"auth_jwt":                      {`"%T" token=%V`, `closed token=%V`, `closed`},
+		"auth_jwt_key_file":             {`"DIR/%T"`, "DIR/keys.json"},
+		"auth_jwt_key_request":          {`"%P?%T"`},
+		"auth_jwt_require":              {"%V"},
+		"auth_require":                  {"%V"},
+		"auth_basic_user_file":          {`"DIR/%T"`},
+		"valid_referers":                {`"~%R"`},
+		"gzip_disable":                  {`"%R"`},
+		"proxy_redirect":                {`"~%R" "%T"`, `"%T" "%T"`},
+		"proxy_cookie_path":             {`"~%R" "%T"`},
+		"proxy_cookie_domain":           {`"%T" "%T"`},
+		"proxy_cookie_flags":            {`"%T" %V`},
+		"proxy_cache":                   {"CACHE", "%V"},
+		"proxy_cache_valid":             {"any 1m"},
+		"proxy_cache_background_update": {"on"},
+		"proxy_store":                   {`"TEMP/store/%T"`},
 	}
 	for _, name := range strings.Fields(`auth_basic secure_link secure_link_md5 server_tokens expires charset source_charset early_hints proxy_method
 		proxy_set_body proxy_cache_key proxy_cache_bypass proxy_no_cache proxy_cache_purge proxy_allow_upstream proxy_ssl_name limit_rate_after`) {
@@ -143,7 +169,8 @@ func (m *crashGenerator) define(stream bool, zone string) []*block {
 		list = append(list, m.lines(strings.NewReplacer("%N", "$"+name, "ZONE", zone).Replace(pick(m.Rand, definitions())))...)
 	}
 	if m.IntN(4) == 0 { // a chain of maps, each twice as long or as slow as the one before
-		chain, volatile := `map "" $c0 { default "`+pick(m.Rand, []string{"", "x"})+`"; }`, pick(m.Rand, []string{"", "volatile;"})
+		chain := `map "" $c0 { default "` + pick(m.Rand, []string{"", "x"}) + `"; }`
+		volatile := pick(m.Rand, []string{"", "volatile;"})
 		for i := range 40 {
 			chain += fmt.Sprintf(` map "" $c%d { %s default $c%d$c%[3]d; }`, i+1, volatile, i)
 		}
@@ -181,9 +208,21 @@ func (m *crashGenerator) httpBlock() *block {
 	http := &block{text: "http", isBlock: true, fixed: true}
 	http.children = append(m.define(false, "HTTPZONE"), fixed("access_log off;", "client_body_temp_path TEMP;", "proxy_temp_path TEMP;", "root DIR;",
 		"proxy_cache_path TEMP/cache keys_zone=CACHE:1m;", "map $arg_x $mapped { default $v0; }", "map $uri $own { default $v1; }",
-		"charset_map koi8-r utf-8 { C1 D0B0; }", m.expand(`limit_req_zone "%T" zone=RATE:1m rate=1000r/s;`), m.expand(`limit_conn_zone "%T" zone=CONNS:1m;`))...)
-	balance := []string{`hash "%T";`, `hash "%T" consistent;`, `sticky route %V;`, `sticky cookie a domain=%V samesite=%V;`, `sticky learn create=%V lookup=%V zone=LEARN:1m;`}
-	http.children = append(http.children, &block{text: "upstream app", isBlock: true, fixed: true, children: append(m.lines(pick(m.Rand, balance)), fixed("server ORIGIN;")...)})
+		"charset_map koi8-r utf-8 { C1 D0B0; }", m.expand(`limit_req_zone "%T" zone=RATE:1m rate=1000r/s;`),
+		m.expand(`limit_conn_zone "%T" zone=CONNS:1m;`))...)
+	balance := []string{
+		`hash "%T";`,
+		`hash "%T" consistent;`,
+		`sticky route %V;`,
+		`sticky cookie a domain=%V samesite=%V;`,
+		`sticky learn create=%V lookup=%V zone=LEARN:1m;`,
+	}
+	http.children = append(http.children, &block{
+		text:     "upstream app",
+		isBlock:  true,
+		fixed:    true,
+		children: append(m.lines(pick(m.Rand, balance)), fixed("server ORIGIN;")...),
+	})
 	http.children = append(http.children, m.lines(`trace_requests 10 if=%V;`, `ssi_types *;`, pick(m.Rand, []string{"ssi on;", "ssi off;"}))...)
 	server := &block{text: "server", isBlock: true, fixed: true}
 	server.children = fixed("listen PLAIN;", "listen SECURE ssl http2;", "ssl_certificate CERT;", "ssl_certificate_key KEY;", "location = /may { return 204; }")
@@ -203,7 +242,8 @@ func (m *crashGenerator) httpBlock() *block {
 func (m *crashGenerator) streamBlock() *block {
 	stream := &block{text: "stream", isBlock: true, fixed: true}
 	stream.children = append(m.define(true, "STREAMZONE"), fixed(m.expand(`limit_conn_zone "%T" zone=SESSIONS:1m;`), m.expand(`map "%T" $to { default tcp; }`),
-		m.expand(`upstream tcp { hash "%T"; server ORIGIN; }`), "proxy_timeout 100ms;", "preread_timeout 100ms;", m.expand(`access_log TEMP/sessions all "if=%T";`))...)
+		m.expand(`upstream tcp { hash "%T"; server ORIGIN; }`), "proxy_timeout 100ms;",
+		"preread_timeout 100ms;", m.expand(`access_log TEMP/sessions all "if=%T";`))...)
 	for _, listen := range []string{"listen SESSION;", `listen SESSION; server_name "~%R";`, "listen SESSION udp;"} {
 		server := &block{text: "server", isBlock: true, fixed: true, children: fixed(m.expand(listen),
 			m.expand(pick(m.Rand, []string{`return "%T";`, "proxy_pass tcp;", "proxy_pass $to;", "pass PLAIN;", "pass SESSION;"})))}
@@ -232,7 +272,8 @@ func crashPages() map[string]string {
 // newCrashRequest returns an ordinary request, in most cases with something that is long or slow to match.
 func newCrashRequest(r *rand.Rand) *request {
 	q := newRequest(r)
-	q.abort, q.response.chunks = false, q.response.chunks[:min(1, len(q.response.chunks))]
+	q.abort = false
+	q.response.chunks = q.response.chunks[:min(1, len(q.response.chunks))]
 	q.response.headers = slices.DeleteFunc(q.response.headers, func(f string) bool { return strings.HasPrefix(f, "X-Accel-Limit-Rate") })
 	long := pick(r, []string{"", "1", strings.Repeat("a", 40), strings.Repeat("%25+", 1500), "%ff%00"})
 	if r.IntN(3) != 0 {

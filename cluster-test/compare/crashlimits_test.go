@@ -76,7 +76,7 @@ func (c *limitHarness) runCommand(t *testing.T, args ...string) (out []byte, suc
 	out, err := exec.Command(c.program, args...).CombinedOutput()
 	t.Logf("%.200s: %v: %.300s", strings.Join(args[len(c.limitArgs):], " "), err, out)
 	exit, _ := errors.AsType[*exec.ExitError](err)
-	if panicOutput.Match(out) || err != nil && (exit == nil || !exit.Exited()) {
+	if panicOutput.Match(out) || (err != nil && (exit == nil || !exit.Exited())) {
 		t.Fatalf("the command has crashed: %v\n%.3000s", err, out)
 	}
 	return out, err == nil

@@ -199,7 +199,8 @@ func extremeShapes() []extremeShape {
 
 // multiplyingIncludes returns files of which each includes the next one several times, or itself.
 func multiplyingIncludes(r *rand.Rand) (string, map[string]string) {
-	depth, times := pick(r, []int{4, 16, 40, 200}), pick(r, []int{2, 10, 100})
+	depth := pick(r, []int{4, 16, 40, 200})
+	times := pick(r, []int{2, 10, 100})
 	files := map[string]string{
 		fmt.Sprint(depth): pick(r, []string{"", "deny all;", "server { listen PLAIN; }", "add_header A b;", "include INCLUDES/0;", "include INCLUDES/*;"}),
 	}

@@ -76,17 +76,36 @@ func nonASCII() focus {
 		},
 		server: []string{`if ($uri ~* ^/ÄRZTE) { return 403; }`, `if ($http_x_a = Ж) { return 410; }`, `rewrite ^/ж(.*) /Главная$1;`},
 		location: []string{
-			`sub_filter "Über uns" x;`, `sub_filter $http_x_a y;`, `sub_filter k z;`, "proxy_cookie_domain k.example other;", "proxy_cookie_domain Ä.example other;",
-			"proxy_cookie_path /ä /b;", "proxy_cookie_flags Ä secure;", "proxy_redirect /Ä /b;",
+			`sub_filter "Über uns" x;`,
+			`sub_filter $http_x_a y;`,
+			`sub_filter k z;`,
+			"proxy_cookie_domain k.example other;",
+			"proxy_cookie_domain Ä.example other;",
+			"proxy_cookie_path /ä /b;",
+			"proxy_cookie_flags Ä secure;",
+			"proxy_redirect /Ä /b;",
 		},
 		content:        []string{"proxy_pass http://app;", "return 200 \"Über UNS, über uns, Ж ж, K \u212a\";"},
 		otherLocations: []string{"location ~* ^/Ö { return 200 capital; }"},
 		targets: []string{
-			"/%D0%93%D0%BB%D0%B0%D0%B2%D0%BD%D0%B0%D1%8F", "/%C3%84RZTE", "/%C3%A4rzte", "/%E2%84%AA", "/K?K=1", "/%C3%9CBER", "/%C3%BCBER", "/%D0%B6", "/%C3%B6", "/%C3%96", "/%FF",
+			"/%D0%93%D0%BB%D0%B0%D0%B2%D0%BD%D0%B0%D1%8F",
+			"/%C3%84RZTE",
+			"/%C3%A4rzte",
+			"/%E2%84%AA",
+			"/K?K=1",
+			"/%C3%9CBER",
+			"/%C3%BCBER",
+			"/%D0%B6",
+			"/%C3%B6",
+			"/%C3%96",
+			"/%FF",
 		},
 		headers: []string{"X-A: Ж", "X-A: ж", "X-A: \u212a", "X-A: K", "Cookie: \u212a=kelvin; K=ascii"},
 		responses: []string{
-			"Set-Cookie: ä=1; Domain=\u212a.example; Path=/ä", "Set-Cookie: Ä=1\u00a0; Domain=ä.example", "Set-Cookie: a=1; Domain=Ä.EXAMPLE", "Refresh: 1;İ\xff url=/Ä",
+			"Set-Cookie: ä=1; Domain=\u212a.example; Path=/ä",
+			"Set-Cookie: Ä=1\u00a0; Domain=ä.example",
+			"Set-Cookie: a=1; Domain=Ä.EXAMPLE",
+			"Refresh: 1;İ\xff url=/Ä",
 		},
 	}
 }
@@ -97,8 +116,14 @@ func subrequests() focus {
 	return focus{
 		http: []string{"addition_types *;"},
 		location: []string{
-			"auth_request /auth;", "auth_request /auth/cached;", "auth_request /x.txt;", "auth_request_set $got $upstream_http_x_origin; add_header X-Got $got always;",
-			"add_before_body /part;", "add_after_body /a/x.txt;", "ssi on;", "gzip on;",
+			"auth_request /auth;",
+			"auth_request /auth/cached;",
+			"auth_request /x.txt;",
+			"auth_request_set $got $upstream_http_x_origin; add_header X-Got $got always;",
+			"add_before_body /part;",
+			"add_after_body /a/x.txt;",
+			"ssi on;",
+			"gzip on;",
 		},
 		content: []string{"proxy_pass http://app;", ""},
 		otherLocations: []string{
@@ -124,7 +149,8 @@ func (f focus) trial(r *rand.Rand) trial {
 	}
 	location := &block{text: "location /", isBlock: true, fixed: true, children: append(choose(f.location, 4), choose(f.content, 1)...)}
 	server := &block{text: "server", isBlock: true, fixed: true, children: slices.Concat(
-		fixed("listen PLAIN;", "listen SECURE ssl http2;", "ssl_certificate CERT;", "ssl_certificate_key KEY;"), choose(f.server, r.IntN(3)), []*block{location}, fixed(f.otherLocations...))}
+		fixed("listen PLAIN;", "listen SECURE ssl http2;", "ssl_certificate CERT;", "ssl_certificate_key KEY;"),
+		choose(f.server, r.IntN(3)), []*block{location}, fixed(f.otherLocations...))}
 	http := &block{text: "http", isBlock: true, fixed: true, children: slices.Concat(httpSkeleton(), fixed(f.http...), []*block{server})}
 	t := trial{conf: &block{isBlock: true, children: append(fixed("events { }"), http)}, removed: map[*block]bool{}}
 	for range 16 {

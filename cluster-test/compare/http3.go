@@ -20,10 +20,13 @@ const differsInHTTP3 = "HTTP/3"
 
 // overEachProtocol returns t with all requests over HTTP/1, and with all requests over HTTP/2 and HTTP/3.
 func overEachProtocol(t trial) []trial {
-	http1, http2 := t, t
-	http1.requests, http2.requests = nil, nil
+	http1 := t
+	http2 := t
+	http1.requests = nil
+	http2.requests = nil
 	for _, q := range t.requests {
-		one, two := *q, *q
+		one := *q
+		two := *q
 		if one.protocol == "h2" {
 			one.protocol = "tls"
 		}
@@ -69,7 +72,8 @@ func (p *proxyPair) diffHTTP3(q *request, overHTTP2, overHTTP3 clientResult) []d
 		text := fmt.Sprintf("%s %s\n%s\n%s\nupstream: %s", a.status, a.end, strings.Join(a.headers, "\n"), body, strings.Join(seen, "\n--\n"))
 		return strings.ReplaceAll(p.normalizeText(x, text), "HTTP/3.0", "HTTP/2.0")
 	}
-	want, got := describe(p.weir, overHTTP2), describe(p.weirHTTP3, overHTTP3)
+	want := describe(p.weir, overHTTP2)
+	got := describe(p.weirHTTP3, overHTTP3)
 	if got == want {
 		return nil
 	}

@@ -60,7 +60,8 @@ func knownReason(t *trial, d difference) string {
 		{"upstream", `Content-Length: \d+\nFraming: \n`, `\nFraming: chunked`, "nginx sends Content-Length for a chunked body that it has fully received"},
 		{"fields", `Accept-Ranges: bytes \| bytes`, `Accept-Ranges: bytes(\n|$)`, "nginx repeats the header"},
 		{"fields", `Expires: .* \| `, `Expires: [^|]*\n`, "nginx repeats a header that comes with X-Accel-Redirect and is set again"},
-		{"fields", `Content-Type: (text/html|image/gif); charset=(?i:utf-8)(\n|$)`, `Content-Type: (text/html|image/gif)(\n|$)`, "weir's built-in pages and images have no charset, even after X-Accel-Redirect"},
+		{"fields", `Content-Type: (text/html|image/gif); charset=(?i:utf-8)(\n|$)`, `Content-Type: (text/html|image/gif)(\n|$)`,
+			"weir's built-in pages and images have no charset, even after X-Accel-Redirect"},
 		{"fields", `trailer X-Trailer: .* \| `, `trailer X-Trailer: [^|]*$`, "nginx repeats a trailer after add_after_body"},
 		{"fields", `X-Own: 200`, `X-Own: 206`, "nginx evaluates add_header before it applies Range"},
 		{"upstream", `body: ""$`, `(?s)Content-Length: 25000\n.*body: "body`, "weir sets $request_body even if the body is buffered to a file"},
@@ -121,8 +122,8 @@ func onlyWeirAppliedConditions(q *request, nginx, weir string) bool {
 		return slices.ContainsFunc(q.headers, func(f string) bool { return strings.HasPrefix(f, name) })
 	}
 	return nginx == "200" && slices.Contains([]string{"206", "304", "412", "416"}, weir) &&
-		(hasHeader("Range:") && hasHeader("Accept-Encoding: gzip") || slices.ContainsFunc(q.response.headers, func(f string) bool {
+		((hasHeader("Range:") && hasHeader("Accept-Encoding: gzip")) || slices.ContainsFunc(q.response.headers, func(f string) bool {
 			return strings.HasPrefix(f, "Set-Cookie:") || strings.HasPrefix(f, "X-Accel-Expires: 0") || strings.HasPrefix(f, "Expires: Thu, 01 Jan 1970") ||
-				strings.HasPrefix(f, "Cache-Control:") && !strings.Contains(f, "max-age=60")
+				(strings.HasPrefix(f, "Cache-Control:") && !strings.Contains(f, "max-age=60"))
 		}))
 }

@@ -105,7 +105,9 @@ type series struct {
 
 // compareSeries runs a series and returns how many of its cases differ.
 func (p *proxyPair) compareSeries(ctx context.Context, s series, seed uint64, w io.Writer) (found int, err error) {
-	start, skipped, tried := time.Now(), 0, 0
+	start := time.Now()
+	skipped := 0
+	tried := 0
 	for n := seed; n < seed+s.count && ctx.Err() == nil; n++ {
 		trials := []trial{s.generate(n)}
 		if s.overEachProtocol {
@@ -223,11 +225,23 @@ func newProxyPair(dir, weir string) (*proxyPair, error) {
 func writeFiles(dir string) error {
 	when := time.Date(2024, 5, 6, 7, 8, 9, 0, time.UTC)
 	for name, text := range map[string]string{
-		"index.html": "index\n", "x.txt": "x\n", "50x.html": "50x\n", "a/x.txt": "a/x\n", "a/index.html": "a/index\n", "a/deep/x.txt": "deep\n", "b/x.json": "{}\n",
-		"page.html":  `<!--# set var="v" value="$arg_x" --><p><!--# echo var="v" default="none" --> <!--# include virtual="/a/x.txt" --> <!--# if expr="$v = a" -->a<!--# else -->b<!--# endif --> <!--# odd -->` + "\n",
-		"parts.html": `<!--# include virtual="/part" --> <!--# include virtual="/a/x.txt" -->` + "\n",
-		"../users":   "a:{PLAIN}b\n",
-		"big.txt":    strings.Repeat("0123456789", 10000), "a/a b": "blank\n", "x.php": "php\n", "a/dir/x": "", "a/ä.txt": "umlaut\n", ".hidden/x.txt": "hidden\n",
+		"index.html":   "index\n",
+		"x.txt":        "x\n",
+		"50x.html":     "50x\n",
+		"a/x.txt":      "a/x\n",
+		"a/index.html": "a/index\n",
+		"a/deep/x.txt": "deep\n",
+		"b/x.json":     "{}\n",
+		"page.html": `<!--# set var="v" value="$arg_x" --><p><!--# echo var="v" default="none" --> <!--# include ` +
+			`virtual="/a/x.txt" --> <!--# if expr="$v = a" -->a<!--# else -->b<!--# endif --> <!--# odd -->` + "\n",
+		"parts.html":    `<!--# include virtual="/part" --> <!--# include virtual="/a/x.txt" -->` + "\n",
+		"../users":      "a:{PLAIN}b\n",
+		"big.txt":       strings.Repeat("0123456789", 10000),
+		"a/a b":         "blank\n",
+		"x.php":         "php\n",
+		"a/dir/x":       "",
+		"a/ä.txt":       "umlaut\n",
+		".hidden/x.txt": "hidden\n",
 	} {
 		file := filepath.Join(dir, "www", name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644), os.Chtimes(file, when, when)); err != nil {

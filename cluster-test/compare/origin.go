@@ -50,7 +50,11 @@ func newOrigin(addr string) (*origin, error) {
 func (o *origin) expect(r response) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.response, o.seen, o.delayed, o.aborted, o.got = r, nil, false, false, make(chan struct{}, 100)
+	o.response = r
+	o.seen = nil
+	o.delayed = false
+	o.aborted = false
+	o.got = make(chan struct{}, 100)
 }
 
 // received signals that the client has read some body bytes.
@@ -110,7 +114,8 @@ func (o *origin) record(seen string, readErr error, a *response, got chan struct
 	if readErr != nil {
 		seen += "\ntruncated body"
 	}
-	if o.seen = append(o.seen, seen); len(o.seen) > 1 { // avoid a redirect loop
+	o.seen = append(o.seen, seen)
+	if len(o.seen) > 1 { // avoid a redirect loop
 		a.headers = slices.DeleteFunc(slices.Clone(a.headers), func(f string) bool { return strings.HasPrefix(f, "X-Accel-Redirect:") })
 		if strings.HasPrefix(a.odd, "X-Accel-Redirect:") {
 			a.odd = ""
@@ -123,7 +128,7 @@ func (o *origin) record(seen string, readErr error, a *response, got chan struct
 func describe(q *http.Request, body []byte) string {
 	lines := []string{"Host: " + q.Host, "Framing: " + strings.Join(q.TransferEncoding, ",")}
 	for name, values := range q.Header {
-		if name == "Connection" || name == "Content-Length" && len(body) == 0 {
+		if name == "Connection" || (name == "Content-Length" && len(body) == 0) {
 			continue // weir uses keepalive like newer nginx; Content-Length: 0 is optional
 		}
 		lines = append(lines, name+": "+strings.Join(values, " | "))
@@ -195,7 +200,7 @@ func (o *origin) awaitDelivery(conn net.Conn, got chan struct{}) bool {
 	conn.SetReadDeadline(time.Now().Add(chunkTimeout / 2))
 	defer conn.SetReadDeadline(time.Time{})
 	_, err := conn.Read(make([]byte, 1))
-	if timeout, ok := err.(net.Error); ok && !timeout.Timeout() || err == io.EOF {
+	if timeout, ok := err.(net.Error); (ok && !timeout.Timeout()) || err == io.EOF {
 		o.setFlag(&o.aborted, got)
 		return false
 	}

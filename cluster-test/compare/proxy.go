@@ -58,12 +58,14 @@ func (p *proxy) start(ctx context.Context, conf string) error {
 	if err := os.MkdirAll(filepath.Join(p.dir, "temp"), 0o700); err != nil {
 		return err
 	}
-	file, log := filepath.Join(p.dir, "proxy.conf"), p.logFile()
+	file := filepath.Join(p.dir, "proxy.conf")
+	log := p.logFile()
 	if err := os.WriteFile(file, []byte(conf), 0o644); err != nil {
 		return err
 	}
 	var err error
-	if p.running, err = process.Start(process.Options{Name: p.name, Program: p.program, Args: p.args(p.dir, file), LogFile: log}); err != nil {
+	p.running, err = process.Start(process.Options{Name: p.name, Program: p.program, Args: p.args(p.dir, file), LogFile: log})
+	if err != nil {
 		return err
 	}
 	err = p.running.AwaitReady(ctx, 20*time.Second, func() error {

@@ -21,7 +21,8 @@ func (p *proxyPair) shrink(ctx context.Context, t *trial, of difference) (*diffe
 		if at < 0 {
 			return false
 		}
-		last, *t = &list[at], smaller
+		last = &list[at]
+		*t = smaller
 		return true
 	}
 	if !try(*t) {

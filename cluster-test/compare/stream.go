@@ -74,7 +74,8 @@ func newStreamPair(p *proxyPair) (s *streamPair, stop func(), err error) {
 	taken := func(port string) bool { // the pair does not keep its ports bound between cases
 		return slices.ContainsFunc([]string{p.nginx.httpAddr, p.nginx.tlsAddr, p.refusing}, func(addr string) bool { return strings.HasSuffix(addr, ":"+port) })
 	}
-	if ports, err = freePorts(streamServers + 6); err != nil {
+	ports, err = freePorts(streamServers + 6)
+	if err != nil {
 		return nil, stop, err
 	}
 	ports = slices.DeleteFunc(ports, taken)
@@ -85,7 +86,8 @@ func newStreamPair(p *proxyPair) (s *streamPair, stop func(), err error) {
 		if err != nil {
 			return nil, stop, err
 		}
-		stops, s.backends = append(stops, f), append(s.backends, addr)
+		stops = append(stops, f)
+		s.backends = append(s.backends, addr)
 	}
 	return s, stop, nil
 }
@@ -124,7 +126,8 @@ func (s *streamPair) run(ctx context.Context, c *streamCase) (*streamDifference,
 	for i, x := range []*proxy{s.nginx, s.weir} {
 		both.Go(func() {
 			defer x.stop()
-			if errs[i] = s.start(ctx, x, text); errs[i] == nil {
+			errs[i] = s.start(ctx, x, text)
+			if errs[i] == nil {
 				results[i] = s.runSessions(ctx, x, c.sessions)
 			}
 		})
@@ -139,7 +142,8 @@ func (s *streamPair) run(ctx context.Context, c *streamCase) (*streamDifference,
 		return &streamDifference{what: "configuration", nginx: "is accepted", weir: errs[1].Error()}, nil
 	}
 	for i, q := range c.sessions {
-		nginx, weir := results[0][i], results[1][i]
+		nginx := results[0][i]
+		weir := results[1][i]
 		if nginx.seen != weir.seen {
 			return &streamDifference{q, "bytes", nginx.seen, weir.seen}, nil
 		}
@@ -171,7 +175,8 @@ func (s *session) comparable(line string) string {
 // runSessions starts each session only after the previous one is logged or left open, so that both proxies are in the
 // same state.
 func (s *streamPair) runSessions(ctx context.Context, x *proxy, sessions []*session) []sessionResult {
-	results, open := make([]sessionResult, len(sessions)), make([]net.Conn, len(sessions))
+	results := make([]sessionResult, len(sessions))
+	open := make([]net.Conn, len(sessions))
 	logLine := func(q *session) string {
 		text, _ := os.ReadFile(filepath.Join(x.dir, "sessions.log")) // a missing line shows as a difference
 		for line := range strings.Lines(string(text)) {
@@ -183,13 +188,15 @@ func (s *streamPair) runSessions(ctx context.Context, x *proxy, sessions []*sess
 	}
 	awaitLog := func(i int) {
 		for end := time.Now().Add(sessionTimeout); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(200 * time.Microsecond) {
-			if results[i].logged = logLine(sessions[i]); results[i].logged != "" {
+			results[i].logged = logLine(sessions[i])
+			if results[i].logged != "" {
 				return
 			}
 		}
 	}
 	for i, q := range sessions {
-		if addr := s.listenAddr(x, q.server.index); q.server.udp {
+		addr := s.listenAddr(x, q.server.index)
+		if q.server.udp {
 			results[i].seen = q.runUDP(addr, func() bool {
 				line := logLine(q)
 				return line != "" && !strings.HasPrefix(line, q.client+"|UDP|200|")
@@ -218,7 +225,8 @@ func (s *streamPair) shrink(ctx context.Context, c *streamCase, of *streamDiffer
 		if d == nil || d.session != of.session || d.what != of.what {
 			return false
 		}
-		last, *c = d, smaller
+		last = d
+		*c = smaller
 		return true
 	}
 	if !try(*c) {

@@ -61,7 +61,9 @@ func serveLines(name string, conn net.Conn, conf *tls.Config) {
 		if secure.Handshake() != nil {
 			return
 		}
-		conn, r, about = secure, bufio.NewReader(secure), about+" tls "+secure.ConnectionState().ServerName
+		conn = secure
+		r = bufio.NewReader(secure)
+		about = about + " tls " + secure.ConnectionState().ServerName
 	}
 	for {
 		line, err := r.ReadString('\n')
@@ -82,9 +84,11 @@ func serveDatagrams(name string, conn net.PacketConn) {
 		if err != nil {
 			return
 		}
-		about, data := name+" from "+sourceOf(from), string(buf[:n])
+		about := name + " from " + sourceOf(from)
+		data := string(buf[:n])
 		if header, rest, ok := strings.Cut(data, "\r\n"); ok {
-			about, data = about+" "+proxyHeaderSource(header), rest
+			about = about + " " + proxyHeaderSource(header)
+			data = rest
 		}
 		_, _ = conn.WriteTo([]byte(about+": "+data), from) // the client notices a loss
 	}

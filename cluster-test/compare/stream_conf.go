@@ -60,7 +60,8 @@ func newStreamCase(number uint64) streamCase {
 	var servers []*streamServer
 	for i := range streamServers {
 		s, b := newStreamServer(r, i)
-		servers, stream.children = append(servers, s), append(stream.children, b)
+		servers = append(servers, s)
+		stream.children = append(stream.children, b)
 	}
 	// These listeners come last and serve as a readiness probe that does not affect the other servers' state.
 	stream.children = append(stream.children, fixed("server { listen PLAIN; listen SECURE; set $key ''; limit_conn key 1; return ''; }")...)
@@ -124,23 +125,29 @@ func newStreamUpstream(r *rand.Rand, name string, tcp bool) *block {
 
 func newStreamServer(r *rand.Rand, index int) (*streamServer, *block) {
 	s := &streamServer{index: index, returns: r.IntN(6) == 0, datagrams: 1}
-	listen, format := fmt.Sprint("listen LISTEN", index), "sizes"
+	listen := fmt.Sprint("listen LISTEN", index)
+	format := "sizes"
 	var skeleton []string
 	var extra []*block
 	switch r.IntN(5) {
 	case 0:
-		s.udp, listen = true, listen+" udp"
+		s.udp = true
+		listen = listen + " udp"
 		if !s.returns {
 			s.datagrams += r.IntN(3)
 		}
 		skeleton = append(skeleton, "proxy_responses 1;", fmt.Sprintf("proxy_requests %d;", s.datagrams))
 	case 1:
-		s.tls, listen = true, listen+" ssl"
+		s.tls = true
+		listen = listen + " ssl"
 	case 2:
-		s.preread, s.returns, format = true, false, "brief"
+		s.preread = true
+		s.returns = false
+		format = "brief"
 		skeleton = append(skeleton, "ssl_preread on;")
 	}
-	if s.proxyProtocol = !s.udp && r.IntN(3) == 0; s.proxyProtocol {
+	s.proxyProtocol = !s.udp && r.IntN(3) == 0
+	if s.proxyProtocol {
 		listen += " proxy_protocol"
 	}
 	switch {

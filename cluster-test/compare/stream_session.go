@@ -47,9 +47,11 @@ func newSession(r *rand.Rand, index int, server *streamServer) *session {
 		version: pick(r, []uint16{tls.VersionTLS12, tls.VersionTLS13}),
 		end:     pick(r, []sessionEnd{clientCloses, clientHalfCloses, backendCloses, staysOpen}),
 	}
-	count, sizes := 1+r.IntN(2), []int{0, 5, 1000, 17000, 70000}
+	count := 1 + r.IntN(2)
+	sizes := []int{0, 5, 1000, 17000, 70000}
 	if server.udp {
-		count, sizes = server.datagrams, sizes[:3]
+		count = server.datagrams
+		sizes = sizes[:3]
 	}
 	for range count {
 		s.sizes = append(s.sizes, pick(r, sizes))
@@ -159,7 +161,8 @@ func (s *session) runUDP(addr string, refused func() bool) string {
 	}
 	defer conn.Close()
 	var out strings.Builder
-	buf, end := make([]byte, 64<<10), time.Now().Add(sessionTimeout)
+	buf := make([]byte, 64<<10)
+	end := time.Now().Add(sessionTimeout)
 	for _, size := range s.sizes {
 		if _, err := io.WriteString(conn, payload(size)); err != nil {
 			return out.String() + err.Error()

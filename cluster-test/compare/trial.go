@@ -38,7 +38,8 @@ type difference struct {
 
 func newTrial(number uint64) trial {
 	r := rand.New(rand.NewPCG(number, 1))
-	if all := focuses(); number%focusedEvery == 0 {
+	all := focuses()
+	if number%focusedEvery == 0 {
 		return all[number/focusedEvery%uint64(len(all))].trial(r)
 	}
 	t := trial{conf: newGenerator(r).config(), removed: map[*block]bool{}}
@@ -111,11 +112,15 @@ func (p *proxyPair) compare(ctx context.Context, t *trial, text string) ([]diffe
 func (p *proxyPair) diff(q *request, nginx, weir clientResult) []difference {
 	var all []difference
 	add := func(what, a, b string) {
-		if b = p.normalizeWeirText(b); a != b {
+		b = p.normalizeWeirText(b)
+		if a != b {
 			all = append(all, difference{q, what, a, b})
 		}
 	}
-	cookie := regexp.MustCompile(`(Set-Cookie:.*\b(?:uid|a)=)[0-9A-F]{32}|(Set-Cookie:.*\b(?:uid|a)=)[A-Za-z0-9+/]{22}==|(Set-Cookie:.*\b(?:uid|a)=)[A-Za-z0-9+/]{24}`) // random per client
+	// Random per client.
+	cookie := regexp.MustCompile(`(Set-Cookie:.*\b(?:uid|a)=)[0-9A-F]{32}|` +
+		`(Set-Cookie:.*\b(?:uid|a)=)[A-Za-z0-9+/]{22}==|` +
+		`(Set-Cookie:.*\b(?:uid|a)=)[A-Za-z0-9+/]{24}`)
 	for _, list := range [][]string{nginx.headers, weir.headers} {
 		for i := range list {
 			list[i] = cookie.ReplaceAllString(list[i], "$1$2$3own")
@@ -139,7 +144,8 @@ func (p *proxyPair) diff(q *request, nginx, weir clientResult) []difference {
 	if onlyWeirAppliedConditions(q, nginx.status, weir.status) {
 		return all
 	}
-	if add("status", nginx.status, weir.status); nginx.status == "none" {
+	add("status", nginx.status, weir.status)
+	if nginx.status == "none" {
 		return all
 	}
 	add("fields", strings.Join(nginx.headers, "\n"), strings.Join(weir.headers, "\n"))

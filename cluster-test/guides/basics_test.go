@@ -146,7 +146,8 @@ func TestProductionNodejs(t *testing.T) {
 	t.Parallel()
 	program.Require(t, "node")
 	program.Require(t, "sshd")
-	dir, deb := t.TempDir(), harness.PackageOf(t, ".deb")
+	dir := t.TempDir()
+	deb := harness.PackageOf(t, ".deb")
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(dir, "id_ed25519")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

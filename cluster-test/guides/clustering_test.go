@@ -24,7 +24,8 @@ func TestThreeNodesDoc(t *testing.T) {
 	t.Parallel()
 	conf := harness.CodeBlocks(t, "docs/guides/high-availability.md", "## Apply a configuration")[0].Text
 	block, _, _ := strings.Cut(harness.CodeBlocks(t, "docs/reference/clustering.md", "")[0].Text, "http {")
-	network, dir := loopback.ReserveSubnet(t), t.TempDir()
+	network := loopback.ReserveSubnet(t)
+	dir := t.TempDir()
 	for i, last := range []string{"11", "12"} {
 		l, err := net.Listen("tcp", network+last+":8080")
 		if err != nil {
@@ -39,34 +40,46 @@ func TestThreeNodesDoc(t *testing.T) {
 	}
 	var nodes []*process.Process
 	for i := range 3 {
-		name, own := fmt.Sprint("lb", i+1), fmt.Sprint(network, 21+i)
+		name := fmt.Sprint("lb", i+1)
+		own := fmt.Sprint(network, 21+i)
 		text := strings.NewReplacer("cluster {", "error_log "+name+".log; pid "+name+".pid; cluster { node "+name+"; listen "+own+";",
 			"192.168.33.", network,
 			"listen 80;", "listen "+own+":8000;", "/var/lib/weir", filepath.Join(dir, name),
-			"http {", "http { access_log off; proxy_temp_path proxy; client_body_temp_path body; server { listen "+own+":8081; location /-/ready { ready; } }").Replace(block + conf)
+			"http {", "http { access_log off; proxy_temp_path proxy; client_body_temp_path body; server { listen "+own+
+				":8081; location /-/ready { ready; } }").Replace(block + conf)
 		file := filepath.Join(dir, name+".conf")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		weir, err := process.Start(process.Options{Name: name, Program: harness.BuildWeir(t), Args: []string{"-c", file}, LogFile: filepath.Join(dir, name+".output")})
+		weir, err := process.Start(process.Options{
+			Name:    name,
+			Program: harness.BuildWeir(t),
+			Args:    []string{"-c", file},
+			LogFile: filepath.Join(dir, name+".output"),
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { weir.Stop(syscall.SIGTERM, harness.Timeout) })
 		nodes = append(nodes, weir)
 	}
-	cookie, server := "", ""
+	cookie := ""
+	server := ""
 	for i, weir := range nodes {
 		own := fmt.Sprint(network, 21+i)
-		if err := weir.AwaitReady(t.Context(), harness.Timeout, func() error { return checkVoterAndReady(t, filepath.Join(dir, weir.Name()), own) }); err != nil {
+		if err := weir.AwaitReady(t.Context(), harness.Timeout, func() error {
+			return checkVoterAndReady(t, filepath.Join(dir, weir.Name()), own)
+		}); err != nil {
 			t.Fatalf("%v%s", err, process.LastLines(filepath.Join(dir, weir.Name()+".log"), 9))
 		}
 		response, err := getWithCookie(t, "http://"+own+":8000/webapp/", cookie)
 		if err != nil || response.StatusCode != http.StatusOK {
 			t.Fatalf("%s: %+v, %v", weir.Name(), response, err)
 		}
-		if got := response.Header.Get("X-Server"); server == "" {
-			server, cookie = got, response.Header.Get("Set-Cookie")
+		got := response.Header.Get("X-Server")
+		if server == "" {
+			server = got
+			cookie = response.Header.Get("Set-Cookie")
 		} else if got != server {
 			t.Errorf("%s sends the client to %s, lb1 to %s", weir.Name(), got, server)
 		}

@@ -57,7 +57,8 @@ func (f *docRunner) runSection(page, heading string) {
 				}
 			})
 		}
-		if working.Wait(); f.t.Failed() {
+		working.Wait()
+		if f.t.Failed() {
 			f.t.FailNow()
 		}
 	}
@@ -99,11 +100,13 @@ func (f *docRunner) writeFile(machine string, b harness.CodeBlock) {
 		f.t.Errorf("no file is named before: %s", b.Text)
 		return
 	}
-	name, mode := path[len(path)-1][1], os.FileMode(0o644)
+	name := path[len(path)-1][1]
+	mode := os.FileMode(0o644)
 	if strings.HasPrefix(b.Text, "#!") {
 		mode = 0o755
 	}
-	file, text := f.machines[machine].Path(name), f.adapt(machine, b.Text)
+	file := f.machines[machine].Path(name)
+	text := f.adapt(machine, b.Text)
 	if strings.HasPrefix(text, "server {") {
 		former, err := os.ReadFile(file)
 		if err != nil {
@@ -121,7 +124,8 @@ func (f *docRunner) writeFile(machine string, b harness.CodeBlock) {
 func (f *docRunner) runCommands(machine string, b harness.CodeBlock) {
 	f.t.Helper()
 	m := f.machines[machine]
-	text, startTime := f.adapt(machine, b.Text), time.Now()
+	text := f.adapt(machine, b.Text)
+	startTime := time.Now()
 	defer func() { f.t.Logf("%s, %v: %s", machine, time.Since(startTime).Round(time.Millisecond), b.Text) }()
 	if strings.HasSuffix(strings.TrimSpace(text), "reboot") {
 		out, _ := m.Shell("set -e\n" + text).CombinedOutput() // the machine may shut down mid-command
@@ -142,14 +146,16 @@ func (f *docRunner) runCommands(machine string, b harness.CodeBlock) {
 		return
 	}
 	want, more := strings.CutSuffix(strings.TrimSpace(b.WantOutput), "\n…")
-	out, deadline := "", time.Now().Add(harness.Timeout)
+	out := ""
+	deadline := time.Now().Add(harness.Timeout)
 	for got := ""; got != normalizeOutput(want) && !(more && strings.HasPrefix(got, normalizeOutput(want))); got = normalizeOutput(out) {
 		if time.Now().After(deadline) {
 			f.t.Errorf("the page shows:\n%s\nand there is:\n%s\nor, in short:\n%s\n%s", b.WantOutput, out, normalizeOutput(want), normalizeOutput(out))
 			return
 		}
 		said, err := m.Shell(text).Output()
-		if out = string(said); len(said) == 0 && err != nil {
+		out = string(said)
+		if len(said) == 0 && err != nil {
 			out = err.Error()
 		}
 	}

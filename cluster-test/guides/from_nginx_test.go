@@ -50,7 +50,8 @@ func TestProductionFromNginx(t *testing.T) {
 		program.Require(t, name)
 	}
 	deb := harness.PackageOf(t, ".deb")
-	net, install := network.New(t, "10.88.3.0/24"), installCommand(deb)
+	net := network.New(t, "10.88.3.0/24")
+	install := installCommand(deb)
 	m := net.Machine("web", "10.88.3.1", filepath.Dir(deb))
 	m.Run(`set -e
 		echo '127.0.0.1 shop.example' >>/etc/hosts
@@ -71,10 +72,13 @@ func TestProductionFromNginx(t *testing.T) {
 	works := func(server string) {
 		t.Helper()
 		const get = "curl -kifsS https://shop.example/"
-		if got := m.Run(get); !strings.Contains(got, "Server: "+server) || !strings.Contains(got, "X-Snippet: yes") || !strings.HasSuffix(got, "shop for 127.0.0.1") {
+		got := m.Run(get)
+		if !strings.Contains(got, "Server: "+server) || !strings.Contains(got, "X-Snippet: yes") ||
+			!strings.HasSuffix(got, "shop for 127.0.0.1") {
 			t.Fatalf("want the site from %s: %s", server, got)
 		}
-		m.Run(`logrotate -f /etc/logrotate.d/nginx && timeout 30 bash -c 'until ` + get + `rotated; grep -q /rotated /var/log/nginx/access.log; do sleep 0.1; done'`)
+		m.Run(`logrotate -f /etc/logrotate.d/nginx && timeout 30 bash -c 'until ` + get +
+			`rotated; grep -q /rotated /var/log/nginx/access.log; do sleep 0.1; done'`)
 		const serial = "openssl s_client -connect shop.example:443 </dev/null 2>/dev/null | openssl x509 -noout -serial"
 		before := m.Run(serial)
 		m.Run(certbot + "renew --force-renewal --no-random-sleep-on-renew")
@@ -93,7 +97,8 @@ func TestProductionFromNginx(t *testing.T) {
 	second := net.Machine("lb2", "10.88.3.2", filepath.Dir(deb))
 	second.Run("rm -rf /etc/nginx /etc/logrotate.d/nginx /var/log/nginx; mkdir -p /var/www; " + install)
 	second.Run("weir cluster join " + regexp.MustCompile(`weir1-\S+`).FindString(m.Run("weir cluster init shop")))
-	f.machines["lb2"], f.nodes = second, []string{"web", "lb2"}
+	f.machines["lb2"] = second
+	f.nodes = []string{"web", "lb2"}
 	f.runSection("docs/guides/migrating-from-nginx.md", "## Extend the server to a cluster")
 	f.retry("lb2", "curl -kfsS --resolve shop.example:443:127.0.0.1 https://shop.example/ | grep ^shop")
 	second.Run("logrotate -f /etc/logrotate.d/weir && ls /var/log/nginx/access.log.1*")

@@ -25,7 +25,8 @@ func TestGuideOnThreeNodes(t *testing.T) {
 		}
 		conf += string(text)
 	}
-	one, two := startAppWithHealthPage(t, "one", "Hello world"), startAppWithHealthPage(t, "two", "Hello world")
+	one := startAppWithHealthPage(t, "one", "Hello world")
+	two := startAppWithHealthPage(t, "two", "Hello world")
 	var pages []string
 	for _, n := range c.Nodes {
 		pages = append(pages, "http://"+harness.FreeAddress(t))
@@ -35,7 +36,12 @@ func TestGuideOnThreeNodes(t *testing.T) {
 	}
 	c.Start()
 	for _, at := range pages {
-		for path, want := range map[string]string{"/": `data-api="/api/"`, "/dashboard.html?main.js": "from './dashboard.html?dom.js'", "/api/weir/1/nodes": c.Nodes[2].Name, "/api/9/http/upstreams": one} {
+		for path, want := range map[string]string{
+			"/":                       `data-api="/api/"`,
+			"/dashboard.html?main.js": "from './dashboard.html?dom.js'",
+			"/api/weir/1/nodes":       c.Nodes[2].Name,
+			"/api/9/http/upstreams":   one,
+		} {
 			if got := harness.MustGet(t, at+path); !strings.Contains(got, want) {
 				t.Errorf("%s%s: no %s in %.500s", at, path, want, got)
 			}

@@ -44,7 +44,8 @@ func startGuide(t *testing.T, page string) (secure string, servers map[string]st
 	const file = "nodejs-guide-enhanced.conf"
 	dir := t.TempDir()
 	main := harness.WriteGuide(t, dir, file)
-	secure, servers = harness.FreeAddress(t), map[string]string{"one": startAppWithHealthPage(t, "one", "Hello world"), "two": startAppWithHealthPage(t, "two", page)}
+	secure = harness.FreeAddress(t)
+	servers = map[string]string{"one": startAppWithHealthPage(t, "one", "Hello world"), "two": startAppWithHealthPage(t, "two", page)}
 	text, err := os.ReadFile(filepath.Join(dir, file))
 	if err != nil {
 		t.Fatal(err)
@@ -136,7 +137,9 @@ func TestGuideEnhancedStickyCookie(t *testing.T) {
 func TestGuideEnhancedChecksHealth(t *testing.T) {
 	t.Parallel()
 	secure, servers, log := startGuide(t, "Goodbye world")
-	want := fmt.Sprintf(`peer is unhealthy (body: match failed on the first 13 bytes), health check "nodejs_check" of peer %s in upstream "nodejs"`, servers["two"])
+	want := fmt.Sprintf(
+		`peer is unhealthy (body: match failed on the first 13 bytes), health check "nodejs_check" of peer %s in upstream "nodejs"`,
+		servers["two"])
 	err := harness.WaitFor(t.Context(), func() error {
 		text, err := os.ReadFile(log)
 		if err == nil && !strings.Contains(string(text), want) {

@@ -73,7 +73,10 @@ func (f *docRunner) retry(machine, command string) {
 
 // get requests a page as a new client on the nodes' network.
 func (f *docRunner) get(url string, timeout time.Duration) error {
-	transport := &http.Transport{DialContext: f.client.Dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} //nolint:gosec // its names are another test's
+	transport := &http.Transport{
+		DialContext:     f.client.Dial,
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
+	} //nolint:gosec // its names are another test's
 	defer transport.CloseIdleConnections()
 	response, err := (&http.Client{Transport: transport, Timeout: timeout}).Get(url)
 	if err != nil {
@@ -102,7 +105,9 @@ func (f *docRunner) awaitSite(url string) time.Duration {
 // virtual IP, but no others.
 func (f *docRunner) checkServedDuring(moves int, do func()) {
 	f.t.Helper()
-	done, asked, broken := make(chan struct{}), 0, 0
+	done := make(chan struct{})
+	asked := 0
+	broken := 0
 	go func() {
 		defer close(done)
 		do()
@@ -110,7 +115,8 @@ func (f *docRunner) checkServedDuring(moves int, do func()) {
 	for ; ; asked++ {
 		select {
 		case <-done:
-			if f.t.Logf("%d requests meanwhile, %d broke off", asked, broken); broken > moves {
+			f.t.Logf("%d requests meanwhile, %d broke off", asked, broken)
+			if broken > moves {
 				f.t.Errorf("more than %d", moves)
 			}
 			return

@@ -40,7 +40,8 @@ func TestTLSGuide(t *testing.T) {
 	}
 	_, site, _ := strings.Cut(string(page), "```nginx\n")
 	site, _, _ = strings.Cut(site, "```")
-	dir, conf := t.TempDir(), filepath.Join(t.TempDir(), "weir.conf")
+	dir := t.TempDir()
+	conf := filepath.Join(t.TempDir(), "weir.conf")
 	address := harness.FreeAddress(t)
 	site = "pid weir.pid;\nerror_log error.log;\n" + strings.NewReplacer(
 		"127.0.0.1:3000", strings.TrimPrefix(application.URL, "http://"), "listen 80;", "listen "+harness.FreeAddress(t)+";",

@@ -40,7 +40,8 @@ func TestVagrant(t *testing.T) {
 		f.machines[m[1]] = machine
 		starting.Go(func() { machine.Run("/weir/vagrant/" + m[3] + " " + m[2]) })
 	}
-	if starting.Wait(); len(f.machines) != 7 {
+	starting.Wait()
+	if len(f.machines) != 7 {
 		t.Fatalf("%d machines in the Vagrantfile", len(f.machines))
 	}
 	f.client = f.machines["client"].Host

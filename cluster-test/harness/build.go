@@ -174,7 +174,8 @@ func ExtractTar(r io.Reader, dir string) error {
 			err = os.MkdirAll(filepath.Join(dir, h.Name), 0o700)
 		case h.Typeflag == tar.TypeReg:
 			var text []byte
-			if text, err = io.ReadAll(files); err == nil {
+			text, err = io.ReadAll(files)
+			if err == nil {
 				err = errors.Join(os.MkdirAll(filepath.Dir(filepath.Join(dir, h.Name)), 0o700), os.WriteFile(filepath.Join(dir, h.Name), text, 0o600))
 			}
 		}

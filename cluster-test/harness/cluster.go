@@ -165,7 +165,8 @@ func (c *Cluster) StartApp(name string) string {
 func (c *Cluster) WriteConf(upstreams string) {
 	for _, n := range c.Nodes {
 		n.HTTP = upstreams + fmt.Sprintf(" server { listen %s; http2 on; location / { proxy_pass http://app; %s } "+
-			"location /wstunnel/ { proxy_pass http://app; proxy_set_header Upgrade websocket; proxy_set_header Connection upgrade; } }", n.Addr, c.LocationConf) + n.Servers
+			"location /wstunnel/ { proxy_pass http://app; proxy_set_header Upgrade websocket; proxy_set_header Connection upgrade; } }",
+			n.Addr, c.LocationConf) + n.Servers
 		n.WriteConf()
 	}
 }
@@ -183,7 +184,9 @@ func (c *Cluster) Start() {
 // errors during a node's own network outage do not count against the backends.
 func (c *Cluster) StartWithApps(more string) {
 	c.T.Helper()
-	c.WriteConf(fmt.Sprintf("upstream app { zone app 1m; server %s max_fails=0; server %s max_fails=0; sticky cookie srv_id expires=1h path=/; } %s", c.StartApp("one"), c.StartApp("two"), more))
+	c.WriteConf(fmt.Sprintf(
+		"upstream app { zone app 1m; server %s max_fails=0; server %s max_fails=0; sticky cookie srv_id expires=1h path=/; } %s",
+		c.StartApp("one"), c.StartApp("two"), more))
 	c.Start()
 }
 
@@ -195,7 +198,8 @@ func (c *Cluster) AwaitFormed() {
 
 // checkFormed returns an error unless the running nodes form one cluster.
 func (c *Cluster) checkFormed() error {
-	ids, leaders := map[string]bool{}, map[string]bool{}
+	ids := map[string]bool{}
+	leaders := map[string]bool{}
 	for _, n := range c.Running() {
 		s, err := n.Client().Status(c.T.Context())
 		switch {
@@ -204,7 +208,8 @@ func (c *Cluster) checkFormed() error {
 		case s.Cluster == nil || !s.Cluster.Quorum || s.Cluster.Leader == nil:
 			return fmt.Errorf("%s knows no leader: %+v", n.Name, s.Cluster)
 		}
-		ids[s.Cluster.ID], leaders[s.Cluster.Leader.ID] = true, true
+		ids[s.Cluster.ID] = true
+		leaders[s.Cluster.Leader.ID] = true
 		members, err := n.Client().Members(c.T.Context())
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)

@@ -93,10 +93,12 @@ func NewRegistryCertificate(t *testing.T, addr netip.Addr) (certPEM, keyPEM []by
 	template.Subject.CommonName = "registry"
 	cert, certErr := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	keyDER, err := x509.MarshalECPrivateKey(key)
-	if err = errors.Join(keyErr, certErr, err); err != nil {
+	err = errors.Join(keyErr, certErr, err)
+	if err != nil {
 		t.Fatal(err)
 	}
-	certPEM, keyPEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: keyDER})
+	certPEM = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
+	keyPEM = pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: keyDER})
 	conf = &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: key}}}
 	conf.RootCAs.AppendCertsFromPEM(certPEM)
 	return certPEM, keyPEM, conf
@@ -105,14 +107,18 @@ func NewRegistryCertificate(t *testing.T, addr netip.Addr) (certPEM, keyPEM []by
 // StartFakeRegistry serves a registry with TLS and a token, and returns the discovery block for it.
 func StartFakeRegistry(t *testing.T, kind string) (*registry.Server, string) {
 	t.Helper()
-	r, dir := &registry.Server{}, t.TempDir()
+	r := &registry.Server{}
+	dir := t.TempDir()
 	r.RequireToken("secret")
 	server := httptest.NewTLSServer(r)
 	t.Cleanup(func() {
 		r.SetCustomResponseHandler(http.NotFound) // ends the watches
 		server.Close()
 	})
-	for name, text := range map[string][]byte{"token": []byte("secret\n"), "ca.pem": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})} {
+	for name, text := range map[string][]byte{
+		"token":  []byte("secret\n"),
+		"ca.pem": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}),
+	} {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
 			t.Fatal(err)
 		}

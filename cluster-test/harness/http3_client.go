@@ -60,7 +60,8 @@ func (c *HTTP3Client) Disconnect() {
 func (c *HTTP3Client) Start(ctx context.Context, path, body string) (resp *http.Response, err error) {
 	for {
 		if c.Conn == nil {
-			if c.Conn, err = c.transport.Dial(ctx, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(c.Addr)), c.TLS, c.Config); err != nil {
+			c.Conn, err = c.transport.Dial(ctx, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(c.Addr)), c.TLS, c.Config)
+			if err != nil {
 				return nil, err
 			}
 			c.http = (&http3.Transport{}).NewClientConn(c.Conn)
@@ -74,7 +75,7 @@ func (c *HTTP3Client) Start(ctx context.Context, path, body string) (resp *http.
 				io.WriteString(s, body)
 				s.Close()
 				resp, err = s.ReadResponse()
-				if e, ok := errors.AsType[*http3.Error](err); !ok || e.ErrorCode != http3.ErrCodeRequestRejected && e.Remote {
+				if e, ok := errors.AsType[*http3.Error](err); !ok || (e.ErrorCode != http3.ErrCodeRequestRejected && e.Remote) {
 					return resp, err
 				}
 			}

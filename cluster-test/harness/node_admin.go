@@ -48,7 +48,8 @@ func (c *Cluster) AwaitRelease(state release.State, step int) (s release.Status)
 			if err != nil || len(list) == 0 {
 				return fmt.Errorf("%d releases, %v", len(list), err)
 			}
-			if s = list[0]; s.State != state || s.Step != step {
+			s = list[0]
+			if s.State != state || s.Step != step {
 				return fmt.Errorf("%s at step %d: %s; %s", s.State, s.Step, s.LastLogEntry().Text, s.Waiting)
 			}
 			return nil
@@ -91,7 +92,8 @@ func (n *Node) Fetch(host, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	r.Host, r.Close = host, true
+	r.Host = host
+	r.Close = true
 	response, err := (&http.Client{Timeout: Timeout, Transport: n.Cluster.Transport()}).Do(r)
 	if err != nil {
 		return "", err

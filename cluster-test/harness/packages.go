@@ -44,7 +44,8 @@ func MakePackages(t *testing.T, checkout, out string, flags ...string) error {
 	fetched := []string{"GOPROXY=file://" + strings.TrimSpace(string(modules)) + "/cache/download", "GOSUMDB=off"}
 	for _, proxy := range [][]string{fetched, nil} {
 		cmd := exec.Command(program.Require(t, "make"), "packages", "PACKAGES="+strings.Join(flags, " "))
-		cmd.Dir, cmd.Env = checkout, append(os.Environ(), proxy...)
+		cmd.Dir = checkout
+		cmd.Env = append(os.Environ(), proxy...)
 		text, failed := cmd.CombinedOutput()
 		if failed == nil {
 			return nil

@@ -122,9 +122,11 @@ func (v *sessionClient) checkSession(ctx context.Context, n *Node) (notified boo
 func (v *sessionClient) request(ctx context.Context) (moved bool, err error) {
 	for ; ; moved = true {
 		n := v.node()
-		wasRunning, before := n.Running.Load(), n.Outages.Load()
+		wasRunning := n.Running.Load()
+		before := n.Outages.Load()
 		notified, err := v.checkSession(ctx, n)
-		if err == nil || notified || ctx.Err() != nil || wasRunning && n.Outages.Load() == before { // the node may have restarted in the meantime
+		// The node may have restarted in the meantime.
+		if err == nil || notified || ctx.Err() != nil || (wasRunning && n.Outages.Load() == before) {
 			return moved, err
 		}
 		v.failOver(ctx)
@@ -181,7 +183,8 @@ func (vs *SessionClients) RunDuring(c *Cluster, scenario func()) {
 	if len(vs.Failures) > 0 {
 		c.DumpLogs()
 	}
-	c.T.Logf("%d clients, %d requests, %d WebSocket echoes, %d failovers to another node, %d lost", len(vs.list), vs.Requests.Load(), vs.echoes.Load(), vs.Failovers.Load(), len(vs.Failures))
+	c.T.Logf("%d clients, %d requests, %d WebSocket echoes, %d failovers to another node, %d lost",
+		len(vs.list), vs.Requests.Load(), vs.echoes.Load(), vs.Failovers.Load(), len(vs.Failures))
 }
 
 func (vs *SessionClients) request(ctx context.Context, v *sessionClient) {
@@ -208,7 +211,9 @@ func (vs *SessionClients) echo(c *Cluster, i int, notified <-chan struct{}) {
 	v := sessionClient{cluster: c, nodeIndex: i % len(c.Nodes)}
 	for {
 		n := v.node()
-		wasRunning, before, process := n.Running.Load(), n.Outages.Load(), n.CurrentPID()
+		wasRunning := n.Running.Load()
+		before := n.Outages.Load()
+		process := n.CurrentPID()
 		err := vs.echoVia(c, n, notified)
 		if err == nil {
 			return

@@ -45,7 +45,13 @@ func StartWeir(t testing.TB, conf string) *Weir {
 	}
 	w.writeConf(conf)
 	ready := make(chan struct{})
-	n, err := node.New(node.Options{ConfigFile: w.file, ErrorLog: node.StderrLogName, Version: "test", Stderr: w, OnReady: func() error { close(ready); return nil }})
+	n, err := node.New(node.Options{
+		ConfigFile: w.file,
+		ErrorLog:   node.StderrLogName,
+		Version:    "test",
+		Stderr:     w,
+		OnReady:    func() error { close(ready); return nil },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

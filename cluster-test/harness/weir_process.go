@@ -47,7 +47,8 @@ func (b *WeirProcess) Start(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { b.Stop(syscall.SIGTERM, Timeout) })
-	if err = b.AwaitReady(t.Context(), Timeout, func() error { return ProbeTCP(b.Addr) }); err != nil {
+	err = b.AwaitReady(t.Context(), Timeout, func() error { return ProbeTCP(b.Addr) })
+	if err != nil {
 		t.Fatal(err)
 	}
 }

@@ -140,7 +140,8 @@ func (m *Machine) PowerOn() {
 			m.init = exec.Command("/bin/sh", "-c", boot, "boot", m.Name)
 			m.init.Env = rootEnv()
 			m.init.Dir = "/"
-			m.init.Stdout, m.init.Stderr = &m.output, &m.output
+			m.init.Stdout = &m.output
+			m.init.Stderr = &m.output
 			m.init.SysProcAttr = &syscall.SysProcAttr{
 				Chroot:     "/mnt/root",
 				Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC,

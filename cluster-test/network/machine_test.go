@@ -14,7 +14,9 @@ func TestMachine(t *testing.T) {
 	t.Parallel()
 	m := network.New(t, "10.77.0.0/24").Machine("one", "10.77.0.1", ".")
 	const unit = "/etc/systemd/system/greeting.service"
-	if err := os.WriteFile(m.Path(unit), []byte("[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -c 'hostname >/run/greeting'\n[Install]\nWantedBy=multi-user.target\n"), 0o644); err != nil {
+	if err := os.WriteFile(m.Path(unit),
+		[]byte("[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -c 'hostname >/run/greeting'\n"+
+			"[Install]\nWantedBy=multi-user.target\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	m.Run("test -e /weir/machine_test.go && systemctl enable --now greeting")

@@ -26,7 +26,8 @@ func newNamespace(t testing.TB) *namespace {
 	s := &namespace{t: t}
 	var unshareErr, err error
 	onDisposableThread(func() {
-		if unshareErr = unix.Unshare(unix.CLONE_NEWNET); unshareErr == nil {
+		unshareErr = unix.Unshare(unix.CLONE_NEWNET)
+		if unshareErr == nil {
 			s.file, err = os.Open("/proc/thread-self/ns/net")
 		}
 	})
@@ -57,7 +58,8 @@ func onDisposableThread(do func()) {
 // run calls do on a thread in the namespace, so the sockets it creates belong to the namespace.
 func (s *namespace) run(do func() error) (err error) {
 	onDisposableThread(func() {
-		if err = s.enter(); err == nil {
+		err = s.enter()
+		if err == nil {
 			err = do()
 		}
 	})

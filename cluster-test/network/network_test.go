@@ -87,7 +87,9 @@ func TestNetworkFaults(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	n := network.New(t, "10.77.0.0/24")
-	a, b, c := n.Host("a", "10.77.0.1"), n.Host("b", "10.77.0.2"), n.Host("c", "10.77.0.3")
+	a := n.Host("a", "10.77.0.1")
+	b := n.Host("b", "10.77.0.2")
+	c := n.Host("c", "10.77.0.3")
 	serveName(t, a)
 	serveName(t, b)
 	serveName(t, c)
@@ -132,7 +134,8 @@ func TestUDPPacketLoss(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	n := network.New(t, "10.77.0.0/24")
-	a, b := n.Host("a", "10.77.0.1"), n.Host("b", "10.77.0.2")
+	a := n.Host("a", "10.77.0.1")
+	b := n.Host("b", "10.77.0.2")
 	var in net.PacketConn
 	err := b.InNamespace(func() (err error) {
 		in, err = net.ListenPacket("udp", "10.77.0.2:53")
@@ -169,7 +172,7 @@ func TestUDPPacketLoss(t *testing.T) {
 				break
 			}
 		}
-		if want := sent - percent; came < want-20 || came > want+20 || percent == 100 && came > 0 {
+		if want := sent - percent; came < want-20 || came > want+20 || (percent == 100 && came > 0) {
 			t.Errorf("%d of %d packets arrived with %d %% loss", came, sent, percent)
 		}
 	}
@@ -181,7 +184,11 @@ func TestProcessOnHost(t *testing.T) {
 	h := network.New(t, "10.77.0.0/24").Host("a", "10.77.0.7")
 	log := filepath.Join(t.TempDir(), "log")
 	p, err := process.Start(process.Options{
-		Name: "shell", Program: "/bin/sh", Args: []string{"-c", "trap 'exit 7' TERM; ip -brief address; while :; do sleep 0.01; done"}, LogFile: log, Command: h.Command,
+		Name:    "shell",
+		Program: "/bin/sh",
+		Args:    []string{"-c", "trap 'exit 7' TERM; ip -brief address; while :; do sleep 0.01; done"},
+		LogFile: log,
+		Command: h.Command,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -197,7 +204,8 @@ func TestProcessOnHost(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p.Stop(syscall.SIGTERM, deliveryTimeout); p.ExitStatus() != "exit status 7" {
+	p.Stop(syscall.SIGTERM, deliveryTimeout)
+	if p.ExitStatus() != "exit status 7" {
 		t.Error(p.ExitStatus())
 	}
 }
@@ -206,11 +214,18 @@ func TestProcessOnHost(t *testing.T) {
 func TestProcessesOutliveDials(t *testing.T) {
 	t.Parallel()
 	n := network.New(t, "10.77.0.0/24")
-	a, b := n.Host("a", "10.77.0.1"), n.Host("b", "10.77.0.2")
+	a := n.Host("a", "10.77.0.1")
+	b := n.Host("b", "10.77.0.2")
 	serveName(t, b)
 	var started []*process.Process
 	for range 20 { // from several threads
-		p, err := process.Start(process.Options{Name: "sleep", Program: "/bin/sleep", Args: []string{"1000"}, LogFile: filepath.Join(t.TempDir(), "log"), Command: a.Command})
+		p, err := process.Start(process.Options{
+			Name:    "sleep",
+			Program: "/bin/sleep",
+			Args:    []string{"1000"},
+			LogFile: filepath.Join(t.TempDir(), "log"),
+			Command: a.Command,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -34,7 +34,8 @@ func TestDebianPackage(t *testing.T) {
 	if err := harness.MakePackages(t, earlier, out, "-kind", "deb", "-version", "1.2~2", "-program", harness.BuildCommit(t, packagedVersion)); err != nil {
 		t.Fatal(err)
 	}
-	former, present := harness.OnlyFile(t, out, ".deb"), harness.PackageOf(t, ".deb")
+	former := harness.OnlyFile(t, out, ".deb")
+	present := harness.PackageOf(t, ".deb")
 	m := network.New(t, "10.88.1.0/24").Machine("shop", "10.88.1.1", harness.RepoRoot)
 	install := func(file string) string {
 		t.Helper()
@@ -80,7 +81,8 @@ func TestDebianPackage(t *testing.T) {
 		t.Errorf("after the upgrade: %s", page)
 	}
 	m.Run(`cd /etc/weir && ls fastcgi.conf fastcgi_params scgi_params uwsgi_params && test -L proxy_params && test "$(cat proxy_params)" = "# mine"`)
-	m.Run(`! readlink /proc/$(cat /run/weir.pid)/exe | grep -q deleted && systemctl show -p MainPID weir | grep -qx MainPID=$(cat /run/weir.pid) && systemctl reload weir && weir status`)
+	m.Run(`! readlink /proc/$(cat /run/weir.pid)/exe | grep -q deleted && systemctl show -p MainPID ` +
+		`weir | grep -qx MainPID=$(cat /run/weir.pid) && systemctl reload weir && weir status`)
 	m.Run(`grep -q "The Prometheus Authors" /usr/share/doc/weir/copyright`) // from a library's NOTICE; its license names no author
 	m.Run(`logrotate -f /etc/logrotate.d/weir && test -s /var/log/weir/access.log.1 && test ! -s /var/log/weir/access.log`)
 	m.Run(`curl -fsS http://127.0.0.1/ && test "$(stat -c %a /var/log/weir/access.log)" = 640`)
@@ -99,10 +101,11 @@ func TestRPM(t *testing.T) {
 	for query, want := range map[string]string{
 		"--queryformat=%{NAME} %{VERSION} %{LICENSE}": "weir 1.2~3 Apache-2.0",
 		"--configfiles": "/etc/weir/weir.conf",
-		"-c":            "/etc/weir/fastcgi.conf\n/etc/weir/fastcgi_params\n/etc/weir/mime.types\n/etc/weir/proxy_params\n/etc/weir/scgi_params\n/etc/weir/uwsgi_params",
-		"--requires":    "/usr/sbin/useradd",
-		"--list":        "/usr/lib/systemd/system/weir.service",
-		"--scripts":     "systemctl --no-reload preset weir.service",
+		"-c": "/etc/weir/fastcgi.conf\n/etc/weir/fastcgi_params\n/etc/weir/mime.types\n" +
+			"/etc/weir/proxy_params\n/etc/weir/scgi_params\n/etc/weir/uwsgi_params",
+		"--requires": "/usr/sbin/useradd",
+		"--list":     "/usr/lib/systemd/system/weir.service",
+		"--scripts":  "systemctl --no-reload preset weir.service",
 	} {
 		if out, err := exec.Command(rpm, "-qp", query, file).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("rpm -qp %s: %v: %s", query, err, out)

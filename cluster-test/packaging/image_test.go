@@ -45,7 +45,8 @@ func readImage(t *testing.T, file string) (i image) {
 	parts := map[string][]byte{}
 	for r := tar.NewReader(f); err == nil; {
 		var h *tar.Header
-		if h, err = r.Next(); err == nil {
+		h, err = r.Next()
+		if err == nil {
 			parts[h.Name], err = io.ReadAll(r)
 		}
 	}
@@ -110,7 +111,8 @@ func TestImage(t *testing.T) {
 		server { listen ${PORT}; return 200 "$uri by ${WHO}\n"; }' >etc/nginx/templates/mine.conf.template`)
 	start := m.Command("env", slices.Concat(i.chrootArgs("0", "PORT=81", "WHO=me"), i.start.Config.Entrypoint, i.start.Config.Cmd)...)
 	var output bytes.Buffer
-	start.Stdout, start.Stderr = &output, &output
+	start.Stdout = &output
+	start.Stderr = &output
 	if err := start.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -166,16 +168,20 @@ func (i *image) runManifests(t *testing.T, n *network.Network) {
 	t.Helper()
 	objects := harness.ReadKubernetesExample(t)
 	set := objects["StatefulSet"].Spec
-	secret, hosts := "", "10.88.2.2 kubernetes.default.svc\n"
+	secret := ""
+	hosts := "10.88.2.2 kubernetes.default.svc\n"
 	for pod := range set.Replicas {
 		hosts += fmt.Sprintf("fd88::%d weir-nodes\n", 10+pod)
 	}
 	account := serveApp(t, n)
 	for pod := range set.Replicas {
-		name, addr := fmt.Sprint("weir-", pod), fmt.Sprint("fd88::", 10+pod) // IPv6 is the harder case for the example
+		// IPv6 is the harder case for the example.
+		name := fmt.Sprint("weir-", pod)
+		addr := fmt.Sprint("fd88::", 10+pod)
 		m := i.machine(t, n, name, fmt.Sprint("10.88.2.", 10+pod))
 		m.Run("ip address add " + addr + "/64 dev $(ip -o route show 10.88.2.0/24 | cut -d' ' -f3) nodad")
-		m.Run("cd /image && mkdir -p etc/weir/template etc/weir/secret run/weir etc/account run/secrets/kubernetes.io && ln -s /etc/account run/secrets/kubernetes.io/serviceaccount")
+		m.Run("cd /image && mkdir -p etc/weir/template etc/weir/secret run/weir etc/account " +
+			"run/secrets/kubernetes.io && ln -s /etc/account run/secrets/kubernetes.io/serviceaccount")
 		if secret == "" {
 			secret = m.Run("cd /image/etc/weir/secret && /image/usr/sbin/weir keygen cluster.secret >/dev/null && cat cluster.secret")
 		}
@@ -200,11 +206,13 @@ func (i *image) runManifests(t *testing.T, n *network.Network) {
 		m.Run("setsid env " + strings.Join(i.chrootArgs("101", variables...), " ") + " /docker-entrypoint.sh nginx -g 'daemon off;' >/said 2>&1 </dev/null &")
 		if pod == set.Replicas-1 {
 			m.Run("curl -fsS --retry 50 --retry-delay 1 --retry-all-errors http://[" + addr + "]:8081/ready -g")
-			if got := m.Run("curl -gifsS --retry 20 --retry-delay 1 http://[" + addr + "]:8080/a/b"); !strings.Contains(got, "from the application") || !strings.Contains(got, "; path=/") {
+			got := m.Run("curl -gifsS --retry 20 --retry-delay 1 http://[" + addr + "]:8080/a/b")
+			if !strings.Contains(got, "from the application") || !strings.Contains(got, "; path=/") {
 				t.Errorf("response through a pod: %s", got)
 			}
 			members := "env " + strings.Join(i.chrootArgs("101", variables...), " ") + " weir cluster members"
-			m.Run("timeout 60 bash -c 'until [[ $(" + members + " | grep -c \"voter.*alive\\|leader.*alive\") == 3 ]]; do sleep 0.2; done' || { " + members + "; cat /said; exit 1; }")
+			m.Run("timeout 60 bash -c 'until [[ $(" + members +
+				" | grep -c \"voter.*alive\\|leader.*alive\") == 3 ]]; do sleep 0.2; done' || { " + members + "; cat /said; exit 1; }")
 		}
 	}
 }

@@ -99,7 +99,8 @@ func TestSystemdUnit(t *testing.T) {
 		crashed := s.property("MainPID")
 		s.Run("kill -KILL " + crashed)
 		// Check the PID first: the unit stays active until systemd notices the crash, and then MainPID is 0.
-		s.Run(`timeout 30 sh -c 'until systemctl show --value -p MainPID weir | grep -qvx -e 0 -e ` + crashed + ` && systemctl -q is-active weir; do sleep 0.1; done'`)
+		s.Run(`timeout 30 sh -c 'until systemctl show --value -p MainPID weir | grep -qvx -e 0 -e ` + crashed +
+			` && systemctl -q is-active weir; do sleep 0.1; done'`)
 		s.expect("after a crash", "two")
 		if log := s.Run("journalctl --sync; journalctl -u weir --no-pager"); s.property("NRestarts") != "1" || strings.Contains(log, "not our child") {
 			t.Errorf("%s restarts after one crash:\n%s", s.property("NRestarts"), log)

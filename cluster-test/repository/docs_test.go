@@ -29,7 +29,8 @@ func readDoc(t *testing.T, page string) string {
 // TestDocSearchTerms checks that common searches find the right page, by its title, a heading or its first paragraph.
 func TestDocSearchTerms(t *testing.T) {
 	t.Parallel()
-	code, heading := regexp.MustCompile("(?ms)^```.*?^```$"), regexp.MustCompile(`(?m)^#+ .*$`)
+	code := regexp.MustCompile("(?ms)^```.*?^```$")
+	heading := regexp.MustCompile(`(?m)^#+ .*$`)
 	normalize := func(s string) string { return strings.NewReplacer("-", " ", "\n", " ").Replace(strings.ToLower(s)) }
 	for page, terms := range map[string][]string{
 		"guides/authentication.md":    {"basic auth"},
@@ -115,7 +116,7 @@ func TestDocLinks(t *testing.T) {
 			}
 			links++
 			linked, err := os.ReadFile(filepath.Join(filepath.Dir(page), target.Path))
-			if err != nil && !errors.Is(err, syscall.EISDIR) || target.Fragment != "" && !hasHeading(string(linked), target.Fragment) {
+			if (err != nil && !errors.Is(err, syscall.EISDIR)) || (target.Fragment != "" && !hasHeading(string(linked), target.Fragment)) {
 				t.Errorf("%s: broken link to %s", page, m[1])
 			}
 		}
@@ -171,7 +172,8 @@ func TestTroubleshootingDoc(t *testing.T) {
 		}
 	}
 	symptoms, alerts, _ := strings.Cut(string(page), "## An alert fires")
-	wildcard, quoted := regexp.MustCompile(`\b(NAME|NODE|ADDRESS|FILE|NUMBER|TIME)\b`), 0
+	wildcard := regexp.MustCompile(`\b(NAME|NODE|ADDRESS|FILE|NUMBER|TIME)\b`)
+	quoted := 0
 	for _, cell := range regexp.MustCompile(`(?m)^\| [^|]*\|`).FindAllString(symptoms, -1) {
 		for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cell, -1) {
 			quoted++

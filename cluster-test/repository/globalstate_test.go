@@ -72,7 +72,7 @@ func mutableTypeName(spec *ast.ValueSpec) string {
 	if x, ok := sel.X.(*ast.Ident); ok {
 		name = x.Name + "." + sel.Sel.Name
 	}
-	if strings.HasPrefix(name, "atomic.") || strings.HasPrefix(name, "sync.") && name != "sync.Pool" {
+	if strings.HasPrefix(name, "atomic.") || (strings.HasPrefix(name, "sync.") && name != "sync.Pool") {
 		return name
 	}
 	return ""

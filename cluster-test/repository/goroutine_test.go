@@ -39,7 +39,8 @@ func unsupervisedGoroutines() map[string]string {
 func TestGoroutinesAreSupervised(t *testing.T) {
 	t.Parallel()
 	h := loadRepository(t)
-	exceptions, used := unsupervisedGoroutines(), map[string]bool{}
+	exceptions := unsupervisedGoroutines()
+	used := map[string]bool{}
 	for dir, p := range productionPackages(h) {
 		for _, f := range p.funcs {
 			ast.Inspect(f, func(n ast.Node) bool {
@@ -111,7 +112,7 @@ func (p *sourcePackage) startedFunc(n ast.Node) ast.Expr {
 		return nil
 	}
 	method, ok := call.Fun.(*ast.SelectorExpr)
-	if ok && (method.Sel.Name == "AfterFunc" || method.Sel.Name == "Go" && p.isWaitGroup(method.X)) {
+	if ok && (method.Sel.Name == "AfterFunc" || (method.Sel.Name == "Go" && p.isWaitGroup(method.X))) {
 		return call.Args[len(call.Args)-1]
 	}
 	return nil
@@ -169,7 +170,8 @@ func isRecovering(f ast.Expr) bool {
 // isHarmless reports whether f only cancels, closes, waits or signals.
 func isHarmless(f ast.Expr) bool {
 	return slices.Contains([]string{
-		"cancel", "cancelExports", "close", "Close", "CloseIdleConnections", "Shutdown", "Kill", "Interrupt", "SetDeadline", "SetWriteDeadline", "Wait", "Done", "AfterFunc", "Unix", "Errorf",
+		"cancel", "cancelExports", "close", "Close", "CloseIdleConnections", "Shutdown", "Kill",
+		"Interrupt", "SetDeadline", "SetWriteDeadline", "Wait", "Done", "AfterFunc", "Unix", "Errorf",
 		"Lock", "Unlock", "Load", "Store", "CompareAndSwap", "Broadcast", "len", "delete", "notifyChan",
 	}, lastName(f))
 }

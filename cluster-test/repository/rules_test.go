@@ -44,7 +44,8 @@ func loadRepository(t *testing.T) repository {
 			return err
 		}
 		name := entry.Name()
-		if entry.IsDir() && path != repoRoot && (name == "testdata" || name == "bin" || name == "run" && filepath.Dir(path) == repoRoot || name[0] == '.') {
+		if entry.IsDir() && path != repoRoot &&
+			(name == "testdata" || name == "bin" || (name == "run" && filepath.Dir(path) == repoRoot) || name[0] == '.') {
 			return filepath.SkipDir
 		}
 		if entry.IsDir() || !strings.HasSuffix(name, ".go") {
@@ -256,7 +257,8 @@ func checkNoDirectSkips(t *testing.T, h repository) {
 		for _, line := range h.calls(s, "exec", "LookPath") {
 			t.Errorf("%s:%d: use program.Require to find programs", s.path, line)
 		}
-		for _, line := range slices.Concat(h.calls(s, "t", "Skip", "Skipf", "SkipNow"), h.calls(s, "tb", "Skip", "Skipf", "SkipNow"), h.calls(s, "b", "Skip", "Skipf", "SkipNow")) {
+		for _, line := range slices.Concat(h.calls(s, "t", "Skip", "Skipf", "SkipNow"),
+			h.calls(s, "tb", "Skip", "Skipf", "SkipNow"), h.calls(s, "b", "Skip", "Skipf", "SkipNow")) {
 			t.Errorf("%s:%d: skip tests only through package program or testtier", s.path, line)
 		}
 	}
@@ -266,10 +268,12 @@ func checkNoDirectSkips(t *testing.T, h repository) {
 func checkASCIICaseFolding(t *testing.T, h repository) {
 	for _, s := range h.files {
 		top, _, _ := strings.Cut(s.dir, "/")
-		if s.test || !slices.Contains([]string{"config", "lb", "discovery"}, top) || slices.Contains([]string{"internal/errno", "lb/lbtest", "discovery/dnstest"}, s.dir) {
+		if s.test || !slices.Contains([]string{"config", "lb", "discovery"}, top) ||
+			slices.Contains([]string{"internal/errno", "lb/lbtest", "discovery/dnstest"}, s.dir) {
 			continue
 		}
-		for _, line := range slices.Concat(h.calls(s, "strings", "ToLower", "ToUpper", "EqualFold", "TrimSpace", "Fields"), h.calls(s, "bytes", "ToLower", "ToUpper", "EqualFold", "TrimSpace")) {
+		for _, line := range slices.Concat(h.calls(s, "strings", "ToLower", "ToUpper", "EqualFold", "TrimSpace", "Fields"),
+			h.calls(s, "bytes", "ToLower", "ToUpper", "EqualFold", "TrimSpace")) {
 			t.Errorf("%s:%d: use package internal/ascii; strings and bytes decode UTF-8, and nginx compares bytes", s.path, line)
 		}
 	}
@@ -318,7 +322,8 @@ func checkNoModuleReplacements(t *testing.T, _ repository) {
 func checkTopLevelEntries(t *testing.T, _ repository) {
 	known := []string{
 		"node", "gossip", "consensus", "lb", "discovery", "cmd", "cluster-test", "vagrant", "config", "api", "docs", "examples", "internal",
-		"go.mod", "go.sum", "go.work", "go.work.sum", "Makefile", "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "GLOSSARY.md", "SECURITY.md", "LICENSE", ".ci", ".git", ".gitignore",
+		"go.mod", "go.sum", "go.work", "go.work.sum", "Makefile", "README.md", "CHANGELOG.md",
+		"CONTRIBUTING.md", "GLOSSARY.md", "SECURITY.md", "LICENSE", ".ci", ".git", ".gitignore",
 		"bin", "run", // created by make, not in git
 	}
 	entries, err := os.ReadDir(repoRoot)

@@ -50,7 +50,7 @@ func findSleeps(files []*ast.File) map[token.Pos]string {
 		for _, d := range file.Decls {
 			if fn, ok := d.(*ast.FuncDecl); ok && fn.Body != nil && !leavesFastTier(fn.Body) {
 				pending = append(pending, fn)
-				if name := fn.Name.Name; name != "TestMain" && strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Fuzz") {
+				if name := fn.Name.Name; (name != "TestMain" && strings.HasPrefix(name, "Test")) || strings.HasPrefix(name, "Fuzz") {
 					f.mentioned[name] = name
 				}
 			}
@@ -139,7 +139,8 @@ func (f *sleepFinder) visit(n ast.Node) bool {
 			return false
 		}
 	case *ast.UnaryExpr:
-		if timer, ok := n.X.(*ast.SelectorExpr); n.Op == token.ARROW && (calleeName(n.X) == "time.After" || ok && calleeName(timer.X) == "time.NewTimer") {
+		timer, ok := n.X.(*ast.SelectorExpr)
+		if n.Op == token.ARROW && (calleeName(n.X) == "time.After" || (ok && calleeName(timer.X) == "time.NewTimer")) {
 			f.sleeps[n.Pos()] = f.test
 		}
 	case *ast.CallExpr:

@@ -11,7 +11,8 @@ import (
 // partitionDuringRelease checks that the majority promotes a canary release while the former leader keeps its split, and that
 // the promotion and the cache purges of both sides reach all nodes afterwards.
 func partitionDuringRelease(d *scenarioEnv) {
-	blue, green := d.workload.startServer("blue"), d.workload.startServer("green")
+	blue := d.workload.startServer("blue")
+	green := d.workload.startServer("green")
 	for _, n := range d.Nodes {
 		// The cache key omits the upstream, so a response from "blue" hides "green" until it is purged.
 		n.HTTP += fmt.Sprintf(`upstream blue { zone blue 64k; release_key $arg_client; server %s max_fails=0; } upstream green { zone green 64k; server %s max_fails=0; }

@@ -12,7 +12,9 @@ import (
 // runDiscoveryFailures checks that every node reports failing lookups in time, and only while they fail. Only two of the
 // three nodes look up each name.
 func runDiscoveryFailures(t *testing.T) (measured string) {
-	ns, c, endpoints := dnstest.Start(t), harness.NewCluster(t, 3), harness.StartEndpoints(t, 1)
+	ns := dnstest.Start(t)
+	c := harness.NewCluster(t, 3)
+	endpoints := harness.StartEndpoints(t, 1)
 	consul, consulConf := harness.StartFakeRegistry(t, "consul")
 	kubernetes, kubernetesConf := harness.StartFakeRegistry(t, "kubernetes")
 	repair := func() {

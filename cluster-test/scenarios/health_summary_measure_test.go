@@ -34,7 +34,9 @@ import (
 func TestMeasureSummaryInCoveredScenarios(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
 	harness.BuildWeir(t)
-	ahead, behind := buildSkewedWeir(t, time.Hour), buildSkewedWeir(t, -time.Hour) // before any fault, because they need all CPUs
+	// Before any fault, because they need all CPUs.
+	ahead := buildSkewedWeir(t, time.Hour)
+	behind := buildSkewedWeir(t, -time.Hour)
 	slots := make(chan struct{}, maxParallelScenarios)
 	for _, s := range []scenario{
 		{"T10", "the checking nodes cannot reach a backend", 5, true, cutOffCheckingNodes},
@@ -52,7 +54,13 @@ func TestMeasureSummaryInCoveredScenarios(t *testing.T) {
 		{"T25", "all machines are replaced, one by one", 3, false, replaceMachines},
 		{"T26", "two new nodes start together, and the third later", 3, false, startIncompleteCluster},
 		{"T27", "gossip keys rotate while a node is down; a foreign node joins", 3, false, rotateKeysAndIntrude},
-		{"T28", "a node has a certificate from another secret, or only the gossip key", 3, false, func(d *scenarioEnv) { changeSecret(d); joinWithGossipKey(d) }},
+		{
+			"T28",
+			"a node has a certificate from another secret, or only the gossip key",
+			3,
+			false,
+			func(d *scenarioEnv) { changeSecret(d); joinWithGossipKey(d) },
+		},
 		{"T30", "DNS gives inconsistent answers, then fails", 3, false, varyDNSAnswers},
 		{"T31", "DNS changes and fails while there is no leader", 3, false, changeDNSWithoutLeader},
 		{"T34", "a node crashes while it learns sessions", 3, false, killWhileLearning},
@@ -92,7 +100,8 @@ type namedBy map[string][]*harness.Node
 // summaryOf returns a check of some nodes, which need not be running yet.
 func (d *scenarioEnv) summaryOf(nodes []*harness.Node) *summaryCheck {
 	s := newSummaryCheck((&harness.Cluster{T: d.T, Nodes: nodes}))
-	s.clock, s.nodeIDs = d.summary.clock, map[string]string{}
+	s.clock = d.summary.clock
+	s.nodeIDs = map[string]string{}
 	return s
 }
 
@@ -110,7 +119,8 @@ func (d *scenarioEnv) inject(fault func(), want namedBy) {
 	s.awaitDetection()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d.notes = append(d.notes, fmt.Sprintf("%s in %.1f s (%.1f s with CPU waits)", strings.Join(harness.SortedKeys(s.kinds), ", "), s.slowest.Seconds(), s.slowestReal.Seconds()))
+	d.notes = append(d.notes, fmt.Sprintf("%s in %.1f s (%.1f s with CPU waits)",
+		strings.Join(harness.SortedKeys(s.kinds), ", "), s.slowest.Seconds(), s.slowestReal.Seconds()))
 }
 
 // checkClears waits until no running node reports a problem.
@@ -141,7 +151,8 @@ func (d *scenarioEnv) repeat(pause time.Duration, do func(ctx context.Context)) 
 
 // checkStaysHealthy checks that the running nodes report no problem during do, and for maxDetectionTime afterwards.
 func (d *scenarioEnv) checkStaysHealthy(do func()) {
-	nodes, queries := d.Running(), 0
+	nodes := d.Running()
+	queries := 0
 	stop := d.repeat(summaryInterval, func(ctx context.Context) {
 		for _, n := range nodes {
 			if h, err := n.Client().Health(ctx); ctx.Err() == nil && !h.Healthy {
@@ -261,7 +272,8 @@ func replayGossip(d *scenarioEnv) {
 // buildSkewedWeir builds a weir whose wall clock is off by the given duration. Linux has no per-process wall clock, so
 // the build replaces time.Now.
 func buildSkewedWeir(t *testing.T, skew time.Duration) string {
-	dir, compiler := t.TempDir(), program.Require(t, "go")
+	dir := t.TempDir()
+	compiler := program.Require(t, "go")
 	root, err := exec.Command(compiler, "env", "GOROOT").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -278,7 +290,8 @@ func buildSkewedWeir(t *testing.T, skew time.Duration) string {
 	if err := errors.Join(os.WriteFile(dir+"/time.go", []byte(patched), 0o600), os.WriteFile(dir+"/overlay.json", []byte(overlay), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	build := exec.Command(compiler, "build", "-trimpath", "-pgo=off", "-overlay", dir+"/overlay.json", "-ldflags", "-X time.skew="+skew.String(), "-o", dir+"/weir", harness.RepoRoot+"/cmd/weir")
+	build := exec.Command(compiler, "build", "-trimpath", "-pgo=off", "-overlay", dir+"/overlay.json",
+		"-ldflags", "-X time.skew="+skew.String(), "-o", dir+"/weir", harness.RepoRoot+"/cmd/weir")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v: %s", err, out)
 	}
@@ -288,7 +301,8 @@ func buildSkewedWeir(t *testing.T, skew time.Duration) string {
 // skewClock restarts a node with each of the binaries.
 func skewClock(d *scenarioEnv, binaries ...string) {
 	d.startHealthy()
-	n, normal := d.Nodes[2], d.Binary
+	n := d.Nodes[2]
+	normal := d.Binary
 	for _, binary := range binaries {
 		n.Quit()
 		d.Binary = binary
@@ -326,7 +340,8 @@ func fillDisks(d *scenarioEnv) {
 func hangLeaderDisk(d *scenarioEnv) {
 	d.startHealthy()
 	leader := d.Leader()
-	repair, hungAt := d.breakDisk(leader, "delay_enter=60s"), time.Now()
+	repair := d.breakDisk(leader, "delay_enter=60s")
+	hungAt := time.Now()
 	stop := d.repeat(summaryInterval, func(ctx context.Context) {
 		_ = serverOp{"10.1.0.1:80", "add", 1}.send(ctx, leader, admin.NewRequestID()) // only starts a disk write
 	})
@@ -576,7 +591,8 @@ func varyDNSAnswers(d *scenarioEnv) {
 }
 
 func changeDNSWithoutLeader(d *scenarioEnv) {
-	respond, n := d.startWithDNS(), d.Nodes[2]
+	respond := d.startWithDNS()
+	n := d.Nodes[2]
 	d.inject(func() { d.Nodes[0].Kill(); d.Nodes[1].Kill() }, namedBy{"n1": {n}, "n2": {n}, admin.KindNoQuorum: {n}})
 	respond(harness.ARecords("app.example", "127.0.0.2"))
 	d.Await("the new address", func() error { _, err := n.PeerState("127.0.0.2:1"); return err })
@@ -609,7 +625,8 @@ func killWhileLearning(d *scenarioEnv) {
 func exceedRateLimit(d *scenarioEnv) {
 	for _, n := range d.Nodes {
 		n.HTTP = "limit_req_zone $request_method zone=all:32k rate=10r/s sync; server { listen " + n.Addr + "; server_name shop; limit_req_log_level info; " +
-			"location / { limit_req zone=all; stub_status; } location /429 { limit_req zone=all; limit_req_status 429; stub_status; } location /free { return 200; } }"
+			"location / { limit_req zone=all; stub_status; } location /429 { limit_req zone=all; " +
+			"limit_req_status 429; stub_status; } location /free { return 200; } }"
 		n.WriteConf()
 	}
 	d.startHealthy()
@@ -627,9 +644,12 @@ func partitionLargeCluster(d *scenarioEnv) {
 	d.ForEachNode((*harness.Node).Start)
 	d.AwaitFormed()
 	d.checkClears()
-	left, right, want := d.Nodes[:len(d.Nodes)/2], d.Nodes[len(d.Nodes)/2:], namedBy{}
+	left := d.Nodes[:len(d.Nodes)/2]
+	right := d.Nodes[len(d.Nodes)/2:]
+	want := namedBy{}
 	for i := range left {
-		want[left[i].Name], want[right[i].Name] = right, left
+		want[left[i].Name] = right
+		want[right[i].Name] = left
 	}
 	d.inject(func() { d.isolate(left...) }, want)
 	d.net.Heal()
@@ -642,7 +662,8 @@ func partitionLargeCluster(d *scenarioEnv) {
 // killAndGrow has no fault to name, because no node is reachable while the only one is down.
 func killAndGrow(d *scenarioEnv) {
 	d.startHealthy()
-	n, stop := d.Nodes[0], d.startOperators(scenarioOperators)
+	n := d.Nodes[0]
+	stop := d.startOperators(scenarioOperators)
 	d.addAndRemoveServer(n)
 	n.Kill()
 	startedAt := time.Now()

@@ -78,7 +78,8 @@ func (m *model) clock() time.Duration { return m.stamp(nil).at }
 
 // observableFaults returns what each node must name: every fault that it, or a node that it reaches, can observe.
 func (d *scenarioEnv) observableFaults() map[expectation]bool {
-	responsive, faults := d.workload.model.responsive(), map[expectation]bool{}
+	responsive := d.workload.model.responsive()
+	faults := map[expectation]bool{}
 	reaches := func(a, b *network.Host) bool { return a == b || a.Reaches(b) }
 	for _, on := range responsive {
 		for _, observer := range responsive {
@@ -127,7 +128,8 @@ func (s *summaryCheck) pending() map[expectation]*detection {
 	if s.expected == nil {
 		return nil
 	}
-	faults, pending := maps.Clone(s.declared), map[expectation]*detection{}
+	faults := maps.Clone(s.declared)
+	pending := map[expectation]*detection{}
 	if s.faults != nil {
 		maps.Copy(faults, s.faults())
 	}
@@ -165,11 +167,13 @@ func (s *summaryCheck) kindNaming(h *admin.Health, fault string) string {
 // poll queries a node if it has a fault to name. The response that names it must arrive before the deadline.
 func (s *summaryCheck) poll(ctx context.Context, node string) {
 	pending := s.pending()
-	if maps.DeleteFunc(pending, func(e expectation, _ *detection) bool { return e.on != node }); len(pending) == 0 {
+	maps.DeleteFunc(pending, func(e expectation, _ *detection) bool { return e.on != node })
+	if len(pending) == 0 {
 		return
 	}
 	h, err := s.clients[node].Health(ctx)
-	now, current := s.clock(), s.pending()
+	now := s.clock()
+	current := s.pending()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for e, d := range pending {
@@ -180,7 +184,9 @@ func (s *summaryCheck) poll(ctx context.Context, node string) {
 			s.t.Errorf("the health summary of %s has not named %s in time; after %v it is %+v, %v", node, e.fault, now-d.since, h.Problems, err)
 		case kind != "":
 			s.kinds[kind] = true
-			d.done, s.named, s.slowest = true, s.named+1, max(s.slowest, now-d.since)
+			d.done = true
+			s.named = s.named + 1
+			s.slowest = max(s.slowest, now-d.since)
 			s.slowestReal = max(s.slowestReal, time.Since(d.realSince))
 		}
 	}
@@ -188,8 +194,12 @@ func (s *summaryCheck) poll(ctx context.Context, node string) {
 
 // watch checks the summaries until stop is called.
 func (s *summaryCheck) watch() (stop func()) {
-	s.declared, s.expected = map[expectation]bool{}, map[expectation]*detection{}
-	s.kinds, s.named, s.slowest, s.slowestReal = map[string]bool{}, 0, 0, 0
+	s.declared = map[expectation]bool{}
+	s.expected = map[expectation]*detection{}
+	s.kinds = map[string]bool{}
+	s.named = 0
+	s.slowest = 0
+	s.slowestReal = 0
 	if s.nodeIDs == nil {
 		s.nodeIDs = map[string]string{}
 		for name, client := range s.clients {
@@ -316,7 +326,8 @@ func (d *scenarioEnv) checkCounts() (summary string) {
 			}
 			return err
 		})
-		requests, failed = requests+logged[0], failed+logged[1]
+		requests = requests + logged[0]
+		failed = failed + logged[1]
 	}
 	return fmt.Sprintf("%d requests and %d errors as logged", requests, failed)
 }

@@ -113,7 +113,9 @@ func (b *opHistory) read(ctx context.Context, n *harness.Node, operator, servers
 // change changes a server. It retries while there is no leader, and retries with the same request ID if the outcome is
 // unknown, as the API specifies.
 func (b *opHistory) change(ctx context.Context, operator int, what serverOp) {
-	from, startedAt, open := b.clock.Add(1), time.Now(), false
+	from := b.clock.Add(1)
+	startedAt := time.Now()
+	open := false
 	request := admin.NewRequestID()
 	for {
 		err := what.send(ctx, b.node(operator), request)
@@ -190,7 +192,9 @@ func serverModel() porcupine.Model {
 		},
 		Init: func() any { return 0 },
 		Step: func(state, input, output any) (bool, any) {
-			weight, in, result := state.(int), input.(serverOp), output.(int)
+			weight := state.(int)
+			in := input.(serverOp)
+			result := output.(int)
 			if in.kind == "read" {
 				return result == weight, weight
 			}
@@ -234,7 +238,8 @@ func historyAt(ops []porcupine.Operation, now int64) (known []porcupine.Operatio
 			if o.Call > now || o.Input.(serverOp).kind == "read" {
 				continue
 			}
-			o.Output, o.Return = opUnknown, math.MaxInt64
+			o.Output = opUnknown
+			o.Return = math.MaxInt64
 		}
 		known = append(known, o)
 	}
@@ -287,12 +292,18 @@ func TestLinearizabilityModel(t *testing.T) {
 		}
 		return porcupine.CheckOperationsTimeout(serverModel(), b.ops, harness.Timeout)
 	}
-	add, edit, remove, read := serverOp{"a", "add", 3}, serverOp{"a", "edit", 5}, serverOp{"a", "remove", 0}, serverOp{"a", "read", 0}
+	add := serverOp{"a", "add", 3}
+	edit := serverOp{"a", "edit", 5}
+	remove := serverOp{"a", "remove", 0}
+	read := serverOp{"a", "read", 0}
 	for name, c := range map[string]struct {
 		want porcupine.CheckResult
 		got  porcupine.CheckResult
 	}{
-		"no failure":                            {porcupine.Ok, checkOps(edit, opRejected, add, opSucceeded, read, 3, edit, opSucceeded, read, 5, remove, opSucceeded, read, 0)},
+		"no failure": {
+			porcupine.Ok,
+			checkOps(edit, opRejected, add, opSucceeded, read, 3, edit, opSucceeded, read, 5, remove, opSucceeded, read, 0),
+		},
 		"a change with unknown outcome commits": {porcupine.Ok, checkOps(add, opSucceeded, edit, opUnknown, read, 3, read, 5, remove, opSucceeded)},
 		"a change is lost":                      {porcupine.Illegal, checkOps(add, opSucceeded, edit, opSucceeded, read, 3)},
 		"a removed server is changed":           {porcupine.Illegal, checkOps(add, opSucceeded, remove, opSucceeded, edit, opSucceeded)},

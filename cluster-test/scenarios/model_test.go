@@ -100,7 +100,8 @@ func sampleCPUWait(stop <-chan struct{}, pids func() []int, advance func(elapsed
 		var longest time.Duration
 		for _, pid := range pids() {
 			total := measured.RunqueueWait(pid) / waitingThreads
-			longest, waited[pid] = max(longest, total-waited[pid]), total
+			longest = max(longest, total-waited[pid])
+			waited[pid] = total
 		}
 		elapsed := time.Since(last)
 		last = last.Add(elapsed)
@@ -118,7 +119,8 @@ func sampleCPUWait(stop <-chan struct{}, pids func() []int, advance func(elapsed
 func (m *model) advance(elapsed, waited time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.now, m.totalWait = m.now+elapsed-waited, m.totalWait+waited
+	m.now = m.now + elapsed - waited
+	m.totalWait = m.totalWait + waited
 	m.waits = append(m.waits[max(0, len(m.waits)-int(reconnectTime/modelTick)):], waited)
 	m.observeFaults()
 	for n, node := range m.nodes {
@@ -237,7 +239,7 @@ func (m *model) hasLogin(n *harness.Node, login stamp) (itself, nearby bool) {
 	for other, node := range m.nodes {
 		if until, known := node.logins[login.run]; known && login.at < until {
 			itself = itself || other == n
-			nearby = nearby || m.connectedFor(n, other, 0) && !m.starved()
+			nearby = nearby || (m.connectedFor(n, other, 0) && !m.starved())
 		}
 	}
 	return itself, nearby
@@ -280,9 +282,12 @@ func (m *model) settled(n *harness.Node) bool {
 // node.
 func TestModel(t *testing.T) {
 	t.Parallel()
-	a, b, c := &harness.Node{}, &harness.Node{}, &harness.Node{}
-	m, isolated := newModel(&harness.Cluster{Nodes: []*harness.Node{a, b, c}}), (*harness.Node)(nil)
-	m.reaches = func(x, y *harness.Node) bool { return x == y || x != isolated && y != isolated }
+	a := &harness.Node{}
+	b := &harness.Node{}
+	c := &harness.Node{}
+	m := newModel(&harness.Cluster{Nodes: []*harness.Node{a, b, c}})
+	var isolated *harness.Node
+	m.reaches = func(x, y *harness.Node) bool { return x == y || (x != isolated && y != isolated) }
 	m.lastAck = time.Now().Add(time.Hour) // there is a leader
 	pass := func(elapsed time.Duration, percentWaited time.Duration) {
 		for range elapsed / modelTick {
@@ -303,7 +308,8 @@ func TestModel(t *testing.T) {
 	pass(2*time.Second, 0)
 	expect("later", b, [3]bool{true, true, true})
 
-	isolated, login = c, m.stamp(a)
+	isolated = c
+	login = m.stamp(a)
 	pass(2*time.Second, 0)
 	expect("in the majority", b, [3]bool{true, true, true})
 	expect("cut off", c, [3]bool{})

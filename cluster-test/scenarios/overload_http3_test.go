@@ -16,7 +16,8 @@ import (
 
 // http3Overloads returns the overloads caused by QUIC packets and by HTTP/3 streams and frames.
 func http3Overloads() []overload {
-	get, post := lbtest.HTTP3Request("GET /"), lbtest.HTTP3Request("POST /")
+	get := lbtest.HTTP3Request("GET /")
+	post := lbtest.HTTP3Request("POST /")
 	send := func(frames string) func(*quic.Stream) {
 		return func(s *quic.Stream) { _, _ = io.WriteString(s, frames) } // weir may have closed the connection
 	}
@@ -53,7 +54,8 @@ func http3Overloads() []overload {
 // http3Overload returns an overload that opens streams continuously, as far as weir allows, and passes each to use.
 func http3Overload(name string, peers int, use func(*quic.Stream)) overload {
 	return overload{name: "HTTP3 " + name, peers: peers, http3: true, client: func(p *abusiveClient) {
-		conn, err := quic.DialAddr(p, p.secure, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h3"}}, &quic.Config{InitialStreamReceiveWindow: 4096})
+		conn, err := quic.DialAddr(p, p.secure, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h3"}},
+			&quic.Config{InitialStreamReceiveWindow: 4096})
 		if err != nil {
 			return
 		}
@@ -77,6 +79,7 @@ func (p *normalClients) addHTTP3(s *site) {
 	for range 2 {
 		transport := &http3.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, QUICConfig: &quic.Config{HandshakeIdleTimeout: harness.Timeout}}
 		s.t.Cleanup(func() { transport.Close() })
-		p.clients, p.urls = append(p.clients, &http.Client{Transport: transport, Timeout: harness.Timeout}), append(p.urls, "https://"+s.secure+"/")
+		p.clients = append(p.clients, &http.Client{Transport: transport, Timeout: harness.Timeout})
+		p.urls = append(p.urls, "https://"+s.secure+"/")
 	}
 }

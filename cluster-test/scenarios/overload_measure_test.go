@@ -94,7 +94,8 @@ const overloadTimeBudget = 30 * time.Second
 func TestOverload(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	path, begin := harness.BuildWeir(t), time.Now()
+	path := harness.BuildWeir(t)
+	begin := time.Now()
 	all := slices.Concat(clientOverloads(), http2Overloads(), http3Overloads(), serverOverloads(), machineOverloads())
 	for _, i := range rand.Perm(len(all)) {
 		if time.Since(begin) > overloadTimeBudget { // other runs cover the rest
@@ -121,20 +122,26 @@ func TestOverload(t *testing.T) {
 // TestMeasureOverload compares weir with nginx under each overload.
 func TestMeasureOverload(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
-	weir, nginx := harness.BuildWeir(t), program.Require(t, "nginx")
+	weir := harness.BuildWeir(t)
+	nginx := program.Require(t, "nginx")
 	for _, o := range slices.Concat(clientOverloads(), http2Overloads(), serverOverloads(), machineOverloads()) {
 		t.Run(o.name, func(t *testing.T) {
-			o.peers, o.control = max(o.peers, o.measurePeers), true
+			o.peers = max(o.peers, o.measurePeers)
+			o.control = true
 			ours := o.run(t, weir, 300)
 			if os.Geteuid() == 0 {
 				o.user = "user root;"
 			}
-			o.notWeir, o.control = true, false
+			o.notWeir = true
+			o.control = false
 			theirs := o.run(t, nginx, 300)
 			t.Logf("weir  baseline %s; overloaded %s; %s", ours.baseline, ours.underLoad, ours.memory)
 			t.Logf("nginx baseline %s; overloaded %s; %s", theirs.baseline, theirs.underLoad, theirs.memory)
 			control := fmt.Sprintf("%.1f", 1000*ours.control.TailLatency().Seconds())
-			measured.WriteRow(t, measured.Row{Name: o.name, Cells: slices.Concat([]string{strconv.Itoa(o.peers)}, theirs.cells(), ours.cells(), []string{control})})
+			measured.WriteRow(t, measured.Row{
+				Name:  o.name,
+				Cells: slices.Concat([]string{strconv.Itoa(o.peers)}, theirs.cells(), ours.cells(), []string{control}),
+			})
 		})
 	}
 }
@@ -153,7 +160,8 @@ func TestMeasureHTTP3Overload(t *testing.T) {
 // cells returns one proxy's table cells: the p99 before and during the overload in ms, and memory in MB.
 func (o *overloadResult) cells() []string {
 	const ms = float64(time.Millisecond)
-	return strings.Fields(fmt.Sprintf("%.1f %.1f %d %d", float64(o.baseline.TailLatency())/ms, float64(o.underLoad.TailLatency())/ms, o.memory.private>>20, o.memory.all>>20))
+	return strings.Fields(fmt.Sprintf("%.1f %.1f %d %d",
+		float64(o.baseline.TailLatency())/ms, float64(o.underLoad.TailLatency())/ms, o.memory.private>>20, o.memory.all>>20))
 }
 
 // memory returns the current memory of the proxy and its children.

@@ -53,7 +53,9 @@ func abandonQUICHandshakes(p *abusiveClient) {
 	defer transport.Close()
 	for p.Err() == nil {
 		ctx, cancel := context.WithTimeout(p, 5*time.Millisecond)
-		_, _ = transport.Dial(ctx, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(p.secure)), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h3"}}, nil) // it times out
+		// It times out.
+		_, _ = transport.Dial(ctx, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(p.secure)),
+			&tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h3"}}, nil)
 		cancel()
 	}
 }

@@ -25,7 +25,8 @@ func serverOverloads() []overload {
 		{name: "never accept", shared: true},
 	}
 	for i := range all {
-		all[i].name, all[i].peers = "servers: "+all[i].name, 100
+		all[i].name = "servers: " + all[i].name
+		all[i].peers = 100
 		all[i].client = func(p *abusiveClient) { p.exchange(p.plain, "GET /rude HTTP/1.1\r\nHost: a\r\n\r\n") }
 	}
 	return all

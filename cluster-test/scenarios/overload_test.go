@@ -66,12 +66,16 @@ http { access_log logs/access.log; ssl_certificate c.pem; ssl_certificate_key k.
 
 // conf returns the site's configuration with the backends that the overload needs.
 func (o *overload) conf(s *site) string {
-	files, timeouts, abusive, third := 8000, "", abusiveServer(s.t, o), ""
+	files := 8000
+	timeouts := ""
+	abusive := abusiveServer(s.t, o)
+	third := ""
 	if o.files != 0 {
 		files = o.files / 2 // for each of the two workers
 	}
 	if o.shared {
-		timeouts, third = "proxy_connect_timeout 1s; proxy_read_timeout 1s;", "server "+abusive+";"
+		timeouts = "proxy_connect_timeout 1s; proxy_read_timeout 1s;"
+		third = "server " + abusive + ";"
 	}
 	if o.servers == "" {
 		o.servers = fmt.Sprintf("server %s; server %s;", normalServer(s.t), normalServer(s.t))
@@ -80,14 +84,16 @@ func (o *overload) conf(s *site) string {
 	if o.http3 {
 		quicListen = "listen " + s.secure + " quic;"
 	}
-	return fmt.Sprintf(siteConf, files, files*7/8, timeouts, o.servers, third, abusive, s.plain, s.secure, s.h2c, o.user, quicListen, loopback.ReserveSubnet(s.t))
+	return fmt.Sprintf(siteConf, files, files*7/8, timeouts, o.servers, third, abusive,
+		s.plain, s.secure, s.h2c, o.user, quicListen, loopback.ReserveSubnet(s.t))
 }
 
 // startSite starts weir, or another binary that takes nginx's options.
 func startSite(t *testing.T, path string, o *overload) *site {
 	t.Helper()
 	s := &site{t: t, dir: t.TempDir(), plain: harness.FreeAddress(t), secure: harness.FreeAddress(t), h2c: harness.FreeAddress(t)}
-	logs, pair := filepath.Join(s.dir, "logs"), harness.NewKeyPair(t)
+	logs := filepath.Join(s.dir, "logs")
+	pair := harness.NewKeyPair(t)
 	err := os.Mkdir(logs, 0o700)
 	for name, text := range map[string][]byte{"c.pem": pair.Certificate, "k.pem": pair.Key, "conf": []byte(o.conf(s))} {
 		err = errors.Join(err, os.WriteFile(filepath.Join(s.dir, name), text, 0o600))
@@ -166,12 +172,15 @@ func newNormalClients(s *site, o *overload) *normalClients {
 		p.failed = s.t.Logf
 	}
 	for i := range 6 {
-		url, t := "http://"+s.plain+"/", &http.Transport{DisableKeepAlives: i == 0}
+		url := "http://" + s.plain + "/"
+		t := &http.Transport{DisableKeepAlives: i == 0}
 		if i >= 4 {
-			url, t = "https://"+s.secure+"/", &http.Transport{ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+			url = "https://" + s.secure + "/"
+			t = &http.Transport{ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 		}
 		s.t.Cleanup(t.CloseIdleConnections)
-		p.clients, p.urls = append(p.clients, &http.Client{Transport: t, Timeout: harness.Timeout}), append(p.urls, url)
+		p.clients = append(p.clients, &http.Client{Transport: t, Timeout: harness.Timeout})
+		p.urls = append(p.urls, url)
 	}
 	if o.http3 {
 		p.addHTTP3(s)

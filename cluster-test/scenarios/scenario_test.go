@@ -61,7 +61,8 @@ func newScenarioEnv(t *testing.T, s scenario) *scenarioEnv {
 	d := &scenarioEnv{Cluster: harness.NewClusterIn(t, net, s.nodes)}
 	d.summary = newSummaryCheck(d.Cluster)
 	d.BeforeRepair = d.summary.awaitDetection
-	d.summary.faults, d.summary.clock = d.observableFaults, func() time.Duration { return d.workload.model.clock() }
+	d.summary.faults = d.observableFaults
+	d.summary.clock = func() time.Duration { return d.workload.model.clock() }
 	if net != nil {
 		d.net = &scenarioNetwork{Network: net, summary: d.summary}
 	}
@@ -106,7 +107,8 @@ func (d *scenarioEnv) runUnderLoad(run func(d *scenarioEnv)) {
 // checkRecovers waits until newly committed changes are applied on every node.
 func (d *scenarioEnv) checkRecovers() {
 	d.T.Helper()
-	startedAt, before := time.Now(), d.CPUWait()
+	startedAt := time.Now()
+	before := d.CPUWait()
 	late := time.AfterFunc(stackDumpTimeout, func() {
 		if time.Since(startedAt)-max(0, d.CPUWait()-before) > maxRecoveryTime { // exited threads are no longer counted
 			d.DumpStacks()
@@ -135,7 +137,8 @@ func (d *scenarioEnv) checkRecovers() {
 func (d *scenarioEnv) addAndRemoveServer(n *harness.Node) uint64 {
 	d.T.Helper()
 	for _, kind := range []string{"add", "remove"} {
-		what, request := serverOp{"10.1.0.1:80", kind, 1}, admin.NewRequestID()
+		what := serverOp{"10.1.0.1:80", kind, 1}
+		request := admin.NewRequestID()
 		d.Await("a write through "+n.Name, func() error { return what.send(d.T.Context(), n, request) })
 	}
 	s, err := n.Client().Status(d.T.Context())
@@ -162,7 +165,8 @@ func (d *scenarioEnv) checkSameServers() error {
 		if first == "" {
 			first = string(text)
 		}
-		if err = errors.Join(err); err != nil || string(text) != first {
+		err = errors.Join(err)
+		if err != nil || string(text) != first {
 			return fmt.Errorf("%s: %s, not %s, %w", n.Name, text, first, err)
 		}
 	}
@@ -180,7 +184,8 @@ func (d *scenarioEnv) awaitWritable(n *harness.Node) {
 // addServer adds a server through a node that may not be receiving commits.
 func (d *scenarioEnv) addServer(n *harness.Node) {
 	d.T.Helper()
-	what, request := serverOp{"10.1.0.3:80", "add", 1}, admin.NewRequestID()
+	what := serverOp{"10.1.0.3:80", "add", 1}
+	request := admin.NewRequestID()
 	d.Await("a server to be added through "+n.Name, func() error { return what.send(d.T.Context(), n, request) })
 }
 
@@ -188,7 +193,8 @@ func (d *scenarioEnv) addServer(n *harness.Node) {
 func (d *scenarioEnv) checkRejectsWrites(n *harness.Node) {
 	d.T.Helper()
 	d.Await("a write to be rejected by "+n.Name, func() error {
-		client, wait := n.Client(), time.Duration(0)
+		client := n.Client()
+		wait := time.Duration(0)
 		client.LeaderWaitTimeout = &wait
 		_, err := client.AddServer(d.T.Context(), "many", admin.AddServerRequest{Server: "10.1.0.2:80"})
 		var apiErr *admin.Error
@@ -290,7 +296,8 @@ func runScenario(t *testing.T, slots chan struct{}, id, description string, run 
 		t.Parallel()
 		slots <- struct{}{}
 		t.Cleanup(func() { <-slots })
-		startedAt, measured := time.Now(), ""
+		startedAt := time.Now()
+		measured := ""
 		defer func() {
 			result := "ok"
 			if t.Failed() {

@@ -53,7 +53,8 @@ func (d *scenarioEnv) blockOneWay(n *harness.Node, sends bool) {
 
 // soak injects random faults until the deadline, and periodically repairs all of them.
 func (d *scenarioEnv) soak(rng *rand.Rand, until time.Time) {
-	all, startedAt := nodeFaults(), time.Now()
+	all := nodeFaults()
+	startedAt := time.Now()
 	if d.net == nil {
 		all = all[:nonNetworkFaults]
 	}
@@ -79,7 +80,8 @@ func (d *scenarioEnv) soak(rng *rand.Rand, until time.Time) {
 	for round := 1; time.Now().Before(until); round++ {
 		d.runUnderLoad(func(d *scenarioEnv) {
 			for range 12 {
-				n, t := d.Nodes[rng.IntN(len(d.Nodes))], &all[rng.IntN(len(all))]
+				n := d.Nodes[rng.IntN(len(d.Nodes))]
+				t := &all[rng.IntN(len(all))]
 				if has[n] != nil {
 					end(n)
 				} else {

@@ -52,7 +52,10 @@ func (s *vipSessions) dial(port string) (net.Conn, error) {
 func (s *vipSessions) checkWaitingClientsClosed(what string, most time.Duration, do func(n *vipNode)) *vipNode {
 	s.t.Helper()
 	conns := map[string]net.Conn{}
-	for port, message := range map[string]string{"82": "wait", "80": "GET /socket HTTP/1.1\r\nHost: shop\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"} {
+	for port, message := range map[string]string{
+		"82": "wait",
+		"80": "GET /socket HTTP/1.1\r\nHost: shop\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
+	} {
 		conn, err := s.dial(port)
 		if err != nil {
 			s.t.Fatal(err)
@@ -64,7 +67,8 @@ func (s *vipSessions) checkWaitingClientsClosed(what string, most time.Duration,
 		<-s.waiting
 		conns[port] = conn
 	}
-	n, begin := s.holder(), time.Now()
+	n := s.holder()
+	begin := time.Now()
 	do(n)
 	for port, conn := range conns {
 		_, err := io.Copy(io.Discard, conn)
@@ -128,7 +132,8 @@ func TestClientsOfVirtualIP(t *testing.T) {
 	t.Parallel()
 	s := &vipSessions{waiting: make(chan struct{}, 1)}
 	s.vipCluster = startVIPCluster(t, 2, "10.77.0.200", "user nobody; stream { server { listen 82; proxy_pass 10.77.0.100:82; } }",
-		"location /socket { proxy_pass http://10.77.0.100:82; proxy_http_version 1.1; proxy_set_header Connection upgrade; proxy_set_header Upgrade $http_upgrade; }")
+		"location /socket { proxy_pass http://10.77.0.100:82; proxy_http_version 1.1; "+
+			"proxy_set_header Connection upgrade; proxy_set_header Upgrade $http_upgrade; }")
 	server, err := s.client.Listen("tcp", "10.77.0.100:82")
 	if err != nil {
 		t.Fatal(err)

@@ -144,7 +144,8 @@ func TestVirtualIPProcessFailures(t *testing.T) {
 
 	// The new process blocks when it opens this log, because the pipe has no reader.
 	n = f.holder()
-	pipe, conf := filepath.Join(f.dir, "pipe"), filepath.Join(f.dir, n.Name+".conf")
+	pipe := filepath.Join(f.dir, "pipe")
+	conf := filepath.Join(f.dir, n.Name+".conf")
 	f.run(n.Host, "mkfifo", "-m", "666", pipe)
 	f.run(n.Host, "sed", "-i", "s|access_log off|access_log "+pipe+"|", conf)
 	t.Cleanup(n.killProcesses)
@@ -197,7 +198,8 @@ func (f *vipCluster) healPartition(n *vipNode) {
 	var others []*network.Host
 	pids := []int{os.Getpid()}
 	for _, o := range f.nodes {
-		if pids = append(pids, o.cmd.Process.Pid); o != n {
+		pids = append(pids, o.cmd.Process.Pid)
+		if o != n {
 			others = append(others, o.Host)
 		}
 	}
@@ -211,7 +213,8 @@ func (f *vipCluster) healPartition(n *vipNode) {
 	f.summary.awaitDetection()
 	sleepCtx(f.t.Context(), time.Until(quiet))
 	f.net.Heal()
-	begin, before := time.Now(), measured.RunqueueWait(pids...)
+	begin := time.Now()
+	before := measured.RunqueueWait(pids...)
 	winner := f.awaitHolders(1)[0]
 	f.await("clients at "+winner.Name, func() error {
 		if f.holder() != winner {
@@ -219,7 +222,8 @@ func (f *vipCluster) healPartition(n *vipNode) {
 		}
 		return nil
 	})
-	took, waited := time.Since(begin), max(0, measured.RunqueueWait(pids...)-before)
+	took := time.Since(begin)
+	waited := max(0, measured.RunqueueWait(pids...)-before)
 	f.t.Logf("one holder %v after the partition healed", took.Round(time.Millisecond))
 	if took-min(waited, maxCPUWaitAllowance) > 2*time.Second {
 		f.t.Errorf("two holders for %v, of which the nodes waited %v for a processor", took, waited)
@@ -248,7 +252,8 @@ func TestVirtualIPOnUnequalNodes(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
 	t.Parallel()
 	f := startVIPCluster(t, 2, "fd77::200", "", "", func(f *vipCluster) {
-		f.listen, f.clusterConf = "[fd77::200]:80", "address fd77::200/64 dev eth0 prefer=lb1;"
+		f.listen = "[fd77::200]:80"
+		f.clusterConf = "address fd77::200/64 dev eth0 prefer=lb1;"
 		f.prepare = func(n *vipNode) {
 			if n.Name == "lb1" {
 				f.run(n.Host, "sh", "-c", "echo 1 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6")
@@ -262,7 +267,8 @@ func TestVirtualIPOnUnequalNodes(t *testing.T) {
 		f.awaitStatus(n, `"address 10.77.0.201" in the cluster block`)
 	}
 	f.repair(f.nodes[0], func() {
-		f.run(f.nodes[0].Host, "sh", "-c", "echo 0 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6 && ip addr add fd77::1/64 dev eth0 nodad && ip route add default via fd77::254")
+		f.run(f.nodes[0].Host, "sh", "-c",
+			"echo 0 >/proc/sys/net/ipv6/conf/eth0/disable_ipv6 && ip addr add fd77::1/64 dev eth0 nodad && ip route add default via fd77::254")
 	})
 }
 

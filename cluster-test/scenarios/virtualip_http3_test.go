@@ -39,9 +39,11 @@ func TestHTTP3OnVirtualIP(t *testing.T) {
 		}
 		return nil
 	})
-	f.run(f.client, "nft", "add table ip f; add chain ip f in { type filter hook input priority 0; }; add rule ip f in udp sport 443 ip saddr != 10.77.0.200 drop")
+	f.run(f.client, "nft", "add table ip f; add chain ip f in { type filter hook input priority 0; }; "+
+		"add rule ip f in udp sport 443 ip saddr != 10.77.0.200 drop")
 	c := harness.NewHTTP3Client(t, f.client, "10.77.0.200:443")
-	c.TLS.ClientSessionCache, c.Config.TokenStore = tls.NewLRUClientSessionCache(1), quic.NewLRUTokenStore(1, 1)
+	c.TLS.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+	c.Config.TokenStore = quic.NewLRUTokenStore(1, 1)
 	expect := func(n *vipNode) {
 		t.Helper()
 		if got, err := c.Send(t.Context(), ""); err != nil || got != n.Name {
@@ -68,7 +70,8 @@ func TestHTTP3OnVirtualIP(t *testing.T) {
 	}
 
 	f.run(f.client, "nft", "flush table ip f")
-	other, file := f.otherNode(killed), filepath.Join(f.dir, f.otherNode(killed).Name+".conf")
+	other := f.otherNode(killed)
+	file := filepath.Join(f.dir, f.otherNode(killed).Name+".conf")
 	text, _ := os.ReadFile(file)
 	if err := os.WriteFile(file, bytes.Replace(text, []byte("listen 443 quic;"), []byte("listen 443 quic; listen 444 quic;"), 1), 0o644); err != nil {
 		t.Fatal(err)

@@ -54,7 +54,8 @@ func (v *vipViolation) observe(d *scenarioEnv, holds bool) {
 	case !holds:
 		v.since = time.Time{}
 	case v.since.IsZero():
-		v.since, v.waited = time.Now(), waited()
+		v.since = time.Now()
+		v.waited = waited()
 	default:
 		took := time.Since(v.since)
 		v.longest = max(v.longest, took)
@@ -68,7 +69,7 @@ func (v *vipViolation) observe(d *scenarioEnv, holds bool) {
 // topology describes which nodes run and which hosts reach each other, and reports whether any node can serve clients.
 func (d *scenarioEnv) topology() (text string, serving bool) {
 	for _, n := range d.Nodes {
-		serving = serving || n.Running.Load() && n.Host.Reaches(d.Clients)
+		serving = serving || (n.Running.Load() && n.Host.Reaches(d.Clients))
 		text += fmt.Sprint(n.Running.Load(), n.Outages.Load())
 		for _, other := range d.Nodes {
 			text += fmt.Sprint(n.Host.Reaches(other.Host))
@@ -104,7 +105,8 @@ func (d *scenarioEnv) watchVirtualIP() (stop func()) {
 	ctx, cancel := context.WithCancel(d.T.Context())
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		before, split := "", false
+		before := ""
+		split := false
 		for ; ctx.Err() == nil; sleepCtx(ctx, 50*time.Millisecond) {
 			resp, err := client.Get("http://" + scenarioVIP + ":81/")
 			if err == nil {
@@ -113,7 +115,8 @@ func (d *scenarioEnv) watchVirtualIP() (stop func()) {
 			now, serving := d.topology()
 			count, conflict := d.vipHolders()
 			// If one of two separated holders fails, the other cannot know that clients have cached the wrong one.
-			if split = count > 1 && !conflict || split && err != nil; split && err != nil {
+			split = (count > 1 && !conflict) || (split && err != nil)
+			if split && err != nil {
 				_ = d.Clients.Command("ip", "neigh", "flush", "to", scenarioVIP).Run() // the next request shows the result
 			}
 			none.observe(d, err != nil && serving && now == before)

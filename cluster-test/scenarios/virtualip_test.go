@@ -81,7 +81,8 @@ func startVIPCluster(t *testing.T, nodes int, virtual, main, http string, option
 	t.Helper()
 	f := &vipCluster{t: t, dir: t.TempDir(), mainConf: main, serverConf: http, net: network.New(t, "10.77.0.0/24"), vip: virtual}
 	length := map[bool]int{true: 64, false: 24}[strings.Contains(virtual, ":")]
-	f.clusterConf, f.listen = fmt.Sprintf("address %s/%d;", virtual, length), net.JoinHostPort(virtual, "80")
+	f.clusterConf = fmt.Sprintf("address %s/%d;", virtual, length)
+	f.listen = net.JoinHostPort(virtual, "80")
 	for _, option := range options {
 		option(f)
 	}
@@ -169,11 +170,13 @@ func (f *vipCluster) start(n *vipNode) {
 	}
 	defer said.Close()
 	n.cmd = n.Command(cmp.Or(n.binary, harness.BuildWeir(f.t)), "-c", file)
-	n.cmd.Stdout, n.cmd.Stderr = said, said
+	n.cmd.Stdout = said
+	n.cmd.Stderr = said
 	if err := n.cmd.Start(); err != nil {
 		f.t.Fatal(err)
 	}
-	done, cmd := make(chan struct{}), n.cmd
+	done := make(chan struct{})
+	cmd := n.cmd
 	n.done = done
 	go func() {
 		cmd.Wait()
@@ -239,7 +242,8 @@ func (f *vipCluster) runClient(ctx context.Context) {
 			if !f.lastResponse.IsZero() {
 				f.longestOutage = max(f.longestOutage, now.Sub(f.lastResponse))
 			}
-			f.lastResponse, f.lastResponder = now, string(by)
+			f.lastResponse = now
+			f.lastResponder = string(by)
 			f.mu.Unlock()
 		} else if errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) {
 			f.mu.Lock()
@@ -267,7 +271,8 @@ func (f *vipCluster) watchHolders(ctx context.Context) {
 				holders++
 			}
 		}
-		switch now := time.Now(); {
+		now := time.Now()
+		switch {
 		case holders < 2:
 			since = time.Time{}
 		case since.IsZero():
@@ -303,7 +308,8 @@ func hasAddress(h *network.Host, addr string) (found bool) {
 // awaitStable waits until the client has had responses for a full second, and resets the statistics.
 func (f *vipCluster) awaitStable() {
 	f.t.Helper()
-	begin, good := time.Now(), time.Now()
+	begin := time.Now()
+	good := time.Now()
 	for time.Since(good) < time.Second {
 		if time.Since(begin) > harness.Timeout {
 			f.t.Fatal("the address is not served")
@@ -317,7 +323,9 @@ func (f *vipCluster) awaitStable() {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.longestOutage, f.longestConflict, f.interrupted = 0, 0, nil
+	f.longestOutage = 0
+	f.longestConflict = 0
+	f.interrupted = nil
 }
 
 // holder returns the node that responded last.
@@ -378,7 +386,8 @@ func (f *vipCluster) upgrade(n *vipNode) {
 	<-n.done // the old process
 	f.awaitLog(n, fmt.Sprintf(`%d#.* virtual IP .* acquired`, id))
 	f.mu.Lock()
-	gap, cut := f.longestOutage, f.interrupted
+	gap := f.longestOutage
+	cut := f.interrupted
 	f.mu.Unlock()
 	if f.holder() != n || gap > maxPlannedOutage || len(cut) > 0 {
 		f.t.Errorf("upgraded: the address went from %s to %s, %v without an answer, broken off: %v", n.Name, f.holder().Name, gap, cut)
@@ -406,7 +415,8 @@ func (f *vipCluster) checkOutage(what string, most time.Duration, do func(n *vip
 		sleepCtx(f.t.Context(), 10*time.Millisecond)
 	}
 	f.mu.Lock()
-	gap, cut := f.longestOutage, f.interrupted
+	gap := f.longestOutage
+	cut := f.interrupted
 	f.mu.Unlock()
 	waited := max(0, measured.RunqueueWait(pids...)-before) // exited threads are no longer counted
 	f.awaitStable()

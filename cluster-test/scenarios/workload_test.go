@@ -94,7 +94,8 @@ func newWorkload(c *harness.Cluster) *workload {
 
 // startServer starts a server that responds with its name, and with a new session to a login.
 func (w *workload) startServer(name string) (addr string) {
-	c, host := w.cluster, "127.0.0.1"
+	c := w.cluster
+	host := "127.0.0.1"
 	if c.Clients != nil {
 		host = c.Clients.Addr.String()
 	}
@@ -132,10 +133,12 @@ func (w *workload) prepare() {
 		})
 	}
 	c.Await("hash keys of two servers", func() error {
-		w.loginSlot, w.otherSlot = rand.Text(), rand.Text()
+		w.loginSlot = rand.Text()
+		w.otherSlot = rand.Text()
 		first, _ := client.get(c.Nodes[0], "/session/?slot="+w.loginSlot, "")
 		second, _ := client.get(c.Nodes[0], "/session/?slot="+w.otherSlot, "")
-		if w.loginServer = first; first+second != "ab" && first+second != "ba" {
+		w.loginServer = first
+		if first+second != "ab" && first+second != "ba" {
 			return fmt.Errorf("responses %q and %q", first, second)
 		}
 		return nil
@@ -205,7 +208,8 @@ func (w *workload) check() (summary string) {
 		c.DumpLogs()
 	}
 	summary = fmt.Sprintf("checked %d logins, %d routes, %d writes", w.checkedLogins.Swap(0), w.checkedDown.Swap(0), len(w.entries))
-	w.logins, w.entries = w.logins[max(0, len(w.logins)-1000):], nil
+	w.logins = w.logins[max(0, len(w.logins)-1000):]
+	w.entries = nil
 	clear(w.problems)
 	for i := range w.down {
 		w.down[i].ambiguous = false
@@ -246,15 +250,18 @@ type workloadClient struct {
 }
 
 func (w *workload) newClient(protocol int) *workloadClient {
-	p, transport := clientProtocols()[protocol%len(clientProtocols())], w.cluster.Transport()
-	transport.Protocols, transport.TLSClientConfig = new(http.Protocols), &tls.Config{InsecureSkipVerify: true}
+	p := clientProtocols()[protocol%len(clientProtocols())]
+	transport := w.cluster.Transport()
+	transport.Protocols = new(http.Protocols)
+	transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
 	p.enable(transport.Protocols, true)
 	return &workloadClient{w, p, &http.Client{Transport: transport, Timeout: harness.Timeout}}
 }
 
 // do sends a request, and returns status 0 if no response came. That is a problem unless the node was stopped or cut off.
 func (c *workloadClient) do(n *harness.Node, method, path, session, body string) (status int, response string) {
-	ends, reach := n.Outages.Load(), n.Reach.Load()
+	ends := n.Outages.Load()
+	reach := n.Reach.Load()
 	if !n.Running.Load() {
 		return 0, ""
 	}
@@ -311,7 +318,7 @@ func (c *workloadClient) write(n *harness.Node, method, path, body string) bool 
 	ends := n.Outages.Load()
 	status, response := c.do(n, method, "/api/9/http/"+path, "", body)
 	refused := status != 0 && status/100 != 2 && n.Outages.Load() == ends
-	if refused && (status/100 == 4 || c.writesMustSucceed.Load() && c.model.settled(n)) {
+	if refused && (status/100 == 4 || (c.writesMustSucceed.Load() && c.model.settled(n))) {
 		c.problem("%s responded %d to %s %s over %s: %s", n.Name, status, method, path, c.name, response)
 	}
 	return status/100 == 2
@@ -365,7 +372,8 @@ func (c *workloadClient) checkLogin(n *harness.Node, l login) {
 	if !had && !reached && mathrand.IntN(10) > 0 {
 		return // usually skip: in a partition the response takes queryTimeout
 	}
-	startedAt, waited := time.Now(), c.model.waited()
+	startedAt := time.Now()
+	waited := c.model.waited()
 	server, ok := c.get(n, "/session/?slot="+c.otherSlot, l.session)
 	if ok && (had || reached) {
 		c.checkedLogins.Add(1)
@@ -376,8 +384,9 @@ func (c *workloadClient) checkLogin(n *harness.Node, l login) {
 	took := time.Since(startedAt)
 	<-time.After(2 * modelTick) // until the model has seen a fault that has just begun
 	has, reaches := c.model.hasLogin(n, l.stamp)
-	if timedOut := took >= queryTimeout && c.model.waited()-waited > queryTimeout/2; had && has || reached && reaches && !timedOut {
-		c.problem("%s lost a login over %s, created %v earlier; expected in its own zone: %t; the request took %v", n.Name, c.name, c.model.stamp(n).at-l.at, had, took)
+	if timedOut := took >= queryTimeout && c.model.waited()-waited > queryTimeout/2; (had && has) || (reached && reaches && !timedOut) {
+		c.problem("%s lost a login over %s, created %v earlier; expected in its own zone: %t; the request took %v",
+			n.Name, c.name, c.model.stamp(n).at-l.at, had, took)
 	}
 }
 
@@ -405,7 +414,8 @@ func (c *workloadClient) checkRoute(n *harness.Node) {
 // checkEntry checks that requests see an acknowledged keyval entry: at once where it was written, and after
 // propagationTime on other nodes.
 func (c *workloadClient) checkEntry(e keyvalEntry) {
-	n, expected := e.node, func() bool { return true }
+	n := e.node
+	expected := func() bool { return true }
 	if e.zone == "synced" {
 		n = c.anyNode()
 		expected = func() bool { return c.model.hasWrite(n, e.at) }
@@ -434,7 +444,8 @@ func (c *workloadClient) writeEntry(n *harness.Node, zone string) {
 
 // rotate marks the next server of the rotation up, then the current one down.
 func (c *workloadClient) rotate() {
-	n, next := c.anyNode(), (c.up+1)%rotationSize
+	n := c.anyNode()
+	next := (c.up + 1) % rotationSize
 	if !c.model.mayLead(n) {
 		return // it would wait for a quorum
 	}
@@ -451,7 +462,10 @@ func (c *workloadClient) rotate() {
 		update(next, func(s *downState) { s.ambiguous = true })
 	} else if set(c.up, true) {
 		at := c.model.acknowledged()
-		update(c.up, func(s *downState) { s.down, s.since = !s.ambiguous, at })
+		update(c.up, func(s *downState) {
+			s.down = !s.ambiguous
+			s.since = at
+		})
 		c.up = next
 	}
 }

@@ -32,8 +32,10 @@ func newDetectionTest(t *testing.T, nodes int, every time.Duration) *detectionTe
 	w := &detectionTest{Cluster: harness.NewCluster(t, nodes), faulty: harness.NewFaultyBackend(t), checkInterval: every}
 	healthy := harness.NewFaultyBackend(t)
 	for _, n := range w.Nodes {
-		n.HTTP = fmt.Sprintf("proxy_connect_timeout 1s; proxy_read_timeout 1s; upstream app { zone app 1m; server %s; server %s fail_timeout=1s; server 127.0.0.1:1; } "+
-			"server { listen %s; location / { proxy_pass http://app; health_check interval=%dms; } }", healthy.Addr, w.faulty.Addr, n.Addr, every.Milliseconds())
+		n.HTTP = fmt.Sprintf("proxy_connect_timeout 1s; proxy_read_timeout 1s; "+
+			"upstream app { zone app 1m; server %s; server %s fail_timeout=1s; server 127.0.0.1:1; } "+
+			"server { listen %s; location / { proxy_pass http://app; health_check interval=%dms; } }",
+			healthy.Addr, w.faulty.Addr, n.Addr, every.Milliseconds())
 		n.WriteConf()
 	}
 	w.Start()
@@ -59,7 +61,8 @@ func (w *detectionTest) startTraffic(n *harness.Node) (stop func()) {
 				w.lost.Add(1)
 				continue
 			}
-			if resp.Body.Close(); resp.StatusCode != http.StatusOK {
+			resp.Body.Close()
+			if resp.StatusCode != http.StatusOK {
 				w.lost.Add(1)
 			}
 		}
@@ -109,7 +112,8 @@ func (w *detectionTest) measureDetection(injectFault func()) measured.Trial {
 	w.awaitInUseOnAll()
 	defer w.startTraffic(w.Nodes[rand.IntN(len(w.Nodes))])()
 	<-time.After(w.checkInterval/5 + rand.N(w.checkInterval*2/5))
-	startedAt, before := time.Now(), w.CPUWait()
+	startedAt := time.Now()
+	before := w.CPUWait()
 	injectFault()
 	took := w.awaitStateOnAll(func(state string) bool { return state != "up" }).Sub(startedAt)
 	trial := measured.Trial{Elapsed: took, CPUWait: w.CPUWait() - before}
@@ -156,7 +160,8 @@ func TestClusterDetectsFailedBackend(t *testing.T) {
 			repeat := func(trials int, bound time.Duration, injectFault func()) measured.Durations {
 				return measured.RunTrials(trials, bound, func() measured.Trial { return w.measureDetection(injectFault) })
 			}
-			refused, silent := goal.refused*3/2, goal.silent*3/2
+			refused := goal.refused * 3 / 2
+			silent := goal.silent * 3 / 2
 			repeat(4, refused, w.faulty.Refuse).CheckTailLatency(t, "no node uses a server that refuses", refused)
 			repeat(2, silent, w.faulty.Hang).CheckTailLatency(t, "no node uses a silent server", silent)
 			w.checkNoneLost()
@@ -170,7 +175,8 @@ func TestMeasureFailureDetection(t *testing.T) {
 	const refusing, hushing = 100, 20
 	for _, goal := range detectionGoals {
 		w := newDetectionTest(t, goal.nodes, defaultCheckInterval)
-		refused, silent := w.repeatDetection(refusing, w.faulty.Refuse), w.repeatDetection(hushing, w.faulty.Hang)
+		refused := w.repeatDetection(refusing, w.faulty.Refuse)
+		silent := w.repeatDetection(hushing, w.faulty.Hang)
 		w.checkNoneLost()
 		refused.CheckTailLatency(t, "no node uses a server that refuses", goal.refused)
 		silent.CheckTailLatency(t, "no node uses a silent server", goal.silent)

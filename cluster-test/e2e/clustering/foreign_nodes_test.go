@@ -33,7 +33,12 @@ func TestClusterRejectsForeignNodes(t *testing.T) {
 			alter        func(n *harness.Node)
 			here, theirs string // expected in the cluster's log, and on the intruder
 		}{
-			{"secret", func(n *harness.Node) { n.Secret = filepath.Join(c.Dir, "other"); c.Keygen(n.Secret) }, "cluster secret or cluster name differs", "has a different cluster secret"},
+			{
+				"secret",
+				func(n *harness.Node) { n.Secret = filepath.Join(c.Dir, "other"); c.Keygen(n.Secret) },
+				"cluster secret or cluster name differs",
+				"has a different cluster secret",
+			},
 			{"cluster", func(n *harness.Node) { n.ClusterName = "library" }, "wrong or missing cluster name", `remote node is in cluster "shop"`},
 			{"name", func(n *harness.Node) { n.ConfiguredName = "n2" }, "", `node name "n2" is already in use`},
 		} {
@@ -139,7 +144,8 @@ func sendGarbage(c *harness.Cluster) {
 		for _, network := range []string{"udp", "tcp", "next tcp"} {
 			to := at
 			if rest, next := strings.CutPrefix(network, "next "); next {
-				network, to = rest, netip.AddrPortFrom(at.Addr(), at.Port()+1)
+				network = rest
+				to = netip.AddrPortFrom(at.Addr(), at.Port()+1)
 			}
 			for _, words := range [][]byte{noise[:1200], noise, []byte("GET / HTTP/1.1\r\nHost: a\r\n\r\n"), {0}, bytes.Repeat([]byte{0xff}, 1000)} {
 				conn, err := net.Dial(network, to.String())

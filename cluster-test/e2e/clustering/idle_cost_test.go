@@ -182,8 +182,10 @@ func TestMeasureClusterMemory(t *testing.T) {
 	again, fourth := restartAndJoin(c)
 	awaitServers(c, "app", largeServerCount)
 	<-time.After(memorySettleTime)
-	restarted, joined := again.ResidentMB(), fourth.ResidentMB()
-	result := fmt.Sprintf("%.0f MB more (%.0f MB, %.0f MB without a cluster); restarted %.0f MB, newly joined %.0f MB", together-alone, together, alone, restarted, joined)
+	restarted := again.ResidentMB()
+	joined := fourth.ResidentMB()
+	result := fmt.Sprintf("%.0f MB more (%.0f MB, %.0f MB without a cluster); restarted %.0f MB, newly joined %.0f MB",
+		together-alone, together, alone, restarted, joined)
 	t.Log(result)
 	if max(together, restarted, joined)-alone > maxExtraMB {
 		t.Error("more than", maxExtraMB, "MB")

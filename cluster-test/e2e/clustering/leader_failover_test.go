@@ -165,7 +165,8 @@ func TestMeasureWritesDuringLeaderKill(t *testing.T) {
 	var again int64
 	for range deaths {
 		longest, n := killLeaderDuringWrites(c)
-		killed, again = append(killed, longest), again+n
+		killed = append(killed, longest)
+		again = again + n
 	}
 	killed.CheckTailLatency(t, "slowest write after the leader was killed", killedGoal)
 	measured.Record(t, "slowest write on the two followers when the leader is killed", deaths,

@@ -34,7 +34,8 @@ func TestMeasureLeaderKills(t *testing.T) {
 			if _, err := c.Running()[i%2].Client().AddServer(t.Context(), "many", admin.AddServerRequest{Server: server}); err != nil {
 				t.Errorf("after kill %d: %v", i, err)
 			}
-			took, want = append(took, time.Since(startedAt)), append(want, server)
+			took = append(took, time.Since(startedAt))
+			want = append(want, server)
 			leader.Start()
 			c.AwaitFormed()
 		}

@@ -74,7 +74,9 @@ func testMixedVersions(t *testing.T, oldBinary string) {
 	c := harness.NewCluster(t, 3)
 	v := &harness.MixedCluster{Cluster: c, OldBinary: oldBinary, NewBinary: c.Binary}
 	c.WriteConf("upstream app { zone app 64k; } limit_req_zone $request_method zone=all:32k rate=1000r/s sync; limit_req zone=all;")
-	one, two, three := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	one := c.Nodes[0]
+	two := c.Nodes[1]
+	three := c.Nodes[2]
 	v.StartWith(one, v.NewBinary)
 	v.StartWith(two, v.OldBinary)
 	v.StartWith(three, v.OldBinary)

@@ -29,7 +29,8 @@ func (r *ocspResponder) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	name := q.URL.Path[1:2]
-	if r.requests[name]++; name == "b" && r.requests[name] == 1 {
+	r.requests[name]++
+	if name == "b" && r.requests[name] == 1 {
 		w.WriteHeader(http.StatusForbidden) // this node's requests must fail
 		return
 	}
@@ -41,7 +42,8 @@ func (r *ocspResponder) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 func TestClusterSharesStaples(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c, pair := harness.NewCluster(t, 3), harness.NewKeyPair(t)
+	c := harness.NewCluster(t, 3)
+	pair := harness.NewKeyPair(t)
 	if err := pair.Write(c.Dir, "site"); err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +60,9 @@ func TestClusterSharesStaples(t *testing.T) {
 	authority := httptest.NewServer(r)
 	t.Cleanup(authority.Close)
 	for _, n := range c.Nodes {
-		n.HTTP = fmt.Sprintf("ssl_certificate %[1]s/site.crt; ssl_certificate_key %[1]s/site.key; ssl_trusted_certificate %[1]s/site.crt; ssl_stapling on;", c.Dir)
+		n.HTTP = fmt.Sprintf(
+			"ssl_certificate %[1]s/site.crt; ssl_certificate_key %[1]s/site.key; ssl_trusted_certificate %[1]s/site.crt; ssl_stapling on;",
+			c.Dir)
 		for _, name := range []string{"a", "b", "c"} {
 			n.HTTP += fmt.Sprintf(" server { listen %s ssl; server_name %s.test; ssl_stapling_responder %s/%s; }", n.Addr, name, authority.URL, name)
 		}

@@ -65,7 +65,8 @@ func newCompatNode(t *testing.T, writer string) *compatNode {
 	t.Helper()
 	f := &compatNode{t: t}
 	var err error
-	if f.dir, err = os.MkdirTemp("", "weir"); err != nil { // short, because it contains a socket
+	f.dir, err = os.MkdirTemp("", "weir")
+	if err != nil { // short, because it contains a socket
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(f.dir) })
@@ -88,7 +89,12 @@ func newCompatNode(t *testing.T, writer string) *compatNode {
 func (f *compatNode) start(program string) *control.Client {
 	f.t.Helper()
 	var err error
-	f.node, err = process.Start(process.Options{Name: "weir", Program: program, Args: []string{"-p", f.dir, "-c", "weir.conf"}, LogFile: filepath.Join(f.dir, "output")})
+	f.node, err = process.Start(process.Options{
+		Name:    "weir",
+		Program: program,
+		Args:    []string{"-p", f.dir, "-c", "weir.conf"},
+		LogFile: filepath.Join(f.dir, "output"),
+	})
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -222,7 +228,8 @@ func writeV1DataArchive(t *testing.T) {
 	put("kept.state", "server 10.0.0.1:80;\nserver 10.0.0.2:80 weight=2;\n")
 	put("secret", strings.Repeat("5ec7e7", 10)+"0000\n")
 	client := f.start(program)
-	weight, drain := 3, "drain"
+	weight := 3
+	drain := "drain"
 	_, err := client.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.70.10.8:18081"})
 	if err != nil {
 		t.Fatal(err)
@@ -248,7 +255,11 @@ func writeV1DataArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.cachedResponse()
-	for name, text := range map[string]string{"id": s.ID + " " + s.Cluster.ID, "servers": describeServers(t, client), "keys": strings.Join(committedKeys(s), "")} {
+	for name, text := range map[string]string{
+		"id":      s.ID + " " + s.Cluster.ID,
+		"servers": describeServers(t, client),
+		"keys":    strings.Join(committedKeys(s), ""),
+	} {
 		put(name, text)
 	}
 	f.node.Stop(syscall.SIGQUIT, harness.Timeout)
@@ -261,7 +272,8 @@ func writeV1DataArchive(t *testing.T) {
 		files := tar.NewWriter(packed)
 		err = errors.Join(files.AddFS(os.DirFS(f.dir)), files.Close(), packed.Close())
 	}
-	if err = errors.Join(err, os.WriteFile(v1DataArchive, out.Bytes(), 0o644)); err != nil {
+	err = errors.Join(err, os.WriteFile(v1DataArchive, out.Bytes(), 0o644))
+	if err != nil {
 		t.Fatal(err)
 	}
 }

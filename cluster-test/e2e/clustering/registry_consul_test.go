@@ -27,7 +27,9 @@ type consulServer struct {
 }
 
 func startConsulServer(t *testing.T, settings string) *consulServer {
-	consul, dir, addr := program.FindOrSkip(t, "consul"), t.TempDir(), loopback.FreePortRange(t, 3)
+	consul := program.FindOrSkip(t, "consul")
+	dir := t.TempDir()
+	addr := loopback.FreePortRange(t, 3)
 	port := addr.Port()
 	conf := fmt.Sprintf(`server = true
 		node_name = "server%d"
@@ -143,7 +145,8 @@ func TestRealConsulWithACLs(t *testing.T) {
 	c.register("127.0.0.1", e[0].Addr.Port())
 	startWithPolicy := func(name string) (w *harness.Weir, policyID string) {
 		policyID = c.put("/v1/acl/policy", object{"Name": name, "Rules": service + nodes}).ID
-		token, file := c.put("/v1/acl/token", object{"Policies": []object{{"Name": name}}}), filepath.Join(t.TempDir(), "token")
+		token := c.put("/v1/acl/token", object{"Policies": []object{{"Name": name}}})
+		file := filepath.Join(t.TempDir(), "token")
 		if err := os.WriteFile(file, []byte(token.SecretID), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -34,11 +34,13 @@ func TestServersFollowRegistry(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			r, block := harness.StartFakeRegistry(t, kind)
-			e, tcp := harness.StartEndpoints(t, 3), harness.FreeAddress(t)
+			e := harness.StartEndpoints(t, 3)
+			tcp := harness.FreeAddress(t)
 			r.SetEndpoints(e[:2]...)
 			// Requests pass through both kinds of upstream.
 			upstream := "upstream app { zone app 64k; server web discovery=" + kind + "; }"
-			conf := upstream + " server { listen LISTEN; location / { proxy_pass http://app; } location /api/ { api write=on; } location /tcp { proxy_pass http://" + tcp + "; proxy_set_header Connection close; } } } " +
+			conf := upstream + " server { listen LISTEN; location / { proxy_pass http://app; } location /api/ { api write=on; } " +
+				"location /tcp { proxy_pass http://" + tcp + "; proxy_set_header Connection close; } } } " +
 				block + " stream { " + strings.Replace(upstream, "zone app", "zone tcp", 1) + " server { listen " + tcp + "; proxy_pass app; }"
 			w := harness.StartWeir(t, conf)
 			w.AwaitBackends(4, "127.0.0.1 127.0.0.2")
@@ -70,7 +72,11 @@ func checkDiscoveryLineInAPI(t *testing.T, w *harness.Weir) {
 	if err := json.Unmarshal([]byte(w.Get(path)), &servers); err != nil || len(servers) != 2 || servers[1].Parent != servers[0].ID {
 		t.Fatalf("%+v, %v", servers, err)
 	}
-	for body, want := range map[string]string{`{"max_conns":500}`: `"max_conns":500`, `{"server":"127.0.0.1:1"}`: "only be changed in the configuration file", `{"discovery":"x"}`: "unknown parameter"} {
+	for body, want := range map[string]string{
+		`{"max_conns":500}`:        `"max_conns":500`,
+		`{"server":"127.0.0.1:1"}`: "only be changed in the configuration file",
+		`{"discovery":"x"}`:        "unknown parameter",
+	} {
 		w.Await(func() error { // the node may still be starting its Raft log
 			req, _ := http.NewRequest("PATCH", fmt.Sprint("http://", w.Addr, path, servers[0].ID), strings.NewReader(body))
 			resp, err := w.HTTP.Do(req)
@@ -118,7 +124,7 @@ func awaitDiscoveryProblem(n *harness.Node, text string) {
 	n.Cluster.T.Helper()
 	n.Cluster.Await("the problem "+text, func() error {
 		s, err := n.Client().Status(n.Cluster.T.Context())
-		if got := strings.Join(s.DNSProblems, "\n"); err == nil && (!strings.Contains(got, text) || text == "" && got != "") {
+		if got := strings.Join(s.DNSProblems, "\n"); err == nil && (!strings.Contains(got, text) || (text == "" && got != "")) {
 			err = fmt.Errorf("%s reports %q", n.Name, got)
 		}
 		return err
@@ -155,11 +161,14 @@ func fetchBody(n *harness.Node, client *http.Client) string {
 func TestRegistryInCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c, e := harness.NewCluster(t, 3), harness.StartEndpoints(t, 5)
+	c := harness.NewCluster(t, 3)
+	e := harness.StartEndpoints(t, 5)
 	var registries []*registry.Server
 	for i, n := range c.Nodes {
 		r, block := harness.StartFakeRegistry(t, "kubernetes")
-		registries, n.MainConf, e[i].Zone = append(registries, r), fmt.Sprintf("%s locality zone%d;", block, i), fmt.Sprint("zone", i)
+		registries = append(registries, r)
+		n.MainConf = fmt.Sprintf("%s locality zone%d;", block, i)
+		e[i].Zone = fmt.Sprint("zone", i)
 	}
 	set := func(list ...registry.Endpoint) {
 		for _, r := range registries {
@@ -174,7 +183,8 @@ func TestRegistryInCluster(t *testing.T) {
 
 	// Each node prefers its locality, but a session stays on its server, even while that terminates.
 	jar, _ := cookiejar.New(nil)
-	anonymous, session := &http.Client{Transport: c.Transport()}, &http.Client{Transport: c.Transport(), Jar: jar}
+	anonymous := &http.Client{Transport: c.Transport()}
+	session := &http.Client{Transport: c.Transport(), Jar: jar}
 	defer anonymous.CloseIdleConnections()
 	defer session.CloseIdleConnections()
 	for i, n := range c.Nodes {
@@ -195,7 +205,14 @@ func TestRegistryInCluster(t *testing.T) {
 		t.Errorf("while draining, a new client gets %s and the session %s", got, bound)
 	}
 	output := first.CLI("upstream", "list") + c.Nodes[2].CLI("explain", "http://"+c.Nodes[2].Addr+"/")
-	for _, want := range []string{"the endpoint is terminating", "discovery=kubernetes port=http", "LOCALITY", "0 of 1 servers in zone0 are available", "spilling over", "in another locality"} {
+	for _, want := range []string{
+		"the endpoint is terminating",
+		"discovery=kubernetes port=http",
+		"LOCALITY",
+		"0 of 1 servers in zone0 are available",
+		"spilling over",
+		"in another locality",
+	} {
 		if !strings.Contains(output, want) {
 			t.Errorf("no %q in:\n%s", want, output)
 		}
@@ -240,7 +257,8 @@ func TestRegistryInCluster(t *testing.T) {
 // committed servers, which are older. After an upgrade, the new process first waits for a leader again.
 func TestMeasureRegistryWithoutLeader(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
-	c, e := harness.NewCluster(t, 3), harness.StartEndpoints(t, 2)
+	c := harness.NewCluster(t, 3)
+	e := harness.StartEndpoints(t, 2)
 	r, block := harness.StartFakeRegistry(t, "kubernetes")
 	for _, n := range c.Nodes {
 		n.MainConf = block
@@ -290,18 +308,24 @@ func TestRegistryStandaloneRestart(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	program.RequireRoot(t)
-	c, e := harness.NewCluster(t, 1), harness.StartEndpoints(t, 2)
+	c := harness.NewCluster(t, 1)
+	e := harness.StartEndpoints(t, 2)
 	r, block := harness.StartFakeRegistry(t, "consul")
 	r.SetEndpoints(e...)
 	n := c.Nodes[0]
 	conf := fmt.Sprintf(`user nobody; error_log error.log notice; pid weir.pid; data data; %s
 		http { access_log off; upstream app { zone app 64k; server web discovery=consul; } server { listen %s; location / { proxy_pass http://app; } } }`, block, n.Addr)
-	for _, err := range []error{os.Chmod(c.Dir, 0o755), os.Chmod(n.Path(""), 0o755), os.WriteFile(n.Path("weir.conf"), []byte(strings.Replace(conf, "/token", "/missing", 1)), 0o644)} {
+	for _, err := range []error{
+		os.Chmod(c.Dir, 0o755),
+		os.Chmod(n.Path(""), 0o755),
+		os.WriteFile(n.Path("weir.conf"), []byte(strings.Replace(conf, "/token", "/missing", 1)), 0o644),
+	} {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if out, err := exec.Command(c.Binary, "-t", "-p", n.Path(""), "-c", "weir.conf").CombinedOutput(); err == nil || !bytes.Contains(out, []byte(`discovery provider "consul": open `)) {
+	out, err := exec.Command(c.Binary, "-t", "-p", n.Path(""), "-c", "weir.conf").CombinedOutput()
+	if err == nil || !bytes.Contains(out, []byte(`discovery provider "consul": open `)) {
 		t.Errorf("weir -t without the token: %v: %s", err, out)
 	}
 	if err := os.WriteFile(n.Path("weir.conf"), []byte(conf), 0o644); err != nil {

@@ -61,7 +61,8 @@ func startRealRegistry(t *testing.T, kind string) *realRegistry {
 	settings, params := start(r)
 	for _, n := range c.Nodes {
 		r.addRoute(n.Host, "10.99.0.0/16 via "+r.apps.Addr.String())
-		n.MainConf = fmt.Sprintf("discovery %s { address %s; token_file %s/token; trusted_certificate %[3]s/cert.pem; timeout 1m; %s }", kind, r.url, c.Dir, settings)
+		n.MainConf = fmt.Sprintf("discovery %s { address %s; token_file %s/token; trusted_certificate %[3]s/cert.pem; timeout 1m; %s }",
+			kind, r.url, c.Dir, settings)
 	}
 	c.LocationConf = "proxy_next_upstream off;" // a retry would hide a request to a stopped server
 	r.serverLine = "discovery=" + kind + " " + params
@@ -85,7 +86,11 @@ func (r *realRegistry) writeFile(name string, data []byte) {
 // run starts a program on the registry's host. DIR in its arguments is the test's directory.
 func (r *realRegistry) run(name, args string) *process.Process {
 	p, err := process.Start(process.Options{
-		Name: name, Program: program.FindOrSkip(r.T, name), Args: strings.Fields(strings.ReplaceAll(args, "DIR", r.Dir)), LogFile: filepath.Join(r.Dir, name+".output"), Command: r.host.Command,
+		Name:    name,
+		Program: program.FindOrSkip(r.T, name),
+		Args:    strings.Fields(strings.ReplaceAll(args, "DIR", r.Dir)),
+		LogFile: filepath.Join(r.Dir, name+".output"),
+		Command: r.host.Command,
 	})
 	if err != nil {
 		r.T.Fatal(err)
@@ -99,7 +104,8 @@ func (r *realRegistry) call(method, path string, body any) ([]byte, error) {
 	data, _ := json.Marshal(body)
 	contentType := "application/json"
 	if text, ok := body.(string); ok {
-		data, contentType = []byte(text), "application/yaml"
+		data = []byte(text)
+		contentType = "application/yaml"
 	}
 	req, err := http.NewRequest(method, r.url+path, bytes.NewReader(data))
 	if err != nil {
@@ -111,7 +117,8 @@ func (r *realRegistry) call(method, path string, body any) ([]byte, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	if data, err = io.ReadAll(resp.Body); err == nil && resp.StatusCode >= 300 {
+	data, err = io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode >= 300 {
 		err = fmt.Errorf("%s %s: %s: %.500s", method, path, resp.Status, data)
 	}
 	return data, err
@@ -150,7 +157,11 @@ func (r *realRegistry) startConsul() (settings, params string) {
 	var token struct{ SecretID string }
 	_ = json.Unmarshal(r.mustCall("PUT", "/v1/acl/token", object{"Policies": []object{{"Name": "weir"}}}), &token) // weir rejects an empty token
 	r.writeFile("token", []byte(token.SecretID))
-	r.mustCall("PUT", "/v1/catalog/register", object{"Node": "apps", "Address": "10.99.0.1", "Service": object{"Service": "web", "Port": 1, "Tags": []string{"staging"}}})
+	r.mustCall("PUT", "/v1/catalog/register", object{
+		"Node":    "apps",
+		"Address": "10.99.0.1",
+		"Service": object{"Service": "web", "Port": 1, "Tags": []string{"staging"}},
+	})
 	r.create = func(service string, e registry.Endpoint) {
 		instance := object{"Service": service, "Address": e.Addr.Addr(), "Port": e.Addr.Port(), "Tags": []string{"production"}}
 		r.mustCall("PUT", "/v1/catalog/register", object{"Node": "apps", "Address": "10.99.0.1", "Service": instance})
@@ -160,12 +171,24 @@ func (r *realRegistry) startConsul() (settings, params string) {
 		var ops []object
 		after := map[netip.AddrPort]registry.Endpoint{}
 		for _, e := range list {
-			if after[e.Addr] = e; before[e.Addr] != e {
+			after[e.Addr] = e
+			if before[e.Addr] != e {
 				status := map[bool]string{false: "passing", true: "critical"}[e.Terminating]
 				ops = append(ops,
 					object{"Service": object{"Verb": "set", "Node": "apps", "Service": object{
-						"ID": e.Addr, "Service": "web", "Address": e.Addr.Addr(), "Port": e.Addr.Port(), "Tags": []string{"production"}, "Meta": object{"zone": e.Zone}}}},
-					object{"Check": object{"Verb": "set", "Check": object{"Node": "apps", "CheckID": e.Addr, "Name": "http", "ServiceID": e.Addr, "Status": status}}})
+						"ID":      e.Addr,
+						"Service": "web",
+						"Address": e.Addr.Addr(),
+						"Port":    e.Addr.Port(),
+						"Tags":    []string{"production"},
+						"Meta":    object{"zone": e.Zone},
+					}}},
+					object{
+						"Check": object{
+							"Verb":  "set",
+							"Check": object{"Node": "apps", "CheckID": e.Addr, "Name": "http", "ServiceID": e.Addr, "Status": status},
+						},
+					})
 			}
 		}
 		for addr := range before {
@@ -187,7 +210,8 @@ func (r *realRegistry) startConsul() (settings, params string) {
 // startKubernetes starts etcd and an API server. weir gets the service account and the permissions of the example.
 func (r *realRegistry) startKubernetes() (settings, params string) {
 	type object = registry.Object
-	r.run("etcd", "--data-dir DIR/etcd --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 --listen-peer-urls http://127.0.0.1:2380")
+	r.run("etcd", "--data-dir DIR/etcd --listen-client-urls http://127.0.0.1:2379 "+
+		"--advertise-client-urls http://127.0.0.1:2379 --listen-peer-urls http://127.0.0.1:2380")
 	r.writeFile("users.csv", []byte("administrator,admin,1,system:masters\n"))
 	p := r.run("kube-apiserver", `--etcd-servers http://127.0.0.1:2379 --secure-port 8443 --cert-dir DIR --tls-cert-file DIR/cert.pem --tls-private-key-file DIR/key.pem
 		--token-auth-file DIR/users.csv --authorization-mode RBAC --endpoint-reconciler-type none --service-cluster-ip-range 10.96.0.0/24
@@ -213,7 +237,8 @@ func (r *realRegistry) startKubernetes() (settings, params string) {
 	r.set = func(list []registry.Endpoint) {
 		after := slices.Collect(slices.Chunk(slices.Clone(list), 100))
 		for i := range max(len(before), len(after)) {
-			switch name := fmt.Sprint("web-", i); {
+			name := fmt.Sprint("web-", i)
+			switch {
 			case i >= len(after):
 				r.mustCall("DELETE", path+"/"+name, object{})
 			case i >= len(before):
@@ -262,7 +287,10 @@ func (r *realRegistry) apply(list []registry.Endpoint) time.Duration {
 		r.Await(n.Name+" has the ready endpoints", func() error {
 			peers, err := discoveredPeers(n)
 			up := slices.DeleteFunc(peers, func(p admin.Peer) bool { return p.State == "draining" && p.Active == 0 })
-			if err == nil && (len(up) != len(ready) || slices.ContainsFunc(up, func(p admin.Peer) bool { return p.State != "up" || ready[p.Addr] != p.Locality || p.Locality == "" })) {
+			if err == nil && (len(up) != len(ready) ||
+				slices.ContainsFunc(up, func(p admin.Peer) bool {
+					return p.State != "up" || ready[p.Addr] != p.Locality || p.Locality == ""
+				})) {
 				s, _ := n.Client().Status(r.T.Context())
 				err = fmt.Errorf("%d of %d servers, problems: %q", len(up), len(ready), s.DNSProblems)
 			}
@@ -279,7 +307,8 @@ func (r *realRegistry) replaceUnderLoad(batch int) (requests int64) {
 	grow := func(n int) {
 		for range n {
 			e := numberedEndpoint(len(servers), 3000)
-			list, servers = append(list, e), append(servers, r.serve(e.Addr.String()))
+			list = append(list, e)
+			servers = append(servers, r.serve(e.Addr.String()))
 		}
 	}
 	grow(50)
@@ -293,7 +322,8 @@ func (r *realRegistry) replaceUnderLoad(batch int) (requests int64) {
 	var inFlight sync.RWMutex // read-locked during each request
 	for _, n := range r.Nodes {
 		clients.Go(func() {
-			client, pace := &http.Client{Timeout: harness.Timeout, Transport: r.Transport()}, time.NewTicker(2*time.Millisecond)
+			client := &http.Client{Timeout: harness.Timeout, Transport: r.Transport()}
+			pace := time.NewTicker(2 * time.Millisecond)
 			defer client.CloseIdleConnections()
 			for ; ctx.Err() == nil; <-pace.C {
 				inFlight.RLock()
@@ -341,13 +371,15 @@ func (r *realRegistry) serveMany(n int) (list []registry.Endpoint) {
 // checkAllReached checks that round robin on each node reaches n different servers.
 func (r *realRegistry) checkAllReached(n int) {
 	for _, node := range r.Nodes {
-		client, reached := &http.Client{Timeout: harness.Timeout, Transport: r.Transport()}, map[string]bool{}
+		client := &http.Client{Timeout: harness.Timeout, Transport: r.Transport()}
+		reached := map[string]bool{}
 		for range n {
 			if got := fetchBody(node, client); strings.HasPrefix(got, "10.99.") {
 				reached[got] = true
 			}
 		}
-		if client.CloseIdleConnections(); len(reached) != n {
+		client.CloseIdleConnections()
+		if len(reached) != n {
 			r.T.Errorf("%d requests to %s reached %d servers", n, node.Name, len(reached))
 		}
 	}
@@ -431,7 +463,8 @@ func TestMeasureRegistries(t *testing.T) {
 					times = append(times, r.apply(list[:size-1+i%2]))
 				}
 				slices.Sort(times)
-				record(fmt.Sprintf("a change among %d endpoints reaches three nodes", size), len(times), fmt.Sprintf("median %v, max %v", times[10].Round(time.Millisecond), times[19].Round(time.Millisecond)))
+				record(fmt.Sprintf("a change among %d endpoints reaches three nodes", size), len(times),
+					fmt.Sprintf("median %v, max %v", times[10].Round(time.Millisecond), times[19].Round(time.Millisecond)))
 				if size == 50 && times[19] > time.Second {
 					t.Errorf("a change took %v", times[19])
 				}

@@ -31,7 +31,8 @@ func TestReplaceMachinesOneByOne(t *testing.T) {
 	c.WriteConf("upstream app { zone app 64k; }")
 	c.Start()
 	for i := range 3 {
-		next, old := c.NewNode(4+i), c.Nodes[i]
+		next := c.NewNode(4 + i)
+		old := c.Nodes[i]
 		next.HTTP = strings.ReplaceAll(old.HTTP, old.Addr, next.Addr)
 		c.Nodes = append(c.Nodes, next)
 		next.WriteConf()
@@ -73,15 +74,18 @@ func TestMoveAllMachines(t *testing.T) {
 	c.Start()
 	mustAddServer(c.Nodes[1], "127.0.0.1:2")
 
-	original, cp := c.Nodes[2], c.NewNode(4)
+	original := c.Nodes[2]
+	cp := c.NewNode(4)
 	who, err := os.ReadFile(original.Path("data/node.json"))
 	for _, part := range []string{"data/raft", "data/state"} { // the socket cannot be copied
 		err = errors.Join(err, os.CopyFS(cp.Path(part), os.DirFS(original.Path(part))))
 	}
-	if err = errors.Join(err, os.WriteFile(cp.Path("data/node.json"), who, 0o600)); err != nil {
+	err = errors.Join(err, os.WriteFile(cp.Path("data/node.json"), who, 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
-	cp.ConfiguredName, cp.HTTP = original.Name, strings.ReplaceAll(original.HTTP, original.Addr, cp.Addr)
+	cp.ConfiguredName = original.Name
+	cp.HTTP = strings.ReplaceAll(original.HTTP, original.Addr, cp.Addr)
 	cp.WriteConf()
 	cp.Launch()
 	cp.AwaitRejected("copy")

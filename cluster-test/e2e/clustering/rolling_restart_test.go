@@ -115,7 +115,8 @@ const firstRolling = "80308ad"
 func TestRollingUpgrade(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	former, present := harness.BuildCommit(t, firstRolling), harness.BuildWeir(t)
+	former := harness.BuildCommit(t, firstRolling)
+	present := harness.BuildWeir(t)
 	l := startAffinityTestWith(t, 3, former)
 	for i := range 300 {
 		if err := l.addClients(l.c.Nodes[i%len(l.c.Nodes)], false); err != nil {
@@ -140,7 +141,8 @@ func TestMeasureRolling(t *testing.T) {
 	l.runDuringRoll("restart")
 	l.check(10)
 	measured.Record(t, "rolling restart of five nodes under load", 1, fmt.Sprintf(
-		"%d requests, none failed; %d of %d requests with sticky cookies reached their backend, %d of %d with learned sessions", l.cookies.Load()+l.sessions.Load(),
+		"%d requests, none failed; %d of %d requests with sticky cookies reached their backend, %d of %d with learned sessions",
+		l.cookies.Load()+l.sessions.Load(),
 		l.cookies.Load()-l.cookiesLost.Load(), l.cookies.Load(), l.sessions.Load()-l.sessionsLost.Load(), l.sessions.Load()))
 }
 
@@ -210,7 +212,8 @@ func TestRollingReportsUnreachableNode(t *testing.T) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.Binary, "cluster", "restart", "--watch", "30s", "-p", others[1].Path(""), "-c", "weir.conf")
 	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

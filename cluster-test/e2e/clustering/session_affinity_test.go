@@ -46,7 +46,10 @@ func startAffinityTest(t *testing.T) *affinityTest {
 // startAffinityTestWith is like startAffinityTest with a given node count and binary.
 func startAffinityTestWith(t *testing.T, nodes int, program string) *affinityTest {
 	t.Helper()
-	l := &affinityTest{c: harness.NewCluster(t, nodes), http: &http.Client{Timeout: harness.Timeout, Transport: &http.Transport{MaxIdleConnsPerHost: affinityWorkers}}}
+	l := &affinityTest{
+		c:    harness.NewCluster(t, nodes),
+		http: &http.Client{Timeout: harness.Timeout, Transport: &http.Transport{MaxIdleConnsPerHost: affinityWorkers}},
+	}
 	t.Cleanup(l.http.CloseIdleConnections)
 	l.c.Binary = program
 	var servers strings.Builder
@@ -99,7 +102,8 @@ func (l *affinityTest) request(c *affinityClient, n *harness.Node, query string)
 
 // addClients creates one client of each kind on a node.
 func (l *affinityTest) addClients(n *harness.Node, recent bool) error {
-	cookie, session := &affinityClient{path: "/", recent: recent}, &affinityClient{path: "/shop", cookie: fmt.Sprint("session", len(l.clients)), recent: recent}
+	session := &affinityClient{path: "/shop", cookie: fmt.Sprint("session", len(l.clients)), recent: recent}
+	cookie := &affinityClient{path: "/", recent: recent}
 	if err := l.request(cookie, n, ""); err != nil {
 		return err
 	}
@@ -123,9 +127,11 @@ func (l *affinityTest) revisitAll(nodes []*harness.Node) {
 				if err != nil {
 					l.c.T.Error(err)
 				}
-				visits, losses := &l.cookies, &l.cookiesLost
+				visits := &l.cookies
+				losses := &l.cookiesLost
 				if c.path == "/shop" {
-					visits, losses = &l.sessions, &l.sessionsLost
+					visits = &l.sessions
+					losses = &l.sessionsLost
 				}
 				visits.Add(1)
 				if c.server != was {

@@ -51,7 +51,8 @@ func TestUpgradeKeepsClusterLogins(t *testing.T) {
 			var local, synced []string
 			for !stop.Load() && !t.Failed() {
 				login(s, n)(s.Nodes[(i+1)%len(s.Nodes)])
-				local, synced = append(local, s.AddKey(n, "local")), append(synced, s.AddKey(n, "synced"))
+				local = append(local, s.AddKey(n, "local"))
+				synced = append(synced, s.AddKey(n, "synced"))
 			}
 			checkKeys(s, n, "local", local)
 			checkKeys(s, n, "synced", synced)
@@ -79,7 +80,8 @@ func TestUpgradeAcrossReplication(t *testing.T) {
 		for range 6 {
 			checks = append(checks, login(s, n))
 		}
-		local, synced = append(local, s.AddKey(n, "local")), append(synced, s.AddKey(n, "synced"))
+		local = append(local, s.AddKey(n, "local"))
+		synced = append(synced, s.AddKey(n, "synced"))
 		n.CLI("upgrade", "--binary", binary, "--watch", "300ms")
 		n.AdoptNewProcess()
 		for _, check := range checks {
@@ -120,8 +122,11 @@ func get(s *harness.LoginSite, n *harness.Node, path, cookie string) (header htt
 func addState(s *harness.LoginSite, on *harness.Node) (check func()) {
 	t := s.T
 	t.Helper()
-	id, weight, drain := s.IDs.Add(1), 3, "drain"
-	server, page := fmt.Sprint("127.0.0.2:", id), fmt.Sprint("/cached/", id)
+	id := s.IDs.Add(1)
+	weight := 3
+	drain := "drain"
+	server := fmt.Sprint("127.0.0.2:", id)
+	page := fmt.Sprint("/cached/", id)
 	client := on.Client()
 	client.RequestID = admin.NewRequestID() // makes retries idempotent
 	s.Await("a new server on "+on.Name, func() error {
@@ -132,11 +137,14 @@ func addState(s *harness.LoginSite, on *harness.Node) (check func()) {
 		_, err := on.Client().EditServer(t.Context(), "edited", server, admin.ServerEdit{AdminState: &drain, Reason: "a new disk"})
 		return err
 	})
-	checkLogin, local, synced := login(s, on), s.AddKey(on, "local"), s.AddKey(on, "synced")
+	checkLogin := login(s, on)
+	local := s.AddKey(on, "local")
+	synced := s.AddKey(on, "synced")
 	var cookie, backend string
 	s.Await("an encrypted sticky cookie from "+on.Name, func() error { // until the node has the cluster's keys
 		header, body := get(s, on, "/cookie", "")
-		if cookie, _, _ = strings.Cut(header.Get("Set-Cookie"), ";"); len(cookie) < 60 {
+		cookie, _, _ = strings.Cut(header.Get("Set-Cookie"), ";")
+		if len(cookie) < 60 {
 			return fmt.Errorf("got %q", cookie)
 		}
 		backend = body

@@ -61,7 +61,8 @@ func (r *roundRobin) set(addrs ...string) {
 func (r *roundRobin) next() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.picks++; len(r.addrs) == 0 {
+	r.picks++
+	if len(r.addrs) == 0 {
 		return ""
 	}
 	return r.addrs[r.picks%len(r.addrs)]
@@ -72,7 +73,10 @@ func startCA(t *testing.T, settings map[string]any) *testCA {
 	t.Helper()
 	binary := harness.BuildTool(t, "pebble")
 	ca := &testCA{t: t, dir: t.TempDir(), addr: harness.FreeAddress(t), management: harness.FreeAddress(t), roots: x509.NewCertPool()}
-	ca.client = &http.Client{Timeout: harness.Timeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, MaxIdleConnsPerHost: 32}} //nolint:gosec // loopback
+	ca.client = &http.Client{
+		Timeout:   harness.Timeout,
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, MaxIdleConnsPerHost: 32},
+	} //nolint:gosec // loopback
 	t.Cleanup(ca.client.CloseIdleConnections)
 	if err := harness.NewKeyPair(t).Write(ca.dir, "pebble"); err != nil {
 		t.Fatal(err)
@@ -96,7 +100,9 @@ func startCA(t *testing.T, settings map[string]any) *testCA {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Stop(syscall.SIGKILL, harness.Timeout) })
-	if err := p.AwaitReady(t.Context(), harness.Timeout, func() error { return cmp.Or(harness.ProbeTCP(ca.addr), harness.ProbeTCP(ca.management)) }); err != nil {
+	if err := p.AwaitReady(t.Context(), harness.Timeout, func() error {
+		return cmp.Or(harness.ProbeTCP(ca.addr), harness.ProbeTCP(ca.management))
+	}); err != nil {
 		t.Fatal(err)
 	}
 	ca.roots.AddCert(ca.root(0))
@@ -169,7 +175,8 @@ func (ca *testCA) startResolver() string {
 
 // ServeDNS forwards TXT queries to the targets. The record of alias.test is a CNAME to that of the zone lb.test.
 func (ca *testCA) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
-	response, name := new(dns.Msg).SetReply(q), q.Question[0].Name
+	response := new(dns.Msg).SetReply(q)
+	name := q.Question[0].Name
 	switch q.Question[0].Qtype {
 	case dns.TypeA:
 		if !strings.HasPrefix(name, "nowhere") {
@@ -203,7 +210,8 @@ func (ca *testCA) newEndpoint(t *testing.T) *caEndpoint {
 	t.Helper()
 	e := &caEndpoint{id: rand.Text(), trusted: filepath.Join(t.TempDir(), "endpoint.crt")}
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: ca.addr})
-	proxy.Transport, proxy.ErrorLog = ca.client.Transport, log.New(io.Discard, "", 0)
+	proxy.Transport = ca.client.Transport
+	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if r.Request.URL.Path == newOrderPath && r.StatusCode == http.StatusCreated {
 			e.orders.Add(1)
@@ -237,7 +245,8 @@ const (
 
 // issuer returns an acme_issuer block for the endpoint.
 func (e *caEndpoint) issuer(name, more string) string {
-	return fmt.Sprintf("acme_issuer %s { uri %s%s?%s; ssl_trusted_certificate %s; accept_terms_of_service; %s } ", name, e.URL, directoryPath, e.id, e.trusted, more)
+	return fmt.Sprintf("acme_issuer %s { uri %s%s?%s; ssl_trusted_certificate %s; accept_terms_of_service; %s } ",
+		name, e.URL, directoryPath, e.id, e.trusted, more)
 }
 
 func (e *caEndpoint) checkOrders(t *testing.T, want int) {
@@ -281,7 +290,8 @@ func (ca *testCA) awaitCertificate(w *harness.Weir, addr, name string, old *x509
 		if err != nil {
 			return err
 		}
-		if leaf = chain[0]; leaf.Equal(old) {
+		leaf = chain[0]
+		if leaf.Equal(old) {
 			return fmt.Errorf("%s still has its previous certificate", name)
 		}
 		return nil

@@ -33,9 +33,11 @@ type acmeCluster struct {
 func newACMECluster(t *testing.T, caSettings map[string]any) *acmeCluster {
 	t.Helper()
 	c := &acmeCluster{ca: startCA(t, caSettings), tlsAddr: map[*harness.Node]string{}, dnsAddr: map[*harness.Node]string{}}
-	c.endpoint, c.Cluster = c.ca.newEndpoint(t), harness.NewCluster(t, 3)
+	c.endpoint = c.ca.newEndpoint(t)
+	c.Cluster = harness.NewCluster(t, 3)
 	for _, n := range c.Nodes {
-		c.tlsAddr[n], c.dnsAddr[n] = harness.FreeAddress(t), harness.FreeAddress(t)
+		c.tlsAddr[n] = harness.FreeAddress(t)
+		c.dnsAddr[n] = harness.FreeAddress(t)
 	}
 	c.validateAt(c.Nodes)
 	c.configure("")
@@ -46,7 +48,9 @@ func newACMECluster(t *testing.T, caSettings map[string]any) *acmeCluster {
 func (c *acmeCluster) validateAt(nodes []*harness.Node) {
 	var plain, secure, txt []string
 	for _, n := range nodes {
-		plain, secure, txt = append(plain, n.Addr), append(secure, c.tlsAddr[n]), append(txt, c.dnsAddr[n])
+		plain = append(plain, n.Addr)
+		secure = append(secure, c.tlsAddr[n])
+		txt = append(txt, c.dnsAddr[n])
 	}
 	c.ca.httpTargets.set(plain...)
 	c.ca.tlsTargets.set(secure...)
@@ -108,7 +112,8 @@ func TestACMECluster(t *testing.T) {
 		return nil
 	})
 	c.reload(c.Nodes...)
-	names, serials := []string{"web.test", "alpn.test", "wild.test", "any.wild.test", "any.alias.test"}, map[string]string{}
+	names := []string{"web.test", "alpn.test", "wild.test", "any.wild.test", "any.alias.test"}
+	serials := map[string]string{}
 	for _, name := range names {
 		serials[name] = c.awaitServed(name)
 	}
@@ -160,7 +165,8 @@ func TestACMELeaderKilled(t *testing.T) {
 	c.Start()
 	servers := ""
 	for i, path := range []string{challengePath, finalizePath} {
-		reached, killed := make(chan struct{}), make(chan struct{})
+		reached := make(chan struct{})
+		killed := make(chan struct{})
 		var seen atomic.Bool
 		c.endpoint.setFault(func(w http.ResponseWriter, r *http.Request, ca http.Handler) {
 			if !strings.HasPrefix(r.URL.Path, path) || seen.Swap(true) {
@@ -250,7 +256,8 @@ func TestMeasureACMERenewals(t *testing.T) {
 					continue
 				}
 				served[name(i)] = true
-				if handshakes.Add(1); err != nil && failures.Add(1) <= 10 {
+				handshakes.Add(1)
+				if err != nil && failures.Add(1) <= 10 {
 					t.Error(err)
 				}
 			}

@@ -27,7 +27,8 @@ func TestACMEInSharedConfig(t *testing.T) {
 	}
 	c.validateAt(c.Nodes)
 	shared.start()
-	shared.upstream += c.endpoint.issuer("web", "challenge http;") + "server { include @local/tls.conf; server_name web.test; ssl_certificate auto; return 200; }"
+	shared.upstream += c.endpoint.issuer("web", "challenge http;") +
+		"server { include @local/tls.conf; server_name web.test; ssl_certificate auto; return 200; }"
 	shared.mustApply(c.Nodes[0], shared.site("second", ""), "--now")
 	serial := c.awaitServed("web.test")
 

@@ -83,7 +83,8 @@ func (s knotServer) checkRecords(name string, rrtype uint16, want int) error {
 func TestACMEDynamicUpdate(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	ca, addr := startCA(t, nil), harness.FreeAddress(t)
+	ca := startCA(t, nil)
+	addr := harness.FreeAddress(t)
 	primary := startKnot(t, map[string]string{
 		"wild.test.":  "_acme-challenge.in-zone CNAME target",
 		"lb.test.":    "",
@@ -91,7 +92,8 @@ func TestACMEDynamicUpdate(t *testing.T) {
 	})
 	provider := startKnot(t, map[string]string{"test.": "_acme-challenge.alias CNAME _acme-challenge.lb"})
 	ca.txtTargets.set(primary.String())
-	e, update := ca.newEndpoint(t), "challenge dns; dns_update "+primary.String()+" key=weir delay=0 secret="
+	e := ca.newEndpoint(t)
+	update := "challenge dns; dns_update " + primary.String() + " key=weir delay=0 secret="
 	conf := "resolver " + provider.String() + "; " + e.issuer("ca", update+ca.writeFile("tsig", []byte(tsigSecret()+"\n"))+";") +
 		e.issuer("wrong", update+"data:d3Jvbmc=;") + autoServer(addr, "wrong.wild.test", "wrong") + autoServer(addr, "elsewhere.test", "")
 	names := []string{"wild.test *.wild.test", "*.in-zone.wild.test", "alias.test *.alias.test", "cname.test", "a.b.cname.test", "both.cname.test"}
@@ -113,8 +115,10 @@ func TestACMEDynamicUpdate(t *testing.T) {
 func TestACMEFailedUpdateMovesToNextChallenge(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	ca, addr := startCA(t, nil), harness.FreeAddress(t)
-	primary, provider := startKnot(t, map[string]string{"wild.test.": ""}), startKnot(t, map[string]string{"test.": ""})
+	ca := startCA(t, nil)
+	addr := harness.FreeAddress(t)
+	primary := startKnot(t, map[string]string{"wild.test.": ""})
+	provider := startKnot(t, map[string]string{"test.": ""})
 	ca.txtTargets.set(primary.String())
 	e := ca.newEndpoint(t)
 	issuer := func(name, server, secret string) string {

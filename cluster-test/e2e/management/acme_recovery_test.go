@@ -75,7 +75,8 @@ func TestACMERenewReplacesOpenOrder(t *testing.T) {
 			<-r.Context().Done()
 		},
 	}
-	endpoints, servers := map[string]*caEndpoint{}, ""
+	endpoints := map[string]*caEndpoint{}
+	servers := ""
 	for name, fault := range faults {
 		e := c.ca.newEndpoint(t)
 		e.setFault(fault)
@@ -114,8 +115,12 @@ func TestACMERenewReplacesOpenOrder(t *testing.T) {
 func TestACMEAccountRecovery(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	ca, restarted, addr := startCA(t, nil), startCA(t, nil), harness.FreeAddress(t)
-	forgetful, deactivating, e := ca.newEndpoint(t), ca.newEndpoint(t), ca.newEndpoint(t)
+	ca := startCA(t, nil)
+	restarted := startCA(t, nil)
+	addr := harness.FreeAddress(t)
+	forgetful := ca.newEndpoint(t)
+	deactivating := ca.newEndpoint(t)
+	e := ca.newEndpoint(t)
 	var firstAccount atomic.Pointer[string]
 	deactivating.setFault(editResponse("/sign-me-up", func(h http.Header, body []byte) []byte {
 		firstAccount.Store(new(h.Get("Location")))

@@ -49,7 +49,10 @@ func TestACMEIssuerSettings(t *testing.T) {
 		"externalAccountBindingRequired": true, "externalAccountMACKeys": map[string]string{"kid": macKey},
 		"profiles": map[string]any{"default": map[string]any{}, "day": map[string]any{"validityPeriod": 86400, "promoteCN": true}},
 	})
-	e, addr, streamAddr, alternate := ca.newEndpoint(t), harness.FreeAddress(t), harness.FreeAddress(t), ca.root(1)
+	e := ca.newEndpoint(t)
+	addr := harness.FreeAddress(t)
+	streamAddr := harness.FreeAddress(t)
+	alternate := ca.root(1)
 	ca.roots.AddCert(alternate)
 	eab := "external_account_key kid " + ca.writeFile("eab", []byte("\ufeff"+macKey+"\r\n")) + "; "
 	const variables = "ssl_certificate $acme_certificate; ssl_certificate_key $acme_certificate_key; ssl_certificate_cache max=2;"
@@ -87,17 +90,22 @@ func TestACMEIssuerSettings(t *testing.T) {
 func TestACMESingleNode(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	ca, addr := startCA(t, nil), harness.FreeAddress(t)
-	e, b := ca.newEndpoint(t), &harness.WeirProcess{Dir: t.TempDir(), Addr: harness.FreeAddress(t)}
-	main, accountKey := "error_log error.log notice; pid weir.pid; ", filepath.Join(b.Dir, "account.key")
+	ca := startCA(t, nil)
+	addr := harness.FreeAddress(t)
+	e := ca.newEndpoint(t)
+	b := &harness.WeirProcess{Dir: t.TempDir(), Addr: harness.FreeAddress(t)}
+	main := "error_log error.log notice; pid weir.pid; "
+	accountKey := filepath.Join(b.Dir, "account.key")
 	if os.Geteuid() == 0 {
 		main += "user nobody; "
 	}
-	if err := errors.Join(os.Chmod(filepath.Dir(b.Dir), 0o755), os.Chmod(b.Dir, 0o755), os.WriteFile(accountKey, harness.NewKeyPair(t).Key, 0o600)); err != nil {
+	if err := errors.Join(os.Chmod(filepath.Dir(b.Dir), 0o755), os.Chmod(b.Dir, 0o755),
+		os.WriteFile(accountKey, harness.NewKeyPair(t).Key, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	ca.tlsTargets.set(addr)
-	b.ReplaceConf(t, main+"http { access_log off; client_body_temp_path temp; proxy_temp_path temp; "+e.issuer("ca", "challenge tls-alpn; account_key account.key;")+
+	b.ReplaceConf(t, main+"http { access_log off; client_body_temp_path temp; proxy_temp_path temp; "+
+		e.issuer("ca", "challenge tls-alpn; account_key account.key;")+
 		"server { listen "+b.Addr+"; } "+autoServer(addr, "single.test", "")+"}")
 	var leaf *x509.Certificate
 	awaitCertificate := func(isNew bool) {
@@ -153,7 +161,8 @@ func replaceCertificate(t *testing.T, name string) caFault {
 		t.Fatal(err)
 	}
 	return editResponse("/", func(h http.Header, body []byte) []byte {
-		if h.Del("Link"); strings.HasPrefix(h.Get("Content-Type"), "application/pem") {
+		h.Del("Link")
+		if strings.HasPrefix(h.Get("Content-Type"), "application/pem") {
 			return pair.Certificate
 		}
 		return bytes.Replace(body, []byte("renewalInfo"), []byte("noRenewalInfo"), 1)
@@ -164,8 +173,11 @@ func replaceCertificate(t *testing.T, name string) caFault {
 func TestACMEFailures(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	ca, addr := startCA(t, map[string]any{"domainBlocklist": []string{"blocked.test"}}), harness.FreeAddress(t)
-	closedCA, healthy, down := startCA(t, nil), ca.newEndpoint(t), loopback.RefusingAddr(t).String()
+	ca := startCA(t, map[string]any{"domainBlocklist": []string{"blocked.test"}})
+	addr := harness.FreeAddress(t)
+	closedCA := startCA(t, nil)
+	healthy := ca.newEndpoint(t)
+	down := loopback.RefusingAddr(t).String()
 	var limited atomic.Int32
 	withFault := func(name string, f caFault) string {
 		e := ca.newEndpoint(t)
@@ -181,8 +193,10 @@ func TestACMEFailures(t *testing.T) {
 		{"down", "acme_issuer down { uri https://" + down + "/dir; } ", "down: cannot reach the CA: "},
 		{"slow", withFault("slow", hang), ""},
 		{"broken", withFault("broken", respondWithProblem(directoryPath, 503, "serverInternal", new(atomic.Int32))), "broken: the CA is unavailable: "},
-		{"limited", withFault("limited", respondWithProblem(newOrderPath, 429, "rateLimited", &limited)), "limited: the CA's rate limit is exceeded: line one line two"},
-		{"names", withFault("names", replaceCertificate(t, "other.test")), "names: the CA returned an unusable certificate: the certificate is for other names than those ordered: other.test"},
+		{"limited", withFault("limited", respondWithProblem(newOrderPath, 429, "rateLimited", &limited)),
+			"limited: the CA's rate limit is exceeded: line one line two"},
+		{"names", withFault("names", replaceCertificate(t, "other.test")),
+			"names: the CA returned an unusable certificate: the certificate is for other names than those ordered: other.test"},
 		{"key", withFault("key", replaceCertificate(t, "key.test")), "key: the CA returned an unusable certificate: the certificate is for another key"},
 		{"clock", withFault("clock", wrongClock), "clock: this node's clock differs from the CA's by 72h0m0s; synchronize it"},
 		{"closed", closedCA.newEndpoint(t).issuer("closed", "challenge http;"), "check that closed.test points to weir and that port 80 is open"},
@@ -221,7 +235,8 @@ func TestACMEFailures(t *testing.T) {
 func TestACMERenewal(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	ca, addr := startCA(t, map[string]any{"profiles": map[string]any{"default": map[string]any{"validityPeriod": 10}}}), harness.FreeAddress(t)
+	ca := startCA(t, map[string]any{"profiles": map[string]any{"default": map[string]any{"validityPeriod": 10}}})
+	addr := harness.FreeAddress(t)
 	e := ca.newEndpoint(t)
 	var replacing atomic.Int32
 	e.setFault(func(w http.ResponseWriter, r *http.Request, ca http.Handler) {
@@ -259,7 +274,8 @@ func TestACMEDocumentedSites(t *testing.T) {
 				conf = strings.TrimSuffix(strings.TrimSpace(block), "}")
 			}
 		}
-		e, addr := ca.newEndpoint(t), harness.FreeAddress(t)
+		e := ca.newEndpoint(t)
+		addr := harness.FreeAddress(t)
 		conf = e.issuer("pebble", "") + strings.NewReplacer("listen 80;", "listen LISTEN;", "listen 443 ssl;", "listen "+addr+" ssl;",
 			"192.168.33.11:8080", backend, "192.168.33.12:8080", backend, "127.0.0.1:3000", backend).Replace(conf)
 		cfg, err := harness.LoadConfig(strings.ReplaceAll(conf, "LISTEN", "80"))

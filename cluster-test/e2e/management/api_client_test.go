@@ -24,7 +24,9 @@ func basicAuth(user, password string) string {
 
 // startGuardedAPI runs an API in locations with different access checks. It returns a bearer token for /jwt.
 func startGuardedAPI(t *testing.T) (w *harness.Weir, bearer string) {
-	dir, encode, key := t.TempDir(), base64.RawURLEncoding.EncodeToString, []byte(strings.Repeat("k", 32))
+	dir := t.TempDir()
+	encode := base64.RawURLEncoding.EncodeToString
+	key := []byte(strings.Repeat("k", 32))
 	for name, text := range map[string]string{
 		"users": "ann:{PLAIN}secret\nj\xf6rg\x1b" + strings.Repeat("x", 300) + ":{PLAIN}secret\nlog on me:{PLAIN}secret\n",
 		"keys":  `{"keys":[{"kty":"oct","k":"` + encode(key) + `"}]}`,
@@ -74,7 +76,7 @@ func TestAPIRefusesDNSRebinding(t *testing.T) {
 			header = append(header, "Authorization", c.authorization)
 		}
 		r := apiRequest(t, "DELETE", "http://"+w.Addr+"/"+c.location+"/9/connections", "", header...)
-		if r.status != c.want || c.want == 403 && !strings.Contains(r.body, "server_name") {
+		if r.status != c.want || (c.want == 403 && !strings.Contains(r.body, "server_name")) {
 			t.Errorf("%+v: %+v", c, r)
 		}
 	}
@@ -105,7 +107,8 @@ func TestAPIRecordsOnlyVerifiedUsers(t *testing.T) {
 		{"basic", basicAuth("log on me", "secret"), `log on\x20me at `},
 		{"jwt", bearer, "robot at "},
 	} {
-		r := apiRequest(t, "POST", "http://"+w.Addr+"/"+c.location+"/9/http/upstreams/app/servers", fmt.Sprintf(`{"server":"127.0.0.1:%d"}`, 10+i), "Authorization", c.authorization)
+		r := apiRequest(t, "POST", "http://"+w.Addr+"/"+c.location+"/9/http/upstreams/app/servers",
+			fmt.Sprintf(`{"server":"127.0.0.1:%d"}`, 10+i), "Authorization", c.authorization)
 		var changes []admin.ServerChangeRecord
 		if err := json.Unmarshal([]byte(w.Get("/open/weir/1/changes")), &changes); err != nil || r.status != 201 {
 			t.Fatalf("%+v: %+v, %v", c, r, err)

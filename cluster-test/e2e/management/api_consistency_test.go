@@ -35,7 +35,8 @@ func apiRequest(t *testing.T, method, url, body string, header ...string) apiRes
 	}
 	client := http.DefaultClient
 	for i := 0; i < len(header); i += 2 {
-		switch name, value := header[i], header[i+1]; name {
+		name, value := header[i], header[i+1]
+		switch name {
 		case "Host":
 			req.Host = value
 		case "Socket":
@@ -127,7 +128,11 @@ func TestAPILinearizable(t *testing.T) {
 	c.Nodes[1].Kill()
 	c.Nodes[2].Kill()
 	c.Await("reads that are marked stale", func() error {
-		for _, r := range []apiResponse{apiRequest(t, "GET", serversURL(first), ""), apiRequest(t, "GET", keyvalURL(first)+"?key=n", ""), controlRequest(first, "GET", "upstreams/app", "")} {
+		for _, r := range []apiResponse{
+			apiRequest(t, "GET", serversURL(first), ""),
+			apiRequest(t, "GET", keyvalURL(first)+"?key=n", ""),
+			controlRequest(first, "GET", "upstreams/app", ""),
+		} {
 			if r.status != 200 {
 				t.Fatalf("a read without a quorum: %+v", r)
 			} else if !r.stale {
@@ -150,7 +155,9 @@ func readsFollowWrites(t *testing.T, c *harness.Cluster) {
 		return r
 	}
 	for i := range 30 {
-		a, b, d := c.Nodes[i%3], c.Nodes[(i+1)%3], c.Nodes[(i+2)%3]
+		a := c.Nodes[i%3]
+		b := c.Nodes[(i+1)%3]
+		d := c.Nodes[(i+2)%3]
 		id := fmt.Sprint(expect(apiRequest(t, "POST", serversURL(a), `{"server":"127.0.0.1:10"}`), 201, "").server().ID)
 		expect(apiRequest(t, "PATCH", serversURL(b)+id, `{"weight":7}`), 200, `"weight":7`)
 		expect(controlRequest(d, "GET", "upstreams/app", ""), 200, `"weight":7`)

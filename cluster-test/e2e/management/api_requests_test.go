@@ -43,7 +43,8 @@ func TestAPIRequestTraces(t *testing.T) {
 	}); err != nil || got.ID == "" {
 		t.Fatal(err)
 	}
-	if got.ID != repeated || got.URI != "/repeated?a=…" || got.Status != 200 || got.Upstream != "app" || len(got.Attempts) != 2 || got.Attempts[0].Error != "no connection" || got.Attempts[1].Status != 200 {
+	if got.ID != repeated || got.URI != "/repeated?a=…" || got.Status != 200 || got.Upstream != "app" ||
+		len(got.Attempts) != 2 || got.Attempts[0].Error != "no connection" || got.Attempts[1].Status != 200 {
 		t.Errorf("%+v", got)
 	}
 	if len(got.LeftOut) != 2 || got.LeftOut[0].Reason != "unavail" || got.LeftOut[1].Reason != "down" {
@@ -53,7 +54,8 @@ func TestAPIRequestTraces(t *testing.T) {
 	if got := w.Get("/api/weir/1/requests/" + fine); got != "404" {
 		t.Errorf("trace of a successful request: got %s, want 404", got)
 	}
-	tracedID, failed := id("/fine?trace=1"), id("/bad")
+	tracedID := id("/fine?trace=1")
+	failed := id("/bad")
 	id("/bad")
 	if err := harness.WaitFor(t.Context(), func() error {
 		var list []traced

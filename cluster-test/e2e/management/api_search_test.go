@@ -104,7 +104,8 @@ func TestAPIKeyvalSearch(t *testing.T) {
 	}
 	resp.Body.Close()
 	for path, want := range map[string]string{
-		"/public/weir/1/keyvals":                       `[{"name":"flags","protocol":"http","type":"string","shared":false,"timeout_ms":0,"entries":3,"used":394,"size":32768}]`,
+		"/public/weir/1/keyvals": `[{"name":"flags","protocol":"http","type":"string","shared":false,` +
+			`"timeout_ms":0,"entries":3,"used":394,"size":32768}]`,
 		"/public/weir/1/keyvals/flags":                 "403",
 		"/api/weir/1/keyvals/none":                     "404",
 		"/api/weir/1/keyvals/flags?search=A":           `{"matched":1,"entries":[{"key":"a","value":"off"}]}`,

@@ -75,8 +75,12 @@ func TestAPIClient(t *testing.T) {
 		t.Errorf("requests %+v, connections %+v, %+v", stats.HTTPRequests, stats.Connections, stats.NginxInfo)
 	}
 
-	five, backup := 5, true
-	added, deleted, updated, err := client.UpdateHTTPServers(ctx, "app", []plus.UpstreamServer{{Server: servers[0], Weight: &five}, {Server: servers[1], Backup: &backup, FailTimeout: "3s"}})
+	five := 5
+	backup := true
+	added, deleted, updated, err := client.UpdateHTTPServers(ctx, "app", []plus.UpstreamServer{
+		{Server: servers[0], Weight: &five},
+		{Server: servers[1], Backup: &backup, FailTimeout: "3s"},
+	})
 	if err != nil || len(added) != 1 || len(deleted) != 0 || len(updated) != 1 {
 		t.Fatalf("added %v, deleted %v, updated %v: %v", added, deleted, updated, err)
 	}
@@ -106,7 +110,8 @@ func TestAPIClient(t *testing.T) {
 // name.
 func TestAPIStream(t *testing.T) {
 	t.Parallel()
-	db, late := harness.FreeAddress(t), harness.FreeAddress(t)
+	db := harness.FreeAddress(t)
+	late := harness.FreeAddress(t)
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -134,7 +139,8 @@ func TestAPIStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, two := t.Context(), 2
+	ctx := t.Context()
+	two := 2
 	if err := client.AddStreamServer(ctx, "app", plus.StreamUpstreamServer{Server: "127.0.0.1:11", Weight: &two}); err != nil {
 		t.Error(err)
 	}
@@ -149,10 +155,12 @@ func TestAPIStream(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p := stats.StreamUpstreams["app"].Peers; len(p) != 2 || p[0].Server != "127.0.0.1:10" || p[1].Weight != 2 || len(stats.Upstreams) != 1 || len(stats.Upstreams["app"].Peers) != 1 {
+	p := stats.StreamUpstreams["app"].Peers
+	if len(p) != 2 || p[0].Server != "127.0.0.1:10" || p[1].Weight != 2 || len(stats.Upstreams) != 1 || len(stats.Upstreams["app"].Peers) != 1 {
 		t.Errorf("%+v, %+v", stats.StreamUpstreams, stats.Upstreams)
 	}
-	if p := stats.StreamUpstreams["late"].Peers[0]; p.FirstByteTime < int(after.Milliseconds()) || int(p.ResponseTime) < p.FirstByteTime || p.ConnectTime > p.FirstByteTime {
+	if p := stats.StreamUpstreams["late"].Peers[0]; p.FirstByteTime < int(after.Milliseconds()) ||
+		int(p.ResponseTime) < p.FirstByteTime || p.ConnectTime > p.FirstByteTime {
 		t.Errorf("%+v", p)
 	}
 	if got := w.Get("/api/9/stream/zone_sync"); got != "404" || stats.StreamZoneSync != nil {
@@ -252,7 +260,8 @@ func TestAPILimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Body.Close()
-	if got := w.Get("/api/9/http/limit_reqs/often"); r.StatusCode != http.StatusNoContent || got != `{"passed":0,"delayed":0,"rejected":0,"delayed_dry_run":0,"rejected_dry_run":0}` {
+	got := w.Get("/api/9/http/limit_reqs/often")
+	if r.StatusCode != http.StatusNoContent || got != `{"passed":0,"delayed":0,"rejected":0,"delayed_dry_run":0,"rejected_dry_run":0}` {
 		t.Errorf("%s, then %s", r.Status, got)
 	}
 }
@@ -278,10 +287,13 @@ func TestMetrics(t *testing.T) {
 		t.Errorf("%v %v", problems, err)
 	}
 	for _, want := range []string{
-		`weir_zone_responses_total{code="204",kind="server",zone="front"} 1`, `weir_zone_responses_total{code="502",kind="server",zone="front"} 1`,
-		`weir_upstream_server_fails_total{server="127.0.0.1:9",upstream="app"} 1`, `weir_upstream_server_state{server="127.0.0.1:9",state="up",upstream="app"} 1`,
+		`weir_zone_responses_total{code="204",kind="server",zone="front"} 1`,
+		`weir_zone_responses_total{code="502",kind="server",zone="front"} 1`,
+		`weir_upstream_server_fails_total{server="127.0.0.1:9",upstream="app"} 1`,
+		`weir_upstream_server_state{server="127.0.0.1:9",state="up",upstream="app"} 1`,
 		`weir_limit_outcomes_total{outcome="passed",zone="often"} 1`,
-		`weir_upstream_server_response_seconds_count{server="127.0.0.1:9",upstream="app"} 0`, `weir_requests_in_work 1`,
+		`weir_upstream_server_response_seconds_count{server="127.0.0.1:9",upstream="app"} 0`,
+		`weir_requests_in_work 1`,
 		`weir_requests_in_flight 1`,
 	} {
 		if !strings.Contains(text, want+"\n") {

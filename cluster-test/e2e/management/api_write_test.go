@@ -34,7 +34,8 @@ func sendConcurrently(w *harness.Weir, n int, method, path, ifMatch string, body
 // others are rejected.
 func TestAPIConcurrentWrites(t *testing.T) {
 	t.Parallel()
-	w := harness.StartWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9; server 127.0.0.1:10 route=ten; } server { listen LISTEN; location /api/ { api write=on; } }`)
+	w := harness.StartWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9; `+
+		`server 127.0.0.1:10 route=ten; } server { listen LISTEN; location /api/ { api write=on; } }`)
 	type server struct {
 		ID     uint64
 		Server string
@@ -61,13 +62,15 @@ func TestAPIConcurrentWrites(t *testing.T) {
 			t.Errorf("%v with a stale ETag: got %s and ETag %s, want 412 and %s", r, got.Status, got.Header.Get("ETag"), second)
 		}
 	}
-	if got := w.ServersRequest("PATCH", path, `{"weight":1}`, `"other", `+second, nil); got.StatusCode != 200 || got.Header.Get("ETag") == second || got.Header.Get("ETag") == "" {
+	got := w.ServersRequest("PATCH", path, `{"weight":1}`, `"other", `+second, nil)
+	if got.StatusCode != 200 || got.Header.Get("ETag") == second || got.Header.Get("ETag") == "" {
 		t.Errorf("write with the current ETag: %s, ETag %s after %s; want 200 and a new ETag", got.Status, got.Header.Get("ETag"), second)
 	}
 
 	for i, want := range []string{"127.0.0.1:12", "127.0.0.1:13", "127.0.0.1:14"} { // a configured server, one with a route, and one added by the API
 		var moved server
-		if resp := w.ServersRequest("PATCH", fmt.Sprintf("/%d", list[i].ID), fmt.Sprintf(`{"server":%q,"weight":3}`, want), "", &moved); resp.StatusCode != 200 || moved.Server != want || moved.Weight != 3 {
+		resp := w.ServersRequest("PATCH", fmt.Sprintf("/%d", list[i].ID), fmt.Sprintf(`{"server":%q,"weight":3}`, want), "", &moved)
+		if resp.StatusCode != 200 || moved.Server != want || moved.Weight != 3 {
 			t.Errorf("%s: %s %+v", want, resp.Status, moved)
 		}
 		if same := moved.ID == list[i].ID; same != (i == 1) {
@@ -93,7 +96,8 @@ func TestAPIAcceptsExplicitDefaults(t *testing.T) {
 	w := harness.StartWeir(t, `resolver 127.0.0.1:9; upstream app { zone app 64k; hash $uri; server 127.0.0.1:9; server 127.0.0.1:10 route=ten; }
 		server { listen LISTEN; location /api/ { api write=on; } } }
 		stream { upstream app { zone db 64k; hash $remote_addr; server 127.0.0.1:9; }`)
-	const defaults = `"weight":1,"max_conns":0,"max_fails":1,"fail_timeout":"10s","slow_start":"0s","route":"","service":"","backup":false,"down":false,"drain":false}`
+	const defaults = `"weight":1,"max_conns":0,"max_fails":1,"fail_timeout":"10s","slow_start":"0s",` +
+		`"route":"","service":"","backup":false,"down":false,"drain":false}`
 	send := func(method, url, body string, want int) (object map[string]any) {
 		t.Helper()
 		r := apiRequest(t, method, url, body)
@@ -146,7 +150,8 @@ func TestAPIAddressChangeKeepsConcurrentEdit(t *testing.T) {
 		bodies := []string{fmt.Sprintf(`{"server":"127.0.0.1:%d"}`, 10+round), fmt.Sprintf(`{"weight":%d}`, round)}
 		statuses := sendConcurrently(w, 2, "PATCH", path, "", func(i int) string { return bodies[i] })
 		var got apiServer
-		if w.ServersRequest("GET", path, "", "", &got); statuses[200] != 2 || got.Weight != round {
+		w.ServersRequest("GET", path, "", "", &got)
+		if statuses[200] != 2 || got.Weight != round {
 			t.Fatalf("round %d: statuses %v, weight %d", round, statuses, got.Weight)
 		}
 	}

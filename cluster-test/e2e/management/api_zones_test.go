@@ -15,7 +15,8 @@ import (
 // TestAPIZones reads every kind of zone and the cluster state, as the NGINX Prometheus exporter does.
 func TestAPIZones(t *testing.T) {
 	t.Parallel()
-	c, app := harness.NewCluster(t, 2), harness.StartNamedBackend(t, "app")
+	c := harness.NewCluster(t, 2)
+	app := harness.StartNamedBackend(t, "app")
 	streams := map[*harness.Node]string{}
 	for _, n := range c.Nodes {
 		streams[n] = harness.FreeAddress(t)
@@ -53,7 +54,8 @@ func TestAPIZones(t *testing.T) {
 		for name, want := range map[string]struct{ entries, pages uint64 }{
 			"both": {3, 16}, "db": {1, 16}, "sessions": {1, 256}, "pages": {1, 256}, "unused": {0, 256}, "flags": {2, 16}, "rate": {1, 256}, "clients": {0, 16},
 		} {
-			z, entries := stats.Slabs[name], uint64(0)
+			z := stats.Slabs[name]
+			entries := uint64(0)
 			for _, slot := range z.Slots {
 				entries += slot.Used
 			}
@@ -62,7 +64,8 @@ func TestAPIZones(t *testing.T) {
 			}
 		}
 		z := stats.StreamZoneSync
-		if z == nil || len(z.Zones) != 2 || z.Zones["sessions"].RecordsTotal != 1 || z.Zones["rate"].RecordsTotal != 1 || len(stats.Slabs["conns"].Slots) == 0 ||
+		if z == nil || len(z.Zones) != 2 || z.Zones["sessions"].RecordsTotal != 1 ||
+			z.Zones["rate"].RecordsTotal != 1 || len(stats.Slabs["conns"].Slots) == 0 ||
 			z.Status.NodesOnline != 1 || min(z.Status.MsgsIn, z.Status.MsgsOut, z.Status.BytesIn, z.Status.BytesOut) == 0 {
 			return fmt.Errorf("zone_sync: %+v; conns: %+v", z, stats.Slabs["conns"])
 		}

@@ -103,7 +103,8 @@ func (w window) awaitAndAct(element, script string) {
 // fill waits for a form field and sets its value, as typing or selecting would.
 func (w window) fill(selector, value string) {
 	w.t.Helper()
-	w.awaitAndAct(fmt.Sprintf("document.querySelector(%q)", selector), fmt.Sprintf("e.value = %q; for (const name of ['input', 'change']) e.dispatchEvent(new Event(name));", value))
+	w.awaitAndAct(fmt.Sprintf("document.querySelector(%q)", selector),
+		fmt.Sprintf("e.value = %q; for (const name of ['input', 'change']) e.dispatchEvent(new Event(name));", value))
 }
 
 // choose waits for the radio button of a dialog that has the given value, and selects it.

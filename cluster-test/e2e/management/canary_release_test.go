@@ -99,7 +99,12 @@ func TestReleaseAPI(t *testing.T) {
 		{"nosuch", `{"to":"app"}`, `404 upstream "nosuch" not found`, "old"},
 		{"app", `{"to":"empty"}`, `409 cannot shift traffic from upstream "app" to canary upstream "empty": upstream "empty" has no servers`, "old"},
 		{"app", `{"to":"off"}`, `409 cannot shift traffic from upstream "app" to canary upstream "off": no server of upstream "off" is up`, "old"},
-		{"blue", `{"to":"green"}`, `409 cannot shift traffic from upstream "blue" to canary upstream "green": upstreams "blue" and "green" both have a server with route=a`, "old"},
+		{
+			"blue",
+			`{"to":"green"}`,
+			`409 cannot shift traffic from upstream "blue" to canary upstream "green": upstreams "blue" and "green" both have a server with route=a`,
+			"old",
+		},
 		{"off", `{"to":"app"}`, `400 upstream "off" has no "zone" directive`, "old"},
 		{"app", `{"to":"app"}`, `400 cannot release upstream "app" to itself`, "old"},
 		{"app", `{}`, `400 a release needs the names of two upstreams`, "old"},
@@ -139,7 +144,8 @@ func TestReleaseAPI(t *testing.T) {
 			}
 		})
 	}
-	if starts.Wait(); accepted.Load() != 1 {
+	starts.Wait()
+	if accepted.Load() != 1 {
 		t.Errorf("%d concurrent releases were accepted", accepted.Load())
 	}
 }
@@ -184,7 +190,8 @@ func addrs(c *harness.Cluster) (list []string) {
 func TestReleaseAcrossKilledLeader(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c, canaryErrors := harness.NewCluster(t, 3), new(atomic.Int64)
+	c := harness.NewCluster(t, 3)
+	canaryErrors := new(atomic.Int64)
 	conf := releaseGuideConf(t, canaryErrors)
 	c.Configure(conf)
 	c.Start()
@@ -206,7 +213,8 @@ func TestReleaseAcrossKilledLeader(t *testing.T) {
 	stop()
 	awaitSides(c, "old")
 	survivor := c.Running()[0]
-	expectOutput(survivor, `(?s)rolled back, all clients on app.*canary +app_v2.*rolled back at 50%: 5xx rate [\d.]+% .* compared with 0.0%`, "release", "status")
+	expectOutput(survivor, `(?s)rolled back, all clients on app.*canary +app_v2.*rolled back at 50%: 5xx rate [\d.]+% .* compared with 0.0%`,
+		"release", "status")
 	expectOutput(survivor, "notice: release of app to app_v2 failed: rolled back at 50%", "status")
 
 	canaryErrors.Store(0)
@@ -242,7 +250,8 @@ func TestReleaseAcrossKilledLeader(t *testing.T) {
 func TestReleaseDashboard(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	open, canaryErrors := openBrowser(t), new(atomic.Int64)
+	open := openBrowser(t)
+	canaryErrors := new(atomic.Int64)
 	w := harness.StartWeir(t, releaseGuideConf(t, canaryErrors))
 	desktop := open("http://"+w.Addr+"/dashboard.html", 1440, 900)
 	desktop.follow("Releases")

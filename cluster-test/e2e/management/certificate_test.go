@@ -32,7 +32,8 @@ func newTestCertificate(t *testing.T, name string) testCertificate {
 	t.Helper()
 	dir := t.TempDir()
 	pair, err := selfsigned.Generate(selfsigned.ECDSA, name)
-	if err = errors.Join(err, pair.Write(dir, "site")); err != nil {
+	err = errors.Join(err, pair.Write(dir, "site"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	return testCertificate{pair, name, filepath.Join(dir, "site.crt"), filepath.Join(dir, "site.key")}
@@ -88,8 +89,10 @@ func (c testCertificate) filesWithKey(t *testing.T, dir string) (found []string)
 func TestAddedCertificateOnOneNode(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	o, addr := startCLINode(t, "127.0.0.1:1"), harness.FreeAddress(t)
-	one, two := newTestCertificate(t, "one.test"), newTestCertificate(t, "two.test")
+	o := startCLINode(t, "127.0.0.1:1")
+	addr := harness.FreeAddress(t)
+	one := newTestCertificate(t, "one.test")
+	two := newTestCertificate(t, "two.test")
 	want := func(command string, parts ...string) {
 		t.Helper()
 		out, _ := o.run(strings.Fields(command)...)
@@ -111,7 +114,9 @@ func TestAddedCertificateOnOneNode(t *testing.T) {
 	want("cert add spare "+two.chainFile+" "+two.keyFile, "added certificate spare", `"ssl_certificate managed:spare;"`)
 
 	conf, err := os.ReadFile(o.conf)
-	if err = errors.Join(err, os.WriteFile(o.conf, fmt.Appendf(conf, " stream { server { listen %s ssl; ssl_certificate managed:shop; return a; } }", addr), 0o644)); err != nil {
+	err = errors.Join(err, os.WriteFile(o.conf,
+		fmt.Appendf(conf, " stream { server { listen %s ssl; ssl_certificate managed:shop; return a; } }", addr), 0o644))
+	if err != nil {
 		t.Fatal(err)
 	}
 	o.mustRun("-s", "reload")
@@ -150,7 +155,8 @@ func TestAddedCertificateOnOneNode(t *testing.T) {
 func stopByPIDFile(t *testing.T, pidFile, output string) {
 	text, err := os.ReadFile(pidFile)
 	pid, pidErr := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err = errors.Join(err, pidErr); err != nil {
+	err = errors.Join(err, pidErr)
+	if err != nil {
 		t.Fatal(err)
 	}
 	p, err := process.Adopt("weir", output, pid)
@@ -165,8 +171,10 @@ func stopByPIDFile(t *testing.T, pidFile, output string) {
 func TestClusterCertificates(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c, tlsAddrs := harness.NewCluster(t, 3), map[*harness.Node]string{}
-	one, two := newTestCertificate(t, "one.test"), newTestCertificate(t, "two.test")
+	c := harness.NewCluster(t, 3)
+	tlsAddrs := map[*harness.Node]string{}
+	one := newTestCertificate(t, "one.test")
+	two := newTestCertificate(t, "two.test")
 	configure := func(n *harness.Node) {
 		tlsAddrs[n] = harness.FreeAddress(t)
 		n.HTTP = fmt.Sprintf(`server { listen %s ssl; ssl_certificate managed:shop; return 204; }
@@ -184,7 +192,8 @@ func TestClusterCertificates(t *testing.T) {
 		n.Launch()
 		var err error
 		c.Await("the TLS port of "+n.Name, func() error {
-			if err = cert.checkServedAt(tlsAddrs[n]); errors.Is(err, syscall.ECONNREFUSED) {
+			err = cert.checkServedAt(tlsAddrs[n])
+			if errors.Is(err, syscall.ECONNREFUSED) {
 				return err
 			}
 			return nil
@@ -207,7 +216,9 @@ func TestClusterCertificates(t *testing.T) {
 		configure(n)
 	}
 	c.Start()
-	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	n1 := c.Nodes[0]
+	n2 := c.Nodes[1]
+	n3 := c.Nodes[2]
 	c.AwaitProblems(func() {}, "certificate_pending/managed:shop")
 	awaitPage(n1, "/metrics", `weir_tls_certificate_pending{file="managed:shop",name="shop"} 1`)
 	n2.CLI("cert", "add", "shop", one.chainFile, one.keyFile)
@@ -252,8 +263,11 @@ func TestClusterCertificates(t *testing.T) {
 func TestDashboardCertificates(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	open, c := openBrowser(t), harness.NewCluster(t, 1)
-	n, file, spare := c.Nodes[0], newTestCertificate(t, "file.test"), newTestCertificate(t, markup)
+	open := openBrowser(t)
+	c := harness.NewCluster(t, 1)
+	n := c.Nodes[0]
+	file := newTestCertificate(t, "file.test")
+	spare := newTestCertificate(t, markup)
 	n.HTTP = fmt.Sprintf(`acme_issuer down { uri https://%s/dir; challenge tls-alpn; }
 		server { listen %s; location = / { dashboard; } location /api { api write=on; } }
 		server { listen %[3]s ssl; ssl_certificate %s; ssl_certificate_key %s; }
@@ -270,7 +284,8 @@ func TestDashboardCertificates(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Body.Close(); r.StatusCode != want {
+		r.Body.Close()
+		if r.StatusCode != want {
 			t.Errorf("renewal of %s: got status %d, want %d", name, r.StatusCode, want)
 		}
 	}

@@ -99,7 +99,8 @@ func (o *cliNode) sampleBackends(n int) string {
 // TestCLIChangesApplyAndPersist checks that CLI changes affect the next request and survive a restart.
 func TestCLIChangesApplyAndPersist(t *testing.T) {
 	t.Parallel()
-	one, two := harness.StartNamedBackend(t, "one"), harness.StartNamedBackend(t, "two")
+	one := harness.StartNamedBackend(t, "one")
+	two := harness.StartNamedBackend(t, "two")
 	o := startCLINode(t, one)
 	step := func(want string, args ...string) {
 		t.Helper()
@@ -112,7 +113,8 @@ func TestCLIChangesApplyAndPersist(t *testing.T) {
 	step("two", "upstream", "drain", "app", one, "--why", "new disk")
 	step("502 Bad Gateway", "upstream", "set", "app", two, "down", "--json")
 	step("two", "upstream", "up", "app", two)
-	if out := o.mustRun("upstream", "list", "app"); !strings.Contains(out, "drain by ") || !strings.Contains(out, ": new disk") || !strings.Contains(out, "weight=2 max_conns=50 down") {
+	out := o.mustRun("upstream", "list", "app")
+	if !strings.Contains(out, "drain by ") || !strings.Contains(out, ": new disk") || !strings.Contains(out, "weight=2 max_conns=50 down") {
 		t.Errorf("the list:\n%s", out)
 	}
 	step("one two", "upstream", "up", "app", one, "--why", "the disk is in")
@@ -152,7 +154,8 @@ func TestKillWhileWriting(t *testing.T) {
 				done <- err
 				return
 			}
-			if acknowledged = append(acknowledged, server); n == 30 {
+			acknowledged = append(acknowledged, server)
+			if n == 30 {
 				close(enough)
 			}
 		}

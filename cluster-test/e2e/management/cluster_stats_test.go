@@ -37,7 +37,8 @@ func awaitComplete(c *harness.Cluster, query func() (text string, complete bool)
 	c.T.Helper()
 	c.Await("a result that includes all nodes", func() error {
 		var complete bool
-		if text, complete = query(); !complete {
+		text, complete = query()
+		if !complete {
 			return errors.New(text)
 		}
 		return nil
@@ -80,7 +81,8 @@ func cliComplete(n *harness.Node, args ...string) string {
 // TestClusterStats checks the routes, top and requests views of a cluster without status_zone, zone or trace_requests.
 func TestClusterStats(t *testing.T) {
 	t.Parallel()
-	c, app := harness.NewCluster(t, 2), harness.StartNamedBackend(t, "app")
+	c := harness.NewCluster(t, 2)
+	app := harness.StartNamedBackend(t, "app")
 	for _, n := range c.Nodes {
 		n.HTTP = fmt.Sprintf(`upstream retried { server unix:%[1]s/none max_fails=0; server %[3]s backup; } upstream dead { server unix:%[1]s/none; }
 			server { listen %[2]s; set_real_ip_from 127.0.0.0/8; real_ip_header X-Client;
@@ -112,22 +114,23 @@ func TestClusterStats(t *testing.T) {
 		return nil
 	})
 	for path, want := range map[string][]string{
-		"/api/9/http/server_zones":                             {"{}"},
-		"/api/weir/1/here/figures":                             {`"5xx":2},"upstreams"`},
-		"/api/weir/1/routes?kind=x":                            {"BadParameter"},
-		"/api/weir/1/routes?node=x":                            {"NodeNotFound"},
-		"/api/weir/1/routes?node=" + two.Name:                  {`"nodes":["` + two.Name + `"]`, `"location":"/dead","requests":2,`},
-		"/api/weir/1/routes?kind=location":                     {`"upstreams":["dead"]`, "!/idle"},
-		"/api/weir/1/routes?kind=location&idle=true":           {`"location":"/idle","requests":0,`, `"upstreams":["dead","retried"]`, "!/metrics"},
-		"/api/weir/1/history?step=10s&range=1m":                {`"step_ms":10000,`},
-		"/api/weir/1/history?step=0":                           {"BadParameter"},
-		"/details/weir/1/access":                               {`{"write":false,"details":true}`},
-		"/api/weir/1/top":                                      {"DetailsDisabled"},
-		"/api/weir/1/requests":                                 {`"location":"/dead"`, "!private", "!203.0.113.7"},
-		"/api/weir/1/here/requests":                            {`"location":"/dead"`, "!private", "!203.0.113.7"},
-		"/api/weir/1/requests?search=private":                  {"[]", "!status"},
-		"/api/weir/1/requests?client=203.0.113.7":              {"DetailsDisabled"},
-		"/details/weir/1/top?limit=1":                          {`"clients_by_errors":[{"client":"203.0.113.7","requests":6,"errors":4}]`, "/dead/private", "!secret"},
+		"/api/9/http/server_zones":                   {"{}"},
+		"/api/weir/1/here/figures":                   {`"5xx":2},"upstreams"`},
+		"/api/weir/1/routes?kind=x":                  {"BadParameter"},
+		"/api/weir/1/routes?node=x":                  {"NodeNotFound"},
+		"/api/weir/1/routes?node=" + two.Name:        {`"nodes":["` + two.Name + `"]`, `"location":"/dead","requests":2,`},
+		"/api/weir/1/routes?kind=location":           {`"upstreams":["dead"]`, "!/idle"},
+		"/api/weir/1/routes?kind=location&idle=true": {`"location":"/idle","requests":0,`, `"upstreams":["dead","retried"]`, "!/metrics"},
+		"/api/weir/1/history?step=10s&range=1m":      {`"step_ms":10000,`},
+		"/api/weir/1/history?step=0":                 {"BadParameter"},
+		"/details/weir/1/access":                     {`{"write":false,"details":true}`},
+		"/api/weir/1/top":                            {"DetailsDisabled"},
+		"/api/weir/1/requests":                       {`"location":"/dead"`, "!private", "!203.0.113.7"},
+		"/api/weir/1/here/requests":                  {`"location":"/dead"`, "!private", "!203.0.113.7"},
+		"/api/weir/1/requests?search=private":        {"[]", "!status"},
+		"/api/weir/1/requests?client=203.0.113.7":    {"DetailsDisabled"},
+		"/details/weir/1/top?limit=1": {`"clients_by_errors":[{"client":"203.0.113.7","requests":6,"errors":4}]`,
+			"/dead/private", "!secret"},
 		"/details/weir/1/requests?client=203.0.113.0/24":       {"/dead/private?token=…", "!secret", one.Name, two.Name},
 		"/details/weir/1/requests?client=203.0.114.0/24":       {"!status"},
 		"/details/weir/1/requests?status=5xx&node=" + two.Name: {`"status":502`, "!/retry", `!"node":"` + one.Name},
@@ -187,7 +190,8 @@ func TestStatsWithOlderNode(t *testing.T) {
 	}
 	c.Await("the counts of the current node, and the older one as missing", func() error { // it is "unreachable" if it responds late
 		a, err := current.Client().TrafficCounters(t.Context())
-		if err != nil || !slices.Equal(a.Missing, []admin.MissingNode{{Node: older.Name, Reason: admin.ReasonOlderVersion}}) || a.ByNode[0].Series[0].Key.Kind != stats.Total {
+		if err != nil || !slices.Equal(a.Missing, []admin.MissingNode{{Node: older.Name, Reason: admin.ReasonOlderVersion}}) ||
+			a.ByNode[0].Series[0].Key.Kind != stats.Total {
 			return fmt.Errorf("got %+v, %v", a, err)
 		}
 		return nil

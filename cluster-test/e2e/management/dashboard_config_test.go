@@ -44,7 +44,8 @@ func TestDashboardConfiguration(t *testing.T) {
 		}
 	}
 
-	desktop, phone := open("http://"+pages[0]+"/", 1440, 900), open("http://"+pages[1]+"/", 390, 844)
+	desktop := open("http://"+pages[0]+"/", 1440, 900)
+	phone := open("http://"+pages[1]+"/", 390, 844)
 	for _, w := range []window{desktop, phone} {
 		w.follow("Configuration")
 		w.awaitText("#rollout", "Complete")

@@ -55,21 +55,24 @@ func TestDashboard(t *testing.T) {
 func startDashboardTest(t *testing.T, open openWindow) *dashboardTest {
 	t.Helper()
 	d := &dashboardTest{Cluster: harness.NewCluster(t, 3)}
-	d.one, d.two = d.startBackend(&d.oneUnhealthy), d.startBackend(new(atomic.Bool))
+	d.one = d.startBackend(&d.oneUnhealthy)
+	d.two = d.startBackend(new(atomic.Bool))
 	guide, err := os.ReadFile(filepath.Join(harness.RepoRoot, "docs", "guides", "monitoring.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, conf, _ := strings.Cut(string(guide), "http {\n")
 	conf, _, _ = strings.Cut(conf, "}\n```")
-	users, site := filepath.Join(d.Dir, "users"), d.siteConf()
+	users := filepath.Join(d.Dir, "users")
+	site := d.siteConf()
 	if err := os.WriteFile(users, []byte("ann:{PLAIN}secret\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	var pages []string
 	for _, n := range d.Nodes {
 		pages = append(pages, harness.FreeAddress(t))
-		n.HTTP = strings.NewReplacer("server 10.0.0.1:8080;", "server "+d.one+"; server "+d.two+";", "127.0.0.1:8080", pages[len(pages)-1], "/etc/weir/users", users).Replace(conf) +
+		n.HTTP = strings.NewReplacer("server 10.0.0.1:8080;", "server "+d.one+"; server "+d.two+";",
+			"127.0.0.1:8080", pages[len(pages)-1], "/etc/weir/users", users).Replace(conf) +
 			strings.NewReplacer("LISTEN_TLS", harness.FreeAddress(t), "LISTEN", n.Addr).Replace(site)
 		n.WriteConf()
 	}
@@ -80,7 +83,8 @@ func startDashboardTest(t *testing.T, open openWindow) *dashboardTest {
 		}
 	}
 	go d.sendTraffic()
-	d.desktop, d.phone = open("http://ann:secret@"+pages[0]+"/dashboard.html", 1440, 900), open("http://ann:secret@"+pages[1]+"/dashboard.html", 390, 844)
+	d.desktop = open("http://ann:secret@"+pages[0]+"/dashboard.html", 1440, 900)
+	d.phone = open("http://ann:secret@"+pages[1]+"/dashboard.html", 390, 844)
 	return d
 }
 

@@ -39,11 +39,14 @@ func TestStatusReportsClientErrors(t *testing.T) {
 		api, apiErr := n.Fetch("admin", "/api/weir/1/health")
 		metrics, metricsErr := n.Fetch("admin", "/metrics")
 		return errors.Join(apiErr, metricsErr,
-			harness.ContainsAll(fmt.Sprint(text, "exit ", code), "requests fail with 5xx: 1 of the last 1 requests failed, most in location /", `"weir requests"`, "exit 6"),
+			harness.ContainsAll(fmt.Sprint(text, "exit ", code),
+				"requests fail with 5xx: 1 of the last 1 requests failed, most in location /", `"weir requests"`, "exit 6"),
 			harness.ContainsAll(asJSON, `"well": false`, `"troubles"`, `"of": "traffic"`, `"since"`, `"action"`),
 			harness.ContainsAll(api, `"well":false,"severity":"critical"`), harness.ContainsAll(metrics, `weir_health_problems{severity="critical"} 1`))
 	})
-	for _, query := range []string{"history?range=25h", "history?range=x", "history?kind=x", "history?by=x", "history/events?limit=0", "history/events?kind=x"} {
+	for _, query := range []string{
+		"history?range=25h", "history?range=x", "history?kind=x", "history?by=x", "history/events?limit=0", "history/events?kind=x",
+	} {
 		if body, err := n.Fetch("admin", "/api/weir/1/"+query); !strings.Contains(body, "BadParameter") {
 			t.Errorf("%s: got %s, %v; want BadParameter", query, body, err)
 		}
@@ -77,7 +80,9 @@ func TestSummaryCoversOtherNodes(t *testing.T) {
 		t.Cleanup(backend.Close)
 		servers += "server " + backend.Listener.Addr().String() + " fail_timeout=2s; "
 	}
-	c, issued, nothing := harness.NewCluster(t, 3), time.Now().Add(-time.Hour), func() {}
+	c := harness.NewCluster(t, 3)
+	issued := time.Now().Add(-time.Hour)
+	nothing := func() {}
 	for _, n := range c.Nodes {
 		writeCertificate(n, issued, 30)
 		n.HTTP = fmt.Sprintf(`upstream app { zone app 64k; %s } server { listen %s; listen %s ssl; server_name shop;
@@ -92,7 +97,8 @@ func TestSummaryCoversOtherNodes(t *testing.T) {
 	c.Await("n1 to report the errors of n3", func() error {
 		_, err := three.Fetch("shop", "/")
 		text, code := one.Status()
-		return errors.Join(err, harness.ContainsAll(fmt.Sprint(text, "exit ", code), "requests fail with 5xx", "app: no server is up: 2 of 2 servers are failing (seen by n3)", "exit 6"))
+		return errors.Join(err, harness.ContainsAll(fmt.Sprint(text, "exit ", code), "requests fail with 5xx",
+			"app: no server is up: 2 of 2 servers are failing (seen by n3)", "exit 6"))
 	})
 	broken.Store(false)
 	c.AwaitProblems(func() { _, _ = three.Fetch("shop", "/") })
@@ -118,7 +124,8 @@ func TestSummaryCoversOtherNodes(t *testing.T) {
 
 	killed := time.Now().Truncate(time.Millisecond)
 	three.Kill()
-	if h, err := one.Client().Health(t.Context()); err != nil || h.Healthy || !slices.Contains(h.Missing, admin.MissingNode{Node: "n3", Reason: "unreachable"}) ||
+	h, err := one.Client().Health(t.Context())
+	if err != nil || h.Healthy || !slices.Contains(h.Missing, admin.MissingNode{Node: "n3", Reason: "unreachable"}) ||
 		slices.ContainsFunc(h.Problems, func(p admin.Problem) bool { return p.Object == "n3" && p.Since.Before(killed) }) {
 		t.Errorf("just after the kill at %v: got %+v, %v", killed, h, err)
 	}
@@ -126,7 +133,8 @@ func TestSummaryCoversOtherNodes(t *testing.T) {
 	c.Await("one event for the dead node", func() error {
 		var got admin.EventList
 		if err := one.QueryAPI("shop", "history/events?kind=node&object=n3", &got); err != nil || len(got.Events) == 0 ||
-			fmt.Sprint(got.Events[0].State, got.Events[0].Nodes) != "unreachable[n1 n2]" || len(got.Events) > 1 && got.Events[1].State == "unreachable" {
+			fmt.Sprint(got.Events[0].State, got.Events[0].Nodes) != "unreachable[n1 n2]" ||
+			(len(got.Events) > 1 && got.Events[1].State == "unreachable") {
 			return errors.Join(err, fmt.Errorf("got %+v", got))
 		}
 		return nil
@@ -138,7 +146,8 @@ func TestHistorySurvivesReloadAndUpgrade(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	s := harness.StartLoginSite(t, 1, harness.BuildWeir(t))
-	n, requests := s.Nodes[0], uint64(0)
+	n := s.Nodes[0]
+	requests := uint64(0)
 	s.Await("the first event of the monitor", func() error {
 		body, err := n.Fetch("", "/api/weir/1/history/events")
 		return errors.Join(err, harness.ContainsAll(body, "node n1 is the leader"))
@@ -156,7 +165,8 @@ func TestHistorySurvivesReloadAndUpgrade(t *testing.T) {
 		s.Await("all requests in the last "+length, func() error {
 			var got admin.TimeSeries
 			err := n.QueryAPI("", "history?kind=location&location=/cookie&columns=errors&range="+length, &got)
-			if err != nil || len(got.Series) != 1 || got.Series[0].Total.Requests != requests || len(got.Series[0].Errors) != got.Points || got.Series[0].Sent != nil {
+			if err != nil || len(got.Series) != 1 || got.Series[0].Total.Requests != requests ||
+				len(got.Series[0].Errors) != got.Points || got.Series[0].Sent != nil {
 				counted, _ := n.Fetch("", "/api/weir/1/routes?kind=location")
 				return errors.Join(err, fmt.Errorf("want %d requests; the counters are %s; got %+v", requests, counted, got))
 			}

@@ -40,13 +40,16 @@ func TestKeyvalStateFileAcrossVersions(t *testing.T) {
 		if err := json.Unmarshal([]byte(r.body), &got); err != nil || !maps.Equal(got, want) {
 			t.Fatalf("step %d: %d entries, want %d, or they differ: %v", step, len(got), len(want), err)
 		}
-		added, edited, deleted := fmt.Sprint("new-", step), fmt.Sprint("key-", 100+step), fmt.Sprint("key-", step)
+		added := fmt.Sprint("new-", step)
+		edited := fmt.Sprint("key-", 100+step)
+		deleted := fmt.Sprint("key-", step)
 		for _, change := range [][2]string{{"POST", `{"` + added + `":"1"}`}, {"PATCH", `{"` + edited + `":"2"}`}, {"PATCH", `{"` + deleted + `":null}`}} {
 			if r := apiRequest(t, change[0], keyvalURL(n), change[1], "Connection", "close"); r.status/100 != 2 {
 				t.Fatalf("step %d: %s: %+v", step, change, r)
 			}
 		}
-		want[added], want[edited] = "1", "2"
+		want[added] = "1"
+		want[edited] = "2"
 		delete(want, deleted)
 		step++
 	}

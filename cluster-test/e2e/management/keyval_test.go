@@ -114,7 +114,8 @@ func TestClusterKeyval(t *testing.T) {
 	t.Parallel()
 	c := harness.NewCluster(t, 3)
 	for _, n := range c.Nodes {
-		n.HTTP = fmt.Sprintf(`keyval_zone zone=flags:64k sync; keyval $uri $flag zone=flags; server { listen %s; location / { return 200 "$flag"; } location /api/ { api write=on; } }`, n.Addr)
+		n.HTTP = fmt.Sprintf(`keyval_zone zone=flags:64k sync; keyval $uri $flag zone=flags; `+
+			`server { listen %s; location / { return 200 "$flag"; } location /api/ { api write=on; } }`, n.Addr)
 		n.WriteConf()
 	}
 	c.Start()
@@ -163,7 +164,8 @@ func TestKeyvalDocExample(t *testing.T) {
 	for i, c := range [][3]string{{"blocked", "192.0.2.0/24", "127.0.0.0/8"}, {"release", "shop.example", ""}} {
 		conf, _, _ := strings.Cut(strings.Split(string(page), "http {\n")[i+1], "}\n```")
 		api := harness.FreeAddress(t)
-		w := harness.StartWeir(t, strings.NewReplacer("10.0.0.1:8080", harness.StartNamedBackend(t, "blue"), "10.0.0.2:8080", harness.StartNamedBackend(t, "green"), "listen 80", "listen LISTEN",
+		w := harness.StartWeir(t, strings.NewReplacer("10.0.0.1:8080", harness.StartNamedBackend(t, "blue"),
+			"10.0.0.2:8080", harness.StartNamedBackend(t, "green"), "listen 80", "listen LISTEN",
 			"/var/lib/weir", t.TempDir()).Replace(conf)+"server { listen "+api+"; location /api { api write=on; } }")
 		if c[2] == "" {
 			c[2] = strings.Split(w.Addr, ":")[0]

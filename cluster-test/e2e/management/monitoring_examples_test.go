@@ -24,7 +24,14 @@ func TestMonitoring(t *testing.T) {
 		}
 		return string(text)
 	}
-	page, known := read("docs", "reference", "metrics.md"), map[string]bool{"up": true, "process_open_fds": true, "process_max_fds": true, "process_cpu_seconds_total": true, "process_resident_memory_bytes": true}
+	page := read("docs", "reference", "metrics.md")
+	known := map[string]bool{
+		"up":                            true,
+		"process_open_fds":              true,
+		"process_max_fds":               true,
+		"process_cpu_seconds_total":     true,
+		"process_resident_memory_bytes": true,
+	}
 	for _, m := range regexp.MustCompile(`metricSpec\{"(weir_\w+)"`).FindAllStringSubmatch(read("api", "metrics.go"), -1) {
 		known[m[1]] = true
 		if !strings.Contains(page, "`"+m[1]+"`") {
@@ -33,7 +40,8 @@ func TestMonitoring(t *testing.T) {
 	}
 	for _, m := range regexp.MustCompile(`newRouteMetricSpecs\("(weir_\w+)"`).FindAllStringSubmatch(read("api", "metrics.go"), -1) {
 		for _, suffix := range []string{"_requests_total", "_received_bytes_total", "_sent_bytes_total", "_latency_seconds"} {
-			if known[m[1]+suffix] = true; !strings.Contains(page, "`"+m[1]+suffix+"`") {
+			known[m[1]+suffix] = true
+			if !strings.Contains(page, "`"+m[1]+suffix+"`") {
 				t.Errorf("docs/reference/metrics.md lacks %s", m[1]+suffix)
 			}
 		}

@@ -17,14 +17,18 @@ import (
 func TestNewFeaturesBesideOlderNode(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c, endpoints, errorPercent := harness.NewCluster(t, 3), harness.StartEndpoints(t, 2), new(atomic.Int64)
+	c := harness.NewCluster(t, 3)
+	endpoints := harness.StartEndpoints(t, 2)
+	errorPercent := new(atomic.Int64)
 	v := &harness.MixedCluster{Cluster: c, OldBinary: harness.BuildCommit(t, harness.SecondVersion), NewBinary: c.Binary}
 	registry, provider := harness.StartFakeRegistry(t, "consul")
 	registry.SetEndpoints(endpoints[0])
 	errorPercent.Store(100)
-	good, bad := startFailingBackend(t, "good", new(atomic.Int64)), startFailingBackend(t, "bad", errorPercent)
+	good := startFailingBackend(t, "good", new(atomic.Int64))
+	bad := startFailingBackend(t, "bad", errorPercent)
 	configure := func(n *harness.Node, mainConf, outlierDetection, server string) {
-		n.MainConf, n.HTTP = mainConf, fmt.Sprintf(`upstream app { zone app 64k; %s server %s; server %s; } upstream found { zone found 64k; server %s; }
+		n.MainConf = mainConf
+		n.HTTP = fmt.Sprintf(`upstream app { zone app 64k; %s server %s; server %s; } upstream found { zone found 64k; server %s; }
 			server { listen %s; location / { proxy_pass http://app; } location /found { proxy_pass http://found; } }`, outlierDetection, good, bad, server, n.Addr)
 		n.WriteConf()
 	}
@@ -41,7 +45,9 @@ func TestNewFeaturesBesideOlderNode(t *testing.T) {
 			})
 		}
 	}
-	first, second, old := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	first := c.Nodes[0]
+	second := c.Nodes[1]
+	old := c.Nodes[2]
 	configure(old, "", "", good)
 	v.StartWith(old, v.OldBinary)
 	startNew(first)

@@ -17,10 +17,12 @@ import (
 
 // startOutlierCluster starts three nodes with the guide's configuration. The third server has the given error rate.
 func startOutlierCluster(t *testing.T, errorPercent *atomic.Int64) (c *harness.Cluster, outlier string) {
-	c, outlier = harness.NewCluster(t, 3), startFailingBackend(t, "c", errorPercent)
+	c = harness.NewCluster(t, 3)
+	outlier = startFailingBackend(t, "c", errorPercent)
 	_, conf, _ := strings.Cut(harness.ReadDoc(t, "guides/outlier-detection.md"), "```nginx\n")
 	conf, _, _ = strings.Cut(conf, "```")
-	c.Configure(strings.NewReplacer("10.0.0.1:8080", startFailingBackend(t, "a", new(atomic.Int64)), "10.0.0.2:8080", startFailingBackend(t, "b", new(atomic.Int64)), "10.0.0.3:8080", outlier,
+	c.Configure(strings.NewReplacer("10.0.0.1:8080", startFailingBackend(t, "a", new(atomic.Int64)),
+		"10.0.0.2:8080", startFailingBackend(t, "b", new(atomic.Int64)), "10.0.0.3:8080", outlier,
 		"outlier_detection;", "outlier_detection time=1h latency=off;", "listen 80;", "listen LISTEN; location /api/ { api; }").Replace(conf))
 	c.Start()
 	return c, outlier
@@ -105,7 +107,8 @@ func TestSlowServerIsEjectedAndReturns(t *testing.T) {
 		time.Sleep(time.Second) // simulated latency
 	}))
 	t.Cleanup(slow.Close)
-	w := harness.StartWeir(t, fmt.Sprintf("upstream app { outlier_detection time=1s min_requests=10; server %s; server %s; } server { listen LISTEN; location / { proxy_pass http://app; } }",
+	w := harness.StartWeir(t, fmt.Sprintf("upstream app { outlier_detection time=1s min_requests=10; "+
+		"server %s; server %s; } server { listen LISTEN; location / { proxy_pass http://app; } }",
 		harness.StartNamedBackend(t, "fast"), slow.Listener.Addr()))
 	for range 10 {
 		sendFromManyClients(t, w.Addr)
@@ -118,10 +121,13 @@ func TestStreamServerIsEjected(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	dead := harness.FreeAddress(t)
-	w := harness.StartWeir(t, fmt.Sprintf("} stream { upstream db { outlier_detection; server %s; server %s max_fails=0; } server { listen LISTEN; proxy_pass db; }", harness.StartNamedBackend(t, "a"), dead))
+	w := harness.StartWeir(t, fmt.Sprintf(
+		"} stream { upstream db { outlier_detection; server %s; server %s max_fails=0; } server { listen LISTEN; proxy_pass db; }",
+		harness.StartNamedBackend(t, "a"), dead))
 	w.Await(func() error {
 		w.HTTP.CloseIdleConnections()
-		if w.Get("/"); !strings.Contains(w.LogText(), `upstream "stream/db": server `+dead+" is an outlier: error rate") {
+		w.Get("/")
+		if !strings.Contains(w.LogText(), `upstream "stream/db": server `+dead+" is an outlier: error rate") {
 			return errors.New("the server is not ejected")
 		}
 		return nil

@@ -111,7 +111,9 @@ func (c *percentileCluster) awaitStats(tolerance float64) {
 			if len(routes.Routes) == 0 || len(history.Series) == 0 || len(releases) == 0 || releases[0].Sides == nil {
 				return fmt.Errorf("got %+v, %+v and %+v", routes, history, releases)
 			}
-			route, total, sides := routes.Routes[0], history.Series[0].Total, releases[0].Sides
+			route := routes.Routes[0]
+			total := history.Series[0].Total
+			sides := releases[0].Sides
 			counts := []uint64{route.Requests, route.Latency.Buckets[10], total.Requests, sides.Stable.Requests + sides.Canary.Requests}
 			for _, slower := range route.Latency.Buckets[11:] { // bucket 10 is for 250 to 500 ms
 				counts[1] += slower

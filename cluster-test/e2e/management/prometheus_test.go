@@ -46,7 +46,8 @@ func readMonitoringExample(t *testing.T, name string) string {
 
 func startPrometheus(t *testing.T, targets []string) *prometheusServer {
 	t.Helper()
-	p, dir := &prometheusServer{t, harness.FreeAddress(t)}, t.TempDir()
+	p := &prometheusServer{t, harness.FreeAddress(t)}
+	dir := t.TempDir()
 	rules := regexp.MustCompile(`(?m)^ +for: .*\n`).ReplaceAllString(readMonitoringExample(t, "alerts.yml"), "")
 	harness.WriteTree(t, dir, map[string]string{
 		"alerts.yml": strings.ReplaceAll(rules, "[5m]", "["+rateWindow+"]"),
@@ -148,7 +149,8 @@ func (p *prometheusServer) await(what, alerts string, check func(monitoringView)
 		}
 		view := monitoringView{}
 		for name, expr := range queries {
-			if view[name], err = p.query(expr); err != nil {
+			view[name], err = p.query(expr)
+			if err != nil {
 				return err
 			}
 		}
@@ -173,7 +175,8 @@ func TestPrometheusDuringOutage(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	program.Require(t, "prometheus")
-	c, backend := newSharedCluster(t, 3, "write cache;"), harness.NewFaultyBackend(t)
+	c := newSharedCluster(t, 3, "write cache;")
+	backend := harness.NewFaultyBackend(t)
 	p := startPrometheus(t, addrs(c.Cluster)) // it takes five seconds to its first scrape
 	c.start()
 	cert, err := selfsigned.Generate(selfsigned.ECDSA, "shop.example")

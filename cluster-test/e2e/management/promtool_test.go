@@ -99,7 +99,8 @@ func promTest(column int, want map[string]int) map[string]any {
 func TestPromtool(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	promtool, dir := program.Require(t, "promtool"), t.TempDir()
+	promtool := program.Require(t, "promtool")
+	dir := t.TempDir()
 	read := func(name string) []byte {
 		text, err := os.ReadFile(filepath.Join(harness.RepoRoot, "examples", "monitoring", name))
 		if err != nil {
@@ -158,7 +159,8 @@ func TestMetricsShareSeries(t *testing.T) {
 	}
 	labels := `server="` + app + `",upstream="app"}`
 	w.Await(func() error {
-		return harness.ContainsAll(w.Get("/metrics"), `weir_upstream_server_requests_total{`+labels+" 4", `weir_upstream_server_responses_total{code="200",`+labels+" 4",
+		return harness.ContainsAll(w.Get("/metrics"), `weir_upstream_server_requests_total{`+labels+" 4",
+			`weir_upstream_server_responses_total{code="200",`+labels+" 4",
 			`weir_upstream_server_response_seconds_count{`+labels+" 4", `state="up",upstream="app"} 1`, `weir_upstream_queued_requests{upstream="empty"} 0`)
 	})
 }

@@ -43,7 +43,9 @@ func TestPurgeReachesAbsentNodes(t *testing.T) {
 	c.LocationConf = "proxy_cache pages; proxy_cache_valid 1h; proxy_cache_purge $purge; if ($blocked) { return 403; }"
 	c.WriteConf(fmt.Sprintf(`upstream app { server %s; } proxy_cache_path cache keys_zone=pages:1m; map $request_method $purge { PURGE 1; }
 		keyval_zone zone=blocked:64k sync; keyval $uri $blocked zone=blocked;`, backend.Listener.Addr()))
-	one, two, three := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	one := c.Nodes[0]
+	two := c.Nodes[1]
+	three := c.Nodes[2]
 	await := func(path, want string, nodes ...*harness.Node) {
 		t.Helper()
 		for _, n := range nodes {

@@ -20,7 +20,8 @@ import (
 func TestSharedConfigRefusesUnreadableWildcard(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	rules, absent := t.TempDir(), filepath.Join(t.TempDir(), "absent")
+	rules := t.TempDir()
+	absent := filepath.Join(t.TempDir(), "absent")
 	harness.WriteTree(t, rules, map[string]string{"deny.conf": "deny all;"})
 	c := newSharedCluster(t, 2, "")
 	allowed, other := c.Nodes[0], c.Nodes[1]
@@ -83,7 +84,7 @@ func TestSharedConfigAPI(t *testing.T) {
 			for _, browser := range browsers {
 				for host, want := range map[string]int{"other.example": 403, "lb.example": 200, n.Addr: 200} {
 					r := apiRequest(t, "GET", url, "", append([]string{"Host", host}, browser...)...)
-					if r.status != want || want == 403 && !strings.Contains(r.body, "UnknownHost") {
+					if r.status != want || (want == 403 && !strings.Contains(r.body, "UnknownHost")) {
 						t.Errorf("%s, host %s, %q: got %d %.200s, want %d", path, host, browser, r.status, r.body, want)
 					}
 				}
@@ -120,7 +121,8 @@ func TestSharedConfigAPI(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := c.fetch(n, "POST", "/rw/weir/1/config/versions", string(body))
-			if got = got[:min(len(got), 300)]; !strings.Contains(got, want) {
+			got = got[:min(len(got), 300)]
+			if !strings.Contains(got, want) {
 				t.Errorf("%d bytes: got %s, want %s", size, got, want)
 			}
 		}
@@ -132,7 +134,8 @@ func TestUDPHealthCheckObeysSocketsList(t *testing.T) {
 	t.Parallel()
 	c := newSharedCluster(t, 1, "")
 	c.start()
-	n, path := c.Nodes[0], filepath.Join(t.TempDir(), "s")
+	n := c.Nodes[0]
+	path := filepath.Join(t.TempDir(), "s")
 	socket, err := net.ListenPacket("unixgram", path)
 	if err != nil {
 		t.Fatal(err)

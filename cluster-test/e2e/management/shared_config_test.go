@@ -171,7 +171,8 @@ func (c *sharedCluster) awaitServed(name string) {
 
 // sendTraffic sends requests to the nodes until the returned function is called.
 func (c *sharedCluster) sendTraffic(path string, nodes ...*harness.Node) (stop func()) {
-	done, stopped := make(chan struct{}), make(chan struct{})
+	done := make(chan struct{})
+	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		for {
@@ -198,20 +199,24 @@ func TestSharedConfig(t *testing.T) {
 	t.Parallel()
 	c := newSharedCluster(t, 3, "")
 	c.start()
-	a, b, last := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	a := c.Nodes[0]
+	b := c.Nodes[1]
+	last := c.Nodes[2]
 	c.expect(b, 0, "no changes: version 1 is current", "apply", c.site("first", ""))
 	c.expect(b, 0, "+location = /version { return 200 dry; }", "apply", "--dry-run", c.site("dry", ""))
 
 	for n, text := range map[*harness.Node]string{a: "", b: "", last: "\nbogus on;"} {
 		harness.WriteTree(t, n.Path("local"), map[string]string{"extra.conf": text})
 	}
-	c.expect(a, 1, fmt.Sprintf(`invalid on node %s: unknown directive "bogus" in %s:2`, last.Name, last.Path("local/extra.conf")), "apply", c.site("invalid", "include @local/extra.conf;"))
+	c.expect(a, 1, fmt.Sprintf(`invalid on node %s: unknown directive "bogus" in %s:2`, last.Name, last.Path("local/extra.conf")),
+		"apply", c.site("invalid", "include @local/extra.conf;"))
 
 	stop := c.sendTraffic("/health", b)
 	for range 200 { // make b the busiest node
 		c.get(b, "/health")
 	}
-	c.expect(a, 1, "version 2 was rolled back, and the nodes run version 1: on node "+b.Name+", client-facing errors rose", "apply", "--watch", "1m", c.deadPortSite())
+	c.expect(a, 1, "version 2 was rolled back, and the nodes run version 1: on node "+b.Name+", client-facing errors rose",
+		"apply", "--watch", "1m", c.deadPortSite())
 	stop()
 	for _, n := range c.Nodes {
 		if got, loaded := c.get(n, "/version"), strings.Contains(n.Log(), "loaded version 2"); got != "200 first" || loaded != (n == b) {
@@ -220,9 +225,12 @@ func TestSharedConfig(t *testing.T) {
 	}
 
 	harness.WriteTree(t, filepath.Join(c.Dir, "site"), map[string]string{"users": "user:{PLAIN}PASSWORD-MARKER\n"})
-	site := c.site("CONFIG-MARKER", "location /private { auth_basic on; auth_basic_user_file users; proxy_pass http://app; } location /ro/ { api; } location /rw/ { api write=on; }")
+	site := c.site("CONFIG-MARKER",
+		"location /private { auth_basic on; auth_basic_user_file users; proxy_pass http://app; } "+
+			"location /ro/ { api; } location /rw/ { api write=on; }")
 	shown := c.expect(last, 0, "too little traffic to evaluate", "apply", "--watch", "1ms", "--why", "login", site)
-	shown += c.expect(a, 0, "# file users: 28 bytes, not shown", "show") + c.expect(a, 0, "users: added (contents not shown)", "diff") + c.expect(a, 0, "", "show", "--json")
+	shown += c.expect(a, 0, "# file users: 28 bytes, not shown", "show") +
+		c.expect(a, 0, "users: added (contents not shown)", "diff") + c.expect(a, 0, "", "show", "--json")
 	c.expect(a, 0, "rolled back", "history")
 	for path, want := range map[string]string{
 		"/private": "200 ", "/ro/weir/1/config": `200 {"current":3`, "/ro/weir/1/config/versions/3": "403 ", "/ro/weir/1/config/versions/3/diff": "403 ",
@@ -230,7 +238,8 @@ func TestSharedConfig(t *testing.T) {
 		"/ro/weir/1/history/events": "version 2 was rolled back",
 	} {
 		got := c.get(b, path)
-		if shown += got; !strings.Contains(got, want) {
+		shown += got
+		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
 	}
@@ -265,11 +274,13 @@ func TestSharedConfigGuide(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, blocks := t.TempDir(), regexp.MustCompile("(?s)```nginx\n(.*?)```").FindAllStringSubmatch(string(page), 2)
+	dir := t.TempDir()
+	blocks := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindAllStringSubmatch(string(page), 2)
 	harness.WriteTree(t, dir, map[string]string{"weir.conf": blocks[0][1], "site.conf": blocks[1][1]})
 	own, ownErr := config.Load(config.Options{File: filepath.Join(dir, "weir.conf")})
 	b, err := bundle.Pack(filepath.Join(dir, "site.conf"), bundle.PackOptions{})
-	if err = errors.Join(ownErr, err); err == nil {
+	err = errors.Join(ownErr, err)
+	if err == nil {
 		_, err = config.LoadSharedConfig(own, b)
 	}
 	if err != nil {
@@ -298,12 +309,15 @@ func TestSharedConfigLifecycle(t *testing.T) {
 	t.Parallel()
 	c := newSharedCluster(t, 3, "")
 	c.start()
-	a, b, last := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	a := c.Nodes[0]
+	b := c.Nodes[1]
+	last := c.Nodes[2]
 	expectServed := func(when string, n *harness.Node, name string) {
 		t.Helper()
 		var got string
 		c.Await("the first response", func() error { // a port also accepts connections for an instant when it is bound
-			if got = c.get(n, "/version"); !strings.HasPrefix(got, "200 ") {
+			got = c.get(n, "/version")
+			if !strings.HasPrefix(got, "200 ") {
 				return errors.New(got)
 			}
 			return nil
@@ -362,10 +376,12 @@ func TestSharedConfigEscapes(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := newSharedCluster(t, 1, "")
-	n, outside := c.Nodes[0], t.TempDir()
+	n := c.Nodes[0]
+	outside := t.TempDir()
 	harness.WriteTree(t, outside, map[string]string{"file": "outside"})
 	harness.WriteTree(t, n.Path(""), map[string]string{"www/file": "served", "logs/.keep": ""})
-	err := errors.Join(os.Chmod(c.Dir, 0o755), os.Chmod(n.Path(""), 0o755), os.Symlink(c.Secret, n.Path("www/secret")), os.Symlink("../data", n.Path("www/data")), os.Symlink(outside, n.Path("www/outside")))
+	err := errors.Join(os.Chmod(c.Dir, 0o755), os.Chmod(n.Path(""), 0o755), os.Symlink(c.Secret, n.Path("www/secret")),
+		os.Symlink("../data", n.Path("www/data")), os.Symlink(outside, n.Path("www/outside")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -411,7 +427,8 @@ func TestSharedConfigWithUser(t *testing.T) {
 	c.writeOwnFile(n, "user nobody;", "ports 977 1024-65535;")
 	site := c.site("tls", "listen "+addr+" ssl; ssl_certificate site.crt; ssl_certificate_key site.key;")
 	pair, err := selfsigned.Generate(selfsigned.ECDSA, "shared.example")
-	if err = errors.Join(err, pair.Write(filepath.Dir(site), "site"), os.Chmod(c.Dir, 0o755), os.Chmod(n.Path(""), 0o755)); err != nil {
+	err = errors.Join(err, pair.Write(filepath.Dir(site), "site"), os.Chmod(c.Dir, 0o755), os.Chmod(n.Path(""), 0o755))
+	if err != nil {
 		t.Fatal(err)
 	}
 	n.Launch()
@@ -456,7 +473,8 @@ func TestMeasureSharedConfigTransfer(t *testing.T) {
 	leader := c.Leader()
 	follower := c.Nodes[(slices.Index(c.Nodes, leader)+1)%3]
 	apply := func(name string) chan string {
-		site, done := c.largeSite(name), make(chan string, 1)
+		site := c.largeSite(name)
+		done := make(chan string, 1)
 		go func() {
 			out, _ := c.config(follower, "apply", "--now", site)
 			done <- out[max(0, len(out)-200):]
@@ -464,7 +482,8 @@ func TestMeasureSharedConfigTransfer(t *testing.T) {
 		return done
 	}
 	var writes measured.Durations
-	done, start := apply("large"), time.Now()
+	done := apply("large")
+	start := time.Now()
 	for i := 0; len(done) == 0; i++ {
 		begin := time.Now()
 		if _, err := leader.Client().AddServer(t.Context(), "app", admin.AddServerRequest{Server: fmt.Sprint("127.0.0.1:", 1+i)}); err != nil {
@@ -472,7 +491,8 @@ func TestMeasureSharedConfigTransfer(t *testing.T) {
 		}
 		writes = append(writes, time.Since(begin))
 	}
-	measured.Record(t, "writes during the apply of 8 MB in 2,000 files", len(writes), fmt.Sprintf("%s; the apply took %s", writes, time.Since(start).Round(time.Millisecond)))
+	measured.Record(t, "writes during the apply of 8 MB in 2,000 files", len(writes),
+		fmt.Sprintf("%s; the apply took %s", writes, time.Since(start).Round(time.Millisecond)))
 	c.awaitServed("large")
 	writes.CheckTailLatency(t, "a write", time.Second)
 
@@ -499,7 +519,8 @@ func TestSharedConfigUnderLoad(t *testing.T) {
 
 func applyUnderLoad(t *testing.T, applies int) (requests int64) {
 	c := newSharedCluster(t, 3, "")
-	c.upstream = fmt.Sprintf("upstream app { zone app 1m; server %s; server %s; sticky cookie srv_id expires=1h path=/; }", c.StartApp("one"), c.StartApp("two"))
+	c.upstream = fmt.Sprintf("upstream app { zone app 1m; server %s; server %s; sticky cookie srv_id expires=1h path=/; }",
+		c.StartApp("one"), c.StartApp("two"))
 	c.start()
 	clients := c.LoginClients(12)
 	clients.RunDuring(c.Cluster, func() {
@@ -512,7 +533,8 @@ func applyUnderLoad(t *testing.T, applies int) (requests int64) {
 
 func TestMeasureSharedConfigApplies(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
-	measured.Record(t, "50 applies of a shared configuration under load", 50, fmt.Sprintf("%d requests with sticky cookies, none failed or lost its session", applyUnderLoad(t, 50)))
+	measured.Record(t, "50 applies of a shared configuration under load", 50,
+		fmt.Sprintf("%d requests with sticky cookies, none failed or lost its session", applyUnderLoad(t, 50)))
 }
 
 func TestMeasureSharedConfigTimes(t *testing.T) {
@@ -522,7 +544,8 @@ func TestMeasureSharedConfigTimes(t *testing.T) {
 	var rollbacks, large measured.Durations
 	stop := c.sendTraffic("/health", c.Nodes...)
 	for range 5 {
-		site, start := c.deadPortSite(), time.Now()
+		site := c.deadPortSite()
+		start := time.Now()
 		c.expect(c.Nodes[0], 1, "errors rose", "apply", site)
 		rollbacks = append(rollbacks, time.Since(start))
 	}
@@ -536,7 +559,8 @@ func TestMeasureSharedConfigTimes(t *testing.T) {
 		fmt.Fprintf(&locations, "location /l%d/ { proxy_pass http://u%d; }\n", i, i)
 	}
 	for i := range 10 {
-		site, start := c.site(fmt.Sprint("v", i), locations.String()), time.Now()
+		site := c.site(fmt.Sprint("v", i), locations.String())
+		start := time.Now()
 		c.mustApply(c.Nodes[i%3], site, "--now")
 		large = append(large, time.Since(start))
 	}
@@ -566,7 +590,8 @@ func killLeaderIn(t *testing.T, phases ...rollout.Phase) {
 	c.start()
 	current := "first"
 	for i, phase := range phases {
-		leader, name := c.Leader(), fmt.Sprint("v", i)
+		leader := c.Leader()
+		name := fmt.Sprint("v", i)
 		follower := c.Nodes[(slices.Index(c.Nodes, leader)+1)%3]
 		site := c.site(name, "")
 		if phase == rollout.RollingBack {

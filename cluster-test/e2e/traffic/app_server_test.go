@@ -106,7 +106,8 @@ type webServer struct {
 // http block, with one server on port 80 or 443. replacements are pairs of old and new text.
 func startWebServer(t *testing.T, name, conf string, replacements ...string) *webServer {
 	t.Helper()
-	dir, addr := t.TempDir(), harness.FreeAddress(t)
+	dir := t.TempDir()
+	addr := harness.FreeAddress(t)
 	s := &webServer{t: t, url: "http://example.com", port: addr[strings.LastIndex(addr, ":")+1:]}
 	if strings.Contains(conf, "listen 443") {
 		s.url = "https://example.com"
@@ -122,13 +123,17 @@ func startWebServer(t *testing.T, name, conf string, replacements ...string) *we
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		main += kind + "_temp_path " + kind + ";\n"
 	}
-	binary, params := "", "/etc/nginx"
+	binary := ""
+	params := "/etc/nginx"
 	if name == "nginx" {
-		binary, main = program.Require(t, "nginx"), "master_process off; "+main
+		binary = program.Require(t, "nginx")
+		main = "master_process off; " + main
 	} else {
-		binary, params = harness.BuildWeir(t), filepath.Join(harness.RepoRoot, "cmd/package/linux/params")
+		binary = harness.BuildWeir(t)
+		params = filepath.Join(harness.RepoRoot, "cmd/package/linux/params")
 	}
-	if params, err = filepath.Abs(params); err != nil {
+	params, err = filepath.Abs(params)
+	if err != nil {
 		t.Fatal(err)
 	}
 	conf = strings.NewReplacer(append(replacements, "listen 80", "listen "+addr, "listen 443", "listen "+addr,

@@ -45,17 +45,20 @@ func startBrowser(t *testing.T, flags ...string) *browser {
 	if err1 != nil || err2 != nil {
 		t.Fatal(err1, err2)
 	}
-	b.in, b.out = ourIn, ourOut
+	b.in = ourIn
+	b.out = ourOut
 	b.cmd.ExtraFiles = []*os.File{theirIn, theirOut}        // Chromium expects descriptors 3 and 4
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it exits when its pipes close
 	if err := b.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	_, _ = theirIn.Close(), theirOut.Close()
+	_ = theirIn.Close()
+	_ = theirOut.Close()
 	t.Cleanup(func() {
 		_ = syscall.Kill(-b.cmd.Process.Pid, syscall.SIGKILL) // no state to save
 		_ = b.cmd.Wait()
-		_, _ = ourIn.Close(), ourOut.Close()
+		_ = ourIn.Close()
+		_ = ourOut.Close()
 		_ = os.RemoveAll(home)
 	})
 	b.attach()

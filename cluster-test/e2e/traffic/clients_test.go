@@ -97,7 +97,8 @@ func startStreamingSite(t *testing.T) (plain, secure string) {
 	server := httptest.NewServer(newStreamingApp().mux)
 	t.Cleanup(server.Close)
 	dir := t.TempDir()
-	plain, secure = harness.FreeAddress(t), harness.FreeAddress(t)
+	plain = harness.FreeAddress(t)
+	secure = harness.FreeAddress(t)
 	harness.WriteGuideCert(t, dir)
 	startWith(t, dir, plain, fmt.Sprintf(`error_log error.log info; pid weir.pid; events {} http { access_log access.log; client_max_body_size 10m;
 		server { listen %s; listen %s ssl; http2 on; ssl_certificate guide.crt; ssl_certificate_key guide.key;
@@ -247,7 +248,8 @@ func (c *curl) events(ctx context.Context, name string) (first string, rest *buf
 		c.t.Fatal(err)
 	}
 	rest = bufio.NewReader(out)
-	if first, err = rest.ReadString('\n'); err != nil {
+	first, err = rest.ReadString('\n')
+	if err != nil {
 		c.t.Fatal(err)
 	}
 	return strings.TrimSpace(first[6:]), rest, cmd.Wait
@@ -258,7 +260,8 @@ func (c *curl) transcript() string {
 	first, more, end := c.events(timeoutContext(c.t), c.name)
 	c.run("/cue/" + c.name)
 	rest, err := io.ReadAll(more)
-	if err = errors.Join(err, end()); err != nil {
+	err = errors.Join(err, end())
+	if err != nil {
 		c.t.Fatal(err)
 	}
 	fmt.Fprintf(report, "events: %s, %s\n", first, strings.TrimSpace(string(rest[7:])))

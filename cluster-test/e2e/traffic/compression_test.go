@@ -18,7 +18,8 @@ func TestCompressedPages(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
-	plain, secure := harness.FreeAddress(t), harness.FreeAddress(t)
+	plain := harness.FreeAddress(t)
+	secure := harness.FreeAddress(t)
 	harness.WriteGuideCert(t, dir)
 	text := strings.Repeat("<p>Once there was a page, and it was long.</p>\n", 1000)
 	if err := os.WriteFile(filepath.Join(dir, "page.html"), []byte(text), 0o644); err != nil {

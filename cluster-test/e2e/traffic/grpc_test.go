@@ -145,7 +145,8 @@ func timeoutContext(t *testing.T) context.Context {
 
 // call makes a unary call.
 func call(ctx context.Context, c *grpc.ClientConn, method string, in string, o ...grpc.CallOption) (string, error) {
-	send, got := []byte(in), []byte(nil)
+	send := []byte(in)
+	var got []byte
 	err := c.Invoke(ctx, "/t.T/"+method, &send, &got, o...)
 	return string(got), err
 }
@@ -161,7 +162,8 @@ func startGRPCProxy(t *testing.T, secure bool, groups, server string) *lbtest.Ba
 		b.Write("c.key", string(pair.Key))
 		listen = "listen 127.0.0.1:8080 ssl; ssl_certificate " + b.Dir + "/c.crt; ssl_certificate_key " + b.Dir + "/c.key;"
 	}
-	text := "error_log stderr info; events {} http { access_log off; " + groups + " server { " + listen + " http2 on; client_max_body_size 0; " + server + " } }"
+	text := "error_log stderr info; events {} http { access_log off; " + groups +
+		" server { " + listen + " http2 on; client_max_body_size 0; " + server + " } }"
 	if _, err := b.Reload(text); err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +207,8 @@ func TestGRPCCalls(t *testing.T) {
 			pass := "grpc://"
 			var options []grpc.ServerOption
 			if secure {
-				pass, options = "grpcs://", append(options, serverTLS(t))
+				pass = "grpcs://"
+				options = append(options, serverTLS(t))
 			}
 			g := startGreeter(t, "one", options...)
 			b := startGRPCProxy(t, secure, "", "location / { grpc_pass "+pass+g.addr+"; } "+
@@ -381,7 +384,8 @@ func testConcurrentCalls(t *testing.T, c *grpc.ClientConn) {
 func TestGRPCFailover(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	one, two := startGreeter(t, "one"), startGreeter(t, "two")
+	one := startGreeter(t, "one")
+	two := startGreeter(t, "two")
 	recipe := "location / { grpc_pass grpc://greeters; error_page 502 = @unavailable; error_page 504 = @late; } " +
 		"location /t.T/Wait { grpc_pass grpc://greeters; error_page 504 = @late; grpc_read_timeout 2s; } " +
 		"location @unavailable { default_type application/grpc; add_header grpc-status 14; add_header grpc-message unavailable; return 200 ''; } " +
@@ -439,7 +443,8 @@ func TestGRPCFailover(t *testing.T) {
 // TestGRPCReload checks that streams survive a reload.
 func TestGRPCReload(t *testing.T) {
 	t.Parallel()
-	one, two := startGreeter(t, "one"), startGreeter(t, "two")
+	one := startGreeter(t, "one")
+	two := startGreeter(t, "two")
 	conf := func(addr string) string {
 		return "error_log stderr info; events {} http { access_log off; server { listen 127.0.0.1:8080; http2 on; location / { grpc_pass " + addr + "; } } }"
 	}

@@ -53,7 +53,8 @@ func TestMeasureHealthChecks(t *testing.T) {
 	}
 	var w *harness.Weir
 	cost := func(more string) float64 {
-		conf := "upstream app { zone app 1m; " + list.String() + " } server { listen LISTEN; location / { proxy_pass http://app; health_check interval=5s mandatory " + more + "; } }"
+		conf := "upstream app { zone app 1m; " + list.String() +
+			" } server { listen LISTEN; location / { proxy_pass http://app; health_check interval=5s mandatory " + more + "; } }"
 		if w == nil {
 			w = harness.StartWeir(t, conf)
 		} else {
@@ -61,7 +62,8 @@ func TestMeasureHealthChecks(t *testing.T) {
 		}
 		w.AwaitBackends(servers, "well")
 		<-time.After(5 * time.Second) // let the checks spread out
-		begin, startedAt := cpuTime(t), time.Now()
+		begin := cpuTime(t)
+		startedAt := time.Now()
 		<-time.After(15 * time.Second)
 		percent := 100 * float64(cpuTime(t)-begin) / float64(time.Since(startedAt))
 		if strings.Contains(w.LogText(), "unhealthy") {
@@ -69,7 +71,8 @@ func TestMeasureHealthChecks(t *testing.T) {
 		}
 		return percent
 	}
-	alone, kept := cost(""), cost("keepalive_time=10m")
+	alone := cost("")
+	kept := cost("keepalive_time=10m")
 	result := fmt.Sprintf("%.1f %% of one CPU with keepalive, %.1f %% with new connections", kept, alone)
 	t.Log(result)
 	if max(kept, alone) > limitPercent {

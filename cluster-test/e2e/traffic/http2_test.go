@@ -62,12 +62,13 @@ func startWith(t *testing.T, dir, addr, conf string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Stop(syscall.SIGTERM, harness.Timeout) })
-	if err = p.AwaitReady(t.Context(), harness.Timeout, func() error {
+	err = p.AwaitReady(t.Context(), harness.Timeout, func() error {
 		if _, err := os.Stat(filepath.Join(dir, "weir.pid")); err != nil { // written once all ports are open, not only addr
 			return err
 		}
 		return harness.ProbeTCP(addr)
-	}); err != nil {
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -147,7 +148,8 @@ func TestGuideOverHTTP2(t *testing.T) {
 	node := program.Require(t, "node")
 	dir := t.TempDir()
 	main := harness.WriteGuide(t, dir, "nodejs-guide-basic.conf")
-	plain, secure := harness.FreeAddress(t), harness.FreeAddress(t)
+	plain := harness.FreeAddress(t)
+	secure := harness.FreeAddress(t)
 	guide := filepath.Join(dir, "nodejs-guide-basic.conf")
 	text, err := os.ReadFile(guide)
 	if err != nil {

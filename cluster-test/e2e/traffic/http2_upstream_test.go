@@ -94,7 +94,8 @@ func TestNodeOverHTTP2(t *testing.T) {
 			t.Errorf("large: %d bytes, %v", n, err)
 		}
 		_ = r.Body.Close()
-		if r, err = client.Get(url + "/refused"); err != nil || r.StatusCode != 502 {
+		r, err = client.Get(url + "/refused")
+		if err != nil || r.StatusCode != 502 {
 			t.Errorf("refused: %v %v", r, err)
 		}
 	}

@@ -63,7 +63,8 @@ func startHTTP3Site(t *testing.T) *http3Site {
 }
 
 func http3Application() http.Handler {
-	mux, next := http.NewServeMux(), make(chan struct{}, 1)
+	mux := http.NewServeMux()
+	next := make(chan struct{}, 1)
 	mux.HandleFunc("/{$}", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, `<!doctype html><title>page</title><script src="/script.js"></script>`)
 	})
@@ -166,7 +167,8 @@ func TestNgtcp2Client(t *testing.T) {
 		{session, "large", "GET 200", string(harness.LargePage)},
 		{session, "large", "GET 200", string(harness.LargePage)}, // resumed, with early data
 	} {
-		downloads, target := t.TempDir(), fmt.Sprintf("/%s?case=%d", c.path, i)
+		downloads := t.TempDir()
+		target := fmt.Sprintf("/%s?case=%d", c.path, i)
 		ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
 		args := append(strings.Fields(c.options), "--quiet", "--exit-on-all-streams-close", "--handshake-timeout=30s", "--download="+downloads,
 			"127.0.0.1", s.port, "https://localhost"+target)
@@ -176,7 +178,8 @@ func TestNgtcp2Client(t *testing.T) {
 		if err != nil || len(files) != 1 {
 			t.Fatalf("%s %s: %v, %d files\n%s", c.options, target, err, len(files), output)
 		}
-		if body, err := os.ReadFile(files[0]); err != nil || string(body) != c.body && (c.body != "<html>" || !bytes.HasPrefix(body, []byte(c.body))) {
+		if body, err := os.ReadFile(files[0]); err != nil ||
+			(string(body) != c.body && (c.body != "<html>" || !bytes.HasPrefix(body, []byte(c.body)))) {
 			t.Errorf("%s %s: %d bytes, %.100q, %v\n%s", c.options, target, len(body), body, err, output)
 		}
 		method, status, _ := strings.Cut(c.logged, " ")

@@ -20,7 +20,8 @@ import (
 func TestHTTP3PathMTU(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	gtlsclient, weir := program.Require(t, "gtlsclient"), harness.BuildWeir(t)
+	gtlsclient := program.Require(t, "gtlsclient")
+	weir := harness.BuildWeir(t)
 	for _, c := range []struct {
 		name    string
 		mtu     int
@@ -51,7 +52,8 @@ func TestHTTP3PathMTU(t *testing.T) {
 // startHTTP3FileServer starts weir on a host, where it serves LargePage as /large on port 443.
 func startHTTP3FileServer(t *testing.T, weir string, host *network.Host) {
 	t.Helper()
-	dir, pair := t.TempDir(), harness.NewKeyPair(t)
+	dir := t.TempDir()
+	pair := harness.NewKeyPair(t)
 	conf := fmt.Sprintf(`daemon off; error_log error.log; pid weir.pid; events {}
 		http { access_log off; server { listen %[1]v:443 ssl; listen %[1]v:443 quic; ssl_certificate c.pem; ssl_certificate_key k.pem; root .; } }`,
 		host.Addr)

@@ -56,9 +56,16 @@ func startQUICSite(t *testing.T, binary string) *quicSite {
 	harness.WriteGuideCert(t, s.Dir)
 	s.writeConf(0)
 	var err error
-	s.Process, err = process.Start(process.Options{Name: "weir", Program: binary, Args: []string{"-p", s.Dir, "-c", s.ConfPath()}, LogFile: filepath.Join(s.Dir, "output")})
+	s.Process, err = process.Start(process.Options{
+		Name:    "weir",
+		Program: binary,
+		Args:    []string{"-p", s.Dir, "-c", s.ConfPath()},
+		LogFile: filepath.Join(s.Dir, "output"),
+	})
 	s.track(err)
-	if err := s.AwaitReady(t.Context(), harness.Timeout, func() error { return exec.Command(binary, "status", "-p", s.Dir, "-c", s.ConfPath()).Run() }); err != nil {
+	if err := s.AwaitReady(t.Context(), harness.Timeout, func() error {
+		return exec.Command(binary, "status", "-p", s.Dir, "-c", s.ConfPath()).Run()
+	}); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -208,7 +215,8 @@ func changeUnderHTTP3Load(t *testing.T, reloads, upgrades int) (stats string) {
 	if log := s.log(); strings.Contains(log, "[alert]") || strings.Contains(log, "[error]") {
 		t.Errorf("error log:\n%s", log)
 	}
-	return fmt.Sprintf("%d reloads under %d requests and %d upgrades under %d requests with %d reconnects; none lost", reloads, duringReloads, upgrades, duringUpgrades, reconnects)
+	return fmt.Sprintf("%d reloads under %d requests and %d upgrades under %d requests with %d reconnects; none lost",
+		reloads, duringReloads, upgrades, duringUpgrades, reconnects)
 }
 
 func TestHTTP3SurvivesReloadsAndUpgrades(t *testing.T) {
@@ -234,7 +242,8 @@ func TestHTTP3AcrossReleaseWithoutIt(t *testing.T) {
 	s.upgrade(former)
 	s.upgrade(harness.BuildWeir(t))
 	tcp := &http.Client{Timeout: harness.Timeout, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-	if _, err := harness.GetBody(t.Context(), tcp, "https://"+s.Addr+"/"); err != nil || !strings.Contains(s.log(), "clients will use TCP until the port is free") {
+	_, err := harness.GetBody(t.Context(), tcp, "https://"+s.Addr+"/")
+	if err != nil || !strings.Contains(s.log(), "clients will use TCP until the port is free") {
 		t.Fatal(err, s.log())
 	}
 	s.release()

@@ -38,10 +38,12 @@ func TestDokuWiki(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	program.Require(t, "dokuwiki-addsite")
-	dir, socket := t.TempDir(), socketPath(t)
+	dir := t.TempDir()
+	socket := socketPath(t)
 	files := map[string]string{
-		"prepend.php":         "<?php define('DOKU_CONF', '" + dir + "/conf/');",
-		"conf/local.php":      "<?php $conf = ['savedir' => '" + dir + "/data', 'useacl' => 1, 'userewrite' => 2, 'updatecheck' => 0, 'dnslookups' => 0] + $conf;",
+		"prepend.php": "<?php define('DOKU_CONF', '" + dir + "/conf/');",
+		"conf/local.php": "<?php $conf = ['savedir' => '" + dir +
+			"/data', 'useacl' => 1, 'userewrite' => 2, 'updatecheck' => 0, 'dnslookups' => 0] + $conf;",
 		"conf/acl.auth.php":   "* @ALL 0\n* @user 16\n",
 		"conf/users.auth.php": fmt.Sprintf("ada:%x:Ada Lovelace:ada@example.com:user\n", md5.Sum([]byte("secret"))),
 	}
@@ -92,7 +94,8 @@ func TestDokuWiki(t *testing.T) {
 func TestPHPStreaming(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	root, socket := t.TempDir(), socketPath(t)
+	root := t.TempDir()
+	socket := socketPath(t)
 	harness.WriteTree(t, root, map[string]string{"index.php": phpTestdata(t, "stream.php")})
 	startPHP(t, socket)
 	s := startWebServer(t, "weir", phpGuideExample(t, "", 0), fpmSocket, socket, "/srv/www", root)
@@ -117,7 +120,9 @@ func TestPHPPoolFailure(t *testing.T) {
 	t.Parallel()
 	for _, keepConn := range []string{"on", "off"} {
 		t.Run("fastcgi_keep_conn "+keepConn, func(t *testing.T) {
-			root, a, b := t.TempDir(), harness.FreeAddress(t), harness.FreeAddress(t)
+			root := t.TempDir()
+			a := harness.FreeAddress(t)
+			b := harness.FreeAddress(t)
 			harness.WriteTree(t, root, map[string]string{"index.php": phpTestdata(t, "pool.php")})
 			ping := phpGuideExample(t, "## Load balancing and health checks", 1)
 			victim := startPHP(t, a, "env[POOL] = a", ping)
@@ -132,9 +137,11 @@ func TestPHPPoolFailure(t *testing.T) {
 			defer done.Store(true)
 			const numClients = 6
 			for i := range numClients {
-				method, body := "GET", ""
+				method := "GET"
+				body := ""
 				if i%2 == 1 {
-					method, body = "PUT", strings.Repeat("x", 20_000*i)
+					method = "PUT"
+					body = strings.Repeat("x", 20_000*i)
 				}
 				clients.Go(func() {
 					for !done.Load() {
@@ -186,7 +193,8 @@ func TestPHPPoolFailure(t *testing.T) {
 func TestPHPGuideCache(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	root, socket := t.TempDir(), socketPath(t)
+	root := t.TempDir()
+	socket := socketPath(t)
 	harness.WriteTree(t, root, map[string]string{"index.php": phpTestdata(t, "echo.php")})
 	startPHP(t, socket)
 	s := startWebServer(t, "weir", phpGuideExample(t, "## Cache PHP pages", 0), fpmSocket, socket, "/srv/www", root)
@@ -208,9 +216,11 @@ func TestPythonGuide(t *testing.T) {
 	const heading = "## Python with uWSGI"
 	for _, protocol := range []string{"uwsgi", "scgi"} {
 		t.Run(protocol, func(t *testing.T) {
-			dir, addr := t.TempDir(), harness.FreeAddress(t)
+			dir := t.TempDir()
+			addr := harness.FreeAddress(t)
 			harness.WriteTree(t, dir, map[string]string{"app.py": phpGuideExample(t, heading, 0)})
-			command := strings.NewReplacer("127.0.0.1:3031", addr, "app.py", dir+"/app.py", "--uwsgi-", "--"+protocol+"-").Replace(phpGuideExample(t, heading, 1))
+			command := strings.NewReplacer("127.0.0.1:3031", addr, "app.py", dir+"/app.py",
+				"--uwsgi-", "--"+protocol+"-").Replace(phpGuideExample(t, heading, 1))
 			startDaemon(t, addr, uwsgi, strings.Fields(command)[1:]...)
 			conf := phpGuideExample(t, heading, 2)
 			if protocol == "scgi" {
@@ -289,7 +299,8 @@ func TestPHPApplications(t *testing.T) {
 	t.Parallel()
 	for name, app := range phpApplications() {
 		t.Run(name, func(t *testing.T) {
-			root, socket := t.TempDir(), socketPath(t)
+			root := t.TempDir()
+			socket := socketPath(t)
 			for file := range strings.FieldsSeq(app.files) {
 				harness.WriteTree(t, root, map[string]string{file: phpTestdata(t, "echo.php")})
 			}
@@ -300,7 +311,8 @@ func TestPHPApplications(t *testing.T) {
 			for _, h2 := range []bool{false, true} {
 				for line := range strings.Lines(strings.TrimSpace(app.requests)) {
 					request, outcome, _ := strings.Cut(strings.TrimSpace(line), " -> ")
-					got, want := weir.transcript(request, h2), nginx.transcript(request, h2)
+					got := weir.transcript(request, h2)
+					want := nginx.transcript(request, h2)
 					if got[0] != outcome {
 						t.Errorf("%s (HTTP/2: %v) = %s, want %s", request, h2, got[0], outcome)
 					}
@@ -322,10 +334,16 @@ func linesNotIn(lines, other []string) []string {
 func (s *webServer) transcript(request string, h2 bool) []string {
 	s.t.Helper()
 	transport := s.client.Transport.(*http.Transport).Clone()
-	transport.TLSClientConfig.NextProtos, transport.TLSNextProto, transport.ForceAttemptHTTP2 = nil, nil, h2
+	transport.TLSClientConfig.NextProtos = nil
+	transport.TLSNextProto = nil
+	transport.ForceAttemptHTTP2 = h2
 	defer transport.CloseIdleConnections()
 	once := *s
-	once.client = &http.Client{Transport: transport, Timeout: harness.Timeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	once.client = &http.Client{
+		Transport:     transport,
+		Timeout:       harness.Timeout,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 	words := strings.Fields(request)
 	var header []string
 	if len(words) > 2 {

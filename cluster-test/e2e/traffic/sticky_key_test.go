@@ -39,7 +39,8 @@ func TestStandaloneNodesShareStickyKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		resp.Body.Close()
-		if server = resp.Header.Get("X-Server"); server == "" {
+		server = resp.Header.Get("X-Server")
+		if server == "" {
 			t.Fatalf("%s responds with %s", n.Name, resp.Status)
 		}
 		newCookie, _, _ = strings.Cut(resp.Header.Get("Set-Cookie"), ";")
@@ -50,7 +51,8 @@ func TestStandaloneNodesShareStickyKey(t *testing.T) {
 	a.Start()
 	var home, cookie string
 	c.Await("a cookie encrypted with the generated key", func() error {
-		if home, cookie = get(a, ""); len(cookie) <= len("srv=")+32 { // an unencrypted cookie is an MD5 hash
+		home, cookie = get(a, "")
+		if len(cookie) <= len("srv=")+32 { // an unencrypted cookie is an MD5 hash
 			return fmt.Errorf("the cookie is %q", cookie)
 		}
 		return nil

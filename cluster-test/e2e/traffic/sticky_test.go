@@ -109,7 +109,8 @@ func (c *userGroup) login(ctx context.Context, m *stickyUser) {
 	for end := time.Now().Add(harness.Timeout); time.Now().Before(end); <-tick.C {
 		status, server, body, err := c.request(ctx, m, "POST", "/webapp/login", "user="+m.user)
 		if err == nil && status == http.StatusSeeOther {
-			m.home, m.epoch = server, c.epoch(server)
+			m.home = server
+			m.epoch = c.epoch(server)
 			return
 		}
 		if err != nil || status != http.StatusBadGateway {
@@ -214,13 +215,20 @@ func TestStickySessionsSurviveBackendChanges(t *testing.T) {
 	t.Parallel()
 	f := startBackendSet(t, filepath.Join(harness.RepoRoot, "examples", "app", "server.js"), 4, 2)
 	c := newUserGroup(f)
-	n1, n2, n3, n4 := f.servers[0], f.servers[1], f.servers[2], f.servers[3]
+	n1 := f.servers[0]
+	n2 := f.servers[1]
+	n3 := f.servers[2]
+	n4 := f.servers[3]
 	c.runDuring(t, "two servers", func() {})
 	if c.countOn(n1) < 50 || c.countOn(n2) < 50 {
 		t.Fatalf("%d and %d clients at two servers%s", c.countOn(n1), c.countOn(n2), process.LastLines(filepath.Join(f.Dir, "error.log"), 20))
 	}
 	before := [2]int{c.countOn(n1), c.countOn(n2)}
-	c.runDuring(t, "two are added", func() { n3.listed, n4.listed = true, true; f.reload() })
+	c.runDuring(t, "two are added", func() {
+		n3.listed = true
+		n4.listed = true
+		f.reload()
+	})
 	if now := [2]int{c.countOn(n1), c.countOn(n2)}; now != before {
 		t.Errorf("%v clients became %v", before, now)
 	}
@@ -288,7 +296,8 @@ func (f *backendSet) randomAction(rng *rand.Rand, s *backendProcess) string {
 func (f *backendSet) applyAction(c *userGroup, s *backendProcess, what string) {
 	switch what {
 	case "add":
-		s.listed, s.draining = true, false
+		s.listed = true
+		s.draining = false
 	case "remove":
 		c.invalidateSessions(s)
 		s.listed = false

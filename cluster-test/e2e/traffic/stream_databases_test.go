@@ -103,7 +103,8 @@ func (g *tcpUpstreamTest) run() (wait func() error) {
 	}
 	cmd := g.clientCommand(g.t.Context(), host, port)
 	var out strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.Stdout = &out
+	cmd.Stderr = &out
 	if err := cmd.Start(); err != nil {
 		g.t.Fatal(err)
 	}
@@ -167,7 +168,9 @@ func openPsqlSession(t *testing.T, host, port string) *psqlSession {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, out
+	cmd.Stdin = in
+	cmd.Stdout = out
+	cmd.Stderr = out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -188,14 +191,17 @@ func TestStreamPostgres(t *testing.T) {
 	if len(found) == 0 {
 		found = []string{program.Require(t, "postgres")}
 	}
-	postgres, pgbench, isReady := found[len(found)-1], program.Require(t, "pgbench"), program.Require(t, "pg_isready")
+	postgres := found[len(found)-1]
+	pgbench := program.Require(t, "pgbench")
+	isReady := program.Require(t, "pg_isready")
 	dir := sharedTempDir(t)
 	script := filepath.Join(t.TempDir(), "select.sql")
 	if err := os.WriteFile(script, []byte("SELECT 1;"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	first := filepath.Join(dir, "0")
-	if out, err := runAsUser(t, dir, filepath.Join(filepath.Dir(postgres), "initdb"), "-N", "-A", "trust", "-U", "test", "--no-locale", "-D", first); err != nil {
+	if out, err := runAsUser(t, dir, filepath.Join(filepath.Dir(postgres), "initdb"),
+		"-N", "-A", "trust", "-U", "test", "--no-locale", "-D", first); err != nil {
 		t.Fatalf("initdb: %v: %s", err, out)
 	}
 	if out, err := exec.CommandContext(t.Context(), "cp", "-a", first, filepath.Join(dir, "1")).CombinedOutput(); err != nil {
@@ -219,7 +225,8 @@ func TestStreamPostgres(t *testing.T) {
 	g.Balancer = lbtest.Start(t, g.conf(""))
 
 	host, port, _ := net.SplitHostPort(g.Addr("127.0.0.1:5000")) // always a valid address
-	one, other := openPsqlSession(t, host, port), openPsqlSession(t, host, port)
+	one := openPsqlSession(t, host, port)
+	other := openPsqlSession(t, host, port)
 	before := one.server()
 	if before == other.server() {
 		t.Error("both sessions were routed to one server")
@@ -236,7 +243,8 @@ func TestStreamPostgres(t *testing.T) {
 func TestStreamRedis(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	redis, benchmark := program.Require(t, "redis-server"), program.Require(t, "redis-benchmark")
+	redis := program.Require(t, "redis-server")
+	benchmark := program.Require(t, "redis-benchmark")
 	g := &tcpUpstreamTest{t: t, clientCommand: func(ctx context.Context, host, port string) *exec.Cmd {
 		return exec.CommandContext(ctx, benchmark, "-h", host, "-p", port, "-k", "0", "-c", "10", "-n", "300", "-t", "set", "-q")
 	}}

@@ -78,7 +78,9 @@ func TestStreamPassThrough(t *testing.T) {
 func TestStreamMQTT(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	mosquitto, publish, subscribe := program.Require(t, "mosquitto"), program.Require(t, "mosquitto_pub"), program.Require(t, "mosquitto_sub")
+	mosquitto := program.Require(t, "mosquitto")
+	publish := program.Require(t, "mosquitto_pub")
+	subscribe := program.Require(t, "mosquitto_sub")
 	run := func(program string, at netip.AddrPort, args ...string) string {
 		args = append([]string{"-h", at.Addr().String(), "-p", fmt.Sprint(at.Port()), "-t", "who"}, args...)
 		out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()

@@ -40,7 +40,8 @@ func TestStreamDNS(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at, answers := b.Addr("127.0.0.1:5300"), make(chan string)
+		at := b.Addr("127.0.0.1:5300")
+		answers := make(chan string)
 		for range 50 {
 			r := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "udp", at)
@@ -105,7 +106,9 @@ func TestStreamInCluster(t *testing.T) {
 	for i := range names {
 		names[i].Store(fmt.Sprint("well", i))
 	}
-	c, one, two := harness.NewCluster(t, 4), startNamedTCPBackend(t, &names[0]), startNamedTCPBackend(t, &names[1])
+	c := harness.NewCluster(t, 4)
+	one := startNamedTCPBackend(t, &names[0])
+	two := startNamedTCPBackend(t, &names[1])
 	for _, n := range c.Nodes {
 		n.HTTP = fmt.Sprintf(`} stream { match m { expect well; } upstream u { zone u 64k; hash $remote_addr consistent; server %s; server %s; }
 			server { listen %s; proxy_pass u; health_check interval=200ms match=m; }`, one, two, n.Addr)
@@ -135,7 +138,8 @@ func TestStreamInCluster(t *testing.T) {
 func TestStreamProxyProtocol(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	dir, server := t.TempDir(), loopback.FreeAddr(t)
+	dir := t.TempDir()
+	server := loopback.FreeAddr(t)
 	conf := fmt.Sprintf(`pid %[1]s/pid; error_log %[1]s/error.log; events {} http { access_log off;
 		client_body_temp_path %[1]s; proxy_temp_path %[1]s; fastcgi_temp_path %[1]s; uwsgi_temp_path %[1]s; scgi_temp_path %[1]s;
 		server { listen %[2]s proxy_protocol; location / { return 200 "$proxy_protocol_addr:$proxy_protocol_port to $proxy_protocol_server_port"; } } }`, dir, server)

@@ -18,7 +18,8 @@ import (
 // memory per connection once all are idle.
 func measureTLSMemory(t *testing.T, connections int) (peak, each int) {
 	t.Helper()
-	b, secure := &harness.WeirProcess{Dir: t.TempDir(), Addr: harness.FreeAddress(t)}, harness.FreeAddress(t)
+	b := &harness.WeirProcess{Dir: t.TempDir(), Addr: harness.FreeAddress(t)}
+	secure := harness.FreeAddress(t)
 	pair := harness.NewKeyPair(t)
 	for name, text := range map[string][]byte{"c.pem": pair.Certificate, "k.pem": pair.Key} {
 		if err := os.WriteFile(filepath.Join(b.Dir, name), text, 0o600); err != nil {

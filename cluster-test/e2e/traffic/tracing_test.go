@@ -33,7 +33,8 @@ func TestTracingAcrossUpgrade(t *testing.T) {
 
 	c := harness.NewCluster(t, 1)
 	n := c.Nodes[0]
-	n.HTTP = fmt.Sprintf(`otel_exporter { endpoint %s; interval 1h; } server { listen %s; location / { otel_trace on; return 204; } }`, collector.Listener.Addr(), n.Addr)
+	n.HTTP = fmt.Sprintf(`otel_exporter { endpoint %s; interval 1h; } server { listen %s; location / { otel_trace on; return 204; } }`,
+		collector.Listener.Addr(), n.Addr)
 	n.WriteConf()
 	c.Start()
 	var targets []string
