@@ -195,7 +195,7 @@ func (b *builder) resolveServerACME(srv *Server) error {
 	request := b.acme.requests[srv]
 	if len(t.Certificates) == 1 && t.Certificates[0].Value == sslCertificateAuto && len(t.CertificateKeys) == 0 {
 		at := t.Certificates[0].Pos
-		if request == nil && (t.RejectHandshake || !srv.servesTLS() && t.Pos.On.IsZero()) {
+		if request == nil && (t.RejectHandshake || (!srv.servesTLS() && t.Pos.On.IsZero())) {
 			t.Certificates = nil // this server only inherited "ssl_certificate auto" and needs no certificate
 			return nil
 		}

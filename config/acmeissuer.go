@@ -78,7 +78,7 @@ func (is *ACMEIssuer) ChallengesFor(name string) []string {
 	_, notIP := netip.ParseAddr(name)
 	return slices.DeleteFunc(slices.Clone(is.Challenges), func(challenge string) bool {
 		if challenge == ChallengeDNS01 {
-			return notIP == nil || is.dns01ForWildcardsOnly && !strings.HasPrefix(name, "*.")
+			return notIP == nil || (is.dns01ForWildcardsOnly && !strings.HasPrefix(name, "*."))
 		}
 		return strings.HasPrefix(name, "*.")
 	})
@@ -160,7 +160,7 @@ func setACMEIssuer(s *blockScope, d *Directive) error {
 
 func (is *ACMEIssuer) setURI(_ *blockScope, d *Directive) error {
 	u, err := url.Parse(d.Args[0])
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || hasVars(d.Args[0]) {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || hasVars(d.Args[0]) {
 		return d.Pos.Errorf(`invalid URL "%s": expected the CA's directory, such as %s`, d.Args[0], LetsEncryptURI)
 	}
 	is.URI = d.Args[0]
@@ -203,7 +203,7 @@ func parseContact(d *Directive, arg string) (string, error) {
 	if !strings.Contains(arg, ":") {
 		contact = "mailto:" + arg
 	}
-	if u, err := url.Parse(contact); err != nil || u.Scheme == "mailto" && !strings.Contains(strings.Trim(u.Opaque, "@"), "@") {
+	if u, err := url.Parse(contact); err != nil || (u.Scheme == "mailto" && !strings.Contains(strings.Trim(u.Opaque, "@"), "@")) {
 		return "", d.Pos.Errorf(`invalid contact "%s": expected an email address or a URL`, arg)
 	}
 	return contact, nil
@@ -334,7 +334,7 @@ func (b *builder) issuerFor(r *acmeCertRequest) (*ACMEIssuer, error) {
 // canUseDNS01 reports whether the issuer allows the DNS-01 challenge and weir can publish its records.
 func (b *builder) canUseDNS01(is *ACMEIssuer) bool {
 	allowed := len(is.Challenges) == 0 || slices.Contains(is.Challenges, ChallengeDNS01)
-	return allowed && (is.DNSUpdate != nil || b.cfg.Cluster != nil && b.cfg.Cluster.DNS != nil)
+	return allowed && (is.DNSUpdate != nil || (b.cfg.Cluster != nil && b.cfg.Cluster.DNS != nil))
 }
 
 // challengePorts returns the TCP ports on which weir can answer HTTP-01 and TLS-ALPN-01. CAs connect to 80 and 443, but

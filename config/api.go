@@ -95,8 +95,13 @@ func (b *builder) lintAPI() {
 			continue
 		}
 		for _, l := range flattenLocations(srv.Locations) {
-			if l.API != APIWrite || l.Kind == MatchLimitExcept || l.Kind == MatchIfBlock || l.Internal ||
-				l.hasAccessControl() || l.LimitExcept != nil && l.LimitExcept.Body.hasAccessControl() {
+			if l.API != APIWrite || l.Internal {
+				continue
+			}
+			if l.Kind == MatchLimitExcept || l.Kind == MatchIfBlock {
+				continue
+			}
+			if l.hasAccessControl() || (l.LimitExcept != nil && l.LimitExcept.Body.hasAccessControl()) {
 				continue
 			}
 			b.warn(l.Pos, `"api write=on" without access control lets any client change upstreams`,
@@ -107,8 +112,11 @@ func (b *builder) lintAPI() {
 
 // hasAccessControl reports whether l has a deny rule or requires authentication.
 func (l *Location) hasAccessControl() bool {
-	return slices.ContainsFunc(l.AccessRules, func(r AccessRule) bool { return !r.Allow }) || l.AuthRequest != "" || len(l.Require) > 0 ||
-		!l.AuthBasic.IsZero() && l.AuthBasic.Value != "off" || !l.JWT.Realm.IsZero() && l.JWT.Realm.Value != "off"
+	denies := slices.ContainsFunc(l.AccessRules, func(r AccessRule) bool { return !r.Allow })
+	basic := !l.AuthBasic.IsZero() && l.AuthBasic.Value != "off"
+	jwt := !l.JWT.Realm.IsZero() && l.JWT.Realm.Value != "off"
+	authenticates := basic || jwt || l.AuthRequest != ""
+	return denies || authenticates || len(l.Require) > 0
 }
 
 // isLocal reports whether the address is reachable only from this host.

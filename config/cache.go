@@ -270,7 +270,7 @@ func (c *CachePath) parseParam(d *Directive, name, v string) error {
 // parseCacheLevels parses a value like "1:2:2": at most three levels, each 1 or 2.
 func parseCacheLevels(v string) (levels []int, ok bool) {
 	for _, l := range strings.Split(v, ":") {
-		if l != "1" && l != "2" || len(levels) == 3 {
+		if (l != "1" && l != "2") || len(levels) == 3 {
 			return nil, false
 		}
 		levels = append(levels, int(l[0]-'0'))

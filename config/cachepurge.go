@@ -29,7 +29,7 @@ type PurgeLocation struct {
 
 // setCachePurge parses any form of proxy_cache_purge. The form in a block replaces any inherited one.
 func (k UpstreamKind) setCachePurge(s *blockScope, d *Directive) error {
-	isLocationForm := len(d.Args) == 2 && (isWord(d.Args[0]) || s.location != nil && !k.configuresContent(s.blockDirective))
+	isLocationForm := len(d.Args) == 2 && (isWord(d.Args[0]) || (s.location != nil && !k.configuresContent(s.blockDirective)))
 	isMethodForm := isWord(d.Args[0]) || slices.Contains(d.Args, "from")
 	isConditions := !isLocationForm && !isMethodForm
 

@@ -98,7 +98,7 @@ func TestCGIDirectivesMatchProxy(t *testing.T) {
 				if len(want) == 0 {
 					t.Fatalf("proxy_%s has no effect", name)
 				}
-				if family != "proxy" && !slices.Contains(list, family) || i >= 4 && context != "http" {
+				if (family != "proxy" && !slices.Contains(list, family)) || (i >= 4 && context != "http") {
 					want = map[string]any{}
 				}
 				if !reflect.DeepEqual(changes(i), want) && (name != "cache_key" || len(want) > 0) {

@@ -101,7 +101,7 @@ func (c *Charsets) Has(name string) bool { return indexFold(c.Names, name) >= 0 
 
 // convertsBetween reports whether m converts between a and b, in either direction.
 func (m *CharsetMap) convertsBetween(a, b string) bool {
-	return ascii.EqualFold(m.From, a) && ascii.EqualFold(m.To, b) || ascii.EqualFold(m.From, b) && ascii.EqualFold(m.To, a)
+	return (ascii.EqualFold(m.From, a) && ascii.EqualFold(m.To, b)) || (ascii.EqualFold(m.From, b) && ascii.EqualFold(m.To, a))
 }
 
 func setCharsetMap(s *blockScope, d *Directive) error {

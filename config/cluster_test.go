@@ -48,7 +48,7 @@ func TestAdvertisedAddressLimit(t *testing.T) {
 			text += fmt.Sprintf("address 10.0.1.%d/16; ", i+1)
 		}
 		_, err := Load(testOptions(map[string]string{testMain: text + "} http {}"}))
-		if fits := err == nil; fits != c.fit || !fits && !strings.Contains(err.Error(), "too many addresses") {
+		if fits := err == nil; fits != c.fit || (!fits && !strings.Contains(err.Error(), "too many addresses")) {
 			t.Errorf("%d addresses %s: %v", c.addresses, c.dns, err)
 		}
 	}

@@ -123,7 +123,7 @@ func TestUnusedModuleSettingsAreIgnored(t *testing.T) {
 		{"server { location / { js_content a.b; } }", refused},
 	} {
 		got := formatDiagnostics(map[string]string{testMain: "http { " + c.text + " }"})
-		if strings.Contains(got, refused) != (c.want == refused) || c.want == silent && got != "" {
+		if strings.Contains(got, refused) != (c.want == refused) || (c.want == silent && got != "") {
 			t.Errorf("%s: %s", c.text, got)
 		}
 	}

@@ -194,7 +194,7 @@ func (p *DiscoveryProvider) setAddress(_ *blockScope, d *Directive) error {
 	}
 	addr = strings.TrimSuffix(addr, "/")
 	hp, errMsg := parseHostPort(addr, port, false)
-	if errMsg != "" || !isHTTP && !p.TLS || hp.unixPath != "" || strings.ContainsAny(addr, "/@?# ") {
+	if errMsg != "" || (!isHTTP && !p.TLS) || hp.unixPath != "" || strings.ContainsAny(addr, "/@?# ") {
 		return d.Pos.Errorf(`invalid address "%s": expected http://HOST[:PORT] or https://HOST[:PORT]`, d.Args[0])
 	}
 	p.Address = hp.String()

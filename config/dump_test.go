@@ -45,7 +45,7 @@ func (d *dumper) line(format string, args ...any) {
 
 // writeValue writes v under name unless it is zero or equal to def.
 func (d *dumper) writeValue(name string, v, def reflect.Value) {
-	if def.IsValid() && reflect.DeepEqual(v.Interface(), def.Interface()) || !def.IsValid() && v.IsZero() {
+	if (def.IsValid() && reflect.DeepEqual(v.Interface(), def.Interface())) || (!def.IsValid() && v.IsZero()) {
 		return
 	}
 	if text, ok := formatScalar(v); ok {

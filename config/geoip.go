@@ -175,7 +175,7 @@ func parseGeoIPVar(d *Directive) (v GeoIPVar, err error) {
 	if path[0] == "metadata" {
 		v.Metadata = true
 		path = path[1:]
-		if len(path) != 1 || path[0] != "build_epoch" && path[0] != "last_check" && path[0] != "last_change" {
+		if len(path) != 1 || (path[0] != "build_epoch" && path[0] != "last_check" && path[0] != "last_change") {
 			return v, d.Pos.Errorf(`"metadata" of "$%s" must be build_epoch, last_check or last_change`, v.Name)
 		}
 	}

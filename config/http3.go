@@ -147,7 +147,10 @@ func (b *builder) checkQUICAddresses() (err error) {
 func (l *Listen) overlapsUDP(other Listen) bool {
 	a := l.Addr.Addr()
 	b := other.Addr.Addr()
-	return other.UDP && l.Port == other.Port && l.Host == other.Host && a.Is4() == b.Is4() && (a == b || a.IsUnspecified() || b.IsUnspecified())
+	samePort := other.UDP && l.Port == other.Port
+	sameHostAndFamily := l.Host == other.Host && a.Is4() == b.Is4()
+	addressesOverlap := a == b || a.IsUnspecified() || b.IsUnspecified()
+	return samePort && sameHostAndFamily && addressesOverlap
 }
 
 // stripHTTP3AltSvc removes HTTP/3 from Alt-Svc response headers.

@@ -130,7 +130,11 @@ func parseAuthRequirement(d *Directive, status, minVal, maxVal int) (AuthRequire
 	for i, a := range d.Args {
 		if code, ok := strings.CutPrefix(a, "error="); ok {
 			n, ok := parseNumber(code)
-			if !ok || n < minVal || n > maxVal || maxVal == 403 && n != minVal && n != maxVal {
+			allowed := minVal <= n && n <= maxVal
+			if maxVal == 403 { // 401 or 403, but not 402
+				allowed = n == minVal || n == maxVal
+			}
+			if !ok || !allowed {
 				return r, invalidParam(d, a)
 			}
 			r.Status = n

@@ -84,7 +84,7 @@ func FuzzLoad(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		first, err1 := loadText(text)
 		second, err2 := loadText(text)
-		if (err1 == nil) != (err2 == nil) || err1 != nil && err1.Error() != err2.Error() {
+		if (err1 == nil) != (err2 == nil) || (err1 != nil && err1.Error() != err2.Error()) {
 			t.Fatalf("two loads differ: %v and %v", err1, err2)
 		}
 		if err1 != nil {

@@ -204,7 +204,7 @@ func parsePorts(s string) (first, last uint16, errMsg string) {
 	n, ok1 := parseNumber(a)
 	m, ok2 := parseNumber(b)
 	switch {
-	case !ok1 || !ok2 || n < 1 || m < 1 || n > math.MaxUint16 || m > math.MaxUint16:
+	case !ok1 || !ok2, min(n, m) < 1, max(n, m) > math.MaxUint16:
 		return 0, 0, "invalid port"
 	case n > m:
 		return 0, 0, "invalid port range"

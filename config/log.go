@@ -238,7 +238,7 @@ func (sys *Syslog) setTag(d *Directive, v string) error {
 func isAlnumUnderscore(s string) bool {
 	for i := range len(s) {
 		c := s[i]
-		if !(c == '_' || c >= '0' && c <= '9' || c|0x20 >= 'a' && c|0x20 <= 'z') {
+		if !(c == '_' || (c >= '0' && c <= '9') || (c|0x20 >= 'a' && c|0x20 <= 'z')) {
 			return false
 		}
 	}

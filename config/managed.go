@@ -24,7 +24,7 @@ func CheckManagedCertName(name string) error {
 func addManagedCertKeys(t *TLS) error {
 	for i, c := range t.Certificates {
 		name, ok := ManagedCertificateID(c.Value)
-		if !ok || i > len(t.CertificateKeys) || i < len(t.CertificateKeys) && t.CertificateKeys[i].Value == c.Value {
+		if !ok || i > len(t.CertificateKeys) || (i < len(t.CertificateKeys) && t.CertificateKeys[i].Value == c.Value) {
 			continue
 		}
 		if err := CheckManagedCertName(name); err != nil && !hasVars(name) {

@@ -71,7 +71,7 @@ func (m *BalancingMethod) AllowsSlowStart() bool {
 // rejectsParam reports whether the method does not support the server parameter p. Only server lines after the method's
 // directive are checked.
 func (m *BalancingMethod) rejectsParam(p string) bool {
-	return p == "backup" && !m.AllowsBackup() || strings.HasPrefix(p, "slow_start=") && !m.AllowsSlowStart()
+	return (p == "backup" && !m.AllowsBackup()) || (strings.HasPrefix(p, "slow_start=") && !m.AllowsSlowStart())
 }
 
 // String returns the name used in the configuration.

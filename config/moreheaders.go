@@ -98,7 +98,7 @@ func (e *HeaderEdit) addHeader(s *blockScope, d *Directive, arg string) error {
 	}
 	h := EditedHeader{Value: Text{Value: ascii.TrimSpace(value), Pos: d.Pos}}
 	h.Name, h.Prefix = strings.CutSuffix(ascii.TrimSpace(name), "*")
-	if !isHeaderName(h.Name) || h.Prefix && h.Value.Value != "" {
+	if !isHeaderName(h.Name) || (h.Prefix && h.Value.Value != "") {
 		err := d.Pos.Errorf(`invalid header name "%s" in "%s" directive`, name, d.Name)
 		err.Hint = `write 'Name: value' in quotes; a final "*" can only remove headers`
 		return err

@@ -90,7 +90,7 @@ func (o *OutlierDetection) parseParam(name, value string) (want string, ok bool)
 		if value == "off" {
 			o.LatencyRatio = 0
 		}
-		return `a whole factor from 2 to 1000, or "off"`, value == "off" || ok && o.LatencyRatio >= 2 && o.LatencyRatio <= 1000
+		return `a whole factor from 2 to 1000, or "off"`, value == "off" || (ok && o.LatencyRatio >= 2 && o.LatencyRatio <= 1000)
 	case "min_requests":
 		o.MinRequests, ok = parseNumber(value)
 		return "a number of at least 1", ok && o.MinRequests > 0

@@ -28,7 +28,7 @@ type ProxyPass struct {
 func (p *ProxyPass) Scheme() string { return p.Kind.Scheme(p.TLS) }
 
 // MayUseTLS reports whether the scheme selects TLS, or comes from variables and could.
-func (p *ProxyPass) MayUseTLS() bool { return p.TLS || p.Vars && p.Kind.SupportsTLS() }
+func (p *ProxyPass) MayUseTLS() bool { return p.TLS || (p.Vars && p.Kind.SupportsTLS()) }
 
 // setProxyPass parses the URL of proxy_pass.
 func setProxyPass(s *blockScope, d *Directive) error {

@@ -46,7 +46,8 @@ func (k UpstreamKind) tlsDirectives() []directiveSpec {
 		})).
 			withSecret(keyFileFrom(0)),
 		httpDirectiveSpec(prefix+"ssl_ciphers", args1, func(s *blockScope, d *Directive) error {
-			t(s).Ciphers, t(s).Pos.Ciphers = d.Args[0], d.Pos
+			t(s).Ciphers = d.Args[0]
+			t(s).Pos.Ciphers = d.Pos
 			return nil
 		}),
 		{name: prefix + "ssl_protocols", allowedContexts: inHTTPServerLocation, allowedArgs: args1OrMore, repeatable: true,

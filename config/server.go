@@ -157,7 +157,7 @@ func setServer(s *blockScope, d *Directive) error {
 // setServerName parses server names in any of the five ServerNameKind forms.
 func setServerName(s *blockScope, d *Directive) error {
 	for _, a := range d.Args {
-		if a != "" && (a[0] == '*' && (len(a) < 3 || a[1] != '.') || a == ".") {
+		if a != "" && ((a[0] == '*' && (len(a) < 3 || a[1] != '.')) || a == ".") {
 			return d.Pos.Errorf(`server name "%s" is invalid`, a)
 		}
 		if a == "~" {

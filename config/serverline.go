@@ -321,7 +321,7 @@ func (u *Upstream) parseServerParam(line *UpstreamServer, d *Directive, p string
 		return d.Pos.Errorf(`balancing method does not support parameter "%s"`, p)
 	}
 	ok, err := line.parseParam(d, p)
-	if err == errUnknownParam || err == nil && !ok {
+	if err == errUnknownParam || (err == nil && !ok) {
 		return invalidParam(d, p)
 	}
 	return err

@@ -153,7 +153,7 @@ func (c *SharedConfig) checkWriteDirs(cfg *Config, protected []string) error {
 			wildcard := strings.IndexAny(pattern, "*?[")
 			base := filepath.Dir(pattern[:wildcard+1])
 			inSubdirs := strings.Contains(pattern[wildcard:], "/")
-			if confine.Contains(dir, base) || inSubdirs && confine.Contains(base, dir) {
+			if confine.Contains(dir, base) || (inSubdirs && confine.Contains(base, dir)) {
 				return c.Pos.Errorf(
 					`"write" directory "%s" must not contain the included files "%s", which a shared configuration could then create`,
 					dir, pattern)

@@ -289,7 +289,8 @@ func (b *builder) checkSocketArgs(list []*Directive) {
 	for _, d := range list {
 		for _, arg := range d.Args {
 			match := unixSocketArg.FindStringSubmatch(arg)
-			if match == nil || hasVars(arg) && strings.HasSuffix(d.Name, "_pass") { // an address with variables is checked per request, by package lb
+			// An address with variables is checked per request, by package lb.
+			if match == nil || (hasVars(arg) && strings.HasSuffix(d.Name, "_pass")) {
 				continue
 			}
 			// Some directives end a socket path at a colon and others at a comma, so require that the path is allowed

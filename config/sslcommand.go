@@ -99,7 +99,7 @@ func (t sslCommandTarget) applyMinOrMaxProtocol(c *SSLCommand) bool {
 	end := indexFold(tlsVersions(), c.Value)
 	*t.protocols = slices.DeleteFunc(slices.Clone(*t.protocols), func(p string) bool {
 		i := slices.Index(tlsVersions(), p)
-		return i < end && ascii.EqualFold(c.Name, "MinProtocol") || i > end && ascii.EqualFold(c.Name, "MaxProtocol")
+		return (i < end && ascii.EqualFold(c.Name, "MinProtocol")) || (i > end && ascii.EqualFold(c.Name, "MaxProtocol"))
 	})
 	return end >= 0
 }

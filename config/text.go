@@ -15,7 +15,7 @@ import (
 // NormalizeFileText normalizes the text of a file: it removes a UTF-8 byte-order mark and converts CR-only line endings to LF.
 // It returns an error for UTF-16. Every text file that a configuration names goes through it.
 func NormalizeFileText(text []byte) ([]byte, error) {
-	if len(text) >= 2 && (text[0] == 0xff && text[1] == 0xfe || text[0] == 0xfe && text[1] == 0xff || (text[0] == 0) != (text[1] == 0)) {
+	if isUTF16(text) {
 		return nil, errors.New("file is encoded in UTF-16, save it as UTF-8")
 	}
 	if bytes.IndexByte(text, '\n') < 0 { // classic Mac OS ends lines with CR alone
@@ -129,4 +129,13 @@ func NormalizeJSON(text []byte) ([]byte, error) {
 		err = fmt.Errorf("line %d, column %d: %w", line, column, err)
 	}
 	return nil, err
+}
+
+// isUTF16 reports whether text starts with a UTF-16 byte-order mark, or with an ASCII character in UTF-16.
+func isUTF16(text []byte) bool {
+	if len(text) < 2 {
+		return false
+	}
+	start := string(text[:2])
+	return start == "\xff\xfe" || start == "\xfe\xff" || (text[0] == 0) != (text[1] == 0)
 }

@@ -93,7 +93,7 @@ func parseTime(s string, seconds bool) (time.Duration, bool) {
 		if s != "" {
 			unit, rank, length = parseTimeUnit(s)
 		}
-		if rank == 0 || rank >= last || seconds && rank == 1 {
+		if rank == 0 || rank >= last || (seconds && rank == 1) {
 			return 0, false
 		}
 		last = rank

@@ -119,7 +119,7 @@ func TestParseHostPort(t *testing.T) {
 		{"unix:", hostPort{}, "no path in the unix domain socket"},
 	} {
 		got, errMsg := parseHostPort(c.in, 80, true)
-		if errMsg != c.bad || errMsg == "" && got != c.want {
+		if errMsg != c.bad || (errMsg == "" && got != c.want) {
 			t.Errorf("parseHostPort(%q) = %+v, %q; want %+v, %q", c.in, got, errMsg, c.want, c.bad)
 		}
 	}
@@ -147,7 +147,7 @@ func TestParseCIDR(t *testing.T) {
 		{"", "", false, false},
 	} {
 		got, low, ok := parseCIDR(c.in)
-		if ok != c.ok || low != c.low || ok && got.String() != c.want {
+		if ok != c.ok || low != c.low || (ok && got.String() != c.want) {
 			t.Errorf("parseCIDR(%q) = %v, %v, %v; want %s, %v, %v", c.in, got, low, ok, c.want, c.low, c.ok)
 		}
 	}
@@ -172,7 +172,7 @@ func TestParseExpires(t *testing.T) {
 		{"soon", false, Expires{}, false},
 	} {
 		got, ok := ParseExpires(c.in, c.modified)
-		if ok != c.ok || ok && got != c.want {
+		if ok != c.ok || (ok && got != c.want) {
 			t.Errorf("ParseExpires(%q, %v) = %+v, %v; want %+v, %v", c.in, c.modified, got, ok, c.want, c.ok)
 		}
 	}

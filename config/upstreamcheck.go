@@ -64,7 +64,8 @@ func (b *builder) finishUpstreamHealthChecks() {
 				continue
 			}
 			l := srv.Locations[0]
-			srv.Settings, l.Settings = &b.cfg.HTTP.Settings, &b.cfg.HTTP.Settings
+			srv.Settings = &b.cfg.HTTP.Settings
+			l.Settings = &b.cfg.HTTP.Settings
 			b.addError(b.checkHealthCheck(l, &l.HealthChecks[0]))
 			b.addError(b.checkProxy(l))
 		}

@@ -85,7 +85,7 @@ func setUserIDMark(s *blockScope, d *Directive) error {
 	switch {
 	case mark == "off":
 		mark = ""
-	case len(mark) != 1 || mark != "=" && (mark == "_" || !isAlnumUnderscore(mark)):
+	case len(mark) != 1 || (mark != "=" && (mark == "_" || !isAlnumUnderscore(mark))):
 		return directiveError(d, `value must be "off" or a single letter, digit or "="`)
 	}
 	s.settings.UserID.Mark = mark

@@ -63,7 +63,7 @@ func TestNextAddrChange(t *testing.T) {
 			i := int(next.id[0] - 'a')
 			log[i] = next
 			for k, other := range log {
-				if k != i && other.addr == next.addr || next.voter != (i > 0) {
+				if (k != i && other.addr == next.addr) || next.voter != (i > 0) {
 					t.Errorf("%+v: after a step %+v", c, log)
 				}
 			}

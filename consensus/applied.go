@@ -67,7 +67,8 @@ func (a *appliedStateHolder) lastPublishedIndex() uint64 {
 func (a *appliedStateHolder) update(s *state.State) {
 	a.mu.Lock()
 	old := a.latestState
-	otherLog := s.Cluster().ID != "" && old.Cluster().ID != "" && s.Cluster().ID != old.Cluster().ID || s.Cluster().Epoch > old.Cluster().Epoch
+	otherLog := (s.Cluster().ID != "" && old.Cluster().ID != "" && s.Cluster().ID != old.Cluster().ID) ||
+		s.Cluster().Epoch > old.Cluster().Epoch
 	newer := s.Index() > old.Index() && s.Cluster().Epoch >= old.Cluster().Epoch
 	if newer || otherLog {
 		a.latestState = s

@@ -181,8 +181,10 @@ func Open(o Options) (*Consensus, error) {
 	switch {
 	case !o.ID.Valid():
 		return nil, errors.New("consensus: Options.ID must be 32 hexadecimal digits")
-	case !standalone && (o.Name == "" || o.Addr == "" || o.Cluster == "" || o.DiscoveryAddrs == nil || o.AliveNodeAppliedIndexes == nil || o.SendRPC == nil):
-		return nil, errors.New("consensus: a cluster node requires Options.Name, Addr, Cluster, Targets, AliveNodes and Call")
+	case !standalone && (o.Name == "" || o.Addr == "" || o.Cluster == ""):
+		return nil, errors.New("consensus: a cluster node requires Options.Name, Addr and Cluster")
+	case !standalone && (o.DiscoveryAddrs == nil || o.AliveNodeAppliedIndexes == nil || o.SendRPC == nil):
+		return nil, errors.New("consensus: a cluster node requires Options.DiscoveryAddrs, AliveNodeAppliedIndexes and SendRPC")
 	}
 	o.Timeouts = o.Timeouts.withDefaults(standalone)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))

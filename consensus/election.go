@@ -61,7 +61,7 @@ func (i *raftInstance) leaderCrashed() bool {
 		return false
 	}
 	id, _ := i.leader()
-	return id == "" || id == d.leader && d.detectedAt.After(i.raft.LastContact())
+	return id == "" || (id == d.leader && d.detectedAt.After(i.raft.LastContact()))
 }
 
 // watchLeader checks whether the leader has crashed each time an inbound Raft connection closes.
@@ -101,7 +101,7 @@ func (c *Consensus) probeLeader(ctx context.Context, i *raftInstance) *leaderCra
 		}
 		now, _ := i.leader()
 		switch {
-		case now != leader && now != "" || i.raft.LastContact().After(began):
+		case (now != leader && now != "") || i.raft.LastContact().After(began):
 			return nil
 		case errors.Is(err, syscall.ECONNREFUSED):
 			return &leaderCrash{leader, time.Now()}

@@ -35,7 +35,7 @@ func (c *Consensus) verifyLocalDataWithPeers(lost bool) error {
 		if c.hasRaftLogFile() && h.ClusterID == own.ID && h.Epoch > own.Epoch {
 			return errMissedRecovery
 		}
-		lost = lost || h.KnownBoot > 0 && !c.hasRaftLogFile()
+		lost = lost || (h.KnownBoot > 0 && !c.hasRaftLogFile())
 	}
 	c.markAdmissionChecked()
 	if !lost {
@@ -92,7 +92,7 @@ func (c *Consensus) checkNotRemovedOrStale(h helloMessage) error {
 	switch {
 	case h.Removed:
 		return errNodeRemoved
-	case h.KnownBoot > c.opts.BootCount || h.KnownBoot == c.opts.BootCount && h.KnownRun != c.opts.RunID:
+	case h.KnownBoot > c.opts.BootCount || (h.KnownBoot == c.opts.BootCount && h.KnownRun != c.opts.RunID):
 		return fmt.Errorf("%w: its data directory was restored from an old copy (the cluster has already seen start number %d)", errNodeRejected, h.KnownBoot)
 	}
 	return nil
@@ -242,8 +242,12 @@ func (c *Consensus) newJoinNodeChange() *state.JoinNode {
 // isRegistered reports whether this node has registered in the replicated node table since it last started.
 func (c *Consensus) isRegistered() bool {
 	n, ok := c.State().Node(c.opts.ID)
-	return ok && n.Boot == c.opts.BootCount && n.Run == c.opts.RunID && n.Addr == c.opts.Addr &&
-		n.Name == c.opts.Name && n.Level == c.opts.codec.HighestFeatureLevel() && !n.Removed
+	if !ok || n.Removed {
+		return false
+	}
+	sameRun := n.Boot == c.opts.BootCount && n.Run == c.opts.RunID
+	sameIdentity := n.Addr == c.opts.Addr && n.Name == c.opts.Name
+	return sameRun && sameIdentity && n.Level == c.opts.codec.HighestFeatureLevel()
 }
 
 // detectMissedRecovery detects, while there is no leader, that the cluster went through a forced recovery without this

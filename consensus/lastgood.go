@@ -116,7 +116,7 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 		case <-published:
 		case <-tick.C:
 			ticks++
-			if s := c.State(); s != seen && ticks < maxTicksBetweenSaves || ticks < minTicksBetweenSaves(written, s) {
+			if s := c.State(); (s != seen && ticks < maxTicksBetweenSaves) || ticks < minTicksBetweenSaves(written, s) {
 				seen = s
 				continue
 			}

@@ -163,7 +163,7 @@ func (t *livenessTracker) update(c *Consensus, i *raftInstance) {
 	index := i.fsm.state().Index()
 	track := func(id state.NodeID) {
 		applied, ok := present[id]
-		alive := ok && applied+maxAliveNodeLogLag >= index || id == c.opts.ID
+		alive := (ok && applied+maxAliveNodeLogLag >= index) || id == c.opts.ID
 		if was, known := t.nodes[id]; !known || was.alive != alive {
 			t.nodes[id] = nodeLiveness{alive, now}
 		}

@@ -49,7 +49,7 @@ func (n *network) transfer() (gap time.Duration) {
 		}
 	})
 	<-time.After(20 * time.Millisecond)
-	if id, err := others[1].up().TransferLeadership(n.t.Context()); err != nil || id != others[0].o.ID && id != others[1].o.ID {
+	if id, err := others[1].up().TransferLeadership(n.t.Context()); err != nil || (id != others[0].o.ID && id != others[1].o.ID) {
 		n.t.Errorf("%q leads, %v", id, err)
 	}
 	n.eventually("a new leader", func() bool { return leader.up().Status().Role != RoleLeader })

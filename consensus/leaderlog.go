@@ -50,7 +50,7 @@ func (l *leaderLogger) logChanges(c *Consensus) {
 		c.logNotice("Raft has resumed on this node")
 	}
 	n, known := s.Node(id)
-	if !known || id == l.lastLoggedLeader && !l.loggedNoLeader {
+	if !known || (id == l.lastLoggedLeader && !l.loggedNoLeader) {
 		return // the leader was already logged, or is not in the node table yet and is logged once it registers
 	}
 	l.lastLoggedLeader = id

@@ -82,7 +82,7 @@ func TestClusterLevel(t *testing.T) {
 	} {
 		var e *FeatureLevelError
 		errors.As(checkFeatureLevel(c.state, 3, nil), &e)
-		if c.state.FeatureLevel() != c.committed || (e == nil) != (c.older == nil) || e != nil && !slices.Equal(e.Nodes, c.older) {
+		if c.state.FeatureLevel() != c.committed || (e == nil) != (c.older == nil) || (e != nil && !slices.Equal(e.Nodes, c.older)) {
 			t.Errorf("level %d, older %+v; want %d, %q", c.state.FeatureLevel(), e, c.committed, c.older)
 		}
 	}

@@ -52,7 +52,7 @@ func (c *Consensus) authorize(from state.NodeID, m *rpcRequest) error {
 		return nil
 	case known && n.Removed:
 		return errNodeRemoved
-	case (m.Kind == rpcBootstrapPromise || (m.Kind == rpcReadmit || m.Kind == rpcReplaceVoter) && m.Hops == 0) && m.Node != from:
+	case (m.Kind == rpcBootstrapPromise || ((m.Kind == rpcReadmit || m.Kind == rpcReplaceVoter) && m.Hops == 0)) && m.Node != from:
 		return fmt.Errorf("%w: node %s may not send this request on behalf of node %s", errNodeRejected, from, m.Node)
 	case known || m.Kind == rpcBootstrapPromise || c.isJoinRequest(from, m):
 		return nil

@@ -166,7 +166,7 @@ func TestNonVoterHeartbeatsAreThrottled(t *testing.T) {
 					sent = append(sent, time.Now())
 					return nil
 				})
-				if times := len(sent) - 1; err != nil || s.voter && times != 1 || !s.voter && times != c.want {
+				if times := len(sent) - 1; err != nil || (s.voter && times != 1) || (!s.voter && times != c.want) {
 					t.Fatalf("voter=%t: got %d heartbeats: %v", s.voter, times, err)
 				}
 				for n := range sent[1:] {
@@ -208,7 +208,7 @@ func TestEmptyAppendsToNonVoterAreDropped(t *testing.T) {
 			}
 			<-time.After(i.opts.Timeouts.Heartbeat)
 		}
-		if s.voter != (sent.times == 20) || !s.voter && sent.times != 3 {
+		if s.voter != (sent.times == 20) || (!s.voter && sent.times != 3) {
 			t.Errorf("voter=%t: %d of 20 repeated requests were sent", s.voter, sent.times)
 		}
 	})

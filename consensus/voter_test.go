@@ -89,7 +89,7 @@ func TestStepsKeepTheMajority(t *testing.T) {
 			default:
 				nodes[i].Voter = s.Kind == stepPromote
 			}
-			if was && !hasLiveMajority(nodes) || steps > 20 {
+			if (was && !hasLiveMajority(nodes)) || steps > 20 {
 				t.Fatalf("%s: step %d, %v: %v", text, steps, s, nodes)
 			}
 		}

@@ -218,7 +218,7 @@ func (w *watcher) buildUpdate(targets []config.Record) WatchUpdate {
 	if len(records) > 0 {
 		return WatchUpdate{Records: records, Err: errs.err(), Failure: w.classifyFailure(&errs)}
 	}
-	if before := w.lastUpdate.Records; errs.lookupFailed || w.key.keepRecordsOnNotFound && len(before) > 0 {
+	if before := w.lastUpdate.Records; errs.lookupFailed || (w.key.keepRecordsOnNotFound && len(before) > 0) {
 		return WatchUpdate{Records: before, Err: errs.err(), Failure: TotalFailure}
 	}
 	return WatchUpdate{NameNotFound: true, Err: errs.err()}

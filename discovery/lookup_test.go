@@ -258,7 +258,7 @@ func checkAnswer(t *testing.T, a dnsAnswer, qtype uint16) {
 	if a.unresolvedCNAME != "" && (!a.isEmpty() || strings.EqualFold(a.unresolvedCNAME, "a.example.")) {
 		t.Errorf("records and alias %q", a.unresolvedCNAME)
 	}
-	if qtype == dns.TypeA && len(a.srvTargets) > 0 || qtype == dns.TypeSRV && len(a.addrs) > 0 {
+	if (qtype == dns.TypeA && len(a.srvTargets) > 0) || (qtype == dns.TypeSRV && len(a.addrs) > 0) {
 		t.Error("records of another type")
 	}
 	if !slices.IsSortedFunc(a.addrs, netip.Addr.Compare) ||

@@ -177,7 +177,7 @@ func (f *registryFixture) expectService(name, want, wantErr string) {
 		got = "unknown"
 	}
 	if got != want || (u.Err == nil) != (wantErr == "") || (u.Failure == NoFailure) != (wantErr == "") ||
-		u.Err != nil && !strings.Contains(u.Err.Error(), wantErr) {
+		(u.Err != nil && !strings.Contains(u.Err.Error(), wantErr)) {
 		f.t.Fatalf("%s: got %q with failure %d, %v; want %q with error %q", name, got, u.Failure, u.Err, want, wantErr)
 	}
 }
@@ -458,7 +458,8 @@ func FuzzRegistryResponse(f *testing.F) {
 			u, _ := set.resolve(func(string) *WatchUpdate { return nil }, "")
 			for i, r := range u.Records {
 				at := netip.AddrPortFrom(r.Addrs[0], r.Port)
-				if !at.IsValid() || r.Port == 0 || i > 0 && netip.AddrPortFrom(u.Records[i-1].Addrs[0], u.Records[i-1].Port).Compare(at) >= 0 {
+				if !at.IsValid() || r.Port == 0 ||
+					(i > 0 && netip.AddrPortFrom(u.Records[i-1].Addrs[0], u.Records[i-1].Port).Compare(at) >= 0) {
 					t.Fatalf("%+v", u.Records)
 				}
 			}
@@ -470,7 +471,7 @@ func FuzzRegistryResponse(f *testing.F) {
 		_, _ = decodeServiceDigests(response())
 		c := newEndpointSliceCache("web")
 		e := &endpointSliceEvent{}
-		if _, err := c.decodePage(response()); err == nil || response().decode(e) == nil && new(kubernetesNamespace).apply(c, e) == nil {
+		if _, err := c.decodePage(response()); err == nil || (response().decode(e) == nil && new(kubernetesNamespace).apply(c, e) == nil) {
 			check(c.endpoints("web", config.ServiceSelector{}))
 		}
 	})

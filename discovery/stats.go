@@ -60,7 +60,7 @@ func (c *statusZoneCounters) countRequest(qtype uint16) {
 func (c *statusZoneCounters) countResponse(m *dns.Msg, err error) {
 	code := ErrorCode(0)
 	switch e, failed := errors.AsType[*Error](err); {
-	case c == nil || err != nil && !failed:
+	case c == nil || (err != nil && !failed):
 		return
 	case failed:
 		code = e.Code

@@ -112,7 +112,7 @@ func (q *broadcastQueue) piggybackMessages(overhead, limit int) (messages [][]by
 		if b == nil || b.originBootCount != r.originBootCount {
 			need += overhead + packetHeaderSize
 		}
-		if need > free || b != nil && b.originBootCount != r.originBootCount {
+		if need > free || (b != nil && b.originBootCount != r.originBootCount) {
 			continue
 		}
 		if b == nil {

@@ -162,7 +162,7 @@ func (r *memberList) isAlive(id nodeID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := r.members[id]
-	return id == r.self || m != nil && m.Alive
+	return id == r.self || (m != nil && m.Alive)
 }
 
 // aliveBootCounts returns the start count (NodeMeta.Boot) of each live member, including this node.

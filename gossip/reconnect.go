@@ -57,7 +57,7 @@ func (g *Gossip) unreachableMembers() []Member {
 			}
 		}
 	}
-	return slices.DeleteFunc(list, func(m Member) bool { return m.Alive || g.opts.AdmitMember != nil && g.opts.AdmitMember(m) != nil })
+	return slices.DeleteFunc(list, func(m Member) bool { return m.Alive || (g.opts.AdmitMember != nil && g.opts.AdmitMember(m) != nil) })
 }
 
 // rejoin exchanges member lists with a dead member if it responds to a ping.

@@ -344,7 +344,7 @@ func TestMemberlistLog(t *testing.T) {
 		got := ""
 		j := newLogger(func(level, text string) { got += level + " " + text }, &counters{})
 		fmt.Fprintln(j, line)
-		if !strings.HasPrefix(got, want) || want == "" && got != "" {
+		if !strings.HasPrefix(got, want) || (want == "" && got != "") {
 			t.Errorf("%q: %q, want %q", line, got, want)
 		}
 	}

@@ -173,7 +173,9 @@ func (s *memberSender) connect() error {
 	s.g.counters.sessionsSent.Add(uint64(s.queue.resumeAfterReconnect(welcome.lastReceivedSeq)))
 	t.send(s.g.timestampFrame()) // lets the receiver measure how long queued rate limit counts were delayed
 	s.mu.Lock()
-	t.sender, s.stream, s.sentVersionVector = s, t, map[nodeID]recordVersion{}
+	t.sender = s
+	s.stream = t
+	s.sentVersionVector = map[nodeID]recordVersion{}
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()

@@ -23,7 +23,18 @@ type Stats struct {
 
 // counters holds the live values of Stats.
 type counters struct {
-	unauthenticated, unknownKeyInGrace, disallowedAddr, malformedMessages, oversizedStreams, replayedRecords, unknownSender, droppedPackets, droppedRecords, sessionsDropped, sessionsSent, tcpOnlyPings atomic.Uint64
+	unauthenticated   atomic.Uint64
+	unknownKeyInGrace atomic.Uint64
+	disallowedAddr    atomic.Uint64
+	malformedMessages atomic.Uint64
+	oversizedStreams  atomic.Uint64
+	replayedRecords   atomic.Uint64
+	unknownSender     atomic.Uint64
+	droppedPackets    atomic.Uint64
+	droppedRecords    atomic.Uint64
+	sessionsDropped   atomic.Uint64
+	sessionsSent      atomic.Uint64
+	tcpOnlyPings      atomic.Uint64
 }
 
 func (c *counters) stats() Stats {

@@ -14,7 +14,7 @@ type recordVersion struct{ bootCount, seq uint64 }
 
 // before reports whether m is older than o.
 func (m recordVersion) before(o recordVersion) bool {
-	return m.bootCount < o.bootCount || m.bootCount == o.bootCount && m.seq < o.seq
+	return m.bootCount < o.bootCount || (m.bootCount == o.bootCount && m.seq < o.seq)
 }
 
 // nodeRecords holds the newest records that one node has published since its last restart. A merge keeps the record
@@ -80,7 +80,7 @@ func (t *recordTable) publish(e recordEntry) (b recordBatch, changed, full bool)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := t.recordsByNode[t.self]
-	if known := l.entries[e.recordKindAndKey]; known != nil && slices.Equal(known.value, e.value) || known == nil && len(e.value) == 0 {
+	if known := l.entries[e.recordKindAndKey]; (known != nil && slices.Equal(known.value, e.value)) || (known == nil && len(e.value) == 0) {
 		return recordBatch{}, false, false
 	}
 	e.seq = l.highestContiguousSeq + 1
@@ -111,7 +111,7 @@ func (t *recordTable) localSeq() uint64 {
 // set if necessary. It returns nil if that node is known to have restarted since, or if it is the local node.
 func (t *recordTable) nodeRecordsFor(writer nodeID, boot uint64) *nodeRecords {
 	l := t.recordsByNode[writer]
-	if writer == t.self || l != nil && boot < l.bootCount {
+	if writer == t.self || (l != nil && boot < l.bootCount) {
 		return nil
 	}
 	if l == nil || boot > l.bootCount {

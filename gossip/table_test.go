@@ -233,7 +233,7 @@ func TestNeighbors(t *testing.T) {
 		for _, id := range all {
 			others := slices.DeleteFunc(slices.Clone(all), func(o nodeID) bool { return o == id })
 			of[id] = neighbors(id, others)
-			if n := len(of[id]); size <= maxFullMeshNodes && n != size-1 || size > maxFullMeshNodes && (n < 2 || n > 4) {
+			if n := len(of[id]); (size <= maxFullMeshNodes && n != size-1) || (size > maxFullMeshNodes && (n < 2 || n > 4)) {
 				t.Errorf("of %d nodes, one has %d neighbours", size, n)
 			}
 		}

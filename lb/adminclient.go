@@ -109,7 +109,7 @@ func (c *compiler) adminClientInfoFunc(details bool) func(*request.Request) Admi
 		login := r.CachedVar(slot)
 		named, _, _ := names.Match(r.Host) // a regular expression that times out counts as no match
 		return AdminClient{
-			Authenticated: login.Found || r.Conn.TLS != nil && r.Conn.TLS.ClientVerify() == "SUCCESS",
+			Authenticated: login.Found || (r.Conn.TLS != nil && r.Conn.TLS.ClientVerify() == "SUCCESS"),
 			User:          printableUserName(login.Value), HostInServerName: named, Details: details,
 		}
 	}

@@ -184,7 +184,7 @@ func normalizeResponse(t *testing.T, r *lbtest.Response) string {
 	fields := slices.DeleteFunc(slices.Clone(r.Headers), func(f string) bool {
 		name, _, _ := strings.Cut(f, ":")
 		return name == "Date" || name == "Server" || name == "Expires" || name == "Last-Modified" || name == "Content-Length" ||
-			name == "ETag" && !strings.Contains(f, `"1"`)
+			(name == "ETag" && !strings.Contains(f, `"1"`))
 	})
 	slices.Sort(fields)
 	// weir uses HTTP/1.1 for upstreams by default, as newer nginx versions do.

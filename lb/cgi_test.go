@@ -438,7 +438,7 @@ func TestFastCGIRecords(t *testing.T) {
 		{"HTTP/1.1 200 OK\r\n\r\n", 502, false, "upstream sent unsupported FastCGI protocol version: 72"},
 	} {
 		b := cgi.serve("fastcgi_catch_stderr Fatal;", func(call *lbtest.Call) { call.Send(c.records); call.Close() })
-		if r := b.Get(frontAddr, "/"); r.Status != c.status || r.Truncated != c.truncated || r.Status == 200 && r.Body != "ok" {
+		if r := b.Get(frontAddr, "/"); r.Status != c.status || r.Truncated != c.truncated || (r.Status == 200 && r.Body != "ok") {
 			t.Errorf("%.80q: got %s", c.records, r)
 		}
 		b.Errors.Await(t, c.log)

@@ -109,7 +109,8 @@ func (b *Balancer) explainStreamSession(g *generation, q *ExplainRequest, at str
 		if strconv.Itoa(int(spec.Addr.Port())) != port || spec.UDP {
 			continue
 		}
-		if spec.Addr.Addr() == named || best < 0 && (!named.IsValid() || spec.Addr.Addr().IsUnspecified()) { // an exact address beats the wildcard
+		// An exact address beats the wildcard.
+		if spec.Addr.Addr() == named || (best < 0 && (!named.IsValid() || spec.Addr.Addr().IsUnspecified())) {
 			best = i
 		}
 	}
@@ -128,7 +129,7 @@ func (b *Balancer) explainStreamSession(g *generation, q *ExplainRequest, at str
 // rawHeader returns the request line and headers as a client would send them.
 func (q *ExplainRequest) rawHeader() ([]byte, error) {
 	u, err := url.Parse(q.URL)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return nil, fmt.Errorf("invalid URL %q: want http://HOST/PATH or https://HOST/PATH", q.URL)
 	}
 	_, path, _ := strings.Cut(q.URL, "://")

@@ -169,7 +169,7 @@ func (w *pendingHealthCheck) probeRequest(s *config.Server, line string, fields 
 // probeHost returns the Host header for probes: the server's first literal name, or else the upstream's name.
 func probeHost(s *config.Server, upstream string) string {
 	for _, n := range s.Names {
-		if n.Kind == config.NameExact && n.Name != "" && n.Name != "_" || n.Kind == config.NameDotWildcard {
+		if (n.Kind == config.NameExact && n.Name != "" && n.Name != "_") || n.Kind == config.NameDotWildcard {
 			return strings.TrimPrefix(n.Name, ".")
 		}
 	}

@@ -121,7 +121,7 @@ func TestHTTP3Lingering(t *testing.T) {
 		checkResponse(t, s.ReadResponse(), "403 ")
 		_, err := io.WriteString(s, lbtest.HTTP3Data(longText()))
 		stop, _ := err.(*quic.StreamError)
-		if (err != nil) != wantStopped || wantStopped && (stop == nil || stop.ErrorCode != quic.StreamErrorCode(http3.NoError)) {
+		if (err != nil) != wantStopped || (wantStopped && (stop == nil || stop.ErrorCode != quic.StreamErrorCode(http3.NoError))) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

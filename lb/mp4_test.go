@@ -31,7 +31,8 @@ func TestPseudoStreamingMatchesNginx(t *testing.T) {
 			request := fmt.Sprintf("GET %s?%s HTTP/1.1\nHost: a", path, args)
 			got := b.Dial(frontAddr).Do(request)
 			want := n.Dial(frontAddr).Do(request)
-			if got.Line != want.Line || got.Header("ETag") != want.Header("ETag") || !strings.HasPrefix(got.Body, "<html>") && got.Body != want.Body {
+			if got.Line != want.Line || got.Header("ETag") != want.Header("ETag") ||
+				(!strings.HasPrefix(got.Body, "<html>") && got.Body != want.Body) {
 				t.Errorf("%s?%s: %s, %d bytes, nginx %s, %d bytes; they differ from byte %d on",
 					path, args, got.Line, len(got.Body), want.Line, len(want.Body), firstDifference(got.Body, want.Body))
 			}

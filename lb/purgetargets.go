@@ -170,5 +170,5 @@ func withoutCoveredKeys(keys []CacheKey) (kept []CacheKey) {
 // covers reports whether purging k also purges other.
 func (k CacheKey) covers(other CacheKey) bool {
 	prefix, isPrefix := strings.CutSuffix(k.Key, "*")
-	return k == other || isPrefix && k.Zone == other.Zone && strings.HasPrefix(other.Key, prefix)
+	return k == other || (isPrefix && k.Zone == other.Zone && strings.HasPrefix(other.Key, prefix))
 }

@@ -29,7 +29,7 @@ func TestDelayListen(t *testing.T) {
 			if err == nil {
 				_ = conn.Close() // only the connect mattered
 			}
-			if err == nil != want || err != nil && !errors.Is(err, syscall.ECONNREFUSED) {
+			if err == nil != want || (err != nil && !errors.Is(err, syscall.ECONNREFUSED)) {
 				t.Errorf("%s: %v", written, err)
 			}
 		}

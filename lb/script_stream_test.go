@@ -159,7 +159,7 @@ func (f *framer) readStreamResponse(id uint32) *lbtest.Response {
 	for r.Status == 0 || r.Status >= 200 {
 		got, ok := f.next()
 		switch {
-		case !ok || got.Stream == id && got.Type == http2.FrameRSTStream:
+		case !ok || (got.Stream == id && got.Type == http2.FrameRSTStream):
 			r.Truncated = true
 			return r
 		case got.Stream != id:

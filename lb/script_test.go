@@ -78,7 +78,7 @@ func readScript(t *testing.T, name string) (head []string, cases []*scriptCase) 
 			head = append(head, line)
 			continue
 		}
-		if len(c.steps) > 0 || line != "" && strings.Contains("-><!=", line[:1]) && !isTitle {
+		if len(c.steps) > 0 || (line != "" && strings.Contains("-><!=", line[:1]) && !isTitle) {
 			c.steps = append(c.steps, line)
 			continue
 		}

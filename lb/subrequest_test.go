@@ -106,7 +106,7 @@ func TestAuthRequestBeforeTheBody(t *testing.T) {
 			t.Fatal(err)
 		}
 		body, err := io.ReadAll(r.Body)
-		if err != nil || r.StatusCode != want || want == http.StatusOK && !strings.HasSuffix(string(body), "hello") {
+		if err != nil || r.StatusCode != want || (want == http.StatusOK && !strings.HasSuffix(string(body), "hello")) {
 			t.Errorf("%s: %s %q %v", path, r.Status, body, err)
 		}
 		r.Body.Close()

@@ -54,11 +54,19 @@ func (c *compiler) compileTracer(conf config.RequestTraceSettings) (err error) {
 	return err
 }
 
+// shouldTrace reports whether r failed, was retried, was slow or matches the configured condition.
+func (t *tracer) shouldTrace(r *request.Request, elapsed time.Duration) bool {
+	slow := t.conf.Slow != 0 && elapsed >= t.conf.Slow
+	if r.Response.Status >= 500 || len(r.Attempts) > 1 || slow {
+		return true
+	}
+	return t.condition != nil && variable.IsTrue(t.condition.Value(r))
+}
+
 // Ended implements site.Tracer. It records a trace if the request failed, was retried, was slow or matches the
 // condition.
 func (t *tracer) Ended(r *request.Request, route *stats.Series, elapsed time.Duration) {
-	if r.Response.Status < 500 && len(r.Attempts) < 2 && (t.conf.Slow == 0 || elapsed < t.conf.Slow) &&
-		(t.condition == nil || !variable.IsTrue(t.condition.Value(r))) {
+	if !t.shouldTrace(r, elapsed) {
 		return
 	}
 	if t.allowTrace(wire.MonoTime(r.Start.Add(elapsed)) / int64(time.Second)) {

@@ -28,7 +28,7 @@ func TestUnknownVariables(t *testing.T) {
 		}
 		err = b.Check(cfg)
 		const want = `unknown "nosuch" variable in `
-		if (err != nil) != tt.error || tt.error && !strings.Contains(err.Error(), want) {
+		if (err != nil) != tt.error || (tt.error && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v", tt.conf, err)
 		}
 		if n := strings.Count(b.Errors.String(), want); !tt.error && (n != 1 || !strings.Contains(b.Errors.String(), "weir.conf:2")) {

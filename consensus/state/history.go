@@ -131,7 +131,8 @@ func (a *ServerOverrides) changesToRestore(now *ServerOverrides, at Target) (ste
 	switch {
 	case a.Removed:
 		steps = append(steps, &RemoveServer{Target: to(true)})
-	case a.AdminState != now.AdminState || a.Reason != now.Reason || a.Address != now.Address || dropsAddition && a.AdminState != AdminStateNone:
+	case a.AdminState != now.AdminState || a.Reason != now.Reason ||
+		a.Address != now.Address || (dropsAddition && a.AdminState != AdminStateNone):
 		steps = append(steps, a.adminStateChange(to(false)))
 	}
 	return steps

@@ -148,7 +148,7 @@ func (s *ImportedServer) applyTo(d *draftState) *rejection {
 }
 
 func (c ImportedKey) applyTo(d *draftState) *rejection {
-	if c.Ring != StickyKeyRing && c.Ring != TLSTicketKeyRing || len(c.Key.Secret) != 32 {
+	if (c.Ring != StickyKeyRing && c.Ring != TLSTicketKeyRing) || len(c.Key.Secret) != 32 {
 		return reject(Invalid, "only 32-byte sticky cookie and TLS ticket keys can be imported")
 	}
 	ring := d.keyRings[c.Ring]

@@ -92,7 +92,7 @@ func (j *JoinNode) apply(d *draftState) *rejection {
 		Epoch:     d.cluster.Epoch,
 	}
 	if old, ok := d.nodes.Get(j.ID); ok {
-		if j.Boot < old.Boot || j.Boot == old.Boot && j.Run != old.Run {
+		if j.Boot < old.Boot || (j.Boot == old.Boot && j.Run != old.Run) {
 			return reject(Forbidden, "the data directory of node %q was restored from an "+
 				"old copy (the cluster has already seen start number %d)", j.Name, old.Boot)
 		}

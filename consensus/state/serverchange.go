@@ -42,7 +42,7 @@ func (t *Target) serverExists(e *UpstreamEdits) bool {
 	_, added := e.Added.Get(t.ID)
 	_, changed := e.Edited.Get(t.ID)
 	_, removed := e.Removed.Get(t.ID)
-	return t.InConfig && !removed || added || changed && !removed
+	return (t.InConfig && !removed) || added || (changed && !removed)
 }
 
 // AddServer adds a server. If the server was added before, it gets the new parameters and keeps its position.

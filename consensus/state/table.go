@@ -65,7 +65,7 @@ func (t sortedTable[K, V]) Diff(before sortedTable[K, V], f func(key K, old, now
 	was, is := possiblyChangedEntries(before, t)
 	for len(was) > 0 || len(is) > 0 {
 		switch {
-		case len(is) == 0 || len(was) > 0 && was[0].Key < is[0].Key:
+		case len(is) == 0 || (len(was) > 0 && was[0].Key < is[0].Key):
 			f(was[0].Key, was[0].Value, nil)
 			was = was[1:]
 		case len(was) == 0 || is[0].Key < was[0].Key:
@@ -89,7 +89,7 @@ func possiblyChangedEntries[K cmp.Ordered, V any](a, b sortedTable[K, V]) (onlyA
 		case len(a) > 0 && len(b) > 0 && &a[0][0] == &b[0][0] && len(a[0]) == len(b[0]):
 			a = a[1:]
 			b = b[1:]
-		case len(b) == 0 || len(a) > 0 && a[0][0].Key <= b[0][0].Key:
+		case len(b) == 0 || (len(a) > 0 && a[0][0].Key <= b[0][0].Key):
 			onlyA = append(onlyA, a[0]...)
 			a = a[1:]
 		default:
@@ -186,7 +186,7 @@ func (t sortedTable[K, V]) replaceChunk(chunk int, by ...[]tableEntry[K, V]) sor
 // entriesSortedAndNonNil reports whether decoded entries have strictly ascending keys and non-nil values.
 func entriesSortedAndNonNil[K cmp.Ordered, V any](entries []tableEntry[K, V]) bool {
 	for i := range entries {
-		if entries[i].Value == nil || i > 0 && cmp.Compare(entries[i-1].Key, entries[i].Key) >= 0 {
+		if entries[i].Value == nil || (i > 0 && cmp.Compare(entries[i-1].Key, entries[i].Key) >= 0) {
 			return false
 		}
 	}

@@ -75,7 +75,7 @@ func TestChanges(t *testing.T) {
 			if value != nil {
 				v = *value
 			}
-			if got := fmt.Sprint(o, old != nil, v, value != nil); key <= last || o != v && got != want[key] {
+			if got := fmt.Sprint(o, old != nil, v, value != nil); key <= last || (o != v && got != want[key]) {
 				t.Errorf("%d: %s, want %s", key, got, want[key])
 			}
 			delete(want, key)

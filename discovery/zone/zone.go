@@ -125,7 +125,7 @@ func (s *Server) respond(q *dns.Msg) *dns.Msg {
 	exists := name == s.zoneName
 	var addrs []netip.Addr
 	for _, n := range nodes {
-		if name == s.zoneName && n.Ready || name == s.nodeDomainName(n.Name) {
+		if (name == s.zoneName && n.Ready) || name == s.nodeDomainName(n.Name) {
 			addrs = append(addrs, n.Addrs...)
 			exists = true
 		}

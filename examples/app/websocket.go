@@ -142,7 +142,7 @@ func readFrame(r io.Reader) (op byte, fin bool, payload []byte, err error) {
 	op = header[0] & 0x0f
 	fin = header[0]&0x80 != 0
 	size := uint64(header[1] & 0x7f)
-	if header[0]&0x70 != 0 || header[1]&0x80 == 0 || op >= opClose && (size > 125 || !fin) {
+	if header[0]&0x70 != 0 || header[1]&0x80 == 0 || (op >= opClose && (size > 125 || !fin)) {
 		return 0, false, nil, closeError(closeProtocolError)
 	}
 	switch size {

@@ -53,7 +53,7 @@ func EqualFold[A, B Text](a A, b B) bool {
 	return true
 }
 
-func isSpace(c rune) bool { return c == ' ' || '\t' <= c && c <= '\r' }
+func isSpace(c rune) bool { return c == ' ' || ('\t' <= c && c <= '\r') }
 
 // TrimSpace returns s without leading and trailing white space.
 func TrimSpace[T Text](s T) T {

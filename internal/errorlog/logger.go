@@ -184,7 +184,7 @@ func (l *Logger) appendLine(dst []byte, level Level, conn uint64, message string
 func appendPrintable(dst []byte, s string) []byte {
 	const hex = "0123456789ABCDEF"
 	for i := 0; i < len(s) && len(dst) < maxLineLen; i++ {
-		if c := s[i]; c < ' ' && c != '\t' || c == 0x7f {
+		if c := s[i]; (c < ' ' && c != '\t') || c == 0x7f {
 			dst = append(dst, '\\', 'x', hex[c>>4], hex[c&15])
 		} else if c == 0xc2 && i+1 < len(s) && s[i+1]&0xe0 == 0x80 { // C1 control characters U+0080 to U+009F, such as CSI
 			i++

@@ -14,7 +14,7 @@ func Closest(word string, candidates []string) string {
 		if len(c) > len(word)+limit || len(c) < len(word)-limit {
 			continue
 		}
-		if d := distance(word, c); d < limit || d == limit && (best == "" || c < best) {
+		if d := distance(word, c); d < limit || (d == limit && (best == "" || c < best)) {
 			best = c
 			limit = d
 		}

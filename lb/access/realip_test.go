@@ -177,7 +177,7 @@ func FuzzClient(f *testing.F) {
 	all := &TrustedProxies{prefixes: []netip.Prefix{parsePrefix("0.0.0.0/0"), parsePrefix("::/0")}}
 	f.Fuzz(func(t *testing.T, list string, recursive bool) {
 		client, more, found := all.ClientAddr([]byte(list), netip.IPv4Unspecified(), recursive)
-		if found && !client.Addr().IsValid() || more && !found {
+		if (found && !client.Addr().IsValid()) || (more && !found) {
 			t.Fatalf("%q: %v, %v, %v", list, client, more, found)
 		}
 		if found && !strings.Contains(list, ":") && !strings.Contains(zeros.ReplaceAllString(list, "$1$2"), client.Addr().String()) {

@@ -65,7 +65,7 @@ func (x *refererRules) isValid(r *request.Request) bool {
 		return x.allowMissing
 	}
 	scheme, page, ok := bytes.Cut(page, []byte("://"))
-	if !ok || !request.EqualFold(scheme, "http") && !request.EqualFold(scheme, "https") {
+	if !ok || (!request.EqualFold(scheme, "http") && !request.EqualFold(scheme, "https")) {
 		return x.allowWithoutScheme
 	}
 	end := bytes.IndexAny(page, "/:")

@@ -105,7 +105,7 @@ func FuzzEscapes(f *testing.F) {
 		if err := json.Unmarshal([]byte(text), &back); err != nil {
 			t.Fatalf("%q became %q: %v", value, text, err)
 		}
-		if !utf8.ValidString(text) || utf8.ValidString(value) && back != value {
+		if !utf8.ValidString(text) || (utf8.ValidString(value) && back != value) {
 			t.Fatalf("%q became %q and came back as %q", value, text, back)
 		}
 	})

@@ -76,7 +76,7 @@ func appendString(dst, value []byte) []byte {
 // for any other value, such as "-".
 func appendNumber(dst, value []byte) []byte {
 	whole, fraction, hasPoint := bytes.Cut(value, []byte("."))
-	if !isDigits(whole) || hasPoint && !isDigits(fraction) {
+	if !isDigits(whole) || (hasPoint && !isDigits(fraction)) {
 		return dst
 	}
 	for len(whole) > 1 && whole[0] == '0' {

@@ -138,7 +138,7 @@ func (c *Cache) resolveZone(r *request.Request) (z *Zone, ok bool) {
 }
 
 func (c *Cache) cachesMethod(v request.MethodID) bool {
-	return v == request.MethodGet || v == request.MethodHead || v == request.MethodPost && c.Methods&config.CachePost != 0
+	return v == request.MethodGet || v == request.MethodHead || (v == request.MethodPost && c.Methods&config.CachePost != 0)
 }
 
 // cacheLookup holds the cache's state for one request.

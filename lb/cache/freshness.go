@@ -407,7 +407,7 @@ func (p *cachePolicy) checkFreshness(m *store.Meta, requestControl *cacheControl
 	age := m.Age + now - m.StoredAt
 	fresh := m.FreshUntil > now && m.Flags&flagNoCache == 0
 	// Clients can force revalidation of an entry at most once a second.
-	if now > m.StoredAt && (requestControl.noCache || requestControl.maxAge >= 0 && age > requestControl.maxAge) {
+	if now > m.StoredAt && (requestControl.noCache || (requestControl.maxAge >= 0 && age > requestControl.maxAge)) {
 		if !fresh {
 			return entryExpired
 		}

@@ -169,7 +169,7 @@ func (l *cacheLookup) tryServeStale(why entryUsability) (request.ResponseBody, r
 		body, action := l.serveEntry(l.detachStaleEntry(), request.CacheUpdating)
 		return body, action, true
 	}
-	if (c.Background || inStaleWindow && c.revalidatesInBackground) && l.startBackgroundUpdate() {
+	if (c.Background || (inStaleWindow && c.revalidatesInBackground)) && l.startBackgroundUpdate() {
 		body, action := l.serveEntry(l.detachStaleEntry(), request.CacheStale)
 		return body, action, true
 	}
@@ -197,7 +197,7 @@ const (
 // acquireLock joins the in-flight fetch for the key, or starts one.
 func (l *cacheLookup) acquireLock() lockResult {
 	c := l.c
-	shouldWait := c.Lock || l.staleEntry != nil && c.followsRFC9111 && l.requestCacheControl.forcesRevalidation()
+	shouldWait := c.Lock || (l.staleEntry != nil && c.followsRFC9111 && l.requestCacheControl.forcesRevalidation())
 	if !shouldWait && l.staleEntry == nil {
 		return lockFetchUpstream // without proxy_cache_lock each request fetches on its own, as in nginx
 	}

@@ -12,7 +12,7 @@ import (
 
 // sendsHEADUpstream reports whether the upstream gets the request as HEAD.
 func (l *cacheLookup) sendsHEADUpstream() bool {
-	return l.r.MethodID == request.MethodHead && !l.c.ConvertHead || l.c.cgiUsesClientMethod && l.r.Main().MethodID == request.MethodHead
+	return (l.r.MethodID == request.MethodHead && !l.c.ConvertHead) || (l.c.cgiUsesClientMethod && l.r.Main().MethodID == request.MethodHead)
 }
 
 // canStoreHEADResponse reports whether the upstream's response to HEAD may be stored. A subrequest that is sent as HEAD

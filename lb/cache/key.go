@@ -9,7 +9,8 @@ import (
 )
 
 // urlVariablePattern matches the variables that depend only on what is requested, not on who requests it.
-var urlVariablePattern = regexp.MustCompile(`(?i)\$\{?(scheme|(http_|proxy_)?host|server_name|(server|proxy)_port|(request_|document_)?uri|(is_)?args|query_string|request_method|slice_range)\b`)
+var urlVariablePattern = regexp.MustCompile(`(?i)\$\{?(scheme|(http_|proxy_)?host|server_name|(server|proxy)_port|` +
+	`(request_|document_)?uri|(is_)?args|query_string|request_method|slice_range)\b`)
 
 // methodVariablePattern matches $request_method.
 var methodVariablePattern = regexp.MustCompile(`(?i)\$\{?request_method\b`)

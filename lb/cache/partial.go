@@ -21,12 +21,19 @@ const maxPartsPerResponse = 32
 // isStrongETag reports whether tag is a strong validator, which is required for combining parts (RFC 9110, 8.8.3).
 func isStrongETag(tag []byte) bool { return len(tag) > 2 && tag[0] == '"' }
 
+// canStoreParts reports whether parts of this request's response, which has the given ETag, may be stored and combined later.
+func (l *cacheLookup) canStoreParts(etag []byte) bool {
+	if !l.c.followsRFC9111 || !isStrongETag(etag) {
+		return false
+	}
+	return l.r.MethodID != request.MethodPost && l.r.Cache.SliceRange == nil
+}
+
 // storablePartRange returns the range and total length of a 206 response that may be stored as a part. Otherwise total is 0.
 func (l *cacheLookup) storablePartRange(status int) (span request.Range, total int64) {
 	r := l.r
 	tag, _ := r.UpstreamHeader.Get(request.HeaderETag)
-	if status != http.StatusPartialContent || !l.c.followsRFC9111 || l.c.keyIncludesRange ||
-		r.Cache.SliceRange != nil || r.MethodID == request.MethodPost || !isStrongETag(tag) {
+	if status != http.StatusPartialContent || l.c.keyIncludesRange || !l.canStoreParts(tag) {
 		return span, 0
 	}
 	value, _ := r.UpstreamHeader.Get(request.HeaderContentRange)
@@ -69,9 +76,9 @@ func (f *cacheFillBody) commitPartial() bool {
 	l := &f.lookup
 	m := *f.fill.Meta()
 	total := f.fill.Length()
-	if !l.c.followsRFC9111 || m.Status != http.StatusOK || !isStrongETag(m.ETag) ||
-		m.Flags&flagRangesUnsupported != 0 || f.bytesRead == 0 || f.bytesRead >= total ||
-		l.r.MethodID == request.MethodPost || l.r.Cache.SliceRange != nil {
+	truncated := f.bytesRead != 0 && f.bytesRead < total
+	resumable := m.Status == http.StatusOK && m.Flags&flagRangesUnsupported == 0
+	if !truncated || !resumable || !l.canStoreParts(m.ETag) {
 		return false
 	}
 	span := request.Range{End: f.bytesRead}
@@ -140,7 +147,7 @@ func newStoredPart(key store.Key, m *store.Meta, length int64) storedPartialResp
 func (l *cacheLookup) usableParts() (p partialResponseSet) {
 	for _, a := range l.storedParts() {
 		if l.c.checkFreshness(a.meta, &l.requestCacheControl, l.now) != entryFresh ||
-			len(a.meta.Vary) > 0 && l.c.honorsHeader(request.HeaderVary) && variantDigest(l.r, a.meta.Vary) != a.meta.VariantDigest {
+			(len(a.meta.Vary) > 0 && l.c.honorsHeader(request.HeaderVary) && variantDigest(l.r, a.meta.Vary) != a.meta.VariantDigest) {
 			continue
 		}
 		if len(p.parts) > 0 && (a.totalLength != p.totalLength() || !bytes.Equal(a.meta.ETag, p.parts[0].meta.ETag)) {
@@ -273,7 +280,7 @@ func (l *cacheLookup) requestMissingRange() {
 	p := &l.partialResponses
 	r := l.r
 	canSetRange := l.c.configuredRangeHeader == "" ||
-		l.c.configuredRangeHeader == "$http_range" && !r.Header.Has(request.HeaderRange) && !r.Header.Has(request.HeaderIfRange)
+		(l.c.configuredRangeHeader == "$http_range" && !r.Header.Has(request.HeaderRange) && !r.Header.Has(request.HeaderIfRange))
 	if p.missingRange.Len() == p.totalLength() || !canSetRange {
 		return
 	}
@@ -292,7 +299,7 @@ func (l *cacheLookup) mergeWithParts(body request.ResponseBody) request.Response
 	p := l.detachParts()
 	r := l.r
 	status := r.Response.Status
-	if !p.missingRangeRequested || status != http.StatusPartialContent && status != http.StatusRequestedRangeNotSatisfiable {
+	if !p.missingRangeRequested || (status != http.StatusPartialContent && status != http.StatusRequestedRangeNotSatisfiable) {
 		p.release()
 		return body
 	}

@@ -63,9 +63,11 @@ func (u *cachePolicy) lifetimeHeadersAfter304(stored []byte, notModified *reques
 	k := &candidateResponse{header: notModified, now: now}
 	c := u.responseCacheControl(k)
 	_, accel := u.parseAccelExpires(k)
+	hasMaxAge := accel || c.maxAge >= 0 || c.sMaxAge >= 0
+	forbidsCaching := c.noStore || c.noCache || c.private
+	hasExpires := notModified.Has(request.HeaderExpires) && u.honorsHeader(request.HeaderExpires)
 	from := notModified
-	if !accel && c.maxAge < 0 && c.sMaxAge < 0 && !c.noStore && !c.noCache && !c.private &&
-		!(notModified.Has(request.HeaderExpires) && u.honorsHeader(request.HeaderExpires)) {
+	if !hasMaxAge && !forbidsCaching && !hasExpires {
 		from = &request.Header{}
 		decodeHeader(from, stored)
 	}

@@ -285,7 +285,7 @@ func (w *fixture) doRequest(lines []string) {
 	if text != "" {
 		for _, line := range strings.Split(strings.TrimRight(text, "\r\n"), "\n") {
 			line = strings.TrimRight(line, "\r")
-			if strings.HasPrefix(line, "--0") || strings.HasPrefix(line, "--1") || len(line) > 20 && strings.Trim(line, "-0123456789") == "" {
+			if strings.HasPrefix(line, "--0") || strings.HasPrefix(line, "--1") || (len(line) > 20 && strings.Trim(line, "-0123456789") == "") {
 				line = "--boundary"
 			}
 			w.output = append(w.output, strings.TrimRight("<   | "+line, " "))

@@ -62,7 +62,7 @@ func appendHeaderValues(dst []byte, h *request.Header, name []byte) []byte {
 	id := request.LookupHeaderID(name)
 	for i := range h.Fields {
 		f := &h.Fields[i]
-		if f.ID != id || id == request.HeaderOther && !request.EqualFold(h.Name(f), name) {
+		if f.ID != id || (id == request.HeaderOther && !request.EqualFold(h.Name(f), name)) {
 			continue
 		}
 		for value := h.Value(f); ; {

@@ -82,7 +82,7 @@ func FuzzParseResponse(f *testing.F) {
 			t.Fatalf("the header ends within a line, at %d", n)
 		}
 		for end := range min(len(text), 2*maxHeader) {
-			if m, part := parse(text[:end]); part != "" && (m != n || n > 0 && part != whole) {
+			if m, part := parse(text[:end]); part != "" && (m != n || (n > 0 && part != whole)) {
 				t.Fatalf("%d bytes give %s, all give %s", end, part, whole)
 			}
 		}

@@ -24,7 +24,7 @@ const closeNotifyTimeout = 3 * time.Second
 // with unread input sends a RST that may destroy the last response.
 func (c *Conn) CloseWith(opts CloseOptions) {
 	lingers := opts.LingerTimeout > 0
-	if lingers || c.Stream.TLS() != nil && !opts.ResponseTruncated && !opts.SendRST {
+	if lingers || (c.Stream.TLS() != nil && !opts.ResponseTruncated && !opts.SendRST) {
 		c.SetWriteTimeout(closeNotifyTimeout)
 		if err := c.CloseWrite(); err == nil && lingers {
 			c.DiscardInput(opts.LingerTime, opts.LingerTimeout)

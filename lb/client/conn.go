@@ -190,7 +190,7 @@ const (
 // while it was busy, it is woken immediately.
 func (c *Conn) MarkIdle() {
 	c.setState(stateIdle)
-	if c.IsDraining() && !c.awaitingRequestInDrain || uint32(c.set.generation.Load()) != c.ConfigGeneration {
+	if (c.IsDraining() && !c.awaitingRequestInDrain) || uint32(c.set.generation.Load()) != c.ConfigGeneration {
 		c.wake()
 	}
 }

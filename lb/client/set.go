@@ -106,7 +106,7 @@ func (s *ConnSet) Remove(c *Conn) {
 
 // signalIfAllConnsClosed closes s.allConnsClosed once a drained or closed set has no connections. s.mu must be held.
 func (s *ConnSet) signalIfAllConnsClosed() {
-	if !s.listenersClosed && !s.closed || len(s.conns) > 0 || s.numConnsAwaitingAdd.Load() > 0 {
+	if (!s.listenersClosed && !s.closed) || len(s.conns) > 0 || s.numConnsAwaitingAdd.Load() > 0 {
 		return
 	}
 	select {

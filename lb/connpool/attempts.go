@@ -166,7 +166,7 @@ func (a *RetryState) hasTriesLeft() bool {
 	if a.triesLeft > 0 {
 		return true
 	}
-	if a.limits.Tries > 0 && a.triesMade >= a.limits.Tries || !a.Target.PeerPool.Load().HasUntriedPeerAfterChange(&a.PickArgs) {
+	if (a.limits.Tries > 0 && a.triesMade >= a.limits.Tries) || !a.Target.PeerPool.Load().HasUntriedPeerAfterChange(&a.PickArgs) {
 		return false
 	}
 	a.triesLeft = 1

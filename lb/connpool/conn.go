@@ -110,7 +110,7 @@ func (c *Conn) Close() error {
 // close it while a request is in transit.
 func (c *Conn) idleExpired(limit time.Duration, now int64) bool {
 	idle := time.Duration(now - c.idleSince)
-	return limit > 0 && idle >= limit || c.PeerIdleTimeout > 0 && idle >= max(c.PeerIdleTimeout-time.Second, c.PeerIdleTimeout/2)
+	return (limit > 0 && idle >= limit) || (c.PeerIdleTimeout > 0 && idle >= max(c.PeerIdleTimeout-time.Second, c.PeerIdleTimeout/2))
 }
 
 // isReusable reports whether the keepalive limits allow another exchange.

@@ -43,7 +43,7 @@ type DialProfile struct {
 
 // matches reports whether connections are interchangeable between f and o.
 func (f *DialProfile) matches(o *DialProfile) bool {
-	return f == o || f.ConnReuseKey == o.ConnReuseKey && f.CertFilesFingerprint == o.CertFilesFingerprint
+	return f == o || (f.ConnReuseKey == o.ConnReuseKey && f.CertFilesFingerprint == o.CertFilesFingerprint)
 }
 
 // Dial connects to a peer and completes any TLS handshake before ctx is done. handshake is an additional timeout for

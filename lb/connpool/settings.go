@@ -116,7 +116,8 @@ func (s *DialSettings) compileTLS(o *DialOptions) error {
 	t.Pos = config.ProxyTLSDirectivePositions{}
 	t.Name = config.Text{}
 	t.Commands = nil
-	t.Certificate.Pos, t.CertificateKey.Pos = config.Pos{}, config.Pos{}
+	t.Certificate.Pos = config.Pos{}
+	t.CertificateKey.Pos = config.Pos{}
 	s.tlsProfile.ConnReuseKey = fmt.Sprintf("%s tls %s %+v", s.plainProfile.ConnReuseKey, options.UpstreamName, t)
 	s.tlsProfile.CertFilesFingerprint = s.tlsClient.TrustSettingsHash()
 	if getCert := s.tlsProfile.TLS.GetClientCertificate; getCert != nil {

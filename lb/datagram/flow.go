@@ -151,7 +151,10 @@ type lruList struct {
 	root                    activeFlow // sentinel: next is the first flow, prev the last
 }
 
-func (f *activeFlow) unlink() { f.prev.next, f.next.prev = f.next, f.prev }
+func (f *activeFlow) unlink() {
+	f.prev.next = f.next
+	f.next.prev = f.prev
+}
 
 // markFlowActive records activity and moves the flow to the end of its list.
 func (l *Listener) markFlowActive(f *activeFlow) {
@@ -166,7 +169,8 @@ func (l *Listener) markFlowActive(f *activeFlow) {
 	root := &f.lruList.root
 	f.prev = root.prev
 	f.next = root
-	f.prev.next, root.prev = f, f
+	f.prev.next = f
+	root.prev = f
 	f.lastActiveAt = l.now
 }
 
@@ -177,7 +181,8 @@ func (l *Listener) lruListFor(timeout int64, established bool) *lruList {
 		}
 	}
 	q := &lruList{timeout: timeout, holdsMultiDatagramFlows: established}
-	q.root.prev, q.root.next = &q.root, &q.root
+	q.root.prev = &q.root
+	q.root.next = &q.root
 	l.lruLists = append(l.lruLists, q)
 	return q
 }
@@ -190,13 +195,19 @@ func (q *lruList) first() *activeFlow {
 	return q.root.next
 }
 
+// evictedBefore reports whether f is evicted before other: flows of a single datagram go first, then the least recently active.
+func (f *activeFlow) evictedBefore(other *activeFlow) bool {
+	if f.lruList.holdsMultiDatagramFlows != other.lruList.holdsMultiDatagramFlows {
+		return other.lruList.holdsMultiDatagramFlows
+	}
+	return f.lastActiveAt < other.lastActiveAt
+}
+
 // evictOneFlow closes one flow to make room, and reports whether there was one.
 func (l *Listener) evictOneFlow() bool {
 	var victim *activeFlow
 	for _, q := range l.lruLists {
-		f := q.first()
-		if f != nil && (victim == nil || !q.holdsMultiDatagramFlows && victim.lruList.holdsMultiDatagramFlows ||
-			q.holdsMultiDatagramFlows == victim.lruList.holdsMultiDatagramFlows && f.lastActiveAt < victim.lastActiveAt) {
+		if f := q.first(); f != nil && (victim == nil || f.evictedBefore(victim)) {
 			victim = f
 		}
 	}

@@ -222,7 +222,7 @@ func TestManyClients(t *testing.T) {
 					return
 				}
 				n, err := c.Read(buf)
-				if err != nil || n < 2 || string(buf[2:n]) != words || mine != "" && string(buf[:2]) != mine {
+				if err != nil || n < 2 || string(buf[2:n]) != words || (mine != "" && string(buf[:2]) != mine) {
 					t.Errorf("received %q, %v after %q from %q", buf[:n], err, words, mine)
 					return
 				}

@@ -57,7 +57,7 @@ func (d *Decoder) startRecord(h []byte) error {
 		d.contentLeft = 0
 		d.paddingLeft = d.paddingLeft + length
 	}
-	d.stdoutClosed = d.stdoutClosed || t == typeEndRequest || t == Stdout && length == 0
+	d.stdoutClosed = d.stdoutClosed || t == typeEndRequest || (t == Stdout && length == 0)
 	return nil
 }
 

@@ -118,7 +118,7 @@ func parseQValue(b []byte) int {
 		return 0
 	}
 	digits := b[2:]
-	if digits[0] != '0' && digits[0] != '1' || len(digits) > 5 || len(digits) > 1 && digits[1] != '.' {
+	if (digits[0] != '0' && digits[0] != '1') || len(digits) > 5 || (len(digits) > 1 && digits[1] != '.') {
 		return 0
 	}
 	weight := int(digits[0]-'0') * 1000

@@ -43,7 +43,7 @@ func (c *compressFilter) selectCoding(r *request.Request) (best *contentCoding) 
 	bestQuality := 0
 	for i := range c.codings {
 		x := &c.codings[i]
-		if p.Length >= 0 && p.Length < x.conf.MinLength || !x.conf.Types.Has(mediaType) {
+		if (p.Length >= 0 && p.Length < x.conf.MinLength) || !x.conf.Types.Has(mediaType) {
 			continue
 		}
 		p.VaryAcceptEncoding = c.negotiator.conf.GzipVary

@@ -108,8 +108,10 @@ func (c *Chain) FilterHeader(r *request.Request) {
 func (c *Chain) WrapBodyWriter(r *request.Request, out request.ResponseWriter) request.ResponseWriter {
 	for i := len(c.filters) - 1; i >= 0; i-- {
 		f := &c.filters[i]
-		if f.WrapBodyWriter == nil || r.Parent != nil && !f.AppliesToSubrequests ||
-			f.RewritesBody != nil && (r.Response.NoBody || r.Response.BodyFilterMask&(1<<i) == 0) {
+		if f.WrapBodyWriter == nil || (r.Parent != nil && !f.AppliesToSubrequests) {
+			continue
+		}
+		if f.RewritesBody != nil && (r.Response.NoBody || r.Response.BodyFilterMask&(1<<i) == 0) {
 			continue
 		}
 		out = f.WrapBodyWriter(r, out)

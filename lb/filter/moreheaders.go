@@ -69,7 +69,7 @@ func newMoreHeadersFilter(conf *config.Location, table *variable.Table) (Filter,
 func (e *headerEdit) editResponse(r *request.Request) {
 	p := &r.Response
 	mediaType, _ := cutCharset(contentType(p))
-	if len(e.Statuses) > 0 && !slices.Contains(e.Statuses, p.Status) || !e.appliesToType(mediaType) {
+	if (len(e.Statuses) > 0 && !slices.Contains(e.Statuses, p.Status)) || !e.appliesToType(mediaType) {
 		return
 	}
 	for i := range e.headers {
@@ -93,8 +93,12 @@ func (e *headerEdit) editResponse(r *request.Request) {
 // isSingleValued reports whether the header is one that weir may generate itself, such as Date, so that appending
 // another value would send it twice.
 func isSingleValued(id request.HeaderID) bool {
-	return id == request.HeaderContentType || id == request.HeaderLocation || id == request.HeaderServer ||
-		id == request.HeaderDate || id == request.HeaderETag || id == request.HeaderLastModified
+	switch id {
+	case request.HeaderContentType, request.HeaderLocation, request.HeaderServer,
+		request.HeaderDate, request.HeaderETag, request.HeaderLastModified:
+		return true
+	}
+	return false
 }
 
 // removeFrom removes the response headers that match h, whether they came from the upstream or weir generated them.

@@ -42,7 +42,7 @@ func (n *encodingNegotiator) qValue(r *request.Request, name string) int {
 		return 0
 	}
 	q := acceptEncodingQValue(accept, name)
-	if q == 0 || name == codingGzip && !n.gzipAllowed(r) {
+	if q == 0 || (name == codingGzip && !n.gzipAllowed(r)) {
 		return 0
 	}
 	return q
@@ -52,7 +52,7 @@ func (n *encodingNegotiator) qValue(r *request.Request, name string) int {
 // Accept-Encoding.
 func (n *encodingNegotiator) gzipAllowed(r *request.Request) bool {
 	conf := n.conf
-	if r.Version < request.HTTP10 || r.Version < request.HTTP11 && !conf.GzipHTTP10 {
+	if r.Version < request.HTTP10 || (r.Version < request.HTTP11 && !conf.GzipHTTP10) {
 		return false
 	}
 	agent, hasAgent := r.Header.Get(request.HeaderUserAgent)
@@ -86,14 +86,14 @@ func (n *encodingNegotiator) gzipProxiedAllowed(r *request.Request) bool {
 		return has(config.GzipProxiedExpired) && isExpired(r, expires)
 	}
 	if control, ok := responseHeader(&r.Response, request.HeaderCacheControl); ok {
-		return has(config.GzipProxiedNoCache) && hasToken(control, "no-cache") ||
-			has(config.GzipProxiedNoStore) && hasToken(control, "no-store") ||
-			has(config.GzipProxiedPrivate) && hasToken(control, "private")
+		return (has(config.GzipProxiedNoCache) && hasToken(control, "no-cache")) ||
+			(has(config.GzipProxiedNoStore) && hasToken(control, "no-store")) ||
+			(has(config.GzipProxiedPrivate) && hasToken(control, "private"))
 	}
 	_, hasLastModified := responseHeader(&r.Response, request.HeaderLastModified)
 	_, hasETag := responseHeader(&r.Response, request.HeaderETag)
-	return !(has(config.GzipProxiedNoLastModified) && hasLastModified ||
-		has(config.GzipProxiedNoETag) && (hasETag || r.Response.ETag != nil))
+	return !((has(config.GzipProxiedNoLastModified) && hasLastModified) ||
+		(has(config.GzipProxiedNoETag) && (hasETag || r.Response.ETag != nil)))
 }
 
 // isExpired reports whether Expires is earlier than the response's Date, or than now if it has none.

@@ -64,7 +64,7 @@ func (w *ssiPageRewriter) dispatchCommand(dst []byte) ([]byte, error) {
 		return dst, nil
 	case !w.outputEnabled && w.blockName == nil && !isBranchCommand:
 		return dst, nil
-	case isBranchCommand && (w.ifBranch == ssiOutsideIf || w.ifBranch == ssiInElse && name != "endif"):
+	case isBranchCommand && (w.ifBranch == ssiOutsideIf || (w.ifBranch == ssiInElse && name != "endif")):
 		return dst, ssiErrorf(`invalid context of SSI command: "%s"`, name)
 	}
 	if err := c.checkParams(known, required); err != nil {

@@ -80,8 +80,9 @@ func TestSSI(t *testing.T) {
 		`<!--#echo var="x"-->`:                    "(none)",
 		`<!--#echo var="x" default="y"-->`:        "y",
 		`<!--#echo var="nothing" default="y"-->.`: ".",
-		`<!--#set var="a" value="<&'\" 1%"--><!--#echo var="A"--><!--#echo var="a" encoding="url"--><!--#echo var="a"-->`: `&lt;&amp;'&quot; 1%%3C&%27%22%201%25%3C&%27%22%201%25`,
-		`<!--#set var="a" value="${uri}$nothing\$\x"--><!--#echo var="a" encoding="none"-->`:                              `/dir/page$\x`,
+		`<!--#set var="a" value="<&'\" 1%"--><!--#echo var="A"-->` +
+			`<!--#echo var="a" encoding="url"--><!--#echo var="a"-->`: `&lt;&amp;'&quot; 1%%3C&%27%22%201%25%3C&%27%22%201%25`,
+		`<!--#set var="a" value="${uri}$nothing\$\x"--><!--#echo var="a" encoding="none"-->`: `/dir/page$\x`,
 		`<!--#echo-->.`:                                       errorText + ".",
 		`<!--#nothing-->.`:                                    errorText + ".",
 		`<!--#echo var="a" b="c"-->.`:                         errorText + ".",

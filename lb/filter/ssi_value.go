@@ -91,7 +91,7 @@ func parseSSIVariable(text []byte, from int) (name []byte, end int, err error) {
 }
 
 func isWordByte(c byte) bool {
-	return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
+	return c == '_' || ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'z')
 }
 
 // evalCondition evaluates `$a`, `$a = text` or `$a != text`, where text may be a /regex/.

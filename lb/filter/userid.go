@@ -87,7 +87,7 @@ func (i *uidVariables) uidSetVar(r *request.Request) ([]byte, bool) {
 	reset, _ := v.Get(r)
 	if known && !variable.IsTrue(reset) {
 		cookie, _ := r.Cookie(conf.CookieName())
-		if conf.Mark == "" || len(cookie) > encodedUserIDLen+1 && string(cookie[encodedUserIDLen:encodedUserIDLen+2]) == conf.Mark+"=" {
+		if conf.Mark == "" || (len(cookie) > encodedUserIDLen+1 && string(cookie[encodedUserIDLen:encodedUserIDLen+2]) == conf.Mark+"=") {
 			return nil, false
 		}
 		return got, true

@@ -13,7 +13,7 @@ func (t *checkStatusTracker) add(passed bool, fails, passes int) {
 		t.contraryResultsArePasses = passed
 		t.contraryResultsInARow = 0
 	}
-	if passed && t.status == StatusUp || !passed && t.status == StatusDown {
+	if (passed && t.status == StatusUp) || (!passed && t.status == StatusDown) {
 		t.contraryResultsInARow = 0
 		return
 	}

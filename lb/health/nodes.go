@@ -70,7 +70,7 @@ func (r *nodeList) probers(key uint64) proberSet {
 	for i, seed := range r.idHashes {
 		s := rendezvousScore(key, seed)
 		at := p.n
-		for at > 0 && (s > best[at-1] || s == best[at-1] && r.ids[i] < r.ids[p.nodeIndexes[at-1]]) {
+		for at > 0 && (s > best[at-1] || (s == best[at-1] && r.ids[i] < r.ids[p.nodeIndexes[at-1]])) {
 			at--
 		}
 		if at == maxProbers {

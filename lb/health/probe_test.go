@@ -324,7 +324,7 @@ func TestProbeEndlessBody(t *testing.T) {
 		})
 		q := proberWithMatch(t, tests)
 		f := q.Probe(t.Context(), endpointAt(t, upstream.Addr{AddrPort: addr}, &Check{}))
-		if strings.Contains(tests, "!") != f.Passed() || !f.Passed() && f.Detail != "match failed on the first 262144 bytes" {
+		if strings.Contains(tests, "!") != f.Passed() || (!f.Passed() && f.Detail != "match failed on the first 262144 bytes") {
 			t.Errorf("%s: %s", tests, f.describe())
 		}
 		if n := <-sent; n > 16<<20 { // mostly socket buffers on both ends

@@ -62,7 +62,7 @@ func (l *reportStore) merge(r PeerReport, now time.Time) bool {
 		l.reportsByPeer[r.Peer] = append(list, receivedReport{r, w})
 		return true
 	}
-	if h := &list[i]; h.Boot > r.Boot || h.Boot == r.Boot && h.Seq >= r.Seq {
+	if h := &list[i]; h.Boot > r.Boot || (h.Boot == r.Boot && h.Seq >= r.Seq) {
 		return false
 	}
 	list[i] = receivedReport{r, w}

@@ -70,7 +70,7 @@ func (c *Checker) handleProbeResult(t *probeTask, f ProbeResult) {
 		c.stopProbing(s)
 	} else {
 		c.scheduleProbe(t, c.nextProbeTime(t, now, rand.N(t.check.Jitter+1)))
-		if s.localStatus != s.lastSentReport.Status && s.localStatus != StatusUnknown || t.otherNodeWantsReport && f.Passed() {
+		if (s.localStatus != s.lastSentReport.Status && s.localStatus != StatusUnknown) || (t.otherNodeWantsReport && f.Passed()) {
 			c.publishReport(s, s.localStatus, f)
 		}
 	}

@@ -45,7 +45,7 @@ func parseHash(text string) (h passwordHash, err error) {
 // parseSHA parses a base64-encoded SHA-1 digest, followed by a salt if salted.
 func parseSHA(text string, salted bool) (passwordHash, error) {
 	sum, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || len(sum) < sha1.Size || len(sum) > sha1.Size && !salted {
+	if err != nil || len(sum) < sha1.Size || (len(sum) > sha1.Size && !salted) {
 		return passwordHash{}, errUnknownHash
 	}
 	sum, salt := sum[:sha1.Size], sum[sha1.Size:]

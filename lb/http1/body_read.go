@@ -60,7 +60,7 @@ func (d *BodyDecoder) Reset(f request.Framing, length int64, trailers *request.H
 	d.sizeDigits = 0
 	d.chunkExtensionBytesLeft = maxExtensionBytes
 	d.trailers.reset(trailers, lim)
-	d.done = f == request.FramingNone || f == request.FramingLength && length <= 0
+	d.done = f == request.FramingNone || (f == request.FramingLength && length <= 0)
 	if f == request.FramingLength {
 		d.bytesRemaining = length
 	}
@@ -217,7 +217,7 @@ func (d *BodyDecoder) parseExtensionByte(c byte) error {
 		d.chunkState = chunkExtension
 	case d.chunkState == chunkBeforeExtension && !isBlank(c):
 		return ErrInvalidChunkSize
-	case c < ' ' && c != '\t' || c == 0x7f:
+	case (c < ' ' && c != '\t') || c == 0x7f:
 		return ErrChunkExtension
 	}
 	return nil

@@ -100,7 +100,7 @@ func TestChunkedBody(t *testing.T) {
 				if err == nil {
 					err = d.Close()
 				}
-				if body != tt.body || !errors.Is(err, tt.err) || err == nil && string(rest) != crlf(tt.rest) {
+				if body != tt.body || !errors.Is(err, tt.err) || (err == nil && string(rest) != crlf(tt.rest)) {
 					t.Fatalf("in parts of %d: body %q, rest %q, err %v", size, body, rest, err)
 				}
 				if got := string(trailers.AppendFields(nil)); err == nil && got != crlf(tt.trailers) {

@@ -41,7 +41,7 @@ func FuzzParseRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		var whole, part request.Request
 		n, err := ParseRequest(&whole, in, fuzzLimits())
-		if n < 0 || n > len(in) || err != nil && n != 0 {
+		if n < 0 || n > len(in) || (err != nil && n != 0) {
 			t.Fatalf("n %d of %d, err %v", n, len(in), err)
 		}
 		for i := range min(len(in), 1000) {
@@ -100,7 +100,7 @@ func FuzzParseResponse(f *testing.F) {
 		var h request.Header
 		var line StatusLine
 		for i := range min(len(in), 1000) {
-			if n, err := ParseResponse(&h, &line, in[:i], fuzzLimits()); n > i || err != nil && n != 0 {
+			if n, err := ParseResponse(&h, &line, in[:i], fuzzLimits()); n > i || (err != nil && n != 0) {
 				t.Fatalf("after %d bytes: n %d, err %v", i, n, err)
 			}
 		}
@@ -111,7 +111,7 @@ func FuzzParseResponse(f *testing.F) {
 		checkSpans(t, &h, n)
 		framing, length, keep, err := ResponseFraming(request.MethodGet, &line, &h)
 		if err == nil && (line.Status < 100 || line.Status > 999 ||
-			keep && framing == request.FramingUntilClose || framing == request.FramingLength && length <= 0) {
+			(keep && framing == request.FramingUntilClose) || (framing == request.FramingLength && length <= 0)) {
 			t.Fatalf("status %d, framing %d, length %d", line.Status, framing, length)
 		}
 	})
@@ -181,7 +181,7 @@ func FuzzAgainstNetHTTP(f *testing.F) {
 	})
 }
 
-func isControl(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f }
+func isControl(c rune) bool { return (c < ' ' && c != '\t') || c == 0x7f }
 
 // rejectedOnlyByNetHTTP reports whether r is valid but net/http rejects it for its own reasons.
 func rejectedOnlyByNetHTTP(r *request.Request) bool {
@@ -195,7 +195,7 @@ func rejectedOnlyByNetHTTP(r *request.Request) bool {
 		// nginx forwards such values.
 		slices.ContainsFunc(r.Header.Fields, func(f request.HeaderField) bool { return bytes.ContainsFunc(r.Header.Value(&f), isControl) }) ||
 		dropped || // net/http rejects or keeps fields, but never drops them
-		r.Scheme.Len() > 0 && r.Header.Bytes(r.HostRaw)[0] == '[' || // net/http fully validates IPv6 addresses
+		(r.Scheme.Len() > 0 && r.Header.Bytes(r.HostRaw)[0] == '[') || // net/http fully validates IPv6 addresses
 		r.Header.Has(request.HeaderTrailer) // net/http rejects trailer names that weir merely does not forward
 }
 

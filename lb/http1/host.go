@@ -62,7 +62,7 @@ func AppendLower(dst, host []byte) []byte {
 // upper-case letters. It returns 0 for an invalid host.
 func hostNameLength(raw []byte) (n int, upper bool) {
 	n, upper, ok := hostEnd(raw)
-	if !ok || n < len(raw) && !isPort(raw[n+1:]) {
+	if !ok || (n < len(raw) && !isPort(raw[n+1:])) {
 		return 0, false
 	}
 	if raw[n-1] == '.' {
@@ -89,7 +89,7 @@ func hostEnd(raw []byte) (end int, upper, ok bool) {
 			upper = true
 		case c == ':':
 			return i, upper, i > 0
-		case c != '.' || i > 0 && raw[i-1] == '.':
+		case c != '.' || (i > 0 && raw[i-1] == '.'):
 			return 0, false, false
 		}
 	}

@@ -177,7 +177,7 @@ func (l *requestLineParser) parseLineEnd() parseStatus {
 	switch {
 	case len(rest) > 0 && rest[0] == '\n':
 		l.pos++
-	case len(rest) == 0 || rest[0] == '\r' && len(rest) == 1:
+	case len(rest) == 0 || (rest[0] == '\r' && len(rest) == 1):
 		return parseIncomplete
 	case rest[0] == '\r' && rest[1] == '\n':
 		l.pos += 2

@@ -197,7 +197,7 @@ func TestRequestLimits(t *testing.T) {
 			if err != nil {
 				status = err.Status
 			}
-			if status != tt.status || status == 0 && n == 0 {
+			if status != tt.status || (status == 0 && n == 0) {
 				t.Errorf("status %d, header block of %d bytes, want status %d (%v)", status, n, tt.status, err)
 			}
 		})

@@ -66,7 +66,7 @@ func isNormalized(raw []byte, mergeSlashes bool) bool {
 			slash = false
 			continue
 		}
-		if class == pathBytePercent || slash && (class == pathByteDot || mergeSlashes) {
+		if class == pathBytePercent || (slash && (class == pathByteDot || mergeSlashes)) {
 			return false
 		}
 		slash = class == pathByteSlash
@@ -110,7 +110,7 @@ func (d *pathDecoder) decode(raw []byte) bool {
 		if !ok {
 			return false
 		}
-		if dots || d.mergeSlashes && len(d.out) > d.pathStart && d.out[len(d.out)-1] == '/' {
+		if dots || (d.mergeSlashes && len(d.out) > d.pathStart && d.out[len(d.out)-1] == '/') {
 			continue
 		}
 		d.out = append(d.out, '/')

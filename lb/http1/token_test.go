@@ -55,7 +55,7 @@ func TestNameClass(t *testing.T) {
 			want = nameByteColon
 		case b == '_':
 			want = nameByteUnderscore
-		case b == '-' || '0' <= b && b <= '9' || 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z':
+		case b == '-' || ('0' <= b && b <= '9') || ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z'):
 			want = 0
 		case b < 0x80 && strings.IndexByte(odd, b) >= 0:
 			want = nameBytePunct

@@ -221,7 +221,8 @@ func (c *Client) findStream(id uint32) *ClientStream {
 
 func (c *Client) addStream(s *ClientStream) {
 	slot := &c.streamsByID[s.id/2%maxClientStreams]
-	s.nextInBucket, *slot = *slot, s
+	s.nextInBucket = *slot
+	*slot = s
 	s.prev = nil
 	s.next = c.openStreams
 	if c.openStreams != nil {

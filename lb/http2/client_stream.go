@@ -332,5 +332,6 @@ func (s *ClientStream) Close() {
 	c.closeIfDone()
 	s.bodyBuf = releaseBodyBuffer(s.bodyBuf)
 	s.lastChunk = releaseBodyBuffer(s.lastChunk)
-	s.next, c.freeStreams = c.freeStreams, s
+	s.next = c.freeStreams
+	c.freeStreams = s
 }

@@ -43,7 +43,7 @@ func (q *writeQueue) removeAt(u, i int) {
 func (q *writeQueue) pop(connWindowOpen bool) *ServerStream {
 	for u := range q.byUrgency {
 		for i, s := range q.byUrgency[u] {
-			if connWindowOpen && s.sendWindow.Size() > 0 || s.waitingToSendHeader {
+			if (connWindowOpen && s.sendWindow.Size() > 0) || s.waitingToSendHeader {
 				q.removeAt(u, i)
 				s.inWriteQueue = false
 				return s

@@ -67,7 +67,7 @@ func (c *ServerConn) handleData(h *FrameHeader, p []byte) error {
 	s := c.findStream(h.Stream)
 	if s == nil || s.recvClosed {
 		c.returnFlowCredit(nil, h.Length)
-		if s == nil && c.wasReset(h.Stream) || s != nil && s.bodyErr != nil {
+		if (s == nil && c.wasReset(h.Stream)) || (s != nil && s.bodyErr != nil) {
 			return nil
 		}
 		return streamError(h.Stream, StreamClosed, "client sent DATA on a closed stream")
@@ -86,7 +86,7 @@ func (c *ServerConn) deliverData(s *ServerStream, h *FrameHeader, data []byte) e
 	}
 	if s.bodyRemaining >= 0 {
 		s.bodyRemaining -= int64(len(data))
-		if s.bodyRemaining < 0 || h.Has(FlagEndStream) && s.bodyRemaining > 0 {
+		if s.bodyRemaining < 0 || (h.Has(FlagEndStream) && s.bodyRemaining > 0) {
 			c.returnFlowCredit(nil, len(data))
 			return c.markMalformed(s, multiplex.MsgContentLengthMismatch)
 		}

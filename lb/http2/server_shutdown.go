@@ -128,7 +128,7 @@ func (c *ServerConn) State() ServerConnState {
 	if !st.IsServingOrWriting {
 		st.IdleTime = time.Since(c.idleSince)
 	}
-	st.CanClose = c.err != nil || c.drainState == drainFinalGoAwaySent && !st.IsServingOrWriting
+	st.CanClose = c.err != nil || (c.drainState == drainFinalGoAwaySent && !st.IsServingOrWriting)
 	return st
 }
 

@@ -88,7 +88,7 @@ func (s *Settings) set(set Setting) error {
 		}
 		s.MaxFrameSize = v
 	case SettingEnableConnectProtocol:
-		if v > 1 || v == 0 && s.EnableConnectProtocol {
+		if v > 1 || (v == 0 && s.EnableConnectProtocol) {
 			return connError(ProtocolError, "invalid SETTINGS_ENABLE_CONNECT_PROTOCOL")
 		}
 		s.EnableConnectProtocol = v == 1

@@ -49,7 +49,7 @@ func (w *waiter) sleep(now, deadline int64) {
 
 // earlierDeadline returns the earlier of two deadlines, where 0 means none.
 func earlierDeadline(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
+	if a == 0 || (b != 0 && b < a) {
 		return b
 	}
 	return a

@@ -362,7 +362,8 @@ func (c *Conn) applyClosePolicy(p *ClosePolicy, now time.Time) (wait time.Durati
 	case drainFinalGoAwaySent:
 		before := c.packetsSentAtLastCheck
 		c.packetsSentAtLastCheck = c.quic.ConnectionStats().PacketsSent
-		if !active && (!hadRequest || idle >= p.LingerTimeout && c.packetsSentAtLastCheck == before || idle >= max(p.LingerTime, p.LingerTimeout)) {
+		if !active &&
+			(!hadRequest || (idle >= p.LingerTimeout && c.packetsSentAtLastCheck == before) || idle >= max(p.LingerTime, p.LingerTimeout)) {
 			c.Shutdown()
 		}
 		return closePollInterval

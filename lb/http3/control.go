@@ -111,7 +111,7 @@ func checkSettings(p []byte) error {
 			return &ConnError{FrameError, "client sent truncated SETTINGS frame"}
 		case seen[id]:
 			return &ConnError{SettingsError, "client sent duplicate setting"}
-		case id == 0 || id >= 0x02 && id <= 0x05:
+		case id == 0 || (id >= 0x02 && id <= 0x05):
 			return &ConnError{SettingsError, "client sent an HTTP/2 setting that is reserved in HTTP/3"}
 		case id == settingEnableConnectProtocol && value > 1:
 			return &ConnError{SettingsError, "client sent invalid SETTINGS_ENABLE_CONNECT_PROTOCOL"}
@@ -130,7 +130,7 @@ type clientPushIDLimits struct{ max, goAway uint64 }
 func (ids *clientPushIDLimits) checkFrame(frameType uint64, p []byte) error {
 	id, n, err := quicvarint.Parse(p)
 	switch {
-	case err != nil || n != len(p) && frameType != framePriorityUpdate && frameType != framePushPriorityUpdate:
+	case err != nil || (n != len(p) && frameType != framePriorityUpdate && frameType != framePushPriorityUpdate):
 		return &ConnError{FrameError, "client sent control frame with invalid length"}
 	case frameType == frameMaxPushID && id >= ids.max:
 		ids.max = id

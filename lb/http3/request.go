@@ -272,8 +272,14 @@ func (r *requestReader) readTrailers() error {
 func (r *requestReader) readBuffered() ([]byte, bool) {
 	f := &r.frames
 	frameType, length, n := parseVarintPair(f.buffered())
-	if r.err != nil || !f.eof || f.remaining > 0 || n == 0 || frameType != frameData ||
-		length == 0 || length != uint64(r.state.Request.Body.DeclaredLength) || length != uint64(r.bodyRemaining) || length != uint64(len(f.buffered())-n) {
+	if r.err != nil || !f.eof || f.remaining > 0 {
+		return nil, false
+	}
+	if n == 0 || frameType != frameData || length == 0 {
+		return nil, false
+	}
+	isWholeBody := length == uint64(r.state.Request.Body.DeclaredLength) && length == uint64(r.bodyRemaining)
+	if !isWholeBody || length != uint64(len(f.buffered())-n) {
 		return nil, false
 	}
 	p, err := r.readChunk()

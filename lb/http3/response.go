@@ -190,7 +190,8 @@ func (s *Stream) writeData(p []byte, end, block bool) (slow bool, err error) {
 	if err := s.checkOpen(); err != nil || s.sendClosed {
 		return false, err
 	}
-	if len(p) > 0 || end && len(s.out) == 0 { // queue even an empty DATA frame at the end, because transmitFinalBytes needs at least one byte to send
+	// Queue even an empty DATA frame at the end, because transmitFinalBytes needs at least one byte to send.
+	if len(p) > 0 || (end && len(s.out) == 0) {
 		s.queueFrameHeader(frameData, len(p))
 	}
 	s.responseFullyQueued = s.responseFullyQueued || end
@@ -238,7 +239,7 @@ func (s *Stream) send(p []byte, block, flush bool) (slow bool, err error) {
 		s.out = s.slowClientBuffer[:0]
 	}
 	s.out = append(append(append(s.out[:0], first...), p...), tail...)
-	return len(first)+len(p) > 0 || flush && len(tail) > 0, nil
+	return len(first)+len(p) > 0 || (flush && len(tail) > 0), nil
 }
 
 // transmitFinalBytes sends the last bytes and ends the stream. It returns what the client did not accept.

@@ -51,7 +51,7 @@ func (c *conn) attachConfigGeneration(g *site.Generation) bool {
 		return true
 	}
 	addr := g.FindAddress(c.Listener, c.LocalNetAddr())
-	if addr == nil || c.listenAddress != nil && addr.TLS != c.listenAddress.TLS {
+	if addr == nil || (c.listenAddress != nil && addr.TLS != c.listenAddress.TLS) {
 		return false
 	}
 	if c.listenAddress != nil && c.sniServer != nil {
@@ -85,7 +85,7 @@ func (c *conn) server() *site.Server {
 func (c *conn) keepaliveLimitReached() bool {
 	conf := c.listenAddress.DefaultServer.DefaultLocation.Conf
 	return uint64(c.requestCount) >= uint64(conf.KeepaliveRequests) ||
-		conf.KeepaliveTime > 0 && c.front.clock.monotonicNanos.Load()-wire.MonoTime(c.Start) >= int64(conf.KeepaliveTime)
+		(conf.KeepaliveTime > 0 && c.front.clock.monotonicNanos.Load()-wire.MonoTime(c.Start) >= int64(conf.KeepaliveTime))
 }
 
 // logf logs a connection-level error that belongs to no request.

@@ -21,7 +21,7 @@ func (x *exchange) respondWithStatus() request.Action {
 	if r.Response.Aborted {
 		return request.Done // the client is gone; the status is only logged
 	}
-	if status == 444 || closesWithoutResponse(status) && !x.loc.HasErrorPage(status) {
+	if status == 444 || (closesWithoutResponse(status) && !x.loc.HasErrorPage(status)) {
 		return x.closeWithoutResponse(status)
 	}
 	if statusClosesConn(status) {

@@ -200,7 +200,7 @@ func (x *http1Exchange) readChunkedIfComplete() ([]byte, bool) {
 		body = append(body, chunk...)
 		in = in[used:]
 	}
-	if limit := x.loc.Conf.ClientMaxBodySize; len(trailers.Fields) > 0 || limit > 0 && int64(len(body)) > limit {
+	if limit := x.loc.Conf.ClientMaxBodySize; len(trailers.Fields) > 0 || (limit > 0 && int64(len(body)) > limit) {
 		return nil, false
 	}
 	used := x.inputEnd - x.readPos - len(in)

@@ -16,7 +16,8 @@ func TestPanicReleasesRequest(t *testing.T) {
 		"HTTP/1": func(c *conn, g *site.Generation) {
 			defer c.recoverPanic()
 			c.exchange = newHTTP1Exchange()
-			c.exchange.c, c.exchange.gen = c, g
+			c.exchange.c = c
+			c.exchange.gen = g
 			c.serveRequest()
 		},
 		"HTTP/2": func(c *conn, g *site.Generation) {

@@ -92,7 +92,8 @@ func (x *exchange) findServer() request.Action {
 		r.LogError(errorlog.Info, "client attempted to request the server name different from the one that was negotiated")
 		return r.Reject(421)
 	}
-	if r.Version == request.HTTP20 && !x.listenAddress.HTTP2 && !x.srv.Conf.HTTP2.On || r.Version == request.HTTP30 && x.srv.Conf.HTTP3.Off {
+	if (r.Version == request.HTTP20 && !x.listenAddress.HTTP2 && !x.srv.Conf.HTTP2.On) ||
+		(r.Version == request.HTTP30 && x.srv.Conf.HTTP3.Off) {
 		r.LogError(errorlog.Info, "client attempted to request the server name for which the negotiated protocol is disabled")
 		return r.Reject(421)
 	}

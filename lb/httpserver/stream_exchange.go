@@ -188,7 +188,7 @@ func (x *streamExchange) WriteHeader() error {
 	o := &x.headerOptions
 	*o = multiplex.ResponseHeaderOptions{
 		Server: x.serverToken(), Date: x.dateHeader(),
-		EndStream: p.NoBody || p.Length == 0 && !x.hasTrailers,
+		EndStream: p.NoBody || (p.Length == 0 && !x.hasTrailers),
 	}
 	if !p.LastModified.IsZero() {
 		o.LastModified = r.Arena().CommitScratch(http1.AppendDate(r.Arena().Scratch(), p.LastModified))

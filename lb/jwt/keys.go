@@ -176,8 +176,11 @@ func (k *KeySet) decrypt(text string) ([]byte, error) {
 func (k *webKey) matches(h *jose.Header, use string, operations ...string) bool {
 	// A key for direct encryption is usually marked with the content encryption algorithm (RFC 7520, 5.6).
 	direct := h.Algorithm == string(jose.DIRECT) && h.ExtraHeaders["enc"] == k.Algorithm
-	return (k.KeyID == "" || h.KeyID == "" || k.KeyID == h.KeyID) &&
-		(k.Use == "" || k.Use == use) &&
-		(k.Algorithm == "" || k.Algorithm == h.Algorithm || direct) &&
-		(len(k.operations) == 0 || slices.ContainsFunc(operations, func(op string) bool { return slices.Contains(k.operations, op) }))
+	idMatches := k.KeyID == "" || h.KeyID == "" || k.KeyID == h.KeyID
+	useMatches := k.Use == "" || k.Use == use
+	algorithmMatches := k.Algorithm == "" || k.Algorithm == h.Algorithm || direct
+	if !idMatches || !useMatches || !algorithmMatches {
+		return false
+	}
+	return len(k.operations) == 0 || slices.ContainsFunc(operations, func(op string) bool { return slices.Contains(k.operations, op) })
 }

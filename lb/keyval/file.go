@@ -207,7 +207,7 @@ func dropTornAppend(text []byte) []byte {
 	// A power failure may have lost the write to the disk block that holds the JSON object's old closing brace. In that
 	// case only zeros, padding or the end of the appended member follow that brace.
 	rest, ok := bytes.CutSuffix(after, []byte("\n}"))
-	if len(after) == 0 || ok && bytes.LastIndexByte(rest, '\n') <= 0 {
+	if len(after) == 0 || (ok && bytes.LastIndexByte(rest, '\n') <= 0) {
 		return append(slices.Clip(before), fileTrailer...)
 	}
 	return nil

@@ -199,7 +199,7 @@ func FuzzParseState(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		original := bytes.Clone(text)
-		if _, intact, _ := parseState(text); intact && !json.Valid(text) || !bytes.Equal(text, original) {
+		if _, intact, _ := parseState(text); (intact && !json.Valid(text)) || !bytes.Equal(text, original) {
 			t.Errorf("%q is taken as intact, or was modified", original)
 		}
 	})

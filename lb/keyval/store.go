@@ -140,7 +140,7 @@ func (s *store) find(key []byte) *storedEntry {
 }
 
 func nilIfExpired(p *storedEntry) *storedEntry {
-	if p == nil || p.Until != 0 && !p.isLiveAt(time.Now().UnixMilli()) {
+	if p == nil || (p.Until != 0 && !p.isLiveAt(time.Now().UnixMilli())) {
 		return nil
 	}
 	return p

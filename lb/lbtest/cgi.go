@@ -84,7 +84,8 @@ func (c *Call) readCGI() bool {
 	for ; len(pairs) >= 2; pairs = pairs[2:] {
 		c.RawHeader += pairs[0] + "=" + pairs[1] + "\n"
 	}
-	c.Method, c.Target = c.Param("REQUEST_METHOD"), c.Param("REQUEST_URI")
+	c.Method = c.Param("REQUEST_METHOD")
+	c.Target = c.Param("REQUEST_URI")
 	if ok && c.backend.protocol != "fastcgi" {
 		first, _, _ := strings.Cut(c.Param("CONTENT_LENGTH"), "|")
 		n, _ := strconv.Atoi(first)

@@ -58,7 +58,7 @@ func (h *ConnLimiter) Serve(r *request.Request) request.Action {
 // stream session's server is selected by name. A session holds at most one slot per zone.
 func (h *ConnLimiter) ApplyLimits(r *request.Request) request.Action {
 	main := r.Main()
-	if r.Explanation != nil || h.dryRun && main.LimitConnStatus == zone.RejectedDryRun {
+	if r.Explanation != nil || (h.dryRun && main.LimitConnStatus == zone.RejectedDryRun) {
 		return request.Next
 	}
 	earlier := len(main.LimitConnSlots)

@@ -31,7 +31,7 @@ func (b *SocketBinding) AddressSpecIndex(local net.Addr) int {
 	}
 	addr := tcp.AddrPort().Addr().Unmap() // an invalid address matches none of specificAddrs
 	for i, a := range b.specificAddrs {
-		if a == addr || a.Zone() == "" && a == addr.WithZone("") {
+		if a == addr || (a.Zone() == "" && a == addr.WithZone("")) {
 			return b.AddressSpecIndexes[i]
 		}
 	}

@@ -17,8 +17,10 @@ import (
 func (s *AddressSpec) covers(o *AddressSpec) bool {
 	own := s.Addr.Addr()
 	other := o.Addr.Addr()
-	return s.isWildcard() && s.UDP == o.UDP && s.Addr.Port() == o.Addr.Port() && own != other && other.IsValid() &&
-		(own.Is4() == other.Is4() || own.Is6() && s.Options.DualStack)
+	samePort := s.UDP == o.UDP && s.Addr.Port() == o.Addr.Port()
+	otherAddress := other.IsValid() && own != other
+	acceptsFamily := own.Is4() == other.Is4() || (own.Is6() && s.Options.DualStack)
+	return s.isWildcard() && samePort && otherAddress && acceptsFamily
 }
 
 // overlaps reports whether one of two addresses covers the other.
@@ -33,7 +35,7 @@ func (b *SocketBinding) Replaces(old *Socket, local net.Addr) bool {
 	}
 	own := &b.Socket.boundSpec
 	reached := AddressSpec{Addr: unmapAddrPort(addr.AddrPort()), UDP: old.boundSpec.UDP}
-	return own.covers(&reached) || own.Addr == reached.Addr && own.UDP == reached.UDP
+	return own.covers(&reached) || (own.Addr == reached.Addr && own.UDP == reached.UDP)
 }
 
 // resolveOverlaps handles old sockets, active or inherited, that the new configuration drops but that overlap a new

@@ -63,7 +63,7 @@ func TestReadProxy(t *testing.T) {
 				t.Errorf("%s: %v", tt.name, err)
 				continue
 			}
-			if tt.source == "" && p.Source.IsValid() || tt.source != "" && p.Source.String() != tt.source {
+			if (tt.source == "" && p.Source.IsValid()) || (tt.source != "" && p.Source.String() != tt.source) {
 				t.Errorf("%s: source %v, want %q", tt.name, p.Source, tt.source)
 			}
 			rest := make([]byte, 5)
@@ -122,7 +122,7 @@ func FuzzProxy(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte, chunk int) {
 		whole, wholeErr := scanAll(data, len(data))
 		parts, partsErr := scanAll(data, 1+chunk&15)
-		if (wholeErr == nil) != (partsErr == nil) || wholeErr == nil && !bytes.Equal(whole, parts) {
+		if (wholeErr == nil) != (partsErr == nil) || (wholeErr == nil && !bytes.Equal(whole, parts)) {
 			t.Fatalf("in one read %q, %v; in several reads %q, %v", whole, wholeErr, parts, partsErr)
 		}
 		if wholeErr != nil {

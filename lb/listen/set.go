@@ -368,7 +368,7 @@ func (s *SocketSet) shedIdle() bool {
 	if anyDeferred {
 		s.firstBytesWaiter.Load().flush()
 	}
-	return s.config.ShedIdleConns != nil && s.config.ShedIdleConns() || anyDeferred
+	return (s.config.ShedIdleConns != nil && s.config.ShedIdleConns()) || anyDeferred
 }
 
 // NumConnsAwaitingData returns the number of accepted connections waiting for their first bytes.

@@ -18,7 +18,7 @@ var nameByteClasses = makeNameByteClasses()
 func makeNameByteClasses() (t [256]uint8) {
 	for i := range t {
 		switch c := byte(i); {
-		case 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '-':
+		case ('a' <= c && c <= 'z') || ('0' <= c && c <= '9') || c == '-':
 		case c == '_':
 			t[i] = nameByteUnderscore
 		case strings.IndexByte("!#$%&'*+.^`|~", c) >= 0:

@@ -11,7 +11,7 @@ func TestNamesAndValues(t *testing.T) {
 		"accept": 0, "x-1": 0, "a_b": nameByteUnderscore, "a+b": nameBytePunct, "": nameByteInvalid, "Accept": nameByteInvalid, "a b": nameByteInvalid,
 		"a:": nameByteInvalid, "a\x00": nameByteInvalid, "ä": nameByteInvalid, "a\r\nb": nameByteInvalid,
 	} {
-		if got := headerNameByteClasses(name); got&nameByteInvalid != want&nameByteInvalid || want&nameByteInvalid == 0 && got != want {
+		if got := headerNameByteClasses(name); got&nameByteInvalid != want&nameByteInvalid || (want&nameByteInvalid == 0 && got != want) {
 			t.Errorf("%q: %b, want %b", name, got, want)
 		}
 	}
@@ -31,7 +31,7 @@ func TestNamesAndValues(t *testing.T) {
 		t.Errorf("%q", got)
 	}
 	for v, want := range map[string]int64{"0": 0, "12": 12, "": -1, "+1": -1, "1 ": -1, strings.Repeat("9", 19): -1} {
-		if n, ok := ParseContentLength(v); ok != (want >= 0) || ok && n != want {
+		if n, ok := ParseContentLength(v); ok != (want >= 0) || (ok && n != want) {
 			t.Errorf("%q: %d %v", v, n, ok)
 		}
 	}

@@ -105,7 +105,7 @@ func (b *RequestBuilder) ExpectsNoBody() bool {
 // header block's encoded size, and endStream means that no body follows. It returns the body length to enforce, or -1.
 func (b *RequestBuilder) FinishRequest(size int, endStream bool) (contentLength int64) {
 	s := b.stream
-	b.tooLarge = b.tooLarge || b.authorityLimits != nil && b.exceeds(b.authorityLimits)
+	b.tooLarge = b.tooLarge || (b.authorityLimits != nil && b.exceeds(b.authorityLimits))
 	if !b.sawRegularHeader && !b.tooLarge {
 		b.buildRequestLine()
 	}
@@ -188,7 +188,7 @@ func (b *RequestBuilder) AddField(name, value string) {
 	if b.handleSpecialHeader(name, value) {
 		return
 	}
-	if odd := seen&nameBytePunct != 0 || seen&nameByteUnderscore != 0 && !l.AllowUnderscores; odd && l.IgnoreInvalidHeaders {
+	if odd := seen&nameBytePunct != 0 || (seen&nameByteUnderscore != 0 && !l.AllowUnderscores); odd && l.IgnoreInvalidHeaders {
 		return // drop the invalid header, as in HTTP/1
 	}
 	b.header.AddString(name, value)
@@ -196,8 +196,8 @@ func (b *RequestBuilder) AddField(name, value string) {
 
 // exceeds reports whether the headers received so far exceed l.
 func (b *RequestBuilder) exceeds(l *HeaderLimits) bool {
-	return l.MaxHeaderFieldSize > 0 && b.largestFieldSize > l.MaxHeaderFieldSize ||
-		l.MaxHeaderSize > 0 && b.headerSizeAsHTTP1 > l.MaxHeaderSize || l.MaxHeaderFields > 0 && b.fieldCount > l.MaxHeaderFields
+	return (l.MaxHeaderFieldSize > 0 && b.largestFieldSize > l.MaxHeaderFieldSize) ||
+		(l.MaxHeaderSize > 0 && b.headerSizeAsHTTP1 > l.MaxHeaderSize) || (l.MaxHeaderFields > 0 && b.fieldCount > l.MaxHeaderFields)
 }
 
 // countsTowardMaxHeaders reports whether a field counts against max_headers. Pseudo-headers do not, and all cookie fields

@@ -31,13 +31,13 @@ func parseTraceparent(v []byte) (c request.TraceContext, ok bool) {
 		if i == traceIDOffset-1 || i == spanIDOffset-1 || i == flagsOffset-1 {
 			ok = b == '-'
 		} else {
-			ok = '0' <= b && b <= '9' || 'a' <= b && b <= 'f'
+			ok = ('0' <= b && b <= '9') || ('a' <= b && b <= 'f')
 		}
 		if !ok {
 			return c, false
 		}
 	}
-	if string(v[:2]) == "ff" || len(v) > traceparentLen && (string(v[:2]) == "00" || v[traceparentLen] != '-') {
+	if string(v[:2]) == "ff" || (len(v) > traceparentLen && (string(v[:2]) == "00" || v[traceparentLen] != '-')) {
 		return c, false
 	}
 	var flags [1]byte
@@ -152,7 +152,7 @@ func injectTraceparent(r *request.Request, sampled bool) {
 	c := traceContextOf(r)
 	h := &r.Header
 	isStale := func(f *request.HeaderField) bool {
-		return isHeader(h, f, traceparent) || !hasParent(c) && isHeader(h, f, tracestate)
+		return isHeader(h, f, traceparent) || (!hasParent(c) && isHeader(h, f, tracestate))
 	}
 	for i := range h.Fields {
 		if isStale(&h.Fields[i]) {

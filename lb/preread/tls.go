@@ -57,7 +57,7 @@ func parseSSLv2Hello(first []byte) (version uint16, err error) {
 // several records.
 func reassembleHello(first []byte) (message []byte, err error) {
 	for rest := first; ; {
-		if len(rest) > 0 && rest[0] != recordTypeHandshake || len(rest) > 1 && rest[1] != 3 {
+		if (len(rest) > 0 && rest[0] != recordTypeHandshake) || (len(rest) > 1 && rest[1] != 3) {
 			return nil, ErrNotTLS
 		}
 		if len(rest) < recordHeaderLen {
@@ -103,7 +103,7 @@ func (h *ClientHello) parseMessage(message cryptobyte.String) (version uint16, e
 	for !extensions.Empty() {
 		var kind uint16
 		var data cryptobyte.String
-		if !extensions.ReadUint16(&kind) || !extensions.ReadUint16LengthPrefixed(&data) || int(kind) < len(seen) && seen[kind] {
+		if !extensions.ReadUint16(&kind) || !extensions.ReadUint16LengthPrefixed(&data) || (int(kind) < len(seen) && seen[kind]) {
 			return 0, ErrNotTLS
 		}
 		if int(kind) < len(seen) {

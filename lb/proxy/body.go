@@ -95,8 +95,13 @@ func (b *requestBody) prepare(x *upstreamFetch) *request.Error {
 
 // mustBuffer reports whether b must be buffered because the upstream protocol cannot stream it.
 func (s *fetchSettings) mustBuffer(b *request.Body) bool {
-	unknownLength := b.Framing == request.FramingChunked
-	return s.isHTTP10 || s.needsRequestBodyLength && unknownLength || s.upstreamKind.IsCGI() && !unknownLength && b.DeclaredLength == 0
+	switch {
+	case s.isHTTP10:
+		return true
+	case b.Framing == request.FramingChunked:
+		return s.needsRequestBodyLength
+	}
+	return s.upstreamKind.IsCGI() && b.DeclaredLength == 0
 }
 
 // newReplacementBody returns a body that replaces the client's.
@@ -105,7 +110,7 @@ func newReplacementBody(r *request.Request, data []byte) requestBody {
 }
 
 // isEmpty reports whether no body follows the header.
-func (b *requestBody) isEmpty() bool { return b.omitFromRequest || b.replayable && b.length == 0 }
+func (b *requestBody) isEmpty() bool { return b.omitFromRequest || (b.replayable && b.length == 0) }
 
 // inMemory returns the body if all of it is in memory, and nil otherwise.
 func (b *requestBody) inMemory() []byte {
@@ -231,7 +236,7 @@ func (b *requestBody) writeBuffered(u *bodyUpload, alreadySent int) error {
 // fullySent reports, after the response was read, whether the whole body was sent, so that the connection can be
 // reused.
 func (b *requestBody) fullySent() bool {
-	return b.upload == nil || !b.upload.isRunning() && b.upload.err == nil
+	return b.upload == nil || (!b.upload.isRunning() && b.upload.err == nil)
 }
 
 // clientError returns why the client's body is incomplete, or nil. After such an error, failures do not count against

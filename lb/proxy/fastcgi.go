@@ -183,7 +183,7 @@ func (*fastCGIProtocol) fillReadBuffer(x *upstreamFetch) error {
 
 func (p *fastCGIProtocol) responseComplete(x *upstreamFetch) bool {
 	s := &x.fastCGIResponse
-	return s.skipRestOfResponse || s.recordDecoder.Done() || !p.KeepConn && s.recordDecoder.StdoutClosed()
+	return s.skipRestOfResponse || s.recordDecoder.Done() || (!p.KeepConn && s.recordDecoder.StdoutClosed())
 }
 
 func (p *fastCGIProtocol) release(x *upstreamFetch, clean bool) {

@@ -29,8 +29,7 @@ func (d *responseDelivery) filterHeaders() {
 			r.Response.Add("Upgrade", v)
 		}
 	}
-	if r.Response.NoBody && r.MethodID != request.MethodHead && r.ErrorPageStatusOverride > 200 &&
-		r.ErrorPageStatusOverride != http.StatusNoContent && r.ErrorPageStatusOverride != http.StatusNotModified {
+	if r.Response.NoBody && r.MethodID != request.MethodHead && statusRequiresBody(r.ErrorPageStatusOverride) {
 		// This response has no body, but it is sent with an overriding status that requires one, so send an empty body.
 		r.Response.NoBody = false
 		r.Response.Length = 0
@@ -148,7 +147,8 @@ func (d *responseDelivery) moveHeadersKeptOnRedirect() {
 	header := &d.r.UpstreamHeader
 	for i := range header.Fields {
 		f := &header.Fields[i]
-		if header.IsForwardingSkipped(f) || !headersKeptAcrossRedirects.Has(f.ID) && !request.EqualFold(header.Name(f), "Content-Disposition") {
+		if header.IsForwardingSkipped(f) ||
+			(!headersKeptAcrossRedirects.Has(f.ID) && !request.EqualFold(header.Name(f), "Content-Disposition")) {
 			continue
 		}
 		f.SkipForwarding = true
@@ -157,3 +157,8 @@ func (d *responseDelivery) moveHeadersKeptOnRedirect() {
 }
 
 var headersKeptAcrossRedirects = request.NewHeaderSet(request.HeaderSetCookie, request.HeaderCacheControl, request.HeaderExpires)
+
+// statusRequiresBody reports whether a response whose status error_page has replaced with status needs a body, if only an empty one.
+func statusRequiresBody(status int) bool {
+	return status > http.StatusOK && status != http.StatusNoContent && status != http.StatusNotModified
+}

@@ -347,8 +347,8 @@ func peerWithResponses(t *testing.T, responses ...string) *peer {
 func endsWithClose(response string) bool {
 	lower := strings.ToLower(response)
 	return strings.Contains(lower, "connection: close") ||
-		!strings.Contains(lower, "content-length:") && !strings.Contains(lower, "chunked") &&
-			!strings.Contains(lower, " 204 ") && !strings.Contains(lower, " 304 ")
+		(!strings.Contains(lower, "content-length:") && !strings.Contains(lower, "chunked") &&
+			!strings.Contains(lower, " 204 ") && !strings.Contains(lower, " 304 "))
 }
 
 const ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"

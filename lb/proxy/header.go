@@ -111,7 +111,7 @@ func (x *upstreamFetch) appendSetHeaders(dst, defaultHost []byte) []byte {
 		if len(value) == 0 && f.id == request.HeaderHost {
 			value = defaultHost
 		}
-		if len(value) == 0 || r.HeadersHiddenFromUpstream != 0 && x.wouldLeakHiddenHeader(f.id, value) {
+		if len(value) == 0 || (r.HeadersHiddenFromUpstream != 0 && x.wouldLeakHiddenHeader(f.id, value)) {
 			continue
 		}
 		dst = append(dst, f.namePrefix...)
@@ -124,7 +124,7 @@ func (x *upstreamFetch) appendSetHeaders(dst, defaultHost []byte) []byte {
 // wouldLeakHiddenHeader reports whether a proxy_set_header, such as an inherited "Range $http_range", would forward a
 // client header that a subrequest must omit in order to get the complete, uncompressed response.
 func (x *upstreamFetch) wouldLeakHiddenHeader(id request.HeaderID, value []byte) bool {
-	if !(x.r.HeadersHiddenFromUpstream & request.RepresentationHeaders).Has(id) || id == request.HeaderRange && x.r.Cache.SliceRange != nil {
+	if !(x.r.HeadersHiddenFromUpstream & request.RepresentationHeaders).Has(id) || (id == request.HeaderRange && x.r.Cache.SliceRange != nil) {
 		return false
 	}
 	sent, _ := x.r.Header.Get(id)

@@ -75,7 +75,7 @@ const maxSingleWriteBodySize = 64 << 10
 // fitsInSingleWrite reports whether the body is sent in one write with its header.
 func (b *requestBody) fitsInSingleWrite() bool {
 	data := b.inMemory()
-	return b.isEmpty() || data != nil && len(data) <= maxSingleWriteBodySize
+	return b.isEmpty() || (data != nil && len(data) <= maxSingleWriteBodySize)
 }
 
 func (http1Protocol) readHeader(x *upstreamFetch) *attemptFailure {
@@ -127,7 +127,7 @@ func (http1Protocol) initFraming(x *upstreamFetch) *attemptFailure {
 	x.bodyDecoder.Reset(f, length, &x.r.UpstreamTrailers, &x.fetcher.responseHeaderLimits)
 	r := x.r
 	r.Response.Length = length
-	r.Response.NoBody = f == request.FramingNone && length > 0 || r.MethodID == request.MethodHead
+	r.Response.NoBody = (f == request.FramingNone && length > 0) || r.MethodID == request.MethodHead
 	if f == request.FramingNone && length < 0 && r.MethodID != request.MethodHead {
 		r.Response.NoBody = x.statusLine.Status == 204 || x.statusLine.Status == 304
 	}

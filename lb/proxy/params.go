@@ -64,7 +64,7 @@ func (x *upstreamFetch) writeParams(e cgiParamEncoder) *attemptFailure {
 	for i := range h.params {
 		p := &h.params[i]
 		value := p.value.Value(r)
-		if len(value) == 0 && p.ifNotEmpty || r.HeadersHiddenFromUpstream != 0 && x.wouldLeakHiddenHeader(p.headerID, value) {
+		if (len(value) == 0 && p.ifNotEmpty) || (r.HeadersHiddenFromUpstream != 0 && x.wouldLeakHiddenHeader(p.headerID, value)) {
 			continue
 		}
 		buf = e.AppendParam(buf, p.name, value)

@@ -81,7 +81,7 @@ func TestConnect(t *testing.T) {
 			if got != c.want {
 				t.Errorf("got %q, want %q\n%s", got, c.want, f.log)
 			}
-			if strings.Contains(header, "Content-Length") && strings.HasPrefix(got, "200") || !strings.Contains(header, "Connection: close") {
+			if (strings.Contains(header, "Content-Length") && strings.HasPrefix(got, "200")) || !strings.Contains(header, "Connection: close") {
 				t.Error(header)
 			}
 			if c.log != "" {

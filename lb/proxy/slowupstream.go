@@ -70,7 +70,7 @@ func (x *upstreamFetch) checkUploadFinished() {
 }
 
 func (x *upstreamFetch) watchClientDisconnect() {
-	if x.watchingDisconnect || x.fetcher.IgnoreClientAbort || x.r.FetchOptions.IgnoreClientAbort && x.hasResponse {
+	if x.watchingDisconnect || x.fetcher.IgnoreClientAbort || (x.r.FetchOptions.IgnoreClientAbort && x.hasResponse) {
 		return
 	}
 	x.watchingDisconnect = true

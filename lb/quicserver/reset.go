@@ -57,7 +57,7 @@ func (s *Server) maybeSendStatelessReset(k *socket, p *packet, id connID) {
 	_, settings, secrets := s.settingsFor(k, p)
 	for _, secret := range secrets {
 		key := s.resetKey(secret, &settings)
-		if !id.matchesResetKey(key) || id.process() != s.id && !s.processLiveness.isDead(id.process()) {
+		if !id.matchesResetKey(key) || (id.process() != s.id && !s.processLiveness.isDead(id.process())) {
 			continue
 		}
 		// token is the stateless reset token that quic-go sent to the client for this connection ID.

@@ -28,7 +28,12 @@ func CheckPreconditions(h *Header, v Validators, mode config.IfModifiedSinceMode
 	}
 	since, hasSince := h.Get(HeaderIfModifiedSince)
 	list, hasNoneMatch := h.Get(HeaderIfNoneMatch)
-	if !hasSince && !hasNoneMatch || hasSince && modifiedSince(since, v, mode) || hasNoneMatch && !MatchETag(list, v.ETag, true) {
+	switch {
+	case !hasSince && !hasNoneMatch:
+		return 0
+	case hasSince && modifiedSince(since, v, mode):
+		return 0
+	case hasNoneMatch && !MatchETag(list, v.ETag, true):
 		return 0
 	}
 	return http.StatusNotModified

@@ -23,8 +23,10 @@ func ParseDate(b []byte) (t time.Time, ok bool) {
 
 // parseFixdate parses "Sun, 06 Nov 1994 08:49:37 GMT" without allocating.
 func parseFixdate(b []byte) (t time.Time, ok bool) {
-	if len(b) != 29 || string(b[3:5]) != ", " || string(b[25:]) != " GMT" ||
-		b[7] != ' ' || b[11] != ' ' || b[16] != ' ' || b[19] != ':' || b[22] != ':' {
+	if len(b) != 29 || string(b[3:5]) != ", " || string(b[25:]) != " GMT" {
+		return t, false
+	}
+	if separators := [...]byte{b[7], b[11], b[16], b[19], b[22]}; string(separators[:]) != "   ::" {
 		return t, false
 	}
 	month := time.Month(0)
@@ -38,7 +40,10 @@ func parseFixdate(b []byte) (t time.Time, ok bool) {
 	hour, ok3 := parseDigits(b[17:19])
 	minute, ok4 := parseDigits(b[20:22])
 	second, ok5 := parseDigits(b[23:25])
-	if month == 0 || !ok1 || !ok2 || !ok3 || !ok4 || !ok5 || hour > 23 || minute > 59 || second > 59 {
+	validDate := month != 0 && ok1 && ok2
+	numericTime := ok3 && ok4 && ok5
+	timeInRange := hour <= 23 && minute <= 59 && second <= 59
+	if !validDate || !numericTime || !timeInRange {
 		return t, false
 	}
 	t = time.Date(year, month, day, hour, minute, second, 0, time.UTC)

@@ -48,7 +48,7 @@ func (d *sortedDirReader) nextBatch() ([]dirEntry, error) {
 	var list []dirEntry
 	truncated := false // set once list has been cut to batchSize entries; anything that sorts after the last kept entry is then skipped
 	err := d.forEach(func(e dirEntry) {
-		if d.lastReturned.name != "" && e.compare(d.lastReturned) <= 0 || truncated && e.compare(list[d.batchSize-1]) > 0 {
+		if (d.lastReturned.name != "" && e.compare(d.lastReturned) <= 0) || (truncated && e.compare(list[d.batchSize-1]) > 0) {
 			return
 		}
 		list = append(list, e)

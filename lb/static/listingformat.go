@@ -50,7 +50,7 @@ func (f *listingFormatter) parseJSONPCallback(r *request.Request) bool {
 	return true
 }
 
-func isLetterOrDigit(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' }
+func isLetterOrDigit(c byte) bool { return ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'z') }
 
 func (f *listingFormatter) contentType() string {
 	switch f.Format {

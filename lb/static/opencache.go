@@ -154,7 +154,7 @@ func (c *openFileCache) open(r *request.Request, name []byte, policy symlinkPoli
 		e.file.largeFile = nil
 	}
 	// Do not cache errors such as EMFILE, which are unrelated to the file.
-	s.replace(e, err == nil || settings.Errors && (isNotFound(err) || isForbidden(err)), c.maxEntriesPerShard)
+	s.replace(e, err == nil || (settings.Errors && (isNotFound(err) || isForbidden(err))), c.maxEntriesPerShard)
 	return file, err
 }
 

@@ -50,7 +50,7 @@ func (f *FileHandler) serveContent(r *request.Request, file *fileContent) reques
 		v.ETag = arena.CommitScratch(AppendETag(arena.Scratch(), v.LastModified, size))
 	}
 	p := &r.Response
-	if r.Parent != nil || r.ErrorPageStatusOverride != 0 && r.ErrorPageStatusOverride != http.StatusOK {
+	if r.Parent != nil || (r.ErrorPageStatusOverride != 0 && r.ErrorPageStatusOverride != http.StatusOK) {
 		// Error pages and subrequest responses are always sent in full and without Last-Modified, because they are not
 		// the resource that the client requested.
 		f.setHeaders(r, file, v)

@@ -94,7 +94,7 @@ func (p symlinkPolicy) openCheckingSymlinks(name string) (fd int, err error) {
 // openComponent opens one path component relative to the directory descriptor at.
 func (p symlinkPolicy) openComponent(at int, part string, flags int) (int, error) {
 	fd, err := syscall.Openat(at, part, flags|syscall.O_NOFOLLOW, 0)
-	if p.rule == config.SymlinksRefused || err != syscall.ELOOP && err != syscall.ENOTDIR {
+	if p.rule == config.SymlinksRefused || (err != syscall.ELOOP && err != syscall.ENOTDIR) {
 		return fd, err
 	}
 	link, err := syscall.Openat(at, part, oPath|syscall.O_NOFOLLOW|syscall.O_CLOEXEC, 0)

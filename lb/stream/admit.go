@@ -17,7 +17,7 @@ func (x *session) checkAccess() (status int) {
 		s.RealIP.Serve(r)
 	}
 	s.Script.Run(r, nil)
-	if s.ConnLimit != nil && s.ConnLimit.ApplyLimits(r) != request.Next || s.Access != nil && s.Access.Serve(r) != request.Next {
+	if (s.ConnLimit != nil && s.ConnLimit.ApplyLimits(r) != request.Next) || (s.Access != nil && s.Access.Serve(r) != request.Next) {
 		status = r.Response.Status
 	}
 	return x.statusOrEvalError(status)

@@ -60,7 +60,7 @@ func (c *conn) runPrereadPhase() (status int) {
 	}
 	c.preread = &prereadValues{}
 	return c.readAhead(conf.PrereadBufferSize, conf.PrereadTimeout, func() (more bool) {
-		return conf.SSLPreread && c.parseClientHello() || conf.MQTTPreread && c.parseMQTTConnect()
+		return (conf.SSLPreread && c.parseClientHello()) || (conf.MQTTPreread && c.parseMQTTConnect())
 	})
 }
 

@@ -78,7 +78,7 @@ func escapeRFC2253(s string) string {
 	var b strings.Builder
 	for i := range len(s) {
 		c := s[i]
-		edge := c == ' ' && (i == 0 || i == len(s)-1) || c == '#' && i == 0
+		edge := (c == ' ' && (i == 0 || i == len(s)-1)) || (c == '#' && i == 0)
 		switch {
 		case edge || strings.IndexByte(`,+"\<>;`, c) >= 0:
 			b.WriteByte('\\')

@@ -102,7 +102,8 @@ func verifyOCSP(der []byte, c, issuer *x509.Certificate) (*ocsp.Response, error)
 	if err := d.checkIssuer(response, c, issuer); err != nil {
 		return nil, err
 	}
-	if response.ThisUpdate.After(now.Add(maxClockSkew)) || !response.NextUpdate.IsZero() && response.NextUpdate.Before(now.Add(-maxClockSkew)) {
+	if response.ThisUpdate.After(now.Add(maxClockSkew)) ||
+		(!response.NextUpdate.IsZero() && response.NextUpdate.Before(now.Add(-maxClockSkew))) {
 		return nil, fmt.Errorf("OCSP response is outside its validity period, from %s to %s", formatTime(response.ThisUpdate), formatTime(response.NextUpdate))
 	}
 	return response, nil

@@ -125,9 +125,10 @@ func (s *Server) CertNamesSummary() string {
 
 func coversName(c *x509.Certificate, name string) bool {
 	suffix := strings.TrimPrefix(name, "*")
-	return certMatchesHost(c, name) || suffix[0] == '.' && slices.ContainsFunc(append(c.DNSNames, c.Subject.CommonName), func(certName string) bool {
-		return strings.HasSuffix("."+ascii.ToLower(certName), suffix)
-	})
+	return certMatchesHost(c, name) ||
+		(suffix[0] == '.' && slices.ContainsFunc(append(c.DNSNames, c.Subject.CommonName), func(certName string) bool {
+			return strings.HasSuffix("."+ascii.ToLower(certName), suffix)
+		}))
 }
 
 // CertificateFor returns the certificate that the server presents for hello, or nil.

@@ -72,7 +72,7 @@ func (s *ocspStapler) response() []byte {
 
 // responseIfValid returns the response, or nil if it is missing or has expired.
 func (a *stapledResponse) responseIfValid(now time.Time) []byte {
-	if a == nil || !a.nextUpdate.IsZero() && now.After(a.nextUpdate) {
+	if a == nil || (!a.nextUpdate.IsZero() && now.After(a.nextUpdate)) {
 		return nil
 	}
 	return a.response

@@ -102,7 +102,7 @@ func (s *Server) SameClientAuth(o *Server) bool {
 // SameCAs reports whether both servers reach the same verification result for any certificate, regardless of their
 // modes.
 func (s *Server) SameCAs(o *Server) bool {
-	return s.verifier == o.verifier || s.verifier != nil && o.verifier != nil && s.verifier.settingsHash == o.verifier.settingsHash
+	return s.verifier == o.verifier || (s.verifier != nil && o.verifier != nil && s.verifier.settingsHash == o.verifier.settingsHash)
 }
 
 func (s *Server) setClientVerify(o *ServerOptions, files *FileLoader) error {

@@ -123,7 +123,7 @@ func (w *Watcher) poll(s *Slot, now time.Time) (replaced bool, err error) {
 	version, err := w.loader.keyPairFileVersion(f.pair)
 	settled := version == f.lastPolledVersion
 	f.lastPolledVersion = version
-	if err != nil || !settled || version == f.loadedVersion && (f.retryAt.IsZero() || now.Before(f.retryAt)) {
+	if err != nil || !settled || (version == f.loadedVersion && (f.retryAt.IsZero() || now.Before(f.retryAt))) {
 		return false, nil
 	}
 	f.loadedVersion = version

@@ -179,7 +179,7 @@ func (b *groupBuilder) buildGroup(backup bool, base *Pool) *peerGroup {
 
 // peersOf returns the primary or the backup peers of p. p may be nil.
 func (p *Pool) peersOf(backup bool) []Peer {
-	if p == nil || backup && p.backup == nil {
+	if p == nil || (backup && p.backup == nil) {
 		return nil
 	}
 	return p.group(backup).peers

@@ -97,7 +97,8 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []PickCandidate, error) {
 
 // IsStickyTo reports whether the request's sticky session is bound to peer p.
 func (a *PickArgs) IsStickyTo(p *Peer) bool {
-	return a.StickyServerID != 0 && a.StickyServerID == p.ID || a.StickyServerID == 0 && len(a.PlainStickyID) > 0 && string(a.PlainStickyID) == p.StickyID
+	return (a.StickyServerID != 0 && a.StickyServerID == p.ID) ||
+		(a.StickyServerID == 0 && len(a.PlainStickyID) > 0 && string(a.PlainStickyID) == p.StickyID)
 }
 
 // candidates lists all peers with the reason each cannot be picked now. Eligible peers get ReasonNotPreferred.
@@ -123,7 +124,7 @@ func (p *Pool) candidates(a *PickArgs) (list []PickCandidate) {
 func (p *Pool) skipReason(g *peerGroup, i int, a *PickArgs, now int64) PickReason {
 	peer := &g.peers[i]
 	s := &g.pickStates[i]
-	if g == p.group(a.usingBackups) && a.triedPeers.has(i) || peer.Backup && a.triedStickyBackupPlusOne == int32(i)+1 {
+	if (g == p.group(a.usingBackups) && a.triedPeers.has(i)) || (peer.Backup && a.triedStickyBackupPlusOne == int32(i)+1) {
 		return ReasonAlreadyTried
 	}
 	switch ComputeState(peer.stateInputs) {

@@ -103,7 +103,7 @@ func compareToFresh(t *testing.T, p, fresh *Pool, known map[peerIdentity]*peerRe
 			b := want.peers[i]
 			id := b.record.identity
 			r := g.records[i]
-			if r.identity != id || known[id] != nil && r != known[id] || a.record != r ||
+			if r.identity != id || (known[id] != nil && r != known[id]) || a.record != r ||
 				g.rrStates[i] != r.rrState || a.pickState.hotState != r.hotState {
 				t.Fatalf("the record of %v was not reused", id)
 			}
@@ -180,7 +180,7 @@ func TestSingleServerChangeIsCheap(t *testing.T) {
 			list[many/2].Server.Weight = 1 + int(index%2)
 			lay(list)
 		})
-		if added > most || added > few && name != "consistent" || removed > most || changed > most {
+		if added > most || (added > few && name != "consistent") || removed > most || changed > most {
 			t.Errorf("%s: %v allocations to add one, %v to remove one, %v to change one", name, added, removed, changed)
 		}
 		if text != unsafe.StringData(r.Pool().Peers()[7].StickyID) {

@@ -189,7 +189,7 @@ func (r *peerLoadIndex) advanceRoundRobin(load int64, loads []int64) (best int, 
 	first := noPeer
 	lead := int64(math.MinInt64)
 	ahead := func(i int32, current int64) {
-		if current > lead || current == lead && i < first {
+		if current > lead || (current == lead && i < first) {
 			first = i
 			lead = current
 		}
@@ -285,7 +285,7 @@ func (r *peerLoadIndex) meld(a, b int32) int32 {
 	}
 	p := &r.heapNodes[a]
 	q := &r.heapNodes[b]
-	if q.relativeWeight > p.relativeWeight || q.relativeWeight == p.relativeWeight && b < a {
+	if q.relativeWeight > p.relativeWeight || (q.relativeWeight == p.relativeWeight && b < a) {
 		a, b, p, q = b, a, q, p
 	}
 	if p.firstChild != noPeer {

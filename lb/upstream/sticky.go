@@ -261,7 +261,7 @@ func (p *Pool) AppendStickyID(dst []byte, a *PickArgs, t *StickyState, now int64
 // A request that did not find its session does not move it: the session may have arrived from another node since, and
 // the peer that was picked without it does not have the user's data.
 func (p *Pool) LearnSession(a *PickArgs, id []byte, create bool, now int64) {
-	if a.lastPeer == nil || len(id) == 0 || p.sticky.Sessions == nil || !create && a.StickyServerID == 0 {
+	if a.lastPeer == nil || len(id) == 0 || p.sticky.Sessions == nil || (!create && a.StickyServerID == 0) {
 		return
 	}
 	key := SessionKeyOf(id)

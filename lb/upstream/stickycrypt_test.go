@@ -258,7 +258,7 @@ func TestKeyRing(t *testing.T) {
 		"# " + digits:                           false,
 	} {
 		secret, err := ParseKey([]byte(text))
-		if (err == nil) != ok || ok && string(secret[:]) != string(raw) {
+		if (err == nil) != ok || (ok && string(secret[:]) != string(raw)) {
 			t.Errorf("%q: %q, %v", text, secret, err)
 		}
 		if err != nil && strings.Contains(err.Error(), "7a") {

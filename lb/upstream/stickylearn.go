@@ -105,11 +105,11 @@ func (s *SessionTable) Merge(list []LearnedSession, now int64) {
 	for _, l := range list {
 		l.Seen = min(l.Seen, now+maxClockSkewNanos)
 		i := s.lruIndexByKey[l.Key]
-		if l.Server == 0 || now-l.Seen > s.idleTimeoutNanos || i == 0 && s.isTooOldToInsert(l.Seen) {
+		if l.Server == 0 || now-l.Seen > s.idleTimeoutNanos || (i == 0 && s.isTooOldToInsert(l.Seen)) {
 			continue
 		}
 		if i != 0 {
-			if local := s.lru.at(i); local.Seen > l.Seen || local.Seen == l.Seen && local.Server >= l.Server {
+			if local := s.lru.at(i); local.Seen > l.Seen || (local.Seen == l.Seen && local.Server >= l.Server) {
 				continue
 			}
 		}

@@ -71,10 +71,12 @@ func (o *sessionLRU) insertByLastUse(i, near int32) {
 	before := o.at(after).older
 	e.newer = after
 	e.older = before
-	o.at(after).older, o.at(before).newer = i, i
+	o.at(after).older = i
+	o.at(before).newer = i
 }
 
 func (o *sessionLRU) unlink(i int32) {
 	e := o.at(i)
-	o.at(e.newer).older, o.at(e.older).newer = e.older, e.newer
+	o.at(e.newer).older = e.older
+	o.at(e.older).newer = e.newer
 }

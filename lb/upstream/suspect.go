@@ -19,7 +19,7 @@ func (r *Upstream) NotifyFailures(to chan<- PeerID) {
 // limit. The upstream's lock must be held.
 func (p *Peer) reportFailure(now int64, disabled bool) {
 	r := p.record
-	if p.poolState.failureReports == nil || now-r.failureReportedAt < minFailureReportInterval && !disabled {
+	if p.poolState.failureReports == nil || (now-r.failureReportedAt < minFailureReportInterval && !disabled) {
 		return
 	}
 	select {

@@ -37,7 +37,7 @@ func isTrusted(a netip.Addr, trusted []netip.Prefix) bool {
 func ParseAddrPort(b []byte) (a netip.AddrPort, ok bool) {
 	colon := bytes.LastIndexByte(b, ':')
 	bracketed := len(b) > 0 && b[0] == '['
-	if colon < 0 || !bracketed && bytes.IndexByte(b, ':') < colon {
+	if colon < 0 || (!bracketed && bytes.IndexByte(b, ':') < colon) {
 		addr, ok := ParseAddr(b)
 		return netip.AddrPortFrom(addr, 0), ok
 	}

@@ -91,7 +91,7 @@ func (t *regexTranslator) translateQuoted(s string) {
 }
 
 func isWordChar(c byte) bool {
-	return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
+	return c == '_' || ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'z')
 }
 
 // unicodePropertyLength returns the length of the \pL or \p{Greek} at the start of s.
@@ -189,7 +189,7 @@ func (t *regexTranslator) translateHexEscape(s string) (text string, n int, err 
 		digits = "0"
 	}
 	v, err := strconv.ParseUint(digits, 16, 32)
-	if err != nil || v > utf8.MaxRune || v > 0xff && !t.utf8Mode {
+	if err != nil || v > utf8.MaxRune || (v > 0xff && !t.utf8Mode) {
 		return "", 0, fmt.Errorf(`character code point value in \x{} is too large in %q`, s)
 	}
 	return t.escapeCodePoint(v, n)

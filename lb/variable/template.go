@@ -216,5 +216,5 @@ func (x *Template) Value(s Source) []byte {
 
 // IsTrue reports whether a value is true as a condition: anything but "" and "0".
 func IsTrue(value []byte) bool {
-	return len(value) > 1 || len(value) == 1 && value[0] != '0'
+	return len(value) > 1 || (len(value) == 1 && value[0] != '0')
 }

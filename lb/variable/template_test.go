@@ -59,7 +59,7 @@ func TestTemplate(t *testing.T) {
 		if got := string(x.Append([]byte("> "), &fakeSource{})); got != "> "+tt.want {
 			t.Errorf("%s: Append %q, want %q", tt.raw, got, tt.want)
 		}
-		if static, ok := x.ConstantValue(); ok != !strings.Contains(tt.raw, "$") || ok && string(static) != tt.want {
+		if static, ok := x.ConstantValue(); ok != !strings.Contains(tt.raw, "$") || (ok && string(static) != tt.want) {
 			t.Errorf("%s: Static %q %t", tt.raw, static, ok)
 		}
 		if x.String() != tt.raw {

@@ -93,7 +93,7 @@ func (s *Socket) InvalidateCachedDeadline() { s.timerFiresAt = 0 }
 // callback that shortens a timeout must call it too, because Serve is still waiting with the old deadline.
 func (s *Socket) RearmReadTimer() error {
 	due := s.nextDeadline()
-	if due == 0 || s.timerFiresAt != 0 && s.timerFiresAt <= due {
+	if due == 0 || (s.timerFiresAt != 0 && s.timerFiresAt <= due) {
 		return nil
 	}
 	return s.setTimer(due)

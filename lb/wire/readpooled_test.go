@@ -50,7 +50,7 @@ func TestReadPooled(t *testing.T) {
 		if err != nil || string(l.buf[:n]) != "late" {
 			t.Fatalf("%q %v", l.buf[:n], err)
 		}
-		if l.acquired != l.released+1 || s.IsPlaintext() && l.released == 0 {
+		if l.acquired != l.released+1 || (s.IsPlaintext() && l.released == 0) {
 			t.Errorf("buffer acquired %d times, released %d times", l.acquired, l.released)
 		}
 		l.acquired = 0

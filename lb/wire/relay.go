@@ -203,7 +203,9 @@ func (x *Relay) handleEvent(e epoll.Event) (ended bool) {
 		return false
 	}
 	err := x.loop.tasks.Run(relayTaskName, func() error { return x.runBothDirections(e) })
-	done := err != nil || x.toServer.reachedEOF && x.toClient.reachedEOF || (x.toServer.reachedEOF || x.toClient.reachedEOF) && !x.AllowHalfClose
+	bothEnded := x.toServer.reachedEOF && x.toClient.reachedEOF
+	eitherEnded := x.toServer.reachedEOF || x.toClient.reachedEOF
+	done := err != nil || bothEnded || (eitherEnded && !x.AllowHalfClose)
 	return x.finishAndUnlock(done, err)
 }
 
@@ -215,7 +217,7 @@ func (x *Relay) runBothDirections(e epoll.Event) error {
 	x.EndedByServer = x.EndedByServer || x.toServer.writeFailed
 	if err == nil {
 		err = x.runDirection(&x.toClient, &x.toServer, e)
-		x.EndedByServer = x.EndedByServer || !x.toServer.reachedEOF && (x.toClient.reachedEOF || err != nil && !x.toClient.writeFailed)
+		x.EndedByServer = x.EndedByServer || (!x.toServer.reachedEOF && (x.toClient.reachedEOF || (err != nil && !x.toClient.writeFailed)))
 	}
 	if x.toServer.bytesTransferred != sent || x.toClient.bytesTransferred != received {
 		x.lastTransferAt = Now()
@@ -243,7 +245,7 @@ func (x *Relay) meterClient(blocked bool, n int64) {
 // runDirection transfers data in direction f if the event affects it, and rearms epoll if work remains. back is the
 // opposite direction.
 func (x *Relay) runDirection(f, back *relayDirection, e epoll.Event) error {
-	if f.srcFD != e.Fd && !f.isWriteBlocked() || f.reachedEOF {
+	if (f.srcFD != e.Fd && !f.isWriteBlocked()) || f.reachedEOF {
 		return nil
 	}
 	if f.srcFD == e.Fd {

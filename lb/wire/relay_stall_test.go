@@ -112,7 +112,7 @@ func TestUrgentByte(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := make([]byte, len(before+"behind"))
-		if n, err := io.ReadFull(server, got); string(got) != before+"behind" {
+		if n, err := io.ReadFull(server, got); err != nil || string(got) != before+"behind" {
 			t.Errorf("received %d of %d bytes: %v", n, len(got), err)
 		}
 	}

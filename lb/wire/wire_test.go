@@ -446,7 +446,7 @@ func TestEach(t *testing.T) {
 		}()
 		var got []byte
 		err := s.ReadLoop(func(p []byte) error { got = append(got, p...); return nil }, func() int64 { return wire.Now() + int64(timeout) })
-		if string(got) != "onetwo" || err != nil && !errors.Is(err, io.EOF) {
+		if string(got) != "onetwo" || (err != nil && !errors.Is(err, io.EOF)) {
 			t.Errorf("%q %v", got, err)
 		}
 	})

@@ -56,7 +56,7 @@ func (b *Bundle) Validate() error {
 		return errTooManyFiles
 	case b.Size() > MaxBytes:
 		return errTooLarge
-	case !filepath.IsAbs(b.Dir) || b.Dir != "/" && !isValidName(b.Dir):
+	case !filepath.IsAbs(b.Dir) || (b.Dir != "/" && !isValidName(b.Dir)):
 		return fmt.Errorf("invalid directory %.200q: want a clean absolute path", b.Dir)
 	}
 	slices.SortFunc(b.Files, func(x, y File) int { return strings.Compare(x.Name, y.Name) })

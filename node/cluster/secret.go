@@ -72,7 +72,7 @@ func gossipKeys(s *state.State, secret *transport.Secret, now time.Time) [][]byt
 			list = append(list, ring[i].Secret)
 		}
 	}
-	if active < 0 || len(ring) == 1 && inKeyRotationGracePeriod(ring[0], now) {
+	if active < 0 || (len(ring) == 1 && inKeyRotationGracePeriod(ring[0], now)) {
 		list = append(list, secret.GossipKey())
 	}
 	return list

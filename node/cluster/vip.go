@@ -152,8 +152,8 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 				status.Holders = append(status.Holders, n)
 			}
 			self := n.ID == string(c.SelfID())
-			here = here || self && n.Ready
-			standby = standby || !self && n.Ready
+			here = here || (self && n.Ready)
+			standby = standby || (!self && n.Ready)
 		}
 		status.NoFailoverNode = here && !standby
 		list = append(list, status)

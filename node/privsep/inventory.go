@@ -208,7 +208,7 @@ func (inv *privilegedResources) findListen(s *listen.AddressSpec) (item uint32, 
 		if s.UnixPath != "" || l.Unix != "" {
 			return l.Unix == s.UnixPath
 		}
-		return l.UDP == s.UDP && (l.Addr == s.Addr || l.Host != "" && l.Port == s.Addr.Port())
+		return l.UDP == s.UDP && (l.Addr == s.Addr || (l.Host != "" && l.Port == s.Addr.Port()))
 	})
 	return uint32(max(i, 0)), i >= 0
 }
@@ -216,6 +216,6 @@ func (inv *privilegedResources) findListen(s *listen.AddressSpec) (item uint32, 
 // isPIDFileOrSocket reports whether path is the configuration's pid file, its control socket or one of its Unix
 // listening sockets.
 func (inv *privilegedResources) isPIDFileOrSocket(path string) bool {
-	return inv.pidFile != "" && (path == inv.pidFile || path == pidfile.ControlSocketPath(inv.pidFile)) ||
+	return (inv.pidFile != "" && (path == inv.pidFile || path == pidfile.ControlSocketPath(inv.pidFile))) ||
 		slices.ContainsFunc(inv.listens, func(l config.Listen) bool { return l.Unix == path })
 }

@@ -100,7 +100,7 @@ func (a *WorkerAccount) canReplaceDirEntry(dir string, entry fs.FileInfo) bool {
 func (a *WorkerAccount) canModify(path string) bool {
 	dir, _, err := a.findWorkerWritableParent(path)
 	info, statErr := os.Stat(path)
-	return err == nil && dir != "" || statErr == nil && (ownerOf(info) == a.uid || a.hasPermission(info, unix.W_OK))
+	return (err == nil && dir != "") || (statErr == nil && (ownerOf(info) == a.uid || a.hasPermission(info, unix.W_OK)))
 }
 
 func ownerOf(info fs.FileInfo) int {
@@ -279,7 +279,7 @@ func (a *WorkerAccount) chown(root *os.Root, name string) error {
 	}
 	defer f.Close()
 	info, err := f.Stat()
-	if err != nil || ownerOf(info) == a.uid || !info.IsDir() && !isRegularWithOneHardLink(f) {
+	if err != nil || ownerOf(info) == a.uid || (!info.IsDir() && !isRegularWithOneHardLink(f)) {
 		return err
 	}
 	if err := f.Chown(a.uid, a.gid); err != nil {

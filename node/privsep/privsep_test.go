@@ -401,7 +401,7 @@ func TestPrivsepRejectsRedirectedPaths(t *testing.T) {
 	}
 	for name, want := range map[string]string{"soft": "", "hard": "", "inside": "fine", "root": "fine"} {
 		text, _, err := k.requestFile(opReadFile, "theirs/"+name)
-		if string(text) != want || want == "" && !errors.Is(err, fs.ErrPermission) {
+		if string(text) != want || (want == "" && !errors.Is(err, fs.ErrPermission)) {
 			t.Errorf("%s: %q, %v", name, text, err)
 		}
 	}

@@ -116,7 +116,7 @@ func serve(o Options, conn *net.UnixConn) error {
 
 func (req *incomingRequest) read(conn *net.UnixConn) (err error) {
 	req.socket, err = receiveWithFD(conn, &req.privRequest)
-	if err != nil || req.Op != opStartNewProcess && req.Op != opTestConfig && req.Op != opOpenSharedConfigLog {
+	if err != nil || (req.Op != opStartNewProcess && req.Op != opTestConfig && req.Op != opOpenSharedConfigLog) {
 		return err
 	}
 	text := make([]byte, min(req.Item, maxPathLen))

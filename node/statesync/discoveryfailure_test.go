@@ -14,7 +14,7 @@ func awaitDNSProblem(t *testing.T, n *testNode, text string) {
 	t.Helper()
 	eventually(t, "DNS problem "+text, func() bool {
 		problems := n.syncer.DNSProblems()
-		return text == "" && len(problems) == 0 || text != "" && strings.Contains(strings.Join(problems, "\n"), text)
+		return (text == "" && len(problems) == 0) || (text != "" && strings.Contains(strings.Join(problems, "\n"), text))
 	})
 }
 

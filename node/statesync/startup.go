@@ -244,7 +244,8 @@ func (f *Syncer) runSyncRound(limit time.Duration) (summary syncRoundSummary, re
 	}
 	// Decide whether this node may serve although some nodes have a different cluster secret. With only one such node,
 	// either side may be wrong, so a node that has already joined a cluster keeps serving.
-	if summary.numSameClusterNodes > 0 || summary.numOtherClusterNodes == 0 || summary.numOtherClusterNodes == 1 && f.cluster.State().Cluster().ID != "" {
+	if summary.numSameClusterNodes > 0 || summary.numOtherClusterNodes == 0 ||
+		(summary.numOtherClusterNodes == 1 && f.cluster.State().Cluster().ID != "") {
 		return summary, ""
 	}
 	return summary, summary.otherClusterErrText +

@@ -132,7 +132,7 @@ func TestIdentityOfOtherVersions(t *testing.T) {
 			t.Fatal(err)
 		}
 		i, err := OpenIdentity(dir, currentOwner)
-		if newer != errors.Is(err, durable.ErrNewerFormat) || !newer && (err != nil || i.BootCount != 4) {
+		if newer != errors.Is(err, durable.ErrNewerFormat) || (!newer && (err != nil || i.BootCount != 4)) {
 			t.Errorf("%s: %+v, %v", text, i, err)
 		}
 		if err == nil {

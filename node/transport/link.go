@@ -92,7 +92,8 @@ func Open(o Options) (*Link, error) {
 	}
 	l := &Link{opts: o, conns: map[*Conn]struct{}{}}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.raftLayer, l.gossipLayer = newStreamLayer(l, protocolRaft), newStreamLayer(l, protocolGossip)
+	l.raftLayer = newStreamLayer(l, protocolRaft)
+	l.gossipLayer = newStreamLayer(l, protocolGossip)
 	l.idleRPCConns = connPool{idle: map[string][]*Conn{}, dials: map[string]chan struct{}{}, respondedAt: map[string]time.Time{}}
 	if err := l.SetSecrets(o.Secrets); err != nil {
 		l.cancel()

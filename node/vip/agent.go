@@ -194,7 +194,7 @@ func (a *Agent) reconcile() time.Time {
 	}
 	// Poll faster if this node may be partitioned, so that it notices quickly when another node takes over its virtual
 	// IPs.
-	contested = contested || view.Connectivity.maybePartitioned() && want != 0
+	contested = contested || (view.Connectivity.maybePartitioned() && want != 0)
 	if contested {
 		a.nextVIPSyncTime = earliest(a.nextVIPSyncTime, a.lastVIPSyncTime.Add(acquireRetryInterval))
 	}

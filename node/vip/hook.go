@@ -94,7 +94,7 @@ func unsafeHookReason(path string) string {
 			return fmt.Sprintf(`cannot check the permissions of the "run=" program: %v`, err)
 		}
 		sticky := info.IsDir() && info.Mode()&os.ModeSticky != 0
-		if stat, ok := info.Sys().(*syscall.Stat_t); !ok || stat.Uid != 0 || info.Mode()&0o022 != 0 && !sticky {
+		if stat, ok := info.Sys().(*syscall.Stat_t); !ok || stat.Uid != 0 || (info.Mode()&0o022 != 0 && !sticky) {
 			return fmt.Sprintf(`refusing to execute the "run=" program %q as root: %q is writable by other users`, path, at)
 		}
 		if at == filepath.Dir(at) {

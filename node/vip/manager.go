@@ -354,7 +354,7 @@ func (m *VIPManager) finishAcquire(i int, probeStart time.Time) string {
 	// The host that won a conflict over the virtual IP may not receive this node's ARP or NDP probes, and so not answer
 	// them. Look for probes sent by that host instead, which show that it still holds the IP.
 	rival := w.lastProber(v.Addr())
-	if (rival.receivedAt.After(probeStart) || m.vipsLostInConflict.Has(i) && time.Since(rival.receivedAt) < gatewaySilenceTimeout) &&
+	if (rival.receivedAt.After(probeStart) || (m.vipsLostInConflict.Has(i) && time.Since(rival.receivedAt) < gatewaySilenceTimeout)) &&
 		rival.beats(m.selfContender(v, l)) {
 		return "host " + rival.mac + " is about to acquire this IP"
 	}
@@ -416,7 +416,7 @@ func (m *VIPManager) HandOver() (pending bool, err error) {
 		h := &m.localStates[i]
 		a := m.vips[i].Addr()
 		switch found, age := present[a], now.Sub(h.renewedAt); {
-		case age >= vipLeaseDuration || found != addrAddedByWeir && found != addrLeaseExpiring:
+		case age >= vipLeaseDuration || (found != addrAddedByWeir && found != addrLeaseExpiring):
 			// The virtual IP is not held, or the new process of the upgrade has released it.
 			*h = localVIPState{}
 		case h.isHeld() || found == addrLeaseExpiring:

@@ -25,7 +25,7 @@ func (z *Zone) fileChanged(e *Entry, now int64) bool {
 		return false
 	}
 	// After any other error the entry is still served: it does not need the disk.
-	if errno := z.statFile(&e.key, &st); errno == syscall.ENOENT || errno == 0 && statFingerprint(&st) != e.fileFingerprint {
+	if errno := z.statFile(&e.key, &st); errno == syscall.ENOENT || (errno == 0 && statFingerprint(&st) != e.fileFingerprint) {
 		return true
 	}
 	e.pathCheckedAt.Store(now)

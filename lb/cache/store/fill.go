@@ -75,7 +75,7 @@ const (
 // or a disk error that the zone has logged.
 func (z *Zone) BeginFill(o FillOptions) (*Fill, error) {
 	limit := z.conf.Load().MaxSize
-	if !o.Meta.fitsFileFormat(o.KeyText) || limit > 0 && o.Length > limit {
+	if !o.Meta.fitsFileFormat(o.KeyText) || (limit > 0 && o.Length > limit) {
 		return nil, ErrTooLarge
 	}
 	f := &Fill{zone: z, key: o.Key, pendingFetch: o.PendingFetch, declaredLength: o.Length}
@@ -225,7 +225,7 @@ func (f *Fill) Commit() error {
 	if f.declaredLength >= 0 && f.bytesWritten != f.declaredLength {
 		f.err = ErrLengthMismatch
 	}
-	if f.err == nil || f.inMemoryAfterDiskError && f.err != ErrLengthMismatch {
+	if f.err == nil || (f.inMemoryAfterDiskError && f.err != ErrLengthMismatch) {
 		f.finish(fillComplete)
 	}
 	if f.err == nil {

@@ -54,7 +54,7 @@ func TestAllCorruptionIsDetected(t *testing.T) {
 			b[i] ^= 1 << bit
 			read, err := readAll(t, path, b)
 			// The last four bytes of the prologue are unused.
-			harmless := i >= slack && i < int(h.bodyOffset) || i >= filePrologueSize-4 && i < filePrologueSize
+			harmless := (i >= slack && i < int(h.bodyOffset)) || (i >= filePrologueSize-4 && i < filePrologueSize)
 			if (err == nil) != harmless {
 				t.Errorf("bit %d of byte %d: %v", bit, i, err)
 			}
@@ -144,7 +144,7 @@ func TestParseKey(t *testing.T) {
 		key.String(): true, "0cc175b9c0f1b6a831c399e26977266": false, "0CC175B9C0F1B6A831C399E269772661": false,
 		"0cc175b9c0f1b6a831c399e26977266g": false, "": false, "0cc175b9c0f1b6a831c399e269772661.0123456789": false,
 	} {
-		if got, ok := parseKey(name); ok != want || ok && got != key {
+		if got, ok := parseKey(name); ok != want || (ok && got != key) {
 			t.Errorf("%q: %v %v", name, got, ok)
 		}
 	}

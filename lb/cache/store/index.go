@@ -131,7 +131,10 @@ func (s *indexShard) linkLRU(i, newer, older uint32) {
 
 func (s *indexShard) unlinkLRU(i uint32) {
 	r := s.records
-	r[r[i].lruNewer].lruOlder, r[r[i].lruOlder].lruNewer = r[i].lruOlder, r[i].lruNewer
+	newer := r[i].lruNewer
+	older := r[i].lruOlder
+	r[newer].lruOlder = older
+	r[older].lruNewer = newer
 }
 
 // touch marks a record as most recently used. It does so at most once a second, which avoids most writes to a hot

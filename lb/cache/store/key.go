@@ -46,5 +46,5 @@ func parseKey(name string) (k Key, ok bool) {
 }
 
 func isHex(s string) bool {
-	return !slices.ContainsFunc([]byte(s), func(c byte) bool { return !('0' <= c && c <= '9' || 'a' <= c && c <= 'f') })
+	return !slices.ContainsFunc([]byte(s), func(c byte) bool { return !(('0' <= c && c <= '9') || ('a' <= c && c <= 'f')) })
 }

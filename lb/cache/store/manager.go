@@ -132,7 +132,7 @@ func (z *Zone) evictBatch() time.Duration {
 
 // overSizeLimits reports whether the zone exceeds max_size or the capacity of keys_zone.
 func (z *Zone) overSizeLimits(o *Options) bool {
-	return o.MaxSize > 0 && z.diskBlocks.Load()*blockSize > o.MaxSize || z.keyCount.Load() > o.maxKeys()
+	return (o.MaxSize > 0 && z.diskBlocks.Load()*blockSize > o.MaxSize) || z.keyCount.Load() > o.maxKeys()
 }
 
 // needsEviction reports whether the zone is over its limits or free space is below min_free.

@@ -39,7 +39,8 @@ type openEntrySet struct {
 
 func (l *openEntrySet) init() {
 	l.entries = make([]*Entry, 1)
-	l.lruSentinel.lruNewer, l.lruSentinel.lruOlder = &l.lruSentinel, &l.lruSentinel
+	l.lruSentinel.lruNewer = &l.lruSentinel
+	l.lruSentinel.lruOlder = &l.lruSentinel
 }
 
 // add inserts e as the most recently used entry.
@@ -58,7 +59,8 @@ func (l *openEntrySet) add(e *Entry) {
 func (l *openEntrySet) remove(e *Entry) {
 	l.entries[e.indexInOpenEntrySet] = nil
 	l.freeIndexes = append(l.freeIndexes, e.indexInOpenEntrySet)
-	e.lruNewer.lruOlder, e.lruOlder.lruNewer = e.lruOlder, e.lruNewer
+	e.lruNewer.lruOlder = e.lruOlder
+	e.lruOlder.lruNewer = e.lruNewer
 	e.indexInOpenEntrySet = 0
 	e.lruNewer = nil
 	e.lruOlder = nil
@@ -77,7 +79,8 @@ func (l *openEntrySet) touch(e *Entry) {
 	if l.lruSentinel.lruOlder == e {
 		return
 	}
-	e.lruNewer.lruOlder, e.lruOlder.lruNewer = e.lruOlder, e.lruNewer
+	e.lruNewer.lruOlder = e.lruOlder
+	e.lruOlder.lruNewer = e.lruNewer
 	l.linkAsNewest(e)
 }
 

@@ -24,7 +24,10 @@ type pendingFetchList struct {
 	pool     sync.Pool    // holds unused *PendingFetch values
 }
 
-func (s *pendingFetchList) init() { s.sentinel.prev, s.sentinel.next = &s.sentinel, &s.sentinel }
+func (s *pendingFetchList) init() {
+	s.sentinel.prev = &s.sentinel
+	s.sentinel.next = &s.sentinel
+}
 
 // AddPendingFetch registers an in-flight response for key, copying keyText. Call it before sending the upstream request, and
 // call End exactly once when the response has been stored or abandoned.
@@ -41,7 +44,8 @@ func (z *Zone) AddPendingFetch(key Key, keyText []byte) *PendingFetch {
 	defer s.mu.Unlock()
 	x.prev = s.sentinel.prev
 	x.next = &s.sentinel
-	x.prev.next, x.next.prev = x, x
+	x.prev.next = x
+	x.next.prev = x
 	return x
 }
 
@@ -52,7 +56,8 @@ func (x *PendingFetch) Purged() bool { return x.purged.Load() }
 func (x *PendingFetch) End() {
 	s := &x.zone.pendingFetches
 	s.mu.Lock()
-	x.prev.next, x.next.prev = x.next, x.prev
+	x.prev.next = x.next
+	x.next.prev = x.prev
 	s.mu.Unlock()
 	s.pool.Put(x)
 }

@@ -85,8 +85,8 @@ func TestRoundTrip(t *testing.T) {
 				t.Errorf("%d bytes, hit %d: wrong content", size, hit)
 			}
 			_, inMemory := e.Bytes()
-			if want := size <= maxSmallBodySize && hit+1 >= hitsToKeepSmallBodyInMemory ||
-				size <= maxInMemoryBodySize && hit+1 >= hitsToKeepLargeBodyInMemory; inMemory != want {
+			if want := (size <= maxSmallBodySize && hit+1 >= hitsToKeepSmallBodyInMemory) ||
+				(size <= maxInMemoryBodySize && hit+1 >= hitsToKeepLargeBodyInMemory); inMemory != want {
 				t.Errorf("%d bytes, hit %d: in memory: %v", size, hit, inMemory)
 			}
 			e.Release()

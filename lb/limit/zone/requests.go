@@ -144,7 +144,8 @@ func (s *requestShard) pushNewest(i int32) {
 
 func (s *requestShard) unlink(i int32) {
 	b := &s.buckets[i]
-	s.buckets[b.lruNewer].lruOlder, s.buckets[b.lruOlder].lruNewer = b.lruOlder, b.lruNewer
+	s.buckets[b.lruNewer].lruOlder = b.lruOlder
+	s.buckets[b.lruOlder].lruNewer = b.lruNewer
 }
 
 func (s *requestShard) removeBucket(i int32) {

@@ -121,7 +121,7 @@ func TestValidationWaitsForEveryLiveNode(t *testing.T) {
 			time.AfterFunc(delay, func() { c.event(t, peer) })
 			err := m.awaitChallengesOnAllNodes(t.Context(), list)
 			took := time.Since(start).Truncate(time.Second)
-			if took != c.want || (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			if took != c.want || (err == nil) != (c.wantErr == "") || (err != nil && !strings.Contains(err.Error(), c.wantErr)) {
 				t.Errorf("%s: got %v after %v, want %q after %v", name, err, took, c.wantErr, c.want)
 			}
 		})

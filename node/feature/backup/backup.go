@@ -124,7 +124,7 @@ func (b *Backup) validate() error {
 
 func validateServer(s *state.SavedServer) error {
 	switch {
-	case s.ID == 0 || s.Added != nil && s.Added.Address == "":
+	case s.ID == 0 || (s.Added != nil && s.Added.Address == ""):
 		return errors.New("a server has no ID or no address")
 	case s.AdminState != nil && !slices.Contains([]state.AdminState{state.AdminStateUp, state.AdminStateDrain, state.AdminStateDown}, s.AdminState.State):
 		return fmt.Errorf("unknown admin state %q", s.AdminState.State)

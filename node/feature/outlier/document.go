@@ -60,7 +60,12 @@ func (d *ejectionDocument) ejectOutliers(now time.Time, conf *config.OutlierDete
 	_, spare := d.activeEjections(now, conf, usable)
 	for _, o := range outliers {
 		i := slices.IndexFunc(d.Records, func(r ejectionRecord) bool { return r.Addr == o.addr })
-		if spare == 0 || !usable[o.addr] || i >= 0 && now.Before(d.Records[i].Until) || i < 0 && len(d.Records) >= maxEjectionRecords {
+		alreadyEjected := i >= 0 && now.Before(d.Records[i].Until)
+		documentFull := i < 0 && len(d.Records) >= maxEjectionRecords
+		if spare == 0 || !usable[o.addr] {
+			continue
+		}
+		if alreadyEjected || documentFull {
 			continue
 		}
 		length := conf.EjectionTime

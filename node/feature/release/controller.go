@@ -67,7 +67,7 @@ func (c *Controller) ApplyStoredReleases() []*Release {
 	}
 	c.opts.Balancer.SetCanaryReleases(d.activePlans())
 	for _, r := range slices.Backward(d.Releases) {
-		if c.appliedReleases == nil && !r.ControlsRouting() || c.appliedReleases != nil && c.appliedReleases.contains(r) {
+		if (c.appliedReleases == nil && !r.ControlsRouting()) || (c.appliedReleases != nil && c.appliedReleases.contains(r)) {
 			continue
 		}
 		level := errorlog.Notice

@@ -78,7 +78,7 @@ func (s Spec) withDefaults() (Spec, error) {
 		return s, errorf(Invalid, "the latency ratio must be from 1 to %d", maxLatencyRatio)
 	}
 	for i, percent := range s.Steps {
-		if percent < 1 || percent > 100 || i > 0 && percent <= s.Steps[i-1] {
+		if percent < 1 || percent > 100 || (i > 0 && percent <= s.Steps[i-1]) {
 			return s, errorf(Invalid, "invalid steps %v: want increasing percentages from 1 to 100, such as 5,25,50,100", s.Steps)
 		}
 	}

@@ -329,7 +329,7 @@ func (s *Service) AwaitVersion(ctx context.Context, onDelay func()) (activated b
 			block := a.localSharedConfigBlock
 			// A node that has neither local http or stream blocks nor a shared version must first catch up with Raft.
 			// Otherwise it would report ready while the cluster has a shared configuration that it lacks.
-			mustSync = block != nil && (!triedSync || !caughtUp && !block.HasOwnBlocks && a.activeVersion == versionID{})
+			mustSync = block != nil && (!triedSync || (!caughtUp && !block.HasOwnBlocks && a.activeVersion == versionID{}))
 			ready = block == nil || (!mustSync && err == nil && s.targetVersionLocked(c).id() == a.activeVersion)
 			if ready {
 				activated = a.numActivations > 0
@@ -339,7 +339,7 @@ func (s *Service) AwaitVersion(ctx context.Context, onDelay func()) (activated b
 		if ready {
 			return activated
 		}
-		if failed || mustSync && triedSync {
+		if failed || (mustSync && triedSync) {
 			onDelay()
 		}
 		step, cancel := context.WithTimeout(ctx, startupSyncTimeout)
@@ -348,7 +348,7 @@ func (s *Service) AwaitVersion(ctx context.Context, onDelay func()) (activated b
 			triedSync = true
 			caughtUp = s.Store.Sync(step) == nil
 		}
-		if !mustSync || !caughtUp && !firstSync {
+		if !mustSync || (!caughtUp && !firstSync) {
 			select {
 			case <-changed:
 			case <-step.Done():

@@ -46,7 +46,7 @@ func decideNextPhase(r storedRollout, nodes []observedNode, elapsed time.Duratio
 	switch r.Phase {
 	case StoringFiles:
 		uploader := findNode(nodes, r.UploaderID)
-		if !uploader.alive || uploader.report != nil && !slices.Contains(uploader.report.Storing, r.ID) || elapsed > uploadTimeout {
+		if !uploader.alive || (uploader.report != nil && !slices.Contains(uploader.report.Storing, r.ID)) || elapsed > uploadTimeout {
 			return r.fail(fmt.Sprintf("node %s did not finish storing the files", uploader.name))
 		}
 	case Validating:
@@ -82,7 +82,7 @@ func (r storedRollout) nextPhaseAfterValidating(nodes []observedNode, elapsed ti
 		if n.report.Ready {
 			r.ReadyIDs = append(r.ReadyIDs, n.id)
 		}
-		if canary == nil || n.report.Ready && (!canary.report.Ready || n.report.Requests > canary.report.Requests) {
+		if canary == nil || (n.report.Ready && (!canary.report.Ready || n.report.Requests > canary.report.Requests)) {
 			canary = &nodes[i]
 		}
 	}
