@@ -7,6 +7,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/keyval"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 )
@@ -137,7 +138,7 @@ func (b *Balancer) RenewHealthReports(nodes []string) { b.healthChecker.ExtendRe
 
 // SetStickyKeys sets the generated keys that encrypt sticky cookies. In a cluster, keys from sticky_key files then only
 // decrypt. nil means there are no generated keys.
-func (b *Balancer) SetStickyKeys(shared *upstream.KeyRing) {
+func (b *Balancer) SetStickyKeys(shared *sticky.KeyRing) {
 	k := b.stickyKeys
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -13,51 +13,49 @@
 // steps below on that goroutine. A second goroutine is used only to send a large body upstream (proxy/body.go) or to a
 // slow client (proxy/spool.go).
 //
-//	 1  accept     listen/accept.go accepts the connection, and listen/deferral.go briefly
-//	               waits for its first bytes. A goroutine from client/worker.go runs
-//	               serve in httpserver/serve.go
-//	 2  handshake  the PROXY header (listen/proxyproto.go), then TLS in client/conn.go, with
-//	               the server that httpserver/tls.go selects by SNI
-//	 3  parse      readInput and serveBufferedRequests in httpserver/serve.go. http1/read_request.go parses
-//	               the headers within the limits of site/headerlimits.go, and http1/framing.go
-//	               determines the body framing. 400, 414, 501 and 505 end here
+//	 1  accept     listen/accept.go accepts the connection, and listen/deferral.go briefly waits for its first
+//	               bytes. A goroutine from client/worker.go runs serve in httpserver/serve.go
+//	 2  handshake  the PROXY header (listen/proxyproto.go), then TLS in client/conn.go, with the server that
+//	               httpserver/tls.go selects by SNI
+//	 3  parse      readInput and serveBufferedRequests in httpserver/serve.go. http1/read_request.go parses the
+//	               headers within the limits of site/headerlimits.go, and http1/framing.go determines the body
+//	               framing. 400, 414, 501 and 505 end here
 //	 4  host       handle in httpserver/phases.go; route/host.go selects the virtual server
-//	 5  route      route/rewrite.go, then route/location.go, repeated for each changed
-//	               path, at most ten times. 413 ends here
-//	 6  access     access/realip.go, limit/requests.go, limit/connections.go, then
-//	               access/satisfy.go
-//	 7  content    static/tryfiles.go, then one of proxy/handler.go, static/files.go and
-//	               stub.go. lb/location.go builds a location's handler list for steps
-//	               6 and 7, and runHandlers in httpserver/phases.go calls them
-//	 8  pick       Fetch in proxy/fetch.go buffers the request body (proxy/body.go,
-//	               request/bodybuffer.go). Run in connpool/attempts.go, the retry loop of steps
-//	               8 to 10, calls Pick, which gets a peer from upstream/pool.go
-//	 9  connect    attempt in proxy/attempt.go calls acquire in proxy/protocol.go, which
-//	               reuses a keepalive connection (proxy/reuse.go), dials a new one
-//	               (connpool/dial.go), or shares an HTTP/2 connection (connpool/http2.go)
-//	10  send       send and readHeader in proxy/http1.go, or in the protocol that
-//	               proxy/kind.go selects, such as FastCGI, over connpool/conn.go;
-//	               proxy/retry.go decides whether to retry
-//	11  respond    copyBody in proxy/deliver.go reads body chunks from proxy/incoming.go, and
-//	               proxy/forward.go passes them to httpserver/http1_response.go, which formats the
-//	               headers with http1/write_header.go. static/response.go writes there too. Both
-//	               go through the filters listed in filter/filter.go. httpserver/errorpage.go
-//	               turns a bare status into a response, which may lead back to step 5
+//	 5  route      route/rewrite.go, then route/location.go, repeated for each changed path, at most ten times.
+//	               413 ends here
+//	 6  access     access/realip.go, limit/requests.go, limit/connections.go, then access/satisfy.go
+//	 7  content    static/tryfiles.go, then one of proxy/handler.go, static/files.go and stub.go. lb/location.go
+//	               builds a location's handler list for steps 6 and 7, and runHandlers in httpserver/phases.go
+//	               calls them
+//	 8  pick       Fetch in proxy/fetch.go buffers the request body (proxy/body.go, request/bodybuffer.go). Run
+//	               in connpool/attempts.go, the retry loop of steps 8 to 10, calls Pick, which gets a peer from
+//	               upstream/pool.go
+//	 9  connect    attempt in proxy/attempt.go calls acquire in proxy/protocol.go, which reuses a keepalive
+//	               connection (proxy/reuse.go), dials a new one (connpool/dial.go), or shares an HTTP/2
+//	               connection (connpool/http2.go)
+//	10  send       send and readHeader in proxy/http1.go, or in the protocol that proxy/kind.go selects, such as
+//	               FastCGI, over connpool/conn.go; proxy/retry.go decides whether to retry
+//	11  respond    copyBody in proxy/deliver.go reads body chunks from proxy/incoming.go, and proxy/forward.go
+//	               passes them to httpserver/http1_response.go, which formats the headers with
+//	               http1/write_header.go. static/response.go writes there too. Both go through the filters
+//	               listed in filter/filter.go. httpserver/errorpage.go turns a bare status into a response,
+//	               which may lead back to step 5
 //	12  log        finish in httpserver/serve.go handles any unread request body, logRequest in
-//	               httpserver/phases.go counts it (stats/stats.go) and writes to accesslog/log.go,
-//	               and the generation is released. Every request that was read gets here
+//	               httpserver/phases.go counts it (stats/stats.go) and writes to accesslog/log.go, and the
+//	               generation is released. Every request that was read gets here
 //
-// httpserver/http1_wait.go then sets up the wait for the next request. Along the way, subrequests may fetch other paths, for
-// authorization or for a part of the response (httpserver/subrequest.go). They run step 5, then continue from step 7.
+// httpserver/http1_wait.go then sets up the wait for the next request. Along the way, subrequests may fetch other
+// paths, for authorization or for a part of the response (httpserver/subrequest.go). They run step 5, then continue
+// from step 7.
 //
 // The main types:
 //
-//	httpserver/conn.go       the client connection, on top of client/conn.go, which knows no HTTP
-//	httpserver/exchange.go   one request and its response, in any protocol; httpserver/http1_exchange.go
-//	                    wraps it with the buffers. An idle connection has none
-//	request/request.go  the handlers' view of an exchange
-//	proxy/fetch.go      the upstream side of a request, across all attempts
-//	connpool/conn.go     the upstream connection
+//	httpserver/conn.go      the client connection, on top of client/conn.go, which knows no HTTP
+//	httpserver/exchange.go  one request and its response, in any protocol; httpserver/http1_exchange.go
+//	                        wraps it with the buffers. An idle connection has none
+//	request/request.go      the handlers' view of an exchange
+//	proxy/fetch.go          the upstream side of a request, across all attempts
+//	connpool/conn.go        the upstream connection
 //
 // # Socket I/O
 //
@@ -88,17 +86,17 @@
 //
 // A connection that negotiates HTTP/2, or starts with its preface, continues in httpserver/http2_conn.go. Its goroutine
 // reads frames (see package http2), and each stream becomes a request on a goroutine from multiplex/worker.go.
-// httpserver/stream_exchange.go is the counterpart of httpserver/http1_exchange.go and httpserver/http1_response.go; steps 4 to 10 are the
-// same. Nothing is spliced, and responses are not written individually: http2/server_write.go appends their frames to
-// the connection's output buffer, http2/output.go. A single TryWrite flushes it for all streams when one of them has to
-// wait or has ended, which is after its access log line is written.
+// httpserver/stream_exchange.go is the counterpart of httpserver/http1_exchange.go and httpserver/http1_response.go;
+// steps 4 to 10 are the same. Nothing is spliced, and responses are not written individually: http2/server_write.go
+// appends their frames to the connection's output buffer, http2/output.go. A single TryWrite flushes it for all streams
+// when one of them has to wait or has ended, which is after its access log line is written.
 //
 // # HTTP/3
 //
-// Package quicserver accepts QUIC connections, with the settings of quic.go and httpserver/quic_tls.go, and httpserver/http3_conn.go
-// serves them with package http3. A request runs on the same worker pool and in the same httpserver/stream_exchange.go as for
-// HTTP/2, and package multiplex validates the headers of both. Its goroutine reads and writes its own QUIC stream;
-// packets are sent and received by the goroutines of quic-go.
+// Package quicserver accepts QUIC connections, with the settings of quic.go and httpserver/quic_tls.go, and
+// httpserver/http3_conn.go serves them with package http3. A request runs on the same worker pool and in the same
+// httpserver/stream_exchange.go as for HTTP/2, and package multiplex validates the headers of both. Its goroutine reads
+// and writes its own QUIC stream; packets are sent and received by the goroutines of quic-go.
 //
 // # Under load
 //
@@ -138,10 +136,15 @@
 // State that survives a binary upgrade is passed to the new process by handover.go; each zone has a Save and a Load
 // method.
 //
-// During a canary release, proxy/release.go moves a request to its side before step 8; see release.go and package canary.
+// For sticky sessions, proxy/sticky.go takes the client's sticky ID from the request before step 8, and
+// sticky/policy.go finds the server that it names. Package sticky also has the cookie keys and the table of learned
+// sessions.
+//
+// During a canary release, proxy/release.go moves a request to its side before step 8; see release.go and package
+// canary.
 //
 // Package otel traces requests and upstream attempts through the hooks of request/observer.go.
 //
-// explain.go runs a hypothetical request through the same path, up to the pick, and reports each step. httpserver/explain.go
-// logs the same for real requests when the error log is at level debug.
+// explain.go runs a hypothetical request through the same path, up to the pick, and reports each step.
+// httpserver/explain.go logs the same for real requests when the error log is at level debug.
 package lb

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/stream"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/variable"
@@ -40,7 +41,7 @@ type generation struct {
 	keyvals              keyval.Zones
 	streamSite           *stream.Site // nil without a stream block
 	streamLimitZones     limit.Zones
-	stickyKeys           *upstream.KeyRing // from sticky_key files, or nil
+	stickyKeys           *sticky.KeyRing // from sticky_key files, or nil
 
 	serverZones   map[string]*statuszone.Zone // status_zone in http servers, by name
 	locationZones map[string]*statuszone.Zone // status_zone in locations
@@ -82,7 +83,7 @@ func (g *generation) close() {
 type stickyLearnZone struct {
 	conf     *config.StickyLearn
 	upstream config.UpstreamKey
-	sessions *upstream.SessionTable
+	sessions *sticky.Table
 }
 
 // upstreamState holds an upstream and its state that survives reloads: peer counters and idle connections.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/limit/zone"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // BenchmarkHandOver transfers 100,000 learned sessions and as many rate limit buckets between two balancers.
@@ -20,11 +20,11 @@ func BenchmarkHandOver(b *testing.B) {
 		sticky learn create=$upstream_cookie_sid lookup=$cookie_sid zone=learned:64m timeout=1h sync; }
 		server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }`
 	from := lbtest.Start(b, conf)
-	sessions := make([]upstream.LearnedSession, many)
+	sessions := make([]sticky.Session, many)
 	counts := make([]zone.KeyRequestCount, many)
 	for i := range many {
 		id := binary.BigEndian.AppendUint64(nil, uint64(i))
-		sessions[i] = upstream.LearnedSession{Key: upstream.SessionKeyOf(id), Server: 1, Seen: time.Now().Add(-time.Duration(i) * time.Microsecond).UnixNano()}
+		sessions[i] = sticky.Session{Key: sticky.SessionKeyOf(id), Server: 1, Seen: time.Now().Add(-time.Duration(i) * time.Microsecond).UnixNano()}
 		counts[i] = zone.KeyRequestCount{Key: zone.KeyOf(id), N: 1}
 	}
 	from.MergeSessions("learned", sessions)

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/lbtest"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -157,11 +158,11 @@ func TestLoadStateFromOtherVersions(t *testing.T) {
 	b := lbtest.Start(t, `events {} http { keyval_zone zone=pairs:32k; upstream app { server unix:/nowhere/1 fail_timeout=1h; server unix:/nowhere/2 max_fails=0;
 		sticky learn create=$upstream_cookie_sid lookup=$cookie_sid zone=learned:64k timeout=100y sync; }
 		server { listen 127.0.0.1:8080; status_zone site; location / { proxy_pass http://app; } } }`)
-	session := upstream.LearnedSession{Key: upstream.SessionKeyOf([]byte("one")), Server: upstream.NewServerID("app", "unix:/nowhere/1"), Seen: 1.7e18}
+	session := sticky.Session{Key: sticky.SessionKeyOf([]byte("one")), Server: upstream.NewServerID("app", "unix:/nowhere/1"), Seen: 1.7e18}
 	file := filepath.Join("testdata", "handover.gob")
 	if flag.Lookup("update").Value.String() == "true" {
 		b.Get(frontAddr, "/")
-		b.MergeSessions("learned", []upstream.LearnedSession{session})
+		b.MergeSessions("learned", []sticky.Session{session})
 		if err := b.Keyvals()["pairs"].Apply(keyval.Change{Entries: []keyval.Entry{{Key: "a", Value: "1"}}}); err != nil {
 			t.Fatal(err)
 		}

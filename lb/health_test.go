@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 )
@@ -203,13 +204,13 @@ type reportRecorder chan health.PeerReport
 func (o reportRecorder) Report(r health.PeerReport) { o <- r }
 
 // PublishSessions implements lb.ClusterSync.
-func (reportRecorder) PublishSessions(string, []upstream.LearnedSession) {}
+func (reportRecorder) PublishSessions(string, []sticky.Session) {}
 
 // PublishCounts implements lb.ClusterSync.
 func (reportRecorder) PublishCounts(string, []zone.KeyRequestCount) time.Duration { return 0 }
 
 // QuerySession implements lb.ClusterSync.
-func (reportRecorder) QuerySession(context.Context, string, upstream.SessionKey) (l upstream.LearnedSession, ok bool) {
+func (reportRecorder) QuerySession(context.Context, string, sticky.SessionKey) (l sticky.Session, ok bool) {
 	return l, false
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
-	"github.com/weir-lb/weir/lb/upstream"
 )
 
 // Options configures a Balancer.
@@ -58,15 +58,15 @@ type ClusterSync interface {
 	// Report publishes this node's health report for a peer. It is called when the report changes, when requests to the
 	// peer fail, and when another node requests it. It must not block.
 	Report(r health.PeerReport)
-	// PublishSessions sends other nodes up to upstream.UpdateBatchSize sticky sessions that this node has learned in a
+	// PublishSessions sends other nodes up to sticky.UpdateBatchSize sticky sessions that this node has learned in a
 	// zone, ordered by last use. It must not block or retain list.
-	PublishSessions(zone string, list []upstream.LearnedSession)
+	PublishSessions(zone string, list []sticky.Session)
 	// PublishCounts publishes the requests that this node has accepted under a cluster-wide rate limit, and returns how
 	// long to wait before the next batch. It must not block or retain list.
 	PublishCounts(name string, list []zone.KeyRequestCount) (batchDelay time.Duration)
 	// QuerySession looks up a sticky session that this node lacks on the nodes that may have it. It returns when one
 	// has it, all have responded, or ctx is done.
-	QuerySession(ctx context.Context, zone string, key upstream.SessionKey) (upstream.LearnedSession, bool)
+	QuerySession(ctx context.Context, zone string, key sticky.SessionKey) (sticky.Session, bool)
 	// QueryKey asks other nodes for a sticky cookie encryption key that this node lacks, and passes their keys to
 	// SetStickyKeys before it returns. It reports whether they confirm that no such key exists. It returns at the
 	// latest when ctx is done.

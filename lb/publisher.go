@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/limit/zone"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 const (
@@ -29,7 +29,7 @@ type clusterPublisher struct {
 	cluster          ClusterSync
 	sessionsPending  chan struct{} // signals that sticky session updates are waiting to be sent to other nodes
 	sessionBatchFull chan struct{} // signals that a full batch of sticky session updates is waiting to be sent
-	sessionBuf       []upstream.LearnedSession
+	sessionBuf       []sticky.Session
 
 	limitCountsPending chan struct{} // signals that rate limit counts are pending
 	limitCountBuf      []zone.KeyRequestCount
@@ -52,7 +52,7 @@ func newPublisher(o ClusterSync) *clusterPublisher {
 // signalSessionUpdates is called by a sticky session table when it has updates waiting to be sent to other nodes.
 func (l *clusterPublisher) signalSessionUpdates(waiting int) {
 	trySignal(l.sessionsPending)
-	if waiting >= upstream.UpdateBatchSize {
+	if waiting >= sticky.UpdateBatchSize {
 		trySignal(l.sessionBatchFull)
 	}
 }
@@ -71,7 +71,7 @@ func (l *clusterPublisher) publishSessions(g *generation) {
 			continue
 		}
 		updates := s.sessions.TakeUpdates(l.sessionBuf)
-		for batch := range slices.Chunk(updates, upstream.UpdateBatchSize) {
+		for batch := range slices.Chunk(updates, sticky.UpdateBatchSize) {
 			l.cluster.PublishSessions(zone, batch)
 		}
 		l.sessionBuf = updates
@@ -79,11 +79,11 @@ func (l *clusterPublisher) publishSessions(g *generation) {
 }
 
 // remoteSessionLookupFunc returns a function that looks up a zone's sessions on other nodes, or nil without a cluster.
-func (l *clusterPublisher) remoteSessionLookupFunc(zone string) func(upstream.SessionKey) (upstream.LearnedSession, bool) {
+func (l *clusterPublisher) remoteSessionLookupFunc(zone string) func(sticky.SessionKey) (sticky.Session, bool) {
 	if l.cluster == nil {
 		return nil
 	}
-	return func(key upstream.SessionKey) (session upstream.LearnedSession, ok bool) {
+	return func(key sticky.SessionKey) (session sticky.Session, ok bool) {
 		defer l.activeSessionQueries.Add(-1)
 		if l.activeSessionQueries.Add(1) > maxInFlightSessionQueries {
 			l.sessionQueriesSkipped.Add(1)

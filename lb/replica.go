@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -19,7 +20,7 @@ import (
 // PrimaryProcess is a replica's interface to the process that owns the shared state during a binary upgrade.
 type PrimaryProcess interface {
 	// Sessions returns the primary process's session table for a sticky learn zone.
-	Sessions(zone string) upstream.PrimarySessionTable
+	Sessions(zone string) sticky.PrimaryTable
 	// Limit returns a function that counts a request in the primary process's limit_req zone.
 	Limit(zone string) limit.OtherProcessLimitReqFunc
 }
@@ -29,7 +30,7 @@ type PrimaryProcess interface {
 type ReplicaUpdate struct {
 	Keyvals  map[string]*keyval.Delta                  // keyval changes of the zones without the sync parameter; the others arrive with the cluster state
 	Verdicts map[upstream.PeerID]upstream.HealthStatus // health status of all health-checked peers, or nil if unchanged
-	Sessions map[string][]upstream.LearnedSession
+	Sessions map[string][]sticky.Session
 	Purges   []Purge
 }
 
@@ -178,8 +179,8 @@ func (b *Balancer) BecomePrimary() (err error) {
 }
 
 // SessionsUsedSince returns, by zone, the learned sessions that were used at or after t.
-func (b *Balancer) SessionsUsedSince(t time.Time) map[string][]upstream.LearnedSession {
-	zones := map[string][]upstream.LearnedSession{}
+func (b *Balancer) SessionsUsedSince(t time.Time) map[string][]sticky.Session {
+	zones := map[string][]sticky.Session{}
 	for zone, s := range b.currentGen.Load().sessionZones {
 		if list := s.sessions.UsedSince(t.UnixNano()); len(list) > 0 {
 			zones[zone] = list
@@ -189,7 +190,7 @@ func (b *Balancer) SessionsUsedSince(t time.Time) map[string][]upstream.LearnedS
 }
 
 // ImportSessions merges sessions that another process of this node has learned.
-func (b *Balancer) ImportSessions(zones map[string][]upstream.LearnedSession) {
+func (b *Balancer) ImportSessions(zones map[string][]sticky.Session) {
 	for zone, list := range zones {
 		if s := b.currentGen.Load().sessionZones[zone]; s != nil {
 			s.sessions.Import(list, time.Now().UnixNano())
@@ -210,10 +211,10 @@ func (b *Balancer) CountLimitReq(name string, key zone.Key, rate, burst int64) (
 
 // FindAndTouchSession looks up a sticky session on behalf of the other process of a binary upgrade, querying other
 // nodes if necessary, and records its use.
-func (b *Balancer) FindAndTouchSession(zone string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
+func (b *Balancer) FindAndTouchSession(zone string, key sticky.SessionKey) (sticky.Session, bool) {
 	s := b.currentGen.Load().sessionZones[zone]
 	if s == nil {
-		return upstream.LearnedSession{}, false
+		return sticky.Session{}, false
 	}
 	now := time.Now().UnixNano()
 	l, ok := s.sessions.Get(key, now)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/limit/zone"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -69,7 +69,7 @@ func (b *Balancer) publishSessionsLoop() {
 }
 
 // syncedSessions returns the session table of a zone with sync, or nil.
-func (b *Balancer) syncedSessions(zone string) *upstream.SessionTable {
+func (b *Balancer) syncedSessions(zone string) *sticky.Table {
 	if g := b.currentGen.Load(); g != nil {
 		if s := g.sessionZones[zone]; s != nil && s.conf.Sync {
 			return s.sessions
@@ -80,29 +80,29 @@ func (b *Balancer) syncedSessions(zone string) *upstream.SessionTable {
 
 // MergeSessions merges sessions learned by other nodes. It ignores a zone that this node lacks or does not synchronize,
 // since the sender's configuration may be newer.
-func (b *Balancer) MergeSessions(zone string, list []upstream.LearnedSession) {
+func (b *Balancer) MergeSessions(zone string, list []sticky.Session) {
 	if t := b.syncedSessions(zone); t != nil {
 		t.Merge(list, time.Now().UnixNano())
 	}
 }
 
 // FindSession serves another node's ClusterSync.QuerySession request.
-func (b *Balancer) FindSession(zone string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
+func (b *Balancer) FindSession(zone string, key sticky.SessionKey) (sticky.Session, bool) {
 	if t := b.syncedSessions(zone); t != nil {
 		return t.Get(key, time.Now().UnixNano())
 	}
-	return upstream.LearnedSession{}, false
+	return sticky.Session{}, false
 }
 
 // ScanSyncedSessions calls f with small batches of all the sessions that a joining node needs, until f returns false. A
 // session may be passed more than once.
-func (b *Balancer) ScanSyncedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
+func (b *Balancer) ScanSyncedSessions(f func(zone string, list []sticky.Session) bool) {
 	g := b.currentGen.Load()
 	if g == nil {
 		return
 	}
 	for zone, s := range g.sessionZones {
-		emit := func(list []upstream.LearnedSession) bool { return f(zone, list) }
+		emit := func(list []sticky.Session) bool { return f(zone, list) }
 		if s.conf.Sync && !scanSessions(s.sessions, emit) {
 			return
 		}
@@ -114,17 +114,17 @@ const maxSessionTableScans = 5
 
 // scanSessions passes a table to f in batches, newest first, until f returns false. Sessions used during a pass move to
 // the front, which the cursor has already passed, so the front is rescanned until it fits in one batch.
-func scanSessions(table *upstream.SessionTable, f func([]upstream.LearnedSession) bool) (more bool) {
+func scanSessions(table *sticky.Table, f func([]sticky.Session) bool) (more bool) {
 	since := int64(0)
 	for range maxSessionTableScans {
-		var at upstream.SessionCursor
+		var at sticky.Cursor
 		began := time.Now().UnixNano()
 		chunks := 0
 		last := false
 		for ; !last; chunks++ {
-			list := table.NextPage(&at, upstream.UpdateBatchSize)
-			last = len(list) < upstream.UpdateBatchSize
-			if old := slices.IndexFunc(list, func(l upstream.LearnedSession) bool { return l.Seen < since }); old >= 0 {
+			list := table.NextPage(&at, sticky.UpdateBatchSize)
+			last = len(list) < sticky.UpdateBatchSize
+			if old := slices.IndexFunc(list, func(l sticky.Session) bool { return l.Seen < since }); old >= 0 {
 				list = list[:old]
 				last = true
 			}

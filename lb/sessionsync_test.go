@@ -5,26 +5,26 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // TestScanSessions checks that sessions used during a scan are not missed.
 func TestScanSessions(t *testing.T) {
 	t.Parallel()
-	const sessions = 5 * upstream.UpdateBatchSize
-	key := func(n int) upstream.SessionKey {
-		return upstream.SessionKeyOf(binary.BigEndian.AppendUint64(nil, uint64(n)))
+	const sessions = 5 * sticky.UpdateBatchSize
+	key := func(n int) sticky.SessionKey {
+		return sticky.SessionKeyOf(binary.BigEndian.AppendUint64(nil, uint64(n)))
 	}
-	table := upstream.NewSessionTable(16<<20, time.Hour)
+	table := sticky.NewTable(16<<20, time.Hour)
 	for n := range sessions {
 		table.Bind(key(n), 1, true, time.Now().UnixNano())
 	}
-	scanned := map[upstream.SessionKey]bool{}
+	scanned := map[sticky.SessionKey]bool{}
 	chunks := 0
-	scanSessions(table, func(list []upstream.LearnedSession) bool {
+	scanSessions(table, func(list []sticky.Session) bool {
 		chunks++
 		if chunks == 1 { // the oldest, which are scanned last
-			for n := range 2 * upstream.UpdateBatchSize {
+			for n := range 2 * sticky.UpdateBatchSize {
 				table.Bind(key(n), 1, false, time.Now().UnixNano())
 			}
 		}

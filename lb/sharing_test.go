@@ -15,14 +15,14 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
-	"github.com/weir-lb/weir/lb/upstream"
 )
 
 // fakeCluster connects balancers like a cluster: updates reach the others immediately, unless they are partitioned.
 type fakeCluster struct {
 	mu         sync.Mutex
-	keys       *upstream.KeyRing // the committed keys
+	keys       *sticky.KeyRing // the committed keys
 	reachable  map[*fakeNode]bool
 	keyQueries int
 
@@ -42,7 +42,7 @@ func (f *fakeCluster) join(t *testing.T, conf string, backends []*lbtest.Backend
 	n := &fakeNode{cluster: f}
 	n.Balancer = lbtest.New(t, func(o *lb.Options) { o.ClusterSync = n })
 	writeKey(n.Balancer, "a.key", "a")
-	initial, err := upstream.NewKeyRing([]upstream.StickyKey{stickyKey(200, upstream.KeyActive)}) // until the cluster commits keys
+	initial, err := sticky.NewKeyRing([]sticky.Key{stickyKey(200, sticky.KeyActive)}) // until the cluster commits keys
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func (n *fakeNode) others() (list []*fakeNode) {
 func (*fakeNode) Report(health.PeerReport) {}
 
 // PublishSessions implements lb.ClusterSync.
-func (n *fakeNode) PublishSessions(zone string, list []upstream.LearnedSession) {
+func (n *fakeNode) PublishSessions(zone string, list []sticky.Session) {
 	for _, o := range n.others() {
 		o.MergeSessions(zone, list)
 	}
@@ -95,7 +95,7 @@ func (n *fakeNode) PublishCounts(name string, list []zone.KeyRequestCount) time.
 }
 
 // QuerySession implements lb.ClusterSync.
-func (n *fakeNode) QuerySession(_ context.Context, zone string, key upstream.SessionKey) (l upstream.LearnedSession, ok bool) {
+func (n *fakeNode) QuerySession(_ context.Context, zone string, key sticky.SessionKey) (l sticky.Session, ok bool) {
 	for _, o := range n.others() {
 		l, ok = o.FindSession(zone, key)
 		if ok {
@@ -130,9 +130,9 @@ func (f *fakeCluster) keyQueryCount() int {
 }
 
 // rotate commits keys and gives them to every node except behind.
-func (f *fakeCluster) rotate(t *testing.T, behind *fakeNode, list ...upstream.StickyKey) {
+func (f *fakeCluster) rotate(t *testing.T, behind *fakeNode, list ...sticky.Key) {
 	t.Helper()
-	keys, err := upstream.NewKeyRing(list)
+	keys, err := sticky.NewKeyRing(list)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,8 +146,8 @@ func (f *fakeCluster) rotate(t *testing.T, behind *fakeNode, list ...upstream.St
 	}
 }
 
-func stickyKey(n byte, state upstream.KeyState) upstream.StickyKey {
-	return upstream.StickyKey{ID: uint16(n), State: state, Secret: [upstream.KeySize]byte{n}}
+func stickyKey(n byte, state sticky.KeyState) sticky.Key {
+	return sticky.Key{ID: uint16(n), State: state, Secret: [sticky.KeySize]byte{n}}
 }
 
 func threeBackends(t *testing.T) (list []*lbtest.Backend) {
@@ -211,9 +211,9 @@ func TestCookiesOnEveryNode(t *testing.T) {
 	backends := threeBackends(t)
 	a := f.join(t, site, backends)
 	b := f.join(t, site, backends)
-	next := upstream.KeyStaged
-	active := upstream.KeyActive
-	retiring := upstream.KeyRetiring
+	next := sticky.KeyStaged
+	active := sticky.KeyActive
+	retiring := sticky.KeyRetiring
 	f.rotate(t, nil, stickyKey(1, active))
 	all := newClients(t, a, 20)
 	if n := all.visit(t, b, "on another node"); n != 0 {
@@ -251,11 +251,11 @@ func TestCookiesOnPartitionedNodes(t *testing.T) {
 	a := f.join(t, site, backends)
 	b := f.join(t, site, backends)
 	c := f.join(t, site, backends)
-	f.rotate(t, nil, stickyKey(1, upstream.KeyActive))
+	f.rotate(t, nil, stickyKey(1, sticky.KeyActive))
 	for _, n := range []*fakeNode{b, c} {
 		n.setPartitioned(true)
 	}
-	keys, err := upstream.NewKeyRing([]upstream.StickyKey{stickyKey(2, upstream.KeyActive)})
+	keys, err := sticky.NewKeyRing([]sticky.Key{stickyKey(2, sticky.KeyActive)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,7 +278,7 @@ func TestCookiesOnPartitionedNodes(t *testing.T) {
 	b.SetStickyKeys(keys)
 	all.visit(t, b, "after the cut")
 
-	f.rotate(t, nil, stickyKey(4, upstream.KeyActive)) // the previous key was revoked
+	f.rotate(t, nil, stickyKey(4, sticky.KeyActive)) // the previous key was revoked
 	lbtest.Await(t, func() bool { return getSticky(t, a.Balancer, "/", all[0].cookie).cookie != all[0].cookie },
 		func() string { return "the cookie of a revoked key stays" })
 }
@@ -292,13 +292,13 @@ func TestKeysOfFilesInCluster(t *testing.T) {
 	a := f.join(t, site, threeBackends(t))
 	a.SetStickyKeys(nil) // not in a cluster yet
 	all := newClients(t, a, 10)
-	f.rotate(t, nil, stickyKey(1, upstream.KeyActive))
+	f.rotate(t, nil, stickyKey(1, sticky.KeyActive))
 	if n := all.visit(t, a, "in the cluster"); n != len(all) {
 		t.Errorf("%d cookies are renewed by the cluster's key", n)
 	}
 	a.SetStickyKeys(nil)
 	fresh := newClients(t, a, 1)
-	f.rotate(t, nil, stickyKey(1, upstream.KeyActive))
+	f.rotate(t, nil, stickyKey(1, sticky.KeyActive))
 	all.visit(t, a, "in the cluster again")
 	fresh.visit(t, a, "in the cluster again")
 }
@@ -324,7 +324,7 @@ func TestSessionsOnEveryNode(t *testing.T) {
 	hasAllSessions := func(n *fakeNode) func() bool {
 		return func() bool {
 			held := 0
-			n.ScanSyncedSessions(func(_ string, list []upstream.LearnedSession) bool { held += len(list); return true })
+			n.ScanSyncedSessions(func(_ string, list []sticky.Session) bool { held += len(list); return true })
 			return held == sessions
 		}
 	}
@@ -351,7 +351,7 @@ func TestSessionsOnEveryNode(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 	d := f.join(t, learnSite, backends)
-	b.ScanSyncedSessions(func(zone string, list []upstream.LearnedSession) bool {
+	b.ScanSyncedSessions(func(zone string, list []sticky.Session) bool {
 		d.MergeSessions(zone, list)
 		d.MergeSessions("of another configuration", list)
 		return true

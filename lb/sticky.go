@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // loadStickyKeys reads the sticky_key files. The first key encrypts; the others only decrypt.
@@ -13,19 +13,19 @@ func (c *compiler) loadStickyKeys(files []config.StickyKey) error {
 	if len(files) == 0 {
 		return nil
 	}
-	var list []upstream.StickyKey
+	var list []sticky.Key
 	for i, f := range files {
 		key, err := c.readStickyKey(f.File)
 		if err != nil {
 			return f.Pos.Errorf("%v", err)
 		}
-		key.State = upstream.KeyRetiring
+		key.State = sticky.KeyRetiring
 		if i == 0 {
-			key.State = upstream.KeyActive
+			key.State = sticky.KeyActive
 		}
 		list = append(list, key)
 	}
-	keys, err := upstream.NewKeyRing(list)
+	keys, err := sticky.NewKeyRing(list)
 	if err != nil {
 		return files[0].Pos.Errorf("%v", err)
 	}
@@ -33,37 +33,37 @@ func (c *compiler) loadStickyKeys(files []config.StickyKey) error {
 	return nil
 }
 
-func (c *compiler) readStickyKey(file string) (key upstream.StickyKey, err error) {
+func (c *compiler) readStickyKey(file string) (key sticky.Key, err error) {
 	text, err := c.certFiles.Read(file)
 	if err != nil {
 		return key, fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 	}
-	if len(text) != upstream.KeySize { // a file of exactly KeySize bytes is the raw key and needs no decoding
+	if len(text) != sticky.KeySize { // a file of exactly KeySize bytes is the raw key and needs no decoding
 		text, err = config.NormalizeFileText(text)
 	}
 	if err == nil {
-		key.Secret, err = upstream.ParseKey(text)
+		key.Secret, err = sticky.ParseKey(text)
 	}
 	if err != nil {
 		return key, fmt.Errorf("sticky key %q: %w", file, err)
 	}
-	key.ID = upstream.KeyID(&key.Secret)
+	key.ID = sticky.KeyID(&key.Secret)
 	return key, nil
 }
 
-func (c *compiler) compileSticky(u *config.Upstream) upstream.StickyConfig {
+func (c *compiler) compileSticky(u *config.Upstream) sticky.Config {
 	conf := &u.Sticky
-	out := upstream.StickyConfig{CookieName: conf.Cookie.Name, Lifetime: conf.Cookie.Expires}
+	out := sticky.Config{CookieName: conf.Cookie.Name, Lifetime: conf.Cookie.Expires}
 	switch conf.Kind {
 	case config.StickyCookieKind:
-		out.Kind = upstream.StickyCookie
+		out.Kind = sticky.Cookie
 		out.Keys = &c.b.stickyKeys.activeKeys
 		out.AcceptPlaintextIDs = c.acceptsNginxStickyIDs(u)
 		out.AwaitCookieKey = c.b.stickyKeys.awaitMissingKey
 	case config.StickyRouteKind:
-		out.Kind = upstream.StickyRoute
+		out.Kind = sticky.Route
 	case config.StickyLearnKind:
-		out.Kind = upstream.StickyLearn
+		out.Kind = sticky.Learn
 		out.Sessions = c.sessionTable(u)
 		if conf.Learn.Sync {
 			out.QueryCluster = c.b.clusterPublisher.remoteSessionLookupFunc(conf.Learn.Zone)
@@ -83,13 +83,13 @@ func (c *compiler) acceptsNginxStickyIDs(u *config.Upstream) bool {
 
 // sessionTable returns the session table of u's sticky learn zone, reusing that of the active configuration if the zone
 // still belongs to the same upstream.
-func (c *compiler) sessionTable(u *config.Upstream) *upstream.SessionTable {
+func (c *compiler) sessionTable(u *config.Upstream) *sticky.Table {
 	l := &u.Sticky.Learn
 	s := &stickyLearnZone{conf: l, upstream: u.Key()}
 	if before := c.oldSessionZones[l.Zone]; before != nil && before.upstream == u.Key() {
 		s.sessions = before.sessions
 	} else {
-		s.sessions = upstream.NewSessionTable(l.Size, l.Timeout)
+		s.sessions = sticky.NewTable(l.Size, l.Timeout)
 	}
 	c.g.sessionZones[l.Zone] = s
 	return s.sessions

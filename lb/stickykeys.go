@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 const (
@@ -25,13 +25,13 @@ const (
 // files. If there are both, a cluster encrypts with its generated key. A standalone node encrypts with the file's,
 // because it may share the file with other instances, which do not have its generated keys.
 type stickyKeys struct {
-	activeKeys atomic.Pointer[upstream.KeyRing] // used by all upstreams; if nil, server IDs in sticky cookies are not encrypted
+	activeKeys atomic.Pointer[sticky.KeyRing] // used by all upstreams; if nil, server IDs in sticky cookies are not encrypted
 	cluster    ClusterSync
 	tasks      *task.Supervisor
 
 	mu                sync.Mutex
-	clusterKeys       *upstream.KeyRing          // the generated keys; nil without a Raft log
-	fileKeys          *upstream.KeyRing          // from sticky_key files, or nil
+	clusterKeys       *sticky.KeyRing            // the generated keys; nil without a Raft log
+	fileKeys          *sticky.KeyRing            // from sticky_key files, or nil
 	standalone        bool                       // the configuration has no cluster block
 	recentKeyQueries  map[uint16]context.Context // by key ID; each context is done when its query to other nodes ends
 	nonexistentKeyIDs map[uint16]bool            // IDs of sticky cookie keys that other nodes have confirmed not to exist
@@ -41,7 +41,7 @@ func newStickyKeys(o ClusterSync, tasks *task.Supervisor) *stickyKeys {
 	return &stickyKeys{cluster: o, tasks: tasks, recentKeyQueries: map[uint16]context.Context{}, nonexistentKeyIDs: map[uint16]bool{}}
 }
 
-func (k *stickyKeys) setFileKeys(files *upstream.KeyRing, standalone bool) {
+func (k *stickyKeys) setFileKeys(files *sticky.KeyRing, standalone bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.fileKeys = files

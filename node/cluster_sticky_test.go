@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // stickyClient is a client bound to one server by a cookie or a learned session.
@@ -87,7 +87,7 @@ func TestStickinessAcrossNodes(t *testing.T) {
 			f := nodes[i].syncer
 			eventually(t, "all sessions on each node", func() bool {
 				return !slices.ContainsFunc(clients, func(c *stickyClient) bool {
-					_, known := f.Balancer.FindSession("sessions", upstream.SessionKeyOf([]byte(c.cookie)))
+					_, known := f.Balancer.FindSession("sessions", sticky.SessionKeyOf([]byte(c.cookie)))
 					return c.usesLearnedSession() && !known
 				})
 			})

@@ -24,7 +24,7 @@ func packageLayers() [][]string {
 		{
 			"config/reference", "consensus/state", "discovery", "discovery/zone", "gossip",
 			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
-			"lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
+			"lb/sticky", "lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
 			"node/bundle", "node/transport", "node/vip",
 		},
 		{
@@ -57,7 +57,8 @@ func packageLayers() [][]string {
 // importAllowlists lists the only internal imports of packages that are more restricted than their layer.
 func importAllowlists() map[string][]string {
 	return map[string][]string{
-		"lb/upstream": {"config"},
+		"lb/sticky":   {"config"},
+		"lb/upstream": {"config", "lb/sticky"},
 		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
 		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},
@@ -158,7 +159,7 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"golang.org/x/net/ipv4":           {"lb/quicserver"},
 		"github.com/dlclark/regexp2":      {"lb/variable"},
 		"github.com/lestrrat-go/strftime": {"lb/request"},
-		"golang.org/x/crypto":             {"lb/tlsconfig", "lb/upstream", "lb/htpasswd", "lb/preread", "cluster-test"},
+		"golang.org/x/crypto":             {"lb/tlsconfig", "lb/sticky", "lb/htpasswd", "lb/preread", "cluster-test"},
 		"golang.org/x/sys": {"internal/fifo", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield",
 			"lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/vip", "node/privsep", "node/upgrade", "cluster-test/network"},
 		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},

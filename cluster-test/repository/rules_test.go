@@ -229,7 +229,8 @@ func checkFunctionLength(t *testing.T, h repository) {
 			if !ok {
 				continue
 			}
-			if n := h.fset.Position(f.End()).Line - h.line(f) + 1; n > limit && !(s.test && strings.HasPrefix(f.Name.Name, "Test")) {
+			isTest := s.test && strings.HasPrefix(f.Name.Name, "Test")
+			if n := h.lineCount(f) - h.returnedTableLines(f); n > limit && !isTest {
 				t.Errorf("%s:%d: %s has %d lines, more than %d", s.path, h.line(f), f.Name.Name, n, limit)
 			}
 			if n := f.Type.Params.NumFields(); n > 5 && !s.test {
@@ -237,6 +238,35 @@ func checkFunctionLength(t *testing.T, h repository) {
 			}
 		}
 	}
+}
+
+func (h repository) lineCount(n ast.Node) int { return h.fset.Position(n.End()).Line - h.line(n) + 1 }
+
+// returnedTableLines returns the number of lines that the rows add to a slice or map literal that f returns at its end. They are data,
+// and do not count toward the length of f.
+func (h repository) returnedTableLines(f *ast.FuncDecl) int {
+	if f.Body == nil || len(f.Body.List) == 0 {
+		return 0
+	}
+	last, ok := f.Body.List[len(f.Body.List)-1].(*ast.ReturnStmt)
+	if !ok {
+		return 0
+	}
+	lines := 0
+	ast.Inspect(last, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.FuncLit:
+			return false
+		case *ast.CompositeLit:
+			switch n.Type.(type) {
+			case *ast.ArrayType, *ast.MapType:
+				lines += h.lineCount(n) - 1
+				return false
+			}
+		}
+		return true
+	})
+	return lines
 }
 
 // calls returns the lines of a file that refer to pkg.name for any of names.

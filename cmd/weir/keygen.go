@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -39,9 +39,9 @@ func generateKeyFile(args []string) error {
 	case len(args) == 1:
 		return createSecretFile(args[0], transport.NewSecret().Format())
 	case len(args) == 2 && args[0] == "sticky":
-		var secret [upstream.KeySize]byte
+		var secret [sticky.KeySize]byte
 		_, _ = rand.Read(secret[:]) // rand.Read never returns an error; it crashes instead
-		return createSecretFile(args[1], upstream.FormatKey(&secret))
+		return createSecretFile(args[1], sticky.FormatKey(&secret))
 	case len(args) == 2:
 		return fmt.Errorf("unknown key type %q; use \"weir keygen FILE\" for a cluster secret or \"weir keygen sticky FILE\" for sticky cookies", args[0])
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -20,7 +20,7 @@ func TestKeygen(t *testing.T) {
 		code := run(append([]string{"weir"}, args...), io.Discard, &stderr)
 		return code, stderr.String()
 	}
-	seen := map[[upstream.KeySize]byte]bool{}
+	seen := map[[sticky.KeySize]byte]bool{}
 	for _, name := range []string{"a.key", "b.key"} {
 		file := filepath.Join(dir, name)
 		if code, stderr := weir("keygen", "sticky", file); code != 0 || stderr != "" {
@@ -30,7 +30,7 @@ func TestKeygen(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		secret, err := upstream.ParseKey(text)
+		secret, err := sticky.ParseKey(text)
 		if err != nil {
 			t.Error(err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -46,7 +47,7 @@ type upstreamFetch struct {
 	r                      *request.Request
 	canaryRelease          *CanaryRelease  // the canary release in progress for the location's upstream, or nil
 	sticky                 *StickySettings // the target's sticky settings; nil without sticky sessions
-	stickyState            upstream.StickyState
+	stickyState            sticky.State
 	stickyID               []byte // the sticky ID that the request presented
 	wallClockOffsetNanos   int64  // offset from monotonic time (wire.Now) to Unix time, in ns; set only with sticky sessions
 	uri                    []byte // request URI for the peer

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // noLimit stands for a max_conns or max_fails of 0, which means unlimited.
@@ -33,7 +34,7 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 		queueConfig:  cfg.Queue,
 		ejection:     cfg.Ejection,
 		method:       newMethod(&cfg.Method, cfg.Rand),
-		sticky:       newStickyPolicy(cfg.Sticky, cfg.Key),
+		sticky:       sticky.NewPolicy(cfg.Sticky, cfg.Key),
 	}
 	if old == nil {
 		p.shared = &sharedPoolState{nextSlowStartStep: timeNever}

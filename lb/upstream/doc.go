@@ -37,11 +37,7 @@
 // [Pool.BindSticky] binds a request to the peer named by its cookie, route or session ID. [Pool.AppendStickyID] writes the
 // cookie value for the response, and [Pool.LearnSession] records an application session in a table. Every method prefers the
 // bound peer and rebinds the client only if that peer is unavailable. A draining peer keeps its bound clients.
-//
-//	sticky.go       reading and writing sticky IDs
-//	stickykey.go    keys and the key ring
-//	stickycrypt.go  encrypted, authenticated sticky IDs
-//	stickylearn.go  learned application sessions
+// Package sticky has the cookie format, the keys and the session table.
 //
 // # Queueing and slow start
 //

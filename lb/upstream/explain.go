@@ -3,6 +3,8 @@ package upstream
 import (
 	"fmt"
 	"time"
+
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // PickReason explains why a peer was or was not picked for a request.
@@ -154,14 +156,14 @@ func (p *Pool) skipReason(g *peerGroup, i int, a *PickArgs, now int64) PickReaso
 func (p *Pool) DescribeBalancing() string {
 	name := p.methodConfig.Description()
 	switch p.sticky.Kind {
-	case StickyCookie:
+	case sticky.Cookie:
 		name += ", sticky cookie " + p.sticky.CookieName
-		if p.sticky.keyRing() != nil {
+		if p.sticky.Encrypts() {
 			name += " (encrypted)"
 		}
-	case StickyRoute:
+	case sticky.Route:
 		name += ", sticky route"
-	case StickyLearn:
+	case sticky.Learn:
 		name += ", sticky learn"
 	}
 	return name

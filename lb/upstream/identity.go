@@ -5,11 +5,12 @@ import (
 	"encoding/binary"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // ServerID identifies a server. It is the same on every node and stable across membership changes. Sticky cookies,
 // admin states and edits refer to servers by it.
-type ServerID uint64
+type ServerID = sticky.ServerID
 
 // NewServerID returns the ID of the named server in an upstream: the first eight bytes of the SHA-256 of both names.
 func NewServerID(upstream config.UpstreamKey, name string) ServerID {

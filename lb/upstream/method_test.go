@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 func TestSplitServer(t *testing.T) {
@@ -152,7 +154,7 @@ func TestEnumStrings(t *testing.T) {
 			t.Errorf("%s is described as %q", name, got)
 		}
 	}
-	for _, s := range []fmt.Stringer{PickReason(200), RejectReason(200), State(200)} {
+	for _, s := range []fmt.Stringer{PickReason(200), sticky.RejectReason(200), State(200)} {
 		if s.String() == "" {
 			t.Errorf("%T has an empty String", s)
 		}

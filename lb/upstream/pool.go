@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // ErrNoLiveUpstreams is returned by Pick when no peer can take the request. nginx logs this as "no live upstreams while
@@ -19,7 +20,7 @@ type Config struct {
 	Method  config.BalancingMethod
 	Servers []Server
 	// Sticky configures session affinity.
-	Sticky StickyConfig
+	Sticky sticky.Config
 	// AllowNoServers permits an upstream without primary servers, as needed when servers are resolved or edited at run
 	// time.
 	AllowNoServers bool
@@ -47,7 +48,7 @@ type Pool struct {
 	backup       *peerGroup // nil if there are no backup servers
 	isSinglePeer bool       // one server and no backup: it is never disabled, and requests are not retried
 	hasSlowStart bool       // a server has slow_start and the method supports it
-	sticky       stickyPolicy
+	sticky       sticky.Policy
 	defaultTries int
 	queueConfig  QueueConfig
 	ejection     EjectionConfig

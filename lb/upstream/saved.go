@@ -31,12 +31,12 @@ func (u *Upstream) Save(epoch int64) SavedUpstream {
 	p := u.Pool()
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
-	sticky := p.shared.stickyCounts.status()
+	counts := p.shared.stickyCounts.status()
 	saved := SavedUpstream{
 		Overflows: p.shared.queue.numRejectedWhenFull,
-		Followed:  sticky.SentToBoundPeer,
-		Rebound:   sticky.SentToOtherPeer,
-		Refused:   sticky.RejectedIDs[:],
+		Followed:  counts.SentToBoundPeer,
+		Rebound:   counts.SentToOtherPeer,
+		Refused:   counts.RejectedIDs[:],
 	}
 	for _, r := range p.records() {
 		known := SavedPeer{

@@ -7,22 +7,23 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // stickyRequest is a benchmark request with a sticky cookie.
 type stickyRequest struct {
 	pool   *Pool
 	args   PickArgs
-	state  StickyState
+	state  sticky.State
 	cookie []byte
 	out    []byte
 }
 
 func newStickyRequest(t testing.TB, encrypted bool) *stickyRequest {
-	s := StickyConfig{Kind: StickyCookie, CookieName: "srv_id"}
+	s := sticky.Config{Kind: sticky.Cookie, CookieName: "srv_id"}
 	if encrypted {
-		s.Keys = new(atomic.Pointer[KeyRing])
-		s.Keys.Store(mustKeys(t, testKey(1, KeyActive), testKey(2, KeyRetiring)))
+		s.Keys = new(atomic.Pointer[sticky.KeyRing])
+		s.Keys.Store(mustKeys(t, testKey(1, sticky.KeyActive), testKey(2, sticky.KeyRetiring)))
 	}
 	v := &stickyRequest{pool: mustPool(t, Config{Servers: servers(8), Sticky: s}, nil), out: make([]byte, 0, 128)}
 	v.run()
@@ -75,13 +76,13 @@ func TestStickyIsFast(t *testing.T) {
 	}
 	const openBound, pickBound = 30 * time.Microsecond, 5 * time.Microsecond
 	v := newStickyRequest(t, true)
-	keys := v.pool.sticky.keyRing()
 	open := best(openBound, func() {
-		if _, _, ok := keys.decrypt(&v.state.buf, v.pool.sticky.aad, v.cookie); !ok {
-			t.Fatal("not opened")
+		v.args.Reset()
+		v.pool.BindSticky(&v.args, &v.state, v.cookie, today)
+		if v.args.StickyServerID == 0 {
+			t.Fatal("the cookie was not decrypted")
 		}
 	})
-	v.pool.BindSticky(&v.args, &v.state, v.cookie, today)
 	id := v.args.StickyServerID
 	pick := best(pickBound, func() {
 		v.args.Reset()
@@ -106,22 +107,6 @@ func BenchmarkSticky(b *testing.B) {
 			}
 		})
 	}
-	b.Run("open", func(b *testing.B) {
-		v := newStickyRequest(b, true)
-		keys := v.pool.sticky.keyRing()
-		b.ReportAllocs()
-		for b.Loop() {
-			keys.decrypt(&v.state.buf, v.pool.sticky.aad, v.cookie)
-		}
-	})
-	b.Run("seal", func(b *testing.B) {
-		v := newStickyRequest(b, true)
-		keys := v.pool.sticky.keyRing()
-		b.ReportAllocs()
-		for b.Loop() {
-			v.out = keys.encrypt(v.out[:0], &v.state.buf, v.pool.sticky.aad, 42, today)
-		}
-	})
 	b.Run("pick", func(b *testing.B) {
 		v := newStickyRequest(b, true)
 		v.run()

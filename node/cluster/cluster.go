@@ -23,7 +23,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/transport"
 	"github.com/weir-lb/weir/node/vip"
@@ -359,7 +359,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.Cluster = res.ClusterConfig.Name
 		options.BootstrapExpect = res.ClusterConfig.Expect
 		key := res.configuredSecret.StickyKey()
-		options.InitialStickyKey = state.Key{ID: upstream.KeyID((*[upstream.KeySize]byte)(key)), Secret: key}
+		options.InitialStickyKey = state.Key{ID: sticky.KeyID((*[sticky.KeySize]byte)(key)), Secret: key}
 		options.DiscoveryAddrs = c.LinkAddrs
 		options.AliveNodeAppliedIndexes = c.appliedIndexes
 		options.SendRPC = c.callConsensus

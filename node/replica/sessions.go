@@ -8,26 +8,26 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // Request and response bodies of the calls by which a replica reads and writes sticky sessions in the primary process.
 type (
 	findSessionRequest struct {
-		Zone string              `json:"zone"`
-		Key  upstream.SessionKey `json:"key"`
+		Zone string            `json:"zone"`
+		Key  sticky.SessionKey `json:"key"`
 	}
 	findSessionResponse struct {
-		Session upstream.LearnedSession `json:"session"`
-		Found   bool                    `json:"found"`
+		Session sticky.Session `json:"session"`
+		Found   bool           `json:"found"`
 	}
 	putSessionsRequest struct {
-		Zones map[string][]upstream.LearnedSession `json:"zones"`
+		Zones map[string][]sticky.Session `json:"zones"`
 	}
 )
 
 // Sessions implements lb.PrimaryProcess.
-func (p *Replicator) Sessions(zone string) upstream.PrimarySessionTable {
+func (p *Replicator) Sessions(zone string) sticky.PrimaryTable {
 	return primarySessionStore{p, zone}
 }
 
@@ -36,8 +36,8 @@ type primarySessionStore struct {
 	zone       string
 }
 
-// Find implements upstream.PrimarySessionTable.
-func (s primarySessionStore) Find(key upstream.SessionKey, cached bool) (upstream.LearnedSession, bool) {
+// Find implements sticky.PrimaryTable.
+func (s primarySessionStore) Find(key sticky.SessionKey, cached bool) (sticky.Session, bool) {
 	p := s.replicator
 	var found findSessionResponse
 	if p.callPrimary("/sessions/find", findSessionRequest{s.zone, key}, &found, !cached) == rolePrimary {
@@ -46,9 +46,9 @@ func (s primarySessionStore) Find(key upstream.SessionKey, cached bool) (upstrea
 	return found.Session, found.Found
 }
 
-// Put implements upstream.PrimarySessionTable.
-func (s primarySessionStore) Put(l upstream.LearnedSession, changed bool) {
-	s.replicator.callPrimary("/sessions/put", putSessionsRequest{map[string][]upstream.LearnedSession{s.zone: {l}}}, &struct{}{}, changed)
+// Put implements sticky.PrimaryTable.
+func (s primarySessionStore) Put(l sticky.Session, changed bool) {
+	s.replicator.callPrimary("/sessions/put", putSessionsRequest{map[string][]sticky.Session{s.zone: {l}}}, &struct{}{}, changed)
 }
 
 // callPrimary makes an idempotent call to the primary process, if there is one, and returns this process's role at the

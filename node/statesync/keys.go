@@ -4,41 +4,41 @@ import (
 	"fmt"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 // stickyKeys converts the replicated sticky cookie key ring for the balancer. bootstrap is the key derived from the
 // cluster secret, or nil. It encrypts cookies while the ring is empty, so that clients keep their server while the
 // cluster forms. It keeps decrypting afterwards, because a node without the ring may appear at any time.
-func stickyKeys(r state.KeyRing, bootstrap []byte) (*upstream.KeyRing, error) {
-	list := make([]upstream.StickyKey, len(r), len(r)+1)
+func stickyKeys(r state.KeyRing, bootstrap []byte) (*sticky.KeyRing, error) {
+	list := make([]sticky.Key, len(r), len(r)+1)
 	for i := range r {
 		k := &r[i]
-		keyState := upstream.KeyRetiring
+		keyState := sticky.KeyRetiring
 		switch k.State {
 		case state.KeyNext:
-			keyState = upstream.KeyStaged
+			keyState = sticky.KeyStaged
 		case state.KeyActive:
-			keyState = upstream.KeyActive
+			keyState = sticky.KeyActive
 		}
-		if len(k.Secret) != upstream.KeySize {
-			return nil, fmt.Errorf("sticky key %d has %d bytes, not %d", k.ID, len(k.Secret), upstream.KeySize)
+		if len(k.Secret) != sticky.KeySize {
+			return nil, fmt.Errorf("sticky key %d has %d bytes, not %d", k.ID, len(k.Secret), sticky.KeySize)
 		}
-		list[i] = upstream.StickyKey{ID: k.ID, State: keyState, Secret: [upstream.KeySize]byte(k.Secret)}
+		list[i] = sticky.Key{ID: k.ID, State: keyState, Secret: [sticky.KeySize]byte(k.Secret)}
 	}
 	if bootstrap == nil {
-		return upstream.NewKeyRing(list)
+		return sticky.NewKeyRing(list)
 	}
-	state := upstream.KeyRetiring
+	state := sticky.KeyRetiring
 	if len(r) == 0 {
-		state = upstream.KeyActive
+		state = sticky.KeyActive
 	}
-	secret := [upstream.KeySize]byte(bootstrap)
+	secret := [sticky.KeySize]byte(bootstrap)
 	// Also accept the key derived from the cluster secret, unless the ring already contains it, as in a new cluster.
-	if id := upstream.KeyID(&secret); !hasKey(r, id) {
-		list = append(list, upstream.StickyKey{ID: id, State: state, Secret: secret})
+	if id := sticky.KeyID(&secret); !hasKey(r, id) {
+		list = append(list, sticky.Key{ID: id, State: state, Secret: secret})
 	}
-	return upstream.NewKeyRing(list)
+	return sticky.NewKeyRing(list)
 }
 
 // ticketKeys converts the TLS session ticket key ring: the active key first, then the retiring keys, newest first, then

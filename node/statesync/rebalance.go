@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 )
 
 const (
@@ -118,7 +118,7 @@ func (m *memberChange) isNoop() bool {
 //
 // A node that returns from a partition also gets it from every node that has it, because the designated sender may lack
 // the session or may never have seen that node as dead.
-func (m *memberChange) sessionRecipients(key upstream.SessionKey) (list []string) {
+func (m *memberChange) sessionRecipients(key sticky.SessionKey) (list []string) {
 	var remaining []string
 	was := sessionOwners(key, m.nodesBefore)
 	for _, id := range sessionOwners(key, m.nodesAfter) {
@@ -143,7 +143,7 @@ func (m *memberChange) reconnected(id string) bool {
 
 // chooseSessionSender picks which of the nodes that have a sticky session sends it to others, spreading the work by
 // session key.
-func chooseSessionSender(key upstream.SessionKey, nodes []string) string {
+func chooseSessionSender(key sticky.SessionKey, nodes []string) string {
 	sorted := slices.Sorted(slices.Values(nodes))
 	return sorted[int(key[len(key)-1])%len(sorted)]
 }
@@ -154,8 +154,8 @@ func (s *sessionSync) transferSessions(ctx context.Context, m memberChange) {
 	if m.isNoop() {
 		return
 	}
-	s.balancer.ScanSyncedSessions(func(zone string, list []upstream.LearnedSession) (more bool) {
-		batches := map[string][]upstream.LearnedSession{}
+	s.balancer.ScanSyncedSessions(func(zone string, list []sticky.Session) (more bool) {
+		batches := map[string][]sticky.Session{}
 		for _, l := range list {
 			for _, id := range m.sessionRecipients(l.Key) {
 				batches[id] = append(batches[id], l)

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/transport"
@@ -27,11 +28,11 @@ const stickyKeyQueryFanout = 5
 
 // balancerSharedState is the part of the balancer that sessionSync uses.
 type balancerSharedState interface {
-	SetStickyKeys(*upstream.KeyRing)
-	MergeSessions(zone string, list []upstream.LearnedSession)
-	FindSession(zone string, key upstream.SessionKey) (upstream.LearnedSession, bool)
+	SetStickyKeys(*sticky.KeyRing)
+	MergeSessions(zone string, list []sticky.Session)
+	FindSession(zone string, key sticky.SessionKey) (sticky.Session, bool)
 	AddRateLimitCounts(name string, list []zone.KeyRequestCount, delay time.Duration)
-	ScanSyncedSessions(f func(zone string, list []upstream.LearnedSession) bool)
+	ScanSyncedSessions(f func(zone string, list []sticky.Session) bool)
 }
 
 // sessionSync sends learned sessions and rate limit counts to other nodes, and queries them for missing sessions,
@@ -84,7 +85,7 @@ type stickyKeyResponse struct {
 }
 
 // sessionOwners returns those of nodes that must store the sticky session with the given key.
-func sessionOwners(key upstream.SessionKey, nodes []string) []string {
+func sessionOwners(key sticky.SessionKey, nodes []string) []string {
 	if len(nodes) <= maxNodesForFullReplication {
 		return nodes
 	}
@@ -93,14 +94,14 @@ func sessionOwners(key upstream.SessionKey, nodes []string) []string {
 
 // PublishSessions sends newly learned sessions to the nodes that own them. Sessions that overflow gossip's queue are
 // dropped and counted; a node that misses one queries for it.
-func (s *sessionSync) PublishSessions(zone string, list []upstream.LearnedSession) {
+func (s *sessionSync) PublishSessions(zone string, list []sticky.Session) {
 	others := s.otherNodeIDs()
 	if len(others) < maxNodesForFullReplication {
 		_ = s.sendSessions(others, zone, toGossipSessions(list)) // ignore the error: gossip counts the sticky sessions that it drops
 		return
 	}
 	all := append(others, s.selfID)
-	batches := map[string][]upstream.LearnedSession{}
+	batches := map[string][]sticky.Session{}
 	for _, l := range list {
 		for _, to := range sessionOwners(l.Key, all) {
 			batches[to] = append(batches[to], l)
@@ -112,7 +113,7 @@ func (s *sessionSync) PublishSessions(zone string, list []upstream.LearnedSessio
 	}
 }
 
-func toGossipSessions(list []upstream.LearnedSession) []gossip.StickySession {
+func toGossipSessions(list []sticky.Session) []gossip.StickySession {
 	out := make([]gossip.StickySession, len(list))
 	for i, l := range list {
 		out[i] = gossip.StickySession{Key: l.Key, Server: uint64(l.Server), Seen: l.Seen}
@@ -122,9 +123,9 @@ func toGossipSessions(list []upstream.LearnedSession) []gossip.StickySession {
 
 // onSessions stores sessions received from another node.
 func (s *sessionSync) onSessions(zone string, list []gossip.StickySession) {
-	received := make([]upstream.LearnedSession, len(list))
+	received := make([]sticky.Session, len(list))
 	for i, l := range list {
-		received[i] = upstream.LearnedSession{Key: l.Key, Server: upstream.ServerID(l.Server), Seen: l.Seen}
+		received[i] = sticky.Session{Key: l.Key, Server: upstream.ServerID(l.Server), Seen: l.Seen}
 	}
 	s.balancer.MergeSessions(zone, received)
 }
@@ -156,7 +157,7 @@ func (s *sessionSync) onRateLimitCounts(name string, list []gossip.RateLimitCoun
 
 // QuerySession looks up a sticky session that this node lacks on the nodes that should store it. It also queries nodes
 // that gossip has not announced yet, because they cannot have sent their sessions to this one.
-func (s *sessionSync) QuerySession(ctx context.Context, zone string, key upstream.SessionKey) (found upstream.LearnedSession, ok bool) {
+func (s *sessionSync) QuerySession(ctx context.Context, zone string, key sticky.SessionKey) (found sticky.Session, ok bool) {
 	targets := s.nodeIDsNotInGossip() // list the nodes not yet in gossip first, then gossip's members, so that a node joining in between is not missed
 	targets = append(targets, sessionOwners(key, append(s.otherNodeIDs(), s.selfID))...)
 	body, err := json.Marshal(sessionQuery{zone, key[:]})
@@ -166,7 +167,7 @@ func (s *sessionSync) QuerySession(ctx context.Context, zone string, key upstrea
 	s.callAll(ctx, targets, rpcFindSession, body, func(response []byte) (done bool) {
 		var resp sessionResponse
 		if json.Unmarshal(response, &resp) == nil && resp.Known {
-			found = upstream.LearnedSession{Key: key, Server: upstream.ServerID(resp.Server), Seen: resp.Seen}
+			found = sticky.Session{Key: key, Server: upstream.ServerID(resp.Server), Seen: resp.Seen}
 			ok = true
 		}
 		return ok
@@ -269,8 +270,8 @@ func (s *sessionSync) pushAllSessions(ctx context.Context, to string) (err error
 	if !slices.Contains(nodes, to) { // gossip may have just declared the recipient dead; include it anyway
 		nodes = append(nodes, to)
 	}
-	s.balancer.ScanSyncedSessions(func(zone string, list []upstream.LearnedSession) (more bool) {
-		list = slices.DeleteFunc(list, func(l upstream.LearnedSession) bool { return !slices.Contains(sessionOwners(l.Key, nodes), to) })
+	s.balancer.ScanSyncedSessions(func(zone string, list []sticky.Session) (more bool) {
+		list = slices.DeleteFunc(list, func(l sticky.Session) bool { return !slices.Contains(sessionOwners(l.Key, nodes), to) })
 		if len(list) > 0 {
 			_, err = s.callNode(ctx, to, rpcPushSessions, gossip.EncodeSessions(zone, toGossipSessions(list)))
 		}
@@ -322,10 +323,10 @@ func (s *sessionSync) handleFindSession(_ context.Context, body []byte) ([]byte,
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("decode sticky session query: %w", err)
 	}
-	if len(q.Key) != len(upstream.SessionKey{}) {
-		return nil, fmt.Errorf("invalid sticky session query: key has %d bytes, want %d", len(q.Key), len(upstream.SessionKey{}))
+	if len(q.Key) != len(sticky.SessionKey{}) {
+		return nil, fmt.Errorf("invalid sticky session query: key has %d bytes, want %d", len(q.Key), len(sticky.SessionKey{}))
 	}
-	l, ok := s.balancer.FindSession(q.Zone, upstream.SessionKey(q.Key))
+	l, ok := s.balancer.FindSession(q.Zone, sticky.SessionKey(q.Key))
 	return json.Marshal(sessionResponse{Known: ok, Server: uint64(l.Server), Seen: l.Seen})
 }
 
@@ -364,7 +365,7 @@ func (f *Syncer) flushRecentSessions() {
 		}
 		for _, id := range f.otherNodeIDs() {
 			calls.Go(func() {
-				for batch := range slices.Chunk(list, upstream.UpdateBatchSize) {
+				for batch := range slices.Chunk(list, sticky.UpdateBatchSize) {
 					if _, err := f.cluster.Call(ctx, id, rpcPushSessions, gossip.EncodeSessions(zone, toGossipSessions(batch))); err != nil {
 						return // give up on this node; gossip may still deliver the sessions
 					}

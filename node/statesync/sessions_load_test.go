@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -32,7 +33,7 @@ type sessionCluster struct {
 // sessionNode is one node of a sessionCluster.
 type sessionNode struct {
 	*sessionSync
-	table      *upstream.SessionTable
+	table      *sticky.Table
 	link       *transport.Link
 	gossip     *gossip.Gossip
 	pending    chan struct{}
@@ -65,7 +66,7 @@ func (w *sessionCluster) start() *sessionNode {
 	}
 	ctx, cancel := context.WithCancel(w.t.Context())
 	id := transport.NewIdentity()
-	n := &sessionNode{table: upstream.NewSessionTable(64<<20, time.Hour), pending: make(chan struct{}, 1), cancel: cancel}
+	n := &sessionNode{table: sticky.NewTable(64<<20, time.Hour), pending: make(chan struct{}, 1), cancel: cancel}
 	n.link, err = transport.Open(transport.Options{
 		Listener: listener,
 		Identity: id,
@@ -117,7 +118,7 @@ func (n *sessionNode) forwardLearned(ctx context.Context) {
 		if !sleepCtx(ctx, 20*time.Millisecond) {
 			return
 		}
-		for chunk := range slices.Chunk(n.table.TakeUpdates(nil), upstream.UpdateBatchSize) {
+		for chunk := range slices.Chunk(n.table.TakeUpdates(nil), sticky.UpdateBatchSize) {
 			n.PublishSessions("zone", chunk)
 		}
 	}
@@ -146,27 +147,27 @@ func (n *sessionNode) aliveOthers() (ids []string) {
 
 // sessionNode implements balancerSharedState.
 
-func (n *sessionNode) SetStickyKeys(*upstream.KeyRing) {}
+func (n *sessionNode) SetStickyKeys(*sticky.KeyRing) {}
 
-func (n *sessionNode) MergeSessions(_ string, list []upstream.LearnedSession) {
+func (n *sessionNode) MergeSessions(_ string, list []sticky.Session) {
 	n.table.Merge(list, time.Now().UnixNano())
 }
 
-func (n *sessionNode) FindSession(_ string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
+func (n *sessionNode) FindSession(_ string, key sticky.SessionKey) (sticky.Session, bool) {
 	return n.table.Get(key, time.Now().UnixNano())
 }
 
 func (n *sessionNode) AddRateLimitCounts(string, []zone.KeyRequestCount, time.Duration) {}
 
-func (n *sessionNode) ScanSyncedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
-	var at upstream.SessionCursor
-	for list := n.table.NextPage(&at, upstream.UpdateBatchSize); len(list) > 0 && f("zone", list); list = n.table.NextPage(&at, upstream.UpdateBatchSize) {
+func (n *sessionNode) ScanSyncedSessions(f func(zone string, list []sticky.Session) bool) {
+	var at sticky.Cursor
+	for list := n.table.NextPage(&at, sticky.UpdateBatchSize); len(list) > 0 && f("zone", list); list = n.table.NextPage(&at, sticky.UpdateBatchSize) {
 	}
 }
 
 // nthSession returns the key and server of session n.
-func nthSession(n int) (upstream.SessionKey, upstream.ServerID) {
-	return upstream.SessionKeyOf(binary.BigEndian.AppendUint64(nil, uint64(n))), upstream.ServerID(n%7 + 1)
+func nthSession(n int) (sticky.SessionKey, upstream.ServerID) {
+	return sticky.SessionKeyOf(binary.BigEndian.AppendUint64(nil, uint64(n))), upstream.ServerID(n%7 + 1)
 }
 
 // learn creates sessions round-robin across the nodes at the given rate. It returns the longest scheduling delay.

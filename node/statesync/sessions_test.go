@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/transport"
@@ -37,25 +38,25 @@ type fakeCluster struct {
 // fakeNode is a session table with its sessionSync.
 type fakeNode struct {
 	*sessionSync
-	table     *upstream.SessionTable
-	keys      *upstream.KeyRing
+	table     *sticky.Table
+	keys      *sticky.KeyRing
 	committed testState
 }
 
-func (c *fakeNode) SetStickyKeys(k *upstream.KeyRing) { c.keys = k }
+func (c *fakeNode) SetStickyKeys(k *sticky.KeyRing) { c.keys = k }
 
-func (c *fakeNode) MergeSessions(_ string, list []upstream.LearnedSession) {
+func (c *fakeNode) MergeSessions(_ string, list []sticky.Session) {
 	c.table.Merge(list, time.Now().UnixNano())
 }
 
-func (c *fakeNode) FindSession(_ string, key upstream.SessionKey) (upstream.LearnedSession, bool) {
+func (c *fakeNode) FindSession(_ string, key sticky.SessionKey) (sticky.Session, bool) {
 	return c.table.Get(key, time.Now().UnixNano())
 }
 
 func (c *fakeNode) AddRateLimitCounts(string, []zone.KeyRequestCount, time.Duration) {}
 
-func (c *fakeNode) ScanSyncedSessions(f func(zone string, list []upstream.LearnedSession) bool) {
-	var at upstream.SessionCursor
+func (c *fakeNode) ScanSyncedSessions(f func(zone string, list []sticky.Session) bool) {
+	var at sticky.Cursor
 	for list := c.table.NextPage(&at, 100); len(list) > 0 && f("zone", list); list = c.table.NextPage(&at, 100) {
 	}
 }
@@ -72,7 +73,7 @@ func (w *fakeCluster) withLock(f func()) {
 
 // startNode starts or restarts a node.
 func (w *fakeCluster) startNode(ctx context.Context, id string) *fakeNode {
-	c := &fakeNode{committed: testState{state: &state.State{}}, table: upstream.NewSessionTable(1<<20, time.Hour)}
+	c := &fakeNode{committed: testState{state: &state.State{}}, table: sticky.NewTable(1<<20, time.Hour)}
 	c.sessionSync = &sessionSync{
 		selfID: id, otherNodeIDs: func() []string { return w.others(id) }, balancer: c, committedState: func() *state.State { return c.committed.state },
 		nodeIDsNotInGossip:       func() []string { return nil },
@@ -155,15 +156,15 @@ func (w *fakeCluster) call(from, node, verb string, body []byte) ([]byte, error)
 
 // learn makes a node learn a range of sessions.
 func (c *fakeNode) learn(from, to int) {
-	var list []upstream.LearnedSession
+	var list []sticky.Session
 	for n := from; n < to; n++ {
-		list = append(list, upstream.LearnedSession{Key: sessionOf(n), Server: upstream.ServerID(n + 1), Seen: time.Now().UnixNano()})
+		list = append(list, sticky.Session{Key: sessionOf(n), Server: upstream.ServerID(n + 1), Seen: time.Now().UnixNano()})
 	}
 	c.table.Merge(list, time.Now().UnixNano())
 	c.PublishSessions("zone", list)
 }
 
-func sessionOf(n int) upstream.SessionKey { return upstream.SessionKeyOf(fmt.Append(nil, n)) }
+func sessionOf(n int) sticky.SessionKey { return sticky.SessionKeyOf(fmt.Append(nil, n)) }
 
 // copies returns how many live nodes have a session.
 func (w *fakeCluster) copies(n int) (count int) {

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -27,12 +27,12 @@ import (
 const stickyLearnUpstream = "upstream app { zone app 64k; server 127.0.0.1:1; sticky learn create=$arg_new lookup=$cookie_srv zone=sessions:64k sync; }"
 
 // oneSession returns a list with one session.
-func oneSession(id string) []upstream.LearnedSession {
-	return []upstream.LearnedSession{{Key: upstream.SessionKeyOf([]byte(id)), Server: 1, Seen: time.Now().UnixNano()}}
+func oneSession(id string) []sticky.Session {
+	return []sticky.Session{{Key: sticky.SessionKeyOf([]byte(id)), Server: 1, Seen: time.Now().UnixNano()}}
 }
 
 func (l *testNode) hasSession(id string) bool {
-	_, known := l.syncer.Balancer.FindSession("sessions", upstream.SessionKeyOf([]byte(id)))
+	_, known := l.syncer.Balancer.FindSession("sessions", sticky.SessionKeyOf([]byte(id)))
 	return known
 }
 

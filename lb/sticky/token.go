@@ -1,4 +1,4 @@
-package upstream
+package sticky
 
 import (
 	"crypto/rand"
@@ -48,7 +48,7 @@ const (
 	RejectUnknownKey                     // encrypted with a key that is not in the ring
 	RejectForged                         // modified, or issued for another upstream or cookie
 	RejectExpired                        // the ID is older than its lifetime
-	numRejectReasons
+	NumRejectReasons                     // the number of reasons
 )
 
 // String returns the name of r in status output.

@@ -1,4 +1,4 @@
-package upstream
+package sticky
 
 import (
 	"bytes"
@@ -27,8 +27,8 @@ const (
 	KeyRetiring                 // only decrypts; cookies encrypted with it are reissued with the active key
 )
 
-// StickyKey is a secret that encrypts sticky cookies.
-type StickyKey struct {
+// Key is a secret that encrypts sticky cookies.
+type Key struct {
 	ID     uint16 // stored in each cookie to identify the key that encrypted it; see KeyID
 	State  KeyState
 	Secret [KeySize]byte
@@ -48,7 +48,7 @@ type ringKey struct {
 }
 
 // NewKeyRing returns a ring of the given keys. Exactly one must be active, and their IDs must be unique.
-func NewKeyRing(list []StickyKey) (*KeyRing, error) {
+func NewKeyRing(list []Key) (*KeyRing, error) {
 	k := &KeyRing{activeIndex: -1}
 	for i := range list {
 		if k.find(list[i].ID) != nil {

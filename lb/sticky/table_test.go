@@ -1,4 +1,4 @@
-package upstream
+package sticky
 
 import (
 	"encoding/binary"
@@ -21,7 +21,7 @@ func key(n int) SessionKey {
 // TestLearnedSessions covers the life cycle of a session entry.
 func TestLearnedSessions(t *testing.T) {
 	t.Parallel()
-	s := NewSessionTable(zoneBytesPerSession*3, time.Minute)
+	s := NewTable(zoneBytesPerSession*3, time.Minute)
 	find := func(n int, at int64, want ServerID) {
 		t.Helper()
 		if got := s.Find(key(n), at*sec); got != want {
@@ -37,7 +37,7 @@ func TestLearnedSessions(t *testing.T) {
 	find(1, 110, 7)
 	s.Bind(key(1), 8, false, 60*sec)
 	find(1, 61, 8) // rebound because its server was unavailable
-	s.Merge([]LearnedSession{{Key: key(1), Seen: 61 * sec}}, 61*sec)
+	s.Merge([]Session{{Key: key(1), Seen: 61 * sec}}, 61*sec)
 	find(1, 61, 8) // an entry without a server is ignored
 	s.Bind(key(1), 9, true, 63*sec)
 	find(1, 63, 9)
@@ -51,7 +51,7 @@ func TestLearnedSessions(t *testing.T) {
 	s.Bind(key(5), 5, true, 68*sec)
 	find(3, 68, 0)
 	find(2, 68, 2)
-	if st := s.Status(); st != (SessionTableStatus{Used: 3, Limit: 3, Evicted: 2}) {
+	if st := s.Status(); st != (TableStatus{Used: 3, Limit: 3, Evicted: 2}) {
 		t.Errorf("%+v", st)
 	}
 	s.Expire(127 * sec)
@@ -69,7 +69,7 @@ func TestLearnedSessions(t *testing.T) {
 // Setting the clock back neither breaks the LRU order nor expires sessions early.
 func TestSessionsSurviveClockChanges(t *testing.T) {
 	t.Parallel()
-	s := NewSessionTable(zoneBytesPerSession*2, time.Minute)
+	s := NewTable(zoneBytesPerSession*2, time.Minute)
 	s.Bind(key(1), 1, true, 3600*sec)
 	s.Bind(key(2), 2, true, 10*sec)
 	s.Bind(key(3), 3, true, 11*sec)
@@ -82,45 +82,45 @@ func TestSessionsSurviveClockChanges(t *testing.T) {
 }
 
 // allSessions returns a table's entries, newest first.
-func allSessions(s *SessionTable) []LearnedSession { return s.NextPage(&SessionCursor{}, 1<<30) }
+func allSessions(s *Table) []Session { return s.NextPage(&Cursor{}, 1<<30) }
 
 // Tables converge on the same updates regardless of order, batching or duplicates.
 func TestSessionTablesConverge(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
-	var words []LearnedSession
+	var words []Session
 	for range 400 {
-		words = append(words, LearnedSession{Key: key(rng.IntN(50)), Server: ServerID(1 + rng.Uint64N(3)), Seen: rng.Int64N(100) * sec})
+		words = append(words, Session{Key: key(rng.IntN(50)), Server: ServerID(1 + rng.Uint64N(3)), Seen: rng.Int64N(100) * sec})
 	}
 	const now = 100 * sec
-	compare := func(a, b LearnedSession) int { return strings.Compare(string(a.Key[:]), string(b.Key[:])) }
-	applyUpdates := func(s *SessionTable) []LearnedSession {
+	compare := func(a, b Session) int { return strings.Compare(string(a.Key[:]), string(b.Key[:])) }
+	applyUpdates := func(s *Table) []Session {
 		all := slices.Clone(words)
 		rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		for chunk := range slices.Chunk(all, 1+rng.IntN(100)) {
 			s.Merge(chunk, now)
 		}
 		held := allSessions(s)
-		if !slices.IsSortedFunc(held, func(a, b LearnedSession) int { return int(b.Seen - a.Seen) }) {
+		if !slices.IsSortedFunc(held, func(a, b Session) int { return int(b.Seen - a.Seen) }) {
 			t.Error("the table is out of order")
 		}
 		slices.SortFunc(held, compare)
 		return held
 	}
-	first := NewSessionTable(1<<20, time.Minute)
+	first := NewTable(1<<20, time.Minute)
 	want := applyUpdates(first)
 	if len(want) == 0 || len(want) > 50 {
 		t.Fatalf("%d sessions", len(want))
 	}
 	for range 20 {
-		if got := applyUpdates(NewSessionTable(1<<20, time.Minute)); !slices.Equal(got, want) {
+		if got := applyUpdates(NewTable(1<<20, time.Minute)); !slices.Equal(got, want) {
 			t.Fatalf("two tables differ:\n%v\n%v", got, want)
 		}
 	}
 	if got := applyUpdates(first); !slices.Equal(got, want) {
 		t.Error("applying the same updates again changed the table")
 	}
-	copied := NewSessionTable(1<<20, time.Minute)
+	copied := NewTable(1<<20, time.Minute)
 	copied.Merge(allSessions(first), now)
 	if !slices.Equal(allSessions(copied), allSessions(first)) {
 		t.Error("the merged copy differs from the original table")
@@ -131,7 +131,7 @@ func TestSessionTablesConverge(t *testing.T) {
 func TestSessionsStayBounded(t *testing.T) {
 	t.Parallel()
 	const limit = 1000
-	s := NewSessionTable(limit*zoneBytesPerSession, time.Hour)
+	s := NewTable(limit*zoneBytesPerSession, time.Hour)
 	rng := rand.New(rand.NewPCG(3, 4))
 	for n := range 5 * limit {
 		s.Bind(key(n), 1, true, int64(n)*sec)
@@ -139,7 +139,7 @@ func TestSessionsStayBounded(t *testing.T) {
 			s.Bind(key(rng.IntN(n+1)), 2, false, int64(n)*sec)
 		}
 		if n%500 == 0 {
-			s.Merge([]LearnedSession{{Key: key(-1 - n), Server: 1, Seen: 0}}, int64(n)*sec)
+			s.Merge([]Session{{Key: key(-1 - n), Server: 1, Seen: 0}}, int64(n)*sec)
 		}
 	}
 	held := allSessions(s)
@@ -157,7 +157,7 @@ func TestSessionsStayBounded(t *testing.T) {
 
 // Finding and refreshing a session do not allocate.
 func TestSessionsDoNotAllocate(t *testing.T) {
-	s := NewSessionTable(1<<20, time.Hour)
+	s := NewTable(1<<20, time.Hour)
 	id := []byte("0123456789abcdef0123456789abcdef")
 	s.TrackUpdates(func(int) {})
 	s.Bind(SessionKeyOf(id), 1, true, 0)
@@ -175,7 +175,7 @@ func TestSessionsDoNotAllocate(t *testing.T) {
 func BenchmarkSessions(b *testing.B) {
 	for _, n := range []int{100, 100_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			s := NewSessionTable(1<<30, time.Hour)
+			s := NewTable(1<<30, time.Hour)
 			keys := make([]SessionKey, n)
 			for i := range keys {
 				keys[i] = key(i)
@@ -203,7 +203,7 @@ func TestSessionMemoryMatchesZoneSize(t *testing.T) {
 		return int64(m.HeapAlloc)
 	}
 	before := heap()
-	s := NewSessionTable(size, time.Hour)
+	s := NewTable(size, time.Hour)
 	for n := range 2 * size / zoneBytesPerSession {
 		s.Bind(key(n), 1, true, int64(n))
 	}

@@ -1,4 +1,4 @@
-package upstream
+package sticky
 
 import (
 	"encoding/binary"
@@ -9,9 +9,9 @@ import (
 const savedSessionSize = len(SessionKey{}) + 2*8
 
 // Save encodes the whole table in chunks, newest first, for the new process during an upgrade.
-func (s *SessionTable) Save() iter.Seq[[]byte] {
+func (s *Table) Save() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		var at SessionCursor
+		var at Cursor
 		for list := s.NextPage(&at, 16*UpdateBatchSize); len(list) > 0; list = s.NextPage(&at, 16*UpdateBatchSize) {
 			if !yield(encodeSessions(list)) {
 				return
@@ -21,9 +21,9 @@ func (s *SessionTable) Save() iter.Seq[[]byte] {
 }
 
 // SaveUpdates removes the session changes queued for other nodes and returns them encoded as by Save.
-func (s *SessionTable) SaveUpdates() []byte { return encodeSessions(s.TakeUpdates(nil)) }
+func (s *Table) SaveUpdates() []byte { return encodeSessions(s.TakeUpdates(nil)) }
 
-func encodeSessions(list []LearnedSession) []byte {
+func encodeSessions(list []Session) []byte {
 	b := make([]byte, 0, len(list)*savedSessionSize)
 	for i := range list {
 		b = append(b, list[i].Key[:]...)
@@ -35,8 +35,8 @@ func encodeSessions(list []LearnedSession) []byte {
 
 // Load merges a chunk from Save. Sessions used at or after since are queued for other nodes, because the old process
 // may not have sent them.
-func (s *SessionTable) Load(b []byte, since, now int64) {
-	list := make([]LearnedSession, len(b)/savedSessionSize)
+func (s *Table) Load(b []byte, since, now int64) {
+	list := make([]Session, len(b)/savedSessionSize)
 	for i := range list {
 		rest := b[i*savedSessionSize:]
 		list[i].Server = ServerID(binary.LittleEndian.Uint64(rest[copy(list[i].Key[:], rest):]))

@@ -1,4 +1,4 @@
-package upstream
+package sticky
 
 // sessionLRU lists learned sessions in order of last use. Entries live in chunks that never move, so growth causes no
 // long pauses, and contain no pointers, so the garbage collector does not scan them.
@@ -10,7 +10,7 @@ type sessionLRU struct {
 
 // sessionEntry is a list element, linked to the next newer and the next older one.
 type sessionEntry struct {
-	LearnedSession
+	Session
 	replicatedLastUseTime int64 // the session's last-use time as last sent to or received from other nodes, or 0
 	newer, older          int32
 }

@@ -1,4 +1,4 @@
-package upstream
+package sticky
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 // Changes are queued for other nodes, mere use only once per half timeout, and merged entries never.
 func TestSessionUpdates(t *testing.T) {
 	t.Parallel()
-	s := NewSessionTable(1<<20, time.Minute)
+	s := NewTable(1<<20, time.Minute)
 	s.Bind(key(9), 9, true, 0) // tracking is not enabled yet
 	var woken []int
 	s.TrackUpdates(func(n int) { woken = append(woken, n) })
@@ -39,7 +39,7 @@ func TestSessionUpdates(t *testing.T) {
 	s.Bind(key(2), 8, false, 40*sec) // its server was unavailable
 	s.Bind(key(9), 9, false, 41*sec)
 	expect("2=8@40 9=9@41")
-	s.Merge([]LearnedSession{{key(1), 3, 50 * sec}}, 50*sec)
+	s.Merge([]Session{{key(1), 3, 50 * sec}}, 50*sec)
 	s.Bind(key(1), 3, false, 60*sec)
 	expect("")
 	s.TrackUpdates(nil)
@@ -53,7 +53,7 @@ func TestSessionUpdates(t *testing.T) {
 // If updates are not collected, the excess is dropped and counted, and queued again on the session's next use.
 func TestSessionUpdatesAreBounded(t *testing.T) {
 	t.Parallel()
-	s := NewSessionTable(1<<30, time.Hour)
+	s := NewTable(1<<30, time.Hour)
 	many := 0
 	s.TrackUpdates(func(n int) {
 		if n == UpdateBatchSize {
@@ -79,8 +79,8 @@ func TestSessionUpdatesAreBounded(t *testing.T) {
 // An entry with a future timestamp does not live longer than allowed.
 func TestFutureTimestampsAreCapped(t *testing.T) {
 	t.Parallel()
-	s := NewSessionTable(1<<20, time.Minute)
-	s.Merge([]LearnedSession{{key(1), 1, 1000 * sec}}, 100*sec)
+	s := NewTable(1<<20, time.Minute)
+	s.Merge([]Session{{key(1), 1, 1000 * sec}}, 100*sec)
 	if l, ok := s.Get(key(1), 100*sec); !ok || l.Seen != 105*sec {
 		t.Errorf("%v, %v", l, ok)
 	}
@@ -97,13 +97,13 @@ func TestFutureTimestampsAreCapped(t *testing.T) {
 func TestSessionPagination(t *testing.T) {
 	t.Parallel()
 	const n = 50_000
-	s := NewSessionTable(1<<30, time.Hour)
+	s := NewTable(1<<30, time.Hour)
 	for i := range n {
 		s.Bind(key(i), ServerID(i+1), true, int64(i))
 	}
-	copied := NewSessionTable(1<<30, time.Hour)
+	copied := NewTable(1<<30, time.Hour)
 	held := 0
-	var at SessionCursor
+	var at Cursor
 	for chunk := s.NextPage(&at, UpdateBatchSize); len(chunk) > 0; chunk = s.NextPage(&at, UpdateBatchSize) {
 		held += len(chunk)
 		copied.Merge(chunk, n)
@@ -117,67 +117,5 @@ func TestSessionPagination(t *testing.T) {
 	}
 	if got := copied.Find(key(77), n); got != 78 {
 		t.Errorf("session 77 is bound to %d, want 78", got)
-	}
-}
-
-// Other nodes are queried only for unknown sessions, and their answer is cached.
-func TestUnknownSessionQueriesCluster(t *testing.T) {
-	t.Parallel()
-	id := []byte("a session")
-	queries := 0
-	var remote LearnedSession
-	s := NewSessionTable(1<<20, time.Hour)
-	p := mustPool(t, Config{
-		Key:     "u",
-		Servers: servers(3),
-		Sticky: StickyConfig{Kind: StickyLearn, Sessions: s, QueryCluster: func(SessionKey) (LearnedSession, bool) {
-			queries++
-			return remote, remote.Server != 0
-		}},
-	}, nil)
-	follow := func() ServerID {
-		var a PickArgs
-		p.BindSticky(&a, &StickyState{}, id, 100)
-		return a.StickyServerID
-	}
-	if got := follow(); got != 0 || queries != 1 {
-		t.Errorf("bound to %d after %d queries", got, queries)
-	}
-	remote = LearnedSession{Key: key(1), Server: 5, Seen: 90 * sec}
-	if got := follow(); got != 0 {
-		t.Errorf("bound to %d by an answer about another session", got)
-	}
-	remote.Key = SessionKeyOf(id)
-	for range 2 {
-		if got := follow(); got != 5 || queries != 3 {
-			t.Errorf("bound to %d after %d queries", got, queries)
-		}
-	}
-}
-
-// A session that arrives from another node during a request that did not find it stays on its server. Only a request that
-// found the session and failed over moves it.
-func TestMissedSessionDoesNotMove(t *testing.T) {
-	t.Parallel()
-	id := []byte("a session")
-	s := NewSessionTable(1<<20, time.Hour)
-	p := mustPool(t, Config{Key: "u", Servers: servers(3), Sticky: StickyConfig{Kind: StickyLearn, Sessions: s}}, nil)
-	const goneServer ServerID = 5
-
-	var missed PickArgs
-	p.BindSticky(&missed, &StickyState{}, id, 100)
-	p.Pick(&missed)
-	s.Merge([]LearnedSession{{Key: SessionKeyOf(id), Server: goneServer, Seen: 90 * sec}}, 100*sec)
-	p.LearnSession(&missed, id, false, 100*sec)
-	if got := s.Find(SessionKeyOf(id), 100*sec); got != goneServer {
-		t.Fatalf("a request that missed the session moved it to %d", got)
-	}
-
-	var found PickArgs
-	p.BindSticky(&found, &StickyState{}, id, 101)
-	peer, _ := p.Pick(&found)
-	p.LearnSession(&found, id, false, 101*sec)
-	if got := s.Find(SessionKeyOf(id), 101*sec); got != peer.ID {
-		t.Errorf("after a failover the session is bound to %d, want %d", got, peer.ID)
 	}
 }

@@ -1,4 +1,4 @@
-package upstream
+package sticky
 
 // UpdateBatchSize is the number of sessions sent to other nodes at once (32 KiB).
 const UpdateBatchSize = 1024
@@ -9,7 +9,7 @@ const maxPendingUpdates = 64 * UpdateBatchSize
 // sessionUpdates queues a table's changes for other nodes. It is guarded by the table's lock.
 type sessionUpdates struct {
 	wakeSender func(waiting int) // wakes the goroutine that sends session updates to other nodes; nil if updates are not tracked
-	pending    []LearnedSession  // sessions not yet sent to other nodes, in order of last use
+	pending    []Session         // sessions not yet sent to other nodes, in order of last use
 	numDropped uint64            // updates lost because the queue was full
 }
 
@@ -22,7 +22,7 @@ func (n *sessionUpdates) add(e *sessionEntry) {
 		n.numDropped++ // The update is not lost for good: it is queued again when the session is next used.
 		return
 	}
-	n.pending = append(n.pending, e.LearnedSession)
+	n.pending = append(n.pending, e.Session)
 	e.replicatedLastUseTime = e.Seen
 	if len(n.pending) == 1 || len(n.pending) == UpdateBatchSize {
 		n.wakeSender(len(n.pending))
@@ -32,7 +32,7 @@ func (n *sessionUpdates) add(e *sessionEntry) {
 // TrackUpdates makes the table queue changes for other nodes: new sessions, moved sessions, and a refresh every half
 // timeout for sessions in use. wake is called when TakeUpdates has something to return, and again when a full batch is
 // ready. It must not block or call the table. A nil wake disables tracking.
-func (s *SessionTable) TrackUpdates(wake func(waiting int)) {
+func (s *Table) TrackUpdates(wake func(waiting int)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.updates.wakeSender = wake
@@ -42,7 +42,7 @@ func (s *SessionTable) TrackUpdates(wake func(waiting int)) {
 }
 
 // TakeUpdates returns the changes queued since the last call. The table reuses spare as its next buffer.
-func (s *SessionTable) TakeUpdates(spare []LearnedSession) []LearnedSession {
+func (s *Table) TakeUpdates(spare []Session) []Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	list := s.updates.pending
@@ -51,42 +51,42 @@ func (s *SessionTable) TakeUpdates(spare []LearnedSession) []LearnedSession {
 }
 
 // Get returns the entry for a session, unless it is missing or expired.
-func (s *SessionTable) Get(key SessionKey, now int64) (LearnedSession, bool) {
+func (s *Table) Get(key SessionKey, now int64) (Session, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := s.lruIndexByKey[key]
 	if i == 0 || s.isExpired(i, now) {
-		return LearnedSession{}, false
+		return Session{}, false
 	}
-	return s.lru.at(i).LearnedSession, true
+	return s.lru.at(i).Session, true
 }
 
-// SessionCursor is a position for reading a table in pages. The zero value is the start.
-type SessionCursor struct {
+// Cursor is a position for reading a table in pages. The zero value is the start.
+type Cursor struct {
 	lastIndex   int32
-	lastSession LearnedSession
+	lastSession Session
 }
 
 // NextPage returns up to n more sessions, newest first, or none at the end. The table is locked for only one page at a
 // time. Sessions used during the scan may be missed; they are reported as updates.
-func (s *SessionTable) NextPage(p *SessionCursor, n int) []LearnedSession {
+func (s *Table) NextPage(p *Cursor, n int) []Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var list []LearnedSession
+	var list []Session
 	for i := s.lru.resumeIndex(p); i != 0 && len(list) < n; i = s.lru.at(i).older {
 		p.lastIndex = i
-		p.lastSession = s.lru.at(i).LearnedSession
+		p.lastSession = s.lru.at(i).Session
 		list = append(list, p.lastSession)
 	}
 	return list
 }
 
 // resumeIndex returns the index of the entry with which the page after cursor p starts, or 0 at the end of the list.
-func (o *sessionLRU) resumeIndex(p *SessionCursor) int32 {
+func (o *sessionLRU) resumeIndex(p *Cursor) int32 {
 	switch {
 	case p.lastIndex == 0:
 		return o.newest()
-	case o.at(p.lastIndex).LearnedSession == p.lastSession:
+	case o.at(p.lastIndex).Session == p.lastSession:
 		return o.at(p.lastIndex).older
 	}
 	i := o.newest() // The session at the cursor was used or removed since the last page, so find the position by last-use time.

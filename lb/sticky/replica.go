@@ -1,20 +1,20 @@
-package upstream
+package sticky
 
 import "slices"
 
-// PrimarySessionTable gives access to the authoritative table of learned sticky sessions while, during a binary
+// PrimaryTable gives access to the authoritative table of learned sticky sessions while, during a binary
 // upgrade, another weir process on this node holds it.
-type PrimarySessionTable interface {
+type PrimaryTable interface {
 	// Find looks a session up and records its use. cached is true if the caller has a local copy of the session to fall
 	// back on.
-	Find(key SessionKey, cached bool) (LearnedSession, bool)
+	Find(key SessionKey, cached bool) (Session, bool)
 	// Put stores a session. changed says that it is new or has moved to another server.
-	Put(l LearnedSession, changed bool)
+	Put(l Session, changed bool)
 }
 
 // SetPrimary makes this session table a read-through, write-through cache of p, the table of another weir process
 // during a binary upgrade. A nil p makes this table authoritative again.
-func (s *SessionTable) SetPrimary(p PrimarySessionTable) {
+func (s *Table) SetPrimary(p PrimaryTable) {
 	if p == nil {
 		s.otherProcessTable.Store(nil)
 		return
@@ -23,11 +23,11 @@ func (s *SessionTable) SetPrimary(p PrimarySessionTable) {
 }
 
 // UsedSince returns the sessions that were used at or after a time, newest first.
-func (s *SessionTable) UsedSince(t int64) (list []LearnedSession) {
-	var at SessionCursor
+func (s *Table) UsedSince(t int64) (list []Session) {
+	var at Cursor
 	for {
 		page := s.NextPage(&at, UpdateBatchSize)
-		if i := slices.IndexFunc(page, func(l LearnedSession) bool { return l.Seen < t }); i >= 0 {
+		if i := slices.IndexFunc(page, func(l Session) bool { return l.Seen < t }); i >= 0 {
 			page = page[:i]
 		}
 		list = append(list, page...)
@@ -38,18 +38,22 @@ func (s *SessionTable) UsedSince(t int64) (list []LearnedSession) {
 }
 
 // Import merges sessions that another process of this node has learned, and queues them for the other nodes.
-func (s *SessionTable) Import(list []LearnedSession, now int64) { s.Load(encodeSessions(list), 0, now) }
+func (s *Table) Import(list []Session, now int64) { s.Load(encodeSessions(list), 0, now) }
 
-// IsSessionTableReplica reports whether, during a binary upgrade, another weir process holds the authoritative `sticky
-// learn` table, so that sessions learned here are also written to it.
-func (p *Pool) IsSessionTableReplica() bool {
-	return p.sticky.Sessions != nil && p.sticky.Sessions.otherProcessTable.Load() != nil
+// IsReplica reports whether another process holds the authoritative table; see SetPrimary.
+func (s *Table) IsReplica() bool { return s.otherProcessTable.Load() != nil }
+
+// Learn is like Bind, and also sends a created or moved session to the authoritative table, if another process holds it.
+func (s *Table) Learn(key SessionKey, server ServerID, create bool, now int64) {
+	if changed := s.Bind(key, server, create, now); changed || create {
+		s.writeThroughToPrimary(key, changed, now)
+	}
 }
 
 // writeThroughToPrimary sends a session to the authoritative table, if another process holds it during a binary
 // upgrade. Call it after the local write, so that a concurrent SetPrimary cannot lose the session: either this call
 // sees the new primary table, or SetPrimary's caller finds the session in the local one.
-func (s *SessionTable) writeThroughToPrimary(key SessionKey, changed bool, now int64) {
+func (s *Table) writeThroughToPrimary(key SessionKey, changed bool, now int64) {
 	if p := s.otherProcessTable.Load(); p != nil {
 		if l, ok := s.Get(key, now); ok {
 			(*p).Put(l, changed)

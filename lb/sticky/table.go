@@ -1,4 +1,4 @@
-package upstream
+package sticky
 
 import (
 	"crypto/sha256"
@@ -16,8 +16,8 @@ func SessionKeyOf(id []byte) SessionKey {
 	return SessionKey(sum[:len(SessionKey{})])
 }
 
-// LearnedSession maps an application session to a server. Nodes exchange these to synchronize their tables.
-type LearnedSession struct {
+// Session maps an application session to a server. Nodes exchange these to synchronize their tables.
+type Session struct {
 	Key    SessionKey
 	Server ServerID // stable server ID, never 0
 	Seen   int64    // last use, in Unix nanoseconds
@@ -29,9 +29,9 @@ const maxClockSkewNanos = int64(5 * time.Second)
 // zoneBytesPerSession is the zone memory used by one session, including its index entry.
 const zoneBytesPerSession = 96
 
-// SessionTable is a table of learned sessions with an idle timeout and LRU eviction. It is safe for concurrent use. Times
+// Table holds learned sessions, with an idle timeout and LRU eviction. It is safe for concurrent use. Times
 // are Unix nanoseconds.
-type SessionTable struct {
+type Table struct {
 	mu               sync.Mutex
 	idleTimeoutNanos int64
 	maxSessions      int
@@ -40,19 +40,19 @@ type SessionTable struct {
 	numEvicted       uint64 // sessions evicted because the table was full
 	updates          sessionUpdates
 	// During a binary upgrade, the authoritative table in the old or new process, which this table caches; see SetPrimary.
-	otherProcessTable atomic.Pointer[PrimarySessionTable]
+	otherProcessTable atomic.Pointer[PrimaryTable]
 }
 
-// NewSessionTable returns an empty table that uses at most about size bytes and keeps sessions for timeout after their last
+// NewTable returns an empty table that uses at most about size bytes and keeps sessions for timeout after their last
 // use.
-func NewSessionTable(size int64, timeout time.Duration) *SessionTable {
-	s := &SessionTable{lruIndexByKey: map[SessionKey]int32{}, lru: newSessionLRU()}
+func NewTable(size int64, timeout time.Duration) *Table {
+	s := &Table{lruIndexByKey: map[SessionKey]int32{}, lru: newSessionLRU()}
 	s.Configure(size, timeout)
 	return s
 }
 
 // Configure changes the limits. Excess sessions are evicted on the next insert.
-func (s *SessionTable) Configure(size int64, timeout time.Duration) {
+func (s *Table) Configure(size int64, timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.maxSessions = int(min(max(size/zoneBytesPerSession, 1), 1<<30))
@@ -60,18 +60,18 @@ func (s *SessionTable) Configure(size int64, timeout time.Duration) {
 }
 
 // Find returns the ID of the session's server, or 0 if there is none. It does not count as a use.
-func (s *SessionTable) Find(key SessionKey, now int64) ServerID {
+func (s *Table) Find(key SessionKey, now int64) ServerID {
 	session, _ := s.Get(key, now)
 	return session.Server
 }
 
-func (s *SessionTable) isExpired(i int32, now int64) bool {
+func (s *Table) isExpired(i int32, now int64) bool {
 	return now-s.lru.at(i).Seen > s.idleTimeoutNanos
 }
 
 // Bind records the use of a session on a server. An unknown session is added only if create is set. It reports whether
 // the session is new or has moved.
-func (s *SessionTable) Bind(key SessionKey, server ServerID, create bool, now int64) (changed bool) {
+func (s *Table) Bind(key SessionKey, server ServerID, create bool, now int64) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := s.lruIndexByKey[key]
@@ -79,7 +79,7 @@ func (s *SessionTable) Bind(key SessionKey, server ServerID, create bool, now in
 		return false
 	}
 	known := i != 0 && s.lru.at(i).Server == server
-	i = s.storeSession(i, LearnedSession{Key: key, Server: server, Seen: s.monotonicNow(now)}, 0)
+	i = s.storeSession(i, Session{Key: key, Server: server, Seen: s.monotonicNow(now)}, 0)
 	if e := s.lru.at(i); !known || e.replicatedLastUseTime == 0 || e.Seen-e.replicatedLastUseTime > s.idleTimeoutNanos/2 {
 		s.updates.add(e)
 	}
@@ -88,7 +88,7 @@ func (s *SessionTable) Bind(key SessionKey, server ServerID, create bool, now in
 
 // monotonicNow returns now, or the newest session's last-use time if that is later. Last-use times thus never decrease,
 // even if the clock is set back, so a used session always goes to the front of the LRU list without a search.
-func (s *SessionTable) monotonicNow(now int64) int64 {
+func (s *Table) monotonicNow(now int64) int64 {
 	if newest := s.lru.newest(); newest != 0 {
 		return max(now, s.lru.at(newest).Seen)
 	}
@@ -98,7 +98,7 @@ func (s *SessionTable) monotonicNow(now int64) int64 {
 // Merge adds entries from another table; it is fastest if they are in the order of NextPage. The newer entry for a
 // session wins, and on a tie the larger server ID, so tables converge regardless of delivery order. Future timestamps
 // are capped at maxClockSkewNanos. Entries without a server are ignored.
-func (s *SessionTable) Merge(list []LearnedSession, now int64) {
+func (s *Table) Merge(list []Session, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	near := int32(0)
@@ -119,13 +119,13 @@ func (s *SessionTable) Merge(list []LearnedSession, now int64) {
 }
 
 // isTooOldToInsert reports whether the table is full and none of its sessions is older than seen.
-func (s *SessionTable) isTooOldToInsert(seen int64) bool {
+func (s *Table) isTooOldToInsert(seen int64) bool {
 	oldest := s.lru.oldest()
 	return len(s.lruIndexByKey) >= s.maxSessions && oldest != 0 && seen <= s.lru.at(oldest).Seen
 }
 
-// SessionTableStatus is a snapshot of a session table.
-type SessionTableStatus struct {
+// TableStatus is a snapshot of a session table.
+type TableStatus struct {
 	Used, Limit    int    // current and maximum number of sessions
 	Evicted        uint64 // sessions evicted because the table was full
 	DroppedUpdates uint64 // changes not sent to other nodes because the update queue was full
@@ -133,10 +133,10 @@ type SessionTableStatus struct {
 }
 
 // Status returns a snapshot of the table.
-func (s *SessionTable) Status() SessionTableStatus {
+func (s *Table) Status() TableStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return SessionTableStatus{
+	return TableStatus{
 		Used:           len(s.lruIndexByKey),
 		Limit:          s.maxSessions,
 		Evicted:        s.numEvicted,
@@ -146,7 +146,7 @@ func (s *SessionTable) Status() SessionTableStatus {
 }
 
 // Expire removes expired sessions and should be called periodically. Lookups ignore expired sessions either way.
-func (s *SessionTable) Expire(now int64) {
+func (s *Table) Expire(now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := s.lru.oldest(); i != 0 && s.isExpired(i, now); i = s.lru.oldest() {
@@ -156,7 +156,7 @@ func (s *SessionTable) Expire(now int64) {
 
 // storeSession stores l and returns its index. i is the session's existing index, or 0. near is a hint, or 0: the index
 // of an entry at least as recent, from which to search for l's position in the LRU list.
-func (s *SessionTable) storeSession(i int32, l LearnedSession, near int32) int32 {
+func (s *Table) storeSession(i int32, l Session, near int32) int32 {
 	if i == near {
 		near = 0
 	}
@@ -174,12 +174,12 @@ func (s *SessionTable) storeSession(i int32, l LearnedSession, near int32) int32
 		i = s.lru.alloc()
 		s.lruIndexByKey[l.Key] = i
 	}
-	s.lru.at(i).LearnedSession = l
+	s.lru.at(i).Session = l
 	s.lru.insertByLastUse(i, near)
 	return i
 }
 
-func (s *SessionTable) removeSession(i int32) {
+func (s *Table) removeSession(i int32) {
 	delete(s.lruIndexByKey, s.lru.at(i).Key)
 	s.lru.remove(i)
 }
