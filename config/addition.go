@@ -1,15 +1,10 @@
 package config
 
-import "reflect"
-
 // AdditionSettings holds add_before_body, add_after_body and addition_types, which add content around response bodies.
 type AdditionSettings struct {
 	Before, After string // URIs of the subrequests whose output is added; empty if unset
 	Types         MediaTypes
 }
-
-// IsZero reports whether all settings have their default values.
-func (a AdditionSettings) IsZero() bool { return reflect.DeepEqual(a, defaultAdditionSettings()) }
 
 func defaultAdditionSettings() AdditionSettings {
 	return AdditionSettings{Types: MediaTypes{"text/html"}}

@@ -52,7 +52,7 @@ type RequestTraceSettings struct {
 	Number int           // number of traces to retain; 0 if the directive is absent, which selects the default
 	Slow   time.Duration // also trace requests that take at least this long; 0 disables
 	If     Text          // if= parameter: also trace requests for which it is neither empty nor "0"
-	Off    bool          `fingerprint:"omitzero"`
+	Off    bool
 }
 
 // maxTracedRequests bounds the memory used for traces.

@@ -132,6 +132,7 @@ func (s *blockScope) applyDirective(d *Directive) error {
 	if err != nil {
 		return err
 	}
+	d.spec = r
 	off := len(d.Args) == 1 && ascii.EqualFold(d.Args[0], "off")
 	if r.supportLevel == Refused && !(off && r.acceptedIfOff) {
 		s.refusedDirectives = append(s.refusedDirectives, refusedDirective{r, d})

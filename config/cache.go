@@ -22,8 +22,8 @@ type CachePath struct {
 	Purger      CacheThrottle
 	Purge       bool // purger=on
 
-	Kind     UpstreamKind `fingerprint:"omitzero"`
-	TempPath string       `fingerprint:"omitzero"` // fastcgi_, uwsgi_ or scgi_temp_path, depending on Kind; empty to use proxy_temp_path
+	Kind     UpstreamKind
+	TempPath string // fastcgi_, uwsgi_ or scgi_temp_path, depending on Kind; empty to use proxy_temp_path
 }
 
 // CacheThrottle limits the work rate of the cache manager, loader or purger. It holds proxy_cache_path parameters such
@@ -58,10 +58,10 @@ type CacheSettings struct {
 	RFC            bool  // proxy_cache_rfc: follow RFC 9111 where nginx deviates from it
 	// Heuristic is proxy_cache_heuristic: the maximum TTL to estimate from Last-Modified for a response that has no
 	// explicit one. Zero disables the estimate.
-	Heuristic time.Duration `fingerprint:"omitzero"`
+	Heuristic time.Duration
 	Store     ProxyStore
 
-	PurgeMethod *PurgeMethod `fingerprint:"omitzero"` // nil if no method purges
+	PurgeMethod *PurgeMethod // nil if no method purges
 }
 
 // CacheValid is the TTL for responses with a given status that specify no freshness lifetime themselves.

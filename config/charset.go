@@ -1,7 +1,6 @@
 package config
 
 import (
-	"reflect"
 	"slices"
 	"strconv"
 	"unicode/utf8"
@@ -17,9 +16,6 @@ type CharsetSettings struct {
 	Types    MediaTypes
 	Sets     *Charsets // charset names and charset_map tables of the whole http block
 }
-
-// IsZero reports whether all settings have their default values.
-func (c CharsetSettings) IsZero() bool { return reflect.DeepEqual(c, defaultCharsetSettings()) }
 
 // Charsets holds the character sets named in an http block and their conversion tables.
 type Charsets struct {

@@ -35,7 +35,7 @@ type DiscoveryProvider struct {
 	LocalityMeta string // the key of Consul's service or node metadata that holds a locality
 
 	// KeepNotFound keeps an upstream's servers when their service is no longer registered.
-	KeepNotFound bool `fingerprint:"omitzero"`
+	KeepNotFound bool
 }
 
 // InCluster reports whether the provider is the API server of the Kubernetes cluster in which weir runs. Address is then only
@@ -60,11 +60,11 @@ func (m *Main) FindProvider(name string) *DiscoveryProvider {
 // other lines.
 type ServiceSelector struct {
 	Provider   string `json:"provider"`
-	Tags       string `json:"tags,omitempty"`                             // Consul: required tags, sorted and separated by commas
-	Datacenter string `json:"datacenter,omitempty"`                       // used only by Consul
-	Namespace  string `json:"namespace,omitempty"`                        // used only by Kubernetes
-	Port       string `json:"port,omitempty"`                             // Kubernetes: the name of a Service port, or a target port number
-	IPFamily   string `json:"ip_family,omitempty" fingerprint:"omitzero"` // IPv4Only, IPv6Only, BothIPFamilies or empty
+	Tags       string `json:"tags,omitempty"`       // Consul: required tags, sorted and separated by commas
+	Datacenter string `json:"datacenter,omitempty"` // used only by Consul
+	Namespace  string `json:"namespace,omitempty"`  // used only by Kubernetes
+	Port       string `json:"port,omitempty"`       // Kubernetes: the name of a Service port, or a target port number
+	IPFamily   string `json:"ip_family,omitempty"`  // IPv4Only, IPv6Only, BothIPFamilies or empty
 }
 
 // The values of the server parameter ip_family. Without it, only a dual-stack pod is restricted to one family, IPv4.

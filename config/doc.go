@@ -13,8 +13,7 @@
 // setters and checks. allSpecs joins the tables. Directives that weir does not need are in ignored.go, and those of
 // features that it lacks in unsupported.go.
 //
-// Nodes compare a hash of the model to detect configuration drift, also with older versions. The hash depends on the
-// order of struct fields, so never reorder them, and tag new fields with fingerprint:"omitzero".
+// Nodes compare hashes of the parsed directives to detect configuration drift (fingerprint.go, normalize.go).
 //
 // Settings are inherited by copying. Each http, server, location, if and limit_except block embeds a Settings. A child
 // block starts with a copy of its parent's final Settings and then applies its own directives, so all simple directives

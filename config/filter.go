@@ -19,15 +19,15 @@ type FilterSettings struct {
 	AddTrailerInherit HeaderInheritMode // add_trailer_inherit; already applied to AddTrailers
 	Expires           Expires
 
-	Charset  CharsetSettings     `fingerprint:"omitzero"`
-	Sub      SubFilterSettings   `fingerprint:"omitzero"`
-	Coding   CompressionSettings `fingerprint:"omitzero"`
-	SSI      SSISettings         `fingerprint:"omitzero"`
-	Addition AdditionSettings    `fingerprint:"omitzero"`
+	Charset  CharsetSettings
+	Sub      SubFilterSettings
+	Coding   CompressionSettings
+	SSI      SSISettings
+	Addition AdditionSettings
 
 	// Header edits from the headers-more directives. Edits from outer blocks come first.
-	ResponseHeaderEdits []HeaderEdit `fingerprint:"omitzero"`
-	RequestHeaderEdits  []HeaderEdit `fingerprint:"omitzero"`
+	ResponseHeaderEdits []HeaderEdit
+	RequestHeaderEdits  []HeaderEdit
 }
 
 // AddHeader is one add_header or add_trailer.

@@ -15,7 +15,7 @@ type Geo struct {
 	Ranges    bool
 	Proxies   []netip.Prefix
 	Recursive bool
-	Volatile  bool       `fingerprint:"omitzero"`
+	Volatile  bool
 	Entries   []GeoEntry // entries left after "delete" lines; where ranges overlap, the later one wins
 }
 

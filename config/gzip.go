@@ -1,9 +1,6 @@
 package config
 
-import (
-	"reflect"
-	"slices"
-)
+import "slices"
 
 // This file holds the settings and directives for content codings: gzip, Brotli and Zstandard.
 
@@ -17,7 +14,7 @@ type CompressionSettings struct {
 	GzipDisable      []*Regex
 	GzipDisableMSIE6 bool
 	Gunzip           bool
-	BrotliWindow     int64 `fingerprint:"omitzero"` // Brotli window size in bytes; 0 selects the default
+	BrotliWindow     int64 // Brotli window size in bytes; 0 selects the default
 }
 
 // CompressorSettings holds the settings of one content coding.
@@ -54,10 +51,6 @@ const (
 	GzipProxiedAuth
 	GzipProxiedAny
 )
-
-// IsZero reports whether all settings have their default values. If so, the configuration hash that nodes compare omits
-// them, and so matches that of older binaries, which lack these settings.
-func (c CompressionSettings) IsZero() bool { return reflect.DeepEqual(c, defaultCompressionSettings()) }
 
 func defaultCompressionSettings() CompressionSettings {
 	coding := func(level int) CompressorSettings {

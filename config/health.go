@@ -25,7 +25,7 @@ type HealthCheck struct {
 	GRPCService string // service name in the gRPC health check; empty checks the whole server
 	GRPCStatus  int    // status that counts as healthy if the server lacks the gRPC health service; 0 for none
 
-	UDP bool `fingerprint:"omitzero"` // stream only: check with a datagram instead of a connection
+	UDP bool // stream only: check with a datagram instead of a connection
 
 	KeepaliveTime time.Duration // how long checks reuse a connection; 0 disables reuse
 }

@@ -5,8 +5,8 @@ type HTTP struct {
 	Pos Pos
 	Settings
 	ServerSettings
-	GeoIPSettings  `fingerprint:"omitzero"`
-	KeyvalSettings `fingerprint:"omitzero"`
+	GeoIPSettings
+	KeyvalSettings
 
 	Servers      []*Server
 	Upstreams    []*Upstream
@@ -16,16 +16,16 @@ type HTTP struct {
 	Matches      []*Match     // match blocks for health checks
 	LogFormats   []*LogFormat // the predefined "combined" format first, then the configured ones
 	CachePaths   []*CachePath
-	JWTVariables []JWTVariable        `fingerprint:"omitzero"`
-	LimitZones   []*LimitZone         `fingerprint:"omitzero"`
-	Trace        RequestTraceSettings `fingerprint:"omitzero"`
-	Stream       StreamSettings       `fingerprint:"omitzero"` // stream block only
+	JWTVariables []JWTVariable
+	LimitZones   []*LimitZone
+	Trace        RequestTraceSettings
+	Stream       StreamSettings // stream block only
 
 	StickyKeys        []StickyKey // keys for sticky cookies; only the first is used to encrypt
 	StickyAcceptNginx TriStateFlag
 
-	OTel OTel `fingerprint:"omitzero"`
-	ACME ACME `fingerprint:"omitzero"`
+	OTel OTel
+	ACME ACME
 }
 
 // setHTTP walks the http block. It starts from nginx's defaults, except for the error logs, which it inherits from the

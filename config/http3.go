@@ -23,10 +23,6 @@ type HTTP3 struct {
 
 func defaultHTTP3() HTTP3 { return HTTP3{MaxStreams: 128, StreamBufferSize: 64 << 10} }
 
-// IsZero reports whether all settings have their defaults, in which case the configuration hash that nodes compare
-// omits them.
-func (h HTTP3) IsZero() bool { return h == defaultHTTP3() }
-
 const (
 	maxHTTP3Streams          = 1 << 20
 	maxHTTP3StreamBufferSize = 1 << 30
@@ -116,8 +112,7 @@ func (b *builder) checkQUIC() {
 	b.stripHTTP3AltSvc()
 }
 
-// discardHTTP3Settings discards the HTTP/3 settings of a block without QUIC addresses, so that the configuration hash,
-// which nodes compare, matches that of weir versions without HTTP/3.
+// discardHTTP3Settings discards the HTTP/3 settings of a block without QUIC addresses, so that they have no effect.
 func (h *HTTP) discardHTTP3Settings() {
 	h.HTTP3 = defaultHTTP3()
 	for _, srv := range h.Servers {

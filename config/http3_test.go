@@ -60,14 +60,14 @@ func TestInvalidListenQUIC(t *testing.T) {
 	}
 }
 
-// Without a QUIC address, the HTTP/3 settings must not change the fingerprint, and Alt-Svc may refer to a proxy in front.
+// Without a QUIC address, the HTTP/3 settings are discarded, and Alt-Svc may refer to a proxy in front.
 func TestHTTP3SettingsWithoutQUIC(t *testing.T) {
 	t.Parallel()
 	cfg, err := loadText("http { ssl_early_data on; server { quic_retry on; add_header Alt-Svc h3=:443; } }")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if srv := cfg.HTTP.Servers[0]; !cfg.HTTP.HTTP3.IsZero() || !srv.HTTP3.IsZero() || len(srv.AddHeaders) != 1 {
+	if srv := cfg.HTTP.Servers[0]; cfg.HTTP.HTTP3 != defaultHTTP3() || srv.HTTP3 != defaultHTTP3() || len(srv.AddHeaders) != 1 {
 		t.Errorf("settings %+v, headers %v", srv.HTTP3, srv.AddHeaders)
 	}
 }

@@ -30,7 +30,7 @@ type KeyvalZone struct {
 	Timeout time.Duration // entry TTL; 0 means no expiry
 	Type    KeyvalType
 	Sync    bool // entries are replicated to all cluster nodes
-	Stream  bool `fingerprint:"omitzero"` // declared in the stream block
+	Stream  bool // declared in the stream block
 }
 
 // Keyval is a keyval directive: a variable whose value is looked up by key.

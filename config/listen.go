@@ -23,10 +23,10 @@ type Listen struct {
 	SSL           bool
 	HTTP2         bool // set by the deprecated "listen ... http2" parameter
 	ProxyProtocol bool
-	UDP           bool `fingerprint:"omitzero"`
+	UDP           bool
 	Options       ListenOptions
 	OptionsSet    bool // this directive sets socket options, which apply to all servers on the address
-	QUIC          bool `fingerprint:"omitzero"` // HTTP/3; UDP is set too
+	QUIC          bool // HTTP/3; UDP is set too
 }
 
 // ListenOptions holds the socket options of a listen directive.

@@ -93,6 +93,9 @@ func Load(opts Options) (*Config, error) {
 		cfg.ErrorLogs = []ErrorLog{{Stderr: true, Level: "error"}}
 	}
 	b.buildModel(tree)
+	if len(cfg.Errors) == 0 {
+		cfg.Fingerprint = fingerprintOf(cfg, tree)
+	}
 	return b.finish()
 }
 

@@ -43,21 +43,20 @@ type Location struct {
 	// Without one, static files are served.
 	Proxy           *ProxyPass
 	StubStatus      bool
-	Ready           bool            `fingerprint:"omitzero"` // "ready" directive: serve the readiness probe
-	Live            bool            `fingerprint:"omitzero"` // "live" directive: serve the liveness probe
-	EmptyGIF        bool            `fingerprint:"omitzero"`
-	PseudoStreaming PseudoStreaming `fingerprint:"omitzero"`
-	API             APIAccess       `fingerprint:"omitzero"`
-	APIDetails      bool            `fingerprint:"omitzero"` // api details=on
-	Metrics         bool            `fingerprint:"omitzero"`
-	Dashboard       bool            `fingerprint:"omitzero"`
+	Ready           bool // "ready" directive: serve the readiness probe
+	Live            bool // "live" directive: serve the liveness probe
+	EmptyGIF        bool
+	PseudoStreaming PseudoStreaming
+	API             APIAccess
+	APIDetails      bool // api details=on
+	Metrics         bool
+	Dashboard       bool
 
 	HealthChecks []HealthCheck // active health checks of the upstream that Proxy names
 
-	Pending  string // always empty; kept so that the configuration hash matches that of older binaries
 	Internal bool
 
-	CachePurge *PurgeLocation `fingerprint:"omitzero"` // another content handler: proxy_cache_purge ZONE KEY
+	CachePurge *PurgeLocation // another content handler: proxy_cache_purge ZONE KEY
 }
 
 // locationDirectives returns the location block and the content handlers that have no settings.

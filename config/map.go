@@ -18,7 +18,7 @@ type Map struct {
 	Hostnames bool
 	Volatile  bool
 	Entries   []MapEntry // in source order, excluding default
-	Numeric   bool       `fingerprint:"omitzero"` // num_map: the keys are numbers
+	Numeric   bool       // num_map: the keys are numbers
 }
 
 // MapEntry is one line of a map block.
@@ -28,7 +28,7 @@ type MapEntry struct {
 	Regex *Regex // nil for a plain key
 	Value Text
 
-	Low, High uint64 `fingerprint:"omitzero"` // num_map only: the range that the entry matches
+	Low, High uint64 // num_map only: the range that the entry matches
 }
 
 func mapDirectives() []directiveSpec {

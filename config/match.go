@@ -13,7 +13,7 @@ type Match struct {
 	Headers []MatchHeader
 	Body    *MatchBody   // nil accepts any body
 	Require []Text       // "require" test: every value must be non-empty and not "0"
-	Session *StreamMatch `fingerprint:"omitzero"` // the send and expect tests of a stream match block; the other tests are then unused
+	Session *StreamMatch // the send and expect tests of a stream match block; the other tests are then unused
 }
 
 // StreamMatch is a stream match block: the bytes to send and the bytes to expect.

@@ -46,7 +46,7 @@ type BalancingMethod struct {
 	Time       LeastTimeMetric // metric for least_time and "random two"; with "random two", LeastTimeNone means least_conn
 	Inflight   bool            // for LeastTime: include unfinished requests in the measurement
 
-	ScaleRing bool `fingerprint:"omitzero"` // for Consistent: the weights are too large for a hash ring like nginx's
+	ScaleRing bool // for Consistent: the weights are too large for a hash ring like nginx's
 }
 
 // LeastTimeMetric is what least_time measures.

@@ -24,9 +24,6 @@ type MP4Settings struct {
 	RateAfter   time.Duration
 }
 
-// IsZero reports whether all settings have their default values.
-func (f MP4Settings) IsZero() bool { return f == defaultMP4Settings() }
-
 func defaultMP4Settings() MP4Settings {
 	return MP4Settings{MaxMoovSize: 10 << 20, RateAfter: time.Minute}
 }

@@ -26,8 +26,8 @@ type OTelExporter struct {
 	Interval           time.Duration
 	BatchSize          int // maximum number of spans per batch
 	BatchCount         int
-	HTTPPath           string `fingerprint:"omitzero"` // URL path for OTLP/HTTP; empty for OTLP/gRPC
-	MaxConcurrency     int    `fingerprint:"omitzero"` // exports in flight; 0 selects the default
+	HTTPPath           string // URL path for OTLP/HTTP; empty for OTLP/gRPC
+	MaxConcurrency     int    // exports in flight; 0 selects the default
 }
 
 // OTelTracing holds the OpenTelemetry settings of a location.

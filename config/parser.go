@@ -19,10 +19,11 @@ type Directive struct {
 	Name         string
 	Args         []string
 	Pos          Pos
-	Open         bool         // a block follows the arguments
-	Block        []*Directive // contents of the block
-	End          Pos          // position of the closing brace
-	argsWithVars []Text       // arguments that were parsed as text with variables
+	Open         bool           // a block follows the arguments
+	Block        []*Directive   // contents of the block
+	End          Pos            // position of the closing brace
+	argsWithVars []Text         // arguments that were parsed as text with variables
+	spec         *directiveSpec // set by the builder; nil in a block with its own syntax, such as map
 }
 
 // parser builds the directive tree from the main file and its includes.

@@ -46,12 +46,12 @@ type ProxySettings struct {
 
 	IgnoreClientAbort bool
 	Bind              ProxyBind
-	BindDynamic       bool   `fingerprint:"omitzero"` // evaluate the proxy_bind address again for each upstream attempt
-	Allow             []Text `fingerprint:"omitzero"` // proxy_allow_upstream: try a server only if all values are non-empty and not "0"
+	BindDynamic       bool   // evaluate the proxy_bind address again for each upstream attempt
+	Allow             []Text // proxy_allow_upstream: try a server only if all values are non-empty and not "0"
 	SocketKeepalive   bool
 	TLS               ProxyTLS
 	Cache             CacheSettings
-	CGI               CGISettings `fingerprint:"omitzero"`
+	CGI               CGISettings
 }
 
 // HTTPVersion is the HTTP version used for upstream requests.
@@ -69,7 +69,7 @@ type SetHeader struct {
 	Pos        Pos
 	Name       string
 	Value      Text
-	IfNotEmpty bool `fingerprint:"omitzero"` // omit the parameter if its value is empty
+	IfNotEmpty bool // omit the parameter if its value is empty
 }
 
 // ProxyRedirect is one proxy_redirect other than off.

@@ -21,7 +21,7 @@ type ProxyPass struct {
 
 	// UpstreamSettings holds the fastcgi_*, uwsgi_* or scgi_* settings. It is nil for other protocols;
 	// Location.UpstreamSettings works for all of them.
-	UpstreamSettings *ProxySettings `fingerprint:"omitzero"`
+	UpstreamSettings *ProxySettings
 }
 
 // Scheme returns the URL scheme, such as "https://".

@@ -14,8 +14,8 @@ type ProxyTLS struct {
 	CRL                string
 	Verify             bool
 	VerifyDepth        int
-	Curves             string       `fingerprint:"omitzero"` // elliptic curves to offer; only an ssl_conf_command can set them
-	Commands           []SSLCommand `fingerprint:"omitzero"` // ssl_conf_command entries; already applied to the other fields
+	Curves             string       // elliptic curves to offer; only an ssl_conf_command can set them
+	Commands           []SSLCommand // ssl_conf_command entries; already applied to the other fields
 	Pos                ProxyTLSDirectivePositions
 }
 

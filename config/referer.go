@@ -20,7 +20,7 @@ type RefererPattern struct {
 	// Regex matches the Referer URL without its scheme.
 	Regex *Regex
 	// HostOnly is set for a regular expression from server_name, which matches the host alone.
-	HostOnly bool `fingerprint:"omitzero"`
+	HostOnly bool
 }
 
 // refererDirectives returns the directives behind $invalid_referer.

@@ -19,8 +19,8 @@ type Set struct {
 	Pos      Pos
 	Name     string // variable, without $
 	Value    Text
-	Escape   bool `fingerprint:"omitzero"` // percent-encode the value
-	Unescape bool `fingerprint:"omitzero"` // percent-decode the value
+	Escape   bool // percent-encode the value
+	Unescape bool // percent-decode the value
 }
 
 // RewriteFlag is the last argument of rewrite.

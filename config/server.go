@@ -18,17 +18,17 @@ type Server struct {
 	Locations []*Location  // in source order
 	Rewrite   []RewriteInstruction
 	TryFiles  *TryFiles // applies to requests that match no location
-	QUIC      Pos       `fingerprint:"omitzero"` // position of the last "listen … quic"
+	QUIC      Pos       // position of the last "listen … quic"
 
-	StatusZone string       `fingerprint:"omitzero"` // status_zone that counts the server's requests; optional
-	Stream     StreamServer `fingerprint:"omitzero"` // stream servers only
+	StatusZone string       // status_zone that counts the server's requests; optional
+	Stream     StreamServer // stream servers only
 
-	Tunnel    *ProxyPass `fingerprint:"omitzero"` // tunnel_pass for requests that match no location
-	HasTunnel bool       `fingerprint:"omitzero"` // the server or one of its locations has a tunnel_pass (CONNECT forward proxy)
+	Tunnel    *ProxyPass // tunnel_pass for requests that match no location
+	HasTunnel bool       // the server or one of its locations has a tunnel_pass (CONNECT forward proxy)
 
-	ACMECertificateID string `fingerprint:"omitzero"` // ID of an element of Config.ACMECertificates, or empty
+	ACMECertificateID string // ID of an element of Config.ACMECertificates, or empty
 
-	firstQUICListenErr error `fingerprint:"omitzero"` // the first error in a "listen … quic" directive, until checkQUIC reports it
+	firstQUICListenErr error // the first error in a "listen … quic" directive, until checkQUIC reports it
 }
 
 // ServerSettings holds the settings that servers inherit from http but locations do not. They are needed before the
@@ -43,7 +43,7 @@ type ServerSettings struct {
 	IgnoreInvalidHeaders   bool
 	UnderscoresInHeaders   bool
 	MergeSlashes           bool
-	HTTP3                  HTTP3 `fingerprint:"omitzero"`
+	HTTP3                  HTTP3
 }
 
 func defaultServerSettings() ServerSettings {

@@ -32,7 +32,7 @@ type ServerParams struct {
 	MaxFails    int           `json:"max_fails"`           // failures that mark the server unavailable; 0 disables
 	FailTimeout time.Duration `json:"fail_timeout"`
 	SlowStart   time.Duration `json:"slow_start,omitempty"` // ramp-up time to full weight; 0 disables
-	Route       string        `json:"route,omitempty" fingerprint:"last"`
+	Route       string        `json:"route,omitempty"`
 	Backup      bool          `json:"backup,omitempty"`
 	Down        bool          `json:"down,omitempty"`
 	Drain       bool          `json:"drain,omitempty"` // accept only requests of existing sticky sessions

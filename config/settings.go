@@ -11,8 +11,8 @@ import (
 // lists with the original, so lists must be replaced, never modified in place.
 type Settings struct {
 	Root        Root
-	Symlinks    SymlinkPolicy `fingerprint:"omitzero"`
-	Index       []Text        // index.html by default
+	Symlinks    SymlinkPolicy
+	Index       []Text // index.html by default
 	DefaultType string
 	Types       map[string]string // maps a lower-case file extension, without the dot, to a media type
 
@@ -21,15 +21,15 @@ type Settings struct {
 	AccessRules         []AccessRule // allow and deny in order
 	SatisfyAny          bool
 	RealIP              RealIP
-	SubrequestSettings  `fingerprint:"omitzero"`
-	AuthSettings        `fingerprint:"omitzero"`
+	SubrequestSettings
+	AuthSettings
 
 	ClientMaxBodySize        int64 // maximum request body size in bytes; 0 is unlimited
 	ClientBodyBufferSize     int64
 	ClientBodyTimeout        time.Duration
 	ClientBodyTempPath       TempPath
 	ClientBodyInSingleBuffer bool
-	BodyFile                 BodyInFileMode `fingerprint:"omitzero"`
+	BodyFile                 BodyInFileMode
 
 	HTTP2ChunkSize          int64
 	SendTimeout             time.Duration
@@ -54,21 +54,21 @@ type Settings struct {
 	ChunkedTransferEncoding bool
 
 	FilterSettings
-	Listing       `fingerprint:"omitzero"`
-	UserID        UserID          `fingerprint:"omitzero"`
-	Browsers      BrowserSettings `fingerprint:"omitzero"`
-	LimitSettings `fingerprint:"omitzero"`
-	MP4           MP4Settings `fingerprint:"omitzero"`
-	EarlyHints    []Text      // forward 103 Early Hints if all values are non-empty and not "0"
+	Listing
+	UserID   UserID
+	Browsers BrowserSettings
+	LimitSettings
+	MP4        MP4Settings
+	EarlyHints []Text // forward 103 Early Hints if all values are non-empty and not "0"
 
-	LocationZone string `fingerprint:"omitzero"` // status zone that counts the location's requests; optional
+	LocationZone string // status zone that counts the location's requests; optional
 
 	LogNotFound bool
 	AccessLogs  []AccessLog // empty if access logging is off
 	ErrorLogs   []ErrorLog  // never empty inside http
 
-	ErrorLogTags []NamedText `fingerprint:"omitzero"`
-	Tracing      OTelTracing `fingerprint:"omitzero"`
+	ErrorLogTags []NamedText
+	Tracing      OTelTracing
 
 	Resolver        *Resolver // nil if none is set
 	ResolverTimeout time.Duration
@@ -76,9 +76,9 @@ type Settings struct {
 	ProxySettings *ProxySettings
 	GRPCSettings  *ProxySettings
 
-	TunnelSettings *ProxySettings `fingerprint:"omitzero"` // nil if no tunnel_* directive applies
+	TunnelSettings *ProxySettings // nil if no tunnel_* directive applies
 
-	FastCGIScript FastCGIScript `fingerprint:"omitzero"`
+	FastCGIScript FastCGIScript
 	OpenFileCache OpenFileCache
 }
 

@@ -1,7 +1,5 @@
 package config
 
-import "reflect"
-
 // SSISettings holds the server side includes settings.
 type SSISettings struct {
 	On           bool
@@ -10,9 +8,6 @@ type SSISettings struct {
 	LastModified bool  // preserve the Last-Modified header
 	ValueLength  int64 // ssi_value_length: maximum length of a parameter value in an SSI command
 }
-
-// IsZero reports whether all settings have their default values.
-func (s SSISettings) IsZero() bool { return reflect.DeepEqual(s, defaultSSISettings()) }
 
 func defaultSSISettings() SSISettings {
 	return SSISettings{Types: MediaTypes{"text/html"}, ValueLength: 255}

@@ -154,7 +154,7 @@ type SymlinkPolicy struct {
 	From Text // from= parameter: a path prefix in which symlinks are not checked
 	// Servable holds the only directories from which the cluster's shared configuration may serve files; symlinks
 	// cannot lead outside them. It is nil for a local configuration.
-	Servable *confine.Dirs `fingerprint:"omitzero"`
+	Servable *confine.Dirs
 }
 
 // SymlinkRule is the first argument of disable_symlinks.

@@ -30,8 +30,8 @@ type StreamSettings struct {
 	PrereadBufferSize int64
 	PrereadTimeout    time.Duration
 
-	MQTT           bool  `fingerprint:"omitzero"` // mqtt on: clients speak MQTT, starting with a CONNECT packet
-	MQTTBufferSize int64 `fingerprint:"omitzero"` // maximum size of the MQTT CONNECT packet; 0 uses nginx's default
+	MQTT           bool  // mqtt on: clients speak MQTT, starting with a CONNECT packet
+	MQTTBufferSize int64 // maximum size of the MQTT CONNECT packet; 0 uses nginx's default
 
 	CheckTimeout time.Duration // health_check_timeout
 	UploadRate   Text          // proxy_upload_rate, in bytes per second; 0 is unlimited
@@ -50,7 +50,7 @@ type StreamServer struct {
 
 	HealthChecks []HealthCheck // active health checks of the upstream that Proxy names
 
-	MQTTConnect MQTTConnect `fingerprint:"omitzero"`
+	MQTTConnect MQTTConnect
 }
 
 // MQTTConnect holds the mqtt_set_connect overrides for a client's CONNECT packet. A nil field keeps the client's value.

@@ -1,8 +1,6 @@
 package config
 
 import (
-	"reflect"
-
 	"github.com/weir-lb/weir/internal/ascii"
 )
 
@@ -13,9 +11,6 @@ type SubFilterSettings struct {
 	Types        MediaTypes
 	LastModified bool // preserve the Last-Modified header
 }
-
-// IsZero reports whether all settings have their default values.
-func (s SubFilterSettings) IsZero() bool { return reflect.DeepEqual(s, defaultSubFilterSettings()) }
 
 // SubFilter is one sub_filter.
 type SubFilter struct {

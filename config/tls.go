@@ -27,8 +27,8 @@ type TLS struct {
 	VerifyClient        VerifyClient
 	VerifyDepth         int
 	RejectHandshake     bool
-	OCSP                OCSP         `fingerprint:"omitzero"`
-	Commands            []SSLCommand `fingerprint:"omitzero"` // ssl_conf_command entries; already applied to the other fields
+	OCSP                OCSP
+	Commands            []SSLCommand // ssl_conf_command entries; already applied to the other fields
 	Pos                 TLSDirectivePositions
 }
 

@@ -13,7 +13,7 @@ import (
 type Upstream struct {
 	Pos       Pos
 	Name      string
-	Stream    bool   `fingerprint:"omitzero"` // declared in the stream block
+	Stream    bool   // declared in the stream block
 	Zone      string // name of the shared memory zone; empty if none
 	ZoneSize  int64  // bytes; 0 if this block does not specify the size
 	Method    BalancingMethod
@@ -32,14 +32,14 @@ type Upstream struct {
 	Resolver        *Resolver
 	ResolverTimeout time.Duration
 
-	Release     CanarySettings   `fingerprint:"omitzero"`
-	Outlier     OutlierDetection `fingerprint:"omitzero"`
-	RetryBudget RetryBudget      `fingerprint:"omitzero"`
+	Release     CanarySettings
+	Outlier     OutlierDetection
+	RetryBudget RetryBudget
 
 	// CheckServers has a synthetic virtual server, without listeners, for each health_check in the upstream block; see
 	// setUpstreamHealthCheck.
-	CheckServers   []*Server          `fingerprint:"omitzero"`
-	PreferLocality LocalityPreference `fingerprint:"omitzero"`
+	CheckServers   []*Server
+	PreferLocality LocalityPreference
 }
 
 // UpstreamServer is one server line of an upstream, with its parsed address.
@@ -54,8 +54,8 @@ type UpstreamServer struct {
 	Resolve bool
 	Service string
 
-	Discovery ServiceSelector `fingerprint:"omitzero"`
-	Locality  string          `fingerprint:"omitzero"`
+	Discovery ServiceSelector
+	Locality  string
 }
 
 // Keepalive holds the keepalive* directives of an upstream.

@@ -6,7 +6,7 @@ import "slices"
 // directives that configure it.
 type UpstreamKind uint8
 
-// Values of UpstreamKind. They must not change, because they are part of the configuration hash that nodes compare.
+// Values of UpstreamKind.
 const (
 	KindHTTP UpstreamKind = iota
 	KindGRPC

@@ -19,6 +19,8 @@ type healthReport struct {
 	ConfigLoaded time.Time     `json:"configuration_since"`
 	Clock        time.Time     `json:"clock,omitzero"` // the node's wall clock when it made the report
 	Quorum       bool          `json:"quorum,omitempty"`
+
+	FingerprintVersion int `json:"fingerprint_version,omitempty"` // the node compares its configuration only within this version
 }
 
 // healthTimeout is how long Health waits for a node's report. That node may itself spend cluster.RPCTimeout querying
@@ -151,14 +153,15 @@ func missingNodeProblem(now time.Time, m MissingNode) Problem {
 
 // mergeFindings returns each problem once, with its worst severity, its earliest start and the nodes that observe it.
 func mergeFindings(reports []healthReport, nodes []string) (list []Problem) {
-	reference, merged := reportWithMostCommonConfig(reports), map[string]*nodeProblem{}
+	references := reportsWithMostCommonConfig(reports)
+	merged := map[string]*nodeProblem{}
 	quorum := slices.ContainsFunc(reports, func(r healthReport) bool { return r.Quorum })
 	for i, r := range reports {
 		for _, f := range r.Findings {
 			switch {
 			case f.Kind == KindNoQuorum && quorum: // only this node lacks the leader; unless it is starting, the others report it as out of sync
 				continue
-			case f.Kind == KindConfigDrift && i != reference, f.Kind == KindNodeOutOfSync && nodeConfirmsOutOfSync(reports, nodes, &f):
+			case f.Kind == KindConfigDrift && i != references[r.FingerprintVersion], f.Kind == KindNodeOutOfSync && nodeConfirmsOutOfSync(reports, nodes, &f):
 				continue
 			case f.Kind == KindNodeDraining && f.Object != nodes[i] && slices.Contains(nodes, f.Object): // skip a secondhand report from gossip, which may lag; the draining node sent its own
 				continue
@@ -193,10 +196,11 @@ func (f *nodeProblem) merge(o *nodeProblem) {
 	}
 }
 
-// reportWithMostCommonConfig returns the index of the first health report whose node has the most common configuration.
-// Each node compares the other nodes' configurations with its own, so the summary takes configuration drift only from
-// that report.
-func reportWithMostCommonConfig(reports []healthReport) int {
+// reportsWithMostCommonConfig returns, for each fingerprint version, the index of the first health report whose node has the most
+// common configuration. Each node compares the other nodes' configurations with its own, so the summary takes configuration drift
+// only from those reports.
+func reportsWithMostCommonConfig(reports []healthReport) map[int]int {
+	references := map[int]int{}
 	differing := make([]int, len(reports))
 	for i, r := range reports {
 		for _, f := range r.Findings {
@@ -204,8 +208,11 @@ func reportWithMostCommonConfig(reports []healthReport) int {
 				differing[i]++
 			}
 		}
+		if best, found := references[r.FingerprintVersion]; !found || differing[i] < differing[best] {
+			references[r.FingerprintVersion] = i
+		}
 	}
-	return slices.Index(differing, slices.Min(differing))
+	return references
 }
 
 // nodeConfirmsOutOfSync reports whether the node that f describes as out of sync lists the same cause in its own health

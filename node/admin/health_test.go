@@ -229,3 +229,17 @@ func TestMergeSeries(t *testing.T) {
 		t.Errorf("by node: got %d series", len(got))
 	}
 }
+
+// During a rolling upgrade, a node that compares its configuration with nobody's must not hide the drift among the others.
+func TestSummaryReportsDriftWithinEachFingerprintVersion(t *testing.T) {
+	t.Parallel()
+	report := func(version int, diffs ...string) healthReport {
+		o := nodeHealthSnapshot{now: noon, status: Status{Cluster: &ClusterStatus{Quorum: true, ConfigDiffs: diffs}}}
+		return healthReport{Findings: o.evaluate(), FingerprintVersion: version}
+	}
+	reports := []healthReport{report(0), report(1, "lb3: x"), report(1, "lb2: x")}
+	h := summarizeHealth(noon, reports, Coverage{Nodes: []string{"lb1", "lb2", "lb3"}}, nil)
+	if got := describeProblems(h.Problems); got != "warning configuration differs on node lb3: x" {
+		t.Errorf("got %q", got)
+	}
+}

@@ -121,7 +121,7 @@ func (o *etagCache) etag(e *upstreamEditor) string {
 		if len(o.serverLineHashes) > 1000 || o.serverLineHashes == nil { // reset the cache: at this size, most entries belong to replaced configurations
 			o.serverLineHashes = map[*config.Upstream]uint64{}
 		}
-		hash = statesync.HashConfig(e.conf.Servers)
+		hash = statesync.HashServerLines(e.conf.Servers)
 		o.serverLineHashes[e.conf] = hash
 	}
 	if e.conf.State != "" { // leave the server lines out of the ETag: they come from a state file that each node rewrites

@@ -74,7 +74,14 @@ func (svc *Service) RunMonitor(stop <-chan struct{}) {
 // localHealthReport returns this node's part of the health summary.
 func (m *monitor) localHealthReport() healthReport {
 	findings, quorum := m.checkLocalHealth(true)
-	return healthReport{findings, m.svc.fileCertificates(), m.svc.nodeInfo().ConfigLoaded, time.Now().Round(0), quorum}
+	return healthReport{
+		Findings:           findings,
+		Certificates:       m.svc.fileCertificates(),
+		ConfigLoaded:       m.svc.nodeInfo().ConfigLoaded,
+		Clock:              time.Now().Round(0),
+		Quorum:             quorum,
+		FingerprintVersion: config.FingerprintVersion,
+	}
 }
 
 // queryOutOfSyncNodes returns the reason for each node that is out of sync with the cluster, by node ID. It queries the

@@ -34,7 +34,11 @@ const (
 
 // registerRPCs makes the cluster serve the admin RPCs of other nodes.
 func (svc *Service) registerRPCs() {
-	svc.cluster.HandleJSON(rpcNodeInfo, func(context.Context, string) (any, error) { return svc.nodeInfo(), nil })
+	svc.cluster.HandleJSON(rpcNodeInfo, func(ctx context.Context, _ string) (any, error) {
+		info := svc.nodeInfo()
+		info.ConfigHash = svc.opts.Syncer.ConfigHashFor(cluster.CallerID(ctx))
+		return info, nil
+	})
 	svc.cluster.HandleJSON(rpcPeerHealthView, func(context.Context, string) (any, error) { return svc.localPeerHealthView(), nil })
 	svc.cluster.HandleJSON(rpcAPIGet, func(ctx context.Context, path string) (any, error) { return svc.localAPIGet(ctx, path) })
 	svc.cluster.HandleJSON(rpcProcessStatus, func(_ context.Context, body string) (any, error) { return svc.handleProcessStatusRPC(body) })
@@ -65,6 +69,7 @@ func (svc *Service) QueryNodes(ctx context.Context) []Node {
 	svc.cluster.CallAll(ctx, rpcNodeInfo, func(id string, body []byte, err error) {
 		var info NodeInfo
 		if dead[id] = errors.Is(err, syscall.ECONNREFUSED); err == nil && cluster.DecodeResponse(body, &info) == nil {
+			info.ConfigHash = svc.opts.Syncer.ComparableConfigHash(id, info.ConfigHash)
 			infos[id] = info
 		}
 	})

@@ -39,8 +39,16 @@ func (c *Cluster) HandleMembersOnly(method string, h func(ctx context.Context, b
 		if !c.IsMember(from) {
 			return nil, ErrNotMember
 		}
-		return h(ctx, body)
+		return h(context.WithValue(ctx, callerIDKey{}, from.ID), body)
 	})
+}
+
+type callerIDKey struct{}
+
+// CallerID returns the ID of the calling node, given the context of a handler registered with HandleMembersOnly or HandleJSON.
+func CallerID(ctx context.Context) string {
+	id, _ := ctx.Value(callerIDKey{}).(string)
+	return id
 }
 
 // HandleJSON is like HandleMembersOnly, but encodes the handler's result as JSON. The calling node decodes it with

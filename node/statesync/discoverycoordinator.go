@@ -152,7 +152,7 @@ func chooseResolverNodes(hash uint64, groups ...[]string) (first, second string)
 
 // queryHash returns a hash of a DNS query that is the same on all nodes.
 func queryHash(q state.DNSQuery) uint64 {
-	return HashConfig([]string{string(q.Upstream), q.Host, q.Service + q.Discovery.String()})
+	return hashStrings(string(q.Upstream), q.Host, q.Service+q.Discovery.String())
 }
 
 // isLeaderless reports whether there has been no leader for leaderlessTimeout.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -15,18 +16,31 @@ import (
 )
 
 // recordKindConfigHash is the gossip record, with key 0, in which each node publishes the hash of its configuration.
-const recordKindConfigHash = gossip.MinCustomRecordKind
+const recordKindConfigHash = gossip.MinCustomRecordKind + 2
+
+// rpcDirectiveHashes is the RPC method that returns a node's configFingerprint.
+const rpcDirectiveHashes = "config-directives"
 
 // configDrift tracks how other nodes' configurations differ from this node's.
 type configDrift struct {
 	localFingerprint       configFingerprint
-	configHashByNode       map[string][]byte // each other node's configuration hash, as published in gossip
-	diffsByNode            map[string]string // description of the differences, by node ID
-	fingerprintFetchFailed map[string]bool   // nodes whose configuration hashes could not be fetched
+	localRecord            []byte                   // localFingerprint as published in gossip; nil until a configuration is active
+	publishedByNode        map[string]publishedHash // by the ID of each other node
+	diffsByNode            map[string]string        // description of the differences, by node ID
+	fingerprintFetchFailed map[string]bool          // nodes whose configuration hashes could not be fetched
 }
 
-// RPCConfigFingerprint is the RPC method that returns a node's configuration fingerprint. Every version serves it.
-const RPCConfigFingerprint = "config"
+// publishedHash is the latest configuration hash that a node has published. Either value or legacyHash is set.
+type publishedHash struct {
+	bootCount  uint64
+	value      []byte // of the recordKindConfigHash record
+	legacyHash string // in the form of ConfigHash; see legacydrift.go
+}
+
+// isComparable reports whether the node computes its hash as this node does.
+func (p publishedHash) isComparable() bool {
+	return len(p.value) > 0 && p.value[0] == config.FingerprintVersion
+}
 
 // updateFingerprint publishes the hashes of a newly activated configuration and compares them with the other nodes', to
 // detect configuration drift.
@@ -34,57 +48,90 @@ func (f *Syncer) updateFingerprint(cfg *config.Config) {
 	if !f.isClustered() {
 		return
 	}
-	own := fingerprintOf(cfg)
-	own.Cluster = hashSharedClusterDirectives(f.cluster.Config()) // use the cluster block from startup; a reload does not change it
-	f.setLocalFingerprint(own)
-	f.putGossipRecord(recordKindConfigHash, 0, own.gossipRecordValue())
+	own := fingerprintOf(cfg, f.cluster.Config()) // use the cluster block from startup; a reload does not change it
+	record := own.gossipRecordValue()
+	f.setLocalFingerprint(own, record)
+	f.putGossipRecord(recordKindConfigHash, 0, record)
+	f.putGossipRecord(recordKindLegacyConfigHash, 0, []byte(legacyHashPlaceholder))
 }
 
-func (f *Syncer) setLocalFingerprint(own configFingerprint) {
+func (f *Syncer) setLocalFingerprint(own configFingerprint, record []byte) {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
 	f.configDrift.localFingerprint = own
-	for id := range f.configDrift.configHashByNode {
+	f.configDrift.localRecord = record
+	for id := range f.configDrift.publishedByNode {
 		f.startConfigComparison(id)
 	}
 }
 
-// ConfigHash identifies the active configuration. It is equal on nodes with the same load balancing configuration.
-func (f *Syncer) ConfigHash() string {
+func (f *Syncer) localFingerprint() configFingerprint {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
-	return fmt.Sprintf("%016x", f.configDrift.localFingerprint.combinedHash())
+	return f.configDrift.localFingerprint
 }
 
-// handleFingerprintRPC serves RPCConfig.
-func (f *Syncer) handleFingerprintRPC(context.Context, []byte) ([]byte, error) {
+func (f *Syncer) publishedHashOf(id string) publishedHash {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
-	return json.Marshal(f.configDrift.localFingerprint)
+	return f.configDrift.publishedByNode[id]
+}
+
+// ConfigHash identifies the active configuration. It is equal on nodes with the same load balancing configuration.
+func (f *Syncer) ConfigHash() string {
+	own := f.localFingerprint()
+	return fmt.Sprintf("%016x", own.combinedHash())
+}
+
+// ComparableConfigHash returns hash, the ConfigHash that node id has reported. If that node computes hashes differently, it returns
+// this node's instead, so that the node is not shown as different.
+func (f *Syncer) ComparableConfigHash(id, hash string) string {
+	if f.publishedHashOf(id).isComparable() {
+		return hash
+	}
+	return f.ConfigHash()
+}
+
+// hasIncomparableNode reports whether a live node's configuration may differ from this node's without being reported.
+func (f *Syncer) hasIncomparableNode() bool {
+	return f.isClustered() && slices.ContainsFunc(f.cluster.OtherAliveNodes(), func(id string) bool {
+		return !f.publishedHashOf(id).isComparable()
+	})
+}
+
+// handleDirectiveHashes serves rpcDirectiveHashes.
+func (f *Syncer) handleDirectiveHashes(context.Context, []byte) ([]byte, error) {
+	return json.Marshal(f.localFingerprint())
 }
 
 // onGossipRecords handles the configuration hashes that other nodes publish in gossip.
 func (f *Syncer) onGossipRecords(list []gossip.Record) {
 	for _, r := range list {
-		if r.Kind != recordKindConfigHash || len(r.Value) < 8 {
-			continue
+		f.driftMu.Lock()
+		stored := f.configDrift.storeRecord(r)
+		f.driftMu.Unlock()
+		if stored {
+			f.startConfigComparison(r.OriginNode)
 		}
-		f.setConfigHash(r.OriginNode, bytes.Clone(r.Value))
-		f.startConfigComparison(r.OriginNode)
 	}
 }
 
-func (f *Syncer) setConfigHash(id string, hash []byte) {
-	f.driftMu.Lock()
-	defer f.driftMu.Unlock()
-	f.configDrift.configHashByNode[id] = hash
-}
-
-// configHashes returns this node's fingerprint and the hash that node id has published.
-func (f *Syncer) configHashes(id string) (own configFingerprint, other []byte) {
-	f.driftMu.Lock()
-	defer f.driftMu.Unlock()
-	return f.configDrift.localFingerprint, f.configDrift.configHashByNode[id]
+// storeRecord stores r if it is a configuration hash, and reports whether it did. It ignores a record of a node's previous
+// process, which may have run another version.
+func (d *configDrift) storeRecord(r gossip.Record) bool {
+	published := publishedHash{bootCount: r.BootCount}
+	switch {
+	case r.BootCount < d.publishedByNode[r.OriginNode].bootCount:
+		return false
+	case r.Kind == recordKindConfigHash && len(r.Value) > 0:
+		published.value = bytes.Clone(r.Value)
+	case legacyHashIn(r) != "":
+		published.legacyHash = legacyHashIn(r)
+	default:
+		return false
+	}
+	d.publishedByNode[r.OriginNode] = published
+	return true
 }
 
 // retryConfigComparisons repeats the comparisons that failed.
@@ -101,34 +148,59 @@ func (f *Syncer) startConfigComparison(id string) {
 	go f.cluster.Tasks().Do("configuration comparison", func() { f.compareConfig(id) })
 }
 
+// configComparison holds what a comparison with another node started from.
+type configComparison struct {
+	own       configFingerprint
+	ownRecord []byte
+	other     publishedHash
+}
+
+func (f *Syncer) newConfigComparison(id string) configComparison {
+	f.driftMu.Lock()
+	defer f.driftMu.Unlock()
+	d := &f.configDrift
+	return configComparison{own: d.localFingerprint, ownRecord: d.localRecord, other: d.publishedByNode[id]}
+}
+
 // compareConfig compares a node's configuration with this node's and logs when the result changes.
 func (f *Syncer) compareConfig(id string) {
-	own, sum := f.configHashes(id)
-	diff := ""
-	var err error
-	if !bytes.HasPrefix(own.gossipRecordValue(), sum) {
-		diff, err = f.fetchConfigDiff(id, &own)
+	c := f.newConfigComparison(id)
+	if c.ownRecord == nil {
+		return
 	}
-	changed := f.recordConfigDiff(id, diff, err)
+	var diff string
+	var err error
+	if c.other.isComparable() && !bytes.Equal(c.ownRecord, c.other.value) {
+		diff, err = f.fetchConfigDiff(id, &c.own)
+	}
+	if !f.recordConfigDiff(id, &c, diff, err) {
+		return
+	}
+	name := f.cluster.NodeName(id)
 	switch {
-	case !changed:
+	case !c.other.isComparable():
+		f.log.Logf(errorlog.Notice, 0, "cluster: the configuration of node %q is no longer compared, because it runs another version", name)
 	case diff == "":
-		f.log.Logf(errorlog.Notice, 0, "cluster: the configuration of node %q matches this node's again", f.cluster.NodeName(id))
+		f.log.Logf(errorlog.Notice, 0, "cluster: the configuration of node %q matches this node's again", name)
 	default:
-		f.log.Logf(errorlog.Warn, 0, "cluster: the configuration of node %q differs from this node's: %s", f.cluster.NodeName(id), diff)
+		f.log.Logf(errorlog.Warn, 0, "cluster: the configuration of node %q differs from this node's: %s", name, diff)
 	}
 }
 
 // recordConfigDiff stores the outcome of a comparison with node id, and reports whether the differences have changed.
-func (f *Syncer) recordConfigDiff(id, diff string, err error) bool {
+func (f *Syncer) recordConfigDiff(id string, c *configComparison, diff string, err error) bool {
 	f.driftMu.Lock()
 	defer f.driftMu.Unlock()
+	d := &f.configDrift
+	if !bytes.Equal(c.ownRecord, d.localRecord) || !bytes.Equal(c.other.value, d.publishedByNode[id].value) {
+		return false // the change has started another comparison
+	}
 	if err != nil {
-		f.configDrift.fingerprintFetchFailed[id] = true // retry later: the other node may still be joining
+		d.fingerprintFetchFailed[id] = true // retry later: the other node may still be joining
 		return false
 	}
-	before := f.configDrift.diffsByNode[id]
-	f.configDrift.diffsByNode[id] = diff
+	before := d.diffsByNode[id]
+	d.diffsByNode[id] = diff
 	return diff != before
 }
 
@@ -136,13 +208,16 @@ func (f *Syncer) recordConfigDiff(id, diff string, err error) bool {
 func (f *Syncer) fetchConfigDiff(id string, own *configFingerprint) (differs string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	text, err := f.cluster.Call(ctx, id, RPCConfigFingerprint, nil)
+	text, err := f.cluster.Call(ctx, id, rpcDirectiveHashes, nil)
 	if err != nil {
 		return "", err
 	}
 	var other configFingerprint
 	if err := json.Unmarshal(text, &other); err != nil {
 		return "", err
+	}
+	if other.Version != own.Version { // the node has restarted since it published its hash
+		return "", fmt.Errorf("the fingerprint has version %d, not %d", other.Version, own.Version)
 	}
 	return own.describeDifferences(&other), nil
 }

@@ -351,7 +351,7 @@ func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, delay t
 	s := f.endpoints
 	unused := slices.DeleteFunc(s.documents.List(endpointsKeyPrefix), func(e store.Entry) bool { return used[e.Key] })
 	for len(unused) > 0 && sleepCtx(ctx, delay) {
-		if len(f.ConfigDiffs()) > 0 {
+		if len(f.ConfigDiffs()) > 0 || f.hasIncomparableNode() {
 			continue
 		}
 		var writes []store.Write

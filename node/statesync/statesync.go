@@ -7,7 +7,7 @@
 //	failed lookups            gossip            discoveryfailure.go
 //	health reports            gossip            health.go
 //	sessions, limit counts    gossip and RPC    sessions.go, rebalance.go
-//	configuration hashes      gossip and RPC    drift.go, fingerprint.go
+//	configuration hashes      gossip and RPC    drift.go, fingerprint.go, legacydrift.go
 //
 // A clustered node fetches sessions and keys before it opens its client ports; see startup.go. A standalone node uses
 // only the Raft state and resolves all names by itself.
@@ -78,7 +78,7 @@ func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 		resolver:          resolver, log: log, lookupErrors: map[state.DNSQuery]string{},
 		lastAppliedKeyvalState: &state.State{}, cancelStateFileImport: func() {}, startupSyncProgress: make(chan struct{}, 1),
 		peerIndex:   peerIndex{unknownPeerReports: map[uint64][]gossip.HealthReport{}},
-		configDrift: configDrift{configHashByNode: map[string][]byte{}, diffsByNode: map[string]string{}, fingerprintFetchFailed: map[string]bool{}},
+		configDrift: configDrift{publishedByNode: map[string]publishedHash{}, diffsByNode: map[string]string{}, fingerprintFetchFailed: map[string]bool{}},
 	}
 }
 
@@ -128,7 +128,8 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 		return f.handleFindSession(ctx, body)
 	})
 	c.HandleMembersOnly(rpcFindStickyKey, f.handleFindStickyKey)
-	c.HandleMembersOnly(RPCConfigFingerprint, f.handleFingerprintRPC)
+	c.HandleMembersOnly(rpcDirectiveHashes, f.handleDirectiveHashes)
+	c.HandleMembersOnly(RPCConfigFingerprint, f.handleLegacyFingerprint)
 	c.Handle(rpcOCSPStaple, f.handleStaple)
 	c.Handle(rpcStartupSync, f.handleStartupSync)
 	c.Handle(rpcPushSessions, f.handlePushSessions)

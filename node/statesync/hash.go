@@ -1,0 +1,55 @@
+package statesync
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/weir-lb/weir/config"
+)
+
+// Nodes of different versions compare the hashes in this file, so their encoding must not change.
+
+// HashServerLines returns a hash of an upstream's configured servers, for its entity tag.
+func HashServerLines(servers []config.UpstreamServer) uint64 {
+	text := listHeader(len(servers))
+	for i := range servers {
+		s := &servers[i]
+		text = appendValues(text, s.Address, s.Host, s.Port, s.PortSet, s.Unix)
+		text = appendValues(text, s.Weight, s.MaxConns, s.MaxFails, s.FailTimeout, s.SlowStart, s.Backup, s.Down, s.Drain, s.Route)
+		text = appendValues(text, s.Resolve, s.Service)
+		if d := s.Discovery; !d.IsZero() {
+			text = appendValues(text, d.Provider, d.Tags, d.Datacenter, d.Namespace, d.Port)
+		}
+		for _, optional := range []string{s.Discovery.IPFamily, s.Locality} {
+			if optional != "" {
+				text = appendValues(text, optional)
+			}
+		}
+	}
+	return hashText(text)
+}
+
+func hashStrings(list ...string) uint64 {
+	text := listHeader(len(list))
+	for _, s := range list {
+		text = appendValues(text, s)
+	}
+	return hashText(text)
+}
+
+func listHeader(length int) []byte { return fmt.Appendf(nil, "[%d;", length) }
+
+// appendValues appends strings, numbers and booleans in Go syntax, each followed by a semicolon.
+func appendValues(text []byte, values ...any) []byte {
+	for _, v := range values {
+		text = fmt.Appendf(text, "%#v;", v)
+	}
+	return text
+}
+
+// hashText returns the first 8 bytes of the SHA-256 of text.
+func hashText(text []byte) uint64 {
+	sum := sha256.Sum256(text)
+	return binary.BigEndian.Uint64(sum[:])
+}
