@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // In API responses, a server's "down" and "drain" fields show its effective state, whether that comes from a parameter
@@ -19,7 +20,8 @@ import (
 
 // serverLineObject returns the API object for server line i of u.
 func serverLineObject(u *lb.UpstreamStatus, i int) serverObject {
-	line, id := u.Servers[i].ConfigLine(), u.Servers[i].LineID(u.Config.Key())
+	line := u.Servers[i].ConfigLine()
+	id := u.Servers[i].LineID(u.Config.Key())
 	line.Down, line.Drain = u.AdminStates[id].Apply(line.Down, line.Drain)
 	return serverObjectOf(&line, id, u.Config.Stream)
 }
@@ -27,7 +29,13 @@ func serverLineObject(u *lb.UpstreamStatus, i int) serverObject {
 // resolvedAddressObject returns the API object for an address that parent resolves to.
 func resolvedAddressObject(u *lb.UpstreamStatus, parent serverObject, p *upstream.PeerStatus) serverObject {
 	o := parent
-	o.ID, o.Server, o.Service, o.Parent, o.Host, o.Weight, o.Backup = jsonSafeServerID(p.ID), p.Addr, "", &parent.ID, parent.Server, p.Weight, p.Backup
+	o.Service = ""
+	o.Parent = &parent.ID
+	o.ID = servers.PlusID(p.ID)
+	o.Host = parent.Server
+	o.Server = p.Addr
+	o.Weight = p.Weight
+	o.Backup = p.Backup
 	o.Down, o.draining = u.AdminStates[p.AdminStateKey].Apply(o.Down, o.draining)
 	o.Drain = o.draining && !u.Config.Stream
 	return o
@@ -35,13 +43,14 @@ func resolvedAddressObject(u *lb.UpstreamStatus, parent serverObject, p *upstrea
 
 // peerIndexByID returns the index in u.Pool.Peers of the peer with the given numeric ID, or -1.
 func peerIndexByID(u *lb.UpstreamStatus, number uint64) int {
-	return slices.IndexFunc(u.Pool.Peers, func(p upstream.PeerStatus) bool { return jsonSafeServerID(p.ID) == number })
+	return slices.IndexFunc(u.Pool.Peers, func(p upstream.PeerStatus) bool { return servers.PlusID(p.ID) == number })
 }
 
 // extractDownAndDrain removes "down" and "drain" from members, the JSON fields of a PATCH, and returns the state that
 // they request for server o. Draining a server that is down clears down, unless the request also sets "down".
 func extractDownAndDrain(o *serverObject, members map[string]string) (down, drain bool, err error) {
-	down, drain = o.Down && members["drain"] != "true", o.draining
+	down = o.Down && members["drain"] != "true"
+	drain = o.draining
 	for name, flag := range map[string]*bool{"down": &down, "drain": &drain} {
 		switch v, given := members[name]; {
 		case v == "true" || v == "on", v == "false" || v == "off":
@@ -56,10 +65,12 @@ func extractDownAndDrain(o *serverObject, members map[string]string) (down, drai
 
 // clearAdminStateIfEdited makes edit clear server o's admin state (set by `weir upstream down`, for example) if the
 // PATCH changes "down" or "drain". Otherwise the admin state would override the new values.
-func clearAdminStateIfEdited(o *serverObject, members map[string]string, edit *admin.ServerEdit) error {
+func clearAdminStateIfEdited(o *serverObject, members map[string]string, edit *servers.ServerEdit) error {
 	down, drain, err := extractDownAndDrain(o, members)
 	if err == nil && (down != o.Down || drain != o.draining) {
-		members["down"], members["drain"], edit.AdminState = strconv.FormatBool(down), strconv.FormatBool(drain), new("none")
+		members["down"] = strconv.FormatBool(down)
+		members["drain"] = strconv.FormatBool(drain)
+		edit.AdminState = new("none")
 	}
 	return err
 }
@@ -77,15 +88,18 @@ func (c *apiCall) editResolvedAddress(u *lb.UpstreamStatus, o *serverObject, mem
 	if down == o.Down && drain == o.draining {
 		return handleNoOpServerPatch(c)
 	}
-	want, state := *o, "up"
+	want := *o
+	state := "up"
 	if down {
 		state = "down"
 	} else if drain {
 		state = "drain"
 	}
-	want.Down, want.Drain = down, state == "drain"
+	want.Down = down
+	want.Drain = state == "drain"
 	index, err := c.commitChange(func(w admin.WriteOptions) (admin.Result, error) {
-		return c.admin.EditServer(c.r.Context(), w, string(c.upstreamKey()), serverRefByID(u.Pool.Peers[peerIndexByID(u, o.ID)].ID), admin.ServerEdit{AdminState: &state, Reason: w.Reason})
+		return c.admin.Servers.EditServer(c.r.Context(), w, string(c.upstreamKey()),
+			serverRefByID(u.Pool.Peers[peerIndexByID(u, o.ID)].ID), servers.ServerEdit{AdminState: &state, Reason: w.Reason})
 	})
 	if err != nil {
 		return nil, err
@@ -107,12 +121,15 @@ func rejectResolvedAddrChanges(o *serverObject, members map[string]string) error
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(members)) {
-		v, now := members[name], ""
+		v := members[name]
+		now := ""
 		if current[name] != nil {
 			now = fmt.Sprint(current[name])
 		}
 		if v != now && v+"s" != now { // a duration may be sent without its "s" suffix
-			return errorf(http.StatusBadRequest, "UpstreamServerImmutable", "server is immutable: only \"down\" and \"drain\" can be set on a resolved address; change %q on its parent server %d", name, *o.Parent)
+			return errorf(http.StatusBadRequest, "UpstreamServerImmutable",
+				"server is immutable: only \"down\" and \"drain\" can be set on a resolved address; change %q on its parent server %d",
+				name, *o.Parent)
 		}
 	}
 	return nil

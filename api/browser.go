@@ -15,7 +15,7 @@ import (
 
 // rejectCrossSiteWrite returns an error for a write request that may come from another site's page (CSRF or DNS
 // rebinding).
-func (s *Server) rejectCrossSiteWrite(origins *http.CrossOriginProtection, r *http.Request, write bool) *apiError {
+func (s *Server) rejectCrossSiteWrite(origins *http.CrossOriginProtection, r *http.Request, write bool) error {
 	if origins.Check(r) != nil {
 		return errorf(http.StatusForbidden, "CrossOrigin", "cross-origin write refused: the request comes from a page of another site (CSRF protection)")
 	}
@@ -34,7 +34,7 @@ func hasFetchHeaders(r *http.Request) bool {
 // rejectUnknownHost returns an error unless the client has logged in or has used one of this server's names. In a DNS
 // rebinding attack, the attacker's host name resolves to this address, so the request looks same-origin and only the
 // Host header reveals the attack.
-func (s *Server) rejectUnknownHost(r *http.Request) *apiError {
+func (s *Server) rejectUnknownHost(r *http.Request) error {
 	client := lb.AdminClientFrom(r.Context())
 	if client.Authenticated || client.HostInServerName {
 		return nil
@@ -47,34 +47,15 @@ func (s *Server) rejectUnknownHost(r *http.Request) *apiError {
 		`add it to "server_name", use the IP address, or require a login with "auth_basic"`, host)
 }
 
-// checkConfigAccess returns an error unless the response may quote the shared configuration.
-func (c *apiCall) checkConfigAccess() error {
-	if !c.writeAllowed {
-		return errorf(http.StatusForbidden, "WriteDisabled", `the contents of the shared configuration are hidden; add "write=on" to the "api" directive to show them`)
-	}
-	return c.checkPrivilegedRead()
-}
-
-// checkDetailsAccess returns an error unless the response may include client addresses, request paths and keyval keys.
-func (c *apiCall) checkDetailsAccess() error {
-	if !lb.AdminClientFrom(c.r.Context()).Details {
-		return errorf(http.StatusForbidden, "DetailsDisabled", `client addresses, paths and key-value entries are hidden; add "details=on" to the "api" directive to show them`)
-	}
-	return c.checkPrivilegedRead()
-}
-
 // checkPrivilegedRead returns an error for a read that may come from another site's page.
-func (c *apiCall) checkPrivilegedRead() error {
+func (s *Server) checkPrivilegedRead(r *http.Request) error {
 	// A same-origin GET over plain HTTP has neither Origin nor Sec-Fetch-Site. A script can replace User-Agent in some
 	// browsers, but cannot remove Accept-Language.
-	isBrowser := hasFetchHeaders(c.r) || c.r.Header["Accept-Language"] != nil || strings.HasPrefix(c.r.UserAgent(), "Mozilla/")
-	if !isRead(c.r) || !isBrowser {
+	isBrowser := hasFetchHeaders(r) || r.Header["Accept-Language"] != nil || strings.HasPrefix(r.UserAgent(), "Mozilla/")
+	if !isRead(r) || !isBrowser {
 		return nil
 	}
-	if err := c.rejectUnknownHost(c.r); err != nil {
-		return err
-	}
-	return nil
+	return s.rejectUnknownHost(r)
 }
 
 // isLocalOrNodeHost reports whether host is an IP address, localhost, or the name of this machine or of a node.
@@ -88,5 +69,5 @@ func (s *Server) isLocalOrNodeHost(host string) bool {
 		}
 	}
 	a := s.adminService.Load()
-	return a != nil && slices.ContainsFunc(a.Members(), func(m admin.Node) bool { return m.Name != "" && ascii.EqualFold(host, m.Name) })
+	return a != nil && slices.ContainsFunc(a.Env.Nodes(), func(m admin.Node) bool { return m.Name != "" && ascii.EqualFold(host, m.Name) })
 }

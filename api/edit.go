@@ -3,7 +3,6 @@ package api
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -19,14 +17,12 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
-// localRaftApplyTimeout is how long to wait for this node to apply a committed change.
-const localRaftApplyTimeout = 5 * time.Second
-
 // paramErrorCodes maps each server parameter to the error code for an invalid value.
-func paramErrorCodes() map[string]string {
-	return map[string]string{
+func paramErrorCodes() map[string]admin.ErrorCode {
+	return map[string]admin.ErrorCode{
 		"weight": "UpstreamBadWeight", "max_conns": "UpstreamBadMaxConns", "max_fails": "UpstreamBadMaxFails", "fail_timeout": "UpstreamBadFailTimeout",
 		"slow_start": "UpstreamBadSlowStart", "route": "UpstreamBadRoute", "service": "UpstreamBadService", "backup": "UpstreamConfFormatError",
 		"down": "UpstreamConfFormatError", "drain": "UpstreamConfFormatError",
@@ -47,7 +43,8 @@ func (c *apiCall) readJSONBody() ([]byte, error) {
 	} else if err != nil {
 		return nil, errorf(http.StatusBadRequest, "BodyReadError", "failed to read request body")
 	}
-	if text, err = config.NormalizeJSON(text); err == nil && !utf8.Valid(text) {
+	text, err = config.NormalizeJSON(text)
+	if err == nil && !utf8.Valid(text) {
 		err = errors.New("the request body is not UTF-8")
 	}
 	if err != nil {
@@ -80,10 +77,10 @@ func (c *apiCall) readServerParams() (map[string]string, error) {
 		httpOnly := c.isStreamEndpoint && (name == "route" || name == "drain")
 		switch {
 		case httpOnly && (v == "" || v == false), name == "id" && len(c.pathParams) > 1 && value == c.pathParams[1]:
-		case httpOnly || !known && !slices.Contains(readOnlyServerFields(), name):
+		case httpOnly || (!known && !slices.Contains(readOnlyServerFields(), name)):
 			return nil, serverParamError("unknown parameter %q", name)
 		default:
-			if err := admin.ValidatePrintable(name, value, admin.MaxServerParamLen); err != nil {
+			if err := admin.ValidatePrintable(name, value, servers.MaxServerParamLen); err != nil {
 				return nil, errorf(http.StatusBadRequest, cmp.Or(paramErrorCodes()[name], "UpstreamBadAddress"), "%v", err)
 			}
 			out[name] = value
@@ -105,7 +102,7 @@ func serverLineArgs(members map[string]string) (list []string) {
 }
 
 // parseServerParams validates each parameter separately, so that the error identifies the invalid one.
-func parseServerParams(u *config.Upstream, members map[string]string) (p admin.Parameters, err error) {
+func parseServerParams(u *config.Upstream, members map[string]string) (p servers.Parameters, err error) {
 	list := serverLineArgs(members)
 	for _, arg := range list {
 		name, _, _ := strings.Cut(arg, "=")
@@ -116,7 +113,8 @@ func parseServerParams(u *config.Upstream, members map[string]string) (p admin.P
 			return p, errorf(http.StatusBadRequest, paramErrorCodes()[name], "%v", err)
 		}
 	}
-	if p, err = config.ParseParams(list); err != nil {
+	p, err = config.ParseParams(list)
+	if err != nil {
 		return p, serverParamError("%v", err)
 	}
 	return p, nil
@@ -125,13 +123,14 @@ func parseServerParams(u *config.Upstream, members map[string]string) (p admin.P
 // maxChangeReasonLen limits the length of the reason for a change, in characters.
 const maxChangeReasonLen = 200
 
-// writeOptions returns the request ID, author, reason and preconditions of a write.
-func (c *apiCall) writeOptions() (admin.WriteOptions, error) {
+// changeReason returns the query parameter "reason".
+func (c *apiCall) changeReason() (string, error) {
 	reason := c.r.URL.Query().Get("reason")
-	if !utf8.ValidString(reason) || utf8.RuneCountInString(reason) > maxChangeReasonLen || strings.ContainsFunc(reason, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return admin.WriteOptions{}, errorf(http.StatusBadRequest, "BadReason", `query parameter "reason" must be at most %d printable characters`, maxChangeReasonLen)
+	printable := utf8.ValidString(reason) && !strings.ContainsFunc(reason, func(r rune) bool { return !unicode.IsPrint(r) })
+	if !printable || utf8.RuneCountInString(reason) > maxChangeReasonLen {
+		return "", errorf(http.StatusBadRequest, "BadReason", `query parameter "reason" must be at most %d printable characters`, maxChangeReasonLen)
 	}
-	return admin.WriteOptions{RequestID: admin.NewRequestID(), Actor: changeAuthor(c.r), Reason: reason, IfMatch: admin.ParseIfMatch(c.r.Header), LeaderWaitTimeout: -1}, nil
+	return reason, nil
 }
 
 // changeAuthor describes the author of a change: the client's address, and its user name if weir has verified that.
@@ -150,32 +149,28 @@ func (c *apiCall) commitChange(do func(admin.WriteOptions) (admin.Result, error)
 	if err := c.requireAdminService(); err != nil {
 		return 0, err
 	}
-	opts, err := c.writeOptions()
+	reason, err := c.changeReason()
 	if err != nil {
 		return 0, err
 	}
-	o, err := do(opts)
-	if err != nil {
-		return 0, adminErrorToAPIError(err)
+	result, err := do(admin.WriteOptions{
+		RequestID:         admin.NewRequestID(),
+		Actor:             changeAuthor(c.r),
+		Reason:            reason,
+		IfMatch:           admin.ParseIfMatch(c.r.Header),
+		LeaderWaitTimeout: -1,
+	})
+	if err == nil {
+		err = c.admin.Env.AwaitApplied(c.r.Context(), result.Index)
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), localRaftApplyTimeout)
-	defer cancel()
-	for wait := time.NewTicker(time.Millisecond); c.admin.AppliedIndex() < o.Index; {
-		select {
-		case <-ctx.Done():
-			wait.Stop()
-			return 0, errorf(http.StatusGatewayTimeout, "NotApplied", "the change was committed, but this node has not applied it yet")
-		case <-wait.C:
-		}
-	}
-	return o.Index, nil
+	return result.Index, plusError(err)
 }
 
 // commitServerChange is commitChange for the servers of an upstream. A response to a rejected change has their current ETag.
 func (c *apiCall) commitServerChange(do func(admin.WriteOptions) (admin.Result, error)) (index uint64, err error) {
 	index, err = c.commitChange(do)
 	if err != nil && c.admin != nil {
-		etag, _ := c.admin.ReadUpstream(c.r.Context(), string(c.upstreamKey()), func() {})
+		etag, _ := c.admin.Servers.ReadUpstream(c.r.Context(), string(c.upstreamKey()), func() {})
 		admin.SetETag(c.responseHeader, etag)
 	}
 	return index, err
@@ -229,7 +224,7 @@ func addServer(c *apiCall) (any, error) {
 	}
 	id := added.LineID(u.Config.Key())
 	index, err := c.commitServerChange(func(w admin.WriteOptions) (admin.Result, error) {
-		return c.admin.AddServer(c.r.Context(), w, string(c.upstreamKey()), admin.AddServerRequest{Server: address, Parameters: p})
+		return c.admin.Servers.AddServer(c.r.Context(), w, string(c.upstreamKey()), servers.AddServerRequest{Server: address, Parameters: p})
 	})
 	if err != nil {
 		return nil, err
@@ -258,14 +253,14 @@ func parseNewServer(u *config.Upstream, args []string) (s upstream.Server, err e
 // serverToModify returns the server or resolved address that the path of a write refers to.
 func (c *apiCall) serverToModify() (*lb.UpstreamStatus, *serverObject, error) {
 	u, o, err := c.serverFromPath()
-	if f, ok := errors.AsType[*apiError](err); ok && c.leaderCatchUpFailed && f.Code == "UpstreamServerNotFound" {
-		err = errorf(http.StatusServiceUnavailable, string(admin.NoQuorum), "%v on this node, which cannot reach the Raft leader and may have stale state", f)
+	if f, ok := errors.AsType[*admin.Error](err); ok && c.leaderCatchUpFailed && f.Code == "UpstreamServerNotFound" {
+		err = errorf(http.StatusServiceUnavailable, admin.NoQuorum, "%v on this node, which cannot reach the Raft leader and may have stale state", f)
 	}
 	return u, o, err
 }
 
 func serverRefByID(id upstream.ServerID) string {
-	return admin.ServerIDPrefix + admin.FormatServerID(id)
+	return servers.ServerIDPrefix + servers.FormatServerID(id)
 }
 
 func editServer(c *apiCall) (any, error) {
@@ -284,8 +279,10 @@ func editServer(c *apiCall) (any, error) {
 		return c.editResolvedAddress(u, o, members)
 	}
 	i, id := findServerLine(u, o.ID)
-	line, edit := u.Servers[i].ConfigLine(), admin.ServerEdit{}
-	line.Down, line.Drain = o.Down, o.draining
+	line := u.Servers[i].ConfigLine()
+	edit := servers.ServerEdit{}
+	line.Down = o.Down
+	line.Drain = o.draining
 	if u.AdminStates[id] != upstream.AdminNone {
 		if err := clearAdminStateIfEdited(o, members, &edit); err != nil {
 			return nil, err
@@ -305,7 +302,8 @@ func editServer(c *apiCall) (any, error) {
 	if members["route"] == line.Route {
 		delete(members, "route")
 	}
-	if edit.Parameters, err = parseServerParams(u.Config, members); err != nil {
+	edit.Parameters, err = parseServerParams(u.Config, members)
+	if err != nil {
 		return nil, err
 	}
 	if len(members) == 0 && edit.Server == nil {
@@ -315,25 +313,26 @@ func editServer(c *apiCall) (any, error) {
 		return nil, err
 	}
 	index, err := c.commitServerChange(func(w admin.WriteOptions) (admin.Result, error) {
-		return c.admin.EditServer(c.r.Context(), w, string(c.upstreamKey()), serverRefByID(id), edit)
+		return c.admin.Servers.EditServer(c.r.Context(), w, string(c.upstreamKey()), serverRefByID(id), edit)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return c.readServerAfterWrite(index, serverObjectOf(&line, upstream.ConfigLineID(u.Config.Key(), &line), c.isStreamEndpoint)), nil // recompute the ID, which depends on the address and route
+	// Recompute the ID, which depends on the address and route.
+	return c.readServerAfterWrite(index, serverObjectOf(&line, upstream.ConfigLineID(u.Config.Key(), &line), c.isStreamEndpoint)), nil
 }
 
 // handleNoOpServerPatch responds to a PATCH that changes nothing. If-Match is still enforced.
 func handleNoOpServerPatch(c *apiCall) (any, error) {
 	o, err := getServer(c)
 	if want := admin.ParseIfMatch(c.r.Header); err == nil && len(want) > 0 && !slices.Contains(want, strings.Trim(c.responseHeader.Get("ETag"), `"`)) {
-		err = adminErrorToAPIError(admin.UpstreamModifiedError(c.pathParams[0]))
+		err = plusError(servers.UpstreamModifiedError(c.pathParams[0]))
 	}
 	return o, err
 }
 
 // applyServerEdit applies e to line and validates the result.
-func applyServerEdit(u *config.Upstream, line *config.ServerLine, e *admin.ServerEdit) error {
+func applyServerEdit(u *config.Upstream, line *config.ServerLine, e *servers.ServerEdit) error {
 	if args := e.Args(); len(args) > 0 {
 		params, err := u.ParseEdit(args)
 		if err != nil {
@@ -373,7 +372,7 @@ func removeServer(c *apiCall) (any, error) {
 	}
 	_, id := findServerLine(u, o.ID)
 	_, err = c.commitServerChange(func(w admin.WriteOptions) (admin.Result, error) {
-		return c.admin.RemoveServer(c.r.Context(), w, string(c.upstreamKey()), serverRefByID(id))
+		return c.admin.Servers.RemoveServer(c.r.Context(), w, string(c.upstreamKey()), serverRefByID(id))
 	})
 	if err != nil {
 		return nil, err

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // endpointHandler handles a request. It returns the response body, or nil if there is none.
@@ -16,10 +18,9 @@ type objectsByName map[string]any
 
 // endpoint is an API path with a handler for each HTTP method. A nil handler means that the method is not supported.
 type endpoint struct {
-	path                     string // relative to the version prefix; {name} matches one segment, a final {name...} the rest
+	path                     string // relative to the version prefix; {name} matches one segment
 	minVersion               int    // first API version with this endpoint
 	get, delete, post, patch endpointHandler
-	endpointDoc              // OpenAPI metadata; set only for weir's own endpoints
 }
 
 // nginxPlusEndpoints returns the routes of the NGINX Plus API.
@@ -29,10 +30,24 @@ func nginxPlusEndpoints() []endpoint {
 		{path: "nginx", get: getNginxInfo},
 		{path: "processes", get: objectHandler(func(*apiCall) any { return processesObject{} }), delete: counterResetHandler(func(*apiCall) {})},
 		{path: "connections", get: objectHandler(func(c *apiCall) any { return c.connectionCounts() }), delete: counterResetHandler(resetConnectionCount)},
-		{path: "ssl", get: objectHandler(func(c *apiCall) any { return tlsStatsObjectOf(c.Balancer.ProcessStats().TLS) }), delete: counterResetHandler(func(c *apiCall) { c.Balancer.ProcessStats().TLS.Reset() })},
+		{
+			path:   "ssl",
+			get:    objectHandler(func(c *apiCall) any { return tlsStatsObjectOf(c.Balancer.ProcessStats().TLS) }),
+			delete: counterResetHandler(func(c *apiCall) { c.Balancer.ProcessStats().TLS.Reset() }),
+		},
 		{path: "license", minVersion: 9, get: getLicense},
-		{path: "workers", minVersion: 9, get: objectHandler(func(c *apiCall) any { return []workerObject{c.workerStatus()} }), delete: counterResetHandler(resetWorkerCounters)},
-		{path: "workers/{id}", minVersion: 9, get: requireWorkerIDZero(objectHandler(func(c *apiCall) any { return c.workerStatus() })), delete: requireWorkerIDZero(counterResetHandler(resetWorkerCounters))},
+		{
+			path:       "workers",
+			minVersion: 9,
+			get:        objectHandler(func(c *apiCall) any { return []workerObject{c.workerStatus()} }),
+			delete:     counterResetHandler(resetWorkerCounters),
+		},
+		{
+			path:       "workers/{id}",
+			minVersion: 9,
+			get:        requireWorkerIDZero(objectHandler(func(c *apiCall) any { return c.workerStatus() })),
+			delete:     requireWorkerIDZero(counterResetHandler(resetWorkerCounters)),
+		},
 		{path: "http", get: nameListHandler("requests", "server_zones", "location_zones", "caches", "limit_conns", "limit_reqs", "upstreams", "keyvals")},
 		{path: "http/requests", get: objectHandler(func(c *apiCall) any { return c.requestCounts() }), delete: counterResetHandler(resetRequestCount)},
 		{path: "stream", get: nameListHandler("server_zones", "limit_conns", "upstreams", "keyvals", "zone_sync")},
@@ -51,12 +66,33 @@ func nginxPlusEndpoints() []endpoint {
 	for _, z := range []zoneStatsEndpoint{
 		{"slabs", 0, slabObjects, "SlabNotFound", "slab", func(*apiCall, string) {}},
 		{"resolvers", 5, resolverObjects, "ResolverZoneNotFound", "resolver zone", func(c *apiCall, name string) { c.Resolver.ResetStatistics(name) }},
-		{"http/server_zones", 0, serverZoneObjects, "ServerZoneNotFound", "server zone", func(c *apiCall, name string) { c.Balancer.ProcessStats().ServerZones[name].Reset() }},
-		{"http/location_zones", 5, locationZoneObjects, "LocationZoneNotFound", "location zone", func(c *apiCall, name string) { c.Balancer.ProcessStats().LocationZones[name].Reset() }},
+		{
+			"http/server_zones",
+			0,
+			serverZoneObjects,
+			"ServerZoneNotFound",
+			"server zone",
+			func(c *apiCall, name string) { c.Balancer.ProcessStats().ServerZones[name].Reset() },
+		},
+		{
+			"http/location_zones",
+			5,
+			locationZoneObjects,
+			"LocationZoneNotFound",
+			"location zone",
+			func(c *apiCall, name string) { c.Balancer.ProcessStats().LocationZones[name].Reset() },
+		},
 		{"http/caches", 0, cacheObjects, "CacheNotFound", "cache", func(c *apiCall, name string) { c.Balancer.ProcessStats().Caches[name].ResetCounts() }},
 		{"http/limit_conns", 6, limitConnObjects, "LimitConnNotFound", "limit_conn", resetLimitCounters},
 		{"http/limit_reqs", 6, limitReqObjects, "LimitReqNotFound", "limit_req", resetLimitCounters},
-		{"stream/server_zones", 0, streamZoneObjects, "ServerZoneNotFound", "server zone", func(c *apiCall, name string) { c.Balancer.ProcessStats().StreamZones[name].Reset() }},
+		{
+			"stream/server_zones",
+			0,
+			streamZoneObjects,
+			"ServerZoneNotFound",
+			"server zone",
+			func(c *apiCall, name string) { c.Balancer.ProcessStats().StreamZones[name].Reset() },
+		},
 		{"stream/limit_conns", 6, limitConnObjects, "LimitConnNotFound", "limit_conn", resetLimitCounters},
 	} {
 		list = append(list,
@@ -71,7 +107,7 @@ type zoneStatsEndpoint struct {
 	path          string
 	minVersion    int
 	listObjects   func(*apiCall) objectsByName
-	notFoundCode  string
+	notFoundCode  admin.ErrorCode
 	displayName   string // used in "not found" errors
 	resetCounters func(c *apiCall, name string)
 }
@@ -96,9 +132,10 @@ func (z zoneStatsEndpoint) resetZoneCounters(c *apiCall) (any, error) {
 func nameListHandler(names ...string) endpointHandler {
 	return func(c *apiCall) (any, error) {
 		supported := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-			return c.apiVersion < 5 && (name == "location_zones" || name == "resolvers") || c.apiVersion < 6 && (name == "limit_conns" || name == "limit_reqs") ||
-				c.apiVersion < 9 && (name == "workers" || name == "license") || name == "stream" && !c.Balancer.HasStreamBlock() ||
-				name == "zone_sync" && !c.Balancer.HasZoneSync()
+			return (c.apiVersion < 5 && (name == "location_zones" || name == "resolvers")) ||
+				(c.apiVersion < 6 && (name == "limit_conns" || name == "limit_reqs")) ||
+				(c.apiVersion < 9 && (name == "workers" || name == "license")) || (name == "stream" && !c.Balancer.HasStreamBlock()) ||
+				(name == "zone_sync" && !c.Balancer.HasZoneSync())
 		})
 		return supported, nil
 	}
@@ -126,21 +163,23 @@ func counterResetHandler(do func(*apiCall)) endpointHandler {
 // weir as NGINX Plus R33.
 const nginxPlusBuildName = "weir-r33"
 
-const timeFormat = "2006-01-02T15:04:05.000Z"
-
-func formatTime(t time.Time) string { return t.UTC().Format(timeFormat) }
-
 func getNginxInfo(c *apiCall) (any, error) {
 	a := c.Balancer.ProcessStats()
 	return nginxInfoObject{
-		Version: c.Version, Build: nginxPlusBuildName, Address: localAddr(c.r), Generation: a.Generation, LoadTimestamp: formatTime(a.ConfigLoadedAt), Timestamp: formatTime(time.Now()),
-		PID: os.Getpid(), ParentProcessID: max(os.Getppid(), 1),
+		Version:         c.Version,
+		Build:           nginxPlusBuildName,
+		Address:         localAddr(c.r),
+		Generation:      a.Generation,
+		LoadTimestamp:   admin.FormatTime(a.ConfigLoadedAt),
+		Timestamp:       admin.FormatTime(time.Now()),
+		PID:             os.Getpid(),
+		ParentProcessID: max(os.Getppid(), 1),
 	}, nil
 }
 
-func (c *apiCall) connectionCounts() connectionsObject {
+func (c *apiCall) connectionCounts() monitor.ConnectionCounts {
 	a := c.Balancer.ProcessStats()
-	return connectionsObject{Accepted: a.AcceptedConns - c.totalsAtLastStatsReset.accepted.Load(), Active: a.OpenConns - a.IdleConns, Idle: a.IdleConns}
+	return monitor.ConnectionCounts{Accepted: a.AcceptedConns - c.totalsAtLastStatsReset.accepted.Load(), Active: a.OpenConns - a.IdleConns, Idle: a.IdleConns}
 }
 
 func (c *apiCall) requestCounts() requestsObject {
@@ -184,10 +223,16 @@ func getLicense(*apiCall) (any, error) {
 
 func tlsStatsObjectOf(t *statuszone.TLSCounters) tlsStatsObject {
 	o := tlsStatsObject{
-		SessionReuses: t.OutcomeCount(statuszone.SessionResumed), NoCommonProtocol: t.OutcomeCount(statuszone.NoCommonProtocol), NoCommonCipher: t.OutcomeCount(statuszone.NoCommonCipher),
-		HandshakeTimeout: t.OutcomeCount(statuszone.TimedOut), PeerRejectedCert: t.OutcomeCount(statuszone.ServerCertRejected),
+		SessionReuses:    t.OutcomeCount(statuszone.SessionResumed),
+		NoCommonProtocol: t.OutcomeCount(statuszone.NoCommonProtocol),
+		NoCommonCipher:   t.OutcomeCount(statuszone.NoCommonCipher),
+		HandshakeTimeout: t.OutcomeCount(statuszone.TimedOut),
+		PeerRejectedCert: t.OutcomeCount(statuszone.ServerCertRejected),
 		VerifyFailures: verifyFailuresObject{
-			NoCert: t.OutcomeCount(statuszone.NoClientCert), ExpiredCert: t.OutcomeCount(statuszone.ExpiredCert), RevokedCert: t.OutcomeCount(statuszone.RevokedCert), Other: t.OutcomeCount(statuszone.OtherCertError),
+			NoCert:      t.OutcomeCount(statuszone.NoClientCert),
+			ExpiredCert: t.OutcomeCount(statuszone.ExpiredCert),
+			RevokedCert: t.OutcomeCount(statuszone.RevokedCert),
+			Other:       t.OutcomeCount(statuszone.OtherCertError),
 		},
 	}
 	o.Handshakes, o.HandshakesFailed = t.HandshakeCounts()
@@ -198,10 +243,18 @@ func resolverObjects(c *apiCall) objectsByName {
 	out := objectsByName{}
 	for name, z := range c.Resolver.Status() {
 		var o resolverObject
-		o.Requests.Name, o.Requests.SRV, o.Requests.Addr = z.Requests.Name, z.Requests.SRV, z.Requests.Addr
+		o.Requests.Name = z.Requests.Name
+		o.Requests.SRV = z.Requests.SRV
+		o.Requests.Addr = z.Requests.Addr
 		r := &z.Responses
-		o.Responses.NoError, o.Responses.FormErr, o.Responses.ServFail, o.Responses.NXDomain = r.NoError, r.FormatError, r.ServerFailure, r.NotFound
-		o.Responses.NotImp, o.Responses.Refused, o.Responses.TimedOut, o.Responses.Unknown = r.Unimplemented, r.Refused, r.TimedOut, r.Unknown
+		o.Responses.NoError = r.NoError
+		o.Responses.FormErr = r.FormatError
+		o.Responses.ServFail = r.ServerFailure
+		o.Responses.NXDomain = r.NotFound
+		o.Responses.NotImp = r.Unimplemented
+		o.Responses.Refused = r.Refused
+		o.Responses.TimedOut = r.TimedOut
+		o.Responses.Unknown = r.Unknown
 		out[name] = o
 	}
 	return out

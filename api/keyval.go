@@ -90,9 +90,11 @@ func editKeyvalEntry(c *apiCall) (any, error) {
 	for key, e := range list {
 		p := keyval.Entry{Key: key}
 		if e != nil {
-			change.Op, p.Until = keyval.OpSetExpiry, z.ExpiryAfter(e.ttl())
+			change.Op = keyval.OpSetExpiry
+			p.Until = z.ExpiryAfter(e.ttl())
 			if e.Value != nil {
-				change.Op, p.Value = keyval.OpEdit, *e.Value
+				change.Op = keyval.OpEdit
+				p.Value = *e.Value
 			}
 		}
 		change.Entries = []keyval.Entry{p}
@@ -172,7 +174,7 @@ func (c *apiCall) parseKeyvalEntries() (*keyval.Zone, map[string]*keyvalEntryInp
 func (c *apiCall) applyKeyvalChange(z *keyval.Zone, change keyval.Change) (err error) {
 	defer func() {
 		if err == nil && c.requireAdminService() == nil {
-			c.admin.RecordKeyvalChange(c.pathParams[0], &change)
+			c.admin.Keyvals.RecordKeyvalChange(c.pathParams[0], &change)
 		}
 	}()
 	change.IfMatch = admin.ParseIfMatch(c.r.Header)
@@ -189,7 +191,7 @@ func (c *apiCall) applyKeyvalChange(z *keyval.Zone, change keyval.Change) (err e
 		return keyvalErrorToAPIError(err)
 	}
 	_, err = c.commitChange(func(w admin.WriteOptions) (admin.Result, error) {
-		return c.admin.ChangeKeyvals(c.r.Context(), w, c.pathParams[0], change)
+		return c.admin.Keyvals.ChangeKeyvals(c.r.Context(), w, c.pathParams[0], change)
 	})
 	return keyvalErrorToAPIError(err)
 }

@@ -24,6 +24,8 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/release"
+	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // Metrics implements lb.AdminHandlerFactory. It serves this node's counters in the Prometheus format.
@@ -78,12 +80,36 @@ var (
 	inFlightRequestsMetric = metricSpec{"weir_requests_in_flight", "Client requests currently in flight.", nil}
 	handshakesTotal        = metricSpec{"weir_tls_handshakes_total", "Total TLS handshakes with clients, by outcome.", []string{"outcome"}}
 
-	certExpiryMetric        = metricSpec{"weir_tls_certificate_expiry_timestamp_seconds", "Unix time at which a server certificate expires; name is its first DNS name.", []string{"file", "name"}}
-	certNotBeforeMetric     = metricSpec{"weir_tls_certificate_start_timestamp_seconds", "Unix time from which a server certificate is valid.", []string{"file", "name"}}
-	certRenewalTimeMetric   = metricSpec{"weir_tls_certificate_renewal_timestamp_seconds", "Unix time of the next ACME order for a server certificate.", []string{"file", "name"}}
-	certPendingMetric       = metricSpec{"weir_tls_certificate_pending", "1 if a server certificate has not been issued or added yet, else 0.", []string{"file", "name"}}
-	certRenewalFailedMetric = metricSpec{"weir_tls_certificate_renewal_failed", "1 if the last attempt to obtain or load a new server certificate failed, else 0.", []string{"file", "name"}}
-	certificateInfo         = metricSpec{"weir_tls_certificate_info", "Always 1; the labels are the issuer and the source (file, acme or added) of a server certificate.", []string{"file", "name", "issuer", "source"}}
+	certExpiryMetric = metricSpec{
+		"weir_tls_certificate_expiry_timestamp_seconds",
+		"Unix time at which a server certificate expires; name is its first DNS name.",
+		[]string{"file", "name"},
+	}
+	certNotBeforeMetric = metricSpec{
+		"weir_tls_certificate_start_timestamp_seconds",
+		"Unix time from which a server certificate is valid.",
+		[]string{"file", "name"},
+	}
+	certRenewalTimeMetric = metricSpec{
+		"weir_tls_certificate_renewal_timestamp_seconds",
+		"Unix time of the next ACME order for a server certificate.",
+		[]string{"file", "name"},
+	}
+	certPendingMetric = metricSpec{
+		"weir_tls_certificate_pending",
+		"1 if a server certificate has not been issued or added yet, else 0.",
+		[]string{"file", "name"},
+	}
+	certRenewalFailedMetric = metricSpec{
+		"weir_tls_certificate_renewal_failed",
+		"1 if the last attempt to obtain or load a new server certificate failed, else 0.",
+		[]string{"file", "name"},
+	}
+	certificateInfo = metricSpec{
+		"weir_tls_certificate_info",
+		"Always 1; the labels are the issuer and the source (file, acme or added) of a server certificate.",
+		[]string{"file", "name", "issuer", "source"},
+	}
 
 	zoneRequestsTotal  = metricSpec{"weir_zone_requests_total", "Total HTTP requests or stream sessions in a status_zone.", []string{"kind", "zone"}}
 	zoneResponsesTotal = metricSpec{"weir_zone_responses_total", "Total responses in a status_zone, by status code.", []string{"kind", "zone", "code"}}
@@ -94,37 +120,101 @@ var (
 	locationMetrics      = newRouteMetricSpecs("weir_location", "a location", "virtual_server", "location")
 	upstreamMetrics      = newRouteMetricSpecs("weir_upstream", "an upstream", "upstream")
 
-	failedAttemptsMetric = metricSpec{"weir_upstream_failed_attempts_total", "Total failed attempts at the servers of an upstream, including those that a retry hid from the client.", []string{"upstream"}}
+	failedAttemptsMetric = metricSpec{
+		"weir_upstream_failed_attempts_total",
+		"Total failed attempts at the servers of an upstream, including those that a retry hid from the client.",
+		[]string{"upstream"},
+	}
 
-	serverStateMetric       = metricSpec{"weir_upstream_server_state", "Always 1; the state label is the current state of the upstream server.", []string{"upstream", "server", "state"}}
-	serverRequestsTotal     = metricSpec{"weir_upstream_server_requests_total", "Total requests sent to an upstream server.", []string{"upstream", "server"}}
-	serverActiveRequests    = metricSpec{"weir_upstream_server_requests_in_flight", "Requests currently in flight to an upstream server.", []string{"upstream", "server"}}
-	serverResponsesTotal    = metricSpec{"weir_upstream_server_responses_total", "Total responses from an upstream server, by status code.", []string{"upstream", "server", "code"}}
-	serverResponseSeconds   = metricSpec{"weir_upstream_server_response_seconds", "Time an upstream server took to send a complete response.", []string{"upstream", "server"}}
-	serverFailsTotal        = metricSpec{"weir_upstream_server_fails_total", "Total failed attempts to proxy to an upstream server.", []string{"upstream", "server"}}
-	serverHealthChecksTotal = metricSpec{"weir_upstream_server_checks_total", "Total health checks that this node sent to an upstream server, by outcome.", []string{"upstream", "server", "outcome"}}
-	serverUnavailableTotal  = metricSpec{"weir_upstream_server_unavailable_total", "Total times an upstream server was marked unavailable after max_fails failures.", []string{"upstream", "server"}}
-	upstreamQueuedRequests  = metricSpec{"weir_upstream_queued_requests", "Requests waiting in the queue of an upstream.", []string{"upstream"}}
+	serverStateMetric = metricSpec{
+		"weir_upstream_server_state",
+		"Always 1; the state label is the current state of the upstream server.",
+		[]string{"upstream", "server", "state"},
+	}
+	serverRequestsTotal  = metricSpec{"weir_upstream_server_requests_total", "Total requests sent to an upstream server.", []string{"upstream", "server"}}
+	serverActiveRequests = metricSpec{
+		"weir_upstream_server_requests_in_flight",
+		"Requests currently in flight to an upstream server.",
+		[]string{"upstream", "server"},
+	}
+	serverResponsesTotal = metricSpec{
+		"weir_upstream_server_responses_total",
+		"Total responses from an upstream server, by status code.",
+		[]string{"upstream", "server", "code"},
+	}
+	serverResponseSeconds = metricSpec{
+		"weir_upstream_server_response_seconds",
+		"Time an upstream server took to send a complete response.",
+		[]string{"upstream", "server"},
+	}
+	serverFailsTotal = metricSpec{
+		"weir_upstream_server_fails_total",
+		"Total failed attempts to proxy to an upstream server.",
+		[]string{"upstream", "server"},
+	}
+	serverHealthChecksTotal = metricSpec{
+		"weir_upstream_server_checks_total",
+		"Total health checks that this node sent to an upstream server, by outcome.",
+		[]string{"upstream", "server", "outcome"},
+	}
+	serverUnavailableTotal = metricSpec{
+		"weir_upstream_server_unavailable_total",
+		"Total times an upstream server was marked unavailable after max_fails failures.",
+		[]string{"upstream", "server"},
+	}
+	upstreamQueuedRequests = metricSpec{"weir_upstream_queued_requests", "Requests waiting in the queue of an upstream.", []string{"upstream"}}
 
 	cacheResponsesTotal = metricSpec{"weir_cache_responses_total", "Total responses that used a cache, by cache status.", []string{"cache", "status"}}
 	cacheSentBytes      = metricSpec{"weir_cache_sent_bytes_total", "Total bytes of responses that used a cache, by cache status.", []string{"cache", "status"}}
 	cacheSizeBytes      = metricSpec{"weir_cache_size_bytes", "Disk space used by a cache.", []string{"cache"}}
 	cacheMaxBytes       = metricSpec{"weir_cache_max_size_bytes", "Disk space limit of a cache (max_size); absent if it has none.", []string{"cache"}}
 
-	limitOutcomesTotal = metricSpec{"weir_limit_outcomes_total", "Total requests checked by a limit_req or limit_conn zone, by outcome.", []string{"zone", "outcome"}}
+	limitOutcomesTotal = metricSpec{
+		"weir_limit_outcomes_total",
+		"Total requests checked by a limit_req or limit_conn zone, by outcome.",
+		[]string{"zone", "outcome"},
+	}
 
 	spansExportedTotal = metricSpec{"weir_otel_spans_exported_total", "Total OpenTelemetry spans that the collector accepted.", nil}
-	spansDroppedTotal  = metricSpec{"weir_otel_spans_dropped_total", "Total OpenTelemetry spans lost because the collector failed, rejected them or was too slow.", nil}
+	spansDroppedTotal  = metricSpec{
+		"weir_otel_spans_dropped_total",
+		"Total OpenTelemetry spans lost because the collector failed, rejected them or was too slow.",
+		nil,
+	}
 
-	resolverResponsesTotal = metricSpec{"weir_resolver_responses_total", "Total DNS responses received by a resolver, by outcome.", []string{"resolver", "outcome"}}
+	resolverResponsesTotal = metricSpec{
+		"weir_resolver_responses_total",
+		"Total DNS responses received by a resolver, by outcome.",
+		[]string{"resolver", "outcome"},
+	}
 
-	healthProblemsMetric = metricSpec{"weir_health_problems", "Problems in the cluster's health summary, as in weir status, by severity: critical, warning or notice.", []string{"severity"}}
-	healthProblemInfo    = metricSpec{"weir_health_problem_info", "Always 1; the labels describe a problem or notice of the cluster's health summary.", []string{"severity", "kind", "object"}}
+	healthProblemsMetric = metricSpec{
+		"weir_health_problems",
+		"Problems in the cluster's health summary, as in weir status, by severity: critical, warning or notice.",
+		[]string{"severity"},
+	}
+	healthProblemInfo = metricSpec{
+		"weir_health_problem_info",
+		"Always 1; the labels describe a problem or notice of the cluster's health summary.",
+		[]string{"severity", "kind", "object"},
+	}
 
 	configVersionMetric = metricSpec{"weir_configuration_version", "Version of the shared configuration that this node runs; 0 if it has none yet.", nil}
-	rolloutInfo         = metricSpec{"weir_configuration_rollout_info", "Always 1; the labels describe the latest rollout of the shared configuration.", []string{"version", "phase"}}
-	releaseInfo         = metricSpec{"weir_release_info", "Always 1; the labels describe the latest canary release of an upstream.", []string{"upstream", "canary", "state"}}
-	releaseRatioMetric  = metricSpec{"weir_release_canary_ratio", "Share of an upstream's clients that its latest release sends to the canary.", []string{"upstream", "canary"}}
+	rolloutInfo         = metricSpec{
+		"weir_configuration_rollout_info",
+		"Always 1; the labels describe the latest rollout of the shared configuration.",
+		[]string{"version", "phase"},
+	}
+	releaseInfo = metricSpec{
+		"weir_release_info",
+		"Always 1; the labels describe the latest canary release of an upstream.",
+		[]string{"upstream", "canary", "state"},
+	}
+	releaseRatioMetric = metricSpec{
+		"weir_release_canary_ratio",
+		"Share of an upstream's clients that its latest release sends to the canary.",
+		[]string{"upstream", "canary"},
+	}
 
 	degradedNodesMetric    = metricSpec{"weir_cluster_nodes_degraded", "Degraded nodes, by the kind of problem.", []string{"problem"}}
 	nodeAliveMetric        = metricSpec{"weir_cluster_node_alive", "1 if a node is reachable from this node, else 0.", []string{"node"}}
@@ -213,8 +303,13 @@ func sanitizeLabels(labels []string) []string {
 
 func (c *metricsScrape) collectTLSHandshakes(t *statuszone.TLSCounters) {
 	for name, o := range map[string]statuszone.HandshakeOutcome{
-		"new": statuszone.FullHandshake, "resumed": statuszone.SessionResumed, "failed": statuszone.OtherFailure, "no_common_protocol": statuszone.NoCommonProtocol,
-		"no_common_cipher": statuszone.NoCommonCipher, "timed_out": statuszone.TimedOut, "certificate_rejected": statuszone.ServerCertRejected,
+		"new":                  statuszone.FullHandshake,
+		"resumed":              statuszone.SessionResumed,
+		"failed":               statuszone.OtherFailure,
+		"no_common_protocol":   statuszone.NoCommonProtocol,
+		"no_common_cipher":     statuszone.NoCommonCipher,
+		"timed_out":            statuszone.TimedOut,
+		"certificate_rejected": statuszone.ServerCertRejected,
 	} {
 		c.emitCounter(handshakesTotal, float64(t.OutcomeCount(o)), name)
 	}
@@ -250,7 +345,11 @@ func (c *metricsScrape) collectLimitZones(blocks ...limit.Zones) {
 
 func (c *metricsScrape) collectLimitZone(name string, n [zone.NumOutcomes]uint64) {
 	for outcome, label := range map[zone.Outcome]string{
-		zone.Passed: "passed", zone.Delayed: "delayed", zone.Rejected: "rejected", zone.DelayedDryRun: "delayed_dry_run", zone.RejectedDryRun: "rejected_dry_run",
+		zone.Passed:         "passed",
+		zone.Delayed:        "delayed",
+		zone.Rejected:       "rejected",
+		zone.DelayedDryRun:  "delayed_dry_run",
+		zone.RejectedDryRun: "rejected_dry_run",
 	} {
 		c.emitCounter(limitOutcomesTotal, float64(n[outcome]), name, label)
 	}
@@ -309,7 +408,8 @@ func (c *metricsScrape) collectUpstreams() {
 // healthiest of their states.
 func (c *metricsScrape) collectUpstreamServer(name, addr string, peers []*upstream.PeerStatus) {
 	sum := upstream.PeerStatus{State: peers[0].State, Responses: map[int]uint64{}}
-	buckets, timed := map[float64]uint64{}, uint64(0)
+	buckets := map[float64]uint64{}
+	timed := uint64(0)
 	for _, p := range peers {
 		sum.State = min(sum.State, p.State)
 		sum.Requests += p.Requests
@@ -339,7 +439,8 @@ func (c *metricsScrape) collectUpstreamServer(name, addr string, peers []*upstre
 			c.emitCounter(serverResponsesTotal, float64(n), name, addr, strconv.Itoa(status))
 		}
 	}
-	c.out <- prometheus.MustNewConstHistogram(serverResponseSeconds.desc(), timed, sum.Latencies.Sum.Seconds(), buckets, sanitizeLabels([]string{name, addr})...)
+	c.out <- prometheus.MustNewConstHistogram(serverResponseSeconds.desc(), timed,
+		sum.Latencies.Sum.Seconds(), buckets, sanitizeLabels([]string{name, addr})...)
 }
 
 func (c *metricsScrape) collectCluster() {
@@ -347,10 +448,10 @@ func (c *metricsScrape) collectCluster() {
 	if a == nil {
 		return
 	}
-	c.collectClusterHealth(a.Health(context.Background()))
-	c.collectReleases(a.ReleaseController().ApplyStoredReleases())
-	c.collectSharedConfig()
-	status := a.Status()
+	c.collectClusterHealth(a.Monitor.Health(context.Background()))
+	c.collectReleases(a.Releases.Releases())
+	c.collectSharedConfig(a.Rollouts)
+	status := a.Monitor.Status()
 	c.emitGauge(appliedIndexMetric, float64(status.Applied))
 	if status.Cluster == nil {
 		return
@@ -361,12 +462,12 @@ func (c *metricsScrape) collectCluster() {
 	for _, ip := range status.Cluster.VirtualIPs {
 		c.emitGauge(virtualIPHoldersMetric, float64(len(ip.Nodes)), ip.Address)
 	}
-	for _, m := range a.Members() {
+	for _, m := range a.Env.Nodes() {
 		c.emitGauge(nodeAliveMetric, boolToFloat(m.Alive), m.String())
 	}
 }
 
-func (c *metricsScrape) collectDegradedNodes(status *admin.ClusterStatus) {
+func (c *metricsScrape) collectDegradedNodes(status *monitor.ClusterStatus) {
 	emit := func(problem, deprecatedLabel string, nodes int) {
 		c.emitGauge(degradedNodesMetric, float64(nodes), problem)
 		c.emitGauge(deprecatedDegradedNodes, float64(nodes), deprecatedLabel)
@@ -376,7 +477,7 @@ func (c *metricsScrape) collectDegradedNodes(status *admin.ClusterStatus) {
 	emit("older_version", "older_version", len(status.Outdated))
 }
 
-func (c *metricsScrape) collectClusterHealth(h admin.Health) {
+func (c *metricsScrape) collectClusterHealth(h monitor.Health) {
 	counts := map[admin.Severity]float64{}
 	distinct := map[[3]string]bool{} // the failing servers of an upstream share a series
 	for _, p := range slices.Concat(h.Problems, h.Notices) {
@@ -404,8 +505,7 @@ func (c *metricsScrape) collectReleases(list []*release.Release) {
 	}
 }
 
-func (c *metricsScrape) collectSharedConfig() {
-	service := c.rolloutService.Load()
+func (c *metricsScrape) collectSharedConfig(service *rollout.Service) {
 	if service == nil {
 		return
 	}

@@ -76,9 +76,10 @@ func (w routeMetricsWriter) writeMetricsOfKind(kind stats.SeriesKind, m routeMet
 // and TYPE lines, if there is any series.
 func (w routeMetricsWriter) metricFamily(kind stats.SeriesKind, m metricSpec, metricType string) iter.Seq2[string, stats.Counts] {
 	return func(yield func(string, stats.Counts) bool) {
-		escape, first := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`), true
+		escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
+		first := true
 		for key, counts := range w.series {
-			if key.Kind != kind || kind == stats.Location && counts.Requests() == 0 {
+			if key.Kind != kind || (kind == stats.Location && counts.Requests() == 0) {
 				continue
 			}
 			if first {

@@ -9,11 +9,12 @@ import (
 
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 func TestDeprecatedMetricsEqualTheirReplacements(t *testing.T) {
 	t.Parallel()
-	var status admin.ClusterStatus
+	var status monitor.ClusterStatus
 	status.OutOfSync = make([]string, 1)
 	status.ConfigDiffs = make([]string, 2)
 	status.Outdated = make([]admin.NodeName, 3)
@@ -38,11 +39,11 @@ func TestDeprecatedMetricsEqualTheirReplacements(t *testing.T) {
 		`weir_upstream_server_requests_in_flight{server="10.0.0.1:80",upstream="app"} 4`,
 		`weir_upstream_server_requests_in_work{server="10.0.0.1:80",upstream="app"} 4`,
 		`# HELP weir_cluster_nodes_ailing Deprecated: use weir_cluster_nodes_degraded.`,
-		`weir_cluster_nodes_degraded{problem="` + admin.KindNodeOutOfSync + `"} 1`,
+		`weir_cluster_nodes_degraded{problem="` + monitor.KindNodeOutOfSync + `"} 1`,
 		`weir_cluster_nodes_ailing{trouble="out_of_step"} 1`,
-		`weir_cluster_nodes_degraded{problem="` + admin.KindConfigDrift + `"} 2`,
+		`weir_cluster_nodes_degraded{problem="` + monitor.KindConfigDrift + `"} 2`,
 		`weir_cluster_nodes_ailing{trouble="another_configuration"} 2`,
-		`weir_cluster_nodes_degraded{problem="` + admin.KindNodeOutdated + `"} 3`,
+		`weir_cluster_nodes_degraded{problem="` + monitor.KindNodeOutdated + `"} 3`,
 		`weir_cluster_nodes_ailing{trouble="older_version"} 3`,
 	} {
 		if !strings.Contains(text.String(), want) {

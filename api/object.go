@@ -1,6 +1,6 @@
 package api
 
-import "github.com/weir-lb/weir/node/admin"
+import "github.com/weir-lb/weir/node/monitor"
 
 // The JSON objects of the NGINX Plus API. Durations are in milliseconds and timestamps in RFC 3339.
 
@@ -19,22 +19,15 @@ type processesObject struct {
 	Respawned int `json:"respawned"`
 }
 
-type connectionsObject struct {
-	Accepted int64 `json:"accepted"`
-	Dropped  int64 `json:"dropped"`
-	Active   int64 `json:"active"`
-	Idle     int64 `json:"idle"`
-}
-
 type requestsObject struct {
 	Total   int64 `json:"total"`
 	Current int64 `json:"current"`
 }
 
 type workerObject struct {
-	ID          int               `json:"id"`
-	PID         int               `json:"pid"`
-	Connections connectionsObject `json:"connections"`
+	ID          int                      `json:"id"`
+	PID         int                      `json:"pid"`
+	Connections monitor.ConnectionCounts `json:"connections"`
 	HTTP        struct {
 		Requests requestsObject `json:"requests"`
 	} `json:"http"`
@@ -76,7 +69,7 @@ type slabSlotObject struct {
 
 type zoneSyncStatusObject struct {
 	Zones  map[string]zoneRecordCountsObject `json:"zones"`
-	Status admin.SyncStatus                  `json:"status"`
+	Status syncStatusObject                  `json:"status"`
 }
 
 type zoneRecordCountsObject struct {
@@ -267,4 +260,13 @@ type serverObject struct {
 	Host        string  `json:"host,omitempty"`
 
 	draining bool // like Drain, but also set for stream servers, whose JSON has no "drain" member
+}
+
+// syncStatusObject counts a node's traffic with the other nodes.
+type syncStatusObject struct {
+	BytesIn     uint64 `json:"bytes_in"`
+	MessagesIn  uint64 `json:"msgs_in"`
+	MessagesOut uint64 `json:"msgs_out"`
+	BytesOut    uint64 `json:"bytes_out"`
+	NodesOnline int    `json:"nodes_online"` // number of online nodes, excluding this one
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -17,7 +16,6 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // The supported range of NGINX Plus API versions.
@@ -29,37 +27,39 @@ type Server struct {
 	Resolver *discovery.Resolver
 	Version  string // weir's version
 
-	adminService           atomic.Pointer[admin.Service]
-	rolloutService         atomic.Pointer[rollout.Service]
-	events                 eventHub
+	adminService           atomic.Pointer[Admin]
 	totalsAtLastStatsReset struct{ accepted, requests atomic.Int64 }
 }
-
-// SetAdmin sets the admin service. Requests that need it fail until it is set.
-func (s *Server) SetAdmin(a *admin.Service) { s.adminService.Store(a) }
 
 // API implements lb.AdminHandlerFactory. The handler allows changes only if write is set.
 func (s *Server) API(base string, write bool) http.Handler {
 	origins := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		path := pathSegments(r.URL.Path, base)
+		denied := s.rejectCrossSiteWrite(origins, r, write)
+		if rest, ok := adminPath(path); ok {
+			s.serveAdmin(w, s.adminRequest(r, w.Header(), write), rest, denied)
+			return
+		}
 		var status int
 		var resp any
-		if e := s.rejectCrossSiteWrite(origins, r, write); e != nil {
-			status, resp = e.Status, e.body()
+		if denied != nil {
+			status, resp = errorResponse(denied)
 		} else {
-			status, resp = s.respond(w.Header(), r, pathSegments(r.URL.Path, base), write)
+			status, resp = s.respond(w.Header(), r, path, write)
 		}
 		if status == http.StatusNoContent {
 			w.WriteHeader(status)
 			return
 		}
-		if stream, ok := resp.(http.HandlerFunc); ok {
-			stream(w, r)
+		if stream, ok := resp.(admin.Stream); ok {
+			stream.ServeHTTP(w, r)
 			return
 		}
 		text, err := json.Marshal(resp)
 		if err != nil {
-			status, text = http.StatusInternalServerError, nil
+			status = http.StatusInternalServerError
+			text = nil
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Content-Length", strconv.Itoa(len(text)))
@@ -73,11 +73,11 @@ func (s *Server) Dashboard(api string) http.Handler { return dashboard.Handler(a
 
 // pathSegments splits the part of path after the location prefix base. If path does not start with base, as in a
 // regular expression location, the result starts at the first segment that is a number (the API version) or
-// clusterAPIName.
+// adminAPIName.
 func pathSegments(path, base string) []string {
 	rest, ok := strings.CutPrefix(path, strings.TrimSuffix(base, "/"))
 	parts := strings.FieldsFunc(rest, func(c rune) bool { return c == '/' })
-	for !ok && len(parts) > 0 && parts[0] != clusterAPIName && !isNumber(parts[0]) {
+	for !ok && len(parts) > 0 && parts[0] != adminAPIName && !isNumber(parts[0]) {
 		parts = parts[1:]
 	}
 	return parts
@@ -91,7 +91,7 @@ func isNumber(s string) bool {
 // apiCall is the state of one API request.
 type apiCall struct {
 	*Server
-	admin            *admin.Service // nil until the node has started
+	admin            *Admin // nil until the node has started
 	r                *http.Request
 	successStatus    int         // status to send on success; if zero, 200 with a body and 204 without
 	responseHeader   http.Header // response headers
@@ -111,7 +111,8 @@ func (c *apiCall) catchUpWithLeader() {
 		return
 	}
 	c.skipLeaderCatchUp = true
-	if c.leaderCatchUpFailed = !c.admin.TryCatchUp(c.r.Context()); c.leaderCatchUpFailed {
+	c.leaderCatchUpFailed = !c.admin.Env.TryCatchUp(c.r.Context())
+	if c.leaderCatchUpFailed {
 		c.responseHeader.Set(admin.HeaderStale, "true")
 	}
 }
@@ -119,7 +120,7 @@ func (c *apiCall) catchUpWithLeader() {
 // requireAdminService returns a 503 error if SetAdmin has not been called yet.
 func (c *apiCall) requireAdminService() error {
 	if c.admin == nil {
-		return errorf(http.StatusServiceUnavailable, "NotReady", "the node is still starting; retry the request")
+		return notReadyError()
 	}
 	return nil
 }
@@ -129,11 +130,9 @@ func (s *Server) respond(header http.Header, r *http.Request, path []string, wri
 	c := &apiCall{Server: s, admin: s.adminService.Load(), r: r, responseHeader: header, writeAllowed: write}
 	c.skipLeaderCatchUp = r.RemoteAddr == "" // in-process requests (Server.Get) have no RemoteAddr; their deadline is too short to wait for the Raft leader
 	resp, err := c.dispatch(path, write)
-	switch e, ok := errors.AsType[*apiError](err); {
-	case ok:
-		return e.Status, e.body()
+	switch {
 	case err != nil:
-		return http.StatusInternalServerError, errorf(http.StatusInternalServerError, "InternalError", "%v", err).body()
+		return errorResponse(err)
 	case resp == nil:
 		return cmp.Or(c.successStatus, http.StatusNoContent), nil
 	}
@@ -144,7 +143,7 @@ func (s *Server) respond(header http.Header, r *http.Request, path []string, wri
 func (s *Server) Get(ctx context.Context, path string) (status int, resp any) {
 	u, err := url.Parse("/" + path)
 	if err != nil {
-		return http.StatusNotFound, pathNotFound().body()
+		return errorResponse(pathNotFound())
 	}
 	r := &http.Request{Method: http.MethodGet, URL: u, Header: http.Header{}}
 	return s.respond(http.Header{}, r.WithContext(ctx), pathSegments(u.Path, "/"), false)
@@ -159,27 +158,39 @@ func (c *apiCall) dispatch(path []string, write bool) (resp any, err error) {
 	if len(path) == 0 {
 		return supportedVersions(), nil
 	}
-	routes := nginxPlusEndpoints
-	if len(path) > 1 && path[0] == clusterAPIName {
-		path, routes, c.apiVersion = path[1:], clusterEndpoints, maxAPIVersion
-		if path[0] != clusterAPIVersion {
-			return nil, notFound("UnknownVersion", "version")
-		}
-	} else if c.apiVersion, err = strconv.Atoi(path[0]); err != nil || c.apiVersion < minAPIVersion || c.apiVersion > maxAPIVersion {
-		return nil, notFound("UnknownVersion", "version")
+	if len(path) > 1 && path[0] == adminAPIName {
+		resp, err = c.serveVersion1(path[1:])
+	} else {
+		resp, err = c.servePlus(path)
 	}
-	e := c.matchEndpoint(routes(), path[1:])
-	if e == nil {
-		return nil, pathNotFound()
-	}
-	do := map[string]endpointHandler{http.MethodGet: e.get, http.MethodHead: e.get, http.MethodDelete: e.delete, http.MethodPost: e.post, http.MethodPatch: e.patch}[c.r.Method]
-	if do == nil {
-		return nil, errorf(http.StatusMethodNotAllowed, "MethodNotSupported", "method not supported")
-	}
-	if resp, err = do(c); err == nil && reads && c.r.URL.Query().Has("fields") {
+	if err == nil && reads && c.r.URL.Query().Has("fields") {
 		return filterFields(resp, strings.Split(c.r.URL.Query().Get("fields"), ","))
 	}
 	return resp, err
+}
+
+// servePlus serves the NGINX Plus API. path begins with the version.
+func (c *apiCall) servePlus(path []string) (any, error) {
+	version, err := strconv.Atoi(path[0])
+	if err != nil || version < minAPIVersion || version > maxAPIVersion {
+		return nil, notFound("UnknownVersion", "version")
+	}
+	c.apiVersion = version
+	e := c.matchEndpoint(nginxPlusEndpoints(), path[1:])
+	if e == nil {
+		return nil, pathNotFound()
+	}
+	do := map[string]endpointHandler{
+		http.MethodGet:    e.get,
+		http.MethodHead:   e.get,
+		http.MethodDelete: e.delete,
+		http.MethodPost:   e.post,
+		http.MethodPatch:  e.patch,
+	}[c.r.Method]
+	if do == nil {
+		return nil, errorf(http.StatusMethodNotAllowed, "MethodNotSupported", "method not supported")
+	}
+	return do(c)
 }
 
 func supportedVersions() (list []int) {
@@ -193,18 +204,15 @@ func supportedVersions() (list []int) {
 // http.ServeMux does not fit: like NGINX Plus, the API ignores empty segments, and its routes depend on the version.
 func (c *apiCall) matchEndpoint(list []endpoint, path []string) *endpoint {
 	for _, e := range list {
-		pattern, have := pathSegments(e.path, ""), path
-		if n := len(pattern); strings.HasSuffix(e.path, "...}") && len(path) >= n {
-			have = append(slices.Clone(path[:n-1]), strings.Join(path[n-1:], "/"))
-		}
+		pattern := pathSegments(e.path, "")
 		c.isStreamEndpoint = strings.HasPrefix(e.path, "stream")
-		if e.minVersion > c.apiVersion || c.isStreamEndpoint && !c.Balancer.HasStreamBlock() ||
-			!slices.EqualFunc(pattern, have, func(want, got string) bool { return want == got || want[0] == '{' }) {
+		if e.minVersion > c.apiVersion || (c.isStreamEndpoint && !c.Balancer.HasStreamBlock()) ||
+			!slices.EqualFunc(pattern, path, func(want, got string) bool { return want == got || want[0] == '{' }) {
 			continue
 		}
 		for i, want := range pattern {
 			if want[0] == '{' {
-				c.pathParams = append(c.pathParams, have[i])
+				c.pathParams = append(c.pathParams, path[i])
 			}
 		}
 		return &e
@@ -233,7 +241,8 @@ func filterFields(resp any, fields []string) (any, error) {
 	out := objectsByName{}
 	for name, o := range objects {
 		var err error
-		if out[name], err = filterObjectFields(o, fields); err != nil {
+		out[name], err = filterObjectFields(o, fields)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -8,15 +8,11 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
-
-// jsonSafeServerID shortens a server ID to 53 bits, so that clients that parse JSON numbers as floats keep it exact. It is the
-// same on every node and across restarts.
-func jsonSafeServerID(id upstream.ServerID) uint64 { return uint64(id) >> 11 }
 
 // upstreamObjects returns the upstreams with a zone in the requested block, http or stream.
 func upstreamObjects(c *apiCall) objectsByName {
@@ -86,9 +82,10 @@ func (c *apiCall) upstreamObjectOf(u *lb.UpstreamStatus) upstreamObject {
 	if n := u.Config.Queue.Length; n > 0 {
 		out.Queue = &queueObject{Size: u.QueuedRequests, MaxSize: n, Overflows: u.Pool.QueueOverflows}
 	}
-	checks := c.healthCheckCounts(u.Config.Key())
-	now, clock := time.Now(), wire.Now()
-	timestamp := func(t int64) string { return formatTime(now.Add(time.Duration(t - clock))) }
+	checks := servers.HealthCheckCounts(c.Balancer, u.Config.Key())
+	now := time.Now()
+	clock := wire.Now()
+	timestamp := func(t int64) string { return admin.FormatTime(now.Add(time.Duration(t - clock))) }
 	services := map[upstream.ServerID]string{}
 	for i := range u.Servers {
 		if s := u.Servers[i].DNSQuery.Service; s != "" {
@@ -98,8 +95,20 @@ func (c *apiCall) upstreamObjectOf(u *lb.UpstreamStatus) upstreamObject {
 	for i := range u.Pool.Peers {
 		p := &u.Pool.Peers[i]
 		o := commonPeerFields{
-			ID: jsonSafeServerID(p.ID), Server: p.Addr, Name: p.ServerName, Service: services[p.ServerLineID], Backup: p.Backup, Weight: p.Weight, State: p.State.String(), Active: p.ActiveRequests, MaxConns: p.MaxConns,
-			Sent: p.BytesSent, Received: p.BytesReceived, Fails: p.Fails, Unavail: p.TimesDisabled, Downtime: p.Downtime.Milliseconds(),
+			ID:       servers.PlusID(p.ID),
+			Server:   p.Addr,
+			Name:     p.ServerName,
+			Service:  services[p.ServerLineID],
+			Backup:   p.Backup,
+			Weight:   p.Weight,
+			State:    p.State.String(),
+			Active:   p.ActiveRequests,
+			MaxConns: p.MaxConns,
+			Sent:     p.BytesSent,
+			Received: p.BytesReceived,
+			Fails:    p.Fails,
+			Unavail:  p.TimesDisabled,
+			Downtime: p.Downtime.Milliseconds(),
 		}
 		if p.State == upstream.StateEjected { // NGINX Plus clients do not recognize the state "ejected"
 			o.State = upstream.StateUnhealthy.String()
@@ -118,15 +127,6 @@ func (c *apiCall) upstreamObjectOf(u *lb.UpstreamStatus) upstreamObject {
 	return out
 }
 
-// healthCheckCounts returns the health check counters of an upstream's peers, by address.
-func (c *apiCall) healthCheckCounts(key config.UpstreamKey) map[string]health.CheckCounts {
-	checks := map[string]health.CheckCounts{}
-	for _, p := range c.Balancer.HealthCheckStatus(key) {
-		checks[p.Peer.Addr] = p.Counts
-	}
-	return checks
-}
-
 // peerObjectOf adds the http-specific or stream-specific fields to o.
 func (c *apiCall) peerObjectOf(o commonPeerFields, p *upstream.PeerStatus) any {
 	// A peer's timings are omitted (nil) until a request to it has succeeded. A timing below one millisecond is
@@ -137,7 +137,8 @@ func (c *apiCall) peerObjectOf(o commonPeerFields, p *upstream.PeerStatus) any {
 		}
 		return new(d.Milliseconds())
 	}
-	header, response := ms(p.HeaderTime), ms(p.ResponseTime)
+	header := ms(p.HeaderTime)
+	response := ms(p.ResponseTime)
 	if c.isStreamEndpoint {
 		return streamPeerObject{o, p.Requests, ms(p.ConnectTime), ms(p.FirstByteTime), response}
 	}
@@ -155,7 +156,8 @@ func latencyHistogramObjectOf(l *upstream.LatencyHistogram) *latencyHistogramObj
 		if bound > 0 {
 			name = strconv.FormatInt(bound.Milliseconds(), 10)
 		}
-		o.Count, o.Buckets[name] = upTo, upTo
+		o.Count = upTo
+		o.Buckets[name] = upTo
 	})
 	return o
 }
@@ -167,7 +169,7 @@ func (c *apiCall) readServersAndSetETag(read func() error) (index uint64, err er
 		return 0, read()
 	}
 	c.catchUpWithLeader()
-	etag, index := c.admin.ReadUpstream(c.r.Context(), string(c.upstreamKey()), func() { err = read() })
+	etag, index := c.admin.Servers.ReadUpstream(c.r.Context(), string(c.upstreamKey()), func() { err = read() })
 	if err == nil {
 		admin.SetETag(c.responseHeader, etag)
 	}
@@ -177,7 +179,8 @@ func (c *apiCall) readServersAndSetETag(read func() error) (index uint64, err er
 func getServers(c *apiCall) (any, error) {
 	var u *lb.UpstreamStatus
 	_, err := c.readServersAndSetETag(func() (err error) {
-		if u, err = c.upstreamWithServerLines(); err == nil && hasResolvedServers(u) {
+		u, err = c.upstreamWithServerLines()
+		if err == nil && hasResolvedServers(u) {
 			u, err = c.upstreamWithPeers()
 		}
 		return err
@@ -220,11 +223,12 @@ func (c *apiCall) serverByID(u *lb.UpstreamStatus, number uint64) (_ *lb.Upstrea
 		o := serverLineObject(u, i)
 		return u, &o, nil
 	}
-	if u, err = c.upstreamWithPeers(); err != nil {
+	u, err = c.upstreamWithPeers()
+	if err != nil {
 		return nil, nil, err
 	}
 	if at := peerIndexByID(u, number); at >= 0 {
-		if i, _ := findServerLine(u, jsonSafeServerID(u.Pool.Peers[at].ServerLineID)); i >= 0 {
+		if i, _ := findServerLine(u, servers.PlusID(u.Pool.Peers[at].ServerLineID)); i >= 0 {
 			o := resolvedAddressObject(u, serverLineObject(u, i), &u.Pool.Peers[at])
 			return u, &o, nil
 		}
@@ -235,7 +239,7 @@ func (c *apiCall) serverByID(u *lb.UpstreamStatus, number uint64) (_ *lb.Upstrea
 // findServerLine returns the index and ID of the server line with the given numeric ID. The index is -1 if there is none.
 func findServerLine(u *lb.UpstreamStatus, number uint64) (int, upstream.ServerID) {
 	for i := range u.Servers {
-		if id := u.Servers[i].LineID(u.Config.Key()); jsonSafeServerID(id) == number {
+		if id := u.Servers[i].LineID(u.Config.Key()); servers.PlusID(id) == number {
 			return i, id
 		}
 	}
@@ -267,11 +271,12 @@ func serverObjectsOf(u *lb.UpstreamStatus) []serverObject {
 func serverObjectOf(line *config.ServerLine, id upstream.ServerID, stream bool) serverObject {
 	seconds := func(d time.Duration) string { return strconv.Itoa(int(d/time.Second)) + "s" }
 	o := serverObject{
-		ID: jsonSafeServerID(id), Server: line.Address, Service: line.Service, Weight: line.Weight, MaxConns: line.MaxConns, MaxFails: line.MaxFails,
+		ID: servers.PlusID(id), Server: line.Address, Service: line.Service, Weight: line.Weight, MaxConns: line.MaxConns, MaxFails: line.MaxFails,
 		FailTimeout: seconds(line.FailTimeout), SlowStart: seconds(line.SlowStart), Backup: line.Backup, Down: line.Down, draining: line.Drain,
 	}
 	if !stream {
-		o.Route, o.Drain = &line.Route, line.Drain
+		o.Route = &line.Route
+		o.Drain = line.Drain
 	}
 	return o
 }

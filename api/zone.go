@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/node/cluster"
 )
 
 // responsesObjectOf sums response counts by status class. From API version 7 on it also lists each status code.
@@ -41,7 +42,12 @@ func serverZoneObjects(c *apiCall) objectsByName {
 	for name, z := range c.Balancer.ProcessStats().ServerZones {
 		n := z.Counts()
 		o := serverZoneObject{
-			Processing: n.Processing, Requests: n.Requests(), Responses: c.responsesObjectOf(n.Statuses), Discarded: n.Discarded, Received: n.Received, Sent: n.Sent,
+			Processing: n.Processing,
+			Requests:   n.Requests(),
+			Responses:  c.responsesObjectOf(n.Statuses),
+			Discarded:  n.Discarded,
+			Received:   n.Received,
+			Sent:       n.Sent,
 		}
 		if c.apiVersion >= 8 && z.TLS.HasHandshakes() {
 			t := tlsStatsObjectOf(&z.TLS)
@@ -58,7 +64,10 @@ func streamZoneObjects(c *apiCall) objectsByName {
 		n := z.Counts()
 		o := streamZoneObject{Processing: n.Processing, Connections: n.Requests(), Discarded: n.Discarded, Received: n.Received, Sent: n.Sent}
 		r := c.responsesObjectOf(n.Statuses)
-		o.Sessions.Success, o.Sessions.ClientErrors, o.Sessions.ServerErrors, o.Sessions.Total = r.Success, r.ClientErrors, r.ServerErrors, r.Total
+		o.Sessions.Success = r.Success
+		o.Sessions.ClientErrors = r.ClientErrors
+		o.Sessions.ServerErrors = r.ServerErrors
+		o.Sessions.Total = r.Total
 		if z.TLS.HasHandshakes() {
 			t := tlsStatsObjectOf(&z.TLS)
 			o.SSL = &t
@@ -84,9 +93,16 @@ func cacheObjects(c *apiCall) objectsByName {
 	for name, z := range c.Balancer.ProcessStats().Caches {
 		size := z.Stats()
 		out[name] = cacheObject{
-			Size: size.DiskBytes, MaxSize: size.MaxSize, Cold: size.IndexLoading,
-			Hit: cacheReadStats(z, request.CacheHit), Stale: cacheReadStats(z, request.CacheStale), Updating: cacheReadStats(z, request.CacheUpdating), Revalidated: cacheReadStats(z, request.CacheRevalidated),
-			Miss: cacheReadWriteStats(z, request.CacheMiss), Expired: cacheReadWriteStats(z, request.CacheExpired), Bypass: cacheReadWriteStats(z, request.CacheBypass),
+			Size:        size.DiskBytes,
+			MaxSize:     size.MaxSize,
+			Cold:        size.IndexLoading,
+			Hit:         cacheReadStats(z, request.CacheHit),
+			Stale:       cacheReadStats(z, request.CacheStale),
+			Updating:    cacheReadStats(z, request.CacheUpdating),
+			Revalidated: cacheReadStats(z, request.CacheRevalidated),
+			Miss:        cacheReadWriteStats(z, request.CacheMiss),
+			Expired:     cacheReadWriteStats(z, request.CacheExpired),
+			Bypass:      cacheReadWriteStats(z, request.CacheBypass),
 		}
 	}
 	return out
@@ -118,7 +134,9 @@ func slabObjects(c *apiCall) objectsByName {
 		}
 		out[name] = slabObject{
 			Pages: slabUsageObject{used, free},
-			Slots: map[string]slabSlotObject{strconv.FormatInt(slot, 10): {slabUsageObject: slabUsageObject{z.Entries, max(z.Size-z.Used, 0) / slot}, Requests: z.Entries}},
+			Slots: map[string]slabSlotObject{
+				strconv.FormatInt(slot, 10): {slabUsageObject: slabUsageObject{z.Entries, max(z.Size-z.Used, 0) / slot}, Requests: z.Entries},
+			},
 		}
 	}
 	return out
@@ -135,7 +153,20 @@ func getZoneSync(c *apiCall) (any, error) {
 		}
 	}
 	if c.admin != nil {
-		o.Status = c.admin.SyncStatus()
+		o.Status = syncStatusOf(c.admin.Env.Cluster)
 	}
 	return o, nil
+}
+
+// syncStatusOf returns the counters of this node's link to the other nodes.
+func syncStatusOf(c *cluster.Cluster) syncStatusObject {
+	l := c.Link()
+	if l == nil {
+		return syncStatusObject{}
+	}
+	t := l.Traffic()
+	return syncStatusObject{
+		BytesIn: t.BytesIn, BytesOut: t.BytesOut, MessagesIn: t.MessagesIn, MessagesOut: t.MessagesOut,
+		NodesOnline: len(c.OtherAliveNodes()),
+	}
 }

@@ -98,7 +98,7 @@ type Traced struct {
 	DurationMS int64            `json:"duration_ms"`
 	Upstream   string           `json:"upstream"`
 	Attempts   []TracedAttempt  `json:"attempts"`
-	Excluded   []ExcludedServer `json:"left_out"` // servers that were unavailable when the request ended
+	Excluded   []ExcludedServer `json:"excluded" wire:"left_out"` // servers that were unavailable when the request ended
 
 	Client   string `json:"client,omitempty"` // client address after realip processing
 	Server   string `json:"server,omitempty"` // Server and Location name the request's virtual server and location, as in stats.Key

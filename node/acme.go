@@ -15,19 +15,20 @@ type acmeClient struct {
 	responder *acme.Responder
 }
 
-// setUpACME connects the ACME client to the cluster, which must not be open yet, and to the balancer.
-func (n *Node) setUpACME(plane *dataPlane) {
+// newACMEManager returns the ACME client, connected to the cluster, which must not be open yet, and to the balancer.
+func (n *Node) newACMEManager(plane *dataPlane) *acme.Manager {
 	responder := acme.NewResponder(n.cluster.Store())
 	manager := acme.NewManager(acme.Options{
 		Store: n.cluster.Store(), Responder: responder, Peers: acmePeers{n.cluster}, Log: n.logger.errorLogger(), UserAgent: "weir/" + n.opts.Version,
 		Tasks:           n.tasks,
 		ClientPortsOpen: func() bool { return plane.Readiness() != lb.Starting },
 	})
-	plane.acme.manager, plane.acme.responder = manager, responder
+	plane.acme.manager = manager
+	plane.acme.responder = responder
 	plane.ManagedCertificates().SetACMEChallengeCertFunc(responder.TLSALPN01Certificate)
 	n.cluster.SetTXTSource(responder.DNS01TXTValues)
 	n.cluster.HandleMembersOnly(acme.ConfirmChallengesRPC, manager.HandleConfirmChallenges)
-	n.cluster.RunWhileOpen("ACME manager", manager.Run)
+	return manager
 }
 
 // respondToChallenge returns the response to an ACME HTTP-01 challenge token, or nil.

@@ -13,6 +13,8 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/backup"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 func (s *testCluster) backedUpConf(i int) string {
@@ -72,7 +74,10 @@ func TestBackupAndRestore(t *testing.T) {
 	if err := os.WriteFile(s.dir+"/stored9", []byte("server 127.0.0.1:7;\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n, c, ctx, ok := s.startNode(t, 9, s.standaloneConf(9, s.backedUpConf(9), "")), s.client(9), t.Context(), mustSucceed[admin.Result](t)
+	n := s.startNode(t, 9, s.standaloneConf(9, s.backedUpConf(9), ""))
+	c := s.client(9)
+	ctx := t.Context()
+	ok := mustSucceed[admin.Result](t)
 	keyvals := func(method, zone, body string) {
 		t.Helper()
 		if status, text := n.api(t, method, "9/http/keyvals/"+zone, body); status/100 != 2 {
@@ -81,19 +86,21 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	c.Reason = "test"
 	weight := 3
-	ok(c.AddServer(ctx, "app", admin.AddServerRequest{Server: "127.0.0.1:6"}))
-	ok(c.AddServer(ctx, "app", admin.AddServerRequest{Server: "127.0.0.1:5"}))
-	ok(c.EditServer(ctx, "app", "127.0.0.1:1", admin.ServerEdit{Parameters: admin.Parameters{Weight: &weight}}))
+	ok(c.AddServer(ctx, "app", servers.AddServerRequest{Server: "127.0.0.1:6"}))
+	ok(c.AddServer(ctx, "app", servers.AddServerRequest{Server: "127.0.0.1:5"}))
+	ok(c.EditServer(ctx, "app", "127.0.0.1:1", servers.ServerEdit{Parameters: servers.Parameters{Weight: &weight}}))
 	ok(c.RemoveServer(ctx, "app", "127.0.0.1:2"))
 	s.setState(t, 9, "app", "127.0.0.1:3", "down")
 	keyvals("POST", "shared", `{"a":"1"}`)
 	keyvals("POST", "local", `{"b":"2"}`)
 	eventually(t, "a sticky key", func() bool { return len(n.cluster.State().KeyRing(state.StickyKeyRing)) > 0 })
-	want, history, key := s.runtimeState(t, 9, n), s.history(t, 9), n.cluster.State().KeyRing(state.StickyKeyRing)[0]
+	want := s.runtimeState(t, 9, n)
+	history := s.history(t, 9)
+	key := n.cluster.State().KeyRing(state.StickyKeyRing)[0]
 	file := mustSucceed[[]byte](t)(c.Backup(ctx, false))
 
 	ok(c.RemoveServer(ctx, "app", "127.0.0.1:6"))
-	ok(c.AddServer(ctx, "app", admin.AddServerRequest{Server: "127.0.0.1:8"}))
+	ok(c.AddServer(ctx, "app", servers.AddServerRequest{Server: "127.0.0.1:8"}))
 	s.setState(t, 9, "app", "127.0.0.1:3", "up")
 	keyvals("PATCH", "shared", `{"a":"changed"}`)
 	keyvals("POST", "local", `{"c":"3"}`)
@@ -101,11 +108,11 @@ func TestBackupAndRestore(t *testing.T) {
 	if _, err := c.Restore(ctx, file[:len(file)/2], false); !strings.Contains(failureText(err), "truncated") || s.runtimeState(t, 9, n) != changed {
 		t.Errorf("a truncated backup: %v", err)
 	}
-	done := mustSucceed[admin.RestoreResult](t)(c.Restore(ctx, file, false))
+	done := mustSucceed[backup.RestoreResult](t)(c.Restore(ctx, file, false))
 	if _, local := n.api(t, "GET", "9/http/keyvals/local", ""); s.runtimeState(t, 9, n) != want || local != `{"b":"2"}` {
 		t.Errorf("after the rollback:\n%s%s\nwant\n%s", s.runtimeState(t, 9, n), local, want)
 	}
-	mustSucceed[admin.RestoreResult](t)(c.Restore(ctx, []byte(readTestFile(t, done.Previous)), false))
+	mustSucceed[backup.RestoreResult](t)(c.Restore(ctx, []byte(readTestFile(t, done.Previous)), false))
 	if got := s.runtimeState(t, 9, n); got != changed {
 		t.Errorf("after restoring the previous state:\n%swant\n%s", got, changed)
 	}
@@ -119,7 +126,7 @@ func TestBackupAndRestore(t *testing.T) {
 		return nodes[1].nodeTableSize() == 3 && nodes[2].nodeTableSize() == 3 && nodes[3].nodeTableSize() == 3
 	})
 	for range 2 { // the second time changes nothing
-		mustSucceed[admin.RestoreResult](t)(s.client(2).Restore(ctx, file, false))
+		mustSucceed[backup.RestoreResult](t)(s.client(2).Restore(ctx, file, false))
 	}
 	for i, n := range nodes {
 		if got := s.runtimeState(t, i, n); got != want {
@@ -132,8 +139,8 @@ func TestBackupAndRestore(t *testing.T) {
 			t.Errorf("node %d lacks the sticky key", i)
 		}
 	}
-	changes := mustSucceed[[]admin.ServerChangeRecord](t)(s.client(1).RecentChanges(ctx))
-	at := slices.IndexFunc(changes, func(c admin.ServerChangeRecord) bool { return c.Action == "remove" })
+	changes := mustSucceed[[]servers.ServerChangeRecord](t)(s.client(1).RecentChanges(ctx))
+	at := slices.IndexFunc(changes, func(c servers.ServerChangeRecord) bool { return c.Action == "remove" })
 	ok(s.client(1).Undo(ctx, strconv.FormatUint(changes[at].Index, 10)))
 	if got := s.states(t, 1, "app"); !strings.Contains(got, "127.0.0.1:2=up") {
 		t.Errorf("after undoing a restored change: %s", got)

@@ -13,8 +13,9 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // callAPI sends a request to a node's API and decodes the response.
@@ -72,16 +73,18 @@ func TestClusterAPI(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	s := newTestCluster(t)
-	one, two := startBackend(t, "one"), startBackend(t, "two")
+	one := startBackend(t, "one")
+	two := startBackend(t, "two")
 	var nodes []*testNode
 	for i := range 3 {
-		http := fmt.Sprintf("upstream app { zone app 64k; server %s; server 127.0.0.1:1 down; } server { listen %s%d:8090; location /api/ { api write=on; } }", one, s.net, i+1)
+		http := fmt.Sprintf("upstream app { zone app 64k; server %s; server 127.0.0.1:1 down; } "+
+			"server { listen %s%d:8090; location /api/ { api write=on; } }", one, s.net, i+1)
 		nodes = append(nodes, s.startNode(t, i+1, s.conf(i+1, 3, http)))
 	}
 	var list []struct {
 		Name, State, Role string
 		Self              bool
-		admin.NodeInfo
+		members.NodeInfo
 	}
 	eventually(t, "all nodes report their details", func() bool {
 		s.callAPI(t, 2, "GET", "weir/1/nodes", "", &list)
@@ -97,13 +100,15 @@ func TestClusterAPI(t *testing.T) {
 		t.Fatalf("adding: %d", status)
 	}
 	events(`event: server`, `"server":"`+two+`"`, `event: change`, `"reason":"more of them"`, `event: figures`, `"node":"n1"`, `"node":"n3"`)
-	var changes []admin.ServerChangeRecord
+	var changes []servers.ServerChangeRecord
 	for i := range nodes {
 		eventually(t, "every node lists the change", func() bool {
 			s.callAPI(t, i+1, "GET", "weir/1/changes", "", &changes)
 			return len(changes) == 1
 		})
-		if c := changes[0]; c.Action != "add" || c.Server != two || c.Before != nil || c.After.Server != two || !c.CanUndo || c.Reason != "more of them" || c.Node != "n1" || c.Protocol != "http" {
+		c := changes[0]
+		if c.Action != "add" || c.Server != two || c.Before != nil || c.After.Server != two ||
+			!c.CanUndo || c.Reason != "more of them" || c.Node != "n1" || c.Protocol != "http" {
 			t.Errorf("%+v", c)
 		}
 	}
@@ -118,11 +123,13 @@ func TestClusterAPI(t *testing.T) {
 		s.callAPI(t, 3, "GET", "weir/1/upstreams?name=app", "", &upstreams)
 		return len(upstreams[0].Servers[1].Views) == 3
 	})
-	if u := upstreams[0]; len(u.Servers) != 3 || u.Servers[0].State != "up" || u.Servers[1].State != "down" || u.Servers[1].Views[2].Node != "n3" || u.Servers[1].Views[2].State != "down" {
+	u := upstreams[0]
+	if len(u.Servers) != 3 || u.Servers[0].State != "up" || u.Servers[1].State != "down" ||
+		u.Servers[1].Views[2].Node != "n3" || u.Servers[1].Views[2].State != "down" {
 		t.Errorf("%+v", u)
 	}
 
-	var undone admin.ServerChangeRecord
+	var undone servers.ServerChangeRecord
 	path := fmt.Sprintf("weir/1/changes/%d/undo", changes[0].Index)
 	if status := s.callAPI(t, 2, "POST", path, "", &undone); status != 200 || undone.Action != "undo" || undone.After != nil || undone.Server != two {
 		t.Errorf("%d: %+v", status, undone)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // standaloneConf returns the configuration of a node without a cluster. It serves upstream app, and the API below /api.
@@ -66,7 +67,7 @@ func (s *testCluster) awaitStates(t *testing.T, i int, name, want string) {
 
 func (s *testCluster) setState(t *testing.T, i int, name, server, state string) admin.Result {
 	t.Helper()
-	o, err := s.client(i).EditServer(t.Context(), name, server, admin.ServerEdit{AdminState: &state})
+	o, err := s.client(i).EditServer(t.Context(), name, server, servers.ServerEdit{AdminState: &state})
 	if err != nil {
 		t.Fatalf("%s %s %s: %v", state, name, server, err)
 	}
@@ -85,11 +86,14 @@ func serveSRV(ns *dnstest.Server, targets map[string][]string) {
 
 func TestAddressState(t *testing.T) {
 	t.Parallel()
-	s, ns := newAdminTestCluster(t), dnstest.Start(t)
-	one, two := s.net+"11", s.net+"12"
+	s := newAdminTestCluster(t)
+	ns := dnstest.Start(t)
+	one := s.net + "11"
+	two := s.net + "12"
 	ns.SetHost("app.example", 1, one, "2001:db8::1")
 	serveSRV(ns, map[string][]string{"a.example": {one}, "b.example": {two}})
-	resolver, srv := "resolver "+ns.Addr+" valid=1s;", "server service.consul service=web resolve;"
+	resolver := "resolver " + ns.Addr + " valid=1s;"
+	srv := "server service.consul service=web resolve;"
 	conf := s.standaloneConf(1, resolver+"upstream app { zone app 64k; "+srv+` } upstream hosts { zone hosts 64k; server app.example:9000 resolve; }
 		upstream routed { zone routed 64k; server app.example:9000 resolve route=r; }`, "stream { "+resolver+" upstream app { zone tcp 64k; "+srv+" } }")
 	n := s.startNode(t, 1, conf)
@@ -112,14 +116,16 @@ func TestAddressState(t *testing.T) {
 			t.Errorf("%s: history %+v, %v", name, changes, err)
 		}
 		for _, state := range []string{"down", "up"} {
-			if _, err := c.EditServer(t.Context(), name, "192.0.2.13:9000", admin.ServerEdit{AdminState: &state}); !strings.HasPrefix(failureText(err), "UpstreamServerNotFound") || !strings.Contains(failureText(err), one) {
+			_, err := c.EditServer(t.Context(), name, "192.0.2.13:9000", servers.ServerEdit{AdminState: &state})
+			if !strings.HasPrefix(failureText(err), "UpstreamServerNotFound") || !strings.Contains(failureText(err), one) {
 				t.Errorf("%s: %s of an unknown address: %v", name, state, err)
 			}
 		}
 	}
 	s.setState(t, 1, "hosts", "[2001:DB8:0::1]:9000", "drain")
 	s.awaitStates(t, 1, "hosts", "11:9000=up [2001:db8::1]:9000=draining")
-	if _, err := c.RemoveServer(t.Context(), "app", one+":9000"); !strings.Contains(failureText(err), "can only be set to up, drain or down; for other changes, use its server name service.consul") {
+	_, err := c.RemoveServer(t.Context(), "app", one+":9000")
+	if !strings.Contains(failureText(err), "can only be set to up, drain or down; for other changes, use its server name service.consul") {
 		t.Errorf("removing an address: %v", err)
 	}
 
@@ -153,13 +159,14 @@ func TestAddressState(t *testing.T) {
 // balancer.
 func TestAdminStateAfterRouteChange(t *testing.T) {
 	t.Parallel()
-	s, ns := newAdminTestCluster(t), dnstest.Start(t)
+	s := newAdminTestCluster(t)
+	ns := dnstest.Start(t)
 	ns.SetHost("app.example", 60, s.net+"12")
 	s.startNode(t, 1, s.standaloneConf(1, "resolver "+ns.Addr+"; upstream app { zone app 64k; server "+s.net+"11:9000; server app.example:9000 resolve; }", ""))
 	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up")
 	s.setState(t, 1, "app", s.net+"11:9000", "drain")
 	for route, server := range map[string]string{"a": s.net + "11:9000", "b": "app.example:9000"} {
-		if _, err := s.client(1).EditServer(t.Context(), "app", server, admin.ServerEdit{Parameters: admin.Parameters{Route: &route}}); err != nil {
+		if _, err := s.client(1).EditServer(t.Context(), "app", server, servers.ServerEdit{Parameters: servers.Parameters{Route: &route}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -174,7 +181,8 @@ func TestAdminStateAfterRouteChange(t *testing.T) {
 // All nodes stop sending requests to the address, including one that joins later.
 func TestAddressStateInCluster(t *testing.T) {
 	t.Parallel()
-	s, ns := newAdminTestCluster(t), dnstest.Start(t)
+	s := newAdminTestCluster(t)
+	ns := dnstest.Start(t)
 	s.startBackends(t, "one", "two")
 	serveSRV(ns, map[string][]string{"a.example": {s.net + "11"}, "b.example": {s.net + "12"}})
 	conf := "resolver " + ns.Addr + " valid=1s; upstream app { zone app 64k; server service.consul service=web resolve; }"
@@ -192,9 +200,11 @@ func TestAddressStateInCluster(t *testing.T) {
 
 func TestAdminStateThroughAPI(t *testing.T) {
 	t.Parallel()
-	s, ns := newAdminTestCluster(t), dnstest.Start(t)
+	s := newAdminTestCluster(t)
+	ns := dnstest.Start(t)
 	serveSRV(ns, map[string][]string{"a.example": {s.net + "11"}, "b.example": {s.net + "12"}})
-	n := s.startNode(t, 1, s.standaloneConf(1, "resolver "+ns.Addr+"; upstream app { zone app 64k; server service.consul service=web resolve; server "+s.net+"13:9000; }", ""))
+	n := s.startNode(t, 1, s.standaloneConf(1,
+		"resolver "+ns.Addr+"; upstream app { zone app 64k; server service.consul service=web resolve; server "+s.net+"13:9000; }", ""))
 	s.awaitStates(t, 1, "app", "11:9000=up 12:9000=up 13:9000=up")
 	const servers = "9/http/upstreams/app/servers/"
 	read := func(server string) (path string, object map[string]any) {
@@ -220,7 +230,8 @@ func TestAdminStateThroughAPI(t *testing.T) {
 			t.Fatalf("PATCH %s: %d %s; states %s", body, got, text, s.states(t, 1, "app"))
 		}
 	}
-	address, fixed := s.net+"11:9000", s.net+"13:9000"
+	address := s.net + "11:9000"
+	fixed := s.net + "13:9000"
 	patch(address, map[string]any{"down": true}, 200, "11:9000=down 12:9000=up 13:9000=up")
 	if _, o := read(address); o["down"] != true {
 		t.Errorf("after down: %v", o)

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // The server list shows why and since when a server gets no requests: failed health checks or failed requests.
@@ -22,8 +22,11 @@ func TestUnhealthyServerShowsReason(t *testing.T) {
 	if got := n.get(t); got != "200 OK one" {
 		t.Fatal(got)
 	}
-	for upstream, want := range map[string]string{"checked": "unhealthy connect() failed (111: Connection refused)", "app": "unavail too many failed requests (max_fails)"} {
-		var p admin.Peer
+	for upstream, want := range map[string]string{
+		"checked": "unhealthy connect() failed (111: Connection refused)",
+		"app":     "unavail too many failed requests (max_fails)",
+	} {
+		var p servers.Peer
 		eventually(t, "the status reports "+upstream, func() bool {
 			u, err := s.client(1).Upstream(t.Context(), upstream)
 			if err != nil {

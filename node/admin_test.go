@@ -13,9 +13,13 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // newAdminTestCluster returns a testCluster with directory names short enough for socket paths.
@@ -32,8 +36,8 @@ func newAdminTestCluster(t *testing.T) *testCluster {
 }
 
 // client returns a client for a node's control socket.
-func (s *testCluster) client(i int) *control.Client {
-	return &control.Client{SocketPath: control.SocketPath(filepath.Join(s.dir, fmt.Sprintf("data%d", i)))}
+func (s *testCluster) client(i int) *controltest.Client {
+	return controltest.NewClient(control.SocketPath(filepath.Join(s.dir, fmt.Sprintf("data%d", i))))
 }
 
 // failureText returns the code and text of a admin.Error, or the text of another error.
@@ -60,7 +64,7 @@ func TestAdminStandalone(t *testing.T) {
 			if err != nil {
 				return admin.Result{}, err
 			}
-			return c.AddServer(t.Context(), upstream, admin.AddServerRequest{Server: words[0], Parameters: p})
+			return c.AddServer(t.Context(), upstream, servers.AddServerRequest{Server: words[0], Parameters: p})
 		}
 	}
 	set := func(upstream, server string, order *string, words ...string) func() (admin.Result, error) {
@@ -69,7 +73,7 @@ func TestAdminStandalone(t *testing.T) {
 			if err != nil {
 				return admin.Result{}, err
 			}
-			return c.EditServer(t.Context(), upstream, server, admin.ServerEdit{Parameters: p, AdminState: order})
+			return c.EditServer(t.Context(), upstream, server, servers.ServerEdit{Parameters: p, AdminState: order})
 		}
 	}
 	for _, step := range []struct {
@@ -89,21 +93,30 @@ func TestAdminStandalone(t *testing.T) {
 		{set("app", "127.0.0.1:3", word("none")), "<nil>"},
 		{set("app", "127.0.0.1:3", word("down"), "route=c"), "<nil>"},
 		{set("app", "127.0.0.1:3", nil, "resolve"), `BadParameter: parameter "resolve" cannot be changed`},
-		{set("app", "127.0.0.1:9", nil, "weight=1"), `UpstreamServerNotFound: upstream "app" has no server "127.0.0.1:9"; choose from: 127.0.0.1:1, 127.0.0.1:2, 127.0.0.1:3`},
+		{
+			set("app", "127.0.0.1:9", nil, "weight=1"),
+			`UpstreamServerNotFound: upstream "app" has no server "127.0.0.1:9"; choose from: 127.0.0.1:1, 127.0.0.1:2, 127.0.0.1:3`,
+		},
 		{func() (admin.Result, error) { return c.RemoveServer(t.Context(), "app", "127.0.0.1:2") }, "<nil>"},
 		{func() (admin.Result, error) { return c.RemoveServer(t.Context(), "app", "127.0.0.1:2") },
 			`UpstreamServerNotFound: upstream "app" has no server "127.0.0.1:2"; choose from: 127.0.0.1:1, 127.0.0.1:3`},
 		{add("app", "127.0.0.7"), "<nil>"},
 		{set("app", "127.0.0.7:80", word("down")), "<nil>"},
 		{func() (admin.Result, error) { return c.RemoveServer(t.Context(), "app", "127.0.0.7:80") }, "<nil>"},
-		{func() (admin.Result, error) { return c.TransferLeadership(t.Context()) }, `NoCluster: this node is not part of a cluster: the configuration has no "cluster" block`},
-		{func() (admin.Result, error) { return c.Leave(t.Context()) }, `NoCluster: this node is not part of a cluster: the configuration has no "cluster" block`},
+		{
+			func() (admin.Result, error) { return c.TransferLeadership(t.Context()) },
+			`NoCluster: this node is not part of a cluster: the configuration has no "cluster" block`,
+		},
+		{
+			func() (admin.Result, error) { return c.Leave(t.Context()) },
+			`NoCluster: this node is not part of a cluster: the configuration has no "cluster" block`,
+		},
 		{func() (admin.Result, error) {
-			return c.RecoverQuorum(t.Context(), control.RecoverRequest{Cluster: "c"})
+			return c.RecoverQuorum(t.Context(), members.RecoverRequest{Cluster: "c"})
 		}, `NoCluster: this node is not part of a cluster: the configuration has no "cluster" block`},
-		{func() (admin.Result, error) { return c.RotateKeys(t.Context(), control.RotateKeysRequest{}) }, "<nil>"},
+		{func() (admin.Result, error) { return c.RotateKeys(t.Context(), members.RotateKeysRequest{}) }, "<nil>"},
 		{func() (admin.Result, error) {
-			return c.RotateKeys(t.Context(), control.RotateKeysRequest{Rings: []string{"gossip"}})
+			return c.RotateKeys(t.Context(), members.RotateKeysRequest{Rings: []string{"gossip"}})
 		}, `NoCluster: this node is not part of a cluster: the configuration has no "cluster" block`},
 	} {
 		if _, err := step.do(); failureText(err) != step.want {
@@ -118,7 +131,7 @@ func TestAdminStandalone(t *testing.T) {
 	for _, s := range u.Servers {
 		line := s.Source + " " + s.Server + " " + strings.Join(s.Args(), " ")
 		if s.AdminState != nil {
-			line += ", " + s.AdminState.Kind
+			line += ", " + s.AdminState.State
 		}
 		for _, p := range s.Peers {
 			line += ": " + p.State
@@ -139,11 +152,11 @@ func TestRetriedRequestIsIdempotent(t *testing.T) {
 		upstream app { zone app 64k; server 127.0.0.1:1; } server { listen %[2]s1:8080; location / { proxy_pass http://app; } } }`, s.dir, s.net))
 	c := s.client(1)
 	c.RequestID = admin.NewRequestID()
-	first, err := c.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:2"})
+	first, err := c.AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:2"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	second, err := c.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:2"})
+	second, err := c.AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:2"})
 	if err != nil || second.Index != first.Index {
 		t.Errorf("%+v, %v", second, err)
 	}
@@ -162,7 +175,8 @@ func TestAdminCluster(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	s := newAdminTestCluster(t)
-	one, two := startBackend(t, "one"), startBackend(t, "two")
+	one := startBackend(t, "one")
+	two := startBackend(t, "two")
 	nodes := map[int]*testNode{}
 	for i := 1; i <= 3; i++ {
 		group := "upstream app { zone app 64k; server " + one + "; }"
@@ -171,20 +185,22 @@ func TestAdminCluster(t *testing.T) {
 	for i := range nodes {
 		eventually(t, "a cluster of three", func() bool {
 			list, err := s.client(i).Members(t.Context())
-			return err == nil && len(list) == 3 && !slices.ContainsFunc(list, func(m admin.Node) bool { return !m.Alive || m.Role != "leader" && m.Role != "voter" })
+			return err == nil && len(list) == 3 &&
+				!slices.ContainsFunc(list, func(m members.Member) bool { return !m.Alive || (m.Role != "leader" && m.Role != "voter") })
 		})
 	}
-	if _, err := s.client(1).AddServer(t.Context(), "app", admin.AddServerRequest{Server: two}); err != nil {
+	if _, err := s.client(1).AddServer(t.Context(), "app", servers.AddServerRequest{Server: two}); err != nil {
 		t.Fatal(err)
 	}
-	drain, down := "drain", "down"
-	if _, err := s.client(3).AddServer(t.Context(), "stream/app", admin.AddServerRequest{Server: two}); err != nil {
+	drain := "drain"
+	down := "down"
+	if _, err := s.client(3).AddServer(t.Context(), "stream/app", servers.AddServerRequest{Server: two}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.client(1).EditServer(t.Context(), "stream/app", one, admin.ServerEdit{AdminState: &down}); err != nil {
+	if _, err := s.client(1).EditServer(t.Context(), "stream/app", one, servers.ServerEdit{AdminState: &down}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.client(2).EditServer(t.Context(), "app", one, admin.ServerEdit{AdminState: &drain, Reason: "work"}); err != nil {
+	if _, err := s.client(2).EditServer(t.Context(), "app", one, servers.ServerEdit{AdminState: &drain, Reason: "work"}); err != nil {
 		t.Fatal(err)
 	}
 	for i, l := range nodes {
@@ -194,11 +210,12 @@ func TestAdminCluster(t *testing.T) {
 		c := s.client(i)
 		c.LinearizableReads = true
 		u, err := c.Upstream(t.Context(), "app")
-		if err != nil || len(u.Servers) != 2 || u.Servers[0].AdminState == nil || !strings.HasSuffix(u.Servers[0].AdminState.Actor, " on n2") || u.Servers[0].AdminState.Reason != "work" {
+		if err != nil || len(u.Servers) != 2 || u.Servers[0].AdminState == nil ||
+			!strings.HasSuffix(u.Servers[0].AdminState.Actor, " on n2") || u.Servers[0].AdminState.Reason != "work" {
 			t.Errorf("node %d: %+v, %v", i, u, err)
 		}
 	}
-	var before admin.Status
+	var before monitor.Status
 	eventually(t, "a leadership transfer", func() bool { // a slow transfer times out
 		var err error
 		before, err = s.client(1).Status(t.Context())
@@ -218,7 +235,7 @@ func TestAdminCluster(t *testing.T) {
 	if _, err := s.client(1).RemoveNode(t.Context(), "n9"); failureText(err) != "NodeNotFound: node \"n9\" not found; choose from: n1, n2, n3" {
 		t.Error(err)
 	}
-	o, err := s.client(2).RotateKeys(t.Context(), control.RotateKeysRequest{Rings: []string{"secret"}})
+	o, err := s.client(2).RotateKeys(t.Context(), members.RotateKeysRequest{Rings: []string{"secret"}})
 	if err != nil || o.Index == 0 {
 		t.Errorf("%+v, %v", o, err)
 	}
@@ -234,18 +251,20 @@ func TestAdminCluster(t *testing.T) {
 	c := s.client(1)
 	c.LeaderWaitTimeout = &now
 	eventually(t, "no quorum", func() bool { // long before gossip detects both failures
-		_, err = c.EditServer(t.Context(), "app", two, admin.ServerEdit{AdminState: &down})
+		_, err = c.EditServer(t.Context(), "app", two, servers.ServerEdit{AdminState: &down})
 		return strings.HasPrefix(failureText(err), "NoQuorum: no quorum: 2 of 3 voters are unreachable (n2, n3)")
 	})
 	if got := nodes[1].get(t); got != "200 OK two" {
 		t.Errorf("without a quorum: %s", got)
 	}
 	// It may have been added on another node.
-	if _, err := c.RemoveServer(t.Context(), "app", "127.0.0.1:9"); !strings.HasPrefix(failureText(err), `NoQuorum: no quorum: 2 of 3 voters are unreachable (n2, n3); upstream "app" has no server "127.0.0.1:9" in this node's possibly stale state`) {
+	if _, err := c.RemoveServer(t.Context(), "app", "127.0.0.1:9"); !strings.HasPrefix(failureText(err),
+		`NoQuorum: no quorum: 2 of 3 voters are unreachable (n2, n3); upstream "app" has no server "127.0.0.1:9" in this node's possibly stale state`) {
 		t.Errorf("%s", failureText(err))
 	}
 	c.LinearizableReads = true
-	if _, err := c.Upstreams(t.Context()); failureText(err) != "NoQuorum: no quorum: 2 of 3 voters are unreachable (n2, n3); this node's state may be stale; client traffic is still served" {
+	if _, err := c.Upstreams(t.Context()); failureText(err) != "NoQuorum: no quorum: 2 of 3 voters are unreachable (n2, n3); "+
+		"this node's state may be stale; client traffic is still served" {
 		t.Errorf("%s", failureText(err))
 	}
 	c.LinearizableReads = false
@@ -253,14 +272,14 @@ func TestAdminCluster(t *testing.T) {
 	if err != nil || status.Cluster.Quorum {
 		t.Errorf("%+v, %v", status.Cluster, err)
 	}
-	if _, err := c.RecoverQuorum(t.Context(), control.RecoverRequest{Cluster: "another"}); !strings.HasPrefix(failureText(err), "Conflict: ") {
+	if _, err := c.RecoverQuorum(t.Context(), members.RecoverRequest{Cluster: "another"}); !strings.HasPrefix(failureText(err), "Conflict: ") {
 		t.Error(err)
 	}
-	if _, err := c.RecoverQuorum(t.Context(), control.RecoverRequest{Cluster: status.Cluster.ID}); err != nil {
+	if _, err := c.RecoverQuorum(t.Context(), members.RecoverRequest{Cluster: status.Cluster.ID}); err != nil {
 		t.Error(err)
 	}
 	eventually(t, "a quorum of one", func() bool {
-		_, err = c.EditServer(t.Context(), "app", two, admin.ServerEdit{AdminState: &down})
+		_, err = c.EditServer(t.Context(), "app", two, servers.ServerEdit{AdminState: &down})
 		return err == nil
 	})
 }
@@ -301,9 +320,10 @@ func (s *testCluster) checkRemoved(t *testing.T, i int) {
 		status, err := c.Status(t.Context())
 		return err == nil && status.RaftStopped == "the cluster rejects this node: it was removed"
 	})
-	want := fmt.Sprintf(`NodeRefused: node "n%d" was removed from the cluster, use another node; to rejoin it as a new node, stop it, empty its data directory "%s/data%d" and start it; the change was not accepted`, i, s.dir, i)
+	want := fmt.Sprintf(`NodeRefused: node "n%d" was removed from the cluster, use another node; `+
+		`to rejoin it as a new node, stop it, empty its data directory "%s/data%d" and start it; the change was not accepted`, i, s.dir, i)
 	// Use a new server: the node may have learned of others before its removal.
-	if _, err := c.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:3"}); failureText(err) != want {
+	if _, err := c.AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:3"}); failureText(err) != want {
 		t.Errorf("%v\nwant %s", failureText(err), want)
 	}
 	eventually(t, "the removed node lists only itself", func() bool {
@@ -318,22 +338,25 @@ func TestReadYourWritesAcrossNodes(t *testing.T) {
 	s := newAdminTestCluster(t)
 	s.startThreeNodes(t, "upstream app { zone app 64k; server "+startBackend(t, "one")+"; }")
 	for i := range 30 {
-		one, next := s.client(1+i%3), s.client(1+(i+1)%3)
+		one := s.client(1 + i%3)
+		next := s.client(1 + (i+1)%3)
 		weight := 5
 		other := make(chan error)
 		go func() {
-			_, err := next.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:3", Parameters: admin.Parameters{Weight: &weight}})
+			_, err := next.AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:3", Parameters: servers.Parameters{Weight: &weight}})
 			other <- err
 		}()
-		_, err := one.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:3"})
+		_, err := one.AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:3"})
 		if both := fmt.Sprint(err, <-other); !strings.Contains(both, "<nil>") || !strings.Contains(both, `upstream "app" already has server "127.0.0.1:3"`) {
 			t.Fatalf("%d: concurrent adds returned %s, want one success and one conflict", i, both)
 		}
-		if _, err := next.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:3", Parameters: admin.Parameters{Weight: &weight}}); err == nil || !strings.Contains(err.Error(), "already has") {
+		if _, err := next.AddServer(t.Context(), "app",
+			servers.AddServerRequest{Server: "127.0.0.1:3", Parameters: servers.Parameters{Weight: &weight}}); err == nil ||
+			!strings.Contains(err.Error(), "already has") {
 			t.Fatalf("%d: adding a duplicate: %v", i, err)
 		}
 		route := fmt.Sprint("r", i) // changes its ID
-		if _, err := one.EditServer(t.Context(), "app", "127.0.0.1:3", admin.ServerEdit{Parameters: admin.Parameters{Route: &route}}); err != nil {
+		if _, err := one.EditServer(t.Context(), "app", "127.0.0.1:3", servers.ServerEdit{Parameters: servers.Parameters{Route: &route}}); err != nil {
 			t.Fatalf("%d: %v", i, err)
 		}
 		if _, err := next.RemoveServer(t.Context(), "app", "127.0.0.1:3"); err != nil {
@@ -347,7 +370,8 @@ func TestLeave(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	s := newAdminTestCluster(t)
-	one, two := startBackend(t, "one"), startBackend(t, "two")
+	one := startBackend(t, "one")
+	two := startBackend(t, "two")
 	nodes := s.startThreeNodes(t, "upstream app { zone app 64k; server "+one+"; }")
 	if _, err := s.client(3).Leave(t.Context()); err != nil {
 		t.Fatal(err)
@@ -358,7 +382,7 @@ func TestLeave(t *testing.T) {
 			return err == nil && len(list) == 2 && nodes[i].numAlive() == 2
 		})
 	}
-	if _, err := s.client(1).AddServer(t.Context(), "app", admin.AddServerRequest{Server: two}); err != nil {
+	if _, err := s.client(1).AddServer(t.Context(), "app", servers.AddServerRequest{Server: two}); err != nil {
 		t.Fatal(err)
 	}
 	if got := nodes[3].get(t); got != "200 OK one" {
@@ -387,7 +411,8 @@ func TestRemovedWhileOffline(t *testing.T) {
 	back := s.startNode(t, 3, s.conf(3, 3, http))
 	s.checkRemoved(t, 3)
 	s.awaitProblems(t, 3, "critical raft_stopped/n3", "warning ports_closed/n3")
-	back.stderr.wait(t, "Raft has stopped on this node: the cluster rejects this node: it was removed; serving the last known good state. To rejoin as a new node, ")
+	back.stderr.wait(t, "Raft has stopped on this node: the cluster rejects this node: it was removed; "+
+		"serving the last known good state. To rejoin as a new node, ")
 	if got := back.get(t); !strings.Contains(got, "connection refused") {
 		t.Errorf("the removed node accepts clients: %s", got)
 	}
@@ -399,7 +424,7 @@ func TestRemovedWhileOffline(t *testing.T) {
 	back = s.startNode(t, 3, s.conf(3, 3, http))
 	eventually(t, "the node has rejoined", func() bool { return back.numAlive() == 3 && nodes[1].numAlive() == 3 })
 	s.awaitProblems(t, 3)
-	if _, err := s.client(3).AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:3"}); err != nil {
+	if _, err := s.client(3).AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:3"}); err != nil {
 		t.Error(err)
 	}
 }
@@ -432,14 +457,14 @@ func TestLeaveOneByOne(t *testing.T) {
 	}
 	s.checkRemoved(t, leader)
 	last := 3 - leader
-	if _, err := s.client(last).AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:3"}); err != nil {
+	if _, err := s.client(last).AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:3"}); err != nil {
 		t.Fatal(err)
 	}
 	want := fmt.Sprintf(`Conflict: cannot remove node "n%d": it is the only voter and no other node can become leader`, last)
 	if _, err := s.client(last).Leave(t.Context()); failureText(err) != want {
 		t.Errorf("%s\nwant %s", failureText(err), want)
 	}
-	if _, err := s.client(last).AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.0.0.1:4"}); err != nil {
+	if _, err := s.client(last).AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:4"}); err != nil {
 		t.Error(err)
 	}
 }

@@ -11,9 +11,9 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/vip"
 )
@@ -116,11 +116,11 @@ func (l *nodeLogger) warnOfRuntimeOverrides(cfg *config.Config) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), listRuntimeChangesTimeout)
 	defer cancel()
-	changes, err := (&control.Client{SocketPath: controlSocketPath(cfg)}).Overrides(ctx)
+	changes, err := servers.OverridesEndpoint.Call(ctx, &control.Client{SocketPath: controlSocketPath(cfg)}, nil)
 	if err != nil && cfg.Data != "" {
-		changes = admin.OverridesFromDataDir(cfg.Data)
+		changes = servers.OverridesFromDataDir(cfg.Data)
 	}
-	for _, line := range admin.OverrideWarnings(changes, cfg) {
+	for _, line := range servers.OverrideWarnings(changes, cfg) {
 		l.printf("[warn] %s", line)
 	}
 }

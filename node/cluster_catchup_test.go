@@ -15,7 +15,8 @@ func TestCatchUpBeforeServing(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	s := newTestCluster(t)
-	one, two := startBackend(t, "one"), startBackend(t, "two")
+	one := startBackend(t, "one")
+	two := startBackend(t, "two")
 	http := "upstream app { zone app 64k; server " + one + "; }"
 	nodes := s.startThreeNodes(t, http)
 	nodes[3].stop(t)

@@ -43,7 +43,8 @@ func TestStartupSyncTimesOut(t *testing.T) {
 	waiting := func() bool { return time.Since(began) < startupWait } // the machine may be busy
 	eventually(t, "the node logs why it accepts no clients", func() bool {
 		status, err := s.client(1).Status(t.Context())
-		return !waiting() || err == nil && status.PortsClosed == "the node is starting and fetching sticky sessions and cookie keys from the other nodes"
+		return !waiting() ||
+			(err == nil && status.PortsClosed == "the node is starting and fetching sticky sessions and cookie keys from the other nodes")
 	})
 	if got := n.get(t); waiting() && !strings.Contains(got, "connection refused") {
 		t.Errorf("the node accepts clients: %s", got)

@@ -130,12 +130,14 @@ func TestStickinessAcrossNodes(t *testing.T) {
 func TestStickinessBeforeClusterForms(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t)
-	http := fmt.Sprintf("upstream app { zone app 64k; server %s; server %s; server %s; sticky cookie srv; }", startBackend(t, "one"), startBackend(t, "two"), startBackend(t, "three"))
+	http := fmt.Sprintf("upstream app { zone app 64k; server %s; server %s; server %s; sticky cookie srv; }",
+		startBackend(t, "one"), startBackend(t, "two"), startBackend(t, "three"))
 	nodes := []*testNode{s.startNode(t, 1, s.conf(1, 3, http))}
 	var clients []*stickyClient
 	for range 6 {
 		c := &stickyClient{url: "8080/"}
-		if c.server = c.request(t, s, 1, ""); len(c.cookie) != 76 {
+		c.server = c.request(t, s, 1, "")
+		if len(c.cookie) != 76 {
 			t.Fatalf("the cookie is %q", c.cookie)
 		}
 		clients = append(clients, c)

@@ -80,8 +80,21 @@ func (s *testCluster) startNodeAsync(t *testing.T, i int, conf string, options .
 	if err := os.WriteFile(file, []byte(conf), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l := &testNode{commands: make(chan Command, 1), ready: make(chan struct{}), ended: make(chan error, 1), stderr: &output{}, url: fmt.Sprintf("http://%s%d:8080/", s.net, i)}
-	o := Options{ConfigFile: file, Prefix: s.dir, ErrorLog: StderrLogName, Version: "test", Stderr: l.stderr, OnReady: func() error { close(l.ready); return nil }}
+	l := &testNode{
+		commands: make(chan Command, 1),
+		ready:    make(chan struct{}),
+		ended:    make(chan error, 1),
+		stderr:   &output{},
+		url:      fmt.Sprintf("http://%s%d:8080/", s.net, i),
+	}
+	o := Options{
+		ConfigFile: file,
+		Prefix:     s.dir,
+		ErrorLog:   StderrLogName,
+		Version:    "test",
+		Stderr:     l.stderr,
+		OnReady:    func() error { close(l.ready); return nil },
+	}
 	for _, set := range options {
 		set(&o)
 	}
@@ -175,7 +188,8 @@ func appServer(addr string) *state.AddServer {
 func TestClusterReplicatesChanges(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t)
-	one, two := startBackend(t, "one"), startBackend(t, "two")
+	one := startBackend(t, "one")
+	two := startBackend(t, "two")
 	http := "upstream app { zone app 64k; server " + one + " down; }"
 	var nodes []*testNode
 	for i := range 3 {
@@ -221,7 +235,8 @@ func TestRejoinAfterAddressChange(t *testing.T) {
 	for _, l := range nodes {
 		l.stop(t)
 	}
-	moved := strings.NewReplacer("listen "+s.net+"3:7946", "listen "+s.net+"8:7946", "join "+s.net+"1:7946 "+s.net+"2:7946 "+s.net+"3:7946", "join "+s.net+"9:7946")
+	moved := strings.NewReplacer("listen "+s.net+"3:7946", "listen "+s.net+"8:7946",
+		"join "+s.net+"1:7946 "+s.net+"2:7946 "+s.net+"3:7946", "join "+s.net+"9:7946")
 	back := s.startNode(t, 3, moved.Replace(s.conf(3, 3, http)))
 	other := s.startNode(t, 1, s.conf(1, 3, http))
 	eventually(t, "they find each other", func() bool { return back.numAlive() == 2 && other.numAlive() == 2 })
@@ -233,7 +248,8 @@ func TestStandaloneNode(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t)
 	one := startBackend(t, "one")
-	conf := fmt.Sprintf("data %[1]s/data; pid %[1]s/pid; error_log stderr notice; events {} http { access_log off; upstream app { zone app 64k; server 127.0.0.1:1 down; }"+
+	conf := fmt.Sprintf("data %[1]s/data; pid %[1]s/pid; error_log stderr notice; events {} "+
+		"http { access_log off; upstream app { zone app 64k; server 127.0.0.1:1 down; }"+
 		" server { listen %[2]s1:8080; location / { proxy_pass http://app; } } }", s.dir, s.net)
 	for round := range 2 {
 		l := s.startNode(t, 1, conf)
@@ -257,7 +273,8 @@ func TestConfigDriftIsLogged(t *testing.T) {
 	http := func(weight int) string {
 		return fmt.Sprintf("upstream app { zone app 64k; server 127.0.0.1:1 weight=%d; }", weight)
 	}
-	a, b := s.startNode(t, 1, s.conf(1, 2, http(1))), s.startNode(t, 2, s.conf(2, 2, http(2)))
+	a := s.startNode(t, 1, s.conf(1, 2, http(1)))
+	b := s.startNode(t, 2, s.conf(2, 2, http(2)))
 	a.stderr.wait(t, `the configuration of node "n2" differs from this node's: upstream "app"`)
 	b.stderr.wait(t, `the configuration of node "n1" differs from this node's: upstream "app"`)
 	if got := a.syncer.ConfigDiffs(); len(got) != 1 {
@@ -303,7 +320,13 @@ func TestUnauthenticatedNodesRejected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	guest, err := transport.Open(transport.Options{Listener: port, Identity: transport.NewIdentity(), Cluster: "test", Secrets: []*transport.Secret{secret}, Log: func(string) {}})
+	guest, err := transport.Open(transport.Options{
+		Listener: port,
+		Identity: transport.NewIdentity(),
+		Cluster:  "test",
+		Secrets:  []*transport.Secret{secret},
+		Log:      func(string) {},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -352,7 +375,8 @@ func TestSecretRotation(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t)
 	http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
-	a, b := s.startNode(t, 1, s.conf(1, 2, http)), s.startNode(t, 2, s.conf(2, 2, http))
+	a := s.startNode(t, 1, s.conf(1, 2, http))
+	b := s.startNode(t, 2, s.conf(2, 2, http))
 	for _, l := range []*testNode{a, b} {
 		eventually(t, "two members", func() bool { return l.numAlive() == 2 })
 	}

@@ -1,6 +1,6 @@
 package node
 
-import "github.com/weir-lb/weir/node/admin"
+import "github.com/weir-lb/weir/node/feature/lifecycle"
 
 // CommandKind selects what a Command does.
 type CommandKind int
@@ -25,9 +25,9 @@ type Command struct {
 
 	resultCh chan<- error // receives the command's result; buffered; may be nil
 
-	stopImmediately bool                 // for StopOldProcess: stop the old process at once instead of gracefully
-	upgradeOpts     admin.UpgradeOptions // used only by Upgrade
-	upgradeResult   *admin.UpgradeResult // filled in before success is sent on resultCh; may be nil
+	stopImmediately bool                     // for StopOldProcess: stop the old process at once instead of gracefully
+	upgradeOpts     lifecycle.UpgradeOptions // used only by Upgrade
+	upgradeResult   *lifecycle.UpgradeResult // filled in before success is sent on resultCh; may be nil
 }
 
 // logText describes the command, in nginx's words where it has them.

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/upgrade"
 )
@@ -48,7 +48,7 @@ func (n *Node) openControl() error {
 // openControlSocket opens the control socket on listener, or at path if listener is nil.
 func (n *Node) openControlSocket(path string, listener *net.UnixListener) error {
 	socket, err := control.Open(control.Options{
-		Path: path, Listener: listener, Service: n.admin, Process: n, Rollouts: n.rollouts, Tasks: n.tasks,
+		Path: path, Listener: listener, Table: n.admin.Table, Tasks: n.tasks,
 		Log: func(text string) { n.logger.logf(errorlog.Warn, "%s", text) },
 	})
 	if err != nil {
@@ -66,47 +66,53 @@ func (n *Node) serveControl() {
 	}
 }
 
-// Reload implements control.Process.
-func (n *Node) Reload(user string) (control.ReloadResult, error) {
+// Reload implements lifecycle.Process.
+func (n *Node) Reload(user string) (lifecycle.ReloadResult, error) {
 	err := n.submitCommand(user, Command{Kind: Reload})
-	return control.ReloadResult{NotApplied: n.unapplied.messages()}, err
+	return lifecycle.ReloadResult{NotApplied: n.unapplied.messages()}, err
 }
 
-// ReopenLogs implements control.Process.
+// RestartReason implements lifecycle.Process.
+func (n *Node) RestartReason() string { return n.unapplied.pendingRestart() }
+
+// ReopenLogs implements lifecycle.Process.
 func (n *Node) ReopenLogs(user string) error { return n.submitCommand(user, Command{Kind: ReopenLogs}) }
 
-// Upgrade implements control.Process.
-func (n *Node) Upgrade(user string, u admin.UpgradeOptions) (done admin.UpgradeResult, err error) {
+// Upgrade implements lifecycle.Process.
+func (n *Node) Upgrade(user string, u lifecycle.UpgradeOptions) (done lifecycle.UpgradeResult, err error) {
 	err = n.submitCommand(user, Command{Kind: Upgrade, upgradeOpts: u, upgradeResult: &done})
 	return done, err
 }
 
-// CheckUpgrade implements admin.Process.
+// CheckUpgrade implements lifecycle.Process.
 func (n *Node) CheckUpgrade(binary string, testConfig bool) error {
-	if binary = cmp.Or(binary, n.opts.Binary); testConfig {
+	binary = cmp.Or(binary, n.opts.Binary)
+	if testConfig {
 		return n.testConfigWithBinary(binary)
 	}
-	if _, err := upgrade.CheckBinary(binary); !errors.Is(err, fs.ErrPermission) { // ignore a permission error: the privileged process may be able to read the binary
+	// Ignore a permission error: the privileged process may be able to read the binary.
+	if _, err := upgrade.CheckBinary(binary); !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
 	return nil
 }
 
-// StopOldProcess implements control.Process.
-func (n *Node) StopOldProcess(user string, req control.StopOldProcessRequest) error {
+// StopOldProcess implements lifecycle.Process.
+func (n *Node) StopOldProcess(user string, req lifecycle.StopOldProcessRequest) error {
 	return n.submitCommand(user, Command{Kind: StopOldProcess, stopImmediately: req.Immediate})
 }
 
-// Drain implements control.Process.
+// Drain implements lifecycle.Process.
 func (n *Node) Drain(user string) error { return n.submitCommand(user, Command{Kind: Drain}) }
 
-// Undrain implements control.Process.
+// Undrain implements lifecycle.Process.
 func (n *Node) Undrain(user string) error { return n.submitCommand(user, Command{Kind: Undrain}) }
 
 // submitCommand sends a command from the control socket to the main loop and waits for the result.
 func (n *Node) submitCommand(user string, cmd Command) error {
 	done := make(chan error, 1)
-	cmd.Cause, cmd.resultCh = fmt.Sprintf("control socket command from user %q", user), done
+	cmd.Cause = fmt.Sprintf("control socket command from user %q", user)
+	cmd.resultCh = done
 	select {
 	case n.controlCommands <- cmd:
 		return <-done
@@ -148,6 +154,6 @@ func controlSocketPath(cfg *config.Config) string {
 func runsConfigFile(socket, file string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
 	defer cancel()
-	running, err := (&control.Client{SocketPath: socket}).ActiveConfigIdentity(ctx)
+	running, err := lifecycle.ConfigEndpoint.Call(ctx, &control.Client{SocketPath: socket}, nil)
 	return err == nil && sameFile(running.File, file)
 }

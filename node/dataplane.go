@@ -32,7 +32,7 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 		syncer.ServiceRegistries.ReadFile = o.ReadFile
 	}
 	apiServer := &api.Server{Resolver: resolver, Version: o.Version}
-	replication := replica.New(replica.Options{Admin: apiServer, Log: o.Log, Tasks: o.Tasks})
+	replication := replica.New(replica.Options{Admin: apiServer, MaxAPIBodyBytes: apiServer.MaxBodyBytes, Log: o.Log, Tasks: o.Tasks})
 	acme := &acmeClient{readFile: o.ReadFile}
 	options := lb.Options{
 		Admin: replication, ACMEChallengeResponse: acme.respondToChallenge,
@@ -43,10 +43,12 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 		options.ClusterSync = syncer
 	}
 	var err error
-	if syncer.Balancer, err = lb.New(options); err != nil {
+	syncer.Balancer, err = lb.New(options)
+	if err != nil {
 		return nil, err
 	}
-	apiServer.Balancer, replication.Balancer = syncer.Balancer, syncer.Balancer
+	apiServer.Balancer = syncer.Balancer
+	replication.Balancer = syncer.Balancer
 	return &dataPlane{syncer.Balancer, syncer, apiServer, replication, time.Now(), acme}, nil
 }
 

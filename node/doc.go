@@ -2,28 +2,36 @@
 // cluster, and handles reloads, binary upgrades and shutdown. It holds the lifecycle and the wiring; the features are in
 // its subpackages.
 //
-//	admin      the service behind the control socket and the API, and its model
+//	admin      the frame of the admin API: features, routes, rights, errors, queries of all nodes
+//	feature/*  one package per feature, with its model, controller, routes and health problems; features.go lists them
+//	monitor    status, health summary, traffic and traces; it merges the problems and events of the features
 //	history    the last 24 hours of statistics and events
 //	control    the control socket and its client
-//	backup     the file format of "weir backup"
 //	cluster    membership: starts and stops Raft and gossip
 //	store      replicated documents: certificates, shared configurations, releases
-//	acme       obtains and renews certificates
 //	transport  authenticated node-to-node RPC
 //	vip        virtual IPs
 //	statesync  moves state between the balancer and Raft, gossip and DNS
-//	purge      repeats cache purges on all nodes
 //	setup      the files and the token of "weir cluster init" and "weir cluster join"
-//	certs      managed TLS certificates: from the store into the balancer
 //	bundle     a configuration packed with the files that it names
-//	rollout    versions of the shared configuration and their activation on all nodes
-//	release    canary releases
-//	outlier    outlier ejection
 //	privsep    the worker user and the privileged process
 //	upgrade    zero-downtime handover to a new binary
 //	replica    shares state between the old and new processes of an upgrade
 //	pidfile    pid files
 //	fdpass     passing file descriptors between processes
+//
+// The features are:
+//
+//	servers    upstream servers and their runtime changes
+//	members    the nodes of the cluster, leadership and key rings
+//	keyvals    key-value zones
+//	certs      TLS certificates; acme obtains and renews them
+//	rollout    versions of the shared configuration and their activation on all nodes
+//	release    canary releases
+//	outlier    outlier ejection
+//	purge      cache purges on all nodes
+//	backup     backup and restore
+//	lifecycle  reload, drain and upgrade of the process
 //
 // # Lifecycle
 //
@@ -58,9 +66,10 @@
 // node:
 //
 //	1  request  cmd/weir/upstream.go calls the control socket through control/client.go
-//	2  decode   control/endpoint.go, control/request.go; errors are in admin/errors.go
-//	3  plan     admin/service.go catches up with all acknowledged changes, and
-//	            admin/editor.go turns the request into a Raft command or rejects it
+//	2  decode   admin/table.go finds the route, checks the right and decodes the body;
+//	            the route is in feature/servers/routes.go
+//	3  plan     admin/write.go catches up with all acknowledged changes, and
+//	            feature/servers/editor.go turns the request into a Raft command or rejects it
 //	4  propose  consensus/propose.go waits for a leader and forwards the command;
 //	            consensus/rpchandler.go receives it there
 //	5  log      consensus/instance.go submits it to Raft, and a majority of the

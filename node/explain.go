@@ -3,13 +3,13 @@ package node
 import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/statesync"
 )
 
 // Explain returns the steps that a request would take through the configuration file, without any runtime state. It starts
 // nothing and opens no log.
-func Explain(o Options, query admin.ExplainRequest) ([]string, error) {
+func Explain(o Options, query lifecycle.ExplainRequest) ([]string, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
@@ -17,7 +17,8 @@ func Explain(o Options, query admin.ExplainRequest) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	q, resolver := query.ToBalancerRequest(), discovery.New()
+	q := query.ToBalancerRequest()
+	resolver := discovery.New()
 	q.SupplyDNSAnswers = func(p *lb.PreparedConfig) {
 		stop := statesync.New(resolver, nil).PreResolve(p)
 		stop()

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/discovery/dnstest"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 
 func TestExplainResolvesNames(t *testing.T) {
@@ -23,7 +23,7 @@ func TestExplainResolvesNames(t *testing.T) {
 	}
 	var stderr bytes.Buffer
 	o := Options{ConfigFile: file, ErrorLog: StderrLogName, Version: "test", Stderr: &stderr}
-	lines, err := Explain(o, admin.ExplainRequest{Method: "GET", URL: "http://localhost:8080/"})
+	lines, err := Explain(o, lifecycle.ExplainRequest{Method: "GET", URL: "http://localhost:8080/"})
 	if err != nil {
 		t.Fatal(err, stderr.String())
 	}

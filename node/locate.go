@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/pidfile"
 )
 
@@ -72,7 +72,7 @@ func (o *Options) findRunningInstancePaths() *config.Config {
 	}
 	for i, c := range append(named, candidateConfigs([]string{o.defaultPaths.pidFile}, []string{config.DefaultStateDir})...) {
 		ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
-		running, err := (&control.Client{SocketPath: controlSocketPath(c)}).ActiveConfigIdentity(ctx)
+		running, err := lifecycle.ConfigEndpoint.Call(ctx, &control.Client{SocketPath: controlSocketPath(c)}, nil)
 		cancel()
 		switch {
 		case err == nil && sameFile(running.File, o.ConfigFile):
@@ -129,6 +129,6 @@ func (l *RunningInstance) ConfigLoadWarning() string {
 
 // CompareConfig reports whether the running weir was started with this configuration file (same), and whether the file
 // has changed since that process loaded it (edited).
-func (l *RunningInstance) CompareConfig(running admin.ConfigIdentity) (same, edited bool) {
-	return sameFile(running.File, l.cfg.File), l.ConfigLoadErr != nil || running.Digest != admin.ConfigDigest(l.cfg)
+func (l *RunningInstance) CompareConfig(running lifecycle.ConfigIdentity) (same, edited bool) {
+	return sameFile(running.File, l.cfg.File), l.ConfigLoadErr != nil || running.Digest != lifecycle.ConfigDigest(l.cfg)
 }

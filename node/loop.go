@@ -159,7 +159,7 @@ func (l *mainLoop) finishReload(pending *pendingConfig) {
 	err := l.tasks.Run(reloadTaskName, func() error { return l.applyReload(pending, l.drainDone != nil) })
 	l.tasks.Do(reloadTaskName, func() {
 		if !pending.requestedBySource { // a source records its own events
-			l.admin.RecordLifecycleEvent("configuration reload", err)
+			l.recordLifecycleEvent("configuration reload", err)
 		}
 		if err == nil && pending.candidate == nil {
 			l.oldProc.NotifyReloaded()

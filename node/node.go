@@ -6,14 +6,13 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/weir-lb/weir/api"
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
-	"github.com/weir-lb/weir/node/feature/purge"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/statesync"
@@ -31,8 +30,7 @@ type Node struct {
 	controlSocket          *control.Socket  // nil without a control socket
 	cluster                *cluster.Cluster // this field, syncer and admin are nil if Options.NewBalancer supplied a custom balancer
 	syncer                 *statesync.Syncer
-	admin                  *admin.Service
-	cachePurgeService      *purge.Service      // nil on a standalone node
+	admin                  *api.Admin
 	rollouts               *rollout.Service    // nil on a standalone node
 	sourceVersion          any                 // the loadedConfig.version of cfg
 	privsep                *privsep.Client     // nil if the process keeps its initial privileges
@@ -66,7 +64,13 @@ func New(o Options) (*Node, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	n := &Node{opts: o, controlCommands: make(chan Command), sourceReloads: make(chan sourceReload), shutdownStarted: make(chan struct{}), shutdownDone: make(chan struct{})}
+	n := &Node{
+		opts:            o,
+		controlCommands: make(chan Command),
+		sourceReloads:   make(chan sourceReload),
+		shutdownStarted: make(chan struct{}),
+		shutdownDone:    make(chan struct{}),
+	}
 	n.logSet = errorlog.NewOutputSet(errorlog.Options{Stderr: o.Stderr, Open: func(path string) (*os.File, error) { return n.privsep.OpenLog(path) }})
 	n.logger = openNodeLogger(&o, n.logSet)
 	n.tasks = task.NewSupervisor(func(message string) { n.logger.write(errorlog.Alert, 0, message) })

@@ -245,7 +245,8 @@ func TestReopen(t *testing.T) {
 func TestReloadMovesThePIDFileAndTheLog(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t).run()
-	moved, log := filepath.Join(h.dir, "moved.pid"), filepath.Join(h.dir, "error.log")
+	moved := filepath.Join(h.dir, "moved.pid")
+	log := filepath.Join(h.dir, "error.log")
 	h.editConfig(func(h *harness) {
 		h.cfg.PID = moved
 		h.cfg.ErrorLogs = append(h.cfg.ErrorLogs[:1:1], config.ErrorLog{Path: log, Level: "notice"})

@@ -14,18 +14,21 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 func TestNodeKeepsServingAndReportsPanickedTasks(t *testing.T) {
 	t.Parallel()
-	dir, addr := t.TempDir(), loopback.FreeAddr(t)
+	dir := t.TempDir()
+	addr := loopback.FreeAddr(t)
 	file := filepath.Join(dir, "weir.conf")
 	conf := fmt.Sprintf("error_log stderr; pid pid; events {} http { access_log off; server { listen %s; return 204; } }", addr)
 	if err := os.WriteFile(file, []byte(conf), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	var parserIsBroken atomic.Bool
-	ready, done := make(chan struct{}), make(chan error, 1)
+	ready := make(chan struct{})
+	done := make(chan error, 1)
 	stderr := &output{}
 	n, err := New(Options{
 		ConfigFile: file, ErrorLog: StderrLogName, Stderr: stderr,
@@ -74,9 +77,9 @@ func TestNodeKeepsServingAndReportsPanickedTasks(t *testing.T) {
 		t.Fatalf("%v, %v", resp, err)
 	}
 	resp.Body.Close()
-	health := n.admin.Health(t.Context())
+	health := n.admin.Monitor.Health(t.Context())
 	for _, name := range []string{"test loop", "configuration load"} {
-		isReport := func(p admin.Problem) bool { return p.Kind == admin.KindTaskPanic && strings.Contains(p.Text, name) }
+		isReport := func(p admin.Problem) bool { return p.Kind == monitor.KindTaskPanic && strings.Contains(p.Text, name) }
 		if health.Healthy || !slices.ContainsFunc(health.Problems, isReport) {
 			t.Errorf("the health summary does not name %q: %+v", name, health)
 		}

@@ -20,7 +20,8 @@ func (n *Node) startPprof() (err error) {
 
 func (n *Node) stopPprof() error {
 	p := n.pprofServer
-	if n.pprofServer = nil; p == nil {
+	n.pprofServer = nil
+	if p == nil {
 		return nil
 	}
 	return p.Close()

@@ -9,8 +9,10 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/runas"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/privsep"
 )
 
@@ -82,7 +84,7 @@ const sharedConfigQueryTimeout = 10 * time.Second
 func (sharedSource) check(local *config.Config, logger *nodeLogger) (*config.Config, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), sharedConfigQueryTimeout)
 	defer cancel()
-	current, err := (&control.Client{SocketPath: controlSocketPath(local)}).ShowConfig(ctx, 0)
+	current, err := rollout.ShowEndpoint.Call(ctx, &control.Client{SocketPath: controlSocketPath(local)}, admin.Params{"version": "0"})
 	if err != nil {
 		logger.logf(errorlog.Notice, "the shared configuration was not tested: %v", err)
 		return local, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
 )
@@ -106,13 +107,17 @@ func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Sig
 func tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (result error, handled bool) {
 	client := &control.Client{SocketPath: controlSocketPath(cfg)}
 	reload := func(ctx context.Context) error {
-		result, err := client.Reload(ctx)
+		result, err := lifecycle.ReloadEndpoint.Call(ctx, client, nil)
 		for _, line := range result.NotApplied {
 			logger.printf("[warn] %s", line)
 		}
 		return err
 	}
-	send := map[string]func(context.Context) error{"reload": reload, "reopen": client.ReopenLogs}[name]
+	reopen := func(ctx context.Context) error {
+		_, err := lifecycle.ReopenEndpoint.Call(ctx, client, nil)
+		return err
+	}
+	send := map[string]func(context.Context) error{"reload": reload, "reopen": reopen}[name]
 	if send == nil {
 		return nil, false
 	}
@@ -133,7 +138,7 @@ func tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (resu
 // keep serving. If the new process is not ready yet, stopOldProcess waits for it, unless immediate is set: an immediate
 // stop then ends both processes anyway.
 func stopOldProcess(cfg *config.Config, immediate bool) error {
-	deadline := time.Now().Add(admin.DefaultUpgradeTimeout)
+	deadline := time.Now().Add(lifecycle.DefaultUpgradeTimeout)
 	for time.Now().Before(deadline) {
 		old, err := pidfile.Read(pidfile.OldProcessPath(cfg.PID))
 		if err != nil {
@@ -149,7 +154,9 @@ func stopOldProcess(cfg *config.Config, immediate bool) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), controlSocketHangTimeout)
 	defer cancel()
-	return (&control.Client{SocketPath: controlSocketPath(cfg)}).StopOldProcess(ctx, control.StopOldProcessRequest{Immediate: immediate})
+	client := &control.Client{SocketPath: controlSocketPath(cfg)}
+	_, err := lifecycle.StopOldProcessEndpoint.Send(ctx, client, nil, lifecycle.StopOldProcessRequest{Immediate: immediate})
+	return err
 }
 
 const newProcessPollInterval = 20 * time.Millisecond

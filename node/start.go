@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"os"
 	"runtime"
@@ -12,7 +11,6 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
 )
@@ -27,8 +25,16 @@ func (n *Node) start() error {
 	n.unapplied.setStartupConfig(cfg)
 	var err error
 	n.balancer, err = n.opts.NewBalancer(BalancerOptions{
-		Logs: n.logSet, Log: n.logger.errorLogger(), Tasks: n.tasks, Version: n.opts.Version, Clustered: cfg.Cluster != nil,
-		ReadFile: n.privsep.ReadFile, FileVersion: n.privsep.FileVersion, Bind: n.privsep.Bind, RemoveSocket: n.privsep.RemoveSocket, BlockNewConns: n.privsep.BlockNewConns,
+		Logs:          n.logSet,
+		Log:           n.logger.errorLogger(),
+		Tasks:         n.tasks,
+		Version:       n.opts.Version,
+		Clustered:     cfg.Cluster != nil,
+		ReadFile:      n.privsep.ReadFile,
+		FileVersion:   n.privsep.FileVersion,
+		Bind:          n.privsep.Bind,
+		RemoveSocket:  n.privsep.RemoveSocket,
+		BlockNewConns: n.privsep.BlockNewConns,
 	})
 	if err != nil {
 		return err
@@ -59,7 +65,6 @@ func (n *Node) start() error {
 	generation.Start()
 	n.configGeneration = 1
 	n.passConfigToCluster(n.cfg)
-	n.startPurgeService()
 	if err := n.takeOverClients(); err != nil {
 		return err
 	}
@@ -68,8 +73,12 @@ func (n *Node) start() error {
 			return err
 		}
 	}
-	n.startHistoryRecorder()
-	n.runRollouts()
+	if n.oldProc != nil {
+		n.recordLifecycleEvent("upgraded to version "+n.opts.Version, nil)
+	} else {
+		n.recordLifecycleEvent("started version "+n.opts.Version, nil)
+	}
+	n.startControllers()
 	n.serveControl()
 	n.startupDone = n.syncer.StartupSync()
 	n.logger.logf(errorlog.Notice, "weir/%s, built with %s, %d CPUs", n.opts.Version, runtime.Version(), runtime.GOMAXPROCS(0))
@@ -94,7 +103,8 @@ func (n *Node) setUpProcess() error {
 
 	var account *privsep.WorkerAccount // the user to switch to, or nil
 	if n.opts.ManagesProcessSettings {
-		if account, err = privsep.CheckWorkerUser(cfg, os.Geteuid(), n.logger.errorLogger()); err != nil {
+		account, err = privsep.CheckWorkerUser(cfg, os.Geteuid(), n.logger.errorLogger())
+		if err != nil {
 			return err
 		}
 	}
@@ -140,7 +150,8 @@ func (n *Node) setUpProcess() error {
 	}
 	n.onStop("cannot close the data directory", n.clusterResources.Close)
 	if account != nil {
-		if cfg, err = n.switchUser(account); err != nil {
+		cfg, err = n.switchUser(account)
+		if err != nil {
 			return err
 		}
 		n.cfg = cfg
@@ -159,56 +170,41 @@ func (n *Node) startCluster() error {
 	log := n.logger.errorLogger()
 	n.syncer = plane.syncer
 	n.cluster = cluster.New(cluster.Options{
-		StartupResources: n.clusterResources, Observer: n.syncer, Log: log, InitialState: n.oldProcessRaftState, WaitForOldProcessesToApply: plane.replication.WaitForReplicas,
-		Tasks:                 n.tasks,
-		RaftStoreCheckCommand: n.opts.RaftStoreCheckCommand, BindDNSSocket: n.privsep.Bind, VIPHolder: n.privsep.VIPHolder, DrainIPs: plane.DrainIPs,
+		StartupResources:           n.clusterResources,
+		Observer:                   n.syncer,
+		Log:                        log,
+		InitialState:               n.oldProcessRaftState,
+		WaitForOldProcessesToApply: plane.replication.WaitForReplicas,
+		Tasks:                      n.tasks,
+		RaftStoreCheckCommand:      n.opts.RaftStoreCheckCommand,
+		BindDNSSocket:              n.privsep.Bind,
+		VIPHolder:                  n.privsep.VIPHolder,
+		DrainIPs:                   plane.DrainIPs,
 	})
 	n.syncer.Attach(n.cluster)
-	n.setUpACME(plane)
-	n.cachePurgeService = n.newPurgeService(plane)
-	installer := certs.NewInstaller(n.cluster.Store(), plane.ManagedCertificates(), log)
-	n.cluster.AddBeforeServingHook(installer.Sync)
-	n.admin = admin.New(admin.Options{
-		CertInstaller: installer,
-		Cluster:       n.cluster, Syncer: n.syncer, Balancer: plane.Balancer, Process: n, Log: log, Tasks: n.tasks,
-		Version: n.opts.Version, Started: plane.startTime, ServeLocalAPIGet: plane.api.Get,
-		PurgeCache: plane.replication.ApplyPurge, PurgeService: n.cachePurgeService,
-	})
-	n.admin.AddProblemSource(n.unapplied.problems)
-	n.newRolloutService()
+	n.setUpFeatures(plane)
 	n.loadOldProcessStatsHistory()
 	if err := n.cluster.Open(); err != nil {
 		return err
 	}
 	n.onStop("cannot stop Raft and gossip", n.cluster.Close)
-	n.startCanaryReleases()
-	n.onStop("cannot stop installing certificates", installer.Start(n.tasks))
+	for _, feature := range admin.FeaturesOf[admin.StateListener](n.admin.Env) {
+		feature.StateLoaded()
+	}
 	plane.api.SetAdmin(n.admin)
-	plane.replication.State, plane.replication.ApplyState = n.cluster.State, n.cluster.ApplyStateFromPrimary
+	plane.replication.State = n.cluster.State
+	plane.replication.ApplyState = n.cluster.ApplyStateFromPrimary
 	n.onStop("cannot stop replication to old processes", func() error { plane.replication.Stop(); return nil })
 	return nil
-}
-
-// startHistoryRecorder starts recording statistics and events, and starts outlier detection.
-func (n *Node) startHistoryRecorder() {
-	if n.admin == nil {
-		return
-	}
-	what := "started version "
-	if n.oldProc != nil {
-		what = "upgraded to version "
-	}
-	n.admin.RecordLifecycleEvent(what+n.opts.Version, nil)
-	n.runUntilShutdown("outlier detection", n.admin.OutlierDetector().Run)
-	n.runUntilShutdown("health monitor", func(ctx context.Context) { n.admin.RunMonitor(ctx.Done()) })
 }
 
 // passConfigToCluster passes a newly activated configuration to the cluster.
 func (n *Node) passConfigToCluster(cfg *config.Config) {
 	if n.syncer != nil {
 		n.syncer.ApplyConfig(cfg)
-		n.admin.LogOverrides(cfg)
-		n.admin.OutlierDetector().ConfigChanged()
+		for _, feature := range admin.FeaturesOf[admin.ConfigListener](n.admin.Env) {
+			feature.ConfigChanged(cfg)
+		}
 	}
 	n.reportActivationToRollouts(cfg)
 }
@@ -219,7 +215,8 @@ func (n *Node) checkTempDirs(cfg *config.Config) {
 		_ = privsep.MakePrivateDir(path) // the error is ignored: OpenTempFile below then fails and logs a warning
 		f, err := request.OpenTempFile(path)
 		if err != nil {
-			n.logger.logf(errorlog.Warn, `cannot create temporary files in "%s" (%s); requests whose bodies exceed the buffers will fail with 500`, path, errno.Text(err))
+			n.logger.logf(errorlog.Warn, `cannot create temporary files in "%s" (%s); `+
+				`requests whose bodies exceed the buffers will fail with 500`, path, errno.Text(err))
 			continue
 		}
 		_ = f.Close() // the test file is empty and already unlinked, so a Close error does not matter

@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/privsep"
 )
 
@@ -44,18 +43,11 @@ func (u *unappliedChanges) messages() []string {
 	return slices.DeleteFunc([]string{u.restartReason, u.sourceReason}, func(text string) bool { return text == "" })
 }
 
-// problems returns a pending restart, for the health summary.
-func (u *unappliedChanges) problems() []admin.Problem {
+// pendingRestart returns why the node needs a restart, or "".
+func (u *unappliedChanges) pendingRestart() string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.restartReason == "" {
-		return nil
-	}
-	subject := "this node"
-	if u.cluster.Node != "" {
-		subject = "node " + u.cluster.Node
-	}
-	return []admin.Problem{admin.NewProblem(admin.KindRestartPending, u.cluster.Node, subject+" needs a restart", u.restartReason)}
+	return u.restartReason
 }
 
 // recordUnappliedChanges records and logs what a newly activated configuration asks for in vain.

@@ -158,7 +158,7 @@ func (l *mainLoop) WriteRuntimeChanges(w io.Writer) error {
 
 // WriteHistory writes the history of statistics and events for the new process of a binary upgrade. It implements
 // upgrade.Node.
-func (l *mainLoop) WriteHistory(w io.Writer) error { return l.admin.SaveHistory(w) }
+func (l *mainLoop) WriteHistory(w io.Writer) error { return l.admin.Monitor.SaveHistory(w) }
 
 // ReclaimFiles implements upgrade.Node. It takes back the pid file and the files that the privileged process created.
 func (l *mainLoop) ReclaimFiles() {
@@ -181,8 +181,7 @@ func (l *mainLoop) Rejoin() error {
 		return errors.Join(err, l.clusterResources.Close())
 	}
 	l.passConfigToCluster(l.cfg)
-	l.runRollouts()
-	l.startPurgeService()
+	l.startPrimaryControllers()
 	return nil
 }
 
@@ -207,7 +206,7 @@ func (l *mainLoop) Promote(err error) error {
 // It implements upgrade.Node.
 func (l *mainLoop) OnUpgradeRolledBack(err error, quit, reload bool) {
 	l.logger.logError(errorlog.Alert, err)
-	l.admin.RecordLifecycleEvent("upgrade", err)
+	l.recordLifecycleEvent("upgrade", err)
 	sendResult(err, l.upgradeCommand.resultCh)
 	l.newProc = nil
 	l.upgradeCommand = Command{}
@@ -277,7 +276,7 @@ func (n *Node) loadOldProcessStatsHistory() {
 	if len(n.oldProcessStatsHistory) == 0 {
 		return
 	}
-	if err := n.admin.LoadHistory(bytes.NewReader(n.oldProcessStatsHistory)); err != nil {
+	if err := n.admin.Monitor.LoadHistory(bytes.NewReader(n.oldProcessStatsHistory)); err != nil {
 		n.logger.logf(errorlog.Warn, "upgrade: failed to read the old process's history of statistics and events, which is lost: %s", err)
 	}
 	n.oldProcessStatsHistory = nil

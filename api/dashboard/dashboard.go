@@ -20,7 +20,8 @@ var embeddedAssets embed.FS
 
 // contentSecurityPolicy restricts the page to its own files and its own server, and keeps untrusted text from being
 // parsed as HTML.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; " +
+	"img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
 	"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // Handler serves the dashboard for the API at the given path. One location is enough for all its files, because assets
@@ -35,7 +36,8 @@ func Handler(api string) http.Handler {
 		name := r.URL.RawQuery
 		text, err := fs.ReadFile(embeddedAssets, path.Join("page", path.Base("/"+name)))
 		if err != nil { // the query string names no asset: serve the HTML page
-			name, text = "index.html", indexHTML(api)
+			name = "index.html"
+			text = indexHTML(api)
 		}
 		h := w.Header()
 		if path.Ext(name) == ".js" { // rewrite imports to the form PAGE?module.js, in which assets are served

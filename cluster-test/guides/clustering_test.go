@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/examples/app"
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/node/control"
@@ -88,7 +89,7 @@ func TestThreeNodesDoc(t *testing.T) {
 
 // checkVoterAndReady returns an error unless the node is a voter in a cluster of three and is ready for clients.
 func checkVoterAndReady(t *testing.T, data, address string) error {
-	s, err := (&control.Client{SocketPath: control.SocketPath(data)}).Status(t.Context())
+	s, err := controltest.NewClient(control.SocketPath(data)).Status(t.Context())
 	if err != nil {
 		return err
 	}

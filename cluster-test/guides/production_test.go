@@ -18,8 +18,8 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/examples/app"
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/control"
 )
 
 // TestProduction executes the operator documentation in order, on three machines with only the weir package installed.
@@ -132,7 +132,7 @@ func (f *docRunner) checkServedDuring(moves int, do func()) {
 // holder returns the node that holds the site's virtual IP.
 func (f *docRunner) holder() *network.Machine {
 	f.t.Helper()
-	client := &control.Client{SocketPath: f.machines["lb1"].Path("/var/lib/weir/control.sock")}
+	client := controltest.NewClient(f.machines["lb1"].Path("/var/lib/weir/control.sock"))
 	for deadline := time.Now().Add(harness.Timeout); time.Now().Before(deadline); <-time.After(100 * time.Millisecond) {
 		members, _ := client.Members(f.t.Context())
 		for i := range members {
@@ -172,7 +172,7 @@ func (f *docRunner) addNode() {
 
 // clusterID returns the cluster ID that a node reports.
 func (f *docRunner) clusterID(node string) string {
-	status, err := (&control.Client{SocketPath: f.machines[node].Path("/var/lib/weir/control.sock")}).Status(f.t.Context())
+	status, err := controltest.NewClient(f.machines[node].Path("/var/lib/weir/control.sock")).Status(f.t.Context())
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/node/control"
 )
@@ -236,8 +237,8 @@ func (n *Node) AdoptNewProcess() {
 }
 
 // Client returns a client for the node's control socket.
-func (n *Node) Client() *control.Client {
-	return &control.Client{SocketPath: control.SocketPath(n.Path("data"))}
+func (n *Node) Client() *controltest.Client {
+	return controltest.NewClient(control.SocketPath(n.Path("data")))
 }
 
 // CLI runs a weir command against the node.

@@ -10,7 +10,7 @@ import (
 // package must be added here.
 func packageLayers() [][]string {
 	return [][]string{
-		{"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/task", "internal/testtier"},
+		{"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/proportion", "internal/runas", "internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/yield",
@@ -34,19 +34,23 @@ func packageLayers() [][]string {
 		},
 		{
 			"lb/request",
-			"node/cluster", "node/feature/backup", "node/feature/certs", "node/statesync/overlay", "node/store/storetest",
+			"node/cluster", "node/statesync/overlay", "node/store/storetest",
 		},
 		{
 			"lb/access", "lb/cache", "lb/http1", "lb/http2", "lb/http3", "lb/limit", "lb/multiplex", "lb/route", "lb/static",
-			"node/feature/purge",
 		},
 		{"lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
 		{"lb/health", "lb/proxy", "lb/site"},
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},
-		{"lb/lbtest", "node/feature/acme", "node/feature/outlier", "node/feature/release", "node/statesync"},
+		{"lb/lbtest", "node/statesync"},
 		{"node/admin"},
-		{"node/feature/rollout"},
+		{
+			"node/feature/certs", "node/feature/keyvals", "node/feature/lifecycle", "node/feature/members", "node/feature/outlier",
+			"node/feature/purge", "node/feature/release", "node/feature/rollout", "node/feature/servers",
+		},
+		{"node/feature/acme", "node/feature/backup", "node/monitor"},
+		{"node/admin/compat"},
 		{"api", "node/control", "node/replica"},
 		{"node/upgrade"},
 		{"node"},
@@ -68,6 +72,11 @@ func importAllowlists() map[string][]string {
 
 		"consensus/state": {"config", "internal/durable"},
 	}
+}
+
+// compatUsers lists the files through which version 1 of the admin interfaces is reached.
+func compatUsers() []string {
+	return []string{"api/compat.go", "cmd/weir/output.go", "node/control/client.go", "node/control/server.go"}
 }
 
 // independentPackages lists groups of packages that must not import each other.
@@ -107,6 +116,9 @@ func checkImportLayers(t *testing.T, h repository) {
 			to, ours := strings.CutPrefix(path, module)
 			if !ours {
 				continue
+			}
+			if to == "node/admin/compat" && !slices.Contains(compatUsers(), s.path) {
+				t.Errorf("%s imports %s, which only the entry points of version 1 may use", s.path, to)
 			}
 			if reason := importViolation(s.dir, to, from, levels); reason != "" {
 				t.Errorf("%s imports %s: %s", s.path, to, reason)

@@ -26,7 +26,8 @@ import (
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // TestMeasureSummaryInCoveredScenarios injects the faults of coveredScenarios into real processes, and checks that the
@@ -306,7 +307,7 @@ func skewClock(d *scenarioEnv, binaries ...string) {
 	for _, binary := range binaries {
 		n.Quit()
 		d.Binary = binary
-		d.inject(n.Start, namedBy{admin.KindClockSkew: d.Nodes})
+		d.inject(n.Start, namedBy{monitor.KindClockSkew: d.Nodes})
 		d.addAndRemoveServer(n)
 		n.Quit()
 		d.Binary = normal
@@ -327,9 +328,9 @@ func fillDisks(d *scenarioEnv) {
 		d.inject(func() { d.must(os.WriteFile(n.Path("data/filler"), make([]byte, megabytes<<20), 0o600)) }, namedBy{kind + "/" + n.Name: d.Nodes})
 	}
 	leader := d.Leader()
-	fill(leader, 30, admin.KindLowDiskSpace)
+	fill(leader, 30, monitor.KindLowDiskSpace)
 	for _, n := range append([]*harness.Node{leader}, d.others(leader)...) {
-		fill(n, 70, admin.KindRaftStopped)
+		fill(n, 70, monitor.KindRaftStopped)
 	}
 	for _, n := range d.Nodes {
 		d.must(os.Remove(n.Path("data/filler")))
@@ -357,7 +358,7 @@ func failDiskInElection(d *scenarioEnv) {
 	leader := d.Leader()
 	rest := d.others(leader)
 	repair := d.breakDisk(rest[0], "error=EIO")
-	d.inject(leader.Kill, namedBy{leader.Name: rest, "raft_stopped/" + rest[0].Name: rest, admin.KindNoQuorum: rest})
+	d.inject(leader.Kill, namedBy{leader.Name: rest, "raft_stopped/" + rest[0].Name: rest, monitor.KindNoQuorum: rest})
 	repair()
 	leader.Start()
 }
@@ -522,7 +523,7 @@ func replaceMachines(d *scenarioEnv) {
 }
 
 func startIncompleteCluster(d *scenarioEnv) {
-	d.inject(func() { d.Nodes[1].Launch(); d.Nodes[0].Launch() }, namedBy{admin.KindClusterNotFormed: d.Nodes[:2]})
+	d.inject(func() { d.Nodes[1].Launch(); d.Nodes[0].Launch() }, namedBy{monitor.KindClusterNotFormed: d.Nodes[:2]})
 	d.Nodes[2].Launch()
 	d.ForEachNode((*harness.Node).AwaitServing)
 }
@@ -532,7 +533,7 @@ func rotateKeysAndIntrude(d *scenarioEnv) {
 	d.killNamed(d.Nodes[2])
 	for range 2 {
 		d.Await("a key rotation", func() error {
-			_, err := d.Nodes[0].Client().RotateKeys(d.T.Context(), control.RotateKeysRequest{Rings: []string{"gossip"}})
+			_, err := d.Nodes[0].Client().RotateKeys(d.T.Context(), members.RotateKeysRequest{Rings: []string{"gossip"}})
 			return err
 		})
 	}
@@ -593,7 +594,7 @@ func varyDNSAnswers(d *scenarioEnv) {
 func changeDNSWithoutLeader(d *scenarioEnv) {
 	respond := d.startWithDNS()
 	n := d.Nodes[2]
-	d.inject(func() { d.Nodes[0].Kill(); d.Nodes[1].Kill() }, namedBy{"n1": {n}, "n2": {n}, admin.KindNoQuorum: {n}})
+	d.inject(func() { d.Nodes[0].Kill(); d.Nodes[1].Kill() }, namedBy{"n1": {n}, "n2": {n}, monitor.KindNoQuorum: {n}})
 	respond(harness.ARecords("app.example", "127.0.0.2"))
 	d.Await("the new address", func() error { _, err := n.PeerState("127.0.0.2:1"); return err })
 	d.inject(func() { respond(dnstest.Response{Rcode: dnstest.ServerFailure}) }, namedBy{"discovery/app": {n}})
@@ -633,8 +634,8 @@ func exceedRateLimit(d *scenarioEnv) {
 	var stop func()
 	d.checkStaysHealthy(func() { stop = d.sendRequests(10*time.Millisecond, "/429") })
 	stop()
-	d.inject(func() { stop = d.sendRequests(10*time.Millisecond, "/") }, namedBy{admin.KindHighErrorRate: d.Nodes})
-	d.inject(func() { d.isolate(d.Nodes[4]) }, namedBy{"n5": d.Nodes[:4], "n1": d.Nodes[4:], admin.KindHighErrorRate: d.Nodes})
+	d.inject(func() { stop = d.sendRequests(10*time.Millisecond, "/") }, namedBy{monitor.KindHighErrorRate: d.Nodes})
+	d.inject(func() { d.isolate(d.Nodes[4]) }, namedBy{"n5": d.Nodes[:4], "n1": d.Nodes[4:], monitor.KindHighErrorRate: d.Nodes})
 	d.net.Heal()
 	stop()
 	d.sendRequests(summaryInterval, "/free") // without requests, the problem stays for a minute

@@ -15,8 +15,10 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 const (
@@ -42,11 +44,11 @@ type detection struct {
 type summaryCheck struct {
 	t         *testing.T
 	await     func(what string, check func() error)
-	clients   map[string]*control.Client  // by node name
-	clock     func() time.Duration        // pauses while a node waits for a CPU
-	faults    func() map[expectation]bool // derives expectations from the state of the test; may be nil
-	tolerated []string                    // kinds of problems that the test's setup causes
-	nodeIDs   map[string]string           // by name; watch queries them if nil
+	clients   map[string]*controltest.Client // by node name
+	clock     func() time.Duration           // pauses while a node waits for a CPU
+	faults    func() map[expectation]bool    // derives expectations from the state of the test; may be nil
+	tolerated []string                       // kinds of problems that the test's setup causes
+	nodeIDs   map[string]string              // by name; watch queries them if nil
 
 	mu          sync.Mutex
 	declared    map[expectation]bool       // by expect
@@ -59,7 +61,7 @@ type summaryCheck struct {
 
 // newSummaryCheck returns a check of the cluster's nodes that has no clock yet.
 func newSummaryCheck(c *harness.Cluster) *summaryCheck {
-	s := &summaryCheck{t: c.T, await: c.Await, clients: map[string]*control.Client{}}
+	s := &summaryCheck{t: c.T, await: c.Await, clients: map[string]*controltest.Client{}}
 	for _, n := range c.Nodes {
 		s.clients[n.Name] = n.Client()
 	}
@@ -98,7 +100,7 @@ func (d *scenarioEnv) observableFaults() map[expectation]bool {
 			}
 		}
 		if d.net != nil && d.net.losesAllUDP.Load() {
-			faults[expectation{on.Name, admin.KindPacketLoss}] = true
+			faults[expectation{on.Name, monitor.KindPacketLoss}] = true
 		}
 	}
 	return faults
@@ -148,13 +150,13 @@ func (s *summaryCheck) pending() map[expectation]*detection {
 
 // kindNaming returns the kind of the problem that names the fault of an expectation, or "" if the summary has none. A
 // node of a new cluster that restarts without a leader may know the others only by ID.
-func (s *summaryCheck) kindNaming(h *admin.Health, fault string) string {
+func (s *summaryCheck) kindNaming(h *monitor.Health, fault string) string {
 	for _, p := range slices.Concat(h.Problems, h.Notices) {
 		names := strings.HasPrefix(p.ID+"/", fault+"/")
 		switch p.Kind {
-		case admin.KindNodeUnreachable, admin.KindNodeOutOfSync, admin.KindNodeDraining:
+		case monitor.KindNodeUnreachable, monitor.KindNodeOutOfSync, monitor.KindNodeDraining:
 			names = p.ID == fault || p.Object == fault || p.Object == s.nodeIDs[fault]
-		case admin.KindServerFailing:
+		case servers.KindServerFailing:
 			names = strings.HasSuffix(p.ID, "/"+fault)
 		}
 		if names {
@@ -307,8 +309,8 @@ func (d *scenarioEnv) checkCounts() (summary string) {
 		}
 		var logged, counted, recorded [2]uint64
 		d.Await("the counts of "+n.Name+" to equal its access log", func() error {
-			var routes admin.RouteStatsList
-			var past admin.TimeSeries
+			var routes monitor.RouteStatsList
+			var past monitor.TimeSeries
 			text, err := os.ReadFile(n.Path("access.log"))
 			err = errors.Join(err, n.QueryAPI("workload.test", "routes?kind=total&node="+n.Name, &routes),
 				n.QueryAPI("workload.test", "history?range=24h&by=node&columns=", &past))

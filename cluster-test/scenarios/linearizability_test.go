@@ -20,6 +20,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // serverOp is an operator's read or change of a server in the upstream "many".
@@ -163,13 +164,13 @@ func (b *opHistory) recordLatency(took time.Duration, err error) {
 func (d serverOp) send(ctx context.Context, n *harness.Node, request string) error {
 	client := n.Client()
 	client.RequestID = request
-	weight := admin.Parameters{Weight: &d.weight}
+	weight := servers.Parameters{Weight: &d.weight}
 	var err error
 	switch d.kind {
 	case "add":
-		_, err = client.AddServer(ctx, "many", admin.AddServerRequest{Server: d.server, Parameters: weight})
+		_, err = client.AddServer(ctx, "many", servers.AddServerRequest{Server: d.server, Parameters: weight})
 	case "edit":
-		_, err = client.EditServer(ctx, "many", d.server, admin.ServerEdit{Parameters: weight})
+		_, err = client.EditServer(ctx, "many", d.server, servers.ServerEdit{Parameters: weight})
 	default:
 		_, err = client.RemoveServer(ctx, "many", d.server)
 	}

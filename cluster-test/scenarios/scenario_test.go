@@ -17,7 +17,8 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // scenarioEnv is a cluster under load on which a failure scenario runs. Clients use their sessions and operators change
@@ -196,7 +197,7 @@ func (d *scenarioEnv) checkRejectsWrites(n *harness.Node) {
 		client := n.Client()
 		wait := time.Duration(0)
 		client.LeaderWaitTimeout = &wait
-		_, err := client.AddServer(d.T.Context(), "many", admin.AddServerRequest{Server: "10.1.0.2:80"})
+		_, err := client.AddServer(d.T.Context(), "many", servers.AddServerRequest{Server: "10.1.0.2:80"})
 		var apiErr *admin.Error
 		if !errors.As(err, &apiErr) || apiErr.Code != admin.NoQuorum {
 			return fmt.Errorf("got %v, want NoQuorum", err)
@@ -209,7 +210,7 @@ func (d *scenarioEnv) checkRejectsWrites(n *harness.Node) {
 func (d *scenarioEnv) rotateCookieKey(n *harness.Node) {
 	d.T.Helper()
 	d.Await("a key rotation", func() error {
-		_, err := n.Client().RotateKeys(d.T.Context(), control.RotateKeysRequest{Rings: []string{"sticky"}})
+		_, err := n.Client().RotateKeys(d.T.Context(), members.RotateKeysRequest{Rings: []string{"sticky"}})
 		return err
 	})
 }

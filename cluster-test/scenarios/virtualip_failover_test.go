@@ -15,7 +15,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // await polls until check succeeds.
@@ -135,7 +135,7 @@ func TestVirtualIPProcessFailures(t *testing.T) {
 	privileged := descendants(f.holder().cmd.Process.Pid)[0]
 	t.Cleanup(func() { syscall.Kill(privileged, syscall.SIGCONT) })
 	n := f.checkOutage("privileged process stopped", maxFailoverOutage, func(n *vipNode) {
-		f.summary.expect(admin.KindCannotHoldVIP + "/" + n.Name)
+		f.summary.expect(monitor.KindCannotHoldVIP + "/" + n.Name)
 		syscall.Kill(privileged, syscall.SIGSTOP)
 	}, true)
 	f.awaitStatus(n, "does not respond")
@@ -182,7 +182,7 @@ func TestVirtualIPWithoutGateway(t *testing.T) {
 	if out, err := f.cli(last, "node", "drain", "--timeout", "0", "--force"); err != nil {
 		t.Errorf("forced drain: %v: %s", err, out)
 	}
-	f.summary.expectOn(last.Name, last.Name, admin.KindVIPUnassigned)
+	f.summary.expectOn(last.Name, last.Name, monitor.KindVIPUnassigned)
 	f.awaitHolders(0)
 	f.summary.awaitDetection()
 	if out, err := f.cli(last, "node", "up"); err != nil {
@@ -205,7 +205,7 @@ func (f *vipCluster) healPartition(n *vipNode) {
 	}
 	f.net.Partition([]*network.Host{n.Host}, others)
 	if len(f.nodes) > 2 { // of two nodes only one votes, and it keeps its quorum
-		f.summary.expectOn(n.Name, admin.KindNoQuorum)
+		f.summary.expectOn(n.Name, monitor.KindNoQuorum)
 	}
 	f.awaitHolders(2)
 	// A new holder announces often for 5 s, which would hide a missing check.
@@ -261,7 +261,7 @@ func TestVirtualIPOnUnequalNodes(t *testing.T) {
 			}
 		}
 	})
-	f.summary.expect(admin.KindCannotHoldVIP + "/lb1")
+	f.summary.expect(monitor.KindCannotHoldVIP + "/lb1")
 	for _, n := range f.nodes {
 		f.awaitStatus(n, "IPv6 is disabled")
 		f.awaitStatus(n, `"address 10.77.0.201" in the cluster block`)

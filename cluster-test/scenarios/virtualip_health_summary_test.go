@@ -5,19 +5,20 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // watchSummary checks until the test ends that the health summaries name the faults of nodes in time.
 func (f *vipCluster) watchSummary() {
-	f.summary = &summaryCheck{t: f.t, await: f.await, faults: f.observableFaults, clients: map[string]*control.Client{}}
-	f.summary.tolerated = []string{admin.KindConfigDrift} // each node responds with its own name
+	f.summary = &summaryCheck{t: f.t, await: f.await, faults: f.observableFaults, clients: map[string]*controltest.Client{}}
+	f.summary.tolerated = []string{monitor.KindConfigDrift} // each node responds with its own name
 	for _, n := range f.nodes {
 		if n.binary == "" {
-			f.summary.clients[n.Name] = &control.Client{SocketPath: control.SocketPath(filepath.Join(f.dir, n.Name))}
+			f.summary.clients[n.Name] = controltest.NewClient(control.SocketPath(filepath.Join(f.dir, n.Name)))
 		} else { // older versions have no health summary
-			f.summary.tolerated = append(f.summary.tolerated, admin.KindNodeOutdated)
+			f.summary.tolerated = append(f.summary.tolerated, monitor.KindNodeOutdated)
 		}
 	}
 	f.summary.watchUntilCleanup(func() (pids []int) {

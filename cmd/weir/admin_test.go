@@ -92,7 +92,10 @@ func TestOverridesAndReset(t *testing.T) {
 	s.writeBalancer("server 127.0.0.1:1 weight=9; server 127.0.0.1:2 down; server 127.0.0.1:3;")
 	all := []string{
 		`upstream app, server 127.0.0.1:1: weight=1 (the configuration has "server 127.0.0.1:1 weight=9;" in DIR/weir.conf:5)`,
-		`127.0.0.1:2: admin state up (the configuration has "server 127.0.0.1:2 down;"`, "127.0.0.1:3: removed", "127.0.0.1:4: added backup", "weir upstream reset",
+		`127.0.0.1:2: admin state up (the configuration has "server 127.0.0.1:2 down;"`,
+		"127.0.0.1:3: removed",
+		"127.0.0.1:4: added backup",
+		"weir upstream reset",
 	}
 	s.command("-t", 0, append(all, "!127.0.0.1:5")...)
 	s.command("-t -q", 0, "!runtime change")

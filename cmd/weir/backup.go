@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -27,7 +28,7 @@ const stdioFileName = "-"
 func saveBackup(ctx context.Context, e *commandInvocation) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backupTimeout)
 	defer cancel()
-	file, err := e.client.Backup(ctx, e.opts.force)
+	file, err := backup.SaveEndpoint.Call(ctx, e.client, admin.Params{"force": strconv.FormatBool(e.opts.force)})
 	if err != nil {
 		return explainOldVersionError(err)
 	}
@@ -68,8 +69,8 @@ func readBackup(name string) ([]byte, error) {
 		defer f.Close()
 		in = f
 	}
-	file, err := io.ReadAll(io.LimitReader(in, admin.MaxBackupBytes+1))
-	if len(file) > admin.MaxBackupBytes {
+	file, err := io.ReadAll(io.LimitReader(in, admin.MaxFileBytes+1))
+	if len(file) > admin.MaxFileBytes {
 		return nil, syscall.EFBIG
 	}
 	return file, err
@@ -92,7 +93,7 @@ func restoreBackup(ctx context.Context, e *commandInvocation) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backupTimeout)
 	defer cancel()
 	e.client.Reason = e.opts.changeReason
-	done, err := e.client.Restore(ctx, file, e.opts.force)
+	done, err := backup.RestoreEndpoint.Send(ctx, e.client, admin.Params{"force": strconv.FormatBool(e.opts.force)}, file)
 	if errors.As(err, new(*control.UnreachableError)) {
 		return fmt.Errorf("%w (restore needs a running weir; start it first)", err)
 	}
@@ -101,7 +102,7 @@ func restoreBackup(ctx context.Context, e *commandInvocation) error {
 	}
 	return e.printResult(struct {
 		backup.Summary
-		admin.RestoreResult
+		backup.RestoreResult
 	}{summary, done}, func(w io.Writer) {
 		writeBackupSummary(w, "restored", name, &summary)
 		for _, text := range done.Warnings {
@@ -119,7 +120,8 @@ func writeBackupSummary(w io.Writer, verb, name string, s *backup.Summary) {
 		origin = fmt.Sprintf(" on node %s of cluster %s", s.Node, s.Cluster)
 	}
 	fmt.Fprintln(w, escapeUnprintable(fmt.Sprintf("%s %s, taken %s%s", verb, name, s.Created.Local().Format(time.DateTime), origin)))
-	fmt.Fprintf(w, "servers with runtime changes: %d; keyval zones: %d, entries: %d; keys: %d; history entries: %d\n", s.Servers, s.Zones, s.Entries, s.Keys, s.Changes)
+	fmt.Fprintf(w, "servers with runtime changes: %d; keyval zones: %d, entries: %d; keys: %d; history entries: %d\n",
+		s.Servers, s.Zones, s.Entries, s.Keys, s.Changes)
 	if s.Stale {
 		fmt.Fprintln(w, "warning: the backup was taken without a quorum and may lack committed changes")
 	}

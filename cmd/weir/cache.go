@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/purge"
 )
 
 // cacheSubcommands returns the subcommands of `weir cache`.
@@ -15,13 +16,13 @@ func cacheSubcommands() []subcommand {
 }
 
 func purgeCache(ctx context.Context, e *commandInvocation) error {
-	q := admin.PurgeRequest{URL: e.args[0], Header: e.opts.requestHeaders}
+	q := purge.Request{URL: e.args[0], Header: e.opts.requestHeaders}
 	if len(e.args) == 2 {
-		q = admin.PurgeRequest{Zone: e.args[0], Key: e.args[1]}
+		q = purge.Request{Zone: e.args[0], Key: e.args[1]}
 	} else if !strings.Contains(q.URL, "://") {
 		return &usageError{`usage: weir cache purge URL | ZONE KEY; to purge a whole zone, use the key '*'`}
 	}
-	r, err := e.client.PurgeCache(ctx, q)
+	r, err := purge.PurgeEndpoint.Send(ctx, e.client, nil, q)
 	if err != nil {
 		return explainOldVersionError(err)
 	}
@@ -31,10 +32,10 @@ func purgeCache(ctx context.Context, e *commandInvocation) error {
 	return &admin.Error{Code: admin.OutcomeUnknown, Text: r.Uncommitted + "; this node keeps the purge and retries it on the pending nodes"}
 }
 
-func writePurgeResult(w io.Writer, r *admin.PurgeResult) {
+func writePurgeResult(w io.Writer, r *purge.Result) {
 	keys := r.Keys
 	if len(keys) == 0 { // the node runs an older version
-		keys = []admin.PurgedKey{{Zone: r.Zone, Key: r.Key, Found: r.Found}}
+		keys = []purge.PurgedKey{{Zone: r.Zone, Key: r.Key, Found: r.Found}}
 	}
 	for _, k := range keys {
 		note := ""

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/certs"
 )
 
 func certSubcommands() []subcommand {
@@ -24,7 +25,7 @@ func certSubcommands() []subcommand {
 }
 
 func listCertificates(ctx context.Context, e *commandInvocation) error {
-	list, err := e.client.Certificates(ctx)
+	list, err := certs.ListEndpoint.Call(ctx, e.client, admin.Params{"local": "true"})
 	if err != nil {
 		return explainOldVersionError(err)
 	}
@@ -32,7 +33,7 @@ func listCertificates(ctx context.Context, e *commandInvocation) error {
 }
 
 // writeCertificates prints a table of certificates, followed by their errors, which are too long for a column.
-func writeCertificates(w io.Writer, list []admin.Certificate, now time.Time) {
+func writeCertificates(w io.Writer, list []certs.Info, now time.Time) {
 	if len(list) == 0 {
 		fmt.Fprintln(w, "no certificates")
 		return
@@ -69,7 +70,7 @@ func writeCertificates(w io.Writer, list []admin.Certificate, now time.Time) {
 	}
 }
 
-func certificateState(c *admin.Certificate, now time.Time) string {
+func certificateState(c *certs.Info, now time.Time) string {
 	switch {
 	case c.Unused:
 		return "unused"
@@ -88,7 +89,8 @@ func certificateState(c *admin.Certificate, now time.Time) string {
 // addCertificate implements `weir cert add`. The CLI process reads the files itself, with the user's permissions, so
 // that errors include the file names.
 func addCertificate(ctx context.Context, e *commandInvocation) error {
-	name, files := e.args[0], tlsconfig.KeyPair{Certificate: e.args[1], Key: e.args[len(e.args)-1]}
+	name := e.args[0]
+	files := tlsconfig.KeyPair{Certificate: e.args[1], Key: e.args[len(e.args)-1]}
 	loaded, err := (&tlsconfig.FileLoader{ReadFile: readCertificateFile}).LoadCertificate(files, "")
 	if err != nil {
 		return err
@@ -97,8 +99,9 @@ func addCertificate(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	result, err := e.client.AddCertificate(ctx, name, admin.AddCertificateRequest{Chain: string(chain), Key: string(key)})
-	return e.printChangeResult(result, explainOldVersionError(err), "added certificate %s, valid until %s", name, loaded.Leaf.NotAfter.Local().Format(time.DateTime))
+	result, err := certs.AddEndpoint.Send(ctx, e.client, admin.Params{"name": name}, certs.AddRequest{Chain: string(chain), Key: string(key)})
+	return e.printChangeResult(result, explainOldVersionError(err), "added certificate %s, valid until %s",
+		name, loaded.Leaf.NotAfter.Local().Format(time.DateTime))
 }
 
 // maxCertificateFileSize keeps a wrong argument, such as a device, from exhausting memory.
@@ -118,11 +121,11 @@ func readCertificateFile(name string) ([]byte, error) {
 }
 
 func removeCertificate(ctx context.Context, e *commandInvocation) error {
-	result, err := e.client.RemoveCertificate(ctx, e.args[0])
+	result, err := certs.RemoveEndpoint.Call(ctx, e.client, admin.Params{"name": e.args[0]})
 	return e.printChangeResult(result, explainOldVersionError(err), "removed certificate %s", e.args[0])
 }
 
 func renewCertificate(ctx context.Context, e *commandInvocation) error {
-	result, err := e.client.RenewCertificate(ctx, e.args[0])
+	result, err := certs.RenewEndpoint.Call(ctx, e.client, admin.Params{"name": e.args[0]})
 	return e.printChangeResult(result, explainOldVersionError(err), `requested the renewal of %s; "weir cert list" shows the result`, e.args[0])
 }

@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // clusterSubcommands returns the subcommands of `weir cluster`.
@@ -34,7 +35,7 @@ func clusterSubcommands() []subcommand {
 }
 
 func showClusterStatus(ctx context.Context, e *commandInvocation) error {
-	s, err := e.client.Status(ctx)
+	s, err := monitor.StatusEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return err
 	}
@@ -42,7 +43,7 @@ func showClusterStatus(ctx context.Context, e *commandInvocation) error {
 }
 
 // writeClusterStatus prints the cluster status, one fact per line.
-func writeClusterStatus(w io.Writer, s *admin.Status) {
+func writeClusterStatus(w io.Writer, s *monitor.Status) {
 	var t textTable
 	if s.PortsClosed != "" {
 		t.addRow("listeners:", "closed: "+s.PortsClosed)
@@ -79,7 +80,8 @@ func writeClusterStatus(w io.Writer, s *admin.Status) {
 			if len(a.Nodes) > 0 {
 				holders = "on " + admin.JoinNames(a.Nodes)
 			}
-			t.addRow("virtual IP:", a.Address+" "+holders+prefixIfNonEmpty("; this node cannot hold it: ", a.Problem)+prefixIfNonEmpty("; warning: ", a.Warning))
+			t.addRow("virtual IP:", a.Address+" "+holders+prefixIfNonEmpty("; this node cannot hold it: ", a.Problem)+
+				prefixIfNonEmpty("; warning: ", a.Warning))
 		}
 	}
 	if s.RaftStopped != "" {
@@ -92,7 +94,8 @@ func writeClusterStatus(w io.Writer, s *admin.Status) {
 		t.addRow(r.Name+" keys:", keyRingText(&r))
 	}
 	if n := s.Checks; n != nil {
-		t.addRow("health checks:", fmt.Sprintf("%d of %d servers probed by this node, %d unhealthy; %d probes, %d failed", n.ProbedHere, n.Peers, n.Unhealthy, n.Probes, n.Fails))
+		t.addRow("health checks:", fmt.Sprintf("%d of %d servers probed by this node, %d unhealthy; %d probes, %d failed",
+			n.ProbedHere, n.Peers, n.Unhealthy, n.Probes, n.Fails))
 	}
 	if c := s.Cluster; c != nil {
 		t.addRow("gossip:", gossipErrorsText(&c.Gossip))
@@ -106,13 +109,20 @@ func writeClusterStatus(w io.Writer, s *admin.Status) {
 }
 
 // gossipErrorsText summarizes the gossip error counters.
-func gossipErrorsText(g *admin.GossipErrorCounts) string {
+func gossipErrorsText(g *monitor.GossipErrorCounts) string {
 	text := fmt.Sprintf("%d messages rejected", g.Rejected())
 	var reasons []string
 	for _, part := range []struct {
 		n    uint64
 		what string
-	}{{g.Unauthenticated, "unauthenticated"}, {g.Disallowed, "from disallowed addresses"}, {g.Malformed, "malformed"}, {g.Oversized, "oversized"}, {g.UnknownSender, "from unknown senders"}, {g.Replayed, "replayed"}} {
+	}{
+		{g.Unauthenticated, "unauthenticated"},
+		{g.Disallowed, "from disallowed addresses"},
+		{g.Malformed, "malformed"},
+		{g.Oversized, "oversized"},
+		{g.UnknownSender, "from unknown senders"},
+		{g.Replayed, "replayed"},
+	} {
 		if part.n > 0 {
 			reasons = append(reasons, fmt.Sprintf("%d %s", part.n, part.what))
 		}
@@ -124,7 +134,7 @@ func gossipErrorsText(g *admin.GossipErrorCounts) string {
 }
 
 // quorumText describes the voters and whether there is a quorum.
-func quorumText(c *admin.ClusterStatus) string {
+func quorumText(c *monitor.ClusterStatus) string {
 	text := fmt.Sprintf("%d voters", c.Voters)
 	if c.NonVoters > 0 {
 		text += fmt.Sprintf(", %d non-voters", c.NonVoters)
@@ -138,7 +148,7 @@ func quorumText(c *admin.ClusterStatus) string {
 	return "yes, " + text
 }
 
-func keyRingText(r *admin.KeyRing) string {
+func keyRingText(r *members.KeyRing) string {
 	var keys []string
 	for _, k := range r.Keys {
 		keys = append(keys, fmt.Sprintf("%d %s", k.ID, k.State))
@@ -147,16 +157,16 @@ func keyRingText(r *admin.KeyRing) string {
 }
 
 func listClusterMembers(ctx context.Context, e *commandInvocation) error {
-	list, err := e.client.Members(ctx)
+	list, err := members.ListEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return err
 	}
 	return e.printResult(list, func(w io.Writer) { writeMembers(w, list, time.Now()) })
 }
 
-func writeMembers(w io.Writer, list []admin.Node, now time.Time) {
+func writeMembers(w io.Writer, list []members.Member, now time.Time) {
 	var t textTable
-	hasVIPs := slices.ContainsFunc(list, func(m admin.Node) bool { return len(m.VirtualIPs) > 0 })
+	hasVIPs := slices.ContainsFunc(list, func(m members.Member) bool { return len(m.VirtualIPs) > 0 })
 	row := func(vips, problem string, cells ...string) {
 		if hasVIPs {
 			cells = append(cells, vips)
@@ -165,19 +175,21 @@ func writeMembers(w io.Writer, list []admin.Node, now time.Time) {
 	}
 	row("VIRTUAL-IP", "PROBLEM", "NODE", "ADDRESS", "ROLE", "STATE", "SINCE", "APPLIED", "ID")
 	for _, m := range list {
-		name, since := m.String(), "-"
+		name := m.String()
+		since := "-"
 		if m.Self {
 			name += " *"
 		}
 		if !m.Since.IsZero() {
 			since = now.Sub(m.Since).Round(time.Second).String()
 		}
-		row(cmp.Or(strings.Join(m.VirtualIPs, ","), "-"), m.Problem, name, cmp.Or(m.Addr, "-"), m.Role, memberState(&m), since, strconv.FormatUint(m.Applied, 10), m.ID)
+		row(cmp.Or(strings.Join(m.VirtualIPs, ","), "-"), m.Problem, name, cmp.Or(m.Addr, "-"),
+			m.Role, memberState(&m), since, strconv.FormatUint(m.Applied, 10), m.ID)
 	}
 	t.write(w)
 }
 
-func memberState(m *admin.Node) string {
+func memberState(m *members.Member) string {
 	switch {
 	case !m.Alive:
 		return "unreachable"
@@ -190,7 +202,7 @@ func memberState(m *admin.Node) string {
 }
 
 func transferLeadership(ctx context.Context, e *commandInvocation) error {
-	o, err := e.client.TransferLeadership(ctx)
+	o, err := members.TransferEndpoint.Call(ctx, e.client, nil)
 	if o.Leader == "" {
 		return e.printChangeResult(o, err, "leadership transferred; the new leader is not known yet")
 	}
@@ -198,19 +210,19 @@ func transferLeadership(ctx context.Context, e *commandInvocation) error {
 }
 
 func leaveCluster(ctx context.Context, e *commandInvocation) error {
-	o, err := e.client.Leave(ctx)
+	o, err := members.LeaveEndpoint.Call(ctx, e.client, nil)
 	return e.printChangeResult(o, err, "this node left the cluster; it keeps serving traffic until it is stopped")
 }
 
 func removeClusterNode(ctx context.Context, e *commandInvocation) error {
-	o, err := e.client.RemoveNode(ctx, e.args[0])
+	o, err := members.RemoveEndpoint.Call(ctx, e.client, admin.Params{"node": e.args[0]})
 	return e.printChangeResult(o, err, "node %s removed from the cluster", e.args[0])
 }
 
 // recoverCluster requires the cluster ID as confirmation, because recovery cannot be undone.
 func recoverCluster(ctx context.Context, e *commandInvocation) error {
 	if e.opts.clusterID == "" {
-		s, err := e.client.Status(ctx)
+		s, err := monitor.StatusEndpoint.Call(ctx, e.client, nil)
 		if err != nil {
 			return err
 		}
@@ -220,9 +232,12 @@ func recoverCluster(ctx context.Context, e *commandInvocation) error {
 		if s.Cluster.Quorum {
 			return fmt.Errorf("nothing to recover: the cluster has a quorum, and %s is the leader", s.Cluster.Leader)
 		}
-		return &usageError{fmt.Sprintf("recovery discards all changes that this node has not received; if a majority of the voters is permanently lost, confirm with --cluster-id %s", s.Cluster.ID)}
+		return &usageError{
+			fmt.Sprintf("recovery discards all changes that this node has not received; "+
+				"if a majority of the voters is permanently lost, confirm with --cluster-id %s", s.Cluster.ID),
+		}
 	}
-	o, err := e.client.RecoverQuorum(ctx, control.RecoverRequest{Cluster: e.opts.clusterID})
+	o, err := members.RecoverEndpoint.Send(ctx, e.client, nil, members.RecoverRequest{Cluster: e.opts.clusterID})
 	return e.printChangeResult(o, err, "cluster recovered with this node as the only voter; surviving nodes rejoin automatically")
 }
 
@@ -230,6 +245,7 @@ func rotateClusterKeys(ctx context.Context, e *commandInvocation) error {
 	if e.args[0] != "rotate" {
 		return &usageError{"usage: weir cluster keys rotate [sticky|ticket|gossip|secret]..."}
 	}
-	o, err := e.client.RotateKeys(ctx, control.RotateKeysRequest{Rings: e.args[1:]})
-	return e.printChangeResult(o, err, "key rotation started for %s; the new keys become active once all reachable nodes have them", strings.Join(o.Rings, ", "))
+	o, err := members.RotateKeysEndpoint.Send(ctx, e.client, nil, members.RotateKeysRequest{Rings: e.args[1:]})
+	return e.printChangeResult(o, err, "key rotation started for %s; the new keys become active once all reachable nodes have them",
+		strings.Join(o.Rings, ", "))
 }

@@ -16,25 +16,99 @@ type command struct {
 
 func commands() []command {
 	return []command{
-		{subcommand: subcommand{name: "status", summary: "Show the health of the running weir and list any problems", subcommandOptions: optionsForReadCommands(), handler: showStatus}},
+		{
+			subcommand: subcommand{
+				name:              "status",
+				summary:           "Show the health of the running weir and list any problems",
+				subcommandOptions: optionsForReadCommands(),
+				handler:           showStatus,
+			},
+		},
 		{subcommand: subcommand{name: "top", summary: "Show live traffic of the cluster by route, upstream server and client", handler: runTop}},
-		{subcommand: subcommand{"requests", "[ID]", "List recent failed or slow requests of all nodes, or show one", 0, 1, requestFilterOptions(), showRequests}},
-		{subcommand: subcommand{name: "config", summary: "Apply, inspect and roll back the configuration that all nodes share"}, subcommands: configSubcommands()},
+		{
+			subcommand: subcommand{
+				"requests",
+				"[ID]",
+				"List recent failed or slow requests of all nodes, or show one",
+				0,
+				1,
+				requestFilterOptions(),
+				showRequests,
+			},
+		},
+		{
+			subcommand:  subcommand{name: "config", summary: "Apply, inspect and roll back the configuration that all nodes share"},
+			subcommands: configSubcommands(),
+		},
 		{subcommand: subcommand{name: "upstream", summary: "List and change upstream servers at runtime"}, subcommands: upstreamSubcommands()},
 		{subcommand: subcommand{name: "keyval", summary: "List and change key-value entries, such as blocked clients"}, subcommands: keyvalSubcommands()},
 		{subcommand: subcommand{name: "cache", summary: "Purge cached responses on all nodes"}, subcommands: cacheSubcommands()},
 		{subcommand: subcommand{name: "cert", summary: "List, add and renew TLS certificates"}, subcommands: certSubcommands()},
-		{subcommand: subcommand{name: "release", summary: "Shift traffic to a new version in steps, with automatic rollback"}, subcommands: releaseSubcommands()},
+		{
+			subcommand:  subcommand{name: "release", summary: "Shift traffic to a new version in steps, with automatic rollback"},
+			subcommands: releaseSubcommands(),
+		},
 		{subcommand: subcommand{name: "cluster", summary: "Inspect and manage the cluster"}, subcommands: clusterSubcommands()},
 		{subcommand: subcommand{name: "node", summary: "Drain this node for maintenance, or return it to service"}, subcommands: nodeSubcommands()},
-		{subcommand: subcommand{name: "upgrade", summary: "Replace the running binary without downtime", subcommandOptions: upgradeOptions(), handler: runUpgrade}},
-		{subcommand: subcommand{"backup", "FILE", "Save runtime state, certificates and shared configuration to a file", 1, 1, []string{"--force"}, saveBackup}},
-		{subcommand: subcommand{"restore", "FILE", "Replace the runtime state of all nodes with a backup", 1, 1, append(optionsForWritesWithReason(), "--force", "--check"), restoreBackup}},
-		{subcommand: subcommand{name: "explain", summary: "Show how a request would be routed, without sending it", argsUsage: explainArguments, subcommandOptions: explainOptions()}, runWithoutServer: runExplain},
-		{subcommand: subcommand{name: "keygen", summary: "Generate a cluster secret or a key for sticky cookies", argsUsage: "[sticky] FILE"}, runWithoutServer: runKeygen},
+		{
+			subcommand: subcommand{
+				name:              "upgrade",
+				summary:           "Replace the running binary without downtime",
+				subcommandOptions: upgradeOptions(),
+				handler:           runUpgrade,
+			},
+		},
+		{
+			subcommand: subcommand{
+				"backup",
+				"FILE",
+				"Save runtime state, certificates and shared configuration to a file",
+				1,
+				1,
+				[]string{"--force"},
+				saveBackup,
+			},
+		},
+		{
+			subcommand: subcommand{
+				"restore",
+				"FILE",
+				"Replace the runtime state of all nodes with a backup",
+				1,
+				1,
+				append(optionsForWritesWithReason(), "--force", "--check"),
+				restoreBackup,
+			},
+		},
+		{
+			subcommand: subcommand{
+				name:              "explain",
+				summary:           "Show how a request would be routed, without sending it",
+				argsUsage:         explainArguments,
+				subcommandOptions: explainOptions(),
+			},
+			runWithoutServer: runExplain,
+		},
+		{
+			subcommand: subcommand{
+				name:      "keygen",
+				summary:   "Generate a cluster secret or a key for sticky cookies",
+				argsUsage: "[sticky] FILE",
+			},
+			runWithoutServer: runKeygen,
+		},
 		{subcommand: subcommand{name: "completion", summary: "Print a shell completion script", argsUsage: "bash|zsh|fish"}, runWithoutServer: runCompletion},
-		{subcommand: subcommand{name: "version", summary: "Print the version"}, runWithoutServer: func(_ []string, stdout, _ io.Writer) int { printVersion(stdout); return 0 }},
-		{subcommand: subcommand{name: "help", summary: "Show help for a command, directive or variable", argsUsage: "[COMMAND [SUBCOMMAND] | [directive] NAME]"}},
+		{
+			subcommand:       subcommand{name: "version", summary: "Print the version"},
+			runWithoutServer: func(_ []string, stdout, _ io.Writer) int { printVersion(stdout); return 0 },
+		},
+		{
+			subcommand: subcommand{
+				name:      "help",
+				summary:   "Show help for a command, directive or variable",
+				argsUsage: "[COMMAND [SUBCOMMAND] | [directive] NAME]",
+			},
+		},
 	}
 }
 
@@ -43,7 +117,8 @@ func runCommand(args []string, stdout, stderr io.Writer) (code int, known bool) 
 	if len(args) == 0 {
 		return 0, false
 	}
-	name, rest := strings.TrimPrefix(args[0], "--"), args[1:]
+	name := strings.TrimPrefix(args[0], "--")
+	rest := args[1:]
 	if name != args[0] && name != "help" && name != "version" {
 		return 0, false
 	}
@@ -69,5 +144,6 @@ func runCommand(args []string, stdout, stderr io.Writer) (code int, known bool) 
 
 // wantsHelp reports whether args request a command's usage.
 func wantsHelp(args []string) bool {
-	return len(args) == 1 && args[0] == "help" || slices.ContainsFunc(args, func(a string) bool { return a == "-h" || a == "-?" || a == "--help" })
+	return (len(args) == 1 && args[0] == "help") ||
+		slices.ContainsFunc(args, func(a string) bool { return a == "-h" || a == "-?" || a == "--help" })
 }

@@ -11,8 +11,9 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // runCompletion implements `weir completion SHELL`. The script that it prints calls `weir completion words WORD...` with
@@ -138,7 +139,7 @@ func helpCandidates(before []string, last string) (list []completionItem) {
 	if len(before) == 0 {
 		list = append(list, completionItem{"directive", "Show help for a directive that has the name of a command"})
 	}
-	if directive || len(before) == 0 && last != "" {
+	if directive || (len(before) == 0 && last != "") {
 		for _, name := range directiveNames() {
 			if !slices.ContainsFunc(list, func(c completionItem) bool { return c.word == name }) {
 				list = append(list, completionItem{name, "directive"})
@@ -211,21 +212,21 @@ func (v *subcommand) argCandidates(at int, e *commandInvocation) (list []complet
 	case "PARAMETER":
 		return serverParamCandidates()
 	case "RING":
-		return completionsFromWords(admin.KeyRingNames())
+		return completionsFromWords(members.KeyRingNames())
 	case "CHANGE":
-		changes, _ := e.client.RecentChanges(ctx) // on error there are no completions
+		changes, _ := servers.ChangesEndpoint.Call(ctx, e.client, nil) // on error there are no completions
 		for i := range changes {
 			if c := &changes[i]; c.CanUndo {
 				list = append(list, completionItem{strconv.FormatUint(c.Index, 10), c.Server + " " + serverChangeText(c)})
 			}
 		}
 	case "NODE":
-		members, _ := e.client.Members(ctx)
-		for _, m := range members {
+		nodes, _ := members.ListEndpoint.Call(ctx, e.client, nil)
+		for _, m := range nodes {
 			list = append(list, completionItem{m.String(), m.Role})
 		}
 	case "UPSTREAM":
-		upstreams, _ := e.client.Upstreams(ctx)
+		upstreams, _ := servers.ListEndpoint.Call(ctx, e.client, nil)
 		for _, u := range upstreams {
 			list = append(list, completionItem{u.Name, ""})
 		}
@@ -237,7 +238,7 @@ func (v *subcommand) argCandidates(at int, e *commandInvocation) (list []complet
 
 // serverParamCandidates returns the names of the server parameters.
 func serverParamCandidates() (list []completionItem) {
-	for field := range reflect.TypeFor[admin.Parameters]().Fields() {
+	for field := range reflect.TypeFor[servers.Parameters]().Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		if field.Type.Elem().Kind() != reflect.Bool {
 			name += "="

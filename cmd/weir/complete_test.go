@@ -21,7 +21,7 @@ func serveFakeNode(t *testing.T) string {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	path := filepath.Join(dir, "s")
-	s, err := control.Open(control.Options{Path: path, Service: fakeNode{}, Log: func(text string) { t.Error(text) }})
+	s, err := control.Open(control.Options{Path: path, Table: fakeNode{}.table(), Log: func(text string) { t.Error(text) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,8 @@ func TestCompletion(t *testing.T) {
 		{"nonsense |", ""},
 	} {
 		line, typed, _ := strings.Cut(strings.ReplaceAll(c[0], "SOCKET", socket), "|")
-		script.WriteString("COMP_LINE='weir " + line + typed + "' COMP_POINT=" + strconv.Itoa(len("weir "+line+typed)) + "\n_weir " + weirPath(t) + " '" + typed + "'\necho \"${COMPREPLY[*]}\"\n")
+		script.WriteString("COMP_LINE='weir " + line + typed + "' COMP_POINT=" + strconv.Itoa(len("weir "+line+typed)) +
+			"\n_weir " + weirPath(t) + " '" + typed + "'\necho \"${COMPREPLY[*]}\"\n")
 		want = append(want, c[0]+": "+c[1])
 	}
 	out, err := exec.Command(bash, "-c", script.String()).CombinedOutput()

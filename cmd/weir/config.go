@@ -14,27 +14,28 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 func configSubcommands() []subcommand {
 	return []subcommand{
-		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, []string{"--now", "--watch", "--dry-run", "--request", "--why"}, applyConfig},
+		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, []string{"--now", "--watch", "--dry-run", "--request", "--reason"}, applyConfig},
 		{"status", "", "Show the current version, the latest rollout and the state of each node", 0, 0, optionsForReadCommands(), showConfigStatus},
 		{"show", "[VERSION]", "Print the files of a version", 0, 1, optionsForReadCommands(), showConfig},
 		{"diff", "[PATH | [FROM] VERSION]", "Show what a file would change, or what a version changed", 0, 2, nil, diffConfig},
 		{"history", "", "List the stored versions", 0, 0, optionsForReadCommands(), showConfigHistory},
-		{"rollback", "[VERSION]", "Return all nodes to an earlier version, or abort the rollout", 0, 1, []string{"--request", "--why"}, rollbackConfig},
+		{"rollback", "[VERSION]", "Return all nodes to an earlier version, or abort the rollout", 0, 1, []string{"--request", "--reason"}, rollbackConfig},
 	}
 }
 
 // bundleConfigFiles reads the configuration at path into a bundle, with the file permissions of the user who runs the command.
 func bundleConfigFiles(ctx context.Context, e *commandInvocation, path string) (*bundle.Bundle, error) {
-	status, err := e.client.ConfigStatus(ctx)
+	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return nil, explainOldVersionError(err)
 	}
-	own, err := e.client.ActiveConfigIdentity(ctx)
+	own, err := lifecycle.ConfigEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func applyConfig(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	e.client.Reason = e.opts.changeReason
-	result, err := e.client.ApplyConfig(ctx, &rollout.ApplyRequest{Bundle: *b, WatchMS: new(watch.Milliseconds()), DryRun: e.opts.dryRun})
+	result, err := rollout.ApplyEndpoint.Send(ctx, e.client, nil, rollout.ApplyRequest{Bundle: *b, WatchMS: new(watch.Milliseconds()), DryRun: e.opts.dryRun})
 	if err != nil {
 		return err
 	}
@@ -83,8 +84,9 @@ func rollbackConfig(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	e.client.Reason, e.client.RequestID = e.opts.changeReason, cmp.Or(e.client.RequestID, admin.NewRequestID())
-	result, err := e.client.RollbackConfig(ctx, rollout.RollbackRequest{Version: versions[len(versions)-1]})
+	e.client.Reason = e.opts.changeReason
+	e.client.RequestID = cmp.Or(e.client.RequestID, admin.NewRequestID())
+	result, err := rollout.RollbackEndpoint.Send(ctx, e.client, nil, rollout.RollbackRequest{Version: versions[len(versions)-1]})
 	if err != nil {
 		return err
 	}
@@ -113,7 +115,7 @@ const stalledRolloutTimeout = 150 * time.Second
 // rollout fails, unless aborted is set, which means that the user asked to abort it.
 func followRollout(ctx context.Context, e *commandInvocation, result rollout.Result, aborted bool) error {
 	progress := e.out
-	if e.opts.jsonOutput {
+	if e.opts.printsJSON() {
 		progress = io.Discard
 	}
 	r := result.Rollout
@@ -123,7 +125,8 @@ func followRollout(ctx context.Context, e *commandInvocation, result rollout.Res
 	writeDiff(progress, result.Diff)
 	for shown := (rollout.Rollout{}); ; {
 		writeRolloutProgress(progress, &shown, r)
-		if shown = *r; r.Phase.IsFinal() {
+		shown = *r
+		if r.Phase.IsFinal() {
 			break
 		}
 		if err := awaitNextRolloutPhase(ctx, e, r); err != nil {
@@ -141,7 +144,10 @@ func followRollout(ctx context.Context, e *commandInvocation, result rollout.Res
 	if err != nil || aborted || r.Phase == rollout.Done || r.Phase == rollout.DryRunPassed {
 		return err
 	}
-	return &admin.Error{Code: map[rollout.Phase]admin.ErrorCode{rollout.FailedBeforeActivation: "Refused", rollout.RolledBack: "RolledBack"}[r.Phase], Text: describeRolloutFailure(r)}
+	return &admin.Error{
+		Code: map[rollout.Phase]admin.ErrorCode{rollout.FailedBeforeActivation: "Refused", rollout.RolledBack: "RolledBack"}[r.Phase],
+		Text: describeRolloutFailure(r),
+	}
 }
 
 // writeNodeErrors prints each distinct line of the nodes' errors once, with the nodes that reported it. If firstIsInResult
@@ -186,7 +192,7 @@ func awaitNextRolloutPhase(ctx context.Context, e *commandInvocation, r *rollout
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Duration(r.WatchMS)*time.Millisecond+stalledRolloutTimeout)
 	defer cancel()
 	for retried := false; ; {
-		next, err := e.client.AwaitRollout(ctx, r)
+		next, err := rollout.AwaitEndpoint.Call(ctx, e.client, admin.Params{"id": r.ID, "after": string(r.Phase)})
 		switch {
 		case ctx.Err() != nil:
 			return errors.New("the rollout is not advancing, probably because the cluster has no quorum")
@@ -238,9 +244,9 @@ func describeRollout(r *rollout.Rollout) string {
 	case rollout.DryRunPassed:
 		return "the configuration is valid; nothing was changed (dry run)"
 	case rollout.FailedBeforeActivation:
-		return "nothing was changed: " + r.Reason
+		return "nothing was changed: " + r.Failure
 	case rollout.RolledBack:
-		return fmt.Sprintf("version %d was rolled back, and the nodes run %s: %s", r.Version, previous, r.Reason)
+		return fmt.Sprintf("version %d was rolled back, and the nodes run %s: %s", r.Version, previous, r.Failure)
 	}
 	return string(r.Phase)
 }
@@ -260,7 +266,8 @@ func writePrefixedLines(w io.Writer, prefix, text string) {
 
 func writeDiff(w io.Writer, d rollout.Diff) {
 	for _, f := range d.Files {
-		before, after := f.Name, f.Name
+		before := f.Name
+		after := f.Name
 		switch f.Change {
 		case bundle.FileAdded:
 			before = "/dev/null"
@@ -279,13 +286,18 @@ func diffConfig(ctx context.Context, e *commandInvocation) (err error) {
 	var d rollout.Diff
 	if len(e.args) == 1 && strings.Trim(e.args[0], "0123456789") != "" {
 		var b *bundle.Bundle
-		if b, err = bundleConfigFiles(ctx, e, e.args[0]); err == nil {
-			d, err = e.client.DiffWithCurrentConfig(ctx, b)
+		b, err = bundleConfigFiles(ctx, e, e.args[0])
+		if err == nil {
+			d, err = rollout.DiffFilesEndpoint.Send(ctx, e.client, nil, *b)
 		}
 	} else {
 		var versions []int
-		if versions, err = parseConfigVersionArgs(e.args); err == nil {
-			d, err = e.client.DiffConfigVersions(ctx, versions[len(versions)-2], versions[len(versions)-1])
+		versions, err = parseConfigVersionArgs(e.args)
+		if err == nil {
+			d, err = rollout.DiffEndpoint.Call(ctx, e.client, admin.Params{
+				"from":    strconv.Itoa(versions[len(versions)-2]),
+				"version": strconv.Itoa(versions[len(versions)-1]),
+			})
 		}
 	}
 	if err != nil {
@@ -299,7 +311,7 @@ func showConfig(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	c, err := e.client.ShowConfig(ctx, versions[len(versions)-1])
+	c, err := rollout.ShowEndpoint.Call(ctx, e.client, admin.Params{"version": strconv.Itoa(versions[len(versions)-1])})
 	if err != nil {
 		return err
 	}
@@ -316,7 +328,7 @@ func showConfig(ctx context.Context, e *commandInvocation) error {
 }
 
 func showConfigHistory(ctx context.Context, e *commandInvocation) error {
-	status, err := e.client.ConfigStatus(ctx)
+	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return explainOldVersionError(err)
 	}
@@ -324,18 +336,19 @@ func showConfigHistory(ctx context.Context, e *commandInvocation) error {
 		var t textTable
 		t.addRow("VERSION", "TIME", "AUTHOR", "FILES", "STATE", "WHY")
 		for _, v := range status.Versions {
-			why := v.Why
-			if v.Reason != "" {
-				why = strings.TrimSpace(why + " (" + v.Reason + ")")
+			why := v.Reason
+			if v.Failure != "" {
+				why = strings.TrimSpace(why + " (" + v.Failure + ")")
 			}
-			t.addRow(strconv.Itoa(v.Number), v.Created.Local().Format(time.DateTime), v.Author, strconv.Itoa(v.Files), strings.ReplaceAll(v.State, "_", " "), why)
+			t.addRow(strconv.Itoa(v.Number), v.Created.Local().Format(time.DateTime),
+				v.Actor, strconv.Itoa(v.Files), strings.ReplaceAll(v.State, "_", " "), why)
 		}
 		t.write(w)
 	})
 }
 
 func showConfigStatus(ctx context.Context, e *commandInvocation) error {
-	status, err := e.client.ConfigStatus(ctx)
+	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return explainOldVersionError(err)
 	}
@@ -343,7 +356,8 @@ func showConfigStatus(ctx context.Context, e *commandInvocation) error {
 	return e.printResult(status, func(w io.Writer) {
 		fmt.Fprintln(w, "current version:", versionText(status.Current))
 		if r := status.Rollout; r != nil {
-			writePrefixedLines(w, "", fmt.Sprintf("latest rollout: by %s at %s: %s\n%s", r.Author, r.Started.Local().Format(time.DateTime), describeRolloutFailure(r), r.Note))
+			writePrefixedLines(w, "", fmt.Sprintf("latest rollout: by %s at %s: %s\n%s",
+				r.Actor, r.Started.Local().Format(time.DateTime), describeRolloutFailure(r), r.Note))
 		}
 		var t textTable
 		t.addRow("NODE", "VERSION", "STATE", "ERROR")

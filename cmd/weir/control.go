@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -42,7 +41,7 @@ type commandInvocation struct {
 type commandOptions struct {
 	nginxFlags
 	controlSocketPath        string
-	jsonOutput               bool
+	output                   outputFormat
 	linearizable             bool
 	force                    bool
 	checkBackupOnly          bool
@@ -81,18 +80,19 @@ const commandTimeout = 90 * time.Second
 // code. group is empty for a top-level command.
 func runControlCommand(group string, subcommands []subcommand, args []string, stdout, stderr io.Writer) int {
 	e := &commandInvocation{out: stdout}
-	e.opts.jsonOutput = slices.Contains(args, "--json") // set before parsing, so that parse errors are printed as JSON too
+	e.opts.output = outputFormatOf(args)
 	if err := e.parseArgs(args); err != nil {
 		return e.reportError(&usageError{err.Error()}, stderr)
 	}
-	if len(e.args) == 0 && e.opts.jsonOutput && !e.opts.showHelp {
+	if len(e.args) == 0 && e.opts.printsJSON() && !e.opts.showHelp {
 		return e.reportError(&usageError{fmt.Sprintf("usage: weir %s COMMAND [OPTION]...", group)}, stderr)
 	}
-	if requested := e.opts.showHelp || wantsHelp(e.args); len(e.args) == 0 || wantsHelp(e.args) {
+	requested := e.opts.showHelp || wantsHelp(e.args)
+	if len(e.args) == 0 || wantsHelp(e.args) {
 		return printGroupHelp(group, subcommands, requested, stdout, stderr)
 	}
 	v, err := findSubcommand(group, subcommands, e.args[0])
-	if err == nil && (e.opts.showHelp || group == "" && wantsHelp(e.args[1:])) {
+	if err == nil && (e.opts.showHelp || (group == "" && wantsHelp(e.args[1:]))) {
 		v.printHelp(group, stdout)
 		return 0
 	}
@@ -103,7 +103,8 @@ func runControlCommand(group string, subcommands []subcommand, args []string, st
 	if err != nil {
 		return e.reportError(&usageError{err.Error()}, stderr)
 	}
-	if err = e.connect(stderr); err == nil {
+	err = e.connect(stderr)
+	if err == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 		defer cancel()
 		err = v.handler(ctx, e)
@@ -116,7 +117,7 @@ func runControlCommand(group string, subcommands []subcommand, args []string, st
 
 // validateArgs returns an error for a wrong number of arguments or an option that does not apply.
 func (v *subcommand) validateArgs(group string, e *commandInvocation) error {
-	if n := len(e.args); n < v.minArgs || v.maxArgs >= 0 && n > v.maxArgs {
+	if n := len(e.args); n < v.minArgs || (v.maxArgs >= 0 && n > v.maxArgs) {
 		return fmt.Errorf("usage: weir %s", fullCommandName(group, v.usage()))
 	}
 	for _, name := range e.opts.givenSubcommandOptions {
@@ -128,10 +129,10 @@ func (v *subcommand) validateArgs(group string, e *commandInvocation) error {
 }
 
 // The options that all commands accept, and those that reads and writes accept in addition.
-func commonOptions() []string              { return []string{"-c", "-p", "-g", "--socket", "--json"} }
+func commonOptions() []string              { return []string{"-c", "-p", "-g", "--socket", "-o", "--json"} }
 func optionsForReadCommands() []string     { return []string{"--linearizable"} }
 func optionsForWriteCommands() []string    { return []string{"--wait", "--request"} }
-func optionsForWritesWithReason() []string { return append(optionsForWriteCommands(), "--why") }
+func optionsForWritesWithReason() []string { return append(optionsForWriteCommands(), "--reason") }
 
 // fullCommandName prefixes words with their parent command, if there is one.
 func fullCommandName(group, words string) string { return strings.TrimSpace(group + " " + words) }
@@ -172,27 +173,75 @@ func (e *commandInvocation) parseArgs(args []string) error {
 	return nil
 }
 
+// targets returns, for each option, the field that it sets or the function that takes its value.
+func (o *commandOptions) targets() map[string]any {
+	return map[string]any{
+		"-h":              &o.showHelp,
+		"-?":              &o.showHelp,
+		"--help":          &o.showHelp,
+		"-o":              o.setOutputFormat,
+		"--output":        o.setOutputFormat,
+		"--json":          new(bool), // outputFormatOf has found it
+		"--force":         &o.force,
+		"--check":         &o.checkBackupOnly,
+		"--linearizable":  &o.linearizable,
+		"-c":              &o.configFile,
+		"-p":              &o.prefix,
+		"-g":              &o.globalDirectives,
+		"--socket":        &o.controlSocketPath,
+		"--request":       &o.requestID,
+		"--reason":        &o.changeReason,
+		"--cluster-id":    &o.clusterID,
+		"--binary":        &o.upgradeBinary,
+		"--within":        &o.upgradeStartTimeout,
+		"--watch":         &o.rollbackWindow,
+		"--wait":          &o.leaderWaitTimeout,
+		"--timeout":       &o.drainTimeout,
+		"--listen":        &o.setup.node.Listen,
+		"--node-name":     &o.setup.node.Name,
+		"--data":          &o.setup.node.DataDir,
+		"--virtual-ip":    &o.setup.virtualIPs,
+		"--ttl":           &o.keyvalTTL,
+		"--now":           &o.skipRolloutWatch,
+		"--dry-run":       &o.dryRun,
+		"--offline":       &o.offline,
+		"-H":              &o.requestHeaders,
+		"-a":              &o.clientIP,
+		"--status":        &o.requestFilter.status,
+		"--slow":          &o.requestFilter.minDuration,
+		"--since":         &o.requestFilter.maxAge,
+		"--node":          &o.requestFilter.node,
+		"--host":          &o.requestFilter.host,
+		"--upstream":      &o.requestFilter.upstream,
+		"--client":        &o.requestFilter.client,
+		"--search":        &o.requestFilter.search,
+		"--limit":         &o.requestFilter.limit,
+		"--to":            &o.release.targetUpstream,
+		"--steps":         &o.release.steps,
+		"--interval":      &o.release.interval,
+		"--min-requests":  &o.release.minRequests,
+		"--latency-ratio": &o.release.latencyRatio,
+	}
+}
+
 // parseOption parses one option and returns the remaining arguments.
 func (e *commandInvocation) parseOption(word string, rest []string) ([]string, error) {
 	o := &e.opts
-	targets := map[string]any{
-		"-h": &o.showHelp, "-?": &o.showHelp, "--help": &o.showHelp, "--json": &o.jsonOutput, "--force": &o.force, "--check": &o.checkBackupOnly, "--linearizable": &o.linearizable,
-		"-c": &o.configFile, "-p": &o.prefix, "-g": &o.globalDirectives, "--socket": &o.controlSocketPath, "--request": &o.requestID, "--why": &o.changeReason, "--cluster-id": &o.clusterID,
-		"--binary": &o.upgradeBinary, "--within": &o.upgradeStartTimeout, "--watch": &o.rollbackWindow, "--wait": &o.leaderWaitTimeout, "--timeout": &o.drainTimeout,
-		"--listen": &o.setup.node.Listen, "--node-name": &o.setup.node.Name, "--data": &o.setup.node.DataDir, "--virtual-ip": &o.setup.virtualIPs, "--ttl": &o.keyvalTTL,
-		"--now": &o.skipRolloutWatch, "--dry-run": &o.dryRun, "--offline": &o.offline, "-H": &o.requestHeaders, "-a": &o.clientIP,
-		"--status": &o.requestFilter.status, "--slow": &o.requestFilter.minDuration, "--since": &o.requestFilter.maxAge, "--node": &o.requestFilter.node, "--host": &o.requestFilter.host,
-		"--upstream": &o.requestFilter.upstream, "--client": &o.requestFilter.client, "--search": &o.requestFilter.search, "--limit": &o.requestFilter.limit,
-		"--to": &o.release.targetUpstream, "--steps": &o.release.steps, "--interval": &o.release.interval, "--min-requests": &o.release.minRequests, "--latency-ratio": &o.release.latencyRatio,
-	}
+	targets := o.targets()
 	name, value, given := strings.Cut(word, "=")
-	if strings.ContainsRune("cpgHa", rune(word[1])) { // a short option's value may follow without a space
-		name, value, given = word[:2], word[2:], len(word) > 2
+	if strings.ContainsRune("cpgoHa", rune(word[1])) { // a short option's value may follow without a space
+		name = word[:2]
+		value = word[2:]
+		given = len(word) > 2
+	}
+	if name == "--why" { // the released name
+		name = "--reason"
 	}
 	if targets[name] == nil {
-		return nil, fmt.Errorf("invalid option: %q%s", name, didYouMean(name, slices.DeleteFunc(slices.Collect(maps.Keys(targets)), func(n string) bool { return len(n) == 2 })))
+		return nil, fmt.Errorf("invalid option: %q%s",
+			name, didYouMean(name, slices.DeleteFunc(slices.Collect(maps.Keys(targets)), func(n string) bool { return len(n) == 2 })))
 	}
-	if targets[name] != &o.showHelp && !slices.Contains(commonOptions(), name) {
+	if !slices.Contains([]string{"-h", "-?", "--help", "--output"}, name) && !slices.Contains(commonOptions(), name) {
 		o.givenSubcommandOptions = append(o.givenSubcommandOptions, name)
 	}
 	if _, isSwitch := targets[name].(*bool); !isSwitch && !given {
@@ -202,6 +251,8 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 		value, rest = rest[0], rest[1:]
 	}
 	switch target := targets[name].(type) {
+	case func(string) error:
+		return rest, target(value)
 	case *bool:
 		*target = true
 	case *string:
@@ -229,15 +280,21 @@ func (e *commandInvocation) connect(stderr io.Writer) error {
 		if err != nil {
 			return fmt.Errorf("%w (use --socket PATH to connect without reading the configuration)", err)
 		}
-		if path = at.ControlSocket; at.ConfigLoadErr != nil && !e.opts.jsonOutput {
+		path = at.ControlSocket
+		if at.ConfigLoadErr != nil && !e.opts.printsJSON() {
 			fmt.Fprintf(stderr, "weir: [warn] %s\n", escapeUnprintable(at.ConfigLoadWarning()))
 		}
 	}
-	e.client = &control.Client{SocketPath: path, RequestID: e.opts.requestID, LinearizableReads: e.opts.linearizable, LeaderWaitTimeout: e.opts.leaderWaitTimeout}
+	e.client = &control.Client{
+		SocketPath:        path,
+		RequestID:         e.opts.requestID,
+		LinearizableReads: e.opts.linearizable,
+		LeaderWaitTimeout: e.opts.leaderWaitTimeout,
+	}
 	return nil
 }
 
-// reportError prints an error and returns the exit code for it. With --json it uses the error format of the control
+// reportError prints an error and returns the exit code for it. As JSON it has the error format of the control
 // socket.
 func (e *commandInvocation) reportError(err error, stderr io.Writer) int {
 	if errors.Is(err, errUnhealthy) {
@@ -250,16 +307,18 @@ func (e *commandInvocation) reportError(err error, stderr io.Writer) int {
 	}
 	switch {
 	case errors.As(err, new(*control.UnreachableError)):
-		code, failure.Code = exitUnreachable, "Unreachable"
+		code = exitUnreachable
+		failure.Code = "Unreachable"
 	case errors.As(err, new(*usageError)):
-		code, failure.Code = exitUsage, "Usage"
+		code = exitUsage
+		failure.Code = "Usage"
 	case failure.Code == admin.NoQuorum:
 		code = exitNoQuorum
 	case failure.Code == admin.OutcomeUnknown:
 		code = exitOutcomeUnknown
 	}
-	if e.opts.jsonOutput {
-		_ = writeJSON(stderr, map[string]any{"error": failure})
+	if e.opts.printsJSON() {
+		_ = e.writeJSON(stderr, admin.ErrorBody{Error: failure})
 		return code
 	}
 	lines := []string{err.Error()}
@@ -280,32 +339,3 @@ type usageError struct{ text string }
 
 // Error implements error.
 func (e *usageError) Error() string { return e.text }
-
-// printResult prints a command's result: as JSON with --json, and otherwise as the text that f writes.
-func (e *commandInvocation) printResult(result any, f func(w io.Writer)) error {
-	if !e.opts.jsonOutput {
-		f(e.out)
-		return nil
-	}
-	return writeJSON(e.out, result)
-}
-
-func writeJSON(w io.Writer, v any) error {
-	j := json.NewEncoder(w)
-	j.SetEscapeHTML(false)
-	j.SetIndent("", "  ")
-	return j.Encode(v)
-}
-
-// printChangeResult prints the result of a write, or returns err if it failed.
-func (e *commandInvocation) printChangeResult(o admin.Result, err error, format string, args ...any) error {
-	if err != nil {
-		return err
-	}
-	return e.printResult(o, func(w io.Writer) {
-		fmt.Fprintln(w, escapeUnprintable(fmt.Sprintf(format, args...)))
-		if o.Note != "" {
-			fmt.Fprintln(w, escapeUnprintable(o.Note))
-		}
-	})
-}

@@ -23,7 +23,8 @@ func TestControl(t *testing.T) {
 	t.Cleanup(func() { _ = os.RemoveAll(base) })
 	places := strings.NewReplacer("DIR", base+"/dir", "ALONE", base+"/alone", "LOST", base+"/lost", "NONE", base+"/none", "WELL", base+"/well")
 	epoch := time.Unix(0, 0)
-	back := strings.NewReplacer(epoch.Format(time.DateTime), epoch.UTC().Format(time.DateTime), base+"/dir", "DIR", base+"/alone", "ALONE", base+"/lost", "LOST", base+"/none", "NONE", base+"/well", "WELL")
+	back := strings.NewReplacer(epoch.Format(time.DateTime), epoch.UTC().Format(time.DateTime), base+"/dir",
+		"DIR", base+"/alone", "ALONE", base+"/lost", "LOST", base+"/none", "NONE", base+"/well", "WELL")
 	for _, name := range []string{"dir", "alone", "lost", "none", "well"} {
 		data := filepath.Join(base, name)
 		conf := fmt.Sprintf("data %s; events {} http { }", data)
@@ -42,7 +43,11 @@ func TestControl(t *testing.T) {
 			}
 			continue
 		}
-		s, err := control.Open(control.Options{Path: control.SocketPath(data), Service: fakeNode{standalone: name == "alone" || name == "well", raftStopped: name == "lost", healthy: name == "well"}, Log: func(text string) { t.Error(text) }})
+		s, err := control.Open(control.Options{
+			Path:  control.SocketPath(data),
+			Table: fakeNode{standalone: name == "alone" || name == "well", raftStopped: name == "lost", healthy: name == "well"}.table(),
+			Log:   func(text string) { t.Error(text) },
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -76,7 +76,8 @@ func privilegedProcessCommand(args, environment []string, daemon bool) (*exec.Cm
 	cmd.Env = append(slices.Clone(environment), roleEnvVar+"="+rolePrivileged)
 	cmd.Args = append([]string{"weir: keeper"}, args[1:]...)
 	if !daemon { // inherit stdout and stderr, because a log may be configured as /dev/stdout
-		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+		cmd.Stdout = os.Stdout
+		cmd.Stderr = os.Stderr
 	}
 	return cmd, nil
 }

@@ -41,14 +41,16 @@ func TestDiskFull(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if response.Body.Close(); response.StatusCode != 500 {
+	response.Body.Close()
+	if response.StatusCode != 500 {
 		t.Errorf("a body that cannot be buffered: got %s, want 500", response.Status)
 	}
 	s.waitForLog("[crit]")
 	s.waitForLog("(28: No space left on device)")
 	writeFile(t, s.log, "")
 
-	if response, err = s.client.Get("http://weir/up"); err != nil {
+	response, err = s.client.Get("http://weir/up")
+	if err != nil {
 		t.Fatal(err)
 	}
 	s.waitForLog("(28: No space left on device) while reading upstream") // the client has read nothing yet

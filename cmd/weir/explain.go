@@ -11,8 +11,8 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/node"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 
 const explainUsage = "usage: weir explain " + explainArguments
@@ -20,13 +20,13 @@ const explainUsage = "usage: weir explain " + explainArguments
 const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] [--offline] [-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
 
 func explainOptions() []string {
-	return []string{"-c", "-p", "-g", "--socket", "--offline", "-H", "-a"}
+	return []string{"-c", "-p", "-g", "--socket", "-o", "--offline", "-H", "-a"}
 }
 
 // explainCommand is a parsed `weir explain …`.
 type explainCommand struct {
 	commandInvocation
-	request admin.ExplainRequest
+	request lifecycle.ExplainRequest
 	stderr  io.Writer
 }
 
@@ -34,13 +34,23 @@ type explainCommand struct {
 // or the file was used go to stderr.
 func runExplain(args []string, stdout, stderr io.Writer) int {
 	c := &explainCommand{stderr: stderr}
+	c.opts.output = outputFormatOf(args)
 	var lines []string
 	err := c.parseRequest(args)
+	if c.opts.output == jsonV1Output { // version 1 has no document for this command, so --json is a usage error in text
+		c.opts.output = textOutput
+	}
 	if err == nil {
 		lines, err = c.run()
 	}
 	if err != nil {
-		return new(commandInvocation).reportError(err, stderr)
+		return c.reportError(err, stderr)
+	}
+	if c.opts.printsJSON() {
+		if c.writeJSON(stdout, lines) != nil {
+			return exitChangeRejected
+		}
+		return 0
 	}
 	for _, line := range lines {
 		if _, err := fmt.Fprintln(stdout, escapeUnprintable(line)); err != nil {
@@ -60,7 +70,7 @@ func (c *explainCommand) run() ([]string, error) {
 	case c.opts.offline:
 		return node.Explain(o, c.request)
 	case c.opts.controlSocketPath != "":
-		lines, err := (&control.Client{SocketPath: c.opts.controlSocketPath}).Explain(ctx, c.request)
+		lines, err := lifecycle.ExplainEndpoint.Send(ctx, &control.Client{SocketPath: c.opts.controlSocketPath}, nil, c.request)
 		return lines, explainOldVersionError(err)
 	}
 	at, err := node.FindRunningInstance(o)
@@ -68,7 +78,7 @@ func (c *explainCommand) run() ([]string, error) {
 		return nil, err
 	}
 	client := &control.Client{SocketPath: at.ControlSocket}
-	running, err := client.ActiveConfigIdentity(ctx)
+	running, err := lifecycle.ConfigEndpoint.Call(ctx, client, nil)
 	same, edited := at.CompareConfig(running)
 	var reason string
 	switch {
@@ -84,7 +94,7 @@ func (c *explainCommand) run() ([]string, error) {
 		if edited {
 			c.printNote("the configuration file has changed since it was loaded; showing the result for the running weir (use --offline to evaluate the file)")
 		}
-		return client.Explain(ctx, c.request)
+		return lifecycle.ExplainEndpoint.Send(ctx, client, nil, c.request)
 	}
 	c.printNote(reason + "; evaluating the configuration file only, without runtime changes, health status, sessions or keyval changes")
 	return node.Explain(o, c.request)
@@ -100,15 +110,17 @@ func (c *explainCommand) parseRequest(args []string) (err error) {
 		return fmt.Errorf("%w; %s", err, explainUsage)
 	}
 	o := &c.opts
-	if len(c.args) < 1 || len(c.args) > 2 || o.jsonOutput || slices.ContainsFunc(o.givenSubcommandOptions, func(name string) bool { return !slices.Contains(explainOptions(), name) }) {
+	if len(c.args) < 1 || len(c.args) > 2 || o.output == jsonV1Output ||
+		slices.ContainsFunc(o.givenSubcommandOptions, func(name string) bool { return !slices.Contains(explainOptions(), name) }) {
 		return errors.New(explainUsage)
 	}
-	c.request = admin.ExplainRequest{Method: "GET", URL: c.args[len(c.args)-1], Header: o.requestHeaders}
+	c.request = lifecycle.ExplainRequest{Method: "GET", URL: c.args[len(c.args)-1], Header: o.requestHeaders}
 	if len(c.args) == 2 {
 		c.request.Method = strings.ToUpper(c.args[0])
 	}
 	if slices.Contains(o.givenSubcommandOptions, "-a") {
-		if c.request.Client, err = netip.ParseAddr(o.clientIP); err != nil {
+		c.request.Client, err = netip.ParseAddr(o.clientIP)
+		if err != nil {
 			return fmt.Errorf("invalid client IP address %q for -a", o.clientIP)
 		}
 	}

@@ -25,7 +25,8 @@ location / { return 200 $http_x; } } }`
 	}{
 		{[]string{"-c", conf, "-H", "X: y", "GET", "http://a:8080/"}, 0, "\nreturn: status 200"},
 		{[]string{"-c" + conf, "http://a:8080/x"}, 0, "\n[error] access forbidden by rule\nresponse: 403\n"},
-		{[]string{"-c", conf, "-a", "10.0.0.1", "post", "http://a:8080/x"}, 0, "\npeer: 127.0.0.1:81 (weight 1, 0 active): picked\npeer: 127.0.0.2:81 (weight 1, 0 active): down\n"},
+		{[]string{"-c", conf, "-a", "10.0.0.1", "post", "http://a:8080/x"}, 0,
+			"\npeer: 127.0.0.1:81 (weight 1, 0 active): picked\npeer: 127.0.0.2:81 (weight 1, 0 active): down\n"},
 		{[]string{"-c", conf, "-a10.0.0.1", "-g", "env A=b;", "http://a:8080/x"}, 0, "\nupstream: u, ip_hash\n"},
 		{[]string{"-c", conf, "http://a/x"}, 1, "weir: no server listens on port 80; configured listen addresses: 0.0.0.0:8080\n"},
 		{[]string{"-c", conf, "-H", "X", "http://a:8080/"}, 1, `weir: invalid header "X": want`},

@@ -7,98 +7,192 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // fakeNode is a node in a cluster of three. The upstream name in a request selects the outcome of a change.
 type fakeNode struct {
-	control.Service // nil: the commands call only the methods defined below
-
 	standalone  bool
 	raftStopped bool
 	healthy     bool
 }
 
-func (fakeNode) Configuration() admin.ConfigIdentity { return admin.ConfigIdentity{} }
-func (fakeNode) Overrides() []admin.Override         { return nil }
-
-func (fakeNode) Activity(context.Context) admin.ClusterActivity { return admin.ClusterActivity{} }
-
 func (fakeNode) AppliedIndex() uint64 { return 0 }
 
-func (o fakeNode) Status() admin.Status {
-	s := admin.Status{ID: strings.Repeat("1", 32), Version: "0.1", DataDir: "/var/lib/weir", Applied: 42, KeyRings: []admin.KeyRing{
-		{Name: "sticky", Keys: []admin.KeyInfo{{ID: 1, State: "retiring"}, {ID: 2, State: "active"}}}}}
+func (o fakeNode) Status() monitor.Status {
+	s := monitor.Status{ID: strings.Repeat("1", 32), Version: "0.1", DataDir: "/var/lib/weir", Applied: 42, KeyRings: []members.KeyRing{
+		{Name: "sticky", Keys: []members.KeyInfo{{ID: 1, State: "retiring"}, {ID: 2, State: "active"}}}}}
 	at := time.Unix(0, 0)
-	s.Traffic = admin.TrafficStatus{Accepted: 9, Active: 4, Idle: 3, Requests: 1000, InFlight: 1}
-	s.Certificates = []admin.Certificate{{File: "/etc/weir/shop.pem", Names: []string{"shop.example"}, NotBefore: at, NotAfter: at.AddDate(5000, 0, 0)}}
+	s.Traffic = monitor.TrafficStatus{Accepted: 9, Active: 4, Idle: 3, Requests: 1000, InFlight: 1}
+	s.Certificates = []certs.Info{{File: "/etc/weir/shop.pem", Names: []string{"shop.example"}, NotBefore: at, NotAfter: at.AddDate(5000, 0, 0)}}
 	if o.standalone {
 		return s
 	}
-	s.Certificates = append(s.Certificates, admin.Certificate{File: "old.pem", Names: []string{"a", "b", "c", "d"}, NotBefore: at, NotAfter: at})
+	s.Certificates = append(s.Certificates, certs.Info{File: "old.pem", Names: []string{"a", "b", "c", "d"}, NotBefore: at, NotAfter: at})
 	s.Node = "lb1"
-	s.Checks = &admin.HealthCheckSummary{Peers: 5, ProbedHere: 3, Unhealthy: 1, Probes: 120, Fails: 7}
-	s.Cluster = &admin.ClusterStatus{
-		Sessions: &admin.StickySessionStats{Stored: 900, Capacity: 11000, Evicted: 1, UpdatesSent: 1800, UpdatesPending: 3, UpdatesDropped: 4, Lookups: 20, LookupHits: 18, LookupsSkipped: 2},
-		Gossip:   admin.GossipErrorCounts{Unauthenticated: 5, Disallowed: 9, Malformed: 4, Oversized: 3, UnknownSender: 2, Replayed: 1, Dropped: 6, OverCapacity: 1, TCPOnly: 8},
-		Name:     "shop", ID: strings.Repeat("c", 32), Role: "follower", Leader: &admin.NodeName{ID: strings.Repeat("2", 32), Name: "lb2"},
+	s.Checks = &monitor.HealthCheckSummary{Peers: 5, ProbedHere: 3, Unhealthy: 1, Probes: 120, Fails: 7}
+	s.Cluster = &monitor.ClusterStatus{
+		Sessions: &monitor.StickySessionStats{
+			Stored:         900,
+			Capacity:       11000,
+			Evicted:        1,
+			UpdatesSent:    1800,
+			UpdatesPending: 3,
+			UpdatesDropped: 4,
+			Lookups:        20,
+			LookupHits:     18,
+			LookupsSkipped: 2,
+		},
+		Gossip: monitor.GossipErrorCounts{
+			Unauthenticated: 5,
+			Disallowed:      9,
+			Malformed:       4,
+			Oversized:       3,
+			UnknownSender:   2,
+			Replayed:        1,
+			Dropped:         6,
+			OverCapacity:    1,
+			TCPOnly:         8,
+		},
+		Name: "shop", ID: strings.Repeat("c", 32), Role: "follower", Leader: &admin.NodeName{ID: strings.Repeat("2", 32), Name: "lb2"},
 		Quorum: true, Voters: 3, Unreachable: []admin.NodeName{{ID: strings.Repeat("3", 32), Name: "lb3"}},
-		VirtualIPs: []admin.VirtualIP{
+		VirtualIPs: []monitor.VirtualIP{
 			{Address: "10.0.0.9", Nodes: []admin.NodeName{{ID: strings.Repeat("2", 32), Name: "lb2"}}}, {Address: "10.0.0.10"},
 		},
 		OutOfSync:   []string{"lb2: another cluster secret"},
 		ConfigDiffs: []string{"lb2: upstream app"}, Outdated: []admin.NodeName{{ID: strings.Repeat("3", 32), Name: "lb3"}},
 	}
 	if o.raftStopped {
-		s.Cluster.Leader, s.Cluster.Quorum, s.RaftStopped = nil, false, "the disk is almost full: 4 MiB are left"
-		s.PortsClosed, s.Cluster.WaitingFor = "refused by the cluster", "cluster not formed: found 1 of 3 nodes, waiting for 2 more"
+		s.Cluster.Leader = nil
+		s.Cluster.Quorum = false
+		s.RaftStopped = "the disk is almost full: 4 MiB are left"
+		s.PortsClosed = "refused by the cluster"
+		s.Cluster.WaitingFor = "cluster not formed: found 1 of 3 nodes, waiting for 2 more"
 	}
 	return s
 }
 
-func (o fakeNode) Health(context.Context) admin.Health {
-	return admin.HealthFromStatus(time.Unix(0, 0), o.Status(), o.Members(), o.Upstreams(""))
+func (o fakeNode) Health() monitor.Health {
+	return monitor.HealthFromStatus(time.Unix(0, 0), o.Status(), o.Members(), o.Upstreams(""))
 }
 
-func (o fakeNode) Members() []admin.Node {
-	return []admin.Node{
-		{NodeName: admin.NodeName{ID: strings.Repeat("1", 32), Name: "lb1"}, Addr: "10.0.0.1:7946", Role: "voter", Alive: true, Ready: true, Applied: 42, Self: true},
-		{NodeName: admin.NodeName{ID: strings.Repeat("2", 32), Name: "lb2"}, Addr: "10.0.0.2:7946", Role: "leader", Alive: true, Draining: true, Applied: 42, Problem: "another cluster secret", VirtualIPs: []string{"10.0.0.9"}},
-		{NodeName: admin.NodeName{ID: strings.Repeat("3", 32), Name: "lb3"}, Role: "voter", Applied: 7},
+func (o fakeNode) Members() []members.Member {
+	return []members.Member{
+		{
+			Node: admin.Node{
+				NodeName: admin.NodeName{ID: strings.Repeat("1", 32), Name: "lb1"},
+				Addr:     "10.0.0.1:7946",
+				Role:     "voter",
+				Alive:    true,
+				Ready:    true,
+				Applied:  42,
+				Self:     true,
+			},
+		},
+		{
+			Node: admin.Node{
+				NodeName:   admin.NodeName{ID: strings.Repeat("2", 32), Name: "lb2"},
+				Addr:       "10.0.0.2:7946",
+				Role:       "leader",
+				Alive:      true,
+				Draining:   true,
+				Applied:    42,
+				Problem:    "another cluster secret",
+				VirtualIPs: []string{"10.0.0.9"},
+			},
+		},
+		{Node: admin.Node{NodeName: admin.NodeName{ID: strings.Repeat("3", 32), Name: "lb3"}, Role: "voter", Applied: 7}},
 	}
 }
 
-func (o fakeNode) Upstreams(name string) []admin.Upstream {
-	two, on := 2, true
+func (o fakeNode) Upstreams(name string) []servers.Upstream {
+	two := 2
+	on := true
 	at := time.Unix(0, 0)
-	list := []admin.Upstream{
-		{Name: "app", Changeable: true, Servers: []admin.Server{
-			{Server: "10.0.1.1:80", ID: "0000000000000001", Source: "file", Parameters: admin.Parameters{Weight: &two, Backup: &on},
-				Peers: []admin.Peer{{Addr: "10.0.1.1:80", State: "up", Active: 1, Requests: 1000, Fails: 2}}},
-			{Server: "app.example:80", ID: "0000000000000002", Source: "added", AdminState: &admin.AdminStateInfo{Kind: "drain", Actor: "root on lb2", Reason: "new disk", Since: at},
-				Peers: []admin.Peer{{Addr: "10.0.1.2:80", State: "draining"}, {Addr: "10.0.1.3:80", State: "down", AdminState: &admin.AdminStateInfo{Kind: "down", Since: at}},
-					{Addr: "10.0.1.4:80", State: "unhealthy", HoldDownSeconds: 4, Reason: "the answer has status 503"}}},
+	list := []servers.Upstream{
+		{Name: "app", Changeable: true, Servers: []servers.Server{
+			{Server: "10.0.1.1:80", ID: "0000000000000001", Source: "file", Parameters: servers.Parameters{Weight: &two, Backup: &on},
+				Peers: []servers.Peer{{Addr: "10.0.1.1:80", State: "up", Active: 1, Requests: 1000, Fails: 2}}},
+			{
+				Server:     "app.example:80",
+				ID:         "0000000000000002",
+				Source:     "added",
+				AdminState: &servers.AdminStateInfo{State: "drain", Actor: "root on lb2", Reason: "new disk", Since: at},
+				Peers: []servers.Peer{
+					{Addr: "10.0.1.2:80", State: "draining"},
+					{Addr: "10.0.1.3:80", State: "down", AdminState: &servers.AdminStateInfo{State: "down", Since: at}},
+					{Addr: "10.0.1.4:80", State: "unhealthy", HoldDownSeconds: 4, Reason: "the answer has status 503"},
+				},
+			},
 			{Server: "new.example:80", ID: "0000000000000003", Source: "added"},
 		}},
-		{Name: "fixed", Servers: []admin.Server{}},
+		{Name: "fixed", Servers: []servers.Server{}},
 	}
 	if o.healthy {
 		list[0].Servers = list[0].Servers[:1]
 	}
-	return slices.DeleteFunc(list, func(u admin.Upstream) bool { return name != "" && u.Name != name })
+	return slices.DeleteFunc(list, func(u servers.Upstream) bool { return name != "" && u.Name != name })
 }
 
-func (o fakeNode) RecentChanges(int) []admin.ServerChangeRecord {
-	two, three, on := 2, 3, true
+func (o fakeNode) RecentChanges() []servers.ServerChangeRecord {
+	two := 2
+	three := 3
+	on := true
 	at := time.Unix(0, 0)
-	return []admin.ServerChangeRecord{
-		{Index: 45, Time: at, Actor: "root", Node: "lb1", Action: "undo", Upstream: "app", Server: "10.0.1.1:80", Undoes: 44,
-			Before: &admin.ServerSnapshot{Server: "10.0.1.1:80", Parameters: admin.Parameters{Weight: &three, Backup: &on}, AdminState: "drain"}, After: &admin.ServerSnapshot{Server: "10.0.1.1:80"}},
-		{Index: 44, Time: at, Actor: "root", Node: "lb2", Action: "edit", Upstream: "app", Server: "10.0.1.1:80", Reason: "new disk",
-			Before: &admin.ServerSnapshot{Server: "10.0.1.1:80", Parameters: admin.Parameters{Weight: &two}}, After: &admin.ServerSnapshot{Server: "10.0.1.1:80", Parameters: admin.Parameters{Weight: &three}}},
-		{Index: 43, Time: at, Actor: "api: 10.0.0.9", Action: "add", Upstream: "app", Server: "10.0.1.9:80", After: &admin.ServerSnapshot{Server: "10.0.1.9:80", Parameters: admin.Parameters{Backup: &on}}, CanUndo: true},
-		{Index: 42, Time: at, Actor: "root", Action: "remove", Upstream: "other", Server: "10.0.1.8:80", Before: &admin.ServerSnapshot{Server: "10.0.1.8:80", Parameters: admin.Parameters{Weight: &two}}},
+	return []servers.ServerChangeRecord{
+		{
+			Index:    45,
+			Time:     at,
+			Actor:    "root",
+			Node:     "lb1",
+			Action:   "undo",
+			Upstream: "app",
+			Server:   "10.0.1.1:80",
+			Undoes:   44,
+			Before: &servers.ServerSnapshot{
+				Server:     "10.0.1.1:80",
+				Parameters: servers.Parameters{Weight: &three, Backup: &on},
+				AdminState: "drain",
+			},
+			After: &servers.ServerSnapshot{Server: "10.0.1.1:80"},
+		},
+		{
+			Index:    44,
+			Time:     at,
+			Actor:    "root",
+			Node:     "lb2",
+			Action:   "edit",
+			Upstream: "app",
+			Server:   "10.0.1.1:80",
+			Reason:   "new disk",
+			Before:   &servers.ServerSnapshot{Server: "10.0.1.1:80", Parameters: servers.Parameters{Weight: &two}},
+			After:    &servers.ServerSnapshot{Server: "10.0.1.1:80", Parameters: servers.Parameters{Weight: &three}},
+		},
+		{
+			Index:    43,
+			Time:     at,
+			Actor:    "api: 10.0.0.9",
+			Action:   "add",
+			Upstream: "app",
+			Server:   "10.0.1.9:80",
+			After:    &servers.ServerSnapshot{Server: "10.0.1.9:80", Parameters: servers.Parameters{Backup: &on}},
+			CanUndo:  true,
+		},
+		{
+			Index:    42,
+			Time:     at,
+			Actor:    "root",
+			Action:   "remove",
+			Upstream: "other",
+			Server:   "10.0.1.8:80",
+			Before:   &servers.ServerSnapshot{Server: "10.0.1.8:80", Parameters: servers.Parameters{Weight: &two}},
+		},
 	}
 }
 
@@ -113,11 +207,6 @@ func (o fakeNode) CatchUp(context.Context) error { return nil }
 
 func (o fakeNode) TryCatchUp(context.Context) bool { return true }
 
-func (o fakeNode) ReadUpstream(_ context.Context, _ string, read func()) (string, uint64) {
-	read()
-	return "", 0
-}
-
 func (o fakeNode) WriteResult(string) (admin.Result, bool) { return admin.Result{}, false }
 
 func (o fakeNode) outcomeFor(w admin.WriteOptions, upstream string) (admin.Result, error) {
@@ -130,16 +219,20 @@ func (o fakeNode) outcomeFor(w admin.WriteOptions, upstream string) (admin.Resul
 	case "lonely":
 		return admin.Result{}, &admin.Error{Code: admin.NoQuorum, Text: "no quorum: 2 of 3 voters cannot be reached (lb2, lb3); the change was not accepted"}
 	case "misty":
-		return admin.Result{}, &admin.Error{Code: admin.OutcomeUnknown, Text: fmt.Sprintf("outcome of request %s is unknown", w.RequestID), RequestID: w.RequestID}
+		return admin.Result{}, &admin.Error{
+			Code:      admin.OutcomeUnknown,
+			Text:      fmt.Sprintf("outcome of request %s is unknown", w.RequestID),
+			RequestID: w.RequestID,
+		}
 	}
 	return admin.Result{}, admin.UnknownUpstreamError(upstream, []string{"app", "fixed"})
 }
 
-func (o fakeNode) AddServer(_ context.Context, w admin.WriteOptions, upstream string, _ admin.AddServerRequest) (admin.Result, error) {
+func (o fakeNode) AddServer(_ context.Context, w admin.WriteOptions, upstream string, _ servers.AddServerRequest) (admin.Result, error) {
 	return o.outcomeFor(w, upstream)
 }
 
-func (o fakeNode) EditServer(_ context.Context, w admin.WriteOptions, upstream, _ string, _ admin.ServerEdit) (admin.Result, error) {
+func (o fakeNode) EditServer(_ context.Context, w admin.WriteOptions, upstream, _ string, _ servers.ServerEdit) (admin.Result, error) {
 	return o.outcomeFor(w, upstream)
 }
 
@@ -180,4 +273,14 @@ func (o fakeNode) RotateKeys(_ context.Context, _ admin.WriteOptions, rings []st
 		rings = []string{"sticky", "ticket"}
 	}
 	return admin.Result{Index: 44, Rings: rings}, nil
+}
+
+// table returns the operations of o.
+func (o fakeNode) table() *admin.Table {
+	return controltest.NewTable(o,
+		controltest.Reply(monitor.HealthEndpoint, o.Health),
+		controltest.Reply(monitor.ActivityEndpoint, func() monitor.ClusterActivity { return monitor.ClusterActivity{} }),
+		controltest.Reply(servers.OverridesEndpoint, func() []servers.Override { return nil }),
+		controltest.Reply(lifecycle.ConfigEndpoint, func() lifecycle.ConfigIdentity { return lifecycle.ConfigIdentity{} }),
+	)
 }

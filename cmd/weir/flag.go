@@ -55,7 +55,8 @@ func (f *nginxFlags) parseArg(word string, rest []string) ([]string, error) {
 		}
 		*value = word[i+1:]
 		if *value == "" && len(rest) > 0 {
-			*value, rest = rest[0], rest[1:]
+			*value = rest[0]
+			rest = rest[1:]
 		}
 		if *value == "" {
 			return nil, fmt.Errorf(`option "-%c" requires %s`, word[i], kind)
@@ -69,15 +70,18 @@ func (f *nginxFlags) parseArg(word string, rest []string) ([]string, error) {
 func (f *nginxFlags) setBoolFlag(c byte) bool {
 	switch c {
 	case '?', 'h':
-		f.showHelp, f.showVersion = true, true
+		f.showHelp = true
+		f.showVersion = true
 	case 'v':
 		f.showVersion = true
 	case 'V':
-		f.showVersion, f.showBuildInfo = true, true
+		f.showVersion = true
+		f.showBuildInfo = true
 	case 't':
 		f.testConfig = true
 	case 'T':
-		f.testConfig, f.dumpConfig = true, true
+		f.testConfig = true
+		f.dumpConfig = true
 	case 'q':
 		f.quiet = true
 	default:

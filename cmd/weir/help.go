@@ -47,9 +47,12 @@ func runHelp(words []string, stdout, stderr io.Writer) int {
 // showDirectiveHelp implements `weir help [directive] NAME` for a directive or a variable. The word "directive" is needed
 // only if NAME is also a command.
 func showDirectiveHelp(words []string, stdout, stderr io.Writer) int {
-	kinds, names := "command, directive or variable", append(commandNames(), directiveNames()...)
+	kinds := "command, directive or variable"
+	names := append(commandNames(), directiveNames()...)
 	if words[0] == "directive" {
-		kinds, names, words = "directive or variable", directiveNames(), words[1:]
+		kinds = "directive or variable"
+		names = directiveNames()
+		words = words[1:]
 		if len(words) != 1 || wantsHelp(words) {
 			fmt.Fprintln(stderr, "usage: weir help directive NAME")
 			return exitUsage
@@ -129,9 +132,11 @@ func printHelp(w io.Writer) {
 
 // printGroupHelp lists the subcommands of a group and returns the exit code, which is 0 only if help was requested.
 func printGroupHelp(group string, subcommands []subcommand, requested bool, stdout, stderr io.Writer) int {
-	w, code := stdout, 0
+	w := stdout
+	code := 0
 	if !requested {
-		w, code = stderr, exitUsage
+		w = stderr
+		code = exitUsage
 	}
 	fmt.Fprintf(w, "usage: weir %s COMMAND [OPTION]...\n\n%s", group, helpSection(group))
 	var list [][2]string
@@ -192,7 +197,8 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"-p PREFIX", "Prefix path that weir was started with"},
 		{"-g DIRECTIVES", "Global directives that weir was started with"},
 		{"--socket PATH", "Control socket to connect to, instead of reading the configuration"},
-		{"--json", "Print results and errors as JSON"},
+		{"-o json", "Print results and errors as JSON"},
+		{"--json", "Like -o json, with the field names of API version 1"},
 		{"--linearizable", "Include every change committed so far on any node (needs a quorum)"},
 		{"--wait TIME", "How long to wait for a leader; 0 fails immediately (default: 5s)"},
 		{"--timeout TIME", "Stop waiting after TIME (default: no limit)"},
@@ -203,7 +209,7 @@ func (v *subcommand) optionsHelp() [][2]string {
 		}[v.name]},
 		{"--check", "Verify the backup file without restoring it"},
 		{"--request ID", "Request ID for a retry after exit code 5; the change applies at most once"},
-		{"--why TEXT", "Reason to record with the change"},
+		{"--reason TEXT", "Reason to record with the change"},
 		{"--cluster-id ID", "ID of the cluster, to confirm the recovery"},
 		{"--binary PATH", "New binary to run"},
 		{"--within TIME", "Roll back if the new process is not serving within TIME (default: 1m)"},
@@ -254,7 +260,8 @@ func writeMarkdownReference(w io.Writer) {
 	writeCommand := func(level, group string, v *subcommand) {
 		name := fullCommandName(group, v.name)
 		text, examples, _ := strings.Cut(helpSection(name), "Examples:\n")
-		text, examples = strings.TrimSpace(text), strings.ReplaceAll("\n"+examples, "\n  ", "\n")
+		text = strings.TrimSpace(text)
+		examples = strings.ReplaceAll("\n"+examples, "\n  ", "\n")
 		fmt.Fprintf(w, "\n%s weir %s\n\n```text\n%s\n```\n\n%s.%s\n", level, name, v.synopsis(group), v.summary, prefixIfNonEmpty("\n\n", text))
 		writeOptions(slices.DeleteFunc(v.optionsHelp(), func(o [2]string) bool { return slices.Contains(common, o) }))
 		if examples != "\n" {

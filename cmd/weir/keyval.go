@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/keyvals"
 )
 
 // keyvalSubcommands returns the subcommands of `weir keyval`.
@@ -35,7 +36,7 @@ func keyvalSubcommands() []subcommand {
 }
 
 func listKeyvals(ctx context.Context, e *commandInvocation) error {
-	zones, err := e.client.Keyvals(ctx, strings.Join(e.args, ""), "")
+	zones, err := keyvals.EntriesEndpoint.Call(ctx, e.client, admin.Params{"zone": strings.Join(e.args, ""), "key": ""})
 	if err != nil {
 		return err
 	}
@@ -55,7 +56,7 @@ func listKeyvals(ctx context.Context, e *commandInvocation) error {
 }
 
 func getKeyval(ctx context.Context, e *commandInvocation) error {
-	zones, err := e.client.Keyvals(ctx, e.args[0], e.args[1])
+	zones, err := keyvals.EntriesEndpoint.Call(ctx, e.client, admin.Params{"zone": e.args[0], "key": e.args[1]})
 	if err != nil {
 		return err
 	}
@@ -65,16 +66,17 @@ func getKeyval(ctx context.Context, e *commandInvocation) error {
 
 // editKeyval implements `weir keyval set` and, without a value, `weir keyval delete`.
 func editKeyval(ctx context.Context, e *commandInvocation) error {
-	edit := admin.KeyvalEdit{Key: e.args[1]}
+	edit := keyvals.Edit{Key: e.args[1]}
 	if len(e.args) > 2 {
 		edit.Value = &e.args[2]
 	}
 	if ttl := e.opts.keyvalTTL; ttl != nil {
-		if edit.TTLMS = ttl.Milliseconds(); edit.TTLMS == 0 {
+		edit.TTLMS = ttl.Milliseconds()
+		if edit.TTLMS == 0 {
 			return &usageError{"--ttl must be at least 1ms"}
 		}
 	}
-	r, err := e.client.EditKeyval(ctx, e.args[0], edit)
+	r, err := keyvals.EditEndpoint.Send(ctx, e.client, admin.Params{"zone": e.args[0]}, edit)
 	action := "deleted"
 	if r.Entry != nil {
 		action = "set to " + keyvalEntryText(r.Entry)
@@ -83,20 +85,20 @@ func editKeyval(ctx context.Context, e *commandInvocation) error {
 }
 
 func undoKeyval(ctx context.Context, e *commandInvocation) error {
-	r, err := e.client.UndoKeyval(ctx, e.args[0])
+	r, err := keyvals.UndoEndpoint.Call(ctx, e.client, admin.Params{"index": e.args[0]})
 	return e.printKeyvalResult(r, err, fmt.Sprintf("change %s undone", e.args[0]))
 }
 
 // printKeyvalResult is like printChangeResult, and includes the new entry in JSON.
-func (e *commandInvocation) printKeyvalResult(r admin.KeyvalResult, err error, text string) error {
-	if err == nil && e.opts.jsonOutput {
-		return writeJSON(e.out, r)
+func (e *commandInvocation) printKeyvalResult(r keyvals.EditResult, err error, text string) error {
+	if err == nil && e.opts.printsJSON() {
+		return e.writeJSON(e.out, r)
 	}
 	return e.printChangeResult(r.Result, err, "%s", text)
 }
 
 // keyvalEntryText returns the quoted value of an entry with its expiry time, or "none".
-func keyvalEntryText(e *admin.KeyvalEntry) string {
+func keyvalEntryText(e *keyvals.Entry) string {
 	switch {
 	case e == nil:
 		return "none"
@@ -107,11 +109,11 @@ func keyvalEntryText(e *admin.KeyvalEntry) string {
 }
 
 func showKeyvalHistory(ctx context.Context, e *commandInvocation) error {
-	list, err := e.client.KeyvalHistory(ctx)
+	list, err := keyvals.ChangesEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return err
 	}
-	list = slices.DeleteFunc(list, func(c admin.KeyvalChange) bool { return len(e.args) == 1 && c.Zone != e.args[0] })
+	list = slices.DeleteFunc(list, func(c keyvals.Change) bool { return len(e.args) == 1 && c.Zone != e.args[0] })
 	return e.printResult(list, func(w io.Writer) {
 		var t textTable
 		t.addRow("CHANGE", "TIME", "USER", "ZONE", "KEY", "ACTION", "BEFORE", "AFTER", "REASON")

@@ -61,7 +61,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	o := f.toNodeOptions(stderr)
 	switch {
 	case role == rolePrivileged:
-		o.UpgradeCommand = upgradeCommandFunc(args, false) // false: the new process must be our child; as a sibling (CLONE_PARENT) it would be a child of the serving process, which would not reap it
+		// false: the new process must be our child; as a sibling (CLONE_PARENT) it would be a child of the serving
+		// process, which would not reap it.
+		o.UpgradeCommand = upgradeCommandFunc(args, false)
 		o.SystemdSupervised = os.Getenv(notifySocketEnvVar) != ""
 		return runPrivilegedProcess(o)
 	case f.signal != "":
@@ -96,7 +98,8 @@ func serve(args []string, o node.Options, role string) int {
 		o.InheritedSockets.Activated = systemdSocketFDs()
 	}
 	supervisor := os.Getenv(notifySocketEnvVar)
-	o.Binary, o.UpgradeCommand = binaryPath(args[0]), upgradeCommandFunc(args, supervisor != "")
+	o.Binary = binaryPath(args[0])
+	o.UpgradeCommand = upgradeCommandFunc(args, supervisor != "")
 	o.PrivilegedProcessCommand = func() (*exec.Cmd, error) { return privilegedProcessCommand(args, environment, daemon) }
 	started := make(chan struct{})
 	list := commandsFromSignals(daemon || role == roleUpgradeNewProcess, started)

@@ -130,7 +130,7 @@ func TestCommandLine(t *testing.T) {
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			if got, want := stderr.String(), fill(tt.stderr); !strings.HasPrefix(got, want) || want == "" && got != "" {
+			if got, want := stderr.String(), fill(tt.stderr); !strings.HasPrefix(got, want) || (want == "" && got != "") {
 				t.Errorf("stderr:\n%swant:\n%s", got, want)
 			}
 			if got, want := stdout.String(), fill(tt.stdout); got != want {
@@ -149,7 +149,8 @@ func TestHelp(t *testing.T) {
 		"keygen -h": keygenUsage, "keygen sticky --help": keygenUsage, "help keygen": keygenUsage, "keygen help": keygenUsage,
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := run(append([]string{"weir"}, strings.Fields(line)...), &stdout, &stderr); code != 0 || stderr.Len() > 0 || !strings.HasPrefix(stdout.String(), want) {
+		code := run(append([]string{"weir"}, strings.Fields(line)...), &stdout, &stderr)
+		if code != 0 || stderr.Len() > 0 || !strings.HasPrefix(stdout.String(), want) {
 			t.Errorf("%s: %d, %s%s", line, code, &stdout, &stderr)
 		}
 	}
@@ -207,7 +208,7 @@ func FuzzParseFlags(f *testing.F) {
 			}
 			return
 		}
-		if got.dumpConfig && !got.testConfig || got.showHelp && !got.showVersion {
+		if (got.dumpConfig && !got.testConfig) || (got.showHelp && !got.showVersion) {
 			t.Errorf("%q: %+v", args, got)
 		}
 		for _, value := range []string{got.configFile, got.prefix, got.errorLog, got.globalDirectives, got.signal} {
@@ -232,7 +233,8 @@ func TestOrdinaryUser(t *testing.T) {
 		want = "test is successful"
 	}
 	var stdout, stderr bytes.Buffer
-	if run([]string{"weir", "-t", "-c", filepath.Join(dir, "weir.conf")}, &stdout, &stderr); !strings.Contains(stderr.String(), want) {
+	run([]string{"weir", "-t", "-c", filepath.Join(dir, "weir.conf")}, &stdout, &stderr)
+	if !strings.Contains(stderr.String(), want) {
 		t.Errorf("%s, want %q", &stderr, want)
 	}
 }

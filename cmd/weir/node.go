@@ -8,6 +8,8 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // nodeSubcommands returns the subcommands of `weir node`.
@@ -35,7 +37,7 @@ type remainingTraffic struct {
 
 // checkVirtualIPsCanFailOver returns an error if draining the node would leave a virtual IP on no node.
 func checkVirtualIPsCanFailOver(ctx context.Context, c *control.Client) error {
-	s, err := c.Status(ctx)
+	s, err := monitor.StatusEndpoint.Call(ctx, c, nil)
 	if err != nil || s.Cluster == nil {
 		return err
 	}
@@ -54,7 +56,7 @@ func drainNode(ctx context.Context, e *commandInvocation) error {
 			return err
 		}
 	}
-	if err := e.client.Drain(ctx); err != nil {
+	if _, err := lifecycle.DrainEndpoint.Call(ctx, e.client, nil); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // draining may outlast commandTimeout
@@ -78,22 +80,26 @@ func drainNode(ctx context.Context, e *commandInvocation) error {
 
 // waitForDrain waits until no client connections remain or ctx ends, and prints progress.
 func (e *commandInvocation) waitForDrain(ctx context.Context) (remaining remainingTraffic, err error) {
-	quietSince, lastReport, before := time.Now(), time.Time{}, remainingTraffic{}
+	quietSince := time.Now()
+	lastReport := time.Time{}
+	before := remainingTraffic{}
 	for {
-		s, err := e.client.Status(context.WithoutCancel(ctx))
+		s, err := monitor.StatusEndpoint.Call(context.WithoutCancel(ctx), e.client, nil)
 		if err != nil {
 			return remaining, err
 		}
 		now := time.Now()
-		if remaining = (remainingTraffic{s.Traffic.Active, s.Traffic.InFlight}); remaining.Connections > 0 {
+		remaining = (remainingTraffic{s.Traffic.Active, s.Traffic.InFlight})
+		if remaining.Connections > 0 {
 			quietSince = now
 		}
 		if !s.Draining {
 			return remaining, &admin.Error{Code: admin.Conflict, Text: "drain canceled: the node was returned to service, or weir was restarted"}
 		}
-		if !e.opts.jsonOutput && remaining != before && remaining.Connections > 0 && now.Sub(lastReport) >= drainReportInterval {
+		if !e.opts.printsJSON() && remaining != before && remaining.Connections > 0 && now.Sub(lastReport) >= drainReportInterval {
 			fmt.Fprintf(e.out, "draining; remaining: %s\n", remaining)
-			lastReport, before = now, remaining
+			lastReport = now
+			before = remaining
 		}
 		if now.Sub(quietSince) >= drainQuietPeriod || !sleepContext(ctx, drainPollInterval) {
 			return remaining, nil
@@ -117,5 +123,6 @@ func sleepContext(ctx context.Context, d time.Duration) bool {
 }
 
 func undrainNode(ctx context.Context, e *commandInvocation) error {
-	return e.printChangeResult(admin.Result{}, e.client.Undrain(ctx), "node returned to service")
+	_, err := lifecycle.UndrainEndpoint.Call(ctx, e.client, nil)
+	return e.printChangeResult(admin.Result{}, err, "node returned to service")
 }

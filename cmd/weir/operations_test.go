@@ -169,7 +169,9 @@ func TestClusterOperations(t *testing.T) {
 		nodes[i].await("/a", "200 v0")
 		nodes[i].expect("GET", "/b", "200 v0")
 	}
-	a, b, c := nodes[0], nodes[1], nodes[2]
+	a := nodes[0]
+	b := nodes[1]
+	c := nodes[2]
 	options := func(i int) string { return fmt.Sprintf(" --node-name n%d --listen %s%[1]d --data DIR/data", i, subnet) }
 	var created setupResult
 	if err := json.Unmarshal([]byte(a.command("cluster init shop --json"+options(1), 0)), &created); err != nil {
@@ -232,7 +234,8 @@ func TestClusterInitWhileStopped(t *testing.T) {
 	s.write("one", "", "")
 	s.command("cluster token", 1, "not in a cluster")
 	s.command("cluster init --listen example.com", 1, "must be the IP address")
-	s.command("cluster init --listen 192.0.2.1 --data DIR/data --node-name lb1", 0, "cluster weir created with node lb1 at 192.0.2.1:7946", "weir is not running", "weir cluster join weir1-")
+	s.command("cluster init --listen 192.0.2.1 --data DIR/data --node-name lb1", 0,
+		"cluster weir created with node lb1 at 192.0.2.1:7946", "weir is not running", "weir cluster join weir1-")
 	if stderr, code := s.weir("-t"); code != 0 {
 		t.Error(stderr)
 	}
@@ -241,7 +244,8 @@ func TestClusterInitWhileStopped(t *testing.T) {
 // checkRefusedJoins checks that failed attempts to join leave the files as they were.
 func checkRefusedJoins(s *instance, created setupResult, subnet string) {
 	s.t.Helper()
-	before, options := s.read(s.conf), " --listen "+subnet+"2 --data DIR/refused"
+	before := s.read(s.conf)
+	options := " --listen " + subnet + "2 --data DIR/refused"
 	wrong := setup.NewToken("shop", nil)
 	wrong.Directives = append(wrong.Directives, []string{"join", created.Address})
 	s.command("cluster join "+wrong.Encode()+options, 1, "rejects the token's secret")

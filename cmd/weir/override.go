@@ -10,26 +10,27 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // fetchOverrides returns the runtime overrides of the configuration for one upstream, or for all if name is empty. It
 // returns none if the running weir is too old to report them.
-func fetchOverrides(ctx context.Context, c *control.Client, name string) ([]admin.Override, error) {
-	list, err := c.Overrides(ctx)
+func fetchOverrides(ctx context.Context, c *control.Client, name string) ([]servers.Override, error) {
+	list, err := servers.OverridesEndpoint.Call(ctx, c, nil)
 	if control.IsUnsupported(err) {
 		return nil, nil
 	}
-	return slices.DeleteFunc(list, func(o admin.Override) bool { return name != "" && o.Upstream != name }), err
+	return slices.DeleteFunc(list, func(o servers.Override) bool { return name != "" && o.Upstream != name }), err
 }
 
 // upstreamWithOverrides is an element of `weir upstream list --json`.
 type upstreamWithOverrides struct {
-	admin.Upstream
-	Overrides []admin.Override `json:"overrides,omitempty"`
+	servers.Upstream
+	Overrides []servers.Override `json:"overrides,omitempty"`
 }
 
-func withOverrides(upstreams []admin.Upstream, overrides []admin.Override) []upstreamWithOverrides {
-	byName := map[string][]admin.Override{}
+func withOverrides(upstreams []servers.Upstream, overrides []servers.Override) []upstreamWithOverrides {
+	byName := map[string][]servers.Override{}
 	for _, o := range overrides {
 		byName[o.Upstream] = append(byName[o.Upstream], o)
 	}
@@ -41,7 +42,7 @@ func withOverrides(upstreams []admin.Upstream, overrides []admin.Override) []ups
 }
 
 // overrideLines returns a line of text for each runtime override of the configuration, active or not.
-func overrideLines(list []admin.Override) (lines []string) {
+func overrideLines(list []servers.Override) (lines []string) {
 	for i := range list {
 		lines = append(lines, list[i].String())
 	}
@@ -58,18 +59,19 @@ func writeOverrides(w io.Writer, lines []string) {
 	for _, line := range lines {
 		fmt.Fprintln(w, " ", escapeUnprintable(line))
 	}
-	fmt.Fprintln(w, admin.ResetOverridesHint)
+	fmt.Fprintln(w, servers.ResetOverridesHint)
 }
 
 func resetUpstream(ctx context.Context, e *commandInvocation) error {
 	server := ""
 	if len(e.args) > 1 {
-		if server = e.args[1]; server == "" { // reject an empty argument (an unset shell variable), which would reset the whole upstream
+		server = e.args[1]
+		if server == "" { // reject an empty argument (an unset shell variable), which would reset the whole upstream
 			return &usageError{"the server name is empty"}
 		}
 	}
 	e.client.Reason = e.opts.changeReason
-	done, err := e.client.ResetOverrides(ctx, e.args[0], server)
+	done, err := servers.ResetEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "server": server})
 	if err != nil {
 		return explainOldVersionError(err)
 	}
@@ -105,7 +107,7 @@ func serverArgCompletions(ctx context.Context, subcmd string, e *commandInvocati
 		}
 		return list
 	}
-	u, _ := e.client.Upstream(ctx, e.args[1])
+	u, _ := servers.GetEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[1]})
 	for _, s := range u.Servers {
 		add(s.Server, strings.Join(s.Args(), " "))
 		for _, p := range s.Peers {

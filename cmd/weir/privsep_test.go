@@ -70,7 +70,8 @@ func TestUserSpools(t *testing.T) {
 	s := newInstance(t)
 	peer, err := net.Listen("unix", filepath.Join(s.dir, "peer"))
 	if err == nil {
-		err = errors.Join(os.Chmod(filepath.Join(s.dir, "peer"), 0o666), os.Mkdir(filepath.Join(s.dir, "body"), 0o700), os.Mkdir(filepath.Join(s.dir, "proxy"), 0o700))
+		err = errors.Join(os.Chmod(filepath.Join(s.dir, "peer"), 0o666),
+			os.Mkdir(filepath.Join(s.dir, "body"), 0o700), os.Mkdir(filepath.Join(s.dir, "proxy"), 0o700))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -94,10 +95,12 @@ func TestUserSpools(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, err := io.ReadAll(response.Body)
-	if response.Body.Close(); string(got) != strconv.Itoa(size) || err != nil {
+	response.Body.Close()
+	if string(got) != strconv.Itoa(size) || err != nil {
 		t.Errorf("an upload: %s, %q, %v", response.Status, got, err)
 	}
-	if response, err = s.client.Get("http://weir/up"); err != nil {
+	response, err = s.client.Get("http://weir/up")
+	if err != nil {
 		t.Fatal(err)
 	}
 	<-written // though the client has read nothing yet
@@ -329,7 +332,8 @@ func TestGossipPortInUse(t *testing.T) {
 	if code := runKeygen([]string{s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
 		t.Fatal("no secret")
 	}
-	s.write("one", "user nobody; cluster { name shop; node lb1; listen "+taken.LocalAddr().String()+"; data DIR/data; secret DIR/secret; address 192.0.2.1/32 dev lo; }", "")
+	s.write("one", "user nobody; cluster { name shop; node lb1; listen "+taken.LocalAddr().String()+
+		"; data DIR/data; secret DIR/secret; address 192.0.2.1/32 dev lo; }", "")
 	stderr, code := s.weir()
 	if log := stderr + s.read(s.log); code != 1 || !strings.Contains(log, "address already in use") || strings.Contains(log, "timed out waiting") {
 		t.Errorf("exit code %d: %s", code, log)

@@ -120,7 +120,10 @@ func (s *instance) startWithWrapper(words ...string) *instance {
 	if err := s.cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}
-	cmd, done, ended := s.cmd, s.done, make(chan struct{}) // a restart replaces the fields
+	// A restart replaces the fields.
+	cmd := s.cmd
+	done := s.done
+	ended := make(chan struct{})
 	go func() {
 		done <- cmd.Wait()
 		close(ended)

@@ -12,7 +12,8 @@ import (
 // never consumes the exit status of a process that weir started on another thread.
 func reapOrphans(weir func() int) int {
 	runtime.LockOSThread()
-	ended, code := make(chan os.Signal, 1), make(chan int)
+	ended := make(chan os.Signal, 1)
+	code := make(chan int)
 	signal.Notify(ended, syscall.SIGCHLD)
 	go func() { code <- weir() }()
 	for {

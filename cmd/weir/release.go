@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/release"
 )
 
@@ -21,11 +22,11 @@ type releaseOptions struct {
 
 // releaseSubcommands returns the subcommands of `weir release`.
 func releaseSubcommands() []subcommand {
-	write := []string{"--request", "--why"}
+	write := []string{"--request", "--reason"}
 	change := func(action, summary string) subcommand {
 		return subcommand{action, "UPSTREAM", summary, 1, 1, write, func(ctx context.Context, e *commandInvocation) error {
 			e.client.Reason = e.opts.changeReason
-			s, err := e.client.ApplyCanaryAction(ctx, e.args[0], action)
+			s, err := release.ActionEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "action": action})
 			return e.printRelease(&s, err)
 		}}
 	}
@@ -42,7 +43,8 @@ func releaseSubcommands() []subcommand {
 
 // spec returns the canary release that the options describe. The node validates the value ranges.
 func (o *releaseOptions) spec(upstream string) (s release.Spec, err error) {
-	s.Upstream, s.To = upstream, o.targetUpstream
+	s.Upstream = upstream
+	s.To = o.targetUpstream
 	if s.To == "" {
 		return s, fmt.Errorf("missing option --to: specify the canary upstream that runs the new version")
 	}
@@ -60,12 +62,14 @@ func (o *releaseOptions) spec(upstream string) (s release.Spec, err error) {
 		s.IntervalMS = max(o.interval.Milliseconds(), 1) // at least 1 ms, because 0 means the default interval
 	}
 	for _, text := range o.minRequests {
-		if s.MinRequests, err = strconv.ParseUint(text, 10, 64); err != nil || s.MinRequests == 0 {
+		s.MinRequests, err = strconv.ParseUint(text, 10, 64)
+		if err != nil || s.MinRequests == 0 {
 			return s, fmt.Errorf("invalid value %q for --min-requests; use a number of at least 1", text)
 		}
 	}
 	for _, text := range o.latencyRatio {
-		if s.LatencyRatio, err = strconv.ParseFloat(text, 64); err != nil || !(s.LatencyRatio >= 1 && s.LatencyRatio <= 1000) {
+		s.LatencyRatio, err = strconv.ParseFloat(text, 64)
+		if err != nil || !(s.LatencyRatio >= 1 && s.LatencyRatio <= 1000) {
 			return s, fmt.Errorf("invalid value %q for --latency-ratio; use a number from 1 to 1000, such as 1.5", text)
 		}
 	}
@@ -78,7 +82,7 @@ func startRelease(ctx context.Context, e *commandInvocation) error {
 		return &usageError{err.Error()}
 	}
 	e.client.Reason = e.opts.changeReason
-	s, err := e.client.StartCanaryRelease(ctx, spec)
+	s, err := release.StartEndpoint.Send(ctx, e.client, nil, spec)
 	return e.printRelease(&s, err)
 }
 
@@ -104,13 +108,13 @@ func canaryReleaseSummary(s *release.Status) string {
 }
 
 func showReleases(ctx context.Context, e *commandInvocation) error {
-	list, err := e.client.CanaryReleases(ctx)
+	list, err := release.ListEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return explainOldVersionError(err)
 	}
 	seen := map[string]bool{}
 	list = slices.DeleteFunc(list, func(s release.Status) bool {
-		skip := seen[s.Upstream] || len(e.args) == 1 && s.Upstream != e.args[0]
+		skip := seen[s.Upstream] || (len(e.args) == 1 && s.Upstream != e.args[0])
 		seen[s.Upstream] = true
 		return skip
 	})
@@ -136,12 +140,15 @@ func writeRelease(w io.Writer, s *release.Status) {
 		var t textTable
 		t.addRow("SIDE", "UPSTREAM", "REQUESTS", "5XX", "P50", "P95")
 		add := func(side, upstream string, f *release.RequestStats) {
-			rate, p50, p95 := "-", "-", "-"
+			rate := "-"
+			p50 := "-"
+			p95 := "-"
 			if f.Requests > 0 {
 				rate = fmt.Sprintf("%.1f%%", 100*float64(f.Errors)/float64(f.Requests))
 			}
 			if f.Requests > f.Errors {
-				p50, p95 = fmt.Sprintf("%gms", f.P50), fmt.Sprintf("%gms", f.P95)
+				p50 = fmt.Sprintf("%gms", f.P50)
+				p95 = fmt.Sprintf("%gms", f.P95)
 			}
 			t.addRow(side, upstream, strconv.FormatUint(f.Requests, 10), rate, p50, p95)
 		}

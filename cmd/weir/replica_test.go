@@ -261,7 +261,8 @@ func TestUpgradeSharesState(t *testing.T) {
 		for _, sig := range []syscall.Signal{syscall.SIGQUIT, syscall.SIGKILL} {
 			old := s.connect(sig == syscall.SIGKILL)
 			pid, result := s.beginUpgrade("50s")
-			next, left := s.connect(false), s.pool(18)
+			next := s.connect(false)
+			left := s.pool(18)
 			if old.pid == pid || next.pid != pid {
 				t.Fatalf("the clients are served by %d and %d, the new process is %d", old.pid, next.pid, pid)
 			}
@@ -302,7 +303,8 @@ func TestUpgradeSharesState(t *testing.T) {
 // TestOldestProcessFollowsLaterUpgrades keeps clients on the first process until the second one has exited.
 func TestOldestProcessFollowsLaterUpgrades(t *testing.T) {
 	forEachMain(t, func(t *testing.T, s *statefulInstance) {
-		first, oldest := s.servingPID(), s.pool(24)
+		first := s.servingPID()
+		oldest := s.pool(24)
 		s.command("upgrade", "--watch", "1ms")
 		second := s.servingPID()
 		s.eventually("second upgrade", func() bool { _, code := s.weir("upgrade", "--watch", "1ms"); return code == 0 })
@@ -335,7 +337,9 @@ func TestUpgradeSharesPurges(t *testing.T) {
 	next := s.connect(false)
 	for _, pair := range [][2]*pinnedClient{{old, next}, {next, old}} {
 		for _, wildcard := range []string{"", "*"} {
-			purger, reader, path := pair[0], pair[1], "/cached?key="+s.uniqueName()
+			purger := pair[0]
+			reader := pair[1]
+			path := "/cached?key=" + s.uniqueName()
 			var cached string
 			for _, c := range []*pinnedClient{purger, reader} { // each process has an index of its own
 				s.eventually("cache hits", func() bool {
@@ -454,7 +458,8 @@ func TestClusterRestartTestsConfiguration(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	s := newStatefulInstance(t, upgradeConfigs()["cluster and user"])
-	good, old := s.read(s.conf), s.servingPID()
+	good := s.read(s.conf)
+	old := s.servingPID()
 	if err := os.Chmod(s.conf, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -462,7 +467,8 @@ func TestClusterRestartTestsConfiguration(t *testing.T) {
 		return s.weir("cluster", "restart", "--watch", "1ms", "--socket", s.dir+"/data/control.sock")
 	}
 	writeFile(t, s.conf, good+"foo bar;\n")
-	if stderr, code := restart(); code != 1 || !strings.Contains(stderr, `no node was restarted, because the check failed on node lb1: [emerg] unknown directive "foo"`) {
+	stderr, code := restart()
+	if code != 1 || !strings.Contains(stderr, `no node was restarted, because the check failed on node lb1: [emerg] unknown directive "foo"`) {
 		t.Errorf("exit code %d: %s", code, stderr)
 	}
 	writeFile(t, s.conf, good)
@@ -493,7 +499,8 @@ func TestCommandsSurviveUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if response.Body.Close(); response.StatusCode != http.StatusServiceUnavailable {
+	response.Body.Close()
+	if response.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("a drained node is %s after a rollback", response.Status)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // requestFilter holds the options of `weir requests`.
@@ -26,28 +26,35 @@ func requestFilterOptions() []string {
 	return []string{"--status", "--slow", "--since", "--node", "--host", "--upstream", "--client", "--search", "--limit"}
 }
 
-// query converts the filter to the URL query parameters that select request traces; see admin.ParseTraceQuery.
-func (f *requestFilter) query(id string) url.Values {
-	v := url.Values{
-		"id": {id}, "status": {f.status}, "node": {f.node}, "host": {f.host}, "upstream": {f.upstream}, "client": {f.client}, "search": {f.search}, "limit": {f.limit},
+// query converts the filter to the parameters that select request traces; see monitor.ParseTraceQuery.
+func (f *requestFilter) query(id string) admin.Params {
+	params := admin.Params{
+		"id":       id,
+		"status":   f.status,
+		"node":     f.node,
+		"host":     f.host,
+		"upstream": f.upstream,
+		"client":   f.client,
+		"search":   f.search,
+		"limit":    f.limit,
 	}
 	if f.minDuration != nil {
-		v.Set("min_ms", strconv.FormatInt(f.minDuration.Milliseconds(), 10))
+		params["min_ms"] = strconv.FormatInt(f.minDuration.Milliseconds(), 10)
 	}
 	if f.maxAge != nil {
-		v.Set("since", f.maxAge.String())
+		params["since"] = f.maxAge.String()
 	}
-	return v
+	return params
 }
 
 // showRequests implements `weir requests`.
 func showRequests(ctx context.Context, e *commandInvocation) error {
 	id := strings.Join(e.args, "")
 	query := e.opts.requestFilter.query(id)
-	if _, err := admin.ParseTraceQuery(query); err != nil {
+	if _, err := monitor.ParseTraceQuery(query); err != nil {
 		return &usageError{err.Error()}
 	}
-	r, err := e.client.RequestTraces(ctx, query)
+	r, err := monitor.TracesEndpoint.Call(ctx, e.client, query)
 	switch {
 	case control.IsUnsupported(err):
 		return errors.New(`the running weir is an older version without "weir requests"; run "weir upgrade" first`)
@@ -80,7 +87,7 @@ func showRequests(ctx context.Context, e *commandInvocation) error {
 // maxURLWidth is the width at which the list truncates a URL.
 const maxURLWidth = 60
 
-func writeRequests(w io.Writer, list []admin.TracedRequest) {
+func writeRequests(w io.Writer, list []monitor.TracedRequest) {
 	var t textTable
 	t.addRow("TIME", "NODE", "STATUS", "MS", "CLIENT", "REQUEST", "ATTEMPTS", "ID")
 	for i := range list {
@@ -99,14 +106,14 @@ func writeRequests(w io.Writer, list []admin.TracedRequest) {
 }
 
 // attemptText returns "server: outcome" for one upstream attempt of a traced request.
-func attemptText(r *admin.TracedRequest, a *lb.TracedAttempt) string {
+func attemptText(r *monitor.TracedRequest, a *lb.TracedAttempt) string {
 	if a.Server == r.Upstream && !strings.Contains(a.Server, ":") { // the trace records the upstream's name if no server was available
 		return a.Server + ": no server available"
 	}
 	return a.Server + ": " + cmp.Or(a.Error, "status "+strconv.Itoa(a.Status))
 }
 
-func writeRequest(w io.Writer, r *admin.TracedRequest) {
+func writeRequest(w io.Writer, r *monitor.TracedRequest) {
 	var t textTable
 	for _, row := range [][]string{
 		{"request", r.Method + " " + r.Host + r.URI}, {"status", fmt.Sprintf("%d after %d ms", r.Status, r.DurationMS)},

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // A rolling restart or upgrade replaces the process of each node in turn. The local node forwards the requests. After
@@ -35,17 +38,17 @@ const (
 // rollingUpgrade is a rolling restart or upgrade in progress.
 type rollingUpgrade struct {
 	*commandInvocation
-	upgradeOpts    admin.UpgradeOptions
+	upgradeOpts    lifecycle.UpgradeOptions
 	startTimeout   time.Duration // timeout for the new process to start serving
 	rollbackWindow time.Duration // how long the old process stays available for rollback
-	nodes          []admin.Node
+	nodes          []members.Member
 	Done           []upgradedNode `json:"nodes"`
 }
 
 // upgradedNode is one node's result in a rolling upgrade.
 type upgradedNode struct {
 	Node string `json:"node"`
-	admin.UpgradeResult
+	lifecycle.UpgradeResult
 	Seconds float64 `json:"seconds"`
 }
 
@@ -57,8 +60,16 @@ func runClusterUpgrade(ctx context.Context, e *commandInvocation) error {
 }
 
 func runRollingUpgrade(ctx context.Context, e *commandInvocation) (err error) {
-	r := &rollingUpgrade{commandInvocation: e, upgradeOpts: admin.UpgradeOptions{Binary: e.opts.upgradeBinary, Timeout: e.opts.upgradeStartTimeout, Watch: e.opts.rollbackWindow}}
-	if r.startTimeout, r.rollbackWindow, err = r.upgradeOpts.Durations(); err != nil {
+	r := &rollingUpgrade{
+		commandInvocation: e,
+		upgradeOpts: lifecycle.UpgradeOptions{
+			Binary:  e.opts.upgradeBinary,
+			Timeout: e.opts.upgradeStartTimeout,
+			Watch:   e.opts.rollbackWindow,
+		},
+	}
+	r.startTimeout, r.rollbackWindow, err = r.upgradeOpts.Durations()
+	if err != nil {
 		return err
 	}
 	if e.opts.upgradeBinary != "" && !filepath.IsAbs(e.opts.upgradeBinary) {
@@ -78,12 +89,12 @@ func runRollingUpgrade(ctx context.Context, e *commandInvocation) (err error) {
 
 // printProgress prints a line of progress, unless the output is JSON.
 func (r *rollingUpgrade) printProgress(format string, args ...any) {
-	if !r.opts.jsonOutput {
+	if !r.opts.printsJSON() {
 		fmt.Fprintln(r.out, escapeUnprintable(fmt.Sprintf(format, args...)))
 	}
 }
 
-func memberNames(list []admin.Node) string {
+func memberNames(list []members.Member) string {
 	words := make([]string, len(list))
 	for i := range list {
 		words[i] = list[i].String()
@@ -93,10 +104,11 @@ func memberNames(list []admin.Node) string {
 
 // sortAndCheckNodes sorts the nodes with the leader last, and checks that each can be upgraded. On error no upgrade has started.
 func (r *rollingUpgrade) sortAndCheckNodes(ctx context.Context) (err error) {
-	if r.nodes, err = r.client.Members(ctx); err != nil {
+	r.nodes, err = members.ListEndpoint.Call(ctx, r.client, nil)
+	if err != nil {
 		return err
 	}
-	s, err := r.client.Status(ctx)
+	s, err := monitor.StatusEndpoint.Call(ctx, r.client, nil)
 	if err != nil {
 		return err
 	}
@@ -109,11 +121,12 @@ func (r *rollingUpgrade) sortAndCheckNodes(ctx context.Context) (err error) {
 			break
 		}
 		if time.Since(start) > preUpgradeHealthTimeout {
-			return fmt.Errorf("no node was restarted, because the cluster is unhealthy: %s; check \"weir cluster members\", start or remove unreachable nodes, and retry", problem)
+			return fmt.Errorf("no node was restarted, because the cluster is unhealthy: %s; "+
+				"check \"weir cluster members\", start or remove unreachable nodes, and retry", problem)
 		}
 	}
 	order := []string{"none", "non-voter", "voter", "leader"}
-	slices.SortStableFunc(r.nodes, func(a, b admin.Node) int {
+	slices.SortStableFunc(r.nodes, func(a, b members.Member) int {
 		return cmp.Compare(slices.Index(order, a.Role), slices.Index(order, b.Role))
 	})
 	return r.preflightNodes(context.WithoutCancel(ctx))
@@ -121,10 +134,11 @@ func (r *rollingUpgrade) sortAndCheckNodes(ctx context.Context) (err error) {
 
 // preflightNodes makes every node test the new binary and its configuration.
 func (r *rollingUpgrade) preflightNodes(ctx context.Context) error {
-	var older []admin.Node
+	var older []members.Member
 	for _, m := range r.nodes {
 		limit, cancel := context.WithTimeout(ctx, commandTimeout)
-		_, err := r.client.UpgradeNode(limit, m.ID, admin.UpgradeRequest{UpgradeOptions: r.upgradeOpts, Check: true})
+		_, err := lifecycle.UpgradeNodeEndpoint.Send(limit, r.client, admin.Params{"node": m.ID},
+			lifecycle.UpgradeRequest{UpgradeOptions: r.upgradeOpts, Check: true})
 		cancel()
 		if failure, ok := errors.AsType[*admin.Error](err); ok && failure.Code == admin.NodeVersionsTooOld {
 			older = append(older, m)
@@ -134,7 +148,8 @@ func (r *rollingUpgrade) preflightNodes(ctx context.Context) error {
 	}
 	if older != nil {
 		return &admin.Error{Code: admin.NodeVersionsTooOld, Text: fmt.Sprintf(
-			"no node was restarted, because these nodes run a version without rolling upgrades: %s; install the new binary there and restart weir manually", memberNames(older))}
+			"no node was restarted, because these nodes run a version without rolling upgrades: %s; "+
+				"install the new binary there and restart weir manually", memberNames(older))}
 	}
 	return nil
 }
@@ -142,14 +157,17 @@ func (r *rollingUpgrade) preflightNodes(ctx context.Context) error {
 // clusterProblem returns why the cluster is unhealthy from the local node's view, or "". Every node must have applied
 // the log up to index.
 func (r *rollingUpgrade) clusterProblem(ctx context.Context, index uint64) (string, error) {
-	s, err := r.client.Status(ctx)
+	s, err := monitor.StatusEndpoint.Call(ctx, r.client, nil)
 	if err != nil {
 		return "", err
 	}
 	c := s.Cluster
 	switch {
 	case c == nil:
-		return "", &admin.Error{Code: admin.NoCluster, Text: `this node is not in a cluster: its configuration has no "cluster" block; use "weir upgrade" for a standalone node`}
+		return "", &admin.Error{
+			Code: admin.NoCluster,
+			Text: `this node is not in a cluster: its configuration has no "cluster" block; use "weir upgrade" for a standalone node`,
+		}
 	case s.RaftStopped != "":
 		return "Raft is stopped on this node: " + s.RaftStopped, nil
 	case len(c.Unreachable) > 0:
@@ -157,12 +175,12 @@ func (r *rollingUpgrade) clusterProblem(ctx context.Context, index uint64) (stri
 	case !c.Quorum:
 		return "no quorum", nil
 	}
-	now, err := r.client.Members(ctx)
+	now, err := members.ListEndpoint.Call(ctx, r.client, nil)
 	if err != nil {
 		return "", err
 	}
 	for _, m := range r.nodes {
-		i := slices.IndexFunc(now, func(n admin.Node) bool { return n.ID == m.ID })
+		i := slices.IndexFunc(now, func(n members.Member) bool { return n.ID == m.ID })
 		switch {
 		case i < 0:
 			return fmt.Sprintf("node %s is no longer a cluster member", m), nil
@@ -179,21 +197,22 @@ func (r *rollingUpgrade) clusterProblem(ctx context.Context, index uint64) (stri
 
 // upgradeNode upgrades one node, and returns once the cluster has stayed healthy for the whole watch period, during
 // which the old process can still roll back.
-func (r *rollingUpgrade) upgradeNode(ctx context.Context, m *admin.Node) error {
+func (r *rollingUpgrade) upgradeNode(ctx context.Context, m *members.Member) error {
 	start := time.Now()
 	limit, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	s, err := r.client.Status(limit)
+	s, err := monitor.StatusEndpoint.Call(limit, r.client, nil)
 	if err != nil {
 		return err
 	}
-	before, err := r.client.UpgradeNode(limit, m.ID, admin.UpgradeRequest{UpgradeOptions: r.upgradeOpts})
+	before, err := lifecycle.UpgradeNodeEndpoint.Send(limit, r.client, admin.Params{"node": m.ID}, lifecycle.UpgradeRequest{UpgradeOptions: r.upgradeOpts})
 	if err != nil {
 		return err
 	}
 	r.printProgress("%s: replacing weir/%s (PID %d)", m, before.Version, before.PID)
 	p := &nodeUpgradeState{node: m, oldProcess: before, currentProcess: before, requiredAppliedIndex: s.Applied, lastResponseTime: time.Now()}
-	for deadline := start.Add(r.startTimeout + r.rollbackWindow + nodeReadyTimeout); p.clusterHealthySince.IsZero() || time.Since(p.clusterHealthySince) <= r.rollbackWindow+time.Second; sleepContext(ctx, rollingPollInterval) {
+	for deadline := start.Add(r.startTimeout + r.rollbackWindow + nodeReadyTimeout); p.clusterHealthySince.IsZero() ||
+		time.Since(p.clusterHealthySince) <= r.rollbackWindow+time.Second; sleepContext(ctx, rollingPollInterval) {
 		problem, err := r.pollUpgrade(ctx, p)
 		if other, ok := errors.AsType[*otherNodeUnreachableError](err); ok && p.currentProcess.PID != before.PID {
 			other.currentNodeUpgraded = true
@@ -210,7 +229,7 @@ func (r *rollingUpgrade) upgradeNode(ctx context.Context, m *admin.Node) error {
 			p.clusterHealthySince = time.Now()
 		}
 	}
-	done := upgradedNode{m.String(), admin.UpgradeResult{Before: before.ProcessInfo, After: p.currentProcess.ProcessInfo}, time.Since(start).Seconds()}
+	done := upgradedNode{m.String(), lifecycle.UpgradeResult{Before: before.ProcessInfo, After: p.currentProcess.ProcessInfo}, time.Since(start).Seconds()}
 	r.Done = append(r.Done, done)
 	r.printProgress("%s: weir/%s (PID %d) is ready after %.0fs", m, p.currentProcess.Version, p.currentProcess.PID, done.Seconds)
 	return nil
@@ -218,8 +237,8 @@ func (r *rollingUpgrade) upgradeNode(ctx context.Context, m *admin.Node) error {
 
 // nodeUpgradeState is the state of the upgrade of one node.
 type nodeUpgradeState struct {
-	node                       *admin.Node
-	oldProcess, currentProcess admin.ProcessStatus
+	node                       *members.Member
+	oldProcess, currentProcess lifecycle.ProcessStatus
 	requiredAppliedIndex       uint64    // Raft log index that all nodes must have applied for the cluster to count as healthy
 	clusterHealthySince        time.Time // zero while the cluster is unhealthy
 	lastResponseTime           time.Time // time of the last response from the node being upgraded
@@ -228,7 +247,7 @@ type nodeUpgradeState struct {
 
 // otherNodeUnreachableError reports that a node other than the one being upgraded has failed.
 type otherNodeUnreachableError struct {
-	nodes               []admin.Node
+	nodes               []members.Member
 	currentNodeUpgraded bool // the node being upgraded already runs its new process
 }
 
@@ -241,9 +260,9 @@ func (e *otherNodeUnreachableError) Error() string {
 func (r *rollingUpgrade) pollUpgrade(ctx context.Context, p *nodeUpgradeState) (problem string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, clusterPollTimeout)
 	defer cancel()
-	if members, err := r.client.Members(ctx); err == nil {
-		unreachable := slices.DeleteFunc(members, func(m admin.Node) bool {
-			return m.Alive || m.ID == p.node.ID || !slices.ContainsFunc(r.nodes, func(n admin.Node) bool { return n.ID == m.ID })
+	if nodes, err := members.ListEndpoint.Call(ctx, r.client, nil); err == nil {
+		unreachable := slices.DeleteFunc(nodes, func(m members.Member) bool {
+			return m.Alive || m.ID == p.node.ID || !slices.ContainsFunc(r.nodes, func(n members.Member) bool { return n.ID == m.ID })
 		})
 		switch {
 		case len(unreachable) == 0:
@@ -254,10 +273,12 @@ func (r *rollingUpgrade) pollUpgrade(ctx context.Context, p *nodeUpgradeState) (
 			return "", &otherNodeUnreachableError{nodes: unreachable}
 		}
 	}
-	running, err := r.client.ProcessStatus(ctx, p.node.ID)
+	running, err := lifecycle.NodeProcessEndpoint.Call(ctx, r.client, admin.Params{"node": p.node.ID})
 	if err != nil {
 		limit := upgradingNodeUnreachableTimeout
-		if p.currentProcess.PID == p.oldProcess.PID { // the node still had its old PID at the last poll; it does not respond while the new process starts, so extend the timeout
+		// The node still had its old PID at the last poll; it does not respond while the new process starts, so extend
+		// the timeout.
+		if p.currentProcess.PID == p.oldProcess.PID {
 			limit += r.startTimeout
 		}
 		if time.Since(p.lastResponseTime) > limit {
@@ -265,14 +286,16 @@ func (r *rollingUpgrade) pollUpgrade(ctx context.Context, p *nodeUpgradeState) (
 		}
 		return err.Error(), nil
 	}
-	p.lastResponseTime, p.currentProcess = time.Now(), running
+	p.lastResponseTime = time.Now()
+	p.currentProcess = running
 	switch {
 	case running.PID == p.oldProcess.PID && running.UpgradeError != "":
 		return "", errors.New(running.UpgradeError)
 	case running.PID == p.oldProcess.PID:
 		return "the new process has not taken over yet", nil
 	}
-	if problem, err = r.clusterProblem(ctx, p.requiredAppliedIndex); err != nil {
+	problem, err = r.clusterProblem(ctx, p.requiredAppliedIndex)
+	if err != nil {
 		return err.Error(), nil
 	}
 	return problem, nil
@@ -280,7 +303,8 @@ func (r *rollingUpgrade) pollUpgrade(ctx context.Context, p *nodeUpgradeState) (
 
 // abortError returns an error that describes the state of the cluster after the upgrade of r.nodes[at] failed with err.
 func (r *rollingUpgrade) abortError(err error, at int) error {
-	text, done := fmt.Sprintf("stopped at node %s: %v.", r.nodes[at], err), r.nodes[:at]
+	text := fmt.Sprintf("stopped at node %s: %v.", r.nodes[at], err)
+	done := r.nodes[:at]
 	if other, ok := errors.AsType[*otherNodeUnreachableError](err); ok {
 		text = fmt.Sprintf("rolling upgrade stopped: %v.", err)
 		if other.currentNodeUpgraded {

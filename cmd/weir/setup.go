@@ -15,6 +15,9 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/monitor"
 	"github.com/weir-lb/weir/node/setup"
 )
 
@@ -56,7 +59,8 @@ func initCluster(ctx context.Context, e *commandInvocation) error {
 		if !result.Running {
 			fmt.Fprintln(w, "weir is not running; start it before other nodes join")
 		}
-		fmt.Fprintf(w, "run this on each other machine; the token contains the cluster secret, so keep it private:\n  sudo weir cluster join %s\n", result.Token)
+		fmt.Fprintf(w, "run this on each other machine; the token contains the cluster secret, so keep it private:\n"+
+			"  sudo weir cluster join %s\n", result.Token)
 	})
 }
 
@@ -67,7 +71,8 @@ const maxJoinTokenSize = 64 << 10
 func joinCluster(ctx context.Context, e *commandInvocation) (err error) {
 	text := []byte(e.args[0])
 	if e.args[0] == "-" {
-		if text, err = io.ReadAll(io.LimitReader(os.Stdin, maxJoinTokenSize)); err != nil {
+		text, err = io.ReadAll(io.LimitReader(os.Stdin, maxJoinTokenSize))
+		if err != nil {
 			return fmt.Errorf("read the join token: %w", err)
 		}
 	}
@@ -104,14 +109,14 @@ func printJoinToken(ctx context.Context, e *commandInvocation) error {
 	if cfg.Cluster == nil {
 		return errors.New(`this node is not in a cluster; "weir cluster init" creates one`)
 	}
-	members, err := e.client.Members(ctx)
+	nodes, err := members.ListEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return err
 	}
 	var seeds []string
-	for i := range members {
-		if members[i].Alive {
-			seeds = append(seeds, members[i].Addr)
+	for i := range nodes {
+		if nodes[i].Alive {
+			seeds = append(seeds, nodes[i].Addr)
 		}
 	}
 	token, err := setup.TokenFromConfig(cfg, seeds)
@@ -129,7 +134,8 @@ func (f *nginxFlags) configOptions() config.Options {
 func (e *commandInvocation) planSetup(token *setup.Token) (plan *setup.PendingFileChanges, err error) {
 	node := e.opts.setup.node
 	if node.DataDir != "" {
-		if node.DataDir, err = filepath.Abs(node.DataDir); err != nil {
+		node.DataDir, err = filepath.Abs(node.DataDir)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -142,15 +148,16 @@ func (e *commandInvocation) planSetup(token *setup.Token) (plan *setup.PendingFi
 func (e *commandInvocation) applySetup(ctx context.Context, plan *setup.PendingFileChanges) (setupResult, error) {
 	c := plan.Config.Cluster
 	result := setupResult{Cluster: c.Name, Node: c.Node, Address: plan.Listen.String()}
-	_, err := e.client.Status(ctx)
+	_, err := monitor.StatusEndpoint.Call(ctx, e.client, nil)
 	stopped := errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)
-	if result.Running = !stopped; err != nil && !stopped {
+	result.Running = !stopped
+	if err != nil && !stopped {
 		return result, err
 	}
 	if err := plan.Apply(); err != nil || !result.Running {
 		return result, err
 	}
-	if _, err := e.client.Upgrade(ctx, admin.UpgradeOptions{Watch: "1s"}); err != nil {
+	if _, err := lifecycle.UpgradeEndpoint.Send(ctx, e.client, nil, lifecycle.UpgradeOptions{Watch: "1s"}); err != nil {
 		return result, errors.Join(fmt.Errorf("nothing was changed, because weir could not restart as a cluster node: %w", err), plan.Revert())
 	}
 	return result, awaitMembership(ctx, &control.Client{SocketPath: control.SocketPath(plan.Config.Data)})
@@ -159,7 +166,7 @@ func (e *commandInvocation) applySetup(ctx context.Context, plan *setup.PendingF
 // awaitMembership waits until the node has a role in Raft and accepts clients.
 func awaitMembership(ctx context.Context, c *control.Client) error {
 	for {
-		s, err := c.Status(ctx)
+		s, err := monitor.StatusEndpoint.Call(ctx, c, nil)
 		if err == nil && s.Cluster != nil && s.Cluster.ID != "" && s.Cluster.Quorum && s.Cluster.Role != admin.RoleNone && s.PortsClosed == "" {
 			return nil
 		}

@@ -58,15 +58,20 @@ func commandForSignal(sig syscall.Signal) node.Command {
 	case syscall.SIGINT:
 		name = "SIGINT"
 	case syscall.SIGQUIT:
-		name, o.Kind = "SIGQUIT", node.Quit
+		name = "SIGQUIT"
+		o.Kind = node.Quit
 	case syscall.SIGHUP:
-		name, o.Kind = "SIGHUP", node.Reload
+		name = "SIGHUP"
+		o.Kind = node.Reload
 	case syscall.SIGUSR1:
-		name, o.Kind = "SIGUSR1", node.ReopenLogs
+		name = "SIGUSR1"
+		o.Kind = node.ReopenLogs
 	case syscall.SIGUSR2:
-		name, o.Kind = "SIGUSR2", node.Upgrade
+		name = "SIGUSR2"
+		o.Kind = node.Upgrade
 	case syscall.SIGWINCH:
-		name, o.Kind = "SIGWINCH", node.StopAccepting
+		name = "SIGWINCH"
+		o.Kind = node.StopAccepting
 	}
 	o.Cause = fmt.Sprintf("signal %d (%s) received", int(sig), name)
 	return o

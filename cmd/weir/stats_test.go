@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/lb/stats"
-	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // sendFailingRequests sends requests that fail before a location is selected, in an upstream, and after internal
@@ -76,7 +76,8 @@ func TestStatsEqualAccessLog(t *testing.T) {
 	if stderr := <-result; !strings.Contains(stderr, "keeps serving") {
 		t.Fatalf("no rollback: %q", stderr)
 	}
-	clients, replaced := startTraffic(t, s.address, 1), []int{pid}
+	clients := startTraffic(t, s.address, 1)
+	replaced := []int{pid}
 	for range 2 {
 		replaced = append(replaced, s.servingPID())
 		if stderr, code := s.upgrade("--watch", "100ms"); code != 0 {
@@ -90,7 +91,7 @@ func TestStatsEqualAccessLog(t *testing.T) {
 	}
 
 	var logged, counted [6]uint64
-	var node admin.NodeActivity
+	var node monitor.NodeActivity
 	defer func() { t.Logf("by status class: logged %v, counted %v", logged, counted) }()
 	s.eventually("counts that equal the access log", func() bool {
 		logged = [6]uint64{}
@@ -98,7 +99,7 @@ func TestStatsEqualAccessLog(t *testing.T) {
 			n, _ := strconv.Atoi(status)
 			logged[n/100]++
 		}
-		a, err := (&control.Client{SocketPath: s.dir + "/weir.control.sock"}).TrafficCounters(t.Context())
+		a, err := controltest.NewClient(s.dir + "/weir.control.sock").TrafficCounters(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,11 +115,11 @@ func TestStatsEqualAccessLog(t *testing.T) {
 		t.Errorf("got requests %v, want the same for servers, locations and the total", sums)
 	}
 	var clientErrors uint64
-	for _, row := range admin.NewRankings(node.Top, admin.MaxTopListLen).ClientsByErrors {
+	for _, row := range monitor.NewRankings(node.Top, monitor.MaxTopListLen).ClientsByErrors {
 		clientErrors += row.Errors
 	}
 	out, err := exec.CommandContext(t.Context(), weirPath(t), "requests", "--json", "--limit", "1000", "-c", s.conf).Output()
-	var r admin.TraceList
+	var r monitor.TraceList
 	if err != nil || json.Unmarshal(out, &r) != nil || strings.Contains(string(out), "secret") {
 		t.Fatalf("weir requests: %v: %s", err, out)
 	}

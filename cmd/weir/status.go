@@ -11,57 +11,53 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // errUnhealthy means that `weir status` has found and printed problems.
 var errUnhealthy = errors.New("weir status found problems")
 
-// statusProblem is a problem in the JSON output of `weir status`. Its text field includes the problem's cause.
-type statusProblem struct {
-	admin.Problem
-	Of string `json:"of"` // duplicates Problem.Component under the JSON name "of", for compatibility
-}
-
-// statusReport is the output of `weir status`.
+// statusReport is the output of `weir status`, with what only its text form shows.
 type statusReport struct {
-	admin.Status
-	Healthy  bool           `json:"well"`
-	Severity admin.Severity `json:"severity"`
-	admin.Coverage
-	Problems  []statusProblem  `json:"troubles"`
-	Notices   []admin.Problem  `json:"notices"`
-	Overrides []admin.Override `json:"overrides,omitempty"`
-	members   []admin.Node     // nil without a cluster
-	upstreams []admin.Upstream
+	monitor.StatusReport
+	members   []members.Member // nil without a cluster
+	upstreams []servers.Upstream
 }
 
 // fetchStatusReport queries the running weir and builds a status report.
 func fetchStatusReport(ctx context.Context, c *control.Client) (r statusReport, err error) {
-	if r.Status, err = c.Status(ctx); err != nil {
+	r.Status, err = monitor.StatusEndpoint.Call(ctx, c, nil)
+	if err != nil {
 		return r, err
 	}
 	if r.Cluster != nil {
-		if r.members, err = c.Members(ctx); err != nil {
+		r.members, err = members.ListEndpoint.Call(ctx, c, nil)
+		if err != nil {
 			return r, err
 		}
 	}
-	if r.upstreams, err = c.Upstreams(ctx); err != nil {
+	r.upstreams, err = servers.ListEndpoint.Call(ctx, c, nil)
+	if err != nil {
 		return r, err
 	}
-	h, err := c.Health(ctx)
+	h, err := monitor.HealthEndpoint.Call(ctx, c, nil)
 	if control.IsUnsupported(err) {
-		h, err = admin.HealthFromStatus(time.Now(), r.Status, r.members, r.upstreams), nil
+		h = monitor.HealthFromStatus(time.Now(), r.Status, r.members, r.upstreams)
+		err = nil
 	}
 	r.setHealth(h)
 	return r, err
 }
 
-func (r *statusReport) setHealth(h admin.Health) {
-	r.Healthy, r.Severity, r.Coverage, r.Problems, r.Notices = h.Healthy, h.Severity, h.Coverage, []statusProblem{}, h.Notices
-	for _, p := range h.Problems {
-		p.Text = p.Description()
-		r.Problems = append(r.Problems, statusProblem{p, p.Component})
-	}
+func (r *statusReport) setHealth(h monitor.Health) {
+	r.Healthy = h.Healthy
+	r.Severity = h.Severity
+	r.Coverage = h.Coverage
+	r.Problems = h.Problems
+	r.Notices = h.Notices
 }
 
 func showStatus(ctx context.Context, e *commandInvocation) error {
@@ -69,12 +65,13 @@ func showStatus(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	if r.Overrides, err = fetchOverrides(ctx, e.client, ""); err != nil {
+	r.Overrides, err = fetchOverrides(ctx, e.client, "")
+	if err != nil {
 		return err
 	}
-	err = e.printResult(r, func(w io.Writer) {
+	err = e.printResult(r.StatusReport, func(w io.Writer) {
 		r.write(w)
-		writeOverrides(w, admin.DescribeOverrides(r.Overrides))
+		writeOverrides(w, servers.DescribeOverrides(r.Overrides))
 	})
 	if err == nil && !r.Healthy {
 		return errUnhealthy
@@ -102,7 +99,7 @@ func (r *statusReport) write(w io.Writer) {
 		fmt.Fprintln(w, escapeUnprintable("incomplete: no report from node "+m.Node+" ("+m.Reason+")"))
 	}
 	for _, p := range r.Notices {
-		if p.Kind != admin.KindRuntimeOverride { // runtime overrides of the configuration are printed in their own section
+		if p.Kind != servers.KindRuntimeOverride { // runtime overrides of the configuration are printed in their own section
 			fmt.Fprintln(w, escapeUnprintable("notice: "+p.Description()))
 		}
 	}
@@ -115,6 +112,7 @@ func (r *statusReport) writeProblems(w io.Writer) {
 	var actions []string
 	t.addRow("SINCE", "COMPONENT", "PROBLEM", "SEVERITY")
 	for _, p := range r.Problems[:min(maxProblemsListed, len(r.Problems))] {
+		p.Text = p.Description()
 		since := "-"
 		if !p.Since.IsZero() {
 			since = p.Since.Local().Format(time.DateTime)
@@ -122,13 +120,14 @@ func (r *statusReport) writeProblems(w io.Writer) {
 		if p.Component != "node" && len(p.Nodes) > 0 && len(p.Nodes) < len(r.Nodes) {
 			p.Text += " (seen by " + strings.Join(p.Nodes, ", ") + ")"
 		}
-		if t.addRow(since, p.Component, p.Text, string(p.Severity)); !slices.Contains(actions, p.Action) {
+		t.addRow(since, p.Component, p.Text, string(p.Severity))
+		if !slices.Contains(actions, p.Action) {
 			actions = append(actions, p.Action)
 		}
 	}
 	t.write(w)
 	if more := len(r.Problems) - maxProblemsListed; more > 0 {
-		fmt.Fprintf(w, "and %d more; use --json to list all\n", more)
+		fmt.Fprintf(w, "and %d more; use -o json to list all\n", more)
 	}
 	fmt.Fprintln(w, "suggested actions:")
 	for _, action := range actions {
@@ -145,7 +144,7 @@ func (r *statusReport) nodeLabel() string {
 	return fmt.Sprintf("weir %s, node %s (%s) of cluster %s", r.Version, node, r.Cluster.Role, r.Cluster.Name)
 }
 
-func healthText(problems []statusProblem) string {
+func healthText(problems []admin.Problem) string {
 	switch len(problems) {
 	case 0:
 		return "healthy"
@@ -169,7 +168,8 @@ func (r *statusReport) summary() string {
 	for _, u := range r.upstreams {
 		for _, s := range u.Servers {
 			for _, p := range s.Peers {
-				if peers++; p.State == "up" {
+				peers++
+				if p.State == "up" {
 					up++
 				}
 			}
@@ -177,7 +177,7 @@ func (r *statusReport) summary() string {
 	}
 	parts = append(parts, fmt.Sprintf("upstreams: %d, servers up: %d of %d", len(r.upstreams), up, peers))
 	if len(r.Certificates) > 0 {
-		next := slices.MinFunc(r.Certificates, func(a, b admin.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		next := slices.MinFunc(r.Certificates, func(a, b certs.Info) int { return a.NotAfter.Compare(b.NotAfter) })
 		parts = append(parts, fmt.Sprintf("certificates: %d, next expiry %s", len(r.Certificates), next.NotAfter.Local().Format(time.DateOnly)))
 	}
 	return strings.Join(parts, "; ")

@@ -95,7 +95,8 @@ func TestLogToSocket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		logger, out := os.NewFile(uintptr(fds[0]), "journal"), os.NewFile(uintptr(fds[1]), "stdout")
+		logger := os.NewFile(uintptr(fds[0]), "journal")
+		out := os.NewFile(uintptr(fds[1]), "stdout")
 		defer logger.Close()
 		defer out.Close()
 		s := newInstance(t)

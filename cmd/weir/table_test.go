@@ -6,21 +6,25 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 func TestReasonText(t *testing.T) {
 	t.Parallel()
 	since := time.Date(2026, 12, 18, 14, 3, 7, 0, time.Local)
-	drain := &admin.AdminStateInfo{Kind: "drain", Actor: "root", Reason: "new disk", Since: since.Add(time.Hour)}
+	drain := &servers.AdminStateInfo{State: "drain", Actor: "root", Reason: "new disk", Since: since.Add(time.Hour)}
 	for _, c := range []struct {
-		state *admin.AdminStateInfo
-		peer  admin.Peer
+		state *servers.AdminStateInfo
+		peer  servers.Peer
 		want  string
 	}{
-		{nil, admin.Peer{}, "- -"},
-		{nil, admin.Peer{Since: since.UTC(), Reason: "status 503"}, "2026-12-18 14:03:07 status 503"},
-		{drain, admin.Peer{}, "2026-12-18 15:03:07 drain by root: new disk"},
-		{drain, admin.Peer{Since: since, Reason: "status 503"}, "2026-12-18 14:03:07 status 503; drain by root: new disk"},
+		{nil, servers.Peer{}, "- -"},
+		{nil, servers.Peer{Since: since.UTC(), Reason: "status 503"}, "2026-12-18 14:03:07 status 503"},
+		{drain, servers.Peer{}, "2026-12-18 15:03:07 drain by root: new disk"},
+		{drain, servers.Peer{Since: since, Reason: "status 503"}, "2026-12-18 14:03:07 status 503; drain by root: new disk"},
 	} {
 		if got := stateChangeTimeText(c.state, c.peer.Since) + " " + peerStateReasonText(c.state, c.peer.Reason); got != c.want {
 			t.Errorf("%q, want %q", got, c.want)
@@ -33,22 +37,47 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 	t.Parallel()
 	bad := "\x1b[31m\u009bK\n\x7f\u202e\xff"
 	var out strings.Builder
-	order := &admin.AdminStateInfo{Kind: bad, Actor: bad, Reason: bad}
-	writeUpstreams(&out, []admin.Upstream{
-		{Name: bad, Servers: []admin.Server{{Server: bad, Source: bad, AdminState: order, Parameters: admin.Parameters{Route: &bad}, Peers: []admin.Peer{{Addr: bad, State: bad, Reason: bad, Since: time.Unix(0, 0)}}}}},
+	order := &servers.AdminStateInfo{State: bad, Actor: bad, Reason: bad}
+	writeUpstreams(&out, []servers.Upstream{
+		{
+			Name: bad,
+			Servers: []servers.Server{
+				{
+					Server:     bad,
+					Source:     bad,
+					AdminState: order,
+					Parameters: servers.Parameters{Route: &bad},
+					Peers:      []servers.Peer{{Addr: bad, State: bad, Reason: bad, Since: time.Unix(0, 0)}},
+				},
+			},
+		},
 		{Name: bad, Changeable: true},
 	})
-	writeMembers(&out, []admin.Node{{NodeName: admin.NodeName{Name: bad, ID: bad}, Addr: bad, Role: bad, Alive: true}}, time.Unix(0, 0))
+	writeMembers(&out, []members.Member{{Node: admin.Node{NodeName: admin.NodeName{Name: bad, ID: bad}, Addr: bad, Role: bad, Alive: true}}}, time.Unix(0, 0))
 	name := admin.NodeName{Name: bad}
-	writeClusterStatus(&out, &admin.Status{Node: bad, ID: bad, Version: bad, DataDir: bad, RaftStopped: bad, Cluster: &admin.ClusterStatus{
+	writeClusterStatus(&out, &monitor.Status{Node: bad, ID: bad, Version: bad, DataDir: bad, RaftStopped: bad, Cluster: &monitor.ClusterStatus{
 		Name: bad, ID: bad, Role: bad, Leader: &name, Unreachable: []admin.NodeName{name}, ConfigDiffs: []string{bad}, Outdated: []admin.NodeName{name}}})
-	now := topSample{statusReport: statusReport{Status: admin.Status{Node: bad, ID: bad, Version: bad, Cluster: &admin.ClusterStatus{Name: bad, Role: bad, Leader: &name, OutOfSync: []string{bad}},
-		Certificates: []admin.Certificate{{File: bad, Names: []string{bad}}}},
-		members:   []admin.Node{{NodeName: name}},
-		upstreams: []admin.Upstream{{Name: bad, Servers: []admin.Server{{Server: bad, Peers: []admin.Peer{{Addr: bad, State: "unhealthy", Reason: bad}}}, {Server: bad}}}}}}
-	now.setHealth(admin.HealthFromStatus(time.Now(), now.Status, now.members, now.upstreams))
+	now := statusReport{
+		StatusReport: monitor.StatusReport{
+			Status: monitor.Status{
+				Node:         bad,
+				ID:           bad,
+				Version:      bad,
+				Cluster:      &monitor.ClusterStatus{Name: bad, Role: bad, Leader: &name, OutOfSync: []string{bad}},
+				Certificates: []certs.Info{{File: bad, Names: []string{bad}}},
+			},
+		},
+		members: []members.Member{{Node: admin.Node{NodeName: name}}},
+		upstreams: []servers.Upstream{
+			{
+				Name:    bad,
+				Servers: []servers.Server{{Server: bad, Peers: []servers.Peer{{Addr: bad, State: "unhealthy", Reason: bad}}}, {Server: bad}},
+			},
+		},
+	}
+	now.setHealth(monitor.HealthFromStatus(time.Now(), now.Status, now.members, now.upstreams))
 	now.write(&out)
-	f := ratesBetweenSamples(&topSample{}, &now)
+	f := ratesBetweenSamples(&monitor.Snapshot{}, new(now.snapshot(time.Time{})))
 	out.WriteString(strings.Join(append(f.headerLines(), f.upstreamTable(0)...), "\n") + "\n")
 	e := &commandInvocation{out: &out}
 	e.reportError(&admin.Error{Code: admin.OutcomeUnknown, Text: bad, Known: []string{bad}, RequestID: "1"}, &out)
@@ -56,7 +85,8 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(out.String()) {
-		if line = strings.TrimSuffix(line, "\n"); line != escapeUnprintable(line) {
+		line = strings.TrimSuffix(line, "\n")
+		if line != escapeUnprintable(line) {
 			t.Errorf("%q", line)
 		}
 	}

@@ -12,41 +12,50 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // topRefreshInterval is the refresh interval of `weir top`.
 const topRefreshInterval = time.Second
 
-// topSample is a status report and the counters of all nodes, with their time.
-type topSample struct {
-	takenAt  time.Time
-	activity admin.ClusterActivity
-	statusReport
-}
-
-func takeTopSample(ctx context.Context, c *control.Client) (m topSample, err error) {
+func takeTopSample(ctx context.Context, c *control.Client) (monitor.Snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if m.statusReport, err = fetchStatusReport(ctx, c); err != nil {
-		return m, err
+	r, err := fetchStatusReport(ctx, c)
+	if err != nil {
+		return monitor.Snapshot{}, err
 	}
-	m.takenAt = time.Now()                                                    // take the time first, because unresponsive nodes may delay the Activity query below
-	if m.activity, err = c.TrafficCounters(ctx); control.IsUnsupported(err) { // an older weir lacks this query; show only the local node
-		m.activity.Nodes, m.activity.ByNode, err = []string{"this node"}, []admin.NodeActivity{admin.NewNodeActivity(m.Traffic, m.upstreams)}, nil
+	s := r.snapshot(time.Now()) // take the time first, because unresponsive nodes may delay the query below
+	s.Activity, err = monitor.ActivityEndpoint.Call(ctx, c, nil)
+	if control.IsUnsupported(err) { // an older weir lacks this query; show only the local node
+		s.Activity.Nodes = []string{"this node"}
+		s.Activity.ByNode = []monitor.NodeActivity{monitor.NewNodeActivity(r.Traffic, r.upstreams)}
+		return s, nil
 	}
-	return m, err
+	return s, err
 }
 
-// runTop implements `weir top`. Without a terminal, or with --json, it prints the rates of one second and exits.
+// snapshot returns the snapshot of r, without counters.
+func (r *statusReport) snapshot(at time.Time) monitor.Snapshot {
+	return monitor.Snapshot{Time: at, Label: r.nodeLabel(), Problems: r.Problems, Upstreams: r.upstreams}
+}
+
+// topStats formats the rates that `weir top` shows.
+type topStats struct{ monitor.Rates }
+
+func ratesBetweenSamples(before, now *monitor.Snapshot) topStats {
+	return topStats{monitor.RatesBetween(before, now)}
+}
+
+// runTop implements `weir top`. Without a terminal, or with JSON output, it prints the rates of one second and exits.
 func runTop(ctx context.Context, e *commandInvocation) error {
 	before, err := takeTopSample(ctx, e.client)
 	if err != nil {
 		return err
 	}
 	screen, isFile := e.out.(*os.File)
-	if isFile && !e.opts.jsonOutput && term.IsTerminal(int(screen.Fd())) {
+	if isFile && !e.opts.printsJSON() && term.IsTerminal(int(screen.Fd())) {
 		return runInteractiveTop(context.WithoutCancel(ctx), e.client, screen, before)
 	}
 	if !sleepContext(ctx, topRefreshInterval) {
@@ -57,13 +66,13 @@ func runTop(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	f := ratesBetweenSamples(&before, &now)
-	return e.printResult(f, func(w io.Writer) {
+	return e.printResult(f.Rates, func(w io.Writer) {
 		_, _ = io.WriteString(w, strings.Join(f.nonInteractiveLines(), "\n")+"\n") // a broken pipe cannot be reported
 	})
 }
 
 // runInteractiveTop redraws the screen until a key or signal ends it, then restores the terminal.
-func runInteractiveTop(ctx context.Context, c *control.Client, screen *os.File, before topSample) error {
+func runInteractiveTop(ctx context.Context, c *control.Client, screen *os.File, before monitor.Snapshot) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer stop()
 	keys := make(chan string)
@@ -106,8 +115,10 @@ func runInteractiveTop(ctx context.Context, c *control.Client, screen *os.File, 
 			}
 		case <-tick.C:
 			now, err := takeTopSample(ctx, c)
-			if v.refreshErr = err; err == nil {
-				v.stats, before = ratesBetweenSamples(&before, &now), now
+			v.refreshErr = err
+			if err == nil {
+				v.stats = ratesBetweenSamples(&before, &now)
+				before = now
 			}
 		}
 	}
@@ -161,7 +172,8 @@ func (v *topView) handleKey(key string) bool {
 	case "\x1b[H", "\x1b[1~", "g":
 		v.scrollOffset = 0
 	case "1", "2", "3", "4", "5":
-		v.selectedTab, v.scrollOffset = int(key[0]-'1'), 0
+		v.selectedTab = int(key[0] - '1')
+		v.scrollOffset = 0
 	}
 	return true
 }
@@ -198,7 +210,8 @@ func fitTablesToHeight(height int, tables ...[]string) [][]string {
 	for {
 		total, longest := 0, 0
 		for i, t := range tables {
-			if total += len(t); len(t) >= len(tables[longest]) {
+			total += len(t)
+			if len(t) >= len(tables[longest]) {
 				longest = i
 			}
 		}
@@ -211,7 +224,8 @@ func fitTablesToHeight(height int, tables ...[]string) [][]string {
 
 // draw overwrites the previous lines in place, to avoid flicker.
 func (v *topView) draw(w *bufio.Writer, width, height int) error {
-	lines, inverse := v.stats.headerLines(), map[int]bool{height - 1: true}
+	lines := v.stats.headerLines()
+	inverse := map[int]bool{height - 1: true}
 	if v.refreshErr != nil {
 		lines = []string{escapeUnprintable(v.refreshErr.Error()), ""}
 	}

@@ -12,23 +12,27 @@ import (
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // twoSamples returns samples one second apart, of two nodes with equal traffic and an upstream with 30 servers.
-func twoSamples() (before, now topSample) {
+func twoSamples() (before, now monitor.Snapshot) {
 	at := time.Date(2026, 12, 18, 14, 3, 7, 0, time.Local)
-	make := func(n uint64) topSample {
-		servers := []admin.Server{{ID: "1", Peers: []admin.Peer{
+	make := func(n uint64) monitor.Snapshot {
+		list := []servers.Server{{ID: "1", Peers: []servers.Peer{
 			{Addr: "10.0.1.1:80", State: "up", Requests: 1000 * n, Responses: 1000 * n, ResponseMS: int64(12500 * n), Active: 2},
 			{Addr: "10.0.1.2:80", State: "unhealthy", Reason: "status 503", Requests: 5, Errors: 3 * n, Since: at},
 		}}}
 		for range 28 {
-			servers = append(servers, admin.Server{ID: "2", Peers: []admin.Peer{{Addr: "a-server-with-quite-a-long-name.example.com:8080", State: "up"}}})
+			list = append(list, servers.Server{ID: "2", Peers: []servers.Peer{{Addr: "a-server-with-quite-a-long-name.example.com:8080", State: "up"}}})
 		}
-		m := topSample{takenAt: at.Add(time.Duration(n) * time.Second), statusReport: statusReport{upstreams: []admin.Upstream{{Name: "app", Queued: 4, Servers: servers}}}}
-		m.Version, m.Traffic = "0.1", admin.TrafficStatus{Accepted: int64(7 * n), Active: 40, Idle: 30, Requests: int64(123456 * n), InFlight: 10}
-		m.setHealth(admin.HealthFromStatus(m.takenAt, m.Status, nil, m.upstreams))
-		node := admin.NewNodeActivity(m.Traffic, m.upstreams)
+		takenAt := at.Add(time.Duration(n) * time.Second)
+		m := statusReport{upstreams: []servers.Upstream{{Name: "app", Queued: 4, Servers: list}}}
+		m.Version = "0.1"
+		m.Traffic = monitor.TrafficStatus{Accepted: int64(7 * n), Active: 40, Idle: 30, Requests: int64(123456 * n), InFlight: 10}
+		m.setHealth(monitor.HealthFromStatus(takenAt, m.Status, nil, m.upstreams))
+		node := monitor.NewNodeActivity(m.Traffic, m.upstreams)
 		counts := stats.Counts{Classes: [6]uint64{2: 990 * n, 5: 10 * n}, FailedAttempts: 3 * n}
 		counts.Latency.Record(400*time.Microsecond, 900*n)
 		counts.Latency.Record(20*time.Millisecond, 100*n)
@@ -42,9 +46,11 @@ func twoSamples() (before, now topSample) {
 			{TopKey: stats.TopKey{Client: "203.0.113.7"}, Requests: 900}, {TopKey: stats.TopKey{Client: "203.0.113.8"}, Requests: 9, Errors: 9},
 			{TopKey: stats.TopKey{Server: "example.com:443", Path: "/api/\x1b[2J"}, Requests: 70, Errors: 1},
 		}
-		m.activity.Nodes, m.activity.ByNode = []string{"lb1", "lb2"}, []admin.NodeActivity{node, node}
-		m.activity.Missing = []admin.MissingNode{{Node: "lb3", Reason: admin.ReasonUnreachable}}
-		return m
+		s := m.snapshot(takenAt)
+		s.Activity.Nodes = []string{"lb1", "lb2"}
+		s.Activity.ByNode = []monitor.NodeActivity{node, node}
+		s.Activity.Missing = []admin.MissingNode{{Node: "lb3", Reason: admin.ReasonUnreachable}}
+		return s
 	}
 	return make(1), make(2)
 }
@@ -76,7 +82,8 @@ func TestTop(t *testing.T) {
 		}
 		return plain + "\n"
 	}
-	out := draw() + "\n" + draw("2") + "\n" + draw("4") + "\n" + draw("5") + "\n" + draw("3", "\x1b[B", "j", "\x1b[A") + "\n" + draw(" ", " ", " ", " ", " ", " ", " ")
+	out := draw() + "\n" + draw("2") + "\n" + draw("4") + "\n" + draw("5") + "\n" +
+		draw("3", "\x1b[B", "j", "\x1b[A") + "\n" + draw(" ", " ", " ", " ", " ", " ", " ")
 	golden.Compare(t, "testdata/top.txt", out)
 	if v.handleKey("q") {
 		t.Error("q does not quit")
@@ -96,7 +103,7 @@ func TestCounterReset(t *testing.T) {
 func TestTopIgnoresCountersOfJoiningNode(t *testing.T) {
 	t.Parallel()
 	before, now := twoSamples()
-	before.activity.Nodes = before.activity.Nodes[:1]
+	before.Activity.Nodes = before.Activity.Nodes[:1]
 	if f := ratesBetweenSamples(&before, &now); f.Requests != 123456 || f.Routes[0].Requests != 1000 || f.Upstreams[0].Servers[0].Requests != 1000 {
 		t.Errorf("got %+v, want the rates of one node", f)
 	}

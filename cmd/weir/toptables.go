@@ -9,20 +9,22 @@ import (
 
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // headerLines returns the summary that precedes the tables.
 func (f *topStats) headerLines() []string {
 	health := healthText(f.Problems)
 	if len(f.Problems) > 0 {
-		health += ": " + f.Problems[0].Text
+		health += ": " + f.Problems[0].Description()
 	}
 	lines := []string{
 		escapeUnprintable(f.Node) + "  " + f.Time.Format(time.TimeOnly),
 		escapeUnprintable(health),
-		fmt.Sprintf("%s requests/s, %d in flight; %d connections, %d idle, %s new/s", formatCompactNumber(f.Requests), f.InFlight, f.Open, f.Idle, formatCompactNumber(f.Connections)),
+		fmt.Sprintf("%s requests/s, %d in flight; %d connections, %d idle, %s new/s",
+			formatCompactNumber(f.Requests), f.InFlight, f.Open, f.Idle, formatCompactNumber(f.Connections)),
 	}
-	if i := slices.IndexFunc(f.Routes, func(r routeRates) bool { return r.Key == stats.Key{Kind: stats.Total, Protocol: "http"} }); i >= 0 {
+	if i := slices.IndexFunc(f.Routes, func(r monitor.RouteRates) bool { return r.Key == stats.Key{Kind: stats.Total, Protocol: "http"} }); i >= 0 {
 		r := &f.Routes[i]
 		lines = append(lines, fmt.Sprintf("%s 5xx/s, %s failed attempts/s; latency in ms: p50 %s, p95 %s, p99 %s",
 			formatCompactNumber(r.Errors), formatCompactNumber(r.FailedAttempts), formatLatency(r.P50), formatLatency(r.P95), formatLatency(r.P99)))
@@ -64,7 +66,8 @@ func (f *topStats) nonInteractiveLines() []string {
 func formatRows(format string, columns int, rows [][]any) (lines []string) {
 	names := max(columns, 80) - len(fmt.Sprintf(format, rows[0][1:]...))
 	for _, row := range rows {
-		if row[0] = escapeUnprintable(row[0].(string)); columns == 0 {
+		row[0] = escapeUnprintable(row[0].(string))
+		if columns == 0 {
 			names = max(names, utf8.RuneCountInString(row[0].(string)))
 		}
 	}
@@ -84,7 +87,10 @@ func (f *topStats) routeTable(columns int) []string {
 		} else if r.Kind != stats.Location {
 			continue
 		}
-		rows = append(rows, []any{name, formatCompactNumber(r.Requests), formatCompactNumber(r.Errors), formatLatency(r.P50), formatLatency(r.P95), formatLatency(r.P99)})
+		rows = append(rows, []any{
+			name, formatCompactNumber(r.Requests), formatCompactNumber(r.Errors),
+			formatLatency(r.P50), formatLatency(r.P95), formatLatency(r.P99),
+		})
 	}
 	return formatRows(" %7s %7s %6s %6s %6s", columns, rows)
 }
@@ -92,17 +98,21 @@ func (f *topStats) routeTable(columns int) []string {
 // upstreamTable has a line for each upstream, followed by one for each of its peers.
 func (f *topStats) upstreamTable(columns int) []string {
 	rows := [][]any{{"UPSTREAM", "STATE", "REQ/S", "ERR/S", "MS", "ACTIVE", "P99"}}
-	row := func(name, state string, r *peerRates, p99 string) {
+	row := func(name, state string, r *monitor.PeerRates, p99 string) {
 		ms := "-"
-		if r.latencySampleCount > 0 {
-			ms = formatCompactNumber(r.meanLatency())
+		if r.LatencySamples > 0 {
+			ms = formatCompactNumber(r.MeanLatency())
 		}
-		rows = append(rows, []any{name, escapeUnprintable(state), formatCompactNumber(r.Requests), formatCompactNumber(r.Errors), ms, fmt.Sprint(r.Active), p99})
+		rows = append(rows, []any{
+			name, escapeUnprintable(state), formatCompactNumber(r.Requests), formatCompactNumber(r.Errors), ms, fmt.Sprint(r.Active), p99,
+		})
 	}
 	for _, g := range f.Upstreams {
-		all, up := peerRates{}, 0
+		all := monitor.PeerRates{}
+		up := 0
 		for i := range g.Servers {
-			if all.add(&g.Servers[i]); g.Servers[i].State == "up" {
+			all.Add(&g.Servers[i])
+			if g.Servers[i].State == "up" {
 				up++
 			}
 		}

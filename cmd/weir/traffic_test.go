@@ -93,7 +93,8 @@ func (c *traffic) runKeepaliveClient(pause time.Duration) {
 	for c.isRunning() {
 		var err error
 		if conn == nil {
-			if conn, err = net.Dial("tcp", c.address); err != nil {
+			conn, err = net.Dial("tcp", c.address)
+			if err != nil {
 				c.count("new keepalive connection", err)
 				continue
 			}

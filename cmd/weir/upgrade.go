@@ -13,7 +13,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/node"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 
 // upgradeOptions returns the options of `weir upgrade`.
@@ -24,18 +24,19 @@ func runUpgrade(ctx context.Context, e *commandInvocation) error {
 	binary := e.opts.upgradeBinary
 	if binary != "" {
 		var err error
-		if binary, err = filepath.Abs(binary); err != nil {
+		binary, err = filepath.Abs(binary)
+		if err != nil {
 			return err
 		}
 	}
-	request := admin.UpgradeOptions{Binary: binary, Timeout: e.opts.upgradeStartTimeout, Watch: e.opts.rollbackWindow}
+	request := lifecycle.UpgradeOptions{Binary: binary, Timeout: e.opts.upgradeStartTimeout, Watch: e.opts.rollbackWindow}
 	within, watch, err := request.Durations()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within+watch+commandTimeout)
 	defer cancel()
-	done, err := e.client.Upgrade(ctx, request)
+	done, err := lifecycle.UpgradeEndpoint.Send(ctx, e.client, nil, request)
 	if err != nil {
 		return err
 	}
@@ -56,7 +57,9 @@ func newProcessCommand(binary string, args, environment []string, service bool) 
 	cmd.Env = append(slices.DeleteFunc(slices.Clone(environment), func(variable string) bool {
 		return strings.HasPrefix(variable, "LISTEN_") // drop systemd's socket activation variables, which are valid only for this process
 	}), roleEnvVar+"="+roleUpgradeNewProcess)
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr        // inherit stdout and stderr, because a log may be configured as /dev/stdout
+	// Inherit stdout and stderr, because a log may be configured as /dev/stdout.
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // the new process must outlive this one and the terminal
 	if service {
 		cmd.SysProcAttr.Cloneflags = syscall.CLONE_PARENT
@@ -91,7 +94,8 @@ const listenFDsStart = 3
 
 // systemdSocketFDs returns the listening sockets passed by systemd socket activation.
 func systemdSocketFDs() (fds []int) {
-	pid, count := os.Getenv("LISTEN_PID"), os.Getenv("LISTEN_FDS")
+	pid := os.Getenv("LISTEN_PID")
+	count := os.Getenv("LISTEN_FDS")
 	n, err := strconv.Atoi(count)
 	if pid != strconv.Itoa(os.Getpid()) || err != nil {
 		return nil

@@ -26,7 +26,14 @@ type upgradeInstance struct {
 // upgradeConfigs returns main-context directives for the setups that differ in what is handed over.
 func upgradeConfigs() map[string]string {
 	const cluster = "cluster { name shop; node lb1; listen CLUSTER; join CLUSTER; expect 1; data DIR/data; secret DIR/secret; }"
-	return map[string]string{"plain": "", "data": "data DIR/data;", "user": "user nobody;\ndata DIR/data;", "cluster": cluster, "daemon": "daemon on; user nobody;", "cluster and user": "user nobody; " + cluster}
+	return map[string]string{
+		"plain":            "",
+		"data":             "data DIR/data;",
+		"user":             "user nobody;\ndata DIR/data;",
+		"cluster":          cluster,
+		"daemon":           "daemon on; user nobody;",
+		"cluster and user": "user nobody; " + cluster,
+	}
 }
 
 // skipUnlessAvailable skips a setup that needs root, or that has a data directory and is therefore slow: each process
@@ -76,7 +83,8 @@ func newUpgradeInstance(t *testing.T, main string) *upgradeInstance {
 			t.Fatal("no secret")
 		}
 	}
-	s.write("one", main, "listen "+s.address+"; http2 on; keepalive_requests 10000000; location /echo { proxy_pass http://"+echoServer(t)+"; proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade; }")
+	s.write("one", main, "listen "+s.address+"; http2 on; keepalive_requests 10000000; location /echo { proxy_pass http://"+echoServer(t)+
+		"; proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade; }")
 	if !strings.Contains(main, "daemon") {
 		s.start()
 	} else if stderr, code := s.weir(); code != 0 {
@@ -100,7 +108,7 @@ func (s *upgradeInstance) servingPID() int {
 // exited reports whether a process has exited, even if its parent has not reaped it yet.
 func (s *instance) exited(pid int) bool {
 	status := s.read(fmt.Sprintf("/proc/%d/status", pid))
-	return status == "" || strings.Contains(status, "zombie") && strings.Contains(status, "Threads:\t1\n")
+	return status == "" || (strings.Contains(status, "zombie") && strings.Contains(status, "Threads:\t1\n"))
 }
 
 // stopAll stops the newest process. Old processes exit when their clients are gone.
@@ -303,7 +311,8 @@ func TestStopDuringUpgrade(t *testing.T) {
 			if err := syscall.Mkfifo(pipe, 0o644); err != nil {
 				t.Fatal(err)
 			}
-			writeFile(t, s.conf, strings.Replace(s.read(s.conf), "server {", "server { ssl_certificate "+pipe+"; ssl_certificate_key "+pipe+"; listen "+loopback.FreeAddr(t).String()+" ssl; ", 1))
+			writeFile(t, s.conf, strings.Replace(s.read(s.conf), "server {",
+				"server { ssl_certificate "+pipe+"; ssl_certificate_key "+pipe+"; listen "+loopback.FreeAddr(t).String()+" ssl; ", 1))
 			result := make(chan string)
 			go func() {
 				stderr, _ := s.weir("upgrade")
@@ -404,7 +413,8 @@ func TestUpgradeKeepsAdminState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if response.Body.Close(); response.StatusCode != 503 {
+		response.Body.Close()
+		if response.StatusCode != 503 {
 			t.Errorf("a drained node is %s after an upgrade", response.Status)
 		}
 	}

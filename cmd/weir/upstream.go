@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // upstreamSubcommands returns the subcommands of `weir upstream`.
@@ -31,11 +32,11 @@ func upstreamSubcommands() []subcommand {
 }
 
 func listUpstreams(ctx context.Context, e *commandInvocation) (err error) {
-	list := make([]admin.Upstream, 1)
+	list := make([]servers.Upstream, 1)
 	if len(e.args) == 1 {
-		list[0], err = e.client.Upstream(ctx, e.args[0])
+		list[0], err = servers.GetEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0]})
 	} else {
-		list, err = e.client.Upstreams(ctx)
+		list, err = servers.ListEndpoint.Call(ctx, e.client, nil)
 	}
 	if err != nil {
 		return err
@@ -51,7 +52,7 @@ func listUpstreams(ctx context.Context, e *commandInvocation) (err error) {
 }
 
 // writeUpstreams writes a table with a line for each address.
-func writeUpstreams(w io.Writer, list []admin.Upstream) {
+func writeUpstreams(w io.Writer, list []servers.Upstream) {
 	var t textTable
 	header := []string{"UPSTREAM", "SERVER", "ADDRESS", "STATE", "SINCE", "REASON", "ACTIVE", "REQUESTS", "FAILS", "SOURCE", "PARAMETERS", "LOCALITY"}
 	if !hasLocalities(list) {
@@ -69,12 +70,25 @@ func writeUpstreams(w io.Writer, list []admin.Upstream) {
 		for _, s := range u.Servers {
 			params := strings.TrimSpace(s.Discovery + " " + strings.Join(s.Args(), " "))
 			if len(s.Peers) == 0 {
-				t.addRow(name, s.Server, "(not resolved)", "", stateChangeTimeText(s.AdminState, time.Time{}), peerStateReasonText(s.AdminState, ""), "", "", "", s.Source, params)
+				t.addRow(name, s.Server, "(not resolved)", "", stateChangeTimeText(s.AdminState, time.Time{}),
+					peerStateReasonText(s.AdminState, ""), "", "", "", s.Source, params)
 			}
 			for _, p := range s.Peers {
 				o := cmp.Or(p.AdminState, s.AdminState)
-				row := []string{name, s.Server, p.Addr, peerStateText(&p), stateChangeTimeText(o, p.Since), peerStateReasonText(o, p.Reason), strconv.Itoa(p.Active),
-					strconv.FormatUint(p.Requests, 10), strconv.FormatUint(p.Fails, 10), s.Source, params, p.Locality}
+				row := []string{
+					name,
+					s.Server,
+					p.Addr,
+					peerStateText(&p),
+					stateChangeTimeText(o, p.Since),
+					peerStateReasonText(o, p.Reason),
+					strconv.Itoa(p.Active),
+					strconv.FormatUint(p.Requests, 10),
+					strconv.FormatUint(p.Fails, 10),
+					s.Source,
+					params,
+					p.Locality,
+				}
 				t.addRow(row[:len(header)]...)
 			}
 		}
@@ -88,7 +102,7 @@ func writeUpstreams(w io.Writer, list []admin.Upstream) {
 }
 
 // hasLocalities reports whether any upstream peer in list has a locality (availability zone).
-func hasLocalities(list []admin.Upstream) bool {
+func hasLocalities(list []servers.Upstream) bool {
 	for _, u := range list {
 		for _, s := range u.Servers {
 			for _, p := range s.Peers {
@@ -103,7 +117,7 @@ func hasLocalities(list []admin.Upstream) bool {
 
 // peerStateText returns the state of a peer. If flap damping keeps the peer unhealthy although its health checks may
 // pass, the damping time in seconds follows.
-func peerStateText(p *admin.Peer) string {
+func peerStateText(p *servers.Peer) string {
 	if p.HoldDownSeconds == 0 {
 		return p.State
 	}
@@ -112,7 +126,7 @@ func peerStateText(p *admin.Peer) string {
 
 // stateChangeTimeText returns when a peer entered its state, or else when its admin state was set. It uses local time, like the
 // logs.
-func stateChangeTimeText(o *admin.AdminStateInfo, since time.Time) string {
+func stateChangeTimeText(o *servers.AdminStateInfo, since time.Time) string {
 	if since.IsZero() && o != nil {
 		since = o.Since
 	}
@@ -123,7 +137,7 @@ func stateChangeTimeText(o *admin.AdminStateInfo, since time.Time) string {
 }
 
 // peerStateReasonText describes a peer's failure and its admin state.
-func peerStateReasonText(o *admin.AdminStateInfo, reason string) string {
+func peerStateReasonText(o *servers.AdminStateInfo, reason string) string {
 	var parts []string
 	if reason != "" {
 		parts = append(parts, reason)
@@ -135,8 +149,8 @@ func peerStateReasonText(o *admin.AdminStateInfo, reason string) string {
 }
 
 // adminStateText describes an admin state with its author and reason.
-func adminStateText(o *admin.AdminStateInfo) string {
-	return o.Kind + prefixIfNonEmpty(" by ", o.Actor) + prefixIfNonEmpty(": ", o.Reason)
+func adminStateText(o *servers.AdminStateInfo) string {
+	return o.State + prefixIfNonEmpty(" by ", o.Actor) + prefixIfNonEmpty(": ", o.Reason)
 }
 
 func addServer(ctx context.Context, e *commandInvocation) error {
@@ -145,28 +159,30 @@ func addServer(ctx context.Context, e *commandInvocation) error {
 		return &usageError{err.Error()}
 	}
 	e.client.Reason = e.opts.changeReason
-	o, err := e.client.AddServer(ctx, e.args[0], admin.AddServerRequest{Server: e.args[1], Parameters: p})
+	o, err := servers.AddEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0]}, servers.AddServerRequest{Server: e.args[1], Parameters: p})
 	return e.printChangeResult(o, err, "upstream %s: server %s added", e.args[0], e.args[1])
 }
 
 func setServerParams(ctx context.Context, e *commandInvocation) error {
-	edit := admin.ServerEdit{}
+	edit := servers.ServerEdit{}
 	var words []string
 	for _, word := range e.args[2:] {
 		if kind, ok := strings.CutPrefix(word, "order="); ok {
-			edit.AdminState, edit.Reason = &kind, e.opts.changeReason
+			edit.AdminState = &kind
+			edit.Reason = e.opts.changeReason
 			continue
 		}
 		words = append(words, word)
 	}
 	var err error
-	if edit.Parameters, err = config.ParseParams(words); err != nil {
+	edit.Parameters, err = config.ParseParams(words)
+	if err != nil {
 		return &usageError{err.Error()}
 	}
 	if edit.AdminState == nil {
 		e.client.Reason = e.opts.changeReason
 	}
-	o, err := e.client.EditServer(ctx, e.args[0], e.args[1], edit)
+	o, err := servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, edit)
 	return e.printChangeResult(o, err, "upstream %s: server %s changed", e.args[0], e.args[1])
 }
 
@@ -174,46 +190,51 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 // down` does.
 func adminStateHandler(kind string) func(context.Context, *commandInvocation) error {
 	return func(ctx context.Context, e *commandInvocation) error {
-		o, err := e.client.EditServer(ctx, e.args[0], e.args[1], admin.ServerEdit{AdminState: &kind, Reason: e.opts.changeReason})
+		o, err := servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, servers.ServerEdit{
+			AdminState: &kind,
+			Reason:     e.opts.changeReason,
+		})
 		return e.printChangeResult(o, err, "upstream %s: server %s set to %s", e.args[0], e.args[1], kind)
 	}
 }
 
 func removeServer(ctx context.Context, e *commandInvocation) error {
 	e.client.Reason = e.opts.changeReason
-	o, err := e.client.RemoveServer(ctx, e.args[0], e.args[1])
+	o, err := servers.RemoveEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]})
 	return e.printChangeResult(o, err, "upstream %s: server %s removed", e.args[0], e.args[1])
 }
 
 func showUpstreamHistory(ctx context.Context, e *commandInvocation) error {
-	list, err := e.client.RecentChanges(ctx)
+	list, err := servers.ChangesEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return err
 	}
 	if len(e.args) == 1 {
-		list = slices.DeleteFunc(list, func(c admin.ServerChangeRecord) bool { return c.Upstream != e.args[0] })
+		list = slices.DeleteFunc(list, func(c servers.ServerChangeRecord) bool { return c.Upstream != e.args[0] })
 	}
 	return e.printResult(list, func(w io.Writer) { writeUpstreamHistory(w, list) })
 }
 
 // writeUpstreamHistory writes a line for each change, newest first.
-func writeUpstreamHistory(w io.Writer, list []admin.ServerChangeRecord) {
+func writeUpstreamHistory(w io.Writer, list []servers.ServerChangeRecord) {
 	var t textTable
 	t.addRow("CHANGE", "TIME", "USER", "UPSTREAM", "SERVER", "ACTION", "REASON")
 	for i := range list {
 		c := &list[i]
-		t.addRow(strconv.FormatUint(c.Index, 10), c.Time.Local().Format(time.DateTime), c.Actor+prefixIfNonEmpty(" on ", c.Node), c.Upstream, c.Server, serverChangeText(c), c.Reason)
+		t.addRow(strconv.FormatUint(c.Index, 10), c.Time.Local().Format(time.DateTime),
+			c.Actor+prefixIfNonEmpty(" on ", c.Node), c.Upstream, c.Server, serverChangeText(c), c.Reason)
 	}
 	t.write(w)
 }
 
 // serverChangeText describes a change as its action and the removed (-) and added (+) parameters.
-func serverChangeText(c *admin.ServerChangeRecord) string {
+func serverChangeText(c *servers.ServerChangeRecord) string {
 	text := c.Action
 	if c.Undoes != 0 {
 		text += fmt.Sprintf(" %d", c.Undoes)
 	}
-	before, after := serverSnapshotArgs(c.Before), serverSnapshotArgs(c.After)
+	before := serverSnapshotArgs(c.Before)
+	after := serverSnapshotArgs(c.After)
 	for _, word := range before {
 		if c.After != nil && !slices.Contains(after, word) {
 			text += " -" + word
@@ -227,7 +248,7 @@ func serverChangeText(c *admin.ServerChangeRecord) string {
 	return text
 }
 
-func serverSnapshotArgs(s *admin.ServerSnapshot) []string {
+func serverSnapshotArgs(s *servers.ServerSnapshot) []string {
 	if s == nil {
 		return nil
 	}
@@ -240,6 +261,6 @@ func serverSnapshotArgs(s *admin.ServerSnapshot) []string {
 
 func undoChange(ctx context.Context, e *commandInvocation) error {
 	e.client.Reason = e.opts.changeReason
-	o, err := e.client.Undo(ctx, e.args[0])
+	o, err := servers.UndoEndpoint.Call(ctx, e.client, admin.Params{"index": e.args[0]})
 	return e.printChangeResult(o, err, "change %s undone", e.args[0])
 }

@@ -116,7 +116,8 @@ func checkOwners(t *testing.T, dir string) {
 // watchOwner fails the test if path ever exists with an owner other than the user nobody, until stop is called.
 func watchOwner(t *testing.T, path string) (stop func()) {
 	t.Helper()
-	end, ended := make(chan struct{}), make(chan struct{})
+	end := make(chan struct{})
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		tick := time.NewTicker(200 * time.Microsecond)

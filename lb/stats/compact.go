@@ -8,17 +8,18 @@ import (
 // CompactCounts is the form in which Counts are stored and sent to other nodes and processes. The field names are part
 // of the upgrade and RPC formats (docs/internals/formats.md).
 type CompactCounts struct {
-	Classes        [6]uint64
-	Received, Sent uint64
-	FailedAttempts uint64
-	Latency        CompactLatency
+	Classes        [6]uint64      `json:"classes" wire:"Classes"`
+	Received       uint64         `json:"received" wire:"Received"`
+	Sent           uint64         `json:"sent" wire:"Sent"`
+	FailedAttempts uint64         `json:"failed_attempts" wire:"FailedAttempts"`
+	Latency        CompactLatency `json:"latency" wire:"Latency"`
 }
 
 // CompactLatency holds the latencies of CompactCounts. Older versions read and write only Buckets and SumMicros.
 type CompactLatency struct {
-	Buckets   CoarseBuckets
-	SumMicros uint64
-	Histogram []byte `json:",omitempty"` // the result of Histogram.Encode
+	Buckets   CoarseBuckets `json:"buckets" wire:"Buckets"`
+	SumMicros uint64        `json:"sum_us" wire:"SumMicros"`
+	Histogram []byte        `json:"histogram,omitempty" wire:"Histogram"` // the result of Histogram.Encode
 }
 
 // Requests returns the number of finished requests.

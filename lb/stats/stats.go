@@ -254,9 +254,9 @@ func (s *Series) flushedCounts() Counts {
 
 // Sample holds the counts of the statistics series that its key identifies.
 type Sample struct {
-	Key       Key
-	Counts    CompactCounts
-	Upstreams []string `json:",omitempty"` // of a virtual server or location, if an RPC asks for them
+	Key       Key           `json:"key" wire:"Key"`
+	Counts    CompactCounts `json:"counts" wire:"Counts"`
+	Upstreams []string      `json:"upstreams,omitempty" wire:"Upstreams"` // of a virtual server or location, if an RPC asks for them
 }
 
 // Export returns the counts of list for transfer between the old and new process of a binary upgrade: all of them, or

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/weir-lb/weir/internal/jsonrename"
 )
 
 // There are more locations than slots, so that requests evict each other's counts while a reader flushes them.
@@ -131,7 +133,7 @@ func TestTopWindowAndHandover(t *testing.T) {
 }
 
 func TestSampleFormat(t *testing.T) {
-	got, _ := json.Marshal([]any{Sample{Key: Key{Location, "http", "a:80", "/"}}, ExportedTopEntry{}})
+	got, _ := json.Marshal([]any{jsonrename.Wire.Value(Sample{Key: Key{Location, "http", "a:80", "/"}}), ExportedTopEntry{}})
 	want := `[{"Key":{"kind":"location","protocol":"http","name":"a:80","location":"/"},"Counts":{"Classes":[0,0,0,0,0,0],"Received":0,"Sent":0,` +
 		`"FailedAttempts":0,"Latency":{"Buckets":[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0],"SumMicros":0}}},` +
 		`{"Table":0,"Server":"","Text":"","Minute":0,"Counts":[0,0,0,0,0]}]`

@@ -1,52 +1,169 @@
 package admin
 
 import (
-	"crypto/rand"
-	"encoding/hex"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
 	"net/http"
+	"reflect"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/jsonrename"
 )
 
-// WriteOptions holds the metadata and preconditions of a write.
-type WriteOptions struct {
-	RequestID string // idempotency key, 32 hexadecimal digits
-	Actor     string // the caller, recorded in the change history
-	Reason    string // why the change is made, recorded in the change history
-	// IfMatch lists entity tags from ReadUpstream. If it is not empty, the write applies only if the upstream's tag is
-	// one of them.
-	IfMatch []string
-	// LeaderWaitTimeout is how long to wait for a leader if there is none. A negative value selects the default.
-	LeaderWaitTimeout time.Duration
+// Request is a request to the admin API, from the control socket or over HTTP.
+type Request struct {
+	// The server that received the request sets these fields.
+	*http.Request
+	ResponseHeader http.Header
+	Actor          string            // the caller, for logs and the change history
+	Authorize      func(Right) error // returns nil if the caller has the right
+
+	// Names, if not nil, are the field names of the request and response bodies.
+	Names jsonrename.Names
+
+	// The table sets these fields before it calls the handler.
+	Params Params
+	Write  WriteOptions // only for operations of mode Write
+	Status int          // HTTP status of a success; 200 if zero
+
+	spec  *Spec
+	state State
 }
 
-// Result is the result of a write.
-type Result struct {
-	Index     uint64 `json:"index"` // Raft log index at which the write committed
-	RequestID string `json:"request,omitempty"`
-	// Rings lists the key rings that get a new key.
-	Rings []string `json:"rings,omitempty"`
-	// Leader is the name of the leader after a transfer, or empty if it is not known yet.
-	Leader string `json:"leader,omitempty"`
-	// Note is a human-readable caveat about a successful write.
-	Note string `json:"note,omitempty"`
+// The HTTP headers of the API.
+const (
+	// HeaderRequestID holds WriteOptions.RequestID. It is not X-Request-Id, which proxies set to values of their own.
+	HeaderRequestID    = "Idempotency-Key"
+	HeaderCommitIndex  = "X-Weir-Index"         // Raft log index at which a write committed
+	HeaderAppliedIndex = "X-Weir-Applied-Index" // last Raft log index that the responding node has applied
+	HeaderStale        = "X-Weir-Stale"         // the response is from local state: the node could not catch up with the leader
+)
+
+// Has reports whether the caller has a right.
+func (r *Request) Has(right Right) bool { return r.Authorize(right) == nil }
+
+// TryCatchUp waits briefly until this node has applied all acknowledged writes. If it cannot, it marks the response as stale.
+func (r *Request) TryCatchUp() {
+	if !r.state.TryCatchUp(r.Context()) {
+		r.ResponseHeader.Set(HeaderStale, "true")
+	}
 }
 
-// NewRequestID returns a random request ID.
-func NewRequestID() string {
-	var id [16]byte
-	_, _ = rand.Read(id[:]) // rand.Read crashes the process rather than return an error
-	return hex.EncodeToString(id[:])
+// applyConsistency does what the modes Read and ReadReplicated promise.
+func (r *Request) applyConsistency() error {
+	level, given := r.Params["consistency"]
+	if !given && r.spec.Mode == ReadReplicated {
+		r.TryCatchUp()
+	}
+	switch level {
+	case "", "local":
+	case "linearizable":
+		if err := r.state.CatchUp(r.Context()); err != nil {
+			return err
+		}
+	default:
+		return Errorf(BadRequest, "invalid consistency=%q: want local or linearizable", level)
+	}
+	r.ResponseHeader.Set(HeaderAppliedIndex, strconv.FormatUint(r.state.AppliedIndex(), 10))
+	return nil
+}
+
+// maxLeaderTimeout limits the "wait" query parameter, which is how long a write waits for a Raft leader.
+const maxLeaderTimeout = time.Minute
+
+// parseWriteOptions sets r.Write.
+func (r *Request) parseWriteOptions() error {
+	r.Write = WriteOptions{
+		RequestID:         cmp.Or(r.Header.Get(HeaderRequestID), NewRequestID()),
+		Actor:             r.Actor,
+		Reason:            r.Params["reason"],
+		IfMatch:           ParseIfMatch(r.Header),
+		LeaderWaitTimeout: -1,
+	}
+	if err := ValidatePrintable("reason", r.Write.Reason, MaxChangeReasonLen); err != nil {
+		return err
+	}
+	if text, given := r.Params["wait"]; given {
+		wait, err := time.ParseDuration(text)
+		if err != nil || wait < 0 || wait > maxLeaderTimeout {
+			return Errorf(BadRequest, "invalid wait=%q: want a duration from 0 to %s", text, maxLeaderTimeout)
+		}
+		r.Write.LeaderWaitTimeout = wait
+	}
+	return CheckRequestID(r.Write.RequestID)
+}
+
+// reportWrite adds the request ID of a write to its result, and its Raft log index to the response's headers.
+func (r *Request) reportWrite(result *Result) {
+	if r.spec.Mode != Write {
+		return
+	}
+	result.RequestID = r.Write.RequestID
+	if result.Index > 0 {
+		r.ResponseHeader.Set(HeaderCommitIndex, strconv.FormatUint(result.Index, 10))
+	}
+}
+
+// decodeBody reads and validates the request body; see Endpoint.
+func (r *Request) decodeBody(into any) error {
+	if _, none := into.(*None); none {
+		return nil
+	}
+	text, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, r.spec.BodyLimit()))
+	if errors.As(err, new(*http.MaxBytesError)) {
+		return Errorf(TooLarge, "request body is larger than %d bytes", r.spec.BodyLimit())
+	}
+	if err != nil {
+		return Errorf(BadRequest, "cannot read the request body: %v", err)
+	}
+	if file, ok := into.(*File); ok {
+		*file = text
+		return nil
+	}
+	if err := DecodeJSON(text, r.Names, into); err != nil {
+		return Errorf(BadRequest, "invalid JSON in request body: %v", err)
+	}
+	if body, ok := into.(interface{ Validate() error }); ok {
+		err = body.Validate()
+	}
+	if err != nil && CodeOf(err) == "" {
+		return Errorf(BadRequest, "%v", err)
+	}
+	return err
+}
+
+// DecodeJSON decodes one JSON value and rejects unknown fields. names may be nil.
+func DecodeJSON(text []byte, names jsonrename.Names, into any) error {
+	text, err := config.NormalizeJSON(text)
+	if err != nil {
+		return err
+	}
+	text, err = names.RestoreStrictly(text, reflect.TypeOf(into))
+	if err != nil {
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	err = d.Decode(into)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
+		return fmt.Errorf("field %q cannot be a %s", wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:], wrong.Value)
+	}
+	return err
 }
 
 // Size limits, in bytes.
 const (
 	MaxRequestBodyBytes = 64 << 10 // maximum size of a request body
-	MaxBackupBytes      = 1 << 30  // maximum size of a backup file
 	MaxChangeReasonLen  = 500      // maximum length of the reason for a change
-	MaxServerParamLen   = 300      // maximum length of a server parameter or address; fits the longest host name
 )
 
 // ValidatePrintable rejects text that is too long or not printable, because it is replicated unchanged and appears in
@@ -60,9 +177,6 @@ func ValidatePrintable(name, text string, maxLen int) error {
 	}
 	return nil
 }
-
-// HeaderStale marks a response that comes from local state because the node could not catch up with the leader.
-const HeaderStale = "X-Weir-Stale"
 
 // NeverMatchingETag is an ETag that matches no If-Match header. It is sent when the response body is already outdated by later
 // changes.
@@ -78,7 +192,8 @@ func SetETag(h http.Header, tag string) {
 // ParseIfMatch returns the unquoted entity tags of the If-Match header, or nil if the request is unconditional.
 func ParseIfMatch(h http.Header) (list []string) {
 	for tag := range strings.SplitSeq(strings.Join(h.Values("If-Match"), ","), ",") {
-		if tag = strings.Trim(tag, " \t"); tag == "*" {
+		tag = strings.Trim(tag, " \t")
+		if tag == "*" {
 			return nil
 		} else if tag != "" {
 			list = append(list, strings.Trim(strings.TrimPrefix(tag, "W/"), `"`)) // strip W/, because compression turns an ETag into a weak one

@@ -37,7 +37,6 @@ type Cluster struct {
 	log                *errorlog.Logger
 	store              *store.Store
 	rpcHandlers        map[string]transport.Handler
-	tasksToStartOnOpen []func() // each starts a background task registered with RunWhileOpen
 	dnsTXTRecordSource zone.TXTSource
 	link               atomic.Pointer[transport.Link]      // nil on a standalone node
 	consensus          atomic.Pointer[consensus.Consensus] // nil until opened
@@ -139,7 +138,7 @@ func (c *Cluster) Open() error {
 func (c *Cluster) Context() context.Context { return *c.ctx.Load() }
 
 // Go runs f in a goroutine, and runs it again if it panics; see task.Supervisor.Loop. Close cancels Context and waits for f
-// to return.
+// to return. Raft keeps running until then.
 func (c *Cluster) Go(name string, f func()) {
 	stop := c.Context().Done()
 	c.backgroundTasks.Go(func() { c.opts.Tasks.Loop(stop, name, f) })
@@ -147,15 +146,6 @@ func (c *Cluster) Go(name string, f func()) {
 
 // Tasks returns the supervisor of this node's background tasks.
 func (c *Cluster) Tasks() *task.Supervisor { return c.opts.Tasks }
-
-// RunWhileOpen registers a background task that Open and Reopen start and Close cancels. Raft keeps running until the
-// task returns. RunWhileOpen must be called before Open.
-func (c *Cluster) RunWhileOpen(name string, run func(context.Context)) {
-	c.tasksToStartOnOpen = append(c.tasksToStartOnOpen, func() {
-		ctx := c.Context()
-		c.Go(name, func() { run(ctx) })
-	})
-}
 
 // ReportEmptyMemberList reports an empty member list to the Observer, so that this node stops relying on other nodes for work such as
 // health checks and DNS lookups. It is called after Close.
@@ -197,9 +187,6 @@ func (c *Cluster) open(initial *state.State) error {
 	if err == nil {
 		c.vipAgent.Load().Start()
 		c.onStop("release virtual IPs", c.releaseVIPs)
-		for _, startTask := range c.tasksToStartOnOpen {
-			startTask()
-		}
 	}
 	return err
 }

@@ -4,16 +4,14 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -93,24 +91,17 @@ func (c *Cluster) Call(ctx context.Context, id, method string, body []byte) ([]b
 	return nil, fmt.Errorf("node %s is unreachable", id)
 }
 
-// CallAll calls all other live nodes concurrently and passes the results to f one at a time.
+// CallAll is QueryAll for an RPC without a request to all other live nodes. It passes the responses to f one at a time.
 func (c *Cluster) CallAll(ctx context.Context, method string, f func(id string, response []byte, err error)) {
 	if c.Link() == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
 	defer cancel()
-	var mu sync.Mutex
-	var calls task.Group
-	for _, id := range c.OtherAliveNodes() {
-		calls.Go(func() {
-			response, err := c.Call(ctx, id, method, nil)
-			mu.Lock()
-			defer mu.Unlock()
-			f(id, response, err)
-		})
+	ids := c.OtherAliveNodes()
+	for i, response := range QueryAll(ids, func(id string) ([]byte, error) { return c.Call(ctx, id, method, nil) }) {
+		f(ids[i], response.Value, response.Err)
 	}
-	calls.Wait()
 }
 
 // minCompressBytes is the size from which responses are compressed. With thousands of servers they would otherwise
@@ -119,7 +110,7 @@ const minCompressBytes = 256 << 10
 
 // encodeResponse encodes a response as JSON, gzipped if it is large.
 func encodeResponse(response any) ([]byte, error) {
-	text, err := json.Marshal(response)
+	text, err := jsonrename.Wire.Marshal(response)
 	if err != nil || len(text) < minCompressBytes {
 		return text, err
 	}
@@ -148,7 +139,7 @@ func DecodeResponse(text []byte, into any) error {
 			return err
 		}
 	}
-	return json.Unmarshal(text, into)
+	return jsonrename.Wire.Unmarshal(text, into)
 }
 
 // FetchChangeHistory fetches the change history from the other nodes and reports whether any responded.

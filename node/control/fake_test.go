@@ -1,4 +1,4 @@
-package control
+package control_test
 
 import (
 	"context"
@@ -7,13 +7,16 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
-// fakeNode is a Service with one upstream. It returns failures for certain names.
+// fakeNode is a node with one upstream. It returns failures for certain names.
 type fakeNode struct {
-	Service // nil: the tests call only the methods defined below
-
 	mu    sync.Mutex
 	calls []string
 }
@@ -34,24 +37,39 @@ func (f *fakeNode) takeCalls() []string {
 
 func (f *fakeNode) AppliedIndex() uint64 { return 7 }
 
-func (f *fakeNode) Status() admin.Status {
-	return admin.Status{Node: "lb1", ID: "1", Version: "0", DataDir: "/d", Applied: 7, Cluster: &admin.ClusterStatus{Name: "shop", Role: "leader", Leader: &admin.NodeName{ID: "1", Name: "lb1"}, Quorum: true, Voters: 3}}
+func (f *fakeNode) Status() monitor.Status {
+	return monitor.Status{
+		Node:    "lb1",
+		ID:      "1",
+		Version: "0",
+		DataDir: "/d",
+		Applied: 7,
+		Cluster: &monitor.ClusterStatus{Name: "shop", Role: "leader", Leader: &admin.NodeName{ID: "1", Name: "lb1"}, Quorum: true, Voters: 3},
+	}
 }
 
-func (f *fakeNode) Members() []admin.Node {
-	return []admin.Node{{NodeName: admin.NodeName{ID: "1", Name: "lb1"}, Role: "leader", Alive: true, Ready: true, Applied: 7, Self: true}}
+func (f *fakeNode) Members() []members.Member {
+	return []members.Member{
+		{Node: admin.Node{NodeName: admin.NodeName{ID: "1", Name: "lb1"}, Role: "leader", Alive: true, Ready: true, Applied: 7, Self: true}},
+	}
 }
 
-func (f *fakeNode) Upstreams(name string) []admin.Upstream {
+func (f *fakeNode) Upstreams(name string) []servers.Upstream {
 	if name != "" && name != "a/b" {
 		return nil
 	}
 	two := 2
-	return []admin.Upstream{{Name: "a/b", Changeable: true, Servers: []admin.Server{{Server: "10.0.0.1:80", ID: "1", Source: "file", Parameters: admin.Parameters{Weight: &two},
-		Peers: []admin.Peer{{Addr: "10.0.0.1:80", State: "up"}}}}}}
+	return []servers.Upstream{
+		{
+			Name:       "a/b",
+			Changeable: true,
+			Servers: []servers.Server{{Server: "10.0.0.1:80", ID: "1", Source: "file", Parameters: servers.Parameters{Weight: &two},
+				Peers: []servers.Peer{{Addr: "10.0.0.1:80", State: "up"}}}},
+		},
+	}
 }
 
-func (f *fakeNode) RecentChanges(int) []admin.ServerChangeRecord { return nil }
+func (f *fakeNode) RecentChanges() []servers.ServerChangeRecord { return nil }
 
 func (f *fakeNode) Undo(_ context.Context, w admin.WriteOptions, index uint64) (admin.Result, error) {
 	return f.do(w, fmt.Sprintf("undo %d", index))
@@ -60,11 +78,6 @@ func (f *fakeNode) Undo(_ context.Context, w admin.WriteOptions, index uint64) (
 func (f *fakeNode) CatchUp(context.Context) error { f.record("catch up"); return nil }
 
 func (f *fakeNode) TryCatchUp(context.Context) bool { return true }
-
-func (f *fakeNode) ReadUpstream(_ context.Context, _ string, read func()) (string, uint64) {
-	read()
-	return "", 0
-}
 
 func (f *fakeNode) WriteResult(request string) (admin.Result, bool) {
 	return admin.Result{Index: 5, RequestID: request}, strings.HasPrefix(request, "0")
@@ -87,11 +100,11 @@ func (f *fakeNode) do(w admin.WriteOptions, what string) (admin.Result, error) {
 	return admin.Result{Index: 8}, nil
 }
 
-func (f *fakeNode) AddServer(_ context.Context, w admin.WriteOptions, upstream string, s admin.AddServerRequest) (admin.Result, error) {
+func (f *fakeNode) AddServer(_ context.Context, w admin.WriteOptions, upstream string, s servers.AddServerRequest) (admin.Result, error) {
 	return f.do(w, fmt.Sprintf("add to %q: %s %s", upstream, s.Server, s.Args()))
 }
 
-func (f *fakeNode) EditServer(_ context.Context, w admin.WriteOptions, upstream, server string, e admin.ServerEdit) (admin.Result, error) {
+func (f *fakeNode) EditServer(_ context.Context, w admin.WriteOptions, upstream, server string, e servers.ServerEdit) (admin.Result, error) {
 	order := "-"
 	if e.AdminState != nil {
 		order = *e.AdminState
@@ -108,8 +121,8 @@ func (f *fakeNode) TransferLeadership(context.Context) (admin.Result, error) {
 	return admin.Result{Leader: "lb2"}, nil
 }
 
-func (f *fakeNode) ProcessStatus(_ context.Context, node string, order *admin.UpgradeRequest) (admin.ProcessStatus, error) {
-	now := admin.ProcessStatus{ProcessInfo: admin.ProcessInfo{Version: "1", PID: 2}}
+func (f *fakeNode) ProcessStatus(_ context.Context, node string, order *lifecycle.UpgradeRequest) (lifecycle.ProcessStatus, error) {
+	now := lifecycle.ProcessStatus{ProcessInfo: lifecycle.ProcessInfo{Version: "1", PID: 2}}
 	if order != nil {
 		f.record("upgrade of %s to %q, check %v, has actor: %v", node, order.Binary, order.Check, order.Actor != "")
 		now.Upgrading = !order.Check
@@ -131,4 +144,17 @@ func (f *fakeNode) RotateKeys(_ context.Context, w admin.WriteOptions, rings []s
 	o, err := f.do(w, fmt.Sprintf("rotate %s", rings))
 	o.Rings = rings
 	return o, err
+}
+
+// table returns the operations of f.
+func (f *fakeNode) table() *admin.Table {
+	return controltest.NewTable(f,
+		lifecycle.NodeProcessEndpoint.Handle(func(r *admin.Request, _ admin.None) (lifecycle.ProcessStatus, error) {
+			return f.ProcessStatus(r.Context(), r.Params["node"], nil)
+		}),
+		lifecycle.UpgradeNodeEndpoint.Handle(func(r *admin.Request, body lifecycle.UpgradeRequest) (lifecycle.ProcessStatus, error) {
+			body.Actor = r.Actor
+			return f.ProcessStatus(r.Context(), r.Params["node"], &body)
+		}),
+	)
 }

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 
 // The control socket is briefly missing during an upgrade. Clients distinguish this from a stopped weir by a marker, a
@@ -40,7 +40,7 @@ func MarkUpgradeInProgress(path string) (io.Closer, error) {
 // dialRetryingDuringUpgrade calls dial, and retries for up to admin.DefaultUpgradeTimeout while the socket is missing because of an
 // upgrade.
 func dialRetryingDuringUpgrade(ctx context.Context, path string, dial func() (net.Conn, error)) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, admin.DefaultUpgradeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lifecycle.DefaultUpgradeTimeout)
 	defer cancel()
 	for {
 		conn, err := dial()

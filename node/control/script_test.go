@@ -1,4 +1,4 @@
-package control
+package control_test
 
 import (
 	"bytes"
@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/golden"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/control"
 )
 
 // serveFake serves a fake node on a socket in a temporary directory.
@@ -29,8 +30,8 @@ func serveFake(t *testing.T) (path string, node *fakeNode, logged func() []strin
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	path = SocketPath(dir)
-	s, err := Open(Options{Path: path, Service: node, Log: func(text string) {
+	path = control.SocketPath(dir)
+	s, err := control.Open(control.Options{Path: path, Table: node.table(), Log: func(text string) {
 		mu.Lock()
 		defer mu.Unlock()
 		lines = append(lines, text)
@@ -54,25 +55,36 @@ func serveFake(t *testing.T) (path string, node *fakeNode, logged func() []strin
 	}
 }
 
-// TestRoutes runs testdata/routes.txt, which lists requests, the resulting calls to the node, and the responses.
+func httpClient(t *testing.T, path string) *http.Client {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", path)
+	}
+	client := &http.Client{Transport: &http.Transport{DialContext: dial}}
+	t.Cleanup(client.CloseIdleConnections)
+	return client
+}
+
+// TestRoutes runs a script for each version of the protocol. It lists requests, the resulting calls to the node, and the responses.
 func TestRoutes(t *testing.T) {
 	t.Parallel()
+	runScript(t, "routes.txt", "X-Request-Id")
+	runScript(t, "routes_v2.txt", admin.HeaderRequestID)
+}
+
+func runScript(t *testing.T, name, requestIDHeader string) {
 	path, node, logged := serveFake(t)
-	file := filepath.Join("testdata", "routes.txt")
+	file := filepath.Join("testdata", name)
 	script, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", path)
-	}}}
-	defer client.CloseIdleConnections()
+	client := httpClient(t, path)
 	var out bytes.Buffer
 	for line := range strings.Lines(string(script)) {
 		line = strings.TrimSpace(line)
 		if requestLine, ok := strings.CutPrefix(line, "> "); ok {
 			fmt.Fprintf(&out, "> %s\n", requestLine)
-			sendScriptRequest(t, client, requestLine, node, &out)
+			sendScriptRequest(t, client, requestLine, requestIDHeader, node, &out)
 		} else if line == "" || line[0] == '#' {
 			fmt.Fprintln(&out, line)
 		}
@@ -84,7 +96,7 @@ func TestRoutes(t *testing.T) {
 }
 
 // sendScriptRequest sends "METHOD PATH [BODY]" and writes the result to out.
-func sendScriptRequest(t *testing.T, client *http.Client, requestLine string, node *fakeNode, out io.Writer) {
+func sendScriptRequest(t *testing.T, client *http.Client, requestLine, requestIDHeader string, node *fakeNode, out io.Writer) {
 	t.Helper()
 	method, rest, _ := strings.Cut(requestLine, " ")
 	path, body, _ := strings.Cut(rest, " ")
@@ -95,9 +107,9 @@ func sendScriptRequest(t *testing.T, client *http.Client, requestLine string, no
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Header.Set(headerRequestID, strings.Repeat("ab", 16))
+	r.Header.Set(requestIDHeader, strings.Repeat("ab", 16))
 	if strings.Contains(path, "badname") {
-		r.Header.Set(headerRequestID, "AB")
+		r.Header.Set(requestIDHeader, "AB")
 	}
 	response, err := client.Do(r)
 	if err != nil {
@@ -114,7 +126,7 @@ func sendScriptRequest(t *testing.T, client *http.Client, requestLine string, no
 		fmt.Fprintf(out, "  %s\n", call)
 	}
 	fmt.Fprintf(out, "%d", response.StatusCode)
-	for _, name := range []string{headerCommitIndex, headerAppliedIndex, "Retry-After", "Allow"} {
+	for _, name := range []string{admin.HeaderCommitIndex, admin.HeaderAppliedIndex, "Retry-After", "Allow"} {
 		if value := response.Header.Get(name); value != "" {
 			fmt.Fprintf(out, " %s:%s", name, value)
 		}

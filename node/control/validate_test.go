@@ -1,13 +1,16 @@
-package control
+package control_test
 
 import (
+	"encoding/json"
 	"errors"
 	"net/url"
 	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // TestStringFieldsAreValidated checks that every string that would be replicated is validated, and that a rejected
@@ -15,16 +18,16 @@ import (
 func TestStringFieldsAreValidated(t *testing.T) {
 	t.Parallel()
 	path, node, _ := serveFake(t)
-	client := &Client{SocketPath: path}
+	client := controltest.NewClient(path)
 	add := func(set func(reflect.Value)) error {
-		body := admin.AddServerRequest{Server: "10.0.0.2:80"}
+		body := servers.AddServerRequest{Server: "10.0.0.2:80"}
 		set(reflect.ValueOf(&body).Elem())
 		_, err := client.AddServer(t.Context(), "a/b", body)
 		return err
 	}
 	edit := func(set func(reflect.Value)) error {
 		drain := "drain"
-		body := admin.ServerEdit{AdminState: &drain}
+		body := servers.ServerEdit{AdminState: &drain}
 		set(reflect.ValueOf(&body).Elem())
 		if body.Server != nil { // must be a separate change
 			body.AdminState = nil
@@ -35,10 +38,11 @@ func TestStringFieldsAreValidated(t *testing.T) {
 	for _, request := range []struct {
 		of reflect.Type
 		do func(set func(reflect.Value)) error
-	}{{reflect.TypeFor[admin.AddServerRequest](), add}, {reflect.TypeFor[admin.ServerEdit](), edit}} {
+	}{{reflect.TypeFor[servers.AddServerRequest](), add}, {reflect.TypeFor[servers.ServerEdit](), edit}} {
 		fields := 0
 		for _, field := range reflect.VisibleFields(request.of) {
-			if kind := field.Type; kind != reflect.TypeFor[string]() && kind != reflect.TypeFor[*string]() || field.Name == "AdminState" { // it has four fixed values
+			// It has four fixed values.
+			if kind := field.Type; (kind != reflect.TypeFor[string]() && kind != reflect.TypeFor[*string]()) || field.Name == "AdminState" {
 				continue
 			}
 			fields++
@@ -47,7 +51,7 @@ func TestStringFieldsAreValidated(t *testing.T) {
 				refuse bool
 			}{
 				{"new disk, größer: “ü”", false},
-				{strings.Repeat("x", admin.MaxServerParamLen), false},
+				{strings.Repeat("x", servers.MaxServerParamLen), false},
 				{strings.Repeat("x", admin.MaxChangeReasonLen+1), true},
 				{"a\nb", true}, {"a\r", true}, {"\t", true}, {"a\x00", true}, {"\x1b[31mred", true}, {"\x7f", true},
 				{"\u009b31m", true}, {"\u202eback", true}, {"\u2028", true}, {"\ufeff", true}, {"no UTF-8: \xff", true},
@@ -82,13 +86,19 @@ func TestStringFieldsAreValidated(t *testing.T) {
 func TestNamesInPathsAreQuoted(t *testing.T) {
 	t.Parallel()
 	path, _, _ := serveFake(t)
-	bad := "x\x1b[31m\n\u009b"
-	for _, at := range []string{"/v1/upstreams/" + url.PathEscape(bad), "/v1/requests/" + url.PathEscape(bad), "/v1/" + url.PathEscape(bad), "/" + url.PathEscape(bad),
-		"/v1/status?consistency=" + url.QueryEscape(bad), "/v1/status?" + url.QueryEscape(bad) + "=1"} {
-		_, err := doRead[any](t.Context(), &Client{SocketPath: path}, at)
-		var f *admin.Error
-		if !errors.As(err, &f) || strings.ContainsAny(f.Text, "\x1b\n\u009b") {
-			t.Errorf("%s: %q", at, err)
+	bad := url.PathEscape("x\x1b[31m\n\u009b")
+	client := httpClient(t, path)
+	for _, version := range []string{"/v1/", "/v2/", "/"} {
+		for _, target := range []string{"upstreams/" + bad, "requests/" + bad, "writes/" + bad, bad, "status?consistency=" + bad, "status?" + bad + "=1"} {
+			response, err := client.Get("http://weir" + version + target)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var body admin.ErrorBody
+			err = errors.Join(json.NewDecoder(response.Body).Decode(&body), response.Body.Close())
+			if err != nil || body.Error == nil || strings.ContainsAny(body.Error.Text, "\x1b\n\u009b") {
+				t.Errorf("%s%s: %+v, %v", version, target, body.Error, err)
+			}
 		}
 	}
 }

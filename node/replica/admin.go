@@ -11,13 +11,10 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"path"
-	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // adminEndpoint identifies the admin handler, API or metrics, that must serve a request.
@@ -71,7 +68,7 @@ func (p *Replicator) adminHandler(e adminEndpoint) http.Handler {
 func (p *Replicator) serveAPIWrite(w http.ResponseWriter, r *http.Request, e adminEndpoint, local http.Handler) {
 	// Read the body before starting the write, because a binary upgrade waits for API writes in progress and a slow
 	// client must not delay it. Read one byte past the limit, so that the API can reject an oversized body.
-	body, err := io.ReadAll(io.LimitReader(r.Body, maxBodyBytes(r.URL.Path)+1))
+	body, err := io.ReadAll(io.LimitReader(r.Body, p.MaxAPIBodyBytes(r, e.Base)+1))
 	if err != nil {
 		writeError(w, http.StatusBadRequest, "BodyReadError", "failed to read request body")
 		return
@@ -90,14 +87,6 @@ func (p *Replicator) serveAPIWrite(w http.ResponseWriter, r *http.Request, e adm
 		writeError(w, http.StatusServiceUnavailable, "NotReady",
 			"this process was replaced in an upgrade and cannot reach the new one; retry on a new connection")
 	}
-}
-
-// maxBodyBytes returns the largest request body that the API accepts at a path.
-func maxBodyBytes(urlPath string) int64 {
-	if strings.HasSuffix(path.Clean(urlPath), "/config/versions") {
-		return rollout.MaxRequestBytes
-	}
-	return admin.MaxRequestBodyBytes
 }
 
 // beginAPIWrite waits until some process is the primary (holds the cluster state) and returns this process's role. If

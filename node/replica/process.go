@@ -50,8 +50,10 @@ const (
 // Options connect a Replicator to its node.
 type Options struct {
 	Admin lb.AdminHandlerFactory // serves the API in this process
-	Log   *errorlog.Logger
-	Tasks *task.Supervisor
+	// MaxAPIBodyBytes returns the largest body that the API at base accepts in a request like r.
+	MaxAPIBodyBytes func(r *http.Request, base string) int64
+	Log             *errorlog.Logger
+	Tasks           *task.Supervisor
 	// State returns the primary's current cluster state. ApplyState activates a state on a replica.
 	State      func() *state.State
 	ApplyState func(*state.State)

@@ -2,11 +2,12 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/jsonrename"
 )
 
 // ReadWriter is the part of Store that a Document needs.
@@ -17,7 +18,8 @@ type ReadWriter interface {
 }
 
 // Document reads and writes the struct T as a JSON object with a format version. It adds the field "version", which T
-// must not have. A stored document with a newer version is neither decoded, replaced nor deleted.
+// must not have. A stored document with a newer version is neither decoded, replaced nor deleted. A field with a wire tag
+// is stored under that name.
 type Document[T any] struct {
 	Key             string
 	Version         int // the format version that is written, and the newest that is read
@@ -54,7 +56,7 @@ func (d Document[T]) Read(s ReadWriter) (value T, revision uint64, err error) {
 // Decode returns the value of a stored document.
 func (d Document[T]) Decode(data []byte) (T, error) {
 	var value, zero T
-	err := durable.DecodeVersionedJSON(data, d.Version, &value)
+	err := durable.DecodeVersionedJSON(jsonrename.Wire.Restore(data, reflect.TypeFor[T]()), d.Version, &value)
 	if err == nil && d.Validate != nil {
 		err = d.Validate(&value)
 	}
@@ -73,7 +75,7 @@ func (d Document[T]) wrapError(err error) error {
 
 // Encode returns the stored form of value, which begins with the format version.
 func (d Document[T]) Encode(value *T) ([]byte, error) {
-	object, err := json.Marshal(value)
+	object, err := jsonrename.Wire.Marshal(value)
 	if err != nil {
 		return nil, err
 	}

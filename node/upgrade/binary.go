@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/fdpass"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/privsep"
 )
 
@@ -156,11 +156,11 @@ func TestConfig(command CommandFunc, path string) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	timeout := time.AfterFunc(admin.DefaultUpgradeTimeout, func() { _ = cmd.Process.Kill() }) // ignore Kill's error: the process may have just exited
+	timeout := time.AfterFunc(lifecycle.DefaultUpgradeTimeout, func() { _ = cmd.Process.Kill() }) // ignore Kill's error: the process may have just exited
 	err = cmd.Wait()
 	switch text := strings.TrimSpace(strings.ReplaceAll("\n"+output.String(), "\nweir: ", "\n")); {
 	case !timeout.Stop():
-		return fmt.Errorf("the configuration test did not finish within %s", admin.DefaultUpgradeTimeout)
+		return fmt.Errorf("the configuration test did not finish within %s", lifecycle.DefaultUpgradeTimeout)
 	case err != nil && text != "":
 		return errors.New(strings.ReplaceAll(text, "\n", "; "))
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // Limits on write latency when the leader is killed and when it transfers leadership.
@@ -65,7 +66,7 @@ func (w *weightWriters) write(ctx context.Context, n *harness.Node, server strin
 	client := n.Client()
 	client.RequestID = admin.NewRequestID()
 	for startedAt := time.Now(); ; {
-		_, err := client.EditServer(ctx, "app", server, admin.ServerEdit{Parameters: admin.Parameters{Weight: &weight}})
+		_, err := client.EditServer(ctx, "app", server, servers.ServerEdit{Parameters: servers.Parameters{Weight: &weight}})
 		var apiErr *admin.Error
 		switch {
 		case ctx.Err() != nil || !errors.As(err, &apiErr):

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // maxFailoverWriteTime is how long a write may take just after the leader is killed.
@@ -31,7 +31,7 @@ func TestMeasureLeaderKills(t *testing.T) {
 			leader.Kill()
 			server := fmt.Sprintf("10.0.0.%d:80", i)
 			startedAt := time.Now()
-			if _, err := c.Running()[i%2].Client().AddServer(t.Context(), "many", admin.AddServerRequest{Server: server}); err != nil {
+			if _, err := c.Running()[i%2].Client().AddServer(t.Context(), "many", servers.AddServerRequest{Server: server}); err != nil {
 				t.Errorf("after kill %d: %v", i, err)
 			}
 			took = append(took, time.Since(startedAt))

@@ -8,16 +8,16 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // addOneByOne adds servers sequentially through a node and returns the latency of each.
-func addOneByOne(n *harness.Node, upstream string, servers int) (took measured.Durations) {
+func addOneByOne(n *harness.Node, upstream string, count int) (took measured.Durations) {
 	n.Cluster.T.Helper()
 	client := n.Client()
-	for i := range servers {
+	for i := range count {
 		startedAt := time.Now()
-		server := admin.AddServerRequest{Server: fmt.Sprintf("10.8.%d.%d:80", i>>8, i&255)}
+		server := servers.AddServerRequest{Server: fmt.Sprintf("10.8.%d.%d:80", i>>8, i&255)}
 		if _, err := client.AddServer(n.Cluster.T.Context(), upstream, server); err != nil {
 			n.Cluster.T.Fatal(err)
 		}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // addServerViaEachNode adds a server through each running node and waits until all nodes have every added server.
@@ -19,7 +19,7 @@ func addServerViaEachNode(v *harness.MixedCluster) {
 	v.AwaitFormed()
 	for _, n := range v.Running() {
 		addr := fmt.Sprintf("127.0.0.1:%d", 1+len(v.Want))
-		if _, err := n.Client().AddServer(v.T.Context(), "app", admin.AddServerRequest{Server: addr}); err != nil {
+		if _, err := n.Client().AddServer(v.T.Context(), "app", servers.AddServerRequest{Server: addr}); err != nil {
 			v.T.Fatalf("through %s: %v", n.Name, err)
 		}
 		v.Want = append(v.Want, addr)
@@ -45,7 +45,7 @@ func recover(v *harness.MixedCluster, leader *harness.Node, programs map[*harnes
 	v.Await("no quorum", func() error {
 		s, err := leader.Client().Status(v.T.Context())
 		if err == nil && s.Cluster.Leader == nil {
-			_, err = leader.Client().RecoverQuorum(v.T.Context(), control.RecoverRequest{Cluster: s.Cluster.ID})
+			_, err = leader.Client().RecoverQuorum(v.T.Context(), members.RecoverRequest{Cluster: s.Cluster.ID})
 			return err
 		}
 		return errors.Join(err, errors.New("there is still a leader"))

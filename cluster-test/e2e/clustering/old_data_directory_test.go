@@ -21,10 +21,12 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/golden"
 	"github.com/weir-lb/weir/internal/testing/process"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // v1DataArchive is a data directory written by the first version. If it is missing, -update regenerates it with that
@@ -86,7 +88,7 @@ func newCompatNode(t *testing.T, writer string) *compatNode {
 }
 
 // start runs a binary on the directory.
-func (f *compatNode) start(program string) *control.Client {
+func (f *compatNode) start(program string) *controltest.Client {
 	f.t.Helper()
 	var err error
 	f.node, err = process.Start(process.Options{
@@ -99,7 +101,7 @@ func (f *compatNode) start(program string) *control.Client {
 		f.t.Fatal(err)
 	}
 	f.t.Cleanup(func() { f.node.Stop(syscall.SIGTERM, harness.Timeout) })
-	client := &control.Client{SocketPath: control.SocketPath(filepath.Join(f.dir, "data"))}
+	client := controltest.NewClient(control.SocketPath(filepath.Join(f.dir, "data")))
 	if err := f.node.AwaitReady(f.t.Context(), harness.Timeout, func() error {
 		s, err := client.Status(f.t.Context())
 		if err == nil && (s.Cluster == nil || s.Cluster.Leader == nil) {
@@ -127,7 +129,7 @@ func (f *compatNode) cachedResponse() string {
 }
 
 // committedKeys lists the keys in all key rings.
-func committedKeys(s admin.Status) (list []string) {
+func committedKeys(s monitor.Status) (list []string) {
 	for _, ring := range s.KeyRings {
 		for _, k := range ring.Keys {
 			list = append(list, fmt.Sprintf("%s %d\n", ring.Name, k.ID))
@@ -137,7 +139,7 @@ func committedKeys(s admin.Status) (list []string) {
 }
 
 // describeServers returns the node's view of its run-time modifiable servers.
-func describeServers(t *testing.T, client *control.Client) string {
+func describeServers(t *testing.T, client *controltest.Client) string {
 	t.Helper()
 	list, err := client.Upstreams(t.Context())
 	if err != nil {
@@ -152,7 +154,7 @@ func describeServers(t *testing.T, client *control.Client) string {
 				out += fmt.Sprintf(" weight=%d", *s.Weight)
 			}
 			if s.AdminState != nil {
-				out += fmt.Sprintf(" %s by %s because of %s", s.AdminState.Kind, s.AdminState.Actor, s.AdminState.Reason)
+				out += fmt.Sprintf(" %s by %s because of %s", s.AdminState.State, s.AdminState.Actor, s.AdminState.Reason)
 			}
 			out += ";"
 		}
@@ -230,20 +232,20 @@ func writeV1DataArchive(t *testing.T) {
 	client := f.start(program)
 	weight := 3
 	drain := "drain"
-	_, err := client.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.70.10.8:18081"})
+	_, err := client.AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.70.10.8:18081"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f.node.Stop(syscall.SIGQUIT, harness.Timeout)
 	put("data/recover.json", `{"epoch":1}`)
 	client = f.start(program)
-	_, err = client.AddServer(t.Context(), "app", admin.AddServerRequest{Server: "127.70.10.9:18081", Parameters: admin.Parameters{Weight: &weight}})
+	_, err = client.AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.70.10.9:18081", Parameters: servers.Parameters{Weight: &weight}})
 	if err == nil {
-		_, err = client.EditServer(t.Context(), "app", "127.70.10.9:18081", admin.ServerEdit{AdminState: &drain, Reason: "a new disk"})
+		_, err = client.EditServer(t.Context(), "app", "127.70.10.9:18081", servers.ServerEdit{AdminState: &drain, Reason: "a new disk"})
 	}
 	if err == nil { // waits until the state file has been imported
 		err = harness.WaitFor(t.Context(), func() error {
-			_, err := client.EditServer(t.Context(), "kept", "10.0.0.1:80", admin.ServerEdit{Parameters: admin.Parameters{Weight: &weight}})
+			_, err := client.EditServer(t.Context(), "kept", "10.0.0.1:80", servers.ServerEdit{Parameters: servers.Parameters{Weight: &weight}})
 			if err == nil && !strings.Contains(describeServers(t, client), "added 10.0.0.1:80 weight=3") {
 				err = errors.New("not taken over")
 			}

@@ -22,7 +22,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/registry"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // These tests discover servers in a fake Consul and Kubernetes. registry_real_test.go uses the real ones.
@@ -93,7 +93,7 @@ func checkDiscoveryLineInAPI(t *testing.T, w *harness.Weir) {
 }
 
 // discoveredPeers returns the peers of the upstream "app".
-func discoveredPeers(n *harness.Node) ([]admin.Peer, error) {
+func discoveredPeers(n *harness.Node) ([]servers.Peer, error) {
 	u, err := n.Client().Upstream(n.Cluster.T.Context(), "app")
 	if err != nil {
 		return nil, err

@@ -25,7 +25,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/registry"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // realRegistry is three nodes and a real Consul or Kubernetes API server, each in a network namespace without a route to
@@ -286,9 +286,9 @@ func (r *realRegistry) apply(list []registry.Endpoint) time.Duration {
 	for _, n := range r.Nodes {
 		r.Await(n.Name+" has the ready endpoints", func() error {
 			peers, err := discoveredPeers(n)
-			up := slices.DeleteFunc(peers, func(p admin.Peer) bool { return p.State == "draining" && p.Active == 0 })
+			up := slices.DeleteFunc(peers, func(p servers.Peer) bool { return p.State == "draining" && p.Active == 0 })
 			if err == nil && (len(up) != len(ready) ||
-				slices.ContainsFunc(up, func(p admin.Peer) bool {
+				slices.ContainsFunc(up, func(p servers.Peer) bool {
 					return p.State != "up" || ready[p.Addr] != p.Locality || p.Locality == ""
 				})) {
 				s, _ := n.Client().Status(r.T.Context())

@@ -10,14 +10,14 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // mustAddServer adds a server through the node, which requires a quorum.
 func mustAddServer(n *harness.Node, addr string) {
 	t := n.Cluster.T
 	t.Helper()
-	if _, err := n.Client().AddServer(t.Context(), "app", admin.AddServerRequest{Server: addr}); err != nil {
+	if _, err := n.Client().AddServer(t.Context(), "app", servers.AddServerRequest{Server: addr}); err != nil {
 		t.Fatalf("a change through %s: %v", n.Name, err)
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 
 // awaitCallsAccepted waits until every node accepts the node's upgrade requests. Nodes register a moment after the cluster
@@ -29,7 +29,7 @@ func awaitCallsAccepted(n *harness.Node) {
 	c.Await("all nodes to accept the calls of "+n.Name, func() error {
 		members, err := n.Client().Members(c.T.Context())
 		for _, m := range members {
-			_, checkErr := n.Client().UpgradeNode(c.T.Context(), m.ID, admin.UpgradeRequest{Check: true})
+			_, checkErr := n.Client().UpgradeNode(c.T.Context(), m.ID, lifecycle.UpgradeRequest{Check: true})
 			err = errors.Join(err, checkErr)
 		}
 		return err

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // TestEarlyChangesSurviveStateFileImport changes and removes servers of a state file as early as possible, and checks
@@ -27,7 +27,7 @@ func TestEarlyChangesSurviveStateFileImport(t *testing.T) {
 	}
 	weight := 7
 	c.Await("a change", func() error {
-		_, err := c.Nodes[1].Client().EditServer(t.Context(), "app", "10.0.0.1:80", admin.ServerEdit{Parameters: admin.Parameters{Weight: &weight}})
+		_, err := c.Nodes[1].Client().EditServer(t.Context(), "app", "10.0.0.1:80", servers.ServerEdit{Parameters: servers.Parameters{Weight: &weight}})
 		return err
 	})
 	if _, err := c.Nodes[2].Client().RemoveServer(t.Context(), "app", "10.0.0.2:80"); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // login creates a session on a node, and returns a function that checks its routing on any node.
@@ -130,11 +131,11 @@ func addState(s *harness.LoginSite, on *harness.Node) (check func()) {
 	client := on.Client()
 	client.RequestID = admin.NewRequestID() // makes retries idempotent
 	s.Await("a new server on "+on.Name, func() error {
-		_, err := client.AddServer(t.Context(), "edited", admin.AddServerRequest{Server: server, Parameters: admin.Parameters{Weight: &weight}})
+		_, err := client.AddServer(t.Context(), "edited", servers.AddServerRequest{Server: server, Parameters: servers.Parameters{Weight: &weight}})
 		return err
 	})
 	s.Await("a drain on "+on.Name, func() error {
-		_, err := on.Client().EditServer(t.Context(), "edited", server, admin.ServerEdit{AdminState: &drain, Reason: "a new disk"})
+		_, err := on.Client().EditServer(t.Context(), "edited", server, servers.ServerEdit{AdminState: &drain, Reason: "a new disk"})
 		return err
 	})
 	checkLogin := login(s, on)

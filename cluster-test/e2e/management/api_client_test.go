@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 func basicAuth(user, password string) string {
@@ -109,7 +109,7 @@ func TestAPIRecordsOnlyVerifiedUsers(t *testing.T) {
 	} {
 		r := apiRequest(t, "POST", "http://"+w.Addr+"/"+c.location+"/9/http/upstreams/app/servers",
 			fmt.Sprintf(`{"server":"127.0.0.1:%d"}`, 10+i), "Authorization", c.authorization)
-		var changes []admin.ServerChangeRecord
+		var changes []servers.ServerChangeRecord
 		if err := json.Unmarshal([]byte(w.Get("/open/weir/1/changes")), &changes); err != nil || r.status != 201 {
 			t.Fatalf("%+v: %+v, %v", c, r, err)
 		}

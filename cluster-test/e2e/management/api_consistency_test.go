@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // apiResponse is a response of the API or the control socket. Its status is 0 if the request failed.
@@ -190,7 +191,7 @@ func noLostServerUpdate(t *testing.T, c *harness.Cluster) {
 		return r
 	})
 	count += incrementConcurrently(c, func(n *harness.Node) apiResponse {
-		var u admin.Upstream
+		var u servers.Upstream
 		r := controlRequest(n, "GET", "upstreams/app", "")
 		if json.Unmarshal([]byte(r.body), &u) != nil || len(u.Servers) != 1 || u.Servers[0].Weight == nil {
 			return apiResponse{body: r.body}

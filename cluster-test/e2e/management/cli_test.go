@@ -15,9 +15,11 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // cliNode is a weir process that the test controls through the CLI.
@@ -143,14 +145,14 @@ func TestKillWhileWriting(t *testing.T) {
 	o := startCLINode(t, harness.StartNamedBackend(t, "one"))
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
 	defer cancel()
-	client := &control.Client{SocketPath: control.SocketPath(filepath.Join(o.dir, "data"))}
+	client := controltest.NewClient(control.SocketPath(filepath.Join(o.dir, "data")))
 	var acknowledged []string
 	enough := make(chan struct{})
 	done := make(chan error, 1)
 	go func() {
 		for n := 0; ; n++ {
 			server := fmt.Sprintf("10.0.%d.%d:80", n/256, n%256)
-			if _, err := client.AddServer(ctx, "app", admin.AddServerRequest{Server: server}); err != nil {
+			if _, err := client.AddServer(ctx, "app", servers.AddServerRequest{Server: server}); err != nil {
 				done <- err
 				return
 			}
@@ -178,7 +180,7 @@ func TestKillWhileWriting(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, server := range acknowledged {
-		if !slices.ContainsFunc(u.Servers, func(s admin.Server) bool { return s.Server == server }) {
+		if !slices.ContainsFunc(u.Servers, func(s servers.Server) bool { return s.Server == server }) {
 			t.Errorf("acknowledged server %s was lost", server)
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // checkContains fails the test unless text contains each of the strings, or lacks those that start with "!".
@@ -102,7 +103,7 @@ func TestClusterStats(t *testing.T) {
 		}
 	}
 	c.Await("the counts of both nodes", func() error {
-		var r admin.RouteStatsList
+		var r monitor.RouteStatsList
 		err := json.Unmarshal([]byte(get("/api/weir/1/routes?kind=upstream")), &r)
 		got := ""
 		for _, u := range r.Routes {

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // TestStatusReportsClientErrors stops the only server of an upstream, which weir never marks unavailable.
@@ -131,7 +132,7 @@ func TestSummaryCoversOtherNodes(t *testing.T) {
 	}
 	c.AwaitProblems(nothing, "node_unreachable/n3")
 	c.Await("one event for the dead node", func() error {
-		var got admin.EventList
+		var got monitor.EventList
 		if err := one.QueryAPI("shop", "history/events?kind=node&object=n3", &got); err != nil || len(got.Events) == 0 ||
 			fmt.Sprint(got.Events[0].State, got.Events[0].Nodes) != "unreachable[n1 n2]" ||
 			(len(got.Events) > 1 && got.Events[1].State == "unreachable") {
@@ -163,7 +164,7 @@ func TestHistorySurvivesReloadAndUpgrade(t *testing.T) {
 	}
 	for _, length := range []string{"5m", "1h", "6h", "24h"} {
 		s.Await("all requests in the last "+length, func() error {
-			var got admin.TimeSeries
+			var got monitor.TimeSeries
 			err := n.QueryAPI("", "history?kind=location&location=/cookie&columns=errors&range="+length, &got)
 			if err != nil || len(got.Series) != 1 || got.Series[0].Total.Requests != requests ||
 				len(got.Series[0].Errors) != got.Points || got.Series[0].Sent != nil {

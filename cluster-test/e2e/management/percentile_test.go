@@ -16,8 +16,8 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/release"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 // coarseLatencyVersion is the released commit whose statistics have only the coarse latency buckets.
@@ -100,8 +100,8 @@ func (c *percentileCluster) awaitStats(tolerance float64) {
 	c.T.Helper()
 	for _, n := range c.Nodes {
 		c.Await("the statistics on "+n.Name, func() error {
-			var routes admin.RouteStatsList
-			var history admin.TimeSeries
+			var routes monitor.RouteStatsList
+			var history monitor.TimeSeries
 			var releases []release.Status
 			for path, into := range map[string]any{"routes?kind=total": &routes, "history": &history, "releases": &releases} {
 				if err := json.Unmarshal([]byte(getComplete(n, "/api/weir/1/"+path)), into); err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/keyvals"
+	"github.com/weir-lb/weir/node/feature/purge"
 )
 
 // checkResponse returns an error unless a request gets a response that starts with want, as "STATUS BODY".
@@ -52,7 +54,7 @@ func TestPurgeReachesAbsentNodes(t *testing.T) {
 			c.Await(path+" to be "+want, func() error { return checkResponse(n, "GET", path, want) })
 		}
 	}
-	purge := func(path, want string) {
+	sendPurge := func(path, want string) {
 		t.Helper()
 		if err := checkResponse(one, "PURGE", path, want); err != nil {
 			t.Fatal(err)
@@ -67,18 +69,18 @@ func TestPurgeReachesAbsentNodes(t *testing.T) {
 	}
 
 	version.Store(1)
-	purge("/mixed", "204")
-	purge("/absent", "404")
+	sendPurge("/mixed", "204")
+	sendPurge("/absent", "404")
 	await("/mixed", "200 v1", one, two)
 	c.Await("the report of the older node", func() error {
-		r, err := one.Client().PurgeCache(t.Context(), admin.PurgeRequest{Zone: "pages", Key: "absent"})
+		r, err := one.Client().PurgeCache(t.Context(), purge.Request{Zone: "pages", Key: "absent"})
 		if err == nil && (r.Uncommitted == "" || !slices.Equal(r.Missing, []admin.MissingNode{{Node: "n3", Reason: admin.ReasonOlderVersion}})) {
 			err = fmt.Errorf("%+v", r)
 		}
 		return err
 	})
 	c.Await("a key to be set without history", func() error {
-		r, err := two.Client().EditKeyval(t.Context(), "blocked", admin.KeyvalEdit{Key: "/private", Value: new("1")})
+		r, err := two.Client().EditKeyval(t.Context(), "blocked", keyvals.Edit{Key: "/private", Value: new("1")})
 		if err == nil && !strings.Contains(r.Note, "older version") {
 			t.Errorf("%+v", r)
 		}
@@ -92,7 +94,7 @@ func TestPurgeReachesAbsentNodes(t *testing.T) {
 
 	two.Kill()
 	three.Kill()
-	purge("/alone/*", "204")
+	sendPurge("/alone/*", "204")
 	await("/alone/1", "200 v1", one)
 	two.Start()
 	three.Start()

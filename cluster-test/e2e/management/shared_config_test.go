@@ -27,9 +27,9 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // sharedCluster is a cluster whose nodes take their http block from the shared configuration. Each node's listen
@@ -486,7 +486,7 @@ func TestMeasureSharedConfigTransfer(t *testing.T) {
 	start := time.Now()
 	for i := 0; len(done) == 0; i++ {
 		begin := time.Now()
-		if _, err := leader.Client().AddServer(t.Context(), "app", admin.AddServerRequest{Server: fmt.Sprint("127.0.0.1:", 1+i)}); err != nil {
+		if _, err := leader.Client().AddServer(t.Context(), "app", servers.AddServerRequest{Server: fmt.Sprint("127.0.0.1:", 1+i)}); err != nil {
 			t.Fatal(err)
 		}
 		writes = append(writes, time.Since(begin))

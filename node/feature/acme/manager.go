@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -41,6 +42,7 @@ type Options struct {
 
 // Manager orders and renews the configured certificates while its node is the Raft leader.
 type Manager struct {
+	admin.BaseFeature
 	opts          Options
 	config        atomic.Pointer[Config]
 	configChanged chan struct{}
@@ -49,6 +51,11 @@ type Manager struct {
 
 // NewManager returns a Manager without a configuration.
 func NewManager(o Options) *Manager { return &Manager{opts: o, configChanged: make(chan struct{}, 1)} }
+
+// Controllers implements admin.Feature. The operations and health problems of certificates are in package certs.
+func (m *Manager) Controllers() []admin.Controller {
+	return []admin.Controller{{Name: "ACME manager", Run: m.Run, PrimaryOnly: true}}
+}
 
 // SetConfig activates a configuration. Running orders finish with the previous one.
 func (m *Manager) SetConfig(c *Config) {

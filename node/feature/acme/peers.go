@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/cluster"
 )
 
 // ConfirmChallengesRPC is the RPC method that Manager.HandleConfirmChallenges serves.
@@ -73,17 +74,20 @@ func (m *Manager) awaitChallengesOnAllNodes(ctx context.Context, list []challeng
 	confirmed := map[string]bool{}
 	for start := time.Now(); ; {
 		var pending error
-		for _, id := range append(m.opts.Peers.OtherAliveNodes(), self) {
-			if confirmed[id] {
-				continue
+		waiting := slices.DeleteFunc(append(m.opts.Peers.OtherAliveNodes(), self), func(id string) bool { return confirmed[id] })
+		responses := cluster.QueryAll(waiting, func(id string) (confirmResponse, error) {
+			if id == self {
+				return m.confirmChallenges(list), nil
 			}
+			return m.requestConfirmation(ctx, id, list)
+		})
+		for i, id := range waiting {
 			name := "this node"
-			response := m.confirmChallenges(list)
-			var err error
 			if id != self {
 				name = "node " + m.opts.Peers.NodeName(id)
-				response, err = m.requestConfirmation(ctx, id, list)
 			}
+			response := responses[i].Value
+			err := responses[i].Err
 			switch {
 			case err != nil:
 				pending = fmt.Errorf("%s did not confirm that it can answer the ACME challenge: %w", name, err)

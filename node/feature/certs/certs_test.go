@@ -89,7 +89,8 @@ func TestInstaller(t *testing.T) {
 		}
 		put(t, writer, "a", "one")
 		log.NoQuorum.Store(true)
-		defer installer.Start(nil)()
+		go installer.Run(t.Context())
+		synctest.Wait()
 		want("one")
 		log.NoQuorum.Store(false)
 

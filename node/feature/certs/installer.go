@@ -1,11 +1,11 @@
 package certs
 
 import (
+	"context"
 	"strings"
 	"sync"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -31,23 +31,14 @@ func NewInstaller(s *store.Store, managed *tlsconfig.ManagedStore, log *errorlog
 	return &Installer{store: s, managedCerts: managed, log: log, installed: map[string]installResult{}}
 }
 
-// Start installs the stored certificates, and then each change in the background until stop is called.
-func (in *Installer) Start(tasks *task.Supervisor) (stop func() error) {
-	const name = "certificate installation"
-	tasks.Do(name, in.Sync)
-	stopped := make(chan struct{})
-	var running sync.WaitGroup
-	running.Go(func() { tasks.Loop(stopped, name, func() { in.syncUntil(stopped) }) })
-	return func() error { close(stopped); running.Wait(); return nil }
-}
-
-func (in *Installer) syncUntil(stop <-chan struct{}) {
+// Run installs the stored certificates, and then each change, until ctx is done.
+func (in *Installer) Run(ctx context.Context) {
 	for {
 		changed := in.store.Changed()
 		in.Sync()
 		select {
 		case <-changed:
-		case <-stop:
+		case <-ctx.Done():
 			return
 		}
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/task"
 	cachestore "github.com/weir-lb/weir/lb/cache/store"
+	"github.com/weir-lb/weir/node/cluster"
 )
 
 // PurgeRPC is the method that delivers a batch to HandleRPC.
@@ -77,20 +77,17 @@ func (s *Service) send(ctx context.Context, list []Purge) map[string]error {
 	var unconfirmed []batch
 	for _, b := range splitIntoBatches(list, s.opts.SelfID) {
 		body, _ := json.Marshal(b) // cannot fail: a batch has only strings and bytes
-		errs := make([]error, len(peers))
-		var calls task.Group
-		for i, id := range peers {
-			errs[i] = failed[id]
-			if errs[i] == nil { // skip a node that failed on an earlier batch, so that a hung node costs only one timeout
-				calls.Go(func() { errs[i] = s.callNode(ctx, id, body) })
+		responses := cluster.QueryAll(peers, func(id string) (struct{}, error) {
+			if failed[id] != nil { // skip a node that failed on an earlier batch, so that a hung node costs only one timeout
+				return struct{}{}, failed[id]
 			}
-		}
-		calls.Wait()
+			return struct{}{}, s.callNode(ctx, id, body)
+		})
 		for i, id := range peers {
-			if errs[i] == nil {
-				b.Confirmed = append(b.Confirmed, id)
+			if err := responses[i].Err; err != nil {
+				failed[id] = err
 			} else {
-				failed[id] = errs[i]
+				b.Confirmed = append(b.Confirmed, id)
 			}
 		}
 		if len(failed) > 0 {
@@ -113,32 +110,35 @@ func (s *Service) resendOutbox(ctx context.Context) {
 	s.mu.Lock()
 	pending := slices.Clone(s.persistentState.Outbox)
 	s.mu.Unlock()
-	var calls task.Group
-	for _, id := range s.opts.OtherNodeIDs() {
-		calls.Go(func() {
-			sent := map[string]bool{}
-			for _, b := range pending {
-				if slices.Contains(b.Confirmed, id) {
-					continue
-				}
-				if body, _ := json.Marshal(b); s.callNode(ctx, id, body) != nil { // Marshal cannot fail: a batch has only strings and bytes
-					break
-				}
-				sent[b.ID] = true
-			}
-			if len(sent) == 0 {
-				return
-			}
-			s.updateStateFile(func(saved *savedState) {
-				for i, b := range saved.Outbox {
-					if sent[b.ID] {
-						saved.Outbox[i].Confirmed = slices.Concat(b.Confirmed, []string{id})
-					}
-				}
-			})
-		})
+	cluster.QueryAll(s.opts.OtherNodeIDs(), func(id string) (struct{}, error) {
+		s.resendTo(ctx, id, pending)
+		return struct{}{}, nil
+	})
+}
+
+// resendTo sends a node the batches that it has not confirmed, until one fails, and records its confirmations.
+func (s *Service) resendTo(ctx context.Context, id string, pending []batch) {
+	sent := map[string]bool{}
+	for _, b := range pending {
+		if slices.Contains(b.Confirmed, id) {
+			continue
+		}
+		body, _ := json.Marshal(b) // cannot fail: a batch has only strings and bytes
+		if s.callNode(ctx, id, body) != nil {
+			break
+		}
+		sent[b.ID] = true
 	}
-	calls.Wait()
+	if len(sent) == 0 {
+		return
+	}
+	s.updateStateFile(func(saved *savedState) {
+		for i, b := range saved.Outbox {
+			if sent[b.ID] {
+				saved.Outbox[i].Confirmed = slices.Concat(b.Confirmed, []string{id})
+			}
+		}
+	})
 }
 
 // Broadcast sends purges that this node has applied to the other nodes, and waits for them. failed holds an error, by

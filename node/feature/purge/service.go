@@ -65,12 +65,19 @@ func New(o Options) *Service {
 // Start loads the saved purge state and runs the background goroutines with spawn. They end with ctx, and Start may
 // then be called again. The caller must keep the data directory locked until they have ended.
 func (s *Service) Start(ctx context.Context, spawn func(func())) {
-	s.loadStateFile()
-	s.queueMu.Lock()
-	s.running = true
-	s.queueMu.Unlock()
+	s.open()
 	spawn(func() { s.runSender(ctx) })
 	spawn(func() { s.runLogSyncLoop(ctx) })
+}
+
+// open loads the saved state and lets Enqueue accept purges, unless that has been done since the sender last stopped.
+func (s *Service) open() {
+	s.queueMu.Lock()
+	defer s.queueMu.Unlock()
+	if !s.running {
+		s.loadStateFile()
+		s.running = true
+	}
 }
 
 // commitRetryInterval is the delay between attempts to commit missed purges to the purge log.

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -333,7 +334,7 @@ func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release)
 		problem = c.collectClusterReports(ctx, []canary.Plan{r.trafficSplitPlan()})[r.ID].problem
 	}
 	if problem != "" {
-		return errorf(Conflict, "cannot shift traffic from upstream %q to canary upstream %q: %s", r.Upstream, r.To, problem)
+		return admin.Errorf(admin.Conflict, "cannot shift traffic from upstream %q to canary upstream %q: %s", r.Upstream, r.To, problem)
 	}
 	return nil
 }
@@ -379,7 +380,7 @@ func (c *Controller) updateReleases(ctx context.Context, o CommandOrigin, upstre
 		}
 		latest = d.latestRelease(upstream)
 		if latest == nil {
-			return nil, errorf(Conflict, "request ID %s was already used for another upstream", o.RequestID)
+			return nil, admin.Errorf(admin.Conflict, "request ID %s was already used for another upstream", o.RequestID)
 		}
 		d.trim(store.MaxWriteSize)
 		return nil, nil

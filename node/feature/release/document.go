@@ -8,31 +8,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/store"
 )
-
-// ErrorKind classifies an Error.
-type ErrorKind uint8
-
-// The kinds of errors.
-const (
-	Invalid ErrorKind = iota
-	NotFound
-	Conflict
-)
-
-// Error reports why a canary release command was rejected.
-type Error struct {
-	Kind ErrorKind
-	Text string
-}
-
-// Error returns the text.
-func (e *Error) Error() string { return e.Text }
-
-func errorf(kind ErrorKind, format string, args ...any) error {
-	return &Error{kind, fmt.Sprintf(format, args...)}
-}
 
 const (
 	documentKey     = "release/all"
@@ -55,7 +33,7 @@ var storedReleases = store.Document[releasesDocument]{
 	Validate:        (*releasesDocument).validate,
 	WrapError: func(_ string, err error) error {
 		if version, ok := store.NewerVersion(err); ok {
-			return errorf(Conflict, "the releases were stored by a newer version of weir (format %d); upgrade this node", version)
+			return admin.Errorf(admin.Conflict, "the releases were stored by a newer version of weir (format %d); upgrade this node", version)
 		}
 		return fmt.Errorf("invalid stored releases: %w", err)
 	},
@@ -136,14 +114,14 @@ func (d *releasesDocument) startRelease(now time.Time, o CommandOrigin, r *Relea
 		switch {
 		case other.Upstream != r.Upstream && other.Upstream != r.To && other.To != r.Upstream && other.To != r.To:
 		case other.InProgress():
-			return errorf(Conflict, `the %s is still %s; wait for it, or run "weir release abort %s"`, other.Name(), other.State, other.Upstream)
+			return admin.Errorf(admin.Conflict, `the %s is still %s; wait for it, or run "weir release abort %s"`, other.Name(), other.State, other.Upstream)
 		case other.State == Promoted:
-			return errorf(Conflict, `the %s is promoted; first make it permanent in the configuration, `+
+			return admin.Errorf(admin.Conflict, `the %s is promoted; first make it permanent in the configuration, `+
 				`or undo it with "weir release abort %s"`, other.Name(), other.Upstream)
 		}
 	}
 	if len(d.activePlans()) >= maxActiveReleases {
-		return errorf(Conflict, "%d releases are running or promoted; abort one, or make one permanent in the configuration", maxActiveReleases)
+		return admin.Errorf(admin.Conflict, "%d releases are running or promoted; abort one, or make one permanent in the configuration", maxActiveReleases)
 	}
 	r.Step = 1
 	r.StepStarted = now
@@ -161,17 +139,17 @@ func Actions() []string { return []string{"pause", "resume", "promote", "abort"}
 func (d *releasesDocument) applyAction(now time.Time, o CommandOrigin, upstream, action string) error {
 	r := d.latestRelease(upstream)
 	if r == nil {
-		return errorf(NotFound, "upstream %q has no canary release", upstream)
+		return admin.Errorf(admin.UpstreamNotFound, "upstream %q has no canary release", upstream)
 	}
 	to := map[string]State{"pause": Paused, "resume": Running, "promote": Promoted, "abort": Aborted}[action]
 	switch {
 	case to == "":
-		return errorf(Invalid, "unknown action %q: want %s", action, strings.Join(Actions(), ", "))
+		return admin.Errorf(admin.BadParameter, "unknown action %q: want %s", action, strings.Join(Actions(), ", "))
 	case r.State == to, r.State == RolledBack && to == Aborted:
 	case r.InProgress(), r.State == Promoted && to == Aborted:
 		r.recordStateChange(to, o.newLogEntry(now, fmt.Sprintf("%sed at %d%%", strings.TrimSuffix(action, "e"), r.trafficSplitPlan().Percent)))
 	default:
-		return errorf(Conflict, "cannot %s the %s: it was %s", action, r.Name(), r.LastLogEntry().Text)
+		return admin.Errorf(admin.Conflict, "cannot %s the %s: it was %s", action, r.Name(), r.LastLogEntry().Text)
 	}
 	return nil
 }

@@ -5,7 +5,8 @@
 //	evaluate.go    the statistical comparison of both sides
 //	document.go    all releases as one replicated document, and the operator's commands
 //	controller.go  applies the document to the balancer; on the leader, collects the counts of all nodes and decides
-//	status.go      the view for operators
+//	status.go      the view for operators; notices.go has its health notices and events
+//	routes.go      the admin operations
 //
 // Only the controller performs I/O or reads a clock. Every change is a compare-and-swap of the document, so a deposed
 // leader cannot overwrite a newer decision. The counts of the current step are not replicated: each node keeps its own, and
@@ -19,6 +20,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/node/admin"
 )
 
 // State is the state of a release.
@@ -65,21 +67,21 @@ func (s Spec) withDefaults() (Spec, error) {
 	s.LatencyRatio = cmp.Or(s.LatencyRatio, defaultLatencyRatio)
 	switch {
 	case s.Upstream == "" || s.To == "":
-		return s, errorf(Invalid, "a release needs the names of two upstreams: the stable one, and the canary to release to")
+		return s, admin.Errorf(admin.BadParameter, "a release needs the names of two upstreams: the stable one, and the canary to release to")
 	case s.Upstream == s.To:
-		return s, errorf(Invalid, "cannot release upstream %q to itself", s.Upstream)
+		return s, admin.Errorf(admin.BadParameter, "cannot release upstream %q to itself", s.Upstream)
 	case len(s.Steps) == 0 || len(s.Steps) > maxCanarySteps:
-		return s, errorf(Invalid, "a release needs 1 to %d steps, got %d", maxCanarySteps, len(s.Steps))
+		return s, admin.Errorf(admin.BadParameter, "a release needs 1 to %d steps, got %d", maxCanarySteps, len(s.Steps))
 	case s.IntervalMS < 1000 || s.IntervalMS > maxStepDuration.Milliseconds():
-		return s, errorf(Invalid, "the interval between release steps must be from 1 second to 7 days")
+		return s, admin.Errorf(admin.BadParameter, "the interval between release steps must be from 1 second to 7 days")
 	case s.MinRequests > minRequestsUpperLimit:
-		return s, errorf(Invalid, "the minimum sample of a release step must be at most %d requests", minRequestsUpperLimit)
+		return s, admin.Errorf(admin.BadParameter, "the minimum sample of a release step must be at most %d requests", minRequestsUpperLimit)
 	case !(s.LatencyRatio >= 1 && s.LatencyRatio <= maxLatencyRatio):
-		return s, errorf(Invalid, "the latency ratio must be from 1 to %d", maxLatencyRatio)
+		return s, admin.Errorf(admin.BadParameter, "the latency ratio must be from 1 to %d", maxLatencyRatio)
 	}
 	for i, percent := range s.Steps {
 		if percent < 1 || percent > 100 || (i > 0 && percent <= s.Steps[i-1]) {
-			return s, errorf(Invalid, "invalid steps %v: want increasing percentages from 1 to 100, such as 5,25,50,100", s.Steps)
+			return s, admin.Errorf(admin.BadParameter, "invalid steps %v: want increasing percentages from 1 to 100, such as 5,25,50,100", s.Steps)
 		}
 	}
 	return s, nil
@@ -106,7 +108,7 @@ type LogEntry struct {
 	State     State            `json:"state"`
 	Text      string           `json:"text"`
 	Actor     string           `json:"actor,omitempty"` // who made the change; empty for automatic decisions
-	RequestID string           `json:"request,omitempty"`
+	RequestID string           `json:"request_id,omitempty" wire:"request"`
 	Sides     *ComparisonStats `json:"sides,omitempty"` // the canary and stable statistics behind a decision
 }
 

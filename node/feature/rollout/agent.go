@@ -405,7 +405,7 @@ func (s *Service) Problems() (list []admin.Problem) {
 	}
 	if failed {
 		name := s.Cluster.SelfName()
-		list = append(list, admin.NewProblem(admin.KindConfigVersionNotActive, name,
+		list = append(list, problemKinds.New(KindConfigVersionNotActive, name,
 			"node "+name+" does not run the shared configuration's current version", "the node cannot load that configuration version"))
 	}
 	c, err := readCatalog(s.Store)
@@ -415,11 +415,11 @@ func (s *Service) Problems() (list []admin.Problem) {
 	switch r := c.latestRollout(); {
 	case r == nil || r.Version == 0:
 	case r.Phase == RolledBack || r.Phase == RollingBack:
-		list = append(list, admin.NewProblem(admin.KindConfigRollout, "",
-			fmt.Sprintf("version %d of the shared configuration was rolled back", r.Version), r.Reason))
+		list = append(list, problemKinds.New(KindConfigRollout, "",
+			fmt.Sprintf("version %d of the shared configuration was rolled back", r.Version), r.Failure))
 	case !r.Phase.IsFinal():
-		list = append(list, admin.NewProblem(admin.KindConfigRollout, "",
-			fmt.Sprintf("version %d of the shared configuration is being rolled out", r.Version), "applied by "+r.Author))
+		list = append(list, problemKinds.New(KindConfigRollout, "",
+			fmt.Sprintf("version %d of the shared configuration is being rolled out", r.Version), "applied by "+r.Actor))
 	}
 	return list
 }
@@ -449,14 +449,14 @@ func (s *Service) recordPhaseChange(last rolloutPhase) rolloutPhase {
 	switch {
 	case last == rolloutPhase{r.ID, r.Phase} || r.DryRun:
 	case r.Phase == WatchingCanary:
-		text = fmt.Sprintf("version %d, applied by %s, is being watched for errors on node %s", r.Version, r.Author, r.Canary)
+		text = fmt.Sprintf("version %d, applied by %s, is being watched for errors on node %s", r.Version, r.Actor, r.Canary)
 	case r.Phase == Done:
-		text = fmt.Sprintf("version %d, applied by %s, is now the current version", r.Version, r.Author)
+		text = fmt.Sprintf("version %d, applied by %s, is now the current version", r.Version, r.Actor)
 	case r.Phase == FailedBeforeActivation:
-		text = fmt.Sprintf("a version submitted by %s was refused: %s", r.Author, r.Reason)
+		text = fmt.Sprintf("a version submitted by %s was refused: %s", r.Actor, r.Failure)
 		level = errorlog.Warn
 	case r.Phase == RolledBack:
-		text = fmt.Sprintf("version %d was rolled back: %s", r.Version, r.Reason)
+		text = fmt.Sprintf("version %d was rolled back: %s", r.Version, r.Failure)
 		level = errorlog.Warn
 	}
 	if text != "" {

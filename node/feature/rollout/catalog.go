@@ -150,10 +150,10 @@ func (c *versionCatalog) advanceRollout(r storedRollout) {
 	switch r.Phase {
 	case WatchingCanary, Activating:
 		v.State = VersionRollingOut
-		v.Reason = ""
+		v.Failure = ""
 	case RollingBack:
 		v.State = VersionRolledBack
-		v.Reason = r.Reason
+		v.Failure = r.Failure
 	case Done:
 		if old := c.version(c.Current); old != nil {
 			old.State = VersionSuperseded

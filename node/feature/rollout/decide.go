@@ -173,7 +173,7 @@ func (r *storedRollout) collectErrors(nodes []observedNode, get func(*nodeReport
 
 // fail ends a rollout immediately if no node can have activated the new version, and otherwise starts a rollback.
 func (r storedRollout) fail(reason string) storedRollout {
-	r.Reason = reason
+	r.Failure = reason
 	if r.Phase == StoringFiles || r.Phase == Validating {
 		r.Phase = FailedBeforeActivation
 	} else {

@@ -73,7 +73,7 @@ func TestDecide(t *testing.T) {
 			r.WatchMS = 0
 		}
 		next := decideNextPhase(r, nodes, map[string]time.Duration{"late": time.Hour}[tc.options])
-		if got := strings.TrimSpace(fmt.Sprint(next.Phase, " ", strings.TrimPrefix(next.Canary, r.Canary), next.Reason, next.Note)); got != tc.want {
+		if got := strings.TrimSpace(fmt.Sprint(next.Phase, " ", strings.TrimPrefix(next.Canary, r.Canary), next.Failure, next.Note)); got != tc.want {
 			t.Errorf("%s with %s %s: got %q, want %q", tc.phase, tc.nodes, tc.options, got, tc.want)
 		}
 	}

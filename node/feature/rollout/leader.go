@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -87,17 +87,17 @@ func (s *Service) collectNodeReports(ctx context.Context, revision uint64) (node
 	for _, m := range s.Cluster.Members() {
 		nodes = append(nodes, observedNode{id: m.ID, name: m.Name, alive: m.Alive})
 	}
-	var calls task.Group
-	for i := range nodes {
-		if n := &nodes[i]; n.alive {
-			calls.Go(func() {
-				if r, err := s.requestReport(ctx, n.id, revision); err == nil && r.Revision >= revision {
-					n.report = r
-				}
-			})
+	responses := cluster.QueryAll(nodes, func(n observedNode) (*nodeReport, error) {
+		if !n.alive {
+			return nil, errors.New("the node is unreachable")
+		}
+		return s.requestReport(ctx, n.id, revision)
+	})
+	for i, response := range responses {
+		if response.Err == nil && response.Value.Revision >= revision {
+			nodes[i].report = response.Value
 		}
 	}
-	calls.Wait()
 	slices.SortFunc(nodes, func(a, b observedNode) int { return cmp.Compare(a.name, b.name) })
 	return nodes
 }

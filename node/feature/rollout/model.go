@@ -43,11 +43,11 @@ type Rollout struct {
 	WatchMS  int64     `json:"watch_ms"`         // how long only the canary node runs the version; 0 skips that phase
 	Canary   string    `json:"canary,omitempty"` // the node that runs the version first
 	Started  time.Time `json:"started"`
-	Author   string    `json:"author"`
-	Why      string    `json:"why,omitempty"`
-	Reason   string    `json:"reason,omitempty"`  // why the rollout was refused or rolled back
-	Note     string    `json:"note,omitempty"`    // summary of the canary node's error rate, if the canary phase passed
-	Skipped  []string  `json:"skipped,omitempty"` // nodes that were unreachable; they activate the version when they return
+	Actor    string    `json:"actor" wire:"author"`
+	Reason   string    `json:"reason,omitempty" wire:"why"`     // given by the actor
+	Failure  string    `json:"failure,omitempty" wire:"reason"` // why the rollout was refused or rolled back
+	Note     string    `json:"note,omitempty"`                  // summary of the canary node's error rate, if the canary phase passed
+	Skipped  []string  `json:"skipped,omitempty"`               // nodes that were unreachable; they activate the version when they return
 	// Errors and Warnings are the nodes' messages about the new configuration. They may quote it, so Status.Redact
 	// removes them.
 	Errors   []NodeMessage `json:"errors,omitempty"`
@@ -73,12 +73,12 @@ type Version struct {
 	Number   int       `json:"version"`
 	Previous int       `json:"previous"` // the version that was current when this one was applied, or 0
 	Created  time.Time `json:"created"`
-	Author   string    `json:"author"`
-	Why      string    `json:"why,omitempty"`
+	Actor    string    `json:"actor" wire:"author"`
+	Reason   string    `json:"reason,omitempty" wire:"why"` // given by the actor
 	Files    int       `json:"files"`
 	Bytes    int       `json:"bytes"`
 	State    string    `json:"state"`
-	Reason   string    `json:"reason,omitempty"` // why this version was rolled back
+	Failure  string    `json:"failure,omitempty" wire:"reason"` // why this version was rolled back
 }
 
 // States of a node with respect to the shared configuration.
@@ -173,10 +173,4 @@ func ParseVersion(text string) (int, error) {
 		return 0, admin.Errorf(admin.BadRequest, `invalid version %q: want a number from "weir config history"`, text)
 	}
 	return int(n), nil
-}
-
-// NoClusterError returns the error for shared configuration commands on a node without a cluster block. Such a node has
-// no Service.
-func NoClusterError() error {
-	return admin.Errorf(admin.NoCluster, `a shared configuration requires a "cluster" block and a "shared_config" block in the node's own file`)
 }

@@ -125,7 +125,10 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 		return Result{}, admin.Errorf(admin.BadRequest, "%v", err)
 	}
 	b.NodeDirs = s.nodeDirs()
-	r.Candidate = storedVersion{Version: Version{Created: r.Started, Author: r.Author, Why: r.Why, Files: len(b.Files), Bytes: b.Size()}, Digest: b.Digest()}
+	r.Candidate = storedVersion{
+		Version: Version{Created: r.Started, Actor: r.Actor, Reason: r.Reason, Files: len(b.Files), Bytes: b.Size()},
+		Digest:  b.Digest(),
+	}
 	var chunks chunkSet
 	chunks, r.Candidate.Manifest = splitBundle(b)
 
@@ -206,7 +209,7 @@ func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req Rollba
 			}
 			running.AbortID = r.ID
 			if running.Phase != RollingBack {
-				c.advanceRollout(running.fail("aborted by " + r.Author))
+				c.advanceRollout(running.fail("aborted by " + r.Actor))
 			}
 			return nil
 		}
@@ -241,12 +244,12 @@ func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req Rollba
 
 func (s *Service) newRollout(w admin.WriteOptions, phase Phase) storedRollout {
 	return storedRollout{Rollout: Rollout{
-		ID: w.RequestID, Phase: phase, Started: time.Now().UTC().Truncate(time.Second), Author: w.Actor + " on " + s.Cluster.SelfName(), Why: w.Reason,
+		ID: w.RequestID, Phase: phase, Started: time.Now().UTC().Truncate(time.Second), Actor: w.Actor + " on " + s.Cluster.SelfName(), Reason: w.Reason,
 	}}
 }
 
 func errRolloutRunning(r *storedRollout) error {
-	return admin.Errorf(admin.Conflict, `a rollout by %s is in progress (%s); wait for it, or abort it with "weir config rollback"`, r.Author, r.Phase)
+	return admin.Errorf(admin.Conflict, `a rollout by %s is in progress (%s); wait for it, or abort it with "weir config rollback"`, r.Actor, r.Phase)
 }
 
 // updateCatalogIdempotently applies do to the versionCatalog and commits it, unless requestID has already started or aborted a

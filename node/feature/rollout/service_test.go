@@ -219,7 +219,7 @@ func TestRollout(t *testing.T) {
 			t.Errorf("a second rollout: %v", err)
 		}
 		r = c.mustReach(r, RolledBack)
-		if !strings.Contains(r.Reason, "errors rose from 0.0%") {
+		if !strings.Contains(r.Failure, "errors rose from 0.0%") {
 			t.Errorf("rolled back as %+v", r)
 		}
 		c.expectServed("[first broken first] [first] [first]")

@@ -1,0 +1,83 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/keyvals"
+	"github.com/weir-lb/weir/node/feature/release"
+	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
+)
+
+// adminAPIName is the first path segment of weir's own API. On any node, it describes the whole cluster.
+const adminAPIName = "weir"
+
+// Admin is the control plane of a node: its routes, and the features that the NGINX Plus API and the metrics use.
+type Admin struct {
+	Table    *admin.Table
+	Env      *admin.Env
+	Servers  *servers.Service
+	Keyvals  *keyvals.Service
+	Certs    *certs.Service
+	Monitor  *monitor.Service
+	Releases *release.Service
+	Rollouts *rollout.Service // nil on a standalone node
+}
+
+// SetAdmin sets the control plane. Requests that need it fail until it is set.
+func (s *Server) SetAdmin(a *Admin) { s.adminService.Store(a) }
+
+// adminPath returns the path segments that follow the prefix of the current version of weir's own API, if path has that prefix.
+func adminPath(path []string) (rest []string, ok bool) {
+	if len(path) < 2 || path[0] != adminAPIName || path[1] != admin.Version {
+		return nil, false
+	}
+	return path[2:], true
+}
+
+// adminRequest returns the request for the admin.Table, with the rights of the API location.
+func (s *Server) adminRequest(r *http.Request, header http.Header, write bool) *admin.Request {
+	return &admin.Request{
+		Request:        r,
+		ResponseHeader: header,
+		Actor:          changeAuthor(r),
+		Authorize:      func(right admin.Right) error { return s.authorize(r, write, right) },
+	}
+}
+
+// serveAdmin serves the current version of weir's own API. denied is the error of a cross-site write, or nil.
+func (s *Server) serveAdmin(w http.ResponseWriter, r *admin.Request, path []string, denied error) {
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	a := s.adminService.Load()
+	switch {
+	case denied != nil:
+		r.Respond(w, nil, denied)
+	case a == nil:
+		r.Respond(w, nil, notReadyError())
+	default:
+		response, err := a.Table.Serve(r, path)
+		r.Respond(w, response, err)
+	}
+}
+
+func notReadyError() error {
+	return admin.Errorf(admin.NotReady, "the node is still starting; retry the request")
+}
+
+// MaxBodyBytes returns the largest body that the API at base accepts in a request like r.
+func (s *Server) MaxBodyBytes(r *http.Request, base string) int64 {
+	path := pathSegments(r.URL.Path, base)
+	a := s.adminService.Load()
+	if a == nil || len(path) < 2 || path[0] != adminAPIName {
+		return admin.MaxRequestBodyBytes
+	}
+	specs := a.Table.Specs() // the routes of version 1 that take large bodies have the same paths
+	i, _, err := admin.Find(specs, &admin.Request{Request: r, ResponseHeader: http.Header{}}, path[2:])
+	if err != nil || specs[i].Right != admin.RightWrite {
+		return admin.MaxRequestBodyBytes
+	}
+	return specs[i].BodyLimit()
+}

@@ -1,0 +1,134 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+)
+
+// Spec describes an admin operation.
+type Spec struct {
+	Method string
+	// Path is relative to the version prefix. A segment {name} is a parameter, and a final {name...} takes the rest.
+	Path    string
+	Right   Right
+	Mode    Mode
+	Summary string   // for the OpenAPI document
+	Query   []string // query parameters, besides those of the Mode
+
+	SuccessStatus int   // 200 if zero
+	MaxBodyBytes  int64 // MaxRequestBodyBytes if zero
+
+	// Body and Response are the types of the documents. Endpoint.Spec sets them.
+	Body, Response reflect.Type
+}
+
+// Mode says how an operation relates to the replicated state.
+type Mode uint8
+
+// The modes.
+const (
+	// Direct operations need nothing from Raft, and repeating them is harmless.
+	Direct Mode = iota
+	// Read operations accept the parameter "consistency". With "linearizable", the node first applies all acknowledged writes.
+	Read
+	// ReadReplicated is like Read, but by default the node catches up if there is a quorum, and otherwise sets HeaderStale.
+	ReadReplicated
+	// Command operations change something outside Raft. Without a response, their outcome is unknown.
+	Command
+	// Write operations commit a change. They accept the parameters "wait" and "reason", HeaderRequestID and If-Match.
+	Write
+)
+
+// QueryParams returns the names of all query parameters of the operation.
+func (s *Spec) QueryParams() []string {
+	switch s.Mode {
+	case Read, ReadReplicated:
+		return slices.Concat(s.Query, []string{"consistency"})
+	case Write:
+		return slices.Concat(s.Query, []string{"wait", "reason"})
+	}
+	return s.Query
+}
+
+// BodyLimit returns the maximum size of the request body, in bytes.
+func (s *Spec) BodyLimit() int64 { return cmp.Or(s.MaxBodyBytes, MaxRequestBodyBytes) }
+
+// String returns the method and the path, which identify the operation.
+func (s *Spec) String() string { return s.Method + " " + s.Path }
+
+// Endpoint is an operation that takes a Body and returns a Response. It is the only definition of the operation: the feature
+// attaches a handler to it, and the command line calls it.
+//
+// Body and Response are JSON documents, None or File. Response may also be Stream. If *Body has a method Validate() error, a
+// body that fails it does not reach the handler.
+type Endpoint[Body, Response any] Spec
+
+// None is the body of a request that has none, and the empty response.
+type None struct{}
+
+// File is a request or response body that is sent as it is, not as JSON.
+type File []byte
+
+// MaxFileBytes is the maximum size of a File.
+const MaxFileBytes = 1 << 30
+
+// Spec returns the description of e.
+func (e Endpoint[Body, Response]) Spec() Spec {
+	spec := Spec(e)
+	spec.Body = reflect.TypeFor[Body]()
+	spec.Response = reflect.TypeFor[Response]()
+	return spec
+}
+
+// Route is an operation with its handler.
+type Route struct {
+	Spec
+	handle      func(*Request) (any, error)
+	unavailable error
+}
+
+// Unavailable returns the route that fails with err, for a node that lacks what the operation needs.
+func (r Route) Unavailable(err error) Route {
+	r.unavailable = err
+	return r
+}
+
+// Handle returns the route that decodes a request and passes it to handler.
+func (e Endpoint[Body, Response]) Handle(handler func(*Request, Body) (Response, error)) Route {
+	handle := func(r *Request) (any, error) {
+		var body Body
+		if err := r.decodeBody(&body); err != nil {
+			return nil, err
+		}
+		response, err := handler(r, body)
+		if err != nil {
+			return nil, err
+		}
+		if written, ok := any(&response).(interface{ result() *Result }); ok {
+			r.reportWrite(written.result())
+		}
+		return response, nil
+	}
+	return Route{Spec: e.Spec(), handle: handle}
+}
+
+// Client sends requests to a node.
+type Client interface {
+	// Do sends a request and decodes the response into the value that response points to.
+	Do(ctx context.Context, spec Spec, params Params, body, response any) error
+}
+
+// Send runs the operation on the node of a client.
+func (e Endpoint[Body, Response]) Send(ctx context.Context, c Client, params Params, body Body) (Response, error) {
+	var response Response
+	err := c.Do(ctx, e.Spec(), params, body, &response)
+	return response, err
+}
+
+// Call is Send for an operation without a body.
+func (e Endpoint[Body, Response]) Call(ctx context.Context, c Client, params Params) (Response, error) {
+	var body Body
+	return e.Send(ctx, c, params, body)
+}

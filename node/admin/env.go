@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"time"
+
+	"github.com/weir-lb/weir/consensus"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/statesync"
+)
+
+// Env is the node as its features see it. Its methods are safe for concurrent use, once the cluster is open.
+type Env struct {
+	Cluster  *cluster.Cluster
+	Syncer   *statesync.Syncer
+	Balancer *lb.Balancer
+	Log      *errorlog.Logger
+	Tasks    *task.Supervisor
+	Version  string
+	Started  time.Time
+
+	// History holds this node's statistics and events of the last 24 hours.
+	History history.History
+	// Features lists all features. It is set once they are constructed.
+	Features []Feature
+
+	apiGet      func(ctx context.Context, target string) (status int, body any)
+	pathQueries map[string]func(url.Values) any
+}
+
+// Raft returns the Raft runtime, or nil if it is not open yet.
+func (env *Env) Raft() *consensus.Consensus { return env.Cluster.Raft() }
+
+// SelfName returns the display name of this node.
+func (env *Env) SelfName() string {
+	if conf := env.Cluster.Config(); conf != nil {
+		return conf.Node
+	}
+	return StandaloneNodeName
+}
+
+// RequireCluster returns an error on a standalone node.
+func (env *Env) RequireCluster() error {
+	if env.Cluster.Config() == nil {
+		return Errorf(NoCluster, `this node is not part of a cluster: the configuration has no "cluster" block`)
+	}
+	return nil
+}
+
+// RecordEvent adds an event that happens now on this node to the history. Its severity is "info" by default.
+func (env *Env) RecordEvent(e history.Event) {
+	e.Time = time.Now()
+	e.Severity = cmp.Or(e.Severity, "info")
+	e.Nodes = []string{env.SelfName()}
+	env.History.AddEvent(e)
+}

@@ -1,0 +1,182 @@
+package admin
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/consensus"
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/cluster"
+)
+
+// Node is a node of the cluster, as the reporting node sees it.
+type Node struct {
+	NodeName
+	Addr     string    `json:"address,omitempty"` // gossip address
+	Role     string    `json:"role"`              // Raft role: one of the Role constants
+	Alive    bool      `json:"alive"`
+	Since    time.Time `json:"since,omitzero"` // when Alive last changed
+	Ready    bool      `json:"ready"`
+	Draining bool      `json:"draining,omitempty"`
+	Stopped  bool      `json:"stopped,omitempty"` // the node announced its shutdown and is no longer alive
+	Applied  uint64    `json:"applied_index"`     // last Raft log index that the node reported as applied
+	Boot     uint64    `json:"boot,omitempty"`    // how many times the node has started
+	Self     bool      `json:"self,omitempty"`    // this is the node that produced the list
+	// VirtualIPs lists the virtual IPs that the node holds.
+	VirtualIPs []string `json:"virtual_ips,omitempty"`
+	// Problem is the reason why a live node is out of sync with the rest of the cluster. Env.Nodes leaves it empty.
+	Problem string `json:"problem,omitempty"`
+}
+
+// The Raft roles of a node.
+const (
+	RoleLeader   = "leader"
+	RoleVoter    = "voter"
+	RoleNonVoter = "non-voter"
+	RoleNone     = "none"
+)
+
+// State returns the node's state as one word: up, starting, draining, unreachable or left.
+func (n *Node) State() string {
+	switch {
+	case n.Stopped:
+		return "left"
+	case !n.Alive:
+		return "unreachable"
+	case n.Draining:
+		return "draining"
+	case !n.Ready && !n.Self:
+		return "starting"
+	}
+	return "up"
+}
+
+// StandaloneNodeName is the display name of a node without a cluster, which has no configured name.
+const StandaloneNodeName = "weir"
+
+// DisplayName returns the node's name, or "weir" for a node without a cluster.
+func (n *Node) DisplayName() string { return cmp.Or(n.Name, StandaloneNodeName) }
+
+// NodeName identifies a node.
+type NodeName struct {
+	ID   string `json:"id"`
+	Name string `json:"name,omitempty"`
+}
+
+// String returns the node's name, or its ID if it has no name.
+func (n NodeName) String() string { return cmp.Or(n.Name, n.ID) }
+
+// JoinNames returns a comma-separated list of node names.
+func JoinNames(list []NodeName) string {
+	var names []string
+	for _, n := range list {
+		names = append(names, n.String())
+	}
+	return strings.Join(names, ", ")
+}
+
+// Nodes returns the nodes recorded in the replicated state, plus those that only gossip knows so far, sorted by name. It
+// contacts none of them. A standalone node returns only itself.
+func (env *Env) Nodes() []Node {
+	raftStatus := env.Raft().Status()
+	self := string(env.Cluster.SelfID())
+	if conf := env.Cluster.Config(); conf == nil || env.Raft().Removed() {
+		standalone := Node{NodeName: NodeName{ID: self}, Role: RoleNone, Alive: true, Ready: true, Applied: raftStatus.Applied, Self: true}
+		if conf != nil {
+			standalone.Name = conf.Node
+			standalone.Addr = conf.Listen.String()
+		}
+		return []Node{standalone}
+	}
+	known := map[string]*Node{}
+	nodeFor := func(id string) *Node {
+		if known[id] == nil {
+			known[id] = &Node{NodeName: NodeName{ID: id}, Role: raftRole(&raftStatus, state.NodeID(id)), Self: id == self}
+		}
+		return known[id]
+	}
+	env.Cluster.State().EachNode(func(id state.NodeID, n state.Node) {
+		if !n.Removed {
+			m := nodeFor(string(id))
+			m.Name = n.Name
+			m.Boot = n.Boot
+		}
+	})
+	for _, g := range env.Cluster.Members() {
+		if !g.Alive && known[g.ID] == nil && raftRole(&raftStatus, state.NodeID(g.ID)) == RoleNone {
+			continue // it stopped before it joined Raft, so it is not a member and cannot be removed
+		}
+		m := nodeFor(g.ID)
+		m.Name = g.Name
+		m.Addr = g.Addr
+		m.Alive = g.Alive
+		m.Since = g.AliveChangedAt
+		m.Applied = g.AppliedIndex
+		m.Boot = g.Boot
+		m.Ready = g.Ready
+		m.Draining = g.Draining
+		m.Stopped = !g.Alive && g.Restarting
+		if g.Alive {
+			m.VirtualIPs = cluster.HeldVIPs(&g.NodeMeta)
+		}
+	}
+	own := nodeFor(self)
+	own.Name = env.Cluster.Config().Node
+	own.Addr = env.Cluster.Config().Listen.String()
+	own.Alive = true
+	own.Applied = raftStatus.Applied
+	var list []Node
+	for _, m := range known {
+		list = append(list, *m)
+	}
+	slices.SortFunc(list, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return list
+}
+
+// raftRole returns a node's role in Raft.
+func raftRole(s *consensus.Status, id state.NodeID) string {
+	switch {
+	case id == s.Leader:
+		return RoleLeader
+	case slices.Contains(s.Voters, id):
+		return RoleVoter
+	case slices.Contains(s.NonVoters, id):
+		return RoleNonVoter
+	}
+	return RoleNone
+}
+
+// AliveNodes returns the nodes that gossip reports as alive, including this one.
+func (env *Env) AliveNodes() []Node {
+	return slices.DeleteFunc(env.Nodes(), func(n Node) bool { return !n.Alive })
+}
+
+// FindNode returns the node with the given name or ID.
+func (env *Env) FindNode(node string) (Node, error) {
+	list := env.Nodes()
+	i := slices.IndexFunc(list, func(m Node) bool { return m.DisplayName() == node || m.ID == node })
+	if i < 0 {
+		return Node{}, Errorf(NodeNotFound, "node %q not found", node)
+	}
+	return list[i], nil
+}
+
+// SelectNodes returns the node with the given name or ID, or all nodes if node is empty.
+func (env *Env) SelectNodes(node string) ([]Node, error) {
+	if node == "" {
+		return env.Nodes(), nil
+	}
+	n, err := env.FindNode(node)
+	return []Node{n}, err
+}
+
+// NodeNames returns the names of nodes, sorted.
+func (env *Env) NodeNames(ids []state.NodeID) (list []NodeName) {
+	for _, id := range ids {
+		list = append(list, NodeName{ID: string(id), Name: env.Cluster.NodeName(string(id))})
+	}
+	slices.SortFunc(list, func(a, b NodeName) int { return cmp.Compare(a.String(), b.String()) })
+	return list
+}

@@ -1,0 +1,65 @@
+package backup
+
+import (
+	"sync"
+
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// The operations of this feature.
+var (
+	SaveEndpoint = admin.Endpoint[admin.None, admin.File]{
+		Method:  "GET",
+		Path:    "/backup",
+		Right:   admin.RightLocal,
+		Summary: "Get a backup of the runtime state; with force=true, even without a quorum",
+		Query:   []string{"force"},
+	}
+	RestoreEndpoint = admin.Endpoint[admin.File, RestoreResult]{
+		Method:       "POST",
+		Path:         "/restore",
+		Right:        admin.RightLocal,
+		Mode:         admin.Write,
+		Summary:      "Replace the runtime state with a backup; with force=true, even another cluster's",
+		Query:        []string{"force"},
+		MaxBodyBytes: admin.MaxFileBytes,
+	}
+)
+
+// RestoreResult is the result of RestoreEndpoint.
+type RestoreResult struct {
+	admin.Result
+	Warnings []string `json:"warnings,omitempty"`
+	Previous string   `json:"previous_state,omitempty"` // path of a backup of the state that the restore replaced
+}
+
+// Service implements the feature. It is safe for concurrent use.
+type Service struct {
+	admin.BaseFeature
+	env       *admin.Env
+	restoreMu sync.Mutex
+}
+
+// New returns the Service of a node.
+func New(env *admin.Env) *Service { return &Service{env: env} }
+
+// Routes implements admin.Feature.
+func (svc *Service) Routes() []admin.Route {
+	return []admin.Route{SaveEndpoint.Handle(svc.handleSave), RestoreEndpoint.Handle(svc.handleRestore)}
+}
+
+func (svc *Service) handleSave(r *admin.Request, _ admin.None) (admin.File, error) {
+	force, err := r.Params.Bool("force")
+	if err != nil {
+		return nil, err
+	}
+	return svc.save(r.Context(), force)
+}
+
+func (svc *Service) handleRestore(r *admin.Request, file admin.File) (RestoreResult, error) {
+	force, err := r.Params.Bool("force")
+	if err != nil {
+		return RestoreResult{}, err
+	}
+	return svc.restore(r.Context(), r.Write, file, force)
+}

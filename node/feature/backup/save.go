@@ -1,0 +1,62 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/feature/keyvals"
+	"github.com/weir-lb/weir/node/statesync/overlay"
+)
+
+// save returns a backup file with every change acknowledged before the call. Without a quorum it fails, unless
+// allowStale is set.
+func (svc *Service) save(ctx context.Context, allowStale bool) ([]byte, error) {
+	err := svc.env.Sync(ctx)
+	if err != nil && !allowStale {
+		return nil, svc.env.RaftError(ctx, err, "no backup was taken, because it might miss committed changes (use --force to take it anyway)")
+	}
+	return svc.encodeBackup(err != nil)
+}
+
+// encodeBackup returns the runtime state of this node as a backup file. All replicated data in it is taken at the same
+// Raft log index.
+func (svc *Service) encodeBackup(stale bool) ([]byte, error) {
+	svc.env.Cluster.FetchChangeHistory()
+	s := svc.env.Cluster.State()
+	documents, err := svc.env.Cluster.Store().Export(s)
+	if err != nil {
+		return nil, err
+	}
+	b := &Backup{
+		Stale: stale, Documents: documents,
+		Created: time.Now().UTC().Truncate(time.Millisecond), Version: svc.env.Version,
+		Upstreams: overlay.CloneWithStateFileServers(s, svc.env.Balancer.UpstreamConfigs()).ExportUpstreams(), Zones: map[string]map[string]state.KeyvalEntry{},
+		StickyKeys: s.KeyRing(state.StickyKeyRing), TicketKeys: s.KeyRing(state.TLSTicketKeyRing),
+		History: slices.DeleteFunc(svc.env.Raft().History(), func(p state.HistoryEntry) bool { return p.Index > s.Index() }),
+	}
+	if conf := svc.env.Cluster.Config(); conf != nil {
+		b.Cluster = conf.Name
+		b.Node = conf.Node
+	}
+	zones := svc.env.Balancer.Keyvals()
+	for name, z := range zones {
+		b.Zones[name] = map[string]state.KeyvalEntry{}
+		if !z.Shared {
+			for _, p := range z.SortedEntries() {
+				b.Zones[name][p.Key] = *keyvals.ReplicatedEntry(&p)
+			}
+		}
+	}
+	s.DiffKeyvals(&state.State{}, func(zone, key string, p *state.KeyvalEntry) {
+		if z := zones[zone]; z != nil && z.Shared && !entryExpired(p, b.Created) {
+			b.Zones[zone][key] = *p
+		}
+	})
+	return b.Encode()
+}
+
+func entryExpired(p *state.KeyvalEntry, now time.Time) bool {
+	return p.Until != 0 && p.Until <= now.UnixMilli()
+}

@@ -1,0 +1,132 @@
+package certs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/tlsconfig"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/store"
+)
+
+// AddRequest holds a certificate chain and its unencrypted key, both PEM.
+type AddRequest struct {
+	Chain string `json:"chain"`
+	Key   string `json:"key"`
+}
+
+// addCertificate stores a certificate for all nodes, replacing any with the same name.
+func (svc *Service) addCertificate(ctx context.Context, w admin.WriteOptions, name string, r AddRequest) (admin.Result, error) {
+	if err := config.CheckManagedCertName(name); err != nil {
+		return admin.Result{}, admin.Errorf(admin.BadRequest, "%v", err)
+	}
+	if isACMEID(name) {
+		return admin.Result{}, admin.Errorf(admin.BadRequest,
+			"invalid certificate name %q: names that end in a hyphen and 8 hexadecimal digits are reserved for ACME; add a suffix", name)
+	}
+	if svc.env.Cluster.DataDir() == "" {
+		return admin.Result{}, admin.Errorf(admin.BadRequest,
+			`cannot store the certificate: the configuration has no "data" directive, so it would be lost at the next restart`)
+	}
+	parsed, err := tlsconfig.ParseKeyPair([]byte(r.Chain), []byte(r.Key))
+	if err != nil {
+		return admin.Result{}, admin.Errorf(admin.BadRequest, "%v", err)
+	}
+	if err := tlsconfig.CheckValidity("the certificate", parsed.Leaf, time.Now()); err != nil {
+		return admin.Result{}, admin.Errorf(admin.BadRequest, "%v; check the file and this node's clock", err)
+	}
+	write, err := PutCertificate(name, []byte(r.Chain), []byte(r.Key))
+	if err != nil {
+		return admin.Result{}, admin.Errorf(admin.BadRequest, "%v", err)
+	}
+	result, err := svc.writeCertificate(ctx, w, name, "added", write)
+	if file := config.ManagedCertPrefix + name; err == nil && !svc.usesCertificate(file) {
+		result.Note = fmt.Sprintf(`to use it, add "ssl_certificate %s;" to a server and reload`, file)
+	}
+	return result, err
+}
+
+// removeCertificate removes a stored certificate from all nodes, unless the configuration of a reachable node names it.
+func (svc *Service) removeCertificate(ctx context.Context, w admin.WriteOptions, id string) (admin.Result, error) {
+	if err := svc.env.CatchUp(ctx); err != nil {
+		return admin.Result{}, err
+	}
+	list := slices.DeleteFunc(svc.localCertificates(), func(c Info) bool { return c.Source == SourceFile || (c.Pending && !c.Unused) })
+	i := slices.IndexFunc(list, func(c Info) bool { return c.ID() == id })
+	if i < 0 {
+		return admin.Result{}, certificateNotFound(fmt.Sprintf("no stored certificate is named %q", id), list)
+	}
+	users := []string{}
+	reports, coverage := svc.usesQuery.All(ctx, svc.env.Nodes(), list[i].File)
+	for j, used := range reports {
+		if used {
+			users = append(users, coverage.Nodes[j])
+		}
+	}
+	if len(users) > 0 {
+		return admin.Result{}, admin.Errorf(admin.Conflict,
+			"certificate %q is in use on %s; remove it from the configuration and reload first", id, strings.Join(users, ", "))
+	}
+	return svc.writeCertificate(ctx, w, id, "removed", DeleteCertificate(id)...)
+}
+
+// usesCertificate reports whether this node's configuration names the certificate "managed:ID".
+func (svc *Service) usesCertificate(file string) bool {
+	return slices.ContainsFunc(svc.env.Balancer.Certificates(), func(c lb.Certificate) bool { return c.File == file })
+}
+
+// renewCertificate asks the ACME client to order a certificate now. name is its ID, or a name that it covers; the
+// latter may select several. It does not wait for the order.
+func (svc *Service) renewCertificate(ctx context.Context, w admin.WriteOptions, name string) (admin.Result, error) {
+	var ids []string
+	var writes []store.Write
+	var other *Info
+	list := svc.ConfiguredCertificates()
+	for _, c := range list {
+		switch {
+		case c.ID() != name && !slices.ContainsFunc(c.Names, func(n string) bool { return ascii.EqualFold(n, name) }):
+		case c.Source == SourceACME:
+			ids = append(ids, c.ID())
+			writes = append(writes, RequestRenewal(c.ID()))
+		default:
+			other = &c
+		}
+	}
+	switch {
+	case len(ids) > 0:
+		return svc.writeCertificate(ctx, w, strings.Join(ids, ", "), "renewal requested", writes...)
+	case other != nil:
+		return admin.Result{}, admin.Errorf(admin.BadRequest, "certificate %q is not from an ACME CA; %s", other.ID(), other.renewalAdvice())
+	}
+	list = slices.DeleteFunc(list, func(c Info) bool { return c.Source != SourceACME })
+	return admin.Result{}, certificateNotFound(fmt.Sprintf("no ACME certificate has the ID or name %q", name), list)
+}
+
+func certificateNotFound(text string, known []Info) *admin.Error {
+	e := &admin.Error{Code: admin.CertificateNotFound, Text: text}
+	for _, c := range known {
+		e.Known = append(e.Known, c.ID())
+	}
+	return e
+}
+
+// writeCertificate commits writes to the replicated store, updates this node's installed certificates, and logs what
+// was done to certificate id.
+func (svc *Service) writeCertificate(ctx context.Context, w admin.WriteOptions, id, what string, writes ...store.Write) (admin.Result, error) {
+	limit, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
+	defer cancel()
+	revision, err := svc.env.Cluster.Store().Write(limit, writes...)
+	if err != nil {
+		return admin.Result{}, svc.env.WriteError(ctx, err)
+	}
+	svc.installer.Sync()
+	svc.env.Log.Logf(errorlog.Notice, 0, "certificate %s: %s by %s", id, what, w.Actor)
+	return admin.Result{Index: revision}, nil
+}

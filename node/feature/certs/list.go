@@ -1,0 +1,137 @@
+package certs
+
+import (
+	"cmp"
+	"crypto/x509"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb"
+)
+
+// Info describes a TLS server certificate of a node.
+type Info struct {
+	Node      string    `json:"node,omitempty"` // set only in the list of all nodes
+	File      string    `json:"file"`           // path as written in the configuration, or "managed:ID"
+	Names     []string  `json:"names"`
+	Issuer    string    `json:"issuer"` // the CA's common name; while pending, the name of the acme_issuer
+	NotBefore time.Time `json:"not_before,omitzero"`
+	NotAfter  time.Time `json:"not_after,omitzero"`
+	State
+}
+
+// State is where a certificate comes from, and how its renewal is going.
+type State struct {
+	Source      string    `json:"source,omitempty"`      // SourceFile, SourceACME or SourceAddedManually
+	Pending     bool      `json:"pending,omitempty"`     // the certificate is not issued or added yet, so it has no validity period
+	Unused      bool      `json:"unused,omitempty"`      // the certificate is stored, but the node's configuration does not use it
+	NextRenewal time.Time `json:"next_renewal,omitzero"` // after an error, the time of the retry
+	Renewing    bool      `json:"renewal_requested,omitempty"`
+	LastError   string    `json:"last_error,omitempty"`
+	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+}
+
+// The sources of certificates.
+const (
+	SourceFile          = "file"
+	SourceACME          = "acme"
+	SourceAddedManually = "added" // added with "weir cert add"
+)
+
+// ID returns the name by which commands refer to c: the ID of a managed certificate, or else the file.
+func (c *Info) ID() string { return strings.TrimPrefix(c.File, config.ManagedCertPrefix) }
+
+// certificateOf converts an lb.Certificate to a Info. It leaves out the renewal status, which is in the
+// replicated store.
+func certificateOf(from lb.Certificate) Info {
+	c := Info{File: from.File, Names: []string{}, State: State{Source: SourceFile, Pending: from.Leaf == nil, LastError: from.LastError}}
+	if id, managed := config.ManagedCertificateID(c.File); managed {
+		c.Source = SourceAddedManually
+		if isACMEID(id) {
+			c.Source = SourceACME
+		}
+	}
+	switch leaf := from.Leaf; {
+	case leaf != nil:
+		c.Names = leafNames(leaf)
+		c.Issuer = cmp.Or(leaf.Issuer.CommonName, leaf.Issuer.String())
+		c.NotBefore = leaf.NotBefore
+		c.NotAfter = leaf.NotAfter
+	case from.ACME != nil:
+		c.Names = from.ACME.Names
+		c.Issuer = from.ACME.Issuer.Name
+	}
+	return c
+}
+
+// leafNames returns the DNS names of a certificate, or else its common name, or else its IP addresses.
+func leafNames(leaf *x509.Certificate) (names []string) {
+	if len(leaf.DNSNames) > 0 {
+		return leaf.DNSNames
+	}
+	if leaf.Subject.CommonName != "" || len(leaf.IPAddresses) == 0 {
+		return []string{leaf.Subject.CommonName}
+	}
+	for _, ip := range leaf.IPAddresses {
+		names = append(names, ip.String())
+	}
+	return names
+}
+
+// describeCertificate converts an lb.Certificate, adding its renewal status from the replicated store and any error
+// from installing it on this node.
+func (svc *Service) describeCertificate(from lb.Certificate) Info {
+	c := certificateOf(from)
+	if c.Source == SourceFile {
+		return c
+	}
+	status, err := GetStatus(svc.env.Cluster.Store(), c.ID())
+	if err != nil {
+		status.LastError = err.Error()
+	}
+	c.Renewing = RenewalRequestRevision(svc.env.Cluster.Store(), c.ID()) != 0
+	c.NextRenewal = status.NextRenewal
+	c.LastErrorAt = status.LastErrorAt
+	c.LastError = cmp.Or(svc.installer.LastError(c.ID()), status.LastError)
+	return c
+}
+
+// ConfiguredCertificates returns the server certificates that this node's configuration names, including pending ones.
+func (svc *Service) ConfiguredCertificates() (list []Info) {
+	for _, c := range svc.env.Balancer.Certificates() {
+		list = append(list, svc.describeCertificate(c))
+	}
+	return list
+}
+
+// localCertificates returns the configured certificates, followed by the stored ones that the configuration does not name.
+func (svc *Service) localCertificates() []Info {
+	svc.installer.Sync()
+	list := append([]Info{}, svc.ConfiguredCertificates()...)
+	configured := map[string]bool{}
+	for _, c := range list {
+		configured[c.File] = true
+	}
+	for _, id := range IDs(svc.env.Cluster.Store()) {
+		stored := lb.Certificate{File: config.ManagedCertPrefix + id}
+		if configured[stored.File] {
+			continue
+		}
+		if installed := svc.env.Balancer.ManagedCertificates().Certificate(id); installed != nil {
+			stored.Leaf = installed.Leaf
+		}
+		c := svc.describeCertificate(stored)
+		c.Unused = true
+		c.NextRenewal = time.Time{}
+		list = append(list, c)
+	}
+	return list
+}
+
+// isACMEID reports whether id has the form that package config gives ACME certificates: it ends in a hyphen and 8
+// hexadecimal digits.
+func isACMEID(id string) bool {
+	i := strings.LastIndexByte(id, '-')
+	return i >= 0 && len(id)-i == 9 && strings.Trim(id[i+1:], "0123456789abcdef") == ""
+}

@@ -1,0 +1,129 @@
+package certs
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// The kinds of problems and notices.
+const (
+	KindCertificateValidity = "certificate_validity"
+	KindOutdatedCertificate = "certificate_older"
+	KindCertificatePending  = "certificate_pending"
+	KindCertificateRenewal  = "certificate_renewal"
+)
+
+var problemKinds = admin.ProblemKinds{
+	KindCertificateValidity: {
+		Severity:  admin.Warning,
+		Component: "certificate",
+	},
+	KindOutdatedCertificate: {
+		Severity:  admin.Warning,
+		Component: "certificate",
+		Action:    "copy the newer certificate and its key to the node",
+	},
+	KindCertificatePending: {
+		Severity:  admin.Warning,
+		Component: "certificate",
+	},
+	KindCertificateRenewal: {
+		Severity:  admin.Warning,
+		Component: "certificate",
+	},
+}
+
+// Problems implements admin.Feature.
+func (svc *Service) Problems() []admin.Problem {
+	return ProblemsOf(time.Now(), svc.ConfiguredCertificates())
+}
+
+// ProblemsOf returns the problems of a node's configured certificates.
+func ProblemsOf(now time.Time, list []Info) (problems []admin.Problem) {
+	for i := range list {
+		c := &list[i]
+		for _, p := range []admin.Problem{c.validityProblem(now), c.stateProblem()} {
+			if p.ID != "" {
+				p.Action = c.renewalAdvice()
+				problems = append(problems, p)
+			}
+		}
+	}
+	return problems
+}
+
+// validityProblem reports a certificate in the last fifth of its lifetime, but not more than two weeks before it expires.
+// Automatic renewal should have replaced it by then. The result is zero if there is no problem.
+func (c *Info) validityProblem(now time.Time) admin.Problem {
+	problem := func(severity admin.Severity, since time.Time, text, cause string, at time.Time) admin.Problem {
+		p := problemKinds.New(KindCertificateValidity, c.File, text, cause+" "+admin.FormatUTC(at))
+		p.Severity = severity
+		p.Since = since
+		return p
+	}
+	due := c.NotAfter.Add(-min(14*24*time.Hour, c.NotAfter.Sub(c.NotBefore)/5))
+	switch {
+	case c.Pending:
+	case !now.Before(c.NotAfter):
+		return problem(admin.Critical, c.NotAfter, fmt.Sprintf("%s has expired", c.label()), "it was valid until", c.NotAfter)
+	case now.Before(c.NotBefore):
+		return problem(admin.Critical, time.Time{}, fmt.Sprintf("%s is not valid yet", c.label()), "it is valid from", c.NotBefore)
+	case now.After(due):
+		text := fmt.Sprintf("%s expires in %s", c.label(), approxDuration(c.NotAfter.Sub(now)))
+		return problem(admin.Warning, due, text, "it is valid until", c.NotAfter)
+	}
+	return admin.Problem{}
+}
+
+// stateProblem reports a certificate that is not issued or added yet, or whose renewal has failed. The result is zero if there is
+// no problem.
+func (c *Info) stateProblem() (p admin.Problem) {
+	switch {
+	case c.Pending && c.Source == SourceAddedManually:
+		cause := cmp.Or(c.LastError, "the certificate has not been added, so TLS handshakes fail")
+		p = problemKinds.New(KindCertificatePending, c.File, c.File+" is missing", cause)
+		p.Severity = admin.Critical
+	case c.Pending:
+		cause := cmp.Or(c.LastError, "the first ACME order is in progress")
+		p = problemKinds.New(KindCertificatePending, c.File, c.label()+" has not been issued yet", cause)
+		if c.LastError != "" {
+			p.Severity = admin.Critical
+		}
+	case c.LastError != "":
+		p = problemKinds.New(KindCertificateRenewal, c.File, fmt.Sprintf("renewal of %s has failed", c.label()), c.LastError)
+	}
+	return p
+}
+
+// renewalAdvice returns instructions for the operator on how to replace c.
+func (c *Info) renewalAdvice() string {
+	switch c.Source {
+	case SourceACME:
+		return fmt.Sprintf(`check "weir cert list" and the error log; after fixing the cause, run "weir cert renew %s"`, c.ID())
+	case SourceAddedManually:
+		return fmt.Sprintf(`run "weir cert add %s CERTIFICATE KEY" with a valid certificate`, c.ID())
+	}
+	return "replace the certificate and key files on all nodes; weir loads them once they match"
+}
+
+// label returns a certificate's file name and up to three of the names that it covers.
+func (c *Info) label() string {
+	return fmt.Sprintf("%s (%s)", c.File, strings.Join(c.Names[:min(3, len(c.Names))], ", "))
+}
+
+// approxDuration formats a duration in a single unit.
+func approxDuration(d time.Duration) string {
+	for _, unit := range []struct {
+		name string
+		size time.Duration
+	}{{"days", 24 * time.Hour}, {"hours", time.Hour}, {"minutes", time.Minute}} {
+		if n := d / unit.size; n > 1 {
+			return fmt.Sprintf("%d %s", n, unit.name)
+		}
+	}
+	return "a minute"
+}

@@ -1,0 +1,105 @@
+package certs
+
+import (
+	"net/url"
+	"slices"
+
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// The operations of this feature.
+var (
+	ListEndpoint = admin.Endpoint[admin.None, []Info]{
+		Method:  "GET",
+		Path:    "/certificates",
+		Right:   admin.RightRead,
+		Mode:    admin.ReadReplicated,
+		Summary: "List the TLS certificates of all nodes, or with local=true of this node",
+		Query:   []string{"local"},
+	}
+	AddEndpoint = admin.Endpoint[AddRequest, admin.Result]{
+		Method:  "PUT",
+		Path:    "/certificates/{name}",
+		Right:   admin.RightLocal,
+		Mode:    admin.Write,
+		Summary: "Store a certificate and its private key on all nodes",
+	}
+	RemoveEndpoint = admin.Endpoint[admin.None, admin.Result]{
+		Method:  "DELETE",
+		Path:    "/certificates/{name}",
+		Right:   admin.RightManage,
+		Mode:    admin.Write,
+		Summary: "Remove a stored certificate",
+	}
+	RenewEndpoint = admin.Endpoint[admin.None, admin.Result]{
+		Method:  "POST",
+		Path:    "/certificates/{name}/renew",
+		Right:   admin.RightWrite,
+		Mode:    admin.Write,
+		Summary: "Order a new certificate from the ACME CA now",
+	}
+)
+
+// Service implements the feature. It is safe for concurrent use.
+type Service struct {
+	env       *admin.Env
+	installer *Installer
+	listQuery *admin.Query[url.Values, []Info]
+	usesQuery *admin.Query[string, bool] // takes "managed:ID"
+}
+
+// New returns the Service of a node whose cluster is not open yet.
+func New(env *admin.Env) *Service {
+	svc := &Service{env: env, installer: NewInstaller(env.Cluster.Store(), env.Balancer.ManagedCertificates(), env.Log)}
+	svc.listQuery = admin.NewPathQuery(env, "certificates", func(url.Values) []Info { return svc.localCertificates() })
+	svc.usesQuery = admin.NewQuery(env, "uses-certificate", svc.usesCertificate)
+	env.Cluster.AddBeforeServingHook(svc.installer.Sync)
+	return svc
+}
+
+const installerTaskName = "certificate installation"
+
+// StateLoaded implements admin.StateListener. It installs the stored certificates.
+func (svc *Service) StateLoaded() { svc.env.Tasks.Do(installerTaskName, svc.installer.Sync) }
+
+// Controllers implements admin.Feature.
+func (svc *Service) Controllers() []admin.Controller {
+	return []admin.Controller{{Name: installerTaskName, Run: svc.installer.Run}}
+}
+
+// Routes implements admin.Feature.
+func (svc *Service) Routes() []admin.Route {
+	return []admin.Route{
+		ListEndpoint.Handle(svc.handleList),
+		AddEndpoint.Handle(func(r *admin.Request, body AddRequest) (admin.Result, error) {
+			return svc.addCertificate(r.Context(), r.Write, r.Params["name"], body)
+		}),
+		RemoveEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+			return svc.removeCertificate(r.Context(), r.Write, r.Params["name"])
+		}),
+		RenewEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+			return svc.renewCertificate(r.Context(), r.Write, r.Params["name"])
+		}),
+	}
+}
+
+// handleList responds with the certificates of this node, or with those of all nodes in the order in which they expire.
+func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Info, error) {
+	local, err := r.Params.Bool("local")
+	if err != nil {
+		return nil, err
+	}
+	if local {
+		return svc.localCertificates(), nil
+	}
+	all := []Info{}
+	lists, coverage := svc.listQuery.All(r.Context(), svc.env.AliveNodes(), nil)
+	for i, list := range lists {
+		for _, c := range list {
+			c.Node = coverage.Nodes[i]
+			all = append(all, c)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Info) int { return a.NotAfter.Compare(b.NotAfter) })
+	return all, nil
+}

@@ -1,0 +1,94 @@
+// Package keyvals lists and changes the entries of key-value zones. Package lb/keyval stores them.
+//
+//	routes.go      the operations
+//	list.go        zones and their entries
+//	edit.go        changes with a history and undo
+//	replicated.go  commits the changes of zones that are replicated; the NGINX Plus API uses it too
+package keyvals
+
+import (
+	"strconv"
+
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// The operations of this feature.
+var (
+	ZonesEndpoint = admin.Endpoint[admin.None, []ZoneSummary]{
+		Method:  "GET",
+		Path:    "/keyvals",
+		Right:   admin.RightRead,
+		Summary: "List the key-value zones",
+	}
+	SearchEndpoint = admin.Endpoint[admin.None, EntryPage]{
+		Method:  "GET",
+		Path:    "/keyvals/{zone}",
+		Right:   admin.RightDetails,
+		Summary: "Search the entries of a key-value zone",
+		Query:   []string{"search", "offset", "limit"},
+	}
+	EntriesEndpoint = admin.Endpoint[admin.None, []Zone]{
+		Method:  "GET",
+		Path:    "/keyval-entries",
+		Right:   admin.RightManage,
+		Mode:    admin.ReadReplicated,
+		Summary: "List all entries, or those of one zone or key",
+		Query:   []string{"zone", "key"},
+	}
+	EditEndpoint = admin.Endpoint[Edit, EditResult]{
+		Method:  "PATCH",
+		Path:    "/keyvals/{zone}",
+		Right:   admin.RightManage,
+		Mode:    admin.Write,
+		Summary: "Set or delete a key, and record the change",
+	}
+	ChangesEndpoint = admin.Endpoint[admin.None, []Change]{
+		Method:  "GET",
+		Path:    "/keyval-changes",
+		Right:   admin.RightManage,
+		Mode:    admin.ReadReplicated,
+		Summary: "List recent changes of keys, newest first",
+	}
+	UndoEndpoint = admin.Endpoint[admin.None, EditResult]{
+		Method:  "POST",
+		Path:    "/keyval-changes/{index}/undo",
+		Right:   admin.RightManage,
+		Mode:    admin.Write,
+		Summary: "Undo a change of a key",
+	}
+)
+
+// Service implements the feature. It is safe for concurrent use.
+type Service struct {
+	admin.BaseFeature
+	env *admin.Env
+}
+
+// New returns the Service of a node.
+func New(env *admin.Env) *Service { return &Service{env: env} }
+
+// Routes implements admin.Feature.
+func (svc *Service) Routes() []admin.Route {
+	return []admin.Route{
+		ZonesEndpoint.Handle(svc.handleZones),
+		SearchEndpoint.Handle(svc.handleSearch),
+		// The key is a query parameter, because keys such as "/" and ".." are special in a path.
+		EntriesEndpoint.Handle(func(r *admin.Request, _ admin.None) ([]Zone, error) {
+			return svc.entries(r.Params["zone"], r.Params["key"])
+		}),
+		EditEndpoint.Handle(func(r *admin.Request, edit Edit) (EditResult, error) {
+			return svc.editKeyval(r.Context(), r.Write, r.Params["zone"], edit)
+		}),
+		ChangesEndpoint.Handle(func(*admin.Request, admin.None) ([]Change, error) { return svc.keyvalHistory(), nil }),
+		UndoEndpoint.Handle(svc.handleUndo),
+	}
+}
+
+func (svc *Service) handleUndo(r *admin.Request, _ admin.None) (EditResult, error) {
+	text := r.Params["index"]
+	index, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return EditResult{}, admin.Errorf(admin.BadRequest, `invalid change number %q: want a number from "weir keyval history"`, text)
+	}
+	return svc.undoKeyval(r.Context(), r.Write, index)
+}

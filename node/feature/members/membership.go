@@ -1,0 +1,108 @@
+package members
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// RecoverRequest asks a node to form a new quorum after too many nodes are permanently lost.
+type RecoverRequest struct {
+	Cluster string `json:"cluster"` // the cluster's ID, which the caller must supply so that a recovery is not started by accident
+}
+
+// Validate checks that the cluster is named.
+func (r *RecoverRequest) Validate() error {
+	if r.Cluster == "" {
+		return admin.Errorf(admin.BadRequest, `field "cluster" is missing: want the ID of the cluster to recover`)
+	}
+	return nil
+}
+
+// transferLeadership makes another node the leader, and returns its name in the Result.
+func (svc *Service) transferLeadership(ctx context.Context) (admin.Result, error) {
+	if err := svc.env.RequireCluster(); err != nil {
+		return admin.Result{}, err
+	}
+	before, _ := svc.env.Raft().Leader()
+	leader, err := svc.env.Raft().TransferLeadership(ctx)
+	switch {
+	case err != nil:
+		return admin.Result{}, svc.env.RaftError(ctx, err, "leadership was not transferred")
+	case leader == "": // leadership was transferred, but the new leader is not known yet
+		return admin.Result{}, nil
+	case leader == before:
+		return admin.Result{}, admin.Errorf(admin.Conflict, "cannot transfer leadership from node %q: no other node can take over",
+			svc.env.Cluster.NodeName(string(leader)))
+	}
+	return admin.Result{Leader: svc.env.Cluster.NodeName(string(leader))}, nil
+}
+
+// removeNode permanently removes the node with the given name or ID.
+func (svc *Service) removeNode(ctx context.Context, w admin.WriteOptions, node string) (admin.Result, error) {
+	if err := svc.env.RequireCluster(); err != nil {
+		return admin.Result{}, err
+	}
+	return svc.env.PlanAndPropose(ctx, w, &state.Command{}, func() (state.Change, error) {
+		id, err := svc.findNodeID(node)
+		if err == nil {
+			err = svc.prepareRemoval(ctx, id)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return &state.RemoveNode{ID: id}, nil
+	})
+}
+
+// prepareRemoval transfers leadership if the node is the only voter. It fails if no other node can lead, or if the
+// removal would lose the quorum, which only a forced recovery could restore.
+func (svc *Service) prepareRemoval(ctx context.Context, id state.NodeID) error {
+	name := svc.env.Cluster.NodeName(string(id))
+	if slices.Equal(svc.env.Raft().Status().Voters, []state.NodeID{id}) {
+		leader, err := svc.env.Raft().TransferLeadership(ctx)
+		switch {
+		case err != nil:
+			return svc.env.RaftError(ctx, err, "nothing was changed")
+		case leader == id:
+			return admin.Errorf(admin.Conflict, "cannot remove node %q: it is the only voter and no other node can become leader", name)
+		}
+		return nil
+	}
+	if missing, needed := svc.env.Raft().NeededForQuorum(id); needed {
+		return admin.Errorf(admin.Conflict, "cannot remove node %q: the cluster would lose its quorum, because these voters are unreachable: %s",
+			name, admin.JoinNames(svc.env.NodeNames(missing)))
+	}
+	return nil
+}
+
+// findNodeID returns the ID of the node with the given name or ID.
+func (svc *Service) findNodeID(name string) (state.NodeID, error) {
+	unknown := admin.Errorf(admin.NodeNotFound, "node %q not found", name)
+	for _, m := range svc.env.Nodes() {
+		if m.Name != name && m.ID != name {
+			unknown.Known = append(unknown.Known, m.Name)
+			continue
+		}
+		id := state.NodeID(m.ID)
+		if _, joined := svc.env.Cluster.State().Node(id); !joined {
+			return "", admin.Errorf(admin.Conflict, "cannot remove node %q: it is still joining the cluster; retry when it has joined", name)
+		}
+		return id, nil
+	}
+	return "", unknown
+}
+
+// recoverQuorum restores a lost quorum by making this node the only Raft voter of the cluster with the given ID. The
+// surviving nodes then rejoin it.
+func (svc *Service) recoverQuorum(clusterID string) error {
+	if err := svc.env.RequireCluster(); err != nil {
+		return err
+	}
+	if err := svc.env.Raft().Recover(clusterID); err != nil {
+		return admin.Errorf(admin.Conflict, "%v", err)
+	}
+	return nil
+}

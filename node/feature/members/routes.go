@@ -1,0 +1,132 @@
+package members
+
+import (
+	"encoding/json"
+	"strings"
+
+	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// The operations of this feature.
+var (
+	ListEndpoint = admin.Endpoint[admin.None, []Member]{
+		Method:  "GET",
+		Path:    "/nodes",
+		Right:   admin.RightRead,
+		Mode:    admin.Read,
+		Summary: "List the nodes of the cluster; with info=true, also ask each for its details",
+		Query:   []string{"info"},
+	}
+	PlusAPIEndpoint = admin.Endpoint[admin.None, json.RawMessage]{
+		Method:  "GET",
+		Path:    "/nodes/{node}/9/{path...}",
+		Right:   admin.RightRead,
+		Summary: "Forward a GET request to a node's NGINX Plus API",
+		Query:   []string{"fields", "key"},
+	}
+	DriftEndpoint = admin.Endpoint[admin.None, []ConfigComparison]{
+		Method:  "GET",
+		Path:    "/config/drift",
+		Right:   admin.RightRead,
+		Summary: "Compare the configurations of all nodes",
+	}
+	RemoveEndpoint = admin.Endpoint[admin.None, admin.Result]{
+		Method:  "DELETE",
+		Path:    "/nodes/{node}",
+		Right:   admin.RightManage,
+		Mode:    admin.Write,
+		Summary: "Remove a node from the cluster permanently",
+	}
+	TransferEndpoint = admin.Endpoint[admin.None, admin.Result]{
+		Method:  "POST",
+		Path:    "/cluster/transfer",
+		Right:   admin.RightManage,
+		Mode:    admin.Write,
+		Summary: "Make another node the leader",
+	}
+	LeaveEndpoint = admin.Endpoint[admin.None, admin.Result]{
+		Method:  "POST",
+		Path:    "/cluster/leave",
+		Right:   admin.RightManage,
+		Mode:    admin.Write,
+		Summary: "Remove this node from the cluster permanently",
+	}
+	RecoverEndpoint = admin.Endpoint[RecoverRequest, admin.Result]{
+		Method:  "POST",
+		Path:    "/cluster/recover",
+		Right:   admin.RightLocal,
+		Mode:    admin.Write,
+		Summary: "Make this node the only voter, after the quorum is permanently lost",
+	}
+	KeyRingsEndpoint = admin.Endpoint[admin.None, []KeyRing]{
+		Method:  "GET",
+		Path:    "/key-rings",
+		Right:   admin.RightRead,
+		Summary: "List the key rings, without their secrets",
+	}
+	RotateKeysEndpoint = admin.Endpoint[RotateKeysRequest, admin.Result]{
+		Method:  "POST",
+		Path:    "/key-rings/rotate",
+		Right:   admin.RightManage,
+		Mode:    admin.Write,
+		Summary: "Generate a new key for key rings",
+	}
+)
+
+// Routes implements admin.Feature.
+func (svc *Service) Routes() []admin.Route {
+	return []admin.Route{
+		ListEndpoint.Handle(svc.handleList),
+		PlusAPIEndpoint.Handle(svc.handlePlusAPI),
+		DriftEndpoint.Handle(func(r *admin.Request, _ admin.None) ([]ConfigComparison, error) {
+			return compareConfigs(svc.queryMembers(r.Context())), nil
+		}),
+		RemoveEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+			return svc.removeNode(r.Context(), r.Write, r.Params["node"])
+		}),
+		TransferEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) { return svc.transferLeadership(r.Context()) }),
+		LeaveEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+			return svc.removeNode(r.Context(), r.Write, string(svc.env.Cluster.SelfID()))
+		}),
+		RecoverEndpoint.Handle(func(_ *admin.Request, body RecoverRequest) (admin.Result, error) {
+			return admin.Result{}, svc.recoverQuorum(body.Cluster)
+		}),
+		KeyRingsEndpoint.Handle(func(*admin.Request, admin.None) ([]KeyRing, error) { return svc.KeyRings(), nil }),
+		RotateKeysEndpoint.Handle(func(r *admin.Request, body RotateKeysRequest) (admin.Result, error) {
+			return svc.rotateKeys(r.Context(), r.Write, body.Rings)
+		}),
+	}
+}
+
+func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Member, error) {
+	withInfo, err := r.Params.Bool("info")
+	if err != nil {
+		return nil, err
+	}
+	var problems map[string]string
+	var probing task.Group // beside the query for details, so that a hung node costs only one timeout
+	probing.Go(func() { problems = svc.env.Cluster.NodeProblems() })
+	var list []Member
+	if withInfo {
+		list = svc.queryMembers(r.Context())
+	} else {
+		list = svc.knownMembers()
+	}
+	probing.Wait()
+	for i := range list {
+		list[i].Problem = problems[list[i].ID]
+	}
+	return list, nil
+}
+
+func (svc *Service) handlePlusAPI(r *admin.Request, _ admin.None) (json.RawMessage, error) {
+	node, err := svc.env.FindNode(r.Params["node"])
+	if err != nil {
+		return nil, err
+	}
+	target := strings.TrimSuffix("9/"+r.Params["path"]+"?"+r.URL.RawQuery, "?")
+	response, err := svc.env.CallAPI(r.Context(), node, target)
+	r.Status = response.Status
+	return response.Body, err
+}

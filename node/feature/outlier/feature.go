@@ -1,0 +1,38 @@
+package outlier
+
+import (
+	"context"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// Feature is the admin.Feature of outlier detection. It has no routes: ejections appear as states of servers.
+type Feature struct {
+	admin.BaseFeature
+	detector *Detector
+}
+
+// NewFeature returns the Feature of a node whose cluster is not open yet.
+func NewFeature(env *admin.Env) *Feature {
+	f := &Feature{}
+	query := admin.NewQuery(env, "outliers", func(admin.None) Report { return f.detector.Report() })
+	f.detector = NewDetector(Options{
+		Store:    env.Cluster.Store(),
+		Balancer: env.Balancer,
+		Log:      env.Log,
+		CollectReports: func(ctx context.Context) []Report {
+			reports, _ := query.All(ctx, env.Nodes(), admin.None{})
+			return reports
+		},
+	})
+	return f
+}
+
+// Controllers implements admin.Feature.
+func (f *Feature) Controllers() []admin.Controller {
+	return []admin.Controller{{Name: "outlier detection", Run: f.detector.Run}}
+}
+
+// ConfigChanged implements admin.ConfigListener.
+func (f *Feature) ConfigChanged(*config.Config) { f.detector.ConfigChanged() }

@@ -1,0 +1,180 @@
+package purge
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/transport"
+)
+
+// The operations of this feature.
+var (
+	PurgeEndpoint = admin.Endpoint[Request, Result]{
+		Method:  "POST",
+		Path:    "/cache/purge",
+		Right:   admin.RightManage,
+		Summary: "Purge cached responses on all nodes",
+	}
+)
+
+// Request selects cached responses, either by URL or by zone and key. A URL or key that ends in "*" matches by
+// prefix.
+type Request struct {
+	URL    string   `json:"url,omitempty"`
+	Header []string `json:"headers,omitempty"` // request headers ("Name: value"), needed if the cache key includes them
+	Zone   string   `json:"zone,omitempty"`
+	Key    string   `json:"key,omitempty"`
+}
+
+// Result is the result of PurgeEndpoint.
+type Result struct {
+	Zone  string      `json:"zone"` // Zone and Key are those of the first of Keys
+	Key   string      `json:"key"`
+	Found bool        `json:"found"` // any of Keys was found
+	Keys  []PurgedKey `json:"keys"`
+	// Skipped has the reason for each key below a URL prefix that could not be purged.
+	Skipped []string `json:"skipped,omitempty"`
+	// Coverage lists the nodes that have confirmed the cache purge, and those that have not and will apply it later.
+	admin.Coverage
+	// Uncommitted is the error from storing the purge in Raft, where nodes that missed it would find it later. It is
+	// empty if the purge was stored or no node missed it.
+	Uncommitted string `json:"uncommitted,omitempty"`
+}
+
+// PurgedKey is one of the keys that a Request selects.
+type PurgedKey struct {
+	Zone  string `json:"zone"`
+	Key   string `json:"key"`
+	Found bool   `json:"found"` // this node had the response cached; always true for a prefix
+}
+
+// Feature is the admin.Feature of cache purges.
+type Feature struct {
+	admin.BaseFeature
+	env        *admin.Env
+	purgeLocal func(lb.Purge) (found bool, err error)
+	service    *Service // nil on a standalone node
+}
+
+// NewFeature returns the Feature of a node whose cluster is not open yet. purgeLocal purges the cache in all of its processes.
+func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error)) *Feature {
+	f := &Feature{env: env, purgeLocal: purgeLocal}
+	if env.Cluster.Config() == nil {
+		return f
+	}
+	f.service = New(Options{
+		SelfID:       string(env.Cluster.SelfID()),
+		DataDir:      env.Cluster.DataDir(),
+		Store:        env.Cluster.Store(),
+		Log:          env.Log,
+		OtherNodeIDs: f.otherNodeIDs,
+		CallNode: func(ctx context.Context, node string, body []byte) error {
+			_, err := env.Cluster.Call(ctx, node, PurgeRPC, body)
+			return err
+		},
+		PurgeLocalCache: func(p Purge) error {
+			_, err := purgeLocal(lb.Purge{Zone: p.Zone, Key: p.Key, Explicit: true})
+			if errors.Is(err, lb.ErrUnknownCacheZone) {
+				return nil
+			}
+			return err
+		},
+	})
+	f.service.open() // purge requests arrive before the controllers start
+	env.Cluster.HandleMembersOnly(PurgeRPC, f.service.HandleRPC)
+	env.Cluster.AddBeforeServingHook(f.service.CatchUp)
+	env.Balancer.OnPurgeRequest(f.Enqueue)
+	return f
+}
+
+// Enqueue sends a purge that this node has applied to the other nodes, if there are any. It does not block.
+func (f *Feature) Enqueue(zone string, key []byte) {
+	if f.service != nil {
+		f.service.Enqueue(Purge{Zone: zone, Key: key})
+	}
+}
+
+// Controllers implements admin.Feature.
+func (f *Feature) Controllers() []admin.Controller {
+	if f.service == nil {
+		return nil
+	}
+	const name = "cache purge replication"
+	run := func(ctx context.Context) {
+		var loops sync.WaitGroup
+		f.service.Start(ctx, func(loop func()) { loops.Go(func() { f.env.Tasks.Loop(ctx.Done(), name, loop) }) })
+		loops.Wait()
+	}
+	return []admin.Controller{{Name: name, Run: run, PrimaryOnly: true}}
+}
+
+// Routes implements admin.Feature.
+func (f *Feature) Routes() []admin.Route {
+	return []admin.Route{
+		PurgeEndpoint.Handle(func(r *admin.Request, q Request) (Result, error) { return f.purgeCache(r.Context(), q) }),
+	}
+}
+
+// purgeCache purges cached responses on this node, and waits for the other nodes to confirm that they have too.
+func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err error) {
+	targets := lb.PurgeTargets{Keys: []lb.CacheKey{{Zone: q.Zone, Key: q.Key}}}
+	if q.URL != "" {
+		targets, err = f.env.Balancer.PurgeTargets(lb.ExplainRequest{URL: q.URL, Header: q.Header})
+		if err != nil {
+			return r, admin.Errorf(admin.BadRequest, "%v", err)
+		}
+	}
+	first := targets.Keys[0]
+	if first.Key == "" {
+		return r, admin.Errorf(admin.BadRequest, `the cache key is empty; use "*" to purge the whole zone`)
+	}
+	r = Result{Zone: first.Zone, Key: first.Key, Skipped: targets.Skipped, Coverage: admin.Coverage{Nodes: []string{}, Missing: []admin.MissingNode{}}}
+	var purges []Purge
+	for _, k := range targets.Keys {
+		found, err := f.purgeLocal(lb.Purge{Zone: k.Zone, Key: []byte(k.Key), Explicit: true})
+		if errors.Is(err, lb.ErrUnknownCacheZone) {
+			return r, &admin.Error{Code: admin.BadRequest, Text: err.Error(), Known: f.env.Balancer.CacheZoneNames()}
+		} else if err != nil {
+			return r, admin.Errorf(admin.CommandFailed, "cannot purge this node's cache: %v", err)
+		}
+		r.Found = r.Found || found
+		r.Keys = append(r.Keys, PurgedKey{Zone: k.Zone, Key: k.Key, Found: found})
+		purges = append(purges, Purge{Zone: k.Zone, Key: []byte(k.Key)})
+	}
+	members := f.env.Nodes()
+	var failed map[string]error
+	if f.service != nil {
+		failed, err = f.service.Broadcast(ctx, purges...)
+		if err != nil {
+			r.Uncommitted = f.env.RaftError(ctx, err, "the cache purge was not committed to the Raft log").Error()
+		}
+	}
+	for _, m := range members {
+		callErr, _ := errors.AsType[*transport.CallError](failed[m.ID])
+		handlerErr, responded := errors.AsType[*transport.HandlerError](failed[m.ID])
+		switch {
+		case failed[m.ID] == nil:
+			r.Nodes = append(r.Nodes, m.DisplayName())
+		case !responded:
+			r.Missing = append(r.Missing, admin.MissingNode{m.DisplayName(), admin.ReasonUnreachable})
+		case callErr != nil && callErr.HandlerNotRun:
+			r.Missing = append(r.Missing, admin.MissingNode{m.DisplayName(), admin.ReasonOlderVersion})
+		default:
+			r.Missing = append(r.Missing, admin.MissingNode{m.DisplayName(), handlerErr.Error()})
+		}
+	}
+	return r, nil
+}
+
+// otherNodeIDs returns the IDs of all other nodes, whether or not they are reachable.
+func (f *Feature) otherNodeIDs() (ids []string) {
+	for _, m := range f.env.Nodes() {
+		if !m.Self {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}

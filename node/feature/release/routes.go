@@ -1,0 +1,145 @@
+package release
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// The operations of this feature.
+var (
+	ListEndpoint = admin.Endpoint[admin.None, []Status]{
+		Method:  "GET",
+		Path:    "/releases",
+		Right:   admin.RightRead,
+		Mode:    admin.ReadReplicated,
+		Summary: "List the active and the recent canary releases, newest first",
+	}
+	StartEndpoint = admin.Endpoint[Spec, Status]{
+		Method:  "POST",
+		Path:    "/releases",
+		Right:   admin.RightWrite,
+		Mode:    admin.Write,
+		Summary: "Start a canary release",
+	}
+	ActionEndpoint = admin.Endpoint[admin.None, Status]{
+		Method:  "POST",
+		Path:    "/releases/{upstream}/{action}",
+		Right:   admin.RightWrite,
+		Mode:    admin.Write,
+		Summary: "Pause, resume, promote or abort the canary release of an upstream",
+	}
+)
+
+// Service is the admin.Feature of canary releases. It is safe for concurrent use.
+type Service struct {
+	admin.BaseFeature
+	env        *admin.Env
+	controller *Controller
+}
+
+// baselinePeriod is how much of the stable upstream's recent traffic forms the initial baseline that a canary is compared with.
+const baselinePeriod = 5 * time.Minute
+
+// New returns the Service of a node whose cluster is not open yet. recentCounts sums a series over all nodes.
+func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Duration) stats.Counts) *Service {
+	svc := &Service{env: env}
+	query := admin.NewQuery(env, "release", func(plans []canary.Plan) []Report { return svc.controller.Report(plans) })
+	svc.controller = NewController(Options{
+		Store:    env.Cluster.Store(),
+		Balancer: env.Balancer,
+		Log:      env.Log,
+		RecentUpstreamCounts: func(ctx context.Context, upstream string) stats.Counts {
+			return recentCounts(ctx, stats.Key{Kind: stats.Upstream, Protocol: "http", Name: upstream}, baselinePeriod)
+		},
+		CollectReports: func(ctx context.Context, plans []canary.Plan) map[string][]Report {
+			lists, coverage := query.All(ctx, env.Nodes(), plans)
+			byNode := map[string][]Report{}
+			for i, node := range coverage.Nodes {
+				byNode[node] = lists[i]
+			}
+			return byNode
+		},
+	})
+	env.Cluster.AddBeforeServingHook(svc.StateLoaded)
+	return svc
+}
+
+// StateLoaded implements admin.StateListener. It passes the stored releases to the balancer.
+func (svc *Service) StateLoaded() { svc.controller.ApplyStoredReleases() }
+
+// Releases returns the stored releases, newest first. The result is read-only.
+func (svc *Service) Releases() []*Release { return svc.controller.ApplyStoredReleases() }
+
+// Controllers implements admin.Feature. After an upgrade, the controller keeps running in the old process for its remaining clients.
+func (svc *Service) Controllers() []admin.Controller {
+	return []admin.Controller{{Name: "canary release controller", Run: svc.controller.Run}}
+}
+
+// Routes implements admin.Feature.
+func (svc *Service) Routes() []admin.Route {
+	return []admin.Route{ListEndpoint.Handle(svc.handleList), StartEndpoint.Handle(svc.handleStart), ActionEndpoint.Handle(svc.handleAction)}
+}
+
+func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Status, error) {
+	list, err := svc.controller.Statuses(r.Context())
+	return list, svc.env.WriteError(r.Context(), err)
+}
+
+func (svc *Service) handleStart(r *admin.Request, spec Spec) (Status, error) {
+	return svc.write(r, spec.Upstream, func(ctx context.Context, origin CommandOrigin) (Status, error) {
+		for _, name := range []string{spec.Upstream, spec.To} {
+			if err := svc.checkHTTPUpstream(name); err != nil && name != "" {
+				return Status{}, err
+			}
+		}
+		return svc.controller.Start(ctx, origin, spec)
+	})
+}
+
+func (svc *Service) handleAction(r *admin.Request, _ admin.None) (Status, error) {
+	upstream := r.Params["upstream"]
+	return svc.write(r, upstream, func(ctx context.Context, origin CommandOrigin) (Status, error) {
+		return svc.controller.ApplyAction(ctx, origin, upstream, r.Params["action"])
+	})
+}
+
+// write runs a command for an upstream. As with its servers, RightWrite suffices only if the upstream has a zone.
+func (svc *Service) write(r *admin.Request, upstream string, command func(context.Context, CommandOrigin) (Status, error)) (Status, error) {
+	u, found := svc.env.Balancer.UpstreamServers(config.UpstreamKey(upstream))
+	if found && u.Config.Zone == "" && !r.Has(admin.RightManage) {
+		return Status{}, admin.Errorf(admin.UpstreamHasNoZone,
+			`upstream %q has no "zone" directive, so the API cannot change it; add one, or use "weir release"`, u.Config.Name)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), admin.QuorumTimeout)
+	defer cancel()
+	status, err := command(ctx, CommandOrigin{Actor: r.Write.Actor, Reason: r.Write.Reason, RequestID: r.Write.RequestID})
+	err = svc.env.WriteError(r.Context(), err)
+	if admin.CodeOf(err) == admin.OutcomeUnknown { // the caller must retry with its own request ID, not with the Raft command's
+		err = &admin.Error{Code: admin.OutcomeUnknown, RequestID: r.Write.RequestID, Text: "outcome unknown: no response from the Raft leader"}
+	}
+	return status, err
+}
+
+func (svc *Service) checkHTTPUpstream(name string) error {
+	var known []string
+	err := error(nil)
+	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+		switch {
+		case !u.Stream && u.Name == name:
+			return nil
+		case !u.Stream:
+			known = append(known, u.Name)
+		case u.Name == name || u.Key() == config.UpstreamKey(name):
+			err = admin.Errorf(admin.BadParameter, "upstream %q is in the stream block; releases need upstreams of the http block", name)
+		}
+	}
+	if err == nil {
+		err = admin.UnknownUpstreamError(name, known)
+	}
+	return err
+}

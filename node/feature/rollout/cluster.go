@@ -1,0 +1,41 @@
+package rollout
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// NewFeature returns the Service of a clustered node whose cluster is not open yet.
+func NewFeature(env *admin.Env, host Host) *Service {
+	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: envCluster{env}, Log: env.Log, Tasks: env.Tasks})
+	env.Cluster.HandleJSON(ReportRPC, s.HandleReportRPC)
+	env.Syncer.SharedConfigWaiter = s
+	return s
+}
+
+// envCluster implements Cluster.
+type envCluster struct{ *admin.Env }
+
+func (c envCluster) SelfID() string { return string(c.Cluster.SelfID()) }
+
+// unreachableNodeGracePeriod is how long a rollout waits for a node that gossip has declared unreachable. A node that is merely
+// slow, perhaps from loading the version, must neither be left out of the validation nor cause a rollback.
+const unreachableNodeGracePeriod = 3 * time.Second
+
+func (c envCluster) Members() (list []Member) {
+	for _, n := range c.Nodes() {
+		mayBeSlow := !n.Stopped && time.Since(n.Since) < unreachableNodeGracePeriod
+		list = append(list, Member{ID: n.ID, Name: n.DisplayName(), Alive: n.Alive || mayBeSlow})
+	}
+	return list
+}
+
+func (c envCluster) Call(ctx context.Context, nodeID, request string, response any) error {
+	err := c.CallNode(ctx, admin.Node{NodeName: admin.NodeName{ID: nodeID}}, ReportRPC, []byte(request), response)
+	if admin.CodeOf(err) == admin.NodeVersionsTooOld {
+		return ErrUnsupported
+	}
+	return err
+}

@@ -1,0 +1,259 @@
+package servers
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus"
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/statesync/overlay"
+)
+
+// serverNames maps server IDs to the names of servers and addresses. The replicated state identifies most of them only
+// by ID.
+type serverNames map[state.ServerID]string
+
+// namesFromHistory returns the upstream server names recorded in the change history, including servers that are no
+// longer in the configuration file.
+func namesFromHistory(history []state.HistoryEntry) serverNames {
+	names := serverNames{}
+	for i := range history {
+		if p := &history[i]; len(p.Servers) == 1 && p.Server != "" {
+			names[p.Servers[0].ID] = p.Server
+		}
+	}
+	return names
+}
+
+// serverNames returns, by ID, the server names in the change history and the resolved addresses of upstreams that have
+// runtime changes.
+func (svc *Service) serverNames() serverNames {
+	names := namesFromHistory(svc.env.Raft().History())
+	svc.env.Cluster.State().EachUpstream(func(key config.UpstreamKey, _ state.UpstreamEdits) {
+		for _, p := range svc.env.Balancer.PeersOf(key) {
+			if p.AdminStateKey != p.ServerLineID {
+				names[state.ServerID(p.AdminStateKey)] = p.AddrText
+			}
+		}
+	})
+	return names
+}
+
+// lookup returns the name of the upstream server with the given ID and overrides. If the name is unknown, it returns
+// ServerIDPrefix plus the ID, which commands accept.
+func (n serverNames) lookup(id state.ServerID, a *state.ServerOverrides) string {
+	if a.Added != nil {
+		return a.Added.Address
+	}
+	return cmp.Or(a.Address, n[id], ServerIDPrefix+FormatServerID(id))
+}
+
+// runtimeChanges returns the runtime changes to upstream servers that s holds. It leaves the fields that depend on the
+// configuration file for annotateWithConfigFile to set.
+func runtimeChanges(s *state.State, names serverNames) (list []Override) {
+	s.EachUpstream(func(key config.UpstreamKey, e state.UpstreamEdits) {
+		for _, id := range e.ChangedServerIDs() {
+			a := e.Overrides(id)
+			o := Override{
+				Upstream:   string(key),
+				Server:     names.lookup(id, &a),
+				ID:         FormatServerID(id),
+				Added:      a.Added != nil,
+				Removed:    a.Removed,
+				AdminState: string(a.AdminState),
+			}
+			if a.Added != nil {
+				params := a.Added.NonDefaultParams()
+				o.Parameters = params.Args()
+			}
+			if a.Edit != nil {
+				o.Parameters = append(o.Parameters, a.Edit.Args()...)
+			}
+			list = append(list, o)
+		}
+	})
+	return list
+}
+
+// annotateWithConfigFile annotates each runtime change with the server's line in the configuration file, and sorts the
+// changes.
+func annotateWithConfigFile(changes []Override, upstreams []*config.Upstream) []Override {
+	byKey := map[string]*config.Upstream{}
+	lines := map[string]*config.UpstreamServer{}
+	for _, o := range changes {
+		byKey[o.Upstream] = nil
+	}
+	for _, u := range upstreams {
+		if _, changed := byKey[string(u.Key())]; !changed || u.Zone == "" {
+			continue
+		}
+		byKey[string(u.Key())] = u
+		for i := range u.Servers {
+			line := u.Servers[i].Line()
+			lines[FormatServerID(overlay.ServerID(u.Key(), &line))] = &u.Servers[i]
+		}
+	}
+	list := []Override{}
+	for _, o := range changes {
+		u := byKey[o.Upstream]
+		line := lines[o.ID]
+		o.File = ""
+		o.Position = ""
+		o.Inactive = false
+		switch {
+		case u == nil:
+			o.Inactive = true
+		case u.State != "" && (o.Added || line != nil):
+			continue // not an override: this upstream's runtime changes are written to its state file
+		case line != nil:
+			configured := line.Line()
+			o.Server = line.Address
+			o.Position = line.Pos.String()
+			o.File = strings.TrimSpace(string(config.AppendServerLine(nil, &configured)))
+		default:
+			o.Inactive = !o.Added && !isResolvedAddrAdminState(&o, u)
+		}
+		list = append(list, o)
+	}
+	slices.SortFunc(list, func(a, b Override) int {
+		return cmp.Or(cmp.Compare(a.Upstream, b.Upstream), cmp.Compare(a.Server, b.Server), cmp.Compare(a.ID, b.ID))
+	})
+	return list
+}
+
+// isResolvedAddrAdminState reports whether override o only sets the admin state (up, drain or down) of an IP address that
+// one of u's host names may resolve to.
+func isResolvedAddrAdminState(o *Override, u *config.Upstream) bool {
+	_, err := netip.ParseAddrPort(o.Server)
+	return err == nil && !o.Removed && o.Parameters == nil && o.ID == FormatServerID(upstream.NewServerID(u.Key(), o.Server)) &&
+		(u.Resolver != nil || slices.ContainsFunc(u.Servers, func(s config.UpstreamServer) bool { return s.HasHostname() }))
+}
+
+// overrides returns the runtime changes of servers, compared with the active configuration.
+func (svc *Service) overrides() []Override {
+	return annotateWithConfigFile(runtimeChanges(svc.env.Cluster.State(), svc.serverNames()), svc.env.Balancer.UpstreamConfigs())
+}
+
+// ConfigChanged implements admin.ConfigListener. It logs the runtime changes that override the configuration.
+func (svc *Service) ConfigChanged(cfg *config.Config) {
+	for _, line := range OverrideWarnings(runtimeChanges(svc.env.Cluster.State(), svc.serverNames()), cfg) {
+		svc.env.Log.Logf(errorlog.Warn, 0, "%s", line)
+	}
+}
+
+// OverridesFromDataDir returns the runtime changes in the data directory of a node that is not running, or nil if it cannot
+// be read.
+func OverridesFromDataDir(dataDir string) []Override {
+	s, history, err := consensus.ReadLastGoodState(dataDir)
+	if err != nil {
+		return nil
+	}
+	return runtimeChanges(s, namesFromHistory(history))
+}
+
+// OverrideWarnings returns a warning for each runtime change that overrides cfg.
+func OverrideWarnings(changes []Override, cfg *config.Config) []string {
+	lines := DescribeOverrides(annotateWithConfigFile(changes, cfg.Upstreams()))
+	for i := range lines {
+		lines[i] = "runtime change overrides the configuration: " + lines[i]
+	}
+	if len(lines) > 0 {
+		lines = append(lines, ResetOverridesHint)
+	}
+	return lines
+}
+
+// resetOverrides removes the overrides of an upstream, or of one server or address if server is not empty.
+func (svc *Service) resetOverrides(ctx context.Context, w admin.WriteOptions, name, server string) (total ResetResult, err error) {
+	total.Reset = []Override{}
+	for more := true; more; w.RequestID = admin.NewRequestID() {
+		var batch []Override
+		command := state.Command{}
+		result, err := svc.env.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
+			s := svc.env.Cluster.State()
+			e, list, err := svc.findOverridesToReset(s, name, server)
+			if err != nil {
+				return nil, err
+			}
+			batch = list[:min(len(list), state.MaxServersPerChange)]
+			more = len(list) > state.MaxServersPerChange
+			command.Note = state.Note{Reason: w.Reason, Action: "reset"}
+			if len(batch) == 1 {
+				command.Note.Server = batch[0].Server
+			}
+			return e.resetOverrides(batch), nil
+		})
+		if err != nil {
+			return total, err
+		}
+		total.Result = result
+		total.Reset = append(total.Reset, batch...)
+		more = more && result.Note == "" // a Note means that this node has not applied the resets just committed, so stop
+	}
+	return total, nil
+}
+
+// findOverridesToReset returns the overrides of an upstream, or of one of its servers or addresses. The upstream need not be configured
+// any more.
+func (svc *Service) findOverridesToReset(s *state.State, name, server string) (*upstreamEditor, []Override, error) {
+	list := slices.DeleteFunc(svc.overrides(), func(c Override) bool { return c.Upstream != name })
+	conf, err := svc.findUpstream(name)
+	if err != nil && len(list) == 0 {
+		return nil, nil, err
+	}
+	e := &upstreamEditor{
+		conf:         cmp.Or(conf, &config.Upstream{}),
+		currentPeers: func() []*upstream.Peer { return svc.env.Balancer.PeersOf(config.UpstreamKey(name)) },
+	}
+	e.committedEdits, _ = s.Upstream(config.UpstreamKey(name))
+	if server == "" {
+		return e, list, nil
+	}
+	ids := e.serverIDsMatchingName(server)
+	list = slices.DeleteFunc(list, func(c Override) bool {
+		return !ids[c.ID] && c.Server != canonicalAddress(server) && c.Server != server && ServerIDPrefix+c.ID != server
+	})
+	if len(list) == 0 && len(ids) == 0 {
+		return nil, nil, e.toError(unknownServerError(name, server))
+	}
+	return e, list, nil
+}
+
+// serverIDsMatchingName returns the hexadecimal IDs of the upstream servers that match name and of their resolved addresses, or of
+// the one address that name is. It includes servers that were removed at runtime.
+func (e *upstreamEditor) serverIDsMatchingName(name string) map[string]bool {
+	all := *e
+	all.committedEdits.Removed = nil
+	ids := map[string]bool{}
+	peers := e.peersAtAddress(name)
+	for _, t := range all.findServers(name) {
+		ids[FormatServerID(t.ID)] = true
+		peers = append(peers, e.resolvedPeersOf(t.ID)...)
+	}
+	for _, p := range peers {
+		ids[FormatServerID(p.AdminStateKey)] = true
+	}
+	return ids
+}
+
+// resetOverrides returns the change that removes overrides, which are all of one upstream.
+func (e *upstreamEditor) resetOverrides(list []Override) state.Change {
+	steps := state.Batch{}
+	wanted := map[string]config.UpstreamKey{}
+	for _, o := range list {
+		wanted[o.ID] = config.UpstreamKey(o.Upstream)
+	}
+	for _, id := range e.committedEdits.ChangedServerIDs() {
+		if key, ok := wanted[FormatServerID(id)]; ok {
+			steps = append(steps, e.committedEdits.ChangesToClearOverrides(state.Target{Upstream: key, ID: id})...)
+		}
+	}
+	return &steps
+}

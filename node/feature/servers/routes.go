@@ -1,0 +1,163 @@
+package servers
+
+import (
+	"math"
+	"net/http"
+	"strconv"
+
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// The operations of this feature.
+var (
+	ListEndpoint = admin.Endpoint[admin.None, []Upstream]{
+		Method:  "GET",
+		Path:    "/upstreams",
+		Right:   admin.RightRead,
+		Mode:    admin.ReadReplicated,
+		Summary: "List the upstreams and their servers, as this node sees them",
+	}
+	GetEndpoint = admin.Endpoint[admin.None, Upstream]{
+		Method:  "GET",
+		Path:    "/upstreams/{upstream}",
+		Right:   admin.RightRead,
+		Mode:    admin.ReadReplicated,
+		Summary: "Get one upstream, with the ETag of its servers",
+	}
+	AddEndpoint = admin.Endpoint[AddServerRequest, admin.Result]{
+		Method:        "POST",
+		Path:          "/upstreams/{upstream}/servers",
+		Right:         admin.RightWrite,
+		Mode:          admin.Write,
+		Summary:       "Add a server",
+		SuccessStatus: http.StatusCreated,
+	}
+	EditEndpoint = admin.Endpoint[ServerEdit, admin.Result]{
+		Method:  "PATCH",
+		Path:    "/upstreams/{upstream}/servers/{server}",
+		Right:   admin.RightWrite,
+		Mode:    admin.Write,
+		Summary: "Change the parameters, address or admin state of a server",
+	}
+	RemoveEndpoint = admin.Endpoint[admin.None, admin.Result]{
+		Method:  "DELETE",
+		Path:    "/upstreams/{upstream}/servers/{server}",
+		Right:   admin.RightWrite,
+		Mode:    admin.Write,
+		Summary: "Remove a server",
+	}
+	ResetEndpoint = admin.Endpoint[admin.None, ResetResult]{
+		Method:  "POST",
+		Path:    "/upstreams/{upstream}/reset",
+		Right:   admin.RightManage,
+		Mode:    admin.Write,
+		Summary: "Remove the runtime changes of an upstream, or of one of its servers",
+		Query:   []string{"server"},
+	}
+	OverridesEndpoint = admin.Endpoint[admin.None, []Override]{
+		Method:  "GET",
+		Path:    "/overrides",
+		Right:   admin.RightManage,
+		Mode:    admin.Read,
+		Summary: "List the runtime changes that override the configuration",
+	}
+	ChangesEndpoint = admin.Endpoint[admin.None, []ServerChangeRecord]{
+		Method:  "GET",
+		Path:    "/changes",
+		Right:   admin.RightRead,
+		Mode:    admin.ReadReplicated,
+		Summary: "List recent server changes, newest first",
+		Query:   []string{"limit"},
+	}
+	UndoEndpoint = admin.Endpoint[admin.None, admin.Result]{
+		Method:  "POST",
+		Path:    "/changes/{index}/undo",
+		Right:   admin.RightWrite,
+		Mode:    admin.Write,
+		Summary: "Undo a server change",
+	}
+	StatesEndpoint = admin.Endpoint[admin.None, []UpstreamStates]{
+		Method:  "GET",
+		Path:    "/server-states",
+		Right:   admin.RightRead,
+		Summary: "List upstream servers with their state on each node",
+		Query:   []string{"upstream"},
+	}
+	SearchEndpoint = admin.Endpoint[admin.None, ServerPage]{
+		Method:  "GET",
+		Path:    "/servers",
+		Right:   admin.RightRead,
+		Summary: "Search upstream servers, with each node's counters",
+		Query:   []string{"upstream", "protocol", "plus_id", "search", "offset", "limit"},
+	}
+)
+
+// Routes implements admin.Feature.
+func (svc *Service) Routes() []admin.Route {
+	return []admin.Route{
+		ListEndpoint.Handle(func(*admin.Request, admin.None) ([]Upstream, error) { return svc.Upstreams(""), nil }),
+		GetEndpoint.Handle(svc.handleGet),
+		AddEndpoint.Handle(func(r *admin.Request, body AddServerRequest) (admin.Result, error) {
+			return svc.AddServer(r.Context(), r.Write, r.Params["upstream"], body)
+		}),
+		EditEndpoint.Handle(func(r *admin.Request, edit ServerEdit) (admin.Result, error) {
+			return svc.EditServer(r.Context(), r.Write, r.Params["upstream"], r.Params["server"], edit)
+		}),
+		RemoveEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+			return svc.RemoveServer(r.Context(), r.Write, r.Params["upstream"], r.Params["server"])
+		}),
+		ResetEndpoint.Handle(func(r *admin.Request, _ admin.None) (ResetResult, error) {
+			return svc.resetOverrides(r.Context(), r.Write, r.Params["upstream"], r.Params["server"])
+		}),
+		OverridesEndpoint.Handle(func(*admin.Request, admin.None) ([]Override, error) { return svc.overrides(), nil }),
+		ChangesEndpoint.Handle(svc.handleChanges),
+		UndoEndpoint.Handle(svc.handleUndo),
+		StatesEndpoint.Handle(func(r *admin.Request, _ admin.None) ([]UpstreamStates, error) {
+			return svc.upstreamStates(r.Params["upstream"], svc.healthViews(r.Context())), nil
+		}),
+		SearchEndpoint.Handle(svc.handleSearch),
+	}
+}
+
+func (svc *Service) handleGet(r *admin.Request, _ admin.None) (Upstream, error) {
+	name := r.Params["upstream"]
+	var list []Upstream
+	etag, _ := svc.ReadUpstream(r.Context(), name, func() { list = svc.Upstreams(name) })
+	if len(list) == 1 {
+		admin.SetETag(r.ResponseHeader, etag)
+		return list[0], nil
+	}
+	var known []string
+	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+		known = append(known, string(u.Key()))
+	}
+	return Upstream{}, admin.UnknownUpstreamError(name, known)
+}
+
+// maxChangesLimit is the maximum of the parameter "limit" of ChangesEndpoint. Without it, all changes are listed.
+const maxChangesLimit = 1000
+
+func (svc *Service) handleChanges(r *admin.Request, _ admin.None) ([]ServerChangeRecord, error) {
+	limit, err := r.Params.Int("limit", math.MaxInt, 1, maxChangesLimit)
+	if err != nil {
+		return nil, err
+	}
+	return svc.recentChanges(limit), nil
+}
+
+func (svc *Service) handleUndo(r *admin.Request, _ admin.None) (admin.Result, error) {
+	index, err := ParseChangeIndex(r.Params["index"])
+	if err != nil {
+		return admin.Result{}, err
+	}
+	return svc.undo(r.Context(), r.Write, index)
+}
+
+// ParseChangeIndex parses the number of a change in the history.
+func ParseChangeIndex(text string) (uint64, error) {
+	index, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return 0, admin.Errorf(admin.BadRequest, `invalid change number %q: want an index from "weir upstream history"`, text)
+	}
+	return index, nil
+}

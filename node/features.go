@@ -1,0 +1,110 @@
+package node
+
+import (
+	"context"
+	"sync"
+
+	"github.com/weir-lb/weir/api"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/backup"
+	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/keyvals"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/outlier"
+	"github.com/weir-lb/weir/node/feature/purge"
+	"github.com/weir-lb/weir/node/feature/release"
+	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/monitor"
+)
+
+// setUpFeatures constructs all features. This is the only list of them. The cluster must not be open yet, because they register
+// their RPC methods.
+func (n *Node) setUpFeatures(plane *dataPlane) {
+	env := &admin.Env{
+		Cluster:  n.cluster,
+		Syncer:   n.syncer,
+		Balancer: plane.Balancer,
+		Log:      n.logger.errorLogger(),
+		Tasks:    n.tasks,
+		Version:  n.opts.Version,
+		Started:  plane.startTime,
+	}
+	env.ServeAPIRequests(plane.api.Get)
+
+	a := &api.Admin{Env: env, Servers: servers.New(env), Keyvals: keyvals.New(env), Certs: certs.New(env)}
+	membership := members.New(env)
+	a.Monitor = monitor.New(monitor.Options{Env: env, Servers: a.Servers, Members: membership, Certs: a.Certs})
+	a.Releases = release.New(env, a.Monitor.RecentCounts)
+	purges := purge.NewFeature(env, plane.replication.ApplyPurge)
+	plane.replication.OnReplicaPurge = purges.Enqueue
+	var sharedConfig admin.Feature = rollout.Standalone{}
+	if n.cluster.Config() != nil {
+		a.Rollouts = rollout.NewFeature(env, rolloutHost{n})
+		sharedConfig = a.Rollouts
+	}
+
+	env.Features = []admin.Feature{
+		membership,
+		a.Servers,
+		a.Keyvals,
+		a.Certs,
+		n.newACMEManager(plane),
+		a.Releases,
+		outlier.NewFeature(env),
+		purges,
+		sharedConfig,
+		backup.New(env),
+		lifecycle.New(env, n),
+		a.Monitor,
+	}
+	a.Table = admin.NewTable(env, env.Features...)
+	n.admin = a
+	n.rollouts = a.Rollouts
+}
+
+// startControllers starts the controllers of all features. Those that are not PrimaryOnly run until shutdown.
+func (n *Node) startControllers() {
+	n.startPrimaryControllers()
+	for _, c := range n.controllers() {
+		if c.PrimaryOnly {
+			continue
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		var running sync.WaitGroup
+		running.Go(func() { n.tasks.Loop(ctx.Done(), c.Name, func() { c.Run(ctx) }) })
+		n.onStop("cannot stop "+c.Name, func() error {
+			cancel()
+			running.Wait()
+			return nil
+		})
+	}
+}
+
+// startPrimaryControllers starts the controllers that run until the cluster is closed.
+func (n *Node) startPrimaryControllers() {
+	for _, c := range n.controllers() {
+		if c.PrimaryOnly {
+			ctx := n.cluster.Context()
+			n.cluster.Go(c.Name, func() { c.Run(ctx) })
+		}
+	}
+}
+
+func (n *Node) controllers() (list []admin.Controller) {
+	if n.admin == nil {
+		return nil
+	}
+	for _, feature := range n.admin.Env.Features {
+		list = append(list, feature.Controllers()...)
+	}
+	return list
+}
+
+// recordLifecycleEvent records a start, an upgrade or a reload, which failed if err is not nil.
+func (n *Node) recordLifecycleEvent(what string, err error) {
+	if n.admin != nil {
+		n.admin.Monitor.RecordLifecycleEvent(what, err)
+	}
+}

@@ -1,0 +1,261 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
+)
+
+// Health is the health summary of the whole cluster. The CLI, the API, the dashboard and the metrics all show it.
+type Health struct {
+	Time     time.Time      `json:"time"`
+	Healthy  bool           `json:"healthy"`  // there are no problems
+	Severity admin.Severity `json:"severity"` // severity of the worst problem, or OK
+	Node     string         `json:"node"`     // the node that was queried
+	admin.Coverage
+	Problems []admin.Problem `json:"problems"` // worst first
+	// Notices lists conditions that are intentional or harmless.
+	Notices []admin.Problem `json:"notices"`
+}
+
+// healthReport is one node's part of the health summary.
+type healthReport struct {
+	Findings []nodeProblem `json:"findings"`
+	certs.FileReport
+	Clock  time.Time `json:"clock,omitzero"` // the node's wall clock when it made the report
+	Quorum bool      `json:"quorum,omitempty"`
+
+	FingerprintVersion int `json:"fingerprint_version,omitempty"` // the node compares its configuration only within this version
+}
+
+// healthTimeout is how long Health waits for a node's report. That node may itself spend cluster.RPCTimeout querying
+// another node.
+const healthTimeout = 3 * cluster.RPCTimeout
+
+// Health returns the cluster's health summary. It merges what every reachable node observes, so every node returns the
+// same summary.
+func (svc *Service) Health(ctx context.Context) Health {
+	began := time.Now()
+	reports, coverage := svc.healthQuery.All(ctx, svc.env.Nodes(), admin.None{})
+	escalateRaftStopped(reports, coverage)
+	clusterWide := svc.observer.clockSkewProblems(began, time.Since(began), reports, coverage.Nodes)
+	for _, source := range admin.FeaturesOf[admin.NoticeSource](svc.env) {
+		clusterWide = append(clusterWide, source.ReplicatedNotices()...)
+	}
+	h := summarizeHealth(time.Now(), reports, coverage, clusterWide)
+	h.Node = svc.env.SelfName()
+	return h
+}
+
+// escalateRaftStopped makes KindRaftStopped critical if no reachable node runs Raft. Changes are then rejected, but no
+// node is left to report the lost quorum.
+func escalateRaftStopped(reports []healthReport, coverage admin.Coverage) {
+	var stopped []*nodeProblem
+	for _, r := range reports {
+		if i := slices.IndexFunc(r.Findings, func(f nodeProblem) bool { return f.Kind == KindRaftStopped }); i >= 0 {
+			stopped = append(stopped, &r.Findings[i])
+		}
+	}
+	if len(stopped) < len(reports) || slices.ContainsFunc(coverage.Missing, func(m admin.MissingNode) bool { return m.Reason == admin.ReasonOlderVersion }) {
+		return
+	}
+	for _, f := range stopped {
+		f.Severity = admin.Critical
+	}
+}
+
+// maxClockSkew is the clock difference that the synchronization of sticky sessions tolerates.
+const maxClockSkew = 5 * time.Second
+
+// clockSkewProblems returns a problem if two reports' clocks differ by more than maxClockSkew plus the duration of the
+// query, during which each clock was read.
+func (m *observer) clockSkewProblems(began time.Time, took time.Duration, reports []healthReport, nodes []string) []admin.Problem {
+	var earliest, latest time.Time
+	var behind, ahead string
+	for i, r := range reports {
+		if !r.Clock.IsZero() && (behind == "" || r.Clock.Before(earliest)) {
+			earliest = r.Clock
+			behind = nodes[i]
+		}
+		if r.Clock.After(latest) {
+			latest = r.Clock
+			ahead = nodes[i]
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	skew := latest.Sub(earliest)
+	if skew <= maxClockSkew+took {
+		m.clockSkewSince = time.Time{}
+		return nil
+	}
+	m.clockSkewSince = cmp.Or(m.clockSkewSince, began)
+	p := problemKinds.New(KindClockSkew, "", "clock skew", fmt.Sprintf("node %s is %v ahead of node %s", ahead, skew.Round(time.Second), behind))
+	p.Since = m.clockSkewSince
+	return []admin.Problem{p}
+}
+
+// HealthFromStatus derives the health summary from the status of one node, for a node whose version is too old to compute the
+// summary itself.
+func HealthFromStatus(now time.Time, status Status, list []members.Member, upstreams []servers.Upstream) Health {
+	o := nodeHealthSnapshot{now: now, status: status}
+	for _, m := range list {
+		o.members = append(o.members, m.Node)
+	}
+	o.featureProblems = slices.Concat(
+		servers.ProblemsOf(upstreams, status.DNSProblems),
+		certs.ProblemsOf(now, slices.Concat(status.Certificates, status.PendingCertificates)),
+	)
+	name, _ := o.selfName()
+	coverage := admin.Coverage{Nodes: []string{name}, Missing: []admin.MissingNode{}}
+	h := summarizeHealth(now, []healthReport{{Findings: o.evaluate()}}, coverage, nil)
+	h.Node = name
+	return h
+}
+
+// summarizeHealth merges the reports of the nodes in coverage, and the problems that belong to no node's report.
+func summarizeHealth(now time.Time, reports []healthReport, coverage admin.Coverage, clusterWide []admin.Problem) Health {
+	var files []certs.FileReport
+	for _, r := range reports {
+		files = append(files, r.FileReport)
+	}
+	list := slices.Concat(mergeFindings(reports, coverage.Nodes), certs.OutdatedProblems(files, coverage.Nodes))
+	// Do not list a draining server twice; keep its runtime override notice, which shows who drained it and how to undo that.
+	list = slices.DeleteFunc(list, func(p admin.Problem) bool {
+		return p.Kind == servers.KindServerDraining &&
+			slices.ContainsFunc(clusterWide, func(o admin.Problem) bool { return o.ID == servers.KindRuntimeOverride+p.ID[len(p.Kind):] })
+	})
+	list = append(list, clusterWide...)
+	for _, m := range coverage.Missing {
+		if !slices.ContainsFunc(list, func(p admin.Problem) bool { return p.Component == "cluster" && p.Object == m.Node }) {
+			list = append(list, missingNodeProblem(now, m))
+		}
+	}
+	slices.SortFunc(list, func(a, b admin.Problem) int {
+		return cmp.Or(compareSeverity(a.Severity, b.Severity), cmp.Compare(a.ID, b.ID))
+	})
+	h := Health{Time: now.UTC().Truncate(time.Millisecond), Severity: admin.OK, Coverage: coverage, Problems: []admin.Problem{}, Notices: []admin.Problem{}}
+	for _, p := range list {
+		p.Since = p.Since.UTC().Truncate(time.Millisecond)
+		if p.Severity == admin.Notice {
+			h.Notices = append(h.Notices, p)
+		} else {
+			h.Problems = append(h.Problems, p)
+		}
+	}
+	h.Healthy = len(h.Problems) == 0
+	if !h.Healthy {
+		h.Severity = h.Problems[0].Severity
+	}
+	return h
+}
+
+// compareSeverity orders severities worst first.
+func compareSeverity(a, b admin.Severity) int {
+	return cmp.Compare(slices.Index(admin.Severities(), a), slices.Index(admin.Severities(), b))
+}
+
+// missingNodeProblem returns the problem for a node that sent no health report and that no other problem mentions.
+func missingNodeProblem(now time.Time, m admin.MissingNode) admin.Problem {
+	p := problemKinds.New(KindNodeUnreachable, m.Node, unreachableText(m.Node), "the node has not responded to the health query")
+	p.Since = now
+	if m.Reason == admin.ReasonOlderVersion {
+		p = problemKinds.New(KindNodeOutdated, m.Node, "node "+m.Node+" runs an older version",
+			"the health summary omits problems that only that node can detect")
+		p.Severity = admin.Notice
+	}
+	return p
+}
+
+// mergeFindings returns each problem once, with its worst severity, its earliest start and the nodes that observe it.
+func mergeFindings(reports []healthReport, nodes []string) (list []admin.Problem) {
+	references := reportsWithMostCommonConfig(reports)
+	merged := map[string]*nodeProblem{}
+	quorum := slices.ContainsFunc(reports, func(r healthReport) bool { return r.Quorum })
+	for i, r := range reports {
+		for _, f := range r.Findings {
+			switch {
+			case f.Kind == KindNoQuorum && quorum: // only this node lacks the leader; unless it is starting, the others report it as out of sync
+				continue
+			case f.Kind == KindConfigDrift && i != references[r.FingerprintVersion]:
+				continue
+			case f.Kind == KindNodeOutOfSync && nodeConfirmsOutOfSync(reports, nodes, &f):
+				continue
+			case f.Kind == KindNodeDraining && f.Object != nodes[i] && slices.Contains(nodes, f.Object):
+				// Skip a secondhand report from gossip, which may lag; the draining node sent its own.
+				continue
+			}
+			f.Nodes = []string{nodes[i]}
+			if merged[f.ID] == nil {
+				merged[f.ID] = &f
+			} else {
+				merged[f.ID].merge(&f)
+			}
+		}
+	}
+	for _, f := range merged {
+		if f.Kind == KindConfigDrift {
+			f.Nodes = nil
+		}
+		list = append(list, f.Problem)
+	}
+	return list
+}
+
+// merge combines f with o, another node's report of the same health problem.
+func (f *nodeProblem) merge(o *nodeProblem) {
+	nodes := slices.Compact(append(f.Nodes, o.Nodes...))
+	since := f.Since
+	requests := f.Requests + o.Requests
+	errors := f.Errors + o.Errors
+	if o.Since.Before(since) {
+		since = o.Since
+	}
+	if compareSeverity(o.Severity, f.Severity) < 0 || strings.HasSuffix(f.Cause, "reported by other nodes") {
+		*f = *o
+	}
+	f.Nodes = nodes
+	f.Since = since
+	f.Requests = requests
+	f.Errors = errors
+	if f.Kind == KindHighErrorRate {
+		f.setErrorRateCause()
+	}
+}
+
+// reportsWithMostCommonConfig returns, for each fingerprint version, the index of the first health report whose node has the most
+// common configuration. Each node compares the other nodes' configurations with its own, so the summary takes configuration drift
+// only from those reports.
+func reportsWithMostCommonConfig(reports []healthReport) map[int]int {
+	references := map[int]int{}
+	differing := make([]int, len(reports))
+	for i, r := range reports {
+		for _, f := range r.Findings {
+			if f.Kind == KindConfigDrift {
+				differing[i]++
+			}
+		}
+		if best, found := references[r.FingerprintVersion]; !found || differing[i] < differing[best] {
+			references[r.FingerprintVersion] = i
+		}
+	}
+	return references
+}
+
+// nodeConfirmsOutOfSync reports whether the node that f describes as out of sync lists the same cause in its own health
+// report.
+func nodeConfirmsOutOfSync(reports []healthReport, nodes []string, f *nodeProblem) bool {
+	i := slices.Index(nodes, f.Object)
+	return i >= 0 && slices.ContainsFunc(reports[i].Findings, func(own nodeProblem) bool {
+		return own.Component == "node" && strings.HasSuffix(f.Cause, own.Cause)
+	})
+}

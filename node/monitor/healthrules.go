@@ -1,0 +1,209 @@
+package monitor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/history"
+)
+
+// nodeHealthSnapshot is what one node knows at one time. The rules in this file derive its problems.
+type nodeHealthSnapshot struct {
+	now              time.Time
+	status           Status
+	members          []admin.Node // the cluster's nodes, with Node.Problem set for those that are out of sync
+	featureProblems  []admin.Problem
+	errorCounts      []history.ErrorCount
+	recentPacketLoss bool
+	diskSpaceWarning string
+	taskFailures     []task.Failure
+
+	findings []nodeProblem
+}
+
+// nodeProblem is a health problem as one node sees it. Its field names must not change: they are sent to the new
+// process in a binary upgrade.
+type nodeProblem struct {
+	admin.Problem
+	Server string `json:"server,omitempty"` // server address; set only for KindServerFailing
+	// Requests, Errors and Location are set only for a KindHighErrorRate problem. Location names the location block
+	// with the most errors.
+	Requests uint64 `json:"requests,omitempty"`
+	Errors   uint64 `json:"errors,omitempty"`
+	Location string `json:"location,omitempty"`
+}
+
+// addFinding records a health problem and returns a pointer to it, which is valid until the next call.
+func (o *nodeHealthSnapshot) addFinding(kind, object, text, cause string, parts ...string) *nodeProblem {
+	o.findings = append(o.findings, nodeProblem{Problem: problemKinds.New(kind, object, text, cause, parts...)})
+	return &o.findings[len(o.findings)-1]
+}
+
+// evaluate returns the health problems and notices found in snapshot o. It sets a problem's Since only if the snapshot
+// records when it began.
+func (o *nodeHealthSnapshot) evaluate() []nodeProblem {
+	o.checkErrorRates()
+	o.checkNode()
+	o.checkTasks()
+	if o.status.Cluster != nil {
+		o.checkCluster(o.status.Cluster)
+		o.checkVirtualIPs(o.status.Cluster.VirtualIPs)
+	}
+	for _, p := range o.featureProblems {
+		o.findings = append(o.findings, nodeProblem{Problem: p, Server: servers.FailingServer(&p)})
+	}
+	return o.findings
+}
+
+// Percentages of 5xx responses at which a virtual server is reported as a warning or as critical.
+const warningErrorPercent, criticalErrorPercent = 5, 50
+
+// minErrorsToReportLocation is the number of errors at which a mostly failing location is reported even if its virtual server
+// is below warningErrorPercent.
+const minErrorsToReportLocation = 5
+
+func (o *nodeHealthSnapshot) checkErrorRates() {
+	worst := map[string]history.ErrorCount{} // the location with the most errors, by virtual server name
+	for _, e := range o.errorCounts {
+		if e.Key.Kind == stats.Location && e.Errors > worst[e.Key.Name].Errors {
+			worst[e.Key.Name] = e
+		}
+	}
+	for _, e := range o.errorCounts {
+		if e.Key.Kind != stats.Server {
+			continue
+		}
+		location := history.ErrorCount{}
+		what := "stream sessions fail"
+		if e.Key.Protocol == "http" {
+			location = worst[e.Key.Name]
+			what = "requests fail with 5xx"
+		}
+		locationFails := location.Errors >= minErrorsToReportLocation && 100*location.Errors >= criticalErrorPercent*location.Requests
+		if 100*e.Errors < warningErrorPercent*e.Requests && !locationFails {
+			continue
+		}
+		f := o.addFinding(KindHighErrorRate, e.Key.Name, e.Key.Name+": "+what, "", e.Key.Protocol)
+		if 100*e.Errors >= criticalErrorPercent*e.Requests {
+			f.Severity = admin.Critical
+		}
+		f.Requests = e.Requests
+		f.Errors = e.Errors
+		f.Location = location.Key.Location
+		f.setErrorRateCause()
+	}
+}
+
+// setErrorRateCause sets the cause of a KindHighErrorRate finding from its counts.
+func (f *nodeProblem) setErrorRateCause() {
+	f.Cause = fmt.Sprintf("%d of the last %d requests failed", f.Errors, f.Requests)
+	if f.Location != "" && f.Location != stats.NoLocation {
+		f.Cause += ", most in location " + f.Location
+	}
+}
+
+// selfName returns this node's name, and how messages refer to it: "node NAME", or "this node" if it is standalone.
+func (o *nodeHealthSnapshot) selfName() (name, subject string) {
+	if o.status.Node == "" {
+		return admin.StandaloneNodeName, "this node"
+	}
+	return o.status.Node, "node " + o.status.Node
+}
+
+const nodeDrainingCause = "an operator has drained it, or it is shutting down"
+
+func (o *nodeHealthSnapshot) checkNode() {
+	name, subject := o.selfName()
+	if why := o.status.PortsClosed; why != "" {
+		o.addFinding(KindClientPortsClosed, name, subject+" is not accepting connections", why)
+	}
+	if o.status.Draining {
+		o.addFinding(KindNodeDraining, name, subject+" is draining", nodeDrainingCause)
+	}
+	if why := o.status.RaftStopped; why != "" {
+		o.addFinding(KindRaftStopped, name, "Raft is stopped on "+subject, why)
+	}
+	if o.diskSpaceWarning != "" {
+		o.addFinding(KindLowDiskSpace, name, subject+" is low on disk space", o.diskSpaceWarning)
+	}
+	if o.recentPacketLoss {
+		o.addFinding(KindPacketLoss, "", "UDP packets between nodes are lost", "gossip pings succeed only over TCP")
+	}
+}
+
+func (o *nodeHealthSnapshot) checkTasks() {
+	name, subject := o.selfName()
+	for _, failure := range o.taskFailures {
+		text := fmt.Sprintf("background task %q has crashed on %s", failure.Task, subject)
+		cause := "it panicked at " + admin.FormatUTC(failure.Last)
+		if failure.Panics > 1 {
+			cause = fmt.Sprintf("it panicked %d times, last at %s", failure.Panics, admin.FormatUTC(failure.Last))
+		}
+		o.addFinding(KindTaskPanic, name, text, cause, failure.Task).Since = failure.First
+	}
+}
+
+func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
+	if c.WaitingFor != "" {
+		text, cause, _ := strings.Cut(c.WaitingFor, ": ")
+		o.addFinding(KindClusterNotFormed, "", text, cause)
+	} else if !c.Quorum && o.status.RaftStopped == "" {
+		cause := "no leader is elected"
+		if 2*len(c.Unreachable) >= c.Voters {
+			cause = fmt.Sprintf("%d of %d voters are unreachable", len(c.Unreachable), c.Voters)
+		}
+		o.addFinding(KindNoQuorum, "", "no quorum: traffic is still served, but changes are rejected", cause)
+	}
+	for _, m := range o.members {
+		name := m.String()
+		switch {
+		case m.Stopped:
+			o.addFinding(KindNodeUnreachable, name, unreachableText(name), "the node was shut down").Since = m.Since
+		case !m.Alive:
+			o.addFinding(KindNodeUnreachable, name, unreachableText(name), "it does not respond to gossip pings").Since = m.Since
+		case m.Problem != "":
+			o.addFinding(KindNodeOutOfSync, name, fmt.Sprintf("out of sync: node %s", name), m.Problem)
+		}
+		if m.Alive && m.Draining && !m.Self {
+			o.addFinding(KindNodeDraining, name, "node "+name+" is draining", nodeDrainingCause)
+		}
+	}
+	for _, voter := range c.Unreachable { // also report voters missing from o.members, as after a restart while there is no leader
+		if !slices.ContainsFunc(o.members, func(m admin.Node) bool { return m.ID == voter.ID }) {
+			o.addFinding(KindNodeUnreachable, voter.String(), unreachableText(voter.String()), "that node has not been seen since this node started")
+		}
+	}
+	for _, text := range c.ConfigDiffs {
+		name, diff, _ := strings.Cut(text, ": ")
+		o.addFinding(KindConfigDrift, name, fmt.Sprintf("configuration differs on node %s", name), diff)
+	}
+	for _, n := range c.Outdated {
+		o.addFinding(KindNodeOutdated, n.String(), fmt.Sprintf("node %s runs an older version", n), "changes that need the newer version are rejected")
+	}
+}
+
+func unreachableText(node string) string { return fmt.Sprintf("node %s is unreachable", node) }
+
+func (o *nodeHealthSnapshot) checkVirtualIPs(list []VirtualIP) {
+	name, subject := o.selfName()
+	for _, a := range list {
+		switch {
+		case len(a.Nodes) == 0:
+			o.addFinding(KindVIPUnassigned, a.Address, fmt.Sprintf("virtual IP %s is not assigned to any node", a.Address), "no reachable node holds it")
+		case len(a.Nodes) > 1:
+			o.addFinding(KindVIPConflict, a.Address, fmt.Sprintf("virtual IP %s is assigned to several nodes", a.Address), admin.JoinNames(a.Nodes)+" hold it")
+		}
+		if a.Problem != "" {
+			o.addFinding(KindCannotHoldVIP, name, fmt.Sprintf("%s cannot hold virtual IP %s", subject, a.Address), a.Problem, a.Address)
+		}
+		if a.Warning != "" {
+			o.addFinding(KindVIPSetupWarning, a.Address, "virtual IP "+a.Address, a.Warning)
+		}
+	}
+}

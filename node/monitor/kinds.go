@@ -1,0 +1,118 @@
+package monitor
+
+import "github.com/weir-lb/weir/node/admin"
+
+// The kinds of problems and notices.
+const (
+	KindHighErrorRate     = "client_errors"
+	KindClientPortsClosed = "ports_closed"
+	KindNodeDraining      = "node_draining"
+	KindRaftStopped       = "raft_stopped"
+	KindLowDiskSpace      = "low_disk_space"
+	KindTaskPanic         = "task_panic"
+	KindClockSkew         = "clock_skew"
+	KindClusterNotFormed  = "not_formed"
+	KindNoQuorum          = "no_quorum"
+	KindNodeUnreachable   = "node_unreachable"
+	KindNodeOutOfSync     = "out_of_sync"
+	KindConfigDrift       = "configuration_drift"
+	KindNodeOutdated      = "older_version"
+	KindPacketLoss        = "packet_loss"
+	KindVIPUnassigned     = "virtual_ip_unassigned"
+	KindVIPConflict       = "virtual_ip_conflict"
+	KindCannotHoldVIP     = "virtual_ip_unavailable"
+	KindVIPSetupWarning   = "virtual_ip_risk"
+)
+
+var problemKinds = admin.ProblemKinds{
+	KindHighErrorRate: {
+		Severity:  admin.Warning,
+		Component: "traffic",
+		Action:    `run "weir requests" to see the failed requests, and check the error log`,
+	},
+	KindClientPortsClosed: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    "check the node's error log",
+	},
+	KindNodeDraining: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    `"weir node up" on the draining node returns it to service`,
+	},
+	KindRaftStopped: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    "check the node's disk and error log",
+	},
+	KindLowDiskSpace: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    "free up disk space on the node",
+	},
+	KindTaskPanic: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    "report this bug with the stack from the node's error log; restart the node if the task keeps crashing",
+	},
+	KindClockSkew: {
+		Severity:  admin.Warning,
+		Component: "cluster",
+		Action:    `enable time synchronization on all nodes; "timedatectl" shows its state`,
+	},
+	KindClusterNotFormed: {
+		Severity:  admin.Critical,
+		Component: "cluster",
+		Action:    "start the remaining nodes, and check the cluster ports and the secret",
+	},
+	KindNoQuorum: {
+		Severity:  admin.Critical,
+		Component: "cluster",
+		Action:    `start or reconnect the unreachable nodes; if they are lost, see "weir cluster recover --help"`,
+	},
+	KindNodeUnreachable: {
+		Severity:  admin.Warning,
+		Component: "cluster",
+		Action:    `start weir on the node or check its network; if it is lost, run "weir cluster remove NODE"`,
+	},
+	KindNodeOutOfSync: {
+		Severity:  admin.Warning,
+		Component: "cluster",
+		Action:    "check that weir runs on the node, its error log, and the cluster ports between the nodes",
+	},
+	KindConfigDrift: {
+		Severity:  admin.Warning,
+		Component: "cluster",
+		Action:    `copy the same configuration to all nodes and run "weir -s reload" on them`,
+	},
+	KindNodeOutdated: {
+		Severity:  admin.Warning,
+		Component: "cluster",
+		Action:    `install the new version on the node and run "weir upgrade"`,
+	},
+	KindPacketLoss: {
+		Severity:  admin.Notice,
+		Component: "cluster",
+		Action:    "check that the cluster port is open for UDP, and that no node is overloaded",
+	},
+	KindVIPUnassigned: {
+		Severity:  admin.Critical,
+		Component: "cluster",
+		Action:    "check the nodes' error logs for why they do not acquire the virtual IP",
+	},
+	KindVIPConflict: {
+		Severity:  admin.Critical,
+		Component: "cluster",
+		Action:    "check the network between the nodes that hold the virtual IP",
+	},
+	KindCannotHoldVIP: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    "check the node's network interface and error log",
+	},
+	KindVIPSetupWarning: {
+		Severity:  admin.Notice,
+		Component: "cluster",
+		Action:    `set gateway= in the "address" directive`,
+	},
+}

@@ -1,0 +1,145 @@
+package monitor
+
+import (
+	"context"
+	"encoding/gob"
+	"io"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/history"
+)
+
+// observer observes this node once a second and for each health query. It records statistics, events and the start time
+// of each problem. It contacts other nodes only for a health query or while a problem exists.
+type observer struct {
+	svc *Service
+
+	mu                  sync.Mutex
+	problemTracker      problemTracker
+	lastLostPacketCount uint64
+	lastPacketLoss      time.Time
+	clockSkewSince      time.Time // when a health query first found the current clock skew
+
+	outOfSyncQueryMu     sync.Mutex
+	lastOutOfSyncQueryAt time.Time
+	outOfSyncReasons     map[string]string // why each node was out of sync at the last probe, by node ID
+}
+
+const (
+	// startupGracePeriod is how long a process that has just started needs to find the other nodes. Health changes seen
+	// during that time are not recorded as events.
+	startupGracePeriod = 5 * time.Second
+	// packetLossWindow is how long after a lost gossip ping the node reports packet loss.
+	packetLossWindow = 10 * time.Second
+)
+
+// run records statistics and events until ctx is done.
+func (m *observer) run(ctx context.Context) {
+	env := m.svc.env
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Until(time.Now().Truncate(time.Second).Add(time.Second))):
+		}
+		// Back-date the sample so that it falls in the second that has just ended.
+		env.History.Record(time.Now().Add(-time.Second/2), env.Balancer.Stats())
+		// Stop observing once a new process has taken over, which cancels the cluster context.
+		if env.Cluster.Context().Err() == nil {
+			m.checkLocalHealth(false)
+		}
+	}
+}
+
+// localHealthReport returns this node's part of the health summary.
+func (m *observer) localHealthReport(admin.None) healthReport {
+	report := healthReport{FingerprintVersion: config.FingerprintVersion}
+	report.Findings, report.Quorum = m.checkLocalHealth(true)
+	report.Certificates = m.svc.opts.Certs.FileCertificates()
+	report.ConfigLoaded = m.svc.opts.Members.LocalInfo().ConfigLoaded
+	report.Clock = time.Now().Round(0)
+	return report
+}
+
+// queryOutOfSyncNodes returns the reason for each node that is out of sync with the cluster, by node ID. It queries the
+// nodes at most twice a second, and only if force is set or such a node is already known.
+func (m *observer) queryOutOfSyncNodes(force bool) map[string]string {
+	m.outOfSyncQueryMu.Lock()
+	defer m.outOfSyncQueryMu.Unlock()
+	if (force || len(m.outOfSyncReasons) > 0) && time.Since(m.lastOutOfSyncQueryAt) > cluster.RPCTimeout {
+		m.outOfSyncReasons = m.svc.env.Cluster.NodeProblems()
+		m.lastOutOfSyncQueryAt = time.Now()
+	}
+	return m.outOfSyncReasons
+}
+
+// checkLocalHealth returns this node's current health problems and whether it is part of a quorum. It records events for
+// what has changed since the last call.
+func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum bool) {
+	svc := m.svc
+	outOfSync := m.queryOutOfSyncNodes(probe)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	o := nodeHealthSnapshot{now: time.Now(), status: svc.localStatus(), members: svc.env.Nodes()}
+	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
+	o.taskFailures = svc.env.Tasks.Failures()
+	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.env.Balancer.Stats())
+	for i := range o.members {
+		o.members[i].Problem = outOfSync[o.members[i].ID]
+	}
+	if lost := svc.env.Cluster.GossipStats().TCPOnlyPings; lost != m.lastLostPacketCount {
+		m.lastLostPacketCount = lost
+		m.lastPacketLoss = o.now
+	}
+	o.recentPacketLoss = o.now.Sub(m.lastPacketLoss) < packetLossWindow
+	for _, feature := range svc.env.Features {
+		o.featureProblems = append(o.featureProblems, feature.Problems()...)
+	}
+	findings = o.evaluate()
+	for _, e := range m.problemTracker.update(&o, findings, o.now.Sub(svc.env.Started) > startupGracePeriod) {
+		svc.env.RecordEvent(e)
+	}
+	return findings, o.status.Cluster != nil && o.status.Cluster.Quorum
+}
+
+// RecordLifecycleEvent records a start, an upgrade or a reload of this node, which failed if err is not nil.
+func (svc *Service) RecordLifecycleEvent(what string, err error) {
+	e := history.Event{Kind: history.ReloadEvent, Object: svc.env.SelfName(), Text: svc.env.SelfName() + ": " + what}
+	if err != nil { // omit the error text: it may quote the configuration, which the API must not show
+		e.Severity = string(admin.Warning)
+		e.Text = e.Text + " failed; see the error log"
+	}
+	svc.env.RecordEvent(e)
+}
+
+// savedHistory is the statistics and event history that the old process sends to the new one in an upgrade. The field
+// names are part of its format (docs/internals/formats.md).
+type savedHistory struct {
+	History history.Snapshot
+	Tracker problemTracker
+}
+
+// SaveHistory writes the statistics and event history for the new process of a binary upgrade.
+func (svc *Service) SaveHistory(w io.Writer) error {
+	m := &svc.observer
+	m.mu.Lock()
+	saved := savedHistory{svc.env.History.Save(), problemTracker{maps.Clone(m.problemTracker.Problems), maps.Clone(m.problemTracker.States)}}
+	m.mu.Unlock()
+	return gob.NewEncoder(w).Encode(&saved)
+}
+
+// LoadHistory reads the output of SaveHistory. It must be called before the cluster is open.
+func (svc *Service) LoadHistory(r io.Reader) error {
+	var saved savedHistory
+	if err := gob.NewDecoder(r).Decode(&saved); err != nil {
+		return err
+	}
+	svc.env.History.Load(&saved.History)
+	svc.observer.problemTracker = saved.Tracker
+	return nil
+}

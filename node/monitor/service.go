@@ -1,0 +1,72 @@
+// Package monitor observes the node and the cluster: status, health summary, history, traffic and traces. It is an admin.Feature,
+// and merges the problems and events of all the others.
+//
+//	routes.go       the operations; the files model_*.go have their documents
+//	status.go       the status of this node and its cluster
+//	health.go       the health summary: merges the problems of all nodes
+//	healthrules.go  the problems of traffic, the node and the cluster; kinds.go lists them
+//	observer.go     observes this node once a second; tracker.go derives start times and events
+//	timeline.go     merges the recorded series and events of all nodes
+//	traffic.go      statistics of routes, top clients and paths; traces.go has recent failed requests
+//	rates.go        derives rates from two snapshots of the counters, for "weir top"
+//	stream.go       server-sent events; livestats.go has those about traffic
+package monitor
+
+import (
+	"net/url"
+
+	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/history"
+)
+
+// Options holds the dependencies of a Service.
+type Options struct {
+	Env     *admin.Env
+	Servers *servers.Service
+	Members *members.Service
+	Certs   *certs.Service
+}
+
+// Service implements the feature. It is safe for concurrent use.
+type Service struct {
+	admin.BaseFeature
+	env      *admin.Env
+	opts     Options
+	observer observer
+	hub      updateHub
+
+	healthQuery   *admin.Query[admin.None, healthReport]
+	seriesQuery   *admin.Query[history.Query, []history.Series]
+	eventsQuery   *admin.Query[EventQuery, []history.Event]
+	samplesQuery  *admin.Query[sampleRequest, []stats.Sample]
+	topQuery      *admin.Query[admin.None, []stats.TopRow]
+	activityQuery *admin.Query[sampleRequest, NodeActivity]
+	tracesQuery   *admin.Query[TraceQuery, []TracedRequest]
+	statsQuery    *admin.Query[url.Values, LiveStats]
+}
+
+// New returns the Service of a node whose cluster is not open yet.
+func New(o Options) *Service {
+	env := o.Env
+	svc := &Service{env: env, opts: o}
+	svc.observer.svc = svc
+	svc.healthQuery = admin.NewQuery(env, "health-report", svc.observer.localHealthReport)
+	svc.healthQuery.Timeout = healthTimeout
+	svc.seriesQuery = admin.NewQuery(env, "history-series", svc.localHistory)
+	svc.eventsQuery = admin.NewQuery(env, "history-events", svc.localEvents)
+	svc.samplesQuery = admin.NewQuery(env, "routes", svc.localSeries)
+	svc.topQuery = admin.NewQuery(env, "top", svc.localTopRows)
+	svc.activityQuery = admin.NewQuery(env, "activity", svc.localActivity)
+	svc.tracesQuery = admin.NewQuery(env, "traces", svc.localTraces)
+	svc.statsQuery = admin.NewPathQuery(env, "figures", svc.localLiveStats)
+	return svc
+}
+
+// Controllers implements admin.Feature.
+func (svc *Service) Controllers() []admin.Controller {
+	return []admin.Controller{{Name: "health monitor", Run: svc.observer.run}}
+}

@@ -1,0 +1,142 @@
+package monitor
+
+import (
+	"slices"
+
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/certs"
+)
+
+// Status returns the status of this node and its cluster.
+func (svc *Service) Status() Status {
+	out := svc.localStatus()
+	out.Certificates, out.PendingCertificates = splitServedAndPending(svc.opts.Certs.ConfiguredCertificates())
+	out.DNSProblems = svc.env.Syncer.DNSProblems()
+	out.Checks = svc.healthCheckSummary()
+	out.KeyRings = svc.opts.Members.KeyRings()
+	out.Traffic = svc.trafficStatus()
+	if c := out.Cluster; c != nil {
+		c.Gossip = svc.gossipErrorCounts()
+		c.Sessions = svc.stickySessionStats()
+		for id, problem := range svc.env.Cluster.NodeProblems() {
+			c.OutOfSync = append(c.OutOfSync, svc.env.Cluster.NodeName(id)+": "+problem)
+		}
+		slices.Sort(c.OutOfSync)
+	}
+	return out
+}
+
+// localStatus is Status without the counters and the parts of other features, and without querying other nodes.
+func (svc *Service) localStatus() Status {
+	conf := svc.env.Cluster.Config()
+	s := svc.env.Cluster.State()
+	raftStatus := svc.env.Raft().Status()
+	out := Status{
+		ID: string(svc.env.Cluster.SelfID()), Version: svc.env.Version, DataDir: svc.env.Cluster.DataDir(), Applied: raftStatus.Applied,
+		RaftStopped: raftStatus.StopReason, PortsClosed: svc.env.Syncer.PortsClosedReason(), Draining: svc.env.Balancer.Readiness() == lb.Draining,
+	}
+	if conf == nil {
+		return out
+	}
+	out.Node = conf.Node
+	out.Cluster = &ClusterStatus{
+		Name: conf.Name, ID: raftStatus.Cluster.ID, Epoch: raftStatus.Cluster.Epoch, Role: string(raftStatus.Role), WaitingFor: raftStatus.WaitingFor,
+		Quorum: raftStatus.HasQuorum() && raftStatus.Leader != "", Voters: len(raftStatus.Voters), NonVoters: len(raftStatus.NonVoters),
+		Unreachable: svc.env.NodeNames(raftStatus.Unreachable), Outdated: svc.env.NodeNames(s.OutdatedNodes()),
+	}
+	for id, diff := range svc.env.Syncer.ConfigDiffs() {
+		out.Cluster.ConfigDiffs = append(out.Cluster.ConfigDiffs, svc.env.Cluster.NodeName(id)+": "+diff)
+	}
+	slices.Sort(out.Cluster.ConfigDiffs)
+	out.Cluster.VirtualIPs = svc.vipStatus()
+	if raftStatus.Leader != "" {
+		out.Cluster.Leader = &admin.NodeName{ID: string(raftStatus.Leader), Name: svc.env.Cluster.NodeName(string(raftStatus.Leader))}
+	}
+	return out
+}
+
+// splitServedAndPending separates the certificates that are served from the pending ones.
+func splitServedAndPending(list []certs.Info) (served, pending []certs.Info) {
+	for _, c := range list {
+		if c.Pending {
+			pending = append(pending, c)
+		} else {
+			served = append(served, c)
+		}
+	}
+	return served, pending
+}
+
+// healthCheckSummary summarizes the health checks of all upstreams, or returns nil if there are none.
+func (svc *Service) healthCheckSummary() *HealthCheckSummary {
+	var sum HealthCheckSummary
+	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+		for _, p := range svc.env.Balancer.HealthCheckStatus(u.Key()) {
+			sum.Peers++
+			if p.IsProber {
+				sum.ProbedHere++
+			}
+			if p.Health == upstream.HealthUnhealthy {
+				sum.Unhealthy++
+			}
+			sum.Probes += p.Counts.Checks
+			sum.Fails += p.Counts.Fails
+		}
+	}
+	if sum.Peers == 0 {
+		return nil
+	}
+	return &sum
+}
+
+// stickySessionStats returns statistics on learned sessions, or nil if none are shared.
+func (svc *Service) stickySessionStats() *StickySessionStats {
+	sessions := svc.env.Balancer.SessionSyncStats()
+	if !sessions.HasSyncedZone {
+		return nil
+	}
+	stats := svc.env.Cluster.GossipStats()
+	return &StickySessionStats{
+		Stored: sessions.Sessions, Capacity: sessions.Capacity, Evicted: sessions.Evicted,
+		UpdatesSent: stats.SessionsSent, UpdatesPending: stats.SessionsQueued, UpdatesDropped: stats.SessionsDropped + sessions.DroppedUpdates,
+		Lookups: sessions.RemoteLookups, LookupHits: sessions.RemoteLookupHits, LookupsSkipped: sessions.SkippedRemoteLookups,
+	}
+}
+
+func (svc *Service) gossipErrorCounts() GossipErrorCounts {
+	s := svc.env.Cluster.GossipStats()
+	return GossipErrorCounts{
+		Unauthenticated: s.Unauthenticated,
+		KeyPending:      s.UnknownKeyInGrace,
+		Disallowed:      s.DisallowedAddr + svc.env.Cluster.Link().BlockedConnCount(),
+		Malformed:       s.MalformedMessages,
+		Oversized:       s.OversizedStreams,
+		UnknownSender:   s.UnknownSender,
+		Replayed:        s.ReplayedRecords,
+		Dropped:         s.DroppedPackets,
+		OverCapacity:    s.DroppedRecords,
+		TCPOnly:         s.TCPOnlyPings,
+	}
+}
+
+func (svc *Service) vipStatus() (list []VirtualIP) {
+	for _, v := range svc.env.Cluster.VIPStatus() {
+		status := VirtualIP{Address: v.Address, Nodes: []admin.NodeName{}, Problem: v.Problem, Warning: v.Warning, NoStandby: v.NoFailoverNode}
+		for _, n := range v.Holders {
+			status.Nodes = append(status.Nodes, admin.NodeName{ID: n.ID, Name: n.Name})
+		}
+		list = append(list, status)
+	}
+	return list
+}
+
+// trafficStatus returns the client connection and request counters.
+func (svc *Service) trafficStatus() TrafficStatus {
+	if !svc.env.Balancer.HasConfig() {
+		return TrafficStatus{}
+	}
+	a := svc.env.Balancer.ProcessStats()
+	return TrafficStatus{Accepted: a.AcceptedConns, Active: a.OpenConns, Idle: a.IdleConns, Requests: a.Requests, InFlight: a.RequestsInFlight}
+}

@@ -1,0 +1,178 @@
+package monitor
+
+import (
+	"context"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/cluster"
+)
+
+// The default and the maximum of TraceQuery.Limit.
+const defaultTraceLimit, maxTraceLimit = 50, 1000
+
+// TraceQuery selects request traces. Empty fields match everything.
+type TraceQuery struct {
+	ID        string        `json:"id,omitempty"`
+	MinStatus int           `json:"min_status,omitempty"`
+	MaxStatus int           `json:"max_status,omitempty"`
+	MinMS     int64         `json:"min_ms,omitempty"`
+	Since     time.Duration `json:"since,omitempty"` // maximum age of a trace
+	Host      string        `json:"host,omitempty"`
+	Upstream  string        `json:"upstream,omitempty"`
+	Client    netip.Prefix  `json:"client,omitzero"`
+	Search    string        `json:"search,omitempty"` // text to search for, in lower case
+	Node      string        `json:"-"`                // node name or ID
+	Limit     int           `json:"limit"`
+	// Details includes fields that are hidden by default: client addresses, and the host and URI of traces recorded
+	// without trace_requests. Filters never match hidden fields.
+	Details bool `json:"details,omitempty"`
+}
+
+// TraceFilterNames returns the query parameters of TracesEndpoint.
+func TraceFilterNames() []string {
+	return []string{"id", "status", "min_ms", "since", "node", "host", "upstream", "client", "search", "limit"}
+}
+
+// ParseTraceQuery parses the parameters in TraceFilterNames and ignores others.
+func ParseTraceQuery(v admin.Params) (TraceQuery, error) {
+	q := TraceQuery{
+		ID: v["id"], Node: v["node"], Host: v["host"], Upstream: v["upstream"], Search: strings.ToLower(v["search"]), Limit: defaultTraceLimit,
+	}
+	for _, p := range []struct {
+		name, want string
+		parse      func(string) bool
+	}{
+		{"status", "a code such as 502 or a class such as 5xx", q.parseStatus},
+		{"client", "an IP address or a CIDR range", q.parseClient},
+		{"min_ms", "a number of milliseconds", func(s string) bool {
+			n, err := strconv.ParseInt(s, 10, 64)
+			q.MinMS = n
+			return err == nil && n >= 0
+		}},
+		{"since", "a duration such as 10m", func(s string) bool {
+			q.Since, _ = time.ParseDuration(s) // an error yields 0, which is rejected below
+			return q.Since > 0
+		}},
+		{"limit", "a number from 1 to " + strconv.Itoa(maxTraceLimit), func(s string) bool {
+			q.Limit, _ = strconv.Atoi(s) // an error yields a value that fails the range check
+			return 1 <= q.Limit && q.Limit <= maxTraceLimit
+		}},
+	} {
+		if text := v[p.name]; text != "" && !p.parse(text) {
+			return q, admin.Errorf(admin.BadParameter, "invalid %s %q: want %s", p.name, text, p.want)
+		}
+	}
+	return q, nil
+}
+
+func (q *TraceQuery) parseStatus(text string) bool {
+	if class, found := strings.CutSuffix(strings.ToLower(text), "xx"); found {
+		q.MinStatus, _ = strconv.Atoi(class + "00") // an error yields a value that fails the range check
+		q.MaxStatus = q.MinStatus + 99
+	} else {
+		q.MinStatus, _ = strconv.Atoi(text) // an error yields a value that fails the range check
+		q.MaxStatus = q.MinStatus
+	}
+	return 100 <= q.MinStatus && q.MinStatus <= 999
+}
+
+func (q *TraceQuery) parseClient(text string) bool {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		q.Client = netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen())
+	} else {
+		q.Client, _ = netip.ParsePrefix(text) // an error yields an invalid prefix, which is rejected below
+	}
+	return q.Client.IsValid()
+}
+
+func (q *TraceQuery) matches(t *lb.Traced) bool {
+	if q.Client.IsValid() {
+		if addr, err := netip.ParseAddr(t.Client); err != nil || !q.Client.Contains(addr.Unmap()) {
+			return false
+		}
+	}
+	return (q.ID == "" || t.ID == q.ID) &&
+		(q.MinStatus == 0 || (q.MinStatus <= t.Status && t.Status <= q.MaxStatus)) && t.DurationMS >= q.MinMS &&
+		(q.Since == 0 || time.Since(t.Time) <= q.Since) && (q.Host == "" || strings.EqualFold(t.Host, q.Host)) &&
+		(q.Upstream == "" || t.Upstream == q.Upstream) && (q.Search == "" || strings.Contains(searchText(t), q.Search))
+}
+
+// searchText returns the fields of trace t that TraceQuery.Search matches, joined and in lower case.
+func searchText(t *lb.Traced) string {
+	words := []string{t.ID, t.Method, t.Host + t.URI, t.Client, t.Server, t.Location, t.Upstream}
+	for _, a := range t.Attempts {
+		words = append(words, a.Server, a.Error)
+	}
+	return strings.ToLower(strings.Join(words, " "))
+}
+
+// localTraces returns the matching traces of this node, newest first.
+func (svc *Service) localTraces(q TraceQuery) []TracedRequest {
+	b := svc.env.Balancer
+	conf := b.Config()
+	configured := conf != nil && conf.HTTP != nil && conf.HTTP.Trace.Number > 0
+	list := []TracedRequest{}
+	for _, original := range b.Traces(q.ID) {
+		t := *original
+		if !q.Details {
+			t.Client = ""
+			if !configured {
+				t.Host = ""
+				t.URI = ""
+			}
+		}
+		if q.matches(&t) {
+			list = append(list, TracedRequest{Traced: t})
+		}
+	}
+	return newestTraces(list, q.Limit)
+}
+
+func newestTraces(list []TracedRequest, limit int) []TracedRequest {
+	slices.SortStableFunc(list, func(a, b TracedRequest) int { return b.Time.Compare(a.Time) })
+	return list[:min(len(list), max(limit, 0))]
+}
+
+// traces returns the matching traces of all nodes.
+func (svc *Service) traces(ctx context.Context, q TraceQuery) (TraceList, error) {
+	nodes, err := svc.env.SelectNodes(q.Node)
+	if err != nil {
+		return TraceList{}, err
+	}
+	lists, coverage := admin.Collect(ctx, nodes, cluster.RPCTimeout, func(ctx context.Context, n admin.Node) ([]TracedRequest, error) {
+		list, err := svc.tracesQuery.Node(ctx, n, q)
+		if admin.CodeOf(err) == admin.NodeVersionsTooOld {
+			return svc.tracesFromOlderNode(ctx, n, q)
+		}
+		return list, err
+	})
+	all := []TracedRequest{}
+	for i, list := range lists {
+		for j := range list {
+			list[j].Node = coverage.Nodes[i]
+		}
+		all = append(all, list...)
+	}
+	return TraceList{coverage, newestTraces(all, q.Limit)}, nil
+}
+
+// tracesFromOlderNode fetches traces from a node whose weir version lacks the RPC for them. If it gets none, it returns a
+// NodeVersionsTooOld error, since that version keeps no traces by default.
+func (svc *Service) tracesFromOlderNode(ctx context.Context, n admin.Node, q TraceQuery) ([]TracedRequest, error) {
+	var list []TracedRequest
+	err := svc.env.CallPathQuery(ctx, n, "requests/"+url.PathEscape(q.ID), &list)
+	if err != nil || len(list) == 0 {
+		return nil, admin.Errorf(admin.NodeVersionsTooOld, "node %q runs an older version of weir", n)
+	}
+	for i := range list {
+		list[i].URI = lb.RedactURI(list[i].URI) // the first release of weir does not redact the URIs in its traces
+	}
+	return slices.DeleteFunc(list, func(t TracedRequest) bool { return !q.matches(&t.Traced) }), nil
+}
