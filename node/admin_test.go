@@ -320,7 +320,7 @@ func (s *testCluster) checkRemoved(t *testing.T, i int) {
 		status, err := c.Status(t.Context())
 		return err == nil && status.RaftStopped == "the cluster rejects this node: it was removed"
 	})
-	want := fmt.Sprintf(`NodeRefused: node "n%d" was removed from the cluster, use another node; `+
+	want := fmt.Sprintf(`RejectedByCluster: node "n%d" was removed from the cluster, use another node; `+
 		`to rejoin it as a new node, stop it, empty its data directory "%s/data%d" and start it; the change was not accepted`, i, s.dir, i)
 	// Use a new server: the node may have learned of others before its removal.
 	if _, err := c.AddServer(t.Context(), "app", servers.AddServerRequest{Server: "127.0.0.1:3"}); failureText(err) != want {

@@ -121,7 +121,7 @@ func (v *subcommand) validateArgs(group string, e *commandInvocation) error {
 		return fmt.Errorf("usage: weir %s", fullCommandName(group, v.usage()))
 	}
 	for _, name := range e.opts.givenSubcommandOptions {
-		if !slices.Contains(v.subcommandOptions, name) {
+		if !slices.Contains(v.subcommandOptions, standardOptionName(name)) {
 			return fmt.Errorf("\"weir %s\" does not accept the option %s", fullCommandName(group, v.name), name)
 		}
 	}
@@ -224,6 +224,14 @@ func (o *commandOptions) targets() map[string]any {
 	}
 }
 
+// standardOptionName returns the name of the option that name is an alias of, or else name.
+func standardOptionName(name string) string {
+	if name == "--why" {
+		return "--reason"
+	}
+	return name
+}
+
 // parseOption parses one option and returns the remaining arguments.
 func (e *commandInvocation) parseOption(word string, rest []string) ([]string, error) {
 	o := &e.opts
@@ -234,23 +242,21 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 		value = word[2:]
 		given = len(word) > 2
 	}
-	if name == "--why" { // the released name
-		name = "--reason"
-	}
-	if targets[name] == nil {
+	target := targets[standardOptionName(name)]
+	if target == nil {
 		return nil, fmt.Errorf("invalid option: %q%s",
 			name, didYouMean(name, slices.DeleteFunc(slices.Collect(maps.Keys(targets)), func(n string) bool { return len(n) == 2 })))
 	}
 	if !slices.Contains([]string{"-h", "-?", "--help", "--output"}, name) && !slices.Contains(commonOptions(), name) {
 		o.givenSubcommandOptions = append(o.givenSubcommandOptions, name)
 	}
-	if _, isSwitch := targets[name].(*bool); !isSwitch && !given {
+	if _, isSwitch := target.(*bool); !isSwitch && !given {
 		if len(rest) == 0 {
 			return nil, fmt.Errorf("option %q requires a value", name)
 		}
 		value, rest = rest[0], rest[1:]
 	}
-	switch target := targets[name].(type) {
+	switch target := target.(type) {
 	case func(string) error:
 		return rest, target(value)
 	case *bool:
