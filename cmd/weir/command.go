@@ -100,7 +100,7 @@ func commands() []command {
 		{subcommand: subcommand{name: "completion", summary: "Print a shell completion script", argsUsage: "bash|zsh|fish"}, runWithoutServer: runCompletion},
 		{
 			subcommand:       subcommand{name: "version", summary: "Print the version"},
-			runWithoutServer: func(_ []string, stdout, _ io.Writer) int { printVersion(stdout); return 0 },
+			runWithoutServer: runVersion,
 		},
 		{
 			subcommand: subcommand{

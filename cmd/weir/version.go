@@ -28,6 +28,18 @@ func (f *nginxFlags) printVersion(w io.Writer, asNginx bool) {
 	}
 }
 
+// runVersion implements `weir version`. It ignores arguments other than -o json.
+func runVersion(args []string, stdout, _ io.Writer) int {
+	if outputFormatOf(args) != jsonOutput {
+		printVersion(stdout)
+		return 0
+	}
+	if new(commandInvocation).writeJSON(stdout, map[string]string{"version": version}) != nil {
+		return exitChangeRejected
+	}
+	return 0
+}
+
 // printVersion prints the version in nginx's format, with the commit unless this is a release build.
 func printVersion(w io.Writer) {
 	var built string

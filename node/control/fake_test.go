@@ -50,7 +50,7 @@ func (f *fakeNode) Status() monitor.Status {
 
 func (f *fakeNode) Members() []members.Member {
 	return []members.Member{
-		{Node: admin.Node{NodeName: admin.NodeName{ID: "1", Name: "lb1"}, Role: "leader", Alive: true, Ready: true, Applied: 7, Self: true}},
+		{Node: admin.Node{NodeName: admin.NodeName{ID: "1", Name: "lb1"}, Role: "leader", Alive: true, Ready: true, Applied: 7, Self: true}, State: "up"},
 	}
 }
 

@@ -180,6 +180,10 @@ func (svc *Service) activity(ctx context.Context) ClusterActivity {
 		if err == nil {
 			a.Series, err = request.appendRemainingPages(a.Series, svc.newSampleQueryFunc(ctx, n))
 		}
+		// Encode empty lists as such, not as null.
+		a.Series = append([]stats.Sample{}, a.Series...)
+		a.Peers = append([]PeerActivity{}, a.Peers...)
+		a.Top = append([]stats.TopRow{}, a.Top...)
 		return a, err
 	})
 	return ClusterActivity{coverage, nodes}

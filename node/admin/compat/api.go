@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"maps"
 	"net/http"
 	"reflect"
 	"slices"
@@ -158,6 +157,10 @@ func ServeAPI(table *admin.Table, env *admin.Env, r APIRequest, path []string) (
 			params[name] = values[0]
 		}
 	}
+	// Version 1 has no parameters for consistency, waiting or request IDs.
+	delete(params, "consistency")
+	delete(params, "wait")
+	r.Header.Del(admin.HeaderRequestID)
 	response, err := routes[i].handle(&apiCall{APIRequest: r, table: table, env: env, params: params})
 	r.ResponseHeader.Del(admin.HeaderAppliedIndex)
 	r.ResponseHeader.Del(admin.HeaderCommitIndex)
@@ -167,20 +170,16 @@ func ServeAPI(table *admin.Table, env *admin.Env, r APIRequest, path []string) (
 	return Names.Value(response), nil
 }
 
-// call runs an operation with the parameters of the request. Version 1 has none for consistency, waiting or request IDs.
+// call runs an operation with the parameters of the request.
 func (c *apiCall) call(operation admin.Spec) (any, error) {
-	params := maps.Clone(c.params)
-	delete(params, "consistency")
-	delete(params, "wait")
-	c.Header.Del(admin.HeaderRequestID)
 	if operation.Mode == admin.Write {
 		reason, err := c.Reason()
 		if err != nil {
 			return nil, err
 		}
-		params["reason"] = reason
+		c.params["reason"] = reason
 	}
-	return c.table.Call(operation, c.Request, params)
+	return c.table.Call(operation, c.Request, c.params)
 }
 
 // call is apiCall.call with the type of the response.

@@ -25,7 +25,7 @@ import (
 // is set to true.
 func listOf[T, Old any](e admin.Endpoint[admin.None, []T], flag string, convert func(T) Old) apiHandler {
 	return func(c *apiCall) (any, error) {
-		c.params = admin.Params{flag: "true"}
+		c.params = admin.Params{flag: "true", "consistency": "local"}
 		list, err := call(c, e)
 		old := []Old{}
 		for _, element := range list {

@@ -1,0 +1,35 @@
+package monitor
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/internal/testing/golden"
+	"github.com/weir-lb/weir/node/history"
+)
+
+// TestRPCFormats pins the requests and responses that nodes exchange. Members may be added but not renamed or removed.
+func TestRPCFormats(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	for _, format := range []struct {
+		name  string
+		value any
+	}{
+		{"activity", NodeActivity{}},
+		{"figures", LiveStats{}},
+		{"health-report", healthReport{}},
+		{"history-events", history.Event{}},
+		{"history-events-request", EventQuery{}},
+		{"history-series", history.Series{}},
+		{"history-series-request", history.Query{}},
+		{"routes-request", sampleRequest{}},
+		{"traces", TracedRequest{}},
+		{"traces-request", TraceQuery{}},
+	} {
+		out.WriteString(golden.RenamedJSONShape(format.name, reflect.TypeOf(format.value), jsonrename.Wire))
+	}
+	golden.Compare(t, "testdata/rpc.txt", out.String())
+}
