@@ -42,7 +42,7 @@ var (
 	}
 )
 
-// NewTable returns the table of the features' routes.
+// NewTable returns the table of the features' routes. It panics if two have the same method and path.
 func NewTable(state State, features ...Feature) *Table {
 	t := &Table{state: state}
 	t.routes = []Route{
@@ -52,9 +52,24 @@ func NewTable(state State, features ...Feature) *Table {
 		WriteResultEndpoint.Handle(t.handleWriteResult),
 	}
 	for _, feature := range features {
-		t.routes = append(t.routes, feature.Routes()...)
+		for _, route := range feature.Routes() {
+			if t.routeOf(&route.Spec) != nil {
+				panic("admin: two features register " + route.String())
+			}
+			t.routes = append(t.routes, route)
+		}
 	}
 	return t
+}
+
+// routeOf returns the route of an operation, or nil.
+func (t *Table) routeOf(spec *Spec) *Route {
+	for i := range t.routes {
+		if route := &t.routes[i]; route.Method == spec.Method && route.Path == spec.Path {
+			return route
+		}
+	}
+	return nil
 }
 
 // Specs returns the descriptions of all routes.
@@ -106,12 +121,11 @@ func (t *Table) Serve(r *Request, path []string) (any, error) {
 
 // Call runs an operation for the caller of r, with other parameters than those in its URL.
 func (t *Table) Call(spec Spec, r *Request, params Params) (any, error) {
-	for i := range t.routes {
-		if route := &t.routes[i]; route.Method == spec.Method && route.Path == spec.Path {
-			return t.call(route, r, params)
-		}
+	route := t.routeOf(&spec)
+	if route == nil {
+		return nil, Errorf(NotFound, "the API has no endpoint %q", r.URL.Path)
 	}
-	return nil, Errorf(NotFound, "the API has no endpoint %q", r.URL.Path)
+	return t.call(route, r, params)
 }
 
 func (t *Table) call(route *Route, r *Request, params Params) (any, error) {

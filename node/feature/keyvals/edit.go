@@ -5,15 +5,13 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"reflect"
 	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/durable"
-	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/store"
 )
 
 // Edit sets or deletes one key.
@@ -64,10 +62,8 @@ const (
 	maxKeyvalHistorySize = 1 << 20 // size limit of the keyval history, in bytes
 )
 
-type keyvalHistoryDocument struct {
-	Version int `json:"version"`
-	Change
-}
+// historyDocument encodes the changes. They are written in the Raft command of the change itself, not through the store.
+var historyDocument = store.Document[Change]{Version: keyvalHistoryVersion}
 
 // editKeyval sets or deletes a key, and records the change in the keyval history.
 func (svc *Service) editKeyval(ctx context.Context, w admin.WriteOptions, zone string, e Edit) (EditResult, error) {
@@ -86,7 +82,7 @@ func (svc *Service) editKeyval(ctx context.Context, w admin.WriteOptions, zone s
 func (svc *Service) keyvalHistory() []Change {
 	list := []Change{}
 	for _, doc := range svc.env.Cluster.State().Documents(keyvalHistoryPrefix) {
-		if c, err := decodeHistoryDocument(doc.Data); err == nil { // skip entries in a newer format
+		if c, err := historyDocument.Decode(doc.Data); err == nil { // skip entries in a newer format
 			c.Index = doc.Revision
 			list = append(list, c)
 		}
@@ -159,7 +155,7 @@ func (svc *Service) replaceKeyval(ctx context.Context, w admin.WriteOptions, c C
 		}
 		// Already recorded: the client is retrying this request.
 		if doc := svc.env.Cluster.State().Document(keyvalHistoryPrefix + requestID); doc.Revision != 0 {
-			recorded, err := decodeHistoryDocument(doc.Data)
+			recorded, err := historyDocument.Decode(doc.Data)
 			c = recorded
 			return admin.Result{Index: doc.Revision}, err
 		}
@@ -259,7 +255,7 @@ func (svc *Service) commitKeyvalChange(
 // keyvalHistoryWrites returns the writes that add c to the keyval history and delete the entries beyond its limits.
 func (svc *Service) keyvalHistoryWrites(requestID string, c *Change) state.Batch {
 	// Cannot fail: the document has only strings, numbers and valid times.
-	data, _ := jsonrename.Wire.Marshal(keyvalHistoryDocument{Version: keyvalHistoryVersion, Change: *c})
+	data, _ := historyDocument.Encode(c)
 	writes := state.Batch{&state.WriteDocument{Key: keyvalHistoryPrefix + requestID, Document: &state.Document{Data: data}}}
 	docs := maps.Collect(svc.env.Cluster.State().Documents(keyvalHistoryPrefix))
 	size := len(data)
@@ -270,10 +266,4 @@ func (svc *Service) keyvalHistoryWrites(requestID string, c *Change) state.Batch
 		}
 	}
 	return writes
-}
-
-func decodeHistoryDocument(data []byte) (Change, error) {
-	var d keyvalHistoryDocument
-	err := durable.DecodeVersionedJSON(jsonrename.Wire.Restore(data, reflect.TypeOf(d)), keyvalHistoryVersion, &d)
-	return d.Change, err
 }

@@ -67,7 +67,8 @@ func (svc *Service) handleSearch(r *admin.Request, _ admin.None) (ServerPage, er
 	id := params["plus_id"]
 	page := ServerPage{Upstreams: []UpstreamSummary{}, Servers: []ServerWithCounters{}}
 	var key config.UpstreamKey // the one upstream to list; empty for all
-	if block, ok := map[string]config.Context{"http": config.InHTTP, "stream": config.InStream}[params["protocol"]]; ok && params["upstream"] != "" {
+	blocks := map[string]config.Context{"http": config.InHTTP, "stream": config.InStream}
+	if block, ok := blocks[params["protocol"]]; ok && params["upstream"] != "" {
 		key = config.UpstreamKeyOf(block, params["upstream"])
 	}
 	for _, u := range svc.env.Balancer.Upstreams(key) {
@@ -81,7 +82,7 @@ func (svc *Service) handleSearch(r *admin.Request, _ admin.None) (ServerPage, er
 			s := &servers[i]
 			summary.States[s.State]++
 			if (id == "" || s.hasID(id)) && q.Matches(name, s.Server, s.Name, s.State) {
-				page.Servers = append(page.Servers, ServerWithCounters{name, protocol, s, []ServerCounters{}})
+				page.Servers = append(page.Servers, ServerWithCounters{Upstream: name, Protocol: protocol, ServerStates: s, Counters: []ServerCounters{}})
 			}
 		}
 		page.Upstreams = append(page.Upstreams, summary)
