@@ -93,8 +93,8 @@ func (j *JoinNode) apply(d *draftState) *rejection {
 	}
 	if old, ok := d.nodes.Get(j.ID); ok {
 		if j.Boot < old.Boot || (j.Boot == old.Boot && j.Run != old.Run) {
-			return reject(Forbidden, "the data directory of node %q was restored from an "+
-				"old copy (the cluster has already seen start number %d)", j.Name, old.Boot)
+			return reject(Forbidden, "the data directory of node %q was restored from an old copy "+
+				"(the cluster has already seen start number %d)", j.Name, old.Boot)
 		}
 		next.Joined = old.Joined
 	}

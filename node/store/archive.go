@@ -78,8 +78,8 @@ func (s *Store) PlanImport(a *Archive) ([][]Write, error) {
 		}
 	}
 	if len(a.WrappedKeys) > 0 && len(archiveKeys) == 0 {
-		return nil, errors.New("the backup's certificates and other documents are encrypted with " +
-			"a cluster secret that this node does not have; start the cluster with that secret")
+		return nil, errors.New("the backup's certificates and other documents are encrypted with a cluster secret " +
+			"that this node does not have; start the cluster with that secret")
 	}
 	var writes []Write
 	for _, doc := range a.Documents {

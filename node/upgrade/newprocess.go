@@ -241,8 +241,9 @@ func (p *NewProcess) handOverResources() error {
 		p.clearUpgradeInProgress = func() { _ = marker.Close() }
 	}
 	p.opts.Node.ReleaseResources(p.remoteHello.supportsReplication())
-	if err := errors.Join(p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges),
-		p.sendStream(msgStatsAndEventHistory, p.opts.Node.WriteHistory)); err != nil {
+	changesErr := p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges)
+	historyErr := p.sendStream(msgStatsAndEventHistory, p.opts.Node.WriteHistory)
+	if err := errors.Join(changesErr, historyErr); err != nil {
 		return err
 	}
 	return errors.Join(p.conn.sendFiles(msgSockets, own), p.conn.sendFiles(msgActivatedSockets, activated), p.conn.send(msgHandoverDone, nil))

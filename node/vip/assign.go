@@ -101,10 +101,10 @@ func (p *vipAssignment) rebalanceOne(addrs []netip.Addr) bool {
 		if p.pinnedToPreferredNode[a] {
 			continue
 		}
-		least := p.addrCountByNode[slices.MinFunc(p.candidateNodes[a], func(x, y string) int {
+		leastLoaded := slices.MinFunc(p.candidateNodes[a], func(x, y string) int {
 			return cmp.Compare(p.addrCountByNode[x], p.addrCountByNode[y])
-		})]
-		if d := p.addrCountByNode[p.ownerByAddr[a]] - least; d > gap {
+		})
+		if d := p.addrCountByNode[p.ownerByAddr[a]] - p.addrCountByNode[leastLoaded]; d > gap {
 			best = a
 			gap = d
 		}
