@@ -311,13 +311,13 @@ func TestPasswordsAreReadOnce(t *testing.T) {
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	passwords, err := os.ReadFile("cert/testdata/passwords")
+	passwords, err := os.ReadFile("tlsconfig/testdata/passwords")
 	if err != nil {
 		t.Fatal(err)
 	}
 	written := make(chan error, 1)
 	go func() { written <- os.WriteFile(pipe, passwords, 0) }()
-	here, err := filepath.Abs("cert/testdata")
+	here, err := filepath.Abs("tlsconfig/testdata")
 	if err != nil {
 		t.Fatal(err)
 	}

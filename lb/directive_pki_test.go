@@ -136,7 +136,7 @@ func (p *testPKI) writeCRL(name string, by *testCA, revoked ...*x509.Certificate
 func (p *testPKI) copyEncryptedKey() {
 	p.t.Helper()
 	for from, to := range map[string]string{"rsa.crt": "locked.crt", "rsa-pbes2-aes128.key": "locked.key", "passwords": "password"} {
-		text, err := os.ReadFile(filepath.Join("cert/testdata", from))
+		text, err := os.ReadFile(filepath.Join("tlsconfig/testdata", from))
 		if err != nil {
 			p.t.Fatal(err)
 		}
