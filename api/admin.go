@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
@@ -38,6 +39,22 @@ func adminPath(path []string) (rest []string, ok bool) {
 	return path[2:], true
 }
 
+// restoreEscapedSlashes rejoins the segments of a decoded path that the client sent as one, such as stream%2Fdb. Access rules have
+// applied to path, so requestURI may only change where it is split. If path was rewritten or normalized, it is returned unchanged.
+func restoreEscapedSlashes(path []string, requestURI string) []string {
+	escaped, _, _ := strings.Cut(requestURI, "?")
+	sent := admin.SplitPath(escaped)
+	start := len(sent)
+	for remaining := len(path); remaining > 0 && start > 0; {
+		start--
+		remaining -= 1 + strings.Count(sent[start], "/")
+	}
+	if strings.Join(sent[start:], "/") != strings.Join(path, "/") {
+		return path
+	}
+	return sent[start:]
+}
+
 // adminRequest returns the request for the admin.Table, with the rights of the API location.
 func (s *Server) adminRequest(r *http.Request, header http.Header, write bool) *admin.Request {
 	return &admin.Request{
@@ -58,7 +75,7 @@ func (s *Server) serveAdmin(w http.ResponseWriter, r *admin.Request, path []stri
 	case a == nil:
 		r.Respond(w, nil, notReadyError())
 	default:
-		response, err := a.Table.Serve(r, path)
+		response, err := a.Table.Serve(r, restoreEscapedSlashes(path, r.RequestURI))
 		r.Respond(w, response, err)
 	}
 }
