@@ -167,8 +167,9 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 	edit := servers.ServerEdit{}
 	var words []string
 	for _, word := range e.args[2:] {
-		if kind, ok := strings.CutPrefix(word, "order="); ok {
-			edit.AdminState = &kind
+		name, state, hasValue := strings.Cut(word, "=")
+		if hasValue && (name == "admin_state" || name == "order") { // "order" is the name in API version 1
+			edit.AdminState = &state
 			edit.Reason = e.opts.changeReason
 			continue
 		}
