@@ -186,7 +186,7 @@ func (e *example) checkFeatures(t *testing.T) {
 		"keyvals/blocked": `"matched":2,`,
 	} {
 		if err := e.AwaitReady(t.Context(), testTimeout, func() error {
-			resp, err := e.client.Get("http://127.0.0.1:" + e.ports["DASHBOARD_PORT"] + "/api/weir/1/" + path)
+			resp, err := e.client.Get("http://127.0.0.1:" + e.ports["DASHBOARD_PORT"] + "/api/weir/2/" + path)
 			if err != nil {
 				return err
 			}

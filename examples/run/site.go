@@ -84,7 +84,7 @@ func (s *demo) deploy(ctx context.Context, nodes []*service) error {
 		if err := s.writeSite(i > 0); err != nil {
 			return err
 		}
-		apply := func() error { return first.run("config", "apply", s.sitePath(), "--now", "--why", reason) }
+		apply := func() error { return first.run("config", "apply", s.sitePath(), "--now", "--reason", reason) }
 		if err := nodes[0].AwaitReady(ctx, startTimeout, apply); err != nil { // refused until the nodes know each other's version
 			return first.withErrorLog(err)
 		}
@@ -95,9 +95,9 @@ func (s *demo) deploy(ctx context.Context, nodes []*service) error {
 		}
 	}
 	for _, command := range [][]string{
-		{"keyval", "set", "blocked", "192.0.2.7", "1", "--why", "password guessing"},
-		{"keyval", "set", "blocked", "198.51.100.0/24", "1", "--why", "scraper"},
-		{"release", "start", "nodejs", "--to", "nodejs_v2", "--steps", "25,50,100", "--interval", "24h", "--why", "try version 2"},
+		{"keyval", "set", "blocked", "192.0.2.7", "1", "--reason", "password guessing"},
+		{"keyval", "set", "blocked", "198.51.100.0/24", "1", "--reason", "scraper"},
+		{"release", "start", "nodejs", "--to", "nodejs_v2", "--steps", "25,50,100", "--interval", "24h", "--reason", "try version 2"},
 	} {
 		if err := nodes[0].AwaitReady(ctx, startTimeout, func() error { return first.run(command...) }); err != nil {
 			return first.withErrorLog(err)
