@@ -52,7 +52,7 @@ func (f *Syncer) updateFingerprint(cfg *config.Config) {
 	record := own.gossipRecordValue()
 	f.setLocalFingerprint(own, record)
 	f.putGossipRecord(recordKindConfigHash, 0, record)
-	f.putGossipRecord(recordKindLegacyConfigHash, 0, []byte(legacyHashPlaceholder))
+	f.putGossipRecord(recordKindLegacyConfigHash, 0, []byte(legacyHashZeros))
 }
 
 func (f *Syncer) setLocalFingerprint(own configFingerprint, record []byte) {

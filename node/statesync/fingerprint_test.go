@@ -88,7 +88,7 @@ func TestOnlyHashesOfSameVersionAreCompared(t *testing.T) {
 	}{
 		{1, recordKindLegacyConfigHash, legacy, legacyHash, own},
 		{2, recordKindConfigHash, []byte{config.FingerprintVersion, 1}, own, "reported"},
-		{2, recordKindLegacyConfigHash, []byte(legacyHashPlaceholder), own, "reported"},
+		{2, recordKindLegacyConfigHash, []byte(legacyHashZeros), own, "reported"},
 		{1, recordKindLegacyConfigHash, legacy, own, "reported"},
 		{3, recordKindLegacyConfigHash, legacy, legacyHash, own},
 		{2, recordKindConfigHash, []byte{config.FingerprintVersion, 2}, legacyHash, own},

@@ -10,13 +10,13 @@ import (
 
 // Legacy nodes hash their configuration model instead of the directives, so this node cannot compute a hash that they can compare.
 // They also remember what this node published before its upgrade, including any difference. To keep them from reporting drift, this
-// node publishes a placeholder, which makes them compare again, and answers them with their own hashes.
+// node publishes zeros, which makes them compare again, and answers them with their own hashes.
 
 // recordKindLegacyConfigHash is the gossip record, with key 0, whose first 8 bytes are a legacy node's configuration hash.
 const recordKindLegacyConfigHash = gossip.MinCustomRecordKind
 
-// legacyHashPlaceholder is the value of that record on all other nodes.
-const legacyHashPlaceholder = "\x00\x00\x00\x00\x00\x00\x00\x00"
+// legacyHashZeros is the value of that record on all other nodes.
+const legacyHashZeros = "\x00\x00\x00\x00\x00\x00\x00\x00"
 
 // RPCConfigFingerprint is the RPC method with which legacy nodes fetch a configuration fingerprint. Every version serves it, so it
 // also tests whether a node responds.
@@ -24,7 +24,7 @@ const RPCConfigFingerprint = "config"
 
 // legacyHashIn returns the ConfigHash of the legacy node that published r, or "" if r is another record.
 func legacyHashIn(r gossip.Record) string {
-	if r.Kind != recordKindLegacyConfigHash || len(r.Value) < 8 || string(r.Value) == legacyHashPlaceholder {
+	if r.Kind != recordKindLegacyConfigHash || len(r.Value) < 8 || string(r.Value) == legacyHashZeros {
 		return ""
 	}
 	return hex.EncodeToString(r.Value[:8])
