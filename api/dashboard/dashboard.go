@@ -12,11 +12,25 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"strings"
+	"sync"
 	"time"
 )
 
 //go:embed page/*.html page/*.css page/*.js page/*.svg
 var embeddedAssets embed.FS
+
+// revision returns a hash of all assets. The URLs of the modules contain it, so that a node with other assets does not serve
+// them. Otherwise a page that is loaded through a load balancer during an upgrade would run a mix of two versions.
+var revision = sync.OnceValue(func() string {
+	hash := sha256.New()
+	files, _ := embeddedAssets.ReadDir("page") // embedded, so it cannot fail
+	for _, file := range files {
+		text, _ := embeddedAssets.ReadFile(path.Join("page", file.Name()))
+		hash.Write(text)
+	}
+	return hex.EncodeToString(hash.Sum(nil)[:4])
+})
 
 // contentSecurityPolicy restricts the page to its own files and its own server, and keeps untrusted text from being
 // parsed as HTML.
@@ -25,7 +39,7 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 	"frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // Handler serves the dashboard for the API at the given path. One location is enough for all its files, because assets
-// are selected by the query string, as in /dashboard.html?main.js.
+// are selected by the query string, as in /dashboard.html?style.css.
 func Handler(api string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
@@ -33,15 +47,15 @@ func Handler(api string) http.Handler {
 			w.WriteHeader(http.StatusMethodNotAllowed)
 			return
 		}
-		name := r.URL.RawQuery
+		name := strings.TrimPrefix(r.URL.RawQuery, revision()+"&")
 		text, err := fs.ReadFile(embeddedAssets, path.Join("page", path.Base("/"+name)))
 		if err != nil { // the query string names no asset: serve the HTML page
 			name = "index.html"
 			text = indexHTML(api)
 		}
 		h := w.Header()
-		if path.Ext(name) == ".js" { // rewrite imports to the form PAGE?module.js, in which assets are served
-			text = bytes.ReplaceAll(text, []byte("from './"), []byte("from './"+lastSegment(r.URL.Path)+"?"))
+		if path.Ext(name) == ".js" { // rewrite imports to the form PAGE?REVISION&module.js, in which assets are served
+			text = bytes.ReplaceAll(text, []byte("from './"), []byte("from './"+lastSegment(r.URL.Path)+"?"+revision()+"&"))
 		}
 		sum := sha256.Sum256(text)
 		h.Set("ETag", `"`+hex.EncodeToString(sum[:8])+`"`)
@@ -54,9 +68,10 @@ func Handler(api string) http.Handler {
 	})
 }
 
-// indexHTML returns the HTML page with the API path filled in.
+// indexHTML returns the HTML page with the revision and the API path filled in.
 func indexHTML(api string) []byte {
 	text, _ := embeddedAssets.ReadFile("page/index.html") // embedded, so it cannot fail
+	text = bytes.Replace(text, []byte("REVISION"), []byte(revision()), 1)
 	return bytes.Replace(text, []byte(`data-api="/api"`), []byte(`data-api="`+html.EscapeString(api)+`"`), 1)
 }
 

@@ -38,7 +38,7 @@ func TestGuideOnThreeNodes(t *testing.T) {
 	for _, at := range pages {
 		for path, want := range map[string]string{
 			"/":                       `data-api="/api/"`,
-			"/dashboard.html?main.js": "from './dashboard.html?dom.js'",
+			"/dashboard.html?main.js": "from './dashboard.html?",
 			"/api/weir/1/nodes":       c.Nodes[2].Name,
 			"/api/9/http/upstreams":   one,
 		} {

@@ -15,6 +15,15 @@ export class APIError extends Error {
   }
 }
 
+/** unknownVersion is the error code with which a node refuses a version of the API that is newer than its own. */
+export const unknownVersion = 'UnknownVersion';
+
+const olderNodeNoticeTime = 5000; // milliseconds
+let olderNodeSeenAt = -Infinity;
+
+/** reachedOlderNode reports whether a node has recently refused the page's API version. Behind a load balancer, only some requests do. */
+export const reachedOlderNode = () => Date.now() - olderNodeSeenAt < olderNodeNoticeTime;
+
 /** request sends a request and returns the decoded response. @param {string} method @param {string} path @param {object} [body] @param {number} [timeout] in milliseconds @returns {Promise<any>} */
 export async function request(method, path, body, timeout = 10000) {
   let response;
@@ -27,6 +36,10 @@ export async function request(method, path, body, timeout = 10000) {
   const json = await response.json().catch(() => null);
   if (response.ok && (json !== null || method !== 'GET')) return json;
   if (response.ok) throw new APIError(response.status, `The response from ${base} is incomplete or not JSON`, '');
+  if (json?.error?.code === unknownVersion) {
+    olderNodeSeenAt = Date.now();
+    throw new APIError(response.status, 'The request reached a node that runs an older version of weir', unknownVersion);
+  }
   const hints = { 401: 'The API requires a user name and password', 403: 'The API location denies access from your address', 404: `No API found at ${base}` };
   throw new APIError(response.status, json?.error?.text ?? hints[/** @type {401} */ (response.status)] ?? `The API responded with status ${response.status}`, json?.error?.code ?? '');
 }

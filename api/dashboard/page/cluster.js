@@ -17,7 +17,7 @@ const nodeStates = { up: ['good', 'Alive'], starting: ['wait', 'Starting'], drai
 /** @returns {View} */
 export function cluster() {
   /** @type {Cluster | undefined} */
-  const info = poll('weir/1/cluster').data;
+  const info = poll('weir/2/cluster').data;
   const members = nodes();
   return {
     title: 'Cluster', content: [
@@ -39,19 +39,20 @@ function nodePanel(members) {
   return panel('nodes', 'Nodes', null, table([
     { header: 'Node', kind: 'name', cell: (n) => [h('b', null, n.name), n.self && tag('this node'), h('small', null, n.address)] },
     { header: 'State', kind: 'state', cell: (n) => status(...nodeStates[n.state], !isAlive(n) && [n.state === 'left' && 'shut down, ', elapsed(n.since)]) },
-    { header: 'Role', cell: (n) => ({ learner: 'non-voter', alone: 'standalone' }[/** @type {'alone'} */ (n.role)] ?? n.role) },
-    { header: 'Version', cell: (n) => n.version || '–' },
-    { header: 'Configuration', cell: configuration, sort: (n) => Date.parse(n.configuration_since ?? '') },
+    { header: 'Role', cell: (n) => (n.standalone ? 'standalone' : n.role) },
+    { header: 'Version', cell: (n) => n.info?.version || '–' },
+    { header: 'Configuration', cell: configuration, sort: (n) => Date.parse(n.info?.config_loaded ?? '') },
     numberColumn('Rate', (n) => (isAlive(n) ? sum(series.filter((s) => s.node === n.name), (s) => s.rate) : null), rate),
     numberColumn('Connections', connections, count, { minor: true }),
-    numberColumn('Uptime', (n) => n.uptime_ms || null, duration, { minor: true }),
+    numberColumn('Uptime', (n) => n.info?.uptime_ms || null, duration, { minor: true }),
   ], members, (n) => `${n.name} ${n.address}`));
 }
 
 /** @param {ClusterNode} n */
 function configuration(n) {
-  if (n.differs) return status('warn', 'Differs from this node', n.differs);
-  return n.configuration_since ? `loaded ${duration(Date.now() - Date.parse(n.configuration_since))} ago` : '–';
+  if (n.config_diff) return status('warn', 'Differs from this node', n.config_diff);
+  const loaded = n.info?.config_loaded;
+  return loaded ? `loaded ${duration(Date.now() - Date.parse(loaded))} ago` : '–';
 }
 
 /** @param {VirtualIP[]} list */
@@ -66,7 +67,7 @@ const severityOfObject = (object) => severities[health().data?.problems?.find((p
 /** certificatePanel lists the server certificates, earliest expiry first. */
 function certificatePanel() {
   /** @type {Certificate[]} */
-  const list = poll('weir/1/certificates', { interval: 15000 }).data ?? [];
+  const list = poll('weir/2/certificates', { interval: 15000 }).data ?? [];
   const rows = [...Map.groupBy(list, (c) => `${c.file} ${c.not_after} ${c.last_error} ${c.unused}`)].map(([key, same]) => ({ ...same[0], key, names: same[0].names ?? [], nodes: same.map((c) => c.node) }))
     .filter((c) => matchesSearch(`${c.names.join(' ')} ${c.file}`));
   const countdown = (/** @type {string} */ at, /** @type {string} */ past) =>

@@ -3,7 +3,7 @@
 
 import { encode } from './api.js';
 import { empty, icon, link, loading, numberColumn, panel, properties, status, table, tag } from './components.js';
-import { access } from './data.js';
+import { access, selfNode } from './data.js';
 import { h } from './dom.js';
 import { bytes, count, duration, timestamp } from './format.js';
 import { href, param } from './navigation.js';
@@ -30,16 +30,26 @@ function stateOf(state, ...details) {
 /** @param {number | undefined} version */
 const versionLink = (version) => (version ? link(href('config', { version }), `Version ${version}`) : '–');
 
+/** @param {Child} message @returns {View} */
+const withoutVersions = (message) => ({ title: 'Configuration', content: [panel('versions', 'Versions', null, message)] });
+
 /** @returns {View} */
 export function config() {
+  const self = selfNode();
+  if (self?.standalone) { // the API would respond with an error
+    return withoutVersions(empty('This node is standalone and uses its own file. To share one configuration among nodes, add ',
+      h('code', null, 'cluster'), ' and ', h('code', null, 'shared_config'), ' blocks to the file of each node and run ',
+      h('code', null, 'weir config apply'), '.'));
+  }
   /** @type {ConfigStatus | undefined} */
-  const s = poll('weir/1/config', { interval: 1000 }).data;
-  const versions = s?.versions ?? [];
+  const s = self && poll('weir/2/config', { interval: 1000 }).data;
+  if (!s) return withoutVersions(loading());
+  const versions = s.versions ?? [];
   const selected = versions.find((v) => String(v.version) === param('version'));
   if (selected) return versionView(selected);
-  if (!s || (versions.length === 0 && !s.rollout)) {
-    return { title: 'Configuration', content: [panel('versions', 'Versions', null, !s ? loading() :
-      empty('Each node uses its own file. To share one configuration, add ', h('code', null, 'shared_config {}'), ' to the file of each node and run ', h('code', null, 'weir config apply'), '.'))] };
+  if (versions.length === 0 && !s.rollout) {
+    return withoutVersions(empty('Each node uses its own file. To share one configuration, add ', h('code', null, 'shared_config {}'),
+      ' to the file of each node and run ', h('code', null, 'weir config apply'), '.'));
   }
   return {
     title: 'Configuration', content: [
@@ -50,10 +60,10 @@ export function config() {
         { header: 'Active', cell: (n) => versionLink(n.version) },
       ], s.nodes, (n) => n.node)),
       versions.length > 0 && panel('versions', 'Versions', null, table([
-        { header: 'Version', kind: 'name', cell: (v) => [versionLink(v.version), v.why && h('small', null, v.why)] },
-        { header: 'State', kind: 'state', cell: (v) => stateOf(v.state, v.reason) },
+        { header: 'Version', kind: 'name', cell: (v) => [versionLink(v.version), v.reason && h('small', null, v.reason)] },
+        { header: 'State', kind: 'state', cell: (v) => stateOf(v.state, v.failure) },
         { header: 'Created', cell: (v) => timestamp(v.created), sort: (v) => Date.parse(v.created) },
-        { header: 'By', cell: (v) => v.author },
+        { header: 'By', cell: (v) => v.actor },
         numberColumn('Files', (v) => v.files, count, { minor: true }),
         numberColumn('Size', (v) => v.bytes, bytes, { minor: true }),
       ], versions, (v) => v.version)),
@@ -63,24 +73,24 @@ export function config() {
 
 /** @param {ConfigRollout} r */
 const rolloutPanel = (r) => panel('rollout', 'Latest rollout', null, properties([
-  ['State', stateOf(r.phase, r.reason, r.note)],
-  ['Version', r.version > 0 && String(r.version)],
-  ['Started', `${timestamp(r.started)} by ${r.author}`],
+  ['State', stateOf(r.phase, r.failure, r.note)],
+  ['Version', r.version],
+  ['Started', `${timestamp(r.started)} by ${r.actor}`],
   ['Canary node', r.canary && `${r.canary}, watched for ${duration(r.watch_ms ?? 0)}`],
-  ['Reason', r.why],
+  ['Reason', r.reason],
 ]), (r.errors ?? []).map((e) => h('p', { class: 'note' }, icon('bad'), h('span', { class: 'clipped', title: e.text }, h('b', null, e.node), `: ${e.text}`))));
 
 /** @param {ConfigVersion} v @returns {View} */
 function versionView(v) {
   /** @type {Partial<Resource<ConfigDiff>>} */
-  const { data: diff, error } = access()?.write ? poll(`weir/1/config/versions/${encode(v.version)}/diff`, { interval: 60000, optional: true }) : {};
+  const { data: diff, error } = access()?.write ? poll(`weir/2/config/versions/${encode(v.version)}/diff`, { interval: 60000, optional: true }) : {};
   const files = diff?.files ?? [];
   const message = access()?.write === false ? empty('A configuration may contain secrets, so its contents need ', h('code', null, 'api write=on'), '. On a node, run ', h('code', null, 'weir config diff'), '.') :
     error ? empty(error.message) : !diff ? loading() : files.length === 0 && empty('No file changed.');
   return {
     title: `Version ${v.version}`, parent: link(href('config'), 'Configuration'), content: [
       panel('version', 'Summary', null, properties([
-        ['State', stateOf(v.state, v.reason)], ['Created', `${timestamp(v.created)} by ${v.author}`], ['Reason', v.why], ['Compared with', diff?.from ? versionLink(diff.from) : null],
+        ['State', stateOf(v.state, v.failure)], ['Created', `${timestamp(v.created)} by ${v.actor}`], ['Reason', v.reason], ['Compared with', diff?.from ? versionLink(diff.from) : null],
       ])),
       message ? panel('changes', 'Changes', null, message) : files.map((f, i) => panel(`file-${i}`, [f.name, tag(f.change)], null,
         f.hidden ? empty('Contents are not shown for keys, passwords and binary files.') : diffLines(f.diff ?? ''))),

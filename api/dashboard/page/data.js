@@ -6,13 +6,23 @@ import { range, ranges } from './navigation.js';
 import { poll } from './poll.js';
 
 /** @import { Resource } from './poll.js' */
-/** @import { ClusterNode, Health, History, Params, Series, ServerPage } from './types.d.ts' */
+/** @import { ClusterNode, Health, History, Member, Params, Series, ServerPage } from './types.d.ts' */
 
 /** health is also how the page detects that its own node is unreachable. @returns {Resource<Health>} */
-export const health = () => poll('weir/1/health', { interval: 1000, timeout: 6000, optional: true, background: true });
+export const health = () => poll('weir/2/health', { interval: 1000, timeout: 6000, optional: true, background: true });
+
+/** standaloneName is what the API calls a standalone node, except in the list of nodes. */
+const standaloneName = 'weir';
 
 /** @returns {ClusterNode[]} */
-export const nodes = () => poll('weir/1/nodes').data ?? [];
+export function nodes() {
+  /** @type {Member[]} */
+  const members = poll('weir/2/nodes?info=true').data ?? [];
+  return members.map((m) => ({ ...m, name: m.name ?? standaloneName, standalone: Boolean(m.self) && !m.name }));
+}
+
+/** selfNode returns the node that serves the page, once it is known. */
+export const selfNode = () => nodes().find((n) => n.self);
 
 /** isAlive reports whether a node can be queried. @param {ClusterNode} node */
 export const isAlive = (node) => node.state !== 'unreachable' && node.state !== 'left';
@@ -20,7 +30,7 @@ export const isAlive = (node) => node.state !== 'unreachable' && node.state !== 
 /** history returns the selected series over the selected time range. @param {Params} selector @returns {History | undefined} */
 export function history(selector) {
   const params = { range: range(), step: ranges.get(range())?.step };
-  return poll(`weir/1/history?${query(selector)}`, { params, interval: range() === '5m' ? 2000 : 10000 }).data;
+  return poll(`weir/2/history?${query(selector)}`, { params, interval: range() === '5m' ? 2000 : 10000 }).data;
 }
 
 const rateSeconds = 10;
@@ -29,18 +39,18 @@ const rateSeconds = 10;
  * @returns {(Series & { rate: number })[] | undefined} */
 export function currentRates(selector) {
   /** @type {History | undefined} */
-  const recent = poll(`weir/1/history?${query({ ...selector, range: `${rateSeconds}s`, columns: 'requests' })}`).data;
+  const recent = poll(`weir/2/history?${query({ ...selector, range: `${rateSeconds}s`, columns: 'requests' })}`).data;
   return recent?.series.map((s) => ({ ...s, rate: s.total.requests / rateSeconds }));
 }
 
 /** access tells what the API location allows. @returns {{ write: boolean, details: boolean } | undefined} */
-export const access = () => poll('weir/1/access', { interval: 30000, optional: true }).data;
+export const access = () => poll('weir/2/access', { interval: 30000, optional: true }).data;
 
 /** servers returns a page of servers. The retained responses span about ten seconds by default. @param {Params} selector @param {Params} [params] @param {number} [keep] @returns {Resource<ServerPage>} */
-export const servers = (selector, params, keep = 6) => poll(`weir/1/servers?${query(selector)}`, { params, keep });
+export const servers = (selector, params, keep = 6) => poll(`weir/2/servers?${query(selector)}`, { params, keep });
 
 /** nodeAPI polls a path of one node's NGINX Plus API. @param {ClusterNode} node @param {string} path @returns {Resource<any>} */
-export const nodeAPI = (node, path) => poll(`${node.self ? '' : `weir/1/nodes/${encode(node.name)}/`}9/${path}`, { interval: 5000, keep: 2, optional: true });
+export const nodeAPI = (node, path) => poll(`${node.self ? '' : `weir/2/nodes/${encode(node.name)}/`}9/${path}`, { interval: 5000, keep: 2, optional: true });
 
 /** connections returns the number of open client connections of a node. @param {ClusterNode} node @returns {number | undefined} */
 export function connections(node) {

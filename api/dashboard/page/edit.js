@@ -8,7 +8,7 @@ import { h } from './dom.js';
 import { plural } from './format.js';
 import { refresh, reload } from './poll.js';
 
-/** @import { Change, Child, Protocol, Server, ServerSnapshot } from './types.d.ts' */
+/** @import { Change, Child, Protocol, Server, ServerSnapshot, WriteResult } from './types.d.ts' */
 
 const toastTime = 8000; // milliseconds
 
@@ -47,7 +47,14 @@ export async function submitChange(change) {
 }
 
 /** undo reverts a change. @param {Change} change */
-export const undo = (change) => submitChange(() => request('POST', `weir/1/changes/${change.index}/undo`));
+export const undo = (change) => submitChange(async () => {
+  /** @type {WriteResult} */
+  const result = await request('POST', `weir/2/changes/${change.index}/undo`);
+  return (await latestChanges()).find((c) => c.index === result.index) ?? `Change of upstream ${change.upstream} undone`;
+});
+
+/** latestChanges serves to describe a write that has succeeded, so it ignores errors. @returns {Promise<Change[]>} */
+const latestChanges = () => get('weir/2/changes?limit=10').catch(() => []);
 
 /** showToast shows a result until toastTime has passed and the pointer is not on it. @param {typeof lastResult} result */
 function showToast(result) {
@@ -111,7 +118,8 @@ export function editServer({ protocol, name }, server) {
   let current = server && adminState(server); // undefined while the addresses of the line differ
   const submit = (/** @type {FormData} */ form) => submitChange(async () => {
     const reason = String(form.get('reason'));
-    const path = `9/${protocol}/upstreams/${encode(name)}/servers${server ? `/${wholeLine ? server.parent : server.id}` : ''}${reason ? `?reason=${encode(reason)}` : ''}`;
+    const plusID = wholeLine ? server?.plus_parent : server?.plus_id;
+    const path = `9/${protocol}/upstreams/${encode(name)}/servers${server ? `/${plusID}` : ''}${reason ? `?reason=${encode(reason)}` : ''}`;
     const weight = Number(form.get('weight') ?? server?.weight);
     const state = form.get('state') ?? current;
     const body = { ...(weight !== server?.weight && { weight }), ...(state !== current && { down: state === 'down', ...(protocol === 'http' && { drain: state === 'draining' }) }) };
@@ -119,15 +127,13 @@ export function editServer({ protocol, name }, server) {
     else if (form.has('remove')) await request('DELETE', path);
     else if (Object.keys(body).length > 0) await request('PATCH', path, body);
     else return undefined;
-    /** @type {Change[]} */
-    const changes = await get('weir/1/changes?limit=10').catch(() => []);
-    return changes.find((c) => c.upstream === name && c.protocol === protocol) ?? `Upstream ${name} changed`;
+    return (await latestChanges()).find((c) => c.upstream === name && c.protocol === protocol) ?? `Upstream ${name} changed`;
   });
   openDialog(submit, () => {
-    const line = server?.parent !== undefined && servers({ protocol, upstream: name, id: server.parent }).data;
+    const line = server?.plus_parent !== undefined && servers({ protocol, upstream: name, plus_id: server.plus_parent }).data;
     const states = new Set((wholeLine && line ? line.servers : server ? [server] : []).map(adminState));
     current = states.size === 1 && !(wholeLine && line && line.matched > line.servers.length) ? [...states][0] : undefined;
-    const hasParameters = server?.parent === undefined || wholeLine; // a resolved address has only an admin state
+    const hasParameters = server?.plus_parent === undefined || wholeLine; // a resolved address has only an admin state
     const scope = (/** @type {boolean} */ all, /** @type {string} */ text) =>
       choice({ type: 'radio', name: 'scope', value: all ? 'line' : 'address', checked: all === wholeLine, onchange: () => { wholeLine = all; refresh(); } }, text);
     return [
@@ -162,7 +168,7 @@ function stateChoices(protocol, current) {
 /** appliedOn describes how many nodes have applied a change. @param {Change} change */
 export function appliedOn(change) {
   const all = nodes();
-  const applied = all.filter((n) => n.applied >= change.index);
+  const applied = all.filter((n) => Math.max(n.applied_index, n.info?.applied_index ?? 0) >= change.index);
   if (applied.length < all.length) return `applied on ${applied.length} of ${all.length} nodes`;
   return `applied on ${all.length === 1 ? 'this node' : `all ${all.length} nodes`}`;
 }
@@ -176,15 +182,15 @@ export function describe(change) {
   if (!after) return `${prefix}${subject} removed`;
   const parts = [stateOf(before) !== stateOf(after) ? (prefix ? `${stateOf(before)} → ` : '') + stateOf(after) : ''];
   for (const name of Object.keys({ ...before, ...after })) {
-    if (!['server', 'order', 'drain', 'down'].includes(name) && before?.[name] !== after[name]) parts.push(`${name} ${formatParam(before?.[name])} → ${formatParam(after[name])}`);
+    if (!['server', 'admin_state', 'drain', 'down'].includes(name) && before?.[name] !== after[name]) parts.push(`${name} ${formatParam(before?.[name])} → ${formatParam(after[name])}`);
   }
   return `${prefix}${subject}: ${parts.filter(Boolean).join(', ') || 'no change'}`;
 }
 
 /** stateOf returns the admin state of a server. @param {ServerSnapshot | null} s */
 function stateOf(s) {
-  if (s?.down || s?.order === 'down') return 'down';
-  return s?.drain || s?.order === 'drain' ? 'draining' : 'up';
+  if (s?.down || s?.admin_state === 'down') return 'down';
+  return s?.drain || s?.admin_state === 'drain' ? 'draining' : 'up';
 }
 
 /** @param {unknown} value */

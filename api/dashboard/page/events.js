@@ -37,9 +37,9 @@ export const eventList = (filter) => render(load(filter).list, filter.range);
 
 /** load returns the matching entries, newest first. @param {Filter} filter */
 function load(filter) {
-  const { data } = poll('weir/1/history/events', { params: filter });
+  const { data } = poll('weir/2/history/events', { params: filter });
   /** @type {Change[]} */
-  const changes = poll('weir/1/changes', { params: { limit: filter.object ? maxEvents : filter.limit } }).data ?? [];
+  const changes = poll('weir/2/changes', { params: { limit: filter.object ? maxEvents : filter.limit } }).data ?? [];
   if (!data) return {};
   const start = Date.now() - (ranges.get(filter.range)?.minutes ?? 0) * 60000;
   /** @type {Entry[]} */
@@ -55,8 +55,8 @@ export const serverObject = (s) => `${s.protocol === 'stream' ? 'stream/' : ''}$
 
 /** @param {Change} change @param {number} i @param {Change[]} all @returns {Entry} */
 function changeEntry(change, i, all) {
-  const part = i - all.findIndex((c) => c.index === change.index); // one commit can change several servers
-  return { id: `change ${change.index} ${part}`, time: change.time, kind: 'change', severity: 'info', object: serverObject(change), text: describe(change), change };
+  const position = i - all.findIndex((c) => c.index === change.index); // one commit can change several servers
+  return { id: `change ${change.index} ${position}`, time: change.time, kind: 'change', severity: 'info', object: serverObject(change), text: describe(change), change };
 }
 
 /** @param {Entry[] | undefined} list @param {string} within */

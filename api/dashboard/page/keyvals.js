@@ -25,7 +25,7 @@ const ttl = (z) => (z.timeout_ms ? duration(z.timeout_ms) : 'none');
 /** @returns {View} */
 export function keyvals() {
   /** @type {KeyvalZone[] | undefined} */
-  const zones = poll('weir/1/keyvals').data;
+  const zones = poll('weir/2/keyvals').data;
   const zone = zones?.find((z) => z.name === param('name'));
   if (zone) {
     return {
@@ -49,7 +49,7 @@ export function keyvals() {
 function entryPanel(zone) {
   if (!access()?.details) return panel('entries', 'Entries', null, detailsHint('keys and values'));
   /** @type {Resource<KeyvalPage>} */
-  const { data: page, error } = poll(`weir/1/keyvals/${encode(zone.name)}`, { params: { search: param('search').trim(), offset: offset(), limit: pageSize }, optional: true });
+  const { data: page, error } = poll(`weir/2/keyvals/${encode(zone.name)}`, { params: { search: param('search').trim(), offset: offset(), limit: pageSize }, optional: true });
   /** @type {(Column<KeyvalEntry> | false)[]} */
   const columns = [
     { header: 'Key', kind: 'name', cell: (e) => h('b', { class: 'clipped', title: e.key }, e.key) },

@@ -1,10 +1,11 @@
 // @ts-check
 // Entry point: the frame around the current view. Every update renders the whole page again.
 
+import { reachedOlderNode, unknownVersion } from './api.js';
 import { cluster } from './cluster.js';
 import { button, icon, severities } from './components.js';
 import { config } from './config.js';
-import { health, nodes } from './data.js';
+import { health, nodes, selfNode } from './data.js';
 import { h } from './dom.js';
 import { dialog, toast, updateWriteAccess } from './edit.js';
 import { events } from './events.js';
@@ -37,18 +38,20 @@ function page() {
   updateWriteAccess();
   const current = views.find((v) => v.name === currentView()) ?? views[0];
   const { data: status, error } = health();
-  const self = nodes().find((n) => n.self)?.name;
+  const self = selfNode();
   const view = current.render();
-  const state = error ? 'Disconnected' : status ? headline(status) : 'Connecting';
-  document.title = `${error || status?.well === false ? `${state} · ` : ''}${current.label} · weir`;
+  const refused = error?.code === unknownVersion;
+  const state = refused ? 'Version mismatch' : error ? 'Disconnected' : status ? headline(status) : 'Connecting';
+  document.title = `${error || status?.healthy === false ? `${state} · ` : ''}${current.label} · weir`;
   return [
     h('header', { key: 'top', class: 'top' },
       h('a', { class: 'brand', href: href('overview') }, h('img', { src: '?icon.svg', alt: '', width: 24, height: 24 }), 'weir'),
       h('nav', { 'aria-label': 'Views' }, views.map((v) => h('a', { href: href(v.name), 'aria-current': v === current && 'page' }, v.label))),
-      h('span', { class: 'dim self', title: 'The node that serves this page' }, self !== 'weir' && self),
+      h('span', { class: 'dim self', title: 'The node that serves this page' }, self && !self.standalone && self.name),
       h('a', { id: 'status', href: href('overview') }, icon(error ? 'bad' : status ? severities[status.severity] : 'wait'), state),
       button('◐', toggleTheme, { class: 'theme', 'aria-label': 'Toggle dark mode', title: 'Toggle dark mode' })),
-    error ? disconnected() : errors().map((text) => banner(text, h('b', null, 'Some data could not be loaded. '), text)),
+    (refused || reachedOlderNode()) && olderNodeBanner(),
+    error && !refused ? disconnected() : errors().map((text) => banner(text, h('b', null, 'Some data could not be loaded. '), text)),
     h('main', { key: current.name, class: error && 'stale' },
       h('div', { key: 'heading', class: 'heading' },
         h('div', null, view.parent && h('nav', { 'aria-label': 'Breadcrumb' }, view.parent), h('h1', null, view.title)),
@@ -63,12 +66,17 @@ function page() {
 /** @param {string} key @param {Child[]} text */
 const banner = (key, ...text) => h('div', { key, class: 'banner', role: 'alert' }, icon('bad'), h('p', null, text));
 
+/** olderNodeBanner explains that the page's address leads to a node without the page's version of the API. */
+const olderNodeBanner = () => banner('older-node', h('b', null, 'A node at this address runs an older version of weir. '),
+  'It lacks version 2 of the API, so the data below may be outdated or incomplete. ',
+  'Finish the upgrade, or open the dashboard at the address of one node. After a downgrade, reload the page.');
+
 /** disconnected explains that the node that served the page no longer responds. */
 function disconnected() {
   const { error, loadedAt } = health();
-  const self = nodes().find((n) => n.self);
-  const others = nodes().filter((n) => n !== self).map((n) => n.name);
-  const subject = self && self.role !== 'alone' ? `Node ${self.name}, which serves this page,` : 'weir';
+  const self = selfNode();
+  const others = nodes().filter((n) => !n.self).map((n) => n.name);
+  const subject = self && !self.standalone ? `Node ${self.name}, which serves this page,` : 'weir';
   return banner('disconnected', h('b', null, error?.status === 0 ? `${subject} is unreachable. ` : `Cannot load the health summary: ${error?.message}. `),
     loadedAt > 0 && h('span', { 'aria-live': 'off' }, `The data below is from ${timestamp(loadedAt)}, ${duration(Date.now() - loadedAt)} ago. `),
     'Reconnecting automatically.', others.length > 0 && ` The dashboard of another node (${others.join(', ')}) may have current data.`);

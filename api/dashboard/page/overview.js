@@ -41,7 +41,7 @@ export function overview() {
 }
 
 /** headline returns the health summary in a few words. @param {Health} status */
-export const headline = (status) => (status.well ? 'Healthy' : plural(status.problems?.length ?? 0, 'problem'));
+export const headline = (status) => (status.healthy ? 'Healthy' : plural(status.problems?.length ?? 0, 'problem'));
 
 /** summary renders the problems and notices. It renders nothing while they cannot be fetched, because they may be outdated. */
 function summary() {
@@ -53,7 +53,7 @@ function summary() {
     icon(severities[status.severity]),
     h('div', null,
       h('h2', { 'aria-live': 'polite' }, headline(status)),
-      status.well && h('p', { class: 'dim' }, 'No problems with traffic, upstreams, nodes or certificates.'),
+      status.healthy && h('p', { class: 'dim' }, 'No problems with traffic, upstreams, nodes or certificates.'),
       h('ul', null, problems.slice(0, maxProblems).map(problem)),
       collapsed('problems', `${count(problems.length - maxProblems)} more`, problems.slice(maxProblems)),
       collapsed('notices', plural(notices.length, 'notice'), notices)));

@@ -2,7 +2,7 @@
 // Loads the data of the current view. A view calls poll for each API path that it reads while it renders. The path is
 // then fetched periodically, until a render no longer reads it.
 
-import { APIError, get, query } from './api.js';
+import { APIError, get, query, unknownVersion } from './api.js';
 import { render } from './dom.js';
 
 /** @import { Child, Params } from './types.d.ts' */
@@ -11,6 +11,7 @@ import { render } from './dom.js';
  * @typedef {object} Options
  * @property {Params} [params] further parameters; when they change, the old data stays until the new data arrives
  * @property {number} [interval] minimum milliseconds between requests; longer if the API is slow
+ * @property {(data: any) => boolean} [until] stop polling after a response for which it returns true
  * @property {number} [timeout] in milliseconds
  * @property {number} [keep] how many responses to retain, for rates
  * @property {boolean} [optional] the view handles errors itself
@@ -30,7 +31,7 @@ export class Resource {
   used = true;
 
   async load() {
-    const { url, options: { interval = 2000, timeout, keep = 0 } } = this;
+    const { url, options: { interval = 2000, timeout, keep = 0, until } } = this;
     const startedAt = Date.now();
     this.loading = true;
     this.dueAt = Infinity;
@@ -45,7 +46,8 @@ export class Resource {
     }
     this.loading = false;
     const wait = this.error ? Math.min(interval, 2000) : Math.max(interval, 3 * (Date.now() - startedAt));
-    if (this.dueAt === Infinity) this.dueAt = Date.now() + wait; // unless it was invalidated in the meantime
+    const done = !this.error && until?.(this.data);
+    if (this.dueAt === Infinity && !done) this.dueAt = Date.now() + wait; // unless it was invalidated in the meantime
     refresh();
   }
 }
@@ -63,8 +65,11 @@ export function poll(path, options = {}) {
   return Object.assign(resource, { url, options, used: true });
 }
 
-/** errors returns the distinct error messages of the paths that the current render has read. */
-export const errors = () => [...new Set([...resources.values()].flatMap((r) => (r.used && r.error && !r.options.optional ? [r.error.message] : [])))];
+/** errors returns the distinct error messages of the paths that the current render has read. An older node has its own notice. */
+export function errors() {
+  const required = [...resources.values()].filter((r) => r.used && !r.options.optional);
+  return [...new Set(required.flatMap(({ error }) => (error && error.code !== unknownVersion ? [error.message] : [])))];
+}
 
 /** reload fetches all paths again, as after a change. */
 export function reload() {

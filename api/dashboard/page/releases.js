@@ -14,8 +14,8 @@ import { poll } from './poll.js';
 /** @import { Child, View } from './types.d.ts' */
 
 /** @typedef {'running' | 'paused' | 'promoted' | 'rolled_back' | 'aborted' | 'completed'} ReleaseState */
-/** @typedef {{ requests: number, errors: number, p50_ms: number, p95_ms: number }} Figures */
-/** @typedef {{ stable: Figures, canary: Figures, baseline?: Figures }} Sides */
+/** @typedef {{ requests: number, errors: number, p50_ms: number, p95_ms: number }} RequestStats */
+/** @typedef {{ stable: RequestStats, canary: RequestStats, baseline?: RequestStats }} Sides */
 /**
  * @typedef {{ id: string, upstream: string, to: string, steps: number[], step: number, interval_ms: number, state: ReleaseState, percent: number,
  *   sides?: Sides, waiting?: string, log: { time: string, state: ReleaseState, text: string }[] }} Release
@@ -30,7 +30,7 @@ const states = {
 /** @returns {View} */
 export function releases() {
   /** @type {Release[] | undefined} */
-  const list = poll('weir/1/releases', { interval: 1000 }).data;
+  const list = poll('weir/2/releases', { interval: 1000 }).data;
   return {
     title: 'Releases', content: [
       panel('releases', 'Canary releases', writable && button('Start release', startRelease), !list ? loading() : list.length === 0 &&
@@ -60,25 +60,25 @@ function card(r) {
 
 /** @param {Release} r @param {Sides} sides */
 function sideBySide(r, { stable, canary, baseline }) {
-  /** @type {(name: string, upstream: string, share: number, f: Figures) => Child} */
-  const side = (name, upstream, share, f) => {
-    const timed = f.requests > f.errors;
-    const rows = [['Clients', `${share} %`], ['Requests', count(f.requests)], ['5xx', percent(f.errors, f.requests)],
-      ['p50', latency(timed ? f.p50_ms : null)], ['p95', latency(timed ? f.p95_ms : null)]];
+  /** @type {(name: string, upstream: string, share: number, stats: RequestStats) => Child} */
+  const side = (name, upstream, share, stats) => {
+    const timed = stats.requests > stats.errors;
+    const rows = [['Clients', `${share} %`], ['Requests', count(stats.requests)], ['5xx', percent(stats.errors, stats.requests)],
+      ['p50', latency(timed ? stats.p50_ms : null)], ['p95', latency(timed ? stats.p95_ms : null)]];
     return h('div', { 'data-side': name },
       h('h3', null, `${name}: `, link(href('upstreams', { protocol: 'http', name: upstream }), upstream)),
       h('dl', null, rows.map(([term, value]) => h('div', null, h('dt', null, term), h('dd', null, value)))));
   };
   return [
     h('div', { key: 'sides', class: 'sides' }, side('Stable', r.upstream, 100 - r.percent, baseline ?? stable), side('Canary', r.to, r.percent, canary)),
-    baseline && h('p', { key: 'baseline', class: 'note' }, icon('info'), 'The stable side has too few requests in this step, so its earlier figures are used.'),
+    baseline && h('p', { key: 'baseline', class: 'note' }, icon('info'), 'The stable side has too few requests in this step, so its earlier statistics are used.'),
   ];
 }
 
 const reasonField = () => h('label', { key: 'reason' }, 'Reason', h('input', { name: 'reason', maxlength: 200, placeholder: 'saved with the release', autocomplete: 'off' }));
 
-/** @param {string} upstream @param {string} action @param {FormData} form @param {object} [body] */
-const send = (upstream, action, form, body) => request('POST', `weir/1/releases/${encode(upstream)}${action}?reason=${encode(String(form.get('reason')))}`, body);
+/** post sends a command with the form's reason. @param {string} path @param {FormData} form @param {object} [body] @returns {Promise<Release>} */
+const post = (path, form, body) => request('POST', `${path}?reason=${encode(String(form.get('reason')))}`, body);
 
 /** @param {Release} r @param {string} action @param {string} label */
 function confirmAction(r, action, label) {
@@ -86,7 +86,11 @@ function confirmAction(r, action, label) {
     pause: `${r.percent} % of the clients stay on ${r.to}. A failing canary is still rolled back.`, resume: 'The release advances again.',
     promote: `All clients move to ${r.to}, including sticky sessions.`, abort: `All clients move back to ${r.upstream}.`,
   }[action];
-  openDialog((form) => submitChange(async () => `Release of ${r.upstream}: ${(await send(r.upstream, `/${action}`, form)).log.at(-1).text}`), () => [
+  const submit = (/** @type {FormData} */ form) => submitChange(async () => {
+    const { log } = await post(`weir/2/releases/${encode(r.upstream)}/${action}`, form);
+    return `Release of ${r.upstream}: ${log.at(-1)?.text}`;
+  });
+  openDialog(submit, () => [
     h('h2', { id: 'dialog-title' }, `${label} the release of ${r.upstream}`), h('p', { class: 'dim' }, effect), reasonField(), dialogButtons(label, false),
   ]);
 }
@@ -94,7 +98,12 @@ function confirmAction(r, action, label) {
 function startRelease() {
   const submit = (/** @type {FormData} */ form) => submitChange(async () => {
     const upstream = String(form.get('upstream'));
-    await send(upstream, '', form, { to: form.get('to'), steps: String(form.get('steps')).split(',').map(Number), interval_ms: Math.round(Number(form.get('minutes')) * 60000) });
+    await post('weir/2/releases', form, {
+      upstream,
+      to: form.get('to'),
+      steps: String(form.get('steps')).split(',').map(Number),
+      interval_ms: Math.round(Number(form.get('minutes')) * 60000),
+    });
     return `Release of ${upstream} started`;
   });
   openDialog(submit, () => {

@@ -2,7 +2,7 @@
 // Recent failed, retried and slow requests of all nodes, the details of one, and the top clients and paths.
 
 import { encode } from './api.js';
-import { empty, link, loading, numberColumn, offset, pager, panel, properties, searchBox, select, status, table } from './components.js';
+import { empty, link, loading, missingNodes, numberColumn, offset, pager, panel, properties, searchBox, select, status, table } from './components.js';
 import { access, nodes } from './data.js';
 import { h } from './dom.js';
 import { count, latency, timestamp } from './format.js';
@@ -11,7 +11,7 @@ import { poll } from './poll.js';
 import { routeLink } from './routes.js';
 
 /** @import { Resource } from './poll.js' */
-/** @import { Attempt, Top, TopEntry, Trace, View } from './types.d.ts' */
+/** @import { Attempt, Top, TopEntry, Trace, TraceList, View } from './types.d.ts' */
 
 const maxTraces = 500;
 const pageSize = 10; // leaves room for the top clients and paths
@@ -36,8 +36,9 @@ const requestLine = (r) => `${r.method} ${r.uri || r.location || ''}`;
 
 function tracePanel() {
   const params = { search: param('search').trim(), status: param('status'), min_ms: param('min_ms'), node: param('node'), since: range(), limit: maxTraces };
-  /** @type {Trace[] | undefined} */
-  const list = poll('weir/1/requests', { params, interval: 3000 }).data;
+  /** @type {TraceList | undefined} */
+  const traces = poll('weir/2/requests', { params, interval: 3000 }).data;
+  const list = traces?.requests;
   const controls = [
     searchBox('Search requests'),
     select('status', 'Status', [['', 'Any status'], ...['2xx', '3xx', '4xx', '5xx', '500', '502', '503', '504'].map((s) => [s, s])]),
@@ -53,7 +54,8 @@ function tracePanel() {
       { header: 'Upstream attempts', minor: true, cell: (r) => (r.attempts.length > 0 ? r.attempts.slice(0, 3).map((a) => outcome(a, `${a.server}: `)) : 'none') },
       numberColumn('Status', (r) => r.status, statusCode),
       numberColumn('Duration', (r) => r.duration_ms, traceTime),
-    ], list, (r) => `${r.node} ${r.id}`, { first: offset(), size: pageSize }), pager(list.length, pageSize)]);
+    ], list, (r) => `${r.node} ${r.id}`, { first: offset(), size: pageSize }), pager(list.length, pageSize)],
+    missingNodes(traces?.missing));
 }
 
 /** @param {Attempt} a @param {string} prefix */
@@ -62,7 +64,7 @@ const outcome = (a, prefix) => status(!a.error && a.status > 0 && a.status < 500
 function topPanels() {
   if (!access()?.details) return panel('top', 'Top clients and paths', null, detailsHint('client addresses and paths'));
   /** @type {Resource<Top>} */
-  const { data: top, error } = poll('weir/1/top', { interval: 5000, optional: true });
+  const { data: top, error } = poll('weir/2/top', { interval: 5000, optional: true });
   if (error) return panel('top', 'Top clients and paths', null, empty(error.message));
   const order = param('top') ? '_by_errors' : '';
   /** @type {(kind: 'clients' | 'paths', header: string, name: (e: TopEntry) => string | undefined) => import('./types.d.ts').Vnode} */
@@ -77,10 +79,15 @@ function topPanels() {
 
 /** @param {string} id @returns {View} */
 function requestDetails(id) {
-  /** @type {Resource<Trace>} */
-  const { data: r, error } = poll(`weir/1/requests/${encode(id)}`, { interval: Infinity, optional: true });
+  const found = (/** @type {TraceList} */ list) => list.requests.length > 0; // a later response may no longer have the trace
+  /** @type {Resource<TraceList>} */
+  const { data: traces, error } = poll(`weir/2/requests?id=${encode(id)}`, { until: found, optional: true });
+  const r = traces?.requests[0];
   const parent = link(href('requests'), 'Requests');
-  if (!r) return { title: 'Request', parent, content: [error ? empty(error.status === 404 ? 'No node has a trace of this request. Newer traces may have replaced it.' : error.message) : loading()] };
+  if (!r) {
+    const message = error?.message ?? (traces && 'No node has a trace of this request. Newer traces may have replaced it.');
+    return { title: 'Request', parent, content: [message ? empty(message) : loading(), missingNodes(traces?.missing)] };
+  }
   return {
     title: h('span', { class: 'clipped' }, requestLine(r)), parent, content: [
       panel('request', 'Request', null, properties([
@@ -96,9 +103,9 @@ function requestDetails(id) {
         numberColumn('Headers', (a) => a.header_ms, traceTime),
         numberColumn('Total', (a) => a.response_ms, traceTime),
       ], r.attempts, (a) => r.attempts.indexOf(a))),
-      r.left_out.length > 0 && panel('excluded', 'Servers that were not available', null, table([
+      r.excluded.length > 0 && panel('excluded', 'Servers that were not available', null, table([
         { header: 'Server', kind: 'name', cell: (s) => h('b', null, s.server) }, { header: 'State', cell: (s) => s.reason },
-      ], r.left_out, (s) => r.left_out.indexOf(s))),
+      ], r.excluded, (s) => r.excluded.indexOf(s))),
     ],
   };
 }

@@ -47,7 +47,7 @@ const columns = (header) => [
 
 /** configuredRoutes returns the routes of a kind on all nodes, with or without traffic. @param {'server' | 'location'} kind
  * @returns {ConfiguredRoute[] | undefined} */
-const configuredRoutes = (kind) => poll(`weir/1/routes?kind=${kind}&idle=true`, { interval: 10000 }).data?.routes;
+const configuredRoutes = (kind) => poll(`weir/2/routes?kind=${kind}&idle=true`, { interval: 10000 }).data?.routes;
 
 /** routeRows returns the configured routes and those that had requests in the time range, busiest first.
  * @param {'server' | 'location'} kind @param {{ name?: string }} within */

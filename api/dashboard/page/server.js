@@ -31,10 +31,10 @@ export function serverState(s) {
     ...[...others].map(([state, views]) => `${labelOf(state).toLowerCase()} on ${views.map((v) => v.node || 'this node').join(', ')}`));
 }
 
-/** @param {string} protocol @param {string} name @param {string} id @returns {View} */
-export function serverDetails(protocol, name, id) {
-  const { data: page, recent, error } = servers({ protocol, upstream: name, id }, {}, 150);
-  const s = page?.servers.find((o) => String(o.id) === id);
+/** @param {string} protocol @param {string} name @param {string} plusID @returns {View} */
+export function serverDetails(protocol, name, plusID) {
+  const { data: page, recent, error } = servers({ protocol, upstream: name, plus_id: plusID }, {}, 150);
+  const s = page?.servers.find((o) => String(o.plus_id) === plusID);
   if (!page || !s) return { title: 'Server', parent: link(href('upstreams'), 'Upstreams'), content: [page || error ? empty('This server does not exist. It may have been removed.') : loading()] };
   const upstream = { protocol: s.protocol, name: s.upstream };
   const changeable = page.upstreams.some((u) => u.protocol === s.protocol && u.name === s.upstream && u.changeable);
@@ -54,7 +54,7 @@ export function serverDetails(protocol, name, id) {
   };
 }
 
-/** liveCharts plots the responses polled since the view was opened. Nodes keep no history of individual servers. @param {{ at: number, data: ServerPage }[]} recent @param {number} id */
+/** liveCharts plots the responses polled since the view was opened. Nodes keep no history of individual servers. @param {{ at: number, data: ServerPage }[]} recent @param {string} id */
 function liveCharts(recent, id) {
   const rates = recent.map(({ data }, i) => {
     const s = data.servers.find((o) => o.id === id);

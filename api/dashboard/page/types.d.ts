@@ -11,7 +11,10 @@ export interface Problem {
   since?: string; text: string; cause?: string; action?: string;
 }
 
-export interface Health { well: boolean; severity: 'ok' | 'warning' | 'critical'; node: string; nodes: string[]; problems: Problem[] | null; notices: Problem[] | null }
+export interface Health {
+  healthy: boolean; severity: 'ok' | 'warning' | 'critical'; node: string; nodes: string[];
+  problems: Problem[] | null; notices: Problem[] | null;
+}
 
 // Route identifies a series of statistics: all traffic, a virtual server, a location or an upstream.
 export interface Route { kind: 'total' | 'server' | 'location' | 'upstream'; protocol: Protocol; name?: string; location?: string }
@@ -35,10 +38,15 @@ export interface ClusterEvent { id: string; time: string; kind: string; severity
 export interface TopEntry { client?: string; server?: string; path?: string; requests: number; errors: number }
 export type Top = Record<'clients' | 'clients_by_errors' | 'paths' | 'paths_by_errors', TopEntry[]>;
 
-export interface ClusterNode {
-  name: string; address?: string; version?: string; state: 'up' | 'starting' | 'draining' | 'unreachable' | 'left'; since?: string;
-  role: 'leader' | 'voter' | 'learner' | 'none' | 'alone'; self: boolean; applied: number; uptime_ms: number; configuration_since?: string; differs?: string;
+// Member is an element of the API's list of nodes. A standalone node has no name, and one that did not respond has no info.
+export interface Member {
+  name?: string; address?: string; state: 'up' | 'starting' | 'draining' | 'unreachable' | 'left'; since?: string;
+  role: 'leader' | 'voter' | 'non-voter' | 'none'; self?: boolean; applied_index: number; config_diff?: string;
+  info?: { version: string; applied_index: number; uptime_ms: number; config_loaded?: string };
 }
+
+// ClusterNode is a Member with the name by which the other responses refer to it.
+export interface ClusterNode extends Member { name: string; standalone: boolean }
 
 export interface VirtualIP { address: string; nodes: string[]; problem?: string }
 export interface Cluster { name?: string; leader?: string; quorum: boolean; virtual_ips: VirtualIP[] }
@@ -54,8 +62,10 @@ export interface ServerCounters {
 }
 
 // Server is a server with the state that most nodes see, and with each node's view and counters.
+// plus_id is its ID in the NGINX Plus API and in the page's URLs; plus_parent is that of the server line that resolved to it.
 export interface Server extends ServerState {
-  upstream: string; protocol: Protocol; id: number; parent?: number; server: string; name: string; weight: number; backup: boolean; route: string;
+  upstream: string; protocol: Protocol; id: string; plus_id: number; plus_parent?: number;
+  server: string; name: string; weight: number; backup: boolean; route: string;
   views: (ServerState & { node: string })[]; counters: ServerCounters[];
 }
 
@@ -63,19 +73,24 @@ export interface Upstream { name: string; protocol: Protocol; changeable: boolea
 
 export interface ServerPage { upstreams: Upstream[]; matched: number; servers: Server[] }
 
-export interface ServerSnapshot { server: string; weight?: number; order?: string; [parameter: string]: unknown }
+export interface ServerSnapshot { server: string; weight?: number; admin_state?: string; [parameter: string]: unknown }
 
 export interface Change {
   index: number; time: string; actor: string; node?: string; action: string; protocol: string; upstream: string; server: string;
   before: ServerSnapshot | null; after: ServerSnapshot | null; reason?: string; undoes?: number; can_undo: boolean;
 }
 
+// WriteResult is the response to a write. index is that of its Change.
+export interface WriteResult { index: number }
+
 export interface Attempt { server: string; connect_ms: number; header_ms: number; response_ms: number; status: number; error?: string }
 
 export interface Trace {
   id: string; node: string; time: string; method: string; host: string; uri: string; status: number; duration_ms: number; upstream: string;
-  client?: string; server?: string; location?: string; attempts: Attempt[]; left_out: { server: string; reason: string }[];
+  client?: string; server?: string; location?: string; attempts: Attempt[]; excluded: { server: string; reason: string }[];
 }
+
+export interface TraceList { missing: Missing[] | null; requests: Trace[] }
 
 export interface KeyvalZone { name: string; protocol: Protocol; type: string; shared: boolean; timeout_ms: number; entries: number; used: number; size: number }
 export interface KeyvalEntry { key: string; value: string; expires?: string }
@@ -83,11 +98,13 @@ export interface KeyvalPage { matched: number; entries: KeyvalEntry[] }
 
 export interface ConfigStatus { current: number; rollout?: ConfigRollout; nodes: ConfigNode[]; versions: ConfigVersion[] | null }
 export interface ConfigRollout {
-  version: number; phase: string; canary?: string; watch_ms?: number; started: string; author: string; why?: string; reason?: string; note?: string;
-  errors?: { node: string; text: string }[];
+  version?: number; phase: string; canary?: string; watch_ms?: number; started: string; actor: string; reason?: string;
+  failure?: string; note?: string; errors?: { node: string; text: string }[];
 }
 export interface ConfigNode { node: string; version?: number; state: string; error?: string }
-export interface ConfigVersion { version: number; created: string; author: string; why?: string; files: number; bytes: number; state: string; reason?: string }
+export interface ConfigVersion {
+  version: number; created: string; actor: string; reason?: string; files: number; bytes: number; state: string; failure?: string;
+}
 export interface ConfigDiff { from: number; to: number; files: { name: string; change: string; hidden?: boolean; diff?: string }[] | null }
 
 // Params are the parameters of a URL. Those that are undefined or empty are omitted.

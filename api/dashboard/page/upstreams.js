@@ -64,7 +64,7 @@ function serverPanel({ data: page, recent }, within) {
   const errors = (/** @type {number} */ n) => h('span', { class: n > 0 ? 'bad' : '', title: '5xx responses and attempts without a response' }, rate(n));
   /** @type {(Column<typeof rows[0]> | false)[]} */
   const columns = [
-    { header: 'Server', kind: 'name', cell: (s) => [link(href('upstreams', { protocol: s.protocol, name: s.upstream, server: s.id }), s.server), s.backup && tag('backup'), h('small', null, [!within && s.upstream, s.name !== s.server && s.name].filter(Boolean).join(', '))] },
+    { header: 'Server', kind: 'name', cell: (s) => [link(href('upstreams', { protocol: s.protocol, name: s.upstream, server: s.plus_id }), s.server), s.backup && tag('backup'), h('small', null, [!within && s.upstream, s.name !== s.server && s.name].filter(Boolean).join(', '))] },
     { header: 'State', kind: 'state', cell: serverState },
     numberColumn('Rate', (s) => s.rates?.requests, rate),
     numberColumn('Errors', (s) => s.rates?.errors, errors),

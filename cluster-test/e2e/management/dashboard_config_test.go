@@ -32,10 +32,10 @@ func TestDashboardConfiguration(t *testing.T) {
 	}
 	c.Start()
 	site := filepath.Join(t.TempDir(), "site.conf")
-	apply := func(why, password, directive string) (string, error) {
+	apply := func(reason, password, directive string) (string, error) {
 		writeTestFile(t, filepath.Join(filepath.Dir(site), "users"), "ann:{PLAIN}"+password+"\n")
 		writeTestFile(t, site, "http {\n    access_log off;\n    auth_basic_user_file users;\n    include @local/servers.conf;\n    "+directive+"\n}\n")
-		out, err := exec.Command(harness.BuildWeir(t), "config", "apply", "--now", "--why", why, site, "-c", c.Nodes[0].Path("weir.conf")).CombinedOutput()
+		out, err := exec.Command(harness.BuildWeir(t), "config", "apply", "--now", "--reason", reason, site, "-c", c.Nodes[0].Path("weir.conf")).CombinedOutput()
 		return string(out), err
 	}
 	for _, v := range [][3]string{{"first", "old-password", "# one"}, {markup, "new-password", "# " + markup}} {
@@ -55,6 +55,7 @@ func TestDashboardConfiguration(t *testing.T) {
 		w.checkPage("config")
 		w.follow("Configuration", "Version 2")
 	}
+	desktop.awaitText("#version", markup)
 	desktop.awaitText(".diff .bad", "# one")
 	desktop.awaitText(".diff .good", markup)
 	desktop.awaitText("main", "Contents are not shown")

@@ -77,7 +77,7 @@ func startDashboardTest(t *testing.T, open openWindow) *dashboardTest {
 		n.WriteConf()
 	}
 	d.Start()
-	for _, path := range []string{"/dashboard.html", "/api/weir/1/health"} {
+	for _, path := range []string{"/dashboard.html", "/api/weir/2/health"} {
 		if got := harness.MustGet(t, "http://"+pages[0]+path); !strings.Contains(got, "401") {
 			t.Errorf("%s without a password: got %.100q, want status 401", path, got)
 		}
@@ -247,6 +247,7 @@ func (d *dashboardTest) checkUpstreams() {
 		w.awaitTexts("#servers [data-label=Errors]", "0/s,0/s") // 401 is not an error
 	})
 	d.visit("server", []string{"Upstreams", d.one}, func(w window) {
+		w.awaitTrue("/&server=\\d+(&|$)/.test(location.hash)") // bookmarks have the ID of the NGINX Plus API
 		w.awaitTexts("#views td.state", "Up,Up,Up")
 		w.awaitPositive("#views [data-label=Attempts]")
 		w.awaitText("#server", "200 × ")
@@ -391,6 +392,8 @@ func (d *dashboardTest) checkRequests() {
 		w.awaitTexts("#attempts td.state", "500")
 		w.checkPage("request")
 	}
+	d.desktop.eval("location.hash = '#requests?id=unknown'")
+	d.desktop.awaitText("main", "No node has a trace of this request")
 }
 
 // checkDeadNodes kills the node of the phone's page.
@@ -434,6 +437,7 @@ func (d *dashboardTest) checkStandalone(open openWindow) {
 		{[]string{"Overview"}, ".chart", "TCP/UDP sessions"},
 		{[]string{"Routes"}, "#virtual-servers", tcp},
 		{[]string{"Upstreams", d.two}, "#views [data-label=Attempts]", "1"},
+		{[]string{"Releases"}, "#releases", "No releases"},
 		{[]string{"Cluster"}, "#nodes", "standalone"},
 		{[]string{"Configuration"}, "#versions", "weir config apply"},
 		{[]string{"Requests"}, "#top", "details=on"},
