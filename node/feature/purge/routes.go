@@ -159,11 +159,11 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 		case failed[m.ID] == nil:
 			r.Nodes = append(r.Nodes, m.DisplayName())
 		case !responded:
-			r.Missing = append(r.Missing, admin.MissingNode{m.DisplayName(), admin.ReasonUnreachable})
+			r.Missing = append(r.Missing, admin.MissingNode{Node: m.DisplayName(), Reason: admin.ReasonUnreachable})
 		case callErr != nil && callErr.HandlerNotRun:
-			r.Missing = append(r.Missing, admin.MissingNode{m.DisplayName(), admin.ReasonOlderVersion})
+			r.Missing = append(r.Missing, admin.MissingNode{Node: m.DisplayName(), Reason: admin.ReasonOlderVersion})
 		default:
-			r.Missing = append(r.Missing, admin.MissingNode{m.DisplayName(), handlerErr.Error()})
+			r.Missing = append(r.Missing, admin.MissingNode{Node: m.DisplayName(), Reason: handlerErr.Error()})
 		}
 	}
 	return r, nil
