@@ -44,10 +44,14 @@ func TestDashboardReportsOlderNode(t *testing.T) {
 
 	w := open(proxy.URL, 1440, 900)
 	w.awaitText(".tiles", "2 of 2")
-	for name, path := range map[string]string{"all": "/api/", "some": "/history"} {
-		toOld.Store(path)
+	for _, step := range []struct{ name, path, status string }{
+		{name: "all", path: "/api/", status: "Version mismatch"},
+		{name: "some", path: "/history", status: "problem"}, // the health summary still loads, and reports the older node
+	} {
+		toOld.Store(step.path)
+		w.awaitText("#status", step.status)
 		w.awaitText(".banner", "runs an older version of weir")
-		w.checkPage("older-node-" + name)
+		w.checkPage("older-node-" + step.name)
 		toOld.Store(nothing)
 		w.awaitTrue("document.querySelector('#health') && !document.querySelector('.banner')")
 	}
