@@ -37,7 +37,7 @@ func TestOutputIsUnchanged(t *testing.T) {
 func TestCommandsWorkAcrossVersions(t *testing.T) {
 	testtier.Slow(t)
 	if golden.Updating() {
-		t.Skip("only TestOutputIsUnchanged records")
+		return // only TestOutputIsUnchanged records
 	}
 	current := currentBinary(t)
 	for _, old := range []struct{ commit, scripts string }{

@@ -23,7 +23,7 @@ func coveredScenarios() []coveredScenario {
 			"T13",
 			"clocks are skewed",
 			"consensus TestLogTimeResetAfterLeaderClockSkew TestClockSkewIsLoggedOnce; " +
-				"lb/upstream TestFutureTimestampsAreCapped; node/admin TestClockSkew",
+				"lb/sticky TestFutureTimestampsAreCapped; node/monitor TestClockSkew",
 		},
 		{
 			"T14",

@@ -29,6 +29,8 @@ type Request struct {
 
 	// Names, if not nil, are the field names of the request and response bodies.
 	Names jsonrename.Names
+	// DecodedBody, if not nil, is used instead of the request body. It must have the operation's type.
+	DecodedBody any
 
 	// The table sets these fields before it calls the handler.
 	Params Params
@@ -115,7 +117,25 @@ func (r *Request) reportWrite(result *Result) {
 
 // decodeBody reads and validates the request body; see Endpoint.
 func (r *Request) decodeBody(into any) error {
+	err := r.readBody(into)
+	if err != nil {
+		return err
+	}
+	if body, ok := into.(interface{ Validate() error }); ok {
+		err = body.Validate()
+	}
+	if err != nil && CodeOf(err) == "" {
+		return Errorf(BadRequest, "%v", err)
+	}
+	return err
+}
+
+func (r *Request) readBody(into any) error {
 	if _, none := into.(*None); none {
+		return nil
+	}
+	if r.DecodedBody != nil {
+		reflect.ValueOf(into).Elem().Set(reflect.ValueOf(r.DecodedBody))
 		return nil
 	}
 	text, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, r.spec.BodyLimit()))
@@ -132,13 +152,7 @@ func (r *Request) decodeBody(into any) error {
 	if err := DecodeJSON(text, r.Names, into); err != nil {
 		return Errorf(BadRequest, "invalid JSON in request body: %v", err)
 	}
-	if body, ok := into.(interface{ Validate() error }); ok {
-		err = body.Validate()
-	}
-	if err != nil && CodeOf(err) == "" {
-		return Errorf(BadRequest, "%v", err)
-	}
-	return err
+	return nil
 }
 
 // DecodeJSON decodes one JSON value and rejects unknown fields. names may be nil.

@@ -32,7 +32,7 @@ func TestMonitoring(t *testing.T) {
 		"process_cpu_seconds_total":     true,
 		"process_resident_memory_bytes": true,
 	}
-	for _, m := range regexp.MustCompile(`metricSpec\{"(weir_\w+)"`).FindAllStringSubmatch(read("api", "metrics.go"), -1) {
+	for _, m := range regexp.MustCompile(`metricSpec\{\s*"(weir_\w+)"`).FindAllStringSubmatch(read("api", "metrics.go"), -1) {
 		known[m[1]] = true
 		if !strings.Contains(page, "`"+m[1]+"`") {
 			t.Errorf("docs/reference/metrics.md does not document %s", m[1])

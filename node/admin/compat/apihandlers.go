@@ -52,6 +52,7 @@ func (c *apiCall) upstreams() (any, error) {
 
 func (c *apiCall) servers() (any, error) {
 	c.params["plus_id"] = c.params["id"]
+	delete(c.params, "id")
 	return call(c, servers.SearchEndpoint)
 }
 
@@ -162,11 +163,7 @@ func decodeStrictly(from io.Reader, into any) error {
 
 // send is call with another body than that of the request.
 func send[Body, Response any](c *apiCall, e admin.Endpoint[Body, Response], body Body) (any, error) {
-	text, err := json.Marshal(body)
-	if err != nil {
-		return nil, err
-	}
-	c.Body = io.NopCloser(bytes.NewReader(text))
+	c.DecodedBody = body
 	return call(c, e)
 }
 

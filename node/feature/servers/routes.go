@@ -88,7 +88,7 @@ var (
 		Path:    "/servers",
 		Right:   admin.RightRead,
 		Summary: "Search upstream servers, with each node's counters",
-		Query:   []string{"upstream", "protocol", "plus_id", "search", "offset", "limit"},
+		Query:   []string{"upstream", "protocol", "id", "plus_id", "search", "offset", "limit"},
 	}
 )
 

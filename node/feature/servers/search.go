@@ -81,7 +81,8 @@ func (svc *Service) handleSearch(r *admin.Request, _ admin.None) (ServerPage, er
 		for i := range servers {
 			s := &servers[i]
 			summary.States[s.State]++
-			if (id == "" || s.hasID(id)) && q.Matches(name, s.Server, s.Name, s.State) {
+			selected := (id == "" || s.hasID(id)) && cmp.Or(params["id"], s.ID) == s.ID
+			if selected && q.Matches(name, s.Server, s.Name, s.State) {
 				page.Servers = append(page.Servers, ServerWithCounters{Upstream: name, Protocol: protocol, ServerStates: s, Counters: []ServerCounters{}})
 			}
 		}
