@@ -29,7 +29,7 @@ func listCertificates(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return explainOldVersionError(err)
 	}
-	return e.printResult(list, func(w io.Writer) { writeCertificates(w, list, time.Now()) })
+	return e.printResult(list, func(w io.Writer) { writeCertificates(w, list.Certificates, time.Now()) })
 }
 
 // writeCertificates prints a table of certificates, followed by their errors, which are too long for a column.

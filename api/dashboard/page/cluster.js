@@ -1,7 +1,7 @@
 // @ts-check
 // The cluster: nodes, virtual IPs, certificates, TLS handshakes and resolvers.
 
-import { elapsed, matchesSearch, numberColumn, offset, pageSize, pager, panel, searchBox, severities, status, table, tag, tiles } from './components.js';
+import { elapsed, matchesSearch, missingNodes, numberColumn, offset, pageSize, pager, panel, searchBox, severities, status, table, tag, tiles } from './components.js';
 import { connections, currentRates, health, isAlive, nodeAPI, nodes } from './data.js';
 import { h } from './dom.js';
 import { count, duration, percent, rate, sum, timestamp } from './format.js';
@@ -66,8 +66,9 @@ const severityOfObject = (object) => severities[health().data?.problems?.find((p
 
 /** certificatePanel lists the server certificates, earliest expiry first. */
 function certificatePanel() {
+  const response = poll('weir/2/certificates', { interval: 15000 }).data;
   /** @type {Certificate[]} */
-  const list = poll('weir/2/certificates', { interval: 15000 }).data ?? [];
+  const list = response?.certificates ?? [];
   const rows = [...Map.groupBy(list, (c) => `${c.file} ${c.not_after} ${c.last_error} ${c.unused}`)].map(([key, same]) => ({ ...same[0], key, names: same[0].names ?? [], nodes: same.map((c) => c.node) }))
     .filter((c) => matchesSearch(`${c.names.join(' ')} ${c.file}`));
   const countdown = (/** @type {string} */ at, /** @type {string} */ past) =>
@@ -86,7 +87,7 @@ function certificatePanel() {
     { header: 'Issuer', minor: true, cell: (c) => c.issuer },
     { header: 'Nodes', cell: (c) => c.nodes.join(', ') },
     { header: 'Next renewal', minor: true, cell: renewal, sort: (c) => Date.parse(c.next_renewal ?? '') },
-  ], rows, (c) => c.key, { first: offset(), size: pageSize }), pager(rows.length));
+  ], rows, (c) => c.key, { first: offset(), size: pageSize }), pager(rows.length), missingNodes(response?.missing));
 }
 
 /** handshakePanel lists the TLS handshakes with clients, by node. @param {ClusterNode[]} members */

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/keyvals"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/release"
@@ -76,7 +75,7 @@ func apiRoutes() []apiRoute {
 			doc("List the events of the last 24 hours, newest first", "range", "kind", "object", "limit"),
 		passThrough("/cluster", monitor.ClusterEndpoint.Spec()).
 			doc("Get the cluster's leader, quorum and virtual IPs"),
-		adapted[[]nodeObject]("GET", "/nodes", listOf(members.ListEndpoint, "info", nodeObjectOf)).
+		adapted[[]nodeObject]("GET", "/nodes", (*apiCall).nodes).
 			doc("List the nodes of the cluster"),
 		adapted[any]("GET", "/nodes/{node}/9", (*apiCall).forward).
 			doc("List a node's NGINX Plus API endpoints"),
@@ -102,9 +101,9 @@ func apiRoutes() []apiRoute {
 			doc("Undo a server change", "reason"),
 		passThrough("/configuration", members.DriftEndpoint.Spec()).
 			doc("Compare the configurations of all nodes"),
-		adapted[[]keyRingObject]("GET", "/keys", listOf(members.KeyRingsEndpoint, "", keyRingObjectOf)).
+		adapted[[]keyRingObject]("GET", "/keys", (*apiCall).keyRings).
 			doc("List the key rings, without their secrets"),
-		adapted[[]certificateObject]("GET", "/certificates", listOf(certs.ListEndpoint, "", certificateObjectOf)).
+		adapted[[]certificateObject]("GET", "/certificates", certificates("false")).
 			doc("List the TLS certificates of all nodes"),
 		adapted[certRenewalResponse]("POST", "/certificates/{name}/renew", (*apiCall).renewCertificate).
 			doc("Order a new certificate from the ACME CA now"),
@@ -132,7 +131,7 @@ func apiRoutes() []apiRoute {
 		adapted[any]("GET", "/here/servers", pathQuery("servers")),
 		adapted[any]("GET", "/here/requests", (*apiCall).localTraces),
 		adapted[any]("GET", "/here/requests/{id}", (*apiCall).localTraces),
-		adapted[any]("GET", "/here/certificates", listOf(certs.ListEndpoint, "local", certificateObjectOf)),
+		adapted[any]("GET", "/here/certificates", certificates("true")),
 	}
 }
 

@@ -21,17 +21,31 @@ import (
 	"github.com/weir-lb/weir/node/monitor"
 )
 
-// listOf returns the handler that converts each element of a list. flag is the only parameter of the operation, if it has one: it
-// is set to true.
-func listOf[T, Old any](e admin.Endpoint[admin.None, []T], flag string, convert func(T) Old) apiHandler {
+func convertEach[T, Old any](list []T, convert func(T) Old) []Old {
+	old := []Old{}
+	for _, element := range list {
+		old = append(old, convert(element))
+	}
+	return old
+}
+
+func (c *apiCall) nodes() (any, error) {
+	c.params["info"] = "true"
+	list, err := call(c, members.ListEndpoint)
+	return convertEach(list, nodeObjectOf), err
+}
+
+func (c *apiCall) keyRings() (any, error) {
+	list, err := call(c, members.KeyRingsEndpoint)
+	return convertEach(list, keyRingObjectOf), err
+}
+
+// certificates returns the handler that lists certificates with the given value of the parameter "local".
+func certificates(local string) apiHandler {
 	return func(c *apiCall) (any, error) {
-		c.params = admin.Params{flag: "true", "consistency": "local"}
-		list, err := call(c, e)
-		old := []Old{}
-		for _, element := range list {
-			old = append(old, convert(element))
-		}
-		return old, err
+		c.params = admin.Params{"local": local, "consistency": "local"}
+		list, err := call(c, certs.ListEndpoint)
+		return convertEach(list.Certificates, certificateObjectOf), err
 	}
 }
 

@@ -2,6 +2,7 @@ package compat
 
 import (
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -11,6 +12,8 @@ func Output(document any) any {
 	switch d := document.(type) {
 	case admin.ErrorBody:
 		document = admin.ErrorBody{Error: oldError(d.Error)}
+	case certs.List:
+		document = d.Certificates
 	case monitor.StatusReport:
 		document = statusReport{
 			Status:    d.Status,

@@ -125,6 +125,9 @@ func serveSocket(table *admin.Table, r *admin.Request, path []string) (any, erro
 	} else if admin.CheckRequestID(r.Write.RequestID) == nil {
 		r.ResponseHeader.Set(headerRequestID, r.Write.RequestID)
 	}
+	if list, ok := response.(certs.List); ok {
+		response = list.Certificates
+	}
 	return response, err
 }
 
@@ -190,6 +193,10 @@ func (SocketClient) Marshal(body any) ([]byte, error) { return Names.Marshal(bod
 
 // Unmarshal decodes a response body into its version 2 document.
 func (SocketClient) Unmarshal(text []byte, into any) error {
+	if list, ok := into.(*certs.List); ok {
+		list.Coverage = admin.Coverage{Nodes: []string{}, Missing: []admin.MissingNode{}} // version 1 does not name the node
+		into = &list.Certificates
+	}
 	if err := Names.Unmarshal(text, into); err != nil {
 		return err
 	}

@@ -8,7 +8,14 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/admin"
 )
+
+// List holds the certificates of the nodes that have responded.
+type List struct {
+	admin.Coverage
+	Certificates []Info `json:"certificates"`
+}
 
 // Info describes a TLS server certificate of a node.
 type Info struct {

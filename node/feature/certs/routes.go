@@ -9,7 +9,7 @@ import (
 
 // The operations of this feature.
 var (
-	ListEndpoint = admin.Endpoint[admin.None, []Info]{
+	ListEndpoint = admin.Endpoint[admin.None, List]{
 		Method:  "GET",
 		Path:    "/certificates",
 		Right:   admin.RightRead,
@@ -84,16 +84,17 @@ func (svc *Service) Routes() []admin.Route {
 }
 
 // handleList responds with the certificates of this node, or with those of all nodes in the order in which they expire.
-func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Info, error) {
+func (svc *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 	local, err := r.Params.Bool("local")
 	if err != nil {
-		return nil, err
+		return List{}, err
 	}
 	if local {
-		return svc.localCertificates(), nil
+		coverage := admin.Coverage{Nodes: []string{svc.env.SelfName()}, Missing: []admin.MissingNode{}}
+		return List{Coverage: coverage, Certificates: svc.localCertificates()}, nil
 	}
 	all := []Info{}
-	lists, coverage := svc.listQuery.All(r.Context(), svc.env.AliveNodes(), nil)
+	lists, coverage := svc.listQuery.All(r.Context(), svc.env.Nodes(), nil)
 	for i, list := range lists {
 		for _, c := range list {
 			c.Node = coverage.Nodes[i]
@@ -101,5 +102,5 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Info, error) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Info) int { return a.NotAfter.Compare(b.NotAfter) })
-	return all, nil
+	return List{Coverage: coverage, Certificates: all}, nil
 }
