@@ -32,7 +32,7 @@ type ConnectionCounts struct {
 // UpstreamStats sums the counters of all servers of an upstream.
 type UpstreamStats struct {
 	Requests  uint64  `json:"requests"`
-	Errors    uint64  `json:"5xx"`
+	Errors    uint64  `json:"errors" wire:"5xx"`
 	Responses uint64  `json:"responses" wire:"replies"` // responses with a measured latency
 	LatencyMS float64 `json:"response_ms" wire:"ms"`    // mean latency; in server-sent events it covers only the last second
 }
