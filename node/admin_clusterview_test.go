@@ -14,7 +14,6 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 
@@ -84,7 +83,9 @@ func TestClusterAPI(t *testing.T) {
 	var list []struct {
 		Name, State, Role string
 		Self              bool
-		members.NodeInfo
+		Version           string
+		Term              uint64
+		ConfigHash        string `json:"configuration"`
 	}
 	eventually(t, "all nodes report their details", func() bool {
 		s.callAPI(t, 2, "GET", "weir/1/nodes", "", &list)
