@@ -19,8 +19,9 @@ NOPGO := -pgo=off
 # Keeps tests that run as root out of the host's /var/lib/weir and /var/log/weir.
 ISOLATE := sh "$(CURDIR)/cluster-test/isolate.sh"
 
-# The timeout allows for a cold build cache, because some tests build weir. `make lint` runs vet.
-GOTEST = $(ISOLATE) $(GO) test $(NOPGO) -vet=off -timeout 20m
+# The timeout allows for a cold build cache, because some tests build weir, and for waiting for other packages of cluster-test.
+# `make lint` runs vet.
+GOTEST = $(ISOLATE) $(GO) test $(NOPGO) -vet=off -timeout 30m
 
 # For the targets that select tests by name: it fails if none matches.
 GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/require-tests.sh" $(GOTEST) -count=1
