@@ -54,6 +54,9 @@ func (m NodeMeta) encode() []byte {
 
 // decodeMeta parses the output of encode. It ignores trailing fields added by newer versions.
 func decodeMeta(b []byte) (NodeMeta, error) {
+	if len(b) > maxMetaSize {
+		return NodeMeta{}, errMalformed
+	}
 	r := wireReader{unread: b}
 	if r.byte() < metaVersion {
 		r.failed = true

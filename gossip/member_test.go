@@ -1,7 +1,9 @@
 package gossip
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -67,4 +69,18 @@ func TestCleanStopWithoutPackets(t *testing.T) {
 			})
 		})
 	})
+}
+
+// No member can send more than memberlist's limit, and encode could not reproduce it.
+func TestDecodeMetaRejectsOversizedInput(t *testing.T) {
+	t.Parallel()
+	largest := NodeMeta{Name: strings.Repeat("n", maxMetaStringLen), Link: strings.Repeat("l", maxMetaStringLen)}
+	encoded := largest.encode()
+	if got, err := decodeMeta(encoded); len(encoded) != maxMetaSize || err != nil || got != largest {
+		t.Errorf("%d bytes: got %+v, %v", len(encoded), got, err)
+	}
+	oversized := appendShortString(encoded, "held")
+	if _, err := decodeMeta(oversized); !errors.Is(err, errMalformed) {
+		t.Errorf("%d bytes: got %v, want errMalformed", len(oversized), err)
+	}
 }
