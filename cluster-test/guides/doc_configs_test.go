@@ -12,28 +12,11 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-// markdownFiles returns every Markdown file in the repository.
-func markdownFiles(t *testing.T) []string {
-	t.Helper()
-	var all []string
-	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md", "docs/*/*/*.md"} {
-		found, err := filepath.Glob(filepath.Join(harness.RepoRoot, pattern))
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, found...)
-	}
-	if len(all) < 5 {
-		t.Fatalf("only %d pages found", len(all))
-	}
-	return all
-}
-
 // TestDocConfigurations checks that the configurations in the docs load without warnings.
 func TestDocConfigurations(t *testing.T) {
 	t.Parallel()
 	blocks := 0
-	for _, page := range markdownFiles(t) {
+	for _, page := range harness.MarkdownFiles(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

@@ -32,3 +32,20 @@ func ReadDoc(t *testing.T, page string) string {
 	}
 	return string(text)
 }
+
+// MarkdownFiles returns every Markdown file in the repository.
+func MarkdownFiles(t *testing.T) []string {
+	t.Helper()
+	var all []string
+	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md", "docs/*/*/*.md"} {
+		found, err := filepath.Glob(filepath.Join(RepoRoot, pattern))
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, found...)
+	}
+	if len(all) < 5 {
+		t.Fatalf("only %d pages found", len(all))
+	}
+	return all
+}

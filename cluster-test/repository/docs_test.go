@@ -14,6 +14,8 @@ import (
 	"testing"
 	"unicode"
 
+	"github.com/weir-lb/weir/cluster-test/harness"
+
 	"github.com/weir-lb/weir/internal/errno"
 )
 
@@ -79,28 +81,11 @@ func TestDocIndex(t *testing.T) {
 	}
 }
 
-// markdownFiles returns every Markdown file in the repository.
-func markdownFiles(t *testing.T) []string {
-	t.Helper()
-	var all []string
-	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md", "docs/*/*/*.md"} {
-		found, err := filepath.Glob(filepath.Join(repoRoot, pattern))
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, found...)
-	}
-	if len(all) < 5 {
-		t.Fatalf("only %d pages found", len(all))
-	}
-	return all
-}
-
 // TestDocLinks checks that links to repository files resolve.
 func TestDocLinks(t *testing.T) {
 	t.Parallel()
 	links := 0
-	for _, page := range markdownFiles(t) {
+	for _, page := range harness.MarkdownFiles(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -208,7 +193,7 @@ func TestMakeHelp(t *testing.T) {
 			t.Errorf("make %s has no sentence", m[1])
 		}
 	}
-	for _, page := range markdownFiles(t) {
+	for _, page := range harness.MarkdownFiles(t) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
