@@ -166,9 +166,18 @@ func startBackend(t *testing.T, name string) (addr string) {
 	return strings.TrimPrefix(s.URL, "http://")
 }
 
-// propose commits a change through the node.
+// hasJoined reports whether the node is in the node table. A node learns of the leader before that.
+func (l *testNode) hasJoined() bool {
+	_, known := l.cluster.State().Node(l.cluster.SelfID())
+	return known
+}
+
+// propose commits a change through the node. The leader accepts changes only from nodes that have joined.
 func (l *testNode) propose(t *testing.T, change state.Change) state.Result {
 	t.Helper()
+	if l.cluster.Config() != nil {
+		eventually(t, "the node joins the cluster", l.hasJoined)
+	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	result, err := l.cluster.Raft().Propose(ctx, state.Command{Actor: "test", Change: change})
