@@ -45,21 +45,6 @@ type localRolloutState struct {
 	canaryObservation canaryObservation
 }
 
-// validationResult is the result of testing a rollout's new configuration on this node.
-type validationResult struct {
-	rolloutID       string
-	rejectionReason string
-	warnings        []string
-}
-
-// canaryObservation tracks the error rate on the canary node while it alone runs a new configuration.
-type canaryObservation struct {
-	rolloutID              string
-	endTime                time.Time
-	trafficBefore          RequestCounts
-	failureReason, summary string
-}
-
 func (a *localRolloutState) withLock(f func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -200,37 +185,6 @@ func (s *Service) reconcile(ctx context.Context) (interval time.Duration) {
 		a.update(func() { a.handledCatalogRevision = c.revision })
 	}
 	return interval
-}
-
-func (s *Service) validate(ctx context.Context, r *storedRollout) {
-	result := validationResult{rolloutID: r.ID}
-	b, err := readBundle(s.Store, &r.Candidate)
-	if err == nil {
-		result.warnings, err = s.Host.Validate(ctx, b)
-	}
-	result.rejectionReason = errorText(err)
-	result.warnings = result.warnings[:min(len(result.warnings), maxWarnings)]
-	for i, w := range result.warnings {
-		result.warnings[i] = truncate(w, maxWarningLen)
-	}
-	if ctx.Err() == nil {
-		s.localState.update(func() { s.localState.validation = result })
-	}
-}
-
-// checkCanaryErrors compares this canary node's error rate with its rate before it activated the new version.
-func (s *Service) checkCanaryErrors(rolloutID string) {
-	total := s.Host.Traffic()
-	a := &s.localState
-	a.update(func() {
-		switch w, after := &a.canaryObservation, total.since(a.traffic.totalAtActivation); {
-		case w.rolloutID != rolloutID || w.failureReason != "":
-		case errorRateIncreased(w.trafficBefore, after):
-			w.failureReason = fmt.Sprintf("client-facing errors rose from %s to %s", w.trafficBefore, after)
-		case !time.Now().Before(w.endTime):
-			w.summary = describeCanaryResult(w.trafficBefore, after)
-		}
-	})
 }
 
 // nextActivation returns the version that c assigns to this node, and whether to activate it now.
