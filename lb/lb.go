@@ -91,6 +91,15 @@ func (b *Balancer) Check(conf *config.Config) error {
 	return b.sockets.TestBind(c.g.listenSpecs)
 }
 
+// Compile is like Check, but binds no socket.
+func (b *Balancer) Compile(conf *config.Config) error {
+	c, err := b.compile(conf)
+	if err == nil {
+		c.g.close()
+	}
+	return err
+}
+
 // PreparedConfig is a compiled configuration that is ready to start.
 type PreparedConfig struct {
 	b            *Balancer

@@ -36,7 +36,12 @@ func (c *compiler) upstreamSeries(key config.UpstreamKey) *stats.Series {
 }
 
 func (c *compiler) serverSeries(protocol string, conf *config.Server) *stats.Series {
-	return c.statsSeries(stats.Key{Kind: stats.Server, Protocol: protocol, Name: serverLabel(conf)}, c.totalStatsSeries(protocol))
+	return c.statsSeries(ServerStatsKey(protocol, conf), c.totalStatsSeries(protocol))
+}
+
+// ServerStatsKey returns the key of a virtual server's series in Balancer.Stats. protocol is "http" or "stream".
+func ServerStatsKey(protocol string, conf *config.Server) stats.Key {
+	return stats.Key{Kind: stats.Server, Protocol: protocol, Name: serverLabel(conf)}
 }
 
 // serverLabel names a virtual server by its first name and port, or without a name by its first address. It does not
