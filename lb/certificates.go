@@ -2,6 +2,7 @@ package lb
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 
 	"github.com/weir-lb/weir/config"
@@ -41,6 +42,20 @@ func (b *Balancer) Certificates() (list []Certificate) {
 		if !seen[key] {
 			seen[key] = true
 			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// FileKeyPairs returns the certificates, with their keys, that the active configuration has loaded from files or inline data.
+func (b *Balancer) FileKeyPairs() (list []*tls.Certificate) {
+	g := b.currentGen.Load()
+	if g == nil {
+		return nil
+	}
+	for _, s := range g.certificates.certSlots {
+		if _, managed := config.ManagedCertificateID(s.Name()); !managed {
+			list = append(list, s.Certificate())
 		}
 	}
 	return list

@@ -167,3 +167,8 @@ func (b *Balancer) Keyvals() keyval.Zones {
 func (b *Balancer) SetKeyvalEntry(zone, key string, p *keyval.Entry) {
 	b.keyvals.ApplyCommittedEntry(zone, key, p)
 }
+
+// PreloadKeyvals sets the entries with which the next configuration opens a keyval zone that is not replicated.
+func (b *Balancer) PreloadKeyvals(zone *config.KeyvalZone, list []keyval.Entry) {
+	b.keyvals.Preload(zone, list)
+}

@@ -212,3 +212,15 @@ func TestNoAllocation(t *testing.T) {
 		}
 	}
 }
+
+func TestPreloadAffectsOnlyTheNextConfiguration(t *testing.T) {
+	t.Parallel()
+	var s StoreSet
+	conf := &config.KeyvalZone{Name: "one"}
+	active := open(t, &s, conf)
+	add(t, active, "key", "old")
+	s.Preload(conf, []Entry{{Key: "key", Value: "new"}})
+	if next := open(t, &s, conf); active.value("key") != "old" || next.value("key") != "new" {
+		t.Errorf("the active zone has %q and the next one %q", active.value("key"), next.value("key"))
+	}
+}

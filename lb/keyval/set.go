@@ -72,6 +72,19 @@ func (s *StoreSet) Activate(zones Zones) {
 	s.stores = next
 }
 
+// Preload sets the entries with which the next configuration opens a zone that is not replicated. The active configuration
+// and the state file keep theirs.
+func (s *StoreSet) Preload(conf *config.KeyvalZone, list []Entry) {
+	next := newStore(conf.Type)
+	next.replaceAll(list)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stores == nil {
+		s.stores = map[storeKey]*store{}
+	}
+	s.stores[storeKey{conf.Name, false}] = next
+}
+
 // ApplyCommittedEntry stores an entry that the cluster has committed, or deletes the key if p is nil.
 func (s *StoreSet) ApplyCommittedEntry(zone, key string, p *Entry) {
 	s.mu.Lock()

@@ -52,6 +52,16 @@ func (m *ManagedStore) Install(id string, chain, key []byte) error {
 // Remove removes a certificate. Servers that select it have no certificate until a new one is installed.
 func (m *ManagedStore) Remove(id string) { m.slot(id).set(nil) }
 
+// SetPrevious makes the servers that select id keep serving the certificates that they had before, until it is called with
+// an empty list. For the names that they cover, these take precedence over an installed certificate, which may have expired.
+func (m *ManagedStore) SetPrevious(id string, list []*tls.Certificate) {
+	if len(list) == 0 {
+		m.slot(id).previous.Store(nil)
+	} else {
+		m.slot(id).previous.Store(&list)
+	}
+}
+
 // Certificate returns an installed certificate, or nil. The caller must not modify it.
 func (m *ManagedStore) Certificate(id string) *tls.Certificate {
 	m.mu.RLock()

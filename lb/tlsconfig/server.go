@@ -104,7 +104,7 @@ func (s *Server) IgnoredCurves() []string { return s.ignoredCiphersAndCurves.cur
 func (s *Server) NamesNotInCertificates(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		return !strings.Contains(strings.Trim(name, ".*"), ".") || name[len(name)-1] == '*' || len(s.leafCerts) == 0 ||
-			slices.ContainsFunc(s.leafCerts, func(c *x509.Certificate) bool { return coversName(c, name) })
+			slices.ContainsFunc(s.leafCerts, func(c *x509.Certificate) bool { return CoversName(c, name) })
 	})
 }
 
@@ -123,7 +123,8 @@ func (s *Server) CertNamesSummary() string {
 	return strings.Join(names, ", ")
 }
 
-func coversName(c *x509.Certificate, name string) bool {
+// CoversName reports whether c is valid for a server_name value. A leading wildcard is covered if any name under it is.
+func CoversName(c *x509.Certificate, name string) bool {
 	suffix := strings.TrimPrefix(name, "*")
 	return certMatchesHost(c, name) ||
 		(suffix[0] == '.' && slices.ContainsFunc(append(c.DNSNames, c.Subject.CommonName), func(certName string) bool {

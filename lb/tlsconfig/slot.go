@@ -19,10 +19,15 @@ type Slot struct {
 	current atomic.Pointer[tls.Certificate] // nil until a managed certificate has been installed
 	lastErr atomic.Pointer[string]
 	files   *watchedFiles // nil for a managed certificate
+
+	previous atomic.Pointer[[]*tls.Certificate] // see ManagedStore.SetPrevious
 }
 
 // Name returns the argument of ssl_certificate, without inline data.
 func (s *Slot) Name() string { return s.name }
+
+// Certificate returns the current certificate, or nil if there is none yet. The caller must not modify it.
+func (s *Slot) Certificate() *tls.Certificate { return s.current.Load() }
 
 // Leaf returns the current leaf certificate, or nil if there is none yet.
 func (s *Slot) Leaf() *x509.Certificate {
@@ -133,9 +138,16 @@ func (s *certificateSet) isCurrent(snap *certificateSnapshot) bool {
 // getCertificate implements tls.Config.GetCertificate.
 func (s *certificateSet) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	snap := s.current()
+	previous := s.previousCertificates()
+	if c := selectByName(previous, hello); c != nil {
+		return c, nil
+	}
 	if len(snap.preferred) == 0 {
 		if c := s.managedCerts.findCertForSNI(hello); c != nil {
 			return c, nil
+		}
+		if len(previous) > 0 {
+			return selectCertificate(sortByPreference(previous), hello), nil
 		}
 		return nil, notYetIssuedError(strings.TrimPrefix(s.slots[0].name, config.ManagedCertPrefix))
 	}
@@ -150,6 +162,30 @@ func (s *certificateSet) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certif
 	stapled := *c
 	stapled.OCSPStaple = response
 	return &stapled, nil
+}
+
+// previousCertificates returns the certificates that stand in for the server's pending managed ones.
+func (s *certificateSet) previousCertificates() (list []*tls.Certificate) {
+	for _, slot := range s.slots {
+		if previous := slot.previous.Load(); previous != nil {
+			list = append(list, *previous...)
+		}
+	}
+	return list
+}
+
+// selectByName returns the best certificate in list that covers the client's SNI name, or nil.
+func selectByName(list []*tls.Certificate, hello *tls.ClientHelloInfo) *tls.Certificate {
+	var covering []*tls.Certificate
+	for _, c := range list {
+		if c.Leaf.VerifyHostname(hello.ServerName) == nil {
+			covering = append(covering, c)
+		}
+	}
+	if covering == nil {
+		return nil
+	}
+	return selectCertificate(sortByPreference(covering), hello)
 }
 
 // findManagedByName returns the managed certificate for the client's SNI name if no preferred certificate covers it, or nil.

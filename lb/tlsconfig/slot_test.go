@@ -1,6 +1,7 @@
 package tlsconfig
 
 import (
+	"crypto/tls"
 	"strings"
 	"testing"
 	"time"
@@ -55,4 +56,35 @@ func TestLastCertificateFileOfAKeyTypeWins(t *testing.T) {
 	if got := servedName(t, newServer(t, ServerOptions{KeyPairs: pairs}), "a.test"); got != "b.test" {
 		t.Errorf("got %s, want b.test", got)
 	}
+}
+
+func TestPreviousCertificateStandsInForManagedOne(t *testing.T) {
+	t.Parallel()
+	ca := newTestCA(t, "ca")
+	m := NewManagedStore(nil)
+	s := newServer(t, ServerOptions{KeyPairs: []KeyPair{{"managed:new", "managed:new"}}, FileLoader: &FileLoader{ManagedCerts: m}})
+	check := func(sni, want string) {
+		t.Helper()
+		if got := servedName(t, s, sni); got != want {
+			t.Errorf("SNI %q: got %s, want %s", sni, got, want)
+		}
+	}
+	var previous []*tls.Certificate
+	for _, name := range []string{"a.test", "b.test"} {
+		_, chain, key := ca.issuePEM(leafOptions{name: name, dnsNames: []string{name}})
+		c, err := ParseKeyPair(chain, key)
+		must(t, err)
+		previous = append(previous, c)
+	}
+	m.SetPrevious("new", previous)
+	check("a.test", "a.test")
+	check("b.test", "b.test")
+	check("", "b.test")
+
+	_, chain, key := ca.issuePEM(leafOptions{name: "new", dnsNames: []string{"a.test", "c.test"}})
+	must(t, m.Install("new", chain, key))
+	check("a.test", "a.test")
+	check("c.test", "new")
+	m.SetPrevious("new", nil)
+	check("a.test", "new")
 }
