@@ -40,6 +40,7 @@ type Balancer struct {
 	clusterPublisher   *clusterPublisher
 	upstreamTable      upstream.Table
 	caches             cache.ZoneSet
+	deferredPurges     func() []Purge // may be nil
 	healthChecker      *health.Checker
 	onDemandUpstreams  onDemandUpstreamCache
 	passwordFiles      *htpasswd.FileCache

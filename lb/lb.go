@@ -138,6 +138,7 @@ func (p *PreparedConfig) Start() (retired <-chan struct{}) {
 	b.updateQUICBudget()
 	p.c.g.activatedAt = time.Now()
 	p.c.g.caches.start()
+	b.applyDeferredPurges(&p.c.g.caches)
 	p.c.g.spanExporter.Start()
 	old := b.currentGen.Swap(p.c.g)
 	b.watchCertificates(p.c.g)

@@ -20,7 +20,24 @@ func (b *Balancer) ApplyPurge(p Purge) (found bool, err error) {
 	if g == nil {
 		return false, errors.New("no configuration has been loaded yet")
 	}
-	switch z := g.caches.zones[p.Zone]; {
+	return g.caches.purge(p)
+}
+
+// SetDeferredPurges registers f, whose purges are applied to the zones of each new configuration before it serves a
+// request. It must be called before the first configuration starts.
+func (b *Balancer) SetDeferredPurges(f func() []Purge) { b.deferredPurges = f }
+
+func (b *Balancer) applyDeferredPurges(zones *cacheZoneSet) {
+	if b.deferredPurges == nil {
+		return
+	}
+	for _, p := range b.deferredPurges() {
+		_, _ = zones.purge(p) // the owner of the list retries each purge until ApplyPurge succeeds
+	}
+}
+
+func (s *cacheZoneSet) purge(p Purge) (found bool, err error) {
+	switch z := s.zones[p.Zone]; {
 	case z == nil:
 		return false, fmt.Errorf("%w %q", ErrUnknownCacheZone, p.Zone)
 	case p.Explicit:

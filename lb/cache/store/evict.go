@@ -29,7 +29,9 @@ func (z *Zone) removeFile(key Key, fingerprint uint64) (removed bool, err error)
 		e = z.dropRecord(s, i, hash)
 	}
 	s.unlockAndReleaseEntry(e)
-	return z.unlink(path, owned)
+	removed, err = z.unlink(path, owned)
+	s.setUnremoved(key, err != nil)
+	return removed, err
 }
 
 // unlink removes a file. Unless owned is set, it first checks that the file is a weir cache file, so that other

@@ -29,7 +29,8 @@ type indexShard struct {
 	recordCount       int
 	numRecordsRemoved uint64 // number of records removed so far; registerOpenEntry compares it to detect a concurrent removal
 	openEntries       openEntrySet
-	_                 [64]byte // prevents false sharing
+	unremoved         map[Key]struct{} // files without a record whose removal failed; purges must still find them
+	_                 [64]byte         // prevents false sharing
 }
 
 func (s *indexShard) init() {

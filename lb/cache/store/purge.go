@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"io/fs"
+	"maps"
 	"math"
 	"path/filepath"
 	"slices"
@@ -53,12 +54,17 @@ func (r *purgeRule) matches(text []byte, written int64) bool {
 // A text that ends in "*" is a prefix: matching entries are hidden from Get at once, their files are removed in the
 // background, and found is always true.
 //
-// An error, which has been logged, means that entries may remain and reappear. The caller may retry.
+// An error, which has been logged, means that files may remain. This process does not serve them, but the next one
+// might, so the caller should retry.
 func (z *Zone) Purge(text []byte) (found bool, err error) {
 	if prefix, ok := bytes.CutSuffix(text, []byte("*")); ok {
 		return true, z.purgePrefix(prefix)
 	}
-	return z.Remove(text)
+	found, err = z.Remove(text)
+	if err != nil {
+		_ = z.purgePrefix(text) // the narrowest rule that hides the files; it takes effect even if it cannot be saved
+	}
+	return found, err
 }
 
 // Remove is like Purge but treats a trailing "*" literally.
@@ -83,6 +89,11 @@ func (z *Zone) variantKeys(key Key) (keys []Key, err error) {
 	for i := *s.bucket(hash); i != 0; i = s.records[i].nextInBucket {
 		if r := &s.records[i]; r.key.halfSharedByVariants() == key.halfSharedByVariants() {
 			keys = append(keys, r.key)
+		}
+	}
+	for k := range s.unremoved {
+		if k.halfSharedByVariants() == key.halfSharedByVariants() {
+			keys = append(keys, k)
 		}
 	}
 	s.mu.Unlock()
@@ -285,7 +296,27 @@ func (z *Zone) removeSweptPurgeRules(sweepStart int64) bool {
 	return len(remaining) == 0
 }
 
-// sweepPurgedFiles removes every indexed file that matches a prefix purge. It reports whether all files were handled,
+// setUnremoved records whether a key's file has remained on disk after its record was dropped.
+func (s *indexShard) setUnremoved(key Key, remains bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !remains {
+		delete(s.unremoved, key)
+		return
+	}
+	if s.unremoved == nil {
+		s.unremoved = map[Key]struct{}{}
+	}
+	s.unremoved[key] = struct{}{}
+}
+
+func (s *indexShard) unremovedKeys() []Key {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.unremoved))
+}
+
+// sweepPurgedFiles removes every known file that matches a prefix purge. It reports whether all files were handled,
 // and whether the zone stopped first.
 func (z *Zone) sweepPurgedFiles() (complete, stopped bool) {
 	var t batchThrottle
@@ -313,6 +344,9 @@ func (z *Zone) sweepPurgedFiles() (complete, stopped bool) {
 				}
 				t.startBatch(limits)
 			}
+		}
+		for _, key := range s.unremovedKeys() {
+			complete = z.removeFileIfPurged(key) && complete
 		}
 	}
 	return complete, false
