@@ -45,6 +45,9 @@ type Options struct {
 	// AliveNodeAppliedIndexes returns the applied index of each node that gossip considers alive and the cluster has not rejected,
 	// including this node. It is called about once a second.
 	AliveNodeAppliedIndexes func() map[state.NodeID]uint64
+	// CanLead reports whether a node is fit to be the leader. Leadership moves to such a voter if there is one. If it is nil, all
+	// nodes are.
+	CanLead func(state.NodeID) bool
 	// SendRPC sends body to the HandleRPC method of the node at addr. If the request certainly was not and will not be
 	// handled, the error is a *NotDeliveredError.
 	SendRPC func(ctx context.Context, addr string, body []byte) ([]byte, error)
@@ -133,7 +136,8 @@ type Consensus struct {
 	admissionChecked     chan struct{} // closed once this node has asked the others whether the cluster accepts it
 	markAdmissionChecked func()
 
-	proposeMu               sync.RWMutex // read-locked to propose a command; write-locked if the command has a precondition
+	proposeMu               sync.RWMutex              // read-locked to propose a command; write-locked if the command has a precondition
+	lastFollowed            atomic.Pointer[time.Time] // when this node last was caught up with the leader
 	leavingNodes            leavingNodes
 	reportedAddrs           selfReportedAddrs
 	warnedOtherClusterAddrs sync.Map               // addresses of nodes that were logged as belonging to another cluster
@@ -191,6 +195,9 @@ func Open(o Options) (*Consensus, error) {
 	if standalone {
 		o.setStandaloneCallbacks()
 	}
+	if o.CanLead == nil {
+		o.CanLead = func(state.NodeID) bool { return true }
+	}
 	if o.ValidateStore == nil {
 		o.ValidateStore = CheckStore
 	}
@@ -210,6 +217,7 @@ func Open(o Options) (*Consensus, error) {
 		o.now = time.Now
 	}
 	c := &Consensus{opts: o, appliedState: newAppliedState(), raftStopErr: errStarting, admissionChecked: make(chan struct{})}
+	c.markFollowing()
 	c.markAdmissionChecked = sync.OnceFunc(func() { close(c.admissionChecked) })
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	if err := c.start(); err != nil {
@@ -243,6 +251,7 @@ func (c *Consensus) start() error {
 	if !c.opts.isStandalone() {
 		mux = newStreamMux(c)
 		c.startTask("node registration", c.registerNodeLoop)
+		c.startTask("checking the leader", c.checkFollowingLoop)
 	}
 	c.startTask("Raft supervisor", func() { c.superviseRaft(mux) })
 	return nil

@@ -21,7 +21,7 @@ type leaderCrash struct {
 	detectedAt time.Time
 }
 
-// setElectionTimeout adjusts the heartbeat and election timeouts. A node that is low on disk space waits longer, so
+// setElectionTimeout adjusts the heartbeat and election timeouts. A node that is not fit to lead waits longer, so
 // that others are elected first. After a leader crash the timeout drops to the leader lease, its minimum, since all
 // nodes only need time to notice the crash. A wrongly detected crash is harmless: a node that still receives heartbeats
 // does not vote for another leader.

@@ -26,7 +26,9 @@ func (c *Consensus) maintenanceLoop(ctx context.Context, i *raftInstance) {
 	c.leaderLogger.noLeaderSince = time.Time{} // restart the no-leader timer: time while Raft was stopped does not count
 	for ctx.Err() == nil {
 		changed := c.engineOrLeaderChanged.wait()
-		i.setElectionTimeout(c.checkDiskSpace(ctx, i))
+		hasSpace := c.checkDiskSpace(ctx, i)
+		isFit := c.checkFitToLead(i)
+		i.setElectionTimeout(hasSpace && isFit)
 		c.leaderLogger.logChanges(c)
 		if i.isLeader() {
 			health.update(c, i)

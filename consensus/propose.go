@@ -359,6 +359,8 @@ func (c *Consensus) handleAsLeader(ctx context.Context, e commitEngine, m rpcReq
 		}
 	case rpcReadIndex:
 		r.Index, err = e.readIndex(ctx)
+	case rpcAppliedIndex:
+		r.Index = c.appliedState.lastPublishedIndex()
 	case rpcTransferLeadership:
 		if m.Node == c.opts.ID || m.Node == "" { // m.Node is the leader that should step down; if it is another node, leadership has already moved
 			err = c.stepDown(e)

@@ -12,6 +12,7 @@ const (
 	rpcHello              = "hello"    // exchange identity and status
 	rpcPropose            = "propose"  // commit a command
 	rpcReadIndex          = "read"     // get the read index for a linearizable read
+	rpcAppliedIndex       = "applied"  // get the index of the leader's state, without confirming its leadership
 	rpcTransferLeadership = "transfer" // transfer leadership
 	rpcReplaceVoter       = "retire"   // the sender is stopping: promote another node to voter in its place
 	rpcReadmit            = "readmit"  // the sender lost its Raft log: make it a non-voter and replicate the log to it again

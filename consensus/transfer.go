@@ -14,7 +14,35 @@ func (i *raftInstance) transferLeadership() error {
 	if !i.isLeader() {
 		return errNoLeader
 	}
+	if fit := i.otherVotersFitToLead(); len(fit) > 0 {
+		return i.transferTo(fit)
+	}
 	return i.transferTo(i.otherVoters())
+}
+
+// checkFitToLead reports false if this node is not fit to lead and another voter is. If this node is the leader, it then transfers
+// leadership.
+func (c *Consensus) checkFitToLead(i *raftInstance) bool {
+	if c.opts.CanLead(c.opts.ID) {
+		return true
+	}
+	fit := i.otherVotersFitToLead()
+	if len(fit) == 0 {
+		return true
+	}
+	if i.isLeader() {
+		ctx, cancel := context.WithTimeout(c.ctx, c.opts.Timeouts.Heartbeat)
+		defer cancel()
+		// Writes fail during a transfer, so start one only if it can succeed. A failed one is retried at the next check.
+		if next := i.firstCaughtUpServer(ctx, fit); next != nil {
+			_ = i.transferTo([]raftServer{*next})
+		}
+	}
+	return false
+}
+
+func (i *raftInstance) otherVotersFitToLead() []raftServer {
+	return slices.DeleteFunc(i.otherVoters(), func(s raftServer) bool { return !i.opts.CanLead(s.id) })
 }
 
 func (i *raftInstance) otherVoters() []raftServer {

@@ -21,6 +21,8 @@ type NodeMeta struct {
 	Draining   bool // the node is draining: it is finishing its active requests
 	Restarting bool // the node is stopping and will be back immediately
 	Refused    bool // the node is excluded from Raft until an operator intervenes
+	// Impairments holds four bits for the capabilities that the node lacks; see package node/capability. Older binaries send none.
+	Impairments uint8
 	// Addresses is the node's virtual IP status, encoded by package node/vip in at most 255 bytes. Older binaries
 	// leave it empty.
 	Addresses string
@@ -37,7 +39,7 @@ func (m NodeMeta) encode() []byte {
 	b := append(make([]byte, 0, 64), metaVersion)
 	b = binary.BigEndian.AppendUint64(b, m.Boot)
 	b = binary.BigEndian.AppendUint16(b, m.Level)
-	var flags byte
+	flags := m.Impairments << 4
 	for i, on := range []bool{m.Ready, m.Draining, m.Restarting, m.Refused} {
 		if on {
 			flags |= 1 << i
@@ -70,6 +72,7 @@ func decodeMeta(b []byte) (NodeMeta, error) {
 	m.Draining = flags&2 != 0
 	m.Restarting = flags&4 != 0
 	m.Refused = flags&8 != 0
+	m.Impairments = flags >> 4
 	m.Name = r.shortString()
 	m.Link = r.shortString()
 	if r.hasMore() {

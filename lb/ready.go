@@ -9,6 +9,7 @@ const (
 	Starting                   // waiting for the startup sync with other nodes
 	RefusedByCluster           // the cluster has rejected this node
 	Draining
+	OutOfSync // the node cannot follow the cluster's decisions, and other nodes can take its traffic
 )
 
 // String returns the text that a `ready` location responds with.
@@ -20,6 +21,8 @@ func (r Readiness) String() string {
 		return "refused by the cluster"
 	case Draining:
 		return "draining"
+	case OutOfSync:
+		return "out of sync with the cluster"
 	}
 	return "ready"
 }

@@ -19,7 +19,7 @@ func packageLayers() [][]string {
 			"api/dashboard", "cmd/package/linux", "config", "discovery/dnstest",
 			"internal/errorlog",
 			"lb/canary", "lb/filecache", "lb/listen", "lb/mp4", "lb/wire",
-			"node/fdpass", "node/pidfile",
+			"node/capability", "node/fdpass", "node/pidfile",
 		},
 		{
 			"config/reference", "consensus/state", "discovery", "discovery/zone", "gossip",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
 )
 
@@ -24,6 +25,8 @@ type Node struct {
 	Applied  uint64    `json:"applied_index"`     // last Raft log index that the node reported as applied
 	Boot     uint64    `json:"boot,omitempty"`    // how many times the node has started
 	Self     bool      `json:"self,omitempty"`    // this is the node that produced the list
+	// Capabilities lists what the node can do. It is empty if the node is not alive.
+	Capabilities capability.Set `json:"capabilities"`
 	// VirtualIPs lists the virtual IPs that the node holds.
 	VirtualIPs []string `json:"virtual_ips,omitempty"`
 	// Problem is the reason why a live node is out of sync with the rest of the cluster. Env.Nodes leaves it empty.
@@ -84,6 +87,7 @@ func (env *Env) Nodes() []Node {
 	self := string(env.Cluster.SelfID())
 	if conf := env.Cluster.Config(); conf == nil || env.Raft().Removed() {
 		standalone := Node{NodeName: NodeName{ID: self}, Role: RoleNone, Alive: true, Ready: true, Applied: raftStatus.Applied, Self: true}
+		standalone.Capabilities = env.Cluster.SelfCapabilities()
 		if conf != nil {
 			standalone.Name = conf.Node
 			standalone.Addr = conf.Listen.String()
@@ -117,6 +121,7 @@ func (env *Env) Nodes() []Node {
 		m.Boot = g.Boot
 		m.Ready = g.Ready
 		m.Draining = g.Draining
+		m.Capabilities = env.Cluster.MemberCapabilities(g)
 		m.Stopped = !g.Alive && g.Restarting
 		if g.Alive {
 			m.VirtualIPs = cluster.HeldVIPs(&g.NodeMeta)
@@ -126,6 +131,7 @@ func (env *Env) Nodes() []Node {
 	own.Name = env.Cluster.Config().Node
 	own.Addr = env.Cluster.Config().Listen.String()
 	own.Alive = true
+	own.Capabilities = env.Cluster.SelfCapabilities()
 	own.Applied = raftStatus.Applied
 	var list []Node
 	for _, m := range known {
@@ -151,6 +157,18 @@ func raftRole(s *consensus.Status, id state.NodeID) string {
 // AliveNodes returns the nodes that gossip reports as alive, including this one.
 func (env *Env) AliveNodes() []Node {
 	return slices.DeleteFunc(env.Nodes(), func(n Node) bool { return !n.Alive })
+}
+
+// NodesWith returns the live nodes that have need, and the others.
+func (env *Env) NodesWith(need capability.Set) (capable, others []Node) {
+	for _, n := range env.Nodes() {
+		if n.Alive && n.Capabilities.Has(need) {
+			capable = append(capable, n)
+		} else {
+			others = append(others, n)
+		}
+	}
+	return capable, others
 }
 
 // FindNode returns the node with the given name or ID.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // Object is a JSON object in an OpenAPI document.
@@ -89,6 +90,8 @@ func schemaOf(t reflect.Type, names jsonrename.Names, isResponse bool) Object {
 		return schema
 	case t == reflect.TypeFor[time.Time]():
 		return Object{"type": "string", "format": "date-time"}
+	case t == reflect.TypeFor[capability.Set]():
+		return Object{"type": "array", "items": Object{"type": "string"}}
 	case t == reflect.TypeFor[[]byte]():
 		return Object{"type": "string", "format": "byte"}
 	case t.Kind() == reflect.Interface, t == reflect.TypeFor[json.RawMessage]():

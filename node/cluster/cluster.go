@@ -46,6 +46,7 @@ type Cluster struct {
 	metaMu             sync.Mutex                      // serializes updates of selfMeta
 	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
 	recentRPCContacts  recentContactTable
+	versionState       func() VersionState
 	stopHooks          []stopHook
 	beforeServingHooks []func()
 	lastMemberStates   map[string]memberState // by node ID; used to log membership changes
@@ -59,6 +60,8 @@ type Cluster struct {
 	joinAddrsResolved   chan struct{}          // closed once the `join` targets are resolved
 	joinRejectionReason atomic.Pointer[string] // why the other nodes reject this one at startup
 
+	portsOpen               atomic.Bool // SetReady was called
+	gaveUpTraffic           atomic.Bool // see readiness.go
 	gossipStopped           atomic.Bool // the node was removed from the cluster, or ReportEmptyMemberList was called
 	admissionRecheckPending atomic.Bool // a check for connected nodes that are no longer admitted is already scheduled
 
@@ -112,8 +115,10 @@ func New(o Options) *Cluster {
 		log:              o.Log,
 		rpcHandlers:      map[string]transport.Handler{},
 		lastMemberStates: map[string]memberState{},
+		versionState:     func() VersionState { return VersionCommitted },
 	}
 	c.store = store.New(raftLog{c}, c.startupResources.configuredSecret, func(err error) { c.log.Logf(errorlog.Error, 0, "cluster: %v", err) })
+	c.store.RunsCurrentVersion = func() bool { return c.versionState() != VersionMissing }
 	c.recentRPCContacts.byNodeID = map[string]nodeContact{}
 	c.Handle(rpcConsensus, c.handleConsensus)
 	c.Handle(RPCNodeNames, c.handleNodeNames)
@@ -206,6 +211,7 @@ func (c *Cluster) openClustered(ctx context.Context, initial *state.State) error
 	resolved := sync.OnceFunc(func() { close(c.joinAddrsResolved) })
 	c.Go("node discovery", func() { c.discoverNodes(ctx, resolved) })
 	c.Go("cluster maintenance", func() { c.runPeriodicTasks(ctx) })
+	c.Go("leader reachability", func() { c.stepDownWhileUnreachable(ctx) })
 	c.Go("state synchronization", func() { c.opts.Observer.Run(ctx) })
 	return nil
 }
@@ -349,6 +355,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.InitialStickyKey = state.Key{ID: sticky.KeyID((*[sticky.KeySize]byte)(key)), Secret: key}
 		options.DiscoveryAddrs = c.LinkAddrs
 		options.AliveNodeAppliedIndexes = c.appliedIndexes
+		options.CanLead = c.canLead
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }
 	}

@@ -20,7 +20,7 @@ func (c *Cluster) openGossip() error {
 	res := c.startupResources
 	meta := gossip.NodeMeta{
 		Name: res.ClusterConfig.Node, Link: config.NodeTCPAddr(res.ClusterConfig.Listen).String(), Boot: res.Identity.BootCount,
-		Level: state.MaxFeatureLevel,
+		Level: state.MaxFeatureLevel, Impairments: uint8(c.localImpairments()),
 	}
 	var err error
 	meta.Addresses, err = c.prepareVIPs()
@@ -115,28 +115,29 @@ func (c *Cluster) admitMember(m gossip.Member) error {
 // node dead.
 const largeClusterThreshold = 32
 
-// Intervals at which this node checks whether the cluster has removed or rejected it, and whether secrets have expired.
+// Intervals at which this node checks its own status, and whether secrets have expired.
 const (
-	admissionCheckInterval = time.Second
-	secretExpiryInterval   = time.Minute
+	statusInterval       = 500 * time.Millisecond
+	secretExpiryInterval = time.Minute
 )
 
 // runPeriodicTasks runs the cluster's timers until ctx is done.
 func (c *Cluster) runPeriodicTasks(ctx context.Context) {
-	admission := time.NewTicker(admissionCheckInterval)
+	status := time.NewTicker(statusInterval)
 	secrets := time.NewTicker(secretExpiryInterval)
-	defer admission.Stop()
+	defer status.Stop()
 	defer secrets.Stop()
+	var outranked sustained
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-admission.C:
+		case <-status.C:
 			if c.Raft().Removed() {
 				c.stopGossipAfterRemoval()
 			}
-			if refused := c.Raft().RejectionError() != nil; refused != c.selfMeta.Load().Refused && !c.gossipStopped.Load() {
-				c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) { m.Refused = refused })
+			if !c.gossipStopped.Load() {
+				c.reportStatus(&outranked)
 			}
 		case <-secrets.C:
 			c.applySecrets(c.State())
@@ -179,10 +180,7 @@ func (c *Cluster) announceStop() bool {
 	if !raft.Removed() && raft.RejectionError() != nil {
 		return false
 	}
-	c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) {
-		m.Ready = false
-		m.Restarting = true
-	})
+	c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) { m.Restarting = true })
 	return true
 }
 
@@ -195,14 +193,10 @@ func (c *Cluster) updateGossipMeta(limit time.Duration, change func(*gossip.Node
 	defer c.metaMu.Unlock()
 	meta := *c.selfMeta.Load()
 	change(&meta)
+	c.deriveStatus(&meta)
 	c.selfMeta.Store(&meta)
 	c.vipAgent.Load().Wake()
 	c.Gossip().SetMeta(meta, limit)
-}
-
-// SetReady publishes in gossip that this node accepts clients, unless it is draining.
-func (c *Cluster) SetReady() {
-	c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) { m.Ready = !m.Draining })
 }
 
 // SelfGossipMeta returns this node's gossip metadata.
@@ -223,16 +217,6 @@ func (c *Cluster) JoinAddrsResolved() <-chan struct{} { return c.joinAddrsResolv
 func (c *Cluster) JoinGossip(ctx context.Context, linkAddr string) {
 	if at := gossipAddr(linkAddr); at != "" {
 		_, _ = c.Gossip().Join(ctx, []string{at}) // ignore the error: the caller retries
-	}
-}
-
-// SetDraining publishes in gossip whether this node is draining.
-func (c *Cluster) SetDraining(on bool) {
-	if c != nil && c.Gossip() != nil && !c.gossipStopped.Load() {
-		c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) {
-			m.Ready = !on
-			m.Draining = on
-		})
 	}
 }
 

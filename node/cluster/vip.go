@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/vip"
 )
 
@@ -105,6 +106,8 @@ func vipNode(id string, m *gossip.NodeMeta, alive bool) vip.Node {
 		n.NotReadyReason = "is rejected by the cluster"
 	case m.Restarting:
 		n.NotReadyReason = "is shutting down"
+	case !m.Ready && m.Impairments != 0:
+		n.NotReadyReason = (capability.All &^ capability.Set(m.Impairments)).Lacks(capability.All)
 	case !m.Ready:
 		n.NotReadyReason = "is not ready"
 	default:

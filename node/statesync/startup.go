@@ -200,6 +200,7 @@ func (f *Syncer) OpenClientPorts() {
 	}
 	f.clientPortsOpen.Store(true)
 	f.cluster.SetReady()
+	f.updateReadiness()
 }
 
 // PortsClosedReason returns why the client ports are closed, or "" if they are open.

@@ -174,14 +174,15 @@ func (f *Syncer) runPeriodicTasks(ctx context.Context) {
 	}
 }
 
-// updateReadiness sets the balancer's readiness to RefusedByCluster while the cluster rejects this node, and back to
-// Ready afterward.
+// updateReadiness makes the balancer report whether the cluster rejects this node, or the node has given up its traffic.
 func (f *Syncer) updateReadiness() {
-	switch {
+	switch readiness := f.Balancer.Readiness(); {
 	case !f.clientPortsOpen.Load() || f.cluster.SelfGossipMeta().Draining:
 	case f.cluster.Raft().RejectionError() != nil:
 		f.Balancer.SetReadiness(lb.RefusedByCluster)
-	case f.Balancer.Readiness() == lb.RefusedByCluster:
+	case f.cluster.GaveUpTraffic():
+		f.Balancer.SetReadiness(lb.OutOfSync)
+	case readiness == lb.RefusedByCluster || readiness == lb.OutOfSync:
 		f.Balancer.SetReadiness(lb.Ready)
 	}
 }

@@ -126,7 +126,7 @@ func (s *Store) documentsToReencrypt(st *state.State) (stale []string) {
 // a new leader continues the work. Meanwhile the state machine refuses to drop the old secret.
 func (s *Store) reencryptLoop(ctx context.Context) {
 	for logged := false; ; {
-		if s.IsLeader() {
+		if s.IsRaftLeader() {
 			if err := s.reencrypt(ctx); err != nil && !logged && !errors.Is(err, ErrConflict) && ctx.Err() == nil {
 				logged = true
 				s.logError(fmt.Errorf("cannot encrypt documents with the current cluster secret, retrying: %w", err))

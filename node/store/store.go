@@ -46,6 +46,9 @@ type Log interface {
 
 // Store gives access to the replicated documents. It is safe for concurrent use.
 type Store struct {
+	// RunsCurrentVersion is a condition of IsLeader. It may be nil, and must be set before the store is used.
+	RunsCurrentVersion func() bool
+
 	log              Log
 	configuredSecret *transport.Secret // nil on a standalone node, which encrypts nothing
 	logError         func(error)
@@ -90,8 +93,14 @@ func (s *Store) Changed() <-chan struct{} {
 // Sync waits until this node has applied every acknowledged write. It needs a quorum.
 func (s *Store) Sync(ctx context.Context) error { return s.log.Sync(ctx) }
 
-// IsLeader reports whether this process is the Raft leader; see Log.
-func (s *Store) IsLeader() bool { return s.log.IsLeader() }
+// IsLeader reports whether this node acts for the cluster: it is the Raft leader, and runs the current version of the shared
+// configuration.
+func (s *Store) IsLeader() bool {
+	return s.log.IsLeader() && (s.RunsCurrentVersion == nil || s.RunsCurrentVersion())
+}
+
+// IsRaftLeader is IsLeader for work that must go on while no node can load the current version, such as a rollback.
+func (s *Store) IsRaftLeader() bool { return s.log.IsLeader() }
 
 // CheckNodeVersions returns an error if nothing can be written because a node runs a version of weir without this store.
 func (s *Store) CheckNodeVersions() error {

@@ -31,6 +31,7 @@ var oldNames = map[reflect.Type]map[string]string{
 		"applied_index": "applied",
 		"virtual_ips":   "addresses",
 		"problem":       "trouble",
+		"capabilities":  jsonrename.Omit,
 	},
 	reflect.TypeFor[certs.Info]():                      {"node": jsonrename.Omit, "not_before": "from", "not_after": "until"},
 	reflect.TypeFor[lifecycle.StopOldProcessRequest](): {"immediate": "at_once"},

@@ -30,8 +30,10 @@ type localRolloutState struct {
 
 	localSharedConfigBlock  *config.SharedConfig // the local shared_config block, or nil if the node does not use a shared configuration
 	handledCatalogRevision  uint64               // store revision of the configuration version list (versionCatalog) that this node last finished acting on
+	hasLoadedConfig         bool                 // RecordActivation was called
 	activeVersion           versionID
-	numActivations          int // number of versions activated since the last call of AwaitVersion
+	behindSince             time.Time // since when activeVersion differs from the assigned version; see versionState
+	numActivations          int       // number of versions activated since the last call of AwaitVersion
 	uploadingRolloutIDs     []string
 	trafficBeforeConfigLoad RequestCounts // request counts before the configuration was loaded, since it may serve requests before RecordActivation
 	traffic                 trafficWindow
@@ -118,6 +120,7 @@ func (s *Service) RecordActivation(own *config.SharedConfig, t TargetVersion) {
 		if a.localSharedConfigBlock != nil && a.activeVersion != t.id {
 			a.numActivations++
 		}
+		a.hasLoadedConfig = true
 		a.localSharedConfigBlock = own
 		a.activeVersion = t.id
 		a.activationErr = nil

@@ -11,6 +11,7 @@ import (
 func NewFeature(env *admin.Env, host Host) *Service {
 	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: envCluster{env}, Log: env.Log, Tasks: env.Tasks})
 	env.Cluster.HandleJSON(ReportRPC, s.HandleReportRPC)
+	env.Cluster.SetVersionSource(s.versionState)
 	env.Syncer.SharedConfigWaiter = s
 	return s
 }

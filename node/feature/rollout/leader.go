@@ -35,11 +35,11 @@ func (s *Service) runLeaderLoop(ctx context.Context) {
 		case err != nil: // ignore the read error here; runReconcileLoop reports it
 			err = nil
 		case c.runningRollout() == nil:
-			if c.revision != cleanedRevision && s.Store.IsLeader() {
+			if c.revision != cleanedRevision && s.Store.IsRaftLeader() {
 				cleanedRevision = c.revision
 				err = deleteUnusedChunks(ctx, s.Store, c)
 			}
-		case !s.Store.IsLeader():
+		case !s.Store.IsRaftLeader():
 			step = ""
 			poll = time.After(pollInterval)
 		default:
