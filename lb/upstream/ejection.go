@@ -11,8 +11,8 @@ type EjectionConfig struct {
 	SlowStart         time.Duration // minimum slow start duration for a peer whose ejection has ended
 }
 
-// Ejection excludes an outlier address, and all primary peers that have it, from load balancing. Package node/feature/outlier
-// selects the outliers.
+// Ejection excludes an outlier address, and all primary peers that have it, from load balancing, unless no other peer
+// can take a request. Package node/feature/outlier selects the outliers.
 type Ejection struct {
 	Addr   string    `json:"addr"`
 	Reason string    `json:"reason"`
@@ -36,15 +36,16 @@ func (p *Peer) Ejection() *Ejection { return p.ejection }
 // applyEjections marks the outliers as ejected, considering only primary peers that are fully up. It runs on every
 // change of servers or states, so that MaxEjectedPercent also holds when the upstream shrinks.
 func (p *Pool) applyEjections() {
+	p.ejectedPeers = nil
 	if len(p.shared.ejections) == 0 {
 		return
 	}
 	up := 0
-	byAddr := map[string][]*Peer{}
+	byAddr := map[string][]int{}
 	for i := range p.primary.peers {
 		if peer := &p.primary.peers[i]; peer.admissionPolicy == admitAll {
 			up = up + 1
-			byAddr[peer.AddrText] = append(byAddr[peer.AddrText], peer)
+			byAddr[peer.AddrText] = append(byAddr[peer.AddrText], i)
 		}
 	}
 	allowed := up * p.ejection.MaxEjectedPercent / 100
@@ -53,21 +54,71 @@ func (p *Pool) applyEjections() {
 		if allowed < 0 {
 			return
 		}
-		for _, peer := range byAddr[e.Addr] {
+		for _, index := range byAddr[e.Addr] {
+			peer := &p.primary.peers[index]
 			peer.ejection = &p.shared.ejections[i]
 			peer.stateInputs.Ejected = true
 			peer.admissionPolicy = admitNone
 			peer.pickState.connLimit = 0
-			p.defaultTries--
+			p.ejectedPeers = append(p.ejectedPeers, index)
 		}
 	}
+}
+
+// chooseEjected returns the index of an ejected primary peer for a request that no other peer can take, or -1. The ejected peers
+// take turns, and a request goes through them once, starting with its sticky peer. The lock must be held.
+func (p *Pool) chooseEjected(a *PickArgs) int {
+	now := a.Now / int64(time.Second)
+	n := len(p.ejectedPeers)
+	if n == 0 || (p.HasQueue() && p.hasBusyPeer(a, now)) {
+		return -1
+	}
+	g := p.primary
+	if a.numEjectedPassed == 0 {
+		p.shared.nextEjected++
+		a.firstEjected = p.shared.nextEjected
+		if a.hasStickyServer() {
+			if sticky := slices.Index(p.ejectedPeers, g.stickyPeerIndex(a)); sticky >= 0 {
+				a.firstEjected = uint16(sticky)
+			}
+		}
+	}
+	for passed := int(a.numEjectedPassed); passed < n; passed++ {
+		i := p.ejectedPeers[(int(a.firstEjected)+passed)%n]
+		s := &g.pickStates[i]
+		tried := !a.usingBackups && a.triedPeers.has(i)
+		if !tried && s.hotState.activeConns < g.peers[i].maxConns && s.withinFailLimit(s.hotState, now) {
+			a.numEjectedPassed = uint16(passed + 1)
+			return i
+		}
+	}
+	return -1
+}
+
+// hasBusyPeer reports whether only max_conns keeps a working peer from taking the request, so that waiting in the queue is better
+// than an ejected peer. The lock must be held.
+func (p *Pool) hasBusyPeer(a *PickArgs, now int64) bool {
+	current := p.group(a.usingBackups)
+	for _, g := range p.groups() {
+		if a.usingBackups && g != current {
+			continue
+		}
+		for i := range g.peers {
+			s := &g.pickStates[i]
+			tried := g == current && a.triedPeers.has(i)
+			if !tried && g.peers[i].admissionPolicy == admitAll && s.withinFailLimit(s.hotState, now) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // AttemptCounts holds the attempt, error and latency counts of one upstream server, for outlier detection. It is part
 // of an RPC format (docs/internals/formats.md).
 type AttemptCounts struct {
 	Attempts uint64                         `json:"attempts"`
-	Errors   uint64                         `json:"errors"`  // 5xx responses and attempts without a response
+	Errors   uint64                         `json:"errors"`  // 5xx responses except 501, and attempts without a response
 	Latency  [len(latencyBounds) + 1]uint64 `json:"latency"` // histogram of response times; see LatencyBound for the buckets
 }
 
@@ -100,7 +151,7 @@ func (p *Pool) AttemptCountsByAddr(stream bool) map[string]AttemptCounts {
 			for _, list := range [][]statusCount{c.Responses.Few[:], c.Responses.More} {
 				for _, s := range list {
 					o.Attempts += s.N
-					if s.Status == 0 || s.Status >= 500 {
+					if s.Status == 0 || (s.Status >= 500 && s.Status != 501) { // any client can provoke a 501 with an unusual method
 						o.Errors += s.N
 					}
 				}

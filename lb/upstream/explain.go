@@ -26,6 +26,7 @@ const (
 	ReasonUnusedBackup                          // unused backup: a primary server was available
 	ReasonOtherLocality                         // a server in the node's own locality was preferred
 	ReasonNotPreferred                          // the balancing method preferred another peer
+	ReasonLastResort                            // picked although it is ejected
 )
 
 // String returns a description for operators.
@@ -34,6 +35,7 @@ func (r PickReason) String() string {
 		"picked", "picked: sticky session", "already tried", "down", "unhealthy", "checking: waiting for the first health check",
 		"ejected", "unavail: max_fails reached", "full: max_conns reached", "draining: accepts only sticky sessions",
 		"sticky session is on another server", "backup: not needed", "in another locality", "not chosen by the balancing method",
+		"picked: ejected, but no other server is available",
 	}
 	if int(r) < len(names) {
 		return names[r]
@@ -78,6 +80,9 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []PickCandidate, error) {
 	p.shared.mu.Unlock()
 	for i := range list {
 		c := &list[i]
+		if c.Reason == ReasonEjected && c.Peer == picked {
+			c.Reason = ReasonLastResort
+		}
 		if c.Reason != ReasonNotPreferred {
 			continue
 		}

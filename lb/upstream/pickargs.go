@@ -31,6 +31,8 @@ type PickArgs struct {
 	countedAsInflight        bool     // this attempt counts as in flight for least_time
 	peerHadFailures          bool     // the peer had failures when it was picked; see Pool.RecordAttemptAccepted
 	pickRetries              uint8    // how often a hash or random method has drawn an unusable peer for this request
+	firstEjected             uint16   // the position in Pool.ejectedPeers, modulo its length, that the request tries first
+	numEjectedPassed         uint16   // how many ejected peers the request has tried or skipped
 	rehashes                 uint32
 	hash                     uint32
 }

@@ -52,6 +52,7 @@ type Pool struct {
 	defaultTries int
 	queueConfig  QueueConfig
 	ejection     EjectionConfig
+	ejectedPeers []int // indexes of the ejected primary peers
 	locality     LocalityConfig
 	shared       *sharedPoolState
 	serverLines  []Server // the servers that the pool was built from
@@ -70,7 +71,8 @@ type sharedPoolState struct {
 	queue                waitQueue
 	stickyCounts         stickyCounts
 
-	ejections []Ejection // addresses excluded as outliers; guarded by Upstream.mu; replaced, never modified
+	ejections   []Ejection // addresses excluded as outliers; guarded by Upstream.mu; replaced, never modified
+	nextEjected uint16     // rotates the ejected peer that chooseEjected tries first
 
 	failureReports chan<- PeerID // reports peers with failed requests to the health checker; may be nil
 
@@ -146,7 +148,7 @@ func (p *Pool) find(peer *Peer) *Peer {
 }
 
 // DefaultTries returns the number of attempts a request gets if proxy_next_upstream_tries sets no limit: the number of
-// servers, including backups, not excluded by configuration, admin state or health.
+// servers, including backups and ejected ones, not excluded by configuration, admin state or health.
 func (p *Pool) DefaultTries() int { return p.defaultTries }
 
 // Peers returns the primary peers and then the backup peers, each in server line order. The caller owns the slice.
@@ -192,7 +194,11 @@ func (p *Pool) pick(a *PickArgs) *Peer {
 	}
 	g, i := p.choosePeer(a)
 	if i < 0 {
-		return nil
+		g = p.primary
+		i = p.chooseEjected(a)
+		if i < 0 {
+			return nil
+		}
 	}
 	peer := g.recordPick(a, i)
 	if a.hasStickyServer() {
@@ -282,10 +288,11 @@ func (g *peerGroup) recordPick(a *PickArgs, i int) *Peer {
 	if h.activeConns == 1 && peer.Retired() {
 		peer.poolState.numRemovedPeersInUse++
 	}
-	if peer.Backup && !a.usingBackups {
-		a.triedStickyBackupPlusOne = int32(i) + 1
-	} else {
+	switch {
+	case peer.Backup == a.usingBackups: // otherwise triedPeers refers to the other group
 		a.triedPeers.add(i)
+	case peer.Backup:
+		a.triedStickyBackupPlusOne = int32(i) + 1
 	}
 	return peer
 }

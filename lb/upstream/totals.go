@@ -5,6 +5,7 @@ import "time"
 // PoolTotals holds counters summed over all peers of a pool, for frequent polling.
 type PoolTotals struct {
 	Requests          uint64
+	InFlight          int
 	ResponsesByClass  [6]uint64 // responses by the first digit of their status
 	TimedResponses    uint64    // responses whose time was measured
 	TotalResponseTime time.Duration
@@ -17,6 +18,7 @@ func (p *Pool) Totals() (t PoolTotals) {
 	for _, peer := range p.Peers() {
 		c := &peer.record.counters
 		t.Requests += c.Requests
+		t.InFlight += int(peer.pickState.hotState.activeConns)
 		t.TotalResponseTime += c.Latency
 		for _, n := range c.Latencies {
 			t.TimedResponses += n
