@@ -12,7 +12,7 @@ func packageLayers() [][]string {
 	return [][]string{
 		{"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier"},
 		{
-			"internal/confine", "internal/durable", "internal/errno", "internal/proportion", "internal/runas", "internal/suggest",
+			"internal/confine", "internal/durable", "internal/errno", "internal/outcome", "internal/runas", "internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/yield",
 		},
 		{

@@ -12,6 +12,8 @@ import (
 // CompactSample; the tags name the same fields in the OpenAPI document.
 type Sample struct {
 	Errors uint64 `json:"errors"`
+	// Rejected counts the responses that blame the client, such as 404. Latency includes them.
+	Rejected uint64 `json:"rejected,omitempty"`
 	// Latency has only successful requests, so that an upstream that fails quickly does not look fast.
 	Latency stats.Histogram `json:"latency"`
 }
@@ -19,6 +21,7 @@ type Sample struct {
 // Add adds o to s.
 func (s *Sample) Add(o *Sample) {
 	s.Errors += o.Errors
+	s.Rejected += o.Rejected
 	s.Latency.Add(&o.Latency)
 }
 
@@ -32,6 +35,7 @@ func (s *Sample) Requests() uint64 { return s.Errors + s.Successes() }
 // those formats (docs/internals/formats.md).
 type CompactSample struct {
 	Errors    uint64                   `json:"errors"`
+	Rejected  uint64                   `json:"rejected,omitempty"`
 	Latency   [numLegacyBuckets]uint64 `json:"latency"`             // the only buckets that older versions read and write
 	Histogram []byte                   `json:"histogram,omitempty"` // the result of stats.Histogram.Encode
 }
@@ -55,7 +59,7 @@ func legacyUpperBound(i int) time.Duration {
 
 // Compact returns s in the form for storing and sending.
 func (s *Sample) Compact() CompactSample {
-	c := CompactSample{Errors: s.Errors, Histogram: s.Latency.Encode()}
+	c := CompactSample{Errors: s.Errors, Rejected: s.Rejected, Histogram: s.Latency.Encode()}
 	for i, n := range s.Latency {
 		if n > 0 {
 			c.Latency[legacyBucketOf(stats.BucketLatency(i))] += n
@@ -66,7 +70,7 @@ func (s *Sample) Compact() CompactSample {
 
 // Expand reverses Sample.Compact. The samples of an older version are placed in the middle of their buckets.
 func (c *CompactSample) Expand() Sample {
-	s := Sample{Errors: c.Errors}
+	s := Sample{Errors: c.Errors, Rejected: c.Rejected}
 	if s.Latency.Decode(c.Histogram) {
 		return s
 	}

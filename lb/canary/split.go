@@ -68,6 +68,7 @@ func (s *Split) Samples() (both [2]Sample) {
 	for side := range both {
 		c := &s.counters[side]
 		both[side].Errors = c.errors.Load()
+		both[side].Rejected = c.rejected.Load()
 		for i := range c.latency {
 			both[side].Latency[i] = c.latency[i].Load()
 		}
@@ -87,16 +88,18 @@ func (s *Split) Load(both *[2]CompactSample) {
 		c := &s.counters[side]
 		sample := both[side].Expand()
 		c.errors.Add(sample.Errors)
+		c.rejected.Add(sample.Rejected)
 		for i, n := range sample.Latency {
 			c.latency[i].Add(n)
 		}
 	}
 }
 
-// Counters is a Sample that requests update concurrently, with one atomic addition each.
+// Counters is a Sample that requests update concurrently. A successful one costs one atomic addition.
 type Counters struct {
-	errors  atomic.Uint64
-	latency [stats.NumBuckets]atomic.Uint64
+	errors   atomic.Uint64
+	rejected atomic.Uint64
+	latency  [stats.NumBuckets]atomic.Uint64
 }
 
 // Record counts a failed request as an error, and a successful one in the latency histogram.
@@ -106,4 +109,10 @@ func (c *Counters) Record(failed bool, latency time.Duration) {
 	} else {
 		c.latency[stats.BucketOf(latency)].Add(1)
 	}
+}
+
+// RecordRejection counts a request that the upstream has answered with a status that blames the client.
+func (c *Counters) RecordRejection(latency time.Duration) {
+	c.Record(false, latency)
+	c.rejected.Add(1)
 }

@@ -48,7 +48,8 @@ type Front struct {
 	mirrorBytesInFlight atomic.Int64 // estimated memory used by mirror subrequests in flight
 	requestCounters     [numCounterShards]requestCounters
 
-	TLS statuszone.TLSCounters // handshake statistics for all connections
+	TLS                statuszone.TLSCounters // handshake statistics for all connections
+	BrokenProxyHeaders atomic.Uint64          // connections that were closed because their PROXY header could not be read
 }
 
 // Options configures a Front.

@@ -159,6 +159,6 @@ func (m *http3Conn) handshakeFailed(err error) {
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 		err = wire.ErrTimeout
 	}
-	site.CountHandshake(err, nil, m.countTLSHandshake)
+	m.countFailedHandshake(err)
 	m.logHandshakeError(err)
 }

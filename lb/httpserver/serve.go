@@ -62,19 +62,20 @@ func (c *conn) readProxyHeaderAndHandshake() bool {
 	c.SetWriteTimeout(c.listenAddress.DefaultServer.DefaultLocation.Conf.SendTimeout)
 	if proxied {
 		if err := c.ReadProxyHeader(c.listenAddress.DefaultServer.Conf.ClientHeaderTimeout, c.attachCurrentConfig); err != nil {
+			c.front.BrokenProxyHeaders.Add(1)
 			c.logProxyHeaderError(err)
 			c.close(nil)
 			return false
 		}
 	}
 	if secure {
-		err := c.handshake()
-		site.CountHandshake(err, c.ConnInfo.TLS, c.countTLSHandshake)
-		if err != nil {
+		if err := c.handshake(); err != nil {
+			c.countFailedHandshake(err)
 			c.logHandshakeError(err)
 			c.close(nil)
 			return false
 		}
+		site.CountHandshake(nil, c.ConnInfo.TLS, c.countTLSHandshake)
 	}
 	return true
 }

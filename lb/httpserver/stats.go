@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/lb/site"
+	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
 )
 
@@ -123,9 +125,29 @@ func (x *exchange) recordStats() {
 	}
 	if !x.loc.IsMonitoringEndpoint { // do not count requests to weir's monitoring endpoints; a failed readiness probe is not a client error
 		x.r.RecordStats(x.statsSeries, elapsed, latency)
+		if x.r.Response.Status >= 400 || x.r.Response.Aborted {
+			x.recordFailure()
+		}
 	}
 	if t := x.gen.Tracer; t != nil {
 		t.Ended(&x.r, x.statsSeries, elapsed)
+	}
+}
+
+// recordFailure counts a request that was not served.
+func (x *exchange) recordFailure() {
+	failure := stats.Rejected
+	if !x.requestMalformed && x.r.IsServerError(x.r.Response.Status) {
+		failure = stats.ServerError
+	}
+	x.statsSeries.RecordFailure(failure)
+}
+
+// countFailedHandshake counts a TLS or QUIC handshake that failed with err.
+func (c *conn) countFailedHandshake(err error) {
+	site.CountHandshake(err, nil, c.countTLSHandshake)
+	if c.sniServer != nil && site.LacksCertificate(c.sniServer.Conf, err) {
+		c.countTLSHandshake(statuszone.NoServerCert)
 	}
 }
 

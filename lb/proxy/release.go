@@ -85,8 +85,10 @@ func (x *upstreamFetch) canarySideOfStickySession() (side canary.Side, found boo
 // with err. If the client gave up, its waiting time counts as the latency, so that a hanging upstream is detected.
 func (x *upstreamFetch) recordCanaryResult(c *canary.Counters, start int64, err error) {
 	switch {
-	case err == nil:
-		c.Record(x.statusLine.Status >= 500, time.Duration(x.Now-start))
+	case err == nil && x.statusLine.Status < 400:
+		c.Record(false, time.Duration(x.Now-start))
+	case err == nil && !x.r.IsServerError(x.statusLine.Status):
+		c.RecordRejection(time.Duration(x.Now - start))
 	case errors.Is(err, upstream.ErrClientGone), err == connpool.ErrAttemptsExhausted && x.lastFailure.causedByClient:
 		c.Record(false, time.Duration(wire.Now()-start))
 	default:

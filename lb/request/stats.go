@@ -22,6 +22,15 @@ func (r *Request) RecordStats(s *stats.Series, elapsed, latency time.Duration) {
 	})
 }
 
+// IsServerError reports whether status, as the response to this request, is the server's fault. Any client can provoke a
+// 501 with an unusual method, so that counts only for the methods that every server must implement (RFC 9110, 9.1).
+func (r *Request) IsServerError(status int) bool {
+	if status == 501 {
+		return r.MethodID == MethodGet || r.MethodID == MethodHead
+	}
+	return status >= 500
+}
+
 // BytesReceived returns the number of bytes read from the client ($request_length).
 func (r *Request) BytesReceived() int64 {
 	return r.HeaderLength + r.Body.BytesReceived + r.Body.ChunkFramingBytes

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/tlsconfig"
@@ -19,6 +20,13 @@ func CountHandshake(err error, state client.TLSInfo, count func(statuszone.Hands
 			count(o)
 		}
 	}
+}
+
+// LacksCertificate reports whether a handshake failed with err because the server's configuration names a certificate that does
+// not exist. A certificate that ACME has yet to issue is not a fault of the configuration.
+func LacksCertificate(server *config.Server, err error) bool {
+	_, missing := errors.AsType[tlsconfig.MissingCertificateError](err)
+	return missing && server.ACMECertificateID == ""
 }
 
 // handshakeOutcome classifies a handshake result. crypto/tls has no typed errors for this, so it matches on the

@@ -91,6 +91,8 @@ type counterShard struct {
 	mu          sync.Mutex
 	seriesCache [len(Kinds) * cacheSlotsPerKind]seriesCacheSlot
 	topKTables  [numTopKTables]topKTable
+
+	httpFailures, streamFailures [numFailures]uint64
 }
 
 type seriesCacheSlot struct {

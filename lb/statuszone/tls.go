@@ -25,7 +25,9 @@ const (
 	ExpiredCert
 	RevokedCert
 	OtherCertError
-	numOutcomes // binary upgrades transfer the counters by outcome number, so add new outcomes just above this line
+
+	NoServerCert // the server had no certificate; counted in addition to OtherFailure
+	numOutcomes  // binary upgrades transfer the counters by outcome number, so add new outcomes just above this line
 )
 
 // RecordOutcome records a handshake outcome.

@@ -56,6 +56,7 @@ func (c *conn) run() {
 		return
 	}
 	if status := c.handshake(); status != 0 {
+		c.handshakeFailed = true
 		c.finish(status)
 		return
 	}
@@ -163,6 +164,9 @@ func (c *conn) handshake() (status int) {
 	})
 	if err != nil || !plain {
 		site.CountHandshake(err, c.ConnInfo.TLS, c.countTLSHandshake)
+	}
+	if err != nil && site.LacksCertificate(c.server.Conf, err) {
+		c.countTLSHandshake(statuszone.NoServerCert)
 	}
 	switch {
 	case plain:

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
@@ -31,6 +32,7 @@ type session struct {
 	bindAddr            netip.AddrPort // the local address from proxy_bind, as evaluated for the first attempt
 	mustReleasePeer     bool           // an upstream peer was picked and must be released when the session ends
 	countedInStatusZone bool           // the session is counted as active in its server's status zone
+	handshakeFailed     bool           // the TLS handshake or the verification of the client's certificate failed
 }
 
 func (x *session) reset(s *Streams, site *Site, address *Address, socket *listen.Socket) {
@@ -40,6 +42,7 @@ func (x *session) reset(s *Streams, site *Site, address *Address, socket *listen
 	x.server = address.DefaultServer
 	x.mustReleasePeer = false
 	x.countedInStatusZone = false
+	x.handshakeFailed = false
 	x.sni = ""
 	x.preread = nil
 	x.route = sessionRoute{listenSocket: socket, validatedAgainstSite: site}
@@ -101,10 +104,25 @@ func (x *session) recordStatsAndLog(status int) {
 	}
 	if r.Explanation == nil {
 		r.RecordStats(x.server.DefaultLocation.Stats, time.Since(r.Start), x.connectTime())
+		if status != 200 || r.Response.BytesSent == 0 {
+			x.countIfFailed(status)
+		}
 	}
 	r.ReleaseLimitConnSlots() // release the limit_conn slots before the access log entry is written
 	x.server.DefaultLocation.AccessLog.Write(r)
 	x.release()
+}
+
+// countIfFailed counts a session that has an error status or got no response. A failed handshake has status 500 even if the
+// client sent garbage; the handshake counters tell whose fault it was.
+func (x *session) countIfFailed(status int) {
+	series := x.server.DefaultLocation.Stats
+	switch {
+	case status >= 500 && !x.handshakeFailed:
+		series.RecordFailure(stats.ServerError)
+	case status != 200 || !x.r.IsUDPSession: // many UDP protocols have no responses
+		series.RecordFailure(stats.Rejected)
+	}
 }
 
 // connectTime returns the time that it took to connect to a peer, including failed attempts, or -1 without attempts.

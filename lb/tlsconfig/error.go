@@ -43,3 +43,7 @@ func (e *FileError) Error() string { return e.Err.Error() }
 
 // Unwrap returns the underlying error.
 func (e *FileError) Unwrap() error { return e.Err }
+
+// MissingCertificateError fails the handshakes of a server whose managed certificate is not installed. It is not used for a
+// name with variables, which the client may have chosen.
+type MissingCertificateError struct{ error }

@@ -149,7 +149,7 @@ func (s *certificateSet) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certif
 		if len(previous) > 0 {
 			return selectCertificate(sortByPreference(previous), hello), nil
 		}
-		return nil, notYetIssuedError(strings.TrimPrefix(s.slots[0].name, config.ManagedCertPrefix))
+		return nil, MissingCertificateError{notYetIssuedError(strings.TrimPrefix(s.slots[0].name, config.ManagedCertPrefix))}
 	}
 	c := selectCertificate(snap.preferred, hello)
 	if len(snap.preferred) < len(s.slots) {

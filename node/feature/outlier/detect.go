@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/proportion"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -87,7 +87,7 @@ func (w slidingWindow) outliers(conf *config.OutlierDetection) (list []outlier) 
 			all.Add(&o)
 		}
 		for addr, own := range sum {
-			if score, reason := compareWithOtherServers(&own, subtractCounts(all, &own), conf); score >= minZScore && !found[addr] {
+			if score, reason := compareWithOtherServers(&own, subtractCounts(all, &own), conf); reason != "" && !found[addr] {
 				list = append(list, outlier{addr, fmt.Sprintf("%s, measured over the last %d s", reason, i+1), score})
 				found[addr] = true
 			}
@@ -112,31 +112,35 @@ const (
 	minOutlierLatency = 25 * time.Millisecond
 )
 
-// compareWithOtherServers returns by how many standard deviations a server is worse than the others. If that reaches minZScore, reason
-// describes the difference.
+// compareWithOtherServers returns by how many standard deviations a server is worse than the others, and how. The reason is
+// empty unless the server is an outlier.
 func compareWithOtherServers(own, others *upstream.AttemptCounts, conf *config.OutlierDetection) (score float64, reason string) {
-	if min(own.Attempts, others.Attempts) < uint64(conf.MinRequests) {
-		return 0, ""
+	byErrors := outcome.Criteria{
+		Format:      "error rate %v on this server, compared with %v on the other servers",
+		MinRatio:    minErrorRateRatio,
+		MinIncrease: float64(conf.ErrorMargin) / 100,
+		MinZScore:   minZScore,
+		MinTrials:   uint64(conf.MinRequests),
 	}
-	ours := errorRate(own)
-	theirs := errorRate(others)
-	if conf.ErrorMargin > 0 && ours.Rate() >= max(minErrorRateRatio*theirs.Rate(), theirs.Rate()+float64(conf.ErrorMargin)/100) {
-		score = proportion.ZScore(ours, theirs)
-		if score >= minZScore {
-			return score, fmt.Sprintf("error rate %v on this server, compared with %v on the other servers", ours, theirs)
-		}
+	result := byErrors.Compare(errorRate(own), errorRate(others))
+	if result.Verdict == outcome.Worse && conf.ErrorMargin > 0 {
+		return result.ZScore, result.Reason()
 	}
-	if conf.LatencyRatio == 0 {
+	if result.Verdict == outcome.TooLittleData || conf.LatencyRatio == 0 {
 		return 0, ""
 	}
 	tolerated := max(medianLatency(others)*time.Duration(conf.LatencyRatio), minOutlierLatency)
 	for bucket := range len(own.Latency) - 1 {
 		if bound := upstream.LatencyBound(bucket); bound >= tolerated {
-			ours = fractionSlowerThan(own, bucket)
-			theirs = fractionSlowerThan(others, bucket)
-			score = proportion.ZScore(ours, theirs)
-			if score >= minZScore && ours.Rate() > 0.5 {
-				return score, fmt.Sprintf("latency above %v for %v of this server's responses, compared with %v on the other servers", bound, ours, theirs)
+			slow := fractionSlowerThan(own, bucket)
+			byLatency := outcome.Criteria{
+				Format:    "%v of this server's responses, compared with %v on the other servers",
+				MinHits:   slow.Trials/2 + 1, // its median is too slow
+				MinZScore: minZScore,
+			}
+			result = byLatency.Compare(slow, fractionSlowerThan(others, bucket))
+			if result.Verdict == outcome.Worse {
+				return result.ZScore, fmt.Sprintf("latency above %v for %s", bound, result.Reason())
 			}
 			break
 		}
@@ -144,13 +148,13 @@ func compareWithOtherServers(own, others *upstream.AttemptCounts, conf *config.O
 	return 0, ""
 }
 
-func errorRate(o *upstream.AttemptCounts) proportion.Sample {
+func errorRate(o *upstream.AttemptCounts) outcome.Proportion {
 	// Cap errors at attempts: a stream session's failure may be counted in a later second than its attempt.
-	return proportion.Sample{Hits: min(o.Errors, o.Attempts), Trials: o.Attempts}
+	return outcome.Proportion{Hits: min(o.Errors, o.Attempts), Trials: o.Attempts}
 }
 
 // fractionSlowerThan returns the share of responses in the latency histogram buckets above the given one.
-func fractionSlowerThan(o *upstream.AttemptCounts, bucket int) (share proportion.Sample) {
+func fractionSlowerThan(o *upstream.AttemptCounts, bucket int) (share outcome.Proportion) {
 	for i, n := range o.Latency {
 		share.Trials += n
 		if i > bucket {

@@ -19,6 +19,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -154,18 +155,18 @@ func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample) (wait
 	percent := r.Steps[r.Step-1]
 	left := r.StepStarted.Add(r.stepDuration()).Sub(now)
 	stable := r.stableOrBaselineSample(&samples[canary.Stable])
-	outcome, reason := evaluate(stable, &samples[canary.Canary], comparisonCriteria{
+	verdict, reason := evaluate(stable, &samples[canary.Canary], comparisonCriteria{
 		minRequests: r.MinRequests, toleratedLatencyRatio: r.LatencyRatio,
-		stableGetsNoNewClients: percent == 100, canaryWarmingUp: left > r.stepDuration()/2,
+		percent: percent, stableIsBaseline: stable == r.Baseline, canaryWarmingUp: left > r.stepDuration()/2,
 	})
 	rec := LogEntry{Time: now, Sides: r.comparisonStats(samples)}
 	switch {
-	case outcome == canaryFailed:
+	case verdict == outcome.Worse:
 		rec.Text = fmt.Sprintf("rolled back at %d%%: %s", percent, reason)
 		r.recordStateChange(RolledBack, rec)
 	case r.State == Paused:
 		return `paused until "weir release resume"`
-	case outcome == canaryUndecided:
+	case verdict == outcome.TooLittleData:
 		return reason
 	case left > 0:
 		return fmt.Sprintf("the current release step ends in %s", (left + time.Second - 1).Truncate(time.Second))

@@ -58,7 +58,7 @@ func TestDecide(t *testing.T) {
 			want: "advanced from 5% to 25%: 5xx rate 0.0% (0 of 1000) on the canary, compared with 0.0% (0 of 1000) " +
 				"on the stable upstream; p95 latency 20.3 ms on the canary, compared with 20.3 ms on the stable upstream",
 		},
-		{stable: good, candidate: sample(99, 99, 0), elapsed: over, want: "waiting for requests: the canary has received 99 of the 100 needed"},
+		{stable: good, candidate: sample(99, 9, 0), elapsed: over, want: "waiting for requests: the canary has received 99 of the 100 needed"},
 		{stable: none, candidate: good, elapsed: over, want: "waiting for requests: the stable upstream has received 0 of the 100 needed"},
 		{
 			stable:    good,
@@ -226,4 +226,27 @@ func FuzzDocument(f *testing.F) {
 			r.status()
 		}
 	})
+}
+
+func TestClearFailureStopsReleaseEarly(t *testing.T) {
+	t.Parallel()
+	rejecting := func(requests, rejected uint64) canary.Sample {
+		s := sample(requests, 0, 0)
+		s.Rejected = rejected
+		return s
+	}
+	for name, c := range map[string]struct {
+		candidate canary.Sample
+		want      string
+	}{
+		"errors":    {sample(98, 25, 0), "rolled back at 5%: 5xx rate 25.5% (25 of 98) on the canary"},
+		"all 404":   {rejecting(230, 230), "rolled back at 5%: 4xx rate 100.0% (230 of 230) on the canary"},
+		"a scanner": {rejecting(900, 670), "started"},
+	} {
+		_, r := newRelease(t, Spec{MinRequests: 1000})
+		r.decideNextStep(time.Time{}, &[2]canary.Sample{sample(4452, 0, 0), c.candidate})
+		if got := r.LastLogEntry().Text; !strings.HasPrefix(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
 }
