@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -31,8 +32,10 @@ type Options struct {
 	Store    *store.Store
 	Balancer *lb.Balancer
 	Log      *errorlog.Logger
-	// CollectReports calls Detector.Report on every reachable node and returns the results.
+	// CollectReports calls Detector.Report on every node that has the cluster's current state, and returns the results.
 	CollectReports func(context.Context) []Report
+	// RunsCommittedConfig reports whether an upstream that this node lacks was deleted.
+	RunsCommittedConfig func() bool
 }
 
 // Detector runs outlier detection on one node. Its methods are safe for concurrent use.
@@ -74,17 +77,16 @@ func (d *Detector) ConfigChanged() {
 }
 
 // Run applies the stored server ejections and, on the leader, decides on new ones, until ctx is done. It sets no timer
-// while no upstream has outlier detection. In an upgrade it must start after this process has taken over, or the
-// counters inherited from the old process would be reported as new attempts.
+// while no upstream has outlier detection or stored ejections. In an upgrade it must start after this process has taken over, or
+// the counters inherited from the old process would be reported as new attempts.
 func (d *Detector) Run(ctx context.Context) {
 	d.mu.Lock()
 	d.running = true
 	d.mu.Unlock()
 	var due <-chan time.Time
 	for {
-		var changed <-chan struct{}
-		if len(d.monitoredUpstreams()) > 0 {
-			changed = d.opts.Store.Changed()
+		changed := d.opts.Store.Changed()
+		if len(d.monitoredUpstreams()) > 0 || len(d.opts.Store.List(keyPrefix)) > 0 {
 			if due == nil {
 				due = time.After(time.Second)
 			}
@@ -97,6 +99,7 @@ func (d *Detector) Run(ctx context.Context) {
 		case <-changed:
 		case <-due:
 			due = nil
+			d.deleteUnusedEjections(ctx)
 			d.detect(ctx, time.Now().UTC().Truncate(time.Millisecond))
 		}
 	}
@@ -119,6 +122,17 @@ func (d *Detector) upOrEjectedAddrs(key config.UpstreamKey) map[string]bool {
 	return addrs
 }
 
+// omitUnrecovered removes from usable the servers without an ejection record that max_fails has disabled and that have not answered
+// since. Otherwise an ejection that was lifted for lack of other servers would return whenever fail_timeout ends.
+func (d *Detector) omitUnrecovered(key config.UpstreamKey, doc *ejectionDocument, usable map[string]bool) {
+	for _, p := range d.opts.Balancer.PeersOf(key) {
+		hasRecord := func(r ejectionRecord) bool { return r.Addr == p.AddrText }
+		if !p.Backup && p.IsDisabledByMaxFails() && !slices.ContainsFunc(doc.Records, hasRecord) {
+			delete(usable, p.AddrText)
+		}
+	}
+}
+
 // applyEjections passes the ejections that are active at time now to the balancer, and logs what has changed.
 func (d *Detector) applyEjections(now time.Time) {
 	d.mu.Lock()
@@ -129,7 +143,9 @@ func (d *Detector) applyEjections(now time.Time) {
 		doc, _, err := storedEjections(key).Read(d.opts.Store)
 		d.logOnce("read", key, err)
 		if err == nil && len(doc.Records) > 0 {
-			applied[key], _ = doc.activeEjections(now, &conf.Outlier, d.upOrEjectedAddrs(key))
+			usable := d.upOrEjectedAddrs(key)
+			d.omitUnrecovered(key, &doc, usable)
+			applied[key], _ = doc.activeEjections(now, &conf.Outlier, usable)
 		}
 		if u := d.opts.Balancer.Upstream(key); u != nil {
 			u.SetEjections(applied[key])
@@ -218,6 +234,22 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 		d.windows[key] = w
 		if doc.ejectOutliers(now, &conf.Outlier, usable, w.outliers(&conf.Outlier)) {
 			d.writeEjections(ctx, key, &doc, revision)
+		}
+	}
+}
+
+// deleteUnusedEjections makes the leader delete the stored ejections of upstreams that were deleted or no longer have outlier detection.
+func (d *Detector) deleteUnusedEjections(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	monitored := map[config.UpstreamKey]bool{}
+	for _, conf := range d.monitoredUpstreams() {
+		monitored[conf.Key()] = true
+	}
+	for _, entry := range d.opts.Store.List(keyPrefix) {
+		key := config.UpstreamKey(strings.TrimPrefix(entry.Key, keyPrefix))
+		if !monitored[key] && d.opts.Store.IsLeader() && d.opts.RunsCommittedConfig() {
+			d.writeEjections(ctx, key, &ejectionDocument{}, entry.Revision)
 		}
 	}
 }

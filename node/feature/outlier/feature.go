@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // Feature is the admin.Feature of outlier detection. It has no routes: ejections appear as states of servers.
@@ -22,9 +23,11 @@ func NewFeature(env *admin.Env) *Feature {
 		Balancer: env.Balancer,
 		Log:      env.Log,
 		CollectReports: func(ctx context.Context) []Report {
-			reports, _ := query.All(ctx, env.Nodes(), admin.None{})
+			nodes, _ := env.NodesWith(capability.Current)
+			reports, _ := query.All(ctx, nodes, admin.None{})
 			return reports
 		},
+		RunsCommittedConfig: env.Cluster.RunsCommittedConfig,
 	})
 	return f
 }

@@ -217,3 +217,43 @@ func FuzzDocument(f *testing.F) {
 		}
 	})
 }
+
+func TestEjectionsOfDeletedUpstreamsAreDeleted(t *testing.T) {
+	t.Parallel()
+	b := lbtest.Start(t, "http { upstream app { outlier_detection; server 127.0.0.1:1; } upstream off { server 127.0.0.1:1; } }")
+	s := storetest.NewLog(t).NewNode(nil)
+	for _, key := range []config.UpstreamKey{"app", "off", "deleted"} {
+		if _, err := s.Write(t.Context(), storedEjections(key).Put(&ejectionDocument{Records: []ejectionRecord{{}}})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	committed := false
+	d := NewDetector(Options{Store: s, Balancer: b.Balancer, RunsCommittedConfig: func() bool { return committed }})
+	d.deleteUnusedEjections(t.Context())
+	if list := s.List(keyPrefix); len(list) != 3 {
+		t.Errorf("a node without the committed configuration left only %v", list)
+	}
+	committed = true
+	d.deleteUnusedEjections(t.Context())
+	if list := s.List(keyPrefix); len(list) != 1 || list[0].Key != "outlier/app" {
+		t.Errorf("stored: %v", list)
+	}
+}
+
+func TestEjectionStaysLiftedUntilAnotherServerAnswers(t *testing.T) {
+	t.Parallel()
+	addr := lbtest.StartBackend(t, func(c *lbtest.Call) { c.Respond(200, "") }).Addr()
+	b := lbtest.Start(t, "http { upstream app { outlier_detection; server unix:/nonexistent/app.sock fail_timeout=0; server "+addr+
+		"; } server { listen 127.0.0.1:8080; location / { proxy_pass http://app; } } }")
+	s := storetest.NewLog(t).NewNode(nil)
+	doc := &ejectionDocument{Records: []ejectionRecord{{upstream.Ejection{Addr: addr}, time.Now().Add(time.Hour)}}}
+	if _, err := s.Write(t.Context(), storedEjections("app").Put(doc)); err != nil {
+		t.Fatal(err)
+	}
+	b.Get("127.0.0.1:8080", "/")
+	lbtest.Await(t, func() bool { return len(b.UnavailablePeers("app")) == 0 }, func() string { return "fail_timeout has not ended" })
+	NewDetector(Options{Store: s, Balancer: b.Balancer}).applyEjections(time.Now())
+	if list := b.UnavailablePeers("app"); len(list) != 0 {
+		t.Errorf("the only working server is %s", list[0].State)
+	}
+}
