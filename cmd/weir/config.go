@@ -19,8 +19,9 @@ import (
 )
 
 func configSubcommands() []subcommand {
+	applyOptions := []string{"--now", "--watch", "--dry-run", "--skip-impaired", "--request", "--reason"}
 	return []subcommand{
-		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, []string{"--now", "--watch", "--dry-run", "--request", "--reason"}, applyConfig},
+		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, applyOptions, applyConfig},
 		{"status", "", "Show the current version, the latest rollout and the state of each node", 0, 0, optionsForReadCommands(), showConfigStatus},
 		{"show", "[VERSION]", "Print the files of a version", 0, 1, optionsForReadCommands(), showConfig},
 		{"diff", "[PATH | [FROM] VERSION]", "Show what a file would change, or what a version changed", 0, 2, nil, diffConfig},
@@ -72,7 +73,12 @@ func applyConfig(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	e.client.Reason = e.opts.changeReason
-	result, err := rollout.ApplyEndpoint.Send(ctx, e.client, nil, rollout.ApplyRequest{Bundle: *b, WatchMS: new(watch.Milliseconds()), DryRun: e.opts.dryRun})
+	result, err := rollout.ApplyEndpoint.Send(ctx, e.client, nil, rollout.ApplyRequest{
+		Bundle:       *b,
+		WatchMS:      new(watch.Milliseconds()),
+		DryRun:       e.opts.dryRun,
+		SkipImpaired: e.opts.skipImpaired,
+	})
 	if err != nil {
 		return err
 	}
@@ -90,7 +96,12 @@ func rollbackConfig(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	return followRollout(ctx, e, result, result.Rollout != nil && result.Rollout.ID != e.client.RequestID)
+	r := result.Rollout
+	startedByOther := r != nil && r.ID != e.client.RequestID
+	if startedByOther && (r.Rollback || r.Phase.IsFinal()) && r.Version != 0 && !e.opts.printsJSON() {
+		fmt.Fprintln(e.out, `another command has already asked for this rollback; to go further back, run "weir config rollback VERSION"`)
+	}
+	return followRollout(ctx, e, result, startedByOther && !r.Rollback)
 }
 
 // parseConfigVersionArgs parses args as configuration version numbers. The result starts with two zeros, so that callers can
@@ -120,7 +131,9 @@ func followRollout(ctx context.Context, e *commandInvocation, result rollout.Res
 	}
 	r := result.Rollout
 	if r == nil {
-		return e.printResult(result, func(w io.Writer) { fmt.Fprintf(w, "no changes: version %d is current\n", result.Diff.To) })
+		return e.printResult(result, func(w io.Writer) {
+			writePrefixedLines(w, "", fmt.Sprintf("no changes: version %d is current%s", result.Diff.To, exceptNodes("on", result.Unconfirmed)))
+		})
 	}
 	writeDiff(progress, result.Diff)
 	for shown := (rollout.Rollout{}); ; {
@@ -135,13 +148,14 @@ func followRollout(ctx context.Context, e *commandInvocation, result rollout.Res
 		}
 	}
 	result.Diff.To = r.Version
+	succeeded := aborted || r.Phase == rollout.Done || r.Phase == rollout.DryRunPassed
 	err := e.printResult(result, func(w io.Writer) {
-		writeNodeErrors(w, r.Errors, !aborted)
-		if aborted || r.Phase == rollout.Done || r.Phase == rollout.DryRunPassed {
+		writeNodeErrors(w, r.Errors, !succeeded)
+		if succeeded {
 			writePrefixedLines(w, "", describeRollout(r))
 		}
 	})
-	if err != nil || aborted || r.Phase == rollout.Done || r.Phase == rollout.DryRunPassed {
+	if err != nil || succeeded {
 		return err
 	}
 	return &admin.Error{
@@ -180,7 +194,7 @@ func writeNodeErrors(w io.Writer, messages []rollout.NodeMessage, firstIsInResul
 
 // describeRolloutFailure returns why a rollout failed, with the first error, so that stderr alone names node, file and line.
 func describeRolloutFailure(r *rollout.Rollout) string {
-	if len(r.Errors) == 0 {
+	if len(r.Errors) == 0 || r.Failure == "" {
 		return describeRollout(r)
 	}
 	first, _, _ := strings.Cut(r.Errors[0].Text, "\n")
@@ -196,6 +210,8 @@ func awaitNextRolloutPhase(ctx context.Context, e *commandInvocation, r *rollout
 		switch {
 		case ctx.Err() != nil:
 			return errors.New("the rollout is not advancing, probably because the cluster has no quorum")
+		case admin.CodeOf(err) == admin.NoQuorum && retried:
+			return err
 		case err != nil && retried:
 			return fmt.Errorf("lost the connection to this node (%w)", err)
 		case err == nil && next.Phase != r.Phase:
@@ -212,7 +228,7 @@ func writeRolloutProgress(w io.Writer, shown, r *rollout.Rollout) {
 		writePrefixedLines(w, "warning: ", text)
 	}
 	if len(r.Skipped) > len(shown.Skipped) {
-		writePrefixedLines(w, "warning: ", "not validated on "+strings.Join(r.Skipped, ", ")+"; an unreachable node loads the current version when it returns")
+		writePrefixedLines(w, "warning: ", "not validated on "+strings.Join(r.Skipped, ", ")+"; a node loads the current version when it recovers")
 	}
 	if r.Note != shown.Note {
 		writePrefixedLines(w, "", r.Note)
@@ -232,23 +248,39 @@ func describeRollout(r *rollout.Rollout) string {
 	case rollout.StoringFiles:
 		return "storing the files"
 	case rollout.Validating:
-		return "validating on all nodes"
+		return "validating on the nodes"
 	case rollout.WatchingCanary:
 		return fmt.Sprintf("activating version %d on node %s and watching it for %s", r.Version, r.Canary, time.Duration(r.WatchMS)*time.Millisecond)
 	case rollout.Activating:
+		if len(r.Unconfirmed) > 0 || len(r.Skipped) > 0 {
+			return fmt.Sprintf("activating version %d%s", r.Version, exceptNodes("on", r.Unconfirmed))
+		}
 		return fmt.Sprintf("activating version %d on all nodes", r.Version)
 	case rollout.RollingBack:
 		return fmt.Sprintf("rolling the nodes back to %s", previous)
 	case rollout.Done:
-		return fmt.Sprintf("version %d is active", r.Version)
+		return fmt.Sprintf("version %d is active%s", r.Version, exceptNodes("on", r.Unconfirmed))
 	case rollout.DryRunPassed:
-		return "the configuration is valid; nothing was changed (dry run)"
+		return "the configuration is valid" + exceptNodes("perhaps on", r.Unconfirmed) + "; nothing was changed (dry run)"
 	case rollout.FailedBeforeActivation:
 		return "nothing was changed: " + r.Failure
 	case rollout.RolledBack:
-		return fmt.Sprintf("version %d was rolled back, and the nodes run %s: %s", r.Version, previous, r.Failure)
+		return fmt.Sprintf("version %d was rolled back, and the nodes run %s%s: %s",
+			r.Version, previous, exceptNodes("perhaps", r.Unconfirmed), r.Failure)
 	}
 	return string(r.Phase)
+}
+
+// exceptNodes returns a clause such as ", except on node b, which is unreachable", or "" if there are no nodes.
+func exceptNodes(qualifier string, nodes []rollout.NodeMessage) string {
+	var list []string
+	for _, n := range nodes {
+		list = append(list, fmt.Sprintf("node %s, which %s", n.Node, n.Text))
+	}
+	if list == nil {
+		return ""
+	}
+	return ", except " + qualifier + " " + strings.Join(list, ", and ")
 }
 
 // writePrefixedLines prints each line of text with a prefix. It escapes unprintable characters other than tabs and line endings.
@@ -354,6 +386,9 @@ func showConfigStatus(ctx context.Context, e *commandInvocation) error {
 	}
 	versionText := func(n int) string { return cmp.Or(strings.TrimPrefix(strconv.Itoa(n), "0"), "none") }
 	return e.printResult(status, func(w io.Writer) {
+		if status.Stale {
+			fmt.Fprintln(w, "warning: this node does not follow the Raft log, so the following may be outdated; ask another node")
+		}
 		fmt.Fprintln(w, "current version:", versionText(status.Current))
 		if r := status.Rollout; r != nil {
 			writePrefixedLines(w, "", fmt.Sprintf("latest rollout: by %s at %s: %s\n%s",

@@ -46,6 +46,7 @@ type commandOptions struct {
 	force                    bool
 	checkBackupOnly          bool
 	skipRolloutWatch, dryRun bool
+	skipImpaired             bool
 	requestID                string
 	changeReason             string
 	clusterID                string // cluster ID that the user passes to confirm an irreversible command
@@ -204,6 +205,7 @@ func (o *commandOptions) targets() map[string]any {
 		"--ttl":           &o.keyvalTTL,
 		"--now":           &o.skipRolloutWatch,
 		"--dry-run":       &o.dryRun,
+		"--skip-impaired": &o.skipImpaired,
 		"--offline":       &o.offline,
 		"-H":              &o.requestHeaders,
 		"-a":              &o.clientIP,

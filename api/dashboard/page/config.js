@@ -15,10 +15,11 @@ import { poll } from './poll.js';
 
 /** states has the icon and label of each rollout phase, node state and version state. @type {Record<string, [Severity, string]>} */
 const states = {
-  storing: ['wait', 'Storing'], validating: ['wait', 'Validating'], watching: ['wait', 'Watching the canary node'], activating: ['wait', 'Activating on all nodes'],
+  storing: ['wait', 'Storing'], validating: ['wait', 'Validating'], watching: ['wait', 'Watching the canary node'], activating: ['wait', 'Activating'],
   rolling_back: ['warn', 'Rolling back'], done: ['good', 'Complete'], validated: ['info', 'Validated (dry run)'], refused: ['bad', 'Refused'],
   current: ['good', 'Current'], canary: ['wait', 'Canary'], updating: ['wait', 'Updating'], failed: ['bad', 'Failed'], own_file: ['off', 'Uses its own file'],
   unreachable: ['bad', 'Unreachable'], superseded: ['off', 'Superseded'], rolling_out: ['wait', 'Rolling out'], rolled_back: ['warn', 'Rolled back'],
+  out_of_sync: ['bad', 'Out of sync'],
 };
 
 /** @param {string} state @param {Child[]} details */
@@ -77,6 +78,7 @@ const rolloutPanel = (r) => panel('rollout', 'Latest rollout', null, properties(
   ['Version', r.version],
   ['Started', `${timestamp(r.started)} by ${r.actor}`],
   ['Canary node', r.canary && `${r.canary}, watched for ${duration(r.watch_ms ?? 0)}`],
+  ['Not confirmed', r.unconfirmed?.map((n) => `${n.node} ${n.text}`).join('; ')],
   ['Reason', r.reason],
 ]), (r.errors ?? []).map((e) => h('p', { class: 'note' }, icon('bad'), h('span', { class: 'clipped', title: e.text }, h('b', null, e.node), `: ${e.text}`))));
 

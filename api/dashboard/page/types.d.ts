@@ -99,7 +99,7 @@ export interface KeyvalPage { matched: number; entries: KeyvalEntry[] }
 export interface ConfigStatus { current: number; rollout?: ConfigRollout; nodes: ConfigNode[]; versions: ConfigVersion[] | null }
 export interface ConfigRollout {
   version?: number; phase: string; canary?: string; watch_ms?: number; started: string; actor: string; reason?: string;
-  failure?: string; note?: string; errors?: { node: string; text: string }[];
+  failure?: string; note?: string; errors?: { node: string; text: string }[]; unconfirmed?: { node: string; text: string }[];
 }
 export interface ConfigNode { node: string; version?: number; state: string; error?: string }
 export interface ConfigVersion {

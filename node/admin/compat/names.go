@@ -10,6 +10,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -79,6 +80,10 @@ var oldNames = map[reflect.Type]map[string]string{
 		"lookup_hits":     "found",
 		"lookups_skipped": "unasked",
 	},
+	reflect.TypeFor[rollout.ApplyRequest]():   {"skip_impaired": jsonrename.Omit},
+	reflect.TypeFor[rollout.Result]():         {"unconfirmed": jsonrename.Omit},
+	reflect.TypeFor[rollout.Rollout]():        {"rollback": jsonrename.Omit, "skip_impaired": jsonrename.Omit, "unconfirmed": jsonrename.Omit},
+	reflect.TypeFor[rollout.Status]():         {"stale": jsonrename.Omit},
 	reflect.TypeFor[servers.Override]():       {"admin_state": "order"},
 	reflect.TypeFor[servers.Server]():         {"admin_state": "order"},
 	reflect.TypeFor[servers.ServerEdit]():     {"admin_state": "order", "reason": "why"},

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // TargetVersion is the version of the shared configuration that a node should load.
@@ -35,6 +36,7 @@ type localRolloutState struct {
 	behindSince             time.Time // since when activeVersion differs from the assigned version; see versionState
 	numActivations          int       // number of versions activated since the last call of AwaitVersion
 	uploadingRolloutIDs     []string
+	reportedRolloutID       string        // the latest rollout whose end AwaitRollout has returned
 	trafficBeforeConfigLoad RequestCounts // request counts before the configuration was loaded, since it may serve requests before RecordActivation
 	traffic                 trafficWindow
 
@@ -45,6 +47,7 @@ type localRolloutState struct {
 
 	validation        validationResult
 	canaryObservation canaryObservation
+	lease             lease
 }
 
 func (a *localRolloutState) withLock(f func()) {
@@ -68,6 +71,9 @@ func (s *Service) targetVersionLocked(c *versionCatalog) *storedVersion {
 	r := c.runningRollout()
 	if r != nil && r.Phase == WatchingCanary && s.localState.canaryObservation.rolloutID == r.ID &&
 		s.localState.canaryObservation.failureReason != "" {
+		return c.version(c.Current)
+	}
+	if r != nil && s.localState.lease.hasExpiredIn(r) {
 		return c.version(c.Current)
 	}
 	return c.targetVersion(s.Cluster.SelfID())
@@ -182,6 +188,7 @@ func (s *Service) reconcile(ctx context.Context) (interval time.Duration) {
 			s.checkCanaryErrors(r.ID)
 			interval = pollInterval
 		}
+		s.checkLease(c)
 		s.activateTarget(ctx, c)
 	}
 	if ctx.Err() == nil {
@@ -200,9 +207,20 @@ func (s *Service) nextActivation(c *versionCatalog) (target versionID, due bool)
 		a.activationErr = nil
 		a.retryDelay = 0
 	}
-	due = target != a.activeVersion && (a.activationErr == nil || !time.Now().Before(a.retryAt))
-	return target, due
+	if a.activationErr == nil {
+		return target, target != a.activeVersion
+	}
+	// A failing load can take long, as with DNS timeouts, and would delay the rollout that brings the correction.
+	r := c.runningRollout()
+	correctionIsComing := r != nil && (r.Phase == StoringFiles || r.Phase == Validating)
+	return target, !correctionIsComing && !time.Now().Before(a.retryAt)
 }
+
+// Limits of the delay between two attempts to activate a version.
+const (
+	maxRetryDelay               = 10 * time.Second
+	maxRetryDelayWithoutVersion = 2 * time.Second // the client ports stay closed until an attempt succeeds
+)
 
 // activateTarget activates the configuration version that c assigns to this node, unless it is already active. A
 // failure is retried with backoff, since its cause, such as a port in use, may go away.
@@ -216,7 +234,10 @@ func (s *Service) activateTarget(ctx context.Context, c *versionCatalog) {
 		a.update(func() {
 			a.failedVersion = target
 			a.activationErr = err
-			a.retryDelay = min(max(2*a.retryDelay, time.Second), time.Minute)
+			a.retryDelay = min(max(2*a.retryDelay, time.Second), maxRetryDelay)
+			if a.activeVersion == (versionID{}) {
+				a.retryDelay = min(a.retryDelay, maxRetryDelayWithoutVersion)
+			}
 			a.retryAt = time.Now().Add(a.retryDelay)
 		})
 	}
@@ -249,9 +270,14 @@ func (s *Service) localReport(ctx context.Context, revision uint64) *nodeReport 
 		Error:    errorText(a.activationErr),
 	}
 	c, err := readCatalog(s.Store)
-	if err != nil || c.runningRollout() == nil {
+	if err != nil {
 		return r
 	}
+	r.Current = c.Current
+	if c.runningRollout() == nil {
+		return r
+	}
+	a.renewLeaseLocked(c, revision)
 	switch id := c.runningRollout().ID; {
 	case a.validation.rolloutID == id:
 		r.Refusal = a.validation.rejectionReason
@@ -361,9 +387,7 @@ func (s *Service) Problems() (list []admin.Problem) {
 		return nil
 	}
 	if failed {
-		name := s.Cluster.SelfName()
-		list = append(list, problemKinds.New(KindConfigVersionNotActive, name,
-			"node "+name+" does not run the shared configuration's current version", "the node cannot load that configuration version"))
+		list = append(list, s.versionNotActiveProblem())
 	}
 	c, err := readCatalog(s.Store)
 	if err != nil {
@@ -379,6 +403,21 @@ func (s *Service) Problems() (list []admin.Problem) {
 			fmt.Sprintf("version %d of the shared configuration is being rolled out", r.Version), "applied by "+r.Actor))
 	}
 	return list
+}
+
+// versionNotActiveProblem returns the problem of a node that cannot load its version. It is critical if the node has not opened its
+// ports, and no other node serves in its place.
+func (s *Service) versionNotActiveProblem() admin.Problem {
+	name := s.Cluster.SelfName()
+	p := problemKinds.New(KindConfigVersionNotActive, name,
+		"node "+name+" does not run the shared configuration's current version", "the node cannot load that configuration version")
+	version, _ := s.ActiveVersion()
+	servesClients := func(m Member) bool { return m.Capabilities.Has(capability.ServesClients) }
+	if version == 0 && !slices.ContainsFunc(s.Cluster.Members(), servesClients) {
+		p.Severity = admin.Critical
+		p.Cause += ", and no node accepts clients"
+	}
+	return p
 }
 
 // rolloutPhase pairs the ID of a rollout with its phase.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/weir-lb/weir/node/store"
 )
@@ -52,6 +53,14 @@ type storedRollout struct {
 	CanaryID   string        `json:"canary_id,omitempty"`
 	ReadyIDs   []string      `json:"ready_ids,omitempty"` // the nodes that were ready when they validated the version
 	AbortID    string        `json:"abort_id,omitempty"`  // the ID of the request that aborted the rollout
+	// JoinedIDs are the IDs of further rollback requests that have this rollout as their result.
+	JoinedIDs []string  `json:"joined_ids,omitempty"`
+	Ended     time.Time `json:"ended,omitzero"`
+}
+
+// answers reports whether r is the result of the request with the given ID.
+func (r *storedRollout) answers(requestID string) bool {
+	return r.ID == requestID || (r.AbortID == requestID && requestID != "") || slices.Contains(r.JoinedIDs, requestID)
 }
 
 var catalogDocument = store.Document[versionCatalog]{
@@ -74,7 +83,15 @@ func readCatalog(s *store.Store) (*versionCatalog, error) {
 		return nil, err
 	}
 	c.revision = revision
+	c.markRollbacks()
 	return &c, nil
+}
+
+// markRollbacks restores Rollout.Rollback, which an older binary drops when it writes the catalog. Only a rollback uploads no files.
+func (c *versionCatalog) markRollbacks() {
+	for i := range c.Rollouts {
+		c.Rollouts[i].Rollback = c.Rollouts[i].UploaderID == ""
+	}
 }
 
 // commit writes c, and any other documents, unless the catalog has changed since readCatalog returned c.
@@ -85,7 +102,10 @@ func (c *versionCatalog) commit(ctx context.Context, s *store.Store, other ...st
 
 // updateCatalog applies change to the latest catalog and commits it; see store.Document.Update.
 func updateCatalog(ctx context.Context, s *store.Store, change func(*versionCatalog) error) (*versionCatalog, error) {
-	c, err := catalogDocument.Update(ctx, s, func(c *versionCatalog) ([]store.Write, error) { return nil, change(c) })
+	c, err := catalogDocument.Update(ctx, s, func(c *versionCatalog) ([]store.Write, error) {
+		c.markRollbacks()
+		return nil, change(c)
+	})
 	return &c, err
 }
 
@@ -97,9 +117,9 @@ func (c *versionCatalog) version(number int) *storedVersion {
 	return nil
 }
 
-// rollout returns the recent rollout that was started or aborted by the request with the given ID, or nil.
+// rollout returns the recent rollout that was started, aborted or joined by the request with the given ID, or nil.
 func (c *versionCatalog) rollout(id string) *storedRollout {
-	if i := slices.IndexFunc(c.Rollouts, func(r storedRollout) bool { return r.ID == id || (r.AbortID == id && id != "") }); i >= 0 {
+	if i := slices.IndexFunc(c.Rollouts, func(r storedRollout) bool { return r.answers(id) }); i >= 0 {
 		return &c.Rollouts[i]
 	}
 	return nil
@@ -144,6 +164,9 @@ func (c *versionCatalog) advanceRollout(r storedRollout) {
 		r.Candidate.Number = c.LastNumber
 		r.Candidate.Previous = c.Current
 		c.Versions = slices.Insert(c.Versions, 0, r.Candidate)
+	}
+	if r.Phase.IsFinal() {
+		r.Ended = time.Now().UTC().Truncate(time.Millisecond)
 	}
 	c.Rollouts[0] = r
 	v := c.version(r.Version)

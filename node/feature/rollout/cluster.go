@@ -27,8 +27,12 @@ const unreachableNodeGracePeriod = 3 * time.Second
 
 func (c envCluster) Members() (list []Member) {
 	for _, n := range c.Nodes() {
-		mayBeSlow := !n.Stopped && time.Since(n.Since) < unreachableNodeGracePeriod
-		list = append(list, Member{ID: n.ID, Name: n.DisplayName(), Alive: n.Alive || mayBeSlow})
+		m := Member{ID: n.ID, Name: n.DisplayName(), Alive: n.Alive, Capabilities: n.Capabilities}
+		if !n.Alive && !n.Stopped && time.Since(n.Since) < unreachableNodeGracePeriod {
+			m.Alive = true
+			m.Capabilities = needsToTakePart
+		}
+		list = append(list, m)
 	}
 	return list
 }

@@ -1,16 +1,22 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // Timeouts of the rollout phases, measured by the Raft leader from when it first saw the phase.
 const (
 	uploadTimeout = 2 * time.Minute
 	phaseTimeout  = 30 * time.Second // time for the nodes to validate or activate a configuration version
+	// silentNodeTimeout replaces phaseTimeout in a rollback, once half of the nodes are done.
+	silentNodeTimeout = 5 * time.Second
+	// impairedNodeTimeout is how long a node may take to follow the Raft log again, as it must after an election.
+	impairedNodeTimeout = 2 * time.Second
 )
 
 // nodeReport is a node's rollout status, the response to ReportRPC. Its JSON form is part of the protocol between nodes.
@@ -19,6 +25,7 @@ type nodeReport struct {
 	Shared   bool      `json:"shared"`   // the node has a shared_config block
 	Ready    bool      `json:"ready"`
 	Active   versionID `json:"active"`
+	Current  int       `json:"current,omitempty"` // the cluster's current version, as far as the node knows
 	Requests uint64    `json:"requests"`          // number of recent requests on the node
 	Storing  []string  `json:"storing,omitempty"` // IDs of the rollouts whose files the node is uploading
 
@@ -31,64 +38,111 @@ type nodeReport struct {
 	WatchResult string `json:"watch_result,omitempty"`
 }
 
-// observedNode is what the leader knows about a node.
-type observedNode struct {
-	id, name string
-	alive    bool
-	report   *nodeReport // nil if the node did not respond, or has not acted on the latest rollout state yet
-}
-
 // decideNextPhase returns the rollout in its next phase, or unchanged if it must wait. elapsed is the time spent in the phase.
 func decideNextPhase(r storedRollout, nodes []observedNode, elapsed time.Duration) storedRollout {
-	// members holds the nodes that take part in the rollout, leaving out those without a shared_config block. The
-	// uploading node may be one of those, so it is looked up in nodes.
-	members := slices.DeleteFunc(slices.Clone(nodes), func(n observedNode) bool { return n.report != nil && !n.report.Shared })
+	// members holds the nodes that take part in the rollout. The uploading node need not be one of them.
+	members := withSharedConfig(nodes)
 	switch r.Phase {
 	case StoringFiles:
 		uploader := findNode(nodes, r.UploaderID)
-		if !uploader.alive || (uploader.report != nil && !slices.Contains(uploader.report.Storing, r.ID)) || elapsed > uploadTimeout {
+		gaveUp := uploader.report != nil && !slices.Contains(uploader.report.Storing, r.ID)
+		isGone := !uploader.alive || (uploader.isCutOffFromLog() && elapsed > impairedNodeTimeout)
+		if gaveUp || isGone || elapsed > uploadTimeout {
 			return r.fail(fmt.Sprintf("node %s did not finish storing the files", uploader.name))
 		}
 	case Validating:
-		return r.nextPhaseAfterValidating(members, elapsed)
+		r = r.nextPhaseAfterValidating(members, elapsed)
+		if r.Phase != Validating && r.Phase != FailedBeforeActivation {
+			r.Unconfirmed = nodesNotValidating(nodes)
+		}
 	case WatchingCanary:
 		return r.nextPhaseAfterCanary(members, elapsed)
 	case Activating:
-		return r.nextPhaseAfterActivating(members, elapsed)
+		r = r.nextPhaseAfterActivating(members, elapsed)
+		if r.Phase == Done {
+			r.Unconfirmed = nodesNotRunning(nodes, r.Version)
+		}
 	case RollingBack:
-		if len(nodesWithoutReport(members)) == 0 || elapsed > phaseTimeout {
+		if !progressOf(members, hasTriedVersion(r.Previous)).quorumMustWait(elapsed) {
 			r.Phase = RolledBack
+			r.Unconfirmed = nodesNotRunning(members, r.Previous)
 		}
 	}
 	return r
 }
 
-func (r storedRollout) nextPhaseAfterValidating(nodes []observedNode, elapsed time.Duration) storedRollout {
-	if late := nodesWithoutReport(nodes); late != nil {
-		if elapsed > phaseTimeout {
-			return r.fail(fmt.Sprintf("%s did not validate the configuration version within %s", describeNodes(late), phaseTimeout))
+// skipImpairedHint follows a failure that ApplyRequest.SkipImpaired avoids.
+const skipImpairedHint = " (use --skip-impaired to go on without impaired nodes)"
+
+// awaitNodes decides whether r waits for the nodes that have not yet done their task, goes on without them, or fails.
+func (r *storedRollout) awaitNodes(p progress, task string, elapsed time.Duration) (wait bool, failure string) {
+	if r.Rollback {
+		wait = p.quorumMustWait(elapsed)
+		if wait || p.done > 0 || len(p.late) == 0 {
+			return wait, ""
 		}
+	}
+	blockedByImpaired := len(p.cutOff) > 0 && !r.SkipImpaired && !r.Rollback
+	switch {
+	case blockedByImpaired && elapsed > impairedNodeTimeout:
+		return false, describeImpairments(p.cutOff) + skipImpairedHint
+	case len(p.late) == 0:
+		return blockedByImpaired, ""
+	case elapsed <= phaseTimeout:
+		return true, ""
+	}
+	failure = fmt.Sprintf("%s did not %s the configuration version within %s", describeNodes(namesOf(p.late)), task, phaseTimeout)
+	switch {
+	case p.done < len(p.late):
+		return false, failure
+	case r.SkipImpaired:
+		return false, ""
+	}
+	return false, failure + skipImpairedHint
+}
+
+// canGoOnWithout reports whether r continues although the version fails on some nodes, given the number on which it works.
+func (r *storedRollout) canGoOnWithout(failing []observedNode, working, total int) bool {
+	healthy := len(filterNodes(failing, func(n observedNode) bool { return n.impairment() == "" }))
+	switch {
+	case len(failing) == 0:
+		return true
+	case working == 0:
+		return false
+	case r.Rollback:
+		return 2*healthy <= total
+	}
+	return r.SkipImpaired && healthy == 0
+}
+
+func (r storedRollout) nextPhaseAfterValidating(nodes []observedNode, elapsed time.Duration) storedRollout {
+	wait, failure := r.awaitNodes(progressOf(nodes, observedNode.hasReported), "validate", elapsed)
+	if failure != "" {
+		return r.fail(failure)
+	}
+	if wait {
 		return r
 	}
-	if refusing := r.collectErrors(nodes, func(p *nodeReport) string { return p.Refusal }); refusing != nil {
-		return r.fail("the configuration is invalid on " + describeNodes(refusing))
+	accepting := filterNodes(nodes, observedNode.hasValidated)
+	refusing := r.collectErrors(nodes, func(p *nodeReport) string { return p.Refusal })
+	if !r.canGoOnWithout(refusing, len(accepting), len(nodes)) {
+		reason := "the configuration is invalid on " + describeNodes(namesOf(refusing))
+		if len(accepting) > 0 && !slices.ContainsFunc(refusing, func(n observedNode) bool { return n.impairment() == "" }) {
+			reason += ", and " + describeImpairments(refusing) + skipImpairedHint
+		}
+		return r.fail(reason)
 	}
-	var canary *observedNode
-	for i, n := range nodes {
-		if n.report == nil {
-			r.Skipped = append(r.Skipped, n.name)
-			continue
-		}
-		if n.report.Ready {
-			r.ReadyIDs = append(r.ReadyIDs, n.id)
-		}
-		if canary == nil || (n.report.Ready && (!canary.report.Ready || n.report.Requests > canary.report.Requests)) {
-			canary = &nodes[i]
-		}
-	}
-	if canary == nil {
+	if len(accepting) == 0 {
 		return r.fail(`no reachable node has a "shared_config" block in its local configuration file`)
 	}
+	for _, n := range nodes {
+		if !n.hasValidated() {
+			r.Skipped = append(r.Skipped, n.name)
+		} else if n.report.Ready {
+			r.ReadyIDs = append(r.ReadyIDs, n.id)
+		}
+	}
+	canary := chooseCanary(accepting)
 	r.Warnings = canary.report.Warnings
 	switch {
 	case r.DryRun:
@@ -103,14 +157,27 @@ func (r storedRollout) nextPhaseAfterValidating(nodes []observedNode, elapsed ti
 	return r
 }
 
+// chooseCanary returns the node with the most traffic among the most capable ones. All nodes must have a report.
+func chooseCanary(nodes []observedNode) observedNode {
+	for _, need := range []capability.Set{capability.ServesClients, capability.All} {
+		nodes = capability.Prefer(nodes, need, observedNode.reportedCapabilities)
+	}
+	return slices.MaxFunc(nodes, func(a, b observedNode) int { return cmp.Compare(a.report.Requests, b.report.Requests) })
+}
+
 func (r storedRollout) nextPhaseAfterCanary(nodes []observedNode, elapsed time.Duration) storedRollout {
 	canary := findNode(nodes, r.CanaryID)
 	canary.name = r.Canary
-	switch reason := r.findFailure([]observedNode{canary}); {
+	if r.collectErrors([]observedNode{canary}, activationError) != nil {
+		return r.fail("the version could not be activated on node " + canary.name)
+	}
+	switch reason := r.findLostNode([]observedNode{canary}); {
 	case reason != "":
 		return r.fail(reason)
 	case !canary.alive:
 		return r.fail(fmt.Sprintf("node %s became unreachable", canary.name))
+	case canary.isCutOffFromLog() && elapsed > impairedNodeTimeout:
+		return r.fail(describeImpairments([]observedNode{canary}))
 	case canary.report != nil && canary.report.WatchFailure != "":
 		return r.fail(fmt.Sprintf("on node %s, %s", canary.name, canary.report.WatchFailure))
 	case canary.report != nil && canary.report.WatchResult != "":
@@ -123,86 +190,73 @@ func (r storedRollout) nextPhaseAfterCanary(nodes []observedNode, elapsed time.D
 }
 
 func (r storedRollout) nextPhaseAfterActivating(nodes []observedNode, elapsed time.Duration) storedRollout {
-	switch reason, late := r.findFailure(nodes), nodesWithoutReport(nodes); {
-	case reason != "":
-		return r.fail(reason)
-	case late == nil:
-		r.Phase = Done
-	case elapsed > phaseTimeout:
-		return r.fail(fmt.Sprintf("%s did not activate the configuration version within %s", describeNodes(late), phaseTimeout))
+	if r.Rollback || r.SkipImpaired {
+		nodes = filterNodes(nodes, func(n observedNode) bool { return !slices.Contains(r.Skipped, n.name) })
 	}
+	failed := filterNodes(nodes, func(n observedNode) bool { return n.report != nil && n.report.Error != "" })
+	running := filterNodes(nodes, func(n observedNode) bool { return n.runs(r.Version) })
+	wait, failure := r.awaitNodes(progressOf(nodes, hasTriedVersion(r.Version)), "activate", elapsed)
+	if len(failed) > 0 && (!r.Rollback || (!wait && len(running) == 0)) {
+		failure = "the version could not be activated on " + describeNodes(namesOf(failed))
+	} else if !r.Rollback {
+		failure = cmp.Or(r.findLostNode(nodes), failure)
+	}
+	if wait && failure == "" {
+		return r
+	}
+	r.collectErrors(failed, activationError)
+	if failure != "" {
+		return r.fail(failure)
+	}
+	r.Phase = Done
 	return r
 }
 
-// findFailure returns why the rollout must be rolled back, or "". It considers only the nodes that must run the new
-// version.
-func (r *storedRollout) findFailure(nodes []observedNode) string {
-	if failed := r.collectErrors(nodes, func(p *nodeReport) string { return p.Error }); failed != nil {
-		return "the version could not be activated on " + describeNodes(failed)
-	}
+// findLostNode returns why the rollout must be rolled back if a node that was ready no longer is, or "".
+func (r *storedRollout) findLostNode(nodes []observedNode) string {
 	for _, n := range nodes {
 		switch {
 		case !slices.Contains(r.ReadyIDs, n.id):
 		case !n.alive:
 			return fmt.Sprintf("node %s became unreachable", n.name)
-		case n.report != nil && !n.report.Ready:
+		case n.report == nil || n.report.Ready:
+		case !n.capabilities.Has(capability.FollowsLog):
+			return describeImpairments([]observedNode{n})
+		default:
 			return fmt.Sprintf("node %s stopped being ready", n.name)
 		}
 	}
 	return ""
 }
 
+func activationError(p *nodeReport) string { return p.Error }
+
 // maxNodeErrorsStored limits Rollout.Errors, so that the stored versionCatalog fits into one write even in a large
 // cluster.
 const maxNodeErrorsStored = 5
 
-// collectErrors calls get on each node's report, records the errors that it returns, and returns the names of those
-// nodes.
-func (r *storedRollout) collectErrors(nodes []observedNode, get func(*nodeReport) string) (names []string) {
+// collectErrors calls get on each node's report, records the errors that it returns, and returns those nodes.
+func (r *storedRollout) collectErrors(nodes []observedNode, get func(*nodeReport) string) (failing []observedNode) {
 	for _, n := range nodes {
 		if n.report == nil || get(n.report) == "" {
 			continue
 		}
-		names = append(names, n.name)
+		failing = append(failing, n)
 		if len(r.Errors) < maxNodeErrorsStored {
 			r.Errors = append(r.Errors, NodeMessage{n.name, get(n.report)})
 		}
 	}
-	return names
+	return failing
 }
 
 // fail ends a rollout immediately if no node can have activated the new version, and otherwise starts a rollback.
 func (r storedRollout) fail(reason string) storedRollout {
 	r.Failure = reason
+	r.Unconfirmed = nil
 	if r.Phase == StoringFiles || r.Phase == Validating {
 		r.Phase = FailedBeforeActivation
 	} else {
 		r.Phase = RollingBack
 	}
 	return r
-}
-
-// nodesWithoutReport returns the names of the live nodes that have not reported.
-func nodesWithoutReport(nodes []observedNode) (names []string) {
-	for _, n := range nodes {
-		if n.alive && n.report == nil {
-			names = append(names, n.name)
-		}
-	}
-	return names
-}
-
-// findNode returns the node with an ID. One that has left the cluster counts as unreachable.
-func findNode(nodes []observedNode, id string) observedNode {
-	if i := slices.IndexFunc(nodes, func(n observedNode) bool { return n.id == id }); i >= 0 {
-		return nodes[i]
-	}
-	return observedNode{id: id, name: id}
-}
-
-func describeNodes(names []string) string {
-	if len(names) == 1 {
-		return "node " + names[0]
-	}
-	return "nodes " + strings.Join(names, ", ")
 }

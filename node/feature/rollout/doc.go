@@ -11,12 +11,13 @@
 // Nodes receive no commands. Each derives from the catalog which version it must run, and reports its state when asked.
 //
 //	model.go    the types of the control socket and the API
-//	service.go  their operations: apply, rollback, status, show, diff
+//	service.go  their operations: apply, show, diff; rollback.go and status.go have the others
 //	catalog.go  the replicated document
 //	chunks.go   the files of the versions, by content hash
 //	agent.go    on every node: validates and activates versions, and watches the error rate (traffic.go)
+//	lease.go    on every node: reverts an undecided version when the leader is gone
 //	leader.go   on the leader: collects the nodes' reports and commits the next phase
-//	decide.go   the pure function that chooses that phase
+//	decide.go   the pure function that chooses that phase, from what the leader knows about the nodes (observed.go)
 //
 // Package config confines a version to what the node's own file allows; see SECURITY.md.
 package rollout

@@ -85,7 +85,7 @@ func (s *Service) collectNodeReports(ctx context.Context, revision uint64) (node
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	for _, m := range s.Cluster.Members() {
-		nodes = append(nodes, observedNode{id: m.ID, name: m.Name, alive: m.Alive})
+		nodes = append(nodes, observedNode{id: m.ID, name: m.Name, alive: m.Alive, capabilities: m.Capabilities})
 	}
 	responses := cluster.QueryAll(nodes, func(n observedNode) (*nodeReport, error) {
 		if !n.alive {

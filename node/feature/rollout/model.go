@@ -47,14 +47,21 @@ type Rollout struct {
 	Reason   string    `json:"reason,omitempty" wire:"why"`     // given by the actor
 	Failure  string    `json:"failure,omitempty" wire:"reason"` // why the rollout was refused or rolled back
 	Note     string    `json:"note,omitempty"`                  // summary of the canary node's error rate, if the canary phase passed
-	Skipped  []string  `json:"skipped,omitempty"`               // nodes that were unreachable; they activate the version when they return
+	Skipped  []string  `json:"skipped,omitempty"`               // nodes that did not validate the version; they activate it when they recover
+
+	Rollback     bool `json:"rollback,omitempty"`      // the rollout returns to a stored version, which needs only a quorum
+	SkipImpaired bool `json:"skip_impaired,omitempty"` // see ApplyRequest
+	// Unconfirmed lists the nodes that are not known to run the version that the rollout has left current. Before its end, and
+	// for a dry run, it lists those that did not validate the version. Each text is a phrase such as "is unreachable".
+	Unconfirmed []NodeMessage `json:"unconfirmed,omitempty"`
+
 	// Errors and Warnings are the nodes' messages about the new configuration. They may quote it, so Status.Redact
 	// removes them.
 	Errors   []NodeMessage `json:"errors,omitempty"`
 	Warnings []string      `json:"warnings,omitempty"`
 }
 
-// NodeMessage is an error on one node.
+// NodeMessage is a problem of one node.
 type NodeMessage struct {
 	Node string `json:"node"`
 	Text string `json:"text"`
@@ -89,6 +96,7 @@ const (
 	NodeFailed           = "failed"
 	NodeUsesLocalConfig  = "own_file" // the node has no shared_config block
 	NodeUnreachable      = "unreachable"
+	NodeOutOfSync        = "out_of_sync" // the node does not learn which version it must run
 )
 
 // NodeStatus describes which version of the shared configuration a node runs.
@@ -108,6 +116,9 @@ type Status struct {
 	// NodeDirs are the "read" directories of the queried node's shared_config block. Their files are local to each node
 	// and are not uploaded.
 	NodeDirs []string `json:"node_dirs,omitempty"`
+	// Stale reports that the queried node does not follow the Raft log, so Rollout and Versions may be outdated. So may Current,
+	// unless a node that follows the log has responded.
+	Stale bool `json:"stale,omitempty"`
 }
 
 // Redact removes the messages and directory names that may contain text from the configuration.
@@ -152,10 +163,13 @@ type ApplyRequest struct {
 	bundle.Bundle
 	WatchMS *int64 `json:"watch_ms,omitempty"` // how long only the canary node runs the version; DefaultCanaryPeriod if absent, 0 to skip
 	DryRun  bool   `json:"dry_run,omitempty"`
+
+	// SkipImpaired continues without impaired nodes, which otherwise make the rollout fail.
+	SkipImpaired bool `json:"skip_impaired,omitempty"`
 }
 
 // RollbackRequest asks to activate a stored version. Version 0 aborts the rollout in progress, or else selects the
-// version that the current one replaced.
+// version that the current one replaced. Concurrent requests share one rollback.
 type RollbackRequest struct {
 	Version int `json:"version,omitempty"`
 }
@@ -164,6 +178,8 @@ type RollbackRequest struct {
 type Result struct {
 	Rollout *Rollout `json:"rollout,omitempty"` // nil if the current version already has this content
 	Diff    Diff     `json:"diff"`
+	// Unconfirmed lists the nodes that are not known to run the current version. It is set only if Rollout is nil.
+	Unconfirmed []NodeMessage `json:"unconfirmed,omitempty"`
 }
 
 // ParseVersion parses a configuration version number from a request. 0 selects the operation's default version.

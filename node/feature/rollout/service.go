@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -53,6 +54,8 @@ var ErrUnsupported = errors.New("the node runs an older version of weir")
 type Member struct {
 	ID, Name string
 	Alive    bool
+
+	Capabilities capability.Set
 }
 
 // Options holds the dependencies of a Service.
@@ -116,6 +119,7 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	r := s.newRollout(w, StoringFiles)
 	r.WatchMS = *cmp.Or(req.WatchMS, new(DefaultCanaryPeriod.Milliseconds()))
 	r.DryRun = req.DryRun
+	r.SkipImpaired = req.SkipImpaired
 	r.UploaderID = s.Cluster.SelfID()
 	if r.WatchMS < 0 || r.WatchMS > MaxCanaryPeriod.Milliseconds() {
 		return Result{}, admin.Errorf(admin.BadRequest, "the time to watch a new configuration for errors (--watch) must be between 0 and %s", MaxCanaryPeriod)
@@ -159,7 +163,7 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 			return Result{}, err
 		}
 	}
-	return s.resultWithDiff(c, r.ID, b), nil
+	return s.resultWithDiff(ctx, c, r.ID, b), nil
 }
 
 // uploadAttempts is how often an upload is tried, so that it outlasts a change of the leader.
@@ -195,53 +199,6 @@ func (s *Service) upload(ctx context.Context, id string, chunks chunkSet) (c *ve
 	return c, s.convertStoreError(ctx, err, id)
 }
 
-// Rollback activates a stored version on all nodes without a canary phase, or aborts the rollout in progress.
-func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req RollbackRequest) (Result, error) {
-	r := s.newRollout(w, Validating)
-	id := r.ID
-	c, err := s.updateCatalogIdempotently(ctx, id, func(c *versionCatalog) error {
-		if running := c.runningRollout(); running != nil && req.Version != 0 {
-			return errRolloutRunning(running)
-		} else if running != nil {
-			id = running.ID
-			if running.AbortID != "" {
-				return store.ErrUnchanged
-			}
-			running.AbortID = r.ID
-			if running.Phase != RollingBack {
-				c.advanceRollout(running.fail("aborted by " + r.Actor))
-			}
-			return nil
-		}
-		id = r.ID
-		r.Version = req.Version
-		if current := c.version(c.Current); current != nil {
-			r.Version = cmp.Or(r.Version, current.Previous)
-		}
-		if r.Version == 0 {
-			return admin.Errorf(admin.Conflict, "there is no earlier version to roll back to")
-		}
-		v, err := c.findVersion(r.Version)
-		if err != nil {
-			return err
-		}
-		if v.Number == c.Current {
-			return store.ErrUnchanged
-		}
-		r.Candidate = *v
-		c.beginRollout(r)
-		return nil
-	})
-	if err != nil {
-		return Result{}, err
-	}
-	var b *bundle.Bundle
-	if started := c.rollout(r.ID); started != nil && started.ID == r.ID {
-		b, _ = readBundle(s.Store, &started.Candidate) // ignore the error: each node reports an unreadable version itself
-	}
-	return s.resultWithDiff(c, id, b), nil
-}
-
 func (s *Service) newRollout(w admin.WriteOptions, phase Phase) storedRollout {
 	return storedRollout{Rollout: Rollout{
 		ID: w.RequestID, Phase: phase, Started: time.Now().UTC().Truncate(time.Second), Actor: w.Actor + " on " + s.Cluster.SelfName(), Reason: w.Reason,
@@ -249,6 +206,9 @@ func (s *Service) newRollout(w admin.WriteOptions, phase Phase) storedRollout {
 }
 
 func errRolloutRunning(r *storedRollout) error {
+	if r.Rollback || r.Phase == RollingBack {
+		return admin.Errorf(admin.Conflict, "a rollback is in progress; repeat the command when it has ended")
+	}
 	return admin.Errorf(admin.Conflict, `a rollout by %s is in progress (%s); wait for it, or abort it with "weir config rollback"`, r.Actor, r.Phase)
 }
 
@@ -283,12 +243,15 @@ func (s *Service) convertStoreError(ctx context.Context, err error, requestID st
 }
 
 // resultWithDiff returns the rollout with the given ID, and the diff from the previous version to b. b may be nil.
-func (s *Service) resultWithDiff(c *versionCatalog, id string, b *bundle.Bundle) Result {
+func (s *Service) resultWithDiff(ctx context.Context, c *versionCatalog, id string, b *bundle.Bundle) Result {
 	r := c.rollout(id)
 	if r == nil {
-		return Result{Diff: Diff{From: c.Current, To: c.Current, Files: []bundle.FileChange{}}}
+		return Result{
+			Diff:        Diff{From: c.Current, To: c.Current, Files: []bundle.FileChange{}},
+			Unconfirmed: nodesNotRunning(s.collectNodeReports(ctx, 0), c.Current),
+		}
 	}
-	result := Result{&r.Rollout, Diff{From: r.Previous, To: r.Version, Files: []bundle.FileChange{}}}
+	result := Result{Rollout: &r.Rollout, Diff: Diff{From: r.Previous, To: r.Version, Files: []bundle.FileChange{}}}
 	if b != nil {
 		from, _ := readBundle(s.Store, c.version(r.Previous)) // ignore the error: an unreadable previous version must not block its replacement
 		result.Diff.Files = bundle.Diff(from, b)
@@ -366,7 +329,8 @@ func (s *Service) DiffWithCurrent(b *bundle.Bundle) (Diff, error) {
 // awaitRolloutTimeout bounds how long AwaitRollout waits.
 const awaitRolloutTimeout = 5 * time.Second
 
-// AwaitRollout returns a recent rollout once its phase differs from known, or after a few seconds.
+// AwaitRollout returns a recent rollout once its phase differs from known, or after a few seconds. It fails instead if this node
+// cannot learn of the next phase.
 func (s *Service) AwaitRollout(ctx context.Context, id string, known Phase) (Rollout, error) {
 	ctx, cancel := context.WithTimeout(ctx, awaitRolloutTimeout)
 	defer cancel()
@@ -380,14 +344,30 @@ func (s *Service) AwaitRollout(ctx context.Context, id string, known Phase) (Rol
 		if r == nil {
 			return Rollout{}, admin.Errorf(admin.NotFound, "rollout %q not found", id)
 		}
-		if r.Phase != known || ctx.Err() != nil {
+		if r.Phase.IsFinal() {
+			s.localState.withLock(func() { s.localState.reportedRolloutID = r.ID })
+		}
+		if r.Phase != known {
 			return r.Rollout, nil
+		}
+		if ctx.Err() != nil {
+			return r.Rollout, s.checkFollowsLog()
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
 		}
 	}
+}
+
+// checkFollowsLog returns an error if this node does not receive changes of the catalog.
+func (s *Service) checkFollowsLog() error {
+	for _, m := range s.Cluster.Members() {
+		if m.ID == s.Cluster.SelfID() && !m.Capabilities.Has(capability.FollowsLog) {
+			return admin.Errorf(admin.NoQuorum, "node %s %s", m.Name, m.Capabilities.Lacks(needsToTakePart))
+		}
+	}
+	return nil
 }
 
 // nodeDirs returns the "read" directories of this node's shared_config block.
@@ -398,42 +378,4 @@ func (s *Service) nodeDirs() []string {
 		return own.Read
 	}
 	return nil
-}
-
-// Status returns the versions, the latest rollout and the state of each node.
-func (s *Service) Status(ctx context.Context) (Status, error) {
-	nodes := s.collectNodeReports(ctx, 0)
-	c, err := readCatalog(s.Store)
-	if err != nil {
-		return Status{}, err
-	}
-	status := Status{Current: c.Current, Nodes: []NodeStatus{}, Versions: []Version{}, NodeDirs: s.nodeDirs()}
-	if r := c.latestRollout(); r != nil {
-		status.Rollout = &r.Rollout
-	}
-	for _, v := range c.Versions {
-		status.Versions = append(status.Versions, v.Version)
-	}
-	for _, n := range nodes {
-		status.Nodes = append(status.Nodes, c.nodeStatus(n))
-	}
-	return status, nil
-}
-
-func (c *versionCatalog) nodeStatus(n observedNode) NodeStatus {
-	if n.report == nil {
-		return NodeStatus{Node: n.name, State: NodeUnreachable}
-	}
-	status := NodeStatus{Node: n.name, Version: n.report.Active.Number, State: NodeOnCurrentVersion, Error: n.report.Error}
-	switch r := c.runningRollout(); {
-	case !n.report.Shared:
-		status.State = NodeUsesLocalConfig
-	case n.report.Error != "":
-		status.State = NodeFailed
-	case n.report.Active != c.targetVersion(n.id).id():
-		status.State = NodeUpdating
-	case r != nil && r.Phase == WatchingCanary && r.CanaryID == n.id:
-		status.State = NodeCanary
-	}
-	return status
 }

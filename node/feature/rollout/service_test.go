@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
@@ -41,6 +42,11 @@ type testNode struct {
 	served  []string
 	traffic RequestCounts
 	counted time.Time
+
+	lacks        capability.Set // what the node reports as missing
+	isolated     bool           // other nodes cannot call it
+	unloadable   []string       // texts that fail to load
+	failureDelay time.Duration  // how long such a failure takes
 }
 
 const loadTime = 150 * time.Millisecond
@@ -67,8 +73,8 @@ func (n *testNode) start() {
 	n.mu.Lock()
 	n.service = s
 	n.mu.Unlock()
-	if err := n.Activate(ctx); err != nil {
-		n.t.Fatal(err)
+	if err := n.Activate(ctx); err != nil { // start with the node's own file
+		s.RecordActivation(&config.SharedConfig{}, TargetVersion{})
 	}
 	n.mu.Lock()
 	n.stop = func() { cancel(); running.Wait() }
@@ -91,11 +97,26 @@ func (n *testNode) Validate(_ context.Context, b *bundle.Bundle) ([]string, erro
 	if string(b.Files[0].Data) == "invalid on "+n.name {
 		return nil, errors.New("unknown directive")
 	}
-	return nil, nil
+	return nil, n.load(b)
+}
+
+func (n *testNode) load(b *bundle.Bundle) error {
+	n.mu.Lock()
+	fails := b != nil && slices.Contains(n.unloadable, string(b.Files[0].Data))
+	delay := n.failureDelay
+	n.mu.Unlock()
+	if !fails {
+		return nil
+	}
+	<-time.After(delay)
+	return errors.New("host not found")
 }
 
 func (n *testNode) Activate(context.Context) error {
 	target, err := n.service.TargetVersion()
+	if err == nil {
+		err = n.load(target.Bundle)
+	}
 	if err != nil {
 		return err
 	}
@@ -134,7 +155,11 @@ func (n *testNode) Members() (list []Member) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, m := range n.nodes {
-		list = append(list, Member{m.name, m.name, m.stop != nil})
+		member := Member{ID: m.name, Name: m.name, Alive: m.stop != nil}
+		if member.Alive {
+			member.Capabilities = capability.All &^ m.lacks
+		}
+		list = append(list, member)
 	}
 	return list
 }
@@ -142,7 +167,12 @@ func (n *testNode) Members() (list []Member) {
 func (n *testNode) Call(ctx context.Context, id, request string, response any) error {
 	n.mu.Lock()
 	s := n.nodes[id[0]-'a'].service
+	isolated := n.nodes[id[0]-'a'].isolated
 	n.mu.Unlock()
+	if isolated {
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	r, err := s.HandleReportRPC(ctx, request)
 	text, _ := json.Marshal(r)
 	return errors.Join(err, json.Unmarshal(text, response))

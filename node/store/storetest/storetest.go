@@ -24,6 +24,8 @@ type Log struct {
 	state  atomic.Pointer[state.State]
 	mu     sync.Mutex
 	stores []*store.Store
+
+	cutOff sync.Map // the last *state.State of each node that is cut off, by index
 }
 
 // NewLog returns an empty log.
@@ -74,15 +76,33 @@ func (l *Log) Propose(ctx context.Context, cmd state.Command) (state.Result, err
 	defer l.mu.Unlock()
 	next, result := l.State().Apply(cmd, l.State().Index()+1, time.Now())
 	l.state.Store(next)
-	for _, s := range l.stores {
-		s.OnState(next)
+	for i, s := range l.stores {
+		s.OnState(node{l, int32(i)}.State())
 	}
 	return result, nil
+}
+
+// CutOff keeps later writes from the node with the given index, until the returned function is called.
+func (l *Log) CutOff(index int) (reconnect func()) {
+	l.cutOff.Store(int32(index), l.State())
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.cutOff.Delete(int32(index))
+		l.stores[index].OnState(l.State())
+	}
 }
 
 type node struct {
 	*Log
 	index int32
+}
+
+func (n node) State() *state.State {
+	if last, isCutOff := n.cutOff.Load(n.index); isCutOff {
+		return last.(*state.State)
+	}
+	return n.Log.State()
 }
 
 func (n node) IsLeader() bool { return n.Leader.Load() == n.index }
