@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,6 +35,15 @@ func (n *testNode) cutOff() (repair func()) {
 	return func() {
 		n.change(func() { n.isolated = false })
 		restartRaft()
+	}
+}
+
+func (n *testNode) hangIfIsolated(ctx context.Context) {
+	n.mu.Lock()
+	isolated := n.isolated
+	n.mu.Unlock()
+	if isolated {
+		<-ctx.Done()
 	}
 }
 

@@ -167,13 +167,14 @@ func (n *testNode) Members() (list []Member) {
 func (n *testNode) Call(ctx context.Context, id, request string, response any) error {
 	n.mu.Lock()
 	s := n.nodes[id[0]-'a'].service
-	isolated := n.nodes[id[0]-'a'].isolated
 	n.mu.Unlock()
-	if isolated {
-		<-ctx.Done()
+	n.nodes[id[0]-'a'].hangIfIsolated(ctx)
+	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	r, err := s.HandleReportRPC(ctx, request)
+	n.nodes[id[0]-'a'].hangIfIsolated(ctx)
+	err = errors.Join(err, ctx.Err())
 	text, _ := json.Marshal(r)
 	return errors.Join(err, json.Unmarshal(text, response))
 }
