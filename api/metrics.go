@@ -23,6 +23,7 @@ import (
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/monitor"
@@ -218,6 +219,7 @@ var (
 
 	degradedNodesMetric    = metricSpec{"weir_cluster_nodes_degraded", "Degraded nodes, by the kind of problem.", []string{"problem"}}
 	nodeAliveMetric        = metricSpec{"weir_cluster_node_alive", "1 if a node is reachable from this node, else 0.", []string{"node"}}
+	nodeCapabilityMetric   = metricSpec{"weir_cluster_capability", "1 if this node has a capability, else 0.", []string{"capability"}}
 	quorumMetric           = metricSpec{"weir_cluster_quorum", "1 if the cluster has a quorum and can commit changes, else 0.", nil}
 	leaderMetric           = metricSpec{"weir_cluster_leader", "1 if this node is the Raft leader, else 0.", nil}
 	virtualIPHoldersMetric = metricSpec{"weir_cluster_address_nodes", "Nodes that hold a virtual IP; 1 except during a failover.", []string{"address"}}
@@ -459,6 +461,10 @@ func (c *metricsScrape) collectCluster() {
 	c.emitGauge(quorumMetric, boolToFloat(status.Cluster.Quorum))
 	c.emitGauge(leaderMetric, boolToFloat(status.Cluster.Role == admin.RoleLeader))
 	c.collectDegradedNodes(status.Cluster)
+	has := a.Env.Cluster.SelfCapabilities().Names()
+	for _, name := range capability.All.Names() {
+		c.emitGauge(nodeCapabilityMetric, boolToFloat(slices.Contains(has, name)), name)
+	}
 	for _, ip := range status.Cluster.VirtualIPs {
 		c.emitGauge(virtualIPHoldersMetric, float64(len(ip.Nodes)), ip.Address)
 	}

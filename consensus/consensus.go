@@ -45,6 +45,8 @@ type Options struct {
 	// AliveNodeAppliedIndexes returns the applied index of each node that gossip considers alive and the cluster has not rejected,
 	// including this node. It is called about once a second.
 	AliveNodeAppliedIndexes func() map[state.NodeID]uint64
+	// NodesNotFollowing returns the live nodes that report that they do not follow the log; see FollowsLog. It may be nil.
+	NodesNotFollowing func() []state.NodeID
 	// CanLead reports whether a node is fit to be the leader. Leadership moves to such a voter if there is one. If it is nil, all
 	// nodes are.
 	CanLead func(state.NodeID) bool
@@ -194,6 +196,9 @@ func Open(o Options) (*Consensus, error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if standalone {
 		o.setStandaloneCallbacks()
+	}
+	if o.NodesNotFollowing == nil {
+		o.NodesNotFollowing = func() []state.NodeID { return nil }
 	}
 	if o.CanLead == nil {
 		o.CanLead = func(state.NodeID) bool { return true }

@@ -151,8 +151,9 @@ func (c *Consensus) minAppliedIndex() uint64 {
 
 // nodeLiveness records whether a node is alive, and since when.
 type nodeLiveness struct {
-	alive bool
-	since time.Time
+	alive     bool
+	since     time.Time
+	reachable bool // gossip considers the node alive, even if it does not follow the log
 }
 
 // livenessTracker is the leader's record of node liveness.
@@ -162,13 +163,21 @@ type livenessTracker struct{ nodes map[state.NodeID]nodeLiveness }
 func (t *livenessTracker) update(c *Consensus, i *raftInstance) {
 	now := c.opts.now()
 	present := c.opts.AliveNodeAppliedIndexes()
+	notFollowing := c.opts.NodesNotFollowing()
 	index := i.fsm.state().Index()
 	track := func(id state.NodeID) {
-		applied, ok := present[id]
-		alive := (ok && applied+maxAliveNodeLogLag >= index) || id == c.opts.ID
-		if was, known := t.nodes[id]; !known || was.alive != alive {
-			t.nodes[id] = nodeLiveness{alive, now}
+		applied, reachable := present[id]
+		follows := reachable && applied+maxAliveNodeLogLag >= index && !slices.Contains(notFollowing, id)
+		alive := follows || id == c.opts.ID
+		liveness, known := t.nodes[id]
+		if !known || liveness.alive != alive {
+			liveness = nodeLiveness{alive: alive, since: now}
 		}
+		if liveness.reachable && !reachable { // an impaired node that restarts has not been gone for long
+			liveness.since = now
+		}
+		liveness.reachable = reachable
+		t.nodes[id] = liveness
 	}
 	for _, s := range i.servers() {
 		track(s.id)
@@ -186,6 +195,7 @@ func (t *livenessTracker) list(servers map[state.NodeID]raftServer, leader state
 		n := raftServerHealth{ID: id, Voter: s.voter, Leader: id == leader}
 		if was, tracked := t.nodes[id]; tracked { // a server that was only just added has no liveness record yet
 			n.Alive = was.alive
+			n.Reachable = was.reachable
 			n.TimeSinceAliveChanged = now.Sub(was.since)
 		}
 		list = append(list, n)

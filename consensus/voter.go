@@ -21,10 +21,17 @@ type raftServerHealth struct {
 	ID                    state.NodeID
 	Voter                 bool
 	Leader                bool
-	Alive                 bool          // the node is reachable and does not lag far behind the log
+	Alive                 bool          // the node is reachable and follows the log
+	Reachable             bool          // the node runs, although it may be impaired
 	TimeSinceAliveChanged time.Duration // time since Alive last changed
 	// Leaving is set if the node is stopping or about to be removed.
 	Leaving bool
+}
+
+// isLost reports whether the node has been gone for so long that it is removed. An impaired node never is, because it recovers once
+// it is repaired.
+func (n *raftServerHealth) isLost() bool {
+	return !n.Alive && !n.Reachable && n.TimeSinceAliveChanged >= deadNodeRemovalDelay
 }
 
 // membershipStepKind is the type of a membership change.
@@ -54,7 +61,7 @@ func nextMembershipStep(nodes []raftServerHealth) membershipStep {
 	stable := 0
 	expected := 0
 	for _, n := range nodes {
-		if n.Alive || n.TimeSinceAliveChanged < deadNodeRemovalDelay {
+		if !n.isLost() {
 			expected++
 		}
 		if n.Voter {
@@ -92,9 +99,7 @@ func nextMembershipStep(nodes []raftServerHealth) membershipStep {
 			return stepForFirstMatch(nodes, stepDemote, func(n *raftServerHealth) bool { return n.Voter && n.Alive && !n.Leader })
 		}
 	}
-	return stepForFirstMatch(nodes, stepRemove, func(n *raftServerHealth) bool {
-		return !n.Voter && !n.Alive && n.TimeSinceAliveChanged >= deadNodeRemovalDelay
-	})
+	return stepForFirstMatch(nodes, stepRemove, func(n *raftServerHealth) bool { return !n.Voter && n.isLost() })
 }
 
 // nextPromotion returns the next step toward promoting a non-voter. hasMargin means that the other voters remain a

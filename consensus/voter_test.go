@@ -113,7 +113,7 @@ func hasLiveMajority(nodes []raftServerHealth) bool {
 func TestHealthOfNewlyAddedServer(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1e9, 0)
-	seen := &livenessTracker{nodes: map[state.NodeID]nodeLiveness{"a": {true, now.Add(-time.Hour)}}}
+	seen := &livenessTracker{nodes: map[state.NodeID]nodeLiveness{"a": {alive: true, since: now.Add(-time.Hour)}}}
 	got := seen.list(map[state.NodeID]raftServer{"b": {id: "b"}, "a": {id: "a", voter: true}}, "a", now)
 	want := []raftServerHealth{{ID: "a", Voter: true, Leader: true, Alive: true, TimeSinceAliveChanged: time.Hour}, {ID: "b"}}
 	if !slices.Equal(got, want) || nextMembershipStep(got).Kind != stepNone {

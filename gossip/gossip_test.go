@@ -178,10 +178,10 @@ func TestThreeNodes(t *testing.T) {
 		return len(nodes[0].records) == 1 && string(nodes[0].records[0].Value) == "hash"
 	})
 	nodes[2].SetAppliedIndex(42)
-	nodes[2].SetMeta(NodeMeta{Name: "node2", Draining: true}, time.Second)
+	nodes[2].SetMeta(NodeMeta{Name: "node2", Draining: true, Impairments: 10}, time.Second)
 	eventually(t, "index and drain come", func() bool {
 		all := nodes[0].Members()
-		return len(all) == 3 && all[2].AppliedIndex == 42 && all[2].Draining && all[2].Boot == 1
+		return len(all) == 3 && all[2].AppliedIndex == 42 && all[2].NodeMeta == NodeMeta{Name: "node2", Boot: 1, Draining: true, Impairments: 10}
 	})
 	eventually(t, "the tables converge", func() bool {
 		nodes[0].mu.Lock()

@@ -195,6 +195,8 @@ func memberState(m *members.Member) string {
 		return "unreachable"
 	case m.Draining:
 		return "draining"
+	case m.IsImpaired():
+		return "impaired"
 	case !m.Ready:
 		return "starting"
 	}

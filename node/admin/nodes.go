@@ -41,7 +41,7 @@ const (
 	RoleNone     = "none"
 )
 
-// State returns the node's state as one word: up, starting, draining, unreachable or left.
+// State returns the node's state as one word: up, starting, impaired, draining, unreachable or left.
 func (n *Node) State() string {
 	switch {
 	case n.Stopped:
@@ -50,10 +50,31 @@ func (n *Node) State() string {
 		return "unreachable"
 	case n.Draining:
 		return "draining"
+	case n.IsImpaired():
+		return "impaired"
 	case !n.Ready && !n.Self:
 		return "starting"
 	}
 	return "up"
+}
+
+// IsImpaired reports whether the node is a member that takes no traffic because it cannot follow the cluster's decisions.
+func (n *Node) IsImpaired() bool {
+	return n.Alive && !n.Ready && n.Capabilities.Has(capability.Member) && !n.Capabilities.Has(capability.Current)
+}
+
+// DescribeVotersWithoutStorage returns a phrase that names the live voters that cannot store the Raft log, or "" if there are none.
+func DescribeVotersWithoutStorage(nodes []Node) string {
+	var names []NodeName
+	for _, n := range nodes {
+		if n.Role == RoleVoter && n.Capabilities.Has(capability.Member) && !n.Capabilities.Has(capability.CanStore) {
+			names = append(names, n.NodeName)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "the Raft log cannot be stored on " + JoinNames(names)
 }
 
 // StandaloneNodeName is the display name of a node without a cluster, which has no configured name.

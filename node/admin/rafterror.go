@@ -53,6 +53,9 @@ func (env *Env) noQuorumError(ctx context.Context, quorumErr *consensus.NoQuorum
 	case len(missing) > 0:
 		cause = consensus.DescribeMissingVoters(len(missing), quorumErr.VoterCount, JoinNames(e.Unreachable))
 	}
+	if impaired := DescribeVotersWithoutStorage(env.Nodes()); impaired != "" {
+		cause += "; " + impaired
+	}
 	e.Text = cause + "; " + consequence + "; client traffic is still served"
 	return e
 }

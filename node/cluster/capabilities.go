@@ -120,3 +120,13 @@ func (c *Cluster) NodesWith(need capability.Set) (ids []string) {
 func (c *Cluster) canLead(id state.NodeID) bool {
 	return c.Capabilities(string(id)).Has(capability.CanStore | capability.RunsCurrentVersion)
 }
+
+// nodesNotFollowing returns the live nodes that lack capability.FollowsLog.
+func (c *Cluster) nodesNotFollowing() (ids []state.NodeID) {
+	for _, m := range c.Members() {
+		if m.Alive && !c.MemberCapabilities(m).Has(capability.FollowsLog) {
+			ids = append(ids, state.NodeID(m.ID))
+		}
+	}
+	return ids
+}

@@ -355,6 +355,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.InitialStickyKey = state.Key{ID: sticky.KeyID((*[sticky.KeySize]byte)(key)), Secret: key}
 		options.DiscoveryAddrs = c.LinkAddrs
 		options.AliveNodeAppliedIndexes = c.appliedIndexes
+		options.NodesNotFollowing = c.nodesNotFollowing
 		options.CanLead = c.canLead
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }

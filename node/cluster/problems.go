@@ -11,11 +11,12 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/transport"
 )
 
 // A live node can be out of sync with Raft because of a different cluster secret, a full disk or a firewalled port.
-// Gossip does not show this, so status requests query each node.
+// Gossip shows only which capabilities the node lacks, so status requests ask each node for the cause.
 
 // raftStatusResponse is the response to rpcRaftStatus.
 type raftStatusResponse struct {
@@ -85,12 +86,13 @@ func nodeProblem(m *gossip.Member, leader state.NodeID, response []byte, err err
 	if opErr, ok := errors.AsType[*net.OpError](err); ok && opErr.Op == "remote error" {
 		return "rejects this node's certificate because its cluster secret or cluster name differs"
 	}
+	follows := capability.Set(m.Impairments)&capability.FollowsLog == 0
 	switch {
 	case err != nil:
 		return fmt.Sprintf("cannot connect to the node's cluster port %s over TCP", m.Link)
-	case status.Closed == "" && !m.Ready:
+	case status.Closed == "" && !m.Ready && follows:
 		return "" // the node is starting or stopping
-	case status.Closed+status.Stopped == "" && status.Leader == "" && leader != "":
+	case status.Closed+status.Stopped == "" && leader != "" && (status.Leader == "" || !follows):
 		return "cannot reach the Raft leader"
 	}
 	return cmp.Or(status.Closed, status.Stopped, status.Address)

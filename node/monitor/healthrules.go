@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/history"
 )
@@ -158,6 +159,9 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 		if 2*len(c.Unreachable) >= c.Voters {
 			cause = fmt.Sprintf("%d of %d voters are unreachable", len(c.Unreachable), c.Voters)
 		}
+		if impaired := admin.DescribeVotersWithoutStorage(o.members); impaired != "" {
+			cause += "; " + impaired
+		}
 		o.addFinding(KindNoQuorum, "", "no quorum: traffic is still served, but changes are rejected", cause)
 	}
 	for _, m := range o.members {
@@ -169,6 +173,9 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 			o.addFinding(KindNodeUnreachable, name, unreachableText(name), "it does not respond to gossip pings").Since = m.Since
 		case m.Problem != "":
 			o.addFinding(KindNodeOutOfSync, name, fmt.Sprintf("out of sync: node %s", name), m.Problem)
+		}
+		if m.IsImpaired() && !m.Draining {
+			o.addFinding(KindNodeImpaired, name, "node "+name+" takes no traffic", "it "+m.Capabilities.Lacks(capability.Current))
 		}
 		if m.Alive && m.Draining && !m.Self {
 			o.addFinding(KindNodeDraining, name, "node "+name+" is draining", nodeDrainingCause)

@@ -15,6 +15,7 @@ const (
 	KindNoQuorum          = "no_quorum"
 	KindNodeUnreachable   = "node_unreachable"
 	KindNodeOutOfSync     = "out_of_sync"
+	KindNodeImpaired      = "node_impaired"
 	KindConfigDrift       = "configuration_drift"
 	KindNodeOutdated      = "older_version"
 	KindPacketLoss        = "packet_loss"
@@ -79,6 +80,11 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Warning,
 		Component: "cluster",
 		Action:    "check that weir runs on the node, its error log, and the cluster ports between the nodes",
+	},
+	KindNodeImpaired: {
+		Severity:  admin.Warning,
+		Component: "cluster",
+		Action:    "check the node's disk, cluster ports and error log; it takes traffic again once it has caught up",
 	},
 	KindConfigDrift: {
 		Severity:  admin.Warning,

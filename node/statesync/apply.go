@@ -105,7 +105,7 @@ func (f *Syncer) importStateFiles(ctx context.Context, cfg *config.Config) {
 		if overlay.AllStateFilesImported(cfg, state) {
 			return
 		}
-		if leader, _ := f.cluster.Raft().Leader(); state.Cluster().ID != "" && leader != "" {
+		if leader, _ := f.cluster.Raft().Leader(); state.Cluster().ID != "" && leader != "" && f.cluster.RunsCommittedConfig() {
 			round++
 			if leader == f.cluster.SelfID() || round > followerImportDelayRounds {
 				f.proposeStateFileServers(ctx, cfg)

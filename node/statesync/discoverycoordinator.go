@@ -49,11 +49,12 @@ const (
 
 // discoveryCoordinator shares the lookups of DNS names, and of Consul and Kubernetes services (see endpoints.go), among the
 // nodes. A primary resolver, chosen by rendezvous hashing of the name, queries the provider and proposes the answer. A
-// secondary also queries, to confirm answers that remove many servers. All nodes apply the committed answer. Nodes whose
-// lookups fail are chosen last; see discoveryfailure.go. A nil discoveryCoordinator means a standalone node.
+// secondary also queries, to confirm answers that remove many servers. All nodes apply the committed answer. Impaired nodes and
+// nodes whose lookups fail are chosen last; see discoveryfailure.go. A nil discoveryCoordinator means a standalone node.
 type discoveryCoordinator struct {
 	selfID              string
 	aliveNodeIDs        func() []string // includes this node
+	currentNodeIDs      func() []string // the nodes that may act for the cluster (capability.Current)
 	committedState      func() *state.State
 	endpoints           *endpointStore
 	hasLeader           func() bool
@@ -95,15 +96,25 @@ func (c *discoveryCoordinator) committedRecords(q state.DNSQuery) ([]config.Reco
 
 // clusterView holds what the roles of all queries depend on.
 type clusterView struct {
-	aliveNodeIDs []string
-	leaderless   bool
+	currentNodeIDs  []string
+	impairedNodeIDs []string // the other live nodes; they can only confirm an answer
+	leaderless      bool
 }
 
 func (c *discoveryCoordinator) view() clusterView {
 	if c == nil {
 		return clusterView{}
 	}
-	return clusterView{aliveNodeIDs: c.aliveNodeIDs(), leaderless: c.isLeaderless()}
+	view := c.nodesView()
+	view.leaderless = c.isLeaderless()
+	return view
+}
+
+// nodesView returns the part of the view that determines the resolver nodes.
+func (c *discoveryCoordinator) nodesView() clusterView {
+	current := c.currentNodeIDs()
+	impaired := slices.DeleteFunc(c.aliveNodeIDs(), func(id string) bool { return slices.Contains(current, id) })
+	return clusterView{currentNodeIDs: current, impairedNodeIDs: impaired}
 }
 
 // role returns this node's role in resolving a DNS name or service. hash is queryHash(q).
@@ -112,7 +123,7 @@ func (c *discoveryCoordinator) role(view clusterView, q state.DNSQuery, hash uin
 		return rolePerformLookup | roleUseLocalResult
 	}
 	_, known := c.committedRecords(q)
-	first, second := c.resolverNodes(hash, view.aliveNodeIDs)
+	first, second := c.resolverNodes(hash, view)
 	role := lookupRoleOf(c.selfID, first, second, known, view.leaderless)
 	if failure, _ := c.lookupFailure(c.selfID, hash); failure != discovery.NoFailure {
 		role |= rolePerformLookup // after a failure, keep resolving, or this node would never learn that its lookups work again
@@ -203,6 +214,9 @@ func (f *Syncer) reassignLookupRoles() {
 // failed proposal, only that name's retry is delayed.
 func (f *Syncer) proposeAnswers(ctx context.Context) {
 	c := f.discoveryCoordinator
+	if !slices.Contains(c.currentNodeIDs(), c.selfID) {
+		return // this node may have an outdated configuration, or compare with outdated answers
+	}
 	checkPrimary := time.Since(c.lastFailoverCheck) >= primaryResolverCheckInterval
 	if checkPrimary {
 		c.lastFailoverCheck = time.Now()
@@ -215,7 +229,7 @@ func (f *Syncer) proposeAnswers(ctx context.Context) {
 			retryAt[q] = c.retryAt[q]
 			continue
 		}
-		isResponsible := watch.role&roleProposeResult != 0 || (checkPrimary && c.isPrimaryResolverFailing(ctx, q))
+		isResponsible := watch.role&roleProposeResult != 0 || (checkPrimary && c.isPrimaryResolverFailing(ctx, q, watch.localResult.Records))
 		switch {
 		case !isResponsible:
 		case q.Discovery.IsZero():
@@ -330,7 +344,7 @@ type lookupResult struct {
 // findConfirmingNode asks the other nodes that resolve q for their DNS records. It returns the ID of a node for whose
 // records confirms returns true, or "".
 func (c *discoveryCoordinator) findConfirmingNode(ctx context.Context, q state.DNSQuery, confirms func([]config.Record) bool) string {
-	first, second := c.resolverNodes(queryHash(q), c.aliveNodeIDs())
+	first, second := c.resolverNodes(queryHash(q), c.nodesView())
 	for _, other := range []string{first, second} {
 		if other == c.selfID || other == "" {
 			continue
@@ -342,12 +356,13 @@ func (c *discoveryCoordinator) findConfirmingNode(ctx context.Context, q state.D
 	return ""
 }
 
-// isPrimaryResolverFailing reports whether the node that normally resolves q for the cluster is unreachable or has no
-// usable result.
-func (c *discoveryCoordinator) isPrimaryResolverFailing(ctx context.Context, q state.DNSQuery) bool {
-	first, _ := c.resolverNodes(queryHash(q), c.aliveNodeIDs())
+// isPrimaryResolverFailing reports whether the node that normally resolves q for the cluster is unreachable, has no usable
+// result, or has not committed an answer that this node has too. The last covers impairments that it does not report.
+func (c *discoveryCoordinator) isPrimaryResolverFailing(ctx context.Context, q state.DNSQuery, uncommitted []config.Record) bool {
+	first, _ := c.resolverNodes(queryHash(q), c.nodesView())
 	remote, err := c.fetchResult(ctx, first, q)
-	return err != nil || !remote.Known || remote.Failing
+	hasResult := err == nil && remote.Known && !remote.Failing
+	return !hasResult || sameRecords(remote.Records, uncommitted)
 }
 
 func (c *discoveryCoordinator) fetchResult(ctx context.Context, node string, q state.DNSQuery) (remote lookupResult, err error) {

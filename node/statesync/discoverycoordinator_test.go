@@ -151,6 +151,7 @@ func TestMassRemovalNeedsConfirmation(t *testing.T) {
 			committed := newFakeLog(t, self, s, addrs(4))
 			coordinator := &discoveryCoordinator{
 				selfID: self, aliveNodeIDs: func() []string { return []string{self, other} }, unconfirmedQueries: map[state.DNSQuery]bool{},
+				currentNodeIDs: func() []string { return []string{self, other} },
 				log:            errorlog.NewFuncLogger(errorlog.Info, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(stderr, message) }),
 				committedState: func() *state.State { return committed.state },
 				propose:        committed.propose,
@@ -349,6 +350,7 @@ func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) 
 	f.discoveryCoordinator = &discoveryCoordinator{
 		selfID:             "c",
 		aliveNodeIDs:       func() []string { return []string{"a", "b"} },
+		currentNodeIDs:     func() []string { return []string{"a", "b"} },
 		committedState:     func() *state.State { return a.state },
 		hasLeader:          func() bool { return false },
 		lastLeaderSeen:     time.Now(),

@@ -45,15 +45,24 @@ func (c *discoveryCoordinator) lookupFailure(node string, hash uint64) (discover
 	return discovery.NoFailure, ""
 }
 
-// resolverNodes returns the primary and the secondary node that resolve the query with the given hash, preferring nodes whose
-// lookups of it fail least.
-func (c *discoveryCoordinator) resolverNodes(hash uint64, alive []string) (first, second string) {
-	var groups [discovery.TotalFailure + 1][]string
-	for _, node := range alive {
+// resolverNodes returns the primary and the secondary node that resolve the query with the given hash, preferring nodes that
+// are not impaired, and among them those whose lookups of it fail least.
+func (c *discoveryCoordinator) resolverNodes(hash uint64, view clusterView) (first, second string) {
+	current := c.groupByLookupFailure(hash, view.currentNodeIDs)
+	impaired := c.groupByLookupFailure(hash, view.impairedNodeIDs)
+	first, second = chooseResolverNodes(hash, slices.Concat(current[:], impaired[:])...)
+	if failure, _ := c.lookupFailure(second, hash); failure == discovery.TotalFailure && len(impaired[discovery.NoFailure]) > 0 {
+		second, _ = chooseResolverNodes(hash, impaired[discovery.NoFailure]) // confirming needs only a working lookup
+	}
+	return first, second
+}
+
+func (c *discoveryCoordinator) groupByLookupFailure(hash uint64, nodes []string) (groups [discovery.TotalFailure + 1][]string) {
+	for _, node := range nodes {
 		failure, _ := c.lookupFailure(node, hash)
 		groups[failure] = append(groups[failure], node)
 	}
-	return chooseResolverNodes(hash, groups[:]...)
+	return groups
 }
 
 // localLookupResults returns the last results of this node's lookups.

@@ -338,8 +338,9 @@ func (f *Syncer) saveEndpoints(ctx context.Context) {
 	}
 }
 
-// pruneEndpoints deletes the stored endpoints that cfg does not use, once all nodes have the same configuration.
-func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, delay time.Duration) {
+// pruneEndpoints deletes the stored endpoints that cfg does not use, once the cluster has committed to cfg and all nodes
+// have the same configuration.
+func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, isCommitted func() bool, delay time.Duration) {
 	used := map[string]bool{}
 	for _, u := range cfg.Upstreams() {
 		for i := range u.Servers {
@@ -351,7 +352,7 @@ func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, delay t
 	s := f.endpoints
 	unused := slices.DeleteFunc(s.documents.List(endpointsKeyPrefix), func(e store.Entry) bool { return used[e.Key] })
 	for len(unused) > 0 && sleepCtx(ctx, delay) {
-		if len(f.ConfigDiffs()) > 0 || f.hasIncomparableNode() {
+		if !isCommitted() || len(f.ConfigDiffs()) > 0 || f.hasIncomparableNode() {
 			continue
 		}
 		var writes []store.Write

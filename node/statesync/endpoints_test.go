@@ -88,7 +88,15 @@ func TestUnusedEndpointsAreDeleted(t *testing.T) {
 		putEndpoints(t, f.endpoints, serviceQuery(name), nil)
 	}
 	cfg := parseAt(t, "/weir.conf", "discovery consul { address http://127.0.0.1:1; } http { upstream app { zone app; server web discovery=consul; } }")
-	f.pruneEndpoints(t.Context(), cfg, 0)
+	checks := 0
+	isCommitted := func() bool {
+		checks++
+		if list := f.endpoints.documents.List(endpointsKeyPrefix); len(list) != 2 {
+			t.Errorf("endpoints were deleted before the configuration was committed: %v", list)
+		}
+		return checks == 3
+	}
+	f.pruneEndpoints(t.Context(), cfg, isCommitted, 0)
 	if list := f.endpoints.documents.List(endpointsKeyPrefix); len(list) != 1 || list[0].Key != endpointsKey(serviceQuery("web")) {
 		t.Error(list)
 	}
@@ -167,6 +175,7 @@ func addCoordinator(f *Syncer, raft *storetest.Log) *discoveryCoordinator {
 	f.discoveryCoordinator = &discoveryCoordinator{
 		selfID:             "a",
 		aliveNodeIDs:       func() []string { return []string{"a", "b"} },
+		currentNodeIDs:     func() []string { return []string{"a", "b"} },
 		committedState:     raft.State,
 		endpoints:          f.endpoints,
 		log:                f.endpoints.log,
@@ -191,7 +200,7 @@ func TestManyServicesShareRaftWrites(t *testing.T) {
 			if stored := len(f.endpoints.documents.List(endpointsKeyPrefix)); stored != services || raft.State().Index() > 2 {
 				t.Errorf("clustered %v: %d services stored with %d writes", clustered, stored, raft.State().Index())
 			}
-			f.pruneEndpoints(t.Context(), &config.Config{}, 0)
+			f.pruneEndpoints(t.Context(), &config.Config{}, func() bool { return true }, 0)
 			if raft.State().HasDocuments() || raft.State().Index() > 4 {
 				t.Errorf("clustered %v: documents left: %v, %d writes", clustered, raft.State().HasDocuments(), raft.State().Index())
 			}

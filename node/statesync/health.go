@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // Gossip identifies upstream peers by 64-bit keys, which a node can resolve only if it has that peer. Health reports on
@@ -113,10 +114,11 @@ func (f *Syncer) refreshPeerIndex() {
 // OnMembers implements cluster.Observer. It updates the set of nodes that share health checks.
 func (f *Syncer) OnMembers(members []gossip.Member) {
 	nodes := health.ClusterNodes{SelfID: string(f.cluster.SelfID())}
-	for _, m := range members {
-		if m.Alive && m.Ready && !m.Draining {
-			nodes.AliveIDs = append(nodes.AliveIDs, m.ID)
-		}
+	serving := slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool {
+		return !f.cluster.MemberCapabilities(m).Has(capability.ServesClients)
+	})
+	for _, m := range capability.Prefer(serving, capability.Current, f.cluster.MemberCapabilities) { // an impaired node may lack new servers
+		nodes.AliveIDs = append(nodes.AliveIDs, m.ID)
 	}
 	f.Balancer.SetHealthCheckNodes(nodes)
 	f.sessionSync.liveNodes.set(members)

@@ -26,6 +26,7 @@ import (
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/statesync/overlay"
 	"github.com/weir-lb/weir/node/transport"
@@ -110,7 +111,8 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	}
 	f.discoveryCoordinator = &discoveryCoordinator{
 		selfID: self, committedState: c.State, endpoints: f.endpoints, log: f.log, gossipRecords: f, hasLeader: f.hasLeader,
-		aliveNodeIDs: func() []string { return append(c.OtherAliveNodes(), self) },
+		aliveNodeIDs:   func() []string { return append(c.OtherAliveNodes(), self) },
+		currentNodeIDs: func() []string { return c.NodesWith(capability.Current) },
 		propose: func(ctx context.Context, cmd state.Command) (state.Result, error) {
 			return c.Raft().Propose(ctx, cmd)
 		},
@@ -212,7 +214,7 @@ func (f *Syncer) ApplyConfig(cfg *config.Config) {
 	ctx, cancel := context.WithCancel(f.cluster.Context())
 	f.cancelStateFileImport = cancel
 	f.cluster.Go("state file import", func() { f.importStateFiles(ctx, cfg) })
-	f.cluster.Go("endpoint cleanup", func() { f.pruneEndpoints(ctx, cfg, unusedEndpointsTTL) })
+	f.cluster.Go("endpoint cleanup", func() { f.pruneEndpoints(ctx, cfg, f.cluster.RunsCommittedConfig, unusedEndpointsTTL) })
 	if !f.isClustered() && len(cfg.Providers) > 0 {
 		f.cluster.Go("endpoint storage", func() { f.saveEndpoints(ctx) })
 	}

@@ -12,7 +12,7 @@ import { resolverPanel } from './zones.js';
 /** @import { Certificate, Cluster, ClusterNode, VirtualIP, View } from './types.d.ts' */
 
 /** nodeStates maps the API's node states to the names that "weir cluster members" prints. @type {Record<ClusterNode['state'], [Severity, string]>} */
-const nodeStates = { up: ['good', 'Alive'], starting: ['wait', 'Starting'], draining: ['draining', 'Draining'], unreachable: ['bad', 'Unreachable'], left: ['bad', 'Unreachable'] };
+const nodeStates = { up: ['good', 'Alive'], starting: ['wait', 'Starting'], impaired: ['bad', 'Impaired'], draining: ['draining', 'Draining'], unreachable: ['bad', 'Unreachable'], left: ['bad', 'Unreachable'] };
 
 /** @returns {View} */
 export function cluster() {

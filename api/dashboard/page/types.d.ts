@@ -40,7 +40,7 @@ export type Top = Record<'clients' | 'clients_by_errors' | 'paths' | 'paths_by_e
 
 // Member is an element of the API's list of nodes. A standalone node has no name, and one that did not respond has no info.
 export interface Member {
-  name?: string; address?: string; state: 'up' | 'starting' | 'draining' | 'unreachable' | 'left'; since?: string;
+  name?: string; address?: string; state: 'up' | 'starting' | 'impaired' | 'draining' | 'unreachable' | 'left'; since?: string;
   role: 'leader' | 'voter' | 'non-voter' | 'none'; self?: boolean; applied_index: number; config_diff?: string;
   info?: { version: string; applied_index: number; uptime_ms: number; config_loaded?: string };
 }

@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/vip"
+)
+
+func TestTrafficIsLeftOnlyToMoreCapableNodes(t *testing.T) {
+	t.Parallel()
+	node := func(lacks capability.Set, vips ...string) trafficTaker {
+		n := trafficTaker{capabilities: capability.All &^ lacks}
+		for _, addr := range vips {
+			n.claims = append(n.claims, vip.VIPClaim{Addr: netip.MustParseAddr(addr)})
+		}
+		return n
+	}
+	const log, version = capability.FollowsLog, capability.RunsCurrentVersion
+	const a, b = "192.0.2.1", "192.0.2.2"
+	for _, c := range []struct {
+		name   string
+		self   trafficTaker
+		others []trafficTaker
+		want   bool
+	}{
+		{"a healthy node", node(log), []trafficTaker{node(0)}, true},
+		{"cut off", node(log), []trafficTaker{node(capability.All)}, false},
+		{"a shared fault", node(log), []trafficTaker{node(log), node(log)}, false},
+		{"different faults", node(log), []trafficTaker{node(version)}, false},
+		{"one fault more than the others", node(log | version), []trafficTaker{node(log)}, true},
+		{"a healthy node that drains", node(log), []trafficTaker{node(capability.ServesClients)}, false},
+		{"low disk space is no reason", node(capability.CanStore), []trafficTaker{node(0)}, false},
+		{"nobody else can hold the virtual IP", node(log, a), []trafficTaker{node(0), node(log, a)}, false},
+		{"two nodes can hold one virtual IP each", node(log, a, b), []trafficTaker{node(0, a), node(0, b)}, true},
+	} {
+		if got := c.self.canLeaveTrafficTo(c.others); got != c.want {
+			t.Errorf("%s: got %t, want %t", c.name, got, c.want)
+		}
+	}
+}
