@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb"
-	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/rollout"
@@ -47,16 +47,21 @@ func (h rolloutHost) Validate(ctx context.Context, b *bundle.Bundle) (warnings [
 	return warnings, nil
 }
 
-func (h rolloutHost) Traffic() (t rollout.RequestCounts) {
-	for key, counts := range h.dataPlane().Stats() {
-		if key.Kind != stats.Total { // Stats yields the Total series first, so stop at the first series of another kind
-			break
+func (h rolloutHost) Traffic() outcome.Traffic { return h.dataPlane().Outcomes() }
+
+func (h rolloutHost) InFlight(kind outcome.Kind) int { return h.dataPlane().InFlight(kind) }
+
+func (h rolloutHost) Ingress() rollout.Ingress {
+	ingress := rollout.Ingress{ListenAddresses: h.dataPlane().ListenAddresses()}
+	for _, n := range h.admin.Env.Nodes() {
+		if n.Self {
+			ingress.VirtualIPs = n.VirtualIPs
 		}
-		t.Requests += counts.Requests()
-		t.Errors += counts.Errors()
 	}
-	return t
+	return ingress
 }
+
+func (h rolloutHost) IsDraining() bool { return h.dataPlane().Readiness() == lb.Draining }
 
 func (h rolloutHost) IsReady() bool { return h.dataPlane().Readiness() == lb.Ready }
 

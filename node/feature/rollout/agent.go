@@ -29,16 +29,16 @@ type localRolloutState struct {
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced when the fields below change
 
-	localSharedConfigBlock  *config.SharedConfig // the local shared_config block, or nil if the node does not use a shared configuration
-	handledCatalogRevision  uint64               // store revision of the configuration version list (versionCatalog) that this node last finished acting on
-	hasLoadedConfig         bool                 // RecordActivation was called
-	activeVersion           versionID
-	behindSince             time.Time // since when activeVersion differs from the assigned version; see versionState
-	numActivations          int       // number of versions activated since the last call of AwaitVersion
-	uploadingRolloutIDs     []string
-	reportedRolloutID       string        // the latest rollout whose end AwaitRollout has returned
-	trafficBeforeConfigLoad RequestCounts // request counts before the configuration was loaded, since it may serve requests before RecordActivation
-	traffic                 trafficWindow
+	localSharedConfigBlock *config.SharedConfig // the local shared_config block, or nil if the node does not use a shared configuration
+	handledCatalogRevision uint64               // store revision of the configuration version list (versionCatalog) that this node last finished acting on
+	hasLoadedConfig        bool                 // RecordActivation was called
+	activeVersion          versionID
+	behindSince            time.Time // since when activeVersion differs from the assigned version; see versionState
+	numActivations         int       // number of versions activated since the last call of AwaitVersion
+	uploadingRolloutIDs    []string
+	reportedRolloutID      string // the latest rollout whose end AwaitRollout has returned
+	baseline               canaryBaseline
+	traffic                trafficWindow
 
 	failedVersion versionID // the version that could not be activated
 	activationErr error     // why the activation failed, or nil
@@ -93,11 +93,10 @@ func (s *Service) TargetVersion() (TargetVersion, error) {
 
 // beginLoad records the state before a configuration is loaded, and returns the version that c assigns to this node.
 func (s *Service) beginLoad(c *versionCatalog) *storedVersion {
-	total := s.Host.Traffic()
+	s.recordBaseline(c)
 	a := &s.localState
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.trafficBeforeConfigLoad = a.traffic.recentSinceActivation(total)
 	if r := c.runningRollout(); a.localSharedConfigBlock == nil && r != nil && r.Phase == WatchingCanary && r.CanaryID == s.Cluster.SelfID() {
 		a.canaryObservation = canaryObservation{rolloutID: r.ID, failureReason: "weir was restarted while the new version was being watched for errors"}
 	}
@@ -113,15 +112,11 @@ func (s *Service) RecordActivation(own *config.SharedConfig, t TargetVersion) {
 	a.update(func() {
 		if err == nil {
 			if r := c.runningRollout(); r != nil && r.Phase == WatchingCanary && r.Candidate.id() == t.id && a.canaryObservation.rolloutID != r.ID {
-				a.canaryObservation = canaryObservation{
-					rolloutID:     r.ID,
-					endTime:       time.Now().Add(time.Duration(r.WatchMS) * time.Millisecond),
-					trafficBefore: a.trafficBeforeConfigLoad,
-				}
+				a.beginWatchLocked(r, total)
 			}
 		}
 		if a.activeVersion != t.id || a.localSharedConfigBlock == nil {
-			a.traffic.totalAtActivation = total
+			a.traffic.recordActivation(t.id, total)
 		}
 		if a.localSharedConfigBlock != nil && a.activeVersion != t.id {
 			a.numActivations++
@@ -139,7 +134,6 @@ func (s *Service) RecordActivation(own *config.SharedConfig, t TargetVersion) {
 
 // runReconcileLoop keeps this node on the configuration version that the replicated catalog assigns to it.
 func (s *Service) runReconcileLoop(ctx context.Context) {
-	var lastSample time.Time
 	lastStep := s.currentPhase()
 	for ctx.Err() == nil {
 		changed := s.Store.Changed()
@@ -147,11 +141,7 @@ func (s *Service) runReconcileLoop(ctx context.Context) {
 		var tick <-chan time.Time
 		if interval > 0 {
 			tick = time.After(interval)
-			if time.Since(lastSample) >= time.Second {
-				total := s.Host.Traffic()
-				s.localState.update(func() { s.localState.traffic.record(total) })
-				lastSample = time.Now()
-			}
+			s.localState.withLock(func() { s.localState.traffic.recordIfDue(s.Host.Traffic) })
 		}
 		lastStep = s.recordPhaseChange(lastStep)
 		select {
@@ -185,7 +175,7 @@ func (s *Service) reconcile(ctx context.Context) (interval time.Duration) {
 		case r.Phase == Validating && validatedID != r.ID:
 			s.validate(ctx, r)
 		case r.Phase == WatchingCanary && r.CanaryID == s.Cluster.SelfID():
-			s.checkCanaryErrors(r.ID)
+			s.watchCanary(ctx, r.ID)
 			interval = pollInterval
 		}
 		s.checkLease(c)
@@ -266,8 +256,12 @@ func (s *Service) localReport(ctx context.Context, revision uint64) *nodeReport 
 		Ready:    s.Host.IsReady(),
 		Active:   a.activeVersion,
 		Storing:  slices.Clone(a.uploadingRolloutIDs),
-		Requests: a.traffic.recent(s.Host.Traffic()).Requests,
+		Requests: a.traffic.recent(a.traffic.intervals, s.Host.Traffic()).numRequests(),
 		Error:    errorText(a.activationErr),
+	}
+	r.Draining = !r.Ready && s.Host.IsDraining()
+	if revision == 0 {
+		r.Traffic = slices.Clone(a.traffic.intervals)
 	}
 	c, err := readCatalog(s.Store)
 	if err != nil {
@@ -289,6 +283,7 @@ func (s *Service) localReport(ctx context.Context, revision uint64) *nodeReport 
 	if a.canaryObservation.rolloutID == c.runningRollout().ID {
 		r.WatchFailure = a.canaryObservation.failureReason
 		r.WatchResult = a.canaryObservation.summary
+		r.WatchNeedsHandOver = a.canaryObservation.needsHandOver
 	}
 	return r
 }

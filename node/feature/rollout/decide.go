@@ -35,7 +35,11 @@ type nodeReport struct {
 
 	WatchFailure string `json:"watch_failure,omitempty"`
 	// Summary of the canary node's error rate, set once it has run the new configuration for the canary period without failing.
-	WatchResult string `json:"watch_result,omitempty"`
+	WatchResult        string `json:"watch_result,omitempty"`
+	WatchNeedsHandOver bool   `json:"watch_needs_hand_over,omitempty"` // the canary node was drained or has lost a virtual IP
+
+	Draining bool           `json:"draining,omitempty"`
+	Traffic  trafficHistory `json:"traffic,omitempty"` // only in the response for revision 0
 }
 
 // decideNextPhase returns the rollout in its next phase, or unchanged if it must wait. elapsed is the time spent in the phase.
@@ -180,6 +184,8 @@ func (r storedRollout) nextPhaseAfterCanary(nodes []observedNode, elapsed time.D
 		return r.fail(describeImpairments([]observedNode{canary}))
 	case canary.report != nil && canary.report.WatchFailure != "":
 		return r.fail(fmt.Sprintf("on node %s, %s", canary.name, canary.report.WatchFailure))
+	case canary.report != nil && canary.report.WatchNeedsHandOver && r.nextCanary(nodes) != nil:
+		r.handOverWatch(r.nextCanary(nodes))
 	case canary.report != nil && canary.report.WatchResult != "":
 		r.Phase = Activating
 		r.Note = fmt.Sprintf("on node %s, %s", canary.name, canary.report.WatchResult)
@@ -219,7 +225,7 @@ func (r *storedRollout) findLostNode(nodes []observedNode) string {
 		case !slices.Contains(r.ReadyIDs, n.id):
 		case !n.alive:
 			return fmt.Sprintf("node %s became unreachable", n.name)
-		case n.report == nil || n.report.Ready:
+		case n.report == nil || n.report.Ready || n.report.Draining:
 		case !n.capabilities.Has(capability.FollowsLog):
 			return describeImpairments([]observedNode{n})
 		default:

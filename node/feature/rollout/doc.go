@@ -14,7 +14,8 @@
 //	service.go  their operations: apply, show, diff; rollback.go and status.go have the others
 //	catalog.go  the replicated document
 //	chunks.go   the files of the versions, by content hash
-//	agent.go    on every node: validates and activates versions, and watches the error rate (traffic.go)
+//	agent.go    on every node: validates and activates versions
+//	watch.go    on the canary: compares what clients experience with the time before (traffic.go, collapse.go)
 //	lease.go    on every node: reverts an undecided version when the leader is gone
 //	leader.go   on the leader: collects the nodes' reports and commits the next phase
 //	decide.go   the pure function that chooses that phase, from what the leader knows about the nodes (observed.go)

@@ -24,7 +24,7 @@ const (
 
 // runLeaderLoop advances rollouts and deletes unused chunks whenever this node is the leader. It has no timer between rollouts.
 func (s *Service) runLeaderLoop(ctx context.Context) {
-	var step string // identifies the current rollout and phase; stepStart is when this leader first saw them
+	var step string // identifies the current rollout, phase and canary; stepStart is when this leader first saw them
 	var stepStart time.Time
 	var cleanedRevision uint64
 	for ctx.Err() == nil {
@@ -43,8 +43,8 @@ func (s *Service) runLeaderLoop(ctx context.Context) {
 			step = ""
 			poll = time.After(pollInterval)
 		default:
-			if r := c.runningRollout(); step != r.ID+string(r.Phase) {
-				step = r.ID + string(r.Phase)
+			if r := c.runningRollout(); step != r.ID+string(r.Phase)+r.CanaryID {
+				step = r.ID + string(r.Phase) + r.CanaryID
 				stepStart = time.Now()
 			}
 			err = s.commitNextPhaseIfDue(ctx, c, time.Since(stepStart))
@@ -70,7 +70,7 @@ func (s *Service) commitNextPhaseIfDue(ctx context.Context, c *versionCatalog, e
 	}
 	nodes := s.collectNodeReports(ctx, c.revision)
 	next := decideNextPhase(*r, nodes, elapsed)
-	if next.Phase == r.Phase || ctx.Err() != nil {
+	if (next.Phase == r.Phase && next.CanaryID == r.CanaryID) || ctx.Err() != nil {
 		return nil
 	}
 	c.advanceRollout(next)

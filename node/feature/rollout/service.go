@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
@@ -24,8 +25,14 @@ type Host interface {
 	// Activate loads and serves the configuration that Service.TargetVersion returns, and then calls
 	// Service.RecordActivation.
 	Activate(ctx context.Context) error
-	// Traffic returns the node's request and error counts since it started.
-	Traffic() RequestCounts
+	// Traffic returns what the node's clients have experienced since it started.
+	Traffic() outcome.Traffic
+	// InFlight returns the number of requests or stream sessions that have not ended.
+	InFlight(outcome.Kind) int
+	// Ingress returns the addresses at which clients reach the node.
+	Ingress() Ingress
+	// IsDraining reports whether an operator has steered the clients away from the node.
+	IsDraining() bool
 	// IsReady reports whether the node should receive traffic.
 	IsReady() bool
 	// RecordEvent adds a phase of a rollout to the history of events.

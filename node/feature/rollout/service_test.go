@@ -30,8 +30,7 @@ type testCluster struct {
 	mu    sync.Mutex // guards the fields of the nodes
 }
 
-// testNode implements Host and Cluster. It serves 100 requests per second, which all fail while the text of its version is
-// "broken". It refuses the text "invalid on NAME". Each load takes loadTime.
+// testNode implements Host and Cluster. It refuses the text "invalid on NAME". Each load takes loadTime.
 type testNode struct {
 	*testCluster
 	name    string
@@ -40,8 +39,7 @@ type testNode struct {
 	stop    func() // nil while the node is down
 	text    string
 	served  []string
-	traffic RequestCounts
-	counted time.Time
+	testClients
 
 	lacks        capability.Set // what the node reports as missing
 	isolated     bool           // other nodes cannot call it
@@ -55,7 +53,7 @@ func withCluster(t *testing.T, test func(*testing.T, *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &testCluster{t: t, log: storetest.NewLog(t)}
 		for _, name := range []string{"a", "b", "c"} {
-			c.nodes = append(c.nodes, &testNode{testCluster: c, name: name, store: c.log.NewNode(nil), counted: time.Now()})
+			c.nodes = append(c.nodes, &testNode{testCluster: c, name: name, store: c.log.NewNode(nil)})
 		}
 		for _, n := range c.nodes {
 			n.start()
@@ -132,19 +130,6 @@ func (n *testNode) Activate(context.Context) error {
 	return nil
 }
 
-func (n *testNode) Traffic() RequestCounts {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	requests := uint64(time.Since(n.counted) / (10 * time.Millisecond))
-	n.traffic.Requests += requests
-	if n.text == "broken" {
-		n.traffic.Errors += requests
-	}
-	n.counted = n.counted.Add(time.Duration(requests) * 10 * time.Millisecond)
-	return n.traffic
-}
-
-func (n *testNode) IsReady() bool                                 { return true }
 func (n *testNode) RecordEvent(string, Phase, string, bool)       {}
 func (n *testNode) SelfID() string                                { return n.name }
 func (n *testNode) SelfName() string                              { return n.name }

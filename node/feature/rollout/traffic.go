@@ -1,77 +1,120 @@
 package rollout
 
 import (
-	"fmt"
-	"math"
+	"slices"
+	"time"
+
+	"github.com/weir-lb/weir/internal/outcome"
 )
-
-// RequestCounts counts finished requests and stream sessions, and those among them that failed with a 5xx status.
-type RequestCounts struct{ Requests, Errors uint64 }
-
-func (t RequestCounts) since(earlier RequestCounts) RequestCounts {
-	return RequestCounts{t.Requests - earlier.Requests, t.Errors - earlier.Errors}
-}
-
-func (t RequestCounts) errorRate() float64 { return float64(t.Errors) / float64(max(t.Requests, 1)) }
-
-// String returns the error rate and the counts.
-func (t RequestCounts) String() string {
-	return fmt.Sprintf("%.1f%% (%d of %d)", 100*t.errorRate(), t.Errors, t.Requests)
-}
 
 const (
-	minErrorsForRollback        = 5    // a canary node with fewer 5xx errors never causes a rollback
-	minErrorRateIncrease        = 0.01 // a smaller rise of the error rate never causes a rollback
-	minZScore                   = 4    // z-score needed for a rollback; high, because the test is repeated throughout the canary phase
-	minRequestsToEvaluateCanary = 20   // a canary node with fewer requests is reported as inconclusive
+	baselinePeriod = 30 * time.Second // how much of the traffic before a new version is compared with it
+	maxIntervals   = 60               // how many intervals a trafficWindow keeps
 )
 
-// errorRateIncreased reports whether the error rate is higher after an activation than chance explains, by a two-proportion
-// z-test. Without earlier traffic, the rate before counts as zero.
-func errorRateIncreased(before, after RequestCounts) bool {
-	rise := after.errorRate() - before.errorRate()
-	if after.Errors < minErrorsForRollback || rise < minErrorRateIncrease {
-		return false
-	}
-	if before.Requests < minRequestsToEvaluateCanary && before.Errors == 0 {
-		return true
-	}
-	pooled := RequestCounts{before.Requests + after.Requests, before.Errors + after.Errors}.errorRate()
-	return rise >= minZScore*math.Sqrt(pooled*(1-pooled)*(1/float64(before.Requests)+1/float64(after.Requests)))
+// trafficInterval holds the outcomes of about one second. Its JSON form is part of the protocol between nodes.
+type trafficInterval struct {
+	Length  time.Duration   `json:"length_ns"`
+	Traffic outcome.Traffic `json:"traffic"`
+	version versionID       // the version that was active
 }
 
-// describeCanaryResult summarizes a canary phase during which errors did not rise.
-func describeCanaryResult(before, after RequestCounts) string {
-	if after.Requests < minRequestsToEvaluateCanary {
-		return fmt.Sprintf("too little traffic to evaluate the new version: %d requests, %d errors", after.Requests, after.Errors)
+// trafficHistory holds consecutive intervals, oldest first.
+type trafficHistory []trafficInterval
+
+// sum returns the outcomes of one kind, and the time in which they occurred.
+func (h trafficHistory) sum(kind outcome.Kind) (total outcome.Sample, length time.Duration) {
+	for i := range h {
+		total = total.Plus(h[i].Traffic[kind])
+		length += h[i].Length
 	}
-	return fmt.Sprintf("client-facing errors were %s with the new version, compared with %s before", after, before)
+	return total, length
 }
 
-// trafficWindow holds one sample per second of a node's cumulative request and error counts, for a sliding window.
+// servedPerSecond returns the rate at which clients were served.
+func (h trafficHistory) servedPerSecond(kind outcome.Kind) float64 {
+	total, length := h.sum(kind)
+	return perSecond(total.Served, length)
+}
+
+func perSecond(n uint64, length time.Duration) float64 {
+	return float64(n) / max(length, time.Millisecond).Seconds()
+}
+
+// numRequests returns the number of requests and stream sessions.
+func (h trafficHistory) numRequests() uint64 {
+	requests, _ := h.sum(outcome.Requests)
+	sessions, _ := h.sum(outcome.Sessions)
+	return requests.Total() + sessions.Total()
+}
+
+// split returns the intervals that began before the last period, and those within it.
+func (h trafficHistory) split(period time.Duration) (earlier, last trafficHistory) {
+	i := len(h)
+	for i > 0 && h[i-1].Length <= period {
+		i--
+		period -= h[i].Length
+	}
+	return h[:i], h[i:]
+}
+
+// sinceFirstClient returns h without the intervals before its traffic began, which would understate the rate.
+func (h trafficHistory) sinceFirstClient(kind outcome.Kind) trafficHistory {
+	for len(h) > 0 && h[0].Traffic[kind].Total() == 0 {
+		h = h[1:]
+	}
+	return h
+}
+
+// trafficWindow records a node's recent traffic from its cumulative counts.
 type trafficWindow struct {
-	samples           []RequestCounts // oldest first
-	totalAtActivation RequestCounts
+	intervals trafficHistory
+	version   versionID // the active version
+	lastTotal outcome.Traffic
+	lastTime  time.Time
 }
 
-const trafficWindowSeconds = 30
-
-func (w *trafficWindow) record(total RequestCounts) {
-	w.samples = append(w.samples[max(0, len(w.samples)-trafficWindowSeconds):], total)
-}
-
-// recent returns the request and error counts within the sliding window, given the current cumulative counts.
-func (w *trafficWindow) recent(total RequestCounts) RequestCounts {
-	if len(w.samples) == 0 {
-		return total.since(w.totalAtActivation)
+// record ends an interval.
+func (w *trafficWindow) record(total outcome.Traffic) {
+	if !w.lastTime.IsZero() {
+		w.intervals = append(w.intervals[max(0, len(w.intervals)-maxIntervals+1):], w.openInterval(total))
 	}
-	return total.since(w.samples[0])
+	w.lastTotal = total
+	w.lastTime = time.Now()
 }
 
-// recentSinceActivation is like recent, but counts only requests since the active configuration version was activated.
-func (w *trafficWindow) recentSinceActivation(total RequestCounts) RequestCounts {
-	if t := total.since(w.totalAtActivation); t.Requests < w.recent(total).Requests {
-		return t
+// recordIfDue ends the interval once it has lasted a second.
+func (w *trafficWindow) recordIfDue(total func() outcome.Traffic) {
+	if time.Since(w.lastTime) >= time.Second {
+		w.record(total())
 	}
-	return w.recent(total)
+}
+
+// recordActivation ends the last interval of the previous version.
+func (w *trafficWindow) recordActivation(version versionID, total outcome.Traffic) {
+	w.record(total)
+	w.version = version
+}
+
+func (w *trafficWindow) openInterval(total outcome.Traffic) (open trafficInterval) {
+	if w.lastTime.IsZero() {
+		return open
+	}
+	open.version = w.version
+	open.Length = time.Since(w.lastTime)
+	for kind := range total {
+		open.Traffic[kind] = total[kind].Since(w.lastTotal[kind])
+	}
+	return open
+}
+
+// ofActiveVersion returns the intervals of the active version, including those before a version that was rolled back.
+func (w *trafficWindow) ofActiveVersion() trafficHistory {
+	return slices.DeleteFunc(slices.Clone(w.intervals), func(i trafficInterval) bool { return i.version != w.version })
+}
+
+// recent returns the last baselinePeriod of h, a part of w's intervals, given the current cumulative counts.
+func (w *trafficWindow) recent(h trafficHistory, total outcome.Traffic) trafficHistory {
+	_, last := append(slices.Clip(h), w.openInterval(total)).split(baselinePeriod)
+	return last
 }

@@ -1,29 +1,289 @@
 package rollout
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/weir-lb/weir/internal/outcome"
 )
 
-// canaryObservation tracks the error rate on the canary node while it alone runs a new configuration.
-type canaryObservation struct {
-	rolloutID              string
-	endTime                time.Time
-	trafficBefore          RequestCounts
-	failureReason, summary string
+// Ingress describes how clients reach a node.
+type Ingress struct {
+	VirtualIPs      []string
+	ListenAddresses []string
 }
 
-// checkCanaryErrors compares this canary node's error rate with its rate before it activated the new version.
-func (s *Service) checkCanaryErrors(rolloutID string) {
+const (
+	minErrorsForRollback        = 5    // a canary node with fewer errors never causes a rollback
+	minErrorRateIncrease        = 0.01 // a smaller rise of the error rate never causes a rollback
+	minRejectedShare            = 0.4  // the share of the served clients that a version must turn into rejected ones
+	minZScore                   = 4    // high, because the test is repeated throughout the watch
+	minRequestsToEvaluateCanary = 20   // a canary node with fewer requests is reported as inconclusive
+
+	settleTime   = 2 * time.Second // the activation itself can delay clients, so their rate is not judged earlier
+	handOverTime = 3 * time.Second // how long clients take to show up on another node
+)
+
+// watchedKinds lists what the watch compares. The formats take the rate with the new version, and the rate before.
+var watchedKinds = []struct {
+	kind                     outcome.Kind
+	name, errors, rejections string
+}{
+	{outcome.Requests, "requests", "client-facing errors rose", "requests that got a 4xx status or no response rose"},
+	{outcome.Sessions, "stream sessions", "client-facing errors rose in stream sessions", "stream sessions that were denied or got no data rose"},
+	{outcome.Handshakes, "", "TLS handshakes that failed for lack of a certificate rose", "failed TLS handshakes rose"},
+}
+
+// canaryBaseline is the state of a node just before it loads a version, which may serve clients before RecordActivation.
+type canaryBaseline struct {
+	traffic  trafficHistory
+	ingress  Ingress
+	draining bool
+	inFlight map[outcome.Kind]int
+}
+
+// canaryObservation tracks what the clients of the canary node experience while it alone runs a new configuration.
+type canaryObservation struct {
+	rolloutID          string
+	startTime, endTime time.Time
+	totalAtStart       outcome.Traffic
+	before             canaryBaseline
+
+	endedByItself map[outcome.Kind]bool // the traffic has collapsed, but not because of the version
+	diversion     string                // why clients now go to other nodes, or ""
+	divertedSince time.Time
+
+	failureReason, summary string
+	needsHandOver          bool // another node should repeat the watch
+}
+
+// recordBaseline notes the traffic before a configuration is loaded, if c makes this running node the canary.
+func (s *Service) recordBaseline(c *versionCatalog) {
+	r := c.runningRollout()
+	isCanary := r != nil && r.Phase == WatchingCanary && r.CanaryID == s.Cluster.SelfID()
+	if _, isRunning := s.ActiveVersion(); !isCanary || !isRunning {
+		return
+	}
+	before := canaryBaseline{ingress: s.Host.Ingress(), draining: s.Host.IsDraining(), inFlight: map[outcome.Kind]int{}}
+	for _, kind := range []outcome.Kind{outcome.Requests, outcome.Sessions} {
+		before.inFlight[kind] = s.Host.InFlight(kind)
+	}
 	total := s.Host.Traffic()
-	a := &s.localState
-	a.update(func() {
-		switch w, after := &a.canaryObservation, total.since(a.traffic.totalAtActivation); {
-		case w.rolloutID != rolloutID || w.failureReason != "":
-		case errorRateIncreased(w.trafficBefore, after):
-			w.failureReason = fmt.Sprintf("client-facing errors rose from %s to %s", w.trafficBefore, after)
-		case !time.Now().Before(w.endTime):
-			w.summary = describeCanaryResult(w.trafficBefore, after)
+	local := &s.localState
+	local.withLock(func() {
+		before.traffic = local.traffic.recent(local.traffic.ofActiveVersion(), total)
+		local.baseline = before
+	})
+}
+
+// beginWatchLocked starts to watch r's version, which this node has just activated. total holds the node's cumulative counts.
+func (a *localRolloutState) beginWatchLocked(r *storedRollout, total outcome.Traffic) {
+	a.canaryObservation = canaryObservation{
+		rolloutID:     r.ID,
+		startTime:     time.Now(),
+		endTime:       time.Now().Add(time.Duration(r.WatchMS) * time.Millisecond),
+		totalAtStart:  total,
+		before:        a.baseline,
+		endedByItself: map[outcome.Kind]bool{},
+	}
+}
+
+// watchCanary compares what this node's clients experience with the time before it activated the new version.
+func (s *Service) watchCanary(ctx context.Context, rolloutID string) {
+	local := &s.localState
+	var w canaryObservation
+	var recent trafficHistory
+	local.withLock(func() {
+		w = local.canaryObservation
+		recent = local.traffic.ofActiveVersion()
+	})
+	if w.rolloutID != rolloutID || w.failureReason != "" {
+		return
+	}
+	s.evaluateWatch(ctx, &w, recent)
+	local.update(func() {
+		if current := &local.canaryObservation; current.rolloutID == rolloutID && current.failureReason == "" {
+			*current = w
 		}
 	})
+}
+
+// evaluateWatch sets the failure or the summary of w when it is due. recent holds the latest intervals with the new version.
+func (s *Service) evaluateWatch(ctx context.Context, w *canaryObservation, recent trafficHistory) {
+	after := trafficInterval{Length: time.Since(w.startTime)}
+	for kind, total := range s.Host.Traffic() {
+		after.Traffic[kind] = total.Since(w.totalAtStart[kind])
+	}
+	isOver := !time.Now().Before(w.endTime)
+	if w.diversion == "" {
+		w.diversion = s.findDiversion(&w.before)
+		w.divertedSince = time.Now()
+	}
+	isDiverted := w.diversion != ""
+
+	w.failureReason = compareErrors(w.before.traffic, after)
+	if w.failureReason == "" && !isDiverted && w.summary == "" {
+		if isOver || after.Length >= settleTime {
+			w.failureReason = compareRejections(w.before.traffic, after)
+		}
+		if w.failureReason == "" {
+			w.failureReason = s.findCollapse(ctx, w, recent, isOver)
+		}
+	}
+	if isDiverted {
+		w.needsHandOver = time.Since(w.divertedSince) >= handOverTime
+		isOver = isOver && w.needsHandOver
+	}
+	if isOver && w.failureReason == "" {
+		w.summary = w.describeResult(after)
+	}
+}
+
+// findDiversion returns why the clients that came to this node before now go elsewhere, or "".
+func (s *Service) findDiversion(before *canaryBaseline) string {
+	if s.Host.IsDraining() && !before.draining {
+		return "the node was drained"
+	}
+	if lost := firstMissing(before.ingress.VirtualIPs, s.Host.Ingress().VirtualIPs); lost != "" {
+		return "the node lost the virtual IP " + lost
+	}
+	return ""
+}
+
+// firstMissing returns the first element of before that is not in after, or "".
+func firstMissing(before, after []string) string {
+	if i := slices.IndexFunc(before, func(s string) bool { return !slices.Contains(after, s) }); i >= 0 {
+		return before[i]
+	}
+	return ""
+}
+
+// compareErrors returns how the errors have risen, or "". Without earlier traffic, the rate before counts as zero.
+func compareErrors(before trafficHistory, after trafficInterval) string {
+	for _, k := range watchedKinds {
+		criteria := outcome.Criteria{
+			Format:      k.errors + " from %[2]v to %[1]v",
+			MinIncrease: minErrorRateIncrease,
+			MinHits:     minErrorsForRollback,
+			MinZScore:   minZScore,
+		}
+		baseline, _ := before.sum(k.kind)
+		if baseline.Total() < minRequestsToEvaluateCanary && baseline.Errors == 0 {
+			baseline = outcome.Sample{Served: 1e9}
+			criteria.Format = k.errors + " from none to %[1]v"
+		}
+		if r := criteria.Compare(after.Traffic[k.kind].ErrorRate(), baseline.ErrorRate()); r.Verdict == outcome.Worse {
+			return r.Reason()
+		}
+	}
+	return ""
+}
+
+// compareRejections returns how clients that were served before are now rejected, or "".
+func compareRejections(before trafficHistory, after trafficInterval) string {
+	for _, k := range watchedKinds {
+		history := before.sinceFirstClient(k.kind)
+		baseline, length := history.sum(k.kind)
+		if length == 0 || history.hasEnded(k.kind) {
+			continue
+		}
+		criteria := outcome.Criteria{
+			Format:      k.rejections + " from %[2]v to %[1]v, and fewer clients were served",
+			MinIncrease: minRejectedShare,
+			MinHits:     minErrorsForRollback,
+			MinZScore:   minZScore,
+		}
+		scale := after.Length.Seconds() / max(length, time.Second).Seconds()
+		if r := criteria.CompareRejections(after.Traffic[k.kind], baseline, scale); r.Verdict == outcome.Worse {
+			return r.Reason()
+		}
+	}
+	return ""
+}
+
+// findCollapse returns how the version has made the traffic collapse, or "".
+func (s *Service) findCollapse(ctx context.Context, w *canaryObservation, recent trafficHistory, isOver bool) string {
+	zScore := collapseZScore
+	if isOver {
+		zScore = finalCollapseZScore
+	}
+	for _, k := range watchedKinds {
+		baseline := w.before.traffic.sinceFirstClient(k.kind)
+		if k.kind == outcome.Handshakes || baseline.hasEnded(k.kind) { // a version may need fewer handshakes, as with HTTP/2
+			continue
+		}
+		quiet := quietTail(baseline, recent, k.kind, zScore)
+		if quiet == nil || w.endedByItself[k.kind] {
+			w.endedByItself[k.kind] = quiet != nil
+			continue
+		}
+		c := collapse{
+			kind:            k.kind,
+			baseline:        baseline,
+			quiet:           quiet,
+			sinceActivation: recent,
+			inFlight:        s.Host.InFlight(k.kind),
+			inFlightAtStart: w.before.inFlight[k.kind],
+			closedAddress:   firstMissing(w.before.ingress.ListenAddresses, s.Host.Ingress().ListenAddresses),
+			otherNodes:      s.trafficOfOtherNodes(ctx),
+		}
+		if cause := c.cause(); cause != "" {
+			return fmt.Sprintf("served %s fell from %.1f to %.1f a second, and %s (if that is intended, apply with --watch 0)",
+				k.name, baseline.servedPerSecond(k.kind), quiet.servedPerSecond(k.kind), cause)
+		}
+		w.endedByItself[k.kind] = true
+	}
+	return ""
+}
+
+// trafficOfOtherNodes returns the recent traffic of the other nodes that respond.
+func (s *Service) trafficOfOtherNodes(ctx context.Context) (list []trafficHistory) {
+	for _, n := range s.collectNodeReports(ctx, 0) {
+		if n.report != nil && n.id != s.Cluster.SelfID() {
+			list = append(list, n.report.Traffic)
+		}
+	}
+	return list
+}
+
+// describeResult summarizes a watch that found no failure.
+func (w *canaryObservation) describeResult(after trafficInterval) string {
+	clients := func(h trafficHistory) outcome.Proportion {
+		requests, _ := h.sum(outcome.Requests)
+		sessions, _ := h.sum(outcome.Sessions)
+		return requests.Plus(sessions).ErrorRate()
+	}
+	errors := clients(trafficHistory{after})
+	text := fmt.Sprintf("client-facing errors were %s with the new version, compared with %s before", errors, clients(w.before.traffic))
+	if errors.Trials < minRequestsToEvaluateCanary {
+		text = fmt.Sprintf("too little traffic to evaluate the new version: %d requests, %d errors", errors.Trials, errors.Hits)
+	}
+	switch {
+	case w.diversion != "":
+		text += "; " + w.diversion + " during the watch"
+	case w.endedByItself[outcome.Requests] || w.endedByItself[outcome.Sessions]:
+		text += "; the traffic ended during the watch, with no sign that the version is the cause"
+	}
+	return text
+}
+
+// nextCanary returns the node that can take over the watch from the canary, or nil.
+func (r *storedRollout) nextCanary(nodes []observedNode) *observedNode {
+	candidates := filterNodes(nodes, func(n observedNode) bool {
+		isReady := n.report != nil && n.report.Ready
+		return isReady && n.id != r.CanaryID && slices.Contains(r.ReadyIDs, n.id)
+	})
+	if len(candidates) == 0 {
+		return nil
+	}
+	return new(chooseCanary(candidates))
+}
+
+// handOverWatch makes another node the canary. The previous one leaves ReadyIDs, so that no node is the canary twice.
+func (r *storedRollout) handOverWatch(to *observedNode) {
+	r.ReadyIDs = slices.DeleteFunc(slices.Clone(r.ReadyIDs), func(id string) bool { return id == r.CanaryID })
+	r.CanaryID = to.id
+	r.Canary = to.name
 }
