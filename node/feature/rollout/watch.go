@@ -230,7 +230,7 @@ func (s *Service) findCollapse(ctx context.Context, w *canaryObservation, recent
 			otherNodes:      s.trafficOfOtherNodes(ctx),
 		}
 		if cause := c.cause(); cause != "" {
-			return fmt.Sprintf("served %s fell from %.1f to %.1f a second, and %s (if that is intended, apply with --watch 0)",
+			return fmt.Sprintf("served %s fell from %.1f to %.1f a second, and %s (if that is intended, apply with --now)",
 				k.name, baseline.servedPerSecond(k.kind), quiet.servedPerSecond(k.kind), cause)
 		}
 		w.endedByItself[k.kind] = true

@@ -71,7 +71,7 @@ func (c *testCluster) startWatch(canary, others outcome.Traffic) Rollout {
 		n.setClients(others, nil)
 	}
 	c.nodes[0].setClients(canary, func(t *testClients) { t.ingress = Ingress{[]string{"192.0.2.1"}, []string{"*:80"}} })
-	<-time.After(2 * baselinePeriod)
+	<-time.After(baselinePeriod + 5*time.Second)
 	r := c.mustReach(c.apply("second", DefaultCanaryPeriod), WatchingCanary)
 	<-time.After(2 * loadTime)
 	return r
