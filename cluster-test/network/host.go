@@ -5,8 +5,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"sync/atomic"
+
+	"github.com/weir-lb/weir/internal/testing/program"
 )
 
 // Host is a network namespace attached to a Network. It shares files and processes with the real machine. Methods on a
@@ -18,7 +22,9 @@ type Host struct {
 	network *Network
 	port    string // its bridge port
 
-	unplugged atomic.Bool
+	unplugged  atomic.Bool
+	filters    atomic.Int32 // number of calls to Filter
+	resolvConf string       // replaces /etc/resolv.conf for the host's programs if set
 }
 
 // Command is exec.Command on the host. The process is the program itself, not a wrapper, so signals reach it.
@@ -26,7 +32,22 @@ func (h *Host) Command(program string, args ...string) *exec.Cmd {
 	if h == nil {
 		return exec.Command(program, args...)
 	}
+	if h.resolvConf != "" {
+		const script = `mount --bind "$0" /etc/resolv.conf && exec "$@"`
+		return h.command("unshare", append([]string{"--mount", "sh", "-c", script, h.resolvConf, program}, args...)...)
+	}
 	return h.command(program, args...)
+}
+
+// UseNameServer makes addr the system's name server for the programs that Command starts from now on. Each of them gets a mount
+// namespace of its own, and does not see later mounts.
+func (h *Host) UseNameServer(addr netip.Addr) {
+	h.t.Helper()
+	program.Require(h.t, "unshare")
+	h.resolvConf = filepath.Join(h.t.TempDir(), "resolv.conf")
+	if err := os.WriteFile(h.resolvConf, fmt.Appendf(nil, "nameserver %v\n", addr), 0o644); err != nil {
+		h.t.Fatal(err)
+	}
 }
 
 // InNamespace runs do in the host's network namespace. Sockets that do creates stay in that namespace wherever they are
@@ -80,6 +101,12 @@ func (h *Host) Reaches(other *Host) bool {
 // still passes. The returned function removes the rule.
 func (h *Host) Firewall(hook string) (remove func()) {
 	side := map[string]string{"input": "iif", "output": "oif"}[hook]
-	h.runWithStdin(fmt.Sprintf("table inet wall { chain packets { type filter hook %s priority 0; %s != lo drop; }; }\n", hook, side), "nft", "-f", "-")
-	return func() { h.runWithStdin("delete table inet wall\n", "nft", "-f", "-") }
+	return h.Filter(hook, side+" != lo drop")
+}
+
+// Filter adds an nftables rule, such as "tcp dport 7947 drop", to a netfilter hook of the host. The returned function removes it.
+func (h *Host) Filter(hook, rule string) (remove func()) {
+	table := fmt.Sprint("inet filter", h.filters.Add(1))
+	h.runWithStdin(fmt.Sprintf("table %s { chain packets { type filter hook %s priority 0; %s; }; }\n", table, hook, rule), "nft", "-f", "-")
+	return func() { h.runWithStdin("delete table "+table+"\n", "nft", "-f", "-") }
 }
