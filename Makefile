@@ -30,7 +30,7 @@ GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/require-tests.sh" $(GOTEST) -count=
 SLOW      := WEIR_SLOW_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
-.PHONY: all help need-go build run packages package-tools test test-slow race fuzz test-scenarios test-docs soak h2spec h2spec-fetch
+.PHONY: all help need-go build run packages package-tools test test-slow race fuzz test-scenarios test-matrix test-docs soak h2spec h2spec-fetch
 .PHONY: bench compare fuzz-config profile measure measure-docs lint staticcheck vet cover tidy clean cluster pages crash
 
 all: build test
@@ -100,6 +100,9 @@ fuzz: need-go ## Fuzz each target for FUZZTIME (10s). SEED=1 FUZZTIME=2000x runs
 RUN = $(if $(SCENARIO),TestScenarios/$(SCENARIO),TestScenarios|VirtualIP)
 test-scenarios: need-go ## Run the failure scenarios, in network namespaces if root. SCENARIO=T05 selects one; SCENARIO=T21 ROUNDS=20 repeats upgrades and restarts.
 	@cd cluster-test/scenarios && $(SCENARIOS) $(GOTEST_SELECTED) -parallel 4 $(TESTFLAGS) -run '$(RUN)'
+
+test-matrix: need-go ## Run every operation under every fault, and resume an interrupted run. Needs root. Options: SEED=1, CELL=regexp, SAMPLE=1, CLUSTERS=10.
+	@cd cluster-test/matrix && $(SCENARIOS) $(GOTEST_SELECTED) -timeout 0 -run 'TestMatrix$$'
 
 test-docs: need-go ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
 	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant'

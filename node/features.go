@@ -92,11 +92,16 @@ func (n *Node) startPrimaryControllers() {
 	}
 }
 
-func (n *Node) controllers() (list []admin.Controller) {
+// Features returns the features of a node that has called Options.OnReady.
+func (n *Node) Features() []admin.Feature {
 	if n.admin == nil {
 		return nil
 	}
-	for _, feature := range n.admin.Env.Features {
+	return n.admin.Env.Features
+}
+
+func (n *Node) controllers() (list []admin.Controller) {
+	for _, feature := range n.Features() {
 		list = append(list, feature.Controllers()...)
 	}
 	return list

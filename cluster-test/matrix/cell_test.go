@@ -1,0 +1,67 @@
+package matrix
+
+import (
+	"hash/fnv"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// cell is one row under one condition. Its seed decides everything else.
+type cell struct {
+	row       row
+	condition *condition
+	seed      uint64
+}
+
+// scope says which nodes have a condition.
+type scope string
+
+const (
+	onFollower scope = "a follower"
+	onLeader   scope = "the leader"
+	onAll      scope = "all nodes"
+)
+
+// allCells returns the cells in an order that depends on the seed.
+func allCells(seed uint64) (cells []cell) {
+	for _, cond := range conditions() {
+		for _, r := range rows() {
+			cells = append(cells, cell{row: r, condition: cond, seed: seed})
+		}
+	}
+	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(cells), func(i, j int) { cells[i], cells[j] = cells[j], cells[i] })
+	return cells
+}
+
+func (c cell) name() string { return c.row.name() + "/" + c.condition.name }
+
+// choose returns a number below n. It depends on the cell and the purpose, and differs between consecutive seeds.
+func (c cell) choose(purpose string, n int) int {
+	h := fnv.New64a()
+	h.Write([]byte(c.name() + " " + purpose))
+	return int((h.Sum64()>>32 + c.seed) % uint64(n))
+}
+
+func (c cell) scope() scope {
+	scopes := []scope{onFollower, onLeader, onAll}
+	if c.condition.minorityOnly {
+		scopes = scopes[:2]
+	}
+	return scopes[c.choose("scope", len(scopes))]
+}
+
+// needsOwnCluster reports whether the cluster is of no use to another cell afterwards.
+func (c cell) needsOwnCluster() bool {
+	return c.condition.oldBinary || slices.ContainsFunc(c.row.operations, func(o *operation) bool { return o.permanent })
+}
+
+func TestConsecutiveSeedsImpairOtherNodes(t *testing.T) {
+	for _, c := range allCells(1) {
+		next := c
+		next.seed++
+		if c.scope() == next.scope() {
+			t.Errorf("%s: seeds 1 and 2 both select %s", c.name(), c.scope())
+		}
+	}
+}

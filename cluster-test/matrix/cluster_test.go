@@ -1,0 +1,200 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/keyvals"
+)
+
+// oldRelease is the commit that the condition old-binary runs.
+const oldRelease = "c16165d"
+
+const (
+	// awaitTimeout bounds the wait for an outcome. It covers a busy machine, and the 30 s between attempts to restart Raft.
+	awaitTimeout = 90 * time.Second
+	pollInterval = 500 * time.Millisecond
+)
+
+// cluster is weir's nodes with a virtual IP, a shared configuration and the services that it uses, in a network of their own.
+type cluster struct {
+	t        *testing.T
+	machines *harness.Cluster
+	nodes    []*node // the members
+	spare    *node   // a machine for the operations that change the membership
+	services *services
+	site     site
+	client   *http.Client
+	record   *record // of the current cell
+	started  bool
+	serial   int // for unique
+}
+
+// newCluster prepares the machines that a cell's condition needs.
+func newCluster(t *testing.T, first cell) *cluster {
+	machines := harness.NewClusterIn(t, network.New(t, subnet), 3+first.condition.extraNodes)
+	c := &cluster{t: t, machines: machines, services: startServices(machines)}
+	c.client = &http.Client{Timeout: requestTimeout, Transport: &http.Transport{DialContext: machines.Clients.Dial, DisableKeepAlives: true}}
+	machines.ClusterLines = fmt.Sprintf("address %s/24 gateway=%v;", virtualIP, c.services.host.Addr)
+	for _, n := range machines.Nodes {
+		c.nodes = append(c.nodes, c.newNode(n))
+	}
+	c.spare = c.newNode(machines.NewNode(9))
+	for i, n := range c.nodes {
+		if first.condition.ownDisk {
+			n.disk = harness.MountDisk(t, n.Path("data"))
+		}
+		if first.condition.oldBinary && (i == 0 || first.scope() == onAll) {
+			n.binary = harness.BuildCommit(t, oldRelease)
+		}
+	}
+	return c
+}
+
+// start forms the cluster and applies the site, unless an earlier cell has.
+func (c *cluster) start() {
+	if c.started {
+		return
+	}
+	c.started = true
+	for _, n := range c.nodes {
+		n.WriteConf()
+		n.launch()
+	}
+	c.machines.AwaitFormed()
+	c.mustApply(func(*site) {})
+	c.awaitConvergence(nil, nil)
+}
+
+// finishCell prepares the cleanup, and keeps the logs if the cell has failed.
+func (c *cluster) finishCell() {
+	for _, n := range c.allMachines() {
+		n.trackUpgrade()
+		if !c.t.Failed() {
+			continue
+		}
+		for _, name := range []string{"error.log", "output", "weir.conf"} {
+			if err := c.record.keep(n.Name+"."+name, n.Path(name)); err != nil {
+				c.t.Error(err)
+			}
+		}
+	}
+}
+
+func (c *cluster) allMachines() []*node { return append(slices.Clone(c.nodes), c.spare) }
+
+// unique returns a name that the cluster has not used yet.
+func (c *cluster) unique(prefix string) string {
+	c.serial++
+	return fmt.Sprint(prefix, c.serial)
+}
+
+// fatalf fails the cell.
+func (c *cluster) fatalf(format string, args ...any) {
+	c.t.Helper()
+	c.record.logf("FAILED: "+format, args...)
+	c.t.Fatalf("%s: %s", c.record.cell.name(), fmt.Sprintf(format, args...))
+}
+
+func (c *cluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.fatalf("%v", err)
+	}
+}
+
+// await polls until check succeeds, and fails the cell on timeout.
+func (c *cluster) await(what string, check func() error) {
+	c.t.Helper()
+	deadline := time.Now().Add(awaitTimeout)
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for err := check(); err != nil; err = check() {
+		if time.Now().After(deadline) {
+			c.fatalf("timed out waiting for %s: %v", what, err)
+		}
+		<-tick.C
+	}
+}
+
+// mustRun runs a command that prepares an operation, and returns its output.
+func (c *cluster) mustRun(via *node, args ...string) string {
+	c.t.Helper()
+	r := repeatWithoutQuorum(command(args...), via)
+	if r.exitCode != 0 {
+		c.fatalf("%v failed", r)
+	}
+	return r.output
+}
+
+// repeatWithoutQuorum runs a command on a working node, and repeats it for a while if its exit code asks for that. On a busy machine,
+// even a healthy cluster has elections.
+func repeatWithoutQuorum(run func(via *node) result, via *node) result {
+	deadline := time.Now().Add(awaitTimeout / 2)
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	r := run(via)
+	for r.exitCode == exitNoQuorum && time.Now().Before(deadline) {
+		<-tick.C
+		r = run(via)
+	}
+	return r
+}
+
+// setKey writes a key-value entry through a node, without a line in the transcript.
+func (c *cluster) setKey(via *node, key, value string) error {
+	ctx, cancel := context.WithTimeout(c.t.Context(), requestTimeout)
+	defer cancel()
+	_, err := via.control().EditKeyval(ctx, "flags", keyvals.Edit{Key: key, Value: &value})
+	return err
+}
+
+// withRole returns the members that have a role in Raft, according to via.
+func (c *cluster) withRole(via *node, role string) (list []*node) {
+	members, _ := via.members() // an error leaves the list empty
+	for _, n := range c.allMachines() {
+		if members[n.Name].Role == role {
+			list = append(list, n)
+		}
+	}
+	return list
+}
+
+func (c *cluster) awaitLeader() (leader *node) {
+	c.await("a leader", func() error {
+		leaders := c.withRole(c.nodes[0], admin.RoleLeader)
+		if len(leaders) != 1 {
+			return fmt.Errorf("%s knows %d", c.nodes[0], len(leaders))
+		}
+		leader = leaders[0]
+		return nil
+	})
+	return leader
+}
+
+// arrangeLeader transfers the leadership until n has it, or does not.
+func (c *cluster) arrangeLeader(n *node, leads bool) {
+	c.await("the transfer of the leadership", func() error {
+		leader := c.awaitLeader()
+		if (leader == n) == leads {
+			return nil
+		}
+		return errors.New(leader.weir("cluster", "transfer").output)
+	})
+}
+
+// hasOldBinary reports whether a member runs oldRelease.
+func (c *cluster) hasOldBinary() bool {
+	return slices.ContainsFunc(c.nodes, func(n *node) bool { return n.binary != c.machines.Binary })
+}
+
+// nodeAfter returns the member that follows n in a circle.
+func (c *cluster) nodeAfter(n *node) *node { return c.nodes[(slices.Index(c.nodes, n)+1)%len(c.nodes)] }

@@ -1,0 +1,150 @@
+package matrix
+
+import (
+	"errors"
+	"os"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+)
+
+// condition is a column of the matrix: something that is wrong with some nodes.
+type condition struct {
+	name string
+	// impair gives the nodes the condition, and returns the function that removes its cause and does nothing else.
+	impair func(c *cluster, nodes []*node) (repair func())
+	// cause matches the words, besides the name of a node, with which a command may explain its failure.
+	cause string
+	needs string // the prerequisites, for the message of a skipped cell
+
+	harmless     bool // the nodes can do everything
+	keepsRaft    bool // the nodes still count for the quorum, so a command knows its outcome
+	partitions   bool // the nodes cannot know that others serve, so they stay ready and may hold the virtual IP
+	stopsServing bool // the nodes cannot serve the site
+	minorityOnly bool // all nodes cannot have it at once
+
+	// These fields describe the cluster.
+	ownDisk    bool // each data directory is on a disk of its own
+	oldBinary  bool // the nodes start with oldRelease
+	extraNodes int  // beyond three
+}
+
+const raftPort = "8201" // the second port of harness.Node.Listen
+
+func conditions() []*condition {
+	return []*condition{
+		{name: "healthy", harmless: true, impair: each(func(*node) func() { return func() {} })},
+		diskCondition("full-disk", (*harness.Disk).Fill),
+		diskCondition("read-only-disk", (*harness.Disk).MakeReadOnly),
+		diskCondition("hung-disk", (*harness.Disk).Hang),
+		{name: "raft-port-blocked", cause: "reach|timed out", impair: each(blockRaftPort)},
+		{name: "cannot-load", cause: "version|load", keepsRaft: true, stopsServing: true, impair: restartWith(breakLocalInclude)},
+		{name: "no-dns", cause: "version|load|not found", keepsRaft: true, stopsServing: true, impair: restartWith(blockDNS)},
+		{name: "frozen", cause: "reach|respond", stopsServing: true, impair: each(freeze)},
+		{name: "cut-off", cause: "reach", partitions: true, impair: each(cutOff)},
+		{name: "joining", cause: "member|join", stopsServing: true, minorityOnly: true, extraNodes: 1, impair: each(replaceWithJoiningNode)},
+		{name: "old-binary", cause: "older", needs: "the commit " + oldRelease, harmless: true, oldBinary: true, impair: each(upgradeLater)},
+	}
+}
+
+// each returns a function that impairs one node after the other.
+func each(impair func(*node) (repair func())) func(*cluster, []*node) func() {
+	return func(_ *cluster, nodes []*node) func() {
+		var repairs []func()
+		for _, n := range nodes {
+			repairs = append(repairs, impair(n))
+		}
+		return func() {
+			for _, repair := range repairs {
+				repair()
+			}
+		}
+	}
+}
+
+// restartWith returns a function that stops the nodes, impairs them and starts them again.
+func restartWith(impair func(*node) (repair func())) func(*cluster, []*node) func() {
+	return func(c *cluster, nodes []*node) func() {
+		for _, n := range nodes {
+			n.Quit()
+		}
+		repair := each(impair)(c, nodes)
+		for _, n := range nodes {
+			n.launch()
+		}
+		return repair
+	}
+}
+
+func diskCondition(name string, fault func(*harness.Disk) (repair func())) *condition {
+	return &condition{
+		name:    name,
+		cause:   "disk|space|Raft|not permitted",
+		needs:   "loop devices, ext4, e2fsprogs and fsfreeze",
+		ownDisk: true,
+		impair:  each(func(n *node) func() { return fault(n.disk) }),
+	}
+}
+
+// blockRaftPort drops the node's connections from and to that port. Gossip continues.
+func blockRaftPort(n *node) (repair func()) {
+	openInput := n.Host.Filter("input", "tcp dport "+raftPort+" drop")
+	openOutput := n.Host.Filter("output", "tcp dport "+raftPort+" drop")
+	return func() {
+		openInput()
+		openOutput()
+	}
+}
+
+func breakLocalInclude(n *node) (repair func()) {
+	n.c.must(os.WriteFile(n.Path(localInclude), []byte("no_such_directive;"), 0o644))
+	return func() { n.c.must(os.Truncate(n.Path(localInclude), 0)) }
+}
+
+func blockDNS(n *node) (repair func()) {
+	return n.Host.Filter("output", "meta l4proto { tcp, udp } th dport 53 drop")
+}
+
+func freeze(n *node) (repair func()) {
+	n.Freeze()
+	return n.Thaw
+}
+
+// cutOff separates the node from all other nodes. Clients and services still reach it.
+func cutOff(n *node) (repair func()) {
+	net := n.Cluster.Net
+	for _, other := range n.c.allMachines() {
+		if other != n {
+			net.Block(n.Host, other.Host)
+			net.Block(other.Host, n.Host)
+		}
+	}
+	return net.Heal
+}
+
+// replaceWithJoiningNode replaces the node with an empty one that cannot finish joining, because the leader cannot connect to it.
+func replaceWithJoiningNode(n *node) (repair func()) {
+	c := n.c
+	n.Quit()
+	c.await("the removal of "+n.Name, func() error {
+		if r := c.nodeAfter(n).weir("cluster", "remove", n.Name); r.exitCode != 0 {
+			return errors.New(r.output)
+		}
+		return nil
+	})
+	c.must(errors.Join(os.RemoveAll(n.Path("data")), os.RemoveAll(n.Path("cache"))))
+	repair = n.Host.Filter("input", "tcp dport "+raftPort+" drop")
+	n.launch()
+	return repair
+}
+
+// upgradeLater repairs a node that has run oldRelease from its start, unless the operation has upgraded it.
+func upgradeLater(n *node) (repair func()) {
+	return func() {
+		old := n.binary
+		n.binary = n.Cluster.Binary
+		if running, _ := n.executable(); running == old {
+			n.c.mustRun(n, "upgrade", "--binary", n.binary, "--watch", "500ms")
+			n.trackUpgrade()
+		}
+	}
+}

@@ -1,0 +1,84 @@
+package matrix
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/loopback"
+	weir "github.com/weir-lb/weir/node"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/transport"
+)
+
+// TestEveryWriteRouteAndControllerHasRow keeps a new feature from skipping the matrix.
+func TestEveryWriteRouteAndControllerHasRow(t *testing.T) {
+	registered := map[string]bool{}
+	for _, feature := range clusterFeatures(t) {
+		for _, route := range feature.Routes() {
+			if route.Method != http.MethodGet {
+				registered[route.String()] = true
+			}
+		}
+		for _, controller := range feature.Controllers() {
+			registered[controller.Name] = true
+		}
+	}
+	covered := map[string]bool{}
+	for _, op := range operations() {
+		for _, name := range op.covers {
+			covered[name] = true
+			if !registered[name] {
+				t.Errorf("the operation %s covers %q, which is neither a write route nor a controller", op.name, name)
+			}
+		}
+	}
+	for _, name := range harness.SortedKeys(registered) {
+		if !covered[name] {
+			t.Errorf("no operation of the matrix covers %q; see \"Adding a row\" in cluster-test/README.md", name)
+		}
+	}
+}
+
+// clusterFeatures runs a cluster of one node in this process until the test ends, and returns its features.
+func clusterFeatures(t *testing.T) []admin.Feature {
+	dir, err := os.MkdirTemp("", "weir") // short, because socket paths are limited to 107 bytes
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	conf := fmt.Sprintf("error_log stderr; events {} cluster { name shop; listen %v; data data; secret secret; } shared_config {}",
+		loopback.FreePortRange(t, 2))
+	harness.WriteTree(t, dir, map[string]string{"weir.conf": conf})
+	if err := os.WriteFile(filepath.Join(dir, "secret"), transport.NewSecret().Format(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ready := make(chan struct{})
+	n, err := weir.New(weir.Options{
+		ConfigFile: filepath.Join(dir, "weir.conf"),
+		ErrorLog:   weir.StderrLogName,
+		Version:    "test",
+		Stderr:     io.Discard,
+		OnReady:    func() error { close(ready); return nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	commands := make(chan weir.Command)
+	done := make(chan error, 1)
+	go func() { done <- n.Run(commands) }()
+	select {
+	case <-ready:
+	case err := <-done:
+		t.Fatalf("weir does not start: %v", err)
+	}
+	t.Cleanup(func() {
+		close(commands)
+		<-done
+	})
+	return n.Features()
+}

@@ -1,0 +1,113 @@
+package matrix
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+)
+
+func certificateOperations() []*operation {
+	const acme = "ACME manager"
+	return []*operation{
+		{name: "cert-order", covers: []string{acme}, prepare: prepareOrder, permanent: true},
+		{name: "cert-renew", covers: []string{"POST /certificates/{name}/renew", acme}, prepare: prepareRenewal, permanent: true},
+		{name: "cert-replace", covers: []string{"PUT /certificates/{name}", "certificate installation"}, prepare: prepareReplacement},
+		{name: "cert-remove", covers: []string{"DELETE /certificates/{name}"}, prepare: prepareCertificateRemoval},
+	}
+}
+
+func tlsServer(name, certificate string) string {
+	return fmt.Sprintf("server { listen 443 ssl; server_name %s; ssl_certificate %s; }", name, certificate)
+}
+
+// withACME returns the change of the site that needs a certificate from the CA.
+func (c *cluster) withACME(name string) func(*site) {
+	c.startCA()
+	const issuer = "acme_issuer pebble { uri https://SERVICES:14000/dir; ssl_verify off; challenge http; accept_terms_of_service; }"
+	return func(s *site) { s.blocks = append(s.blocks, issuer, tlsServer(name, "auto")) }
+}
+
+// issuedByCA returns the observe function for whether a name has a certificate from the CA.
+func issuedByCA(name string) func(*node) string {
+	return func(n *node) string {
+		if leaf, err := n.certificate(name); err != nil || !strings.HasPrefix(leaf.Issuer.CommonName, "Pebble") {
+			return "not issued"
+		}
+		return "issued"
+	}
+}
+
+// certificateChange returns the change that replaces the certificate that a name has now or soon.
+func certificateChange(c *cluster, name string, run func(*node) result) change {
+	var first string
+	c.await("a certificate for "+name, func() error {
+		leaf, err := c.nodes[0].certificate(name)
+		if err == nil {
+			first = leaf.SerialNumber.String()
+		}
+		return err
+	})
+	observe := func(n *node) string {
+		leaf, err := n.certificate(name)
+		switch {
+		case err != nil:
+			return err.Error()
+		case leaf.SerialNumber.String() == first:
+			return "the first certificate"
+		}
+		return "a new certificate"
+	}
+	return change{run: run, observe: observe, before: "the first certificate", after: "a new certificate"}
+}
+
+func prepareOrder(c *cluster, _ *node) change {
+	const name = "www.shop.test"
+	file, _ := c.writeSite(c.withACME(name))
+	return change{run: skippingImpaired("config", "apply", file, "--now"), observe: issuedByCA(name), before: "not issued", after: "issued"}
+}
+
+func prepareRenewal(c *cluster, _ *node) change {
+	const name = "www.shop.test"
+	c.mustApply(c.withACME(name))
+	c.await("the first order", func() error {
+		if got := issuedByCA(name)(c.nodes[0]); got != "issued" {
+			return errors.New(got)
+		}
+		return nil
+	})
+	return certificateChange(c, name, command("cert", "renew", name))
+}
+
+// addCertificateArgs returns the command that stores a new certificate under a name.
+func addCertificateArgs(c *cluster, name string) []string {
+	dir := c.t.TempDir()
+	c.must(harness.NewKeyPair(c.t).Write(dir, name))
+	return []string{"cert", "add", name, filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")}
+}
+
+func prepareReplacement(c *cluster, via *node) change {
+	c.mustRun(via, addCertificateArgs(c, "shop")...)
+	c.mustApply(func(s *site) { s.blocks = append(s.blocks, tlsServer("localhost", "managed:shop")) })
+	return certificateChange(c, "localhost", command(addCertificateArgs(c, "shop")...))
+}
+
+func prepareCertificateRemoval(c *cluster, via *node) change {
+	c.mustRun(via, addCertificateArgs(c, "unused")...)
+	observe := func(n *node) string {
+		if n.Frozen.Load() {
+			return errFrozen.Error()
+		}
+		r := n.runUnrecorded("cert", "list")
+		switch {
+		case r.exitCode != 0:
+			return r.output
+		case strings.Contains(r.output, "unused"):
+			return "stored"
+		}
+		return "removed"
+	}
+	return change{run: command("cert", "remove", "unused"), observe: observe, before: "stored", after: "removed"}
+}

@@ -1,0 +1,139 @@
+package matrix
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/weir-lb/weir/internal/testing/controltest"
+	"github.com/weir-lb/weir/node/admin"
+)
+
+func membershipOperations() []*operation {
+	rotate := []string{"POST /key-rings/rotate"}
+	return []*operation{
+		{name: "join", prepare: prepareJoin, permanent: true},
+		{name: "remove", covers: []string{"DELETE /nodes/{node}"}, prepare: prepareRemoval, permanent: true},
+		{name: "leave", covers: []string{"POST /cluster/leave"}, prepare: prepareLeave, permanent: true},
+		{name: "transfer", covers: []string{"POST /cluster/transfer"}, prepare: prepareTransfer},
+		{name: "recover-unconfirmed", covers: []string{"POST /cluster/recover"}, prepare: prepareUnconfirmedRecovery},
+		{name: "rotate-keys", covers: rotate, prepare: rotateKeys("sticky", "ticket", "gossip"), permanent: true},
+		{name: "rotate-secret", covers: rotate, prepare: rotateKeys("secret"), permanent: true},
+	}
+}
+
+// spareMembership returns whether a node knows the spare machine as a member.
+func spareMembership(n *node) string {
+	members, err := n.members()
+	if err != nil {
+		return err.Error()
+	}
+	if m, listed := members[n.c.spare.Name]; !listed || m.Role == admin.RoleNone {
+		return "no member"
+	}
+	return "member"
+}
+
+// prepareJoin starts the spare machine as a standalone weir, and then gives it the members' shared_config block.
+func prepareJoin(c *cluster, via *node) change {
+	spare := c.spare
+	standalone := "worker_processes 1; error_log error.log notice; pid weir.pid; events {} http { access_log off; " + spare.HTTP + " }\n"
+	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone), 0o644))
+	spare.launch()
+	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone+spare.MainConf), 0o644))
+	token := strings.TrimSpace(c.mustRun(via, "cluster", "token"))
+	join := func(*node) result {
+		return spare.weir("cluster", "join", token, "--node-name", spare.Name, "--listen", spare.Listen, "--data", spare.Path("data"))
+	}
+	return change{
+		run:     join,
+		observe: func(n *node) string { return spareMembership(n) + " that serves the " + spare.get("/") },
+		before:  "no member that serves the default page",
+		after:   "member that serves the site",
+	}
+}
+
+func (c *cluster) addSpare() {
+	c.spare.WriteConf()
+	c.spare.launch()
+	c.await(c.spare.Name+" to join", func() error {
+		if spareMembership(c.nodes[0]) != "member" || !c.spare.isReady() {
+			return errors.New(c.spare.get("/ready"))
+		}
+		return nil
+	})
+}
+
+func prepareRemoval(c *cluster, _ *node) change {
+	c.addSpare()
+	c.spare.Quit()
+	return change{
+		run:      command("cluster", "remove", c.spare.Name),
+		observe:  spareMembership,
+		before:   "member",
+		after:    "no member",
+		problems: []string{"node_unreachable/" + c.spare.Name},
+	}
+}
+
+func prepareLeave(c *cluster, _ *node) change {
+	c.addSpare()
+	leave := func(*node) result { return c.spare.weir("cluster", "leave") }
+	return change{run: leave, observe: spareMembership, before: "member", after: "no member"}
+}
+
+// prepareTransfer observes nothing, because conditions and repairs change the leader too.
+func prepareTransfer(*cluster, *node) change { return change{run: command("cluster", "transfer")} }
+
+// prepareUnconfirmedRecovery expects a refusal. A confirmed recovery is for nodes that never return, and here they all do.
+func prepareUnconfirmedRecovery(*cluster, *node) change {
+	recoverQuorum := func(via *node) result {
+		r := via.weir("cluster", "recover", "--cluster-id", "another-cluster")
+		if r.exitCode == 0 || r.exitCode == 1 {
+			r.exitCode = 1 - r.exitCode
+		}
+		return r
+	}
+	return change{run: recoverQuorum}
+}
+
+// rotateKeys returns the preparation of a rotation of key rings.
+func rotateKeys(rings ...string) func(*cluster, *node) change {
+	return func(c *cluster, via *node) change {
+		first, err := activeKeys(via)
+		c.must(err)
+		observe := func(n *node) string {
+			active, err := activeKeys(n)
+			if err != nil {
+				return err.Error()
+			}
+			rotated := slices.DeleteFunc(slices.Clone(rings), func(ring string) bool { return active[ring] == first[ring] })
+			return fmt.Sprint("new keys in ", rotated)
+		}
+		return change{
+			run:     command(append([]string{"cluster", "keys", "rotate"}, rings...)...),
+			observe: observe,
+			before:  "new keys in []",
+			after:   fmt.Sprint("new keys in ", rings),
+		}
+	}
+}
+
+// activeKeys returns the ID of the active key of each ring.
+func activeKeys(n *node) (map[string]uint16, error) {
+	status, err := query(n, (*controltest.Client).Status)
+	if err != nil {
+		return nil, err
+	}
+	active := map[string]uint16{}
+	for _, ring := range status.KeyRings {
+		for _, key := range ring.Keys {
+			if key.State == "active" {
+				active[ring.Name] = key.ID
+			}
+		}
+	}
+	return active, nil
+}

@@ -1,0 +1,145 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+)
+
+func processOperations() []*operation {
+	return []*operation{
+		{name: "drain", covers: []string{"POST /process/drain"}, prepare: prepareDrain, local: true, permanent: true},
+		{name: "undrain", covers: []string{"POST /process/undrain"}, prepare: prepareUndrain, local: true},
+		{name: "reload", covers: []string{"POST /process/reload"}, prepare: prepareReload, local: true},
+		{name: "reopen", covers: []string{"POST /process/reopen"}, prepare: prepareReopen, local: true, permanent: true},
+		{name: "upgrade", covers: []string{"POST /nodes/{node}/upgrade"}, prepare: prepareRollingUpgrade, needsAllNodes: true},
+		{name: "upgrade-node", covers: []string{"POST /process/upgrade"}, prepare: prepareNodeUpgrade, local: true},
+		{name: "stop-old-process", covers: []string{"POST /process/stop-old"}, prepare: prepareStopOfOldProcess, local: true},
+	}
+}
+
+func drainState(n *node) string {
+	members, err := n.members()
+	switch {
+	case err != nil:
+		return err.Error()
+	case !members[n.Name].Draining:
+		return "in service"
+	case n.isReady():
+		return "draining and ready"
+	}
+	return "draining"
+}
+
+func prepareDrain(*cluster, *node) change {
+	return change{
+		run:      command("node", "drain", "--timeout", "30s"),
+		observe:  drainState,
+		before:   "in service",
+		after:    "draining",
+		problems: []string{"node_draining"},
+	}
+}
+
+func prepareUndrain(c *cluster, via *node) change {
+	c.mustRun(via, "node", "drain", "--timeout", "30s")
+	return change{run: command("node", "up"), observe: drainState, before: "draining", after: "in service", problems: []string{"node_draining"}}
+}
+
+// fileState returns the observe function for whether a node has written to a file.
+func fileState(name string) func(*node) string {
+	return func(n *node) string {
+		if info, err := os.Stat(n.Path(name)); err != nil || info.Size() == 0 {
+			return "not written"
+		}
+		return "written"
+	}
+}
+
+// prepareReload adds an error log to the node's own file.
+func prepareReload(c *cluster, _ *node) change {
+	log := c.unique("log")
+	reload := func(via *node) result {
+		own, err := os.ReadFile(via.Path("weir.conf"))
+		edited := fmt.Appendf(nil, "%serror_log %s notice;\n", own, log)
+		if err := errors.Join(err, os.WriteFile(via.Path("weir.conf"), edited, 0o644)); err != nil {
+			return result{via: via, command: "edit weir.conf", exitCode: 1, output: err.Error()}
+		}
+		r := via.weir("-s", "reload")
+		if r.exitCode != 0 {
+			_ = os.WriteFile(via.Path("weir.conf"), own, 0o644) // it has just been written
+		}
+		return r
+	}
+	return change{run: reload, observe: fileState(log), before: "not written", after: "written"}
+}
+
+// prepareReopen rotates the error log.
+func prepareReopen(*cluster, *node) change {
+	reopen := func(via *node) result {
+		_ = os.Rename(via.Path("error.log"), via.Path("error.log.1")) // an earlier attempt may have done it
+		return via.weir("-s", "reopen")
+	}
+	observe := func(n *node) string {
+		_, rotated := os.Stat(n.Path("error.log.1"))
+		if _, created := os.Stat(n.Path("error.log")); rotated != nil || created != nil {
+			return "the first file"
+		}
+		return "a new file"
+	}
+	return change{run: reopen, observe: observe, before: "the first file", after: "a new file"}
+}
+
+// upgradeChange returns the change of a command that takes a new binary.
+func upgradeChange(c *cluster, args ...string) change {
+	binary := filepath.Join(c.machines.Dir, c.unique("binary"))
+	c.must(os.Link(c.machines.Binary, binary))
+	observe := func(n *node) string {
+		running, err := n.executable()
+		switch {
+		case err != nil:
+			return err.Error()
+		case running == binary:
+			return "the new binary"
+		}
+		return "the previous binary"
+	}
+	return change{run: command(append(args, "--binary", binary)...), observe: observe, before: "the previous binary", after: "the new binary"}
+}
+
+func prepareRollingUpgrade(c *cluster, _ *node) change {
+	return upgradeChange(c, "cluster", "upgrade", "--watch", "1s")
+}
+
+func prepareNodeUpgrade(c *cluster, _ *node) change {
+	return upgradeChange(c, "upgrade", "--watch", "1s")
+}
+
+// prepareStopOfOldProcess ends the watch of an upgrade early, as "weir -s quit" does before it stops the new process.
+func prepareStopOfOldProcess(c *cluster, _ *node) change {
+	upgrade := upgradeChange(c, "upgrade", "--watch", "1h")
+	start := upgrade.run
+	upgrade.run = func(via *node) result {
+		ctx, cancel := context.WithCancel(c.t.Context())
+		defer cancel()
+		go stopOldProcess(ctx, via)
+		return start(via)
+	}
+	return upgrade
+}
+
+// stopOldProcess sends the request until ctx is done. Only the new process of an upgrade acts on it.
+func stopOldProcess(ctx context.Context, n *node) {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for old := n.CurrentPID(); ctx.Err() == nil; <-tick.C {
+		if pid := n.CurrentPID(); pid != old && pid != 0 {
+			_, _ = lifecycle.StopOldProcessEndpoint.Send(ctx, n.control(), nil, lifecycle.StopOldProcessRequest{}) // the upgrade has the result
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package matrix
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+func stateOperations() []*operation {
+	return []*operation{
+		{name: "keyval-set", covers: []string{"PATCH /keyvals/{zone}"}, prepare: prepareKeyvalSet},
+		{name: "keyval-undo", covers: []string{"POST /keyval-changes/{index}/undo"}, prepare: prepareKeyvalUndo},
+		{name: "purge", covers: []string{"POST /cache/purge", "cache purge replication"}, prepare: preparePurge},
+		{name: "backup", prepare: prepareBackup},
+		{name: "restore", covers: []string{"POST /restore"}, prepare: prepareRestore},
+	}
+}
+
+// keyChange returns the change of a key from one value to another.
+func keyChange(run func(*node) result, key, before, after string) change {
+	return change{
+		run:         run,
+		observe:     body("/flag?key=" + key),
+		before:      before,
+		after:       after,
+		status:      []string{"keyval", "get", "flags", key},
+		statusAfter: "^" + after + "\n",
+	}
+}
+
+func prepareKeyvalSet(c *cluster, via *node) change {
+	key := c.unique("key")
+	c.mustRun(via, "keyval", "set", "flags", key, "old")
+	return keyChange(command("keyval", "set", "flags", key, "new"), key, "old", "new")
+}
+
+func prepareKeyvalUndo(c *cluster, via *node) change {
+	key := c.unique("key")
+	c.mustRun(via, "keyval", "set", "flags", key, "right")
+	index := c.mustCommit(via, "keyval", "set", "flags", key, "wrong")
+	return keyChange(command("keyval", "undo", index), key, "wrong", "right")
+}
+
+// preparePurge relies on the first observation to fill the caches.
+func preparePurge(c *cluster, _ *node) change {
+	path := c.unique("/cached/page")
+	c.services.pages.Store(path, "old")
+	purge := func(via *node) result {
+		c.services.pages.Store(path, "new")
+		return via.weir("cache", "purge", fmt.Sprintf("http://%s:%d%s", virtualIP, httpPort, path))
+	}
+	return change{run: purge, observe: body(path), before: "old", after: "new"}
+}
+
+func prepareBackup(c *cluster, via *node) change {
+	file := filepath.Join(c.machines.Dir, c.unique("backup"))
+	checkFile := func(*node) string {
+		if _, err := os.Stat(file); err != nil {
+			return "no file"
+		}
+		if r := via.runUnrecorded("restore", "--check", file); r.exitCode != 0 {
+			return r.output
+		}
+		return "a valid backup"
+	}
+	return change{run: command("backup", file), observe: checkFile, before: "no file", after: "a valid backup"}
+}
+
+// prepareRestore changes a key and the site after the backup. A restore must bring back both or neither.
+func prepareRestore(c *cluster, via *node) change {
+	file := filepath.Join(c.machines.Dir, c.unique("backup"))
+	key := c.unique("key")
+	saved := c.mustApply(func(*site) {})
+	c.mustRun(via, "keyval", "set", "flags", key, "saved")
+	c.mustRun(via, "backup", file)
+	c.mustRun(via, "keyval", "set", "flags", key, "later")
+	return change{
+		run:     command("restore", file),
+		observe: func(n *node) string { return n.get("/flag?key="+key) + " " + n.get("/version") },
+		before:  "later " + c.mustApply(func(*site) {}),
+		after:   "saved " + saved,
+	}
+}
