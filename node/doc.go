@@ -14,6 +14,7 @@
 //	statesync  moves state between the balancer and Raft, gossip and DNS
 //	setup      the files and the token of "weir cluster init" and "weir cluster join"
 //	bundle     a configuration packed with the files that it names
+//	preflight  tests a version of the shared configuration before its activation
 //	privsep    the worker user and the privileged process
 //	upgrade    zero-downtime handover to a new binary
 //	replica    shares state between the old and new processes of an upgrade
@@ -54,7 +55,8 @@
 // # Processes
 //
 // When weir serves as a non-root user, a second, privileged process stays root and opens only what the configuration
-// names; privsep.go starts it.
+// names; privsep.go starts it. A short-lived, unprivileged process loads each version of the shared configuration before the
+// serving process does; validate.go starts it.
 //
 // During an upgrade, and for as long as an old process has clients, several processes serve one node. The one that
 // holds the data directory is the primary and owns all state. The others are replicas: they receive each change before

@@ -37,9 +37,8 @@ func (o *Options) loadConfig() (*config.Config, error) {
 	return o.loadConfigWith(nil, nil)
 }
 
-// loadConfigWith reads the configuration through the given functions; see config.Options.
-func (o *Options) loadConfigWith(readFile func(string) ([]byte, error), glob func(string) ([]string, error)) (*config.Config, error) {
-	cfg, err := o.LoadConfig(config.Options{
+func (o *Options) configOptions() config.Options {
+	return config.Options{
 		File:        o.ConfigFile,
 		Prefix:      o.Prefix,
 		Globals:     o.GlobalDirectives,
@@ -47,9 +46,15 @@ func (o *Options) loadConfigWith(readFile func(string) ([]byte, error), glob fun
 		ErrorLog:    o.fallbackErrorLogPath(),
 		StateDir:    o.defaultPaths.stateDir,
 		DefaultPort: o.defaultPort,
-		ReadFile:    readFile,
-		Glob:        glob,
-	})
+	}
+}
+
+// loadConfigWith reads the configuration through the given functions; see config.Options.
+func (o *Options) loadConfigWith(readFile func(string) ([]byte, error), glob func(string) ([]string, error)) (*config.Config, error) {
+	options := o.configOptions()
+	options.ReadFile = readFile
+	options.Glob = glob
+	cfg, err := o.LoadConfig(options)
 	if err != nil {
 		return nil, err
 	}

@@ -157,6 +157,7 @@ func (l *mainLoop) startCommand(cmd Command) {
 // finishReload applies the result of a reload and starts the queued one, if any.
 func (l *mainLoop) finishReload(pending *pendingConfig) {
 	err := l.tasks.Run(reloadTaskName, func() error { return l.applyReload(pending, l.drainDone != nil) })
+	l.crashGuard.EndLoad()
 	l.tasks.Do(reloadTaskName, func() {
 		if !pending.requestedBySource { // a source records its own events
 			l.recordLifecycleEvent("configuration reload", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/preflight"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/statesync"
 	"github.com/weir-lb/weir/node/upgrade"
@@ -31,10 +32,13 @@ type Node struct {
 	cluster                *cluster.Cluster // this field, syncer and admin are nil if Options.NewBalancer supplied a custom balancer
 	syncer                 *statesync.Syncer
 	admin                  *api.Admin
-	rollouts               *rollout.Service    // nil on a standalone node
-	sourceVersion          any                 // the loadedConfig.version of cfg
-	privsep                *privsep.Client     // nil if the process keeps its initial privileges
-	oldProc                *upgrade.OldProcess // nil unless started by an upgrade
+	rollouts               *rollout.Service // nil on a standalone node
+	sourceVersion          any              // the loadedConfig.version of cfg
+	crashGuard             *preflight.CrashGuard
+	trialResults           preflight.TrialResults
+	trafficMeter           *preflight.TrafficMeter // nil on a standalone node
+	privsep                *privsep.Client         // nil if the process keeps its initial privileges
+	oldProc                *upgrade.OldProcess     // nil unless started by an upgrade
 	cfg                    *config.Config
 	unapplied              unappliedChanges
 	pidFile                string
@@ -74,6 +78,7 @@ func New(o Options) (*Node, error) {
 	n.logSet = errorlog.NewOutputSet(errorlog.Options{Stderr: o.Stderr, Open: func(path string) (*os.File, error) { return n.privsep.OpenLog(path) }})
 	n.logger = openNodeLogger(&o, n.logSet)
 	n.tasks = task.NewSupervisor(func(message string) { n.logger.write(errorlog.Alert, 0, message) })
+	n.crashGuard = preflight.NewCrashGuard(n.logger.errorLogger(), n.tasks)
 	return n, nil
 }
 
@@ -81,13 +86,20 @@ func New(o Options) (*Node, error) {
 // returning it.
 func (n *Node) Run(commands <-chan Command) error {
 	defer n.shutdown()
-	if err := n.start(); err != nil {
+	err := n.start()
+	if err == nil {
+		err = n.runMainLoop(commands)
+	} else {
 		n.oldProc.NotifyFailed(err)
 		n.logger.logLoadError(&n.opts, err)
-		return err
 	}
-	return n.runMainLoop(commands)
+	n.RecordCleanExit() // not deferred, because a panic is a crash
+	return err
 }
+
+// RecordCleanExit keeps the next start from taking an unfinished load of the configuration for a crash. Call it before the
+// process exits without waiting for Run.
+func (n *Node) RecordCleanExit() { n.crashGuard.Close() }
 
 // shutdown runs the stop hooks in reverse order and closes the log.
 func (n *Node) shutdown() {

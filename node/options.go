@@ -52,6 +52,10 @@ type Options struct {
 	// corrupt store can crash its reader. If nil, the check runs in-process.
 	RaftStoreCheckCommand func(dir string) (*exec.Cmd, error)
 
+	// TrialLoadCommand returns the command for a process that calls preflight.RunSubprocess. If nil, a version of the shared
+	// configuration is loaded without limits on memory and time.
+	TrialLoadCommand func() *exec.Cmd
+
 	// Binary is the executable path that this process was started with. UpgradeCommand returns the command that runs a
 	// new binary with the same arguments and an OldProcessConn; see package upgrade. If UpgradeCommand is nil, upgrades
 	// are disabled.

@@ -45,6 +45,8 @@ func (n *Node) prepareConfigInBackground(pending *pendingConfig) chan *pendingCo
 // load reads the local configuration file, unless the active one is kept, and the source that it selects.
 func (pending *pendingConfig) load(n *Node) (err error) {
 	if !pending.requestedBySource {
+		n.crashGuard.RetryAll()
+		n.trialResults.Clear() // they depend on local files too
 		pending.localConfig, err = n.loadConfig()
 		if err != nil {
 			return err

@@ -8,12 +8,12 @@ import (
 	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/history"
 )
 
-// This file connects package rollout, which distributes the shared configuration, to the node. sharedsource.go loads it.
+// This file connects package rollout, which distributes the shared configuration, to the node. sharedsource.go loads it,
+// and validate.go tests it.
 
 // reportActivationToRollouts tells the rollout service which version of the shared configuration is active, if any.
 func (n *Node) reportActivationToRollouts(cfg *config.Config) {
@@ -28,24 +28,6 @@ func (n *Node) reportActivationToRollouts(cfg *config.Config) {
 type rolloutHost struct{ *Node }
 
 func (h rolloutHost) Activate(ctx context.Context) error { return h.reloadFromSource(ctx) }
-
-func (h rolloutHost) Validate(ctx context.Context, b *bundle.Bundle) (warnings []string, err error) {
-	cfg, err := h.testCandidate(ctx, func(local *config.Config) (*config.Config, error) {
-		if local.Shared == nil { // a reload has just removed the shared_config block
-			return local, nil
-		}
-		return config.LoadSharedConfig(local, b)
-	})
-	if err != nil {
-		return nil, err
-	}
-	for _, d := range cfg.Diagnostics() {
-		if note, ok := d.(config.Note); !ok || note.State != config.Ignored {
-			warnings = append(warnings, fmt.Sprint(d))
-		}
-	}
-	return warnings, nil
-}
 
 func (h rolloutHost) Traffic() outcome.Traffic { return h.dataPlane().Outcomes() }
 

@@ -59,6 +59,9 @@ func (sharedSource) load(n *Node, local *config.Config) (loadedConfig, error) {
 	if version.Bundle == nil {
 		return loadedConfig{cfg: local}, nil
 	}
+	if err := n.beginActivation(local, version.Bundle); err != nil {
+		return loadedConfig{}, err
+	}
 	cfg, err := config.LoadSharedConfig(local, version.Bundle)
 	if err != nil {
 		return loadedConfig{}, err

@@ -44,6 +44,9 @@ func (n *Node) start() error {
 		return err
 	}
 
+	if cfg.Cluster != nil {
+		n.crashGuard.Open(n.clusterResources.DataDir)
+	}
 	// Prepare opens every listening socket and every file.
 	generation, err := n.prepareInitialConfig()
 	if err != nil {
@@ -65,6 +68,7 @@ func (n *Node) start() error {
 	generation.Start()
 	n.configGeneration = 1
 	n.passConfigToCluster(n.cfg)
+	n.crashGuard.EndLoad()
 	if err := n.takeOverClients(); err != nil {
 		return err
 	}
@@ -78,6 +82,7 @@ func (n *Node) start() error {
 	} else {
 		n.recordLifecycleEvent("started version "+n.opts.Version, nil)
 	}
+	n.startTrafficMeter()
 	n.startControllers()
 	n.serveControl()
 	n.startupDone = n.syncer.StartupSync()

@@ -20,6 +20,7 @@ func unsupervisedGoroutines() map[string]string {
 		"cmd/weir":                             noNode,
 		"node cancelWhenUnresponsive":          noNode,
 		"node servePprof":                      "net/http recovers the panics of handlers",
+		"node/preflight RunSubprocess":         noNode,
 		"node/privsep":                         privileged,
 		"node/vip enqueue":                     privileged,
 		"node/vip probeConnFor":                privileged,

@@ -49,7 +49,7 @@ func packageLayers() [][]string {
 			"node/feature/certs", "node/feature/keyvals", "node/feature/lifecycle", "node/feature/members", "node/feature/outlier",
 			"node/feature/purge", "node/feature/release", "node/feature/rollout", "node/feature/servers",
 		},
-		{"node/feature/acme", "node/feature/backup", "node/monitor"},
+		{"node/feature/acme", "node/feature/backup", "node/monitor", "node/preflight"},
 		{"node/admin/compat"},
 		{"api", "node/control", "node/replica"},
 		{"node/upgrade"},

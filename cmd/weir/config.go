@@ -16,17 +16,19 @@ import (
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/preflight"
 )
 
 func configSubcommands() []subcommand {
-	applyOptions := []string{"--now", "--watch", "--dry-run", "--skip-impaired", "--request", "--reason"}
+	applyOptions := []string{"--now", "--watch", "--dry-run", "--skip-impaired", "--force", "--request", "--reason"}
+	rollbackOptions := []string{"--force", "--request", "--reason"}
 	return []subcommand{
 		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, applyOptions, applyConfig},
 		{"status", "", "Show the current version, the latest rollout and the state of each node", 0, 0, optionsForReadCommands(), showConfigStatus},
 		{"show", "[VERSION]", "Print the files of a version", 0, 1, optionsForReadCommands(), showConfig},
 		{"diff", "[PATH | [FROM] VERSION]", "Show what a file would change, or what a version changed", 0, 2, nil, diffConfig},
 		{"history", "", "List the stored versions", 0, 0, optionsForReadCommands(), showConfigHistory},
-		{"rollback", "[VERSION]", "Return all nodes to an earlier version, or abort the rollout", 0, 1, []string{"--request", "--reason"}, rollbackConfig},
+		{"rollback", "[VERSION]", "Return all nodes to an earlier version, or abort the rollout", 0, 1, rollbackOptions, rollbackConfig},
 	}
 }
 
@@ -40,6 +42,7 @@ func bundleConfigFiles(ctx context.Context, e *commandInvocation, path string) (
 	if err != nil {
 		return nil, err
 	}
+	preflight.RaiseOOMScore() // packing parses the files, probably beside a node
 	return bundle.Pack(path, bundle.PackOptions{NodeDirs: status.NodeDirs, ConfDir: filepath.Dir(own.File)})
 }
 
@@ -78,6 +81,7 @@ func applyConfig(ctx context.Context, e *commandInvocation) error {
 		WatchMS:      new(watch.Milliseconds()),
 		DryRun:       e.opts.dryRun,
 		SkipImpaired: e.opts.skipImpaired,
+		Force:        e.opts.force,
 	})
 	if err != nil {
 		return err
@@ -92,7 +96,7 @@ func rollbackConfig(ctx context.Context, e *commandInvocation) error {
 	}
 	e.client.Reason = e.opts.changeReason
 	e.client.RequestID = cmp.Or(e.client.RequestID, admin.NewRequestID())
-	result, err := rollout.RollbackEndpoint.Send(ctx, e.client, nil, rollout.RollbackRequest{Version: versions[len(versions)-1]})
+	result, err := rollout.RollbackEndpoint.Send(ctx, e.client, nil, rollout.RollbackRequest{Version: versions[len(versions)-1], Force: e.opts.force})
 	if err != nil {
 		return err
 	}

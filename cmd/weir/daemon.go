@@ -20,6 +20,7 @@ const (
 	roleDaemon         = "daemon" // the background server process, which signals readiness on readyPipeFD
 	rolePrivileged     = "keeper" // helper process that stays privileged after the serving process drops its privileges
 	roleRaftStoreCheck = "store"  // verifies the Raft store in a data directory
+	roleTrialLoad      = "trial"  // loads a version of the shared configuration within limits
 	// roleUpgradeNewProcess replaces a serving process in an upgrade. oldProcessConnFD is its connection to the old process.
 	roleUpgradeNewProcess = "successor"
 )
@@ -90,6 +91,15 @@ func raftStoreCheckCommand(dir string) (*exec.Cmd, error) {
 		cmd.Args = []string{"weir: store check", dir}
 	}
 	return cmd, err
+}
+
+// trialLoadCommand returns the command for a process that tests a version of the shared configuration. It runs the binary of
+// this process, even if the file has been replaced or is in a directory that the worker user cannot enter.
+func trialLoadCommand() *exec.Cmd {
+	cmd := exec.Command("/proc/self/exe")
+	cmd.Args = []string{"weir: trial load"}
+	cmd.Env = append(os.Environ(), roleEnvVar+"="+roleTrialLoad)
+	return cmd
 }
 
 // runPrivilegedProcess is the main function of the privileged process.

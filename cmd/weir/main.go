@@ -20,6 +20,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/preflight"
 	"github.com/weir-lb/weir/node/upgrade"
 )
 
@@ -43,6 +44,13 @@ func run(args []string, stdout, stderr io.Writer) int {
 	role := os.Getenv(roleEnvVar)
 	if role == roleRaftStoreCheck && len(args) == 2 {
 		return cluster.CheckRaftStore(args[1], stderr)
+	}
+	if role == roleTrialLoad {
+		err := preflight.RunSubprocess(os.Stdin, stdout)
+		if err != nil {
+			fmt.Fprintln(stderr, err)
+		}
+		return exitCode(err)
 	}
 	if code, known := runCommand(args[1:], stdout, stderr); known {
 		return code
@@ -102,7 +110,6 @@ func serve(args []string, o node.Options, role string) int {
 	o.UpgradeCommand = upgradeCommandFunc(args, supervisor != "")
 	o.PrivilegedProcessCommand = func() (*exec.Cmd, error) { return privilegedProcessCommand(args, environment, daemon) }
 	started := make(chan struct{})
-	list := commandsFromSignals(daemon || role == roleUpgradeNewProcess, started)
 	o.BeforeWritingPIDFile = func() { close(started) }
 	o.OnReady = func() error {
 		switch role {
@@ -120,7 +127,7 @@ func serve(args []string, o node.Options, role string) int {
 		fmt.Fprintf(o.Stderr, "weir: %s\n", err)
 		return 1
 	}
-	return exitCode(n.Run(list))
+	return exitCode(n.Run(commandsFromSignals(daemon || role == roleUpgradeNewProcess, started, n.RecordCleanExit)))
 }
 
 // isSystemdNotifyService reports whether systemd has started this process as a service of Type=notify, which must not fork
@@ -146,6 +153,7 @@ func (f *nginxFlags) toNodeOptions(stderr io.Writer) node.Options {
 		Stderr:                 stderr,
 		PprofAddr:              os.Getenv("WEIR_PPROF"),
 		RaftStoreCheckCommand:  raftStoreCheckCommand,
+		TrialLoadCommand:       trialLoadCommand,
 		ManagesProcessSettings: true,
 	}
 }

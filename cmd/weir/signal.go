@@ -16,7 +16,7 @@ const signalQueueSize = 16
 // reads no commands, so a stop or quit signal exits immediately: startup may be blocked on DNS. After that, commands
 // wait for the node, so that it removes its pid file. Only a daemon handles SIGWINCH, because in the foreground the
 // terminal sends it on resize.
-func commandsFromSignals(daemon bool, started <-chan struct{}) <-chan node.Command {
+func commandsFromSignals(daemon bool, started <-chan struct{}, beforeExit func()) <-chan node.Command {
 	// Keep running if the reader of stderr goes away.
 	discardSignals(syscall.SIGPIPE)
 	signals := make(chan os.Signal, signalQueueSize)
@@ -37,6 +37,7 @@ func commandsFromSignals(daemon bool, started <-chan struct{}) <-chan node.Comma
 			case <-started:
 			default:
 				if o.Kind == node.Stop || o.Kind == node.Quit {
+					beforeExit()
 					os.Exit(1)
 				}
 			}

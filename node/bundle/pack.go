@@ -101,6 +101,9 @@ func (b *Bundle) AddStandardIncludes() error {
 		return err
 	}
 	for _, f := range slices.Clone(b.Files) {
+		if hasOversizedDirective(f.Data) {
+			continue
+		}
 		for arg := range config.IncludeArgs(f.Data) {
 			name := b.bundleNameOf(b.absPathOf(arg))
 			i, found := b.search(name)

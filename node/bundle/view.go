@@ -23,9 +23,9 @@ type FileView struct {
 func (b *Bundle) RedactedFiles() (list []FileView) {
 	redactor := config.NewRedactor()
 	for _, f := range b.Files {
-		view := FileView{Name: f.Name, Bytes: len(f.Data), Hidden: f.Hidden}
+		view := FileView{Name: f.Name, Bytes: len(f.Data), Hidden: f.Hidden || hasOversizedDirective(f.Data)}
 		at := len(list)
-		if !f.Hidden {
+		if !view.Hidden {
 			view.Text = string(redactor.Redact(f.Data))
 		}
 		if f.Name == b.Main {
@@ -47,7 +47,7 @@ const (
 type FileChange struct {
 	Name   string `json:"name"`
 	Change string `json:"change"`           // Added, Removed or Changed
-	Hidden bool   `json:"hidden,omitempty"` // the difference is confidential, so Diff is empty
+	Hidden bool   `json:"hidden,omitempty"` // the difference is confidential or the file is too large, so Diff is empty
 	Diff   string `json:"diff,omitempty"`   // the hunks of a unified diff
 }
 
@@ -77,7 +77,7 @@ func Diff(from, to *Bundle) []FileChange {
 		case bytes.Equal(before.Data, after.Data):
 			continue
 		}
-		if !before.Hidden && !after.Hidden {
+		if !before.Hidden && !after.Hidden && !isTooLargeToDiff(before.Data, after.Data) {
 			oldText, newText := redactor.RedactChange(before.Data, after.Data)
 			unified := string(diff.Diff("", oldText, "", newText))
 			c.Diff = unified[strings.Index(unified, "\n@@")+1:]
@@ -86,4 +86,41 @@ func Diff(from, to *Bundle) []FileChange {
 		changes = append(changes, c)
 	}
 	return changes
+}
+
+// A serving node displays files that no validation has accepted, and needs about 100 bytes for each of their lines and for
+// each word of a directive. These limits keep that below about 50 MB.
+const (
+	maxLinesInDiff      = 400_000 // of both versions of a file together
+	maxWordsInDirective = 250_000
+)
+
+func isTooLargeToDiff(before, after []byte) bool {
+	lines := bytes.Count(before, []byte("\n")) + bytes.Count(after, []byte("\n"))
+	return lines > maxLinesInDiff || hasOversizedDirective(before) || hasOversizedDirective(after)
+}
+
+// hasOversizedDirective reports whether text has too many words in a row for the lexer, which keeps those of a directive or a
+// comment. It allocates nothing.
+func hasOversizedDirective(text []byte) bool {
+	words := 0
+	inWord := false
+	for _, c := range text {
+		switch c {
+		case ';', '{', '}':
+			words = 0
+			inWord = false
+		case ' ', '\t', '\r', '\n', '#', '"', '\'':
+			inWord = false
+		default:
+			if !inWord {
+				words++
+			}
+			inWord = true
+		}
+		if words > maxWordsInDirective {
+			return true
+		}
+	}
+	return false
 }

@@ -19,6 +19,29 @@ import (
 // CAP_NET_RAW if a.keepCapNetRaw.
 func (a *WorkerAccount) DropPrivileges() error {
 	if a.keepCapNetRaw {
+		return a.switchUser(1 << unix.CAP_NET_RAW)
+	}
+	return a.switchUser(0)
+}
+
+// DropToReadOnly makes a process that runs as root the user nobody, with the right to read every file. It does nothing if the
+// process lacks the capabilities for that, or if its parent, which has the same ones, could no longer kill it.
+func DropToReadOnly() error {
+	const nobody = 65534
+	const needed = 1<<unix.CAP_DAC_READ_SEARCH | 1<<unix.CAP_SETUID | 1<<unix.CAP_SETGID | 1<<unix.CAP_KILL
+	if os.Geteuid() != 0 || !hasCapabilities(needed) || keepCapabilities(0) != nil {
+		return nil
+	}
+	err := (&WorkerAccount{uid: nobody, gid: nobody}).switchUser(1 << unix.CAP_DAC_READ_SEARCH)
+	if os.Geteuid() == 0 { // a user namespace need not have that user
+		return nil
+	}
+	return err
+}
+
+// switchUser permanently switches the process to a's user and group, and keeps only the capabilities in a bit mask.
+func (a *WorkerAccount) switchUser(keep uint32) error {
+	if keep != 0 {
 		if err := keepCapabilities(1); err != nil {
 			return err
 		}
@@ -32,11 +55,11 @@ func (a *WorkerAccount) DropPrivileges() error {
 	if err := syscall.Setuid(a.uid); err != nil {
 		return fmt.Errorf("setuid(%d) failed (%s)", a.uid, errno.Text(err))
 	}
-	if !a.keepCapNetRaw {
+	if keep == 0 {
 		return nil
 	}
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
-	only := [2]unix.CapUserData{{Effective: 1 << unix.CAP_NET_RAW, Permitted: 1 << unix.CAP_NET_RAW}}
+	only := [2]unix.CapUserData{{Effective: keep, Permitted: keep}}
 	if _, _, code := syscall.AllThreadsSyscall(unix.SYS_CAPSET, uintptr(unsafe.Pointer(&header)), uintptr(unsafe.Pointer(&only)), 0); code != 0 {
 		return fmt.Errorf("capset() failed (%s)", errno.Text(code))
 	}
@@ -64,10 +87,12 @@ func canKeepCapNetRaw() error {
 }
 
 // HasCapNetRaw reports whether this process has CAP_NET_RAW.
-func HasCapNetRaw() bool {
+func HasCapNetRaw() bool { return hasCapabilities(1 << unix.CAP_NET_RAW) }
+
+func hasCapabilities(mask uint32) bool {
 	var data [2]unix.CapUserData
 	err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &data[0])
-	return err == nil && data[0].Effective&(1<<unix.CAP_NET_RAW) != 0
+	return err == nil && data[0].Effective&mask == mask
 }
 
 // Kill sends a signal to a process. If root lacks CAP_KILL, it sends the signal as the user that the target runs as.

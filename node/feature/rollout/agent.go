@@ -275,6 +275,7 @@ func (s *Service) localReport(ctx context.Context, revision uint64) *nodeReport 
 	switch id := c.runningRollout().ID; {
 	case a.validation.rolloutID == id:
 		r.Refusal = a.validation.rejectionReason
+		r.Outage = a.validation.causesOutage
 		r.Warnings = a.validation.warnings
 	case c.runningRollout().Phase == Validating && a.localSharedConfigBlock != nil:
 		// The node's shared_config block was just added, so it has not validated the new configuration yet; report no progress.

@@ -53,6 +53,7 @@ type storedRollout struct {
 	CanaryID   string        `json:"canary_id,omitempty"`
 	ReadyIDs   []string      `json:"ready_ids,omitempty"` // the nodes that were ready when they validated the version
 	AbortID    string        `json:"abort_id,omitempty"`  // the ID of the request that aborted the rollout
+	Force      bool          `json:"force,omitempty"`     // see ApplyRequest
 	// JoinedIDs are the IDs of further rollback requests that have this rollout as their result.
 	JoinedIDs []string  `json:"joined_ids,omitempty"`
 	Ended     time.Time `json:"ended,omitzero"`

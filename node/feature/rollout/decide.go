@@ -31,6 +31,7 @@ type nodeReport struct {
 
 	Error    string   `json:"error,omitempty"`    // why the node cannot run the configuration version assigned to it
 	Refusal  string   `json:"refusal,omitempty"`  // why the node cannot run the version that is being validated
+	Outage   bool     `json:"outage,omitempty"`   // Refusal is an OutageError
 	Warnings []string `json:"warnings,omitempty"` // warnings about the version that is being validated
 
 	WatchFailure string `json:"watch_failure,omitempty"`
@@ -129,6 +130,9 @@ func (r storedRollout) nextPhaseAfterValidating(nodes []observedNode, elapsed ti
 	}
 	accepting := filterNodes(nodes, observedNode.hasValidated)
 	refusing := r.collectErrors(nodes, func(p *nodeReport) string { return p.Refusal })
+	if affected := filterNodes(refusing, func(n observedNode) bool { return n.report.Outage }); len(affected) > 0 {
+		return r.fail("the version would fail clients of " + describeNodes(namesOf(affected)))
+	}
 	if !r.canGoOnWithout(refusing, len(accepting), len(nodes)) {
 		reason := "the configuration is invalid on " + describeNodes(namesOf(refusing))
 		if len(accepting) > 0 && !slices.ContainsFunc(refusing, func(n observedNode) bool { return n.impairment() == "" }) {

@@ -166,12 +166,15 @@ type ApplyRequest struct {
 
 	// SkipImpaired continues without impaired nodes, which otherwise make the rollout fail.
 	SkipImpaired bool `json:"skip_impaired,omitempty"`
+	// Force accepts a version that would fail clients (see OutageError), or during whose load a node has crashed before.
+	Force bool `json:"force,omitempty"`
 }
 
 // RollbackRequest asks to activate a stored version. Version 0 aborts the rollout in progress, or else selects the
 // version that the current one replaced. Concurrent requests share one rollback.
 type RollbackRequest struct {
-	Version int `json:"version,omitempty"`
+	Version int  `json:"version,omitempty"`
+	Force   bool `json:"force,omitempty"` // see ApplyRequest
 }
 
 // Result is the response to an ApplyRequest or a RollbackRequest.

@@ -23,6 +23,7 @@ func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req Rollba
 	r := s.newRollout(w, Validating)
 	r.Rollback = true
 	r.Version = req.Version
+	r.Force = req.Force
 	c, err := s.updateCatalogIdempotently(ctx, r.ID, func(c *versionCatalog) error { return s.planRollback(c, r) })
 	if err != nil {
 		return Result{}, err

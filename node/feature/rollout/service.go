@@ -21,7 +21,7 @@ import (
 // Host is the local node, which validates and activates versions of the shared configuration.
 type Host interface {
 	// Validate loads configuration b as a dry run, without serving it, and returns its warnings.
-	Validate(ctx context.Context, b *bundle.Bundle) (warnings []string, err error)
+	Validate(ctx context.Context, b *bundle.Bundle, o ValidateOptions) (warnings []string, err error)
 	// Activate loads and serves the configuration that Service.TargetVersion returns, and then calls
 	// Service.RecordActivation.
 	Activate(ctx context.Context) error
@@ -127,6 +127,7 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	r.WatchMS = *cmp.Or(req.WatchMS, new(DefaultCanaryPeriod.Milliseconds()))
 	r.DryRun = req.DryRun
 	r.SkipImpaired = req.SkipImpaired
+	r.Force = req.Force
 	r.UploaderID = s.Cluster.SelfID()
 	if r.WatchMS < 0 || r.WatchMS > MaxCanaryPeriod.Milliseconds() {
 		return Result{}, admin.Errorf(admin.BadRequest, "the time to watch a new configuration for errors (--watch) must be between 0 and %s", MaxCanaryPeriod)

@@ -90,8 +90,11 @@ func (n *testNode) kill() {
 	}
 }
 
-func (n *testNode) Validate(_ context.Context, b *bundle.Bundle) ([]string, error) {
+func (n *testNode) Validate(_ context.Context, b *bundle.Bundle, o ValidateOptions) ([]string, error) {
 	<-time.After(loadTime)
+	if string(b.Files[0].Data) == "outage on "+n.name && !o.Force {
+		return nil, OutageError{"the version closes port 80"}
+	}
 	if string(b.Files[0].Data) == "invalid on "+n.name {
 		return nil, errors.New("unknown directive")
 	}

@@ -1,0 +1,139 @@
+package preflight
+
+import (
+	"bufio"
+	"encoding/binary"
+	"encoding/hex"
+	"net/netip"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/lb/wire"
+)
+
+const (
+	// TrafficSampleInterval is how often TrafficMeter.Sample must be called.
+	TrafficSampleInterval = 30 * time.Second
+	// recentPeriod is how long traffic counts as recent.
+	recentPeriod = 5 * time.Minute
+)
+
+// TrafficMeter knows the recent traffic of every virtual server, unlike the history of statistics, which has only the busiest
+// ones and lags by a second. It is safe for concurrent use.
+type TrafficMeter struct {
+	Balancer *lb.Balancer
+
+	mu      sync.Mutex
+	samples []map[stats.Key]uint64 // the cumulative requests of the servers that have any, oldest first
+}
+
+// Sample records the current counts.
+func (m *TrafficMeter) Sample() {
+	const maxSamples = int(recentPeriod/TrafficSampleInterval) + 1
+	counts := m.serverRequests()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.samples = append(m.samples[max(len(m.samples)+1-maxSamples, 0):], counts)
+}
+
+func (m *TrafficMeter) serverRequests() map[stats.Key]uint64 {
+	requests := map[stats.Key]uint64{}
+	for key, counts := range m.Balancer.Stats() {
+		if key.Kind == stats.Location { // the totals and the servers come first
+			break
+		}
+		if key.Kind == stats.Server && counts.Requests() > 0 {
+			requests[key] = counts.Requests()
+		}
+	}
+	return requests
+}
+
+// traffic is what the virtual servers and ports of a node have received.
+type traffic struct {
+	requests map[stats.Key]uint64 // finished requests or sessions, by server
+	period   string               // a phrase for the time that requests covers
+	// The statistics count a session only when it ends, which may take days. These functions find the open ones.
+	tcpConns    func() map[netip.AddrPort]int // by local address
+	udpSessions func(server stats.Key) int
+}
+
+func (m *TrafficMeter) recent() traffic {
+	t := traffic{
+		requests:    m.serverRequests(),
+		period:      "since the node started",
+		tcpConns:    sync.OnceValue(establishedConns),
+		udpSessions: m.upstreamSessions,
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Duration(len(m.samples))*TrafficSampleInterval <= recentPeriod {
+		return t
+	}
+	t.period = "in the last 5 minutes"
+	for key, before := range m.samples[0] {
+		if t.requests[key] >= before { // otherwise the server was removed and added again
+			t.requests[key] -= before
+		}
+	}
+	return t
+}
+
+// upstreamSessions returns the number of open sessions of the upstreams that a stream server names.
+func (m *TrafficMeter) upstreamSessions(server stats.Key) (n int) {
+	names, _ := m.Balancer.RouteUpstreams(server)
+	for _, name := range names {
+		u := m.Balancer.Upstream(config.UpstreamKeyOf(config.InStream, name))
+		if u == nil { // a reload has just removed it
+			continue
+		}
+		for _, peer := range u.Pool().Status(wire.Now()).Peers {
+			n += peer.ActiveRequests
+		}
+	}
+	return n
+}
+
+// establishedConns counts the TCP connections of this network namespace by their local address.
+func establishedConns() map[netip.AddrPort]int {
+	conns := map[netip.AddrPort]int{}
+	for _, name := range []string{"/proc/self/net/tcp", "/proc/self/net/tcp6"} {
+		f, err := os.Open(name)
+		if err != nil {
+			continue // the kernel has no IPv6, or a sandbox hides the table
+		}
+		for lines := bufio.NewScanner(f); lines.Scan(); {
+			if local, ok := parseEstablishedConn(lines.Text()); ok {
+				conns[local]++
+			}
+		}
+		_ = f.Close() // it was only read
+	}
+	return conns
+}
+
+// parseEstablishedConn returns the local address in a line of /proc/net/tcp or tcp6, if the connection is established.
+func parseEstablishedConn(line string) (local netip.AddrPort, ok bool) {
+	const stateEstablished = "01"
+	fields := strings.Fields(line)
+	if len(fields) < 4 || fields[3] != stateEstablished {
+		return local, false
+	}
+	ipText, portText, _ := strings.Cut(fields[1], ":")
+	ip, ipErr := hex.DecodeString(ipText)
+	port, portErr := strconv.ParseUint(portText, 16, 16)
+	if ipErr != nil || portErr != nil {
+		return local, false
+	}
+	for word := ip; len(word) >= 4; word = word[4:] { // the kernel prints 32-bit words in host byte order
+		binary.NativeEndian.PutUint32(word, binary.BigEndian.Uint32(word))
+	}
+	addr, ok := netip.AddrFromSlice(ip)
+	return netip.AddrPortFrom(addr.Unmap(), uint16(port)), ok
+}
