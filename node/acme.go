@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/acme"
 )
@@ -16,10 +17,14 @@ type acmeClient struct {
 }
 
 // newACMEManager returns the ACME client, connected to the cluster, which must not be open yet, and to the balancer.
-func (n *Node) newACMEManager(plane *dataPlane) *acme.Manager {
+func (n *Node) newACMEManager(env *admin.Env, plane *dataPlane) *acme.Manager {
 	responder := acme.NewResponder(n.cluster.Store())
 	manager := acme.NewManager(acme.Options{
-		Store: n.cluster.Store(), Responder: responder, Peers: acmePeers{n.cluster}, Log: n.logger.errorLogger(), UserAgent: "weir/" + n.opts.Version,
+		Store:           n.cluster.Store(),
+		Responder:       responder,
+		Cluster:         acmeCluster{n.cluster, env},
+		Log:             n.logger.errorLogger(),
+		UserAgent:       "weir/" + n.opts.Version,
 		Tasks:           n.tasks,
 		ClientPortsOpen: func() bool { return plane.Readiness() != lb.Starting },
 	})
@@ -28,6 +33,7 @@ func (n *Node) newACMEManager(plane *dataPlane) *acme.Manager {
 	plane.ManagedCertificates().SetACMEChallengeCertFunc(responder.TLSALPN01Certificate)
 	n.cluster.SetTXTSource(responder.DNS01TXTValues)
 	n.cluster.HandleMembersOnly(acme.ConfirmChallengesRPC, manager.HandleConfirmChallenges)
+	n.cluster.HandleMembersOnly(acme.OpenChallengesRPC, manager.HandleOpenChallenges)
 	return manager
 }
 
@@ -49,16 +55,21 @@ func (a *acmeClient) prepare(cfg *config.Config) (activate func(), err error) {
 	}, err
 }
 
-// acmePeers gives the ACME client access to the other cluster nodes. It implements acme.Peers.
-type acmePeers struct{ *cluster.Cluster }
+// acmeCluster implements acme.Cluster.
+type acmeCluster struct {
+	*cluster.Cluster
+	env *admin.Env
+}
 
-// OtherAliveNodes returns the IDs of the other nodes that are alive. It omits nodes that the cluster has rejected,
-// because their client ports are closed.
-func (p acmePeers) OtherAliveNodes() (ids []string) {
-	for _, m := range p.Members() {
-		if m.Alive && !m.Refused && m.ID != string(p.SelfID()) {
-			ids = append(ids, m.ID)
+// OtherNodes implements acme.Cluster.
+func (c acmeCluster) OtherNodes() (peers []acme.Peer) {
+	if c.Config() == nil {
+		return nil
+	}
+	for _, n := range c.env.Nodes() {
+		if !n.Self {
+			peers = append(peers, acme.Peer{ID: n.ID, Name: n.DisplayName(), Capabilities: n.Capabilities})
 		}
 	}
-	return ids
+	return peers
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/replica"
 	"github.com/weir-lb/weir/node/statesync"
 )
@@ -20,6 +21,7 @@ type dataPlane struct {
 	replication *replica.Replicator
 	startTime   time.Time
 	acme        *acmeClient
+	certs       *certs.Service // nil in a dry run
 }
 
 // newDataPlane returns the production Balancer.
@@ -49,7 +51,7 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	}
 	apiServer.Balancer = syncer.Balancer
 	replication.Balancer = syncer.Balancer
-	return &dataPlane{syncer.Balancer, syncer, apiServer, replication, time.Now(), acme}, nil
+	return &dataPlane{Balancer: syncer.Balancer, syncer: syncer, api: apiServer, replication: replication, startTime: time.Now(), acme: acme}, nil
 }
 
 // Prepare implements Balancer.
@@ -65,7 +67,7 @@ func (d *dataPlane) Prepare(cfg *config.Config) (Generation, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &preparedGeneration{PreparedConfig: p, dataPlane: d, activateACME: activateACME, stopPreResolve: func() {}}
+	g := &preparedGeneration{PreparedConfig: p, cfg: cfg, dataPlane: d, activateACME: activateACME, stopPreResolve: func() {}}
 	if d.HasConfig() {
 		g.stopPreResolve = d.syncer.PreResolve(p)
 	}
@@ -87,6 +89,7 @@ func (d *dataPlane) Close() error {
 // preparedGeneration is a compiled configuration that is ready to start. It implements Generation.
 type preparedGeneration struct {
 	*lb.PreparedConfig
+	cfg            *config.Config
 	dataPlane      *dataPlane
 	stopPreResolve func()
 	activateACME   func()
@@ -96,6 +99,9 @@ type preparedGeneration struct {
 func (g *preparedGeneration) Start() (retired <-chan struct{}) {
 	if !g.dataPlane.HasConfig() { // the first configuration was prepared before the cluster's stored DNS answers were loaded, so supply them now
 		g.dataPlane.syncer.FillCommittedDNSAnswers(g.PreparedConfig)
+	}
+	if g.dataPlane.certs != nil {
+		g.dataPlane.certs.KeepPreviousCertificates(g.cfg)
 	}
 	retired = g.PreparedConfig.Start()
 	g.activateACME()

@@ -32,8 +32,10 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		Started:  plane.startTime,
 	}
 	env.ServeAPIRequests(plane.api.Get)
+	env.ServeProgress()
 
 	a := &api.Admin{Env: env, Servers: servers.New(env), Keyvals: keyvals.New(env), Certs: certs.New(env)}
+	plane.certs = a.Certs
 	membership := members.New(env)
 	a.Monitor = monitor.New(monitor.Options{Env: env, Servers: a.Servers, Members: membership, Certs: a.Certs})
 	a.Releases = release.New(env, a.Monitor.RecentCounts)
@@ -50,12 +52,12 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		a.Servers,
 		a.Keyvals,
 		a.Certs,
-		n.newACMEManager(plane),
+		n.newACMEManager(env, plane),
 		a.Releases,
 		outlier.NewFeature(env),
 		purges,
 		sharedConfig,
-		backup.New(env),
+		backup.New(env, a.Rollouts),
 		lifecycle.New(env, n),
 		a.Monitor,
 	}

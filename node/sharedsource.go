@@ -66,6 +66,7 @@ func (sharedSource) load(n *Node, local *config.Config) (loadedConfig, error) {
 	if err != nil {
 		return loadedConfig{}, err
 	}
+	n.awaitBalancerState()
 	loaded := loadedConfig{
 		cfg:         cfg,
 		version:     version,
@@ -77,6 +78,18 @@ func (sharedSource) load(n *Node, local *config.Config) (loadedConfig, error) {
 		loaded.notices = append(loaded.notices, loaded.notReloaded)
 	}
 	return loaded, nil
+}
+
+// balancerStateTimeout bounds awaitBalancerState.
+const balancerStateTimeout = 10 * time.Second
+
+// awaitBalancerState waits until the balancer has every change that precedes a version in the log, such as the keyval entries of a
+// restored backup. The store can be read before the balancer has received the same state.
+func (n *Node) awaitBalancerState() {
+	ctx, cancel := context.WithTimeout(context.Background(), balancerStateTimeout)
+	defer cancel()
+	raft := n.cluster.Raft()
+	_ = raft.WaitIndex(ctx, raft.State().Index()) // a balancer that is stuck must not block a rollback
 }
 
 // sharedConfigQueryTimeout bounds how long -t waits for the running weir to send the current shared configuration.

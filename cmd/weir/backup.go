@@ -38,6 +38,7 @@ func saveBackup(ctx context.Context, e *commandInvocation) error {
 	}
 	name := e.args[0]
 	if name == stdioFileName {
+		writeBackupWarnings(e.errOut, new(b.Summary()))
 		_, err = e.out.Write(file)
 		return err
 	}
@@ -122,7 +123,14 @@ func writeBackupSummary(w io.Writer, verb, name string, s *backup.Summary) {
 	fmt.Fprintln(w, escapeUnprintable(fmt.Sprintf("%s %s, taken %s%s", verb, name, s.Created.Local().Format(time.DateTime), origin)))
 	fmt.Fprintf(w, "servers with runtime changes: %d; keyval zones: %d, entries: %d; keys: %d; history entries: %d\n",
 		s.Servers, s.Zones, s.Entries, s.Keys, s.Changes)
+	writeBackupWarnings(w, s)
+}
+
+func writeBackupWarnings(w io.Writer, s *backup.Summary) {
 	if s.Stale {
-		fmt.Fprintln(w, "warning: the backup was taken without a quorum and may lack committed changes")
+		fmt.Fprintln(w, "warning: the backup was taken without a quorum or on a node that was behind, and may lack committed changes")
+	}
+	if s.UncommittedConfig {
+		fmt.Fprintln(w, `warning: the node did not run the cluster's current configuration, so keyval zones without "sync" may be missing`)
 	}
 }

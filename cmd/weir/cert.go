@@ -29,7 +29,12 @@ func listCertificates(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return explainOldVersionError(err)
 	}
-	return e.printResult(list, func(w io.Writer) { writeCertificates(w, list.Certificates, time.Now()) })
+	return e.printResult(list, func(w io.Writer) {
+		writeCertificates(w, list.Certificates, time.Now())
+		if list.Warning != "" {
+			fmt.Fprintln(w, "warning:", escapeUnprintable(list.Warning))
+		}
+	})
 }
 
 // writeCertificates prints a table of certificates, followed by their errors, which are too long for a column.
@@ -59,6 +64,9 @@ func writeCertificates(w io.Writer, list []certs.Info, now time.Time) {
 	}
 	table.write(w)
 	for _, c := range list {
+		if !c.PreviousNotAfter.IsZero() {
+			fmt.Fprintf(w, "%s: the previous certificate is served; it expires %s\n", escapeUnprintable(c.ID()), formatTime(c.PreviousNotAfter))
+		}
 		if c.LastError == "" {
 			continue
 		}

@@ -35,6 +35,7 @@ type commandInvocation struct {
 	opts   commandOptions
 	client *control.Client
 	out    io.Writer
+	errOut io.Writer // for warnings while out carries data
 }
 
 // commandOptions holds the options of a commandInvocation.
@@ -80,7 +81,7 @@ const commandTimeout = 90 * time.Second
 // runControlCommand runs a subcommand of group, such as `weir upstream`, against the running node and returns the exit
 // code. group is empty for a top-level command.
 func runControlCommand(group string, subcommands []subcommand, args []string, stdout, stderr io.Writer) int {
-	e := &commandInvocation{out: stdout}
+	e := &commandInvocation{out: stdout, errOut: stderr}
 	e.opts.output = outputFormatOf(args)
 	if err := e.parseArgs(args); err != nil {
 		return e.reportError(&usageError{err.Error()}, stderr)

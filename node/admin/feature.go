@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/store"
 )
 
 // Feature is a part of the control plane. Package node lists the features of a node.
@@ -48,6 +49,12 @@ type StateListener interface {
 // ConfigListener is a Feature that acts on each newly activated configuration.
 type ConfigListener interface {
 	ConfigChanged(cfg *config.Config)
+}
+
+// RestoreAdjuster is a Feature whose documents are not restored exactly as a backup has them.
+type RestoreAdjuster interface {
+	// AdjustRestore edits the plan, after the features that precede it in Env.Features. It may be called several times for one restore.
+	AdjustRestore(plan *store.Import) (warnings []string, err error)
 }
 
 // NoticeSource is a Feature with health notices that follow from the replicated state. All nodes would report the same ones,

@@ -63,14 +63,23 @@ func (s *Store) Export(st *state.State) (*Archive, error) {
 	return a, nil
 }
 
-// PlanImport returns the batches of writes that restore an archive, which may be nil. They keep the original order, so
-// that a document never precedes those that it refers to. Existing documents that the archive lacks are kept: deleting
-// a certificate issued after the backup would break TLS for its site.
-func (s *Store) PlanImport(a *Archive) ([][]Write, error) {
-	if a == nil {
-		return nil, nil
-	}
+// Import is the plan to restore the documents of an archive. Their owners may adjust it. Existing documents that it lacks are
+// kept: deleting a certificate issued after the backup would break TLS for its site.
+type Import struct {
+	store  *Store
+	base   *state.State // the state on which the plan is based
+	writes map[string]Write
+	order  []string // the original order, so that a document never precedes those that it refers to
+	last   []string
+}
+
+// PlanImport decrypts an archive, which may be nil.
+func (s *Store) PlanImport(a *Archive) (*Import, error) {
 	st := s.log.State()
+	plan := &Import{store: s, base: st, writes: map[string]Write{}}
+	if a == nil {
+		return plan, nil
+	}
 	var archiveKeys [][]byte
 	for _, wrapped := range a.WrappedKeys {
 		if key, ok := decrypt(s.allEncryptionKeys(st), wrapped, wrappedKeyAAD); ok {
@@ -81,7 +90,6 @@ func (s *Store) PlanImport(a *Archive) ([][]Write, error) {
 		return nil, errors.New("the backup's certificates and other documents are encrypted with a cluster secret " +
 			"that this node does not have; start the cluster with that secret")
 	}
-	var writes []Write
 	for _, doc := range a.Documents {
 		data := doc.Data
 		ok := true
@@ -91,9 +99,51 @@ func (s *Store) PlanImport(a *Archive) ([][]Write, error) {
 		if !ok || doc.Key == "" || len(data) > MaxWriteSize {
 			return nil, fmt.Errorf("document %q of the backup is invalid", doc.Key)
 		}
-		if current, err := s.plaintext(st, doc.Key); err != nil || st.Document(doc.Key).Revision == 0 || !bytes.Equal(current, data) {
-			writes = append(writes, Write{Key: doc.Key, Data: data, Encrypt: doc.Confidential, IncludeInBackup: true})
+		plan.Put(Write{Key: doc.Key, Data: data, Encrypt: doc.Confidential, IncludeInBackup: true})
+	}
+	return plan, nil
+}
+
+// Get is like Store.Get for the documents that the plan stores. Their revision is 1, and it never fails.
+func (p *Import) Get(key string) (data []byte, revision uint64, err error) {
+	if w, ok := p.writes[key]; ok && !w.Delete {
+		return w.Data, 1, nil
+	}
+	return nil, 0, nil
+}
+
+// Put adds a write to the plan, in place of any other for that document.
+func (p *Import) Put(w Write) {
+	if _, known := p.writes[w.Key]; !known {
+		p.order = append(p.order, w.Key)
+	}
+	p.writes[w.Key] = w
+}
+
+// Skip leaves a document as it is.
+func (p *Import) Skip(key string) { delete(p.writes, key) }
+
+// WriteLast defers a document that changes what clients get. All such documents are written together, if they fit into one Write.
+func (p *Import) WriteLast(key string) { p.last = append(p.last, key) }
+
+// Batches returns the writes of the documents that differ. Each fails with ErrConflict if its document has changed since PlanImport.
+func (p *Import) Batches() [][]Write {
+	first := slices.DeleteFunc(slices.Clone(p.order), func(key string) bool { return slices.Contains(p.last, key) })
+	return append(SplitWrites(p.changes(first)), SplitWrites(p.changes(p.last))...)
+}
+
+func (p *Import) changes(keys []string) (writes []Write) {
+	for _, key := range keys {
+		w, planned := p.writes[key]
+		revision := p.base.Document(key).Revision
+		unchanged := revision == 0
+		if !w.Delete {
+			current, err := p.store.plaintext(p.base, key)
+			unchanged = revision != 0 && err == nil && bytes.Equal(current, w.Data)
+		}
+		if planned && !unchanged {
+			writes = append(writes, w.If(revision))
 		}
 	}
-	return SplitWrites(writes), nil
+	return writes
 }

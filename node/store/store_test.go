@@ -209,16 +209,16 @@ func export(t *testing.T, l *storetest.Log, s *store.Store) (a *store.Archive) {
 
 func restore(t *testing.T, s *store.Store, a *store.Archive) {
 	t.Helper()
-	groups, err := s.PlanImport(a)
+	plan, err := s.PlanImport(a)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, writes := range groups {
+	for _, writes := range plan.Batches() {
 		write(t, s, writes...)
 	}
 	wantData(t, s, "cert/a", privateKey)
-	if groups, _ := s.PlanImport(a); len(groups) > 0 {
-		t.Errorf("a second restore would write %v", groups)
+	if again, _ := s.PlanImport(a); len(again.Batches()) > 0 {
+		t.Errorf("a second restore would write %v", again.Batches())
 	}
 }
 

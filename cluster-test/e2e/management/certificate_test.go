@@ -244,13 +244,15 @@ func TestClusterCertificates(t *testing.T) {
 	c.AwaitFormed()
 	n3.CLI("cert", "add", "shop", two.chainFile, two.keyFile)
 	awaitServed(two)
-	n2.CLI("restore", backup)
-	awaitServed(one)
+	if out := n2.CLI("restore", backup); !strings.Contains(out, `certificate "shop" was kept`) {
+		t.Errorf("the restore does not mention the later certificate: %s", out)
+	}
+	awaitServed(two)
 
 	for _, n := range c.Nodes {
 		n.Quit()
 	}
-	startServing(n1, one) // without a quorum
+	startServing(n1, two) // without a quorum
 	n1.Quit()
 	for _, cert := range []testCertificate{one, two} {
 		if files := cert.filesWithKey(t, c.Dir); files != nil {

@@ -35,6 +35,8 @@ var oldNames = map[reflect.Type]map[string]string{
 		"capabilities":  jsonrename.Omit,
 	},
 	reflect.TypeFor[certs.Info]():                      {"node": jsonrename.Omit, "not_before": "from", "not_after": "until"},
+	reflect.TypeFor[certs.List]():                      {"warning": jsonrename.Omit},
+	reflect.TypeFor[certs.State]():                     {"previous_not_after": jsonrename.Omit},
 	reflect.TypeFor[lifecycle.StopOldProcessRequest](): {"immediate": "at_once"},
 	reflect.TypeFor[members.ConfigComparison]():        {"config_hash": "hash", "config_loaded": "since", "config_diffs": "differs"},
 	reflect.TypeFor[members.KeyRing]():                 {"name": "ring"},

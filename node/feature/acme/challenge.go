@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/mholt/acmez/v3"
 	"github.com/mholt/acmez/v3/acme"
@@ -25,12 +26,18 @@ type Responder struct {
 	mu                sync.Mutex
 	storeChanged      <-chan struct{} // closed when the store changes, invalidating the cached challenges; nil before the first use
 	challengesByOrder map[store.Entry][]pendingChallenge
+
+	fetched atomic.Pointer[[]pendingChallenge] // if not nil, another node's challenges, which replace those of the outdated store
 }
 
 // pendingChallenge is a challenge of a stored order.
 type pendingChallenge struct {
 	challenge
 	certificate func() (*tls.Certificate, error) // generates the TLS-ALPN-01 certificate, once
+}
+
+func newPendingChallenge(c challenge) pendingChallenge {
+	return pendingChallenge{c, sync.OnceValues(func() (*tls.Certificate, error) { return acmez.TLSALPN01ChallengeCert(c.toACME()) })}
 }
 
 // NewResponder returns a Responder for the orders in s.
@@ -43,15 +50,33 @@ func (c challenge) toACME() acme.Challenge {
 // find returns the pending ACME challenges of the given type for which match returns true. It reads the store on each
 // call, rather than in the background, so that it reflects every write that this node has applied.
 func (r *Responder) find(challengeType string, match func(*pendingChallenge) bool) (found []*pendingChallenge) {
-	for _, list := range r.challengesFromStore() {
+	search := func(list []pendingChallenge) {
 		for i := range list {
 			if list[i].Type == challengeType && match(&list[i]) {
 				found = append(found, &list[i])
 			}
 		}
 	}
+	if fetched := r.fetched.Load(); fetched != nil {
+		search(*fetched)
+		return found
+	}
+	for _, list := range r.challengesFromStore() {
+		search(list)
+	}
 	return found
 }
+
+// useFetched makes r answer the given challenges instead of the stored ones, until useStore.
+func (r *Responder) useFetched(list []challenge) {
+	var pending []pendingChallenge
+	for _, c := range list {
+		pending = append(pending, newPendingChallenge(c))
+	}
+	r.fetched.Store(&pending)
+}
+
+func (r *Responder) useStore() { r.fetched.Store(nil) }
 
 // challengesFromStore returns the pending challenges of each stored ACME order. The result is never modified.
 func (r *Responder) challengesFromStore() map[store.Entry][]pendingChallenge {
@@ -69,7 +94,7 @@ func (r *Responder) challengesFromStore() map[store.Entry][]pendingChallenge {
 			// because the node that placed the order reports that this node did not confirm them.
 			o, _, _ := orderDocument(strings.TrimPrefix(entry.Key, orderKeyPrefix)).Read(r.store)
 			for _, c := range o.Challenges {
-				list = append(list, pendingChallenge{c, sync.OnceValues(func() (*tls.Certificate, error) { return acmez.TLSALPN01ChallengeCert(c.toACME()) })})
+				list = append(list, newPendingChallenge(c))
 			}
 		}
 		orders[entry] = list
@@ -120,7 +145,7 @@ func (r *Responder) DNS01TXTValues(name, zone string) (values []string) {
 	return slices.Compact(values)
 }
 
-// hasChallenge reports whether this node's store has the ACME challenge, so that this node can answer it.
+// hasChallenge reports whether this node knows the ACME challenge, so that it can answer it.
 func (r *Responder) hasChallenge(want challenge) bool {
 	return r.find(want.Type, func(c *pendingChallenge) bool { return c.challenge == want }) != nil
 }

@@ -4,9 +4,10 @@
 // next one starts (order.go), so a new leader continues where the previous one stopped. Every commit is conditional on
 // the certificate's schedule (documents.go), so of two nodes that both believe they lead, only one makes progress.
 //
-// Every node answers challenges from the stored orders (challenge.go), and confirms that it can before the CA is asked
-// to validate (peers.go). The finished certificate is committed together with the end of its order; package certs
-// installs it on all nodes.
+// Every node answers challenges from the stored orders (challenge.go), and is asked to confirm that it can before the CA
+// validates (peers.go). A node that does not follow the Raft log fetches the challenges from one that does, and no node can
+// block an order. The finished certificate is committed together with the end of its order; package certs installs it on
+// all nodes.
 //
 //	job.go        one run for a certificate: fallback, failures, renewal information
 //	validate.go   the challenges of an order: selection, publication and outcome
@@ -19,5 +20,6 @@
 //	poll.go       waiting for the CA
 //	verify.go     keys, signing requests, and checks of what the CA returns
 //	schedule.go   renewal times (RFC 9773), backoff, and which challenge type to try next
+//	restore.go    the schedules of a backup
 //	errors.go     messages that name the cause and the fix
 package acme

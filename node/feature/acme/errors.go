@@ -30,6 +30,8 @@ type issuanceFailure struct {
 	text             string    // the cause and, if known, the fix
 	transient        bool      // the CA did not reject the order, so it can continue later
 	rateLimitedUntil time.Time // when the CA's rate limit ends; zero if the attempt was not rate-limited
+
+	someNodesCannotAnswer bool // a validation failed, but may succeed when the CA connects to another node
 }
 
 // Error implements error.

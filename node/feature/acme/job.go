@@ -208,16 +208,21 @@ func (j *certificateJob) discardOrder(ctx context.Context) {
 func (j *certificateJob) commitFailure(ctx context.Context, failures []*issuanceFailure) error {
 	var texts []string
 	transient := true
+	someNodesCannotAnswer := false
 	limitedUntil := failures[0].rateLimitedUntil
 	for _, f := range failures {
 		texts = append(texts, f.text)
 		transient = transient && f.transient
+		someNodesCannotAnswer = someNodesCannotAnswer || f.someNodesCannotAnswer
 		limitedUntil = earlier(limitedUntil, f.rateLimitedUntil)
 	}
 	s := &j.schedule
 	now := time.Now()
 	retrySoon := j.followsOperatorAction() // the fix may concern a challenge type that this attempt has not reached
 	s.recordFailure(transient, j.leaf, now)
+	if someNodesCannotAnswer {
+		s.retryAtAnotherNode(now)
+	}
 	if retrySoon {
 		s.RetryAt = earlier(s.RetryAt, now.Add(time.Minute))
 	}

@@ -33,7 +33,7 @@ const (
 type Options struct {
 	Store           *store.Store
 	Responder       *Responder
-	Peers           Peers
+	Cluster         Cluster
 	ClientPortsOpen func() bool // reports whether this node accepts clients
 	Log             *errorlog.Logger
 	UserAgent       string
@@ -44,7 +44,8 @@ type Options struct {
 type Manager struct {
 	admin.BaseFeature
 	opts          Options
-	config        atomic.Pointer[Config]
+	config        atomic.Pointer[Config] // the active configuration
+	committed     *Config                // the last active one that was neither a canary nor a fallback, or nil; used only by Run
 	configChanged chan struct{}
 	tlsALPNLocks  nameLocks
 }
@@ -74,8 +75,10 @@ func (m *Manager) logf(level errorlog.Level, format string, args ...any) {
 func (m *Manager) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var tick <-chan time.Time
-		if m.hasCertificates() {
-			if m.opts.Store.IsLeader() {
+		m.trackCommittedConfig()
+		if m.config.Load().hasCertificates() || m.committed.hasCertificates() {
+			m.fetchChallengesIfBehind(ctx)
+			if m.opts.Store.IsLeader() && m.committed.hasCertificates() {
 				m.runJobsWhileLeader(ctx)
 			}
 			tick = time.After(schedulerTickInterval)
@@ -88,9 +91,17 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-func (m *Manager) hasCertificates() bool {
-	c := m.config.Load()
-	return c != nil && len(c.source.ACMECertificates) > 0
+func (c *Config) hasCertificates() bool { return c != nil && len(c.source.ACMECertificates) > 0 }
+
+// trackCommittedConfig updates m.committed, and reports whether that configuration is the active one. Orders follow it, so a canary
+// keeps renewing the cluster's certificates, and orders none that the other nodes cannot validate yet.
+func (m *Manager) trackCommittedConfig() (isActive bool) {
+	active := m.config.Load()
+	if !m.opts.Cluster.RunsCommittedConfig() || m.config.Load() != active { // an activation may end between the two calls
+		return false
+	}
+	m.committed = active
+	return true
 }
 
 // scheduler starts the certificate jobs that are due during one term of this node as Raft leader.
@@ -126,9 +137,17 @@ func (m *Manager) runJobsWhileLeader(ctx context.Context) {
 	defer cancel()
 	tick := time.NewTicker(schedulerTickInterval)
 	defer tick.Stop()
-	for ctx.Err() == nil && m.opts.Store.IsLeader() && m.hasCertificates() {
+	for ctx.Err() == nil && m.opts.Store.IsLeader() {
+		isActive := m.trackCommittedConfig()
+		if !m.committed.hasCertificates() {
+			return
+		}
+		m.fetchChallengesIfBehind(ctx) // a new leader may still answer with what it had fetched
 		s.cancelSupersededJobs()
-		s.startDueJobs(ctx, m.config.Load(), time.Now())
+		s.startDueJobs(ctx, m.committed, time.Now())
+		if isActive {
+			s.startCleanupIfDue(ctx, m.committed, time.Now())
+		}
 		select {
 		case <-ctx.Done():
 		case <-m.configChanged:
@@ -160,6 +179,9 @@ func (s *scheduler) startDueJobs(ctx context.Context, cfg *Config, now time.Time
 		}
 		s.startJob(ctx, d.conf, cfg.issuers[d.conf.Issuer])
 	}
+}
+
+func (s *scheduler) startCleanupIfDue(ctx context.Context, cfg *Config, now time.Time) {
 	if now.After(s.nextCleanupTime) {
 		s.nextCleanupTime = now.Add(certificateCleanupInterval)
 		s.jobs.Go(func() { s.opts.Tasks.Do("certificate cleanup", func() { s.deleteObsoleteCertificates(ctx, cfg, now) }) })

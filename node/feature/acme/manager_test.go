@@ -2,15 +2,12 @@ package acme
 
 import (
 	"bytes"
-	"context"
 	"encoding/base64"
 	"errors"
 	"os"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -41,14 +38,14 @@ func loadConfig(issuer string, files map[string]string) (*Config, error) {
 	return NewConfig(cfg, read)
 }
 
-func newTestManager(t *testing.T, issuer string, peers Peers) *Manager {
+func newTestManager(t *testing.T, issuer string, cluster Cluster) *Manager {
 	t.Helper()
 	cfg, err := loadConfig(issuer, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := storetest.New(t)
-	m := NewManager(Options{Store: s, Responder: NewResponder(s), Peers: peers, ClientPortsOpen: func() bool { return true }})
+	m := NewManager(Options{Store: s, Responder: NewResponder(s), Cluster: cluster, ClientPortsOpen: func() bool { return true }})
 	m.SetConfig(cfg)
 	return m
 }
@@ -75,56 +72,6 @@ func TestIssuerFileErrors(t *testing.T) {
 		if _, err := loadConfig(issuer, files); err == nil || !strings.Contains(err.Error(), want) || !strings.HasSuffix(err.Error(), "weir.conf:1") {
 			t.Errorf("%s: got %v, want %s and the position", issuer, err, want)
 		}
-	}
-}
-
-// onePeer is a cluster with one other node.
-type onePeer struct {
-	*Manager
-	dead atomic.Bool
-}
-
-func (p *onePeer) OtherAliveNodes() []string {
-	if p.dead.Load() {
-		return nil
-	}
-	return []string{"2"}
-}
-
-func (p *onePeer) NodeName(id string) string { return "lb" + id }
-
-func (p *onePeer) Call(ctx context.Context, _, _ string, body []byte) ([]byte, error) {
-	return p.HandleConfirmChallenges(ctx, body)
-}
-
-func TestValidationWaitsForEveryLiveNode(t *testing.T) {
-	t.Parallel()
-	const delay = 5 * time.Second
-	list := []challenge{{Type: config.ChallengeHTTP01, Name: "a.test", Token: "token", KeyAuthorization: "token.key"}}
-	stored := (&order{Challenges: list}).toStoreWrite("id")
-	for name, c := range map[string]struct {
-		peerIssuer string
-		event      func(t *testing.T, p *onePeer)
-		want       time.Duration
-		wantErr    string
-	}{
-		"slow node":           {"", func(t *testing.T, p *onePeer) { mustWrite(t, p.opts.Store, stored) }, delay, ""},
-		"dead node":           {"", func(_ *testing.T, p *onePeer) { p.dead.Store(true) }, delay, ""},
-		"stuck node":          {"", func(*testing.T, *onePeer) {}, challengePropagationTimeout, "node lb2 has not received the challenge"},
-		"other configuration": {"challenge tls-alpn;", func(t *testing.T, p *onePeer) { mustWrite(t, p.opts.Store, stored) }, peerChallengeReadyTimeout, ""},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			peer := &onePeer{Manager: newTestManager(t, c.peerIssuer, nil)}
-			m := newTestManager(t, "", peer)
-			start := time.Now()
-			mustWrite(t, m.opts.Store, stored)
-			time.AfterFunc(delay, func() { c.event(t, peer) })
-			err := m.awaitChallengesOnAllNodes(t.Context(), list)
-			took := time.Since(start).Truncate(time.Second)
-			if took != c.want || (err == nil) != (c.wantErr == "") || (err != nil && !strings.Contains(err.Error(), c.wantErr)) {
-				t.Errorf("%s: got %v after %v, want %q after %v", name, err, took, c.wantErr, c.want)
-			}
-		})
 	}
 }
 

@@ -4,34 +4,43 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
 )
 
-// ConfirmChallengesRPC is the RPC method that Manager.HandleConfirmChallenges serves.
-const ConfirmChallengesRPC = "acme-confirm"
-
+// The RPC methods that a Manager serves.
 const (
-	// challengePropagationTimeout is how long a live node may take to receive an ACME challenge. It exceeds the time
-	// needed to detect a dead node.
-	challengePropagationTimeout = 30 * time.Second
-	// peerChallengeReadyTimeout is how long to wait for a node that cannot answer an ACME challenge yet, because it is starting
-	// or has not reloaded. After that, the node is assumed not to serve this certificate's names.
-	peerChallengeReadyTimeout = 20 * time.Second
-	confirmationPollInterval  = 50 * time.Millisecond
+	ConfirmChallengesRPC = "acme-confirm"
+	OpenChallengesRPC    = "acme-challenges"
 )
 
-// Peers gives the ACME client access to the other cluster nodes.
-type Peers interface {
-	// OtherAliveNodes returns the IDs of the other nodes that may receive clients.
-	OtherAliveNodes() []string
-	NodeName(id string) string
+const (
+	// confirmationTimeout is how long to wait for a node that seems healthy but cannot answer a challenge yet, because it is
+	// starting or has not reloaded. It exceeds the time in which a node is found to be dead or impaired.
+	confirmationTimeout = 20 * time.Second
+	// impairedConfirmationTimeout is how long to wait for an impaired node. It lets the node fetch the challenges.
+	impairedConfirmationTimeout = 3 * time.Second
+	confirmationPollInterval    = 50 * time.Millisecond
+	peerCallTimeout             = 2 * time.Second
+)
+
+// Cluster is the ACME client's view of this node and the others.
+type Cluster interface {
+	// OtherNodes returns the other nodes, whether alive or not.
+	OtherNodes() []Peer
+	SelfCapabilities() capability.Set
+	RunsCommittedConfig() bool
 	Call(ctx context.Context, id, method string, body []byte) ([]byte, error)
+}
+
+// Peer is another node of the cluster.
+type Peer struct {
+	ID, Name     string
+	Capabilities capability.Set
 }
 
 // confirmResponse is the response to ConfirmChallengesRPC, whose request is a list of challenges.
@@ -68,61 +77,107 @@ func (c *Config) ignoresChallengeType(challengeType string) bool {
 	return hasServers && challengeType != config.ChallengeDNS01 && !c.source.UsesChallenge(challengeType)
 }
 
-// awaitChallengesOnAllNodes waits until every live node can answer the challenges, because the CA may connect to any of them.
-func (m *Manager) awaitChallengesOnAllNodes(ctx context.Context, list []challenge) error {
-	const self = ""
+// awaitConfirmations gives the nodes time to learn the challenges, because the CA may connect to any of them. No node can block
+// the order: the result describes each one that may be unable to answer.
+func (m *Manager) awaitConfirmations(ctx context.Context, list []challenge) (problems []string, err error) {
+	self := Peer{Capabilities: capability.Current}
 	confirmed := map[string]bool{}
 	for start := time.Now(); ; {
-		var pending error
-		waiting := slices.DeleteFunc(append(m.opts.Peers.OtherAliveNodes(), self), func(id string) bool { return confirmed[id] })
-		responses := cluster.QueryAll(waiting, func(id string) (confirmResponse, error) {
-			if id == self {
+		waiting := slices.DeleteFunc(append(m.opts.Cluster.OtherNodes(), self), func(p Peer) bool { return confirmed[p.ID] })
+		responses := cluster.QueryAll(waiting, func(p Peer) (response confirmResponse, err error) {
+			if p == self {
 				return m.confirmChallenges(list), nil
 			}
-			return m.requestConfirmation(ctx, id, list)
+			err = m.callPeer(ctx, p, ConfirmChallengesRPC, encode(list), &response)
+			return response, err
 		})
-		for i, id := range waiting {
-			name := "this node"
-			if id != self {
-				name = "node " + m.opts.Peers.NodeName(id)
+		problems = nil
+		var timeout time.Duration
+		for i, p := range waiting {
+			problem := confirmationProblem(p, responses[i])
+			if problem == "" {
+				confirmed[p.ID] = true
+				continue
 			}
-			response := responses[i].Value
-			err := responses[i].Err
-			switch {
-			case err != nil:
-				pending = fmt.Errorf("%s did not confirm that it can answer the ACME challenge: %w", name, err)
-			case !response.Known:
-				pending = errors.New(name + " has not received the challenge")
-			case !response.Ready && time.Since(start) < peerChallengeReadyTimeout:
-				pending = errors.New(name + " cannot answer the challenge yet")
-			case !response.Ready:
-				m.logf(errorlog.Warn, "%s cannot answer the challenge for %s: it accepts no clients, or its configuration does not use ACME",
-					name, list[0].Name)
-				fallthrough
-			default:
-				confirmed[id] = true
+			name := "node " + p.Name
+			if p == self {
+				name = "this node"
 			}
+			problems = append(problems, name+" "+problem)
+			timeout = max(timeout, p.confirmationTimeout())
 		}
-		if pending == nil {
-			return nil
-		}
-		if time.Since(start) > challengePropagationTimeout {
-			return transientErrorf(`%v; see "weir cluster status"`, pending)
+		if time.Since(start) >= timeout {
+			return problems, nil
 		}
 		if err := sleep(ctx, confirmationPollInterval); err != nil {
-			return err
+			return nil, err
 		}
 	}
 }
 
-func (m *Manager) requestConfirmation(ctx context.Context, id string, list []challenge) (response confirmResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	body, err := m.opts.Peers.Call(ctx, id, ConfirmChallengesRPC, encode(list))
-	if err == nil {
-		err = json.Unmarshal(body, &response)
+func (p Peer) confirmationTimeout() time.Duration {
+	switch {
+	case p.Capabilities == 0:
+		return 0
+	case !p.Capabilities.Has(capability.Current):
+		return impairedConfirmationTimeout
 	}
-	return response, err
+	return confirmationTimeout
+}
+
+// confirmationProblem returns why a node may be unable to answer, as a phrase that follows its name, or "" if it can answer.
+func confirmationProblem(p Peer, response cluster.Response[confirmResponse]) string {
+	switch {
+	case response.Err == nil && response.Value.Known && response.Value.Ready:
+		return ""
+	case !p.Capabilities.Has(capability.Current):
+		return p.Capabilities.Lacks(capability.Current)
+	case response.Err != nil:
+		return "does not respond"
+	case !response.Value.Known:
+		return "has not received the challenge"
+	}
+	return "accepts no clients, or its configuration does not use ACME"
+}
+
+func (m *Manager) callPeer(ctx context.Context, p Peer, method string, request []byte, response any) error {
+	if p.Capabilities == 0 {
+		return errors.New("the node is unreachable")
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
+	defer cancel()
+	body, err := m.opts.Cluster.Call(ctx, p.ID, method, request)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, response)
+}
+
+// HandleOpenChallenges serves OpenChallengesRPC, which returns the challenges of all stored orders.
+func (m *Manager) HandleOpenChallenges(context.Context, []byte) ([]byte, error) {
+	list := []challenge{}
+	for _, pending := range m.opts.Responder.challengesFromStore() {
+		for _, c := range pending {
+			list = append(list, c.challenge)
+		}
+	}
+	return encode(list), nil
+}
+
+// fetchChallengesIfBehind keeps a node that does not follow the Raft log able to answer the CA, which may still connect to it. It
+// runs on a timer and not per request, so that clients cannot cause calls between nodes.
+func (m *Manager) fetchChallengesIfBehind(ctx context.Context) {
+	if m.opts.Cluster.SelfCapabilities().Has(capability.FollowsLog) {
+		m.opts.Responder.useStore()
+		return
+	}
+	for _, p := range m.opts.Cluster.OtherNodes() {
+		var list []challenge
+		if p.Capabilities.Has(capability.Member|capability.FollowsLog) && m.callPeer(ctx, p, OpenChallengesRPC, nil, &list) == nil {
+			m.opts.Responder.useFetched(list)
+			return
+		}
+	}
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

@@ -25,6 +25,7 @@ type testNode struct {
 	ca      *fakeCA
 	store   *store.Store
 	manager *Manager
+	cluster fakeCluster
 	ids     []string // of the configured certificates
 	stop    func()
 }
@@ -65,9 +66,7 @@ func (n *testNode) start(settings string, names ...string) {
 	for _, c := range source.ACMECertificates {
 		n.ids = append(n.ids, c.ID)
 	}
-	noPeers := &onePeer{}
-	noPeers.dead.Store(true)
-	n.manager = NewManager(Options{Store: n.store, Responder: n.ca.responder, Peers: noPeers, ClientPortsOpen: func() bool { return true }})
+	n.manager = NewManager(Options{Store: n.store, Responder: n.ca.responder, Cluster: &n.cluster, ClientPortsOpen: func() bool { return true }})
 	n.manager.SetConfig(cfg)
 	ctx, cancel := context.WithCancel(n.t.Context())
 	var running sync.WaitGroup

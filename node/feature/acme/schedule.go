@@ -107,6 +107,15 @@ func (s *renewalSchedule) recordFailure(transient bool, leaf *x509.Certificate, 
 	s.RetryAt = randomTime(now.Add(delay), now.Add(delay+delay/10))
 }
 
+// retryAtAnotherNode shortens the delay that recordFailure has set, after a validation that may have failed only because the CA
+// connected to an impaired node. No hour gets more than five attempts, and a lasting failure returns to the usual delays.
+func (s *renewalSchedule) retryAtAnotherNode(now time.Time) {
+	steps := []time.Duration{15 * time.Second, time.Minute, 15 * time.Minute, 15 * time.Minute, 30 * time.Minute, 30 * time.Minute, time.Hour}
+	if s.Rejections >= 1 && s.Rejections <= len(steps) {
+		s.RetryAt = earlier(s.RetryAt, now.Add(steps[s.Rejections-1]))
+	}
+}
+
 // recordValidation records the outcome of a challenge for a name.
 func (s *renewalSchedule) recordValidation(is *issuer, name, challengeType string, valid bool) {
 	if s.Validated == nil {

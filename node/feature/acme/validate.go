@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
@@ -54,9 +55,25 @@ func (j *certificateJob) authorize(ctx context.Context, s *caSession, urls []str
 		return err
 	}
 	defer unlock()
-	if err := j.publishOnNodes(ctx, served); err != nil {
+	problems, err := j.publishOnNodes(ctx, served)
+	if err != nil {
 		return err
 	}
+	if len(problems) == 0 {
+		return j.runValidations(ctx, s, validations)
+	}
+	nodes := strings.Join(problems, "; ")
+	j.logf(errorlog.Warn, "the validation fails if the CA connects to a node that cannot answer: %s", nodes)
+	err = j.runValidations(ctx, s, validations)
+	if f, ok := errors.AsType[*issuanceFailure](err); ok && !f.transient {
+		f.text += "; the CA may have connected to a node that cannot answer: " + nodes
+		f.someNodesCannotAnswer = true
+	}
+	return err
+}
+
+// runValidations asks the CA to validate the published challenges, and waits for the outcome.
+func (j *certificateJob) runValidations(ctx context.Context, s *caSession, validations []*validation) error {
 	for i, v := range validations {
 		if err := v.start(ctx, s); err != nil {
 			return j.explainFailedStart(ctx, s, validations[i:], err)
@@ -195,14 +212,14 @@ func (j *certificateJob) publishDNSRecords(ctx context.Context, s *caSession, va
 	return sleep(ctx, delay)
 }
 
-// publishOnNodes stores the challenges that the nodes answer themselves, and waits until all nodes can. The caller holds
-// the locks of the names with TLS-ALPN-01 challenges.
-func (j *certificateJob) publishOnNodes(ctx context.Context, list []challenge) error {
+// publishOnNodes stores the challenges that the nodes answer themselves, and returns the result of awaitConfirmations. The
+// caller holds the locks of the names with TLS-ALPN-01 challenges.
+func (j *certificateJob) publishOnNodes(ctx context.Context, list []challenge) (problems []string, err error) {
 	if len(list) == 0 {
-		return nil
+		return nil, nil
 	}
 	if err := j.withdrawOtherTLSALPNChallenges(ctx, tlsALPNNames(list)); err != nil {
-		return storeError{err}
+		return nil, storeError{err}
 	}
 	for _, c := range list {
 		j.order.addChallenge(c)
@@ -210,9 +227,9 @@ func (j *certificateJob) publishOnNodes(ctx context.Context, list []challenge) e
 	write := j.order.toStoreWrite(j.conf.ID)
 	j.order.forgetTLSALPNChallenges()
 	if err := j.commit(ctx, write); err != nil {
-		return err
+		return nil, err
 	}
-	return j.manager.awaitChallengesOnAllNodes(ctx, list)
+	return j.manager.awaitConfirmations(ctx, list)
 }
 
 // awaitValidations waits for the outcome of every validation, so that each name learns whether its challenge type works.

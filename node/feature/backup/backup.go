@@ -28,8 +28,10 @@ type Backup struct {
 	Version string    `json:"weir_version"`
 	Cluster string    `json:"cluster,omitempty"` // cluster name; empty for a standalone node
 	Node    string    `json:"node,omitempty"`
-	// Stale means that the backup was taken without a quorum and may lack acknowledged changes.
+	// Stale means that the backup was taken without a quorum, or on a node that was behind, and may lack acknowledged changes.
 	Stale bool `json:"stale,omitempty"`
+	// UncommittedConfig means that the node ran a canary or fallback configuration, so zones that are not replicated may be missing.
+	UncommittedConfig bool `json:"uncommitted_config,omitempty"`
 
 	Upstreams  []state.SavedUpstream                   `json:"upstreams"`
 	Zones      map[string]map[string]state.KeyvalEntry `json:"keyval_zones"` // entries of all keyval zones, replicated or not
@@ -146,11 +148,13 @@ type Summary struct {
 	Entries int       `json:"keyval_entries"`
 	Keys    int       `json:"keys"`
 	Changes int       `json:"history_entries"`
+
+	UncommittedConfig bool `json:"uncommitted_config,omitempty"`
 }
 
 // Summary counts what b holds.
 func (b *Backup) Summary() Summary {
-	s := Summary{Created: b.Created, Version: b.Version, Cluster: b.Cluster, Node: b.Node, Stale: b.Stale,
+	s := Summary{Created: b.Created, Version: b.Version, Cluster: b.Cluster, Node: b.Node, Stale: b.Stale, UncommittedConfig: b.UncommittedConfig,
 		Zones: len(b.Zones), Keys: len(b.StickyKeys) + len(b.TicketKeys), Changes: len(b.History)}
 	for _, u := range b.Upstreams {
 		s.Servers += len(u.Servers)

@@ -3,8 +3,8 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"time"
@@ -14,14 +14,20 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/keyvals"
 	"github.com/weir-lb/weir/node/store"
 )
 
 // preRestoreBackupFile, in the data directory, is a backup of the state that the last restore replaced.
 const preRestoreBackupFile = "before-restore.backup"
+
+const (
+	// documentAttempts is how often the documents are planned and written if others change them meanwhile.
+	documentAttempts = 5
+	// applyTimeout and activationTimeout are how long a restore waits for the nodes, without and with a new configuration.
+	applyTimeout      = 5 * time.Second
+	activationTimeout = 30 * time.Second
+)
 
 // restore replaces the runtime state with a backup file. A backup from a cluster with another name requires force.
 // Everything that can be checked is checked before the first change.
@@ -34,10 +40,6 @@ func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, file []by
 		return result, admin.Errorf(admin.Conflict,
 			"the backup is from cluster %q, but this is cluster %q; use --force to restore it anyway", b.Cluster, conf.Name)
 	}
-	r, err := svc.planRestore(b)
-	if err != nil {
-		return result, err
-	}
 	if !svc.restoreMu.TryLock() {
 		return result, admin.Errorf(admin.Conflict, "another restore is in progress on this node")
 	}
@@ -45,19 +47,18 @@ func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, file []by
 	if err := svc.env.AwaitLeader(ctx, w.LeaderWaitTimeout); err != nil {
 		return result, svc.env.RaftError(ctx, err, "nothing was restored")
 	}
-	r.writeOpts = w
-	r.importCommands = svc.env.Cluster.State().PlanImport(&r.stateToImport)
-	r.documentWrites, err = svc.env.Cluster.Store().PlanImport(b.Documents)
-	if err != nil {
-		if !force {
-			return result, admin.Errorf(admin.Conflict, "nothing was restored: %v; use --force to restore everything else", err)
-		}
-		r.warn("certificates and other documents were not restored: %v", err)
+	r := &restoreJob{Service: svc, backup: b, writeOpts: w}
+	if err := r.plan(ctx, force); err != nil {
+		return result, err
 	}
 	if err := r.backUpCurrentState(); err != nil {
 		return result, fmt.Errorf("nothing was restored: cannot back up the current state first: %w", err)
 	}
+	svc.unfinished = time.Time{}
 	if err := r.run(context.WithoutCancel(ctx)); err != nil { // a client disconnect must not interrupt the restore
+		if r.anyStepApplied || r.isRepetition {
+			svc.unfinished = b.Created
+		}
 		return result, r.wrapPartialFailure(err)
 	}
 	svc.env.Log.Logf(errorlog.Notice, 0, "user %q restored the runtime state from a backup created at %s", w.Actor, b.Created.Format(time.RFC3339))
@@ -67,87 +68,107 @@ func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, file []by
 // restoreJob is a restore in progress.
 type restoreJob struct {
 	*Service
-	writeOpts        admin.WriteOptions
-	backupHistory    []state.HistoryEntry
-	stateToImport    state.SavedState
+	backup    *Backup
+	writeOpts admin.WriteOptions
+
+	nextConfig       *config.Config // the configuration that the restore activates on this node, or nil
 	importCommands   []*state.ImportBackup
 	documentWrites   [][]store.Write
-	localZoneEntries map[*keyval.Zone][]keyval.Entry // entries to restore in unreplicated keyval zones that differ from the backup
-	anyStepApplied   bool
-	result           RestoreResult
+	documentWarnings []string
+	localZones       []localZone
+
+	isRepetition   bool // the previous restore of this backup has failed partway
+	anyStepApplied bool
+	result         RestoreResult
 }
 
-// planRestore checks a backup against the active configuration, which decides whether a zone is replicated.
-func (svc *Service) planRestore(b *Backup) (*restoreJob, error) {
-	r := &restoreJob{Service: svc, backupHistory: b.History, localZoneEntries: map[*keyval.Zone][]keyval.Entry{}, stateToImport: state.SavedState{
-		Upstreams: b.Upstreams, KeyvalZones: map[string]map[string]state.KeyvalEntry{},
-		KeyRings: map[state.KeyRingKind]state.KeyRing{state.StickyKeyRing: b.StickyKeys, state.TLSTicketKeyRing: b.TicketKeys},
-	}}
-	for _, name := range slices.Sorted(maps.Keys(b.Zones)) {
-		if err := r.planKeyvalZone(name, b.Zones[name]); err != nil {
-			return nil, admin.Errorf(admin.Conflict,
-				"cannot restore the backup's entries into keyval zone %q: %v; check its size and type; nothing was restored", name, err)
+// plan checks the backup against the configuration that will be active after the restore, and computes the changes.
+func (r *restoreJob) plan(ctx context.Context, force bool) error {
+	r.isRepetition = !r.unfinished.IsZero() && r.unfinished.Equal(r.backup.Created)
+	cfg := r.env.Balancer.Config()
+	isFinalConfig := r.env.Cluster.RunsCommittedConfig()
+	documents, err := r.planDocuments()
+	switch {
+	case err != nil && !force:
+		return admin.Errorf(admin.Conflict, "nothing was restored: %v; use --force to restore everything else", err)
+	case err != nil:
+		r.warn("certificates and other documents were not restored: %v", err)
+	case r.rollouts != nil:
+		r.nextConfig, err = r.rollouts.LoadRestoredVersion(ctx, documents, cfg.LocalConfig())
+		if err != nil && !force {
+			return admin.Errorf(admin.Conflict, "nothing was restored: %v; use --force to restore it anyway", err)
+		}
+		if err != nil {
+			r.warn("%v", err)
+			isFinalConfig = false
 		}
 	}
-	for _, u := range b.Upstreams {
+	if r.nextConfig != nil {
+		cfg = r.nextConfig
+		isFinalConfig = true
+	}
+	replicatedZones, err := r.planKeyvalZones(cfg, isFinalConfig)
+	if err != nil {
+		return err
+	}
+	r.importCommands = r.env.Cluster.State().PlanImport(&state.SavedState{
+		Upstreams:   r.backup.Upstreams,
+		KeyvalZones: replicatedZones,
+		KeyRings:    map[state.KeyRingKind]state.KeyRing{state.StickyKeyRing: r.backup.StickyKeys, state.TLSTicketKeyRing: r.backup.TicketKeys},
+	})
+	for _, u := range r.backup.Upstreams {
 		hasZone := func(conf *config.Upstream) bool { return conf.Key() == u.Name && conf.Zone != "" }
-		if !slices.ContainsFunc(svc.env.Balancer.UpstreamConfigs(), hasZone) {
+		if isFinalConfig && !slices.ContainsFunc(cfg.Upstreams(), hasZone) {
 			r.warn(`upstream %q is missing from the configuration or has no "zone": its restored runtime changes are inactive until it has one`, u.Name)
 		}
 	}
-	if svc.env.Cluster.DataDir() == "" {
+	if r.env.Cluster.DataDir() == "" {
 		r.warn(`the configuration has no "data" directory: restored state that is not in a state file is lost when weir stops`)
 	}
-	return r, nil
+	return nil
+}
+
+// planDocuments computes the writes of the backup's documents, as the features that own them want them restored.
+func (r *restoreJob) planDocuments() (*store.Import, error) {
+	plan, err := r.env.Cluster.Store().PlanImport(r.backup.Documents)
+	if err != nil {
+		return nil, err
+	}
+	var warnings []string
+	for _, feature := range admin.FeaturesOf[admin.RestoreAdjuster](r.env) {
+		more, err := feature.AdjustRestore(plan)
+		if err != nil {
+			return nil, err
+		}
+		warnings = append(warnings, more...)
+	}
+	r.documentWrites = plan.Batches()
+	r.documentWarnings = warnings
+	return plan, nil
 }
 
 func (r *restoreJob) warn(format string, args ...any) {
 	r.result.Warnings = append(r.result.Warnings, fmt.Sprintf(format, args...))
 }
 
-func (r *restoreJob) planKeyvalZone(name string, entries map[string]state.KeyvalEntry) error {
-	z := r.env.Balancer.Keyvals()[name]
-	if z == nil {
-		r.warn("keyval zone %q is not configured: its %d entries were not restored; "+
-			"run the restore again once the active configuration has the zone", name, len(entries))
-		return nil
-	}
-	var list []keyval.Entry
-	now := time.Now()
-	for _, key := range slices.Sorted(maps.Keys(entries)) {
-		if p := entries[key]; !entryExpired(&p, now) {
-			list = append(list, keyval.Entry{Key: key, Value: p.Value, Until: p.Until})
-		}
-	}
-	if err := z.CheckEntriesFit(list); err != nil {
-		return err
-	}
-	if z.Shared {
-		r.stateToImport.KeyvalZones[name] = make(map[string]state.KeyvalEntry, len(list))
-		for i := range list {
-			r.stateToImport.KeyvalZones[name][list[i].Key] = *keyvals.ReplicatedEntry(&list[i])
-		}
-	} else if !slices.Equal(list, z.SortedEntries()) {
-		r.localZoneEntries[z] = list
-	}
-	return nil
-}
-
-// backUpCurrentState writes a backup of the state that is about to be replaced.
+// backUpCurrentState writes a backup of the state that is about to be replaced. A repeated restore keeps the first one's.
 func (r *restoreJob) backUpCurrentState() error {
 	dir := r.env.Cluster.DataDir()
-	// Skip if there is no data directory or the restore changes nothing, so that a repeated restore keeps the first one's backup.
-	if dir == "" || len(r.importCommands)+len(r.documentWrites)+len(r.localZoneEntries) == 0 {
+	if dir == "" || len(r.importCommands)+len(r.documentWrites)+len(r.localZones) == 0 {
+		return nil
+	}
+	r.result.Previous = filepath.Join(dir, preRestoreBackupFile)
+	if r.isRepetition {
 		return nil
 	}
 	file, err := r.encodeBackup(false)
 	if err != nil {
 		return err
 	}
-	r.result.Previous = filepath.Join(dir, preRestoreBackupFile)
 	return durable.WriteFile(r.result.Previous, file, 0o600)
 }
 
+// run writes the shared configuration last, so that no node serves it without the servers, entries and certificates of the backup.
 func (r *restoreJob) run(ctx context.Context) error {
 	if err := r.importHistory(ctx); err != nil {
 		return err
@@ -157,19 +178,55 @@ func (r *restoreJob) run(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, writes := range r.documentWrites {
-		if _, err := r.env.Cluster.Store().Write(ctx, writes...); err != nil {
+	if r.nextConfig != nil {
+		r.preloadLocalZones()
+	}
+	if err := r.writeDocuments(ctx); err != nil {
+		return err
+	}
+	r.result.Warnings = append(r.result.Warnings, r.documentWarnings...)
+	r.awaitNodes(ctx)
+	return r.replaceLocalZones()
+}
+
+// writeDocuments commits the planned documents. It plans again if one has changed, such as a certificate that was just renewed.
+func (r *restoreJob) writeDocuments(ctx context.Context) error {
+	for attempt := 1; ; attempt++ {
+		err := r.writeDocumentBatches(ctx)
+		if !errors.Is(err, store.ErrConflict) || attempt == documentAttempts {
 			return r.env.RaftError(ctx, err, "certificates and other documents were not restored")
 		}
-		r.anyStepApplied = true
+		if err := r.env.CatchUpForWrite(ctx); err != nil {
+			return err
+		}
+		if _, err := r.planDocuments(); err != nil {
+			return err
+		}
 	}
-	for z, entries := range r.localZoneEntries {
-		if err := z.Replace(entries); err != nil {
-			return fmt.Errorf("keyval zone %q: %w", z.Conf.Name, err)
+}
+
+func (r *restoreJob) writeDocumentBatches(ctx context.Context) error {
+	for _, writes := range r.documentWrites {
+		revision, err := r.env.Cluster.Store().Write(ctx, writes...)
+		if err != nil {
+			return err
 		}
 		r.anyStepApplied = true
+		r.result.Index = revision
 	}
 	return nil
+}
+
+// awaitNodes waits until the restore is in effect, and warns about each node on which it is not.
+func (r *restoreJob) awaitNodes(ctx context.Context) {
+	want := admin.Progress{Index: r.result.Index, RunsCommittedConfig: r.nextConfig != nil}
+	timeout := applyTimeout
+	if want.RunsCommittedConfig {
+		timeout = activationTimeout
+	}
+	for _, problem := range r.env.AwaitNodes(ctx, want, timeout) {
+		r.warn("the restore is not in effect everywhere yet: %s", problem)
+	}
 }
 
 // importHistory adds the backup's change history entries that the cluster lacks. Entries are numbered by Raft log
@@ -187,7 +244,7 @@ func (r *restoreJob) importHistory(ctx context.Context) error {
 	for i := range current {
 		known[identify(&current[i])] = current[i].Index
 	}
-	for _, p := range r.backupHistory {
+	for _, p := range r.backup.History {
 		index, ok := known[identify(&p)]
 		// Skip an entry that the history already has, or that is too old to fit in it.
 		if !ok && (len(current) < consensus.MaxHistoryEntries || p.At > current[0].At) {

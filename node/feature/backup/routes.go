@@ -2,8 +2,10 @@ package backup
 
 import (
 	"sync"
+	"time"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // The operations of this feature.
@@ -36,12 +38,17 @@ type RestoreResult struct {
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	admin.BaseFeature
-	env       *admin.Env
-	restoreMu sync.Mutex
+	env      *admin.Env
+	rollouts *rollout.Service // nil on a standalone node
+
+	restoreMu  sync.Mutex
+	unfinished time.Time // when the backup was created whose restore has failed partway, or zero
 }
 
-// New returns the Service of a node.
-func New(env *admin.Env) *Service { return &Service{env: env} }
+// New returns the Service of a node. rollouts is nil without a cluster.
+func New(env *admin.Env, rollouts *rollout.Service) *Service {
+	return &Service{env: env, rollouts: rollouts}
+}
 
 // Routes implements admin.Feature.
 func (svc *Service) Routes() []admin.Route {

@@ -40,6 +40,7 @@ func (svc *Service) encodeBackup(stale bool) ([]byte, error) {
 		b.Cluster = conf.Name
 		b.Node = conf.Node
 	}
+	b.UncommittedConfig = !svc.env.Cluster.RunsCommittedConfig()
 	zones := svc.env.Balancer.Keyvals()
 	for name, z := range zones {
 		b.Zones[name] = map[string]state.KeyvalEntry{}
@@ -50,9 +51,16 @@ func (svc *Service) encodeBackup(stale bool) ([]byte, error) {
 		}
 	}
 	s.DiffKeyvals(&state.State{}, func(zone, key string, p *state.KeyvalEntry) {
-		if z := zones[zone]; z != nil && z.Shared && !entryExpired(p, b.Created) {
-			b.Zones[zone][key] = *p
+		// Only the committed configuration can tell that a zone was deleted.
+		z := zones[zone]
+		isReplicated := (z != nil && z.Shared) || (z == nil && b.UncommittedConfig)
+		if !isReplicated || entryExpired(p, b.Created) {
+			return
 		}
+		if b.Zones[zone] == nil {
+			b.Zones[zone] = map[string]state.KeyvalEntry{}
+		}
+		b.Zones[zone][key] = *p
 	})
 	return b.Encode()
 }

@@ -1,11 +1,12 @@
 // Package certs keeps managed TLS certificates in the replicated store and installs them in the balancer of every node.
 // They come from an ACME CA or from "weir cert add", and servers select them with "managed:ID".
 //
-// A certificate has up to three documents:
+// A certificate has up to four documents:
 //
-//	cert/pair/ID    the chain and the private key; encrypted, and part of backups
-//	cert/status/ID  the ACME client's [Status]: next renewal and last error
-//	cert/renew/ID   present while "weir cert renew" waits for the ACME client
+//	cert/pair/ID      the chain and the private key; encrypted, and part of backups
+//	cert/status/ID    the ACME client's [Status]: next renewal and last error
+//	cert/renew/ID     present while "weir cert renew" waits for the ACME client
+//	cert/previous/ID  the certificates that are served until the first issuance; encrypted
 //
 // The functions that change them only build writes, so that a caller can commit them atomically with its own state.
 // The [Installer] reads only the local copy of the store, so certificates keep working without a quorum.

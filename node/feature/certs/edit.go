@@ -47,10 +47,27 @@ func (svc *Service) addCertificate(ctx context.Context, w admin.WriteOptions, na
 		return admin.Result{}, admin.Errorf(admin.BadRequest, "%v", err)
 	}
 	result, err := svc.writeCertificate(ctx, w, name, "added", write)
-	if file := config.ManagedCertPrefix + name; err == nil && !svc.usesCertificate(file) {
-		result.Note = fmt.Sprintf(`to use it, add "ssl_certificate %s;" to a server and reload`, file)
+	if err != nil {
+		return result, err
 	}
-	return result, err
+	result.Note = svc.describeNodesBehind(ctx, result.Index)
+	if file := config.ManagedCertPrefix + name; svc.env.Cluster.RunsCommittedConfig() && !svc.usesCertificate(file) {
+		advice := fmt.Sprintf(`to use it, add "ssl_certificate %s;" to a server and reload`, file)
+		result.Note = strings.TrimPrefix(result.Note+"; "+advice, "; ")
+	}
+	return result, nil
+}
+
+// confirmationTimeout is how long a command waits for the nodes to apply its change.
+const confirmationTimeout = 2 * time.Second
+
+// describeNodesBehind returns a note that names the nodes which lack a committed change, or "" if all have it.
+func (svc *Service) describeNodesBehind(ctx context.Context, index uint64) string {
+	problems := svc.env.AwaitNodes(ctx, admin.Progress{Index: index}, confirmationTimeout)
+	if len(problems) == 0 {
+		return ""
+	}
+	return "not in effect on all nodes yet: " + strings.Join(problems, "; ")
 }
 
 // removeCertificate removes a stored certificate from all nodes, unless the configuration of a reachable node names it.
@@ -74,7 +91,20 @@ func (svc *Service) removeCertificate(ctx context.Context, w admin.WriteOptions,
 		return admin.Result{}, admin.Errorf(admin.Conflict,
 			"certificate %q is in use on %s; remove it from the configuration and reload first", id, strings.Join(users, ", "))
 	}
-	return svc.writeCertificate(ctx, w, id, "removed", DeleteCertificate(id)...)
+	if !svc.env.Cluster.RunsCommittedConfig() {
+		return admin.Result{}, svc.errUncommittedConfig(fmt.Sprintf("certificate %q may be in use", id))
+	}
+	result, err := svc.writeCertificate(ctx, w, id, "removed", DeleteCertificate(id)...)
+	if err == nil {
+		result.Note = svc.describeNodesBehind(ctx, result.Index)
+	}
+	return result, err
+}
+
+// errUncommittedConfig refuses to conclude anything from a canary, fallback or outdated configuration.
+func (svc *Service) errUncommittedConfig(problem string) error {
+	return admin.Errorf(admin.Conflict, "%s: node %s does not run the cluster's current configuration; use another node, or wait for the rollout",
+		problem, svc.env.SelfName())
 }
 
 // usesCertificate reports whether this node's configuration names the certificate "managed:ID".
@@ -102,6 +132,8 @@ func (svc *Service) renewCertificate(ctx context.Context, w admin.WriteOptions, 
 	switch {
 	case len(ids) > 0:
 		return svc.writeCertificate(ctx, w, strings.Join(ids, ", "), "renewal requested", writes...)
+	case !svc.env.Cluster.RunsCommittedConfig():
+		return admin.Result{}, svc.errUncommittedConfig(fmt.Sprintf("cannot find certificate %q", name))
 	case other != nil:
 		return admin.Result{}, admin.Errorf(admin.BadRequest, "certificate %q is not from an ACME CA; %s", other.ID(), other.renewalAdvice())
 	}

@@ -15,6 +15,7 @@ type Installer struct {
 	store        *store.Store
 	managedCerts *tlsconfig.ManagedStore
 	log          *errorlog.Logger
+	previous     *previousCertificates
 
 	mu        sync.Mutex
 	installed map[string]installResult // by certificate ID
@@ -28,7 +29,13 @@ type installResult struct {
 
 // NewInstaller returns an Installer that has installed nothing yet.
 func NewInstaller(s *store.Store, managed *tlsconfig.ManagedStore, log *errorlog.Logger) *Installer {
-	return &Installer{store: s, managedCerts: managed, log: log, installed: map[string]installResult{}}
+	return &Installer{
+		store:        s,
+		managedCerts: managed,
+		log:          log,
+		previous:     newPreviousCertificates(s, managed, log),
+		installed:    map[string]installResult{},
+	}
 }
 
 // Run installs the stored certificates, and then each change, until ctx is done.
@@ -69,6 +76,7 @@ func (in *Installer) Sync() {
 		}
 	}
 	in.installed = next
+	in.previous.sync()
 }
 
 func (in *Installer) install(id string) installResult {

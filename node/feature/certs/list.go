@@ -15,6 +15,8 @@ import (
 type List struct {
 	admin.Coverage
 	Certificates []Info `json:"certificates"`
+	// Warning is set in the list of one node if it may differ from what the cluster has decided.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Info describes a TLS server certificate of a node.
@@ -37,6 +39,8 @@ type State struct {
 	Renewing    bool      `json:"renewal_requested,omitempty"`
 	LastError   string    `json:"last_error,omitempty"`
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+	// PreviousNotAfter is set while the certificate from a server's earlier files is served in place of this one.
+	PreviousNotAfter time.Time `json:"previous_not_after,omitzero"`
 }
 
 // The sources of certificates.
@@ -98,6 +102,7 @@ func (svc *Service) describeCertificate(from lb.Certificate) Info {
 		status.LastError = err.Error()
 	}
 	c.Renewing = RenewalRequestRevision(svc.env.Cluster.Store(), c.ID()) != 0
+	c.PreviousNotAfter = svc.installer.previous.notAfter(c.ID())
 	c.NextRenewal = status.NextRenewal
 	c.LastErrorAt = status.LastErrorAt
 	c.LastError = cmp.Or(svc.installer.LastError(c.ID()), status.LastError)

@@ -46,7 +46,7 @@ func (svc *Service) Problems() []admin.Problem {
 func ProblemsOf(now time.Time, list []Info) (problems []admin.Problem) {
 	for i := range list {
 		c := &list[i]
-		for _, p := range []admin.Problem{c.validityProblem(now), c.stateProblem()} {
+		for _, p := range []admin.Problem{c.validityProblem(now), c.stateProblem(now)} {
 			if p.ID != "" {
 				p.Action = c.renewalAdvice()
 				problems = append(problems, p)
@@ -81,7 +81,7 @@ func (c *Info) validityProblem(now time.Time) admin.Problem {
 
 // stateProblem reports a certificate that is not issued or added yet, or whose renewal has failed. The result is zero if there is
 // no problem.
-func (c *Info) stateProblem() (p admin.Problem) {
+func (c *Info) stateProblem(now time.Time) (p admin.Problem) {
 	switch {
 	case c.Pending && c.Source == SourceAddedManually:
 		cause := cmp.Or(c.LastError, "the certificate has not been added, so TLS handshakes fail")
@@ -89,8 +89,11 @@ func (c *Info) stateProblem() (p admin.Problem) {
 		p.Severity = admin.Critical
 	case c.Pending:
 		cause := cmp.Or(c.LastError, "the first ACME order is in progress")
+		if !c.PreviousNotAfter.IsZero() {
+			cause += "; the previous certificate is served, and is valid until " + admin.FormatUTC(c.PreviousNotAfter)
+		}
 		p = problemKinds.New(KindCertificatePending, c.File, c.label()+" has not been issued yet", cause)
-		if c.LastError != "" {
+		if c.LastError != "" && !now.Before(c.PreviousNotAfter) {
 			p.Severity = admin.Critical
 		}
 	case c.LastError != "":

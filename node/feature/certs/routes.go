@@ -1,10 +1,14 @@
 package certs
 
 import (
+	"context"
+	"fmt"
 	"net/url"
 	"slices"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // The operations of this feature.
@@ -64,7 +68,17 @@ func (svc *Service) StateLoaded() { svc.env.Tasks.Do(installerTaskName, svc.inst
 
 // Controllers implements admin.Feature.
 func (svc *Service) Controllers() []admin.Controller {
-	return []admin.Controller{{Name: installerTaskName, Run: svc.installer.Run}}
+	storePrevious := func(ctx context.Context) { svc.installer.previous.run(ctx, svc.env.Cluster) }
+	return []admin.Controller{
+		{Name: installerTaskName, Run: svc.installer.Run},
+		{Name: "previous certificates", Run: storePrevious, PrimaryOnly: true},
+	}
+}
+
+// KeepPreviousCertificates lets the active certificate files stand in for the pending ACME certificates of next. It must be called
+// before each configuration starts.
+func (svc *Service) KeepPreviousCertificates(next *config.Config) {
+	svc.installer.previous.keep(next.ACMECertificates, svc.env.Balancer.FileKeyPairs())
 }
 
 // Routes implements admin.Feature.
@@ -91,7 +105,11 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 	}
 	if local {
 		coverage := admin.Coverage{Nodes: []string{svc.env.SelfName()}, Missing: []admin.MissingNode{}}
-		return List{Coverage: coverage, Certificates: svc.localCertificates()}, nil
+		list := List{Coverage: coverage, Certificates: svc.localCertificates()}
+		if reason := svc.env.Cluster.SelfCapabilities().Lacks(capability.Current); reason != "" {
+			list.Warning = fmt.Sprintf("node %s %s, so this list may be outdated", svc.env.SelfName(), reason)
+		}
+		return list, nil
 	}
 	all := []Info{}
 	lists, coverage := svc.listQuery.All(r.Context(), svc.env.Nodes(), nil)

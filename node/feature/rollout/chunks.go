@@ -88,8 +88,13 @@ func storeChunks(ctx context.Context, s *store.Store, chunks chunkSet) error {
 	return nil
 }
 
+// documentReader is the store, or the documents of a backup.
+type documentReader interface {
+	Get(key string) (data []byte, revision uint64, err error)
+}
+
 // readChunks returns the concatenation of chunks, which must not exceed limit bytes.
-func readChunks(s *store.Store, hashes []string, limit int) (data []byte, err error) {
+func readChunks(s documentReader, hashes []string, limit int) (data []byte, err error) {
 	for _, hash := range hashes {
 		chunk, revision, err := s.Get(chunkPrefix + hash)
 		switch {
@@ -105,7 +110,7 @@ func readChunks(s *store.Store, hashes []string, limit int) (data []byte, err er
 	return data, nil
 }
 
-func readManifest(s *store.Store, v *storedVersion) (m manifest, err error) {
+func readManifest(s documentReader, v *storedVersion) (m manifest, err error) {
 	text, err := readChunks(s, v.Manifest, bundle.MaxBytes)
 	if err == nil {
 		err = json.Unmarshal(text, &m)
@@ -114,7 +119,7 @@ func readManifest(s *store.Store, v *storedVersion) (m manifest, err error) {
 }
 
 // readBundle returns the files of a version, or nil if v is nil. It validates the stored data as untrusted input.
-func readBundle(s *store.Store, v *storedVersion) (*bundle.Bundle, error) {
+func readBundle(s documentReader, v *storedVersion) (*bundle.Bundle, error) {
 	if v == nil {
 		return nil, nil
 	}

@@ -291,8 +291,8 @@ func TestRestoreUnderNewLeader(t *testing.T) {
 			c.mustReach(c.apply(fmt.Sprint("later ", i), 0), Done)
 		}
 		c.log.Leader.Store(1)
-		batches, err := s.PlanImport(archive)
-		for _, w := range slices.Concat(batches...) { // one at a time, like the batches of a large backup
+		plan, err := s.PlanImport(archive)
+		for _, w := range slices.Concat(plan.Batches()...) { // one at a time, like the batches of a large backup
 			_, writeErr := s.Write(t.Context(), w)
 			err = errors.Join(err, writeErr)
 			synctest.Wait()

@@ -1,0 +1,86 @@
+package rollout
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/store"
+)
+
+// restoredCatalog returns the catalog that a restore writes, or nil if the backup has none.
+func restoredCatalog(plan *store.Import) (*versionCatalog, error) {
+	data, revision, _ := plan.Get(catalogKey)
+	if revision == 0 {
+		return nil, nil
+	}
+	c, err := catalogDocument.Decode(data)
+	return &c, err
+}
+
+// AdjustRestore implements admin.RestoreAdjuster. It ends a rollout that was in progress at the backup: its version was not the
+// current one then, and may have failed since.
+func (s *Service) AdjustRestore(plan *store.Import) (warnings []string, err error) {
+	c, err := restoredCatalog(plan)
+	if err != nil {
+		return nil, err
+	}
+	if c == nil || c.Current == 0 { // a node's own file may have no servers to return to
+		plan.Skip(catalogKey)
+		if live, err := readCatalog(s.Store); err == nil && live.Current != 0 {
+			warnings = append(warnings, fmt.Sprintf("the backup has no current shared configuration, so version %d stays current", live.Current))
+		}
+		return warnings, nil
+	}
+	plan.WriteLast(catalogKey)
+	r := c.runningRollout()
+	if r == nil {
+		return nil, nil
+	}
+	if !r.DryRun {
+		warnings = append(warnings, fmt.Sprintf("the rollout by %s that was in progress at the backup was not resumed", r.Actor))
+	}
+	if r.Phase == RollingBack {
+		r.Phase = RolledBack
+	} else {
+		r.Phase = FailedBeforeActivation
+		r.Failure = "a backup from during its rollout was restored"
+	}
+	if v := c.version(r.Version); v != nil && v.State == VersionRollingOut {
+		r.Phase = RolledBack
+		v.State = VersionRolledBack
+		v.Failure = r.Failure
+	}
+	plan.Put(catalogDocument.Put(c))
+	return warnings, nil
+}
+
+// LoadRestoredVersion validates and returns the configuration that a restore makes this node activate, given its local one. It returns
+// nil if the restore assigns no other version to this node.
+func (s *Service) LoadRestoredVersion(ctx context.Context, plan *store.Import, local *config.Config) (*config.Config, error) {
+	c, err := restoredCatalog(plan)
+	if c == nil || err != nil || local.Shared == nil {
+		return nil, err
+	}
+	v := c.version(c.Current)
+	var isActive bool
+	s.localState.withLock(func() { isActive = s.localState.activeVersion == v.id() })
+	if isActive {
+		return nil, nil
+	}
+	if v == nil {
+		return nil, fmt.Errorf("the backup lacks version %d of the shared configuration", c.Current)
+	}
+	b, err := readBundle(plan, v)
+	if err == nil {
+		_, err = s.Host.Validate(ctx, b)
+	}
+	var cfg *config.Config
+	if err == nil {
+		cfg, err = config.LoadSharedConfig(local, b)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("version %d of the backup's shared configuration does not load: %w", v.Number, err)
+	}
+	return cfg, nil
+}
