@@ -27,6 +27,9 @@ const (
 	// applyTimeout and activationTimeout are how long a restore waits for the nodes, without and with a new configuration.
 	applyTimeout      = 5 * time.Second
 	activationTimeout = 30 * time.Second
+	// diskTimeout and minDiskBytesPerSecond bound the wait for preRestoreBackupFile, so that a hung disk fails the restore.
+	diskTimeout           = 10 * time.Second
+	minDiskBytesPerSecond = 5 << 20
 )
 
 // restore replaces the runtime state with a backup file. A backup from a cluster with another name requires force.
@@ -52,7 +55,7 @@ func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, file []by
 		return result, err
 	}
 	if err := r.backUpCurrentState(); err != nil {
-		return result, fmt.Errorf("nothing was restored: cannot back up the current state first: %w", err)
+		return result, fmt.Errorf("nothing was restored: cannot back up the current state first: %w; check the disk, or use another node", err)
 	}
 	svc.unfinished = time.Time{}
 	if err := r.run(context.WithoutCancel(ctx)); err != nil { // a client disconnect must not interrupt the restore
@@ -165,7 +168,16 @@ func (r *restoreJob) backUpCurrentState() error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(r.result.Previous, file, 0o600)
+	written := make(chan error, 1)
+	write := func() error { return durable.WriteFile(filepath.Join(dir, preRestoreBackupFile), file, 0o600) }
+	go func() { written <- r.env.Tasks.Run("backup before a restore", write) }()
+	timeout := diskTimeout + time.Duration(len(file)/minDiskBytesPerSecond)*time.Second
+	select {
+	case err := <-written:
+		return err
+	case <-time.After(timeout):
+		return fmt.Errorf("the disk of %q has not responded for %v", dir, timeout)
+	}
 }
 
 // run writes the shared configuration last, so that no node serves it without the servers, entries and certificates of the backup.
