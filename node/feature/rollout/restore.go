@@ -73,7 +73,7 @@ func (s *Service) LoadRestoredVersion(ctx context.Context, plan *store.Import, l
 	}
 	b, err := readBundle(plan, v)
 	if err == nil {
-		_, err = s.Host.Validate(ctx, b)
+		_, err = s.Host.Validate(ctx, b, ValidateOptions{Force: true}) // a restore is meant to remove what was added later
 	}
 	var cfg *config.Config
 	if err == nil {
