@@ -5,7 +5,7 @@
 //	admin      the frame of the admin API: features, routes, rights, errors, queries of all nodes
 //	feature/*  one package per feature, with its model, controller, routes and health problems; features.go lists them
 //	monitor    status, health summary, traffic and traces; it merges the problems and events of the features
-//	history    the last 24 hours of statistics and events
+//	history    the last 24 hours of statistics and events, and the archive of them that survives a node
 //	control    the control socket and its client
 //	cluster    membership: starts and stops Raft and gossip
 //	store      replicated documents: certificates, shared configurations, releases

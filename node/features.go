@@ -37,7 +37,13 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 	a := &api.Admin{Env: env, Servers: servers.New(env), Keyvals: keyvals.New(env), Certs: certs.New(env)}
 	plane.certs = a.Certs
 	membership := members.New(env)
-	a.Monitor = monitor.New(monitor.Options{Env: env, Servers: a.Servers, Members: membership, Certs: a.Certs})
+	a.Monitor = monitor.New(monitor.Options{
+		Env:        env,
+		Servers:    a.Servers,
+		Members:    membership,
+		Certs:      a.Certs,
+		FirstStart: n.clusterResources.Identity.BootCount == 1,
+	})
 	a.Releases = release.New(env, a.Monitor.RecentCounts)
 	purges := purge.NewFeature(env, plane.replication.ApplyPurge)
 	plane.replication.OnReplicaPurge = purges.Enqueue

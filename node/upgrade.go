@@ -28,7 +28,7 @@ func (n *Node) dataPlane() *dataPlane { return n.balancer.(*dataPlane) }
 // handleOldProcessMessage handles what was received from l.oldProc.Messages.
 func (l *mainLoop) handleOldProcessMessage(m upgrade.HandoverMessage, open bool) {
 	if l.oldProc.HandleMessage(m, open) {
-		l.adoptUnixSocketFiles()
+		l.finishTakeover()
 		sendResult(nil, l.stopOldProcessWaiters...)
 		l.stopOldProcessWaiters = nil
 	}
@@ -326,13 +326,14 @@ func (n *Node) notifyOldProcessServing() {
 		return
 	}
 	if !n.oldProc.CanRollBack() {
-		n.adoptUnixSocketFiles()
+		n.finishTakeover()
 	}
 	n.oldProc.NotifyServing(n.shutdownStarted)
 }
 
-// adoptUnixSocketFiles takes ownership of the Unix socket files once a rollback is no longer possible.
-func (n *Node) adoptUnixSocketFiles() {
+// finishTakeover takes ownership of the Unix socket files and the statistics once a rollback is no longer possible.
+func (n *Node) finishTakeover() {
+	n.admin.Monitor.UpgradeCommitted()
 	n.dataPlane().TakeOverSocketFiles()
 	n.alertOnError("cannot take over the Unix socket files", n.privsep.AdoptUnixSocketFiles())
 }

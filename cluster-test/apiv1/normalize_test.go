@@ -98,8 +98,8 @@ var (
 	varyingStrings = pathPattern(`(weir_)?version Histogram token hash configuration digest events\.id`)
 	// varyingSeries are arrays of measurements.
 	varyingSeries = pathPattern(`[Bb]uckets series\.(requests|errors|responses_4xx|failed_attempts|received|sent|p\d\d_ms)`)
-	// varyingMembers are present in some runs only.
-	varyingMembers = pathPattern(`gossip\.early`)
+	// varyingMembers are present in some runs only. The recorded commit reports no gaps.
+	varyingMembers = pathPattern(`gossip\.early gaps`)
 	// unorderedArrays have no defined order.
 	unorderedArrays = pathPattern(`counters`)
 	userNames       = pathPattern(`actor who author`)

@@ -298,7 +298,7 @@ func (n *scenarioNetwork) Heal() {
 	n.Network.Heal()
 }
 
-// checkCounts compares each node's statistics and history with its access log, both since the node last started.
+// checkCounts compares each node's statistics and history with its access log, which begins when the node last started.
 // Requests to the API are in neither.
 func (d *scenarioEnv) checkCounts() (summary string) {
 	d.T.Helper()
@@ -322,6 +322,9 @@ func (d *scenarioEnv) checkCounts() (summary string) {
 				if s.Node == n.Name {
 					recorded = [2]uint64{s.Total.Requests, s.Total.Errors}
 				}
+			}
+			if n.Outages.Load() > 0 { // the history also has the requests before a restart
+				recorded = [2]uint64{min(recorded[0], logged[0]), min(recorded[1], logged[1])}
 			}
 			if err == nil && (counted != logged || recorded != logged) {
 				err = fmt.Errorf("requests and errors: %v logged, %v counted, %v in the history", logged, counted, recorded)

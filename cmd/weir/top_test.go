@@ -107,6 +107,10 @@ func TestTopIgnoresCountersOfJoiningNode(t *testing.T) {
 	if f := ratesBetweenSamples(&before, &now); f.Requests != 123456 || f.Routes[0].Requests != 1000 || f.Upstreams[0].Servers[0].Requests != 1000 {
 		t.Errorf("got %+v, want the rates of one node", f)
 	}
+	f := ratesBetweenSamples(&before, &now)
+	if header := strings.Join(f.headerLines(), "\n"); !strings.Contains(header, "lb2 not included") || strings.Contains(header, "lb2 0/s") {
+		t.Errorf("the unknown rate of lb2 is shown as:\n%s", header)
+	}
 }
 
 // TestTopOnTerminal checks that top handles keys and restores the terminal.

@@ -71,10 +71,14 @@ func truncateText(text string) string {
 }
 
 // Events returns the newest events that match, up to limit, oldest first.
-func (h *History) Events(match func(*Event) bool, limit int) (list []Event) {
+func (h *History) Events(match func(*Event) bool, limit int) []Event {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, events := range h.eventsByKind {
+	return selectEvents(h.eventsByKind, match, limit)
+}
+
+func selectEvents(byKind map[string][]Event, match func(*Event) bool, limit int) (list []Event) {
+	for _, events := range byKind {
 		for i := range events {
 			if match(&events[i]) {
 				list = append(list, events[i])
@@ -91,6 +95,47 @@ func sortEvents(list []Event) {
 	})
 }
 
+func eventsByKind(list []Event) map[string][]Event {
+	byKind := map[string][]Event{}
+	for _, e := range list {
+		byKind[e.Kind] = append(byKind[e.Kind], e)
+	}
+	return byKind
+}
+
+// UnionOfEvents returns the events of several copies of a history once each, oldest first. Equal events that a node recorded in
+// the same millisecond stay separate.
+func UnionOfEvents(lists ...[]Event) (union []Event) {
+	type identity struct {
+		unixMilli                             int64
+		nodes, kind, object, state, text, key string
+	}
+	inUnion := map[identity]int{}
+	for _, list := range lists {
+		inList := map[identity]int{}
+		for _, e := range list {
+			id := identity{e.Time.UnixMilli(), strings.Join(e.Nodes, " "), e.Kind, e.Object, e.State, e.Text, e.Key}
+			inList[id]++
+			if inList[id] > inUnion[id] {
+				inUnion[id]++
+				union = append(union, e)
+			}
+		}
+	}
+	sortEvents(union)
+	return union
+}
+
+// repeats reports whether e is another observation of the change that earlier records. If a node reports the same thing again
+// much later, it has restarted and missed what happened in between.
+func (e *Event) repeats(earlier *Event) bool {
+	if e.State == "" || e.State != earlier.State {
+		return false
+	}
+	sameNode := slices.ContainsFunc(e.Nodes, func(node string) bool { return slices.Contains(earlier.Nodes, node) })
+	return !sameNode || e.Severity != earlier.Severity || e.Time.Sub(earlier.Time) < time.Minute
+}
+
 // MergeEvents combines the events of several nodes, and returns them newest first. Several nodes record the same change
 // at different times, so events in which an object keeps the same State are merged into the earliest, which then lists
 // all those nodes.
@@ -101,7 +146,7 @@ func MergeEvents(list []Event) []Event {
 	ids := map[string]int{}
 	for _, e := range list {
 		object := [2]string{e.Kind, e.Object}
-		if i, seen := latest[object]; seen && e.State != "" && e.State == merged[i].State {
+		if i, seen := latest[object]; seen && e.repeats(&merged[i]) {
 			merged[i].Nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(merged[i].Nodes, e.Nodes))))
 			continue
 		}

@@ -1,13 +1,18 @@
-// Package history keeps a node's recent past in memory: the statistics of the last 24 hours at falling resolution, and
-// events. It has no clock and no goroutine; package admin feeds it and merges the histories of all nodes.
+// Package history keeps the recent past: the statistics of the last 24 hours at falling resolution, and events. A History
+// has everything that the running node has recorded. An Archive has the part that outlives it, the totals and the events,
+// of this node and a few others. The package has no clock and no goroutine; package monitor feeds it and merges all nodes.
 //
 //	history.go  recording, and the handover to a new process
 //	frame.go    the compact encoding that bounds the memory
 //	query.go    time series, and recent errors
 //	event.go    events
+//	excerpt.go  totals and events on their way to an archive
+//	archive.go  merges excerpts; file.go keeps them on disk
+//	span.go     sets of seconds, for what is recorded and what is unknown
 package history
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"sync"
@@ -35,6 +40,7 @@ type History struct {
 	mu                    sync.Mutex
 	intervalsByResolution [len(resolutions)][]intervalStats // request counts per time step, oldest first; steps without requests are omitted
 	lastRecordedCounts    map[stats.Key]recordedSeriesCounts
+	recorded              Span // from the first to the last second passed to Record
 	lastErrorTime         time.Time
 	eventsByKind          map[string][]Event // by kind, oldest first
 }
@@ -60,6 +66,7 @@ func (h *History) internKey(key stats.Key) *stats.Key {
 func (h *History) Record(at time.Time, source CumulativeCountsSeq) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.recorded = Span{min(cmp.Or(h.recorded.Start, at.Unix()), at.Unix()), at.Unix() + 1}
 	added := h.countDeltas(source, true)
 	if hasErrors(added) {
 		h.lastErrorTime = at
@@ -79,6 +86,13 @@ func (h *History) Record(at time.Time, source CumulativeCountsSeq) {
 		}
 		h.intervalsByResolution[i] = list
 	}
+}
+
+// Recorded returns the time that h covers. It is zero before the first Record.
+func (h *History) Recorded() Span {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.recorded
 }
 
 // countDeltas returns the counter increases since the last Record, for the most relevant series (see compareRelevance).
@@ -139,6 +153,7 @@ type Snapshot struct {
 	Frames             []SavedFrame
 	Baseline           map[int]string // cumulative request counts at the last History.Record, encoded, by index in Keys
 	BaselineHistograms map[int]string // the latency histograms of Baseline
+	Recorded           Span           // zero if an older version wrote the snapshot
 	LastError          time.Time
 	Events             map[string][]Event
 }
@@ -157,6 +172,7 @@ func (h *History) Save() Snapshot {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := Snapshot{Baseline: map[int]string{}, BaselineHistograms: map[int]string{}, LastError: h.lastErrorTime, Events: map[string][]Event{}}
+	s.Recorded = h.recorded
 	indexes := map[stats.Key]int{}
 	index := func(key stats.Key) int {
 		if _, known := indexes[key]; !known {
@@ -211,6 +227,10 @@ func (h *History) Load(s *Snapshot) {
 	h.lastRecordedCounts = map[stats.Key]recordedSeriesCounts{}
 	h.lastErrorTime = s.LastError
 	h.eventsByKind = s.Events
+	h.recorded = s.Recorded
+	if lifecycle := s.Events[ReloadEvent]; h.recorded.Start == 0 && len(lifecycle) > 0 {
+		h.recorded.Start = lifecycle[0].Time.Unix() // the first one records the start of the node
+	}
 	for i, counts := range s.Baseline {
 		h.lastRecordedCounts[*key(i)] = recordedSeriesCounts{key(i), encodedCounts{[]byte(counts), []byte(s.BaselineHistograms[i])}}
 	}

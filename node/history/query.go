@@ -24,6 +24,15 @@ func (w Window) PointStart(i int) time.Time {
 	return w.Start.Add(time.Duration(i) * w.Step).Truncate(max(w.PointLength, w.Step))
 }
 
+// PointSpan returns the time of the point that contains step i.
+func (w Window) PointSpan(i int) Span {
+	start := w.PointStart(i)
+	return Span{start.Unix(), start.Add(max(w.PointLength, w.Step)).Unix()}
+}
+
+// maxWindowSteps is the largest number of steps that any resolution retains.
+const maxWindowSteps = 360
+
 // NewWindow returns a window of the given length, at most MaxRetention, that covers the time up to end. It uses the
 // shortest step that is retained for that long.
 func NewWindow(end time.Time, length time.Duration) Window {
@@ -44,7 +53,8 @@ type Query struct {
 	Offset     int       `json:"offset,omitempty"`     // the number of series to skip, to continue after Series.More
 }
 
-func (q *Query) matches(k stats.Key) bool {
+// Matches reports whether q selects the series with key k.
+func (q *Query) Matches(k stats.Key) bool {
 	return k == stats.Key{
 		Kind:     cmp.Or(q.Key.Kind, k.Kind),
 		Protocol: cmp.Or(q.Key.Protocol, k.Protocol),
@@ -70,7 +80,7 @@ func (h *History) Series(q Query, limit int) (list []Series) {
 			continue
 		}
 		for key, counts := range f.allEntries {
-			if q.matches(key) {
+			if q.Matches(key) {
 				s := byKey[key]
 				s.Key = key
 				s.add(int(index), &counts)
@@ -81,13 +91,7 @@ func (h *History) Series(q Query, limit int) (list []Series) {
 	keys := TopKeysByRelevance(w, slices.Collect(maps.Values(byKey)), limit)
 	size := 0
 	for _, key := range keys[min(max(q.Offset, 0), len(keys)):] {
-		s := byKey[key]
-		if w.PointLength > w.Step {
-			s = s.sumByPoint(w)
-		}
-		if !q.Histograms {
-			s.Histograms = nil
-		}
+		s := q.reduce(byKey[key])
 		size += len(s.Data) + len(s.Histograms)
 		if size > maxSeriesResultBytes && len(list) > 0 {
 			list[len(list)-1].More = true
@@ -96,6 +100,17 @@ func (h *History) Series(q Query, limit int) (list []Series) {
 		list = append(list, s)
 	}
 	return list
+}
+
+// reduce returns s without the detail that q does not ask for.
+func (q *Query) reduce(s Series) Series {
+	if q.Window.PointLength > q.Window.Step {
+		s = s.sumByPoint(q.Window)
+	}
+	if !q.Histograms {
+		s.Histograms = nil
+	}
+	return s
 }
 
 // sumByPoint returns s with the counts of each point of w in one of its steps, which makes it smaller to send.

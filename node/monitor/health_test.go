@@ -233,12 +233,14 @@ func TestMergeSeries(t *testing.T) {
 		h.Record(noon, func(yield func(stats.Key, stats.Counts) bool) { yield(stats.Key{Kind: stats.Total}, c) })
 		lists = append(lists, h.Series(history.Query{Window: w, Histograms: true}, 1))
 	}
-	coverage := admin.Coverage{Nodes: []string{"a", "b"}}
-	s := mergeSeries(w, end, lists, coverage, false).Series[0]
-	if got := fmt.Sprint(s.Total.Requests, s.Requests[358:], s.P50[358], *s.P50[359], *s.P95[359]); got != "100 [0 50] <nil> 0.957 957" {
+	reports := []historyReport{{nodeID: "a", series: lists[0], archived: &archivedTotals{}}, {nodeID: "b", series: lists[1]}}
+	nodes := historiesByNode([]admin.Node{member("a"), member("b")}, reports)
+	s := mergeSeries(newTimeline(w, end), nodes, SeriesQuery{}).Series[0]
+	if got := fmt.Sprint(s.Total.Requests, *s.Requests[358], *s.Requests[359], s.P50[358], *s.P50[359], *s.P95[359]); got != "100 0 50 <nil> 0.957 957" {
 		t.Errorf("got %s", got)
 	}
-	if got := mergeSeries(w, end, lists, coverage, true).Series; len(got) != 2 || got[1].Node != "b" || got[0].Total.Requests+got[1].Total.Requests != 100 {
+	got := mergeSeries(newTimeline(w, end), nodes, SeriesQuery{ByNode: true}).Series
+	if len(got) != 2 || got[1].Node != "b" || got[0].Total.Requests+got[1].Total.Requests != 100 {
 		t.Errorf("by node: got %d series", len(got))
 	}
 }

@@ -4,25 +4,26 @@ import "github.com/weir-lb/weir/node/admin"
 
 // The kinds of problems and notices.
 const (
-	KindHighErrorRate     = "client_errors"
-	KindClientPortsClosed = "ports_closed"
-	KindNodeDraining      = "node_draining"
-	KindRaftStopped       = "raft_stopped"
-	KindLowDiskSpace      = "low_disk_space"
-	KindTaskPanic         = "task_panic"
-	KindClockSkew         = "clock_skew"
-	KindClusterNotFormed  = "not_formed"
-	KindNoQuorum          = "no_quorum"
-	KindNodeUnreachable   = "node_unreachable"
-	KindNodeOutOfSync     = "out_of_sync"
-	KindNodeImpaired      = "node_impaired"
-	KindConfigDrift       = "configuration_drift"
-	KindNodeOutdated      = "older_version"
-	KindPacketLoss        = "packet_loss"
-	KindVIPUnassigned     = "virtual_ip_unassigned"
-	KindVIPConflict       = "virtual_ip_conflict"
-	KindCannotHoldVIP     = "virtual_ip_unavailable"
-	KindVIPSetupWarning   = "virtual_ip_risk"
+	KindHighErrorRate      = "client_errors"
+	KindClientPortsClosed  = "ports_closed"
+	KindNodeDraining       = "node_draining"
+	KindRaftStopped        = "raft_stopped"
+	KindLowDiskSpace       = "low_disk_space"
+	KindStatisticsNotSaved = "statistics_not_saved"
+	KindTaskPanic          = "task_panic"
+	KindClockSkew          = "clock_skew"
+	KindClusterNotFormed   = "not_formed"
+	KindNoQuorum           = "no_quorum"
+	KindNodeUnreachable    = "node_unreachable"
+	KindNodeOutOfSync      = "out_of_sync"
+	KindNodeImpaired       = "node_impaired"
+	KindConfigDrift        = "configuration_drift"
+	KindNodeOutdated       = "older_version"
+	KindPacketLoss         = "packet_loss"
+	KindVIPUnassigned      = "virtual_ip_unassigned"
+	KindVIPConflict        = "virtual_ip_conflict"
+	KindCannotHoldVIP      = "virtual_ip_unavailable"
+	KindVIPSetupWarning    = "virtual_ip_risk"
 )
 
 var problemKinds = admin.ProblemKinds{
@@ -50,6 +51,11 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Warning,
 		Component: "node",
 		Action:    "free up disk space on the node",
+	},
+	KindStatisticsNotSaved: {
+		Severity:  admin.Notice,
+		Component: "node",
+		Action:    "check the node's disk; if a newer version wrote statistics.log, upgrade the node, or delete the file and restart",
 	},
 	KindTaskPanic: {
 		Severity:  admin.Warning,

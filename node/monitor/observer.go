@@ -41,19 +41,25 @@ const (
 // run records statistics and events until ctx is done.
 func (m *observer) run(ctx context.Context) {
 	env := m.svc.env
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(time.Until(time.Now().Truncate(time.Second).Add(time.Second))):
+	for awaitNextSecond(ctx, 0) {
+		// The sample belongs to the second that has just ended. A node that restarts may have recorded its first second before,
+		// and an archive accepts each second only once, so those requests count in the next one.
+		second := time.Now().Truncate(time.Second).Add(-time.Second)
+		if second.Unix() != env.Started.Unix() || env.History.Recorded().Start != 0 {
+			m.record(second.Add(time.Second / 2))
 		}
-		// Back-date the sample so that it falls in the second that has just ended.
-		env.History.Record(time.Now().Add(-time.Second/2), env.Balancer.Stats())
 		// Stop observing once a new process has taken over, which cancels the cluster context.
 		if env.Cluster.Context().Err() == nil {
 			m.checkLocalHealth(false)
 		}
 	}
+	m.record(time.Now())
+}
+
+// record adds the requests since the previous call to the second that contains at.
+func (m *observer) record(at time.Time) {
+	m.svc.env.History.Record(at, m.svc.env.Balancer.Stats())
+	m.svc.archiver.update()
 }
 
 // localHealthReport returns this node's part of the health summary.
@@ -122,24 +128,39 @@ func (svc *Service) RecordLifecycleEvent(what string, err error) {
 type savedHistory struct {
 	History history.Snapshot
 	Tracker problemTracker
+	NodeID  string // without a data directory, each process has another one
+	Archive []history.Excerpt
 }
 
 // SaveHistory writes the statistics and event history for the new process of a binary upgrade.
 func (svc *Service) SaveHistory(w io.Writer) error {
 	m := &svc.observer
 	m.mu.Lock()
-	saved := savedHistory{svc.env.History.Save(), problemTracker{maps.Clone(m.problemTracker.Problems), maps.Clone(m.problemTracker.States)}}
+	saved := savedHistory{
+		History: svc.env.History.Save(),
+		Tracker: problemTracker{maps.Clone(m.problemTracker.Problems), maps.Clone(m.problemTracker.States)},
+		NodeID:  string(svc.env.Cluster.SelfID()),
+		Archive: svc.archive.All(),
+	}
 	m.mu.Unlock()
 	return gob.NewEncoder(w).Encode(&saved)
 }
 
-// LoadHistory reads the output of SaveHistory. It must be called before the cluster is open.
+// LoadHistory reads the output of SaveHistory. It must be called before the cluster is open, and be followed by
+// UpgradeCommitted.
 func (svc *Service) LoadHistory(r io.Reader) error {
+	svc.archiver.provisional.Store(true)
 	var saved savedHistory
 	if err := gob.NewDecoder(r).Decode(&saved); err != nil {
 		return err
 	}
 	svc.env.History.Load(&saved.History)
 	svc.observer.problemTracker = saved.Tracker
+	for _, x := range saved.Archive {
+		if x.Origin.ID == saved.NodeID {
+			x.Origin.ID = string(svc.env.Cluster.SelfID())
+		}
+		svc.archive.Merge(x)
+	}
 	return nil
 }

@@ -121,23 +121,26 @@ func (d *clusterCounterDelta) addNodeDelta(before, now *NodeActivity) {
 	d.topClientAndPathRows = append(d.topClientAndPathRows, now.Top...)
 }
 
-// RatesBetween computes the rates between two samples. A node that appears only in the later sample adds nothing to the
-// rates.
+// RatesBetween computes the rates between two samples. The rates of a node that appears only in the later sample are
+// unknown, so it is listed as missing.
 func RatesBetween(before, now *Snapshot) Rates {
 	seconds := max(now.Time.Sub(before.Time).Seconds(), 0.001)
 	f := Rates{Node: now.Label, Time: now.Time, Problems: now.Problems, Missing: now.Activity.Missing, Routes: []RouteRates{}}
 	d := clusterCounterDelta{countsByRoute: map[stats.Key]*stats.Counts{}, countsByPeer: map[peerKey]PeerRates{}, queuedByUpstream: map[string]int{}}
 	for i, name := range now.Activity.Nodes {
 		is := &now.Activity.ByNode[i]
-		was := is
-		if j := slices.Index(before.Activity.Nodes, name); j >= 0 {
-			was = &before.Activity.ByNode[j]
+		j := slices.Index(before.Activity.Nodes, name)
+		if j < 0 {
+			f.Missing = append(slices.Clip(f.Missing), admin.MissingNode{Node: name, Reason: admin.ReasonUnreachable})
+			continue
 		}
+		was := &before.Activity.ByNode[j]
 		d.addNodeDelta(was, is)
 		a := &was.Traffic
 		b := &is.Traffic
-		f.Nodes = append(f.Nodes, NodeRates{name, counterDelta(a.Requests, b.Requests) / seconds})
-		f.Requests += f.Nodes[i].Requests
+		requests := counterDelta(a.Requests, b.Requests) / seconds
+		f.Nodes = append(f.Nodes, NodeRates{name, requests})
+		f.Requests += requests
 		f.Connections += counterDelta(a.Accepted, b.Accepted) / seconds
 		f.InFlight = f.InFlight + b.InFlight
 		f.Open = f.Open + b.Active

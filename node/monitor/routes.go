@@ -136,19 +136,17 @@ func (svc *Service) handleSeries(r *admin.Request, _ admin.None) (TimeSeries, er
 
 // filterSeriesColumns removes from a time series the metrics, such as "requests" or "p95_ms", that are not in names.
 func filterSeriesColumns(s *SeriesColumns, names []string) {
-	for name, column := range map[string]*[]float64{
+	for name, column := range map[string]*[]*float64{
 		"requests":        &s.Requests,
 		"errors":          &s.Errors,
 		"responses_4xx":   &s.Responses4xx,
 		"failed_attempts": &s.FailedAttempts,
 		"received":        &s.Received,
 		"sent":            &s.Sent,
+		"p50_ms":          &s.P50,
+		"p95_ms":          &s.P95,
+		"p99_ms":          &s.P99,
 	} {
-		if !slices.Contains(names, name) {
-			*column = nil
-		}
-	}
-	for name, column := range map[string]*[]*float64{"p50_ms": &s.P50, "p95_ms": &s.P95, "p99_ms": &s.P99} {
 		if !slices.Contains(names, name) {
 			*column = nil
 		}

@@ -6,7 +6,8 @@
 //	health.go       the health summary: merges the problems of all nodes
 //	healthrules.go  the problems of traffic, the node and the cluster; kinds.go lists them
 //	observer.go     observes this node once a second; tracker.go derives start times and events
-//	timeline.go     merges the recorded series and events of all nodes
+//	timeline.go     merges the recorded series and events of all nodes; gaps.go finds the periods that are unknown
+//	archiver.go     keeps totals and events on disk; copier.go copies them to other nodes
 //	traffic.go      statistics of routes, top clients and paths; traces.go has recent failed requests
 //	rates.go        derives rates from two snapshots of the counters, for "weir top"
 //	stream.go       server-sent events; livestats.go has those about traffic
@@ -29,6 +30,8 @@ type Options struct {
 	Servers *servers.Service
 	Members *members.Service
 	Certs   *certs.Service
+	// FirstStart means that the node has never run before, so no earlier traffic of it can be missing.
+	FirstStart bool
 }
 
 // Service implements the feature. It is safe for concurrent use.
@@ -38,9 +41,12 @@ type Service struct {
 	opts     Options
 	observer observer
 	hub      updateHub
+	archive  history.Archive
+	archiver archiver
 
 	healthQuery   *admin.Query[admin.None, healthReport]
 	seriesQuery   *admin.Query[history.Query, []history.Series]
+	totalsQuery   *admin.Query[history.Query, archivedTotals]
 	eventsQuery   *admin.Query[EventQuery, []history.Event]
 	samplesQuery  *admin.Query[sampleRequest, []stats.Sample]
 	topQuery      *admin.Query[admin.None, []stats.TopRow]
@@ -54,9 +60,12 @@ func New(o Options) *Service {
 	env := o.Env
 	svc := &Service{env: env, opts: o}
 	svc.observer.svc = svc
+	svc.archiver = archiver{env: env, archive: &svc.archive, firstStart: o.FirstStart}
+	svc.handleCopies()
 	svc.healthQuery = admin.NewQuery(env, "health-report", svc.observer.localHealthReport)
 	svc.healthQuery.Timeout = healthTimeout
 	svc.seriesQuery = admin.NewQuery(env, "history-series", svc.localHistory)
+	svc.totalsQuery = admin.NewQuery(env, "history-totals", svc.localTotals)
 	svc.eventsQuery = admin.NewQuery(env, "history-events", svc.localEvents)
 	svc.samplesQuery = admin.NewQuery(env, "routes", svc.localSeries)
 	svc.topQuery = admin.NewQuery(env, "top", svc.localTopRows)
@@ -68,5 +77,9 @@ func New(o Options) *Service {
 
 // Controllers implements admin.Feature.
 func (svc *Service) Controllers() []admin.Controller {
-	return []admin.Controller{{Name: "health monitor", Run: svc.observer.run}}
+	return []admin.Controller{
+		{Name: "health monitor", Run: svc.observer.run},
+		{Name: "statistics archive", Run: svc.archiver.run, PrimaryOnly: true},
+		{Name: "statistics copies", Run: svc.runCopier, PrimaryOnly: true},
+	}
 }

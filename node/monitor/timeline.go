@@ -27,20 +27,22 @@ type TimeSeries struct {
 	StepMS int64     `json:"step_ms"`
 	Points int       `json:"points"`
 	admin.Coverage
+	Gaps   []Gap           `json:"gaps"`
 	Series []SeriesColumns `json:"series"`
 }
 
-// SeriesColumns has one value per step in each column. Rates are per second; a percentile is nil without requests.
+// SeriesColumns has one value per step in each column. Rates are per second, and nil for a step that overlaps
+// a gap and has no known requests. A percentile is nil without requests.
 type SeriesColumns struct {
 	stats.Key
 	Node           string      `json:"node,omitempty"` // empty for the sum of all nodes
 	Total          SeriesTotal `json:"total"`
-	Requests       []float64   `json:"requests,omitempty"`
-	Errors         []float64   `json:"errors,omitempty"`
-	Responses4xx   []float64   `json:"responses_4xx,omitempty"`
-	FailedAttempts []float64   `json:"failed_attempts,omitempty"`
-	Received       []float64   `json:"received,omitempty"`
-	Sent           []float64   `json:"sent,omitempty"`
+	Requests       []*float64  `json:"requests,omitempty"`
+	Errors         []*float64  `json:"errors,omitempty"`
+	Responses4xx   []*float64  `json:"responses_4xx,omitempty"`
+	FailedAttempts []*float64  `json:"failed_attempts,omitempty"`
+	Received       []*float64  `json:"received,omitempty"`
+	Sent           []*float64  `json:"sent,omitempty"`
 	P50            []*float64  `json:"p50_ms,omitempty"`
 	P95            []*float64  `json:"p95_ms,omitempty"`
 	P99            []*float64  `json:"p99_ms,omitempty"`
@@ -69,18 +71,33 @@ func (svc *Service) localHistory(q history.Query) []history.Series {
 	return svc.env.History.Series(q, 2*maxSeries)
 }
 
-// queryHistories returns the time series of each node that match key, with their latency histograms.
-func (svc *Service) queryHistories(ctx context.Context, w history.Window, key stats.Key) ([][]history.Series, admin.Coverage) {
-	return admin.Collect(ctx, svc.env.Nodes(), cluster.RPCTimeout, func(ctx context.Context, n admin.Node) (list []history.Series, err error) {
-		for {
-			q := history.Query{Window: w, Key: key, Histograms: true, Offset: len(list)}
-			page, err := svc.seriesQuery.Node(ctx, n, q)
-			list = append(list, page...)
-			if len(page) == 0 || !page[len(page)-1].More {
-				return list, err
-			}
+func (svc *Service) localTotals(q history.Query) archivedTotals {
+	return archivedTotals{RunningSince: cmp.Or(svc.env.History.Recorded().Start, time.Now().Unix()), Nodes: svc.archive.Totals(q)}
+}
+
+// queryHistory returns the time series of a node that match key, with their latency histograms.
+func (svc *Service) queryHistory(ctx context.Context, n admin.Node, w history.Window, key stats.Key) (list []history.Series, err error) {
+	for {
+		q := history.Query{Window: w, Key: key, Histograms: true, Offset: len(list)}
+		page, err := svc.seriesQuery.Node(ctx, n, q)
+		list = append(list, page...)
+		if len(page) == 0 || !page[len(page)-1].More {
+			return list, err
 		}
-	})
+	}
+}
+
+// queryReport returns the time series of a node that match key, and the totals in its archive.
+func (svc *Service) queryReport(ctx context.Context, n admin.Node, w history.Window, key stats.Key) (historyReport, error) {
+	series, err := svc.queryHistory(ctx, n, w, key)
+	if err != nil {
+		return historyReport{}, err
+	}
+	archived, err := svc.totalsQuery.Node(ctx, n, history.Query{Window: w, Histograms: key.Kind == stats.Total})
+	if err != nil && admin.CodeOf(err) == admin.NodeVersionsTooOld {
+		return historyReport{nodeID: n.ID, series: series}, nil
+	}
+	return historyReport{nodeID: n.ID, series: series, archived: &archived}, err
 }
 
 // series returns the matching time series that had requests in the queried period, from all nodes. Series with errors
@@ -89,51 +106,115 @@ func (svc *Service) series(ctx context.Context, q SeriesQuery) TimeSeries {
 	end := time.Now().Add(-maxStatsRecordingLag).Truncate(time.Second)
 	w := history.NewWindow(end, q.Range)
 	w.PointLength = (q.Step + w.Step - 1).Truncate(w.Step)
-	lists, coverage := svc.queryHistories(ctx, w, q.Key)
-	return mergeSeries(w, end, lists, coverage, q.ByNode)
+	members := svc.env.Nodes()
+	reports, coverage := admin.Collect(ctx, members, cluster.RPCTimeout, func(ctx context.Context, n admin.Node) (historyReport, error) {
+		return svc.queryReport(ctx, n, w, q.Key)
+	})
+	out := mergeSeries(newTimeline(w, end), historiesByNode(members, reports), q)
+	out.Coverage = coverage
+	return out
 }
 
-// mergeSeries combines the time series in lists, which has one element per node in coverage.Nodes. The last time step
-// of w lasts until end.
-func mergeSeries(w history.Window, end time.Time, lists [][]history.Series, coverage admin.Coverage, byNode bool) TimeSeries {
-	start := w.PointStart(0)
-	length := max(w.PointLength, w.Step)
-	pointOf := func(step int) int { return int(w.PointStart(step).Sub(start) / length) }
-	points := make([]stats.Counts, pointOf(w.Steps-1)+1)
-	seconds := make([]float64, len(points)) // the part of each point that lies in the window
+// timeline divides a window, whose last step lasts until end, into the points of a result.
+type timeline struct {
+	history.Window
+	end         time.Time
+	points      []history.Span // the part of each point that lies in the window
+	pointOfStep []int
+}
+
+func newTimeline(w history.Window, end time.Time) *timeline {
+	t := &timeline{Window: w, end: end}
 	for step := range w.Steps {
-		seconds[pointOf(step)] += min(w.Step, end.Sub(w.Start)-time.Duration(step)*w.Step).Seconds()
+		if step == 0 || w.PointSpan(step) != w.PointSpan(step-1) {
+			point := w.PointSpan(step)
+			t.points = append(t.points, history.Span{Start: max(point.Start, w.Start.Unix()), End: min(point.End, end.Unix())})
+		}
+		t.pointOfStep = append(t.pointOfStep, len(t.points)-1)
 	}
-	out := TimeSeries{Start: start.UTC(), StepMS: length.Milliseconds(), Points: len(points), Coverage: coverage, Series: []SeriesColumns{}}
-	flush := func(key stats.Key, node string) {
-		out.Series = append(out.Series, buildSeriesColumns(key, node, points, seconds))
-		clear(points)
-	}
-	for _, key := range history.TopKeysByRelevance(w, slices.Concat(lists...), maxSeries) {
-		for n, list := range lists {
-			if i := slices.IndexFunc(list, func(s history.Series) bool { return s.Key == key }); i >= 0 {
-				for step, counts := range list[i].CountsByStep(w) {
-					points[pointOf(step)].Add(counts.Expand())
-				}
-				if byNode {
-					flush(key, coverage.Nodes[n])
-				}
+	return t
+}
+
+// addNode adds one node's counts of the series key to sums, and reports whether it has any. list may have several versions of
+// that series; for each point, only the most complete one counts.
+func (t *timeline) addNode(sums []stats.Counts, list []history.Series, key stats.Key) (found bool) {
+	var best, version []stats.CompactCounts
+	for _, s := range list {
+		if s.Key != key {
+			continue
+		}
+		if best == nil {
+			best = make([]stats.CompactCounts, len(sums))
+			version = make([]stats.CompactCounts, len(sums))
+		}
+		clear(version)
+		for step, counts := range s.CountsByStep(t.Window) {
+			i := t.pointOfStep[step]
+			if history.IsMoreComplete(&version[i], &stats.CompactCounts{}) { // an older version does not sum the steps of a point
+				sum := counts.Expand()
+				sum.Add(version[i].Expand())
+				counts = sum.Compact()
+			}
+			version[i] = counts
+			if history.IsMoreComplete(&counts, &best[i]) {
+				best[i] = counts
 			}
 		}
-		if !byNode {
-			flush(key, "")
+	}
+	for i := range best {
+		sums[i].Add(best[i].Expand())
+	}
+	return best != nil
+}
+
+// mergeSeries combines the time series of nodes that q selects.
+func mergeSeries(t *timeline, nodes []*nodeHistory, q SeriesQuery) TimeSeries {
+	gaps := findGaps(t.Window, t.end, nodes, q.Key.Kind)
+	out := TimeSeries{
+		Start:  t.PointStart(0).UTC(),
+		StepMS: max(t.PointLength, t.Step).Milliseconds(),
+		Points: len(t.points),
+		Gaps:   gaps.list(),
+		Series: []SeriesColumns{},
+	}
+	var lists [][]history.Series
+	for _, n := range nodes {
+		lists = append(lists, n.series(q.Key))
+	}
+	sums := make([]stats.Counts, len(t.points))
+	for _, key := range history.TopKeysByRelevance(t.Window, slices.Concat(lists...), maxSeries) {
+		found := false
+		for i, n := range nodes {
+			found = t.addNode(sums, lists[i], key) || found
+			name := ""
+			if q.ByNode {
+				name = n.name
+			}
+			endsSeries := i == len(nodes)-1 || (q.ByNode && nodes[i+1].name != name) // a node and its replacement may share a name
+			if found && endsSeries {
+				out.Series = append(out.Series, t.buildColumns(key, name, sums, gaps.of(name)))
+				clear(sums)
+				found = false
+			}
 		}
 	}
 	return out
 }
 
-func buildSeriesColumns(key stats.Key, node string, points []stats.Counts, seconds []float64) SeriesColumns {
+func (t *timeline) buildColumns(key stats.Key, node string, sums []stats.Counts, gaps history.Spans) SeriesColumns {
 	s := SeriesColumns{Key: key, Node: node}
 	var sum stats.Counts
-	for i := range points {
-		c := &points[i]
+	for i, point := range t.points {
+		c := &sums[i]
 		sum.Add(c)
-		add := func(column *[]float64, n uint64) { *column = append(*column, roundTo3Decimals(float64(n)/seconds[i])) }
+		unknown := c.Requests()+c.FailedAttempts == 0 && gaps.Overlaps(point)
+		add := func(column *[]*float64, n uint64) {
+			var rate *float64
+			if !unknown {
+				rate = new(roundTo3Decimals(float64(n) / float64(point.End-point.Start)))
+			}
+			*column = append(*column, rate)
+		}
 		add(&s.Requests, c.Requests())
 		add(&s.Errors, c.Errors())
 		add(&s.Responses4xx, c.Classes[4])
@@ -167,6 +248,8 @@ type EventQuery struct {
 	Kind   string    `json:"kind,omitempty"`
 	Object string    `json:"object,omitempty"`
 	Limit  int       `json:"limit"`
+	// Archived asks for the events of the node's archive too, which an older version would list twice.
+	Archived bool `json:"archived,omitempty"`
 }
 
 func (q EventQuery) matches(e *history.Event) bool {
@@ -180,13 +263,19 @@ type EventList struct {
 }
 
 func (svc *Service) localEvents(q EventQuery) []history.Event {
-	return svc.env.History.Events(q.matches, max(q.Limit, 0))
+	limit := max(q.Limit, 0)
+	list := svc.env.History.Events(q.matches, limit)
+	if q.Archived {
+		list = history.UnionOfEvents(list, svc.archive.Events(q.matches, limit))
+	}
+	return list
 }
 
 // events returns the matching events of all nodes. A change that several nodes observed appears once.
 func (svc *Service) events(ctx context.Context, q EventQuery) EventList {
+	q.Archived = true
 	lists, coverage := svc.eventsQuery.All(ctx, svc.env.Nodes(), q)
-	list := slices.Concat(lists...)
+	list := history.UnionOfEvents(lists...)
 	for _, source := range admin.FeaturesOf[admin.EventSource](svc.env) {
 		for _, e := range source.ReplicatedEvents(q.Limit) {
 			if q.matches(&e) {
@@ -201,7 +290,9 @@ func (svc *Service) events(ctx context.Context, q EventQuery) EventList {
 // RecentCounts returns the counts of the series that match key during the last period, summed over all nodes.
 func (svc *Service) RecentCounts(ctx context.Context, key stats.Key, period time.Duration) (sum stats.Counts) {
 	w := history.NewWindow(time.Now().Truncate(time.Second), period)
-	lists, _ := svc.queryHistories(ctx, w, key)
+	lists, _ := admin.Collect(ctx, svc.env.Nodes(), cluster.RPCTimeout, func(ctx context.Context, n admin.Node) ([]history.Series, error) {
+		return svc.queryHistory(ctx, n, w, key)
+	})
 	for _, s := range slices.Concat(lists...) {
 		for _, counts := range s.CountsByStep(w) {
 			sum.Add(counts.Expand())

@@ -54,8 +54,12 @@ func TestSeriesWithLongerPoints(t *testing.T) {
 	w := history.NewWindow(end, 15*time.Second)
 	older := h.Series(history.Query{Window: w}, 1)
 	w.PointLength = 5 * time.Second
-	out := mergeSeries(w, end, [][]history.Series{older, h.Series(history.Query{Window: w}, 1)}, admin.Coverage{}, false)
-	got := fmt.Sprint(out.Start.Sub(noon), out.StepMS, out.Points, out.Series[0].Requests, out.Series[0].Total.Requests)
+	nodes := historiesByNode([]admin.Node{member("n1"), member("n2")}, []historyReport{
+		{nodeID: "n1", series: older},
+		{nodeID: "n2", series: h.Series(history.Query{Window: w}, 1)},
+	})
+	out := mergeSeries(newTimeline(w, end), nodes, SeriesQuery{})
+	got := fmt.Sprintf("%v %d %d [%s] %d", out.Start.Sub(noon), out.StepMS, out.Points, rates(out.Series[0].Requests), out.Series[0].Total.Requests)
 	if want := "5s 5000 4 [6 6 6 6] 90"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

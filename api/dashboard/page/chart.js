@@ -8,6 +8,7 @@ import { refresh } from './poll.js';
 /** @import { Values } from './types.d.ts' */
 
 /** @typedef {{ name: string, color: 'accent' | 'bad' | 'warn' | 'draining', values: Values }} Line */
+/** @typedef {{ start: number, end: number }} Period */
 
 const width = 600;
 const height = 120;
@@ -22,12 +23,15 @@ function ceiling(values) {
   return unit * ([1, 2, 3, 4, 6, 8].find((n) => n * unit >= max) ?? 10);
 }
 
-/** chart renders lines that have one value for each of the times. @param {string} title @param {number[]} times @param {(n: number) => string} format @param {Line[]} lines */
-export function chart(title, times, format, lines) {
+/** chart renders lines that have one value for each of the times, and shades the gaps, whose values are incomplete.
+ * @param {string} title @param {number[]} times @param {(n: number) => string} format @param {Line[]} lines @param {Period[]} [gaps] */
+export function chart(title, times, format, lines, gaps = []) {
   const begin = times[0];
   const span = times[times.length - 1] - begin || 1;
   const top = ceiling(lines.flatMap((l) => l.values));
-  const xs = times.map((t) => ((t - begin) / span) * width);
+  const xOf = (/** @type {number} */ t) => Math.min(Math.max((t - begin) / span, 0), 1) * width;
+  const xs = times.map(xOf);
+  const shade = (/** @type {Period} */ gap) => `M${xOf(gap.start).toFixed(1)} 0H${xOf(gap.end).toFixed(1)}V${height}H${xOf(gap.start).toFixed(1)}Z`;
   const hovered = hoverTime ? times.findIndex((t) => t >= hoverTime) : -1;
   const hover = (/** @type {number} */ at) => {
     hoverTime = at;
@@ -49,6 +53,7 @@ export function chart(title, times, format, lines) {
       h('div', { class: 'scale' }, h('span', null, format(top)), h('span', null, format(top / 2)), h('span', null, 0)),
       h('div', { class: 'plot', onpointermove, onpointerleave: () => hover(0) },
         h('svg', { viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: 'none' },
+          h('path', { class: 'gaps', d: gaps.map(shade).join('') }),
           [0, height / 2, height].map((y) => h('line', { class: 'grid', x1: 0, x2: width, y1: y, y2: y })),
           lines.map((l, i) => paths(xs, l, top, i === 0)).reverse(),
           hovered >= 0 && h('line', { class: 'cursor', x1: xs[hovered], x2: xs[hovered], y1: 0, y2: height }))),
@@ -69,18 +74,21 @@ export function sparkline(lines) {
     lines.map((l, i) => (i === 0 || l.values.some(Boolean)) && paths(xs, l, top, true)));
 }
 
-/** paths returns the SVG paths of a line and of the area below it. Missing values leave a gap. @param {number[]} xs @param {Line} l @param {number} top @param {boolean} filled */
+/** paths returns the SVG paths of a line and of the area below it. Missing values leave a gap, and an isolated value is a dot. @param {number[]} xs @param {Line} l @param {number} top @param {boolean} filled */
 function paths(xs, { values, color }, top, filled) {
   let line = '';
   let area = '';
+  let dots = '';
   values.forEach((n, i) => {
     if (n === null) return;
     const x = xs[i].toFixed(1);
     const point = `${x} ${(height - (n / top) * height).toFixed(1)}`;
     const first = (values[i - 1] ?? null) === null;
-    line += first ? `M${point}h0` : `L${point}`; // h0 draws an isolated value as a dot
+    const last = (values[i + 1] ?? null) === null;
+    if (first && last) dots += `M${point}h0`;
+    line += first ? `M${point}` : `L${point}`;
     area += first ? `M${x} ${height}L${point}` : `L${point}`;
-    if ((values[i + 1] ?? null) === null) area += `V${height}Z`;
+    if (last) area += `V${height}Z`;
   });
-  return h('g', { class: color }, filled && h('path', { class: 'area', d: area }), h('path', { class: 'line', d: line }));
+  return h('g', { class: color }, filled && h('path', { class: 'area', d: area }), h('path', { class: 'line', d: line }), h('path', { class: 'dots', d: dots }));
 }

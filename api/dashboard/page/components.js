@@ -64,8 +64,8 @@ export const empty = (...text) => h('p', { class: 'empty' }, text);
 /** loading renders the placeholder for data that has not arrived. */
 export const loading = () => empty(errors().length > 0 || reachedOlderNode() ? 'No data.' : 'Loading …');
 
-/** missingNodes names the nodes whose data a response lacks. @param {Missing[] | null | undefined} missing */
-export const missingNodes = (missing) => missing?.length ? h('p', { key: 'missing', class: 'note' }, icon('info'), `Not included: ${missing.map((m) => `${m.node} (${m.reason})`).join(', ')}`) : null;
+/** missingNodes names the nodes whose data a response lacks. @param {Missing[] | null | undefined} missing @param {string} [label] */
+export const missingNodes = (missing, label = 'Not included') => missing?.length ? h('p', { key: 'missing', class: 'note' }, icon('info'), `${label}: ${missing.map((m) => `${m.node} (${m.reason})`).join(', ')}`) : null;
 
 /** panel renders a card with a title, and with controls beside it. @param {string} id @param {Child} title @param {Child} controls @param {Child[]} children */
 export const panel = (id, title, controls, ...children) =>

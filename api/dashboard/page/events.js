@@ -27,7 +27,7 @@ export function events() {
   return {
     title: 'Events', ranged: true, content: [
       panel('events', 'Newest first', [searchBox('Search events'), select('kind', 'Kind', kinds)], render(matches?.slice(offset(), offset() + pageSize), range()), pager(matches?.length ?? 0)),
-      missingNodes(missing),
+      missingNodes(missing, 'The latest events may be missing'),
     ],
   };
 }

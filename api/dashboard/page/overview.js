@@ -1,14 +1,14 @@
 // @ts-check
 // The overview: the cluster's health summary as the API reports it, total traffic, and the top of the other views.
 
-import { icon, link, missingNodes, panel, severities, tiles } from './components.js';
+import { icon, link, panel, severities, tiles } from './components.js';
 import { connections, health, history, isAlive, nodes, servers } from './data.js';
 import { h } from './dom.js';
 import { eventList } from './events.js';
 import { count, duration, plural, sum, timestamp } from './format.js';
 import { href, range } from './navigation.js';
 import { busiestRoutes } from './routes.js';
-import { trafficCharts, trafficTiles } from './traffic.js';
+import { gapNote, trafficCharts, trafficTiles } from './traffic.js';
 import { serverCount } from './upstreams.js';
 
 /** @import { Health, Problem, View } from './types.d.ts' */
@@ -29,11 +29,11 @@ export function overview() {
         ['Nodes alive', link(href('cluster'), `${members.filter(isAlive).length} of ${members.length}`)],
         upstreams.length > 0 && ['Servers up', link(href('upstreams'), `${count(sum(upstreams, (u) => u.states.up ?? 0))} of ${count(sum(upstreams, serverCount))}`)],
         ['Connections', count(sum(members, (n) => connections(n) ?? 0))],
-        ...trafficTiles(total?.series.find((s) => s.protocol === protocol)?.total),
+        ...trafficTiles(total, protocol),
       ]),
       trafficCharts(total, protocol),
       protocol === 'http' && has('stream') && trafficCharts(total, 'stream'),
-      missingNodes(total?.missing),
+      gapNote(total),
       panel('busiest', 'Busiest routes', link(href('routes'), 'All routes'), busiestRoutes(5)),
       panel('latest', 'Latest events', link(href('events'), 'All events'), eventList({ range: range(), limit: 5 })),
     ],

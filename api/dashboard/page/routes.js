@@ -1,12 +1,12 @@
 // @ts-check
 // Routes: virtual servers and locations with their traffic, and the details of one.
 
-import { empty, link, loading, matchesSearch, missingNodes, offset, pageSize, pager, panel, protocolTag, searchBox, table, tiles } from './components.js';
+import { empty, link, loading, matchesSearch, offset, pageSize, pager, panel, protocolTag, searchBox, table, tiles } from './components.js';
 import { history } from './data.js';
 import { h } from './dom.js';
 import { href, param, range } from './navigation.js';
 import { poll } from './poll.js';
-import { busiestFirst, loadTraffic, maxSeries, routeKey, trafficColumns, trafficDetails, trafficTiles } from './traffic.js';
+import { busiestFirst, incompleteNote, loadTraffic, maxSeries, routeKey, trafficColumns, trafficDetails, trafficTiles } from './traffic.js';
 import { zonePanels } from './zones.js';
 
 /** @import { Column } from './components.js' */
@@ -71,7 +71,7 @@ function routePanel(id, title, kind, within) {
     rows.length > 0 ? table(columns(paged ? 'Location' : 'Virtual server'), rows, routeKey, page) : placeholder,
     paged ? pager(rows.length) : rows.length > pageSize && h('footer', null, 'Use the search to find the other virtual servers.'),
     recent && recent.series.length >= maxSeries && h('footer', null, `Statistics are listed for ${maxSeries} routes. Open any other route to see its own.`),
-    paged && !within.name && missingNodes(recent?.missing));
+    !within.name && incompleteNote(recent));
 }
 
 /** busiestRoutes renders the locations with the most requests. @param {number} limit */
@@ -79,7 +79,8 @@ export function busiestRoutes(limit) {
   const { recent, rows } = routeRows('location', {});
   if (!recent) return loading();
   const busiest = rows.filter((r) => r.series).slice(0, limit);
-  return busiest.length > 0 ? table(columns('Location'), busiest, routeKey) : empty(`No HTTP requests in the last ${range()}.`);
+  const note = incompleteNote(recent);
+  return busiest.length > 0 ? [table(columns('Location'), busiest, routeKey), note] : note || empty(`No HTTP requests in the last ${range()}.`);
 }
 
 /** @param {Protocol} protocol @param {string} name @param {string} location @returns {View} */
@@ -89,7 +90,7 @@ function routeDetails(protocol, name, location) {
   const route = configuredRoutes(kind)?.find((r) => routeKey(r) === routeKey({ protocol, name, location }));
   return {
     title: [location || name, protocolTag({ protocol })], parent: [link(href('routes'), 'Routes'), location && routeLink({ protocol, name })], ranged: true, content: [
-      tiles([route?.upstreams ? ['Upstream', upstreamLinks(route)] : false, ...trafficTiles(recent?.series[0]?.total)]),
+      tiles([route?.upstreams ? ['Upstream', upstreamLinks(route)] : false, ...trafficTiles(recent, protocol)]),
       trafficDetails(recent, protocol),
       protocol === 'http' && !location && routePanel('locations', 'Locations', 'location', { name }),
     ],

@@ -2,7 +2,7 @@
 // Charts and table columns for the history of a route, an upstream or all traffic.
 
 import { chart, sparkline } from './chart.js';
-import { missingNodes, numberColumn } from './components.js';
+import { icon, numberColumn } from './components.js';
 import { currentRates, history } from './data.js';
 import { h } from './dom.js';
 import { bytes, count, latency, percent, rate } from './format.js';
@@ -25,35 +25,57 @@ export function trafficCharts(history, protocol) {
   if (!history) return null;
   const series = history.series.find((s) => s.protocol === protocol);
   const times = Array.from({ length: history.points }, (_, i) => Date.parse(history.start) + i * history.step_ms);
-  const zeros = times.map(() => 0);
+  const gaps = history.gaps.map((gap) => ({ start: Date.parse(gap.start), end: Date.parse(gap.end) }));
+  const zeros = times.map((t) => (gaps.some((gap) => gap.start < t + history.step_ms && t < gap.end) ? null : 0));
   const http = protocol === 'http';
   const hasAttempts = series?.kind === 'total' || series?.kind === 'upstream';
   return h('div', { key: `charts ${protocol}`, class: 'charts' },
-    chart(http ? 'Requests' : 'TCP/UDP sessions', times, rate, [{ name: 'all', color: 'accent', values: series?.requests ?? zeros }]),
+    chart(http ? 'Requests' : 'TCP/UDP sessions', times, rate, [{ name: 'all', color: 'accent', values: series?.requests ?? zeros }], gaps),
     chart('Errors', times, rate, [
       { name: '5xx', color: 'bad', values: series?.errors ?? zeros },
       { name: '4xx', color: 'warn', values: series?.responses_4xx ?? zeros },
       ...(hasAttempts ? [{ name: 'failed attempts', color: /** @type {const} */ ('draining'), values: series.failed_attempts }] : []),
-    ]),
+    ], gaps),
     chart(http ? 'Latency' : 'Connect time', times, latency, [
       { name: 'p50', color: 'accent', values: series?.p50_ms ?? [] },
       { name: 'p95', color: 'draining', values: series?.p95_ms ?? [] },
       { name: 'p99', color: 'warn', values: series?.p99_ms ?? [] },
-    ]),
+    ], gaps),
     chart('Bandwidth', times, (n) => `${bytes(n)}/s`, [
       { name: 'sent', color: 'accent', values: series?.sent ?? zeros },
       { name: 'received', color: 'draining', values: series?.received ?? zeros },
-    ]));
+    ], gaps));
 }
 
-/** trafficDetails renders the charts of one series, and names the nodes that it lacks. @param {History | undefined} history @param {Protocol} protocol */
-export const trafficDetails = (history, protocol) => [trafficCharts(history, protocol), missingNodes(history?.missing)];
+/** incompleteNodes returns the nodes whose traffic is unknown in a part of the time range. @param {History | undefined} history */
+const incompleteNodes = (history) => [...new Set(history?.gaps.flatMap((gap) => gap.node ?? []))].sort();
+
+/** gapNote explains the shaded periods of charts. @param {History | undefined} history @returns {Child} */
+export function gapNote(history) {
+  if (!history?.gaps.length) return null;
+  const nodes = incompleteNodes(history);
+  const text = nodes.length > 0 ? `Shaded periods lack the traffic of ${nodes.join(', ')}, or were not recorded at all.` : 'Shaded periods were not recorded.';
+  return h('p', { key: 'gaps', class: 'note' }, icon('info'), text);
+}
+
+/** incompleteNote names the nodes whose traffic the totals of a table may lack. @param {History | undefined} history @returns {Child} */
+export function incompleteNote(history) {
+  const nodes = incompleteNodes(history);
+  return nodes.length > 0 && h('p', { key: 'incomplete', class: 'note' }, icon('info'), `Incomplete: part of the traffic of ${nodes.join(', ')} is unknown.`);
+}
+
+/** trafficDetails renders the charts of one series. @param {History | undefined} history @param {Protocol} protocol */
+export const trafficDetails = (history, protocol) => [trafficCharts(history, protocol), gapNote(history)];
 
 /** errorShare renders the share of requests that ended with 5xx. @param {Totals | undefined} t */
 const errorShare = (t) => h('span', { class: t?.errors ? 'bad' : '', title: t && `${count(t.errors)} of ${count(t.requests)}` }, t ? percent(t.errors, t.requests) : '–');
 
-/** trafficTiles returns the totals of a series over the time range. @param {Totals | undefined} t @returns {[string, Child][]} */
-export const trafficTiles = (t) => [[`Requests in ${range()}`, count(t?.requests ?? 0)], [`5xx in ${range()}`, errorShare(t)], [`p95 in ${range()}`, latency(t?.p95_ms)]];
+/** trafficTiles returns the totals of a protocol over the time range. @param {History | undefined} history @param {Protocol} protocol @returns {[string, Child][]} */
+export function trafficTiles(history, protocol) {
+  const t = history?.series.find((s) => s.protocol === protocol)?.total;
+  const requests = t || incompleteNodes(history).length === 0 ? count(t?.requests ?? 0) : '–';
+  return [[`Requests in ${range()}`, requests], [`5xx in ${range()}`, errorShare(t)], [`p95 in ${range()}`, latency(t?.p95_ms)]];
+}
 
 /** @typedef {{ series?: Series, rate?: number }} Traffic */
 

@@ -31,7 +31,10 @@ export interface Series extends Route {
   received: Values; sent: Values; p50_ms: Values; p95_ms: Values; p99_ms: Values;
 }
 
-export interface History { start: string; step_ms: number; points: number; missing: Missing[] | null; series: Series[] }
+// Gap is a period in which the traffic of a node is unknown. Without a node, no node has recorded it.
+export interface Gap { start: string; end: string; node?: string }
+
+export interface History { start: string; step_ms: number; points: number; missing: Missing[] | null; gaps: Gap[]; series: Series[] }
 
 export interface ClusterEvent { id: string; time: string; kind: string; severity: 'info' | 'warning' | 'critical'; object: string; text: string; key?: string; nodes?: string[] }
 

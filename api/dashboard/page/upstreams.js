@@ -11,7 +11,7 @@ import { editServer, writable } from './edit.js';
 import { count, latency, rate, sum } from './format.js';
 import { href, param } from './navigation.js';
 import { serverDetails, serverRates, serverState } from './server.js';
-import { busiestFirst, loadTraffic, routeKey, trafficColumns, trafficDetails, trafficTiles } from './traffic.js';
+import { busiestFirst, incompleteNote, loadTraffic, routeKey, trafficColumns, trafficDetails, trafficTiles } from './traffic.js';
 
 /** @import { Column } from './components.js' */
 /** @import { Resource } from './poll.js' */
@@ -41,7 +41,7 @@ function serversUp(u) {
 
 /** @param {ServerPage | undefined} page */
 function upstreamPanel(page) {
-  const { trafficOf } = loadTraffic({ kind: 'upstream' });
+  const { recent, trafficOf } = loadTraffic({ kind: 'upstream' });
   /** @type {Column<Upstream & Traffic>[]} */
   const columns = [
     { header: 'Upstream', kind: 'name', cell: (u) => [link(href('upstreams', { protocol: u.protocol, name: u.name }), u.name), protocolTag(u)] },
@@ -52,7 +52,8 @@ function upstreamPanel(page) {
   const rows = (page?.upstreams ?? []).filter((u) => matchesSearch(u.name) || withMatch.has(u.name)).map((u) => ({ ...u, ...trafficOf(u) }));
   return panel('upstreams', 'Upstreams', searchBox('Search servers'),
     rows.length > 0 ? table(columns, rows.sort(busiestFirst), routeKey, { size: pageSize }) : page ? empty(page.upstreams.length > 0 ? 'No matching upstreams.' : 'The configuration has no upstreams.') : loading(),
-    rows.length > pageSize && h('footer', null, `Showing ${pageSize} of ${count(rows.length)}. Use the search to find the others.`));
+    rows.length > pageSize && h('footer', null, `Showing ${pageSize} of ${count(rows.length)}. Use the search to find the others.`),
+    incompleteNote(recent));
 }
 
 /** serverPanel lists servers, those that are not up first. @param {Resource<ServerPage>} resource @param {Upstream} [within] */
@@ -89,7 +90,7 @@ function upstreamDetails(protocol, name) {
   const upstream = page.data?.upstreams[0];
   return {
     title: [name, protocolTag({ protocol })], parent: link(href('upstreams'), 'Upstreams'), ranged: true, content: upstream ? [
-      tiles([['Servers', serversUp(upstream)], ...trafficTiles(recent?.series[0]?.total)]),
+      tiles([['Servers', serversUp(upstream)], ...trafficTiles(recent, protocol)]),
       trafficDetails(recent, protocol),
       serverPanel(page, upstream),
     ] : [page.data ? empty('The configuration has no such upstream.') : loading()],

@@ -69,7 +69,7 @@ func apiRoutes() []apiRoute {
 			doc("Get what this API location allows"),
 		passThrough("/health", monitor.HealthEndpoint.Spec()).
 			doc("Get the health summary of the cluster"),
-		passThrough("/history", monitor.SeriesEndpoint.Spec()).
+		adapted[timeSeriesObject]("GET", "/history", (*apiCall).timeSeries).
 			doc("Get time series of the last 24 hours", "range", "kind", "protocol", "name", "location", "by", "columns", "step"),
 		passThrough("/history/events", monitor.EventsEndpoint.Spec()).
 			doc("List the events of the last 24 hours, newest first", "range", "kind", "object", "limit"),
