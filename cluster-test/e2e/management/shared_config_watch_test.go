@@ -35,12 +35,7 @@ func TestWatchTellsOutagesFromGarbage(t *testing.T) {
 
 	r := c.startRollout(busy, c.site("good", ""), 4*time.Second)
 	c.awaitPhase(busy, r, rollout.WatchingCanary)
-	c.Await("the good version on the canary", func() error {
-		if got := c.get(busy, "/version"); got != "200 good" {
-			return errors.New(got)
-		}
-		return nil
-	})
+	c.awaitVersionOn(busy, "good")
 	for range 50 {
 		sendRaw(t, busy, "GET / HTTP/9.9\r\n\r\n")
 	}
@@ -62,4 +57,32 @@ func sendRaw(t *testing.T, n *harness.Node, text string) {
 	if response, _ := io.ReadAll(conn); !strings.Contains(string(response), " 505 ") {
 		t.Fatalf("response to %q: %q", text, response)
 	}
+}
+
+func TestWatchMovesOnFromDrainedCanary(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := newSharedCluster(t, 2, "")
+	c.start()
+	r := c.startRollout(c.Nodes[0], c.site("second", ""), time.Hour)
+	c.awaitPhase(c.Nodes[0], r, rollout.WatchingCanary)
+	canary := c.Nodes[0]
+	other := c.Nodes[1]
+	if r.Canary != canary.Name {
+		canary, other = other, canary
+	}
+	c.awaitVersionOn(canary, "second")
+	canary.CLI("node", "drain", "--timeout", "0")
+	c.awaitVersionOn(other, "second")
+	c.awaitVersionOn(canary, "first")
+}
+
+func (c *sharedCluster) awaitVersionOn(n *harness.Node, name string) {
+	c.T.Helper()
+	c.Await("version "+name+" on "+n.Name, func() error {
+		if got := c.get(n, "/version"); got != "200 "+name {
+			return errors.New(got)
+		}
+		return nil
+	})
 }

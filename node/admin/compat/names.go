@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
@@ -34,6 +35,7 @@ var oldNames = map[reflect.Type]map[string]string{
 		"problem":       "trouble",
 		"capabilities":  jsonrename.Omit,
 	},
+	reflect.TypeFor[canary.Sample]():                   {"rejected": jsonrename.Omit},
 	reflect.TypeFor[certs.Info]():                      {"node": jsonrename.Omit, "not_before": "from", "not_after": "until"},
 	reflect.TypeFor[certs.List]():                      {"warning": jsonrename.Omit},
 	reflect.TypeFor[certs.State]():                     {"previous_not_after": jsonrename.Omit},
