@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/weir-lb/weir/config"
@@ -73,10 +74,12 @@ func (s *Service) LoadRestoredVersion(ctx context.Context, plan *store.Import, l
 	}
 	b, err := readBundle(plan, v)
 	if err == nil {
-		_, err = s.Host.Validate(ctx, b, ValidateOptions{Force: true}) // a restore is meant to remove what was added later
+		_, err = s.Host.Validate(ctx, b, ValidateOptions{})
 	}
+	// The outage checks know neither the backup's certificates and releases, nor that a restore is meant to remove later servers.
+	_, loads := errors.AsType[OutageError](err)
 	var cfg *config.Config
-	if err == nil {
+	if err == nil || loads {
 		cfg, err = config.LoadSharedConfig(local, b)
 	}
 	if err != nil {
