@@ -93,7 +93,7 @@ func (n *Node) findOutages(current, candidate *config.Config) []string {
 	return slices.Concat(
 		tlsCheck.Problems(candidate),
 		n.trafficMeter.DroppedTraffic(current, candidate),
-		preflight.DroppedUpstreams(n.admin.Releases.Releases(), current, candidate),
+		preflight.DroppedUpstreams(n.admin.Releases.Releases(), plane.UpstreamServers, candidate),
 	)
 }
 

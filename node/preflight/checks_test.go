@@ -19,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/tlsconfig"
+	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/feature/release"
 )
 
@@ -175,11 +176,23 @@ func TestDroppedUpstreamsOfReleases(t *testing.T) {
 		{release.Promoted, "", `drops upstream "app_v2"`},
 		{release.Promoted, copied, ""},
 		{release.Promoted, canary, ""},
+		{release.Promoted, "upstream app { server 127.0.0.1:2 down; server 127.0.0.1:1; }", `drops upstream "app_v2"`},
+		{release.Promoted, "upstream renamed { server 127.0.0.1:2; }", ""},
+		{release.Promoted, stable + "upstream renamed { server 127.0.0.1:2; }", `drops upstream "app_v2"`},
 		{release.Aborted, stable, ""},
+	}
+	current := load(t, stable+"upstream app_v2 { zone v2 64k; }")
+	upstreams := map[config.UpstreamKey]lb.UpstreamStatus{
+		"app":    {Config: current.Upstreams()[0], Servers: []upstream.Server{{Name: "127.0.0.1:1"}}},
+		"app_v2": {Config: current.Upstreams()[1], Servers: []upstream.Server{{Name: "127.0.0.1:2"}}}, // added at run time
+	}
+	active := func(key config.UpstreamKey) (lb.UpstreamStatus, bool) {
+		u, ok := upstreams[key]
+		return u, ok
 	}
 	for _, tt := range tests {
 		r := &release.Release{Spec: release.Spec{Upstream: "app", To: "app_v2"}, State: tt.state}
-		problems := DroppedUpstreams([]*release.Release{r}, load(t, stable+canary), load(t, tt.candidate))
+		problems := DroppedUpstreams([]*release.Release{r}, active, load(t, tt.candidate))
 		checkProblems(t, fmt.Sprint(tt.state, " ", tt.candidate), problems, tt.want)
 	}
 }

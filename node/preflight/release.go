@@ -5,26 +5,38 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/feature/release"
 )
 
-// DroppedUpstreams describes each upstream of current that a canary release uses and that candidate lacks. It allows the two
-// changes that make a promoted release permanent.
-func DroppedUpstreams(releases []*release.Release, current, candidate *config.Config) (problems []string) {
+// ActiveUpstreamFunc returns an upstream of the active configuration, as lb.Balancer.UpstreamServers does.
+type ActiveUpstreamFunc func(config.UpstreamKey) (lb.UpstreamStatus, bool)
+
+// DroppedUpstreams describes each active upstream that a canary release uses and that candidate lacks. It allows the changes
+// that make a promoted release permanent.
+func DroppedUpstreams(releases []*release.Release, active ActiveUpstreamFunc, candidate *config.Config) (problems []string) {
+	kept := map[config.UpstreamKey]*config.Upstream{}
+	for _, u := range candidate.Upstreams() {
+		kept[u.Key()] = u
+	}
 	for _, r := range releases {
-		if !r.ControlsRouting() {
-			continue
-		}
 		for _, name := range []string{r.Upstream, r.To} {
-			dropped := findUpstream(current, name)
-			if dropped == nil || findUpstream(candidate, name) != nil {
+			dropped, isActive := active(config.UpstreamKey(name))
+			if !r.ControlsRouting() || !isActive || kept[config.UpstreamKey(name)] != nil {
 				continue
 			}
 			problem := fmt.Sprintf("the version drops upstream %q, which the %s %s uses", name, r.State, r.Name())
-			switch {
-			case r.State != release.Promoted:
+			if r.State != release.Promoted {
 				problems = append(problems, problem+"; promote or abort the release first")
-			case name == r.To && !hasServersOf(findUpstream(candidate, r.Upstream), dropped):
+				continue
+			}
+			successors := candidate.Upstreams() // if both upstreams are gone, the canary may have a new name
+			if stable := kept[config.UpstreamKey(r.Upstream)]; stable != nil {
+				successors = []*config.Upstream{stable}
+			}
+			replacesCanary := func(u *config.Upstream) bool { return !u.Stream && containsAll(futureServers(u, active), dropped.Servers) }
+			if name == r.To && !slices.ContainsFunc(successors, replacesCanary) {
 				problems = append(problems, fmt.Sprintf("%s; copy its servers into upstream %q, or abort the release first", problem, r.Upstream))
 			}
 		}
@@ -32,28 +44,34 @@ func DroppedUpstreams(releases []*release.Release, current, candidate *config.Co
 	return problems
 }
 
-func findUpstream(cfg *config.Config, name string) *config.Upstream {
-	for _, u := range cfg.Upstreams() {
-		if u.Key() == config.UpstreamKey(name) {
-			return u
-		}
-	}
-	return nil
+// serverIdentity identifies a server across upstreams.
+type serverIdentity struct {
+	name  string
+	query config.Question
 }
 
-// hasServersOf reports whether stable, which may be nil, lists the servers of canary. It is false if canary has only servers
-// that were added at run time.
-func hasServersOf(stable, canary *config.Upstream) bool {
-	if stable == nil || len(canary.Servers) == 0 {
-		return false
-	}
-	for _, want := range canary.Servers {
-		isSame := func(s config.UpstreamServer) bool {
-			return s.Host == want.Host && s.Port == want.Port && s.Unix == want.Unix && s.Question() == want.Question()
+func identityOf(s upstream.Server) serverIdentity { return serverIdentity{name: s.Name, query: s.DNSQuery} }
+
+// futureServers returns the enabled servers that an upstream block will have, including those that were added at run time.
+func futureServers(u *config.Upstream, active ActiveUpstreamFunc) map[serverIdentity]bool {
+	servers := map[serverIdentity]bool{}
+	if now, ok := active(u.Key()); ok {
+		for _, s := range now.Servers {
+			servers[identityOf(s)] = !s.Down
 		}
-		if !want.Down && !slices.ContainsFunc(stable.Servers, isSame) {
-			return false
+		for i := range now.Config.Servers {
+			s, _ := upstream.NewServer(&now.Config.Servers[i])
+			delete(servers, identityOf(s))
 		}
 	}
-	return true
+	for i := range u.Servers {
+		s, _ := upstream.NewServer(&u.Servers[i])
+		servers[identityOf(s)] = !s.Down
+	}
+	return servers
+}
+
+// containsAll reports whether a set has all enabled servers of a list.
+func containsAll(set map[serverIdentity]bool, list []upstream.Server) bool {
+	return !slices.ContainsFunc(list, func(s upstream.Server) bool { return !s.Down && !set[identityOf(s)] })
 }

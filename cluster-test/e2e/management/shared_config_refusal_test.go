@@ -97,7 +97,7 @@ func TestSharedConfigAPI(t *testing.T) {
 
 	t.Run("packaged includes", func(t *testing.T) {
 		files := []bundle.File{{Name: "site.conf", Data: []byte("http { include mime.types; }")}}
-		body, err := json.Marshal(rollout.ApplyRequest{Bundle: bundle.Bundle{Dir: "/site", Main: "site.conf", Files: files}, DryRun: true})
+		body, err := json.Marshal(rollout.ApplyRequest{Bundle: bundle.Bundle{Dir: "/site", Main: "site.conf", Files: files}, DryRun: true, Force: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestUDPHealthCheckObeysSocketsList(t *testing.T) {
 		upstream dns { zone dns 64k; }
 		match ping { send ping; }
 		server { listen %s udp; proxy_pass dns; health_check udp match=ping interval=100ms; } }`, loopback.FreeAddr(t))})
-	c.mustApply(n, filepath.Join(c.Dir, "udp.conf"), "--now")
+	c.mustApply(n, filepath.Join(c.Dir, "udp.conf"), "--now", "--force")
 	n.CLI("upstream", "add", "stream/dns", "unix:"+path)
 	c.Await("the failed check", func() error {
 		select {
