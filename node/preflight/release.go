@@ -35,7 +35,9 @@ func DroppedUpstreams(releases []*release.Release, active ActiveUpstreamFunc, ca
 			if stable := kept[config.UpstreamKey(r.Upstream)]; stable != nil {
 				successors = []*config.Upstream{stable}
 			}
-			replacesCanary := func(u *config.Upstream) bool { return !u.Stream && containsAll(futureServers(u, active), dropped.Servers) }
+			replacesCanary := func(u *config.Upstream) bool {
+				return !u.Stream && containsAll(futureServers(u, active), dropped.Servers)
+			}
 			if name == r.To && !slices.ContainsFunc(successors, replacesCanary) {
 				problems = append(problems, fmt.Sprintf("%s; copy its servers into upstream %q, or abort the release first", problem, r.Upstream))
 			}
@@ -50,7 +52,9 @@ type serverIdentity struct {
 	query config.Question
 }
 
-func identityOf(s upstream.Server) serverIdentity { return serverIdentity{name: s.Name, query: s.DNSQuery} }
+func identityOf(s upstream.Server) serverIdentity {
+	return serverIdentity{name: s.Name, query: s.DNSQuery}
+}
 
 // futureServers returns the enabled servers that an upstream block will have, including those that were added at run time.
 func futureServers(u *config.Upstream, active ActiveUpstreamFunc) map[serverIdentity]bool {
