@@ -22,30 +22,31 @@ import (
 
 // Node is one weir instance. Run must be called only once.
 type Node struct {
-	opts                   Options
-	logSet                 *errorlog.OutputSet
-	logger                 *nodeLogger
-	tasks                  *task.Supervisor
-	balancer               Balancer
-	clusterResources       *cluster.StartupResources
-	controlSocket          *control.Socket  // nil without a control socket
-	cluster                *cluster.Cluster // this field, syncer and admin are nil if Options.NewBalancer supplied a custom balancer
-	syncer                 *statesync.Syncer
-	admin                  *api.Admin
-	rollouts               *rollout.Service // nil on a standalone node
-	sourceVersion          any              // the loadedConfig.version of cfg
-	crashGuard             *preflight.CrashGuard
-	trialResults           preflight.TrialResults
-	trafficMeter           *preflight.TrafficMeter // nil on a standalone node
-	privsep                *privsep.Client         // nil if the process keeps its initial privileges
-	oldProc                *upgrade.OldProcess     // nil unless started by an upgrade
-	cfg                    *config.Config
-	unapplied              unappliedChanges
-	pidFile                string
-	pprofServer            io.Closer           // nil unless pprof is served
-	oldProcessRaftState    *state.State        // the old process's replicated state, received in a binary upgrade if there is no data directory; otherwise nil
-	oldProcessStatsHistory []byte              // statistics and events from the old process; nil once loaded
-	controlSocketFile      privsep.CreatedFile // the control socket, if it is next to the pid file
+	opts                    Options
+	logSet                  *errorlog.OutputSet
+	logger                  *nodeLogger
+	tasks                   *task.Supervisor
+	balancer                Balancer
+	clusterResources        *cluster.StartupResources
+	controlSocket           *control.Socket  // nil without a control socket
+	cluster                 *cluster.Cluster // this field, syncer and admin are nil if Options.NewBalancer supplied a custom balancer
+	syncer                  *statesync.Syncer
+	admin                   *api.Admin
+	rollouts                *rollout.Service // nil on a standalone node
+	sourceVersion           any              // the loadedConfig.version of cfg
+	crashGuard              *preflight.CrashGuard
+	trialResults            preflight.TrialResults
+	trafficMeter            *preflight.TrafficMeter // nil on a standalone node
+	privsep                 *privsep.Client         // nil if the process keeps its initial privileges
+	oldProc                 *upgrade.OldProcess     // nil unless started by an upgrade
+	cfg                     *config.Config
+	unapplied               unappliedChanges
+	pidFile                 string
+	pprofServer             io.Closer           // nil unless pprof is served
+	oldProcessRaftState     *state.State        // the old process's replicated state, received in a binary upgrade if there is no data directory; otherwise nil
+	oldProcessStatsHistory  []byte              // statistics and events from the old process; nil once loaded
+	oldProcessLookupResults []byte              // discovered servers from the old process of an upgrade, until they are loaded
+	controlSocketFile       privsep.CreatedFile // the control socket, if it is next to the pid file
 
 	controlCommands  chan Command      // commands received on the control socket
 	sourceReloads    chan sourceReload // requests of the configuration source

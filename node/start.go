@@ -189,6 +189,7 @@ func (n *Node) startCluster() error {
 	n.syncer.Attach(n.cluster)
 	n.setUpFeatures(plane)
 	n.loadOldProcessStatsHistory()
+	n.loadOldProcessLookupResults()
 	if err := n.cluster.Open(); err != nil {
 		return err
 	}

@@ -160,6 +160,9 @@ func (l *mainLoop) WriteRuntimeChanges(w io.Writer) error {
 // upgrade.Node.
 func (l *mainLoop) WriteHistory(w io.Writer) error { return l.admin.Monitor.SaveHistory(w) }
 
+// WriteLookupResults implements upgrade.Node.
+func (l *mainLoop) WriteLookupResults(w io.Writer) error { return l.syncer.SaveLookupResults(w) }
+
 // ReclaimFiles implements upgrade.Node. It takes back the pid file and the files that the privileged process created.
 func (l *mainLoop) ReclaimFiles() {
 	err := l.privsep.SetFilesHandedOver(false)
@@ -262,6 +265,7 @@ func (n *Node) awaitOldProcessResources() error {
 	n.opts.InheritedSockets.Own = append(n.opts.InheritedSockets.Own, in.Sockets...)
 	n.opts.InheritedSockets.Activated = append(n.opts.InheritedSockets.Activated, in.ActivatedSockets...)
 	n.oldProcessStatsHistory = in.StatsAndEventHistory
+	n.oldProcessLookupResults = in.LookupResults
 	if len(in.RuntimeChanges) > 0 && n.cfg.Data == "" { // with a data directory, runtime changes are read from the Raft log instead
 		n.oldProcessRaftState, err = state.ReadSnapshot(bytes.NewReader(in.RuntimeChanges))
 		if err != nil {
@@ -280,6 +284,14 @@ func (n *Node) loadOldProcessStatsHistory() {
 		n.logger.logf(errorlog.Warn, "upgrade: failed to read the old process's history of statistics and events, which is lost: %s", err)
 	}
 	n.oldProcessStatsHistory = nil
+}
+
+// loadOldProcessLookupResults loads the discovered servers that the old process of an upgrade has sent, if any.
+func (n *Node) loadOldProcessLookupResults() {
+	if err := n.syncer.LoadLookupResults(n.oldProcessLookupResults); err != nil {
+		n.logger.logf(errorlog.Warn, "upgrade: failed to read the old process's discovered servers, using the committed ones: %s", err)
+	}
+	n.oldProcessLookupResults = nil
 }
 
 // inheritSockets passes the inherited listening sockets to the balancer.

@@ -165,6 +165,9 @@ func (f *Syncer) clearLookupResult(watch *discoveryWatch) {
 // node's own lookup result if it has roleUseLocalResult. ok reports whether any are known.
 func (f *Syncer) activeRecords(watch *discoveryWatch) (records []config.Record, ok bool) {
 	result, usable, isNewest := f.checkLocalResult(watch)
+	if inherited, ok := f.inheritedRecordsOf(watch); ok {
+		return inherited, true
+	}
 	if !isNewest {
 		records, ok = f.committedRecords(dnsQueryOf(watch.query))
 		if ok || !usable {

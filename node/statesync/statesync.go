@@ -69,7 +69,8 @@ type Syncer struct {
 
 	mu               sync.Mutex
 	discoveryWatches map[state.DNSQuery]*discoveryWatch
-	lookupErrors     map[state.DNSQuery]string // last lookup error logged for each DNS name
+	lookupErrors     map[state.DNSQuery]string          // last lookup error logged for each DNS name
+	inheritedRecords map[state.DNSQuery][]config.Record // see discoveryhandover.go
 }
 
 // New returns a Syncer. Until Attach connects it to a cluster, it only resolves DNS names.

@@ -32,6 +32,8 @@ type Node interface {
 	WriteRuntimeChanges(io.Writer) error
 	// WriteHistory writes the history of statistics and events.
 	WriteHistory(io.Writer) error
+	// WriteLookupResults writes the discovered servers that are newer than the committed ones.
+	WriteLookupResults(io.Writer) error
 
 	// ReclaimFiles, Rejoin and Promote undo ReleaseResources when an upgrade is rolled back, and are called in this
 	// order. Rejoin fails while the new process still holds the data directory, and is retried. Promote receives
@@ -243,7 +245,8 @@ func (p *NewProcess) handOverResources() error {
 	p.opts.Node.ReleaseResources(p.remoteHello.supportsReplication())
 	changesErr := p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges)
 	historyErr := p.sendStream(msgStatsAndEventHistory, p.opts.Node.WriteHistory)
-	if err := errors.Join(changesErr, historyErr); err != nil {
+	lookupsErr := p.sendStream(msgLookupResults, p.opts.Node.WriteLookupResults)
+	if err := errors.Join(changesErr, historyErr, lookupsErr); err != nil {
 		return err
 	}
 	return errors.Join(p.conn.sendFiles(msgSockets, own), p.conn.sendFiles(msgActivatedSockets, activated), p.conn.send(msgHandoverDone, nil))

@@ -70,6 +70,7 @@ type InheritedResources struct {
 	Sockets, ActivatedSockets []int  // descriptors of listening sockets; ActivatedSockets came from socket activation
 	RuntimeChanges            []byte // the output of Node.WriteRuntimeChanges
 	StatsAndEventHistory      []byte // the output of Node.WriteHistory
+	LookupResults             []byte // the output of Node.WriteLookupResults
 }
 
 // AcquireResources asks the old process to release the data directory and the other exclusive resources, and receives
@@ -87,6 +88,8 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 			in.RuntimeChanges = append(in.RuntimeChanges, m.body...)
 		case msgStatsAndEventHistory:
 			in.StatsAndEventHistory = append(in.StatsAndEventHistory, m.body...)
+		case msgLookupResults:
+			in.LookupResults = append(in.LookupResults, m.body...)
 		case msgReplicaConnQueue:
 			p.replicaConnQueue, err = replica.OpenQueue(m.fds)
 			m.fds = nil

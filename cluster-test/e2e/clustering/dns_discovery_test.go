@@ -275,3 +275,34 @@ func TestNodeServersFollowDNS(t *testing.T) {
 		first.Stop(syscall.SIGTERM, harness.Timeout)
 	})
 }
+
+// The new process must not return to the committed servers, even if its own lookups fail.
+func TestUpgradeWithoutLeaderKeepsDiscoveredServers(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	port, _ := harness.StartBackendsOnOnePort(t, "127.0.0.1", "127.0.0.2")
+	ns := dnstest.Start(t)
+	ns.On("app.example", "A", harness.ARecords("app.example", "127.0.0.1"))
+	c := harness.NewCluster(t, 3)
+	c.Configure(harness.DiscoveryConf(ns, "server app.example:"+port+" resolve;"))
+	c.Start()
+	last := c.Nodes[0]
+	serves := func(want string) error {
+		if got, err := last.Fetch("app", "/"); got != want {
+			return fmt.Errorf("served by %q, want %s: %v", got, want, err)
+		}
+		return nil
+	}
+	c.Await("the first server", func() error { return serves("127.0.0.1") })
+	c.Nodes[1].Kill()
+	c.Nodes[2].Kill()
+	ns.On("app.example", "A", harness.ARecords("app.example", "127.0.0.2"))
+	c.Await("the second server", func() error { return serves("127.0.0.2") })
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
+	for range 2 {
+		last.Upgrade()
+		if err := serves("127.0.0.2"); err != nil {
+			t.Error(err)
+		}
+	}
+}
