@@ -120,7 +120,7 @@ func (c *Consensus) nextMaintenanceProposal(ctx context.Context, i *raftInstance
 			continue
 		}
 		ring := s.KeyRing(kind)
-		if change := ring.NextRotationStep(kind, c.opts.now(), c.minAppliedIndex(), NewKey(ring)); change != nil && i.allNodesSupport(change) {
+		if change := ring.NextRotationStep(kind, c.opts.now(), c.keyDistributionIndex(kind), NewKey(ring)); change != nil && i.allNodesSupport(change) {
 			return change
 		}
 	}
@@ -136,17 +136,6 @@ func randomBytes(n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // rand.Read never returns an error
 	return b
-}
-
-// minAppliedIndex returns the lowest applied index among the live nodes.
-func (c *Consensus) minAppliedIndex() uint64 {
-	index := c.appliedState.lastPublishedIndex()
-	for id, at := range c.opts.AliveNodeAppliedIndexes() {
-		if id != c.opts.ID {
-			index = min(index, at)
-		}
-	}
-	return index
 }
 
 // nodeLiveness records whether a node is alive, and since when.

@@ -36,6 +36,14 @@ type Result struct {
 	Note string `json:"note,omitempty"`
 }
 
+// AddNote appends a caveat, which may be empty, to r.Note.
+func (r *Result) AddNote(note string) {
+	if r.Note != "" && note != "" {
+		r.Note += "; "
+	}
+	r.Note += note
+}
+
 // result lets the table complete the Result in a response that is or embeds one.
 func (r *Result) result() *Result { return r }
 
@@ -181,14 +189,21 @@ func (env *Env) Propose(ctx context.Context, w WriteOptions, command state.Comma
 	if err != nil {
 		return Result{}, env.WriteError(ctx, err)
 	}
-	return Result{Index: r.Index, Note: env.whyChangesNotAppliedYet()}, resultError(r)
+	result := Result{Index: r.Index, Note: env.whyNotAppliedHere(r.Index)}
+	if others := env.OutOfSyncNodes(); len(others) > 0 {
+		result.AddNote("the change is not yet in effect on all nodes: " + DescribeNodes(others))
+	}
+	return result, resultError(r)
 }
 
-// whyChangesNotAppliedYet returns a caveat for Result.Note if Raft is not running on this node, so that a committed change is
-// not applied here yet. Otherwise it returns "".
-func (env *Env) whyChangesNotAppliedYet() string {
-	if reason := env.Raft().Status().StopReason; reason != "" {
-		return "the change was committed, but this node has not applied it because Raft is not running on it: " + reason
+// whyNotAppliedHere returns a caveat for Result.Note if this node has not applied the committed change at a Raft log index.
+// Otherwise it returns "".
+func (env *Env) whyNotAppliedHere(index uint64) string {
+	switch status := env.Raft().Status(); {
+	case status.StopReason != "":
+		return "the change was committed, but this node has not applied it because Raft is not running on it: " + status.StopReason
+	case status.Applied < index:
+		return "the change was committed, but this node has not applied it yet"
 	}
 	return ""
 }

@@ -63,14 +63,10 @@ func TestClusterReportsOutOfSyncNodes(t *testing.T) {
 
 	n.Quit()
 	one.CLI("cluster", "keys", "rotate", "secret")
-	c.Await("another secret", func() error { return harness.CheckLogged("the cluster secret was rotated", one) })
-	n.Launch() // with the old secret, which the others still accept from it
-	n.AwaitRejected("remote node has a different cluster secret")
-	c.Await("another node names the secret", func() error {
-		members, err := one.Client().Members(t.Context())
-		if err != nil || len(members) != 3 || !strings.Contains(members[2].Problem, "cluster secret") {
-			return fmt.Errorf("%+v, %w", members, err)
-		}
-		return nil
-	})
+	one.AwaitOutput(`secret keys: +1 next\n`, "cluster", "status")
+	n.Start() // the rotation has waited, so the old secret still admits it
+	for _, n := range c.Nodes {
+		c.Await("another secret", func() error { return harness.CheckLogged("the cluster secret was rotated", n) })
+	}
+	c.AwaitFormed()
 }

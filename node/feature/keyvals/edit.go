@@ -178,7 +178,7 @@ func (svc *Service) replaceKeyval(ctx context.Context, w admin.WriteOptions, c C
 	}
 	result.RequestID = requestID
 	if err == nil && c.Local && c.Node != "" {
-		result.Note = cmp.Or(result.Note, `only this node was changed; add "sync" to the keyval_zone directive to change all nodes`)
+		result.AddNote(`only this node was changed; add "sync" to the keyval_zone directive to change all nodes`)
 	}
 	return EditResult{result, c.After}, err
 }
@@ -232,6 +232,7 @@ func (svc *Service) commitKeyvalChange(
 			return admin.Result{}, admin.Errorf(admin.CommandFailed, "%v", err)
 		}
 		result, err := svc.env.Propose(ctx, w, state.Command{Change: &history})
+		result.Note = "" // it is about the history entry, not the change
 		if err != nil {
 			result.Note = notRecorded + "recording keyval history requires a quorum and a current version of weir on all nodes"
 		}
@@ -247,7 +248,7 @@ func (svc *Service) commitKeyvalChange(
 	if admin.CodeOf(err) == admin.NodeVersionsTooOld {
 		command.Change = change
 		result, err = svc.env.Propose(ctx, w, command)
-		result.Note = notRecorded + "some nodes run an older version of weir"
+		result.AddNote(notRecorded + "some nodes run an older version of weir")
 	}
 	return result, err
 }

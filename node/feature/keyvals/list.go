@@ -53,7 +53,7 @@ func (svc *Service) findKeyvalZone(name string) (*keyval.Zone, error) {
 	}
 	e := admin.Errorf(admin.KeyvalNotFound, `keyval zone %q not found: no "keyval_zone" directive declares it`, name)
 	e.Known = slices.Sorted(maps.Keys(zones))
-	return nil, e
+	return nil, svc.env.NotConfiguredError(e, "keyval zone", name)
 }
 
 // entries returns the entries of the keyval zones, sorted by zone and key. The zone and key arguments filter the result

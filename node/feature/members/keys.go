@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -59,37 +60,61 @@ func (r *RotateKeysRequest) Validate() error {
 	return nil
 }
 
-// rotateKeys generates a new key for each named key ring or, if rings is empty, for those that rotate periodically. The
-// leader activates a new key once all live nodes have it.
+// rotateKeys generates a new key for each named key ring or, if rings is empty, for those that rotate periodically. It skips a ring
+// whose previous rotation is unfinished, unless the ring is named or all are. The leader activates the keys; see consensus/keys.go.
 func (svc *Service) rotateKeys(ctx context.Context, w admin.WriteOptions, rings []string) (admin.Result, error) {
 	standalone := svc.env.Cluster.Config() == nil
-	if len(rings) == 0 {
+	named := len(rings) > 0
+	if !named {
 		rings = []string{"sticky", "ticket", "gossip"}
 		if standalone {
 			rings = rings[:2]
 		}
 	}
-	if standalone && slices.ContainsFunc(rings, func(name string) bool { return name == "gossip" || name == "secret" }) {
+	if standalone && slices.ContainsFunc(rings, connectsNodes) {
 		return admin.Result{}, svc.env.RequireCluster()
 	}
+	rotated := rings
 	result, err := svc.env.PlanAndPropose(ctx, w, &state.Command{}, func() (state.Change, error) {
 		var batch state.Batch
+		var unfinished error
+		rotated = nil
 		for _, name := range rings {
 			kind := keyRingKindsByName()[name]
 			ring := svc.env.Cluster.State().KeyRing(kind)
 			if slices.ContainsFunc(ring, func(k state.Key) bool { return k.State == state.KeyNext }) {
-				return nil, admin.Errorf(admin.Conflict,
-					"cannot rotate the %s key: the previous rotation is still waiting for all live nodes to receive its key", name)
+				unfinished = cmp.Or(unfinished, svc.unfinishedRotationError(name))
+				continue
 			}
 			key := consensus.NewKey(ring)
 			batch = append(batch, &state.CreateKey{Ring: kind, ID: key.ID, Secret: key.Secret})
+			rotated = append(rotated, name)
+		}
+		if unfinished != nil && (named || len(batch) == 0) {
+			rotated = rings // a repeated request finds its own keys, and gets its original result
+			return nil, unfinished
 		}
 		return &batch, nil
 	})
-	if err == nil {
-		result.Rings = rings
+	if err != nil {
+		return result, err
 	}
-	return result, err
+	result.Rings = rotated
+	if slices.ContainsFunc(rings, connectsNodes) && len(svc.env.OutOfSyncNodes()) > 0 {
+		result.AddNote(`a new gossip key or secret would lock such a node out, so it may stay inactive until you repair the node or run "weir cluster remove"`)
+	}
+	return result, nil
+}
+
+// connectsNodes reports whether nodes need the keys of the named ring to reach each other.
+func connectsNodes(ring string) bool { return ring == "gossip" || ring == "secret" }
+
+func (svc *Service) unfinishedRotationError(ring string) error {
+	text := fmt.Sprintf("cannot rotate the %s key: the previous rotation is still waiting for all live nodes to receive its key", ring)
+	if nodes := svc.env.OutOfSyncNodes(); len(nodes) > 0 {
+		text += " (" + admin.DescribeNodes(nodes) + ")"
+	}
+	return &admin.Error{Code: admin.Conflict, Text: text}
 }
 
 func keyRingKindsByName() map[string]state.KeyRingKind {

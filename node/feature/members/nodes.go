@@ -52,9 +52,7 @@ func (svc *Service) LocalInfo() NodeInfo {
 	return info
 }
 
-// rpcNodeInfo returns NodeInfo. Its ConfigHash is in the form that the caller's version can compare.
-const rpcNodeInfo = "facts"
-
+// handleInfoRPC serves admin.RPCNodeInfo. The ConfigHash is in the form that the caller's version can compare.
 func (svc *Service) handleInfoRPC(ctx context.Context, _ string) (any, error) {
 	info := svc.LocalInfo()
 	info.ConfigHash = svc.env.Syncer.ConfigHashFor(cluster.CallerID(ctx))
@@ -66,7 +64,7 @@ func (svc *Service) queryInfo(ctx context.Context, n admin.Node) (NodeInfo, erro
 		return svc.LocalInfo(), nil
 	}
 	var info NodeInfo
-	if err := svc.env.CallNode(ctx, n, rpcNodeInfo, nil, &info); err != nil {
+	if err := svc.env.CallNode(ctx, n, admin.RPCNodeInfo, nil, &info); err != nil {
 		return NodeInfo{}, err
 	}
 	info.ConfigHash = svc.env.Syncer.ComparableConfigHash(n.ID, info.ConfigHash)

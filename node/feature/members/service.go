@@ -17,6 +17,6 @@ type Service struct {
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env) *Service {
 	svc := &Service{env: env}
-	env.Cluster.HandleJSON(rpcNodeInfo, svc.handleInfoRPC)
+	env.Cluster.HandleJSON(admin.RPCNodeInfo, svc.handleInfoRPC)
 	return svc
 }

@@ -128,7 +128,7 @@ func (svc *Service) editUpstream(
 		note = e.resultNote
 		return c, nil
 	})
-	result.Note = cmp.Or(result.Note, note)
+	result.AddNote(note)
 	return result, err
 }
 
@@ -141,7 +141,7 @@ func (svc *Service) findUpstream(name string) (*config.Upstream, error) {
 		}
 		known = append(known, string(u.Key()))
 	}
-	return nil, admin.UnknownUpstreamError(name, known)
+	return nil, svc.env.NotConfiguredError(admin.UnknownUpstreamError(name, known), "upstream", name)
 }
 
 // checkStateFileWritable returns an error if the file of u's "state" directive cannot be rewritten and would be the only

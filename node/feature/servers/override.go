@@ -195,7 +195,7 @@ func (svc *Service) resetOverrides(ctx context.Context, w admin.WriteOptions, na
 		}
 		total.Result = result
 		total.Reset = append(total.Reset, batch...)
-		more = more && result.Note == "" // a Note means that this node has not applied the resets just committed, so stop
+		more = more && svc.env.AppliedIndex() >= result.Index // otherwise the next batch would repeat this one
 	}
 	return total, nil
 }

@@ -131,7 +131,7 @@ func (svc *Service) handleGet(r *admin.Request, _ admin.None) (Upstream, error) 
 	for _, u := range svc.env.Balancer.UpstreamConfigs() {
 		known = append(known, string(u.Key()))
 	}
-	return Upstream{}, admin.UnknownUpstreamError(name, known)
+	return Upstream{}, svc.env.NotConfiguredError(admin.UnknownUpstreamError(name, known), "upstream", name)
 }
 
 // maxChangesLimit is the maximum of the parameter "limit" of ChangesEndpoint. Without it, all changes are listed.
