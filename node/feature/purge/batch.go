@@ -43,13 +43,13 @@ func wholeZonePurges(list []Purge) (zones []Purge) {
 	return zones
 }
 
-// splitIntoBatches divides purges into batches of limited size, each marked as already applied by node self.
-func splitIntoBatches(list []Purge, self string) (batches []batch) {
+// splitIntoBatches divides purges into batches of limited size, each marked as already applied by the given nodes.
+func splitIntoBatches(list []Purge, confirmed []string) (batches []batch) {
 	size := maxBatchBytes
 	for _, p := range list {
 		size += p.size()
 		if size > maxBatchBytes {
-			batches = append(batches, batch{Version: formatVersion, ID: rand.Text(), Confirmed: []string{self}})
+			batches = append(batches, batch{Version: formatVersion, ID: rand.Text(), Confirmed: slices.Clone(confirmed)})
 			size = p.size()
 		}
 		b := &batches[len(batches)-1]

@@ -142,7 +142,7 @@ func (s *Service) applyLog(at logPosition) (logPosition, error) {
 	for zone, number := range head.TrimmedZones {
 		if number > at.Number {
 			s.opts.Log.Logf(errorlog.Notice, 0, "cache purge: purging all of zone %q, because this node has missed more purges than the cluster keeps", zone)
-			_ = s.opts.PurgeLocalCache(wholeZonePurge(zone)) // the cache logs its errors
+			_ = s.applyPurges([]Purge{wholeZonePurge(zone)}) // deferred if it fails
 		}
 	}
 	if at.Number < head.Trimmed {
@@ -157,7 +157,7 @@ func (s *Service) applyLog(at logPosition) (logPosition, error) {
 			return at, errLogTrimmedDuringRead
 		}
 		if !slices.Contains(b.Confirmed, s.opts.SelfID) {
-			_ = s.applyPurges(b.Purges) // the cache logs its errors, and a broken disk must not block later purges
+			_ = s.applyPurges(b.Purges) // those that fail are deferred, so that they do not block later ones
 		}
 		at = at.next(b.ID)
 	}

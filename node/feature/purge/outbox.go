@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // stateFile, in the data directory, holds a savedState.
@@ -19,9 +20,10 @@ const stateFile = "purges.json"
 
 // savedState is what a node remembers across restarts.
 type savedState struct {
-	Version int         `json:"version"`
-	Applied logPosition `json:"applied"`          // the last purge log entry that this node has applied
-	Outbox  []batch     `json:"outbox,omitempty"` // batches that another node did not confirm, waiting to be committed to the purge log
+	Version  int         `json:"version"`
+	Applied  logPosition `json:"applied"`            // the last purge log entry that this node has applied
+	Outbox   []batch     `json:"outbox,omitempty"`   // batches that another node did not confirm, waiting to be committed to the purge log
+	Deferred []Purge     `json:"deferred,omitempty"` // purges that this node has yet to apply
 }
 
 // loadStateFile reads purges.json from the data directory. If that file is missing, the node applies the whole purge
@@ -43,22 +45,79 @@ func (s *Service) loadStateFile() {
 	s.stateFileFromNewerVersion = errors.Is(err, durable.ErrNewerFormat)
 }
 
-// updateStateFile changes the saved state with f and writes the state file.
-func (s *Service) updateStateFile(f func(*savedState)) {
+// changeState changes the saved state with f, in memory. runLogSyncLoop or the next updateStateFile writes it.
+func (s *Service) changeState(f func(*savedState)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(&s.persistentState)
-	if s.stateFileFromNewerVersion {
-		return
+	s.unsaved = !s.stateFileFromNewerVersion
+}
+
+// updateStateFile changes the saved state with f and writes the state file.
+func (s *Service) updateStateFile(f func(*savedState)) {
+	s.changeState(f)
+	_ = s.saveState() // the error is logged, and runLogSyncLoop retries
+}
+
+// diskTimeout is how long a purge waits for a disk that may hang.
+const diskTimeout = 3 * time.Second
+
+var errDiskTimeout = errors.New("the disk does not respond")
+
+// awaitDisk returns the result of f, or errDiskTimeout if f takes too long. f then continues in the background.
+func awaitDisk(tasks *task.Supervisor, f func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- tasks.Run("cache purge", f) }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(diskTimeout):
+		return errDiskTimeout
 	}
-	s.persistentState.Version = formatVersion
-	text, err := json.Marshal(&s.persistentState)
-	if err == nil {
-		err = durable.WriteFile(filepath.Join(s.opts.DataDir, stateFile), text, 0o600)
+}
+
+// saveState writes the state file if it is outdated, and logs a failure.
+func (s *Service) saveState() error {
+	err := errDiskTimeout
+	select {
+	case s.writeSlot <- struct{}{}:
+		err = awaitDisk(s.opts.Tasks, s.writeStateFile)
+	case <-time.After(diskTimeout):
 	}
+	s.warnOnce(warnSaveFailed, "cannot save pending purges, retrying", err)
+	return err
+}
+
+// saveStateBeforeExit is saveState without a timeout: no write may be under way once the data directory is unlocked.
+func (s *Service) saveStateBeforeExit() {
+	s.writeSlot <- struct{}{}
+	s.warnOnce(warnSaveFailed, "cannot save pending purges", s.writeStateFile())
+}
+
+// writeStateFile writes the state file if it is outdated, and releases s.writeSlot, which the caller has acquired.
+func (s *Service) writeStateFile() error {
+	defer func() { <-s.writeSlot }()
+	text, err := s.takeUnsavedState()
+	if text == nil {
+		return err
+	}
+	err = durable.WriteFile(filepath.Join(s.opts.DataDir, stateFile), text, 0o600)
 	if err != nil {
-		s.opts.Log.Logf(errorlog.Error, 0, "cache purge: cannot save pending purges: %v", err)
+		s.changeState(func(*savedState) {})
 	}
+	return err
+}
+
+// takeUnsavedState marks the state as saved and returns its JSON, or nil if it has not changed.
+func (s *Service) takeUnsavedState() ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.unsaved {
+		return nil, nil
+	}
+	s.unsaved = false
+	s.persistentState.Version = formatVersion
+	return json.Marshal(&s.persistentState)
 }
 
 // addToOutbox saves purge batches that some node has missed to disk, and schedules their commit to the replicated purge
@@ -97,9 +156,10 @@ func (s *Service) flushOutbox(ctx context.Context) (err error) {
 		cancel()
 	}
 	if len(committed) > 0 {
-		s.updateStateFile(func(saved *savedState) {
+		s.changeState(func(saved *savedState) {
 			saved.Outbox = slices.DeleteFunc(saved.Outbox, func(b batch) bool { return committed[b.ID] })
 		})
+		notify(s.wakeCommitter)
 	}
 	if ctx.Err() == nil {
 		s.warnOnce(warnCommitFailed, "some nodes have missed purges, and will apply them once the cluster can commit them", err)

@@ -26,6 +26,7 @@ type testNode struct {
 	mu      sync.Mutex
 	running bool
 	purged  []string
+	fault   error // makes its purges fail
 }
 
 // testCluster has the nodes "a", "b" and "c".
@@ -73,6 +74,9 @@ func (c *testCluster) start(id, dir string) {
 		PurgeLocalCache: func(p Purge) error {
 			n.mu.Lock()
 			defer n.mu.Unlock()
+			if n.fault != nil {
+				return n.fault
+			}
 			n.purged = append(n.purged, p.Zone+" "+string(p.Key))
 			return nil
 		},
@@ -132,7 +136,7 @@ func TestStoppedNodeCatchesUpOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		c.nodes["c"].stop()
-		if failed, err := c.nodes["a"].Broadcast(t.Context(), Purge{"z", []byte("/1")}); len(failed) != 1 || failed["c"] == nil || err != nil {
+		if failed, err := c.nodes["a"].Broadcast(t.Context(), nil, Purge{"z", []byte("/1")}); len(failed) != 1 || failed["c"] == nil || err != nil {
 			t.Errorf("failed: %v, commit error: %v", failed, err)
 		}
 		c.nodes["b"].Enqueue(Purge{"z", []byte("/2*")})
@@ -151,7 +155,7 @@ func TestOutboxSurvivesRestartWithoutQuorum(t *testing.T) {
 		c := newTestCluster(t)
 		c.log.NoQuorum.Store(true)
 		c.nodes["c"].stop()
-		if _, err := c.nodes["a"].Broadcast(t.Context(), Purge{"z", []byte("/1")}); err == nil {
+		if _, err := c.nodes["a"].Broadcast(t.Context(), nil, Purge{"z", []byte("/1")}); err == nil {
 			t.Error("committed without a quorum")
 		}
 		c.expect("b", "z /1")
@@ -172,7 +176,7 @@ func TestOutboxSurvivesRestartWithoutQuorum(t *testing.T) {
 // flood makes node "a" purge more long keys in zone "big" than the log or the outbox holds.
 func (c *testCluster) flood() {
 	for i := range 60 {
-		c.nodes["a"].Broadcast(c.t.Context(), Purge{"big", fmt.Appendf(nil, "/%030000d", i)}) //nolint:errcheck // the callers check the effects
+		c.nodes["a"].Broadcast(c.t.Context(), nil, Purge{"big", fmt.Appendf(nil, "/%030000d", i)}) //nolint:errcheck // the callers check the effects
 	}
 }
 
@@ -283,7 +287,7 @@ func TestNewerFormatsAreLeftUntouched(t *testing.T) {
 		}
 		c.restart("a")
 		c.nodes["c"].stop()
-		_, commitErr := a.Broadcast(t.Context(), Purge{"z", []byte("/1")})
+		_, commitErr := a.Broadcast(t.Context(), nil, Purge{"z", []byte("/1")})
 		_, rpcErr := a.HandleRPC(t.Context(), []byte(newer))
 		head, _, _ := a.opts.Store.Get(purgeLogHeaderKey)
 		saved, _ := os.ReadFile(file)

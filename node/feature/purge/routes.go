@@ -1,12 +1,19 @@
 package purge
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -70,15 +77,21 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 		DataDir:      env.Cluster.DataDir(),
 		Store:        env.Cluster.Store(),
 		Log:          env.Log,
+		Tasks:        env.Tasks,
 		OtherNodeIDs: f.otherNodeIDs,
 		CallNode: func(ctx context.Context, node string, body []byte) error {
+			if !env.Cluster.Capabilities(node).Has(capability.Current) { // it may still respond, but must not delay the purges that follow
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, cluster.RPCTimeout)
+				defer cancel()
+			}
 			_, err := env.Cluster.Call(ctx, node, PurgeRPC, body)
 			return err
 		},
 		PurgeLocalCache: func(p Purge) error {
 			_, err := purgeLocal(lb.Purge{Zone: p.Zone, Key: p.Key, Explicit: true})
 			if errors.Is(err, lb.ErrUnknownCacheZone) {
-				return nil
+				return errZoneNotLoaded
 			}
 			return err
 		},
@@ -87,7 +100,20 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 	env.Cluster.HandleMembersOnly(PurgeRPC, f.service.HandleRPC)
 	env.Cluster.AddBeforeServingHook(f.service.CatchUp)
 	env.Balancer.OnPurgeRequest(f.Enqueue)
+	env.Balancer.SetDeferredPurges(func() (list []lb.Purge) {
+		for _, p := range f.service.Deferred() {
+			list = append(list, lb.Purge{Zone: p.Zone, Key: p.Key, Explicit: true})
+		}
+		return list
+	})
 	return f
+}
+
+// ConfigChanged implements admin.ConfigListener. It applies the purges that have waited for a zone.
+func (f *Feature) ConfigChanged(*config.Config) {
+	if f.service != nil {
+		f.service.RetryDeferred()
+	}
 }
 
 // Enqueue sends a purge that this node has applied to the other nodes, if there are any. It does not block.
@@ -124,7 +150,7 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 	if q.URL != "" {
 		targets, err = f.env.Balancer.PurgeTargets(lb.ExplainRequest{URL: q.URL, Header: q.Header})
 		if err != nil {
-			return r, admin.Errorf(admin.BadRequest, "%v", err)
+			return r, f.env.NotConfiguredError(admin.Errorf(admin.BadRequest, "%v", err), "the cache key of", q.URL)
 		}
 	}
 	first := targets.Keys[0]
@@ -133,40 +159,64 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 	}
 	r = Result{Zone: first.Zone, Key: first.Key, Skipped: targets.Skipped, Coverage: admin.Coverage{Nodes: []string{}, Missing: []admin.MissingNode{}}}
 	var purges []Purge
+	var localErr error
 	for _, k := range targets.Keys {
-		found, err := f.purgeLocal(lb.Purge{Zone: k.Zone, Key: []byte(k.Key), Explicit: true})
-		if errors.Is(err, lb.ErrUnknownCacheZone) {
-			return r, &admin.Error{Code: admin.BadRequest, Text: err.Error(), Known: f.env.Balancer.CacheZoneNames()}
-		} else if err != nil {
-			return r, admin.Errorf(admin.CommandFailed, "cannot purge this node's cache: %v", err)
+		if zones := f.env.Balancer.CacheZoneNames(); !slices.Contains(zones, k.Zone) {
+			unknown := &admin.Error{Code: admin.BadRequest, Text: fmt.Sprintf("%v %q", lb.ErrUnknownCacheZone, k.Zone), Known: zones}
+			return r, f.env.NotConfiguredError(unknown, "cache zone", k.Zone)
 		}
-		r.Found = r.Found || found
-		r.Keys = append(r.Keys, PurgedKey{Zone: k.Zone, Key: k.Key, Found: found})
+		purged := PurgedKey{Zone: k.Zone, Key: k.Key}
+		if !errors.Is(localErr, errDiskTimeout) {
+			purged.Found, err = f.purgeKey(k)
+			localErr = cmp.Or(err, localErr)
+		}
+		r.Found = r.Found || purged.Found
+		r.Keys = append(r.Keys, purged)
 		purges = append(purges, Purge{Zone: k.Zone, Key: []byte(k.Key)})
 	}
 	members := f.env.Nodes()
 	var failed map[string]error
 	if f.service != nil {
-		failed, err = f.service.Broadcast(ctx, purges...)
+		failed, err = f.service.Broadcast(ctx, localErr, purges...)
 		if err != nil {
 			r.Uncommitted = f.env.RaftError(ctx, err, "the cache purge was not committed to the Raft log").Error()
 		}
+	} else if localErr != nil {
+		return r, admin.Errorf(admin.CommandFailed, "cannot purge this node's cache: %v", localErr)
 	}
 	for _, m := range members {
-		callErr, _ := errors.AsType[*transport.CallError](failed[m.ID])
-		handlerErr, responded := errors.AsType[*transport.HandlerError](failed[m.ID])
-		switch {
-		case failed[m.ID] == nil:
+		if err := failed[m.ID]; err != nil {
+			r.Missing = append(r.Missing, admin.MissingNode{Node: m.DisplayName(), Reason: pendingReason(&m, err)})
+		} else {
 			r.Nodes = append(r.Nodes, m.DisplayName())
-		case !responded:
-			r.Missing = append(r.Missing, admin.MissingNode{Node: m.DisplayName(), Reason: admin.ReasonUnreachable})
-		case callErr != nil && callErr.HandlerNotRun:
-			r.Missing = append(r.Missing, admin.MissingNode{Node: m.DisplayName(), Reason: admin.ReasonOlderVersion})
-		default:
-			r.Missing = append(r.Missing, admin.MissingNode{Node: m.DisplayName(), Reason: handlerErr.Error()})
 		}
 	}
 	return r, nil
+}
+
+// purgeKey purges this node's cache, without waiting for a disk that hangs.
+func (f *Feature) purgeKey(k lb.CacheKey) (found bool, err error) {
+	var wasCached atomic.Bool
+	err = awaitDisk(f.env.Tasks, func() error {
+		found, err := f.purgeLocal(lb.Purge{Zone: k.Zone, Key: []byte(k.Key), Explicit: true})
+		wasCached.Store(found)
+		return err
+	})
+	return wasCached.Load(), err
+}
+
+// pendingReason returns why a node has not confirmed a purge.
+func pendingReason(n *admin.Node, err error) string {
+	handlerErr, responded := errors.AsType[*transport.HandlerError](err)
+	switch {
+	case n.Self:
+		return err.Error()
+	case !responded:
+		return admin.ReasonUnreachable
+	case !wasDeferred(err):
+		return admin.ReasonOlderVersion
+	}
+	return handlerErr.Error()
 }
 
 // otherNodeIDs returns the IDs of all other nodes, whether or not they are reachable.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	cachestore "github.com/weir-lb/weir/lb/cache/store"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/transport"
 )
 
 // PurgeRPC is the method that delivers a batch to HandleRPC.
@@ -60,7 +62,7 @@ func (s *Service) runSender(ctx context.Context) {
 		s.unsentPurges = batch{}
 		s.running = running
 		s.queueMu.Unlock()
-		if len(s.send(ctx, list)) > 0 {
+		if len(s.send(ctx, list, nil)) > 0 {
 			select {
 			case <-time.After(minSendInterval):
 			case <-ctx.Done():
@@ -70,12 +72,17 @@ func (s *Service) runSender(ctx context.Context) {
 }
 
 // send delivers purges to all other nodes. It returns an error, by node ID, for each node that did not confirm every
-// purge, and saves the missed purges to be committed to the purge log.
-func (s *Service) send(ctx context.Context, list []Purge) map[string]error {
+// purge, and saves the missed purges to be committed to the purge log. localErr is set if this node has missed them.
+func (s *Service) send(ctx context.Context, list []Purge, localErr error) map[string]error {
 	failed := map[string]error{}
+	confirmed := []string{s.opts.SelfID}
+	if localErr != nil {
+		failed[s.opts.SelfID] = localErr
+		confirmed = nil
+	}
 	peers := s.opts.OtherNodeIDs()
 	var unconfirmed []batch
-	for _, b := range splitIntoBatches(list, s.opts.SelfID) {
+	for _, b := range splitIntoBatches(list, confirmed) {
 		body, _ := json.Marshal(b) // cannot fail: a batch has only strings and bytes
 		responses := cluster.QueryAll(peers, func(id string) (struct{}, error) {
 			if failed[id] != nil { // skip a node that failed on an earlier batch, so that a hung node costs only one timeout
@@ -116,7 +123,7 @@ func (s *Service) resendOutbox(ctx context.Context) {
 	})
 }
 
-// resendTo sends a node the batches that it has not confirmed, until one fails, and records its confirmations.
+// resendTo sends a node the batches that it has not confirmed, until it does not respond, and records its confirmations.
 func (s *Service) resendTo(ctx context.Context, id string, pending []batch) {
 	sent := map[string]bool{}
 	for _, b := range pending {
@@ -124,10 +131,12 @@ func (s *Service) resendTo(ctx context.Context, id string, pending []batch) {
 			continue
 		}
 		body, _ := json.Marshal(b) // cannot fail: a batch has only strings and bytes
-		if s.callNode(ctx, id, body) != nil {
+		err := s.callNode(ctx, id, body)
+		if err == nil {
+			sent[b.ID] = true
+		} else if !wasDeferred(err) {
 			break
 		}
-		sent[b.ID] = true
 	}
 	if len(sent) == 0 {
 		return
@@ -141,11 +150,23 @@ func (s *Service) resendTo(ctx context.Context, id string, pending []batch) {
 	})
 }
 
-// Broadcast sends purges that this node has applied to the other nodes, and waits for them. failed holds an error, by
-// node ID, for each node that did not confirm them. Those nodes apply them later from the replicated purge log;
+// wasDeferred reports whether the error of a call means that the node has received the purges but could not apply them.
+func wasDeferred(err error) bool {
+	callErr, _ := errors.AsType[*transport.CallError](err)
+	_, responded := errors.AsType[*transport.HandlerError](err)
+	return responded && (callErr == nil || !callErr.HandlerNotRun)
+}
+
+// Broadcast sends purges to the other nodes, and waits for them. localErr is the result of applying them on this node. failed
+// holds an error, by node ID, for each node that did not confirm them. Those nodes apply them later from the replicated purge log;
 // commitErr is set if they could not be committed there yet.
-func (s *Service) Broadcast(ctx context.Context, list ...Purge) (failed map[string]error, commitErr error) {
-	failed = s.send(ctx, list)
+func (s *Service) Broadcast(ctx context.Context, localErr error, list ...Purge) (failed map[string]error, commitErr error) {
+	if localErr != nil {
+		for _, p := range list {
+			s.deferPurge(p)
+		}
+	}
+	failed = s.send(ctx, list, localErr)
 	if len(failed) > 0 {
 		commitErr = s.flushOutbox(ctx)
 	}

@@ -2,11 +2,11 @@ package purge
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -33,8 +33,9 @@ type Options struct {
 	OtherNodeIDs func() []string
 	// CallNode passes body to HandleRPC on another node.
 	CallNode func(ctx context.Context, node string, body []byte) error
-	// PurgeLocalCache purges this node's cache. A zone that the node lacks is not an error.
+	// PurgeLocalCache purges this node's cache. It fails for a zone that the node has not loaded.
 	PurgeLocalCache func(Purge) error
+	Tasks           *task.Supervisor
 	Log             *errorlog.Logger
 }
 
@@ -51,23 +52,30 @@ type Service struct {
 	commitMu sync.Mutex // serializes flushOutbox
 	applyMu  sync.Mutex // serializes CatchUp
 
+	writeSlot chan struct{} // a lock with a timeout: it holds a value while the state file is being written
+
 	mu                        sync.Mutex
 	persistentState           savedState
-	stateFileFromNewerVersion bool      // do not overwrite the state file: a newer version of weir wrote it
-	lastWarnings              [2]string // the last warning logged, indexed by warningKind
+	unsaved                   bool                    // persistentState differs from the state file
+	stateFileFromNewerVersion bool                    // do not overwrite the state file: a newer version of weir wrote it
+	lastWarnings              [numWarningKinds]string // the last warning logged, indexed by warningKind
 }
 
 // New returns a Service that has not been started.
 func New(o Options) *Service {
-	return &Service{opts: o, wakeSender: make(chan struct{}, 1), wakeCommitter: make(chan struct{}, 1)}
+	return &Service{opts: o, wakeSender: make(chan struct{}, 1), wakeCommitter: make(chan struct{}, 1), writeSlot: make(chan struct{}, 1)}
 }
 
 // Start loads the saved purge state and runs the background goroutines with spawn. They end with ctx, and Start may
 // then be called again. The caller must keep the data directory locked until they have ended.
 func (s *Service) Start(ctx context.Context, spawn func(func())) {
 	s.open()
-	spawn(func() { s.runSender(ctx) })
-	spawn(func() { s.runLogSyncLoop(ctx) })
+	for _, loop := range []func(context.Context){s.runSender, s.runLogSyncLoop} {
+		spawn(func() {
+			loop(ctx)
+			s.saveStateBeforeExit()
+		})
+	}
 }
 
 // open loads the saved state and lets Enqueue accept purges, unless that has been done since the sender last stopped.
@@ -83,8 +91,10 @@ func (s *Service) open() {
 // commitRetryInterval is the delay between attempts to commit missed purges to the purge log.
 const commitRetryInterval = time.Second
 
-// runLogSyncLoop applies new entries of the replicated purge log, and commits to it the purges that other nodes have missed.
+// runLogSyncLoop applies new entries of the replicated purge log, and commits to it the purges that other nodes have missed. It also
+// retries the deferred purges and the writing of the state file.
 func (s *Service) runLogSyncLoop(ctx context.Context) {
+	var retryDeferred <-chan time.Time
 	for ctx.Err() == nil {
 		changed := s.opts.Store.Changed()
 		s.CatchUp()
@@ -93,21 +103,22 @@ func (s *Service) runLogSyncLoop(ctx context.Context) {
 			s.resendOutbox(ctx)
 			retry = time.After(commitRetryInterval)
 		}
+		if s.saveState() != nil {
+			retry = time.After(commitRetryInterval)
+		}
+		if retryDeferred == nil && len(s.Deferred()) > 0 {
+			retryDeferred = time.After(deferredRetryInterval)
+		}
 		select {
 		case <-changed:
 		case <-s.wakeCommitter:
 		case <-retry:
+		case <-retryDeferred:
+			retryDeferred = nil
+			s.RetryDeferred()
 		case <-ctx.Done():
 		}
 	}
-}
-
-// applyPurges applies purges on this node. It continues after an error.
-func (s *Service) applyPurges(list []Purge) (err error) {
-	for _, p := range list {
-		err = errors.Join(err, s.opts.PurgeLocalCache(p))
-	}
-	return err
 }
 
 // warningKind identifies a warning that may repeat.
@@ -116,6 +127,9 @@ type warningKind int
 const (
 	warnCommitFailed warningKind = iota
 	warnReadFailed
+	warnSaveFailed
+	warnPurgeFailed
+	numWarningKinds
 )
 
 // warnOnce logs err unless it is nil or equals the previous error of its kind.
