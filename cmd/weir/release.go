@@ -96,15 +96,27 @@ func (e *commandInvocation) printRelease(s *release.Status, err error) error {
 
 func canaryReleaseSummary(s *release.Status) string {
 	text := s.Name() + ": " + strings.ReplaceAll(string(s.State), "_", " ")
+	clients := "all clients"
+	if len(s.OutOfSync) > 0 {
+		clients = "clients"
+	}
 	switch {
 	case s.InProgress():
-		return fmt.Sprintf("%s, step %d of %d, %d%% of the clients on %s", text, s.Step, len(s.Steps), s.Percent, s.To)
+		text += fmt.Sprintf(", step %d of %d, %d%% of the clients on %s", s.Step, len(s.Steps), s.Percent, s.To)
+	case s.Problem != "":
+		text += ", but " + s.Problem
 	case s.State == release.Promoted:
-		return fmt.Sprintf("%s, all clients on %s; make this permanent in the configuration", text, s.To)
-	case s.State == release.Completed:
-		return text
+		text += fmt.Sprintf(", %s on %s", clients, s.To)
+	case s.State != release.Completed:
+		text += fmt.Sprintf(", %s on %s", clients, s.Upstream)
 	}
-	return fmt.Sprintf("%s, all clients on %s", text, s.Upstream)
+	if len(s.OutOfSync) > 0 {
+		text += ", except on nodes that are out of sync (" + admin.DescribeNodes(s.OutOfSync) + ")"
+	}
+	if s.State == release.Promoted && s.Problem == "" {
+		text += "; make this permanent in the configuration"
+	}
+	return text
 }
 
 func showReleases(ctx context.Context, e *commandInvocation) error {

@@ -18,7 +18,8 @@ import { poll } from './poll.js';
 /** @typedef {{ stable: RequestStats, canary: RequestStats, baseline?: RequestStats }} Sides */
 /**
  * @typedef {{ id: string, upstream: string, to: string, steps: number[], step: number, interval_ms: number, state: ReleaseState, percent: number,
- *   sides?: Sides, waiting?: string, log: { time: string, state: ReleaseState, text: string }[] }} Release
+ *   sides?: Sides, waiting?: string, problem?: string, out_of_sync?: { node: string, reason: string }[],
+ *   log: { time: string, state: ReleaseState, text: string }[] }} Release
  */
 
 /** @type {Record<ReleaseState, [Severity, string]>} */
@@ -50,7 +51,9 @@ function card(r) {
     writable && [r.state === 'running' && control('pause', 'Pause'), r.state === 'paused' && control('resume', 'Resume'),
       inProgress && control('promote', 'Promote'), (inProgress || r.state === 'promoted') && control('abort', 'Abort')],
     h('div', { key: 'progress', class: 'release' },
-      status(severity, h('b', null, label), r.waiting ?? (r.state === 'promoted' && 'Make this permanent in the configuration.')),
+      status(r.problem ? 'bad' : severity, h('b', null, label),
+        r.problem ?? r.waiting ?? (r.state === 'promoted' && 'Make this permanent in the configuration.')),
+      r.out_of_sync && status('wait', h('b', null, 'Out of sync'), r.out_of_sync.map((n) => `${n.node} ${n.reason}`).join(', ')),
       h('ol', { class: 'steps', 'aria-label': `Steps of at least ${duration(r.interval_ms)}` },
         r.steps.map((p, i) => h('li', { class: i < r.step && 'reached', 'aria-current': inProgress && i + 1 === r.step && 'step' }, `${p} %`)))),
     r.sides && sideBySide(r, r.sides),

@@ -213,8 +213,8 @@ func TestReleaseAcrossKilledLeader(t *testing.T) {
 	stop()
 	awaitSides(c, "old")
 	survivor := c.Running()[0]
-	expectOutput(survivor, `(?s)rolled back, all clients on app.*canary +app_v2.*rolled back at 50%: 5xx rate [\d.]+% .* compared with 0.0%`,
-		"release", "status")
+	expectOutput(survivor, `rolled back, clients on app, except .*\(`+killed.Name, "release", "status")
+	expectOutput(survivor, `(?s)canary +app_v2.*rolled back at 50%: 5xx rate [\d.]+% .* compared with 0.0%`, "release", "status")
 	expectOutput(survivor, "notice: release of app to app_v2 failed: rolled back at 50%", "status")
 
 	canaryErrors.Store(0)

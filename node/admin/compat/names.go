@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
+	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/monitor"
@@ -88,6 +89,7 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[rollout.Result]():         {"unconfirmed": jsonrename.Omit},
 	reflect.TypeFor[rollout.Rollout]():        {"rollback": jsonrename.Omit, "skip_impaired": jsonrename.Omit, "unconfirmed": jsonrename.Omit},
 	reflect.TypeFor[rollout.Status]():         {"stale": jsonrename.Omit},
+	reflect.TypeFor[release.Release]():        {"canary_servers": jsonrename.Omit},
 	reflect.TypeFor[servers.Override]():       {"admin_state": "order"},
 	reflect.TypeFor[servers.Server]():         {"admin_state": "order"},
 	reflect.TypeFor[servers.ServerEdit]():     {"admin_state": "order", "reason": "why"},

@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/canary"
@@ -26,10 +28,14 @@ type Options struct {
 	Store    *store.Store
 	Balancer *lb.Balancer
 	Log      *errorlog.Logger
-	// CollectReports calls Controller.Report on every reachable node and returns the results by node name.
+	// CollectReports calls Controller.Report on every node that has the cluster's current state, and returns the results by node name.
 	CollectReports func(ctx context.Context, plans []canary.Plan) map[string][]Report
 	// RecentUpstreamCounts returns an upstream's request counts over the last few minutes, summed over all nodes.
 	RecentUpstreamCounts func(ctx context.Context, upstream string) stats.Counts
+	// RunsCommittedConfig reports whether an upstream that this node lacks was really deleted.
+	RunsCommittedConfig func() bool
+	// UnconfirmedNodes returns the nodes that may not have applied the Raft log up to index.
+	UnconfirmedNodes func(ctx context.Context, index uint64) []admin.MissingNode
 }
 
 // Controller runs the canary releases on one node. Its methods are safe for concurrent use.
@@ -124,59 +130,65 @@ func (c *Controller) evaluateAll(ctx context.Context) error {
 	if err != nil {
 		return nil // ApplyStoredReleases has already logged the read error
 	}
-	// A promoted canary release needs no evaluation until one of its two upstreams is removed from the configuration,
-	// which completes it.
+	isCommitted := c.opts.RunsCommittedConfig()
+	// A promoted canary release needs no evaluation until one of its two upstreams is removed from the configuration.
 	plans := slices.DeleteFunc(d.activePlans(), func(p canary.Plan) bool { return p.Promoted && c.checkCanaryUpstreams(p).Missing == "" })
 	totals := c.collectClusterReports(ctx, plans)
+	isCommitted = isCommitted && c.opts.RunsCommittedConfig() // a rollout may have begun or ended while the nodes responded
 	changed := false
 	for _, r := range d.Releases {
-		if t := totals[r.ID]; t != nil {
-			state := r.State
-			step := r.Step
-			c.evaluate(r, t)
-			changed = changed || r.State != state || r.Step != step
+		state := r.State
+		step := r.Step
+		t := totals[r.ID]
+		if t != nil && t.missingUpstreamReason != "" && isCommitted {
+			c.endAfterGracePeriod(r, t.missingUpstreamReason)
 		} else {
 			delete(c.upstreamMissingSince, r.ID)
 		}
+		if t != nil && r.InProgress() {
+			t.decideNextStep(timestamp(), r)
+		}
+		if r.State == Promoted && isCommitted && c.rememberCanaryServers(r) {
+			changed = true
+		}
+		changed = changed || r.State != state || r.Step != step
 	}
 	if !changed {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	return c.writeReleases(ctx, &d, revision)
+	_, err = c.writeReleases(ctx, &d, revision)
+	return err
 }
 
 // missingUpstreamGracePeriod is the longest that a release stays active after one of its upstreams is removed from the
 // configuration. The delay lets it survive a change that is reverted at once.
 const missingUpstreamGracePeriod = time.Minute
 
-func (c *Controller) evaluate(r *Release, t *mergedCanaryReport) {
+// endAfterGracePeriod ends a release that has lost an upstream on all nodes. A promoted release whose canary was dropped stays, so
+// that it is reported, and takes effect again when the canary returns.
+func (c *Controller) endAfterGracePeriod(r *Release, reason string) {
 	now := timestamp()
-	if t.missingUpstreamReason == "" {
-		delete(c.upstreamMissingSince, r.ID)
-		if r.InProgress() {
-			t.decideNextStep(now, r)
-		}
+	c.upstreamMissingSince[r.ID] = cmp.Or(c.upstreamMissingSince[r.ID], now)
+	if now.Sub(c.upstreamMissingSince[r.ID]) < min(r.stepDuration(), missingUpstreamGracePeriod) {
 		return
 	}
-	c.upstreamMissingSince[r.ID] = cmp.Or(c.upstreamMissingSince[r.ID], now)
-	switch {
-	case now.Sub(c.upstreamMissingSince[r.ID]) < min(r.stepDuration(), missingUpstreamGracePeriod):
-	case r.State == Promoted:
-		r.recordStateChange(Completed, LogEntry{Time: now, Text: "completed: " + t.missingUpstreamReason})
-	default:
-		r.recordStateChange(Aborted, LogEntry{Time: now, Text: "aborted: " + t.missingUpstreamReason})
+	switch p := c.permanenceOf(r); {
+	case r.State != Promoted, p == bothDropped:
+		r.recordStateChange(Aborted, LogEntry{Time: now, Text: "aborted: " + reason})
+	case p == permanent:
+		r.recordStateChange(Completed, LogEntry{Time: now, Text: "completed: " + reason})
 	}
 }
 
 func timestamp() time.Time { return time.Now().UTC().Truncate(time.Millisecond) }
 
-func (c *Controller) writeReleases(ctx context.Context, d *releasesDocument, revision uint64) error {
+func (c *Controller) writeReleases(ctx context.Context, d *releasesDocument, revision uint64) (newRevision uint64, err error) {
 	d.trim(store.MaxWriteSize)
-	_, err := c.opts.Store.Write(ctx, storedReleases.Put(d).If(revision))
+	newRevision, err = c.opts.Store.Write(ctx, storedReleases.Put(d).If(revision))
 	c.ApplyStoredReleases()
-	return err
+	return newRevision, err
 }
 
 // Report is one node's request counts and problems for a canary release. It is the response of an RPC
@@ -204,7 +216,7 @@ func (c *Controller) checkCanaryUpstreams(p canary.Plan) Report {
 		var found bool
 		sides[i], found = c.opts.Balancer.UpstreamServers(config.UpstreamKey(name))
 		if !found {
-			return Report{Missing: fmt.Sprintf("upstream %q is not in the configuration", name)}
+			return Report{Missing: missingUpstreamText(name)}
 		}
 	}
 	key := sides[canary.Canary].Config.Key()
@@ -242,8 +254,9 @@ func commonStickyRoute(a, b *lb.UpstreamStatus) string {
 // mergedCanaryReport combines the reports of all nodes on one canary release.
 type mergedCanaryReport struct {
 	stableAndCanarySamples [2]canary.Sample
-	missingUpstreamReason  string // set if no node has both the stable and the canary upstream
-	problem                string // set if any node lacks either upstream or has another problem with the canary
+	missingUpstreamReason  string   // set if no node has both the stable and the canary upstream
+	problem                string   // set if any node lacks either upstream or has another problem with the canary
+	nodesWithoutCanary     []string // the nodes that have only the stable upstream
 }
 
 // collectClusterReports combines all nodes' reports on each canary plan and returns the results by release ID.
@@ -265,6 +278,9 @@ func (c *Controller) collectClusterReports(ctx context.Context, plans []canary.P
 			t.stableAndCanarySamples[canary.Canary].Add(&r.Samples[canary.Canary])
 			t.missingUpstreamReason = max(t.missingUpstreamReason, r.Missing)
 			complete = complete || r.Missing == ""
+			if r.Missing == missingUpstreamText(p.To) {
+				t.nodesWithoutCanary = append(t.nodesWithoutCanary, node)
+			}
 			if problem := cmp.Or(r.Missing, r.Problem); problem != "" {
 				// Of several nodes' problems, keep the alphabetically last, so that the result does not depend on map order.
 				t.problem = max(t.problem, "on node "+node+", "+problem)
@@ -291,19 +307,27 @@ func (t *mergedCanaryReport) decideNextStep(now time.Time, r *Release) (waiting 
 	return waiting
 }
 
-// Statuses returns all releases, newest first, with current statistics from all reachable nodes.
+// Statuses returns all releases, newest first, with current statistics from the nodes that have the cluster's current state.
 func (c *Controller) Statuses(ctx context.Context) ([]Status, error) {
-	d, _, err := storedReleases.Read(c.opts.Store)
-	if err != nil {
-		return nil, err
+	d, revision, err := storedReleases.Read(c.opts.Store)
+	if err != nil || len(d.Releases) == 0 {
+		return []Status{}, err
 	}
-	totals := c.collectClusterReports(ctx, slices.DeleteFunc(d.activePlans(), func(p canary.Plan) bool { return p.Promoted }))
+	totals := c.collectClusterReports(ctx, d.activePlans())
+	outOfSync := c.opts.UnconfirmedNodes(ctx, revision)
 	list := []Status{}
 	for _, r := range d.Releases {
 		s := r.status()
-		if t := totals[r.ID]; t != nil {
+		if r == d.latestRelease(r.Upstream) {
+			s.OutOfSync = outOfSync
+		}
+		switch t := totals[r.ID]; {
+		case r.InProgress():
 			s.Sides = r.comparisonStats(&t.stableAndCanarySamples)
 			s.Waiting = cmp.Or(t.decideNextStep(timestamp(), r), "waiting for the Raft leader to evaluate the canary")
+		case r.State == Promoted && len(t.nodesWithoutCanary) > 0 && c.permanenceOf(r) != permanent:
+			s.Problem = fmt.Sprintf("%s of %s, whose clients are back on %q",
+				missingUpstreamText(r.To), strings.Join(slices.Sorted(slices.Values(t.nodesWithoutCanary)), ", "), r.Upstream)
 		}
 		list = append(list, s)
 	}
@@ -326,12 +350,14 @@ func (c *Controller) Start(ctx context.Context, o CommandOrigin, spec Spec) (Sta
 	})
 }
 
-// checkNodesCanRouteToCanary returns an error if any node cannot send requests to the canary.
+// checkNodesCanRouteToCanary returns an error if a node that has the current state cannot send requests to the canary.
 func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release) error {
 	local := c.checkCanaryUpstreams(r.trafficSplitPlan())
 	problem := cmp.Or(local.Missing, local.Problem)
 	if problem == "" {
 		problem = c.collectClusterReports(ctx, []canary.Plan{r.trafficSplitPlan()})[r.ID].problem
+	} else if local.Missing != "" && !c.opts.RunsCommittedConfig() {
+		problem += " that this node runs, which may not be the cluster's; use another node"
 	}
 	if problem != "" {
 		return admin.Errorf(admin.Conflict, "cannot shift traffic from upstream %q to canary upstream %q: %s", r.Upstream, r.To, problem)
@@ -361,6 +387,7 @@ func (c *Controller) ApplyAction(ctx context.Context, o CommandOrigin, upstream,
 		if err := d.applyAction(timestamp(), o, upstream, action); err != nil || !promotes {
 			return err
 		}
+		c.rememberCanaryServers(r)
 		return c.checkNodesCanRouteToCanary(ctx, r)
 	})
 }
@@ -368,26 +395,31 @@ func (c *Controller) ApplyAction(ctx context.Context, o CommandOrigin, upstream,
 // updateReleases applies edit to the stored canary releases and commits them, retrying after a concurrent change. It
 // returns the upstream's latest release.
 func (c *Controller) updateReleases(ctx context.Context, o CommandOrigin, upstream string, edit func(*releasesDocument) error) (Status, error) {
-	if err := c.opts.Store.Sync(ctx); err != nil {
-		return Status{}, err
-	}
-	var latest *Release
-	_, err := storedReleases.Update(ctx, c.opts.Store, func(d *releasesDocument) ([]store.Write, error) {
-		if !d.hasAppliedRequest(o) {
-			if err := edit(d); err != nil {
-				return nil, err
-			}
+	for {
+		// A node whose Raft has stopped cannot catch up, but others commit for it. The write's condition shows whether its copy is current.
+		syncErr := c.opts.Store.Sync(ctx)
+		if noQuorum, ok := errors.AsType[*consensus.NoQuorumError](syncErr); syncErr != nil && !(ok && noQuorum.LocalRaftStopped) {
+			return Status{}, syncErr
 		}
-		latest = d.latestRelease(upstream)
-		if latest == nil {
-			return nil, admin.Errorf(admin.Conflict, "request ID %s was already used for another upstream", o.RequestID)
+		d, revision, err := storedReleases.Read(c.opts.Store)
+		if err == nil && !d.hasAppliedRequest(o) {
+			err = edit(&d)
 		}
-		d.trim(store.MaxWriteSize)
-		return nil, nil
-	})
-	if err != nil {
-		return Status{}, err
+		latest := d.latestRelease(upstream)
+		if err == nil && latest == nil {
+			err = admin.Errorf(admin.Conflict, "request ID %s was already used for another upstream", o.RequestID)
+		}
+		if err != nil {
+			return Status{}, cmp.Or(syncErr, err)
+		}
+		revision, err = c.writeReleases(ctx, &d, revision)
+		switch {
+		case !errors.Is(err, store.ErrConflict):
+			status := latest.status()
+			status.revision = revision
+			return status, err
+		case syncErr != nil:
+			return Status{}, syncErr
+		}
 	}
-	c.ApplyStoredReleases()
-	return latest.status(), nil
 }

@@ -58,6 +58,7 @@ func (d *releasesDocument) trim(maxSize int) {
 				r.Baseline = nil
 			}
 			if !r.ControlsRouting() {
+				r.CanaryServers = nil
 				ended++
 			}
 			return !r.ControlsRouting() && ended > keep

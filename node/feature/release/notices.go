@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/history"
 )
 
@@ -19,6 +20,22 @@ var problemKinds = admin.ProblemKinds{
 		Component: "upstream",
 		Action:    `"weir release status" compares the canary with the stable upstream and lists all decisions`,
 	},
+}
+
+// Problems implements admin.Feature. It warns of each promoted release whose canary has left this node's configuration.
+func (svc *Service) Problems() (list []admin.Problem) {
+	for _, r := range svc.Releases() {
+		isDropped := r.State == Promoted && svc.controller.permanenceOf(r) == canaryDropped
+		if !isDropped || !svc.env.Cluster.SelfCapabilities().Has(capability.RunsCurrentVersion) {
+			continue
+		}
+		text := fmt.Sprintf("%s is promoted, but its clients are back on %s", r.Name(), r.Upstream)
+		p := problemKinds.New(KindCanaryRelease, r.Upstream, text, missingUpstreamText(r.To), "dropped")
+		p.Severity = admin.Warning
+		p.Action = fmt.Sprintf(`restore upstream %s or copy its servers to %s; "weir release abort %[2]s" accepts the present servers`, r.To, r.Upstream)
+		list = append(list, p)
+	}
+	return list
 }
 
 // ReplicatedNotices implements admin.NoticeSource. It returns a notice for each active canary release, and for each one rolled

@@ -5,6 +5,7 @@
 //	evaluate.go    the statistical comparison of both sides
 //	document.go    all releases as one replicated document, and the operator's commands
 //	controller.go  applies the document to the balancer; on the leader, collects the counts of all nodes and decides
+//	permanent.go   when a promoted release is complete
 //	status.go      the view for operators; notices.go has its health notices and events
 //	routes.go      the admin operations
 //
@@ -101,6 +102,8 @@ type Release struct {
 	// Baseline is the stable upstream's most recent sample with enough requests. The canary is compared with it while
 	// the stable upstream has too little traffic, as at the 100% step.
 	Baseline *canary.Sample `json:"baseline,omitempty"`
+	// CanaryServers names the canary's servers while the release is promoted; see permanent.go.
+	CanaryServers []string `json:"canary_servers,omitempty"`
 }
 
 // LogEntry is a change of a release, with its reason.

@@ -192,7 +192,7 @@ func TestReusedRevisionIsApplied(t *testing.T) {
 		d, r := newRelease(t, Spec{})
 		r.State = state
 		c.opts.Store = storetest.New(t)
-		if err := c.writeReleases(t.Context(), d, 0); err != nil {
+		if _, err := c.writeReleases(t.Context(), d, 0); err != nil {
 			t.Fatal(err)
 		}
 		if got := c.ApplyStoredReleases()[0].State; got != state {

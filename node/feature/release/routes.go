@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 )
 
 // The operations of this feature.
@@ -56,8 +57,11 @@ func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Dura
 		RecentUpstreamCounts: func(ctx context.Context, upstream string) stats.Counts {
 			return recentCounts(ctx, stats.Key{Kind: stats.Upstream, Protocol: "http", Name: upstream}, baselinePeriod)
 		},
+		RunsCommittedConfig: env.Cluster.RunsCommittedConfig,
+		UnconfirmedNodes:    env.UnconfirmedNodes,
 		CollectReports: func(ctx context.Context, plans []canary.Plan) map[string][]Report {
-			lists, coverage := query.All(ctx, env.Nodes(), plans)
+			current, _ := env.NodesWith(capability.Current)
+			lists, coverage := query.All(ctx, current, plans)
 			byNode := map[string][]Report{}
 			for i, node := range coverage.Nodes {
 				byNode[node] = lists[i]
@@ -122,6 +126,9 @@ func (svc *Service) write(r *admin.Request, upstream string, command func(contex
 	if admin.CodeOf(err) == admin.OutcomeUnknown { // the caller must retry with its own request ID, not with the Raft command's
 		err = &admin.Error{Code: admin.OutcomeUnknown, RequestID: r.Write.RequestID, Text: "outcome unknown: no response from the Raft leader"}
 	}
+	if err == nil {
+		status.OutOfSync = svc.env.UnconfirmedNodes(r.Context(), status.revision)
+	}
 	return status, err
 }
 
@@ -139,7 +146,7 @@ func (svc *Service) checkHTTPUpstream(name string) error {
 		}
 	}
 	if err == nil {
-		err = admin.UnknownUpstreamError(name, known)
+		err = svc.env.NotConfiguredError(admin.UnknownUpstreamError(name, known), "upstream", name)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/node/admin"
 )
 
 // Status is the state of a canary release as reported to operators.
@@ -14,6 +15,12 @@ type Status struct {
 	// Sides holds the canary and stable statistics of the current step, or else those of the last decision, if any.
 	Sides   *ComparisonStats `json:"sides,omitempty"`
 	Waiting string           `json:"waiting,omitempty"` // why a canary release in progress has not advanced to its next step
+	// Problem says why clients of a promoted release are not on the canary.
+	Problem string `json:"problem,omitempty"`
+	// OutOfSync lists the nodes that may still route their clients by an earlier state of the release.
+	OutOfSync []admin.MissingNode `json:"out_of_sync,omitempty"`
+
+	revision uint64 // after a command, the Raft log index of its write
 }
 
 // ComparisonStats holds the statistics of the stable and the canary upstream, summed over all nodes.
@@ -59,6 +66,7 @@ func (r *Release) status() Status {
 	s := Status{Release: *r, Percent: r.trafficSplitPlan().Percent}
 	s.Log = slices.Clone(r.Log)
 	s.Baseline = nil
+	s.CanaryServers = nil
 	for _, rec := range r.Log {
 		if rec.Sides != nil && !r.InProgress() {
 			s.Sides = rec.Sides
