@@ -24,8 +24,8 @@ func clusterSubcommands() []subcommand {
 		{"init", "[NAME]", "Create a cluster with this node, and print the command to join it", 0, 1, append(joinOptions(), "--virtual-ip"), initCluster},
 		{"join", "TOKEN", "Make this node a member of an existing cluster", 1, 1, joinOptions(), joinCluster},
 		{"token", "", "Print the token that another node needs to join", 0, 0, nil, printJoinToken},
-		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, upgradeOptions()[1:], runRollingUpgrade},
-		{"upgrade", "", "Upgrade all nodes to a new binary one at a time, without downtime", 0, 0, upgradeOptions(), runClusterUpgrade},
+		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, append(upgradeOptions()[1:], "--skip-impaired"), runRollingUpgrade},
+		{"upgrade", "", "Upgrade all nodes to a new binary one at a time, without downtime", 0, 0, append(upgradeOptions(), "--skip-impaired"), runClusterUpgrade},
 		{"transfer", "", "Transfer leadership to another node", 0, 0, nil, transferLeadership},
 		{"leave", "", "Remove this node from the cluster permanently", 0, 0, optionsForWriteCommands(), leaveCluster},
 		{"remove", "NODE", "Remove a node permanently, by name or ID", 1, 1, optionsForWriteCommands(), removeClusterNode},
@@ -248,6 +248,6 @@ func rotateClusterKeys(ctx context.Context, e *commandInvocation) error {
 		return &usageError{"usage: weir cluster keys rotate [sticky|ticket|gossip|secret]..."}
 	}
 	o, err := members.RotateKeysEndpoint.Send(ctx, e.client, nil, members.RotateKeysRequest{Rings: e.args[1:]})
-	return e.printChangeResult(o, err, "key rotation started for %s; the new keys become active once all reachable nodes have them",
+	return e.printChangeResult(o, err, "key rotation started for %s; the new keys become active once the nodes have them",
 		strings.Join(o.Rings, ", "))
 }

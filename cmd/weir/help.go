@@ -219,7 +219,7 @@ func (v *subcommand) optionsHelp() [][2]string {
 			"Roll back if the new process exits within TIME (default: 10s)")},
 		{"--now", "Activate on all nodes at once, without watching one first"},
 		{"--dry-run", "Show the diff and validate on all nodes, but change nothing"},
-		{"--skip-impaired", "Go on without impaired nodes; they follow when they recover"},
+		{"--skip-impaired", "Go on without the nodes that are unreachable or impaired"},
 		{"--listen IP[:PORT]", "Address at which other nodes reach this one (default: detected)"},
 		{"--node-name NAME", "Name of this node (default: the host name)"},
 		{"--data DIR", "Data directory (default: " + config.DefaultStateDir + ")"},

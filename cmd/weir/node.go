@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -74,8 +75,23 @@ func drainNode(ctx context.Context, e *commandInvocation) error {
 		} else {
 			fmt.Fprintf(w, "timed out waiting for the node to drain; remaining: %s\n", remaining)
 		}
+		if impaired := impairedNodes(context.WithoutCancel(ctx), e.client); impaired != "" {
+			fmt.Fprintf(w, "warning: %s; stopping this node may lose the quorum\n", escapeUnprintable(impaired))
+		}
 		fmt.Fprintln(w, "you can now stop weir (\"weir -s quit\") or reboot; a restart or \"weir node up\" returns the node to service")
 	})
+}
+
+// impairedNodes describes the other nodes that cannot act for the cluster, or returns "" if none is known.
+func impairedNodes(ctx context.Context, c *control.Client) string {
+	list, _ := members.ListEndpoint.Call(ctx, c, nil) // the drain has succeeded regardless
+	var impaired []admin.MissingNode
+	for _, m := range list {
+		if reason := impairmentOf(&m); reason != "" && !m.Self {
+			impaired = append(impaired, admin.MissingNode{Node: m.String(), Reason: reason})
+		}
+	}
+	return admin.DescribeNodes(impaired)
 }
 
 // waitForDrain waits until no client connections remain or ctx ends, and prints progress.

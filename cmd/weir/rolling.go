@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/monitor"
@@ -43,6 +44,8 @@ type rollingUpgrade struct {
 	rollbackWindow time.Duration // how long the old process stays available for rollback
 	nodes          []members.Member
 	Done           []upgradedNode `json:"nodes"`
+	// Skipped lists the impaired nodes that keep their process, with --skip-impaired.
+	Skipped []admin.MissingNode `json:"skipped,omitempty"`
 }
 
 // upgradedNode is one node's result in a rolling upgrade.
@@ -84,7 +87,10 @@ func runRollingUpgrade(ctx context.Context, e *commandInvocation) (err error) {
 			return r.abortError(err, i)
 		}
 	}
-	return e.printResult(r, func(w io.Writer) { fmt.Fprintf(w, "done: %d of %d nodes\n", len(r.Done), len(r.nodes)) })
+	return e.printResult(r, func(w io.Writer) {
+		skipped := prefixIfNonEmpty("; skipped: ", escapeUnprintable(admin.DescribeNodes(r.Skipped)))
+		fmt.Fprintf(w, "done: %d of %d nodes%s\n", len(r.Done), len(r.nodes)+len(r.Skipped), skipped)
+	})
 }
 
 // printProgress prints a line of progress, unless the output is JSON.
@@ -108,6 +114,9 @@ func (r *rollingUpgrade) sortAndCheckNodes(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if r.opts.skipImpaired {
+		r.skipImpairedNodes()
+	}
 	s, err := monitor.StatusEndpoint.Call(ctx, r.client, nil)
 	if err != nil {
 		return err
@@ -122,7 +131,7 @@ func (r *rollingUpgrade) sortAndCheckNodes(ctx context.Context) (err error) {
 		}
 		if time.Since(start) > preUpgradeHealthTimeout {
 			return fmt.Errorf("no node was restarted, because the cluster is unhealthy: %s; "+
-				"check \"weir cluster members\", start or remove unreachable nodes, and retry", problem)
+				"check \"weir cluster members\", and repair or remove the nodes, or skip a minority of them with --skip-impaired", problem)
 		}
 	}
 	order := []string{"none", "non-voter", "voter", "leader"}
@@ -130,6 +139,39 @@ func (r *rollingUpgrade) sortAndCheckNodes(ctx context.Context) (err error) {
 		return cmp.Compare(slices.Index(order, a.Role), slices.Index(order, b.Role))
 	})
 	return r.preflightNodes(context.WithoutCancel(ctx))
+}
+
+// skipImpairedNodes moves the other nodes that are unreachable or out of sync from r.nodes to r.Skipped.
+func (r *rollingUpgrade) skipImpairedNodes() {
+	var healthy []members.Member
+	for _, m := range r.nodes {
+		reason := impairmentOf(&m)
+		if reason == "" && m.Problem != "" {
+			reason = "is out of sync: " + m.Problem
+		}
+		if reason == "" || m.Self {
+			healthy = append(healthy, m)
+		} else {
+			r.Skipped = append(r.Skipped, admin.MissingNode{Node: m.String(), Reason: reason})
+		}
+	}
+	r.nodes = healthy
+}
+
+// impairmentOf returns why a node cannot act for the cluster, as a phrase that follows its name, or "".
+func impairmentOf(m *members.Member) string {
+	switch {
+	case !m.Alive:
+		return "is unreachable"
+	case m.Capabilities == 0: // the local node runs an older version, which does not report them
+		return ""
+	}
+	return m.Capabilities.Lacks(capability.Current)
+}
+
+// includes reports whether the node with the given ID takes part in the upgrade.
+func (r *rollingUpgrade) includes(id string) bool {
+	return slices.ContainsFunc(r.nodes, func(n members.Member) bool { return n.ID == id })
 }
 
 // preflightNodes makes every node test the new binary and its configuration.
@@ -170,7 +212,7 @@ func (r *rollingUpgrade) clusterProblem(ctx context.Context, index uint64) (stri
 		}
 	case s.RaftStopped != "":
 		return "Raft is stopped on this node: " + s.RaftStopped, nil
-	case len(c.Unreachable) > 0:
+	case slices.ContainsFunc(c.Unreachable, func(n admin.NodeName) bool { return r.includes(n.ID) }):
 		return "unreachable voters: " + admin.JoinNames(c.Unreachable), nil
 	case !c.Quorum:
 		return "no quorum", nil
@@ -186,6 +228,8 @@ func (r *rollingUpgrade) clusterProblem(ctx context.Context, index uint64) (stri
 			return fmt.Sprintf("node %s is no longer a cluster member", m), nil
 		case now[i].Problem != "":
 			return fmt.Sprintf("node %s: %s", m, now[i].Problem), nil
+		case impairmentOf(&now[i]) != "":
+			return fmt.Sprintf("node %s %s", m, impairmentOf(&now[i])), nil
 		case memberState(&now[i]) != "alive":
 			return fmt.Sprintf("node %s is %s", m, memberState(&now[i])), nil
 		case now[i].Applied < index:
@@ -262,7 +306,7 @@ func (r *rollingUpgrade) pollUpgrade(ctx context.Context, p *nodeUpgradeState) (
 	defer cancel()
 	if nodes, err := members.ListEndpoint.Call(ctx, r.client, nil); err == nil {
 		unreachable := slices.DeleteFunc(nodes, func(m members.Member) bool {
-			return m.Alive || m.ID == p.node.ID || !slices.ContainsFunc(r.nodes, func(n members.Member) bool { return n.ID == m.ID })
+			return m.Alive || m.ID == p.node.ID || !r.includes(m.ID)
 		})
 		switch {
 		case len(unreachable) == 0:

@@ -3,6 +3,7 @@ package release
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
@@ -22,7 +23,7 @@ func enabledServers(b *lb.Balancer, upstream config.UpstreamKey) (names []string
 		switch {
 		case s.Down:
 		case s.DNSQuery.Discovery.IsZero():
-			names = append(names, s.Name)
+			names = append(names, strings.TrimSuffix(s.Name, ":80"))
 		default:
 			names = append(names, s.DNSQuery.String())
 		}
