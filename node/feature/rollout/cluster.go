@@ -11,6 +11,7 @@ import (
 func NewFeature(env *admin.Env, host Host) *Service {
 	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: envCluster{env}, Log: env.Log, Tasks: env.Tasks})
 	env.Cluster.HandleJSON(ReportRPC, s.HandleReportRPC)
+	env.Cluster.HandleJSON(ForwardRPC, s.HandleForwardRPC)
 	env.Cluster.SetVersionSource(s.versionState)
 	env.Syncer.SharedConfigWaiter = s
 	return s
@@ -37,8 +38,8 @@ func (c envCluster) Members() (list []Member) {
 	return list
 }
 
-func (c envCluster) Call(ctx context.Context, nodeID, request string, response any) error {
-	err := c.CallNode(ctx, admin.Node{NodeName: admin.NodeName{ID: nodeID}}, ReportRPC, []byte(request), response)
+func (c envCluster) Call(ctx context.Context, nodeID, method, request string, response any) error {
+	err := c.CallNode(ctx, admin.Node{NodeName: admin.NodeName{ID: nodeID}}, method, []byte(request), response)
 	if admin.CodeOf(err) == admin.NodeVersionsTooOld {
 		return ErrUnsupported
 	}

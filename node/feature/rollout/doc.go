@@ -12,6 +12,7 @@
 //
 //	model.go    the types of the control socket and the API
 //	service.go  their operations: apply, show, diff; rollback.go and status.go have the others
+//	forward.go  a rollback on a node that does not follow the Raft log
 //	catalog.go  the replicated document
 //	chunks.go   the files of the versions, by content hash
 //	agent.go    on every node: validates and activates versions

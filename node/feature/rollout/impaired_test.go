@@ -107,6 +107,46 @@ func TestRollbackNeedsOnlyQuorum(t *testing.T) {
 	}
 }
 
+func TestRollbackOnImpairedNodeIsForwarded(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.mustReach(c.apply("second", 0), Done)
+		impaired := c.nodes[1]
+		impaired.stopRaft(diskIsFull)
+		if _, err := impaired.service.rollbackOrForward(t.Context(), newWrite(), RollbackRequest{Version: 9}); admin.CodeOf(err) != admin.NotFound {
+			t.Errorf("an unknown version: %v", err)
+		}
+		result, err := impaired.service.rollbackOrForward(t.Context(), newWrite(), RollbackRequest{})
+		r := c.started(result, err)
+		for err == nil && !r.Phase.IsFinal() {
+			r, err = impaired.service.awaitOrForward(t.Context(), r.ID, r.Phase)
+		}
+		if err != nil || r.Phase != Done || r.Actor != "test (forwarded by b) on a" || len(result.Diff.Files) != 1 {
+			t.Errorf("got %+v, %+v, %v", r, result.Diff, err)
+		}
+		c.expectRunning(0, "first second first")
+	})
+}
+
+// A disk can fail between the commit of a command's first write and its application on the node.
+func TestCommandOnNodeThatMissesItsOwnWrite(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.mustReach(c.apply("second", 0), Done)
+		impaired := c.nodes[1]
+		repair := impaired.stopRaft(0)
+		if result, err := impaired.service.Apply(t.Context(), newWrite(), request("third", 0)); admin.CodeOf(err) != admin.NoQuorum {
+			t.Errorf("apply: %+v, %v", result, err)
+		}
+		repair()
+		c.expectRunning(2*time.Second, "second second second")
+
+		impaired.stopRaft(0)
+		r := c.started(impaired.service.rollbackOrForward(t.Context(), newWrite(), RollbackRequest{}))
+		if _, err := impaired.service.awaitOrForward(t.Context(), r.ID, r.Phase); err != nil {
+			t.Errorf("rollback: %v", err)
+		}
+	})
+}
+
 func TestApplyNamesImpairedNode(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		repair := c.nodes[1].stopRaft(diskIsFull)
@@ -128,6 +168,9 @@ func TestApplyNamesImpairedNode(t *testing.T) {
 			want := "2 [{a 2 current } {b 1 out_of_sync the node cannot store the Raft log} {c 2 current }]"
 			if got := fmt.Sprint(status.Current, status.Nodes); err != nil || got != want || status.Stale != (n.name == "b") {
 				t.Errorf("status on %s: %s, stale: %t, %v", n.name, got, status.Stale, err)
+			}
+			if status.Stale && status.Rollout != nil {
+				t.Errorf("node %s shows an outdated rollout as the latest: %+v", n.name, status.Rollout)
 			}
 		}
 		repair()
@@ -197,7 +240,7 @@ func TestCanaryRevertsWithoutDecision(t *testing.T) {
 		withCluster(t, func(t *testing.T, c *testCluster) {
 			c.log.Leader.Store(2)
 			r := c.mustReach(c.apply("second", time.Minute), WatchingCanary)
-			c.expectRunning(3*leaseDuration, "second first first")
+			c.expectRunning(2*leaseDuration, "second first first")
 			repair := impair(c.nodes[0])
 			c.rollback(c.nodes[2], 0)
 			r = c.mustReach(r, RolledBack)

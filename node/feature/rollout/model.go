@@ -116,8 +116,8 @@ type Status struct {
 	// NodeDirs are the "read" directories of the queried node's shared_config block. Their files are local to each node
 	// and are not uploaded.
 	NodeDirs []string `json:"node_dirs,omitempty"`
-	// Stale reports that the queried node does not follow the Raft log, so Rollout and Versions may be outdated. So may Current,
-	// unless a node that follows the log has responded.
+	// Stale reports that the queried node does not follow the Raft log, so this status may be outdated. If another node
+	// knows a later Current, the status has that one, and no Rollout.
 	Stale bool `json:"stale,omitempty"`
 }
 

@@ -26,7 +26,7 @@ func TestConcurrentRollbacks(t *testing.T) {
 				if second.ID != first.ID || !second.Rollback {
 					t.Errorf("in phase %s the second rollback got %+v", phase, second)
 				}
-				c.expectRunning(time.Minute, "good good good")
+				c.expectRunning(concurrentRollbackWindow+time.Second, "good good good")
 			}
 			c.mustReach(c.rollback(c.nodes[1], 0), Done)
 			c.expectRunning(0, "first first first")
@@ -41,7 +41,7 @@ func TestConcurrentAborts(t *testing.T) {
 			c.mustReach(c.apply("bad", MaxCanaryPeriod), WatchingCanary)
 			c.mustReach(c.rollback(c.nodes[2], 0), phase)
 			c.mustReach(c.rollback(c.nodes[1], 0), RolledBack)
-			c.expectRunning(time.Minute, "good good good")
+			c.expectRunning(2*time.Second, "good good good")
 		})
 	}
 }
@@ -59,7 +59,7 @@ func TestInterruptedRollbackCanBeRepeated(t *testing.T) {
 		c.rollback(c.nodes[2], 0)
 		c.expectRunning(2*time.Second, "good good good")
 		c.mustReach(c.rollback(c.nodes[2], 0), Done)
-		c.expectRunning(time.Minute, "good good good")
+		c.expectRunning(2*time.Second, "good good good")
 	})
 }
 

@@ -72,10 +72,10 @@ func (s *Service) Routes() []admin.Route {
 		DiffFilesEndpoint.Handle(func(_ *admin.Request, b bundle.Bundle) (Diff, error) { return s.DiffWithCurrent(&b) }),
 		ApplyEndpoint.Handle(s.handleApply),
 		RollbackEndpoint.Handle(func(r *admin.Request, body RollbackRequest) (Result, error) {
-			return s.Rollback(r.Context(), r.Write, body)
+			return s.rollbackOrForward(r.Context(), r.Write, body)
 		}),
 		AwaitEndpoint.Handle(func(r *admin.Request, _ admin.None) (Rollout, error) {
-			return s.AwaitRollout(r.Context(), r.Params["id"], Phase(r.Params["after"]))
+			return s.awaitOrForward(r.Context(), r.Params["id"], Phase(r.Params["after"]))
 		}),
 	}
 }

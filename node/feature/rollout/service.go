@@ -45,9 +45,9 @@ type Cluster interface {
 	SelfName() string
 	// Members returns all nodes, including this one.
 	Members() []Member
-	// Call invokes HandleReportRPC on another node and decodes its JSON response. It returns ErrUnsupported if that node
-	// runs a version without shared configurations.
-	Call(ctx context.Context, nodeID, request string, response any) error
+	// Call invokes an RPC method on another node and decodes its JSON response. It returns ErrUnsupported if that node's
+	// binary lacks the method.
+	Call(ctx context.Context, nodeID, method, request string, response any) error
 	// CatchUpForWrite waits until the store has every acknowledged write. Without a quorum it returns an admin.Error.
 	CatchUpForWrite(ctx context.Context) error
 	// WriteError converts an expected error from a store write to an admin.Error for the operator.
@@ -113,7 +113,7 @@ func (s *Service) requestReport(ctx context.Context, nodeID string, revision uin
 		return s.localReport(ctx, revision), nil
 	}
 	r := &nodeReport{}
-	err := s.Cluster.Call(ctx, nodeID, strconv.FormatUint(revision, 10), r)
+	err := s.Cluster.Call(ctx, nodeID, ReportRPC, strconv.FormatUint(revision, 10), r)
 	if errors.Is(err, ErrUnsupported) {
 		return &nodeReport{Revision: revision}, nil
 	}
@@ -194,7 +194,10 @@ func (s *Service) upload(ctx context.Context, id string, chunks chunkSet) (c *ve
 		}
 		c, err = updateCatalog(ctx, s.Store, func(c *versionCatalog) error {
 			r := c.rollout(id)
-			if r == nil || r.Phase != StoringFiles {
+			if r == nil { // the write that began the rollout has committed, but is not applied here
+				return admin.Errorf(admin.NoQuorum, "this node does not follow the Raft log; nothing was changed, use another node")
+			}
+			if r.Phase != StoringFiles {
 				return store.ErrUnchanged
 			}
 			r.Phase = Validating
@@ -245,9 +248,13 @@ func (s *Service) convertStoreError(ctx context.Context, err error, requestID st
 	}
 	err = s.Cluster.WriteError(ctx, err)
 	if admin.CodeOf(err) == admin.OutcomeUnknown {
-		return &admin.Error{Code: admin.OutcomeUnknown, RequestID: requestID, Text: `outcome unknown: the rollout may have started; see "weir config status"`}
+		return errOutcomeUnknown(requestID)
 	}
 	return err
+}
+
+func errOutcomeUnknown(requestID string) error {
+	return &admin.Error{Code: admin.OutcomeUnknown, RequestID: requestID, Text: `outcome unknown: the rollout may have started; see "weir config status"`}
 }
 
 // resultWithDiff returns the rollout with the given ID, and the diff from the previous version to b. b may be nil.

@@ -152,7 +152,7 @@ func (n *testNode) Members() (list []Member) {
 	return list
 }
 
-func (n *testNode) Call(ctx context.Context, id, request string, response any) error {
+func (n *testNode) Call(ctx context.Context, id, method, request string, response any) error {
 	n.mu.Lock()
 	s := n.nodes[id[0]-'a'].service
 	n.mu.Unlock()
@@ -160,7 +160,11 @@ func (n *testNode) Call(ctx context.Context, id, request string, response any) e
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	r, err := s.HandleReportRPC(ctx, request)
+	handle := s.HandleReportRPC
+	if method == ForwardRPC {
+		handle = s.HandleForwardRPC
+	}
+	r, err := handle(ctx, request)
 	n.nodes[id[0]-'a'].hangIfIsolated(ctx)
 	err = errors.Join(err, ctx.Err())
 	text, _ := json.Marshal(r)

@@ -22,7 +22,7 @@ func (s *Service) Status(ctx context.Context) (Status, error) {
 			status.Current = n.report.Current
 		}
 	}
-	if r := c.latestRollout(); r != nil {
+	if r := c.latestRollout(); r != nil && status.Current == c.Current {
 		status.Rollout = &r.Rollout
 		switch r.Phase { // nodes may have recovered or failed since the rollout ended
 		case Done:
