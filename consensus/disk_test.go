@@ -87,6 +87,34 @@ func TestLeaderDiskFailure(t *testing.T) {
 	})
 }
 
+// The write that finds the leader's disk hung takes longer than the write timeout, but succeeds.
+func TestWriteOutlastsHungLeaderDisk(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		for _, viaLeader := range []bool{false, true} {
+			w := newNetwork(t)
+			hooks := map[*testNode]*atomic.Pointer[func() error]{}
+			for range 3 {
+				node := w.add(t.TempDir(), 3)
+				hooks[node] = node.injectDiskFaults()
+				node.o.Timeouts.DiskOperation = node.o.Timeouts.Write
+				node.start()
+			}
+			w.waitStable()
+			leader, others := w.leader()
+			via := others[0]
+			if viaLeader {
+				via = leader
+			}
+			hang := make(chan struct{})
+			defer close(hang)
+			hooks[leader].Store(new(func() error { <-hang; return nil }))
+			if r, err := via.up().Propose(t.Context(), addServer(1)); err != nil || r.Code != state.Accepted {
+				t.Errorf("via the leader %t: %+v, %v", viaLeader, r, err)
+			}
+		}
+	})
+}
+
 // A node whose disk turns read-only logs that once, stops Raft and forwards its writes. It resumes when the disk is
 // writable again.
 func TestDiskTurnsReadOnly(t *testing.T) {

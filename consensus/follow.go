@@ -25,6 +25,11 @@ func (c *Consensus) FollowsLog() bool {
 	return c.opts.isStandalone() || time.Since(*c.lastFollowed.Load()) < followTimeout*c.opts.Timeouts.Heartbeat
 }
 
+// passedLastFollowCheck reports whether a leader of the cluster has responded as recently as the check interval allows.
+func (c *Consensus) passedLastFollowCheck() bool {
+	return !c.opts.isStandalone() && time.Since(*c.lastFollowed.Load()) < (followCheckInterval+1)*c.opts.Timeouts.Heartbeat
+}
+
 // CanStore reports whether Raft has not failed on this node and has enough disk space to lead. It does not access the disk.
 func (c *Consensus) CanStore() bool { return !c.hasStopped() && !c.lowOnDiskSpace.Load() }
 

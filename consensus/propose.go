@@ -95,7 +95,22 @@ func NewRequestID() (r state.RequestID) {
 // changes. A rejected command is reported in the Result. The error is a *NoQuorumError, *NodeRejectedError,
 // *OutcomeUnknownError, *FeatureLevelError or an encoding error.
 func (c *Consensus) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
-	return c.ProposeWithLeaderTimeout(ctx, cmd, c.opts.Timeouts.Write)
+	result, err := c.ProposeWithLeaderTimeout(ctx, cmd, c.opts.Timeouts.Write)
+	return c.RetryIfLeaderStalled(ctx, cmd, result, err)
+}
+
+// RetryIfLeaderStalled takes the result of proposing cmd. If the proposal has timed out on a leader that still responds, it proposes
+// cmd once more. The leader's disk may hang, and Raft stops there only after about as long as a write waits.
+func (c *Consensus) RetryIfLeaderStalled(ctx context.Context, cmd state.Command, result state.Result, err error) (state.Result, error) {
+	unknown, ok := errors.AsType[*OutcomeUnknownError](err)
+	if !ok || ctx.Err() != nil || !c.passedLastFollowCheck() {
+		return result, err
+	}
+	cmd.RequestID = unknown.Request
+	if result, retryErr := c.ProposeWithLeaderTimeout(ctx, cmd, c.opts.Timeouts.Write); retryErr == nil {
+		return result, nil
+	}
+	return result, err // the first attempt may still commit, whatever became of the second
 }
 
 // ProposeWithLeaderTimeout is like Propose but waits at most leaderTimeout for a leader. With 0 it does not wait.
@@ -171,6 +186,8 @@ const (
 	maxRetryDelay = 320 * time.Millisecond
 )
 
+var errLeaderSilent = errors.New("the leader did not respond in time")
+
 // callLeader sends m to the leader and retries while there is none, for up to leaderTimeout. The whole call is limited
 // by the write timeout.
 func (c *Consensus) callLeader(ctx context.Context, m rpcRequest, leaderTimeout time.Duration) (rpcResponse, error) {
@@ -201,6 +218,9 @@ func (c *Consensus) callLeader(ctx context.Context, m rpcRequest, leaderTimeout 
 		if ctx.Err() != nil || time.Since(began) >= leaderTimeout || !c.waitForLeaderChange(ctx, changed, delay) {
 			if unknownErr != nil && m.Kind == rpcPropose {
 				return rpcResponse{}, unknownErr
+			}
+			if errors.Is(err, errOutcomeUnknown) { // only a proposal has an outcome
+				err = errLeaderSilent
 			}
 			return rpcResponse{}, c.noQuorumError(err)
 		}

@@ -186,6 +186,7 @@ func (env *Env) Propose(ctx context.Context, w WriteOptions, command state.Comma
 	limit, cancel := context.WithTimeout(ctx, QuorumTimeout)
 	defer cancel()
 	r, err := env.Raft().ProposeWithLeaderTimeout(limit, command, timeout)
+	r, err = env.Raft().RetryIfLeaderStalled(ctx, command, r, err)
 	if err != nil {
 		return Result{}, env.WriteError(ctx, err)
 	}
