@@ -128,10 +128,11 @@ func (c *cluster) await(what string, check func() error) {
 // mustRun runs a command that prepares an operation, and returns its output.
 func (c *cluster) mustRun(via *node, args ...string) string {
 	c.t.Helper()
-	r := repeatWithoutQuorum(command(args...), via)
+	r := repeatWithoutQuorum(func(via *node) result { return via.runUnrecorded(args...) }, via)
 	if r.exitCode != 0 {
-		c.fatalf("%v failed", r)
+		c.fatalf("%v: exit code %d\n%s", r, r.exitCode, r.output)
 	}
+	c.record.logf("%v", r)
 	return r.output
 }
 

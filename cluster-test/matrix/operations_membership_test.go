@@ -84,8 +84,19 @@ func prepareLeave(c *cluster, _ *node) change {
 	return change{run: leave, observe: spareMembership, before: "member", after: "no member"}
 }
 
-// prepareTransfer observes nothing, because conditions and repairs change the leader too.
-func prepareTransfer(*cluster, *node) change { return change{run: command("cluster", "transfer")} }
+// prepareTransfer checks the effect at once, because conditions and repairs change the leader too.
+func prepareTransfer(c *cluster, _ *node) change {
+	transfer := func(via *node) result {
+		before := c.withRole(via, admin.RoleLeader)
+		r := via.weir("cluster", "transfer")
+		if r.exitCode == 0 && len(before) > 0 && slices.Equal(before, c.withRole(via, admin.RoleLeader)) {
+			c.record.logf("%s is still the leader", before[0])
+			r.exitCode = 1
+		}
+		return r
+	}
+	return change{run: transfer}
+}
 
 // prepareUnconfirmedRecovery expects a refusal. A confirmed recovery is for nodes that never return, and here they all do.
 func prepareUnconfirmedRecovery(*cluster, *node) change {
