@@ -27,7 +27,9 @@ const (
 func allCells(seed uint64) (cells []cell) {
 	for _, cond := range conditions() {
 		for _, r := range rows() {
-			cells = append(cells, cell{row: r, condition: cond, seed: seed})
+			if !cond.oldBinary || !slices.ContainsFunc(r.operations, func(o *operation) bool { return o.newFeature }) {
+				cells = append(cells, cell{row: r, condition: cond, seed: seed})
+			}
 		}
 	}
 	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(cells), func(i, j int) { cells[i], cells[j] = cells[j], cells[i] })

@@ -15,6 +15,7 @@ type operation struct {
 
 	needsAllNodes bool // it may fail while a minority is impaired
 	local         bool // it changes only the node that gets the command
+	newFeature    bool // oldRelease lacks it, so it has no cell with that binary
 	permanent     bool // no other cell can use the cluster afterwards
 }
 

@@ -7,13 +7,17 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/examples/selfsigned"
 )
+
+const pebbleIssuer = "acme_issuer pebble { uri https://SERVICES:14000/dir; ssl_verify off; challenge http; accept_terms_of_service; }"
 
 func certificateOperations() []*operation {
 	const acme = "ACME manager"
 	return []*operation{
 		{name: "cert-order", covers: []string{acme}, prepare: prepareOrder, permanent: true},
 		{name: "cert-renew", covers: []string{"POST /certificates/{name}/renew", acme}, prepare: prepareRenewal, permanent: true},
+		{name: "cert-to-acme", covers: []string{"previous certificates"}, prepare: prepareSwitchToACME, newFeature: true, permanent: true},
 		{name: "cert-replace", covers: []string{"PUT /certificates/{name}", "certificate installation"}, prepare: prepareReplacement},
 		{name: "cert-remove", covers: []string{"DELETE /certificates/{name}"}, prepare: prepareCertificateRemoval},
 	}
@@ -26,8 +30,7 @@ func tlsServer(name, certificate string) string {
 // withACME returns the change of the site that needs a certificate from the CA.
 func (c *cluster) withACME(name string) func(*site) {
 	c.startCA()
-	const issuer = "acme_issuer pebble { uri https://SERVICES:14000/dir; ssl_verify off; challenge http; accept_terms_of_service; }"
-	return func(s *site) { s.blocks = append(s.blocks, issuer, tlsServer(name, "auto")) }
+	return func(s *site) { s.blocks = append(s.blocks, pebbleIssuer, tlsServer(name, "auto")) }
 }
 
 // issuedByCA returns the observe function for whether a name has a certificate from the CA.
@@ -79,6 +82,29 @@ func prepareRenewal(c *cluster, _ *node) change {
 		return nil
 	})
 	return certificateChange(c, name, command("cert", "renew", name))
+}
+
+// prepareSwitchToACME replaces certificate files with a CA that is down, so that their certificate must stay in use.
+func prepareSwitchToACME(c *cluster, _ *node) change {
+	const name = "www.shop.test"
+	dir := c.t.TempDir()
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, name)
+	c.must(err)
+	c.must(pair.Write(dir, "shop"))
+	files := tlsServer(name, fmt.Sprintf("%s/shop.crt; ssl_certificate_key %[1]s/shop.key", dir))
+	before := c.mustApply(func(s *site) { s.blocks = []string{files} })
+	file, next := c.writeSite(func(s *site) {
+		s.marker = c.unique("version")
+		s.blocks = []string{pebbleIssuer, tlsServer(name, "auto")}
+	})
+	certificate := certificateChange(c, name, nil)
+	return change{
+		run:      skippingImpaired("config", "apply", file, "--now"),
+		observe:  func(n *node) string { return n.get("/version") + " with " + certificate.observe(n) },
+		before:   before + " with " + certificate.before,
+		after:    next.marker + " with " + certificate.before,
+		problems: []string{"certificate_"},
+	}
 }
 
 // addCertificateArgs returns the command that stores a new certificate under a name.

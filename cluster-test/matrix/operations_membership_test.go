@@ -1,6 +1,7 @@
 package matrix
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/history"
+	"github.com/weir-lb/weir/node/monitor"
 )
 
 func membershipOperations() []*operation {
@@ -17,6 +20,7 @@ func membershipOperations() []*operation {
 		{name: "join", prepare: prepareJoin, permanent: true},
 		{name: "remove", covers: []string{"DELETE /nodes/{node}"}, prepare: prepareRemoval, permanent: true},
 		{name: "leave", covers: []string{"POST /cluster/leave"}, prepare: prepareLeave, permanent: true},
+		{name: "lose-node", covers: []string{"statistics archive", "statistics copies"}, prepare: prepareLoss, newFeature: true, permanent: true},
 		{name: "transfer", covers: []string{"POST /cluster/transfer"}, prepare: prepareTransfer},
 		{name: "recover-unconfirmed", covers: []string{"POST /cluster/recover"}, prepare: prepareUnconfirmedRecovery},
 		{name: "rotate-keys", covers: rotate, prepare: rotateKeys("sticky", "ticket", "gossip"), permanent: true},
@@ -82,6 +86,32 @@ func prepareLeave(c *cluster, _ *node) change {
 	c.addSpare()
 	leave := func(*node) result { return c.spare.weir("cluster", "leave") }
 	return change{run: leave, observe: spareMembership, before: "member", after: "no member"}
+}
+
+// prepareLoss stops a member for good. The event of its start must outlive it.
+func prepareLoss(c *cluster, _ *node) change {
+	c.addSpare()
+	observe := func(n *node) string {
+		list, err := query(n, func(client *controltest.Client, ctx context.Context) (monitor.EventList, error) {
+			return monitor.EventsEndpoint.Call(ctx, client, admin.Params{"kind": "reload"})
+		})
+		switch {
+		case err != nil:
+			return err.Error()
+		case !slices.ContainsFunc(list.Events, func(e history.Event) bool { return slices.Contains(e.Nodes, c.spare.Name) }):
+			return "no event"
+		case c.spare.Running.Load():
+			return "the event of a running node"
+		}
+		return "the event of a lost node"
+	}
+	return change{
+		run:      event(c.spare.Name+" stops", c.spare.Quit),
+		observe:  observe,
+		before:   "the event of a running node",
+		after:    "the event of a lost node",
+		problems: []string{"node_unreachable/" + c.spare.Name},
+	}
 }
 
 // prepareTransfer checks the effect at once, because conditions and repairs change the leader too.
