@@ -123,6 +123,11 @@ func TestDroppedPortsAndHostNames(t *testing.T) {
 	for _, tt := range tests {
 		checkProblems(t, tt.current+" → "+tt.candidate, traffic.droppedBy(load(t, tt.current), load(t, tt.candidate)), tt.want)
 	}
+	dualStack := load(t, "server { listen 80; listen [::]:80; server_name shop.example; }")
+	for hasIPv6, want := range map[bool]string{false: "", true: `closes \[::\]:80`} {
+		traffic.mayHaveIPv6Clients = func() bool { return hasIPv6 }
+		checkProblems(t, "only IPv4 is left", traffic.droppedBy(dualStack, load(t, shop)), want)
+	}
 }
 
 func TestEstablishedConns(t *testing.T) {

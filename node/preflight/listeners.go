@@ -36,6 +36,7 @@ func (t traffic) droppedBy(current, candidate *config.Config) (problems []string
 			requests := t.describeRequests(server)
 			switch {
 			case next == nil && old.listen.QUIC && s.ListensOnTCP(): // clients fall back to TCP
+			case next == nil && isIPv6Twin(old.listen, s) && !t.mayHaveIPv6Clients(): // default configurations have such a line
 			case next == nil:
 				report("closes "+old.listen.Key(), requests)
 			case requests != "" && next.protocol == old.protocol && !isSameCatchAll(old, next):
@@ -51,6 +52,13 @@ func (t traffic) droppedBy(current, candidate *config.Config) (problems []string
 		}
 	}
 	return problems
+}
+
+// isIPv6Twin reports whether l is the IPv6 wildcard of a server that also listens on the IPv4 wildcard at that port.
+func isIPv6Twin(l *config.Listen, s *config.Server) bool {
+	ipv4 := netip.AddrPortFrom(netip.IPv4Unspecified(), l.Addr.Port())
+	isTwin := func(other config.Listen) bool { return other.Addr == ipv4 && other.UDP == l.UDP }
+	return l.Addr.Addr() == netip.IPv6Unspecified() && slices.ContainsFunc(s.Listens, isTwin)
 }
 
 // describeRequests describes the finished requests of a server, or returns "" if there are none.

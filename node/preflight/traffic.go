@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"encoding/binary"
 	"encoding/hex"
+	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -62,14 +64,17 @@ type traffic struct {
 	// The statistics count a session only when it ends, which may take days. These functions find the open ones.
 	tcpConns    func() map[netip.AddrPort]int // by local address
 	udpSessions func(server stats.Key) int
+	// mayHaveIPv6Clients reports whether requests may have come over IPv6.
+	mayHaveIPv6Clients func() bool
 }
 
 func (m *TrafficMeter) recent() traffic {
 	t := traffic{
-		requests:    m.serverRequests(),
-		period:      "since the node started",
-		tcpConns:    sync.OnceValue(establishedConns),
-		udpSessions: m.upstreamSessions,
+		requests:           m.serverRequests(),
+		period:             "since the node started",
+		tcpConns:           sync.OnceValue(establishedConns),
+		udpSessions:        m.upstreamSessions,
+		mayHaveIPv6Clients: sync.OnceValue(m.mayHaveIPv6Clients),
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -83,6 +88,17 @@ func (m *TrafficMeter) recent() traffic {
 		}
 	}
 	return t
+}
+
+// mayHaveIPv6Clients reports whether the host has a routable IPv6 address, or one of the recent clients has an IPv6 address.
+func (m *TrafficMeter) mayHaveIPv6Clients() bool {
+	addrs, err := net.InterfaceAddrs()
+	isRoutable := func(a net.Addr) bool {
+		prefix, ok := a.(*net.IPNet)
+		return ok && prefix.IP.To4() == nil && prefix.IP.IsGlobalUnicast()
+	}
+	isIPv6Client := func(row stats.TopRow) bool { return strings.Contains(row.Client, ":") }
+	return err != nil || slices.ContainsFunc(addrs, isRoutable) || slices.ContainsFunc(m.Balancer.TopClientsAndPaths(), isIPv6Client)
 }
 
 // upstreamSessions returns the number of open sessions of the upstreams that a stream server names.
