@@ -65,7 +65,7 @@ func decideNextPhase(r storedRollout, nodes []observedNode, elapsed time.Duratio
 	case Activating:
 		r = r.nextPhaseAfterActivating(members, elapsed)
 		if r.Phase == Done {
-			r.Unconfirmed = nodesNotRunning(nodes, r.Version)
+			r.Unconfirmed = keepKnownCauses(nodesNotRunning(nodes, r.Version), r.Unconfirmed)
 		}
 	case RollingBack:
 		if !progressOf(members, hasTriedVersion(r.Previous)).quorumMustWait(elapsed) {

@@ -81,7 +81,10 @@ func TestRollbackNeedsOnlyQuorum(t *testing.T) {
 		"cannot store the Raft log": func(n *testNode) func() { return n.stopRaft(diskIsFull) },
 		"did not respond in time":   (*testNode).cutOff,
 		"cannot load the version": func(n *testNode) func() {
-			n.change(func() { n.unloadable = []string{"first"} })
+			n.change(func() {
+				n.unloadable = []string{"first"}
+				n.failureDelay = time.Second // the rollback ends before the node's activation has failed
+			})
 			return func() { n.change(func() { n.unloadable = nil }) }
 		},
 	} {

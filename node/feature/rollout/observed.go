@@ -58,6 +58,8 @@ func (n observedNode) impairment() string {
 	return n.reportedCapabilities().Lacks(needsToTakePart | capability.RunsCurrentVersion)
 }
 
+const unknownCause = "did not respond in time"
+
 // explainAbsence returns why the node has not done its part in a rollout, as a phrase that follows its name. The phrase does
 // not quote the configuration.
 func (n observedNode) explainAbsence() string {
@@ -65,7 +67,7 @@ func (n observedNode) explainAbsence() string {
 	case !n.alive:
 		return "is unreachable"
 	case n.report == nil:
-		return cmp.Or(n.capabilities.Lacks(needsToTakePart), "did not respond in time")
+		return cmp.Or(n.capabilities.Lacks(needsToTakePart), unknownCause)
 	case !n.report.Shared:
 		return "uses its own configuration file"
 	case n.report.Refusal != "" || n.report.Error != "":
@@ -82,6 +84,17 @@ func nodesNotRunning(nodes []observedNode, version int) []NodeMessage {
 // nodesNotValidating lists the nodes that have not accepted the version that is being validated.
 func nodesNotValidating(nodes []observedNode) []NodeMessage {
 	return explainAbsences(filterNodes(nodes, func(n observedNode) bool { return !n.hasValidated() }))
+}
+
+// keepKnownCauses gives the nodes that are now silent the cause that they had in an earlier list.
+func keepKnownCauses(list, earlier []NodeMessage) []NodeMessage {
+	for i, m := range list {
+		j := slices.IndexFunc(earlier, func(e NodeMessage) bool { return e.Node == m.Node })
+		if m.Text == unknownCause && j >= 0 {
+			list[i] = earlier[j]
+		}
+	}
+	return list
 }
 
 func explainAbsences(nodes []observedNode) (list []NodeMessage) {
