@@ -3,13 +3,13 @@ package management
 import (
 	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
@@ -18,8 +18,9 @@ func stopRaftOnFollower(c *harness.Cluster) (impaired *harness.Node, healthy []*
 	c.T.Helper()
 	leader := c.Leader()
 	i := slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return n != leader })
-	if err := unix.Prlimit(c.Nodes[i].CurrentPID(), unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: 1, Max: unix.RLIM_INFINITY}, nil); err != nil {
-		c.T.Fatal(err)
+	program.Require(c.T, "prlimit")
+	if out, err := exec.Command("prlimit", "--fsize=1:", "--pid", fmt.Sprint(c.Nodes[i].CurrentPID())).CombinedOutput(); err != nil {
+		c.T.Fatalf("prlimit: %v: %s", err, out)
 	}
 	return c.Nodes[i], slices.Delete(slices.Clone(c.Nodes), i, i+1)
 }
