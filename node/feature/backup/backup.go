@@ -154,8 +154,9 @@ type Summary struct {
 
 // Summary counts what b holds.
 func (b *Backup) Summary() Summary {
-	s := Summary{Created: b.Created, Version: b.Version, Cluster: b.Cluster, Node: b.Node, Stale: b.Stale, UncommittedConfig: b.UncommittedConfig,
+	s := Summary{Created: b.Created, Version: b.Version, Cluster: b.Cluster, Node: b.Node, Stale: b.Stale,
 		Zones: len(b.Zones), Keys: len(b.StickyKeys) + len(b.TicketKeys), Changes: len(b.History)}
+	s.UncommittedConfig = b.UncommittedConfig && !b.Stale // a stale node cannot tell, and Stale already warns
 	for _, u := range b.Upstreams {
 		s.Servers += len(u.Servers)
 	}
