@@ -127,9 +127,11 @@ func (e *standaloneEnv) fillDisk(free int64) {
 	e.t.Helper()
 	filler, err := os.Create(e.dataPath("filler"))
 	e.must(err)
-	var disk syscall.Statfs_t
-	e.must(syscall.Statfs(e.dataPath(""), &disk))
-	e.must(syscall.Fallocate(int(filler.Fd()), 0, 0, int64(disk.Bavail)*disk.Bsize-free), filler.Close())
+	e.must(harness.WaitFor(e.t.Context(), func() error { // a running node may use some of the space first
+		var disk syscall.Statfs_t
+		e.must(syscall.Statfs(e.dataPath(""), &disk))
+		return syscall.Fallocate(int(filler.Fd()), 0, 0, int64(disk.Bavail)*disk.Bsize-free)
+	}), filler.Close())
 }
 
 func (e *standaloneEnv) emptyDisk() { e.must(os.Remove(e.dataPath("filler"))) }
