@@ -345,7 +345,9 @@ func (n *Node) notifyOldProcessServing() {
 
 // finishTakeover takes ownership of the Unix socket files and the statistics once a rollback is no longer possible.
 func (n *Node) finishTakeover() {
-	n.admin.Monitor.UpgradeCommitted()
+	if n.admin != nil {
+		n.admin.Monitor.UpgradeCommitted()
+	}
 	n.dataPlane().TakeOverSocketFiles()
 	n.alertOnError("cannot take over the Unix socket files", n.privsep.AdoptUnixSocketFiles())
 }
