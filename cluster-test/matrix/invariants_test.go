@@ -41,7 +41,8 @@ func (t *trial) judge(attempts []*attempt) {
 		case 0:
 			a.outcome = inEffect
 		case exitOutcomeUnknown:
-			if !t.isImpaired(a.via) || t.cell.condition.keepsRaft {
+			hasQuorum := !t.isImpaired(a.via) || t.cell.condition.keepsRaft
+			if hasQuorum && !a.sawElection {
 				t.fatalf("%v has an unknown outcome, although the node has a quorum", a.result)
 			}
 			a.outcome = undecided

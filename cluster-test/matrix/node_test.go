@@ -129,6 +129,15 @@ func query[T any](n *node, call func(*controltest.Client, context.Context) (T, e
 
 func (n *node) health() (monitor.Health, error) { return query(n, (*controltest.Client).Health) }
 
+// leadership returns the ID of the leader that the node knows, or "".
+func (n *node) leadership() string {
+	status, err := query(n, (*controltest.Client).Status)
+	if err != nil || status.Cluster == nil || status.Cluster.Leader == nil {
+		return ""
+	}
+	return status.Cluster.Leader.ID
+}
+
 // members returns the members that the node knows, by name.
 func (n *node) members() (map[string]members.Member, error) {
 	list, err := query(n, (*controltest.Client).Members)

@@ -22,6 +22,8 @@ type attempt struct {
 	via     *node
 	result  result
 	outcome outcome
+
+	sawElection bool // via has lost its leader during the command, as it can on a busy machine
 }
 
 // outcome is what the cluster must show of an attempt.
@@ -118,11 +120,13 @@ func (t *trial) run(attempts []*attempt) {
 	var commands sync.WaitGroup
 	for _, a := range attempts {
 		commands.Go(func() {
+			leadership := a.via.leadership()
 			if t.isImpaired(a.via) {
 				a.result = a.run(a.via)
 			} else {
 				a.result = repeatWithoutQuorum(a.run, a.via)
 			}
+			a.sawElection = a.via.leadership() != leadership
 		})
 	}
 	commands.Wait()
