@@ -89,6 +89,9 @@ type bootstrapState struct {
 	waitReason, loggedWaitReason string    // current and last logged result of bootstrapWaitReason
 
 	pendingHellos map[string]*helloCall // in-flight hello RPCs, by address
+
+	helloResults   map[string]helloResult // result of the last completed hello RPC, by address
+	foundClusterAt string                 // address of a node that has reported an existing cluster
 }
 
 func (b *bootstrapState) setInitialMembers(ids []state.NodeID) {
@@ -261,9 +264,11 @@ func (c *Consensus) sendHello(call *helloCall, addr string, m rpcRequest) {
 	}()
 	ctx, cancel := context.WithTimeout(c.ctx, helloTimeoutInHeartbeats*c.opts.Timeouts.Heartbeat)
 	defer cancel()
-	if r, err := c.callNode(ctx, addr, m); err == nil {
+	r, err := c.callNode(ctx, addr, m)
+	if err == nil {
 		call.response = r.Hello
 	}
+	c.bootstrap.recordHello(addr, call.response, err)
 }
 
 // isInOtherCluster reports whether the sender of h belongs to a different cluster, which by mistake has the same name
@@ -293,8 +298,13 @@ func (c *Consensus) joinOrBootstrap(ctx context.Context, i *raftInstance) {
 	for !c.isBootstrapped() {
 		self := *c.localHello(nil)
 		others := c.collectHellos(ctx)
-		c.setBootstrapWaitReason(bootstrapWaitReason(self, others))
 		step := nextBootstrapStep(self, others)
+		reason := bootstrapWaitReason(self, others)
+		if blocker := c.bootstrapBlocker(); blocker != "" && step.shouldBootstrap {
+			step.shouldBootstrap = false
+			reason = "cluster not formed: " + blocker
+		}
+		c.setBootstrapWaitReason(reason)
 		c.bootstrap.setInitialMembers(step.memberIDs)
 		if step.shouldBootstrap && c.tryBootstrap(ctx, i, step) {
 			return

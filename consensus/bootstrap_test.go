@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -385,4 +386,30 @@ func TestNewKey(t *testing.T) {
 			t.Errorf("%v: %d, not %d", ring, k.ID, want)
 		}
 	}
+}
+
+// A node with "expect 1" joins a cluster whose node responds late, instead of bootstrapping another one.
+func TestSlowNodePreventsBootstrap(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := newNetwork(t)
+		w.add("", 1).start()
+		w.waitStable()
+		late := w.add("", 1)
+		thawed := time.Now().Add(time.Minute)
+		late.o.SendRPC = func(ctx context.Context, addr string, body []byte) ([]byte, error) {
+			select {
+			case <-time.After(time.Until(thawed)):
+				return late.call(ctx, addr, body)
+			case <-ctx.Done():
+				return nil, &NotDeliveredError{Err: ctx.Err(), Connected: true}
+			}
+		}
+		late.start()
+		<-time.After(time.Until(thawed) - time.Second)
+		if s := late.up().Status(); s.Cluster.ID != "" || !strings.Contains(s.WaitingFor, "may belong to an existing cluster") {
+			t.Fatalf("%+v", s)
+		}
+		<-time.After(time.Second)
+		w.waitStable() // also checks that there is only one cluster
+	})
 }

@@ -37,7 +37,8 @@ func bootstrapWaitReason(self helloMessage, others []helloMessage) string {
 		// This node lacks "expect" (the initial cluster size) but others have it, so wait for them to bootstrap the cluster.
 		return fmt.Sprintf(`cluster not formed: waiting for the nodes that set "expect" to bootstrap it (%d found so far)`, len(others)+1-present)
 	case self.Expect < 1 && len(others) == 0:
-		return `cluster not formed: found no cluster to join, and this node cannot bootstrap one without "expect" in its "cluster" block`
+		return `cluster not formed: found no cluster to join, and this node cannot bootstrap one without "expect" in its "cluster" block; ` +
+			`if it has lost its data, run "weir cluster remove" on a member and then "weir cluster join" here`
 	case self.Expect < 1:
 		return fmt.Sprintf(
 			`cluster not formed: none of the %d nodes found sets "expect"; add "expect %d;" to their "cluster" blocks and restart them`,

@@ -38,7 +38,8 @@ func TestBootstrapWaitReason(t *testing.T) {
 		{node("a", 3), []helloMessage{node("b", 3), node("c", 0)}, "cluster not formed: found 2 of 3 nodes, waiting for 1 more"},
 		{node("a", 3), []helloMessage{node("b", 2), node("c", 3)},
 			`cluster not formed: "expect" is 3 on this node, but the node at b:7947 has 2; set the same value on all initial nodes`},
-		{node("a", 0), nil, `cluster not formed: found no cluster to join, and this node cannot bootstrap one without "expect" in its "cluster" block`},
+		{node("a", 0), nil, `cluster not formed: found no cluster to join, and this node cannot bootstrap one without "expect" in its "cluster" block; ` +
+			`if it has lost its data, run "weir cluster remove" on a member and then "weir cluster join" here`},
 		{node("a", 0), []helloMessage{node("b", 0), node("c", 0)},
 			`cluster not formed: none of the 3 nodes found sets "expect"; add "expect 3;" to their "cluster" blocks and restart them`},
 		{node("a", 0), []helloMessage{node("b", 3), node("c", 0)},

@@ -37,6 +37,8 @@ type Options struct {
 	// Cluster is the configured cluster name. Expect is the number of nodes needed to bootstrap it.
 	Cluster         string
 	BootstrapExpect int
+	// BootstrapBlocker, if not nil, returns why this node must not bootstrap a cluster alone at present, or "".
+	BootstrapBlocker func() string
 	// InitialStickyKey is a new cluster's first key for encrypting sticky session cookies; nodes already use it before
 	// bootstrap. If it is unset, a random key is used.
 	InitialStickyKey state.Key
@@ -261,6 +263,7 @@ func (c *Consensus) start() error {
 	if !c.opts.isStandalone() {
 		mux = newStreamMux(c)
 		c.startTask("node registration", c.registerNodeLoop)
+		c.startTask("greeting missing nodes", c.greetMissingNodesLoop)
 		c.startTask("checking the leader", c.checkFollowingLoop)
 	}
 	c.startTask("Raft supervisor", func() { c.superviseRaft(mux) })

@@ -276,14 +276,14 @@ func (n *testNode) aliveNodes() map[state.NodeID]uint64 {
 func (n *testNode) call(ctx context.Context, addr string, body []byte) ([]byte, error) {
 	to, err := n.net.reach(n, addr)
 	if err != nil {
-		return nil, &NotDeliveredError{err}
+		return nil, &NotDeliveredError{Err: err}
 	}
 	if n.net.busy != nil && !n.net.busy.perform(ctx, [2]*testNode{n, to}) {
-		return nil, &NotDeliveredError{ctx.Err()}
+		return nil, &NotDeliveredError{Err: ctx.Err()}
 	}
 	c := to.up()
 	if c == nil {
-		return nil, &NotDeliveredError{errors.New("node is down")}
+		return nil, &NotDeliveredError{Err: errors.New("node is down")}
 	}
 	resp, err := c.HandleRPC(ctx, n.o.ID, body)
 	if _, cut := n.net.reach(n, addr); cut != nil {

@@ -14,7 +14,10 @@ import (
 )
 
 // NotDeliveredError means that a request certainly was not handled, and will not be.
-type NotDeliveredError struct{ Err error }
+type NotDeliveredError struct {
+	Err       error
+	Connected bool // a process accepted the connection
+}
 
 // Error returns the message of the underlying error.
 func (e *NotDeliveredError) Error() string { return e.Err.Error() }
@@ -428,12 +431,17 @@ func (c *Consensus) proposeIfConditionHolds(ctx context.Context, e commitEngine,
 }
 
 // callNode sends m to the node at addr and converts response codes into errors.
-func (c *Consensus) callNode(ctx context.Context, addr string, m rpcRequest) (r rpcResponse, err error) {
+func (c *Consensus) callNode(ctx context.Context, addr string, m rpcRequest) (rpcResponse, error) {
+	return sendRequest(ctx, c.opts.SendRPC, addr, m)
+}
+
+// sendRequest is callNode with send in place of Options.SendRPC.
+func sendRequest(ctx context.Context, send func(context.Context, string, []byte) ([]byte, error), addr string, m rpcRequest) (r rpcResponse, err error) {
 	body, err := json.Marshal(m)
 	if err != nil {
 		return r, err
 	}
-	respBody, err := c.opts.SendRPC(ctx, addr, body)
+	respBody, err := send(ctx, addr, body)
 	switch {
 	case errors.As(err, new(*NotDeliveredError)):
 		return r, fmt.Errorf("%w: %w", errNoLeader, err)

@@ -22,6 +22,7 @@ func (c *Consensus) HandleRPC(ctx context.Context, from state.NodeID, body []byt
 	switch {
 	case err != nil:
 	case m.Kind == rpcHello:
+		c.noteCaller(m.Hello)
 		r.Hello = c.localHello(m.Hello)
 	case m.Kind == rpcBootstrapPromise:
 		err = c.handleBootstrapRequest(m)

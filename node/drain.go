@@ -43,6 +43,7 @@ func (n *Node) startGracefulShutdown() chan error {
 		case <-n.shutdownStarted: // an immediate stop cuts shutdown_delay short
 			return
 		}
+		n.cluster.AwaitVIPRelease(n.shutdownStarted) // a closed port on a virtual IP would refuse clients that another node can serve
 		ctx := context.Background()
 		if limit > 0 {
 			var cancel context.CancelFunc

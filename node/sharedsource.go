@@ -33,16 +33,26 @@ func (sharedSource) String() string { return "the shared configuration" }
 // configuration.
 const upgradeConfigSyncTimeout = 3 * time.Second
 
+// upgradeAdmissionTimeout bounds how long the new process of an upgrade waits to join a cluster.
+const upgradeAdmissionTimeout = 20 * time.Second
+
 // open starts the cluster, whose stored state holds the current version.
 func (sharedSource) open(n *Node) error {
 	if err := n.startCluster(); err != nil {
 		return err
 	}
-	if n.oldProc != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), upgradeConfigSyncTimeout)
-		defer cancel()
-		_ = n.cluster.Store().Sync(ctx) // without a quorum, serve the locally stored version
+	if n.oldProc == nil {
+		return nil
 	}
+	// The new process of an upgrade takes over open ports, so it fails unless it becomes a member and so learns the version.
+	ctx, cancel := context.WithTimeout(context.Background(), upgradeAdmissionTimeout)
+	defer cancel()
+	if err := n.cluster.WaitForAdmission(ctx); err != nil {
+		return err
+	}
+	ctx, cancel = context.WithTimeout(context.Background(), upgradeConfigSyncTimeout)
+	defer cancel()
+	_ = n.cluster.Store().Sync(ctx) // without a quorum, serve the locally stored version
 	return nil
 }
 

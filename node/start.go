@@ -186,6 +186,7 @@ func (n *Node) startCluster() error {
 		VIPHolder:                  n.privsep.VIPHolder,
 		DrainIPs:                   plane.DrainIPs,
 	})
+	n.cluster.SetSharedConfigBlock(n.cfg.Shared)
 	n.syncer.Attach(n.cluster)
 	n.setUpFeatures(plane)
 	n.loadOldProcessStatsHistory()
@@ -208,6 +209,7 @@ func (n *Node) startCluster() error {
 func (n *Node) passConfigToCluster(cfg *config.Config) {
 	if n.syncer != nil {
 		n.syncer.ApplyConfig(cfg)
+		n.cluster.SetSharedConfigBlock(cfg.Shared)
 		for _, feature := range admin.FeaturesOf[admin.ConfigListener](n.admin.Env) {
 			feature.ConfigChanged(cfg)
 		}

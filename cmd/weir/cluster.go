@@ -21,7 +21,7 @@ func clusterSubcommands() []subcommand {
 	return []subcommand{
 		{"status", "", "Show the leader, quorum, virtual IPs, keys and counters", 0, 0, optionsForReadCommands(), showClusterStatus},
 		{"members", "", "List the nodes of the cluster", 0, 0, optionsForReadCommands(), listClusterMembers},
-		{"init", "[NAME]", "Create a cluster with this node, and print the command to join it", 0, 1, append(joinOptions(), "--virtual-ip"), initCluster},
+		{"init", "[NAME]", "Create a cluster with this node, and print the command to join it", 0, 1, initOptions(), initCluster},
 		{"join", "TOKEN", "Make this node a member of an existing cluster", 1, 1, joinOptions(), joinCluster},
 		{"token", "", "Print the token that another node needs to join", 0, 0, nil, printJoinToken},
 		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, append(upgradeOptions()[1:], "--skip-impaired"), runRollingUpgrade},

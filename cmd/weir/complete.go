@@ -168,7 +168,7 @@ func subcommandCandidates(subcommands []subcommand, before []string, last string
 	if strings.HasPrefix(last, "-") {
 		return optionCandidates(last, v.optionsHelp())
 	}
-	if e.connect(io.Discard) != nil {
+	if e.connect(io.Discard, false) != nil {
 		e.client = &control.Client{} // without a control socket every query fails, so only static completions are offered
 	}
 	return v.argCandidates(len(e.args)-1, e)

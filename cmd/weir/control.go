@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/node"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/setup"
 )
 
 // Exit codes of the commands that use the control socket. A script can retry unchanged after exitNoQuorum. After
@@ -105,7 +106,7 @@ func runControlCommand(group string, subcommands []subcommand, args []string, st
 	if err != nil {
 		return e.reportError(&usageError{err.Error()}, stderr)
 	}
-	err = e.connect(stderr)
+	err = e.connect(stderr, group == "cluster" && (v.name == "init" || v.name == "join"))
 	if err == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 		defer cancel()
@@ -178,31 +179,34 @@ func (e *commandInvocation) parseArgs(args []string) error {
 // targets returns, for each option, the field that it sets or the function that takes its value.
 func (o *commandOptions) targets() map[string]any {
 	return map[string]any{
-		"-h":              &o.showHelp,
-		"-?":              &o.showHelp,
-		"--help":          &o.showHelp,
-		"-o":              o.setOutputFormat,
-		"--output":        o.setOutputFormat,
-		"--json":          new(bool), // outputFormatOf has found it
-		"--force":         &o.force,
-		"--check":         &o.checkBackupOnly,
-		"--linearizable":  &o.linearizable,
-		"-c":              &o.configFile,
-		"-p":              &o.prefix,
-		"-g":              &o.globalDirectives,
-		"--socket":        &o.controlSocketPath,
-		"--request":       &o.requestID,
-		"--reason":        &o.changeReason,
-		"--cluster-id":    &o.clusterID,
-		"--binary":        &o.upgradeBinary,
-		"--within":        &o.upgradeStartTimeout,
-		"--watch":         &o.rollbackWindow,
-		"--wait":          &o.leaderWaitTimeout,
-		"--timeout":       &o.drainTimeout,
-		"--listen":        &o.setup.node.Listen,
-		"--node-name":     &o.setup.node.Name,
-		"--data":          &o.setup.node.DataDir,
-		"--virtual-ip":    &o.setup.virtualIPs,
+		"-h":             &o.showHelp,
+		"-?":             &o.showHelp,
+		"--help":         &o.showHelp,
+		"-o":             o.setOutputFormat,
+		"--output":       o.setOutputFormat,
+		"--json":         new(bool), // outputFormatOf has found it
+		"--force":        &o.force,
+		"--check":        &o.checkBackupOnly,
+		"--linearizable": &o.linearizable,
+		"-c":             &o.configFile,
+		"-p":             &o.prefix,
+		"-g":             &o.globalDirectives,
+		"--socket":       &o.controlSocketPath,
+		"--request":      &o.requestID,
+		"--reason":       &o.changeReason,
+		"--cluster-id":   &o.clusterID,
+		"--binary":       &o.upgradeBinary,
+		"--within":       &o.upgradeStartTimeout,
+		"--watch":        &o.rollbackWindow,
+		"--wait":         &o.leaderWaitTimeout,
+		"--timeout":      &o.drainTimeout,
+		"--listen":       &o.setup.node.Listen,
+		"--node-name":    &o.setup.node.Name,
+		"--data":         &o.setup.node.DataDir,
+		"--virtual-ip":   &o.setup.virtualIPs,
+
+		"--accept-shared-config": &o.setup.acceptSharedConfig,
+
 		"--ttl":           &o.keyvalTTL,
 		"--now":           &o.skipRolloutWatch,
 		"--dry-run":       &o.dryRun,
@@ -281,11 +285,16 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 	return rest, nil
 }
 
-// connect locates the control socket and creates the client.
-func (e *commandInvocation) connect(stderr io.Writer) error {
+// connect locates the control socket and creates the client. If the command adds a cluster block, the configuration may
+// already have a shared_config block.
+func (e *commandInvocation) connect(stderr io.Writer, addsClusterBlock bool) error {
 	path := e.opts.controlSocketPath
 	if path == "" && !e.opts.checkBackupOnly {
-		at, err := node.FindRunningInstance(e.opts.toNodeOptions(stderr))
+		options := e.opts.toNodeOptions(stderr)
+		if addsClusterBlock {
+			options.LoadConfig = setup.LoadConfig
+		}
+		at, err := node.FindRunningInstance(options)
 		if err != nil {
 			return fmt.Errorf("%w (use --socket PATH to connect without reading the configuration)", err)
 		}

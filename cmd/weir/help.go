@@ -224,6 +224,7 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--node-name NAME", "Name of this node (default: the host name)"},
 		{"--data DIR", "Data directory (default: " + config.DefaultStateDir + ")"},
 		{"--virtual-ip CIDR", "Virtual IP that fails over between the nodes; may be repeated"},
+		{"--accept-shared-config", "Install a member's shared_config block without asking"},
 		{"--ttl TIME", "Delete the entry after TIME (default: the zone's timeout)"},
 		{"--to UPSTREAM", "Upstream of the new version, the canary"},
 		{"--steps LIST", "Percentage of clients on the canary at each step (default: 5,25,50,100)"},

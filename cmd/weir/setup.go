@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -23,12 +22,16 @@ import (
 
 // setupOptions holds the options of `weir cluster init` and `weir cluster join`.
 type setupOptions struct {
-	node       setup.NodeOptions
-	virtualIPs []string
+	node               setup.NodeOptions
+	virtualIPs         []string
+	acceptSharedConfig bool
 }
 
-// joinOptions returns the options of `weir cluster join`.
-func joinOptions() []string { return []string{"--listen", "--node-name", "--data"} }
+// nodeSetupOptions returns the options that `weir cluster init` and `weir cluster join` share.
+func nodeSetupOptions() []string { return []string{"--listen", "--node-name", "--data"} }
+
+func initOptions() []string { return append(nodeSetupOptions(), "--virtual-ip") }
+func joinOptions() []string { return append(nodeSetupOptions(), "--accept-shared-config") }
 
 // setupResult is the output of `weir cluster init` and `weir cluster join` with --json.
 type setupResult struct {
@@ -41,14 +44,25 @@ type setupResult struct {
 
 // initCluster implements `weir cluster init`.
 func initCluster(ctx context.Context, e *commandInvocation) error {
-	plan, err := e.planSetup(setup.NewToken(cmp.Or(strings.Join(e.args, ""), "weir"), e.opts.setup.virtualIPs))
+	node, err := e.opts.setup.nodeOptions()
 	if err != nil {
 		return err
 	}
-	result, err := e.applySetup(ctx, plan)
+	plan, err := setup.PrepareInit(e.opts.configOptions(), setup.NewToken(cmp.Or(strings.Join(e.args, ""), "weir"), e.opts.setup.virtualIPs), node)
 	if err != nil {
 		return err
 	}
+	running, err := e.runningStatus(ctx)
+	if err == nil {
+		err = plan.Apply()
+	}
+	if err == nil && running != nil {
+		err = e.restartAsClusterNode(ctx, plan, func(cause error) error { return revertFiles(plan, cause) })
+	}
+	if err != nil {
+		return err
+	}
+	result := newSetupResult(plan, running)
 	token, err := setup.TokenFromConfig(plan.Config, []string{result.Address})
 	if err != nil {
 		return err
@@ -61,42 +75,6 @@ func initCluster(ctx context.Context, e *commandInvocation) error {
 		}
 		fmt.Fprintf(w, "run this on each other machine; the token contains the cluster secret, so keep it private:\n"+
 			"  sudo weir cluster join %s\n", result.Token)
-	})
-}
-
-// maxJoinTokenSize limits a join token that is read from stdin, in bytes.
-const maxJoinTokenSize = 64 << 10
-
-// joinCluster implements `weir cluster join`.
-func joinCluster(ctx context.Context, e *commandInvocation) (err error) {
-	text := []byte(e.args[0])
-	if e.args[0] == "-" {
-		text, err = io.ReadAll(io.LimitReader(os.Stdin, maxJoinTokenSize))
-		if err != nil {
-			return fmt.Errorf("read the join token: %w", err)
-		}
-	}
-	token, err := setup.ParseToken(text)
-	if err != nil {
-		return err
-	}
-	plan, err := e.planSetup(token)
-	if err != nil {
-		return err
-	}
-	if err := plan.CheckJoin(ctx); err != nil {
-		return err
-	}
-	result, err := e.applySetup(ctx, plan)
-	if err != nil {
-		return err
-	}
-	return e.printResult(result, func(w io.Writer) {
-		if result.Running {
-			fmt.Fprintf(w, "node %s at %s joined cluster %s\n", result.Node, result.Address, result.Cluster)
-		} else {
-			fmt.Fprintf(w, "node %s at %s is configured; start weir, and it joins cluster %s\n", result.Node, result.Address, result.Cluster)
-		}
 	})
 }
 
@@ -131,48 +109,62 @@ func (f *nginxFlags) configOptions() config.Options {
 	return config.Options{File: cmp.Or(f.configFile, defaultConfigFile()), Prefix: f.prefix, Globals: f.globalDirectives}
 }
 
-func (e *commandInvocation) planSetup(token *setup.Token) (plan *setup.PendingFileChanges, err error) {
-	node := e.opts.setup.node
+// nodeOptions returns the directives that the options set for this node.
+func (o *setupOptions) nodeOptions() (node setup.NodeOptions, err error) {
+	node = o.node
 	if node.DataDir != "" {
 		node.DataDir, err = filepath.Abs(node.DataDir)
-		if err != nil {
-			return nil, err
-		}
 	}
-	return setup.PrepareFileChanges(e.opts.configOptions(), token, node)
+	return node, err
 }
 
-// applySetup writes the files that plan specifies for `weir cluster init` or `weir cluster join`. If weir is running,
-// it then replaces the process, because a reload does not apply a cluster block, and waits until the node has joined.
-// If the new process fails, it restores the files.
-func (e *commandInvocation) applySetup(ctx context.Context, plan *setup.PendingFileChanges) (setupResult, error) {
+// runningStatus returns the status of the running weir, or nil if there is none.
+func (e *commandInvocation) runningStatus(ctx context.Context) (*monitor.Status, error) {
+	s, err := monitor.StatusEndpoint.Call(ctx, e.client, nil)
+	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, nil
+	}
+	return &s, err
+}
+
+func newSetupResult(plan *setup.PendingFileChanges, running *monitor.Status) setupResult {
 	c := plan.Config.Cluster
-	result := setupResult{Cluster: c.Name, Node: c.Node, Address: plan.Listen.String()}
-	_, err := monitor.StatusEndpoint.Call(ctx, e.client, nil)
-	stopped := errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)
-	result.Running = !stopped
-	if err != nil && !stopped {
-		return result, err
+	return setupResult{Cluster: c.Name, Node: c.Node, Address: plan.Listen.String(), Running: running != nil}
+}
+
+// restartAsClusterNode replaces the running process, because a reload does not apply a cluster block, and waits until the node
+// has joined. If the new process fails, it calls undo, which returns the error to report.
+func (e *commandInvocation) restartAsClusterNode(ctx context.Context, plan *setup.PendingFileChanges, undo func(cause error) error) error {
+	_, err := lifecycle.UpgradeEndpoint.Send(ctx, e.client, nil, lifecycle.UpgradeOptions{Watch: "1s"})
+	if err == nil {
+		return awaitMembership(ctx, plan)
 	}
-	if err := plan.Apply(); err != nil || !result.Running {
-		return result, err
+	if failure, answered := errors.AsType[*admin.Error](err); !answered || failure.Code == admin.OutcomeUnknown {
+		return fmt.Errorf(`the node is configured, but weir did not report whether it has restarted; "weir cluster status" shows that: %w`, err)
 	}
-	if _, err := lifecycle.UpgradeEndpoint.Send(ctx, e.client, nil, lifecycle.UpgradeOptions{Watch: "1s"}); err != nil {
-		return result, errors.Join(fmt.Errorf("nothing was changed, because weir could not restart as a cluster node: %w", err), plan.Revert())
+	return undo(fmt.Errorf("weir could not restart as a cluster node: %w", err))
+}
+
+// revertFiles undoes the file changes after a failure, and returns an error that says whether that succeeded.
+func revertFiles(plan *setup.PendingFileChanges, cause error) error {
+	if err := plan.Revert(); err != nil {
+		return fmt.Errorf("%w; the changes to the files could not be undone: %w", cause, err)
 	}
-	return result, awaitMembership(ctx, &control.Client{SocketPath: control.SocketPath(plan.Config.Data)})
+	return fmt.Errorf("nothing was changed, because %w", cause)
 }
 
 // awaitMembership waits until the node has a role in Raft and accepts clients.
-func awaitMembership(ctx context.Context, c *control.Client) error {
-	for {
+func awaitMembership(ctx context.Context, plan *setup.PendingFileChanges) error {
+	c := &control.Client{SocketPath: control.SocketPath(plan.Config.Data)}
+	for reason := `"weir cluster status" shows why`; ; {
 		s, err := monitor.StatusEndpoint.Call(ctx, c, nil)
 		if err == nil && s.Cluster != nil && s.Cluster.ID != "" && s.Cluster.Quorum && s.Cluster.Role != admin.RoleNone && s.PortsClosed == "" {
 			return nil
 		}
+		reason = cmp.Or(s.PortsClosed, reason)
 		select {
 		case <-ctx.Done():
-			return errors.New(`the node is configured and keeps trying to join the cluster, but is not a member yet; "weir cluster status" shows why`)
+			return errors.New("the node is configured and keeps trying to join the cluster, but is not a serving member yet; " + reason)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

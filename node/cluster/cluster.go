@@ -58,6 +58,9 @@ type Cluster struct {
 	ctx             atomic.Pointer[context.Context] // canceled by Close
 	backgroundTasks sync.WaitGroup                  // goroutines started by Cluster.Go
 
+	sharedConfigBlock atomic.Pointer[config.SharedConfig] // nil without one
+
+	joinAddrsComplete   atomic.Bool            // every `join` name was resolved, or does not exist
 	joinAddrsResolved   chan struct{}          // closed once the `join` targets are resolved
 	joinRejectionReason atomic.Pointer[string] // why the other nodes reject this one at startup
 
@@ -121,8 +124,9 @@ func New(o Options) *Cluster {
 	c.store = store.New(raftLog{c}, c.startupResources.configuredSecret, func(err error) { c.log.Logf(errorlog.Error, 0, "cluster: %v", err) })
 	c.store.RunsCurrentVersion = func() bool { return c.versionState() != VersionMissing }
 	c.recentRPCContacts.byNodeID = map[string]nodeContact{}
-	c.Handle(rpcConsensus, c.handleConsensus)
+	c.Handle(RPCConsensus, c.handleConsensus)
 	c.Handle(RPCNodeNames, c.handleNodeNames)
+	c.Handle(RPCSharedConfigBlock, c.handleSharedConfigBlock)
 	c.HandleMembersOnly(rpcRaftStatus, c.handleRaftStatus)
 	c.HandleJSON(rpcChangeHistory, func(context.Context, string) (any, error) { return c.Raft().History(), nil })
 	return c
@@ -198,6 +202,7 @@ func (c *Cluster) open(initial *state.State) error {
 }
 
 func (c *Cluster) openClustered(ctx context.Context, initial *state.State) error {
+	c.warnIfMembersFileFailed()
 	if err := c.openLink(); err != nil {
 		return err
 	}
@@ -352,6 +357,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.OnSnapshotInstall = func() { go c.opts.Tasks.Do("change history sync", c.SyncChangeHistory) } // it ends with c.Context()
 		options.Cluster = res.ClusterConfig.Name
 		options.BootstrapExpect = res.ClusterConfig.Expect
+		options.BootstrapBlocker = c.bootstrapBlocker
 		key := res.configuredSecret.StickyKey()
 		options.InitialStickyKey = state.Key{ID: sticky.KeyID((*[sticky.KeySize]byte)(key)), Secret: key}
 		options.DiscoveryAddrs = c.LinkAddrs
@@ -381,6 +387,7 @@ func (c *Cluster) applyState(s *state.State) {
 	if c.Link() == nil {
 		return
 	}
+	c.removeBootstrapFile(s)
 	c.applySecrets(s)
 	if g := c.Gossip(); g != nil {
 		g.SetAppliedIndex(s.Index())

@@ -234,6 +234,7 @@ func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 			c.log.Logf(errorlog.Warn, 0, "cluster: %v", err)
 		}
 		c.joinAddrs.Store(&targets)
+		c.joinAddrsComplete.Store(!isLookupFailure(err))
 		resolved()
 		if c.RejectionReason() != "" && c.State().Cluster().ID == "" {
 			return nil // do not try to join: the cluster rejects this node, which has no gossip keys

@@ -54,3 +54,12 @@ func resolveJoinAddrs(ctx context.Context, resolver joinResolver, conf *config.C
 	}
 	return list, errors.Join(failed...)
 }
+
+// isLookupFailure reports whether an error of resolveJoinAddrs includes a lookup that got no answer.
+func isLookupFailure(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return slices.ContainsFunc(joined.Unwrap(), isLookupFailure)
+	}
+	failed, ok := errors.AsType[*net.DNSError](err)
+	return ok && !failed.IsNotFound
+}

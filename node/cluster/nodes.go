@@ -27,6 +27,9 @@ func (c *Cluster) LinkAddrs() []string {
 			list = append(list, n.Addr)
 		}
 	})
+	if raft := c.Raft(); raft != nil && c.State().Cluster().ID == "" && raft.FoundClusterAddr() != "" {
+		list = append(list, raft.FoundClusterAddr())
+	}
 	slices.Sort(list)
 	return slices.Compact(list)
 }
@@ -34,9 +37,13 @@ func (c *Cluster) LinkAddrs() []string {
 // knownGossipAddrs returns the gossip addresses of the other members in the replicated state, by node ID. They are
 // needed because the `join` names may no longer resolve to any member.
 func (c *Cluster) knownGossipAddrs() map[string]string {
+	return otherGossipAddrs(c.State(), c.SelfID())
+}
+
+func otherGossipAddrs(s *state.State, self state.NodeID) map[string]string {
 	addrs := map[string]string{}
-	c.State().EachNode(func(id state.NodeID, n state.Node) {
-		if at := gossipAddr(n.Addr); id != c.SelfID() && !n.Removed && at != "" {
+	s.EachNode(func(id state.NodeID, n state.Node) {
+		if at := gossipAddr(n.Addr); id != self && !n.Removed && at != "" {
 			addrs[string(id)] = at
 		}
 	})

@@ -22,12 +22,14 @@ type StartupResources struct {
 	ClusterConfig    *config.Cluster // nil on a standalone node, as are the fields below; otherwise its Listen is set
 	configuredSecret *transport.Secret
 	linkListener     net.Listener // TCP listener of the node-to-node link
+	hasSharedConfig  bool
+	bootstrap        bootstrapInfo
 }
 
 // OpenStartupResources opens the data directory, node identity and cluster port that cfg names, for a process that will
 // run as owner. retryAsUser must call its argument, and call it again as owner if permission is denied.
 func OpenStartupResources(cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
-	r := &StartupResources{DataDir: cfg.Data, ClusterConfig: cfg.Cluster}
+	r := &StartupResources{DataDir: cfg.Data, ClusterConfig: cfg.Cluster, hasSharedConfig: cfg.Shared != nil}
 	var err error
 	if r.DataDir == "" {
 		r.Identity = transport.NewIdentity()
@@ -61,6 +63,9 @@ func OpenStartupResources(cfg *config.Config, owner transport.FileOwner, retryAs
 	}
 	if err := r.listen(); err != nil {
 		return nil, errors.Join(err, r.Close())
+	}
+	if cfg.Cluster != nil {
+		r.prepareBootstrap()
 	}
 	return r, nil
 }

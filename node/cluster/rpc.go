@@ -15,9 +15,11 @@ import (
 	"github.com/weir-lb/weir/node/transport"
 )
 
-// RPC methods that this package serves.
+// RPCConsensus is the RPC that carries a request of package consensus.
+const RPCConsensus = "agree"
+
+// Other RPC methods that this package serves.
 const (
-	rpcConsensus     = "agree"  // carries a request of package consensus
 	rpcRaftStatus    = "follow" // returns a raftStatusResponse
 	rpcChangeHistory = "past"   // returns []consensus.HistoryEntry
 )
@@ -76,9 +78,9 @@ func (c *Cluster) handleConsensus(ctx context.Context, from transport.RemoteNode
 
 // callConsensus sends a consensus message to another node and returns the response.
 func (c *Cluster) callConsensus(ctx context.Context, addr string, body []byte) ([]byte, error) {
-	response, err := c.Link().Call(ctx, addr, rpcConsensus, body)
+	response, err := c.Link().Call(ctx, addr, RPCConsensus, body)
 	if failed, ok := errors.AsType[*transport.CallError](err); ok && failed.HandlerNotRun {
-		return nil, &consensus.NotDeliveredError{Err: err}
+		return nil, &consensus.NotDeliveredError{Err: err, Connected: !transport.IsDialError(err)}
 	}
 	return response, err
 }

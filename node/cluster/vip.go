@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -35,6 +36,7 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 	agent := vip.New(vip.Options{
 		VirtualIPs: conf.Addresses, ClientFacingAddrs: clients, SelfID: string(c.SelfID()), NodeName: conf.Node,
 		Holder: holder, GetClusterView: c.clusterViewForVIPs, Log: c.logf, Tasks: c.opts.Tasks, DrainIPs: c.opts.DrainIPs,
+		IsJoining:       c.isJoiningExistingCluster,
 		GossipVIPClaims: func(claims string) { c.updateGossipMeta(0, func(m *gossip.NodeMeta) { m.Addresses = claims }) },
 	})
 	c.vipAgent.Store(agent)
@@ -43,7 +45,7 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 
 // GatewayWarnings returns a warning for each virtual IP without a gateway, unless the cluster has only this node.
 func GatewayWarnings(conf *config.Cluster) (list []string) {
-	if conf.Expect == 1 && len(conf.Join) == 0 {
+	if conf.Expect <= 1 && joinsOnlyItself(conf) {
 		return nil
 	}
 	for i := range conf.Addresses {
@@ -53,6 +55,26 @@ func GatewayWarnings(conf *config.Cluster) (list []string) {
 		}
 	}
 	return list
+}
+
+// joinsOnlyItself reports whether a cluster block names no other node, like the one that "weir cluster init" writes.
+func joinsOnlyItself(conf *config.Cluster) bool {
+	if len(conf.Join) != 1 {
+		return len(conf.Join) == 0
+	}
+	addr, err := netip.ParseAddr(conf.Join[0].Host)
+	if err != nil {
+		return false
+	}
+	listen, err := ListenAddr(conf)
+	return err == nil && listen == netip.AddrPortFrom(addr, conf.Join[0].Port)
+}
+
+// AwaitVIPRelease waits until a node that has begun to drain has released its virtual IPs, or cancel is closed. c may be nil.
+func (c *Cluster) AwaitVIPRelease(cancel <-chan struct{}) {
+	if c != nil {
+		c.vipAgent.Load().Reconcile(cancel)
+	}
 }
 
 // releaseVIPs releases the virtual IPs and immediately announces that this node is stopping.

@@ -1,24 +1,20 @@
 // Package setup turns a standalone configuration into that of a cluster node, for "weir cluster init" and "weir cluster
 // join". It appends a cluster block to the configuration file and creates the secret file. A join token (token.go)
-// carries the secret and the shared directives to the other machines.
+// carries the secret and the shared directives to the other machines, and join.go talks to the cluster.
 package setup
 
 import (
 	"bytes"
 	"cmp"
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
@@ -34,29 +30,61 @@ const secretFile = "cluster.secret"
 // NodeOptions holds the directives that are specific to a node. An empty field selects the default.
 type NodeOptions struct{ Name, Listen, DataDir string }
 
-// PendingFileChanges holds the validated edits that make this machine a cluster node: the cluster block to append to its
-// configuration, and the secret file.
+// PendingFileChanges holds the validated edits that make this machine a cluster node: the blocks to add to its configuration,
+// and the secret file.
 type PendingFileChanges struct {
 	Config *config.Config // the configuration with the cluster block
 	Listen netip.AddrPort // the cluster address that the node will listen on
 
-	secret           *transport.Secret
-	oldText, newText []byte // the configuration file before and after the cluster block is added
+	loadOptions      config.Options
+	before           *config.Config
+	oldText, newText []byte // the configuration file before and after the edits
+
+	clusterDirectives [][]string // of the cluster block to append; nil if the file has one
+	joinDirective     []string   // to insert into an existing cluster block, or nil
+	addsSharedBlock   bool
+	sharedDirectives  [][]string
+
+	secret        *transport.Secret
+	createsSecret bool
+	bootstraps    bool // the node creates the cluster
+	hadIdentity   bool // the data directory was in use before
 }
 
-// PrepareFileChanges prepares the file changes that make this node a member of t's cluster; o selects the configuration file to
-// edit. It writes nothing.
-func PrepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingFileChanges, error) {
-	before, err := config.Load(o)
+// LoadConfig is like config.Load, but accepts a shared_config block that was added before the cluster block.
+func LoadConfig(o config.Options) (*config.Config, error) {
+	cfg, err := config.Load(o)
+	if failed, ok := errors.AsType[*config.LoadError](err); ok {
+		lacksClusterBlock := failed.Config.Shared != nil && failed.Config.Cluster == nil
+		if lacksClusterBlock && len(failed.Config.Errors) == 1 {
+			return failed.Config, nil
+		}
+	}
+	return cfg, err
+}
+
+// PrepareInit prepares the file changes that make this node the first member of t's cluster; o selects the configuration file
+// to edit. It writes nothing.
+func PrepareInit(o config.Options, t *Token, node NodeOptions) (*PendingFileChanges, error) {
+	p, err := prepareFileChanges(o, t, node)
 	if err != nil {
 		return nil, err
 	}
-	if c := before.Cluster; c != nil {
-		return nil, fmt.Errorf(
-			`this node already belongs to cluster %q, see the "cluster" block in %s; "weir cluster token" prints the token for more nodes`,
-			c.Name, c.Pos)
+	// Without "join", the node would start another cluster whenever its data directory is empty.
+	p.clusterDirectives = slices.Insert(p.clusterDirectives, 1, []string{"join", p.Listen.String()})
+	p.bootstraps = true
+	if err := p.render(); err != nil {
+		return nil, err
 	}
-	p := &PendingFileChanges{}
+	return p, p.checkSecretFile()
+}
+
+func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingFileChanges, error) {
+	before, err := LoadConfig(o)
+	if err != nil {
+		return nil, err
+	}
+	p := &PendingFileChanges{loadOptions: o, before: before, addsSharedBlock: t.SharedConfig && before.Shared == nil}
 	p.secret, err = transport.SecretFromBytes(t.Secret)
 	if err != nil {
 		return nil, err
@@ -65,47 +93,121 @@ func PrepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 	if err != nil {
 		return nil, err
 	}
-	if before.Data == "" {
-		node.DataDir = cmp.Or(node.DataDir, config.DefaultStateDir)
-	}
-	block := formatClusterBlock(slices.Concat(t.Directives, [][]string{
-		{"node", node.Name},
-		{"listen", node.Listen},
-		{"data", node.DataDir},
-		{"secret", secretFile},
-	}))
-	if t.SharedConfig && before.Shared == nil {
-		block += "\n# After \"weir config apply\", the http and stream blocks come from the cluster instead of this file.\nshared_config {}\n"
-	}
-	if bytes.Contains(p.oldText, []byte("\r\n")) {
-		block = strings.ReplaceAll(block, "\n", "\r\n")
-	}
 	if bytes.IndexByte(p.oldText, 0) >= 0 {
 		return nil, fmt.Errorf("cannot edit %q: it is not encoded in UTF-8", before.File)
 	}
-	p.newText = append(bytes.Clone(p.oldText), block...)
-	o.ReadFile = func(name string) ([]byte, error) {
-		if name == before.File {
-			return p.newText, nil
+	if before.Cluster == nil {
+		if before.Data == "" || before.DataIsDefault {
+			node.DataDir = cmp.Or(node.DataDir, config.DefaultStateDir)
 		}
-		return config.ReadFile(name)
+		p.clusterDirectives = slices.Concat(t.Directives, [][]string{
+			{"node", node.Name},
+			{"listen", node.Listen},
+			{"data", node.DataDir},
+			{"secret", secretFile},
+		})
+	} else if err := p.reuseClusterBlock(t, node); err != nil {
+		return nil, err
 	}
-	p.Config, err = config.Load(o)
-	if err != nil {
+	if err := p.render(); err != nil {
 		return nil, err
 	}
 	p.Listen, err = cluster.ListenAddr(p.Config.Cluster)
 	if err != nil {
 		return nil, fmt.Errorf("%w, by passing --listen ADDRESS", stripFileAndLine(err))
 	}
-	if _, err := os.Lstat(p.Config.Cluster.Secret); !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%q already exists; remove it if no cluster uses it", p.Config.Cluster.Secret)
-	}
+	_, err = transport.ReadIdentity(p.Config.Data)
+	p.hadIdentity = !errors.Is(err, fs.ErrNotExist)
 	return p, nil
 }
 
-// stripFileAndLine removes the file name and line number from an error about the cluster block, which is not in the file
-// yet.
+// reuseClusterBlock plans a join with the cluster block that the file already has, from an earlier attempt or from before the
+// node lost its data.
+func (p *PendingFileChanges) reuseClusterBlock(t *Token, node NodeOptions) error {
+	c := p.before.Cluster
+	seeds := t.directive("join")
+	if seeds == nil || !slices.Equal(t.directive("name"), []string{"name", c.Name}) {
+		return fmt.Errorf(
+			`this node already belongs to cluster %q, see the "cluster" block in %s; "weir cluster token" prints the token for more nodes`,
+			c.Name, c.Pos)
+	}
+	listen, err := cluster.ListenAddr(c)
+	if err != nil {
+		return err
+	}
+	sameAddr := slices.Contains([]string{"", listen.String(), listen.Addr().String(), "[" + listen.Addr().String() + "]"}, node.Listen)
+	if !sameAddr || cmp.Or(node.Name, c.Node) != c.Node || cmp.Or(node.DataDir, p.before.Data) != p.before.Data {
+		return fmt.Errorf(`the options differ from the "cluster" block in %s; omit them, or edit or delete that block`, c.Pos)
+	}
+	isOtherNode := func(a config.JoinAddress) bool { return a.Host != listen.Addr().String() || a.Port != listen.Port() }
+	if !slices.ContainsFunc(c.Join, isOtherNode) {
+		p.joinDirective = seeds
+	}
+	return nil
+}
+
+// render computes newText and Config from the planned edits.
+func (p *PendingFileChanges) render() (err error) {
+	withLineBreaks := func(text string) string {
+		if bytes.Contains(p.oldText, []byte("\r\n")) {
+			return strings.ReplaceAll(text, "\n", "\r\n")
+		}
+		return text
+	}
+	lines := strings.SplitAfter(string(p.oldText), "\n")
+	if p.joinDirective != nil {
+		at := p.before.Cluster.Pos
+		inMainFile := at.File == p.before.File && at.Line > 0 && at.Line <= len(lines)
+		if !inMainFile || strings.TrimSpace(lines[at.Line-1]) != "cluster {" {
+			return fmt.Errorf(`add "%s;" to the "cluster" block in %s, then join again`, strings.Join(p.joinDirective, " "), at)
+		}
+		lines = slices.Insert(lines, at.Line, withLineBreaks(formatDirective(p.joinDirective)))
+	}
+	added := ""
+	if p.clusterDirectives != nil {
+		added = "\n" + formatBlock("cluster", p.clusterDirectives)
+	}
+	if p.addsSharedBlock {
+		added += "\n# After \"weir config apply\", the http and stream blocks come from the cluster instead of this file.\n" +
+			formatBlock("shared_config", p.sharedDirectives)
+	}
+	p.newText = []byte(strings.Join(lines, "") + withLineBreaks(added))
+	o := p.loadOptions
+	o.ReadFile = func(name string) ([]byte, error) {
+		if name == p.before.File {
+			return p.newText, nil
+		}
+		return config.ReadFile(name)
+	}
+	p.Config, err = config.Load(o)
+	return err
+}
+
+// keepFiles drops the planned edits. The file must have a cluster block.
+func (p *PendingFileChanges) keepFiles() {
+	p.Config = p.before
+	p.newText = p.oldText
+}
+
+// ChangesFiles reports whether Apply changes the configuration or the secret file.
+func (p *PendingFileChanges) ChangesFiles() bool {
+	return p.createsSecret || !bytes.Equal(p.newText, p.oldText)
+}
+
+// checkSecretFile plans to create the secret file. It fails if the file exists with another secret.
+func (p *PendingFileChanges) checkSecretFile() error {
+	path := p.Config.Cluster.Secret
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		p.createsSecret = true
+		return nil
+	}
+	if found, err := transport.ReadSecret(path); err != nil || !bytes.Equal(found.Bytes(), p.secret.Bytes()) {
+		return fmt.Errorf("%q already exists with another secret; remove it if no cluster uses it", path)
+	}
+	return nil
+}
+
+// stripFileAndLine removes the file name and line number from an error about a block that is not in the file yet.
 func stripFileAndLine(err error) error {
 	if e, ok := errors.AsType[*config.Error](err); ok {
 		return errors.New(e.Msg)
@@ -113,107 +215,127 @@ func stripFileAndLine(err error) error {
 	return err
 }
 
-// formatClusterBlock returns the text of a cluster block with the given directives. It omits those whose first argument is
-// empty.
-func formatClusterBlock(directives [][]string) string {
-	plain := regexp.MustCompile(`^[][\w./:=-]+$`)
-	text := "\ncluster {\n"
+// formatBlock returns the text of a block with the given directives. It omits those whose first argument is empty.
+func formatBlock(name string, directives [][]string) string {
+	if len(directives) == 0 {
+		return name + " {}\n"
+	}
+	text := name + " {\n"
 	for _, line := range directives {
-		if line[1] == "" {
-			continue
+		if line[1] != "" {
+			text += formatDirective(line)
 		}
-		text += fmt.Sprintf("    %-7s", line[0])
-		for _, word := range line[1:] {
-			if !plain.MatchString(word) {
-				word = `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(word) + `"`
-			}
-			text += " " + word
-		}
-		text += ";\n"
 	}
 	return text + "}\n"
 }
 
-// CheckJoin returns an error if this node already has state of its own, no seed node accepts the cluster secret, or the
-// node name is taken.
-func (p *PendingFileChanges) CheckJoin(ctx context.Context) error {
-	if s, _, err := consensus.ReadLastGoodState(p.Config.Data); err == nil && s.Index() > 0 {
-		return fmt.Errorf("the data directory %q holds the state of a standalone weir or of another cluster; stop weir and empty it, then join", p.Config.Data)
-	}
-	c := p.Config.Cluster
-	if len(c.Allow) > 0 && !slices.ContainsFunc(c.Allow, func(n netip.Prefix) bool { return n.Contains(p.Listen.Addr()) }) {
-		return fmt.Errorf(`the cluster's "allow" directive does not cover this node's address %s`, p.Listen.Addr())
-	}
-	// Connect from the node's listen address, which is the one that firewalls and the "allow" directive check.
-	listener, err := net.Listen("tcp", netip.AddrPortFrom(p.Listen.Addr(), 0).String())
-	if err != nil {
-		return fmt.Errorf("bind() to %s failed (%w)", p.Listen.Addr(), errno.Of(err))
-	}
-	l, err := transport.Open(transport.Options{
-		Listener: listener, Identity: transport.NewIdentity(), Cluster: c.Name, Secrets: []*transport.Secret{p.secret},
-		Log: func(string) {},
-	})
-	if err != nil {
-		return errors.Join(err, listener.Close())
-	}
-	defer l.Close()
-	var problems []string
-	for _, seed := range c.Join {
-		names, problem := queryNodeNames(ctx, l, seed)
-		if slices.Contains(names, c.Node) {
-			return fmt.Errorf(`cluster %q already has a node named %q; choose another name with --node-name, `+
-				`or run "weir cluster remove %[2]s" on a member if this machine replaces it`, c.Name, c.Node)
+// formatDirective returns an indented line with a directive, whose arguments it quotes as needed.
+func formatDirective(words []string) string {
+	plain := regexp.MustCompile(`^[][\w./:=-]+$`)
+	text := fmt.Sprintf("    %-7s", words[0])
+	for _, word := range words[1:] {
+		if !plain.MatchString(word) {
+			word = `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(word) + `"`
 		}
-		if problem == "" {
-			return nil
-		}
-		problems = append(problems, problem)
+		text += " " + word
 	}
-	return fmt.Errorf("cannot join cluster %q: %s", c.Name, strings.Join(problems, "; "))
+	return text + ";\n"
 }
 
-// seedConnectTimeout bounds the test connection to one existing cluster node before joining.
-const seedConnectTimeout = 10 * time.Second
-
-// queryNodeNames authenticates to an existing cluster node and returns the names of the members, or why that failed.
-func queryNodeNames(ctx context.Context, l *transport.Link, seed config.JoinAddress) (names []string, problem string) {
-	ctx, cancel := context.WithTimeout(ctx, seedConnectTimeout)
-	defer cancel()
-	addr := net.JoinHostPort(seed.Host, strconv.Itoa(int(seed.Port)+1))
-	response, err := l.Call(ctx, addr, cluster.RPCNodeNames, nil)
-	if err == nil {
-		err = json.Unmarshal(response, &names)
-	}
-	switch {
-	case err == nil, errors.As(err, new(*transport.HandlerError)): // a HandlerError comes from an older weir that lacks the RPC but has accepted the secret
-		return names, ""
-	case errors.As(err, new(*transport.ClusterMismatchError)):
-		return nil, fmt.Sprintf(`the node at %s rejects the token's secret; "weir cluster token" on that node prints the current token`, addr)
-	}
-	return nil, fmt.Sprintf("the node at %s is unreachable (%v); "+
-		"check that weir runs there and that the firewall allows TCP ports %d and %d and UDP port %[3]d",
-		addr, err, seed.Port, seed.Port+1)
-}
-
-// Apply creates the secret file and edits the configuration file.
+// Apply creates the secret file and edits the configuration file. If it fails, it undoes its changes.
 func (p *PendingFileChanges) Apply() error {
-	if err := durable.WriteFile(p.Config.Cluster.Secret, p.secret.Format(), 0o600); err != nil {
-		return fmt.Errorf("cannot create %q (%w)", p.Config.Cluster.Secret, errno.Of(err))
+	err := p.createFiles()
+	if err == nil {
+		err = p.replaceConfigText(p.newText)
 	}
-	// Appending keeps the file's owner, mode and links.
-	f, err := os.OpenFile(p.Config.File, os.O_WRONLY|os.O_APPEND, 0)
-	if err != nil {
-		return errors.Join(fmt.Errorf("open() %q failed (%w)", p.Config.File, errno.Of(err)), os.Remove(p.Config.Cluster.Secret))
-	}
-	_, err = f.Write(p.newText[len(p.oldText):])
-	err = errors.Join(err, f.Sync(), f.Close())
 	if err != nil {
 		return errors.Join(err, p.Revert())
 	}
 	return nil
 }
 
-// Revert undoes Apply.
+// createFiles creates the files that the cluster block needs.
+func (p *PendingFileChanges) createFiles() error {
+	if p.createsSecret {
+		if err := durable.WriteFile(p.Config.Cluster.Secret, p.secret.Format(), 0o600); err != nil {
+			return fmt.Errorf("cannot create %q (%w)", p.Config.Cluster.Secret, errno.Of(err))
+		}
+	}
+	if !p.bootstraps {
+		return nil
+	}
+	err := durable.MkdirAll(p.Config.Data, 0o700)
+	if err == nil {
+		err = durable.WriteFile(p.bootstrapFile(), nil, 0o600)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot create %q (%w)", p.bootstrapFile(), errno.Of(err))
+	}
+	return nil
+}
+
+func (p *PendingFileChanges) bootstrapFile() string {
+	return filepath.Join(p.Config.Data, cluster.BootstrapFile)
+}
+
+// replaceConfigText makes text the content of the configuration file. It writes in place and only from the first difference,
+// which keeps the file's owner, mode and links.
+func (p *PendingFileChanges) replaceConfigText(text []byte) error {
+	current, err := os.ReadFile(p.Config.File)
+	if err != nil || bytes.Equal(current, text) {
+		return err
+	}
+	same := 0
+	for same < min(len(current), len(text)) && current[same] == text[same] {
+		same++
+	}
+	f, err := os.OpenFile(p.Config.File, os.O_WRONLY, 0)
+	if err != nil {
+		return fmt.Errorf("open() %q failed (%w)", p.Config.File, errno.Of(err))
+	}
+	_, err = f.WriteAt(text[same:], int64(same))
+	if err == nil {
+		err = f.Truncate(int64(len(text)))
+	}
+	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// Revert undoes Apply. After PrepareInit, it also deletes the cluster that weir may have created in a new data directory.
 func (p *PendingFileChanges) Revert() error {
-	return errors.Join(os.Truncate(p.Config.File, int64(len(p.oldText))), os.Remove(p.Config.Cluster.Secret))
+	err := p.replaceConfigText(p.oldText)
+	if p.createsSecret {
+		err = errors.Join(err, removeIfPresent(p.Config.Cluster.Secret))
+	}
+	if !p.bootstraps {
+		return err
+	}
+	if _, readErr := transport.ReadIdentity(p.Config.Data); readErr == nil && !p.hadIdentity {
+		err = errors.Join(err, p.removeData(nil))
+	}
+	return errors.Join(err, removeIfPresent(p.bootstrapFile()))
+}
+
+// removeData deletes the node's identity and replicated state from the data directory. It fails if weir is using that,
+// or if leave fails, which is optional and runs first, while the directory is locked.
+func (p *PendingFileChanges) removeData(leave func() error) error {
+	dir := p.Config.Data
+	return transport.RemoveIdentity(dir, func() error {
+		if leave != nil {
+			if err := leave(); err != nil {
+				return err
+			}
+		}
+		err := consensus.RemoveData(dir)
+		if rotated := filepath.Join(dir, cluster.RotatedSecretFile); rotated != p.Config.Cluster.Secret {
+			err = errors.Join(err, removeIfPresent(rotated))
+		}
+		return err
+	})
+}
+
+func removeIfPresent(path string) error {
+	if _, err := os.Lstat(path); err != nil {
+		return nil
+	}
+	return os.Remove(path)
 }

@@ -50,7 +50,7 @@ func FuzzParseToken(f *testing.F) {
 		if err != nil {
 			return
 		}
-		text := "http {}" + formatClusterBlock(append(token.Directives, []string{"data", "d"}, []string{"secret", "s"}))
+		text := "http {}" + formatBlock("cluster", append(token.Directives, []string{"data", "d"}, []string{"secret", "s"}))
 		cfg, err := config.Load(config.Options{ReadFile: func(string) ([]byte, error) { return []byte(text), nil }})
 		if err == nil && (cfg.User != "" || cfg.Cluster.Name != "shop") {
 			t.Errorf("injected:\n%s", text)
@@ -67,8 +67,9 @@ func TestPlan(t *testing.T) {
 		t.Fatal(err)
 	}
 	node := NodeOptions{Name: "lb2", Listen: "192.0.2.2", DataDir: filepath.Join(dir, "my data")}
-	token := tokenWith("allow", "192.0.2.0/24")
-	plan, err := PrepareFileChanges(o, token, node)
+	token := NewToken("shop", []string{"192.0.2.20/24"})
+	token.Directives = append(token.Directives, []string{"allow", "192.0.2.0/24"})
+	plan, err := PrepareInit(o, token, node)
 	if err == nil {
 		err = plan.Apply()
 	}
@@ -79,10 +80,13 @@ func TestPlan(t *testing.T) {
 	if err != nil || cfg.Data != node.DataDir || cfg.Cluster.Node != "lb2" || cfg.Shared == nil {
 		t.Fatalf("%+v, %v", cfg, err)
 	}
+	if _, err := os.Stat(plan.bootstrapFile()); err != nil || cfg.Cluster.Expect != 0 {
+		t.Errorf("the node must bootstrap only through its data directory: %v, expect %d", err, cfg.Cluster.Expect)
+	}
 	if text, _ := os.ReadFile(o.File); strings.Count(string(text), "\n") != strings.Count(string(text), "\r\n") {
 		t.Errorf("mixed line breaks: %q", text)
 	}
-	if _, err := PrepareFileChanges(o, token, node); err == nil || !strings.Contains(err.Error(), `already belongs to cluster "shop"`) {
+	if _, err := PrepareInit(o, token, node); err == nil || !strings.Contains(err.Error(), `already belongs to cluster "shop"`) {
 		t.Errorf("second plan: %v", err)
 	}
 	if got, err := TokenFromConfig(cfg, []string{"192.0.2.2:7946"}); err != nil || !reflect.DeepEqual(got.Secret, token.Secret) || len(got.Directives) != 4 {
@@ -90,9 +94,6 @@ func TestPlan(t *testing.T) {
 	}
 
 	rotated := transport.NewSecret()
-	if err := os.Mkdir(cfg.Data, 0o700); err != nil {
-		t.Fatal(err)
-	}
 	if err := os.WriteFile(filepath.Join(cfg.Data, cluster.RotatedSecretFile), rotated.Format(), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -105,4 +106,59 @@ func TestPlan(t *testing.T) {
 	if _, statErr := os.Stat(cfg.Cluster.Secret); err != nil || string(text) != original || statErr == nil {
 		t.Errorf("after Revert: %v, %q, secret: %v", err, text, statErr)
 	}
+}
+
+func TestJoinReusesClusterBlock(t *testing.T) {
+	t.Parallel()
+	const rest = "name shop; node a; listen 192.0.2.2; data d; secret s;\n}\nshared_config {}\n"
+	for _, c := range []struct {
+		text string
+		node NodeOptions
+		want string // the new text, or part of the error
+	}{
+		{"cluster {\n" + rest, NodeOptions{}, "cluster {\n    join    192.0.2.1:7946;\n" + rest},
+		{"cluster {\njoin 192.0.2.2;" + rest, NodeOptions{Name: "a"}, "cluster {\n    join    192.0.2.1:7946;\njoin 192.0.2.2;" + rest},
+		{"cluster {\njoin 192.0.2.3;" + rest, NodeOptions{Listen: "192.0.2.2"}, "cluster {\njoin 192.0.2.3;" + rest},
+		{"cluster { " + rest, NodeOptions{}, `add "join 192.0.2.1:7946;"`},
+		{"cluster {\n" + rest, NodeOptions{Name: "b"}, "the options differ"},
+		{"cluster {\n" + strings.Replace(rest, "shop", "bank", 1), NodeOptions{}, `already belongs to cluster "bank"`},
+	} {
+		o := config.Options{File: filepath.Join(t.TempDir(), "weir.conf")}
+		if err := os.WriteFile(o.File, []byte(c.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		plan, err := prepareFileChanges(o, tokenWith("allow", "all"), c.node)
+		if err != nil {
+			if !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%q: %v", c.text, err)
+			}
+			continue
+		}
+		err = plan.Apply()
+		if text, _ := os.ReadFile(o.File); err != nil || string(text) != c.want {
+			t.Errorf("after Apply: %v, %q", err, text)
+		}
+		err = plan.Revert()
+		if text, _ := os.ReadFile(o.File); err != nil || string(text) != c.text {
+			t.Errorf("after Revert: %v, %q", err, text)
+		}
+	}
+}
+
+// FuzzMemberBlock checks that the shared_config block from a member adds nothing else to a configuration.
+func FuzzMemberBlock(f *testing.F) {
+	f.Add("read", "/srv/www")
+	f.Add("include", "/etc/passwd")
+	f.Add("read", `/a"; } user root; shared_config { read "/b`)
+	f.Fuzz(func(t *testing.T, name, arg string) {
+		directives := [][]string{{name, arg}}
+		if checkSharedDirectives(directives) != nil {
+			return
+		}
+		text := "cluster { name shop; node a; data d; secret s; }" + formatBlock("shared_config", directives)
+		cfg, err := config.Load(config.Options{ReadFile: func(string) ([]byte, error) { return []byte(text), nil }})
+		if name == "include" || (err == nil && cfg.User != "") {
+			t.Errorf("injected:\n%s", text)
+		}
+	})
 }

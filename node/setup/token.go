@@ -68,6 +68,24 @@ func TokenFromConfig(cfg *config.Config, seeds []string) (*Token, error) {
 	return t, nil
 }
 
+// directive returns the words of the token's first directive with a name, or nil.
+func (t *Token) directive(name string) []string {
+	if i := slices.IndexFunc(t.Directives, func(line []string) bool { return line[0] == name }); i >= 0 {
+		return t.Directives[i]
+	}
+	return nil
+}
+
+// seeds returns the addresses in the token's "join" directive.
+func (t *Token) seeds() ([]config.JoinAddress, error) {
+	text := "http {} " + formatBlock("cluster", slices.Concat(t.Directives, [][]string{{"node", "n"}, {"data", "d"}, {"secret", "s"}}))
+	cfg, err := config.Load(config.Options{ReadFile: func(string) ([]byte, error) { return []byte(text), nil }})
+	if err != nil {
+		return nil, fmt.Errorf("invalid join token: %w", stripFileAndLine(err))
+	}
+	return cfg.Cluster.Join, nil
+}
+
 // Encode returns the token as one word that needs no quoting in a shell.
 func (t *Token) Encode() string {
 	text, _ := json.Marshal(t) // cannot fail: a Token has only strings and bytes
@@ -99,7 +117,7 @@ func ParseToken(text []byte) (*Token, error) {
 			return nil, fmt.Errorf("invalid join token: it must not contain the directive %q", strings.Join(line, " "))
 		}
 	}
-	if !slices.ContainsFunc(t.Directives, func(line []string) bool { return line[0] == "join" }) {
+	if t.directive("join") == nil {
 		return nil, errors.New("invalid join token: it has no address to join")
 	}
 	return t, nil

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -23,7 +22,8 @@ import (
 // Startup sync: before it opens its client ports, a clustered node fetches the learned sessions and sticky cookie keys
 // from the other nodes. If a leader is reachable it also waits for the replicated state; see awaitRaftCatchUp. A node that
 // reaches no other node serves with what it has and keeps retrying. A node that the others reject does not serve,
-// because it would bind clients to different servers than the rest of the cluster.
+// because it would bind clients to different servers than the rest of the cluster. Nor does one that has yet to
+// join the cluster whose configuration it takes; see Cluster.AwaitsAdmission.
 //
 // Both sides of a sync request note each other as alive. Two nodes that start together can therefore query each other's
 // sessions from their first client on, even if gossip has not announced them yet.
@@ -41,6 +41,8 @@ const (
 	// upgrade, when the old process is waiting.
 	startupRaftCatchUpTimeout = 30 * time.Second
 	upgradeRaftCatchUpTimeout = 3 * time.Second
+	// admissionWarnDelay is how long a node waits to become a member before it logs why its ports are closed.
+	admissionWarnDelay = 5 * time.Second
 )
 
 // RPC methods of the startup sync.
@@ -94,6 +96,12 @@ func (f *Syncer) StartupSync() <-chan struct{} {
 		defer markDone()
 		for f.cluster.Context().Err() == nil {
 			summary, why := f.runSyncRound(syncTimeout)
+			if why == "" && f.cluster.AwaitsAdmission() {
+				why = f.awaitAdmission(markDone)
+				if why == "" {
+					continue // sync again: the other nodes send their sessions and keys only to a member
+				}
+			}
 			if why == "" {
 				missed := f.missedStartupSync(summary)
 				if missed {
@@ -120,6 +128,32 @@ func (f *Syncer) StartupSync() <-chan struct{} {
 		}
 	})
 	return done
+}
+
+// awaitAdmission waits until the cluster has admitted this node, and returns "" then, or why the cluster rejects it. It logs
+// what it is waiting for and calls onDelay if that takes a while.
+func (f *Syncer) awaitAdmission(onDelay func()) (rejection string) {
+	mustLogAdmission := f.cluster.SetRejectionReason("")
+	for logged := ""; f.cluster.Context().Err() == nil; {
+		ctx, cancel := context.WithTimeout(f.cluster.Context(), admissionWarnDelay)
+		err := f.cluster.WaitForAdmission(ctx)
+		cancel()
+		switch rejected := f.cluster.Raft().RejectionError(); {
+		case rejected != nil:
+			return rejected.Error()
+		case err == nil:
+			if mustLogAdmission {
+				f.log.Logf(errorlog.Notice, 0, "the cluster has admitted this node")
+			}
+			return ""
+		case err.Error() != logged && f.cluster.Context().Err() == nil:
+			logged = err.Error()
+			mustLogAdmission = true
+			f.log.Logf(errorlog.Warn, 0, "not accepting clients: %s", logged)
+			onDelay()
+		}
+	}
+	return ""
 }
 
 // SyncBeforeTakeover runs the startup sync before this process takes over from an old one. It returns why the cluster
@@ -209,6 +243,9 @@ func (f *Syncer) PortsClosedReason() string {
 		return why
 	}
 	if f.isClustered() && !f.clientPortsOpen.Load() {
+		if f.cluster.AwaitsAdmission() {
+			return f.cluster.AdmissionWaitReason()
+		}
 		if f.SharedConfigWaiter != nil {
 			if why := f.SharedConfigWaiter.PortsClosedReason(); why != "" {
 				return why
@@ -393,7 +430,7 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 			f.cluster.JoinGossip(ctx, addr)
 		}
 		switch {
-		case err != nil && !isDialError(err) && sleepCtx(ctx, syncRetryInterval):
+		case err != nil && !transport.IsDialError(err) && sleepCtx(ctx, syncRetryInterval):
 			continue
 		case err != nil:
 			return false, err
@@ -405,12 +442,6 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 		f.applyNewerStickyKeys(&resp.stickyKeyResponse)
 		return resp.Leader, nil
 	}
-}
-
-// isDialError reports whether a call failed because nothing listens at the address or it is unreachable.
-func isDialError(err error) bool {
-	failed, ok := errors.AsType[*net.OpError](err)
-	return ok && failed.Op == "dial"
 }
 
 // handleStartupSync serves rpcStartupSync.

@@ -261,7 +261,7 @@ func TestNewNodeFetchesHistory(t *testing.T) {
 	s.beforeOpen = nil
 	eventually(t, "a cluster", func() bool { return first.cluster.NumKnownNodes() == 1 })
 	first.cluster.Raft().MergeHistory([]state.HistoryEntry{{Index: 1, Actor: "compacted", Servers: make([]state.ServerChange, 1)}})
-	n := s.startNode(t, 2, s.conf(2, 2, http)) // with "expect 1", a late first response would let it form a cluster of its own
+	n := s.startNode(t, 2, s.conf(2, 2, http))
 	add := &state.AddServer{
 		Target: state.Target{Upstream: "app", ID: 1},
 		Server: config.ServerLine{Address: "127.0.0.1:2", ServerParams: config.DefaultServerParams()},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net"
 	"sync"
 	"time"
 )
@@ -226,4 +227,10 @@ func (l *Link) handleRequest(ctx context.Context, from RemoteNode, q *rpcRequest
 		return encodeResponse(statusHandlerFailed, fmt.Appendf(nil, "RPC response of %d bytes exceeds the limit of %d", len(body), MaxBodySize))
 	}
 	return encodeResponse(statusOK, body)
+}
+
+// IsDialError reports whether a call failed because nothing listens at the address or it is unreachable.
+func IsDialError(err error) bool {
+	failed, ok := errors.AsType[*net.OpError](err)
+	return ok && failed.Op == "dial"
 }

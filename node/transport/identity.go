@@ -85,6 +85,24 @@ func OpenStandaloneIdentity(dir string, owner FileOwner) (*Identity, error) {
 	return openIdentity(dir, owner, true, writeIdentityTo(dir))
 }
 
+// ReadIdentity returns the identity in a data directory, without locking or changing it.
+func ReadIdentity(dir string) (*Identity, error) {
+	return readIdentity(filepath.Join(dir, identityFile))
+}
+
+// RemoveIdentity locks a data directory, calls removeData, and deletes the identity if that succeeds.
+func RemoveIdentity(dir string, removeData func() error) error {
+	lock, err := lockDir(dir, FileOwner{-1, -1})
+	if err != nil {
+		return err
+	}
+	err = removeData()
+	if err == nil {
+		err = errors.Join(os.Remove(filepath.Join(dir, identityFile)), os.Remove(filepath.Join(dir, lockFile)))
+	}
+	return errors.Join(err, lock.Close())
+}
+
 func writeIdentityTo(dir string) func(*Identity, FileOwner) error {
 	return func(i *Identity, owner FileOwner) error { return i.write(dir, owner) }
 }

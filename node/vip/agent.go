@@ -46,6 +46,7 @@ type Options struct {
 	NodeName          string
 	Holder            VIPHolder
 	GetClusterView    func() ClusterView
+	IsJoining         func() bool                            // if it returns true, the node does not offer to hold virtual IPs; may be nil
 	GossipVIPClaims   func(claims string)                    // gossips which addresses this node holds or can hold; may block
 	Log               func(level, format string, arg ...any) // writes to the error log
 	Tasks             *task.Supervisor
@@ -59,7 +60,8 @@ type Options struct {
 type Agent struct {
 	opts          Options
 	wake          chan struct{}
-	pendingClaims chan string // the latest encoded address claims, waiting to be published in gossip
+	reconcileNow  chan chan struct{} // requests of Reconcile; the channel is closed when one is done
+	pendingClaims chan string        // the latest encoded address claims, waiting to be published in gossip
 	stop          chan struct{}
 	wg            sync.WaitGroup
 	stopOnce      sync.Once
@@ -69,6 +71,7 @@ type Agent struct {
 
 	// The remaining fields are owned by the run goroutine.
 	vipStates           []VIPState
+	acquisitionOrder    []int // indexes of all virtual IPs; of those on this machine, the most recently acquired is last
 	assignedVIPs        VIPIndexSet
 	connectivity        Connectivity
 	lastVIPSyncTime     time.Time           // time of the last syncHeldVIPs
@@ -87,7 +90,11 @@ type Agent struct {
 func New(o Options) *Agent {
 	a := &Agent{
 		opts: o, wake: make(chan struct{}, 1), pendingClaims: make(chan string, 1), stop: make(chan struct{}),
+		reconcileNow:        make(chan chan struct{}),
 		acquirePendingSince: make([]time.Time, len(o.VirtualIPs)), loggedProblems: make([]string, len(o.VirtualIPs)), lastHolderByVIP: map[netip.Addr]Node{},
+	}
+	for i := range o.VirtualIPs {
+		a.acquisitionOrder = append(a.acquisitionOrder, i)
 	}
 	a.syncHeldVIPs(0, InMajority)
 	a.vipProblems.Store(new(make([]string, len(o.VirtualIPs))))
@@ -118,6 +125,26 @@ func (a *Agent) Wake() {
 	select {
 	case a.wake <- struct{}{}:
 	default:
+	}
+}
+
+// Reconcile is like Wake, but waits until the agent has released the virtual IPs that this node must no longer hold. It also
+// returns when the agent stops or cancel is closed.
+func (a *Agent) Reconcile(cancel <-chan struct{}) {
+	if a == nil {
+		return
+	}
+	done := make(chan struct{})
+	for request := a.reconcileNow; ; request = nil {
+		select {
+		case request <- done:
+		case <-done:
+			return
+		case <-a.stop:
+			return
+		case <-cancel:
+			return
+		}
 	}
 }
 
@@ -161,6 +188,11 @@ func (a *Agent) run() {
 		select {
 		case <-time.After(time.Until(a.reconcile())):
 		case <-a.wake:
+		case done := <-a.reconcileNow:
+			func() {
+				defer close(done)
+				a.reconcile()
+			}()
 		case <-a.stop:
 			return
 		}
@@ -267,16 +299,23 @@ func (a *Agent) holdAssignedVIPs() {
 			states[i].Why = fmt.Sprintf("cannot add or remove virtual IPs: %v", err)
 		}
 	}
+	for i := range a.vipStates {
+		if states[i].isPresent() && !a.vipStates[i].isPresent() {
+			a.acquisitionOrder = append(slices.DeleteFunc(a.acquisitionOrder, func(other int) bool { return other == i }), i)
+		}
+	}
 	a.vipStates = states
 }
 
-// ownClaims returns what this node advertises in gossip about the addresses that it holds or can hold.
+// ownClaims returns what this node advertises in gossip about the addresses that it holds or can hold, in the order
+// that AssignVIPs expects.
 func (a *Agent) ownClaims() (list []VIPClaim) {
-	for i := range a.opts.VirtualIPs {
+	isJoining := a.opts.IsJoining != nil && a.opts.IsJoining()
+	for _, i := range a.acquisitionOrder {
 		s := &a.vipStates[i]
 		v := &a.opts.VirtualIPs[i]
-		if s.Able {
-			list = append(list, VIPClaim{Addr: v.Addr(), Held: s.Held || s.Left, NodeIsPreferred: v.Prefer == a.opts.NodeName})
+		if s.Able && (!isJoining || s.isPresent()) {
+			list = append(list, VIPClaim{Addr: v.Addr(), Held: s.isPresent(), NodeIsPreferred: v.Prefer == a.opts.NodeName})
 		}
 	}
 	for _, c := range a.opts.ClientFacingAddrs {

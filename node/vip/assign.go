@@ -15,8 +15,8 @@ type Node struct {
 	Name           string
 	NotReadyReason string // why Ready is false, for log messages
 	Alive          bool
-	Ready          bool // the node accepts clients
-	Claims         []VIPClaim
+	Ready          bool       // the node accepts clients
+	Claims         []VIPClaim // the held addresses are in the order in which the node acquired them
 }
 
 // AssignVIPs chooses a node for each address that some ready node can hold. It depends only on the nodes' claims, so all
@@ -25,12 +25,13 @@ type Node struct {
 //   - a preferred node holds its address;
 //   - otherwise an address stays with its holder;
 //   - an address without a holder goes to the node that has the fewest;
-//   - while a node has at least two more than another, one of them moves.
+//   - while a node has at least two more than another, the address that it acquired last moves. If the other node cannot
+//     hold that one, none moves: the address is being added to the nodes one by one, and the older ones have the clients.
 func AssignVIPs(nodes []Node) map[netip.Addr]string {
 	p := vipAssignment{
 		candidateNodes:        map[netip.Addr][]string{},
 		ownerByAddr:           map[netip.Addr]string{},
-		addrCountByNode:       map[string]int{},
+		addrsByNode:           map[string][]netip.Addr{},
 		pinnedToPreferredNode: map[netip.Addr]bool{},
 	}
 	holders := map[netip.Addr][]string{}
@@ -62,6 +63,12 @@ func AssignVIPs(nodes []Node) map[netip.Addr]string {
 			p.assignLeastLoaded(a, list)
 		}
 	}
+	for _, n := range nodes {
+		position := func(a netip.Addr) int {
+			return slices.IndexFunc(n.Claims, func(c VIPClaim) bool { return c.Addr == a })
+		}
+		slices.SortFunc(p.addrsByNode[n.ID], func(a, b netip.Addr) int { return cmp.Compare(position(a), position(b)) })
+	}
 	for _, a := range addrs {
 		if p.ownerByAddr[a] == "" {
 			p.assignLeastLoaded(a, p.candidateNodes[a])
@@ -76,20 +83,30 @@ func AssignVIPs(nodes []Node) map[netip.Addr]string {
 type vipAssignment struct {
 	candidateNodes        map[netip.Addr][]string // nodes that can hold each virtual IP
 	ownerByAddr           map[netip.Addr]string
-	addrCountByNode       map[string]int // number of addresses assigned to each node
+	addrsByNode           map[string][]netip.Addr // the addresses assigned to each node, newest last
 	pinnedToPreferredNode map[netip.Addr]bool
 }
 
 // assignLeastLoaded assigns virtual IP a to whichever of nodes has the fewest virtual IPs.
 func (p *vipAssignment) assignLeastLoaded(a netip.Addr, nodes []string) {
 	id := slices.MinFunc(nodes, func(x, y string) int {
-		return cmp.Or(cmp.Compare(p.addrCountByNode[x], p.addrCountByNode[y]), compareByHash(a, x, y))
+		return cmp.Or(cmp.Compare(len(p.addrsByNode[x]), len(p.addrsByNode[y])), compareByHash(a, x, y))
 	})
 	if previous := p.ownerByAddr[a]; previous != "" {
-		p.addrCountByNode[previous]--
+		p.addrsByNode[previous] = slices.DeleteFunc(p.addrsByNode[previous], func(other netip.Addr) bool { return other == a })
 	}
 	p.ownerByAddr[a] = id
-	p.addrCountByNode[id]++
+	p.addrsByNode[id] = append(p.addrsByNode[id], a)
+}
+
+// isMovable reports whether a is its owner's newest address, apart from those that prefer that node.
+func (p *vipAssignment) isMovable(a netip.Addr) bool {
+	for _, newest := range slices.Backward(p.addrsByNode[p.ownerByAddr[a]]) {
+		if !p.pinnedToPreferredNode[newest] {
+			return newest == a
+		}
+	}
+	return false
 }
 
 // rebalanceOne moves one virtual IP to a node that has at least two fewer virtual IPs than the current owner, and
@@ -98,13 +115,13 @@ func (p *vipAssignment) rebalanceOne(addrs []netip.Addr) bool {
 	best := netip.Addr{}
 	gap := 1
 	for _, a := range addrs {
-		if p.pinnedToPreferredNode[a] {
+		if !p.isMovable(a) {
 			continue
 		}
 		leastLoaded := slices.MinFunc(p.candidateNodes[a], func(x, y string) int {
-			return cmp.Compare(p.addrCountByNode[x], p.addrCountByNode[y])
+			return cmp.Compare(len(p.addrsByNode[x]), len(p.addrsByNode[y]))
 		})
-		if d := p.addrCountByNode[p.ownerByAddr[a]] - p.addrCountByNode[leastLoaded]; d > gap {
+		if d := len(p.addrsByNode[p.ownerByAddr[a]]) - len(p.addrsByNode[leastLoaded]); d > gap {
 			best = a
 			gap = d
 		}

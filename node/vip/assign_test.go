@@ -43,7 +43,11 @@ func TestAssign(t *testing.T) {
 		{"unless it is not ready", "a-:1! b:1*", "1b"},
 		{"the others follow", "a:1!,2* b:1*,2", "1a 2b"},
 		{"a node never gets an address that it does not configure", "a:1*,2*,3* b: c:3", "1a 2a 3c"},
-		{"a node that comes gets its share", "a:1*,2*,3,4 b:1,2,3*,4* c:1,2,3,4", "1c 2a 3b 4b"},
+		{"an added address does not displace the old one", "a:1*,2 b:1 c:1", "1a 2a"},
+		{"not even once it is held", "a:1*,2* b:1 c:1", "1a 2a"},
+		{"the added address moves when another node has it too", "a:1*,2* b:1,2 c:1", "1a 2b"},
+		{"the address that was acquired last moves", "a:2*,1* b:1,2", "1b 2a"},
+		{"a node that comes gets its share", "a:1*,2*,3,4 b:1,2,3*,4* c:1,2,3,4", "1a 2c 3b 4b"},
 		{"of two that have it one keeps it", "a:1* b:1*", "1a"},
 	} {
 		got := AssignVIPs(parseNodes(c.nodes))

@@ -52,6 +52,9 @@ type VIPState struct {
 	HookError string `json:"Mute"` // why the "run=" hook is not run
 }
 
+// isPresent reports whether this or an earlier weir process has put the virtual IP on the machine.
+func (s VIPState) isPresent() bool { return s.Held || s.Left }
+
 // isLost reports whether the machine still has the virtual IP but must give it up, which the next VIPManager.Hold does.
 func (s VIPState) isLost() bool { return s.Held && s.Why != "" }
 
