@@ -18,14 +18,15 @@ import (
 
 // clusterSubcommands returns the subcommands of `weir cluster`.
 func clusterSubcommands() []subcommand {
+	rolling := append(upgradeOptions(), "--skip-impaired")
 	return []subcommand{
 		{"status", "", "Show the leader, quorum, virtual IPs, keys and counters", 0, 0, optionsForReadCommands(), showClusterStatus},
 		{"members", "", "List the nodes of the cluster", 0, 0, optionsForReadCommands(), listClusterMembers},
 		{"init", "[NAME]", "Create a cluster with this node, and print the command to join it", 0, 1, initOptions(), initCluster},
 		{"join", "TOKEN", "Make this node a member of an existing cluster", 1, 1, joinOptions(), joinCluster},
 		{"token", "", "Print the token that another node needs to join", 0, 0, nil, printJoinToken},
-		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, append(upgradeOptions()[1:], "--skip-impaired"), runRollingUpgrade},
-		{"upgrade", "", "Upgrade all nodes to a new binary one at a time, without downtime", 0, 0, append(upgradeOptions(), "--skip-impaired"), runClusterUpgrade},
+		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, rolling[1:], runRollingUpgrade},
+		{"upgrade", "", "Upgrade all nodes to a new binary one at a time, without downtime", 0, 0, rolling, runClusterUpgrade},
 		{"transfer", "", "Transfer leadership to another node", 0, 0, nil, transferLeadership},
 		{"leave", "", "Remove this node from the cluster permanently", 0, 0, optionsForWriteCommands(), leaveCluster},
 		{"remove", "NODE", "Remove a node permanently, by name or ID", 1, 1, optionsForWriteCommands(), removeClusterNode},

@@ -49,7 +49,11 @@ func TestWritesBesideNodeThatCannotLoad(t *testing.T) {
 	expectOutput(one, `n1 +confirmed\nn2 +confirmed\nn3 +pending: the cache zone is not loaded`, "cache", "purge", "pages", "/page")
 	expectOutput(one, "running, step 1.*"+impaired, "release", "start", "app", "--to", "app_v2", "--interval", "1s")
 	expectOutput(one, `promoted, clients on app_v2, except .*`+impaired, "release", "promote", "app")
-	for _, command := range [][]string{{"cache", "purge", "pages", "/page"}, {"keyval", "set", "blocked", "a", "2"}, {"upstream", "add", "app", "127.0.0.1:9"}} {
+	for _, command := range [][]string{
+		{"cache", "purge", "pages", "/page"},
+		{"keyval", "set", "blocked", "a", "2"},
+		{"upstream", "add", "app", "127.0.0.1:9"},
+	} {
 		expectOutput(three, "cannot look up .*"+impaired+".*use another node", command...)
 	}
 	expectOutput(one, "no node was restarted.*n3.*--skip-impaired", "cluster", "restart")
