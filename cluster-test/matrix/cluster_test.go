@@ -21,7 +21,9 @@ const oldRelease = "c16165d"
 const (
 	// awaitTimeout bounds the wait for an outcome. It covers a busy machine, and the 30 s between attempts to restart Raft.
 	awaitTimeout = 90 * time.Second
-	pollInterval = 500 * time.Millisecond
+	// Polls become less frequent, so that they do not take the CPU from the nodes that they wait for.
+	pollInterval    = 500 * time.Millisecond
+	maxPollInterval = 3 * time.Second
 )
 
 // cluster is weir's nodes with a virtual IP, a shared configuration and the services that it uses, in a network of their own.
@@ -71,7 +73,7 @@ func (c *cluster) start() {
 	}
 	c.machines.AwaitFormed()
 	c.mustApply(func(*site) {})
-	c.awaitConvergence(nil, nil)
+	c.awaitConvergence(nil, func() error { return nil })
 }
 
 // finishCell prepares the cleanup, and keeps the logs if the cell has failed.
@@ -115,13 +117,15 @@ func (c *cluster) must(err error) {
 func (c *cluster) await(what string, check func() error) {
 	c.t.Helper()
 	deadline := time.Now().Add(awaitTimeout)
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for err := check(); err != nil; err = check() {
+	for pause := pollInterval; ; pause = min(pause+pollInterval/2, maxPollInterval) {
+		err := check()
+		if err == nil {
+			return
+		}
 		if time.Now().After(deadline) {
 			c.fatalf("timed out waiting for %s: %v", what, err)
 		}
-		<-tick.C
+		<-time.After(pause)
 	}
 }
 

@@ -299,7 +299,7 @@ func (t *trial) checkAgreement(a *attempt) error {
 }
 
 // awaitConvergence waits until a new write reaches all nodes, so that no earlier one is pending. Then it waits until they have no
-// problems but those whose IDs contain an expected text, and check, which may be nil, succeeds.
+// problems but those whose IDs contain an expected text, and check succeeds.
 func (c *cluster) awaitConvergence(expected []string, check func() error) {
 	value := c.unique("probe")
 	c.await("a write to reach all nodes", func() error {
@@ -312,14 +312,12 @@ func (c *cluster) awaitConvergence(expected []string, check func() error) {
 		return errors.Join(errs...)
 	})
 	c.await("all nodes to converge", func() error {
-		var errs []error
 		for _, n := range c.nodes {
-			errs = append(errs, n.checkHealthy(expected))
+			if err := n.checkHealthy(expected); err != nil {
+				return err
+			}
 		}
-		if check != nil {
-			errs = append(errs, check())
-		}
-		return errors.Join(errs...)
+		return check()
 	})
 }
 
