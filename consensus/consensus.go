@@ -52,8 +52,6 @@ type Options struct {
 	// CanLead reports whether a node is fit to be the leader. Leadership moves to such a voter if there is one. If it is nil, all
 	// nodes are.
 	CanLead func(state.NodeID) bool
-	// FollowsLog reports whether a live node applies new entries. If it is nil, all do.
-	FollowsLog func(state.NodeID) bool
 	// SendRPC sends body to the HandleRPC method of the node at addr. If the request certainly was not and will not be
 	// handled, the error is a *NotDeliveredError.
 	SendRPC func(ctx context.Context, addr string, body []byte) ([]byte, error)
@@ -206,9 +204,6 @@ func Open(o Options) (*Consensus, error) {
 	}
 	if o.CanLead == nil {
 		o.CanLead = func(state.NodeID) bool { return true }
-	}
-	if o.FollowsLog == nil {
-		o.FollowsLog = func(state.NodeID) bool { return true }
 	}
 	if o.ValidateStore == nil {
 		o.ValidateStore = CheckStore

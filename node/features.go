@@ -32,7 +32,6 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		Started:  plane.startTime,
 	}
 	env.ServeAPIRequests(plane.api.Get)
-	env.ServeProgress()
 
 	a := &api.Admin{Env: env, Servers: servers.New(env), Keyvals: keyvals.New(env), Certs: certs.New(env)}
 	plane.certs = a.Certs

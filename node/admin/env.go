@@ -30,9 +30,8 @@ type Env struct {
 	// Features lists all features. It is set once they are constructed.
 	Features []Feature
 
-	apiGet        func(ctx context.Context, target string) (status int, body any)
-	pathQueries   map[string]func(url.Values) any
-	progressQuery *Query[None, Progress]
+	apiGet      func(ctx context.Context, target string) (status int, body any)
+	pathQueries map[string]func(url.Values) any
 }
 
 // Raft returns the Raft runtime, or nil if it is not open yet.

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,23 +46,41 @@ const (
 
 // UnconfirmedNodes returns the nodes, including this one, that may serve clients without the change at a Raft log index. Unlike
 // OutOfSyncNodes, it also finds a node that has only just failed, because it waits briefly for those that seem healthy.
-func (env *Env) UnconfirmedNodes(ctx context.Context, index uint64) (list []MissingNode) {
-	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
-	defer cancel()
-	nodes := env.Nodes()
-	reasons := cluster.QueryAll(nodes, func(n Node) (string, error) {
+func (env *Env) UnconfirmedNodes(ctx context.Context, index uint64) []MissingNode {
+	return env.awaitNodes(ctx, confirmTimeout, func(ctx context.Context, n Node) string {
 		hasApplied := n.Applied >= index
 		switch reason := n.OutOfSyncReason(); {
-		case n.Stopped, hasApplied && !n.Alive:
-			return "", nil
+		case hasApplied && !n.Alive:
+			return ""
 		case reason != "":
-			return reason, nil
-		case hasApplied, !n.Self && env.awaitNodeApplied(ctx, n, index):
-			return "", nil
+			return reason
+		case hasApplied, env.awaitProgress(ctx, n, func(p progress) bool { return p.Applied >= index }):
+			return ""
 		}
-		return "has not confirmed the change", nil
+		return "has not confirmed the change"
 	})
-	for i, reason := range reasons {
+}
+
+// NodesWithoutConfig is like UnconfirmedNodes for a change that replaces the shared configuration. It waits up to timeout for the
+// nodes that follow the log to activate it.
+func (env *Env) NodesWithoutConfig(ctx context.Context, index uint64, timeout time.Duration) []MissingNode {
+	return env.awaitNodes(ctx, timeout, func(ctx context.Context, n Node) string {
+		switch {
+		case !n.Capabilities.Has(capability.Member | capability.FollowsLog):
+			return n.OutOfSyncReason()
+		case env.awaitProgress(ctx, n, func(p progress) bool { return p.Applied >= index && !p.ConfigPending }):
+			return ""
+		}
+		return "has not confirmed that it runs the configuration"
+	})
+}
+
+// awaitNodes calls await concurrently for each node that has not shut down, and returns those for which it gives a reason.
+func (env *Env) awaitNodes(ctx context.Context, timeout time.Duration, await func(context.Context, Node) string) (list []MissingNode) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	nodes := slices.DeleteFunc(env.Nodes(), func(n Node) bool { return n.Stopped })
+	for i, reason := range cluster.QueryAll(nodes, func(n Node) (string, error) { return await(ctx, n), nil }) {
 		if reason.Value != "" {
 			list = append(list, MissingNode{Node: nodes[i].DisplayName(), Reason: reason.Value})
 		}
@@ -69,16 +88,22 @@ func (env *Env) UnconfirmedNodes(ctx context.Context, index uint64) (list []Miss
 	return list
 }
 
-// awaitNodeApplied reports whether another node applies the log up to index before ctx ends.
-func (env *Env) awaitNodeApplied(ctx context.Context, n Node, index uint64) bool {
+// progress is the part of the response to RPCNodeInfo that says how far a node has followed the cluster.
+type progress struct {
+	Applied       uint64 `json:"applied_index" wire:"applied"`
+	ConfigPending bool   `json:"config_pending"`
+}
+
+// awaitProgress polls a node until isDone holds, and reports whether it did before ctx ended or the node failed to respond.
+func (env *Env) awaitProgress(ctx context.Context, n Node, isDone func(progress) bool) bool {
 	for {
-		var info struct {
-			Applied uint64 `json:"applied_index" wire:"applied"`
-		}
-		if err := env.CallNode(ctx, n, RPCNodeInfo, nil, &info); err != nil {
+		var p progress
+		if n.Self {
+			p = progress{Applied: env.AppliedIndex(), ConfigPending: !env.Cluster.RunsCommittedConfig()}
+		} else if env.CallNode(ctx, n, RPCNodeInfo, nil, &p) != nil {
 			return false
 		}
-		if info.Applied >= index {
+		if isDone(p) {
 			return true
 		}
 		select {

@@ -24,7 +24,6 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/sticky"
-	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/transport"
 	"github.com/weir-lb/weir/node/vip"
@@ -364,7 +363,6 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.AliveNodeAppliedIndexes = c.appliedIndexes
 		options.NodesNotFollowing = c.nodesNotFollowing
 		options.CanLead = c.canLead
-		options.FollowsLog = func(id state.NodeID) bool { return c.Capabilities(string(id)).Has(capability.FollowsLog) }
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }
 	}

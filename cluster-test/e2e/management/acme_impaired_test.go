@@ -61,7 +61,7 @@ func TestACMERenewsWithImpairedNode(t *testing.T) {
 
 	added := newTestCertificate(t, "added.test")
 	out := healthy[0].CLI("cert", "add", "shop", added.chainFile, added.keyFile)
-	if !strings.Contains(out, "not in effect on all nodes yet: node "+impaired.Name) || strings.Count(out, "node n") != 1 {
+	if !strings.Contains(out, "not yet in effect on all nodes: "+impaired.Name) || strings.Contains(out, ", n") {
 		t.Errorf("weir cert add does not name exactly %s: %s", impaired.Name, out)
 	}
 	impaired.AwaitOutput(fmt.Sprintf("warning: node %s ", impaired.Name), "cert", "list")

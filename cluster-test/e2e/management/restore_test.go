@@ -58,7 +58,7 @@ func TestOneRestoreGivesTheStateAtTheBackup(t *testing.T) {
 		}
 	}
 	stop()
-	err = harness.ContainsAll(out, "was not resumed", "not in effect everywhere yet: node "+impaired.Name)
+	err = harness.ContainsAll(out, "was not resumed", "not yet in effect on all nodes: "+impaired.Name)
 	if err != nil || strings.Count(out, "warning:") != 3 {
 		t.Errorf("%v; output: %s", err, out)
 	}

@@ -44,6 +44,7 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[members.ConfigComparison]():        {"config_hash": "hash", "config_loaded": "since", "config_diffs": "differs"},
 	reflect.TypeFor[members.KeyRing]():                 {"name": "ring"},
 	reflect.TypeFor[members.Member]():                  {"state": jsonrename.Omit, "info": jsonrename.Omit, "config_diff": jsonrename.Omit},
+	reflect.TypeFor[members.NodeInfo]():                {"config_pending": jsonrename.Omit},
 	reflect.TypeFor[members.RotateKeysRequest]():       {"key_rings": "rings"},
 	reflect.TypeFor[monitor.ClusterStatus](): {
 		"role":            "part",

@@ -24,8 +24,7 @@ const preRestoreBackupFile = "before-restore.backup"
 const (
 	// documentAttempts is how often the documents are planned and written if others change them meanwhile.
 	documentAttempts = 5
-	// applyTimeout and activationTimeout are how long a restore waits for the nodes, without and with a new configuration.
-	applyTimeout      = 5 * time.Second
+	// activationTimeout is how long a restore waits for the nodes to run its configuration.
 	activationTimeout = 30 * time.Second
 	// diskTimeout and minDiskBytesPerSecond bound the wait for preRestoreBackupFile, so that a hung disk fails the restore.
 	diskTimeout           = 10 * time.Second
@@ -231,13 +230,14 @@ func (r *restoreJob) writeDocumentBatches(ctx context.Context) error {
 
 // awaitNodes waits until the restore is in effect, and warns about each node on which it is not.
 func (r *restoreJob) awaitNodes(ctx context.Context) {
-	want := admin.Progress{Index: r.result.Index, RunsCommittedConfig: r.nextConfig != nil}
-	timeout := applyTimeout
-	if want.RunsCommittedConfig {
-		timeout = activationTimeout
+	var behind []admin.MissingNode
+	if r.nextConfig != nil {
+		behind = r.env.NodesWithoutConfig(ctx, r.result.Index, activationTimeout)
+	} else {
+		behind = r.env.UnconfirmedNodes(ctx, r.result.Index)
 	}
-	for _, problem := range r.env.AwaitNodes(ctx, want, timeout) {
-		r.warn("the restore is not in effect everywhere yet: %s", problem)
+	if len(behind) > 0 {
+		r.warn("the restore is not yet in effect on all nodes: %s", admin.DescribeNodes(behind))
 	}
 }
 

@@ -58,16 +58,13 @@ func (svc *Service) addCertificate(ctx context.Context, w admin.WriteOptions, na
 	return result, nil
 }
 
-// confirmationTimeout is how long a command waits for the nodes to apply its change.
-const confirmationTimeout = 2 * time.Second
-
 // describeNodesBehind returns a note that names the nodes which lack a committed change, or "" if all have it.
 func (svc *Service) describeNodesBehind(ctx context.Context, index uint64) string {
-	problems := svc.env.AwaitNodes(ctx, admin.Progress{Index: index}, confirmationTimeout)
-	if len(problems) == 0 {
+	behind := svc.env.UnconfirmedNodes(ctx, index)
+	if len(behind) == 0 {
 		return ""
 	}
-	return "not in effect on all nodes yet: " + strings.Join(problems, "; ")
+	return "the change is not yet in effect on all nodes: " + admin.DescribeNodes(behind)
 }
 
 // removeCertificate removes a stored certificate from all nodes, unless the configuration of a reachable node names it.

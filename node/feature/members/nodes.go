@@ -31,6 +31,8 @@ type NodeInfo struct {
 	// ConfigHash is equal on nodes that have the same load balancing configuration.
 	ConfigHash   string    `json:"config_hash" wire:"configuration"`
 	ConfigLoaded time.Time `json:"config_loaded,omitzero" wire:"configuration_since"`
+	// ConfigPending is set unless the node is known to run the version of the shared configuration that the cluster has agreed on.
+	ConfigPending bool `json:"config_pending,omitempty"`
 }
 
 // LocalInfo returns this node's version, Raft position and uptime.
@@ -45,6 +47,7 @@ func (svc *Service) LocalInfo() NodeInfo {
 	}
 	if svc.env.Cluster.Config() != nil {
 		info.ConfigHash = svc.env.Syncer.ConfigHash()
+		info.ConfigPending = !svc.env.Cluster.RunsCommittedConfig()
 	}
 	if svc.env.Balancer.HasConfig() {
 		info.ConfigLoaded = svc.env.Balancer.ProcessStats().ConfigLoadedAt.UTC().Truncate(time.Millisecond)
