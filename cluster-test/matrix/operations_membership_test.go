@@ -23,8 +23,8 @@ func membershipOperations() []*operation {
 		{name: "lose-node", covers: []string{"statistics archive", "statistics copies"}, prepare: prepareLoss, newFeature: true, permanent: true},
 		{name: "transfer", covers: []string{"POST /cluster/transfer"}, prepare: prepareTransfer},
 		{name: "recover-unconfirmed", covers: []string{"POST /cluster/recover"}, prepare: prepareUnconfirmedRecovery},
-		{name: "rotate-keys", covers: rotate, prepare: rotateKeys("sticky", "ticket", "gossip"), permanent: true},
-		{name: "rotate-secret", covers: rotate, prepare: rotateKeys("secret"), permanent: true},
+		{name: "rotate-keys", covers: rotate, prepare: rotateKeys("sticky", "ticket"), permanent: true},
+		{name: "rotate-secret", covers: rotate, prepare: rotateKeys("gossip", "secret"), permanent: true},
 	}
 }
 
