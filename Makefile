@@ -101,7 +101,7 @@ RUN = $(if $(SCENARIO),TestScenarios/$(SCENARIO),TestScenarios|VirtualIP)
 test-scenarios: need-go ## Run the failure scenarios, in network namespaces if root. SCENARIO=T05 selects one; SCENARIO=T21 ROUNDS=20 repeats upgrades and restarts.
 	@cd cluster-test/scenarios && $(SCENARIOS) $(GOTEST_SELECTED) -parallel 4 $(TESTFLAGS) -run '$(RUN)'
 
-test-matrix: need-go ## Run every operation under every fault, and resume an interrupted run. Needs root. Options: SEED=1, CELL=regexp, SAMPLE=1, CLUSTERS=10.
+test-matrix: need-go ## Run every operation under every fault, and resume an interrupted run. Needs root. Options: SEED=1, CELL=regexp, SAMPLE=1, CLUSTERS=8.
 	@cd cluster-test/matrix && $(SCENARIOS) $(GOTEST_SELECTED) -timeout 0 -run 'TestMatrix$$'
 
 test-docs: need-go ## Run the commands of the operations guides on test machines in network namespaces. Needs root.

@@ -17,7 +17,7 @@ import (
 
 const (
 	// defaultClusters is how many clusters run at once. They mostly wait.
-	defaultClusters = 10
+	defaultClusters = 8
 	// A sample has sampleCells cells for each condition, and starts none after sampleTime.
 	sampleCells = 2
 	sampleTime  = 3 * time.Minute
