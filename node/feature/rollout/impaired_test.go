@@ -150,6 +150,24 @@ func TestCommandOnNodeThatMissesItsOwnWrite(t *testing.T) {
 	})
 }
 
+func TestFailedApplyCanBeRepeatedAtOnce(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.log.Leader.Store(-1)
+		abandoned := c.service().newRollout(newWrite(), StoringFiles)
+		abandoned.UploaderID = c.service().Cluster.SelfID()
+		begin := func(catalog *versionCatalog) error {
+			catalog.beginRollout(abandoned)
+			return nil
+		}
+		if _, err := updateCatalog(t.Context(), c.service().Store, begin); err != nil {
+			t.Fatal(err)
+		}
+		r := c.apply("second", 0)
+		c.log.Leader.Store(0)
+		c.mustReach(r, Done)
+	})
+}
+
 func TestApplyNamesImpairedNode(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		repair := c.nodes[1].stopRaft(diskIsFull)

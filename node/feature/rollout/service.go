@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/outcome"
 	"github.com/weir-lb/weir/internal/task"
@@ -151,6 +153,9 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 		a.uploadingRolloutIDs = slices.Delete(a.uploadingRolloutIDs, i, i+1)
 	})
 	c, err := s.updateCatalogIdempotently(ctx, r.ID, func(c *versionCatalog) error {
+		if earlier := c.runningRollout(); s.isAbandonedUpload(earlier) { // do not wait for the leader to notice
+			c.advanceRollout(earlier.fail(fmt.Sprintf("node %s did not finish storing the files", s.Cluster.SelfName())))
+		}
 		if c.runningRollout() != nil {
 			return errRolloutRunning(c.runningRollout())
 		}
@@ -174,6 +179,15 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	return s.resultWithDiff(ctx, c, r.ID, b), nil
 }
 
+// isAbandonedUpload reports whether r, which may be nil, waits for files from a command that has failed on this node.
+func (s *Service) isAbandonedUpload(r *storedRollout) (abandoned bool) {
+	if r == nil || r.Phase != StoringFiles || r.UploaderID != s.Cluster.SelfID() {
+		return false
+	}
+	s.localState.withLock(func() { abandoned = !slices.Contains(s.localState.uploadingRolloutIDs, r.ID) })
+	return abandoned
+}
+
 // uploadAttempts is how often an upload is tried, so that it outlasts a change of the leader.
 const uploadAttempts = 3
 
@@ -181,6 +195,7 @@ const uploadAttempts = 3
 func (s *Service) upload(ctx context.Context, id string, chunks chunkSet) (c *versionCatalog, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), uploadTimeout)
 	defer cancel()
+	mayHaveEnded := false // a write that ends the phase has an unknown outcome
 	for attempt := range uploadAttempts {
 		if attempt > 0 {
 			err = s.Cluster.CatchUpForWrite(ctx)
@@ -206,6 +221,10 @@ func (s *Service) upload(ctx context.Context, id string, chunks chunkSet) (c *ve
 		if err == nil {
 			break
 		}
+		mayHaveEnded = mayHaveEnded || errors.As(err, new(*consensus.OutcomeUnknownError))
+	}
+	if err != nil && mayHaveEnded {
+		return nil, errOutcomeUnknown(id)
 	}
 	return c, s.convertStoreError(ctx, err, id)
 }
