@@ -67,10 +67,13 @@ func SharedConfigDirectives(block *config.SharedConfig) (list [][]string) {
 
 // AwaitsAdmission reports whether this node has nothing to serve yet: it takes its configuration from the cluster, and has never
 // been a member. The http and stream blocks of its own file are not the cluster's. The exception is a node that may bootstrap
-// a cluster together with others, since those may never arrive.
+// a cluster together with others and has found none, since those may never arrive.
 func (c *Cluster) AwaitsAdmission() bool {
 	_, admitted := c.State().Node(c.SelfID())
-	return c.startupResources.hasSharedConfig && c.Config().Expect <= 1 && !admitted
+	if admitted || !c.startupResources.hasSharedConfig {
+		return false
+	}
+	return c.Config().Expect <= 1 || c.Raft().FoundClusterAddr() != ""
 }
 
 // isJoiningExistingCluster reports whether this node is not a member yet, and a cluster may exist without it. Such a node

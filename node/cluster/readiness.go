@@ -79,6 +79,9 @@ func (c *Cluster) othersCanTakeTraffic() bool {
 	if own.Has(capability.Current) {
 		return false
 	}
+	if c.AwaitsAdmission() { // it has found the cluster only after opening its ports, and may not be in gossip yet
+		return true
+	}
 	var others []trafficTaker
 	for _, m := range c.Members() {
 		if m.ID != string(c.SelfID()) {

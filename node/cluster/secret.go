@@ -121,7 +121,7 @@ func (c *Cluster) saveSecret(s *transport.Secret) {
 		c.log.Logf(errorlog.Alert, 0, "cluster: cannot save the rotated cluster secret: open() %q failed (%s)", file, errno.Text(err))
 		return
 	}
-	c.log.Logf(errorlog.Notice, 0, "cluster: the cluster secret was rotated and saved to %q; copy it to new nodes", file)
+	c.log.Logf(errorlog.Notice, 0, "cluster: the cluster secret was rotated and saved to %q; copy it to new nodes and to nodes that were offline", file)
 }
 
 // changeGossipKeys changes the gossip key ring from prev to next.
