@@ -124,7 +124,7 @@ func tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (resu
 	ctx, cancel := cancelWhenUnresponsive(client)
 	defer cancel(nil)
 	err := send(ctx)
-	if context.Cause(ctx) == errUnresponsive {
+	if context.Cause(ctx) == control.ErrUnresponsive {
 		return unresponsiveError(cfg, name), true
 	}
 	failure, answered := errors.AsType[*admin.Error](err)
@@ -165,9 +165,7 @@ const newProcessPollInterval = 20 * time.Millisecond
 // no time limit.
 const controlSocketHangTimeout = 10 * time.Second
 
-var errUnresponsive = errors.New("control socket does not respond")
-
-// cancelWhenUnresponsive returns a context that is canceled with errUnresponsive when the control socket stops responding.
+// cancelWhenUnresponsive returns a context that is canceled with control.ErrUnresponsive when the control socket stops responding.
 func cancelWhenUnresponsive(client *control.Client) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	go func() {
@@ -178,7 +176,7 @@ func cancelWhenUnresponsive(client *control.Client) (context.Context, context.Ca
 			case <-time.After(time.Second):
 			}
 		}
-		cancel(errUnresponsive)
+		cancel(control.ErrUnresponsive)
 	}()
 	return ctx, cancel
 }

@@ -79,6 +79,9 @@ type subcommand struct {
 // commandTimeout limits how long a command waits for its response.
 const commandTimeout = 90 * time.Second
 
+// frozenProcessTimeout is how long a command waits for any sign of life from the running weir before it sends its request.
+const frozenProcessTimeout = 30 * time.Second
+
 // runControlCommand runs a subcommand of group, such as `weir upstream`, against the running node and returns the exit
 // code. group is empty for a top-level command.
 func runControlCommand(group string, subcommands []subcommand, args []string, stdout, stderr io.Writer) int {
@@ -107,6 +110,9 @@ func runControlCommand(group string, subcommands []subcommand, args []string, st
 		return e.reportError(&usageError{err.Error()}, stderr)
 	}
 	err = e.connect(stderr, group == "cluster" && (v.name == "init" || v.name == "join"))
+	if err == nil && !e.client.IsResponsive(frozenProcessTimeout) { // a request would run whenever the process resumes
+		err = &control.UnreachableError{Path: e.client.SocketPath, Err: control.ErrUnresponsive}
+	}
 	if err == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 		defer cancel()

@@ -42,10 +42,15 @@ type UnreachableError struct {
 	Err  error
 }
 
+// ErrUnresponsive means that the process holds the control socket but does not serve it; see Client.IsResponsive.
+var ErrUnresponsive = errors.New("control socket does not respond")
+
 // Error describes the failure and its likely cause.
 func (e *UnreachableError) Error() string {
 	hint := ""
 	switch {
+	case errors.Is(e.Err, ErrUnresponsive):
+		return fmt.Sprintf("weir does not respond on unix:%s: the process is hung or stopped; nothing was changed", e.Path)
 	case errors.Is(e.Err, syscall.ENOENT), errors.Is(e.Err, syscall.ECONNREFUSED):
 		hint = ": is weir running?"
 	case errors.Is(e.Err, syscall.EACCES), errors.Is(e.Err, syscall.EPERM):
