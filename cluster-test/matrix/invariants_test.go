@@ -140,6 +140,9 @@ func (t *trial) checkOutcome(a *attempt) error {
 	if a.observe == nil || a.outcome == undecided {
 		return nil
 	}
+	if a.awaitsAllNodes && a.outcome == inEffect && len(t.impaired) > 0 {
+		return t.checkNamesImpairedNodes(a)
+	}
 	want := a.before
 	if a.outcome == inEffect {
 		want = a.after
@@ -159,6 +162,16 @@ func (t *trial) checkOutcome(a *attempt) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// checkNamesImpairedNodes returns an error unless the command of an attempt has named a node for which its effect waits.
+func (t *trial) checkNamesImpairedNodes(a *attempt) error {
+	isNamed := func(n *node) bool { return mentions(a.result.output, n) }
+	mustWait := !t.cell.condition.keepsRaft && t.cell.condition.extraNodes == 0 // they are members that miss the change
+	if !mustWait || t.isImpaired(a.via) || slices.ContainsFunc(t.impaired, isNamed) {
+		return nil
+	}
+	return fmt.Errorf("%v names none of %v:\n%s", a.result, t.impaired, a.result.output)
 }
 
 // observed returns the nodes that an attempt changes.

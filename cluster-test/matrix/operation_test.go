@@ -13,10 +13,11 @@ type operation struct {
 	// prepare runs on the healthy cluster, which earlier cells may have used. via is the node that will get the command first.
 	prepare func(c *cluster, via *node) change
 
-	needsAllNodes bool // it may fail while a minority is impaired
-	local         bool // it changes only the node that gets the command
-	newFeature    bool // oldRelease lacks it, so it has no cell with that binary
-	permanent     bool // no other cell can use the cluster afterwards
+	needsAllNodes  bool // it may fail while a minority is impaired
+	awaitsAllNodes bool // it succeeds, but takes effect only when the impaired nodes are repaired, because it would lock them out
+	local          bool // it changes only the node that gets the command
+	newFeature     bool // oldRelease lacks it, so it has no cell with that binary
+	permanent      bool // no other cell can use the cluster afterwards
 }
 
 // change is a prepared operation.

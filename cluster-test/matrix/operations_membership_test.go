@@ -24,7 +24,7 @@ func membershipOperations() []*operation {
 		{name: "transfer", covers: []string{"POST /cluster/transfer"}, prepare: prepareTransfer},
 		{name: "recover-unconfirmed", covers: []string{"POST /cluster/recover"}, prepare: prepareUnconfirmedRecovery},
 		{name: "rotate-keys", covers: rotate, prepare: rotateKeys("sticky", "ticket"), permanent: true},
-		{name: "rotate-secret", covers: rotate, prepare: rotateKeys("gossip", "secret"), permanent: true},
+		{name: "rotate-secret", covers: rotate, prepare: rotateKeys("gossip", "secret"), awaitsAllNodes: true, permanent: true},
 	}
 }
 

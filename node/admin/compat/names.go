@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/internal/jsonrename"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/backup"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
@@ -37,6 +38,7 @@ var oldNames = map[reflect.Type]map[string]string{
 		"capabilities":  jsonrename.Omit,
 	},
 	reflect.TypeFor[canary.Sample]():                   {"rejected": jsonrename.Omit},
+	reflect.TypeFor[backup.Summary]():                  {"uncommitted_config": jsonrename.Omit},
 	reflect.TypeFor[certs.Info]():                      {"node": jsonrename.Omit, "not_before": "from", "not_after": "until"},
 	reflect.TypeFor[certs.List]():                      {"warning": jsonrename.Omit},
 	reflect.TypeFor[certs.State]():                     {"previous_not_after": jsonrename.Omit},
