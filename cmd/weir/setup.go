@@ -53,6 +53,9 @@ func initCluster(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	running, err := e.runningStatus(ctx)
+	if err == nil && running != nil && e.ignoresBootstrapFile(ctx) {
+		err = plan.OmitJoin()
+	}
 	if err == nil {
 		err = plan.Apply()
 	}
@@ -76,6 +79,12 @@ func initCluster(ctx context.Context, e *commandInvocation) error {
 		fmt.Fprintf(w, "run this on each other machine; the token contains the cluster secret, so keep it private:\n"+
 			"  sudo weir cluster join %s\n", result.Token)
 	})
+}
+
+// ignoresBootstrapFile reports whether the running weir may be older than cluster.BootstrapFile. Those versions report no capabilities.
+func (e *commandInvocation) ignoresBootstrapFile(ctx context.Context) bool {
+	nodes, err := members.ListEndpoint.Call(ctx, e.client, nil)
+	return err != nil || len(nodes) == 0 || nodes[0].Capabilities == 0
 }
 
 // printJoinToken implements `weir cluster token`.
