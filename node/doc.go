@@ -8,6 +8,7 @@
 //	history    the last 24 hours of statistics and events, and the archive of them that survives a node
 //	control    the control socket and its client
 //	cluster    membership: starts and stops Raft and gossip
+//	capability what a node can do; everything that selects or waits for nodes uses it
 //	store      replicated documents: certificates, shared configurations, releases
 //	transport  authenticated node-to-node RPC
 //	vip        virtual IPs
