@@ -112,7 +112,8 @@ func TestReadmeScenarioMatchesSource(t *testing.T) {
 		}
 		return strings.Join(strings.Fields(string(text)), " ")
 	}
-	_, shown, _ := strings.Cut(words("../README.md"), "```go ")
+	readme := words("../README.md")
+	_, shown, _ := strings.Cut(readme[max(strings.LastIndex(readme, "```go "), 0):], "```go ")
 	shown, _, _ = strings.Cut(shown, " ```")
 	if shown == "" || !strings.Contains(words("network_faults_test.go"), shown) {
 		t.Errorf("no scenario matches the README's example %q", shown)

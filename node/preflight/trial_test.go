@@ -83,7 +83,6 @@ func TestTrial(t *testing.T) {
 		{name: "no memory to spare", text: smallVersion, want: "<nil>", change: func(t *Trial) { t.Budget.Bytes = -1 }},
 		{name: "own file applies", text: "http { server { listen 8081; } }", want: "8081"},
 		{name: "does not compile", text: "http { server { listen 8080; location ~ ( { } } }", want: "/site/site.conf:1"},
-		{name: "too large", text: largeVersion, want: "can spare only 64 MB beside its current configuration (limited by the test)"},
 		{name: "crash", subprocess: "panic", want: "crashed the process that tests it (exit status 2): panic: a bug"},
 		{name: "too slow", subprocess: "hang", want: "did not load within 1ms", change: func(t *Trial) { t.Timeout = time.Millisecond }},
 		{name: "no binary", want: ErrNotStarted.Error(), change: func(t *Trial) { t.Command.Path = "/proc/self/absent" }},

@@ -86,7 +86,7 @@ func TestNewFeaturesBesideOlderNode(t *testing.T) {
 	awaitFound(1, c.Nodes...)
 	first.AwaitOutput("running, step 1", "release", "start", "app", "--to", "found", "--min-requests", "1000000", "--request", strings.Repeat("1", 32))
 	c.AwaitRelease(release.Running, 1)
-	shared.mustApply(second, site, "--now")
+	shared.mustApply(second, site, "--now", "--force") // it drops the upstream of the release
 	shared.awaitServed("shared")
 
 	// An older node that joins now cannot follow the log, and must not prevent a rollback.

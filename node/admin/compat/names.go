@@ -92,6 +92,7 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[rollout.Result]():         {"unconfirmed": jsonrename.Omit},
 	reflect.TypeFor[rollout.Rollout]():        {"rollback": jsonrename.Omit, "skip_impaired": jsonrename.Omit, "unconfirmed": jsonrename.Omit},
 	reflect.TypeFor[rollout.Status]():         {"stale": jsonrename.Omit},
+	reflect.TypeFor[release.Status]():         {"problem": jsonrename.Omit, "out_of_sync": jsonrename.Omit},
 	reflect.TypeFor[release.Release]():        {"canary_servers": jsonrename.Omit},
 	reflect.TypeFor[servers.Override]():       {"admin_state": "order"},
 	reflect.TypeFor[servers.Server]():         {"admin_state": "order"},

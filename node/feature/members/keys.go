@@ -101,7 +101,8 @@ func (svc *Service) rotateKeys(ctx context.Context, w admin.WriteOptions, rings 
 	}
 	result.Rings = rotated
 	if slices.ContainsFunc(rings, connectsNodes) && len(svc.env.OutOfSyncNodes()) > 0 {
-		result.AddNote(`a new gossip key or secret would lock such a node out, so its activation may wait until you repair the node or run "weir cluster remove"`)
+		result.AddNote(`a new gossip key or secret would lock such a node out, so its activation may wait ` +
+			`until you repair the node or run "weir cluster remove"`)
 	}
 	return result, nil
 }
