@@ -26,6 +26,8 @@ const recordedCommit = "fa3f5a56"
 type binaries struct {
 	server   string
 	commands string
+	// init, if set, runs "cluster init". The scripts do that before weir starts, when no older binary can be installed.
+	init string
 }
 
 func TestOutputIsUnchanged(t *testing.T) {
@@ -47,7 +49,9 @@ func TestCommandsWorkAcrossVersions(t *testing.T) {
 	} {
 		t.Run(old.commit, func(t *testing.T) {
 			binary := buildCommit(t, old.commit)
-			t.Run("old server", func(t *testing.T) { runScripts(t, old.scripts, binaries{server: binary, commands: current}) })
+			t.Run("old server", func(t *testing.T) {
+				runScripts(t, old.scripts, binaries{server: binary, commands: current, init: binary})
+			})
 			t.Run("old commands", func(t *testing.T) { runScripts(t, old.scripts, binaries{server: current, commands: binary}) })
 		})
 	}

@@ -96,5 +96,5 @@ func TestNewFeaturesBesideOlderNode(t *testing.T) {
 	late.Launch()
 	c.Binary = v.NewBinary
 	first.AwaitOutput("older version: +n4", "cluster", "status")
-	first.AwaitOutput("aborted, all clients on app", "release", "abort", "app")
+	first.AwaitOutput("aborted, clients on app, except on nodes that are out of sync .n4 ", "release", "abort", "app")
 }
