@@ -12,46 +12,52 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 )
 
-// Without a leader, a node uses its own lookup results, which are newer than the committed ones. In an upgrade it passes them to
-// the new process, which uses them until it has results of its own or there is a leader again.
+// A node uses its own lookup results if it is standalone, if no answer is committed, or if there is no leader. In an upgrade it passes
+// them to the new process, which uses them until it has results of its own or may use committed ones.
 
-// savedLookupResult is the form in which a lookup result is passed to the new process.
+// savedLookups is what the old process passes to the new one.
+type savedLookups struct {
+	Leaderless bool                `json:"leaderless"` // see discoveryCoordinator.isLeaderless
+	Results    []savedLookupResult `json:"results"`
+}
+
 type savedLookupResult struct {
 	lookupRequest
 	Endpoints []byte `json:"endpoints"` // see encodeEndpoints
 }
 
-// SaveLookupResults writes the servers that this node uses, if the cluster has no leader. Otherwise it writes nothing. f may be nil.
+// SaveLookupResults writes the servers of the names for which this node uses its own lookups. f may be nil.
 func (f *Syncer) SaveLookupResults(w io.Writer) error {
-	if f == nil || !f.discoveryCoordinator.view().leaderless {
+	if f == nil {
 		return nil
 	}
 	f.mu.Lock()
 	watches := slices.Collect(maps.Values(f.discoveryWatches))
+	watches = slices.DeleteFunc(watches, func(watch *discoveryWatch) bool { return watch.role&roleUseLocalResult == 0 })
 	f.mu.Unlock()
-	var list []savedLookupResult
+	saved := savedLookups{Leaderless: f.discoveryCoordinator.view().leaderless}
 	for _, watch := range watches {
 		if records, ok := f.activeRecords(watch); ok {
 			q := dnsQueryOf(watch.query)
-			list = append(list, savedLookupResult{lookupRequest: lookupRequest{DNSQuery: q, Selector: q.Discovery}, Endpoints: encodeEndpoints(records)})
+			request := lookupRequest{DNSQuery: q, Selector: q.Discovery}
+			saved.Results = append(saved.Results, savedLookupResult{lookupRequest: request, Endpoints: encodeEndpoints(records)})
 		}
 	}
-	return json.NewEncoder(w).Encode(list)
+	return json.NewEncoder(w).Encode(saved)
 }
 
 // LoadLookupResults loads the output of the old process's SaveLookupResults. It must be called after Attach, and before the first
 // configuration starts.
-func (f *Syncer) LoadLookupResults(saved []byte) error {
-	c := f.discoveryCoordinator
-	if c == nil || len(saved) == 0 {
+func (f *Syncer) LoadLookupResults(text []byte) error {
+	if len(text) == 0 {
 		return nil
 	}
-	var list []savedLookupResult
-	if err := json.Unmarshal(saved, &list); err != nil {
+	var saved savedLookups
+	if err := json.Unmarshal(text, &saved); err != nil {
 		return fmt.Errorf("decode lookup results: %w", err)
 	}
 	inherited := map[state.DNSQuery][]config.Record{}
-	for _, result := range list {
+	for _, result := range saved.Results {
 		records, err := decodeEndpoints(result.Endpoints)
 		if err != nil {
 			return err
@@ -59,9 +65,11 @@ func (f *Syncer) LoadLookupResults(saved []byte) error {
 		result.DNSQuery.Discovery = result.Selector
 		inherited[result.DNSQuery] = records
 	}
-	c.mu.Lock()
-	c.lastLeaderSeen = time.Now().Add(-c.leaderlessTimeout)
-	c.mu.Unlock()
+	if c := f.discoveryCoordinator; c != nil && saved.Leaderless {
+		c.mu.Lock()
+		c.lastLeaderSeen = time.Now().Add(-c.leaderlessTimeout)
+		c.mu.Unlock()
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.inheritedRecords = inherited

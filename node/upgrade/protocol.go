@@ -48,7 +48,7 @@ const (
 	// From the new process: "weir node drain" (body 1) or "weir node up" (body 0) was run; keep that state after a rollback.
 	msgDrainChanged
 	msgStatsAndEventHistory // from the old process, before msgHandoverDone: a chunk of the history of statistics and events
-	msgLookupResults        // from the old process, before msgHandoverDone: a chunk of the servers that it has discovered without a leader
+	msgLookupResults        // from the old process, before msgHandoverDone: a chunk of the servers from its own lookups
 )
 
 // helloBody is the body of msgHello.

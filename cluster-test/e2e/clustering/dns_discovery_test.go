@@ -276,33 +276,56 @@ func TestNodeServersFollowDNS(t *testing.T) {
 	})
 }
 
-// The new process must not return to the committed servers, even if its own lookups fail.
-func TestUpgradeWithoutLeaderKeepsDiscoveredServers(t *testing.T) {
+// The new process must keep the servers from the lookups of the old one, even if its own lookups fail.
+func TestUpgradeKeepsUncommittedDiscoveredServers(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	port, _ := harness.StartBackendsOnOnePort(t, "127.0.0.1", "127.0.0.2")
-	ns := dnstest.Start(t)
-	ns.On("app.example", "A", harness.ARecords("app.example", "127.0.0.1"))
-	c := harness.NewCluster(t, 3)
-	c.Configure(harness.DiscoveryConf(ns, "server app.example:"+port+" resolve;"))
-	c.Start()
-	last := c.Nodes[0]
-	serves := func(want string) error {
-		if got, err := last.Fetch("app", "/"); got != want {
-			return fmt.Errorf("served by %q, want %s: %v", got, want, err)
-		}
-		return nil
-	}
-	c.Await("the first server", func() error { return serves("127.0.0.1") })
-	c.Nodes[1].Kill()
-	c.Nodes[2].Kill()
-	ns.On("app.example", "A", harness.ARecords("app.example", "127.0.0.2"))
-	c.Await("the second server", func() error { return serves("127.0.0.2") })
-	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
-	for range 2 {
-		last.Upgrade()
-		if err := serves("127.0.0.2"); err != nil {
-			t.Error(err)
-		}
+	failure := dnstest.Response{Rcode: dnstest.ServerFailure}
+	for name, test := range map[string]struct {
+		standalone bool
+		committed  string // the server that Raft has before the quorum is lost
+	}{
+		"older committed answer": {committed: "127.0.0.1"},
+		"no committed answer":    {},
+		"standalone":             {standalone: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			port, _ := harness.StartBackendsOnOnePort(t, "127.0.0.1", "127.0.0.2")
+			ns := dnstest.Start(t)
+			ns.On("app.example", "A", failure)
+			c := harness.NewCluster(t, 3)
+			c.Configure(harness.DiscoveryConf(ns, "server app.example:"+port+" resolve;"))
+			last := c.Nodes[0]
+			if test.standalone {
+				harness.WriteTree(t, last.Path(""), map[string]string{"weir.conf": "error_log error.log; pid weir.pid; http { access_log off; " + last.HTTP + " }"})
+				last.Start()
+			} else {
+				c.Start()
+			}
+			serves := func(want string) error {
+				if got, err := last.Fetch("app", "/"); got != want {
+					return fmt.Errorf("served by %q, want %s: %v", got, want, err)
+				}
+				return nil
+			}
+			if test.committed != "" {
+				ns.On("app.example", "A", harness.ARecords("app.example", test.committed))
+				c.Await("the first server", func() error { return serves(test.committed) })
+				c.Settle()
+			}
+			for _, other := range c.Running()[1:] {
+				other.Kill()
+			}
+			ns.On("app.example", "A", harness.ARecords("app.example", "127.0.0.2"))
+			c.Await("the second server", func() error { return serves("127.0.0.2") })
+			ns.On("app.example", "A", failure)
+			for range 2 {
+				last.Upgrade()
+				if err := serves("127.0.0.2"); err != nil {
+					t.Error(err)
+				}
+			}
+		})
 	}
 }
