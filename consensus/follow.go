@@ -22,8 +22,11 @@ func (c *Consensus) FollowsLog() bool {
 	if c.hasStopped() {
 		return false
 	}
-	return c.opts.isStandalone() || time.Since(*c.lastFollowed.Load()) < followTimeout*c.opts.Timeouts.Heartbeat
+	return c.opts.isStandalone() || time.Since(*c.lastFollowed.Load()) < c.FollowTimeout()
 }
+
+// FollowTimeout returns for how long FollowsLog holds after the start, or after a successful check.
+func (c *Consensus) FollowTimeout() time.Duration { return followTimeout * c.opts.Timeouts.Heartbeat }
 
 // passedLastFollowCheck reports whether a leader of the cluster has responded as recently as the check interval allows.
 func (c *Consensus) passedLastFollowCheck() bool {

@@ -63,10 +63,10 @@ type Cluster struct {
 	joinAddrsResolved   chan struct{}          // closed once the `join` targets are resolved
 	joinRejectionReason atomic.Pointer[string] // why the other nodes reject this one at startup
 
-	portsOpen               atomic.Bool // SetReady was called
-	gaveUpTraffic           atomic.Bool // see readiness.go
-	gossipStopped           atomic.Bool // the node was removed from the cluster, or ReportEmptyMemberList was called
-	admissionRecheckPending atomic.Bool // a check for connected nodes that are no longer admitted is already scheduled
+	portsOpenedAt           atomic.Pointer[time.Time] // nil until SetReady
+	gaveUpTraffic           atomic.Bool               // see readiness.go
+	gossipStopped           atomic.Bool               // the node was removed from the cluster, or ReportEmptyMemberList was called
+	admissionRecheckPending atomic.Bool               // a check for connected nodes that are no longer admitted is already scheduled
 
 	keysMu         sync.Mutex
 	clusterSecrets []*transport.Secret // the first secret signs this node's TLS certificate

@@ -24,9 +24,12 @@ func (c *Cluster) SetReady() {
 	if !c.SelfCapabilities().Has(capability.FollowsLog) && c.othersCanTakeTraffic() {
 		c.setGaveUpTraffic(true)
 	}
-	c.portsOpen.Store(true)
+	c.portsOpenedAt.CompareAndSwap(nil, new(time.Now()))
 	c.updateGossipMeta(metaBroadcastTimeout, func(*gossip.NodeMeta) {})
 }
+
+// HasOpenedPorts reports whether SetReady was called. Until then, this node has no clients and may have no configuration.
+func (c *Cluster) HasOpenedPorts() bool { return c.portsOpenedAt.Load() != nil }
 
 // SetDraining publishes in gossip whether this node is draining.
 func (c *Cluster) SetDraining(on bool) {
@@ -42,14 +45,14 @@ func (c *Cluster) GaveUpTraffic() bool { return c.gaveUpTraffic.Load() }
 func (c *Cluster) deriveStatus(m *gossip.NodeMeta) {
 	m.Refused = c.Raft().RejectionError() != nil
 	m.Impairments = uint8(c.localImpairments())
-	m.Ready = c.portsOpen.Load() && !c.gaveUpTraffic.Load() && !m.Draining && !m.Restarting
+	m.Ready = c.HasOpenedPorts() && !c.gaveUpTraffic.Load() && !m.Draining && !m.Restarting
 }
 
 // reportStatus decides whether this node gives up its traffic, and publishes its capabilities if they have changed.
 func (c *Cluster) reportStatus(outranked *sustained) {
 	canTake := c.othersCanTakeTraffic()
 	isDue := outranked.update(canTake, time.Now()) >= giveUpTrafficDelay
-	c.setGaveUpTraffic(canTake && c.portsOpen.Load() && (isDue || c.gaveUpTraffic.Load()))
+	c.setGaveUpTraffic(canTake && c.HasOpenedPorts() && (isDue || c.gaveUpTraffic.Load()))
 	published := *c.selfMeta.Load()
 	current := published
 	c.deriveStatus(&current)
@@ -84,12 +87,18 @@ func (c *Cluster) othersCanTakeTraffic() bool {
 	}
 	var others []trafficTaker
 	for _, m := range c.Members() {
-		if m.ID != string(c.SelfID()) {
+		if m.ID != string(c.SelfID()) && !isUnproven(m, c.portsOpenedAt.Load(), c.Raft().FollowTimeout()) {
 			others = append(others, trafficTaker{capabilities: c.MemberCapabilities(m), claims: vip.DecodeClaims(m.Addresses)})
 		}
 	}
 	self := trafficTaker{capabilities: own, claims: vip.DecodeClaims(c.selfMeta.Load().Addresses)}
 	return self.canLeaveTrafficTo(others)
+}
+
+// isUnproven reports whether a member may claim to follow the log only because it has just started. A node learns of all members
+// when it starts itself, so this concerns only those that have appeared since it opened its ports.
+func isUnproven(m gossip.Member, portsOpenedAt *time.Time, followTimeout time.Duration) bool {
+	return portsOpenedAt != nil && m.AliveChangedAt.After(*portsOpenedAt) && time.Since(m.AliveChangedAt) < followTimeout
 }
 
 // trafficTaker describes a node for the decision to give up traffic.
