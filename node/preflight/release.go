@@ -46,36 +46,26 @@ func DroppedUpstreams(releases []*release.Release, active ActiveUpstreamFunc, ca
 	return problems
 }
 
-// serverIdentity identifies a server across upstreams.
-type serverIdentity struct {
-	name  string
-	query config.Question
-}
-
-func identityOf(s upstream.Server) serverIdentity {
-	return serverIdentity{name: s.Name, query: s.DNSQuery}
-}
-
 // futureServers returns the enabled servers that an upstream block will have, including those that were added at run time.
-func futureServers(u *config.Upstream, active ActiveUpstreamFunc) map[serverIdentity]bool {
-	servers := map[serverIdentity]bool{}
+func futureServers(u *config.Upstream, active ActiveUpstreamFunc) map[string]bool {
+	servers := map[string]bool{}
 	if now, ok := active(u.Key()); ok {
 		for _, s := range now.Servers {
-			servers[identityOf(s)] = !s.Down
+			servers[release.ServerName(s)] = !s.Down
 		}
 		for i := range now.Config.Servers {
 			s, _ := upstream.NewServer(&now.Config.Servers[i])
-			delete(servers, identityOf(s))
+			delete(servers, release.ServerName(s))
 		}
 	}
 	for i := range u.Servers {
 		s, _ := upstream.NewServer(&u.Servers[i])
-		servers[identityOf(s)] = !s.Down
+		servers[release.ServerName(s)] = !s.Down
 	}
 	return servers
 }
 
 // containsAll reports whether a set has all enabled servers of a list.
-func containsAll(set map[serverIdentity]bool, list []upstream.Server) bool {
-	return !slices.ContainsFunc(list, func(s upstream.Server) bool { return !s.Down && !set[identityOf(s)] })
+func containsAll(set map[string]bool, list []upstream.Server) bool {
+	return !slices.ContainsFunc(list, func(s upstream.Server) bool { return !s.Down && !set[release.ServerName(s)] })
 }

@@ -34,6 +34,8 @@ type Options struct {
 	RecentUpstreamCounts func(ctx context.Context, upstream string) stats.Counts
 	// RunsCommittedConfig reports whether an upstream that this node lacks was really deleted.
 	RunsCommittedConfig func() bool
+	// NotConfiguredError is admin.Env.NotConfiguredError.
+	NotConfiguredError func(notFound error, kind, name string) error
 	// UnconfirmedNodes returns the nodes that may not have applied the Raft log up to index.
 	UnconfirmedNodes func(ctx context.Context, index uint64) []admin.MissingNode
 }
@@ -356,13 +358,17 @@ func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release)
 	problem := cmp.Or(local.Missing, local.Problem)
 	if problem == "" {
 		problem = c.collectClusterReports(ctx, []canary.Plan{r.trafficSplitPlan()})[r.ID].problem
-	} else if local.Missing != "" && !c.opts.RunsCommittedConfig() {
-		problem += " that this node runs, which may not be the cluster's; use another node"
 	}
-	if problem != "" {
-		return admin.Errorf(admin.Conflict, "cannot shift traffic from upstream %q to canary upstream %q: %s", r.Upstream, r.To, problem)
+	if problem == "" {
+		return nil
 	}
-	return nil
+	err := admin.Errorf(admin.Conflict, "cannot shift traffic from upstream %q to canary upstream %q: %s", r.Upstream, r.To, problem)
+	for _, name := range []string{r.Upstream, r.To} {
+		if local.Missing == missingUpstreamText(name) {
+			return c.opts.NotConfiguredError(err, "upstream", name)
+		}
+	}
+	return err
 }
 
 // baselineSampleFromStats converts an upstream's statistics to the baseline that a canary is compared with. The

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/upstream"
 )
 
 // A promoted release ends when the configuration itself sends its clients to the canary's servers. The release remembers those
@@ -15,26 +16,29 @@ import (
 // maxCanaryServers limits Release.CanaryServers. A sample suffices to recognize a large upstream.
 const maxCanaryServers = 32
 
-// enabledServers returns the sorted names of an upstream's servers that are not down, and whether the upstream exists. A name is
-// an address, a host name, or a service with its selector.
-func enabledServers(b *lb.Balancer, upstream config.UpstreamKey) (names []string, found bool) {
-	u, found := b.UpstreamServers(upstream)
+// ServerName identifies a server across upstreams. It is an address, a host name, or a service with its selector.
+func ServerName(s upstream.Server) string {
+	if s.DNSQuery.Discovery.IsZero() {
+		return strings.TrimSuffix(s.Name, ":80")
+	}
+	return s.DNSQuery.String()
+}
+
+// enabledServers returns the sorted names of an upstream's servers that are not down.
+func enabledServers(b *lb.Balancer, key config.UpstreamKey) (names []string) {
+	u, _ := b.UpstreamServers(key)
 	for _, s := range u.Servers {
-		switch {
-		case s.Down:
-		case s.DNSQuery.Discovery.IsZero():
-			names = append(names, strings.TrimSuffix(s.Name, ":80"))
-		default:
-			names = append(names, s.DNSQuery.String())
+		if !s.Down {
+			names = append(names, ServerName(s))
 		}
 	}
 	slices.Sort(names)
-	return slices.Compact(names), found
+	return slices.Compact(names)
 }
 
 // rememberCanaryServers updates r.CanaryServers from the active configuration, and reports whether that changed them.
 func (c *Controller) rememberCanaryServers(r *Release) bool {
-	names, _ := enabledServers(c.opts.Balancer, config.UpstreamKey(r.To))
+	names := enabledServers(c.opts.Balancer, config.UpstreamKey(r.To))
 	names = names[:min(len(names), maxCanaryServers)]
 	if len(names) == 0 || slices.Equal(names, r.CanaryServers) {
 		return false
@@ -44,8 +48,8 @@ func (c *Controller) rememberCanaryServers(r *Release) bool {
 }
 
 // hasCanaryServers reports whether an upstream of the active configuration has all the servers that r remembers.
-func (c *Controller) hasCanaryServers(r *Release, upstream config.UpstreamKey) bool {
-	names, _ := enabledServers(c.opts.Balancer, upstream)
+func (c *Controller) hasCanaryServers(r *Release, key config.UpstreamKey) bool {
+	names := enabledServers(c.opts.Balancer, key)
 	isAbsent := func(name string) bool { return !slices.Contains(names, name) }
 	return len(r.CanaryServers) > 0 && !slices.ContainsFunc(r.CanaryServers, isAbsent)
 }

@@ -49,7 +49,7 @@ const baselinePeriod = 5 * time.Minute
 // New returns the Service of a node whose cluster is not open yet. recentCounts sums a series over all nodes.
 func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Duration) stats.Counts) *Service {
 	svc := &Service{env: env}
-	query := admin.NewQuery(env, "release", func(plans []canary.Plan) []Report { return svc.controller.Report(plans) })
+	query := admin.NewQuery(env, "release", svc.report)
 	svc.controller = NewController(Options{
 		Store:    env.Cluster.Store(),
 		Balancer: env.Balancer,
@@ -58,6 +58,7 @@ func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Dura
 			return recentCounts(ctx, stats.Key{Kind: stats.Upstream, Protocol: "http", Name: upstream}, baselinePeriod)
 		},
 		RunsCommittedConfig: env.Cluster.RunsCommittedConfig,
+		NotConfiguredError:  env.NotConfiguredError,
 		UnconfirmedNodes:    env.UnconfirmedNodes,
 		CollectReports: func(ctx context.Context, plans []canary.Plan) map[string][]Report {
 			current, _ := env.NodesWith(capability.Current)
@@ -71,6 +72,16 @@ func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Dura
 	})
 	env.Cluster.AddBeforeServingHook(svc.StateLoaded)
 	return svc
+}
+
+// report returns this node's reports, unless it is starting or impaired. The node that asks learns that only later, by gossip.
+func (svc *Service) report(plans []canary.Plan) []Report {
+	c := svc.env.Cluster
+	isStarting := c.Config() != nil && !c.HasOpenedPorts()
+	if isStarting || !c.SelfCapabilities().Has(capability.Current) {
+		return nil
+	}
+	return svc.controller.Report(plans)
 }
 
 // StateLoaded implements admin.StateListener. It passes the stored releases to the balancer.
