@@ -44,7 +44,7 @@ func TestStartupSyncTimesOut(t *testing.T) {
 	eventually(t, "the node logs why it accepts no clients", func() bool {
 		status, err := s.client(1).Status(t.Context())
 		return !waiting() ||
-			(err == nil && status.PortsClosed == "the node is starting and fetching sticky sessions and cookie keys from the other nodes")
+			(err == nil && status.PortsClosed == "the node is starting, and is not a member of a cluster yet")
 	})
 	if got := n.get(t); waiting() && !strings.Contains(got, "connection refused") {
 		t.Errorf("the node accepts clients: %s", got)

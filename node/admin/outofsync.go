@@ -126,7 +126,7 @@ func DescribeNodes(list []MissingNode) string {
 // NotConfiguredError returns notFound, which says that the configuration lacks an object. A node that does not run the current
 // version cannot know that, and returns an error that says so.
 func (env *Env) NotConfiguredError(notFound error, kind, name string) error {
-	if env.Cluster.SelfCapabilities().Has(capability.RunsCurrentVersion) {
+	if !env.Cluster.LacksCurrentVersion() {
 		return notFound
 	}
 	return &Error{Code: CommandFailed, Text: fmt.Sprintf(

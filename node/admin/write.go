@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
 )
 
@@ -132,7 +133,7 @@ func (env *Env) WriteResult(requestID string) (Result, bool) {
 }
 
 // PlanAndPropose waits until this node has applied all acknowledged writes, then proposes the change that plan returns.
-// If that wait times out, it still proposes the change, provided that plan succeeds on the possibly stale local state.
+// If that wait times out, it still proposes the change, provided that this node is a member and plan succeeds on its possibly stale state.
 // A request ID that was already applied returns its original result. plan may set other fields of command.
 func (env *Env) PlanAndPropose(ctx context.Context, w WriteOptions, command *state.Command, plan func() (state.Change, error)) (Result, error) {
 	var err error
@@ -150,7 +151,8 @@ func (env *Env) PlanAndPropose(ctx context.Context, w WriteOptions, command *sta
 	if w.LeaderWaitTimeout >= 0 {
 		limit = min(limit, max(w.LeaderWaitTimeout, cluster.RPCTimeout)) // wait at least RPCTimeout, which a healthy leader may need to respond
 	}
-	if err == nil {
+	isMember := env.Cluster.SelfCapabilities().Has(capability.Member) // otherwise its state is empty
+	if err == nil && isMember {
 		limit = cluster.RPCTimeout
 	}
 	catchUpErr := env.catchUp(ctx, limit)
@@ -158,6 +160,9 @@ func (env *Env) PlanAndPropose(ctx context.Context, w WriteOptions, command *sta
 		return result, nil
 	}
 	command.Change, err = plan()
+	if err == nil && catchUpErr != nil && !isMember {
+		return Result{}, env.WriteError(ctx, catchUpErr)
+	}
 	if err == nil {
 		if catchUpErr != nil && w.LeaderWaitTimeout < 0 {
 			w.LeaderWaitTimeout = QuorumTimeout - cluster.RPCTimeout // subtract the time already spent waiting to catch up with the Raft leader

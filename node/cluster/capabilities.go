@@ -25,6 +25,13 @@ func (c *Cluster) RunsCommittedConfig() bool {
 	return c.versionState() == VersionCommitted && c.SelfCapabilities().Has(capability.Current)
 }
 
+// LacksCurrentVersion reports whether this node runs a fallback instead of the shared configuration: it cannot load the current
+// version, or has yet to join the cluster that has it.
+func (c *Cluster) LacksCurrentVersion() bool {
+	own := c.SelfCapabilities()
+	return !own.Has(capability.RunsCurrentVersion) || (!own.Has(capability.Member) && c.startupResources.hasSharedConfig)
+}
+
 // impairable is the set of capabilities whose absence is sent in gossip.NodeMeta.Impairments. ServesClients is sent as
 // gossip.NodeMeta.Ready.
 const impairable = capability.Current | capability.CanStore

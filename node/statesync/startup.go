@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -250,6 +251,9 @@ func (f *Syncer) PortsClosedReason() string {
 			if why := f.SharedConfigWaiter.PortsClosedReason(); why != "" {
 				return why
 			}
+		}
+		if !f.cluster.SelfCapabilities().Has(capability.Member) {
+			return "the node is starting, and is not a member of a cluster yet"
 		}
 		return "the node is starting and fetching sticky sessions and cookie keys from the other nodes"
 	}
