@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -212,7 +213,7 @@ func Open(o Options) (*Consensus, error) {
 		o.freeSpace = freeSpace
 	}
 	if o.checkWritable == nil {
-		o.checkWritable = checkWritable
+		o.checkWritable = durable.CheckWritable
 	}
 	if o.codec == nil {
 		o.codec = state.NewCodec()

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // failingDisk is a store whose writes call hook, if it is set.
@@ -128,7 +129,7 @@ func TestDiskTurnsReadOnly(t *testing.T) {
 				if f := hook.Load(); f != nil {
 					return (*f)()
 				}
-				return checkWritable(dir)
+				return durable.CheckWritable(dir)
 			}
 			hooks[node] = hook
 			node.start()

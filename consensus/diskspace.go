@@ -2,9 +2,7 @@ package consensus
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"syscall"
 	"time"
@@ -40,7 +38,7 @@ func (o *Options) checkDisk() error {
 	if err := o.makeDirs(); err != nil {
 		return err
 	}
-	return o.checkWritable(o.raftDir())
+	return o.checkWritable(o.raftDir()) // hashicorp/raft would fail with an error that cannot be classified
 }
 
 // checkDiskSpace transfers leadership when disk space is low and another voter has enough, and stops Raft before the
@@ -115,15 +113,4 @@ func freeSpace(dir string) (uint64, error) {
 		return 0, fmt.Errorf("check free disk space in %s: %w", dir, err)
 	}
 	return s.Bavail * uint64(s.Bsize), nil
-}
-
-// checkWritable tests that dir is writable by creating and removing a file. Without this test, hashicorp/raft would
-// fail with an error that cannot be classified. Querying the file system is not enough: one that has turned read-only
-// may still be reported as writable.
-func checkWritable(dir string) error {
-	f, err := os.CreateTemp(dir, "try.*.tmp")
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Close(), os.Remove(f.Name()))
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/privsep"
@@ -21,6 +22,7 @@ type mainLoop struct {
 
 	newProc               *upgrade.NewProcess // nil unless an upgrade was started
 	upgradeCommand        Command             // the command that started the upgrade in progress
+	rejoinRetry           <-chan time.Time    // nil unless this process has yet to reopen its data directory after a failed upgrade
 	stopOldProcessWaiters []chan<- error      // StopOldProcess commands waiting until the old process can no longer roll back the upgrade
 
 	// These channels wait for the result of the running reload and of the one queued behind it. They are separate
@@ -71,6 +73,8 @@ func (n *Node) runMainLoop(commands <-chan Command) error {
 			l.newProc.HandleTimeout()
 		case err := <-l.newProc.HealthCheckResult():
 			l.newProc.HandleHealthCheckResult(err)
+		case <-l.rejoinRetryIfIdle():
+			l.retryRejoin()
 		case m, open := <-n.oldProc.Messages():
 			l.handleOldProcessMessage(m, open)
 		case err := <-l.drainDone:
@@ -83,6 +87,11 @@ func (n *Node) runMainLoop(commands <-chan Command) error {
 			return n.logDrainResult(err)
 		}
 	}
+}
+
+// isIdle reports whether no reload, upgrade or shutdown is in progress.
+func (l *mainLoop) isIdle() bool {
+	return l.reloadDone == nil && l.newProc == nil && l.drainDone == nil
 }
 
 // handleCommand starts executing a command, and fails it after a panic.

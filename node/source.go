@@ -135,7 +135,7 @@ func (n *Node) submitSourceReload(ctx context.Context, pending *pendingConfig) e
 
 // sourceReloadsIfIdle returns the channel of the source's requests, or nil while the main loop cannot start a reload.
 func (l *mainLoop) sourceReloadsIfIdle() <-chan sourceReload {
-	if l.reloadDone != nil || l.newProc != nil || l.drainDone != nil {
+	if !l.isIdle() {
 		return nil
 	}
 	return l.sourceReloads

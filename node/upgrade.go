@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
@@ -63,7 +65,29 @@ func (l *mainLoop) checkCanUpgrade() error {
 		return errors.New("the systemd unit lacks Type=notify, so systemd would kill the new process; " +
 			"restart weir instead, or add Type=notify and run: systemctl daemon-reload; systemctl restart weir")
 	}
-	return nil
+	return checkDataDir(l.clusterResources.DataDir, durable.CheckWritable, dataDirTimeout)
+}
+
+// dataDirTimeout is how long an upgrade waits for the disk of the data directory to respond.
+const dataDirTimeout = 5 * time.Second
+
+// checkDataDir returns an error if the data directory, which may be "", is read-only or hung. The new process could not open it,
+// and neither could this one after the rollback. A full disk is no obstacle.
+func checkDataDir(dir string, checkWritable func(dir string) error, timeout time.Duration) error {
+	if dir == "" {
+		return nil
+	}
+	result := make(chan error, 1)
+	go func() { result <- checkWritable(dir) }()
+	select {
+	case err := <-result:
+		if err == nil || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+			return nil
+		}
+		return fmt.Errorf("cannot write to the data directory %q (%s); repair its disk before the upgrade", dir, errno.Text(err))
+	case <-time.After(timeout):
+		return fmt.Errorf("the data directory %q has not responded within %v; repair its disk before the upgrade", dir, timeout)
+	}
 }
 
 // startUpgrade starts the new process. OnUpgradeCompleted or OnUpgradeRolledBack sends the result of the command.
@@ -197,12 +221,43 @@ func (l *mainLoop) Promote(err error) error {
 	}
 	l.alertOnError("cannot reclaim the state files from the new process", l.dataPlane().replication.PromoteToPrimary())
 	if err == nil {
-		err = l.openControl()
-	}
-	if err == nil {
-		l.serveControl()
+		err = l.resumeAfterRejoin()
+	} else {
+		l.rejoinRetry = time.After(rejoinRetryInterval)
+		err = fmt.Errorf("cannot reopen the data directory and rejoin the cluster, retrying: %w", err)
 	}
 	return errors.Join(err, l.startPprof(), l.privsep.MarkConfigActive())
+}
+
+// rejoinRetryInterval is how often a process repeats Rejoin after a rollback in which that has failed.
+const rejoinRetryInterval = 2 * time.Second
+
+// rejoinRetryIfIdle returns the channel that fires when retryRejoin is due.
+func (l *mainLoop) rejoinRetryIfIdle() <-chan time.Time {
+	if !l.isIdle() {
+		return nil
+	}
+	return l.rejoinRetry
+}
+
+func (l *mainLoop) retryRejoin() {
+	if l.Rejoin() != nil {
+		l.rejoinRetry = time.After(rejoinRetryInterval)
+		return
+	}
+	l.logger.logf(errorlog.Notice, "upgrade: the rollback is complete; the data directory is open again")
+	l.alertOnError("cannot reopen the control socket", l.resumeAfterRejoin())
+}
+
+// resumeAfterRejoin restarts what ReleaseResources has interrupted.
+func (l *mainLoop) resumeAfterRejoin() error {
+	l.rejoinRetry = nil
+	l.syncer.StartupSync() // the client ports may still be closed
+	if err := l.openControl(); err != nil {
+		return err
+	}
+	l.serveControl()
+	return nil
 }
 
 // OnUpgradeRolledBack reports a failed binary upgrade, then executes any quit or reload command that arrived during it.

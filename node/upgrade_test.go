@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"net"
 	"strings"
 	"syscall"
@@ -79,6 +80,58 @@ func TestRollbackRetriesWithoutBlockingCommands(t *testing.T) {
 	}
 	if _, err := l.cluster.Raft().Read(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+// The data directory or the cluster port may be unavailable for longer than a rollback waits.
+func TestFailedRejoinIsRetried(t *testing.T) {
+	t.Parallel()
+	s := newTestCluster(t)
+	l := s.startNode(t, 1, s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
+	c := &mainLoop{Node: l.Node}
+	c.releaseExclusiveResources(true, false)
+	taken, err := net.Listen("tcp", s.net+"1:7947")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	if err := c.Promote(c.Rejoin()); err == nil || !strings.Contains(err.Error(), "retrying: ") {
+		t.Fatalf("got %v, want an error that announces the retry", err)
+	}
+	c.retryRejoin()
+	if c.rejoinRetryIfIdle() == nil {
+		t.Fatal("no retry follows the failed one")
+	}
+	taken.Close()
+	c.retryRejoin()
+	if _, err := s.client(1).Status(t.Context()); err != nil || c.rejoinRetry != nil {
+		t.Errorf("the control socket is not back, or the retries continue: %v", err)
+	}
+	if _, err := l.cluster.Raft().Read(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestUpgradeNeedsWorkingDataDirectory(t *testing.T) {
+	t.Parallel()
+	fails := func(err error) func(string) error { return func(string) error { return err } }
+	hangs := func(string) error {
+		<-t.Context().Done()
+		return nil
+	}
+	for name, test := range map[string]struct {
+		checkWritable func(string) error
+		timeout       time.Duration
+		want          string
+	}{
+		"working":   {fails(nil), time.Hour, "<nil>"},
+		"full":      {fails(syscall.ENOSPC), time.Hour, "<nil>"},
+		"read-only": {fails(syscall.EROFS), time.Hour, `cannot write to the data directory "data" (30: Read-only file system)`},
+		"hung":      {hangs, time.Millisecond, `the data directory "data" has not responded within 1ms`},
+	} {
+		if got := fmt.Sprint(checkDataDir("data", test.checkWritable, test.timeout)); !strings.HasPrefix(got, test.want) {
+			t.Errorf("%s: got %s, want %s", name, got, test.want)
+		}
 	}
 }
 

@@ -16,6 +16,16 @@ func IsDiskError(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EIO)
 }
 
+// CheckWritable tests that dir is writable by creating and removing a file. Querying the file system is not enough: one that has
+// turned read-only may still be reported as writable.
+func CheckWritable(dir string) error {
+	f, err := os.CreateTemp(dir, "try.*.tmp")
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Close(), os.Remove(f.Name()))
+}
+
 // WriteFile atomically replaces the named file with one that has the given contents and mode. Readers see either the
 // old or the new file in full. It returns once the new file is on disk. Errors come from package os.
 func WriteFile(name string, text []byte, mode fs.FileMode) error {
