@@ -22,6 +22,7 @@ import (
 const (
 	FirstVersion  = "ff70aba" // all formats are version 1; it has no "weir upgrade", so it is upgraded by a restart
 	SecondVersion = "262c154"
+	ThirdVersion  = "c16165d"
 )
 
 // cacheDir holds the builds and locks that the test processes of one user share. `make clean` removes it.

@@ -270,6 +270,19 @@ func TestInitNodeRejoinsAfterLosingItsData(t *testing.T) {
 	first.run("cluster members", 0, "(?s)n1 .*n2 .*n3 ")
 }
 
+// The package is upgraded, but the running process is older than the command.
+func TestInitWithOlderRunningProcess(t *testing.T) {
+	m := startMachines(t, 1)[0]
+	current := m.binary
+	m.stop(syscall.SIGTERM)
+	m.binary = harness.BuildCommit(t, harness.ThirdVersion)
+	m.start()
+	m.binary = current
+	m.init()
+	m.awaitOutput("cluster members", `n1 .*leader`)
+	m.checkResponse("welcome")
+}
+
 // Earlier versions of "weir cluster init" wrote no "join".
 func TestNodeWithoutJoinBootstrapsOnce(t *testing.T) {
 	nodes := startThreeVoters(t, func(conf string) string { return regexp.MustCompile(` +join .*\n`).ReplaceAllString(conf, "") })
