@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,7 +18,7 @@ import (
 )
 
 // oldRelease is the commit that the condition old-binary runs.
-const oldRelease = "c16165d"
+const oldRelease = harness.ThirdVersion
 
 const (
 	// awaitTimeout bounds the wait for an outcome. It covers a busy machine, and the 30 s between attempts to restart Raft.
@@ -129,10 +131,16 @@ func (c *cluster) await(what string, check func() error) {
 	}
 }
 
+// requestIDOption matches the option with which a command says that it can be repeated safely.
+var requestIDOption = regexp.MustCompile(`--request \w+`)
+
 // mustRun runs a command that prepares an operation, and returns its output.
 func (c *cluster) mustRun(via *node, args ...string) string {
 	c.t.Helper()
 	r := repeatWithoutQuorum(func(via *node) result { return via.runUnrecorded(args...) }, via)
+	if id := requestIDOption.FindString(r.output); r.exitCode == exitOutcomeUnknown && id != "" { // an election has interrupted it
+		r = repeatWithoutQuorum(func(via *node) result { return via.runUnrecorded(slices.Concat(args, strings.Fields(id))...) }, via)
+	}
 	if r.exitCode != 0 {
 		c.fatalf("%v: exit code %d\n%s", r, r.exitCode, r.output)
 	}
@@ -140,14 +148,14 @@ func (c *cluster) mustRun(via *node, args ...string) string {
 	return r.output
 }
 
-// repeatWithoutQuorum runs a command on a working node, and repeats it for a while if its exit code asks for that. On a busy machine,
-// even a healthy cluster has elections.
+// repeatWithoutQuorum runs a command on a working node, and repeats it for a while if it fails for lack of a leader. On a busy
+// machine, even a healthy cluster has elections.
 func repeatWithoutQuorum(run func(via *node) result, via *node) result {
 	deadline := time.Now().Add(awaitTimeout / 2)
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	r := run(via)
-	for r.exitCode == exitNoQuorum && time.Now().Before(deadline) {
+	for r.lackedLeader() && time.Now().Before(deadline) {
 		<-tick.C
 		r = run(via)
 	}

@@ -20,6 +20,7 @@ type condition struct {
 	keepsRaft    bool // the nodes still count for the quorum, so a command knows its outcome
 	partitions   bool // the nodes cannot know that others serve, so they stay ready and may hold the virtual IP
 	stopsServing bool // the nodes cannot serve the site
+	restarts     bool // the nodes lose what they do not store
 	minorityOnly bool // all nodes cannot have it at once
 
 	// These fields describe the cluster.
@@ -37,11 +38,14 @@ func conditions() []*condition {
 		diskCondition("read-only-disk", (*harness.Disk).MakeReadOnly),
 		diskCondition("hung-disk", (*harness.Disk).Hang),
 		{name: "raft-port-blocked", cause: "reach|timed out", impair: each(blockRaftPort)},
-		{name: "cannot-load", cause: "version|load", keepsRaft: true, stopsServing: true, impair: restartWith(breakLocalInclude)},
-		{name: "no-dns", cause: "version|load|not found", keepsRaft: true, stopsServing: true, impair: restartWith(blockDNS)},
+		{name: "cannot-load", cause: "version|load", keepsRaft: true, stopsServing: true, restarts: true, impair: restartWith(breakLocalInclude)},
+		{name: "no-dns", cause: "version|load|not found", keepsRaft: true, stopsServing: true, restarts: true, impair: restartWith(blockDNS)},
 		{name: "frozen", cause: "reach|respond", stopsServing: true, impair: each(freeze)},
 		{name: "cut-off", cause: "reach", partitions: true, impair: each(cutOff)},
-		{name: "joining", cause: "member|join", stopsServing: true, minorityOnly: true, extraNodes: 1, impair: each(replaceWithJoiningNode)},
+		{
+			name: "joining", cause: "member|join|current version", stopsServing: true, restarts: true, minorityOnly: true, extraNodes: 1,
+			impair: each(replaceWithJoiningNode),
+		},
 		{name: "old-binary", cause: "older", needs: "the commit " + oldRelease, harmless: true, oldBinary: true, impair: each(upgradeLater)},
 	}
 }
@@ -131,7 +135,7 @@ func replaceWithJoiningNode(n *node) (repair func()) {
 		}
 		return nil
 	})
-	c.must(errors.Join(os.RemoveAll(n.Path("data")), os.RemoveAll(n.Path("cache"))))
+	c.must(errors.Join(os.RemoveAll(n.Path("data")), os.RemoveAll(n.Path("cache/pages"))))
 	repair = n.Host.Filter("input", "tcp dport "+raftPort+" drop")
 	n.launch()
 	return repair

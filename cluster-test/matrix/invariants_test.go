@@ -31,8 +31,9 @@ var claimsAll = regexp.MustCompile(`all (nodes|clients)`)
 // judge sets the outcomes of attempts that have run at once, and fails the cell if a result is not allowed.
 func (t *trial) judge(attempts []*attempt) {
 	conflict := t.cell.row.conflicting
+	mayExcludeEachOther := conflict || (t.cell.row.sameChange && t.hasOldBinary()) // oldRelease does not merge two equal commands
 	for _, a := range attempts {
-		rivalMayHaveWon := conflict && slices.ContainsFunc(attempts, func(rival *attempt) bool {
+		rivalMayHaveWon := mayExcludeEachOther && slices.ContainsFunc(attempts, func(rival *attempt) bool {
 			return rival != a && (rival.result.exitCode == 0 || rival.result.exitCode == exitOutcomeUnknown)
 		})
 		switch a.result.exitCode {
@@ -51,6 +52,9 @@ func (t *trial) judge(attempts []*attempt) {
 				t.checkFailure(a)
 			}
 			a.outcome = noEffect
+			if t.mayTakeEffectAnyway(a) {
+				a.outcome = undecided
+			}
 		}
 		// The preparation or the success of one operation may replace the state of the other.
 		if conflict && (rivalMayHaveWon || a.outcome == noEffect) {
@@ -65,6 +69,13 @@ func (t *trial) judge(attempts []*attempt) {
 	}
 }
 
+// mayTakeEffectAnyway reports whether a failed attempt has said that it is pending, as a signal to a stopped process is, or whether
+// the condition has the same effect.
+func (t *trial) mayTakeEffectAnyway(a *attempt) bool {
+	isPending := strings.Contains(a.result.output, "will run when it resumes")
+	return t.isImpaired(a.via) && (isPending || (a.likeRestart && t.cell.condition.restarts))
+}
+
 // checkFailure fails the cell unless the attempt was allowed to fail and has named the cause.
 func (t *trial) checkFailure(a *attempt) {
 	if !t.isImpaired(a.via) && (len(t.impaired) == 0 || !a.needsAllNodes) {
@@ -72,7 +83,8 @@ func (t *trial) checkFailure(a *attempt) {
 	}
 	cause := regexp.MustCompile("quorum|leader|" + t.cell.condition.cause)
 	namesNode := slices.ContainsFunc(t.impaired, func(n *node) bool { return mentions(a.result.output, n) })
-	if !namesNode && !cause.MatchString(a.result.output) {
+	namesRival := t.cell.row.conflicting && strings.Contains(a.result.output, "is in progress")
+	if !namesNode && !namesRival && !cause.MatchString(a.result.output) {
 		t.fatalf("%v has failed without naming the cause or an impaired node", a.result)
 	}
 }

@@ -44,6 +44,7 @@ func (c *cluster) newNode(machine *harness.Node) *node {
 	n.HTTP = ownServer
 	n.MainConf = fmt.Sprintf("shared_config { write %s; local %s; }\n", n.Path("cache"), n.Path("local"))
 	harness.WriteTree(c.t, n.Path(""), map[string]string{localInclude: ""})
+	c.must(os.Mkdir(n.Path("cache"), 0o755))
 	return n
 }
 
@@ -83,6 +84,11 @@ type result struct {
 }
 
 func (r result) String() string { return fmt.Sprintf("%q on %s", r.command, r.via) }
+
+// lackedLeader reports whether the command has changed nothing, or has undone its change, because there was no leader.
+func (r result) lackedLeader() bool {
+	return r.exitCode == exitNoQuorum || (r.exitCode == 1 && strings.Contains(r.output, "reverted because the leader did not respond"))
+}
 
 // weir runs a command on the node.
 func (n *node) weir(args ...string) result {

@@ -16,6 +16,7 @@ type operation struct {
 	needsAllNodes  bool // it may fail while a minority is impaired
 	awaitsAllNodes bool // it succeeds, but takes effect only when the impaired nodes are repaired, because it would lock them out
 	local          bool // it changes only the node that gets the command
+	likeRestart    bool // a restart of the node has the same effect
 	newFeature     bool // oldRelease lacks it, so it has no cell with that binary
 	permanent      bool // no other cell can use the cluster afterwards
 }

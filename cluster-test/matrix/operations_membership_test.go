@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -34,7 +35,8 @@ func spareMembership(n *node) string {
 	if err != nil {
 		return err.Error()
 	}
-	if m, listed := members[n.c.spare.Name]; !listed || m.Role == admin.RoleNone {
+	knowsRoles := members[n.Name].Role != admin.RoleNone // only while Raft runs
+	if m, listed := members[n.c.spare.Name]; !listed || (knowsRoles && m.Role == admin.RoleNone) {
 		return "no member"
 	}
 	return "member"
@@ -91,6 +93,7 @@ func prepareLeave(c *cluster, _ *node) change {
 // prepareLoss stops a member for good. The event of its start must outlive it.
 func prepareLoss(c *cluster, _ *node) change {
 	c.addSpare()
+	c.await("two copies of the events of "+c.spare.Name, c.checkCopiesOfSpare)
 	observe := func(n *node) string {
 		list, err := query(n, func(client *controltest.Client, ctx context.Context) (monitor.EventList, error) {
 			return monitor.EventsEndpoint.Call(ctx, client, admin.Params{"kind": "reload"})
@@ -112,6 +115,19 @@ func prepareLoss(c *cluster, _ *node) change {
 		after:    "the event of a lost node",
 		problems: []string{"node_unreachable/" + c.spare.Name},
 	}
+}
+
+// checkCopiesOfSpare returns an error unless two members have saved the first event of the spare machine.
+func (c *cluster) checkCopiesOfSpare() error {
+	excerpt := regexp.MustCompile(`"name":"` + c.spare.Name + `".*started version`)
+	holders := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool {
+		text, _ := os.ReadFile(n.Path("data/statistics.log")) // an error leaves the text empty
+		return !excerpt.Match(text)
+	})
+	if len(holders) < 2 {
+		return fmt.Errorf("only %v have one", holders)
+	}
+	return nil
 }
 
 // prepareTransfer checks the effect at once, because conditions and repairs change the leader too.
