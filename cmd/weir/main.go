@@ -46,7 +46,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		return cluster.CheckRaftStore(args[1], stderr)
 	}
 	if role == roleTrialLoad {
-		err := preflight.RunSubprocess(os.Stdin, stdout)
+		err := preflight.RunSubprocess(stdout)
 		if err != nil {
 			fmt.Fprintln(stderr, err)
 		}

@@ -22,9 +22,13 @@ import (
 
 // RunSubprocess is the main function of the subprocess of a Trial. It returns when stdin is closed, as it is when the node dies.
 // The caller must then exit, because the load may still be running.
-func RunSubprocess(stdin io.Reader, stdout io.Writer) error {
+func RunSubprocess(stdout io.Writer) error {
 	RaiseOOMScore()
 	if err := privsep.DropToReadOnly(); err != nil {
+		return err
+	}
+	stdin, err := openPollable(syscall.Stdin)
+	if err != nil {
 		return err
 	}
 	in := gob.NewDecoder(stdin)
@@ -44,6 +48,15 @@ func RunSubprocess(stdin io.Reader, stdout io.Writer) error {
 		}
 		parent.responses <- response
 	}
+}
+
+// openPollable returns a file for a pipe, whose reads wait in Go's network poller. With Go 1.26, a garbage collection that begins
+// just as a goroutine enters a blocking system call can stop the whole process until that call returns.
+func openPollable(fd int) (*os.File, error) {
+	if err := syscall.SetNonblock(fd, true); err != nil {
+		return nil, os.NewSyscallError("fcntl", err)
+	}
+	return os.NewFile(uintptr(fd), "pipe"), nil
 }
 
 // RaiseOOMScore makes the kernel kill this process, and not a node, if memory runs out.

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -28,7 +29,7 @@ func TestMain(m *testing.M) {
 	case "panic":
 		panic("a bug")
 	default:
-		if err := RunSubprocess(os.Stdin, os.Stdout); err != nil {
+		if err := RunSubprocess(os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -124,5 +125,23 @@ func TestTooLargeVersionIsTriedAgainOnlyWithMoreMemory(t *testing.T) {
 		if known, _ := results.Find(digest, Budget{Bytes: bytes}); known {
 			t.Errorf("%s is not tried again", digest)
 		}
+	}
+}
+
+// Only a file in the network poller has deadlines.
+func TestSubprocessWaitsInPoller(t *testing.T) {
+	t.Parallel()
+	var pipe [2]int
+	if err := syscall.Pipe2(pipe[:], syscall.O_CLOEXEC); err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(pipe[1])
+	f, err := openPollable(pipe[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := f.SetReadDeadline(time.Now()); err != nil {
+		t.Error(err)
 	}
 }
