@@ -135,6 +135,8 @@ func memberlistLogRules() []memberlistLogRule {
 	}
 	ignore := func(*logger, string, string) {}
 	return []memberlistLogRule{
+		// memberlist reports a connection without any data in this way too, such as that of a probe that has timed out.
+		{`stream with unacceptable label ""`, unauthenticated("the connection was closed unused, as after a timeout, or is not from weir")},
 		{"with unacceptable label", unauthenticated("wrong or missing cluster name")},
 		{"Decrypt packet failed", unknownKey},
 		{"No installed keys could decrypt", unknownKey},

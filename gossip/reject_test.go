@@ -335,6 +335,8 @@ func TestMemberlistLog(t *testing.T) {
 		"[WARN] memberlist: Was able to connect to x over TCP but UDP probes failed, network": "warn gossip: UDP probes fail",
 		"[ERR] memberlist: discarding packet with unacceptable label \"x\": from=1.2.3.4:5": "warn gossip: rejected " +
 			"traffic from 1.2.3.4:5: wrong or missing cluster name",
+		"[ERR] memberlist: discarding stream with unacceptable label \"\": from=1.2.3.4:5": "warn gossip: rejected " +
+			"traffic from 1.2.3.4:5: the connection was closed unused",
 		"[ERR] memberlist: failed to receive: no installed keys could decrypt the message from=1.2.3.4:5": "", // within the grace period
 		"[ERR] memberlist: failed to receive: EOF from=1.2.3.4:5": "warn gossip: rejected " +
 			"traffic from 1.2.3.4:5: not a gossip connection",
