@@ -137,9 +137,15 @@ var requestIDOption = regexp.MustCompile(`--request \w+`)
 // mustRun runs a command that prepares an operation, and returns its output.
 func (c *cluster) mustRun(via *node, args ...string) string {
 	c.t.Helper()
-	r := repeatWithoutQuorum(func(via *node) result { return via.runUnrecorded(args...) }, via)
+	run := func(options ...string) result {
+		return repeatWithoutQuorum(func(via *node) result { return via.runUnrecorded(slices.Concat(args, options)...) }, via)
+	}
+	r := run()
 	if id := requestIDOption.FindString(r.output); r.exitCode == exitOutcomeUnknown && id != "" { // an election has interrupted it
-		r = repeatWithoutQuorum(func(via *node) result { return via.runUnrecorded(slices.Concat(args, strings.Fields(id))...) }, via)
+		r = run(strings.Fields(id)...)
+		if strings.Contains(r.output, "nothing was changed") {
+			r = run()
+		}
 	}
 	if r.exitCode != 0 {
 		c.fatalf("%v: exit code %d\n%s", r, r.exitCode, r.output)

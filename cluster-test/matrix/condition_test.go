@@ -38,7 +38,10 @@ func conditions() []*condition {
 		diskCondition("read-only-disk", (*harness.Disk).MakeReadOnly),
 		diskCondition("hung-disk", (*harness.Disk).Hang),
 		{name: "raft-port-blocked", cause: "reach|timed out", impair: each(blockRaftPort)},
-		{name: "cannot-load", cause: "version|load", keepsRaft: true, stopsServing: true, restarts: true, impair: restartWith(breakLocalInclude)},
+		{
+			name: "cannot-load", cause: "version|load|unknown directive", keepsRaft: true, stopsServing: true, restarts: true,
+			impair: restartWith(breakLocalInclude),
+		},
 		{name: "no-dns", cause: "version|load|not found", keepsRaft: true, stopsServing: true, restarts: true, impair: restartWith(blockDNS)},
 		{name: "frozen", cause: "reach|respond", stopsServing: true, impair: each(freeze)},
 		{name: "cut-off", cause: "reach", partitions: true, impair: each(cutOff)},

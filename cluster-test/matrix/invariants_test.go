@@ -48,7 +48,7 @@ func (t *trial) judge(attempts []*attempt) {
 			}
 			a.outcome = undecided
 		default:
-			if !rivalMayHaveWon {
+			if !rivalMayHaveWon && !(conflict && yieldedToRival(a, attempts)) {
 				t.checkFailure(a)
 			}
 			a.outcome = noEffect
@@ -69,6 +69,12 @@ func (t *trial) judge(attempts []*attempt) {
 	}
 }
 
+// yieldedToRival reports whether a alone was refused because another attempt had begun first. That one may still have failed.
+func yieldedToRival(a *attempt, attempts []*attempt) bool {
+	yielded := func(a *attempt) bool { return strings.Contains(a.result.output, "is in progress") }
+	return yielded(a) && slices.ContainsFunc(attempts, func(rival *attempt) bool { return !yielded(rival) })
+}
+
 // mayTakeEffectAnyway reports whether a failed attempt has said that it is pending, as a signal to a stopped process is, or whether
 // the condition has the same effect.
 func (t *trial) mayTakeEffectAnyway(a *attempt) bool {
@@ -83,8 +89,7 @@ func (t *trial) checkFailure(a *attempt) {
 	}
 	cause := regexp.MustCompile("quorum|leader|" + t.cell.condition.cause)
 	namesNode := slices.ContainsFunc(t.impaired, func(n *node) bool { return mentions(a.result.output, n) })
-	namesRival := t.cell.row.conflicting && strings.Contains(a.result.output, "is in progress")
-	if !namesNode && !namesRival && !cause.MatchString(a.result.output) {
+	if !namesNode && !cause.MatchString(a.result.output) {
 		t.fatalf("%v has failed without naming the cause or an impaired node", a.result)
 	}
 }

@@ -166,7 +166,10 @@ func rotateKeys(rings ...string) func(*cluster, *node) change {
 			if err != nil {
 				return err.Error()
 			}
-			rotated := slices.DeleteFunc(slices.Clone(rings), func(ring string) bool { return active[ring] == first[ring] })
+			rotated := slices.DeleteFunc(slices.Clone(rings), func(ring string) bool {
+				id, hasKey := active[ring] // a joining node has none
+				return !hasKey || id == first[ring]
+			})
 			return fmt.Sprint("new keys in ", rotated)
 		}
 		return change{
