@@ -71,8 +71,8 @@ func (l *mainLoop) checkCanUpgrade() error {
 // dataDirTimeout is how long an upgrade waits for the disk of the data directory to respond.
 const dataDirTimeout = 5 * time.Second
 
-// checkDataDir returns an error if the data directory, which may be "", is read-only or hung. The new process could not open it,
-// and neither could this one after the rollback. A full disk is no obstacle.
+// checkDataDir returns an error if the data directory, which may be "", is hung or denies access. The new process could not open
+// it, and neither could this one after the rollback. A full or read-only disk is no obstacle, because weir starts on one.
 func checkDataDir(dir string, checkWritable func(dir string) error, timeout time.Duration) error {
 	if dir == "" {
 		return nil
@@ -81,10 +81,10 @@ func checkDataDir(dir string, checkWritable func(dir string) error, timeout time
 	go func() { result <- checkWritable(dir) }()
 	select {
 	case err := <-result:
-		if err == nil || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		if err == nil || durable.IsDiskError(err) {
 			return nil
 		}
-		return fmt.Errorf("cannot write to the data directory %q (%s); repair its disk before the upgrade", dir, errno.Text(err))
+		return fmt.Errorf("cannot write to the data directory %q (%s); repair it before the upgrade", dir, errno.Text(err))
 	case <-time.After(timeout):
 		return fmt.Errorf("the data directory %q has not responded within %v; repair its disk before the upgrade", dir, timeout)
 	}

@@ -126,7 +126,8 @@ func TestUpgradeNeedsWorkingDataDirectory(t *testing.T) {
 	}{
 		"working":   {fails(nil), time.Hour, "<nil>"},
 		"full":      {fails(syscall.ENOSPC), time.Hour, "<nil>"},
-		"read-only": {fails(syscall.EROFS), time.Hour, `cannot write to the data directory "data" (30: Read-only file system)`},
+		"read-only": {fails(syscall.EROFS), time.Hour, "<nil>"},
+		"denied":    {fails(syscall.EPERM), time.Hour, `cannot write to the data directory "data" (1: Operation not permitted)`},
 		"hung":      {hangs, time.Millisecond, `the data directory "data" has not responded within 1ms`},
 	} {
 		if got := fmt.Sprint(checkDataDir("data", test.checkWritable, test.timeout)); !strings.HasPrefix(got, test.want) {
