@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/upgrade"
@@ -65,7 +66,7 @@ func (l *mainLoop) checkCanUpgrade() error {
 		return errors.New("the systemd unit lacks Type=notify, so systemd would kill the new process; " +
 			"restart weir instead, or add Type=notify and run: systemctl daemon-reload; systemctl restart weir")
 	}
-	return checkDataDir(l.clusterResources.DataDir, durable.CheckWritable, dataDirTimeout)
+	return nil
 }
 
 // dataDirTimeout is how long an upgrade waits for the disk of the data directory to respond.
@@ -73,12 +74,12 @@ const dataDirTimeout = 5 * time.Second
 
 // checkDataDir returns an error if the data directory, which may be "", is hung or denies access. The new process could not open
 // it, and neither could this one after the rollback. A full or read-only disk is no obstacle, because weir starts on one.
-func checkDataDir(dir string, checkWritable func(dir string) error, timeout time.Duration) error {
+func checkDataDir(tasks *task.Supervisor, dir string, checkWritable func(dir string) error, timeout time.Duration) error {
 	if dir == "" {
 		return nil
 	}
 	result := make(chan error, 1)
-	go func() { result <- checkWritable(dir) }()
+	go func() { result <- tasks.Run("upgrade", func() error { return checkWritable(dir) }) }()
 	select {
 	case err := <-result:
 		if err == nil || durable.IsDiskError(err) {
@@ -97,6 +98,9 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 	}
 	timeout, watch, err := cmd.upgradeOpts.Durations()
 	if err != nil {
+		return err
+	}
+	if err := checkDataDir(l.tasks, l.clusterResources.DataDir, durable.CheckWritable, dataDirTimeout); err != nil {
 		return err
 	}
 	path := cmp.Or(cmd.upgradeOpts.Binary, l.opts.Binary)

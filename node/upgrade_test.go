@@ -130,7 +130,7 @@ func TestUpgradeNeedsWorkingDataDirectory(t *testing.T) {
 		"denied":    {fails(syscall.EPERM), time.Hour, `cannot write to the data directory "data" (1: Operation not permitted)`},
 		"hung":      {hangs, time.Millisecond, `the data directory "data" has not responded within 1ms`},
 	} {
-		if got := fmt.Sprint(checkDataDir("data", test.checkWritable, test.timeout)); !strings.HasPrefix(got, test.want) {
+		if got := fmt.Sprint(checkDataDir(nil, "data", test.checkWritable, test.timeout)); !strings.HasPrefix(got, test.want) {
 			t.Errorf("%s: got %s, want %s", name, got, test.want)
 		}
 	}
