@@ -36,7 +36,10 @@ func startUnwatchedVIPCluster(t *testing.T, nodes int) (*vipCluster, *vipNode) {
 	f.clusterConf = "address 10.77.0.20/24;"
 	f.startAll(nodes)
 	for _, n := range f.nodes {
-		f.awaitLog(n, "this node is a member of cluster")
+		f.awaitTrue(n.Name+" knows all nodes as members", func() bool { // they are admitted only after the bootstrap
+			list, _ := f.cli(n, "cluster", "members", "-o", "json") // an error leaves the list empty
+			return strings.Count(list, `"member"`) == nodes
+		})
 	}
 	holds := func(n *vipNode) bool { return n.hasAddr(f.vip) }
 	f.awaitTrue("a node holds the address", func() bool { return slices.ContainsFunc(f.nodes, holds) })
