@@ -90,19 +90,6 @@ func (c *Consensus) unresponsiveVoters() (missing []state.NodeID, voters int) {
 	return slices.DeleteFunc(all, func(id state.NodeID) bool { return responded[id] }), len(all)
 }
 
-// NeededForQuorum reports whether the cluster would have no quorum without id, and returns the other voters that do not
-// respond. It queries all of them. For a non-voter it returns nil, false.
-func (c *Consensus) NeededForQuorum(id state.NodeID) (missing []state.NodeID, needed bool) {
-	voters := c.Status().Voters
-	if !slices.Contains(voters, id) {
-		return nil, false
-	}
-	missing, _ = c.unresponsiveVoters()
-	missing = slices.DeleteFunc(missing, func(other state.NodeID) bool { return other == id })
-	others := len(voters) - 1
-	return missing, 2*(others-len(missing)) <= others
-}
-
 func (c *Consensus) logNotice(format string, args ...any) {
 	c.opts.Log.Log(context.Background(), levelNotice, "cluster: "+fmt.Sprintf(format, args...))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -156,4 +157,38 @@ func (c *Consensus) prepareNodeRemoval(ctx context.Context, i *raftInstance, rem
 		Reason: fmt.Sprintf("cannot remove node %q: the cluster would lose its quorum (%s); retry when more voters are reachable, "+
 			"or when a new node has been up for %v", c.nodeNames([]state.NodeID{remove.ID})[0], why, minUptimeForPromotion),
 	}
+}
+
+// removalPollInterval is how often VotersAfterRemovals reads the Raft configuration.
+const removalPollInterval = 10 * time.Millisecond
+
+// VotersAfterRemovals returns the voters once none of them is a removed node. A removal commits before the leader takes the node
+// out of the Raft configuration. Without a quorum, or after the write timeout, it returns the voters as they are.
+func (c *Consensus) VotersAfterRemovals(ctx context.Context) []state.NodeID {
+	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeouts.Write)
+	defer cancel()
+	isRemoved := func(id state.NodeID) bool {
+		n, _ := c.State().Node(id)
+		return n.Removed
+	}
+	for {
+		status := c.Status()
+		isPending := status.HasQuorum() && slices.ContainsFunc(status.Voters, isRemoved)
+		if !isPending || !sleep(ctx, removalPollInterval) {
+			return status.Voters
+		}
+	}
+}
+
+// NeededForQuorum reports whether the cluster would have no quorum without id, and returns the other voters that do not
+// respond. It queries all of them. For a non-voter it returns nil, false.
+func (c *Consensus) NeededForQuorum(ctx context.Context, id state.NodeID) (missing []state.NodeID, needed bool) {
+	voters := c.VotersAfterRemovals(ctx)
+	if !slices.Contains(voters, id) {
+		return nil, false
+	}
+	missing, _ = c.unresponsiveVoters()
+	missing = slices.DeleteFunc(missing, func(other state.NodeID) bool { return other == id })
+	others := len(voters) - 1
+	return missing, 2*(others-len(missing)) <= others
 }

@@ -83,3 +83,27 @@ func TestRemovalWaitsForAQuorum(t *testing.T) {
 		leader.addServers(t, 1, 1)
 	})
 }
+
+// A removed node stays in the Raft configuration until the leader's next maintenance pass. It must not count as an
+// unreachable voter against the removal that follows.
+func TestRemovedVoterDoesNotBlockNextRemoval(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		for _, askLeader := range []bool{true, false} {
+			w := startCluster(t, 3, t.TempDir)
+			leader, others := w.leader()
+			first, second := others[0], others[1]
+			asked := second
+			if askLeader {
+				asked = leader
+			}
+			remove := state.Command{Change: &state.RemoveNode{ID: first.o.ID}}
+			if r, err := asked.up().Propose(t.Context(), remove); err != nil || r.Code != state.Accepted {
+				t.Fatalf("first removal: %+v, %v", r, err)
+			}
+			first.kill()
+			if missing, needed := asked.up().NeededForQuorum(t.Context(), second.o.ID); needed {
+				t.Errorf("asked the leader: %v; the second removal is refused because of %v", askLeader, missing)
+			}
+		}
+	})
+}

@@ -76,7 +76,7 @@ func TestStandaloneAnswersQuestionsAboutOtherNodes(t *testing.T) {
 		n := newStandaloneNode(t)
 		n.start()
 		n.add(1)
-		if missing, needed := n.NeededForQuorum(n.o.ID); len(missing) > 0 || !needed {
+		if missing, needed := n.NeededForQuorum(t.Context(), n.o.ID); len(missing) > 0 || !needed {
 			t.Errorf("missing voters %v, needed for the quorum: %v", missing, needed)
 		}
 	})

@@ -111,10 +111,10 @@ func TestTransferToNonVoter(t *testing.T) {
 			s := one.up().Status()
 			return len(s.Voters) == 1 && len(s.NonVoters) == 1 && s.Leader == one.o.ID
 		})
-		if _, yes := one.up().NeededForQuorum(one.o.ID); !yes {
+		if _, yes := one.up().NeededForQuorum(t.Context(), one.o.ID); !yes {
 			t.Error("NeededForQuorum = false for the only voter")
 		}
-		if missing, yes := one.up().NeededForQuorum(two.o.ID); yes {
+		if missing, yes := one.up().NeededForQuorum(t.Context(), two.o.ID); yes {
 			t.Errorf("NeededForQuorum = true for a non-voter; missing %v", missing)
 		}
 		if id, err := two.up().TransferLeadership(t.Context()); err != nil || id != two.o.ID {
@@ -141,14 +141,14 @@ func TestNeededForQuorum(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		w := startCluster(t, 3, inMemory)
 		leader, others := w.leader()
-		if missing, yes := leader.up().NeededForQuorum(others[0].o.ID); yes {
+		if missing, yes := leader.up().NeededForQuorum(t.Context(), others[0].o.ID); yes {
 			t.Errorf("with all voters up: %v", missing)
 		}
 		others[1].stop()
-		if missing, yes := leader.up().NeededForQuorum(others[0].o.ID); !yes || len(missing) != 1 || missing[0] != others[1].o.ID {
+		if missing, yes := leader.up().NeededForQuorum(t.Context(), others[0].o.ID); !yes || len(missing) != 1 || missing[0] != others[1].o.ID {
 			t.Errorf("%v, %v", missing, yes)
 		}
-		if missing, yes := leader.up().NeededForQuorum(others[1].o.ID); yes {
+		if missing, yes := leader.up().NeededForQuorum(t.Context(), others[1].o.ID); yes {
 			t.Errorf("NeededForQuorum = true for an unreachable voter; missing %v", missing)
 		}
 	})

@@ -61,7 +61,7 @@ func (svc *Service) removeNode(ctx context.Context, w admin.WriteOptions, node s
 // removal would lose the quorum, which only a forced recovery could restore.
 func (svc *Service) prepareRemoval(ctx context.Context, id state.NodeID) error {
 	name := svc.env.Cluster.NodeName(string(id))
-	if slices.Equal(svc.env.Raft().Status().Voters, []state.NodeID{id}) {
+	if slices.Equal(svc.env.Raft().VotersAfterRemovals(ctx), []state.NodeID{id}) {
 		leader, err := svc.env.Raft().TransferLeadership(ctx)
 		switch {
 		case err != nil:
@@ -71,7 +71,7 @@ func (svc *Service) prepareRemoval(ctx context.Context, id state.NodeID) error {
 		}
 		return nil
 	}
-	if missing, needed := svc.env.Raft().NeededForQuorum(id); needed {
+	if missing, needed := svc.env.Raft().NeededForQuorum(ctx, id); needed {
 		return admin.Errorf(admin.Conflict, "cannot remove node %q: the cluster would lose its quorum, because these voters are unreachable: %s",
 			name, admin.JoinNames(svc.env.NodeNames(missing)))
 	}
