@@ -68,13 +68,13 @@ test-slow: need-go ## Run the fast and the slow tests. The slow ones use real ti
 	@$(SLOW) $(GOTEST) -p 2 -parallel 4 $(TESTFLAGS) $(PKG)
 
 # The race detector crashes when two threads run timers of one testing/synctest bubble at once (golang.org/issue/78156),
-# so packages that use synctest run on one thread.
-RACETEST = CGO_ENABLED=1 GORACE=halt_on_error=1 $(SLOW) $(GOTEST) -race -parallel 4 $(TESTFLAGS)
+# so packages that use synctest run on one thread. That thread is too slow for more than two test clusters in real time.
+RACETEST = CGO_ENABLED=1 GORACE=halt_on_error=1 $(SLOW) $(GOTEST) -race -p 2
 race: need-go ## Run the fast and the slow tests with the race detector.
 	@list=$$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(PKG)) && [ -n "$$list" ] || exit 1; code=0; \
 	fake=$$(echo "$$list" | awk '/testing\/synctest/ { print $$1 }'); real=$$(echo "$$list" | awk '!/testing\/synctest/ { print $$1 }'); \
-	[ -z "$$fake" ] || $(RACETEST) -p 3 -cpu 1 $$fake || code=1; \
-	[ -z "$$real" ] || $(RACETEST) -p 2 $$real || code=1; \
+	[ -z "$$fake" ] || $(RACETEST) -parallel 2 -cpu 1 $(TESTFLAGS) $$fake || code=1; \
+	[ -z "$$real" ] || $(RACETEST) -parallel 4 $(TESTFLAGS) $$real || code=1; \
 	exit $$code
 
 # Each package is built once for all its targets. With SEED the mutator is seeded, one worker starts from the seed corpus alone,
