@@ -33,6 +33,10 @@ func (t *trial) judge(attempts []*attempt) {
 	conflict := t.cell.row.conflicting
 	mayExcludeEachOther := conflict || (t.cell.row.sameChange && t.hasOldBinary()) // oldRelease does not merge two equal commands
 	for _, a := range attempts {
+		if conflict && hasAbortedRival(a, attempts) { // the version from before both must stay
+			a.outcome = noEffect
+			continue
+		}
 		rivalMayHaveWon := mayExcludeEachOther && slices.ContainsFunc(attempts, func(rival *attempt) bool {
 			return rival != a && (rival.result.exitCode == 0 || rival.result.exitCode == exitOutcomeUnknown)
 		})
@@ -67,6 +71,12 @@ func (t *trial) judge(attempts []*attempt) {
 			a.outcome = furthest
 		}
 	}
+}
+
+// hasAbortedRival reports whether a is a rollback that has met the rollout of a rival, and has aborted it instead of going back.
+func hasAbortedRival(a *attempt, attempts []*attempt) bool {
+	isAbort := a.result.exitCode == 0 && strings.Contains(a.result.output, "aborted by")
+	return isAbort && slices.ContainsFunc(attempts, func(rival *attempt) bool { return rival.result.exitCode != 0 })
 }
 
 // yieldedToRival reports whether a alone was refused because another attempt had begun first. That one may still have failed.
