@@ -94,17 +94,22 @@ type progress struct {
 	ConfigPending bool   `json:"config_pending"`
 }
 
-// awaitProgress polls a node until isDone holds, and reports whether it did before ctx ended or the node failed to respond.
+// awaitProgress polls a node until isDone holds, and reports whether it did before ctx ended. A node that misses a response may only be
+// busy, so it is polled for as long as it is believed to follow the log.
 func (env *Env) awaitProgress(ctx context.Context, n Node, isDone func(progress) bool) bool {
 	for {
 		var p progress
+		var err error
 		if n.Self {
 			p = progress{Applied: env.AppliedIndex(), ConfigPending: !env.Cluster.RunsCommittedConfig()}
-		} else if env.CallNode(ctx, n, RPCNodeInfo, nil, &p) != nil {
-			return false
+		} else {
+			err = env.CallNode(ctx, n, RPCNodeInfo, nil, &p)
 		}
-		if isDone(p) {
+		switch {
+		case err == nil && isDone(p):
 			return true
+		case err != nil && (CodeOf(err) != NodeUnreachable || !env.Cluster.Capabilities(n.ID).Has(capability.FollowsLog)):
+			return false
 		}
 		select {
 		case <-ctx.Done():
@@ -121,6 +126,11 @@ func DescribeNodes(list []MissingNode) string {
 		phrases = append(phrases, m.Node+" "+m.Reason)
 	}
 	return strings.Join(phrases, ", ")
+}
+
+// NotInEffectNote returns the caveat for Result.Note about a change that some nodes lack.
+func NotInEffectNote(list []MissingNode) string {
+	return "the change is not yet in effect on all nodes: " + DescribeNodes(list)
 }
 
 // NotConfiguredError returns notFound, which says that the configuration lacks an object. A node that does not run the current

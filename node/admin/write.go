@@ -197,7 +197,7 @@ func (env *Env) Propose(ctx context.Context, w WriteOptions, command state.Comma
 	}
 	result := Result{Index: r.Index, Note: env.whyNotAppliedHere(r.Index)}
 	if others := env.OutOfSyncNodes(); len(others) > 0 {
-		result.AddNote("the change is not yet in effect on all nodes: " + DescribeNodes(others))
+		result.AddNote(NotInEffectNote(others))
 	}
 	return result, resultError(r)
 }

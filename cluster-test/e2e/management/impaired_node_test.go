@@ -119,3 +119,21 @@ func TestReleaseReportsClientsThatDoNotFollow(t *testing.T) {
 	}
 	c.AwaitFormed()
 }
+
+// TestKeyRotationNamesNodeThatHasJustFrozen rotates the secret before gossip has noticed the node for which the rotation waits.
+func TestKeyRotationNamesNodeThatHasJustFrozen(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := harness.NewCluster(t, 3)
+	c.Configure("server { listen LISTEN; return 204; }")
+	c.Start()
+	leader := c.Leader()
+	leader.AwaitOutput(`(?s)("member".*"follows_log".*){3}`, "cluster", "members", "-o", "json") // admission follows the bootstrap
+	frozen := c.Nodes[0]
+	if frozen == leader {
+		frozen = c.Nodes[1]
+	}
+	frozen.Freeze()
+	defer frozen.Thaw()
+	expectOutput(leader, "not yet in effect on all nodes: .*"+frozen.Name+".*would lock such a node out", "cluster", "keys", "rotate", "secret")
+}

@@ -64,7 +64,7 @@ func (svc *Service) describeNodesBehind(ctx context.Context, index uint64) strin
 	if len(behind) == 0 {
 		return ""
 	}
-	return "the change is not yet in effect on all nodes: " + admin.DescribeNodes(behind)
+	return admin.NotInEffectNote(behind)
 }
 
 // removeCertificate removes a stored certificate from all nodes, unless the configuration of a reachable node names it.

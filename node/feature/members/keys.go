@@ -100,7 +100,11 @@ func (svc *Service) rotateKeys(ctx context.Context, w admin.WriteOptions, rings 
 		return result, err
 	}
 	result.Rings = rotated
-	if slices.ContainsFunc(rings, connectsNodes) && len(svc.env.OutOfSyncNodes()) > 0 {
+	if !slices.ContainsFunc(rings, connectsNodes) {
+		return result, nil
+	}
+	if behind := svc.env.UnconfirmedNodes(ctx, result.Index); len(behind) > 0 {
+		result.Note = admin.NotInEffectNote(behind) // these include the nodes that the note has named so far
 		result.AddNote(`a new gossip key or secret would lock such a node out, so its activation may wait ` +
 			`until you repair the node or run "weir cluster remove"`)
 	}
