@@ -20,18 +20,43 @@ const (
 	APIWrite           // api write=on
 )
 
-// setAPI parses "api [write=on|off] [details=on|off]".
+// APIRoles returns the roles that "api role=" and a token can grant, from the least to the most privileged.
+func APIRoles() []string { return []string{"viewer", "operator", "admin"} }
+
+// HasAPIRoles reports whether the role of each client decides what the location's API allows. API is then APIRead, so that a
+// process that does not know roles, such as the old one in an upgrade, allows no change.
+func (l *Location) HasAPIRoles() bool { return l.APITokens || !l.APIRole.IsZero() }
+
+// setAPI parses "api [write=on|off] [details=on|off] [role=value] [tokens=on|off]".
 func setAPI(s *blockScope, d *Directive) error {
 	l := Location{API: APIRead}
+	var write bool
+	flags := map[string]*bool{"write": &write, "details": &l.APIDetails, "tokens": &l.APITokens}
+	restriction := ""
 	for _, p := range d.Args {
-		if access, ok := lookupKeyword([]keywordValue[APIAccess]{{"write=on", APIWrite}, {"write=off", APIRead}}, p); ok {
-			l.API = access
-		} else {
-			l.APIDetails, ok = lookupKeyword([]keywordValue[bool]{{"details=on", true}, {"details=off", false}}, p)
-			if !ok {
-				return invalidParam(d, p)
+		name, value, _ := strings.Cut(p, "=")
+		name = ascii.ToLower(name)
+		on, isFlag := lookupKeyword([]keywordValue[bool]{{"on", true}, {"off", false}}, value)
+		switch {
+		case name == "role" && (hasVars(value) || slices.Contains(APIRoles(), value)):
+			l.APIRole = Text{Value: value, Pos: d.Pos}
+			d.argsWithVars = append(d.argsWithVars, l.APIRole)
+		case name == "role":
+			return d.Pos.Errorf(`invalid role "%s": use a variable or one of %s`, value, strings.Join(APIRoles(), ", "))
+		case flags[name] == nil || !isFlag:
+			return invalidParam(d, p)
+		default:
+			*flags[name] = on
+			if !on && name != "tokens" {
+				restriction = p
 			}
 		}
+	}
+	if l.HasAPIRoles() && restriction != "" {
+		return d.Pos.Errorf(`"%s" cannot be combined with "role" or "tokens=on", because the role decides what a client may do`, restriction)
+	}
+	if write && !l.HasAPIRoles() {
+		l.API = APIWrite
 	}
 	s.location.copyContentHandler(&l)
 	return nil
@@ -95,7 +120,8 @@ func (b *builder) lintAPI() {
 			continue
 		}
 		for _, l := range flattenLocations(srv.Locations) {
-			if l.API != APIWrite || l.Internal {
+			grant := l.unconditionalAPIWrite()
+			if grant == "" || l.Internal {
 				continue
 			}
 			if l.Kind == MatchLimitExcept || l.Kind == MatchIfBlock {
@@ -104,10 +130,21 @@ func (b *builder) lintAPI() {
 			if l.hasAccessControl() || (l.LimitExcept != nil && l.LimitExcept.Body.hasAccessControl()) {
 				continue
 			}
-			b.warn(l.Pos, `"api write=on" without access control lets any client change upstreams`,
+			b.warn(l.Pos, `"api `+grant+`" without access control lets any client change upstreams`,
 				`add "allow 127.0.0.1; deny all;" to the location to allow only local clients`)
 		}
 	}
+}
+
+// unconditionalAPIWrite returns the parameter of api that lets every client of the location make changes, or "".
+func (l *Location) unconditionalAPIWrite() string {
+	switch {
+	case l.API == APIWrite:
+		return "write=on"
+	case slices.Contains(APIRoles()[1:], l.APIRole.Value):
+		return "role=" + l.APIRole.Value
+	}
+	return ""
 }
 
 // hasAccessControl reports whether l has a deny rule or requires authentication.
@@ -126,7 +163,7 @@ func (l *Listen) isLocal() bool {
 
 func apiDirectives() []directiveSpec {
 	return append(trafficStatusDirectives(), []directiveSpec{
-		{name: "api", allowedContexts: InLocation, allowedArgs: args0 | args1 | args2, apply: setAPI},
+		{name: "api", allowedContexts: InLocation, allowedArgs: args0 | args1 | args2 | args3 | args4, apply: setAPI},
 		{name: "metrics", allowedContexts: InLocation, allowedArgs: args0, apply: contentHandlerSetter(Location{Metrics: true}),
 			supportNote: "weir extension: serves this node's metrics in Prometheus format"},
 		{name: "dashboard", allowedContexts: InLocation, allowedArgs: args0, apply: contentHandlerSetter(Location{Dashboard: true}),

@@ -38,6 +38,7 @@ type Config struct {
 
 	includePatterns []string          // the includes with wildcards
 	packedFiles     map[string][]byte // contents of the shared configuration's files; see PackedFile
+	storedSecrets   map[string]string // see StoredSecret
 }
 
 // File is the text of one configuration file as it was read.

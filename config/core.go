@@ -22,6 +22,8 @@ type Main struct {
 	Transparent        bool   // some directive binds with "transparent", which needs CAP_NET_RAW
 	Data               string // absolute path of the data directory; optional
 
+	Administration
+
 	Providers []*DiscoveryProvider
 	Locality  string // this node's availability zone; optional
 }

@@ -178,7 +178,7 @@ func allSpecs() []directiveSpec {
 		realIPDirectives(), accessDirectives(), authDirectives(), limitDirectives(), subrequestDirectives(),
 		staticDirectives(), autoindexDirectives(), mp4Directives(), errorPageDirectives(), filterDirectives(), userIDDirectives(),
 		proxyDirectives(), grpcDirectives(), tunnelDirectives(), cgiDirectives(),
-		upstreamDirectives(), stickyDirectives(), healthCheckDirectives(), apiDirectives(), otelDirectives(),
+		upstreamDirectives(), stickyDirectives(), healthCheckDirectives(), apiDirectives(), administrationDirectives(), otelDirectives(),
 		ignoredDirectives(), notImplementedDirectives(), refusedDirectives(),
 	)
 	return slices.Concat(http, streamDirectives(http), clusterDirectives(), sharedConfigDirectives())

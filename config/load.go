@@ -141,6 +141,7 @@ func (b *builder) buildModel(tree []*Directive) {
 	if b.cfg.Stream != nil {
 		b.checkStream(b.cfg.Stream)
 	}
+	b.checkAPIPorts()
 	b.finishUpstreamHealthChecks()
 	b.scaleLargeHashRings()
 	switch {

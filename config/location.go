@@ -49,6 +49,8 @@ type Location struct {
 	PseudoStreaming PseudoStreaming
 	API             APIAccess
 	APIDetails      bool // api details=on
+	APIRole         Text // api role=
+	APITokens       bool // api tokens=on
 	Metrics         bool
 	Dashboard       bool
 
@@ -195,6 +197,8 @@ func (l *Location) copyContentHandler(o *Location) {
 	l.Metrics = o.Metrics
 	l.Dashboard = o.Dashboard
 	l.APIDetails = o.APIDetails
+	l.APIRole = o.APIRole
+	l.APITokens = o.APITokens
 	l.CachePurge = o.CachePurge
 }
 

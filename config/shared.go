@@ -22,7 +22,7 @@ type SharedConfig struct {
 	TempDirs     []string // the default temporary directories, which the shared configuration may always use
 
 	// The directories that the shared configuration may access, derived from Read, Write and Sockets. They exclude the
-	// data directory and the cluster secret. Readable is Servable plus LocalDir.
+	// data directory, the cluster secret and the audit log. Readable is Servable plus LocalDir.
 	Servable, Readable, Writable, Connectable *confine.Dirs
 
 	loadOptions *Options
@@ -119,9 +119,10 @@ func (s *blockScope) completeSharedConfig() error {
 	if c.LocalDir != "" {
 		readable = append(readable, c.LocalDir)
 	}
-	c.Servable = confine.New(c.Read, protected)
-	c.Readable = confine.New(readable, protected)
-	c.Writable = confine.New(c.Write, protected)
+	protectedFiles := slices.Concat(protected, cfg.auditLogFiles())
+	c.Servable = confine.New(c.Read, protectedFiles)
+	c.Readable = confine.New(readable, protectedFiles)
+	c.Writable = confine.New(c.Write, protectedFiles)
 	c.Connectable = confine.New(c.Sockets, protected)
 	for k := range NumUpstreamKinds {
 		if k := UpstreamKind(k); k.IsCGI() {

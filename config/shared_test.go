@@ -22,6 +22,8 @@ func (v testVersion) Include(name string) ([]byte, error) {
 
 func (v testVersion) IsNodeLocal(string) bool { return false }
 
+func (v testVersion) Secret(name string) (string, bool) { return "value of " + name, name != "missing" }
+
 func (v testVersion) Data(path string) (string, []byte, error) {
 	name := strings.TrimPrefix(path, "/packed/")
 	if text, ok := v[name]; ok {

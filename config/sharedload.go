@@ -40,6 +40,8 @@ type SharedConfigFiles interface {
 	// Data is like Include for a file that a directive names, such as a key. It also returns the file's name within the
 	// bundle.
 	Data(name string) (packedName string, data []byte, err error)
+	// Secret returns the value of a stored secret. name is in lower case.
+	Secret(name string) (value string, ok bool)
 }
 
 // sharedConfigLoader holds the state for loading one version of the shared configuration.
@@ -75,12 +77,15 @@ func LoadSharedConfig(own *Config, files SharedConfigFiles) (*Config, error) {
 		Shared:      own.Shared,
 		Own:         own,
 		packedFiles: v.packedFiles,
+
+		storedSecrets: map[string]string{},
 	}
 	p := &parser{opts: &o, includeBaseDir: v.mainFileDir, lookalikeChars: map[Pos]*lookalikeChar{}}
 	tree := p.parseFile(files.MainFile(), Pos{}, 0)
 	b := p.newBuilder(cfg)
 	tree = b.keepHTTPAndStreamBlocks(tree)
 	b.checkSocketArgs(tree)
+	b.resolveStoredSecrets(tree)
 	b.buildModel(tree)
 	b.checkSharedConfigPorts()
 	return b.finish()
@@ -276,7 +281,7 @@ func (b *builder) pathNotAllowedError(at Pos, action, path, list string) error {
 	err := at.Errorf(`%s "%s" is not allowed in a shared configuration`, action, path)
 	err.Hint = `add its directory to "` + list + `" in the node's "shared_config" block`
 	if readable := b.opts.sharedConfigLoader.permissions.Readable; readable != nil && readable.IsProtected(path) {
-		err.Hint = "the data directory, the cluster secret and /proc are never allowed"
+		err.Hint = "the data directory, the cluster secret, the audit log and /proc are never allowed"
 	}
 	return err
 }

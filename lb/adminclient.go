@@ -18,9 +18,13 @@ import (
 // (docs/internals/formats.md).
 type AdminClient struct {
 	Authenticated    bool   // a password, token or TLS client certificate was verified
-	User             string // from auth_basic or a JWT's subject; short and printable
+	User             string // from auth_basic, a JWT's subject or a client certificate's subject; short and printable
 	HostInServerName bool   // the request's Host header matches a server_name of the virtual server
 	Details          bool   // the api directive has details=on, which also shows client addresses, URIs and keyval entries
+
+	RequiresRole  bool   // the api directive has role= or tokens=on, so a client without a role is denied
+	Role          string // the value of role=; short and printable
+	AcceptsTokens bool   // the api directive has tokens=on
 }
 
 type adminClientKey struct{}
@@ -71,7 +75,7 @@ func (l *authUserRecorder) Check(r *request.Request) int {
 
 // isPrivilegedAPI reports whether a location's API accepts changes or shows data about clients.
 func isPrivilegedAPI(conf *config.Location) bool {
-	return conf.API == config.APIWrite || conf.APIDetails
+	return conf.API == config.APIWrite || conf.APIDetails || conf.HasAPIRoles()
 }
 
 // wrapChecksToRecordUser wraps the authentication checks of a privileged API location so that they record a successful login. With
@@ -98,19 +102,35 @@ func (c *compiler) wrapChecksToRecordUser(conf *config.Location, checks []access
 }
 
 // adminClientInfoFunc returns the function that describes the clients of a privileged API location.
-func (c *compiler) adminClientInfoFunc(details bool) func(*request.Request) AdminClient {
+func (c *compiler) adminClientInfoFunc(conf *config.Location) func(*request.Request) AdminClient {
 	slot := c.authUserVarSlot()
 	names := route.NewHostTable(false)
 	for _, name := range c.locationScope.server.Names {
 		_, err := names.Add(c.g.varTable, name, true)
 		c.addError(err)
 	}
+	subject, err := variable.Compile(c.g.varTable, "$ssl_client_s_dn")
+	c.addError(err)
+	role, err := variable.Compile(c.g.varTable, conf.APIRole.Value)
+	if err != nil {
+		c.addError(conf.APIRole.Pos.Errorf("%v", err))
+	}
 	return func(r *request.Request) AdminClient {
 		login := r.CachedVar(slot)
+		hasCertificate := r.Conn.TLS != nil && r.Conn.TLS.ClientVerify() == "SUCCESS"
+		user := login.Value
+		if len(user) == 0 && hasCertificate {
+			user = subject.Value(r)
+		}
 		named, _, _ := names.Match(r.Host) // a regular expression that times out counts as no match
 		return AdminClient{
-			Authenticated: login.Found || (r.Conn.TLS != nil && r.Conn.TLS.ClientVerify() == "SUCCESS"),
-			User:          printableUserName(login.Value), HostInServerName: named, Details: details,
+			Authenticated:    login.Found || hasCertificate,
+			User:             printableUserName(user),
+			HostInServerName: named,
+			Details:          conf.APIDetails,
+			RequiresRole:     conf.HasAPIRoles(),
+			Role:             printableUserName(role.Value(r)),
+			AcceptsTokens:    conf.APITokens,
 		}
 	}
 }

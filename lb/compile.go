@@ -21,7 +21,6 @@ import (
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
-	"github.com/weir-lb/weir/lb/variable"
 )
 
 // compile builds the runtime form of a configuration (a generation), without activating it.
@@ -34,7 +33,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	}
 	c.g = &generation{
 		conf:                 conf,
-		varTable:             variable.NewTable(),
+		varTable:             newVariableTable(conf),
 		upstreams:            map[config.UpstreamKey]*upstreamState{},
 		upstreamsByLowerName: map[string]*upstreamState{},
 		sessionZones:         map[string]*stickyLearnZone{},

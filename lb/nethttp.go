@@ -31,7 +31,7 @@ func (c *compiler) adminHandler(conf *config.Location) request.Handler {
 	}
 	h := httpAdapter{Handler: a.API(c.locationScope.location.Pattern, conf.API == config.APIWrite), adminRequestCount: &c.b.adminRequests}
 	if isPrivilegedAPI(conf) {
-		h.adminClientInfo = c.adminClientInfoFunc(conf.APIDetails)
+		h.adminClientInfo = c.adminClientInfoFunc(conf)
 	}
 	return h
 }

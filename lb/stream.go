@@ -29,7 +29,11 @@ func (c *compiler) compileStream(h *config.HTTP) error {
 	if old := c.b.currentGen.Load(); old != nil {
 		before = old.streamLimitZones
 	}
-	c.httpOrStreamBlockState = httpOrStreamBlockState{block: config.InStream, varTable: variable.NewTable(), limitZones: limit.NewZones(h.LimitZones, before)}
+	c.httpOrStreamBlockState = httpOrStreamBlockState{
+		block:      config.InStream,
+		varTable:   newVariableTable(c.g.conf),
+		limitZones: limit.NewZones(h.LimitZones, before),
+	}
 	c.g.streamLimitZones = c.limitZones
 	request.AddSessionVariables(c.varTable, request.ProcessInfo{Hostname: c.b.options.Hostname, PID: os.Getpid(), Version: c.b.options.Version})
 	first, err := stream.NewPrereadVariables(c.varTable)

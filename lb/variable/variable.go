@@ -69,6 +69,10 @@ type Table struct {
 	backtrackingRegexes []*Regex
 	usedNames           map[string]bool      // variable names that were passed to Lookup, for AnyVariableUsed
 	prefixVars          map[string]*Variable // variables such as $http_host that Lookup has created from a registered prefix
+
+	// Fallback, if not nil, supplies the variables that nothing has registered. It returns nil and no error for a name that it does
+	// not know. Find does not use it, so these variables are available only to the configuration.
+	Fallback func(lowerName string) (*Variable, error)
 }
 
 // NewTable returns an empty table.
@@ -220,6 +224,11 @@ func (t *Table) Lookup(name string) (*Variable, error) {
 	lower := ascii.ToLower(name)
 	t.usedNames[lower] = true
 	v, ok := t.Find(lower)
+	if !ok && t.Fallback != nil {
+		if v, err := t.Fallback(lower); v != nil || err != nil {
+			return v, err
+		}
+	}
 	if !ok {
 		return nil, fmt.Errorf("unknown %q variable", name)
 	}

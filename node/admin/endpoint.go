@@ -12,7 +12,9 @@ type Spec struct {
 	Method string
 	// Path is relative to the version prefix. A segment {name} is a parameter, and a final {name...} takes the rest.
 	Path    string
-	Right   Right
+	Role    Role   // the least role that may call it
+	Right   Right  // what it needs at an api location without roles
+	Action  string // its name in the audit log; empty if it changes nothing and exports no secret
 	Mode    Mode
 	Summary string   // for the OpenAPI document
 	Query   []string // query parameters, besides those of the Mode

@@ -43,7 +43,8 @@ const (
 	NotApplied          ErrorCode = "NotApplied"             // the change was committed, but this node has not applied it yet
 	WriteDisabled       ErrorCode = "WriteDisabled"          // the API location lacks write=on
 	DetailsDisabled     ErrorCode = "DetailsDisabled"        // the API location lacks details=on
-	Forbidden           ErrorCode = "Forbidden"              // only the control socket allows the operation
+	Forbidden           ErrorCode = "Forbidden"              // the caller's role or API location does not allow the operation
+	Unauthorized        ErrorCode = "Unauthorized"           // the token is missing, unknown, expired or revoked
 )
 
 // HTTPStatus returns the status of the response that reports e.
@@ -52,6 +53,8 @@ func (e *Error) HTTPStatus() int {
 		return e.Status
 	}
 	switch e.Code {
+	case Unauthorized:
+		return http.StatusUnauthorized
 	case Forbidden, WriteDisabled, DetailsDisabled:
 		return http.StatusForbidden
 	case NotFound, UnsupportedVersion, UpstreamNotFound, ServerNotFound, NodeNotFound:

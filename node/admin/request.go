@@ -24,8 +24,9 @@ type Request struct {
 	// The server that received the request sets these fields.
 	*http.Request
 	ResponseHeader http.Header
-	Actor          string            // the caller, for logs and the change history
-	Authorize      func(Right) error // returns nil if the caller has the right
+	Actor          string // the caller, for logs and the change history
+	Caller         Caller
+	Authorize      func(Right) error // the limits of an api location; nil if only Caller.Role counts
 
 	// Names, if not nil, are the field names of the request and response bodies.
 	Names jsonrename.Names
@@ -36,6 +37,9 @@ type Request struct {
 	Params Params
 	Write  WriteOptions // only for operations of mode Write
 	Status int          // HTTP status of a success; 200 if zero
+
+	// Target is the object of the operation, for the audit log. A handler sets it if the path parameters do not name the object.
+	Target string
 
 	spec  *Spec
 	state State
@@ -49,9 +53,6 @@ const (
 	HeaderAppliedIndex = "X-Weir-Applied-Index" // last Raft log index that the responding node has applied
 	HeaderStale        = "X-Weir-Stale"         // the response is from local state: the node could not catch up with the leader
 )
-
-// Has reports whether the caller has a right.
-func (r *Request) Has(right Right) bool { return r.Authorize(right) == nil }
 
 // TryCatchUp waits briefly until this node has applied all acknowledged writes. If it cannot, it marks the response as stale.
 func (r *Request) TryCatchUp() {

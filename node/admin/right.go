@@ -1,6 +1,6 @@
 package admin
 
-// Right is what a caller needs for an operation. The control socket has all rights.
+// Right is what an operation needs at an api location without roles.
 type Right string
 
 // The rights.
@@ -8,8 +8,8 @@ const (
 	RightRead    Right = "read"    // any location with the api directive
 	RightDetails Right = "details" // "api details=on": client addresses, request paths and key-value entries
 	RightWrite   Right = "write"   // "api write=on": some changes, and the text of the shared configuration
-	RightManage  Right = "manage"  // the other operations; no api location grants it
-	RightLocal   Right = "local"   // process control, backups and private keys; never granted over the network
+	RightManage  Right = "manage"  // the other operations; no such location grants it
+	RightLocal   Right = "local"   // process control, backups and private keys; no such location grants it
 )
 
 // Access says what an API location allows, so that a client need not find out from errors.

@@ -27,15 +27,34 @@ type Table struct {
 // The operations of the table itself.
 var (
 	// IndexEndpoint lists the first path segments of all routes.
-	IndexEndpoint = Endpoint[None, []string]{Method: "GET", Path: "/", Right: RightRead, Summary: "List the endpoints"}
+	IndexEndpoint = Endpoint[None, []string]{
+		Method:  "GET",
+		Path:    "/",
+		Role:    RoleViewer,
+		Right:   RightRead,
+		Summary: "List the endpoints",
+	}
 	// OpenAPIEndpoint describes all routes.
-	OpenAPIEndpoint = Endpoint[None, map[string]any]{Method: "GET", Path: "/openapi", Right: RightRead, Summary: "Get this OpenAPI document"}
+	OpenAPIEndpoint = Endpoint[None, map[string]any]{
+		Method:  "GET",
+		Path:    "/openapi",
+		Role:    RoleViewer,
+		Right:   RightRead,
+		Summary: "Get this OpenAPI document",
+	}
 	// AccessEndpoint reports the caller's rights.
-	AccessEndpoint = Endpoint[None, Access]{Method: "GET", Path: "/access", Right: RightRead, Summary: "Get what this API location allows"}
+	AccessEndpoint = Endpoint[None, Access]{
+		Method:  "GET",
+		Path:    "/access",
+		Role:    RoleViewer,
+		Right:   RightRead,
+		Summary: "Get what this API location allows",
+	}
 	// WriteResultEndpoint resolves an unknown outcome.
 	WriteResultEndpoint = Endpoint[None, Result]{
 		Method:  "GET",
 		Path:    "/writes/{request_id}",
+		Role:    RoleViewer,
 		Right:   RightManage,
 		Mode:    ReadReplicated,
 		Summary: "Get the result of a write of the last 10 minutes",
@@ -129,7 +148,7 @@ func (t *Table) Call(spec Spec, r *Request, params Params) (any, error) {
 }
 
 func (t *Table) call(route *Route, r *Request, params Params) (any, error) {
-	if err := r.Authorize(route.Right); err != nil {
+	if err := r.Permit(route.Role, route.Right); err != nil {
 		return nil, err
 	}
 	if route.unavailable != nil {
@@ -164,7 +183,7 @@ func (t *Table) handleIndex(*Request, None) ([]string, error) {
 }
 
 func handleAccess(r *Request, _ None) (Access, error) {
-	return Access{Write: r.Has(RightWrite), Details: r.Has(RightDetails)}, nil
+	return Access{Write: r.Permit(RoleOperator, RightWrite) == nil, Details: r.PermitDetails() == nil}, nil
 }
 
 func (t *Table) handleWriteResult(r *Request, _ None) (Result, error) {

@@ -114,8 +114,9 @@ type userContextKey struct{}
 const socketVersion = "v" + admin.Version
 
 func (s *Socket) serveHTTP(w http.ResponseWriter, in *http.Request) {
-	r := &admin.Request{Request: in, ResponseHeader: w.Header(), Authorize: func(admin.Right) error { return nil }}
+	r := &admin.Request{Request: in, ResponseHeader: w.Header()}
 	r.Actor, _ = r.Context().Value(userContextKey{}).(string)
+	r.Caller = admin.Caller{Name: r.Actor, Source: admin.SourceSocket, Role: admin.RoleLocal}
 	response, err := s.dispatch(r)
 	if err != nil && admin.CodeOf(err) == "" {
 		s.log(fmt.Sprintf("control socket: %s %q failed: %v", r.Method, r.URL.Path, err))

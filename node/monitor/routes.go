@@ -16,6 +16,7 @@ var (
 	StatusEndpoint = admin.Endpoint[admin.None, Status]{
 		Method:  "GET",
 		Path:    "/status",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightManage,
 		Mode:    admin.Read,
 		Summary: "Get the status of this node and its cluster",
@@ -23,12 +24,14 @@ var (
 	ClusterEndpoint = admin.Endpoint[admin.None, ClusterSummary]{
 		Method:  "GET",
 		Path:    "/cluster",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "Get the cluster's leader, quorum and virtual IPs",
 	}
 	HealthEndpoint = admin.Endpoint[admin.None, Health]{
 		Method:  "GET",
 		Path:    "/health",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Mode:    admin.Read,
 		Summary: "Get the health summary of the cluster",
@@ -36,6 +39,7 @@ var (
 	SeriesEndpoint = admin.Endpoint[admin.None, TimeSeries]{
 		Method:  "GET",
 		Path:    "/history",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "Get time series of the last 24 hours",
 		Query:   []string{"range", "kind", "protocol", "name", "location", "by", "columns", "step"},
@@ -43,6 +47,7 @@ var (
 	EventsEndpoint = admin.Endpoint[admin.None, EventList]{
 		Method:  "GET",
 		Path:    "/history/events",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "List the events of the last 24 hours, newest first",
 		Query:   []string{"range", "kind", "object", "limit"},
@@ -50,6 +55,7 @@ var (
 	RouteStatsEndpoint = admin.Endpoint[admin.None, RouteStatsList]{
 		Method:  "GET",
 		Path:    "/routes",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "Get the statistics of virtual servers, locations and upstreams",
 		Query:   []string{"kind", "node", "idle"},
@@ -57,6 +63,7 @@ var (
 	TopEndpoint = admin.Endpoint[admin.None, TopRankings]{
 		Method:  "GET",
 		Path:    "/top",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightDetails,
 		Summary: "List the top clients and paths",
 		Query:   []string{"limit"},
@@ -64,6 +71,7 @@ var (
 	ActivityEndpoint = admin.Endpoint[admin.None, ClusterActivity]{
 		Method:  "GET",
 		Path:    "/activity",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightManage,
 		Mode:    admin.Read,
 		Summary: "Get the traffic counters of each node",
@@ -71,6 +79,7 @@ var (
 	TracesEndpoint = admin.Endpoint[admin.None, TraceList]{
 		Method:  "GET",
 		Path:    "/requests",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "List recent failed, retried or slow requests; id selects one",
 		Query:   TraceFilterNames(),
@@ -78,6 +87,7 @@ var (
 	StreamEndpoint = admin.Endpoint[admin.None, admin.Stream]{
 		Method:  "GET",
 		Path:    "/events",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "Stream cluster updates as server-sent events",
 	}
@@ -164,7 +174,7 @@ func (svc *Service) handleEvents(r *admin.Request, _ admin.None) (EventList, err
 		return EventList{}, err
 	}
 	out := svc.events(r.Context(), EventQuery{Since: time.Now().Add(-length), Kind: p["kind"], Object: p["object"], Limit: limit})
-	if !r.Has(admin.RightDetails) {
+	if r.PermitDetails() != nil {
 		for i := range out.Events {
 			out.Events[i].Key = ""
 		}
@@ -194,7 +204,7 @@ func (svc *Service) handleTraces(r *admin.Request, _ admin.None) (TraceList, err
 	if err != nil {
 		return TraceList{}, err
 	}
-	denied := r.Authorize(admin.RightDetails)
+	denied := r.PermitDetails()
 	if denied != nil && q.Client.IsValid() {
 		return TraceList{}, denied
 	}

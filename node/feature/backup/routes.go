@@ -13,14 +13,18 @@ var (
 	SaveEndpoint = admin.Endpoint[admin.None, admin.File]{
 		Method:  "GET",
 		Path:    "/backup",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightLocal,
+		Action:  "backup.export",
 		Summary: "Get a backup of the runtime state; with force=true, even without a quorum",
 		Query:   []string{"force"},
 	}
 	RestoreEndpoint = admin.Endpoint[admin.File, RestoreResult]{
 		Method:       "POST",
 		Path:         "/restore",
+		Role:         admin.RoleAdmin,
 		Right:        admin.RightLocal,
+		Action:       "backup.restore",
 		Mode:         admin.Write,
 		Summary:      "Replace the runtime state with a backup; with force=true, even another cluster's",
 		Query:        []string{"force"},

@@ -16,6 +16,7 @@ var (
 	ListEndpoint = admin.Endpoint[admin.None, List]{
 		Method:  "GET",
 		Path:    "/certificates",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Mode:    admin.ReadReplicated,
 		Summary: "List the TLS certificates of all nodes, or with local=true of this node",
@@ -24,21 +25,27 @@ var (
 	AddEndpoint = admin.Endpoint[AddRequest, admin.Result]{
 		Method:  "PUT",
 		Path:    "/certificates/{name}",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightLocal,
+		Action:  "certificate.put",
 		Mode:    admin.Write,
 		Summary: "Store a certificate and its private key on all nodes",
 	}
 	RemoveEndpoint = admin.Endpoint[admin.None, admin.Result]{
 		Method:  "DELETE",
 		Path:    "/certificates/{name}",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightManage,
+		Action:  "certificate.remove",
 		Mode:    admin.Write,
 		Summary: "Remove a stored certificate",
 	}
 	RenewEndpoint = admin.Endpoint[admin.None, admin.Result]{
 		Method:  "POST",
 		Path:    "/certificates/{name}/renew",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightWrite,
+		Action:  "certificate.renew",
 		Mode:    admin.Write,
 		Summary: "Order a new certificate from the ACME CA now",
 	}

@@ -17,12 +17,14 @@ var (
 	ZonesEndpoint = admin.Endpoint[admin.None, []ZoneSummary]{
 		Method:  "GET",
 		Path:    "/keyvals",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "List the key-value zones",
 	}
 	SearchEndpoint = admin.Endpoint[admin.None, EntryPage]{
 		Method:  "GET",
 		Path:    "/keyvals/{zone}",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightDetails,
 		Summary: "Search the entries of a key-value zone",
 		Query:   []string{"search", "offset", "limit"},
@@ -30,6 +32,7 @@ var (
 	EntriesEndpoint = admin.Endpoint[admin.None, []Zone]{
 		Method:  "GET",
 		Path:    "/keyval-entries",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightManage,
 		Mode:    admin.ReadReplicated,
 		Summary: "List all entries, or those of one zone or key",
@@ -38,13 +41,16 @@ var (
 	EditEndpoint = admin.Endpoint[Edit, EditResult]{
 		Method:  "PATCH",
 		Path:    "/keyvals/{zone}",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightManage,
+		Action:  "keyval.set",
 		Mode:    admin.Write,
 		Summary: "Set or delete a key, and record the change",
 	}
 	ChangesEndpoint = admin.Endpoint[admin.None, []Change]{
 		Method:  "GET",
 		Path:    "/keyval-changes",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightManage,
 		Mode:    admin.ReadReplicated,
 		Summary: "List recent changes of keys, newest first",
@@ -52,7 +58,9 @@ var (
 	UndoEndpoint = admin.Endpoint[admin.None, EditResult]{
 		Method:  "POST",
 		Path:    "/keyval-changes/{index}/undo",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightManage,
+		Action:  "keyval.undo",
 		Mode:    admin.Write,
 		Summary: "Undo a change of a key",
 	}

@@ -21,59 +21,74 @@ var (
 	ConfigEndpoint = admin.Endpoint[admin.None, ConfigIdentity]{
 		Method:  "GET",
 		Path:    "/process/config",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
 		Summary: "Get the file name and the hash of the active configuration",
 	}
 	ExplainEndpoint = admin.Endpoint[ExplainRequest, []string]{
 		Method:  "POST",
 		Path:    "/explain",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightManage,
 		Summary: "List the steps that a request would take, without sending it",
 	}
 	ReloadEndpoint = admin.Endpoint[admin.None, ReloadResult]{
 		Method:  "POST",
 		Path:    "/process/reload",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
+		Action:  "process.reload",
 		Mode:    admin.Command,
 		Summary: "Reload the configuration",
 	}
 	ReopenEndpoint = admin.Endpoint[admin.None, admin.None]{
 		Method:  "POST",
 		Path:    "/process/reopen",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
+		Action:  "process.reopen",
 		Mode:    admin.Command,
 		Summary: "Reopen the log files",
 	}
 	DrainEndpoint = admin.Endpoint[admin.None, admin.None]{
 		Method:  "POST",
 		Path:    "/process/drain",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
+		Action:  "process.drain",
 		Mode:    admin.Command,
 		Summary: "Direct clients to other nodes",
 	}
 	UndrainEndpoint = admin.Endpoint[admin.None, admin.None]{
 		Method:  "POST",
 		Path:    "/process/undrain",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
+		Action:  "process.undrain",
 		Mode:    admin.Command,
 		Summary: "Return a draining node to service",
 	}
 	UpgradeEndpoint = admin.Endpoint[UpgradeOptions, UpgradeResult]{
 		Method:  "POST",
 		Path:    "/process/upgrade",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
+		Action:  "process.upgrade",
 		Summary: "Replace this process with a new binary, and wait for the result",
 	}
 	StopOldProcessEndpoint = admin.Endpoint[StopOldProcessRequest, admin.None]{
 		Method:  "POST",
 		Path:    "/process/stop-old",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
+		Action:  "process.stop-old",
 		Mode:    admin.Command,
 		Summary: "Stop the process that this one replaced in an upgrade",
 	}
 	NodeProcessEndpoint = admin.Endpoint[admin.None, ProcessStatus]{
 		Method:  "GET",
 		Path:    "/nodes/{node}/process",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
 		Mode:    admin.Read,
 		Summary: "Describe the process of a node",
@@ -81,7 +96,9 @@ var (
 	UpgradeNodeEndpoint = admin.Endpoint[UpgradeRequest, ProcessStatus]{
 		Method:  "POST",
 		Path:    "/nodes/{node}/upgrade",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
+		Action:  "node.upgrade",
 		Summary: "Start or check the upgrade of a node",
 	}
 )

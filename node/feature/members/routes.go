@@ -13,6 +13,7 @@ var (
 	ListEndpoint = admin.Endpoint[admin.None, []Member]{
 		Method:  "GET",
 		Path:    "/nodes",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Mode:    admin.Read,
 		Summary: "List the nodes of the cluster; with info=true, also ask each for its details",
@@ -21,6 +22,7 @@ var (
 	PlusAPIEndpoint = admin.Endpoint[admin.None, json.RawMessage]{
 		Method:  "GET",
 		Path:    "/nodes/{node}/9/{path...}",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "Forward a GET request to a node's NGINX Plus API",
 		Query:   []string{"fields", "key"},
@@ -28,47 +30,59 @@ var (
 	DriftEndpoint = admin.Endpoint[admin.None, []ConfigComparison]{
 		Method:  "GET",
 		Path:    "/config/drift",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "Compare the configurations of all nodes",
 	}
 	RemoveEndpoint = admin.Endpoint[admin.None, admin.Result]{
 		Method:  "DELETE",
 		Path:    "/nodes/{node}",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightManage,
+		Action:  "node.remove",
 		Mode:    admin.Write,
 		Summary: "Remove a node from the cluster permanently",
 	}
 	TransferEndpoint = admin.Endpoint[admin.None, admin.Result]{
 		Method:  "POST",
 		Path:    "/cluster/transfer",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightManage,
+		Action:  "cluster.transfer",
 		Mode:    admin.Write,
 		Summary: "Make another node the leader",
 	}
 	LeaveEndpoint = admin.Endpoint[admin.None, admin.Result]{
 		Method:  "POST",
 		Path:    "/cluster/leave",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightManage,
+		Action:  "cluster.leave",
 		Mode:    admin.Write,
 		Summary: "Remove this node from the cluster permanently",
 	}
 	RecoverEndpoint = admin.Endpoint[RecoverRequest, admin.Result]{
 		Method:  "POST",
 		Path:    "/cluster/recover",
+		Role:    admin.RoleLocal,
 		Right:   admin.RightLocal,
+		Action:  "cluster.recover",
 		Mode:    admin.Write,
 		Summary: "Make this node the only voter, after the quorum is permanently lost",
 	}
 	KeyRingsEndpoint = admin.Endpoint[admin.None, []KeyRing]{
 		Method:  "GET",
 		Path:    "/key-rings",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "List the key rings, without their secrets",
 	}
 	RotateKeysEndpoint = admin.Endpoint[RotateKeysRequest, admin.Result]{
 		Method:  "POST",
 		Path:    "/key-rings/rotate",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightManage,
+		Action:  "keys.rotate",
 		Mode:    admin.Write,
 		Summary: "Generate a new key for key rings",
 	}

@@ -22,7 +22,9 @@ var (
 	PurgeEndpoint = admin.Endpoint[Request, Result]{
 		Method:  "POST",
 		Path:    "/cache/purge",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightManage,
+		Action:  "cache.purge",
 		Summary: "Purge cached responses on all nodes",
 	}
 )

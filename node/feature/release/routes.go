@@ -16,6 +16,7 @@ var (
 	ListEndpoint = admin.Endpoint[admin.None, []Status]{
 		Method:  "GET",
 		Path:    "/releases",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Mode:    admin.ReadReplicated,
 		Summary: "List the active and the recent canary releases, newest first",
@@ -23,14 +24,18 @@ var (
 	StartEndpoint = admin.Endpoint[Spec, Status]{
 		Method:  "POST",
 		Path:    "/releases",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightWrite,
+		Action:  "release.start",
 		Mode:    admin.Write,
 		Summary: "Start a canary release",
 	}
 	ActionEndpoint = admin.Endpoint[admin.None, Status]{
 		Method:  "POST",
 		Path:    "/releases/{upstream}/{action}",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightWrite,
+		Action:  "release.control",
 		Mode:    admin.Write,
 		Summary: "Pause, resume, promote or abort the canary release of an upstream",
 	}
@@ -126,7 +131,7 @@ func (svc *Service) handleAction(r *admin.Request, _ admin.None) (Status, error)
 // write runs a command for an upstream. As with its servers, RightWrite suffices only if the upstream has a zone.
 func (svc *Service) write(r *admin.Request, upstream string, command func(context.Context, CommandOrigin) (Status, error)) (Status, error) {
 	u, found := svc.env.Balancer.UpstreamServers(config.UpstreamKey(upstream))
-	if found && u.Config.Zone == "" && !r.Has(admin.RightManage) {
+	if found && u.Config.Zone == "" && r.Permit(admin.RoleOperator, admin.RightManage) != nil {
 		return Status{}, admin.Errorf(admin.UpstreamHasNoZone,
 			`upstream %q has no "zone" directive, so the API cannot change it; add one, or use "weir release"`, u.Config.Name)
 	}

@@ -12,6 +12,7 @@ var (
 	StatusEndpoint = admin.Endpoint[admin.None, Status]{
 		Method:  "GET",
 		Path:    "/config",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Mode:    admin.ReadReplicated,
 		Summary: "Get the versions of the shared configuration, the latest rollout and each node's state",
@@ -19,6 +20,7 @@ var (
 	ShowEndpoint = admin.Endpoint[admin.None, VersionContents]{
 		Method:  "GET",
 		Path:    "/config/versions/{version}",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightWrite,
 		Mode:    admin.ReadReplicated,
 		Summary: "Get the files of a version; 0 is the current one",
@@ -26,6 +28,7 @@ var (
 	DiffEndpoint = admin.Endpoint[admin.None, Diff]{
 		Method:  "GET",
 		Path:    "/config/versions/{version}/diff",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightWrite,
 		Mode:    admin.ReadReplicated,
 		Summary: "Compare a version with an earlier one",
@@ -34,6 +37,7 @@ var (
 	DiffFilesEndpoint = admin.Endpoint[bundle.Bundle, Diff]{
 		Method:       "POST",
 		Path:         "/config/diff",
+		Role:         admin.RoleAdmin,
 		Right:        admin.RightManage,
 		Mode:         admin.ReadReplicated,
 		Summary:      "Compare the current version with files",
@@ -42,7 +46,9 @@ var (
 	ApplyEndpoint = admin.Endpoint[ApplyRequest, Result]{
 		Method:       "POST",
 		Path:         "/config/versions",
+		Role:         admin.RoleAdmin,
 		Right:        admin.RightWrite,
+		Action:       "config.apply",
 		Mode:         admin.Write,
 		Summary:      "Store a version and start its rollout",
 		MaxBodyBytes: MaxRequestBytes,
@@ -50,13 +56,16 @@ var (
 	RollbackEndpoint = admin.Endpoint[RollbackRequest, Result]{
 		Method:  "POST",
 		Path:    "/config/rollback",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightWrite,
+		Action:  "config.rollback",
 		Mode:    admin.Write,
 		Summary: "Activate a stored version, or abort the rollout",
 	}
 	AwaitEndpoint = admin.Endpoint[admin.None, Rollout]{
 		Method:  "GET",
 		Path:    "/config/rollouts/{id}",
+		Role:    admin.RoleAdmin,
 		Right:   admin.RightManage,
 		Summary: "Get a recent rollout; with after=PHASE, wait a few seconds for it to leave that phase",
 		Query:   []string{"after"},
@@ -100,7 +109,7 @@ func (Standalone) Routes() []admin.Route {
 
 func (s *Service) handleStatus(r *admin.Request, _ admin.None) (Status, error) {
 	status, err := s.Status(r.Context())
-	if !r.Has(admin.RightWrite) {
+	if r.Permit(admin.RoleAdmin, admin.RightWrite) != nil {
 		status.Redact()
 	}
 	return status, err

@@ -13,6 +13,7 @@ var (
 	ListEndpoint = admin.Endpoint[admin.None, []Upstream]{
 		Method:  "GET",
 		Path:    "/upstreams",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Mode:    admin.ReadReplicated,
 		Summary: "List the upstreams and their servers, as this node sees them",
@@ -20,6 +21,7 @@ var (
 	GetEndpoint = admin.Endpoint[admin.None, Upstream]{
 		Method:  "GET",
 		Path:    "/upstreams/{upstream}",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Mode:    admin.ReadReplicated,
 		Summary: "Get one upstream, with the ETag of its servers",
@@ -27,7 +29,9 @@ var (
 	AddEndpoint = admin.Endpoint[AddServerRequest, admin.Result]{
 		Method:        "POST",
 		Path:          "/upstreams/{upstream}/servers",
+		Role:          admin.RoleOperator,
 		Right:         admin.RightWrite,
+		Action:        "server.add",
 		Mode:          admin.Write,
 		Summary:       "Add a server",
 		SuccessStatus: http.StatusCreated,
@@ -35,21 +39,27 @@ var (
 	EditEndpoint = admin.Endpoint[ServerEdit, admin.Result]{
 		Method:  "PATCH",
 		Path:    "/upstreams/{upstream}/servers/{server}",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightWrite,
+		Action:  "server.set",
 		Mode:    admin.Write,
 		Summary: "Change the parameters, address or admin state of a server",
 	}
 	RemoveEndpoint = admin.Endpoint[admin.None, admin.Result]{
 		Method:  "DELETE",
 		Path:    "/upstreams/{upstream}/servers/{server}",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightWrite,
+		Action:  "server.remove",
 		Mode:    admin.Write,
 		Summary: "Remove a server",
 	}
 	ResetEndpoint = admin.Endpoint[admin.None, ResetResult]{
 		Method:  "POST",
 		Path:    "/upstreams/{upstream}/reset",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightManage,
+		Action:  "upstream.reset",
 		Mode:    admin.Write,
 		Summary: "Remove the runtime changes of an upstream, or of one of its servers",
 		Query:   []string{"server"},
@@ -57,6 +67,7 @@ var (
 	OverridesEndpoint = admin.Endpoint[admin.None, []Override]{
 		Method:  "GET",
 		Path:    "/overrides",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightManage,
 		Mode:    admin.Read,
 		Summary: "List the runtime changes that override the configuration",
@@ -64,6 +75,7 @@ var (
 	ChangesEndpoint = admin.Endpoint[admin.None, []ServerChangeRecord]{
 		Method:  "GET",
 		Path:    "/changes",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Mode:    admin.ReadReplicated,
 		Summary: "List recent server changes, newest first",
@@ -72,13 +84,16 @@ var (
 	UndoEndpoint = admin.Endpoint[admin.None, admin.Result]{
 		Method:  "POST",
 		Path:    "/changes/{index}/undo",
+		Role:    admin.RoleOperator,
 		Right:   admin.RightWrite,
+		Action:  "server.undo",
 		Mode:    admin.Write,
 		Summary: "Undo a server change",
 	}
 	StatesEndpoint = admin.Endpoint[admin.None, []UpstreamStates]{
 		Method:  "GET",
 		Path:    "/server-states",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "List upstream servers with their state on each node",
 		Query:   []string{"upstream"},
@@ -86,6 +101,7 @@ var (
 	SearchEndpoint = admin.Endpoint[admin.None, ServerPage]{
 		Method:  "GET",
 		Path:    "/servers",
+		Role:    admin.RoleViewer,
 		Right:   admin.RightRead,
 		Summary: "Search upstream servers, with each node's counters",
 		Query:   []string{"upstream", "protocol", "id", "plus_id", "search", "offset", "limit"},
