@@ -51,11 +51,12 @@ func (c *compiler) groupByAddress(servers []*site.Server) error {
 		a.OwnListener = c.g.OwnListeners.Add(&c.g.listenSpecs[a.ListenIndex], true)
 	}
 	for _, s := range servers {
-		if err := c.registerServer(s, addresses[s]); err != nil {
+		c.addError(c.registerServer(s, addresses[s]))
+		if err := c.stopOnErrors(); err != nil {
 			return err
 		}
 	}
-	return nil
+	return errors.Join(c.errs...)
 }
 
 // registerServer adds a server's names to its addresses, and loads its certificate if one of them uses TLS.
@@ -94,7 +95,7 @@ func (c *compiler) listenSpec(l *config.Listen) (listen.AddressSpec, error) {
 		s.Options.ReusePort = false
 	}
 	if l.Host != "" {
-		addrs, err := lookupHost(l.Host)
+		addrs, err := c.lookupHost(l.Host, l.Pos)
 		if err != nil {
 			return s, l.Pos.Errorf("host not found in %q of the \"listen\" directive", l.Text)
 		}
@@ -126,7 +127,7 @@ func listenOptions(o *config.ListenOptions) listen.SocketOptions {
 // port. Default configurations have both lines, and must start on any host. The first call for a line logs a warning.
 func (c *compiler) skipsIPv6Listen(s *config.Server, l *config.Listen) bool {
 	ipv4 := netip.AddrPortFrom(netip.IPv4Unspecified(), l.Addr.Port())
-	if l.Addr.Addr() != netip.IPv6Unspecified() ||
+	if c.b.options.Offline || l.Addr.Addr() != netip.IPv6Unspecified() ||
 		!slices.ContainsFunc(s.Listens, func(other config.Listen) bool { return other.Addr == ipv4 && other.UDP == l.UDP }) || !c.lacksIPv6() {
 		return false
 	}

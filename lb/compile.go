@@ -63,6 +63,9 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	}
 	if err := errors.Join(c.compileHTTP(conf.HTTP), c.compileStream(conf.Stream)); err != nil {
 		c.g.close()
+		if b.options.Offline { // a step that returned its own error has left out the recorded ones
+			err = errors.Join(append(c.errs, err)...)
+		}
 		return nil, conf.RedactError(err)
 	}
 	c.sortSeries()
@@ -134,7 +137,7 @@ func (c *compiler) compileHTTPServers(h *config.HTTP) error {
 		c.addError(err)
 	}
 	c.addError(c.collectUpstreamHealthChecks(h.Upstreams))
-	if err := errors.Join(c.errs...); err != nil {
+	if err := c.stopOnErrors(); err != nil {
 		return err
 	}
 	c.openOverriddenLogs(h)
@@ -177,6 +180,12 @@ func (c *compiler) compileServer(conf *config.Server) (*site.Server, error) {
 	c.addError(err)
 	s.DefaultLocation.IfBlocks = c.compileIfBlocks(s.Script)
 	s.Locations, err = route.CompileLocations(c.g.varTable, conf.Locations, c.compileLocation)
+	if err != nil && c.b.options.Offline { // the locations after the invalid one were not compiled
+		for i := range conf.Locations {
+			_, err := route.CompileLocations(c.g.varTable, conf.Locations[i:i+1], c.compileLocation)
+			c.addError(err)
+		}
+	}
 	return s, err
 }
 

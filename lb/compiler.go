@@ -2,6 +2,7 @@ package lb
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"sync"
@@ -71,6 +72,15 @@ func (c *compiler) addError(err error) {
 	c.errs = append(c.errs, err)
 }
 
+// stopOnErrors returns the recorded errors after a step whose failures leave the later steps possible. Offline it returns nil,
+// so that those report their errors too.
+func (c *compiler) stopOnErrors() error {
+	if c.b.options.Offline {
+		return nil
+	}
+	return errors.Join(c.errs...)
+}
+
 // primaryServerName returns $server_name, the server's first name. A regular expression is returned as written, and
 // ".example.com" without its leading dot.
 func primaryServerName(conf *config.Server) string {
@@ -87,10 +97,13 @@ func primaryServerName(conf *config.Server) string {
 // dnsLookupTimeout bounds a DNS lookup while a configuration is loaded.
 const dnsLookupTimeout = 5 * time.Second
 
-// lookupHost resolves a name with the system resolver.
-func lookupHost(host string) ([]netip.Addr, error) {
+// lookupHost resolves a name in the directive at the given position.
+func (c *compiler) lookupHost(host string, at config.Pos) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{a}, nil
+	}
+	if lookup := c.b.options.LookupHost; lookup != nil {
+		return lookup(host, at)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), dnsLookupTimeout)
 	defer cancel()

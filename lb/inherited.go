@@ -1,6 +1,9 @@
 package lb
 
 import (
+	"net/netip"
+	"slices"
+
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/access"
 )
@@ -44,7 +47,7 @@ func (l *inheritedLists) compileIPRules(rules []config.AccessRule) *access.IPRul
 }
 
 // compileRealIP compiles set_real_ip_from and its settings. It returns nil if the list is empty.
-func (l *inheritedLists) compileRealIP(conf config.RealIP) (*access.RealIP, error) {
+func (l *inheritedLists) compileRealIP(conf config.RealIP, lookup func(string, config.Pos) ([]netip.Addr, error)) (*access.RealIP, error) {
 	if l.realIPs == nil {
 		l.realIPs = map[realIPIdentity]*access.RealIP{}
 	}
@@ -52,7 +55,10 @@ func (l *inheritedLists) compileRealIP(conf config.RealIP) (*access.RealIP, erro
 	if compiled := l.realIPs[key]; compiled != nil {
 		return compiled, nil
 	}
-	compiled, err := access.NewRealIP(conf, lookupHost)
+	compiled, err := access.NewRealIP(conf, func(host string) ([]netip.Addr, error) {
+		i := slices.IndexFunc(conf.From, func(s config.RealIPSource) bool { return s.Host == host })
+		return lookup(host, conf.From[i].Pos)
+	})
 	l.realIPs[key] = compiled
 	return compiled, err
 }

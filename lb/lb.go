@@ -91,7 +91,7 @@ func (b *Balancer) Check(conf *config.Config) error {
 	return b.sockets.TestBind(c.g.listenSpecs)
 }
 
-// Compile is like Check, but binds no socket.
+// Compile is like Check, but binds no socket. With Options.Offline its error may repeat a message.
 func (b *Balancer) Compile(conf *config.Config) error {
 	c, err := b.compile(conf)
 	if err == nil {

@@ -66,7 +66,7 @@ func (c *compiler) compileIfBlocks(s *route.Script) (list []*site.Location) {
 
 // compileAccess compiles the access phase: realip, limits and access control.
 func (c *compiler) compileAccess(l *site.Location) (err error) {
-	l.RealIP, err = c.inheritedLists.compileRealIP(l.Conf.RealIP)
+	l.RealIP, err = c.inheritedLists.compileRealIP(l.Conf.RealIP, c.lookupHost)
 	if err != nil {
 		return err
 	}

@@ -36,6 +36,11 @@ type Options struct {
 	ReadFile func(name string) ([]byte, error)
 	// CertFileVersion detects changes to certificate files; the default is tlsconfig.StatFileVersion.
 	CertFileVersion func(name string) (string, error)
+	// LookupHost, if set, replaces the system resolver for the host names in a configuration.
+	LookupHost func(host string, at config.Pos) ([]netip.Addr, error)
+	// Offline is for Compile on a machine that will not serve the configuration. The compiler then assumes IPv6 support instead
+	// of opening a socket, and continues after errors where it can.
+	Offline bool
 	// Bind, RemoveSocket and BlockNewConns, if set, replace the socket operations of the same purpose in listen.Config,
 	// so that a privileged process can perform them.
 	Bind          func(*listen.AddressSpec) (*os.File, error)

@@ -95,7 +95,7 @@ func (c *compiler) resolveNameServers(conf *config.Resolver) (*config.Resolver, 
 		if err != nil {
 			return nil, conf.Pos.Errorf("invalid host in resolver %q", s)
 		}
-		addrs, err := lookupHost(host)
+		addrs, err := c.lookupHost(host, conf.Pos)
 		if err != nil {
 			return nil, conf.Pos.Errorf("host not found in resolver %q", strings.TrimSuffix(s, ":53"))
 		}

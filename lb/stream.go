@@ -93,7 +93,7 @@ func (c *compiler) compileStreamServer(conf *config.Server) (*stream.Server, err
 	}
 	if conf.Stream.Pass != nil {
 		to := *conf.Stream.Pass
-		to.Value, err = resolveHostPort(to.Value)
+		to.Value, err = c.resolveHostPort(to.Value, to.Pos)
 		if err != nil {
 			return nil, to.Pos.Errorf(`host not found in "%s" of the "pass" directive: %v`, conf.Stream.Pass.Value, err)
 		}
@@ -107,12 +107,12 @@ func (c *compiler) compileStreamServer(conf *config.Server) (*stream.Server, err
 }
 
 // resolveHostPort replaces the host name in an address such as "localhost:80" with its IP address.
-func resolveHostPort(to string) (string, error) {
+func (c *compiler) resolveHostPort(to string, at config.Pos) (string, error) {
 	host, port, err := net.SplitHostPort(to)
 	if _, parseErr := netip.ParseAddr(host); err != nil || parseErr == nil || strings.Contains(to, "$") || strings.HasPrefix(to, "unix:") {
 		return to, nil
 	}
-	addrs, err := lookupHost(host)
+	addrs, err := c.lookupHost(host, at)
 	if err != nil {
 		return "", err
 	}
@@ -123,7 +123,7 @@ func resolveHostPort(to string) (string, error) {
 // compileStreamAccess compiles realip, access rules and limit_conn for a stream server.
 func (c *compiler) compileStreamAccess(s *stream.Server) (err error) {
 	conf := s.DefaultLocation.Conf
-	s.RealIP, err = c.inheritedLists.compileRealIP(conf.RealIP)
+	s.RealIP, err = c.inheritedLists.compileRealIP(conf.RealIP, c.lookupHost)
 	if err != nil {
 		return err
 	}

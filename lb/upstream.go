@@ -24,7 +24,7 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 		cfg.InitialHealth = upstream.HealthChecking
 	}
 	for i := range u.Servers {
-		s, err := upstreamServer(&u.Servers[i])
+		s, err := c.upstreamServer(&u.Servers[i])
 		if err != nil {
 			return err
 		}
@@ -105,7 +105,7 @@ func (c *compiler) compileProxyTarget(p *config.ProxyPass) (*proxy.Target, error
 	if z := c.g.upstreams[config.UpstreamKeyOf(c.block, server.Address)]; z != nil {
 		return z.proxyTarget, nil
 	}
-	s, err := upstreamServer(&server)
+	s, err := c.upstreamServer(&server)
 	if err != nil {
 		written := p.Host
 		if p.PortSet {
@@ -131,12 +131,12 @@ func (c *compiler) compileProxyTarget(p *config.ProxyPass) (*proxy.Target, error
 
 // upstreamServer converts one server directive. It resolves the host name once, unless the name is resolved at run
 // time.
-func upstreamServer(s *config.UpstreamServer) (upstream.Server, error) {
+func (c *compiler) upstreamServer(s *config.UpstreamServer) (upstream.Server, error) {
 	out, needsLookup := upstream.NewServer(s)
 	if !needsLookup {
 		return out, nil
 	}
-	addrs, err := lookupHost(s.Host)
+	addrs, err := c.lookupHost(s.Host, s.Pos)
 	if err != nil || len(addrs) == 0 {
 		return out, s.Pos.Errorf("host not found in upstream %q", s.Address)
 	}
@@ -148,8 +148,14 @@ func upstreamServer(s *config.UpstreamServer) (upstream.Server, error) {
 
 // compileUpstreams compiles a block's upstreams and returns all their errors joined.
 func (c *compiler) compileUpstreams(all []*config.Upstream) error {
+	complete := true
 	for _, u := range all {
 		c.addError(c.compileUpstream(u))
+		z := c.g.upstreams[u.Key()]
+		complete = complete && z != nil && z.proxyTarget != nil
 	}
-	return errors.Join(c.errs...)
+	if !complete { // no location could refer to that upstream
+		return errors.Join(c.errs...)
+	}
+	return c.stopOnErrors()
 }

@@ -1,7 +1,6 @@
 package lb
 
 import (
-	"errors"
 	"maps"
 	"os"
 
@@ -68,7 +67,7 @@ func (c *compiler) compileVariableBlocks(h *config.HTTP) error {
 	for _, l := range deferred {
 		c.addError(l.Compile(t))
 	}
-	return errors.Join(c.errs...)
+	return c.stopOnErrors()
 }
 
 // logConfigWarnings reports settings that are valid but may not behave as expected. It must run last, because looking up a
