@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/apiport"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/servers"
@@ -87,6 +88,9 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 		}
 	}
 	if err := cluster.CheckStartupResources(cfg); err != nil {
+		return err
+	}
+	if err := apiport.Check(cfg.APIListens); err != nil {
 		return err
 	}
 	return o.checkFilesCanBeOpened(cfg, set, logger)

@@ -7,6 +7,7 @@
 //	monitor    status, health summary, traffic and traces; it merges the problems and events of the features
 //	history    the last 24 hours of statistics and events, and the archive of them that survives a node
 //	control    the control socket and its client
+//	apiport    the TLS port of api_listen
 //	cluster    membership: starts and stops Raft and gossip
 //	capability what a node can do; everything that selects or waits for nodes uses it
 //	store      replicated documents: certificates, shared configurations, releases
@@ -26,6 +27,7 @@
 //
 //	servers    upstream servers and their runtime changes
 //	members    the nodes of the cluster, leadership and key rings
+//	identity   the CA that clients of the API ports pin
 //	keyvals    key-value zones
 //	certs      TLS certificates; acme obtains and renews them
 //	rollout    versions of the shared configuration and their activation on all nodes

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/backup"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/identity"
 	"github.com/weir-lb/weir/node/feature/keyvals"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
@@ -54,6 +55,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 
 	env.Features = []admin.Feature{
 		membership,
+		identity.New(env),
 		a.Servers,
 		a.Keyvals,
 		a.Certs,

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/node/apiport"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/rollout"
@@ -29,9 +30,10 @@ type Node struct {
 	balancer                Balancer
 	clusterResources        *cluster.StartupResources
 	controlSocket           *control.Socket  // nil without a control socket
-	cluster                 *cluster.Cluster // this field, syncer and admin are nil if Options.NewBalancer supplied a custom balancer
+	cluster                 *cluster.Cluster // this field, syncer, admin and apiPort are nil if Options.NewBalancer supplied a custom balancer
 	syncer                  *statesync.Syncer
 	admin                   *api.Admin
+	apiPort                 *apiport.Server
 	rollouts                *rollout.Service // nil on a standalone node
 	sourceVersion           any              // the loadedConfig.version of cfg
 	crashGuard              *preflight.CrashGuard
@@ -46,6 +48,7 @@ type Node struct {
 	oldProcessRaftState     *state.State        // the old process's replicated state, received in a binary upgrade if there is no data directory; otherwise nil
 	oldProcessStatsHistory  []byte              // statistics and events from the old process; nil once loaded
 	oldProcessLookupResults []byte              // discovered servers from the old process of an upgrade, until they are loaded
+	oldProcessAPISockets    []int               // descriptors of the api_listen sockets of the old process
 	controlSocketFile       privsep.CreatedFile // the control socket, if it is next to the pid file
 
 	controlCommands  chan Command      // commands received on the control socket

@@ -71,7 +71,7 @@ func (pending *pendingConfig) prepare(n *Node) (err error) {
 	if err != nil {
 		return err
 	}
-	pending.generation, err = n.balancer.Prepare(pending.cfg)
+	pending.generation, err = n.prepareGeneration(pending.cfg)
 	if err != nil {
 		return errors.Join(err, pending.log.Close())
 	}

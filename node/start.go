@@ -60,6 +60,9 @@ func (n *Node) start() error {
 	if err == nil {
 		err = n.openControl()
 	}
+	if err == nil {
+		err = n.openAPIPort()
+	}
 	if err != nil {
 		generation.Discard()
 		return err
@@ -85,6 +88,7 @@ func (n *Node) start() error {
 	n.startTrafficMeter()
 	n.startControllers()
 	n.serveControl()
+	n.serveAPIPort()
 	n.startupDone = n.syncer.StartupSync()
 	n.logger.logf(errorlog.Notice, "weir/%s, built with %s, %d CPUs", n.opts.Version, runtime.Version(), runtime.GOMAXPROCS(0))
 	if err := n.privsep.MarkConfigActive(); err != nil {

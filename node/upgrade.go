@@ -158,6 +158,7 @@ func (l *mainLoop) ReleaseResources(replicated bool) {
 // replica.Replicator.DemoteToReplica for the arguments. Errors are only logged: the other process detects any that
 // matter when it acquires the resources.
 func (n *Node) releaseExclusiveResources(standby, replicated bool) {
+	n.apiPort.Pause() // first, because its requests in flight need Raft
 	n.dataPlane().replication.DemoteToReplica(standby, replicated)
 	defer n.dataPlane().replication.StartFollowingPrimary()
 	if n.controlSocket != nil {
@@ -224,6 +225,7 @@ func (l *mainLoop) Promote(err error) error {
 		l.syncer.SyncBeforeTakeover()
 	}
 	l.alertOnError("cannot reclaim the state files from the new process", l.dataPlane().replication.PromoteToPrimary())
+	l.serveAPIPort()
 	if err == nil {
 		err = l.resumeAfterRejoin()
 	} else {
@@ -283,6 +285,7 @@ func (l *mainLoop) OnUpgradeRolledBack(err error, quit, reload bool) {
 
 // OnUpgradeCompleted implements upgrade.Node. It drains the remaining clients.
 func (l *mainLoop) OnUpgradeCompleted(pid int, version string) {
+	l.apiPort.CloseSockets()
 	l.alertOnError("cannot notify the supervisor of the new process", l.opts.OnUpgraded(pid))
 	l.logger.logf(errorlog.Notice, "upgrade complete: new process %d has taken over; this process exits after its last connection", pid)
 	if result := l.upgradeCommand.upgradeResult; result != nil {
@@ -323,6 +326,7 @@ func (n *Node) awaitOldProcessResources() error {
 	}
 	n.opts.InheritedSockets.Own = append(n.opts.InheritedSockets.Own, in.Sockets...)
 	n.opts.InheritedSockets.Activated = append(n.opts.InheritedSockets.Activated, in.ActivatedSockets...)
+	n.oldProcessAPISockets = in.APISockets
 	n.oldProcessStatsHistory = in.StatsAndEventHistory
 	n.oldProcessLookupResults = in.LookupResults
 	if len(in.RuntimeChanges) > 0 && n.cfg.Data == "" { // with a data directory, runtime changes are read from the Raft log instead
@@ -434,6 +438,7 @@ func (l *mainLoop) stopOldProcess(cmd Command) {
 func (n *Node) returnResourcesToOldProcess(replicated bool) {
 	n.alertOnError("cannot stop accepting clients", n.dataPlane().PauseAccept())
 	n.releaseExclusiveResources(false, replicated)
+	n.apiPort.CloseSockets()
 	n.alertOnError("cannot hand back the pid file and Unix sockets", n.privsep.SetFilesHandedOver(true))
 	// The old process recreates the pid file and control socket, so do not remove them at exit.
 	n.pidFile = ""

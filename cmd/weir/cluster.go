@@ -25,6 +25,7 @@ func clusterSubcommands() []subcommand {
 		{"init", "[NAME]", "Create a cluster with this node, and print the command to join it", 0, 1, initOptions(), initCluster},
 		{"join", "TOKEN", "Make this node a member of an existing cluster", 1, 1, joinOptions(), joinCluster},
 		{"token", "", "Print the token that another node needs to join", 0, 0, nil, printJoinToken},
+		{"identity", "[rotate]", "Print the pin by which remote clients verify the cluster, or replace it", 0, 1, identityOptions(), runClusterIdentity},
 		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, rolling[1:], runRollingUpgrade},
 		{"upgrade", "", "Upgrade all nodes to a new binary one at a time, without downtime", 0, 0, rolling, runClusterUpgrade},
 		{"transfer", "", "Transfer leadership to another node", 0, 0, nil, transferLeadership},

@@ -46,6 +46,7 @@ type commandOptions struct {
 	output                   outputFormat
 	linearizable             bool
 	force                    bool
+	printsPEM                bool
 	checkBackupOnly          bool
 	skipRolloutWatch, dryRun bool
 	skipImpaired             bool
@@ -200,6 +201,7 @@ func (o *commandOptions) targets() map[string]any {
 		"--socket":       &o.controlSocketPath,
 		"--request":      &o.requestID,
 		"--reason":       &o.changeReason,
+		"--pem":          &o.printsPEM,
 		"--cluster-id":   &o.clusterID,
 		"--binary":       &o.upgradeBinary,
 		"--within":       &o.upgradeStartTimeout,

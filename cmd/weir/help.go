@@ -213,6 +213,7 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--request ID", "Request ID for a retry after exit code 5; the change applies at most once"},
 		{"--reason TEXT", "Reason to record with the change"},
 		{"--cluster-id ID", "ID of the cluster, to confirm the recovery"},
+		{"--pem", "Print the CA certificate instead of the pin, for curl --cacert"},
 		{"--binary PATH", "New binary to run"},
 		{"--within TIME", "Roll back if the new process is not serving within TIME (default: 1m)"},
 		{"--watch TIME", cmp.Or(map[string]string{"apply": "How long to watch the first node for errors (default: 10s)"}[v.name],

@@ -191,6 +191,9 @@ func listPrivilegedResources(cfg *config.Config) *privilegedResources {
 			inv.listens = append(inv.listens, config.Listen{Addr: d.Listen, UDP: true}, config.Listen{Addr: d.Listen})
 		}
 	}
+	for _, l := range cfg.APIListens {
+		inv.listens = append(inv.listens, config.Listen{Addr: l.Addr})
+	}
 	for i, u := range inv.files {
 		inv.fileIndex[fileAccessKey{u.path, u.forWriting}] = uint32(i)
 	}

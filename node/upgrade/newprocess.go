@@ -27,6 +27,8 @@ type Node interface {
 	// socket and the pid file. replicated is false if the new process runs a weir version that cannot replicate state
 	// to this one.
 	ReleaseResources(replicated bool)
+	// APISockets returns the listening sockets of api_listen, which the node keeps open for a rollback.
+	APISockets() []*os.File
 	// WriteRuntimeChanges serializes the changes made at runtime, such as to upstream servers, for the new process,
 	// unless it can read them from the data directory.
 	WriteRuntimeChanges(io.Writer) error
@@ -246,7 +248,8 @@ func (p *NewProcess) handOverResources() error {
 	changesErr := p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges)
 	historyErr := p.sendStream(msgStatsAndEventHistory, p.opts.Node.WriteHistory)
 	lookupsErr := p.sendStream(msgLookupResults, p.opts.Node.WriteLookupResults)
-	if err := errors.Join(changesErr, historyErr, lookupsErr); err != nil {
+	apiSocketsErr := p.conn.sendFiles(msgAPISockets, p.opts.Node.APISockets())
+	if err := errors.Join(changesErr, historyErr, lookupsErr, apiSocketsErr); err != nil {
 		return err
 	}
 	return errors.Join(p.conn.sendFiles(msgSockets, own), p.conn.sendFiles(msgActivatedSockets, activated), p.conn.send(msgHandoverDone, nil))

@@ -68,6 +68,7 @@ func (p *OldProcess) receiveUntil(last messageKind, handle func(*HandoverMessage
 // InheritedResources is what a new process receives before it starts its balancer.
 type InheritedResources struct {
 	Sockets, ActivatedSockets []int  // descriptors of listening sockets; ActivatedSockets came from socket activation
+	APISockets                []int  // descriptors of Node.APISockets
 	RuntimeChanges            []byte // the output of Node.WriteRuntimeChanges
 	StatsAndEventHistory      []byte // the output of Node.WriteHistory
 	LookupResults             []byte // the output of Node.WriteLookupResults
@@ -92,6 +93,9 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 			in.LookupResults = append(in.LookupResults, m.body...)
 		case msgReplicaConnQueue:
 			p.replicaConnQueue, err = replica.OpenQueue(m.fds)
+			m.fds = nil
+		case msgAPISockets:
+			in.APISockets = append(in.APISockets, m.fds...)
 			m.fds = nil
 		case msgSockets:
 			in.Sockets = append(in.Sockets, m.fds...)

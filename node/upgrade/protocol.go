@@ -49,6 +49,7 @@ const (
 	msgDrainChanged
 	msgStatsAndEventHistory // from the old process, before msgHandoverDone: a chunk of the history of statistics and events
 	msgLookupResults        // from the old process, before msgHandoverDone: a chunk of the servers from its own lookups
+	msgAPISockets           // from the old process, before msgHandoverDone: a batch of the sockets of api_listen
 )
 
 // helloBody is the body of msgHello.
