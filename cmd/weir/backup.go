@@ -95,7 +95,7 @@ func restoreBackup(ctx context.Context, e *commandInvocation) error {
 	defer cancel()
 	e.client.Reason = e.opts.changeReason
 	done, err := backup.RestoreEndpoint.Send(ctx, e.client, admin.Params{"force": strconv.FormatBool(e.opts.force)}, file)
-	if errors.As(err, new(*control.UnreachableError)) {
+	if e.client.Remote == nil && errors.As(err, new(*control.UnreachableError)) {
 		return fmt.Errorf("%w (restore needs a running weir; start it first)", err)
 	}
 	if err != nil {

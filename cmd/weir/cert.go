@@ -16,11 +16,12 @@ import (
 )
 
 func certSubcommands() []subcommand {
+	write := []string{"--request"}
 	return []subcommand{
 		{"list", "", "List certificates with their expiry, next renewal and last error", 0, 0, optionsForReadCommands(), listCertificates},
-		{"add", "NAME CERTIFICATE [KEY]", "Store a certificate on all nodes, or replace it", 2, 3, nil, addCertificate},
-		{"remove", "NAME", "Remove a stored certificate from all nodes", 1, 1, nil, removeCertificate},
-		{"renew", "NAME", "Order a new certificate from the ACME CA now", 1, 1, nil, renewCertificate},
+		{"add", "NAME CERTIFICATE [KEY]", "Store a certificate on all nodes, or replace it", 2, 3, write, addCertificate},
+		{"remove", "NAME", "Remove a stored certificate from all nodes", 1, 1, write, removeCertificate},
+		{"renew", "NAME", "Order a new certificate from the ACME CA now", 1, 1, write, renewCertificate},
 	}
 }
 

@@ -28,7 +28,7 @@ func clusterSubcommands() []subcommand {
 		{"identity", "[rotate]", "Print the pin by which remote clients verify the cluster, or replace it", 0, 1, identityOptions(), runClusterIdentity},
 		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, rolling[1:], runRollingUpgrade},
 		{"upgrade", "", "Upgrade all nodes to a new binary one at a time, without downtime", 0, 0, rolling, runClusterUpgrade},
-		{"transfer", "", "Transfer leadership to another node", 0, 0, nil, transferLeadership},
+		{"transfer", "", "Transfer leadership to another node", 0, 0, []string{"--request"}, transferLeadership},
 		{"leave", "", "Remove this node from the cluster permanently", 0, 0, optionsForWriteCommands(), leaveCluster},
 		{"remove", "NODE", "Remove a node permanently, by name or ID", 1, 1, optionsForWriteCommands(), removeClusterNode},
 		{"recover", "", "Restore the quorum after the permanent loss of a majority", 0, 0, []string{"--cluster-id"}, recoverCluster},

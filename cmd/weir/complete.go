@@ -11,7 +11,6 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
@@ -168,9 +167,8 @@ func subcommandCandidates(subcommands []subcommand, before []string, last string
 	if strings.HasPrefix(last, "-") {
 		return optionCandidates(last, v.optionsHelp())
 	}
-	if e.connect(io.Discard, false) != nil {
-		e.client = &control.Client{} // without a control socket every query fails, so only static completions are offered
-	}
+	_ = e.connect(io.Discard, "") // after an error every query fails, so only static completions are offered
+	defer e.disconnect()
 	return v.argCandidates(len(e.args)-1, e)
 }
 
@@ -186,8 +184,11 @@ func optionCandidates(last string, options [][2]string) (list []completionItem) 
 	return list
 }
 
-// completionTimeout limits how long completion waits for the running weir.
-const completionTimeout = time.Second
+// completionTimeout limits how long completion waits for the running weir. remoteCompletionTimeout leaves time to skip a frozen server.
+const (
+	completionTimeout       = time.Second
+	remoteCompletionTimeout = 3 * time.Second
+)
 
 // argCandidates returns the shell completions for positional argument number at. To complete a value such as SERVER, it
 // may query the running weir. e holds the words typed so far.
@@ -206,7 +207,11 @@ func (v *subcommand) argCandidates(at int, e *commandInvocation) (list []complet
 	if strings.ToLower(kind) == kind {
 		return completionsFromWords(strings.Split(kind, "|"))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
+	timeout := completionTimeout
+	if e != nil && e.client.Remote != nil {
+		timeout = remoteCompletionTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	switch kind {
 	case "PARAMETER":

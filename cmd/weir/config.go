@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
+	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/preflight"
@@ -38,12 +39,16 @@ func bundleConfigFiles(ctx context.Context, e *commandInvocation, path string) (
 	if err != nil {
 		return nil, explainOldVersionError(err)
 	}
-	own, err := lifecycle.ConfigEndpoint.Call(ctx, e.client, nil)
-	if err != nil {
-		return nil, err
+	options := bundle.PackOptions{NodeDirs: status.NodeDirs}
+	if e.client.Remote == nil {
+		own, err := lifecycle.ConfigEndpoint.Call(ctx, e.client, nil)
+		if err != nil {
+			return nil, err
+		}
+		options.ConfDir = filepath.Dir(own.File)
 	}
 	preflight.RaiseOOMScore() // packing parses the files, probably beside a node
-	return bundle.Pack(path, bundle.PackOptions{NodeDirs: status.NodeDirs, ConfDir: filepath.Dir(own.File)})
+	return bundle.Pack(path, options)
 }
 
 // rolloutWatchPeriod returns how long a rollout is monitored for failures, as set by --watch or --now.
@@ -209,11 +214,18 @@ func describeRolloutFailure(r *rollout.Rollout) string {
 func awaitNextRolloutPhase(ctx context.Context, e *commandInvocation, r *rollout.Rollout) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Duration(r.WatchMS)*time.Millisecond+stalledRolloutTimeout)
 	defer cancel()
+	lastResponse := time.Now()
 	for retried := false; ; {
-		next, err := rollout.AwaitEndpoint.Call(ctx, e.client, admin.Params{"id": r.ID, "after": string(r.Phase)})
+		next, err := e.fetchRollout(ctx, r)
+		isUnavailable := admin.CodeOf(err) == admin.NoQuorum || errors.As(err, new(*control.UnreachableError))
+		if !isUnavailable {
+			lastResponse = time.Now()
+		}
 		switch {
 		case ctx.Err() != nil:
 			return errors.New("the rollout is not advancing, probably because the cluster has no quorum")
+		case isUnavailable && e.client.Remote != nil && time.Since(lastResponse) < rolloutReconnectTimeout:
+			sleepContext(ctx, rolloutPollInterval)
 		case admin.CodeOf(err) == admin.NoQuorum && retried:
 			return err
 		case err != nil && retried:
@@ -224,6 +236,32 @@ func awaitNextRolloutPhase(ctx context.Context, e *commandInvocation, r *rollout
 		}
 		retried = err != nil // retry once, because a binary upgrade closes the control connection
 	}
+}
+
+const (
+	// rolloutReconnectTimeout is how long a remote command keeps trying to learn of a rollout's progress, as while its server restarts.
+	rolloutReconnectTimeout = 30 * time.Second
+	rolloutPollInterval     = 500 * time.Millisecond
+)
+
+// fetchRollout returns the state of rollout r, after a short wait for its next phase.
+func (e *commandInvocation) fetchRollout(ctx context.Context, r *rollout.Rollout) (rollout.Rollout, error) {
+	if !e.pollsRollout {
+		next, err := rollout.AwaitEndpoint.Call(ctx, e.client, admin.Params{"id": r.ID, "after": string(r.Phase)})
+		if admin.CodeOf(err) != admin.Forbidden {
+			return next, err
+		}
+		e.pollsRollout = true
+	}
+	sleepContext(ctx, rolloutPollInterval)
+	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
+	if err == nil && (status.Rollout == nil || status.Rollout.ID != r.ID) { // older versions lack the parameter
+		status, err = rollout.StatusEndpoint.Call(ctx, e.client, admin.Params{"rollout": r.ID})
+	}
+	if err != nil || status.Rollout == nil {
+		return *r, err
+	}
+	return *status.Rollout, nil
 }
 
 // writeRolloutProgress prints the changes in rollout r since shown, the last state printed.

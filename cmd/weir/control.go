@@ -19,12 +19,12 @@ import (
 	"github.com/weir-lb/weir/node/setup"
 )
 
-// Exit codes of the commands that use the control socket. A script can retry unchanged after exitNoQuorum. After
+// Exit codes of the commands that use the control socket or a server. A script can retry unchanged after exitNoQuorum. After
 // exitOutcomeUnknown it must retry with the request ID that was printed.
 const (
 	exitChangeRejected = 1 // the change was not applied: invalid arguments, or the cluster rejected it
 	exitUsage          = 2 // invalid command line
-	exitUnreachable    = 3 // cannot connect to the control socket
+	exitUnreachable    = 3 // cannot connect to the control socket, or to any server
 	exitNoQuorum       = 4 // the change was not applied: too few nodes are reachable
 	exitOutcomeUnknown = 5 // the change may have been applied
 	exitUnhealthy      = 6 // `weir status`: weir is running but has problems
@@ -37,12 +37,15 @@ type commandInvocation struct {
 	client *control.Client
 	out    io.Writer
 	errOut io.Writer // for warnings while out carries data
+
+	pollsRollout bool // the server is an api location without roles, which does not allow rollout.AwaitEndpoint
 }
 
 // commandOptions holds the options of a commandInvocation.
 type commandOptions struct {
 	nginxFlags
 	controlSocketPath        string
+	remote                   remoteOptions
 	output                   outputFormat
 	linearizable             bool
 	force                    bool
@@ -110,7 +113,8 @@ func runControlCommand(group string, subcommands []subcommand, args []string, st
 	if err != nil {
 		return e.reportError(&usageError{err.Error()}, stderr)
 	}
-	err = e.connect(stderr, group == "cluster" && (v.name == "init" || v.name == "join"))
+	err = e.connect(stderr, fullCommandName(group, v.name))
+	defer e.disconnect()
 	if err == nil && !e.client.IsResponsive(frozenProcessTimeout) { // a request would run whenever the process resumes
 		err = &control.UnreachableError{Path: e.client.SocketPath, Err: control.ErrUnresponsive}
 	}
@@ -139,7 +143,9 @@ func (v *subcommand) validateArgs(group string, e *commandInvocation) error {
 }
 
 // The options that all commands accept, and those that reads and writes accept in addition.
-func commonOptions() []string              { return []string{"-c", "-p", "-g", "--socket", "-o", "--json"} }
+func commonOptions() []string {
+	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o", "--json")
+}
 func optionsForReadCommands() []string     { return []string{"--linearizable"} }
 func optionsForWriteCommands() []string    { return []string{"--wait", "--request"} }
 func optionsForWritesWithReason() []string { return append(optionsForWriteCommands(), "--reason") }
@@ -199,6 +205,10 @@ func (o *commandOptions) targets() map[string]any {
 		"-p":             &o.prefix,
 		"-g":             &o.globalDirectives,
 		"--socket":       &o.controlSocketPath,
+		"--server":       &o.remote.servers,
+		"--token-file":   &o.remote.tokenFiles,
+		"--ca-file":      &o.remote.caFiles,
+		"--pin":          &o.remote.pins,
 		"--request":      &o.requestID,
 		"--reason":       &o.changeReason,
 		"--pem":          &o.printsPEM,
@@ -293,11 +303,39 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 	return rest, nil
 }
 
-// connect locates the control socket and creates the client. If the command adds a cluster block, the configuration may
-// already have a shared_config block.
-func (e *commandInvocation) connect(stderr io.Writer, addsClusterBlock bool) error {
+// connect creates the client for the named command: for the servers, if any are given, and otherwise for the control socket.
+func (e *commandInvocation) connect(stderr io.Writer, name string) error {
+	e.client = &control.Client{
+		RequestID:         e.opts.requestID,
+		LinearizableReads: e.opts.linearizable,
+		LeaderWaitTimeout: e.opts.leaderWaitTimeout,
+	}
+	isRemote, err := e.opts.isRemote()
+	if err != nil || e.opts.checkBackupOnly {
+		return err
+	}
+	if !isRemote {
+		return e.findControlSocket(stderr, name == "cluster init" || name == "cluster join")
+	}
+	e.client.Remote, err = e.opts.newRemote(name)
+	if err == nil {
+		e.warnOfFailover(stderr)
+	}
+	return err
+}
+
+// disconnect closes the connections that the client keeps open.
+func (e *commandInvocation) disconnect() {
+	if e.client != nil && e.client.Remote != nil {
+		e.client.Remote.Close()
+	}
+}
+
+// findControlSocket sets the client's socket path. If the command adds a cluster block, the configuration may already have a
+// shared_config block.
+func (e *commandInvocation) findControlSocket(stderr io.Writer, addsClusterBlock bool) error {
 	path := e.opts.controlSocketPath
-	if path == "" && !e.opts.checkBackupOnly {
+	if path == "" {
 		options := e.opts.toNodeOptions(stderr)
 		if addsClusterBlock {
 			options.LoadConfig = setup.LoadConfig
@@ -311,12 +349,7 @@ func (e *commandInvocation) connect(stderr io.Writer, addsClusterBlock bool) err
 			fmt.Fprintf(stderr, "weir: [warn] %s\n", escapeUnprintable(at.ConfigLoadWarning()))
 		}
 	}
-	e.client = &control.Client{
-		SocketPath:        path,
-		RequestID:         e.opts.requestID,
-		LinearizableReads: e.opts.linearizable,
-		LeaderWaitTimeout: e.opts.leaderWaitTimeout,
-	}
+	e.client.SocketPath = path
 	return nil
 }
 
@@ -332,12 +365,12 @@ func (e *commandInvocation) reportError(err error, stderr io.Writer) int {
 		failure = &admin.Error{Code: "Refused", Text: err.Error()}
 	}
 	switch {
+	case errors.As(err, new(*usageError)), errors.Is(err, control.ErrPlainHTTP):
+		code = exitUsage
+		failure.Code = "Usage"
 	case errors.As(err, new(*control.UnreachableError)):
 		code = exitUnreachable
 		failure.Code = "Unreachable"
-	case errors.As(err, new(*usageError)):
-		code = exitUsage
-		failure.Code = "Usage"
 	case failure.Code == admin.NoQuorum:
 		code = exitNoQuorum
 	case failure.Code == admin.OutcomeUnknown:
@@ -355,7 +388,8 @@ func (e *commandInvocation) reportError(err error, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "weir: %s\n", escapeUnprintable(line))
 	}
 	if code == exitOutcomeUnknown && failure.RequestID != "" {
-		fmt.Fprintf(stderr, "weir: the change may still commit; to retry safely, repeat the command with --request %s\n", failure.RequestID)
+		fmt.Fprintf(stderr, "weir: the change may still commit; to retry safely, repeat the command with --request %s\n",
+			escapeUnprintable(failure.RequestID))
 	}
 	return code
 }

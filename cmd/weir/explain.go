@@ -17,10 +17,11 @@ import (
 
 const explainUsage = "usage: weir explain " + explainArguments
 
-const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] [--offline] [-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
+const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH | --server URL] [--offline] " +
+	"[-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
 
 func explainOptions() []string {
-	return []string{"-c", "-p", "-g", "--socket", "-o", "--offline", "-H", "-a"}
+	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o", "--offline", "-H", "-a")
 }
 
 // explainCommand is a parsed `weir explain …`.
@@ -66,11 +67,18 @@ func (c *explainCommand) run() ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	o := c.opts.toNodeOptions(c.stderr)
+	isRemote, err := c.opts.isRemote()
 	switch {
+	case err != nil:
+		return nil, err
 	case c.opts.offline:
 		return node.Explain(o, c.request)
-	case c.opts.controlSocketPath != "":
-		lines, err := lifecycle.ExplainEndpoint.Send(ctx, &control.Client{SocketPath: c.opts.controlSocketPath}, nil, c.request)
+	case isRemote, c.opts.controlSocketPath != "":
+		if err := c.connect(c.stderr, "explain"); err != nil {
+			return nil, err
+		}
+		defer c.disconnect()
+		lines, err := lifecycle.ExplainEndpoint.Send(ctx, c.client, nil, c.request)
 		return lines, explainOldVersionError(err)
 	}
 	at, err := node.FindRunningInstance(o)

@@ -45,6 +45,9 @@ func (f *nginxFlags) parseArg(word string, rest []string) ([]string, error) {
 	if word == "" || word[0] != '-' {
 		return nil, fmt.Errorf(`invalid option: "%s"%s`, word, commandHint(word))
 	}
+	if err := misplacedRemoteOptionError(word); err != nil {
+		return nil, err
+	}
 	for i := 1; i < len(word); i++ {
 		if f.setBoolFlag(word[i]) {
 			continue

@@ -151,7 +151,11 @@ func printGroupHelp(group string, subcommands []subcommand, requested bool, stdo
 // printHelp prints the help of one command.
 func (v *subcommand) printHelp(group string, w io.Writer) {
 	fmt.Fprintf(w, "usage: %s\n\n%s.\n%s", v.synopsis(group), v.summary, prefixIfNonEmpty("\n", helpSection(fullCommandName(group, v.name))))
-	writeDefinitionList(w, "Options", v.optionsHelp())
+	options := v.optionsHelp()
+	if new(commandOptions).needsLocalNode(fullCommandName(group, v.name)) {
+		options = slices.DeleteFunc(options, func(o [2]string) bool { return slices.Contains(remoteOptionNames(), strings.Fields(o[0])[0]) })
+	}
+	writeDefinitionList(w, "Options", options)
 }
 
 func (v *subcommand) synopsis(group string) string {
@@ -197,6 +201,10 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"-p PREFIX", "Prefix path that weir was started with"},
 		{"-g DIRECTIVES", "Global directives that weir was started with"},
 		{"--socket PATH", "Control socket to connect to, instead of reading the configuration"},
+		{"--server URL", "TLS port or api location to use instead; repeat it for failover"},
+		{"--token-file FILE", "File with the API token for --server"},
+		{"--ca-file FILE", "CA certificates that verify --server (default: the system's)"},
+		{"--pin sha256:HEX", "Identity of the cluster at --server, from \"weir cluster identity\""},
 		{"-o json", "Print results and errors as JSON"},
 		{"--json", "Like -o json, with the field names of API version 1"},
 		{"--linearizable", "Include every change committed so far on any node (needs a quorum)"},

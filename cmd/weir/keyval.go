@@ -60,6 +60,9 @@ func getKeyval(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
+	if len(zones) == 0 || len(zones[0].Entries) == 0 {
+		return admin.Errorf(admin.KeyvalNotFound, "keyval zone %q has no key %q", e.args[0], e.args[1])
+	}
 	entry := zones[0].Entries[0]
 	return e.printResult(entry, func(w io.Writer) { fmt.Fprintln(w, escapeUnprintable(entry.Value)) })
 }

@@ -74,6 +74,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 		o.UpgradeCommand = upgradeCommandFunc(args, false)
 		o.SystemdSupervised = os.Getenv(notifySocketEnvVar) != ""
 		return runPrivilegedProcess(o)
+	case f.signal != "" && f.localOption() == "" && os.Getenv(serverEnvVar) != "":
+		fmt.Fprintf(stderr, "weir: %s\n", needsLocalNodeError("-s "+f.signal, false))
+		return 1
 	case f.signal != "":
 		return exitCode(node.Signal(o, f.signal))
 	case f.testConfig:

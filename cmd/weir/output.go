@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
@@ -65,11 +66,21 @@ func (e *commandInvocation) writeJSON(w io.Writer, document any) error {
 	if e.opts.output == jsonV1Output {
 		document = compat.Output(document)
 	}
-	j := json.NewEncoder(w)
+	var text strings.Builder
+	j := json.NewEncoder(&text)
 	j.SetEscapeHTML(false)
 	j.SetIndent("", "  ")
-	return j.Encode(document)
+	if err := j.Encode(document); err != nil {
+		return err
+	}
+	_, err := io.WriteString(w, rawJSONControls.ReplaceAllStringFunc(text.String(), func(c string) string {
+		return fmt.Sprintf(`\u%04x`, []rune(c)[0])
+	}))
+	return err
 }
+
+// rawJSONControls matches the control characters that encoding/json does not escape, although terminals act on them.
+var rawJSONControls = regexp.MustCompile(`[\x7f-\x9f]`)
 
 // printChangeResult prints the result of a write, or returns err if it failed.
 func (e *commandInvocation) printChangeResult(o admin.Result, err error, format string, args ...any) error {

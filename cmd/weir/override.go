@@ -14,10 +14,10 @@ import (
 )
 
 // fetchOverrides returns the runtime overrides of the configuration for one upstream, or for all if name is empty. It
-// returns none if the running weir is too old to report them.
+// returns none if the running weir is too old to report them, or is reached through an api location without roles.
 func fetchOverrides(ctx context.Context, c *control.Client, name string) ([]servers.Override, error) {
 	list, err := servers.OverridesEndpoint.Call(ctx, c, nil)
-	if control.IsUnsupported(err) {
+	if control.IsUnsupported(err) || admin.CodeOf(err) == admin.Forbidden {
 		return nil, nil
 	}
 	return slices.DeleteFunc(list, func(o servers.Override) bool { return name != "" && o.Upstream != name }), err

@@ -19,9 +19,10 @@ import (
 // topRefreshInterval is the refresh interval of `weir top`.
 const topRefreshInterval = time.Second
 
+// topRefreshTimeout limits a refresh of the screen, during which keys have no effect. It leaves time to skip a frozen server.
+const topRefreshTimeout = 7 * time.Second
+
 func takeTopSample(ctx context.Context, c *control.Client) (monitor.Snapshot, error) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
 	r, err := fetchStatusReport(ctx, c)
 	if err != nil {
 		return monitor.Snapshot{}, err
@@ -56,6 +57,9 @@ func runTop(ctx context.Context, e *commandInvocation) error {
 	}
 	screen, isFile := e.out.(*os.File)
 	if isFile && !e.opts.printsJSON() && term.IsTerminal(int(screen.Fd())) {
+		if e.client.Remote != nil {
+			e.client.Remote.OnFailover = nil // the first line of the screen names the node
+		}
 		return runInteractiveTop(context.WithoutCancel(ctx), e.client, screen, before)
 	}
 	if !sleepContext(ctx, topRefreshInterval) {
@@ -114,7 +118,9 @@ func runInteractiveTop(ctx context.Context, c *control.Client, screen *os.File, 
 				return nil
 			}
 		case <-tick.C:
-			now, err := takeTopSample(ctx, c)
+			limit, cancel := context.WithTimeout(ctx, topRefreshTimeout)
+			now, err := takeTopSample(limit, c)
+			cancel()
 			v.refreshErr = err
 			if err == nil {
 				v.stats = ratesBetweenSamples(&before, &now)

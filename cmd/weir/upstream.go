@@ -96,7 +96,7 @@ func writeUpstreams(w io.Writer, list []servers.Upstream) {
 	t.write(w)
 	for _, u := range list {
 		if u.Locality != "" {
-			fmt.Fprintf(w, "%s: %s\n", u.Name, u.Locality)
+			fmt.Fprintln(w, escapeUnprintable(u.Name+": "+u.Locality))
 		}
 	}
 }

@@ -20,10 +20,11 @@ import (
 	"github.com/weir-lb/weir/node/admin/compat"
 )
 
-// Client sends requests to a node's control socket. A request fails with an *admin.Error if the node rejects it, and with an
-// *UnreachableError if it cannot connect. Set the fields before the first use.
+// Client sends requests to a node's control socket, or over the network. A request fails with an *admin.Error if the node rejects
+// it, and with an *UnreachableError if it cannot connect. Set the fields before the first use.
 type Client struct {
-	SocketPath string // socket path
+	SocketPath string  // socket path
+	Remote     *Remote // if not nil, it is used instead of the socket
 	// RequestID is the idempotency key of writes: a retried write is applied at most once. If empty, each call gets a
 	// new ID.
 	RequestID string
@@ -36,9 +37,9 @@ type Client struct {
 	LeaderWaitTimeout *time.Duration
 }
 
-// UnreachableError reports a failure to connect to a control socket.
+// UnreachableError reports a failure to connect to a control socket, or to any server of a Remote.
 type UnreachableError struct {
-	Path string
+	Path string // empty for a Remote, whose Err names the servers
 	Err  error
 }
 
@@ -49,6 +50,8 @@ var ErrUnresponsive = errors.New("control socket does not respond")
 func (e *UnreachableError) Error() string {
 	hint := ""
 	switch {
+	case e.Path == "":
+		return e.Err.Error()
 	case errors.Is(e.Err, ErrUnresponsive):
 		return fmt.Sprintf("weir does not respond on unix:%s: the process is hung or stopped; nothing was changed", e.Path)
 	case errors.Is(e.Err, syscall.ENOENT), errors.Is(e.Err, syscall.ECONNREFUSED):
@@ -90,7 +93,20 @@ type call struct {
 	body, response any
 }
 
-// Do implements admin.Client. If the running weir is older than the command, as before an upgrade, it uses version 1 of the
+// isChange reports whether the outcome of the call is unknown if it gets no response.
+func (c *call) isChange() bool { return c.spec.Mode == admin.Write || c.spec.Mode == admin.Command }
+
+// outcomeUnknown returns the error of a change that may have taken effect.
+func (c *call) outcomeUnknown(cause error) error {
+	unknown := admin.Errorf(admin.OutcomeUnknown, "outcome unknown: no response from weir to request %s: %v", c.requestID, cause)
+	if admin.CodeOf(cause) == admin.OutcomeUnknown {
+		unknown.Text = cause.Error()
+	}
+	unknown.RequestID = c.requestID
+	return unknown
+}
+
+// Do implements admin.Client. If the weir on the socket is older than the command, as before an upgrade, it uses version 1 of the
 // protocol. If a change was sent but no response arrived, its outcome is unknown.
 func (c *Client) Do(ctx context.Context, spec admin.Spec, params admin.Params, body, response any) error {
 	request := &call{
@@ -100,17 +116,17 @@ func (c *Client) Do(ctx context.Context, spec admin.Spec, params admin.Params, b
 		body:      body,
 		response:  response,
 	}
+	if c.Remote != nil {
+		return c.Remote.do(ctx, request)
+	}
 	err := c.send(ctx, currentProtocol{}, request)
 	if admin.CodeOf(err) == admin.UnsupportedVersion {
 		err = c.send(ctx, compat.SocketClient{}, request)
 	}
-	isChange := spec.Mode == admin.Write || spec.Mode == admin.Command
-	if err == nil || !isChange || admin.CodeOf(err) != "" || errors.As(err, new(*UnreachableError)) {
+	if err == nil || !request.isChange() || admin.CodeOf(err) != "" || errors.As(err, new(*UnreachableError)) {
 		return err
 	}
-	unknown := admin.Errorf(admin.OutcomeUnknown, "outcome unknown: no response from weir to request %s: %v", request.requestID, err)
-	unknown.RequestID = request.requestID
-	return unknown
+	return request.outcomeUnknown(err)
 }
 
 // withOptions returns a copy of params, with those that the client's fields stand for.
@@ -132,8 +148,11 @@ func (c *Client) withOptions(mode admin.Mode, params admin.Params) admin.Params 
 }
 
 // IsResponsive reports whether the process sends any response, even an error, within the timeout. A missing control socket, as
-// during an upgrade, does not count as a hang.
+// during an upgrade, does not count as a hang. A Remote checks each server itself.
 func (c *Client) IsResponsive(timeout time.Duration) bool {
+	if c.Remote != nil {
+		return true
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	_, err := admin.IndexEndpoint.Call(ctx, c, nil)
@@ -141,7 +160,7 @@ func (c *Client) IsResponsive(timeout time.Duration) bool {
 }
 
 func (c *Client) send(ctx context.Context, p protocol, request *call) error {
-	r, err := request.encode(ctx, p)
+	r, err := request.encode(ctx, p, "http://weir")
 	if err != nil {
 		return err
 	}
@@ -153,11 +172,10 @@ func (c *Client) send(ctx context.Context, p protocol, request *call) error {
 	if err != nil {
 		return err
 	}
-	defer response.Body.Close()
 	return request.decode(p, response)
 }
 
-func (c *call) encode(ctx context.Context, p protocol) (*http.Request, error) {
+func (c *call) encode(ctx context.Context, p protocol, baseURL string) (*http.Request, error) {
 	target, err := p.Target(c.spec, c.params)
 	if err != nil {
 		return nil, err
@@ -173,7 +191,7 @@ func (c *call) encode(ctx context.Context, p protocol) (*http.Request, error) {
 			return nil, err
 		}
 	}
-	r, err := http.NewRequestWithContext(ctx, c.spec.Method, "http://weir"+target, bytes.NewReader(text))
+	r, err := http.NewRequestWithContext(ctx, c.spec.Method, baseURL+target, bytes.NewReader(text))
 	if err != nil {
 		return nil, err
 	}
@@ -190,16 +208,25 @@ func (c *call) encode(ctx context.Context, p protocol) (*http.Request, error) {
 // maxResponseSize limits a response body, in bytes. An upstream can have ten thousand servers.
 const maxResponseSize = 64 << 20
 
-func (c *call) decode(p protocol, response *http.Response) error {
-	success := response.StatusCode/100 == 2
-	if file, ok := c.response.(*admin.File); ok && success {
-		var err error
-		*file, err = io.ReadAll(io.LimitReader(response.Body, admin.MaxFileBytes))
-		return err
+// readResponse reads and closes the body of a response.
+func (c *call) readResponse(response *http.Response) ([]byte, error) {
+	defer response.Body.Close()
+	limit := int64(maxResponseSize)
+	if _, isFile := c.response.(*admin.File); isFile && response.StatusCode/100 == 2 {
+		limit = admin.MaxFileBytes
 	}
-	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseSize))
+	return io.ReadAll(io.LimitReader(response.Body, limit))
+}
+
+func (c *call) decode(p protocol, response *http.Response) error {
+	text, err := c.readResponse(response)
 	if err != nil {
 		return err
+	}
+	success := response.StatusCode/100 == 2
+	if file, ok := c.response.(*admin.File); ok && success {
+		*file = text
+		return nil
 	}
 	if success {
 		return p.Unmarshal(text, c.response)

@@ -5,4 +5,6 @@
 //	socket.go    the listener and its access control
 //	server.go    the HTTP server
 //	client.go    the client; handover.go lets it wait during a binary upgrade
+//	remote.go    the client over the network, and its retries; failover.go selects the server, exchange.go makes one request
+//	trust.go     the verification of servers; credentials.go parses tokens, CA files and pins
 package control
