@@ -18,6 +18,17 @@ export class APIError extends Error {
 /** unknownVersion is the error code with which a node refuses a version of the API that is newer than its own. */
 export const unknownVersion = 'UnknownVersion';
 
+/** unauthorized is the error code for a token that is missing, unknown, expired or revoked. */
+export const unauthorized = 'Unauthorized';
+
+const tokenKey = `token ${base}`;
+
+/** token returns the API token of this tab, or "". */
+export const token = () => sessionStorage.getItem(tokenKey) ?? '';
+
+/** setToken stores a token until the tab is closed. "" removes it. @param {string} value */
+export const setToken = (value) => sessionStorage.setItem(tokenKey, value);
+
 const olderNodeNoticeTime = 5000; // milliseconds
 let olderNodeSeenAt = -Infinity;
 
@@ -26,9 +37,11 @@ export const reachedOlderNode = () => Date.now() - olderNodeSeenAt < olderNodeNo
 
 /** request sends a request and returns the decoded response. @param {string} method @param {string} path @param {object} [body] @param {number} [timeout] in milliseconds @returns {Promise<any>} */
 export async function request(method, path, body, timeout = 10000) {
+  const headers = token() ? { Authorization: `Bearer ${token()}` } : undefined;
   let response;
   try { // a relative URL would inherit a user name and password from the page's URL, which fetch rejects
-    response = await fetch(`${location.origin}${base}/${path}`, { method, body: body && JSON.stringify(body), cache: 'no-store', signal: AbortSignal.timeout(timeout) });
+    response = await fetch(`${location.origin}${base}/${path}`,
+      { method, headers, body: body && JSON.stringify(body), cache: 'no-store', signal: AbortSignal.timeout(timeout) });
   } catch (e) {
     throw new APIError(0, 'This node is unreachable', 'Unreachable');
   }

@@ -82,13 +82,21 @@ const rolloutPanel = (r) => panel('rollout', 'Latest rollout', null, properties(
   ['Reason', r.reason],
 ]), (r.errors ?? []).map((e) => h('p', { class: 'note' }, icon('bad'), h('span', { class: 'clipped', title: e.text }, h('b', null, e.node), `: ${e.text}`))));
 
+/** contentsHint explains why the user cannot see the contents of a version, if that is so. */
+function contentsHint() {
+  const { role, write } = access() ?? {};
+  if (role) return role !== 'admin' && empty('A configuration may contain secrets, so only admins can see its contents.');
+  return write === false && empty('A configuration may contain secrets, so its contents need ', h('code', null, 'api write=on'),
+    '. On a node, run ', h('code', null, 'weir config diff'), '.');
+}
+
 /** @param {ConfigVersion} v @returns {View} */
 function versionView(v) {
+  const hint = contentsHint();
   /** @type {Partial<Resource<ConfigDiff>>} */
-  const { data: diff, error } = access()?.write ? poll(`weir/2/config/versions/${encode(v.version)}/diff`, { interval: 60000, optional: true }) : {};
+  const { data: diff, error } = access() && !hint ? poll(`weir/2/config/versions/${encode(v.version)}/diff`, { interval: 60000, optional: true }) : {};
   const files = diff?.files ?? [];
-  const message = access()?.write === false ? empty('A configuration may contain secrets, so its contents need ', h('code', null, 'api write=on'), '. On a node, run ', h('code', null, 'weir config diff'), '.') :
-    error ? empty(error.message) : !diff ? loading() : files.length === 0 && empty('No file changed.');
+  const message = hint || (error ? empty(error.message) : !diff ? loading() : files.length === 0 && empty('No file changed.'));
   return {
     title: `Version ${v.version}`, parent: link(href('config'), 'Configuration'), content: [
       panel('version', 'Summary', null, properties([

@@ -6,7 +6,7 @@ import { range, ranges } from './navigation.js';
 import { poll } from './poll.js';
 
 /** @import { Resource } from './poll.js' */
-/** @import { ClusterNode, Health, History, Member, Params, Series, ServerPage } from './types.d.ts' */
+/** @import { Access, ClusterNode, Health, History, Member, Params, Series, ServerPage } from './types.d.ts' */
 
 /** health is also how the page detects that its own node is unreachable. @returns {Resource<Health>} */
 export const health = () => poll('weir/2/health', { interval: 1000, timeout: 6000, optional: true, background: true });
@@ -43,8 +43,8 @@ export function currentRates(selector) {
   return recent?.series.map((s) => ({ ...s, rate: s.total.requests / rateSeconds }));
 }
 
-/** access tells what the API location allows. @returns {{ write: boolean, details: boolean } | undefined} */
-export const access = () => poll('weir/2/access', { interval: 30000, optional: true }).data;
+/** access tells what the user may do. @returns {Access | undefined} */
+export const access = () => poll('weir/2/access', { interval: 5000, optional: true }).data;
 
 /** servers returns a page of servers. The retained responses span about ten seconds by default. @param {Params} selector @param {Params} [params] @param {number} [keep] @returns {Resource<ServerPage>} */
 export const servers = (selector, params, keep = 6) => poll(`weir/2/servers?${query(selector)}`, { params, keep });

@@ -12,7 +12,7 @@ import { refresh, reload } from './poll.js';
 
 const toastTime = 8000; // milliseconds
 
-export let writable = false; // the API accepts writes
+export let writable = false; // the user may change servers, key-value entries and releases
 export let busy = false; // a change is in flight
 
 /** @type {{ submit: (form: FormData) => void, fields: () => Child[], error?: string } | undefined} */

@@ -1,9 +1,11 @@
 // @ts-check
 // Entry point: the frame around the current view. Every update renders the whole page again.
 
-import { reachedOlderNode, unknownVersion } from './api.js';
+import { account, signIn } from './account.js';
+import { reachedOlderNode, unauthorized, unknownVersion } from './api.js';
+import { audit } from './audit.js';
 import { cluster } from './cluster.js';
-import { button, icon, severities } from './components.js';
+import { button, empty, icon, panel, severities } from './components.js';
 import { config } from './config.js';
 import { health, nodes, selfNode } from './data.js';
 import { h } from './dom.js';
@@ -19,7 +21,7 @@ import { requests } from './requests.js';
 import { routes } from './routes.js';
 import { upstreams } from './upstreams.js';
 
-/** @import { Child } from './types.d.ts' */
+/** @import { Child, View } from './types.d.ts' */
 
 const views = [
   { name: 'overview', label: 'Overview', render: overview },
@@ -31,13 +33,16 @@ const views = [
   { name: 'requests', label: 'Requests', render: requests },
   { name: 'keyvals', label: 'Key-value', render: keyvals },
   { name: 'events', label: 'Events', render: events },
+  { name: 'audit', label: 'Audit', render: audit },
 ];
 
 /** @returns {Child[]} */
 function page() {
+  const { data: status, error } = health();
+  if (error?.code === unauthorized) return accessPage(signIn(error));
+  if (error?.status === 403) return accessPage({ title: 'Access denied', content: [panel('denied', 'The API refuses you', null, empty(error.message))] });
   updateWriteAccess();
   const current = views.find((v) => v.name === currentView()) ?? views[0];
-  const { data: status, error } = health();
   const self = selfNode();
   const view = current.render();
   const refused = error?.code === unknownVersion;
@@ -45,9 +50,10 @@ function page() {
   document.title = `${error || status?.healthy === false ? `${state} · ` : ''}${current.label} · weir`;
   return [
     h('header', { key: 'top', class: 'top' },
-      h('a', { class: 'brand', href: href('overview') }, h('img', { src: '?icon.svg', alt: '', width: 24, height: 24 }), 'weir'),
+      brand(),
       h('nav', { 'aria-label': 'Views' }, views.map((v) => h('a', { href: href(v.name), 'aria-current': v === current && 'page' }, v.label))),
       h('span', { class: 'dim self', title: 'The node that serves this page' }, self && !self.standalone && self.name),
+      account(),
       h('a', { id: 'status', href: href('overview') }, icon(error ? 'bad' : status ? severities[status.severity] : 'wait'), state),
       button('◐', toggleTheme, { class: 'theme', 'aria-label': 'Toggle dark mode', title: 'Toggle dark mode' })),
     (refused || reachedOlderNode()) && olderNodeBanner(),
@@ -61,6 +67,14 @@ function page() {
     toast(),
     dialog(),
   ];
+}
+
+const brand = () => h('a', { class: 'brand', href: href('overview') }, h('img', { src: '?icon.svg', alt: '', width: 24, height: 24 }), 'weir');
+
+/** accessPage replaces the whole page while the API refuses the user, so that no data stays on the screen. @param {View} view */
+function accessPage(view) {
+  document.title = `${view.title} · weir`;
+  return [h('main', { key: 'access', class: 'access' }, brand(), h('h1', null, view.title), view.content)];
 }
 
 /** @param {string} key @param {Child[]} text */

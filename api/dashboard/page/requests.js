@@ -22,8 +22,11 @@ export function requests() {
 }
 
 /** detailsHint explains how to enable the data that the API withholds. @param {string} what */
-export const detailsHint = (what) => (!access() ? loading() :
-  empty(`To show ${what}, add `, h('code', null, 'details=on'), ' to the ', h('code', null, 'api'), ' directive.'));
+export function detailsHint(what) {
+  if (!access()) return loading();
+  if (access()?.role) return empty(`Only operators and admins can see ${what}.`);
+  return empty(`To show ${what}, add `, h('code', null, 'details=on'), ' to the ', h('code', null, 'api'), ' directive.');
+}
 
 /** @param {number} code */
 const statusCode = (code) => h('span', { class: code >= 500 ? 'bad' : '' }, code);
