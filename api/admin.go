@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 
@@ -55,36 +56,24 @@ func restoreEscapedSlashes(path []string, requestURI string) []string {
 	return sent[start:]
 }
 
-// adminRequest returns the request for the admin.Table, with the rights of the API location.
-func (s *Server) adminRequest(r *http.Request, header http.Header, write bool) *admin.Request {
-	return &admin.Request{
-		Request:        r,
-		ResponseHeader: header,
-		Actor:          changeAuthor(r),
-		Authorize:      func(right admin.Right) error { return s.authorize(r, write, right) },
-	}
-}
-
-// serveAdmin serves the current version of weir's own API. denied is the error of a cross-site write, or nil.
-func (s *Server) serveAdmin(w http.ResponseWriter, r *admin.Request, path []string, denied error) {
+// serveAdmin serves the current version of weir's own API.
+func (s *Server) serveAdmin(w http.ResponseWriter, r *admin.Request, path []string) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	a := s.adminService.Load()
-	switch {
-	case denied != nil:
-		r.Respond(w, nil, denied)
-	case a == nil:
-		r.Respond(w, nil, notReadyError())
-	default:
-		response, err := a.Table.Serve(r, restoreEscapedSlashes(path, r.RequestURI))
-		r.Respond(w, response, err)
+	if a == nil {
+		r.Respond(w, nil, cmp.Or(r.Caller.Rejection, notReadyError()))
+		return
 	}
+	response, err := a.Table.Serve(r, restoreEscapedSlashes(path, r.RequestURI))
+	r.Respond(w, response, err)
 }
 
 func notReadyError() error {
 	return admin.Errorf(admin.NotReady, "the node is still starting; retry the request")
 }
 
-// MaxBodyBytes returns the largest body that the API at base accepts in a request like r.
+// MaxBodyBytes returns the largest body that the API at base, which has write=on or roles, accepts in r. Only a client that may
+// call an operation gets its larger limit.
 func (s *Server) MaxBodyBytes(r *http.Request, base string) int64 {
 	path := pathSegments(r.URL.Path, base)
 	a := s.adminService.Load()
@@ -93,7 +82,7 @@ func (s *Server) MaxBodyBytes(r *http.Request, base string) int64 {
 	}
 	specs := a.Table.Specs() // the routes of version 1 that take large bodies have the same paths
 	i, _, err := admin.Find(specs, &admin.Request{Request: r, ResponseHeader: http.Header{}}, path[2:])
-	if err != nil || specs[i].Right != admin.RightWrite {
+	if err != nil || specs[i].MaxBodyBytes == 0 || s.newRequest(r, http.Header{}, true).Permit(specs[i].Role, specs[i].Right) != nil {
 		return admin.MaxRequestBodyBytes
 	}
 	return specs[i].BodyLimit()

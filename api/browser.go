@@ -15,14 +15,14 @@ import (
 
 // rejectCrossSiteWrite returns an error for a write request that may come from another site's page (CSRF or DNS
 // rebinding).
-func (s *Server) rejectCrossSiteWrite(origins *http.CrossOriginProtection, r *http.Request, write bool) error {
-	if origins.Check(r) != nil {
+func (s *Server) rejectCrossSiteWrite(r *http.Request, client lb.AdminClient, write bool) error {
+	if s.origins.Check(r) != nil {
 		return errorf(http.StatusForbidden, "CrossOrigin", "cross-origin write refused: the request comes from a page of another site (CSRF protection)")
 	}
 	if !write || isRead(r) || !hasFetchHeaders(r) { // browsers send Origin with every write
 		return nil
 	}
-	return s.rejectUnknownHost(r)
+	return s.rejectUnknownHost(r, client)
 }
 
 func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
@@ -34,8 +34,7 @@ func hasFetchHeaders(r *http.Request) bool {
 // rejectUnknownHost returns an error unless the client has logged in or has used one of this server's names. In a DNS
 // rebinding attack, the attacker's host name resolves to this address, so the request looks same-origin and only the
 // Host header reveals the attack.
-func (s *Server) rejectUnknownHost(r *http.Request) error {
-	client := lb.AdminClientFrom(r.Context())
+func (s *Server) rejectUnknownHost(r *http.Request, client lb.AdminClient) error {
 	if client.Authenticated || client.HostInServerName {
 		return nil
 	}
@@ -48,14 +47,14 @@ func (s *Server) rejectUnknownHost(r *http.Request) error {
 }
 
 // checkPrivilegedRead returns an error for a read that may come from another site's page.
-func (s *Server) checkPrivilegedRead(r *http.Request) error {
+func (s *Server) checkPrivilegedRead(r *http.Request, client lb.AdminClient) error {
 	// A same-origin GET over plain HTTP has neither Origin nor Sec-Fetch-Site. A script can replace User-Agent in some
 	// browsers, but cannot remove Accept-Language.
 	isBrowser := hasFetchHeaders(r) || r.Header["Accept-Language"] != nil || strings.HasPrefix(r.UserAgent(), "Mozilla/")
 	if !isRead(r) || !isBrowser {
 		return nil
 	}
-	return s.rejectUnknownHost(r)
+	return s.rejectUnknownHost(r, client)
 }
 
 // isLocalOrNodeHost reports whether host is an IP address, localhost, or the name of this machine or of a node.

@@ -11,7 +11,7 @@ func (c *apiCall) serveVersion1(path []string) (any, error) {
 		return nil, err
 	}
 	r := compat.APIRequest{
-		Request:      c.adminRequest(c.r, c.responseHeader, c.writeAllowed),
+		Request:      c.request,
 		ReadJSONBody: c.readJSONBody,
 		Reason:       c.changeReason,
 	}

@@ -4,6 +4,6 @@
 // weir. Those routes are listed in endpoint.go. They return the types in object.go, whose JSON names follow NGINX Plus.
 // Counters are local to the queried node, while changes are replicated to all nodes (edit.go).
 //
-// weir's own API has no handlers here: admin.go mounts the admin.Table at weir/2, and rights.go grants the rights of a location.
+// weir's own API has no handlers here: admin.go mounts the admin.Table at weir/2, and rights.go decides what a client may do.
 // compat.go mounts version 1. The Prometheus metrics are in metrics.go.
 package api

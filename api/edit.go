@@ -155,7 +155,7 @@ func (c *apiCall) commitChange(do func(admin.WriteOptions) (admin.Result, error)
 	}
 	result, err := do(admin.WriteOptions{
 		RequestID:         admin.NewRequestID(),
-		Actor:             changeAuthor(c.r),
+		Actor:             c.request.Actor,
 		Reason:            reason,
 		IfMatch:           admin.ParseIfMatch(c.r.Header),
 		LeaderWaitTimeout: -1,

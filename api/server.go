@@ -27,27 +27,22 @@ type Server struct {
 	Resolver *discovery.Resolver
 	Version  string // weir's version
 
+	origins                http.CrossOriginProtection
 	adminService           atomic.Pointer[Admin]
 	totalsAtLastStatsReset struct{ accepted, requests atomic.Int64 }
 }
 
-// API implements lb.AdminHandlerFactory. The handler allows changes only if write is set.
+// API implements lb.AdminHandlerFactory. The handler allows changes only if write is set, or if the location has roles.
 func (s *Server) API(base string, write bool) http.Handler {
-	origins := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := pathSegments(r.URL.Path, base)
-		denied := s.rejectCrossSiteWrite(origins, r, write)
+		request := s.newRequest(r, w.Header(), write)
 		if rest, ok := adminPath(path); ok {
-			s.serveAdmin(w, s.adminRequest(r, w.Header(), write), rest, denied)
+			s.serveAdmin(w, request, rest)
 			return
 		}
-		var status int
-		var resp any
-		if denied != nil {
-			status, resp = errorResponse(denied)
-		} else {
-			status, resp = s.respond(w.Header(), r, path, write)
-		}
+		status, resp := s.respond(request, path, write || lb.AdminClientFrom(r.Context()).RequiresRole)
+		admin.SetChallenge(w.Header(), status)
 		if status == http.StatusNoContent {
 			w.WriteHeader(status)
 			return
@@ -93,12 +88,12 @@ type apiCall struct {
 	*Server
 	admin            *Admin // nil until the node has started
 	r                *http.Request
-	successStatus    int         // status to send on success; if zero, 200 with a body and 204 without
-	responseHeader   http.Header // response headers
+	request          *admin.Request // r with its caller
+	successStatus    int            // status to send on success; if zero, 200 with a body and 204 without
+	responseHeader   http.Header    // response headers
 	apiVersion       int
 	isStreamEndpoint bool     // the request's URL path is under /stream
 	pathParams       []string // path segments that matched wildcards
-	writeAllowed     bool     // the location has write=on
 
 	skipLeaderCatchUp   bool
 	leaderCatchUpFailed bool // this node could not catch up with the Raft leader
@@ -126,13 +121,13 @@ func (c *apiCall) requireAdminService() error {
 }
 
 // respond returns the status and body for a request, converting errors to error responses.
-func (s *Server) respond(header http.Header, r *http.Request, path []string, write bool) (status int, resp any) {
-	c := &apiCall{Server: s, admin: s.adminService.Load(), r: r, responseHeader: header, writeAllowed: write}
+func (s *Server) respond(r *admin.Request, path []string, write bool) (status int, resp any) {
+	c := &apiCall{Server: s, admin: s.adminService.Load(), r: r.Request, request: r, responseHeader: r.ResponseHeader}
 	c.skipLeaderCatchUp = r.RemoteAddr == "" // in-process requests (Server.Get) have no RemoteAddr; their deadline is too short to wait for the Raft leader
 	resp, err := c.dispatch(path, write)
 	switch {
 	case err != nil:
-		return errorResponse(err)
+		return errorResponse(cmp.Or(r.Caller.Rejection, err))
 	case resp == nil:
 		return cmp.Or(c.successStatus, http.StatusNoContent), nil
 	}
@@ -146,7 +141,7 @@ func (s *Server) Get(ctx context.Context, path string) (status int, resp any) {
 		return errorResponse(pathNotFound())
 	}
 	r := &http.Request{Method: http.MethodGet, URL: u, Header: http.Header{}}
-	return s.respond(http.Header{}, r.WithContext(ctx), pathSegments(u.Path, "/"), false)
+	return s.respond(s.newRequest(r.WithContext(ctx), http.Header{}, false), pathSegments(u.Path, "/"), false)
 }
 
 // dispatch finds the endpoint for a path and runs its handler.
@@ -154,6 +149,11 @@ func (c *apiCall) dispatch(path []string, write bool) (resp any, err error) {
 	reads := isRead(c.r)
 	if !reads && !write {
 		return nil, errorf(http.StatusMethodNotAllowed, "MethodDisabled", "method disabled")
+	}
+	if reads || len(path) == 0 { // a write goes on to its operation, which refuses and audits it
+		if err := c.request.Permit(admin.RoleViewer, admin.RightRead); err != nil {
+			return nil, err
+		}
 	}
 	if len(path) == 0 {
 		return supportedVersions(), nil
@@ -189,6 +189,9 @@ func (c *apiCall) servePlus(path []string) (any, error) {
 	}[c.r.Method]
 	if do == nil {
 		return nil, errorf(http.StatusMethodNotAllowed, "MethodNotSupported", "method not supported")
+	}
+	if err := c.permitPlus(path[1:]); err != nil {
+		return nil, err
 	}
 	return do(c)
 }

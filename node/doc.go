@@ -34,6 +34,7 @@
 //	release    canary releases
 //	outlier    outlier ejection
 //	purge      cache purges on all nodes
+//	tokens     API tokens
 //	backup     backup and restore
 //	lifecycle  reload, drain and upgrade of the process
 //

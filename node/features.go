@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/feature/tokens"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -64,6 +65,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		outlier.NewFeature(env),
 		purges,
 		sharedConfig,
+		tokens.New(env),
 		backup.New(env, a.Rollouts),
 		lifecycle.New(env, n),
 		a.Monitor,

@@ -48,6 +48,7 @@ func commands() []command {
 			subcommand:  subcommand{name: "release", summary: "Shift traffic to a new version in steps, with automatic rollback"},
 			subcommands: releaseSubcommands(),
 		},
+		{subcommand: subcommand{name: "token", summary: "Create, list and revoke API tokens"}, subcommands: tokenSubcommands()},
 		{subcommand: subcommand{name: "cluster", summary: "Inspect and manage the cluster"}, subcommands: clusterSubcommands()},
 		{subcommand: subcommand{name: "node", summary: "Drain this node for maintenance, or return it to service"}, subcommands: nodeSubcommands()},
 		{

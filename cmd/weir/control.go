@@ -68,6 +68,7 @@ type commandOptions struct {
 	release                  releaseOptions
 	setup                    setupOptions
 	keyvalTTL                *time.Duration
+	role, expires            string   // of a new token
 	givenSubcommandOptions   []string // the subcommand-specific options that were given
 }
 
@@ -225,6 +226,8 @@ func (o *commandOptions) targets() map[string]any {
 
 		"--accept-shared-config": &o.setup.acceptSharedConfig,
 
+		"--role":          &o.role,
+		"--expires":       &o.expires,
 		"--ttl":           &o.keyvalTTL,
 		"--now":           &o.skipRolloutWatch,
 		"--dry-run":       &o.dryRun,

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/config/reference"
 	"github.com/weir-lb/weir/internal/suggest"
+	"github.com/weir-lb/weir/node/feature/tokens"
 )
 
 // helpText has the long descriptions and examples. A line "== NAME" starts the section of a command.
@@ -235,6 +236,8 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--virtual-ip CIDR", "Virtual IP that fails over between the nodes; may be repeated"},
 		{"--accept-shared-config", "Install a member's shared_config block without asking"},
 		{"--ttl TIME", "Delete the entry after TIME (default: the zone's timeout)"},
+		{"--role ROLE", "Role of the token: viewer, operator or admin"},
+		{"--expires TIME", "Lifetime of the token, such as 12h or 1y, or never (default: " + tokens.DefaultLifetime + ")"},
 		{"--to UPSTREAM", "Upstream of the new version, the canary"},
 		{"--steps LIST", "Percentage of clients on the canary at each step (default: 5,25,50,100)"},
 		{"--interval TIME", "Minimum duration of a step (default: 5m)"},

@@ -4,6 +4,7 @@
 //
 //	feature.go   Feature, and the optional interfaces of a feature
 //	endpoint.go  Endpoint: one operation, as the server and the client see it; right.go has the rights
+//	role.go      roles and callers; token.go authenticates those with a token
 //	table.go     finds the route of a request, checks the right and calls the handler
 //	request.go   parameters and bodies; response.go writes the result, and stream.go server-sent events
 //	errors.go    Error, its codes and their HTTP statuses

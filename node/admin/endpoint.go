@@ -111,6 +111,9 @@ func (e Endpoint[Body, Response]) Handle(handler func(*Request, Body) (Response,
 		if written, ok := any(&response).(interface{ result() *Result }); ok {
 			r.reportWrite(written.result())
 		}
+		if stream, ok := any(&response).(*Stream); ok && r.tokens != nil {
+			stream.hasValidToken = r.hasValidToken
+		}
 		return response, nil
 	}
 	return Route{Spec: e.Spec(), handle: handle}

@@ -20,6 +20,7 @@ const (
 	ChangeNotFound      ErrorCode = "ChangeNotFound"         // no recent change has this Raft log index
 	KeyvalNotFound      ErrorCode = "KeyvalNotFound"         // no such keyval zone or key
 	CertificateNotFound ErrorCode = "CertificateNotFound"    // Error.Known lists the certificates to choose from
+	TokenNotFound       ErrorCode = "TokenNotFound"          // Error.Known lists the names of the API tokens
 	NodeNotFound        ErrorCode = "NodeNotFound"           // no node has this name or ID
 	NodeUnreachable     ErrorCode = "NodeUnreachable"        // the node does not respond
 	UpstreamHasNoZone   ErrorCode = "UpstreamStatic"         // the upstream has no zone, so it cannot be changed at runtime
@@ -59,7 +60,7 @@ func (e *Error) HTTPStatus() int {
 		return http.StatusForbidden
 	case NotFound, UnsupportedVersion, UpstreamNotFound, ServerNotFound, NodeNotFound:
 		return http.StatusNotFound
-	case ChangeNotFound, CertificateNotFound, KeyvalNotFound:
+	case ChangeNotFound, CertificateNotFound, KeyvalNotFound, TokenNotFound:
 		return http.StatusNotFound
 	case MethodNotAllowed:
 		return http.StatusMethodNotAllowed

@@ -22,6 +22,7 @@ func (t *Table) handleOpenAPI(r *Request, _ None) (Object, error) {
 	paths := map[string]Object{}
 	for _, spec := range t.Specs() {
 		operation := OpenAPIOperation(&spec, nil, reflect.TypeFor[ErrorBody]())
+		operation["x-weir-role"] = spec.Role
 		operation["x-weir-right"] = spec.Right
 		if spec.Body != reflect.TypeFor[None]() {
 			operation["requestBody"] = Object{"required": true, "content": contentOf(spec.Body, nil, false)}

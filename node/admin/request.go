@@ -43,6 +43,8 @@ type Request struct {
 
 	spec  *Spec
 	state State
+
+	tokens TokenConfirmer // nil unless the caller has a token
 }
 
 // The HTTP headers of the API.

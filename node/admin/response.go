@@ -23,6 +23,7 @@ func (r *Request) Respond(w http.ResponseWriter, response any, err error) {
 			w.Header().Set("Retry-After", "2")
 		}
 		status = e.HTTPStatus()
+		SetChallenge(w.Header(), status)
 		response = ErrorBody{Error: e}
 	}
 	switch response := response.(type) {

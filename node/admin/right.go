@@ -1,5 +1,7 @@
 package admin
 
+import "net/http"
+
 // Right is what an operation needs at an api location without roles.
 type Right string
 
@@ -10,10 +12,26 @@ const (
 	RightWrite   Right = "write"   // "api write=on": some changes, and the text of the shared configuration
 	RightManage  Right = "manage"  // the other operations; no such location grants it
 	RightLocal   Right = "local"   // process control, backups and private keys; no such location grants it
+
+	// RightPlusKeyvals covers key-value entries in the NGINX Plus API. Any such location grants it, as in NGINX Plus.
+	RightPlusKeyvals Right = "keyvals"
 )
 
-// Access says what an API location allows, so that a client need not find out from errors.
+// PlusAPIAccess returns what a request to the NGINX Plus API needs. path holds the segments after the version.
+func PlusAPIAccess(method string, path []string) (Role, Right) {
+	switch {
+	case method != http.MethodGet && method != http.MethodHead:
+		return RoleOperator, RightWrite
+	case len(path) > 1 && path[1] == "keyvals":
+		return RoleOperator, RightPlusKeyvals
+	}
+	return RoleViewer, RightRead
+}
+
+// Access says what a caller may do, so that a client need not find out from errors.
 type Access struct {
-	Write   bool `json:"write"`
-	Details bool `json:"details"`
+	Write   bool   `json:"write"`
+	Details bool   `json:"details"`
+	Role    Role   `json:"role,omitempty"`
+	Name    string `json:"name,omitempty"`
 }

@@ -21,15 +21,24 @@ type Stream struct {
 	Updates <-chan []Update // the response ends when the channel is closed
 	Close   func()
 	Convert func(Update) Update // if not nil, it is applied to each update
+
+	hasValidToken func() bool // nil if the client has no token
 }
 
-// ServeHTTP sends updates until there are no more or the client disconnects, and then closes s.
+// tokenCheckInterval is how often a Stream verifies its client's token.
+const tokenCheckInterval = 250 * time.Millisecond
+
+// ServeHTTP sends updates until there are no more, the client disconnects or its token becomes invalid, and then closes s.
 func (s Stream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.Close()
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	out := http.NewResponseController(w)
 	_, err := fmt.Fprintf(w, "retry: %d\n\n", UpdateInterval.Milliseconds())
+	var checkToken <-chan time.Time
+	if s.hasValidToken != nil {
+		checkToken = time.Tick(tokenCheckInterval)
+	}
 	for err == nil && out.Flush() == nil {
 		select {
 		case updates, more := <-s.Updates:
@@ -37,6 +46,10 @@ func (s Stream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				return
 			}
 			_, err = w.Write(s.format(updates))
+		case <-checkToken:
+			if !s.hasValidToken() {
+				return
+			}
 		case <-r.Context().Done():
 			return
 		}

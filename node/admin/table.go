@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -22,6 +23,7 @@ type State interface {
 type Table struct {
 	state  State
 	routes []Route
+	tokens TokenConfirmer // nil if no feature is one
 }
 
 // The operations of the table itself.
@@ -48,7 +50,7 @@ var (
 		Path:    "/access",
 		Role:    RoleViewer,
 		Right:   RightRead,
-		Summary: "Get what this API location allows",
+		Summary: "Get the caller's name and role, and what it may do",
 	}
 	// WriteResultEndpoint resolves an unknown outcome.
 	WriteResultEndpoint = Endpoint[None, Result]{
@@ -71,6 +73,9 @@ func NewTable(state State, features ...Feature) *Table {
 		WriteResultEndpoint.Handle(t.handleWriteResult),
 	}
 	for _, feature := range features {
+		if tokens, ok := feature.(TokenConfirmer); ok {
+			t.tokens = tokens
+		}
 		for _, route := range feature.Routes() {
 			if t.routeOf(&route.Spec) != nil {
 				panic("admin: two features register " + route.String())
@@ -129,11 +134,11 @@ func Find(specs []Spec, r *Request, path []string) (int, Params, error) {
 func (t *Table) Serve(r *Request, path []string) (any, error) {
 	i, params, err := Find(t.Specs(), r, path)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(r.Caller.Rejection, err)
 	}
 	route := &t.routes[i]
 	if err := params.AddQuery(r.URL.RawQuery, route.QueryParams()); err != nil {
-		return nil, err
+		return nil, cmp.Or(r.Caller.Rejection, err)
 	}
 	return t.call(route, r, params)
 }
@@ -148,7 +153,7 @@ func (t *Table) Call(spec Spec, r *Request, params Params) (any, error) {
 }
 
 func (t *Table) call(route *Route, r *Request, params Params) (any, error) {
-	if err := r.Permit(route.Role, route.Right); err != nil {
+	if err := t.Admit(r, route.Role, route.Right); err != nil {
 		return nil, err
 	}
 	if route.unavailable != nil {
@@ -183,7 +188,12 @@ func (t *Table) handleIndex(*Request, None) ([]string, error) {
 }
 
 func handleAccess(r *Request, _ None) (Access, error) {
-	return Access{Write: r.Permit(RoleOperator, RightWrite) == nil, Details: r.PermitDetails() == nil}, nil
+	return Access{
+		Write:   r.Permit(RoleOperator, RightWrite) == nil,
+		Details: r.PermitDetails() == nil,
+		Role:    r.Caller.Role,
+		Name:    r.Caller.Name,
+	}, nil
 }
 
 func (t *Table) handleWriteResult(r *Request, _ None) (Result, error) {

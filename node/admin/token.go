@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"strings"
 )
@@ -32,4 +33,62 @@ func (env *Env) Authenticate(ctx context.Context, token string) (name string, ro
 		return "", "", Errorf(NotReady, "the node is still starting; retry the request")
 	}
 	return authenticators[0].Authenticate(ctx, token)
+}
+
+// AuthenticateRequest verifies the token of r, and sets r.Actor and the name and the role or rejection of r.Caller.
+func (env *Env) AuthenticateRequest(r *Request) {
+	caller := &r.Caller
+	caller.Name, caller.Role, caller.Rejection = env.Authenticate(r.Context(), TokenOf(r.Header))
+	r.Actor = "token:" + caller.Name + " at " + r.RemoteAddr // no login name has a colon
+}
+
+// NetworkCaller returns the source and the address of a request that did not come from the control socket.
+func NetworkCaller(r *http.Request) Caller {
+	caller := Caller{Source: SourceAPI}
+	caller.Address, _, _ = net.SplitHostPort(r.RemoteAddr) // an in-process request has none
+	isBrowser := strings.HasPrefix(r.UserAgent(), "Mozilla/") && r.Header["Accept-Language"] != nil
+	switch {
+	case strings.HasPrefix(r.UserAgent(), "weir/"):
+		caller.Source = SourceCLI
+	case isBrowser || r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil:
+		caller.Source = SourceDashboard
+	}
+	return caller
+}
+
+// TokenConfirmer is an Authenticator whose copy of the tokens may be stale.
+type TokenConfirmer interface {
+	Authenticator
+	// ConfirmToken returns an error unless a quorum has confirmed that a token is valid. It waits for an election.
+	ConfirmToken(ctx context.Context, token string) error
+}
+
+// Admit is Request.Permit for a whole operation. If that needs more than RoleViewer, it also confirms the caller's token.
+func (t *Table) Admit(r *Request, role Role, right Right) error {
+	if r.Caller.Source != SourceSocket && TokenOf(r.Header) != "" {
+		r.tokens = t.tokens
+	}
+	return r.Admit(role, right)
+}
+
+// Admit is Table.Admit for a handler that finds that the request needs more than its route does.
+func (r *Request) Admit(role Role, right Right) error {
+	err := r.Permit(role, right)
+	if err != nil || r.tokens == nil || role == RoleViewer {
+		return err
+	}
+	return r.tokens.ConfirmToken(r.Context(), TokenOf(r.Header))
+}
+
+// hasValidToken verifies the caller's token again.
+func (r *Request) hasValidToken() bool {
+	_, _, err := r.tokens.Authenticate(r.Context(), TokenOf(r.Header))
+	return err == nil
+}
+
+// SetChallenge adds the header that a response with status 401 needs.
+func SetChallenge(h http.Header, status int) {
+	if status == http.StatusUnauthorized {
+		h.Set("WWW-Authenticate", `Bearer realm="weir"`)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/gob"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -55,7 +56,8 @@ func (p *Replicator) adminHandler(e adminEndpoint) http.Handler {
 		local = p.Admin.API(e.Base, e.Write)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if e.Write && r.Method != http.MethodGet && r.Method != http.MethodHead {
+		mayWrite := e.Write || lb.AdminClientFrom(r.Context()).RequiresRole
+		if mayWrite && r.Method != http.MethodGet && r.Method != http.MethodHead {
 			p.serveAPIWrite(w, r, e, local)
 		} else if p.currentRole(r.Context(), true) != roleConnectedReplica || p.forwardToPrimary(w, r, e, nil) != nil {
 			local.ServeHTTP(w, r)
@@ -79,7 +81,10 @@ func (p *Replicator) serveAPIWrite(w http.ResponseWriter, r *http.Request, e adm
 		defer p.activeAPIWrites.Done()
 		local.ServeHTTP(waitForReplicasWriter{w, p}, r)
 	case roleConnectedReplica:
-		if err := p.forwardToPrimary(w, r, e, body); err != nil {
+		err := p.forwardToPrimary(w, r, e, body)
+		if errors.Is(err, errPrimaryLacksRoles) {
+			writeError(w, http.StatusServiceUnavailable, string(admin.NotReady), err.Error()+"; retry on a new connection")
+		} else if err != nil {
 			writeError(w, http.StatusGatewayTimeout, string(admin.OutcomeUnknown), fmt.Sprintf("outcome unknown: no response from the new process: %v", err))
 		}
 	default:
@@ -115,6 +120,16 @@ func (w waitForReplicasWriter) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
+// A process that knows neither roles nor tokens would ignore them, so requests that depend on them have a path that it lacks.
+const (
+	adminPath          = "/admin"
+	adminPathWithRoles = "/admin-with-roles"
+	// headerForwarded marks the responses of serveForwarded, to tell them from that to an unknown path.
+	headerForwarded = "X-Weir-Forwarded"
+)
+
+var errPrimaryLacksRoles = errors.New("this process was replaced by a version of weir that supports neither roles nor tokens")
+
 // forwardToPrimary proxies r to this node's primary process, which holds the cluster state. On an error nothing has
 // been written to w.
 func (p *Replicator) forwardToPrimary(w http.ResponseWriter, r *http.Request, e adminEndpoint, body []byte) error {
@@ -129,7 +144,11 @@ func (p *Replicator) forwardToPrimary(w http.ResponseWriter, r *http.Request, e 
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://primary/admin", &encoded)
+	path := adminPath
+	if f.Client.RequiresRole || (!e.Metrics && admin.TokenOf(r.Header) != "") {
+		path = adminPathWithRoles
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://primary"+path, &encoded)
 	if err != nil {
 		return err
 	}
@@ -138,6 +157,10 @@ func (p *Replicator) forwardToPrimary(w http.ResponseWriter, r *http.Request, e 
 		return err
 	}
 	defer response.Body.Close()
+	if path == adminPathWithRoles && response.Header.Get(headerForwarded) == "" {
+		return errPrimaryLacksRoles
+	}
+	response.Header.Del(headerForwarded)
 	response.Header.Del("Connection")
 	maps.Copy(w.Header(), response.Header)
 	w.WriteHeader(response.StatusCode)
@@ -179,6 +202,9 @@ func (w flushingWriter) Write(b []byte) (int, error) {
 // serveForwarded serves an admin request forwarded by a replica, an old process still serving after an upgrade. If this
 // process has become a replica too, it forwards the request again.
 func (p *Replicator) serveForwarded(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == adminPathWithRoles {
+		w.Header().Set(headerForwarded, "true")
+	}
 	var f forwardedRequest
 	if err := gob.NewDecoder(r.Body).Decode(&f); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)

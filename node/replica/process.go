@@ -114,7 +114,8 @@ func New(o Options) *Replicator {
 	mux.HandleFunc("POST /limit", jsonHandler(p, p.handleRateLimitRequest))
 	mux.HandleFunc("POST /purge", jsonHandler(p, p.applyReplicaPurge))
 	mux.HandleFunc("POST /stats", p.serveStats)
-	mux.HandleFunc("POST /admin", p.serveForwarded)
+	mux.HandleFunc("POST "+adminPath, p.serveForwarded)
+	mux.HandleFunc("POST "+adminPathWithRoles, p.serveForwarded)
 	// Discard the HTTP server's error log: the replica process reports broken connections itself.
 	p.replicationServer = &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
 	return p

@@ -115,6 +115,9 @@ func (c *apiCall) searchKeyvals() (any, error) {
 
 // startRelease moves the upstream from the path to the body.
 func (c *apiCall) startRelease() (any, error) {
+	if e := release.StartEndpoint; c.Permit(e.Role, e.Right) != nil { // the table reports and audits the refusal
+		return call(c, e)
+	}
 	text, err := c.ReadJSONBody()
 	if err != nil {
 		return nil, err
@@ -150,7 +153,7 @@ func (c *apiCall) configStatus() (any, error) {
 // configWrite returns the handler of a change of the shared configuration. It ignores text after the body's JSON value.
 func configWrite[Body any](e admin.Endpoint[Body, rollout.Result]) apiHandler {
 	return func(c *apiCall) (any, error) {
-		if c.env.Cluster.Config() == nil { // the operation fails, whatever the body is
+		if c.env.Cluster.Config() == nil || c.Permit(e.Role, e.Right) != nil { // the operation fails, whatever the body is
 			return call(c, e)
 		}
 		if !c.env.TryCatchUp(c.Context()) {

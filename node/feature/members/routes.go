@@ -2,6 +2,7 @@ package members
 
 import (
 	"encoding/json"
+	"net/url"
 	"strings"
 
 	"github.com/weir-lb/weir/internal/task"
@@ -140,7 +141,20 @@ func (svc *Service) handlePlusAPI(r *admin.Request, _ admin.None) (json.RawMessa
 		return nil, err
 	}
 	target := strings.TrimSuffix("9/"+r.Params["path"]+"?"+r.URL.RawQuery, "?")
+	if err := permitPlusAPI(r, target); err != nil {
+		return nil, err
+	}
 	response, err := svc.env.CallAPI(r.Context(), node, target)
 	r.Status = response.Status
 	return response.Body, err
+}
+
+// permitPlusAPI returns an error unless the caller may read target. It parses target as the other node will, which checks no role.
+func permitPlusAPI(r *admin.Request, target string) error {
+	u, err := url.Parse("/" + target)
+	if err != nil {
+		return nil // that node reports it
+	}
+	path := strings.FieldsFunc(u.Path, func(c rune) bool { return c == '/' })
+	return r.Admit(admin.PlusAPIAccess(r.Method, path[1:]))
 }
