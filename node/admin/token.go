@@ -39,8 +39,11 @@ func (env *Env) Authenticate(ctx context.Context, token string) (name string, ro
 func (env *Env) AuthenticateRequest(r *Request) {
 	caller := &r.Caller
 	caller.Name, caller.Role, caller.Rejection = env.Authenticate(r.Context(), TokenOf(r.Header))
-	r.Actor = "token:" + caller.Name + " at " + r.RemoteAddr // no login name has a colon
+	r.Actor = TokenActor(caller.Name, r.RemoteAddr)
 }
+
+// TokenActor returns the Request.Actor of a token. It cannot be taken for a login name, which has no colon.
+func TokenActor(name, remoteAddr string) string { return "token:" + name + " at " + remoteAddr }
 
 // NetworkCaller returns the source and the address of a request that did not come from the control socket.
 func NetworkCaller(r *http.Request) Caller {

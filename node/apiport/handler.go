@@ -72,7 +72,7 @@ func (s *Server) authenticate(r *admin.Request, c *conn) {
 	}
 	caller.Name, caller.Role, caller.Rejection = s.opts.Authenticate(r.Context(), token)
 	if caller.Rejection == nil {
-		r.Actor = caller.Name
+		r.Actor = admin.TokenActor(caller.Name, r.RemoteAddr)
 		c.setOwner(owner{name: caller.Name, isToken: true})
 	}
 }
