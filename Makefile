@@ -30,7 +30,7 @@ GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/require-tests.sh" $(GOTEST) -count=
 SLOW      := WEIR_SLOW_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
-.PHONY: all help need-go build run packages package-tools test test-slow race fuzz test-scenarios test-matrix test-docs soak h2spec h2spec-fetch
+.PHONY: all help need-go build run packages dist package-tools debian-root test test-slow race fuzz test-scenarios test-matrix test-docs soak h2spec h2spec-fetch
 .PHONY: bench compare fuzz-config profile measure measure-docs lint staticcheck vet cover tidy clean cluster pages crash
 
 all: build test
@@ -52,12 +52,22 @@ run: build ## Run a demo until Ctrl-C: three weir nodes in front of two backends
 	@$(GO) build -o bin/run-example ./examples/run
 	@exec bin/run-example
 
-packages: need-go ## Build .deb and .rpm packages and a container image in bin/packages, for amd64 and arm64. ARCH=amd64 selects one.
+PACKAGE = GOWORK=off $(GO) run ./cmd/package $(if $(ARCH),-arch $(ARCH)) -nfpm $(NFPM) -md2man $(MD2MAN) -cyclonedx $(CYCLONEDX)
+packages: need-go ## Build .deb and .rpm packages, archives and a container image in bin/packages, for amd64 and arm64. ARCH=amd64 selects one.
 	@echo 'building bin/packages; the first build takes a few minutes'
-	@GOWORK=off $(GO) run ./cmd/package $(if $(ARCH),-arch $(ARCH)) -nfpm $(NFPM) -md2man $(MD2MAN) -cyclonedx $(CYCLONEDX) $(PACKAGES)
+	@$(PACKAGE) $(PACKAGES)
+
+dist: need-go ## Build what a release publishes in bin/dist: the packages, and apt and yum repositories. Options: ARCH=amd64, SIGNING_KEY=gpg-key-id.
+	@echo 'building bin/dist; the first build takes a few minutes'
+	@$(PACKAGE) -dist bin/dist -key "$$SIGNING_KEY" $(PACKAGES)
 
 package-tools: need-go # download and build them
 	@$(GO) run $(NFPM) --version >/dev/null && $(GO) run $(CYCLONEDX) version >/dev/null && $(GO) run $(MD2MAN) </dev/null >/dev/null
+
+DEBIAN_ROOT := /var/tmp/weir-debian-root
+debian-root: ## Download the minimal Debian system on which a slow test installs weir with apt. Needs root and mmdebstrap.
+	@[ -d $(DEBIAN_ROOT) ] || { rm -rf --one-file-system $(DEBIAN_ROOT).new && \
+	  mmdebstrap --quiet --variant=apt --include=systemd-sysv,sudo,curl bookworm $(DEBIAN_ROOT).new && mv $(DEBIAN_ROOT).new $(DEBIAN_ROOT); }
 
 # Most tests wait for sockets and timers, so more of them run at once than there are CPUs.
 test: need-go ## Run the fast tests. PKG=./lb/... selects packages and TESTFLAGS='-run Name' adds flags, here and in the next two targets.

@@ -2,21 +2,25 @@ package harness
 
 import (
 	"fmt"
-	"github.com/weir-lb/weir/internal/testing/program"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/weir-lb/weir/internal/testing/program"
 )
+
+// PackageVersion is the version of the packages that PackageOf returns.
+const PackageVersion = "1.2~3"
 
 // PackageOf returns the current package file with the given suffix. The packages are built once for all tests of a process.
 func PackageOf(t *testing.T, suffix string) string {
 	t.Helper()
 	weir := BuildWeir(t)
 	dir := buildOnce(t, processPath(t, "packages"), func(output string) {
-		if err := MakePackages(t, RepoRoot, output, "-version", "1.2~3", "-program", weir); err != nil {
+		if err := MakePackages(t, RepoRoot, output, "-version", PackageVersion, "-program", weir); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -37,10 +37,16 @@ const bootTimeout = time.Minute
 // Machine adds a machine and boots it. The directory shared is mounted read-only at /weir.
 func (n *Network) Machine(name, addr, shared string) *Machine {
 	n.t.Helper()
+	return n.MachineFrom("/", name, addr, shared)
+}
+
+// MachineFrom is like Machine, but the machine sees the system in the directory base instead of the real machine's files.
+func (n *Network) MachineFrom(base, name, addr, shared string) *Machine {
+	n.t.Helper()
 	program.Require(n.t, "systemctl")
 	m := &Machine{Host: n.Host(name, addr)}
 	var err error
-	onDisposableThread(func() { err = m.mount(shared) })
+	onDisposableThread(func() { err = m.mount(base, shared) })
 	program.SkipIfDenied(n.t, "mount file systems", err)
 	n.t.Cleanup(m.remove)
 	m.PowerOn()
@@ -48,7 +54,7 @@ func (n *Network) Machine(name, addr, shared string) *Machine {
 }
 
 // mount creates the machine's file system and cgroup in a new mount namespace.
-func (m *Machine) mount(shared string) error {
+func (m *Machine) mount(base, shared string) error {
 	shared, err := filepath.Abs(shared)
 	if err != nil {
 		return err
@@ -69,7 +75,7 @@ func (m *Machine) mount(shared string) error {
 			return errors.Join(os.Mkdir("/mnt/upper", 0o755), os.Mkdir("/mnt/work", 0o755), os.Mkdir(root, 0o755), os.Mkdir("/mnt/groups", 0o755))
 		},
 		func() error {
-			return unix.Mount("overlay", root, "overlay", 0, "lowerdir=/,upperdir=/mnt/upper,workdir=/mnt/work")
+			return unix.Mount("overlay", root, "overlay", 0, "lowerdir="+base+",upperdir=/mnt/upper,workdir=/mnt/work")
 		},
 		func() error { return os.MkdirAll(root+"/weir", 0o755) },
 		func() error {

@@ -99,7 +99,7 @@ func TestRPM(t *testing.T) {
 	rpm := program.Require(t, "rpm")
 	file := harness.PackageOf(t, ".rpm")
 	for query, want := range map[string]string{
-		"--queryformat=%{NAME} %{VERSION} %{LICENSE}": "weir 1.2~3 Apache-2.0",
+		"--queryformat=%{NAME} %{VERSION} %{LICENSE}": "weir " + harness.PackageVersion + " Apache-2.0",
 		"--configfiles": "/etc/weir/weir.conf",
 		"-c": "/etc/weir/fastcgi.conf\n/etc/weir/fastcgi_params\n/etc/weir/mime.types\n" +
 			"/etc/weir/proxy_params\n/etc/weir/scgi_params\n/etc/weir/uwsgi_params",

@@ -1,81 +1,50 @@
 package main
 
 import (
-	"archive/tar"
-	"bytes"
-	"cmp"
-	"errors"
 	"os"
-	"path"
-	"slices"
-	"time"
+	"path/filepath"
 )
 
-// tarBuilder builds a reproducible tar archive. All files are owned by root and have the same time. Parent directories are
-// added automatically.
-type tarBuilder struct {
-	entries map[string]tarEntry
-	err     error // first error from reading a local file; returned by build
-}
+// archiveName returns the name of an archive without its extension, which is also its top directory.
+func archiveName(version, arch string) string { return "weir_" + version + "_linux_" + arch }
 
-type tarEntry struct {
-	header  tar.Header
-	content []byte
-}
-
-func (a *tarBuilder) add(name string, h tar.Header, content []byte) {
-	if a.entries == nil {
-		a.entries = map[string]tarEntry{}
+// writeArchive writes a .tar.gz with the binary and the files that the packages install, for systems without dpkg or RPM.
+func (r *releaseBuilder) writeArchive(binary, arch string) error {
+	files := map[string]string{
+		"LICENSE":               "LICENSE",
+		"CHANGELOG.md":          "CHANGELOG.md",
+		"copyright":             filepath.Join(r.stagingDir, "copyright"),
+		"weir.service":          "cmd/package/linux/weir.service",
+		"weir.logrotate":        "cmd/package/linux/weir.logrotate",
+		"conf/weir.conf":        "cmd/package/linux/weir.conf",
+		"conf/mime.types":       "cmd/package/linux/mime.types",
+		"html/index.html":       "cmd/package/linux/index.html",
+		"man/weir.8.gz":         filepath.Join(r.stagingDir, "weir.8.gz"),
+		"man/weir.conf.5.gz":    filepath.Join(r.stagingDir, "weir.conf.5.gz"),
+		"completions/weir.bash": filepath.Join(r.stagingDir, "bash"),
+		"completions/weir.fish": filepath.Join(r.stagingDir, "fish"),
+		"completions/_weir":     filepath.Join(r.stagingDir, "zsh"),
 	}
-	a.entries[name] = tarEntry{h, content}
-	if dir := path.Dir(name); a.entries[dir].header.Mode == 0 && dir != "." {
-		a.addDir(dir, 0o755)
+	params, err := filepath.Glob("cmd/package/linux/params/*")
+	if err != nil {
+		return err
 	}
-}
-
-func (a *tarBuilder) addDir(name string, mode int64) {
-	a.add(name, tar.Header{Typeflag: tar.TypeDir, Mode: mode}, nil)
-}
-
-func (a *tarBuilder) addSymlink(name, to string) {
-	a.add(name, tar.Header{Typeflag: tar.TypeSymlink, Mode: 0o777, Linkname: to}, nil)
-}
-
-func (a *tarBuilder) addFile(name string, content []byte, mode int64) {
-	a.add(name, tar.Header{Typeflag: tar.TypeReg, Mode: mode, Size: int64(len(content))}, content)
-}
-
-// addLocalFile adds a local file.
-func (a *tarBuilder) addLocalFile(name, from string, mode int64) {
-	content, err := os.ReadFile(from)
-	a.err = cmp.Or(a.err, err)
-	a.addFile(name, content, mode)
-}
-
-// build returns the encoded archive.
-func (a *tarBuilder) build(modTime time.Time) ([]byte, error) {
-	var buf bytes.Buffer
-	w := tar.NewWriter(&buf)
-	var names []string
-	for name := range a.entries {
-		names = append(names, name)
+	for _, path := range params {
+		files["conf/"+filepath.Base(path)] = path
 	}
-	slices.Sort(names)
-	err := a.err
-	for _, name := range names {
-		e := a.entries[name]
-		e.header.Name = name
-		e.header.ModTime = modTime
-		if e.header.Typeflag == tar.TypeDir {
-			e.header.Name += "/"
-		}
-		if err == nil {
-			err = w.WriteHeader(&e.header)
-		}
-		if err == nil {
-			_, err = w.Write(e.content)
-		}
+	top := archiveName(r.version, arch)
+	var a tarBuilder
+	a.addLocalFile(top+"/weir", binary, 0o755)
+	for name, from := range files {
+		a.addLocalFile(top+"/"+name, from, 0o644)
 	}
-	err = errors.Join(err, w.Close()) // Close writes the tar footer, so call it before reading buf
-	return buf.Bytes(), err
+	archive, err := a.build(r.commitTime)
+	if err != nil {
+		return err
+	}
+	compressed, err := gzipBytes(archive)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(r.outDir, top+".tar.gz"), compressed, 0o644)
 }

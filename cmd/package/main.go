@@ -1,5 +1,6 @@
-// Command package builds the release artifacts: binaries, Debian and RPM packages, container images, SBOMs and
-// checksums. `make packages` runs it from the repository root.
+// Command package builds the release artifacts: binaries, archives, Debian and RPM packages, container images, SBOMs and
+// checksums. With -dist, it then assembles and signs what a release publishes, including apt and yum repositories.
+// `make packages` and `make dist` run it from the repository root.
 package main
 
 import (
@@ -33,17 +34,35 @@ type releaseBuilder struct {
 func main() {
 	r := releaseBuilder{startTime: time.Now()}
 	var archs, kinds string
+	var dist distribution
+	var reuse bool
 	flag.StringVar(&r.outDir, "out", "bin/packages", "output directory")
 	flag.StringVar(&archs, "arch", "amd64,arm64", "comma-separated target architectures")
-	flag.StringVar(&kinds, "kind", "program,deb,rpm,image",
-		"comma-separated artifacts to build: program, deb, rpm, image, or files (the image's root file system)")
+	flag.StringVar(&kinds, "kind", "program,archive,deb,rpm,image",
+		"comma-separated artifacts to build: program, archive, deb, rpm, image, or files (the image's root file system)")
 	flag.StringVar(&r.version, "version", "", "version to use instead of the one derived from git")
 	flag.StringVar(&r.hostBinaryPath, "program", "", "existing native binary to package instead of building one")
 	flag.StringVar(&r.nfpmModule, "nfpm", "", "nfpm as module@version")
 	flag.StringVar(&r.md2manModule, "md2man", "", "go-md2man as module@version")
 	flag.StringVar(&r.cyclonedxModule, "cyclonedx", "", "cyclonedx-gomod as module@version")
+	flag.StringVar(&dist.dir, "dist", "", "directory in which to assemble what a release publishes")
+	flag.StringVar(&dist.signer.key, "key", "", "with -dist: sign with this key of gpg's keyring")
+	flag.BoolVar(&reuse, "reuse", false, "with -dist and -version: build nothing, and use the artifacts in the output directory")
 	flag.Parse()
-	if err := r.buildAll(strings.Split(archs, ","), strings.Split(kinds, ",")); err != nil {
+	dist.archs = strings.Split(archs, ",")
+	if dist.dir != "" {
+		exitOnError(dist.checkPrerequisites()) // before the build, which takes minutes
+	}
+	if !reuse {
+		exitOnError(r.buildAll(dist.archs, strings.Split(kinds, ",")))
+	}
+	if dist.dir != "" {
+		exitOnError(dist.assemble(&r))
+	}
+}
+
+func exitOnError(err error) {
+	if err != nil {
 		fmt.Fprintf(os.Stderr, "package: %s\n", err)
 		os.Exit(1)
 	}
@@ -61,7 +80,7 @@ func (r *releaseBuilder) buildAll(archs, kinds []string) (err error) {
 	if err := errors.Join(r.prepareHostBinaryAndVersion(), r.removeStaleArtifacts()); err != nil {
 		return err
 	}
-	if slices.Contains(kinds, "deb") || slices.Contains(kinds, "rpm") {
+	if slices.Contains(kinds, "deb") || slices.Contains(kinds, "rpm") || slices.Contains(kinds, "archive") {
 		r.printProgress("generating man pages and shell completions")
 		if err := r.stageDocs(); err != nil {
 			return err
@@ -84,7 +103,7 @@ func (r *releaseBuilder) buildAll(archs, kinds []string) (err error) {
 		}
 	}
 	r.printProgress("writing checksums to %s", r.outDir)
-	return r.writeChecksums()
+	return writeChecksums(r.outDir)
 }
 
 // printProgress prints the step that is about to start, with the elapsed time.
@@ -100,6 +119,8 @@ func (r *releaseBuilder) buildArtifact(kind, binary, arch string) error {
 			return err
 		}
 		return r.writeSBOM(path)
+	case "archive":
+		return r.writeArchive(binary, arch)
 	case "deb", "rpm":
 		return r.buildPackage(kind, binary, arch)
 	case "image":
@@ -196,11 +217,19 @@ func runCommand(cmd *exec.Cmd) error {
 	return nil
 }
 
+// captureOutput returns a command's standard output. If the command fails, the error includes its standard error.
+func captureOutput(cmd *exec.Cmd) ([]byte, error) {
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w\n%s", strings.Join(cmd.Args, " "), err, strings.TrimSpace(stderr.String()))
+	}
+	return out, nil
+}
+
 // commandOutput returns a command's standard output with surrounding white space trimmed.
 func commandOutput(name string, args ...string) (string, error) {
-	text, err := exec.Command(name, args...).Output()
-	if err != nil {
-		return "", fmt.Errorf("run %s %s: %w", name, strings.Join(args, " "), err)
-	}
-	return strings.TrimSpace(string(text)), nil
+	text, err := captureOutput(exec.Command(name, args...))
+	return strings.TrimSpace(string(text)), err
 }

@@ -63,22 +63,25 @@ func (r *releaseBuilder) writeSBOM(binary string) error {
 		"-notimestamp", "-version", r.version, "-output", binary+".cdx.json", binary))
 }
 
-// writeChecksums writes SHA256SUMS for all artifacts.
-func (r *releaseBuilder) writeChecksums() error {
-	files, err := os.ReadDir(r.outDir)
+// checksumsFile lists the SHA-256 of each artifact, in the format of sha256sum.
+const checksumsFile = "SHA256SUMS"
+
+// writeChecksums writes checksumsFile for the files in dir.
+func writeChecksums(dir string) error {
+	files, err := os.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	var sums string
 	for _, file := range files {
-		if file.Name() == "SHA256SUMS" || file.IsDir() {
+		if file.Name() == checksumsFile || file.IsDir() {
 			continue
 		}
-		text, err := os.ReadFile(filepath.Join(r.outDir, file.Name()))
+		text, err := os.ReadFile(filepath.Join(dir, file.Name()))
 		if err != nil {
 			return err
 		}
 		sums += fmt.Sprintf("%x  %s\n", sha256.Sum256(text), file.Name())
 	}
-	return os.WriteFile(filepath.Join(r.outDir, "SHA256SUMS"), []byte(sums), 0o644)
+	return os.WriteFile(filepath.Join(dir, checksumsFile), []byte(sums), 0o644)
 }
