@@ -357,7 +357,7 @@ func checkTopLevelEntries(t *testing.T, _ repository) {
 	known := []string{
 		"node", "gossip", "consensus", "lb", "discovery", "cmd", "cluster-test", "vagrant", "config", "api", "docs", "examples", "internal",
 		"go.mod", "go.sum", "go.work", "go.work.sum", "Makefile", "README.md", "CHANGELOG.md",
-		"CONTRIBUTING.md", "GLOSSARY.md", "SECURITY.md", "LICENSE", ".ci", ".git", ".gitignore",
+		"CONTRIBUTING.md", "GLOSSARY.md", "SECURITY.md", "LICENSE", ".ci", ".git", ".github", ".gitignore",
 		"bin", "run", // created by make, not in git
 	}
 	entries, err := os.ReadDir(repoRoot)
