@@ -152,6 +152,7 @@ func parseAuthRequirement(d *Directive, status, minVal, maxVal int) (AuthRequire
 }
 
 func setJWTVariable(s *blockScope, d *Directive) error {
+	d.namesVariables = true
 	name, ok := strings.CutPrefix(d.Args[0], "$")
 	if !ok || name == "" {
 		return d.Pos.Errorf(`invalid variable name "%s"`, d.Args[0])

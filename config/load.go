@@ -133,6 +133,9 @@ func (b *builder) buildModel(tree []*Directive) {
 	b.reportRefusedDirectives()
 	numErrors := len(b.cfg.Errors)
 	parsedOK := b.errorCount == 0
+	if parsedOK {
+		b.checkLiteralSecretReferences(tree)
+	}
 	b.resolveACME()
 	if b.cfg.HTTP != nil {
 		b.checkHTTP()

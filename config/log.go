@@ -347,7 +347,7 @@ func (a *AccessLog) parseParams(s *blockScope, d *Directive) error {
 				return d.Pos.Errorf(`invalid compression level "%s"`, v)
 			}
 		case name == "if" && v != "":
-			a.If = Text{Value: v, Pos: d.Pos}
+			a.If = d.text(v)
 		default:
 			return invalidParam(d, p)
 		}

@@ -140,13 +140,17 @@ func setOTelExporter(s *blockScope, d *Directive) error {
 	return nil
 }
 
-func (e *OTelExporter) addHeader(_ *blockScope, d *Directive) error {
+func (e *OTelExporter) addHeader(s *blockScope, d *Directive) error {
 	if !isWordWithDotsOrHyphens(d.Args[0]) {
 		return d.Pos.Errorf(`invalid header name "%s"`, d.Args[0])
 	}
-	if strings.ContainsFunc(d.Args[1], func(c rune) bool { return c < ' ' || c > '~' }) {
+	value, err := s.expandStoredSecrets(d, d.Args[1])
+	if err != nil {
+		return err
+	}
+	if strings.ContainsFunc(value, func(c rune) bool { return c < ' ' || c > '~' }) {
 		return d.Pos.Errorf(`the value of header "%s" must be printable ASCII`, d.Args[0])
 	}
-	e.Headers = append(e.Headers, NamedText{d.Args[0], Text{Value: d.Args[1], Pos: d.Pos}})
+	e.Headers = append(e.Headers, NamedText{d.Args[0], Text{Value: value, Pos: d.Pos}})
 	return nil
 }

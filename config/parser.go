@@ -16,14 +16,15 @@ const maxNestingDepth = 100
 
 // Directive is a node of the parse tree. Include directives are replaced by the directives that they include.
 type Directive struct {
-	Name         string
-	Args         []string
-	Pos          Pos
-	Open         bool           // a block follows the arguments
-	Block        []*Directive   // contents of the block
-	End          Pos            // position of the closing brace
-	argsWithVars []Text         // arguments that were parsed as text with variables
-	spec         *directiveSpec // set by the builder; nil in a block with its own syntax, such as map
+	Name           string
+	Args           []string
+	Pos            Pos
+	Open           bool           // a block follows the arguments
+	namesVariables bool           // an argument is the name of a variable, or has stored secrets that were replaced
+	Block          []*Directive   // contents of the block
+	End            Pos            // position of the closing brace
+	argsWithVars   []Text         // arguments that were parsed as text with variables
+	spec           *directiveSpec // set by the builder; nil in a block with its own syntax, such as map
 }
 
 // parser builds the directive tree from the main file and its includes.

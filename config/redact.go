@@ -272,6 +272,9 @@ func (f RedactedFiles) Data(name string) (packedName string, data []byte, err er
 	return f.SharedConfigFiles.Data(name)
 }
 
+// Secret implements SharedConfigFiles. It provides a placeholder for every stored secret.
+func (RedactedFiles) Secret(string) (value string, ok bool) { return hiddenSecret, true }
+
 // checkSecretArgs rejects text that was copied from weir's output, whose placeholders would become secrets that everyone
 // knows. It also explains a key that is written in place of a file name.
 func (b *builder) checkSecretArgs(tree []*Directive) {

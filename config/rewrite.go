@@ -244,7 +244,7 @@ func parseCondition(d *Directive) (Condition, error) {
 }
 
 func parseVariableCondition(d *Directive, w []string) (Condition, error) {
-	c := Condition{Variable: Text{Value: w[0], Pos: d.Pos}}
+	c := Condition{Variable: d.text(w[0])}
 	if len(w) == 1 {
 		return c, nil
 	}
@@ -256,7 +256,7 @@ func parseVariableCondition(d *Directive, w []string) (Condition, error) {
 	switch op {
 	case "=":
 		c.Test = ConditionEqual
-		c.Value = Text{Value: w[2], Pos: d.Pos}
+		c.Value = d.text(w[2])
 	case "~", "~*":
 		c.Test = ConditionRegex
 		c.Regex = Regex{Pattern: w[2], NoCase: op == "~*", Pos: d.Pos}
@@ -274,5 +274,5 @@ func parseFileCondition(d *Directive, w []string) (Condition, bool) {
 		{"-e", ConditionPathExists},
 		{"-x", ConditionIsExecutable},
 	}, op)
-	return Condition{Test: test, Negate: op != w[0], Value: Text{Value: w[1], Pos: d.Pos}}, ok
+	return Condition{Test: test, Negate: op != w[0], Value: d.text(w[1])}, ok
 }

@@ -53,6 +53,17 @@ func GuessPIDAndDataPaths(opts Options) (pids, dirs []string) {
 // IncludeArgs returns the arguments of the include directives in the text of one file, up to its first syntax error.
 func IncludeArgs(text []byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
+		for words := range directiveWords(text) {
+			if len(words) == 2 && words[0] == "include" && !yield(words[1]) {
+				return
+			}
+		}
+	}
+}
+
+// directiveWords returns the name and arguments of each directive in the text of one file, up to its first syntax error.
+func directiveWords(text []byte) iter.Seq[[]string] {
+	return func(yield func([]string) bool) {
 		text, err := NormalizeFileText(text)
 		if err != nil {
 			return
@@ -60,10 +71,7 @@ func IncludeArgs(text []byte) iter.Seq[string] {
 		l := newLexer("", text)
 		for {
 			words, end, err := l.next()
-			if err != nil || end == endFile {
-				return
-			}
-			if len(words) == 2 && words[0] == "include" && !yield(words[1]) {
+			if err != nil || end == endFile || !yield(words) {
 				return
 			}
 		}

@@ -17,7 +17,7 @@ func secureLinkDirectives() []directiveSpec {
 
 // setSecureLink handles secure_link, secure_link_md5 and secure_link_secret. The first two clear an inherited secret,
 // and secure_link_secret clears the other two.
-func setSecureLink(s *blockScope, d *Directive) error {
+func setSecureLink(s *blockScope, d *Directive) (err error) {
 	l := &s.settings.SecureLink
 	if s.seenDirectives["secure_link_secret"] && (s.seenDirectives["secure_link"] || s.seenDirectives["secure_link_md5"]) {
 		return d.Pos.Errorf(`"secure_link_secret" cannot be mixed with "secure_link" and "secure_link_md5"`)
@@ -25,6 +25,9 @@ func setSecureLink(s *blockScope, d *Directive) error {
 	switch d.Name {
 	case "secure_link_secret":
 		*l = SecureLink{Secret: d.Args[0]}
+		if storedSecretReference.FindString(l.Secret) == l.Secret { // in a longer word, a dollar sign is part of the secret
+			l.Secret, err = s.expandStoredSecrets(d, l.Secret)
+		}
 	case "secure_link":
 		l.Link = d.argText(0)
 		l.Secret = ""
@@ -32,5 +35,5 @@ func setSecureLink(s *blockScope, d *Directive) error {
 		l.MD5 = d.argText(0)
 		l.Secret = ""
 	}
-	return nil
+	return err
 }

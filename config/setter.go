@@ -32,8 +32,11 @@ func parseOnOff(d *Directive) (bool, error) {
 func hasVars(s string) bool { return strings.IndexByte(s, '$') >= 0 }
 
 // argText returns argument i of d as a Text, and records it in d.argsWithVars if it contains variables.
-func (d *Directive) argText(i int) Text {
-	t := Text{Value: d.Args[i], Pos: d.Pos}
+func (d *Directive) argText(i int) Text { return d.text(d.Args[i]) }
+
+// text is like argText for a part of an argument.
+func (d *Directive) text(value string) Text {
+	t := Text{Value: value, Pos: d.Pos}
 	if hasVars(t.Value) {
 		d.argsWithVars = append(d.argsWithVars, t)
 	}
@@ -333,6 +336,7 @@ func parseVariableName(d *Directive, arg string) (string, error) {
 	if !ok || !isAlnumUnderscore(name) {
 		return "", d.Pos.Errorf(`invalid variable name "%s"`, arg)
 	}
+	d.namesVariables = true
 	return name, nil
 }
 

@@ -144,10 +144,9 @@ func (c *StickyCookie) parse(d *Directive) error {
 
 // setParam sets one parameter of "sticky cookie" and returns an error message, or "" on success.
 func (c *StickyCookie) setParam(d *Directive, name, value string) string {
-	text := Text{Value: value, Pos: d.Pos}
 	switch name {
 	case "domain":
-		c.Domain = text
+		c.Domain = d.text(value)
 	case "path":
 		c.Path = value
 	case "expires":
@@ -156,7 +155,7 @@ func (c *StickyCookie) setParam(d *Directive, name, value string) string {
 		if !hasVars(value) && indexFold([]string{"strict", "lax", "none"}, value) < 0 {
 			return `invalid "samesite" parameter value`
 		}
-		c.SameSite = text
+		c.SameSite = d.text(value)
 	case "httponly":
 		c.HTTPOnly = true
 	case "secure":
@@ -196,9 +195,9 @@ func (t *Sticky) parseLearn(s *blockScope, d *Directive) error {
 		case (name == "create" || name == "lookup") && !strings.HasPrefix(value, "$"):
 			errMsg = `missing variable in the "` + name + `" parameter`
 		case name == "create":
-			l.Create = append(l.Create, Text{Value: value, Pos: d.Pos})
+			l.Create = append(l.Create, d.text(value))
 		case name == "lookup":
-			t.Lookup = append(t.Lookup, Text{Value: value, Pos: d.Pos})
+			t.Lookup = append(t.Lookup, d.text(value))
 		case word == "header":
 			l.AfterHeader = true
 		case word == "sync":

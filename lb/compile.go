@@ -31,6 +31,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		certFiles: tlsconfig.FileLoader{ReadFile: b.fileReader(conf), FileVersion: b.options.CertFileVersion, ManagedCerts: b.managedCerts,
 			RSALimiter: b.rsaSigningCPUSlots, Warn: func(text string) { b.options.Log.Log(errorlog.Warn, 0, text) }},
 	}
+	c.secretReplacer = newSecretReplacer(conf)
 	c.g = &generation{
 		conf:                 conf,
 		varTable:             newVariableTable(conf),

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -43,6 +44,7 @@ type compiler struct {
 	certFiles                    tlsconfig.FileLoader                  // certificates and passwords read so far
 	resolversWithResolvedServers map[*config.Resolver]*config.Resolver // maps each resolver to a copy whose name server host names are replaced by addresses
 	warnedPositions              map[config.Pos]bool                   // positions of the directives for which a warning has been logged
+	secretReplacer               *strings.Replacer                     // see site.Location
 	proxyEnv                     proxy.CompileEnv
 	pendingHealthChecks          []pendingHealthCheck
 	oldSessionZones              map[string]*stickyLearnZone // sticky learn zones of the active generation

@@ -42,6 +42,7 @@ func (c *compiler) openOverriddenLogs(h *config.HTTP) {
 }
 
 func (c *compiler) compileLogging(l *site.Location) (err error) {
+	l.SecretReplacer = c.secretReplacer
 	l.ErrorLogTagTemplates, err = variable.CompileNamed(c.varTable, l.Conf.ErrorLogTags)
 	if err != nil {
 		return err

@@ -1,24 +1,24 @@
 package lb
 
 import (
-	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
 // newVariableTable returns a table that has only the stored secrets of conf.
 func newVariableTable(conf *config.Config) *variable.Table {
 	t := variable.NewTable()
-	if conf.Own != nil {
-		t.Fallback = func(name string) (*variable.Variable, error) { return storedSecretVariable(conf, name) }
-	}
+	t.Fallback = func(name string) (*variable.Variable, error) { return storedSecretVariable(conf, name) }
 	return t
 }
 
-// hiddenSecret is the value of a stored secret in a dry run, whose steps are shown to the user.
+// hiddenSecret stands for the value of a stored secret in the error log, and in a dry run, whose steps are shown to the user.
 var hiddenSecret = []byte("(hidden)")
 
 // storedSecretVariable returns the variable $secret_NAME, or nil for another name.
@@ -27,17 +27,44 @@ func storedSecretVariable(conf *config.Config, name string) (*variable.Variable,
 	if !ok || secretName == "" {
 		return nil, nil
 	}
-	text, ok := conf.StoredSecret(secretName)
-	if !ok {
-		return nil, fmt.Errorf(`unknown %q variable: store its value with "weir secret set %s"`, name, secretName)
+	text, err := conf.StoredSecret(secretName)
+	if err != nil {
+		return nil, err
 	}
-	value := []byte(text)
-	value = value[:len(value):len(value)] // all requests share it, so an append must copy it
+	value := slices.Clip([]byte(text)) // all requests share it, so an append must copy it
 	get := func(s variable.Source) ([]byte, bool) {
 		if r, ok := s.(*request.Request); ok && r.Explanation != nil {
-			return hiddenSecret, true
+			return slices.Clip(hiddenSecret), true
 		}
 		return value, true
 	}
 	return &variable.Variable{Name: name, Get: get}, nil
+}
+
+// minHiddenSecretLen is the length below which a value may be an ordinary word or number of a message.
+const minHiddenSecretLen = 6
+
+// newSecretReplacer returns a replacer that hides the stored secrets of conf, also in quoted or percent-encoded form. It returns
+// nil if there are none.
+func newSecretReplacer(conf *config.Config) *strings.Replacer {
+	var forms []string
+	for value := range conf.StoredSecretValues() {
+		if len(value) < minHiddenSecretLen {
+			continue
+		}
+		quoted := strconv.Quote(value)
+		forms = append(forms, value, quoted[1:len(quoted)-1])
+		for _, escape := range []func(dst, text []byte) []byte{route.AppendEscapedPath, route.AppendEscapedArgs, route.AppendEscapedComponent} {
+			forms = append(forms, string(escape(nil, []byte(value))))
+		}
+	}
+	if forms == nil {
+		return nil
+	}
+	slices.SortFunc(forms, func(a, b string) int { return len(b) - len(a) }) // one value may be the start of another
+	var pairs []string
+	for _, form := range forms {
+		pairs = append(pairs, form, string(hiddenSecret))
+	}
+	return strings.NewReplacer(pairs...)
 }

@@ -29,7 +29,7 @@ func builtinVariables(table *variable.Table, block *config.HTTP) (all []string) 
 			all = append(all, "$"+v.Name)
 		}
 	}
-	return all
+	return append(all, "$"+config.StoredSecretPrefix+"NAME")
 }
 
 // TestEveryVariableHasText fills the variable tables with the same calls as package lb.

@@ -96,6 +96,12 @@ func (b *Balancer) Load(conf string) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.replacePorts(cfg)
+	return cfg, nil
+}
+
+// replacePorts replaces the listen ports of cfg with free ones.
+func (b *Balancer) replacePorts(cfg *config.Config) {
 	var servers []*config.Server
 	for _, h := range []*config.HTTP{cfg.HTTP, cfg.Stream} {
 		if h != nil {
@@ -112,7 +118,6 @@ func (b *Balancer) Load(conf string) (*config.Config, error) {
 			l.Port = l.Addr.Port()
 		}
 	}
-	return cfg, nil
 }
 
 // Reload activates a configuration. The returned channel is closed when the last request of the previous one has

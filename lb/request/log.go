@@ -27,7 +27,17 @@ func (r *Request) LogError(level errorlog.Level, message string) {
 	if !r.Log.Enabled(level) {
 		return
 	}
-	r.Log.Log(level, r.Conn.Number, message, r.appendErrorLogTags(r.logContext())...)
+	fields := r.appendErrorLogTags(r.logContext())
+	if l, ok := r.Location.(SecretHider); ok {
+		message = l.HideSecrets(message, fields)
+	}
+	r.Log.Log(level, r.Conn.Number, message, fields...)
+}
+
+// SecretHider is a Location whose configuration may use stored secrets, for example in the query of an upstream's URL.
+type SecretHider interface {
+	// HideSecrets returns message without the secrets' values, and replaces each field's value likewise.
+	HideSecrets(message string, fields []errorlog.ContextField) string
 }
 
 // logContext returns the request's context fields for an error log line (client, server, and so on). It omits those

@@ -163,7 +163,7 @@ func compileSet(t *variable.Table, in *config.Set) (scriptStep, error) {
 	s := &setStep{setVariable: v.Set, value: value}
 	switch {
 	case in.Escape:
-		s.escapeOrUnescape = escapeComponent
+		s.escapeOrUnescape = AppendEscapedComponent
 	case in.Unescape:
 		s.escapeOrUnescape = unescapeComponent
 	}
@@ -181,8 +181,8 @@ func (s *setStep) run(r *request.Request, _ *ScriptResult, self int) int {
 	return self + 1
 }
 
-// escapeComponent percent-encodes a query value, with the same characters as the set-misc module.
-func escapeComponent(dst, src []byte) []byte {
+// AppendEscapedComponent percent-encodes a query value, with the same characters as the set-misc module.
+func AppendEscapedComponent(dst, src []byte) []byte {
 	return request.AppendPercentEncoded(dst, src, `"#%&+/:;<=>?[\]^{}`)
 }
 

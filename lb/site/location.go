@@ -39,6 +39,7 @@ type Location struct {
 	IsMonitoringEndpoint bool             // an api, metrics, dashboard, ready or live location, whose requests are not counted in Stats
 	Log                  *errorlog.Logger
 	ErrorLogTagTemplates []variable.NamedTemplate // from the error_log_tag directives
+	SecretReplacer       *strings.Replacer        // removes the values of stored secrets from the error log; nil if there are none
 	Tracing              *otel.LocationSettings
 	AccessLog            *accesslog.Log
 	ErrorPages           *route.ErrorPages
@@ -106,6 +107,17 @@ func (l *Location) AssignToRequest(r *request.Request) {
 	r.RootIsAlias = l.Conf.Root.Alias
 	r.Root = l.Root
 	r.AliasPrefixLen = l.AliasPrefixLen
+}
+
+// HideSecrets implements request.SecretHider.
+func (l *Location) HideSecrets(message string, fields []errorlog.ContextField) string {
+	if l.SecretReplacer == nil {
+		return message
+	}
+	for i := range fields {
+		fields[i].Value = []byte(l.SecretReplacer.Replace(string(fields[i].Value)))
+	}
+	return l.SecretReplacer.Replace(message)
 }
 
 // compileTemplates compiles the settings that may contain variables.

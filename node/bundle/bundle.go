@@ -32,6 +32,9 @@ type Bundle struct {
 	// NodeDirs are the directories whose files are left out, because each node has its own. They are the "read"
 	// directories of the node that receives the bundle, so they are not sent with it.
 	NodeDirs []string `json:"-"`
+	// Secrets are the values of the stored secrets that the files refer to, by name. A node adds them when it loads a version.
+	// They are neither sent nor stored with the files, and are not part of Digest.
+	Secrets map[string]string `json:"-"`
 }
 
 // File is a file of a bundle.

@@ -157,6 +157,11 @@ func (p *packer) Data(path string) (name string, data []byte, err error) {
 	return f.Name, f.Data, nil
 }
 
+// Secret implements config.SharedConfigFiles. Only a node knows the values, and a missing one must not hide the files after it.
+func (p *packer) Secret(name string) (value string, ok bool) {
+	return config.RedactedFiles{}.Secret(name)
+}
+
 // Glob implements config.SharedConfigFiles.
 func (p *packer) Glob(pattern string) ([]string, error) {
 	if p.IsNodeLocal(pattern) {

@@ -1,12 +1,28 @@
 package bundle
 
-// secretNamePrefix starts the name of the hidden file in which a bundle has the value of a stored secret.
-const secretNamePrefix = "/@secret/"
+import (
+	"maps"
+	"slices"
+
+	"github.com/weir-lb/weir/config"
+)
 
 // Secret implements config.SharedConfigFiles.
 func (b *Bundle) Secret(name string) (value string, ok bool) {
-	if f := b.find(secretNamePrefix + name); f != nil {
-		return string(f.Data), true
+	value, ok = b.Secrets[name]
+	return value, ok
+}
+
+// SecretNames returns the sorted names of the stored secrets that the files refer to, whether or not they exist.
+func (b *Bundle) SecretNames() []string {
+	names := map[string]bool{}
+	for _, f := range b.Files {
+		if hasOversizedDirective(f.Data) {
+			continue
+		}
+		for name := range config.StoredSecretReferences(f.Data) {
+			names[name] = true
+		}
 	}
-	return "", false
+	return slices.Sorted(maps.Keys(names))
 }
