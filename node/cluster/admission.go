@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -77,9 +78,13 @@ func (c *Cluster) AwaitsAdmission() bool {
 }
 
 // isJoiningExistingCluster reports whether this node is not a member yet, and a cluster may exist without it. Such a node
-// must not take a virtual IP: it knows no other members, so it would outrank one that has lost its quorum.
+// must not take a virtual IP: it knows no other members, so it would outrank one that has lost its quorum. An initial voter does
+// know the size of its cluster, and may never be admitted if the quorum is lost right after the bootstrap.
 func (c *Cluster) isJoiningExistingCluster() bool {
 	if _, admitted := c.State().Node(c.SelfID()); admitted {
+		return false
+	}
+	if slices.Contains(c.Raft().Status().Voters, c.SelfID()) {
 		return false
 	}
 	return c.Config().Expect == 0 || c.startupResources.bootstrap.wasMember || c.Raft().FoundClusterAddr() != ""

@@ -111,7 +111,8 @@ func (c *Cluster) clusterViewForVIPs() vip.ClusterView {
 		v.Nodes = append(v.Nodes, vipNode(m.ID, &m.NodeMeta, m.Alive))
 	}
 	v.Nodes = append(v.Nodes, vipNode(self, c.selfMeta.Load(), !c.gossipStopped.Load()))
-	v.Connectivity = vip.ConnectivityOf(c.NumKnownNodes(), alive, left, alive > 1 && c.Gossip().Isolated())
+	size := max(c.NumKnownNodes(), len(c.Raft().Status().Voters)) // the initial voters are admitted only after the bootstrap
+	v.Connectivity = vip.ConnectivityOf(size, alive, left, alive > 1 && c.Gossip().Isolated())
 	return v
 }
 

@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/testing/loopback"
+	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/node/transport"
+	"github.com/weir-lb/weir/node/vip"
+)
+
+type idleObserver struct{}
+
+func (idleObserver) OnState(*state.State)      {}
+func (idleObserver) OnMembers([]gossip.Member) {}
+func (idleObserver) Subscribe(*gossip.Options) {}
+func (idleObserver) Run(ctx context.Context)   { <-ctx.Done() }
+
+// startPeersWithoutRaft starts the second and third node of a subnet. They let the first bootstrap the cluster and then report that
+// it exists, but they never vote.
+func startPeersWithoutRaft(t *testing.T, subnet string, secret *transport.Secret, formed *atomic.Bool) {
+	t.Helper()
+	ids := []string{strings.Repeat("f", 31) + "e", strings.Repeat("f", 32)}
+	for i, id := range ids {
+		addr := fmt.Sprint(subnet, i+2, ":7947")
+		respond := func(_ context.Context, from transport.RemoteNode, _ []byte) ([]byte, error) {
+			progress := fmt.Sprintf(`"chosen":[%q,%q,%q]`, from.ID, ids[0], ids[1])
+			if formed.Load() {
+				progress = `"formed":true,"cluster_id":"` + id + `"`
+			}
+			return fmt.Appendf(nil, `{"hello":{"id":%q,"addr":%q,"cluster":"shop","expect":3,%s}}`, id, addr, progress), nil
+		}
+		listener, err := net.Listen("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		identity := transport.NewIdentity()
+		identity.ID = id
+		link, err := transport.Open(transport.Options{
+			Listener: listener, Identity: identity, Cluster: "shop", Secrets: []*transport.Secret{secret},
+			RPCHandlers: map[string]transport.Handler{RPCConsensus: respond}, Log: func(string) {},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { link.Close() })
+	}
+}
+
+func openFirstNode(t *testing.T, subnet string, secret *transport.Secret) *Cluster {
+	t.Helper()
+	dir := t.TempDir()
+	text := fmt.Sprintf("http {} cluster { name shop; node n1; listen %[1]s1; join %[1]s2 %[1]s3; expect 3; data data; secret secret; }", subnet)
+	cfg, err := config.Load(config.Options{
+		File:     filepath.Join(dir, "weir.conf"),
+		ReadFile: func(string) ([]byte, error) { return []byte(text), nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(cfg.Cluster.Secret, secret.Format(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	resources, err := OpenStartupResources(cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() })
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { resources.Close() })
+	c := New(Options{
+		StartupResources: resources,
+		Observer:         idleObserver{},
+		Log:              errorlog.NewFuncLogger(errorlog.Warn, func(errorlog.Level, uint64, string) {}),
+		Tasks:            task.NewSupervisor(func(text string) { t.Error(text) }),
+	})
+	if err := c.Open(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for end := time.Now().Add(time.Minute); !done(); <-tick.C {
+		if time.Now().After(end) {
+			t.Fatal("timed out waiting for " + what)
+		}
+	}
+}
+
+func TestVoterWithoutAdmissionCompetesForVirtualIPsAsMinority(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	subnet := loopback.ReserveSubnet(t)
+	secret := transport.NewSecret()
+	var formed atomic.Bool
+	startPeersWithoutRaft(t, subnet, secret, &formed)
+	c := openFirstNode(t, subnet, secret)
+	eventually(t, "the bootstrap", func() bool { return len(c.Raft().Status().Voters) == 3 })
+	formed.Store(true)
+	eventually(t, "a report of the cluster", func() bool { return c.Raft().FoundClusterAddr() != "" })
+	if c.isJoiningExistingCluster() {
+		t.Error("the voter does not offer to hold virtual IPs")
+	}
+	if got := c.clusterViewForVIPs().Connectivity; got != vip.InMinority {
+		t.Errorf("one of three voters has the connectivity %d, want InMinority", got)
+	}
+}
