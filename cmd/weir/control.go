@@ -374,8 +374,9 @@ func (e *commandInvocation) reportError(err error, stderr io.Writer) int {
 	case errors.As(err, new(*control.UnreachableError)):
 		code = exitUnreachable
 		failure.Code = "Unreachable"
-	case failure.Code == admin.NoQuorum:
+	case failure.Code == admin.NoQuorum, errors.Is(err, setup.ErrNoQuorum):
 		code = exitNoQuorum
+		failure.Code = admin.NoQuorum
 	case failure.Code == admin.OutcomeUnknown:
 		code = exitOutcomeUnknown
 	}

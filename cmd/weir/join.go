@@ -110,13 +110,13 @@ func askOnTerminal(question string) bool {
 // applyJoin changes the files and, if weir is running, waits until it has joined. running is nil if it is not.
 func (e *commandInvocation) applyJoin(ctx context.Context, join *setup.Join, running *monitor.Status) error {
 	if running == nil {
-		return join.Apply()
+		return join.Apply(ctx)
 	}
 	if !join.HasQuorum {
 		return admin.Errorf(admin.NoQuorum, `nothing was changed, because cluster %q has no quorum and cannot admit a node; `+
 			`"weir cluster status" on a member shows which nodes are missing`, join.Config.Cluster.Name)
 	}
-	if err := join.Apply(); err != nil {
+	if err := join.Apply(ctx); err != nil {
 		return err
 	}
 	isClusterNode := running.Cluster != nil

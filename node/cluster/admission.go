@@ -22,21 +22,34 @@ const (
 	RPCSharedConfigBlock = "shared-config-block"
 )
 
+// HandleJoin registers the handler for machines that have a single-use join token. It must be called before Open.
+func (c *Cluster) HandleJoin(h transport.JoinHandler) { c.joinHandler = h }
+
 func (c *Cluster) handleNodeNames(context.Context, transport.RemoteNode, []byte) ([]byte, error) {
+	return json.Marshal(c.MemberNames())
+}
+
+// MemberNames returns the names that a joining node cannot take.
+func (c *Cluster) MemberNames() []string {
 	names := []string{c.Config().Node}
 	c.State().EachNode(func(id state.NodeID, n state.Node) {
 		if !n.Removed && id != c.SelfID() {
 			names = append(names, n.Name)
 		}
 	})
-	return json.Marshal(names)
+	return names
 }
 
 // SetSharedConfigBlock records the node's shared_config block, which may be nil, for nodes that join.
 func (c *Cluster) SetSharedConfigBlock(block *config.SharedConfig) { c.sharedConfigBlock.Store(block) }
 
 func (c *Cluster) handleSharedConfigBlock(context.Context, transport.RemoteNode, []byte) ([]byte, error) {
-	return json.Marshal(SharedConfigDirectives(c.sharedConfigBlock.Load()))
+	return json.Marshal(c.SharedConfigBlock())
+}
+
+// SharedConfigBlock returns the SharedConfigDirectives of this node.
+func (c *Cluster) SharedConfigBlock() [][]string {
+	return SharedConfigDirectives(c.sharedConfigBlock.Load())
 }
 
 // SharedConfigDirectives returns the directives of a shared_config block, each split into words. It includes the defaults, and

@@ -37,6 +37,7 @@ type Cluster struct {
 	log                *errorlog.Logger
 	store              *store.Store
 	rpcHandlers        map[string]transport.Handler
+	joinHandler        transport.JoinHandler
 	dnsTXTRecordSource zone.TXTSource
 	link               atomic.Pointer[transport.Link]      // nil on a standalone node
 	consensus          atomic.Pointer[consensus.Consensus] // nil until opened
@@ -308,7 +309,7 @@ func (c *Cluster) openLink() error {
 	l, err := transport.Open(transport.Options{
 		Listener: res.linkListener, Identity: res.Identity, Cluster: res.ClusterConfig.Name, Secrets: []*transport.Secret{res.configuredSecret},
 		AllowAddr: res.addrFilter(), AdmitNode: c.admitNode, AdmitRPCCaller: c.admitRPCCaller,
-		RPCHandlers: c.rpcHandlers, Tasks: c.opts.Tasks,
+		RPCHandlers: c.rpcHandlers, JoinHandler: c.joinHandler, Tasks: c.opts.Tasks,
 		Log: func(text string) { c.log.Logf(errorlog.Warn, 0, "cluster: %s", text) },
 	})
 	c.clusterSecrets = []*transport.Secret{res.configuredSecret}

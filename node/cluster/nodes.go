@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 )
@@ -48,6 +50,15 @@ func otherGossipAddrs(s *state.State, self state.NodeID) map[string]string {
 		}
 	})
 	return addrs
+}
+
+// SavedGossipAddrs returns the gossip addresses of the members, as the data directory of a stopped node has them.
+func SavedGossipAddrs(dataDir string) []string {
+	s, _, err := consensus.ReadLastGoodState(dataDir)
+	if err != nil {
+		return nil
+	}
+	return slices.Sorted(maps.Values(otherGossipAddrs(s, "")))
 }
 
 // gossipAddr returns a node's gossip address, given its node-to-node TCP address (the inverse of config.NodeTCPAddr).

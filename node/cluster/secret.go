@@ -78,6 +78,11 @@ func gossipKeys(s *state.State, secret *transport.Secret, now time.Time) [][]byt
 	return list
 }
 
+// ActiveSecret returns the cluster secret that signs node certificates. The node must have a cluster block.
+func (c *Cluster) ActiveSecret() *transport.Secret {
+	return validSecrets(c.State(), c.startupResources.configuredSecret, time.Now())[0]
+}
+
 // DeriveBootstrapStickyKey returns the key for sticky cookies that is derived from the active cluster secret.
 func (c *Cluster) DeriveBootstrapStickyKey(s *state.State) []byte {
 	return validSecrets(s, c.startupResources.configuredSecret, time.Now())[0].StickyKey()

@@ -45,6 +45,8 @@ type Join struct {
 	// MemberBlockUnknown is set if Apply installs an empty block because the member is too old to report its own.
 	MemberBlockUnknown bool
 
+	token      *Token
+	mustRedeem bool                 // Apply uses the single-use token
 	seeds      []config.JoinAddress // the last one that knew a leader comes first
 	wasRemoved bool                 // the data directory is that of a removed node
 }
@@ -60,11 +62,53 @@ func PrepareJoin(ctx context.Context, o config.Options, t *Token, node NodeOptio
 	if len(c.Allow) > 0 && !slices.ContainsFunc(c.Allow, func(n netip.Prefix) bool { return n.Contains(p.Listen.Addr()) }) {
 		return nil, fmt.Errorf(`the cluster's "allow" directive does not cover this node's address %s`, p.Listen.Addr())
 	}
-	j := &Join{PendingFileChanges: p}
+	j := &Join{PendingFileChanges: p, token: t}
 	j.seeds, err = t.seeds()
 	if err != nil {
 		return nil, err
 	}
+	surveyCluster := j.surveyWithSecret
+	if t.IsSingleUse() {
+		surveyCluster = j.surveyWithKey
+	}
+	found, err := surveyCluster(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("cannot join cluster %q: %w", c.Name, err)
+	}
+	j.HasQuorum = found.HasLeader
+	j.IsMember = found.IsMember
+	j.wasRemoved = found.Removed
+	if s, _, err := consensus.ReadLastGoodState(p.Config.Data); err == nil && s.Index() > 0 {
+		if id := s.Cluster().ID; id == "" || id != found.ClusterID {
+			return nil, fmt.Errorf("the data directory %q holds the state of a standalone weir or of another cluster; "+
+				"stop weir and empty it, then join", p.Config.Data)
+		}
+	}
+	if j.IsMember && p.before.Cluster != nil && p.secret != nil {
+		p.keepFiles()
+		return j, nil
+	}
+	if !j.IsMember && slices.Contains(found.nodeNames, c.Node) {
+		return nil, fmt.Errorf(`cluster %q already has a node named %q; choose another name with --node-name, `+
+			`or run "weir cluster remove %[2]s" on a member if this machine replaces it`, c.Name, c.Node)
+	}
+	if err := j.useMemberBlock(found); err != nil {
+		return nil, err
+	}
+	return j, p.checkSecretFile()
+}
+
+// survey is what a node of the cluster reports before a join.
+type survey struct {
+	consensus.Membership
+	addr               string     // its node-to-node TCP address
+	nodeNames          []string   // empty if it is too old to report them
+	sharedBlock        [][]string // see cluster.RPCSharedConfigBlock
+	sharedBlockUnknown bool       // it is too old to report its block
+}
+
+// surveyWithSecret asks the seeds about the cluster. It waits briefly for one that knows a leader.
+func (j *Join) surveyWithSecret(ctx context.Context) (*survey, error) {
 	client, err := j.dial()
 	if err != nil {
 		return nil, err
@@ -75,55 +119,28 @@ func PrepareJoin(ctx context.Context, o config.Options, t *Token, node NodeOptio
 		seed, err = j.querySeeds(ctx, client)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot join cluster %q: %w", c.Name, err)
+		return nil, err
 	}
-	j.HasQuorum = seed.HasLeader
-	j.IsMember = seed.IsMember
-	j.wasRemoved = seed.Removed
-	if s, _, err := consensus.ReadLastGoodState(p.Config.Data); err == nil && s.Index() > 0 {
-		if id := s.Cluster().ID; id == "" || id != seed.ClusterID {
-			return nil, fmt.Errorf("the data directory %q holds the state of a standalone weir or of another cluster; "+
-				"stop weir and empty it, then join", p.Config.Data)
-		}
-	}
-	if j.IsMember && p.before.Cluster != nil {
-		p.keepFiles()
-		return j, nil
-	}
+	found := &survey{Membership: seed.Membership, addr: seed.addr}
 	ctx, cancel := context.WithTimeout(ctx, seedTimeout)
 	defer cancel()
-	if err := j.checkName(ctx, client, seed); err != nil {
+	if _, err := client.call(ctx, seed.addr, cluster.RPCNodeNames, &found.nodeNames); err != nil {
 		return nil, err
 	}
-	if err := j.fetchMemberBlock(ctx, client, seed); err != nil {
-		return nil, err
-	}
-	return j, p.checkSecretFile()
+	supported, err := client.call(ctx, seed.addr, cluster.RPCSharedConfigBlock, &found.sharedBlock)
+	found.sharedBlockUnknown = !supported
+	return found, err
 }
 
-// checkName returns an error if another member has this node's name.
-func (j *Join) checkName(ctx context.Context, client *seedClient, seed seedStatus) error {
-	var names []string
-	if _, err := client.call(ctx, seed.addr, cluster.RPCNodeNames, &names); err != nil {
-		return err
-	}
-	if c := j.Config.Cluster; !j.IsMember && slices.Contains(names, c.Node) {
-		return fmt.Errorf(`cluster %q already has a node named %q; choose another name with --node-name, `+
-			`or run "weir cluster remove %[2]s" on a member if this machine replaces it`, c.Name, c.Node)
-	}
-	return nil
-}
-
-// fetchMemberBlock plans to install the seed's shared_config block, unless this node has one.
-func (j *Join) fetchMemberBlock(ctx context.Context, client *seedClient, seed seedStatus) error {
+// useMemberBlock plans to install the seed's shared_config block, unless this node has one.
+func (j *Join) useMemberBlock(seed *survey) error {
 	if j.before.Shared != nil {
 		return nil
 	}
-	var directives [][]string
-	supported, err := client.call(ctx, seed.addr, cluster.RPCSharedConfigBlock, &directives)
-	j.MemberBlockUnknown = !supported && j.addsSharedBlock
-	if err != nil || directives == nil {
-		return err
+	j.MemberBlockUnknown = seed.sharedBlockUnknown && j.addsSharedBlock
+	directives := seed.sharedBlock
+	if directives == nil {
+		return nil
 	}
 	if err := checkSharedDirectives(directives); err != nil {
 		return fmt.Errorf("the node at %s sent an invalid shared_config block: %w", seed.addr, err)
@@ -159,11 +176,22 @@ func checkSharedDirectives(directives [][]string) error {
 	return nil
 }
 
-// Apply changes the files. If the data directory is that of a removed node, it deletes that node's data first.
-func (j *Join) Apply() error {
+// Apply changes the files. If the data directory is that of a removed node, it deletes that node's data first. It uses a
+// single-use token only when nothing else is expected to fail.
+func (j *Join) Apply(ctx context.Context) error {
+	if j.mustRedeem {
+		if err := j.checkMachine(); err != nil {
+			return fmt.Errorf("%w; the token was not used", err)
+		}
+	}
 	if j.wasRemoved {
 		if err := j.removeData(nil); err != nil {
 			return fmt.Errorf("this node was removed from the cluster, and its data cannot be deleted: %w; stop weir, then join", err)
+		}
+	}
+	if j.mustRedeem {
+		if err := j.redeem(ctx); err != nil {
+			return fmt.Errorf("cannot join cluster %q: %w", j.Config.Cluster.Name, err)
 		}
 	}
 	return j.PendingFileChanges.Apply()
@@ -266,7 +294,7 @@ type seedStatus struct {
 func (j *Join) querySeeds(ctx context.Context, client *seedClient) (best seedStatus, err error) {
 	var problems []string
 	for i, seed := range j.seeds {
-		status := seedStatus{addr: net.JoinHostPort(seed.Host, strconv.Itoa(int(seed.Port)+1))}
+		status := seedStatus{addr: nodeTCPAddr(seed)}
 		callCtx, cancel := context.WithTimeout(ctx, seedTimeout)
 		status.Membership, err = client.Membership(callCtx, status.addr)
 		cancel()
@@ -284,6 +312,10 @@ func (j *Join) querySeeds(ctx context.Context, client *seedClient) (best seedSta
 		return best, errors.New(strings.Join(problems, "; "))
 	}
 	return best, nil
+}
+
+func nodeTCPAddr(seed config.JoinAddress) string {
+	return net.JoinHostPort(seed.Host, strconv.Itoa(int(seed.Port)+1))
 }
 
 func describeSeedError(seed config.JoinAddress, addr string, err error) string {

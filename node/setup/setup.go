@@ -1,6 +1,7 @@
 // Package setup turns a standalone configuration into that of a cluster node, for "weir cluster init" and "weir cluster
 // join". It appends a cluster block to the configuration file and creates the secret file. A join token (token.go)
-// carries the secret and the shared directives to the other machines, and join.go talks to the cluster.
+// carries the shared directives to the other machines, with the secret or a key to obtain it (redeem.go). join.go talks to the
+// cluster.
 package setup
 
 import (
@@ -44,8 +45,9 @@ type PendingFileChanges struct {
 	joinDirective     []string   // to insert into an existing cluster block, or nil
 	addsSharedBlock   bool
 	sharedDirectives  [][]string
+	apiListens        []string // the arguments of the api_listen directives to append
 
-	secret        *transport.Secret
+	secret        *transport.Secret // nil until a single-use token is redeemed
 	createsSecret bool
 	bootstraps    bool // the node creates the cluster
 	hadIdentity   bool // the data directory was in use before
@@ -91,9 +93,11 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 		return nil, err
 	}
 	p := &PendingFileChanges{loadOptions: o, before: before, addsSharedBlock: t.SharedConfig && before.Shared == nil}
-	p.secret, err = transport.SecretFromBytes(t.Secret)
-	if err != nil {
-		return nil, err
+	if !t.IsSingleUse() {
+		p.secret, err = transport.SecretFromBytes(t.Secret)
+		if err != nil {
+			return nil, err
+		}
 	}
 	p.oldText, err = os.ReadFile(before.File)
 	if err != nil {
@@ -124,7 +128,10 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 	}
 	_, err = transport.ReadIdentity(p.Config.Data)
 	p.hadIdentity = !errors.Is(err, fs.ErrNotExist)
-	return p, nil
+	if before.Cluster == nil && len(before.APIListens) == 0 {
+		p.apiListens = t.apiAddrs(p.Listen.Addr())
+	}
+	return p, p.render()
 }
 
 // reuseClusterBlock plans a join with the cluster block that the file already has, from an earlier attempt or from before the
@@ -173,6 +180,9 @@ func (p *PendingFileChanges) render() (err error) {
 	if p.clusterDirectives != nil {
 		added = "\n" + formatBlock("cluster", p.clusterDirectives)
 	}
+	for _, addr := range p.apiListens {
+		added += "\n" + strings.TrimLeft(formatDirective([]string{"api_listen", addr}), " ")
+	}
 	if p.addsSharedBlock {
 		added += "\n# After \"weir config apply\", the http and stream blocks come from the cluster instead of this file.\n" +
 			formatBlock("shared_config", p.sharedDirectives)
@@ -207,7 +217,7 @@ func (p *PendingFileChanges) checkSecretFile() error {
 		p.createsSecret = true
 		return nil
 	}
-	if found, err := transport.ReadSecret(path); err != nil || !bytes.Equal(found.Bytes(), p.secret.Bytes()) {
+	if found, err := transport.ReadSecret(path); err != nil || p.secret == nil || !found.Equal(p.secret) {
 		return fmt.Errorf("%q already exists with another secret; remove it if no cluster uses it", path)
 	}
 	return nil

@@ -27,7 +27,7 @@ func TestParseToken(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"":                             "must start with",
-		"weir2-abc":                    "newer version",
+		"weir3-abc":                    "newer version",
 		text[:len(text)-8]:             "incomplete or damaged",
 		NewToken("shop", nil).Encode(): "no address to join",
 		tokenWith("include", "/etc/passwd").Encode():                 "must not contain",

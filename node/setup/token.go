@@ -1,32 +1,65 @@
 package setup
 
 import (
+	"bytes"
+	"cmp"
+	"crypto/ed25519"
+	"crypto/rand"
 	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
+	"net/netip"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
 
-// Token holds what a node needs to join a cluster. It contains the cluster secret.
+// Token holds what a node needs to join a cluster. It contains either the cluster secret or, if it is for a single use, a key
+// with which a machine obtains that secret from a member.
 type Token struct {
-	Secret []byte `json:"secret"`
+	Secret []byte `json:"secret,omitempty"`
+
+	Key     []byte    `json:"key,omitempty"`    // the seed of an Ed25519 key, which authenticates the machine
+	CAKey   []byte    `json:"ca_key,omitempty"` // authenticates the members; see transport.Secret.CAPublicKey
+	Expires time.Time `json:"expires,omitzero"` // for messages; the members have their own record
+
 	// Directives are the lines of the cluster block that are the same on all nodes, each split into words.
 	Directives [][]string `json:"directives"`
 	// SharedConfig reports that the nodes take their configuration from the cluster.
 	SharedConfig bool `json:"shared_config,omitempty"`
+	// APIListens are the api_listen directives of the node that has issued the token.
+	APIListens []APIListen `json:"api_listen,omitempty"`
 }
 
-// tokenPrefix starts a token, and includes the version of its format.
-const tokenPrefix = "weir1-"
+// APIListen is an api_listen directive in a form that suits any node.
+type APIListen struct {
+	Addr netip.Addr `json:"address,omitzero"` // the zero Addr stands for the node's cluster address
+	Port uint16     `json:"port"`
+}
+
+// The prefixes of a token include the version of its format.
+const (
+	tokenPrefix          = "weir1-"
+	singleUseTokenPrefix = "weir2-"
+)
+
+// NewTokenAdvice ends the message about a single-use token that is no longer valid.
+const NewTokenAdvice = `"weir cluster token --expires 1h" on a member prints a new one`
+
+// ExpiredTokenText returns the message about a single-use token that has expired.
+func ExpiredTokenText(expires time.Time) string {
+	return "the join token expired at " + expires.UTC().Format(time.RFC3339) + "; " + NewTokenAdvice
+}
 
 // NewToken returns the token of a new cluster, with a random secret. Each virtual IP is an address with a prefix
 // length.
@@ -38,17 +71,46 @@ func NewToken(name string, virtualIPs []string) *Token {
 	return t
 }
 
-// TokenFromConfig returns the token of the cluster that cfg belongs to. seeds are the gossip addresses of its nodes.
+// TokenFromConfig returns the token with the secret of the cluster that cfg belongs to. seeds are the gossip addresses of its nodes.
 func TokenFromConfig(cfg *config.Config, seeds []string) (*Token, error) {
-	c := cfg.Cluster
+	secret, err := readCurrentSecret(cfg)
+	if err != nil {
+		return nil, err
+	}
+	t := tokenWithSettings(cfg, seeds)
+	t.Secret = secret.Bytes()
+	return t, nil
+}
+
+// NewSingleUseToken is like TokenFromConfig, but returns a token with a random key instead of the secret.
+func NewSingleUseToken(cfg *config.Config, seeds []string, caKey []byte, expires time.Time) *Token {
+	t := tokenWithSettings(cfg, seeds)
+	t.Key = make([]byte, ed25519.SeedSize)
+	_, _ = rand.Read(t.Key) // rand.Read never returns an error
+	t.CAKey = caKey
+	t.Expires = expires
+	return t
+}
+
+// readCurrentSecret returns the cluster secret of a node, which is in its data directory after a rotation.
+func readCurrentSecret(cfg *config.Config) (*transport.Secret, error) {
 	secret, err := transport.ReadSecret(filepath.Join(cfg.Data, cluster.RotatedSecretFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		secret, err = transport.ReadSecret(c.Secret)
+		secret, err = transport.ReadSecret(cfg.Cluster.Secret)
 	}
-	if err != nil {
-		return nil, cfg.RedactError(err)
+	return secret, cfg.RedactError(err)
+}
+
+func tokenWithSettings(cfg *config.Config, seeds []string) *Token {
+	c := cfg.Cluster
+	t := &Token{Directives: [][]string{{"name", c.Name}, append([]string{"join"}, seeds...)}, SharedConfig: cfg.Shared != nil}
+	for _, listen := range cfg.APIListens {
+		entry := APIListen{Port: listen.Addr.Port()}
+		if a := listen.Addr.Addr(); a.IsUnspecified() || (a.IsLoopback() && a != c.Listen.Addr()) {
+			entry.Addr = a
+		}
+		t.APIListens = append(t.APIListens, entry)
 	}
-	t := &Token{Secret: secret.Bytes(), Directives: [][]string{{"name", c.Name}, append([]string{"join"}, seeds...)}, SharedConfig: cfg.Shared != nil}
 	for _, p := range c.Allow {
 		t.Directives = append(t.Directives, []string{"allow", p.String()})
 	}
@@ -65,7 +127,33 @@ func TokenFromConfig(cfg *config.Config, seeds []string) (*Token, error) {
 		}
 		t.Directives = append(t.Directives, line)
 	}
-	return t, nil
+	return t
+}
+
+// IsSingleUse reports whether the token has a key instead of the cluster secret.
+func (t *Token) IsSingleUse() bool { return len(t.Key) > 0 }
+
+// PublicKey returns the public key of a single-use token.
+func (t *Token) PublicKey() ed25519.PublicKey {
+	return ed25519.NewKeyFromSeed(t.Key).Public().(ed25519.PublicKey)
+}
+
+// ID returns the ID of a single-use token.
+func (t *Token) ID() string { return transport.JoinTokenID(t.PublicKey()) }
+
+// pins reports whether a single-use token is for the cluster with a secret.
+func (t *Token) pins(secret *transport.Secret) bool {
+	return bytes.Equal(t.CAKey, secret.CAPublicKey())
+}
+
+// apiAddrs returns the arguments of the api_listen directives for a node with a cluster address.
+func (t *Token) apiAddrs(own netip.Addr) (list []string) {
+	for _, listen := range t.APIListens {
+		if addr := netip.AddrPortFrom(cmp.Or(listen.Addr, own), listen.Port).String(); !slices.Contains(list, addr) {
+			list = append(list, addr)
+		}
+	}
+	return list
 }
 
 // directive returns the words of the token's first directive with a name, or nil.
@@ -86,10 +174,48 @@ func (t *Token) seeds() ([]config.JoinAddress, error) {
 	return cfg.Cluster.Join, nil
 }
 
-// Encode returns the token as one word that needs no quoting in a shell.
+// Encode returns the token as one word that needs no quoting in a shell. A single-use token ends with a checksum, because a member
+// cannot tell a damaged key from an unknown one.
 func (t *Token) Encode() string {
-	text, _ := json.Marshal(t) // cannot fail: a Token has only strings and bytes
-	return tokenPrefix + base64.RawURLEncoding.EncodeToString(text)
+	text, _ := json.Marshal(t) // cannot fail: the time of a token is within the range of JSON
+	if !t.IsSingleUse() {
+		return tokenPrefix + base64.RawURLEncoding.EncodeToString(text)
+	}
+	return singleUseTokenPrefix + base64.RawURLEncoding.EncodeToString(appendChecksum(text))
+}
+
+func appendChecksum(text []byte) []byte {
+	return binary.BigEndian.AppendUint32(slices.Clip(text), crc32.ChecksumIEEE(text))
+}
+
+// decodeToken returns the token with the secret that follows tokenPrefix, or nil if it is damaged.
+func decodeToken(encoded string) *Token {
+	t := &Token{}
+	text, err := base64.RawURLEncoding.DecodeString(encoded)
+	if err != nil || json.Unmarshal(text, t) != nil {
+		return nil
+	}
+	if len(t.Secret) != transport.SecretSize || t.IsSingleUse() {
+		return nil
+	}
+	return t
+}
+
+// decodeSingleUseToken is like decodeToken for a single-use token.
+func decodeSingleUseToken(encoded string) *Token {
+	checked, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
+	if err != nil || len(checked) < crc32.Size {
+		return nil
+	}
+	t := &Token{}
+	text := checked[:len(checked)-crc32.Size]
+	if !bytes.Equal(appendChecksum(text), checked) || json.Unmarshal(text, t) != nil {
+		return nil
+	}
+	if len(t.Key) != ed25519.SeedSize || len(t.CAKey) != ed25519.PublicKeySize || len(t.Secret) > 0 {
+		return nil
+	}
+	return t
 }
 
 // ParseToken decodes a token. It ignores white space, which terminals and mail programs insert in long lines.
@@ -99,16 +225,19 @@ func ParseToken(text []byte) (*Token, error) {
 		return nil, fmt.Errorf("invalid join token: %w", err)
 	}
 	word := strings.Join(strings.Fields(string(text)), "")
-	encoded, ok := strings.CutPrefix(word, tokenPrefix)
-	if !ok && regexp.MustCompile(`^weir[0-9]+-`).MatchString(word) {
+	var t *Token
+	switch prefix := regexp.MustCompile(`^weir[0-9]+-`).FindString(word); prefix {
+	case tokenPrefix:
+		t = decodeToken(word[len(prefix):])
+	case singleUseTokenPrefix:
+		t = decodeSingleUseToken(word[len(prefix):])
+	case "":
+		return nil, fmt.Errorf(`invalid join token: it must start with %q or %q; "weir cluster token" on a member prints one`,
+			tokenPrefix, singleUseTokenPrefix)
+	default:
 		return nil, errors.New("the join token is from a newer version of weir; upgrade this node first")
 	}
-	if !ok {
-		return nil, fmt.Errorf(`invalid join token: it must start with %q; "weir cluster token" on a member prints one`, tokenPrefix)
-	}
-	t := &Token{}
-	text, err = base64.RawURLEncoding.DecodeString(encoded)
-	if err != nil || json.Unmarshal(text, t) != nil || len(t.Secret) != transport.SecretSize {
+	if t == nil {
 		return nil, errors.New("invalid join token: it is incomplete or damaged; copy it again")
 	}
 	for _, line := range t.Directives {

@@ -75,6 +75,8 @@ func (l *Link) serve(raw net.Conn) error {
 		return err
 	}
 	switch protocol {
+	case protocolJoin:
+		l.serveJoin(c.Conn)
 	case protocolRaft:
 		l.raftLayer.enqueue(c)
 	case protocolGossip:
@@ -115,11 +117,24 @@ func (l *Link) serverHandshake(raw net.Conn) (c *Conn, protocol string, err erro
 	ctx, cancel := context.WithTimeout(l.ctx, handshakeTimeout)
 	defer cancel()
 	c = &Conn{link: l, checkAdmission: l.opts.AdmitNode}
-	t := tls.Server(raw, l.tlsConfig(&c.remoteNode, protocolRPC, protocolRaft, protocolGossip))
-	if err := t.HandshakeContext(ctx); err != nil {
+	conf := l.tlsConfig(&c.remoteNode, protocolRPC, protocolRaft, protocolGossip)
+	var joinConf *tls.Config
+	var serverName string
+	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		joinConf = l.joinServerConfig(hello)
+		serverName = hello.ServerName
+		return joinConf, nil
+	}
+	t := tls.Server(raw, conf)
+	c.Conn = t
+	err = t.HandshakeContext(ctx)
+	if joinConf != nil { // the client is no node, so it gets no other protocol
+		l.reportJoinHandshakeError(raw, serverName, err)
+		return c, protocolJoin, err
+	}
+	if err != nil {
 		return nil, "", err
 	}
-	c.Conn = t
 	protocol = t.ConnectionState().NegotiatedProtocol
 	if protocol == "" {
 		return nil, "", errors.New("remote node negotiated no ALPN protocol")

@@ -22,6 +22,7 @@ const (
 	protocolRPC    = "weir-call/1"
 	protocolRaft   = "weir-raft/1"
 	protocolGossip = "weir-sync/1"
+	protocolJoin   = "weir-join/1"
 )
 
 // Options configures a Link.
@@ -45,6 +46,8 @@ type Options struct {
 	// RPCHandlers serve RPCs from other nodes, by method. They must be idempotent, because a call is retried if its
 	// response is lost.
 	RPCHandlers map[string]Handler
+	// JoinHandler serves the holders of single-use join tokens. It is optional.
+	JoinHandler JoinHandler
 
 	// Log receives one warning line, without a level prefix, for each kind of rejection.
 	Log func(text string)

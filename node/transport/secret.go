@@ -107,6 +107,9 @@ func (s *Secret) StickyKey() []byte { return s.deriveKey("sticky key 1") }
 // DocumentEncryptionKey returns the AES-256 key that encrypts confidential replicated documents, such as private keys.
 func (s *Secret) DocumentEncryptionKey() []byte { return s.deriveKey("document key 1") }
 
+// CAPublicKey returns the public key of the cluster's CA. It identifies the holders of the secret without revealing it.
+func (s *Secret) CAPublicKey() ed25519.PublicKey { return s.caKey().Public().(ed25519.PublicKey) }
+
 // caKey returns the private key of the cluster's CA.
 func (s *Secret) caKey() ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(s.deriveKey("certificate authority 1"))

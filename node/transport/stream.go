@@ -140,7 +140,7 @@ func (l *Link) dial(ctx context.Context, addr, protocol string) (*Conn, error) {
 			return nil, fmt.Errorf("connect to node at %s: %w", addr, ctx.Err())
 		}
 	}
-	d := net.Dialer{LocalAddr: l.localAddr(addr), Control: setDialOptions}
+	d := net.Dialer{LocalAddr: sourceAddr(l.opts.Listener.Addr(), addr), Control: setDialOptions}
 	if protocol == protocolRaft { // enable TCP keepalive for Raft, so that a dead node is detected even while only waiting for its response
 		d.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second}
 	}
@@ -160,10 +160,10 @@ func (l *Link) dial(ctx context.Context, addr, protocol string) (*Conn, error) {
 	return c, nil
 }
 
-// localAddr returns the source address for outbound connections, or nil to let the kernel choose. It is the listening
+// sourceAddr returns the source address for outbound connections, or nil to let the kernel choose. It is the listening
 // address, by which other nodes know this one even on a multihomed machine.
-func (l *Link) localAddr(to string) net.Addr {
-	own, ok := l.opts.Listener.Addr().(*net.TCPAddr)
+func sourceAddr(listening net.Addr, to string) net.Addr {
+	own, ok := listening.(*net.TCPAddr)
 	at, err := netip.ParseAddrPort(to)
 	if !ok || own.IP.IsUnspecified() || err != nil || at.Addr().Unmap().Is4() != (own.IP.To4() != nil) {
 		return nil
