@@ -46,7 +46,8 @@ func TestGobFormat(t *testing.T) {
 		reflect.TypeFor[updateAck](): "{Standby bool}",
 		reflect.TypeFor[forwardedRequest](): "{Endpoint {Metrics bool; Base string; Write bool}; Method string; Host string; " +
 			"Path string; Query string; RequestURI string; RemoteAddr string; LocalAddr {IP []uint8; Port int; Zone string}; " +
-			"Client {Authenticated bool; User string; HostInServerName bool; Details bool}; Header map[string][]string; Body []uint8}",
+			"Client {Authenticated bool; User string; HostInServerName bool; Details bool; RequiresRole bool; Role string; " +
+			"AcceptsTokens bool}; Header map[string][]string; Body []uint8}",
 	} {
 		if got := gobSchema(typ); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", typ, got, want)
