@@ -140,6 +140,7 @@ func (s *Server) Get(ctx context.Context, path string) (status int, resp any) {
 	if err != nil {
 		return errorResponse(pathNotFound())
 	}
+	ctx = lb.WithAdminClient(ctx, lb.AdminClient{}) // ctx may be that of a request to an api location, which has checked the role
 	r := &http.Request{Method: http.MethodGet, URL: u, Header: http.Header{}}
 	return s.respond(s.newRequest(r.WithContext(ctx), http.Header{}, false), pathSegments(u.Path, "/"), false)
 }
