@@ -78,7 +78,8 @@ func (s *Server) authorize(r *http.Request, client lb.AdminClient, write bool, r
 	case right == admin.RightWrite:
 		return admin.Errorf(admin.WriteDisabled, `this API location is read-only; add "write=on" to the "api" directive to allow changes`)
 	}
-	return admin.Errorf(admin.Forbidden, `this operation is available only on the control socket; use the "weir" command on a node`)
+	return admin.Errorf(admin.Forbidden,
+		`this operation is available only on the control socket or with a role; use the "weir" command on a node, or add "tokens=on" to "api"`)
 }
 
 // permitPlus returns an error unless the caller may use the NGINX Plus API in this way. path follows the version.

@@ -12,12 +12,13 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 )
 
-// TestAPIReferenceListsAllRoutes checks that the table in docs/reference/api.md has the routes and rights of the OpenAPI document.
+// TestAPIReferenceListsAllRoutes checks that the table in docs/reference/api.md has the routes, roles and rights of the OpenAPI document.
 func TestAPIReferenceListsAllRoutes(t *testing.T) {
 	t.Parallel()
 	w := harness.StartWeir(t, `server { listen LISTEN; location /api/ { api; } }`)
 	var document struct {
 		Paths map[string]map[string]struct {
+			Role  string `json:"x-weir-role"`
 			Right string `json:"x-weir-right"`
 		}
 	}
@@ -27,7 +28,7 @@ func TestAPIReferenceListsAllRoutes(t *testing.T) {
 	var served []string
 	for path, operations := range document.Paths {
 		for method, operation := range operations {
-			served = append(served, strings.ToUpper(method)+" "+path+" "+operation.Right)
+			served = append(served, strings.ToUpper(method)+" "+path+" "+operation.Role+" "+operation.Right)
 		}
 	}
 
@@ -36,7 +37,7 @@ func TestAPIReferenceListsAllRoutes(t *testing.T) {
 		t.Fatal(err)
 	}
 	var documented []string
-	for _, row := range regexp.MustCompile("(?m)^\\| ([A-Z]+) \\| `(/[^`]*)` \\| (\\w+) \\|").FindAllStringSubmatch(string(page), -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| ([A-Z]+) \\| `(/[^`]*)` \\| (\\w+) \\| (\\w+) \\|").FindAllStringSubmatch(string(page), -1) {
 		route := strings.Join(row[1:], " ")
 		documented = append(documented, route)
 		if !slices.Contains(served, route) {
