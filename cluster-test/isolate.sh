@@ -5,6 +5,9 @@
 # a test command in a mount namespace where they are empty and temporary, so that the host's stay as they were.
 [ "$(id -u)" -eq 0 ] || exec "$@"
 
+# weir records the login user behind sudo as the author of a change, and the tests expect root.
+{ echo 4294967295 >/proc/self/loginuid; } 2>/dev/null
+
 dirs='/var/lib/weir /var/log/weir'
 created=
 for dir in $dirs; do

@@ -90,6 +90,9 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 	if err := cluster.CheckStartupResources(cfg); err != nil {
 		return err
 	}
+	if _, err := findViewerGroup(cfg); err != nil {
+		return err
+	}
 	if err := apiport.Check(cfg.APIListens); err != nil {
 		return err
 	}

@@ -21,12 +21,12 @@ import (
 // openControl creates the control socket after privileges are dropped, so the worker user and root can use it. The
 // socket is in the data directory. Without one, or if its disk cannot be written, it is next to the pid file, and failure
 // to create it is only a warning.
-func (n *Node) openControl() error {
+func (n *Node) openControl() (err error) {
 	if n.admin == nil {
 		return nil
 	}
 	if dir := n.clusterResources.DataDir; dir != "" && !controlSocketBesidePIDFile(n.cfg) {
-		err := n.openControlSocket(control.SocketPath(dir), nil)
+		n.controlSocket, err = n.openControlSocket(control.Options{Path: control.SocketPath(dir)})
 		if !durable.IsDiskError(err) {
 			return err
 		}
@@ -35,35 +35,56 @@ func (n *Node) openControl() error {
 	if !isPIDFile(n.pidFile) {
 		return nil
 	}
-	listener, file, err := n.privsep.OpenControlSocket(pidfile.ControlSocketPath(n.pidFile))
+	listener, err := n.listenBesidePIDFile()
 	if err != nil {
 		n.logger.logf(errorlog.Warn, `failed to create the control socket: %s; "weir -s reload" cannot report whether a reload succeeded`, err)
 		return nil
 	}
+	n.controlSocket, err = n.openControlSocket(control.Options{Listener: listener})
+	n.socketBesidePIDFile = n.controlSocket
+	return err
+}
+
+// listenBesidePIDFile creates the file of the control socket next to the pid file.
+func (n *Node) listenBesidePIDFile() (*net.UnixListener, error) {
+	listener, file, err := n.privsep.OpenControlSocket(pidfile.ControlSocketPath(n.pidFile))
+	if err != nil {
+		return nil, err
+	}
 	n.controlSocketFile = file
 	n.onStop("cannot remove the control socket", func() error { return n.controlSocketFile.Remove() })
-	return n.openControlSocket("", listener)
+	return listener, nil
 }
 
-// openControlSocket opens the control socket on listener, or at path if listener is nil.
-func (n *Node) openControlSocket(path string, listener *net.UnixListener) error {
-	socket, err := control.Open(control.Options{
-		Path: path, Listener: listener, Table: n.admin.Table, Tasks: n.tasks,
-		Log: func(text string) { n.logger.logf(errorlog.Warn, "%s", text) },
-	})
+// openControlSocket opens a control socket for this node, on the path or the listener of o.
+func (n *Node) openControlSocket(o control.Options) (*control.Socket, error) {
+	o.Table = n.admin.Table
+	o.Tasks = n.tasks
+	o.Log = func(text string) { n.logger.logf(errorlog.Warn, "%s", text) }
+	socket, err := control.Open(o)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	n.onStop("cannot close the control socket", socket.Close)
-	n.controlSocket = socket
-	return nil
+	return socket, nil
 }
 
-// serveControl starts serving the control socket, if there is one.
+// serveControl starts serving the control sockets, if there are any.
 func (n *Node) serveControl() {
 	if n.controlSocket != nil {
 		n.controlSocket.Serve()
 	}
+	n.alertOnError(msgViewersNotAdmitted, n.admitViewers())
+}
+
+// stopControlListeners frees the paths of the control sockets for the other process of an upgrade.
+func (n *Node) stopControlListeners() {
+	for _, socket := range []*control.Socket{n.controlSocket, n.socketBesidePIDFile} {
+		if socket != nil {
+			n.alertOnError("cannot close the control socket", socket.StopListening())
+		}
+	}
+	n.socketBesidePIDFile = nil
 }
 
 // Reload implements lifecycle.Process.
@@ -141,7 +162,7 @@ func controlSocketBesidePIDFile(cfg *config.Config) bool {
 // controlSocketPath returns the path of the control socket of the weir that runs cfg; see openControl.
 func controlSocketPath(cfg *config.Config) string {
 	besidePIDFile := pidfile.ControlSocketPath(cfg.PID)
-	if cfg.Data == "" || controlSocketBesidePIDFile(cfg) {
+	if cfg.Data == "" || controlSocketBesidePIDFile(cfg) || usesViewerSocket(cfg) {
 		return besidePIDFile
 	}
 	if isPIDFile(cfg.PID) && runsConfigFile(besidePIDFile, cfg.File) { // the data directory could not be written at startup

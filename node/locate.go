@@ -42,6 +42,11 @@ func (o *Options) locateInstance() (*RunningInstance, error) {
 			return nil, problem
 		}
 	}
+	if hasDefaultPID := cfg.PID == o.defaultPaths.pidFile; hasDefaultPID && usesViewerSocket(cfg) {
+		if _, err := os.Stat(cfg.PID); err != nil { // with -p, the default of a viewer differs from that of root
+			cfg.PID = DefaultPIDFile
+		}
+	}
 	return &RunningInstance{ControlSocket: controlSocketPath(cfg), ConfigLoadErr: problem, cfg: cfg}, nil
 }
 
@@ -115,9 +120,10 @@ func sameFile(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(x, y)
 }
 
-// ConfigLoadWarning returns a one-line form of ConfigLoadErr, or "" if there is none.
+// ConfigLoadWarning returns a one-line form of ConfigLoadErr. It returns "" if there is none, or if a viewer merely may not
+// read a file.
 func (l *RunningInstance) ConfigLoadWarning() string {
-	if l.ConfigLoadErr == nil {
+	if l.ConfigLoadErr == nil || (errors.Is(l.ConfigLoadErr, os.ErrPermission) && usesViewerSocket(l.cfg)) {
 		return ""
 	}
 	first := l.ConfigLoadErr

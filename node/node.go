@@ -29,7 +29,9 @@ type Node struct {
 	tasks                   *task.Supervisor
 	balancer                Balancer
 	clusterResources        *cluster.StartupResources
-	controlSocket           *control.Socket  // nil without a control socket
+	controlSocket           *control.Socket // nil without a control socket
+	socketBesidePIDFile     *control.Socket // controlSocket, a second socket for viewerGroup, or nil
+	viewerGroup             control.ViewerGroup
 	cluster                 *cluster.Cluster // this field, syncer, admin and apiPort are nil if Options.NewBalancer supplied a custom balancer
 	syncer                  *statesync.Syncer
 	admin                   *api.Admin

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/control"
 )
 
 const reloadTaskName = "configuration reload"
@@ -19,6 +20,7 @@ type pendingConfig struct {
 	loadedConfig
 	log          *errorlog.Logger
 	logsToStderr bool
+	viewerGroup  control.ViewerGroup // unless requestedBySource
 	generation   Generation
 	err          error
 }
@@ -48,6 +50,10 @@ func (pending *pendingConfig) load(n *Node) (err error) {
 		n.crashGuard.RetryAll()
 		n.trialResults.Clear() // they depend on local files too
 		pending.localConfig, err = n.loadConfig()
+		if err != nil {
+			return err
+		}
+		pending.viewerGroup, err = findViewerGroup(pending.localConfig)
 		if err != nil {
 			return err
 		}
@@ -123,6 +129,8 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 	n.logNewGeneration(pending.generation.Start())
 	n.passConfigToCluster(pending.cfg)
 	if !pending.requestedBySource {
+		n.viewerGroup = pending.viewerGroup
+		n.alertOnError(msgViewersNotAdmitted, n.admitViewers())
 		n.alertOnError("cannot remove the files of the previous configuration", n.privsep.MarkConfigActive())
 	}
 	return nil

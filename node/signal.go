@@ -40,6 +40,9 @@ func Signal(o Options, name string) error {
 	set := errorlog.NewOutputSet(errorlog.Options{Stderr: o.Stderr, Open: privsep.OpenLogFile})
 	logger := openNodeLogger(&o, set)
 	location, err := o.locateInstance()
+	if err == nil && usesViewerSocket(location.cfg) {
+		return errors.Join(refuseViewerSignal(location.cfg, name, logger), logger.close())
+	}
 	if err == nil && name == "reload" {
 		err = location.ConfigLoadErr
 	}
@@ -55,6 +58,18 @@ func Signal(o Options, name string) error {
 		logger.warnOfRuntimeOverrides(location.cfg)
 	}
 	return errors.Join(err, logger.close())
+}
+
+// refuseViewerSignal prints why a viewer cannot send a -s command. It lets the node refuse those that it can, for its audit log.
+func refuseViewerSignal(cfg *config.Config, name string, logger *nodeLogger) error {
+	err, handled := tryControlSocket(cfg, name, logger)
+	if !handled {
+		err = fmt.Errorf(`only root and the user that weir runs as may send signals; use "sudo weir -s %s"`, name)
+	}
+	if err != nil {
+		logger.printf("[emerg] %s", err)
+	}
+	return err
 }
 
 // deliverSignal sends a -s command to the running weir and logs to cfg's error log. Reload and reopen use the control

@@ -117,6 +117,10 @@ func (n *Node) setUpProcess() error {
 			return err
 		}
 	}
+	n.viewerGroup, err = findViewerGroup(cfg)
+	if err != nil {
+		return err
+	}
 	log, logsToStderr, err := openMainLog(n.logSet, cfg)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -115,7 +116,7 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 		Log:            l.logger.errorLogger(),
 		Tasks:          l.tasks,
 		Version:        l.opts.Version,
-		ControlSocket:  controlSocketPath(l.cfg),
+		ControlSockets: l.controlSocketPaths(),
 		Timeout:        timeout,
 		RollbackWindow: watch,
 	})
@@ -125,6 +126,15 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 	l.upgradeCommand = cmd
 	l.logger.logf(errorlog.Notice, "upgrade: starting new binary %q", path)
 	return nil
+}
+
+// controlSocketPaths returns the paths at which clients reach this node.
+func (n *Node) controlSocketPaths() []string {
+	paths := []string{controlSocketPath(n.cfg)}
+	if n.viewerGroup.Name != "" {
+		paths = append(paths, pidfile.ControlSocketPath(n.pidFile))
+	}
+	return slices.Compact(paths)
 }
 
 // startBinary starts a new binary with the privileges that this process started with.
@@ -161,9 +171,7 @@ func (n *Node) releaseExclusiveResources(standby, replicated bool) {
 	n.apiPort.Pause() // first, because its requests in flight need Raft
 	n.dataPlane().replication.DemoteToReplica(standby, replicated)
 	defer n.dataPlane().replication.StartFollowingPrimary()
-	if n.controlSocket != nil {
-		n.alertOnError("cannot close the control socket", n.controlSocket.StopListening())
-	}
+	n.stopControlListeners()
 	if n.cluster != nil {
 		n.alertOnError("cannot hand over the virtual IPs", n.cluster.HandOverVIPs(vipHandoverTimeout))
 	}

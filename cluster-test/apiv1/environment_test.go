@@ -22,6 +22,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/process"
 )
@@ -31,8 +32,8 @@ type environment struct {
 	t         *testing.T
 	bin       binaries
 	dir       string
-	subnet    string // such as "127.5.6"
-	user      string // the user who runs the test
+	subnet    string   // such as "127.5.6"
+	users     []string // the login user, and the user who runs the test, whom older versions record instead
 	variables map[string]string
 	client    *http.Client
 	timeout   time.Duration
@@ -54,7 +55,7 @@ func newEnvironment(t *testing.T, bin binaries) *environment {
 	}
 	self, err := user.Current()
 	check(t, err)
-	e.user = self.Username
+	e.users = []string{controltest.Author(), self.Username}
 	e.variables = map[string]string{"DIR": e.dir, "NET": e.subnet, "SERVER": bin.server}
 	files, err := filepath.Glob("testdata/files/*")
 	check(t, err)

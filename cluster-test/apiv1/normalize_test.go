@@ -153,11 +153,16 @@ func (e *environment) normalizeString(path, text string) string {
 	case varyingStrings.MatchString(path):
 		return "<" + path[strings.LastIndex(path, ".")+1:] + ">"
 	case userNames.MatchString(path):
-		if rest, ok := strings.CutPrefix(text, e.user); ok {
-			text = "<user>" + rest
+		for _, user := range e.users {
+			if rest, ok := strings.CutPrefix(text, user); ok {
+				text = "<user>" + rest
+			}
 		}
 	}
-	return e.normalizeText(strings.ReplaceAll(text, "by "+e.user, "by <user>"))
+	for _, user := range e.users {
+		text = strings.ReplaceAll(text, "by "+user, "by <user>")
+	}
+	return e.normalizeText(text)
 }
 
 const maxColumns = 140

@@ -190,12 +190,20 @@ func (n *node) isReady() bool { return n.get("/ready") == "ready" }
 
 // certificate returns the certificate that a client gets from the node for a name.
 func (n *node) certificate(name string) (*x509.Certificate, error) {
+	chain, err := n.certificateChain("443", name)
+	if err != nil {
+		return nil, err
+	}
+	return chain[0], nil
+}
+
+func (n *node) certificateChain(port, name string) ([]*x509.Certificate, error) {
 	if n.Frozen.Load() {
 		return nil, errFrozen
 	}
 	ctx, cancel := context.WithTimeout(n.c.t.Context(), requestTimeout)
 	defer cancel()
-	conn, err := n.Cluster.Clients.Dial(ctx, "tcp", net.JoinHostPort(n.Host.Addr.String(), "443"))
+	conn, err := n.Cluster.Clients.Dial(ctx, "tcp", net.JoinHostPort(n.Host.Addr.String(), port))
 	if err != nil {
 		return nil, err
 	}
@@ -204,5 +212,5 @@ func (n *node) certificate(name string) (*x509.Certificate, error) {
 	if err := client.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	return client.ConnectionState().PeerCertificates[0], nil
+	return client.ConnectionState().PeerCertificates, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/examples/selfsigned"
+	"github.com/weir-lb/weir/node/feature/identity"
 )
 
 const pebbleIssuer = "acme_issuer pebble { uri https://SERVICES:14000/dir; ssl_verify off; challenge http; accept_terms_of_service; }"
@@ -20,6 +21,13 @@ func certificateOperations() []*operation {
 		{name: "cert-to-acme", covers: []string{"previous certificates"}, prepare: prepareSwitchToACME, newFeature: true, permanent: true},
 		{name: "cert-replace", covers: []string{"PUT /certificates/{name}", "certificate installation"}, prepare: prepareReplacement},
 		{name: "cert-remove", covers: []string{"DELETE /certificates/{name}"}, prepare: prepareCertificateRemoval},
+		{
+			name:       "identity-rotate",
+			covers:     []string{"POST /cluster/identity/rotate", "cluster identity"},
+			prepare:    prepareIdentityRotation,
+			newFeature: true,
+			permanent:  true,
+		},
 	}
 }
 
@@ -136,4 +144,32 @@ func prepareCertificateRemoval(c *cluster, via *node) change {
 		return "removed"
 	}
 	return change{run: command("cert", "remove", "unused"), observe: observe, before: "stored", after: "removed"}
+}
+
+// prepareIdentityRotation gives each node an API port, which must then present the new identity.
+func prepareIdentityRotation(c *cluster, via *node) change {
+	for _, n := range c.nodes {
+		n.MainConf += "api_listen 7948;\n"
+		n.WriteConf()
+		c.mustRun(n, "-s", "reload")
+	}
+	var first string
+	c.await("the first identity", func() error {
+		chain, err := via.certificateChain("7948", "")
+		if err == nil {
+			first = identity.Pin(chain[1])
+		}
+		return err
+	})
+	observe := func(n *node) string {
+		chain, err := n.certificateChain("7948", "")
+		switch {
+		case err != nil:
+			return err.Error()
+		case identity.Pin(chain[1]) == first:
+			return "the first identity"
+		}
+		return "a new identity"
+	}
+	return change{run: command("cluster", "identity", "rotate"), observe: observe, before: "the first identity", after: "a new identity"}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/program"
 )
 
@@ -37,7 +38,7 @@ func TestFewCapabilities(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if log := s.read(s.log); strings.Contains(log, "[alert]") || !strings.Contains(log, `control socket command from user "root"`) {
+		if log := s.read(s.log); strings.Contains(log, "[alert]") || !strings.Contains(log, `control socket command from user "`+controltest.Author()) {
 			t.Error(log)
 		}
 	}

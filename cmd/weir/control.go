@@ -348,7 +348,7 @@ func (e *commandInvocation) findControlSocket(stderr io.Writer, addsClusterBlock
 			return fmt.Errorf("%w (use --socket PATH to connect without reading the configuration)", err)
 		}
 		path = at.ControlSocket
-		if at.ConfigLoadErr != nil && !e.opts.printsJSON() {
+		if at.ConfigLoadWarning() != "" && !e.opts.printsJSON() {
 			fmt.Fprintf(stderr, "weir: [warn] %s\n", escapeUnprintable(at.ConfigLoadWarning()))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -46,9 +47,10 @@ func (l limitedListener) Accept() (net.Conn, error) {
 // conn is a client's connection, below TLS.
 type conn struct {
 	*net.TCPConn
-	server  *Server
-	owner   owner // guarded by connLimiter.mu
-	hasRead bool
+	server      *Server
+	owner       owner // guarded by connLimiter.mu
+	hasRead     bool
+	isStreaming atomic.Bool // the response is an event stream, which would not end by itself
 }
 
 // owner is whom a connection counts against: a token, or else the client's network.
@@ -151,12 +153,5 @@ func (l *connLimiter) closeIf(match func(*conn) bool) {
 		if match(c) {
 			_ = c.Close()
 		}
-	}
-}
-
-// awaitNone waits until all connections have closed, or for the timeout.
-func (l *connLimiter) awaitNone(timeout time.Duration) {
-	for deadline := time.Now().Add(timeout); len(l.list()) > 0 && time.Now().Before(deadline); {
-		time.Sleep(5 * time.Millisecond)
 	}
 }

@@ -1,19 +1,14 @@
 package apiport
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 )
-
-// streamCheckInterval is how often the token of an event stream is verified again.
-const streamCheckInterval = 250 * time.Millisecond
 
 func (s *Server) serveHTTP(w http.ResponseWriter, in *http.Request) {
 	err := s.opts.Tasks.Run(taskName, func() error {
@@ -26,12 +21,10 @@ func (s *Server) serveHTTP(w http.ResponseWriter, in *http.Request) {
 }
 
 func (s *Server) respond(w http.ResponseWriter, in *http.Request) {
-	ctx, cancel := context.WithCancel(in.Context())
-	defer cancel()
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.Header().Set("Cache-Control", "no-store")
-	c := ctx.Value(connContextKey{}).(*conn)
-	r := &admin.Request{Request: in.WithContext(ctx), ResponseHeader: w.Header()}
+	c := in.Context().Value(connContextKey{}).(*conn)
+	r := &admin.Request{Request: in.Clone(in.Context()), ResponseHeader: w.Header(), Caller: admin.NetworkCaller(in)}
 	s.authenticate(r, c)
 	if in.Body != http.NoBody {
 		r.Body = &bodyReader{ReadCloser: in.Body, conn: c}
@@ -39,7 +32,6 @@ func (s *Server) respond(w http.ResponseWriter, in *http.Request) {
 	response, err := s.dispatch(r)
 	switch code := admin.CodeOf(err); {
 	case code == admin.Unauthorized:
-		w.Header().Set("WWW-Authenticate", `Bearer realm="weir"`)
 		s.logRejection(in.RemoteAddr, "no valid token")
 	case code == "" && err != nil:
 		s.opts.Log.Logf(errorlog.Warn, 0, "API port: %s %q failed: %v", r.Method, r.URL.Path, err)
@@ -47,23 +39,14 @@ func (s *Server) respond(w http.ResponseWriter, in *http.Request) {
 	if r.Caller.Rejection != nil {
 		w.Header().Set("Connection", "close") // net/http would otherwise read the body before it responds
 	}
-	if _, isStream := response.(admin.Stream); isStream {
-		go s.opts.Tasks.Do(taskName, func() {
-			defer cancel()
-			s.awaitEndOfAccess(ctx, admin.TokenOf(in.Header))
-		})
-	}
+	_, isStream := response.(admin.Stream)
+	c.isStreaming.Store(isStream)
 	r.Respond(w, response, err)
 }
 
 // authenticate sets the caller of r.
 func (s *Server) authenticate(r *admin.Request, c *conn) {
 	caller := &r.Caller
-	caller.Address = ipOf(c.RemoteAddr()).String()
-	caller.Source = admin.SourceAPI
-	if strings.HasPrefix(r.UserAgent(), "weir/") {
-		caller.Source = admin.SourceCLI
-	}
 	token := admin.TokenOf(r.Header)
 	if token == "" {
 		caller.Rejection = admin.Errorf(admin.Unauthorized,
@@ -94,22 +77,6 @@ func (s *Server) dispatch(r *admin.Request) (response any, err error) {
 		return nil, r.Caller.Rejection
 	}
 	return response, err
-}
-
-// awaitEndOfAccess returns when ctx is done, the token is no longer valid, or this process stops serving.
-func (s *Server) awaitEndOfAccess(ctx context.Context, token string) {
-	tick := time.NewTicker(streamCheckInterval)
-	defer tick.Stop()
-	for s.serving.Load() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if _, _, err := s.opts.Authenticate(ctx, token); err != nil {
-			return
-		}
-	}
 }
 
 // bodyReader lets a request body take any time, as long as it makes progress.

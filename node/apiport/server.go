@@ -34,7 +34,8 @@ const (
 	idleTimeout    = time.Minute
 	maxHeaderBytes = 16 << 10
 	// finishTimeout is how long an upgrade or a shutdown waits for the requests in flight.
-	finishTimeout = time.Second
+	finishTimeout      = time.Second
+	finishPollInterval = 5 * time.Millisecond
 )
 
 // Options configures a Server.
@@ -145,7 +146,12 @@ func (s *Server) Pause() {
 	}
 	s.accepting.Wait()
 	s.httpServer.SetKeepAlivesEnabled(false)
-	s.conns.awaitNone(finishTimeout)
+	for deadline := time.Now().Add(finishTimeout); time.Now().Before(deadline); time.Sleep(finishPollInterval) {
+		s.conns.closeIf(func(c *conn) bool { return c.isStreaming.Load() })
+		if len(s.conns.list()) == 0 {
+			break
+		}
+	}
 	s.serving.Store(false)
 }
 

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"os"
 	"sync"
 	"time"
 
@@ -22,6 +22,8 @@ type Options struct {
 	Path     string            // socket path
 	Listener *net.UnixListener // existing listener, or nil for Open to create one
 	Table    *admin.Table
+	// OwnerRole is the role of root and of the user of this process; admin.RoleLocal if empty.
+	OwnerRole admin.Role
 	// Log receives one line for each rejected user and each internal error.
 	Log   func(text string)
 	Tasks *task.Supervisor
@@ -31,7 +33,7 @@ type Options struct {
 type Socket struct {
 	table      *admin.Table
 	log        func(text string)
-	listener   *uidFilterListener
+	listener   *accessListener
 	httpServer *http.Server
 	serveWG    sync.WaitGroup
 	tasks      *task.Supervisor
@@ -47,19 +49,13 @@ func Open(o Options) (*Socket, error) {
 			return nil, err
 		}
 	}
-	owner := os.Geteuid()
 	s := &Socket{table: o.Table, log: o.Log, tasks: o.Tasks}
-	s.listener = &uidFilterListener{l, func(uid int) bool { return uid == 0 || uid == owner }, func(user string) {
-		s.log(fmt.Sprintf("control socket: rejected a connection from user %q; only root and the user that weir runs as may connect", user))
-	}}
+	s.listener = newAccessListener(l, cmp.Or(o.OwnerRole, admin.RoleLocal), o.Log)
 	s.httpServer = &http.Server{
 		Handler: reportPanics(o.Tasks, http.HandlerFunc(s.serveHTTP)), ReadTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
 		ErrorLog: log.New(io.Discard, "", 0), // ignore broken connections; the handlers log their own errors
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			if v, ok := c.(*authenticatedConn); ok {
-				ctx = context.WithValue(ctx, userContextKey{}, v.user)
-			}
-			return ctx
+			return context.WithValue(ctx, connContextKey{}, c)
 		},
 	}
 	return s, nil
@@ -88,6 +84,9 @@ func (s *Socket) Serve() {
 	})
 }
 
+// SetViewerGroup gives the members of a group the role viewer. The caller must make the socket's file accessible to them.
+func (s *Socket) SetViewerGroup(group ViewerGroup) { s.listener.setViewerGroup(group) }
+
 // StopListening removes the socket so that another process can bind its path. Accepted connections are served until
 // Close is called.
 func (s *Socket) StopListening() error { return s.listener.close() }
@@ -107,16 +106,19 @@ func (s *Socket) Close() error {
 	return errors.Join(err, s.listener.close()) // close the listener too, in case Serve was never called
 }
 
-// userContextKey is the context key for the name of the calling user.
-type userContextKey struct{}
+// connContextKey is the context key for the *authenticatedConn of a request.
+type connContextKey struct{}
 
 // socketVersion is the first path segment of the current version of the protocol.
 const socketVersion = "v" + admin.Version
 
 func (s *Socket) serveHTTP(w http.ResponseWriter, in *http.Request) {
 	r := &admin.Request{Request: in, ResponseHeader: w.Header()}
-	r.Actor, _ = r.Context().Value(userContextKey{}).(string)
-	r.Caller = admin.Caller{Name: r.Actor, Source: admin.SourceSocket, Role: admin.RoleLocal}
+	r.Caller = r.Context().Value(connContextKey{}).(*authenticatedConn).caller()
+	r.Actor = r.Caller.Name
+	if r.Caller.Rejection != nil {
+		w.Header().Set("Connection", "close")
+	}
 	response, err := s.dispatch(r)
 	if err != nil && admin.CodeOf(err) == "" {
 		s.log(fmt.Sprintf("control socket: %s %q failed: %v", r.Method, r.URL.Path, err))

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -57,43 +56,6 @@ func TestSocketPermissionsAndStaleFile(t *testing.T) {
 		t.Fatalf("listen on a stale socket: %v", err)
 	}
 	if err := l.Close(); err != nil {
-		t.Error(err)
-	}
-}
-
-// TestUnauthorizedUserIsRejected checks that the listener identifies the connecting user, and rejects and logs one that
-// is not allowed.
-func TestUnauthorizedUserIsRejected(t *testing.T) {
-	t.Parallel()
-	path := filepath.Join(t.TempDir(), "s")
-	l, err := listen(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	rejected := make(chan string, 1)
-	first := true
-	d := &uidFilterListener{l, func(uid int) bool {
-		defer func() { first = false }()
-		return uid == os.Geteuid() && !first
-	}, func(user string) { rejected <- user }}
-	var conns [2]net.Conn
-	for i := range conns {
-		conns[i], err = net.Dial("unix", path)
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	c, err := d.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if user := <-rejected; user != c.(*authenticatedConn).user || user != userName(os.Geteuid()) {
-		t.Errorf("rejected user %q and accepted user %q, want the current user for both", user, c.(*authenticatedConn).user)
-	}
-	if _, err := conns[0].Read(make([]byte, 1)); err == nil {
-		t.Error("the rejected connection is still open")
-	}
-	if err := errors.Join(c.Close(), d.Close(), conns[0].Close(), conns[1].Close()); err != nil {
 		t.Error(err)
 	}
 }

@@ -8,6 +8,7 @@
 // select, by index, an item that this configuration names.
 //
 //	account.go, nss.go, drop.go  look up the user and switch to it
+//	usernames.go                 the names of the control socket's users
 //	client.go                    [Client], the serving process's side
 //	server.go                    [Run], the privileged process
 //	protocol.go, snapshot.go     requests and responses; the configuration files as they were read

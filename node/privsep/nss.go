@@ -23,9 +23,13 @@ func (s nameService) query(database, name string) string {
 	if strings.HasPrefix(name, "-") || strings.Trim(name, "0123456789") == "" { // getent would parse such a name as an option or a numeric ID
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), getentTimeout)
+	return s.getent(getentTimeout, database, name)
+}
+
+func (s nameService) getent(timeout time.Duration, database, key string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, s.getentPath, database, name).Output()
+	out, err := exec.CommandContext(ctx, s.getentPath, database, key).Output()
 	if err != nil {
 		return ""
 	}

@@ -55,13 +55,13 @@ type Node interface {
 
 // Options configures the old process's side of an upgrade.
 type Options struct {
-	Node          Node
-	Balancer      *lb.Balancer
-	Replication   *replica.Replicator
-	Log           *errorlog.Logger
-	Tasks         *task.Supervisor
-	Version       string // this process's weir version
-	ControlSocket string
+	Node           Node
+	Balancer       *lb.Balancer
+	Replication    *replica.Replicator
+	Log            *errorlog.Logger
+	Tasks          *task.Supervisor
+	Version        string // this process's weir version
+	ControlSockets []string // the first is the one that root uses
 
 	Timeout        time.Duration // how long the new process may take to start serving
 	RollbackWindow time.Duration // how long the old process stays ready to roll back once the new one serves
@@ -78,9 +78,9 @@ type NewProcess struct {
 	stageTimer        *time.Timer          // timeout of the current stage
 	healthCheckResult chan error           // result of probing the new process during the --watch period
 
-	backgroundCtx          context.Context // context for probing the new process and sending it state updates
-	stopBackground         func()
-	clearUpgradeInProgress func() // removes the marker that makes control socket clients wait during the upgrade
+	backgroundCtx  context.Context // context for probing the new process and sending it state updates
+	stopBackground func()
+	upgradeMarkers []io.Closer // they make control socket clients wait during the upgrade
 
 	remoteHello       helloBody
 	stage             upgradeStage
@@ -122,7 +122,7 @@ func BeginHandover(f *os.File, kill func(), o Options) (*NewProcess, error) {
 		return nil, err
 	}
 	p := &NewProcess{
-		opts: o, conn: c, kill: kill, clearUpgradeInProgress: func() {},
+		opts: o, conn: c, kill: kill,
 		messages: make(chan HandoverMessage), stageTimer: time.NewTimer(o.Timeout), healthCheckResult: make(chan error, 1),
 	}
 	p.backgroundCtx, p.stopBackground = context.WithCancel(context.Background())
@@ -240,9 +240,11 @@ func (p *NewProcess) handOverResources() error {
 	}
 	p.stage = stageResourcesHandedOver
 	p.nodeDraining = p.opts.Balancer.Readiness() == lb.Draining
-	// If this fails, control socket commands fail during the upgrade instead of waiting.
-	if marker, err := control.MarkUpgradeInProgress(p.opts.ControlSocket); err == nil {
-		p.clearUpgradeInProgress = func() { _ = marker.Close() }
+	for _, path := range p.opts.ControlSockets {
+		// If this fails, control socket commands fail during the upgrade instead of waiting.
+		if marker, err := control.MarkUpgradeInProgress(path); err == nil {
+			p.upgradeMarkers = append(p.upgradeMarkers, marker)
+		}
 	}
 	p.opts.Node.ReleaseResources(p.remoteHello.supportsReplication())
 	changesErr := p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges)
@@ -253,6 +255,14 @@ func (p *NewProcess) handOverResources() error {
 		return err
 	}
 	return errors.Join(p.conn.sendFiles(msgSockets, own), p.conn.sendFiles(msgActivatedSockets, activated), p.conn.send(msgHandoverDone, nil))
+}
+
+// clearUpgradeInProgress removes the markers of the control sockets.
+func (p *NewProcess) clearUpgradeInProgress() {
+	for _, marker := range p.upgradeMarkers {
+		_ = marker.Close()
+	}
+	p.upgradeMarkers = nil
 }
 
 // closeFiles closes the duplicate descriptors that were made to send to the new process.

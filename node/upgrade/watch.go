@@ -31,7 +31,7 @@ func (p *NewProcess) startRollbackWindow() {
 	}
 	probe := p.opts.Replication.Ping
 	if !p.remoteHello.supportsReplication() {
-		client := &control.Client{SocketPath: p.opts.ControlSocket}
+		client := &control.Client{SocketPath: p.opts.ControlSockets[0]}
 		probe = func(context.Context) error {
 			if !client.IsResponsive(probeTimeout) {
 				return context.DeadlineExceeded
