@@ -30,7 +30,7 @@
 //	identity   the CA that clients of the API ports pin
 //	keyvals    key-value zones
 //	certs      TLS certificates; acme obtains and renews them
-//	rollout    versions of the shared configuration and their activation on all nodes
+//	rollout    versions of the shared configuration, their stored secrets, and their activation on all nodes
 //	release    canary releases
 //	outlier    outlier ejection
 //	purge      cache purges on all nodes

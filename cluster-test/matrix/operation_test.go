@@ -53,7 +53,7 @@ func (r row) name() string {
 
 func operations() []*operation {
 	return slices.Concat(configOperations(), serverOperations(), stateOperations(), releaseOperations(), certificateOperations(),
-		tokenOperations(), membershipOperations(), processOperations())
+		secretOperations(), tokenOperations(), membershipOperations(), processOperations())
 }
 
 // rows returns every operation alone, and the pairs. A pair is prepared in order, so an operation comes last if it depends on

@@ -45,6 +45,10 @@ func commands() []command {
 		{subcommand: subcommand{name: "cache", summary: "Purge cached responses on all nodes"}, subcommands: cacheSubcommands()},
 		{subcommand: subcommand{name: "cert", summary: "List, add and renew TLS certificates"}, subcommands: certSubcommands()},
 		{
+			subcommand:  subcommand{name: "secret", summary: "Store passwords and API keys for the shared configuration"},
+			subcommands: secretSubcommands(),
+		},
+		{
 			subcommand:  subcommand{name: "release", summary: "Shift traffic to a new version in steps, with automatic rollback"},
 			subcommands: releaseSubcommands(),
 		},

@@ -134,29 +134,43 @@ const stalledRolloutTimeout = 150 * time.Second
 // followRollout prints the diff and each phase of a configuration rollout until it ends. It returns an error if the
 // rollout fails, unless aborted is set, which means that the user asked to abort it.
 func followRollout(ctx context.Context, e *commandInvocation, result rollout.Result, aborted bool) error {
-	progress := e.out
-	if e.opts.printsJSON() {
-		progress = io.Discard
-	}
 	r := result.Rollout
 	if r == nil {
 		return e.printResult(result, func(w io.Writer) {
 			writePrefixedLines(w, "", fmt.Sprintf("no changes: version %d is current%s", result.Diff.To, exceptNodes("on", result.Unconfirmed)))
 		})
 	}
-	writeDiff(progress, result.Diff)
+	if !e.opts.printsJSON() {
+		writeDiff(e.out, result.Diff)
+	}
+	if err := awaitRollout(ctx, e, r); err != nil {
+		return err
+	}
+	result.Diff.To = r.Version
+	return reportRollout(e, r, result, aborted)
+}
+
+// awaitRollout prints each phase of a rollout, and updates *r, until it ends.
+func awaitRollout(ctx context.Context, e *commandInvocation, r *rollout.Rollout) error {
+	progress := e.out
+	if e.opts.printsJSON() {
+		progress = io.Discard
+	}
 	for shown := (rollout.Rollout{}); ; {
 		writeRolloutProgress(progress, &shown, r)
 		shown = *r
 		if r.Phase.IsFinal() {
-			break
+			return nil
 		}
 		if err := awaitNextRolloutPhase(ctx, e, r); err != nil {
 			return &admin.Error{Code: admin.OutcomeUnknown, RequestID: r.ID, Text: fmt.Sprintf(
 				`outcome unknown: %v; the cluster completes or rolls back the rollout by itself, see "weir config status"`, err)}
 		}
 	}
-	result.Diff.To = r.Version
+}
+
+// reportRollout prints the end of rollout r, or result as JSON. It returns an error if the rollout has failed and was not aborted.
+func reportRollout(e *commandInvocation, r *rollout.Rollout, result any, aborted bool) error {
 	succeeded := aborted || r.Phase == rollout.Done || r.Phase == rollout.DryRunPassed
 	err := e.printResult(result, func(w io.Writer) {
 		writeNodeErrors(w, r.Errors, !succeeded)

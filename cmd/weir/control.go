@@ -67,6 +67,7 @@ type commandOptions struct {
 	requestFilter            requestFilter
 	release                  releaseOptions
 	setup                    setupOptions
+	secretFile               string // weir secret set: the file with the value
 	keyvalTTL                *time.Duration
 	role, expires            string   // of a new token
 	givenSubcommandOptions   []string // the subcommand-specific options that were given
@@ -229,6 +230,7 @@ func (o *commandOptions) targets() map[string]any {
 		"--role":          &o.role,
 		"--expires":       &o.expires,
 		"--ttl":           &o.keyvalTTL,
+		"--file":          &o.secretFile,
 		"--now":           &o.skipRolloutWatch,
 		"--dry-run":       &o.dryRun,
 		"--skip-impaired": &o.skipImpaired,

@@ -214,6 +214,7 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--force", map[string]string{
 			"apply":    "Go on even if clients would fail, or a node has crashed loading it",
 			"rollback": "Go on even if clients would fail, or a node has crashed loading it",
+			"set":      "Go on even if clients would fail, or a node has crashed loading it",
 			"drain":    "Drain even if no other node can take over a virtual IP",
 			"backup":   "Without a quorum, save this node's possibly stale state",
 			"restore":  "Accept another cluster's backup; skip what cannot be decrypted",
@@ -225,8 +226,11 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--pem", "Print the CA certificate instead of the pin, for curl --cacert"},
 		{"--binary PATH", "New binary to run"},
 		{"--within TIME", "Roll back if the new process is not serving within TIME (default: 1m)"},
-		{"--watch TIME", cmp.Or(map[string]string{"apply": "How long to watch the first node for errors (default: 10s)"}[v.name],
-			"Roll back if the new process exits within TIME (default: 10s)")},
+		{"--watch TIME", cmp.Or(map[string]string{
+			"apply": "How long to watch the first node for errors (default: 10s)",
+			"set":   "How long to watch the first node for errors (default: 10s)",
+		}[v.name], "Roll back if the new process exits within TIME (default: 10s)")},
+		{"--file FILE", "Read the value from FILE instead of standard input"},
 		{"--now", "Activate on all nodes at once, without watching one first"},
 		{"--dry-run", "Show the diff and validate on all nodes, but change nothing"},
 		{"--skip-impaired", "Go on without the nodes that are unreachable or impaired"},

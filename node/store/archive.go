@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weir-lb/weir/consensus/state"
 )
@@ -110,6 +111,14 @@ func (p *Import) Get(key string) (data []byte, revision uint64, err error) {
 		return w.Data, 1, nil
 	}
 	return nil, 0, nil
+}
+
+// Keys returns the keys with a prefix of the documents that the plan stores.
+func (p *Import) Keys(prefix string) []string {
+	return slices.DeleteFunc(slices.Clone(p.order), func(key string) bool {
+		_, revision, _ := p.Get(key)
+		return revision == 0 || !strings.HasPrefix(key, prefix)
+	})
 }
 
 // Put adds a write to the plan, in place of any other for that document.

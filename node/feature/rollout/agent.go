@@ -3,6 +3,7 @@ package rollout
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +25,14 @@ type TargetVersion struct {
 // Number returns the shared configuration's version number, or 0 if there is none yet.
 func (t TargetVersion) Number() int { return t.id.Number }
 
+// secrets returns the values of the stored secrets that the version uses.
+func (t TargetVersion) secrets() map[string]string {
+	if t.Bundle == nil {
+		return nil
+	}
+	return t.Bundle.Secrets
+}
+
 // localRolloutState is this node's local state for the shared configuration: its active version and its progress in a rollout.
 type localRolloutState struct {
 	mu      sync.Mutex
@@ -33,8 +42,9 @@ type localRolloutState struct {
 	handledCatalogRevision uint64               // store revision of the configuration version list (versionCatalog) that this node last finished acting on
 	hasLoadedConfig        bool                 // RecordActivation was called
 	activeVersion          versionID
-	behindSince            time.Time // since when activeVersion differs from the assigned version; see versionState
-	numActivations         int       // number of versions activated since the last call of AwaitVersion
+	activeSecrets          map[string]string // the values of the stored secrets with which activeVersion was loaded
+	behindSince            time.Time         // since when activeVersion differs from the assigned version; see versionState
+	numActivations         int               // number of versions activated since the last call of AwaitVersion
 	uploadingRolloutIDs    []string
 	reportedRolloutID      string // the latest rollout whose end AwaitRollout has returned
 	baseline               canaryBaseline
@@ -87,7 +97,7 @@ func (s *Service) TargetVersion() (TargetVersion, error) {
 		return TargetVersion{}, err
 	}
 	v := s.beginLoad(c)
-	b, err := readBundle(s.Store, v)
+	b, err := c.readLoadableBundle(s.Store, v)
 	return TargetVersion{b, v.id()}, err
 }
 
@@ -118,12 +128,13 @@ func (s *Service) RecordActivation(own *config.SharedConfig, t TargetVersion) {
 		if a.activeVersion != t.id || a.localSharedConfigBlock == nil {
 			a.traffic.recordActivation(t.id, total)
 		}
-		if a.localSharedConfigBlock != nil && a.activeVersion != t.id {
+		if a.localSharedConfigBlock != nil && (a.activeVersion != t.id || !maps.Equal(a.activeSecrets, t.secrets())) {
 			a.numActivations++
 		}
 		a.hasLoadedConfig = true
 		a.localSharedConfigBlock = own
 		a.activeVersion = t.id
+		a.activeSecrets = t.secrets()
 		a.activationErr = nil
 	})
 	select {
@@ -173,7 +184,7 @@ func (s *Service) reconcile(ctx context.Context) (interval time.Duration) {
 		switch r := c.runningRollout(); {
 		case r == nil:
 		case r.Phase == Validating && validatedID != r.ID:
-			s.validate(ctx, r)
+			s.validate(ctx, c, r)
 		case r.Phase == WatchingCanary && r.CanaryID == s.Cluster.SelfID():
 			s.watchCanary(ctx, r.ID)
 			interval = pollInterval
@@ -192,13 +203,15 @@ func (s *Service) nextActivation(c *versionCatalog) (target versionID, due bool)
 	a := &s.localState
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	target = s.targetVersionLocked(c).id()
-	if target == a.activeVersion || target != a.failedVersion {
+	v := s.targetVersionLocked(c)
+	target = v.id()
+	isActive := s.runsLocked(c, v)
+	if isActive || target != a.failedVersion {
 		a.activationErr = nil
 		a.retryDelay = 0
 	}
 	if a.activationErr == nil {
-		return target, target != a.activeVersion
+		return target, !isActive
 	}
 	// A failing load can take long, as with DNS timeouts, and would delay the rollout that brings the correction.
 	r := c.runningRollout()
@@ -258,6 +271,8 @@ func (s *Service) localReport(ctx context.Context, revision uint64) *nodeReport 
 		Storing:  slices.Clone(a.uploadingRolloutIDs),
 		Requests: a.traffic.recent(a.traffic.intervals, s.Host.Traffic()).numRequests(),
 		Error:    errorText(a.activationErr),
+
+		SupportsSecrets: true,
 	}
 	r.Draining = !r.Ready && s.Host.IsDraining()
 	if revision == 0 {
@@ -309,7 +324,7 @@ func (s *Service) AwaitVersion(ctx context.Context, onDelay func()) (activated b
 			// A node that has neither local http or stream blocks nor a shared version must first catch up with Raft.
 			// Otherwise it would report ready while the cluster has a shared configuration that it lacks.
 			mustSync = block != nil && (!triedSync || (!caughtUp && !block.HasOwnBlocks && a.activeVersion == versionID{}))
-			ready = block == nil || (!mustSync && err == nil && s.targetVersionLocked(c).id() == a.activeVersion)
+			ready = block == nil || (!mustSync && err == nil && s.runsLocked(c, s.targetVersionLocked(c)))
 			if ready {
 				activated = a.numActivations > 0
 				a.numActivations = 0

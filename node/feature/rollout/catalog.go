@@ -22,8 +22,11 @@ type versionCatalog struct {
 	LastNumber int             `json:"last_number"`
 	Versions   []storedVersion `json:"versions"` // newest first
 	Rollouts   []storedRollout `json:"rollouts"` // newest first; only the first can be in progress
+	// SecretRequests are the latest changes of secrets, oldest first, so that a repeated request changes nothing.
+	SecretRequests []secretRequest `json:"secret_requests,omitempty"`
 
-	revision uint64 // set by readCatalog
+	revision    uint64        // set by readCatalog
+	otherWrites []store.Write // what updateCatalog commits together with the catalog
 }
 
 type storedVersion struct {
@@ -105,7 +108,8 @@ func (c *versionCatalog) commit(ctx context.Context, s *store.Store, other ...st
 func updateCatalog(ctx context.Context, s *store.Store, change func(*versionCatalog) error) (*versionCatalog, error) {
 	c, err := catalogDocument.Update(ctx, s, func(c *versionCatalog) ([]store.Write, error) {
 		c.markRollbacks()
-		return nil, change(c)
+		err := change(c)
+		return c.otherWrites, err
 	})
 	return &c, err
 }
@@ -185,8 +189,23 @@ func (c *versionCatalog) advanceRollout(r storedRollout) {
 		v.State = VersionCurrent
 		c.Current = r.Version
 	}
-	for i := len(c.Versions) - 1; r.Phase.IsFinal() && len(c.Versions) > maxVersions; i-- {
-		if c.Versions[i].Number != c.Current {
+	if r.Phase.IsFinal() {
+		c.dropOldVersions(c.isRedundant)
+		c.dropOldVersions(func(*storedVersion) bool { return true })
+	}
+}
+
+// isRedundant reports whether v changed only a secret and is of no use to a rollback. Such versions are dropped first, so that
+// regular changes of secrets do not push the earlier files out of the history.
+func (c *versionCatalog) isRedundant(v *storedVersion) bool {
+	returnsToV := func(later storedVersion) bool { return later.Secret == "" && later.Previous == v.Number }
+	return v.Secret != "" && v.Number != c.LastNumber && !slices.ContainsFunc(c.Versions, returnsToV)
+}
+
+// dropOldVersions deletes the oldest versions that mayDrop accepts, while there are too many. The current one stays.
+func (c *versionCatalog) dropOldVersions(mayDrop func(*storedVersion) bool) {
+	for i := len(c.Versions) - 1; i >= 0 && len(c.Versions) > maxVersions; i-- {
+		if c.Versions[i].Number != c.Current && mayDrop(&c.Versions[i]) {
 			c.Versions = slices.Delete(c.Versions, i, i+1)
 		}
 	}

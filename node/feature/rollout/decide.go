@@ -39,6 +39,8 @@ type nodeReport struct {
 	WatchResult        string `json:"watch_result,omitempty"`
 	WatchNeedsHandOver bool   `json:"watch_needs_hand_over,omitempty"` // the canary node was drained or has lost a virtual IP
 
+	SupportsSecrets bool `json:"supports_secrets,omitempty"` // false for a binary that does not know stored secrets
+
 	Draining bool           `json:"draining,omitempty"`
 	Traffic  trafficHistory `json:"traffic,omitempty"` // only in the response for revision 0
 }

@@ -15,6 +15,7 @@
 //	forward.go  a rollback on a node that does not follow the Raft log
 //	catalog.go  the replicated document
 //	chunks.go   the files of the versions, by content hash
+//	secret.go   "weir secret", which rolls out a new value as a version; secretstore.go has the documents
 //	agent.go    on every node: validates and activates versions
 //	watch.go    on the canary: compares what clients experience with the time before (traffic.go, collapse.go)
 //	lease.go    on every node: reverts an undecided version when the leader is gone

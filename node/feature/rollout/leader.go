@@ -26,11 +26,15 @@ const (
 func (s *Service) runLeaderLoop(ctx context.Context) {
 	var step string // identifies the current rollout, phase and canary; stepStart is when this leader first saw them
 	var stepStart time.Time
-	var cleanedRevision uint64
+	var cleanedRevision, settledRevision uint64
 	for ctx.Err() == nil {
 		changed := s.Store.Changed()
 		var poll <-chan time.Time
 		c, err := readCatalog(s.Store)
+		if err == nil && c.revision != settledRevision && s.Store.IsRaftLeader() {
+			settledRevision = c.revision
+			_ = settleSecrets(ctx, s.Store, c) // after a failure the rollout still decides, and the next revision repeats this
+		}
 		switch {
 		case err != nil: // ignore the read error here; runReconcileLoop reports it
 			err = nil

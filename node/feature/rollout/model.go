@@ -46,8 +46,9 @@ type Rollout struct {
 	Actor    string    `json:"actor" wire:"author"`
 	Reason   string    `json:"reason,omitempty" wire:"why"`     // given by the actor
 	Failure  string    `json:"failure,omitempty" wire:"reason"` // why the rollout was refused or rolled back
-	Note     string    `json:"note,omitempty"`                  // summary of the canary node's error rate, if the canary phase passed
+	Note     string    `json:"note,omitempty"`                  // summary of the canary node's error rate if that phase passed, or a caveat of a rollback
 	Skipped  []string  `json:"skipped,omitempty"`               // nodes that did not validate the version; they activate it when they recover
+	Secret   string    `json:"secret,omitempty"`                // the name of the secret whose new value is rolled out
 
 	Rollback     bool `json:"rollback,omitempty"`      // the rollout returns to a stored version, which needs only a quorum
 	SkipImpaired bool `json:"skip_impaired,omitempty"` // see ApplyRequest
@@ -86,6 +87,7 @@ type Version struct {
 	Bytes    int       `json:"bytes"`
 	State    string    `json:"state"`
 	Failure  string    `json:"failure,omitempty" wire:"reason"` // why this version was rolled back
+	Secret   string    `json:"secret,omitempty"`                // the name of a secret, if its change is the only one in this version
 }
 
 // States of a node with respect to the shared configuration.

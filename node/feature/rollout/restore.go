@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/store"
@@ -19,9 +21,59 @@ func restoredCatalog(plan *store.Import) (*versionCatalog, error) {
 	return &c, err
 }
 
-// AdjustRestore implements admin.RestoreAdjuster. It ends a rollout that was in progress at the backup: its version was not the
-// current one then, and may have failed since.
+// AdjustRestore implements admin.RestoreAdjuster.
 func (s *Service) AdjustRestore(plan *store.Import) (warnings []string, err error) {
+	warnings, err = s.adjustRestoredCatalog(plan)
+	if err != nil {
+		return nil, err
+	}
+	more, err := s.adjustRestoredSecrets(plan)
+	return append(warnings, more...), err
+}
+
+// adjustRestoredSecrets makes the secrets of a backup take effect together with its version. If the current version stays, so do
+// its secrets.
+func (s *Service) adjustRestoredSecrets(plan *store.Import) (warnings []string, err error) {
+	c, err := restoredCatalog(plan)
+	if err != nil {
+		return nil, err
+	}
+	live, err := readCatalog(s.Store)
+	if err != nil { // the restore may repair it
+		live = &versionCatalog{}
+	}
+	var kept []string
+	if c == nil {
+		c = &versionCatalog{}
+		kept, _ = s.secretsInUse(live) // no node can load an unreadable version
+	}
+	for _, key := range plan.Keys(secretKeyPrefix) {
+		name := secretNameOf(key)
+		secret, _, err := c.readSecret(plan, name)
+		if err != nil {
+			return nil, err
+		}
+		present, _, _ := live.readSecret(s.Store, name) // the restore may repair it
+		differs := present.Current.exists() && present.Current.Value != secret.Current.Value
+		switch {
+		case slices.Contains(kept, name) || !secret.Current.exists():
+			plan.Skip(key)
+			if differs && secret.Current.exists() {
+				warnings = append(warnings, fmt.Sprintf("secret %q was kept, because the current version uses it", name))
+			}
+			continue
+		case differs:
+			warnings = append(warnings, fmt.Sprintf(`secret %q has the backup's value again; if that was revoked, run "weir secret set %s"`, name, name))
+		}
+		plan.Put(secret.write(name))
+		plan.WriteLast(key)
+	}
+	return warnings, nil
+}
+
+// adjustRestoredCatalog ends a rollout that was in progress at the backup: its version was not the current one then, and may have
+// failed since.
+func (s *Service) adjustRestoredCatalog(plan *store.Import) (warnings []string, err error) {
 	c, err := restoredCatalog(plan)
 	if err != nil {
 		return nil, err
@@ -64,15 +116,18 @@ func (s *Service) LoadRestoredVersion(ctx context.Context, plan *store.Import, l
 		return nil, err
 	}
 	v := c.version(c.Current)
+	b, err := c.readLoadableBundle(plan, v)
+	restored := TargetVersion{Bundle: b, id: v.id()}
 	var isActive bool
-	s.localState.withLock(func() { isActive = s.localState.activeVersion == v.id() })
+	s.localState.withLock(func() {
+		isActive = s.localState.activeVersion == restored.id && maps.Equal(s.localState.activeSecrets, restored.secrets())
+	})
 	if isActive {
 		return nil, nil
 	}
 	if v == nil {
 		return nil, fmt.Errorf("the backup lacks version %d of the shared configuration", c.Current)
 	}
-	b, err := readBundle(plan, v)
 	if err == nil {
 		_, err = s.Host.Validate(ctx, b, ValidateOptions{})
 	}

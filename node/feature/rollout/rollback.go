@@ -53,6 +53,9 @@ func (s *Service) planRollback(c *versionCatalog, r storedRollout) error {
 		return nil
 	}
 	if current := c.version(c.Current); current != nil {
+		if r.Version == 0 && current.Secret != "" {
+			return c.errRollbackOfSecret(current)
+		}
 		r.Version = cmp.Or(r.Version, current.Previous)
 	}
 	if r.Version == 0 {
@@ -66,6 +69,7 @@ func (s *Service) planRollback(c *versionCatalog, r storedRollout) error {
 		return store.ErrUnchanged
 	}
 	r.Candidate = *v
+	r.Note = c.describeKeptSecrets(v.Number)
 	if running != nil {
 		c.advanceRollout(running.fail("the dry run gave way to a rollback by " + r.Actor))
 	}

@@ -74,7 +74,7 @@ var (
 
 // Routes implements admin.Feature.
 func (s *Service) Routes() []admin.Route {
-	return []admin.Route{
+	return append([]admin.Route{
 		StatusEndpoint.Handle(s.handleStatus),
 		ShowEndpoint.Handle(s.handleShow),
 		DiffEndpoint.Handle(s.handleDiff),
@@ -86,7 +86,7 @@ func (s *Service) Routes() []admin.Route {
 		AwaitEndpoint.Handle(func(r *admin.Request, _ admin.None) (Rollout, error) {
 			return s.awaitOrForward(r.Context(), r.Params["id"], Phase(r.Params["after"]))
 		}),
-	}
+	}, s.secretRoutes()...)
 }
 
 // Controllers implements admin.Feature.

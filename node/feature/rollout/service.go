@@ -131,8 +131,8 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	r.SkipImpaired = req.SkipImpaired
 	r.Force = req.Force
 	r.UploaderID = s.Cluster.SelfID()
-	if r.WatchMS < 0 || r.WatchMS > MaxCanaryPeriod.Milliseconds() {
-		return Result{}, admin.Errorf(admin.BadRequest, "the time to watch a new configuration for errors (--watch) must be between 0 and %s", MaxCanaryPeriod)
+	if err := r.checkWatchPeriod(); err != nil {
+		return Result{}, err
 	}
 	b := &req.Bundle
 	if err := b.Validate(); err != nil {
@@ -145,6 +145,7 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 	}
 	var chunks chunkSet
 	chunks, r.Candidate.Manifest = splitBundle(b)
+	checkSecrets := sync.OnceValue(func() error { return s.checkSecretSupport(ctx, &r, b) })
 
 	a := &s.localState
 	a.update(func() { a.uploadingRolloutIDs = append(a.uploadingRolloutIDs, r.ID) })
@@ -163,7 +164,7 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 			return store.ErrUnchanged
 		}
 		c.beginRollout(r)
-		return nil
+		return checkSecrets()
 	})
 	if err != nil {
 		return Result{}, err
@@ -177,6 +178,13 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 		}
 	}
 	return s.resultWithDiff(ctx, c, r.ID, b), nil
+}
+
+func (r *Rollout) checkWatchPeriod() error {
+	if r.WatchMS < 0 || r.WatchMS > MaxCanaryPeriod.Milliseconds() {
+		return admin.Errorf(admin.BadRequest, "the time to watch a new configuration for errors (--watch) must be between 0 and %s", MaxCanaryPeriod)
+	}
+	return nil
 }
 
 // isAbandonedUpload reports whether r, which may be nil, waits for files from a command that has failed on this node.

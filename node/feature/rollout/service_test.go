@@ -126,6 +126,9 @@ func (n *testNode) Activate(context.Context) error {
 	if target.Bundle != nil {
 		n.mu.Lock()
 		n.text = string(target.Bundle.Files[0].Data)
+		if value, ok := target.Bundle.Secret("key"); ok {
+			n.text = value
+		}
 		n.served = append(n.served, n.text)
 		n.mu.Unlock()
 	}

@@ -29,9 +29,9 @@ type validationResult struct {
 	warnings        []string
 }
 
-func (s *Service) validate(ctx context.Context, r *storedRollout) {
+func (s *Service) validate(ctx context.Context, c *versionCatalog, r *storedRollout) {
 	result := validationResult{rolloutID: r.ID}
-	b, err := readBundle(s.Store, &r.Candidate)
+	b, err := c.readLoadableBundle(s.Store, &r.Candidate)
 	if err == nil {
 		result.warnings, err = s.Host.Validate(ctx, b, ValidateOptions{RolloutID: r.ID, Force: r.Force})
 	}

@@ -23,9 +23,10 @@ func (s *Service) versionState() cluster.VersionState {
 	case err != nil:
 		return cluster.VersionMissing
 	}
-	target := s.targetVersionLocked(c).id()
+	v := s.targetVersionLocked(c)
+	target := v.id()
 	current := c.version(c.Current).id()
-	if local.activeVersion == target {
+	if s.runsLocked(c, v) {
 		local.behindSince = time.Time{}
 		if target == current {
 			return cluster.VersionCommitted
