@@ -153,8 +153,9 @@ func (c *apiCall) commitChange(do func(admin.WriteOptions) (admin.Result, error)
 	if err != nil {
 		return 0, err
 	}
+	c.action.RequestID = admin.NewRequestID()
 	result, err := do(admin.WriteOptions{
-		RequestID:         admin.NewRequestID(),
+		RequestID:         c.action.RequestID,
 		Actor:             c.request.Actor,
 		Reason:            reason,
 		IfMatch:           admin.ParseIfMatch(c.r.Header),
@@ -211,6 +212,8 @@ func addServer(c *apiCall) (any, error) {
 	for _, name := range []string{"server", "parent", "host"} {
 		delete(members, name)
 	}
+	c.auditedServer = address
+	c.action.Details = strings.Join(serverLineArgs(members), " ")
 	p, err := parseServerParams(u.Config, members)
 	if err != nil {
 		return nil, err
@@ -256,6 +259,9 @@ func (c *apiCall) serverToModify() (*lb.UpstreamStatus, *serverObject, error) {
 	if f, ok := errors.AsType[*admin.Error](err); ok && c.leaderCatchUpFailed && f.Code == "UpstreamServerNotFound" {
 		err = errorf(http.StatusServiceUnavailable, admin.NoQuorum, "%v on this node, which cannot reach the Raft leader and may have stale state", f)
 	}
+	if err == nil {
+		c.auditedServer = o.Server
+	}
 	return u, o, err
 }
 
@@ -272,6 +278,7 @@ func editServer(c *apiCall) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.action.Details = strings.Join(serverLineArgs(members), " ")
 	if _, drains := members["drain"]; members["down"] == "false" && !drains && (!c.isStreamEndpoint || o.draining) { // down=false also ends draining
 		members["drain"] = "false"
 	}

@@ -172,6 +172,7 @@ func (c *apiCall) parseKeyvalEntries() (*keyval.Zone, map[string]*keyvalEntryInp
 
 // applyKeyvalChange applies a change locally, or on all nodes if the zone is shared. This node has applied it on return.
 func (c *apiCall) applyKeyvalChange(z *keyval.Zone, change keyval.Change) (err error) {
+	c.describeKeyvalChange(&change)
 	defer func() {
 		if err == nil && c.requireAdminService() == nil {
 			c.admin.Keyvals.RecordKeyvalChange(c.pathParams[0], &change)

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/weir-lb/weir/api/dashboard"
 	"github.com/weir-lb/weir/discovery"
@@ -95,6 +96,10 @@ type apiCall struct {
 	isStreamEndpoint bool     // the request's URL path is under /stream
 	pathParams       []string // path segments that matched wildcards
 
+	// What the handler of a write has found out for the audit log.
+	action        admin.Action
+	auditedServer string
+
 	skipLeaderCatchUp   bool
 	leaderCatchUpFailed bool // this node could not catch up with the Raft leader
 }
@@ -124,7 +129,9 @@ func (c *apiCall) requireAdminService() error {
 func (s *Server) respond(r *admin.Request, path []string, write bool) (status int, resp any) {
 	c := &apiCall{Server: s, admin: s.adminService.Load(), r: r.Request, request: r, responseHeader: r.ResponseHeader}
 	c.skipLeaderCatchUp = r.RemoteAddr == "" // in-process requests (Server.Get) have no RemoteAddr; their deadline is too short to wait for the Raft leader
+	c.action.Time = time.Now()
 	resp, err := c.dispatch(path, write)
+	c.audit(path, err)
 	switch {
 	case err != nil:
 		return errorResponse(cmp.Or(r.Caller.Rejection, err))

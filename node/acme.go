@@ -26,6 +26,7 @@ func (n *Node) newACMEManager(env *admin.Env, plane *dataPlane) *acme.Manager {
 		Log:             n.logger.errorLogger(),
 		UserAgent:       "weir/" + n.opts.Version,
 		Tasks:           n.tasks,
+		Audit:           env.Audit,
 		ClientPortsOpen: func() bool { return plane.Readiness() != lb.Starting },
 	})
 	plane.acme.manager = manager

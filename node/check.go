@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/node/apiport"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/vip"
@@ -86,6 +87,9 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 		for _, problem := range append(vip.CheckVirtualIPs(cfg.Cluster.Addresses), cluster.GatewayWarnings(cfg.Cluster)...) {
 			logger.logf(errorlog.Warn, "%s", problem)
 		}
+	}
+	if err := audit.CheckOutputs(cfg, nil); err != nil {
+		return err
 	}
 	if err := cluster.CheckStartupResources(cfg); err != nil {
 		return err

@@ -1,6 +1,9 @@
 package node
 
-import "github.com/weir-lb/weir/node/feature/lifecycle"
+import (
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+)
 
 // CommandKind selects what a Command does.
 type CommandKind int
@@ -27,6 +30,7 @@ type Command struct {
 
 	stopImmediately bool                     // for StopOldProcess: stop the old process at once instead of gracefully
 	upgradeOpts     lifecycle.UpgradeOptions // used only by Upgrade
+	upgradeAction   *admin.Action            // the upgrade in the audit log; may be nil
 	upgradeResult   *lifecycle.UpgradeResult // filled in before success is sent on resultCh; may be nil
 }
 

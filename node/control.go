@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/pidfile"
@@ -100,8 +101,8 @@ func (n *Node) RestartReason() string { return n.unapplied.pendingRestart() }
 func (n *Node) ReopenLogs(user string) error { return n.submitCommand(user, Command{Kind: ReopenLogs}) }
 
 // Upgrade implements lifecycle.Process.
-func (n *Node) Upgrade(user string, u lifecycle.UpgradeOptions) (done lifecycle.UpgradeResult, err error) {
-	err = n.submitCommand(user, Command{Kind: Upgrade, upgradeOpts: u, upgradeResult: &done})
+func (n *Node) Upgrade(user string, u lifecycle.UpgradeOptions, a admin.Action) (done lifecycle.UpgradeResult, err error) {
+	err = n.submitCommand(user, Command{Kind: Upgrade, upgradeOpts: u, upgradeAction: &a, upgradeResult: &done})
 	return done, err
 }
 

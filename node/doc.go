@@ -35,6 +35,7 @@
 //	outlier    outlier ejection
 //	purge      cache purges on all nodes
 //	tokens     API tokens
+//	audit      the audit log
 //	backup     backup and restore
 //	lifecycle  reload, drain and upgrade of the process
 //

@@ -54,6 +54,8 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		sharedConfig = a.Rollouts
 	}
 
+	n.setUpAudit(env, plane)
+
 	env.Features = []admin.Feature{
 		membership,
 		identity.New(env),
@@ -66,7 +68,8 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		purges,
 		sharedConfig,
 		tokens.New(env),
-		backup.New(env, a.Rollouts),
+		n.audit,
+		backup.New(env, a.Rollouts, n.audit),
 		lifecycle.New(env, n),
 		a.Monitor,
 	}

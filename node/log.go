@@ -143,6 +143,9 @@ func (l *mainLoop) ReopenLogs() error {
 	if err != nil {
 		l.logger.logError(errorlog.Emerg, err)
 	}
+	if l.audit != nil {
+		l.audit.ReopenLogs()
+	}
 	l.setCrashOutput(l.cfg)
 	l.signalEarlierProcesses(syscall.SIGUSR1)
 	l.oldProc.NotifyReopenLogs()

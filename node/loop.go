@@ -50,7 +50,9 @@ func (n *Node) runMainLoop(commands <-chan Command) error {
 			n.logger.stopStderrOutput()
 			n.alertOnError("cannot report readiness", n.tasks.Run("readiness notification", n.opts.OnReady))
 		case cmd, open := <-commands:
-			if !open {
+			if open {
+				l.tasks.Do("audit log", func() { l.auditSignal(&cmd) })
+			} else {
 				cmd = Command{Kind: Stop, Cause: "the node's command channel was closed"}
 			}
 			l.handleCommand(cmd)
@@ -119,6 +121,7 @@ func (l *mainLoop) startCommand(cmd Command) {
 	case cmd.Kind == Upgrade:
 		if err := l.startUpgrade(cmd); err != nil {
 			l.logger.logf(errorlog.Error, "cannot upgrade: %s", err)
+			l.auditUpgrade(&cmd, "", err)
 			sendResult(err, cmd.resultCh)
 		}
 	case cmd.Kind == StopAccepting && l.newProc == nil:

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/node/apiport"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/preflight"
 	"github.com/weir-lb/weir/node/privsep"
@@ -36,6 +37,7 @@ type Node struct {
 	syncer                  *statesync.Syncer
 	admin                   *api.Admin
 	apiPort                 *apiport.Server
+	audit                   *audit.Service
 	rollouts                *rollout.Service // nil on a standalone node
 	sourceVersion           any              // the loadedConfig.version of cfg
 	crashGuard              *preflight.CrashGuard
@@ -51,6 +53,7 @@ type Node struct {
 	oldProcessStatsHistory  []byte              // statistics and events from the old process; nil once loaded
 	oldProcessLookupResults []byte              // discovered servers from the old process of an upgrade, until they are loaded
 	oldProcessAPISockets    []int               // descriptors of the api_listen sockets of the old process
+	oldProcessAuditLog      []byte              // what the old process of an upgrade could not save, until it is loaded
 	controlSocketFile       privsep.CreatedFile // the control socket, if it is next to the pid file
 
 	controlCommands  chan Command      // commands received on the control socket

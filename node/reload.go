@@ -6,6 +6,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/audit"
 )
 
 const reloadTaskName = "configuration reload"
@@ -70,6 +71,9 @@ func (pending *pendingConfig) load(n *Node) (err error) {
 // prepare runs every step that can fail. It leaves nothing open on error.
 func (pending *pendingConfig) prepare(n *Node) (err error) {
 	if err := pending.load(n); err != nil {
+		return err
+	}
+	if err := audit.CheckOutputs(pending.cfg, n.cfg); err != nil {
 		return err
 	}
 	n.checkTempDirs(pending.cfg)

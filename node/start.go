@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
 )
@@ -129,6 +130,9 @@ func (n *Node) setUpProcess() error {
 		return err
 	}
 	n.logger.logDiagnostics(cfg)
+	if err := audit.CheckOutputs(cfg, nil); err != nil {
+		return err
+	}
 	n.setCrashOutput(cfg)
 
 	if err := n.applyProcessSettings(cfg); err != nil {

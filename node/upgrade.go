@@ -279,6 +279,7 @@ func (l *mainLoop) resumeAfterRejoin() error {
 func (l *mainLoop) OnUpgradeRolledBack(err error, quit, reload bool) {
 	l.logger.logError(errorlog.Alert, err)
 	l.recordLifecycleEvent("upgrade", err)
+	l.auditUpgrade(&l.upgradeCommand, "", err)
 	sendResult(err, l.upgradeCommand.resultCh)
 	l.newProc = nil
 	l.upgradeCommand = Command{}
@@ -302,6 +303,7 @@ func (l *mainLoop) OnUpgradeCompleted(pid int, version string) {
 		result.After.Version = version
 		result.After.PID = pid
 	}
+	l.auditUpgrade(&l.upgradeCommand, version, nil)
 	sendResult(nil, l.upgradeCommand.resultCh)
 	l.upgradeCommand = Command{}
 	if l.drainDone == nil {
@@ -337,6 +339,7 @@ func (n *Node) awaitOldProcessResources() error {
 	n.oldProcessAPISockets = in.APISockets
 	n.oldProcessStatsHistory = in.StatsAndEventHistory
 	n.oldProcessLookupResults = in.LookupResults
+	n.oldProcessAuditLog = in.AuditLog
 	if len(in.RuntimeChanges) > 0 && n.cfg.Data == "" { // with a data directory, runtime changes are read from the Raft log instead
 		n.oldProcessRaftState, err = state.ReadSnapshot(bytes.NewReader(in.RuntimeChanges))
 		if err != nil {

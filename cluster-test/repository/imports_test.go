@@ -49,6 +49,7 @@ func packageLayers() [][]string {
 			"node/feature/identity",
 			"node/feature/certs", "node/feature/keyvals", "node/feature/lifecycle", "node/feature/members", "node/feature/outlier",
 			"node/feature/purge", "node/feature/release", "node/feature/rollout", "node/feature/servers", "node/feature/tokens",
+			"node/feature/audit",
 		},
 		{"node/feature/acme", "node/feature/backup", "node/monitor", "node/preflight"},
 		{"node/admin/compat"},

@@ -93,7 +93,6 @@ func restoreBackup(ctx context.Context, e *commandInvocation) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), backupTimeout)
 	defer cancel()
-	e.client.Reason = e.opts.changeReason
 	done, err := backup.RestoreEndpoint.Send(ctx, e.client, admin.Params{"force": strconv.FormatBool(e.opts.force)}, file)
 	if e.client.Remote == nil && errors.As(err, new(*control.UnreachableError)) {
 		return fmt.Errorf("%w (restore needs a running weir; start it first)", err)

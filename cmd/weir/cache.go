@@ -12,7 +12,7 @@ import (
 
 // cacheSubcommands returns the subcommands of `weir cache`.
 func cacheSubcommands() []subcommand {
-	return []subcommand{{"purge", "URL | ZONE KEY", "Remove cached responses on all nodes", 1, 2, []string{"-H"}, purgeCache}}
+	return []subcommand{{"purge", "URL | ZONE KEY", "Remove cached responses on all nodes", 1, 2, []string{"-H", "--reason"}, purgeCache}}
 }
 
 func purgeCache(ctx context.Context, e *commandInvocation) error {

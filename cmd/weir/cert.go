@@ -16,7 +16,7 @@ import (
 )
 
 func certSubcommands() []subcommand {
-	write := []string{"--request"}
+	write := []string{"--request", "--reason"}
 	return []subcommand{
 		{"list", "", "List certificates with their expiry, next renewal and last error", 0, 0, optionsForReadCommands(), listCertificates},
 		{"add", "NAME CERTIFICATE [KEY]", "Store a certificate on all nodes, or replace it", 2, 3, write, addCertificate},

@@ -28,11 +28,11 @@ func clusterSubcommands() []subcommand {
 		{"identity", "[rotate]", "Print the pin by which remote clients verify the cluster, or replace it", 0, 1, identityOptions(), runClusterIdentity},
 		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, rolling[1:], runRollingUpgrade},
 		{"upgrade", "", "Upgrade all nodes to a new binary one at a time, without downtime", 0, 0, rolling, runClusterUpgrade},
-		{"transfer", "", "Transfer leadership to another node", 0, 0, []string{"--request"}, transferLeadership},
-		{"leave", "", "Remove this node from the cluster permanently", 0, 0, optionsForWriteCommands(), leaveCluster},
-		{"remove", "NODE", "Remove a node permanently, by name or ID", 1, 1, optionsForWriteCommands(), removeClusterNode},
-		{"recover", "", "Restore the quorum after the permanent loss of a majority", 0, 0, []string{"--cluster-id"}, recoverCluster},
-		{"keys", "rotate [RING]...", "Rotate the sticky, ticket or gossip keys, or the cluster secret", 1, 5, optionsForWriteCommands(), rotateClusterKeys},
+		{"transfer", "", "Transfer leadership to another node", 0, 0, []string{"--request", "--reason"}, transferLeadership},
+		{"leave", "", "Remove this node from the cluster permanently", 0, 0, optionsForWritesWithReason(), leaveCluster},
+		{"remove", "NODE", "Remove a node permanently, by name or ID", 1, 1, optionsForWritesWithReason(), removeClusterNode},
+		{"recover", "", "Restore the quorum after the permanent loss of a majority", 0, 0, []string{"--cluster-id", "--reason"}, recoverCluster},
+		{"keys", "rotate [RING]...", "Rotate the sticky, ticket or gossip keys, or the cluster secret", 1, 5, optionsForWritesWithReason(), rotateClusterKeys},
 	}
 }
 

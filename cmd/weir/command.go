@@ -36,6 +36,7 @@ func commands() []command {
 				showRequests,
 			},
 		},
+		auditCommand(),
 		{
 			subcommand:  subcommand{name: "config", summary: "Apply, inspect and roll back the configuration that all nodes share"},
 			subcommands: configSubcommands(),
@@ -70,7 +71,7 @@ func commands() []command {
 				"Save runtime state, certificates and shared configuration to a file",
 				1,
 				1,
-				[]string{"--force"},
+				[]string{"--force", "--reason"},
 				saveBackup,
 			},
 		},

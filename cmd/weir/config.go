@@ -80,7 +80,6 @@ func applyConfig(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	e.client.Reason = e.opts.changeReason
 	result, err := rollout.ApplyEndpoint.Send(ctx, e.client, nil, rollout.ApplyRequest{
 		Bundle:       *b,
 		WatchMS:      new(watch.Milliseconds()),
@@ -99,7 +98,6 @@ func rollbackConfig(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	e.client.Reason = e.opts.changeReason
 	e.client.RequestID = cmp.Or(e.client.RequestID, admin.NewRequestID())
 	result, err := rollout.RollbackEndpoint.Send(ctx, e.client, nil, rollout.RollbackRequest{Version: versions[len(versions)-1], Force: e.opts.force})
 	if err != nil {

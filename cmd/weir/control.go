@@ -65,6 +65,7 @@ type commandOptions struct {
 	requestHeaders           []string
 	clientIP                 string
 	requestFilter            requestFilter
+	auditFilter              auditFilter
 	release                  releaseOptions
 	setup                    setupOptions
 	secretFile               string // weir secret set: the file with the value
@@ -149,8 +150,7 @@ func commonOptions() []string {
 	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o", "--json")
 }
 func optionsForReadCommands() []string     { return []string{"--linearizable"} }
-func optionsForWriteCommands() []string    { return []string{"--wait", "--request"} }
-func optionsForWritesWithReason() []string { return append(optionsForWriteCommands(), "--reason") }
+func optionsForWritesWithReason() []string { return []string{"--wait", "--request", "--reason"} }
 
 // fullCommandName prefixes words with their parent command, if there is one.
 func fullCommandName(group, words string) string { return strings.TrimSpace(group + " " + words) }
@@ -246,6 +246,11 @@ func (o *commandOptions) targets() map[string]any {
 		"--client":        &o.requestFilter.client,
 		"--search":        &o.requestFilter.search,
 		"--limit":         &o.requestFilter.limit,
+		"--until":         &o.auditFilter.until,
+		"--person":        &o.auditFilter.person,
+		"--action":        &o.auditFilter.action,
+		"--target":        &o.auditFilter.target,
+		"--outcome":       &o.auditFilter.outcome,
 		"--to":            &o.release.targetUpstream,
 		"--steps":         &o.release.steps,
 		"--interval":      &o.release.interval,
@@ -266,6 +271,9 @@ func standardOptionName(name string) string {
 func (e *commandInvocation) parseOption(word string, rest []string) ([]string, error) {
 	o := &e.opts
 	targets := o.targets()
+	if len(e.args) > 0 && e.args[0] == "audit" { // it also takes a date
+		targets["--since"] = &o.auditFilter.since
+	}
 	name, value, given := strings.Cut(word, "=")
 	if strings.ContainsRune("cpgoHa", rune(word[1])) { // a short option's value may follow without a space
 		name = word[:2]
@@ -312,6 +320,7 @@ func (e *commandInvocation) parseOption(word string, rest []string) ([]string, e
 func (e *commandInvocation) connect(stderr io.Writer, name string) error {
 	e.client = &control.Client{
 		RequestID:         e.opts.requestID,
+		Reason:            e.opts.changeReason,
 		LinearizableReads: e.opts.linearizable,
 		LeaderWaitTimeout: e.opts.leaderWaitTimeout,
 	}

@@ -22,7 +22,6 @@ func runClusterIdentity(ctx context.Context, e *commandInvocation) error {
 	if e.args[0] != "rotate" {
 		return &usageError{"usage: weir cluster identity [rotate]"}
 	}
-	e.client.Reason = e.opts.changeReason
 	result, err := identity.RotateEndpoint.Call(ctx, e.client, nil)
 	if err != nil {
 		return explainOldVersionError(err)

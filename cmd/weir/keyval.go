@@ -28,7 +28,6 @@ func keyvalSubcommands() []subcommand {
 			if slices.Contains(e.args[:min(len(e.args), 2)], "") { // an empty argument (perhaps an unset shell variable) would select all zones or keys
 				return &usageError{"an argument is empty; usage: weir keyval " + v.usage()}
 			}
-			e.client.Reason = e.opts.changeReason
 			return explainOldVersionError(v.handler(ctx, e))
 		}
 	}

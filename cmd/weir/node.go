@@ -16,8 +16,8 @@ import (
 // nodeSubcommands returns the subcommands of `weir node`.
 func nodeSubcommands() []subcommand {
 	return []subcommand{
-		{"drain", "", "Move traffic to other nodes and wait for open connections to close", 0, 0, []string{"--timeout", "--force"}, drainNode},
-		{"up", "", "Return a drained node to service", 0, 0, nil, undrainNode},
+		{"drain", "", "Move traffic to other nodes and wait for open connections to close", 0, 0, []string{"--timeout", "--force", "--reason"}, drainNode},
+		{"up", "", "Return a drained node to service", 0, 0, []string{"--reason"}, undrainNode},
 	}
 }
 

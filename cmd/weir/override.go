@@ -70,7 +70,6 @@ func resetUpstream(ctx context.Context, e *commandInvocation) error {
 			return &usageError{"the server name is empty"}
 		}
 	}
-	e.client.Reason = e.opts.changeReason
 	done, err := servers.ResetEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "server": server})
 	if err != nil {
 		return explainOldVersionError(err)

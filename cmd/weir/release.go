@@ -25,7 +25,6 @@ func releaseSubcommands() []subcommand {
 	write := []string{"--request", "--reason"}
 	change := func(action, summary string) subcommand {
 		return subcommand{action, "UPSTREAM", summary, 1, 1, write, func(ctx context.Context, e *commandInvocation) error {
-			e.client.Reason = e.opts.changeReason
 			s, err := release.ActionEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "action": action})
 			return e.printRelease(&s, err)
 		}}
@@ -81,7 +80,6 @@ func startRelease(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return &usageError{err.Error()}
 	}
-	e.client.Reason = e.opts.changeReason
 	s, err := release.StartEndpoint.Send(ctx, e.client, nil, spec)
 	return e.printRelease(&s, err)
 }

@@ -78,7 +78,6 @@ func setSecret(ctx context.Context, e *commandInvocation) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandTimeout) // the time at the prompt does not count
 	defer cancel()
-	e.client.Reason = e.opts.changeReason
 	result, err := rollout.SetSecretEndpoint.Send(ctx, e.client, admin.Params{"name": name}, request)
 	if err != nil {
 		return explainOldVersionError(err)
@@ -116,7 +115,6 @@ func removeSecret(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return &usageError{err.Error()}
 	}
-	e.client.Reason = e.opts.changeReason
 	result, err := rollout.RemoveSecretEndpoint.Call(ctx, e.client, admin.Params{"name": name})
 	if err != nil {
 		return explainOldVersionError(err)

@@ -31,7 +31,6 @@ func createToken(ctx context.Context, e *commandInvocation) error {
 	if err := q.Validate(); err != nil {
 		return &usageError{err.Error()}
 	}
-	e.client.Reason = e.opts.changeReason
 	result, err := tokens.CreateEndpoint.Send(ctx, e.client, nil, q)
 	if err != nil {
 		return explainOldVersionError(err)
@@ -87,7 +86,6 @@ func revokeToken(ctx context.Context, e *commandInvocation) error {
 	if err := tokens.CheckName(name); err != nil { // a token that is given by mistake must not reach a log
 		return &usageError{err.Error()}
 	}
-	e.client.Reason = e.opts.changeReason
 	result, err := tokens.RevokeEndpoint.Call(ctx, e.client, admin.Params{"name": name})
 	return e.printChangeResult(result, explainOldVersionError(err), "revoked token %s", name)
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // upgradeOptions returns the options of `weir upgrade`.
-func upgradeOptions() []string { return []string{"--binary", "--within", "--watch"} }
+func upgradeOptions() []string { return []string{"--binary", "--within", "--watch", "--reason"} }
 
 // runUpgrade implements `weir upgrade`, which replaces the running process with a new binary.
 func runUpgrade(ctx context.Context, e *commandInvocation) error {

@@ -158,7 +158,6 @@ func addServer(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return &usageError{err.Error()}
 	}
-	e.client.Reason = e.opts.changeReason
 	o, err := servers.AddEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0]}, servers.AddServerRequest{Server: e.args[1], Parameters: p})
 	return e.printChangeResult(o, err, "upstream %s: server %s added", e.args[0], e.args[1])
 }
@@ -180,8 +179,8 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return &usageError{err.Error()}
 	}
-	if edit.AdminState == nil {
-		e.client.Reason = e.opts.changeReason
+	if edit.AdminState != nil {
+		e.client.Reason = "" // it is in the body
 	}
 	o, err := servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, edit)
 	return e.printChangeResult(o, err, "upstream %s: server %s changed", e.args[0], e.args[1])
@@ -191,6 +190,7 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 // down` does.
 func adminStateHandler(kind string) func(context.Context, *commandInvocation) error {
 	return func(ctx context.Context, e *commandInvocation) error {
+		e.client.Reason = "" // it is in the body
 		o, err := servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, servers.ServerEdit{
 			AdminState: &kind,
 			Reason:     e.opts.changeReason,
@@ -200,7 +200,6 @@ func adminStateHandler(kind string) func(context.Context, *commandInvocation) er
 }
 
 func removeServer(ctx context.Context, e *commandInvocation) error {
-	e.client.Reason = e.opts.changeReason
 	o, err := servers.RemoveEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]})
 	return e.printChangeResult(o, err, "upstream %s: server %s removed", e.args[0], e.args[1])
 }
@@ -261,7 +260,6 @@ func serverSnapshotArgs(s *servers.ServerSnapshot) []string {
 }
 
 func undoChange(ctx context.Context, e *commandInvocation) error {
-	e.client.Reason = e.opts.changeReason
 	o, err := servers.UndoEndpoint.Call(ctx, e.client, admin.Params{"index": e.args[0]})
 	return e.printChangeResult(o, err, "change %s undone", e.args[0])
 }

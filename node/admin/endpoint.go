@@ -14,7 +14,7 @@ type Spec struct {
 	Path    string
 	Role    Role   // the least role that may call it
 	Right   Right  // what it needs at an api location without roles
-	Action  string // its name in the audit log; empty if it changes nothing and exports no secret
+	Action  string // its name in the audit log; empty if it changes nothing and exports no secret. With one, it accepts "reason"
 	Mode    Mode
 	Summary string   // for the OpenAPI document
 	Query   []string // query parameters, besides those of the Mode
@@ -50,6 +50,9 @@ func (s *Spec) QueryParams() []string {
 		return slices.Concat(s.Query, []string{"consistency"})
 	case Write:
 		return slices.Concat(s.Query, []string{"wait", "reason"})
+	}
+	if s.Action != "" {
+		return slices.Concat(s.Query, []string{"reason"})
 	}
 	return s.Query
 }
@@ -89,6 +92,8 @@ type Route struct {
 	Spec
 	handle      func(*Request) (any, error)
 	unavailable error
+	// describeUnhandled, if not nil, completes the audited action of a request that did not reach handle.
+	describeUnhandled func(*Request)
 }
 
 // Unavailable returns the route that fails with err, for a node that lacks what the operation needs.
@@ -99,10 +104,34 @@ func (r Route) Unavailable(err error) Route {
 
 // Handle returns the route that decodes a request and passes it to handler.
 func (e Endpoint[Body, Response]) Handle(handler func(*Request, Body) (Response, error)) Route {
+	return e.handle(func(*Action, Params, Body) {}, handler)
+}
+
+// HandleDescribed is Handle for an operation whose path does not say enough for the audit log. describe completes the action, also of
+// a request that is refused. The body may then be zero or invalid.
+func (e Endpoint[Body, Response]) HandleDescribed(describe func(*Action, Params, Body), handler func(*Request, Body) (Response, error)) Route {
+	route := e.handle(describe, handler)
+	route.describeUnhandled = func(r *Request) {
+		var body Body
+		if r.mayReadBodyForAudit() {
+			_ = r.readBody(&body) // the request has already failed
+		}
+		describe(&r.audit.action, r.Params, body)
+	}
+	return route
+}
+
+func (e Endpoint[Body, Response]) handle(describe func(*Action, Params, Body), handler func(*Request, Body) (Response, error)) Route {
 	handle := func(r *Request) (any, error) {
 		var body Body
-		if err := r.decodeBody(&body); err != nil {
+		err := r.decodeBody(&body)
+		describe(&r.audit.action, r.Params, body)
+		r.audit.isDescribed = true
+		if err != nil {
 			return nil, err
+		}
+		if e.Mode == Write && e.Role.Includes(RoleAdmin) {
+			r.AnnounceAction()
 		}
 		response, err := handler(r, body)
 		if err != nil {

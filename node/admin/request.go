@@ -40,7 +40,12 @@ type Request struct {
 
 	// Target is the object of the operation, for the audit log. A handler sets it if the path parameters do not name the object.
 	Target string
+	// Details says what the operation has done to its target, for the audit log. It is optional.
+	Details string
+	// OutcomePending, set by a handler that succeeds, leaves the outcome in the audit log open; see Action.InProgress.
+	OutcomePending bool
 
+	audit requestAudit
 	spec  *Spec
 	state State
 
@@ -153,7 +158,7 @@ func (r *Request) readBody(into any) error {
 		return nil
 	}
 	if err := DecodeJSON(text, r.Names, into); err != nil {
-		return Errorf(BadRequest, "invalid JSON in request body: %v", err)
+		return Errorf(BadRequest, "%s: %v", invalidJSON, err)
 	}
 	return nil
 }

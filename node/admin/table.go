@@ -24,6 +24,8 @@ type Table struct {
 	state  State
 	routes []Route
 	tokens TokenConfirmer // nil if no feature is one
+
+	auditor Auditor // nil if no feature is one
 }
 
 // The operations of the table itself.
@@ -75,6 +77,9 @@ func NewTable(state State, features ...Feature) *Table {
 	for _, feature := range features {
 		if tokens, ok := feature.(TokenConfirmer); ok {
 			t.tokens = tokens
+		}
+		if auditor, ok := feature.(Auditor); ok {
+			t.auditor = auditor
 		}
 		for _, route := range feature.Routes() {
 			if t.routeOf(&route.Spec) != nil {
@@ -138,6 +143,7 @@ func (t *Table) Serve(r *Request, path []string) (any, error) {
 	}
 	route := &t.routes[i]
 	if err := params.AddQuery(r.URL.RawQuery, route.QueryParams()); err != nil {
+		t.AuditUnserved(r, path, err)
 		return nil, cmp.Or(r.Caller.Rejection, err)
 	}
 	return t.call(route, r, params)
@@ -152,7 +158,8 @@ func (t *Table) Call(spec Spec, r *Request, params Params) (any, error) {
 	return t.call(route, r, params)
 }
 
-func (t *Table) call(route *Route, r *Request, params Params) (any, error) {
+// run checks the request and passes it to the handler.
+func (t *Table) run(route *Route, r *Request, params Params) (any, error) {
 	if err := t.Admit(r, route.Role, route.Right); err != nil {
 		return nil, err
 	}
@@ -169,6 +176,9 @@ func (t *Table) call(route *Route, r *Request, params Params) (any, error) {
 		err = r.applyConsistency()
 	case Write:
 		err = r.parseWriteOptions()
+	}
+	if err == nil && route.Action != "" {
+		err = ValidatePrintable("reason", params["reason"], MaxChangeReasonLen)
 	}
 	if err != nil {
 		return nil, err

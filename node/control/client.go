@@ -31,7 +31,7 @@ type Client struct {
 	// LinearizableReads makes reads see every write that any node has acknowledged. Otherwise they see what this node has
 	// applied.
 	LinearizableReads bool
-	// Reason is recorded with each write.
+	// Reason is recorded with each audited operation.
 	Reason string
 	// LeaderWaitTimeout is how long writes wait for a leader, or nil for the default.
 	LeaderWaitTimeout *time.Duration
@@ -111,7 +111,7 @@ func (c *call) outcomeUnknown(cause error) error {
 func (c *Client) Do(ctx context.Context, spec admin.Spec, params admin.Params, body, response any) error {
 	request := &call{
 		spec:      spec,
-		params:    c.withOptions(spec.Mode, params),
+		params:    c.withOptions(&spec, params),
 		requestID: cmp.Or(c.RequestID, admin.NewRequestID()),
 		body:      body,
 		response:  response,
@@ -130,16 +130,18 @@ func (c *Client) Do(ctx context.Context, spec admin.Spec, params admin.Params, b
 }
 
 // withOptions returns a copy of params, with those that the client's fields stand for.
-func (c *Client) withOptions(mode admin.Mode, params admin.Params) admin.Params {
+func (c *Client) withOptions(spec *admin.Spec, params admin.Params) admin.Params {
 	all := admin.Params{}
 	maps.Copy(all, params)
-	switch mode {
+	if spec.Mode == admin.Write || spec.Action != "" {
+		all["reason"] = c.Reason
+	}
+	switch spec.Mode {
 	case admin.Read, admin.ReadReplicated:
 		if c.LinearizableReads {
 			all["consistency"] = "linearizable"
 		}
 	case admin.Write:
-		all["reason"] = c.Reason
 		if c.LeaderWaitTimeout != nil {
 			all["wait"] = c.LeaderWaitTimeout.String()
 		}

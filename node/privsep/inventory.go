@@ -21,6 +21,9 @@ type configuredFile struct {
 // which are opened per request.
 func configuredFiles(cfg *config.Config) []configuredFile {
 	uses := errorLogFiles(cfg.ErrorLogs)
+	for _, l := range cfg.AuditLogs {
+		uses = append(uses, configuredFile{l.Path, l.Pos, true})
+	}
 	for _, s := range allSettings(cfg) {
 		uses = append(uses, errorLogFiles(s.ErrorLogs)...)
 		for _, l := range s.AccessLogs {

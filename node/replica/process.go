@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"io"
 	"log"
@@ -59,6 +60,8 @@ type Options struct {
 	ApplyState func(*state.State)
 	// OnReplicaPurge, if set, is called on the primary after each purge request that a replica has received.
 	OnReplicaPurge func(zone string, key []byte)
+	// OnReplicaAuditRecord, if set, receives on the primary what a replica has passed to ForwardAuditRecord.
+	OnReplicaAuditRecord func(json.RawMessage)
 }
 
 // Replicator replicates state between a node's processes after an upgrade: from the primary, which holds the cluster
@@ -113,6 +116,7 @@ func New(o Options) *Replicator {
 	mux.HandleFunc("POST /sessions/put", jsonHandler(p, p.putSessions))
 	mux.HandleFunc("POST /limit", jsonHandler(p, p.handleRateLimitRequest))
 	mux.HandleFunc("POST /purge", jsonHandler(p, p.applyReplicaPurge))
+	mux.HandleFunc("POST /audit", jsonHandler(p, p.addAuditRecord))
 	mux.HandleFunc("POST /stats", p.serveStats)
 	mux.HandleFunc("POST "+adminPath, p.serveForwarded)
 	mux.HandleFunc("POST "+adminPathWithRoles, p.serveForwarded)

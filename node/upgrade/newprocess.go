@@ -36,6 +36,8 @@ type Node interface {
 	WriteHistory(io.Writer) error
 	// WriteLookupResults writes the discovered servers that are newer than the committed ones.
 	WriteLookupResults(io.Writer) error
+	// WriteAuditLog writes the audit log, unless the new process can read all of it from the data directory.
+	WriteAuditLog(io.Writer) error
 
 	// ReclaimFiles, Rejoin and Promote undo ReleaseResources when an upgrade is rolled back, and are called in this
 	// order. Rejoin fails while the new process still holds the data directory, and is retried. Promote receives
@@ -60,7 +62,7 @@ type Options struct {
 	Replication    *replica.Replicator
 	Log            *errorlog.Logger
 	Tasks          *task.Supervisor
-	Version        string // this process's weir version
+	Version        string   // this process's weir version
 	ControlSockets []string // the first is the one that root uses
 
 	Timeout        time.Duration // how long the new process may take to start serving
@@ -251,7 +253,8 @@ func (p *NewProcess) handOverResources() error {
 	historyErr := p.sendStream(msgStatsAndEventHistory, p.opts.Node.WriteHistory)
 	lookupsErr := p.sendStream(msgLookupResults, p.opts.Node.WriteLookupResults)
 	apiSocketsErr := p.conn.sendFiles(msgAPISockets, p.opts.Node.APISockets())
-	if err := errors.Join(changesErr, historyErr, lookupsErr, apiSocketsErr); err != nil {
+	auditErr := p.sendStream(msgAuditLog, p.opts.Node.WriteAuditLog)
+	if err := errors.Join(changesErr, historyErr, auditErr, lookupsErr, apiSocketsErr); err != nil {
 		return err
 	}
 	return errors.Join(p.conn.sendFiles(msgSockets, own), p.conn.sendFiles(msgActivatedSockets, activated), p.conn.send(msgHandoverDone, nil))

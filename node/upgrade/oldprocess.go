@@ -72,6 +72,7 @@ type InheritedResources struct {
 	RuntimeChanges            []byte // the output of Node.WriteRuntimeChanges
 	StatsAndEventHistory      []byte // the output of Node.WriteHistory
 	LookupResults             []byte // the output of Node.WriteLookupResults
+	AuditLog                  []byte // the output of Node.WriteAuditLog
 }
 
 // AcquireResources asks the old process to release the data directory and the other exclusive resources, and receives
@@ -89,6 +90,8 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 			in.RuntimeChanges = append(in.RuntimeChanges, m.body...)
 		case msgStatsAndEventHistory:
 			in.StatsAndEventHistory = append(in.StatsAndEventHistory, m.body...)
+		case msgAuditLog:
+			in.AuditLog = append(in.AuditLog, m.body...)
 		case msgLookupResults:
 			in.LookupResults = append(in.LookupResults, m.body...)
 		case msgReplicaConnQueue:

@@ -50,6 +50,7 @@ const (
 	msgStatsAndEventHistory // from the old process, before msgHandoverDone: a chunk of the history of statistics and events
 	msgLookupResults        // from the old process, before msgHandoverDone: a chunk of the servers from its own lookups
 	msgAPISockets           // from the old process, before msgHandoverDone: a batch of the sockets of api_listen
+	msgAuditLog             // from the old process, before msgHandoverDone: a chunk of the audit log, if it is not all on disk
 )
 
 // helloBody is the body of msgHello.

@@ -137,8 +137,9 @@ func (route *socketRoute) addQuery(params admin.Params, query string) error {
 		return nil
 	}
 	names := slices.DeleteFunc(slices.Clone(route.spec.QueryParams()), func(name string) bool { return params[name] != "" })
-	if i := slices.Index(names, "reason"); i >= 0 {
-		names[i] = "why"
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "reason" })
+	if route.spec.Mode == admin.Write {
+		names = append(names, "why")
 	}
 	if err := params.AddQuery(query, names); err != nil {
 		return err
@@ -167,7 +168,9 @@ func (SocketClient) Target(spec admin.Spec, params admin.Params) (string, error)
 			continue
 		}
 		old := maps.Clone(params)
-		old["why"] = old["reason"]
+		if spec.Mode == admin.Write { // the others have no reason in version 1
+			old["why"] = old["reason"]
+		}
 		delete(old, "reason")
 		delete(old, route.implied)
 		return "/" + SocketVersion + old.Target(route.path), nil

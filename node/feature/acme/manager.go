@@ -37,7 +37,8 @@ type Options struct {
 	ClientPortsOpen func() bool // reports whether this node accepts clients
 	Log             *errorlog.Logger
 	UserAgent       string
-	Tasks           *task.Supervisor // may be nil
+	Tasks           *task.Supervisor   // may be nil
+	Audit           func(admin.Action) // may be nil
 }
 
 // Manager orders and renews the configured certificates while its node is the Raft leader.

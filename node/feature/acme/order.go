@@ -10,6 +10,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
 )
 
@@ -230,6 +231,10 @@ func (j *certificateJob) downloadCertificate(ctx context.Context, s *caSession, 
 		return err
 	}
 	j.logf(errorlog.Notice, "issued by %s, valid until %s; next renewal at %s", s.Name, formatTime(leaf.NotAfter), formatTime(j.schedule.RenewAt))
+	if audit := j.manager.opts.Audit; audit != nil {
+		details := "issued by " + s.Name + ", valid until " + formatTime(leaf.NotAfter)
+		audit(admin.Action{Caller: admin.AutomaticCaller(), Name: "certificate.issue", Target: j.conf.ID, Details: details})
+	}
 	j.discardOrder(ctx)
 	return nil
 }

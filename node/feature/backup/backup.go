@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -39,6 +40,7 @@ type Backup struct {
 	TicketKeys state.KeyRing                           `json:"ticket_keys"`
 	History    []state.HistoryEntry                    `json:"history"` // server change history, oldest first
 	Documents  *store.Archive                          `json:"documents,omitempty"`
+	Audit      *audit.Archive                          `json:"audit,omitempty"`
 }
 
 // Encode returns the contents of the backup file.

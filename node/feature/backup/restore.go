@@ -31,13 +31,9 @@ const (
 	minDiskBytesPerSecond = 5 << 20
 )
 
-// restore replaces the runtime state with a backup file. A backup from a cluster with another name requires force.
+// restore replaces the runtime state with a backup. A backup from a cluster with another name requires force.
 // Everything that can be checked is checked before the first change.
-func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, file []byte, force bool) (result RestoreResult, err error) {
-	b, err := Decode(file)
-	if err != nil {
-		return result, admin.Errorf(admin.BadRequest, "%v", err)
-	}
+func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, b *Backup, force bool) (result RestoreResult, err error) {
 	if conf := svc.env.Cluster.Config(); conf != nil && b.Cluster != "" && b.Cluster != conf.Name && !force {
 		return result, admin.Errorf(admin.Conflict,
 			"the backup is from cluster %q, but this is cluster %q; use --force to restore it anyway", b.Cluster, conf.Name)
@@ -163,7 +159,7 @@ func (r *restoreJob) backUpCurrentState() error {
 	if r.isRepetition {
 		return nil
 	}
-	file, err := r.encodeBackup(false)
+	file, err := r.encodeBackup(false, nil) // a restore takes nothing from the audit log
 	if err != nil {
 		return err
 	}
@@ -181,6 +177,9 @@ func (r *restoreJob) backUpCurrentState() error {
 
 // run writes the shared configuration last, so that no node serves it without the servers, entries and certificates of the backup.
 func (r *restoreJob) run(ctx context.Context) error {
+	if !r.audit.Import(ctx, r.backup.Audit) {
+		r.warn("the backup's audit log was not restored: it has a newer format")
+	}
 	if err := r.importHistory(ctx); err != nil {
 		return err
 	}

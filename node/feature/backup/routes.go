@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
@@ -44,14 +45,15 @@ type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
 	rollouts *rollout.Service // nil on a standalone node
+	audit    *audit.Service
 
 	restoreMu  sync.Mutex
 	unfinished time.Time // when the backup was created whose restore has failed partway, or zero
 }
 
 // New returns the Service of a node. rollouts is nil without a cluster.
-func New(env *admin.Env, rollouts *rollout.Service) *Service {
-	return &Service{env: env, rollouts: rollouts}
+func New(env *admin.Env, rollouts *rollout.Service, auditLog *audit.Service) *Service {
+	return &Service{env: env, rollouts: rollouts, audit: auditLog}
 }
 
 // Routes implements admin.Feature.
@@ -72,5 +74,10 @@ func (svc *Service) handleRestore(r *admin.Request, file admin.File) (RestoreRes
 	if err != nil {
 		return RestoreResult{}, err
 	}
-	return svc.restore(r.Context(), r.Write, file, force)
+	b, err := Decode(file)
+	if err != nil {
+		return RestoreResult{}, admin.Errorf(admin.BadRequest, "%v", err)
+	}
+	r.Target = "backup of " + admin.FormatUTC(b.Created)
+	return svc.restore(r.Context(), r.Write, b, force)
 }

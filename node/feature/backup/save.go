@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/keyvals"
 	"github.com/weir-lb/weir/node/statesync/overlay"
 )
@@ -17,12 +18,12 @@ func (svc *Service) save(ctx context.Context, allowStale bool) ([]byte, error) {
 	if err != nil && !allowStale {
 		return nil, svc.env.RaftError(ctx, err, "no backup was taken, because it might miss committed changes (use --force to take it anyway)")
 	}
-	return svc.encodeBackup(err != nil)
+	return svc.encodeBackup(err != nil, svc.audit.Export(ctx))
 }
 
 // encodeBackup returns the runtime state of this node as a backup file. All replicated data in it is taken at the same
 // Raft log index.
-func (svc *Service) encodeBackup(stale bool) ([]byte, error) {
+func (svc *Service) encodeBackup(stale bool, auditLog *audit.Archive) ([]byte, error) {
 	svc.env.Cluster.FetchChangeHistory()
 	s := svc.env.Cluster.State()
 	documents, err := svc.env.Cluster.Store().Export(s)
@@ -30,7 +31,7 @@ func (svc *Service) encodeBackup(stale bool) ([]byte, error) {
 		return nil, err
 	}
 	b := &Backup{
-		Stale: stale, Documents: documents,
+		Stale: stale, Documents: documents, Audit: auditLog,
 		Created: time.Now().UTC().Truncate(time.Millisecond), Version: svc.env.Version,
 		Upstreams: overlay.CloneWithStateFileServers(s, svc.env.Balancer.UpstreamConfigs()).ExportUpstreams(), Zones: map[string]map[string]state.KeyvalEntry{},
 		StickyKeys: s.KeyRing(state.StickyKeyRing), TicketKeys: s.KeyRing(state.TLSTicketKeyRing),

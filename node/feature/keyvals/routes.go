@@ -84,11 +84,32 @@ func (svc *Service) Routes() []admin.Route {
 		EntriesEndpoint.Handle(func(r *admin.Request, _ admin.None) ([]Zone, error) {
 			return svc.entries(r.Params["zone"], r.Params["key"])
 		}),
-		EditEndpoint.Handle(func(r *admin.Request, edit Edit) (EditResult, error) {
+		EditEndpoint.HandleDescribed(describeEdit, func(r *admin.Request, edit Edit) (EditResult, error) {
 			return svc.editKeyval(r.Context(), r.Write, r.Params["zone"], edit)
 		}),
 		ChangesEndpoint.Handle(func(*admin.Request, admin.None) ([]Change, error) { return svc.keyvalHistory(), nil }),
-		UndoEndpoint.Handle(svc.handleUndo),
+		UndoEndpoint.HandleDescribed(svc.describeUndo, svc.handleUndo),
+	}
+}
+
+func describeEdit(a *admin.Action, _ admin.Params, edit Edit) {
+	a.Key = edit.Key
+	if edit.Value == nil && edit.Key != "" {
+		a.Name = "keyval.delete"
+	}
+}
+
+func (svc *Service) describeUndo(a *admin.Action, p admin.Params, _ admin.None) {
+	a.Target = ""
+	a.Details = "change " + p["index"]
+	if a.Caller.Rejection != nil {
+		return
+	}
+	for _, change := range svc.keyvalHistory() {
+		if strconv.FormatUint(change.Index, 10) == p["index"] {
+			a.Target = change.Zone
+			a.Key = change.Key
+		}
 	}
 }
 

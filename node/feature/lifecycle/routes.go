@@ -118,8 +118,8 @@ type Process interface {
 	// CheckUpgrade checks that a binary is fit for an upgrade, and optionally tests the configuration with it. An empty
 	// path means the one by which this process was started.
 	CheckUpgrade(binary string, testConfig bool) error
-	// Upgrade replaces this process with a new binary.
-	Upgrade(user string, u UpgradeOptions) (UpgradeResult, error)
+	// Upgrade replaces this process with a new binary, and audits the outcome of a before the process exits.
+	Upgrade(user string, u UpgradeOptions, a admin.Action) (UpgradeResult, error)
 	// StopOldProcess stops the old process that this one replaced in an upgrade, if it is still running.
 	StopOldProcess(user string, r StopOldProcessRequest) error
 }
@@ -147,25 +147,36 @@ func (svc *Service) Routes() []admin.Route {
 	return []admin.Route{
 		ConfigEndpoint.Handle(func(*admin.Request, admin.None) (ConfigIdentity, error) { return svc.configIdentity(), nil }),
 		ExplainEndpoint.Handle(svc.handleExplain),
-		ReloadEndpoint.Handle(func(r *admin.Request, _ admin.None) (ReloadResult, error) {
+		ReloadEndpoint.HandleDescribed(svc.describeCommand, func(r *admin.Request, _ admin.None) (ReloadResult, error) {
 			result, err := svc.process.Reload(r.Actor)
 			return result, commandError(err)
 		}),
-		ReopenEndpoint.Handle(commandHandler(svc.process.ReopenLogs)),
-		DrainEndpoint.Handle(commandHandler(svc.process.Drain)),
-		UndrainEndpoint.Handle(commandHandler(svc.process.Undrain)),
-		UpgradeEndpoint.Handle(svc.handleUpgrade),
-		StopOldProcessEndpoint.Handle(func(r *admin.Request, body StopOldProcessRequest) (admin.None, error) {
+		ReopenEndpoint.HandleDescribed(svc.describeCommand, commandHandler(svc.process.ReopenLogs)),
+		DrainEndpoint.HandleDescribed(svc.describeCommand, commandHandler(svc.process.Drain)),
+		UndrainEndpoint.HandleDescribed(svc.describeCommand, commandHandler(svc.process.Undrain)),
+		UpgradeEndpoint.HandleDescribed(svc.describeUpgrade, svc.handleUpgrade),
+		StopOldProcessEndpoint.HandleDescribed(svc.describeStop, func(r *admin.Request, body StopOldProcessRequest) (admin.None, error) {
 			return admin.None{}, commandError(svc.process.StopOldProcess(r.Actor, body))
 		}),
 		NodeProcessEndpoint.Handle(func(r *admin.Request, _ admin.None) (ProcessStatus, error) {
-			return svc.nodeProcess(r.Context(), r.Params["node"], nil)
+			response, err := svc.nodeProcess(r.Context(), r.Params["node"], nil)
+			return response.ProcessStatus, err
 		}),
-		UpgradeNodeEndpoint.Handle(func(r *admin.Request, body UpgradeRequest) (ProcessStatus, error) {
-			body.Actor = r.Actor
-			return svc.nodeProcess(r.Context(), r.Params["node"], &body)
-		}),
+		UpgradeNodeEndpoint.HandleDescribed(svc.describeNodeUpgrade, svc.handleNodeUpgrade),
 	}
+}
+
+func (svc *Service) describeCommand(a *admin.Action, _ admin.Params, _ admin.None) {
+	a.Target = svc.env.SelfName()
+}
+
+func (svc *Service) describeStop(a *admin.Action, _ admin.Params, _ StopOldProcessRequest) {
+	a.Target = svc.env.SelfName()
+}
+
+func (svc *Service) describeUpgrade(a *admin.Action, _ admin.Params, options UpgradeOptions) {
+	a.Target = svc.env.SelfName()
+	a.Details = options.Binary
 }
 
 func commandHandler(command func(user string) error) func(*admin.Request, admin.None) (admin.None, error) {
@@ -195,6 +206,7 @@ func (svc *Service) handleUpgrade(r *admin.Request, options UpgradeOptions) (Upg
 	if options.Binary != "" && !filepath.IsAbs(options.Binary) {
 		return UpgradeResult{}, admin.Errorf(admin.BadRequest, "the path of the new binary must be absolute, got %q", options.Binary)
 	}
-	result, err := svc.process.Upgrade(r.Actor, options)
+	r.OutcomePending = true
+	result, err := svc.process.Upgrade(r.Actor, options, r.AnnounceAction())
 	return result, commandError(err)
 }

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -97,21 +98,44 @@ func (svc *Service) Routes() []admin.Route {
 		DriftEndpoint.Handle(func(r *admin.Request, _ admin.None) ([]ConfigComparison, error) {
 			return compareConfigs(svc.queryMembers(r.Context())), nil
 		}),
-		RemoveEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+		RemoveEndpoint.HandleDescribed(svc.describeRemoval, func(r *admin.Request, _ admin.None) (admin.Result, error) {
 			return svc.removeNode(r.Context(), r.Write, r.Params["node"])
 		}),
-		TransferEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) { return svc.transferLeadership(r.Context()) }),
-		LeaveEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+		TransferEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+			result, err := svc.transferLeadership(r.Context())
+			r.Target = result.Leader
+			return result, err
+		}),
+		LeaveEndpoint.HandleDescribed(svc.describeLeave, func(r *admin.Request, _ admin.None) (admin.Result, error) {
 			return svc.removeNode(r.Context(), r.Write, string(svc.env.Cluster.SelfID()))
 		}),
-		RecoverEndpoint.Handle(func(_ *admin.Request, body RecoverRequest) (admin.Result, error) {
+		RecoverEndpoint.HandleDescribed(describeRecovery, func(_ *admin.Request, body RecoverRequest) (admin.Result, error) {
 			return admin.Result{}, svc.recoverQuorum(body.Cluster)
 		}),
 		KeyRingsEndpoint.Handle(func(*admin.Request, admin.None) ([]KeyRing, error) { return svc.KeyRings(), nil }),
-		RotateKeysEndpoint.Handle(func(r *admin.Request, body RotateKeysRequest) (admin.Result, error) {
-			return svc.rotateKeys(r.Context(), r.Write, body.Rings)
+		RotateKeysEndpoint.HandleDescribed(describeRotation, func(r *admin.Request, body RotateKeysRequest) (admin.Result, error) {
+			result, err := svc.rotateKeys(r.Context(), r.Write, body.Rings)
+			r.Target = strings.Join(result.Rings, " ")
+			return result, err
 		}),
 	}
+}
+
+// describeRemoval names the node also if the request has its ID.
+func (svc *Service) describeRemoval(a *admin.Action, p admin.Params, _ admin.None) {
+	if n, known := svc.env.Cluster.State().Node(state.NodeID(p["node"])); known {
+		a.Target = n.Name
+	}
+}
+
+func (svc *Service) describeLeave(a *admin.Action, _ admin.Params, _ admin.None) {
+	a.Target = svc.env.SelfName()
+}
+
+func describeRecovery(a *admin.Action, _ admin.Params, body RecoverRequest) { a.Target = body.Cluster }
+
+func describeRotation(a *admin.Action, _ admin.Params, body RotateKeysRequest) {
+	a.Target = strings.Join(body.Rings, " ")
 }
 
 func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Member, error) {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -142,7 +144,15 @@ func (f *Feature) Controllers() []admin.Controller {
 // Routes implements admin.Feature.
 func (f *Feature) Routes() []admin.Route {
 	return []admin.Route{
-		PurgeEndpoint.Handle(func(r *admin.Request, q Request) (Result, error) { return f.purgeCache(r.Context(), q) }),
+		PurgeEndpoint.HandleDescribed(describePurge, func(r *admin.Request, q Request) (Result, error) { return f.purgeCache(r.Context(), q) }),
+	}
+}
+
+// describePurge omits the headers and a URL's password, which may be secrets.
+func describePurge(a *admin.Action, _ admin.Params, q Request) {
+	a.Target = cmp.Or(q.URL, strings.TrimSpace(q.Zone+" "+q.Key))
+	if u, err := url.Parse(q.URL); err == nil && u.User != nil {
+		a.Target = u.Redacted()
 	}
 }
 

@@ -28,6 +28,7 @@ type Options struct {
 	Store    *store.Store
 	Balancer *lb.Balancer
 	Log      *errorlog.Logger
+	Audit    func(admin.Action) // may be nil
 	// CollectReports calls Controller.Report on every node that has the cluster's current state, and returns the results by node name.
 	CollectReports func(ctx context.Context, plans []canary.Plan) map[string][]Report
 	// RecentUpstreamCounts returns an upstream's request counts over the last few minutes, summed over all nodes.
@@ -138,6 +139,7 @@ func (c *Controller) evaluateAll(ctx context.Context) error {
 	totals := c.collectClusterReports(ctx, plans)
 	isCommitted = isCommitted && c.opts.RunsCommittedConfig() // a rollout may have begun or ended while the nodes responded
 	changed := false
+	var ended []*Release
 	for _, r := range d.Releases {
 		state := r.State
 		step := r.Step
@@ -154,14 +156,30 @@ func (c *Controller) evaluateAll(ctx context.Context) error {
 			changed = true
 		}
 		changed = changed || r.State != state || r.Step != step
+		if r.State != state {
+			ended = append(ended, r)
+		}
 	}
 	if !changed {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	_, err = c.writeReleases(ctx, &d, revision)
-	return err
+	if _, err := c.writeReleases(ctx, &d, revision); err != nil {
+		return err
+	}
+	for _, r := range ended {
+		c.auditDecision(r)
+	}
+	return nil
+}
+
+// auditDecision records that the leader has promoted, rolled back or aborted a release.
+func (c *Controller) auditDecision(r *Release) {
+	name := map[State]string{Promoted: "release.promote", RolledBack: "release.rollback", Aborted: "release.abort"}[r.State]
+	if name != "" && c.opts.Audit != nil {
+		c.opts.Audit(admin.Action{Caller: admin.AutomaticCaller(), Name: name, Target: r.Upstream, Details: "to " + r.To, Reason: r.LastLogEntry().Text})
+	}
 }
 
 // missingUpstreamGracePeriod is the longest that a release stays active after one of its upstreams is removed from the

@@ -2,6 +2,7 @@ package release
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -59,6 +60,7 @@ func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Dura
 		Store:    env.Cluster.Store(),
 		Balancer: env.Balancer,
 		Log:      env.Log,
+		Audit:    env.Audit,
 		RecentUpstreamCounts: func(ctx context.Context, upstream string) stats.Counts {
 			return recentCounts(ctx, stats.Key{Kind: stats.Upstream, Protocol: "http", Name: upstream}, baselinePeriod)
 		},
@@ -102,7 +104,25 @@ func (svc *Service) Controllers() []admin.Controller {
 
 // Routes implements admin.Feature.
 func (svc *Service) Routes() []admin.Route {
-	return []admin.Route{ListEndpoint.Handle(svc.handleList), StartEndpoint.Handle(svc.handleStart), ActionEndpoint.Handle(svc.handleAction)}
+	return []admin.Route{
+		ListEndpoint.Handle(svc.handleList),
+		StartEndpoint.HandleDescribed(describeStart, svc.handleStart),
+		ActionEndpoint.HandleDescribed(describeAction, svc.handleAction),
+	}
+}
+
+func describeStart(a *admin.Action, _ admin.Params, spec Spec) {
+	a.Target = spec.Upstream
+	if spec.To != "" {
+		a.Details = "to " + spec.To
+	}
+}
+
+func describeAction(a *admin.Action, p admin.Params, _ admin.None) {
+	if slices.Contains(Actions(), p["action"]) {
+		a.Name = "release." + p["action"]
+		a.Target = p["upstream"]
+	}
 }
 
 func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Status, error) {

@@ -9,7 +9,7 @@ import (
 
 // NewFeature returns the Service of a clustered node whose cluster is not open yet.
 func NewFeature(env *admin.Env, host Host) *Service {
-	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: envCluster{env}, Log: env.Log, Tasks: env.Tasks})
+	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: envCluster{env}, Log: env.Log, Tasks: env.Tasks, Audit: env.Audit})
 	env.Cluster.HandleJSON(ReportRPC, s.HandleReportRPC)
 	env.Cluster.HandleJSON(ForwardRPC, s.HandleForwardRPC)
 	env.Cluster.SetVersionSource(s.versionState)

@@ -77,10 +77,15 @@ func (s *Service) commitNextPhaseIfDue(ctx context.Context, c *versionCatalog, e
 	if (next.Phase == r.Phase && next.CanaryID == r.CanaryID) || ctx.Err() != nil {
 		return nil
 	}
+	beginsRollback := next.Phase == RollingBack && r.Phase != RollingBack
 	c.advanceRollout(next)
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	return c.commit(ctx, s.Store)
+	err := c.commit(ctx, s.Store)
+	if err == nil && beginsRollback {
+		s.auditAutomaticRollback(&next)
+	}
+	return err
 }
 
 // collectNodeReports returns the nodes, sorted by name, with the rollout status of each one that has acted on the given

@@ -79,9 +79,10 @@ func (s *Service) Routes() []admin.Route {
 		ShowEndpoint.Handle(s.handleShow),
 		DiffEndpoint.Handle(s.handleDiff),
 		DiffFilesEndpoint.Handle(func(_ *admin.Request, b bundle.Bundle) (Diff, error) { return s.DiffWithCurrent(&b) }),
-		ApplyEndpoint.Handle(s.handleApply),
-		RollbackEndpoint.Handle(func(r *admin.Request, body RollbackRequest) (Result, error) {
-			return s.rollbackOrForward(r.Context(), r.Write, body)
+		ApplyEndpoint.HandleDescribed(describeApply, s.handleApply),
+		RollbackEndpoint.HandleDescribed(describeRollback, func(r *admin.Request, body RollbackRequest) (Result, error) {
+			result, err := s.rollbackOrForward(r.Context(), r.Write, body)
+			return auditResult(r, result, err)
 		}),
 		AwaitEndpoint.Handle(func(r *admin.Request, _ admin.None) (Rollout, error) {
 			return s.awaitOrForward(r.Context(), r.Params["id"], Phase(r.Params["after"]))
@@ -136,7 +137,8 @@ func (s *Service) handleApply(r *admin.Request, body ApplyRequest) (Result, erro
 	if err := body.AddStandardIncludes(); err != nil {
 		return Result{}, admin.Errorf(admin.BadRequest, "%v", err)
 	}
-	return s.Apply(r.Context(), r.Write, &body)
+	result, err := s.Apply(r.Context(), r.Write, &body)
+	return auditResult(r, result, err)
 }
 
 // The kinds of problems and notices.

@@ -37,15 +37,20 @@ var (
 func (s *Service) secretRoutes() []admin.Route {
 	return []admin.Route{
 		ListSecretsEndpoint.Handle(func(*admin.Request, admin.None) (SecretList, error) { return s.ListSecrets() }),
-		SetSecretEndpoint.Handle(func(r *admin.Request, body SetSecretRequest) (SecretResult, error) {
-			name, err := secretNameIn(r)
+		SetSecretEndpoint.HandleDescribed(describeSecret[SetSecretRequest], func(r *admin.Request, body SetSecretRequest) (SecretResult, error) {
+			name, err := ParseSecretName(r.Params["name"])
 			if err != nil {
 				return SecretResult{}, err
 			}
-			return s.SetSecret(r.Context(), r.Write, name, body)
+			result, err := s.SetSecret(r.Context(), r.Write, name, body)
+			r.OutcomePending = result.Rollout != nil
+			if err == nil && result.Rollout == nil && !result.Changed {
+				r.Details = "no change"
+			}
+			return result, err
 		}),
-		RemoveSecretEndpoint.Handle(func(r *admin.Request, _ admin.None) (SecretResult, error) {
-			name, err := secretNameIn(r)
+		RemoveSecretEndpoint.HandleDescribed(describeSecret[admin.None], func(r *admin.Request, _ admin.None) (SecretResult, error) {
+			name, err := ParseSecretName(r.Params["name"])
 			if err != nil {
 				return SecretResult{}, err
 			}
@@ -54,12 +59,11 @@ func (s *Service) secretRoutes() []admin.Route {
 	}
 }
 
-// secretNameIn returns the name in the path of r, and makes it the target in the audit log. An invalid one is kept out of that log.
-func secretNameIn(r *admin.Request) (string, error) {
-	name, err := ParseSecretName(r.Params["name"])
-	r.Target = name
+// describeSecret keeps an invalid name out of the audit log, because it may be a value.
+func describeSecret[Body any](a *admin.Action, p admin.Params, _ Body) {
+	name, err := ParseSecretName(p["name"])
+	a.Target = name
 	if err != nil {
-		r.Target = "(invalid name)"
+		a.Target = "(invalid name)"
 	}
-	return name, err
 }

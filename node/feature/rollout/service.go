@@ -74,6 +74,7 @@ type Options struct {
 	Cluster Cluster
 	Log     *errorlog.Logger
 	Tasks   *task.Supervisor
+	Audit   func(admin.Action) // may be nil
 }
 
 // Service runs the rollouts of the shared (cluster-wide) configuration on one node. Every node of a cluster has one,

@@ -113,21 +113,21 @@ func (svc *Service) Routes() []admin.Route {
 	return []admin.Route{
 		ListEndpoint.Handle(func(*admin.Request, admin.None) ([]Upstream, error) { return svc.Upstreams(""), nil }),
 		GetEndpoint.Handle(svc.handleGet),
-		AddEndpoint.Handle(func(r *admin.Request, body AddServerRequest) (admin.Result, error) {
+		AddEndpoint.HandleDescribed(describeAdd, func(r *admin.Request, body AddServerRequest) (admin.Result, error) {
 			return svc.AddServer(r.Context(), r.Write, r.Params["upstream"], body)
 		}),
-		EditEndpoint.Handle(func(r *admin.Request, edit ServerEdit) (admin.Result, error) {
+		EditEndpoint.HandleDescribed(describeEdit, func(r *admin.Request, edit ServerEdit) (admin.Result, error) {
 			return svc.EditServer(r.Context(), r.Write, r.Params["upstream"], r.Params["server"], edit)
 		}),
 		RemoveEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
 			return svc.RemoveServer(r.Context(), r.Write, r.Params["upstream"], r.Params["server"])
 		}),
-		ResetEndpoint.Handle(func(r *admin.Request, _ admin.None) (ResetResult, error) {
+		ResetEndpoint.HandleDescribed(describeReset, func(r *admin.Request, _ admin.None) (ResetResult, error) {
 			return svc.resetOverrides(r.Context(), r.Write, r.Params["upstream"], r.Params["server"])
 		}),
 		OverridesEndpoint.Handle(func(*admin.Request, admin.None) ([]Override, error) { return svc.overrides(), nil }),
 		ChangesEndpoint.Handle(svc.handleChanges),
-		UndoEndpoint.Handle(svc.handleUndo),
+		UndoEndpoint.HandleDescribed(svc.describeUndo, svc.handleUndo),
 		StatesEndpoint.Handle(func(r *admin.Request, _ admin.None) ([]UpstreamStates, error) {
 			return svc.upstreamStates(r.Params["upstream"], svc.healthViews(r.Context())), nil
 		}),

@@ -147,7 +147,7 @@ func (svc *Service) AdjustRestore(plan *store.Import) (warnings []string, err er
 func (svc *Service) Routes() []admin.Route {
 	return []admin.Route{
 		ListEndpoint.Handle(svc.handleList),
-		CreateEndpoint.Handle(svc.handleCreate),
+		CreateEndpoint.HandleDescribed(describeCreate, svc.handleCreate),
 		RevokeEndpoint.Handle(svc.handleRevoke),
 	}
 }
@@ -159,8 +159,14 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Info, error) {
 	return svc.registry.list()
 }
 
+func describeCreate(a *admin.Action, _ admin.Params, q CreateRequest) {
+	a.Target = q.Name
+	if q.Role != "" {
+		a.Details = "role " + string(q.Role)
+	}
+}
+
 func (svc *Service) handleCreate(r *admin.Request, q CreateRequest) (result CreateResult, err error) {
-	r.Target = q.Name
 	err = svc.write(r, func(ctx context.Context) (err error) {
 		result, err = svc.registry.create(ctx, r.Write, q)
 		return err
