@@ -157,6 +157,7 @@ func (c *apiCall) commitChange(do func(admin.WriteOptions) (admin.Result, error)
 	result, err := do(admin.WriteOptions{
 		RequestID:         c.action.RequestID,
 		Actor:             c.request.Actor,
+		Role:              c.request.Caller.Role,
 		Reason:            reason,
 		IfMatch:           admin.ParseIfMatch(c.r.Header),
 		LeaderWaitTimeout: -1,

@@ -95,6 +95,7 @@ func (r *Request) parseWriteOptions() error {
 	r.Write = WriteOptions{
 		RequestID:         cmp.Or(r.Header.Get(HeaderRequestID), NewRequestID()),
 		Actor:             r.Actor,
+		Role:              r.Caller.Role,
 		Reason:            r.Params["reason"],
 		IfMatch:           ParseIfMatch(r.Header),
 		LeaderWaitTimeout: -1,

@@ -266,6 +266,23 @@ func TestLocationsWithRolesKeepBrowserChecksAndBodyLimits(t *testing.T) {
 	}
 }
 
+func TestOperatorCannotProxyToUnixSocket(t *testing.T) {
+	t.Parallel()
+	w := harness.StartWeir(t, `upstream app { zone app 64k; server 127.0.0.1:9; }
+		server { listen LISTEN; location /api/ { api role=$http_x_role; } location /write/ { api write=on; } }`)
+	user := apiUser{t: t, base: "http://" + w.Addr + "/api"}
+	for _, line := range []string{
+		`POST /9/http/upstreams/app/servers {"server":"unix:/none/a.sock"}`,
+		`POST /weir/2/upstreams/app/servers {"server":"UNIX:/none/b.sock"}`,
+		`PATCH /weir/2/upstreams/app/servers/127.0.0.1:9 {"server":"unix:/none/c.sock"}`,
+	} {
+		user.with("X-Role", "operator").expect(line, "^403.*a Unix socket needs the role admin")
+		user.with("X-Role", "admin").expect(line, "^20")
+	}
+	user.base = "http://" + w.Addr + "/write"
+	user.expect(`POST /9/http/upstreams/app/servers {"server":"unix:/none/d.sock"}`, "^201")
+}
+
 func TestViewerReadsNothingConfidential(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

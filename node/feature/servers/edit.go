@@ -18,6 +18,9 @@ import (
 
 // AddServer adds a server to an upstream.
 func (svc *Service) AddServer(ctx context.Context, w admin.WriteOptions, name string, s AddServerRequest) (admin.Result, error) {
+	if err := permitAddress(w.Role, &s.Server); err != nil {
+		return admin.Result{}, err
+	}
 	var id state.ServerID
 	result, err := svc.editUpstream(ctx, w, name, func(e *upstreamEditor) (state.Change, error) {
 		c, err := e.addServer(append([]string{s.Server}, s.Args()...))
@@ -35,6 +38,9 @@ func (svc *Service) AddServer(ctx context.Context, w admin.WriteOptions, name st
 
 // EditServer changes a server, identified by the address in its server line, by its route, or by ServerIDPrefix and its ID.
 func (svc *Service) EditServer(ctx context.Context, w admin.WriteOptions, name, server string, c ServerEdit) (admin.Result, error) {
+	if err := permitAddress(w.Role, c.Server); err != nil {
+		return admin.Result{}, err
+	}
 	w.Reason = cmp.Or(w.Reason, c.Reason)
 	plan := func(e *upstreamEditor) (state.Change, error) {
 		var changes state.Batch

@@ -48,3 +48,13 @@ func (e *ServerEdit) Validate() error {
 	}
 	return validateServer(e.Server, &e.Parameters)
 }
+
+// permitAddress returns an error unless a role may give a server the address, which may be nil. A Unix socket trusts weir's user, so
+// with the control socket as a server, an operator would have every role.
+func permitAddress(role admin.Role, address *string) error {
+	isSocket := address != nil && strings.HasPrefix(strings.ToLower(*address), "unix:")
+	if isSocket && role != "" && !role.Includes(admin.RoleAdmin) {
+		return admin.Errorf(admin.Forbidden, "a server on a Unix socket needs the role admin, and the caller has the role %s", role)
+	}
+	return nil
+}
