@@ -21,13 +21,14 @@ import (
 )
 
 func configSubcommands() []subcommand {
-	applyOptions := []string{"--now", "--watch", "--dry-run", "--skip-impaired", "--force", "--request", "--reason"}
-	rollbackOptions := []string{"--force", "--request", "--reason"}
+	applyOptions := []string{"--now", "--watch", "--dry-run", "--skip-impaired", "--force", "--if-version", "--request", "--reason"}
+	rollbackOptions := []string{"--force", "--if-version", "--request", "--reason"}
 	return []subcommand{
 		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, applyOptions, applyConfig},
 		{"status", "", "Show the current version, the latest rollout and the state of each node", 0, 0, optionsForReadCommands(), showConfigStatus},
+		{"version", "", "Print the number of the current version", 0, 0, optionsForReadCommands(), showCurrentConfigVersion},
 		{"show", "[VERSION]", "Print the files of a version", 0, 1, optionsForReadCommands(), showConfig},
-		{"diff", "[PATH | [FROM] VERSION]", "Show what a file would change, or what a version changed", 0, 2, nil, diffConfig},
+		{"diff", "[PATH | [FROM] VERSION]", "Show what a file would change, or what a version changed", 0, 2, []string{"--exit-code"}, diffConfig},
 		{"history", "", "List the stored versions", 0, 0, optionsForReadCommands(), showConfigHistory},
 		{"rollback", "[VERSION]", "Return all nodes to an earlier version, or abort the rollout", 0, 1, rollbackOptions, rollbackConfig},
 	}
@@ -86,9 +87,10 @@ func applyConfig(ctx context.Context, e *commandInvocation) error {
 		DryRun:       e.opts.dryRun,
 		SkipImpaired: e.opts.skipImpaired,
 		Force:        e.opts.force,
+		IfVersion:    e.opts.ifVersion,
 	})
 	if err != nil {
-		return err
+		return explainUnsupportedIfVersion(err)
 	}
 	return followRollout(ctx, e, result, false)
 }
@@ -99,9 +101,13 @@ func rollbackConfig(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	e.client.RequestID = cmp.Or(e.client.RequestID, admin.NewRequestID())
-	result, err := rollout.RollbackEndpoint.Send(ctx, e.client, nil, rollout.RollbackRequest{Version: versions[len(versions)-1], Force: e.opts.force})
+	result, err := rollout.RollbackEndpoint.Send(ctx, e.client, nil, rollout.RollbackRequest{
+		Version:   versions[len(versions)-1],
+		Force:     e.opts.force,
+		IfVersion: e.opts.ifVersion,
+	})
 	if err != nil {
-		return err
+		return explainUnsupportedIfVersion(err)
 	}
 	r := result.Rollout
 	startedByOther := r != nil && r.ID != e.client.RequestID
@@ -368,7 +374,11 @@ func writeDiff(w io.Writer, d rollout.Diff) {
 	}
 }
 
+// errFilesDiffer means that `weir config diff --exit-code` has found and printed differences.
+var errFilesDiffer = errors.New("the files differ")
+
 func diffConfig(ctx context.Context, e *commandInvocation) (err error) {
+	e.client.LinearizableReads = e.opts.diffExitCode // an outdated node must not deny a drift
 	var d rollout.Diff
 	if len(e.args) == 1 && strings.Trim(e.args[0], "0123456789") != "" {
 		var b *bundle.Bundle
@@ -389,7 +399,11 @@ func diffConfig(ctx context.Context, e *commandInvocation) (err error) {
 	if err != nil {
 		return err
 	}
-	return e.printResult(d, func(w io.Writer) { writeDiff(w, d) })
+	err = e.printResult(d, func(w io.Writer) { writeDiff(w, d) })
+	if err == nil && e.opts.diffExitCode && len(d.Files) > 0 {
+		return errFilesDiffer
+	}
+	return err
 }
 
 func showConfig(ctx context.Context, e *commandInvocation) error {

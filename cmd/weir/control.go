@@ -28,6 +28,7 @@ const (
 	exitNoQuorum       = 4 // the change was not applied: too few nodes are reachable
 	exitOutcomeUnknown = 5 // the change may have been applied
 	exitUnhealthy      = 6 // `weir status`: weir is running but has problems
+	exitFilesDiffer    = 7 // `weir config diff --exit-code`: there are differences
 )
 
 // commandInvocation is one invocation of a command that uses the control socket.
@@ -53,6 +54,8 @@ type commandOptions struct {
 	checkBackupOnly          bool
 	skipRolloutWatch, dryRun bool
 	skipImpaired             bool
+	ifVersion                *int
+	diffExitCode             bool
 	requestID                string
 	changeReason             string
 	clusterID                string // cluster ID that the user passes to confirm an irreversible command
@@ -234,6 +237,8 @@ func (o *commandOptions) targets() map[string]any {
 		"--now":           &o.skipRolloutWatch,
 		"--dry-run":       &o.dryRun,
 		"--skip-impaired": &o.skipImpaired,
+		"--if-version":    o.setIfVersion,
+		"--exit-code":     &o.diffExitCode,
 		"--offline":       &o.offline,
 		"-H":              &o.requestHeaders,
 		"-a":              &o.clientIP,
@@ -372,6 +377,9 @@ func (e *commandInvocation) findControlSocket(stderr io.Writer, addsClusterBlock
 func (e *commandInvocation) reportError(err error, stderr io.Writer) int {
 	if errors.Is(err, errUnhealthy) {
 		return exitUnhealthy
+	}
+	if errors.Is(err, errFilesDiffer) {
+		return exitFilesDiffer
 	}
 	var failure *admin.Error
 	code := exitChangeRejected

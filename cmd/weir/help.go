@@ -234,6 +234,8 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--now", "Activate on all nodes at once, without watching one first"},
 		{"--dry-run", "Show the diff and validate on all nodes, but change nothing"},
 		{"--skip-impaired", "Go on without the nodes that are unreachable or impaired"},
+		{"--if-version N", "Change nothing unless the current version is N; 0 means that there is none"},
+		{"--exit-code", "Exit with 7 if there are differences (needs a quorum)"},
 		{"--listen IP[:PORT]", "Address at which other nodes reach this one (default: detected)"},
 		{"--node-name NAME", "Name of this node (default: the host name)"},
 		{"--data DIR", "Data directory (default: " + config.DefaultStateDir + ")"},

@@ -12,6 +12,7 @@ func NewFeature(env *admin.Env, host Host) *Service {
 	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: envCluster{env}, Log: env.Log, Tasks: env.Tasks, Audit: env.Audit})
 	env.Cluster.HandleJSON(ReportRPC, s.HandleReportRPC)
 	env.Cluster.HandleJSON(ForwardRPC, s.HandleForwardRPC)
+	env.Cluster.HandleJSON(ConditionalForwardRPC, s.HandleForwardRPC)
 	env.Cluster.SetVersionSource(s.versionState)
 	env.Syncer.SharedConfigWaiter = s
 	return s

@@ -11,7 +11,7 @@
 // Nodes receive no commands. Each derives from the catalog which version it must run, and reports its state when asked.
 //
 //	model.go    the types of the control socket and the API
-//	service.go  their operations: apply, show, diff; rollback.go and status.go have the others
+//	service.go  their operations: apply, show, diff; rollback.go and status.go have the others, condition.go their "if_version"
 //	forward.go  a rollback on a node that does not follow the Raft log
 //	catalog.go  the replicated document
 //	chunks.go   the files of the versions, by content hash

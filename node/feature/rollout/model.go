@@ -170,6 +170,8 @@ type ApplyRequest struct {
 	SkipImpaired bool `json:"skip_impaired,omitempty"`
 	// Force accepts a version that would fail clients (see OutageError), or during whose load a node has crashed before.
 	Force bool `json:"force,omitempty"`
+	// IfVersion, if set, must be the number of the current version, or 0 if there is none.
+	IfVersion *int `json:"if_version,omitempty"`
 }
 
 // RollbackRequest asks to activate a stored version. Version 0 aborts the rollout in progress, or else selects the
@@ -177,6 +179,8 @@ type ApplyRequest struct {
 type RollbackRequest struct {
 	Version int  `json:"version,omitempty"`
 	Force   bool `json:"force,omitempty"` // see ApplyRequest
+	// IfVersion is as in ApplyRequest. With it, the request neither aborts a rollout nor shares another rollback.
+	IfVersion *int `json:"if_version,omitempty"`
 }
 
 // Result is the response to an ApplyRequest or a RollbackRequest.

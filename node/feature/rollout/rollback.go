@@ -24,7 +24,7 @@ func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req Rollba
 	r.Rollback = true
 	r.Version = req.Version
 	r.Force = req.Force
-	c, err := s.updateCatalogIdempotently(ctx, r.ID, func(c *versionCatalog) error { return s.planRollback(c, r) })
+	c, err := s.updateCatalogIdempotently(ctx, r.ID, func(c *versionCatalog) error { return s.planRollback(c, r, req.IfVersion) })
 	if err != nil {
 		return Result{}, err
 	}
@@ -36,14 +36,17 @@ func (s *Service) Rollback(ctx context.Context, w admin.WriteOptions, req Rollba
 }
 
 // planRollback changes c so that rollback r begins, aborts the rollout in progress, or joins an earlier rollback.
-func (s *Service) planRollback(c *versionCatalog, r storedRollout) error {
-	if earlier := c.latestRollout(); earlier != nil && s.isSameRollback(earlier, &r) {
+func (s *Service) planRollback(c *versionCatalog, r storedRollout, ifVersion *int) error {
+	if err := c.requireCurrent(ifVersion); err != nil {
+		return err
+	}
+	if earlier := c.latestRollout(); earlier != nil && ifVersion == nil && s.isSameRollback(earlier, &r) {
 		earlier.JoinedIDs = append(earlier.JoinedIDs[max(0, len(earlier.JoinedIDs)-maxJoinedIDs+1):], r.ID)
 		return nil
 	}
 	running := c.runningRollout()
 	if running != nil && !running.DryRun {
-		if running.Rollback || r.Version != 0 {
+		if running.Rollback || r.Version != 0 || ifVersion != nil {
 			return errRolloutRunning(running)
 		}
 		running.AbortID = r.ID

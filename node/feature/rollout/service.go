@@ -158,6 +158,9 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 		if earlier := c.runningRollout(); s.isAbandonedUpload(earlier) { // do not wait for the leader to notice
 			c.advanceRollout(earlier.fail(fmt.Sprintf("node %s did not finish storing the files", s.Cluster.SelfName())))
 		}
+		if err := c.requireCurrent(req.IfVersion); err != nil {
+			return err
+		}
 		if c.runningRollout() != nil {
 			return errRolloutRunning(c.runningRollout())
 		}
