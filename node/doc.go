@@ -17,6 +17,7 @@
 //	setup      the files and the token of "weir cluster init" and "weir cluster join"
 //	bundle     a configuration packed with the files that it names
 //	preflight  tests a version of the shared configuration before its activation
+//	configcheck tests a version without a node, for "weir config check"
 //	privsep    the worker user and the privileged process
 //	upgrade    zero-downtime handover to a new binary
 //	replica    shares state between the old and new processes of an upgrade

@@ -52,7 +52,7 @@ func packageLayers() [][]string {
 			"node/feature/audit",
 		},
 		{"node/feature/acme", "node/feature/backup", "node/monitor", "node/preflight"},
-		{"node/admin/compat"},
+		{"node/admin/compat", "node/configcheck"},
 		{"api", "node/apiport", "node/control", "node/replica"},
 		{"node/upgrade"},
 		{"node"},

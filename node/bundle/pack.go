@@ -27,29 +27,46 @@ func Pack(mainFile string, o PackOptions) (*Bundle, error) {
 		return nil, err
 	}
 	p := &packer{Bundle: &Bundle{Dir: filepath.Dir(path), Main: filepath.Base(path), NodeDirs: o.NodeDirs}, confDir: o.ConfDir}
-	for _, err := range config.RequestReferencedFiles(p) {
-		if p.firstErr != nil && errors.Is(err, p.firstErr) {
-			return nil, err
-		}
+	loadErrors := config.RequestReferencedFiles(p)
+	if len(p.failures) == 0 {
+		return p.Bundle, p.Validate()
 	}
-	if p.firstErr != nil {
-		return nil, p.firstErr
+	loadErrors = slices.DeleteFunc(loadErrors, func(e *config.Error) bool { return !slices.Contains(p.failures, e.Err) })
+	switch {
+	case len(loadErrors) == 0:
+		return nil, p.failures[0]
+	case slices.Contains(p.failures, errTooLarge), slices.Contains(p.failures, errTooManyFiles): // all further files repeat that error
+		first := slices.IndexFunc(loadErrors, func(e *config.Error) bool { return e.Err == errTooLarge || e.Err == errTooManyFiles })
+		return nil, &IncompleteError{Errors: loadErrors[:max(first, 0)+1]}
 	}
-	return p.Bundle, p.Validate()
+	return nil, &IncompleteError{Errors: loadErrors, Partial: p.Bundle}
 }
+
+// IncompleteError reports the files that Pack could not read.
+type IncompleteError struct {
+	Errors  []*config.Error
+	Partial *Bundle // the other files; nil if they exceed a limit
+}
+
+// Error returns the first error.
+func (e *IncompleteError) Error() string { return e.Errors[0].Error() }
+
+// Unwrap returns the first error.
+func (e *IncompleteError) Unwrap() error { return e.Errors[0] }
 
 // packer is a config.SharedConfigFiles that adds each requested file to a bundle.
 type packer struct {
 	*Bundle
 	confDir  string
 	size     int
-	firstErr error
+	failures []error
 }
 
-// fail records err if it is the first error, and returns it.
+// fail records err and returns it.
 func (p *packer) fail(err error) error {
-	if p.firstErr == nil {
-		p.firstErr = err
+	const maxFailures = 1000
+	if len(p.failures) < maxFailures {
+		p.failures = append(p.failures, err)
 	}
 	return err
 }

@@ -16,7 +16,7 @@ import (
 
 // TLSCheck finds the virtual servers that load, but whose TLS handshakes would all fail.
 type TLSCheck struct {
-	Managed  *tlsconfig.ManagedStore
+	Managed  *tlsconfig.ManagedStore // nil if the stored certificates are not known
 	ReadFile func(name string) ([]byte, error)
 	Active   []lb.Certificate // those that the node serves now
 	Now      time.Time
@@ -63,7 +63,7 @@ func (c *tlsCheckRun) checkServer(s *config.Server) error {
 	for i, name := range s.TLS.Certificates {
 		pair := tlsconfig.KeyPair{Certificate: name.Value, Key: s.TLS.CertificateKeys[i].Value}
 		id, isManaged := config.ManagedCertificateID(name.Value)
-		if strings.Contains(pair.Certificate+pair.Key, "$") || (isManaged && c.ordered[id]) {
+		if strings.Contains(pair.Certificate+pair.Key, "$") || (isManaged && (c.Managed == nil || c.ordered[id])) {
 			return nil
 		}
 		var cert *tls.Certificate

@@ -24,7 +24,7 @@ func configuredFiles(cfg *config.Config) []configuredFile {
 	for _, l := range cfg.AuditLogs {
 		uses = append(uses, configuredFile{l.Path, l.Pos, true})
 	}
-	for _, s := range allSettings(cfg) {
+	for _, s := range AllSettings(cfg) {
 		uses = append(uses, errorLogFiles(s.ErrorLogs)...)
 		for _, l := range s.AccessLogs {
 			uses = append(uses, configuredFile{l.Path.Value, l.Pos, true})
@@ -110,8 +110,8 @@ func serverTLSFiles(t *config.TLS) []configuredFile {
 		configuredFile{t.CRL, t.Pos.CRL, false})
 }
 
-// allSettings returns the settings of every http, stream, server, location, "if" and "limit_except" block.
-func allSettings(cfg *config.Config) (list []*config.Settings) {
+// AllSettings returns the settings of every http, stream, server, location, "if" and "limit_except" block.
+func AllSettings(cfg *config.Config) (list []*config.Settings) {
 	for _, h := range cfg.HTTPAndStreamBlocks() {
 		list = append(list, &h.Settings)
 		for _, s := range h.Servers {
@@ -147,7 +147,7 @@ func appendSettings(list []*config.Settings, locations []*config.Location, rewri
 // TempPaths returns the directories for temporary files.
 func TempPaths(cfg *config.Config) []string {
 	var list []string
-	for _, s := range allSettings(cfg) {
+	for _, s := range AllSettings(cfg) {
 		for _, path := range []string{s.ClientBodyTempPath.Path, s.ProxySettings.TempPath.Path} {
 			if !slices.Contains(list, path) {
 				list = append(list, path)

@@ -1,0 +1,9 @@
+// Package configcheck tests a version of the shared configuration away from the nodes, for "weir config check". It packs, loads and
+// compiles the files with the code that "weir config apply" runs, but opens no socket and writes no file.
+//
+//	check.go      the steps, and the node's own file
+//	report.go     errors, warnings and what was not checked, with their positions
+//	includes.go   the includes that each node has for itself
+//	nodefiles.go  removes the certificates, keys and other files that only the nodes have from the model
+//	resources.go  the ports, logs, host names and secrets that only a node can check
+package configcheck
