@@ -9,7 +9,7 @@ import (
 // command is a top-level command. Help and shell completion are generated from the table of commands.
 type command struct {
 	subcommand // the command's own name and help text, and its control socket handler if it has one
-	// Every subcommand talks to the running weir over the control socket.
+	// Subcommands talk to the running weir, except those of isOfflineCommand.
 	subcommands      []subcommand
 	runWithoutServer func(args []string, stdout, stderr io.Writer) int // handler of a command that needs no running weir
 }
@@ -97,9 +97,10 @@ func commands() []command {
 		},
 		{
 			subcommand: subcommand{
-				name:      "keygen",
-				summary:   "Generate a cluster secret or a key for sticky cookies",
-				argsUsage: "[sticky] FILE",
+				name:              "keygen",
+				summary:           "Generate a cluster secret or a key for sticky cookies",
+				argsUsage:         "[sticky] FILE",
+				subcommandOptions: []string{ifNotExistsOption},
 			},
 			runWithoutServer: runKeygen,
 		},

@@ -24,6 +24,7 @@ func configSubcommands() []subcommand {
 	applyOptions := []string{"--now", "--watch", "--dry-run", "--skip-impaired", "--force", "--if-version", "--request", "--reason"}
 	rollbackOptions := []string{"--force", "--if-version", "--request", "--reason"}
 	return []subcommand{
+		{"check", "PATH", "Test a configuration file without a node", 1, 1, []string{"--local-dir", "--force"}, checkConfig},
 		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, applyOptions, applyConfig},
 		{"status", "", "Show the current version, the latest rollout and the state of each node", 0, 0, optionsForReadCommands(), showConfigStatus},
 		{"version", "", "Print the number of the current version", 0, 0, optionsForReadCommands(), showCurrentConfigVersion},

@@ -56,6 +56,8 @@ type commandOptions struct {
 	skipImpaired             bool
 	ifVersion                *int
 	diffExitCode             bool
+	ifNotExists              bool
+	localDir                 string
 	requestID                string
 	changeReason             string
 	clusterID                string // cluster ID that the user passes to confirm an irreversible command
@@ -119,9 +121,11 @@ func runControlCommand(group string, subcommands []subcommand, args []string, st
 	if err != nil {
 		return e.reportError(&usageError{err.Error()}, stderr)
 	}
-	err = e.connect(stderr, fullCommandName(group, v.name))
+	if name := fullCommandName(group, v.name); !isOfflineCommand(name) {
+		err = e.connect(stderr, name)
+	}
 	defer e.disconnect()
-	if err == nil && !e.client.IsResponsive(frozenProcessTimeout) { // a request would run whenever the process resumes
+	if err == nil && e.client != nil && !e.client.IsResponsive(frozenProcessTimeout) { // a request would run whenever the process resumes
 		err = &control.UnreachableError{Path: e.client.SocketPath, Err: control.ErrUnresponsive}
 	}
 	if err == nil {
@@ -238,6 +242,8 @@ func (o *commandOptions) targets() map[string]any {
 		"--dry-run":       &o.dryRun,
 		"--skip-impaired": &o.skipImpaired,
 		"--if-version":    o.setIfVersion,
+		ifNotExistsOption: &o.ifNotExists,
+		"--local-dir":     &o.localDir,
 		"--exit-code":     &o.diffExitCode,
 		"--offline":       &o.offline,
 		"-H":              &o.requestHeaders,
@@ -380,6 +386,9 @@ func (e *commandInvocation) reportError(err error, stderr io.Writer) int {
 	}
 	if errors.Is(err, errFilesDiffer) {
 		return exitFilesDiffer
+	}
+	if errors.Is(err, errConfigInvalid) {
+		return exitChangeRejected
 	}
 	var failure *admin.Error
 	code := exitChangeRejected

@@ -153,7 +153,11 @@ func printGroupHelp(group string, subcommands []subcommand, requested bool, stdo
 func (v *subcommand) printHelp(group string, w io.Writer) {
 	fmt.Fprintf(w, "usage: %s\n\n%s.\n%s", v.synopsis(group), v.summary, prefixIfNonEmpty("\n", helpSection(fullCommandName(group, v.name))))
 	options := v.optionsHelp()
-	if new(commandOptions).needsLocalNode(fullCommandName(group, v.name)) {
+	name := fullCommandName(group, v.name)
+	if isOfflineCommand(name) {
+		options = slices.DeleteFunc(options, func(o [2]string) bool { return strings.HasPrefix(o[0], "--socket") })
+	}
+	if isOfflineCommand(name) || new(commandOptions).needsLocalNode(name) {
 		options = slices.DeleteFunc(options, func(o [2]string) bool { return slices.Contains(remoteOptionNames(), strings.Fields(o[0])[0]) })
 	}
 	writeDefinitionList(w, "Options", options)
@@ -198,7 +202,8 @@ func nginxFlagsHelp(file string) [][2]string {
 // optionsHelp describes the options that a command accepts.
 func (v *subcommand) optionsHelp() [][2]string {
 	list := [][2]string{
-		{"-c FILE", "Configuration file of the running weir, to find its control socket"},
+		{"-c FILE", cmp.Or(map[string]string{"check": "The nodes' own file, with their shared_config block"}[v.name],
+			"Configuration file of the running weir, to find its control socket")},
 		{"-p PREFIX", "Prefix path that weir was started with"},
 		{"-g DIRECTIVES", "Global directives that weir was started with"},
 		{"--socket PATH", "Control socket to connect to, instead of reading the configuration"},
@@ -215,6 +220,7 @@ func (v *subcommand) optionsHelp() [][2]string {
 			"apply":    "Go on even if clients would fail, or a node has crashed loading it",
 			"rollback": "Go on even if clients would fail, or a node has crashed loading it",
 			"set":      "Go on even if clients would fail, or a node has crashed loading it",
+			"check":    "Only warn if TLS handshakes would fail",
 			"drain":    "Drain even if no other node can take over a virtual IP",
 			"backup":   "Without a quorum, save this node's possibly stale state",
 			"restore":  "Accept another cluster's backup; skip what cannot be decrypted",
@@ -236,6 +242,8 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--skip-impaired", "Go on without the nodes that are unreachable or impaired"},
 		{"--if-version N", "Change nothing unless the current version is N; 0 means that there is none"},
 		{"--exit-code", "Exit with 7 if there are differences (needs a quorum)"},
+		{"--local-dir DIR", "Copy of a node's \"local\" directory, for the names that start with @local/"},
+		{ifNotExistsOption, "Succeed without a change if the result exists with the same settings"},
 		{"--listen IP[:PORT]", "Address at which other nodes reach this one (default: detected)"},
 		{"--node-name NAME", "Name of this node (default: the host name)"},
 		{"--data DIR", "Data directory (default: " + config.DefaultStateDir + ")"},

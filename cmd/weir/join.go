@@ -32,6 +32,11 @@ func joinCluster(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
+	if e.opts.ifNotExists {
+		if hasJoined, err := e.reportEarlierJoin(ctx, token, node); hasJoined || err != nil {
+			return err
+		}
+	}
 	join, err := setup.PrepareJoin(ctx, e.opts.configOptions(), token, node)
 	if err != nil {
 		return err
@@ -49,6 +54,7 @@ func joinCluster(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	result := newSetupResult(join.PendingFileChanges, running)
+	result.Changed = e.opts.changedField(true)
 	return e.printResult(result, func(w io.Writer) {
 		if result.Running {
 			fmt.Fprintf(w, "node %s at %s joined cluster %s\n", result.Node, result.Address, result.Cluster)
@@ -56,6 +62,21 @@ func joinCluster(ctx context.Context, e *commandInvocation) error {
 			fmt.Fprintf(w, "node %s at %s is configured; start weir, and it joins cluster %s\n", result.Node, result.Address, result.Cluster)
 		}
 	})
+}
+
+// reportEarlierJoin prints the result of a join that has nothing left to do, and reports whether that is the case.
+func (e *commandInvocation) reportEarlierJoin(ctx context.Context, token *setup.Token, node setup.NodeOptions) (bool, error) {
+	existing, err := setup.FindJoin(ctx, e.opts.configOptions(), token, node)
+	if existing == nil {
+		return false, err
+	}
+	running, err := e.runningStatus(ctx)
+	if err != nil || (running != nil && running.Cluster == nil) { // an interrupted join has not restarted weir
+		return false, err
+	}
+	result := newSetupResult(existing, running)
+	result.Changed = new(false)
+	return true, e.printResult(result, result.writeUnchanged)
 }
 
 // readJoinToken parses the command's argument, or stdin if that is "-".

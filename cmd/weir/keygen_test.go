@@ -62,3 +62,33 @@ func TestKeygen(t *testing.T) {
 		}
 	}
 }
+
+func TestKeygenIfNotExists(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if err := os.WriteFile(dir+"/empty", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		args, want string
+		code       int
+	}{
+		{dir + "/secret", "created the cluster secret", 0},
+		{dir + "/secret", "no changes: ", 0},
+		{"sticky " + dir + "/secret", "it is a cluster secret", 1},
+		{"sticky " + dir + "/key", "created the sticky key", 0},
+		{"sticky " + dir + "/key", "no changes: ", 0},
+		{dir + "/key", "it is a sticky key", 1},
+		{dir + "/empty", "does not hold a cluster secret", 1},
+	} {
+		args := strings.Fields("weir keygen --if-not-exists " + c.args)
+		before, missing := os.ReadFile(args[len(args)-1])
+		var out strings.Builder
+		if code := run(args, &out, &out); code != c.code || !strings.Contains(out.String(), c.want) {
+			t.Errorf("%s: %d, %q", c.args, code, &out)
+		}
+		if after, _ := os.ReadFile(args[len(args)-1]); missing == nil && string(after) != string(before) {
+			t.Errorf("%s has changed the file", c.args)
+		}
+	}
+}

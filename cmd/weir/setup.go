@@ -28,7 +28,9 @@ type setupOptions struct {
 }
 
 // nodeSetupOptions returns the options that `weir cluster init` and `weir cluster join` share.
-func nodeSetupOptions() []string { return []string{"--listen", "--node-name", "--data"} }
+func nodeSetupOptions() []string {
+	return []string{"--listen", "--node-name", "--data", ifNotExistsOption}
+}
 
 func initOptions() []string { return append(nodeSetupOptions(), "--virtual-ip") }
 func joinOptions() []string { return append(nodeSetupOptions(), "--accept-shared-config") }
@@ -40,6 +42,14 @@ type setupResult struct {
 	Address string `json:"address"`
 	Running bool   `json:"running"` // false if weir must still be started
 	Token   string `json:"token,omitempty"`
+	Changed *bool  `json:"changed,omitempty"`
+}
+
+func (r *setupResult) writeUnchanged(w io.Writer) {
+	fmt.Fprintf(w, noChanges+"node %s at %s already belongs to cluster %s\n", r.Node, r.Address, r.Cluster)
+	if !r.Running {
+		fmt.Fprintln(w, "weir is not running")
+	}
 }
 
 // initCluster implements `weir cluster init`.
@@ -48,7 +58,17 @@ func initCluster(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	plan, err := setup.PrepareInit(e.opts.configOptions(), setup.NewToken(cmp.Or(strings.Join(e.args, ""), "weir"), e.opts.setup.virtualIPs), node)
+	name := cmp.Or(strings.Join(e.args, ""), "weir")
+	if e.opts.ifNotExists {
+		existing, err := setup.FindInit(e.opts.configOptions(), name, e.opts.setup.virtualIPs, node)
+		if err != nil {
+			return err
+		}
+		if existing != nil {
+			return e.repeatInit(ctx, existing)
+		}
+	}
+	plan, err := setup.PrepareInit(e.opts.configOptions(), setup.NewToken(name, e.opts.setup.virtualIPs), node)
 	if err != nil {
 		return err
 	}
@@ -65,13 +85,35 @@ func initCluster(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
+	return e.printInitResult(plan, running, true)
+}
+
+// repeatInit ends a `weir cluster init` that finds its files in place. If the first one was interrupted, weir has not restarted yet.
+func (e *commandInvocation) repeatInit(ctx context.Context, existing *setup.PendingFileChanges) error {
+	running, err := e.runningStatus(ctx)
+	needsRestart := err == nil && running != nil && running.Cluster == nil
+	if needsRestart {
+		err = e.restartAsClusterNode(ctx, existing, func(cause error) error { return cause })
+	}
+	if err != nil {
+		return err
+	}
+	return e.printInitResult(existing, running, needsRestart)
+}
+
+func (e *commandInvocation) printInitResult(plan *setup.PendingFileChanges, running *monitor.Status, changed bool) error {
 	result := newSetupResult(plan, running)
+	result.Changed = e.opts.changedField(changed)
 	token, err := setup.TokenFromConfig(plan.Config, []string{result.Address})
 	if err != nil {
 		return err
 	}
 	result.Token = token.Encode()
 	return e.printResult(result, func(w io.Writer) {
+		if !changed {
+			result.writeUnchanged(w)
+			return
+		}
 		fmt.Fprintf(w, "cluster %s created with node %s at %s\n", result.Cluster, result.Node, result.Address)
 		if !result.Running {
 			fmt.Fprintln(w, "weir is not running; start it before other nodes join")

@@ -15,8 +15,9 @@ import (
 // tokenSubcommands returns the subcommands of `weir token`.
 func tokenSubcommands() []subcommand {
 	const writeOptions = "--request --reason"
+	createOptions := append(strings.Fields("--role --expires "+writeOptions), ifNotExistsOption)
 	return []subcommand{
-		{"create", "NAME --role ROLE", "Create an API token and print it", 1, 1, strings.Fields("--role --expires " + writeOptions), createToken},
+		{"create", "NAME --role ROLE", "Create an API token and print it", 1, 1, createOptions, createToken},
 		{"list", "", "List the API tokens with their roles and expiry", 0, 0, optionsForReadCommands(), listTokens},
 		{"revoke", "NAME", "Revoke an API token on all nodes", 1, 1, strings.Fields(writeOptions), revokeToken},
 	}
@@ -31,12 +32,23 @@ func createToken(ctx context.Context, e *commandInvocation) error {
 	if err := q.Validate(); err != nil {
 		return &usageError{err.Error()}
 	}
+	if e.opts.ifNotExists {
+		return createTokenIfMissing(ctx, e, q)
+	}
+	return sendTokenRequest(ctx, e, q)
+}
+
+// sendTokenRequest creates a token and prints it.
+func sendTokenRequest(ctx context.Context, e *commandInvocation, q tokens.CreateRequest) error {
 	result, err := tokens.CreateEndpoint.Send(ctx, e.client, nil, q)
 	if err != nil {
 		return explainOldVersionError(err)
 	}
 	if e.opts.printsJSON() {
-		return e.writeJSON(e.out, result)
+		return e.writeJSON(e.out, struct {
+			tokens.CreateResult
+			Changed *bool `json:"changed,omitempty"`
+		}{CreateResult: result, Changed: e.opts.changedField(true)})
 	}
 	if _, err := fmt.Fprintln(e.out, escapeUnprintable(result.Token)); err != nil {
 		return fmt.Errorf(`cannot print the token: %w; run "weir token revoke %s" and create it again`, err, q.Name)

@@ -19,7 +19,7 @@ import (
 func upstreamSubcommands() []subcommand {
 	return []subcommand{
 		{"list", "[UPSTREAM]", "List servers and their state as seen by this node", 0, 1, optionsForReadCommands(), listUpstreams},
-		{"add", "UPSTREAM ADDRESS [PARAMETER]...", "Add a server", 2, -1, optionsForWritesWithReason(), addServer},
+		{"add", "UPSTREAM ADDRESS [PARAMETER]...", "Add a server", 2, -1, append(optionsForWritesWithReason(), ifNotExistsOption), addServer},
 		{"set", "UPSTREAM SERVER PARAMETER...", "Change a server's parameters", 3, -1, optionsForWritesWithReason(), setServerParams},
 		{"drain", "UPSTREAM SERVER", "Send a server only the requests of its sticky sessions", 2, 2, optionsForWritesWithReason(), adminStateHandler("drain")},
 		{"down", "UPSTREAM SERVER", "Stop sending requests to a server", 2, 2, optionsForWritesWithReason(), adminStateHandler("down")},
@@ -158,7 +158,14 @@ func addServer(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return &usageError{err.Error()}
 	}
-	o, err := servers.AddEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0]}, servers.AddServerRequest{Server: e.args[1], Parameters: p})
+	request := servers.AddServerRequest{Server: e.args[1], Parameters: p}
+	if e.opts.ifNotExists {
+		return addServerIfMissing(ctx, e, request)
+	}
+	return e.printServerAdded(servers.AddEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0]}, request))
+}
+
+func (e *commandInvocation) printServerAdded(o admin.Result, err error) error {
 	return e.printChangeResult(o, err, "upstream %s: server %s added", e.args[0], e.args[1])
 }
 

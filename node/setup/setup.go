@@ -140,23 +140,36 @@ func (p *PendingFileChanges) reuseClusterBlock(t *Token, node NodeOptions) error
 	c := p.before.Cluster
 	seeds := t.directive("join")
 	if seeds == nil || !slices.Equal(t.directive("name"), []string{"name", c.Name}) {
-		return fmt.Errorf(
-			`this node already belongs to cluster %q, see the "cluster" block in %s; "weir cluster token" prints the token for more nodes`,
-			c.Name, c.Pos)
+		return errOtherCluster(c)
 	}
-	listen, err := cluster.ListenAddr(c)
+	listen, err := p.checkNodeOptions(node)
 	if err != nil {
 		return err
-	}
-	sameAddr := slices.Contains([]string{"", listen.String(), listen.Addr().String(), "[" + listen.Addr().String() + "]"}, node.Listen)
-	if !sameAddr || cmp.Or(node.Name, c.Node) != c.Node || cmp.Or(node.DataDir, p.before.Data) != p.before.Data {
-		return fmt.Errorf(`the options differ from the "cluster" block in %s; omit them, or edit or delete that block`, c.Pos)
 	}
 	isOtherNode := func(a config.JoinAddress) bool { return a.Host != listen.Addr().String() || a.Port != listen.Port() }
 	if !slices.ContainsFunc(c.Join, isOtherNode) {
 		p.joinDirective = seeds
 	}
 	return nil
+}
+
+func errOtherCluster(c *config.Cluster) error {
+	return fmt.Errorf(`this node already belongs to cluster %q, see the "cluster" block in %s; "weir cluster token" prints the token for more nodes`,
+		c.Name, c.Pos)
+}
+
+// checkNodeOptions returns the address in the file's cluster block, or an error if node contradicts that block.
+func (p *PendingFileChanges) checkNodeOptions(node NodeOptions) (netip.AddrPort, error) {
+	c := p.before.Cluster
+	listen, err := cluster.ListenAddr(c)
+	if err != nil {
+		return listen, err
+	}
+	sameAddr := slices.Contains([]string{"", listen.String(), listen.Addr().String(), "[" + listen.Addr().String() + "]"}, node.Listen)
+	if !sameAddr || cmp.Or(node.Name, c.Node) != c.Node || cmp.Or(node.DataDir, p.before.Data) != p.before.Data {
+		return listen, fmt.Errorf(`the options differ from the "cluster" block in %s; omit them, or edit or delete that block`, c.Pos)
+	}
+	return listen, nil
 }
 
 // render computes newText and Config from the planned edits.
