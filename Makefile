@@ -115,7 +115,7 @@ test-matrix: need-go ## Run every operation under every fault, and resume an int
 	@cd cluster-test/matrix && $(SCENARIOS) $(GOTEST_SELECTED) -timeout 0 -run 'TestMatrix$$'
 
 test-docs: need-go ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
-	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant'
+	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant|TestAnsible'
 
 soak: need-go ## Inject random failures into a cluster. SEED=n repeats a run; TIME=10m sets its duration.
 	@cd cluster-test/scenarios && $(SCENARIOS) SEED=$(SEED) TIME=$(TIME) $(GOTEST_SELECTED) -timeout 0 -run TestSoak
