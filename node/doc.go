@@ -29,6 +29,7 @@
 //	servers    upstream servers and their runtime changes
 //	members    the nodes of the cluster, leadership and key rings
 //	identity   the CA that clients of the API ports pin
+//	jointokens single-use join tokens
 //	keyvals    key-value zones
 //	certs      TLS certificates; acme obtains and renews them
 //	rollout    versions of the shared configuration, their stored secrets, and their activation on all nodes

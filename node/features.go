@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/backup"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/identity"
+	"github.com/weir-lb/weir/node/feature/jointokens"
 	"github.com/weir-lb/weir/node/feature/keyvals"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/feature/members"
@@ -59,6 +60,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 	env.Features = []admin.Feature{
 		membership,
 		identity.New(env),
+		jointokens.New(env, n.cfg),
 		a.Servers,
 		a.Keyvals,
 		a.Certs,

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -162,6 +163,7 @@ func (f *docRunner) powerOffHolder() {
 func (f *docRunner) addNode() {
 	f.t.Helper()
 	f.runSection("docs/guides/cluster-nodes.md", "## Add a node")
+	f.runSection("docs/guides/cluster-nodes.md", "## Join tokens")
 	lb4 := f.machines["lb4"]
 	f.retry("lb1", `weir cluster members | grep -q "^lb4 .* alive"`)
 	f.awaitSite("https://192.168.33.24/")
@@ -184,7 +186,7 @@ func (f *docRunner) replaceMachine(node string) {
 	f.t.Helper()
 	m := f.machines[node]
 	m.PowerOn()
-	m.Run("dpkg --purge weir && dpkg -i weir_*.deb && ssh root@192.168.33.21 weir cluster token | weir cluster join -")
+	m.Run("dpkg --purge weir && dpkg -i weir_*.deb && ssh root@192.168.33.21 weir cluster token --expires 1h | weir cluster join -")
 }
 
 // startThreeMachines sets up the starting point of docs/guides/high-availability.md, with the backends. root can ssh between the
@@ -214,8 +216,8 @@ func startThreeMachines(t *testing.T) *docRunner {
 	}
 	f := &docRunner{t: t, client: net.Host("client", "192.168.33.30"), machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
 	f.adapt = func(machine, text string) string {
-		text = regexp.MustCompile(`weir1-\w+…`).ReplaceAllStringFunc(text, func(string) string {
-			return regexp.MustCompile(`weir1-\S+`).FindString(*f.lastOutput["lb1"].Load())
+		text = regexp.MustCompile(`weir2-\w+…`).ReplaceAllStringFunc(text, func(string) string {
+			return strings.Fields(*f.lastOutput["lb1"].Load())[slices.Index(f.nodes, machine)-1]
 		})
 		text = strings.ReplaceAll(text, "--timeout 1m", "--timeout 2s")
 		return regexp.MustCompile(`--cluster-id [0-9a-f]+`).ReplaceAllStringFunc(text, func(string) string {

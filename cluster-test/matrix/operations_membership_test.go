@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/jointokens"
 	"github.com/weir-lb/weir/node/history"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -18,7 +19,10 @@ import (
 func membershipOperations() []*operation {
 	rotate := []string{"POST /key-rings/rotate"}
 	return []*operation{
-		{name: "join", prepare: prepareJoin, permanent: true},
+		{name: "join", covers: []string{"POST /cluster/token-exports"}, prepare: joinWithToken(), permanent: true},
+		{name: "join-single-use", prepare: joinWithToken("--expires", "1h"), newFeature: true, permanent: true},
+		{name: "join-token-create", covers: []string{"POST /cluster/join-tokens"}, prepare: prepareJoinTokenCreation, newFeature: true},
+		{name: "join-token-revoke", covers: []string{"DELETE /cluster/join-tokens/{id}"}, prepare: prepareJoinTokenRevocation, newFeature: true},
 		{name: "remove", covers: []string{"DELETE /nodes/{node}"}, prepare: prepareRemoval, permanent: true},
 		{name: "leave", covers: []string{"POST /cluster/leave"}, prepare: prepareLeave, permanent: true},
 		{name: "lose-node", covers: []string{"statistics archive", "statistics copies"}, prepare: prepareLoss, newFeature: true, permanent: true},
@@ -35,21 +39,67 @@ func spareMembership(n *node) string {
 	if err != nil {
 		return err.Error()
 	}
-	knowsRoles := members[n.Name].Role != admin.RoleNone // only while Raft runs
+	knowsRoles := members[n.Name].Role != admin.RoleNone // not while it joins, or while Raft is stopped on oldRelease
 	if m, listed := members[n.c.spare.Name]; !listed || (knowsRoles && m.Role == admin.RoleNone) {
 		return "no member"
 	}
 	return "member"
 }
 
+// joinWithToken returns the preparation of a join with the token that "weir cluster token" prints with the options.
+func joinWithToken(options ...string) func(*cluster, *node) change {
+	return func(c *cluster, via *node) change {
+		output := c.mustRun(via, append([]string{"cluster", "token"}, options...)...)
+		return prepareJoin(c, regexp.MustCompile(`weir\d-\S+`).FindString(output))
+	}
+}
+
+// openJoinTokens returns the IDs of the single-use tokens that a node considers open.
+func openJoinTokens(n *node) (ids []string, err error) {
+	list, err := query(n, func(client *controltest.Client, ctx context.Context) ([]jointokens.Token, error) {
+		return jointokens.ListEndpoint.Call(ctx, client, admin.Params{"consistency": "local"})
+	})
+	for _, token := range list {
+		if token.State == jointokens.StateOpen {
+			ids = append(ids, token.ID)
+		}
+	}
+	return ids, err
+}
+
+func observeJoinTokens(n *node) string {
+	ids, err := openJoinTokens(n)
+	switch {
+	case err != nil:
+		return err.Error()
+	case len(ids) == 0:
+		return "no open token"
+	}
+	return "an open token"
+}
+
+func prepareJoinTokenCreation(c *cluster, via *node) change {
+	ids, err := openJoinTokens(via) // of earlier cells
+	c.must(err)
+	for _, id := range ids {
+		c.mustRun(via, "cluster", "token", "revoke", id)
+	}
+	return change{run: command("cluster", "token", "--expires", "1h"), observe: observeJoinTokens, before: "no open token", after: "an open token"}
+}
+
+func prepareJoinTokenRevocation(c *cluster, via *node) change {
+	creation := prepareJoinTokenCreation(c, via)
+	token := strings.TrimSpace(c.mustRun(via, "cluster", "token", "--expires", "1h"))
+	return change{run: command("cluster", "token", "revoke", token), observe: observeJoinTokens, before: creation.after, after: creation.before}
+}
+
 // prepareJoin starts the spare machine as a standalone weir, and then gives it the members' shared_config block.
-func prepareJoin(c *cluster, via *node) change {
+func prepareJoin(c *cluster, token string) change {
 	spare := c.spare
 	standalone := "worker_processes 1; error_log error.log notice; pid weir.pid; events {} http { access_log off; " + spare.HTTP + " }\n"
 	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone), 0o644))
 	spare.launch()
 	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone+spare.MainConf), 0o644))
-	token := strings.TrimSpace(c.mustRun(via, "cluster", "token"))
 	join := func(*node) result {
 		return spare.weir("cluster", "join", token, "--node-name", spare.Name, "--listen", spare.Listen, "--data", spare.Path("data"))
 	}

@@ -51,7 +51,7 @@ func packageLayers() [][]string {
 			"node/feature/purge", "node/feature/release", "node/feature/rollout", "node/feature/servers", "node/feature/tokens",
 			"node/feature/audit",
 		},
-		{"node/feature/acme", "node/feature/backup", "node/monitor", "node/preflight"},
+		{"node/feature/acme", "node/feature/backup", "node/feature/jointokens", "node/monitor", "node/preflight"},
 		{"node/admin/compat", "node/configcheck"},
 		{"api", "node/apiport", "node/control", "node/replica"},
 		{"node/upgrade"},

@@ -181,7 +181,7 @@ func TestClusterOperations(t *testing.T) {
 	checkRefusedJoins(b.instance, created, subnet)
 	b.command("cluster join "+created.Token+options(2), 0, "node n2 at "+subnet+"2:7946 joined cluster shop")
 	join := exec.Command(weirPath(t), strings.Fields(strings.ReplaceAll("cluster join - -c "+c.conf+options(3), "DIR", c.dir))...)
-	join.Stdin = strings.NewReader(b.command("cluster token", 0))
+	join.Stdin = strings.NewReader(b.command("cluster token --expires 1h", 0))
 	if out, err := join.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -37,8 +37,6 @@ func (o *commandOptions) needsLocalNode(name string) bool {
 	switch name {
 	case "upgrade", "node drain", "node up", "cluster init", "cluster join", "cluster restart", "cluster upgrade", "cluster recover":
 		return true
-	case "cluster token":
-		return true
 	}
 	return false
 }

@@ -129,32 +129,6 @@ func (e *commandInvocation) ignoresBootstrapFile(ctx context.Context) bool {
 	return err != nil || len(nodes) == 0 || nodes[0].Capabilities == 0
 }
 
-// printJoinToken implements `weir cluster token`.
-func printJoinToken(ctx context.Context, e *commandInvocation) error {
-	cfg, err := config.Load(e.opts.configOptions())
-	if err != nil {
-		return err
-	}
-	if cfg.Cluster == nil {
-		return errors.New(`this node is not in a cluster; "weir cluster init" creates one`)
-	}
-	nodes, err := members.ListEndpoint.Call(ctx, e.client, nil)
-	if err != nil {
-		return err
-	}
-	var seeds []string
-	for i := range nodes {
-		if nodes[i].Alive {
-			seeds = append(seeds, nodes[i].Addr)
-		}
-	}
-	token, err := setup.TokenFromConfig(cfg, seeds)
-	if err != nil {
-		return err
-	}
-	return e.printResult(map[string]string{"token": token.Encode()}, func(w io.Writer) { fmt.Fprintln(w, token.Encode()) })
-}
-
 // configOptions returns the config.Load options that correspond to the -c, -p and -g flags.
 func (f *nginxFlags) configOptions() config.Options {
 	return config.Options{File: cmp.Or(f.configFile, defaultConfigFile()), Prefix: f.prefix, Globals: f.globalDirectives}
@@ -172,10 +146,15 @@ func (o *setupOptions) nodeOptions() (node setup.NodeOptions, err error) {
 // runningStatus returns the status of the running weir, or nil if there is none.
 func (e *commandInvocation) runningStatus(ctx context.Context) (*monitor.Status, error) {
 	s, err := monitor.StatusEndpoint.Call(ctx, e.client, nil)
-	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) {
+	if isNotRunning(err) {
 		return nil, nil
 	}
 	return &s, err
+}
+
+// isNotRunning reports whether a request has failed because no process has the control socket.
+func isNotRunning(err error) bool {
+	return errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)
 }
 
 func newSetupResult(plan *setup.PendingFileChanges, running *monitor.Status) setupResult {

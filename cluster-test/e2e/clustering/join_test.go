@@ -128,7 +128,7 @@ func (m *machine) init() { m.run("cluster init shop"+m.setupOptions(), 0, "creat
 
 // joinCommand returns the command that joins m to the cluster of member.
 func (m *machine) joinCommand(member *machine) string {
-	return "cluster join " + member.run("cluster token", 0, "weir1-") + m.setupOptions()
+	return m.joinWith(regexp.MustCompile(`weir1-\S+`).FindString(member.run("cluster token", 0, "weir1-")))
 }
 
 // checkResponse checks the body that clients get. "" stands for a closed port.
