@@ -39,6 +39,7 @@ const (
 	RoleVoter    = "voter"
 	RoleNonVoter = "non-voter"
 	RoleNone     = "none"
+	RoleUnknown  = "unknown" // Raft is stopped on the reporting node
 )
 
 // State returns the node's state as one word: up, starting, impaired, draining, unreachable or left.
@@ -119,6 +120,9 @@ func (env *Env) Nodes() []Node {
 	nodeFor := func(id string) *Node {
 		if known[id] == nil {
 			known[id] = &Node{NodeName: NodeName{ID: id}, Role: raftRole(&raftStatus, state.NodeID(id)), Self: id == self}
+			if raftStatus.StopReason != "" && len(raftStatus.Voters) == 0 {
+				known[id].Role = RoleUnknown
+			}
 		}
 		return known[id]
 	}
