@@ -71,7 +71,9 @@ func (n *Node) loadCandidate(ctx context.Context, current *config.Config, b *bun
 		if local.Shared == nil {
 			return nil, errors.New(`a reload has removed the "shared_config" block during the validation`)
 		}
-		n.crashGuard.BeginLoad(digest, o.RolloutID)
+		if !n.servesFiles(digest) { // a kill during the change of a secret must not block the current version
+			n.crashGuard.BeginLoad(digest, o.RolloutID)
+		}
 		return config.LoadSharedConfig(local, b)
 	})
 	if err != nil {
@@ -101,10 +103,8 @@ func (n *Node) findOutages(current, candidate *config.Config) []string {
 // its validation. Otherwise it arms the crash guard until the end of the reload.
 func (n *Node) beginActivation(local *config.Config, b *bundle.Bundle) error {
 	digest := b.Digest()
-	active, _ := n.sourceVersion.(rollout.TargetVersion)
-	isActive := active.Bundle != nil && active.Bundle.Digest() == digest
 	isUpgrading := n.oldProc != nil && !n.dataPlane().HasConfig() // after a crash, the old process continues to serve the version
-	if isActive || isUpgrading {
+	if n.servesFiles(digest) || isUpgrading {
 		return nil
 	}
 	if err := n.crashGuard.Check(digest); err != nil {
@@ -124,6 +124,12 @@ func (n *Node) beginActivation(local *config.Config, b *bundle.Bundle) error {
 	}
 	n.crashGuard.BeginLoad(digest, "")
 	return nil
+}
+
+// servesFiles reports whether the active version has the files with this digest. Only a reload may call it.
+func (n *Node) servesFiles(digest string) bool {
+	active, _ := n.sourceVersion.(rollout.TargetVersion)
+	return active.Bundle != nil && active.Bundle.Digest() == digest
 }
 
 // contextUntilShutdown returns a context that ends when the node starts to shut down.

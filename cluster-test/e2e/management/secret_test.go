@@ -16,6 +16,8 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 // secretMarker starts every value in these tests.
@@ -40,11 +42,15 @@ func newSecretCluster(t *testing.T, nodes int) *secretCluster {
 	return &secretCluster{sharedCluster: newSharedCluster(t, nodes, ""), backend: backend.URL}
 }
 
+func (c *secretCluster) keyLocation() string {
+	return "location /key { proxy_pass " + c.backend + `; proxy_set_header Authorization "Bearer $secret_api_key"; }`
+}
+
 // siteWithSecret is like site, with locations that use the secret api_key.
 func (c *secretCluster) siteWithSecret(name string) string {
-	return c.site(name, fmt.Sprintf(`location /key { proxy_pass %s; proxy_set_header Authorization "Bearer $secret_api_key"; }
+	return c.site(name, fmt.Sprintf(`%s
 		location /dead { proxy_pass http://%s/?key=$secret_api_key; }
-		location /api { api role=admin; allow 127.0.0.0/8; deny all; } location /metrics { metrics; }`, c.backend, harness.FreeAddress(c.T)))
+		location /api { api role=admin; allow 127.0.0.0/8; deny all; } location /metrics { metrics; }`, c.keyLocation(), harness.FreeAddress(c.T)))
 }
 
 // run runs a command with the given standard input, and checks its exit code and output.
@@ -172,6 +178,29 @@ func (c *secretCluster) checkNothingShowsSecrets(n *harness.Node, keys ...string
 	}
 }
 
+// The version of a secret change has the files of the current one, which a crash marker must not block.
+func TestNodeKilledWhileValidatingSecretServesAgain(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := newSecretCluster(t, 1)
+	c.start()
+	n := c.Nodes[0]
+	_, gate := c.gatedSite(n)
+	gate.replace(false)
+	c.setKey(n, "one", 0, "stored")
+	c.mustApply(n, c.site("gated", "include @local/gate.conf; "+c.keyLocation()), "--now")
+
+	gate.replace(true)
+	request := rollout.SetSecretRequest{Value: secretMarker + "two", WatchMS: new(int64(0))}
+	if _, err := rollout.SetSecretEndpoint.Send(t.Context(), n.Client(), admin.Params{"name": "api_key"}, request); err != nil {
+		t.Fatal(err)
+	}
+	gate.await(1) // after the trial, the serving process loads it
+	n.Kill()
+	n.Start()
+	c.awaitKey("two")
+}
+
 func TestStoredSecretBesideOlderNode(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
@@ -190,7 +219,7 @@ func TestStoredSecretBesideOlderNode(t *testing.T) {
 
 	c.setKey(old, "one", 1, "older version that lacks this command")
 	c.setKey(current, "one", 0, "stored secret api_key")
-	site := c.site("second", `location /key { proxy_pass `+c.backend+`; proxy_set_header Authorization "Bearer $secret_api_key"; }`)
+	site := c.site("second", c.keyLocation())
 	c.run(current, "", 1, "the weir version on node "+old.Name+" does not support stored secrets", "config", "apply", site, "--now")
 	old.Quit()
 	old.Start()

@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
@@ -101,9 +102,14 @@ type Standalone struct{ admin.BaseFeature }
 // Routes implements admin.Feature.
 func (Standalone) Routes() []admin.Route {
 	err := admin.Errorf(admin.NoCluster, `a shared configuration requires a "cluster" block and a "shared_config" block in the node's own file`)
+	secretErr := admin.Errorf(admin.NoCluster, "secrets can be stored only for a shared configuration; %v", err)
 	routes := new(Service).Routes()
 	for i := range routes {
-		routes[i] = routes[i].Unavailable(err)
+		if strings.HasPrefix(routes[i].Path, ListSecretsEndpoint.Path) {
+			routes[i] = routes[i].Unavailable(secretErr)
+		} else {
+			routes[i] = routes[i].Unavailable(err)
+		}
 	}
 	return routes
 }
