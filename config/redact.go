@@ -272,7 +272,7 @@ func (f RedactedFiles) Data(name string) (packedName string, data []byte, err er
 	return f.SharedConfigFiles.Data(name)
 }
 
-// Secret implements SharedConfigFiles. It provides a placeholder for every stored secret.
+// Secret implements SharedConfigFiles. It provides "(hidden)" for every stored secret.
 func (RedactedFiles) Secret(string) (value string, ok bool) { return hiddenSecret, true }
 
 // checkSecretArgs rejects text that was copied from weir's output, whose placeholders would become secrets that everyone

@@ -136,7 +136,8 @@ func TestSecretChangeSurvivesLeaderInEachPhase(t *testing.T) {
 
 func TestRepeatedSecretRequestChangesNothing(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
-		first, removal := newWrite(), newWrite()
+		first := newWrite()
+		removal := newWrite()
 		for range 2 {
 			_, setErr := c.setKey(first, "first value", 0)
 			_, removeErr := c.service().RemoveSecret(t.Context(), removal, "key")

@@ -63,7 +63,7 @@ func ParseSecretName(text string) (string, error) {
 
 // Validate checks that the value is safe in any header. Its error does not quote the value.
 func (r *SetSecretRequest) Validate() error {
-	placeholder, _ := config.RedactedFiles{}.Secret("")
+	hidden, _ := config.RedactedFiles{}.Secret("")
 	switch value := r.Value; {
 	case value == "":
 		return errors.New("the value is empty")
@@ -77,7 +77,7 @@ func (r *SetSecretRequest) Validate() error {
 		return errors.New("the value contains a control character or an invisible character")
 	case strings.TrimFunc(value, unicode.IsSpace) != value:
 		return errors.New("the value begins or ends with a space, which a header cannot carry")
-	case value == placeholder:
+	case value == hidden:
 		return errors.New("the value is a marker from the output of weir; use the real value")
 	}
 	return nil
