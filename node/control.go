@@ -61,6 +61,7 @@ func (n *Node) listenBesidePIDFile() (*net.UnixListener, error) {
 func (n *Node) openControlSocket(o control.Options) (*control.Socket, error) {
 	o.Table = n.admin.Table
 	o.Tasks = n.tasks
+	o.Audit = n.admin.Env.Audit
 	o.Log = func(text string) { n.logger.logf(errorlog.Warn, "%s", text) }
 	socket, err := control.Open(o)
 	if err != nil {

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
@@ -40,6 +42,23 @@ func TestEveryWriteRouteAndControllerHasRow(t *testing.T) {
 	for _, name := range harness.SortedKeys(registered) {
 		if !covered[name] {
 			t.Errorf("no operation of the matrix covers %q; see \"Adding a row\" in cluster-test/README.md", name)
+		}
+	}
+}
+
+// TestEveryChangingRouteIsAudited keeps a new operation out of the API until it has a name in the audit log.
+func TestEveryChangingRouteIsAudited(t *testing.T) {
+	changesNothing := map[string]bool{"POST /explain": true, "POST /config/diff": true}
+	for _, feature := range clusterFeatures(t) {
+		for _, route := range feature.Routes() {
+			returnsFile := route.Response == reflect.TypeFor[admin.File]()
+			needsAction := returnsFile || (route.Method != http.MethodGet && !changesNothing[route.String()])
+			if needsAction && route.Action == "" {
+				t.Errorf("%s changes or exports something, but has no Action", route.String())
+			}
+			if route.Action != "" && !strings.Contains(harness.ReadDoc(t, "guides/audit.md"), "`"+route.Action+"`") {
+				t.Errorf("docs/guides/audit.md does not list the action %s", route.Action)
+			}
 		}
 	}
 }

@@ -11,6 +11,7 @@ func stateOperations() []*operation {
 		{name: "keyval-set", covers: []string{"PATCH /keyvals/{zone}"}, prepare: prepareKeyvalSet},
 		{name: "keyval-undo", covers: []string{"POST /keyval-changes/{index}/undo"}, prepare: prepareKeyvalUndo},
 		{name: "purge", covers: []string{"POST /cache/purge", "cache purge replication"}, prepare: preparePurge},
+		{name: "audit", covers: []string{"audit log"}, prepare: prepareAudit, newFeature: true},
 		{name: "backup", prepare: prepareBackup},
 		{name: "restore", covers: []string{"POST /restore"}, prepare: prepareRestore},
 	}
@@ -50,6 +51,16 @@ func preparePurge(c *cluster, _ *node) change {
 		return via.weir("cache", "purge", fmt.Sprintf("http://%s:%d%s", virtualIP, httpPort, path))
 	}
 	return change{run: purge, observe: body(path), before: "old", after: "new"}
+}
+
+// prepareAudit expects a change to be in the audit log if, and only if, it has taken effect.
+func prepareAudit(c *cluster, via *node) change {
+	key := c.unique("key")
+	c.mustRun(via, "keyval", "set", "flags", key, "old")
+	set := keyChange(command("keyval", "set", "flags", key, "new", "--reason", "audited-"+key), key, "old", "new")
+	set.status = []string{"audit", "--action", "keyval.set", "--target", key}
+	set.statusAfter = `succeeded +audited-` + key
+	return set
 }
 
 func prepareBackup(c *cluster, via *node) change {

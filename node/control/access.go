@@ -27,6 +27,7 @@ type accessListener struct {
 	isOwner   func(uid int) bool // root and the user of this process
 	ownerRole admin.Role
 	log       func(text string)
+	audit     func(user string, reason error) // may be nil
 	throttle  errorlog.Throttle
 	names     privsep.UserNames
 
@@ -125,6 +126,9 @@ func (l *accessListener) logRejection(uid int, reason error) {
 	if suppressed, ok := l.throttle.Allow(reason.Error(), linesPerReason); ok {
 		l.log(fmt.Sprintf("control socket: rejected a connection from user %q; %v%s",
 			l.names.Lookup(uid), reason, errorlog.SuppressedCountSuffix(suppressed)))
+		if l.audit != nil {
+			l.audit(l.names.Lookup(uid), reason)
+		}
 	}
 }
 

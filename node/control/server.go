@@ -27,6 +27,8 @@ type Options struct {
 	// Log receives one line for each rejected user and each internal error.
 	Log   func(text string)
 	Tasks *task.Supervisor
+	// Audit, if not nil, receives the rejected connections that are logged. The Table audits requests.
+	Audit func(admin.Action)
 }
 
 // Socket is the server side of a control socket.
@@ -51,6 +53,12 @@ func Open(o Options) (*Socket, error) {
 	}
 	s := &Socket{table: o.Table, log: o.Log, tasks: o.Tasks}
 	s.listener = newAccessListener(l, cmp.Or(o.OwnerRole, admin.RoleLocal), o.Log)
+	if o.Audit != nil {
+		s.listener.audit = func(user string, reason error) {
+			caller := admin.Caller{Name: user, Source: admin.SourceSocket, Rejection: admin.Errorf(admin.Forbidden, "%v", reason)}
+			go o.Tasks.Do("audit log", func() { o.Audit(admin.Action{Caller: caller, Name: "api.connect"}) }) // Accept must not wait
+		}
+	}
 	s.httpServer = &http.Server{
 		Handler: reportPanics(o.Tasks, http.HandlerFunc(s.serveHTTP)), ReadTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
 		ErrorLog: log.New(io.Discard, "", 0), // ignore broken connections; the handlers log their own errors
