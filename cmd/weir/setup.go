@@ -118,7 +118,8 @@ func (e *commandInvocation) printInitResult(plan *setup.PendingFileChanges, runn
 		if !result.Running {
 			fmt.Fprintln(w, "weir is not running; start it before other nodes join")
 		}
-		fmt.Fprintf(w, "run this on each other machine; the token contains the cluster secret, so keep it private:\n"+
+		fmt.Fprintln(w, `"weir cluster token --expires 1h" prints a single-use token for one other machine`)
+		fmt.Fprintf(w, "or run this on each other machine; the token contains the cluster secret, so keep it private:\n"+
 			"  sudo weir cluster join %s\n", result.Token)
 	})
 }

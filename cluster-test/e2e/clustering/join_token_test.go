@@ -4,7 +4,9 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"os"
+	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -55,7 +57,7 @@ func TestSingleUseJoinToken(t *testing.T) {
 	}
 	joins.Wait()
 	if all := strings.Join(outputs, ""); strings.Count(all, "joined cluster") != 1 || !strings.Contains(all, "already used") {
-		t.Errorf("two machines with one token:\n%s", all)
+		t.Fatalf("two machines with one token:\n%s", all)
 	}
 
 	// A removed node cannot return with the token that it has used.
@@ -64,9 +66,43 @@ func TestSingleUseJoinToken(t *testing.T) {
 	second.run(second.joinWith(token), 1, "already used")
 	second.run(second.joinWith(first.singleUseToken("1h")), 0, "is configured")
 
+	// A rotation ends the open tokens, and a new token yields the new secret.
+	loser := nodes[2+slices.IndexFunc(outputs, func(output string) bool { return strings.Contains(output, "already used") })]
+	outdated := first.singleUseToken("1h")
+	first.run("cluster keys rotate secret", 0, "")
+	first.awaitOutput("cluster token list", "invalidated")
+	loser.awaitOutput(loser.joinWith(outdated), "secret was rotated")
+	loser.run(loser.joinWith(first.singleUseToken("1h")), 0, "joined")
+
 	first.run("cluster token", 0, "--expires")
+	first.awaitOutput("audit --action cluster_secret.export", "succeeded")
+	redeemedBy := `\S+ \(join token \w{16}\) .*`
+	first.awaitOutput("audit --action join_token.redeem", redeemedBy+second.ip+".* n2 +succeeded")
+	first.awaitOutput("audit --action join_token.redeem", redeemedBy+nodes[2].ip+".* n3 +refused")
 	first.stop(syscall.SIGTERM)
 	first.run("cluster token", 0, "weir1-")
+}
+
+func TestJoinTokenFromAPIPort(t *testing.T) {
+	nodes := startMachines(t, 2)
+	first, second := nodes[0], nodes[1]
+	first.write("weir.conf", first.read("weir.conf")+"data data; api_listen "+first.ip+";\n")
+	first.run("cluster init shop --node-name n1 --listen "+first.ip, 0, "created")
+	first.write("admin.token", regexp.MustCompile(`weir_\S+`).FindString(first.run("token create ci --role admin", 0, "weir_")))
+	pin := regexp.MustCompile(`sha256:\w+`).FindString(first.run("cluster identity", 0, "sha256:"))
+	remote := func(server *machine, line string) string {
+		options := []string{"--server", "https://" + server.ip + ":7948", "--pin", pin, "--token-file", first.path("admin.token")}
+		out, _ := exec.CommandContext(t.Context(), first.binary, append(strings.Fields(line), options...)...).CombinedOutput()
+		return string(out)
+	}
+	if got := remote(first, "cluster token"); !strings.Contains(got, "only on a node") {
+		t.Errorf("without --expires: got %s", got)
+	}
+	second.run(second.joinWith(remote(first, "cluster token --expires 1h")), 0, "joined")
+	if got := remote(second, "cluster token list"); !regexp.MustCompile(` used .* n2 `).MatchString(got) {
+		t.Errorf("the API port of the new node: got %s", got)
+	}
+	second.awaitOutput("audit --action join_token.redeem", `ci \(join token`)
 }
 
 // stopRaft restarts a member with a file that keeps it out of Raft.
@@ -96,15 +132,16 @@ func TestSingleUseJoinSkipsFaultyMembers(t *testing.T) {
 	joiners[0].run(commands[0], 1, "from a newer version of weir")
 	joiners[0].binary = current
 
-	pid := harness.ReadPIDFile(inviter.path("weir.pid"))
-	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
+	signalInviter := func(sig syscall.Signal) {
+		if err := syscall.Kill(harness.ReadPIDFile(inviter.path("weir.pid")), sig); err != nil {
+			t.Fatal(err)
+		}
 	}
+	signalInviter(syscall.SIGSTOP)
 	joiners[0].run(commands[0], 0, "is configured")
 
-	inviter.stop(syscall.SIGKILL)
 	leader.stop(syscall.SIGKILL)
-	inviter.start()
+	signalInviter(syscall.SIGCONT)
 	joiners[1].run(commands[1], 4, "no member that responds has a quorum")
 	leader.start()
 

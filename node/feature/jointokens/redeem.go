@@ -11,14 +11,16 @@ import (
 	"github.com/weir-lb/weir/node/setup"
 )
 
-// redeemAction is the name in the audit log of the use of a token, and of its refusal.
-const redeemAction = "join_token.redeem"
-
 // maxRecordedHandshakeFailures limits the audit entries that unauthenticated clients cause on a node in ten minutes.
 const maxRecordedHandshakeFailures = 20
 
 // maxNodeNameBytes is the limit of the node directive.
 const maxNodeNameBytes = 63
+
+// redeemAction returns the audit entry for the use of a token, or its refusal.
+func redeemAction(from netip.Addr) admin.Action {
+	return admin.Action{Caller: admin.Caller{Source: admin.SourceCLI, Address: from.String()}, Name: "join_token.redeem", Role: admin.RoleAdmin}
+}
 
 // TokenHash implements transport.JoinHandler.
 func (svc *Service) TokenHash(id string) []byte {
@@ -39,16 +41,14 @@ func (svc *Service) JoinHandshakeFailed(id string, from netip.Addr, err error) {
 	if svc.registry.lookUp(id) != nil {
 		err = fmt.Errorf("join token %s: %w", id, err)
 	}
-	svc.env.Audit(admin.Action{
-		Caller: admin.Caller{Source: admin.SourceCLI, Address: from.String()},
-		Name:   redeemAction,
-		Err:    admin.Errorf(admin.Unauthorized, "%v", err),
-	})
+	action := redeemAction(from)
+	action.Err = admin.Errorf(admin.Unauthorized, "%v", err)
+	svc.env.Audit(action)
 }
 
 // ServeJoin implements transport.JoinHandler.
 func (svc *Service) ServeJoin(ctx context.Context, id string, from netip.Addr, body []byte) []byte {
-	action := admin.Action{Caller: admin.Caller{Source: admin.SourceCLI, Address: from.String()}, Name: redeemAction}
+	action := redeemAction(from)
 	if r := svc.registry.lookUp(id); r != nil {
 		action.Caller.Name = fmt.Sprintf("%s (join token %s)", r.CreatedBy, id)
 	}

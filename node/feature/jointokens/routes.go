@@ -129,6 +129,7 @@ func (svc *Service) handleCreate(r *admin.Request, body CreateRequest) (Created,
 	cfg.Cluster = svc.env.Cluster.Config() // a reload does not apply the cluster block
 	token := setup.NewSingleUseToken(&cfg, svc.seeds(), current.CAKey, expires)
 	r.Target = token.ID()
+	r.Details = "expires " + admin.FormatUTC(expires)
 	err = svc.registry.add(r.Context(), record{
 		Token:      Token{ID: token.ID(), CreatedBy: cmp.Or(r.Caller.Name, r.Actor), Created: now.Truncate(time.Second), Expires: expires},
 		generation: current,
