@@ -230,6 +230,7 @@ func (o *commandOptions) targets() map[string]any {
 		"--listen":       &o.setup.node.Listen,
 		"--node-name":    &o.setup.node.Name,
 		"--data":         &o.setup.node.DataDir,
+		"--api-listen":   &o.setup.node.APIListen,
 		"--virtual-ip":   &o.setup.virtualIPs,
 
 		"--accept-shared-config": &o.setup.acceptSharedConfig,

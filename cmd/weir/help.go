@@ -247,6 +247,7 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--listen IP[:PORT]", "Address at which other nodes reach this one (default: detected)"},
 		{"--node-name NAME", "Name of this node (default: the host name)"},
 		{"--data DIR", "Data directory (default: " + config.DefaultStateDir + ")"},
+		{"--api-listen [IP:]PORT", "Serve the API over TLS for --server, usually on port 7948"},
 		{"--virtual-ip CIDR", "Virtual IP that fails over between the nodes; may be repeated"},
 		{"--accept-shared-config", "Install a member's shared_config block without asking"},
 		{"--ttl TIME", "Delete the entry after TIME (default: the zone's timeout)"},

@@ -29,7 +29,7 @@ type setupOptions struct {
 
 // nodeSetupOptions returns the options that `weir cluster init` and `weir cluster join` share.
 func nodeSetupOptions() []string {
-	return []string{"--listen", "--node-name", "--data", ifNotExistsOption}
+	return []string{"--listen", "--node-name", "--data", "--api-listen", ifNotExistsOption}
 }
 
 func initOptions() []string { return append(nodeSetupOptions(), "--virtual-ip") }

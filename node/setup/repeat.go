@@ -27,6 +27,9 @@ func FindInit(o config.Options, name string, virtualIPs []string, node NodeOptio
 	if err != nil {
 		return nil, err
 	}
+	if _, err := p.missingAPIListens(node); err != nil {
+		return nil, err
+	}
 	isMissing := func(text string) bool {
 		prefix, _ := netip.ParsePrefix(text) // an invalid one matches nothing
 		return !slices.ContainsFunc(c.Addresses, func(v config.VirtualIP) bool { return v.Prefix == prefix })

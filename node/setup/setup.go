@@ -29,7 +29,7 @@ import (
 const secretFile = "cluster.secret"
 
 // NodeOptions holds the directives that are specific to a node. An empty field selects the default.
-type NodeOptions struct{ Name, Listen, DataDir string }
+type NodeOptions struct{ Name, Listen, DataDir, APIListen string }
 
 // PendingFileChanges holds the validated edits that make this machine a cluster node: the blocks to add to its configuration,
 // and the secret file.
@@ -128,7 +128,11 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 	}
 	_, err = transport.ReadIdentity(p.Config.Data)
 	p.hadIdentity = !errors.Is(err, fs.ErrNotExist)
-	if before.Cluster == nil && len(before.APIListens) == 0 {
+	p.apiListens, err = p.missingAPIListens(node)
+	if err != nil {
+		return nil, err
+	}
+	if node.APIListen == "" && before.Cluster == nil && len(before.APIListens) == 0 {
 		p.apiListens = t.apiAddrs(p.Listen.Addr())
 	}
 	return p, p.render()
