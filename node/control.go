@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"os"
 	"strings"
 
 	"github.com/weir-lb/weir/config"
@@ -167,10 +168,22 @@ func controlSocketPath(cfg *config.Config) string {
 	if cfg.Data == "" || controlSocketBesidePIDFile(cfg) || usesViewerSocket(cfg) {
 		return besidePIDFile
 	}
-	if isPIDFile(cfg.PID) && runsConfigFile(besidePIDFile, cfg.File) { // the data directory could not be written at startup
+	inDataDir := control.SocketPath(cfg.Data)
+	if _, err := os.Lstat(besidePIDFile); err != nil || !isPIDFile(cfg.PID) || acceptsConnections(inDataDir) {
+		return inDataDir
+	}
+	if runsConfigFile(besidePIDFile, cfg.File) { // the data directory could not be written at startup
 		return besidePIDFile
 	}
-	return control.SocketPath(cfg.Data)
+	return inDataDir
+}
+
+// acceptsConnections reports whether a process listens on a control socket.
+func acceptsConnections(socket string) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
+	defer cancel()
+	_, err := admin.IndexEndpoint.Call(ctx, &control.Client{SocketPath: socket}, nil)
+	return !errors.As(err, new(*control.UnreachableError))
 }
 
 // runsConfigFile reports whether a weir that was started with the configuration file responds on the socket.

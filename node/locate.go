@@ -75,6 +75,11 @@ func (o *Options) findRunningInstancePaths() *config.Config {
 		guess.PID = pids[i]
 		found = true
 	}
+	asViewer := *guess
+	asViewer.Data = append(dirs, config.DefaultStateDir)[0]
+	if found && usesViewerSocket(&asViewer) { // a viewer may not ask which file a weir runs
+		return &asViewer
+	}
 	for i, c := range append(named, candidateConfigs([]string{o.defaultPaths.pidFile}, []string{config.DefaultStateDir})...) {
 		ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
 		running, err := lifecycle.ConfigEndpoint.Call(ctx, &control.Client{SocketPath: controlSocketPath(c)}, nil)

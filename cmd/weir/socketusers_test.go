@@ -55,6 +55,7 @@ func TestViewerGroup(t *testing.T) {
 	for line, want := range map[string]string{
 		"-s reload":                  "only to root",
 		"-s stop":                    "sudo weir -s stop",
+		"cluster token":              "role admin",
 		"node drain":                 "only to root",
 		"backup -":                   "needs the role admin",
 		"cluster identity rotate":    "needs the role admin",
@@ -82,6 +83,10 @@ func TestViewerGroup(t *testing.T) {
 	}
 	if out := s.commandAs(member, "cluster status", 0, "standalone"); strings.Contains(out, "[warn]") {
 		t.Errorf("with an unreadable include:\n%s", out)
+	}
+
+	if out := s.commandAs(member, "audit --outcome refused", 0, "uid 4202"); strings.Contains(out, "/process/config") {
+		t.Errorf("the search for the socket was recorded as a refusal:\n%s", out)
 	}
 
 	s.write("one", main, "")
