@@ -88,6 +88,10 @@ func printSecretJoinToken(ctx context.Context, e *commandInvocation) error {
 	if e.client.Remote != nil {
 		return &usageError{`a token with the cluster secret is available only on a node; add "--expires 1h" for a single-use token`}
 	}
+	if access, _ := admin.AccessEndpoint.Call(ctx, e.client, nil); access.Role == admin.RoleViewer {
+		_, err := jointokens.RecordExportEndpoint.Call(ctx, e.client, nil) // the node refuses, and records the attempt
+		return err
+	}
 	cfg, err := config.Load(e.opts.configOptions())
 	if err != nil {
 		return err

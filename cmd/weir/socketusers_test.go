@@ -55,7 +55,7 @@ func TestViewerGroup(t *testing.T) {
 	for line, want := range map[string]string{
 		"-s reload":                  "only to root",
 		"-s stop":                    "sudo weir -s stop",
-		"cluster token":              "role admin",
+		"cluster token":              "only to root",
 		"node drain":                 "only to root",
 		"backup -":                   "needs the role admin",
 		"cluster identity rotate":    "needs the role admin",
