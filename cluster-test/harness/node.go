@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -250,6 +251,12 @@ func (n *Node) CLI(args ...string) string {
 		n.Cluster.T.Errorf("weir %s on %s: %v: %s", args, n.Name, err, out)
 	}
 	return string(out)
+}
+
+// CreateToken creates an API token and returns its value.
+func (n *Node) CreateToken(name, role string) string {
+	n.Cluster.T.Helper()
+	return regexp.MustCompile(`weir_\w+`).FindString(n.CLI("token", "create", name, "--role", role))
 }
 
 // SampleBackends sends requests without cookies and returns the sorted, distinct backends that responded.

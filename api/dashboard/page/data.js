@@ -43,8 +43,11 @@ export function currentRates(selector) {
   return recent?.series.map((s) => ({ ...s, rate: s.total.requests / rateSeconds }));
 }
 
-/** access tells what the user may do. @returns {Access | undefined} */
-export const access = () => poll('weir/2/access', { interval: 5000, optional: true }).data;
+/** @returns {Resource<Access>} */
+export const accessState = () => poll('weir/2/access', { interval: 2000, optional: true });
+
+/** access tells what the user may do, once that is known. */
+export const access = () => accessState().data;
 
 /** servers returns a page of servers. The retained responses span about ten seconds by default. @param {Params} selector @param {Params} [params] @param {number} [keep] @returns {Resource<ServerPage>} */
 export const servers = (selector, params, keep = 6) => poll(`weir/2/servers?${query(selector)}`, { params, keep });

@@ -7,7 +7,7 @@ import { audit } from './audit.js';
 import { cluster } from './cluster.js';
 import { button, empty, icon, panel, severities } from './components.js';
 import { config } from './config.js';
-import { health, nodes, selfNode } from './data.js';
+import { accessState, health, nodes, selfNode } from './data.js';
 import { h } from './dom.js';
 import { dialog, toast, updateWriteAccess } from './edit.js';
 import { events } from './events.js';
@@ -38,11 +38,18 @@ const views = [
 
 /** @returns {Child[]} */
 function page() {
-  const { data: status, error } = health();
-  if (error?.code === unauthorized) return accessPage(signIn(error));
-  if (error?.status === 403) return accessPage({ title: 'Access denied', content: [panel('denied', 'The API refuses you', null, empty(error.message))] });
+  // Request nothing else until the API has admitted the user, because each refusal is an entry in the audit log.
+  const { data: rights, error: refusal } = accessState();
+  if (refusal?.code === unauthorized) return accessPage(signIn(refusal));
+  if (refusal?.status === 403) return accessPage({ title: 'Access denied', content: [panel('denied', 'The API refuses you', null, empty(refusal.message))] });
+  return rights || refusal ? viewPage() : [];
+}
+
+/** @returns {Child[]} */
+function viewPage() {
   updateWriteAccess();
   const current = views.find((v) => v.name === currentView()) ?? views[0];
+  const { data: status, error } = health();
   const self = selfNode();
   const view = current.render();
   const refused = error?.code === unknownVersion;

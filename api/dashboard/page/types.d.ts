@@ -115,8 +115,9 @@ export interface Access { write: boolean; details: boolean; role?: 'viewer' | 'o
 
 export interface AuditEntry {
   time: string; person?: string; role?: string; source: string; address?: string; node: string; action: string; target?: string;
-  reason?: string; outcome: string; error?: string; count?: number;
+  id: string; details?: string; reason?: string; outcome: string; error?: string; in_progress?: boolean; count?: number;
 }
+export interface AuditList { entries: AuditEntry[]; more?: boolean; missing?: Missing[] | null; warning?: string }
 
 // Params are the parameters of a URL. Those that are undefined or empty are omitted.
 export type Params = Record<string, string | number | undefined>;
