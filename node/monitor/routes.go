@@ -105,7 +105,7 @@ func (svc *Service) Routes() []admin.Route {
 		EventsEndpoint.Handle(svc.handleEvents),
 		RouteStatsEndpoint.Handle(svc.handleRouteStats),
 		TopEndpoint.Handle(svc.handleTop),
-		ActivityEndpoint.Handle(func(r *admin.Request, _ admin.None) (ClusterActivity, error) { return svc.activity(r.Context()), nil }),
+		ActivityEndpoint.Handle(svc.handleActivity),
 		TracesEndpoint.Handle(svc.handleTraces),
 		StreamEndpoint.Handle(svc.handleStream),
 	}
@@ -197,6 +197,16 @@ func (svc *Service) handleTop(r *admin.Request, _ admin.None) (TopRankings, erro
 	}
 	rows, coverage := svc.topQuery.All(r.Context(), svc.env.Nodes(), admin.None{})
 	return TopRankings{Coverage: coverage, WindowMS: stats.TopKWindow.Milliseconds(), Rankings: NewRankings(slices.Concat(rows...), limit)}, nil
+}
+
+func (svc *Service) handleActivity(r *admin.Request, _ admin.None) (ClusterActivity, error) {
+	activity := svc.activity(r.Context())
+	if r.PermitDetails() != nil {
+		for i := range activity.ByNode {
+			activity.ByNode[i].Top = []stats.TopRow{}
+		}
+	}
+	return activity, nil
 }
 
 func (svc *Service) handleTraces(r *admin.Request, _ admin.None) (TraceList, error) {

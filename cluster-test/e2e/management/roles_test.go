@@ -306,9 +306,13 @@ func TestViewerReadsNothingConfidential(t *testing.T) {
 	administrator.expect(`PATCH /9/http/keyvals/flags {"MARKER-MISSING":"1"}`, "^404")
 	administrator.expect(`POST /weir/2/keyval-changes/1/undo`, "^404")
 	administrator.expect(`POST /weir/2/upstreams/app/servers {"server":"127.0.0.1:9","down":true}`, "^201")
+	administrator.expect(`PUT /weir/2/secrets/key {"value":"MARKER-SECRET"}`, "^200")
+	administrator.expect(`PUT /weir/2/secrets/key {"value":"MARKER-SECRET\n1"}`, "^400")
 	_, _ = n.Fetch("a", "/text/MARKER-PATH") // it fails, and leaves a trace
 	c.awaitPhase(n, c.startRollout(n, c.site("third", api+" marker_unknown;"), 0), rollout.FailedBeforeActivation)
 	token := strings.TrimPrefix(administrator.header[1], "Bearer ")
+	administrator.expect("DELETE /weir/2/tokens/"+token, "^400") // in place of its name
+	administrator.expect(`POST /weir/2/tokens {"name":"`+token+`","role":"viewer"}`, "^400")
 	confidential := regexp.MustCompile(fmt.Sprintf(`(?i)MARKER[-_][A-Z-]+|weir backup \d|PRIVATE KEY-|%s|%x`, token, sha256.Sum256([]byte(token))))
 
 	var shownToAdmin []string

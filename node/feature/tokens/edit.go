@@ -40,7 +40,7 @@ func (q *CreateRequest) lifetime() (time.Duration, error) {
 // CheckName returns an error unless name is safe in a URL path, a terminal and the change history.
 func CheckName(name string) error {
 	const alphanumeric = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
-	if strings.HasPrefix(name, admin.TokenPrefix) { // do not repeat it: it may be a token
+	if strings.HasPrefix(strings.TrimSpace(name), admin.TokenPrefix) { // do not repeat it: it may be a token
 		return admin.Errorf(admin.BadRequest, `the name of a token cannot start with %q; "weir token list" shows the names`, admin.TokenPrefix)
 	}
 	startsWell := name != "" && strings.Contains(alphanumeric, name[:1])

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
@@ -148,7 +149,7 @@ func (svc *Service) Routes() []admin.Route {
 	return []admin.Route{
 		ListEndpoint.Handle(svc.handleList),
 		CreateEndpoint.HandleDescribed(describeCreate, svc.handleCreate),
-		RevokeEndpoint.Handle(svc.handleRevoke),
+		RevokeEndpoint.HandleDescribed(describeRevoke, svc.handleRevoke),
 	}
 }
 
@@ -159,8 +160,18 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Info, error) {
 	return svc.registry.list()
 }
 
+// auditTarget returns name, unless a token was given in its place.
+func auditTarget(name string) string {
+	if strings.HasPrefix(strings.TrimSpace(name), admin.TokenPrefix) {
+		return "(hidden)"
+	}
+	return name
+}
+
+func describeRevoke(a *admin.Action, p admin.Params, _ admin.None) { a.Target = auditTarget(p["name"]) }
+
 func describeCreate(a *admin.Action, _ admin.Params, q CreateRequest) {
-	a.Target = q.Name
+	a.Target = auditTarget(q.Name)
 	if q.Role != "" {
 		a.Details = "role " + string(q.Role)
 	}
@@ -185,7 +196,6 @@ func (svc *Service) handleCreate(r *admin.Request, q CreateRequest) (result Crea
 func (svc *Service) handleRevoke(r *admin.Request, _ admin.None) (result admin.Result, err error) {
 	name := r.Params["name"]
 	if err := CheckName(name); err != nil {
-		r.Target = "(invalid name)" // it may be a token
 		return result, err
 	}
 	err = svc.write(r, func(ctx context.Context) (err error) {
