@@ -118,6 +118,7 @@ func (r *releaseBuilder) buildArtifact(kind, binary, arch string) error {
 		if err := copyFile(binary, path, 0o755); err != nil {
 			return err
 		}
+		r.printProgress("writing the SBOM for %s", arch)
 		return r.writeSBOM(path)
 	case "archive":
 		return r.writeArchive(binary, arch)
