@@ -82,7 +82,9 @@ func TestDeployFromGit(t *testing.T) {
 	for _, m := range regexp.MustCompile(`- run: (.*)`).FindAllStringSubmatch(deployGuideBlock(t, "## A GitHub workflow", "yaml"), -1) {
 		jobs = append(jobs, m[1])
 	}
-	check, deploy, drift := jobs[0], jobs[1], jobs[2]
+	check := jobs[0]
+	deploy := jobs[1]
+	drift := jobs[2]
 	site := deployGuideBlock(t, "## Set up the repository", "nginx")
 	harness.WriteTree(t, repo.dir, map[string]string{
 		"site.conf": site,

@@ -121,12 +121,24 @@ func (c *checker) loadOwnFile() bool {
 	return c.LocalDir == "" || c.replaceLocalDir()
 }
 
+// ownFilePath resolves OwnFile against the prefix, as a node does. The prefix may exist only on the nodes, so the working directory
+// comes second.
+func (c *checker) ownFilePath() string {
+	if c.Prefix != "" && !filepath.IsAbs(c.OwnFile) {
+		path := filepath.Join(c.absolute(c.Prefix), c.OwnFile)
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	return c.absolute(c.OwnFile)
+}
+
 // loadOwnFileWith loads the node's own file as root does, with text appended. An include that is not on this machine counts as empty.
 func (c *checker) loadOwnFileWith(appended string) (*config.Config, error) {
 	const rootPort = 80
 	o := config.Options{File: config.DefaultFile, Prefix: c.Prefix, Globals: c.Globals, Hostname: "node.invalid", DefaultPort: rootPort}
 	if c.OwnFile != "" {
-		o.File = c.absolute(c.OwnFile)
+		o.File = c.ownFilePath()
 	}
 	var missing []string
 	o.ReadFile = func(name string) ([]byte, error) {

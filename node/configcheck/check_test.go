@@ -147,6 +147,11 @@ func TestErrorsInOwnFile(t *testing.T) {
 	expectFindings(t, checkFiles(t, Options{OwnFile: "absent.conf"}, nil).Errors, "absent.conf: No such file")
 }
 
+func TestPrefixNeedNotExist(t *testing.T) {
+	r := checkFiles(t, Options{OwnFile: "node.conf", Prefix: "/no/such"}, map[string]string{"site.conf": "http { root www; }"})
+	expectFindings(t, r.Errors)
+}
+
 func TestSecretsAreRedacted(t *testing.T) {
 	const secret = "c2VjcmV0U2VjcmV0U2VjcmV0U0VDUkVU"
 	for _, line := range []string{

@@ -14,8 +14,8 @@ import (
 // A node reads some files from its own disk while it compiles a version. If this machine lacks one, the setting that needs it is
 // removed from the model, so that everything else is still compiled.
 
-// placeholderCertificate replaces a server certificate. It needs no file.
-const placeholderCertificate = config.ManagedCertPrefix + "placeholder"
+// standInCertificate replaces a server certificate. It needs no file.
+const standInCertificate = config.ManagedCertPrefix + "stand-in"
 
 // emptyGeoIPDatabase is a MaxMind database without entries: the separator before the data, the marker of the metadata, and an empty map.
 const emptyGeoIPDatabase = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00" + "\xab\xcd\xefMaxMind.com" + "\xe0"
@@ -108,8 +108,8 @@ func (c *checker) omitServerTLSFiles(cfg *config.Config, t *config.TLS) {
 	t.CertificateKeys = slices.Clone(t.CertificateKeys)
 	for i := range min(len(t.Certificates), len(t.CertificateKeys)) {
 		if c.lacksKeyPair(cfg, t.Certificates[i], t.CertificateKeys[i]) || lacksPasswords {
-			t.Certificates[i].Value = placeholderCertificate
-			t.CertificateKeys[i].Value = placeholderCertificate
+			t.Certificates[i].Value = standInCertificate
+			t.CertificateKeys[i].Value = standInCertificate
 		}
 	}
 	t.SessionTicketKeys = slices.DeleteFunc(slices.Clone(t.SessionTicketKeys), func(path string) bool {

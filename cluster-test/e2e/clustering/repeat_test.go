@@ -8,7 +8,9 @@ import (
 
 func TestSetupCommandsCanBeRepeated(t *testing.T) {
 	machines := startMachines(t, 3)
-	first, second, third := machines[0], machines[1], machines[2]
+	first := machines[0]
+	second := machines[1]
+	third := machines[2]
 	first.write("weir.conf", strings.Replace(first.read("weir.conf"), "http {", "http { upstream app { zone app 64k; server 127.0.0.1:9; }", 1))
 	const option = " --if-not-exists"
 	repeat := func(m *machine, line, changed string) {
@@ -52,5 +54,5 @@ func TestRepeatedJoinRefusesOtherClusterOfSameName(t *testing.T) {
 	machines := startMachines(t, 2)
 	machines[0].init()
 	machines[1].init()
-	machines[1].run(machines[1].joinCommand(machines[0])+" --if-not-exists", 1, "")
+	machines[1].run(machines[1].joinCommand(machines[0])+" --if-not-exists", 1, "another cluster")
 }

@@ -1,6 +1,7 @@
 package management
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -63,12 +64,15 @@ func TestCheckAgreesWithApply(t *testing.T) {
 		"large.conf": strings.Repeat("# filler\n", 1<<20),
 	})
 	site := filepath.Join(dir, "site.conf")
+	addr := harness.FreeAddress(t)
 	for text, isValid := range cases {
-		harness.WriteTree(t, dir, map[string]string{"site.conf": "http {\naccess_log /dev/null;\n" + strings.ReplaceAll(text, "ADDR", n.Addr) + "\n}\n"})
+		conf := fmt.Sprintf("http {\naccess_log /dev/null; server { listen %s; }\n%s\n}\n", n.Addr, strings.ReplaceAll(text, "ADDR", addr))
+		harness.WriteTree(t, dir, map[string]string{"site.conf": conf})
 		applied, applyCode := c.config(n, "apply", "--dry-run", site)
-		checked, checkCode := c.config(n, "check", site, "-c", n.Path("weir.conf"))
+		checked, checkCode := c.config(n, "check", site)
 		if (applyCode == 0) != isValid || checkCode != applyCode || (!isValid && !strings.Contains(checked, site+":3: ")) {
-			t.Errorf("%s\napply exits with %d: %s\ncheck exits with %d: %s", text, applyCode, applied, checkCode, checked)
+			_, verdict, _ := strings.Cut(applied, "validating")
+			t.Errorf("%s\napply exits with %d: %s\ncheck exits with %d: %s", text, applyCode, cmp.Or(verdict, applied), checkCode, checked)
 		}
 	}
 }
