@@ -201,7 +201,15 @@ func nginxFlagsHelp(file string) [][2]string {
 
 // optionsHelp describes the options that a command accepts.
 func (v *subcommand) optionsHelp() [][2]string {
-	list := [][2]string{
+	return slices.DeleteFunc(v.allOptionsHelp(), func(o [2]string) bool {
+		name, _, _ := strings.Cut(o[0], " ")
+		return !slices.Contains(v.subcommandOptions, name) && (v.handler == nil || !slices.Contains(commonOptions(), name))
+	})
+}
+
+// allOptionsHelp describes every option, in the words that suit this command.
+func (v *subcommand) allOptionsHelp() [][2]string {
+	return [][2]string{
 		{"-c FILE", cmp.Or(map[string]string{"check": "The nodes' own file, with their shared_config block"}[v.name],
 			"Configuration file of the running weir, to find its control socket")},
 		{"-p PREFIX", "Prefix path that weir was started with"},
@@ -279,10 +287,6 @@ func (v *subcommand) optionsHelp() [][2]string {
 		{"--limit N", cmp.Or(map[string]string{"audit": "Show the newest N entries (default: 100, maximum: 10000)"}[v.name],
 			"Show the newest N requests (default: 50, maximum: 1000)")},
 	}
-	return slices.DeleteFunc(list, func(o [2]string) bool {
-		name, _, _ := strings.Cut(o[0], " ")
-		return !slices.Contains(v.subcommandOptions, name) && (v.handler == nil || !slices.Contains(commonOptions(), name))
-	})
 }
 
 // writeMarkdownReference writes the help of all commands as Markdown, for docs/reference/commands.md and weir(8).
