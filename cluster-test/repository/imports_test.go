@@ -174,7 +174,7 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"github.com/dlclark/regexp2":      {"lb/variable"},
 		"github.com/lestrrat-go/strftime": {"lb/request"},
 		"golang.org/x/crypto":             {"lb/tlsconfig", "lb/sticky", "lb/htpasswd", "lb/preread", "cluster-test"},
-		"golang.org/x/sys": {"internal/fifo", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield",
+		"golang.org/x/sys": {"internal/fifo", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield", "node/apiport", "node/control",
 			"lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/vip", "node/privsep", "node/upgrade", "cluster-test/network"},
 		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},
 		"github.com/andybalholm/brotli":            {"lb/filter", "lb/lbtest"},

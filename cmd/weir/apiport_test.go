@@ -52,7 +52,8 @@ func (c apiPortClient) get(addr netip.AddrPort) error {
 		return err
 	}
 	defer response.Body.Close()
-	if body, _ := io.ReadAll(response.Body); response.StatusCode != http.StatusOK {
+	if response.StatusCode != http.StatusOK {
+		body, _ := io.ReadAll(response.Body)
 		return fmt.Errorf("%s: %s", response.Status, body)
 	}
 	return nil
@@ -64,7 +65,8 @@ func TestAPIPortFollowsReloadsAndUpgrades(t *testing.T) {
 	testtier.Slow(t)
 	program.RequireRoot(t)
 	ip := netip.MustParseAddr(loopback.ReserveSubnet(t) + "1")
-	first, second := netip.AddrPortFrom(ip, 948), netip.AddrPortFrom(ip, 949)
+	first := netip.AddrPortFrom(ip, 948)
+	second := netip.AddrPortFrom(ip, 949)
 	const main = "user nobody; data DIR/data;"
 	s := newUpgradeInstance(t, main)
 	s.write("one", main+"api_listen "+first.String()+";", "")

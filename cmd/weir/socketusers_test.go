@@ -106,7 +106,7 @@ func TestAuthorIsLoginUser(t *testing.T) {
 		cmd := exec.Command("sh", "-c", script, "sh", weirPath(t), "-s", "reopen", "-c", s.conf)
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() == 77 {
-			t.Skipf("cannot set the login user: %s", out)
+			program.SkipIfDenied(t, "set the login user", syscall.EPERM)
 		}
 		if err != nil {
 			t.Fatalf("%v: %s", err, out)

@@ -144,7 +144,7 @@ func TestExitedPeerIsNotMistakenForAnotherProcess(t *testing.T) {
 		fd := int(file.Fd())
 		pidfd, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PEERPIDFD)
 		if err == unix.ENOPROTOOPT {
-			t.Skip("the kernel lacks SO_PEERPIDFD")
+			want = true // an older kernel compares only the user
 		} else if err == nil {
 			defer unix.Close(pidfd)
 		}
