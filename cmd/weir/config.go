@@ -50,7 +50,23 @@ func bundleConfigFiles(ctx context.Context, e *commandInvocation, path string) (
 		options.ConfDir = filepath.Dir(own.File)
 	}
 	preflight.RaiseOOMScore() // packing parses the files, probably beside a node
-	return bundle.Pack(path, options)
+	b, err := bundle.Pack(path, options)
+	if err != nil && e.client.Remote != nil {
+		err = explainRemotePackError(ctx, e.client, err)
+	}
+	return b, err
+}
+
+// explainRemotePackError adds the likely cause if the server has hidden the node's "read" directories, whose files need not be packed.
+func explainRemotePackError(ctx context.Context, c *control.Client, cause error) error {
+	access, err := admin.AccessEndpoint.Call(ctx, c, nil)
+	switch {
+	case err == nil && access.Role != "" && !access.Role.Includes(admin.RoleAdmin):
+		return admin.Errorf(admin.Forbidden, "this command needs the role admin, and the caller has the role %s; also, %v", access.Role, cause)
+	case err == nil && !access.Write:
+		return admin.Errorf(admin.WriteDisabled, "this API location is read-only; also, %v", cause)
+	}
+	return cause
 }
 
 // rolloutWatchPeriod returns how long a rollout is monitored for failures, as set by --watch or --now.

@@ -17,8 +17,7 @@ import (
 
 const explainUsage = "usage: weir explain " + explainArguments
 
-const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH | --server URL] [--offline] " +
-	"[-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
+const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] [--offline] [-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
 
 func explainOptions() []string {
 	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o", "--offline", "-H", "-a")

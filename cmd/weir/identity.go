@@ -34,7 +34,7 @@ func runClusterIdentity(ctx context.Context, e *commandInvocation) error {
 
 func (e *commandInvocation) writeIdentity(w io.Writer, id identity.Identity) {
 	if e.opts.printsPEM {
-		fmt.Fprint(w, id.Certificate)
+		writePrefixedLines(w, "", id.Certificate)
 	} else {
 		fmt.Fprintln(w, escapeUnprintable(id.Pin))
 	}

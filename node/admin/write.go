@@ -133,6 +133,17 @@ func (env *Env) WriteResult(requestID string) (Result, bool) {
 	return Result{Index: r.Index, RequestID: requestID}, known && r.Code == state.Accepted
 }
 
+// RecordRequest commits an empty change with a request ID, so that WriteResult knows it. It serves operations that are not one Raft
+// command.
+func (env *Env) RecordRequest(ctx context.Context, requestID string) error {
+	command := state.Command{Change: &state.Batch{}}
+	if err := command.RequestID.UnmarshalText([]byte(requestID)); err != nil {
+		return err
+	}
+	_, err := env.Raft().Propose(ctx, command)
+	return err
+}
+
 // PlanAndPropose waits until this node has applied all acknowledged writes, then proposes the change that plan returns.
 // If that wait times out, it still proposes the change, provided that this node is a member and plan succeeds on its possibly stale state.
 // A request ID that was already applied returns its original result. plan may set other fields of command.

@@ -2,6 +2,7 @@ package control
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
@@ -47,12 +48,13 @@ func ParseCAs(file []byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// ParsePin parses sha256:HEX. Its error does not quote the text, which may be a token in the wrong place.
-func ParsePin(text string) (pin Pin, err error) {
-	digits, hasPrefix := strings.CutPrefix(strings.ToLower(strings.TrimSpace(text)), "sha256:")
+// ParsePin returns sha256:HEX in the form of identity.Pin. Its error does not quote the text, which may be a token in the wrong place.
+func ParsePin(text string) (string, error) {
+	pin := strings.ToLower(strings.TrimSpace(text))
+	digits, hasPrefix := strings.CutPrefix(pin, "sha256:")
 	hash, err := hex.DecodeString(digits)
-	if !hasPrefix || err != nil || len(hash) != len(pin) {
-		return pin, errors.New(`invalid pin: want "sha256:" and 64 hexadecimal digits, as "weir cluster identity" prints them`)
+	if !hasPrefix || err != nil || len(hash) != sha256.Size {
+		return "", errors.New(`invalid pin: want "sha256:" and 64 hexadecimal digits, as "weir cluster identity" prints them`)
 	}
-	return Pin(hash), nil
+	return pin, nil
 }

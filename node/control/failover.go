@@ -105,7 +105,7 @@ func (r *Remote) probeServers(ctx context.Context, candidates []*server, hasFall
 	results := make(chan probeResult, len(candidates))
 	var lastStart time.Time
 	for started, ended := 0, 0; ended < len(candidates) && best.fitness != healthy; {
-		wait := r.timeouts.probe
+		wait := lastServerTimeout
 		if started < len(candidates) {
 			s := candidates[started]
 			s.problem = errSilent
@@ -114,9 +114,9 @@ func (r *Remote) probeServers(ctx context.Context, candidates []*server, hasFall
 			lastStart = time.Now()
 		}
 		if started < len(candidates) {
-			wait = r.timeouts.stagger
+			wait = probeHeadStart
 		} else if hasFallback || best.fitness != unusable {
-			wait = r.timeouts.failover
+			wait = failoverTimeout
 		}
 		select {
 		case p := <-results:
@@ -172,16 +172,16 @@ func (r *Remote) unreachableError() error {
 
 // sendWatching is send, but gives up on a server that stops responding to other requests. An operation itself may take minutes.
 func (r *Remote) sendWatching(ctx context.Context, s *server, c *call) (*reply, error) {
-	timeout := r.timeouts.failover
+	timeout := failoverTimeout
 	if len(r.servers) == 1 {
-		timeout = r.timeouts.probe
+		timeout = lastServerTimeout
 	}
 	var watcher task.Group
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watcher.Go(func() {
-		for sleep(ctx, r.timeouts.pause) {
+		for sleep(ctx, livenessInterval) {
 			limit, stop := context.WithTimeout(ctx, timeout)
 			_, _ = r.send(limit, s, &call{spec: admin.AccessEndpoint.Spec(), body: admin.None{}}) // even a failure is a sign of life
 			if limit.Err() != nil {

@@ -32,7 +32,6 @@ type Remote struct {
 	SingleAttempt bool
 
 	opts      RemoteOptions
-	timeouts  remoteTimeouts
 	transport *http.Transport
 	servers   []*server // those that have failed come last
 	current   *server   // nil until a server is selected, and after it has failed to respond
@@ -44,14 +43,18 @@ type Remote struct {
 	noHealthyServerAt time.Time // when a search for a healthy server last failed
 }
 
-// remoteTimeouts holds the times of a Remote. Tests shorten them.
-type remoteTimeouts struct {
-	stagger  time.Duration // the head start of a server before the next one is probed too
-	probe    time.Duration // how long a server may stay silent if there is no alternative
-	failover time.Duration // how long it may stay silent if there is one
-	pause    time.Duration // between the rounds of a retry, and between the checks that a pending request's server is alive
-	retry    time.Duration // for how long a request is repeated after a transient failure
-}
+const (
+	// probeHeadStart is how long a server may take before the next one is probed too.
+	probeHeadStart = time.Second
+	// failoverTimeout is how long a server may stay silent if there is an alternative, and lastServerTimeout if there is none.
+	failoverTimeout   = 3 * time.Second
+	lastServerTimeout = 10 * time.Second
+	// livenessInterval is the time between the checks that the server of a pending request still responds.
+	livenessInterval = time.Second
+	// After a failure that may pass, a request is repeated every retryInterval, for retryPeriod.
+	retryInterval = time.Second
+	retryPeriod   = 15 * time.Second
+)
 
 // server is one URL of a Remote.
 type server struct {
@@ -62,13 +65,6 @@ type server struct {
 // NewRemote validates the options. It does not connect.
 func NewRemote(o RemoteOptions) (*Remote, error) {
 	r := &Remote{opts: o, transport: newTransport(&o)}
-	r.timeouts = remoteTimeouts{
-		stagger:  time.Second,
-		probe:    10 * time.Second,
-		failover: 3 * time.Second,
-		pause:    time.Second,
-		retry:    15 * time.Second,
-	}
 	seen := map[string]bool{}
 	for _, text := range o.URLs {
 		u, err := parseServerURL(text)
@@ -133,10 +129,10 @@ func (r *Remote) do(ctx context.Context, c *call) error {
 			return err
 		}
 		if deadline.IsZero() {
-			deadline = time.Now().Add(r.timeouts.retry)
+			deadline = time.Now().Add(retryPeriod)
 		}
 		mayPass := a.transient || a.unknown != nil
-		if !mayPass || time.Now().After(deadline) || !sleep(ctx, r.timeouts.pause) {
+		if !mayPass || time.Now().After(deadline) || !sleep(ctx, retryInterval) {
 			return a.result()
 		}
 	}
@@ -170,7 +166,7 @@ func (r *Remote) tryServers(ctx context.Context, a *attempts) (done bool, err er
 			return true, a.finish(answer)
 		}
 		isRepeatable := !r.SingleAttempt && (a.spec.Mode != admin.Command || a.unknown == nil)
-		hasJustSearched := time.Since(r.noHealthyServerAt) < r.timeouts.retry
+		hasJustSearched := time.Since(r.noHealthyServerAt) < retryPeriod
 		if !isRepeatable || (err == nil && answer.stale && hasJustSearched) {
 			return true, a.result()
 		}

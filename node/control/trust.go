@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -14,6 +13,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/weir-lb/weir/node/feature/identity"
 )
 
 // Trust says how a server's certificate is verified. Without either field, it needs a CA of the system and the URL's host name. With
@@ -21,12 +22,9 @@ import (
 type Trust struct {
 	// CAs replaces the CAs of the system.
 	CAs *x509.CertPool
-	// Pins lists the keys, one of which must have signed the certificate. Host names do not matter.
-	Pins []Pin
+	// Pins lists keys in the form of identity.Pin, one of which must have signed the certificate. Host names do not matter.
+	Pins []string
 }
-
-// Pin is the SHA-256 hash of a certificate's SubjectPublicKeyInfo.
-type Pin [sha256.Size]byte
 
 // ErrPlainHTTP is the refusal to expose a token.
 var ErrPlainHTTP = errors.New("weir refuses to send a token over plain HTTP, except to a loopback address; use https://")
@@ -87,7 +85,7 @@ func (o *RemoteOptions) checkPlainHTTP(u *url.URL) error {
 func (t Trust) verifyPin(state tls.ConnectionState) error {
 	options := x509.VerifyOptions{Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool()}
 	for _, c := range slices.Concat(state.PeerCertificates, slices.Concat(state.VerifiedChains...)) {
-		if slices.Contains(t.Pins, sha256.Sum256(c.RawSubjectPublicKeyInfo)) {
+		if slices.Contains(t.Pins, identity.Pin(c)) {
 			options.Roots.AddCert(c)
 		} else {
 			options.Intermediates.AddCert(c)
@@ -104,12 +102,15 @@ func (t Trust) verifyPin(state tls.ConnectionState) error {
 func (t Trust) explain(err error) error {
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	hostname, isWrongHost := errors.AsType[x509.HostnameError](err)
+	op, isOp := errors.AsType[*net.OpError](err)
 	isUnknown := errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.SystemRootsError))
 	switch {
 	case errors.Is(err, errWrongPin):
 		return errWrongPin
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return errors.New("the port does not speak TLS; check the port, or use http://")
+	case isOp && op.Err.Error() == "tls: internal error": // the type of an alert is not exported
+		return errors.New("the server has no certificate; the node may not have joined its cluster yet")
 	case isUnknown && t.CAs != nil:
 		return errors.New(`the server's certificate is not signed by a CA in the CA file; ` +
 			`for an "api_listen" port, "weir cluster identity --pem" on a node prints the right one`)

@@ -179,7 +179,7 @@ func (s *Store) reencrypt(ctx context.Context) (decryptErr error) {
 			change.KeepRevision = true
 			batch = append(batch, change)
 		}
-		if _, err := s.commit(ctx, batch); err != nil {
+		if _, err := s.commit(ctx, state.Command{Change: &batch}); err != nil {
 			return err
 		}
 	}

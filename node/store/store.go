@@ -164,6 +164,20 @@ func (w Write) If(revision uint64) Write {
 // Write commits the writes atomically and returns their revision once this node has applied them. The error is
 // ErrConflict, a Document's refusal, or one of consensus.Consensus.Propose.
 func (s *Store) Write(ctx context.Context, writes ...Write) (revision uint64, err error) {
+	return s.write(ctx, state.RequestID{}, writes)
+}
+
+// WriteOnce is Write, but returns the earlier result if a command of the last 10 minutes had the same request ID. That result may be
+// ErrConflict, so it suits unconditional writes.
+func (s *Store) WriteOnce(ctx context.Context, requestID string, writes ...Write) (revision uint64, err error) {
+	var id state.RequestID
+	if err := id.UnmarshalText([]byte(requestID)); err != nil {
+		return 0, err
+	}
+	return s.write(ctx, id, writes)
+}
+
+func (s *Store) write(ctx context.Context, id state.RequestID, writes []Write) (revision uint64, err error) {
 	size := 0
 	st := s.log.State()
 	batch := make(state.Batch, len(writes))
@@ -179,7 +193,7 @@ func (s *Store) Write(ctx context.Context, writes ...Write) (revision uint64, er
 	if size > MaxWriteSize {
 		return 0, fmt.Errorf("write document %q: %d bytes exceed the limit of %d", writes[0].Key, size, MaxWriteSize)
 	}
-	return s.commit(ctx, batch)
+	return s.commit(ctx, state.Command{RequestID: id, Change: &batch})
 }
 
 func (s *Store) toChange(st *state.State, w Write) *state.WriteDocument {
@@ -196,8 +210,8 @@ func (s *Store) toChange(st *state.State, w Write) *state.WriteDocument {
 	return change
 }
 
-func (s *Store) commit(ctx context.Context, batch state.Batch) (uint64, error) {
-	result, err := s.log.Propose(ctx, state.Command{Change: &batch})
+func (s *Store) commit(ctx context.Context, command state.Command) (uint64, error) {
+	result, err := s.log.Propose(ctx, command)
 	switch {
 	case err != nil:
 		return 0, err

@@ -39,11 +39,18 @@ func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, b *Backup
 			"the backup is from cluster %q, but this is cluster %q; use --force to restore it anyway", b.Cluster, conf.Name)
 	}
 	if !svc.restoreMu.TryLock() {
+		if svc.restoring.Load() == w.RequestID {
+			return result, &admin.Error{Code: admin.OutcomeUnknown, RequestID: w.RequestID, Text: "outcome unknown: the restore is still in progress"}
+		}
 		return result, admin.Errorf(admin.Conflict, "another restore is in progress on this node")
 	}
 	defer svc.restoreMu.Unlock()
+	svc.restoring.Store(w.RequestID)
 	if err := svc.env.AwaitLeader(ctx, w.LeaderWaitTimeout); err != nil {
 		return result, svc.env.RaftError(ctx, err, "nothing was restored")
+	}
+	if earlier, done := svc.env.WriteResult(w.RequestID); done {
+		return RestoreResult{Result: earlier, Warnings: []string{"this request has already restored the backup, so nothing was changed now"}}, nil
 	}
 	r := &restoreJob{Service: svc, backup: b, writeOpts: w}
 	if err := r.plan(ctx, force); err != nil {
@@ -59,6 +66,9 @@ func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, b *Backup
 		}
 		return result, r.wrapPartialFailure(err)
 	}
+	limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), admin.QuorumTimeout)
+	defer cancel()
+	_ = svc.env.RecordRequest(limit, w.RequestID) // without it, a retry restores the backup once more
 	svc.env.Log.Logf(errorlog.Notice, 0, "user %q restored the runtime state from a backup created at %s", w.Actor, b.Created.Format(time.RFC3339))
 	return r.result, nil
 }

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
@@ -48,7 +49,8 @@ type Service struct {
 	audit    *audit.Service
 
 	restoreMu  sync.Mutex
-	unfinished time.Time // when the backup was created whose restore has failed partway, or zero
+	restoring  atomic.Value // the request ID of the latest restore
+	unfinished time.Time    // when the backup was created whose restore has failed partway, or zero
 }
 
 // New returns the Service of a node. rollouts is nil without a cluster.

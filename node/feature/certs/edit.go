@@ -72,6 +72,9 @@ func (svc *Service) removeCertificate(ctx context.Context, w admin.WriteOptions,
 	if err := svc.env.CatchUp(ctx); err != nil {
 		return admin.Result{}, err
 	}
+	if result, done := svc.env.WriteResult(w.RequestID); done {
+		return result, nil
+	}
 	list := slices.DeleteFunc(svc.localCertificates(), func(c Info) bool { return c.Source == SourceFile || (c.Pending && !c.Unused) })
 	i := slices.IndexFunc(list, func(c Info) bool { return c.ID() == id })
 	if i < 0 {
@@ -151,7 +154,7 @@ func certificateNotFound(text string, known []Info) *admin.Error {
 func (svc *Service) writeCertificate(ctx context.Context, w admin.WriteOptions, id, what string, writes ...store.Write) (admin.Result, error) {
 	limit, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
 	defer cancel()
-	revision, err := svc.env.Cluster.Store().Write(limit, writes...)
+	revision, err := svc.env.Cluster.Store().WriteOnce(limit, w.RequestID, writes...)
 	if err != nil {
 		return admin.Result{}, svc.env.WriteError(ctx, err)
 	}

@@ -2,7 +2,11 @@ package members
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/node/admin"
@@ -22,11 +26,18 @@ func (r *RecoverRequest) Validate() error {
 }
 
 // transferLeadership makes another node the leader, and returns its name in the Result.
-func (svc *Service) transferLeadership(ctx context.Context) (admin.Result, error) {
+func (svc *Service) transferLeadership(ctx context.Context, w admin.WriteOptions) (admin.Result, error) {
 	if err := svc.env.RequireCluster(); err != nil {
 		return admin.Result{}, err
 	}
+	isRepeated := svc.recordTransfer(ctx, w.RequestID)
 	before, _ := svc.env.Raft().Leader()
+	if isRepeated && before == "" {
+		return admin.Result{}, nil
+	}
+	if isRepeated {
+		return admin.Result{Leader: svc.env.Cluster.NodeName(string(before))}, nil
+	}
 	leader, err := svc.env.Raft().TransferLeadership(ctx)
 	switch {
 	case err != nil:
@@ -38,6 +49,33 @@ func (svc *Service) transferLeadership(ctx context.Context) (admin.Result, error
 			svc.env.Cluster.NodeName(string(leader)))
 	}
 	return admin.Result{Leader: svc.env.Cluster.NodeName(string(leader))}, nil
+}
+
+const (
+	// maxTransferTerms is for how many Raft terms a repeated transfer is recognized.
+	maxTransferTerms = 100
+	// recordTransferTimeout is short, because a transfer is also the remedy for a leader that cannot commit.
+	recordTransferTimeout = time.Second
+)
+
+// recordTransfer records that a request is about to end the current Raft term, or reports that it has asked to end an earlier one. A
+// transfer is not a Raft command, so this makes it take effect once, whenever its node fails.
+func (svc *Service) recordTransfer(ctx context.Context, requestID string) (isRepeated bool) {
+	idInTerm := func(term uint64) string {
+		sum := sha256.Sum256(fmt.Append(nil, requestID, " ", term))
+		return hex.EncodeToString(sum[:len(state.RequestID{})])
+	}
+	svc.env.TryCatchUp(ctx)
+	current := svc.env.Raft().Status().Term
+	for term := current - min(current, maxTransferTerms); term < current; term++ {
+		if _, known := svc.env.WriteResult(idInTerm(term)); known {
+			return true
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordTransferTimeout)
+	defer cancel()
+	_ = svc.env.RecordRequest(ctx, idInTerm(current)) // without it, a retry transfers leadership once more
+	return false
 }
 
 // removeNode permanently removes the node with the given name or ID.

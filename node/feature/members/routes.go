@@ -102,7 +102,7 @@ func (svc *Service) Routes() []admin.Route {
 			return svc.removeNode(r.Context(), r.Write, r.Params["node"])
 		}),
 		TransferEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
-			result, err := svc.transferLeadership(r.Context())
+			result, err := svc.transferLeadership(r.Context(), r.Write)
 			r.Target = result.Leader
 			return result, err
 		}),

@@ -24,6 +24,8 @@ type versionCatalog struct {
 	Rollouts   []storedRollout `json:"rollouts"` // newest first; only the first can be in progress
 	// SecretRequests are the latest changes of secrets, oldest first, so that a repeated request changes nothing.
 	SecretRequests []secretRequest `json:"secret_requests,omitempty"`
+	// OlderRequestIDs are the requests that earlier rollouts than those have answered, newest first.
+	OlderRequestIDs []string `json:"older_request_ids,omitempty"`
 
 	revision    uint64        // set by readCatalog
 	otherWrites []store.Write // what updateCatalog commits together with the catalog
@@ -157,7 +159,9 @@ func (c *versionCatalog) targetVersion(nodeID string) *storedVersion {
 // beginRollout makes r the rollout in progress.
 func (c *versionCatalog) beginRollout(r storedRollout) {
 	r.Previous = c.Current
-	c.Rollouts = slices.Insert(c.Rollouts[:min(len(c.Rollouts), maxRolloutsKept-1)], 0, r)
+	kept := min(len(c.Rollouts), maxRolloutsKept-1)
+	c.rememberRequests(c.Rollouts[kept:])
+	c.Rollouts = slices.Insert(c.Rollouts[:kept], 0, r)
 }
 
 // advanceRollout replaces the rollout in progress with r, which is in the next phase, and updates the state of the

@@ -55,7 +55,7 @@ func decideNextPhase(r storedRollout, nodes []observedNode, elapsed time.Duratio
 		gaveUp := uploader.report != nil && !slices.Contains(uploader.report.Storing, r.ID)
 		isGone := !uploader.alive || (uploader.isCutOffFromLog() && elapsed > impairedNodeTimeout)
 		if gaveUp || isGone || elapsed > uploadTimeout {
-			return r.fail(fmt.Sprintf("node %s did not finish storing the files", uploader.name))
+			return r.fail(fmt.Sprintf("node %s %s", uploader.name, incompleteUpload))
 		}
 	case Validating:
 		r = r.nextPhaseAfterValidating(members, elapsed)

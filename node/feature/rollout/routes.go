@@ -17,6 +17,7 @@ var (
 		Right:   admin.RightRead,
 		Mode:    admin.ReadReplicated,
 		Summary: "Get the versions of the shared configuration, the latest rollout and each node's state",
+		Query:   []string{"rollout"},
 	}
 	ShowEndpoint = admin.Endpoint[admin.None, VersionContents]{
 		Method:  "GET",
@@ -116,6 +117,11 @@ func (Standalone) Routes() []admin.Route {
 
 func (s *Service) handleStatus(r *admin.Request, _ admin.None) (Status, error) {
 	status, err := s.Status(r.Context())
+	if id := r.Params["rollout"]; id != "" && err == nil {
+		var selected Rollout
+		selected, err = s.AwaitRollout(r.Context(), id, "")
+		status.Rollout = &selected
+	}
 	if r.Permit(admin.RoleAdmin, admin.RightWrite) != nil {
 		status.Redact()
 	}

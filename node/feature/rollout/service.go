@@ -154,9 +154,9 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 		i := slices.Index(a.uploadingRolloutIDs, r.ID)
 		a.uploadingRolloutIDs = slices.Delete(a.uploadingRolloutIDs, i, i+1)
 	})
-	c, err := s.updateCatalogIdempotently(ctx, r.ID, func(c *versionCatalog) error {
+	begin := func(c *versionCatalog) error {
 		if earlier := c.runningRollout(); s.isAbandonedUpload(earlier) { // do not wait for the leader to notice
-			c.advanceRollout(earlier.fail(fmt.Sprintf("node %s did not finish storing the files", s.Cluster.SelfName())))
+			c.advanceRollout(earlier.fail(fmt.Sprintf("node %s %s", s.Cluster.SelfName(), incompleteUpload)))
 		}
 		if err := c.requireCurrent(req.IfVersion); err != nil {
 			return err
@@ -169,7 +169,11 @@ func (s *Service) Apply(ctx context.Context, w admin.WriteOptions, req *ApplyReq
 		}
 		c.beginRollout(r)
 		return checkSecrets()
-	})
+	}
+	c, err := s.updateCatalogIdempotently(ctx, r.ID, begin)
+	if err == nil {
+		c, err = s.restartUpload(ctx, c, &r, begin)
+	}
 	if err != nil {
 		return Result{}, err
 	}
@@ -265,6 +269,9 @@ func (s *Service) updateCatalogIdempotently(ctx context.Context, requestID strin
 	c, err := updateCatalog(writeCtx, s.Store, func(c *versionCatalog) error {
 		if c.rollout(requestID) != nil {
 			return store.ErrUnchanged
+		}
+		if slices.Contains(c.OlderRequestIDs, requestID) {
+			return errRolloutDropped(requestID)
 		}
 		return do(c)
 	})
