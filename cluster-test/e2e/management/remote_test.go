@@ -133,6 +133,19 @@ func TestRemoteCommands(t *testing.T) {
 	at("/denied").expect(1, "status", "access rule")
 	at("/").expect(3, "status", "not from weir's API")
 
+	example := strings.NewReplacer(
+		"https://lb1:7948,https://lb2:7948,https://lb3:7948", strings.Join(l.servers, ","),
+		"sha256:HEX", strings.TrimSpace(first.CLI("cluster", "identity")),
+		"10.0.0.2:8080", "127.0.0.1:9",
+	).Replace(harness.CodeBlocks(t, "docs/guides/access.md", "## Run commands remotely")[0].Text)
+	writeTestFile(t, filepath.Join(l.dir, "ci.token"), first.CreateToken("ci", "operator")+"\n")
+	at("/write").expect(0, "upstream up app 127.0.0.1:9", "")
+	shell := exec.CommandContext(t.Context(), "sh", "-ec", `weir() { "$0" "$@"; }; `+example, l.Binary)
+	shell.Dir = l.dir
+	if out, err := shell.CombinedOutput(); err != nil || !strings.Contains(string(out), "new disk") {
+		t.Errorf("the guide's example: %v: %s", err, out)
+	}
+
 	proxy := startTunnelTo(t, strings.TrimPrefix(l.servers[1], "https://"))
 	l.with("HTTPS_PROXY="+proxy).expect(0, "cluster members --server https://lb.invalid", l.Nodes[1].Name+" *")
 }
