@@ -71,19 +71,24 @@ func (l *laptop) editSite() {
 		} }`, l.edits))
 }
 
+func (l *laptop) createToken(name, role string) string {
+	token, _, _ := strings.Cut(l.Nodes[0].CLI("token", "create", name, "--role", role), "\n")
+	return token
+}
+
 func startLaptop(t *testing.T) *laptop {
 	l := &laptop{Cluster: harness.NewCluster(t, 3), dir: t.TempDir()}
 	for _, n := range l.Nodes {
 		address := l.Address(nil, 1)
 		l.servers = append(l.servers, "https://"+address)
-		n.MainConf = fmt.Sprintf("shared_config { local %s; listen %s; } api_listen %s;", n.Path("local"), n.Addr, address)
+		n.MainConf = fmt.Sprintf("shared_config { local %s; } api_listen %s;", n.Path("local"), address)
 		harness.WriteTree(t, n.Path("local"), map[string]string{"listen.conf": "listen " + n.Addr + ";"})
 	}
 	l.Configure("server { listen LISTEN; }")
 	l.Start()
 	l.env = []string{
 		"WEIR_SERVER=" + strings.Join(l.servers, ","),
-		"WEIR_TOKEN=" + l.Nodes[0].CreateToken("laptop", "admin"),
+		"WEIR_TOKEN=" + l.createToken("laptop", "admin"),
 		"WEIR_PIN=" + strings.TrimSpace(l.Nodes[0].CLI("cluster", "identity")),
 	}
 	l.editSite()
@@ -101,7 +106,7 @@ func TestRemoteCommands(t *testing.T) {
 	l.with("WEIR_PIN=").expect(3, "status", "set --pin")
 	l.with("WEIR_TOKEN=").expect(1, "status", "--token-file")
 
-	viewer := l.with("WEIR_TOKEN=" + first.CreateToken("viewer", "viewer"))
+	viewer := l.with("WEIR_TOKEN=" + l.createToken("viewer", "viewer"))
 	for _, server := range []string{l.servers[0], "http://" + first.Addr + "/tokens"} {
 		viewer := viewer.with("WEIR_SERVER=" + server)
 		for _, args := range []string{
@@ -117,7 +122,7 @@ func TestRemoteCommands(t *testing.T) {
 		l.editSite()
 		owner.expect(0, "config diff site.conf", "+++ site.conf")
 		owner.expect(0, "config apply --now site.conf", "is active")
-		owner.expect(0, "explain http://"+first.Addr+"/", "location /")
+		owner.expect(0, "explain http://"+first.Addr+"/", "location: /")
 		owner.expect(0, "backup state.backup", "saved")
 		owner.expect(0, "restore state.backup", "restored")
 	}
@@ -138,7 +143,7 @@ func TestRemoteCommands(t *testing.T) {
 		"sha256:HEX", strings.TrimSpace(first.CLI("cluster", "identity")),
 		"10.0.0.2:8080", "127.0.0.1:9",
 	).Replace(harness.CodeBlocks(t, "docs/guides/access.md", "## Run commands remotely")[0].Text)
-	writeTestFile(t, filepath.Join(l.dir, "ci.token"), first.CreateToken("ci", "operator")+"\n")
+	writeTestFile(t, filepath.Join(l.dir, "ci.token"), l.createToken("ci", "operator")+"\n")
 	at("/write").expect(0, "upstream up app 127.0.0.1:9", "")
 	shell := exec.CommandContext(t.Context(), "sh", "-ec", `weir() { "$0" "$@"; }; `+example, l.Binary)
 	shell.Dir = l.dir
