@@ -49,6 +49,7 @@ func (r *Remote) probe(ctx context.Context, s *server) probeResult {
 	switch code := admin.CodeOf(err); {
 	case code == admin.NotReady:
 		p.fitness = starting
+	case code == admin.NotFound: // the URL has a wrong path
 	case code != "":
 		p.fitness = refusing
 	case err != nil:
@@ -156,15 +157,21 @@ func (r *Remote) demote(s *server, problem error) {
 // unreachableError returns the error that lists the problem of each server.
 func (r *Remote) unreachableError() error {
 	var causes []any
-	for _, s := range r.servers {
+	var urls []string // neighbors with the same problem share one message
+	for i, s := range r.servers {
+		urls = append(urls, s.url)
 		problem := s.problem
+		if i+1 < len(r.servers) && fmt.Sprint(r.servers[i+1].problem) == fmt.Sprint(problem) {
+			continue
+		}
 		if admin.CodeOf(problem) != "" { // its code must not become the code of the call
 			problem = errors.New(problem.Error())
 		}
-		causes = append(causes, fmt.Errorf("%s: %w", s.url, problem))
+		causes = append(causes, fmt.Errorf("%s: %w", strings.Join(urls, ", "), problem))
+		urls = nil
 	}
 	format := "%w"
-	if len(causes) > 1 {
+	if len(r.servers) > 1 {
 		format = "no server is usable: %w" + strings.Repeat("; %w", len(causes)-1)
 	}
 	return &UnreachableError{Err: fmt.Errorf(format, causes...)}

@@ -103,7 +103,8 @@ func TestRemoteCommands(t *testing.T) {
 	first := l.Nodes[0]
 	writeTestFile(t, filepath.Join(l.dir, "ca.pem"), l.expect(0, "cluster identity --pem", "BEGIN CERTIFICATE"))
 	l.expect(0, "cluster members --ca-file ca.pem", first.Name+" *")
-	l.with("WEIR_PIN=").expect(3, "status", "set --pin")
+	l.with("WEIR_PIN=").expect(3, "status", strings.Join(l.servers, ", ")+": the server's certificate is signed by an unknown authority")
+	l.expect(3, "config status --server "+l.servers[0]+"/wrong", "has no endpoint")
 	l.with("WEIR_TOKEN=").expect(1, "status", "--token-file")
 
 	viewer := l.with("WEIR_TOKEN=" + l.createToken("viewer", "viewer"))
@@ -111,7 +112,7 @@ func TestRemoteCommands(t *testing.T) {
 		viewer := viewer.with("WEIR_SERVER=" + server)
 		for _, args := range []string{
 			"top", "requests", "config status", "config history", "upstream list", "upstream history", "cert list", "release status",
-			"cluster status", "cluster members", "cluster identity",
+			"cluster status", "cluster members", "cluster identity", "audit", "config version",
 		} {
 			viewer.expect(0, args, "")
 		}
@@ -229,6 +230,12 @@ func TestRemoteWritesTakeEffectOnce(t *testing.T) {
 	two := newTestCertificate(t, "two.example")
 	check("cert add site "+one.chainFile+" "+one.keyFile, "cert add site "+two.chainFile+" "+two.keyFile, "cert list")
 	check("cert remove site", "cert add site "+one.chainFile+" "+one.keyFile, "cert list")
+	writeTestFile(t, filepath.Join(l.dir, "value"), "a secret value")
+	check("secret set key --file value", "secret remove key", "secret list")
+	l.expect(0, "secret set key --file value", "")
+	check("secret remove key", "secret set key --file value", "secret list")
+	l.expect(0, "token create ci --role viewer", "")
+	check("token revoke ci", "token create ci --role viewer", "token list")
 	l.editSite()
 	check("config apply --now site.conf", "config rollback 1", "config history")
 	check("config rollback 2", "config rollback 1", "config history")
