@@ -46,7 +46,9 @@ func TestAuditLogSurvivesFailures(t *testing.T) {
 	c.WriteConf("upstream app { zone app 64k; } keyval_zone zone=flags:64k sync;")
 	c.Start()
 	c.AwaitHealthy()
-	one, two, three := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	one := c.Nodes[0]
+	two := c.Nodes[1]
+	three := c.Nodes[2]
 	var want []string
 	check := func(n *harness.Node, more ...string) {
 		t.Helper()
@@ -125,7 +127,9 @@ func TestAuditLogHasOutcomesThatFollowTheResponse(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := newSecretCluster(t, 3)
-	one, two, three := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	one := c.Nodes[0]
+	two := c.Nodes[1]
+	three := c.Nodes[2]
 	c.start()
 	c.AwaitHealthy()
 	c.run(one, "", 0, "", "config", "apply", c.site("second", ""), "--now", "--reason", "good")

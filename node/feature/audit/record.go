@@ -232,18 +232,22 @@ func (s *Service) unresolvedRecords() (list []*record) {
 	return list
 }
 
-// lookUpOutcome returns the revision of r that has its outcome, or nil if that is still unknown.
+// lookUpOutcome returns the revision of r that has its outcome or gives up on it, or nil if it may yet become known.
 func (s *Service) lookUpOutcome(r *record) *record {
 	result, known := s.opts.LookUpOutcome(r.Action, r.RequestID)
 	if !known {
 		_, known = s.opts.Cluster.WriteResult(r.RequestID)
 		known = known && !s.isBeingHandled(r)
 	}
-	if !known {
+	isAbandoned := r.InProgress && time.Since(r.Time) > resolveWindow
+	if !known && !isAbandoned {
 		return nil
 	}
 	next := new(*r)
 	next.InProgress = false
+	if !known {
+		return next
+	}
 	next.Target = cmp.Or(result.Target, r.Target)
 	next.Details = cmp.Or(result.Details, r.Details)
 	next.Error = result.Failure

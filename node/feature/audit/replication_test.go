@@ -187,6 +187,18 @@ func TestOtherNodesCompleteTheEntriesOfALostNode(t *testing.T) {
 	})
 }
 
+func TestAbandonedActionEndsAsUnknown(t *testing.T) {
+	n := newTestCluster(t, 1, false).nodes[0]
+	a := action("process.upgrade", "n1")
+	a.RequestID = admin.NewRequestID()
+	a.Time = time.Now().Add(-resolveWindow - time.Minute)
+	a.InProgress = true
+	n.Record(a)
+	if e := n.entries("")[0]; e.InProgress || e.Outcome != admin.Unknown {
+		t.Errorf("got %+v", e)
+	}
+}
+
 func TestFloodFlushesOnlyItsOwnGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 2, false)

@@ -35,9 +35,11 @@ func TestPromotedReleaseEndsOnlyWhenPermanent(t *testing.T) {
 	} {
 		b := lbtest.Start(t, "http {"+stable+candidate+"}")
 		isCommitted := true
+		var audited string
 		c := NewController(Options{
 			Store:                storetest.New(t),
 			Balancer:             b.Balancer,
+			Audit:                func(a admin.Action) { audited += a.Caller.Source + " " + a.Name + " " + a.Target },
 			RecentUpstreamCounts: func(context.Context, string) stats.Counts { return stats.Counts{} },
 			RunsCommittedConfig:  func() bool { return isCommitted },
 			UnconfirmedNodes:     func(context.Context, uint64) []admin.MissingNode { return nil },
@@ -64,6 +66,9 @@ func TestPromotedReleaseEndsOnlyWhenPermanent(t *testing.T) {
 		check(nil, err)
 		if s := list[0]; s.State != test.want || s.Problem != test.problem {
 			t.Errorf("%s: %s with the problem %q, want %s with %q", test.name, s.State, s.Problem, test.want, test.problem)
+		}
+		if want := map[State]string{Aborted: "automatic release.abort app"}[test.want]; audited != want {
+			t.Errorf("%s: audited %q, want %q", test.name, audited, want)
 		}
 	}
 }

@@ -30,6 +30,7 @@ type testCluster struct {
 	mu    sync.Mutex // guards the fields of the nodes
 
 	unsupportedRPC string // a method that all nodes lack
+	audited        []admin.Action
 }
 
 // testNode implements Host and Cluster. It refuses the text "invalid on NAME". Each load takes loadTime.
@@ -68,6 +69,7 @@ func withCluster(t *testing.T, test func(*testing.T, *testCluster)) {
 
 func (n *testNode) start() {
 	s := New(Options{Store: n.store, Host: n, Cluster: n, Log: errorlog.NewFuncLogger(errorlog.Emerg, func(errorlog.Level, uint64, string) {})})
+	s.Audit = func(a admin.Action) { n.change(func() { n.audited = append(n.audited, a) }) }
 	ctx, cancel := context.WithCancel(n.t.Context())
 	var running sync.WaitGroup
 	n.mu.Lock()
