@@ -25,7 +25,7 @@ func clusterSubcommands() []subcommand {
 		{"init", "[NAME]", "Create a cluster with this node, and print the command to join it", 0, 1, initOptions(), initCluster},
 		{"join", "TOKEN", "Make this node a member of an existing cluster", 1, 1, joinOptions(), joinCluster},
 		{"identity", "[rotate]", "Print the pin by which remote clients verify the cluster, or replace it", 0, 1, identityOptions(), runClusterIdentity},
-		{"token", "[list|revoke] [ID]", "Print a token with which another node can join, or list or revoke such tokens", 0, 2, joinTokenOptions(), runJoinToken},
+		{"token", "[list|revoke] [ID]", "Print, list or revoke the tokens with which nodes join", 0, 2, joinTokenOptions(), runJoinToken},
 		{"restart", "", "Restart all nodes one at a time, without downtime", 0, 0, rolling[1:], runRollingUpgrade},
 		{"upgrade", "", "Upgrade all nodes to a new binary one at a time, without downtime", 0, 0, rolling, runClusterUpgrade},
 		{"transfer", "", "Transfer leadership to another node", 0, 0, []string{"--request", "--reason"}, transferLeadership},

@@ -161,7 +161,8 @@ func (j *Join) checkMachine() error {
 		}
 		_ = f.Close() // nothing was written
 	}
-	if path := j.Config.Cluster.Secret; j.createsSecret {
+	if j.createsSecret {
+		path := j.Config.Cluster.Secret
 		if err := durable.CheckWritable(filepath.Dir(path)); err != nil {
 			return fmt.Errorf("cannot create %q (%w)", path, errno.Of(err))
 		}
@@ -295,7 +296,7 @@ func (a *memberAnswer) reason() string {
 		return "the node belongs to another cluster, or the cluster secret was rotated after the token was created; " + NewTokenAdvice
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
 		return `the node has closed the connection; check that its "allow" directive covers this machine`
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+	case errors.Is(err, context.DeadlineExceeded):
 		return "the node does not respond; check that weir runs there and that the firewall allows this port"
 	}
 	return fmt.Sprintf("the node is unreachable (%v); check that weir runs there and that the firewall allows this port", errno.Of(a.err))

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -15,7 +16,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"time"
 )
 
 // A machine with a single-use join token lacks the cluster secret, so it cannot issue itself a node certificate. It connects with
@@ -85,7 +85,7 @@ func (l *Link) serveJoin(t *tls.Conn) {
 	defer t.Close()
 	ctx, cancel := context.WithTimeout(l.ctx, frameTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { _ = t.NetConn().Close() })()
+	defer context.AfterFunc(ctx, func() { _ = t.Close() })()
 	request, err := readFrame(t)
 	if err != nil {
 		return
@@ -123,11 +123,16 @@ func (c *JoinClient) Call(ctx context.Context, addr string, request []byte) ([]b
 		return nil, err
 	}
 	defer t.Close()
-	defer context.AfterFunc(ctx, func() { _ = t.SetDeadline(time.Now()) })()
-	if err := writeFrame(t, request); err != nil {
-		return nil, err
+	defer context.AfterFunc(ctx, func() { _ = t.Close() })()
+	var response []byte
+	err = writeFrame(t, request)
+	if err == nil {
+		response, err = readFrame(t)
 	}
-	return readFrame(t)
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), err)
+	}
+	return response, nil
 }
 
 func (c *JoinClient) dial(ctx context.Context, addr string) (*tls.Conn, error) {

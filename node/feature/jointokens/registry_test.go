@@ -77,8 +77,8 @@ func TestEndOfToken(t *testing.T) {
 	t.Parallel()
 	for want, end := range map[string]func(*testCluster){
 		"revoked":         func(c *testCluster) { c.expect(c.revoke("a"), "") },
-		"expired":         func(*testCluster) { time.Sleep(time.Hour) },
-		"no longer known": func(*testCluster) { time.Sleep(2*time.Hour + retention) },
+		"expired":         func(*testCluster) { time.Sleep(time.Hour) },               // simulated
+		"no longer known": func(*testCluster) { time.Sleep(2*time.Hour + retention) }, // simulated
 		"rotation":        func(c *testCluster) { c.current.CAKey = []byte("second") },
 		"recovery":        func(c *testCluster) { c.current.Epoch++ },
 		"no quorum":       func(c *testCluster) { c.log.NoQuorum.Store(true) },
