@@ -75,4 +75,4 @@ func (r *Request) Permit(role Role, right Right) error {
 }
 
 // PermitDetails returns an error unless the caller may see client addresses, request paths and key-value entries.
-func (r *Request) PermitDetails() error { return r.Permit(RoleOperator, RightDetails) }
+func (r *Request) PermitDetails() error { return r.PermitPart(RoleOperator, RightDetails) }

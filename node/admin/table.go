@@ -200,7 +200,7 @@ func (t *Table) handleIndex(*Request, None) ([]string, error) {
 func handleAccess(r *Request, _ None) (Access, error) {
 	return Access{
 		Write:   r.Permit(RoleOperator, RightWrite) == nil,
-		Details: r.PermitDetails() == nil,
+		Details: r.Permit(RoleOperator, RightDetails) == nil,
 		Role:    r.Caller.Role,
 		Name:    r.Caller.Name,
 	}, nil

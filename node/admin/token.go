@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // TokenPrefix starts every API token. It tells them from other bearer tokens, such as those of auth_jwt.
@@ -76,11 +77,25 @@ func (t *Table) Admit(r *Request, role Role, right Right) error {
 
 // Admit is Table.Admit for a handler that finds that the request needs more than its route does.
 func (r *Request) Admit(role Role, right Right) error {
+	return r.admit(r.Context(), role, right)
+}
+
+// partConfirmTimeout is how long PermitPart waits for the confirmation of a token.
+const partConfirmTimeout = 500 * time.Millisecond
+
+// PermitPart is Admit for a part of a response that the handler can leave out. It does not wait for an election.
+func (r *Request) PermitPart(role Role, right Right) error {
+	ctx, cancel := context.WithTimeout(r.Context(), partConfirmTimeout)
+	defer cancel()
+	return r.admit(ctx, role, right)
+}
+
+func (r *Request) admit(ctx context.Context, role Role, right Right) error {
 	err := r.Permit(role, right)
 	if err != nil || r.tokens == nil || role == RoleViewer {
 		return err
 	}
-	return r.tokens.ConfirmToken(r.Context(), TokenOf(r.Header))
+	return r.tokens.ConfirmToken(ctx, TokenOf(r.Header))
 }
 
 // hasValidToken verifies the caller's token again.

@@ -122,7 +122,7 @@ func (s *Service) handleStatus(r *admin.Request, _ admin.None) (Status, error) {
 		selected, err = s.AwaitRollout(r.Context(), id, "")
 		status.Rollout = &selected
 	}
-	if r.Permit(admin.RoleAdmin, admin.RightWrite) != nil {
+	if r.PermitPart(admin.RoleAdmin, admin.RightWrite) != nil {
 		status.Redact()
 	}
 	return status, err
