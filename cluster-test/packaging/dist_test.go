@@ -201,6 +201,7 @@ func testApt(t *testing.T, checkout, signed, unsigned string) {
 	}
 	expectWelcomePage(t, m)
 
+	m.Run("runuser -u nobody -- env PATH=/usr/bin:/bin weir version")
 	m.Run("apt-get -y purge weir && apt-get clean && rm /etc/apt/keyrings/weir.asc && test ! -e /usr/sbin/weir")
 	m.Run("cd /weir\n" + packagesGuideCommands(t, "## Install from the checkout"))
 	expectWelcomePage(t, m)

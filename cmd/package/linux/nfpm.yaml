@@ -17,6 +17,7 @@ description: |
 # Modes are explicit, because those in the checkout depend on the umask.
 contents:
   - {src: "${PROGRAM}", dst: /usr/sbin/weir, expand: true, file_info: {mode: 0755}}
+  - {src: /usr/sbin/weir, dst: /usr/bin/weir, type: symlink, packager: deb} # only root has /usr/sbin in its PATH on Debian
   - {src: "${STAGE}/weir.8.gz", dst: /usr/share/man/man8/weir.8.gz, expand: true, file_info: {mode: 0644}}
   - {src: "${STAGE}/weir.conf.5.gz", dst: /usr/share/man/man5/weir.conf.5.gz, expand: true, file_info: {mode: 0644}}
   - {src: "${STAGE}/bash", dst: /usr/share/bash-completion/completions/weir, expand: true, file_info: {mode: 0644}}
