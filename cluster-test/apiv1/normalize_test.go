@@ -66,7 +66,8 @@ var textReplacements = []replacement{
 	replace(`^(X-Weir-.*Index|id): \d+$`, "$1: <number>"),
 	replace(`^Etag: "[^"]*\d[^"]*"$`, `Etag: "<tag>"`),
 	replace(`\b(change|index|pid|process) \d+`, "$1 <number>"),
-	replace(`(this weir serves /v1/).*`, "$1"), // later versions may follow
+	replace(`(this weir serves /v1/).*`, "$1"),       // later versions may follow
+	replace(`(must start with "weir1-")[^;]*`, "$1"), // likewise
 }
 
 func (e *environment) normalizeText(text string) string {
