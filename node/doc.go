@@ -2,27 +2,27 @@
 // cluster, and handles reloads, binary upgrades and shutdown. It holds the lifecycle and the wiring; the features are in
 // its subpackages.
 //
-//	admin      the frame of the admin API: features, routes, rights, errors, queries of all nodes
-//	feature/*  one package per feature, with its model, controller, routes and health problems; features.go lists them
-//	monitor    status, health summary, traffic and traces; it merges the problems and events of the features
-//	history    the last 24 hours of statistics and events, and the archive of them that survives a node
-//	control    the control socket and its client
-//	apiport    the TLS port of api_listen
-//	cluster    membership: starts and stops Raft and gossip
-//	capability what a node can do; everything that selects or waits for nodes uses it
-//	store      replicated documents: certificates, shared configurations, releases
-//	transport  authenticated node-to-node RPC
-//	vip        virtual IPs
-//	statesync  moves state between the balancer and Raft, gossip and DNS
-//	setup      the files and the token of "weir cluster init" and "weir cluster join"
-//	bundle     a configuration packed with the files that it names
-//	preflight  tests a version of the shared configuration before its activation
+//	admin       the frame of the admin API: features, routes, roles, errors, queries of all nodes
+//	feature/*   one package per feature, with its model, controller, routes and health problems; features.go lists them
+//	monitor     status, health summary, traffic and traces; it merges the problems and events of the features
+//	history     the last 24 hours of statistics and events, and the archive of them that survives a node
+//	control     the control socket, and the client for it and for servers on the network
+//	apiport     the TLS port of api_listen
+//	cluster     membership: starts and stops Raft and gossip
+//	capability  what a node can do; everything that selects or waits for nodes uses it
+//	store       replicated documents: certificates, shared configurations, releases
+//	transport   authenticated node-to-node RPC
+//	vip         virtual IPs
+//	statesync   moves state between the balancer and Raft, gossip and DNS
+//	setup       the files and the token of "weir cluster init" and "weir cluster join"
+//	bundle      a configuration packed with the files that it names
+//	preflight   tests a version of the shared configuration before its activation
 //	configcheck tests a version without a node, for "weir config check"
-//	privsep    the worker user and the privileged process
-//	upgrade    zero-downtime handover to a new binary
-//	replica    shares state between the old and new processes of an upgrade
-//	pidfile    pid files
-//	fdpass     passing file descriptors between processes
+//	privsep     the worker user and the privileged process
+//	upgrade     zero-downtime handover to a new binary
+//	replica     shares state between the old and new processes of an upgrade
+//	pidfile     pid files
+//	fdpass      passing file descriptors between processes
 //
 // The features are:
 //
@@ -75,7 +75,7 @@
 // node:
 //
 //	1  request  cmd/weir/upstream.go calls the control socket through control/client.go
-//	2  decode   admin/table.go finds the route, checks the right and decodes the body;
+//	2  decode   admin/table.go finds the route, checks the role and decodes the body;
 //	            the route is in feature/servers/routes.go
 //	3  plan     admin/write.go catches up with all acknowledged changes, and
 //	            feature/servers/editor.go turns the request into a Raft command or rejects it

@@ -1,11 +1,12 @@
 // Package admin is the frame of the admin API. It has no operations of its own: each feature in node/feature, and package
-// monitor, implements [Feature] and so adds its routes, health problems and controllers. The control socket and the HTTP API
-// mount the same [Table].
+// monitor, implements [Feature] and so adds its routes, health problems and controllers. The control socket, the TLS port and
+// api locations mount the same [Table].
 //
 //	feature.go   Feature, and the optional interfaces of a feature
 //	endpoint.go  Endpoint: one operation, as the server and the client see it; right.go has the rights
 //	role.go      roles and callers; token.go authenticates those with a token
-//	table.go     finds the route of a request, checks the right and calls the handler
+//	table.go     finds the route of a request, checks the role and the right, and calls the handler
+//	audit.go     what the table and the features report to the audit log
 //	request.go   parameters and bodies; response.go writes the result, and stream.go server-sent events
 //	errors.go    Error, its codes and their HTTP statuses
 //	openapi.go   the OpenAPI document of the table
