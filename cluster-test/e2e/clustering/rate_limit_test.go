@@ -45,7 +45,8 @@ func countAdmitted(c *harness.Cluster, lasting time.Duration) int64 {
 func TestClusterWideRateLimit(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	const rate, burst, lasting = 100, 10, 3 * time.Second
+	// The burst holds a second's requests, so that none is lost while a client or node waits for a CPU.
+	const rate, burst, lasting = 100, 100, 3 * time.Second
 	c := harness.NewCluster(t, 3)
 	for _, n := range c.Nodes {
 		n.HTTP = fmt.Sprintf("limit_req_zone $request_method zone=all:32k rate=%dr/s sync; "+
@@ -53,15 +54,15 @@ func TestClusterWideRateLimit(t *testing.T) {
 		n.WriteConf()
 	}
 	c.Start()
-	const want = burst + 1 + rate*int64(lasting/time.Second)
-	// A node or client that waits for a CPU distorts a period, whereas without sync every period admits three times as many.
-	var counts []int64
+	// Further periods make up for a longer wait, whereas without sync the total stays three times too high.
+	started := time.Now()
+	var got, want int64
 	for range 5 {
-		got := countAdmitted(c, lasting)
+		got += countAdmitted(c, lasting)
+		want = burst + 1 + int64(rate*time.Since(started).Seconds())
 		if got >= want*85/100 && got <= want*115/100 {
 			return
 		}
-		counts = append(counts, got)
 	}
-	t.Errorf("requests admitted per period: got %v, want about %d", counts, want)
+	t.Errorf("got %d admitted requests, want about %d", got, want)
 }
