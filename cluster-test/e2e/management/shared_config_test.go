@@ -408,7 +408,7 @@ func TestSharedConfigEscapes(t *testing.T) {
 		}
 		return nil
 	})
-	c.expect(n, 1, "the data directory, the cluster secret and /proc are never allowed", "apply", c.site("data", "root data;"))
+	c.expect(n, 1, "the data directory, the cluster secret, the audit log and /proc are never allowed", "apply", c.site("data", "root data;"))
 }
 
 // TestSharedConfigWithUser serves a packed certificate on a port that only root can bind, also after an upgrade.
