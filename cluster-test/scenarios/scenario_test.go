@@ -68,7 +68,9 @@ func newScenarioEnv(t *testing.T, s scenario) *scenarioEnv {
 		d.net = &scenarioNetwork{Network: net, summary: d.summary}
 	}
 	d.LogConf = "log_format status status=$status; access_log access.log status;"
-	d.LocationConf = "health_check uri=/health interval=1s; proxy_connect_timeout 1s; proxy_read_timeout 10s;"
+	// A partition can begin during a health check, whose read timeout must then end within maxDetectionTime.
+	d.LocationConf = "proxy_connect_timeout 1s; proxy_read_timeout 10s; " +
+		"location = /health-check { proxy_pass http://app; proxy_read_timeout 3s; health_check uri=/health interval=1s; }"
 	d.workload = newWorkload(d.Cluster)
 	d.StartWithApps("upstream many { zone many 1m; server 127.0.0.1:1; } " + d.workload.config + d.addVirtualIP())
 	d.workload.prepare()
