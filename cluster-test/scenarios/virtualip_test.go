@@ -364,7 +364,9 @@ func (n *vipNode) killAll() {
 
 // killProcesses is like killAll, but the health summaries need not name the node.
 func (n *vipNode) killProcesses() {
-	for _, id := range descendants(n.cmd.Process.Pid) {
+	others := descendants(n.cmd.Process.Pid)
+	n.cmd.Process.Signal(syscall.SIGSTOP) // or it would notice the end of its privileged process, and announce a shutdown
+	for _, id := range others {
 		syscall.Kill(id, syscall.SIGKILL)
 	}
 	n.cmd.Process.Kill()
