@@ -236,6 +236,7 @@ func TestConfigurations(t *testing.T) {
 				if !p.supports(c) {
 					continue
 				}
+				c.sites = min(c.sites, 10)
 				in, err := p.start(t.Context(), b.base, c, "0")
 				if err != nil {
 					t.Errorf("%s: %v", c.name, err)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,6 +29,7 @@ const (
 	datagrams                  // UDP: each client waits for its responses before sending again
 	population                 // many connections, each with occasional requests
 	http3Load                  // HTTP/3: as many requests as the proxy can serve
+	scale                      // one long run with several results; see scale.go
 )
 
 // benchCase is one row of the table.
@@ -66,6 +68,9 @@ type benchCase struct {
 	fastcgi  bool // the backends speak FastCGI
 	keepConn bool // fastcgi_keep_conn
 	relayed  bool // TCP or UDP proxying instead of HTTP
+
+	sites   int                                                               // virtual servers; see scale_sites.go
+	measure func(*bench, context.Context, proxy, benchCase) ([]figure, error) // runs a scale case
 
 	quick      bool // part of QUICK=1
 	baseline   bool // include the minimal relay of baseline.go
@@ -257,7 +262,7 @@ func cases() []benchCase {
 		},
 		{name: "udp", description: "UDP echo of 100 bytes, 64 clients", load: datagrams, conns: 64, relayed: true},
 		{name: "udp-burst", description: "UDP echo of 1,200 bytes in bursts of 16, 8 clients", load: datagrams, conns: 8, burst: 16, relayed: true},
-	}, slices.Concat(http3Cases(), productionCases())...)
+	}, slices.Concat(http3Cases(), productionCases(), scaleCases())...)
 }
 
 // selectCases returns the cases in the comma-separated list names or, if it is empty, the quick cases or all cases.

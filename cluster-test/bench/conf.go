@@ -116,6 +116,8 @@ events { worker_connections %[3]d; }
 		fmt.Fprintf(&b, "    gzip on;\n    gzip_comp_level %d;\n", s.gzip)
 	}
 	switch {
+	case s.sites > 0:
+		writeSites(&b, s)
 	case s.largeConf:
 		writeLargeConf(&b, s)
 	case s.size != confSize{}:

@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -83,7 +81,7 @@ func (b *bench) joinNode(ctx context.Context, in *instance, c benchCase, known i
 		return err
 	}
 	err = other.AwaitReady(ctx, joinTimeout, func() error {
-		alive, err := in.countAliveNodes(c)
+		alive, err := in.countAliveNodes(ctx, c)
 		if err == nil && alive <= known {
 			err = fmt.Errorf("the first node sees %d of %d nodes", alive, known+1)
 		}
@@ -98,18 +96,8 @@ func (b *bench) joinNode(ctx context.Context, in *instance, c benchCase, known i
 }
 
 // countAliveNodes returns the number of nodes that the first node considers alive, including itself.
-func (in *instance) countAliveNodes(c benchCase) (int, error) {
-	req, err := http.NewRequest(http.MethodGet, "http://"+in.addr+"/metrics", nil)
-	if err != nil {
-		return 0, err
-	}
-	req.Host = c.host
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
+func (in *instance) countAliveNodes(ctx context.Context, c benchCase) (int, error) {
+	text, err := httpGet(ctx, "http://"+in.addr+"/metrics", c.host)
 	n := 0
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(line, "weir_cluster_node_alive{") && strings.HasSuffix(line, " 1\n") {

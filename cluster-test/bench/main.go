@@ -105,7 +105,10 @@ func mainError(ctx context.Context, args []string) error {
 		if b.slicer != nil {
 			show = printCosts
 		}
-		show(os.Stdout, rows)
+		if requestRows := slices.DeleteFunc(slices.Clone(rows), row.isScale); len(requestRows) > 0 {
+			show(os.Stdout, requestRows)
+		}
+		printFigures(os.Stdout, rows)
 	}
 	if err == nil && command == "docs" {
 		return b.recordDocs(rows)
@@ -211,6 +214,10 @@ func (b *bench) estimate() time.Duration {
 	var sum time.Duration
 	for _, c := range b.cases {
 		n := time.Duration(len(b.proxiesFor(c)))
+		if c.load == scale {
+			sum += n * scaleDuration
+			continue
+		}
 		if c.usesLargeConf() {
 			sum += n * time.Duration(b.rounds) * time.Second
 			continue

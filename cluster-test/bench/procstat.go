@@ -6,19 +6,24 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 )
 
-// withChildren returns pid and its child processes, such as nginx's workers.
-func withChildren(pid int) []int {
-	pids := []int{pid}
+// withChildren returns the processes and their children, such as nginx's workers.
+func withChildren(parents ...int) []int {
+	pids := slices.Clone(parents)
 	files, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is valid
 	for _, file := range files {
 		text, _ := os.ReadFile(file) // the process may have exited
-		if fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]); len(fields) > 1 && string(fields[1]) == strconv.Itoa(pid) {
+		fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:])
+		if len(fields) < 2 {
+			continue
+		}
+		if parent, _ := strconv.Atoi(string(fields[1])); slices.Contains(parents, parent) {
 			child, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
 			pids = append(pids, child)
 		}
@@ -26,11 +31,11 @@ func withChildren(pid int) []int {
 	return pids
 }
 
-// cpuTime returns the total CPU time of a process and its children from schedstat, which has nanosecond precision. Exited
+// cpuTime returns the total CPU time of processes and their children from schedstat, which has nanosecond precision. Exited
 // threads are not counted; the proxies measured here keep theirs.
-func cpuTime(pid int) (time.Duration, error) {
+func cpuTime(pids ...int) (time.Duration, error) {
 	var files []string
-	for _, p := range withChildren(pid) {
+	for _, p := range withChildren(pids...) {
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", p)) // the pattern is valid
 		files = append(files, threads...)
 	}
@@ -50,7 +55,7 @@ func cpuTime(pid int) (time.Duration, error) {
 		sum += d
 	}
 	if sum == 0 {
-		return 0, fmt.Errorf("process %d has no run time: it has ended, or the kernel keeps no scheduler statistics", pid)
+		return 0, fmt.Errorf("process %d has no run time: it has ended, or the kernel keeps no scheduler statistics", pids[0])
 	}
 	return sum, nil
 }

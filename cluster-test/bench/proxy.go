@@ -44,6 +44,9 @@ type setup struct {
 	fastcgi, keepConn bool
 	fastcgiPorts      [2]int
 
+	sites   int  // see scale_sites.go
+	metrics bool // the first site has a metrics location, which nginx does not have
+
 	largeConf    bool // see conf_large.go, also for the next fields
 	revision     int  // configuration revision, sent in every response
 	healthChecks bool // enable health_check, which nginx does not have
@@ -77,6 +80,9 @@ func proxies(weir, before string) []proxy {
 	all := func(benchCase) bool { return true }
 	nginx := func(c benchCase) bool { return c.load != http3Load }
 	simple := func(c benchCase) bool {
+		if c.load == scale {
+			return false
+		}
 		return !c.realistic && !c.logged && !c.cached && !c.noUpstream && c.gzip == 0 && !c.clustered && !c.varySize && !c.fastcgi && c.site == plainProxy
 	}
 	haproxy := func(c benchCase) bool { return simple(c) && nginx(c) && c.load != datagrams }
@@ -89,7 +95,7 @@ func proxies(weir, before string) []proxy {
 			name: "nginx", program: "nginx", version: []string{"-v"}, debianPackage: "nginx-light", conf: nginxConf, supports: nginx,
 			args: func(conf string, s setup) []string {
 				global := "daemon off; master_process off;"
-				if s.largeConf || s.workers > 1 { // reloading and several workers need a master process
+				if s.largeConf || s.sites > 0 || s.workers > 1 { // reloading and several workers need a master process
 					global = "daemon off;"
 				}
 				return []string{"-p", s.dir, "-c", conf, "-g", global}
@@ -193,6 +199,8 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 	s.relayed = c.relayed
 	s.udp = c.load == datagrams
 	s.largeConf = c.usesLargeConf()
+	s.sites = c.sites
+	s.metrics = p.name != "nginx"
 	s.revision = 1
 	s.clustered = c.clustered
 	s.full = c.full

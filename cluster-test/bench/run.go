@@ -46,8 +46,11 @@ type row struct {
 	samples   []sample
 	ratios    []float64 // relative to nginx in the same round
 	rssKB     int
-	failure   error // why there is no result
+	figures   []figure // of a scale case, instead of samples
+	failure   error    // why there is no result
 }
+
+func (r row) isScale() bool { return r.benchCase.load == scale }
 
 // prepare creates certificates and response bodies and starts the backends. Call stop to stop them.
 func (b *bench) prepare(ctx context.Context) (stop func(), err error) {
@@ -142,6 +145,8 @@ func (b *bench) run(ctx context.Context) ([]row, error) {
 	for _, c := range b.cases {
 		fmt.Fprintf(b.progress, "%s: %s\n", c.name, c.description)
 		switch {
+		case c.load == scale:
+			rows = append(rows, b.measureScale(ctx, c)...)
 		case c.load == idle:
 			rows = append(rows, b.measureIdle(ctx, c)...)
 		case c.usesLargeConf():

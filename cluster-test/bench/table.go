@@ -63,10 +63,14 @@ func printTable(w io.Writer, rows []row) {
 	}
 }
 
+// failureText returns the failure as the text of a table cell.
+func (r row) failureText() string {
+	return strings.ReplaceAll(strings.Join(strings.Fields(r.failure.Error()), " "), "|", "/")
+}
+
 func (r row) line() string {
 	if r.failure != nil {
-		words := strings.Join(strings.Fields(r.failure.Error()), " ")
-		return fmt.Sprintf("| %s | %s | failed: %s | | | | | | | | | |", r.benchCase.name, r.proxy, strings.ReplaceAll(words, "|", "/"))
+		return fmt.Sprintf("| %s | %s | failed: %s | | | | | | | | | |", r.benchCase.name, r.proxy, r.failureText())
 	}
 	if len(r.samples) == 0 {
 		return fmt.Sprintf("| %s | %s | not measured | | | | | | | | | |", r.benchCase.name, r.proxy)

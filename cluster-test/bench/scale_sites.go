@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+)
+
+const (
+	// sitesSettleDelay is how long after a start or a reload the memory is read.
+	sitesSettleDelay = 30 * time.Second
+	// sitesIdleTime is how long the CPU time without traffic is measured.
+	sitesIdleTime = 30 * time.Second
+	activeSites   = 500
+	siteReloads   = 3
+)
+
+// writeSites writes the virtual servers of a hosting platform. Only the first one changes with the revision.
+func writeSites(b *strings.Builder, s setup) {
+	b.WriteString("    server_names_hash_max_size 65536;\n    server_names_hash_bucket_size 128;\n")
+	for site := range s.sites {
+		fmt.Fprintf(b, "    upstream site%d {\n        server 127.0.0.1:%d;\n        server 127.0.0.1:%d;\n        keepalive 4;\n    }\n",
+			site, s.backends[0], s.backends[1])
+		fmt.Fprintf(b, "    server {\n        listen 127.0.0.1:%d;\n        server_name site%d.example.org;\n", s.port, site)
+		if site == 0 {
+			fmt.Fprintf(b, "        add_header X-Edition %d;\n", s.revision)
+		}
+		if site == 0 && s.metrics {
+			b.WriteString("        location = /metrics { metrics; }\n")
+		}
+		fmt.Fprintf(b, "        location / { proxy_pass http://site%d; }\n        location /api/ { proxy_pass http://site%[1]d/; }\n    }\n", site)
+	}
+}
+
+// measureSites measures the memory, the idle CPU time, the metrics and the reloads of a configuration with many sites.
+func (b *bench) measureSites(ctx context.Context, p proxy, c benchCase) ([]figure, error) {
+	in, err := p.start(ctx, b.base, c, b.proxyCPUs+","+b.loadCPUs)
+	if err != nil {
+		return nil, err
+	}
+	defer in.stop()
+	run := &sitesRun{instance: in, benchCase: c}
+	for _, step := range []func(context.Context) error{run.measureIdle, run.measureMetrics, run.measureReloads} {
+		if err := step(ctx); err != nil {
+			return run.figures, err
+		}
+	}
+	return run.figures, nil
+}
+
+// sitesRun collects the figures of one proxy.
+type sitesRun struct {
+	instance  *instance
+	benchCase benchCase
+	figures   []figure
+}
+
+func (r *sitesRun) add(name string, value float64, unit string) {
+	r.figures = append(r.figures, figure{name: name, value: value, unit: unit})
+}
+
+func (r *sitesRun) addSettledMemory(ctx context.Context, name string) error {
+	if err := pause(ctx, sitesSettleDelay); err != nil {
+		return err
+	}
+	kb, err := residentKB(r.instance.PID())
+	r.add(name, float64(kb)/1024, "MB")
+	return err
+}
+
+func (r *sitesRun) measureIdle(ctx context.Context) error {
+	if err := r.addSettledMemory(ctx, "Memory"); err != nil {
+		return err
+	}
+	cpu, err := cpuDuring([]int{r.instance.PID()}, func() error { return pause(ctx, sitesIdleTime) })
+	r.add("CPU without traffic, of one core", 100*cpu.Seconds()/sitesIdleTime.Seconds(), "%")
+	return err
+}
+
+// measureMetrics sends requests to both locations of the active sites, and scrapes the metrics if the proxy has them.
+func (r *sitesRun) measureMetrics(ctx context.Context) error {
+	for site := range activeSites {
+		for _, path := range []string{"/1k", "/api/1k"} {
+			if err := probe(r.instance.addr, benchCase{host: fmt.Sprintf("site%d.example.org", site), path: path}); err != nil {
+				return err
+			}
+		}
+	}
+	if !r.instance.setup.metrics {
+		return nil
+	}
+	var text []byte
+	cpu, err := cpuDuring([]int{r.instance.PID()}, func() (err error) {
+		text, err = httpGet(ctx, "http://"+r.instance.addr+"/metrics", r.benchCase.host)
+		return err
+	})
+	r.add("Size of `/metrics`, with 500 active sites", float64(len(text))/(1<<20), "MB")
+	r.add("CPU time of that scrape", cpu.Seconds(), "s")
+	return err
+}
+
+func (r *sitesRun) measureReloads(ctx context.Context) error {
+	in := r.instance
+	var seconds []float64
+	for range siteReloads {
+		in.setup.revision++
+		if err := os.WriteFile(in.conf, []byte(in.proxy.conf(in.setup)), 0o644); err != nil {
+			return err
+		}
+		begin := time.Now()
+		in.Signal(in.proxy.reload)
+		if err := in.awaitRevision(ctx, r.benchCase, begin); err != nil {
+			return err
+		}
+		seconds = append(seconds, time.Since(begin).Seconds())
+		if err := pause(ctx, 2*time.Second); err != nil {
+			return err
+		}
+	}
+	r.add("A reload that changes one server", quantile(seconds, 0.5), "s")
+	return r.addSettledMemory(ctx, "Memory 30 s after three reloads")
+}
+
+// httpGet returns the body of a successful response. An empty host means that of the URL.
+func httpGet(ctx context.Context, url, host string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Host = host
+	req.Header.Set("Accept-Encoding", "identity")
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("GET %s: %s", url, resp.Status)
+	}
+	return io.ReadAll(resp.Body)
+}
