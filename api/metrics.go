@@ -9,19 +9,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/weir-lb/weir/lb/cache"
-	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/statuszone"
-	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/feature/release"
@@ -47,7 +44,7 @@ func (s *Server) Metrics() http.Handler {
 		for _, f := range families {
 			_, _ = expfmt.MetricFamilyToText(out, f) // fails only if the client has disconnected
 		}
-		routeMetricsWriter{out, s.Balancer.Stats()}.writeAll()
+		s.writeSiteMetrics(&metricsWriter{out: out})
 		_ = out.Flush() // fails only if the client has disconnected
 	})
 }
@@ -62,7 +59,22 @@ func acceptsGzip(r *http.Request) bool {
 	return false
 }
 
-// metricsCollector is a prometheus.Collector that reads the balancer and the node on each scrape.
+// maxListedWithoutTraffic is the number of virtual servers, upstreams or status zones up to which those without traffic have
+// counters. Zeros let rate() see the first request, but take 10 KB per site.
+const maxListedWithoutTraffic = 500
+
+// writeSiteMetrics writes the metrics whose number grows with that of the sites.
+func (s *Server) writeSiteMetrics(w *metricsWriter) {
+	writeRouteMetrics(w, s.Balancer)
+	writeZoneMetrics(w, s.Balancer.ProcessStats())
+	writeUpstreamServerMetrics(w, s.Balancer)
+	if a := s.adminService.Load(); a != nil {
+		writeCertificateMetrics(w, a.Certs.ConfiguredCertificates())
+	}
+}
+
+// metricsCollector is a prometheus.Collector that reads the balancer and the node on each scrape. It has the metrics that
+// writeSiteMetrics lacks.
 type metricsCollector struct{ *Server }
 
 // metricSpec describes a metric by its name, help text and labels.
@@ -109,11 +121,11 @@ var (
 	certificateInfo = metricSpec{
 		"weir_tls_certificate_info",
 		"Always 1; the labels are the issuer and the source (file, acme or added) of a server certificate.",
-		[]string{"file", "name", "issuer", "source"},
+		[]string{"file", "issuer", "name", "source"},
 	}
 
 	zoneRequestsTotal  = metricSpec{"weir_zone_requests_total", "Total HTTP requests or stream sessions in a status_zone.", []string{"kind", "zone"}}
-	zoneResponsesTotal = metricSpec{"weir_zone_responses_total", "Total responses in a status_zone, by status code.", []string{"kind", "zone", "code"}}
+	zoneResponsesTotal = metricSpec{"weir_zone_responses_total", "Total responses in a status_zone, by status code.", []string{"code", "kind", "zone"}}
 	zoneReceivedBytes  = metricSpec{"weir_zone_received_bytes_total", "Total bytes received from clients in a status_zone.", []string{"kind", "zone"}}
 	zoneSentBytes      = metricSpec{"weir_zone_sent_bytes_total", "Total bytes sent to clients in a status_zone.", []string{"kind", "zone"}}
 
@@ -130,38 +142,38 @@ var (
 	serverStateMetric = metricSpec{
 		"weir_upstream_server_state",
 		"Always 1; the state label is the current state of the upstream server.",
-		[]string{"upstream", "server", "state"},
+		[]string{"server", "state", "upstream"},
 	}
-	serverRequestsTotal  = metricSpec{"weir_upstream_server_requests_total", "Total requests sent to an upstream server.", []string{"upstream", "server"}}
+	serverRequestsTotal  = metricSpec{"weir_upstream_server_requests_total", "Total requests sent to an upstream server.", []string{"server", "upstream"}}
 	serverActiveRequests = metricSpec{
 		"weir_upstream_server_requests_in_flight",
 		"Requests currently in flight to an upstream server.",
-		[]string{"upstream", "server"},
+		[]string{"server", "upstream"},
 	}
 	serverResponsesTotal = metricSpec{
 		"weir_upstream_server_responses_total",
 		"Total responses from an upstream server, by status code.",
-		[]string{"upstream", "server", "code"},
+		[]string{"code", "server", "upstream"},
 	}
 	serverResponseSeconds = metricSpec{
 		"weir_upstream_server_response_seconds",
 		"Time an upstream server took to send a complete response.",
-		[]string{"upstream", "server"},
+		[]string{"server", "upstream"},
 	}
 	serverFailsTotal = metricSpec{
 		"weir_upstream_server_fails_total",
 		"Total failed attempts to proxy to an upstream server.",
-		[]string{"upstream", "server"},
+		[]string{"server", "upstream"},
 	}
 	serverHealthChecksTotal = metricSpec{
 		"weir_upstream_server_checks_total",
 		"Total health checks that this node sent to an upstream server, by outcome.",
-		[]string{"upstream", "server", "outcome"},
+		[]string{"outcome", "server", "upstream"},
 	}
 	serverUnavailableTotal = metricSpec{
 		"weir_upstream_server_unavailable_total",
 		"Total times an upstream server was marked unavailable after max_fails failures.",
-		[]string{"upstream", "server"},
+		[]string{"server", "upstream"},
 	}
 	upstreamQueuedRequests = metricSpec{"weir_upstream_queued_requests", "Requests waiting in the queue of an upstream.", []string{"upstream"}}
 
@@ -258,15 +270,6 @@ func (m *metricsCollector) Collect(out chan<- prometheus.Metric) {
 	c.emitGauge(inFlightRequestsMetric, float64(a.RequestsInFlight))
 	c.emitGauge(deprecatedInFlightRequests, float64(a.RequestsInFlight))
 	c.collectTLSHandshakes(a.TLS)
-	for name, z := range a.ServerZones {
-		c.collectStatusZone("server", name, z)
-	}
-	for name, z := range a.LocationZones {
-		c.collectStatusZone("location", name, z)
-	}
-	for name, z := range a.StreamZones {
-		c.collectStatusZone("stream", name, z)
-	}
 	for name, z := range a.Caches {
 		c.collectCache(name, z)
 	}
@@ -274,9 +277,7 @@ func (m *metricsCollector) Collect(out chan<- prometheus.Metric) {
 	exported, dropped := m.Balancer.SpanCounts()
 	c.emitCounter(spansExportedTotal, float64(exported))
 	c.emitCounter(spansDroppedTotal, float64(dropped))
-	c.collectCertificates()
 	c.collectResolvers()
-	c.collectUpstreams()
 	c.collectCluster()
 }
 
@@ -294,11 +295,9 @@ func (c *metricsScrape) emitCounter(m metricSpec, v float64, labels ...string) {
 	c.out <- prometheus.MustNewConstMetric(m.desc(), prometheus.CounterValue, v, sanitizeLabels(labels)...)
 }
 
-// sanitizeLabels makes label values valid UTF-8, as Prometheus requires. Names in a configuration can be arbitrary
-// bytes.
 func sanitizeLabels(labels []string) []string {
 	for i := range labels {
-		labels[i] = strings.ToValidUTF8(labels[i], "\uFFFD")
+		labels[i] = sanitizeLabel(labels[i])
 	}
 	return labels
 }
@@ -314,16 +313,6 @@ func (c *metricsScrape) collectTLSHandshakes(t *statuszone.TLSCounters) {
 		"certificate_rejected": statuszone.ServerCertRejected,
 	} {
 		c.emitCounter(handshakesTotal, float64(t.OutcomeCount(o)), name)
-	}
-}
-
-func (c *metricsScrape) collectStatusZone(kind, name string, z *statuszone.Zone) {
-	n := z.Counts()
-	c.emitCounter(zoneRequestsTotal, float64(n.Requests()), kind, name)
-	c.emitCounter(zoneReceivedBytes, float64(n.Received), kind, name)
-	c.emitCounter(zoneSentBytes, float64(n.Sent), kind, name)
-	for status, responses := range n.Statuses {
-		c.emitCounter(zoneResponsesTotal, float64(responses), kind, name, strconv.Itoa(status))
 	}
 }
 
@@ -380,69 +369,6 @@ func (c *metricsScrape) collectCache(name string, z *cache.Zone) {
 	if size.MaxSize > 0 {
 		c.emitGauge(cacheMaxBytes, float64(size.MaxSize), name)
 	}
-}
-
-func (c *metricsScrape) collectUpstreams() {
-	for _, u := range c.Balancer.Upstreams("") {
-		name := string(u.Config.Key())
-		c.emitGauge(upstreamQueuedRequests, float64(u.QueuedRequests), name)
-		checks := map[string]health.CheckCounts{}
-		for _, p := range c.Balancer.HealthCheckStatus(u.Config.Key()) {
-			sum := checks[p.Peer.Addr]
-			checks[p.Peer.Addr] = health.CheckCounts{Checks: sum.Checks + p.Counts.Checks, Fails: sum.Fails + p.Counts.Fails}
-		}
-		byAddr := map[string][]*upstream.PeerStatus{}
-		for i := range u.Pool.Peers {
-			p := &u.Pool.Peers[i]
-			byAddr[p.Addr] = append(byAddr[p.Addr], p)
-		}
-		for addr, peers := range byAddr {
-			c.collectUpstreamServer(name, addr, peers)
-			if n, checked := checks[addr]; checked {
-				c.emitCounter(serverHealthChecksTotal, float64(n.Checks-n.Fails), name, addr, "passed")
-				c.emitCounter(serverHealthChecksTotal, float64(n.Fails), name, addr, "failed")
-			}
-		}
-	}
-}
-
-// collectUpstreamServer emits the metrics of peers that share an address as one server, with their counters summed and the
-// healthiest of their states.
-func (c *metricsScrape) collectUpstreamServer(name, addr string, peers []*upstream.PeerStatus) {
-	sum := upstream.PeerStatus{State: peers[0].State, Responses: map[int]uint64{}}
-	buckets := map[float64]uint64{}
-	timed := uint64(0)
-	for _, p := range peers {
-		sum.State = min(sum.State, p.State)
-		sum.Requests += p.Requests
-		sum.ActiveRequests += p.ActiveRequests
-		sum.Fails += p.Fails
-		sum.TimesDisabled += p.TimesDisabled
-		sum.Latencies.Sum += p.Latencies.Sum
-		for status, n := range p.Responses {
-			sum.Responses[status] += n
-		}
-		p.Latencies.EachBucket(func(bound time.Duration, upTo uint64) {
-			if bound > 0 {
-				buckets[bound.Seconds()] += upTo
-			} else {
-				timed += upTo
-			}
-		})
-	}
-	c.emitGauge(serverStateMetric, 1, name, addr, sum.State.String())
-	c.emitCounter(serverRequestsTotal, float64(sum.Requests), name, addr)
-	c.emitGauge(serverActiveRequests, float64(sum.ActiveRequests), name, addr)
-	c.emitGauge(deprecatedServerActiveRequests, float64(sum.ActiveRequests), name, addr)
-	c.emitCounter(serverFailsTotal, float64(sum.Fails), name, addr)
-	c.emitCounter(serverUnavailableTotal, float64(sum.TimesDisabled), name, addr)
-	for status, n := range sum.Responses {
-		if status != 0 {
-			c.emitCounter(serverResponsesTotal, float64(n), name, addr, strconv.Itoa(status))
-		}
-	}
-	c.out <- prometheus.MustNewConstHistogram(serverResponseSeconds.desc(), timed,
-		sum.Latencies.Sum.Seconds(), buckets, sanitizeLabels([]string{name, addr})...)
 }
 
 func (c *metricsScrape) collectCluster() {

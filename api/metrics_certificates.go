@@ -1,39 +1,52 @@
 package api
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/node/feature/certs"
 )
 
-// collectCertificates emits the certificate metrics. Certificates with the same file and first DNS name would have the
-// same labels, so only the one that expires first is reported.
-func (c *metricsScrape) collectCertificates() {
-	a := c.adminService.Load()
-	if a == nil {
-		return
+// writeCertificateMetrics writes the certificate metrics. Certificates with the same file and first DNS name would have the
+// same labels, so only the one that expires first is reported. It modifies list.
+func writeCertificateMetrics(w *metricsWriter, list []certs.Info) {
+	byLabels := func(a, b certs.Info) int {
+		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(certificateName(&a), certificateName(&b)))
 	}
-	byLabels := map[[2]string]certs.Info{}
-	for _, cert := range a.Certs.ConfiguredCertificates() {
-		key := [2]string{cert.File, cert.ID()} // label the metric by ID if the certificate has no DNS names, as when it is not stored yet
-		if len(cert.Names) > 0 {
-			key[1] = cert.Names[0]
-		}
-		if other, seen := byLabels[key]; !seen || cert.NotAfter.Before(other.NotAfter) {
-			byLabels[key] = cert
-		}
-	}
-	for key, cert := range byLabels {
-		emitTime := func(m metricSpec, t time.Time) {
-			if !t.IsZero() {
-				c.emitGauge(m, float64(t.Unix()), key[0], key[1])
+	slices.SortFunc(list, func(a, b certs.Info) int { return cmp.Or(byLabels(a, b), a.NotAfter.Compare(b.NotAfter)) })
+	list = slices.CompactFunc(list, func(a, b certs.Info) bool { return byLabels(a, b) == 0 })
+	writeTime := func(m metricSpec, timeOf func(*certs.Info) time.Time) {
+		w.beginFamily(m, gaugeType)
+		for i := range list {
+			if c := &list[i]; !timeOf(c).IsZero() {
+				w.floatSample(float64(timeOf(c).Unix()), c.File, certificateName(c))
 			}
 		}
-		emitTime(certExpiryMetric, cert.NotAfter)
-		emitTime(certNotBeforeMetric, cert.NotBefore)
-		emitTime(certRenewalTimeMetric, cert.NextRenewal)
-		c.emitGauge(certPendingMetric, boolToFloat(cert.Pending), key[0], key[1])
-		c.emitGauge(certRenewalFailedMetric, boolToFloat(cert.LastError != ""), key[0], key[1])
-		c.emitGauge(certificateInfo, 1, key[0], key[1], cert.Issuer, cert.Source)
 	}
+	writeFlag := func(m metricSpec, isSet func(*certs.Info) bool) {
+		w.beginFamily(m, gaugeType)
+		for i := range list {
+			c := &list[i]
+			w.floatSample(boolToFloat(isSet(c)), c.File, certificateName(c))
+		}
+	}
+	writeTime(certExpiryMetric, func(c *certs.Info) time.Time { return c.NotAfter })
+	writeTime(certNotBeforeMetric, func(c *certs.Info) time.Time { return c.NotBefore })
+	writeTime(certRenewalTimeMetric, func(c *certs.Info) time.Time { return c.NextRenewal })
+	writeFlag(certPendingMetric, func(c *certs.Info) bool { return c.Pending })
+	writeFlag(certRenewalFailedMetric, func(c *certs.Info) bool { return c.LastError != "" })
+	w.beginFamily(certificateInfo, gaugeType)
+	for i := range list {
+		c := &list[i]
+		w.sample(1, c.File, c.Issuer, certificateName(c), c.Source)
+	}
+}
+
+// certificateName returns the first DNS name of a certificate, or its ID if it has none, as when it is not stored yet.
+func certificateName(c *certs.Info) string {
+	if len(c.Names) > 0 {
+		return c.Names[0]
+	}
+	return c.ID()
 }

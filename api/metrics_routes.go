@@ -1,17 +1,10 @@
 package api
 
 import (
-	"bufio"
-	"fmt"
-	"iter"
-	"strings"
-
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/stats"
 )
-
-// The metrics of routes are written directly in the text format. A prometheus.Registry holds all samples in memory,
-// which takes about 75 MB for each scrape of 10,000 locations.
 
 // statusClasses names the elements of stats.Counts.Classes.
 var statusClasses = [...]string{"other", "1xx", "2xx", "3xx", "4xx", "5xx"}
@@ -21,79 +14,66 @@ var statusClasses = [...]string{"other", "1xx", "2xx", "3xx", "4xx", "5xx"}
 type routeMetricSpecs struct{ requests, receivedBytes, sentBytes, latency metricSpec }
 
 func newRouteMetricSpecs(prefix, noun string, labels ...string) routeMetricSpecs {
+	byClass := append([]string{"class"}, labels...)
 	return routeMetricSpecs{
-		metricSpec{prefix + "_requests_total", "Total finished client requests of " + noun + ", by the status class that the client received.", labels},
+		metricSpec{prefix + "_requests_total", "Total finished client requests of " + noun + ", by the status class that the client received.", byClass},
 		metricSpec{prefix + "_received_bytes_total", "Total bytes received from the clients of " + noun + ".", labels},
 		metricSpec{prefix + "_sent_bytes_total", "Total bytes sent to the clients of " + noun + ".", labels},
 		metricSpec{prefix + "_latency_seconds", "Duration of the client requests of " + noun + "; for stream sessions, the time to connect upstream.", labels},
 	}
 }
 
-// routeMetricsWriter writes the metrics of virtual servers, locations and upstreams. Write errors are kept in the
-// bufio.Writer.
-type routeMetricsWriter struct {
-	*bufio.Writer
-	series iter.Seq2[stats.Key, stats.Counts]
+// routeSample is the counts of a virtual server, location or upstream with the values of its labels.
+type routeSample struct {
+	labels []string
+	stats.CompactCounts
 }
 
-// writeAll writes every virtual server and upstream, and the locations that have had a request.
-func (w routeMetricsWriter) writeAll() {
-	w.writeMetricsOfKind(stats.Server, virtualServerMetrics)
-	w.writeMetricsOfKind(stats.Location, locationMetrics)
-	w.writeMetricsOfKind(stats.Upstream, upstreamMetrics)
-	for labels, c := range w.metricFamily(stats.Upstream, failedAttemptsMetric, "counter") {
-		fmt.Fprintf(w, "%s{%s} %d\n", failedAttemptsMetric.name, labels, c.FailedAttempts)
+// writeRouteMetrics writes the metrics of virtual servers, locations and upstreams.
+func writeRouteMetrics(w *metricsWriter, b *lb.Balancer) {
+	virtualServerMetrics.write(w, routeSamples(b, stats.Server))
+	locationMetrics.write(w, routeSamples(b, stats.Location))
+	upstreams := routeSamples(b, stats.Upstream)
+	upstreamMetrics.write(w, upstreams)
+	w.beginFamily(failedAttemptsMetric, counterType)
+	for i := range upstreams {
+		w.sample(upstreams[i].FailedAttempts, upstreams[i].labels...)
 	}
 }
 
-func (w routeMetricsWriter) writeMetricsOfKind(kind stats.SeriesKind, m routeMetricSpecs) {
-	for labels, c := range w.metricFamily(kind, m.requests, "counter") {
-		for class, n := range c.Classes {
+// routeSamples returns the series of one kind that are exported.
+func routeSamples(b *lb.Balancer, kind stats.SeriesKind) (list []routeSample) {
+	activeOnly := kind == stats.Location || b.NumSeries(kind) > maxListedWithoutTraffic
+	for key, counts := range b.Stats(lb.StatsFilter{Kind: kind, ActiveOnly: activeOnly}) {
+		list = append(list, routeSample{labelValues(key), counts.Compact()})
+	}
+	return list
+}
+
+func (m *routeMetricSpecs) write(w *metricsWriter, list []routeSample) {
+	w.beginFamily(m.requests, counterType)
+	for i := range list {
+		labels := append([]string{""}, list[i].labels...)
+		for class, n := range list[i].Classes {
 			if class > 0 || n > 0 {
-				fmt.Fprintf(w, "%s{class=%q,%s} %d\n", m.requests.name, statusClasses[class], labels, n)
+				labels[0] = statusClasses[class]
+				w.sample(n, labels...)
 			}
 		}
 	}
-	for labels, c := range w.metricFamily(kind, m.receivedBytes, "counter") {
-		fmt.Fprintf(w, "%s{%s} %d\n", m.receivedBytes.name, labels, c.Received)
+	w.beginFamily(m.receivedBytes, counterType)
+	for i := range list {
+		w.sample(list[i].Received, list[i].labels...)
 	}
-	for labels, c := range w.metricFamily(kind, m.sentBytes, "counter") {
-		fmt.Fprintf(w, "%s{%s} %d\n", m.sentBytes.name, labels, c.Sent)
+	w.beginFamily(m.sentBytes, counterType)
+	for i := range list {
+		w.sample(list[i].Sent, list[i].labels...)
 	}
-	for labels, c := range w.metricFamily(kind, m.latency, "histogram") {
-		buckets := c.Latency.Coarse()
-		var upTo uint64
-		for i, bound := range stats.CoarseBounds {
-			upTo += buckets[i]
-			fmt.Fprintf(w, "%s_bucket{%s,le=\"%g\"} %d\n", m.latency.name, labels, bound.Seconds(), upTo)
-		}
-		fmt.Fprintf(w, "%[1]s_bucket{%[2]s,le=\"+Inf\"} %[3]d\n%[1]s_sum{%[2]s} %[4]g\n%[1]s_count{%[2]s} %[3]d\n",
-			m.latency.name, labels, c.Latency.Count(), float64(c.LatencySumMicros)/1e6)
-	}
-}
-
-// metricFamily yields the formatted labels and the counts of each series of the given kind. It first writes m's HELP
-// and TYPE lines, if there is any series.
-func (w routeMetricsWriter) metricFamily(kind stats.SeriesKind, m metricSpec, metricType string) iter.Seq2[string, stats.Counts] {
-	return func(yield func(string, stats.Counts) bool) {
-		escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
-		first := true
-		for key, counts := range w.series {
-			if key.Kind != kind || (kind == stats.Location && counts.Requests() == 0) {
-				continue
-			}
-			if first {
-				first = false
-				fmt.Fprintf(w, "# HELP %[1]s %[2]s\n# TYPE %[1]s %[3]s\n", m.name, m.help, metricType)
-			}
-			labels := sanitizeLabels(labelValues(key))
-			for i, value := range labels {
-				labels[i] = m.labels[i] + `="` + escape.Replace(value) + `"`
-			}
-			if !yield(strings.Join(labels, ","), counts) {
-				return
-			}
-		}
+	w.beginFamily(m.latency, histogramType)
+	bounds := formatBounds(stats.CoarseBounds[:])
+	for i := range list {
+		latency := &list[i].Latency
+		w.histogram(bounds, latency.Buckets[:], float64(latency.SumMicros)/1e6, list[i].labels...)
 	}
 }
 

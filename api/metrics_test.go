@@ -22,7 +22,6 @@ func TestDeprecatedMetricsEqualTheirReplacements(t *testing.T) {
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		scrape := &metricsScrape{out: out}
 		scrape.collectDegradedNodes(&status)
-		scrape.collectUpstreamServer("app", "10.0.0.1:80", []*upstream.PeerStatus{{ActiveRequests: 4}})
 	}))
 	families, err := registry.Gather()
 	if err != nil {
@@ -34,6 +33,8 @@ func TestDeprecatedMetricsEqualTheirReplacements(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	servers := serverSamples("app", []upstream.PeerStatus{{Addr: "10.0.0.1:80", ActiveRequests: 4}})
+	text.WriteString(metricsText(func(w *metricsWriter) { writeServerTraffic(w, servers) }))
 	for _, want := range []string{
 		`# HELP weir_upstream_server_requests_in_work Deprecated: use weir_upstream_server_requests_in_flight.`,
 		`weir_upstream_server_requests_in_flight{server="10.0.0.1:80",upstream="app"} 4`,

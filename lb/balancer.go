@@ -6,7 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/weir-lb/weir/internal/worklist"
 	"github.com/weir-lb/weir/lb/cache"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/filecache"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/htpasswd"
@@ -39,6 +41,8 @@ type Balancer struct {
 	stickyKeys         *stickyKeys
 	clusterPublisher   *clusterPublisher
 	upstreamTable      upstream.Table
+	idleConnSweeper    connpool.Sweeper
+	retryBudgetsInUse  worklist.List[*connpool.RetryBudget]
 	caches             cache.ZoneSet
 	deferredPurges     func() []Purge // may be nil
 	healthChecker      *health.Checker

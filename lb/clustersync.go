@@ -97,9 +97,7 @@ type PeersRevision struct{ generation, peerChangeCount uint64 }
 func (b *Balancer) PeersRevision() (e PeersRevision) {
 	if g := b.currentGen.Load(); g != nil {
 		e.generation = g.Number
-		for _, z := range g.upstreams {
-			e.peerChangeCount += z.upstream.PeersRevision()
-		}
+		e.peerChangeCount = b.upstreamTable.PeersRevision()
 	}
 	return e
 }

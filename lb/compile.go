@@ -17,7 +17,6 @@ import (
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
-	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -42,8 +41,6 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		locationZones:        map[string]*statuszone.Zone{},
 		streamZones:          map[string]*statuszone.Zone{},
 		keyvals:              keyval.Zones{},
-		statsSeries:          map[stats.Key]*stats.Series{},
-		routes:               routeUpstreams{},
 	}
 	c.g.Generation = site.New(b.lastGenerationID.Add(1), c.g.close)
 	if g := b.currentGen.Load(); g != nil {
@@ -69,7 +66,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		}
 		return nil, conf.RedactError(err)
 	}
-	c.sortSeries()
+	c.addTotalSeries()
 	c.g.certificates = certificateList{c.certFiles.Slots(), c.certFiles.NewWatcher()}
 	for name, z := range c.g.upstreams {
 		c.g.upstreamsByLowerName[ascii.ToLower(string(name))] = z

@@ -133,6 +133,10 @@
 // peers, and idle connections. Destinations that are known only at request time, from variables in proxy_pass, keep
 // theirs in ondemand.go.
 //
+// Periodic work follows activity, not the size of the configuration. Whatever needs attention adds itself to a list of package
+// worklist: a series with new counts (stats.go), a pool with idle connections (connpool/sweeper.go), an upstream that may have an
+// unavailable server (upstream/degraded.go), and a retry budget in use. Counters are allocated with the first request.
+//
 // State that survives a binary upgrade is passed to the new process by handover.go; each zone has a Save and a Load
 // method.
 //

@@ -18,7 +18,6 @@ import (
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/quicserver"
 	"github.com/weir-lb/weir/lb/site"
-	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/stream"
@@ -47,9 +46,7 @@ type generation struct {
 	locationZones map[string]*statuszone.Zone // status_zone in locations
 	streamZones   map[string]*statuszone.Zone // status_zone in stream servers
 
-	statsSeries  map[stats.Key]*stats.Series
-	sortedSeries []*stats.Series
-	routes       routeUpstreams
+	series seriesIndex
 
 	upstreamHealthChecks []health.UpstreamChecks // active health checks by upstream
 	certificates         certificateList

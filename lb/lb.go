@@ -257,11 +257,9 @@ func (b *Balancer) maintenanceLoop() {
 			b.quicServer.Tick(now)
 			b.checkOverload()
 			b.streamServer.DropOutdatedSessions()
+			b.idleConnSweeper.Sweep()
+			b.advanceRetryBudgets()
 			if g := b.currentGen.Load(); g != nil {
-				for _, z := range g.upstreams {
-					z.idleConns.Sweep()
-					b.advanceRetryBudgetWindow(z)
-				}
 				for _, s := range g.sessionZones {
 					s.sessions.Expire(now.UnixNano())
 				}

@@ -9,10 +9,7 @@ import (
 // Outcomes returns the cumulative counts of what this node's clients have experienced. The counters are not read at one
 // instant, and the API can reset those of handshakes, so a count may be lower than in an earlier call.
 func (b *Balancer) Outcomes() (t outcome.Traffic) {
-	for key, counts := range b.Stats() {
-		if key.Kind != stats.Total { // the totals come first
-			break
-		}
+	for key, counts := range b.Stats(StatsFilter{Kind: stats.Total}) {
 		failures := b.stats.Failures(key.Protocol)
 		sample := outcome.SampleOf(counts.Requests(), failures[stats.ServerError], failures[stats.Rejected])
 		if key.Protocol == "stream" {

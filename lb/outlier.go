@@ -1,6 +1,8 @@
 package lb
 
 import (
+	"cmp"
+
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/connpool"
@@ -20,10 +22,13 @@ func (b *Balancer) RetryBudget(key config.UpstreamKey) *connpool.RetryBudget {
 	return nil
 }
 
-// advanceRetryBudgetWindow advances the window of an upstream's retry budget, if it has one.
-func (b *Balancer) advanceRetryBudgetWindow(u *upstreamState) {
-	if budget := u.proxyTarget.RetryBudget; budget != nil && budget.Tick() {
-		text, _ := budget.Status()
-		b.options.Log.Logf(errorlog.Error, 0, "upstream %q: retry budget exhausted: %s", u.upstream.Key(), text)
-	}
+// advanceRetryBudgets advances the windows of the retry budgets that are in use.
+func (b *Balancer) advanceRetryBudgets() {
+	b.retryBudgetsInUse.Filter(func(budget *connpool.RetryBudget) bool {
+		if budget.Tick() {
+			text, _ := cmp.Or(b.RetryBudget(budget.Upstream), budget).Status() // a reload may have changed the limit
+			b.options.Log.Logf(errorlog.Error, 0, "upstream %q: retry budget exhausted: %s", budget.Upstream, text)
+		}
+		return !budget.IsIdle()
+	})
 }

@@ -10,25 +10,24 @@ import (
 	"github.com/weir-lb/weir/lb/stats"
 )
 
-// routeUpstreams holds the virtual servers and locations whose requests the statistics count, each with the sorted names
-// of the upstreams that it passes them to.
-type routeUpstreams map[*stats.Series][]string
-
-// recordRoute records a route with further upstreams. A location adds both to its virtual server too.
+// recordRoute records that a virtual server or location is a route, with further upstreams that it passes requests to. A
+// location adds both to its virtual server too.
 func (g *generation) recordRoute(route *stats.Series, upstreams ...string) {
 	if route.Kind == stats.Location {
-		g.recordRoute(g.statsSeries[stats.Key{Kind: stats.Server, Protocol: route.Protocol, Name: route.Name}], upstreams...)
+		g.series.find(stats.Key{Kind: stats.Server, Protocol: route.Protocol, Name: route.Name}).addUpstreams(upstreams)
 	}
-	if route.Location == stats.NoLocation {
-		return
+	if route.Location != stats.NoLocation {
+		g.series.find(route.Key).addUpstreams(upstreams)
 	}
-	list := g.routes[route]
-	for _, name := range upstreams {
-		if i, found := slices.BinarySearch(list, name); !found {
-			list = slices.Insert(list, i, name)
+}
+
+func (s *indexedSeries) addUpstreams(names []string) {
+	s.isRoute = true
+	for _, name := range names {
+		if i, found := slices.BinarySearch(s.upstreams, name); !found {
+			s.upstreams = slices.Insert(s.upstreams, i, name)
 		}
 	}
-	g.routes[route] = list
 }
 
 // addRoute records a compiled location, unless it serves monitoring. Such a location does not make its virtual server a
@@ -54,7 +53,9 @@ func (c *compiler) compileLocationTarget(p *config.ProxyPass) (*proxy.Target, er
 // the active configuration has it, other than for monitoring. The result is read-only.
 func (b *Balancer) RouteUpstreams(key stats.Key) (upstreams []string, isRoute bool) {
 	if g := b.currentGen.Load(); g != nil {
-		upstreams, isRoute = g.routes[g.statsSeries[key]]
+		if s := g.series.find(key); s != nil {
+			return s.upstreams, s.isRoute
+		}
 	}
-	return upstreams, isRoute
+	return nil, false
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
@@ -23,7 +24,7 @@ func TestRouteUpstreams(t *testing.T) {
 	}
 	stream { upstream db { server 127.0.0.1:1; } server { listen 127.0.0.1:81; proxy_pass db; } }`)
 	var got strings.Builder
-	for key := range b.Stats() {
+	for key := range b.Stats(lb.StatsFilter{}) {
 		if upstreams, isRoute := b.RouteUpstreams(key); isRoute {
 			fmt.Fprintln(&got, key.Protocol, regexp.MustCompile(`:\d+`).ReplaceAllString(key.Name, "")+key.Location, upstreams)
 		}

@@ -2,7 +2,6 @@ package lb
 
 import (
 	"iter"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -14,20 +13,32 @@ import (
 // statsSeries returns the request counters for k, such as those of one server or location. They survive reloads for as
 // long as the configuration has that key.
 func (c *compiler) statsSeries(k stats.Key, parent *stats.Series) *stats.Series {
-	s := c.g.statsSeries[k]
-	if old := c.b.currentGen.Load(); s == nil && old != nil {
-		s = old.statsSeries[k]
+	if known := c.g.series.find(k); known != nil {
+		return known.series
 	}
+	s := c.b.findSeries(k)
 	if s == nil {
 		s = c.b.stats.NewSeries(k, parent)
 	}
-	c.g.statsSeries[k] = s
+	c.g.series.add(s)
 	return s
 }
 
-// totalStatsSeries returns the series of all requests ("http") or all sessions ("stream").
+// findSeries returns a series of the active configuration, or nil.
+func (b *Balancer) findSeries(k stats.Key) *stats.Series {
+	if g := b.currentGen.Load(); g != nil {
+		if known := g.series.find(k); known != nil {
+			return known.series
+		}
+	}
+	return nil
+}
+
+// totalKey returns the key of the series of all requests ("http") or all sessions ("stream").
+func totalKey(protocol string) stats.Key { return stats.Key{Kind: stats.Total, Protocol: protocol} }
+
 func (c *compiler) totalStatsSeries(protocol string) *stats.Series {
-	return c.statsSeries(stats.Key{Kind: stats.Total, Protocol: protocol}, nil)
+	return c.statsSeries(totalKey(protocol), nil)
 }
 
 func (c *compiler) upstreamSeries(key config.UpstreamKey) *stats.Series {
@@ -101,21 +112,47 @@ func (c *compiler) addLocationSeries(conf *config.Server) {
 	add(conf.Locations, "")
 }
 
-// sortSeries builds the generation's sorted list of stats series. It always includes the http and stream totals, so
-// that a reload never resets them to zero.
-func (c *compiler) sortSeries() {
+// addTotalSeries adds both totals, even that of an absent block, so that a reload never resets them to zero.
+func (c *compiler) addTotalSeries() {
 	c.totalStatsSeries("http")
 	c.totalStatsSeries("stream")
-	c.g.sortedSeries = slices.SortedFunc(maps.Values(c.g.statsSeries), func(a, b *stats.Series) int { return a.Compare(b.Key) })
 }
 
-// Stats yields the cumulative counts of every series of the active configuration, sorted by key.
-func (b *Balancer) Stats() iter.Seq2[stats.Key, stats.Counts] {
+// StatsFilter selects series of the active configuration.
+type StatsFilter struct {
+	Kind       stats.SeriesKind // empty for all kinds
+	ActiveOnly bool             // leave out the series that have had no traffic
+}
+
+// Stats yields the cumulative counts of the series that f selects, sorted by key.
+func (b *Balancer) Stats(f StatsFilter) iter.Seq2[stats.Key, stats.Counts] {
 	var list []*stats.Series
-	if g := b.currentGen.Load(); g != nil {
-		list = g.sortedSeries
+	switch g := b.currentGen.Load(); {
+	case g == nil:
+	case f.Kind == "":
+		list = g.series.all()
+	default:
+		list = g.series.ofKind(f.Kind)
+	}
+	if f.ActiveOnly {
+		list = b.stats.ActiveSeries(list)
 	}
 	return b.stats.ReadCounts(list)
+}
+
+// NumSeries returns the number of series of one kind. A configuration must be active.
+func (b *Balancer) NumSeries(kind stats.SeriesKind) int {
+	return len(b.currentGen.Load().series.ofKind(kind))
+}
+
+// HasSeries reports whether the active configuration has a series.
+func (b *Balancer) HasSeries(k stats.Key) bool { return b.findSeries(k) != nil }
+
+// ChangedStats yields the cumulative counts of the series that have changed since the last call with reset, in no particular
+// order. Only one reader may reset.
+func (b *Balancer) ChangedStats(reset bool) iter.Seq2[stats.Key, stats.Counts] {
+	isRemoved := func(s *stats.Series) bool { return b.findSeries(s.Key) != s }
+	return b.stats.ReadCounts(slices.DeleteFunc(b.stats.ChangedSeries(reset), isRemoved))
 }
 
 // TopClientsAndPaths returns the clients and paths with the most requests or errors in the last stats.TopKWindow, unsorted.
@@ -135,7 +172,7 @@ func (u *StatsUpdate) IsEmpty() bool { return len(u.Series)+len(u.Top)+len(u.Tra
 // ExportStats returns statistics for the other process of a binary upgrade: all of them if all is set, and otherwise
 // only those that it does not have yet.
 func (b *Balancer) ExportStats(all bool) StatsUpdate {
-	return StatsUpdate{b.stats.Export(b.currentGen.Load().sortedSeries, all), b.stats.ExportTopEntries(time.Now()), b.traces.export(all)}
+	return StatsUpdate{b.stats.Export(b.currentGen.Load().series.all(), all), b.stats.ExportTopEntries(time.Now()), b.traces.export(all)}
 }
 
 // ImportStats adds statistics from the other process of a binary upgrade. shared means that the other process keeps its
@@ -143,7 +180,7 @@ func (b *Balancer) ExportStats(all bool) StatsUpdate {
 func (b *Balancer) ImportStats(u StatsUpdate, shared bool) {
 	g := b.currentGen.Load()
 	for i := range u.Series {
-		if s := g.statsSeries[u.Series[i].Key]; s != nil {
+		if s := b.findSeries(u.Series[i].Key); s != nil {
 			s.Import(&u.Series[i].Counts, shared)
 		}
 	}

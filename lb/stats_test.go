@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
@@ -14,7 +15,7 @@ import (
 // chooses at random, are left out.
 func statsText(b *lbtest.Balancer) string {
 	var lines []string
-	for k, c := range b.Stats() {
+	for k, c := range b.Stats(lb.StatsFilter{}) {
 		if c.Requests()+c.FailedAttempts > 0 {
 			line := fmt.Sprintln(k.Kind, k.Protocol, k.Name, k.Location, c.Requests(), c.Errors(), c.FailedAttempts)
 			lines = append(lines, strings.Join(strings.Fields(regexp.MustCompile(`:\d+`).ReplaceAllString(line, "")), " "))
@@ -89,5 +90,29 @@ func TestTraceRequestsOff(t *testing.T) {
 	b.MustDrain()
 	if got := b.Traces(""); len(got) > 0 {
 		t.Errorf("got %d traces, want none", len(got))
+	}
+}
+
+func TestChangedStatsHasOnlyNewTraffic(t *testing.T) {
+	conf := `http { server { listen 127.0.0.1:80; location /a { return 200; } location /b { return 200; } %s } }`
+	b := lbtest.Start(t, fmt.Sprintf(conf, "location /old { return 200; }"))
+	changed := func(reset bool) (locations string) {
+		for key := range b.ChangedStats(reset) {
+			locations += key.Location
+		}
+		return locations
+	}
+	b.Get("127.0.0.1:80", "/a")
+	b.Get("127.0.0.1:80", "/old")
+	retired, err := b.Reload(fmt.Sprintf(conf, ""))
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-retired // the requests have been counted
+	got := []string{changed(false), changed(true), changed(true)}
+	b.Get("127.0.0.1:80", "/b")
+	b.MustDrain()
+	if got := strings.Join(append(got, changed(true)), ","); got != "/a,/a,,/b" {
+		t.Errorf("got %q", got)
 	}
 }

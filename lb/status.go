@@ -1,7 +1,7 @@
 package lb
 
 import (
-	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -45,22 +45,74 @@ func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {
 	if g == nil {
 		return nil
 	}
-	var list []UpstreamStatus
-	for _, u := range g.conf.Upstreams() {
-		if key == "" || u.Key() == key {
-			r := g.upstreams[u.Key()].upstream
-			list = append(list, UpstreamStatus{
-				Config:         u,
-				Servers:        r.Servers(),
-				AdminStates:    r.AdminStates(),
-				Pool:           r.Pool().Status(wire.Now()),
-				QueuedRequests: r.Pool().QueueLen(),
-				IdleConns:      g.upstreams[u.Key()].idleConns.NumIdle(),
-			})
+	if key == "" {
+		return g.upstreamStatuses(func(*upstreamState) bool { return true })
+	}
+	if u := g.upstreams[key]; u != nil && u.conf != nil {
+		return []UpstreamStatus{u.status()}
+	}
+	return nil
+}
+
+// UsedUpstreams is like Upstreams, for those that have had a request. A configuration must be active.
+func (b *Balancer) UsedUpstreams() []UpstreamStatus {
+	return b.currentGen.Load().upstreamStatuses(func(u *upstreamState) bool { return u.upstream.Pool().WasUsed() })
+}
+
+// upstreamStatuses returns the status of the selected upstream blocks, sorted by name.
+func (g *generation) upstreamStatuses(isSelected func(*upstreamState) bool) (list []UpstreamStatus) {
+	for _, key := range slices.Sorted(maps.Keys(g.upstreams)) {
+		if u := g.upstreams[key]; u.conf != nil && isSelected(u) {
+			list = append(list, u.status())
 		}
 	}
-	slices.SortFunc(list, func(a, b UpstreamStatus) int { return cmp.Compare(a.Config.Key(), b.Config.Key()) })
 	return list
+}
+
+func (u *upstreamState) status() UpstreamStatus {
+	pool := u.upstream.Pool()
+	return UpstreamStatus{
+		Config:         u.conf,
+		Servers:        u.upstream.Servers(),
+		AdminStates:    u.upstream.AdminStates(),
+		Pool:           pool.Status(wire.Now()),
+		QueuedRequests: pool.QueueLen(),
+		IdleConns:      u.idleConns.NumIdle(),
+	}
+}
+
+// DegradedUpstreams returns the sorted keys of the upstream blocks that may have an unavailable peer, an unresolved server or an
+// exhausted retry budget. The other upstreams cost it nothing.
+func (b *Balancer) DegradedUpstreams() (keys []config.UpstreamKey) {
+	g := b.currentGen.Load()
+	if g == nil {
+		return nil
+	}
+	for _, u := range b.upstreamTable.DegradedUpstreams() {
+		keys = append(keys, u.Key())
+	}
+	for _, budget := range b.retryBudgetsInUse.Items() {
+		if budget.IsExhausted() {
+			keys = append(keys, budget.Upstream)
+		}
+	}
+	slices.Sort(keys)
+	return slices.DeleteFunc(slices.Compact(keys), func(key config.UpstreamKey) bool {
+		return g.upstreams[key] == nil || g.upstreams[key].conf == nil
+	})
+}
+
+// UnresolvedServers returns the server lines of an upstream that have no address, if the upstream can look any up.
+func (b *Balancer) UnresolvedServers(key config.UpstreamKey) []upstream.Server {
+	g := b.currentGen.Load()
+	if g == nil || g.upstreams[key] == nil {
+		return nil
+	}
+	u := g.upstreams[key]
+	if len(u.buildDNSQueries(g.conf, key, u.upstream.DNSQueries())) == 0 {
+		return nil
+	}
+	return u.upstream.UnresolvedServers()
 }
 
 // UpstreamServers returns an upstream's servers without their statistics, which are slow to collect for thousands of
@@ -82,12 +134,14 @@ func (b *Balancer) UnavailablePeers(key config.UpstreamKey) []upstream.Unavailab
 	return nil
 }
 
-// UpstreamTotals returns each upstream's counters, summed over its servers.
+// UpstreamTotals returns the counters of each upstream that has had a request, summed over its servers.
 func (b *Balancer) UpstreamTotals() map[config.UpstreamKey]upstream.PoolTotals {
 	out := map[config.UpstreamKey]upstream.PoolTotals{}
 	if g := b.currentGen.Load(); g != nil {
 		for key, u := range g.upstreams {
-			out[key] = u.upstream.Pool().Totals()
+			if pool := u.upstream.Pool(); pool.WasUsed() {
+				out[key] = pool.Totals()
+			}
 		}
 	}
 	return out

@@ -61,6 +61,10 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 		return err
 	}
 	p.proxyTarget.RetryBudget = connpool.NewRetryBudget(u.RetryBudget, c.b.RetryBudget(cfg.Key))
+	if budget := p.proxyTarget.RetryBudget; budget != nil {
+		budget.Upstream = cfg.Key
+		budget.InUse = &c.b.retryBudgetsInUse
+	}
 	if err := c.compileCanarySettings(&u.Release, &p.proxyTarget.CanarySettings); err != nil {
 		return err
 	}
@@ -87,6 +91,7 @@ func (c *compiler) preparePool(cfg upstream.Config, limits connpool.KeepaliveLim
 	} else {
 		p.idleConns = connpool.NewConnPool(limits)
 		p.idleConns.Tasks = c.b.options.Tasks
+		p.idleConns.Sweeper = &c.b.idleConnSweeper
 	}
 	c.g.upstreams[cfg.Key] = p
 	return p, nil

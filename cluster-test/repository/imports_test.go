@@ -10,7 +10,7 @@ import (
 // package must be added here.
 func packageLayers() [][]string {
 	return [][]string{
-		{"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier"},
+		{"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier", "internal/worklist"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/outcome", "internal/runas", "internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/yield",
@@ -64,7 +64,7 @@ func packageLayers() [][]string {
 func importAllowlists() map[string][]string {
 	return map[string][]string{
 		"lb/sticky":   {"config"},
-		"lb/upstream": {"config", "lb/sticky"},
+		"lb/upstream": {"config", "internal/worklist", "lb/sticky"},
 		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
 		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},

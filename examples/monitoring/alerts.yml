@@ -27,7 +27,7 @@ groups:
           description: "`weir status` lists them, with their causes and suggested actions."
 
       - alert: WeirUpstreamWithoutServers
-        # Every upstream has the queue gauge, even one without servers.
+        # An upstream without an available server always has the queue gauge, even if it has no servers at all.
         expr: count by (instance, upstream) (weir_upstream_queued_requests) unless count by (instance, upstream) (weir_upstream_server_state{state="up"})
         for: 30s
         labels: {severity: critical}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/worklist"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
@@ -16,13 +17,18 @@ const budgetWindowSeconds = 10
 // RetryBudget caps an upstream's retries at a share of its recent requests on this node, so that retries cannot multiply
 // an outage. It is safe for concurrent use.
 type RetryBudget struct {
+	// Upstream and InUse are set before the first use. The budget adds itself to InUse, which may be nil, when it needs Tick.
+	Upstream config.UpstreamKey
+	InUse    *worklist.List[*RetryBudget]
+
 	limit config.RetryBudget
 	*budgetCounters
 }
 
 // budgetCounters is the state of a RetryBudget that survives reloads.
 type budgetCounters struct {
-	requests atomic.Uint64 // requests counted toward the retry budget; atomic, so that a request without a retry takes no lock
+	requests  atomic.Uint64 // requests counted toward the retry budget; atomic, so that a request without a retry takes no lock
+	inUseFlag worklist.Flag
 
 	mu              sync.Mutex
 	retries, denied uint64
@@ -39,9 +45,9 @@ func NewRetryBudget(limit config.RetryBudget, previous *RetryBudget) *RetryBudge
 	case limit.Percent == 0:
 		return nil
 	case previous != nil:
-		return &RetryBudget{limit, previous.budgetCounters}
+		return &RetryBudget{limit: limit, budgetCounters: previous.budgetCounters}
 	}
-	return &RetryBudget{limit, &budgetCounters{}}
+	return &RetryBudget{limit: limit, budgetCounters: &budgetCounters{}}
 }
 
 // windowTotals returns the request and retry counts of the last budgetWindowSeconds, and the number of retries that the
@@ -56,6 +62,7 @@ func (b *RetryBudget) windowTotals() (t budgetTotals, allowed uint64) {
 func (b *RetryBudget) reserveRetry() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.InUse.Add(b, &b.inUseFlag)
 	if t, allowed := b.windowTotals(); t.retries >= allowed {
 		b.denied++
 		return false
@@ -64,7 +71,7 @@ func (b *RetryBudget) reserveRetry() bool {
 	return true
 }
 
-// Tick advances the window, and must be called once a second. It reports whether the budget has just become exhausted.
+// Tick advances the window, and must be called once a second until IsIdle. It reports whether the budget has just become exhausted.
 func (b *RetryBudget) Tick() (becameExhausted bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -73,6 +80,22 @@ func (b *RetryBudget) Tick() (becameExhausted bool) {
 	before := b.exhausted
 	b.exhausted = b.denied > b.history[0].denied
 	return b.exhausted && !before
+}
+
+// IsIdle reports whether the window has no requests and no retries.
+func (b *RetryBudget) IsIdle() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t, _ := b.windowTotals()
+	return t == budgetTotals{}
+}
+
+// IsExhausted reports whether the budget has denied a retry within the window.
+func (b *RetryBudget) IsExhausted() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	t, _ := b.windowTotals()
+	return t.denied > 0
 }
 
 // Status describes the use of the budget, and reports whether it has denied a retry within the window.
@@ -93,4 +116,5 @@ func (b *RetryBudget) countRequest(client variable.Source) {
 		return
 	}
 	b.requests.Add(1)
+	b.InUse.Add(b, &b.inUseFlag)
 }

@@ -145,6 +145,7 @@ func (g *ConnPool) dialHTTP2(ctx context.Context, d *pendingDial, p *upstream.Pe
 	}
 	s.http2Conns = append(s.http2Conns, c)
 	g.http2Conns = append(g.http2Conns, c)
+	g.scheduleSweep()
 	go c.run()
 	return c.client, nil
 }

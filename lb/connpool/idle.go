@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/worklist"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -28,7 +29,10 @@ const minAutoPoolSize = 32
 
 // ConnPool is the keepalive connection pool of one upstream. It is safe for concurrent use.
 type ConnPool struct {
-	Tasks *task.Supervisor // supervises the readers of HTTP/2 connections; set it before the first use
+	Tasks   *task.Supervisor // supervises the readers of HTTP/2 connections; set it before the first use
+	Sweeper *Sweeper         // nil if the owner calls Sweep itself; set it before the first use
+
+	sweepFlag worklist.Flag
 
 	mu     sync.Mutex
 	limits KeepaliveLimits
@@ -174,6 +178,7 @@ func (g *ConnPool) linkIdle(s *peerConns, c *Conn) {
 	}
 	g.newestIdle = c
 	g.numIdle++
+	g.scheduleSweep()
 }
 
 func (g *ConnPool) unlinkIdle(s *peerConns, c *Conn) {

@@ -436,3 +436,18 @@ func TestUseLargeReads(t *testing.T) {
 		c.ReleaseBuffer()
 	}
 }
+
+func TestSweeperVisitsPoolUntilItIsEmpty(t *testing.T) {
+	t.Parallel()
+	pool, peer := poolOf(t, upstream.Addr{AddrPort: listen(t).addr})
+	g := connpool.NewConnPool(connpool.KeepaliveLimits{MaxIdleConns: 8, MaxRequests: 100})
+	g.Sweeper = new(connpool.Sweeper)
+	g.Release(dial(t, g, peer, &connpool.DialProfile{}), wire.Now())
+	g.Sweeper.Sweep()
+	before := g.NumIdle()
+	pool.Retire()
+	g.Sweeper.Sweep()
+	if before != 1 || g.NumIdle() != 0 {
+		t.Errorf("%d idle before the peer was removed and %d after, want 1 and 0", before, g.NumIdle())
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -61,6 +62,7 @@ type Checker struct {
 	wg     sync.WaitGroup
 
 	peersWithFailedRequests chan upstream.PeerID // IDs of peers to which a client request has failed
+	idleConnSweeper         connpool.Sweeper
 
 	mu              sync.Mutex
 	upstreams       map[config.UpstreamKey]*checkedUpstream

@@ -47,16 +47,4 @@ func (p *ProbeEndpoint) close() {
 }
 
 // SweepIdleConns closes the keepalive connections of probes that their peers have closed. It is called about once a second.
-func (c *Checker) SweepIdleConns() {
-	var pools []*connpool.ConnPool
-	c.mu.Lock()
-	for _, t := range c.probeQueue {
-		if t.endpoint != nil && t.check.KeepaliveTime > 0 {
-			pools = append(pools, t.endpoint.target.IdleConns)
-		}
-	}
-	c.mu.Unlock()
-	for _, pool := range pools {
-		pool.Sweep()
-	}
-}
+func (c *Checker) SweepIdleConns() { c.idleConnSweeper.Sweep() }

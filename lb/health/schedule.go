@@ -103,6 +103,7 @@ func (c *Checker) startDueProbes() time.Duration {
 		if next.endpoint == nil {
 			next.endpoint = newProbeEndpoint(next.peer.peer, next.check)
 			next.endpoint.target.IdleConns.Tasks = c.opts.Tasks
+			next.endpoint.target.IdleConns.Sweeper = &c.idleConnSweeper
 		}
 		next.isRunning = true
 		next.rerunWhenProbeEnds = false

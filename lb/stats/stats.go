@@ -15,6 +15,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-lb/weir/internal/worklist"
 )
 
 // SeriesKind is what a statistics series counts requests for: a server, a location, an upstream or the total.
@@ -61,16 +63,18 @@ type Series struct {
 	Key
 	collector      *Collector
 	parent         *Series // the series that also counts these requests: a location's server, or the total for a server or upstream
-	shardCacheSlot int     // the slot that this series uses in each shard's seriesCache
 	nameHash       uint64
+	shardCacheSlot uint16 // the slot that this series uses in each shard's seriesCache
+	changedFlag    worklist.Flag
 
 	mu                 sync.Mutex
 	counts             *seriesCounts  // what the shards have flushed so far; nil until the series has had traffic
 	countsAtLastExport *CompactCounts // the part of counts that the other process of a binary upgrade already has, or nil
 }
 
-// allocatedCounts returns s.counts, which it allocates if necessary. s.mu must be held.
-func (s *Series) allocatedCounts() *seriesCounts {
+// countsForUpdate returns s.counts, which it allocates if necessary, and lists s as changed. s.mu must be held.
+func (s *Series) countsForUpdate() *seriesCounts {
+	s.collector.changed.Add(s, &s.changedFlag)
 	if s.counts == nil {
 		s.counts = new(seriesCounts)
 	}
@@ -105,7 +109,7 @@ func (s *seriesCacheSlot) flush() {
 	if to := s.series; to != nil {
 		to.mu.Lock()
 		defer to.mu.Unlock()
-		addCounts(to.allocatedCounts(), &s.counters, s.latency[:])
+		addCounts(to.countsForUpdate(), &s.counters, s.latency[:])
 		*s = seriesCacheSlot{}
 	}
 }
@@ -128,6 +132,7 @@ type Collector struct {
 	shards        [maxShards]atomic.Pointer[counterShard]
 	nextShard     atomic.Uint32
 	nextCacheSlot [len(Kinds)]atomic.Uint32
+	changed       worklist.List[*Series]
 }
 
 // NewCollector returns an empty Collector.
@@ -139,7 +144,7 @@ func (c *Collector) NewSeries(k Key, parent *Series) *Series {
 	kind := k.Kind.index()
 	return &Series{
 		Key: k, collector: c, parent: parent, nameHash: maphash.String(c.hashSeed, k.Name),
-		shardCacheSlot: kind*cacheSlotsPerKind + int(c.nextCacheSlot[kind].Add(1)%cacheSlotsPerKind),
+		shardCacheSlot: uint16(kind*cacheSlotsPerKind + int(c.nextCacheSlot[kind].Add(1)%cacheSlotsPerKind)),
 	}
 }
 
@@ -248,6 +253,32 @@ func (c *Collector) ReadCounts(list []*Series) iter.Seq2[Key, Counts] {
 	}
 }
 
+// ActiveSeries returns the series of list that have had traffic.
+func (c *Collector) ActiveSeries(list []*Series) (active []*Series) {
+	c.flush()
+	for _, s := range list {
+		if s.hasCounts() {
+			active = append(active, s)
+		}
+	}
+	return active
+}
+
+func (s *Series) hasCounts() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.counts != nil
+}
+
+// ChangedSeries returns the series whose counts have changed since the last call with reset, in no particular order.
+func (c *Collector) ChangedSeries(reset bool) []*Series {
+	c.flush()
+	if reset {
+		return c.changed.Take()
+	}
+	return c.changed.Items()
+}
+
 func (s *Series) flushedCounts() Counts {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -264,8 +295,7 @@ type Sample struct {
 // Export returns the counts of list for transfer between the old and new process of a binary upgrade: all of them, or
 // only those that the receiver does not have yet. The series keep their counts, in case of a rollback.
 func (c *Collector) Export(list []*Series, all bool) (samples []Sample) {
-	c.flush()
-	for _, s := range list {
+	for _, s := range c.ActiveSeries(list) {
 		if delta := s.export(all); !delta.IsZero() {
 			samples = append(samples, Sample{Key: s.Key, Counts: delta.Compact()})
 		}
@@ -295,7 +325,7 @@ func (s *Series) Import(compact *CompactCounts, shared bool) {
 	added := counters{classes: c.Classes, received: c.Received, sent: c.Sent, failedAttempts: c.FailedAttempts, latencySumMicros: c.LatencySumMicros}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	addCounts(s.allocatedCounts(), &added, c.Latency[:])
+	addCounts(s.countsForUpdate(), &added, c.Latency[:])
 	if !shared {
 		return
 	}

@@ -1,7 +1,10 @@
 // Package statuszone collects request and TLS handshake statistics for the zones named by the status_zone directive.
 package statuszone
 
-import "sync/atomic"
+import (
+	"sync"
+	"sync/atomic"
+)
 
 // numShards is the number of copies of each counter, which reduces contention between CPUs.
 const numShards = 8
@@ -9,51 +12,77 @@ const numShards = 8
 // Zone counts requests. It is safe for concurrent use. BeginRequest, EndRequest and RecordRequest do nothing on a nil
 // Zone.
 type Zone struct {
-	shards [numShards]counterShard
+	shards [numShards]atomic.Pointer[counterShard] // each is allocated on first use
 	TLS    TLSCounters
 }
 
-// counterShard holds the counters for a subset of connections. It is padded by a cache line to avoid false sharing.
+// counterShard holds the counters for a subset of connections. It fills one cache line.
 type counterShard struct {
-	activeRequests    atomic.Int64
-	bytesReceived     atomic.Int64
-	bytesSent         atomic.Int64
-	discardedRequests atomic.Uint64
-	// Allocated on first use, because all classes together take 32 KB per zone.
-	statusClasses [(maxStatus + 1 - minStatus) / 100]atomic.Pointer[statusClassCounters]
-	_             [64]byte
+	activeRequests atomic.Int64
+
+	mu                sync.Mutex
+	bytesReceived     int64
+	bytesSent         int64
+	discardedRequests uint64
+	statuses          []statusCount // a zone has few distinct statuses, so the search is linear
+}
+
+type statusCount struct {
+	status int
+	n      uint64
 }
 
 // Statuses from minStatus to maxStatus are counted individually.
 const minStatus, maxStatus = 100, 599
 
-// statusClassCounters counts the statuses of one class, such as 2xx.
-type statusClassCounters [100]atomic.Uint64
+// statusesPerCacheLine is the initial capacity of counterShard.statuses, so that two shards share no cache line.
+const statusesPerCacheLine = 4
 
-func (s *counterShard) statusCounter(status int) *atomic.Uint64 {
-	c := &s.statusClasses[(status-minStatus)/100]
-	if c.Load() == nil {
-		c.CompareAndSwap(nil, new(statusClassCounters))
-	}
-	return &c.Load()[status%100]
-}
-
-// statusCounters yields each HTTP status and its counter, skipping status classes that have not been allocated.
-func (s *counterShard) statusCounters(yield func(int, *atomic.Uint64) bool) {
-	for i := range s.statusClasses {
-		c := s.statusClasses[i].Load()
-		for j := 0; c != nil && j < len(c); j++ {
-			if !yield(minStatus+100*i+j, &c[j]) {
-				return
-			}
+// addResponses counts n responses. s.mu must be held.
+func (s *counterShard) addResponses(status int, n uint64) {
+	for i := range s.statuses {
+		if s.statuses[i].status == status {
+			s.statuses[i].n += n
+			return
 		}
 	}
+	s.statuses = append(s.statuses, statusCount{status, n})
+}
+
+// shard returns the counters for a connection number.
+func (z *Zone) shard(conn uint64) *counterShard {
+	p := &z.shards[conn%numShards]
+	if p.Load() == nil {
+		p.CompareAndSwap(nil, &counterShard{statuses: make([]statusCount, 0, statusesPerCacheLine)})
+	}
+	return p.Load()
+}
+
+// eachShard calls f with each shard that is in use, locked.
+func (z *Zone) eachShard(f func(*counterShard)) {
+	for i := range z.shards {
+		if s := z.shards[i].Load(); s != nil {
+			s.withLock(f)
+		}
+	}
+}
+
+func (s *counterShard) withLock(f func(*counterShard)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f(s)
+}
+
+// WasUsed reports whether the zone has had a request, even before the last Reset.
+func (z *Zone) WasUsed() (used bool) {
+	z.eachShard(func(*counterShard) { used = true })
+	return used
 }
 
 // BeginRequest counts a request as active in the zone. conn, the connection number, selects the counter shard.
 func (z *Zone) BeginRequest(conn uint64) {
 	if z != nil {
-		z.shards[conn%numShards].activeRequests.Add(1)
+		z.shard(conn).activeRequests.Add(1)
 	}
 }
 
@@ -69,7 +98,7 @@ func (z *Zone) EndRequest(conn uint64, d RequestResult) {
 	if z == nil {
 		return
 	}
-	z.shards[conn%numShards].activeRequests.Add(-1)
+	z.shard(conn).activeRequests.Add(-1)
 	z.RecordRequest(conn, d)
 }
 
@@ -78,13 +107,15 @@ func (z *Zone) RecordRequest(conn uint64, d RequestResult) {
 	if z == nil {
 		return
 	}
-	s := &z.shards[conn%numShards]
-	s.bytesReceived.Add(d.BytesReceived)
-	s.bytesSent.Add(d.BytesSent)
+	s := z.shard(conn)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytesReceived += d.BytesReceived
+	s.bytesSent += d.BytesSent
 	if d.Responded && minStatus <= d.Status && d.Status <= maxStatus {
-		s.statusCounter(d.Status).Add(1)
+		s.addResponses(d.Status, 1)
 	} else {
-		s.discardedRequests.Add(1)
+		s.discardedRequests++
 	}
 }
 
@@ -109,32 +140,26 @@ func (c *Counts) Requests() uint64 {
 // Counts returns the counters since the last Reset.
 func (z *Zone) Counts() Counts {
 	c := Counts{Statuses: map[int]uint64{}}
-	for i := range z.shards {
-		s := &z.shards[i]
+	z.eachShard(func(s *counterShard) {
 		c.Processing += s.activeRequests.Load()
-		c.Received += s.bytesReceived.Load()
-		c.Sent += s.bytesSent.Load()
-		c.Discarded += s.discardedRequests.Load()
-		for status, counter := range s.statusCounters {
-			if n := counter.Load(); n > 0 {
-				c.Statuses[status] += n
-			}
+		c.Received += s.bytesReceived
+		c.Sent += s.bytesSent
+		c.Discarded += s.discardedRequests
+		for _, count := range s.statuses {
+			c.Statuses[count.status] += count.n
 		}
-	}
+	})
 	return c
 }
 
 // Reset zeroes the counters, except for the number of active requests.
 func (z *Zone) Reset() {
-	for i := range z.shards {
-		s := &z.shards[i]
-		s.bytesReceived.Store(0)
-		s.bytesSent.Store(0)
-		s.discardedRequests.Store(0)
-		for _, counter := range s.statusCounters {
-			counter.Store(0)
-		}
-	}
+	z.eachShard(func(s *counterShard) {
+		s.bytesReceived = 0
+		s.bytesSent = 0
+		s.discardedRequests = 0
+		s.statuses = s.statuses[:0]
+	})
 	z.TLS.Reset()
 }
 
@@ -149,14 +174,18 @@ func (z *Zone) Save() Snapshot { return Snapshot{z.Counts(), z.TLS.Save()} }
 
 // Load adds the old process's counters, except for its active requests.
 func (z *Zone) Load(saved Snapshot) {
-	s := &z.shards[0]
-	s.bytesReceived.Add(saved.Received)
-	s.bytesSent.Add(saved.Sent)
-	s.discardedRequests.Add(saved.Discarded)
-	for status, n := range saved.Statuses {
-		if minStatus <= status && status <= maxStatus {
-			s.statusCounter(status).Add(n)
-		}
-	}
 	z.TLS.Load(saved.TLS)
+	if saved.Requests() == 0 {
+		return
+	}
+	z.shard(0).withLock(func(s *counterShard) {
+		s.bytesReceived += saved.Received
+		s.bytesSent += saved.Sent
+		s.discardedRequests += saved.Discarded
+		for status, n := range saved.Statuses {
+			if minStatus <= status && status <= maxStatus {
+				s.addResponses(status, n)
+			}
+		}
+	})
 }

@@ -41,3 +41,18 @@ func BenchmarkZone(b *testing.B) {
 		}
 	})
 }
+
+func TestZoneWithoutTrafficHasNoCounters(t *testing.T) {
+	t.Parallel()
+	var z Zone
+	z.Reset()
+	z.Load(z.Save())
+	if z.WasUsed() {
+		t.Error("a zone without traffic has counters")
+	}
+	z.RecordRequest(1, RequestResult{})
+	z.Reset()
+	if !z.WasUsed() {
+		t.Error("a reset has hidden the traffic")
+	}
+}

@@ -143,7 +143,7 @@ func (p *Pool) AttemptCountsByAddr(stream bool) map[string]AttemptCounts {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	for i, r := range p.primary.records {
-		c := &r.counters
+		c := r.readCounters()
 		addr := p.primary.peers[i].AddrText
 		o := AttemptCounts{Attempts: c.Requests, Errors: c.Failures}
 		if !stream {

@@ -96,7 +96,15 @@ type peerRecord struct {
 	rrState              *rrState
 	loadCache            *peerLoadCache // load cache of the active group that contains the peer
 	indexInGroup         int32
-	counters             peerCounters
+	counters             *peerCounters // nil until a peer of its group is picked; they take twice as much memory as the other fields
+}
+
+// readCounters returns the peer's counters, which the caller must not modify.
+func (r *peerRecord) readCounters() *peerCounters {
+	if r.counters == nil {
+		return new(peerCounters)
+	}
+	return r.counters
 }
 
 func (r *peerRecord) peerID(upstream config.UpstreamKey) PeerID {
@@ -130,6 +138,12 @@ type peerCounters struct {
 	Downstart int64 // when max_fails disabled the peer, in ns; valid while peerCounters.Out is true
 	Out       bool  // currently disabled by max_fails
 	Selected  int64 // when the peer was last picked, in ns
+}
+
+// isEmpty reports whether nothing has been counted since the start or the last reset.
+func (c *peerCounters) isEmpty() bool {
+	hasAttempts := c.Requests > 0 || c.Responses.Few[0].N > 0
+	return !hasAttempts && !c.Out && c.Downtime == 0
 }
 
 // IdleConns returns the value stored by InitIdleConns, or nil. Package connpool keeps the peer's idle connections there, so they

@@ -70,6 +70,8 @@ type sharedPoolState struct {
 	nextSlowStartStep    int64      // when slow-start weights are next updated, in ns, or timeNever
 	queue                waitQueue
 	stickyCounts         stickyCounts
+	owner                *Upstream // nil for a pool that belongs to no Table; set before the first pool is activated
+	wasUsed              bool      // a peer has been picked, perhaps by the old process of an upgrade
 
 	ejections   []Ejection // addresses excluded as outliers; guarded by Upstream.mu; replaced, never modified
 	nextEjected uint16     // rotates the ejected peer that chooseEjected tries first
@@ -282,7 +284,11 @@ func (g *peerGroup) recordPick(a *PickArgs, i int) *Peer {
 	h.activeConns++
 	a.peerHadFailures = h.fails > 0
 	peer.record.invalidateLoad()
-	c := &peer.record.counters
+	if peer.record.counters == nil {
+		g.allocateCounters()
+		peer.poolState.wasUsed = true
+	}
+	c := peer.record.counters
 	c.Requests++
 	c.Selected = a.Now
 	if h.activeConns == 1 && peer.Retired() {
@@ -295,6 +301,15 @@ func (g *peerGroup) recordPick(a *PickArgs, i int) *Peer {
 		a.triedStickyBackupPlusOne = int32(i) + 1
 	}
 	return peer
+}
+
+// allocateCounters gives counters to all peers that lack them, so that later picks do not allocate. The lock must be held.
+func (g *peerGroup) allocateCounters() {
+	for _, r := range g.records {
+		if r.counters == nil {
+			r.counters = new(peerCounters)
+		}
+	}
 }
 
 // pickSticky returns the index of the request's sticky peer, or -1 if that peer is unavailable. A draining peer counts

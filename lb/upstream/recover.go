@@ -25,14 +25,14 @@ func (p *Pool) clearFailsIfRecovered(a *PickArgs, now int64) {
 func (p *Peer) IsDisabledByMaxFails() bool {
 	p.poolState.mu.Lock()
 	defer p.poolState.mu.Unlock()
-	return p.record.counters.Out
+	return p.record.readCounters().Out
 }
 
 // ReenablePeer clears the failures of a peer that max_fails has disabled, and reports whether it was disabled.
 func (u *Upstream) ReenablePeer(peer *Peer) bool {
 	peer.poolState.mu.Lock()
 	defer peer.poolState.mu.Unlock()
-	if !peer.record.counters.Out {
+	if !peer.record.readCounters().Out {
 		return false
 	}
 	u.Pool().reenablePeer(peer, u.now())

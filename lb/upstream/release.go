@@ -60,7 +60,8 @@ func (p *Peer) recordFailure(t int64) bool {
 	if h.fails < s.maxFails {
 		return false
 	}
-	c := &r.counters
+	p.poolState.owner.markPossiblyDegraded()
+	c := r.counters
 	if !c.Out {
 		c.Out = true
 		c.Downstart = t
@@ -70,7 +71,7 @@ func (p *Peer) recordFailure(t int64) bool {
 }
 
 func (r *peerRecord) countOutcome(o AttemptOutcome) {
-	c := &r.counters
+	c := r.counters
 	c.Responses.add(o.Status)
 	if o.HeaderTime >= 0 {
 		c.Latencies[latencyBucket(o.ResponseTime)]++

@@ -49,7 +49,7 @@ func (u *Upstream) Save(epoch int64) SavedUpstream {
 			Accessed: r.lastFailureAtSeconds,
 			Usable:   r.slowStartBeganAt,
 			Times:    r.avgLatenciesMillis,
-			Counters: r.counters,
+			Counters: *r.readCounters(),
 		}
 		known.Counters.Responses.More = slices.Clone(known.Counters.Responses.More) // copy the slice, because active requests keep updating the original
 		known.shiftTimes(timeUnset, 0, epoch)
@@ -100,12 +100,16 @@ func (u *Upstream) Load(saved SavedUpstream, epoch int64) {
 		r.hotState.failPeriodStart = k.Checked
 		r.lastFailureAtSeconds = k.Accessed
 		r.slowStartBeganAt = k.Usable
-		r.counters = k.Counters
+		if r.counters != nil || !k.Counters.isEmpty() {
+			r.counters = new(k.Counters)
+			p.shared.wasUsed = true
+		}
 		for i, ms := range k.Times {
 			r.avgLatenciesMillis[i] = ms
 			r.hotState.roundedAvgLatencies[i] = int16(roundLatencyToBucket(ms))
 		}
 		r.invalidateLoad()
 	}
+	u.markPossiblyDegraded()
 	p.shared.nextSlowStartStep = 0 // update the weights at the next pick, since restored peers may be in slow start
 }

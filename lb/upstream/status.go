@@ -71,6 +71,17 @@ type LatencyHistogram struct {
 	counts [len(latencyBounds) + 1]uint64
 }
 
+// Add adds the samples of o.
+func (l *LatencyHistogram) Add(o *LatencyHistogram) {
+	l.Sum += o.Sum
+	for i, n := range o.counts {
+		l.counts[i] += n
+	}
+}
+
+// Buckets returns the number of samples in each bucket, not cumulative.
+func (l *LatencyHistogram) Buckets() []uint64 { return l.counts[:] }
+
 // EachBucket calls f with each bucket's upper bound and cumulative count. The last bucket has bound 0 and counts all
 // responses.
 func (l *LatencyHistogram) EachBucket(f func(bound time.Duration, upTo uint64)) {
@@ -103,6 +114,13 @@ func (p *Pool) Status(now int64) PoolStatus {
 	return st
 }
 
+// WasUsed reports whether the upstream has ever picked a peer, or has a request waiting for one.
+func (p *Pool) WasUsed() bool {
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
+	return p.shared.wasUsed || p.shared.queue.first != nil
+}
+
 // ResetStatistics zeroes the counters of all peers. Active requests, weights and failures in the current period are not
 // affected.
 func (p *Pool) ResetStatistics() {
@@ -110,8 +128,9 @@ func (p *Pool) ResetStatistics() {
 	defer p.shared.mu.Unlock()
 	p.shared.queue.numRejectedWhenFull = 0
 	for _, peer := range p.Peers() {
-		c := &peer.record.counters
-		*c = peerCounters{Out: c.Out, Downstart: c.Downstart, Selected: c.Selected}
+		if c := peer.record.counters; c != nil {
+			*c = peerCounters{Out: c.Out, Downstart: c.Downstart, Selected: c.Selected}
+		}
 	}
 }
 
@@ -124,7 +143,7 @@ func (p *Peer) state(now int64, single bool) State {
 
 func (p *Peer) status(now int64, single bool) PeerStatus {
 	h := p.pickState.hotState
-	c := &p.record.counters
+	c := p.record.readCounters()
 	st := PeerStatus{
 		ServerName:     p.ServerName,
 		Addr:           p.AddrText,

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/worklist"
 )
 
 // Table holds the active upstreams by name. An upstream keeps its runtime state across reloads as long as it stays in
@@ -14,6 +16,9 @@ type Table struct {
 	// Now is the clock of PickArgs.Now, used for slow start. If it is nil, the time is always 0. It must be set before
 	// first use.
 	Now func() int64
+
+	peersRevision    atomic.Uint64
+	possiblyDegraded worklist.List[*Upstream]
 
 	writeMu sync.Mutex // serializes changes to multiple upstreams
 
@@ -40,6 +45,9 @@ func (t *Table) Find(key config.UpstreamKey) *Upstream {
 	defer t.mu.Unlock()
 	return t.upstreams[key]
 }
+
+// PeersRevision returns a number that increases whenever an upstream gains or loses peers.
+func (t *Table) PeersRevision() uint64 { return t.peersRevision.Load() }
 
 func (t *Table) currentOverlay() Overlay {
 	t.mu.Lock()
@@ -72,7 +80,7 @@ func (t *Table) SetOverlay(o Overlay) error {
 func (t *Table) Prepare(cfg Config) (*PreparedChange, error) {
 	r := t.Find(cfg.Key)
 	if r == nil {
-		r = newUpstream(cfg.Key, t.Now)
+		r = newUpstream(cfg.Key, t)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,6 +137,7 @@ func (t *Table) Commit(changes []*PreparedChange) error {
 	t.mu.Unlock()
 	for name, r := range before {
 		if remaining[name] == nil {
+			r.isRemoved.Store(true)
 			r.Pool().Retire()
 		}
 	}

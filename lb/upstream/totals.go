@@ -16,7 +16,7 @@ func (p *Pool) Totals() (t PoolTotals) {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	for _, peer := range p.Peers() {
-		c := &peer.record.counters
+		c := peer.record.readCounters()
 		t.Requests += c.Requests
 		t.InFlight += int(peer.pickState.hotState.activeConns)
 		t.TotalResponseTime += c.Latency
@@ -32,6 +32,23 @@ func (p *Pool) Totals() (t PoolTotals) {
 		}
 	}
 	return t
+}
+
+// PeerState is the address and the state of a peer.
+type PeerState struct {
+	Addr  string
+	State State
+}
+
+// PeerStates returns the state of each peer at time now. It is much cheaper than Status.
+func (p *Pool) PeerStates(now int64) []PeerState {
+	list := make([]PeerState, 0, len(p.primary.peers))
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
+	for _, peer := range p.Peers() {
+		list = append(list, PeerState{peer.AddrText, peer.state(now, p.isSinglePeer)})
+	}
+	return list
 }
 
 // UnavailablePeer is a peer whose state is not StateUp.
@@ -51,7 +68,7 @@ func (p *Pool) UnavailablePeers(now int64, limit int) (list []UnavailablePeer) {
 			continue
 		}
 		if s.State == StateUnavail {
-			s.DisabledFor = time.Duration(now - peer.record.counters.Downstart)
+			s.DisabledFor = time.Duration(now - peer.record.readCounters().Downstart)
 		}
 		list = append(list, s)
 		if len(list) == limit {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/worklist"
 )
 
 // Upstream is the long-lived state of an upstream across reloads and membership changes: its inputs and the Pool built
@@ -14,15 +15,17 @@ import (
 // the new ones. It is safe for concurrent use.
 type Upstream struct {
 	name       config.UpstreamKey
-	now        func() int64 // the clock of PickArgs.Now
+	table      *Table
 	activePool atomic.Pointer[Pool]
+
+	isRemoved            atomic.Bool // a reload has removed the upstream
+	possiblyDegradedFlag worklist.Flag
 
 	mu             sync.Mutex // serializes writers; picking does not take it
 	inputs         poolInputs
 	inputsRevision uint64         // counts changes to inputs, except admin states and health
 	peerCountByID  map[PeerID]int // number of peers with each ID in the active pool
 	peersChanged   chan struct{}  // closed when the set of peers changes
-	peersRevision  atomic.Uint64  // incremented when the set of peers changes
 }
 
 // poolInputs holds the latest data from which an upstream's Pool is built: configuration, runtime edits, DNS
@@ -42,13 +45,18 @@ type HealthUpdate struct {
 	Health HealthStatus
 }
 
-func newUpstream(name config.UpstreamKey, now func() int64) *Upstream {
-	if now == nil {
-		now = func() int64 { return 0 }
-	}
-	return &Upstream{name: name, now: now, peersChanged: make(chan struct{}), inputs: poolInputs{
+func newUpstream(name config.UpstreamKey, table *Table) *Upstream {
+	return &Upstream{name: name, table: table, peersChanged: make(chan struct{}), inputs: poolInputs{
 		dnsAnswers: map[config.Question][]config.Record{}, health: map[PeerID]HealthStatus{},
 	}}
+}
+
+// now returns the time on the clock of PickArgs.Now.
+func (u *Upstream) now() int64 {
+	if u.table.Now == nil {
+		return 0
+	}
+	return u.table.Now()
 }
 
 // Key returns the key of the upstream.
@@ -67,9 +75,6 @@ func (u *Upstream) PeersChanged() <-chan struct{} {
 	defer u.mu.Unlock()
 	return u.peersChanged
 }
-
-// PeersRevision returns a number that increases whenever peers are added or removed.
-func (u *Upstream) PeersRevision() uint64 { return u.peersRevision.Load() }
 
 // SetDNSAnswer replaces the answer to q. It is ignored if no server line needs q. On error nothing changes.
 func (u *Upstream) SetDNSAnswer(q config.Question, a []config.Record) error {
@@ -177,6 +182,7 @@ func (u *Upstream) applyAdminAndHealth() {
 	if pool := u.activePool.Load(); pool != nil {
 		next := pool.cloneWithAdminAndHealth(u.inputs.peerState)
 		u.activePool.Store(next)
+		u.markPossiblyDegraded()
 		next.slowStartNewPeers(pool, u.now())
 		next.wakeQueue()
 	}
@@ -191,7 +197,11 @@ func (s *poolInputs) buildPool(old *Pool) (*Pool, error) {
 
 // swapPool activates next. u.mu must be held.
 func (u *Upstream) swapPool(next *Pool) {
+	if next.shared.owner == nil {
+		next.shared.owner = u
+	}
 	before := u.activePool.Swap(next)
+	u.markPossiblyDegraded()
 	base := next.previousPool
 	added := next.addedPeerRecords
 	retired := next.TakeOver(before)
@@ -206,7 +216,7 @@ func (u *Upstream) swapPool(next *Pool) {
 	} else {
 		u.recountPeers(next)
 	}
-	u.peersRevision.Add(1)
+	u.table.peersRevision.Add(1)
 	close(u.peersChanged)
 	u.peersChanged = make(chan struct{})
 }

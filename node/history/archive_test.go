@@ -25,7 +25,7 @@ func recordRun(start, end int) (h *History, increments []Excerpt) {
 	var since int64
 	for second := start; second < end; second++ {
 		c.count(0, 1, 0)
-		h.Record(secondsAfterNoon(second), c.all)
+		h.Record(secondsAfterNoon(second), c)
 		h.AddEvent(Event{Time: secondsAfterNoon(second), Kind: ReloadEvent, Nodes: []string{lb1.Name}})
 		x := h.Excerpt(lb1, since)
 		since = x.Recorded.End()
@@ -164,7 +164,7 @@ func TestSnapshotOfOlderVersionBeginsWithItsStartEvent(t *testing.T) {
 	s.Recorded = Span{}
 	var h History
 	h.Load(&s)
-	h.Record(secondsAfterNoon(6), func(func(stats.Key, stats.Counts) bool) {})
+	h.Record(secondsAfterNoon(6), newCounters(0))
 	if got, want := h.Recorded(), (Span{noon.Unix(), noon.Unix() + 7}); got != want {
 		t.Errorf("got %v, want %v", got, want)
 	}

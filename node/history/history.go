@@ -14,6 +14,7 @@ package history
 import (
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -32,8 +33,11 @@ var resolutions = [...]resolution{
 	{time.Second, 5 * time.Minute}, {10 * time.Second, time.Hour}, {time.Minute, 6 * time.Hour}, {5 * time.Minute, MaxRetention},
 }
 
-// CumulativeCountsSeq yields the cumulative request counts of each time series, starting with the totals over all series.
-type CumulativeCountsSeq = iter.Seq2[stats.Key, stats.Counts]
+// Source provides the request counters of a node. Only one History may read it.
+type Source interface {
+	// ChangedStats yields the cumulative counts of at least the series that have changed since the last call with reset.
+	ChangedStats(reset bool) iter.Seq2[stats.Key, stats.Counts]
+}
 
 // History holds one node's statistics and events. The zero value is empty. Its methods are safe for concurrent use.
 type History struct {
@@ -63,7 +67,7 @@ func (h *History) internKey(key stats.Key) *stats.Key {
 
 // Record adds the increase of source's counters since the last call to the time step that contains at, in each
 // resolution.
-func (h *History) Record(at time.Time, source CumulativeCountsSeq) {
+func (h *History) Record(at time.Time, source Source) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.recorded = Span{min(cmp.Or(h.recorded.Start, at.Unix()), at.Unix()), at.Unix() + 1}
@@ -97,19 +101,11 @@ func (h *History) Recorded() Span {
 
 // countDeltas returns the counter increases since the last Record, for the most relevant series (see compareRelevance).
 // If advance is set, it also makes the current counts the new baseline.
-func (h *History) countDeltas(source CumulativeCountsSeq, advance bool) (list []seriesCounts) {
+func (h *History) countDeltas(source Source, advance bool) (list []seriesCounts) {
 	if h.lastRecordedCounts == nil {
 		h.lastRecordedCounts = map[stats.Key]recordedSeriesCounts{}
 	}
-	active := 0
-	for key, counts := range source {
-		if key.Kind != stats.Total && len(list) == 0 {
-			return nil // the overall totals, which come first, are unchanged, so no other time series has changed
-		}
-		if counts.IsZero() {
-			continue
-		}
-		active++
+	for key, counts := range source.ChangedStats(advance) {
 		before := h.lastRecordedCounts[key].counts()
 		if counts.Classes == before.Classes && counts.FailedAttempts == before.FailedAttempts {
 			continue
@@ -125,21 +121,15 @@ func (h *History) countDeltas(source CumulativeCountsSeq, advance bool) (list []
 			list = topSeriesByRelevance(list, maxSeriesPerInterval)
 		}
 	}
-	if advance && active < len(h.lastRecordedCounts) {
-		h.forgetRemovedSeries(source)
-	}
 	return topSeriesByRelevance(list, maxSeriesPerInterval)
 }
 
-// forgetRemovedSeries forgets the series that a reload has removed.
-func (h *History) forgetRemovedSeries(source CumulativeCountsSeq) {
-	kept := map[stats.Key]recordedSeriesCounts{}
-	for key, counts := range source {
-		if before, ok := h.lastRecordedCounts[key]; ok && !counts.IsZero() {
-			kept[key] = before
-		}
-	}
-	h.lastRecordedCounts = kept
+// ForgetRemovedSeries must be called after a reload, so that a series that a later one restores counts from zero. The recorded
+// time steps are not affected.
+func (h *History) ForgetRemovedSeries(exists func(stats.Key) bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	maps.DeleteFunc(h.lastRecordedCounts, func(key stats.Key, _ recordedSeriesCounts) bool { return !exists(key) })
 }
 
 func hasErrors(list []seriesCounts) bool {

@@ -5,6 +5,7 @@ import (
 	"encoding/gob"
 	"encoding/hex"
 	"fmt"
+	"iter"
 	"runtime"
 	"slices"
 	"strings"
@@ -24,7 +25,6 @@ type counters struct {
 	total     stats.Counts
 	keys      []stats.Key
 	locations []stats.Counts
-	read      int // series yielded
 }
 
 func newCounters(locations int) *counters {
@@ -43,11 +43,12 @@ func (c *counters) count(location int, ok, failed uint64) {
 	c.locations[location].Add(&added)
 }
 
-func (c *counters) all(yield func(stats.Key, stats.Counts) bool) {
-	more := yield(totalKey, c.total)
-	for i := 0; more && i < len(c.keys); i++ {
-		c.read++
-		more = yield(c.keys[i], c.locations[i])
+func (c *counters) ChangedStats(bool) iter.Seq2[stats.Key, stats.Counts] {
+	return func(yield func(stats.Key, stats.Counts) bool) {
+		more := yield(totalKey, c.total)
+		for i := 0; more && i < len(c.keys); i++ {
+			more = yield(c.keys[i], c.locations[i])
+		}
 	}
 }
 
@@ -68,7 +69,7 @@ func TestResolutionFallsWithAge(t *testing.T) {
 	c := newCounters(1)
 	for _, second := range []time.Duration{0, 1, 15} {
 		c.count(0, 9, 1)
-		h.Record(noon.Add(second*time.Second), c.all)
+		h.Record(noon.Add(second*time.Second), c)
 	}
 	for _, tt := range []struct {
 		age, length time.Duration
@@ -81,7 +82,7 @@ func TestResolutionFallsWithAge(t *testing.T) {
 		{24 * time.Hour, 24 * time.Hour, "0:30/3"},
 		{25 * time.Hour, 24 * time.Hour, ""},
 	} {
-		h.Record(noon.Add(tt.age), c.all)
+		h.Record(noon.Add(tt.age), c)
 		if got := describe(&h, NewWindow(noon.Add(tt.age), tt.length), c.keys[0]); got != tt.want {
 			t.Errorf("%v after %v: got %q, want %q", tt.length, tt.age, got, tt.want)
 		}
@@ -97,24 +98,10 @@ func TestClockSetBack(t *testing.T) {
 	c := newCounters(1)
 	for _, at := range []time.Time{noon.AddDate(1, 0, 0), noon} {
 		c.count(0, 1, 0)
-		h.Record(at, c.all)
+		h.Record(at, c)
 	}
 	if got := describe(&h, NewWindow(noon.Add(time.Second), time.Second), totalKey); got != "0:1/0" || len(h.intervalsByResolution[0]) != 1 {
 		t.Errorf("got %q in %d frames, want one request in one", got, len(h.intervalsByResolution[0]))
-	}
-}
-
-func TestIdleNodeReadsOnlyTheTotals(t *testing.T) {
-	t.Parallel()
-	var h History
-	c := newCounters(1000)
-	c.count(7, 1, 0)
-	h.Record(noon, c.all)
-	c.read = 0
-	h.Record(noon.Add(time.Second), c.all)
-	h.RecentErrors(noon.Add(time.Second), c.all)
-	if c.read > 2 {
-		t.Errorf("read %d series", c.read)
 	}
 }
 
@@ -124,11 +111,12 @@ func TestRemovedSeries(t *testing.T) {
 	var h History
 	c := newCounters(2)
 	c.count(1, 100, 0)
-	h.Record(noon, c.all)
+	h.Record(noon, c)
 	c.locations[1] = stats.Counts{}
+	h.ForgetRemovedSeries(func(key stats.Key) bool { return key != c.keys[1] })
 	for i := range 2 {
 		c.count(i, 3, 0)
-		h.Record(noon.Add(time.Duration(1+i)*time.Second), c.all)
+		h.Record(noon.Add(time.Duration(1+i)*time.Second), c)
 	}
 	if got := describe(&h, NewWindow(noon.Add(3*time.Second), 3*time.Second), c.keys[1]); got != "0:100/0 2:3/0" {
 		t.Errorf("got %q", got)
@@ -158,10 +146,10 @@ func TestRecentErrors(t *testing.T) {
 		now := noon.Add(tt.second * time.Second)
 		got := ""
 		c.count(0, tt.ok, tt.failed)
-		if list := h.RecentErrors(now, c.all); len(list) > 0 {
+		if list := h.RecentErrors(now, c); len(list) > 0 {
 			got = fmt.Sprint(list[1].Errors, " of ", list[1].Requests)
 		}
-		h.Record(now, c.all)
+		h.Record(now, c)
 		if got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.what, got, tt.want)
 		}
@@ -186,7 +174,7 @@ func TestMemoryLimit(t *testing.T) {
 		c.locations[i].Latency = wideHistogram()
 	}
 	counts := c.locations[0].Compact()
-	h.Record(now, c.all)
+	h.Record(now, c)
 	next := 0
 	for _, r := range slices.Backward(resolutions[:]) {
 		for range r.retention / r.step {
@@ -223,7 +211,7 @@ func TestFullFrameKeepsTotalAndErrors(t *testing.T) {
 		c.count(i, 1000, 0)
 	}
 	c.count(4999, 0, 1)
-	h.Record(noon, c.all)
+	h.Record(noon, c)
 	w := NewWindow(noon.Add(time.Second), time.Second)
 	if got := describe(&h, w, totalKey) + " " + describe(&h, w, c.keys[4999]); got != "0:4999001/1 0:1/1" {
 		t.Errorf("got %q", got)
@@ -235,7 +223,7 @@ func TestSaveAndLoad(t *testing.T) {
 	var old, loaded History
 	c := newCounters(1)
 	c.count(0, 4, 1)
-	old.Record(noon, c.all)
+	old.Record(noon, c)
 	old.AddEvent(Event{Time: noon, Kind: ReloadEvent, Text: "reloaded"})
 	var wire bytes.Buffer
 	var s Snapshot
@@ -247,7 +235,7 @@ func TestSaveAndLoad(t *testing.T) {
 	}
 	loaded.Load(&s)
 	c.count(0, 2, 0) // during the handover
-	loaded.Record(noon.Add(time.Second), c.all)
+	loaded.Record(noon.Add(time.Second), c)
 	if got := describe(&loaded, NewWindow(noon.Add(2*time.Second), 2*time.Second), c.keys[0]); got != "0:5/1 1:2/0" {
 		t.Errorf("got %q", got)
 	}
@@ -311,7 +299,7 @@ func TestHistogramsOfBusyRoutes(t *testing.T) {
 			c.locations[i].Add(&added)
 			c.total.Add(&added)
 		}
-		h.Record(noon.Add(second*time.Second), c.all)
+		h.Record(noon.Add(second*time.Second), c)
 	}
 	for _, pointLength := range []time.Duration{0, 7 * time.Second} {
 		q := Query{Window: NewWindow(noon.Add(seconds*time.Second), 5*time.Minute), Key: stats.Key{Kind: stats.Location}, Histograms: true}

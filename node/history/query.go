@@ -170,15 +170,16 @@ type ErrorCount struct {
 // RecentErrors returns the series with errors in the last 10 seconds, sorted by key, including what source has counted
 // since the last Record. A series without requests in that time is also returned if all requests failed in its last
 // active second, at most a minute ago, because nothing shows that it has recovered.
-func (h *History) RecentErrors(now time.Time, source CumulativeCountsSeq) (list []ErrorCount) {
+func (h *History) RecentErrors(now time.Time, source Source) (list []ErrorCount) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if now.Sub(h.lastErrorTime) > idleSeriesErrorRetention+time.Second && !h.hasNewErrors(source) {
+	unrecorded := h.countDeltas(source, false)
+	if now.Sub(h.lastErrorTime) > idleSeriesErrorRetention+time.Second && !hasErrors(unrecorded) {
 		return nil
 	}
 	sums := map[stats.Key]ErrorCount{}
 	for _, f := range slices.Backward(append(slices.Clone(h.intervalsByResolution[0]),
-		h.mergeIntoInterval(intervalStats{startUnixSec: now.Unix()}, h.countDeltas(source, false)))) {
+		h.mergeIntoInterval(intervalStats{startUnixSec: now.Unix()}, unrecorded))) {
 		age := now.Sub(time.Unix(f.startUnixSec+1, 0))
 		if age > idleSeriesErrorRetention {
 			break
@@ -203,17 +204,4 @@ func (h *History) RecentErrors(now time.Time, source CumulativeCountsSeq) (list 
 	}
 	slices.SortFunc(list, func(a, b ErrorCount) int { return a.Key.Compare(b.Key) })
 	return list
-}
-
-// hasNewErrors reports whether source has counted a 5xx response since the last History.Record.
-func (h *History) hasNewErrors(source CumulativeCountsSeq) bool {
-	for key, counts := range source {
-		if key.Kind != stats.Total {
-			break
-		}
-		if before := h.lastRecordedCounts[key].counts(); counts.Errors() > before.Errors() {
-			return true
-		}
-	}
-	return false
 }

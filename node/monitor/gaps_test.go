@@ -2,6 +2,8 @@ package monitor
 
 import (
 	"fmt"
+	"iter"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -45,8 +47,9 @@ func newTestRun(node, requests string) *testRun {
 			continue
 		}
 		c.Classes[2] += uint64(digit - '0')
-		run.Record(noon.Add(time.Duration(second)*time.Second), func(yield func(stats.Key, stats.Counts) bool) {
-			_ = yield(stats.Key{Kind: stats.Total, Protocol: "http"}, c) && yield(stats.Key{Kind: stats.Upstream, Protocol: "http"}, c)
+		run.Record(noon.Add(time.Duration(second)*time.Second), fixedCounts{
+			{Kind: stats.Total, Protocol: "http"}:    c,
+			{Kind: stats.Upstream, Protocol: "http"}: c,
 		})
 	}
 	return run
@@ -112,3 +115,8 @@ func TestSeriesOfLostAndRestartedNodes(t *testing.T) {
 		}
 	}
 }
+
+// fixedCounts is a history.Source.
+type fixedCounts map[stats.Key]stats.Counts
+
+func (c fixedCounts) ChangedStats(bool) iter.Seq2[stats.Key, stats.Counts] { return maps.All(c) }

@@ -230,7 +230,7 @@ func TestMergeSeries(t *testing.T) {
 		c := stats.Counts{Classes: [6]uint64{2: requests}}
 		c.Latency.Record(latency, requests)
 		var h history.History
-		h.Record(noon, func(yield func(stats.Key, stats.Counts) bool) { yield(stats.Key{Kind: stats.Total}, c) })
+		h.Record(noon, fixedCounts{{Kind: stats.Total}: c})
 		lists = append(lists, h.Series(history.Query{Window: w, Histograms: true}, 1))
 	}
 	reports := []historyReport{{nodeID: "a", series: lists[0], archived: &archivedTotals{}}, {nodeID: "b", series: lists[1]}}

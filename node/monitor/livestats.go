@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -38,6 +40,7 @@ type UpstreamStats struct {
 }
 
 func (svc *Service) localLiveStats(url.Values) LiveStats {
+	totals := lb.StatsFilter{Kind: stats.Total}
 	a := svc.env.Balancer.ProcessStats()
 	stats := LiveStats{
 		Time:        admin.FormatTime(time.Now()),
@@ -49,7 +52,7 @@ func (svc *Service) localLiveStats(url.Values) LiveStats {
 	for key, t := range svc.env.Balancer.UpstreamTotals() {
 		stats.Upstreams[string(key)] = upstreamStatsOf(t)
 	}
-	for _, total := range svc.env.Balancer.Stats() { // only the first element is used: the total of all HTTP traffic
+	for _, total := range svc.env.Balancer.Stats(totals) { // only the first element is used: the total of all HTTP traffic
 		for class := 1; class < len(total.Classes); class++ {
 			stats.HTTP[strconv.Itoa(class)+"xx"] = total.Classes[class]
 		}

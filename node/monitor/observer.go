@@ -19,6 +19,8 @@ import (
 type observer struct {
 	svc *Service
 
+	recordedGeneration uint64 // the configuration at the last record; used only by run
+
 	mu                  sync.Mutex
 	problemTracker      problemTracker
 	lastLostPacketCount uint64
@@ -58,7 +60,12 @@ func (m *observer) run(ctx context.Context) {
 
 // record adds the requests since the previous call to the second that contains at.
 func (m *observer) record(at time.Time) {
-	m.svc.env.History.Record(at, m.svc.env.Balancer.Stats())
+	env := m.svc.env
+	if generation := env.Balancer.ProcessStats().Generation; generation != m.recordedGeneration {
+		env.History.ForgetRemovedSeries(env.Balancer.HasSeries)
+		m.recordedGeneration = generation
+	}
+	env.History.Record(at, env.Balancer)
 	m.svc.archiver.update()
 }
 
@@ -94,7 +101,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	o := nodeHealthSnapshot{now: time.Now(), status: svc.localStatus(), members: svc.env.Nodes()}
 	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
 	o.taskFailures = svc.env.Tasks.Failures()
-	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.env.Balancer.Stats())
+	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.env.Balancer)
 	for i := range o.members {
 		o.members[i].Problem = outOfSync[o.members[i].ID]
 	}

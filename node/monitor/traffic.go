@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
@@ -41,7 +42,7 @@ func (r sampleRequest) skips(key stats.Key) bool { return r.After != nil && key.
 
 // localSeries returns this node's series, sorted by key.
 func (svc *Service) localSeries(r sampleRequest) []stats.Sample {
-	return r.page(svc.env.Balancer.Stats(), svc.env.Balancer.RouteUpstreams)
+	return r.page(svc.env.Balancer.Stats(lb.StatsFilter{Kind: r.Kind, ActiveOnly: !r.Idle}), svc.env.Balancer.RouteUpstreams)
 }
 
 // page returns the series of source that r selects.
@@ -166,7 +167,7 @@ func NewNodeActivity(traffic TrafficStatus, upstreams []servers.Upstream) NodeAc
 }
 
 func (svc *Service) localActivity(r sampleRequest) NodeActivity {
-	a := NewNodeActivity(svc.trafficStatus(), svc.opts.Servers.Upstreams(""))
+	a := NewNodeActivity(svc.trafficStatus(), svc.opts.Servers.UsedUpstreams())
 	a.Series = svc.localSeries(r)
 	a.Top = svc.localTopRows(admin.None{})
 	return a

@@ -48,7 +48,7 @@ func TestSeriesWithLongerPoints(t *testing.T) {
 	var c stats.Counts
 	for second := range time.Duration(22) {
 		c.Classes[2] += 3
-		h.Record(noon.Add(second*time.Second), func(yield func(stats.Key, stats.Counts) bool) { yield(stats.Key{Kind: stats.Total}, c) })
+		h.Record(noon.Add(second*time.Second), fixedCounts{{Kind: stats.Total}: c})
 	}
 	end := noon.Add(22 * time.Second)
 	w := history.NewWindow(end, 15*time.Second)

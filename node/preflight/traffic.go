@@ -46,13 +46,8 @@ func (m *TrafficMeter) Sample() {
 
 func (m *TrafficMeter) serverRequests() map[stats.Key]uint64 {
 	requests := map[stats.Key]uint64{}
-	for key, counts := range m.Balancer.Stats() {
-		if key.Kind == stats.Location { // the totals and the servers come first
-			break
-		}
-		if key.Kind == stats.Server && counts.Requests() > 0 {
-			requests[key] = counts.Requests()
-		}
+	for key, counts := range m.Balancer.Stats(lb.StatsFilter{Kind: stats.Server, ActiveOnly: true}) {
+		requests[key] = counts.Requests()
 	}
 	return requests
 }

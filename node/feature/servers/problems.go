@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )
 
@@ -104,18 +103,11 @@ type upstreamHealth struct {
 	emptyDiscoveryServices   map[string]bool // the unresolvedNames that are Consul or Kubernetes services
 }
 
-// upstreamHealth returns the state of all upstreams. It is cheap for healthy ones.
+// upstreamHealth returns the state of the upstreams that may have a problem.
 func (svc *Service) upstreamHealth() (list []upstreamHealth) {
-	resolved := map[config.UpstreamKey]bool{}
-	for _, q := range svc.env.Balancer.DNSQueries() {
-		resolved[q.Upstream] = true
-	}
-	for _, u := range svc.env.Balancer.UpstreamConfigs() {
-		key := u.Key()
+	for _, key := range svc.env.Balancer.DegradedUpstreams() {
 		h := upstreamHealth{name: string(key), peerCount: len(svc.env.Balancer.PeersOf(key)), unavailablePeers: svc.unavailablePeers(key)}
-		if resolved[key] {
-			h.unresolvedNames, h.emptyDiscoveryServices = svc.unresolvedServers(key)
-		}
+		h.unresolvedNames, h.emptyDiscoveryServices = svc.unresolvedServers(key)
 		if budget := svc.env.Balancer.RetryBudget(key); budget != nil {
 			if text, exhausted := budget.Status(); exhausted {
 				h.retryBudgetExhaustedText = text
@@ -129,16 +121,9 @@ func (svc *Service) upstreamHealth() (list []upstreamHealth) {
 // unresolvedServers returns the server lines of an upstream that have no address, and which of them use a discovery provider.
 func (svc *Service) unresolvedServers(key config.UpstreamKey) (names []string, services map[string]bool) {
 	services = map[string]bool{}
-	hasPeers := map[upstream.ServerID]bool{}
-	for _, p := range svc.env.Balancer.PeersOf(key) {
-		hasPeers[p.ServerLineID] = true
-	}
-	u, _ := svc.env.Balancer.UpstreamServers(key)
-	for i := range u.Servers {
-		if s := &u.Servers[i]; !hasPeers[s.LineID(key)] {
-			names = append(names, s.Name)
-			services[s.Name] = !s.DNSQuery.Discovery.IsZero()
-		}
+	for _, s := range svc.env.Balancer.UnresolvedServers(key) {
+		names = append(names, s.Name)
+		services[s.Name] = !s.DNSQuery.Discovery.IsZero()
 	}
 	return names, services
 }

@@ -53,8 +53,8 @@ type PeerStateOnNode struct {
 // localPeerHealthView returns the peers that this node considers unavailable, with the reasons.
 func (svc *Service) localPeerHealthView(admin.None) PeerHealthView {
 	v := PeerHealthView{Node: svc.env.SelfName(), Down: map[string]PeerState{}}
-	for _, u := range svc.env.Balancer.UpstreamConfigs() {
-		for _, p := range svc.unavailablePeers(u.Key()) {
+	for _, key := range svc.env.Balancer.DegradedUpstreams() {
+		for _, p := range svc.unavailablePeers(key) {
 			// Round Since, which is recomputed on each call, so that it stays stable.
 			v.Down[p.ID] = PeerState{p.State, p.Reason, p.Since.UTC().Round(time.Second)}
 		}

@@ -15,9 +15,18 @@ import (
 // Upstreams returns the upstreams of the active configuration, sorted by name. If name is not empty, it returns only that
 // upstream, if it exists.
 func (svc *Service) Upstreams(name string) []Upstream {
+	return svc.describeUpstreams(svc.env.Balancer.Upstreams(config.UpstreamKey(name)))
+}
+
+// UsedUpstreams returns the upstreams that have had a request, sorted by name.
+func (svc *Service) UsedUpstreams() []Upstream {
+	return svc.describeUpstreams(svc.env.Balancer.UsedUpstreams())
+}
+
+func (svc *Service) describeUpstreams(list []lb.UpstreamStatus) []Upstream {
 	s := svc.env.Cluster.State()
 	out := []Upstream{}
-	for _, u := range svc.env.Balancer.Upstreams(config.UpstreamKey(name)) {
+	for _, u := range list {
 		edits, _ := s.Upstream(u.Config.Key())
 		status := upstreamStatus(&u, &edits)
 		svc.addHealthCheckDetails(&status)
