@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/worklist"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
 )
@@ -61,7 +62,8 @@ type Checker struct {
 	wake   chan struct{} // wakes the scheduler loop when the earliest queued probe has changed
 	wg     sync.WaitGroup
 
-	peersWithFailedRequests chan upstream.PeerID // IDs of peers to which a client request has failed
+	peersWithFailedRequests chan upstream.PeerID            // IDs of peers to which a client request has failed
+	changedUpstreams        worklist.List[*checkedUpstream] // upstreams whose peers have changed since syncPeers
 	idleConnSweeper         connpool.Sweeper
 
 	mu              sync.Mutex
@@ -91,7 +93,7 @@ type checkedUpstream struct {
 	upstream       *upstream.Upstream
 	checks         []*Check
 	peers          map[upstream.PeerID]*checkedPeer
-	stop           chan struct{}
+	changedFlag    worklist.Flag
 	syncPeersRound uint64 // incremented by each syncPeers call, to recognize the peers that this call has already seen
 }
 
@@ -181,9 +183,9 @@ func (c *Checker) Apply(plans []UpstreamChecks) {
 			g = nil
 		}
 		if g == nil {
-			g = &checkedUpstream{upstream: p.Upstream, peers: map[upstream.PeerID]*checkedPeer{}, stop: make(chan struct{})}
+			g = &checkedUpstream{upstream: p.Upstream, peers: map[upstream.PeerID]*checkedPeer{}}
 			c.upstreams[name] = g
-			c.wg.Go(func() { c.opts.Tasks.Loop(g.stop, "health check scheduler", func() { c.watchPeers(g) }) })
+			c.watchPeers(g)
 		}
 		g.checks = p.Checks
 		g.upstream.NotifyFailures(c.peersWithFailedRequests)
@@ -201,7 +203,7 @@ func (c *Checker) Close() {
 	c.mu.Lock()
 	c.closed = true
 	for _, g := range c.upstreams {
-		close(g.stop)
+		g.upstream.OnPeersChanged(nil)
 		for _, s := range g.peers {
 			c.cancelTasks(s.probeTasks)
 		}
@@ -212,27 +214,23 @@ func (c *Checker) Close() {
 	c.wg.Wait()
 }
 
-// watchPeers calls syncPeers whenever the upstream's peers change.
+// watchPeers makes the scheduler call syncPeers whenever the upstream's peers change.
 func (c *Checker) watchPeers(g *checkedUpstream) {
-	for {
-		changed := g.upstream.PeersChanged()
-		c.syncPeersUnlessStopped(g)
-		select {
-		case <-changed:
-		case <-g.stop:
-			return
-		}
-	}
+	g.upstream.OnPeersChanged(func() {
+		c.changedUpstreams.Add(g, &g.changedFlag)
+		c.wakeLoop()
+	})
 }
 
-func (c *Checker) syncPeersUnlessStopped(g *checkedUpstream) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	select {
-	case <-g.stop:
-	default:
-		c.syncPeers(g, false)
-	}
+func (c *Checker) syncChangedUpstreams() {
+	c.changedUpstreams.Filter(func(g *checkedUpstream) bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.upstreams[g.upstream.Key()] == g {
+			c.syncPeers(g, false)
+		}
+		return false
+	})
 }
 
 // syncPeers starts and stops checks to match the upstream's current peers. Existing peers are left alone unless
@@ -331,7 +329,7 @@ func (c *Checker) firstProbeTime() time.Time {
 func (c *Checker) removeUpstream(name config.UpstreamKey) {
 	g := c.upstreams[name]
 	delete(c.upstreams, name)
-	close(g.stop)
+	g.upstream.OnPeersChanged(nil)
 	var usable healthUpdates
 	for _, s := range g.peers {
 		c.removePeer(s)

@@ -84,6 +84,7 @@ func (c *Checker) run() {
 		case <-c.wake:
 		case <-timer.C:
 		}
+		c.syncChangedUpstreams()
 		timer.Reset(c.startDueProbes())
 	}
 }

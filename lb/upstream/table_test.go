@@ -189,14 +189,9 @@ func TestChangedSignalsOnlyMembership(t *testing.T) {
 		{"a shorter answer", func() { setDNSAnswer(t, r, "10.0.0.2") }, true},
 		{"a reload without a line", func() { commitLines(t, &table, "app resolve") }, true},
 	} {
-		before := r.PeersChanged()
-		c.do()
 		got := false
-		select {
-		case <-before:
-			got = true
-		default:
-		}
+		r.OnPeersChanged(func() { got = true })
+		c.do()
 		if got != c.want {
 			t.Errorf("%s: notified %v, want %v", c.what, got, c.want)
 		}

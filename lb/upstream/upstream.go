@@ -25,7 +25,7 @@ type Upstream struct {
 	inputs         poolInputs
 	inputsRevision uint64         // counts changes to inputs, except admin states and health
 	peerCountByID  map[PeerID]int // number of peers with each ID in the active pool
-	peersChanged   chan struct{}  // closed when the set of peers changes
+	onPeersChanged func()         // may be nil
 }
 
 // poolInputs holds the latest data from which an upstream's Pool is built: configuration, runtime edits, DNS
@@ -46,7 +46,7 @@ type HealthUpdate struct {
 }
 
 func newUpstream(name config.UpstreamKey, table *Table) *Upstream {
-	return &Upstream{name: name, table: table, peersChanged: make(chan struct{}), inputs: poolInputs{
+	return &Upstream{name: name, table: table, inputs: poolInputs{
 		dnsAnswers: map[config.Question][]config.Record{}, health: map[PeerID]HealthStatus{},
 	}}
 }
@@ -68,12 +68,11 @@ func (u *Upstream) PoolPointer() *atomic.Pointer[Pool] { return &u.activePool }
 // Pool returns the active pool.
 func (u *Upstream) Pool() *Pool { return u.activePool.Load() }
 
-// PeersChanged returns a channel that is closed the next time peers are added or removed. Call it before reading the Pool's
-// peers to avoid missing a change.
-func (u *Upstream) PeersChanged() <-chan struct{} {
+// OnPeersChanged sets the function that is called after peers were added or removed, or none if f is nil. It must not block or use u.
+func (u *Upstream) OnPeersChanged(f func()) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.peersChanged
+	u.onPeersChanged = f
 }
 
 // SetDNSAnswer replaces the answer to q. It is ignored if no server line needs q. On error nothing changes.
@@ -217,8 +216,9 @@ func (u *Upstream) swapPool(next *Pool) {
 		u.recountPeers(next)
 	}
 	u.table.peersRevision.Add(1)
-	close(u.peersChanged)
-	u.peersChanged = make(chan struct{})
+	if u.onPeersChanged != nil {
+		u.onPeersChanged()
+	}
 }
 
 // updatePeerCounts updates peerCountByID for added and removed peers; peers of identical server lines share a PeerID.
