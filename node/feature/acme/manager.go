@@ -113,6 +113,11 @@ type scheduler struct {
 	jobResults      chan jobResult
 	jobs            sync.WaitGroup
 	nextCleanupTime time.Time
+
+	// What isScanDue saw when it last returned true.
+	scannedConfig *Config
+	scannedStore  <-chan struct{} // from Store.Changed
+	nextScanTime  time.Time
 }
 
 // certificateState is the scheduler's view of a certificate.
@@ -145,7 +150,9 @@ func (m *Manager) runJobsWhileLeader(ctx context.Context) {
 		}
 		m.fetchChallengesIfBehind(ctx) // a new leader may still answer with what it had fetched
 		s.cancelSupersededJobs()
-		s.startDueJobs(ctx, m.committed, time.Now())
+		if s.isScanDue(m.committed, time.Now()) {
+			s.startDueJobs(ctx, m.committed, time.Now())
+		}
 		if isActive {
 			s.startCleanupIfDue(ctx, m.committed, time.Now())
 		}
@@ -155,8 +162,25 @@ func (m *Manager) runJobsWhileLeader(ctx context.Context) {
 		case <-tick.C:
 		case result := <-s.jobResults:
 			s.finishJob(result)
+			s.nextScanTime = time.Time{}
 		}
 	}
+}
+
+// scanIntervalPerCertificate limits how often the scheduler looks for due jobs while nothing changes. It has no effect on up to
+// 100 certificates.
+const scanIntervalPerCertificate = 4 * time.Millisecond
+
+// isScanDue reports whether to look for due jobs now, and assumes that the caller then does so.
+func (s *scheduler) isScanDue(cfg *Config, now time.Time) bool {
+	storeChanged := s.opts.Store.Changed()
+	if cfg == s.scannedConfig && storeChanged == s.scannedStore && now.Before(s.nextScanTime) {
+		return false
+	}
+	s.scannedConfig = cfg
+	s.scannedStore = storeChanged
+	s.nextScanTime = now.Add(time.Duration(len(cfg.source.ACMECertificates)) * scanIntervalPerCertificate)
+	return true
 }
 
 // startDueJobs starts as many jobs as the limit allows, those that have been due the longest first.

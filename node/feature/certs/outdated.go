@@ -53,6 +53,9 @@ func certsByNodeIndependentKey(list []FileCertificate) map[string]FileCertificat
 
 // OutdatedProblems reports the nodes that serve a certificate which another node has replaced.
 func OutdatedProblems(reports []FileReport, nodes []string) (list []admin.Problem) {
+	if len(reports) < 2 {
+		return nil
+	}
 	type source struct {
 		report int
 		expiry time.Time

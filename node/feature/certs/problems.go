@@ -3,7 +3,9 @@ package certs
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
@@ -39,7 +41,50 @@ var problemKinds = admin.ProblemKinds{
 
 // Problems implements admin.Feature.
 func (svc *Service) Problems() []admin.Problem {
-	return ProblemsOf(time.Now(), svc.ConfiguredCertificates())
+	inputs := problemInputs{svc.env.Balancer.ProcessStats().Generation, svc.env.Cluster.Store().Changed()}
+	return svc.problems.get(time.Now(), inputs, svc.ConfiguredCertificates)
+}
+
+const (
+	// minCertificatesToCache is the number of certificates from which their problems are not derived for every query.
+	minCertificatesToCache = 200
+	// cacheTimePerCertificate keeps the checks of any number of certificates below a thousandth of a CPU.
+	cacheTimePerCertificate = 3 * time.Millisecond
+	// cacheSettleTime is how long nothing is cached after a change, because the installer may not have applied it yet.
+	cacheSettleTime = 3 * time.Second
+)
+
+// problemInputs changes with each reload and each write to the store.
+type problemInputs struct {
+	generation   uint64
+	storeChanged <-chan struct{}
+}
+
+// problemCache holds the problems of many certificates. They are outdated only if a file has changed or a deadline has passed.
+type problemCache struct {
+	mu        sync.Mutex
+	inputs    problemInputs
+	changedAt time.Time
+	expiresAt time.Time
+	problems  []admin.Problem
+}
+
+func (c *problemCache) get(now time.Time, inputs problemInputs, certificates func() []Info) []admin.Problem {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if inputs != c.inputs {
+		c.inputs = inputs
+		c.changedAt = now
+		c.expiresAt = now
+	}
+	if !now.Before(c.expiresAt) {
+		list := certificates()
+		c.problems = ProblemsOf(now, list)
+		if len(list) >= minCertificatesToCache && now.Sub(c.changedAt) >= cacheSettleTime {
+			c.expiresAt = now.Add(time.Duration(len(list)) * cacheTimePerCertificate)
+		}
+	}
+	return slices.Clone(c.problems)
 }
 
 // ProblemsOf returns the problems of a node's configured certificates.

@@ -52,3 +52,33 @@ func TestCertificateProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestProblemsOfManyCertificatesAreCached(t *testing.T) {
+	t.Parallel()
+	var cache problemCache
+	start := time.Now()
+	for _, step := range []struct {
+		name         string
+		second       time.Duration
+		generation   uint64
+		certificates int
+		wantRead     bool
+	}{
+		{"start", 0, 1, 10_000, true},
+		{"soon after a change", 5, 1, 10_000, true},
+		{"no change", 30, 1, 10_000, false},
+		{"expiry", 36, 1, 10_000, true},
+		{"reload", 37, 2, 10, true},
+		{"few certificates", 50, 2, 10, true},
+		{"few certificates again", 50, 2, 10, true},
+	} {
+		wasRead := false
+		cache.get(start.Add(step.second*time.Second), problemInputs{generation: step.generation}, func() []Info {
+			wasRead = true
+			return slices.Repeat([]Info{{NotAfter: start.AddDate(1, 0, 0)}}, step.certificates)
+		})
+		if wasRead != step.wantRead {
+			t.Errorf("%s: read is %t", step.name, wasRead)
+		}
+	}
+}

@@ -55,6 +55,7 @@ var (
 type Service struct {
 	env       *admin.Env
 	installer *Installer
+	problems  problemCache
 	listQuery *admin.Query[url.Values, []Info]
 	usesQuery *admin.Query[string, bool] // takes "managed:ID"
 }

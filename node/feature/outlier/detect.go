@@ -63,6 +63,10 @@ func (w *slidingWindow) push(second attemptsByAddr, ejected []upstream.Ejection)
 	}
 }
 
+func (w slidingWindow) hasAttempts() bool {
+	return slices.ContainsFunc(w, func(second attemptsByAddr) bool { return len(second) > 0 })
+}
+
 // outlier is an upstream server whose error rate or latency is far worse than the others'.
 type outlier struct {
 	addr, reason string

@@ -11,9 +11,11 @@ package outlier
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -43,6 +45,8 @@ type Detector struct {
 	opts          Options
 	configChanged chan struct{}
 	windows       map[config.UpstreamKey]slidingWindow // recent attempt counts; used only by Run, on the leader
+	windowSeconds int                                  // for how long windows has been filled; an upstream without attempts in that time has none
+	monitored     atomic.Pointer[monitoredConfig]
 
 	mu                 sync.Mutex
 	running            bool // Run has started
@@ -57,14 +61,38 @@ func NewDetector(o Options) *Detector {
 	return &Detector{opts: o, configChanged: make(chan struct{}, 1), lastErrors: map[string]string{}}
 }
 
-// monitoredUpstreams returns the active upstreams that have outlier detection.
-func (d *Detector) monitoredUpstreams() (list []*config.Upstream) {
-	for _, u := range d.opts.Balancer.UpstreamConfigs() {
+// monitoredConfig holds the upstreams of a configuration that have outlier detection.
+type monitoredConfig struct {
+	source    *config.Config
+	upstreams map[config.UpstreamKey]*config.Upstream
+}
+
+// monitoredUpstreams returns the active upstreams that have outlier detection. The result is read-only.
+func (d *Detector) monitoredUpstreams() map[config.UpstreamKey]*config.Upstream {
+	source := d.opts.Balancer.Config()
+	if source == nil {
+		return nil
+	}
+	if known := d.monitored.Load(); known != nil && known.source == source {
+		return known.upstreams
+	}
+	upstreams := map[config.UpstreamKey]*config.Upstream{}
+	for _, u := range source.Upstreams() {
 		if u.Outlier.Enabled() {
-			list = append(list, u)
+			upstreams[u.Key()] = u
 		}
 	}
-	return list
+	d.monitored.Store(&monitoredConfig{source, upstreams})
+	return upstreams
+}
+
+// upstreamsWithEjections returns the sorted keys of the upstreams that have stored ejections, and others.
+func (d *Detector) upstreamsWithEjections(others []config.UpstreamKey) []config.UpstreamKey {
+	for _, entry := range d.opts.Store.List(keyPrefix) {
+		others = append(others, config.UpstreamKey(strings.TrimPrefix(entry.Key, keyPrefix)))
+	}
+	slices.Sort(others)
+	return slices.Compact(others)
 }
 
 // ConfigChanged reapplies the current server ejections after a configuration reload.
@@ -138,8 +166,13 @@ func (d *Detector) applyEjections(now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	applied := map[config.UpstreamKey][]upstream.Ejection{}
-	for _, conf := range d.monitoredUpstreams() {
-		key := conf.Key()
+	monitored := d.monitoredUpstreams()
+	for _, key := range d.upstreamsWithEjections(slices.Collect(maps.Keys(d.appliedEjections))) {
+		conf := monitored[key]
+		if conf == nil {
+			d.setEjections(key, nil) // they must not return if a reload enables detection again
+			continue
+		}
 		doc, _, err := storedEjections(key).Read(d.opts.Store)
 		d.logOnce("read", key, err)
 		if err == nil && len(doc.Records) > 0 {
@@ -147,9 +180,7 @@ func (d *Detector) applyEjections(now time.Time) {
 			d.omitUnrecovered(key, &doc, usable)
 			applied[key], _ = doc.activeEjections(now, &conf.Outlier, usable)
 		}
-		if u := d.opts.Balancer.Upstream(key); u != nil {
-			u.SetEjections(applied[key])
-		}
+		d.setEjections(key, applied[key])
 		for _, e := range d.appliedEjections[key] {
 			if !slices.Contains(applied[key], e) {
 				d.opts.Log.Logf(errorlog.Notice, 0, "upstream %q: server %s is no longer ejected", key, e.Addr)
@@ -162,6 +193,12 @@ func (d *Detector) applyEjections(now time.Time) {
 		}
 	}
 	d.appliedEjections = applied
+}
+
+func (d *Detector) setEjections(key config.UpstreamKey, list []upstream.Ejection) {
+	if u := d.opts.Balancer.Upstream(key); u != nil {
+		u.SetEjections(list)
+	}
 }
 
 // logOnce logs err unless the same action on this upstream last failed with the same error. d.mu must be held.
@@ -188,13 +225,20 @@ func (d *Detector) Report() Report {
 	}
 	totals := Report{}
 	report := Report{}
-	for _, conf := range d.monitoredUpstreams() {
-		key := conf.Key()
-		if u := d.opts.Balancer.Upstream(key); u != nil && u.Pool() != nil {
+	isRecent := time.Since(d.lastReportTime) < maxReportPeriod
+	for key, conf := range d.monitoredUpstreams() {
+		u := d.opts.Balancer.Upstream(key)
+		if u == nil || u.Pool() == nil {
+			continue
+		}
+		totals[key] = nil
+		if u.Pool().WasUsed() {
 			totals[key] = u.Pool().AttemptCountsByAddr(conf.Stream)
 		}
-		if earlier := d.countsAtLastReport[key]; earlier != nil && time.Since(d.lastReportTime) < maxReportPeriod {
-			report[key] = totals[key].increaseSince(earlier)
+		if earlier, isKnown := d.countsAtLastReport[key]; isKnown && isRecent {
+			if increase := totals[key].increaseSince(earlier); len(increase) > 0 {
+				report[key] = increase
+			}
 		}
 	}
 	d.countsAtLastReport = totals
@@ -209,16 +253,27 @@ const writeTimeout = 5 * time.Second
 // ejections.
 func (d *Detector) detect(ctx context.Context, now time.Time) {
 	before := d.windows
+	elapsed := d.windowSeconds
 	d.windows = nil
+	d.windowSeconds = 0
 	if !d.allNodesSupportEjection() || !d.opts.Store.IsLeader() {
 		return
 	}
 	d.windows = map[config.UpstreamKey]slidingWindow{}
+	d.windowSeconds = min(elapsed+1, maxWindowSeconds)
 	reports := d.opts.CollectReports(ctx)
+	active := slices.Collect(maps.Keys(before))
+	for _, r := range reports {
+		active = slices.AppendSeq(active, maps.Keys(r))
+	}
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	for _, conf := range d.monitoredUpstreams() {
-		key := conf.Key()
+	monitored := d.monitoredUpstreams()
+	for _, key := range d.upstreamsWithEjections(active) {
+		conf := monitored[key]
+		if conf == nil {
+			continue
+		}
 		second := attemptsByAddr{}
 		doc, revision, err := storedEjections(key).Read(d.opts.Store)
 		if err != nil {
@@ -229,9 +284,14 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 		}
 		usable := d.upOrEjectedAddrs(key)
 		w := before[key]
+		if w == nil {
+			w = make(slidingWindow, elapsed)
+		}
 		ejected, _ := doc.activeEjections(now, &conf.Outlier, usable)
 		w.push(second, ejected)
-		d.windows[key] = w
+		if w.hasAttempts() {
+			d.windows[key] = w
+		}
 		if doc.ejectOutliers(now, &conf.Outlier, usable, w.outliers(&conf.Outlier)) {
 			d.writeEjections(ctx, key, &doc, revision)
 		}
@@ -242,13 +302,10 @@ func (d *Detector) detect(ctx context.Context, now time.Time) {
 func (d *Detector) deleteUnusedEjections(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
-	monitored := map[config.UpstreamKey]bool{}
-	for _, conf := range d.monitoredUpstreams() {
-		monitored[conf.Key()] = true
-	}
+	monitored := d.monitoredUpstreams()
 	for _, entry := range d.opts.Store.List(keyPrefix) {
 		key := config.UpstreamKey(strings.TrimPrefix(entry.Key, keyPrefix))
-		if !monitored[key] && d.opts.Store.IsLeader() && d.opts.RunsCommittedConfig() {
+		if monitored[key] == nil && d.opts.Store.IsLeader() && d.opts.RunsCommittedConfig() {
 			d.writeEjections(ctx, key, &ejectionDocument{}, entry.Revision)
 		}
 	}
@@ -260,8 +317,11 @@ func (d *Detector) allNodesSupportEjection() bool {
 	err := d.opts.Store.CheckNodeVersions()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, conf := range d.monitoredUpstreams() {
-		d.logOnce("replicate", conf.Key(), err)
+	if err == nil && len(d.lastErrors) == 0 {
+		return true
+	}
+	for key := range d.monitoredUpstreams() {
+		d.logOnce("replicate", key, err)
 	}
 	return err == nil
 }
