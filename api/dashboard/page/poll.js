@@ -12,6 +12,7 @@ import { render } from './dom.js';
  * @property {Params} [params] further parameters; when they change, the old data stays until the new data arrives
  * @property {number} [interval] minimum milliseconds between requests; longer if the API is slow
  * @property {(data: any) => boolean} [until] stop polling after a response for which it returns true
+ * @property {string} [version] the path is fetched again when this changes
  * @property {number} [timeout] in milliseconds
  * @property {number} [keep] how many responses to retain, for rates
  * @property {boolean} [optional] the view handles errors itself
@@ -61,7 +62,7 @@ export function poll(path, options = {}) {
   resources.set(path, resource);
   const params = query(options.params ?? {});
   const url = params ? `${path}${path.includes('?') ? '&' : '?'}${params}` : path;
-  if (url !== resource.url) resource.dueAt = 0;
+  if (url !== resource.url || options.version !== resource.options.version) resource.dueAt = 0;
   return Object.assign(resource, { url, options, used: true });
 }
 

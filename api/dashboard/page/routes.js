@@ -2,7 +2,7 @@
 // Routes: virtual servers and locations with their traffic, and the details of one.
 
 import { empty, link, loading, matchesSearch, offset, pageSize, pager, panel, protocolTag, searchBox, table, tiles } from './components.js';
-import { history } from './data.js';
+import { history, nodes } from './data.js';
 import { h } from './dom.js';
 import { href, param, range } from './navigation.js';
 import { poll } from './poll.js';
@@ -45,9 +45,14 @@ const columns = (header) => [
   ...trafficColumns(),
 ];
 
-/** configuredRoutes returns the routes of a kind on all nodes, with or without traffic. @param {'server' | 'location'} kind
- * @returns {ConfiguredRoute[] | undefined} */
-const configuredRoutes = (kind) => poll(`weir/2/routes?kind=${kind}&idle=true`, { interval: 10000 }).data?.routes;
+/** configuredRoutes returns the routes of a kind on all nodes, with or without traffic. The list can have megabytes, so a complete one is
+ * fetched again only after a node has loaded a configuration. @param {'server' | 'location'} kind @returns {ConfiguredRoute[] | undefined} */
+function configuredRoutes(kind) {
+  const loadTimes = nodes().map((n) => n.info?.config_loaded).join();
+  if (nodes().length === 0) return undefined;
+  const options = { params: { idle: 'true' }, version: loadTimes, interval: 10000, until: (/** @type {any} */ list) => !list.missing?.length };
+  return poll(`weir/2/routes?kind=${kind}`, options).data?.routes;
+}
 
 /** routeRows returns the configured routes and those that had requests in the time range, busiest first.
  * @param {'server' | 'location'} kind @param {{ name?: string }} within */
@@ -76,9 +81,11 @@ function routePanel(id, title, kind, within) {
 
 /** busiestRoutes renders the locations with the most requests. @param {number} limit */
 export function busiestRoutes(limit) {
-  const { recent, rows } = routeRows('location', {});
+  const { recent, trafficOf } = loadTraffic({ kind: 'location' });
+  const configured = configuredRoutes('location');
   if (!recent) return loading();
-  const busiest = rows.filter((r) => r.series).slice(0, limit);
+  const busiest = recent.series.map((s) => ({ ...s, ...trafficOf(s) })).sort(busiestFirst).slice(0, limit)
+    .map((r) => ({ ...r, upstreams: configured?.find((c) => c.name === r.name && c.location === r.location)?.upstreams }));
   const note = incompleteNote(recent);
   return busiest.length > 0 ? [table(columns('Location'), busiest, routeKey), note] : note || empty(`No HTTP requests in the last ${range()}.`);
 }

@@ -1,12 +1,12 @@
 // @ts-check
 // Tables of status zones, caches, limits and resolvers, summed over all nodes. An unused feature has no table.
 
-import { numberColumn, panel, table } from './components.js';
+import { matchesSearch, numberColumn, panel, table } from './components.js';
 import { isAlive, nodeAPI, nodes } from './data.js';
 import { h } from './dom.js';
 import { bytes, count, percent, rate, sum } from './format.js';
 
-/** @import { Column } from './components.js' */
+/** @import { Column, matchesSearch } from './components.js' */
 
 /**
  * Row is a zone of the NGINX Plus API. total and perSecond sum one of its counters over all nodes.
@@ -31,9 +31,15 @@ function zoneRows(path, suffix = '') {
   });
 }
 
+const maxZoneRows = 200;
+
 /** @param {string} id @param {string} title @param {Row[]} rows @param {Column<Row>[]} columns */
 function zonePanel(id, title, rows, columns) {
-  return rows.length > 0 && panel(id, title, null, table([{ header: 'Zone', kind: 'name', cell: (r) => h('b', null, r.name) }, ...columns], rows, (r) => r.name));
+  const isLong = rows.length > maxZoneRows;
+  const shown = isLong ? rows.filter((r) => matchesSearch(r.name)) : rows;
+  return rows.length > 0 && panel(id, title, null,
+    table([{ header: 'Zone', kind: 'name', cell: (r) => h('b', null, r.name) }, ...columns], shown, (r) => r.name, { size: maxZoneRows }),
+    isLong && h('footer', null, `Showing ${Math.min(shown.length, maxZoneRows)} of ${count(rows.length)}. Use the search to find the others.`));
 }
 
 /** zonePanels renders the status zones, caches and limits. */

@@ -62,49 +62,112 @@ func (svc *Service) handleSearch(r *admin.Request, _ admin.None) (ServerPage, er
 	if err != nil {
 		return ServerPage{}, err
 	}
-	params := r.Params
 	views := svc.healthViews(r.Context())
-	id := params["plus_id"]
-	page := ServerPage{Upstreams: []UpstreamSummary{}, Servers: []ServerWithCounters{}}
-	var key config.UpstreamKey // the one upstream to list; empty for all
-	blocks := map[string]config.Context{"http": config.InHTTP, "stream": config.InStream}
-	if block, ok := blocks[params["protocol"]]; ok && params["upstream"] != "" {
-		key = config.UpstreamKeyOf(block, params["upstream"])
+	search := newServerSearch(r.Params, q, views)
+	page := ServerPage{Upstreams: []UpstreamSummary{}}
+	for _, u := range selectUpstreams(svc.env.Balancer.UpstreamConfigs(), r.Params["protocol"], r.Params["upstream"]) {
+		page.Upstreams = append(page.Upstreams, search.addUpstream(u, svc.env.Balancer.PeersOf(u.Key())))
 	}
-	for _, u := range svc.env.Balancer.Upstreams(key) {
-		protocol, name := u.Config.Key().Split()
-		if cmp.Or(params["upstream"], name) != name || cmp.Or(params["protocol"], protocol) != protocol {
-			continue
-		}
-		summary := UpstreamSummary{Name: name, Protocol: protocol, Changeable: u.Config.Zone != "", States: map[string]int{}}
-		servers := svc.serverStates(&u, views)
-		for i := range servers {
-			s := &servers[i]
-			summary.States[s.State]++
-			selected := (id == "" || s.hasID(id)) && cmp.Or(params["id"], s.ID) == s.ID
-			if selected && q.Matches(name, s.Server, s.Name, s.State) {
-				page.Servers = append(page.Servers, ServerWithCounters{Upstream: name, Protocol: protocol, ServerStates: s, Counters: []ServerCounters{}})
-			}
-		}
-		page.Upstreams = append(page.Upstreams, summary)
-	}
-	slices.SortStableFunc(page.Servers, func(a, b ServerWithCounters) int { return b.problemSeverity() - a.problemSeverity() })
-	page.Matched = len(page.Servers)
-	page.Servers = admin.Paginate(q, page.Servers)
+	slices.SortStableFunc(search.matches, func(a, b serverMatch) int { return b.severity - a.severity })
+	page.Matched = len(search.matches)
+	page.Servers = svc.describeMatches(admin.Paginate(q, search.matches), views)
 	if len(page.Servers) > 0 {
 		svc.fillCountersFromAllNodes(r.Context(), &page)
 	}
 	return page, nil
 }
 
-// hasID reports whether id identifies this address, or the server directive whose name resolved to it.
-func (s *ServerStates) hasID(id string) bool {
-	return strconv.FormatUint(s.PlusID, 10) == id || (s.PlusParent != nil && strconv.FormatUint(*s.PlusParent, 10) == id)
+// selectUpstreams returns the upstreams with a protocol and a name, sorted by key. Empty values match everything.
+func selectUpstreams(all []*config.Upstream, protocol, name string) (list []*config.Upstream) {
+	for _, u := range all {
+		if ownProtocol, ownName := u.Key().Split(); cmp.Or(protocol, ownProtocol) == ownProtocol && cmp.Or(name, ownName) == ownName {
+			list = append(list, u)
+		}
+	}
+	slices.SortFunc(list, func(a, b *config.Upstream) int { return cmp.Compare(a.Key(), b.Key()) })
+	return list
+}
+
+// serverSearch finds the servers that match a request. It leaves out their details, which only those on the page need.
+type serverSearch struct {
+	params  admin.Params
+	page    admin.Page
+	views   []PeerHealthView
+	notUp   map[string]bool // the IDs of the peers that some node does not consider up
+	matches []serverMatch
+}
+
+func newServerSearch(params admin.Params, page admin.Page, views []PeerHealthView) *serverSearch {
+	s := &serverSearch{params: params, page: page, views: views, notUp: map[string]bool{}}
+	for _, v := range views {
+		for id := range v.Down {
+			s.notUp[id] = true
+		}
+	}
+	return s
+}
+
+// serverMatch identifies a peer that a search has found.
+type serverMatch struct {
+	upstream config.UpstreamKey
+	index    int // among the peers of the upstream
+	id       upstream.ServerID
+	severity int // see problemSeverity
+}
+
+// addUpstream searches the peers of an upstream and returns its summary.
+func (s *serverSearch) addUpstream(u *config.Upstream, peers []*upstream.Peer) UpstreamSummary {
+	protocol, name := u.Key().Split()
+	summary := UpstreamSummary{Name: name, Protocol: protocol, Changeable: u.Zone != "", States: map[string]int{}}
+	for i, p := range peers {
+		id := FormatServerID(p.ID)
+		match := serverMatch{upstream: u.Key(), index: i, id: p.ID}
+		state := upstream.StateUp.String()
+		if s.notUp[id] {
+			states := peerStatesOnNodes(id, s.views)
+			state = majorityPeerState(states).State
+			match.severity = problemSeverity(states)
+		}
+		summary.States[state]++
+		isSelected := cmp.Or(s.params["id"], id) == id && matchesPlusID(p, s.params["plus_id"])
+		if isSelected && s.page.Matches(name, p.AddrText, p.ServerName, state) {
+			s.matches = append(s.matches, match)
+		}
+	}
+	return summary
+}
+
+// matchesPlusID reports whether id is empty, or identifies the peer or the server directive whose name resolved to it.
+func matchesPlusID(p *upstream.Peer, id string) bool {
+	return id == "" || strconv.FormatUint(PlusID(p.ID), 10) == id || strconv.FormatUint(PlusID(p.ServerLineID), 10) == id
+}
+
+// describeMatches returns the servers of a page, without their counters. It skips those that have just been removed.
+func (svc *Service) describeMatches(matches []serverMatch, views []PeerHealthView) []ServerWithCounters {
+	list := []ServerWithCounters{}
+	byUpstream := map[config.UpstreamKey][]ServerStates{}
+	for _, m := range matches {
+		if byUpstream[m.upstream] == nil {
+			for _, u := range svc.env.Balancer.Upstreams(m.upstream) {
+				byUpstream[m.upstream] = svc.serverStates(&u, views)
+			}
+		}
+		servers := byUpstream[m.upstream]
+		isMatch := func(s ServerStates) bool { return s.PlusID == PlusID(m.id) }
+		if m.index >= len(servers) || !isMatch(servers[m.index]) {
+			m.index = slices.IndexFunc(servers, isMatch)
+		}
+		if m.index >= 0 {
+			protocol, name := m.upstream.Split()
+			list = append(list, ServerWithCounters{Upstream: name, Protocol: protocol, ServerStates: &servers[m.index], Counters: []ServerCounters{}})
+		}
+	}
+	return list
 }
 
 // problemSeverity returns 2 if the server fails on any node, 1 if it is not up for another reason, and otherwise 0.
-func (s *ServerStates) problemSeverity() (n int) {
-	for _, v := range s.Views {
+func problemSeverity(states []PeerStateOnNode) (n int) {
+	for _, v := range states {
 		switch v.State {
 		case upstream.StateUp.String():
 		case upstream.StateUnavail.String(), upstream.StateEjected.String(), upstream.StateUnhealthy.String():
@@ -135,7 +198,9 @@ func (svc *Service) localServerCounters(wanted url.Values) nodeServerCounters {
 		}
 		checks := HealthCheckCounts(svc.env.Balancer, conf.Key())
 		for _, u := range svc.env.Balancer.Upstreams(conf.Key()) {
-			out.Queued[conf.Key()] = u.QueuedRequests
+			if u.QueuedRequests > 0 {
+				out.Queued[conf.Key()] = u.QueuedRequests
+			}
 			for i := range u.Pool.Peers {
 				if p := &u.Pool.Peers[i]; slices.Contains(ids, strconv.FormatUint(PlusID(p.ID), 10)) {
 					out.Servers[PlusID(p.ID)] = serverCountersOf(&u, p, checks[p.Addr])

@@ -71,8 +71,8 @@ func (svc *Service) healthViews(ctx context.Context) []PeerHealthView {
 // upstreamStates merges the nodes' views of one upstream, or of all if name is empty.
 func (svc *Service) upstreamStates(name string, views []PeerHealthView) []UpstreamStates {
 	out := []UpstreamStates{}
-	for _, u := range svc.env.Balancer.Upstreams("") {
-		if name == "" || u.Config.Name == name {
+	for _, conf := range selectUpstreams(svc.env.Balancer.UpstreamConfigs(), "", name) {
+		for _, u := range svc.env.Balancer.Upstreams(conf.Key()) {
 			protocol, bare := u.Config.Key().Split()
 			out = append(out, UpstreamStates{Name: bare, Protocol: protocol, Servers: svc.serverStates(&u, views)})
 		}
@@ -102,19 +102,12 @@ func (svc *Service) serverStates(u *lb.UpstreamStatus, views []PeerHealthView) [
 			Weight: p.Weight,
 			Backup: p.Backup,
 			Route:  routes[p.ServerLineID],
-			Views:  make([]PeerStateOnNode, 0, len(views)),
 		}
 		if p.ID != p.ServerLineID {
 			line := PlusID(p.ServerLineID)
 			s.PlusParent = &line
 		}
-		for _, v := range views {
-			state, notUp := v.Down[s.ID]
-			if !notUp {
-				state.State = upstream.StateUp.String()
-			}
-			s.Views = append(s.Views, PeerStateOnNode{v.Node, state})
-		}
+		s.Views = peerStatesOnNodes(s.ID, views)
 		s.PeerState = majorityPeerState(s.Views)
 		if s.State == upstream.StateUp.String() {
 			s.Since = healthySince[p.Addr]
@@ -124,16 +117,28 @@ func (svc *Service) serverStates(u *lb.UpstreamStatus, views []PeerHealthView) [
 	return list
 }
 
+// peerStatesOnNodes returns the state of a peer in each view.
+func peerStatesOnNodes(id string, views []PeerHealthView) []PeerStateOnNode {
+	states := make([]PeerStateOnNode, 0, len(views))
+	for _, v := range views {
+		state, notUp := v.Down[id]
+		if !notUp {
+			state.State = upstream.StateUp.String()
+		}
+		states = append(states, PeerStateOnNode{v.Node, state})
+	}
+	return states
+}
+
 // majorityPeerState returns the peer state that most nodes report. On a tie, any other state wins over "up".
 func majorityPeerState(views []PeerStateOnNode) (majority PeerState) {
+	votes := map[string]int{}
+	for _, v := range views {
+		votes[v.State]++
+	}
 	best := 0
 	for _, v := range views {
-		n := 0
-		for _, o := range views {
-			if o.State == v.State {
-				n++
-			}
-		}
+		n := votes[v.State]
 		if n > best || (n == best && majority.State == upstream.StateUp.String()) {
 			majority = v.PeerState
 			best = n
