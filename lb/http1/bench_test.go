@@ -76,7 +76,7 @@ func codecWorkloads(tb testing.TB) map[string]func() {
 			}
 		},
 		"chunked": func() {
-			d.Reset(request.FramingChunked, -1, nil, lim)
+			d.Reset(request.FramingChunked, -1, &r.Body.Trailers, lim)
 			for src := chunks; len(src) > 0; {
 				_, used, err := d.Next(src)
 				if err != nil {

@@ -51,18 +51,20 @@ type BodyDecoder struct {
 	trailers                trailerReader
 }
 
-// Reset starts a new body. length is used only with FramingLength. Trailers are limited by lim and stored in trailers,
-// if that is not nil.
+// Reset starts a new body. length is used only with FramingLength. trailers and lim are used only with FramingChunked: the
+// body's trailers are limited by lim and replace the fields of trailers, if that is not nil.
 func (d *BodyDecoder) Reset(f request.Framing, length int64, trailers *request.Header, lim *Limits) {
 	d.framing = f
-	d.chunkState = chunkSizeStart
 	d.bytesRemaining = 0
-	d.sizeDigits = 0
-	d.chunkExtensionBytesLeft = maxExtensionBytes
-	d.trailers.reset(trailers, lim)
 	d.done = f == request.FramingNone || (f == request.FramingLength && length <= 0)
-	if f == request.FramingLength {
+	switch f {
+	case request.FramingLength:
 		d.bytesRemaining = length
+	case request.FramingChunked:
+		d.chunkState = chunkSizeStart
+		d.sizeDigits = 0
+		d.chunkExtensionBytesLeft = maxExtensionBytes
+		d.trailers.reset(trailers, lim)
 	}
 }
 

@@ -10,6 +10,11 @@ import (
 // keepAliveToken is the most common Connection value.
 const keepAliveToken = "keep-alive"
 
+// isOnlyKeepAlive reports whether h has the usual "Connection: keep-alive" and no other Connection header. first is its first value.
+func isOnlyKeepAlive(h *request.Header, first []byte) bool {
+	return string(first) == keepAliveToken && occursAtMostOnce(h, request.HeaderConnection)
+}
+
 // HasConnectionOption reports whether any Connection header lists option, ignoring case (RFC 9110, 7.6.1).
 func HasConnectionOption(h *request.Header, option string) bool {
 	i := h.Index(request.HeaderConnection)
@@ -38,8 +43,8 @@ func HasConnectionOption(h *request.Header, option string) bool {
 // honoring it would let a client strip headers that the upstream relies on. Headers that weir adds are not in h and are
 // unaffected.
 func SkipHopByHop(h *request.Header) {
-	if i := h.Index(request.HeaderConnection); i >= 0 {
-		for ; i < len(h.Fields); i++ {
+	if value, ok := h.Get(request.HeaderConnection); ok && !isOnlyKeepAlive(h, value) {
+		for i := range h.Fields {
 			if h.Fields[i].ID == request.HeaderConnection {
 				skipListedHeaders(h, h.Value(&h.Fields[i]))
 			}
@@ -55,9 +60,6 @@ var hopByHopHeaders = request.NewHeaderSet(
 
 // skipListedHeaders excludes from forwarding every header that a Connection value lists.
 func skipListedHeaders(h *request.Header, list []byte) {
-	if string(list) == keepAliveToken { // fast path: the only header named is Keep-Alive, which is never forwarded anyway
-		return
-	}
 	for len(list) > 0 {
 		var token []byte
 		token, list = nextToken(list)

@@ -135,7 +135,7 @@ func isPersistent(v request.Version, h *request.Header) bool {
 	switch {
 	case !ok:
 		return v >= request.HTTP11
-	case occursAtMostOnce(h, request.HeaderConnection) && string(value) == keepAliveToken:
+	case isOnlyKeepAlive(h, value):
 		return true
 	}
 	if HasConnectionOption(h, "close") {
@@ -150,14 +150,13 @@ func parseContentLength(value []byte) (n int64, ok bool) {
 		return 0, false
 	}
 	for _, c := range value {
-		if !isDigit(c) {
+		if !isDigit(c) || n > math.MaxInt64/10 {
 			return 0, false
 		}
-		d := int64(c - '0')
-		if n > (math.MaxInt64-d)/10 {
+		n = n*10 + int64(c-'0')
+		if n < 0 {
 			return 0, false
 		}
-		n = n*10 + d
 	}
 	return n, true
 }

@@ -50,14 +50,8 @@ func (f *headerFieldReader) read() parseStatus {
 	maxFields := f.limits.maxFields()
 	total := endWithinSizeLimit(f.headerStart, f.limits.MaxHeaderSize, len(all))
 	for lines := 0; ; lines++ {
-		end := endWithinSizeLimit(f.pos, f.limits.MaxFieldSize, total)
-		if lines < maxFields {
-			if n := f.readLineFastPath(all[f.pos:end]); n > 0 {
-				f.pos += n
-				continue
-			}
-		}
-		next, status := f.readLine(all[:end])
+		lines += f.readCanonicalLines(all[:total], maxFields-lines)
+		next, status := f.readLine(all[:endWithinSizeLimit(f.pos, f.limits.MaxFieldSize, total)])
 		if status == parseIncomplete {
 			return f.unterminatedLineStatus()
 		}
@@ -88,31 +82,45 @@ func (f *headerFieldReader) unterminatedLineStatus() parseStatus {
 	return parseIncomplete
 }
 
-// readLineFastPath is the fast path for a line of the form "Name: value" CRLF. It returns the line's length, or 0
-// without side effects if the line has another form or is incomplete.
-func (f *headerFieldReader) readLineFastPath(line []byte) int {
-	if len(line) == 0 || line[0] <= ' ' { // the empty line ends the header; avoid searching the body for a colon
-		return 0
+// readCanonicalLines is the fast path for lines of the form "Name: value" CRLF. It reads up to limit of them and returns how
+// many. It stops before a line that has another form, is incomplete or is too long.
+func (f *headerFieldReader) readCanonicalLines(buf []byte, limit int) (lines int) {
+	for ; lines < limit; lines++ {
+		line := buf[f.pos:]
+		colon, end := splitCanonicalLine(line)
+		if end == 0 || (f.limits.MaxFieldSize > 0 && end+2 > f.limits.MaxFieldSize) {
+			break
+		}
+		id := request.LookupHeaderID(line[:colon])
+		if id == request.HeaderOther && indexNonNameByte(line, 0) < colon {
+			break
+		}
+		field := f.header.AppendEmpty(id)
+		at := uint32(f.pos)
+		field.Name = request.Span{Off: at, End: at + uint32(colon)}
+		field.Value = request.Span{Off: field.Name.End + 2, End: at + uint32(end)}
+		field.LineEnd = field.Value.End + 2
+		f.pos += end + 2
 	}
-	colon := indexColon(line)
-	if len(line)-colon < 3 || line[colon+1] != ' ' || line[colon+2] <= ' ' {
-		return 0
+	return lines
+}
+
+// splitCanonicalLine returns the offsets of the colon and the CR in a line of the form "Name: value" CRLF at the start of b, or zeros.
+// It does not check the bytes of the name.
+func splitCanonicalLine(b []byte) (colon, end int) {
+	if len(b) == 0 || b[0] <= ' ' || b[0] == ':' { // the empty line ends the header; avoid searching the body for a colon
+		return 0, 0
 	}
-	value := colon + 2
-	end := indexControlChar(line, value)
-	if len(line)-end < 2 || line[end] != '\r' || line[end+1] != '\n' || line[end-1] == ' ' {
-		return 0
+	colon = indexColon(b)
+	rest := b[colon:]
+	if len(rest) < 3 || rest[1] != ' ' || rest[2] <= ' ' {
+		return 0, 0
 	}
-	id := request.LookupHeaderID(line[:colon])
-	if id == request.HeaderOther && (colon == 0 || indexNonNameByte(line[:colon], 0) < colon) {
-		return 0
+	n := indexByteBelowOrDEL(rest, ' ') // indexControlChar, which is too large to be inlined
+	if n < 3 || n >= len(rest)-1 || rest[n] != '\r' || rest[n+1] != '\n' || rest[n-1] == ' ' {
+		return 0, 0
 	}
-	at := uint32(f.pos)
-	field := f.header.AppendEmpty(id)
-	field.Name = request.Span{Off: at, End: at + uint32(colon)}
-	field.Value = request.Span{Off: at + uint32(value), End: at + uint32(end)}
-	field.LineEnd = at + uint32(end) + 2
-	return end + 2
+	return colon, colon + n
 }
 
 // readLine parses a line of any form and returns the offset of the next one. For the empty line it returns -1 and
@@ -270,7 +278,7 @@ func (f *headerFieldReader) scanNameWithSpecialChars(buf []byte) (nameStop, colo
 // 5.5).
 func valueEnd(buf []byte, i int) (int, parseStatus) {
 	for {
-		i = indexControlChar(buf, i)
+		i += indexControlChar(buf[i:])
 		if i >= len(buf) {
 			return 0, parseIncomplete
 		}

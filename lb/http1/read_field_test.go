@@ -27,7 +27,8 @@ func TestFastPathMatchesSlowPath(t *testing.T) {
 				for _, s := range []headerSectionKind{requestSection, responseSection, trailerSection} {
 					h := request.Header{Buf: buf, AllLinesEndInCRLF: true}
 					f := headerFieldReader{header: &h, limits: nginxLimits(), section: s}
-					n := f.readLineFastPath(buf)
+					f.readCanonicalLines(buf, 1)
+					n := f.pos
 					if n == 0 {
 						if len(h.Fields) != 0 {
 							t.Fatalf("%q: rejected, but a header was added", buf)

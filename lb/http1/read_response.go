@@ -59,6 +59,10 @@ func MayStartWithStatusLine(buf []byte) bool {
 // parse parses the status line and its line ending. The reason phrase, and the space before it, may be missing; that is
 // common and harmless.
 func (l *StatusLine) parse(buf []byte) (next int, status parseStatus) {
+	if n := len(statusLineOK); len(buf) >= n && string(buf[:n]) == statusLineOK {
+		*l = StatusLine{Version: request.HTTP11, Status: 200, Reason: request.Span{Off: uint32(n - len("OK\r\n")), End: uint32(n - 2)}}
+		return n, parseOK
+	}
 	start, status := l.parseVersion(buf)
 	if status != parseOK {
 		return 0, status

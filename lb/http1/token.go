@@ -89,29 +89,28 @@ func isOneOf(c byte, set string) bool { return strings.IndexByte(set, c) >= 0 }
 // oneInEveryByte has 1 in every byte. Multiplying a byte by it fills a word with that byte.
 const oneInEveryByte = 0x0101010101010101
 
-// indexControlChar returns the index of the first control character (below 0x20, or 0x7f) at or after i, or len(b).
-func indexControlChar(b []byte, i int) int { return indexByteBelowOrDEL(b, i, 0x20) }
+// highBits has the highest bit of every byte set.
+const highBits = oneInEveryByte << 7
+
+// indexControlChar returns the index of the first control character (below 0x20, or 0x7f), or len(b).
+func indexControlChar(b []byte) int { return indexByteBelowOrDEL(b, 0x20) }
 
 // indexSpaceOrControl returns the index of the first control character or space at or after i, or len(b).
-func indexSpaceOrControl(b []byte, i int) int { return indexByteBelowOrDEL(b, i, 0x21) }
+func indexSpaceOrControl(b []byte, i int) int { return i + indexByteBelowOrDEL(b[i:], 0x21) }
 
-// indexByteBelowOrDEL finds the first byte that is below low or equals 0x7f, eight bytes at a time. A carry from a preceding
-// 0xff can cause a false match, in which case the rest is scanned byte by byte.
-func indexByteBelowOrDEL(b []byte, i int, low byte) int {
-	rest := b[i:]
-	lows := oneInEveryByte * uint64(low)
-	n := 0
-	for ; n <= len(rest)-8; n += 8 {
-		x := binary.LittleEndian.Uint64(rest[n:])
-		if m := ((x - lows) | (x + oneInEveryByte)) &^ x & (oneInEveryByte << 7); m != 0 {
-			n += bits.TrailingZeros64(m) >> 3
-			break
+// indexByteBelowOrDEL finds the first byte that is below low or equals 0x7f, eight bytes at a time. Only a match can borrow
+// from the next byte, so the lowest bit of the match mask is never a false positive.
+func indexByteBelowOrDEL(b []byte, low byte) (n int) {
+	for ; n <= len(b)-8; n += 8 {
+		x := binary.LittleEndian.Uint64(b[n:])
+		if m := ((x - oneInEveryByte*uint64(low)) | (x&^highBits + oneInEveryByte)) &^ x & highBits; m != 0 {
+			return n + bits.TrailingZeros64(m)>>3
 		}
 	}
-	for n < len(rest) && rest[n] >= low && rest[n] != 0x7f {
+	for n < len(b) && b[n] >= low && b[n] != 0x7f {
 		n++
 	}
-	return i + n
+	return n
 }
 
 // indexColon returns the index of the first colon, or len(b). It scans eight bytes at a time; only the lowest bit of
@@ -120,7 +119,7 @@ func indexColon(b []byte) int {
 	n := 0
 	for ; n <= len(b)-8; n += 8 {
 		x := binary.LittleEndian.Uint64(b[n:]) ^ oneInEveryByte*':'
-		if m := (x - oneInEveryByte) &^ x & (oneInEveryByte << 7); m != 0 {
+		if m := (x - oneInEveryByte) &^ x & highBits; m != 0 {
 			return n + bits.TrailingZeros64(m)>>3
 		}
 	}
@@ -134,18 +133,17 @@ func indexColon(b []byte) int {
 // eight bytes at a time. Each range check adds to the low seven bits of a byte and tests the eighth, so no carry
 // reaches the next byte.
 func indexNonNameByte(b []byte, i int) int {
-	const swarHighBits = oneInEveryByte << 7
 	rest := b[i:]
 	n := 0
 	for ; n <= len(rest)-8; n += 8 {
 		x := binary.LittleEndian.Uint64(rest[n:])
-		y := x &^ swarHighBits
+		y := x &^ highBits
 		z := y | oneInEveryByte*0x20
 		letter := (z + oneInEveryByte*(0x80-'a')) &^ (z + oneInEveryByte*(0x7f-'z'))
 		digit := (y + oneInEveryByte*(0x80-'0')) &^ (y + oneInEveryByte*(0x7f-'9'))
 		hyphen := ^((y ^ oneInEveryByte*'-') + oneInEveryByte*0x7f)
-		if m := ^(letter | digit | hyphen) | x; m&swarHighBits != 0 {
-			return i + n + bits.TrailingZeros64(m&swarHighBits)>>3
+		if m := ^(letter | digit | hyphen) | x; m&highBits != 0 {
+			return i + n + bits.TrailingZeros64(m&highBits)>>3
 		}
 	}
 	for n < len(rest) && nameByteClasses[rest[n]] == 0 {

@@ -14,7 +14,7 @@ func TestWordScansMatchBytewise(t *testing.T) {
 		skip func(b []byte, i int) int
 		stop func(c byte) bool
 	}{
-		{"skipText", indexControlChar, func(c byte) bool { return c < ' ' || c == 0x7f }},
+		{"skipText", func(b []byte, i int) int { return i + indexControlChar(b[i:]) }, func(c byte) bool { return c < ' ' || c == 0x7f }},
 		{"skipVisible", indexSpaceOrControl, func(c byte) bool { return c <= ' ' || c == 0x7f }},
 		{"skipName", indexNonNameByte, func(c byte) bool { return nameByteClasses[c] != 0 }},
 	}

@@ -10,7 +10,6 @@ import (
 // 7.1.2) and parses it when it is complete.
 type trailerReader struct {
 	header    *request.Header
-	scratch   request.Header // holds the parsed trailers if the caller does not want them
 	limits    *Limits
 	lineStart int // offset of the current line in header.Buf
 	done      bool
@@ -23,7 +22,7 @@ func (t *trailerReader) reset(header *request.Header, lim *Limits) {
 	t.lineStart = 0
 	t.done = false
 	if t.header == nil {
-		t.header = &t.scratch
+		t.header = new(request.Header)
 	}
 	t.header.Reset(t.header.Buf[:0])
 }

@@ -193,7 +193,7 @@ func appendField[T string | []byte](dst []byte, name T, value []byte) []byte {
 func AppendSanitized(dst, value []byte) []byte {
 	from := len(dst)
 	dst = append(dst, value...)
-	for i := indexControlChar(dst, from); i < len(dst); i = indexControlChar(dst, i+1) {
+	for i := from + indexControlChar(dst[from:]); i < len(dst); i++ {
 		switch dst[i] {
 		case '\r', '\n', 0:
 			dst[i] = ' '
