@@ -22,6 +22,7 @@ type exchange struct {
 	srv           *site.Server
 	loc           *site.Location
 	statsSeries   *stats.Series // the stats series of the location that this request is counted for; set by attributeStatsToLocation
+	endedAt       int64         // wire.Now when the request ended, or 0; see takeEndTime
 
 	noFurtherErrorPages      bool
 	requestMalformed         bool
@@ -134,7 +135,9 @@ func (x *exchange) finalizeHeader() {
 		p.NoBody = true
 	}
 	x.loc.Filters.FilterHeader(r)
-	p.SetMultipartHeader()
+	if p.Multipart != nil {
+		p.SetMultipartHeader()
+	}
 }
 
 // hasNoBody reports whether responses with this status never have a body (RFC 9110, 6.4.1).

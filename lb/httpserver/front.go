@@ -178,6 +178,7 @@ func (f *Front) putExchange(x *http1Exchange) {
 	x.readPos = 0
 	x.inputEnd = 0
 	x.pipelined = false
+	x.endedAt = 0
 	x.clearRefs()
 	f.http1ExchangePool.Put(x)
 }

@@ -206,7 +206,7 @@ func (x *http1Exchange) readChunkedIfComplete() ([]byte, bool) {
 	used := x.inputEnd - x.readPos - len(in)
 	x.readPos += used
 	r.Body.ChunkFramingBytes = int64(used - len(body))
-	x.bodyDecoder.Reset(request.FramingNone, 0, &r.Body.Trailers, &x.listenAddress.DefaultServer.HTTP1Limits)
+	x.bodyDecoder.Reset(request.FramingNone, 0, nil, nil)
 	return body, true
 }
 

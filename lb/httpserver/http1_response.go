@@ -61,9 +61,8 @@ func (x *http1Exchange) WriteHeader() error {
 	p.CloseConn = !x.keepalive // record the keepalive decision in the response, for the access log
 	x.c.keepaliveTimeout = x.loc.Conf.KeepaliveTimeout
 	x.c.SetWriteTimeout(x.loc.Conf.SendTimeout)
-	o := http1.ResponseHeaderOptions{
-		Server: x.serverToken(), Chunked: x.responseChunked, KeepAlive: x.keepalive, KeepAliveValue: x.loc.KeepaliveHeader,
-	}
+	o := http1.ResponseHeaderOptions{Chunked: x.responseChunked, KeepAlive: x.keepalive, KeepAliveValue: x.loc.KeepaliveHeader}
+	o.Server = x.serverToken()
 	now := x.c.front.clock.headers.Load()
 	o.Date = now.date
 	if x.loc.ShowVersion {

@@ -20,7 +20,7 @@ const idleEOFCheckDelay = time.Second
 
 // prepareReadWait runs at the end of the read callback and sets the timeouts for the next wait.
 func (c *conn) prepareReadWait() connStep {
-	now := wire.Now()
+	now := c.exchange.takeEndTime()
 	if c.exchange.inputEnd > 0 {
 		c.prepareHeaderWait(now)
 	} else if park := c.prepareIdleWait(now); park {
@@ -30,6 +30,16 @@ func (c *conn) prepareReadWait() connStep {
 		return stepClose
 	}
 	return stepRead
+}
+
+// takeEndTime returns the current time. Right after a request it returns the time of its end, which saves reading the clock.
+func (x *http1Exchange) takeEndTime() int64 {
+	now := x.endedAt
+	x.endedAt = 0
+	if now == 0 {
+		return wire.Now()
+	}
+	return now
 }
 
 // prepareHeaderWait prepares to wait for the rest of a header. The timeout runs from its first bytes.

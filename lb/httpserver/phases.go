@@ -35,12 +35,14 @@ func (x *exchange) handle() {
 
 // runPhases runs the remaining phases, starting with action v.
 func (x *exchange) runPhases(v request.Action) {
-	for v != request.Done || x.r.EvalFailed() {
+	for {
 		if x.r.EvalFailed() {
 			v = x.handleVariableError()
 			continue
 		}
 		switch v {
+		case request.Done:
+			return
 		case request.RepeatLocationLookup:
 			if x.r.NumInternalRedirects > route.MaxInternalRedirects {
 				v = x.failRedirectCycle()
@@ -88,7 +90,7 @@ func (x *exchange) findServer() request.Action {
 	if len(r.Host) == 0 {
 		r.Host = x.srv.Name
 	}
-	if x.isMisdirected() {
+	if x.srv.VerifiesClients() && x.isMisdirected() {
 		r.LogError(errorlog.Info, "client attempted to request the server name different from the one that was negotiated")
 		return r.Reject(421)
 	}
@@ -149,6 +151,9 @@ func (x *exchange) runServerRewrite() request.Action {
 	if x.loc != x.srv.DefaultLocation {
 		x.enterLocation(x.srv.DefaultLocation)
 	}
+	if x.srv.Script == nil {
+		return request.Next
+	}
 	o := x.srv.Script.Run(&x.r, x)
 	if o.Action == route.Respond {
 		return x.respondFromRewriteScript(&o)
@@ -200,11 +205,16 @@ func (x *exchange) selectLocation() request.Action {
 		if hit.SlashRedirect != nil {
 			return x.redirectWithSlash(hit.SlashRedirect)
 		}
-		o := loc.RewriteScript.Run(r, x)
+		var o route.ScriptResult
+		if loc.RewriteScript != nil {
+			o = loc.RewriteScript.Run(r, x)
+		}
 		if o.Action == route.Respond {
 			return x.respondFromRewriteScript(&o)
 		}
-		x.loc.RequestHeaderEdits.Apply(r)
+		if edits := x.loc.RequestHeaderEdits; len(edits) > 0 {
+			edits.Apply(r)
+		}
 		if o.Action == route.RepeatLocationLookup {
 			r.NumInternalRedirects++
 			r.NamedLocation = nil
@@ -317,7 +327,9 @@ func (x *exchange) logRequest() {
 		return
 	}
 	if x.r.Parent == nil {
-		x.updateStatusZones()
+		if x.srv.StatusZone != nil || x.loc.StatusZone != nil {
+			x.updateStatusZones()
+		}
 		x.recordStats()
 		if o := x.gen.Observer; o != nil {
 			o.RequestEnded(&x.r)

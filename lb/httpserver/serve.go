@@ -338,7 +338,9 @@ func (x *http1Exchange) finish() bool {
 	if keepalive && !x.bodyDecoder.Done() {
 		keepalive = x.discardBody()
 	}
-	x.runPostAction()
+	if x.hasPostAction() {
+		x.runPostAction()
+	}
 	x.logRequest()
 	x.r.Body.Release()
 	x.c.closeWithRST = x.c.closeWithRST || x.closeWithRST

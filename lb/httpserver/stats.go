@@ -7,6 +7,7 @@ import (
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/statuszone"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // numCounterShards is the number of copies of the request counters, so that CPUs rarely write the same cache line.
@@ -91,9 +92,6 @@ func (x *exchange) countInStatusZone() {
 
 // updateStatusZones records a finished request in the status zones of its server and location.
 func (x *exchange) updateStatusZones() {
-	if x.srv.StatusZone == nil && x.loc.StatusZone == nil {
-		return
-	}
 	r := &x.r
 	done := statuszone.RequestResult{
 		Status: r.Response.Status, Responded: r.Response.HeadersSent, BytesReceived: r.BytesReceived(), BytesSent: r.Response.BytesSent,
@@ -118,7 +116,8 @@ func (x *exchange) attributeStatsToLocation() {
 // recordStats counts a finished request and passes it to the tracer.
 func (x *exchange) recordStats() {
 	x.attributeStatsToLocation()
-	elapsed := time.Since(x.r.Start)
+	x.endedAt = wire.Now()
+	elapsed := time.Duration(x.endedAt - wire.MonoTime(x.r.Start))
 	latency := elapsed
 	if x.isTunnel { // a tunnel stays open as long as both ends want, so its duration is not a latency
 		latency = -1

@@ -120,7 +120,9 @@ func (x *streamExchange) finish() {
 	if x.loc != nil && x.loc.Conf.PostAction != "" {
 		_ = x.stream.Flush() // send the response before post_action and logging run; fails only if the client is gone
 	}
-	x.runPostAction()
+	if x.hasPostAction() {
+		x.runPostAction()
+	}
 	x.logRequest()
 	r.Body.Release()
 	x.release()

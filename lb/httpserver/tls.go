@@ -74,12 +74,12 @@ const statusHTTPToHTTPS = 497
 // statusTooEarly asks the client to repeat a request after the handshake (RFC 8470, 5.2).
 const statusTooEarly = 425
 
-// isMisdirected reports whether a request must be rejected because its virtual server verifies client certificates, but
-// another virtual server did the TLS handshake. If the default server did it because SNI matched none, a client without
-// a certificate is not misdirected: it is treated as having sent none to the request's server.
+// isMisdirected reports whether a request for a virtual server that verifies client certificates must be rejected
+// because another virtual server did the TLS handshake. If the default server did it because SNI matched none, a client
+// without a certificate is not misdirected: it is treated as having sent none to the request's server.
 func (x *exchange) isMisdirected() bool {
 	s := x.sniServer
-	if s == nil || s == x.srv || !x.srv.VerifiesClients() {
+	if s == nil || s == x.srv {
 		return false
 	}
 	_, named, err := x.listenAddress.ServerForSNI(sniName(x.r.Conn))
@@ -108,8 +108,11 @@ func (x *exchange) checkTLS() int {
 		r.LogError(errorlog.Info, "client sent a request in early data that is not safe to replay")
 		return statusTooEarly
 	}
+	if !x.srv.VerifiesClients() || r.SkipsAccess() {
+		return 0
+	}
 	info, ok := x.r.Conn.TLS.(*tlsconfig.ConnInfo)
-	if !ok || !x.srv.VerifiesClients() || r.SkipsAccess() {
+	if !ok {
 		return 0
 	}
 	v := info.ClientVerification

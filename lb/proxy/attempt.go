@@ -52,6 +52,7 @@ func (x *upstreamFetch) attempt(peer *upstream.Peer) *attemptFailure {
 		o.AttemptStarted(x.r)
 	}
 	x.statusLine = http1.StatusLine{}
+	x.r.UpstreamTrailers.Reset(nil)
 	x.errorLogPhase = phaseConnecting
 	if f := x.checkPeerAllowed(peer); f != nil {
 		return f

@@ -18,19 +18,21 @@ type responseDelivery struct {
 	ownsHeaderBuf bool // r.UpstreamHeader.Buf has been copied for this request, so rewritten headers can be appended to it
 }
 
-// spliceableBody is a body whose remainder the kernel can move to the client; see upstreamFetch.splice.
-type spliceableBody interface {
-	splice(out request.ResponseWriter) (rest []byte, keptUp bool, err error)
+// upstreamOf returns the fetch that body reads from, or nil if the bytes come from elsewhere or must pass through body.
+func upstreamOf(body request.ResponseBody) *upstreamFetch {
+	switch b := body.(type) {
+	case *upstreamFetch:
+		return b
+	case interface{ Unwrap() request.ResponseBody }:
+		return upstreamOf(b.Unwrap())
+	}
+	return nil
 }
 
 // copyBody sends the response body to the client. The body's source, such as the upstream connection, is released
 // before the last bytes are written.
 func (d *responseDelivery) copyBody() request.Action {
-	source := d.body
-	if wrapper, ok := source.(interface{ Unwrap() request.ResponseBody }); ok { // unwrap a body whose wrapper need not see the data, so that it can be spliced
-		source = wrapper.Unwrap()
-	}
-	in, _ := source.(spliceableBody)
+	source := upstreamOf(d.body)
 	for {
 		p, err := d.body.Next()
 		if err == io.EOF { // not errors.Is: the error of a truncated body may wrap io.EOF
@@ -39,8 +41,8 @@ func (d *responseDelivery) copyBody() request.Action {
 		if err == nil {
 			err = d.forward(p)
 		}
-		if err == nil && in != nil && !d.noSplice {
-			err = d.splice(in)
+		if err == nil && !d.noSplice && source.canSplice() {
+			err = d.splice(source)
 		}
 		if err != nil {
 			return d.abort(err)
@@ -49,8 +51,8 @@ func (d *responseDelivery) copyBody() request.Action {
 }
 
 // splice moves the rest of a long body in the kernel until the client falls behind.
-func (d *responseDelivery) splice(in spliceableBody) error {
-	rest, keptUp, err := in.splice(d.r.Out)
+func (d *responseDelivery) splice(source *upstreamFetch) error {
+	rest, keptUp, err := source.splice(d.r.Out)
 	if err != nil {
 		return err
 	}

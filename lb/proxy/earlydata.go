@@ -15,9 +15,10 @@ const (
 // addsEarlyDataHeader reports whether the request needs the header, and the configuration neither sets nor removes it. It then
 // replaces any that the client has sent.
 func (x *upstreamFetch) addsEarlyDataHeader() bool {
-	if !x.r.EarlyData {
-		return false
-	}
+	return x.r.EarlyData && !x.fetcher.overridesEarlyDataHeader()
+}
+
+func (h *Fetcher) overridesEarlyDataHeader() bool {
 	isEarlyData := func(name []byte) bool { return request.EqualFold(name, earlyDataHeader) }
-	return !slices.ContainsFunc(x.fetcher.strippedHeaders.otherNames, isEarlyData) && !x.fetcher.isBlockedFromClient([]byte(earlyDataParam))
+	return slices.ContainsFunc(h.strippedHeaders.otherNames, isEarlyData) || h.isBlockedFromClient([]byte(earlyDataParam))
 }

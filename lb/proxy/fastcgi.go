@@ -37,7 +37,7 @@ func (p *fastCGIProtocol) writeHeader(x *upstreamFetch, _ int) *attemptFailure {
 func (*fastCGIProtocol) send(x *upstreamFetch) *attemptFailure {
 	x.fastCGIResponse = fastCGIResponse{}
 	// FramingNone disables splice(2), which cannot decode FastCGI records.
-	x.bodyDecoder.Reset(request.FramingNone, 0, &x.r.UpstreamTrailers, &x.fetcher.responseHeaderLimits)
+	x.bodyDecoder.Reset(request.FramingNone, 0, nil, nil)
 	x.conn.OccupiesBackendProcess = true
 	if x.body.fitsInSingleWrite() {
 		x.requestBuf = fastcgi.AppendStdin(x.requestBuf, x.body.inMemory(), true)

@@ -40,60 +40,64 @@ type Fetcher struct {
 	proxyPort     []byte
 }
 
-// upstreamFetch is the upstream state of one request across all its attempts.
+// upstreamFetch is the upstream state of one request across all its attempts. As in request.Request, the fields of optional
+// features come last.
 type upstreamFetch struct {
 	connpool.RetryState
-	fetcher                *Fetcher
-	r                      *request.Request
-	canaryRelease          *CanaryRelease  // the canary release in progress for the location's upstream, or nil
-	sticky                 *StickySettings // the target's sticky settings; nil without sticky sessions
-	stickyState            sticky.State
-	stickyID               []byte // the sticky ID that the request presented
-	wallClockOffsetNanos   int64  // offset from monotonic time (wire.Now) to Unix time, in ns; set only with sticky sessions
-	uri                    []byte // request URI for the peer
-	healthCheckHeader      []byte // the complete request header of a health check
-	uriFromVariables       []byte // URI from the variables in proxy_pass, or nil
-	requestBuf             []byte // the outgoing request header, plus the body if it is small
-	body                   requestBody
-	proto                  upstreamProtocol
-	peerConn               peerStream      // the attempt's connection or stream, or nil
-	connReused             bool            // the attempt's connection has served an earlier request
-	queueTime              time.Duration   // time spent in the upstream queue before this attempt; -1 if not queued
-	attemptsBeforeRedirect int             // number of upstream attempts made before an internal redirect to this handler
-	lastFailure            *attemptFailure // failure of the last attempt, or nil
-	requestSent            bool            // part of the request may have reached a peer
-	connProfile            *connpool.DialProfile
-	useTLS                 bool
-	streamHop              connpool.Hop // set if the attempt's peer is one of weir's own stream listeners
-	errorLogPhase          string       // the attempt's current step, as worded in the error log
+	fetcher     *Fetcher
+	r           *request.Request
+	proto       upstreamProtocol
+	connProfile *connpool.DialProfile
+	uri         []byte // request URI for the peer
+	requestBuf  []byte // the outgoing request header, plus the body if it is small
+	body        requestBody
 
-	conn        *connpool.Conn // the upstream connection; unused for HTTP/2
-	bodyDecoder http1.BodyDecoder
-
-	http2Client   *http2.Client       // HTTP/2 only: a connection with a reserved stream, or nil
-	stream        *http2.ClientStream // the stream opened on http2Client
-	streamRequest http2.ClientRequest
-	streamEnded   bool // the whole response has been read from the HTTP/2 stream
-
-	statusLine         http1.StatusLine
-	connReusable       bool  // the upstream connection can be reused for another request
-	readBytesPerSecond int64 // proxy_limit_rate in bytes per second, or 0
-	firstBodyReadAt    int64 // monotonic time (wire.Now) of the first read of the response body, or 0
-	hasResponse        bool  // Fetch has returned the response body, which its caller now owns
-	attemptEnded       bool  // the last attempt has ended and its peer has been released
+	peerConn      peerStream      // the attempt's connection or stream, or nil
+	conn          *connpool.Conn  // the upstream connection; unused for HTTP/2
+	errorLogPhase string          // the attempt's current step, as worded in the error log
+	lastFailure   *attemptFailure // failure of the last attempt, or nil
+	useTLS        bool
+	connReused    bool // the attempt's connection has served an earlier request
+	connReusable  bool // the upstream connection can be reused for another request
+	requestSent   bool // part of the request may have reached a peer
+	hasResponse   bool // Fetch has returned the response body, which its caller now owns
+	attemptEnded  bool // the last attempt has ended and its peer has been released
 
 	watchingDisconnect     bool
 	disconnectCallbackSet  bool // onClientAbort is registered with the request's DisconnectProbe, which detects a client disconnect
 	clientAborted          atomic.Bool
 	continuesWithoutClient atomic.Bool // the client has disconnected, but the upstream response is still being fetched
-	beforeBodyReadBlocks   func()
-	onSlowUpstream         func()
-	onClientAbort          func()
-	onIgnoredClientAbort   func()
-	cancelDialOrQueueWait  func() // cancels the current dial or wait in the upstream queue; nil if there is none
+	cancelDialOrQueueWait  func()      // cancels the current dial or wait in the upstream queue; nil if there is none
+
+	statusLine         http1.StatusLine
+	readBytesPerSecond int64 // proxy_limit_rate in bytes per second, or 0
+	firstBodyReadAt    int64 // monotonic time (wire.Now) of the first read of the response body, or 0
+	bodyDecoder        http1.BodyDecoder
+
+	canaryRelease          *CanaryRelease  // the canary release in progress for the location's upstream, or nil
+	sticky                 *StickySettings // the target's sticky settings; nil without sticky sessions
+	stickyID               []byte          // the sticky ID that the request presented
+	healthCheckHeader      []byte          // the complete request header of a health check
+	uriFromVariables       []byte          // URI from the variables in proxy_pass, or nil
+	cgiScratch             []byte          // CGI protocols only: a parameter being built, or an incomplete response header
+	queueTime              time.Duration   // time spent in the upstream queue before this attempt; -1 if not queued
+	attemptsBeforeRedirect int             // number of upstream attempts made before an internal redirect to this handler
+	streamHop              connpool.Hop    // set if the attempt's peer is one of weir's own stream listeners
+
+	// Callbacks, which are created only once.
+	onSlowUpstream       func()
+	beforeBodyReadBlocks func()
+	onClientAbort        func()
+	onIgnoredClientAbort func()
+
+	stickyState          sticky.State
+	wallClockOffsetNanos int64 // offset from monotonic time (wire.Now) to Unix time, in ns; set only with sticky sessions
+
+	http2Client *http2.Client       // HTTP/2 only: a connection with a reserved stream, or nil
+	stream      *http2.ClientStream // the stream opened on http2Client
+	streamEnded bool                // the whole response has been read from the HTTP/2 stream
 
 	fastCGIResponse fastCGIResponse
-	cgiScratch      []byte // CGI protocols only: a parameter being built, or an incomplete response header
 }
 
 var fetchPool = sync.Pool{New: func() any {
@@ -144,7 +148,9 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 	}
 	x.PickArgs.ClientAddr = r.Client
 	x.attemptsBeforeRedirect = len(r.Attempts)
-	x.lookupStickyPeer()
+	if x.sticky != nil {
+		x.lookupStickyPeer()
+	}
 	start := x.Now
 	err := x.Run(x)
 	if side != nil {
@@ -156,7 +162,9 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 		return nil, x.rejectNoPeer(err)
 	}
 	// A peer has responded. The caller reads the response body later, through x.
-	x.saveStickyPeer()
+	if x.sticky != nil {
+		x.saveStickyPeer()
+	}
 	x.acceptResponse()
 	return x, request.Next
 }
@@ -223,7 +231,6 @@ func (x *upstreamFetch) free() {
 	x.lastFailure = nil
 	x.cancelDialOrQueueWait = nil
 	x.canaryRelease = nil
-	x.streamRequest = http2.ClientRequest{}
 	x.stickyID = nil
 	x.uri = nil
 	x.healthCheckHeader = nil
@@ -233,8 +240,10 @@ func (x *upstreamFetch) free() {
 	x.hasResponse = false
 	x.attemptEnded = false
 	x.firstBodyReadAt = 0
-	x.clientAborted.Store(false)
-	x.continuesWithoutClient.Store(false)
+	if x.clientAborted.Load() || x.continuesWithoutClient.Load() { // an atomic store waits for all earlier writes
+		x.clientAborted.Store(false)
+		x.continuesWithoutClient.Store(false)
+	}
 	if cap(x.requestBuf)+cap(x.cgiScratch) > 64<<10 {
 		x.requestBuf = nil
 		x.cgiScratch = nil

@@ -98,13 +98,10 @@ func (d *responseDelivery) interceptError() request.Action {
 	return r.Reject(r.Response.Status)
 }
 
-// accelRedirect performs the internal redirect requested by X-Accel-Redirect and reports whether there was one.
-func (d *responseDelivery) accelRedirect() (request.Action, bool) {
-	to, ok := d.r.UpstreamHeader.Get(request.HeaderXAccelRedirect)
-	if !ok || !d.h.honorsHeader(request.HeaderXAccelRedirect) {
-		return request.Next, false
-	}
+// accelRedirect performs the internal redirect requested by X-Accel-Redirect.
+func (d *responseDelivery) accelRedirect() request.Action {
 	r := d.r
+	to, _ := r.UpstreamHeader.Get(request.HeaderXAccelRedirect)
 	d.filterHeaders()
 	r.Response.Status = 0
 	r.Response.ReasonPhrase = nil
@@ -113,7 +110,7 @@ func (d *responseDelivery) accelRedirect() (request.Action, bool) {
 	r.Response.Location = nil
 	d.keepHeadersForAccelRedirect()
 	if len(to) > 0 && to[0] == '@' {
-		return r.InternalRedirect(to, nil), true
+		return r.InternalRedirect(to, nil)
 	}
 	if r.MethodID != request.MethodHead {
 		r.MethodID = request.MethodGet
@@ -122,9 +119,9 @@ func (d *responseDelivery) accelRedirect() (request.Action, bool) {
 	dst, safe := http1.DecodeRedirectPath(r.Arena().Scratch(), path)
 	if !safe {
 		r.LogError(errorlog.Error, "unsafe URI \""+string(to)+"\" was detected in X-Accel-Redirect")
-		return r.Reject(404), true
+		return r.Reject(404)
 	}
-	return r.InternalRedirect(r.Arena().CommitScratch(dst), args), true
+	return r.InternalRedirect(r.Arena().CommitScratch(dst), args)
 }
 
 // keepHeadersForAccelRedirect preserves the headers that survive X-Accel-Redirect. The new response header holds only

@@ -34,8 +34,8 @@ func (h *Handler) Serve(r *request.Request) request.Action {
 	if h.InterceptErrors && r.Response.Status >= 300 && r.Location.HasErrorPage(r.Response.Status) {
 		return d.interceptError()
 	}
-	if action, redirected := d.accelRedirect(); redirected {
-		return action
+	if r.UpstreamHeader.Has(request.HeaderXAccelRedirect) && h.honorsHeader(request.HeaderXAccelRedirect) {
+		return d.accelRedirect()
 	}
 	// Send the header, without weir's internal fields, and then stream the body.
 	d.filterHeaders()

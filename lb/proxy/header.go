@@ -81,11 +81,15 @@ func (x *upstreamFetch) writeHTTPHeader(hops int) {
 	} else {
 		dst = x.appendSetHeaders(dst, r.ProxyHost) // HTTP/1.1 requires Host (RFC 9112, 3.2), so default to $proxy_host
 	}
-	dst = appendHops(dst, hops)
+	if hops != 0 {
+		dst = appendHops(dst, hops)
+	}
 	if x.addsEarlyDataHeader() {
 		dst = append(dst, earlyDataHeader+": 1\r\n"...)
 	}
-	dst = x.appendCacheHeaders(dst)
+	if w := &r.FetchOptions; w.ETag != nil || w.LastModified != nil || w.Range != nil {
+		dst = x.appendCacheHeaders(dst)
+	}
 	dst = x.appendFraming(dst)
 	if te, ok := r.Header.Get(request.HeaderTE); ok && h.forwardsTEHeader && bytes.Contains(ascii.ToLower(te), []byte("trailers")) {
 		dst = append(dst, "TE: trailers\r\n"...)
@@ -179,9 +183,6 @@ func (x *upstreamFetch) headersRequestedByCache() [4]cacheRequestHeader {
 }
 
 func (x *upstreamFetch) appendCacheHeaders(dst []byte) []byte {
-	if w := &x.r.FetchOptions; w.ETag == nil && w.LastModified == nil && w.Range == nil {
-		return dst
-	}
 	for _, f := range x.headersRequestedByCache() {
 		if f.value == nil {
 			continue

@@ -16,12 +16,12 @@ import (
 // http1Protocol implements upstreamProtocol for HTTP/1.0 and HTTP/1.1.
 type http1Protocol struct{ nonMultiplexedConnector }
 
-func (http1Protocol) writeHeader(x *upstreamFetch, hops int) *attemptFailure {
+func (*http1Protocol) writeHeader(x *upstreamFetch, hops int) *attemptFailure {
 	x.writeHTTPHeader(hops)
 	return nil
 }
 
-func (http1Protocol) send(x *upstreamFetch) *attemptFailure {
+func (*http1Protocol) send(x *upstreamFetch) *attemptFailure {
 	if x.body.fitsInSingleWrite() {
 		x.requestBuf = append(x.requestBuf, x.body.inMemory()...)
 		return x.sendWholeRequest()
@@ -78,7 +78,7 @@ func (b *requestBody) fitsInSingleWrite() bool {
 	return b.isEmpty() || (data != nil && len(data) <= maxSingleWriteBodySize)
 }
 
-func (http1Protocol) readHeader(x *upstreamFetch) *attemptFailure {
+func (*http1Protocol) readHeader(x *upstreamFetch) *attemptFailure {
 	return x.parseHeader(http1.ParseResponse)
 }
 
@@ -86,7 +86,6 @@ func (http1Protocol) readHeader(x *upstreamFetch) *attemptFailure {
 func (x *upstreamFetch) parseHeader(parse func(*request.Header, *http1.StatusLine, []byte, *http1.Limits) (int, *request.Error)) *attemptFailure {
 	for {
 		buf := x.conn.Buffered()
-		x.r.UpstreamHeader.Reset(buf)
 		n, parseErr := parse(&x.r.UpstreamHeader, &x.statusLine, buf, &x.fetcher.responseHeaderLimits)
 		if parseErr != nil {
 			return x.invalidResponse(parseErr)
@@ -111,7 +110,7 @@ func (x *upstreamFetch) parseHeader(parse func(*request.Header, *http1.StatusLin
 	}
 }
 
-func (http1Protocol) initFraming(x *upstreamFetch) *attemptFailure {
+func (*http1Protocol) initFraming(x *upstreamFetch) *attemptFailure {
 	if x.statusLine.Status == 101 {
 		x.connReusable = false
 		return x.checkUpgrade()
@@ -157,13 +156,17 @@ func parseKeepAliveTimeout(h *request.Header) time.Duration {
 	return 0
 }
 
-func (http1Protocol) nextChunk(x *upstreamFetch) ([]byte, error) {
-	a := x.currentAttempt()
-	for b := x.conn.Buffered(); len(b) > 0 && !x.bodyDecoder.Done(); b = x.conn.Buffered() {
+func (*http1Protocol) nextChunk(x *upstreamFetch) ([]byte, error) {
+	for !x.bodyDecoder.Done() {
+		b := x.conn.Buffered()
+		if len(b) == 0 {
+			break
+		}
 		chunk, used, parseErr := x.bodyDecoder.Next(b)
 		if parseErr != nil {
 			return nil, &framingError{parseErr}
 		}
+		a := x.currentAttempt()
 		a.BytesReceived += int64(used)
 		a.BodyBytesReceived += int64(used) // count the size on the wire, including framing, as is done for bytes sent to clients
 		x.conn.Consume(used)
@@ -174,7 +177,7 @@ func (http1Protocol) nextChunk(x *upstreamFetch) ([]byte, error) {
 	return nil, nil
 }
 
-func (http1Protocol) fillReadBuffer(x *upstreamFetch) error {
+func (*http1Protocol) fillReadBuffer(x *upstreamFetch) error {
 	if x.readBytesPerSecond == 0 && (x.currentAttempt().BodyBytesReceived > 32<<10 || x.bodyDecoder.Remaining() > 32<<10) {
 		x.conn.UseLargeReads(x.Target.IdleConns)
 	}
@@ -185,9 +188,9 @@ func (http1Protocol) fillReadBuffer(x *upstreamFetch) error {
 	return err
 }
 
-func (http1Protocol) responseComplete(x *upstreamFetch) bool { return x.bodyDecoder.Done() }
+func (*http1Protocol) responseComplete(x *upstreamFetch) bool { return x.bodyDecoder.Done() }
 
-func (http1Protocol) bodyBytesRemaining(x *upstreamFetch) int64 {
+func (*http1Protocol) bodyBytesRemaining(x *upstreamFetch) int64 {
 	if left := x.bodyDecoder.Remaining(); left > 0 {
 		return left
 	}

@@ -38,7 +38,7 @@ func (http2Protocol) writeHeader(x *upstreamFetch, hops int) *attemptFailure {
 
 func (http2Protocol) send(x *upstreamFetch) *attemptFailure {
 	data := x.body.inMemory()
-	x.streamRequest = http2.ClientRequest{
+	req := http2.ClientRequest{
 		Header:                x.requestBuf,
 		IsHTTPS:               x.connProfile.TLS != nil,
 		MaxResponseHeaderSize: x.fetcher.responseHeaderLimits.MaxHeaderSize,
@@ -46,7 +46,7 @@ func (http2Protocol) send(x *upstreamFetch) *attemptFailure {
 		Body:                  data,
 		BodyComplete:          x.body.isEmpty() || data != nil,
 	}
-	s, taken, err := x.http2Client.Open(&x.streamRequest)
+	s, taken, err := x.http2Client.Open(&req)
 	x.http2Client = nil
 	if err != nil {
 		return x.failureFromWaitError(err)
@@ -58,7 +58,7 @@ func (http2Protocol) send(x *upstreamFetch) *attemptFailure {
 	x.currentAttempt().BytesSent = s.BytesSent()
 	s.SetWriteTimeout(x.fetcher.SendTimeout)
 	x.armSlowUpstreamCallback(x.Now)
-	if x.streamRequest.BodyComplete && taken == len(data) {
+	if req.BodyComplete && taken == len(data) {
 		x.errorLogPhase = phaseReadingHeader
 		s.SetReadTimeout(x.Now, x.fetcher.ReadTimeout)
 		return nil
@@ -92,7 +92,6 @@ func (http2Protocol) initFraming(x *upstreamFetch) *attemptFailure {
 	p := &x.r.Response
 	p.Length = x.stream.ContentLength()
 	p.NoBody = x.r.MethodID == request.MethodHead || x.statusLine.Status == 204 || x.statusLine.Status == 304
-	x.r.UpstreamTrailers.Reset(nil)
 	x.connReusable = true
 	return nil
 }

@@ -47,7 +47,10 @@ func removeUnusableHeaders(h *request.Header) {
 
 func (x *upstreamFetch) Next() (request.Chunk, error) {
 	if x.firstBodyReadAt == 0 {
-		x.readBytesPerSecond = x.evalLimitRate()
+		x.readBytesPerSecond = 0
+		if x.fetcher.limitRate != nil {
+			x.readBytesPerSecond = x.evalLimitRate()
+		}
 		x.firstBodyReadAt = x.Now
 	}
 	for !x.attemptEnded {
@@ -102,16 +105,18 @@ func (x *upstreamFetch) Remaining() int64 {
 // minSpliceSize is the smallest remaining body length that is spliced.
 const minSpliceSize = 32 << 10
 
+// canSplice reports whether the kernel can move the rest of the body to the client. x may be nil.
+func (x *upstreamFetch) canSplice() bool {
+	if x == nil || x.conn == nil || x.bodyDecoder.Remaining() < minSpliceSize {
+		return false
+	}
+	return len(x.conn.Buffered()) == 0 && x.conn.IsPlaintext() && x.readBytesPerSecond <= 0
+}
+
 // splice sends the remainder of a long body of known length to the client with splice(2). rest holds bytes read from
 // the upstream that the client has not accepted. keptUp is false if the client fell behind.
 func (x *upstreamFetch) splice(out request.ResponseWriter) (rest []byte, keptUp bool, err error) {
-	if x.conn == nil {
-		return nil, true, nil
-	}
 	left := x.bodyDecoder.Remaining()
-	if left < minSpliceSize || len(x.conn.Buffered()) > 0 || !x.conn.IsPlaintext() || x.readBytesPerSecond > 0 {
-		return nil, true, nil
-	}
 	x.armSlowUpstreamCallback(wire.Now())
 	x.conn.StopDelayingACKs()
 	done := out.Splice(&x.conn.Socket, left, x.fetcher.ReadTimeout)
@@ -202,7 +207,7 @@ func (x *upstreamFetch) throttle() error {
 // evalLimitRate returns proxy_limit_rate in bytes per second, or 0 for no limit. As in nginx, it applies only to
 // buffered responses.
 func (x *upstreamFetch) evalLimitRate() int64 {
-	if x.fetcher.limitRate == nil || x.r.Response.Unbuffered {
+	if x.r.Response.Unbuffered {
 		return 0
 	}
 	if n, ok := config.ParseSize(string(x.fetcher.limitRate.Value(x.r))); ok {

@@ -39,7 +39,7 @@ var traitsByKind = [config.NumUpstreamKinds]upstreamKindTraits{
 		ignoredHeaders: request.NewHeaderSet(request.HeaderXAccelBuffering), // gRPC responses are never buffered, so X-Accel-Buffering has no effect
 	},
 	config.KindTunnel: {
-		newProtocol:   func(*config.ProxySettings) upstreamProtocol { return rawTunnelProtocol{} },
+		newProtocol:   func(*config.ProxySettings) upstreamProtocol { return &rawTunnelProtocol{} },
 		hiddenHeaders: httpHiddenHeaders, servesOnlyConnectMethod: true,
 	},
 	config.KindFastCGI: {
@@ -64,5 +64,5 @@ func httpProtocol(ps *config.ProxySettings) upstreamProtocol {
 	if ps.HTTPVersion == config.HTTP20 {
 		return http2Protocol{}
 	}
-	return http1Protocol{}
+	return &http1Protocol{}
 }

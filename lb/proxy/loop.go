@@ -32,11 +32,8 @@ func (x *upstreamFetch) nextHopCount(peer *upstream.Peer) (hops int, f *attemptF
 	return 0, nil
 }
 
-// appendHops appends the Weir-Hops header, which detects proxy loops, unless hops is 0.
+// appendHops appends the Weir-Hops header, which detects proxy loops.
 func appendHops(dst []byte, hops int) []byte {
-	if hops == 0 {
-		return dst
-	}
 	dst = append(append(dst, hopsHeader...), ": "...)
 	return append(strconv.AppendInt(dst, int64(hops), 10), "\r\n"...)
 }

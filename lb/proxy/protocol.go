@@ -48,7 +48,7 @@ type peerStream interface {
 // nonMultiplexedConnector is the connector for protocols whose connections carry one request at a time.
 type nonMultiplexedConnector struct{}
 
-func (nonMultiplexedConnector) acquire(x *upstreamFetch, peer *upstream.Peer, fresh bool) *attemptFailure {
+func (*nonMultiplexedConnector) acquire(x *upstreamFetch, peer *upstream.Peer, fresh bool) *attemptFailure {
 	if fresh {
 		x.Target.IdleConns.IncrementBusyConns()
 	} else if c := x.acquireIdle(peer); c != nil {
@@ -79,7 +79,7 @@ func (x *upstreamFetch) dialFailure(err error) *attemptFailure {
 	return x.classifyError(err)
 }
 
-func (nonMultiplexedConnector) release(x *upstreamFetch, clean bool) {
+func (*nonMultiplexedConnector) release(x *upstreamFetch, clean bool) {
 	if clean {
 		x.Target.IdleConns.Release(x.conn, x.Now)
 	} else {

@@ -90,11 +90,7 @@ func (s *StickySettings) requestStickyID(r *request.Request) []byte {
 
 // lookupStickyPeer binds the request to the peer that its sticky ID names, if any.
 func (x *upstreamFetch) lookupStickyPeer() {
-	s := x.sticky
-	if s == nil {
-		return
-	}
-	x.stickyID = s.requestStickyID(x.r)
+	x.stickyID = x.sticky.requestStickyID(x.r)
 	x.wallClockOffsetNanos = time.Now().UnixNano() - x.Now
 	x.Pool.BindSticky(&x.PickArgs, &x.stickyState, x.stickyID, x.wallTime().Unix())
 }
@@ -106,7 +102,6 @@ func (x *upstreamFetch) wallTime() time.Time { return time.Unix(0, x.wallClockOf
 // Failed attempts create no binding.
 func (x *upstreamFetch) saveStickyPeer() {
 	switch s := x.sticky; {
-	case s == nil:
 	case s.cookie != nil:
 		x.setCookie(s.cookie)
 	case s.learnOnResponseHeader || x.Pool.IsSessionTableReplica():

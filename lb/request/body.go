@@ -19,30 +19,31 @@ const (
 // Body is the body of a client request.
 type Body struct {
 	Framing           Framing
-	DeclaredLength    int64 // declared length, or -1 if unknown
 	DeclaredEmpty     bool  // the request has "Content-Length: 0", rather than no body
+	ExpectContinue    bool  // the client waits for 100 Continue
+	DeclaredLength    int64 // declared length, or -1 if unknown
 	BytesReceived     int64 // bytes read so far, excluding chunk framing
 	ChunkFramingBytes int64 // bytes of chunk framing and trailers read so far
-	ExpectContinue    bool  // the client waits for 100 Continue
 	Source            BodySource
-	shedConns         func() bool // see Request.SetShedFunc
-	Trailers          Header      // the request's trailers; complete only after the whole body has been read
 
 	// Buffered is set once Buffer has read the whole body into InMemory or File.
 	Buffered            bool
+	exceedsMaxMemory    bool // the body is in memory only because it arrived with the header
+	removeFileOnRelease bool // Body.File has a name on disk and must be deleted when the request ends
 	InMemory            []byte
 	File                *os.File
 	BufferedSize        int64
-	exceedsMaxMemory    bool // the body is in memory only because it arrived with the header
-	removeFileOnRelease bool // Body.File has a name on disk and must be deleted when the request ends
-
-	// UnbufferedBodyCopy is a copy of a small body that was sent upstream unbuffered, for $request_body.
-	UnbufferedBodyCopy []byte
 
 	// Where to create $request_body_file if that variable is read; nil unless the body exceeds client_body_buffer_size
 	// and has no named file.
 	requestBodyFileVarOptions *BodyBufferOptions
 	requestBodyFileVarPath    string // the file name created on demand for $request_body_file
+
+	// UnbufferedBodyCopy is a copy of a small body that was sent upstream unbuffered, for $request_body.
+	UnbufferedBodyCopy []byte
+
+	shedConns func() bool // see Request.SetShedFunc
+	Trailers  Header      // the request's trailers; complete only after the whole body has been read
 }
 
 // BodySource reads a request body in chunks. HTTP/1 connections and HTTP/2 and HTTP/3 streams implement it.

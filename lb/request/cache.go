@@ -42,12 +42,12 @@ type CacheInfo struct {
 type FetchOptions struct {
 	// StripConditionalAndRange removes the client's conditional and Range headers. ConvertHeadToGet also changes HEAD to GET.
 	StripConditionalAndRange, ConvertHeadToGet bool
+	// IgnoreClientAbort continues the fetch if the client disconnects.
+	IgnoreClientAbort bool
 	// ETag and LastModified, if not nil, are sent upstream in conditional headers to revalidate a cached response.
 	ETag, LastModified []byte
 	Range              []byte // Range header to send, or nil
 	IfRange            []byte // If-Range value, or nil; if set, it and Range are sent even if proxy_set_header overrides them
-	// IgnoreClientAbort continues the fetch if the client disconnects.
-	IgnoreClientAbort bool
 }
 
 // FetchFailure is the reason why a Fetcher returned no response.

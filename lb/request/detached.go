@@ -19,7 +19,7 @@ func (r *Request) CloneDetached() *Request {
 	s.Header.Buf = bytes.Clone(r.Header.Buf)
 	s.Captures.Subject = bytes.Clone(r.Captures.Subject)
 	s.Captures.groupOffsets = append(s.Captures.groupOffsets, r.Captures.groupOffsets...)
-	s.cachedVars = make([]variable.CachedValue, len(r.cachedVars))
+	s.cachedVars = make([]variable.CachedValue, len(r.varSlots()))
 	for i, m := range r.cachedVars {
 		s.cachedVars[i] = variable.CachedValue{Value: bytes.Clone(m.Value), Valid: m.Valid, Found: m.Found}
 	}

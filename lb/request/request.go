@@ -2,6 +2,7 @@ package request
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/lestrrat-go/strftime"
@@ -29,24 +30,29 @@ const (
 func (v Version) Multiplexed() bool { return v >= HTTP20 }
 
 // Request holds the state of one request and its response. It is used by one goroutine at a time.
+//
+// With hundreds of active requests, each has left the CPU cache by the time its response arrives. The fields that every request
+// uses are therefore adjacent, here and in Metadata, and those of optional features come last.
 type Request struct {
 	Metadata
-	Header         Header // the request headers as the client sent them
-	Body           Body
-	Attempts       []Attempt
-	Captures       Captures
-	Response       Response
-	LimitConnSlots []zone.Slot // limit_conn slots held by the request
+	Header   Header // the request headers as the client sent them
+	Body     Body
+	Response Response
+	Attempts []Attempt
+
+	LimitConnSlots    []zone.Slot // limit_conn slots held by the request
+	attachedResources []Resource
+	arena             variable.Arena
+	evalBudget        variable.EvalBudget // limits on variable evaluation; subrequests use the main request's instead
+
 	// UpstreamHeader and UpstreamTrailers belong to the last upstream response ($upstream_http_NAME,
 	// $upstream_trailer_NAME).
 	UpstreamHeader, UpstreamTrailers Header
-	// DisconnectProbe lets other requests find out that an HTTP/1 client with a limit_conn slot has disconnected.
-	DisconnectProbe DisconnectProbe
 
-	arena              variable.Arena
-	evalBudget         variable.EvalBudget // limits on variable evaluation; subrequests use the main request's instead
-	cachedVars         []variable.CachedValue
-	attachedResources  []Resource
+	cachedVars []variable.CachedValue // empty until the first use; see varSlots
+	Captures   Captures
+	// DisconnectProbe lets other requests find out that an HTTP/1 client with a limit_conn slot has disconnected.
+	DisconnectProbe    DisconnectProbe
 	lastPathRegexMatch *cachedPathMatch // cache for MatchPathRegex, reused across requests
 }
 
@@ -70,13 +76,18 @@ func (r *Request) Release() {
 
 // Metadata groups the fields of a Request that own no reusable memory, so that they can be zeroed in one assignment.
 type Metadata struct {
-	Conn *client.ConnInfo
-	// ConnRequestCount is the number of requests on the connection so far, including this one.
-	ConnRequestCount      uint64
-	ProxyHops             uint8            // how often weir has proxied the connection to its own listeners; see connpool.Hop
-	IsUDPSession          bool             // a UDP stream session: the datagrams from one client to one address
-	evaluatingErrorLogTag bool             // an error_log_tag is being evaluated
-	Log                   *errorlog.Logger // the location's error log
+	Conn        *client.ConnInfo
+	Out         ResponseWriter
+	Log         *errorlog.Logger // the location's error log
+	Parent      *Request         // the request that issued this subrequest, or nil for a client request
+	Explanation *Explanation     // set only for `weir explain` (dry run)
+	Observer    Observer         // notified of upstream attempts; nil unless the request is traced
+	Start       time.Time
+
+	// The client address after realip. Initially it is Conn's.
+	ClientAddrText []byte
+	Client         netip.Addr
+	ClientPort     uint16
 
 	// The following fields are set by the parser, as received from the client.
 	RequestLine Span // the request line without its terminator
@@ -89,64 +100,60 @@ type Metadata struct {
 	HostHasUpper bool
 	Version      Version
 	EarlyData    bool     // received before the TLS handshake completed (0-RTT), so it may be a replay
-	HeaderLength int64    // size of the request line and headers, in bytes
 	MethodID     MethodID // MethodOther unless the method needs special handling
+	HeaderLength int64    // size of the request line and headers, in bytes
+
+	// The following fields change how the response is fetched and sent.
+	ErrorPageStatusOverride int // if not 0, the status with which an error page is sent, instead of the page's own
+	// LimitRateBytesPerSec is `limit_rate` in bytes per second (0 means unlimited), and LimitRateAfterBytes is `limit_rate_after` in
+	// bytes. LimitRateOverridden is true if `set $limit_rate` or X-Accel-Limit-Rate overrides the directive.
+	LimitRateBytesPerSec, LimitRateAfterBytes int64
+	LimitRateOverridden                       bool
+	FetchOptions                              FetchOptions
 
 	// The following fields are set by routing.
-	Host                    []byte // lower case, no port ($host)
-	Path                    []byte // decoded and normalized ($uri)
-	Args                    []byte // the query without "?" ($args)
-	URIChanged              bool   // a rewrite or internal redirect has changed the URI, so it differs from the received Target
-	RewrittenWithBreak      bool   // `rewrite … break` changed Path, so it may lack the location's prefix
-	Pipelined               bool   // arrived together with the previous request ($pipe)
-	Internal                bool   // true after an internal redirect
-	NamedLocation           []byte // target of an internal redirect to a named location
-	ErrorPageStatusOverride int    // if not 0, the status with which an error page is sent, instead of the page's own
-	NumInternalRedirects    int    // internal redirects and rewrites so far
-	ServerName              []byte // the virtual server's first name ($server_name)
-	Root                    *variable.Template
-	RootIsAlias             bool
+	Host                 []byte // lower case, no port ($host)
+	Path                 []byte // decoded and normalized ($uri)
+	Args                 []byte // the query without "?" ($args)
+	NamedLocation        []byte // target of an internal redirect to a named location
+	NumInternalRedirects int    // internal redirects and rewrites so far
+	URIChanged           bool   // a rewrite or internal redirect has changed the URI, so it differs from the received Target
+	RewrittenWithBreak   bool   // `rewrite … break` changed Path, so it may lack the location's prefix
+	Pipelined            bool   // arrived together with the previous request ($pipe)
+	Internal             bool   // true after an internal redirect
+	RootIsAlias          bool
+	Root                 *variable.Template
 	// AliasPrefixLen is the number of bytes of Path that an alias replaces, or -1 if the alias names the whole file
 	// (regex locations).
 	AliasPrefixLen int
+	ServerName     []byte // the virtual server's first name ($server_name)
+	Location       Location
 
-	// The client address after realip. Initially it is Conn's.
-	Client         netip.Addr
-	ClientPort     uint16
-	ClientAddrText []byte
+	// ConnRequestCount is the number of requests on the connection so far, including this one.
+	ConnRequestCount      uint64
+	ProxyHops             uint8 // how often weir has proxied the connection to its own listeners; see connpool.Hop
+	IsUDPSession          bool  // a UDP stream session: the datagrams from one client to one address
+	evaluatingErrorLogTag bool  // an error_log_tag is being evaluated
 
-	Start            time.Time
-	Out              ResponseWriter
-	Location         Location
-	SubrequestRunner SubrequestRunner
+	LimitReqStatus, LimitConnStatus zone.Outcome // results of limit_req and limit_conn; main request only
+	FetchFailure                    FetchFailure // why the last Fetch returned no response
+
+	numVarSlots      int         // the number of cached values that the configuration's variables need
 	shedConns        func() bool // see SetShedFunc
-	// Parent is the request that issued this subrequest, or nil for a client request.
-	Parent          *Request
-	SubrequestDepth int // subrequest nesting depth
+	SubrequestRunner SubrequestRunner
+	SubrequestDepth  int // subrequest nesting depth
 	// HeadersHiddenFromUpstream are the client headers that a subrequest neither sends upstream nor uses to select a cached
 	// response. Variables, which are shared with the parent, still see them.
 	HeadersHiddenFromUpstream HeaderSet
 	// ProxyHost and ProxyPort come from proxy_pass ($proxy_host, $proxy_port).
 	ProxyHost, ProxyPort []byte
-	Explanation          *Explanation // set only for `weir explain` (dry run)
-	UpstreamURL          []byte       // URL of the current attempt, for the error log; set by the proxy
+	UpstreamURL          []byte // URL of the current attempt, for the error log; set by the proxy
 
-	Observer Observer // notified of upstream attempts; nil unless the request is traced
-	Trace    TraceContext
-
-	LimitReqStatus, LimitConnStatus zone.Outcome // results of limit_req and limit_conn; main request only
-
-	Cache        CacheInfo
-	FetchOptions FetchOptions
-	FetchFailure FetchFailure // why the last Fetch returned no response
-
-	// LimitRateBytesPerSec is `limit_rate` in bytes per second (0 means unlimited), and LimitRateAfterBytes is `limit_rate_after` in
-	// bytes. LimitRateOverridden is true if `set $limit_rate` or X-Accel-Limit-Rate overrides the directive.
-	LimitRateBytesPerSec, LimitRateAfterBytes int64
-	LimitRateOverridden                       bool
-	CharsetOverride                           []byte             // from X-Accel-Charset; overrides `charset`
-	DateFormat                                *strftime.Strftime // format of $date_gmt and $date_local, or nil for the default
-	SSI                                       *SSIState          // nil until an SSI command runs
+	Trace           TraceContext
+	Cache           CacheInfo
+	CharsetOverride []byte             // from X-Accel-Charset; overrides `charset`
+	DateFormat      *strftime.Strftime // format of $date_gmt and $date_local, or nil for the default
+	SSI             *SSIState          // nil until an SSI command runs
 	// The charset_map that converts the response body: twice its 1-based index, plus 1 if reversed; 0 for none.
 	CharsetConversionID int
 }
@@ -157,11 +164,8 @@ type Metadata struct {
 func (r *Request) Reset(conn *client.ConnInfo, slots int) {
 	r.Metadata = Metadata{}
 	r.resetBuffers()
-	if cap(r.cachedVars) < slots {
-		r.cachedVars = make([]variable.CachedValue, slots)
-	}
-	r.cachedVars = r.cachedVars[:slots]
-	clear(r.cachedVars)
+	r.cachedVars = r.cachedVars[:0]
+	r.numVarSlots = slots
 	r.Conn = conn
 	r.Client = conn.Remote.Addr()
 	r.ClientPort = conn.Remote.Port()
@@ -173,7 +177,7 @@ func (r *Request) resetBuffers() {
 	r.Header.Reset(nil)
 	r.Body.reset()
 	r.Attempts = r.Attempts[:0]
-	r.Captures.Set(nil, nil)
+	r.Captures = Captures{groupOffsets: r.Captures.groupOffsets[:0]}
 	r.Response.reset()
 	r.UpstreamHeader.Reset(nil)
 	r.UpstreamTrailers.Reset(nil)
@@ -185,7 +189,16 @@ func (r *Request) resetBuffers() {
 func (r *Request) Arena() *variable.Arena { return &r.arena }
 
 // CachedVar implements variable.Source.
-func (r *Request) CachedVar(slot int) *variable.CachedValue { return &r.cachedVars[slot] }
+func (r *Request) CachedVar(slot int) *variable.CachedValue { return &r.varSlots()[slot] }
+
+// varSlots returns the cached values of variables. They are cleared at their first use, because most requests use none.
+func (r *Request) varSlots() []variable.CachedValue {
+	if len(r.cachedVars) == 0 {
+		r.cachedVars = slices.Grow(r.cachedVars, r.numVarSlots)[:r.numVarSlots]
+		clear(r.cachedVars)
+	}
+	return r.cachedVars
+}
 
 // MethodName returns the request method.
 func (r *Request) MethodName() []byte {

@@ -54,7 +54,7 @@ func (r *Request) InitSubrequest(s *Request, path, args []byte) {
 		Start: time.Now(), Observer: r.Observer, Trace: r.Trace,
 	}
 	s.Header.shallowCopyFrom(&r.Header)
-	s.cachedVars = r.cachedVars
+	s.cachedVars = r.varSlots()
 	s.SetShedFunc(r.shedConns)
 }
 

@@ -195,33 +195,44 @@ type RequestResult struct {
 
 // Record counts a request for s, for its ancestors, and for the upstreams that it tried.
 func (s *Series) Record(r *RequestResult) {
-	class := r.Status / 100
-	bucket := BucketOf(r.Latency)
-	if class < 0 || class > 5 {
-		class = 0
+	d := increment{class: r.Status / 100, received: uint64(r.BytesReceived), sent: uint64(r.BytesSent)}
+	if d.class < 0 || d.class > 5 {
+		d.class = 0
+	}
+	if r.Latency >= 0 {
+		d.samples = 1
+		d.bucket = BucketOf(r.Latency)
+		d.latencyMicros = uint64((r.Latency + time.Microsecond/2) / time.Microsecond)
 	}
 	h := s.collector.acquireShard()
 	defer s.collector.releaseShard(h)
-	count := func(to *Series) {
-		c := h.countsOf(to)
-		c.classes[class]++
-		c.received += uint64(r.BytesReceived)
-		c.sent += uint64(r.BytesSent)
-		if r.Latency >= 0 {
-			c.latency[bucket]++
-			c.latencySumMicros += uint64((r.Latency + time.Microsecond/2) / time.Microsecond)
-		}
-		if c.latency[bucket] == math.MaxUint8 {
-			c.flush()
-		}
-	}
 	for to := s; to != nil; to = to.parent {
-		count(to)
+		h.add(to, &d)
 	}
 	for _, to := range r.UpstreamsTried {
-		count(to)
+		h.add(to, &d)
 	}
 	h.recordClientAndPath(s, r)
+}
+
+// increment is what one request adds to each of its series.
+type increment struct {
+	class, bucket                 int
+	received, sent, latencyMicros uint64
+	samples                       uint8 // latency samples: 0 or 1
+}
+
+func (h *counterShard) add(s *Series, d *increment) {
+	c := h.countsOf(s)
+	c.classes[d.class]++
+	c.received += d.received
+	c.sent += d.sent
+	c.latencySumMicros += d.latencyMicros
+	inBucket := &c.latency[d.bucket]
+	*inBucket += d.samples
+	if *inBucket == math.MaxUint8 {
+		c.flush()
+	}
 }
 
 // RecordFailedAttempt counts a failed upstream attempt in s, an upstream's series, and in its ancestors.

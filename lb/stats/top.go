@@ -92,19 +92,29 @@ func (t *topKTable) add(hash uint64, server string, text []byte, n uint64) *topK
 	return &s.entries[way]
 }
 
-func (h *counterShard) recordClientAndPath(s *Series, r *RequestResult) {
-	count := func(requests, errors int, hash uint64, server string, text []byte) {
-		h.topKTables[requests].advanceWindow(r.EndUnixSec / 60)
-		h.topKTables[requests].add(hash, server, text, 1).countsByMinute[0]++
-		if IsError(r.Status) {
-			h.topKTables[errors].advanceWindow(r.EndUnixSec / 60)
-			h.topKTables[errors].add(hash, server, text, 1).countsByMinute[0]++
-		}
+// count counts one request in the given minute.
+func (t *topKTable) count(minute int64, hash uint64, server string, text []byte) {
+	if minute != t.currentMinute {
+		t.advanceWindow(minute)
 	}
-	seed := s.collector.hashSeed
-	count(clientRequestsTable, clientErrorsTable, maphash.Bytes(seed, r.ClientAddr), "", r.ClientAddr)
-	if path := pathOf(r.RequestTarget); len(path) > 0 {
-		count(pathRequestsTable, pathErrorsTable, maphash.Bytes(seed, path)+s.nameHash, s.Name, path)
+	t.add(hash, server, text, 1).countsByMinute[0]++
+}
+
+func (h *counterShard) recordClientAndPath(s *Series, r *RequestResult) {
+	minute := r.EndUnixSec / 60
+	hash := maphash.Bytes(s.collector.hashSeed, r.ClientAddr)
+	h.topKTables[clientRequestsTable].count(minute, hash, "", r.ClientAddr)
+	if IsError(r.Status) {
+		h.topKTables[clientErrorsTable].count(minute, hash, "", r.ClientAddr)
+	}
+	path := pathOf(r.RequestTarget)
+	if len(path) == 0 {
+		return
+	}
+	hash = maphash.Bytes(s.collector.hashSeed, path) + s.nameHash
+	h.topKTables[pathRequestsTable].count(minute, hash, s.Name, path)
+	if IsError(r.Status) {
+		h.topKTables[pathErrorsTable].count(minute, hash, s.Name, path)
 	}
 }
 

@@ -57,7 +57,7 @@ func TestLoadCacheMatchesRecomputation(t *testing.T) {
 			list := servers(3 + rng.IntN(30) + int(seed/4)*maxLinearScanPeers) // ranked from the fifth seed on
 			for i := range list {
 				list[i].Weight += rng.IntN(1 + int(seed%4))
-				list[i].MaxConns = rng.IntN(2) * 8
+				list[i].MaxConns = rng.IntN(2) * 8 * int(min(seed%3, 1)) // round robin invalidates less in a group without max_conns
 				list[i].MaxFails = rng.IntN(3)
 				list[i].FailTimeout = time.Duration(1+rng.IntN(3)) * time.Second
 			}

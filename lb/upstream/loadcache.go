@@ -36,6 +36,7 @@ type peerLoadCache struct {
 	numUnavailable            int
 	inActivePool              bool    // true if the cache belongs to the current pool and so receives invalidations
 	tiedPeersBuf              []int32 // scratch space for indexes of equal loads
+	followsRequests           bool    // the start and end of a request can change a cached load; false for plain round robin
 
 	usesLoadIndex bool // the group is too large to scan, so picks use loadIndex
 	loadIndex     peerLoadIndex
@@ -113,6 +114,9 @@ func (l *peerLoadCache) updateAll(g *peerGroup, a *PickArgs, ms int64) {
 }
 
 func (l *peerLoadCache) recompute(g *peerGroup, a *PickArgs, i int32) {
+	if _, isRoundRobin := l.calculator.(roundRobin); !isRoundRobin || l.usesLoadIndex || g.peers[i].maxConns != noLimit {
+		l.followsRequests = true
+	}
 	load := int64(unavailablePeerLoad)
 	until := int64(0)
 	if !a.triedPeers.has(int(i)) {

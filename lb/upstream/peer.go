@@ -114,6 +114,11 @@ func (r *peerRecord) peerID(upstream config.UpstreamKey) PeerID {
 // invalidateLoad marks the peer's cached load as stale.
 func (r *peerRecord) invalidateLoad() { r.loadCache.invalidate(r.indexInGroup) }
 
+// loadFollowsRequests reports whether the start or successful end of a request can change the peer's cached load.
+func (r *peerRecord) loadFollowsRequests() bool {
+	return r.loadCache.followsRequests || r.hotState.fails > 0
+}
+
 // peerIdentity matches the peers of a new Pool with those of the old one. duplicateIndex distinguishes identical lines,
 // which are separate peers.
 type peerIdentity struct {

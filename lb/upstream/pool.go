@@ -225,8 +225,10 @@ func (p *Pool) choosePeer(a *PickArgs) (*peerGroup, int) {
 		return p.primary, p.primary.pickSticky(a, now) // A draining peer still accepts its sticky requests.
 	}
 	g := p.group(a.usingBackups)
-	if i := p.stickyBackupIndex(a, now); i >= 0 {
-		return p.backup, i
+	if a.hasStickyServer() {
+		if i := p.stickyBackupIndex(a, now); i >= 0 {
+			return p.backup, i
+		}
 	}
 	var i int
 	if p.locality.Name != "" && g == p.primary {
@@ -263,7 +265,7 @@ func (p *Pool) chooseBackup(a *PickArgs, now int64) int {
 // stickyBackupIndex returns the index of the available backup peer that the request is bound to, or -1. A client that was
 // bound while the primary servers were down keeps its server after they recover.
 func (p *Pool) stickyBackupIndex(a *PickArgs, now int64) int {
-	if a.usingBackups || p.backup == nil || a.triedStickyBackupPlusOne > 0 || !a.hasStickyServer() || p.primary.stickyPeerIndex(a) >= 0 {
+	if a.usingBackups || p.backup == nil || a.triedStickyBackupPlusOne > 0 || p.primary.stickyPeerIndex(a) >= 0 {
 		return -1
 	}
 	i := p.backup.stickyPeerIndex(a)
@@ -283,7 +285,9 @@ func (g *peerGroup) recordPick(a *PickArgs, i int) *Peer {
 	}
 	h.activeConns++
 	a.peerHadFailures = h.fails > 0
-	peer.record.invalidateLoad()
+	if peer.record.loadFollowsRequests() {
+		peer.record.invalidateLoad()
+	}
 	if peer.record.counters == nil {
 		g.allocateCounters()
 		peer.poolState.wasUsed = true

@@ -18,13 +18,15 @@ func (p *Pool) Release(a *PickArgs, o AttemptOutcome) (disabled bool) {
 	r := peer.record
 	peer.poolState.mu.Lock()
 	defer peer.poolState.mu.Unlock()
-	r.invalidateLoad()
+	if o.Failed || r.loadFollowsRequests() {
+		r.invalidateLoad()
+	}
 	if a.countedAsInflight {
 		a.countedAsInflight = false
 		r.inflight.removeRequest(o.ResponseTime, o.Now)
 	}
-	r.countOutcome(o)
-	r.updateAverageTimes(&p.methodConfig, o)
+	r.countOutcome(&o)
+	r.updateAverageTimes(&p.methodConfig, &o)
 	r.hotState.activeConns--
 	peer.poolState.queue.notify(peer.poolState.queue.first)
 	if r.hotState.activeConns == 0 && r.retired.Load() {
@@ -70,7 +72,7 @@ func (p *Peer) recordFailure(t int64) bool {
 	return h.fails == s.maxFails || probe
 }
 
-func (r *peerRecord) countOutcome(o AttemptOutcome) {
+func (r *peerRecord) countOutcome(o *AttemptOutcome) {
 	c := r.counters
 	c.Responses.add(o.Status)
 	if o.HeaderTime >= 0 {
@@ -139,7 +141,7 @@ func (c *peerCounters) endDowntime(t int64) {
 
 // updateAverageTimes adds the times of a successful attempt to the averages. Other attempts are ignored, so that a peer that
 // fails fast does not look fast.
-func (r *peerRecord) updateAverageTimes(m *config.BalancingMethod, o AttemptOutcome) {
+func (r *peerRecord) updateAverageTimes(m *config.BalancingMethod, o *AttemptOutcome) {
 	if o.Failed || o.RetriedButPeerOK || o.HeaderTime < 0 {
 		return
 	}
