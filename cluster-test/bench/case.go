@@ -117,6 +117,8 @@ func cases() []benchCase {
 		},
 		{name: "get-100k", description: "100 KB GET, keepalive, 64 connections", conns: 64, path: "/100k", quick: true, allProxies: true, baseline: true},
 		{name: "post-200", description: "POST of 200 bytes, keepalive, 64 connections", conns: 64, path: "/1k", post: 200, allProxies: true, baseline: true},
+		{name: "post-200-c16", description: "POST of 200 bytes, keepalive, 16 connections", conns: 16, path: "/1k", post: 200},
+		{name: "post-200-c256", description: "POST of 200 bytes, keepalive, 256 connections", conns: 256, path: "/1k", post: 200},
 		{
 			name:        "https-1k",
 			description: "1 KB GET over HTTPS, keepalive, 64 connections",

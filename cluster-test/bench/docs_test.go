@@ -26,6 +26,13 @@ func TestDocsRow(t *testing.T) {
 	}
 }
 
+func TestPGOCasesExist(t *testing.T) {
+	t.Parallel()
+	if _, err := selectCases(pgoOptions["CASE"], false); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestDocsCases checks that "bench docs" measures exactly the rows of the performance page.
 func TestDocsCases(t *testing.T) {
 	t.Parallel()

@@ -16,10 +16,11 @@ import (
 	"time"
 )
 
-const usage = `usage: bench [list | cost | docs | profile | parts]
+const usage = `usage: bench [list | cost | docs | profile | parts | pgo]
 
 cost alternates between the proxies every 40 ms. It resolves CPU cost ratios of 0.02, but measures no latency.
 docs measures the cases in docs/reference/performance.md and records them for make measure-docs.
+pgo profiles weir in the main cases, for 30 seconds each, and writes the compiler's profile.
 
   CASE=a,b       measure these cases only (bench list lists them)
   QUICK=1        three cases in a minute
@@ -27,7 +28,8 @@ docs measures the cases in docs/reference/performance.md and records them for ma
   SECONDS=n      length of one run (2)
   PROXIES=a,b    measure these proxies only, in every case (nginx weir haproxy caddy baseline); nginx is always included
   WEIR=file      the weir binary (bin/weir)
-  BEFORE=file    a second weir binary to compare with`
+  BEFORE=file    a second weir binary to compare with
+  PGO=file       the profile that pgo writes (cmd/weir/default.pgo)`
 
 func main() {
 	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
@@ -68,14 +70,12 @@ func mainError(ctx context.Context, args []string) error {
 		return fastcgiMain(ctx, args[1:])
 	case "echo":
 		return echoMain(ctx, args[1:])
-	case "", "cost", "docs", "profile", "parts":
+	case "", "cost", "docs", "profile", "parts", "pgo":
 	default:
 		return fmt.Errorf("unknown command %q\n%s", command, usage)
 	}
-	getenv := os.Getenv
-	if command == "docs" {
-		getenv = func(name string) string { return cmp.Or(os.Getenv(name), docsOptions[name]) }
-	}
+	defaults := map[string]map[string]string{"docs": docsOptions, "pgo": pgoOptions}[command]
+	getenv := func(name string) string { return cmp.Or(os.Getenv(name), defaults[name]) }
 	b, err := newBench(getenv)
 	if err != nil {
 		return err
@@ -94,6 +94,8 @@ func mainError(ctx context.Context, args []string) error {
 		return b.profile(ctx, os.Stdout)
 	case "parts":
 		return b.printBreakdown(ctx, os.Stdout)
+	case "pgo":
+		return b.writePGOProfile(ctx, getenv("PGO"))
 	case "cost":
 		b.slicer = &timeSlicer{}
 	}

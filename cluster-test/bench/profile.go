@@ -29,6 +29,28 @@ const (
 // results go to run/profile/CASE.
 func (b *bench) profile(ctx context.Context, w io.Writer) error {
 	c := b.cases[0]
+	out := filepath.Join("run", "profile", c.name)
+	if err := os.MkdirAll(out, 0o755); err != nil {
+		return err
+	}
+	stop, err := b.prepare(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	return b.withProfiler(ctx, c, out, func(v profiler) error {
+		fmt.Fprintf(w, "profile of %s under case %s: %s\n\n", v.in.proxy.versionLine(), c.name, c.description)
+		for _, part := range []func(context.Context, io.Writer) error{v.goProfiles, v.perf, v.syscalls} {
+			if err := part(ctx, w); err != nil {
+				fmt.Fprintf(w, "skipped: %v\n\n", err)
+			}
+		}
+		return ctx.Err()
+	})
+}
+
+// withProfiler runs weir for a case while it calls use, with a profiler that writes to the directory out.
+func (b *bench) withProfiler(ctx context.Context, c benchCase, out string, use func(profiler) error) error {
 	if c.load == idle || c.usesLargeConf() {
 		return fmt.Errorf("case %s generates no load to profile", c.name)
 	}
@@ -43,15 +65,6 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 	}
 	pprofAddr := fmt.Sprintf("127.0.0.1:%d", port)
 	weir.env = append(weir.env, "WEIR_PPROF="+pprofAddr)
-	out := filepath.Join("run", "profile", c.name)
-	if err := os.MkdirAll(out, 0o755); err != nil {
-		return err
-	}
-	stop, err := b.prepare(ctx)
-	if err != nil {
-		return err
-	}
-	defer stop()
 	if c.varyNodes || c.varySize { // the largest
 		all := b.proxiesFor(c)
 		weir.nodes = all[len(all)-1].nodes
@@ -64,15 +77,7 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-
-	fmt.Fprintf(w, "profile of %s under case %s: %s\n\n", weir.versionLine(), c.name, c.description)
-	v := profiler{bench: b, in: in, c: c, pprofAddr: pprofAddr, out: out}
-	for _, part := range []func(context.Context, io.Writer) error{v.goProfiles, v.perf, v.syscalls} {
-		if err := part(ctx, w); err != nil {
-			fmt.Fprintf(w, "skipped: %v\n\n", err)
-		}
-	}
-	return ctx.Err()
+	return use(profiler{bench: b, in: in, c: c, pprofAddr: pprofAddr, out: out})
 }
 
 // profiler profiles a running weir.
