@@ -31,7 +31,7 @@ SLOW      := WEIR_SLOW_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
 .PHONY: all help need-go build run packages dist package-tools debian-root test test-slow race fuzz test-scenarios test-matrix test-docs soak h2spec h2spec-fetch
-.PHONY: bench compare fuzz-config profile measure measure-docs lint staticcheck vet cover tidy clean cluster pages crash
+.PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs lint staticcheck vet cover tidy clean cluster pages crash
 
 all: build test
 
@@ -129,6 +129,13 @@ h2spec-fetch: need-go # download and build it
 bench: build ## Benchmark CPU time per request against nginx and other proxies. Options: QUICK=1, CASE=name, ROUNDS=n, PROXIES=weir,nginx. BENCH=list lists the cases.
 	@$(GO) build -o bin/bench ./cluster-test/bench
 	@exec $(ISOLATE) bin/bench $(BENCH)
+
+pgo: build ## Regenerate cmd/weir/default.pgo from the main benchmark cases, in seven minutes. Options: SECONDS=30, CASE=a,b, PGO=file.
+	@$(GO) build -o bin/bench ./cluster-test/bench
+	@exec $(ISOLATE) bin/bench pgo
+
+request-cost: need-go ## Check the instructions and system calls of a plain request against their budgets. UPDATE=1 sets new budgets.
+	@$(SLOW) $(GOTEST_SELECTED) ./cluster-test/requestcost -v -run TestRequestCostMatchesBudget $(if $(UPDATE),-update)
 
 compare: build ## Compare weir's responses with nginx's on generated configurations and requests. Options: SEED=1, COUNT=100.
 	@$(GO) build -o bin/compare ./cluster-test/compare

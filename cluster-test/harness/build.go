@@ -51,10 +51,22 @@ func processPath(t *testing.T, name string) string {
 // BuildWeir builds the working tree with make's flags, and returns the binary's path.
 func BuildWeir(t *testing.T) string {
 	t.Helper()
-	return buildOnce(t, processPath(t, "weir"), func(output string) {
-		cached := filepath.Join(cacheDir, "weir")
+	return buildWorkingTree(t, "weir")
+}
+
+// BuildWeirWithoutPGO is like BuildWeir, but ignores cmd/weir/default.pgo.
+func BuildWeirWithoutPGO(t *testing.T) string {
+	t.Helper()
+	return buildWorkingTree(t, "no-pgo/weir", "-pgo=off")
+}
+
+func buildWorkingTree(t *testing.T, name string, flags ...string) string {
+	t.Helper()
+	return buildOnce(t, processPath(t, name), func(output string) {
+		cached := filepath.Join(cacheDir, name)
 		defer mustLock(t, cached)()
-		runGo(t, RepoRoot, "build", "-trimpath", "-buildvcs=false", "-o", cached, "./cmd/weir") // links only if it is out of date
+		args := append([]string{"build", "-trimpath", "-buildvcs=false", "-o", cached}, flags...)
+		runGo(t, RepoRoot, append(args, "./cmd/weir")...) // links only if it is out of date
 		copyProgram(t, cached, output)
 	})
 }
