@@ -14,7 +14,7 @@
 // slow client (proxy/spool.go).
 //
 //	 1  accept     listen/accept.go accepts the connection, and listen/deferral.go briefly waits for its first
-//	               bytes. A goroutine from client/worker.go runs serve in httpserver/serve.go
+//	               bytes. A goroutine from worker/pool.go runs serve in httpserver/serve.go
 //	 2  handshake  the PROXY header (listen/proxyproto.go), then TLS in client/conn.go, with the server that
 //	               httpserver/tls.go selects by SNI
 //	 3  parse      readInput and serveBufferedRequests in httpserver/serve.go. http1/read_request.go parses the
@@ -111,7 +111,7 @@
 // When file descriptors run low, listen/headroom.go has client/shed.go close idle connections, or client/slow.go those
 // whose clients keep requests waiting (wire/waitmeter.go). The same happens when QUIC connections use up their budget
 // (client/quicbudget.go), and to slow clients when memory runs low (memory.go). client/trim.go
-// releases the memory left by a burst of handshakes.
+// collects garbage during a burst of handshakes, and releases the memory that it leaves.
 //
 // # TCP and UDP sessions
 //

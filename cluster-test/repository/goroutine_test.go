@@ -24,7 +24,7 @@ func unsupervisedGoroutines() map[string]string {
 		"node/privsep":                         privileged,
 		"node/vip enqueue":                     privileged,
 		"node/vip probeConnFor":                privileged,
-		"lb/multiplex":                         "each Task recovers its own panics",
+		"lb/worker":                            "each Task recovers its own panics",
 		"discovery acquire":                    "it only drops a reference",
 		"lb/client Park":                       noLogic,
 		"lb/listen countConnForBurstDetection": noLogic,

@@ -13,7 +13,7 @@ func packageLayers() [][]string {
 		{"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier", "internal/worklist"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/outcome", "internal/runas", "internal/suggest",
-			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/yield",
+			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
 		{
 			"api/dashboard", "cmd/package/linux", "config", "discovery/dnstest",
@@ -65,7 +65,7 @@ func importAllowlists() map[string][]string {
 	return map[string][]string{
 		"lb/sticky":   {"config"},
 		"lb/upstream": {"config", "internal/worklist", "lb/sticky"},
-		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire"}, // and therefore no HTTP
+		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire", "lb/worker"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
 		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},
 		"lb/http2":    {"lb/multiplex", "lb/request", "lb/variable", "lb/wire"},

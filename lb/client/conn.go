@@ -150,6 +150,7 @@ func (c *Conn) StartTLS(h *HandshakeOptions) (plain bool, err error) {
 		}
 		return s
 	})
+	c.set.memTrimmer.addTLSConn(c.set.tasks)
 	c.WaitMeter().BeginWait()
 	err = c.Stream.StartTLS(config, true, h.Timeout)
 	c.WaitMeter().EndWait(0)
@@ -228,7 +229,7 @@ func (c *Conn) wake() {
 		c.Interrupt()
 	case c.state.CompareAndSwap(stateParked, stateWoken):
 		c.Interrupt()
-		c.set.workers.dispatch(connTask{parkedConn: c})
+		c.set.dispatch(connTask{parkedConn: c})
 	}
 }
 

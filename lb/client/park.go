@@ -23,6 +23,7 @@ type Resumer interface{ Resume() }
 // Park lets an idle connection wait without a goroutine, whose stack would be most of its memory. If it returns true,
 // the caller must stop using c; r.Resume runs on another goroutine when data arrives, the read times out or c is woken,
 // and occasionally for no reason. It returns false if c was just woken or cannot be watched, and the caller keeps serving it.
+// The caller must have read all available data; see wire.IdleWatcher.Arm.
 func (c *Conn) Park(watcher *wire.IdleWatcher, r Resumer) bool {
 	if c.parkState == nil {
 		c.parkState = &parkState{watcher: watcher, watch: wire.IdleWatch{OnReadable: c.unpark}}
@@ -41,19 +42,21 @@ func (c *Conn) Park(watcher *wire.IdleWatcher, r Resumer) bool {
 	switch end := c.ReadDeadline(); {
 	case end == 0:
 	case p.timer == nil:
-		p.timer = time.AfterFunc(time.Duration(end-wire.Now()), p.watch.OnReadable)
+		p.timer = time.AfterFunc(time.Duration(end-wire.Now()), func() { c.unpark() })
 	default:
 		p.timer.Reset(time.Duration(end - wire.Now()))
 	}
 	return true
 }
 
-// unpark resumes a parked (idle, goroutine-less) connection on a worker goroutine. A late call is harmless: it only
-// ends a later park early.
-func (c *Conn) unpark() {
-	if c.state.CompareAndSwap(stateParked, stateIdle) {
-		c.set.workers.dispatch(connTask{parkedConn: c})
+// unpark resumes a parked (idle, goroutine-less) connection on a worker goroutine, and reports whether it was parked.
+// A late call is harmless: it only ends a later park early.
+func (c *Conn) unpark() bool {
+	if !c.state.CompareAndSwap(stateParked, stateIdle) {
+		return false
 	}
+	c.set.dispatch(connTask{parkedConn: c})
+	return true
 }
 
 // resume continues serving an idle connection that waited without a goroutine (see Park), on its new goroutine.
@@ -62,6 +65,7 @@ func (c *Conn) resume() {
 	p.mu.Lock() // wait for Park to finish
 	r := p.resumer
 	p.mu.Unlock()
+	c.SkipPollerOnce()
 	r.Resume()
 }
 

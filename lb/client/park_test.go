@@ -78,7 +78,7 @@ func TestPark(t *testing.T) {
 			t.Errorf("%s: not served again", tt.name)
 		}
 		c.unpark() // too late
-		s.workers.stop()
+		s.workers.Close()
 		if len(again) > 0 {
 			t.Errorf("%s: served twice", tt.name)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/wire"
+	"github.com/weir-lb/weir/lb/worker"
 )
 
 // A ConnSet tracks all client connections of one protocol. Its methods are safe for concurrent use.
@@ -22,7 +23,9 @@ type ConnSet struct {
 	parkImmediately     atomic.Bool
 	numAccepted         atomic.Uint64
 	numConnsAwaitingAdd atomic.Int64 // connections accepted but not yet added to conns
-	workers             workerPool
+	serveConn           func(net.Conn, *listen.Socket)
+	tasks               *task.Supervisor
+	workers             worker.Pool[connTask]
 	memTrimmer          memoryTrimmer
 	quicBudget          quicBudget
 	onAllClosed         func()
@@ -41,22 +44,25 @@ type ConnSet struct {
 // NewSet returns an empty ConnSet. serve handles one connection and must call Add and Remove. onClosed is called when
 // the last connection is gone after Close.
 func NewSet(serve func(net.Conn, *listen.Socket), onClosed func()) *ConnSet {
-	s := &ConnSet{onAllClosed: onClosed, conns: map[*Conn]struct{}{}, quicConns: map[*Conn]*quicConn{}, allConnsClosed: make(chan struct{})}
-	s.workers.serveConn = serve
-	s.workers.onNewGoroutine = s.memTrimmer.recordConnSetup
-	return s
+	return &ConnSet{
+		serveConn:      serve,
+		onAllClosed:    onClosed,
+		conns:          map[*Conn]struct{}{},
+		quicConns:      map[*Conn]*quicConn{},
+		allConnsClosed: make(chan struct{}),
+	}
 }
 
 // SetTasks sets the supervisor of the goroutines that serve connections. Call it before Accept.
-func (s *ConnSet) SetTasks(tasks *task.Supervisor) { s.workers.tasks = tasks }
+func (s *ConnSet) SetTasks(tasks *task.Supervisor) { s.tasks = tasks }
 
 // Tasks returns the supervisor that was passed to SetTasks, or nil.
-func (s *ConnSet) Tasks() *task.Supervisor { return s.workers.tasks }
+func (s *ConnSet) Tasks() *task.Supervisor { return s.tasks }
 
 // Accept serves a connection on its own goroutine.
 func (s *ConnSet) Accept(nc net.Conn, socket *listen.Socket) {
 	s.numConnsAwaitingAdd.Add(1)
-	s.workers.dispatch(connTask{conn: nc, socket: socket})
+	s.dispatch(connTask{conn: nc, socket: socket})
 }
 
 // NextConnNumber allocates a $connection serial number for a client without an accepted connection, such as a UDP
@@ -90,6 +96,9 @@ func (s *ConnSet) mayServeNewConn(c *Conn) bool {
 // Remove unregisters a connection.
 func (s *ConnSet) Remove(c *Conn) {
 	c.releaseParkState()
+	if c.Stream.TLS() != nil {
+		s.memTrimmer.removeTLSConn()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
@@ -200,7 +209,7 @@ func (s *ConnSet) Close() {
 		defer s.relayPool.Close()
 	}
 	s.mu.Unlock()
-	s.workers.stop()
+	s.workers.Close()
 	if last {
 		s.onAllClosed()
 		return
@@ -219,4 +228,7 @@ func (s *ConnSet) Count() (open, accepted int64) {
 }
 
 // TrimMemory returns memory left by past connections to the OS. It is called once a second.
-func (s *ConnSet) TrimMemory() { s.memTrimmer.trim() }
+func (s *ConnSet) TrimMemory() {
+	numReused := s.workers.StopIdle(numSpareWorkers)
+	s.memTrimmer.trim(numReused)
+}

@@ -1,34 +1,73 @@
 package client
 
 import (
-	"fmt"
+	"slices"
 	"testing"
 )
 
-func TestTrimmer(t *testing.T) {
+func TestTrimsAfterBurst(t *testing.T) {
 	t.Parallel()
+	const burst, few = minSetupsInBurst, maxSetupsPerSecondAfterBurst
 	tests := []struct {
-		name    string
-		seconds []int // events in each second
-		want    string
+		name          string
+		setups        []int // in each second
+		reusedSeconds int   // for this long, bursts of requests reuse the workers
+		want          []int // the seconds with a trim
 	}{
-		{"few", []int{maxConnSetupsPerSecondForGC, 0, 0}, "[false false false]"},
-		{"burst", []int{minConnSetupsForGC, 0, 0, 0}, "[false true true false]"},
-		{"burst over seconds", []int{minConnSetupsForGC / 2, minConnSetupsForGC / 2, maxConnSetupsPerSecondForGC, 0, 0}, "[false false true true false]"},
-		{"never quiet", []int{minConnSetupsForGC, maxConnSetupsPerSecondForGC + 1, maxConnSetupsPerSecondForGC + 1}, "[false false false]"},
-		{"burst again between", []int{minConnSetupsForGC, 0, minConnSetupsForGC, 0, 0, 0}, "[false true false true true false]"},
+		{name: "few", setups: []int{few, 0, 0, 0, 0}},
+		{name: "burst", setups: []int{burst, 0, 0, 0, 0}, want: []int{1}},
+		{name: "burst over seconds", setups: []int{burst / 2, burst / 2, few, 0, 0, 0}, want: []int{2}},
+		{name: "never quiet", setups: []int{burst, few + 1, few + 1}},
+		{name: "two bursts", setups: []int{burst, 0, burst, 0, 0}, want: []int{1, 3}},
+		{name: "slow start and pause", setups: []int{few, few, few, 0, 0, 0, 0}, want: []int{5}},
+		{name: "trickle", setups: []int{few, few, few, 0, 0, 1, 0, 0, 1}},
+		{name: "repeated bursts of requests", setups: []int{burst, 0, 0, 0, 0, 0, 0}, reusedSeconds: 5, want: []int{5}},
 	}
 	for _, tt := range tests {
-		var tr memoryTrimmer
-		var got []bool
-		for _, n := range tt.seconds {
+		var trimmer memoryTrimmer
+		var got []int
+		for second, n := range tt.setups {
 			for range n {
-				tr.recordConnSetup()
+				trimmer.recordConnSetup()
 			}
-			got = append(got, tr.shouldRunGC())
+			reused := 0
+			if second < tt.reusedSeconds {
+				reused = minWorkersReusedInBurst
+			}
+			if trimmer.shouldTrim(reused) {
+				got = append(got, second)
+			}
 		}
-		if fmt.Sprint(got) != tt.want {
-			t.Errorf("%s: %v, want %s", tt.name, got, tt.want)
+		if !slices.Equal(got, tt.want) {
+			t.Errorf("%s: trimmed in seconds %v, want %v", tt.name, got, tt.want)
 		}
+	}
+}
+
+func TestCollectsOnlyWhileTLSConnsAccumulate(t *testing.T) {
+	t.Parallel()
+	const conns = 5 * tlsConnsPerGC
+	var trimmer memoryTrimmer
+	openAndClose := func() (collections int) {
+		for range conns {
+			if trimmer.countTLSConn() {
+				collections++
+			}
+		}
+		for range conns {
+			trimmer.removeTLSConn()
+		}
+		return collections
+	}
+	if n := openAndClose(); n != 5 {
+		t.Errorf("%d collections for the first connections, want 5", n)
+	}
+	if n := openAndClose(); n != 0 {
+		t.Errorf("%d collections for their replacements, want 0", n)
+	}
+	trimmer.setupsSinceTrim = minSetupsInBurst
+	trimmer.shouldTrim(0)
+	if n := openAndClose(); n != 5 {
+		t.Errorf("%d collections after a trim, want 5", n)
 	}
 }

@@ -1,41 +1,33 @@
 package client
 
 import (
-	"net"
 	"testing"
-	"testing/synctest"
-
-	"github.com/weir-lb/weir/lb/listen"
+	"unsafe"
 )
 
-// Workers are reused for later connections, at most maxIdleWorkers stay idle, and none is left after stop.
-func TestWorkers(t *testing.T) {
+//go:noinline
+func useStack(i int) byte {
+	var frame [3 << 10]byte
+	frame[i] = 1
+	return frame[len(frame)-1-i]
+}
+
+// The compiler must not drop the unused frame of growStack.
+func TestGrownStackDoesNotMoveAgain(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		hold := make(chan struct{})
-		served := make(chan struct{}, 2*maxIdleWorkers)
-		w := workerPool{serveConn: func(net.Conn, *listen.Socket) { <-hold; served <- struct{}{} }}
-		for range maxIdleWorkers + 10 {
-			w.dispatch(connTask{})
+	const attempts = 10 // the garbage collector may move a stack too
+	moved := make(chan bool)
+	for range attempts {
+		go func() {
+			var local byte
+			growStack(false)
+			before := uintptr(unsafe.Pointer(&local))
+			useStack(1)
+			moved <- before != uintptr(unsafe.Pointer(&local))
+		}()
+		if !<-moved {
+			return
 		}
-		close(hold)
-		synctest.Wait()
-		if n := len(w.idleWorkers); n != maxIdleWorkers {
-			t.Errorf("%d wait, want %d", n, maxIdleWorkers)
-		}
-		w.dispatch(connTask{}) // served by an idle worker
-		synctest.Wait()
-		if n := len(w.idleWorkers); n != maxIdleWorkers {
-			t.Errorf("%d wait afterwards, want %d", n, maxIdleWorkers)
-		}
-		if n := len(served); n != maxIdleWorkers+11 {
-			t.Errorf("%d were served, want %d", n, maxIdleWorkers+11)
-		}
-		w.stop()
-		w.dispatch(connTask{})
-		synctest.Wait()
-		if n := len(w.idleWorkers); n != 0 {
-			t.Errorf("%d idle workers after shutdown, want 0", n)
-		}
-	})
+	}
+	t.Error("the stack grew again after growStack")
 }

@@ -16,7 +16,7 @@ type readDeadlines struct {
 	slowReadCallbackAt   int64  // when onSlowRead is due, or 0
 	notifyWhenReadBlocks bool   // call onSlowRead as soon as a read blocks
 
-	// tryReadBeforePolling tries the first read without the Go poller, and thus without the timer; the connection is a
+	// tryReadBeforePolling tries the next read without the Go poller, and thus without the timer; the connection is a
 	// lazilyPolledConn.
 	tryReadBeforePolling bool
 

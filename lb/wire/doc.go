@@ -8,7 +8,8 @@
 //     writing a request, the caller can wait without trying. Serve runs such a callback, possibly for the life of the connection.
 //   - Reads and writes are raw system calls that bypass the scheduler, which is safe because they never block. Notifying the scheduler
 //     makes a 1 KB request cost a sixth more (the get-1k benchmark). Only a write that must block goes through the net.Conn.
-//   - A new connection whose only request has already arrived is never registered with the Go poller.
+//   - A new connection whose only request has already arrived is never registered with the Go poller, nor is one that waits
+//     for all further requests in an IdleWatcher.
 //   - Deadlines are lazy: most requests do not reset a timer.
 //
 // The package uses Go's poller. A private epoll instance gains nothing for HTTP, and io_uring saves at most 4 % of a small request
@@ -25,6 +26,7 @@
 //	stream.go    Stream: a Socket with optional TLS, whose records are buffered in recordconn.go
 //	splice.go    socket-to-socket copies through pipe.go; sendfile.go copies from a file
 //	window.go    the TCP receive window
+//	idlewatch.go waiting for data without a goroutine
 //	watch.go     detecting peer disconnects while no read is in progress
 //
 // relay.go, relay_connect.go and flow.go copy between two plaintext sockets in an event loop, for the stream

@@ -75,7 +75,7 @@ func (c *tlsRecordConn) Read(p []byte) (int, error) {
 	}
 	c.readPos += n
 	if c.readPos == c.writePos {
-		c.releaseInput()
+		c.ReleaseBuffer()
 	}
 	return n, nil
 }
@@ -84,16 +84,15 @@ func (c *tlsRecordConn) fill() (err error) {
 	if c.socketDrained {
 		return errWouldBlock
 	}
-	c.inBuf = recordInputPool.Get().(*[recordBufferSize]byte)
 	c.readPos = 0
 	if c.inServeCallback {
-		c.writePos, err = ReadNow(uintptr(c.socket.fd), c.inBuf[:])
+		c.writePos, err = ReadNow(uintptr(c.socket.fd), c.AcquireBuffer())
 		c.socketDrained = c.writePos < recordBufferSize && !c.readUntilEAGAIN
 	} else {
-		c.writePos, err = c.socket.Read(c.inBuf[:])
+		c.writePos, err = c.socket.ReadPooled(c)
 	}
-	if err != nil {
-		c.releaseInput()
+	if err != nil && c.inBuf != nil {
+		c.ReleaseBuffer()
 	}
 	if err == syscall.EAGAIN {
 		return errWouldBlock
@@ -101,7 +100,14 @@ func (c *tlsRecordConn) fill() (err error) {
 	return err
 }
 
-func (c *tlsRecordConn) releaseInput() {
+// AcquireBuffer implements BufferProvider, so that a handshake that waits for its peer holds no buffer.
+func (c *tlsRecordConn) AcquireBuffer() []byte {
+	c.inBuf = recordInputPool.Get().(*[recordBufferSize]byte)
+	return c.inBuf[:]
+}
+
+// ReleaseBuffer implements BufferProvider.
+func (c *tlsRecordConn) ReleaseBuffer() {
 	recordInputPool.Put(c.inBuf)
 	c.inBuf = nil
 }

@@ -338,6 +338,29 @@ func (c *fakeUnpolledConn) TryWithoutNetpoller(f func(fd uintptr) bool) bool {
 	return f(uintptr(c.fd))
 }
 
+func TestResumedSocketSkipsPollerUntilItsDeadline(t *testing.T) {
+	t.Parallel()
+	plain, _ := streamPair(t)
+	c := &fakeUnpolledConn{TCPConn: plain.Conn().(*net.TCPConn)}
+	s := &wire.Stream{}
+	if err := s.Init(c); err != nil {
+		t.Fatal(err)
+	}
+	ready := func(uintptr) bool { return true }
+	s.SetReadTimeout(wire.Now(), time.Hour)
+	for want := 1; want <= 2; want++ {
+		s.SkipPollerOnce()
+		if err := s.Serve(ready); err != nil || c.tries != want {
+			t.Errorf("%v after %d tries without the poller, want %d", err, c.tries, want)
+		}
+	}
+	s.SetReadTimeout(0, time.Nanosecond)
+	s.SkipPollerOnce()
+	if err := s.Serve(ready); err != wire.ErrTimeout {
+		t.Errorf("after the deadline: %v", err)
+	}
+}
+
 // A new connection that already has data skips the poller; one without data waits as usual.
 func TestFirstReadSkipsPoller(t *testing.T) {
 	t.Parallel()
