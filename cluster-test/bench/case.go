@@ -28,6 +28,7 @@ const (
 	reloads                    // time until a reload takes effect, under load
 	datagrams                  // UDP: each client waits for its responses before sending again
 	population                 // many connections, each with occasional requests
+	bursts                     // h2load: many connections that all send at the same moment
 	http3Load                  // HTTP/3: as many requests as the proxy can serve
 	scale                      // one long run with several results; see scale.go
 )
@@ -43,10 +44,9 @@ type benchCase struct {
 	rate         int     // requests per second, for a steady load
 	rateFraction float64 // sets rate to this fraction of nginx's measured throughput
 
-	thinkTime    time.Duration // mean time between the requests of one connection, in a population
-	synchronized bool          // all connections send at the same moment
-	workers      int           // worker processes or threads, on all CPUs; 0 for one on its own CPU
-	site         siteKind
+	thinkTime time.Duration // mean time between the requests of one connection, in a population or in bursts
+	workers   int           // worker processes or threads, on all CPUs; 0 for one on its own CPU
+	site      siteKind
 
 	key        keyType
 	close      bool   // new connection and handshake for each request

@@ -73,6 +73,9 @@ events { worker_connections %[3]d; }
 	if s.clustered {
 		b.WriteString(clusterConf(s))
 	}
+	if s.untuned {
+		return b.String() + untunedHTTPBlock(s)
+	}
 	b.WriteString("http {\n")
 	switch {
 	case s.realistic || s.largeConf:
@@ -135,6 +138,26 @@ events { worker_connections %[3]d; }
 	}
 	b.WriteString("}\n")
 	return b.String()
+}
+
+// untunedHTTPBlock returns what a user writes for a proxy with keepalive connections. All limits and buffer sizes have their defaults.
+func untunedHTTPBlock(s setup) string {
+	return fmt.Sprintf(`http {
+    access_log off;
+    upstream backends {
+        server 127.0.0.1:%d;
+        server 127.0.0.1:%d;
+        keepalive 512;
+    }
+    server {
+%s        location / {
+            proxy_pass http://backends;
+            proxy_http_version 1.1;
+            proxy_set_header Connection "";
+        }
+    }
+}
+`, s.backends[0], s.backends[1], nginxListen(s))
 }
 
 // cacheConf enables the cache, with nginx's fastest settings.

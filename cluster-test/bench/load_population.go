@@ -57,7 +57,7 @@ func runPopulation(addr string, c benchCase, d time.Duration) (loadResult, error
 			}
 		})
 	}
-	time.Sleep(time.Until(begin) - 2*time.Millisecond) // just before a synchronized burst
+	time.Sleep(time.Until(begin))
 	before, beforeErr := cpuTime(pid)
 	all.Wait()
 	after, afterErr := cpuTime(pid)
@@ -69,9 +69,6 @@ func runPopulation(addr string, c benchCase, d time.Duration) (loadResult, error
 
 // nextPause returns the time from one request of a connection to its next.
 func (c benchCase) nextPause() time.Duration {
-	if c.synchronized {
-		return c.thinkTime
-	}
 	return time.Duration(rand.ExpFloat64() * float64(c.thinkTime))
 }
 

@@ -227,6 +227,9 @@ func (b *bench) estimate() time.Duration {
 		if c.load == population {
 			sum += n * time.Duration(b.rounds) * (populationWarmup + time.Duration(c.conns)*200*time.Microsecond)
 		}
+		if c.load == bursts {
+			sum += n * time.Duration(b.rounds) * max(minBurstsDuration-b.duration, 0)
+		}
 		if c.load == idle {
 			sum += n * time.Duration(min(b.rounds, 3)) * (settleDelay + 4*time.Second)
 			continue

@@ -18,14 +18,22 @@ func productionCases() []benchCase {
 	const ms = time.Millisecond
 	return []benchCase{
 		{
-			name:         "burst-2k",
-			description:  "2,000 connections that each send 4 requests/s, all at the same moment",
-			load:         population,
-			conns:        2000,
-			thinkTime:    250 * ms,
-			synchronized: true,
-			path:         "/1k",
-			allProxies:   true,
+			name:        "burst-2k",
+			description: "2,000 connections that each send 4 requests/s, all at the same moment",
+			load:        bursts,
+			conns:       2000,
+			thinkTime:   250 * ms,
+			path:        "/1k",
+			allProxies:  true,
+		},
+		{
+			name:        "burst-2-workers",
+			description: "as burst-2k, with two workers that share the CPUs with the load",
+			load:        bursts,
+			conns:       2000,
+			thinkTime:   250 * ms,
+			workers:     2,
+			path:        "/1k",
 		},
 		{
 			name:        "idle-20k",

@@ -38,6 +38,7 @@ type setup struct {
 	echoPorts  [2]int // ports of the UDP backends
 
 	workers, conns int
+	untuned        bool // see untunedHTTPBlock
 	site           siteKind
 	appPort        int // of "bench app"
 
@@ -88,7 +89,8 @@ func proxies(weir, before string) []proxy {
 	haproxy := func(c benchCase) bool { return simple(c) && nginx(c) && c.load != datagrams }
 	// Caddy cannot disable session tickets, so wrk would resume sessions instead of doing full handshakes.
 	caddy := func(c benchCase) bool {
-		return simple(c) && c.workers == 0 && c.load != population && !c.relayed && !c.usesLargeConf() && !(c.close && c.key != plain)
+		manyConns := c.load == population || c.load == bursts
+		return simple(c) && c.workers == 0 && !manyConns && !c.relayed && !c.usesLargeConf() && !(c.close && c.key != plain)
 	}
 	list := []proxy{
 		{
@@ -190,6 +192,7 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 	s.site = c.site
 	s.workers = c.workers
 	s.conns = c.conns
+	s.untuned = c.load == bursts
 	if c.workers > 1 {
 		cpus = fmt.Sprintf("0-%d", runtime.NumCPU()-1)
 	}

@@ -231,7 +231,8 @@ func (b *bench) round(ctx context.Context, rows []row, ready []*instance, order 
 			s, r.failure = b.sample(ctx, ready[i], r.benchCase, d)
 			r.samples = append(r.samples, s)
 		}
-		if b.slicer == nil || r.benchCase.load == steady || r.benchCase.load == population { // a steady load would catch up after each pause
+		paced := slices.Contains([]loadKind{steady, population, bursts}, r.benchCase.load)
+		if b.slicer == nil || paced { // a paced load would catch up after each pause
 			takeSample(b.duration)
 		} else {
 			all.Go(func() { takeSample(b.duration * time.Duration(len(order))) })
@@ -249,7 +250,7 @@ func (b *bench) startAndWarmUp(ctx context.Context, p proxy, c *benchCase) (*ins
 	if err := b.startOtherNodes(ctx, in, *c); err != nil {
 		return in, err
 	}
-	if c.load == population { // each sample has its own warm-up
+	if c.load == population || c.load == bursts { // each sample has its own warm-up, or is meant to include it
 		return in, nil
 	}
 	warmup := *c
@@ -277,6 +278,8 @@ func (b *bench) sample(ctx context.Context, in *instance, c benchCase, d time.Du
 		o, err = b.runLoadProcess(ctx, "steady", in, c, d)
 	case c.load == population:
 		o, err = b.runLoadProcess(ctx, "population", in, c, d)
+	case c.load == bursts:
+		o, err = b.runBursts(ctx, in, c, d)
 	case c.load == datagrams:
 		o, err = b.runLoadProcess(ctx, "datagrams", in, c, d)
 	case c.load == http3Load:
