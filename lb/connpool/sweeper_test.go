@@ -18,6 +18,27 @@ func TestSweeperForgetsPoolWithoutConnections(t *testing.T) {
 	}
 }
 
+func TestManyPoolsAreSweptLessOften(t *testing.T) {
+	t.Parallel()
+	var s Sweeper
+	pools := make([]ConnPool, 2*poolsPerSkippedCall)
+	for i := range pools {
+		pools[i].Sweeper = &s
+		pools[i].numIdle = 1
+		pools[i].scheduleSweep()
+	}
+	s.Sweep()
+	for i := range pools {
+		pools[i].numIdle = 0
+	}
+	for call, want := range []int{len(pools), len(pools), 0} {
+		s.Sweep()
+		if got := len(s.pools.Items()); got != want {
+			t.Errorf("call %d: %d pools are left, want %d", call, got, want)
+		}
+	}
+}
+
 func TestRetryBudgetNeedsTicksOnlyWhileInUse(t *testing.T) {
 	t.Parallel()
 	var inUse worklist.List[*RetryBudget]
