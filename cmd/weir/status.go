@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +28,9 @@ type statusReport struct {
 	upstreams []servers.Upstream
 }
 
-// fetchStatusReport queries the running weir and builds a status report.
-func fetchStatusReport(ctx context.Context, c *control.Client) (r statusReport, err error) {
+// fetchStatusReport queries the running weir and builds a status report. The list of upstreams can have megabytes, so
+// without withUpstreams it is fetched only from an older weir.
+func fetchStatusReport(ctx context.Context, c *control.Client, withUpstreams bool) (r statusReport, err error) {
 	r.Status, err = monitor.StatusEndpoint.Call(ctx, c, nil)
 	if err != nil {
 		return r, err
@@ -39,9 +41,11 @@ func fetchStatusReport(ctx context.Context, c *control.Client) (r statusReport, 
 			return r, err
 		}
 	}
-	r.upstreams, err = servers.ListEndpoint.Call(ctx, c, nil)
-	if err != nil {
-		return r, err
+	if withUpstreams || r.Status.Upstreams == nil {
+		r.upstreams, err = servers.ListEndpoint.Call(ctx, c, nil)
+		if err != nil {
+			return r, err
+		}
 	}
 	h, err := monitor.HealthEndpoint.Call(ctx, c, nil)
 	if control.IsUnsupported(err) {
@@ -61,7 +65,7 @@ func (r *statusReport) setHealth(h monitor.Health) {
 }
 
 func showStatus(ctx context.Context, e *commandInvocation) error {
-	r, err := fetchStatusReport(ctx, e.client)
+	r, err := fetchStatusReport(ctx, e.client, false)
 	if err != nil {
 		return err
 	}
@@ -164,18 +168,8 @@ func (r *statusReport) summary() string {
 		}
 		parts = append(parts, fmt.Sprintf("nodes: %d, %s", len(r.members), leader))
 	}
-	peers, up := 0, 0
-	for _, u := range r.upstreams {
-		for _, s := range u.Servers {
-			for _, p := range s.Peers {
-				peers++
-				if p.State == "up" {
-					up++
-				}
-			}
-		}
-	}
-	parts = append(parts, fmt.Sprintf("upstreams: %d, servers up: %d of %d", len(r.upstreams), up, peers))
+	counts := cmp.Or(r.Status.Upstreams, new(servers.CountsOf(r.upstreams)))
+	parts = append(parts, fmt.Sprintf("upstreams: %d, servers up: %d of %d", counts.Total, counts.ServersUp, counts.Servers))
 	if len(r.Certificates) > 0 {
 		next := slices.MinFunc(r.Certificates, func(a, b certs.Info) int { return a.NotAfter.Compare(b.NotAfter) })
 		parts = append(parts, fmt.Sprintf("certificates: %d, next expiry %s", len(r.Certificates), next.NotAfter.Local().Format(time.DateOnly)))

@@ -23,7 +23,7 @@ const topRefreshInterval = time.Second
 const topRefreshTimeout = 7 * time.Second
 
 func takeTopSample(ctx context.Context, c *control.Client) (monitor.Snapshot, error) {
-	r, err := fetchStatusReport(ctx, c)
+	r, err := fetchStatusReport(ctx, c, true)
 	if err != nil {
 		return monitor.Snapshot{}, err
 	}

@@ -23,6 +23,8 @@ type Status struct {
 	PortsClosed string `json:"ports_closed,omitempty"`
 	// Draining is set while the node directs clients to other nodes.
 	Draining bool `json:"draining,omitempty"`
+	// Upstreams counts the upstreams and their servers. It is nil if the node runs an older version.
+	Upstreams *servers.Counts `json:"upstreams,omitempty"`
 	// Checks summarizes the active health checks. It is nil if no upstream server has any.
 	Checks       *HealthCheckSummary `json:"health_checks,omitempty"`
 	KeyRings     []members.KeyRing   `json:"key_rings,omitempty"`

@@ -14,6 +14,7 @@ func (svc *Service) Status() Status {
 	out := svc.localStatus()
 	out.Certificates, out.PendingCertificates = splitServedAndPending(svc.opts.Certs.ConfiguredCertificates())
 	out.DNSProblems = svc.env.Syncer.DNSProblems()
+	out.Upstreams = new(svc.opts.Servers.Counts())
 	out.Checks = svc.healthCheckSummary()
 	out.KeyRings = svc.opts.Members.KeyRings()
 	out.Traffic = svc.trafficStatus()

@@ -78,6 +78,7 @@ var oldNames = map[reflect.Type]map[string]string{
 		"health_checks": "checks",
 		"key_rings":     "rings",
 		"dns_problems":  "dns",
+		"upstreams":     jsonrename.Omit,
 	},
 	reflect.TypeFor[monitor.StickySessionStats](): {
 		"stored":          "kept",

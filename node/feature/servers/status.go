@@ -23,6 +23,43 @@ func (svc *Service) UsedUpstreams() []Upstream {
 	return svc.describeUpstreams(svc.env.Balancer.UsedUpstreams())
 }
 
+// Counts counts upstreams and the addresses of their servers, as one node sees them.
+type Counts struct {
+	Total     int `json:"total"`
+	Servers   int `json:"servers"`
+	ServersUp int `json:"servers_up"`
+}
+
+// Counts counts the upstreams of the active configuration.
+func (svc *Service) Counts() (c Counts) {
+	b := svc.env.Balancer
+	for _, u := range b.UpstreamConfigs() {
+		c.Total++
+		c.Servers += len(b.PeersOf(u.Key()))
+	}
+	c.ServersUp = c.Servers
+	for _, key := range b.DegradedUpstreams() {
+		c.ServersUp -= len(b.UnavailablePeers(key))
+	}
+	return c
+}
+
+// CountsOf derives the counts from the documents of a node that is too old to report them itself.
+func CountsOf(upstreams []Upstream) Counts {
+	c := Counts{Total: len(upstreams)}
+	for _, u := range upstreams {
+		for _, s := range u.Servers {
+			for _, p := range s.Peers {
+				c.Servers++
+				if p.State == upstream.StateUp.String() {
+					c.ServersUp++
+				}
+			}
+		}
+	}
+	return c
+}
+
 func (svc *Service) describeUpstreams(list []lb.UpstreamStatus) []Upstream {
 	s := svc.env.Cluster.State()
 	out := []Upstream{}
