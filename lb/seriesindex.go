@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/weir-lb/weir/lb/stats"
@@ -42,6 +43,19 @@ func seriesGroupKeyOf(k stats.Key) seriesGroupKey {
 		k.Kind = stats.Server
 	}
 	return seriesGroupKey{name: k.Name, kind: uint8(slices.Index(stats.Kinds[:], k.Kind)), isStream: k.Protocol == "stream"}
+}
+
+// compare has the order of stats.Key.Compare.
+func (k seriesGroupKey) compare(o seriesGroupKey) int {
+	switch {
+	case k.kind != o.kind:
+		return cmp.Compare(k.kind, o.kind)
+	case k.isStream == o.isStream:
+		return strings.Compare(k.name, o.name)
+	case k.isStream:
+		return 1
+	}
+	return -1
 }
 
 func (g *seriesGroup) searchLocation(label string) (index int, found bool) {
@@ -85,7 +99,8 @@ func (x *seriesIndex) ofKind(kind stats.SeriesKind) []*stats.Series {
 	}
 	x.sortOnce.Do(func() {
 		x.sorted = map[stats.SeriesKind][]*stats.Series{}
-		for _, g := range slices.SortedFunc(maps.Values(x.groups), func(a, b *seriesGroup) int { return a.series.Compare(b.series.Key) }) {
+		for _, key := range slices.SortedFunc(maps.Keys(x.groups), seriesGroupKey.compare) {
+			g := x.groups[key]
 			x.sorted[g.series.Kind] = append(x.sorted[g.series.Kind], g.series)
 			for _, l := range g.locations {
 				x.sorted[stats.Location] = append(x.sorted[stats.Location], l.series)

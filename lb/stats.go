@@ -3,6 +3,7 @@ package lb
 import (
 	"iter"
 	"slices"
+	"sort"
 	"strconv"
 	"time"
 
@@ -122,6 +123,7 @@ func (c *compiler) addTotalSeries() {
 type StatsFilter struct {
 	Kind       stats.SeriesKind // empty for all kinds
 	ActiveOnly bool             // leave out the series that have had no traffic
+	After      *stats.Key       // if not nil, leave out the series up to this key
 }
 
 // Stats yields the cumulative counts of the series that f selects, sorted by key.
@@ -134,15 +136,21 @@ func (b *Balancer) Stats(f StatsFilter) iter.Seq2[stats.Key, stats.Counts] {
 	default:
 		list = g.series.ofKind(f.Kind)
 	}
+	if f.After != nil {
+		list = list[sort.Search(len(list), func(i int) bool { return list[i].Compare(*f.After) > 0 }):]
+	}
 	if f.ActiveOnly {
 		list = b.stats.ActiveSeries(list)
 	}
 	return b.stats.ReadCounts(list)
 }
 
-// NumSeries returns the number of series of one kind. A configuration must be active.
+// NumSeries returns the number of series of one kind in the active configuration.
 func (b *Balancer) NumSeries(kind stats.SeriesKind) int {
-	return len(b.currentGen.Load().series.ofKind(kind))
+	if g := b.currentGen.Load(); g != nil {
+		return len(g.series.ofKind(kind))
+	}
+	return 0
 }
 
 // HasSeries reports whether the active configuration has a series.

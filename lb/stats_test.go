@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/lbtest"
+	"github.com/weir-lb/weir/lb/stats"
 )
 
 // statsText lists the series that are not idle, with their requests, errors and failed attempts. Ports, which the test
@@ -72,6 +73,14 @@ upstream http retried 2 0 2
 upstream stream db 1 1 0`
 	if got := statsText(b); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+	var following []string
+	after := stats.Key{Kind: stats.Upstream, Protocol: "http", Name: "empty"}
+	for key := range b.Stats(lb.StatsFilter{After: &after}) {
+		following = append(following, key.Name)
+	}
+	if got := strings.Join(following, " "); got != "retried db" {
+		t.Errorf("got %q after %v", got, after)
 	}
 	var traces []string
 	for _, o := range b.Traces("") {

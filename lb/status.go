@@ -54,9 +54,12 @@ func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {
 	return nil
 }
 
-// UsedUpstreams is like Upstreams, for those that have had a request. A configuration must be active.
+// UsedUpstreams is like Upstreams, for those that have had a request.
 func (b *Balancer) UsedUpstreams() []UpstreamStatus {
-	return b.currentGen.Load().upstreamStatuses(func(u *upstreamState) bool { return u.upstream.Pool().WasUsed() })
+	if g := b.currentGen.Load(); g != nil {
+		return g.upstreamStatuses(func(u *upstreamState) bool { return u.upstream.Pool().WasUsed() })
+	}
+	return nil
 }
 
 // upstreamStatuses returns the status of the selected upstream blocks, sorted by name.

@@ -42,7 +42,8 @@ func (r sampleRequest) skips(key stats.Key) bool { return r.After != nil && key.
 
 // localSeries returns this node's series, sorted by key.
 func (svc *Service) localSeries(r sampleRequest) []stats.Sample {
-	return r.page(svc.env.Balancer.Stats(lb.StatsFilter{Kind: r.Kind, ActiveOnly: !r.Idle}), svc.env.Balancer.RouteUpstreams)
+	filter := lb.StatsFilter{Kind: r.Kind, ActiveOnly: !r.Idle, After: r.After}
+	return r.page(svc.env.Balancer.Stats(filter), svc.env.Balancer.RouteUpstreams)
 }
 
 // page returns the series of source that r selects.
@@ -92,6 +93,17 @@ func (svc *Service) newSampleQueryFunc(ctx context.Context, n admin.Node) func(s
 	}
 }
 
+// nodesThatListIdleRoutes selects the nodes to ask for their routes without traffic. If those do not fit on one page, this node
+// answers for all that have its configuration.
+func (svc *Service) nodesThatListIdleRoutes(nodes []admin.Node) func(admin.Node) bool {
+	isLarge := svc.env.Balancer.NumSeries(stats.Location) > samplesPerPage
+	if !isLarge || !slices.ContainsFunc(nodes, func(n admin.Node) bool { return n.Self }) {
+		return func(admin.Node) bool { return true }
+	}
+	diffs := svc.env.Syncer.ConfigDiffs()
+	return func(n admin.Node) bool { return n.Self || diffs[n.ID] != "" }
+}
+
 // routeStats returns the statistics of virtual servers, locations and upstreams, summed over the nodes that respond.
 func (svc *Service) routeStats(ctx context.Context, q RouteQuery) (RouteStatsList, error) {
 	if q.Kind != "" && !slices.Contains(stats.Kinds[:], q.Kind) {
@@ -101,9 +113,10 @@ func (svc *Service) routeStats(ctx context.Context, q RouteQuery) (RouteStatsLis
 	if err != nil {
 		return RouteStatsList{}, err
 	}
+	listsIdleRoutes := svc.nodesThatListIdleRoutes(nodes)
 	lists, coverage := admin.Collect(ctx, nodes, cluster.RPCTimeout, func(ctx context.Context, n admin.Node) ([]stats.Sample, error) {
 		query := svc.newSampleQueryFunc(ctx, n)
-		request := sampleRequest{Kind: q.Kind, Histograms: true, Upstreams: true, Idle: q.Idle}
+		request := sampleRequest{Kind: q.Kind, Histograms: true, Upstreams: true, Idle: q.Idle && listsIdleRoutes(n)}
 		list, err := query(request)
 		if err != nil {
 			return nil, err
