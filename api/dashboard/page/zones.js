@@ -6,7 +6,7 @@ import { isAlive, nodeAPI, nodes } from './data.js';
 import { h } from './dom.js';
 import { bytes, count, percent, rate, sum } from './format.js';
 
-/** @import { Column, matchesSearch } from './components.js' */
+/** @import { Column } from './components.js' */
 
 /**
  * Row is a zone of the NGINX Plus API. total and perSecond sum one of its counters over all nodes.
