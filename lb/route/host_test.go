@@ -108,3 +108,17 @@ func TestHostsFirstDuplicateWins(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A server with a range of ports adds its names to the table of each port. The test is not parallel because it counts allocations.
+func TestRegexNameIsCompiledOnceForAllAddresses(t *testing.T) {
+	table := variable.NewTable()
+	name := config.ServerName{Kind: config.NameRegex, Name: `^(?<user>\w+)\.example\.(com|org)$`}
+	allocs := testing.AllocsPerRun(100, func() {
+		if _, err := route.NewHostTable("default").Add(table, name, "server"); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if allocs > 3 {
+		t.Errorf("%v allocations for each further address, want at most 3", allocs)
+	}
+}

@@ -24,14 +24,19 @@ type CaptureStore interface {
 // Regex is a compiled regular expression in PCRE's syntax. It is immutable and
 // safe for concurrent use.
 type Regex struct {
-	conf               config.Regex
+	*regexProgram
+	conf         config.Regex
+	groupSetters []groupSetter
+}
+
+// regexProgram is the part of a Regex that depends only on its pattern.
+type regexProgram struct {
 	utf8Mode           bool // match UTF-8 characters instead of bytes
 	linearTimeEngine   *regexp.Regexp
 	backtrackingEngine *backtracker // nil if the linear engine supports the pattern
 	backtrackReason    string
 	numGroups          int
 	groupNames         []groupName
-	groupSetters       []groupSetter
 }
 
 type groupSetter struct {
@@ -42,21 +47,27 @@ type groupSetter struct {
 // CompileRegex compiles a regular expression from the configuration. Its named groups become variables in t and are
 // assigned on each match. t may be nil if the names are not needed.
 func CompileRegex(t *Table, conf config.Regex) (*Regex, error) {
-	tr, err := translatePCRE(conf.Pattern, false)
+	if t != nil {
+		return memoize(&t.regexes, conf, func() (*Regex, error) { return t.newRegex(conf) })
+	}
+	program, err := newRegexProgram(conf)
 	if err != nil {
-		return nil, conf.Pos.Errorf("invalid regular expression %q: %v", conf.Pattern, err)
+		return nil, err
 	}
-	x := &Regex{conf: conf, utf8Mode: tr.utf8Mode, backtrackReason: tr.backtrackReason, numGroups: tr.numGroups, groupNames: tr.groupNames}
-	if err := x.compile(tr); err != nil {
-		return nil, conf.Pos.Errorf("invalid regular expression %q: %v", conf.Pattern, err)
+	return &Regex{regexProgram: program, conf: conf}, nil
+}
+
+func (t *Table) newRegex(conf config.Regex) (*Regex, error) {
+	key := config.Regex{Pattern: conf.Pattern, NoCase: conf.NoCase}
+	program, err := memoize(&t.regexPrograms, key, func() (*regexProgram, error) { return newRegexProgram(conf) })
+	if err != nil {
+		return nil, err
 	}
-	if t == nil {
-		return x, nil
-	}
+	x := &Regex{regexProgram: program, conf: conf}
 	if x.backtrackingEngine != nil {
 		t.backtrackingRegexes = append(t.backtrackingRegexes, x)
 	}
-	for _, g := range tr.groupNames {
+	for _, g := range x.groupNames {
 		v, err := t.AddAssignable(g.name)
 		if err != nil {
 			return nil, conf.Pos.Errorf("%v", err)
@@ -66,15 +77,27 @@ func CompileRegex(t *Table, conf config.Regex) (*Regex, error) {
 	return x, nil
 }
 
+func newRegexProgram(conf config.Regex) (*regexProgram, error) {
+	tr, err := translatePCRE(conf.Pattern, false)
+	if err != nil {
+		return nil, conf.Pos.Errorf("invalid regular expression %q: %v", conf.Pattern, err)
+	}
+	x := &regexProgram{utf8Mode: tr.utf8Mode, backtrackReason: tr.backtrackReason, numGroups: tr.numGroups, groupNames: tr.groupNames}
+	if err := x.compile(conf, tr); err != nil {
+		return nil, conf.Pos.Errorf("invalid regular expression %q: %v", conf.Pattern, err)
+	}
+	return x, nil
+}
+
 // compile uses the linear-time engine if it supports the pattern, and the backtracking engine otherwise.
-func (x *Regex) compile(tr *translatedRegex) error {
+func (x *regexProgram) compile(conf config.Regex, tr *translatedRegex) error {
 	var linearErr error
 	if tr.backtrackReason == "" && repeatsTooMuch(tr.text) {
 		x.backtrackReason = "large counted repetitions"
 	}
 	if x.backtrackReason == "" {
 		src := tr.text
-		if x.conf.NoCase {
+		if conf.NoCase {
 			src = "(?i)" + src
 		}
 		x.linearTimeEngine, linearErr = regexp.Compile(src)
@@ -83,11 +106,11 @@ func (x *Regex) compile(tr *translatedRegex) error {
 		}
 		x.backtrackReason = strings.TrimPrefix(linearErr.Error(), "error parsing regexp: ")
 	}
-	slow, err := translatePCRE(x.conf.Pattern, true)
+	slow, err := translatePCRE(conf.Pattern, true)
 	if err != nil {
 		return err
 	}
-	x.backtrackingEngine, err = newBacktracker(slow, x.conf.NoCase)
+	x.backtrackingEngine, err = newBacktracker(slow, conf.NoCase)
 	switch {
 	case err == nil:
 		return nil

@@ -31,6 +31,13 @@ func Compile(t Namespace, raw string) (*Template, error) {
 	if raw != "" && !strings.Contains(raw, "$") {
 		return &Template{raw: raw, literal: []byte(raw)}, nil
 	}
+	if table, ok := t.(*Table); ok && table != nil {
+		return memoize(&table.templates, raw, func() (*Template, error) { return compileParts(t, raw) })
+	}
+	return compileParts(t, raw)
+}
+
+func compileParts(t Namespace, raw string) (*Template, error) {
 	x := &Template{raw: raw}
 	rest := raw
 	for rest != "" {

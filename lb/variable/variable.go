@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/errorlog"
 )
@@ -70,6 +71,12 @@ type Table struct {
 	usedNames           map[string]bool      // variable names that were passed to Lookup, for AnyVariableUsed
 	prefixVars          map[string]*Variable // variables such as $http_host that Lookup has created from a registered prefix
 
+	// Compiled values, which thousands of servers may repeat. Templates and regexes refer to variables, so a new variable
+	// discards them.
+	templates     map[string]*Template
+	regexes       map[config.Regex]*Regex
+	regexPrograms map[config.Regex]*regexProgram // the keys have no position
+
 	// Fallback, if not nil, supplies the variables that nothing has registered. It returns nil and no error for a name that it does
 	// not know. Find does not use it, so these variables are available only to the configuration.
 	Fallback func(lowerName string) (*Variable, error)
@@ -83,11 +90,35 @@ func NewTable() *Table {
 // Add registers a variable, replacing any with the same name.
 func (t *Table) Add(v Variable) {
 	t.varsByName[ascii.ToLower(v.Name)] = &v
+	t.discardCompiled()
+}
+
+func (t *Table) discardCompiled() {
+	t.templates = nil
+	t.regexes = nil
+}
+
+// memoize returns the value for key in *cache, which may be nil. If there is none, it calls compile and stores the result,
+// unless that is an error.
+func memoize[K comparable, V any](cache *map[K]V, key K, compile func() (V, error)) (V, error) {
+	if v, ok := (*cache)[key]; ok {
+		return v, nil
+	}
+	v, err := compile()
+	if err != nil {
+		return v, err
+	}
+	if *cache == nil {
+		*cache = map[K]V{}
+	}
+	(*cache)[key] = v
+	return v, nil
 }
 
 // AddPrefix registers all variables whose names start with prefix, such as "http_".
 func (t *Table) AddPrefix(prefix string, p PrefixFunc) {
 	t.prefixFuncs[prefix] = p
+	t.discardCompiled()
 }
 
 // AddCached registers a variable whose getter runs at most once per source, and returns the caching getter.
