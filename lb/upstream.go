@@ -23,6 +23,7 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 	if u.MandatoryCheck {
 		cfg.InitialHealth = upstream.HealthChecking
 	}
+	cfg.Servers = make([]upstream.Server, 0, len(u.Servers))
 	for i := range u.Servers {
 		s, err := c.upstreamServer(&u.Servers[i])
 		if err != nil {

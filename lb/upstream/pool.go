@@ -3,6 +3,7 @@ package upstream
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,6 +38,23 @@ type Config struct {
 	// Rand is the source for the random methods, or nil for a randomly seeded one. It is used under the upstream's
 	// lock.
 	Rand rand.Source
+}
+
+// buildsSamePool reports whether c and o are known to describe the same pool. It is false with sticky sessions, whose
+// settings have functions that cannot be compared.
+func (c *Config) buildsSamePool(o *Config) bool {
+	if c.Sticky.Kind != sticky.None || o.Sticky.Kind != sticky.None || c.Rand != o.Rand {
+		return false
+	}
+	withoutPositions := func(m config.BalancingMethod) config.BalancingMethod {
+		m.Pos = config.Pos{}
+		m.Key.Pos = config.Pos{}
+		return m
+	}
+	return c.Key == o.Key && withoutPositions(c.Method) == withoutPositions(o.Method) &&
+		c.AllowNoServers == o.AllowNoServers && c.FromStateFile == o.FromStateFile && c.InitialHealth == o.InitialHealth &&
+		c.Queue == o.Queue && c.Locality == o.Locality && c.Ejection == o.Ejection &&
+		slices.EqualFunc(c.Servers, o.Servers, func(a, b Server) bool { return a.equal(&b) })
 }
 
 // Pool is an immutable snapshot of an upstream's peers. It is safe for concurrent use.

@@ -32,7 +32,7 @@ type PreparedChange struct {
 	upstream       *Upstream
 	cfg            Config
 	edits          ServerEdits
-	nextPool       *Pool
+	nextPool       *Pool  // nil if the active pool already has cfg and edits
 	inputsRevision uint64 // Upstream.inputsRevision when nextPool was built
 	overlayIndex   uint64 // Overlay.Index (version of the runtime edits) when nextPool was built
 
@@ -85,13 +85,20 @@ func (t *Table) Prepare(cfg Config) (*PreparedChange, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	overlay := t.currentOverlay()
+	edits := overlay.Upstreams[cfg.Key]
+	c := &PreparedChange{upstream: r, cfg: cfg, edits: r.inputs.edits, inputsRevision: r.inputsRevision, overlayIndex: overlay.Index}
+	if r.Pool() != nil && r.inputs.cfg.buildsSamePool(&cfg) && r.inputs.edits.sameServers(&edits) {
+		return c, nil // a reload leaves most upstreams unchanged, and rebuilding them would take a quarter of its time
+	}
 	from := r.inputs
-	from.setConfig(cfg, overlay.Upstreams[cfg.Key])
-	next, err := from.buildPool(r.activePool.Load())
+	from.setConfig(cfg, edits)
+	c.edits = from.edits
+	var err error
+	c.nextPool, err = from.buildPool(r.Pool())
 	if err != nil {
 		return nil, err
 	}
-	return &PreparedChange{upstream: r, cfg: cfg, edits: from.edits, nextPool: next, inputsRevision: r.inputsRevision, overlayIndex: overlay.Index}, nil
+	return c, nil
 }
 
 // Upstream returns the upstream that c applies to.
@@ -120,13 +127,13 @@ func (c *PreparedChange) SetDNSAnswer(q config.Question, a []config.Record) {
 }
 
 // Commit applies the prepared changes of a configuration and retires every upstream that has none. An error does not
-// stop it: the affected upstream then uses the pool that Prepare built. Commit must not be called concurrently.
+// stop it: the affected upstream then uses the pool that Prepare built or kept. Commit must not be called concurrently.
 func (t *Table) Commit(changes []*PreparedChange) error {
 	t.writeMu.Lock()
 	defer t.writeMu.Unlock()
 	overlay := t.currentOverlay()
 	var errs error
-	remaining := map[config.UpstreamKey]*Upstream{}
+	remaining := make(map[config.UpstreamKey]*Upstream, len(changes))
 	for _, c := range changes {
 		errs = errors.Join(errs, c.apply(overlay))
 		remaining[c.upstream.name] = c.upstream
@@ -150,16 +157,23 @@ func (c *PreparedChange) apply(overlay Overlay) error {
 	r := c.upstream
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	isCurrent := r.inputsRevision == c.inputsRevision && overlay.Index == c.overlayIndex && len(c.dnsAnswers) == 0
+	if isCurrent && c.nextPool == nil {
+		return nil
+	}
 	r.inputs.setConfig(c.cfg, overlay.Upstreams[c.cfg.Key])
 	maps.Copy(r.inputs.dnsAnswers, c.dnsAnswers)
 	r.inputs.pruneDNSAnswers()
 	next := c.nextPool
 	var err error
-	if r.inputsRevision != c.inputsRevision || overlay.Index != c.overlayIndex || len(c.dnsAnswers) > 0 {
+	if !isCurrent {
 		next, err = r.inputs.buildPool(r.activePool.Load())
 		if err != nil {
 			next = c.nextPool
 		}
+	}
+	if next == nil {
+		return err
 	}
 	next.applyAdminAndHealth(r.inputs.peerState)
 	r.swapPool(next)

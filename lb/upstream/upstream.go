@@ -24,7 +24,7 @@ type Upstream struct {
 	mu             sync.Mutex // serializes writers; picking does not take it
 	inputs         poolInputs
 	inputsRevision uint64         // counts changes to inputs, except admin states and health
-	peerCountByID  map[PeerID]int // number of peers with each ID in the active pool
+	peerCountByID  map[PeerID]int // number of peers with each ID in the active pool; nil until the first SetHealth
 	onPeersChanged func()         // may be nil
 }
 
@@ -164,6 +164,9 @@ func (u *Upstream) DNSQueries() []config.Question {
 func (u *Upstream) SetHealth(list ...HealthUpdate) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if pool := u.Pool(); pool != nil && u.peerCountByID == nil {
+		u.recountPeers(pool)
+	}
 	changed := false
 	for _, update := range list {
 		if before, hasHealth := u.inputs.health[update.Peer]; u.peerCountByID[update.Peer] > 0 && (!hasHealth || before != update.Health) {
@@ -210,9 +213,11 @@ func (u *Upstream) swapPool(next *Pool) {
 	if before != nil && before.hasSamePeers(next) {
 		return
 	}
-	if before != nil && base == before {
+	switch {
+	case u.peerCountByID == nil:
+	case base == before:
 		u.updatePeerCounts(added, retired)
-	} else {
+	default:
 		u.recountPeers(next)
 	}
 	u.table.peersRevision.Add(1)
