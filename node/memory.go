@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -30,37 +31,58 @@ const (
 	memoryLimitFraction = 0.7
 )
 
-// TuneMemory configures the garbage collector for a node process, unless GOGC or GOMEMLIMIT is set.
-func TuneMemory() {
+// TuneMemory configures the garbage collector for a node process, unless GOGC or GOMEMLIMIT is set. The result is for
+// Options.GCTuner, and nil if GOGC is set.
+func TuneMemory() (tuner *GCTuner) {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-		tuner := &gcTuner{currentPercent: gcPercent, liveHeapSample: []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}
-		tuner.armFinalizer()
+		tuner = &GCTuner{}
+		tuner.adjustAfterEachGC()
 	}
 	if os.Getenv("GOMEMLIMIT") != "" {
-		return
+		return tuner
 	}
 	if limit := memoryLimit(os.ReadFile); limit > 0 {
 		debug.SetMemoryLimit(int64(float64(limit) * memoryLimitFraction))
 	}
+	return tuner
 }
 
-// gcTuner adjusts GOGC to the live heap after each collection.
-type gcTuner struct {
-	currentPercent int // the GOGC value in effect
-	liveHeapSample []metrics.Sample
+// GCTuner adjusts GOGC to the live heap.
+type GCTuner struct {
+	mu             sync.Mutex
+	currentPercent int  // the GOGC value in effect
+	isLoading      bool // a configuration is being loaded
 }
 
-// armFinalizer sets a finalizer on p. Nothing references p, so the next garbage collection calls adjustGCPercent.
-func (p *gcTuner) armFinalizer() { runtime.SetFinalizer(p, (*gcTuner).adjustGCPercent) }
+// adjustAfterEachGC sets a finalizer on an unreferenced object, so that the next garbage collection calls it again.
+func (t *GCTuner) adjustAfterEachGC() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.adjustLocked()
+	runtime.SetFinalizer(new(t), func(t **GCTuner) { (*t).adjustAfterEachGC() })
+}
 
-func (p *gcTuner) adjustGCPercent() {
-	metrics.Read(p.liveHeapSample)
-	if percent := gcPercentFor(p.liveHeapSample[0].Value.Uint64()); percent != p.currentPercent {
-		p.currentPercent = percent
+// setLoading marks the start or the end of loading a configuration, during which GOGC is gcPercent for any heap. Most of what a
+// load allocates stays in use, so collections would free little, and double its time. t may be nil.
+func (t *GCTuner) setLoading(isLoading bool) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.isLoading = isLoading
+	t.adjustLocked()
+}
+
+func (t *GCTuner) adjustLocked() {
+	percent := gcPercent
+	if !t.isLoading {
+		percent = gcPercentFor(readHeapStats().liveBytes)
+	}
+	if percent != t.currentPercent {
+		t.currentPercent = percent
 		debug.SetGCPercent(percent)
 	}
-	p.armFinalizer()
 }
 
 // gcPercentFor returns the GOGC value for a live heap size in bytes.
@@ -128,6 +150,8 @@ const (
 	maxAllocBytesWhileIdle  = 4 << 20     // the process counts as idle if it allocates at most this much between two checks
 	minUnusedBytesToRelease = 16 << 20    // release memory to the OS only if at least this much is unused
 	idleReleaseInterval     = time.Minute // minimum time between two releases of memory to the OS
+	// releaseDelayAfterLoad lets reloads in quick succession reuse the memory of the previous one.
+	releaseDelayAfterLoad = 10 * time.Second
 )
 
 // idleMemoryReleaser returns memory to the OS after a large allocation, such as reading a configuration or snapshot, or
@@ -141,6 +165,7 @@ type idleMemoryReleaser struct {
 // heapStats holds runtime memory statistics, in bytes.
 type heapStats struct {
 	totalAllocBytes uint64
+	liveBytes       uint64 // in use after the last collection
 	unusedBytes     uint64 // memory that the runtime retains but does not use
 }
 
@@ -165,24 +190,64 @@ func readHeapStats() heapStats {
 	objects := s[1].Value.Uint64()
 	live := s[2].Value.Uint64()
 	free := s[3].Value.Uint64()
-	return heapStats{totalAllocBytes: s[0].Value.Uint64(), unusedBytes: objects - min(live, objects) + free}
+	return heapStats{totalAllocBytes: s[0].Value.Uint64(), liveBytes: live, unusedBytes: objects - min(live, objects) + free}
 }
 
 // startIdleMemoryReleaser starts releasing idle memory in the background, unless GOGC is set.
 func (n *Node) startIdleMemoryReleaser() {
 	if os.Getenv("GOGC") == "" {
-		go n.tasks.Loop(n.shutdownDone, "idle memory release", func() { releaseIdleMemory(n.shutdownDone) })
+		go n.tasks.Loop(n.shutdownDone, "idle memory release", func() { releaseIdleMemory(n.shutdownDone, n.largeLoadEnded) })
 	}
 }
 
-func releaseIdleMemory(stop <-chan struct{}) {
+// beginConfigLoad tunes the garbage collector for loading a configuration. Call end once it is active or discarded, with the
+// channel that is closed when the previous one is retired, or nil. Loads do not overlap.
+func (n *Node) beginConfigLoad() (end func(retired <-chan struct{})) {
+	n.opts.GCTuner.setLoading(true)
+	before := readHeapStats().totalAllocBytes
+	return func(retired <-chan struct{}) {
+		n.opts.GCTuner.setLoading(false)
+		if readHeapStats().totalAllocBytes-before < minUnusedBytesToRelease {
+			return
+		}
+		n.signalLargeLoadEnded()
+		if retired == nil {
+			return
+		}
+		n.backgroundTasks.Go(func() {
+			defer n.tasks.Recover("idle memory release")
+			select {
+			case <-retired:
+				n.signalLargeLoadEnded()
+			case <-n.shutdownDone:
+			}
+		})
+	}
+}
+
+func (n *Node) signalLargeLoadEnded() {
+	select {
+	case n.largeLoadEnded <- struct{}{}:
+	default:
+	}
+}
+
+// releaseIdleMemory runs an idleMemoryReleaser. It also releases memory releaseDelayAfterLoad after the last signal on
+// largeLoadEnded, even under load: the garbage then includes a whole configuration.
+func releaseIdleMemory(stop, largeLoadEnded <-chan struct{}) {
 	m := idleMemoryReleaser{lastAllocBytes: readHeapStats().totalAllocBytes}
 	tick := time.NewTicker(idleCheckInterval)
 	defer tick.Stop()
+	var afterLoad <-chan time.Time
 	for {
 		select {
 		case <-stop:
 			return
+		case <-largeLoadEnded:
+			afterLoad = time.After(releaseDelayAfterLoad)
+		case <-afterLoad:
+			runtime.GC() // pooled requests refer to the previous configuration, and a pool takes two collections to empty
+			debug.FreeOSMemory()
 		case now := <-tick.C:
 			if m.shouldRelease(readHeapStats(), now) {
 				debug.FreeOSMemory() // forces a collection, at most once a minute

@@ -111,3 +111,22 @@ func TestReadHeapStats(t *testing.T) {
 		t.Errorf("%+v, then %+v", before, after)
 	}
 }
+
+// Memory is released after a load that allocates much, and again when the configuration that it replaced has been retired.
+func TestLargeLoadSignalsMemoryRelease(t *testing.T) {
+	t.Parallel()
+	n := &Node{largeLoadEnded: make(chan struct{}, 1)}
+	end := n.beginConfigLoad()
+	runtime.KeepAlive(make([]byte, minUnusedBytesToRelease))
+	retired := make(chan struct{})
+	end(retired)
+	if len(n.largeLoadEnded) != 1 {
+		t.Fatal("no signal at the end of the load")
+	}
+	<-n.largeLoadEnded
+	close(retired)
+	n.backgroundTasks.Wait()
+	if len(n.largeLoadEnded) != 1 {
+		t.Error("no signal after the previous configuration was retired")
+	}
+}

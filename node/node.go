@@ -58,6 +58,7 @@ type Node struct {
 
 	controlCommands  chan Command      // commands received on the control socket
 	sourceReloads    chan sourceReload // requests of the configuration source
+	largeLoadEnded   chan struct{}     // see releaseIdleMemory
 	startupDone      <-chan struct{}   // closed once startup has either opened the client ports or decided to leave them closed
 	configGeneration uint64            // number of the active configuration generation, starting at 1
 	shutdownStarted  chan struct{}     // closed when commands are no longer handled
@@ -81,6 +82,7 @@ func New(o Options) (*Node, error) {
 		opts:            o,
 		controlCommands: make(chan Command),
 		sourceReloads:   make(chan sourceReload),
+		largeLoadEnded:  make(chan struct{}, 1),
 		shutdownStarted: make(chan struct{}),
 		shutdownDone:    make(chan struct{}),
 	}
@@ -95,7 +97,9 @@ func New(o Options) (*Node, error) {
 // returning it.
 func (n *Node) Run(commands <-chan Command) error {
 	defer n.shutdown()
+	endLoad := n.beginConfigLoad()
 	err := n.start()
+	endLoad(nil)
 	if err == nil {
 		err = n.runMainLoop(commands)
 	} else {

@@ -82,6 +82,9 @@ type Options struct {
 	// per process may set it.
 	ManagesProcessSettings bool
 
+	// GCTuner, if not nil, is told when the node loads a configuration; see TuneMemory.
+	GCTuner *GCTuner
+
 	// BeforeWritingPIDFile, if not nil, is called just before the pid file is written. Other processes can send signals from
 	// then on, so the caller must be ready to receive them.
 	BeforeWritingPIDFile func()

@@ -24,6 +24,7 @@ type pendingConfig struct {
 	viewerGroup  control.ViewerGroup // unless requestedBySource
 	generation   Generation
 	err          error
+	endLoad      func(retired <-chan struct{}) // see beginConfigLoad
 }
 
 // startReload loads and prepares the configuration in the background.
@@ -37,6 +38,7 @@ func (n *Node) prepareConfigInBackground(pending *pendingConfig) chan *pendingCo
 	if n.opts.ManagesProcessSettings {
 		incrementMaxProcs()
 	}
+	pending.endLoad = n.beginConfigLoad()
 	built := make(chan *pendingConfig, 1)
 	go func() {
 		pending.err = n.tasks.Run("configuration load", func() error { return pending.prepare(n) })
@@ -91,6 +93,8 @@ func (pending *pendingConfig) prepare(n *Node) (err error) {
 // applyReload activates pending, or logs why the old configuration stays active. During shutdown it discards pending.
 func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 	defer n.applyWorkerProcesses()
+	var retired <-chan struct{}
+	defer func() { pending.endLoad(retired) }()
 	discard := func() {
 		pending.generation.Discard()
 		n.alertOnError("cannot close the error log of a discarded configuration", pending.log.Close())
@@ -130,7 +134,8 @@ func (n *Node) applyReload(pending *pendingConfig, shuttingDown bool) error {
 		n.applyOpenFileLimit(pending.cfg)
 		n.setCrashOutput(pending.cfg)
 	})
-	n.logNewGeneration(pending.generation.Start())
+	retired = pending.generation.Start()
+	n.logNewGeneration(retired)
 	n.passConfigToCluster(pending.cfg)
 	if !pending.requestedBySource {
 		n.viewerGroup = pending.viewerGroup

@@ -91,8 +91,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 
 // serve runs a node until a signal stops it, as a daemon if so configured.
 func serve(args []string, o node.Options, role string) int {
-	node.TuneMemory()           // must run first: loading the configuration would trigger a GC
-	environment := os.Environ() // saved before the configuration's env directives change it
+	o.GCTuner = node.TuneMemory() // must run first: loading the configuration would trigger a GC
+	environment := os.Environ()   // saved before the configuration's env directives change it
 	daemon := role == roleDaemon
 	switch {
 	case role == roleUpgradeNewProcess:

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
@@ -221,7 +222,7 @@ func (s *privilegedServer) dropConfigsExcept(except uint32) {
 // loadConfig reads the configuration and creates the directories that the serving process needs. It returns the file
 // contents, which the serving process parses again, finding the same errors.
 func (s *privilegedServer) loadConfig() ([]byte, error) {
-	defer debug.FreeOSMemory() // return the parser's memory to the OS now; reloads are rare
+	defer time.AfterFunc(time.Second, debug.FreeOSMemory) // return the parser's memory to the OS, without delaying the reload
 	s.lastConfigNum++
 	snap := newConfigSnapshot(s.lastConfigNum, s.readFile)
 	cfg, err := s.opts.LoadConfig(snap.readFile, snap.glob)
