@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -24,8 +25,24 @@ type chainVerifier struct {
 	settingsHash     [sha256.Size]byte // digest of all settings that affect verification
 }
 
-// newVerifier loads the trusted CA files and the CRL file. Empty names are skipped.
+type verifierKey struct {
+	caFiles, crl string
+	depth        int
+	usage        x509.ExtKeyUsage
+}
+
+// newVerifier loads the trusted CA files and the CRL file. Empty names are skipped. Verifiers with the same arguments share their
+// certificate pools, which are large if they hold the CAs of the system.
 func (f *FileLoader) newVerifier(caFiles []string, crl string, depth int, usage x509.ExtKeyUsage) (*chainVerifier, error) {
+	key := verifierKey{caFiles: strings.Join(caFiles, "\x00"), crl: crl, depth: depth, usage: usage}
+	v, err := memoize(&f.verifiers, key, func() (*chainVerifier, error) { return f.loadVerifier(caFiles, crl, depth, usage) })
+	if err != nil {
+		return nil, err
+	}
+	return new(*v), nil
+}
+
+func (f *FileLoader) loadVerifier(caFiles []string, crl string, depth int, usage x509.ExtKeyUsage) (*chainVerifier, error) {
 	v := &chainVerifier{roots: x509.NewCertPool(), intermediates: x509.NewCertPool(), maxDepth: depth, requiredKeyUsage: usage}
 	digest := sha256.New()
 	fmt.Fprintln(digest, depth)

@@ -46,7 +46,8 @@ type Client struct {
 
 // NewClient validates the options and loads the files they name.
 func NewClient(o *ClientOptions) (*Client, error) {
-	p, err := parseTLSParams(o.Protocols, o.Ciphers, "DEFAULT", o.Curves)
+	files := cmp.Or(o.FileLoader, &FileLoader{})
+	p, err := files.parseTLSParams(o.Protocols, o.Ciphers, "DEFAULT", o.Curves)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +57,6 @@ func NewClient(o *ClientOptions) (*Client, error) {
 		c.config.Renegotiation = tls.RenegotiateFreelyAsClient
 	}
 	c.config.InsecureSkipVerify = true // VerifyConnection checks the certificate instead, with nginx's rules and OpenSSL's messages
-	files := cmp.Or(o.FileLoader, &FileLoader{})
 	if o.KeyPair.Certificate != "" {
 		certificate, err := files.LoadCertificate(o.KeyPair, o.PasswordFile)
 		if err != nil {

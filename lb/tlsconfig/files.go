@@ -24,11 +24,17 @@ type FileLoader struct {
 	Warn func(text string)
 	// RSALimiter throttles RSA operations. If nil, they are not throttled.
 	RSALimiter *yield.CPUSlots
+	// Previous holds the key pairs of the active generation, which are not parsed again if their files have the same contents.
+	Previous ParsedKeyPairs
 
 	passwordsByFile map[string][][]byte
 	keyPairs        map[keyPairCacheKey]*tls.Certificate
 	slotsByKeyPair  map[keyPairCacheKey]*Slot
 	certSlots       []*Slot // the certificates in slotsByKeyPair, in load order
+	parsedKeyPairs  ParsedKeyPairs
+	intermediates   map[string]intermediate // by DER encoding
+	params          map[tlsParamsKey]tlsParams
+	verifiers       map[verifierKey]*chainVerifier
 	caCerts         map[string][]*x509.Certificate
 	crls            map[string]*crlSet
 }
@@ -67,7 +73,7 @@ func (f *FileLoader) LoadCertificate(p KeyPair, passwordFile string) (*tls.Certi
 		if err != nil {
 			return nil, err
 		}
-		return f.loadKeyPair(p, passwords)
+		return f.loadOrReuseKeyPair(p, passwords)
 	})
 }
 

@@ -36,28 +36,61 @@ func (p KeyPair) Resolve(prefix string) KeyPair {
 // loadKeyPair reads a certificate chain, leaf first, and its key in PKCS#1, PKCS#8 or SEC1 form. If the key is encrypted, the
 // passwords are tried in order. Errors use nginx's wording and identify the file.
 func (f *FileLoader) loadKeyPair(p KeyPair, passwords [][]byte) (*tls.Certificate, error) {
-	c, err := f.loadChain(p.Certificate)
-	if err != nil {
-		return nil, &FileError{p.Certificate, err}
+	chain, key := f.readKeyPair(p)
+	return f.parseKeyPairFiles(chain, key, passwords)
+}
+
+// pemFile is the result of reading a file or inline data.
+type pemFile struct {
+	name string
+	text []byte
+	err  error
+}
+
+func (f *FileLoader) readPEMFile(name string) pemFile {
+	text, err := f.readPEM(name)
+	return pemFile{name: name, text: text, err: err}
+}
+
+// readKeyPair reads a chain and, if that succeeds, its key.
+func (f *FileLoader) readKeyPair(p KeyPair) (chain, key pemFile) {
+	chain = f.readPEMFile(p.Certificate)
+	if chain.err == nil {
+		key = f.readPEMFile(p.Key)
 	}
-	key, err := f.loadKey(p.Key, passwords)
+	return chain, key
+}
+
+func (f *FileLoader) parseKeyPairFiles(chainFile, keyFile pemFile, passwords [][]byte) (*tls.Certificate, error) {
+	c, err := parseChainFile(chainFile)
 	if err != nil {
-		return nil, &FileError{p.Key, err}
+		return nil, &FileError{chainFile.name, err}
+	}
+	key, err := parseKeyFile(keyFile, passwords)
+	if err != nil {
+		return nil, &FileError{keyFile.name, err}
 	}
 	if err := checkKeyMatches(c.Leaf, key); err != nil {
 		return nil, &FileError{
-			p.Key,
-			opensslError(fmt.Sprintf("SSL_CTX_use_PrivateKey(%q)", displayName(p.Key)), err.Error()+chainOrderHint(key, c.Certificate)),
+			keyFile.name,
+			opensslError(fmt.Sprintf("SSL_CTX_use_PrivateKey(%q)", displayName(keyFile.name)), err.Error()+chainOrderHint(key, c.Certificate)),
 		}
 	}
 	c.PrivateKey = throttleIfRSA(key, f.RSALimiter)
-	f.warnIfOutsideValidity(fmt.Sprintf("certificate %q", displayName(p.Certificate)), c.Leaf)
+	for i := 1; i < len(c.Certificate); i++ {
+		c.Certificate[i] = f.intermediate(c.Certificate[i]).der
+	}
+	f.warnIfChainIsOutsideValidity(chainFile.name, c)
+	return c, nil
+}
+
+func (f *FileLoader) warnIfChainIsOutsideValidity(name string, c *tls.Certificate) {
+	f.warnIfOutsideValidity(fmt.Sprintf("certificate %q", displayName(name)), c.Leaf)
 	for i, der := range c.Certificate[1:] {
-		if next, err := x509.ParseCertificate(der); err == nil { // an intermediate that crypto/x509 cannot parse is still sent to clients
-			f.warnIfOutsideValidity(fmt.Sprintf("certificate %d of %q", i+2, displayName(p.Certificate)), next)
+		if next := f.intermediate(der).parsed; next != nil {
+			f.warnIfOutsideValidity(fmt.Sprintf("certificate %d of %q", i+2, displayName(name)), next)
 		}
 	}
-	return c, nil
 }
 
 // chainOrderHint returns a hint for the error message if key belongs to a certificate other than the first in the
@@ -78,22 +111,21 @@ func (f *FileLoader) warnIfOutsideValidity(what string, c *x509.Certificate) {
 	}
 }
 
-// loadChain reads a certificate chain. Only the leaf must be parsable by crypto/x509.
-func (f *FileLoader) loadChain(name string) (*tls.Certificate, error) {
+// parseChainFile parses a certificate chain. Only the leaf must be parsable by crypto/x509.
+func parseChainFile(file pemFile) (*tls.Certificate, error) {
 	fail := func(call, reason string) (*tls.Certificate, error) {
-		return nil, fmt.Errorf("cannot load certificate %q: %w", displayName(name), opensslError(call, reason))
+		return nil, fmt.Errorf("cannot load certificate %q: %w", displayName(file.name), opensslError(call, reason))
 	}
-	text, err := f.readPEM(name)
-	if err != nil {
-		return fail("BIO_new_file()", readErrorReason(err))
+	if file.err != nil {
+		return fail("BIO_new_file()", readErrorReason(file.err))
 	}
-	list, err := decodePEMBlocks(text)
+	list, err := decodePEMBlocks(file.text)
 	if err != nil {
 		return fail("PEM_read_bio_X509()", err.Error())
 	}
 	c := &tls.Certificate{Certificate: certificateDERs(list)}
 	if len(c.Certificate) == 0 {
-		return fail("PEM_read_bio_X509_AUX()", reasonNoStartLine+":Expecting: TRUSTED CERTIFICATE"+wrongContentHint("certificate", text, list))
+		return fail("PEM_read_bio_X509_AUX()", reasonNoStartLine+":Expecting: TRUSTED CERTIFICATE"+wrongContentHint("certificate", file.text, list))
 	}
 	c.Leaf, err = x509.ParseCertificate(c.Certificate[0])
 	if err != nil {
@@ -107,14 +139,13 @@ func (f *FileLoader) loadChain(name string) (*tls.Certificate, error) {
 	return c, nil
 }
 
-func (f *FileLoader) loadKey(name string, passwords [][]byte) (crypto.Signer, error) {
-	text, err := f.readPEM(name)
-	if err != nil {
-		return nil, fmt.Errorf("cannot load certificate key %q: %w", displayName(name), opensslError("BIO_new_file()", readErrorReason(err)))
+func parseKeyFile(file pemFile, passwords [][]byte) (crypto.Signer, error) {
+	if file.err != nil {
+		return nil, fmt.Errorf("cannot load certificate key %q: %w", displayName(file.name), opensslError("BIO_new_file()", readErrorReason(file.err)))
 	}
-	key, err := parseKey(text, passwords)
+	key, err := parseKey(file.text, passwords)
 	if err != nil {
-		return nil, fmt.Errorf("cannot load certificate key %q: %w", displayName(name), opensslError("PEM_read_bio_PrivateKey()", err.Error()))
+		return nil, fmt.Errorf("cannot load certificate key %q: %w", displayName(file.name), opensslError("PEM_read_bio_PrivateKey()", err.Error()))
 	}
 	return key, nil
 }

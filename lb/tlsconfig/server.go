@@ -67,7 +67,7 @@ func NewServer(o *ServerOptions) (*Server, error) {
 		s.config = &tls.Config{} // without a certificate crypto/tls answers with the alert unrecognized_name
 		return s, nil
 	}
-	params, err := parseTLSParams(o.Protocols, o.Ciphers, "HIGH:!aNULL:!MD5", o.Curves)
+	params, err := files.parseTLSParams(o.Protocols, o.Ciphers, "HIGH:!aNULL:!MD5", o.Curves)
 	if err != nil {
 		return nil, err
 	}
@@ -263,17 +263,23 @@ type tlsParams struct {
 	ignoredCurves []string
 }
 
-func parseTLSParams(protocols []string, ciphers, defaultCiphers, curves string) (p tlsParams, err error) {
-	p.protocols, err = ParseProtocols(protocols)
-	if err != nil {
+type tlsParamsKey struct{ protocols, ciphers, curves string }
+
+// parseTLSParams parses the settings once for all servers that have the same. The result is read-only.
+func (f *FileLoader) parseTLSParams(protocols []string, ciphers, defaultCiphers, curves string) (tlsParams, error) {
+	key := tlsParamsKey{protocols: strings.Join(protocols, " "), ciphers: cmp.Or(ciphers, defaultCiphers), curves: curves}
+	return memoize(&f.params, key, func() (p tlsParams, err error) {
+		p.protocols, err = ParseProtocols(protocols)
+		if err != nil {
+			return p, err
+		}
+		p.ciphers, err = ParseCiphers(key.ciphers)
+		if err != nil {
+			return p, err
+		}
+		p.curves, p.ignoredCurves, err = ParseCurves(curves)
 		return p, err
-	}
-	p.ciphers, err = ParseCiphers(cmp.Or(ciphers, defaultCiphers))
-	if err != nil {
-		return p, err
-	}
-	p.curves, p.ignoredCurves, err = ParseCurves(curves)
-	return p, err
+	})
 }
 
 func (p *tlsParams) config() *tls.Config {

@@ -3,6 +3,7 @@ package certs
 import (
 	"cmp"
 	"crypto/x509"
+	"slices"
 	"strings"
 	"time"
 
@@ -66,7 +67,10 @@ func certificateOf(from lb.Certificate) Info {
 	switch leaf := from.Leaf; {
 	case leaf != nil:
 		c.Names = leafNames(leaf)
-		c.Issuer = cmp.Or(leaf.Issuer.CommonName, leaf.Issuer.String())
+		c.Issuer = leaf.Issuer.CommonName
+		if c.Issuer == "" {
+			c.Issuer = leaf.Issuer.String()
+		}
 		c.NotBefore = leaf.NotBefore
 		c.NotAfter = leaf.NotAfter
 	case from.ACME != nil:
@@ -111,7 +115,9 @@ func (svc *Service) describeCertificate(from lb.Certificate) Info {
 
 // ConfiguredCertificates returns the server certificates that this node's configuration names, including pending ones.
 func (svc *Service) ConfiguredCertificates() (list []Info) {
-	for _, c := range svc.env.Balancer.Certificates() {
+	configured := svc.env.Balancer.Certificates()
+	list = slices.Grow(list, len(configured))
+	for _, c := range configured {
 		list = append(list, svc.describeCertificate(c))
 	}
 	return list
