@@ -119,7 +119,7 @@ func (b *builder) lintAPI() {
 		if srv.TLS.VerifyClient == VerifyClientOn || !slices.ContainsFunc(srv.Listens, func(l Listen) bool { return !l.isLocal() }) {
 			continue
 		}
-		for _, l := range flattenLocations(srv.Locations) {
+		for _, l := range appendWithDescendants(nil, srv.Locations...) {
 			grant := l.unconditionalAPIWrite()
 			if grant == "" || l.Internal {
 				continue

@@ -16,6 +16,9 @@ type builder struct {
 	refusedDirectives []refusedDirective
 	lookalikeChars    map[Pos]*lookalikeChar
 	upstreamsByName   map[string]*Upstream // keyed by lower-case name; built after all upstreams are parsed
+	locations         []*Location          // the result of allLocations
+	spareSettings     *Settings            // see copySettings
+	spareScopes       []*blockScope        // see release
 
 	excessInheritedCost int64 // see chargeInheritedSettings
 	portsInRanges       int   // ports in all listen ranges so far
@@ -42,27 +45,53 @@ type blockScope struct {
 	inheritedCost        int            // cost of the directives of this and the enclosing blocks that every location compiles again
 	afterDirectivesFuncs []func() error // run after the block's own directives are applied, for example to build child blocks
 
-	mainConfig        *Main
-	httpBlock         *HTTP
-	settings          *Settings
-	serverSettings    *ServerSettings
-	streamSettings    *StreamSettings
-	server            *Server
-	location          *Location
-	upstream          *Upstream
-	cluster           *Cluster
-	cgiSettingsByKind [NumUpstreamKinds]*ProxySettings // FastCGI, uwsgi and SCGI settings; cgiSettings copies them on first write
+	mainConfig         *Main
+	httpBlock          *HTTP
+	settings           *Settings
+	protocols          *ProtocolSettings
+	inheritedProtocols ProtocolSettings // those of the enclosing block; zero in http and stream
+	serverSettings     *ServerSettings
+	streamSettings     *StreamSettings
+	server             *Server
+	location           *Location
+	upstream           *Upstream
+	cluster            *Cluster
+	cgiSettingsByKind  [NumUpstreamKinds]*ProxySettings // FastCGI, uwsgi and SCGI settings; cgiSettings copies them on first write
 }
 
 // childScope returns the scope for block d inside s.
 func (s *blockScope) childScope(d *Directive, in Context) *blockScope {
-	c := *s
+	c := s.takeSpareScope()
+	seen := c.seenDirectives
+	funcs := c.afterDirectivesFuncs
+	*c = *s
 	c.blockType = in
 	c.blockDirective = d
 	c.parent = s
-	c.seenDirectives = map[string]bool{}
-	c.afterDirectivesFuncs = nil
-	return &c
+	c.seenDirectives = seen
+	c.afterDirectivesFuncs = funcs
+	return c
+}
+
+// takeSpareScope returns a scope that has seen no directives.
+func (b *builder) takeSpareScope() *blockScope {
+	n := len(b.spareScopes)
+	if n == 0 {
+		return &blockScope{seenDirectives: map[string]bool{}}
+	}
+	s := b.spareScopes[n-1]
+	b.spareScopes = b.spareScopes[:n-1]
+	clear(s.seenDirectives)
+	s.afterDirectivesFuncs = s.afterDirectivesFuncs[:0]
+	return s
+}
+
+// release lets childScope reuse s once its block is built, which saves a sixth of the allocations of a reload.
+func (s *blockScope) release() {
+	const maxSeenDirectives = 64 // a larger map would take long to clear for every later block
+	if len(s.seenDirectives) <= maxSeenDirectives {
+		s.spareScopes = append(s.spareScopes, s)
+	}
 }
 
 // markDirectiveSeen records that key, usually a directive name, occurs in this block, and reports whether this is its first
@@ -159,8 +188,12 @@ func (s *blockScope) applyDirective(d *Directive) error {
 // reportRefusedDirectives runs after parsing. It reports an error for each refused directive that would take effect, and a note
 // for each unused one.
 func (b *builder) reportRefusedDirectives() {
+	isUnused := map[*directiveSpec]bool{} // the answer takes a walk over all servers, each of which may repeat the directive
 	for _, x := range b.refusedDirectives {
-		if x.spec.rejectOnlyIf != nil && (b.cfg.HTTP == nil || !x.spec.rejectOnlyIf(b)) {
+		if _, known := isUnused[x.spec]; !known {
+			isUnused[x.spec] = x.spec.rejectOnlyIf != nil && (b.cfg.HTTP == nil || !x.spec.rejectOnlyIf(b))
+		}
+		if isUnused[x.spec] {
 			b.addCompatibilityNote(x.directive, x.directive.Name, NotImplemented, "it is not supported, but nothing in this configuration uses it")
 			continue
 		}

@@ -29,16 +29,15 @@ type Config struct {
 	Warnings []Warning // weir's and nginx's warnings; in source order, like Errors and Notes
 	Files    []File    // every file read, in the order opened
 
-	Fingerprint Fingerprint // zero if Own is set
-
 	Shared *SharedConfig // nil if there is no shared_config block
 	// Own is the node's local configuration, if this Config was loaded from the cluster's shared configuration;
 	// otherwise it is nil. When it is set, HTTP, Stream, Files and the diagnostics describe the shared configuration.
 	Own *Config
 
-	includePatterns []string          // the includes with wildcards
-	packedFiles     map[string][]byte // contents of the shared configuration's files; see PackedFile
-	storedSecrets   map[string]string // see StoredSecret
+	fingerprint     func() Fingerprint // nil if Own is set
+	includePatterns []string           // the includes with wildcards
+	packedFiles     map[string][]byte  // contents of the shared configuration's files; see PackedFile
+	storedSecrets   map[string]string  // see StoredSecret
 }
 
 // File is the text of one configuration file as it was read.

@@ -15,10 +15,10 @@
 //
 // Nodes compare hashes of the parsed directives to detect configuration drift (fingerprint.go, normalize.go).
 //
-// Settings are inherited by copying. Each http, server, location, if and limit_except block embeds a Settings. A child
-// block starts with a copy of its parent's final Settings and then applies its own directives, so all simple directives
-// of a block are applied before its child blocks are built. The first occurrence of a list directive in a block
-// discards the inherited list.
+// Settings are inherited by copying. Each http, server, location, if and limit_except block embeds a Settings and a
+// ProtocolSettings. A child block starts with a copy of its parent's final settings and then applies its own directives, so
+// all simple directives of a block are applied before its child blocks are built. The first occurrence of a list directive
+// in a block discards the inherited list. A copy that stays unchanged is replaced with the original (inherit.go).
 //
 // Arguments that may contain variables are stored unevaluated. Any value that a later stage may reject (an unknown
 // variable, a bad regular expression, a missing file) carries the Pos of its directive, so that the error can end with

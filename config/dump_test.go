@@ -18,10 +18,11 @@ func dumpModel(cfg *Config) string {
 		return err.Error()
 	}
 	d := &dumper{defaults: map[reflect.Type]reflect.Value{
-		reflect.TypeFor[Settings]():       reflect.ValueOf(defaultSettings(o)),
-		reflect.TypeFor[ServerSettings](): reflect.ValueOf(defaultServerSettings()),
-		reflect.TypeFor[ListenOptions]():  reflect.ValueOf(defaultListenOptions()),
-		reflect.TypeFor[Keepalive]():      reflect.ValueOf(DefaultKeepalive()),
+		reflect.TypeFor[Settings]():         reflect.ValueOf(defaultSettings(o)),
+		reflect.TypeFor[ProtocolSettings](): reflect.ValueOf(defaultProtocolSettings(o)),
+		reflect.TypeFor[ServerSettings]():   reflect.ValueOf(defaultServerSettings()),
+		reflect.TypeFor[ListenOptions]():    reflect.ValueOf(defaultListenOptions()),
+		reflect.TypeFor[Keepalive]():        reflect.ValueOf(DefaultKeepalive()),
 	}}
 	d.writeStruct("main", reflect.ValueOf(cfg.Main), reflect.Value{})
 	if cfg.Cluster != nil {
@@ -107,11 +108,10 @@ func (d *dumper) writeStruct(name string, v, def reflect.Value) {
 
 // writeFields writes the fields of a struct, flattening embedded structs.
 func (d *dumper) writeFields(v, def reflect.Value) {
-	if s := v.FieldByName("Settings"); s.IsValid() {
-		d.writeSettings(reflect.Indirect(s))
-	}
-	if s := v.FieldByName("ServerSettings"); s.IsValid() {
-		d.writeSettings(s)
+	for _, name := range []string{"Settings", "ProtocolSettings", "ServerSettings"} {
+		if s := v.FieldByName(name); s.IsValid() {
+			d.writeSettings(reflect.Indirect(s))
+		}
 	}
 	for i := range v.NumField() {
 		f := v.Type().Field(i)

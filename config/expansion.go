@@ -2,7 +2,7 @@ package config
 
 import (
 	"cmp"
-	"crypto/sha256"
+	"hash/maphash"
 	"slices"
 )
 
@@ -34,20 +34,22 @@ const (
 
 // includeBudget tracks the cost of the files that are included more than once.
 type includeBudget struct {
-	seen          map[[sha256.Size]byte]bool // files are identified by their text, since one file can have many names
-	distinctBytes int64                      // size of all files, each counted once
+	seen          map[uint64]bool // files are identified by a hash of their text, since one file can have many names
+	seed          maphash.Seed
+	distinctBytes int64 // size of all files, each counted once
 	repeatedCost  int64
 }
 
 // addFile accounts for one inclusion of a file, apart from its directives, and reports whether it is a repetition.
 func (b *includeBudget) addFile(text []byte) (repeated bool) {
-	sum := sha256.Sum256(text)
+	if b.seen == nil {
+		b.seen = map[uint64]bool{}
+		b.seed = maphash.MakeSeed()
+	}
+	sum := maphash.Bytes(b.seed, text)
 	if b.seen[sum] {
 		b.repeatedCost += int64(directiveCost + len(text)/2) // reading takes time, even if the text has only comments
 		return true
-	}
-	if b.seen == nil {
-		b.seen = map[[sha256.Size]byte]bool{}
 	}
 	b.seen[sum] = true
 	b.distinctBytes += int64(len(text))

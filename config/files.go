@@ -2,11 +2,13 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -40,17 +42,29 @@ func ReadOpenFile(f *os.File) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	errTooLarge := &fs.PathError{Op: "read", Path: f.Name(), Err: syscall.EFBIG}
+	tooLarge := func() error { return &fs.PathError{Op: "read", Path: f.Name(), Err: syscall.EFBIG} }
 	if info.Size() > maxFileSize {
-		return nil, errTooLarge
+		return nil, tooLarge()
 	}
 	limit := info.Size() + maxUnsizedFileSize
-	text := bytes.NewBuffer(make([]byte, 0, info.Size()+bytes.MinRead))
-	n, err := text.ReadFrom(io.LimitReader(fifo.NewReader(f), limit+1))
-	if n > limit {
-		return nil, errTooLarge
+	r := io.LimitReader(fifo.NewReader(f), limit+1)
+	// Allocate little more than the size, because a Config keeps the text of thousands of files. Files in /proc have size 0,
+	// and some must be read in one piece.
+	text := make([]byte, 0, cmp.Or(info.Size(), bytes.MinRead)+1)
+	for {
+		n, err := r.Read(text[len(text):cap(text)])
+		text = text[:len(text)+n]
+		switch {
+		case int64(len(text)) > limit:
+			return nil, tooLarge()
+		case err == io.EOF:
+			return text, nil
+		case err != nil:
+			return text, err
+		case len(text) == cap(text):
+			text = slices.Grow(text, bytes.MinRead)
+		}
 	}
-	return text.Bytes(), err
 }
 
 // Glob is like filepath.Glob, for the pattern of an include. It fails with E2BIG if too many names match.

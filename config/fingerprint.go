@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // FingerprintVersion identifies the rules by which a Fingerprint is computed. Nodes compare only fingerprints of the same
@@ -21,10 +22,28 @@ type Fingerprint struct {
 	Upstreams map[string]uint64 `json:"upstreams"` // by UpstreamKey
 }
 
-// fingerprintOf returns the fingerprint of the directives from which cfg was built.
-func fingerprintOf(cfg *Config, tree []*Directive) Fingerprint {
+// Fingerprint returns the fingerprint of the directives from which c was built, or zero if c.Own is set.
+func (c *Config) Fingerprint() Fingerprint {
+	if c.fingerprint == nil {
+		return Fingerprint{}
+	}
+	return c.fingerprint()
+}
+
+// startFingerprint computes c's fingerprint in the background, while the caller compiles c. That shortens a reload by a tenth.
+func (c *Config) startFingerprint(tree []*Directive) {
+	n := newNormalizer(c)
+	fingerprint := sync.OnceValue(func() Fingerprint { return fingerprintOf(n, tree) })
+	c.fingerprint = fingerprint
+	go func() {
+		defer func() { _ = recover() }() // the next call repeats the panic
+		fingerprint()
+	}()
+}
+
+func fingerprintOf(n normalizer, tree []*Directive) Fingerprint {
 	f := Fingerprint{Upstreams: map[string]uint64{}}
-	h := &blockHasher{normalizer: newNormalizer(cfg), out: bufio.NewWriter(nil)}
+	h := &blockHasher{normalizer: n, out: bufio.NewWriter(nil)}
 	for _, block := range tree {
 		var blockType Context
 		switch block.Name {
@@ -52,7 +71,8 @@ func (d *Directive) isUpstreamBlock() bool { return d.Name == "upstream" && d.sp
 // blockHasher hashes blocks of directives.
 type blockHasher struct {
 	normalizer
-	out *bufio.Writer // writes to a hash, which never fails
+	out   *bufio.Writer         // writes to a hash, which never fails
+	stack []normalizedDirective // the directives of the block that is being written, after those of the enclosing blocks
 }
 
 // hash returns the first 8 bytes of the SHA-256 of a block's normalized directives.
@@ -65,7 +85,9 @@ func (h *blockHasher) hash(block *Directive) uint64 {
 }
 
 func (h *blockHasher) writeBlock(block *Directive) {
-	list := h.normalizeBlock(block)
+	start := len(h.stack)
+	h.stack = h.appendBlock(slices.Grow(h.stack, len(block.Block)), block)
+	list := h.stack[start:]
 	slices.SortStableFunc(list, func(a, b normalizedDirective) int { return strings.Compare(a.orderGroup, b.orderGroup) })
 	_ = h.out.WriteByte('{')
 	for _, d := range list {
@@ -79,6 +101,7 @@ func (h *blockHasher) writeBlock(block *Directive) {
 		_ = h.out.WriteByte(';')
 	}
 	_ = h.out.WriteByte('}')
+	h.stack = h.stack[:start]
 }
 
 // writeWord writes a word after its length, so that no two lists of words have the same encoding.

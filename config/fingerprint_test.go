@@ -37,7 +37,7 @@ func loadFingerprint(t *testing.T, o Options) Fingerprint {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cfg.Fingerprint
+	return cfg.Fingerprint()
 }
 
 func TestFingerprintIgnoresNodeLocalSettings(t *testing.T) {

@@ -4,6 +4,7 @@ package config
 type HTTP struct {
 	Pos Pos
 	Settings
+	ProtocolSettings
 	ServerSettings
 	GeoIPSettings
 	KeyvalSettings
@@ -28,15 +29,21 @@ type HTTP struct {
 	ACME ACME
 }
 
+// newHTTP returns an http or stream block with nginx's defaults for http.
+func newHTTP(at Pos, o *Options) *HTTP {
+	return &HTTP{Pos: at, Settings: defaultSettings(o), ProtocolSettings: defaultProtocolSettings(o), ServerSettings: defaultServerSettings()}
+}
+
 // setHTTP walks the http block. It starts from nginx's defaults, except for the error logs, which it inherits from the
 // main context.
 func setHTTP(s *blockScope, d *Directive) error {
-	h := &HTTP{Pos: d.Pos, Settings: defaultSettings(s.opts), ServerSettings: defaultServerSettings()}
+	h := newHTTP(d.Pos, s.opts)
 	h.LogFormats = []*LogFormat{combinedFormat()}
 	recordDeclaration(s.builder, h, "log_format", "combined", h.LogFormats[0])
 	c := s.childScope(d, InHTTP)
 	c.httpBlock = h
 	c.settings = &h.Settings
+	c.protocols = &h.ProtocolSettings
 	c.serverSettings = &h.ServerSettings
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
 		h.ErrorLogs = s.mainConfig.ErrorLogs

@@ -96,6 +96,9 @@ func FuzzLoad(f *testing.F) {
 		if a, b := dumpModel(first), dumpModel(second); a != b {
 			t.Fatalf("two models differ:\n%s\n%s", a, b)
 		}
+		if a, b := first.Fingerprint(), second.Fingerprint(); a.HTTP != b.HTTP || a.Stream != b.Stream {
+			t.Fatalf("two fingerprints differ: %v and %v", a, b)
+		}
 	})
 }
 

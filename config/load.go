@@ -94,7 +94,7 @@ func Load(opts Options) (*Config, error) {
 	}
 	b.buildModel(tree)
 	if len(cfg.Errors) == 0 {
-		cfg.Fingerprint = fingerprintOf(cfg, tree)
+		cfg.startFingerprint(tree)
 	}
 	return b.finish()
 }
@@ -147,6 +147,9 @@ func (b *builder) buildModel(tree []*Directive) {
 	b.checkAPIPorts()
 	b.finishUpstreamHealthChecks()
 	b.scaleLargeHashRings()
+	for _, h := range b.cfg.HTTPAndStreamBlocks() {
+		h.shareServerSettings()
+	}
 	switch {
 	case !parsedOK: // after a parse error, drop the later errors: they may only be its consequences
 		b.cfg.Errors = b.cfg.Errors[:numErrors]

@@ -1,9 +1,6 @@
 package config
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
 // LocationMatchKind specifies how a location's pattern is matched.
 type LocationMatchKind uint8
@@ -32,7 +29,8 @@ type Location struct {
 	Pos       Pos
 	Kind      LocationMatchKind
 	Pattern   string // path, regex without tilde, or name with its @
-	*Settings        // may be shared with other blocks; call Clone before modifying
+	*Settings        // may be shared with other blocks
+	ProtocolSettings
 
 	Locations   []*Location
 	Rewrite     []RewriteInstruction // set, if, rewrite, return and break, in source order
@@ -99,7 +97,7 @@ func setLocation(s *blockScope, d *Directive) error {
 		if s.location != nil {
 			list = &s.location.Locations
 		}
-		if loc.hasLiteralPath() && !s.markDirectiveSeen("location "+map[bool]string{true: "= "}[loc.Kind == MatchExact]+loc.Pattern) {
+		if loc.hasLiteralPath() && !s.markDirectiveSeen(loc.duplicateKey()) {
 			return d.Pos.Errorf(`duplicate location "%s"`, loc.Pattern)
 		}
 		*list = append(*list, loc)
@@ -114,8 +112,9 @@ func buildLocation(s *blockScope, d *Directive, loc *Location, in Context) error
 		loc.Internal = s.location.Internal
 	}
 	c := s.childScope(d, in)
+	defer c.release()
 	c.location = loc
-	c.applyInheritingBlock(d.Block, &loc.Settings, s.settings)
+	c.applyInheritingBlock(d.Block, &loc.Settings, &loc.ProtocolSettings)
 	return nil
 }
 
@@ -170,6 +169,14 @@ func (l *Location) checkNesting(outer *Location) error {
 	return nil
 }
 
+// duplicateKey returns a text that is the same for two literal locations that conflict.
+func (l *Location) duplicateKey() string {
+	if l.Kind == MatchExact {
+		return "location = " + l.Pattern
+	}
+	return "location " + l.Pattern
+}
+
 func (l *Location) isRegex() bool { return l.Kind == MatchRegex || l.Kind == MatchRegexNoCase }
 
 // hasLiteralPath reports whether the pattern is a literal path (a prefix or exact match).
@@ -202,33 +209,30 @@ func (l *Location) copyContentHandler(o *Location) {
 	l.CachePurge = o.CachePurge
 }
 
-// children returns the locations nested in l, including the bodies of if and limit_except.
-func (l *Location) children() []*Location {
-	list := slices.Clone(l.Locations)
-	for _, in := range l.Rewrite {
-		if op, ok := in.(*If); ok {
-			list = append(list, op.Body)
+// allLocations returns all locations, including the bodies of if and limit_except, parents first. The http block must be
+// complete. The result is read-only.
+func (b *builder) allLocations() []*Location {
+	if b.locations == nil {
+		for _, srv := range b.cfg.HTTP.Servers {
+			b.locations = appendWithDescendants(b.locations, srv.Locations...)
 		}
 	}
-	if l.LimitExcept != nil {
-		list = append(list, l.LimitExcept.Body)
-	}
-	return list
+	return b.locations
 }
 
-// allLocations returns all locations, including the bodies of if and limit_except, parents first.
-func (b *builder) allLocations() []*Location {
-	var list []*Location
-	for _, srv := range b.cfg.HTTP.Servers {
-		list = append(list, flattenLocations(srv.Locations)...)
-	}
-	return list
-}
-
-// flattenLocations returns the given locations, each followed by its descendants.
-func flattenLocations(outer []*Location) (list []*Location) {
-	for _, l := range outer {
-		list = append(append(list, l), flattenLocations(l.children())...)
+// appendWithDescendants appends each of the given locations to list, followed by the locations nested in it and the bodies of
+// its if and limit_except blocks.
+func appendWithDescendants(list []*Location, locations ...*Location) []*Location {
+	for _, l := range locations {
+		list = appendWithDescendants(append(list, l), l.Locations...)
+		for _, in := range l.Rewrite {
+			if op, ok := in.(*If); ok {
+				list = appendWithDescendants(list, op.Body)
+			}
+		}
+		if l.LimitExcept != nil {
+			list = appendWithDescendants(list, l.LimitExcept.Body)
+		}
 	}
 	return list
 }

@@ -32,12 +32,11 @@ func newNormalizer(cfg *Config) normalizer {
 	return n
 }
 
-// normalizeBlock returns the directives of a block that count, in source order.
-func (n *normalizer) normalizeBlock(block *Directive) []normalizedDirective {
+// appendBlock appends the directives of a block that count, in source order.
+func (n *normalizer) appendBlock(list []normalizedDirective, block *Directive) []normalizedDirective {
 	if block.Name == "types" {
-		return normalizeTypes(block)
+		return append(list, normalizeTypes(block)...)
 	}
-	list := make([]normalizedDirective, 0, len(block.Block))
 	usedProtocols := map[string]bool{}
 	for _, d := range block.Block {
 		switch {

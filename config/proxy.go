@@ -256,7 +256,7 @@ func nextUpstreamKeywords() []keywordValue[NextUpstreamConditions] {
 
 // setProxyRedirect parses "off", "default", or a pattern and its replacement.
 func setProxyRedirect(s *blockScope, d *Directive) error {
-	p := s.settings.ProxySettings
+	p := KindHTTP.settingsIn(s)
 	off, err := clearListIfOff(s, d, &p.Redirects)
 	p.RedirectOff = off
 	if off || err != nil {
@@ -331,7 +331,7 @@ func cookieRewriteSetter(at func(*blockScope) *[]CookieRewrite) directiveSetter 
 }
 
 func setCookieFlags(s *blockScope, d *Directive) error {
-	list := &s.settings.ProxySettings.CookieFlags
+	list := &KindHTTP.settingsIn(s).CookieFlags
 	if off, err := clearListIfOff(s, d, list); off || err != nil {
 		return err
 	}

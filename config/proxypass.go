@@ -1,6 +1,9 @@
 package config
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // ProxyPass is a proxy_pass directive or its equivalent for another UpstreamKind.
 type ProxyPass struct {
@@ -117,13 +120,12 @@ func (l *Location) UpstreamSettings() *ProxySettings {
 	return l.Proxy.UpstreamSettings
 }
 
-// proxyPasses returns all proxy_pass directives and their equivalents, without duplicates.
+// proxyPasses returns the proxy_pass directive or its equivalent of each location that has one. The bodies of if and
+// limit_except may repeat that of their location.
 func (b *builder) proxyPasses() []*ProxyPass {
 	var list []*ProxyPass
-	seen := map[*ProxyPass]bool{nil: true}
 	for _, l := range b.allLocations() {
-		if !seen[l.Proxy] {
-			seen[l.Proxy] = true
+		if l.Proxy != nil {
 			list = append(list, l.Proxy)
 		}
 	}
@@ -148,7 +150,8 @@ func (b *builder) checkProxy(l *Location) error {
 		return p.Pos.Errorf(`no port in upstream "%s"`, p.Host)
 	case p.MayUseTLS():
 		if len(l.UpstreamSettings().TLS.Commands) > 0 {
-			l.Settings = l.Clone()
+			l.ProxySettings = new(*l.ProxySettings)
+			l.GRPCSettings = new(*l.GRPCSettings)
 		}
 		if err := l.UpstreamSettings().TLS.applySSLConfCommands(); err != nil {
 			return err
@@ -161,9 +164,13 @@ func (b *builder) checkProxy(l *Location) error {
 // lintMixedTLSUpstreams warns about upstreams that are used both with and without TLS, because servers rarely accept both on one
 // port.
 func (b *builder) lintMixedTLSUpstreams() {
+	passes := b.proxyPasses()
+	if !slices.ContainsFunc(passes, (*ProxyPass).MayUseTLS) {
+		return
+	}
 	first := map[*Upstream]*ProxyPass{}
 	warned := map[*Upstream]bool{}
-	for _, p := range b.proxyPasses() {
+	for _, p := range passes {
 		u := b.findUpstream(p.Host)
 		switch {
 		case p.Vars || u == nil || warned[u]:

@@ -73,7 +73,7 @@ func setReferers(s *blockScope, d *Directive) error {
 	}
 	if (r.None || r.Blocked) && len(r.Pages) == 0 {
 		s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
-			if len(r.Pages) > 0 {
+			if len(s.settings.Referers.Pages) > 0 {
 				return nil
 			}
 			return d.Pos.Errorf(`the "none" or "blocked" referers are specified in the "valid_referers" directive without any valid referer`)

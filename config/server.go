@@ -10,8 +10,9 @@ import (
 // Server is one server block of http.
 type Server struct {
 	Pos       Pos
-	*Settings // may be shared with other blocks; call Clone before modifying
-	ServerSettings
+	*Settings // may be shared with other blocks
+	ProtocolSettings
+	*ServerSettings // may be shared with other servers
 
 	Listens   []Listen     // the server's listen directives; never empty
 	Names     []ServerName // at least one; the first is $server_name
@@ -136,11 +137,12 @@ func serverDirectives() []directiveSpec {
 // setServer builds a server once the http block's own settings are complete.
 func setServer(s *blockScope, d *Directive) error {
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
-		srv := &Server{Pos: d.Pos, ServerSettings: s.httpBlock.ServerSettings}
+		srv := &Server{Pos: d.Pos, ServerSettings: new(s.httpBlock.ServerSettings)}
 		c := s.childScope(d, InServer)
+		defer c.release()
 		c.server = srv
-		c.serverSettings = &srv.ServerSettings
-		c.applyInheritingBlock(d.Block, &srv.Settings, &s.httpBlock.Settings)
+		c.serverSettings = srv.ServerSettings
+		c.applyInheritingBlock(d.Block, &srv.Settings, &srv.ProtocolSettings)
 		srv.moveQUICListensLast()
 		if len(srv.Listens) == 0 && srv.QUIC.IsZero() {
 			srv.Listens = []Listen{defaultListen(s.opts.DefaultPort)}
@@ -210,7 +212,7 @@ func (n *ServerName) valid() bool {
 // checkServerNames rejects malformed server names, unless the address has only one server, where they are harmless. It warns
 // about names shared by two servers; the first server wins.
 func (b *builder) checkServerNames(a *listenAddress) {
-	seen := map[string]bool{}
+	seen := make(map[string]bool, len(a.servers))
 	for _, srv := range a.servers {
 		for _, n := range srv.Names {
 			if len(a.servers) > 1 && !n.valid() {
@@ -238,5 +240,5 @@ func (n *ServerName) position(srv *Server) Pos {
 
 // DefaultLocation returns a location with the server's settings, for requests that match no location.
 func (s *Server) DefaultLocation() *Location {
-	return &Location{Pos: s.Pos, Settings: s.Settings, TryFiles: s.TryFiles, Proxy: s.Tunnel}
+	return &Location{Pos: s.Pos, Settings: s.Settings, ProtocolSettings: s.ProtocolSettings, TryFiles: s.TryFiles, Proxy: s.Tunnel}
 }

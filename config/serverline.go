@@ -260,8 +260,10 @@ func (u *Upstream) parseServerDirective(d *Directive) (UpstreamServer, error) {
 	}
 	line := UpstreamServer{Pos: d.Pos, Address: d.Args[0], Host: hp.host, Port: hp.port, PortSet: hp.portSet, Unix: hp.unixPath,
 		ServerParams: DefaultServerParams()}
-	for _, p := range d.Args[1:] {
-		if err := u.parseServerParam(&line, d, p); err != nil {
+	if len(d.Args) > 1 {
+		var err error
+		line, err = u.withServerParams(line, d)
+		if err != nil {
 			return UpstreamServer{}, err
 		}
 	}
@@ -272,6 +274,16 @@ func (u *Upstream) parseServerDirective(d *Directive) (UpstreamServer, error) {
 		return UpstreamServer{}, d.Pos.Errorf(`no port in upstream "%s"`, d.Args[0])
 	}
 	return line, line.checkServiceParam(d)
+}
+
+// withServerParams returns line with the parameters of d. Its copy of line escapes to the heap, which most lines need not.
+func (u *Upstream) withServerParams(line UpstreamServer, d *Directive) (UpstreamServer, error) {
+	for _, p := range d.Args[1:] {
+		if err := u.parseServerParam(&line, d, p); err != nil {
+			return UpstreamServer{}, err
+		}
+	}
+	return line, nil
 }
 
 // ParseEdit parses a parameter change in server line syntax. "=off" clears a flag, and "route=" clears the route.

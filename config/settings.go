@@ -1,11 +1,6 @@
 package config
 
-import (
-	"bytes"
-	"cmp"
-	"time"
-	"unsafe"
-)
+import "time"
 
 // Settings holds the settings inherited from http through server to location, if and limit_except. A copy shares its
 // lists with the original, so lists must be replaced, never modified in place.
@@ -72,11 +67,6 @@ type Settings struct {
 
 	Resolver        *Resolver // nil if none is set
 	ResolverTimeout time.Duration
-
-	ProxySettings *ProxySettings
-	GRPCSettings  *ProxySettings
-
-	TunnelSettings *ProxySettings // nil if no tunnel_* directive applies
 
 	FastCGIScript FastCGIScript
 	OpenFileCache OpenFileCache
@@ -151,8 +141,6 @@ func defaultSettings(o *Options) Settings {
 		FilterSettings:  defaultFilterSettings(),
 		MP4:             defaultMP4Settings(),
 		ResolverTimeout: defaultResolverTimeout,
-		ProxySettings:   new(defaultProxySettings(o)),
-		GRPCSettings:    new(defaultGRPCSettings(o)),
 	}
 	s.setStaticDefaults(o)
 	s.setLogDefaults(o)
@@ -216,63 +204,4 @@ func setKeepaliveTimeout(s *blockScope, d *Directive) error {
 		}
 	}
 	return nil
-}
-
-// Clone returns a shallow copy of s that also has its own ProxySettings and GRPCSettings, so that assigning to its
-// fields does not affect s.
-func (s *Settings) Clone() *Settings {
-	own := *s
-	proxy := *s.ProxySettings
-	grpc := *s.GRPCSettings
-	own.ProxySettings = &proxy
-	own.GRPCSettings = &grpc
-	return &own
-}
-
-// shareUnchangedWithParent saves memory by returning outer, the enclosing block's settings, if s equals it. Otherwise it returns
-// s, sharing any unchanged parts with outer. Settings take 5 KB and most blocks change few or none of them, which
-// matters with 100,000 servers.
-func (s *Settings) shareUnchangedWithParent(outer *Settings) *Settings {
-	if sameBytes(s.ProxySettings, outer.ProxySettings) {
-		s.ProxySettings = outer.ProxySettings
-	}
-	if sameBytes(s.GRPCSettings, outer.GRPCSettings) {
-		s.GRPCSettings = outer.GRPCSettings
-	}
-	if sameBytes(s, outer) {
-		return outer
-	}
-	return s
-}
-
-// sameBytes reports whether two values are bytewise equal, as an unmodified copy is. reflect.DeepEqual would double the
-// load time, and == does not apply to structs with slices.
-func sameBytes[T any](a, b *T) bool {
-	memory := func(p *T) []byte { return unsafe.Slice((*byte)(unsafe.Pointer(p)), unsafe.Sizeof(*p)) }
-	return bytes.Equal(memory(a), memory(b))
-}
-
-// applyInheritingBlock applies a block's directives on top of outer, the enclosing block's settings, and stores the
-// result in *settings.
-func (s *blockScope) applyInheritingBlock(list []*Directive, settings **Settings, outer *Settings) (ok bool) {
-	s.settings = outer.Clone()
-	*settings = s.settings
-	// Finish this block's settings before its child blocks are built, because they inherit them.
-	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() (err error) {
-		if s.streamSettings == nil {
-			err = cmp.Or(s.chargeInheritedSettings(), s.finishSettings(outer))
-		}
-		s.settings = s.settings.shareUnchangedWithParent(outer)
-		*settings = s.settings
-		return err
-	})
-	return s.applyBlock(list)
-}
-
-// finishSettings runs after all of a block's directives are applied. It merges in the inherited add_header and
-// add_trailer lists and validates the proxy buffer sizes.
-func (s *blockScope) finishSettings(outer *Settings) error {
-	own := s.settings
-	own.FilterSettings.inheritHeaderLists(s, &outer.FilterSettings)
-	return own.ProxySettings.checkBufferSizes(KindHTTP, s.blockDirective.Pos)
 }

@@ -34,8 +34,8 @@ func sslCommandDirectives() []directiveSpec {
 	}
 	return []directiveSpec{
 		command("ssl_conf_command", inHTTPServer, func(s *blockScope) *[]SSLCommand { return &s.serverSettings.TLS.Commands }),
-		command("proxy_ssl_conf_command", inHTTPServerLocation, func(s *blockScope) *[]SSLCommand { return &s.settings.ProxySettings.TLS.Commands }),
-		command("grpc_ssl_conf_command", inHTTPServerLocation, func(s *blockScope) *[]SSLCommand { return &s.settings.GRPCSettings.TLS.Commands }),
+		command("proxy_ssl_conf_command", inHTTPServerLocation, func(s *blockScope) *[]SSLCommand { return &KindHTTP.settingsIn(s).TLS.Commands }),
+		command("grpc_ssl_conf_command", inHTTPServerLocation, func(s *blockScope) *[]SSLCommand { return &KindGRPC.settingsIn(s).TLS.Commands }),
 		command("uwsgi_ssl_conf_command", inHTTPServerLocation, func(s *blockScope) *[]SSLCommand { return &KindUWSGI.settingsIn(s).TLS.Commands }),
 	}
 }

@@ -166,12 +166,14 @@ func streamSessionDirectives() []directiveSpec {
 
 // setStream walks the stream block. Directives shared with http use the same fields and setters.
 func setStream(s *blockScope, d *Directive) error {
-	h := &HTTP{Pos: d.Pos, Settings: defaultSettings(s.opts), ServerSettings: defaultServerSettings(), Stream: defaultStreamSettings()}
+	h := newHTTP(d.Pos, s.opts)
+	h.Stream = defaultStreamSettings()
 	h.AccessLogs = nil
 	h.RealIP.Header = "proxy_protocol"
 	c := s.childScope(d, InStream)
 	c.httpBlock = h
 	c.settings = &h.Settings
+	c.protocols = &h.ProtocolSettings
 	c.serverSettings = &h.ServerSettings
 	c.streamSettings = &h.Stream
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
@@ -186,12 +188,12 @@ func setStream(s *blockScope, d *Directive) error {
 // setStreamServer builds a stream server once the stream block's own settings are complete.
 func setStreamServer(s *blockScope, d *Directive) error {
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
-		srv := &Server{Pos: d.Pos, ServerSettings: s.httpBlock.ServerSettings, Stream: StreamServer{StreamSettings: s.httpBlock.Stream}}
+		srv := &Server{Pos: d.Pos, ServerSettings: new(s.httpBlock.ServerSettings), Stream: StreamServer{StreamSettings: s.httpBlock.Stream}}
 		c := s.childScope(d, InStreamServer)
 		c.server = srv
-		c.serverSettings = &srv.ServerSettings
+		c.serverSettings = srv.ServerSettings
 		c.streamSettings = &srv.Stream.StreamSettings
-		parsedOK := c.applyInheritingBlock(d.Block, &srv.Settings, &s.httpBlock.Settings)
+		parsedOK := c.applyInheritingBlock(d.Block, &srv.Settings, &srv.ProtocolSettings)
 		if len(srv.Names) == 0 {
 			srv.Names = []ServerName{{}}
 		}
@@ -320,7 +322,7 @@ func (b *builder) checkStreamProxyPass(h *HTTP, srv *Server) error {
 		return nil
 	}
 	if len(srv.ProxySettings.TLS.Commands) > 0 {
-		srv.Settings = srv.Clone()
+		srv.ProxySettings = new(*srv.ProxySettings)
 	}
 	if err := srv.ProxySettings.TLS.applySSLConfCommands(); err != nil {
 		return err

@@ -7,12 +7,12 @@ import "slices"
 func tunnelSettings(s *blockScope) *ProxySettings {
 	if s.markDirectiveSeen("tunnel settings") {
 		own := defaultProxySettings(s.opts)
-		if s.settings.TunnelSettings != nil {
-			own = *s.settings.TunnelSettings
+		if s.protocols.TunnelSettings != nil {
+			own = *s.protocols.TunnelSettings
 		}
-		s.settings.TunnelSettings = &own
+		s.protocols.TunnelSettings = &own
 	}
-	return s.settings.TunnelSettings
+	return s.protocols.TunnelSettings
 }
 
 // tunnelDirectives returns the directives for a CONNECT forward proxy.

@@ -110,20 +110,26 @@ func upstreamDirectives() []directiveSpec {
 // setUpstream builds an upstream block.
 func setUpstream(s *blockScope, d *Directive) error {
 	name := d.Args[0]
-	if !s.markDirectiveSeen("upstream " + name) {
+	if findDeclared[Upstream](s.builder, s.httpBlock, "upstream", name) != nil {
 		return d.Pos.Errorf(`duplicate upstream "%s"`, name)
 	}
 	u := &Upstream{Pos: d.Pos, Name: name, Keepalive: DefaultKeepalive()}
 	c := s.childScope(d, InUpstream)
+	defer c.release()
 	u.Stream = s.blockType == InStream
 	if u.Stream {
 		c.blockType = InStreamUpstream
 	}
 	c.upstream = u
+	u.Servers = slices.Grow(u.Servers, d.countChildren("server"))
 	parsedOK := c.applyBlock(d.Block)
 	recordDeclaration(s.builder, s.httpBlock, "upstream", u.Name, u)
-	recordDeclaration(s.builder, s.httpBlock, "state", u.State, u)
-	recordDeclaration(s.builder, s.httpBlock, "sticky zone", u.Sticky.Learn.Zone, u)
+	if u.State != "" {
+		recordDeclaration(s.builder, s.httpBlock, "state", u.State, u)
+	}
+	if u.Sticky.Learn.Zone != "" {
+		recordDeclaration(s.builder, s.httpBlock, "sticky zone", u.Sticky.Learn.Zone, u)
+	}
 	if u.ZoneSize != 0 {
 		recordDeclaration(s.builder, s.httpBlock, "sized zone", u.Zone, u)
 	}
@@ -230,7 +236,7 @@ func (u *UpstreamServer) LiteralAddr() (at netip.AddrPort, ok bool) {
 
 func (b *builder) findUpstream(name string) *Upstream {
 	if b.upstreamsByName == nil {
-		b.upstreamsByName = map[string]*Upstream{}
+		b.upstreamsByName = make(map[string]*Upstream, len(b.cfg.HTTP.Upstreams))
 		for _, u := range slices.Backward(b.cfg.HTTP.Upstreams) { // iterate backward, so that the first upstream wins if names differ only in case
 			b.upstreamsByName[ascii.ToLower(u.Name)] = u
 		}

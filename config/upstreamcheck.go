@@ -11,7 +11,7 @@ import (
 func setUpstreamHealthCheck(s *blockScope, d *Directive) error {
 	u := s.upstream
 	pass := &ProxyPass{Pos: d.Pos, URL: Text{Value: u.Name, Pos: d.Pos}, Host: u.Name, HostHeader: u.Name, Port: 80}
-	srv := &Server{Pos: d.Pos, Names: []ServerName{{}}}
+	srv := &Server{Pos: d.Pos, ServerSettings: &ServerSettings{}, Names: []ServerName{{}}}
 	c := s.childScope(d, InStreamServer)
 	c.server = srv
 	if u.Stream {
@@ -58,6 +58,7 @@ func (b *builder) finishUpstreamHealthChecks() {
 			h := b.cfg.Stream
 			if u.Stream {
 				srv.Settings = &h.Settings
+				srv.ProtocolSettings = h.ProtocolSettings
 				srv.Stream.StreamSettings = h.Stream
 				srv.Stream.SSL = h.Stream.SSL || srv.Stream.Proxy.TLS
 				b.addError(b.checkStreamProxyPass(h, srv))
@@ -65,7 +66,9 @@ func (b *builder) finishUpstreamHealthChecks() {
 			}
 			l := srv.Locations[0]
 			srv.Settings = &b.cfg.HTTP.Settings
-			l.Settings = &b.cfg.HTTP.Settings
+			srv.ProtocolSettings = b.cfg.HTTP.ProtocolSettings
+			l.Settings = srv.Settings
+			l.ProtocolSettings = srv.ProtocolSettings
 			b.addError(b.checkHealthCheck(l, &l.HealthChecks[0]))
 			b.addError(b.checkProxy(l))
 		}

@@ -52,9 +52,9 @@ func (k UpstreamKind) IsCGI() bool { return k == KindFastCGI || k == KindUWSGI |
 func (k UpstreamKind) settingsIn(s *blockScope) *ProxySettings {
 	switch k {
 	case KindHTTP:
-		return s.settings.ProxySettings
+		return copyOnWrite(&s.protocols.ProxySettings, s.inheritedProtocols.ProxySettings)
 	case KindGRPC:
-		return s.settings.GRPCSettings
+		return copyOnWrite(&s.protocols.GRPCSettings, s.inheritedProtocols.GRPCSettings)
 	case KindTunnel:
 		return tunnelSettings(s)
 	}
@@ -87,7 +87,7 @@ func (k UpstreamKind) setPass(s *blockScope, d *Directive) error {
 
 // isUsedByAnyLocation reports whether any location passes requests to an upstream of this kind.
 func (k UpstreamKind) isUsedByAnyLocation(b *builder) bool {
-	return slices.ContainsFunc(b.proxyPasses(), func(p *ProxyPass) bool { return p.Kind == k })
+	return slices.ContainsFunc(b.allLocations(), func(l *Location) bool { return l.Proxy != nil && l.Proxy.Kind == k })
 }
 
 // isUsedWithTLS is like isUsed, but counts only locations that may use TLS.

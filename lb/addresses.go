@@ -16,8 +16,8 @@ import (
 
 func (c *compiler) groupByAddress(servers []*site.Server) error {
 	byKey := map[string]*site.Address{}
-	addresses := map[*site.Server][]*site.Address{}
-	for _, s := range servers {
+	addresses := make([][]*site.Address, len(servers))
+	for n, s := range servers {
 		for i := range s.Conf.Listens {
 			l := &s.Conf.Listens[i]
 			if c.skipsIPv6Listen(s.Conf, l) {
@@ -44,14 +44,14 @@ func (c *compiler) groupByAddress(servers []*site.Server) error {
 			a.HTTP2 = a.HTTP2 || l.HTTP2
 			a.ProxyProtocol = a.ProxyProtocol || l.ProxyProtocol
 			a.AddServerLimits(s)
-			addresses[s] = append(addresses[s], a)
+			addresses[n] = append(addresses[n], a)
 		}
 	}
 	for _, a := range c.g.Addresses {
 		a.OwnListener = c.g.OwnListeners.Add(&c.g.listenSpecs[a.ListenIndex], true)
 	}
-	for _, s := range servers {
-		c.addError(c.registerServer(s, addresses[s]))
+	for n, s := range servers {
+		c.addError(c.registerServer(s, addresses[n]))
 		if err := c.stopOnErrors(); err != nil {
 			return err
 		}
@@ -162,8 +162,9 @@ func (c *compiler) markLiveReadyListeners() error {
 			if err != nil {
 				return err
 			}
-			hasProbe[spec.Name()] = hasProbe[spec.Name()] || probe
-			hasProxy[spec.Name()] = hasProxy[spec.Name()] || proxy
+			name := spec.Name()
+			hasProbe[name] = hasProbe[name] || probe
+			hasProxy[name] = hasProxy[name] || proxy
 		}
 	}
 	for i := range c.g.listenSpecs {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/tlsconfig"
@@ -24,7 +25,9 @@ func (b *Balancer) Certificates() (list []Certificate) {
 	if g == nil {
 		return nil
 	}
-	seen := map[[2]string]bool{}
+	size := len(g.conf.ACMECertificates) + len(g.certificates.certSlots)
+	list = slices.Grow(list, size)
+	seen := make(map[[2]string]bool, size)
 	for _, order := range g.conf.ACMECertificates {
 		c := Certificate{File: config.ManagedCertPrefix + order.ID, ACME: order}
 		if installed := b.managedCerts.Certificate(order.ID); installed != nil {
@@ -68,6 +71,7 @@ func (b *Balancer) ManagedCertificates() *tlsconfig.ManagedStore { return b.mana
 type certificateList struct {
 	certSlots []*tlsconfig.Slot
 	watcher   *tlsconfig.Watcher // nil without certificate files
+	parsed    tlsconfig.ParsedKeyPairs
 }
 
 // watchCertificates starts watching the certificate files of g, and stops watching those of the previous generation. A

@@ -30,12 +30,14 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		certFiles: tlsconfig.FileLoader{ReadFile: b.fileReader(conf), FileVersion: b.options.CertFileVersion, ManagedCerts: b.managedCerts,
 			RSALimiter: b.rsaSigningCPUSlots, Warn: func(text string) { b.options.Log.Log(errorlog.Warn, 0, text) }},
 	}
+	c.compiledSettings = map[*config.Settings]*site.Settings{}
+	numUpstreams := len(conf.Upstreams())
 	c.secretReplacer = newSecretReplacer(conf)
 	c.g = &generation{
 		conf:                 conf,
 		varTable:             newVariableTable(conf),
-		upstreams:            map[config.UpstreamKey]*upstreamState{},
-		upstreamsByLowerName: map[string]*upstreamState{},
+		upstreams:            make(map[config.UpstreamKey]*upstreamState, numUpstreams),
+		upstreamsByLowerName: make(map[string]*upstreamState, numUpstreams),
 		sessionZones:         map[string]*stickyLearnZone{},
 		serverZones:          map[string]*statuszone.Zone{},
 		locationZones:        map[string]*statuszone.Zone{},
@@ -44,9 +46,11 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	}
 	c.g.Generation = site.New(b.lastGenerationID.Add(1), c.g.close)
 	if g := b.currentGen.Load(); g != nil {
+		c.g.series.groups = make(map[seriesGroupKey]*seriesGroup, len(g.series.groups))
 		c.oldUpstreams = g.upstreams
 		c.oldSessionZones = g.sessionZones
 		c.oldLimitZones = g.limitZones
+		c.certFiles.Previous = g.certificates.parsed
 	}
 	c.proxyEnv = proxy.CompileEnv{
 		OwnListeners:       c.g.OwnListeners,
@@ -67,7 +71,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		return nil, conf.RedactError(err)
 	}
 	c.addTotalSeries()
-	c.g.certificates = certificateList{c.certFiles.Slots(), c.certFiles.NewWatcher()}
+	c.g.certificates = certificateList{certSlots: c.certFiles.Slots(), watcher: c.certFiles.NewWatcher(), parsed: c.certFiles.ParsedKeyPairs()}
 	for name, z := range c.g.upstreams {
 		c.g.upstreamsByLowerName[ascii.ToLower(string(name))] = z
 	}

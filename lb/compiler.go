@@ -52,6 +52,7 @@ type compiler struct {
 	apiPath                      string // path of the current server's first api location, or ""
 	locationScope                locationScope
 	inheritedLists               inheritedLists
+	compiledSettings             map[*config.Settings]*site.Settings
 	usesOTel                     bool // a location traces requests or handles trace context
 	httpOrStreamBlockState
 

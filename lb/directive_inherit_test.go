@@ -40,7 +40,7 @@ func TestInheritance(t *testing.T) {
 	} {
 		one := c.name + " " + c.one + ";"
 		two := c.name + " " + c.two + ";"
-		settings := func(http, server, location string) *config.Settings {
+		settings := func(http, server, location string) inheritedSettings {
 			return locationSettings(t, b, http, server, location)
 		}
 		none := settings("", "", "")
@@ -50,8 +50,8 @@ func TestInheritance(t *testing.T) {
 			t.Errorf("%s: the sample values do not differ", c.name)
 		}
 		for _, x := range []struct {
-			got  *config.Settings
-			want *config.Settings
+			got  inheritedSettings
+			want inheritedSettings
 			what string
 		}{
 			{settings(one, "", ""), first, "inherited from http"},
@@ -69,11 +69,17 @@ func TestInheritance(t *testing.T) {
 
 // locationSettings returns the settings of a location in a server in http. The configuration is one line, so that
 // positions are equal.
-func locationSettings(t *testing.T, b *lbtest.Balancer, http, server, location string) *config.Settings {
+func locationSettings(t *testing.T, b *lbtest.Balancer, http, server, location string) inheritedSettings {
 	t.Helper()
 	cfg, err := b.Load("events {} http { " + http + " server { listen 127.0.0.1:8080; " + server + " location / { " + location + " } } }")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return cfg.HTTP.Servers[0].Locations[0].Settings
+	l := cfg.HTTP.Servers[0].Locations[0]
+	return inheritedSettings{l.Settings, l.ProtocolSettings}
+}
+
+type inheritedSettings struct {
+	*config.Settings
+	config.ProtocolSettings
 }

@@ -129,6 +129,10 @@
 // hold none: httpserver/conn.go looks up their address in the generation of their next request, and a connection whose
 // address was removed is woken and closed.
 //
+// A reload compiles everything again, so it must be cheap for thousands of sites. Blocks that share their settings in the
+// configuration share the compiled form (site/settings.go, proxy/shared.go, inherited.go), and so do equal templates and
+// regular expressions. Only the pools of unchanged upstreams and the parsed key pairs are taken from the active generation.
+//
 // State that survives a reload belongs to the named upstream (upstream.go): peer counters, runtime knowledge about the
 // peers, and idle connections. Destinations that are known only at request time, from variables in proxy_pass, keep
 // theirs in ondemand.go.

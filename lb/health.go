@@ -45,11 +45,15 @@ func (c *compiler) collectHealthChecks(l *site.Location, fetcher *proxy.Fetcher)
 func (c *compiler) collectUpstreamHealthChecks(upstreams []*config.Upstream) error {
 	env := c.proxyEnv
 	env.FindFixedTarget = c.compileProxyTarget // such a check belongs to no route
+	var settings *site.Settings                // those of the http block, without its logs
 	for _, u := range upstreams {
 		for _, s := range u.CheckServers {
+			if settings == nil {
+				settings = site.NewSettings(s.Settings, c.g.Generation, c.g.varTable, c.addError)
+			}
 			h, err := proxy.New(s.Locations[0], &env)
 			if err == nil {
-				err = c.collectHealthChecks(site.NewLocation(s.Locations[0], c.g.Generation, c.g.varTable, c.addError), h.Source.(*proxy.Fetcher))
+				err = c.collectHealthChecks(&site.Location{Settings: settings, Conf: s.Locations[0], Generation: c.g.Generation}, h.Source.(*proxy.Fetcher))
 			}
 			if err != nil {
 				return err

@@ -18,16 +18,28 @@ func (c *compiler) compileLocation(conf *config.Location) *site.Location {
 	if conf.Kind != config.MatchIfBlock && conf.Kind != config.MatchLimitExcept {
 		c.locationScope.location = conf
 	}
-	l := site.NewLocation(conf, c.g.Generation, c.g.varTable, c.addError)
+	l := c.newLocation(conf)
 	l.ACMECertificateID = c.locationScope.server.ACMECertificateID
 	l.Stats = cmp.Or(c.locationStatsSeries[c.locationScope.location], c.locationStatsSeries[nil])
 	for _, step := range []func(*site.Location) error{
-		c.compileStatusZone, c.compileLogging, c.compileTracing, c.compileRewrites, c.compileAccess, c.compileResolver, c.compileContent,
+		c.compileStatusZone, c.compileTracing, c.compileRewrites, c.compileAccess, c.compileContent,
 	} {
 		c.addError(step(l))
 	}
 	c.addRoute(l)
 	return l
+}
+
+// newLocation returns a location that has only its settings. They are compiled once for all locations that share them.
+func (c *compiler) newLocation(conf *config.Location) *site.Location {
+	s := c.compiledSettings[conf.Settings]
+	if s == nil {
+		s = site.NewSettings(conf.Settings, c.g.Generation, c.g.varTable, c.addError)
+		c.addError(c.compileLogging(s, conf.Settings))
+		c.addError(c.compileResolver(s, conf.Settings))
+		c.compiledSettings[conf.Settings] = s
+	}
+	return &site.Location{Settings: s, Conf: conf, Generation: c.g.Generation}
 }
 
 // compileRewrites compiles the rewrite script and the if and limit_except blocks.

@@ -41,20 +41,20 @@ func (c *compiler) openOverriddenLogs(h *config.HTTP) {
 	}
 }
 
-func (c *compiler) compileLogging(l *site.Location) (err error) {
-	l.SecretReplacer = c.secretReplacer
-	l.ErrorLogTagTemplates, err = variable.CompileNamed(c.varTable, l.Conf.ErrorLogTags)
+func (c *compiler) compileLogging(s *site.Settings, conf *config.Settings) (err error) {
+	s.SecretReplacer = c.secretReplacer
+	s.ErrorLogTagTemplates, err = variable.CompileNamed(c.varTable, conf.ErrorLogTags)
 	if err != nil {
 		return err
 	}
 	if c.b.options.Logs == nil {
 		return nil
 	}
-	l.Log, err = c.errorLog(l.Conf.ErrorLogs)
+	s.Log, err = c.errorLog(conf.ErrorLogs)
 	if err != nil {
 		return err
 	}
-	l.AccessLog, err = c.accessLogs.Open(l.Conf.AccessLogs)
+	s.AccessLog, err = c.accessLogs.Open(conf.AccessLogs)
 	return err
 }
 

@@ -77,8 +77,8 @@ func (b *Balancer) onDemandProxyTarget(r *request.Request, k proxyDestination, a
 	return target, 0
 }
 
-func (c *compiler) compileResolver(l *site.Location) (err error) {
-	l.Resolver, err = c.resolveNameServers(l.Conf.Resolver)
+func (c *compiler) compileResolver(s *site.Settings, conf *config.Settings) (err error) {
+	s.Resolver, err = c.resolveNameServers(conf.Resolver)
 	return err
 }
 

@@ -70,17 +70,18 @@ func (c *compiler) compileStream(h *config.HTTP) error {
 
 func (c *compiler) compileStreamServer(conf *config.Server) (*stream.Server, error) {
 	s := &stream.Server{Server: site.Server{Conf: conf, Name: []byte(primaryServerName(conf)), StatusZone: c.statusZone(conf.StatusZone, streamZones)}}
-	own := &config.Location{Pos: conf.Pos, Settings: conf.Clone()}
+	own := &config.Location{Pos: conf.Pos, Settings: conf.Settings, ProtocolSettings: conf.ProtocolSettings}
+	own.ProxySettings = new(*conf.ProxySettings)
 	own.ProxySettings.IgnoreClientAbort = true // do not watch the client for a disconnect
-	s.DefaultLocation = &site.Location{Conf: own, Generation: c.g.Generation, Stats: c.serverSeries("stream", conf)}
+	s.DefaultLocation = &site.Location{Settings: &site.Settings{}, Conf: own, Generation: c.g.Generation, Stats: c.serverSeries("stream", conf)}
 	c.g.recordRoute(s.DefaultLocation.Stats)
 	var err error
 	s.Script, err = c.compileScript(conf.Rewrite)
 	if err != nil {
 		return nil, err
 	}
-	for _, step := range []func(*site.Location) error{c.compileLogging, c.compileResolver} {
-		if err := step(s.DefaultLocation); err != nil {
+	for _, step := range []func(*site.Settings, *config.Settings) error{c.compileLogging, c.compileResolver} {
+		if err := step(s.DefaultLocation.Settings, conf.Settings); err != nil {
 			return nil, err
 		}
 	}

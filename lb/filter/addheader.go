@@ -38,7 +38,7 @@ func statusAllowsAddHeader(status int) bool {
 	return false
 }
 
-func newAddHeaderFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newAddHeaderFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	list, err := compileAddedHeaders(conf.AddHeaders, table)
 	if len(list) == 0 {
 		return Filter{}, err
@@ -83,7 +83,7 @@ func (list addedHeaders) filterHeader(r *request.Request) {
 type AddedTrailers struct{ addedHeaders }
 
 // NewAddedTrailers compiles a location's add_trailer directives.
-func NewAddedTrailers(conf *config.Location, table *variable.Table) (t AddedTrailers, err error) {
+func NewAddedTrailers(conf *config.Settings, table *variable.Table) (t AddedTrailers, err error) {
 	t.addedHeaders, err = compileAddedHeaders(conf.AddTrailers, table)
 	return t, err
 }

@@ -10,7 +10,7 @@ import (
 // body is filtered with the settings of its own location.
 type additionFilter struct{ *config.AdditionSettings }
 
-func newAdditionFilter(conf *config.Location, _ *variable.Table) (Filter, error) {
+func newAdditionFilter(conf *config.Settings, _ *variable.Table) (Filter, error) {
 	a := additionFilter{&conf.Addition}
 	if a.Before == "" && a.After == "" {
 		return Filter{}, nil

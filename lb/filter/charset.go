@@ -14,7 +14,7 @@ type charsetFilter struct {
 }
 
 // compileCharset returns nil if the configuration cannot change any response's charset.
-func compileCharset(conf *config.Location, table *variable.Table) (c *charsetFilter, err error) {
+func compileCharset(conf *config.Settings, table *variable.Table) (c *charsetFilter, err error) {
 	if len(conf.Charset.Sets.Names) == 0 && conf.Charset.Target.IsZero() {
 		return nil, nil
 	}
@@ -28,7 +28,7 @@ func compileCharset(conf *config.Location, table *variable.Table) (c *charsetFil
 }
 
 // newCharsetFilter returns the filter that adds the charset to Content-Type.
-func newCharsetFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newCharsetFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	c, err := compileCharset(conf, table)
 	if c == nil {
 		return Filter{}, err

@@ -18,7 +18,7 @@ type recodeFilter struct {
 	usesUTF8Maps bool // true: convert only to or from UTF-8; false: only between single-byte charsets, which preserves length and ranges
 }
 
-func newUTF8RecodeFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newUTF8RecodeFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	d, err := compileRecodeFilter(conf, table, true)
 	if d == nil {
 		return Filter{}, err
@@ -27,7 +27,7 @@ func newUTF8RecodeFilter(conf *config.Location, table *variable.Table) (Filter, 
 	return Filter{AppliesToSubrequests: true, RewritesBody: rewrites, FilterHeader: d.filterHeader, WrapBodyWriter: d.filterBody}, err
 }
 
-func newSingleByteRecodeFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newSingleByteRecodeFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	d, err := compileRecodeFilter(conf, table, false)
 	if d == nil {
 		return Filter{}, err
@@ -37,7 +37,7 @@ func newSingleByteRecodeFilter(conf *config.Location, table *variable.Table) (Fi
 
 // compileRecodeFilter returns the filter for the charset_map blocks that involve UTF-8 or, if utf8 is false, for the
 // others. It returns nil if there are none.
-func compileRecodeFilter(conf *config.Location, table *variable.Table, utf8 bool) (*recodeFilter, error) {
+func compileRecodeFilter(conf *config.Settings, table *variable.Table, utf8 bool) (*recodeFilter, error) {
 	if !slices.ContainsFunc(conf.Charset.Sets.Maps, func(m *config.CharsetMap) bool { return m.TargetIsUTF8() == utf8 }) {
 		return nil, nil
 	}

@@ -14,7 +14,7 @@ type compressFilter struct {
 	codings    []contentCoding
 }
 
-func newCompressFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newCompressFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	codings := codingsMatching(&conf.Coding, func(c *config.CompressorSettings) bool { return c.On })
 	if len(codings) == 0 {
 		return Filter{}, nil

@@ -11,7 +11,7 @@ import (
 )
 
 // newExpiresFilter returns the filter for expires, which replaces the upstream's Expires and Cache-Control headers.
-func newExpiresFilter(conf *config.Location, table *variable.Table) (f Filter, err error) {
+func newExpiresFilter(conf *config.Settings, table *variable.Table) (f Filter, err error) {
 	var text *variable.Template
 	switch conf.Expires.Kind {
 	case config.ExpiresOff:

@@ -13,7 +13,7 @@ import (
 )
 
 // filterConstructors lists all filters in the order in which they process the response headers and each body chunk.
-var filterConstructors = [...]func(*config.Location, *variable.Table) (Filter, error){
+var filterConstructors = [...]func(*config.Settings, *variable.Table) (Filter, error){
 	newMoreHeadersFilter,
 	newExpiresFilter,
 	newAddHeaderFilter,
@@ -53,7 +53,7 @@ type Filter struct {
 type Chain struct{ filters []Filter }
 
 // Compile builds a location's filter chain and passes each configuration error to reportError.
-func Compile(conf *config.Location, table *variable.Table, reportError func(error)) (c Chain) {
+func Compile(conf *config.Settings, table *variable.Table, reportError func(error)) (c Chain) {
 	for _, compile := range filterConstructors {
 		f, err := compile(conf, table)
 		reportError(err)

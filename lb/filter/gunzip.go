@@ -17,7 +17,7 @@ import (
 )
 
 // newGunzipFilter returns the filter for gunzip, which decompresses gzip responses for clients that do not accept gzip.
-func newGunzipFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newGunzipFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	if !conf.Coding.Gunzip {
 		return Filter{}, nil
 	}

@@ -13,7 +13,7 @@ import (
 
 // newLimitRateFilter returns the filter for limit_rate and limit_rate_after. `set $limit_rate` and X-Accel-Limit-Rate
 // override the configured rate.
-func newLimitRateFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newLimitRateFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	f := Filter{WrapBodyWriter: func(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
 		if r.LimitRateBytesPerSec <= 0 {
 			return next

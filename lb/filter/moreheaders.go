@@ -54,7 +54,7 @@ func matchesHeaderName[T ascii.Text](h *editedHeader, name T) bool {
 }
 
 // newMoreHeadersFilter returns the filter for more_set_headers and more_clear_headers.
-func newMoreHeadersFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newMoreHeadersFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	list, err := compileHeaderEdits(conf.ResponseHeaderEdits, table)
 	if len(list) == 0 {
 		return Filter{}, err
@@ -130,7 +130,7 @@ func (h *editedHeader) removeFrom(p *request.Response) {
 type RequestHeaderEdits []headerEdit
 
 // NewRequestHeaderEdits compiles a location's changes to request headers.
-func NewRequestHeaderEdits(conf *config.Location, table *variable.Table) (RequestHeaderEdits, error) {
+func NewRequestHeaderEdits(conf *config.Settings, table *variable.Table) (RequestHeaderEdits, error) {
 	return compileHeaderEdits(conf.RequestHeaderEdits, table)
 }
 

@@ -9,7 +9,7 @@ import (
 
 // newRedirectFilter returns the filter for absolute_redirect, server_name_in_redirect and port_in_redirect. It turns a
 // path in Location into an absolute URL.
-func newRedirectFilter(conf *config.Location, _ *variable.Table) (Filter, error) {
+func newRedirectFilter(conf *config.Settings, _ *variable.Table) (Filter, error) {
 	return Filter{FilterHeader: func(r *request.Request) {
 		p := &r.Response
 		if len(p.Location) == 0 || p.Location[0] != '/' {

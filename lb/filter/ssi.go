@@ -19,7 +19,7 @@ type ssiFilter struct {
 	variables *variable.Table
 }
 
-func newSSIFilter(conf *config.Location, table *variable.Table) (Filter, error) {
+func newSSIFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	s := &ssiFilter{&conf.SSI, table}
 	if !s.On {
 		return Filter{}, nil

@@ -18,7 +18,7 @@ type subFilter struct {
 
 type subRule struct{ pattern, replacement *variable.Template }
 
-func newSubFilter(conf *config.Location, table *variable.Table) (f Filter, err error) {
+func newSubFilter(conf *config.Settings, table *variable.Table) (f Filter, err error) {
 	s := &subFilter{SubFilterSettings: &conf.Sub}
 	for _, c := range conf.Sub.Filters {
 		var p subRule

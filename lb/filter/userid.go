@@ -142,7 +142,7 @@ func parseUserID(text []byte) (id userID) {
 }
 
 // newUserIDFilter returns the filter for userid, which sets the cookie from $uid_set.
-func newUserIDFilter(conf *config.Location, table *variable.Table) (f Filter, err error) {
+func newUserIDFilter(conf *config.Settings, table *variable.Table) (f Filter, err error) {
 	u := &conf.UserID
 	if u.Mode < config.UserIDV1 {
 		return f, nil

@@ -11,8 +11,8 @@ import (
 // which changes it on reload while HTTP/2 streams are active.
 func TestIsMisdirectedUsesRequestAddress(t *testing.T) {
 	t.Parallel()
-	open := &site.Server{Conf: &config.Server{}}
-	closed := &site.Server{Conf: &config.Server{}}
+	open := &site.Server{Conf: &config.Server{ServerSettings: &config.ServerSettings{}}}
+	closed := &site.Server{Conf: &config.Server{ServerSettings: &config.ServerSettings{}}}
 	closed.Conf.Pos.Line = 1
 	closed.Conf.TLS.VerifyClient = config.VerifyClientOn
 	x := &exchange{c: &conn{}, listenAddress: &site.Address{DefaultServer: open}, sniServer: open, srv: closed}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/lb/variable"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -29,7 +30,7 @@ type Target struct {
 
 // Fetcher fetches responses from the upstream of one location.
 type Fetcher struct {
-	fetchSettings
+	*fetchSettings
 	proto         upstreamProtocol
 	fixedTarget   *Target     // nil if resolved per request
 	resolveTarget ResolveFunc // used if the target contains variables
@@ -38,6 +39,14 @@ type Fetcher struct {
 	useTLS        bool   // whether fixedTarget uses TLS
 	proxyHost     []byte // $proxy_host and $proxy_port of a fixed target
 	proxyPort     []byte
+
+	urlTemplate                    *variable.Template // the proxy_pass URL if it has variables, or nil
+	replacementURI, locationPrefix []byte             // replacementURI, the URI part of proxy_pass, replaces locationPrefix in the request path
+	clientMayChooseTarget          bool               // the target comes from tunnel_pass with variables, so the client may choose it
+
+	bodyBuffering         request.BodyBufferOptions
+	maxRequestBodyVarSize int64 // an unbuffered body up to this size is copied for $request_body; 0 disables the copy
+	earlyHintsConditions  []*variable.Template
 }
 
 // upstreamFetch is the upstream state of one request across all its attempts. As in request.Request, the fields of optional

@@ -56,7 +56,7 @@ func TestPanicInHelperGoroutine(t *testing.T) {
 		},
 		"tunnel": func(t *testing.T, r *request.Request) {
 			r.Attempts = make([]request.Attempt, 1)
-			x := &upstreamFetch{r: r, fetcher: &Fetcher{}, conn: silentPeer(t)}
+			x := &upstreamFetch{r: r, fetcher: &Fetcher{fetchSettings: &fetchSettings{}}, conn: silentPeer(t)}
 			x.relay(panickingTunnel{})
 		},
 	} {

@@ -15,7 +15,8 @@ import (
 	"github.com/weir-lb/weir/lb/variable"
 )
 
-// fetchSettings holds a location's compiled directives for fetching responses.
+// fetchSettings is the compiled form of the config.ProxySettings for fetching responses. Locations that share the one share
+// the other.
 type fetchSettings struct {
 	upstreamKindTraits
 	upstreamKind config.UpstreamKind
@@ -31,26 +32,24 @@ type fetchSettings struct {
 	NextUpstreamTries   int
 	NextUpstreamTimeout time.Duration
 
-	clientMayChooseTarget   bool // the target comes from tunnel_pass with variables, so the client may choose it
 	evalBindAddrPerAttempt  bool // the local address (proxy_bind) is evaluated again for each upstream attempt
 	allowUpstreamConditions []*variable.Template
 	forwardsTEHeader        bool // forward the client's "TE: trailers"
 	forwardsRequestTrailers bool // forward request trailers over HTTP/2
 
-	cgiParamSettings
-	setHeaders            []setHeaderDirective
-	strippedHeaders       headerSet // request headers that are not forwarded
-	requestLineSuffix     []byte    // what follows the URI in the request line, such as " HTTP/1.1\r\n"
-	isHTTP10              bool      // requests use HTTP/1.0, so the body length must be known in advance
-	bodyBuffering         request.BodyBufferOptions
-	maxRequestBodyVarSize int64 // an unbuffered body up to this size is copied for $request_body; 0 disables the copy
-	earlyHintsConditions  []*variable.Template
-	responseHeaderLimits  http1.Limits // size limits for the upstream's response headers
+	requestHeaderSettings
+	requestLineSuffix    []byte       // what follows the URI in the request line, such as " HTTP/1.1\r\n"
+	isHTTP10             bool         // requests use HTTP/1.0, so the body length must be known in advance
+	responseHeaderLimits http1.Limits // size limits for the upstream's response headers
 
 	limitRate *variable.Template // proxy_limit_rate, or nil
+}
 
-	urlTemplate                    *variable.Template // the proxy_pass URL if it has variables, or nil
-	replacementURI, locationPrefix []byte             // replacementURI, the URI part of proxy_pass, replaces locationPrefix in the request path
+// requestHeaderSettings holds the compiled proxy_set_header or fastcgi_param directives, or their equivalents.
+type requestHeaderSettings struct {
+	cgiParamSettings
+	setHeaders      []setHeaderDirective
+	strippedHeaders headerSet // request headers that are not forwarded
 }
 
 // CompileEnv holds the dependencies for compiling a location's proxy settings.
@@ -69,6 +68,8 @@ type CompileEnv struct {
 	OwnListeners *connpool.OwnListenerSet
 
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
+
+	shared sharedSettings
 }
 
 // New compiles the proxy settings of a location. Errors include the directive's position, like other configuration
@@ -92,20 +93,11 @@ func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 	pass := conf.Proxy
 	ps := conf.UpstreamSettings()
 	h := &Fetcher{resolveTarget: env.ResolveTarget, ownListeners: env.OwnListeners, proto: traitsByKind[pass.Kind].newProtocol(ps)}
-	h.copyFrom(conf)
 	c := compiler{varTable: env.VarTable}
-	h.allowUpstreamConditions = c.compileTemplates(ps.Allow)
+	h.fetchSettings = env.shared.compileFetchSettings(&c, pass.Kind, ps)
 	h.earlyHintsConditions = c.compileTemplates(conf.EarlyHints)
-	h.limitRate = c.compileOptional(ps.LimitRate)
-	h.Method = c.compileOptional(ps.Method)
-	h.ReplacementBody = c.compileOptional(ps.SetBody)
-	if pass.Kind.IsCGI() {
-		h.cgiParamSettings, h.strippedHeaders = c.compileParams(ps)
-	} else {
-		h.setHeaders, h.strippedHeaders = c.compileSetHeaders(ps)
-	}
-	h.forwardsTEHeader = h.upstreamKindTraits.forwardsTEHeader &&
-		!slices.ContainsFunc(ps.SetHeaders, func(s config.SetHeader) bool { return ascii.EqualFold(s.Name, "TE") })
+	h.clientMayChooseTarget = h.servesOnlyConnectMethod && pass.Vars
+	h.bodyBuffering = request.NewBufferOptions(conf.Settings)
 	if env.VarTable.AnyVariableUsed("request_body") {
 		h.maxRequestBodyVarSize = conf.ClientBodyBufferSize
 	}
@@ -136,9 +128,15 @@ func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 	return h, nil
 }
 
-// copyFrom copies from conf the proxy settings that need no compilation.
-func (s *fetchSettings) copyFrom(conf *config.Location) {
-	ps := conf.UpstreamSettings()
+// newFetchSettings compiles the settings for one kind of upstream, except for its headers or parameters.
+func (c *compiler) newFetchSettings(kind config.UpstreamKind, ps *config.ProxySettings) *fetchSettings {
+	s := &fetchSettings{upstreamKindTraits: traitsByKind[kind], upstreamKind: kind}
+	s.allowUpstreamConditions = c.compileTemplates(ps.Allow)
+	s.limitRate = c.compileOptional(ps.LimitRate)
+	s.Method = c.compileOptional(ps.Method)
+	s.ReplacementBody = c.compileOptional(ps.SetBody)
+	s.forwardsTEHeader = s.upstreamKindTraits.forwardsTEHeader &&
+		!slices.ContainsFunc(ps.SetHeaders, func(h config.SetHeader) bool { return ascii.EqualFold(h.Name, "TE") })
 	s.PassHeaders = ps.PassHeaders
 	s.PassBody = ps.PassBody
 	s.IgnoreClientAbort = ps.IgnoreClientAbort
@@ -149,19 +147,16 @@ func (s *fetchSettings) copyFrom(conf *config.Location) {
 	s.NextUpstream = ps.NextUpstream
 	s.NextUpstreamTries = ps.NextUpstreamTries
 	s.NextUpstreamTimeout = ps.NextUpstreamTimeout
-	s.upstreamKindTraits = traitsByKind[conf.Proxy.Kind]
-	s.upstreamKind = conf.Proxy.Kind
 	s.forwardsRequestTrailers = ps.PassTrailers
-	s.clientMayChooseTarget = s.servesOnlyConnectMethod && conf.Proxy.Vars
 	s.evalBindAddrPerAttempt = ps.BindDynamic
 	s.requestLineSuffix = []byte(" HTTP/1.1\r\n")
 	if ps.HTTPVersion == config.HTTP10 {
 		s.requestLineSuffix = []byte(" HTTP/1.0\r\n")
 		s.isHTTP10 = true
 	}
-	s.bodyBuffering = request.NewBufferOptions(conf.Settings)
 	size := config.Buffers{Number: 1, Size: ps.BufferSize}.TotalSize()
 	s.responseHeaderLimits = http1.Limits{MaxStartLineSize: size, MaxFieldSize: size, MaxHeaderSize: size, AllowUnderscores: true, IgnoreInvalidHeaders: true}
+	return s
 }
 
 // compiler compiles directive values and records the first error.

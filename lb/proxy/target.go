@@ -187,6 +187,7 @@ func newConnSettings(pass *config.ProxyPass, ps *config.ProxySettings, env *Comp
 			t.Name.Value = pass.HostHeader
 		}
 		o.TLS = &t
+		return connpool.NewSettings(&o)
 	}
-	return connpool.NewSettings(&o)
+	return env.shared.compilePlainDialSettings(&o)
 }

@@ -1,18 +1,18 @@
 package site
 
 import (
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
 // compileSplitPathInfo compiles fastcgi_split_path_info.
-func (l *Location) compileSplitPathInfo(table *variable.Table) (err error) {
-	conf := l.Conf.FastCGIScript.SplitPathInfo
+func (s *Settings) compileSplitPathInfo(conf *config.Regex, table *variable.Table) (err error) {
 	if conf == nil {
 		return nil
 	}
-	l.splitPathInfo, err = variable.CompileRegex(table, *conf)
-	if err == nil && l.splitPathInfo.NumGroups() != 2 {
+	s.splitPathInfo, err = variable.CompileRegex(table, *conf)
+	if err == nil && s.splitPathInfo.NumGroups() != 2 {
 		return conf.Pos.Errorf(`pattern "%s" must have 2 captures`, conf.Pattern)
 	}
 	return err

@@ -34,9 +34,9 @@ func (c *checker) omitNodeFiles(cfg *config.Config) {
 				u.State = ""
 			}
 			for _, s := range u.CheckServers {
-				settings = append(settings, s.Settings)
+				settings = append(settings, privsep.BlockSettings{Settings: s.Settings, ProtocolSettings: s.ProtocolSettings})
 				for _, l := range s.Locations {
-					settings = append(settings, l.Settings)
+					settings = append(settings, privsep.BlockSettings{Settings: l.Settings, ProtocolSettings: l.ProtocolSettings})
 				}
 			}
 		}

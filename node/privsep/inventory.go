@@ -110,32 +110,43 @@ func serverTLSFiles(t *config.TLS) []configuredFile {
 		configuredFile{t.CRL, t.Pos.CRL, false})
 }
 
-// AllSettings returns the settings of every http, stream, server, location, "if" and "limit_except" block.
-func AllSettings(cfg *config.Config) (list []*config.Settings) {
+// BlockSettings holds the inherited settings of one block.
+type BlockSettings struct {
+	*config.Settings
+	config.ProtocolSettings
+}
+
+// AllSettings returns the settings of every http, stream, server, location, "if" and "limit_except" block. Blocks that share
+// their settings may have one element.
+func AllSettings(cfg *config.Config) (list []BlockSettings) {
 	for _, h := range cfg.HTTPAndStreamBlocks() {
-		list = append(list, &h.Settings)
+		list = append(list, BlockSettings{&h.Settings, h.ProtocolSettings})
 		for _, s := range h.Servers {
-			list = append(list, s.Settings)
+			list = appendIfChanged(list, BlockSettings{s.Settings, s.ProtocolSettings})
 			list = appendSettings(list, s.Locations, s.Rewrite)
 		}
 	}
 	return list
 }
 
-func appendSettings(list []*config.Settings, locations []*config.Location, rewrite []config.RewriteInstruction) []*config.Settings {
+// appendIfChanged appends s unless it equals the last element, as the settings of most blocks do.
+func appendIfChanged(list []BlockSettings, s BlockSettings) []BlockSettings {
+	if list[len(list)-1] == s {
+		return list
+	}
+	return append(list, s)
+}
+
+func appendSettings(list []BlockSettings, locations []*config.Location, rewrite []config.RewriteInstruction) []BlockSettings {
 	for _, step := range rewrite {
 		if i, ok := step.(*config.If); ok {
 			locations = append(locations[:len(locations):len(locations)], i.Body)
 		}
 	}
 	for _, l := range locations {
-		list = appendSettings(append(list, l.Settings), l.Locations, l.Rewrite)
+		list = appendSettings(appendIfChanged(list, BlockSettings{l.Settings, l.ProtocolSettings}), l.Locations, l.Rewrite)
 		if l.Proxy != nil && l.Proxy.Kind.IsCGI() { // FastCGI and similar protocols keep their settings in l.Proxy, not l.Settings
-			list = append(list, &config.Settings{
-				ClientBodyTempPath: l.ClientBodyTempPath,
-				ProxySettings:      l.Proxy.UpstreamSettings,
-				GRPCSettings:       l.GRPCSettings,
-			})
+			list = append(list, BlockSettings{l.Settings, config.ProtocolSettings{ProxySettings: l.Proxy.UpstreamSettings, GRPCSettings: l.GRPCSettings}})
 		}
 		if l.LimitExcept != nil {
 			list = appendSettings(list, []*config.Location{l.LimitExcept.Body}, nil)

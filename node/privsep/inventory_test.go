@@ -7,18 +7,26 @@ import (
 	"github.com/weir-lb/weir/config"
 )
 
-func emptySettings() *config.Settings {
-	return &config.Settings{ProxySettings: new(config.ProxySettings), GRPCSettings: new(config.ProxySettings)}
+func emptyProtocols() config.ProtocolSettings {
+	return config.ProtocolSettings{ProxySettings: new(config.ProxySettings), GRPCSettings: new(config.ProxySettings)}
+}
+
+func newLocation(nested ...*config.Location) *config.Location {
+	return &config.Location{Settings: new(config.Settings), ProtocolSettings: emptyProtocols(), Locations: nested}
+}
+
+func newServer(locations ...*config.Location) *config.Server {
+	return &config.Server{Settings: new(config.Settings), ProtocolSettings: emptyProtocols(), ServerSettings: new(config.ServerSettings), Locations: locations}
 }
 
 func TestFileUses(t *testing.T) {
 	t.Parallel()
 	log := config.ErrorLog{Path: "/l/error.log"}
-	inner := &config.Location{Settings: emptySettings()}
+	inner := newLocation()
 	inner.AccessLogs = []config.AccessLog{{Path: config.Text{Value: "/l/inner.log"}}}
 	inner.ProxySettings.TLS.TrustedCertificate = "/c/ca.pem"
 	inner.GRPCSettings.TLS.TrustedCertificate = "/c/grpc.pem"
-	server := &config.Server{Settings: emptySettings(), Locations: []*config.Location{{Settings: emptySettings(), Locations: []*config.Location{inner}}}}
+	server := newServer(newLocation(inner))
 	server.TLS = config.TLS{
 		Certificates:    []config.Text{{Value: "/c/a.pem"}, {Value: "/c/$ssl_server_name.pem"}, {Value: "data:x"}},
 		CertificateKeys: []config.Text{{Value: "/c/a.key"}, {Value: "engine:pkcs11:id"}, {Value: "/c/a.key"}},
@@ -26,14 +34,14 @@ func TestFileUses(t *testing.T) {
 	}
 	server.ErrorLogs = []config.ErrorLog{log, {Stderr: true}}
 	named := func(name string) *config.Location {
-		l := &config.Location{Settings: emptySettings()}
+		l := newLocation()
 		l.AccessLogs = []config.AccessLog{{Path: config.Text{Value: name}}}
 		return l
 	}
 	server.Rewrite = []config.RewriteInstruction{&config.Break{}, &config.If{Body: named("/l/if.log")}}
 	inner.LimitExcept = &config.LimitExcept{Body: named("/l/except.log")}
 	cfg := &config.Config{
-		HTTP: &config.HTTP{Settings: *emptySettings(), Servers: []*config.Server{server}, StickyKeys: []config.StickyKey{{File: "/c/sticky"}}},
+		HTTP: &config.HTTP{ProtocolSettings: emptyProtocols(), Servers: []*config.Server{server}, StickyKeys: []config.StickyKey{{File: "/c/sticky"}}},
 	}
 	cfg.ErrorLogs = []config.ErrorLog{log}
 	var got []string

@@ -19,7 +19,7 @@ type configFingerprint struct {
 
 // fingerprintOf returns the fingerprint of cfg on a node that runs with the given cluster block.
 func fingerprintOf(cfg *config.Config, cluster *config.Cluster) configFingerprint {
-	f := configFingerprint{Version: config.FingerprintVersion, Fingerprint: cfg.Fingerprint, Cluster: hashSharedClusterDirectives(cluster)}
+	f := configFingerprint{Version: config.FingerprintVersion, Fingerprint: cfg.Fingerprint(), Cluster: hashSharedClusterDirectives(cluster)}
 	if cfg.Own != nil { // nodes that use shared_config differ only during a rollout, or in their local files
 		f.Fingerprint = config.Fingerprint{HTTP: hashStrings("shared_config")}
 	}
