@@ -65,6 +65,35 @@ func (c *CompactCounts) expandInto(counts *Counts) {
 	counts.Latency.Record(lower+1, c.Latency.Buckets[len(CoarseBounds)])
 }
 
+// packedCounts holds Counts as varints, in a third of the memory of a CompactCounts. It never leaves the process. The zero
+// value has no counts.
+type packedCounts string
+
+func packCounts(c *Counts) packedCounts {
+	var data []byte
+	for _, n := range c.counterFields() {
+		data = binary.AppendUvarint(data, *n)
+	}
+	return packedCounts(append(data, c.Latency.Encode()...))
+}
+
+func (p packedCounts) unpack() (c Counts) {
+	data := []byte(p)
+	for _, n := range c.counterFields() {
+		var size int
+		*n, size = binary.Uvarint(data)
+		data = data[size:]
+	}
+	c.Latency.Decode(data)
+	return c
+}
+
+// counterFields returns the fields of c other than the histogram.
+func (c *Counts) counterFields() [10]*uint64 {
+	k := &c.Classes
+	return [...]*uint64{&k[0], &k[1], &k[2], &k[3], &k[4], &k[5], &c.Received, &c.Sent, &c.FailedAttempts, &c.LatencySumMicros}
+}
+
 // Encode returns the buckets of h as varints, up to the last one that has samples. A run of empty buckets is written as
 // a zero and the length of the run.
 func (h *Histogram) Encode() (data []byte) {

@@ -34,7 +34,19 @@ func TestMemoryOf10000Locations(t *testing.T) {
 	used := heap() - before
 	runtime.KeepAlive([]any{c, byKey, list})
 	t.Logf("%.1f MB", float64(used)/1e6)
-	if used > 25e6 {
-		t.Errorf("got %d bytes, want at most 25 MB", used)
+	if used > 20e6 {
+		t.Errorf("got %d bytes, want at most 20 MB", used)
+	}
+}
+
+func TestPackedCountsKeepEveryField(t *testing.T) {
+	t.Parallel()
+	want := Counts{Classes: [6]uint64{1, 2, 3, 4, 5, 6}, Received: 7, Sent: 1 << 60, FailedAttempts: 9, LatencySumMicros: 10}
+	want.Latency.Record(time.Second, 11)
+	if got := packCounts(&want).unpack(); got != want {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if got := packedCounts("").unpack(); got != (Counts{}) {
+		t.Errorf("the zero value has the counts %v", got)
 	}
 }

@@ -68,8 +68,8 @@ type Series struct {
 	changedFlag    worklist.Flag
 
 	mu                 sync.Mutex
-	counts             *seriesCounts  // what the shards have flushed so far; nil until the series has had traffic
-	countsAtLastExport *CompactCounts // the part of counts that the other process of a binary upgrade already has, or nil
+	counts             *seriesCounts // what the shards have flushed so far; nil until the series has had traffic
+	countsAtLastExport packedCounts  // the part of counts that the other process of a binary upgrade already has
 }
 
 // countsForUpdate returns s.counts, which it allocates if necessary, and lists s as changed. s.mu must be held.
@@ -320,11 +320,11 @@ func (s *Series) export(all bool) Counts {
 	defer s.mu.Unlock()
 	counts := s.counts.expand()
 	delta := counts
-	if !all && s.countsAtLastExport != nil {
-		delta.Sub(s.countsAtLastExport.Expand())
+	if !all {
+		delta.Sub(new(s.countsAtLastExport.unpack()))
 	}
 	if !delta.IsZero() {
-		s.countsAtLastExport = new(counts.Compact())
+		s.countsAtLastExport = packCounts(&counts)
 	}
 	return delta
 }
@@ -340,8 +340,6 @@ func (s *Series) Import(compact *CompactCounts, shared bool) {
 	if !shared {
 		return
 	}
-	if s.countsAtLastExport != nil {
-		c.Add(s.countsAtLastExport.Expand())
-	}
-	s.countsAtLastExport = new(c.Compact())
+	c.Add(new(s.countsAtLastExport.unpack()))
+	s.countsAtLastExport = packCounts(c)
 }
