@@ -76,9 +76,11 @@ func setHealthCheck(s *blockScope, d *Directive) error {
 	case !h.GRPC && (seen["grpc_service"] || seen["grpc_status"]):
 		return d.Pos.Errorf(`"grpc_service" and "grpc_status" require "type=grpc"`)
 	}
-	list := &s.server.Stream.HealthChecks
+	var list *[]HealthCheck
 	if s.location != nil {
 		list = &s.location.HealthChecks
+	} else {
+		list = &s.server.Stream.HealthChecks
 	}
 	*list = append(*list, h)
 	return nil

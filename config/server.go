@@ -21,8 +21,8 @@ type Server struct {
 	TryFiles  *TryFiles // applies to requests that match no location
 	QUIC      Pos       // position of the last "listen … quic"
 
-	StatusZone string       // status_zone that counts the server's requests; optional
-	Stream     StreamServer // stream servers only
+	StatusZone string        // status_zone that counts the server's requests; optional
+	Stream     *StreamServer // nil in the http block
 
 	Tunnel    *ProxyPass // tunnel_pass for requests that match no location
 	HasTunnel bool       // the server or one of its locations has a tunnel_pass (CONNECT forward proxy)

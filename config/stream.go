@@ -188,7 +188,7 @@ func setStream(s *blockScope, d *Directive) error {
 // setStreamServer builds a stream server once the stream block's own settings are complete.
 func setStreamServer(s *blockScope, d *Directive) error {
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
-		srv := &Server{Pos: d.Pos, ServerSettings: new(s.httpBlock.ServerSettings), Stream: StreamServer{StreamSettings: s.httpBlock.Stream}}
+		srv := &Server{Pos: d.Pos, ServerSettings: new(s.httpBlock.ServerSettings), Stream: &StreamServer{StreamSettings: s.httpBlock.Stream}}
 		c := s.childScope(d, InStreamServer)
 		c.server = srv
 		c.serverSettings = srv.ServerSettings

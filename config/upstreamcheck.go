@@ -15,7 +15,7 @@ func setUpstreamHealthCheck(s *blockScope, d *Directive) error {
 	c := s.childScope(d, InStreamServer)
 	c.server = srv
 	if u.Stream {
-		srv.Stream.Proxy = pass
+		srv.Stream = &StreamServer{Proxy: pass}
 	} else {
 		c.blockType = InLocation
 		c.location = &Location{Pos: d.Pos, Proxy: pass}

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
+	"github.com/weir-lb/weir/lb/static"
 	"github.com/weir-lb/weir/lb/statuszone"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -31,6 +32,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 			RSALimiter: b.rsaSigningCPUSlots, Warn: func(text string) { b.options.Log.Log(errorlog.Warn, 0, text) }},
 	}
 	c.compiledSettings = map[*config.Settings]*site.Settings{}
+	c.fileHandlers = map[fileHandlerKey]*static.FileHandler{}
 	numUpstreams := len(conf.Upstreams())
 	c.secretReplacer = newSecretReplacer(conf)
 	c.g = &generation{

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/site"
+	"github.com/weir-lb/weir/lb/static"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/variable"
@@ -53,6 +54,7 @@ type compiler struct {
 	locationScope                locationScope
 	inheritedLists               inheritedLists
 	compiledSettings             map[*config.Settings]*site.Settings
+	fileHandlers                 map[fileHandlerKey]*static.FileHandler
 	usesOTel                     bool // a location traces requests or handles trace context
 	httpOrStreamBlockState
 

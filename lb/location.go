@@ -194,20 +194,42 @@ func (c *compiler) compileContent(l *site.Location) error {
 		}
 		l.Handlers = append(l.Handlers, h)
 	default:
-		quality, err := filter.NewEncodingQValueFunc(&l.Conf.Coding, c.g.varTable)
-		if err != nil {
-			return err
-		}
-		h, err := static.NewFileHandler(l.Conf.Settings, static.Options{
-			Opener: l.FileOpener, PseudoStream: pseudoStreamingOf(l.Conf), NotFoundHandler: c.missingDashboardFileHandler(l.Conf),
-			Variables: c.g.varTable, LocationName: l.Conf.Pattern, EscapePath: route.AppendEscapedPath, EncodingQValue: quality,
-		})
+		h, err := c.compileFileHandler(l)
 		if err != nil {
 			return err
 		}
 		l.Handlers = append(l.Handlers, h)
 	}
 	return nil
+}
+
+// fileHandlerKey holds what a static.FileHandler depends on.
+type fileHandlerKey struct {
+	settings        *site.Settings
+	locationName    string
+	pseudoStreaming config.PseudoStreaming
+}
+
+// compileFileHandler returns the handler for static files. Equal locations share one, since every server has one for the
+// requests that match no location.
+func (c *compiler) compileFileHandler(l *site.Location) (*static.FileHandler, error) {
+	key := fileHandlerKey{settings: l.Settings, locationName: l.Conf.Pattern, pseudoStreaming: l.Conf.PseudoStreaming}
+	notFound := c.missingDashboardFileHandler(l.Conf)
+	if h := c.fileHandlers[key]; h != nil && notFound == nil {
+		return h, nil
+	}
+	quality, err := filter.NewEncodingQValueFunc(&l.Conf.Coding, c.g.varTable)
+	if err != nil {
+		return nil, err
+	}
+	h, err := static.NewFileHandler(l.Conf.Settings, static.Options{
+		Opener: l.FileOpener, PseudoStream: pseudoStreamingOf(l.Conf), NotFoundHandler: notFound,
+		Variables: c.g.varTable, LocationName: l.Conf.Pattern, EscapePath: route.AppendEscapedPath, EncodingQValue: quality,
+	})
+	if notFound == nil {
+		c.fileHandlers[key] = h
+	}
+	return h, err
 }
 
 // pseudoStreamingOf returns a location's MP4 or FLV seeking (`?start=`), or nil.

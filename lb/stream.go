@@ -138,7 +138,7 @@ func (c *compiler) compileStreamAccess(s *stream.Server) (err error) {
 }
 
 func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
-	conf := &s.Conf.Stream
+	conf := s.Conf.Stream
 	pass := s.Conf.Stream.Proxy
 	o := connpool.DialOptions{
 		Variables: c.varTable, CertFileLoader: &c.certFiles, ConfPrefix: c.g.conf.ConfPrefix, Bind: s.Conf.ProxySettings.Bind,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/weir-lb/weir/config"
@@ -20,26 +21,36 @@ type LocationTable[T any] struct {
 }
 
 // slashRedirectIndex finds the prefix locations, such as /app/, for which a request without the trailing slash gets a
-// redirect. It is keyed by the name without the slash.
+// redirect. It has no map, which would take 300 bytes for each server.
 type slashRedirectIndex struct {
-	prefixIndexByName map[string]int
-	nameLengthBitmap  uint64 // bit n is set if a key of prefixIndexByName has length n (modulo 64)
+	entries          []slashRedirectEntry // sorted by path
+	pathLengthBitmap uint64               // bit n is set if a path in entries has length n (modulo 64)
 }
 
-func (s *slashRedirectIndex) add(name string, i int) {
-	if s.prefixIndexByName == nil {
-		s.prefixIndexByName = map[string]int{}
-	}
-	s.prefixIndexByName[name] = i
-	s.nameLengthBitmap |= 1 << (len(name) % 64)
+type slashRedirectEntry struct {
+	path        string // the location's name without the slash
+	prefixIndex int
 }
 
-func (s *slashRedirectIndex) find(path []byte) (int, bool) {
-	if s.nameLengthBitmap&(1<<(len(path)%64)) == 0 {
+// add adds an entry. Call sort after the last one.
+func (s *slashRedirectIndex) add(path string, prefixIndex int) {
+	s.entries = append(s.entries, slashRedirectEntry{path, prefixIndex})
+	s.pathLengthBitmap |= 1 << (len(path) % 64)
+}
+
+func (s *slashRedirectIndex) sort() {
+	slices.SortFunc(s.entries, func(a, b slashRedirectEntry) int { return cmp.Compare(a.path, b.path) })
+}
+
+func (s *slashRedirectIndex) find(path []byte) (prefixIndex int, ok bool) {
+	if s.pathLengthBitmap&(1<<(len(path)%64)) == 0 {
 		return 0, false
 	}
-	i, ok := s.prefixIndexByName[string(path)]
-	return i, ok
+	i := sort.Search(len(s.entries), func(i int) bool { return s.entries[i].path >= string(path) })
+	if i == len(s.entries) || s.entries[i].path != string(path) {
+		return 0, false
+	}
+	return s.entries[i].prefixIndex, true
 }
 
 // prefixEntry holds the locations with one name: `= name`, `name`, or both.
@@ -81,6 +92,7 @@ func CompileLocations[T any](t *variable.Table, list []*config.Location, value f
 			return nil, err
 		}
 	}
+	l.prefixes = make([]prefixEntry[T], 0, len(byName))
 	for _, p := range byName {
 		l.prefixes = append(l.prefixes, *p)
 	}
@@ -155,6 +167,7 @@ func (l *LocationTable[T]) buildIndex() {
 		packed.WriteString(l.prefixes[i].name)
 	}
 	rest := packed.String()
+	l.prefixNames = make([]string, 0, len(l.prefixes))
 	for i := range l.prefixes {
 		p := &l.prefixes[i]
 		p.name, rest = rest[:len(p.name)], rest[len(p.name):]
@@ -170,6 +183,7 @@ func (l *LocationTable[T]) buildIndex() {
 			l.slashRedirects.add(strings.TrimSuffix(p.name, "/"), i)
 		}
 	}
+	l.slashRedirects.sort()
 }
 
 // Named returns a named location; name includes the @.

@@ -137,7 +137,7 @@ func (x *session) PeerDisabled() {
 
 // dialProfile returns the dial settings for this client, including the PROXY protocol header.
 func (x *session) dialProfile() (*connpool.DialProfile, error) {
-	conf := &x.server.Conf.Stream
+	conf := x.server.Conf.Stream
 	p, err := x.server.Dialer.Profile(&x.r, conf.SSL)
 	if err != nil {
 		return nil, err

@@ -129,7 +129,7 @@ func (x *udpFlow) setPeer(p *upstream.Peer, f *connpool.DialProfile) error {
 	if err != nil {
 		return err
 	}
-	conf := &x.server.Conf.Stream
+	conf := x.server.Conf.Stream
 	rates := x.evalRateLimits()
 	if x.r.EvalFailed() {
 		return request.ErrEvaluation

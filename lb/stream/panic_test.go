@@ -40,7 +40,7 @@ func TestPanicReleasesResources(t *testing.T) {
 			session: session{
 				streams:         s,
 				site:            held,
-				server:          &Server{Server: site.Server{Conf: &config.Server{}, DefaultLocation: &site.Location{Settings: &site.Settings{}}}},
+				server:          &Server{Server: site.Server{Conf: &config.Server{Stream: &config.StreamServer{}}, DefaultLocation: &site.Location{Settings: &site.Settings{}}}},
 				mustReleasePeer: true,
 			},
 		}

@@ -54,7 +54,7 @@ func (p *PrereadVariables) assign(r *request.Request, v *prereadValues) {
 // runPrereadPhase reads and parses the client's first bytes, if the server has ssl_preread or mqtt_preread. The bytes stay
 // buffered for the upstream. A nonzero status ends the session.
 func (c *conn) runPrereadPhase() (status int) {
-	conf := &c.server.Conf.Stream
+	conf := c.server.Conf.Stream
 	if !conf.SSLPreread && !conf.MQTTPreread {
 		return 0
 	}
@@ -90,7 +90,7 @@ const maxMQTTConnectSize = 100 << 10
 
 // rewriteMQTTConnect applies mqtt_set_connect to the client's CONNECT packet.
 func (c *conn) rewriteMQTTConnect() (status int) {
-	conf := &c.server.Conf.Stream
+	conf := c.server.Conf.Stream
 	if !conf.MQTT {
 		return 0
 	}

@@ -15,7 +15,7 @@ import (
 
 // startRelay relays between the client and the upstream until the session ends.
 func (c *conn) startRelay() {
-	conf := &c.server.Conf.Stream
+	conf := c.server.Conf.Stream
 	rates := c.evalRateLimits()
 	if status := c.statusOrEvalError(0); status != 0 {
 		c.finish(status)
