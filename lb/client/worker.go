@@ -22,7 +22,7 @@ type connTask struct {
 
 // Run implements worker.Task.
 func (t connTask) Run() {
-	defer t.set.tasks.Recover("client connection") // for the setup and cleanup; the protocols recover their own panics
+	defer t.set.tasks.Recover("client connection")                      // for the setup and cleanup; the protocols recover their own panics
 	if t.parkedConn == nil || t.parkedConn.state.Load() != stateWoken { // a reload wakes all connections at once, without a request
 		growStack(false)
 	}
