@@ -181,7 +181,7 @@ func (l *lexer) scanUnquoted() error {
 }
 
 // ordinaryPrefixLen returns the number of leading bytes that need no attention in an unquoted word. Most words have no others,
-// and skipping them in a tight loop halves the time for scanning.
+// and scanning words is a tenth of a reload.
 func ordinaryPrefixLen(text []byte) int {
 	for i, c := range text {
 		isSpecial := c == ';' || c == '\\'
