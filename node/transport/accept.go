@@ -17,9 +17,12 @@ import (
 
 // Limits for connections that are not yet authenticated.
 const (
-	maxConcurrentHandshakes = 64 // at the limit, a new handshake closes the oldest
-	handshakeTimeout        = 5 * time.Second
-	acceptRetryDelay        = 50 * time.Millisecond // after an accept error, such as too many open files
+	// At maxConcurrentHandshakes, a new handshake closes the oldest. All nodes connect to a new leader at once, so it is well above
+	// the largest supported cluster.
+	maxConcurrentHandshakes = 256
+	// handshakeTimeout is long, because a handshake that times out on an overloaded node is repeated, and adds to the load.
+	handshakeTimeout = 15 * time.Second
+	acceptRetryDelay = 50 * time.Millisecond // after an accept error, such as too many open files
 )
 
 // acceptLoop accepts connections until the listener is closed.

@@ -6,18 +6,13 @@ import (
 	"fmt"
 	"math"
 	"net"
-	"sync"
 	"time"
 )
 
 // Limits for RPCs.
 const (
-	maxCallTimeout      = time.Minute // upper limit of an RPC's timeout, and the default if it has no deadline
-	idleTimeout         = time.Minute // how long an idle RPC connection stays open
-	frameTimeout        = 10 * time.Second
-	maxIdleConnsPerAddr = 64 // concurrent RPCs beyond this number each need a TLS handshake
-	// maxDialsPerAddr keeps a burst of RPCs below the remote node's maxConcurrentHandshakes.
-	maxDialsPerAddr = 16
+	maxCallTimeout = time.Minute // upper limit of an RPC's timeout, and the default if it has no deadline
+	frameTimeout   = 10 * time.Second
 )
 
 // CallError reports a failed RPC.
@@ -44,66 +39,6 @@ type HandlerError struct{ Text string }
 // Error returns the text.
 func (e *HandlerError) Error() string { return e.Text }
 
-// connPool holds idle RPC connections. On two busy CPUs an RPC takes 0.2 ms on an idle connection and 7 ms on a new
-// one, which matters when a client request waits for another node to look up a session or key.
-type connPool struct {
-	mu          sync.Mutex
-	idle        map[string][]*Conn       // by address, most recently used last
-	dials       map[string]chan struct{} // by address, one element per dial in progress
-	respondedAt map[string]time.Time     // by address, the time of the latest response
-}
-
-// respondedSince reports whether a response has arrived from addr after t.
-func (p *connPool) respondedSince(addr string, t time.Time) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.respondedAt[addr].After(t)
-}
-
-// dialSlots returns the semaphore that limits concurrent dials to addr.
-func (p *connPool) dialSlots(addr string) chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.dials[addr] == nil {
-		p.dials[addr] = make(chan struct{}, maxDialsPerAddr)
-	}
-	return p.dials[addr]
-}
-
-// get returns an idle connection, or nil. It closes connections that have been idle for so long that the remote side
-// drops them.
-func (p *connPool) get(addr string) *Conn {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	list := p.idle[addr]
-	for len(list) > 0 && time.Since(list[0].idleSince) > idleTimeout {
-		_ = list[0].Close()
-		list = list[1:]
-	}
-	p.idle[addr] = list
-	if len(list) == 0 {
-		return nil
-	}
-	c := list[len(list)-1]
-	p.idle[addr] = list[:len(list)-1]
-	return c
-}
-
-// put returns a connection to the pool after a response, or closes it if the pool is full.
-func (p *connPool) put(addr string, c *Conn) {
-	p.mu.Lock()
-	c.idleSince = time.Now()
-	p.respondedAt[addr] = c.idleSince
-	full := len(p.idle[addr]) >= maxIdleConnsPerAddr
-	if !full {
-		p.idle[addr] = append(p.idle[addr], c)
-	}
-	p.mu.Unlock()
-	if full {
-		_ = c.Close()
-	}
-}
-
 // Call sends an RPC to the node at addr and returns the response. Any error is a *CallError. The handler may run twice,
 // and may have run despite an error unless [CallError].HandlerNotRun is set.
 func (l *Link) Call(ctx context.Context, addr, method string, body []byte) ([]byte, error) {
@@ -123,52 +58,115 @@ func (l *Link) Call(ctx context.Context, addr, method string, body []byte) ([]by
 	// Try pooled connections first, which may turn out to be dead, then a new one. sent records that the request may
 	// already have reached the node.
 	sent := false
-	for c := l.idleRPCConns.get(addr); c != nil && ctx.Err() == nil; c = l.idleRPCConns.get(addr) {
+	for ctx.Err() == nil {
+		c := l.idleRPCConns.get(addr)
+		if c == nil {
+			break
+		}
 		sent = true
-		if status, rest, err := c.roundTrip(ctx, payload); err == nil {
-			return l.finishCall(c, addr, method, status, rest)
+		if r := l.roundTrip(ctx, c, addr, payload); r.err == nil {
+			return r.bodyOrError(addr, method)
 		}
 	}
-	c, err := l.dial(ctx, addr, protocolRPC)
+	c, err := l.newRPCConn(ctx, addr)
 	if err != nil {
 		return failed(!sent, err)
 	}
-	status, rest, err := c.roundTrip(ctx, payload)
-	if err != nil {
-		return failed(false, err)
+	r := l.roundTrip(ctx, c, addr, payload)
+	if r.err != nil {
+		return failed(false, r.err)
 	}
-	return l.finishCall(c, addr, method, status, rest)
+	return r.bodyOrError(addr, method)
 }
 
-// finishCall returns c to the idle pool and converts an RPC response (its status byte and remaining bytes) to a body or
-// a *CallError.
-func (l *Link) finishCall(c *Conn, addr, method string, status byte, rest []byte) ([]byte, error) {
-	l.idleRPCConns.put(addr, c)
-	if status == statusOK {
-		return rest, nil
+// newRPCConn returns a connection that has not carried a call yet.
+func (l *Link) newRPCConn(ctx context.Context, addr string) (*Conn, error) {
+	pool := l.idleRPCConns
+	slots := pool.dialSlots(addr)
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-ctx.Done():
 	}
-	return nil, &CallError{Addr: addr, Method: method, HandlerNotRun: status == statusRefused, Err: &HandlerError{string(rest)}}
+	if ctx.Err() != nil {
+		return nil, connectError(addr, ctx.Err())
+	}
+	h := pool.claimHandshake(addr)
+	if h == nil {
+		raw, err := l.dialTCP(ctx, addr, protocolRPC)
+		if err != nil {
+			return nil, err
+		}
+		h = &pendingHandshake{addr: addr, done: make(chan struct{})}
+		go func() {
+			var c *Conn
+			err := l.opts.Tasks.Run("cluster connection", func() (err error) {
+				c, err = l.authenticate(l.ctx, raw, addr, protocolRPC)
+				return err
+			})
+			pool.finishHandshake(h, c, err)
+		}()
+	}
+	select {
+	case <-h.done:
+	case <-ctx.Done():
+		if pool.abandonHandshake(h) {
+			return nil, connectError(addr, ctx.Err())
+		}
+	}
+	return h.conn, h.err
 }
 
-// roundTrip sends a request and reads its response. On an error, or when ctx ends, it closes the connection so that a
-// late response cannot reach another caller.
-func (c *Conn) roundTrip(ctx context.Context, payload []byte) (status byte, rest []byte, err error) {
-	stop := context.AfterFunc(ctx, func() { _ = c.Close() }) // closing the connection interrupts a blocked read when ctx ends
-	err = writeFrame(c, payload)
+// rpcResult is the outcome of a round trip.
+type rpcResult struct {
+	status byte
+	rest   []byte // the bytes after the status
+	err    error  // why there is no response
+}
+
+// bodyOrError converts a response to a body or a *CallError.
+func (r rpcResult) bodyOrError(addr, method string) ([]byte, error) {
+	if r.status == statusOK {
+		return r.rest, nil
+	}
+	return nil, &CallError{Addr: addr, Method: method, HandlerNotRun: r.status == statusRefused, Err: &HandlerError{string(r.rest)}}
+}
+
+// roundTrip sends a request and reads its response, and then returns c to the pool or closes it. If ctx ends first, a late response is
+// still read and dropped, so that a timeout does not cost both nodes another TLS handshake.
+func (l *Link) roundTrip(ctx context.Context, c *Conn, addr string, payload []byte) rpcResult {
+	deadline, _ := ctx.Deadline()
+	result := make(chan rpcResult, 1)
+	go l.opts.Tasks.Do("cluster RPC", func() {
+		r := c.exchange(payload, deadline.Add(frameTimeout))
+		if r.err == nil {
+			l.idleRPCConns.put(addr, c)
+		} else {
+			_ = c.Close() // ignore the close error: the call has already failed
+		}
+		result <- r
+	})
+	select {
+	case r := <-result:
+		return r
+	case <-ctx.Done():
+		return rpcResult{err: ctx.Err()}
+	}
+}
+
+func (c *Conn) exchange(payload []byte, deadline time.Time) (r rpcResult) {
+	r.err = c.SetDeadline(deadline)
+	if r.err == nil {
+		r.err = writeFrame(c, payload)
+	}
 	var response []byte
-	if err == nil {
-		response, err = readFrame(c)
+	if r.err == nil {
+		response, r.err = readFrame(c)
 	}
-	if err == nil {
-		status, rest, err = decodeResponse(response)
+	if r.err == nil {
+		r.status, r.rest, r.err = decodeResponse(response)
 	}
-	if !stop() {
-		err = ctx.Err()
-	}
-	if err != nil {
-		_ = c.Close() // ignore the close error: the call has already failed
-	}
-	return status, rest, err
+	return r
 }
 
 // serveCalls serves the RPCs of one connection sequentially.

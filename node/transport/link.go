@@ -11,7 +11,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
@@ -65,7 +64,7 @@ type Link struct {
 	acceptErrorThrottle errorlog.Throttle
 	raftLayer           *StreamLayer
 	gossipLayer         *StreamLayer
-	idleRPCConns        connPool
+	idleRPCConns        *connPool
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -97,7 +96,7 @@ func Open(o Options) (*Link, error) {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.raftLayer = newStreamLayer(l, protocolRaft)
 	l.gossipLayer = newStreamLayer(l, protocolGossip)
-	l.idleRPCConns = connPool{idle: map[string][]*Conn{}, dials: map[string]chan struct{}{}, respondedAt: map[string]time.Time{}}
+	l.idleRPCConns = newConnPool()
 	if err := l.SetSecrets(o.Secrets); err != nil {
 		l.cancel()
 		return nil, err
@@ -130,6 +129,17 @@ func (l *Link) SetSecrets(secrets []*Secret) error {
 
 // BlockedConnCount returns the number of connections rejected because of their source address.
 func (l *Link) BlockedConnCount() uint64 { return l.blockedConnCount.Load() }
+
+// ConnectedNodes returns the IDs of the nodes that have a connection with this one, and the number of inbound handshakes in progress.
+func (l *Link) ConnectedNodes() (ids []NodeID, handshakes int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	distinct := map[NodeID]bool{}
+	for c := range l.conns {
+		distinct[c.remoteNode.ID] = true
+	}
+	return slices.Collect(maps.Keys(distinct)), len(l.handshakingConns)
+}
 
 // RaftLayer returns the stream layer for Raft.
 func (l *Link) RaftLayer() *StreamLayer { return l.raftLayer }

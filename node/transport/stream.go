@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// dialTimeout bounds a dial whose context has no deadline.
+// dialTimeout bounds a TCP connect whose context has no deadline.
 const dialTimeout = 5 * time.Second
 
 // unackedDataTimeout is how long a SYN or data may stay unacknowledged before the kernel drops a connection. TCP doubles the
@@ -128,18 +128,21 @@ func (e *RefusedError) Error() string {
 
 // dial opens a connection for an ALPN protocol and waits for the remote node to accept or refuse it.
 func (l *Link) dial(ctx context.Context, addr, protocol string) (*Conn, error) {
+	raw, err := l.dialTCP(ctx, addr, protocol)
+	if err != nil {
+		return nil, err
+	}
+	return l.authenticate(ctx, raw, addr, protocol)
+}
+
+func connectError(addr string, cause error) error {
+	return fmt.Errorf("connect to node at %s: %w", addr, cause)
+}
+
+func (l *Link) dialTCP(ctx context.Context, addr, protocol string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
-	if protocol == protocolRPC {
-		slots := l.idleRPCConns.dialSlots(addr)
-		select {
-		case slots <- struct{}{}:
-			defer func() { <-slots }()
-		case <-ctx.Done():
-			return nil, fmt.Errorf("connect to node at %s: %w", addr, ctx.Err())
-		}
-	}
 	d := net.Dialer{LocalAddr: sourceAddr(l.opts.Listener.Addr(), addr), Control: setDialOptions}
 	if protocol == protocolRaft { // enable TCP keepalive for Raft, so that a dead node is detected even while only waiting for its response
 		d.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second}
@@ -149,13 +152,21 @@ func (l *Link) dial(ctx context.Context, addr, protocol string) (*Conn, error) {
 		failed.Source = nil // omit the source address from the error: it has no port yet
 	}
 	if err != nil {
-		return nil, fmt.Errorf("connect to node at %s: %w", addr, err)
+		return nil, connectError(addr, err)
 	}
+	return raw, nil
+}
+
+// authenticate runs the client's side of the handshake on raw, and closes it if that fails.
+func (l *Link) authenticate(ctx context.Context, raw net.Conn, addr, protocol string) (*Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	defer context.AfterFunc(l.ctx, cancel)()
 	c := &Conn{link: l, checkAdmission: l.opts.AdmitNode}
 	c.Conn = tls.Client(raw, l.tlsConfig(&c.remoteNode, protocol))
 	if err := l.clientHandshake(ctx, c, addr); err != nil {
 		_ = raw.Close() // ignore the close error: the handshake error is returned
-		return nil, fmt.Errorf("connect to node at %s: %w", addr, err)
+		return nil, connectError(addr, err)
 	}
 	return c, nil
 }
