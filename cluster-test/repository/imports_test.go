@@ -10,7 +10,10 @@ import (
 // package must be added here.
 func packageLayers() [][]string {
 	return [][]string{
-		{"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier", "internal/worklist"},
+		{
+			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier", "internal/tick",
+			"internal/worklist",
+		},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/outcome", "internal/runas", "internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
@@ -140,7 +143,7 @@ func importViolation(dir, to string, from int, levels map[string]int) string {
 		return "it is only for examples and tests"
 	case levels[to] > from, levels[to] == from && !slices.Contains(allowed, to):
 		return "only lower layers may be imported"
-	case limited && !slices.Contains(allowed, to) && to != "internal/ascii" && to != "internal/task":
+	case limited && !slices.Contains(allowed, to) && !slices.Contains([]string{"internal/ascii", "internal/task", "internal/tick"}, to):
 		return "it may import only " + strings.Join(allowed, ", ")
 	case (dir == "lb" || strings.HasPrefix(dir, "lb/")) && slices.Contains(cluster, to):
 		return "lb must not depend on cluster packages"
