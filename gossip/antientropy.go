@@ -5,6 +5,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"time"
+
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
@@ -16,6 +18,11 @@ const (
 	maintenanceInterval       = 500 * time.Millisecond
 	assumePacketLossAfter     = 4 * time.Second // with no ping ack for this long, assume UDP loss and also push new records over TCP
 	maxTimeWithoutSync        = 2 * time.Second // with no confirmation for this long that it has all records, a node syncs with a random member
+	neighborSyncTimeout       = 5 * time.Second // with no response from its neighbors for this long, a node syncs with other members
+	tombstonePruneInterval    = time.Minute
+	// maintenancePausePerNode, times the size of the cluster, spaces the updates of the applied index, the exchanges of member
+	// lists, and the syncs without a ping.
+	maintenancePausePerNode = 20 * time.Millisecond
 )
 
 // pendingRecordPull is a version of a node's records that has been requested from a member and has not arrived yet.
@@ -59,9 +66,21 @@ func (g *Gossip) onPingAck(id nodeID, d pingAckPayload) {
 		case hashVersionVector(g.versionVector()) == d.versionVectorHash:
 			g.markRecordsInSync()
 		default:
-			g.syncWith(id)
+			g.syncWith(g.syncPartner(id))
 		}
 	})
+}
+
+// syncPartner returns the member to sync with in place of id. In a large cluster that is a random neighbor;
+// syncing with any member would cost a TLS handshake for each pair of nodes. If no neighbor has helped for a while, it is id.
+func (g *Gossip) syncPartner(id nodeID) nodeID {
+	others := g.members.otherAliveIDs()
+	lastInSync := time.Unix(0, max(g.lastInSyncUnixNanos.Load(), g.openedAt.UnixNano()))
+	if len(others) < maxFullMeshNodes || time.Since(lastInSync) > neighborSyncTimeout {
+		return id
+	}
+	list := neighbors(g.selfID, others)
+	return list[rand.IntN(len(list))]
 }
 
 // syncWith starts an anti-entropy exchange with a member, in which each side gets the records that it lacks.
@@ -69,24 +88,31 @@ func (g *Gossip) syncWith(id nodeID) {
 	if g.opts.Stream == nil || !g.members.isAlive(id) {
 		return
 	}
-	g.senderFor(id).requestSync()
+	if g.IsConverging() {
+		g.syncMemberList(id)
+	} else if g.syncPacer.reserve(g.pacedSize()) == 0 {
+		g.senderFor(id).requestSync()
+	}
 }
 
 // neighborPushLoop sends this node's version vector to its neighbors (see neighbors) over TCP streams when there are
 // too many changed records for UDP packets. It runs until Close.
 func (g *Gossip) neighborPushLoop() {
+	pace := newForwardingPacer()
 	for {
 		select {
 		case <-g.wakeNeighborPush:
 		case <-g.ctx.Done():
 			return
 		}
-		select {
-		case <-time.After(neighborPushDelay):
-		case <-g.ctx.Done():
-			return
+		for delay := neighborPushDelay; delay > 0; delay = pace.reserve(g.pacedSize()) {
+			select {
+			case <-time.After(delay):
+			case <-g.ctx.Done():
+				return
+			}
 		}
-		if g.opts.Stream == nil {
+		if g.opts.Stream == nil || g.IsConverging() {
 			continue
 		}
 		others := g.members.otherAliveIDs()
@@ -102,25 +128,33 @@ func (g *Gossip) neighborPushLoop() {
 
 // maintenanceLoop runs the periodic gossip maintenance until Close.
 func (g *Gossip) maintenanceLoop() {
-	ticker := time.NewTicker(maintenanceInterval)
-	defer ticker.Stop()
 	var applied uint64
+	var publishedAt, prunedAt, syncedAt time.Time
 	for {
 		select {
-		case <-ticker.C:
+		case <-tick.Next(maintenanceInterval):
 		case <-g.ctx.Done():
 			return
 		}
-		if now := g.appliedIndex.Load(); now != applied {
-			applied = now
+		now := time.Now()
+		pause := maintenancePausePerNode * time.Duration(g.pacedSize())
+		if index := g.appliedIndex.Load(); index != applied && now.Sub(publishedAt) >= pause {
+			applied = index
+			publishedAt = now
 			g.publishEntry(recordEntry{recordKindAndKey: recordKindAndKey{kind: kindAppliedIndex}, value: binary.AppendUvarint(nil, applied)})
 		}
-		now := time.Now()
-		g.table.pruneTombstones(now)
+		if now.Sub(prunedAt) > tombstonePruneInterval {
+			prunedAt = now
+			g.table.pruneTombstones(now)
+		}
 		g.pruneAndRestartSenders(now)
 		g.receivedSeqs.pruneUnknownMembers(func(id nodeID) bool { _, known := g.members.find(id); return known })
-		if others := g.members.otherAliveIDs(); len(others) > 0 && now.UnixNano()-g.lastInSyncUnixNanos.Load() > int64(maxTimeWithoutSync) {
-			g.syncWith(others[rand.IntN(len(others))])
+		if now.Sub(time.Unix(0, g.lastInSyncUnixNanos.Load())) <= maxTimeWithoutSync || now.Sub(syncedAt) < pause {
+			continue
+		}
+		if others := g.members.otherAliveIDs(); len(others) > 0 {
+			syncedAt = now
+			g.syncWith(g.syncPartner(others[rand.IntN(len(others))]))
 		}
 	}
 }
@@ -169,7 +203,8 @@ func (g *Gossip) onVersionVector(t *memberStream, complete bool, theirs map[node
 // syncMemberList exchanges member lists with a member whose view of the live nodes differs. On its own, memberlist would
 // take half a minute or more to recover from lost packets.
 func (g *Gossip) syncMemberList(id nodeID) {
-	if now := time.Now().UnixNano(); now-g.lastMemberSyncUnixNanos.Load() >= int64(minMemberListSyncInterval) {
+	interval := max(minMemberListSyncInterval, maintenancePausePerNode*time.Duration(g.pacedSize()))
+	if now := time.Now().UnixNano(); now-g.lastMemberSyncUnixNanos.Load() >= int64(interval) {
 		g.lastMemberSyncUnixNanos.Store(now)
 		g.exchangeMemberLists(id)
 	}
@@ -183,7 +218,7 @@ func (g *Gossip) exchangeMemberLists(id nodeID) <-chan struct{} {
 	go g.opts.Tasks.Do("gossip join", func() {
 		defer close(done)
 		if m, known := g.members.find(id); known {
-			_, _ = g.memberlist.Join([]string{m.Addr})
+			_, _ = g.memberlist().Join([]string{m.Addr})
 		}
 	})
 	return done
@@ -203,18 +238,18 @@ func (g *Gossip) shouldPullRecords(id nodeID, m recordVersion) bool {
 	return true
 }
 
-// onPullRequest sends the records that a member has requested. At the end of a full sync (complete), an empty request means
-// that both nodes are in sync.
+// onPullRequest sends the records that a member has requested. The request that ends a full sync (complete) follows the
+// records that this node lacked, so it then has all that the member has.
 func (g *Gossip) onPullRequest(t *memberStream, complete bool, wants map[nodeID]recordVersion) {
 	t.sendDeltas(wants)
-	if complete && len(wants) == 0 {
+	if complete {
 		g.markRecordsInSync()
 	}
 }
 
 // onDelta merges records received over a stream. In a large cluster, new ones are pushed on to this node's neighbors.
 func (g *Gossip) onDelta(d recordDelta) {
-	if out := g.mergeDelta(d); out.newRecords.needsImmediateSend() && len(g.members.otherAliveIDs()) >= maxFullMeshNodes {
+	if out := g.mergeDelta(d); out.newRecords.needsImmediateSend() && g.members.size() > maxFullMeshNodes {
 		notifyChan(g.wakeNeighborPush)
 	}
 }

@@ -42,7 +42,7 @@ func (g *Gossip) publishEntry(e recordEntry) {
 	if full {
 		g.reportRecordLimitExceeded(recordBatch{originNode: g.selfID}, mergeResult{numDropped: 1})
 	}
-	if !changed || len(g.members.otherAliveIDs()) == 0 { // with no other member, skip the broadcast: a node that joins later pulls all records
+	if !changed || g.members.size() == 1 { // with no other member, skip the broadcast: a node that joins later pulls all records
 		return
 	}
 	now := time.Now()
@@ -85,7 +85,7 @@ func (g *Gossip) handlePacket(packet []byte) {
 // rebroadcast forwards records received in a packet. In a large cluster it sends them immediately. In a small one the
 // publishing node has already sent them to all members, so they are only piggybacked on other packets.
 func (g *Gossip) rebroadcast(b recordBatch) {
-	large := len(g.members.otherAliveIDs()) >= maxFullMeshNodes
+	large := g.members.size() > maxFullMeshNodes
 	switch {
 	case len(b.entries) == 0:
 	case !g.broadcasts.add(b, time.Now(), large):
@@ -145,14 +145,14 @@ func (g *Gossip) deliverRecords(b recordBatch) {
 		applied := r.uvarint()
 		if !r.failed {
 			g.members.update(b.originNode, func(m *Member) { m.AppliedIndex = max(m.AppliedIndex, applied) })
-			g.dispatcher.queueMembersEvent()
 		}
 	}
 	g.dispatcher.queueRecords(b)
 }
 
-// broadcastLoop sends new records immediately, until Close.
+// broadcastLoop sends new records immediately, until Close. Those that exceed the pace are only piggybacked.
 func (g *Gossip) broadcastLoop() {
+	pace := newForwardingPacer()
 	for {
 		select {
 		case <-g.wakeBroadcast:
@@ -160,6 +160,9 @@ func (g *Gossip) broadcastLoop() {
 			return
 		}
 		messages := encodePackets(coalesceBatches(g.broadcasts.popImmediateBatches()))
+		if len(messages) == 0 || pace.reserve(g.pacedSize()) > 0 {
+			continue
+		}
 		for _, id := range g.broadcastTargets() {
 			m, known := g.members.find(id)
 			if !known {
@@ -167,7 +170,7 @@ func (g *Gossip) broadcastLoop() {
 			}
 			for _, message := range messages {
 				// Treat an error like a lost packet: other members will deliver the records.
-				_ = g.memberlist.SendToAddress(memberlist.Address{Addr: m.Addr, Name: m.ID}, message)
+				_ = g.memberlist().SendToAddress(memberlist.Address{Addr: m.Addr, Name: m.ID}, message)
 			}
 		}
 	}

@@ -13,6 +13,9 @@ const (
 	maxUDPRecordsPerWindow = 32   // maximum records sent by UDP per udpRateLimitWindow
 	udpRateLimitWindow     = 200 * time.Millisecond
 	retransmitMult         = 4 // a record is piggybacked on retransmitMult * ceil(log10(nodes+1)) outgoing packets
+	// maxAppliedIndexTransmits applies in a large cluster instead. Every node publishes its index after each change, and anti-entropy
+	// delivers the few that get lost.
+	maxAppliedIndexTransmits = 3
 )
 
 // queuedRecord is a gossip record waiting to be piggybacked on outgoing UDP packets.
@@ -125,7 +128,12 @@ func (q *broadcastQueue) piggybackMessages(overhead, limit int) (messages [][]by
 		r.transmitCount++
 	}
 	maxTransmits := retransmitMult * int(math.Ceil(math.Log10(float64(q.clusterSize+1))))
-	q.piggybackRecords = slices.DeleteFunc(q.piggybackRecords, func(r *queuedRecord) bool { return r.transmitCount >= maxTransmits })
+	q.piggybackRecords = slices.DeleteFunc(q.piggybackRecords, func(r *queuedRecord) bool {
+		if r.kind == kindAppliedIndex && q.clusterSize > maxFullMeshNodes {
+			return r.transmitCount >= maxAppliedIndexTransmits
+		}
+		return r.transmitCount >= maxTransmits
+	})
 	for _, id := range order {
 		messages = append(messages, batches[id].encode())
 	}

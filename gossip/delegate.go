@@ -9,7 +9,10 @@ import (
 )
 
 // delegate implements memberlist's callbacks. They run under its locks or in its receive loop, so they must not block.
-type delegate struct{ g *Gossip }
+type delegate struct {
+	g        *Gossip
+	detector *detector // the caller
+}
 
 // delegateTaskName identifies the callbacks to the supervisor. They recover their own panics, because memberlist does not.
 const delegateTaskName = "gossip membership"
@@ -49,8 +52,9 @@ func (d delegate) AckPayload() []byte {
 }
 
 // NotifyPingComplete implements memberlist.PingDelegate.
-func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payload []byte) {
+func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
 	defer d.g.opts.Tasks.Recover(delegateTaskName)
+	defer d.detector.pauseIfCongested(rtt)
 	id, err := parseID(n.Name)
 	if err != nil {
 		return
@@ -105,7 +109,13 @@ func (d delegate) NotifyJoin(n *memberlist.Node) {
 	if err != nil {
 		return // NotifyAlive has already rejected this node
 	}
+	if d.detector.transport.isShutDown() {
+		return
+	}
 	id, _ := parseID(n.Name)
+	d.detector.announceMu.Lock()
+	defer d.detector.announceMu.Unlock()
+	d.detector.announced.Store(id, true)
 	d.g.onMemberAlive(id, m)
 }
 
@@ -115,8 +125,9 @@ func (d delegate) NotifyUpdate(n *memberlist.Node) { d.NotifyJoin(n) }
 // NotifyLeave implements memberlist.EventDelegate.
 func (d delegate) NotifyLeave(n *memberlist.Node) {
 	defer d.g.opts.Tasks.Recover(delegateTaskName)
-	if id, err := parseID(n.Name); err == nil {
-		d.g.onMemberDead(id)
+	// The suspicion timers of a detector outlive it.
+	if id, err := parseID(n.Name); err == nil && !d.detector.transport.isShutDown() {
+		d.g.onFailure(d.detector, id)
 	}
 }
 
@@ -151,6 +162,13 @@ func (g *Gossip) onMemberDead(id nodeID) {
 }
 
 func (g *Gossip) membersChanged() {
-	g.broadcasts.setClusterSize(1 + len(g.members.otherAliveIDs()))
+	size := g.members.size()
+	g.broadcasts.setClusterSize(size)
+	if size > 1 && g.firstContact.Load() == nil {
+		g.firstContact.Store(new(time.Now()))
+	}
+	if size > LargeClusterThreshold {
+		g.ExpectLargeCluster()
+	}
 	g.dispatcher.queueMembersEvent()
 }

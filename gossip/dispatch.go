@@ -30,6 +30,10 @@ type sessionBatch struct {
 
 const maxPendingSessions = 1 << 17 // beyond this many undelivered sticky sessions, sending nodes get backpressure
 
+// membersEventPausePerNode spaces the calls of OnMembersChanged in a large cluster. Each reassigns all health checks, and a cluster that
+// starts has several changes per node.
+const membersEventPausePerNode = 10 * time.Millisecond
+
 func newDispatcher() *eventDispatcher {
 	return &eventDispatcher{wake: make(chan struct{}, 1)}
 }
@@ -87,25 +91,32 @@ func (d *eventDispatcher) queueSessions(zone string, list []StickySession) (ok b
 // dispatchLoop runs the callbacks until Close. A panic in one of them does not discard the events of the others.
 func (g *Gossip) dispatchLoop() {
 	d := g.dispatcher
+	var membersPause <-chan time.Time // not nil while changes of members are held back
 	for {
 		select {
 		case <-d.wake:
+		case <-membersPause:
+			membersPause = nil
 		case <-g.ctx.Done():
 			return
 		}
 		d.mu.Lock()
-		list := d.membersChanged
+		list := d.membersChanged && membersPause == nil
 		inSync := d.inSyncEventPending
 		records := d.pendingRecords
 		sessions := d.pendingSessions
-		d.membersChanged = false
+		d.membersChanged = d.membersChanged && !list
 		d.inSyncEventPending = false
 		d.pendingRecords = nil
 		d.pendingSessions = nil
 		d.numPendingSessions = 0
 		d.mu.Unlock()
 		if list && g.opts.OnMembersChanged != nil {
-			g.opts.Tasks.Do("member change handler", func() { g.opts.OnMembersChanged(g.members.all()) })
+			members := g.members.all()
+			if len(members) > maxFullMeshNodes {
+				membersPause = time.After(membersEventPausePerNode * time.Duration(g.pacedSize()))
+			}
+			g.opts.Tasks.Do("member change handler", func() { g.opts.OnMembersChanged(members) })
 		}
 		g.dispatchRecords(records)
 		if inSync && g.opts.OnRecordsInSync != nil {

@@ -2,8 +2,8 @@ package gossip
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"log"
 	"net"
 	"strconv"
 	"sync"
@@ -19,18 +19,23 @@ type Gossip struct {
 	selfID       nodeID
 	addr         string
 	openedAt     time.Time
-	memberlist   *memberlist.Memberlist
+	transport    memberlist.NodeAwareTransport
+	detector     atomic.Pointer[detector]
 	keyring      *memberlist.Keyring
 	members      *memberList
 	table        *recordTable
 	broadcasts   *broadcastQueue // records to send in packets
+	dialPacer    *pacer
+	syncPacer    *pacer
 	counters     *counters
 	logger       *logger
 	receivedSeqs *receivedSeqTracker
 	dispatcher   *eventDispatcher
 
 	localMeta               atomic.Pointer[NodeMeta]
+	firstContact            atomic.Pointer[time.Time] // when another member first appeared
 	appliedIndex            atomic.Uint64
+	numInboundStreams       atomic.Int64 // open connections to the gossip port
 	localClientConns        atomic.Uint32
 	lastInSyncUnixNanos     atomic.Int64 // when a sync with another member last found no missing records, in Unix nanoseconds
 	lastPingAckUnixNanos    atomic.Int64 // when the last ping ack with a version vector hash arrived, in Unix nanoseconds
@@ -39,6 +44,10 @@ type Gossip struct {
 	receivedPackets  chan []byte   // received packets waiting to be merged
 	wakeBroadcast    chan struct{} // wakes broadcastLoop to send new records by UDP
 	wakeNeighborPush chan struct{} // wakes neighborPushLoop to push new records over TCP
+	becameLarge      chan struct{} // wakes slowDownOnceLarge
+
+	leaveMu sync.Mutex // keeps the detector from being replaced during Leave and Close
+	hasLeft bool
 
 	mu            sync.Mutex
 	memberSenders map[nodeID]*memberSender
@@ -73,6 +82,9 @@ func Open(o Options) (*Gossip, error) {
 		receivedSeqs: &receivedSeqTracker{lastByMember: map[nodeID]recordVersion{}},
 		dispatcher:   newDispatcher(), broadcasts: &broadcastQueue{clusterSize: 1},
 		receivedPackets: make(chan []byte, packetQueueSize), wakeBroadcast: make(chan struct{}, 1), wakeNeighborPush: make(chan struct{}, 1),
+		dialPacer:     newDialPacer(),
+		syncPacer:     newSyncPacer(),
+		becameLarge:   make(chan struct{}, 1),
 		memberSenders: map[nodeID]*memberSender{}, openStreams: map[*memberStream]bool{}, pendingPulls: map[nodeID]pendingRecordPull{},
 	}
 	g.localMeta.Store(&o.Meta)
@@ -81,37 +93,33 @@ func Open(o Options) (*Gossip, error) {
 		g.cancel()
 		return nil, err
 	}
-	n := g.memberlist.LocalNode()
+	n := g.memberlist().LocalNode()
 	g.addr = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	g.start()
 	return g, nil
 }
 
 func (g *Gossip) openMembership() error {
-	c := g.opts.memberlistConfig()
-	c.Logger = log.New(g.logger, "", 0)
-	c.Keyring = g.keyring
-	d := delegate{g}
-	c.Delegate = d
-	c.Events = d
-	c.Alive = d
-	c.Ping = d
-	c.Conflict = d
-	t, err := g.opts.transport(c)
-	if err != nil {
-		return err
+	g.transport = g.opts.Transport
+	if g.transport == nil {
+		logError := func(err error) { g.logger.logThrottled("warn", "socket", "gossip: "+err.Error()) }
+		sockets, err := listenSockets(g.opts.Listen, g.opts.Tasks, logError)
+		if err != nil {
+			return err
+		}
+		g.transport = sockets
 	}
-	b := g.newLimitedTransport(t)
-	c.Transport = b
-	g.memberlist, err = memberlist.Create(c)
+	d, err := g.newDetector(g.opts.LargeCluster)
 	if err != nil {
-		b.Shutdown()
-		return fmt.Errorf("gossip: %w", err)
+		return errors.Join(err, g.transport.Shutdown())
 	}
+	g.detector.Store(d)
 	return nil
 }
 
 func (g *Gossip) start() {
+	g.startLoop("gossip transport", g.forwardLoop)
+	g.startLoop("gossip membership", g.slowDownOnceLarge)
 	g.startLoop("gossip receiver", g.receiveLoop)
 	g.startLoop("gossip broadcast", g.broadcastLoop)
 	g.startLoop("gossip push", g.neighborPushLoop)
@@ -145,6 +153,18 @@ func (g *Gossip) Addr() string { return g.addr }
 // Members returns all known nodes sorted by ID, including this node and dead ones.
 func (g *Gossip) Members() []Member { return g.members.all() }
 
+// Size returns the number of live members, including this node.
+func (g *Gossip) Size() int { return g.members.size() }
+
+// Member returns the known node with the given ID, which may be dead.
+func (g *Gossip) Member(id string) (Member, bool) {
+	parsed, err := parseID(id)
+	if err != nil {
+		return Member{}, false
+	}
+	return g.members.find(parsed)
+}
+
 // Stats returns the current counters.
 func (g *Gossip) Stats() Stats {
 	s := g.counters.stats()
@@ -166,16 +186,21 @@ func (g *Gossip) SetMeta(m NodeMeta, timeout time.Duration) {
 	// memberlist's broadcast is not reliable: its queue reuses message IDs, so one node's update can replace another's
 	// of the same length. Update the local metadata without waiting (a timeout of 1 ns), and also push it to other
 	// members over TCP.
-	_ = g.memberlist.UpdateNode(1)
+	_ = g.memberlist().UpdateNode(1)
+	targets := g.broadcastTargets()
+	isRoutineInLargeCluster := g.memberlist().isLarge && !m.Restarting // there each exchange is costly, and a broadcast outlasts the timeout
+	if isRoutineInLargeCluster {
+		targets = targets[:min(len(targets), 1)]
+	}
 	var exchanges []<-chan struct{}
-	for _, id := range g.broadcastTargets() {
+	for _, id := range targets {
 		exchanges = append(exchanges, g.exchangeMemberLists(id))
 	}
-	if timeout <= 0 {
+	if timeout <= 0 || isRoutineInLargeCluster {
 		return
 	}
 	deadline := time.After(timeout)
-	_ = g.memberlist.UpdateNode(timeout) // UpdateNode fails only by timing out
+	_ = g.memberlist().UpdateNode(timeout) // UpdateNode fails only by timing out
 	if !m.Restarting {
 		return
 	}
@@ -189,7 +214,7 @@ func (g *Gossip) SetMeta(m NodeMeta, timeout time.Duration) {
 	}
 }
 
-// SetAppliedIndex publishes this node's applied Raft index, within a second.
+// SetAppliedIndex publishes this node's applied Raft index, within a second in a small cluster.
 func (g *Gossip) SetAppliedIndex(index uint64) { g.appliedIndex.Store(index) }
 
 // SetClientConns publishes this node's number of client connections. Each member learns it the next time it pings this
@@ -213,10 +238,13 @@ func (g *Gossip) RemoveKey(key []byte) error { return g.keyring.RemoveKey(key) }
 // Leave announces a graceful departure, so that the others need not detect a failure. It waits up to timeout for one
 // member to be notified. Call Close afterwards.
 func (g *Gossip) Leave(timeout time.Duration) error {
+	g.leaveMu.Lock()
+	defer g.leaveMu.Unlock()
+	g.hasLeft = true
 	if g.ctx.Err() != nil { // memberlist panics on Leave after Shutdown
 		return fmt.Errorf("gossip: cannot leave the cluster after gossip was closed: %w", net.ErrClosed)
 	}
-	if err := g.memberlist.Leave(timeout); err != nil {
+	if err := g.memberlist().Leave(timeout); err != nil {
 		return fmt.Errorf("gossip: %w", err)
 	}
 	return nil
@@ -227,7 +255,7 @@ func (g *Gossip) Close() error {
 	g.mu.Lock()
 	g.cancel()
 	g.mu.Unlock()
-	err := g.memberlist.Shutdown()
+	err := g.closePort()
 	if g.opts.Stream != nil {
 		g.opts.Stream.Close()
 	}
@@ -238,4 +266,15 @@ func (g *Gossip) Close() error {
 	g.mu.Unlock()
 	g.wg.Wait()
 	return err
+}
+
+func (g *Gossip) closePort() error {
+	g.leaveMu.Lock()
+	defer g.leaveMu.Unlock()
+	g.hasLeft = true
+	d := g.memberlist()
+	if d.transport.isShutDown() {
+		return nil
+	}
+	return errors.Join(d.Shutdown(), g.transport.Shutdown())
 }

@@ -2,7 +2,7 @@ package gossip
 
 import "time"
 
-// A node counts as cut off from the cluster after four memberlist probe intervals without a ping ack.
+// A node counts as cut off from the cluster after four or five memberlist probe intervals without a ping ack.
 const (
 	isolationTimeout             = 1600 * time.Millisecond
 	largeClusterIsolationTimeout = 4 * time.Second
@@ -13,7 +13,7 @@ const (
 // suspicions.
 func (g *Gossip) Isolated() bool {
 	limit := isolationTimeout
-	if g.opts.LargeCluster {
+	if g.memberlist().isLarge {
 		limit = largeClusterIsolationTimeout
 	}
 	if time.Since(time.Unix(0, max(g.lastPingAckUnixNanos.Load(), g.logger.lastTCPOnlyPingAckTime.Load()))) < limit {

@@ -14,11 +14,15 @@ import (
 // unresponsive one delays no other. It returns how many responded, or an error if none did, in which case it can be
 // retried.
 func (g *Gossip) Join(ctx context.Context, addrs []string) (joined int, err error) {
+	return g.joinWith(ctx, g.memberlist(), addrs)
+}
+
+func (g *Gossip) joinWith(ctx context.Context, d *detector, addrs []string) (joined int, err error) {
 	results := make(chan error, len(addrs))
 	for _, addr := range addrs {
 		go func() {
 			err := g.opts.Tasks.Run("gossip join", func() error {
-				_, err := g.memberlist.Join([]string{addr})
+				_, err := d.Join([]string{addr})
 				return err
 			})
 			if err != nil {
@@ -44,6 +48,9 @@ func (g *Gossip) Join(ctx context.Context, addrs []string) (joined int, err erro
 	return 0, err
 }
 
+// firstJoinTargets is how many addresses JoinLoop tries at first in each round.
+const firstJoinTargets = 4
+
 const (
 	minJoinDelay   = 250 * time.Millisecond
 	maxJoinDelay   = 10 * time.Second
@@ -62,15 +69,13 @@ func (g *Gossip) JoinLoop(ctx context.Context, targets func() []string) {
 	lastConnected := time.Now()
 	for ctx.Err() == nil {
 		if missing := g.unjoinedAddrs(targets()); len(missing) > 0 {
-			joinCtx, done := context.WithTimeout(ctx, maxJoinDelay)
-			_, err := g.Join(joinCtx, missing)
-			done()
-			if err != nil && len(g.members.otherAliveIDs()) == 0 && time.Since(lastConnected) > joinWarnDelay {
+			err := g.joinSome(ctx, missing)
+			if err != nil && g.members.size() == 1 && time.Since(lastConnected) > joinWarnDelay {
 				g.logger.logThrottled("warn", "alone", "gossip: cannot reach any other node, retrying: "+strings.ReplaceAll(err.Error(), "\n", "; "))
 			}
 		}
 		delay := wait
-		if len(g.members.otherAliveIDs()) > 0 {
+		if g.members.size() > 1 {
 			delay = rejoinInterval
 			wait = minJoinDelay
 			lastConnected = time.Now()
@@ -83,7 +88,21 @@ func (g *Gossip) JoinLoop(ctx context.Context, targets func() []string) {
 	}
 }
 
-// unjoinedAddrs returns the targets that are not the address of a live member, this node included.
+// joinSome joins a few random addresses, and the others only if none of those responds. One response lists all members of its
+// side, so 100 nodes that start together need not exchange 10,000 member lists.
+func (g *Gossip) joinSome(ctx context.Context, addrs []string) error {
+	ctx, cancel := context.WithTimeout(ctx, maxJoinDelay)
+	defer cancel()
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	first := min(len(addrs), firstJoinTargets)
+	_, err := g.Join(ctx, addrs[:first])
+	if err != nil && first < len(addrs) {
+		_, err = g.Join(ctx, addrs[first:])
+	}
+	return err
+}
+
+// unjoinedAddrs returns the distinct targets that are not the address of a live member, this node included.
 func (g *Gossip) unjoinedAddrs(targets []string) []string {
 	var known []string
 	for _, m := range g.members.all() {
@@ -91,7 +110,8 @@ func (g *Gossip) unjoinedAddrs(targets []string) []string {
 			known = append(known, m.Addr)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(targets), func(t string) bool { return slices.Contains(known, t) })
+	distinct := slices.Compact(slices.Sorted(slices.Values(targets)))
+	return slices.DeleteFunc(distinct, func(t string) bool { return slices.Contains(known, t) })
 }
 
 // describeJoinError reduces a memberlist join error to a one-line reason without the address.

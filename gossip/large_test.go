@@ -63,3 +63,51 @@ func TestJoinStorm(t *testing.T) {
 		})
 	}
 }
+
+// A cluster that grows large switches to the slower failure detector without losing a member, and still detects a failure in time.
+func TestGrowingClusterReplacesDetector(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		const size = LargeClusterThreshold + 2
+		s := &simulation{t: t, net: newNetwork(4), nodes: make([]*simNode, size), change: func(o *Options) { o.LargeCluster = false }}
+		defer s.closeAll()
+		for i := range size {
+			n := s.startNode(i, 1)
+			if i == 0 {
+				continue
+			}
+			if _, err := n.Join(t.Context(), []string{s.nodes[0].addr}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s.await("all use the slower detector", 10*time.Second, func(n *simNode) bool { return n.memberlist().isLarge && n.seesAlive(size) })
+		settled := time.Now()
+		s.sleep(10 * time.Second)
+		for _, n := range s.nodes {
+			for _, m := range n.Members() {
+				if !m.Alive || m.AliveChangedAt.After(settled) {
+					t.Fatalf("node %d lost %s", n.i, m.Name)
+				}
+			}
+		}
+		s.nodes[7].Close()
+		s.await("the dead node is missed", 10*time.Second, func(n *simNode) bool { return n.i == 7 || n.seesAlive(size-1) })
+	})
+}
+
+func TestPacerAllowsBurstThenPaces(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		p := &pacer{intervalPerNode: time.Millisecond, burst: 2}
+		for i, want := range []time.Duration{0, 0, 100 * time.Millisecond} {
+			if got := p.reserve(100); got != want {
+				t.Errorf("round %d waits %v, want %v", i, got, want)
+			}
+		}
+		if got := p.reserve(maxFullMeshNodes); got != 0 {
+			t.Errorf("a small cluster waits %v", got)
+		}
+		<-time.After(100 * time.Millisecond)
+		if got := p.reserve(100); got != 0 {
+			t.Errorf("after the wait, a round waits another %v", got)
+		}
+	})
+}

@@ -100,6 +100,9 @@ type memberList struct {
 	mu      sync.Mutex
 	self    nodeID
 	members map[nodeID]*Member
+	sorted  []*Member // the values of members, by ID
+
+	numOtherAlive int
 }
 
 // maxMembersBeforePruning is the member count above which dead members are dropped.
@@ -114,6 +117,8 @@ func (r *memberList) markAlive(id nodeID, addr string, m NodeMeta) (prevBoot uin
 	if known == nil {
 		known = &Member{ID: id.String()}
 		r.members[id] = known
+		at, _ := slices.BinarySearchFunc(r.sorted, known.ID, func(m *Member, id string) int { return strings.Compare(m.ID, id) })
+		r.sorted = slices.Insert(r.sorted, at, known)
 	}
 	if known.Boot != m.Boot {
 		prevBoot = known.Boot
@@ -122,6 +127,9 @@ func (r *memberList) markAlive(id nodeID, addr string, m NodeMeta) (prevBoot uin
 	}
 	if !known.Alive {
 		known.Alive = true
+		if id != r.self {
+			r.numOtherAlive++
+		}
 		known.AliveChangedAt = time.Now()
 	}
 	known.Addr = addr
@@ -138,9 +146,13 @@ func (r *memberList) markDead(id nodeID) {
 		return
 	}
 	m.Alive = false
+	if id != r.self {
+		r.numOtherAlive--
+	}
 	m.AliveChangedAt = time.Now()
 	if len(r.members) > maxMembersBeforePruning {
 		maps.DeleteFunc(r.members, func(_ nodeID, m *Member) bool { return !m.Alive })
+		r.sorted = slices.DeleteFunc(r.sorted, func(m *Member) bool { return !m.Alive })
 	}
 }
 
@@ -184,6 +196,13 @@ func (r *memberList) aliveBootCounts() map[nodeID]uint64 {
 	return boots
 }
 
+// size returns the number of live members, including this node.
+func (r *memberList) size() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return 1 + r.numOtherAlive
+}
+
 // otherAliveIDs returns the live members except this node, in no particular order.
 func (r *memberList) otherAliveIDs() (list []nodeID) {
 	r.mu.Lock()
@@ -200,10 +219,9 @@ func (r *memberList) otherAliveIDs() (list []nodeID) {
 func (r *memberList) all() []Member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	list := make([]Member, 0, len(r.members))
-	for _, m := range r.members {
-		list = append(list, *m)
+	list := make([]Member, len(r.sorted))
+	for i, m := range r.sorted {
+		list[i] = *m
 	}
-	slices.SortFunc(list, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 	return list
 }

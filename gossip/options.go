@@ -31,7 +31,7 @@ type Options struct {
 	Listen         netip.AddrPort
 	EncryptionKeys [][]byte    // 32 bytes each; the first encrypts, all decrypt
 	Meta           NodeMeta    // Meta.Boot must be at least 1 and increase with each start
-	LargeCluster   bool        // selects slower failure detection, for more than about 32 nodes
+	LargeCluster   bool        // there will be more than LargeClusterThreshold nodes; otherwise that is noticed when they appear
 	Stream         StreamLayer // connections to other members; Open takes ownership; if nil, only UDP packets are used
 	// AllowAddr reports whether packets, streams and members from an address are accepted. It is called often and
 	// concurrently. If it is nil, all addresses are allowed.
@@ -45,10 +45,12 @@ type Options struct {
 	// ExpectedMembers, if not nil, returns the addresses of nodes that should be members, by ID. Those not seen since
 	// Open are treated like dead members: they are rejoined as soon as they respond.
 	ExpectedMembers func() map[string]string
+	// ExpectedSize, if not nil, returns the number of nodes that should be members. It must not block.
+	ExpectedSize func() int
 
 	// The callbacks are optional and never run concurrently. They must not call Close.
 
-	OnMembersChanged func([]Member)       // receives all known members whenever one changes, even only its AppliedIndex
+	OnMembersChanged func([]Member)       // receives all known members whenever one joins, fails or changes its NodeMeta
 	OnHealthReports  func([]HealthReport) // receives other nodes' new health reports on upstream peers, in any order
 	OnRecords        func([]Record)       // new records that other nodes published with PutRecord
 	// OnRecordsInSync receives the IDs of the live members whenever this node is known to have all their records. As long as
@@ -87,46 +89,3 @@ func (o *Options) validate() error {
 }
 
 const encryptionKeySize = 32
-
-// transport returns Options.Transport if it is set, and otherwise opens the ports.
-func (o *Options) transport(c *memberlist.Config) (memberlist.NodeAwareTransport, error) {
-	if o.Transport != nil {
-		return o.Transport, nil
-	}
-	t, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-		BindAddrs: []string{o.Listen.Addr().String()}, BindPort: int(o.Listen.Port()), Logger: c.Logger,
-	})
-	if err != nil {
-		return nil, fmt.Errorf("gossip: cannot listen on %s: %w", o.Listen, err)
-	}
-	return &sourceBoundTransport{NetTransport: t, localAddr: o.Listen.Addr()}, nil
-}
-
-// memberlistConfig returns the failure detector's settings. Unless LargeCluster is set, a failure is detected in about
-// 2 s: up to one probe interval per other node until the failed member is probed, one interval to wait for its ack, and
-// three for it to refute the suspicion. It must not take longer, because virtual IPs have to fail over within 3 s.
-// Large clusters use longer intervals, so that a load spike does not cause false positives. See
-// docs/internals/cluster-protocol.md.
-func (o *Options) memberlistConfig() *memberlist.Config {
-	c := memberlist.DefaultLANConfig()
-	c.ProbeInterval = 400 * time.Millisecond
-	c.ProbeTimeout = 200 * time.Millisecond
-	c.SuspicionMult = 3
-	c.GossipInterval = 100 * time.Millisecond
-	c.GossipNodes = 4
-	if o.LargeCluster {
-		c.ProbeInterval = time.Second
-		c.ProbeTimeout = 500 * time.Millisecond
-		c.SuspicionMult = 4
-	}
-	c.TCPTimeout = 5 * time.Second
-	c.DeadNodeReclaimTime = 5 * time.Second // a node may come back at another address
-	c.EnableCompression = false             // compression costs more than it saves
-	c.UDPBufferSize = 1200                  // a longer packet could be fragmented
-	c.HandoffQueueDepth = 4096
-	c.Name = o.ID
-	c.Label = "weir/" + o.Cluster
-	c.BindAddr = o.Listen.Addr().String()
-	c.BindPort = int(o.Listen.Port())
-	return c
-}

@@ -9,14 +9,17 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
 	// reconnectInterval is the base time between two rounds of pings to dead members. The actual interval grows with
 	// the cluster size, because only one node needs to find a dead member.
 	reconnectInterval = 250 * time.Millisecond
-	// maxReconnectPingsPerRound is how many dead members are pinged in one round.
+	// maxReconnectPingsPerRound is how many dead members are pinged in one round. A large cluster has enough nodes to ping one each.
 	maxReconnectPingsPerRound = 3
+	// maxReconnectingNodes is about how many nodes take part in a round, for each dead member.
+	maxReconnectingNodes = 8
 	// tcpReconnectInterval is the time between two attempts to join a dead member without a ping, for networks that drop UDP.
 	tcpReconnectInterval = 5 * time.Second
 )
@@ -27,11 +30,15 @@ func (g *Gossip) reconnectLoop() {
 	lastTCP := time.Now()
 	for {
 		select {
-		case <-time.After(reconnectInterval * time.Duration(1+len(g.members.otherAliveIDs())/5)):
+		case <-tick.Next(reconnectInterval * time.Duration(1+(g.pacedSize()-1)/5)):
 		case <-g.ctx.Done():
 			return
 		}
 		dead := g.unreachableMembers()
+		// With few dead members in a large cluster, most nodes skip the round. A member that is only overloaded could not answer them all.
+		if len(dead) > 0 && rand.IntN(g.members.size()) >= maxReconnectingNodes*len(dead) {
+			continue
+		}
 		rand.Shuffle(len(dead), func(i, j int) { dead[i], dead[j] = dead[j], dead[i] })
 		if len(dead) == 0 {
 			lastTCP = time.Now()
@@ -40,7 +47,11 @@ func (g *Gossip) reconnectLoop() {
 			g.startGoroutine("gossip join", func() { _, _ = g.Join(g.ctx, []string{dead[0].Addr}) }) // a failed join is retried in a later round
 		}
 		var pings task.Group
-		for _, m := range dead[:min(len(dead), maxReconnectPingsPerRound)] {
+		count := min(len(dead), maxReconnectPingsPerRound)
+		if g.memberlist().isLarge {
+			count = min(count, 1)
+		}
+		for _, m := range dead[:count] {
 			pings.Go(func() { g.rejoin(&m) })
 		}
 		pings.Wait()
@@ -52,7 +63,7 @@ func (g *Gossip) unreachableMembers() []Member {
 	list := g.members.all()
 	if g.opts.ExpectedMembers != nil {
 		for id, addr := range g.opts.ExpectedMembers() {
-			if !slices.ContainsFunc(list, func(m Member) bool { return m.ID == id }) {
+			if _, known := g.Member(id); !known {
 				list = append(list, Member{ID: id, Addr: addr})
 			}
 		}
@@ -64,7 +75,7 @@ func (g *Gossip) unreachableMembers() []Member {
 func (g *Gossip) rejoin(m *Member) {
 	addr, err := netip.ParseAddrPort(m.Addr)
 	if err == nil {
-		_, err = g.memberlist.Ping(m.ID, net.UDPAddrFromAddrPort(addr))
+		_, err = g.memberlist().Ping(m.ID, net.UDPAddrFromAddrPort(addr))
 	}
 	ctx, cancel := context.WithTimeout(g.ctx, time.Second)
 	defer cancel()

@@ -48,7 +48,7 @@ func TestUnauthenticatedNodesAreRejected(t *testing.T) {
 					t.Error("Join succeeded, want an error")
 				}
 				// The same over UDP.
-				err := outsider.memberlist.SendToAddress(memberlist.Address{Addr: n.Addr()},
+				err := outsider.memberlist().SendToAddress(memberlist.Address{Addr: n.Addr()},
 					recordBatch{nodeID{15: 2}, 1, []recordEntry{{recordKindAndKey{MinCustomRecordKind, 1}, 1, nil}}}.encode())
 				if err != nil {
 					t.Error(err)
@@ -83,7 +83,7 @@ func TestDisallowedAddresses(t *testing.T) {
 			t.Error("Join succeeded, want an error")
 		}
 		packet := recordBatch{nodeID{15: 2}, 1, []recordEntry{{recordKindAndKey{MinCustomRecordKind, 1}, 1, nil}}}.encode()
-		if err := outsider.memberlist.SendToAddress(memberlist.Address{Addr: n.Addr()}, packet); err != nil {
+		if err := outsider.memberlist().SendToAddress(memberlist.Address{Addr: n.Addr()}, packet); err != nil {
 			t.Error(err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	dialTimeout        = 3 * time.Second
+	dialTimeout        = 15 * time.Second // mostly for the TLS handshake with an overloaded member
 	minBackoff         = 50 * time.Millisecond
 	maxBackoff         = 2 * time.Second
 	deadMemberQueueTTL = time.Minute // how long a dead member's queue is kept, in case it returns
@@ -77,12 +77,23 @@ func (g *Gossip) pruneSenders(now time.Time) (resumable []*memberSender) {
 	return resumable
 }
 
-// requestSync schedules a full anti-entropy exchange with the member.
+// requestSync schedules a full anti-entropy exchange with the member, unless that needs a connection and dialPacer allows none.
 func (s *memberSender) requestSync() {
+	size := s.g.pacedSize()
 	s.mu.Lock()
-	s.fullSyncDue = true
+	isAllowed := s.running || s.g.dialPacer.reserve(size) == 0
+	s.fullSyncDue = s.fullSyncDue || isAllowed
 	s.mu.Unlock()
-	s.ensureRunning()
+	if isAllowed {
+		s.ensureRunning()
+	}
+}
+
+// dropSync gives up the exchange with a member that cannot be reached. The next ping shows whether one is still needed.
+func (s *memberSender) dropSync() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.fullSyncDue = false
 }
 
 // pushVersionVector sends the version vector entries that have changed since the last push.
@@ -162,6 +173,7 @@ func (s *memberSender) connect() error {
 	defer cancel()
 	conn, err := s.g.opts.Stream.Dial(ctx, m.Link)
 	if err != nil {
+		s.dropSync()
 		return err
 	}
 	t := s.g.newStream(conn)

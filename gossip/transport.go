@@ -1,12 +1,10 @@
 package gossip
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/netip"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/memberlist"
 )
@@ -18,36 +16,50 @@ const (
 
 var errOversized = errors.New("message exceeds the size limit")
 
-// limitedTransport wraps memberlist's transport to limit the memory that unauthenticated senders can consume:
-// memberlist buffers a stream before it verifies the key. Traffic from disallowed addresses never reaches memberlist.
-type limitedTransport struct {
+// detectorTransport is the view that one detector has of the gossip port. Shutting it down leaves the port open.
+type detectorTransport struct {
 	memberlist.NodeAwareTransport
-	allowAddr      func(netip.Addr) bool // nil allows all addresses
-	onReject       func(from string)     // called for a disallowed address
-	packets        chan *memberlist.Packet
-	streams        chan net.Conn
-	numOpenStreams atomic.Int64
-	done           chan struct{}
+	packets chan *memberlist.Packet
+	streams chan net.Conn
+	closed  chan struct{}
 }
 
-func (g *Gossip) newLimitedTransport(t memberlist.NodeAwareTransport) *limitedTransport {
-	b := &limitedTransport{
-		NodeAwareTransport: t, allowAddr: g.opts.AllowAddr, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), done: make(chan struct{}),
-		onReject: func(from string) { g.logger.logRejection(&g.counters.disallowedAddr, from, errAddrNotAllowed.Error()) },
+func newDetectorTransport(port memberlist.NodeAwareTransport) *detectorTransport {
+	return &detectorTransport{
+		NodeAwareTransport: port, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), closed: make(chan struct{}),
 	}
-	go g.opts.Tasks.Loop(nil, "gossip transport", b.run) // memberlist's Shutdown blocks unless its packets are read
-	return b
+}
+
+// PacketCh implements memberlist.Transport.
+func (t *detectorTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
+
+// StreamCh implements memberlist.Transport.
+func (t *detectorTransport) StreamCh() <-chan net.Conn { return t.streams }
+
+// Shutdown implements memberlist.Transport.
+func (t *detectorTransport) Shutdown() error {
+	close(t.closed)
+	return nil
+}
+
+func (t *detectorTransport) isShutDown() bool {
+	select {
+	case <-t.closed:
+		return true
+	default:
+		return false
+	}
 }
 
 // errAddrNotAllowed is the reason for rejecting traffic from a disallowed address.
 var errAddrNotAllowed = errors.New("address is not in the cluster's allow list")
 
-// checkAddr reports whether a sender is allowed, and calls onReject if not.
-func (b *limitedTransport) checkAddr(from net.Addr) bool {
-	if b.allowAddr == nil || isAllowed(b.allowAddr, from.String()) {
+// checkAddr reports whether a sender is allowed, and logs it if not.
+func (g *Gossip) checkAddr(from net.Addr) bool {
+	if g.opts.AllowAddr == nil || isAllowed(g.opts.AllowAddr, from.String()) {
 		return true
 	}
-	b.onReject(from.String())
+	g.logger.logRejection(&g.counters.disallowedAddr, from.String(), errAddrNotAllowed.Error())
 	return false
 }
 
@@ -57,57 +69,52 @@ func isAllowed(allow func(netip.Addr) bool, addr string) bool {
 	return err == nil && allow(at.Addr())
 }
 
-// PacketCh implements memberlist.Transport.
-func (b *limitedTransport) PacketCh() <-chan *memberlist.Packet { return b.packets }
-
-// run forwards the allowed packets and streams to memberlist.
-func (b *limitedTransport) run() {
+// forwardLoop passes the packets and streams of allowed senders to the current detector, until Close.
+func (g *Gossip) forwardLoop() {
 	for {
 		select {
-		case p := <-b.NodeAwareTransport.PacketCh():
-			if !b.checkAddr(p.From) {
-				continue
-			}
-			select {
-			case b.packets <- p:
-			case <-b.done:
-			}
-		case conn := <-b.NodeAwareTransport.StreamCh():
-			if !b.checkAddr(conn.RemoteAddr()) {
-				conn.Close()
-				continue
-			}
-			if b.numOpenStreams.Add(1) > maxConcurrentStreams {
-				b.numOpenStreams.Add(-1)
-				conn.Close()
-				continue
-			}
-			select {
-			case b.streams <- &limitedConn{Conn: conn, remainingBytes: maxReadBytesPerStream, transport: b}:
-			case <-b.done:
-				conn.Close()
-			}
-		case <-b.done:
+		case p := <-g.transport.PacketCh():
+			g.forwardPacket(p)
+		case conn := <-g.transport.StreamCh():
+			g.forwardStream(conn)
+		case <-g.ctx.Done():
 			return
 		}
 	}
 }
 
-// StreamCh implements memberlist.Transport.
-func (b *limitedTransport) StreamCh() <-chan net.Conn { return b.streams }
+func (g *Gossip) forwardPacket(p *memberlist.Packet) {
+	if !g.checkAddr(p.From) {
+		return
+	}
+	to := g.memberlist().transport
+	select {
+	case to.packets <- p:
+	case <-to.closed:
+	}
+}
 
-// Shutdown implements memberlist.Transport.
-func (b *limitedTransport) Shutdown() error {
-	err := b.NodeAwareTransport.Shutdown()
-	close(b.done)
-	return err
+// forwardStream limits the memory that unauthenticated senders can consume: memberlist buffers a stream before it verifies the key.
+func (g *Gossip) forwardStream(conn net.Conn) {
+	if !g.checkAddr(conn.RemoteAddr()) || g.numInboundStreams.Load() >= maxConcurrentStreams {
+		conn.Close()
+		return
+	}
+	g.numInboundStreams.Add(1)
+	limited := &limitedConn{Conn: conn, remainingBytes: maxReadBytesPerStream, numOpen: &g.numInboundStreams}
+	to := g.memberlist().transport
+	select {
+	case to.streams <- limited:
+	case <-to.closed:
+		limited.Close()
+	}
 }
 
 // limitedConn fails reads once a stream exceeds maxReadBytesPerStream.
 type limitedConn struct {
 	net.Conn
 	remainingBytes int
-	transport      *limitedTransport
+	numOpen        *atomic.Int64 // decremented by Close
 	closed         atomic.Bool
 }
 
@@ -122,29 +129,7 @@ func (c *limitedConn) Read(p []byte) (int, error) {
 
 func (c *limitedConn) Close() error {
 	if !c.closed.Swap(true) {
-		c.transport.numOpenStreams.Add(-1)
+		c.numOpen.Add(-1)
 	}
 	return c.Conn.Close()
-}
-
-// sourceBoundTransport dials streams from the listen address, which is also the source of its packets. Other nodes know this
-// node by that address, even on a multihomed host.
-type sourceBoundTransport struct {
-	*memberlist.NetTransport
-	localAddr netip.Addr
-}
-
-// DialAddressTimeout implements memberlist.NodeAwareTransport.
-func (t *sourceBoundTransport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	var d net.Dialer
-	if to, err := netip.ParseAddrPort(a.Addr); err == nil && to.Addr().Unmap().Is4() == t.localAddr.Is4() {
-		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(t.localAddr, 0))
-	}
-	conn, err := d.DialContext(ctx, "tcp", a.Addr)
-	if failed, ok := errors.AsType[*net.OpError](err); ok {
-		failed.Source = nil // omit the source address from the error: it has no port yet
-	}
-	return conn, err
 }
