@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/task"
 )
 
 // A node without a Raft log first tries to join an existing cluster. It bootstraps a new cluster only if no other node
@@ -22,9 +21,6 @@ const (
 	bootstrapPromiseTTL = 10 * time.Second
 	bootstrapTimeout    = 2 * time.Second
 )
-
-// helloTimeoutInHeartbeats is the timeout of a hello RPC, as a multiple of Timeouts.Heartbeat.
-const helloTimeoutInHeartbeats = 5
 
 // bootstrapStep is the next action of a node without a Raft log: join a cluster, bootstrap one, or wait.
 type bootstrapStep struct {
@@ -62,6 +58,16 @@ func nextBootstrapStep(self helloMessage, others []helloMessage) bootstrapStep {
 		s.shouldBootstrap = s.shouldBootstrap && slices.Equal(h.InitialMembers, s.memberIDs)
 	}
 	return s
+}
+
+// leavesBootstrapToOthers reports whether the hellos of some nodes show that self is no initial member, whatever the remaining nodes
+// would respond. Every initial member therefore decides with the hellos of all nodes.
+func leavesBootstrapToOthers(self helloMessage, some []helloMessage) bool {
+	if self.Expect < 1 {
+		return len(some) > 0
+	}
+	step := nextBootstrapStep(self, some)
+	return step.joinAddr != "" || (len(step.memberIDs) > 0 && !slices.Contains(step.memberIDs, self.ID))
 }
 
 // findDuplicateName finds two nodes with the same name. A cluster would admit only one of them.
@@ -135,169 +141,14 @@ func (c *Consensus) isBootstrapped() bool {
 	return e != nil && len(e.servers()) > 0
 }
 
-// localHello returns the hello message that describes this node. If requester is not nil, the message includes what
-// this node knows about the requester.
-func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
-	s := c.State()
-	h := &helloMessage{
-		ID:      c.opts.ID,
-		Name:    c.opts.Name,
-		Addr:    c.opts.Addr,
-		Cluster: c.opts.Cluster,
-		Expect:  c.opts.BootstrapExpect,
-		Boot:    c.opts.BootCount,
-		Run:     c.opts.RunID,
-	}
-	h.ClusterID = s.Cluster().ID
-	h.Epoch = s.Cluster().Epoch
-	h.Formed = c.isBootstrapped()
-	h.HasSpace = c.hasDiskSpaceToLead()
-	h.Clock = c.opts.now().UnixMilli()
-	e, _ := c.engine()
-	h.RaftStopped = e == nil
-	h.Leader, _ = c.Leader()
-	c.bootstrap.mu.Lock()
-	h.InitialMembers = c.bootstrap.initialMembers
-	c.bootstrap.mu.Unlock()
-	if requester != nil {
-		if n, ok := s.Node(requester.ID); ok {
-			h.KnownBoot = n.Boot
-			h.KnownRun = n.Run
-			h.Removed = n.Removed
-		}
-		if requester.Join != nil && h.ClusterID != "" { // simulate the requester's join, to report in the response why it would be rejected
-			_, r := s.Apply(state.Command{Change: requester.Join}, s.Index()+1, s.LogTime())
-			h.Refusal = r.Reason
-		}
-	}
-	return h
-}
-
-// collectHellos sends a hello RPC to all known node addresses concurrently and returns the responses. It omits nodes
-// that do not respond in time.
-func (c *Consensus) collectHellos(ctx context.Context) (list []helloMessage) {
-	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeouts.Heartbeat)
-	defer cancel()
-	m := rpcRequest{Kind: rpcHello, Hello: c.localHello(nil)}
-	m.Hello.Join = c.newJoinNodeChange()
-	var mu sync.Mutex
-	var wg task.Group
-	for _, addr := range c.remoteAddrs() {
-		wg.Go(func() {
-			h, ok := c.exchangeHello(ctx, addr, m)
-			if !ok {
-				return
-			}
-			if h.ID == c.opts.ID {
-				c.recordDuplicateNode(addr, &h)
-				return
-			}
-			h.Addr = cmp.Or(h.Addr, addr)
-			if c.isInOtherCluster(addr, &h) {
-				return
-			}
-			c.warnClockSkew(&h)
-			if !h.RaftStopped {
-				c.reportedAddrs.record(h)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			list = append(list, h)
-		})
-	}
-	wg.Wait()
-	slices.SortFunc(list, func(a, b helloMessage) int { return cmp.Compare(a.ID, b.ID) })
-	return list
-}
-
-// remoteAddrs returns the addresses to send hello RPCs to, excluding this node's own.
-func (c *Consensus) remoteAddrs() []string {
-	targets := c.opts.DiscoveryAddrs()
-	if n, known := c.State().Node(c.opts.ID); known {
-		// Include the address that the node table has for this node: if this node runs on a copied data directory, the
-		// original responds there.
-		targets = append(targets, n.Addr)
-	}
-	slices.Sort(targets)
-	return slices.DeleteFunc(slices.Compact(targets), func(addr string) bool { return addr == c.opts.Addr })
-}
-
-// helloCall is an in-flight hello RPC.
-type helloCall struct {
-	done     chan struct{} // closed on completion
-	response *helloMessage // nil if the RPC failed
-}
-
-// exchangeHello sends a hello to addr, or joins a call already in flight. The call outlives ctx for a while: when many
-// nodes start at once they respond slowly, and restarting the call each time would never succeed.
-func (c *Consensus) exchangeHello(ctx context.Context, addr string, m rpcRequest) (h helloMessage, ok bool) {
-	f := &c.bootstrap
-	f.mu.Lock()
-	g := f.pendingHellos[addr]
-	if g == nil {
-		g = &helloCall{done: make(chan struct{})}
-		if f.pendingHellos == nil {
-			f.pendingHellos = map[string]*helloCall{}
-		}
-		f.pendingHellos[addr] = g
-		go c.opts.Tasks.Do("Raft hello", func() { c.sendHello(g, addr, m) })
-	}
-	f.mu.Unlock()
-	select {
-	case <-g.done:
-	case <-ctx.Done():
-		return h, false
-	}
-	if g.response == nil {
-		return h, false
-	}
-	return *g.response, true
-}
-
-// sendHello completes a pending hello call.
-func (c *Consensus) sendHello(call *helloCall, addr string, m rpcRequest) {
-	defer func() {
-		c.bootstrap.mu.Lock()
-		delete(c.bootstrap.pendingHellos, addr)
-		c.bootstrap.mu.Unlock()
-		close(call.done)
-	}()
-	ctx, cancel := context.WithTimeout(c.ctx, helloTimeoutInHeartbeats*c.opts.Timeouts.Heartbeat)
-	defer cancel()
-	r, err := c.callNode(ctx, addr, m)
-	if err == nil {
-		call.response = r.Hello
-	}
-	c.bootstrap.recordHello(addr, call.response, err)
-}
-
-// isInOtherCluster reports whether the sender of h belongs to a different cluster, which by mistake has the same name
-// as this one. Such a node is logged once and otherwise ignored, so that it cannot disrupt this cluster.
-func (c *Consensus) isInOtherCluster(addr string, h *helloMessage) bool {
-	own := c.State().Cluster().ID
-	if own == "" || h.ClusterID == "" || own == h.ClusterID {
-		return false
-	}
-	if _, warned := c.warnedOtherClusterAddrs.LoadOrStore(addr, true); !warned {
-		c.opts.Log.Warn(fmt.Sprintf(
-			"cluster: ignoring the node at %s: it belongs to a different cluster that is also named %q (cluster ID %s, expected %s)",
-			addr, c.opts.Cluster, h.ClusterID, own))
-	}
-	return true
-}
-
-// helloInterval returns the delay between rounds of hello RPCs to the other nodes. It grows with the number of nodes,
-// so that each node receives them at the same rate in large and small clusters.
-func (c *Consensus) helloInterval() time.Duration {
-	return c.opts.Timeouts.Heartbeat / 5 * time.Duration(max(1, len(c.remoteAddrs())/5))
-}
-
 // joinOrBootstrap waits until this node is part of a cluster: one that admits it (see registerNodeLoop), or a new one that
 // it or another node bootstraps.
 func (c *Consensus) joinOrBootstrap(ctx context.Context, i *raftInstance) {
+	var delay time.Duration
+	responders := 0
 	for !c.isBootstrapped() {
 		self := *c.localHello(nil)
-		others := c.collectHellos(ctx)
+		others := c.collectHellosUntil(ctx, c.remoteAddrs(), func(others []helloMessage) bool { return leavesBootstrapToOthers(self, others) })
 		step := nextBootstrapStep(self, others)
 		reason := bootstrapWaitReason(self, others)
 		if blocker := c.bootstrapBlocker(); blocker != "" && step.shouldBootstrap {
@@ -309,7 +160,17 @@ func (c *Consensus) joinOrBootstrap(ctx context.Context, i *raftInstance) {
 		if step.shouldBootstrap && c.tryBootstrap(ctx, i, step) {
 			return
 		}
-		if !sleep(ctx, c.helloInterval()) {
+		// Back off while no other node appears: all waiting nodes may be asking the same few.
+		delay = min(delay*3/2, c.opts.Timeouts.Heartbeat)
+		if len(others) > responders {
+			responders = len(others)
+			delay = 0
+		}
+		delay = max(delay, c.helloInterval())
+		if slices.Contains(step.memberIDs, self.ID) && c.opts.NumNewCallers() > len(others) { // the others are waiting for this seed
+			delay = min(delay, c.opts.Timeouts.Heartbeat/2)
+		}
+		if !sleep(ctx, delay) {
 			return
 		}
 	}

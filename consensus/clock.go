@@ -34,7 +34,7 @@ func (c *Consensus) shouldResetLogTime(ctx context.Context, i *raftInstance) boo
 	c.logTimeInFutureSince = time.Now() // reset the timer, so that if the voters' clocks disagree, they are not queried again at once
 	voters := i.voters()
 	inSync := 0
-	hellos := c.collectHellos(ctx)
+	hellos := c.collectVoterHellos(ctx)
 	for _, id := range voters {
 		if id == c.opts.ID || slices.ContainsFunc(hellos, func(h helloMessage) bool {
 			return h.ID == id && c.opts.now().Sub(time.UnixMilli(h.Clock)).Abs() < state.MaxClockSkew

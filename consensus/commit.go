@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -34,9 +35,8 @@ func (n *commitNotifier) stop() {
 	n.wg.Wait()
 }
 
-// notifyCommit sends the commit index to all followers immediately.
-func (i *raftInstance) notifyCommit() {
-	servers := i.servers()
+// notifyCommit sends the commit index to followers immediately.
+func (i *raftInstance) notifyCommit(followers []raftServer) {
 	s := i.commitNotifier
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,7 +45,7 @@ func (i *raftInstance) notifyCommit() {
 		return
 	default:
 	}
-	for _, to := range servers {
+	for _, to := range followers {
 		if to.id == i.opts.ID {
 			continue
 		}
@@ -60,15 +60,27 @@ func (i *raftInstance) notifyCommit() {
 	}
 }
 
+// followersAwaiting returns the followers that must learn at once that entry is committed. In a large cluster, most can wait for the
+// next entry to learn that a node has started, so that 100 starts do not cost 10,000 notifications.
+func (i *raftInstance) followersAwaiting(entry []byte) []raftServer {
+	servers := i.servers()
+	if len(servers) <= maxUnpacedServers {
+		return servers
+	}
+	cmd, _ := i.opts.decodeCommand(entry) // it has just been applied
+	join, isJoin := cmd.Change.(*state.JoinNode)
+	return slices.DeleteFunc(servers, func(s raftServer) bool { return isJoin && !s.voter && s.id != join.ID })
+}
+
 // commitNotifyLoop sends one follower the commit index on each wakeup. If the follower lacks the entries, it retries
 // with backoff until the delay reaches CommitTimeout, when hashicorp/raft sends the index anyway.
 func (i *raftInstance) commitNotifyLoop(to raftServer, wakeup <-chan struct{}) {
-	const initialRetryDelay = time.Millisecond
 	var retry <-chan time.Time
-	for delay := initialRetryDelay; ; {
+	var delay time.Duration
+	for {
 		select {
 		case <-wakeup:
-			delay = initialRetryDelay
+			delay = time.Millisecond * time.Duration(1+i.numServers()/maxVoters/2) // entries take longer to reach more followers
 		case <-retry:
 		case <-i.commitNotifier.stopped:
 			return

@@ -43,13 +43,16 @@ type Options struct {
 	// InitialStickyKey is a new cluster's first key for encrypting sticky session cookies; nodes already use it before
 	// bootstrap. If it is unset, a random key is used.
 	InitialStickyKey state.Key
-	// DiscoveryAddrs returns the addresses where cluster nodes may be found: those configured and those seen by gossip.
+	// DiscoveryAddrs returns the addresses where cluster nodes may be found: those configured and those seen by gossip. The
+	// most promising ones come first.
 	DiscoveryAddrs func() []string
 	// AliveNodeAppliedIndexes returns the applied index of each node that gossip considers alive and the cluster has not rejected,
 	// including this node. It is called about once a second.
 	AliveNodeAppliedIndexes func() map[state.NodeID]uint64
 	// NodesNotFollowing returns the live nodes that report that they do not follow the log; see FollowsLog. It may be nil.
 	NodesNotFollowing func() []state.NodeID
+	// NumNewCallers returns about how many nodes that are not members are connected to this one. It may be nil.
+	NumNewCallers func() int
 	// CanLead reports whether a node is fit to be the leader. Leadership moves to such a voter if there is one. If it is nil, all
 	// nodes are.
 	CanLead func(state.NodeID) bool
@@ -154,6 +157,7 @@ type Consensus struct {
 	logTimeInFutureSince    time.Time              // when the Raft log's latest timestamp got ahead of the local clock; accessed only by maintenanceLoop
 	maintenancePassDone     eventNotifier          // notified after each iteration of maintenanceLoop
 	bootstrap               bootstrapState
+	forecast                sizeForecast
 	leaderLogger            leaderLogger
 	forceJoinRequest        atomic.Bool // send a join request even if this node is already registered since its last restart
 }
@@ -202,6 +206,9 @@ func Open(o Options) (*Consensus, error) {
 	}
 	if o.NodesNotFollowing == nil {
 		o.NodesNotFollowing = func() []state.NodeID { return nil }
+	}
+	if o.NumNewCallers == nil {
+		o.NumNewCallers = func() int { return 0 }
 	}
 	if o.CanLead == nil {
 		o.CanLead = func(state.NodeID) bool { return true }

@@ -77,7 +77,7 @@ func (c *Consensus) transferLeadershipOnLowDisk(ctx context.Context, i *raftInst
 		return
 	}
 	c.lowDiskSpace.lastPoll = time.Now()
-	hellos := c.collectHellos(ctx)
+	hellos := c.collectVoterHellos(ctx)
 	voters := slices.DeleteFunc(i.otherVoters(), func(s raftServer) bool {
 		return !slices.ContainsFunc(hellos, func(h helloMessage) bool { return h.ID == s.id && h.HasSpace })
 	})

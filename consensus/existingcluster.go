@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // This file keeps a node without a Raft log from bootstrapping a cluster beside an existing one.
@@ -44,6 +46,30 @@ func (b *bootstrapState) recordHello(addr string, h *helloMessage, err error) {
 		b.helloResults = map[string]helloResult{}
 	}
 	b.helloResults[addr] = result
+}
+
+// countSlow returns how many of addrs have yet to respond to a hello, or have accepted the last one without responding.
+func (b *bootstrapState) countSlow(addrs []string) (count int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, addr := range addrs {
+		if b.pendingHellos[addr] != nil || b.helloResults[addr] == helloNoResponse {
+			count++
+		}
+	}
+	return count
+}
+
+// CountListening returns how many of addrs may have accepted the connection for their last hello.
+func (c *Consensus) CountListening(addrs []string) (count int) {
+	c.bootstrap.mu.Lock()
+	defer c.bootstrap.mu.Unlock()
+	for _, addr := range addrs {
+		if c.bootstrap.helloResults[addr] != helloNoNode {
+			count++
+		}
+	}
+	return count
 }
 
 // FoundClusterAddr returns the address of the last node that has said that it belongs to a cluster, or "".
@@ -89,7 +115,12 @@ func (c *Consensus) noteCaller(h *helloMessage) {
 // greetMissingNodesLoop sends hellos to members that may have lost their data, which otherwise learn of the cluster only from
 // their "join" addresses.
 func (c *Consensus) greetMissingNodesLoop() {
-	for sleep(c.ctx, c.opts.Timeouts.Heartbeat) {
+	for {
+		select {
+		case <-tick.Next(c.opts.Timeouts.Heartbeat):
+		case <-c.ctx.Done():
+			return
+		}
 		ctx, cancel := context.WithTimeout(c.ctx, c.opts.Timeouts.Heartbeat)
 		var wg task.Group
 		for _, addr := range c.missingNodeAddrs() {
@@ -108,8 +139,11 @@ func (c *Consensus) missingNodeAddrs() (addrs []string) {
 	if e == nil || (leader != "" && leader != c.opts.ID) {
 		return nil
 	}
-	alive := c.opts.AliveNodeAppliedIndexes()
 	servers := e.servers()
+	if leader == "" && rand.IntN(len(servers)+1) > firstHelloTargets { // the voters of a large cluster need their time for the election
+		return nil
+	}
+	alive := c.opts.AliveNodeAppliedIndexes()
 	c.State().EachNode(func(id state.NodeID, n state.Node) {
 		_, isAlive := alive[id]
 		isMissing := !isAlive

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/weir-lb/weir/consensus/state"
 )
 
 // A node follows the log if it can reach the leader in the way that a write does, and has applied what the leader has. Heartbeats
 // alone show neither, so each node asks the leader periodically.
 
-// Both are multiples of Timeouts.Heartbeat.
+// Both are multiples of followUnit, which is Timeouts.Heartbeat in a small cluster.
 const (
 	followCheckInterval = 2
 	// followTimeout is how long after the last successful check a node still counts as following. It outlasts an election.
@@ -26,11 +28,19 @@ func (c *Consensus) FollowsLog() bool {
 }
 
 // FollowTimeout returns for how long FollowsLog holds after the start, or after a successful check.
-func (c *Consensus) FollowTimeout() time.Duration { return followTimeout * c.opts.Timeouts.Heartbeat }
+func (c *Consensus) FollowTimeout() time.Duration { return followTimeout * c.followUnit() }
+
+// nodesPerFollowUnit spaces the checks in a large cluster, so that the leader answers fewer than 25 a second.
+const nodesPerFollowUnit = 48
+
+// followUnit returns the unit of followCheckInterval and followTimeout.
+func (c *Consensus) followUnit() time.Duration {
+	return c.opts.Timeouts.Heartbeat * time.Duration(1+c.State().MemberCount()/nodesPerFollowUnit)
+}
 
 // passedLastFollowCheck reports whether a leader of the cluster has responded as recently as the check interval allows.
 func (c *Consensus) passedLastFollowCheck() bool {
-	return !c.opts.isStandalone() && time.Since(*c.lastFollowed.Load()) < (followCheckInterval+1)*c.opts.Timeouts.Heartbeat
+	return !c.opts.isStandalone() && time.Since(*c.lastFollowed.Load()) < (followCheckInterval+1)*c.followUnit()
 }
 
 // CanStore reports whether Raft has not failed on this node and has enough disk space to lead. It does not access the disk.
@@ -51,12 +61,30 @@ func (c *Consensus) markFollowing() {
 func (c *Consensus) checkFollowingLoop() {
 	for c.ctx.Err() == nil {
 		changed := c.engineOrLeaderChanged.wait()
-		delay := c.opts.Timeouts.Heartbeat / 2
-		if c.isCaughtUpWithLeader() {
-			c.markFollowing()
-			delay = followCheckInterval * c.opts.Timeouts.Heartbeat
+		leader, _ := c.Leader()
+		if !c.isCaughtUpWithLeader() {
+			c.waitForLeaderChange(c.ctx, changed, c.opts.Timeouts.Heartbeat/2)
+			continue
 		}
-		c.waitForLeaderChange(c.ctx, changed, delay)
+		c.markFollowing()
+		c.waitWhileLeaderIs(leader, time.After(followCheckInterval*c.followUnit()))
+	}
+}
+
+// waitWhileLeaderIs waits for due or another leader. It ignores changes of the node table, after which all nodes would call the leader.
+func (c *Consensus) waitWhileLeaderIs(leader state.NodeID, due <-chan time.Time) {
+	for {
+		changed := c.engineOrLeaderChanged.wait()
+		if current, _ := c.Leader(); current != leader {
+			return
+		}
+		select {
+		case <-changed:
+		case <-due:
+			return
+		case <-c.ctx.Done():
+			return
+		}
 	}
 }
 

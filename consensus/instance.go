@@ -231,7 +231,7 @@ func (i *raftInstance) applyPriorTermEntries(ctx context.Context) error {
 		return err
 	}
 	i.lastCaughtUpLeaderTerm.Store(term)
-	i.notifyCommit()
+	i.notifyCommit(i.servers())
 	return nil
 }
 
@@ -275,6 +275,11 @@ func (i *raftInstance) servers() (list []raftServer) {
 		list = append(list, raftServer{state.NodeID(s.ID), string(s.Address), s.Suffrage == raft.Voter})
 	}
 	return list
+}
+
+// numServers returns the size of the Raft configuration.
+func (i *raftInstance) numServers() int {
+	return len(i.raft.GetConfiguration().Configuration().Servers)
 }
 
 // close stops the instance, after trying to transfer leadership. It returns when shutdown is complete, which a hanging

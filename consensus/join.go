@@ -120,9 +120,9 @@ func (c *Consensus) registerNodeLoop() {
 			logged = err.Error()
 			c.opts.Log.Warn(logged)
 		}
-		delay := c.helloInterval()
-		if done { // the join request succeeded or was not needed, so check less often
-			delay = 5 * c.opts.Timeouts.Heartbeat
+		delay := 5 * c.opts.Timeouts.Heartbeat // the join request succeeded or was not needed, so check seldom
+		if !done {
+			delay = c.helloInterval()
 		}
 		if !sleep(c.ctx, delay) {
 			return
@@ -173,6 +173,9 @@ func (c *Consensus) registerNode() (done bool, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.opts.Timeouts.Write)
 	defer cancel()
 	m := rpcRequest{Kind: rpcPropose, Entry: entry}
+	if c.isWaitingForCluster() {
+		return false, nil
+	}
 	if id, _ := c.Leader(); id != c.opts.ID {
 		return c.requestJoin(ctx, m)
 	}
@@ -186,8 +189,16 @@ func (c *Consensus) registerNode() (done bool, err error) {
 	return err == nil, nil
 }
 
+// isWaitingForCluster reports whether joinOrBootstrap is looking for a cluster, and has found none yet.
+func (c *Consensus) isWaitingForCluster() bool {
+	return !c.isBootstrapped() && c.FoundClusterAddr() == ""
+}
+
 // requestJoin sends the join request m to another node, which forwards it to the leader.
 func (c *Consensus) requestJoin(ctx context.Context, m rpcRequest) (done bool, err error) {
+	if e, _ := c.engine(); e == nil {
+		return false, nil
+	}
 	for _, h := range c.collectHellos(ctx) {
 		if !c.canJoinVia(h.ID) || h.Cluster != c.opts.Cluster {
 			continue
@@ -258,7 +269,11 @@ func (c *Consensus) detectMissedRecovery() {
 	if !ok {
 		return
 	}
-	for _, h := range c.collectHellos(c.ctx) {
+	collect := c.collectHellos
+	if i.isVoter(c.opts.ID) {
+		collect = c.collectVoterHellos
+	}
+	for _, h := range collect(c.ctx) {
 		own := i.fsm.state().Cluster() // the cluster identity according to the Raft log, not the state cached on disk
 		id, _ := c.Leader()
 		if err := c.checkNotRemovedOrStale(h); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // The last known good state is saved after lastGoodSaveInterval without changes, or after maxTicksBetweenSaves intervals if
@@ -98,8 +99,7 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 			c.opts.Log.Warn(fmt.Sprintf("cluster: cannot save last known good state: %v", err))
 		}
 	}
-	tick := time.NewTicker(lastGoodSaveInterval)
-	defer tick.Stop()
+	due := tick.Next(lastGoodSaveInterval)
 	seen := written
 	ticks := 0
 	for checked := written; ; {
@@ -114,7 +114,8 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 		}
 		select {
 		case <-published:
-		case <-tick.C:
+		case <-due:
+			due = tick.Next(lastGoodSaveInterval)
 			ticks++
 			if s := c.State(); (s != seen && ticks < maxTicksBetweenSaves) || ticks < minTicksBetweenSaves(written, s) {
 				seen = s

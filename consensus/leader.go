@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // maxAliveNodeLogLag is how many Raft log entries a node may lag behind before the leader treats it as dead.
@@ -20,8 +21,6 @@ const maxAliveNodeLogLag = 250
 
 // maintenanceLoop runs the periodic checks of a Raft instance and, while this node is the leader, runLeader.
 func (c *Consensus) maintenanceLoop(ctx context.Context, i *raftInstance) {
-	tick := time.NewTicker(c.opts.Timeouts.MaintenanceInterval)
-	defer tick.Stop()
 	health := &livenessTracker{nodes: map[state.NodeID]nodeLiveness{}}
 	c.leaderLogger.noLeaderSince = time.Time{} // restart the no-leader timer: time while Raft was stopped does not count
 	for ctx.Err() == nil {
@@ -39,7 +38,7 @@ func (c *Consensus) maintenanceLoop(ctx context.Context, i *raftInstance) {
 		c.maintenancePassDone.notify()
 		select {
 		case <-changed:
-		case <-tick.C:
+		case <-tick.Next(c.opts.Timeouts.MaintenanceInterval):
 		case <-ctx.Done():
 		}
 	}
@@ -212,8 +211,10 @@ func (c *Consensus) reconcileMembership(ctx context.Context, i *raftInstance, he
 			return true, i.removeServer(ctx, s.id)
 		}
 	}
-	if next, due := nextAddrChange(current, i.servers()); due && current.FeatureLevel() < state.FeatureLevelResetLogTime {
-		return true, i.addServer(ctx, next)
+	if current.FeatureLevel() < state.FeatureLevelResetLogTime {
+		if next, due := nextAddrChange(current, i.servers()); due {
+			return true, i.addServer(ctx, next)
+		}
 	}
 	missing := raftServer{}
 	current.EachNode(func(id state.NodeID, n state.Node) {

@@ -84,7 +84,7 @@ func (l *leaderLogger) logNoLeader(c *Consensus) {
 func (c *Consensus) unresponsiveVoters() (missing []state.NodeID, voters int) {
 	all := c.Status().Voters
 	responded := map[state.NodeID]bool{c.opts.ID: true}
-	for _, h := range c.collectHellos(c.ctx) {
+	for _, h := range c.collectVoterHellos(c.ctx) {
 		responded[h.ID] = !h.RaftStopped
 	}
 	return slices.DeleteFunc(all, func(id state.NodeID) bool { return responded[id] }), len(all)

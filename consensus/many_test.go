@@ -53,5 +53,8 @@ func TestManyStartAtOnce(t *testing.T) {
 		began := time.Now()
 		w.waitStable()
 		t.Logf("one cluster after %s and %d handshakes", time.Since(began), w.busy.begun)
+		if allPairs := nodes * (nodes - 1); w.busy.begun > allPairs/2 {
+			t.Errorf("%d handshakes, want at most half of the %d pairs", w.busy.begun, allPairs)
+		}
 	})
 }

@@ -378,7 +378,7 @@ func (c *Consensus) handleAsLeader(ctx context.Context, e commitEngine, m rpcReq
 		result, err = c.proposeIfConditionHolds(ctx, e, &m)
 		r.Result = &result
 		if ok && err == nil && !c.opts.isStandalone() {
-			i.notifyCommit()
+			i.notifyCommit(i.followersAwaiting(m.Entry))
 		}
 	case rpcReadIndex:
 		r.Index, err = e.readIndex(ctx)
@@ -432,7 +432,9 @@ func (c *Consensus) proposeIfConditionHolds(ctx context.Context, e commitEngine,
 
 // callNode sends m to the node at addr and converts response codes into errors.
 func (c *Consensus) callNode(ctx context.Context, addr string, m rpcRequest) (rpcResponse, error) {
-	return sendRequest(ctx, c.opts.SendRPC, addr, m)
+	r, err := sendRequest(ctx, c.opts.SendRPC, addr, m)
+	c.forecast.record(r.Size)
+	return r, err
 }
 
 // sendRequest is callNode with send in place of Options.SendRPC.

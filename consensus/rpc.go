@@ -52,6 +52,7 @@ type rpcResponse struct {
 	Result  *state.Result `json:"result,omitempty"`
 	Index   uint64        `json:"index,omitempty"`
 	Hello   *helloMessage `json:"hello,omitempty"`
+	Size    int           `json:"size,omitempty"` // the responding node's observedSize
 	// LevelError is set with codeOutdatedNodes.
 	LevelError *FeatureLevelError `json:"older,omitempty"`
 }

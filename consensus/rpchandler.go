@@ -40,6 +40,7 @@ func (c *Consensus) HandleRPC(ctx context.Context, from state.NodeID, body []byt
 	default:
 		r = rpcResponse{Code: codeRefused, Message: err.Error()}
 	}
+	r.Size = c.observedSize()
 	return json.Marshal(r)
 }
 

@@ -165,7 +165,31 @@ func (p *appendPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raf
 	if n := len(req.Entries); n == maxAppendEntries && i != nil && req.Entries[n-1].Index < i.raft.LastIndex() {
 		signalNonBlocking(i.followerLagging) // trigger the next batch: hashicorp/raft otherwise sends one only when a new entry is appended
 	}
-	return p.AppendPipeline.AppendEntries(req, resp)
+	future, err := p.AppendPipeline.AppendEntries(req, resp)
+	if err == nil && i != nil && slices.ContainsFunc(req.Entries, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration }) {
+		p.pauseAfterMembershipChange(i)
+	}
+	return future, err
+}
+
+const (
+	// maxUnpacedServers is the size of the largest cluster in which every follower learns of each new member at once.
+	maxUnpacedServers = 16
+	// membershipPausePerServer is multiplied by the size of the cluster.
+	membershipPausePerServer = 10 * time.Millisecond
+)
+
+// pauseAfterMembershipChange delays the next request to a non-voter of a large cluster. Nodes tend to join together, and one at a time; the
+// follower then writes many of their entries to disk at once.
+func (p *appendPipeline) pauseAfterMembershipChange(i *raftInstance) {
+	size := i.numServers()
+	if size <= maxUnpacedServers || i.isVoter(p.followerID) {
+		return
+	}
+	select {
+	case <-time.After(membershipPausePerServer * time.Duration(size)):
+	case <-i.streamLayer.closed:
+	}
 }
 
 // Consumer implements raft.AppendPipeline.

@@ -69,7 +69,7 @@ func (s *State) NeedsSecondNodeAnswer(p *PutDNSAnswer) bool {
 // IsMassServerRemoval reports whether after drops so many of the discovered servers in before that a second node must confirm
 // it.
 func (s *State) IsMassServerRemoval(before, after []config.Record) bool {
-	return s.memberCount() > 1 && dropsMostServers(before, after)
+	return s.MemberCount() > 1 && dropsMostServers(before, after)
 }
 
 // isConfirmedByOtherNode reports whether another cluster member got the same answer.

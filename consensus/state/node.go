@@ -50,8 +50,8 @@ func (s *State) NodeByName(name string) (NodeID, bool) {
 	return "", false
 }
 
-// memberCount returns the number of nodes that have not been removed.
-func (s *State) memberCount() int {
+// MemberCount returns the number of nodes that have not been removed.
+func (s *State) MemberCount() int {
 	n := 0
 	for _, node := range s.nodes.All() {
 		if !node.Removed {
