@@ -124,6 +124,9 @@ func (b *Balancer) OCSPResponse(id tlsconfig.StapleID) (response []byte, err err
 // this node checks every server itself.
 func (b *Balancer) SetHealthCheckNodes(n health.ClusterNodes) { b.healthChecker.SetNodes(n) }
 
+// ThinHealthChecks probes healthy peers only once in factor intervals; see health.Checker.SetThinning.
+func (b *Balancer) ThinHealthChecks(factor int) { b.healthChecker.SetThinning(factor) }
+
 // ReceiveHealthReports merges health reports from other nodes. They may be reordered or repeated: for each node and peer, the
 // report with the highest Boot, then Seq, wins. Reports may name peers that are not (yet) in any upstream.
 func (b *Balancer) ReceiveHealthReports(list []health.PeerReport) {

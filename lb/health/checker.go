@@ -77,6 +77,7 @@ type Checker struct {
 	earliestNewTaskProbeAt time.Time
 
 	nodes                    nodeList
+	thinning                 int // see SetThinning
 	receivedReports          reportStore
 	crossCheckLimiter        crossCheckProbeLimiter // limits the extra probes that double-check other nodes' health reports
 	nextReportSweep          time.Time              // when to scan next for nodes that have stopped reporting

@@ -47,6 +47,23 @@ func (c *Checker) SetNodes(n ClusterNodes) {
 	c.wakeLoop() // wake the scheduler: with new cluster members it may have to start scanning for nodes that stopped sending health reports
 }
 
+// SetThinning makes the checker probe a peer that is up only once in factor intervals, or in each if factor is below 2. It is for many
+// nodes that cannot share their checks yet, and together would flood the peers.
+func (c *Checker) SetThinning(factor int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.thinning = factor
+}
+
+// isThinnedOut reports whether a probe that is due is skipped. c.mu must be held.
+func (c *Checker) isThinnedOut(t *probeTask, now time.Time) bool {
+	if c.thinning < 2 || t.useFastestInterval || t.otherNodeWantsReport {
+		return false
+	}
+	isSteady := t.statusTracker.status == StatusUp && !t.statusTracker.isStatusChanging()
+	return isSteady && now.Sub(t.startedAt)/time.Duration(c.thinning) < t.check.Interval
+}
+
 // ReceiveReports merges health reports from other nodes. They may be out of order or repeated: for each node and peer,
 // the newest by PeerReport.Boot and Seq wins. The resulting health changes are applied together.
 func (c *Checker) ReceiveReports(list []PeerReport) {

@@ -342,3 +342,20 @@ func TestClusterStatusShowsReason(t *testing.T) {
 		}
 	})
 }
+
+func TestThinningSkipsProbesOfHealthyPeers(t *testing.T) {
+	runCluster(t, 1, func(c *testCluster) {
+		c.configure(1, newCheck(nil))
+		c.advance(20 * time.Second)
+		c.nodes[0].checker.SetThinning(6)
+		c.takeProbeCount()
+		c.advance(60 * time.Second)
+		if n := c.takeProbeCount(); n < 1 || n > 2 {
+			t.Errorf("%d probes in 12 intervals, want one in 6", n)
+		}
+		c.nodes[0].checker.SetThinning(1)
+		c.setFailure(firstServer, ReasonRefused)
+		c.advance(10 * time.Second)
+		c.expect(firstServer, "unhealthy")
+	})
+}

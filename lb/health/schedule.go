@@ -100,6 +100,11 @@ func (c *Checker) startDueProbes() time.Duration {
 		if wait := next.dueAt.Sub(now); wait > 0 {
 			return min(wait, idle)
 		}
+		if c.isThinnedOut(next, now) {
+			next.dueAt = next.dueAt.Add(next.check.Interval)
+			heap.Fix(&c.probeQueue, 0)
+			continue
+		}
 		heap.Pop(&c.probeQueue)
 		if next.endpoint == nil {
 			next.endpoint = newProbeEndpoint(next.peer.peer, next.check)
