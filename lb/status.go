@@ -137,12 +137,15 @@ func (b *Balancer) UnavailablePeers(key config.UpstreamKey) []upstream.Unavailab
 	return nil
 }
 
-// UpstreamTotals returns the counters of each upstream that has had a request, summed over its servers.
+// MaxListedWithoutTraffic is the largest number of virtual servers, upstreams or zones whose counters are listed before their first request.
+const MaxListedWithoutTraffic = 500
+
+// UpstreamTotals returns the counters of each upstream, summed over its servers; see MaxListedWithoutTraffic.
 func (b *Balancer) UpstreamTotals() map[config.UpstreamKey]upstream.PoolTotals {
 	out := map[config.UpstreamKey]upstream.PoolTotals{}
 	if g := b.currentGen.Load(); g != nil {
 		for key, u := range g.upstreams {
-			if pool := u.upstream.Pool(); pool.WasUsed() {
+			if pool := u.upstream.Pool(); pool.WasUsed() || len(g.upstreams) <= MaxListedWithoutTraffic {
 				out[key] = pool.Totals()
 			}
 		}

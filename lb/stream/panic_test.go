@@ -38,9 +38,11 @@ func TestPanicReleasesResources(t *testing.T) {
 		held.Release() // as if replaced by a reload
 		f := &udpFlow{
 			session: session{
-				streams:         s,
-				site:            held,
-				server:          &Server{Server: site.Server{Conf: &config.Server{Stream: &config.StreamServer{}}, DefaultLocation: &site.Location{Settings: &site.Settings{}}}},
+				streams: s,
+				site:    held,
+				server: &Server{Server: site.Server{
+					Conf: &config.Server{Stream: &config.StreamServer{}}, DefaultLocation: &site.Location{Settings: &site.Settings{}},
+				}},
 				mustReleasePeer: true,
 			},
 		}

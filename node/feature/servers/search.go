@@ -198,9 +198,7 @@ func (svc *Service) localServerCounters(wanted url.Values) nodeServerCounters {
 		}
 		checks := HealthCheckCounts(svc.env.Balancer, conf.Key())
 		for _, u := range svc.env.Balancer.Upstreams(conf.Key()) {
-			if u.QueuedRequests > 0 {
-				out.Queued[conf.Key()] = u.QueuedRequests
-			}
+			out.Queued[conf.Key()] = u.QueuedRequests
 			for i := range u.Pool.Peers {
 				if p := &u.Pool.Peers[i]; slices.Contains(ids, strconv.FormatUint(PlusID(p.ID), 10)) {
 					out.Servers[PlusID(p.ID)] = serverCountersOf(&u, p, checks[p.Addr])
