@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/limit/zone"
@@ -61,7 +62,7 @@ func acceptsGzip(r *http.Request) bool {
 
 // maxListedWithoutTraffic is the number of virtual servers, upstreams or status zones up to which those without traffic have
 // counters. Zeros let rate() see the first request, but take 10 KB per site.
-const maxListedWithoutTraffic = 500
+const maxListedWithoutTraffic = lb.MaxListedWithoutTraffic
 
 // writeSiteMetrics writes the metrics whose number grows with that of the sites.
 func (s *Server) writeSiteMetrics(w *metricsWriter) {
@@ -376,17 +377,18 @@ func (c *metricsScrape) collectCluster() {
 	if a == nil {
 		return
 	}
-	c.collectClusterHealth(a.Monitor.Health(context.Background()))
+	overview := a.Monitor.Overview(context.Background())
+	c.collectClusterHealth(overview.Problems)
 	c.collectReleases(a.Releases.Releases())
 	c.collectSharedConfig(a.Rollouts)
-	status := a.Monitor.Status()
+	status := a.Monitor.LocalStatus()
 	c.emitGauge(appliedIndexMetric, float64(status.Applied))
 	if status.Cluster == nil {
 		return
 	}
 	c.emitGauge(quorumMetric, boolToFloat(status.Cluster.Quorum))
 	c.emitGauge(leaderMetric, boolToFloat(status.Cluster.Role == admin.RoleLeader))
-	c.collectDegradedNodes(status.Cluster)
+	c.collectDegradedNodes(status.Cluster, overview.OutOfSync)
 	has := a.Env.Cluster.SelfCapabilities().Names()
 	for _, name := range capability.All.Names() {
 		c.emitGauge(nodeCapabilityMetric, boolToFloat(slices.Contains(has, name)), name)
@@ -399,20 +401,20 @@ func (c *metricsScrape) collectCluster() {
 	}
 }
 
-func (c *metricsScrape) collectDegradedNodes(status *monitor.ClusterStatus) {
+func (c *metricsScrape) collectDegradedNodes(status *monitor.ClusterStatus, outOfSync int) {
 	emit := func(problem, deprecatedLabel string, nodes int) {
 		c.emitGauge(degradedNodesMetric, float64(nodes), problem)
 		c.emitGauge(deprecatedDegradedNodes, float64(nodes), deprecatedLabel)
 	}
-	emit("out_of_sync", "out_of_step", len(status.OutOfSync))
+	emit("out_of_sync", "out_of_step", outOfSync)
 	emit("configuration_drift", "another_configuration", len(status.ConfigDiffs))
 	emit("older_version", "older_version", len(status.Outdated))
 }
 
-func (c *metricsScrape) collectClusterHealth(h monitor.Health) {
+func (c *metricsScrape) collectClusterHealth(problems []admin.Problem) {
 	counts := map[admin.Severity]float64{}
 	distinct := map[[3]string]bool{} // the failing servers of an upstream share a series
-	for _, p := range slices.Concat(h.Problems, h.Notices) {
+	for _, p := range problems {
 		counts[p.Severity]++
 		distinct[[3]string{string(p.Severity), p.Kind, p.Object}] = true
 	}

@@ -21,7 +21,7 @@ func TestDeprecatedMetricsEqualTheirReplacements(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		scrape := &metricsScrape{out: out}
-		scrape.collectDegradedNodes(&status)
+		scrape.collectDegradedNodes(&status, len(status.OutOfSync))
 	}))
 	families, err := registry.Gather()
 	if err != nil {

@@ -153,14 +153,15 @@ func TestClusterAPI(t *testing.T) {
 			t.Errorf("%s: %d, not %d", path, status, want)
 		}
 	}
-	eventually(t, "both other nodes would send the changes to a new node", func() bool { // CallAll has a short timeout
+	eventually(t, "both other nodes would send the changes to a new node", func() bool {
 		complete := 0
-		nodes[0].cluster.CallAll(t.Context(), "past", func(_ string, answer []byte, err error) {
+		for _, id := range nodes[0].cluster.OtherAliveNodes() {
+			answer, err := nodes[0].cluster.Call(t.Context(), id, "past", nil)
 			var list []state.HistoryEntry
 			if err == nil && cluster.DecodeResponse(answer, &list) == nil && len(list) == 2 {
 				complete++
 			}
-		})
+		}
 		return complete == 2
 	})
 	nodes[0].stop(t)

@@ -400,7 +400,7 @@ func TestRemovedWhileOffline(t *testing.T) {
 	stopping := nodes[3].cluster
 	stopping.Go("test", func() {
 		<-stopping.Context().Done()
-		if problems := stopping.NodeProblems(); len(problems) > 0 {
+		if problems := stopping.NodeProblems(stopping.OtherAliveNodes()); len(problems) > 0 {
 			t.Errorf("a stopping node reports its canceled queries as problems of other nodes: %v", problems)
 		}
 	})

@@ -184,6 +184,12 @@ func (env *Env) AliveNodes() []Node {
 	return slices.DeleteFunc(env.Nodes(), func(n Node) bool { return !n.Alive })
 }
 
+// Neighbors returns the nodes of cluster.Cluster.Neighbors.
+func (env *Env) Neighbors() []Node {
+	ids := env.Cluster.Neighbors()
+	return slices.DeleteFunc(env.Nodes(), func(n Node) bool { return !slices.Contains(ids, n.ID) })
+}
+
 // NodesWith returns the live nodes that have need, and the others.
 func (env *Env) NodesWith(need capability.Set) (capable, others []Node) {
 	for _, n := range env.Nodes() {

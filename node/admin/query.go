@@ -80,12 +80,10 @@ func (q *Query[Request, Response]) All(ctx context.Context, nodes []Node, reques
 
 // Collect is Query.All for a query of several steps, such as one with pages.
 func Collect[T any](ctx context.Context, nodes []Node, timeout time.Duration, query func(context.Context, Node) (T, error)) ([]T, Coverage) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	slices.SortFunc(nodes, func(a, b Node) int { return cmp.Compare(a.DisplayName(), b.DisplayName()) })
 	var results []T
 	coverage := Coverage{Nodes: []string{}, Missing: []MissingNode{}}
-	for i, response := range cluster.QueryAll(nodes, func(n Node) (T, error) { return query(ctx, n) }) {
+	for i, response := range cluster.QueryAllWithin(ctx, timeout, nodes, query) {
 		name := nodes[i].DisplayName()
 		switch {
 		case response.Err == nil:

@@ -61,8 +61,8 @@ func (c *Cluster) localImpairments() (lacks capability.Set) {
 }
 
 func (c *Cluster) isInNodeTable(id string) bool {
-	n, known := c.State().Node(state.NodeID(id))
-	return known && !n.Removed
+	_, isMember := c.memberNamesByID()[id]
+	return isMember
 }
 
 // SelfCapabilities returns what this node can do now.
@@ -100,10 +100,8 @@ func (c *Cluster) Capabilities(id string) capability.Set {
 	if id == string(c.SelfID()) {
 		return c.SelfCapabilities()
 	}
-	for _, m := range c.Members() {
-		if m.ID == id {
-			return c.MemberCapabilities(m)
-		}
+	if m, known := c.Member(id); known {
+		return c.MemberCapabilities(m)
 	}
 	return 0
 }

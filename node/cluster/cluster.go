@@ -42,10 +42,12 @@ type Cluster struct {
 	link               atomic.Pointer[transport.Link]      // nil on a standalone node
 	consensus          atomic.Pointer[consensus.Consensus] // nil until opened
 	gossip             atomic.Pointer[gossip.Gossip]       // nil until opened
+	memberIndex        atomic.Pointer[memberIndex]
 	joinAddrs          atomic.Pointer[[]netip.AddrPort]
 	selfMeta           atomic.Pointer[gossip.NodeMeta] // this node's gossip metadata
 	metaMu             sync.Mutex                      // serializes updates of selfMeta
 	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
+	newCallers         newCallerCount
 	recentRPCContacts  recentContactTable
 	versionState       func() VersionState
 	stopHooks          []stopHook
@@ -60,9 +62,11 @@ type Cluster struct {
 
 	sharedConfigBlock atomic.Pointer[config.SharedConfig] // nil without one
 
-	joinAddrsComplete   atomic.Bool            // every `join` name was resolved, or does not exist
-	joinAddrsResolved   chan struct{}          // closed once the `join` targets are resolved
-	joinRejectionReason atomic.Pointer[string] // why the other nodes reject this one at startup
+	joinAddrsComplete   atomic.Bool               // every `join` name was resolved, or does not exist
+	joinAddrsResolved   chan struct{}             // closed once the `join` targets are resolved
+	isGossipDelayed     atomic.Bool               // see delayGossip
+	lastGossipJoin      atomic.Pointer[time.Time] // when JoinGossip last made an attempt
+	joinRejectionReason atomic.Pointer[string]    // why the other nodes reject this one at startup
 
 	portsOpenedAt           atomic.Pointer[time.Time] // nil until SetReady
 	gaveUpTraffic           atomic.Bool               // see readiness.go
@@ -363,6 +367,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.DiscoveryAddrs = c.LinkAddrs
 		options.AliveNodeAppliedIndexes = c.appliedIndexes
 		options.NodesNotFollowing = c.nodesNotFollowing
+		options.NumNewCallers = c.numNewCallers
 		options.CanLead = c.canLead
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }

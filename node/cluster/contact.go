@@ -67,9 +67,8 @@ func (c *Cluster) IsJoining(id string) bool {
 
 // linkAddr returns the node-to-node TCP address of a live node, or "".
 func (c *Cluster) linkAddr(id string) string {
-	members := c.Members()
-	if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == id && m.Alive }); i >= 0 {
-		return members[i].Link
+	if m, _ := c.Member(id); m.Alive {
+		return m.Link
 	}
-	return c.recentRPCContacts.notInGossip(members)[id].linkAddr
+	return c.recentRPCContacts.notInGossip(c.Members())[id].linkAddr
 }

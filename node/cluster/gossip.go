@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -33,11 +36,12 @@ func (c *Cluster) openGossip() error {
 	c.gossipKeyring = gossipKeys(c.State(), c.clusterSecrets[0], time.Now())
 	options := gossip.Options{
 		ID: res.Identity.ID, Cluster: res.ClusterConfig.Name, Listen: res.ClusterConfig.Listen, EncryptionKeys: c.gossipKeyring, Meta: meta,
-		LargeCluster: max(res.ClusterConfig.Expect, len(res.ClusterConfig.Join), c.NumKnownNodes()) > largeClusterThreshold,
+		LargeCluster: max(res.ClusterConfig.Expect, len(res.ClusterConfig.Join), c.NumKnownNodes()) > gossip.LargeClusterThreshold,
 		Stream:       c.Link().GossipLayer(),
 		RemoteNodeID: func(conn net.Conn) string { return conn.(*transport.Conn).RemoteNode().ID },
 		AllowAddr:    res.addrFilter(),
-		AdmitMember:  c.admitMember, ExpectedMembers: c.knownGossipAddrs,
+		AdmitMember:  c.admitMember, ExpectedMembers: c.expectedGossipAddrs,
+		ExpectedSize:     c.NumKnownNodes,
 		OnMembersChanged: c.onMembers,
 		Tasks:            c.opts.Tasks,
 		Log:              func(level, text string) { c.logf(level, "%s", text) },
@@ -101,6 +105,9 @@ func (c *Cluster) keepAdmittedMembers(list []gossip.Member) []gossip.Member {
 // admitMember keeps removed nodes, and nodes that claim another node's name, out of gossip. An unknown node is accepted
 // so that it can join.
 func (c *Cluster) admitMember(m gossip.Member) error {
+	if name, isMember := c.memberNamesByID()[m.ID]; isMember && name == m.Name { // names are unique in the node table
+		return nil
+	}
 	s := c.State()
 	if n, _ := s.Node(state.NodeID(m.ID)); n.Removed {
 		return fmt.Errorf("node %q was removed from the cluster", n.Name)
@@ -111,10 +118,6 @@ func (c *Cluster) admitMember(m gossip.Member) error {
 	return nil
 }
 
-// largeClusterThreshold is the number of nodes, known or configured at startup, above which gossip is slower to declare a
-// node dead.
-const largeClusterThreshold = 32
-
 // Intervals at which this node checks its own status, and whether secrets have expired.
 const (
 	statusInterval       = 500 * time.Millisecond
@@ -123,16 +126,14 @@ const (
 
 // runPeriodicTasks runs the cluster's timers until ctx is done.
 func (c *Cluster) runPeriodicTasks(ctx context.Context) {
-	status := time.NewTicker(statusInterval)
 	secrets := time.NewTicker(secretExpiryInterval)
-	defer status.Stop()
 	defer secrets.Stop()
 	var outranked sustained
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-status.C:
+		case <-tick.Next(statusInterval):
 			if c.Raft().Removed() {
 				c.stopGossipAfterRemoval()
 			}
@@ -213,8 +214,16 @@ func (c *Cluster) GossipStats() (s gossip.Stats) {
 // JoinAddrsResolved returns a channel that is closed once LinkAddrs includes the `join` targets.
 func (c *Cluster) JoinAddrsResolved() <-chan struct{} { return c.joinAddrsResolved }
 
-// JoinGossip makes one attempt to join gossip through the node with the given node-to-node TCP address.
+// joinIntervalPerMember spaces the attempts of JoinGossip, each of which transfers the whole member list.
+const joinIntervalPerMember = 10 * time.Millisecond
+
+// JoinGossip makes one attempt to join gossip through the node with the given node-to-node TCP address, unless it has just made one.
 func (c *Cluster) JoinGossip(ctx context.Context, linkAddr string) {
+	last := c.lastGossipJoin.Load()
+	isDue := last == nil || time.Since(*last) >= joinIntervalPerMember*time.Duration(c.NumAliveNodes())
+	if !isDue || c.isGossipDelayed.Load() || !c.lastGossipJoin.CompareAndSwap(last, new(time.Now())) {
+		return
+	}
 	if at := gossipAddr(linkAddr); at != "" {
 		_, _ = c.Gossip().Join(ctx, []string{at}) // ignore the error: the caller retries
 	}
@@ -225,6 +234,7 @@ func (c *Cluster) JoinGossip(ctx context.Context, linkAddr string) {
 func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 	conf := c.Config()
 	lastErr := ""
+	var firstRound sync.Once
 	c.Gossip().JoinLoop(ctx, func() []string {
 		limit, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
@@ -233,9 +243,12 @@ func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 			lastErr = err.Error()
 			c.log.Logf(errorlog.Warn, 0, "cluster: %v", err)
 		}
+		seeds := slices.Clone(targets)
+		targets = slices.DeleteFunc(targets, func(at netip.AddrPort) bool { return at == conf.Listen })
 		c.joinAddrs.Store(&targets)
 		c.joinAddrsComplete.Store(!isLookupFailure(err))
 		resolved()
+		firstRound.Do(func() { c.delayGossip(ctx, seeds) })
 		if c.RejectionReason() != "" && c.State().Cluster().ID == "" {
 			return nil // do not try to join: the cluster rejects this node, which has no gossip keys
 		}
@@ -243,6 +256,6 @@ func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 		for _, at := range targets {
 			list = append(list, at.String())
 		}
-		return slices.AppendSeq(list, maps.Values(c.knownGossipAddrs()))
+		return slices.AppendSeq(list, maps.Values(c.expectedGossipAddrs()))
 	})
 }

@@ -20,7 +20,7 @@ type joinResolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (cname string, addrs []*net.SRV, err error)
 }
 
-// resolveJoinAddrs resolves `join` to distinct gossip addresses, excluding this node's. Failed lookups and disallowed
+// resolveJoinAddrs resolves `join` to distinct gossip addresses, which may include this node's. Failed lookups and disallowed
 // addresses are reported in the error; the other addresses are still returned.
 func resolveJoinAddrs(ctx context.Context, resolver joinResolver, conf *config.Cluster) ([]netip.AddrPort, error) {
 	var list []netip.AddrPort
@@ -34,7 +34,7 @@ func resolveJoinAddrs(ctx context.Context, resolver joinResolver, conf *config.C
 			switch at := netip.AddrPortFrom(a.Unmap(), port); {
 			case !conf.Allows(at.Addr()):
 				failed = append(failed, fmt.Errorf(`join %s: address %s is not permitted by the "allow" directive of the cluster block`, host, at.Addr()))
-			case at != conf.Listen && !slices.Contains(list, at):
+			case !slices.Contains(list, at):
 				list = append(list, at)
 			}
 		}

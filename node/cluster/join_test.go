@@ -58,9 +58,9 @@ func TestJoinTargets(t *testing.T) {
 		want, failed string
 	}{
 		{config.JoinAddress{Host: "10.0.0.3", Port: 7000}, "[10.0.0.3:7000]", ""},
-		{config.JoinAddress{Host: "10.0.0.1", Port: 7946}, "[]", ""},
+		{config.JoinAddress{Host: "10.0.0.1", Port: 7946}, "[10.0.0.1:7946]", ""},
 		{config.JoinAddress{Host: "2001:db8::1", Port: 7000}, "[[2001:db8::1]:7000]", ""},
-		{config.JoinAddress{Host: "lb.example.com", Port: 7946}, "[10.0.0.2:7946]", ""},
+		{config.JoinAddress{Host: "lb.example.com", Port: 7946}, "[10.0.0.1:7946 10.0.0.2:7946]", ""},
 		{config.JoinAddress{Host: "nobody", Port: 7946}, "[]", "resolve join address nobody:7946: no such host"},
 		{config.JoinAddress{Host: "_weir._tcp.example.com", Service: true},
 			"[10.0.0.1:9000 10.0.0.2:9000]", "resolve join address gone.example.com:7946: no such host"},

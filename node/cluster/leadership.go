@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/capability"
 )
 
@@ -23,14 +24,14 @@ const (
 // stepDownWhileUnreachable transfers leadership whenever no other voter can reach this leader, until ctx is done.
 func (c *Cluster) stepDownWhileUnreachable(ctx context.Context) {
 	var unreachable sustained
-	delay := statusInterval
+	due := tick.Next(statusInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(delay):
+		case <-due:
 		}
-		delay = statusInterval
+		due = tick.Next(statusInterval)
 		if unreachable.update(c.isUnreachableLeader(), time.Now()) < unreachableLeaderDelay {
 			continue
 		}
@@ -39,7 +40,7 @@ func (c *Cluster) stepDownWhileUnreachable(ctx context.Context) {
 			c.log.Logf(errorlog.Warn, 0, "cluster: %v", err)
 		}
 		unreachable = sustained{}
-		delay = unreachableLeaderRetryInterval
+		due = time.After(unreachableLeaderRetryInterval)
 	}
 }
 

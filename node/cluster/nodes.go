@@ -5,40 +5,17 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 )
 
-// LinkAddrs returns the node-to-node TCP addresses at which other nodes may be found.
-func (c *Cluster) LinkAddrs() []string {
-	var list []string
-	if found := c.joinAddrs.Load(); found != nil {
-		for _, at := range *found {
-			list = append(list, config.NodeTCPAddr(at).String())
-		}
+// expectedGossipAddrs returns the gossip addresses of the other members in the replicated state, by node ID. They are
+// needed because the `join` names may no longer resolve to any member. It returns none while new members delay gossip.
+func (c *Cluster) expectedGossipAddrs() map[string]string {
+	if c.isGossipDelayed.Load() || c.IsAdmittingCrowd() {
+		return nil
 	}
-	for _, m := range c.Members() {
-		if m.Alive && m.ID != string(c.SelfID()) {
-			list = append(list, m.Link)
-		}
-	}
-	c.State().EachNode(func(id state.NodeID, n state.Node) {
-		if id != c.SelfID() && !n.Removed {
-			list = append(list, n.Addr)
-		}
-	})
-	if raft := c.Raft(); raft != nil && c.State().Cluster().ID == "" && raft.FoundClusterAddr() != "" {
-		list = append(list, raft.FoundClusterAddr())
-	}
-	slices.Sort(list)
-	return slices.Compact(list)
-}
-
-// knownGossipAddrs returns the gossip addresses of the other members in the replicated state, by node ID. They are
-// needed because the `join` names may no longer resolve to any member.
-func (c *Cluster) knownGossipAddrs() map[string]string {
 	return otherGossipAddrs(c.State(), c.SelfID())
 }
 
@@ -81,12 +58,18 @@ func (c *Cluster) OtherAliveNodes() (ids []string) {
 	return ids
 }
 
+// NumAliveNodes returns the number of nodes that gossip considers alive, including this one.
+func (c *Cluster) NumAliveNodes() int {
+	if g := c.Gossip(); g != nil && !c.gossipStopped.Load() {
+		return g.Size()
+	}
+	return 1
+}
+
 // NodeName returns a node's name, or its ID if the name is unknown.
 func (c *Cluster) NodeName(id string) string {
-	for _, m := range c.Members() {
-		if m.ID == id {
-			return m.Name
-		}
+	if m, known := c.Member(id); known {
+		return m.Name
 	}
 	if n, ok := c.State().Node(state.NodeID(id)); ok {
 		return n.Name
@@ -100,6 +83,16 @@ func (c *Cluster) Members() []gossip.Member {
 		return c.keepAdmittedMembers(g.Members())
 	}
 	return nil
+}
+
+// Member returns the element of Members with the given ID.
+func (c *Cluster) Member(id string) (gossip.Member, bool) {
+	if g := c.Gossip(); g != nil && !c.gossipStopped.Load() {
+		if m, known := g.Member(id); known && c.admitMember(m) == nil {
+			return m, true
+		}
+	}
+	return gossip.Member{}, false
 }
 
 // appliedIndexes returns the applied Raft index of each live node. It omits nodes that the cluster rejects: they do not
@@ -116,11 +109,33 @@ func (c *Cluster) appliedIndexes() map[state.NodeID]uint64 {
 }
 
 // NumKnownNodes returns the cluster size, excluding removed nodes.
-func (c *Cluster) NumKnownNodes() (n int) {
-	c.State().EachNode(func(_ state.NodeID, node state.Node) {
-		if !node.Removed {
-			n++
-		}
-	})
-	return n
+func (c *Cluster) NumKnownNodes() int { return len(c.memberNamesByID()) }
+
+// memberIndex indexes the node table of a state.
+type memberIndex struct {
+	state     *state.State
+	namesByID map[string]string
+}
+
+// memberNamesByID returns the names of the nodes that have not been removed. The caller must not modify the map. It is cached, because
+// searching the node table for each member was 7% of the CPU time of a large cluster.
+func (c *Cluster) memberNamesByID() map[string]string {
+	s := c.State()
+	cached := c.memberIndex.Load()
+	if cached != nil && cached.state == s {
+		return cached.namesByID
+	}
+	next := &memberIndex{state: s}
+	if cached != nil && s.NodesUnchangedSince(cached.state) {
+		next.namesByID = cached.namesByID
+	} else {
+		next.namesByID = map[string]string{}
+		s.EachNode(func(id state.NodeID, n state.Node) {
+			if !n.Removed {
+				next.namesByID[string(id)] = n.Name
+			}
+		})
+	}
+	c.memberIndex.Store(next)
+	return next.namesByID
 }

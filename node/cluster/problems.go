@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
+	"os"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
@@ -48,20 +48,19 @@ func (c *Cluster) RejectionReason() string {
 	return ""
 }
 
-// NodeProblems returns the problem of each live node that is out of sync, by node ID. It returns none once the
-// cluster is closing, which cancels the queries.
-func (c *Cluster) NodeProblems() map[string]string {
+// NodeProblems probes the nodes with the given IDs, and returns the problem of each live one that is out of sync, by node ID. It
+// returns none once the cluster is closing, which cancels the queries.
+func (c *Cluster) NodeProblems(ids []string) map[string]string {
 	leader, _ := c.Raft().Leader()
 	ctx := c.Context()
-	members := c.Members()
 	problems := map[string]string{}
-	c.CallAll(ctx, rpcRaftStatus, func(id string, response []byte, err error) {
-		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.ID == id && m.Alive }); i >= 0 && ctx.Err() == nil {
-			if why := nodeProblem(&members[i], leader, response, err); why != "" {
-				problems[id] = why
+	for i, response := range c.callEach(ctx, ids, rpcRaftStatus) {
+		if m, _ := c.Member(ids[i]); m.Alive && ctx.Err() == nil {
+			if why := nodeProblem(&m, leader, response.Value, response.Err); why != "" {
+				problems[m.ID] = why
 			}
 		}
-	})
+	}
 	return problems
 }
 
@@ -88,6 +87,8 @@ func nodeProblem(m *gossip.Member, leader state.NodeID, response []byte, err err
 	}
 	follows := capability.Set(m.Impairments)&capability.FollowsLog == 0
 	switch {
+	case follows && isSlowResponse(err):
+		return ""
 	case err != nil:
 		return fmt.Sprintf("cannot connect to the node's cluster port %s over TCP", m.Link)
 	case status.Closed == "" && !m.Ready && follows:
@@ -96,4 +97,11 @@ func nodeProblem(m *gossip.Member, leader state.NodeID, response []byte, err err
 		return "cannot reach the Raft leader"
 	}
 	return cmp.Or(status.Closed, status.Stopped, status.Address)
+}
+
+// isSlowResponse reports whether a node has accepted the connection of a call, and then taken too long. It, or this node, may only be short
+// of CPU time.
+func isSlowResponse(err error) bool {
+	hasEnded := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	return hasEnded && !transport.IsDialError(err)
 }

@@ -1,6 +1,11 @@
 package cluster
 
-import "github.com/weir-lb/weir/internal/task"
+import (
+	"context"
+	"time"
+
+	"github.com/weir-lb/weir/internal/task"
+)
 
 // Response is one node's response to a query, or the reason why there is none.
 type Response[T any] struct {
@@ -18,4 +23,42 @@ func QueryAll[Node, T any](nodes []Node, query func(Node) (T, error)) []Response
 	}
 	queries.Wait()
 	return responses
+}
+
+const (
+	// timeoutPerNode is added to the timeout of QueryAllWithin for each node, because this one may have to connect to all.
+	timeoutPerNode = 10 * time.Millisecond
+	// timeoutTick is the unit in which QueryAllWithin counts time. A process that waits for a CPU misses ticks.
+	timeoutTick = 10 * time.Millisecond
+	// maxTimeoutExtension limits how much longer QueryAllWithin waits because of missed ticks.
+	maxTimeoutExtension = 4 * time.Second
+)
+
+// QueryAllWithin is QueryAll for a query whose failure is held against the other node. It cancels the queries after timeout, but
+// counts only the time in which this process was able to run. A node that is short of CPU time thus waits longer, and does not
+// take its own delay for that of the others.
+func QueryAllWithin[Node, T any](ctx context.Context, timeout time.Duration, nodes []Node, query func(context.Context, Node) (T, error)) []Response[T] {
+	timeout += timeoutPerNode * time.Duration(len(nodes))
+	ctx, cancel := context.WithTimeout(ctx, timeout+maxTimeoutExtension)
+	ticker := time.NewTicker(timeoutTick)
+	defer ticker.Stop()
+	var timer task.Group
+	timer.Go(func() {
+		awaitTicks(ctx, ticker.C, int(timeout/timeoutTick))
+		cancel()
+	})
+	defer timer.Wait()
+	defer cancel()
+	return QueryAll(nodes, func(n Node) (T, error) { return query(ctx, n) })
+}
+
+// awaitTicks returns after count ticks, or when ctx is done.
+func awaitTicks(ctx context.Context, ticks <-chan time.Time, count int) {
+	for range count {
+		select {
+		case <-ticks:
+		case <-ctx.Done():
+			return
+		}
+	}
 }

@@ -18,6 +18,9 @@ import (
 // all nodes, their reports arrive within that time.
 const giveUpTrafficDelay = 3 * time.Second
 
+// giveUpTrafficDelayPerNode lengthens that delay in a large cluster, where gossip is slower.
+const giveUpTrafficDelayPerNode = 90 * time.Millisecond
+
 // SetReady publishes in gossip that this node's client ports are open.
 func (c *Cluster) SetReady() {
 	// A node that starts with outdated state has no traffic yet, and should not attract any.
@@ -51,7 +54,7 @@ func (c *Cluster) deriveStatus(m *gossip.NodeMeta) {
 // reportStatus decides whether this node gives up its traffic, and publishes its capabilities if they have changed.
 func (c *Cluster) reportStatus(outranked *sustained) {
 	canTake := c.othersCanTakeTraffic()
-	isDue := outranked.update(canTake, time.Now()) >= giveUpTrafficDelay
+	isDue := outranked.update(canTake, time.Now()) >= max(giveUpTrafficDelay, giveUpTrafficDelayPerNode*time.Duration(c.NumAliveNodes()))
 	c.setGaveUpTraffic(canTake && c.HasOpenedPorts() && (isDue || c.gaveUpTraffic.Load()))
 	published := *c.selfMeta.Load()
 	current := published
@@ -86,8 +89,9 @@ func (c *Cluster) othersCanTakeTraffic() bool {
 		return true
 	}
 	var others []trafficTaker
+	followTimeout := c.Raft().FollowTimeout()
 	for _, m := range c.Members() {
-		if m.ID != string(c.SelfID()) && !isUnproven(m, c.portsOpenedAt.Load(), c.Raft().FollowTimeout()) {
+		if m.ID != string(c.SelfID()) && !isUnproven(m, c.portsOpenedAt.Load(), followTimeout) {
 			others = append(others, trafficTaker{capabilities: c.MemberCapabilities(m), claims: vip.DecodeClaims(m.Addresses)})
 		}
 	}

@@ -93,17 +93,9 @@ func (c *Cluster) Call(ctx context.Context, id, method string, body []byte) ([]b
 	return nil, fmt.Errorf("node %s is unreachable", id)
 }
 
-// CallAll is QueryAll for an RPC without a request to all other live nodes. It passes the responses to f one at a time.
-func (c *Cluster) CallAll(ctx context.Context, method string, f func(id string, response []byte, err error)) {
-	if c.Link() == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
-	defer cancel()
-	ids := c.OtherAliveNodes()
-	for i, response := range QueryAll(ids, func(id string) ([]byte, error) { return c.Call(ctx, id, method, nil) }) {
-		f(ids[i], response.Value, response.Err)
-	}
+// callEach is QueryAllWithin RPCTimeout for an RPC without a request.
+func (c *Cluster) callEach(ctx context.Context, ids []string, method string) []Response[[]byte] {
+	return QueryAllWithin(ctx, RPCTimeout, ids, func(ctx context.Context, id string) ([]byte, error) { return c.Call(ctx, id, method, nil) })
 }
 
 // minCompressBytes is the size from which responses are compressed. With thousands of servers they would otherwise
@@ -144,15 +136,15 @@ func DecodeResponse(text []byte, into any) error {
 	return jsonrename.Wire.Unmarshal(text, into)
 }
 
-// FetchChangeHistory fetches the change history from the other nodes and reports whether any responded.
+// FetchChangeHistory fetches the change history from this node's neighbors and reports whether any responded.
 func (c *Cluster) FetchChangeHistory() (fetched bool) {
-	c.CallAll(c.Context(), rpcChangeHistory, func(_ string, response []byte, err error) {
+	for _, response := range c.callEach(c.Context(), c.Neighbors(), rpcChangeHistory) {
 		var list []state.HistoryEntry
-		if err == nil && DecodeResponse(response, &list) == nil {
+		if response.Err == nil && DecodeResponse(response.Value, &list) == nil {
 			c.Raft().MergeHistory(list)
 			fetched = true
 		}
-	})
+	}
 	return fetched
 }
 

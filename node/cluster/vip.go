@@ -160,6 +160,9 @@ type VIPStatus struct {
 
 // VIPStatus returns the holders of each configured virtual IP.
 func (c *Cluster) VIPStatus() (list []VIPStatus) {
+	if len(c.Config().Addresses) == 0 {
+		return nil
+	}
 	nodes := c.clusterViewForVIPs().Nodes
 	for i := range c.Config().Addresses {
 		v := &c.Config().Addresses[i]

@@ -23,6 +23,8 @@ const (
 	// maxCopyCandidates is the number of nodes among which the holders are chosen. It keeps the copies of a large cluster from
 	// gathering on the few nodes that can store them.
 	maxCopyCandidates = 6
+	// idleCopyInterval is how often a node of a large cluster updates the copies while it has nothing to report but that.
+	idleCopyInterval = 10 * time.Second
 	// copyTimeout limits one RPC.
 	copyTimeout = 2 * time.Second
 	// finalCopyTimeout is how long a shutdown or an upgrade waits for the holders.
@@ -83,12 +85,24 @@ func (svc *Service) runCopier(ctx context.Context) {
 		return
 	}
 	c := copier{archive: &svc.archive, selfID: string(svc.env.Cluster.SelfID()), send: svc.sendCopy}
+	var copiedAt time.Time
 	for awaitNextSecond(ctx, archiveDelay) {
+		canWait := time.Since(copiedAt) < idleCopyInterval && !svc.env.Cluster.IsFullMesh() && c.hasNoNewsSince(copiedAt)
+		if canWait || svc.env.Cluster.IsConverging() {
+			continue
+		}
+		copiedAt = time.Now()
 		c.update(ctx, svc.env.Nodes())
 	}
 	final, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCopyTimeout)
 	defer cancel()
 	c.update(final, svc.env.Nodes())
+}
+
+// hasNoNewsSince reports whether this node has had no requests and no events since the copy at t.
+func (c *copier) hasNoNewsSince(t time.Time) bool {
+	x, _ := c.archive.Excerpt(c.selfID, t.Unix()-1)
+	return len(x.Totals)+len(x.Events) == 0
 }
 
 // update brings the copies up to date.

@@ -36,6 +36,10 @@ const (
 	// startupGracePeriod is how long a process that has just started needs to find the other nodes. Health changes seen
 	// during that time are not recorded as events.
 	startupGracePeriod = 5 * time.Second
+	// startupGracePerNode lengthens that period in a large cluster.
+	startupGracePerNode = 600 * time.Millisecond
+	// The observer checks the health one second less often for each nodesPerObservedSecond nodes, because the check examines all nodes.
+	nodesPerObservedSecond = 32
 	// packetLossWindow is how long after a lost gossip ping the node reports packet loss.
 	packetLossWindow = 10 * time.Second
 )
@@ -51,7 +55,7 @@ func (m *observer) run(ctx context.Context) {
 			m.record(second.Add(time.Second / 2))
 		}
 		// Stop observing once a new process has taken over, which cancels the cluster context.
-		if env.Cluster.Context().Err() == nil {
+		if env.Cluster.Context().Err() == nil && second.Unix()%int64(1+env.Cluster.NumAliveNodes()/nodesPerObservedSecond) == 0 {
 			m.checkLocalHealth(false)
 		}
 	}
@@ -79,13 +83,13 @@ func (m *observer) localHealthReport(admin.None) healthReport {
 	return report
 }
 
-// queryOutOfSyncNodes returns the reason for each node that is out of sync with the cluster, by node ID. It queries the
-// nodes at most twice a second, and only if force is set or such a node is already known.
+// queryOutOfSyncNodes returns the reason for each neighbor that is out of sync with the cluster, by node ID. It queries
+// them at most twice a second, and only if force is set or such a node is already known.
 func (m *observer) queryOutOfSyncNodes(force bool) map[string]string {
 	m.outOfSyncQueryMu.Lock()
 	defer m.outOfSyncQueryMu.Unlock()
 	if (force || len(m.outOfSyncReasons) > 0) && time.Since(m.lastOutOfSyncQueryAt) > cluster.RPCTimeout {
-		m.outOfSyncReasons = m.svc.env.Cluster.NodeProblems()
+		m.outOfSyncReasons = m.svc.env.Cluster.NodeProblems(m.svc.env.Cluster.Neighbors())
 		m.lastOutOfSyncQueryAt = time.Now()
 	}
 	return m.outOfSyncReasons
@@ -98,7 +102,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	outOfSync := m.queryOutOfSyncNodes(probe)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	o := nodeHealthSnapshot{now: time.Now(), status: svc.localStatus(), members: svc.env.Nodes()}
+	o := nodeHealthSnapshot{now: time.Now(), status: svc.LocalStatus(), members: svc.env.Nodes()}
 	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
 	o.taskFailures = svc.env.Tasks.Failures()
 	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.env.Balancer)
@@ -114,7 +118,9 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 		o.featureProblems = append(o.featureProblems, feature.Problems()...)
 	}
 	findings = o.evaluate()
-	for _, e := range m.problemTracker.update(&o, findings, o.now.Sub(svc.env.Started) > startupGracePeriod) {
+	grace := max(startupGracePeriod, startupGracePerNode*time.Duration(len(o.members)))
+	isSettled := o.now.Sub(svc.env.Started) > grace && !svc.env.Cluster.IsAdmittingCrowd()
+	for _, e := range m.problemTracker.update(&o, findings, isSettled) {
 		svc.env.RecordEvent(e)
 	}
 	return findings, o.status.Cluster != nil && o.status.Cluster.Quorum

@@ -98,7 +98,7 @@ func (svc *Service) Routes() []admin.Route {
 	return []admin.Route{
 		StatusEndpoint.Handle(func(*admin.Request, admin.None) (Status, error) { return svc.Status(), nil }),
 		ClusterEndpoint.Handle(func(*admin.Request, admin.None) (ClusterSummary, error) {
-			return summaryOf(svc.localStatus().Cluster), nil
+			return summaryOf(svc.LocalStatus().Cluster), nil
 		}),
 		HealthEndpoint.Handle(func(r *admin.Request, _ admin.None) (Health, error) { return svc.Health(r.Context()), nil }),
 		SeriesEndpoint.Handle(svc.handleSeries),

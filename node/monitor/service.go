@@ -4,6 +4,7 @@
 //	routes.go       the operations; the files model_*.go have their documents
 //	status.go       the status of this node and its cluster
 //	health.go       the health summary: merges the problems of all nodes
+//	overview.go     what the metrics show of the cluster, which the nodes of a large one share
 //	healthrules.go  the problems of traffic, the node and the cluster; kinds.go lists them
 //	observer.go     observes this node once a second; tracker.go derives start times and events
 //	timeline.go     merges the recorded series and events of all nodes; gaps.go finds the periods that are unknown
@@ -43,8 +44,10 @@ type Service struct {
 	hub      updateHub
 	archive  history.Archive
 	archiver archiver
+	overview overviewCache
 
 	healthQuery   *admin.Query[admin.None, healthReport]
+	overviewQuery *admin.Query[admin.None, Overview]
 	seriesQuery   *admin.Query[history.Query, []history.Series]
 	totalsQuery   *admin.Query[history.Query, archivedTotals]
 	eventsQuery   *admin.Query[EventQuery, []history.Event]
@@ -64,6 +67,7 @@ func New(o Options) *Service {
 	svc.handleCopies()
 	svc.healthQuery = admin.NewQuery(env, "health-report", svc.observer.localHealthReport)
 	svc.healthQuery.Timeout = healthTimeout
+	svc.overviewQuery = admin.NewQuery(env, "health-overview", func(admin.None) Overview { return svc.overview.get(svc.collectOverview) })
 	svc.seriesQuery = admin.NewQuery(env, "history-series", svc.localHistory)
 	svc.totalsQuery = admin.NewQuery(env, "history-totals", svc.localTotals)
 	svc.eventsQuery = admin.NewQuery(env, "history-events", svc.localEvents)

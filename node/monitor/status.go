@@ -11,7 +11,7 @@ import (
 
 // Status returns the status of this node and its cluster.
 func (svc *Service) Status() Status {
-	out := svc.localStatus()
+	out := svc.LocalStatus()
 	out.Certificates, out.PendingCertificates = splitServedAndPending(svc.opts.Certs.ConfiguredCertificates())
 	out.DNSProblems = svc.env.Syncer.DNSProblems()
 	out.Upstreams = new(svc.opts.Servers.Counts())
@@ -21,16 +21,23 @@ func (svc *Service) Status() Status {
 	if c := out.Cluster; c != nil {
 		c.Gossip = svc.gossipErrorCounts()
 		c.Sessions = svc.stickySessionStats()
-		for id, problem := range svc.env.Cluster.NodeProblems() {
-			c.OutOfSync = append(c.OutOfSync, svc.env.Cluster.NodeName(id)+": "+problem)
-		}
-		slices.Sort(c.OutOfSync)
+		c.OutOfSync = svc.probeAllNodes()
 	}
 	return out
 }
 
-// localStatus is Status without the counters and the parts of other features, and without querying other nodes.
-func (svc *Service) localStatus() Status {
+// probeAllNodes returns "NAME: PROBLEM" for each other node that is out of sync.
+func (svc *Service) probeAllNodes() (outOfSync []string) {
+	c := svc.env.Cluster
+	for id, problem := range c.NodeProblems(c.OtherAliveNodes()) {
+		outOfSync = append(outOfSync, c.NodeName(id)+": "+problem)
+	}
+	slices.Sort(outOfSync)
+	return outOfSync
+}
+
+// LocalStatus is Status without the counters and the parts of other features, and without querying other nodes.
+func (svc *Service) LocalStatus() Status {
 	conf := svc.env.Cluster.Config()
 	s := svc.env.Cluster.State()
 	raftStatus := svc.env.Raft().Status()

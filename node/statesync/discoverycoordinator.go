@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/health"
 )
 
@@ -181,15 +182,19 @@ func (c *discoveryCoordinator) isLeaderless() bool {
 // to Raft, until ctx is done.
 func (f *Syncer) runDiscoveryCoordinator(ctx context.Context) {
 	c := f.discoveryCoordinator
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
+	hadWatches := false
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.wakeup:
-		case <-tick.C:
+		case <-tick.Next(time.Second):
 		}
+		if f.numWatches() == 0 && !hadWatches {
+			c.isLeaderless() // only to note when a leader was last seen
+			continue
+		}
+		hadWatches = f.numWatches() > 0 // one more round withdraws what the last ones have published
 		f.reassignLookupRoles()
 		f.proposeAnswers(ctx)
 		sleepCtx(ctx, time.Duration(f.numWatches())*pausePerQuery)

@@ -3,6 +3,7 @@ package statesync
 import (
 	"cmp"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/gossip"
@@ -33,12 +34,51 @@ type peerIndex struct {
 
 // Report implements lb.ClusterSync.
 func (f *Syncer) Report(r health.PeerReport) {
-	if g := f.cluster.Gossip(); g != nil {
-		g.PublishReport(gossip.HealthReport{
-			PeerKey: r.Peer.Key(), Status: uint8(r.Status), Reason: uint8(r.Reason), StatusSince: r.Since, ProbeLatency: r.Latency,
-			Withdrawn: r.Status == health.StatusUnknown,
-		})
+	if f.cluster.Gossip() == nil {
+		return
 	}
+	report := gossip.HealthReport{
+		PeerKey: r.Peer.Key(), Status: uint8(r.Status), Reason: uint8(r.Reason), StatusSince: r.Since, ProbeLatency: r.Latency,
+		Withdrawn: r.Status == health.StatusUnknown,
+	}
+	f.reportGate.send(report, f.publishReport)
+}
+
+func (f *Syncer) publishReport(r gossip.HealthReport) { f.cluster.Gossip().PublishReport(r) }
+
+// reportGate holds back a node's health reports until it is one of several that share the checks. A node that starts checks every peer,
+// and withdraws most of those reports moments later; each would be gossiped twice to all nodes. The zero value holds them back.
+type reportGate struct {
+	mu     sync.Mutex
+	isOpen bool
+	held   map[uint64]gossip.HealthReport // by PeerKey
+}
+
+// send passes r to publish, now or when the gate opens.
+func (g *reportGate) send(r gossip.HealthReport, publish func(gossip.HealthReport)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.isOpen:
+		publish(r)
+	case r.Withdrawn:
+		delete(g.held, r.PeerKey)
+	case g.held == nil:
+		g.held = map[uint64]gossip.HealthReport{r.PeerKey: r}
+	default:
+		g.held[r.PeerKey] = r
+	}
+}
+
+// open publishes the reports that are held back, and lets all later ones pass.
+func (g *reportGate) open(publish func(gossip.HealthReport)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.isOpen = true
+	for _, r := range g.held {
+		publish(r)
+	}
+	g.held = nil
 }
 
 // onHealthReports passes other nodes' health reports to the balancer. Gossip never calls onHealthReports, OnMembers, refreshHealthReports
@@ -121,8 +161,28 @@ func (f *Syncer) OnMembers(members []gossip.Member) {
 		nodes.AliveIDs = append(nodes.AliveIDs, m.ID)
 	}
 	f.Balancer.SetHealthCheckNodes(nodes)
+	f.sharesHealthChecks.Store(len(nodes.AliveIDs) > 1 && slices.Contains(nodes.AliveIDs, nodes.SelfID))
+	f.openReportGateIfDue()
 	f.sessionSync.liveNodes.set(members)
 	f.discoveryCoordinator.wake()
+}
+
+func (f *Syncer) openReportGateIfDue() {
+	if f.sharesHealthChecks.Load() && !f.cluster.IsConverging() {
+		f.reportGate.open(f.publishReport)
+	}
+}
+
+// delayedGossipThinning is how much less often a new node checks healthy peers while it stays out of gossip. A hundred such nodes would
+// otherwise each check every peer.
+const delayedGossipThinning = 12
+
+func (f *Syncer) thinHealthChecks() {
+	factor := 1
+	if f.cluster.IsGossipDelayed() {
+		factor = delayedGossipThinning
+	}
+	f.Balancer.ThinHealthChecks(factor)
 }
 
 // refreshHealthReports marks the health reports from the given nodes as still valid.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -34,9 +35,10 @@ const (
 	// syncTimeout bounds that wait while the sync is making progress.
 	syncIdleTimeout = 2 * time.Second
 	syncTimeout     = 10 * time.Second
-	// syncRetryInterval is the delay between startup sync requests to a node that is not ready. retryIntervalWhenRejected
-	// is the delay before the whole sync is repeated, if it failed or the cluster rejects this node.
-	syncRetryInterval         = 50 * time.Millisecond
+	// The delay between startup sync requests to a node that is not ready grows from syncRetryInterval to maxSyncRetryInterval.
+	syncRetryInterval    = 50 * time.Millisecond
+	maxSyncRetryInterval = time.Second
+	// retryIntervalWhenRejected is the delay before the whole sync is repeated, if it failed or the cluster rejects this node.
 	retryIntervalWhenRejected = time.Second
 	// startupRaftCatchUpTimeout bounds the wait for the replicated state at startup. upgradeRaftCatchUpTimeout bounds it during an
 	// upgrade, when the old process is waiting.
@@ -208,7 +210,8 @@ func (f *Syncer) warnNotSynced(summary syncRoundSummary) {
 // before the balancer can accept them.
 func (f *Syncer) retryStartupSync() {
 	for sleepCtx(f.cluster.Context(), retryIntervalWhenRejected) {
-		if len(f.otherNodeIDs()) == 0 || f.cluster.NumKnownNodes() == 0 || f.cluster.Raft().RejectionError() != nil {
+		hasSources := f.cluster.NumAliveNodes() > 1 && f.cluster.NumKnownNodes() > 0 && !f.cluster.IsConverging()
+		if !hasSources || f.cluster.Raft().RejectionError() != nil {
 			continue
 		}
 		summary, _ := f.runSyncRound(syncTimeout)
@@ -341,9 +344,11 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 	defer close(done)
 	requested := map[string]bool{config.NodeTCPAddr(f.cluster.Config().Listen).String(): true}
 	var waiting []string
+	var limit int
 	requestNew := func() {
+		limit = f.maxSyncSources()
 		for _, addr := range f.cluster.LinkAddrs() {
-			if requested[addr] {
+			if requested[addr] || len(waiting)+sum.numSameClusterNodes >= limit {
 				continue
 			}
 			requested[addr] = true
@@ -369,6 +374,9 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 		case r := <-results:
 			waiting = slices.DeleteFunc(waiting, func(addr string) bool { return addr == r.nodeAddr })
 			sum.add(r)
+			if len(requested) > limit && ctx.Err() == nil { // replace a node that is down
+				requestNew()
+			}
 		case <-f.startupSyncProgress:
 			idleTimer.Reset(syncIdleTimeout)
 		case <-joinResolved:
@@ -381,6 +389,15 @@ func (f *Syncer) collectSyncResults(ctx context.Context) (sum syncRoundSummary) 
 	}
 	sum.timedOut = ctx.Err() != nil
 	return sum
+}
+
+// maxSyncSources returns how many nodes the startup sync asks. Any node has the keys, but sessions are spread over all.
+func (f *Syncer) maxSyncSources() int {
+	const inLargeCluster = 3
+	if f.Balancer.SessionSyncStats().HasSyncedZone || len(f.cluster.LinkAddrs()) <= cluster.MaxFullMeshPeers {
+		return math.MaxInt
+	}
+	return inLargeCluster
 }
 
 // noteSyncProgress resets the startup sync's idle timeout, unless the cluster rejects this node, in which case the sync
@@ -413,7 +430,7 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 	if err != nil {
 		return false, err
 	}
-	for {
+	for delay := syncRetryInterval; ; delay = min(delay*5/4, maxSyncRetryInterval) {
 		text, err := f.cluster.Link().Call(ctx, addr, rpcStartupSync, body)
 		if _, old := errors.AsType[*transport.HandlerError](err); old {
 			<-ctx.Done() // an older weir lacks this RPC but pushes its sticky sessions on its own, so wait for them until the deadline
@@ -434,11 +451,11 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 			f.cluster.JoinGossip(ctx, addr)
 		}
 		switch {
-		case err != nil && !transport.IsDialError(err) && sleepCtx(ctx, syncRetryInterval):
+		case err != nil && !transport.IsDialError(err) && sleepCtx(ctx, delay):
 			continue
 		case err != nil:
 			return false, err
-		case resp.Later && sleepCtx(ctx, syncRetryInterval):
+		case resp.Later && sleepCtx(ctx, delay):
 			continue
 		case resp.Later, resp.Index == 0:
 			return resp.Leader, errNotSynced

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
@@ -55,7 +56,9 @@ type Syncer struct {
 
 	applyingState bool // used only by OnState
 
-	peerIndex peerIndex // used only by gossip's callbacks
+	sharesHealthChecks atomic.Bool // this node is one of several that check the peers
+	reportGate         reportGate
+	peerIndex          peerIndex // used only by gossip's callbacks
 
 	cancelStateFileImport context.CancelFunc // stops importing the upstreams' state files into Raft
 	startupSyncProgress   chan struct{}      // signals that the startup sync is progressing
@@ -170,8 +173,15 @@ func (f *Syncer) Run(ctx context.Context) {
 }
 
 func (f *Syncer) runPeriodicTasks(ctx context.Context) {
-	for sleepCtx(ctx, time.Second) {
+	for {
+		select {
+		case <-tick.Next(time.Second):
+		case <-ctx.Done():
+			return
+		}
 		f.updateReadiness()
+		f.thinHealthChecks()
+		f.openReportGateIfDue()
 		f.cluster.Gossip().SetClientConns(uint16(min(f.Balancer.OpenClientConns(), math.MaxUint16)))
 		f.retryConfigComparisons()
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -89,6 +90,10 @@ func (n *testNode) Nodes() (list []admin.Node) {
 		}
 	}
 	return list
+}
+
+func (n *testNode) Neighbors() []admin.Node {
+	return slices.DeleteFunc(n.Nodes(), func(other admin.Node) bool { return other.Self })
 }
 
 func (n *testNode) CallNode(ctx context.Context, to admin.Node, method string, body []byte, into any) error {

@@ -270,9 +270,9 @@ func (s *Service) hasAny(list []*record) bool {
 	})
 }
 
-// fetchFromAny fetches from one random node, so that the cost does not grow with the cluster.
+// fetchFromAny fetches from one random neighbor, so that the cost does not grow with the cluster.
 func (s *Service) fetchFromAny(ctx context.Context) {
-	nodes, _ := s.otherNodes()
+	nodes := slices.DeleteFunc(s.opts.Cluster.Neighbors(), func(n admin.Node) bool { return !isReachable(n) })
 	if len(nodes) == 0 {
 		return
 	}

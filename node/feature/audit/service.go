@@ -11,12 +11,14 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/cluster"
 )
 
 // Cluster is the view of the other nodes. *admin.Env implements it.
 type Cluster interface {
 	SelfName() string
 	Nodes() []admin.Node
+	Neighbors() []admin.Node
 	CallNode(ctx context.Context, n admin.Node, method string, body []byte, into any) error
 	WriteResult(requestID string) (result admin.Result, known bool)
 }
@@ -87,6 +89,8 @@ const (
 	// A node fetches from another one every syncInterval, and more often after its start, when it may lack the whole log.
 	syncInterval      = 2 * time.Second
 	firstSyncInterval = 100 * time.Millisecond
+	// fetchPausePerNode spaces those fetches, for each node beyond a full mesh.
+	fetchPausePerNode = 100 * time.Millisecond
 )
 
 // Controllers implements admin.Feature.
@@ -115,13 +119,15 @@ func (s *Service) run(ctx context.Context) {
 		}
 	}()
 	s.awaitLoaded(ctx, longWait)
+	var pause time.Duration
 	for interval := firstSyncInterval; ; interval = min(interval*5/4, syncInterval) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(interval):
+		case <-time.After(max(interval, pause)):
 		}
 		s.updateRefusals()
+		pause = fetchPausePerNode * time.Duration(len(s.opts.Cluster.Nodes())-cluster.MaxFullMeshPeers)
 		s.fetchFromAny(ctx)
 		s.resolve()
 	}

@@ -84,10 +84,8 @@ func (svc *Service) knownMembers() (list []Member) {
 
 // queryMembers returns the nodes, each with the details that it reports about itself.
 func (svc *Service) queryMembers(ctx context.Context) []Member {
-	ctx, cancel := context.WithTimeout(ctx, cluster.RPCTimeout)
-	defer cancel()
 	list := svc.knownMembers()
-	responses := cluster.QueryAll(list, func(m Member) (NodeInfo, error) {
+	responses := cluster.QueryAllWithin(ctx, cluster.RPCTimeout, list, func(ctx context.Context, m Member) (NodeInfo, error) {
 		if !m.Alive {
 			return NodeInfo{}, nil
 		}
