@@ -79,7 +79,7 @@ type proxy struct {
 // binary.
 func proxies(weir, before string) []proxy {
 	all := func(benchCase) bool { return true }
-	nginx := func(c benchCase) bool { return c.load != http3Load }
+	nginx := func(c benchCase) bool { return c.load != http3Load && c.nodes == 0 }
 	simple := func(c benchCase) bool {
 		if c.load == scale {
 			return false

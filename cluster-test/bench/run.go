@@ -168,6 +168,8 @@ func (b *bench) proxiesFor(c benchCase) []proxy {
 		return http3Proxies(b.proxies)
 	case c.varyNodes:
 		return b.clusterSizes()
+	case c.nodes > 0:
+		return b.weirs()
 	case c.varySize && c.baseline:
 		return baselineSizes()
 	case c.varySize:

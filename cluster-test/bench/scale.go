@@ -27,6 +27,23 @@ func (f figure) String() string {
 	return strings.TrimSpace(fmt.Sprintf("%.*f %s", decimals, f.value, f.unit))
 }
 
+// figureList collects the figures of one run.
+type figureList struct{ figures []figure }
+
+func (l *figureList) add(name string, value float64, unit string) {
+	l.figures = append(l.figures, figure{name: name, value: value, unit: unit})
+}
+
+// run runs steps until one fails, and returns the figures that they have added.
+func (l *figureList) run(ctx context.Context, steps ...func(context.Context) error) ([]figure, error) {
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return l.figures, err
+		}
+	}
+	return l.figures, nil
+}
+
 // scaleDuration is roughly how long a scale case takes for one proxy.
 const scaleDuration = 2 * time.Minute
 
@@ -42,6 +59,8 @@ func scaleCases() []benchCase {
 			path:        "/1k",
 			measure:     (*bench).measureSites,
 		},
+		{name: "cluster-25", description: "25 nodes with 100 checked servers", load: scale, clustered: true, nodes: 25, measure: (*bench).measureCluster},
+		{name: "cluster-100", description: "100 nodes with 100 checked servers", load: scale, clustered: true, nodes: 100, measure: (*bench).measureCluster},
 	}
 }
 

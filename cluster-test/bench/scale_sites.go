@@ -43,24 +43,15 @@ func (b *bench) measureSites(ctx context.Context, p proxy, c benchCase) ([]figur
 		return nil, err
 	}
 	defer in.stop()
-	run := &sitesRun{instance: in, benchCase: c}
-	for _, step := range []func(context.Context) error{run.measureIdle, run.measureMetrics, run.measureReloads} {
-		if err := step(ctx); err != nil {
-			return run.figures, err
-		}
-	}
-	return run.figures, nil
+	r := &sitesRun{instance: in, benchCase: c}
+	return r.run(ctx, r.measureIdle, r.measureMetrics, r.measureReloads)
 }
 
 // sitesRun collects the figures of one proxy.
 type sitesRun struct {
+	figureList
 	instance  *instance
 	benchCase benchCase
-	figures   []figure
-}
-
-func (r *sitesRun) add(name string, value float64, unit string) {
-	r.figures = append(r.figures, figure{name: name, value: value, unit: unit})
 }
 
 func (r *sitesRun) addSettledMemory(ctx context.Context, name string) error {
