@@ -105,7 +105,8 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 	for checked := written; ; {
 		published := c.appliedState.statePublished.wait()
 		if s := c.State(); s != checked {
-			if hasNewConfidentialDocument(s, checked) {
+			isNewCluster := s.Cluster().ID != checked.Cluster().ID // "weir cluster join" looks it up in the file
+			if isNewCluster || hasNewConfidentialDocument(s, checked) {
 				began := time.Now()
 				save()
 				sleep(c.ctx, 4*time.Since(began)) // leave most of the disk's time to the Raft log during a series of writes

@@ -152,6 +152,7 @@ func TestSingleUseJoinSkipsFaultyMembers(t *testing.T) {
 	inviter.run("cluster token --expires 1h", 1, "too old")
 	inviter.run("cluster token", 0, "weir1-")
 
+	leader.awaitOutput("cluster token list", " used ") // it has applied its log again
 	leader.stopRaft()
 	joiners[1].run(commands[1], 1, "older version of weir.*Raft is not running")
 	leader.stop(syscall.SIGTERM)
