@@ -20,7 +20,8 @@ type helloResult int
 const (
 	helloPending    helloResult = iota // no RPC has completed yet
 	helloNoNode                        // nothing accepts connections there
-	helloNoResponse                    // a process accepts connections, but is too slow or rejects this node
+	helloNoResponse                    // a process accepts connections, but is too slow
+	helloRejected                      // a process accepts connections, but rejects this node
 	helloUnformed                      // the node belongs to no cluster
 	helloFormed                        // the node belongs to a cluster
 )
@@ -38,6 +39,8 @@ func (b *bootstrapState) recordHello(addr string, h *helloMessage, err error) {
 		result = helloUnformed
 	case notDelivered != nil && !notDelivered.Connected:
 		result = helloNoNode
+	case notDelivered != nil && !errors.Is(err, context.DeadlineExceeded):
+		result = helloRejected
 	}
 	if h != nil && h.ClusterID != "" {
 		b.foundClusterAt = addr
@@ -60,12 +63,12 @@ func (b *bootstrapState) countSlow(addrs []string) (count int) {
 	return count
 }
 
-// CountListening returns how many of addrs may have accepted the connection for their last hello.
+// CountListening returns how many of addrs may respond to a hello: the last one was neither refused nor rejected.
 func (c *Consensus) CountListening(addrs []string) (count int) {
 	c.bootstrap.mu.Lock()
 	defer c.bootstrap.mu.Unlock()
 	for _, addr := range addrs {
-		if c.bootstrap.helloResults[addr] != helloNoNode {
+		if result := c.bootstrap.helloResults[addr]; result != helloNoNode && result != helloRejected {
 			count++
 		}
 	}
@@ -98,7 +101,8 @@ func (c *Consensus) bootstrapBlocker() string {
 	}
 	for _, addr := range addrs {
 		result := b.helloResults[addr]
-		if result == helloPending || result == helloFormed || (alone && result == helloNoResponse) {
+		isUnknownProcess := result == helloNoResponse || result == helloRejected
+		if result == helloPending || result == helloFormed || (alone && isUnknownProcess) {
 			return fmt.Sprintf("waiting for a response from the node at %s, which may belong to an existing cluster", addr)
 		}
 	}

@@ -248,10 +248,10 @@ func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 		c.joinAddrs.Store(&targets)
 		c.joinAddrsComplete.Store(!isLookupFailure(err))
 		resolved()
-		firstRound.Do(func() { c.delayGossip(ctx, seeds) })
 		if c.RejectionReason() != "" && c.State().Cluster().ID == "" {
 			return nil // do not try to join: the cluster rejects this node, which has no gossip keys
 		}
+		firstRound.Do(func() { c.delayGossip(ctx, seeds) })
 		var list []string
 		for _, at := range targets {
 			list = append(list, at.String())
