@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 var (
@@ -62,7 +63,7 @@ type consulResult struct {
 func (s *consulService) follow(ctx context.Context) error {
 	var limiter rateLimiter
 	for index := uint64(0); !s.datacenter.watchesCatalog(); {
-		sleep(ctx, limiter.reserve(minPublishInterval))
+		tick.Sleep(ctx, limiter.reserve(minPublishInterval))
 		meta, err := s.refresh(ctx, index)
 		if err != nil {
 			return err
@@ -70,7 +71,7 @@ func (s *consulService) follow(ctx context.Context) error {
 		index = meta.nextIndex(ctx, index)
 	}
 	for {
-		sleep(ctx, limiter.reserve(minPublishInterval))
+		tick.Sleep(ctx, limiter.reserve(minPublishInterval))
 		if err := s.refreshWhenDue(ctx); err != nil {
 			s.sweepDue.notify()
 			return err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // A blocking query occupies a connection, an agent accepts 200 from one address, and no query returns the instances of several
@@ -136,7 +137,7 @@ func (d *consulDatacenter) runSweeps(ctx context.Context) {
 		d.mu.Lock()
 		interval := max(minPublishInterval, time.Duration(len(d.services))*sweepTimePerService)
 		d.mu.Unlock()
-		sleep(ctx, limiter.reserve(interval))
+		tick.Sleep(ctx, limiter.reserve(interval))
 		d.sweepDue.clear()
 		d.mu.Lock()
 		for s := range d.services {
@@ -212,7 +213,7 @@ func (d *consulDatacenter) watchList(ctx context.Context, l *catalogList) error 
 	var limiter rateLimiter
 	for index := uint64(0); ; {
 		index = l.meta.nextIndex(ctx, index)
-		sleep(ctx, limiter.reserve(max(minPublishInterval, time.Duration(l.length)*listTimePerEntry)))
+		tick.Sleep(ctx, limiter.reserve(max(minPublishInterval, time.Duration(l.length)*listTimePerEntry)))
 		before := *l
 		if err := d.readList(ctx, l, index); err != nil {
 			return err

@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"strconv"
 	"time"
+
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // leaderPollInterval is how often a watch checks whether Consul has a leader again. Nothing changes without one.
@@ -26,7 +28,7 @@ type consulMeta struct {
 func (m *consulMeta) nextIndex(ctx context.Context, index uint64) uint64 {
 	switch {
 	case m.stale:
-		sleep(ctx, leaderPollInterval)
+		tick.Sleep(ctx, leaderPollInterval)
 		return 0
 	case m.index < index: // the index went backward: Consul was restored from a snapshot or replaced
 		return 0

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // systemRefreshInterval is how often a name is looked up with the system resolver, which does not reveal the TTL.
@@ -106,7 +107,7 @@ func (r *systemResolver) follow(ctx context.Context, host string, publish func(W
 			u.Failure = TotalFailure
 		}
 		publish(u)
-		sleep(ctx, refreshDelay(systemRefreshInterval))
+		tick.Sleep(ctx, refreshDelay(systemRefreshInterval))
 	}
 }
 

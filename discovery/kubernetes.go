@@ -12,6 +12,8 @@ import (
 	"net/url"
 	"strconv"
 	"sync"
+
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
@@ -155,7 +157,7 @@ func (n *kubernetesNamespace) listAndWatch(ctx context.Context, path string, lim
 		err = n.watch(ctx, path, cache)
 		if err == nil {
 			resumed = true
-			sleep(ctx, limiter.reserve(minPublishInterval))
+			tick.Sleep(ctx, limiter.reserve(minPublishInterval))
 		}
 	}
 	return resumed, cmp.Or(context.Cause(ctx), err)

@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
@@ -131,7 +132,7 @@ func (l *lookup) query(ctx context.Context, name string, qtype uint16) (m *dns.M
 		if m != nil || rcodeErr != nil {
 			return m, rcodeErr
 		}
-		sleep(ctx, minQueryRoundInterval-time.Since(began))
+		tick.Sleep(ctx, minQueryRoundInterval-time.Since(began))
 		if ctx.Err() != nil {
 			return nil, l.contextError(ctx)
 		}
@@ -170,13 +171,6 @@ func (l *lookup) contextError(ctx context.Context) error {
 		return &Error{Code: TimedOut, Cause: l.lastError()}
 	}
 	return cause
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }
 
 // recordError saves a name server's error, so that a caller whose lookup times out can report it as the cause.

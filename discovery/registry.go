@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // Limits on the work and memory that a service registry (Consul or Kubernetes) can cause.
@@ -113,7 +114,7 @@ func (scope registryScope) retryWatch(ctx context.Context, watch func(context.Co
 		if time.Since(start) > 2*longPollTimeout { // reset the backoff only if the watch ran for a long time before it failed
 			failures = 1
 		}
-		sleep(ctx, retryDelay(min(failures, maxBackoffSteps)))
+		tick.Sleep(ctx, retryDelay(min(failures, maxBackoffSteps)))
 	}
 }
 
@@ -163,7 +164,7 @@ func (w *registryWatch) setError(err error) {
 func (w *registryWatch) run(ctx context.Context, publish func(WatchUpdate)) {
 	var limiter rateLimiter
 	for w.changed.wait(ctx) {
-		sleep(ctx, limiter.reserve(minPublishInterval))
+		tick.Sleep(ctx, limiter.reserve(minPublishInterval))
 		w.changed.clear()
 		if w.updateResult() {
 			publish(w.lastUpdate)

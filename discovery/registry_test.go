@@ -19,6 +19,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/testing/registry"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // registryFixture watches services on an HTTP server that it reaches through pipes, so that time can be fake.
@@ -85,7 +86,7 @@ func newRegistryFixture(t *testing.T, kind config.ProviderKind, h http.Handler) 
 	t.Cleanup(func() { f.server.Close() })
 	f.registries = &Registries{ReadFile: f.readFile, Resolver: New(), dial: func(context.Context, string, string) (net.Conn, error) {
 		if f.dials.Add(1) > 1 && f.redialDelay > 0 {
-			sleep(t.Context(), f.redialDelay)
+			tick.Sleep(t.Context(), f.redialDelay)
 		}
 		client, server := net.Pipe()
 		select {

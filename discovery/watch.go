@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // Limits on how often a name is re-resolved.
@@ -55,7 +56,7 @@ func (r *Resolver) Watch(q config.Query, notify func(WatchUpdate)) (stop func())
 	return r.watches.subscribe(k, notify, func(ctx context.Context, publish func(WatchUpdate)) {
 		w := &watcher{resolver: r, key: k, query: q, cache: watchCache{}, publish: publish}
 		for ctx.Err() == nil {
-			sleep(ctx, w.refresh(ctx))
+			tick.Sleep(ctx, w.refresh(ctx))
 		}
 	})
 }

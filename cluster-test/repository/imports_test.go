@@ -11,8 +11,8 @@ import (
 func packageLayers() [][]string {
 	return [][]string{
 		{
-			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier", "internal/tick",
-			"internal/worklist",
+			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/memo", "internal/task", "internal/testtier",
+			"internal/tick", "internal/worklist",
 		},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/outcome", "internal/runas", "internal/suggest",

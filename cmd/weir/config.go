@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/control"
@@ -260,7 +261,7 @@ func awaitNextRolloutPhase(ctx context.Context, e *commandInvocation, r *rollout
 		case ctx.Err() != nil:
 			return errors.New("the rollout is not advancing, probably because the cluster has no quorum")
 		case isUnavailable && e.client.Remote != nil && time.Since(lastResponse) < rolloutReconnectTimeout:
-			sleepContext(ctx, rolloutPollInterval)
+			tick.Sleep(ctx, rolloutPollInterval)
 		case admin.CodeOf(err) == admin.NoQuorum && retried:
 			return err
 		case err != nil && retried:
@@ -288,7 +289,7 @@ func (e *commandInvocation) fetchRollout(ctx context.Context, r *rollout.Rollout
 		}
 		e.pollsRollout = true
 	}
-	sleepContext(ctx, rolloutPollInterval)
+	tick.Sleep(ctx, rolloutPollInterval)
 	status, err := rollout.StatusEndpoint.Call(ctx, e.client, nil)
 	if err == nil && (status.Rollout == nil || status.Rollout.ID != r.ID) { // older versions lack the parameter
 		status, err = rollout.StatusEndpoint.Call(ctx, e.client, admin.Params{"rollout": r.ID})

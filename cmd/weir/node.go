@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
@@ -117,7 +118,7 @@ func (e *commandInvocation) waitForDrain(ctx context.Context) (remaining remaini
 			lastReport = now
 			before = remaining
 		}
-		if now.Sub(quietSince) >= drainQuietPeriod || !sleepContext(ctx, drainPollInterval) {
+		if now.Sub(quietSince) >= drainQuietPeriod || !tick.Sleep(ctx, drainPollInterval) {
 			return remaining, nil
 		}
 	}
@@ -126,16 +127,6 @@ func (e *commandInvocation) waitForDrain(ctx context.Context) (remaining remaini
 // String describes the remaining traffic.
 func (d remainingTraffic) String() string {
 	return fmt.Sprintf("%d connections, %d requests in flight", d.Connections, d.Requests)
-}
-
-// sleepContext sleeps for d. It returns false if ctx ends first.
-func sleepContext(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 func undrainNode(ctx context.Context, e *commandInvocation) error {

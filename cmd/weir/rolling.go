@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
@@ -121,7 +122,7 @@ func (r *rollingUpgrade) sortAndCheckNodes(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	for start := time.Now(); ; sleepContext(ctx, rollingPollInterval) {
+	for start := time.Now(); ; tick.Sleep(ctx, rollingPollInterval) {
 		problem, err := r.clusterProblem(ctx, s.Applied)
 		if err != nil {
 			return err
@@ -256,7 +257,7 @@ func (r *rollingUpgrade) upgradeNode(ctx context.Context, m *members.Member) err
 	r.printProgress("%s: replacing weir/%s (PID %d)", m, before.Version, before.PID)
 	p := &nodeUpgradeState{node: m, oldProcess: before, currentProcess: before, requiredAppliedIndex: s.Applied, lastResponseTime: time.Now()}
 	for deadline := start.Add(r.startTimeout + r.rollbackWindow + nodeReadyTimeout); p.clusterHealthySince.IsZero() ||
-		time.Since(p.clusterHealthySince) <= r.rollbackWindow+time.Second; sleepContext(ctx, rollingPollInterval) {
+		time.Since(p.clusterHealthySince) <= r.rollbackWindow+time.Second; tick.Sleep(ctx, rollingPollInterval) {
 		problem, err := r.pollUpgrade(ctx, p)
 		if other, ok := errors.AsType[*otherNodeUnreachableError](err); ok && p.currentProcess.PID != before.PID {
 			other.currentNodeUpgraded = true

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -62,7 +63,7 @@ func runTop(ctx context.Context, e *commandInvocation) error {
 		}
 		return runInteractiveTop(context.WithoutCancel(ctx), e.client, screen, before)
 	}
-	if !sleepContext(ctx, topRefreshInterval) {
+	if !tick.Sleep(ctx, topRefreshInterval) {
 		return ctx.Err()
 	}
 	now, err := takeTopSample(ctx, e.client)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/feature/members"
@@ -188,7 +189,7 @@ func (r *Remote) sendWatching(ctx context.Context, s *server, c *call) (*reply, 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watcher.Go(func() {
-		for sleep(ctx, livenessInterval) {
+		for tick.Sleep(ctx, livenessInterval) {
 			limit, stop := context.WithTimeout(ctx, timeout)
 			_, _ = r.send(limit, s, &call{spec: admin.AccessEndpoint.Spec(), body: admin.None{}}) // even a failure is a sign of life
 			if limit.Err() != nil {

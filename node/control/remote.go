@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
 )
 
@@ -132,7 +133,7 @@ func (r *Remote) do(ctx context.Context, c *call) error {
 			deadline = time.Now().Add(retryPeriod)
 		}
 		mayPass := a.transient || a.unknown != nil
-		if !mayPass || time.Now().After(deadline) || !sleep(ctx, retryInterval) {
+		if !mayPass || time.Now().After(deadline) || !tick.Sleep(ctx, retryInterval) {
 			return a.result()
 		}
 	}
@@ -219,14 +220,4 @@ func (a *attempts) result() error {
 		return a.answer.decodeInto(a.response)
 	}
 	return cmp.Or(a.lastErr, error(&UnreachableError{Err: errSilent}))
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -115,7 +116,7 @@ func (j *Join) surveyWithSecret(ctx context.Context) (*survey, error) {
 	}
 	defer client.link.Close()
 	seed, err := j.querySeeds(ctx, client)
-	for end := time.Now().Add(electionWait); err == nil && !seed.HasLeader && time.Now().Before(end) && sleep(ctx, seedRetryInterval); {
+	for end := time.Now().Add(electionWait); err == nil && !seed.HasLeader && time.Now().Before(end) && tick.Sleep(ctx, seedRetryInterval); {
 		seed, err = j.querySeeds(ctx, client)
 	}
 	if err != nil {
@@ -231,7 +232,7 @@ func (j *Join) removeFromCluster(ctx context.Context, client *seedClient) error 
 		default:
 			confirmations++
 		}
-		if !sleep(ctx, seedRetryInterval) {
+		if !tick.Sleep(ctx, seedRetryInterval) {
 			return cmp.Or(err, ctx.Err())
 		}
 	}
@@ -328,14 +329,4 @@ func describeSeedError(seed config.JoinAddress, addr string, err error) string {
 	return fmt.Sprintf("the node at %s is unreachable (%v); "+
 		"check that weir runs there and that the firewall allows TCP ports %d and %d and UDP port %[3]d",
 		addr, err, seed.Port, seed.Port+1)
-}
-
-// sleep waits for d, and returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -197,7 +197,7 @@ func (f *Syncer) runDiscoveryCoordinator(ctx context.Context) {
 		hadWatches = f.numWatches() > 0 // one more round withdraws what the last ones have published
 		f.reassignLookupRoles()
 		f.proposeAnswers(ctx)
-		sleepCtx(ctx, time.Duration(f.numWatches())*pausePerQuery)
+		tick.Sleep(ctx, time.Duration(f.numWatches())*pausePerQuery)
 	}
 }
 

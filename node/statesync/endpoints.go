@@ -18,6 +18,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -264,7 +265,7 @@ func (c *discoveryCoordinator) proposeEndpoints(ctx context.Context, updates []e
 		}
 		failed = append(failed, c.commitEndpoints(ctx, confirmed)...)
 		removals = waiting
-		if len(removals) > 0 && !sleepCtx(ctx, removalConfirmPollInterval) {
+		if len(removals) > 0 && !tick.Sleep(ctx, removalConfirmPollInterval) {
 			break
 		}
 	}
@@ -328,7 +329,7 @@ func (f *Syncer) saveEndpoints(ctx context.Context) {
 		if failed := f.endpoints.put(ctx, updates); len(failed) > 0 {
 			retry = time.After(time.Second)
 		}
-		sleepCtx(ctx, time.Duration(len(results))*pausePerQuery)
+		tick.Sleep(ctx, time.Duration(len(results))*pausePerQuery)
 		select {
 		case <-ctx.Done():
 			return
@@ -351,7 +352,7 @@ func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, isCommi
 	}
 	s := f.endpoints
 	unused := slices.DeleteFunc(s.documents.List(endpointsKeyPrefix), func(e store.Entry) bool { return used[e.Key] })
-	for len(unused) > 0 && sleepCtx(ctx, delay) {
+	for len(unused) > 0 && tick.Sleep(ctx, delay) {
 		if !isCommitted() || len(f.ConfigDiffs()) > 0 || f.hasIncomparableNode() {
 			continue
 		}

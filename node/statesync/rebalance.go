@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/sticky"
 )
 
@@ -163,26 +164,16 @@ func (s *sessionSync) transferSessions(ctx context.Context, m memberChange) {
 		}
 		for id, batch := range batches {
 			for try := 0; s.sendSessions([]string{id}, zone, toGossipSessions(batch)) != nil && try < maxSendQueueFullRetries; try++ {
-				if !sleepCtx(ctx, sendQueueFullRetryDelay) {
+				if !tick.Sleep(ctx, sendQueueFullRetryDelay) {
 					return false
 				}
 			}
-			if !sleepCtx(ctx, sessionTransferInterval) {
+			if !tick.Sleep(ctx, sessionTransferInterval) {
 				return false
 			}
 		}
 		return ctx.Err() == nil
 	})
-}
-
-// sleepCtx sleeps for d. It returns false if ctx is done first.
-func sleepCtx(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // notify signals a channel with a buffer of one, without blocking.

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -115,7 +116,7 @@ func (n *sessionNode) forwardLearned(ctx context.Context) {
 			return
 		case <-n.pending:
 		}
-		if !sleepCtx(ctx, 20*time.Millisecond) {
+		if !tick.Sleep(ctx, 20*time.Millisecond) {
 			return
 		}
 		for chunk := range slices.Chunk(n.table.TakeUpdates(nil), sticky.UpdateBatchSize) {

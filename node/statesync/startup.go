@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
@@ -127,7 +128,7 @@ func (f *Syncer) StartupSync() <-chan struct{} {
 			}
 			f.Balancer.SetReadiness(lb.RefusedByCluster)
 			markDone()
-			sleepCtx(f.cluster.Context(), retryIntervalWhenRejected)
+			tick.Sleep(f.cluster.Context(), retryIntervalWhenRejected)
 		}
 	})
 	return done
@@ -209,7 +210,7 @@ func (f *Syncer) warnNotSynced(summary syncRoundSummary) {
 // retryStartupSync repeats the startup sync in the background until it succeeds. Gossip transfers sessions only once, possibly
 // before the balancer can accept them.
 func (f *Syncer) retryStartupSync() {
-	for sleepCtx(f.cluster.Context(), retryIntervalWhenRejected) {
+	for tick.Sleep(f.cluster.Context(), retryIntervalWhenRejected) {
 		hasSources := f.cluster.NumAliveNodes() > 1 && f.cluster.NumKnownNodes() > 0 && !f.cluster.IsConverging()
 		if !hasSources || f.cluster.Raft().RejectionError() != nil {
 			continue
@@ -451,11 +452,11 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 			f.cluster.JoinGossip(ctx, addr)
 		}
 		switch {
-		case err != nil && !transport.IsDialError(err) && sleepCtx(ctx, delay):
+		case err != nil && !transport.IsDialError(err) && tick.Sleep(ctx, delay):
 			continue
 		case err != nil:
 			return false, err
-		case resp.Later && sleepCtx(ctx, delay):
+		case resp.Later && tick.Sleep(ctx, delay):
 			continue
 		case resp.Later, resp.Index == 0:
 			return resp.Leader, errNotSynced

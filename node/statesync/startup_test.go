@@ -18,6 +18,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
@@ -131,7 +132,7 @@ func TestStartupSyncWaitsWhileSessionsArrive(t *testing.T) {
 	t.Parallel()
 	s := newTestCluster(t)
 	s.startFakeSyncNode(t, 2, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
-		for began := time.Now(); time.Since(began) < syncIdleTimeout*3/2 && sleepCtx(ctx, syncRetryInterval); {
+		for began := time.Now(); time.Since(began) < syncIdleTimeout*3/2 && tick.Sleep(ctx, syncRetryInterval); {
 			if _, err := i.pushSession(ctx, "early"); err != nil {
 				return startupSyncResponse{}, err
 			}
@@ -153,7 +154,7 @@ func TestStartupSyncWaitsForAllWithoutGossip(t *testing.T) {
 		return i.pushSession(ctx, "fast")
 	})
 	s.startFakeSyncNode(t, 3, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
-		sleepCtx(ctx, syncIdleTimeout/4)
+		tick.Sleep(ctx, syncIdleTimeout/4)
 		return i.pushSession(ctx, "slow")
 	})
 	began := time.Now()
@@ -179,7 +180,7 @@ func TestStartupSyncWithSlowLog(t *testing.T) {
 	}
 	n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), func(o *cluster.Options) {
 		o.RaftStoreCheckCommand = func(string) (*exec.Cmd, error) {
-			sleepCtx(t.Context(), syncIdleTimeout*3/2)
+			tick.Sleep(t.Context(), syncIdleTimeout*3/2)
 			return exec.Command("/bin/sh", "-c", "exit 0"), nil
 		}
 	})

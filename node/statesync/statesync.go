@@ -173,12 +173,7 @@ func (f *Syncer) Run(ctx context.Context) {
 }
 
 func (f *Syncer) runPeriodicTasks(ctx context.Context) {
-	for {
-		select {
-		case <-tick.Next(time.Second):
-		case <-ctx.Done():
-			return
-		}
+	for tick.Await(ctx, time.Second) {
 		f.updateReadiness()
 		f.thinHealthChecks()
 		f.openReportGateIfDue()
