@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // A node without a Raft log first tries to join an existing cluster. It bootstraps a new cluster only if no other node
@@ -170,7 +171,7 @@ func (c *Consensus) joinOrBootstrap(ctx context.Context, i *raftInstance) {
 		if slices.Contains(step.memberIDs, self.ID) && c.opts.NumNewCallers() > len(others) { // the others are waiting for this seed
 			delay = min(delay, c.opts.Timeouts.Heartbeat/2)
 		}
-		if !sleep(ctx, delay) {
+		if !tick.Sleep(ctx, delay) {
 			return
 		}
 	}

@@ -234,7 +234,7 @@ func TestJoinRejected(t *testing.T) {
 		if _, err := clash.up().Propose(t.Context(), addServer(1)); !errors.As(err, &out) || !strings.Contains(err.Error(), "is already in use") {
 			t.Errorf("forwarded write: %v", err)
 		}
-		if clash.up().isRegistered() || clash.up().State().Cluster().ID != "" {
+		if clash.up().IsRegistered() || clash.up().State().Cluster().ID != "" {
 			t.Error("rejected node was admitted")
 		}
 		leader, others := w.leader()
@@ -294,7 +294,7 @@ func TestDuplicateNodeNames(t *testing.T) {
 		}
 		rename("lb4")
 		w.waitStable()
-		w.eventually("the node is admitted", func() bool { return clone.up().isRegistered() && clone.up().RejectionError() == nil })
+		w.eventually("the node is admitted", func() bool { return clone.up().IsRegistered() && clone.up().RejectionError() == nil })
 	})
 }
 
@@ -327,14 +327,14 @@ func TestStandaloneGrowsAndIgnoresOtherCluster(t *testing.T) {
 		standalone := w.add(t.TempDir(), 1)
 		w.isolate(standalone)
 		standalone.start()
-		w.eventually("a second cluster forms", func() bool { return standalone.up().isRegistered() })
+		w.eventually("a second cluster forms", func() bool { return standalone.up().IsRegistered() })
 		w.heal(standalone)
 		standalone.stop()
 		if err := os.Remove(filepath.Join(standalone.o.Dir, lastGoodFile)); err != nil { // so that only its log identifies the cluster
 			t.Fatal(err)
 		}
 		standalone.start()
-		w.eventually("the first cluster is unchanged", func() bool { return standalone.up().isRegistered() && standalone.up().Status().Role == RoleLeader })
+		w.eventually("the first cluster is unchanged", func() bool { return standalone.up().IsRegistered() && standalone.up().Status().Role == RoleLeader })
 		standalone.stop()
 		standalone.start()
 		w.eventually("strangers", func() bool { return standalone.hasLogged("different cluster that is also named") })

@@ -53,6 +53,8 @@ type Options struct {
 	NodesNotFollowing func() []state.NodeID
 	// NumNewCallers returns about how many nodes that are not members are connected to this one. It may be nil.
 	NumNewCallers func() int
+	// IsShortOfCPU reports whether this node's timeouts say little about the others. It may be nil.
+	IsShortOfCPU func() bool
 	// CanLead reports whether a node is fit to be the leader. Leadership moves to such a voter if there is one. If it is nil, all
 	// nodes are.
 	CanLead func(state.NodeID) bool
@@ -209,6 +211,9 @@ func Open(o Options) (*Consensus, error) {
 	}
 	if o.NumNewCallers == nil {
 		o.NumNewCallers = func() int { return 0 }
+	}
+	if o.IsShortOfCPU == nil {
+		o.IsShortOfCPU = func() bool { return false }
 	}
 	if o.CanLead == nil {
 		o.CanLead = func(state.NodeID) bool { return true }

@@ -41,7 +41,7 @@ func TestCopyOfRunningNodeIsRejected(t *testing.T) {
 				})
 				<-time.After(10 * time.Second)
 				node.addServers(t, 1, 1)
-				if node.up().RejectionError() != nil || !node.up().isRegistered() || c.up().RejectionError() == nil {
+				if node.up().RejectionError() != nil || !node.up().IsRegistered() || c.up().RejectionError() == nil {
 					t.Errorf("original: %v, copy: %v", node.up().RejectionError(), c.up().RejectionError())
 				}
 				if now, _ := w.leader(); now != leader {
@@ -54,6 +54,6 @@ func TestCopyOfRunningNodeIsRejected(t *testing.T) {
 		c := others[0].clone(t)
 		others[0].kill()
 		c.start()
-		w.eventually("the copy replaces the stopped original", c.up().isRegistered)
+		w.eventually("the copy replaces the stopped original", c.up().IsRegistered)
 	})
 }

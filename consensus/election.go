@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // Followers need not wait for the heartbeat timeout when the leader's process has exited, because its closed port shows
@@ -90,7 +91,7 @@ func (c *Consensus) probeLeader(ctx context.Context, i *raftInstance) *leaderCra
 	defer cancel()
 	began := time.Now()
 	leader, addr := c.Leader()
-	if leader == "" || leader == c.opts.ID {
+	if leader == "" || leader == c.opts.ID || c.mustSpareVoters() {
 		return nil
 	}
 	for {
@@ -105,8 +106,16 @@ func (c *Consensus) probeLeader(ctx context.Context, i *raftInstance) *leaderCra
 			return nil
 		case errors.Is(err, syscall.ECONNREFUSED):
 			return &leaderCrash{leader, time.Now()}
-		case !sleep(ctx, c.opts.Timeouts.Heartbeat/20):
+		case !tick.Sleep(ctx, c.opts.Timeouts.Heartbeat/20):
 			return nil
 		}
 	}
+}
+
+// maxCallersDuringElection is the size of the largest cluster in which non-voters call the voters to find out why there is no leader.
+const maxCallersDuringElection = 16
+
+// mustSpareVoters reports whether this node is one of so many non-voters that their handshakes with the voters would delay an election.
+func (c *Consensus) mustSpareVoters() bool {
+	return c.State().MemberCount() > maxCallersDuringElection && !slices.Contains(c.Status().Voters, c.opts.ID)
 }

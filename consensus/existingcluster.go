@@ -75,6 +75,16 @@ func (c *Consensus) CountListening(addrs []string) (count int) {
 	return count
 }
 
+// HasHeardFromAny reports whether a node at one of addrs has responded to the last hello, or has rejected it.
+func (c *Consensus) HasHeardFromAny(addrs []string) bool {
+	c.bootstrap.mu.Lock()
+	defer c.bootstrap.mu.Unlock()
+	return slices.ContainsFunc(addrs, func(addr string) bool {
+		result := c.bootstrap.helloResults[addr]
+		return result == helloUnformed || result == helloFormed || result == helloRejected
+	})
+}
+
 // FoundClusterAddr returns the address of the last node that has said that it belongs to a cluster, or "".
 func (c *Consensus) FoundClusterAddr() string {
 	c.bootstrap.mu.Lock()
@@ -119,12 +129,7 @@ func (c *Consensus) noteCaller(h *helloMessage) {
 // greetMissingNodesLoop sends hellos to members that may have lost their data, which otherwise learn of the cluster only from
 // their "join" addresses.
 func (c *Consensus) greetMissingNodesLoop() {
-	for {
-		select {
-		case <-tick.Next(c.opts.Timeouts.Heartbeat):
-		case <-c.ctx.Done():
-			return
-		}
+	for tick.Await(c.ctx, c.opts.Timeouts.Heartbeat) {
 		ctx, cancel := context.WithTimeout(c.ctx, c.opts.Timeouts.Heartbeat)
 		var wg task.Group
 		for _, addr := range c.missingNodeAddrs() {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // verifyLocalDataWithPeers checks, before the Raft log is opened, that what other nodes know about this node matches
@@ -64,7 +65,7 @@ func (c *Consensus) requestReadmission(list []helloMessage) error {
 		if !warned {
 			c.opts.Log.Warn("cluster: this node has lost its Raft log; waiting for a leader to replicate it again")
 		}
-		if !sleep(c.ctx, c.helloInterval()) {
+		if !tick.Sleep(c.ctx, c.helloInterval()) {
 			return errClosed
 		}
 		list = c.collectHellos(c.ctx)
@@ -124,7 +125,7 @@ func (c *Consensus) registerNodeLoop() {
 		if !done {
 			delay = c.helloInterval()
 		}
-		if !sleep(c.ctx, delay) {
+		if !tick.Sleep(c.ctx, delay) {
 			return
 		}
 	}
@@ -160,7 +161,7 @@ func (c *Consensus) registerNode() (done bool, err error) {
 		c.failRaftInstance(errNodeRemoved)
 		return true, nil
 	}
-	if c.isRegistered() && !c.forceJoinRequest.Load() {
+	if c.IsRegistered() && !c.forceJoinRequest.Load() {
 		if id, _ := c.Leader(); id == "" {
 			c.detectMissedRecovery()
 		}
@@ -250,8 +251,8 @@ func (c *Consensus) newJoinNodeChange() *state.JoinNode {
 	}
 }
 
-// isRegistered reports whether this node has registered in the replicated node table since it last started.
-func (c *Consensus) isRegistered() bool {
+// IsRegistered reports whether this node has registered in the replicated node table since it last started.
+func (c *Consensus) IsRegistered() bool {
 	n, ok := c.State().Node(c.opts.ID)
 	if !ok || n.Removed {
 		return false

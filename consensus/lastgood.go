@@ -109,7 +109,7 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 			if isNewCluster || hasNewConfidentialDocument(s, checked) {
 				began := time.Now()
 				save()
-				sleep(c.ctx, 4*time.Since(began)) // leave most of the disk's time to the Raft log during a series of writes
+				tick.Sleep(c.ctx, 4*time.Since(began)) // leave most of the disk's time to the Raft log during a series of writes
 			}
 			checked = s
 		}

@@ -69,14 +69,25 @@ func (l *leaderLogger) logNoLeader(c *Consensus) {
 		l.noLeaderSince = time.Now()
 	case !l.loggedNoLeader && time.Since(l.noLeaderSince) > c.opts.Timeouts.Write:
 		l.loggedNoLeader = true
-		why := "all voters are reachable"
-		missing, voters := c.unresponsiveVoters()
-		if len(missing) > 0 {
-			why = fmt.Sprintf(`%d of %d voters are unreachable or not running Raft: %s; see "weir cluster members"`,
-				len(missing), voters, strings.Join(c.nodeNames(missing), ", "))
-		}
-		c.opts.Log.Warn(fmt.Sprintf("cluster: no leader: %s; changes are rejected until a leader is elected, client traffic is not affected", why))
+		c.opts.Log.Warn(fmt.Sprintf(
+			"cluster: no leader: %s; changes are rejected until a leader is elected, client traffic is not affected", c.describeVoters()))
 	}
+}
+
+// describeVoters says which voters keep the cluster from electing a leader.
+func (c *Consensus) describeVoters() string {
+	if c.mustSpareVoters() {
+		return `see "weir cluster members"`
+	}
+	missing, voters := c.unresponsiveVoters()
+	switch {
+	case len(missing) == 0:
+		return "all voters are reachable"
+	case c.opts.IsShortOfCPU():
+		return "this node is short of CPU time"
+	}
+	return fmt.Sprintf(`%d of %d voters are unreachable or not running Raft: %s; see "weir cluster members"`,
+		len(missing), voters, strings.Join(c.nodeNames(missing), ", "))
 }
 
 // unresponsiveVoters returns the voters that do not respond now or are not running Raft, and the total number of

@@ -389,7 +389,7 @@ func (n *network) waitStable() {
 			leaders[id] = true
 			ids[c.State().Cluster().ID] = true
 			for _, other := range n.all() {
-				if _, known := c.State().Node(other.o.ID); (other.up() != nil && !known) || !c.isRegistered() {
+				if _, known := c.State().Node(other.o.ID); (other.up() != nil && !known) || !c.IsRegistered() {
 					return false
 				}
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // leavingNodes tracks nodes that are stopping or about to be removed, so that other nodes replace them as voters
@@ -174,7 +175,7 @@ func (c *Consensus) VotersAfterRemovals(ctx context.Context) []state.NodeID {
 	for {
 		status := c.Status()
 		isPending := status.HasQuorum() && slices.ContainsFunc(status.Voters, isRemoved)
-		if !isPending || !sleep(ctx, removalPollInterval) {
+		if !isPending || !tick.Sleep(ctx, removalPollInterval) {
 			return status.Voters
 		}
 	}

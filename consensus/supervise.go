@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // Reasons why a Raft instance stopped.
@@ -50,7 +51,7 @@ func (c *Consensus) superviseRaft(mux *streamMux) {
 		if time.Since(began) > 2*delay || errors.Is(err, errRestart) || errors.Is(err, errLowSpace) { // checking for free space is cheap
 			delay = c.opts.Timeouts.StoreReopenDelay
 		}
-		sleep(c.ctx, delay)
+		tick.Sleep(c.ctx, delay)
 		delay = min(2*delay, maxStoreReopenDelay)
 	}
 	<-c.ctx.Done()

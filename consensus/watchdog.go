@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"context"
 	"fmt"
 	"time"
 )
@@ -35,16 +34,6 @@ func (o *Options) finishesWithin(timeout time.Duration, f func()) bool {
 	case <-done:
 		return true
 	case <-time.After(timeout):
-		return false
-	}
-}
-
-// sleep waits for d. It returns false if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
 		return false
 	}
 }
