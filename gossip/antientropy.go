@@ -5,8 +5,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"time"
-
-	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
@@ -129,18 +127,17 @@ func (g *Gossip) neighborPushLoop() {
 // maintenanceLoop runs the periodic gossip maintenance until Close.
 func (g *Gossip) maintenanceLoop() {
 	var applied uint64
-	var publishedAt, prunedAt, syncedAt time.Time
-	for {
-		select {
-		case <-tick.Next(maintenanceInterval):
-		case <-g.ctx.Done():
-			return
-		}
+	var currentAt, prunedAt, syncedAt time.Time
+	for g.lateness.Await(g.ctx, maintenanceInterval) {
 		now := time.Now()
 		pause := maintenancePausePerNode * time.Duration(g.pacedSize())
-		if index := g.appliedIndex.Load(); index != applied && now.Sub(publishedAt) >= pause {
+		// All nodes publish their index after a change. The pause lets the change itself reach them first.
+		switch index := g.appliedIndex.Load(); {
+		case index == applied:
+			currentAt = now
+		case now.Sub(currentAt) >= pause:
 			applied = index
-			publishedAt = now
+			currentAt = now
 			g.publishEntry(recordEntry{recordKindAndKey: recordKindAndKey{kind: kindAppliedIndex}, value: binary.AppendUvarint(nil, applied)})
 		}
 		if now.Sub(prunedAt) > tombstonePruneInterval {

@@ -54,7 +54,7 @@ func (d delegate) AckPayload() []byte {
 // NotifyPingComplete implements memberlist.PingDelegate.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payload []byte) {
 	defer d.g.opts.Tasks.Recover(delegateTaskName)
-	defer d.detector.pauseIfCongested(rtt)
+	defer d.g.pauseIfCongested(d.detector, rtt)
 	id, err := parseID(n.Name)
 	if err != nil {
 		return
@@ -113,6 +113,7 @@ func (d delegate) NotifyJoin(n *memberlist.Node) {
 		return
 	}
 	id, _ := parseID(n.Name)
+	d.detector.congestion.countChange()
 	d.detector.announceMu.Lock()
 	defer d.detector.announceMu.Unlock()
 	d.detector.announced.Store(id, true)

@@ -5,7 +5,6 @@ import (
 	"log"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -25,7 +24,7 @@ type detector struct {
 	announceMu sync.Mutex // orders the changes of a member's liveness
 	announced  sync.Map   // the nodeID of each member that memberlist considers alive
 
-	lastCongestion atomic.Pointer[time.Time] // when a probe last showed congestion; see congestion.go
+	congestion congestionSigns
 }
 
 // memberlistConfig returns the failure detector's settings. In a small cluster, a failure is detected in about 2 s: up to one probe
@@ -40,8 +39,8 @@ func (o *Options) memberlistConfig(isLarge bool) *memberlist.Config {
 	c.GossipInterval = 100 * time.Millisecond
 	c.GossipNodes = 4
 	if isLarge {
-		c.ProbeInterval = 800 * time.Millisecond
-		c.ProbeTimeout = 500 * time.Millisecond
+		c.ProbeInterval = 600 * time.Millisecond
+		c.ProbeTimeout = 400 * time.Millisecond
 		c.GossipInterval = 400 * time.Millisecond
 		c.GossipNodes = 3
 		c.RetransmitMult = 3

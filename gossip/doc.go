@@ -22,6 +22,9 @@
 // Dead members are pinged until they respond, so that the cluster reunites as soon as a network partition heals
 // (reconnect.go).
 //
+// A cluster of more than 32 nodes uses a slower failure detector (detector.go). Work that all nodes tend to do at once is paced
+// (pace.go), and shed during congestion (congestion.go).
+//
 // Packets and streams from unauthenticated senders are rejected, counted in Stats and logged with rate limiting
 // (log.go).
 package gossip

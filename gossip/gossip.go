@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // Gossip is this node's gossip endpoint. It is safe for concurrent use.
@@ -34,6 +36,7 @@ type Gossip struct {
 
 	localMeta               atomic.Pointer[NodeMeta]
 	firstContact            atomic.Pointer[time.Time] // when another member first appeared
+	lateness                tick.Lateness             // of maintenanceLoop
 	appliedIndex            atomic.Uint64
 	numInboundStreams       atomic.Int64 // open connections to the gossip port
 	localClientConns        atomic.Uint32

@@ -30,7 +30,7 @@ func TestLargeCluster(t *testing.T) {
 			s.net.setLoss(0)
 			s.nodes[7].Close()
 			died := time.Now()
-			s.await("the dead node is missed", 20*time.Second, func(n *simNode) bool { return n.i == 7 || n.seesAlive(49) })
+			s.await("the dead node is missed", 8*time.Second, func(n *simNode) bool { return n.i == 7 || n.seesAlive(49) })
 			t.Logf("all nodes detected the dead node after %s", time.Since(died))
 		})
 	})
@@ -90,7 +90,7 @@ func TestGrowingClusterReplacesDetector(t *testing.T) {
 			}
 		}
 		s.nodes[7].Close()
-		s.await("the dead node is missed", 10*time.Second, func(n *simNode) bool { return n.i == 7 || n.seesAlive(size-1) })
+		s.await("the dead node is missed", 8*time.Second, func(n *simNode) bool { return n.i == 7 || n.seesAlive(size-1) })
 	})
 }
 
@@ -108,6 +108,52 @@ func TestPacerAllowsBurstThenPaces(t *testing.T) {
 		<-time.After(100 * time.Millisecond)
 		if got := p.reserve(100); got != 0 {
 			t.Errorf("after the wait, a round waits another %v", got)
+		}
+	})
+}
+
+// During congestion, a node probes less. That must not look like a partition, which would release the virtual IPs.
+func TestStormSlowsProbesWithoutIsolation(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		simulate(t, 40, 5, func(s *simulation) {
+			n := s.nodes[0]
+			s.sleep(stormWindow)
+			for range 2 * stormChanges {
+				n.memberlist().congestion.countChange()
+				s.sleep(stormWindow / (2 * stormChanges))
+			}
+			if !n.memberlist().isCongested() {
+				t.Fatal("the changes are no storm")
+			}
+			for range 60 {
+				s.sleep(500 * time.Millisecond)
+				if n.Isolated() {
+					t.Fatal("the node considers itself isolated")
+				}
+			}
+			if n.memberlist().isCongested() {
+				t.Error("the congestion has not ended")
+			}
+		})
+	})
+}
+
+func TestPauseAfterProbe(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		var signs congestionSigns
+		for range 100 { // as when this node joins
+			signs.countChange()
+		}
+		<-time.After(2 * stormWindow)
+		for range 2 * stormChanges { // as in a rolling restart
+			signs.countChange()
+			<-time.After(time.Second)
+		}
+		if pause := signs.pauseAfterProbe(congestedRTT - 1); pause != 0 || signs.areRecent() {
+			t.Errorf("after slow changes and a quick probe: pause %v, congested %t", pause, signs.areRecent())
+		}
+		if pause := signs.pauseAfterProbe(250 * time.Millisecond); pause != 4*time.Second || !signs.areRecent() {
+			t.Errorf("after a slow probe: pause %v, congested %t", pause, signs.areRecent())
 		}
 	})
 }

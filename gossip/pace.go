@@ -44,8 +44,7 @@ func (p *pacer) reserve(size int) time.Duration {
 // pacedSize returns the size of the cluster by which work is paced. In a large cluster it is a multiple of the real size during
 // congestion, so that an overloaded cluster sheds work and recovers.
 func (g *Gossip) pacedSize() int {
-	d := g.memberlist()
-	if d.isLarge && d.isCongested() {
+	if g.memberlist().isCongested() {
 		return congestionSlowdown * g.members.size()
 	}
 	return g.members.size()

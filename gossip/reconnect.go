@@ -28,12 +28,7 @@ const (
 // after a network partition heals, the nodes would otherwise stay separated until JoinLoop tries again.
 func (g *Gossip) reconnectLoop() {
 	lastTCP := time.Now()
-	for {
-		select {
-		case <-tick.Next(reconnectInterval * time.Duration(1+(g.pacedSize()-1)/5)):
-		case <-g.ctx.Done():
-			return
-		}
+	for tick.Await(g.ctx, reconnectInterval*time.Duration(1+(g.pacedSize()-1)/5)) {
 		dead := g.unreachableMembers()
 		// With few dead members in a large cluster, most nodes skip the round. A member that is only overloaded could not answer them all.
 		if len(dead) > 0 && rand.IntN(g.members.size()) >= maxReconnectingNodes*len(dead) {
