@@ -107,7 +107,7 @@ var (
 )
 
 // environmentalKinds are the kinds of problems that depend on the machine and its load.
-var environmentalKinds = []any{"packet_loss", "clock_skew", "low_disk_space"}
+var environmentalKinds = []any{"packet_loss", "short_of_cpu", "clock_skew", "low_disk_space"}
 
 func (e *environment) normalizeValue(path string, value any) any {
 	switch v := value.(type) {

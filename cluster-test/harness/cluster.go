@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,7 @@ type Cluster struct {
 	LogConf      string            // replaces "access_log off;" if set
 
 	ClusterLines string // further directives of the cluster block
+	Seeds        int    // the number of nodes in "join", and the value of "expect"; all by default
 
 	// Failure scenarios follow the faults and repairs through these hooks. By default they do nothing.
 	BeforeRepair func()                         // called before a node is started or plugged in again
@@ -328,11 +330,13 @@ func (c *Cluster) NewNode(number int) *Node {
 // JoinAddrs returns the nodes' addresses for the join directive.
 func (c *Cluster) JoinAddrs() string {
 	var list []string
-	for _, n := range c.Nodes {
+	for _, n := range c.seeds() {
 		list = append(list, n.Listen)
 	}
 	return strings.Join(list, " ")
 }
+
+func (c *Cluster) seeds() []*Node { return c.Nodes[:cmp.Or(c.Seeds, len(c.Nodes))] }
 
 // CPUWait returns the total run queue wait of the running nodes and of this process, which hosts the clients and some
 // backends.

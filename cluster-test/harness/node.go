@@ -70,7 +70,7 @@ func (n *Node) WriteConf() {
 	text := fmt.Sprintf(`worker_processes 1; worker_shutdown_timeout 2s; error_log error.log notice; pid weir.pid; events {}
 cluster { name %s; node %s; listen %s; join %s; expect %d; data data; secret %s; %s }
 http { %s %s }
-`, n.ClusterName, cmp.Or(n.ConfiguredName, n.Name), n.Listen, n.Cluster.JoinAddrs(), len(n.Cluster.Nodes), n.Secret, n.Cluster.ClusterLines,
+`, n.ClusterName, cmp.Or(n.ConfiguredName, n.Name), n.Listen, n.Cluster.JoinAddrs(), len(n.Cluster.seeds()), n.Secret, n.Cluster.ClusterLines,
 		cmp.Or(n.Cluster.LogConf, "access_log off;"), n.HTTP)
 	if err := os.WriteFile(n.Path("weir.conf"), []byte(text+n.MainConf), 0o644); err != nil {
 		n.Cluster.T.Fatal(err)

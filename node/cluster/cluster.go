@@ -21,6 +21,7 @@ import (
 	"github.com/weir-lb/weir/discovery/zone"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/sticky"
@@ -47,7 +48,8 @@ type Cluster struct {
 	selfMeta           atomic.Pointer[gossip.NodeMeta] // this node's gossip metadata
 	metaMu             sync.Mutex                      // serializes updates of selfMeta
 	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
-	newCallers         newCallerCount
+	newCallers         memo.Value[int]
+	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable
 	versionState       func() VersionState
 	stopHooks          []stopHook
@@ -368,6 +370,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.AliveNodeAppliedIndexes = c.appliedIndexes
 		options.NodesNotFollowing = c.nodesNotFollowing
 		options.NumNewCallers = c.numNewCallers
+		options.IsShortOfCPU = c.IsShortOfCPU
 		options.CanLead = c.canLead
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -14,8 +13,8 @@ import (
 	"github.com/weir-lb/weir/internal/tick"
 )
 
-// When many new nodes start together, the leader admits them first, and they enter gossip afterwards. Each node that enters gossip
-// makes work for all others. One at a time, 100 nodes would keep each other busy for minutes, and delay the leader.
+// When many nodes start together, the leader registers them first, and they enter gossip afterwards. Each node that enters gossip or
+// changes its state there makes work for all others. One at a time, 100 nodes would keep each other busy for minutes, and delay the leader.
 
 const (
 	// maxSeedWait is how long a new node leaves the bootstrap to the nodes in its "join", unless many others are waiting too.
@@ -29,101 +28,126 @@ const (
 	// crowdEntryPerNode, times the size of the cluster, is the time over which the crowd enters gossip.
 	crowdEntryPerNode = 80 * time.Millisecond
 	// seedStartDelay is how long the seeds may take to open their ports, if all start together.
-	seedStartDelay   = 5 * time.Second
-	seedPollInterval = 250 * time.Millisecond
+	seedStartDelay      = 5 * time.Second
+	minSeedPollInterval = 10 * time.Millisecond
+	seedPollInterval    = 250 * time.Millisecond
+	// drawSeconds is the time in which, on average, as many nodes leave the crowd as the seeds need. Each further one delays the bootstrap.
+	drawSeconds = 3
+	// runningLeaderDelay is how soon a restarted node hears from a leader that has not just been elected.
+	runningLeaderDelay = 2 * time.Second
 )
 
 // IsAdmittingCrowd reports whether many new nodes are waiting to be admitted.
 func (c *Cluster) IsAdmittingCrowd() bool { return c.Raft().NumJoining() > MaxFullMeshPeers }
 
-// newCallerCount caches the result of numNewCallers, which is part of every response about Raft.
-type newCallerCount struct {
-	mu        sync.Mutex
-	count     int
-	countedAt time.Time
-}
+// numNewCallers returns a recent result of countNewCallers. It is part of every response about Raft.
+func (c *Cluster) numNewCallers() int { return c.newCallers.Get(seedPollInterval, c.countNewCallers) }
 
-// numNewCallers returns about how many nodes that are not members are connected to this one. A busy node has not authenticated most of
+// countNewCallers returns about how many nodes that are not members are connected to this one. A busy node has not authenticated most of
 // them yet, so once there is one, it also counts the handshakes in progress; a new node begins with two.
-func (c *Cluster) numNewCallers() int {
-	cache := &c.newCallers
-	cache.mu.Lock()
-	defer cache.mu.Unlock()
-	if time.Since(cache.countedAt) < seedPollInterval {
-		return cache.count
-	}
+func (c *Cluster) countNewCallers() int {
 	s := c.State()
 	ids, handshakes := c.Link().ConnectedNodes()
-	cache.count = len(slices.DeleteFunc(ids, func(id string) bool {
+	ids = slices.DeleteFunc(ids, func(id string) bool {
 		_, known := s.Node(state.NodeID(id))
 		return known
-	}))
-	if cache.count > 0 {
-		cache.count += handshakes / 2
+	})
+	if len(ids) == 0 {
+		return 0
 	}
-	cache.countedAt = time.Now()
-	return cache.count
+	return len(ids) + handshakes/2
 }
 
-// IsGossipDelayed reports whether this node is new and stays out of gossip for now. It then repeats the health checks of all others.
+// IsGossipDelayed reports whether this node stays out of gossip for now. It then repeats the health checks of all others.
 func (c *Cluster) IsGossipDelayed() bool { return c.isGossipDelayed.Load() }
 
-// delayGossip keeps a node that has no cluster yet out of gossip while the seeds, the nodes in its "join", bootstrap the cluster and admit
-// the others. The seeds then need to agree only with each other.
+// delayGossip returns when this node should enter gossip. seeds are the nodes in its "join".
 func (c *Cluster) delayGossip(ctx context.Context, seeds []netip.AddrPort) {
-	if c.State().Cluster().ID != "" || len(seeds) > MaxFullMeshPeers || slices.Contains(seeds, c.Config().Listen) {
-		return
-	}
-	c.isGossipDelayed.Store(true)
 	defer c.isGossipDelayed.Store(false)
+	var isInCrowd bool
+	switch {
+	case c.isMemberOfLargeCluster():
+		isInCrowd = c.awaitRestartOfAll(ctx)
+	case c.State().Cluster().ID == "" && (len(seeds) > gossip.LargeClusterThreshold || !slices.Contains(seeds, c.Config().Listen)):
+		c.isGossipDelayed.Store(true)
+		isInCrowd = c.awaitAdmission(ctx, seeds)
+	}
+	if isInCrowd {
+		tick.Sleep(ctx, rand.N(1+crowdEntryPerNode*time.Duration(c.NumKnownNodes())))
+	}
+}
+
+func (c *Cluster) isMemberOfLargeCluster() bool {
+	return c.NumKnownNodes() > gossip.LargeClusterThreshold
+}
+
+// awaitAdmission waits while the seeds bootstrap the cluster and admit a crowd of new nodes, and reports whether there was one. The seeds
+// then need to agree only with each other.
+func (c *Cluster) awaitAdmission(ctx context.Context, seeds []netip.AddrPort) bool {
 	began := time.Now()
 	for !c.IsAdmittingCrowd() {
-		if !c.awaitsSeeds(seeds, time.Since(began)) || !awaitTick(ctx, seedPollInterval) {
-			return
+		waited := time.Since(began)
+		if !c.awaitsSeeds(seeds, waited) || !tick.Sleep(ctx, min(minSeedPollInterval+waited/4, seedPollInterval)) {
+			return false
 		}
 	}
 	for quietSince := time.Now(); time.Since(quietSince) < crowdQuietTime && time.Since(began) < maxCrowdWait; {
 		c.expectCrowd()
-		if !awaitTick(ctx, time.Second) {
-			return
+		if !tick.Await(ctx, time.Second) || c.isDrawnToBootstrap(seeds) {
+			return false
 		}
 		if c.Raft().NumJoining() > maxStragglers || c.State().Cluster().ID == "" {
 			quietSince = time.Now()
 		}
 	}
-	select {
-	case <-time.After(rand.N(1 + crowdEntryPerNode*time.Duration(c.NumKnownNodes()))):
-	case <-ctx.Done():
-	}
+	return true
 }
 
-// awaitTick waits for tick.Next, and returns false if ctx is done first.
-func awaitTick(ctx context.Context, interval time.Duration) bool {
-	select {
-	case <-tick.Next(interval):
-		return true
-	case <-ctx.Done():
-		return false
+// awaitRestartOfAll waits while the nodes of a large cluster, which have all restarted, elect a leader and register. It reports whether
+// that was the case. If the cluster is running, its leader or its gossip reaches this node within a second.
+func (c *Cluster) awaitRestartOfAll(ctx context.Context) bool {
+	began := time.Now()
+	for time.Since(began) < maxSeedWait && c.NumAliveNodes() == 1 {
+		if leader, _ := c.Raft().Leader(); leader != "" && time.Since(began) < runningLeaderDelay {
+			return false
+		}
+		if c.Raft().IsRegistered() {
+			return tick.Sleep(ctx, crowdQuietTime)
+		}
+		if !tick.Await(ctx, seedPollInterval) {
+			return false
+		}
 	}
+	return c.NumAliveNodes() == 1
 }
 
-// awaitsSeeds reports whether the seeds are expected to bootstrap the cluster without this node.
+// awaitsSeeds reports whether the seeds have yet to respond, which would show a crowd, or are expected to bootstrap the cluster.
 func (c *Cluster) awaitsSeeds(seeds []netip.AddrPort, waited time.Duration) bool {
-	expect := c.Config().Expect
-	if c.State().Cluster().ID != "" || expect < 2 || len(seeds) < expect {
+	if c.State().Cluster().ID != "" || c.Raft().FoundClusterAddr() != "" || len(seeds) == 0 {
 		return false
 	}
 	var addrs []string
 	for _, at := range seeds {
 		addrs = append(addrs, config.NodeTCPAddr(at).String())
 	}
-	switch {
-	case c.Raft().FoundClusterAddr() != "":
-		return false
-	case c.Raft().CountListening(addrs) < expect:
+	needed := c.Config().Expect
+	if needed < 2 || len(seeds) < needed {
+		if c.Raft().HasHeardFromAny(addrs) {
+			return false
+		}
+		needed = 1
+	}
+	if c.Raft().CountListening(addrs) < needed {
 		return waited < seedStartDelay
 	}
 	return waited < maxSeedWait
+}
+
+// isDrawnToBootstrap decides, once a second, whether this node leaves the crowd, because the seeds are too few to bootstrap the cluster
+// and find other nodes only through gossip.
+func (c *Cluster) isDrawnToBootstrap(seeds []netip.AddrPort) bool {
+	missing := c.Config().Expect - len(seeds)
+	return missing > 0 && c.Raft().FoundClusterAddr() == "" && rand.IntN(1+drawSeconds*c.Raft().NumJoining()) < missing
 }
 
 // expectCrowd prepares gossip for the size that the cluster will have.

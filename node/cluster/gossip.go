@@ -47,6 +47,7 @@ func (c *Cluster) openGossip() error {
 		Log:              func(level, text string) { c.logf(level, "%s", text) },
 	}
 	c.opts.Observer.Subscribe(&options)
+	c.isGossipDelayed.Store(c.isMemberOfLargeCluster()) // until delayGossip returns
 	opened, err := gossip.Open(options)
 	if err != nil {
 		return errors.Join(err, c.vipAgent.Load().Close()) // close the virtual IP agent too, or the privileged process would wait for it to disconnect

@@ -45,7 +45,7 @@ func selectNeighbors(self string, others []string, isSound func(id string) bool)
 	if len(others) <= MaxFullMeshPeers {
 		return others
 	}
-	slices.SortFunc(others, func(a, b string) int { return compareAfter(self, a, b) })
+	slices.SortFunc(others, func(a, b string) int { return CompareAfter(self, a, b) })
 	count := 0
 	for sound := 0; sound < neighborCount && count < MaxFullMeshPeers; count++ {
 		if isSound(others[count]) {
@@ -55,8 +55,8 @@ func selectNeighbors(self string, others []string, isSound func(id string) bool)
 	return others[:count]
 }
 
-// compareAfter orders IDs as on a ring that begins after self.
-func compareAfter(self, a, b string) int {
+// CompareAfter orders IDs as on a ring that begins after self.
+func CompareAfter(self, a, b string) int {
 	if (a > self) != (b > self) {
 		return cmp.Compare(b, a)
 	}
@@ -95,7 +95,7 @@ func (c *Cluster) gossipLinkAddrs() (addrs []string) {
 			others = append(others, m)
 		}
 	}
-	slices.SortFunc(followers, func(a, b gossip.Member) int { return compareAfter(self, a.ID, b.ID) })
+	slices.SortFunc(followers, func(a, b gossip.Member) int { return CompareAfter(self, a.ID, b.ID) })
 	for _, m := range append(followers, others...) {
 		addrs = append(addrs, m.Link)
 	}
@@ -113,7 +113,7 @@ func (c *Cluster) nodeTableAddrs() []string {
 			addrByID[string(id)] = n.Addr
 		}
 	})
-	slices.SortFunc(ids, func(a, b string) int { return compareAfter(self, a, b) })
+	slices.SortFunc(ids, func(a, b string) int { return CompareAfter(self, a, b) })
 	addrs := make([]string, len(ids))
 	for i, id := range ids {
 		addrs[i] = addrByID[id]

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
@@ -48,6 +49,18 @@ func (c *Cluster) RejectionReason() string {
 	return ""
 }
 
+// allNodeProblemsMaxAge lets the requests of one "weir status" share a probe in a large cluster.
+const allNodeProblemsMaxAge = time.Second
+
+// AllNodeProblems is NodeProblems for all other live nodes. The caller must not modify the result.
+func (c *Cluster) AllNodeProblems() map[string]string {
+	probe := func() map[string]string { return c.NodeProblems(c.OtherAliveNodes()) }
+	if c.IsFullMesh() {
+		return probe()
+	}
+	return c.allNodeProblems.Get(allNodeProblemsMaxAge, probe)
+}
+
 // NodeProblems probes the nodes with the given IDs, and returns the problem of each live one that is out of sync, by node ID. It
 // returns none once the cluster is closing, which cancels the queries.
 func (c *Cluster) NodeProblems(ids []string) map[string]string {
@@ -55,10 +68,12 @@ func (c *Cluster) NodeProblems(ids []string) map[string]string {
 	ctx := c.Context()
 	problems := map[string]string{}
 	for i, response := range c.callEach(ctx, ids, rpcRaftStatus) {
-		if m, _ := c.Member(ids[i]); m.Alive && ctx.Err() == nil {
-			if why := nodeProblem(&m, leader, response.Value, response.Err); why != "" {
-				problems[m.ID] = why
-			}
+		m, _ := c.Member(ids[i])
+		if !m.Alive || ctx.Err() != nil || (hasTimedOut(response.Err) && c.IsShortOfCPU()) {
+			continue
+		}
+		if why := nodeProblem(&m, leader, response.Value, response.Err); why != "" {
+			problems[m.ID] = why
 		}
 	}
 	return problems
@@ -101,7 +116,9 @@ func nodeProblem(m *gossip.Member, leader state.NodeID, response []byte, err err
 
 // isSlowResponse reports whether a node has accepted the connection of a call, and then taken too long. It, or this node, may only be short
 // of CPU time.
-func isSlowResponse(err error) bool {
-	hasEnded := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
-	return hasEnded && !transport.IsDialError(err)
+func isSlowResponse(err error) bool { return hasTimedOut(err) && !transport.IsDialError(err) }
+
+// hasTimedOut reports whether QueryAllWithin has ended a call.
+func hasTimedOut(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }

@@ -34,6 +34,12 @@ const (
 	maxTimeoutExtension = 4 * time.Second
 )
 
+// IsShortOfCPU reports whether this node of a cluster gets so little CPU time that it must not hold a timeout against another one.
+func (c *Cluster) IsShortOfCPU() bool {
+	g := c.Gossip()
+	return g != nil && g.IsShortOfCPU()
+}
+
 // QueryAllWithin is QueryAll for a query whose failure is held against the other node. It cancels the queries after timeout, but
 // counts only the time in which this process was able to run. A node that is short of CPU time thus waits longer, and does not
 // take its own delay for that of the others.

@@ -131,7 +131,7 @@ func (c *copier) selectHolders(nodes []admin.Node) []admin.Node {
 	ring := slices.DeleteFunc(slices.Clone(nodes), func(n admin.Node) bool { return n.Self || !n.Capabilities.Has(capability.Member) })
 	byFailure := func(a, b admin.Node) int { return c.holders[a.ID].failedAt.Compare(c.holders[b.ID].failedAt) }
 	slices.SortFunc(ring, func(a, b admin.Node) int {
-		return cmp.Or(byFailure(a, b), trueFirst(a.ID > c.selfID, b.ID > c.selfID), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(byFailure(a, b), cluster.CompareAfter(c.selfID, a.ID, b.ID))
 	})
 	ring = ring[:min(len(ring), maxCopyCandidates)]
 	slices.SortStableFunc(ring, func(a, b admin.Node) int {

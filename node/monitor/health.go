@@ -51,9 +51,7 @@ func (svc *Service) Health(ctx context.Context) Health {
 	for _, source := range admin.FeaturesOf[admin.NoticeSource](svc.env) {
 		clusterWide = append(clusterWide, source.ReplicatedNotices()...)
 	}
-	h := summarizeHealth(time.Now(), reports, coverage, clusterWide)
-	h.Node = svc.env.SelfName()
-	return h
+	return summarizeHealth(time.Now(), svc.env.SelfName(), reports, coverage, clusterWide)
 }
 
 // escalateRaftStopped makes KindRaftStopped critical if no reachable node runs Raft. Changes are then rejected, but no
@@ -117,13 +115,11 @@ func HealthFromStatus(now time.Time, status Status, list []members.Member, upstr
 	)
 	name, _ := o.selfName()
 	coverage := admin.Coverage{Nodes: []string{name}, Missing: []admin.MissingNode{}}
-	h := summarizeHealth(now, []healthReport{{Findings: o.evaluate()}}, coverage, nil)
-	h.Node = name
-	return h
+	return summarizeHealth(now, name, []healthReport{{Findings: o.evaluate()}}, coverage, nil)
 }
 
-// summarizeHealth merges the reports of the nodes in coverage, and the problems that belong to no node's report.
-func summarizeHealth(now time.Time, reports []healthReport, coverage admin.Coverage, clusterWide []admin.Problem) Health {
+// summarizeHealth merges the reports that node self has got from the nodes in coverage, and the problems that belong to no node's report.
+func summarizeHealth(now time.Time, self string, reports []healthReport, coverage admin.Coverage, clusterWide []admin.Problem) Health {
 	var files []certs.FileReport
 	for _, r := range reports {
 		files = append(files, r.FileReport)
@@ -134,16 +130,14 @@ func summarizeHealth(now time.Time, reports []healthReport, coverage admin.Cover
 		return p.Kind == servers.KindServerDraining &&
 			slices.ContainsFunc(clusterWide, func(o admin.Problem) bool { return o.ID == servers.KindRuntimeOverride+p.ID[len(p.Kind):] })
 	})
-	list = append(list, clusterWide...)
-	for _, m := range coverage.Missing {
-		if !slices.ContainsFunc(list, func(p admin.Problem) bool { return p.Component == "cluster" && p.Object == m.Node }) {
-			list = append(list, missingNodeProblem(now, m))
-		}
-	}
+	list = addMissingNodes(append(list, clusterWide...), now, self, coverage.Missing)
 	slices.SortFunc(list, func(a, b admin.Problem) int {
 		return cmp.Or(compareSeverity(a.Severity, b.Severity), cmp.Compare(a.ID, b.ID))
 	})
-	h := Health{Time: now.UTC().Truncate(time.Millisecond), Severity: admin.OK, Coverage: coverage, Problems: []admin.Problem{}, Notices: []admin.Problem{}}
+	h := Health{
+		Time: now.UTC().Truncate(time.Millisecond), Severity: admin.OK, Node: self, Coverage: coverage,
+		Problems: []admin.Problem{}, Notices: []admin.Problem{},
+	}
 	for _, p := range list {
 		p.Since = p.Since.UTC().Truncate(time.Millisecond)
 		if p.Severity == admin.Notice {
@@ -164,7 +158,23 @@ func compareSeverity(a, b admin.Severity) int {
 	return cmp.Compare(slices.Index(admin.Severities(), a), slices.Index(admin.Severities(), b))
 }
 
-// missingNodeProblem returns the problem for a node that sent no health report and that no other problem mentions.
+// addMissingNodes adds a problem for each node that has sent no report and that no problem in list mentions. If node self is short of CPU
+// time, that is the likelier cause, and it becomes the problem.
+func addMissingNodes(list []admin.Problem, now time.Time, self string, missing []admin.MissingNode) []admin.Problem {
+	ownShortage := slices.IndexFunc(list, func(p admin.Problem) bool { return p.Kind == KindShortOfCPU && p.Object == self })
+	for _, m := range missing {
+		switch {
+		case slices.ContainsFunc(list, func(p admin.Problem) bool { return p.Component == "cluster" && p.Object == m.Node }):
+		case ownShortage >= 0 && m.Reason == admin.ReasonUnreachable:
+			list[ownShortage].Severity = admin.Warning
+		default:
+			list = append(list, missingNodeProblem(now, m))
+		}
+	}
+	return list
+}
+
+// missingNodeProblem returns the problem for a node that has sent no health report.
 func missingNodeProblem(now time.Time, m admin.MissingNode) admin.Problem {
 	p := problemKinds.New(KindNodeUnreachable, m.Node, unreachableText(m.Node), "the node has not responded to the health query")
 	p.Since = now
@@ -181,9 +191,14 @@ func mergeFindings(reports []healthReport, nodes []string) (list []admin.Problem
 	references := reportsWithMostCommonConfig(reports)
 	merged := map[string]*nodeProblem{}
 	quorum := slices.ContainsFunc(reports, func(r healthReport) bool { return r.Quorum })
+	isAnyShortOfCPU := slices.ContainsFunc(reports, func(r healthReport) bool {
+		return slices.ContainsFunc(r.Findings, func(f nodeProblem) bool { return f.Kind == KindShortOfCPU })
+	})
 	for i, r := range reports {
 		for _, f := range r.Findings {
 			switch {
+			case f.Kind == KindPacketLoss && isAnyShortOfCPU: // its late acks look like lost ones
+				continue
 			case f.Kind == KindNoQuorum && quorum: // only this node lacks the leader; unless it is starting, the others report it as out of sync
 				continue
 			case f.Kind == KindConfigDrift && i != references[r.FingerprintVersion]:

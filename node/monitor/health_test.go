@@ -63,7 +63,7 @@ func TestHealthRules(t *testing.T) {
 		},
 	} {
 		tt.now = noon
-		h := summarizeHealth(noon, []healthReport{{Findings: tt.evaluate()}}, admin.Coverage{Nodes: []string{"lb1"}}, nil)
+		h := summarizeHealth(noon, "lb1", []healthReport{{Findings: tt.evaluate()}}, admin.Coverage{Nodes: []string{"lb1"}}, nil)
 		all := slices.Concat(h.Problems, h.Notices)
 		if got := describeProblems(all); got != tt.want || h.Healthy != (got == "" || strings.HasPrefix(got, "notice")) {
 			t.Errorf("%s: got %q, healthy %t; want %q", name, got, h.Healthy, tt.want)
@@ -87,7 +87,7 @@ func TestSummaryMergesNodes(t *testing.T) {
 		return healthReport{Findings: findings, FileReport: certs.FileReport{Certificates: files}}
 	}
 	renewed := noon.AddDate(0, 2, 0)
-	h := summarizeHealth(noon, []healthReport{report(renewed, 0, "lb2: x", "lb3: x"), report(noon, 1, "lb1: x"), report(renewed, 9, "lb1: x")},
+	h := summarizeHealth(noon, "lb1", []healthReport{report(renewed, 0, "lb2: x", "lb3: x"), report(noon, 1, "lb1: x"), report(renewed, 9, "lb1: x")},
 		admin.Coverage{
 			Nodes:   []string{"lb1", "lb2", "lb3"},
 			Missing: []admin.MissingNode{{Node: "lb4", Reason: admin.ReasonUnreachable}, {Node: "lb5", Reason: admin.ReasonOlderVersion}},
@@ -124,7 +124,7 @@ func TestClockSkew(t *testing.T) {
 	} {
 		now := noon.Add(time.Duration(i) * time.Minute)
 		reports := []healthReport{{Clock: now}, {Clock: now.Add(step.skew)}, {Clock: now}, {}}
-		h := summarizeHealth(now, reports, admin.Coverage{Nodes: nodes}, m.clockSkewProblems(now, step.took, reports, nodes))
+		h := summarizeHealth(now, "lb1", reports, admin.Coverage{Nodes: nodes}, m.clockSkewProblems(now, step.took, reports, nodes))
 		got := describeProblems(h.Problems)
 		if got != step.want || (got != "" && h.Problems[0].Since.Sub(noon) != time.Duration(step.since)*time.Minute) {
 			t.Errorf("step %d: got %+v, want %q since step %d", i, h.Problems, step.want, step.since)
@@ -137,7 +137,7 @@ func TestNoQuorumOnlyIfNoNodeHasOne(t *testing.T) {
 	t.Parallel()
 	for _, quorum := range []bool{true, false} {
 		rejoined := nodeHealthSnapshot{status: Status{Cluster: &ClusterStatus{Voters: 3}}}
-		h := summarizeHealth(noon, []healthReport{{Findings: rejoined.evaluate()}, {Quorum: quorum}}, admin.Coverage{Nodes: []string{"lb1", "lb2"}}, nil)
+		h := summarizeHealth(noon, "lb1", []healthReport{{Findings: rejoined.evaluate()}, {Quorum: quorum}}, admin.Coverage{Nodes: []string{"lb1", "lb2"}}, nil)
 		if h.Healthy != quorum || (!quorum && h.Problems[0].Kind != KindNoQuorum) {
 			t.Errorf("lb2 has a quorum: %t; got %q", quorum, describeProblems(h.Problems))
 		}
@@ -159,7 +159,7 @@ func TestRaftStoppedEverywhereIsCritical(t *testing.T) {
 		reports := []healthReport{{Findings: one.evaluate()}, {Findings: two.evaluate()}}
 		coverage := admin.Coverage{Nodes: []string{"lb1", "lb2"}, Missing: []admin.MissingNode{{Node: "lb3", Reason: tt.third}}}
 		escalateRaftStopped(reports, coverage)
-		if h := summarizeHealth(noon, reports, coverage, nil); h.Severity != tt.want {
+		if h := summarizeHealth(noon, "lb1", reports, coverage, nil); h.Severity != tt.want {
 			t.Errorf("%s: got %s, want %s", name, describeProblems(h.Problems), tt.want)
 		}
 	}
@@ -253,8 +253,28 @@ func TestSummaryReportsDriftWithinEachFingerprintVersion(t *testing.T) {
 		return healthReport{Findings: o.evaluate(), FingerprintVersion: version}
 	}
 	reports := []healthReport{report(0), report(1, "lb3: x"), report(1, "lb2: x")}
-	h := summarizeHealth(noon, reports, admin.Coverage{Nodes: []string{"lb1", "lb2", "lb3"}}, nil)
+	h := summarizeHealth(noon, "lb1", reports, admin.Coverage{Nodes: []string{"lb1", "lb2", "lb3"}}, nil)
 	if got := describeProblems(h.Problems); got != "warning configuration differs on node lb3: x" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestNodeShortOfCPUDoesNotBlameOthers(t *testing.T) {
+	t.Parallel()
+	report := func(node string, isShort bool) healthReport {
+		o := nodeHealthSnapshot{status: Status{Node: node}, isShortOfCPU: isShort, recentPacketLoss: true}
+		return healthReport{Findings: o.evaluate()}
+	}
+	reports := []healthReport{report("lb1", true), report("lb2", false)}
+	coverage := admin.Coverage{Nodes: []string{"lb1", "lb2"}, Missing: []admin.MissingNode{{Node: "lb3", Reason: admin.ReasonUnreachable}}}
+	for asked, want := range map[string]string{
+		"lb1": "warning node lb1 is short of CPU time: its timers keep running late",
+		"lb2": "warning node lb3 is unreachable: the node has not responded to the health query\n" +
+			"notice node lb1 is short of CPU time: its timers keep running late",
+	} {
+		h := summarizeHealth(noon, asked, reports, coverage, nil)
+		if got := describeProblems(slices.Concat(h.Problems, h.Notices)); got != want {
+			t.Errorf("asking %s:\n%s\nwant:\n%s", asked, got, want)
+		}
 	}
 }

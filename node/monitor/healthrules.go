@@ -22,6 +22,7 @@ type nodeHealthSnapshot struct {
 	featureProblems  []admin.Problem
 	errorCounts      []history.ErrorCount
 	recentPacketLoss bool
+	isShortOfCPU     bool
 	diskSpaceWarning string
 	taskFailures     []task.Failure
 
@@ -132,6 +133,9 @@ func (o *nodeHealthSnapshot) checkNode() {
 	}
 	if o.diskSpaceWarning != "" {
 		o.addFinding(KindLowDiskSpace, name, subject+" is low on disk space", o.diskSpaceWarning)
+	}
+	if o.isShortOfCPU {
+		o.addFinding(KindShortOfCPU, name, subject+" is short of CPU time", "its timers keep running late")
 	}
 	if o.recentPacketLoss {
 		o.addFinding(KindPacketLoss, "", "UDP packets between nodes are lost", "gossip pings succeed only over TCP")

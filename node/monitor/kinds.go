@@ -11,6 +11,7 @@ const (
 	KindLowDiskSpace       = "low_disk_space"
 	KindStatisticsNotSaved = "statistics_not_saved"
 	KindTaskPanic          = "task_panic"
+	KindShortOfCPU         = "short_of_cpu"
 	KindClockSkew          = "clock_skew"
 	KindClusterNotFormed   = "not_formed"
 	KindNoQuorum           = "no_quorum"
@@ -56,6 +57,11 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Notice,
 		Component: "node",
 		Action:    "check the node's disk; if a newer version wrote statistics.log, upgrade the node, or delete the file and restart",
+	},
+	KindShortOfCPU: {
+		Severity:  admin.Notice,
+		Component: "node",
+		Action:    "check the node's CPU limit and load, and query another node",
 	},
 	KindTaskPanic: {
 		Severity:  admin.Warning,

@@ -40,6 +40,8 @@ const (
 	startupGracePerNode = 600 * time.Millisecond
 	// The observer checks the health one second less often for each nodesPerObservedSecond nodes, because the check examines all nodes.
 	nodesPerObservedSecond = 32
+	// probeIntervalPerNode, times the size of the cluster, is how long a node reuses the probes of its neighbors.
+	probeIntervalPerNode = 50 * time.Millisecond
 	// packetLossWindow is how long after a lost gossip ping the node reports packet loss.
 	packetLossWindow = 10 * time.Second
 )
@@ -84,11 +86,12 @@ func (m *observer) localHealthReport(admin.None) healthReport {
 }
 
 // queryOutOfSyncNodes returns the reason for each neighbor that is out of sync with the cluster, by node ID. It queries
-// them at most twice a second, and only if force is set or such a node is already known.
+// them only if force is set or such a node is already known, and at most twice a second; in a large cluster, less often.
 func (m *observer) queryOutOfSyncNodes(force bool) map[string]string {
 	m.outOfSyncQueryMu.Lock()
 	defer m.outOfSyncQueryMu.Unlock()
-	if (force || len(m.outOfSyncReasons) > 0) && time.Since(m.lastOutOfSyncQueryAt) > cluster.RPCTimeout {
+	interval := max(cluster.RPCTimeout, probeIntervalPerNode*time.Duration(m.svc.env.Cluster.NumAliveNodes()))
+	if (force || len(m.outOfSyncReasons) > 0) && time.Since(m.lastOutOfSyncQueryAt) > interval {
 		m.outOfSyncReasons = m.svc.env.Cluster.NodeProblems(m.svc.env.Cluster.Neighbors())
 		m.lastOutOfSyncQueryAt = time.Now()
 	}
@@ -104,6 +107,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	defer m.mu.Unlock()
 	o := nodeHealthSnapshot{now: time.Now(), status: svc.LocalStatus(), members: svc.env.Nodes()}
 	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
+	o.isShortOfCPU = svc.env.Cluster.IsShortOfCPU()
 	o.taskFailures = svc.env.Tasks.Failures()
 	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.env.Balancer)
 	for i := range o.members {

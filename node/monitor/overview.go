@@ -3,7 +3,6 @@ package monitor
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/internal/task"
@@ -60,22 +59,4 @@ func (svc *Service) collectOverview() (overview Overview) {
 	probing.Wait()
 	overview.Problems = slices.Concat(h.Problems, h.Notices)
 	return overview
-}
-
-// overviewCache holds the latest Overview. The zero value is empty.
-type overviewCache struct {
-	mu          sync.Mutex // held while collecting, so that concurrent callers share the result
-	overview    Overview
-	collectedAt time.Time
-}
-
-// get returns the cached Overview, after replacing it with the result of collect if it is too old.
-func (c *overviewCache) get(collect func() Overview) Overview {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Since(c.collectedAt) > overviewMaxAge {
-		c.overview = collect()
-		c.collectedAt = time.Now()
-	}
-	return c.overview
 }

@@ -17,6 +17,7 @@ package monitor
 import (
 	"net/url"
 
+	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/certs"
@@ -44,7 +45,7 @@ type Service struct {
 	hub      updateHub
 	archive  history.Archive
 	archiver archiver
-	overview overviewCache
+	overview memo.Value[Overview]
 
 	healthQuery   *admin.Query[admin.None, healthReport]
 	overviewQuery *admin.Query[admin.None, Overview]
@@ -67,7 +68,9 @@ func New(o Options) *Service {
 	svc.handleCopies()
 	svc.healthQuery = admin.NewQuery(env, "health-report", svc.observer.localHealthReport)
 	svc.healthQuery.Timeout = healthTimeout
-	svc.overviewQuery = admin.NewQuery(env, "health-overview", func(admin.None) Overview { return svc.overview.get(svc.collectOverview) })
+	svc.overviewQuery = admin.NewQuery(env, "health-overview", func(admin.None) Overview {
+		return svc.overview.Get(overviewMaxAge, svc.collectOverview)
+	})
 	svc.seriesQuery = admin.NewQuery(env, "history-series", svc.localHistory)
 	svc.totalsQuery = admin.NewQuery(env, "history-totals", svc.localTotals)
 	svc.eventsQuery = admin.NewQuery(env, "history-events", svc.localEvents)

@@ -29,7 +29,7 @@ func (svc *Service) Status() Status {
 // probeAllNodes returns "NAME: PROBLEM" for each other node that is out of sync.
 func (svc *Service) probeAllNodes() (outOfSync []string) {
 	c := svc.env.Cluster
-	for id, problem := range c.NodeProblems(c.OtherAliveNodes()) {
+	for id, problem := range c.AllNodeProblems() {
 		outOfSync = append(outOfSync, c.NodeName(id)+": "+problem)
 	}
 	slices.Sort(outOfSync)

@@ -145,7 +145,7 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Member, error)
 	}
 	var problems map[string]string
 	var probing task.Group // beside the query for details, so that a hung node costs only one timeout
-	probing.Go(func() { problems = svc.env.Cluster.NodeProblems(svc.env.Cluster.OtherAliveNodes()) })
+	probing.Go(func() { problems = svc.env.Cluster.AllNodeProblems() })
 	var list []Member
 	if withInfo {
 		list = svc.queryMembers(r.Context())
