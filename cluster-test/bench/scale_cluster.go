@@ -19,16 +19,26 @@ const (
 	clusterSettleDelay = 15 * time.Second
 	// clusterSampleTime is how long the CPU time of an idle or an observed cluster is measured. Each node is scraped once in that time.
 	clusterSampleTime = 15 * time.Second
-	statusRuns        = 3
+	// changePause separates the runtime change from the steps around it.
+	changePause = 3 * time.Second
+	statusRuns  = 3
 )
 
-// dashboardPolls lists what the first page of the dashboard requests, and how often.
-var dashboardPolls = map[string]time.Duration{
-	"health":                          time.Second,
-	"nodes?info=true":                 2 * time.Second,
-	"servers":                         2 * time.Second,
-	"history?kind=total&range=5m":     2 * time.Second,
-	"history/events?range=5m&limit=8": 2 * time.Second,
+// dashboardPolls returns what the first page of the dashboard requests, and how often. See api/dashboard/page/poll.js.
+func dashboardPolls(nodes []*clusterNode) map[string]time.Duration {
+	const nodesPerInterval = 25
+	second := time.Second * time.Duration((len(nodes)+nodesPerInterval-1)/nodesPerInterval)
+	polls := map[string]time.Duration{
+		"health":                          second,
+		"nodes?info=true":                 2 * second,
+		"servers":                         2 * second,
+		"history?kind=total&range=5m":     2 * second,
+		"history/events?range=5m&limit=8": 2 * second,
+	}
+	for _, n := range nodes {
+		polls["nodes/"+n.name+"/9/connections"] = 5 * second
+	}
+	return polls
 }
 
 // clusterRun collects the figures of one cluster.
@@ -168,7 +178,7 @@ func (r *clusterRun) measureObserved(ctx context.Context) error {
 		for i, n := range c.nodes {
 			requests.Go(func() { getAfter(clusterSampleTime*time.Duration(i)/time.Duration(len(c.nodes)), n, "/metrics") })
 		}
-		for path, interval := range dashboardPolls {
+		for path, interval := range dashboardPolls(c.nodes) {
 			for delay := time.Duration(0); delay < clusterSampleTime; delay += interval {
 				requests.Go(func() { getAfter(delay, c.nodes[0], "/api/weir/2/"+path) })
 			}
@@ -182,14 +192,17 @@ func (r *clusterRun) measureObserved(ctx context.Context) error {
 
 func (r *clusterRun) measureChange(ctx context.Context) error {
 	c := r.cluster
+	if err := pause(ctx, changePause); err != nil {
+		return err
+	}
 	began := time.Now()
 	server := fmt.Sprint("127.0.0.1:", c.setup.backends[1])
 	if _, err := c.command(ctx, c.nodes[len(c.nodes)-1], "upstream", "add", "changed", server); err != nil {
 		return err
 	}
 	err := awaitEach(ctx, c.nodes, r.responds(ctx, "/changed/"))
-	r.add("`weir upstream add`, until every node uses the server", time.Since(began).Seconds(), "s")
-	return cmp.Or(err, pause(ctx, 3*time.Second))
+	r.add("`weir upstream add`, until a request to each node has used the server", time.Since(began).Seconds(), "s")
+	return cmp.Or(err, pause(ctx, changePause))
 }
 
 func (r *clusterRun) measureFailure(ctx context.Context) error {

@@ -3,13 +3,18 @@
 
 import { encode, query } from './api.js';
 import { range, ranges } from './navigation.js';
-import { poll } from './poll.js';
+import { poll, setClusterSize } from './poll.js';
 
 /** @import { Resource } from './poll.js' */
 /** @import { Access, ClusterNode, Health, History, Member, Params, Series, ServerPage } from './types.d.ts' */
 
 /** health is also how the page detects that its own node is unreachable. @returns {Resource<Health>} */
-export const health = () => poll('weir/2/health', { interval: 1000, timeout: 6000, optional: true, background: true });
+export function health() {
+  /** @type {Resource<Health>} */
+  const resource = poll('weir/2/health', { interval: 1000, timeout: 6000, optional: true, background: true });
+  setClusterSize(resource.data?.nodes.length ?? 1);
+  return resource;
+}
 
 /** standaloneName is what the API calls a standalone node, except in the list of nodes. */
 const standaloneName = 'weir';

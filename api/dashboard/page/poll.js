@@ -10,7 +10,7 @@ import { render } from './dom.js';
 /**
  * @typedef {object} Options
  * @property {Params} [params] further parameters; when they change, the old data stays until the new data arrives
- * @property {number} [interval] minimum milliseconds between requests; longer if the API is slow
+ * @property {number} [interval] minimum milliseconds between requests; longer if the API is slow or the cluster is large
  * @property {(data: any) => boolean} [until] stop polling after a response for which it returns true
  * @property {string} [version] the path is fetched again when this changes
  * @property {number} [timeout] in milliseconds
@@ -18,6 +18,15 @@ import { render } from './dom.js';
  * @property {boolean} [optional] the view handles errors itself
  * @property {boolean} [background] poll even while the tab is hidden
  */
+
+/** nodesPerInterval is the number of nodes for which polls wait one interval, because most paths make the node query all others. */
+const nodesPerInterval = 25;
+let slowdown = 1;
+
+/** setClusterSize spaces all polls further in a large cluster. @param {number} nodes */
+export function setClusterSize(nodes) {
+  slowdown = Math.max(1, Math.ceil(nodes / nodesPerInterval));
+}
 
 /** Resource is the state of one polled path. @template T */
 export class Resource {
@@ -46,7 +55,7 @@ export class Resource {
       this.error = e;
     }
     this.loading = false;
-    const wait = this.error ? Math.min(interval, 2000) : Math.max(interval, 3 * (Date.now() - startedAt));
+    const wait = this.error ? Math.min(interval, 2000) : Math.max(slowdown * interval, 3 * (Date.now() - startedAt));
     const done = !this.error && until?.(this.data);
     if (this.dueAt === Infinity && !done) this.dueAt = Date.now() + wait; // unless it was invalidated in the meantime
     refresh();
