@@ -55,6 +55,8 @@ type Options struct {
 	NumNewCallers func() int
 	// IsShortOfCPU reports whether this node's timeouts say little about the others. It may be nil.
 	IsShortOfCPU func() bool
+	// IsCongested reports whether the nodes of a large cluster seem overloaded. It may be nil.
+	IsCongested func() bool
 	// CanLead reports whether a node is fit to be the leader. Leadership moves to such a voter if there is one. If it is nil, all
 	// nodes are.
 	CanLead func(state.NodeID) bool
@@ -148,6 +150,7 @@ type Consensus struct {
 
 	proposeMu               sync.RWMutex              // read-locked to propose a command; write-locked if the command has a precondition
 	lastFollowed            atomic.Pointer[time.Time] // when this node last was caught up with the leader
+	lastExcused             atomic.Pointer[time.Time] // when a later check last failed during congestion, or nil
 	leavingNodes            leavingNodes
 	reportedAddrs           selfReportedAddrs
 	warnedOtherClusterAddrs sync.Map               // addresses of nodes that were logged as belonging to another cluster
@@ -214,6 +217,9 @@ func Open(o Options) (*Consensus, error) {
 	}
 	if o.IsShortOfCPU == nil {
 		o.IsShortOfCPU = func() bool { return false }
+	}
+	if o.IsCongested == nil {
+		o.IsCongested = func() bool { return false }
 	}
 	if o.CanLead == nil {
 		o.CanLead = func(state.NodeID) bool { return true }

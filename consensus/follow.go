@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -18,13 +19,18 @@ const (
 	followTimeout = 6
 )
 
+// congestionPatience multiplies followTimeout during congestion. An overloaded cluster loses its leader. If all nodes then announced that
+// they do not follow the log, and later that they do, the announcements would keep it overloaded.
+const congestionPatience = 5
+
 // FollowsLog reports whether this node has the cluster's current state and can propose changes. A node that has just started is
 // assumed to, unless Raft has failed.
 func (c *Consensus) FollowsLog() bool {
 	if c.hasStopped() {
 		return false
 	}
-	return c.opts.isStandalone() || time.Since(*c.lastFollowed.Load()) < c.FollowTimeout()
+	since := cmp.Or(c.lastExcused.Load(), c.lastFollowed.Load())
+	return c.opts.isStandalone() || time.Since(*since) < c.FollowTimeout()
 }
 
 // FollowTimeout returns for how long FollowsLog holds after the start, or after a successful check.
@@ -55,6 +61,14 @@ func (c *Consensus) hasStopped() bool {
 func (c *Consensus) markFollowing() {
 	now := time.Now()
 	c.lastFollowed.Store(&now)
+	c.lastExcused.Store(nil)
+}
+
+// excuseIfCongested prolongs FollowsLog after a failed check, within congestionPatience.
+func (c *Consensus) excuseIfCongested() {
+	if c.FollowsLog() && time.Since(*c.lastFollowed.Load()) < (congestionPatience-1)*c.FollowTimeout() && c.opts.IsCongested() {
+		c.lastExcused.Store(new(time.Now()))
+	}
 }
 
 // checkFollowingLoop maintains the result of FollowsLog until c is closed.
@@ -63,6 +77,7 @@ func (c *Consensus) checkFollowingLoop() {
 		changed := c.engineOrLeaderChanged.wait()
 		leader, _ := c.Leader()
 		if !c.isCaughtUpWithLeader() {
+			c.excuseIfCongested()
 			c.waitForLeaderChange(c.ctx, changed, c.opts.Timeouts.Heartbeat/2)
 			continue
 		}

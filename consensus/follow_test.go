@@ -29,6 +29,32 @@ func TestFollowsLogOutlastsAnElectionButNotAPartition(t *testing.T) {
 	})
 }
 
+func TestFollowsLogLastsLongerDuringCongestion(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		w := newNetwork(t)
+		for range 3 {
+			w.add("", 3).o.IsCongested = func() bool { return true }
+		}
+		for _, node := range w.all() {
+			node.start()
+		}
+		w.waitStable()
+		_, others := w.leader()
+		node := others[0].up()
+		w.isolate(others[0])
+		<-time.After((congestionPatience - 2) * node.FollowTimeout())
+		if !node.FollowsLog() {
+			t.Error("the node has stopped following during congestion")
+		}
+		<-time.After(2 * node.FollowTimeout())
+		if node.FollowsLog() {
+			t.Error("the node still follows after the longer timeout")
+		}
+		w.heal(others[0])
+		w.eventually("the node follows again", node.FollowsLog)
+	})
+}
+
 func TestNodeWithFullDiskNeitherStoresNorFollows(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		w, free := nodesWithFreeSpace(t, 1<<40)

@@ -74,7 +74,7 @@ func (g *Gossip) handlePacket(packet []byte) {
 		return
 	}
 	out := g.mergeDelta(recordDelta{recordBatch: b})
-	if out.numReplayed > 0 && !g.memberlist().isCongested() { // congestion delays ordinary duplicates too
+	if out.numReplayed > 0 && !g.IsCongested() { // congestion delays ordinary duplicates too
 		g.counters.replayedRecords.Add(uint64(out.numReplayed))
 		g.logger.logThrottled("warn", "replay"+b.originNode.String(), fmt.Sprintf(
 			"gossip: ignoring replayed packets from node %s (boot number %d)", b.originNode, b.originBootCount))

@@ -83,6 +83,9 @@ func (g *Gossip) pauseIfCongested(d *detector, rtt time.Duration) {
 	}
 }
 
+// IsCongested reports whether the cluster is large and seems overloaded.
+func (g *Gossip) IsCongested() bool { return g.memberlist().isCongested() }
+
 // IsShortOfCPU reports whether this process has repeatedly waited for a CPU in the last seconds. Its timeouts then say little about others.
 func (g *Gossip) IsShortOfCPU() bool { return g.lateness.IsShortOfCPU() }
 

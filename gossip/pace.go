@@ -44,7 +44,7 @@ func (p *pacer) reserve(size int) time.Duration {
 // pacedSize returns the size of the cluster by which work is paced. In a large cluster it is a multiple of the real size during
 // congestion, so that an overloaded cluster sheds work and recovers.
 func (g *Gossip) pacedSize() int {
-	if g.memberlist().isCongested() {
+	if g.IsCongested() {
 		return congestionSlowdown * g.members.size()
 	}
 	return g.members.size()

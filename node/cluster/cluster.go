@@ -371,6 +371,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.NodesNotFollowing = c.nodesNotFollowing
 		options.NumNewCallers = c.numNewCallers
 		options.IsShortOfCPU = c.IsShortOfCPU
+		options.IsCongested = c.isCongested
 		options.CanLead = c.canLead
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }

@@ -29,6 +29,11 @@ func (c *Cluster) IsConverging() bool {
 	return g != nil && g.IsConverging()
 }
 
+func (c *Cluster) isCongested() bool {
+	g := c.Gossip()
+	return g != nil && g.IsCongested()
+}
+
 // Neighbors returns the IDs of the live nodes that this one calls periodically. In a full mesh these are all others. There are
 // none while IsConverging.
 func (c *Cluster) Neighbors() []string {

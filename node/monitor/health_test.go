@@ -9,6 +9,8 @@ import (
 
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/history"
@@ -276,5 +278,27 @@ func TestNodeShortOfCPUDoesNotBlameOthers(t *testing.T) {
 		if got := describeProblems(slices.Concat(h.Problems, h.Notices)); got != want {
 			t.Errorf("asking %s:\n%s\nwant:\n%s", asked, got, want)
 		}
+	}
+}
+
+func TestReportsOfTroubledClusterStaySmallAndComplete(t *testing.T) {
+	t.Parallel()
+	var members []admin.Node
+	for i := range 40 {
+		members = append(members, admin.Node{NodeName: admin.NodeName{Name: fmt.Sprint("lb", i)}, Alive: true, Capabilities: capability.Member})
+	}
+	var reports []healthReport
+	var coverage admin.Coverage
+	for _, m := range members {
+		o := nodeHealthSnapshot{status: Status{Node: m.Name, Cluster: &ClusterStatus{Quorum: true}}, members: members}
+		findings := limitFindingsAboutOthers(o.evaluate(), m.Name)
+		if len(findings) != 1+cluster.MaxFullMeshPeers {
+			t.Fatalf("%s reports %d findings", m.Name, len(findings))
+		}
+		reports = append(reports, healthReport{Findings: findings})
+		coverage.Nodes = append(coverage.Nodes, m.Name)
+	}
+	if h := summarizeHealth(noon, "lb0", reports, coverage, nil); len(h.Problems) != len(members) {
+		t.Errorf("the summary has %d problems, want one per node", len(h.Problems))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/gob"
 	"io"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -79,10 +80,32 @@ func (m *observer) record(at time.Time) {
 func (m *observer) localHealthReport(admin.None) healthReport {
 	report := healthReport{FingerprintVersion: config.FingerprintVersion}
 	report.Findings, report.Quorum = m.checkLocalHealth(true)
+	report.Findings = limitFindingsAboutOthers(report.Findings, m.svc.env.SelfName())
 	report.Certificates = m.svc.opts.Certs.FileCertificates()
 	report.ConfigLoaded = m.svc.opts.Members.LocalInfo().ConfigLoaded
 	report.Clock = time.Now().Round(0)
 	return report
+}
+
+// limitFindingsAboutOthers keeps, of each kind that all nodes see in gossip, the findings about the next few nodes in the order of names.
+// The summary still has all, and the reports of a troubled cluster do not grow with the square of its size.
+func limitFindingsAboutOthers(findings []nodeProblem, self string) []nodeProblem {
+	for _, kind := range []string{KindNodeUnreachable, KindNodeImpaired, KindNodeDraining} {
+		var names []string
+		isAboutOther := func(f nodeProblem) bool { return f.Kind == kind && f.Object != self }
+		for _, f := range findings {
+			if isAboutOther(f) {
+				names = append(names, f.Object)
+			}
+		}
+		if len(names) <= cluster.MaxFullMeshPeers {
+			continue
+		}
+		slices.SortFunc(names, func(a, b string) int { return cluster.CompareAfter(self, a, b) })
+		kept := names[:cluster.MaxFullMeshPeers]
+		findings = slices.DeleteFunc(findings, func(f nodeProblem) bool { return isAboutOther(f) && !slices.Contains(kept, f.Object) })
+	}
+	return findings
 }
 
 // queryOutOfSyncNodes returns the reason for each neighbor that is out of sync with the cluster, by node ID. It queries
