@@ -70,6 +70,7 @@ type benchCase struct {
 	relayed  bool // TCP or UDP proxying instead of HTTP
 
 	sites   int                                                               // virtual servers; see scale_sites.go
+	siteTLS bool                                                              // each site has its own certificate
 	nodes   int                                                               // cluster size; see scale_cluster.go
 	measure func(*bench, context.Context, proxy, benchCase) ([]figure, error) // runs a scale case
 

@@ -9,12 +9,18 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 )
 
-// docsOptions are the options that "bench docs" uses unless the environment sets them. They select the rows of
-// docs/reference/performance.md and keep the run short enough to repeat for every release.
+// The cases of docs/reference/performance.md. Each of docsRequestCases is a row, and each of docsScaleCases has a column per proxy.
+const (
+	docsRequestCases = "get-1k,get-1k-c16,get-1k-c256,post-200,steady-4k,get-100k,https-1k,h2-1k,new-conn,handshake-ecdsa,handshake-rsa," +
+		"realistic-full,cache-1k,gzip-5,static-1k,static-cached,try-files,php-site,burst-2k,idle-20k,idle-20k-h2,websockets," +
+		"h2-2-workers,steady-2-workers,burst-2-workers,tcp-10m,idle,idle-tls,reload"
+	docsScaleCases = "sites-10k,sites-10k-tls,cluster-25,cluster-100"
+)
+
+// docsOptions are the options that "bench docs" uses unless the environment sets them. They keep the run short enough to repeat for
+// every release.
 var docsOptions = map[string]string{
-	"CASE": "get-1k,steady-4k,get-100k,https-1k,h2-1k,new-conn,handshake-ecdsa,handshake-rsa,realistic-full,cache-1k,gzip-5," +
-		"static-1k,static-cached,try-files,php-site,get-1k-c256,burst-2k,idle-20k,idle-20k-h2,websockets,h2-2-workers,steady-2-workers,tcp-10m,idle,reload",
-	"PROXIES": "weir,haproxy", "ROUNDS": "7", "SECONDS": "1",
+	"CASE": docsRequestCases + "," + docsScaleCases, "PROXIES": "weir,haproxy", "ROUNDS": "7", "SECONDS": "1",
 }
 
 // recordDocs records the results and the setup for make measure-docs. It records nothing if a proxy has failed.
@@ -26,13 +32,43 @@ func (b *bench) recordDocs(rows []row) error {
 	}
 	table := []measured.Row{{Name: "Machine", Cells: []string{b.machine()}}, {Name: "Versions", Cells: []string{strings.Join(versions, "; ")}}}
 	for _, c := range b.cases {
+		if c.load == scale {
+			continue
+		}
 		r, err := docsRow(c, rows)
 		if err != nil {
 			return err
 		}
 		table = append(table, r)
 	}
+	for _, clustered := range []bool{false, true} {
+		figures, err := figureRows(slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
+			return !r.isScale() || r.benchCase.clustered != clustered || (r.proxy != "nginx" && r.proxy != "weir")
+		}))
+		if err != nil {
+			return err
+		}
+		table = append(table, figures...)
+	}
 	return measured.AppendRows(table...)
+}
+
+// figureRows returns a table with one row per figure of the scale cases, and one column per element of results.
+func figureRows(results []row) (table []measured.Row, err error) {
+	for column, r := range results {
+		if r.failure != nil {
+			return nil, fmt.Errorf("measure %s in case %s: %w", r.proxy, r.benchCase.name, r.failure)
+		}
+		for _, f := range r.figures {
+			at := slices.IndexFunc(table, func(t measured.Row) bool { return t.Name == f.name })
+			if at < 0 {
+				at = len(table)
+				table = append(table, measured.Row{Name: f.name, Cells: make([]string, len(results))})
+			}
+			table[at].Cells[column] = f.String()
+		}
+	}
+	return table, nil
 }
 
 // docsRow combines the results of all proxies in case c into one table row.

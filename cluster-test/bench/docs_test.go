@@ -26,6 +26,26 @@ func TestDocsRow(t *testing.T) {
 	}
 }
 
+func TestFigureRows(t *testing.T) {
+	t.Parallel()
+	results := []row{
+		{proxy: "nginx", figures: []figure{{name: "Memory", value: 400, unit: "MB"}}},
+		{proxy: "weir", figures: []figure{{name: "Memory", value: 160, unit: "MB"}, {name: "Scrape", value: 0.2, unit: "s"}}},
+	}
+	table, err := figureRows(results)
+	var got []string
+	for _, r := range table {
+		got = append(got, r.Name+"|"+strings.Join(r.Cells, "|"))
+	}
+	if want := "Memory|400 MB|160 MB Scrape||0.20 s"; err != nil || strings.Join(got, " ") != want {
+		t.Errorf("figureRows = %q, %v; want %q", got, err, want)
+	}
+	results[1].failure = errors.New("crashed")
+	if _, err := figureRows(results); err == nil {
+		t.Error("figureRows accepted a failed measurement")
+	}
+}
+
 func TestPGOCasesExist(t *testing.T) {
 	t.Parallel()
 	if _, err := selectCases(pgoOptions["CASE"], false); err != nil {
@@ -44,8 +64,8 @@ func TestDocsCases(t *testing.T) {
 	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z0-9-]+)` \\|.*\\*\\*").FindAllStringSubmatch(string(page), -1) {
 		names = append(names, m[1])
 	}
-	if got := strings.Join(names, ","); got != docsOptions["CASE"] {
-		t.Errorf("the page has the cases %s, want %s", got, docsOptions["CASE"])
+	if got := strings.Join(names, ","); got != docsRequestCases {
+		t.Errorf("the page has the cases %s, want %s", got, docsRequestCases)
 	}
 	if _, err := selectCases(docsOptions["CASE"], false); err != nil {
 		t.Error(err)

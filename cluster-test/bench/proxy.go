@@ -45,7 +45,8 @@ type setup struct {
 	fastcgi, keepConn bool
 	fastcgiPorts      [2]int
 
-	sites   int  // see scale_sites.go
+	sites   int // see scale_sites.go
+	siteTLS bool
 	metrics bool // the first site has a metrics location, which nginx does not have
 
 	largeConf    bool // see conf_large.go, also for the next fields
@@ -203,6 +204,7 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 	s.udp = c.load == datagrams
 	s.largeConf = c.usesLargeConf()
 	s.sites = c.sites
+	s.siteTLS = c.siteTLS
 	s.metrics = p.name != "nginx"
 	s.revision = 1
 	s.clustered = c.clustered

@@ -168,7 +168,7 @@ func (b *bench) proxiesFor(c benchCase) []proxy {
 		return http3Proxies(b.proxies)
 	case c.varyNodes:
 		return b.clusterSizes()
-	case c.nodes > 0:
+	case c.nodes > 0, c.siteTLS: // nginx takes over 30 seconds to load that many certificates
 		return b.weirs()
 	case c.varySize && c.baseline:
 		return baselineSizes()

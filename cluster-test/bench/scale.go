@@ -59,6 +59,16 @@ func scaleCases() []benchCase {
 			path:        "/1k",
 			measure:     (*bench).measureSites,
 		},
+		{
+			name:        "sites-10k-tls",
+			description: "as sites-10k, and each site has its own certificate",
+			load:        scale,
+			sites:       10_000,
+			siteTLS:     true,
+			host:        "site0.example.org",
+			path:        "/1k",
+			measure:     (*bench).measureSites,
+		},
 		{name: "cluster-25", description: "25 nodes with 100 checked servers", load: scale, clustered: true, nodes: 25, measure: (*bench).measureCluster},
 		{name: "cluster-100", description: "100 nodes with 100 checked servers", load: scale, clustered: true, nodes: 100, measure: (*bench).measureCluster},
 	}

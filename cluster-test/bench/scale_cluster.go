@@ -186,7 +186,7 @@ func (r *clusterRun) measureObserved(ctx context.Context) error {
 		requests.Wait()
 		return failure
 	})
-	r.addCPUPerNode("The same with an open dashboard, and a scrape of each node every 15 s", cores)
+	r.addCPUPerNode("CPU of a node with an open dashboard, and a scrape of each every 15 s", cores)
 	return err
 }
 

@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
 const (
@@ -26,6 +28,10 @@ func writeSites(b *strings.Builder, s setup) {
 		fmt.Fprintf(b, "    upstream site%d {\n        server 127.0.0.1:%d;\n        server 127.0.0.1:%d;\n        keepalive 4;\n    }\n",
 			site, s.backends[0], s.backends[1])
 		fmt.Fprintf(b, "    server {\n        listen 127.0.0.1:%d;\n        server_name site%d.example.org;\n", s.port, site)
+		if s.siteTLS {
+			fmt.Fprintf(b, "        listen 127.0.0.1:%d ssl;\n        ssl_certificate %s/site%d.crt;\n        ssl_certificate_key %[2]s/site%[3]d.key;\n",
+				s.tlsPort, s.ssl, site)
+		}
 		if site == 0 {
 			fmt.Fprintf(b, "        add_header X-Edition %d;\n", s.revision)
 		}
@@ -36,14 +42,36 @@ func writeSites(b *strings.Builder, s setup) {
 	}
 }
 
-// measureSites measures the memory, the idle CPU time, the metrics and the reloads of a configuration with many sites.
+// writeSiteCertificates writes an ECDSA certificate for each site.
+func writeSiteCertificates(dir string, sites int) error {
+	for site := range sites {
+		name := fmt.Sprint("site", site)
+		pair, err := selfsigned.Generate(selfsigned.ECDSA, name+".example.org")
+		if err == nil {
+			err = pair.Write(dir, name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// measureSites measures the start, the memory, the idle CPU time, the metrics and the reloads of a configuration with many sites.
 func (b *bench) measureSites(ctx context.Context, p proxy, c benchCase) ([]figure, error) {
+	if c.siteTLS {
+		if err := writeSiteCertificates(b.base.ssl, c.sites); err != nil {
+			return nil, err
+		}
+	}
+	began := time.Now()
 	in, err := p.start(ctx, b.base, c, b.proxyCPUs+","+b.loadCPUs)
 	if err != nil {
 		return nil, err
 	}
 	defer in.stop()
 	r := &sitesRun{instance: in, benchCase: c}
+	r.add("Start, until it serves", time.Since(began).Seconds(), "s")
 	return r.run(ctx, r.measureIdle, r.measureMetrics, r.measureReloads)
 }
 
