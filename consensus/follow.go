@@ -19,9 +19,9 @@ const (
 	followTimeout = 6
 )
 
-// congestionPatience multiplies followTimeout during congestion. An overloaded cluster loses its leader. If all nodes then announced that
+// congestionTimeoutFactor multiplies followTimeout during congestion. An overloaded cluster loses its leader. If all nodes then announced that
 // they do not follow the log, and later that they do, the announcements would keep it overloaded.
-const congestionPatience = 5
+const congestionTimeoutFactor = 5
 
 // FollowsLog reports whether this node has the cluster's current state and can propose changes. A node that has just started is
 // assumed to, unless Raft has failed.
@@ -64,9 +64,9 @@ func (c *Consensus) markFollowing() {
 	c.lastExcused.Store(nil)
 }
 
-// excuseIfCongested prolongs FollowsLog after a failed check, within congestionPatience.
+// excuseIfCongested prolongs FollowsLog after a failed check, within congestionTimeoutFactor.
 func (c *Consensus) excuseIfCongested() {
-	if c.FollowsLog() && time.Since(*c.lastFollowed.Load()) < (congestionPatience-1)*c.FollowTimeout() && c.opts.IsCongested() {
+	if c.FollowsLog() && time.Since(*c.lastFollowed.Load()) < (congestionTimeoutFactor-1)*c.FollowTimeout() && c.opts.IsCongested() {
 		c.lastExcused.Store(new(time.Now()))
 	}
 }

@@ -42,7 +42,7 @@ func TestFollowsLogLastsLongerDuringCongestion(t *testing.T) {
 		_, others := w.leader()
 		node := others[0].up()
 		w.isolate(others[0])
-		<-time.After((congestionPatience - 2) * node.FollowTimeout())
+		<-time.After((congestionTimeoutFactor - 2) * node.FollowTimeout())
 		if !node.FollowsLog() {
 			t.Error("the node has stopped following during congestion")
 		}
