@@ -76,4 +76,5 @@ func TestLargeClusterStartsFailsAndRestarts(t *testing.T) {
 	t.Log("all nodes restart")
 	c.ForEachNode((*harness.Node).Kill)
 	startAtOnce(c)
+	c.ForEachNode((*harness.Node).Kill) // the cleanup would stop them one by one
 }
