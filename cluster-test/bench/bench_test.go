@@ -217,6 +217,10 @@ func TestConfigurations(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop()
+	const maxSites = 10
+	if err := writeSiteCertificates(b.base.ssl, maxSites); err != nil {
+		t.Fatal(err)
+	}
 	for i := range b.base.echoPorts { // bench runs these in a separate process
 		conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
@@ -236,7 +240,7 @@ func TestConfigurations(t *testing.T) {
 				if !p.supports(c) {
 					continue
 				}
-				c.sites = min(c.sites, 10)
+				c.sites = min(c.sites, maxSites)
 				in, err := p.start(t.Context(), b.base, c, "0")
 				if err != nil {
 					t.Errorf("%s: %v", c.name, err)
