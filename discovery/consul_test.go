@@ -174,13 +174,18 @@ func TestConsulBusyCatalog(t *testing.T) {
 			f.watch(serviceQuery(fmt.Sprint("s", i)))
 		}
 		const interval = services * sweepTimePerService
+		sweepsAfter := func(d time.Duration) int {
+			_, requests := f.after(d)
+			return strings.Count(strings.Join(requests, " ")+" ", "/service/s7 ")
+		}
+		// The number of queries at the start depends on how many services exist when the catalog is first read.
+		atStart := sweepsAfter(maxPublishBurst * interval)
 		for i := range 5 * interval / minPublishInterval * 2 {
 			web.NotReady = i%2 == 0
 			s.SetService("web", web)
 			f.expect(minPublishInterval, map[bool]string{false: "10.0.0.1:80"}[web.NotReady], "")
 		}
-		_, requests := f.after(0)
-		if sweeps := strings.Count(strings.Join(requests, " ")+" ", "/service/s7 "); sweeps > 11+maxPublishBurst {
+		if sweeps := sweepsAfter(0) - atStart; sweeps > 10+maxPublishBurst {
 			t.Errorf("%d sweeps in %v", sweeps, 10*interval)
 		}
 	})
