@@ -70,8 +70,9 @@ func clusterFeatures(t *testing.T) []admin.Feature {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	conf := fmt.Sprintf("error_log stderr; events {} cluster { name shop; listen %v; data data; secret secret; } shared_config {}",
-		loopback.FreePortRange(t, 2))
+	// With an access log, the node would create the host's /var/log/weir.
+	conf := "error_log stderr; events {} http { access_log off; } shared_config {} " +
+		fmt.Sprintf("cluster { name shop; listen %v; data data; secret secret; }", loopback.FreePortRange(t, 2))
 	harness.WriteTree(t, dir, map[string]string{"weir.conf": conf})
 	if err := os.WriteFile(filepath.Join(dir, "secret"), transport.NewSecret().Format(), 0o600); err != nil {
 		t.Fatal(err)
