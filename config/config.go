@@ -15,6 +15,7 @@ type Config struct {
 
 	Main
 	Cluster *Cluster // nil if there is no cluster block
+	BGP     *BGP     // nil if there is no bgp block
 	HTTP    *HTTP    // nil if there is no http block
 	Stream  *HTTP    // the stream block, which reuses the http types; nil if there is none
 

@@ -25,6 +25,7 @@ const (
 	InStreamServer
 	InStreamUpstream
 	InCluster
+	InBGP
 )
 
 // Sets of contexts that many directives share.
@@ -39,7 +40,7 @@ const (
 // names returns the names that the documentation uses for the contexts in c.
 func (c Context) names() (list []string) {
 	for i, name := range []string{"main", "events", "http", "upstream", "server", "if in server", "location",
-		"if in location", "limit_except", "stream", "stream server", "stream upstream", "cluster"} {
+		"if in location", "limit_except", "stream", "stream server", "stream upstream", "cluster", "bgp"} {
 		if c&(1<<i) != 0 {
 			list = append(list, name)
 		}
@@ -181,7 +182,7 @@ func allSpecs() []directiveSpec {
 		upstreamDirectives(), stickyDirectives(), healthCheckDirectives(), apiDirectives(), administrationDirectives(), otelDirectives(),
 		ignoredDirectives(), notImplementedDirectives(), refusedDirectives(),
 	)
-	return slices.Concat(http, streamDirectives(http), clusterDirectives(), sharedConfigDirectives())
+	return slices.Concat(http, streamDirectives(http), clusterDirectives(), bgpDirectives(), sharedConfigDirectives())
 }
 
 // indexSpecs returns all directive specs by name.

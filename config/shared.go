@@ -114,7 +114,7 @@ func (s *blockScope) completeSharedConfig() error {
 	if s.errorCount > 0 {
 		return nil
 	}
-	protected := []string{cfg.Data, cfg.Cluster.Secret}
+	protected := append([]string{cfg.Data, cfg.Cluster.Secret}, cfg.BGP.passwordFiles()...)
 	readable := slices.Clone(c.Read)
 	if c.LocalDir != "" {
 		readable = append(readable, c.LocalDir)

@@ -74,6 +74,7 @@ func LoadSharedConfig(own *Config, files SharedConfigFiles) (*Config, error) {
 		ConfPrefix:  own.ConfPrefix,
 		Main:        own.Main,
 		Cluster:     own.Cluster,
+		BGP:         own.BGP,
 		Shared:      own.Shared,
 		Own:         own,
 		packedFiles: v.packedFiles,

@@ -17,6 +17,7 @@ type VirtualIP struct {
 	Prefer    string       // name of the node that holds the virtual IP whenever it can; empty for any
 	Gateway   netip.Addr   // probed to detect that this node is isolated; if unset, the interface's gateway
 	Run       string       // absolute path of a program to run when this node acquires or releases the virtual IP; optional
+	Cloud     bool         // "mode=cloud": Run moves the address through a provider's API, and ARP is not used
 }
 
 // Addr returns the address without the prefix length.
@@ -25,6 +26,27 @@ func (a *VirtualIP) Addr() netip.Addr { return a.Prefix.Addr() }
 // IsVirtualIP reports whether a is a virtual IP. A node may listen on a virtual IP without holding it.
 func (c *Cluster) IsVirtualIP(a netip.Addr) bool {
 	return c != nil && slices.ContainsFunc(c.Addresses, func(v VirtualIP) bool { return v.Addr() == a.Unmap() })
+}
+
+// IsExclusiveIP reports whether a is a virtual IP that only its holder has on an interface.
+func (c *Cluster) IsExclusiveIP(a netip.Addr) bool {
+	return c != nil && slices.ContainsFunc(c.Addresses, func(v VirtualIP) bool { return v.Addr() == a.Unmap() && !v.Cloud })
+}
+
+// LoopbackAddrs returns the addresses that the network routes to a node, and that each node therefore has on its loopback
+// interface: the virtual IPs with "mode=cloud", and those that BGP announces.
+func (c *Config) LoopbackAddrs() (list []netip.Addr) {
+	if c.Cluster != nil {
+		for _, v := range c.Cluster.Addresses {
+			if v.Cloud {
+				list = append(list, v.Addr())
+			}
+		}
+	}
+	if c.BGP != nil {
+		list = append(list, c.BGP.Addresses...)
+	}
+	return list
 }
 
 // maxAdvertisedAddrBytes limits the encoded size of the addresses that a node advertises to other nodes. An IPv4
@@ -57,15 +79,28 @@ func setVirtualIP(s *blockScope, d *Directive) error {
 		v.Interface = rest[1]
 		rest = rest[2:]
 	}
-	if v.Interface == "" && v.Prefix.IsSingleIP() {
-		return d.Pos.Errorf(`virtual IP "%s" requires a prefix length, as in "%s/24", or an interface, as in "dev eth0"`, a, a)
-	}
 	for _, p := range rest {
 		if !v.parseParam(s, p) {
 			return invalidParam(d, p)
 		}
 	}
+	if err := v.checkMode(); err != nil {
+		return err
+	}
 	s.cluster.Addresses = append(s.cluster.Addresses, v)
+	return nil
+}
+
+// checkMode returns an error if the parameters do not suit the way in which the address moves.
+func (v *VirtualIP) checkMode() error {
+	a := v.Addr()
+	hasNetwork := v.Interface != "" || !v.Prefix.IsSingleIP()
+	switch {
+	case !v.Cloud && !hasNetwork:
+		return v.Pos.Errorf(`virtual IP "%s" requires a prefix length, as in "%s/24", or an interface, as in "dev eth0"`, a, a)
+	case v.Cloud && (hasNetwork || v.Gateway.IsValid()):
+		return v.Pos.Errorf(`"mode=cloud" does not allow a prefix length, "dev" or "gateway=": virtual IP "%s" is on the loopback interface`, a)
+	}
 	return nil
 }
 
@@ -84,6 +119,9 @@ func (v *VirtualIP) parseParam(s *blockScope, p string) (ok bool) {
 	case name == "run" && v.Run == "":
 		v.Run = s.pathFromConfDir(value)
 		return true
+	case name == "mode" && !v.Cloud:
+		v.Cloud = value == "cloud"
+		return v.Cloud || value == "arp"
 	}
 	return false
 }

@@ -87,7 +87,7 @@ func (c *compiler) registerServer(s *site.Server, addresses []*site.Address) err
 // listenSpec converts a listen directive to a listen.AddressSpec, resolving a host name if necessary.
 func (c *compiler) listenSpec(l *config.Listen) (listen.AddressSpec, error) {
 	s := listen.AddressSpec{Addr: l.Addr, UnixPath: l.Unix, UDP: l.UDP, SeparateSocket: l.Options.Bind || l.OptionsSet, Options: listenOptions(&l.Options)}
-	s.Options.FreeBind = l.Addr.IsValid() && c.g.conf.Cluster.IsVirtualIP(l.Addr.Addr())
+	s.Options.FreeBind = c.g.conf.Cluster.IsVirtualIP(l.Addr.Addr()) || c.g.conf.BGP.Announces(l.Addr.Addr())
 	if l.QUIC { // no SO_REUSEPORT or separate socket: QUIC packets are routed by connection ID, not by client address
 		s.QUIC = true
 		s.BindFailureIsNonFatal = true

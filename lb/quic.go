@@ -54,7 +54,7 @@ func (c *compiler) addQUICServer(a *site.Address, s *site.Server) error {
 func (b *Balancer) quicSettings(socket *listen.Socket, local netip.AddrPort) quicserver.Settings {
 	g := b.currentGen.Load()
 	settings, listens := g.quicSettings[g.FindAddress(socket, net.UDPAddrFromAddrPort(local))]
-	if listens && g.conf.Cluster.IsVirtualIP(local.Addr()) {
+	if listens && g.conf.Cluster.IsExclusiveIP(local.Addr()) {
 		settings.VirtualIP = local.Addr()
 	}
 	return settings

@@ -18,6 +18,7 @@ type unappliedChanges struct {
 	// The settings with which the process started. They do not change afterwards.
 	data, user, group string
 	cluster           config.Cluster
+	bgp               config.BGP
 	env               []config.Env
 	daemon            bool
 
@@ -32,6 +33,7 @@ func (u *unappliedChanges) setStartupConfig(cfg *config.Config) {
 	u.user = cfg.User
 	u.group = cfg.Group
 	u.cluster = clusterBlockWithoutFilePos(cfg)
+	u.bgp = bgpBlockWithoutFilePos(cfg)
 	u.env = cfg.Env
 	u.daemon = cfg.Daemon
 }
@@ -73,6 +75,7 @@ func (n *Node) directivesAwaitingRestart(cfg *config.Config) (names []string) {
 		}
 	}
 	addIf(!reflect.DeepEqual(u.cluster, clusterBlockWithoutFilePos(cfg)), "cluster")
+	addIf(!reflect.DeepEqual(u.bgp, bgpBlockWithoutFilePos(cfg)), "bgp")
 	addIf(u.data != cfg.Data, "data")
 	if !n.opts.ManagesProcessSettings {
 		return names
@@ -103,6 +106,20 @@ func clusterBlockWithoutFilePos(cfg *config.Config) config.Cluster {
 		dns := *block.DNS
 		dns.Pos = config.Pos{}
 		block.DNS = &dns
+	}
+	return block
+}
+
+// bgpBlockWithoutFilePos returns the bgp block with its file positions cleared.
+func bgpBlockWithoutFilePos(cfg *config.Config) config.BGP {
+	if cfg.BGP == nil {
+		return config.BGP{}
+	}
+	block := *cfg.BGP
+	block.Pos = config.Pos{}
+	block.Neighbors = slices.Clone(block.Neighbors)
+	for i := range block.Neighbors {
+		block.Neighbors[i].Pos = config.Pos{}
 	}
 	return block
 }

@@ -30,11 +30,12 @@ func FindInit(o config.Options, name string, virtualIPs []string, node NodeOptio
 	if _, err := p.missingAPIListens(node); err != nil {
 		return nil, err
 	}
+	configured := slices.DeleteFunc(slices.Clone(c.Addresses), func(v config.VirtualIP) bool { return v.Cloud }) // init cannot add those
 	isMissing := func(text string) bool {
 		prefix, _ := netip.ParsePrefix(text) // an invalid one matches nothing
-		return !slices.ContainsFunc(c.Addresses, func(v config.VirtualIP) bool { return v.Prefix == prefix })
+		return !slices.ContainsFunc(configured, func(v config.VirtualIP) bool { return v.Prefix == prefix })
 	}
-	if len(c.Addresses) != len(virtualIPs) || slices.ContainsFunc(virtualIPs, isMissing) {
+	if len(configured) != len(virtualIPs) || slices.ContainsFunc(virtualIPs, isMissing) {
 		return nil, fmt.Errorf(`the virtual IPs differ from those of the "cluster" block in %s; edit that block to change them`, c.Pos)
 	}
 	_, err = readCurrentSecret(cfg)

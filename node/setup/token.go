@@ -119,6 +119,9 @@ func tokenWithSettings(cfg *config.Config, seeds []string) *Token {
 		if v.Interface != "" {
 			line = append(line, "dev", v.Interface)
 		}
+		if v.Cloud {
+			line = append(line, "mode=cloud")
+		}
 		if v.Prefer != "" {
 			line = append(line, "prefer="+v.Prefer)
 		}

@@ -31,7 +31,11 @@ func fingerprintOf(cfg *config.Config, cluster *config.Cluster) configFingerprin
 func hashSharedClusterDirectives(c *config.Cluster) map[string]uint64 {
 	lines := map[string]uint64{}
 	for _, v := range c.Addresses {
-		lines["address "+v.Addr().String()] = hashStrings(v.Prefix.String(), v.Prefer, v.Gateway.String())
+		params := []string{v.Prefix.String(), v.Prefer, v.Gateway.String()}
+		if v.Cloud {
+			params = append(params, "cloud")
+		}
+		lines["address "+v.Addr().String()] = hashStrings(params...)
 	}
 	if c.DNS != nil {
 		lines["dns"] = hashStrings(c.DNS.Zone)
