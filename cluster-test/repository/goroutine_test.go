@@ -23,6 +23,8 @@ func unsupervisedGoroutines() map[string]string {
 		"node/preflight RunSubprocess":         noNode,
 		"node/privsep":                         privileged,
 		"node/vip enqueue":                     privileged,
+		"node/vip setRunning":                  privileged,
+		"node/vip execHook":                    noLogic,
 		"node/vip probeConnFor":                privileged,
 		"lb/worker":                            "each Task recovers its own panics",
 		"discovery acquire":                    "it only drops a reference",
