@@ -230,13 +230,12 @@ var (
 		[]string{"upstream", "canary"},
 	}
 
-	degradedNodesMetric    = metricSpec{"weir_cluster_nodes_degraded", "Degraded nodes, by the kind of problem.", []string{"problem"}}
-	nodeAliveMetric        = metricSpec{"weir_cluster_node_alive", "1 if a node is reachable from this node, else 0.", []string{"node"}}
-	nodeCapabilityMetric   = metricSpec{"weir_cluster_capability", "1 if this node has a capability, else 0.", []string{"capability"}}
-	quorumMetric           = metricSpec{"weir_cluster_quorum", "1 if the cluster has a quorum and can commit changes, else 0.", nil}
-	leaderMetric           = metricSpec{"weir_cluster_leader", "1 if this node is the Raft leader, else 0.", nil}
-	virtualIPHoldersMetric = metricSpec{"weir_cluster_address_nodes", "Nodes that hold a virtual IP; 1 except during a failover.", []string{"address"}}
-	appliedIndexMetric     = metricSpec{"weir_cluster_applied_index", "Raft log index of the last change applied on this node.", nil}
+	degradedNodesMetric  = metricSpec{"weir_cluster_nodes_degraded", "Degraded nodes, by the kind of problem.", []string{"problem"}}
+	nodeAliveMetric      = metricSpec{"weir_cluster_node_alive", "1 if a node is reachable from this node, else 0.", []string{"node"}}
+	nodeCapabilityMetric = metricSpec{"weir_cluster_capability", "1 if this node has a capability, else 0.", []string{"capability"}}
+	quorumMetric         = metricSpec{"weir_cluster_quorum", "1 if the cluster has a quorum and can commit changes, else 0.", nil}
+	leaderMetric         = metricSpec{"weir_cluster_leader", "1 if this node is the Raft leader, else 0.", nil}
+	appliedIndexMetric   = metricSpec{"weir_cluster_applied_index", "Raft log index of the last change applied on this node.", nil}
 )
 
 // The deprecated metrics. Each has the same values as the metric that replaces it.
@@ -383,6 +382,7 @@ func (c *metricsScrape) collectCluster() {
 	c.collectSharedConfig(a.Rollouts)
 	status := a.Monitor.LocalStatus()
 	c.emitGauge(appliedIndexMetric, float64(status.Applied))
+	c.collectBGP(status.BGP)
 	if status.Cluster == nil {
 		return
 	}
@@ -393,9 +393,7 @@ func (c *metricsScrape) collectCluster() {
 	for _, name := range capability.All.Names() {
 		c.emitGauge(nodeCapabilityMetric, boolToFloat(slices.Contains(has, name)), name)
 	}
-	for _, ip := range status.Cluster.VirtualIPs {
-		c.emitGauge(virtualIPHoldersMetric, float64(len(ip.Nodes)), ip.Address)
-	}
+	c.collectVirtualIPs(status.Cluster.VirtualIPs)
 	for _, m := range a.Env.Nodes() {
 		c.emitGauge(nodeAliveMetric, boolToFloat(m.Alive), m.String())
 	}

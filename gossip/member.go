@@ -26,6 +26,8 @@ type NodeMeta struct {
 	// Addresses is the node's virtual IP status, encoded by package node/vip in at most 255 bytes. Older binaries
 	// leave it empty.
 	Addresses string
+	// HasBGPSession means that the node has a session with a router, so that it attracts clients whenever it is ready.
+	HasBGPSession bool
 }
 
 const (
@@ -33,6 +35,9 @@ const (
 	maxMetaSize      = 512                    // memberlist's limit on encoded node metadata, in bytes
 	maxMetaStringLen = (maxMetaSize-12)/2 - 1 // maximum length of Name and of Link, in bytes
 )
+
+// metaFlagBGPSession is a bit of the optional flag byte that follows Addresses.
+const metaFlagBGPSession = 1
 
 // encode returns at most maxMetaSize bytes, truncating strings if necessary.
 func (m NodeMeta) encode() []byte {
@@ -48,10 +53,14 @@ func (m NodeMeta) encode() []byte {
 	b = append(b, flags)
 	b = appendShortString(b, m.Name[:min(len(m.Name), maxMetaStringLen)])
 	b = appendShortString(b, m.Link[:min(len(m.Link), maxMetaStringLen)])
-	if m.Addresses == "" || len(b) == maxMetaSize {
+	if (m.Addresses == "" && !m.HasBGPSession) || len(b) == maxMetaSize {
 		return b
 	}
-	return appendShortString(b, m.Addresses[:min(len(m.Addresses), maxMetaSize-len(b)-1)])
+	b = appendShortString(b, m.Addresses[:min(len(m.Addresses), maxMetaSize-len(b)-1)])
+	if m.HasBGPSession && len(b) < maxMetaSize {
+		b = append(b, metaFlagBGPSession)
+	}
+	return b
 }
 
 // decodeMeta parses the output of encode. It ignores trailing fields added by newer versions.
@@ -77,6 +86,9 @@ func decodeMeta(b []byte) (NodeMeta, error) {
 	m.Link = r.shortString()
 	if r.hasMore() {
 		m.Addresses = r.shortString()
+	}
+	if r.hasMore() {
+		m.HasBGPSession = r.byte()&metaFlagBGPSession != 0
 	}
 	if r.failed || max(len(m.Name), len(m.Link)) > maxMetaStringLen {
 		return NodeMeta{}, errMalformed

@@ -84,3 +84,16 @@ func TestDecodeMetaRejectsOversizedInput(t *testing.T) {
 		t.Errorf("%d bytes: got %v, want errMalformed", len(oversized), err)
 	}
 }
+
+// The flag for BGP follows the addresses, so that older binaries take it for trailing bytes.
+func TestMetaWithBGPSession(t *testing.T) {
+	t.Parallel()
+	for addresses, tail := range map[string]string{"": "\x00\x01", "held": "\x01"} {
+		m := NodeMeta{Name: "lb1", Addresses: addresses}
+		want := string(m.encode()) + tail
+		m.HasBGPSession = true
+		if got, err := decodeMeta([]byte(want)); string(m.encode()) != want || got != m || err != nil {
+			t.Errorf("%+v is encoded as %q, and %q is decoded as %+v, %v", m, m.encode(), want, got, err)
+		}
+	}
+}

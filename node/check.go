@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/apiport"
+	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/audit"
@@ -87,6 +88,12 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 		for _, problem := range append(vip.CheckVirtualIPs(cfg.Cluster.Addresses), cluster.GatewayWarnings(cfg.Cluster)...) {
 			logger.logf(errorlog.Warn, "%s", problem)
 		}
+	}
+	for _, problem := range vip.CheckLoopback(cfg.LoopbackAddrs()) {
+		logger.logf(errorlog.Warn, "%s", problem)
+	}
+	if err := bgp.CheckPasswords(cfg.BGP); err != nil {
+		return cfg.RedactError(err)
 	}
 	if err := audit.CheckOutputs(cfg, nil); err != nil {
 		return err

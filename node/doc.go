@@ -12,7 +12,8 @@
 //	capability  what a node can do; everything that selects or waits for nodes uses it
 //	store       replicated documents: certificates, shared configurations, releases
 //	transport   authenticated node-to-node RPC
-//	vip         virtual IPs
+//	vip         virtual IPs, and the addresses on the loopback interface
+//	bgp         announces addresses to routers
 //	statesync   moves state between the balancer and Raft, gossip and DNS
 //	setup       the files and the token of "weir cluster init" and "weir cluster join"
 //	bundle      a configuration packed with the files that it names

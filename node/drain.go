@@ -23,7 +23,11 @@ func (l *mainLoop) setNodeDrain(on bool) error {
 	case l.syncer.PortsClosedReason() != "":
 		return errors.New("the node is not accepting clients yet: " + l.syncer.PortsClosedReason())
 	}
-	b.SetDraining(on)
+	if on {
+		l.speaker.WithdrawThen(func() { b.SetDraining(true) })
+	} else {
+		b.SetDraining(false)
+	}
 	l.cluster.SetDraining(on)
 	l.oldProc.NotifyDraining(on)
 	return nil
@@ -33,8 +37,11 @@ func (l *mainLoop) setNodeDrain(on bool) error {
 // accepting clients while it reports itself as draining.
 func (n *Node) startGracefulShutdown() chan error {
 	n.logger.logf(errorlog.Notice, "gracefully shutting down")
-	n.syncer.AnnounceDrain()
 	delay := n.cfg.ShutdownDelay
+	hadRoutes := n.speaker.WithdrawThen(n.syncer.AnnounceDrain)
+	if hadRoutes {
+		delay = max(delay, routeConvergenceDelay)
+	}
 	limit := n.cfg.WorkerShutdown
 	done := make(chan error, 1)
 	go func() {

@@ -44,6 +44,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		Servers:    a.Servers,
 		Members:    membership,
 		Certs:      a.Certs,
+		Speaker:    n.speaker,
 		FirstStart: n.clusterResources.Identity.BootCount == 1,
 	})
 	a.Releases = release.New(env, a.Monitor.RecentCounts)

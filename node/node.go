@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/apiport"
+	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/audit"
@@ -20,6 +21,7 @@ import (
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/statesync"
 	"github.com/weir-lb/weir/node/upgrade"
+	"github.com/weir-lb/weir/node/vip"
 )
 
 // Node is one weir instance. Run must be called only once.
@@ -37,6 +39,8 @@ type Node struct {
 	syncer                  *statesync.Syncer
 	admin                   *api.Admin
 	apiPort                 *apiport.Server
+	loopback                *vip.Loopback // nil without addresses for it
+	speaker                 *bgp.Speaker  // nil without a bgp block
 	audit                   *audit.Service
 	rollouts                *rollout.Service // nil on a standalone node
 	sourceVersion           any              // the loadedConfig.version of cfg
@@ -54,6 +58,7 @@ type Node struct {
 	oldProcessLookupResults []byte              // discovered servers from the old process of an upgrade, until they are loaded
 	oldProcessAPISockets    []int               // descriptors of the api_listen sockets of the old process
 	oldProcessAuditLog      []byte              // what the old process of an upgrade could not save, until it is loaded
+	oldProcessVIPs          vip.Handover        // from the old process of an upgrade
 	controlSocketFile       privsep.CreatedFile // the control socket, if it is next to the pid file
 
 	controlCommands  chan Command      // commands received on the control socket

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/pidfile"
@@ -24,27 +25,12 @@ func (n *Node) start() error {
 	}
 	cfg := n.cfg
 	n.unapplied.setStartupConfig(cfg)
-	var err error
-	n.balancer, err = n.opts.NewBalancer(BalancerOptions{
-		Logs:          n.logSet,
-		Log:           n.logger.errorLogger(),
-		Tasks:         n.tasks,
-		Version:       n.opts.Version,
-		Clustered:     cfg.Cluster != nil,
-		ReadFile:      n.privsep.ReadFile,
-		FileVersion:   n.privsep.FileVersion,
-		Bind:          n.privsep.Bind,
-		RemoveSocket:  n.privsep.RemoveSocket,
-		BlockNewConns: n.privsep.BlockNewConns,
-	})
-	if err != nil {
+	if err := n.startBalancer(); err != nil {
 		return err
 	}
-	n.onStop("cannot stop the balancer", n.balancer.Close)
-	if err := n.inheritSockets(); err != nil {
+	if err := n.setUpRouting(); err != nil {
 		return err
 	}
-
 	if cfg.Cluster != nil {
 		n.crashGuard.Open(n.clusterResources.DataDir)
 	}
@@ -76,6 +62,7 @@ func (n *Node) start() error {
 	if err := n.takeOverClients(); err != nil {
 		return err
 	}
+	n.speaker.BeginAnnouncing()
 	if n.pidFile != "" { // write the pid file only now: it announces that the node accepts connections and signals
 		if err := n.privsep.WritePID(n.pidFile); err != nil {
 			return err
@@ -97,6 +84,28 @@ func (n *Node) start() error {
 	}
 	n.notifyOldProcessServing()
 	return nil
+}
+
+// startBalancer creates the balancer, which has no configuration yet.
+func (n *Node) startBalancer() error {
+	var err error
+	n.balancer, err = n.opts.NewBalancer(BalancerOptions{
+		Logs:          n.logSet,
+		Log:           n.logger.errorLogger(),
+		Tasks:         n.tasks,
+		Version:       n.opts.Version,
+		Clustered:     n.cfg.Cluster != nil,
+		ReadFile:      n.privsep.ReadFile,
+		FileVersion:   n.privsep.FileVersion,
+		Bind:          n.privsep.Bind,
+		RemoveSocket:  n.privsep.RemoveSocket,
+		BlockNewConns: n.privsep.BlockNewConns,
+	})
+	if err != nil {
+		return err
+	}
+	n.onStop("cannot stop the balancer", n.balancer.Close)
+	return n.inheritSockets()
 }
 
 // setUpProcess loads the configuration, opens the log, acquires the resources that only one process can hold, such as
@@ -132,6 +141,9 @@ func (n *Node) setUpProcess() error {
 	n.logger.logDiagnostics(cfg)
 	if err := audit.CheckOutputs(cfg, nil); err != nil {
 		return err
+	}
+	if err := bgp.CheckPasswords(cfg.BGP); err != nil {
+		return cfg.RedactError(err)
 	}
 	n.setCrashOutput(cfg)
 
@@ -197,6 +209,9 @@ func (n *Node) startCluster() error {
 		BindDNSSocket:              n.privsep.Bind,
 		VIPHolder:                  n.privsep.VIPHolder,
 		DrainIPs:                   plane.DrainIPs,
+		Loopback:                   n.loopback,
+		InheritedVIPs:              n.oldProcessVIPs,
+		HasBGPSession:              n.speaker.HasSession,
 	})
 	n.cluster.SetSharedConfigBlock(n.cfg.Shared)
 	n.syncer.Attach(n.cluster)

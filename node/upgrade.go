@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -113,6 +114,7 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 		Node:           l,
 		Balancer:       l.dataPlane().Balancer,
 		Replication:    l.dataPlane().replication,
+		Speaker:        l.speaker,
 		Log:            l.logger.errorLogger(),
 		Tasks:          l.tasks,
 		Version:        l.opts.Version,
@@ -199,6 +201,14 @@ func (l *mainLoop) WriteHistory(w io.Writer) error { return l.admin.Monitor.Save
 
 // WriteLookupResults implements upgrade.Node.
 func (l *mainLoop) WriteLookupResults(w io.Writer) error { return l.syncer.SaveLookupResults(w) }
+
+// WriteVirtualIPs implements upgrade.Node.
+func (l *mainLoop) WriteVirtualIPs(w io.Writer) error {
+	if state := l.cluster.VIPHandover(); state != nil {
+		return json.NewEncoder(w).Encode(state)
+	}
+	return nil
+}
 
 // ReclaimFiles implements upgrade.Node. It takes back the pid file and the files that the privileged process created.
 func (l *mainLoop) ReclaimFiles() {
@@ -340,6 +350,9 @@ func (n *Node) awaitOldProcessResources() error {
 	n.oldProcessStatsHistory = in.StatsAndEventHistory
 	n.oldProcessLookupResults = in.LookupResults
 	n.oldProcessAuditLog = in.AuditLog
+	if len(in.VirtualIPs) > 0 {
+		n.alertOnError("upgrade: cannot read the state of the virtual IPs", json.Unmarshal(in.VirtualIPs, &n.oldProcessVIPs))
+	}
 	if len(in.RuntimeChanges) > 0 && n.cfg.Data == "" { // with a data directory, runtime changes are read from the Raft log instead
 		n.oldProcessRaftState, err = state.ReadSnapshot(bytes.NewReader(in.RuntimeChanges))
 		if err != nil {
@@ -380,26 +393,29 @@ func (n *Node) inheritSockets() error {
 	return errors.Join(b.InheritSockets(n.opts.InheritedSockets.Own, false), b.InheritSockets(n.opts.InheritedSockets.Activated, true))
 }
 
-// takeOverClients starts accepting clients in place of the old process. It runs after the other startup steps that can
-// fail.
+// takeOverClients starts accepting clients and speaking BGP in place of the old process, if there is one. It runs after the other
+// startup steps that can fail.
 func (n *Node) takeOverClients() error {
 	if n.oldProc == nil {
+		n.startSpeaker(nil)
+		n.speaker.Commit()
 		return nil
 	}
 	if reason := n.syncer.SyncBeforeTakeover(); reason != "" {
 		return errors.New(reason)
 	}
 	b := n.dataPlane()
-	draining, err := n.oldProc.TakeOver(b.Balancer, b.replication, n.logger.errorLogger())
+	inherited, err := n.oldProc.TakeOver(b.Balancer, b.replication, n.logger.errorLogger())
 	if err != nil {
 		return err
 	}
+	n.startSpeaker(inherited.BGPSessions)
 	if n.cluster != nil && n.cluster.Config() != nil {
 		n.syncer.OpenClientPorts()
 	} else if err := b.Listen(); err != nil {
 		return err
 	}
-	if draining {
+	if inherited.Draining {
 		b.SetDraining(true)
 		n.cluster.SetDraining(true)
 	}
@@ -422,6 +438,7 @@ func (n *Node) finishTakeover() {
 	if n.admin != nil {
 		n.admin.Monitor.UpgradeCommitted()
 	}
+	n.speaker.Commit()
 	n.dataPlane().TakeOverSocketFiles()
 	n.alertOnError("cannot take over the Unix socket files", n.privsep.AdoptUnixSocketFiles())
 }
@@ -447,6 +464,8 @@ func (l *mainLoop) stopOldProcess(cmd Command) {
 // returnResourcesToOldProcess stops accepting clients and returns the data directory, cluster membership, control socket and
 // pid file to the old process when an upgrade is rolled back. This process finishes serving its existing clients.
 func (n *Node) returnResourcesToOldProcess(replicated bool) {
+	n.speaker.Detach()
+	n.alertOnError("cannot hand back the BGP sessions", n.speaker.Close())
 	n.alertOnError("cannot stop accepting clients", n.dataPlane().PauseAccept())
 	n.releaseExclusiveResources(false, replicated)
 	n.apiPort.CloseSockets()

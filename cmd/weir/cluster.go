@@ -84,7 +84,13 @@ func writeClusterStatus(w io.Writer, s *monitor.Status) {
 			}
 			t.addRow("virtual IP:", a.Address+" "+holders+prefixIfNonEmpty("; this node cannot hold it: ", a.Problem)+
 				prefixIfNonEmpty("; warning: ", a.Warning))
+			if a.Hook != nil && a.Hook.Problem != "" {
+				t.addRow("", "its hook has failed on this node: "+a.Hook.Problem)
+			}
 		}
+	}
+	for _, line := range bgpLines(s.BGP) {
+		t.addRow("bgp:", line)
 	}
 	if s.RaftStopped != "" {
 		t.addRow("raft:", "stopped on this node: "+s.RaftStopped)

@@ -37,11 +37,15 @@ type remainingTraffic struct {
 	Requests    int64 `json:"requests"` // requests in flight
 }
 
-// checkVirtualIPsCanFailOver returns an error if draining the node would leave a virtual IP on no node.
-func checkVirtualIPsCanFailOver(ctx context.Context, c *control.Client) error {
+// checkAddressesCanFailOver returns an error if draining the node would leave a virtual IP on no node, or the routers without a route.
+func checkAddressesCanFailOver(ctx context.Context, c *control.Client) error {
 	s, err := monitor.StatusEndpoint.Call(ctx, c, nil)
 	if err != nil || s.Cluster == nil {
 		return err
+	}
+	if s.BGP.Announces() && s.BGP.NoOtherAnnouncer {
+		return &admin.Error{Code: admin.Conflict, Text: "no other node is ready and has a BGP session; " +
+			"start another node or return one to service first, or use --force"}
 	}
 	for _, a := range s.Cluster.VirtualIPs {
 		if a.NoStandby {
@@ -54,7 +58,7 @@ func checkVirtualIPsCanFailOver(ctx context.Context, c *control.Client) error {
 
 func drainNode(ctx context.Context, e *commandInvocation) error {
 	if !e.opts.force {
-		if err := checkVirtualIPsCanFailOver(ctx, e.client); err != nil {
+		if err := checkAddressesCanFailOver(ctx, e.client); err != nil {
 			return err
 		}
 	}

@@ -107,7 +107,30 @@ func (r *statusReport) write(w io.Writer) {
 			fmt.Fprintln(w, escapeUnprintable("notice: "+p.Description()))
 		}
 	}
+	for _, line := range bgpLines(r.BGP) {
+		fmt.Fprintln(w, escapeUnprintable("bgp: "+line))
+	}
 	fmt.Fprintln(w, escapeUnprintable(r.summary()))
+}
+
+// bgpLines describes each of a node's BGP sessions. status may be nil.
+func bgpLines(status *monitor.BGPStatus) (lines []string) {
+	if status == nil {
+		return nil
+	}
+	for _, s := range status.Sessions {
+		line := fmt.Sprintf("neighbor %s (AS %d) down", s.Neighbor, s.AS)
+		if s.IsEstablished() {
+			announced := cmp.Or(strings.Trim(fmt.Sprint(s.Announced), "[]"), "nothing")
+			line = fmt.Sprintf("neighbor %s (AS %d) established, announcing %s", s.Neighbor, s.AS, announced)
+		}
+		line += prefixIfNonEmpty("; ", s.WithdrawnReason)
+		if e := s.LastError; e != nil {
+			line += fmt.Sprintf("; last error at %s: %s", e.Time.Local().Format(time.DateTime), e.Text)
+		}
+		lines = append(lines, line)
+	}
+	return lines
 }
 
 // writeProblems writes a table of the problems, and the suggested actions.

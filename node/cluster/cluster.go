@@ -48,6 +48,7 @@ type Cluster struct {
 	selfMeta           atomic.Pointer[gossip.NodeMeta] // this node's gossip metadata
 	metaMu             sync.Mutex                      // serializes updates of selfMeta
 	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
+	vipHandover        vip.Handover                    // for the next vipAgent
 	newCallers         memo.Value[int]
 	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable
@@ -115,6 +116,9 @@ type Options struct {
 	BindDNSSocket func(*listen.AddressSpec) (*os.File, error)           // opens the DNS server's sockets
 	VIPHolder     func([]config.VirtualIP) (vip.VIPHolder, error)       // adds and removes virtual IPs
 	DrainIPs      func(addrs []netip.Addr, lost bool) (released func()) // drains the connections to virtual IPs that this node gives up
+	Loopback      *vip.Loopback                                         // nil unless the configuration has addresses for it
+	InheritedVIPs vip.Handover                                          // from the old process of an upgrade, or nil
+	HasBGPSession func() bool                                           // may be nil
 }
 
 // New returns a Cluster that is not open yet.
@@ -123,6 +127,7 @@ func New(o Options) *Cluster {
 		opts:             o,
 		startupResources: o.StartupResources,
 		log:              o.Log,
+		vipHandover:      o.InheritedVIPs,
 		rpcHandlers:      map[string]transport.Handler{},
 		lastMemberStates: map[string]memberState{},
 		versionState:     func() VersionState { return VersionCommitted },

@@ -50,7 +50,7 @@ func (c *Cluster) openGossip() error {
 	c.isGossipDelayed.Store(c.isMemberOfLargeCluster()) // until delayGossip returns
 	opened, err := gossip.Open(options)
 	if err != nil {
-		return errors.Join(err, c.vipAgent.Load().Close()) // close the virtual IP agent too, or the privileged process would wait for it to disconnect
+		return errors.Join(err, c.vipAgent.Load().Close(func() {})) // close the virtual IP agent too, or the privileged process would wait for it to disconnect
 	}
 	c.gossip.Store(opened)
 	return nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/vip"
 )
 
 // joinLookupTimeout bounds the DNS lookups of ListenAddr.
@@ -70,11 +71,12 @@ func selectListenAddr(conf *config.Cluster, local []netip.Prefix, seeds []netip.
 	return netip.AddrPort{}, conf.Pos.Errorf(`%s; define "listen" in the "cluster" block`, problem)
 }
 
-// interfaceAddrs returns the addresses of the host's network interfaces.
+// interfaceAddrs returns the addresses of the host's network interfaces, except those that weir has added.
 func interfaceAddrs() (list []netip.Prefix, err error) {
+	leased := vip.LeasedAddrs()
 	addrs, err := net.InterfaceAddrs()
 	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && !slices.Contains(leased, p.Addr()) {
 			list = append(list, p)
 		}
 	}

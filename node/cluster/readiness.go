@@ -11,7 +11,7 @@ import (
 )
 
 // A node that cannot follow the cluster's decisions gives up its traffic if others can take it: it reports not ready, so that
-// virtual IPs, DNS answers and external load balancers move to other nodes. Its ports stay open. It compares itself only with the
+// virtual IPs, routes, DNS answers and external load balancers move to other nodes. Its ports stay open. It compares itself only with the
 // nodes that it can reach, so a fault that all nodes share, or a partition, closes nothing.
 
 // giveUpTrafficDelay is how long other nodes must have been more capable before this one gives up its traffic. When a fault hits
@@ -44,10 +44,18 @@ func (c *Cluster) SetDraining(on bool) {
 // GaveUpTraffic reports whether this node leaves its traffic to more capable nodes.
 func (c *Cluster) GaveUpTraffic() bool { return c.gaveUpTraffic.Load() }
 
+// OtherNodeAnnounces reports whether another node is ready and has a BGP session.
+func (c *Cluster) OtherNodeAnnounces() bool {
+	return slices.ContainsFunc(c.Members(), func(m gossip.Member) bool {
+		return m.ID != string(c.SelfID()) && m.Alive && m.Ready && m.HasBGPSession
+	})
+}
+
 // deriveStatus sets the fields of this node's gossip metadata that follow from its state.
 func (c *Cluster) deriveStatus(m *gossip.NodeMeta) {
 	m.Refused = c.Raft().RejectionError() != nil
 	m.Impairments = uint8(c.localImpairments())
+	m.HasBGPSession = c.opts.HasBGPSession != nil && c.opts.HasBGPSession()
 	m.Ready = c.HasOpenedPorts() && !c.gaveUpTraffic.Load() && !m.Draining && !m.Restarting
 }
 
@@ -92,11 +100,10 @@ func (c *Cluster) othersCanTakeTraffic() bool {
 	followTimeout := c.Raft().FollowTimeout()
 	for _, m := range c.Members() {
 		if m.ID != string(c.SelfID()) && !isUnproven(m, c.portsOpenedAt.Load(), followTimeout) {
-			others = append(others, trafficTaker{capabilities: c.MemberCapabilities(m), claims: vip.DecodeClaims(m.Addresses)})
+			others = append(others, newTrafficTaker(c.MemberCapabilities(m), &m.NodeMeta))
 		}
 	}
-	self := trafficTaker{capabilities: own, claims: vip.DecodeClaims(c.selfMeta.Load().Addresses)}
-	return self.canLeaveTrafficTo(others)
+	return newTrafficTaker(own, c.selfMeta.Load()).canLeaveTrafficTo(others)
 }
 
 // isUnproven reports whether a member may claim to follow the log only because it has just started. A node learns of all members
@@ -107,12 +114,17 @@ func isUnproven(m gossip.Member, portsOpenedAt *time.Time, followTimeout time.Du
 
 // trafficTaker describes a node for the decision to give up traffic.
 type trafficTaker struct {
-	capabilities capability.Set
-	claims       []vip.VIPClaim // the virtual IPs that the node can hold
+	capabilities  capability.Set
+	claims        []vip.VIPClaim // the virtual IPs that the node can hold
+	hasBGPSession bool
+}
+
+func newTrafficTaker(capabilities capability.Set, m *gossip.NodeMeta) trafficTaker {
+	return trafficTaker{capabilities: capabilities, claims: vip.DecodeClaims(m.Addresses), hasBGPSession: m.HasBGPSession}
 }
 
 // canLeaveTrafficTo reports whether some of the other nodes serve clients, are strictly more capable than n, and together can hold
-// all of its virtual IPs. Two nodes therefore never leave their traffic to each other.
+// all of its virtual IPs and replace its routes. Two nodes therefore never leave their traffic to each other.
 func (n trafficTaker) canLeaveTrafficTo(others []trafficTaker) bool {
 	own := n.capabilities & capability.Current
 	better := slices.DeleteFunc(slices.Clone(others), func(other trafficTaker) bool {
@@ -120,13 +132,13 @@ func (n trafficTaker) canLeaveTrafficTo(others []trafficTaker) bool {
 	})
 	for _, claim := range n.claims {
 		canHold := func(other trafficTaker) bool {
-			return slices.ContainsFunc(other.claims, func(c vip.VIPClaim) bool { return !c.IsNodeOwnAddr && c.Addr == claim.Addr })
+			return slices.ContainsFunc(other.claims, func(c vip.VIPClaim) bool { return !c.IsNodeOwnAddr && !c.HookFailed && c.Addr == claim.Addr })
 		}
 		if !claim.IsNodeOwnAddr && !slices.ContainsFunc(better, canHold) {
 			return false
 		}
 	}
-	return len(better) > 0
+	return slices.ContainsFunc(better, func(other trafficTaker) bool { return other.hasBGPSession || !n.hasBGPSession })
 }
 
 // sustained measures how long a condition has held without interruption.

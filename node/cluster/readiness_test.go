@@ -19,8 +19,14 @@ func TestTrafficIsLeftOnlyToMoreCapableNodes(t *testing.T) {
 		}
 		return n
 	}
+	announcing := func(n trafficTaker) trafficTaker {
+		n.hasBGPSession = true
+		return n
+	}
 	const log, version = capability.FollowsLog, capability.RunsCurrentVersion
 	const a, b = "192.0.2.1", "192.0.2.2"
+	failedHook := node(0, a)
+	failedHook.claims[0].HookFailed = true
 	for _, c := range []struct {
 		name   string
 		self   trafficTaker
@@ -36,6 +42,9 @@ func TestTrafficIsLeftOnlyToMoreCapableNodes(t *testing.T) {
 		{"low disk space is no reason", node(capability.CanStore), []trafficTaker{node(0)}, false},
 		{"nobody else can hold the virtual IP", node(log, a), []trafficTaker{node(0), node(log, a)}, false},
 		{"two nodes can hold one virtual IP each", node(log, a, b), []trafficTaker{node(0, a), node(0, b)}, true},
+		{"the other node's hook fails", node(log, a), []trafficTaker{failedHook}, false},
+		{"no healthy node has a BGP session", announcing(node(log)), []trafficTaker{node(0), announcing(node(log))}, false},
+		{"a healthy node has a BGP session", announcing(node(log)), []trafficTaker{node(0), announcing(node(0))}, true},
 	} {
 		if got := c.self.canLeaveTrafficTo(c.others); got != c.want {
 			t.Errorf("%s: got %t, want %t", c.name, got, c.want)

@@ -3,7 +3,6 @@ package cluster
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -36,6 +35,8 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 	agent := vip.New(vip.Options{
 		VirtualIPs: conf.Addresses, ClientFacingAddrs: clients, SelfID: string(c.SelfID()), NodeName: conf.Node,
 		Holder: holder, GetClusterView: c.clusterViewForVIPs, Log: c.logf, Tasks: c.opts.Tasks, DrainIPs: c.opts.DrainIPs,
+		Loopback:        c.opts.Loopback,
+		Inherited:       c.vipHandover,
 		IsJoining:       c.isJoiningExistingCluster,
 		GossipVIPClaims: func(claims string) { c.updateGossipMeta(0, func(m *gossip.NodeMeta) { m.Addresses = claims }) },
 	})
@@ -83,15 +84,29 @@ func (c *Cluster) releaseVIPs() error {
 	if agent == nil {
 		return nil
 	}
-	err := agent.Close()
-	if !c.gossipStopped.Load() {
-		c.announceStop()
+	return agent.Close(func() {
+		if !c.gossipStopped.Load() {
+			c.announceStop()
+		}
+	})
+}
+
+// HandOverVIPs keeps the virtual IPs on this machine for up to limit, until a new process adopts them.
+func (c *Cluster) HandOverVIPs(limit time.Duration) error {
+	state, err := c.vipAgent.Load().HandOver(limit)
+	if state != nil {
+		c.vipHandover = state
 	}
 	return err
 }
 
-// HandOverVIPs keeps the virtual IPs on this machine for up to limit, until a new process adopts them.
-func (c *Cluster) HandOverVIPs(limit time.Duration) error { return c.vipAgent.Load().HandOver(limit) }
+// VIPHandover returns what HandOverVIPs has left for the Options of a new process. c may be nil.
+func (c *Cluster) VIPHandover() vip.Handover {
+	if c == nil {
+		return nil
+	}
+	return c.vipHandover
+}
 
 // clusterViewForVIPs returns the current gossip view of the cluster for virtual IP assignment.
 func (c *Cluster) clusterViewForVIPs() vip.ClusterView {
@@ -112,12 +127,13 @@ func (c *Cluster) clusterViewForVIPs() vip.ClusterView {
 	}
 	v.Nodes = append(v.Nodes, vipNode(self, c.selfMeta.Load(), !c.gossipStopped.Load()))
 	size := max(c.NumKnownNodes(), len(c.Raft().Status().Voters)) // the initial voters are admitted only after the bootstrap
+	v.Unformed = size == 0
 	v.Connectivity = vip.ConnectivityOf(size, alive, left, alive > 1 && c.Gossip().Isolated())
 	return v
 }
 
 func vipNode(id string, m *gossip.NodeMeta, alive bool) vip.Node {
-	n := vip.Node{ID: id, Name: m.Name, Alive: alive, Claims: vip.DecodeClaims(m.Addresses)}
+	n := vip.Node{ID: id, Name: m.Name, Alive: alive, Unreachable: !alive && !m.Restarting, Claims: vip.DecodeClaims(m.Addresses)}
 	switch {
 	case !alive && m.Restarting:
 		n.NotReadyReason = "has stopped"
@@ -151,10 +167,11 @@ func HeldVIPs(m *gossip.NodeMeta) (list []string) {
 
 // VIPStatus describes a virtual IP.
 type VIPStatus struct {
+	vip.Status     // on this node
 	Address        string
+	HasHook        bool
 	Holders        []vip.Node
-	Problem        string // why this node cannot hold the address, or ""
-	Warning        string // set if no gateway is known for the virtual IP
+	Warning        string // a risk in the setup, or ""
 	NoFailoverNode bool   // no other node could take over the virtual IP from this one
 }
 
@@ -166,23 +183,20 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 	nodes := c.clusterViewForVIPs().Nodes
 	for i := range c.Config().Addresses {
 		v := &c.Config().Addresses[i]
-		status := VIPStatus{Address: v.Addr().String(), Problem: c.vipAgent.Load().VIPProblem(i)}
-		if c.NumKnownNodes() > 1 {
+		status := VIPStatus{Status: c.vipAgent.Load().Status(i), Address: v.Addr().String(), HasHook: v.Run != "", Holders: holdersOf(v.Addr(), nodes)}
+		switch size := c.NumKnownNodes(); {
+		case v.Cloud && size == 2:
+			status.Warning = `with "mode=cloud", it cannot fail over after a crash, because one of two nodes is no majority`
+		case size > 1:
 			status.Warning = vip.GatewayWarning(v)
 		}
 		here := false
 		standby := false
 		for _, n := range nodes {
-			at := slices.IndexFunc(n.Claims, func(claim vip.VIPClaim) bool { return !claim.IsNodeOwnAddr && claim.Addr == v.Addr() })
-			if at < 0 || !n.Alive {
-				continue
-			}
-			if n.Claims[at].Held {
-				status.Holders = append(status.Holders, n)
-			}
+			claim, ok := n.Claim(v.Addr())
 			self := n.ID == string(c.SelfID())
-			here = here || (self && n.Ready)
-			standby = standby || (!self && n.Ready)
+			here = here || (ok && n.Ready && self)
+			standby = standby || (ok && n.Ready && !self && !claim.HookFailed)
 		}
 		status.NoFailoverNode = here && !standby
 		list = append(list, status)
@@ -190,11 +204,29 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 	return list
 }
 
+// holdersOf returns the live nodes that hold a virtual IP. Unconfirmed holders count only if there is no other.
+func holdersOf(addr netip.Addr, nodes []vip.Node) (confirmed []vip.Node) {
+	var unconfirmed []vip.Node
+	for _, n := range nodes {
+		switch claim, _ := n.Claim(addr); {
+		case !n.Alive || !claim.Held:
+		case claim.Unconfirmed:
+			unconfirmed = append(unconfirmed, n)
+		default:
+			confirmed = append(confirmed, n)
+		}
+	}
+	if confirmed == nil {
+		return unconfirmed
+	}
+	return confirmed
+}
+
 // vipProblem returns why this node cannot hold one of its virtual IPs, or "".
 func (c *Cluster) vipProblem() string {
 	agent := c.vipAgent.Load()
 	for i := 0; agent != nil && i < len(c.Config().Addresses); i++ {
-		if why := agent.VIPProblem(i); why != "" {
+		if why := agent.Status(i).Problem; why != "" {
 			return fmt.Sprintf("cannot hold virtual IP %s: %s", c.Config().Addresses[i].Addr(), why)
 		}
 	}

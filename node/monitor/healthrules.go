@@ -57,6 +57,9 @@ func (o *nodeHealthSnapshot) evaluate() []nodeProblem {
 		o.checkCluster(o.status.Cluster)
 		o.checkVirtualIPs(o.status.Cluster.VirtualIPs)
 	}
+	if o.status.BGP != nil {
+		o.checkBGP(o.status.BGP)
+	}
 	for _, p := range o.featureProblems {
 		o.findings = append(o.findings, nodeProblem{Problem: p, Server: servers.FailingServer(&p)})
 	}
@@ -212,6 +215,9 @@ func (o *nodeHealthSnapshot) checkVirtualIPs(list []VirtualIP) {
 		}
 		if a.Problem != "" {
 			o.addFinding(KindCannotHoldVIP, name, fmt.Sprintf("%s cannot hold virtual IP %s", subject, a.Address), a.Problem, a.Address)
+		}
+		if a.Hook != nil && a.Hook.Problem != "" {
+			o.addFinding(KindVIPHookFailed, name, fmt.Sprintf("the hook of virtual IP %s has failed on %s", a.Address, subject), a.Hook.Problem, a.Address)
 		}
 		if a.Warning != "" {
 			o.addFinding(KindVIPSetupWarning, a.Address, "virtual IP "+a.Address, a.Warning)

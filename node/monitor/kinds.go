@@ -25,6 +25,10 @@ const (
 	KindVIPConflict        = "virtual_ip_conflict"
 	KindCannotHoldVIP      = "virtual_ip_unavailable"
 	KindVIPSetupWarning    = "virtual_ip_risk"
+	KindVIPHookFailed      = "virtual_ip_hook_failed"
+
+	KindBGPSessionDown        = "bgp_session_down"
+	KindBGPAddressUnavailable = "bgp_address_unavailable"
 )
 
 var problemKinds = admin.ProblemKinds{
@@ -131,6 +135,21 @@ var problemKinds = admin.ProblemKinds{
 	KindVIPSetupWarning: {
 		Severity:  admin.Notice,
 		Component: "cluster",
-		Action:    `set gateway= in the "address" directive`,
+		Action:    `set gateway= in the "address" directive, or with mode=cloud add a third node`,
+	},
+	KindVIPHookFailed: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    `run the "run=" program by hand on the node, and check its credentials`,
+	},
+	KindBGPSessionDown: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    `compare the node's "bgp" block with the router's configuration, and check the router's log`,
+	},
+	KindBGPAddressUnavailable: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    "check the node's privileges and its privileged process",
 	},
 }

@@ -34,6 +34,8 @@ type Status struct {
 	PendingCertificates []certs.Info `json:"pending_certificates,omitempty"`
 	// DNSProblems lists problems resolving upstream server names, on any node.
 	DNSProblems []string `json:"dns_problems,omitempty"`
+	// BGP is nil if the node has no bgp block.
+	BGP *BGPStatus `json:"bgp,omitempty"`
 }
 
 // TrafficStatus counts client connections and requests since the node started.
@@ -82,6 +84,14 @@ type VirtualIP struct {
 	Warning string `json:"warning,omitempty"`
 	// NoStandby is set if no other ready node could take over the virtual IP from this one.
 	NoStandby bool `json:"no_standby,omitempty"`
+	// Hook is nil if the virtual IP has no "run=" program.
+	Hook *HookStatus `json:"hook,omitempty"`
+}
+
+// HookStatus describes the runs of a virtual IP's "run=" program on this node.
+type HookStatus struct {
+	Problem  string `json:"problem,omitempty"` // how the last run has failed, with its output
+	Failures uint64 `json:"failures"`
 }
 
 // HealthCheckSummary summarizes the health checks on a node.

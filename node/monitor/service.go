@@ -6,6 +6,7 @@
 //	health.go       the health summary: merges the problems of all nodes
 //	overview.go     what the metrics show of the cluster, which the nodes of a large one share
 //	healthrules.go  the problems of traffic, the node and the cluster; kinds.go lists them
+//	bgp.go          the BGP sessions and their problems
 //	observer.go     observes this node once a second; tracker.go derives start times and events
 //	timeline.go     merges the recorded series and events of all nodes; gaps.go finds the periods that are unknown
 //	archiver.go     keeps totals and events on disk; copier.go copies them to other nodes
@@ -20,6 +21,7 @@ import (
 	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
@@ -32,6 +34,7 @@ type Options struct {
 	Servers *servers.Service
 	Members *members.Service
 	Certs   *certs.Service
+	Speaker *bgp.Speaker // nil without a bgp block
 	// FirstStart means that the node has never run before, so no earlier traffic of it can be missing.
 	FirstStart bool
 }
@@ -57,6 +60,7 @@ type Service struct {
 	activityQuery *admin.Query[sampleRequest, NodeActivity]
 	tracesQuery   *admin.Query[TraceQuery, []TracedRequest]
 	statsQuery    *admin.Query[url.Values, LiveStats]
+	bgpQuery      *admin.Query[admin.None, []bgp.SessionStatus]
 }
 
 // New returns the Service of a node whose cluster is not open yet.
@@ -79,6 +83,7 @@ func New(o Options) *Service {
 	svc.activityQuery = admin.NewQuery(env, "activity", svc.localActivity)
 	svc.tracesQuery = admin.NewQuery(env, "traces", svc.localTraces)
 	svc.statsQuery = admin.NewPathQuery(env, "figures", svc.localLiveStats)
+	svc.bgpQuery = admin.NewQuery(env, "bgp-sessions", func(admin.None) []bgp.SessionStatus { return o.Speaker.Status() })
 	return svc
 }
 

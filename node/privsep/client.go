@@ -99,6 +99,17 @@ func (c *Client) call(req privRequest) ([]byte, *os.File, error) {
 	return text, f, err
 }
 
+// requestFile sends a request with optional text, and returns the file of the response. A reason for a failure becomes the error.
+func (c *Client) requestFile(req privRequest, text string) (*os.File, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, f, err := c.roundTrip(req, text, nil)
+	if remote, ok := errors.AsType[*privilegedOpError](err); ok && remote.reason != "" {
+		return nil, errors.New(remote.reason)
+	}
+	return f, err
+}
+
 // roundTrip sends a request, with optional text or a socket, and returns the response.
 func (c *Client) roundTrip(req privRequest, text string, socket *os.File) ([]byte, *os.File, error) {
 	b, err := binary.Append(nil, binary.LittleEndian, req)

@@ -1,6 +1,7 @@
 package privsep
 
 import (
+	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -178,14 +179,16 @@ func TempPaths(cfg *config.Config) []string {
 // privilegedResources lists the resources of a configuration that may need root privileges. The serving and the privileged
 // process build it from the same text, so requests can refer to items by index.
 type privilegedResources struct {
-	files        []configuredFile
-	fileIndex    map[fileAccessKey]uint32 // position of each file in files
-	listens      []config.Listen
-	pidFile      string
-	maxOpenFiles int64 // descriptor limit derived from worker_rlimit_nofile
-	errorLogs    []config.ErrorLog
-	virtualIPs   []config.VirtualIP
-	sharedConfig *config.SharedConfig // the shared_config block, which limits the files and ports that the cluster-wide configuration may use; may be nil
+	files         []configuredFile
+	fileIndex     map[fileAccessKey]uint32 // position of each file in files
+	listens       []config.Listen
+	pidFile       string
+	maxOpenFiles  int64 // descriptor limit derived from worker_rlimit_nofile
+	errorLogs     []config.ErrorLog
+	virtualIPs    []config.VirtualIP
+	loopbackAddrs []netip.Addr
+	bgp           *config.BGP          // may be nil
+	sharedConfig  *config.SharedConfig // the shared_config block, which limits the files and ports that the cluster-wide configuration may use; may be nil
 }
 
 // fileAccessKey is a file and its access mode.
@@ -198,6 +201,7 @@ func listPrivilegedResources(cfg *config.Config) *privilegedResources {
 	inv := &privilegedResources{
 		files: configuredFiles(cfg), fileIndex: map[fileAccessKey]uint32{}, pidFile: cfg.PID,
 		maxOpenFiles: totalOpenFileLimit(&cfg.Main), errorLogs: cfg.ErrorLogs, sharedConfig: cfg.Shared,
+		loopbackAddrs: cfg.LoopbackAddrs(), bgp: cfg.BGP,
 	}
 	if cfg.Cluster != nil {
 		inv.virtualIPs = cfg.Cluster.Addresses

@@ -55,6 +55,8 @@ const (
 	opBindSharedConfigTCP  // bind a TCP socket to Address and the port in Item, if shared_config allows it
 	opBindSharedConfigUDP  // like opBindSharedConfigTCP, for UDP
 	opFileVersion          // return a file's tlsconfig.FileVersion
+	opOpenLoopbackConn     // open a connection for renewing the loopback addresses; see routing.go
+	opOpenBGPSocket        // start a connection to the BGP neighbor with the index in Item
 )
 
 // itemOldProcessPIDFile is the Item value with which opWritePID writes the old process's pid file.

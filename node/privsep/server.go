@@ -63,6 +63,7 @@ type privilegedServer struct {
 	vipGoroutines    sync.WaitGroup     // goroutines that serve vipConns
 	vipConns         []*os.File         // connections for virtual IP requests
 	virtualIPs       []config.VirtualIP // set by the first opOpenVIPConn; a reload does not change the virtual IPs
+	bgp              *config.BGP        // set by opOpenLoopbackConn; only the goroutine that handles requests uses it
 	killNewProc      func()             // nil if no new process was started
 	inRollbackWindow bool               // an upgrade may still roll back, which returns the pid file and sockets to the old process
 }
@@ -150,6 +151,9 @@ func (s *privilegedServer) handle(req *incomingRequest) (text []byte, f *os.File
 			s.killNewProc()
 		}
 		return nil, nil, nil
+	case opOpenBGPSocket:
+		f, err = s.openBGPSocket(req.Item)
+		return nil, f, err
 	case opBlockNewConns:
 		to := netip.AddrFrom16(req.Address).Unmap()
 		if to.IsUnspecified() {
@@ -203,6 +207,8 @@ func (s *privilegedServer) handleConfigScopedRequest(req *incomingRequest) (text
 		f, err = s.openControlSocket(inv.pidFile)
 	case opOpenVIPConn:
 		f, err = s.openVIPConn(inv)
+	case opOpenLoopbackConn:
+		f, err = s.openLoopbackConn(inv)
 	case opRaiseFileLimit:
 		err = raiseFileLimit(s.workerPID, inv.maxOpenFiles)
 	case opMarkConfigActive:

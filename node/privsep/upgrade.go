@@ -54,13 +54,7 @@ func (s *privilegedServer) adoptUnixSocketFiles(inv *privilegedResources) error 
 // runBinary runs a new binary through the privileged process. op is opTestConfig, or opStartNewProcess, which returns
 // the handover connection.
 func (c *Client) runBinary(op uint32, path string) (*os.File, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, f, err := c.roundTrip(privRequest{Op: op, Item: uint32(len(path))}, path, nil)
-	if remote, ok := errors.AsType[*privilegedOpError](err); ok && remote.reason != "" {
-		return nil, errors.New(remote.reason)
-	}
-	return f, err
+	return c.requestFile(privRequest{Op: op, Item: uint32(len(path))}, path)
 }
 
 // SetFilesHandedOver sets whether the sockets and pid file belong to the new process or to this one.

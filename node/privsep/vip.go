@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -32,6 +31,8 @@ type vipResponse struct {
 	States  []vip.VIPState
 	Pending bool   `json:",omitempty"` // the result of HandOver: some address has not been adopted by the new process yet
 	Error   string `json:",omitempty"`
+
+	LoopbackProblems []string `json:",omitempty"` // on the connection of opOpenLoopbackConn
 }
 
 // VIPHolder returns the object that adds and removes the virtual IPs. It delegates to the privileged process, if there
@@ -40,7 +41,12 @@ func (c *Client) VIPHolder(list []config.VirtualIP) (vip.VIPHolder, error) {
 	if c == nil {
 		return vip.NewVIPManager(list), nil
 	}
-	f, err := c.sendOpForNewestConfig(opOpenVIPConn)
+	return c.openVIPClient(opOpenVIPConn)
+}
+
+// openVIPClient opens a connection with an operation that returns one.
+func (c *Client) openVIPClient(op uint32) (*vipClient, error) {
+	f, err := c.sendOpForNewestConfig(op)
 	if err != nil {
 		return nil, err
 	}
@@ -119,40 +125,48 @@ func (c *vipClient) Close() error {
 // openVIPConn opens and serves a connection for virtual IP requests. A connection that is reopened after a failed
 // upgrade uses the same virtual IPs as the first.
 func (s *privilegedServer) openVIPConn(inv *privilegedResources) (*os.File, error) {
-	ours, theirs, err := fdpass.SocketPair(syscall.SOCK_STREAM | syscall.SOCK_NONBLOCK)
-	if err != nil {
-		return nil, err
-	}
 	if s.virtualIPs == nil {
 		s.virtualIPs = inv.virtualIPs
 	}
 	m := vip.NewVIPManager(s.virtualIPs)
+	return s.openSideConn(func(conn io.ReadWriter) {
+		defer m.Close()
+		serveVIPRequests(conn, func(req vipRequest) (resp vipResponse, err error) {
+			if req.HandOver {
+				resp.Pending, err = m.HandOver()
+			} else {
+				resp.States, err = m.Hold(vip.VIPIndexSet(req.Want), req.Connectivity)
+			}
+			return resp, err
+		})
+	})
+}
+
+// openSideConn returns one end of a new connection, and serves the other in a goroutine. s.mu must be held.
+func (s *privilegedServer) openSideConn(serve func(io.ReadWriter)) (*os.File, error) {
+	ours, theirs, err := fdpass.SocketPair(syscall.SOCK_STREAM | syscall.SOCK_NONBLOCK)
+	if err != nil {
+		return nil, err
+	}
 	s.vipConns = append(s.vipConns, ours)
 	s.vipGoroutines.Go(func() {
 		defer ours.Close()
-		defer m.Close()
-		serveVIPRequests(ours, m)
+		serve(ours)
 	})
 	return theirs, nil
 }
 
 // serveVIPRequests serves a connection until it closes.
-func serveVIPRequests(conn io.ReadWriter, m *vip.VIPManager) {
+func serveVIPRequests(conn io.ReadWriter, handle func(vipRequest) (vipResponse, error)) {
 	encoder := json.NewEncoder(conn)
 	for {
 		var req vipRequest
 		if binary.Read(conn, binary.LittleEndian, &req) != nil {
 			return
 		}
-		var resp vipResponse
-		var err error
-		if req.HandOver {
-			resp.Pending, err = m.HandOver()
-		} else {
-			resp.States, err = m.Hold(vip.VIPIndexSet(req.Want), req.Connectivity)
-		}
+		resp, err := handle(req)
 		if err != nil {
-			resp.Error = fmt.Sprint(err)
+			resp.Error = err.Error()
 		}
 		if encoder.Encode(&resp) != nil {
 			return

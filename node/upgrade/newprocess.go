@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/replica"
@@ -38,6 +39,8 @@ type Node interface {
 	WriteLookupResults(io.Writer) error
 	// WriteAuditLog writes the audit log, unless the new process can read all of it from the data directory.
 	WriteAuditLog(io.Writer) error
+	// WriteVirtualIPs writes what the new process cannot learn about the virtual IPs from the kernel.
+	WriteVirtualIPs(io.Writer) error
 
 	// ReclaimFiles, Rejoin and Promote undo ReleaseResources when an upgrade is rolled back, and are called in this
 	// order. Rejoin fails while the new process still holds the data directory, and is retried. Promote receives
@@ -60,6 +63,7 @@ type Options struct {
 	Node           Node
 	Balancer       *lb.Balancer
 	Replication    *replica.Replicator
+	Speaker        *bgp.Speaker // may be nil
 	Log            *errorlog.Logger
 	Tasks          *task.Supervisor
 	Version        string   // this process's weir version
@@ -254,7 +258,8 @@ func (p *NewProcess) handOverResources() error {
 	lookupsErr := p.sendStream(msgLookupResults, p.opts.Node.WriteLookupResults)
 	apiSocketsErr := p.conn.sendFiles(msgAPISockets, p.opts.Node.APISockets())
 	auditErr := p.sendStream(msgAuditLog, p.opts.Node.WriteAuditLog)
-	if err := errors.Join(changesErr, historyErr, auditErr, lookupsErr, apiSocketsErr); err != nil {
+	vipErr := p.sendStream(msgVirtualIPs, p.opts.Node.WriteVirtualIPs)
+	if err := errors.Join(changesErr, historyErr, auditErr, lookupsErr, apiSocketsErr, vipErr); err != nil {
 		return err
 	}
 	return errors.Join(p.conn.sendFiles(msgSockets, own), p.conn.sendFiles(msgActivatedSockets, activated), p.conn.send(msgHandoverDone, nil))
@@ -281,8 +286,26 @@ func (p *NewProcess) sendStream(k messageKind, write func(io.Writer) error) erro
 	return errors.Join(write(out), out.Flush())
 }
 
+// handOverBGPSessions sends the BGP sessions to the new process. This one keeps their sockets open, so that the routes outlast a
+// rollback.
+func (p *NewProcess) handOverBGPSessions() error {
+	for _, session := range p.opts.Speaker.Detach() {
+		var files []*os.File
+		if session.Socket != nil {
+			files = append(files, session.Socket)
+		}
+		if err := p.conn.send(msgBGPSession, session.State, files...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // handOverClients stops accepting and sends the balancer's state to the new process.
 func (p *NewProcess) handOverClients() error {
+	if err := p.handOverBGPSessions(); err != nil {
+		return err
+	}
 	b := p.opts.Balancer
 	if err := b.PauseAccept(); err != nil {
 		return err
@@ -330,6 +353,7 @@ func (p *NewProcess) handleExit() {
 	if !p.nodeDraining && b.Readiness() == lb.Draining {
 		b.SetDraining(false)
 	}
+	p.opts.Speaker.Start()
 	p.opts.Replication.Stop()
 	p.opts.Node.ReclaimFiles()
 	p.reacquireResources()
@@ -395,6 +419,7 @@ func (p *NewProcess) commitUpgrade() {
 	}
 	p.stageTimer.Stop()
 	p.stage = stageDone
+	_ = p.opts.Speaker.Close() // it only closes this process's copies of the sockets
 	p.opts.Replication.EndRollbackStandby()
 	p.opts.Node.OnUpgradeCompleted(p.remoteHello.PID, p.remoteHello.Version)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/replica"
 )
@@ -73,6 +74,7 @@ type InheritedResources struct {
 	StatsAndEventHistory      []byte // the output of Node.WriteHistory
 	LookupResults             []byte // the output of Node.WriteLookupResults
 	AuditLog                  []byte // the output of Node.WriteAuditLog
+	VirtualIPs                []byte // the output of Node.WriteVirtualIPs
 }
 
 // AcquireResources asks the old process to release the data directory and the other exclusive resources, and receives
@@ -92,6 +94,8 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 			in.StatsAndEventHistory = append(in.StatsAndEventHistory, m.body...)
 		case msgAuditLog:
 			in.AuditLog = append(in.AuditLog, m.body...)
+		case msgVirtualIPs:
+			in.VirtualIPs = append(in.VirtualIPs, m.body...)
 		case msgLookupResults:
 			in.LookupResults = append(in.LookupResults, m.body...)
 		case msgReplicaConnQueue:
@@ -112,13 +116,19 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 	return in, err
 }
 
+// InheritedClients is what a new process receives, besides the balancer's state, when it takes over the clients.
+type InheritedClients struct {
+	Draining    bool // "weir node drain" is active
+	BGPSessions []bgp.Handover
+}
+
 // TakeOver makes the old process stop accepting, loads its state into b, and makes r the primary, which replicates
-// state to the old process. The caller then starts accepting. draining reports that "weir node drain" is active.
-func (p *OldProcess) TakeOver(b *lb.Balancer, r *replica.Replicator, log *errorlog.Logger) (draining bool, err error) {
+// state to the old process. The caller then starts accepting.
+func (p *OldProcess) TakeOver(b *lb.Balancer, r *replica.Replicator, log *errorlog.Logger) (in InheritedClients, err error) {
 	if !p.rollbackWindowEnded && p.conn.send(msgReadyToAccept, nil) == nil {
-		draining, err = p.receiveState(b, log)
+		in, err = p.receiveState(b, log)
 		if err != nil {
-			return false, err
+			return in, err
 		}
 	}
 	if p.replicaConnQueue != nil {
@@ -129,12 +139,12 @@ func (p *OldProcess) TakeOver(b *lb.Balancer, r *replica.Replicator, log *errorl
 			r.ServeReplicas(p.remoteHello.PID)
 		}
 	}
-	return draining, nil
+	return in, nil
 }
 
 // receiveState loads the old process's balancer state into b, through a pipe that stays open for later updates; see
-// NotifyServing. draining reports that "weir node drain" is active.
-func (p *OldProcess) receiveState(b *lb.Balancer, log *errorlog.Logger) (draining bool, err error) {
+// NotifyServing.
+func (p *OldProcess) receiveState(b *lb.Balancer, log *errorlog.Logger) (in InheritedClients, err error) {
 	r, w := io.Pipe()
 	p.balancerStatePipe = w
 	loaded := make(chan struct{})
@@ -155,7 +165,14 @@ func (p *OldProcess) receiveState(b *lb.Balancer, log *errorlog.Logger) (drainin
 	err = p.receiveUntil(msgStartAccepting, func(m *HandoverMessage) (err error) {
 		switch m.kind {
 		case msgNodeWasDraining:
-			draining = true
+			in.Draining = true
+		case msgBGPSession:
+			session := bgp.Handover{State: m.body}
+			if len(m.fds) > 0 {
+				session.Socket = fdpass.NewFile(m.fds[0])
+				m.fds = m.fds[1:]
+			}
+			in.BGPSessions = append(in.BGPSessions, session)
 		case msgBalancerState:
 			_, err = w.Write(m.body)
 		}
@@ -165,7 +182,7 @@ func (p *OldProcess) receiveState(b *lb.Balancer, log *errorlog.Logger) (drainin
 		_ = w.Close() // closing a pipe never fails
 	}
 	<-loaded
-	return draining, err
+	return in, err
 }
 
 // NotifyServing reports that this process is accepting clients, and reads the old one's messages until stop is closed.

@@ -51,6 +51,8 @@ const (
 	msgLookupResults        // from the old process, before msgHandoverDone: a chunk of the servers from its own lookups
 	msgAPISockets           // from the old process, before msgHandoverDone: a batch of the sockets of api_listen
 	msgAuditLog             // from the old process, before msgHandoverDone: a chunk of the audit log, if it is not all on disk
+	msgVirtualIPs           // from the old process, before msgHandoverDone: a chunk of the state of the virtual IPs
+	msgBGPSession           // from the old process, before msgStartAccepting: a [bgp.Handover]
 )
 
 // helloBody is the body of msgHello.

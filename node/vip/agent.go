@@ -13,11 +13,10 @@ import (
 )
 
 const (
-	leaseRenewInterval        = vipLeaseDuration / 4   // time between renewals of a virtual IP's lease
-	acquireRetryInterval      = 100 * time.Millisecond // time between attempts to acquire a virtual IP that another host has
-	warnIfVIPNotAcquiredAfter = 3 * time.Second        // how long acquiring a virtual IP may keep failing before a warning
+	leaseRenewInterval   = vipLeaseDuration / 4   // time between renewals of a virtual IP's lease
+	acquireRetryInterval = 100 * time.Millisecond // time between attempts to acquire a virtual IP that another host has
 
-	handoverPollInterval = 50 * time.Millisecond // time between checks of the virtual IPs during a binary upgrade
+	handoverPollInterval = 50 * time.Millisecond // time between checks of the virtual IPs during a binary upgrade or a shutdown
 
 	// VIPHolderCallTimeout is how long the privileged process may take to renew the virtual IPs. The timeout ends
 	// shortly before the kernel would remove the addresses, so that client connections can still be reset.
@@ -36,6 +35,7 @@ type VIPHolder interface {
 type ClusterView struct {
 	Nodes        []Node // all known nodes, alive or not, including this one
 	Connectivity Connectivity
+	Unformed     bool // this node knows no cluster yet, so Connectivity means nothing
 }
 
 // Options configures an Agent.
@@ -45,6 +45,8 @@ type Options struct {
 	SelfID            string
 	NodeName          string
 	Holder            VIPHolder
+	Loopback          *Loopback // has the virtual IPs with "mode=cloud"; may be nil if there are none
+	Inherited         Handover  // from the agent of the other process of an upgrade; may be nil
 	GetClusterView    func() ClusterView
 	IsJoining         func() bool                            // if it returns true, the node does not offer to hold virtual IPs; may be nil
 	GossipVIPClaims   func(claims string)                    // gossips which addresses this node holds or can hold; may block
@@ -66,13 +68,17 @@ type Agent struct {
 	wg            sync.WaitGroup
 	stopOnce      sync.Once
 
-	handedOver  atomic.Bool              // HandOver was called and will close opts.Holder, so Close must not
-	vipProblems atomic.Pointer[[]string] // per virtual IP: why this node cannot hold it, or ""
+	handedOver      atomic.Bool              // HandOver was called and will close opts.Holder, so Close must not
+	statuses        atomic.Pointer[[]Status] // per virtual IP
+	awaitsSuccessor atomic.Bool              // another node is about to take a virtual IP with "mode=cloud" from this one
 
 	// The remaining fields are owned by the run goroutine.
 	vipStates           []VIPState
-	acquisitionOrder    []int // indexes of all virtual IPs; of those on this machine, the most recently acquired is last
-	assignedVIPs        VIPIndexSet
+	hooks               []hookStatus     // per virtual IP
+	cloudIPs            map[int]*cloudIP // by index, for the virtual IPs with "mode=cloud"
+	majority            majorityTracker
+	acquisitionOrder    []int       // indexes of all virtual IPs; of those on this machine, the most recently acquired is last
+	assignedVIPs        VIPIndexSet // the argument of the last VIPHolder.Hold
 	connectivity        Connectivity
 	lastVIPSyncTime     time.Time           // time of the last syncHeldVIPs
 	nextVIPSyncTime     time.Time           // when the next syncHeldVIPs is due
@@ -89,15 +95,29 @@ type Agent struct {
 // New returns an agent that has read the machine's current state. It changes nothing until Start is called.
 func New(o Options) *Agent {
 	a := &Agent{
-		opts: o, wake: make(chan struct{}, 1), pendingClaims: make(chan string, 1), stop: make(chan struct{}),
+		opts:                o,
+		wake:                make(chan struct{}, 1),
 		reconcileNow:        make(chan chan struct{}),
-		acquirePendingSince: make([]time.Time, len(o.VirtualIPs)), loggedProblems: make([]string, len(o.VirtualIPs)), lastHolderByVIP: map[netip.Addr]Node{},
+		pendingClaims:       make(chan string, 1),
+		stop:                make(chan struct{}),
+		hooks:               make([]hookStatus, len(o.VirtualIPs)),
+		cloudIPs:            map[int]*cloudIP{},
+		acquirePendingSince: make([]time.Time, len(o.VirtualIPs)),
+		loggedProblems:      make([]string, len(o.VirtualIPs)),
+		lastHolderByVIP:     map[netip.Addr]Node{},
 	}
-	for i := range o.VirtualIPs {
+	for i, v := range o.VirtualIPs {
+		inherited := o.Inherited[v.Addr()]
 		a.acquisitionOrder = append(a.acquisitionOrder, i)
+		if v.Run != "" {
+			a.hooks[i] = inherited.Hook
+		}
+		if v.Cloud {
+			a.cloudIPs[i] = &cloudIP{held: inherited.Held, unconfirmed: inherited.Held, upgrading: inherited.Held}
+		}
 	}
 	a.syncHeldVIPs(0, InMajority)
-	a.vipProblems.Store(new(make([]string, len(o.VirtualIPs))))
+	a.publishStatuses()
 	a.publishedClaims = EncodeClaims(a.ownClaims())
 	return a
 }
@@ -114,8 +134,35 @@ func (a *Agent) Start() {
 // InitialClaims returns the encoded list of addresses that this node holds or can hold, for its first gossip metadata.
 func (a *Agent) InitialClaims() string { return a.publishedClaims }
 
-// VIPProblem returns why this node cannot hold or acquire the virtual IP at index i, or "" if there is no problem.
-func (a *Agent) VIPProblem(i int) string { return (*a.vipProblems.Load())[i] }
+// Status is what is wrong with a virtual IP on this node.
+type Status struct {
+	Problem      string // why this node cannot hold or acquire the address, or ""
+	HookProblem  string // how the "run=" program has failed, or ""
+	HookFailures uint64 // the number of its failed runs
+}
+
+// Status returns the status of the virtual IP at index i.
+func (a *Agent) Status(i int) Status { return (*a.statuses.Load())[i] }
+
+func (a *Agent) publishStatuses() {
+	list := make([]Status, len(a.hooks))
+	for i := range list {
+		hook := &a.hooks[i]
+		if !a.holds(i) {
+			hook.expire()
+		}
+		list[i] = Status{Problem: a.loggedProblems[i], HookProblem: hook.Problem, HookFailures: hook.Failures}
+	}
+	a.statuses.Store(&list)
+}
+
+// holds reports whether this node holds virtual IP i.
+func (a *Agent) holds(i int) bool {
+	if c := a.cloudIPs[i]; c != nil {
+		return c.held
+	}
+	return a.vipStates[i].Held
+}
 
 // Wake makes the agent recompute the virtual IP assignment immediately.
 func (a *Agent) Wake() {
@@ -128,59 +175,35 @@ func (a *Agent) Wake() {
 	}
 }
 
-// Reconcile is like Wake, but waits until the agent has released the virtual IPs that this node must no longer hold. It also
-// returns when the agent stops or cancel is closed.
+// Reconcile is like Wake, but waits until the agent has released the virtual IPs that this node must no longer hold. With
+// "mode=cloud", that takes until another node's hook has succeeded, but at most hookTimeout. Reconcile also returns when the
+// agent stops or cancel is closed.
 func (a *Agent) Reconcile(cancel <-chan struct{}) {
 	if a == nil {
 		return
 	}
+	deadline := time.Now().Add(hookTimeout)
+	request := a.reconcileNow
 	done := make(chan struct{})
-	for request := a.reconcileNow; ; request = nil {
+	var poll <-chan time.Time
+	for {
 		select {
 		case request <- done:
+			request = nil
+			continue
 		case <-done:
-			return
+			done = nil
+		case <-poll:
 		case <-a.stop:
 			return
 		case <-cancel:
 			return
 		}
-	}
-}
-
-// Close releases all virtual IPs immediately.
-func (a *Agent) Close() error {
-	if a == nil || a.handedOver.Load() {
-		return nil
-	}
-	a.stopAndWait()
-	defer a.drainIPs(true, func(int) bool { return true })()
-	return a.opts.Holder.Close()
-}
-
-// HandOver stops the agent for a binary upgrade. It keeps renewing the virtual IPs in the background until the next
-// process adopts them, limit has passed, or this process exits. The addresses then stay for the rest of their lease.
-func (a *Agent) HandOver(limit time.Duration) error {
-	if a == nil || a.handedOver.Swap(true) {
-		return nil
-	}
-	a.stopAndWait()
-	pending, err := a.opts.Holder.HandOver()
-	go func() {
-		defer a.opts.Tasks.Recover("virtual IP handover")
-		// Errors are ignored: the address lease then expires and another node takes over the virtual IP.
-		for end := time.Now().Add(limit); pending && time.Now().Before(end); {
-			time.Sleep(handoverPollInterval)
-			pending, _ = a.opts.Holder.HandOver()
+		if !a.awaitsSuccessor.Load() || time.Now().After(deadline) {
+			return
 		}
-		_ = a.opts.Holder.Close()
-	}()
-	return err
-}
-
-func (a *Agent) stopAndWait() {
-	a.stopOnce.Do(func() { close(a.stop) })
-	a.wg.Wait()
+		poll = time.After(handoverPollInterval)
+	}
 }
 
 func (a *Agent) run() {
@@ -220,10 +243,11 @@ func (a *Agent) reconcile() time.Time {
 	owners := AssignVIPs(view.Nodes)
 	var want VIPIndexSet
 	for i := range a.opts.VirtualIPs {
-		if owners[a.opts.VirtualIPs[i].Addr()] == a.opts.SelfID {
+		if a.cloudIPs[i] == nil && owners[a.opts.VirtualIPs[i].Addr()] == a.opts.SelfID {
 			want |= vipSetOfIndex(i)
 		}
 	}
+	want |= a.planCloudIPs(&view, owners)
 	// Poll faster if this node may be partitioned, so that it notices quickly when another node takes over its virtual
 	// IPs.
 	contested = contested || (view.Connectivity.maybePartitioned() && want != 0)
@@ -238,6 +262,12 @@ func (a *Agent) reconcile() time.Time {
 		a.lastVIPSyncTime = now
 		a.nextVIPSyncTime = now.Add(leaseRenewInterval)
 		for i := range a.vipStates {
+			if a.cloudIPs[i] != nil {
+				if a.followCloudHook(i, &view) {
+					a.nextVIPSyncTime = now.Add(acquireRetryInterval)
+				}
+				continue
+			}
 			if a.logVIPStateChange(i, before[i].Held, &view, owners) {
 				a.nextVIPSyncTime = now.Add(acquireRetryInterval)
 			}
@@ -246,9 +276,9 @@ func (a *Agent) reconcile() time.Time {
 			}
 		}
 		a.vipClaimsWithdrawn = a.vipClaimsWithdrawn && view.Connectivity.maybePartitioned()
-		a.vipProblems.Store(new(slices.Clone(a.loggedProblems)))
-		a.publishClaims()
 	}
+	a.publishStatuses()
+	a.publishClaims()
 	a.recordHolders(&view)
 	if contested {
 		return earliest(a.nextVIPSyncTime, a.lastVIPSyncTime.Add(acquireRetryInterval))
@@ -301,10 +331,15 @@ func (a *Agent) holdAssignedVIPs() {
 	}
 	for i := range a.vipStates {
 		if states[i].isPresent() && !a.vipStates[i].isPresent() {
-			a.acquisitionOrder = append(slices.DeleteFunc(a.acquisitionOrder, func(other int) bool { return other == i }), i)
+			a.markAcquiredLast(i)
 		}
 	}
 	a.vipStates = states
+	a.recordHookResults(states)
+}
+
+func (a *Agent) markAcquiredLast(i int) {
+	a.acquisitionOrder = append(slices.DeleteFunc(a.acquisitionOrder, func(other int) bool { return other == i }), i)
 }
 
 // ownClaims returns what this node advertises in gossip about the addresses that it holds or can hold, in the order
@@ -314,8 +349,13 @@ func (a *Agent) ownClaims() (list []VIPClaim) {
 	for _, i := range a.acquisitionOrder {
 		s := &a.vipStates[i]
 		v := &a.opts.VirtualIPs[i]
-		if s.Able && (!isJoining || s.isPresent()) {
-			list = append(list, VIPClaim{Addr: v.Addr(), Held: s.isPresent(), NodeIsPreferred: v.Prefer == a.opts.NodeName})
+		claim := VIPClaim{Addr: v.Addr(), Held: s.isPresent(), NodeIsPreferred: v.Prefer == a.opts.NodeName}
+		able := s.Able
+		if v.Cloud {
+			able = a.completeCloudClaim(i, &claim)
+		}
+		if able && (!isJoining || claim.Held) {
+			list = append(list, claim)
 		}
 	}
 	for _, c := range a.opts.ClientFacingAddrs {
@@ -326,25 +366,33 @@ func (a *Agent) ownClaims() (list []VIPClaim) {
 
 // clearConflictingClaims ignores another node's claim to hold a virtual IP that this node holds: such a claim is
 // usually stale, from a node that stalled. If both nodes do hold the IP, they detect the conflict by probing and one
-// releases it.
+// releases it. That does not apply to "mode=cloud".
 func (a *Agent) clearConflictingClaims(claims []VIPClaim) []VIPClaim {
 	claims = slices.Clone(claims)
 	for i := range claims {
 		c := &claims[i]
-		c.Held = c.Held && !slices.ContainsFunc(a.ownClaims(), func(own VIPClaim) bool { return own.Addr == c.Addr && own.Held })
+		own := slices.IndexFunc(a.opts.VirtualIPs, func(v config.VirtualIP) bool { return v.Addr() == c.Addr })
+		if own >= 0 && a.vipStates[own].Able && a.vipStates[own].isPresent() {
+			c.Held = false
+		}
 	}
 	return claims
 }
 
-// publishClaims queues a gossip update if this node's claims (the addresses that it holds or can hold) have changed.
-func (a *Agent) publishClaims() {
+// encodeClaims returns the claims that this node publishes.
+func (a *Agent) encodeClaims() string {
 	claims := a.ownClaims()
 	if a.vipClaimsWithdrawn {
 		// Advertise no virtual IPs in gossip. A node that cannot receive packets may still send them, and each gossip
 		// update makes the other nodes consider it alive again, so they would not take over its virtual IPs.
 		claims = slices.DeleteFunc(claims, func(c VIPClaim) bool { return !c.IsNodeOwnAddr })
 	}
-	encoded := EncodeClaims(claims)
+	return EncodeClaims(claims)
+}
+
+// publishClaims queues a gossip update if this node's claims (the addresses that it holds or can hold) have changed.
+func (a *Agent) publishClaims() {
+	encoded := a.encodeClaims()
 	if encoded == a.publishedClaims {
 		return
 	}
@@ -363,92 +411,6 @@ func (a *Agent) publishLoop() {
 			a.opts.GossipVIPClaims(encoded)
 		case <-a.stop:
 			return
-		}
-	}
-}
-
-// logVIPStateChange logs state changes of virtual IP i, and reports whether this node wants it but has not acquired it
-// yet.
-func (a *Agent) logVIPStateChange(i int, held bool, view *ClusterView, owners map[netip.Addr]string) (pending bool) {
-	s := &a.vipStates[i]
-	addr := a.opts.VirtualIPs[i].Addr()
-	switch {
-	case s.Held && !held:
-		a.opts.Log("notice", "virtual IP %s acquired: %s", addr, a.acquireReason(addr, view))
-		if s.HookError != "" {
-			a.opts.Log("warn", `virtual IP %s: the "run=" program was not run: %s`, addr, s.HookError)
-		}
-	case !s.Held && held:
-		a.opts.Log("notice", "virtual IP %s released: %s", addr, a.releaseReason(i, view, owners))
-	}
-	if !s.Able {
-		if s.Why != a.loggedProblems[i] && !held {
-			a.opts.Log("warn", "virtual IP %s cannot be held by this node: %s", addr, s.Why)
-		}
-		a.acquirePendingSince[i] = time.Time{}
-		a.loggedProblems[i] = s.Why
-		return false
-	}
-	if s.Held || !a.assignedVIPs.Has(i) {
-		a.acquirePendingSince[i] = time.Time{}
-		a.loggedProblems[i] = ""
-		return false
-	}
-	if a.acquirePendingSince[i].IsZero() {
-		a.acquirePendingSince[i] = time.Now()
-		a.loggedProblems[i] = ""
-	}
-	if time.Since(a.acquirePendingSince[i]) > warnIfVIPNotAcquiredAfter && s.Why != a.loggedProblems[i] {
-		a.loggedProblems[i] = s.Why
-		a.opts.Log("warn", "virtual IP %s is assigned to this node but cannot be acquired: %s", addr, s.Why)
-	}
-	return true
-}
-
-// acquireReason explains, for the log, why this node acquired an address.
-func (a *Agent) acquireReason(addr netip.Addr, view *ClusterView) string {
-	former, known := a.lastHolderByVIP[addr]
-	if !known || former.ID == a.opts.SelfID {
-		return "no other node holds the virtual IP"
-	}
-	i := slices.IndexFunc(view.Nodes, func(n Node) bool { return n.ID == former.ID })
-	switch {
-	case i < 0:
-		return fmt.Sprintf("the virtual IP's previous holder, node %q, has left the cluster", former.Name)
-	case !view.Nodes[i].Ready:
-		return fmt.Sprintf("the virtual IP's previous holder, node %q, %s", former.Name, view.Nodes[i].NotReadyReason)
-	}
-	return fmt.Sprintf("node %q handed the virtual IP over to this node", former.Name)
-}
-
-// releaseReason explains, for the log, why this node released an address.
-func (a *Agent) releaseReason(i int, view *ClusterView, owners map[netip.Addr]string) string {
-	if reason := a.vipStates[i].Why; reason != "" {
-		return reason
-	}
-	self := Node{NotReadyReason: "is not a cluster member"}
-	next := Node{}
-	for _, n := range view.Nodes {
-		switch n.ID {
-		case a.opts.SelfID:
-			self = n
-		case owners[a.opts.VirtualIPs[i].Addr()]:
-			next = n
-		}
-	}
-	if !self.Ready {
-		return "this node " + self.NotReadyReason
-	}
-	return fmt.Sprintf("the virtual IP was reassigned to node %q", next.Name)
-}
-
-// recordHolders records which node holds each virtual IP.
-func (a *Agent) recordHolders(view *ClusterView) {
-	for _, n := range view.Nodes {
-		for _, c := range n.Claims {
-			if c.Held && n.Ready {
-				a.lastHolderByVIP[c.Addr] = n
-			}
 		}
 	}
 }

@@ -15,15 +15,26 @@ type Node struct {
 	Name           string
 	NotReadyReason string // why Ready is false, for log messages
 	Alive          bool
+	Unreachable    bool       // the node is not alive, and has not announced its shutdown
 	Ready          bool       // the node accepts clients
 	Claims         []VIPClaim // the held addresses are in the order in which the node acquired them
+}
+
+// Claim returns the node's claim on a virtual IP, if it has one.
+func (n *Node) Claim(a netip.Addr) (VIPClaim, bool) {
+	i := slices.IndexFunc(n.Claims, func(c VIPClaim) bool { return c.Addr == a && !c.IsNodeOwnAddr })
+	if i < 0 {
+		return VIPClaim{}, false
+	}
+	return n.Claims[i], true
 }
 
 // AssignVIPs chooses a node for each address that some ready node can hold. It depends only on the nodes' claims, so all
 // nodes with the same view compute the same result:
 //
+//   - a node whose hook has failed counts only if the hooks of all nodes have;
 //   - a preferred node holds its address;
-//   - otherwise an address stays with its holder;
+//   - otherwise an address stays with its holder, and with a confirmed one if there are several;
 //   - an address without a holder goes to the node that has the fewest;
 //   - while a node has at least two more than another, the address that it acquired last moves. If the other node cannot
 //     hold that one, none moves: the address is being added to the nodes one by one, and the older ones have the clients.
@@ -35,21 +46,25 @@ func AssignVIPs(nodes []Node) map[netip.Addr]string {
 		pinnedToPreferredNode: map[netip.Addr]bool{},
 	}
 	holders := map[netip.Addr][]string{}
+	unconfirmedHolders := map[netip.Addr][]string{}
 	preferred := map[netip.Addr][]string{}
+	hasWorkingNode := addrsWithWorkingNode(nodes)
 	for i := range nodes {
 		n := &nodes[i]
 		if !n.Ready {
 			continue
 		}
 		for _, c := range n.Claims {
-			if c.IsNodeOwnAddr {
+			if c.IsNodeOwnAddr || (c.HookFailed && hasWorkingNode[c.Addr]) {
 				continue
 			}
 			p.candidateNodes[c.Addr] = append(p.candidateNodes[c.Addr], n.ID)
-			if c.Held {
+			if c.Held && c.Unconfirmed {
+				unconfirmedHolders[c.Addr] = append(unconfirmedHolders[c.Addr], n.ID)
+			} else if c.Held {
 				holders[c.Addr] = append(holders[c.Addr], n.ID)
 			}
-			if c.NodeIsPreferred {
+			if c.NodeIsPreferred && !c.HookFailed {
 				preferred[c.Addr] = append(preferred[c.Addr], n.ID)
 			}
 		}
@@ -60,6 +75,8 @@ func AssignVIPs(nodes []Node) map[netip.Addr]string {
 			p.assignLeastLoaded(a, list)
 			p.pinnedToPreferredNode[a] = true
 		} else if list := holders[a]; list != nil {
+			p.assignLeastLoaded(a, list)
+		} else if list := unconfirmedHolders[a]; list != nil {
 			p.assignLeastLoaded(a, list)
 		}
 	}
@@ -77,6 +94,19 @@ func AssignVIPs(nodes []Node) map[netip.Addr]string {
 	for p.rebalanceOne(addrs) {
 	}
 	return p.ownerByAddr
+}
+
+// addrsWithWorkingNode returns the addresses that a ready node can hold whose hook has not failed.
+func addrsWithWorkingNode(nodes []Node) map[netip.Addr]bool {
+	found := map[netip.Addr]bool{}
+	for _, n := range nodes {
+		for _, c := range n.Claims {
+			if n.Ready && !c.IsNodeOwnAddr && !c.HookFailed {
+				found[c.Addr] = true
+			}
+		}
+	}
+	return found
 }
 
 // vipAssignment is the working state of AssignVIPs.

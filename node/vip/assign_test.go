@@ -165,8 +165,8 @@ func TestClaims(t *testing.T) {
 // The privileged process of another version sends these field names.
 func TestStateJSON(t *testing.T) {
 	t.Parallel()
-	const want = `{"Able":true,"Held":true,"Left":true,"Why":"a","Mute":"b"}`
-	if got, err := json.Marshal(VIPState{Able: true, Held: true, Left: true, Why: "a", HookError: "b"}); string(got) != want {
+	const want = `{"Able":true,"Held":true,"Left":true,"Why":"a"}`
+	if got, err := json.Marshal(VIPState{Able: true, Held: true, Left: true, Why: "a"}); string(got) != want {
 		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 }

@@ -9,6 +9,11 @@ type VIPClaim struct {
 	Held            bool
 	NodeIsPreferred bool // the address's "prefer" parameter names this node
 	IsNodeOwnAddr   bool // the node's own client-facing address, not a virtual IP
+
+	// The remaining fields are set only with "mode=cloud".
+	HookFailed  bool // the node has given up on its hook for now
+	Unconfirmed bool // the node holds the address, but another one may have run its hook since
+	Upgrading   bool // the node holds the address, and is not ready only because a new process is taking over
 }
 
 // Flags in the first byte of an encoded VIPClaim. Unknown bits are ignored.
@@ -17,6 +22,9 @@ const (
 	claimFlagHeld
 	claimFlagPreferred
 	claimFlagNodeOwnAddr
+	claimFlagHookFailed
+	claimFlagUnconfirmed
+	claimFlagUpgrading
 )
 
 // EncodeClaims serializes claims for the node's gossip metadata.
@@ -29,6 +37,9 @@ func EncodeClaims(list []VIPClaim) string {
 			claimFlagHeld:        c.Held,
 			claimFlagPreferred:   c.NodeIsPreferred,
 			claimFlagNodeOwnAddr: c.IsNodeOwnAddr,
+			claimFlagHookFailed:  c.HookFailed,
+			claimFlagUnconfirmed: c.Unconfirmed,
+			claimFlagUpgrading:   c.Upgrading,
 		} {
 			if on {
 				flags |= bit
@@ -51,7 +62,15 @@ func DecodeClaims(text string) (list []VIPClaim) {
 			break
 		}
 		addr, _ := netip.AddrFromSlice([]byte(text[1 : 1+size]))
-		list = append(list, VIPClaim{addr, flags&claimFlagHeld != 0, flags&claimFlagPreferred != 0, flags&claimFlagNodeOwnAddr != 0})
+		list = append(list, VIPClaim{
+			Addr:            addr,
+			Held:            flags&claimFlagHeld != 0,
+			NodeIsPreferred: flags&claimFlagPreferred != 0,
+			IsNodeOwnAddr:   flags&claimFlagNodeOwnAddr != 0,
+			HookFailed:      flags&claimFlagHookFailed != 0,
+			Unconfirmed:     flags&claimFlagUnconfirmed != 0,
+			Upgrading:       flags&claimFlagUpgrading != 0,
+		})
 		text = text[1+size:]
 	}
 	return list

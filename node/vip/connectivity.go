@@ -128,7 +128,7 @@ func (m *VIPManager) selfContender(v *config.VirtualIP, l netInterface) vipConte
 // GatewayWarning returns a warning if no gateway is known for virtual IP v, and otherwise "". It needs no privileges.
 func GatewayWarning(v *config.VirtualIP) string {
 	l, err := linuxKernel{}.findInterface(v)
-	if err != nil || gatewayOf(linuxKernel{}, v, l).IsValid() {
+	if v.Cloud || err != nil || gatewayOf(linuxKernel{}, v, l).IsValid() {
 		return ""
 	}
 	return fmt.Sprintf(`interface %q has no gateway, so this node releases the virtual IP if half of the nodes or more fail; `+

@@ -12,4 +12,7 @@
 //
 // Split-brain protection: a node without a majority may be the one that is partitioned. It holds addresses only while
 // their gateway responds, and releases them to a higher-ranked node that probes for them.
+//
+// A virtual IP with "mode=cloud" shares only the assignment with these. It is on the loopback interface of every node
+// (loopback.go), and the holder's "run=" hook points the provider at it (cloud.go). hook.go runs the hooks of both kinds.
 package vip

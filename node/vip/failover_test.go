@@ -150,7 +150,7 @@ func TestLastNodeWithoutGateway(t *testing.T) {
 	noGateway := func(s *simNetwork) { s.noGateway = true }
 	eachHolder(t, 2, func(s *simNetwork, h *host) {
 		last := s.hosts[1-h.id]
-		h.agent.Close()
+		h.agent.Close(func() {})
 		s.withLock(func() {
 			h.left = true
 			h.up = false
@@ -159,7 +159,7 @@ func TestLastNodeWithoutGateway(t *testing.T) {
 		s.expect("left", 20*time.Second, gapMoved, 0)
 
 		// The new process does not know whether the other node left cleanly.
-		if err := last.agent.HandOver(15 * time.Second); err != nil {
+		if _, err := last.agent.HandOver(15 * time.Second); err != nil {
 			s.t.Fatal(err)
 		}
 		s.withLock(func() { h.left = false })
@@ -168,8 +168,8 @@ func TestLastNodeWithoutGateway(t *testing.T) {
 	}, noGateway)
 	eachHolder(t, 2, func(s *simNetwork, h *host) {
 		s.freeze(s.hosts[1-h.id], false)
-		if gap, _ := s.measureOutage(10 * time.Second); gap == 0 || h.agent.VIPProblem(0) == "" {
-			s.t.Errorf("after the other node failed: %v without a holder, problem %q", gap, h.agent.VIPProblem(0))
+		if gap, _ := s.measureOutage(10 * time.Second); gap == 0 || h.agent.Status(0).Problem == "" {
+			s.t.Errorf("after the other node failed: %v without a holder, problem %q", gap, h.agent.Status(0).Problem)
 		}
 	}, noGateway)
 }
@@ -183,7 +183,7 @@ func TestIneligibleNodeIsSkipped(t *testing.T) {
 	} {
 		runSimulation(t, 3, 1, func(s *simNetwork) {
 			s.expect("beginning", 3*time.Minute, gapDead, 0)
-			if s.hosts[0].agent.VIPProblem(0) == "" && s.hosts[0].cannotOpenConn {
+			if s.hosts[0].agent.Status(0).Problem == "" && s.hosts[0].cannotOpenConn {
 				t.Error("no problem is reported")
 			}
 		}, prepare, func(s *simNetwork) { s.addresses[0].Prefer = "node0" })
@@ -195,7 +195,7 @@ func TestDeathDuringUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, after := range []time.Duration{0, 700 * time.Millisecond, 5 * time.Second} {
 		eachHolder(t, 3, func(s *simNetwork, h *host) {
-			if err := h.agent.HandOver(15 * time.Second); err != nil {
+			if _, err := h.agent.HandOver(15 * time.Second); err != nil {
 				s.t.Fatal(err)
 			}
 			s.withLock(func() { h.ready = false })
@@ -213,7 +213,7 @@ func TestDeathDuringUpgrade(t *testing.T) {
 func TestDrainAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	eachHolder(t, 2, func(s *simNetwork, h *host) {
-		if err := h.agent.HandOver(15 * time.Second); err != nil {
+		if _, err := h.agent.HandOver(15 * time.Second); err != nil {
 			s.t.Fatal(err)
 		}
 		s.start(h)

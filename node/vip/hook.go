@@ -1,104 +1,171 @@
 package vip
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
+	"context"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 )
 
 const (
-	hookTimeout         = 30 * time.Second // a virtual IP's "run=" program is killed after this time
-	hookQueueLen        = 64               // maximum number of "run=" programs waiting to run
-	hookShutdownTimeout = 2 * time.Second  // how long shutdown waits for "run=" programs
+	hookQueueLen        = 64              // maximum number of "run=" programs waiting to run
+	hookShutdownTimeout = 2 * time.Second // how long shutdown waits for "run=" programs
 )
 
-// hookRunner runs the "run=" programs of virtual IPs, one at a time.
+// The first argument of a "run=" program.
+const (
+	eventTake    = "take"
+	eventRelease = "release"
+)
+
+// HookResult is the result of one run of a "run=" program.
+type HookResult struct {
+	Event    string
+	Error    string // empty if the program succeeded
+	Output   string
+	Duration time.Duration
+}
+
+// hookCall is a run of the "run=" program of a virtual IP. The program's arguments are the event, the IP and the interface.
+type hookCall struct {
+	vip          *config.VirtualIP
+	event, iface string
+}
+
+// unusableHookReason returns why the "run=" program of v would not run although it must, or "".
+func unusableHookReason(v *config.VirtualIP) string {
+	if v.Cloud && v.Run == "" { // as after "weir cluster join", because a token must not make root run a program
+		return `"mode=cloud" requires "run=" with the program that moves the address`
+	}
+	return unsafeHookReason(v.Run)
+}
+
+// hookRunner runs the "run=" programs of virtual IPs and collects their results. It is safe for concurrent use.
 type hookRunner struct {
-	queue     chan *exec.Cmd
-	done      chan struct{}
+	exec      func(ctx context.Context, path string, args ...string) (output string, err error)
+	queue     chan hookCall
 	startOnce sync.Once
+	running   sync.WaitGroup
+
+	mu    sync.Mutex
+	byVIP map[*config.VirtualIP]*hookProgress
+}
+
+// hookProgress is the state of the calls for one virtual IP.
+type hookProgress struct {
+	pending int                // calls that are queued or running
+	results []HookResult       // not collected yet
+	cancel  context.CancelFunc // of the call that setRunning has started, until its result is collected
 }
 
 func newHookRunner() *hookRunner {
-	return &hookRunner{queue: make(chan *exec.Cmd, hookQueueLen), done: make(chan struct{})}
+	return &hookRunner{exec: execHook, queue: make(chan hookCall, hookQueueLen), byVIP: map[*config.VirtualIP]*hookProgress{}}
 }
 
-// enqueue queues the "run=" program of virtual IP v. The program's arguments are "take" or "release", the IP and the
-// interface.
-func (h *hookRunner) enqueue(v *config.VirtualIP, event, iface string) {
-	if v.Run == "" {
+// progressOf returns the state of the calls for v. h.mu must be held.
+func (h *hookRunner) progressOf(v *config.VirtualIP) *hookProgress {
+	if h.byVIP[v] == nil {
+		h.byVIP[v] = &hookProgress{}
+	}
+	return h.byVIP[v]
+}
+
+// enqueue queues a call. Queued calls run one at a time, in order.
+func (h *hookRunner) enqueue(call hookCall) {
+	if call.vip.Run == "" {
 		return
 	}
-	h.startOnce.Do(func() { go h.runQueue() })
-	cmd := exec.Command(v.Run, event, v.Addr().String(), iface)
-	cmd.Dir = "/"
-	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+	h.startOnce.Do(func() { h.running.Go(h.runQueue) })
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := h.progressOf(call.vip)
 	select {
-	case h.queue <- cmd:
-	default: // the queue is full because a hook hangs; drop this one
+	case h.queue <- call:
+		p.pending++
+	default:
+		p.results = append(p.results, HookResult{Event: call.event, Error: "not run, because too many earlier calls are waiting"})
 	}
 }
 
 func (h *hookRunner) runQueue() {
-	defer close(h.done)
-	for cmd := range h.queue {
-		if unsafeHookReason(cmd.Path) != "" {
-			continue
-		}
-		if err := cmd.Start(); err == nil {
-			timer := time.AfterFunc(hookTimeout, func() { _ = cmd.Process.Kill() })
-			_ = cmd.Wait() // the exit status is ignored
-			timer.Stop()
-		}
+	for call := range h.queue {
+		h.run(context.Background(), call)
 	}
 }
 
-// close waits briefly for the queued hooks.
-func (h *hookRunner) close() {
-	h.startOnce.Do(func() { close(h.done) })
-	close(h.queue)
-	select {
-	case <-h.done:
-	case <-time.After(hookShutdownTimeout):
+// setRunning starts a call beside all others if on is set, unless an earlier one has not been collected. Otherwise it kills that one.
+func (h *hookRunner) setRunning(call hookCall, on bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	switch p := h.progressOf(call.vip); {
+	case on && p.cancel == nil:
+		ctx, cancel := context.WithCancel(context.Background())
+		p.cancel = cancel
+		p.pending++
+		h.running.Go(func() { h.run(ctx, call) })
+	case !on:
+		p.endCall()
 	}
 }
 
-// unsafeHookReason returns why the "run=" program at path must not run, or "". As root, weir runs only a file that root
-// owns and no other user can modify or replace.
-func unsafeHookReason(path string) string {
-	if path == "" {
-		return ""
+func (p *hookProgress) endCall() {
+	if p.cancel != nil {
+		p.cancel()
+		p.cancel = nil
 	}
-	real, err := filepath.EvalSymlinks(path)
+}
+
+// run runs a call and records its result, unless it was killed because ctx is done.
+func (h *hookRunner) run(ctx context.Context, call hookCall) {
+	began := time.Now()
+	output, err := h.exec(ctx, call.vip.Run, call.event, call.vip.Addr().String(), call.iface)
+	result := HookResult{Event: call.event, Output: output, Duration: time.Since(began)}
 	if err != nil {
-		return fmt.Sprintf(`cannot find the "run=" program: %v`, err)
+		result.Error = err.Error()
 	}
-	info, err := os.Stat(real)
-	switch {
-	case err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0:
-		return fmt.Sprintf(`the "run=" program %q is not an executable file`, path)
-	case os.Geteuid() != 0:
-		return ""
-	case real != path: // a symlink could be retargeted later
-		return fmt.Sprintf(`refusing to execute the "run=" program %q as root: its path contains a symbolic link; use %q`, path, real)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := h.progressOf(call.vip)
+	p.pending--
+	if ctx.Err() == nil {
+		p.results = append(p.results, result)
 	}
-	for at := path; ; at = filepath.Dir(at) {
-		info, err := os.Stat(at)
-		if err != nil {
-			return fmt.Sprintf(`cannot check the permissions of the "run=" program: %v`, err)
-		}
-		sticky := info.IsDir() && info.Mode()&os.ModeSticky != 0
-		if stat, ok := info.Sys().(*syscall.Stat_t); !ok || stat.Uid != 0 || (info.Mode()&0o022 != 0 && !sticky) {
-			return fmt.Sprintf(`refusing to execute the "run=" program %q as root: %q is writable by other users`, path, at)
-		}
-		if at == filepath.Dir(at) {
-			return ""
-		}
+}
+
+// collect returns the results for v since its last call, and whether more will follow.
+func (h *hookRunner) collect(v *config.VirtualIP) (results []HookResult, pending bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	p := h.progressOf(v)
+	results = p.results
+	p.results = nil
+	if len(results) > 0 {
+		p.endCall()
+	}
+	return results, p.pending > 0
+}
+
+// killRunning kills the calls that setRunning has started.
+func (h *hookRunner) killRunning() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, p := range h.byVIP {
+		p.endCall()
+	}
+}
+
+// close kills the calls that setRunning has started, and waits briefly for the queued ones.
+func (h *hookRunner) close() {
+	h.killRunning()
+	close(h.queue)
+	done := make(chan struct{})
+	go func() {
+		h.running.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-time.After(hookShutdownTimeout):
 	}
 }

@@ -1,10 +1,13 @@
 package vip
 
 import (
+	"context"
+	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +17,8 @@ import (
 
 func writeScript(t *testing.T, path, script string, mode os.FileMode) {
 	t.Helper()
+	syscall.ForkLock.RLock() // a concurrent fork would keep the file open for writing, so that it could not be executed
+	defer syscall.ForkLock.RUnlock()
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -31,10 +36,10 @@ func TestHook(t *testing.T) {
 	writeScript(t, file, `echo "$@" >>`+output, 0o755)
 	v := config.VirtualIP{Prefix: netip.MustParsePrefix("10.0.0.9/24"), Run: file}
 	h := newHookRunner()
-	h.enqueue(&v, "take", "eth0")
-	h.enqueue(&v, "release", "eth0")
+	h.enqueue(hookCall{vip: &v, event: eventTake, iface: "eth0"})
+	h.enqueue(hookCall{vip: &v, event: eventRelease, iface: "eth0"})
 	h.close()
-	<-h.done // close gives up after hookShutdownTimeout
+	h.running.Wait() // close gives up after hookShutdownTimeout
 	const want = "take 10.0.0.9 eth0\nrelease 10.0.0.9 eth0\n"
 	if got, _ := os.ReadFile(output); string(got) != want {
 		t.Errorf("hook arguments: got %q, want %q", got, want)
@@ -51,7 +56,7 @@ func TestHookInUpgrade(t *testing.T) {
 	runSimulation(t, 1, 1, func(s *simNetwork) {
 		s.expect("beginning", 10*time.Second, gapDead, 0)
 		h := s.holder()
-		if err := h.agent.HandOver(15 * time.Second); err != nil {
+		if _, err := h.agent.HandOver(15 * time.Second); err != nil {
 			t.Fatal(err)
 		}
 		s.addresses[0].Run = file
@@ -60,6 +65,66 @@ func TestHookInUpgrade(t *testing.T) {
 	})
 	if text, err := os.ReadFile(output); string(text) != "release 10.0.0.1 eth0\n" {
 		t.Errorf("the hook received %q, %v", text, err)
+	}
+}
+
+// TestFailedHookIsReportedAndMovesNothing checks an address that ARP announces, also across an upgrade.
+func TestFailedHookIsReportedAndMovesNothing(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "hook")
+	writeScript(t, file, "echo first >/dev/stderr; echo second; exit 3", 0o755)
+	runSimulation(t, 3, 1, func(s *simNetwork) {
+		s.expect("beginning", 10*time.Second, gapDead, 0)
+		h := s.holder()
+		before := h.agent.Status(0)
+		if want := `take: exit status 3; output: "first\nsecond"`; before.HookProblem != want {
+			t.Errorf("got %q, want %q", before.HookProblem, want)
+		}
+		state, err := h.agent.HandOver(15 * time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.startWith(h, func(o *Options) { o.Inherited = state })
+		s.expect("upgraded", hookProblemLifetime+time.Minute, 0, 0)
+		s.checkOnly(h)
+		if after := h.agent.Status(0); after != before {
+			t.Errorf("got %+v, want %+v", after, before)
+		}
+	}, func(s *simNetwork) { s.addresses[0].Run = file })
+}
+
+func TestHookOutputIsLimited(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "hook")
+	writeScript(t, file, `seq 100000; printf 'last \377'`, 0o755)
+	output, err := execHook(t.Context(), file)
+	if err != nil || len(output) > maxHookOutput || !strings.HasSuffix(output, "100000\nlast ?") {
+		t.Errorf("got %q, %v", output, err)
+	}
+}
+
+// A child of the hook would otherwise move the address after another node has taken it.
+func TestCanceledHookIsKilledWithItsChildren(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "hook")
+	pipe := filepath.Join(dir, "pipe")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	writeScript(t, file, "sleep 600 >"+pipe+"; exit 0", 0o755)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go execHook(ctx, file)
+	child, err := os.Open(pipe) // it waits for the child
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer child.Close()
+	cancel()
+	child.SetReadDeadline(time.Now().Add(hookTimeout / 2))
+	if _, err := io.ReadAll(child); err != nil {
+		t.Errorf("the child is still running: %v", err)
 	}
 }
 

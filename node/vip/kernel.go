@@ -66,13 +66,15 @@ func (linuxKernel) findInterface(v *config.VirtualIP) (netInterface, error) {
 	}
 	const up = unix.IFF_UP | unix.IFF_RUNNING
 	attrs := found.Attrs()
-	if v.Addr().Is6() {
-		// Ignore a read error: if IPv6 is unavailable, opening the neighbor discovery socket fails later.
-		if off, _ := os.ReadFile("/proc/sys/net/ipv6/conf/" + attrs.Name + "/disable_ipv6"); string(off) == "1\n" {
-			return netInterface{}, fmt.Errorf("IPv6 is disabled on interface %q", attrs.Name)
-		}
+	if v.Addr().Is6() && isIPv6Disabled(attrs.Name) {
+		return netInterface{}, fmt.Errorf("IPv6 is disabled on interface %q", attrs.Name)
 	}
 	return netInterface{attrs.Name, attrs.Index, attrs.HardwareAddr.String(), attrs.RawFlags&up == up}, nil
+}
+
+func isIPv6Disabled(iface string) bool {
+	off, _ := os.ReadFile("/proc/sys/net/ipv6/conf/" + iface + "/disable_ipv6") // if IPv6 is unavailable, using it fails later
+	return string(off) == "1\n"
 }
 
 // interfaceInNetwork returns the interface that has an address in the given network.
@@ -194,11 +196,15 @@ func (linuxKernel) openProbeConn(l netInterface, ipv6 bool) (probeConn, error) {
 
 // hasCapabilities reports whether this process may change addresses and send ARP packets.
 func (linuxKernel) hasCapabilities() bool {
+	return hasCapabilities(1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW)
+}
+
+// hasCapabilities reports whether this process has a set of capabilities.
+func hasCapabilities(needed uint32) bool {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if err := unix.Capget(&header, &data[0]); err != nil {
 		return true // assume that the capabilities are present; if not, using them reports the error
 	}
-	const needed = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
 	return data[0].Effective&needed == needed
 }

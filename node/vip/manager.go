@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
@@ -45,11 +44,13 @@ func (s VIPIndexSet) Has(i int) bool { return s>>i&1 != 0 }
 
 // VIPState is the state of one address on a machine. The privileged process, which may run another version, sends it as JSON.
 type VIPState struct {
-	Able      bool   // this machine can hold the address: its interface is up
-	Held      bool   // weir holds the address on this machine
-	Left      bool   // an earlier weir process left the IP on the interface, and it has not expired
-	Why       string // why a wanted address cannot be held
-	HookError string `json:"Mute"` // why the "run=" hook is not run
+	Able bool   // this machine can hold the address: its interface is up
+	Held bool   // weir holds the address on this machine; never set with "mode=cloud"
+	Left bool   // an earlier weir process left the IP on the interface, and it has not expired
+	Why  string // why a wanted address cannot be held
+
+	HookResults []HookResult `json:",omitempty"` // of the runs of the "run=" program that have ended since the last state
+	HookPending bool         `json:",omitempty"` // the program is running or queued
 }
 
 // isPresent reports whether this or an earlier weir process has put the virtual IP on the machine.
@@ -106,6 +107,8 @@ func newVIPManager(list []config.VirtualIP, sys networkKernel) *VIPManager {
 // second: an IP that is not renewed expires. An IP that must be given up is reported with both Held and Why set, and is
 // released by the next call, which must follow immediately. A VIPHolder in the privileged process also reports its own
 // failures in the error.
+//
+// For an IP with "mode=cloud", want only says whether its hook must run. Each result that Hold returns ends one such run.
 func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPState, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -125,12 +128,21 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 	states := make([]VIPState, len(m.vips))
 	var missing []int
 	for i := range m.vips {
+		if v := &m.vips[i]; v.Cloud {
+			reason := unusableHookReason(v)
+			states[i] = VIPState{Able: reason == "", Why: reason}
+			m.hooks.setRunning(hookCall{vip: v, event: eventTake, iface: loopbackInterface}, want.Has(i))
+			continue
+		}
 		states[i] = m.renewOrRelease(i, want.Has(i), present[m.vips[i].Addr()])
 		if want.Has(i) && states[i].Able && !states[i].Held && states[i].Why == "" {
 			missing = append(missing, i)
 		}
 	}
 	m.acquire(missing, states)
+	for i := range states {
+		states[i].HookResults, states[i].HookPending = m.hooks.collect(&m.vips[i])
+	}
 	return states, nil
 }
 
@@ -275,7 +287,7 @@ func (m *VIPManager) release(i int) {
 			_ = w.announce(a, mac) // on error, the winner's next announcement updates the clients
 		}
 	}
-	m.hooks.enqueue(&m.vips[i], "release", h.iface.name)
+	m.hooks.enqueue(hookCall{vip: &m.vips[i], event: eventRelease, iface: h.iface.name})
 	*h = localVIPState{}
 }
 
@@ -298,9 +310,8 @@ func (m *VIPManager) acquire(missing []int, states []VIPState) {
 		if states[i].Why != "" {
 			continue
 		}
-		m.hooks.enqueue(v, "take", m.localStates[i].iface.name)
+		m.hooks.enqueue(hookCall{vip: v, event: eventTake, iface: m.localStates[i].iface.name})
 		states[i].Held = true
-		states[i].HookError = unsafeHookReason(v.Run)
 	}
 }
 
@@ -311,7 +322,7 @@ func (m *VIPManager) adoptFromOldProcess(i int) VIPState {
 		return VIPState{Why: reason}
 	}
 	m.localStates[i].awaitsMajorityAfterUpgrade = true
-	return VIPState{Able: true, Held: true, HookError: unsafeHookReason(m.vips[i].Run)}
+	return VIPState{Able: true, Held: true}
 }
 
 // probeBeforeAcquire probes for an address that this machine is about to acquire.
@@ -410,6 +421,7 @@ func (m *VIPManager) announce(i int) {
 func (m *VIPManager) HandOver() (pending bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.hooks.killRunning() // the next process runs them again
 	now := time.Now()
 	present, err := m.kernel.addresses()
 	if err != nil {
@@ -453,33 +465,4 @@ func (m *VIPManager) closeConns() {
 		w.close()
 	}
 	clear(m.probeConns)
-}
-
-// CheckVirtualIPs returns one line for each currently detectable problem that would keep this machine from holding an address.
-func CheckVirtualIPs(list []config.VirtualIP) []string { return checkVirtualIPs(list, linuxKernel{}) }
-
-func checkVirtualIPs(list []config.VirtualIP, sys networkKernel) (problems []string) {
-	present, err := sys.addresses()
-	m := newVIPManager(list, sys)
-	defer m.closeConns()
-	for i := range list {
-		v := &list[i]
-		l, reason := m.checkEligible(v, present[v.Addr()])
-		if reason == "" {
-			reason = m.cannotAcquireReason(i, l)
-		}
-		switch network := v.Prefix.Masked(); {
-		case reason != "":
-		case err != nil:
-			reason = err.Error()
-		case !v.Prefix.IsSingleIP() && !slices.ContainsFunc(sys.networks(l), func(p netip.Prefix) bool { return p.Masked() == network }):
-			reason = fmt.Sprintf("interface %q has no address in %s", l.name, network)
-		default:
-			reason = unsafeHookReason(v.Run)
-		}
-		if reason != "" {
-			problems = append(problems, fmt.Sprintf("virtual IP %s: %s in %s", v.Addr(), reason, v.Pos))
-		}
-	}
-	return problems
 }

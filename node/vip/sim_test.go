@@ -27,6 +27,7 @@ type simNetwork struct {
 	noPing           bool                  // the gateway answers ARP only
 	bridged          bool                  // the gateway is reachable from all partitions
 	rejoin           time.Time             // when gossip resumes between healed partitions
+	provider         *simProvider          // nil unless the addresses have "mode=cloud"
 	end              chan struct{}
 	running          sync.WaitGroup
 }
@@ -51,6 +52,8 @@ type host struct {
 	firewall       bool // drops all IP packets, but no ARP
 	mute           bool // the other hosts receive nothing from it
 	cannotOpenConn bool
+	hookFails      bool
+	hookHangs      bool
 	rejectsAddrs   bool          // its kernel rejects every address
 	frozen         chan struct{} // closed when the process resumes; nil while it runs
 	inAddOrRenew   bool          // the process freezes inside addOrRenew
@@ -99,7 +102,7 @@ func runSimulation(t *testing.T, nodes, addresses int, f func(s *simNetwork), pr
 		for _, h := range s.hosts {
 			s.unfreeze(h)
 			if h.agent != nil {
-				h.agent.Close()
+				h.agent.Close(func() {})
 			}
 		}
 		time.Sleep(time.Minute) // addresses being handed over are renewed in the background
@@ -108,10 +111,14 @@ func runSimulation(t *testing.T, nodes, addresses int, f func(s *simNetwork), pr
 	})
 }
 
-func (s *simNetwork) start(h *host) {
+func (s *simNetwork) start(h *host) { s.startWith(h, func(*Options) {}) }
+
+// startWith starts an agent with changed options.
+func (s *simNetwork) startWith(h *host, change func(*Options)) {
 	name := fmt.Sprint("node", h.id)
-	agent := New(Options{
-		VirtualIPs: s.addresses, SelfID: name, NodeName: name, Holder: newVIPManager(s.addresses, h), GetClusterView: h.view,
+	manager := newVIPManager(s.addresses, h)
+	o := Options{
+		VirtualIPs: s.addresses, SelfID: name, NodeName: name, Holder: manager, GetClusterView: h.view,
 		GossipVIPClaims: func(msg string) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
@@ -134,7 +141,14 @@ func (s *simNetwork) start(h *host) {
 		Log: func(level, format string, arg ...any) {
 			s.t.Logf("%s %s: %s: %s", time.Now().Format("05.000"), name, level, fmt.Sprintf(format, arg...))
 		},
-	})
+	}
+	if s.provider != nil {
+		manager.hooks.exec = h.runHook
+		o.Loopback = StartLoopback([]netip.Addr{s.addresses[0].Addr()}, func() ([]string, error) { return []string{""}, nil }, nil)
+		s.t.Cleanup(func() { o.Loopback.Close() })
+	}
+	change(&o)
+	agent := New(o)
 	s.withLock(func() {
 		h.agent = agent
 		h.claims = DecodeClaims(agent.InitialClaims())
@@ -186,10 +200,12 @@ func (h *host) view() ClusterView {
 		if o.left {
 			left++
 		} else if o == h || time.Since(h.seen[o.id]) < timeout {
+			n.Alive = true
 			n.Ready = o.ready
 			n.NotReadyReason = "drains"
 			alive++
 		}
+		n.Unreachable = !n.Alive && !o.left
 		v.Nodes = append(v.Nodes, n)
 	}
 	v.Connectivity = ConnectivityOf(len(h.hosts), alive, left, isolated && alive > 1)
@@ -239,6 +255,9 @@ func (h *host) remove(_ netInterface, a netip.Addr) error {
 }
 
 func (h *host) addresses() (map[netip.Addr]kernelAddrStatus, error) {
+	if h.provider != nil {
+		h.waitIfFrozen(false) // findInterface is not called
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	found := map[netip.Addr]kernelAddrStatus{}
@@ -533,7 +552,7 @@ func TestHandOver(t *testing.T) {
 				before[h] = h.acquisitions
 			}
 		})
-		if err := h.agent.HandOver(15 * time.Second); err != nil {
+		if _, err := h.agent.HandOver(15 * time.Second); err != nil {
 			t.Fatal(err)
 		}
 		s.withLock(func() { h.ready = false })

@@ -1,5 +1,5 @@
 // @ts-check
-// The cluster: nodes, virtual IPs, certificates, TLS handshakes and resolvers.
+// The cluster: nodes, virtual IPs, BGP sessions, certificates, TLS handshakes and resolvers.
 
 import { elapsed, matchesSearch, missingNodes, numberColumn, offset, pageSize, pager, panel, searchBox, severities, status, table, tag, tiles } from './components.js';
 import { connections, currentRates, health, isAlive, nodeAPI, nodes } from './data.js';
@@ -9,7 +9,7 @@ import { poll } from './poll.js';
 import { resolverPanel } from './zones.js';
 
 /** @import { Severity } from './components.js' */
-/** @import { Certificate, Cluster, ClusterNode, VirtualIP, View } from './types.d.ts' */
+/** @import { BGPSession, Certificate, Cluster, ClusterNode, VirtualIP, View } from './types.d.ts' */
 
 /** nodeStates maps the API's node states to the names that "weir cluster members" prints. @type {Record<ClusterNode['state'], [Severity, string]>} */
 const nodeStates = { up: ['good', 'Alive'], starting: ['wait', 'Starting'], impaired: ['bad', 'Impaired'], draining: ['draining', 'Draining'], unreachable: ['bad', 'Unreachable'], left: ['bad', 'Unreachable'] };
@@ -27,6 +27,7 @@ export function cluster() {
       ]),
       nodePanel(members),
       info && virtualIPPanel(info.virtual_ips),
+      bgpPanel(),
       certificatePanel(),
       h('div', { key: 'more', class: 'columns' }, handshakePanel(members), resolverPanel()),
     ],
@@ -58,8 +59,35 @@ function configuration(n) {
 /** @param {VirtualIP[]} list */
 const virtualIPPanel = (list) => list.length > 0 && panel('virtual-ips', 'Virtual IPs', null, table([
   { header: 'Address', kind: 'name', cell: (v) => h('b', null, v.address) },
-  { header: 'Held by', kind: 'state', cell: (v) => status(v.nodes.length === 0 ? 'bad' : severityOfObject(v.address), v.nodes.join(', ') || 'no node', v.problem) },
+  { header: 'Held by', kind: 'state', cell: (v) => holders(v) },
 ], list, (v) => v.address));
+
+/** holders renders the nodes that hold a virtual IP, and the failures of its hook on any node. @param {VirtualIP} v */
+function holders(v) {
+  const failures = (health().data?.problems ?? []).filter((p) => p.id === `virtual_ip_hook_failed/${p.object}/${v.address}`);
+  const severity = severityOfObject(v.address);
+  return status(v.nodes.length === 0 ? 'bad' : severity === 'good' && failures.length > 0 ? 'warn' : severity,
+    v.nodes.join(', ') || 'no node', v.problem, ...failures.map((p) => `hook failed on ${p.object}: ${p.cause}`));
+}
+
+/** bgpPanel lists the BGP sessions of all nodes. */
+function bgpPanel() {
+  const response = poll('weir/2/bgp/sessions', { interval: 5000, optional: true }).data;
+  /** @type {BGPSession[]} */
+  const list = response?.sessions ?? [];
+  const state = (/** @type {BGPSession} */ s) =>
+    s.state === 'established' ? status('good', 'Established', elapsed(s.since)) : status('bad', 'Down', elapsed(s.since));
+  return list.length > 0 && panel('bgp', 'BGP sessions', null, table([
+    { header: 'Node', kind: 'name', cell: (s) => h('b', null, s.node) },
+    { header: 'Neighbor', cell: (s) => [s.neighbor, h('small', null, `AS ${s.as}`)] },
+    { header: 'Session', kind: 'state', cell: state },
+    { header: 'Announced', cell: (s) => [s.announced.join(', ') || '–', s.withdrawn_reason && h('small', null, s.withdrawn_reason)] },
+    {
+      header: 'Last error', sort: (s) => Date.parse(s.last_error?.time ?? ''),
+      cell: (s) => (s.last_error ? [s.last_error.text, h('small', null, timestamp(s.last_error.time))] : '–'),
+    },
+  ], list, (s) => `${s.node} ${s.neighbor}`), missingNodes(response?.missing));
+}
 
 /** severityOfObject returns the severity of the worst problem that the health summary reports for an object. @param {string} object */
 const severityOfObject = (object) => severities[health().data?.problems?.find((p) => p.object === object)?.severity ?? 'ok'];

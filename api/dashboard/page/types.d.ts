@@ -52,6 +52,10 @@ export interface Member {
 export interface ClusterNode extends Member { name: string; standalone: boolean }
 
 export interface VirtualIP { address: string; nodes: string[]; problem?: string }
+export interface BGPSession {
+  node: string; neighbor: string; as: number; state: string; since: string; announced: string[]; withdrawn_reason?: string;
+  last_error?: { time: string; reason: string; text: string };
+}
 export interface Cluster { name?: string; leader?: string; quorum: boolean; virtual_ips: VirtualIP[] }
 
 export interface Certificate { node: string; names: string[] | null; not_after?: string; issuer: string; file: string; source?: string; pending?: boolean; unused?: boolean; next_renewal?: string; renewal_requested?: boolean; last_error?: string }

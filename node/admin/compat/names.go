@@ -79,7 +79,9 @@ var oldNames = map[reflect.Type]map[string]string{
 		"key_rings":     "rings",
 		"dns_problems":  "dns",
 		"upstreams":     jsonrename.Omit,
+		"bgp":           jsonrename.Omit,
 	},
+	reflect.TypeFor[monitor.VirtualIP](): {"hook": jsonrename.Omit},
 	reflect.TypeFor[monitor.StickySessionStats](): {
 		"stored":          "kept",
 		"capacity":        "room",

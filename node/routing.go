@@ -1,0 +1,60 @@
+package node
+
+import (
+	"os"
+	"time"
+
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/bgp"
+	"github.com/weir-lb/weir/node/vip"
+)
+
+// routeConvergenceDelay is how long a graceful shutdown keeps the ports open after it has withdrawn its routes.
+const routeConvergenceDelay = time.Second
+
+// setUpRouting adds the addresses that the network routes to this node, and prepares to announce them.
+func (n *Node) setUpRouting() error {
+	plane, ok := n.balancer.(*dataPlane)
+	addrs := n.cfg.LoopbackAddrs()
+	if !ok || len(addrs) == 0 {
+		return nil
+	}
+	renew, err := n.privsep.LoopbackRenewer(addrs)
+	if err != nil {
+		return err
+	}
+	n.loopback = vip.StartLoopback(addrs, renew, n.tasks)
+	n.onStop("cannot stop renewing the loopback addresses", n.loopback.Close)
+	conf := n.cfg.BGP
+	if conf == nil {
+		return nil
+	}
+	n.speaker = bgp.New(bgp.Options{
+		Config:         conf,
+		OpenSocket:     func(neighbor int) (*os.File, error) { return n.privsep.OpenBGPSocket(conf, neighbor) },
+		NotReadyReason: func() string { return notReadyReason(plane.Readiness()) },
+		AddressProblem: n.loopback.Problem,
+		Log:            n.logger.errorLogger(),
+		Tasks:          n.tasks,
+	})
+	return nil
+}
+
+func notReadyReason(r lb.Readiness) string {
+	if r == lb.Ready {
+		return ""
+	}
+	return "the node is " + r.String()
+}
+
+// startSpeaker starts the BGP sessions. Those that the old process of an upgrade has passed on continue.
+func (n *Node) startSpeaker(inherited []bgp.Handover) {
+	n.speaker.Adopt(inherited)
+	n.speaker.Start()
+	n.onStop("cannot close the BGP sessions", func() error {
+		if n.oldProc.CanRollBack() {
+			n.speaker.Detach() // the old process resumes them
+		}
+		return n.speaker.Close()
+	})
+}

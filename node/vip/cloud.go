@@ -1,0 +1,218 @@
+package vip
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// With "mode=cloud", every node has the address, and the provider delivers its packets to the node whose hook has succeeded last.
+// That node is the holder. It remains so until another node's hook succeeds, so a provider's API that is down interrupts nothing.
+//
+// The nodes cannot see where the provider points, and a call may take effect late. The holder therefore repeats its hook whenever
+// another node may have run its own, and periodically.
+
+const (
+	// cloudRepeatInterval is how often the holder repeats its hook without a reason.
+	cloudRepeatInterval = time.Minute
+	// A failed hook is retried after a delay that doubles from minHookRetryDelay to maxHookRetryDelay.
+	minHookRetryDelay = 250 * time.Millisecond
+	maxHookRetryDelay = 10 * time.Second
+	// A node gives up after maxHookAttempts failures in a row, or after one that took slowHookFailure. It then leaves the address to
+	// the others for hookFailureBackoff.
+	maxHookAttempts    = 3
+	slowHookFailure    = 10 * time.Second
+	hookFailureBackoff = 30 * time.Second
+	// majoritySettleTime is how long a node waits after it has regained a majority, so that it learns who holds the address.
+	majoritySettleTime = 2 * time.Second
+	// upgradeGracePeriod is how long the other nodes wait for a holder that is being upgraded.
+	upgradeGracePeriod = 15 * time.Second
+)
+
+const reasonNoMajority = `split-brain protection: this node reaches no majority of the cluster, so it does not run the "run=" program`
+
+// cloudIP is this node's state for a virtual IP with "mode=cloud".
+type cloudIP struct {
+	held, unconfirmed, upgrading bool // as in VIPClaim
+
+	assigned      bool
+	calling       bool      // the hook must be running
+	succeeded     bool      // it has, and followCloudHook has not seen that yet
+	nextCallAt    time.Time // zero if a call is due
+	others        otherClaims
+	upgradeSeenAt time.Time // when others.upgrading last grew
+}
+
+// otherClaims summarizes what the other nodes say about an address.
+type otherClaims struct {
+	holders      int    // live nodes that hold it
+	unreachable  int    // nodes that may be running their hook unnoticed
+	upgrading    int    // holders that are being upgraded
+	hasConfirmed bool   // a ready node is a confirmed holder
+	ownerHolds   bool   // the node to which it is assigned is a confirmed holder
+	ownerWorks   bool   // it is assigned to a node whose hook has not failed
+	ownerName    string // empty unless it is assigned to another node
+}
+
+func summarizeOtherClaims(addr netip.Addr, nodes []Node, selfID, ownerID string) (o otherClaims) {
+	for i := range nodes {
+		n := &nodes[i]
+		if n.ID == selfID {
+			continue
+		}
+		claim, _ := n.Claim(addr)
+		isConfirmed := claim.Held && !claim.Unconfirmed
+		if n.Unreachable {
+			o.unreachable++
+		}
+		if n.Alive && claim.Held {
+			o.holders++
+		}
+		if claim.Upgrading {
+			o.upgrading++
+		}
+		o.hasConfirmed = o.hasConfirmed || (n.Ready && isConfirmed)
+		if n.ID == ownerID {
+			o.ownerHolds = isConfirmed
+			o.ownerWorks = !claim.HookFailed
+			o.ownerName = n.Name
+		}
+	}
+	return o
+}
+
+// majorityTracker measures for how long this node has had a majority.
+type majorityTracker struct {
+	since      time.Time // zero without a majority
+	lastUpdate time.Time
+}
+
+// update reports whether the node has had a majority for majoritySettleTime. A process that has stalled starts again, because its
+// view is outdated.
+func (t *majorityTracker) update(view *ClusterView) (settled bool) {
+	now := time.Now()
+	hasStalled := now.Sub(t.lastUpdate) > vipLeaseDuration
+	t.lastUpdate = now
+	switch {
+	case view.Unformed || view.Connectivity.maybePartitioned():
+		t.since = time.Time{}
+		return false
+	case hasStalled || t.since.IsZero():
+		t.since = now
+	}
+	return now.Sub(t.since) >= majoritySettleTime
+}
+
+// planCloudIPs applies an assignment to the virtual IPs with "mode=cloud", and returns those whose hook must be running.
+func (a *Agent) planCloudIPs(view *ClusterView, owners map[netip.Addr]string) (calls VIPIndexSet) {
+	hasMajority := a.majority.update(view)
+	isReady := slices.ContainsFunc(view.Nodes, func(n Node) bool { return n.ID == a.opts.SelfID && n.Ready })
+	awaitsSuccessor := false
+	for i, c := range a.cloudIPs {
+		addr := a.opts.VirtualIPs[i].Addr()
+		c.observe(summarizeOtherClaims(addr, view.Nodes, a.opts.SelfID, owners[addr]))
+		c.assigned = owners[addr] == a.opts.SelfID && !c.awaitsUpgrade()
+		if c.held && c.others.ownerHolds {
+			c.held = false
+			a.opts.Log("notice", "virtual IP %s released: node %q has taken it", addr, c.others.ownerName)
+		}
+		c.upgrading = c.upgrading && c.held && !isReady
+		c.schedule(c.assigned && hasMajority && a.cloudProblem(i) == "")
+		if c.calling {
+			calls |= vipSetOfIndex(i)
+		}
+		awaitsSuccessor = awaitsSuccessor || (c.held && hasMajority && c.others.ownerWorks)
+	}
+	a.awaitsSuccessor.Store(awaitsSuccessor)
+	return calls
+}
+
+// observe records what the other nodes say now, and makes a call due if one of them may have run its hook.
+func (c *cloudIP) observe(others otherClaims) {
+	if others.holders > c.others.holders || others.unreachable < c.others.unreachable {
+		c.nextCallAt = time.Time{}
+	}
+	if others.upgrading > c.others.upgrading {
+		c.upgradeSeenAt = time.Now()
+	}
+	c.others = others
+}
+
+// awaitsUpgrade reports whether the address must stay with a holder that is being upgraded.
+func (c *cloudIP) awaitsUpgrade() bool {
+	if c.held || c.others.hasConfirmed {
+		return false
+	}
+	return c.others.upgrading > 0 && time.Since(c.upgradeSeenAt) < upgradeGracePeriod
+}
+
+// schedule starts a call if one is due and allowed, and ends one that is no longer allowed.
+func (c *cloudIP) schedule(allowed bool) {
+	switch now := time.Now(); {
+	case !allowed:
+		c.calling = false
+		c.unconfirmed = c.held
+		c.nextCallAt = time.Time{}
+	case !c.calling && !now.Before(c.nextCallAt):
+		c.calling = true
+		c.nextCallAt = now.Add(cloudRepeatInterval)
+	}
+}
+
+// endCall handles the result of the hook, which status has recorded.
+func (c *cloudIP) endCall(r *HookResult, status *hookStatus) {
+	c.calling = false
+	if r.Error == "" {
+		c.succeeded = true
+		return
+	}
+	if r.Duration >= slowHookFailure {
+		status.failuresInRow = max(status.failuresInRow, maxHookAttempts)
+	}
+	doublings := min(status.failuresInRow-1, 10)
+	c.nextCallAt = time.Now().Add(min(minHookRetryDelay<<doublings, maxHookRetryDelay))
+}
+
+// followCloudHook updates virtual IP i after a call of VIPHolder.Hold. It reports whether to call that again soon.
+func (a *Agent) followCloudHook(i int, view *ClusterView) (pending bool) {
+	c := a.cloudIPs[i]
+	addr := a.opts.VirtualIPs[i].Addr()
+	if c.succeeded {
+		if !c.held {
+			a.markAcquiredLast(i)
+			a.opts.Log("notice", "virtual IP %s acquired: %s", addr, a.acquireReason(addr, view))
+		}
+		c.succeeded = false
+		c.held = true
+		c.unconfirmed = false
+	}
+	problem := a.cloudProblem(i)
+	state := VIPState{Able: problem == "", Held: c.held, Why: problem}
+	if state.Able && a.majority.since.IsZero() && !view.Unformed {
+		state.Why = reasonNoMajority
+	}
+	a.logProblem(i, state, c.assigned && state.Why != "", false)
+	isDueSoon := c.assigned && time.Until(c.nextCallAt) < leaseRenewInterval
+	return c.calling || (isDueSoon && !a.majority.since.IsZero() && state.Able)
+}
+
+// cloudProblem returns why this node cannot take virtual IP i, or "".
+func (a *Agent) cloudProblem(i int) string {
+	if s := &a.vipStates[i]; !s.Able {
+		return s.Why
+	}
+	return a.opts.Loopback.Problem(a.opts.VirtualIPs[i].Addr())
+}
+
+// completeCloudClaim fills in this node's claim on virtual IP i, and reports whether to publish it.
+func (a *Agent) completeCloudClaim(i int, claim *VIPClaim) (publish bool) {
+	c := a.cloudIPs[i]
+	hook := &a.hooks[i]
+	able := a.cloudProblem(i) == ""
+	hasGivenUp := hook.failuresInRow >= maxHookAttempts && time.Since(hook.FailedAt) < hookFailureBackoff
+	claim.Held = c.held
+	claim.Unconfirmed = c.held && c.unconfirmed
+	claim.Upgrading = c.upgrading
+	claim.HookFailed = hasGivenUp || !able
+	return able || c.held
+}
