@@ -107,7 +107,7 @@ fuzz: need-go ## Fuzz each target for FUZZTIME (10s). SEED=1 FUZZTIME=2000x runs
 	  done; \
 	done; [ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }; }
 
-RUN = $(if $(SCENARIO),TestScenarios/$(SCENARIO),TestScenarios|VirtualIP)
+RUN = $(if $(SCENARIO),TestScenarios/$(SCENARIO),TestScenarios|VirtualIP|TestBGP)
 test-scenarios: need-go ## Run the failure scenarios, in network namespaces if root. SCENARIO=T05 selects one; SCENARIO=T21 ROUNDS=20 repeats upgrades and restarts.
 	@cd cluster-test/scenarios && $(SCENARIOS) $(GOTEST_SELECTED) -parallel 4 $(TESTFLAGS) -run '$(RUN)'
 

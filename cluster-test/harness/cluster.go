@@ -319,7 +319,11 @@ func (c *Cluster) AwaitBackends(want string) {
 // NewNode prepares a node without starting it.
 func (c *Cluster) NewNode(number int) *Node {
 	name := fmt.Sprint("n", number)
-	host := c.AddHost(name)
+	return c.NewNodeOn(name, c.AddHost(name))
+}
+
+// NewNodeOn is like NewNode for a host that exists.
+func (c *Cluster) NewNodeOn(name string, host *network.Host) *Node {
 	n := &Node{Cluster: c, Name: name, Host: host, Addr: c.Address(host, 1), Listen: c.Address(host, 2), Secret: c.Secret, ClusterName: "shop"}
 	if err := os.MkdirAll(n.Path(""), 0o700); err != nil {
 		c.T.Fatal(err)

@@ -33,6 +33,7 @@ type Node struct {
 	Secret         string        // path of the secret file
 	ClusterName    string
 	ConfiguredName string // overrides name in the configuration if set
+	ClusterLines   string // further directives of the cluster block, after those of the Cluster
 	MainConf       string // further directives of the main context
 	HTTP           string // contents of the http block
 	Servers        string // extra server blocks, appended by cluster.writeConf
@@ -68,10 +69,10 @@ func (n *Node) Path(name string) string { return filepath.Join(n.Cluster.Dir, n.
 func (n *Node) WriteConf() {
 	n.Cluster.T.Helper()
 	text := fmt.Sprintf(`worker_processes 1; worker_shutdown_timeout 2s; error_log error.log notice; pid weir.pid; events {}
-cluster { name %s; node %s; listen %s; join %s; expect %d; data data; secret %s; %s }
+cluster { name %s; node %s; listen %s; join %s; expect %d; data data; secret %s; %s %s }
 http { %s %s }
 `, n.ClusterName, cmp.Or(n.ConfiguredName, n.Name), n.Listen, n.Cluster.JoinAddrs(), len(n.Cluster.seeds()), n.Secret, n.Cluster.ClusterLines,
-		cmp.Or(n.Cluster.LogConf, "access_log off;"), n.HTTP)
+		n.ClusterLines, cmp.Or(n.Cluster.LogConf, "access_log off;"), n.HTTP)
 	if err := os.WriteFile(n.Path("weir.conf"), []byte(text+n.MainConf), 0o644); err != nil {
 		n.Cluster.T.Fatal(err)
 	}

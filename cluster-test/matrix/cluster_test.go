@@ -28,13 +28,14 @@ const (
 	maxPollInterval = 3 * time.Second
 )
 
-// cluster is weir's nodes with a virtual IP, a shared configuration and the services that it uses, in a network of their own.
+// cluster is weir's nodes with virtual IPs, BGP, a shared configuration and the services that it uses, in a network of their own.
 type cluster struct {
 	t        *testing.T
 	machines *harness.Cluster
 	nodes    []*node // the members
 	spare    *node   // a machine for the operations that change the membership
 	services *services
+	router   *harness.Router // nil with oldRelease, which has no routed addresses
 	site     site
 	client   *http.Client
 	record   *record // of the current cell
@@ -52,6 +53,9 @@ func newCluster(t *testing.T, first cell) *cluster {
 		c.nodes = append(c.nodes, c.newNode(n))
 	}
 	c.spare = c.newNode(machines.NewNode(9))
+	if !first.condition.oldBinary {
+		c.setUpRouting()
+	}
 	for i, n := range c.nodes {
 		if first.condition.ownDisk {
 			n.disk = harness.MountDisk(t, n.Path("data"))

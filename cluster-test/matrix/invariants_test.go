@@ -237,7 +237,7 @@ func (t *trial) checkKnownAsOutdated(n *node, serves bool, statements ...result)
 	return t.checkReported(n)
 }
 
-// checkEntryPoints checks the two ways in which clients find a node: readiness and the virtual IP.
+// checkEntryPoints checks the ways in which clients find a node: readiness, the virtual IP and the routes.
 func (t *trial) checkEntryPoints() error {
 	ready := 0
 	for _, n := range t.nodes {
@@ -255,22 +255,27 @@ func (t *trial) checkEntryPoints() error {
 	if ready == 0 {
 		return errors.New("no node reports ready")
 	}
-	holder, err := t.virtualIPHolder()
+	return errors.Join(t.checkHolder(virtualIP), t.checkRoutes())
+}
+
+// checkHolder returns an error unless a ready node serves the clients of a virtual IP.
+func (t *trial) checkHolder(addr string) error {
+	holder, err := t.nodeServing(addr)
 	if err == nil && !t.cell.condition.partitions && !holder.isReady() {
-		err = fmt.Errorf("%s holds the virtual IP and reports %q", holder, holder.get("/ready"))
+		err = fmt.Errorf("%s holds %s and reports %q", holder, addr, holder.get("/ready"))
 	}
 	return err
 }
 
-// virtualIPHolder returns the node that serves the site to a client of the virtual IP.
-func (c *cluster) virtualIPHolder() (*node, error) {
-	body, header := c.get(fmt.Sprint(virtualIP, ":", httpPort), "/")
+// nodeServing returns the node that serves the site to a client of an address.
+func (c *cluster) nodeServing(addr string) (*node, error) {
+	body, header := c.get(fmt.Sprint(addr, ":", httpPort), "/")
 	for _, n := range c.allMachines() {
 		if body == "site" && header.Get("X-Node") == n.Host.Addr.String() {
 			return n, nil
 		}
 	}
-	return nil, fmt.Errorf("the virtual IP responds with %q from %q", body, header.Get("X-Node"))
+	return nil, fmt.Errorf("%s responds with %q from %q", addr, body, header.Get("X-Node"))
 }
 
 func (t *trial) canServe() bool { return len(t.working()) > 0 || !t.cell.condition.stopsServing }

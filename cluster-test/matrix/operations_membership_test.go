@@ -108,6 +108,8 @@ func prepareJoin(c *cluster, token string) change {
 		observe: func(n *node) string { return spareMembership(n) + " that serves the " + spare.get("/") },
 		before:  "no member that serves the default page",
 		after:   "member that serves the site",
+
+		problems: []string{"virtual_ip_unavailable/" + spare.Name + "/" + cloudIP}, // a token has no "run="
 	}
 }
 
