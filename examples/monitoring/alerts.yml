@@ -98,6 +98,14 @@ groups:
           summary: "No node holds the virtual IP {{ $labels.address }}"
           description: "Clients cannot connect to this address. The error log of each node explains why it does not acquire it."
 
+      - alert: WeirBGPSessionDown
+        expr: weir_bgp_session_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no BGP session with {{ $labels.neighbor }}"
+          description: "That router sends no clients to the node. weir status shows the session's last error."
+
       - alert: WeirNodeDegraded
         expr: max by (problem) (weir_cluster_nodes_degraded) > 0
         for: 15m
