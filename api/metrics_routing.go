@@ -2,25 +2,6 @@ package api
 
 import "github.com/weir-lb/weir/node/monitor"
 
-// The metrics of virtual IPs and BGP.
-var (
-	virtualIPHoldersMetric = metricSpec{"weir_cluster_address_nodes", "Nodes that hold a virtual IP; 1 except during a failover.", []string{"address"}}
-	hookFailuresTotal      = metricSpec{
-		"weir_virtual_ip_hook_failures_total",
-		"Total failed runs of a virtual IP's hook on this node.",
-		[]string{"address"},
-	}
-
-	bgpSessionUpMetric = metricSpec{"weir_bgp_session_up", "1 if the BGP session with a neighbor is established, else 0.", []string{"neighbor"}}
-	bgpRoutesMetric    = metricSpec{"weir_bgp_announced_routes", "Addresses that this node announces to a BGP neighbor.", []string{"neighbor"}}
-	bgpErrorsTotal     = metricSpec{"weir_bgp_session_errors_total", "Total failed attempts and lost sessions with a BGP neighbor.", []string{"neighbor"}}
-	bgpLastErrorMetric = metricSpec{
-		"weir_bgp_session_last_error_timestamp_seconds",
-		"Unix time of the last error with a BGP neighbor; reason is connect, closed, hold_timer, notification or protocol.",
-		[]string{"neighbor", "reason"},
-	}
-)
-
 func (c *metricsScrape) collectVirtualIPs(list []monitor.VirtualIP) {
 	for _, ip := range list {
 		c.emitGauge(virtualIPHoldersMetric, float64(len(ip.Nodes)), ip.Address)
