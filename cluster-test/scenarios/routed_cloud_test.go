@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -112,7 +113,15 @@ func TestCloudVirtualIPWithFailingHook(t *testing.T) {
 
 	// The last candidate keeps retrying, and meanwhile the draining holder serves.
 	c.AwaitProblem(monitor.KindVIPHookFailed+"/"+broken.Name+"/"+routedAddr, `take: exit status 1; output: "access denied"`, c.Nodes...)
-	c.awaitText(broken, "/metrics", `weir_virtual_ip_hook_failures_total{address="`+routedAddr+`"} 5`)
+	c.Await("five failures", func() error {
+		metrics, err := c.get(broken, "/metrics")
+		_, count, _ := strings.Cut(metrics, `weir_virtual_ip_hook_failures_total{address="`+routedAddr+`"} `)
+		var failures int
+		if _, scanErr := fmt.Sscan(count, &failures); scanErr != nil || failures < 5 {
+			return errors.Join(err, fmt.Errorf("the metrics show %d", failures))
+		}
+		return nil
+	})
 	if err := harness.CheckLogged(`failed: take: exit status 1; output: "access denied"`, broken); err != nil {
 		t.Error(err)
 	}

@@ -185,13 +185,18 @@ func (c *routedCluster) isolate(n *harness.Node) (heal func()) {
 	}
 }
 
-// awaitText waits until the body at a path of a node's port 81 has a text.
-func (c *routedCluster) awaitText(n *harness.Node, path, want string) {
-	c.T.Helper()
+// get returns the body at a path of a node's port 81.
+func (c *routedCluster) get(n *harness.Node, path string) (string, error) {
 	client := &http.Client{Transport: c.Transport()}
 	defer client.CloseIdleConnections()
+	return harness.GetBody(c.T.Context(), client, fmt.Sprintf("http://%v:81%s", n.Host.Addr, path))
+}
+
+// awaitText waits until the result of get has a text.
+func (c *routedCluster) awaitText(n *harness.Node, path, want string) {
+	c.T.Helper()
 	c.Await(want+" at "+path, func() error {
-		body, err := harness.GetBody(c.T.Context(), client, fmt.Sprintf("http://%v:81%s", n.Host.Addr, path))
+		body, err := c.get(n, path)
 		return errors.Join(err, harness.ContainsAll(body, want))
 	})
 }

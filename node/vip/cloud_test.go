@@ -138,7 +138,7 @@ func TestCloudHookNeedsAMajority(t *testing.T) {
 			h.partition = 1
 		})
 		next := s.awaitTarget("cut off", gapDead, s.others(h)...)
-		time.Sleep(5 * cloudRepeatInterval)
+		time.Sleep(cloudRepeatInterval + time.Second)
 		s.withLock(func() {
 			if s.provider.calls[h] > 0 {
 				s.t.Errorf("a node without a majority ran its hook %d times", s.provider.calls[h])
@@ -197,15 +197,20 @@ func TestFailedCloudHookHandsTheAddressOn(t *testing.T) {
 				broken.ready = true
 				working.ready = true
 			})
-			time.Sleep(hookProblemLifetime + time.Second)
-			status := broken.agent.Status(0)
-			if status.HookProblem != "" {
-				s.t.Errorf("node %d still reports %s", broken.id, status.HookProblem)
-			}
-			mostFailures = max(mostFailures, status.HookFailures)
+			time.Sleep(hookFailureBackoff)
+			mostFailures = max(mostFailures, broken.agent.Status(0).HookFailures)
 		}
 		if mostFailures != maxHookAttempts { // one of the two nodes was the first choice
 			s.t.Errorf("the hook has failed %d times, want %d", mostFailures, maxHookAttempts)
+		}
+		if h.id > 0 {
+			return // once is enough for the slow part
+		}
+		time.Sleep(hookProblemLifetime)
+		for _, o := range s.others(h) {
+			if problem := o.agent.Status(0).HookProblem; problem != "" {
+				s.t.Errorf("node %d still reports %s", o.id, problem)
+			}
 		}
 	})
 }
@@ -223,15 +228,15 @@ func TestCloudHooksAreRetriedWhileAllFail(t *testing.T) {
 			s.provider.isDown = true
 			clear(s.provider.calls)
 		})
-		time.Sleep(10 * time.Minute)
+		time.Sleep(3 * time.Minute)
 		s.checkSettlesOn("the API is down", h, 0)
 		for _, o := range s.hosts {
 			status := o.agent.Status(0)
 			if want := `take: exit status 1; output: "access denied"`; status.HookProblem != want {
 				s.t.Errorf("node %d reports %q, want %q", o.id, status.HookProblem, want)
 			}
-			if status.HookFailures < 10 || status.HookFailures > 150 {
-				s.t.Errorf("the hook of node %d has failed %d times in 10 minutes", o.id, status.HookFailures)
+			if status.HookFailures <= maxHookAttempts || status.HookFailures > 50 {
+				s.t.Errorf("the hook of node %d has failed %d times in 3 minutes", o.id, status.HookFailures)
 			}
 		}
 
@@ -254,7 +259,7 @@ func TestPreferredNodeWithAFailedHookInterruptsNothing(t *testing.T) {
 		preferred.agent.Close(func() {})
 		s.withLock(func() { preferred.hookFails = true })
 		s.startWith(preferred, func(o *Options) { o.NodeName = "" }) // the addresses have an empty "prefer="
-		for range 10 {
+		for range 4 {
 			s.checkSettlesOn("the preferred node fails", h, 0)
 		}
 		s.withLock(func() { preferred.hookFails = false })

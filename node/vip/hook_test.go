@@ -85,7 +85,8 @@ func TestFailedHookIsReportedAndMovesNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.startWith(h, func(o *Options) { o.Inherited = state })
-		s.expect("upgraded", hookProblemLifetime+time.Minute, 0, 0)
+		s.expect("upgraded", time.Minute, 0, 0)
+		time.Sleep(hookProblemLifetime)
 		s.checkOnly(h)
 		if after := h.agent.Status(0); after != before {
 			t.Errorf("got %+v, want %+v", after, before)
