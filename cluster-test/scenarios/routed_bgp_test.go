@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -240,4 +241,14 @@ func TestBGPSessionOptions(t *testing.T) {
 	syscall.Kill(privileged, syscall.SIGCONT)
 	c.AwaitHealthy()
 	awaitBIRD(c.router, "show route protocol signed", routedAddr)
+}
+
+func TestBGPGuideConfiguresBIRD(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	dir := t.TempDir()
+	harness.WriteTree(t, dir, map[string]string{"bird.conf": harness.CodeBlocks(t, "docs/guides/bgp.md", "## The router")[0].Text})
+	if out, err := exec.Command(program.Require(t, "bird"), "-p", "-c", filepath.Join(dir, "bird.conf")).CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
 }

@@ -74,6 +74,7 @@ func promSeries() [][3]string {
 		{`weir_cluster_node_alive{node="lb3",instance="lb2"}`, "1x70", "0x70"},
 		{`weir_cluster_node_alive{node="lb3",instance="lb3"}`, "1x70", "1x70"},
 		{`weir_cluster_address_nodes{address="192.0.2.1"}`, "1x70", "0x70"},
+		{`weir_bgp_session_up{neighbor="192.0.2.254"}`, "1x70", "0x70"},
 		{`weir_cluster_nodes_degraded{problem="older_version"}`, "0x70", "1x70"},
 	}
 }
