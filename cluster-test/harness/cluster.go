@@ -342,14 +342,14 @@ func (c *Cluster) JoinAddrs() string {
 
 func (c *Cluster) seeds() []*Node { return c.Nodes[:cmp.Or(c.Seeds, len(c.Nodes))] }
 
-// CPUWait returns the total run queue wait of the running nodes and of this process, which hosts the clients and some
+// CPUWaits returns the run queue waits of the running nodes and of this process, which hosts the clients and some
 // backends.
-func (c *Cluster) CPUWait() time.Duration {
+func (c *Cluster) CPUWaits() measured.RunqueueWaits {
 	pids := []int{os.Getpid()}
 	for _, n := range c.Running() {
 		pids = append(pids, n.PID())
 	}
-	return measured.RunqueueWait(pids...)
+	return measured.ReadRunqueueWaits(pids...)
 }
 
 // Settle gives the nodes one second without CPU contention to sync. On a busy machine it retries for several more
@@ -357,9 +357,9 @@ func (c *Cluster) CPUWait() time.Duration {
 func (c *Cluster) Settle() {
 	const maxWait = 500 * time.Millisecond // total for all nodes
 	for range 10 {
-		before := c.CPUWait()
+		before := c.CPUWaits()
 		<-time.After(time.Second)
-		if c.CPUWait()-before < maxWait {
+		if c.CPUWaits().Since(before) < maxWait {
 			return
 		}
 	}

@@ -95,13 +95,13 @@ func (m *model) runClock(stop <-chan struct{}) {
 // sampleCPUWait calls advance every modelTick until stop is closed, with the time since the last call and the longest
 // part of it that one of the processes waited for a CPU.
 func sampleCPUWait(stop <-chan struct{}, pids func() []int, advance func(elapsed, waited time.Duration)) {
-	waited := map[int]time.Duration{}
+	earlier := map[int]measured.RunqueueWaits{}
 	for last := time.Now(); ; {
 		var longest time.Duration
 		for _, pid := range pids() {
-			total := measured.RunqueueWait(pid) / waitingThreads
-			longest = max(longest, total-waited[pid])
-			waited[pid] = total
+			waits := measured.ReadRunqueueWaits(pid)
+			longest = max(longest, waits.Since(earlier[pid])/waitingThreads)
+			earlier[pid] = waits
 		}
 		elapsed := time.Since(last)
 		last = last.Add(elapsed)

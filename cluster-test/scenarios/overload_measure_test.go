@@ -59,9 +59,9 @@ func (o *overload) run(t *testing.T, path string, requests int) (got overloadRes
 		}
 	}()
 	clients.measure(t, 20) // warm-up; detects the unresponsive backend
-	waited := measured.RunqueueWait(s.PID(), os.Getpid())
+	waits := measured.ReadRunqueueWaits(s.PID(), os.Getpid())
 	got.underLoad = clients.measure(t, requests)
-	got.waited = measured.RunqueueWait(s.PID(), os.Getpid()) - waited
+	got.waited = measured.ReadRunqueueWaits(s.PID(), os.Getpid()).Since(waits)
 	close(stop)
 	<-watched
 	if o.control { // start it only now, or it would be charged half of the binary's pages
@@ -113,7 +113,8 @@ func TestOverload(t *testing.T) {
 				}
 			}
 			if got.excessLatency() > 0 || got.memory.all > 100<<20 {
-				t.Errorf("latency during the overload: %s; before: %s; memory: %s", got.underLoad, got.baseline, got.memory)
+				t.Errorf("latency during the overload: %s; before: %s; waiting for a CPU: %v; memory: %s",
+					got.underLoad, got.baseline, got.waited, got.memory)
 			}
 		})
 	}

@@ -17,7 +17,6 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
-	"github.com/weir-lb/weir/internal/testing/measured"
 )
 
 // routedAddr is in no node's subnet.
@@ -147,21 +146,12 @@ func (c *routedCluster) takeBrokenRequests() (list []error) {
 // checkTime runs do, and checks how long it takes until done succeeds. Time spent waiting for a CPU does not count.
 func (c *routedCluster) checkTime(what string, limit time.Duration, do func(), done func() error) {
 	c.T.Helper()
-	waits := map[int]time.Duration{os.Getpid(): 0}
-	for _, n := range c.Running() {
-		waits[n.PID()] = 0
-	}
-	for pid := range waits {
-		waits[pid] = measured.RunqueueWait(pid)
-	}
+	before := c.CPUWaits()
 	began := time.Now()
 	do()
 	c.Await(what, done)
 	took := time.Since(began)
-	var waited time.Duration
-	for pid, before := range waits {
-		waited += max(0, measured.RunqueueWait(pid)-before)
-	}
+	waited := c.CPUWaits().Since(before)
 	c.T.Logf("%s: %v", what, took.Round(time.Millisecond))
 	if took-min(waited, maxCPUWaitAllowance) > limit {
 		c.T.Errorf("%s took %v, want at most %v; the nodes and the clients waited %v for a CPU", what, took, limit, waited)

@@ -111,9 +111,9 @@ func (d *scenarioEnv) runUnderLoad(run func(d *scenarioEnv)) {
 func (d *scenarioEnv) checkRecovers() {
 	d.T.Helper()
 	startedAt := time.Now()
-	before := d.CPUWait()
+	before := d.CPUWaits()
 	late := time.AfterFunc(stackDumpTimeout, func() {
-		if time.Since(startedAt)-max(0, d.CPUWait()-before) > maxRecoveryTime { // exited threads are no longer counted
+		if time.Since(startedAt)-d.CPUWaits().Since(before) > maxRecoveryTime {
 			d.DumpStacks()
 		}
 	})
@@ -130,7 +130,7 @@ func (d *scenarioEnv) checkRecovers() {
 		})
 	}
 	took := time.Since(startedAt)
-	if waited := max(0, d.CPUWait()-before); took-waited > maxRecoveryTime {
+	if waited := d.CPUWaits().Since(before); took-waited > maxRecoveryTime {
 		d.T.Errorf("nodes converged %v after the failure ended, including %v waiting for a CPU", took, waited)
 	}
 	d.note("converged after %.1f s", took)

@@ -214,7 +214,7 @@ func (f *vipCluster) healPartition(n *vipNode) {
 	sleepCtx(f.t.Context(), time.Until(quiet))
 	f.net.Heal()
 	begin := time.Now()
-	before := measured.RunqueueWait(pids...)
+	before := measured.ReadRunqueueWaits(pids...)
 	winner := f.awaitHolders(1)[0]
 	f.await("clients at "+winner.Name, func() error {
 		if f.holder() != winner {
@@ -223,7 +223,7 @@ func (f *vipCluster) healPartition(n *vipNode) {
 		return nil
 	})
 	took := time.Since(begin)
-	waited := max(0, measured.RunqueueWait(pids...)-before)
+	waited := measured.ReadRunqueueWaits(pids...).Since(before)
 	f.t.Logf("one holder %v after the partition healed", took.Round(time.Millisecond))
 	if took-min(waited, maxCPUWaitAllowance) > 2*time.Second {
 		f.t.Errorf("two holders for %v, of which the nodes waited %v for a processor", took, waited)

@@ -35,31 +35,31 @@ func (d *scenarioEnv) addVirtualIP() string {
 type vipViolation struct {
 	what     string
 	limit    time.Duration
-	since    time.Time     // zero while the condition does not hold
-	waited   time.Duration // total CPU wait at since
+	since    time.Time              // zero while the condition does not hold
+	waits    measured.RunqueueWaits // read at since
 	longest  time.Duration
 	reported bool
 }
 
 // observe records whether the condition holds now, and fails the test if it has for too long.
 func (v *vipViolation) observe(d *scenarioEnv, holds bool) {
-	waited := func() time.Duration {
+	readWaits := func() measured.RunqueueWaits {
 		pids := []int{os.Getpid()}
 		for _, n := range d.Nodes {
 			pids = append(pids, n.CurrentPID())
 		}
-		return measured.RunqueueWait(pids...)
+		return measured.ReadRunqueueWaits(pids...)
 	}
 	switch {
 	case !holds:
 		v.since = time.Time{}
 	case v.since.IsZero():
 		v.since = time.Now()
-		v.waited = waited()
+		v.waits = readWaits()
 	default:
 		took := time.Since(v.since)
 		v.longest = max(v.longest, took)
-		if took > v.limit && !v.reported && took-min(max(0, waited()-v.waited), maxCPUWaitAllowance) > v.limit {
+		if took > v.limit && !v.reported && took-min(readWaits().Since(v.waits), maxCPUWaitAllowance) > v.limit {
 			v.reported = true
 			d.T.Errorf("the virtual IP has had %s since %s, for %v", v.what, v.since.Format("15:04:05.000"), took)
 		}

@@ -407,7 +407,7 @@ func (f *vipCluster) checkOutage(what string, most time.Duration, do func(n *vip
 			pids = append(pids, other.cmd.Process.Pid)
 		}
 	}
-	before := measured.RunqueueWait(pids...)
+	before := measured.ReadRunqueueWaits(pids...)
 	do(n)
 	deadline := time.Now().Add(harness.Timeout)
 	for f.holder() == n == moves {
@@ -420,7 +420,7 @@ func (f *vipCluster) checkOutage(what string, most time.Duration, do func(n *vip
 	gap := f.longestOutage
 	cut := f.interrupted
 	f.mu.Unlock()
-	waited := max(0, measured.RunqueueWait(pids...)-before) // exited threads are no longer counted
+	waited := measured.ReadRunqueueWaits(pids...).Since(before)
 	f.awaitStable()
 	f.mu.Lock()
 	double := f.longestConflict

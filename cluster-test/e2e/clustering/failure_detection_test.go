@@ -113,10 +113,10 @@ func (w *detectionTest) measureDetection(injectFault func()) measured.Trial {
 	defer w.startTraffic(w.Nodes[rand.IntN(len(w.Nodes))])()
 	<-time.After(w.checkInterval/5 + rand.N(w.checkInterval*2/5))
 	startedAt := time.Now()
-	before := w.CPUWait()
+	before := w.CPUWaits()
 	injectFault()
 	took := w.awaitStateOnAll(func(state string) bool { return state != "up" }).Sub(startedAt)
-	trial := measured.Trial{Elapsed: took, CPUWait: w.CPUWait() - before}
+	trial := measured.Trial{Elapsed: took, CPUWait: w.CPUWaits().Since(before)}
 	w.awaitStateOnAll(func(state string) bool { return state == "unhealthy" })
 	w.faulty.Recover()
 	return trial

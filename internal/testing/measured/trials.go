@@ -1,18 +1,11 @@
 package measured
 
-import (
-	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
-	"time"
-)
+import "time"
 
 // Trial is one run of an operation that has a latency goal.
 type Trial struct {
 	Elapsed time.Duration
-	CPUWait time.Duration // time spent waiting for a CPU; see RunqueueWait
+	CPUWait time.Duration // time spent waiting for a CPU; see RunqueueWaits
 }
 
 // RunTrials runs the wanted number of trials and returns their durations. A busy machine can only slow a trial down, so a
@@ -28,36 +21,4 @@ func RunTrials(wanted int, goal time.Duration, trial func() Trial) Durations {
 		all = append(all, t.Elapsed)
 	}
 	return all.sorted()[:wanted]
-}
-
-// RunqueueWait returns the total time that the threads of the processes have been runnable but waiting for a CPU. It
-// returns zero if the system does not report this.
-func RunqueueWait(pids ...int) (sum time.Duration) {
-	for _, pid := range pids {
-		files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
-		if err != nil {
-			continue // cannot happen: the glob pattern is valid
-		}
-		for _, file := range files {
-			text, err := os.ReadFile(file)
-			if err != nil {
-				continue // the thread has exited
-			}
-			sum += parseRunqueueWait(string(text))
-		}
-	}
-	return sum
-}
-
-// parseRunqueueWait returns the second field of a schedstat line: run time (ns), wait time (ns), number of timeslices.
-func parseRunqueueWait(schedstat string) time.Duration {
-	fields := strings.Fields(schedstat)
-	if len(fields) < 2 {
-		return 0
-	}
-	ns, err := strconv.ParseInt(fields[1], 10, 64)
-	if err != nil {
-		return 0
-	}
-	return time.Duration(ns)
 }

@@ -34,18 +34,3 @@ func TestRepeat(t *testing.T) {
 		}
 	}
 }
-
-func TestRunqueueWait(t *testing.T) {
-	t.Parallel()
-	if d := parseRunqueueWait("123456 789 10\n"); d != 789 {
-		t.Errorf("waited %d ns", d)
-	}
-	for _, bad := range []string{"", "1", "1 x 2"} {
-		if d := parseRunqueueWait(bad); d != 0 {
-			t.Errorf("%q: %d ns", bad, d)
-		}
-	}
-	if d := RunqueueWait(); d != 0 {
-		t.Errorf("RunqueueWait() = %s, want 0", d)
-	}
-}
