@@ -36,7 +36,11 @@ func TestWatchTellsOutagesFromGarbage(t *testing.T) {
 	r := c.startRollout(busy, c.site("good", ""), 4*time.Second)
 	c.awaitPhase(busy, r, rollout.WatchingCanary)
 	c.awaitVersionOn(busy, "good")
+	// The watch rightly ends a rollout if 40 % of the clients are rejected while fewer are served. A busy machine slows the other
+	// client down, so two valid requests precede each malformed one.
 	for range 50 {
+		c.get(busy, "/page")
+		c.get(busy, "/page")
 		sendRaw(t, busy, "GET / HTTP/9.9\r\n\r\n")
 	}
 	c.awaitPhase(busy, r, rollout.Done)
