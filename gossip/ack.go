@@ -14,6 +14,7 @@ type pingAckPayload struct {
 	versionVectorHash uint64 // hash of the version vector of all live members
 	appliedIndex      uint64
 	clientConns       uint16
+	metaHash          uint64 // see hashMeta; 0 from an older version
 }
 
 const pingAckFormatVersion = 1
@@ -23,7 +24,8 @@ func (d pingAckPayload) encode() []byte {
 	b = binary.BigEndian.AppendUint64(b, d.versionVectorHash)
 	b = binary.AppendUvarint(b, d.bootCount)
 	b = binary.AppendUvarint(b, d.appliedIndex)
-	return binary.AppendUvarint(b, uint64(d.clientConns))
+	b = binary.AppendUvarint(b, uint64(d.clientConns))
+	return binary.BigEndian.AppendUint64(b, d.metaHash)
 }
 
 // decodeAck parses the output of encode. It ignores trailing fields added by newer versions.
@@ -34,6 +36,9 @@ func decodeAck(b []byte) (pingAckPayload, error) {
 	}
 	d := pingAckPayload{versionVectorHash: r.uint64(), bootCount: r.uvarint(), appliedIndex: r.uvarint()}
 	load := r.uvarint()
+	if r.hasMore() {
+		d.metaHash = r.uint64()
+	}
 	if r.failed || load > math.MaxUint16 {
 		return pingAckPayload{}, errMalformed
 	}

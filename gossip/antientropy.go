@@ -41,6 +41,7 @@ func (g *Gossip) ackPayload() pingAckPayload {
 		versionVectorHash: hashVersionVector(g.versionVector()),
 		appliedIndex:      g.appliedIndex.Load(),
 		clientConns:       uint16(g.localClientConns.Load()),
+		metaHash:          hashMeta(g.localMeta.Load().encode()),
 	}
 }
 
@@ -144,6 +145,7 @@ func (g *Gossip) maintenanceLoop() {
 			prunedAt = now
 			g.table.pruneTombstones(now)
 		}
+		g.repairLocalMeta()
 		g.pruneAndRestartSenders(now)
 		g.receivedSeqs.pruneUnknownMembers(func(id nodeID) bool { _, known := g.members.find(id); return known })
 		if now.Sub(time.Unix(0, g.lastInSyncUnixNanos.Load())) <= maxTimeWithoutSync || now.Sub(syncedAt) < pause {

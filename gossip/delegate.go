@@ -67,6 +67,7 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, payl
 		return
 	}
 	d.g.onPingAck(id, ack)
+	d.g.repairMemberMeta(id, n.Meta, ack)
 }
 
 // NotifyAlive implements memberlist.AliveDelegate.

@@ -16,6 +16,8 @@
 // They replace memberlist's own broadcasts and push/pull. With those, among 50 nodes, one record took up to 24.6 s to
 // reach the last node and a burst of 1,000 took 6 to 46 s. Now they take 0.2 s and 1 s.
 //
+// A member's metadata, such as its readiness, travels with the membership. Ping acks reveal a lost update (metarepair.go).
+//
 // Learned sessions are stored by package lb, not here. They are sent to selected members, acknowledged, and resent
 // after a connection breaks (sender.go, queue.go).
 //

@@ -29,7 +29,7 @@ func seedMessages() map[byte][]byte {
 		frameDelta:         d.encode()[frameHeaderSize:],
 		frameMessage:       append([]byte{1, messageKindSessions}, EncodeSessions("cart", []StickySession{{Key: [16]byte{1}, Server: 2, Seen: 3}})...),
 		frameAck:           {200, 1},
-		frameAck + 1:       pingAckPayload{2, 1 << 60, 300, 7}.encode(),
+		frameAck + 1:       pingAckPayload{2, 1 << 60, 300, 7, 1 << 50}.encode(),
 		frameAck + 2:       NodeMeta{Name: "lb1", Link: "10.0.0.1:7947", Boot: 2, Level: 1, Ready: true, Impairments: 6, Addresses: "held"}.encode(),
 	}
 }

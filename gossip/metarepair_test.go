@@ -1,0 +1,78 @@
+package gossip
+
+import (
+	"testing"
+	"time"
+)
+
+// drainingMeta returns the node's metadata with Draining set.
+func (n *simNode) drainingMeta() NodeMeta {
+	m := *n.localMeta.Load()
+	m.Draining = true
+	return m
+}
+
+// awaitDraining waits until all nodes know that node i drains. memberlist's own exchange of member lists would take up to 30 s.
+func (s *simulation) awaitDraining(i int) {
+	s.t.Helper()
+	s.await("the member drains", 3*time.Second, func(n *simNode) bool {
+		return n.seesMeta(i, func(m Member) bool { return m.Draining })
+	})
+}
+
+// TestLostMetaUpdateIsRepaired loses the broadcast and the TCP exchanges of an update, in an outage too short to cause a suspicion.
+func TestLostMetaUpdateIsRepaired(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		simulate(t, 3, 1, func(s *simulation) {
+			s.sleep(5 * time.Second)
+			for round := range 10 {
+				n := s.nodes[2]
+				s.net.partition(func(i int) int { return i / 2 })
+				n.SetMeta(n.drainingMeta(), 0)
+				s.sleep(210 * time.Millisecond)
+				s.net.partition(func(int) int { return 0 })
+				s.awaitDraining(2)
+
+				m := n.drainingMeta()
+				m.Draining = false
+				n.SetMeta(m, 0)
+				s.sleep(2*time.Second + time.Duration(round)*37*time.Millisecond)
+			}
+		})
+	})
+}
+
+// TestDroppedMetaUpdateIsRepeated covers an update that memberlist drops because it is refuting a suspicion at that moment.
+func TestDroppedMetaUpdateIsRepeated(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		simulate(t, 3, 1, func(s *simulation) {
+			s.nodes[2].localMeta.Store(new(s.nodes[2].drainingMeta()))
+			s.awaitDraining(2)
+		})
+	})
+}
+
+func TestAckOfOlderVersionHasNoMetaHash(t *testing.T) {
+	t.Parallel()
+	want := pingAckPayload{bootCount: 2, versionVectorHash: 3, appliedIndex: 4, clientConns: 5}
+	encoded := want.encode()
+	if got, err := decodeAck(encoded[:len(encoded)-8]); err != nil || got != want {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+}
+
+func TestDeliveredMetaUpdateCausesNoRepair(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		simulate(t, 3, 1, func(s *simulation) {
+			s.nodes[2].SetMeta(s.nodes[2].drainingMeta(), 0)
+			s.sleep(5 * time.Second)
+			since := time.Now().UnixNano()
+			s.sleep(time.Minute)
+			for _, n := range s.nodes {
+				if n.lastMemberSyncUnixNanos.Load() > since {
+					t.Errorf("node %d has exchanged member lists although nothing was lost", n.i)
+				}
+			}
+		})
+	})
+}
