@@ -146,6 +146,7 @@ func (x *upstreamFetch) failureFromWaitError(err error) *attemptFailure {
 	if errors.Is(err, wire.ErrInterrupted) {
 		if uploadErr := x.body.awaitUploadError(); uploadErr != nil {
 			err = uploadErr
+			x.errorLogPhase = phaseSending // checkUploadFinished may have seen the upload end first
 		}
 	}
 	if e := x.body.clientError(); e != nil {

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/weir-lb/weir/lb/request"
@@ -49,5 +50,18 @@ func TestBadBodyIsClientError(t *testing.T) {
 	}
 	if !p.interrupted {
 		t.Error("the interrupt came after the upload ended")
+	}
+}
+
+// checkUploadFinished may run between the failure of an upload and its interruption of the wait. It then moves on to the next phase.
+func TestFailedUploadIsLoggedAsSending(t *testing.T) {
+	t.Parallel()
+	r := &request.Request{}
+	r.Attempts = make([]request.Attempt, 1)
+	x := &upstreamFetch{r: r, errorLogPhase: phaseReadingHeader}
+	x.body.upload = &bodyUpload{done: make(chan struct{}), err: wire.ErrTimeout}
+	close(x.body.upload.done)
+	if got := x.failureFromWaitError(wire.ErrInterrupted).message; !strings.HasSuffix(got, phaseSending) {
+		t.Errorf("logged %q", got)
 	}
 }
