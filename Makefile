@@ -20,11 +20,11 @@ NOPGO := -pgo=off
 ISOLATE := sh "$(CURDIR)/cluster-test/isolate.sh"
 
 # The timeout allows for a cold build cache, because some tests build weir, and for waiting for other packages of cluster-test.
-# `make lint` runs vet.
-GOTEST = $(ISOLATE) $(GO) test $(NOPGO) -vet=off -timeout 30m
+# `make lint` runs vet. Results are not cached, because Go does not notice a change in a program that a test builds.
+GOTEST = $(ISOLATE) $(GO) test $(NOPGO) -vet=off -timeout 30m -count=1
 
 # For the targets that select tests by name: it fails if none matches.
-GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/require-tests.sh" $(GOTEST) -count=1
+GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/require-tests.sh" $(GOTEST)
 
 # Environments that enable the slow tests and the failure scenarios.
 SLOW      := WEIR_SLOW_TESTS=1
