@@ -167,6 +167,10 @@ func (v Codec) Decode(b []byte) (Command, error) {
 		return Command{}, fmt.Errorf("%w: feature level %d has no command type %d", ErrCorruptCommand, h.featureLevel, h.changeKind)
 	}
 	c.Change = k.newChange()
+	if decodeDocumentChange(payload, c.Change) {
+		return c, nil
+	}
+	c.Change = k.newChange()
 	if err := unmarshalStrict(payload, c.Change); err != nil {
 		return Command{}, fmt.Errorf("%w: decode command type %d: %w", ErrCorruptCommand, h.changeKind, err)
 	}

@@ -135,10 +135,11 @@ func ReadSnapshot(r io.Reader) (*State, error) {
 		return nil, err
 	}
 	var s snapshotReader
+	var buffer bytes.Buffer
 	var unknown error // first error from decoding a record; with a valid checksum, it means that a newer weir wrote the snapshot
 	last := recordStateHeader
 	for {
-		kind, text, err := readRecord(in)
+		kind, text, err := readRecord(in, &buffer)
 		if err != nil {
 			return nil, err
 		}
@@ -185,7 +186,8 @@ func readVersion(in io.Reader) error {
 	return nil
 }
 
-func readRecord(in io.Reader) (kind byte, text []byte, err error) {
+// readRecord reads the next record into b, so text is valid until the next call.
+func readRecord(in io.Reader, b *bytes.Buffer) (kind byte, text []byte, err error) {
 	var header [5]byte
 	if _, err := io.ReadFull(in, header[:]); err != nil {
 		return 0, nil, snapshotReadError(err)
@@ -195,8 +197,8 @@ func readRecord(in io.Reader) (kind byte, text []byte, err error) {
 		return 0, nil, fmt.Errorf("%w: record too large (%d bytes)", ErrCorruptSnapshot, size)
 	}
 	// Grow the buffer as data arrives, so that a bogus length cannot force a large allocation.
-	var b bytes.Buffer
-	if _, err := io.CopyN(&b, in, int64(size)); err != nil {
+	b.Reset()
+	if _, err := io.CopyN(b, in, int64(size)); err != nil {
 		return 0, nil, snapshotReadError(err)
 	}
 	return header[0], b.Bytes(), nil
@@ -272,6 +274,10 @@ func (s *snapshotReader) addRecord(kind byte, text []byte) error {
 	case recordKeyval:
 		return appendRecord(&s.keyvals, text)
 	case recordDocument:
+		if entry, ok := decodeDocumentRecord(text); ok {
+			s.documents = append(s.documents, entry)
+			return nil
+		}
 		return appendRecord(&s.documents, text)
 	}
 	return errors.New("unknown snapshot record type")
