@@ -132,7 +132,8 @@ type Consensus struct {
 	opts         Options
 	appliedState *appliedStateHolder
 
-	saveMu         sync.Mutex      // serializes saveLastGood
+	saveMu         sync.Mutex // serializes saveLastGood
+	lastGood       lastGoodWriter
 	stateTooNewErr error           // set if the state saved on disk was written by a newer weir version
 	ctx            context.Context // canceled by Close
 	cancel         context.CancelFunc

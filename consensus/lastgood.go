@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -40,7 +39,7 @@ func (c *Consensus) loadLastGood() error {
 		return fmt.Errorf("load last known good state: %w", err)
 	}
 	defer f.Close()
-	s, err := state.ReadSnapshot(bufio.NewReader(f))
+	s, err := readLastGood(c.opts.Dir, f)
 	switch {
 	case err == nil:
 		c.appliedState.update(s)
@@ -83,12 +82,9 @@ func (c *Consensus) publishLoop() {
 // cannot block publishLoop. written is the state that needs no saving.
 func (c *Consensus) saveLastGoodLoop(written *state.State) {
 	failing := false
-	save := func() {
+	saveWith := func(write func(string, *state.State) error) {
 		s := c.State()
-		if s == written {
-			return
-		}
-		err := c.saveLastGood()
+		err := c.saveLastGood(write)
 		e, _ := c.engine()
 		switch {
 		case err == nil:
@@ -97,6 +93,11 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 		case e != nil && !failing: // log only the first failure, and only while Raft runs; otherwise the disk error was already logged
 			failing = true
 			c.opts.Log.Warn(fmt.Sprintf("cluster: cannot save last known good state: %v", err))
+		}
+	}
+	save := func() {
+		if c.State() != written {
+			saveWith(c.lastGood.write)
 		}
 	}
 	due := tick.Next(lastGoodSaveInterval)
@@ -125,7 +126,9 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 			save()
 			ticks = 0
 		case <-c.ctx.Done():
-			save()
+			if c.State() != written || c.lastGood.hasJournal.Load() { // the next binary may be an older one, which ignores the journal
+				saveWith(c.lastGood.writeBase)
+			}
 			return
 		}
 	}
@@ -133,16 +136,13 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 
 // hasNewConfidentialDocument reports whether a document with a secret, such as a certificate, was written after the old
 // state. Those are rare and costly to replace, so they are saved at once.
-func hasNewConfidentialDocument(s, old *state.State) bool {
-	if s.DocumentsUnchangedSince(old) {
-		return false
-	}
-	for _, doc := range s.Documents("") {
-		if doc.Confidential && doc.Revision > old.Index() {
-			return true
+func hasNewConfidentialDocument(s, old *state.State) (found bool) {
+	s.DiffDocuments(old, func(_ string, doc *state.Document) {
+		if doc != nil && doc.Confidential && doc.Revision > old.Index() {
+			found = true
 		}
-	}
-	return false
+	})
+	return found
 }
 
 // minTicksBetweenSaves returns how many times lastGoodSaveInterval must pass between two saves of the last known good
@@ -155,34 +155,14 @@ func minTicksBetweenSaves(written, s *state.State) int {
 	return s.KeyvalChunkCount() / 256
 }
 
-// saveLastGood atomically replaces the last known good state on disk with the current one.
-func (c *Consensus) saveLastGood() error {
+// saveLastGood saves the current state as the last known good one, with save: lastGoodWriter.write or lastGoodWriter.writeBase.
+func (c *Consensus) saveLastGood(save func(dir string, s *state.State) error) error {
 	c.saveMu.Lock()
 	defer c.saveMu.Unlock()
-	path := filepath.Join(c.opts.Dir, lastGoodFile)
-	f, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
+	if err := save(c.opts.Dir, c.State()); err != nil {
 		return err
 	}
-	// Omit the cached command results: they would make up most of the file, and the saved state is never used to
-	// deduplicate retries.
-	w := bufio.NewWriter(f)
-	err = c.State().WithoutCachedResults().WriteSnapshot(w)
-	if err == nil {
-		err = w.Flush()
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err != nil {
-		return err
-	}
-	err = durable.Rename(path+".tmp", path)
-	if err == nil {
-		err = c.appliedState.history.save(c.opts.Dir)
-	}
-	return err
+	return c.appliedState.history.save(c.opts.Dir)
 }
 
 // ReadLastGoodState returns the last known good state and the history from a data directory, without locking or changing it.
@@ -192,7 +172,7 @@ func ReadLastGoodState(dir string) (*state.State, []state.HistoryEntry, error) {
 		return nil, nil, err
 	}
 	defer f.Close()
-	s, err := state.ReadSnapshot(bufio.NewReader(f))
+	s, err := readLastGood(dir, f)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -114,7 +114,7 @@ func (c *Consensus) repairStandaloneLog() error {
 	if err := c.replay(l); err != nil {
 		return err
 	}
-	if err := c.saveLastGood(); err != nil {
+	if err := c.saveLastGood(c.lastGood.writeBase); err != nil {
 		return err
 	}
 	to, err := c.opts.quarantine(c.opts.raftDir())

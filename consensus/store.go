@@ -29,6 +29,7 @@ const (
 	recoveryFile      = "recover.json"
 	quarantineDirName = "quarantine"
 	lastGoodFile      = "state/lkg.bin"
+	lastGoodJournal   = "state/lkg.journal"
 )
 
 // retainSnapshots is the number of Raft snapshots kept on disk.

@@ -43,6 +43,12 @@ func (s *State) DocumentsUnchangedSince(o *State) bool {
 	return s.documents.SharesAllChunks(o.documents)
 }
 
+// DiffDocuments calls f, in key order, for each document that may differ between before and s. doc is nil if it was deleted. The
+// time that this takes depends on the number of changes, and hardly on that of the documents.
+func (s *State) DiffDocuments(before *State, f func(key string, doc *Document)) {
+	s.documents.Diff(before.documents, func(key string, _, now *Document) { f(key, now) })
+}
+
 // HasDocuments reports whether there is any document. If so, a node below FeatureLevelDocuments cannot apply this state.
 func (s *State) HasDocuments() bool {
 	for range s.documents.All() {

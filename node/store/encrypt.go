@@ -101,22 +101,46 @@ func (s *Store) plaintext(st *state.State, key string) ([]byte, error) {
 	return data, nil
 }
 
+// isStale reports whether a confidential document of st is not encrypted with the active secret.
+func isStale(st *state.State, doc *state.Document) bool {
+	return !doc.Encrypted || doc.SecretID != activeSecretID(st)
+}
+
+// mayNeedReencryption reports whether documentsToReencrypt can find something in st, given that it found nothing in previous. It
+// saves each write a visit of all documents.
+func (s *Store) mayNeedReencryption(st, previous *state.State) (may bool) {
+	if s.configuredSecret == nil {
+		return false
+	}
+	if activeSecretID(st) != activeSecretID(previous) {
+		return true
+	}
+	if st.DocumentsUnchangedSince(previous) {
+		return false
+	}
+	may = isStale(st, new(st.Document(keyHistoryDocumentName)))
+	st.DiffDocuments(previous, func(_ string, doc *state.Document) {
+		if doc != nil && doc.Confidential && isStale(st, doc) {
+			may = true
+		}
+	})
+	return may
+}
+
 // documentsToReencrypt returns the store keys of the confidential documents that need re-encryption with the active secret.
 // keyHistoryDocumentName comes first, and is included if it is missing.
 func (s *Store) documentsToReencrypt(st *state.State) (stale []string) {
 	if s.configuredSecret == nil {
 		return nil
 	}
-	active := activeSecretID(st)
 	anyConfidential := false
-	isStale := func(doc *state.Document) bool { return !doc.Encrypted || doc.SecretID != active }
 	for key, doc := range st.Documents("") {
 		anyConfidential = anyConfidential || doc.Confidential
-		if doc.Confidential && isStale(doc) && key != keyHistoryDocumentName {
+		if doc.Confidential && isStale(st, doc) && key != keyHistoryDocumentName {
 			stale = append(stale, key)
 		}
 	}
-	if anyConfidential && isStale(new(st.Document(keyHistoryDocumentName))) {
+	if anyConfidential && isStale(st, new(st.Document(keyHistoryDocumentName))) {
 		stale = slices.Insert(stale, 0, keyHistoryDocumentName)
 	}
 	return stale

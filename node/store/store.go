@@ -8,6 +8,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,7 +77,7 @@ func (s *Store) OnState(st *state.State) {
 		close(s.changed)
 		s.changed = make(chan struct{})
 	}
-	if (documentsChanged || activeSecretID(st) != activeSecretID(previous)) && !s.reencrypting && len(s.documentsToReencrypt(st)) > 0 {
+	if !s.reencrypting && s.mayNeedReencryption(st, previous) && len(s.documentsToReencrypt(st)) > 0 {
 		s.reencrypting = true
 		ctx := s.log.Context()
 		go s.log.Tasks().Loop(ctx.Done(), "document encryption", func() { s.reencryptLoop(ctx) })
@@ -126,6 +127,33 @@ func (s *Store) Get(key string) (data []byte, revision uint64, err error) {
 	st := s.log.State()
 	data, err = s.plaintext(st, key)
 	return data, st.Document(key).Revision, err
+}
+
+// Revision returns the revision of a document, or 0 if it does not exist.
+func (s *Store) Revision(key string) uint64 { return s.log.State().Document(key).Revision }
+
+// Count returns the number of documents whose key has the prefix.
+func (s *Store) Count(prefix string) (n int) {
+	for range s.log.State().Documents(prefix) {
+		n++
+	}
+	return n
+}
+
+// Cursor marks the changes that a caller of Changes has seen. The zero value has seen none.
+type Cursor struct{ seen *state.State }
+
+// Changes returns the documents with a prefix that may have changed since the previous call with c. A deleted one has revision 0.
+// Unlike List, it does not visit the documents that are unchanged.
+func (s *Store) Changes(c *Cursor, prefix string) (list []Entry) {
+	st := s.log.State()
+	st.DiffDocuments(cmp.Or(c.seen, &state.State{}), func(key string, _ *state.Document) {
+		if strings.HasPrefix(key, prefix) {
+			list = append(list, Entry{key, st.Document(key).Revision})
+		}
+	})
+	c.seen = st
+	return list
 }
 
 // Entry identifies one revision of a document.

@@ -244,3 +244,24 @@ func TestRestoreAfterRotations(t *testing.T) {
 		}
 	})
 }
+
+func TestChangesReportsOnlyWhatHasChanged(t *testing.T) {
+	t.Parallel()
+	s := storetest.New(t)
+	var cursor store.Cursor
+	expect := func(want ...store.Entry) {
+		t.Helper()
+		if got := s.Changes(&cursor, "a/"); !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+	storetest.Put(t, s, "a/1", "")
+	storetest.Put(t, s, "a/2", "")
+	storetest.Put(t, s, "b/1", "")
+	expect(s.List("a/")...)
+	expect()
+	if _, err := s.Write(t.Context(), store.Write{Key: "a/1", Delete: true}, store.Write{Key: "a/3"}); err != nil {
+		t.Fatal(err)
+	}
+	expect(store.Entry{Key: "a/1"}, store.Entry{Key: "a/3", Revision: s.Revision("a/3")})
+}

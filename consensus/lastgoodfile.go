@@ -1,0 +1,176 @@
+package consensus
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"encoding/gob"
+	"errors"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/durable"
+)
+
+// The last known good state is a snapshot, the base, and a journal of the changes since. With the journal, saving one more
+// certificate does not rewrite all others. It is journalHeader and then records: the length and the CRC-32 of a journalRecord, four
+// bytes each, and the record in gob.
+
+const (
+	journalHeader = "weir journal 1\n"
+	// minJournaledBaseSize is the size below which rewriting the base costs about as much as an append.
+	minJournaledBaseSize = 1 << 20
+	// baseSizePerJournalSize limits the journal, and so the time to read it.
+	baseSizePerJournalSize = 8
+	recordHeaderSize       = 8
+)
+
+// journalRecord turns the state with the log index From into a later one.
+type journalRecord struct {
+	From  uint64
+	Delta *state.StateDelta
+}
+
+// lastGoodWriter saves the last known good state. The zero value starts with a base. It is not safe for concurrent use.
+type lastGoodWriter struct {
+	saved       *state.State // what the files hold; nil if that is unknown
+	baseSize    int
+	journalSize int
+	hasJournal  atomic.Bool
+}
+
+// write saves s, in the journal if possible.
+func (w *lastGoodWriter) write(dir string, s *state.State) error {
+	if w.saved == nil || w.baseSize < minJournaledBaseSize || s.Cluster().ID != w.saved.Cluster().ID {
+		return w.writeBase(dir, s)
+	}
+	record, err := encodeJournalRecord(w.saved, s)
+	if err != nil || w.journalSize+len(record) > w.baseSize/baseSizePerJournalSize {
+		return w.writeBase(dir, s)
+	}
+	w.saved = nil // after a failure, the journal may end with part of a record
+	w.hasJournal.Store(true)
+	path := filepath.Join(dir, lastGoodJournal)
+	if w.journalSize == 0 {
+		err = durable.WriteFile(path, append([]byte(journalHeader), record...), 0o600)
+	} else {
+		err = appendAndSync(path, record)
+	}
+	if err != nil {
+		return err
+	}
+	w.saved = s
+	w.journalSize += len(record)
+	return nil
+}
+
+func encodeJournalRecord(from, to *state.State) ([]byte, error) {
+	delta, err := to.DeltaFrom(from)
+	if err != nil {
+		return nil, err
+	}
+	out := bytes.NewBuffer(make([]byte, recordHeaderSize))
+	if err := gob.NewEncoder(out).Encode(journalRecord{From: from.Index(), Delta: delta}); err != nil {
+		return nil, err
+	}
+	record := out.Bytes()
+	payload := record[recordHeaderSize:]
+	binary.BigEndian.PutUint32(record, uint32(len(payload)))
+	binary.BigEndian.PutUint32(record[4:], crc32.ChecksumIEEE(payload))
+	return record, nil
+}
+
+func appendAndSync(path string, data []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// writeBase atomically replaces the base with s, and removes the journal.
+func (w *lastGoodWriter) writeBase(dir string, s *state.State) error {
+	w.saved = nil
+	path := filepath.Join(dir, lastGoodFile)
+	size, err := writeSnapshotFile(path+".tmp", s)
+	if err == nil {
+		err = durable.Rename(path+".tmp", path)
+	}
+	if err != nil {
+		return err
+	}
+	if err := os.Remove(filepath.Join(dir, lastGoodJournal)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	w.saved = s
+	w.baseSize = int(size)
+	w.journalSize = 0
+	w.hasJournal.Store(false)
+	return nil
+}
+
+func writeSnapshotFile(path string, s *state.State) (size int64, err error) {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return 0, err
+	}
+	// Omit the cached command results: they would make up most of the file, and the saved state is never used to
+	// deduplicate retries.
+	out := bufio.NewWriter(f)
+	err = s.WithoutCachedResults().WriteSnapshot(out)
+	if err == nil {
+		err = out.Flush()
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	if err == nil {
+		size, err = f.Seek(0, io.SeekCurrent)
+	}
+	return size, errors.Join(err, f.Close())
+}
+
+// readLastGood reads the base and applies the journal in dir. Its errors are those of state.ReadSnapshot.
+func readLastGood(dir string, base io.Reader) (*state.State, error) {
+	s, err := state.ReadSnapshot(bufio.NewReader(base))
+	if err != nil {
+		return nil, err
+	}
+	journal, _ := os.ReadFile(filepath.Join(dir, lastGoodJournal)) // without it the state is older, and the Raft log has the rest
+	return applyJournal(s, journal)
+}
+
+// applyJournal applies the records of a journal to its base. It stops at a record that a crash has damaged, and at one that follows
+// another state: a crash or an older binary may have left the journal of an earlier base. It fails only with state.ErrNewerFormat.
+func applyJournal(s *state.State, journal []byte) (*state.State, error) {
+	rest, isJournal := bytes.CutPrefix(journal, []byte(journalHeader))
+	for isJournal && len(rest) >= recordHeaderSize {
+		size := binary.BigEndian.Uint32(rest)
+		checksum := binary.BigEndian.Uint32(rest[4:])
+		rest = rest[recordHeaderSize:]
+		if int64(size) > int64(len(rest)) || crc32.ChecksumIEEE(rest[:size]) != checksum {
+			break
+		}
+		var record journalRecord
+		err := gob.NewDecoder(bytes.NewReader(rest[:size])).Decode(&record)
+		if err != nil || record.Delta == nil || record.From != s.Index() {
+			break
+		}
+		next, err := s.ApplyDelta(record.Delta)
+		if errors.Is(err, state.ErrNewerFormat) {
+			return nil, err
+		}
+		if err != nil || next.Cluster().ID != s.Cluster().ID {
+			break
+		}
+		s = next
+		rest = rest[size:]
+	}
+	return s, nil
+}
