@@ -24,7 +24,7 @@ func unsupervisedGoroutines() map[string]string {
 		"node/privsep":                         privileged,
 		"node/vip enqueue":                     privileged,
 		"node/vip setRunning":                  privileged,
-		"node/vip execHook":                    noLogic,
+		"internal/hook Run":                    noLogic,
 		"node/vip probeConnFor":                privileged,
 		"lb/worker":                            "each Task recovers its own panics",
 		"discovery acquire":                    "it only drops a reference",

@@ -94,16 +94,6 @@ func TestFailedHookIsReportedAndMovesNothing(t *testing.T) {
 	}, func(s *simNetwork) { s.addresses[0].Run = file })
 }
 
-func TestHookOutputIsLimited(t *testing.T) {
-	t.Parallel()
-	file := filepath.Join(t.TempDir(), "hook")
-	writeScript(t, file, `seq 100000; printf 'last \377'`, 0o755)
-	output, err := execHook(t.Context(), file)
-	if err != nil || len(output) > maxHookOutput || !strings.HasSuffix(output, "100000\nlast ?") {
-		t.Errorf("got %q, %v", output, err)
-	}
-}
-
 // A child of the hook would otherwise move the address after another node has taken it.
 func TestCanceledHookIsKilledWithItsChildren(t *testing.T) {
 	t.Parallel()
