@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/acme"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/keyvals"
 	"github.com/weir-lb/weir/node/feature/release"
@@ -24,6 +25,7 @@ type Admin struct {
 	Servers  *servers.Service
 	Keyvals  *keyvals.Service
 	Certs    *certs.Service
+	ACME     *acme.Feature
 	Monitor  *monitor.Service
 	Releases *release.Service
 	Rollouts *rollout.Service // nil on a standalone node

@@ -71,6 +71,7 @@ func (s *Server) writeSiteMetrics(w *metricsWriter) {
 	writeUpstreamServerMetrics(w, s.Balancer)
 	if a := s.adminService.Load(); a != nil {
 		writeCertificateMetrics(w, a.Certs.ConfiguredCertificates())
+		writeOnDemandMetrics(w, a.ACME.OnDemand)
 	}
 }
 
@@ -121,8 +122,16 @@ var (
 	}
 	certificateInfo = metricSpec{
 		"weir_tls_certificate_info",
-		"Always 1; the labels are the issuer and the source (file, acme or added) of a server certificate.",
+		"Always 1; the labels are the issuer and the source (file, acme, local or added) of a server certificate.",
 		[]string{"file", "issuer", "name", "source"},
+	}
+	onDemandStoredMetric    = metricSpec{"weir_tls_on_demand_certificates", "Stored on-demand certificates.", nil}
+	onDemandPendingMetric   = metricSpec{"weir_tls_on_demand_pending_orders", "Requested orders and renewals of on-demand certificates in the cluster.", nil}
+	onDemandWaitingMetric   = metricSpec{"weir_tls_on_demand_waiting_handshakes", "TLS handshakes that wait for an approval or a certificate.", nil}
+	onDemandHandshakesTotal = metricSpec{
+		"weir_tls_on_demand_handshakes_total",
+		"Total TLS handshakes that found no valid on-demand certificate, by outcome.",
+		[]string{"outcome"},
 	}
 
 	zoneRequestsTotal  = metricSpec{"weir_zone_requests_total", "Total HTTP requests or stream sessions in a status_zone.", []string{"kind", "zone"}}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/node/feature/acme"
 	"github.com/weir-lb/weir/node/feature/certs"
 )
 
@@ -41,6 +42,27 @@ func writeCertificateMetrics(w *metricsWriter, list []certs.Info) {
 		c := &list[i]
 		w.sample(1, c.File, c.Issuer, certificateName(c), c.Source)
 	}
+}
+
+// writeOnDemandMetrics writes totals, because a series per certificate would grow with the number of customers.
+func writeOnDemandMetrics(w *metricsWriter, source *acme.OnDemand) {
+	stats, isUsed := source.Stats()
+	if !isUsed {
+		return
+	}
+	writeGauge := func(m metricSpec, value int) {
+		w.beginFamily(m, gaugeType)
+		w.sample(uint64(value))
+	}
+	writeGauge(onDemandStoredMetric, stats.Stored)
+	writeGauge(onDemandPendingMetric, stats.PendingOrders)
+	writeGauge(onDemandWaitingMetric, stats.WaitingHandshakes)
+	w.beginFamily(onDemandHandshakesTotal, counterType)
+	w.sample(stats.Failed, "failed")
+	w.sample(stats.Issued, "issued")
+	w.sample(stats.Limited, "limited")
+	w.sample(stats.Refused, "refused")
+	w.sample(stats.TimedOut, "timed_out")
 }
 
 // certificateName returns the first DNS name of a certificate, or its ID if it has none, as when it is not stored yet.

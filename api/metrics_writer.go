@@ -87,6 +87,9 @@ func (w *metricsWriter) beginSample(labelValues []string) {
 func (w *metricsWriter) beginLine(nameSuffix, lastLabel string) []byte {
 	line := append(w.out.AvailableBuffer(), w.family.name...)
 	line = append(line, nameSuffix...)
+	if len(w.labels) == 0 {
+		return append(line, ' ')
+	}
 	line = append(line, '{')
 	line = append(line, w.labels...)
 	line = append(line, lastLabel...)

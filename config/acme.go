@@ -71,27 +71,34 @@ func invalidKeyType(d *Directive, s string) error {
 
 // acmeCertRequest is an acme_certificate directive, or what "ssl_certificate auto" implies.
 type acmeCertRequest struct {
-	pos     Pos
-	issuer  string   // name of the acme_issuer; empty for the default
-	names   []string // names to certify; empty to use the server_name values
-	keyType KeyType
+	pos       Pos
+	directive string   // for messages
+	issuer    string   // name of the acme_issuer; empty for the default
+	names     []string // names to certify; empty to use the server_name values
+	keyType   KeyType
 }
 
 // acmeBuildState is what the builder needs to resolve certificates once all blocks are parsed.
 type acmeBuildState struct {
-	requests    map[*Server]*acmeCertRequest
-	byID        map[string]*ACMECertificate
-	issuers     []*ACMEIssuer // from the http and stream blocks, in source order
-	contacts    []string
-	acceptTerms bool
+	requests       map[*Server]*acmeCertRequest
+	byID           map[string]*ACMECertificate
+	onDemand       map[*Server]*OnDemand
+	issuers        []*ACMEIssuer // from the http and stream blocks, in source order; or else Let's Encrypt, once it is needed
+	hasIssuerBlock bool
+	localIssuer    *ACMEIssuer
+	contacts       []string
+	acceptTerms    bool
 }
 
 func acmeDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "acme_issuer", allowedContexts: InHTTP | InStream, allowedArgs: args1 | argsBlock, repeatable: true, apply: setACMEIssuer,
 			secretsInBlock: secretFinders{
-				"account_key": keyFileFrom(0), "external_account_key": keyFileFrom(1), "dns_update": keyFileParam("key", "algorithm", "delay"),
+				"account_key": keyFileFrom(0), "external_account_key": keyFileFrom(1), "dns_cloudflare": keyFileFrom(0),
+				"dns_update": keyFileParam("key", "algorithm", "delay", "timeout"),
 			}},
+		{name: "acme_dns_hook", allowedContexts: InMain, allowedArgs: args2, repeatable: true, apply: addDNSHook},
+		{name: "acme_on_demand", allowedContexts: InServer | InStreamServer, allowedArgs: args1OrMore, apply: setOnDemand},
 		{name: "acme_contact", allowedContexts: InHTTP | InStream, allowedArgs: args1OrMore, apply: setACMEContact},
 		{name: "acme_certificate", allowedContexts: InServer | InStreamServer, allowedArgs: args1OrMore, apply: setACMECertificate},
 		{
@@ -127,7 +134,7 @@ func setACMEContact(s *blockScope, d *Directive) error {
 
 // setACMECertificate parses "ISSUER [NAME ...] [key=ALGORITHM[:SIZE]]".
 func setACMECertificate(s *blockScope, d *Directive) error {
-	r := &acmeCertRequest{pos: d.Pos, issuer: d.Args[0], keyType: DefaultKeyType}
+	r := &acmeCertRequest{pos: d.Pos, directive: d.Name, issuer: d.Args[0], keyType: DefaultKeyType}
 	for _, arg := range d.Args[1:] {
 		if value, ok := strings.CutPrefix(arg, "key="); ok {
 			r.keyType, ok = parseKeyType(value)
@@ -155,10 +162,12 @@ func (b *builder) resolveACME() {
 	b.resolveIssuers()
 	for _, h := range b.cfg.HTTPAndStreamBlocks() {
 		for _, srv := range h.Servers {
+			b.addError(b.resolveOnDemand(h, srv))
 			b.addError(b.resolveServerACME(srv))
+			b.addError(checkOnDemandCertificates(&srv.TLS))
 			b.addError(addManagedCertKeys(&srv.TLS))
 		}
-		if len(h.TLS.CertificateKeys) > 0 || b.cfg.ACMECertificates == nil {
+		if len(h.TLS.CertificateKeys) > 0 || !b.cfg.OrdersCertificates() {
 			b.treatAutoAsFileName(&h.TLS)
 		}
 	}
@@ -170,8 +179,11 @@ func (b *builder) resolveACME() {
 	for _, c := range b.cfg.ACMECertificates {
 		b.addError(b.checkChallenges(c))
 	}
-	if b.cfg.Data == "" && b.cfg.ACMECertificates != nil {
-		b.cfg.Data = b.defaultDataDir(b.cfg.ACMECertificates[0].Issuer.statePath)
+	for _, o := range b.cfg.OnDemand {
+		b.addError(b.checkChallenges(o.Certificate("a customer's name")))
+	}
+	if b.cfg.Data == "" && b.cfg.OrdersCertificates() {
+		b.cfg.Data = b.defaultDataDir(b.cfg.ACMEIssuers()[0].statePath)
 		b.cfg.DataIsDefault = b.cfg.Data != ""
 	}
 }
@@ -199,7 +211,7 @@ func (b *builder) resolveServerACME(srv *Server) error {
 			t.Certificates = nil // this server only inherited "ssl_certificate auto" and needs no certificate
 			return nil
 		}
-		request = cmp.Or(request, &acmeCertRequest{pos: at, keyType: DefaultKeyType})
+		request = cmp.Or(request, &acmeCertRequest{pos: at, directive: "ssl_certificate auto", keyType: DefaultKeyType})
 		t.Certificates = []Text{{acmeCertVar, at}}
 		t.CertificateKeys = []Text{{acmeKeyVar, at}}
 	}
@@ -222,6 +234,11 @@ func (b *builder) resolveServerACME(srv *Server) error {
 	list, err := b.addACMECertificates(srv, request)
 	if err != nil {
 		return err
+	}
+	if list == nil { // all of its names are ordered on demand
+		t.Certificates = nil
+		t.CertificateKeys = nil
+		return nil
 	}
 	srv.ACMECertificateID = list[0].ID
 	var references []string
@@ -263,17 +280,8 @@ func withValueReplaced(list []Text, old, value string) []Text {
 // addACMECertificates returns the ACME certificate that r describes, or several if its names exceed the limit of the
 // issuer's profile.
 func (b *builder) addACMECertificates(srv *Server, r *acmeCertRequest) (list []*ACMECertificate, err error) {
-	issuer, err := b.issuerFor(r)
-	if err != nil {
-		return nil, err
-	}
-	requested := textsAt(r.names, r.pos)
+	issuer, requested, err := b.issuerAndNames(srv, r)
 	if len(requested) == 0 {
-		requested = b.acmeEligibleNames(srv, issuer)
-	}
-	if len(requested) == 0 {
-		err := srv.Pos.Errorf(`this server has no "server_name" for which an ACME certificate can be ordered`)
-		err.Hint = `add a name such as example.com, or use "ssl_reject_handshake on" in a default server`
 		return nil, err
 	}
 	names := b.certifiableNames(requested, issuer)
@@ -299,6 +307,28 @@ func (b *builder) addACMECertificates(srv *Server, r *acmeCertRequest) (list []*
 	return list, nil
 }
 
+// issuerAndNames returns the issuer and the names for r. Only a server with acme_on_demand may have no name.
+func (b *builder) issuerAndNames(srv *Server, r *acmeCertRequest) (issuer *ACMEIssuer, names []Text, err error) {
+	if names := b.localCANames(srv, r); names != nil {
+		return b.localIssuer(r.pos), names, nil
+	}
+	issuer, err = b.issuerFor(r)
+	if err != nil {
+		return nil, nil, err
+	}
+	names = textsAt(r.names, r.pos)
+	if len(names) == 0 {
+		names = b.acmeEligibleNames(srv, issuer)
+	}
+	isAuto := len(srv.TLS.Certificates) == 1 && srv.TLS.Certificates[0].Value == acmeCertVar
+	if len(names) == 0 && (srv.TLS.OnDemand == nil || !isAuto) {
+		err := srv.Pos.Errorf(`this server has no "server_name" for which an ACME certificate can be ordered`)
+		err.Hint = `add a name such as example.com, or use "ssl_reject_handshake on" in a default server`
+		return nil, nil, err
+	}
+	return issuer, names, nil
+}
+
 // addACMECertificate adds c to the configuration and returns it, or returns an equal one that another server has added.
 func (b *builder) addACMECertificate(c *ACMECertificate) *ACMECertificate {
 	c.ID = acmeCertificateID(c)
@@ -317,6 +347,9 @@ func (b *builder) addACMECertificate(c *ACMECertificate) *ACMECertificate {
 // under this ID, so any change to how it is computed causes all of them to be reissued.
 func acmeCertificateID(c *ACMECertificate) string {
 	name := slices.MinFunc(c.Names, func(a, b string) int { return cmp.Compare(len(a), len(b)) })
+	if c.Issuer.IsLocal() { // the shortest would be ::1
+		name = c.Subject
+	}
 	sum := sha256.Sum256([]byte(c.Issuer.URI + "\n" + string(c.KeyType) + "\n" + strings.Join(c.Names, " ")))
 	suffix := "-" + hex.EncodeToString(sum[:4])
 	name = name[:min(len(name), maxManagedCertNameLen-len(suffix))]

@@ -25,7 +25,7 @@ func TestACMECertificates(t *testing.T) {
 	t.Parallel()
 	const update = "acme_issuer ca { uri https://ca.test/dir; dns_update 127.0.0.1 key=k secret=data:YQ==; } "
 	for _, c := range []struct{ http, want string }{
-		{testTerms + autoServer("server_name b.test a.test;"), "Let's Encrypt [a.test b.test] ecdsa:256 [tls-alpn-01]"},
+		{testTerms + autoServer("server_name b.com a.com;"), "Let's Encrypt [a.com b.com] ecdsa:256 [tls-alpn-01]"},
 		{testIssuer + "server { listen 80; }" + autoServer("server_name .a.test _;"), "ca [a.test www.a.test] ecdsa:256 [http-01 tls-alpn-01]"},
 		{testIssuer + "server { listen 8080; }" + autoServer("server_name a.test ~x *.a.test;"), "ca [a.test] ecdsa:256 [tls-alpn-01 http-01]"},
 		{update + autoServer("server_name a.test *.a.test www.a.test;"), "ca [*.a.test a.test] ecdsa:256 [dns-01 tls-alpn-01]"},
@@ -187,7 +187,7 @@ func TestAutoWithKeyIsAFile(t *testing.T) {
 func TestACMEDiagnostics(t *testing.T) {
 	t.Parallel()
 	issuer := func(lines string) string { return "acme_issuer ca { uri https://ca.test/dir; " + lines + " } " }
-	named := autoServer("server_name a.test;")
+	named := autoServer("server_name a.com;")
 	for text, want := range map[string]string{
 		named:                                    "acme_contact YOU@example.com accept_terms_of_service",
 		"acme_contact a@example.com; " + named:   "requires that you accept the terms",
@@ -207,12 +207,12 @@ func TestACMEDiagnostics(t *testing.T) {
 		testIssuer + autoServer(""):              `no "server_name" for which an ACME certificate can be ordered`,
 		autoServer("acme_certificate b a.test;"): `unknown "acme_issuer" "b"`,
 
-		testTerms + autoServer("server_name localhost;"):            `the ACME order for server name "localhost" will fail`,
-		testIssuer + autoServer("server_name a.test bücher.test;"):  "is left out of the ACME certificate",
-		testIssuer + autoServer("server_name a.test *.a.test;"):     "a wildcard requires the dns-01 challenge",
-		testIssuer + autoServer("acme_certificate ca *.a.test;"):    `no challenge that can validate "*.a.test"`,
-		testIssuer + autoServer("acme_certificate ca a.*;"):         `invalid name "a.*"`,
-		testIssuer + autoServer("acme_certificate ca key=ed25519;"): `invalid key type "ed25519"`,
+		"acme_issuer le { uri " + LetsEncryptURI + "; } " + autoServer("server_name localhost;"): `the ACME order for server name "localhost" will fail`,
+		testIssuer + autoServer("server_name a.test bücher.test;"):                               "is left out of the ACME certificate",
+		testIssuer + autoServer("server_name a.test *.a.test;"):                                  "a wildcard requires the dns-01 challenge",
+		testIssuer + autoServer("acme_certificate ca *.a.test;"):                                 `no challenge that can validate "*.a.test"`,
+		testIssuer + autoServer("acme_certificate ca a.*;"):                                      `invalid name "a.*"`,
+		testIssuer + autoServer("acme_certificate ca key=ed25519;"):                              `invalid key type "ed25519"`,
 
 		testIssuer + "server { listen 443 ssl; ssl_certificate $acme_certificate; " +
 			"ssl_certificate_key $acme_certificate_key; }": `no "acme_certificate" is defined`,

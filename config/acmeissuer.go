@@ -6,9 +6,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // LetsEncryptURI is the directory of the CA that "ssl_certificate auto" uses if there is no acme_issuer.
@@ -16,12 +13,18 @@ const LetsEncryptURI = "https://acme-v02.api.letsencrypt.org/directory"
 
 // ACME challenge types.
 const (
-	ChallengeHTTP01    = "http-01"
-	ChallengeTLSALPN01 = "tls-alpn-01"
-	ChallengeDNS01     = "dns-01"
+	ChallengeHTTP01       = "http-01"
+	ChallengeTLSALPN01    = "tls-alpn-01"
+	ChallengeDNS01        = "dns-01"
+	ChallengeDNSPersist01 = "dns-persist-01" // draft-ietf-acme-dns-persist
 )
 
-const hintDNS01 = `add "dns_update" to the issuer, or "dns" to the cluster block`
+const hintDNS01 = `add "dns_hook", "dns_cloudflare", "dns_update" or "challenge dns-persist-01" to the issuer, or "dns" to the cluster block`
+
+// IsDNSChallenge reports whether a challenge type is validated with a DNS record.
+func IsDNSChallenge(challenge string) bool {
+	return challenge == ChallengeDNS01 || challenge == ChallengeDNSPersist01
+}
 
 // ACMEIssuer is an acme_issuer block: a CA and the account with it.
 type ACMEIssuer struct {
@@ -36,8 +39,8 @@ type ACMEIssuer struct {
 	ExternalKeyID  string // key ID for external account binding (EAB)
 	ExternalKey    string // an absolute file name, or "data:" and the key
 
-	Challenges []string // ACME challenge types in order of preference; by default, those that the configuration can answer
-	DNSUpdate  *DNSUpdate
+	Challenges  []string     // ACME challenge types in order of preference; by default, those that the configuration can answer
+	DNSProvider *DNSProvider // nil if DNS-01 records are served from the cluster's own zone
 
 	PreferredChain  string
 	Profile         string
@@ -55,20 +58,11 @@ type ACMEIssuer struct {
 	dns01ForWildcardsOnly bool // use DNS-01 only for wildcards, because other names may not be delegated to the cluster's DNS server
 }
 
-// DNSUpdate is the name server that accepts dynamic updates (RFC 2136) for DNS-01 challenges.
-type DNSUpdate struct {
-	Server    string // host:port
-	KeyName   string // TSIG key name, with a trailing dot
-	Secret    string // an absolute file name, or "data:" and the secret
-	Algorithm string
-	Delay     time.Duration // time for an update to reach the secondary servers
-}
-
 // Files returns the paths of the key, secret and CA files in the acme_issuer block.
 func (is *ACMEIssuer) Files() []string {
 	files := []string{is.AccountKeyFile, is.ExternalKey, is.TrustedCertificate}
-	if is.DNSUpdate != nil {
-		files = append(files, is.DNSUpdate.Secret)
+	if is.DNSProvider != nil {
+		files = append(files, is.DNSProvider.Secret)
 	}
 	return slices.DeleteFunc(files, func(name string) bool { return name == "" || strings.HasPrefix(name, "data:") })
 }
@@ -77,7 +71,7 @@ func (is *ACMEIssuer) Files() []string {
 func (is *ACMEIssuer) ChallengesFor(name string) []string {
 	_, notIP := netip.ParseAddr(name)
 	return slices.DeleteFunc(slices.Clone(is.Challenges), func(challenge string) bool {
-		if challenge == ChallengeDNS01 {
+		if IsDNSChallenge(challenge) {
 			return notIP == nil || (is.dns01ForWildcardsOnly && !strings.HasPrefix(name, "*."))
 		}
 		return strings.HasPrefix(name, "*.")
@@ -86,15 +80,24 @@ func (is *ACMEIssuer) ChallengesFor(name string) []string {
 
 // ACMEIssuers returns the issuers of all certificates, including fallbacks, each once.
 func (c *Config) ACMEIssuers() (list []*ACMEIssuer) {
-	for _, cert := range c.ACMECertificates {
-		for is := cert.Issuer; is != nil; is = is.Fallback {
+	add := func(first *ACMEIssuer) {
+		for is := first; is != nil; is = is.Fallback {
 			if !slices.Contains(list, is) {
 				list = append(list, is)
 			}
 		}
 	}
+	for _, cert := range c.ACMECertificates {
+		add(cert.Issuer)
+	}
+	for _, o := range c.OnDemand {
+		add(o.Issuer)
+	}
 	return list
 }
+
+// OrdersCertificates reports whether weir obtains any certificate itself.
+func (c *Config) OrdersCertificates() bool { return len(c.ACMECertificates) > 0 || len(c.OnDemand) > 0 }
 
 // UsesChallenge reports whether any certificate may be validated with the challenge type.
 func (c *Config) UsesChallenge(challenge string) bool {
@@ -108,6 +111,8 @@ func (is *ACMEIssuer) directiveSpecs() map[string]directiveSpec {
 		"account_key":             {allowedArgs: args1, apply: is.setAccountKey},
 		"challenge":               {allowedArgs: args1OrMore, apply: is.setChallenges},
 		"contact":                 {allowedArgs: args1, repeatable: true, apply: is.addContact},
+		"dns_cloudflare":          {allowedArgs: args1OrMore, apply: is.setDNSCloudflare},
+		"dns_hook":                {allowedArgs: args1OrMore, apply: is.setDNSHook},
 		"dns_update":              {allowedArgs: args1OrMore, apply: is.setDNSUpdate},
 		"external_account_key":    {allowedArgs: args2, apply: is.setExternalKey},
 		"profile":                 {allowedArgs: args1 | args2, apply: is.setProfile},
@@ -132,6 +137,7 @@ func setACMEIssuer(s *blockScope, d *Directive) error {
 	is := &ACMEIssuer{Pos: d.Pos, Name: d.Args[0], AccountKeyType: DefaultKeyType}
 	s.httpBlock.ACME.Issuers = append(s.httpBlock.ACME.Issuers, is)
 	s.acme.issuers = append(s.acme.issuers, is)
+	s.acme.hasIssuerBlock = true
 	specs := is.directiveSpecs()
 	block := s.childScope(d, s.blockType)
 	for _, line := range d.Block {
@@ -160,11 +166,15 @@ func setACMEIssuer(s *blockScope, d *Directive) error {
 
 func (is *ACMEIssuer) setURI(_ *blockScope, d *Directive) error {
 	u, err := url.Parse(d.Args[0])
-	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || hasVars(d.Args[0]) {
+	if err != nil || !isHTTPURL(u) || hasVars(d.Args[0]) {
 		return d.Pos.Errorf(`invalid URL "%s": expected the CA's directory, such as %s`, d.Args[0], LetsEncryptURI)
 	}
 	is.URI = d.Args[0]
 	return nil
+}
+
+func isHTTPURL(u *url.URL) bool {
+	return (u.Scheme == "https" || u.Scheme == "http") && u.Hostname() != ""
 }
 
 // setAccountKey parses the ACME account key setting: either the type of key to generate, or the path of a key file.
@@ -183,8 +193,8 @@ func (is *ACMEIssuer) setAccountKey(s *blockScope, d *Directive) error {
 func (is *ACMEIssuer) setChallenges(_ *blockScope, d *Directive) error {
 	for _, arg := range d.Args {
 		challenge := strings.TrimSuffix(arg, "-01") + "-01"
-		if challenge != ChallengeHTTP01 && challenge != ChallengeTLSALPN01 && challenge != ChallengeDNS01 {
-			return d.Pos.Errorf(`invalid challenge "%s", it must be "http-01", "tls-alpn-01" or "dns-01"`, arg)
+		if challenge != ChallengeHTTP01 && challenge != ChallengeTLSALPN01 && !IsDNSChallenge(challenge) {
+			return d.Pos.Errorf(`invalid challenge "%s", it must be "http-01", "tls-alpn-01", "dns-01" or "dns-persist-01"`, arg)
 		}
 		is.Challenges = append(is.Challenges, challenge)
 	}
@@ -232,42 +242,6 @@ func (is *ACMEIssuer) setProfile(_ *blockScope, d *Directive) error {
 	if is.ProfileRequired && d.Args[1] != "require" {
 		return invalidParam(d, d.Args[1])
 	}
-	return nil
-}
-
-// setDNSUpdate parses "SERVER key=NAME secret=FILE [algorithm=NAME] [delay=TIME]".
-func (is *ACMEIssuer) setDNSUpdate(s *blockScope, d *Directive) error {
-	hp, errMsg := parseHostPort(d.Args[0], 53, false)
-	if errMsg != "" || hp.unixPath != "" {
-		return d.Pos.Errorf(`invalid address "%s" in the "dns_update" directive`, d.Args[0])
-	}
-	u := &DNSUpdate{Server: hp.String(), Algorithm: "hmac-sha256", Delay: 10 * time.Second}
-	for _, param := range d.Args[1:] {
-		name, value, _ := strings.Cut(param, "=")
-		ok := false
-		switch name {
-		case "key":
-			value = ascii.ToLower(strings.TrimSuffix(value, "."))
-			u.KeyName = value + "."
-			ok = isDomainName(value)
-		case "secret":
-			u.Secret = s.resolveSecretPath(value)
-			ok = value != ""
-		case "algorithm":
-			u.Algorithm = value
-			ok = slices.Contains([]string{"hmac-sha1", "hmac-sha224", "hmac-sha256", "hmac-sha384", "hmac-sha512"}, value)
-		case "delay":
-			u.Delay, ok = parseTime(value, false)
-			ok = ok && u.Delay <= time.Hour
-		}
-		if !ok {
-			return invalidParam(d, param)
-		}
-	}
-	if u.KeyName == "" || u.Secret == "" {
-		return d.Pos.Errorf(`"dns_update" must have "key" and "secret" parameters`)
-	}
-	is.DNSUpdate = u
 	return nil
 }
 
@@ -320,7 +294,7 @@ func (b *builder) issuerFor(r *acmeCertRequest) (*ACMEIssuer, error) {
 		return nil, r.pos.Errorf(`unknown "acme_issuer" "%s"`, r.issuer)
 	case len(b.acme.issuers) > 0:
 	case !b.acme.acceptTerms:
-		err := r.pos.Errorf(`"ssl_certificate auto" requires that you accept the terms of service of Let's Encrypt`)
+		err := r.pos.Errorf(`"%s" requires that you accept the terms of service of Let's Encrypt`, r.directive)
 		err.Hint = `see https://letsencrypt.org/repository/, then add "acme_contact YOU@example.com accept_terms_of_service;" to the http block`
 		return nil, err
 	default:
@@ -334,7 +308,12 @@ func (b *builder) issuerFor(r *acmeCertRequest) (*ACMEIssuer, error) {
 // canUseDNS01 reports whether the issuer allows the DNS-01 challenge and weir can publish its records.
 func (b *builder) canUseDNS01(is *ACMEIssuer) bool {
 	allowed := len(is.Challenges) == 0 || slices.Contains(is.Challenges, ChallengeDNS01)
-	return allowed && (is.DNSUpdate != nil || (b.cfg.Cluster != nil && b.cfg.Cluster.DNS != nil))
+	return allowed && (is.DNSProvider != nil || (b.cfg.Cluster != nil && b.cfg.Cluster.DNS != nil))
+}
+
+// canValidateWildcards reports whether the issuer has a usable challenge for wildcards.
+func (b *builder) canValidateWildcards(is *ACMEIssuer) bool {
+	return is.IsLocal() || b.canUseDNS01(is) || slices.Contains(is.Challenges, ChallengeDNSPersist01)
 }
 
 // challengePorts returns the TCP ports on which weir can answer HTTP-01 and TLS-ALPN-01. CAs connect to 80 and 443, but
@@ -370,7 +349,7 @@ func (b *builder) defaultChallenges(is *ACMEIssuer) (list []string) {
 		slices.Reverse(list)
 	}
 	switch {
-	case is.DNSUpdate != nil:
+	case is.DNSProvider != nil:
 		return append([]string{ChallengeDNS01}, list...)
 	case b.canUseDNS01(is):
 		is.dns01ForWildcardsOnly = len(list) > 0
@@ -381,7 +360,7 @@ func (b *builder) defaultChallenges(is *ACMEIssuer) (list []string) {
 
 // checkChallenges returns an error if c's issuer or its fallback has no usable challenge type for one of c's names.
 func (b *builder) checkChallenges(c *ACMECertificate) error {
-	for is := c.Issuer; is != nil; is = is.Fallback {
+	for is := c.Issuer; is != nil && !is.IsLocal(); is = is.Fallback {
 		if slices.Contains(is.Challenges, ChallengeDNS01) && !b.canUseDNS01(is) {
 			err := is.Pos.Errorf(`issuer "%s" has no name server for the dns-01 challenge`, is.Name)
 			err.Hint = hintDNS01

@@ -70,11 +70,15 @@ func (b *builder) acmeEligibleNames(srv *Server, issuer *ACMEIssuer) (names []Te
 	onlyDNS01 := slices.Equal(issuer.Challenges, []string{ChallengeDNS01})
 	for _, n := range srv.Names {
 		isWildcard := n.Kind == NameLeadingWildcard
-		switch list := acmeIdentifiers(n.Name); {
+		list := acmeIdentifiers(n.Name)
+		isPattern := n.Kind == NameRegex || list == nil
+		lacksChallenge := isWildcard && !b.canValidateWildcards(issuer)
+		switch {
 		case n.Name == "" || n.Name == "_":
-		case n.Kind == NameRegex || list == nil:
+		case srv.TLS.OnDemand != nil && (isPattern || lacksChallenge): // the names that it matches are ordered on demand
+		case isPattern:
 			b.warnNameLeftOut(n.Pos, n.Name, "it is not a DNS name or an IP address", "")
-		case isWildcard && !b.canUseDNS01(issuer):
+		case lacksChallenge:
 			b.warnNameLeftOut(n.Pos, n.Name, "a wildcard requires the dns-01 challenge", hintDNS01)
 		case (isWildcard || onlyDNS01) && len(strings.TrimPrefix(list[len(list)-1], "*.")) > maxDNS01NameLen:
 			b.warnNameLeftOut(n.Pos, n.Name, "it is too long for the dns-01 challenge", "")

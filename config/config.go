@@ -20,6 +20,7 @@ type Config struct {
 	Stream  *HTTP    // the stream block, which reuses the http types; nil if there is none
 
 	ACMECertificates []*ACMECertificate // from the http and stream blocks, without duplicates
+	OnDemand         []*OnDemand        // the acme_on_demand directives of all servers
 	DataIsDefault    bool               // no data directory was configured, so ACME certificates are stored in a default one
 
 	Texts       []Text // all directive arguments with variables, even unused ones; see StreamTexts for the stream block

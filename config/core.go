@@ -25,6 +25,7 @@ type Main struct {
 	Administration
 
 	Providers []*DiscoveryProvider
+	DNSHooks  []*DNSHook
 	Locality  string // this node's availability zone; optional
 }
 

@@ -10,8 +10,9 @@ import (
 
 // TLS holds the ssl_* settings of a server.
 type TLS struct {
-	Certificates        []Text // ssl_certificate values: file names (relative to Config.ConfPrefix, may contain variables) or inline "data:"
-	CertificateKeys     []Text // one for each certificate
+	Certificates        []Text    // ssl_certificate values: file names (relative to Config.ConfPrefix, may contain variables) or inline "data:"
+	CertificateKeys     []Text    // one for each certificate
+	OnDemand            *OnDemand // nil without acme_on_demand
 	PasswordFile        string
 	Protocols           []string // enabled versions among SSLv2, SSLv3, TLSv1, TLSv1.1, TLSv1.2 and TLSv1.3
 	Ciphers             string
@@ -31,6 +32,9 @@ type TLS struct {
 	Commands            []SSLCommand // ssl_conf_command entries; already applied to the other fields
 	Pos                 TLSDirectivePositions
 }
+
+// HasCertificates reports whether the server has certificates of its own, or orders them on demand.
+func (t *TLS) HasCertificates() bool { return len(t.Certificates) > 0 || t.OnDemand != nil }
 
 // TLSDirectivePositions holds the positions of the ssl_* directives, for errors that are found after parsing.
 type TLSDirectivePositions struct {
@@ -289,11 +293,11 @@ func (a *listenAddress) applySSLOnDirective() {
 // ssl_reject_handshake. If it has no certificate, every other server on the address also needs one of these two
 // directives.
 func (a *listenAddress) checkCertificates(parameter string) error {
-	if len(a.defaultServer().TLS.Certificates) > 0 {
+	if a.defaultServer().TLS.HasCertificates() {
 		return nil
 	}
 	for _, srv := range append([]*Server{a.defaultServer()}, a.servers...) {
-		if len(srv.TLS.Certificates) == 0 && !srv.TLS.RejectHandshake {
+		if !srv.TLS.HasCertificates() && !srv.TLS.RejectHandshake {
 			return srv.Pos.Errorf(`no "ssl_certificate" is defined for the "listen ... %s" directive`, parameter)
 		}
 	}
@@ -303,14 +307,14 @@ func (a *listenAddress) checkCertificates(parameter string) error {
 // checkTLS checks that a server's ssl_* directives are consistent.
 func checkTLS(srv *Server) error {
 	t := &srv.TLS
-	if !t.Pos.On.IsZero() && len(t.Certificates) == 0 && !t.RejectHandshake {
+	if !t.Pos.On.IsZero() && !t.HasCertificates() && !t.RejectHandshake {
 		return t.Pos.On.Errorf(`no "ssl_certificate" is defined for the "ssl" directive`)
 	}
 	if n := len(t.CertificateKeys); n < len(t.Certificates) {
 		c := t.Certificates[len(t.Certificates)-1]
 		return c.Pos.Errorf(`no "ssl_certificate_key" is defined for certificate "%s"`, c.Value)
 	}
-	if len(t.Certificates) == 0 {
+	if !t.HasCertificates() {
 		return nil
 	}
 	if t.OCSP.Check != OCSPCheckNone && t.VerifyClient == VerifyClientOptionalNoCA {

@@ -123,6 +123,8 @@ func testedElsewhere() map[string]string {
 		"sticky_accept":                  ". TestEncryptedCookies",
 		"acme_issuer":                    "../cluster-test/e2e/management TestACMEIssuerSettings",
 		"acme_certificate":               "../cluster-test/e2e/management TestACMEIssuerSettings",
+		"acme_dns_hook":                  "../cluster-test/e2e/management TestACMEDNSHook",
+		"acme_on_demand":                 "../cluster-test/e2e/management TestOnDemandCluster",
 		"acme_contact":                   "../config TestACMECertificates",
 		"otel_exporter":                  "otel TestTraceAcrossRetry",
 		"otel_service_name":              "otel TestTraceAcrossRetry",

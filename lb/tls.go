@@ -16,7 +16,7 @@ import (
 func (c *compiler) compileTLS(s, def *site.Server) error {
 	conf := s.Conf
 	from := &s.Conf.TLS
-	if len(from.Certificates) == 0 && !from.RejectHandshake {
+	if !from.HasCertificates() && !from.RejectHandshake {
 		from = &def.Conf.TLS
 	}
 	o := c.tlsServerOptions(&conf.TLS, from)
@@ -66,6 +66,9 @@ func tlsErrorPos(err error, conf *config.Server, from *config.TLS) config.Pos {
 
 // warnCertNameMismatch warns about server names that the certificate does not cover.
 func (c *compiler) warnCertNameMismatch(s *site.Server) {
+	if s.TLS.OrdersOnDemand() {
+		return
+	}
 	var names []string
 	for _, n := range s.Conf.Names {
 		if n.Kind != config.NameRegex {
@@ -125,7 +128,7 @@ func (c *compiler) tlsServerOptions(t, from *config.TLS) *tlsconfig.ServerOption
 		ALPN:              []string{"http/1.1", "http/1.0"},
 		SessionTicketsOff: !t.SessionTickets || t.SessionCache.Off, SessionTimeout: t.SessionTimeout,
 		ClientVerify: verifyModes[t.VerifyClient], ClientCAFile: t.ClientCertificate, TrustedCAFile: t.TrustedCertificate,
-		CRLFile: t.CRL, VerifyDepth: t.VerifyDepth, RejectHandshake: from.RejectHandshake,
+		CRLFile: t.CRL, VerifyDepth: t.VerifyDepth, RejectHandshake: from.RejectHandshake, OnDemand: from.OnDemand,
 	}
 	if from.OCSP.Staple {
 		o.Stapling = tlsconfig.StaplingOptions{Client: c.b.ocsp, ResponseFile: from.OCSP.StapleFile, ResponderURL: from.OCSP.StapleResponder}

@@ -16,8 +16,8 @@ type acmeClient struct {
 	responder *acme.Responder
 }
 
-// newACMEManager returns the ACME client, connected to the cluster, which must not be open yet, and to the balancer.
-func (n *Node) newACMEManager(env *admin.Env, plane *dataPlane) *acme.Manager {
+// newACMEFeature returns the ACME client, connected to the cluster, which must not be open yet, and to the balancer.
+func (n *Node) newACMEFeature(env *admin.Env, plane *dataPlane) *acme.Feature {
 	responder := acme.NewResponder(n.cluster.Store())
 	manager := acme.NewManager(acme.Options{
 		Store:           n.cluster.Store(),
@@ -25,6 +25,7 @@ func (n *Node) newACMEManager(env *admin.Env, plane *dataPlane) *acme.Manager {
 		Cluster:         acmeCluster{n.cluster, env},
 		Log:             n.logger.errorLogger(),
 		UserAgent:       "weir/" + n.opts.Version,
+		Keyval:          plane.keyvalValue,
 		Tasks:           n.tasks,
 		Audit:           env.Audit,
 		ClientPortsOpen: func() bool { return plane.Readiness() != lb.Starting },
@@ -35,7 +36,19 @@ func (n *Node) newACMEManager(env *admin.Env, plane *dataPlane) *acme.Manager {
 	n.cluster.SetTXTSource(responder.DNS01TXTValues)
 	n.cluster.HandleMembersOnly(acme.ConfirmChallengesRPC, manager.HandleConfirmChallenges)
 	n.cluster.HandleMembersOnly(acme.OpenChallengesRPC, manager.HandleOpenChallenges)
-	return manager
+	onDemand := acme.NewOnDemand(manager, plane.ManagedCertificates().ParseKeyPair)
+	plane.ManagedCertificates().SetOnDemandSource(onDemand)
+	return &acme.Feature{Manager: manager, OnDemand: onDemand, Env: env, Certs: plane.certs}
+}
+
+// keyvalValue implements acme.KeyvalLookup.
+func (d *dataPlane) keyvalValue(zone, key string) string {
+	z := d.Keyvals()[zone]
+	if z == nil {
+		return ""
+	}
+	entry, _ := z.Get(key)
+	return entry.Value
 }
 
 // respondToChallenge returns the response to an ACME HTTP-01 challenge token, or nil.

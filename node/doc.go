@@ -32,7 +32,7 @@
 //	identity   the CA that clients of the API ports pin
 //	jointokens single-use join tokens
 //	keyvals    key-value zones
-//	certs      TLS certificates; acme obtains and renews them
+//	certs      TLS certificates; acme obtains and renews them, and acme/acmedns publishes its DNS records
 //	rollout    versions of the shared configuration, their stored secrets, and their activation on all nodes
 //	release    canary releases
 //	outlier    outlier ejection

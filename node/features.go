@@ -57,6 +57,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 	}
 
 	n.setUpAudit(env, plane)
+	a.ACME = n.newACMEFeature(env, plane)
 
 	env.Features = []admin.Feature{
 		membership,
@@ -65,7 +66,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		a.Servers,
 		a.Keyvals,
 		a.Certs,
-		n.newACMEManager(env, plane),
+		a.ACME,
 		a.Releases,
 		outlier.NewFeature(env),
 		purges,

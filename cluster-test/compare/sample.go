@@ -254,7 +254,7 @@ func excludedDirectives() map[string]string {
 			"limit_conn_zone", "ssl_certificate", "ssl_certificate_key", "pid", "error_log", "access_log", "log_format",
 			"client_body_temp_path", "proxy_temp_path"},
 		process: {"worker_processes", "worker_rlimit_nofile", "worker_shutdown_timeout", "daemon", "env", "user", "http2_recv_buffer_size"},
-		newer: {"acme_certificate", "acme_contact", "acme_issuer", "otel_exporter", "otel_resource_attr",
+		newer: {"acme_certificate", "acme_contact", "acme_dns_hook", "acme_issuer", "acme_on_demand", "otel_exporter", "otel_resource_attr",
 			"otel_service_name", "otel_span_attr", "otel_span_name", "otel_trace", "otel_trace_context",
 			"http2", "error_log_tag", "max_headers", "early_hints", "add_header_inherit",
 			"add_trailer_inherit", "ssl_reject_handshake", "proxy_cache_purge", "state", "sticky", "queue",

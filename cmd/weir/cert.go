@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/acme"
 	"github.com/weir-lb/weir/node/feature/certs"
 )
 
@@ -22,6 +24,10 @@ func certSubcommands() []subcommand {
 		{"add", "NAME CERTIFICATE [KEY]", "Store a certificate on all nodes, or replace it", 2, 3, write, addCertificate},
 		{"remove", "NAME", "Remove a stored certificate from all nodes", 1, 1, write, removeCertificate},
 		{"renew", "NAME", "Order a new certificate from the ACME CA now", 1, 1, write, renewCertificate},
+		{"revoke", "NAME [CAUSE]", "Have the ACME CA revoke a certificate, and replace it", 1, 2, write, revokeCertificate},
+		{"on-demand", "[NAME]", "List the on-demand certificates", 0, 1, optionsForReadCommands(), listOnDemandCertificates},
+		{"dns-record", "", "Print the TXT records for the dns-persist-01 challenge", 0, 0, optionsForReadCommands(), printPersistRecords},
+		{"root", "", "Print the root certificate of the local CA", 0, 0, optionsForReadCommands(), printLocalCARoot},
 	}
 }
 
@@ -31,7 +37,12 @@ func listCertificates(ctx context.Context, e *commandInvocation) error {
 		return explainOldVersionError(err)
 	}
 	return e.printResult(list, func(w io.Writer) {
-		writeCertificates(w, list.Certificates, time.Now())
+		if len(list.Certificates) > 0 || list.OnDemand == 0 {
+			writeCertificates(w, list.Certificates, time.Now())
+		}
+		if list.OnDemand > 0 {
+			fmt.Fprintf(w, "on-demand certificates: %d; \"weir cert on-demand\" lists them\n", list.OnDemand)
+		}
 		if list.Warning != "" {
 			fmt.Fprintln(w, "warning:", escapeUnprintable(list.Warning))
 		}
@@ -83,6 +94,8 @@ func certificateState(c *certs.Info, now time.Time) string {
 	switch {
 	case c.Unused:
 		return "unused"
+	case c.Pending && c.Source == certs.SourceOnDemand && c.LastError != "": // only another handshake repeats the order
+		return "failed"
 	case c.Pending:
 		return "pending"
 	case now.After(c.NotAfter):
@@ -137,4 +150,53 @@ func removeCertificate(ctx context.Context, e *commandInvocation) error {
 func renewCertificate(ctx context.Context, e *commandInvocation) error {
 	result, err := certs.RenewEndpoint.Call(ctx, e.client, admin.Params{"name": e.args[0]})
 	return e.printChangeResult(result, explainOldVersionError(err), `requested the renewal of %s; "weir cert list" shows the result`, e.args[0])
+}
+
+func revokeCertificate(ctx context.Context, e *commandInvocation) error {
+	var request acme.RevokeRequest
+	if len(e.args) > 1 {
+		request.Cause = e.args[1]
+	}
+	result, err := acme.RevokeEndpoint.Send(ctx, e.client, admin.Params{"name": e.args[0]}, request)
+	return e.printChangeResult(result, explainOldVersionError(err), "revoked the certificate %s", e.args[0])
+}
+
+func listOnDemandCertificates(ctx context.Context, e *commandInvocation) error {
+	params := admin.Params{}
+	if len(e.args) > 0 {
+		params["name"] = e.args[0]
+	}
+	list, err := acme.OnDemandEndpoint.Call(ctx, e.client, params)
+	if err != nil {
+		return explainOldVersionError(err)
+	}
+	return e.printResult(list, func(w io.Writer) { writeCertificates(w, list.Certificates, time.Now()) })
+}
+
+func printPersistRecords(ctx context.Context, e *commandInvocation) error {
+	list, err := acme.PersistRecordsEndpoint.Call(ctx, e.client, nil)
+	if err != nil {
+		return explainOldVersionError(err)
+	}
+	if len(list.Records) == 0 && len(list.UnknownIssuers) == 0 {
+		return errors.New(`no certificate uses dns-persist-01; add "challenge dns-persist-01;" to its issuer and reload`)
+	}
+	err = e.printResult(list, func(w io.Writer) {
+		for _, record := range list.Records {
+			fmt.Fprintln(w, record)
+		}
+	})
+	if err == nil && len(list.UnknownIssuers) > 0 {
+		err = fmt.Errorf(`the issuer %s has not offered dns-persist-01 yet; "weir cert list" shows how its first order is going`,
+			strings.Join(list.UnknownIssuers, ", "))
+	}
+	return err
+}
+
+func printLocalCARoot(ctx context.Context, e *commandInvocation) error {
+	root, err := acme.LocalCAEndpoint.Call(ctx, e.client, nil)
+	if err != nil {
+		return explainOldVersionError(err)
+	}
+	return e.printResult(root, func(w io.Writer) { fmt.Fprint(w, root.Certificate) })
 }

@@ -46,7 +46,7 @@ func (c *conn) selectTLSServer(hello *tls.ClientHelloInfo, helloInfo *tlsconfig.
 		})
 	}
 	if helloInfo != nil {
-		helloInfo.SetServerCertificate(t.CertificateFor(hello))
+		return t.RecordingCertificate(hello, helloInfo)
 	}
 	return t
 }

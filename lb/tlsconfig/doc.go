@@ -7,7 +7,8 @@
 // RSA signing is throttled so that a burst of handshakes does not starve other work.
 //
 // Certificates change without a reload. Each one is in a [Slot], which a [Watcher] updates from its files, or the owner of
-// [Managed] from the cluster's store. A handshake only compares one pointer per certificate to notice that.
+// [Managed] from the cluster's store. A handshake only compares one pointer per certificate to notice that. A server with
+// acme_on_demand gets the certificates for other names from an [OnDemandSource], for which a handshake may wait.
 //
 // Client certificates are not verified during the handshake. As in nginx, the handshake succeeds and the request fails
 // with 495 or 496, so [Server.Verify] runs afterwards and reports OpenSSL's error.

@@ -6,6 +6,8 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,14 +22,16 @@ import (
 type ManagedStore struct {
 	rsaLimiter            *yield.CPUSlots
 	acmeChallengeCertFunc atomic.Pointer[func(serverName string) *tls.Certificate]
+	onDemandSource        atomic.Pointer[OnDemandSource]
 
-	mu    sync.RWMutex
-	slots map[string]*Slot // by ID
+	mu     sync.RWMutex
+	slots  map[string]*Slot              // by ID
+	byName map[string][]*tls.Certificate // the installed certificates, by each of their names in lower case
 }
 
 // NewManagedStore returns an empty ManagedStore. rsaLimiter may be nil.
 func NewManagedStore(rsaLimiter *yield.CPUSlots) *ManagedStore {
-	return &ManagedStore{rsaLimiter: rsaLimiter, slots: map[string]*Slot{}}
+	return &ManagedStore{rsaLimiter: rsaLimiter, slots: map[string]*Slot{}, byName: map[string][]*tls.Certificate{}}
 }
 
 // slot returns the Slot that holds the managed certificate with this ID, creating an empty one if needed.
@@ -42,15 +46,52 @@ func (m *ManagedStore) slot(id string) *Slot {
 
 // Install sets a certificate from PEM text. New handshakes use it at once. On error the previous one stays in use.
 func (m *ManagedStore) Install(id string, chain, key []byte) error {
-	c, err := (&FileLoader{RSALimiter: m.rsaLimiter}).parseKeyPair(chain, key)
+	c, err := m.ParseKeyPair(chain, key)
 	if err == nil {
-		m.slot(id).set(c)
+		m.replace(id, c)
 	}
 	return err
 }
 
+// ParseKeyPair is the function ParseKeyPair for a certificate that is to be served: it throttles the use of an RSA key.
+func (m *ManagedStore) ParseKeyPair(chain, key []byte) (*tls.Certificate, error) {
+	return (&FileLoader{RSALimiter: m.rsaLimiter}).parseKeyPair(chain, key)
+}
+
+// replace sets the certificate with an ID to c, which may be nil.
+func (m *ManagedStore) replace(id string, c *tls.Certificate) {
+	slot := m.slot(id)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	old := slot.Certificate()
+	for _, name := range indexedNames(old) {
+		m.byName[name] = slices.DeleteFunc(m.byName[name], func(other *tls.Certificate) bool { return other == old })
+		if len(m.byName[name]) == 0 {
+			delete(m.byName, name)
+		}
+	}
+	for _, name := range indexedNames(c) {
+		m.byName[name] = append(m.byName[name], c)
+	}
+	slot.set(c)
+}
+
+// indexedNames returns the keys of c, which may be nil, in ManagedStore.byName.
+func indexedNames(c *tls.Certificate) (names []string) {
+	if c == nil {
+		return nil
+	}
+	for _, name := range c.Leaf.DNSNames {
+		names = append(names, ascii.ToLower(name))
+	}
+	for _, ip := range c.Leaf.IPAddresses {
+		names = append(names, ip.String())
+	}
+	return names
+}
+
 // Remove removes a certificate. Servers that select it have no certificate until a new one is installed.
-func (m *ManagedStore) Remove(id string) { m.slot(id).set(nil) }
+func (m *ManagedStore) Remove(id string) { m.replace(id, nil) }
 
 // SetPrevious makes the servers that select id keep serving the certificates that they had before, until it is called with
 // an empty list. For the names that they cover, these take precedence over an installed certificate, which may have expired.
@@ -86,9 +127,10 @@ func (m *ManagedStore) findCertForSNI(hello *tls.ClientHelloInfo) (best *tls.Cer
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	latest := time.Now()
-	for _, s := range m.slots {
-		c := s.current.Load()
-		if c != nil && c.Leaf.NotAfter.After(latest) && c.Leaf.VerifyHostname(hello.ServerName) == nil && hello.SupportsCertificate(c) == nil {
+	name := ascii.ToLower(hello.ServerName)
+	_, parent, _ := strings.Cut(name, ".")
+	for _, c := range slices.Concat(m.byName[name], m.byName["*."+parent]) {
+		if c.Leaf.NotAfter.After(latest) && hello.SupportsCertificate(c) == nil { // it also checks the name
 			best = c
 			latest = c.Leaf.NotAfter
 		}
@@ -98,6 +140,10 @@ func (m *ManagedStore) findCertForSNI(hello *tls.ClientHelloInfo) (best *tls.Cer
 
 // acmeChallengeALPN is the ALPN name of the TLS-ALPN-01 challenge (RFC 8737).
 const acmeChallengeALPN = "acme-tls/1"
+
+func isACMEChallenge(hello *tls.ClientHelloInfo) bool {
+	return len(hello.SupportedProtos) == 1 && hello.SupportedProtos[0] == acmeChallengeALPN
+}
 
 // SetACMEChallengeCertFunc sets the function that returns the TLS-ALPN-01 certificate for a lowercase server name, or nil if
 // the name has no open challenge.
@@ -109,7 +155,7 @@ func (m *ManagedStore) SetACMEChallengeCertFunc(source func(serverName string) *
 // challenge, and otherwise nil. That Server does not authenticate clients, so the caller must close the connection
 // after the handshake.
 func (s *Server) ACMEChallengeServer(hello *tls.ClientHelloInfo) *Server {
-	if len(hello.SupportedProtos) != 1 || hello.SupportedProtos[0] != acmeChallengeALPN || s == nil || s.managedCerts == nil {
+	if !isACMEChallenge(hello) || s == nil || s.managedCerts == nil {
 		return nil
 	}
 	source := s.managedCerts.acmeChallengeCertFunc.Load()

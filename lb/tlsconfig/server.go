@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 )
 
@@ -19,9 +20,10 @@ const defaultSessionTimeout = 5 * time.Minute
 
 // ServerOptions are the ssl_* settings of a virtual server. Except for VerifyDepth, zero values are nginx's defaults.
 type ServerOptions struct {
-	KeyPairs     []KeyPair   // ssl_certificate with ssl_certificate_key, in order
-	PasswordFile string      // ssl_password_file
-	FileLoader   *FileLoader // cache shared within a generation; nil rereads every file
+	KeyPairs     []KeyPair        // ssl_certificate with ssl_certificate_key, in order
+	OnDemand     *config.OnDemand // acme_on_demand, or nil
+	PasswordFile string           // ssl_password_file
+	FileLoader   *FileLoader      // cache shared within a generation; nil rereads every file
 
 	// DynamicCertificates means that certificates are chosen per handshake, as for file names with variables. KeyPairs
 	// is not read, and every connection needs WithCertificate.
@@ -57,6 +59,7 @@ type Server struct {
 	ignoredCiphersAndCurves struct{ ciphers, curves []string }
 	leafCerts               []*x509.Certificate // the leaf certificates as they were when the configuration was loaded
 	managedCerts            *ManagedStore
+	onDemand                *onDemandCertificates // nil without acme_on_demand
 }
 
 // NewServer loads the files that the options name and validates everything that does not depend on a connection.
@@ -84,6 +87,10 @@ func NewServer(o *ServerOptions) (*Server, error) {
 	}
 	if err := s.setCertificates(certificates, o, files); err != nil {
 		return nil, err
+	}
+	if o.OnDemand != nil {
+		s.onDemand = &onDemandCertificates{conf: o.OnDemand, own: certificates, managedCerts: files.ManagedCerts}
+		s.config.GetCertificate = s.onDemand.getCertificate
 	}
 	s.config.SessionTicketsDisabled = o.SessionTicketsOff || o.TicketKeys == nil
 	if !s.config.SessionTicketsDisabled {
@@ -132,14 +139,26 @@ func CoversName(c *x509.Certificate, name string) bool {
 		}))
 }
 
-// CertificateFor returns the certificate that the server presents for hello, or nil.
-func (s *Server) CertificateFor(hello *tls.ClientHelloInfo) *tls.Certificate {
-	if s.config.GetCertificate == nil {
-		return nil
+// RecordingCertificate returns the server with which to continue a handshake so that info learns the server's certificate. It is
+// recorded at once if possible, because a resumed session selects none.
+func (s *Server) RecordingCertificate(hello *tls.ClientHelloInfo, info *ClientHello) *Server {
+	record := func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		c, err := s.config.GetCertificate(hello)
+		info.SetServerCertificate(c)
+		return c, err
 	}
-	c, _ := s.config.GetCertificate(hello) // ignore the error here; the handshake itself will report it
-	return c
+	switch {
+	case s.onDemand != nil:
+		info.SetServerCertificate(s.onDemand.available(hello))
+		return s.WithCertificate(record)
+	case s.config.GetCertificate != nil:
+		_, _ = record(hello) // the handshake itself reports the error
+	}
+	return s
 }
+
+// OrdersOnDemand reports whether the server obtains certificates for the names that its own do not cover.
+func (s *Server) OrdersOnDemand() bool { return s.onDemand != nil }
 
 // WithCertificate returns a copy of s with a different certificate source, for one handshake.
 func (s *Server) WithCertificate(getCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *Server {
@@ -180,9 +199,10 @@ func IsHandshakeRejected(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "tls: no certificates configured")
 }
 
-// loadCertificateSet loads the server's certificates. It returns nil if the caller supplies them through WithCertificate.
+// loadCertificateSet loads the server's certificates. It returns nil if the caller supplies them through WithCertificate,
+// or if all are ordered on demand.
 func loadCertificateSet(o *ServerOptions, files *FileLoader) (*certificateSet, error) {
-	if o.DynamicCertificates {
+	if o.DynamicCertificates || (o.OnDemand != nil && len(o.KeyPairs) == 0) {
 		return nil, nil
 	}
 	if len(o.KeyPairs) == 0 {

@@ -194,7 +194,7 @@ func TestReplacementKeepsSessionsAndGetsItsOwnStaple(t *testing.T) {
 		must(t, err, stapler.acceptResponse(response), m.Install("site", chain, key))
 		return response
 	}
-	stapled := func(s *Server) string { return string(s.CertificateFor(&tls.ClientHelloInfo{}).OCSPStaple) }
+	stapled := func(s *Server) string { return string(certificateFor(s, &tls.ClientHelloInfo{}).OCSPStaple) }
 	first := install()
 	online := newManagedServer(t, m, "site", ServerOptions{
 		TicketKeys: NewTicketKeys(),
@@ -218,7 +218,12 @@ func TestSelectingACertificateDoesNotAllocate(t *testing.T) {
 	_, chain, key := newTestCA(t, "ca").issuePEM(leafOptions{name: "one"})
 	s := newServer(t, ServerOptions{KeyPairs: []KeyPair{{writeFile(t, chain), writeFile(t, key)}}})
 	hello := &tls.ClientHelloInfo{}
-	if n := testing.AllocsPerRun(100, func() { s.ACMEChallengeServer(hello); s.CertificateFor(hello) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { s.ACMEChallengeServer(hello); certificateFor(s, hello) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
+}
+
+func certificateFor(s *Server, hello *tls.ClientHelloInfo) *tls.Certificate {
+	c, _ := s.config.GetCertificate(hello)
+	return c
 }

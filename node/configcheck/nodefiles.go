@@ -64,9 +64,19 @@ func (c *checker) omitNodeFiles(cfg *config.Config) {
 		c.omit(cfg, &issuer.AccountKeyFile, issuer.Pos)
 		c.omit(cfg, &issuer.ExternalKey, issuer.Pos)
 		c.omit(cfg, &issuer.TrustedCertificate, issuer.Pos)
-		if issuer.DNSUpdate != nil {
-			c.omit(cfg, &issuer.DNSUpdate.Secret, issuer.Pos)
-		}
+		c.omitDNSProvider(cfg, issuer)
+	}
+}
+
+// omitDNSProvider removes an issuer's DNS provider if it needs a node's file or program.
+func (c *checker) omitDNSProvider(cfg *config.Config, issuer *config.ACMEIssuer) {
+	switch p := issuer.DNSProvider; {
+	case p == nil:
+	case p.Kind == config.DNSProviderHook:
+		c.addUnchecked(KindDNSHook, p.Hook, issuer.Pos)
+		issuer.DNSProvider = nil
+	case c.lacks(cfg, p.Secret, issuer.Pos):
+		issuer.DNSProvider = nil
 	}
 }
 

@@ -49,6 +49,7 @@ const (
 	KindListen      Kind = "listen"
 	KindCertificate Kind = "certificate"
 	KindSecret      Kind = "secret"
+	KindDNSHook     Kind = "dns_hook"
 	KindMemory      Kind = "memory"
 	KindTraffic     Kind = "traffic"
 	KindIncomplete  Kind = "incomplete"
@@ -64,6 +65,7 @@ func (k Kind) describe(name string) string {
 		KindListen:      "that it can listen on NAME",
 		KindCertificate: "that the certificate NAME was added",
 		KindSecret:      "that the secret NAME is set",
+		KindDNSHook:     "that its own file defines the DNS hook NAME",
 		KindMemory:      "that the version fits into its memory",
 		KindTraffic:     "that no port, host name or upstream in use is dropped",
 		KindIncomplete:  "variables, regular expressions and certificates, because the configuration is incomplete without its files",

@@ -106,7 +106,11 @@ function certificatePanel() {
     if (c.renewal_requested) return 'requested';
     return c.next_renewal ? countdown(c.next_renewal, 'due') : c.source === 'acme' ? 'due' : 'manual';
   };
-  return list.length > 0 && panel('certificates', 'Certificates', searchBox('Search certificates'), table([
+  /** @type {number} */
+  const onDemand = response?.on_demand ?? 0;
+  const onDemandNote = onDemand > 0 && h('p', { key: 'on-demand', class: 'note' }, `On-demand certificates: ${count(onDemand)}; "weir cert on-demand" lists them.`);
+  if (list.length === 0) return onDemandNote && panel('certificates', 'Certificates', null, onDemandNote);
+  return panel('certificates', 'Certificates', searchBox('Search certificates'), table([
     { header: 'Names', kind: 'name', cell: (c) => [h('b', { title: c.names.join(', ') }, c.names.slice(0, 3).join(', ') || 'not added', c.names.length > 3 && ', …'), h('small', null, c.file)] },
     {
       header: 'Expires', kind: 'state', sort: (c) => Date.parse(c.not_after ?? ''),
@@ -115,7 +119,7 @@ function certificatePanel() {
     { header: 'Issuer', minor: true, cell: (c) => c.issuer },
     { header: 'Nodes', cell: (c) => c.nodes.join(', ') },
     { header: 'Next renewal', minor: true, cell: renewal, sort: (c) => Date.parse(c.next_renewal ?? '') },
-  ], rows, (c) => c.key, { first: offset(), size: pageSize }), pager(rows.length), missingNodes(response?.missing));
+  ], rows, (c) => c.key, { first: offset(), size: pageSize }), pager(rows.length), onDemandNote, missingNodes(response?.missing));
 }
 
 /** handshakePanel lists the TLS handshakes with clients, by node. @param {ClusterNode[]} members */

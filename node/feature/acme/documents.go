@@ -81,6 +81,8 @@ type account struct {
 	URL      string   `json:"url,omitempty"` // the account's URL at the CA; empty until registered
 	Contacts []string `json:"contacts,omitempty"`
 	NextKey  []byte   `json:"next_key,omitempty"` // replaces the Key of a deactivated account once it is registered
+	// IssuerDomain names the CA in the records of dns-persist-01. It is empty until the CA has offered that challenge.
+	IssuerDomain string `json:"issuer_domain,omitempty"`
 }
 
 func scheduleDocument(id string) store.Document[renewalSchedule] {

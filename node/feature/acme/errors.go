@@ -148,8 +148,10 @@ func validationHint(challengeType, problemType, name string) string {
 	switch {
 	case problemType == acme.ProblemTypeCAA:
 		return "allow this CA in the domain's CAA records"
+	case challengeType == config.ChallengeDNSPersist01:
+		return `create the TXT record that "weir cert dns-record" prints`
 	case challengeType == config.ChallengeDNS01:
-		return fmt.Sprintf(`check that %s%s is delegated to the cluster's "dns" zone, or is served by the "dns_update" server`,
+		return fmt.Sprintf(`check that %s%s is delegated to the cluster's "dns" zone, or is in a zone of the issuer's DNS provider`,
 			dnsChallengePrefix, strings.TrimPrefix(name, "*."))
 	case problemType == acme.ProblemTypeDNS:
 		return fmt.Sprintf("create an A or AAAA record that points %s to weir", name)

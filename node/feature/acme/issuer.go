@@ -1,7 +1,6 @@
 package acme
 
 import (
-	"context"
 	"crypto"
 	"crypto/sha256"
 	"crypto/tls"
@@ -10,22 +9,27 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb/tlsconfig"
+	"github.com/weir-lb/weir/node/feature/acme/acmedns"
 )
 
 // Config is the ACME part of a configuration, with the files that it names loaded.
 type Config struct {
-	source  *config.Config
-	issuers map[*config.ACMEIssuer]*issuer
+	source   *config.Config
+	readFile func(name string) ([]byte, error)
+	issuers  map[*config.ACMEIssuer]*issuer
+
+	approvers      []*approver // one for each distinct acme_on_demand directive
+	approverByKey  map[string]*approver
+	approverByConf map[*config.OnDemand]*approver
+	onDemandURIs   map[string]bool // of their issuers and fallbacks
 }
 
 // issuer is a configured ACME CA with its loaded credentials.
@@ -34,8 +38,8 @@ type issuer struct {
 	fallback           *issuer
 	accountKey         crypto.Signer // from account_key FILE, or nil
 	externalAccountKey []byte
-	tsigSecret         []byte
-	settingsHash       string // hash of the settings that can make an order fail, including those of the fallback issuer
+	dnsProvider        acmedns.Provider // nil without DNSProvider
+	settingsHash       string           // hash of the settings that can make an order fail, including those of the fallback issuer
 	transport          *http.Transport
 
 	accountLock chan struct{} // holds a value while a job uses the stored account; unlike a mutex, waiting for it can be canceled
@@ -47,18 +51,12 @@ type issuer struct {
 
 // NewConfig loads the files of the issuers that cfg uses. readFile may be nil for config.ReadFile.
 func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (*Config, error) {
-	c := &Config{source: cfg, issuers: map[*config.ACMEIssuer]*issuer{}}
-	local := &tlsconfig.FileLoader{ReadFile: readFile}
-	files := &tlsconfig.FileLoader{ReadFile: func(name string) ([]byte, error) {
-		if text, ok := cfg.PackedFile(name); ok {
-			return text, nil
-		}
-		return local.Read(name)
-	}}
+	c := &Config{source: cfg, readFile: readFile, issuers: map[*config.ACMEIssuer]*issuer{}}
+	files := c.newFileLoader()
 	for _, conf := range cfg.ACMEIssuers() {
-		is, err := newIssuer(conf, files)
+		is, err := c.loadIssuer(conf, files)
 		if err != nil {
-			return nil, cfg.RedactError(conf.Pos.Errorf(`"acme_issuer" "%s": %v`, conf.Name, err))
+			return nil, err
 		}
 		c.issuers[conf] = is
 	}
@@ -68,10 +66,59 @@ func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (
 			is.settingsHash += is.fallback.settingsHash
 		}
 	}
+	c.addApprovers()
 	return c, nil
 }
 
-func newIssuer(conf *config.ACMEIssuer, files *tlsconfig.FileLoader) (*issuer, error) {
+func (c *Config) newFileLoader() *tlsconfig.FileLoader {
+	local := &tlsconfig.FileLoader{ReadFile: c.readFile}
+	return &tlsconfig.FileLoader{ReadFile: func(name string) ([]byte, error) {
+		if text, ok := c.source.PackedFile(name); ok {
+			return text, nil
+		}
+		return local.Read(name)
+	}}
+}
+
+func (c *Config) loadIssuer(conf *config.ACMEIssuer, files *tlsconfig.FileLoader) (*issuer, error) {
+	is, err := newIssuer(conf, &c.source.Main, files)
+	if err != nil {
+		return nil, c.source.RedactError(conf.Pos.Errorf(`"acme_issuer" "%s": %v`, conf.Name, err))
+	}
+	return is, nil
+}
+
+func (c *Config) addApprovers() {
+	c.approverByKey = map[string]*approver{}
+	c.approverByConf = map[*config.OnDemand]*approver{}
+	c.onDemandURIs = map[string]bool{}
+	for _, conf := range c.source.OnDemand {
+		a := c.approverByKey[approverKey(conf)]
+		if a == nil {
+			a = newApprover(conf, c.issuers[conf.Issuer])
+			c.approvers = append(c.approvers, a)
+			c.approverByKey[a.key] = a
+		}
+		c.approverByConf[conf] = a
+		for _, is := range a.issuer.selfAndFallback() {
+			c.onDemandURIs[is.URI] = true
+		}
+	}
+}
+
+// approverFor returns the approver for a directive, or nil. During a reload, conf may be from another configuration than c, which may
+// be nil.
+func (c *Config) approverFor(conf *config.OnDemand) *approver {
+	if c == nil {
+		return nil
+	}
+	if a := c.approverByConf[conf]; a != nil {
+		return a
+	}
+	return c.approverByKey[approverKey(conf)]
+}
+
+func newIssuer(conf *config.ACMEIssuer, main *config.Main, files *tlsconfig.FileLoader) (*issuer, error) {
 	is := &issuer{ACMEIssuer: conf, accountLock: make(chan struct{}, 1)}
 	var roots *x509.CertPool
 	var err error
@@ -94,41 +141,24 @@ func newIssuer(conf *config.ACMEIssuer, files *tlsconfig.FileLoader) (*issuer, e
 	if err != nil {
 		return nil, fmt.Errorf(`"external_account_key": %w`, err)
 	}
-	if conf.DNSUpdate != nil {
-		is.tsigSecret, err = readSecret(conf.DNSUpdate.Secret, files)
-		if err != nil {
-			return nil, fmt.Errorf(`read the TSIG secret of "dns_update": %w`, err)
-		}
+	var dnsSecret []byte
+	is.dnsProvider, dnsSecret, err = newDNSProvider(conf, main, files)
+	if err != nil {
+		return nil, err
 	}
 	is.settingsHash = hashOf(conf.URI, conf.AcceptTerms, conf.Contacts, conf.Challenges, conf.Profile, conf.ProfileRequired, conf.CommonNameInCSR,
-		conf.SkipVerify, conf.TrustedCertificate, conf.AccountKeyFile, conf.ExternalKeyID, is.externalAccountKey, conf.DNSUpdate, is.tsigSecret)
+		conf.SkipVerify, conf.TrustedCertificate, conf.AccountKeyFile, conf.ExternalKeyID, is.externalAccountKey, conf.DNSProvider, dnsSecret)
 	if is.accountKey != nil {
 		is.settingsHash = hashOf(is.settingsHash, is.accountPublicKey())
 	}
 	is.transport = &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         newDialer(conf.Resolver).DialContext,
+		DialContext:         acmedns.NewDialer(conf.Resolver).DialContext,
 		TLSClientConfig:     &tls.Config{RootCAs: roots, InsecureSkipVerify: conf.SkipVerify}, //nolint:gosec // "ssl_verify off"
-		MaxIdleConnsPerHost: maxJobsPerIssuer,
+		MaxIdleConnsPerHost: maxJobsPerPool,
 		IdleConnTimeout:     30 * time.Second,
 	}
 	return is, nil
-}
-
-// newDialer returns a dialer that looks up names with the configured resolver, if there is one.
-func newDialer(conf *config.Resolver) *net.Dialer {
-	return &net.Dialer{Timeout: 10 * time.Second, Resolver: newResolver(conf)}
-}
-
-// newResolver returns a resolver that asks the configured name servers in turn, or nil for the system's.
-func newResolver(conf *config.Resolver) *net.Resolver {
-	if conf == nil {
-		return nil
-	}
-	var queries atomic.Uint32
-	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, conf.Servers[queries.Add(1)%uint32(len(conf.Servers))])
-	}}
 }
 
 // readSecret returns the secret in a file or after "data:". It returns nil if source is empty.
@@ -136,14 +166,19 @@ func readSecret(source string, files *tlsconfig.FileLoader) ([]byte, error) {
 	if source == "" {
 		return nil, nil
 	}
-	if text, inline := strings.CutPrefix(source, "data:"); inline {
-		return parseSecret([]byte(text))
-	}
-	text, err := files.Read(source)
+	text, err := readSecretText(source, files)
 	if err != nil {
 		return nil, err
 	}
 	return parseSecret(text)
+}
+
+// readSecretText returns the contents of a file, or the text after "data:".
+func readSecretText(source string, files *tlsconfig.FileLoader) ([]byte, error) {
+	if text, inline := strings.CutPrefix(source, "data:"); inline {
+		return []byte(text), nil
+	}
+	return files.Read(source)
 }
 
 // parseSecret decodes a secret in standard or URL-safe base64, with or without padding.

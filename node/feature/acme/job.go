@@ -1,11 +1,11 @@
 package acme
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,10 +20,11 @@ import (
 // certificateJob is one run of the work due for a certificate: an order or a renewal check. It works on copies of the stored
 // schedule and order.
 type certificateJob struct {
-	manager *Manager
-	store   *store.Store
-	conf    *config.ACMECertificate
-	issuer  *issuer
+	manager  *Manager
+	store    *store.Store
+	conf     *config.ACMECertificate
+	issuer   *issuer
+	onDemand *onDemandJob // nil for a configured certificate
 
 	schedule         renewalSchedule
 	scheduleRevision uint64            // store revision of the schedule document
@@ -41,13 +42,26 @@ func (j *certificateJob) run(ctx context.Context) error {
 	}
 	now := time.Now()
 	j.renewalRequested = certs.RenewalRequestRevision(j.store, j.conf.ID) != 0
-	switch {
-	case j.renewalRequested || !j.schedule.nextOrderTime(j.leaf != nil, j.issuer.settingsHash, now).After(now):
+	switch isDue := j.isOrderDue(now); {
+	case isDue && j.onDemand != nil:
+		return j.renewIfApproved(ctx)
+	case isDue && j.issuer.IsLocal():
+		return j.issueLocally(ctx)
+	case isDue:
 		return j.renew(ctx)
 	case j.schedule.needsRenewalInfoCheck(now):
 		return j.checkRenewalInfo(ctx)
 	}
 	return nil
+}
+
+func (j *certificateJob) isOrderDue(now time.Time) bool {
+	at := j.schedule.nextOrderTime(j.leaf != nil, j.issuer.settingsHash, now)
+	if j.onDemand != nil {
+		isValid := j.leaf != nil && now.Before(j.leaf.NotAfter)
+		at = j.onDemand.config.nextOnDemandOrderTime(&j.schedule, isValid, j.issuer, now)
+	}
+	return j.renewalRequested || !at.After(now)
 }
 
 func (j *certificateJob) load(ctx context.Context) (err error) {
@@ -154,8 +168,8 @@ func (j *certificateJob) tryIssuer(ctx context.Context, is *issuer) (*issuanceFa
 		return transientErrorf("the CA is rate-limiting this account"), nil
 	}
 	timeout := issuanceTimeout
-	if is.DNSUpdate != nil {
-		timeout += is.DNSUpdate.Delay
+	if p := is.DNSProvider; p != nil {
+		timeout += *cmp.Or(p.Delay, &p.Timeout)
 	}
 	attemptCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -183,24 +197,9 @@ func (j *certificateJob) tryIssuer(ctx context.Context, is *issuer) (*issuanceFa
 
 // discardOrder removes the order's DNS records and forgets it. The next commit must delete it from the store.
 func (j *certificateJob) discardOrder(ctx context.Context) {
-	o := j.order
-	if o == nil {
-		return
-	}
-	j.order = nil
-	issuers := j.issuer.selfAndFallback()
-	i := slices.IndexFunc(issuers, func(is *issuer) bool { return is.URI == o.IssuerURI && is.DNSUpdate != nil })
-	if i < 0 {
-		return
-	}
-	updater := &dnsUpdater{issuer: issuers[i]}
-	for _, c := range o.Challenges {
-		if !updater.needsDNSUpdate(c) {
-			continue
-		}
-		if err := updater.update(ctx, c, false); err != nil {
-			j.logf(errorlog.Warn, "cannot remove a challenge record: %v", err)
-		}
+	if j.order != nil {
+		j.removeDNSRecords(ctx)
+		j.order = nil
 	}
 }
 

@@ -51,6 +51,7 @@ func (j *certificateJob) obtainCertificate(ctx context.Context, s *caSession) er
 			return err
 		}
 	}
+	j.removeDNSRecords(ctx) // now, because the next leader finds the records only while the order is stored
 	remote, err = j.finalize(ctx, s, remote, key)
 	if err != nil {
 		return err
@@ -201,8 +202,7 @@ func (j *certificateJob) sendSigningRequest(ctx context.Context, s *caSession, r
 	return remote, err
 }
 
-// downloadCertificate fetches and verifies the certificate, then stores it and deletes the finished ACME order in one
-// commit.
+// downloadCertificate fetches, verifies and stores the certificate.
 func (j *certificateJob) downloadCertificate(ctx context.Context, s *caSession, url string, key crypto.Signer) error {
 	// During the download, acmez also queries the renewal information (ARI) and ignores errors from that query. The
 	// timeout keeps a slow query from delaying issuance.
@@ -213,26 +213,35 @@ func (j *certificateJob) downloadCertificate(ctx context.Context, s *caSession, 
 		return err
 	}
 	chain := selectChain(chains, s.PreferredChain)
-	leaf, err := verifyChain(chain, j.conf.Names, key, time.Now())
-	if err != nil {
+	if _, err := verifyChain(chain, j.conf.Names, key, time.Now()); err != nil {
 		return nonTransientErrorf("the CA returned an unusable certificate: %s; weir has discarded it, check the CA or use another issuer",
 			sanitizeForLog(err.Error()))
 	}
-	put, err := certs.PutCertificate(j.conf.ID, chain, j.order.Key)
+	return j.storeCertificate(ctx, s.issuer, chain, j.order.Key, chains[0].RenewalInfo)
+}
+
+// storeCertificate stores a new certificate and deletes the finished ACME order in one commit. renewalInfo may be nil.
+func (j *certificateJob) storeCertificate(ctx context.Context, is *issuer, chain, key []byte, renewalInfo *acme.RenewalInfo) error {
+	parsed, err := parseChain(chain)
+	if err != nil {
+		return err
+	}
+	leaf := parsed[0]
+	put, err := certs.PutCertificate(j.conf.ID, chain, key)
 	if err != nil {
 		return err
 	}
 	previous := j.schedule
-	j.schedule = scheduleAfterIssuance(leaf, s.URI, chains[0].RenewalInfo, time.Now())
+	j.schedule = scheduleAfterIssuance(leaf, is.URI, renewalInfo, time.Now())
 	j.schedule.Rotation = previous.Rotation
 	j.schedule.Validated = previous.Validated
-	status := certs.PutStatus(j.conf.ID, certs.Status{Issuer: s.Name, NextRenewal: j.schedule.RenewAt})
+	status := certs.PutStatus(j.conf.ID, certs.Status{Issuer: is.Name, NextRenewal: j.schedule.RenewAt})
 	if err := j.commit(ctx, put, status, (*order)(nil).toStoreWrite(j.conf.ID)); err != nil {
 		return err
 	}
-	j.logf(errorlog.Notice, "issued by %s, valid until %s; next renewal at %s", s.Name, formatTime(leaf.NotAfter), formatTime(j.schedule.RenewAt))
+	j.logf(errorlog.Notice, "issued by %s, valid until %s; next renewal at %s", is.Name, formatTime(leaf.NotAfter), formatTime(j.schedule.RenewAt))
 	if audit := j.manager.opts.Audit; audit != nil {
-		details := "issued by " + s.Name + ", valid until " + formatTime(leaf.NotAfter)
+		details := "issued by " + is.Name + ", valid until " + formatTime(leaf.NotAfter)
 		audit(admin.Action{Caller: admin.AutomaticCaller(), Name: "certificate.issue", Target: j.conf.ID, Details: details})
 	}
 	j.discardOrder(ctx)

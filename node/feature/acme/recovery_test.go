@@ -47,10 +47,17 @@ func runWithCA(t *testing.T, name string, test func(t *testing.T, n *testNode)) 
 func (n *testNode) start(settings string, names ...string) {
 	n.t.Helper()
 	n.stop()
-	text := fmt.Sprintf("http { acme_issuer ca { uri %s/any/directory; %s } server { listen 80; } ", n.ca.url, settings)
+	servers := ""
 	for _, list := range names {
-		text += "server { listen 443 ssl; acme_certificate ca " + list + "; ssl_certificate auto; } "
+		servers += "server { listen 443 ssl; acme_certificate ca " + list + "; ssl_certificate auto; } "
 	}
+	n.run(n.loadConfig(settings, servers))
+}
+
+// loadConfig loads servers with an issuer for the fake CA.
+func (n *testNode) loadConfig(settings, servers string) *Config {
+	n.t.Helper()
+	text := fmt.Sprintf("http { acme_issuer ca { uri %s/any/directory; %s } server { listen 80; } ", n.ca.url, settings) + servers
 	source, err := config.Load(config.Options{ReadFile: func(string) ([]byte, error) { return []byte(text + "}"), nil }})
 	if err != nil {
 		n.t.Fatal(err)
@@ -62,8 +69,12 @@ func (n *testNode) start(settings string, names ...string) {
 	for _, is := range cfg.issuers {
 		is.transport.RegisterProtocol("http", n.ca)
 	}
+	return cfg
+}
+
+func (n *testNode) run(cfg *Config) {
 	n.ids = nil
-	for _, c := range source.ACMECertificates {
+	for _, c := range cfg.source.ACMECertificates {
 		n.ids = append(n.ids, c.ID)
 	}
 	n.manager = NewManager(Options{Store: n.store, Responder: n.ca.responder, Cluster: &n.cluster, ClientPortsOpen: func() bool { return true }})

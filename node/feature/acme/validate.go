@@ -17,7 +17,7 @@ import (
 type validation struct {
 	authz      acme.Authorization
 	candidates []acme.Challenge // the usable challenges; the first is the selected one
-	dnsErr     error            // why DNS-01 was skipped, if it was
+	skipped    string           // why challenges were skipped, as the end of a message
 }
 
 func (v *validation) name() string { return v.authz.IdentifierValue() }
@@ -41,12 +41,15 @@ func (j *certificateJob) authorize(ctx context.Context, s *caSession, urls []str
 	if err != nil || len(validations) == 0 {
 		return err
 	}
+	if err := j.checkPersistRecords(ctx, s, validations); err != nil {
+		return err
+	}
 	if err := j.publishDNSRecords(ctx, s, validations); err != nil {
 		return err
 	}
 	var served []challenge
 	for _, v := range validations {
-		if c := v.selected(); !s.needsDNSUpdate(c) {
+		if c := v.selected(); !s.needsDNSProvider(c) && c.Type != config.ChallengeDNSPersist01 {
 			served = append(served, c)
 		}
 	}
@@ -164,7 +167,11 @@ func (j *certificateJob) planValidations(ctx context.Context, s *caSession, urls
 // them. One that the CA is validating already comes first.
 func (j *certificateJob) usableChallenges(is *issuer, authz *acme.Authorization) (usable []acme.Challenge) {
 	name := authz.IdentifierValue()
-	for _, challengeType := range j.schedule.orderChallengeTypes(is, name) {
+	types := j.schedule.orderChallengeTypes(is, name)
+	if withoutDNS := slices.DeleteFunc(slices.Clone(types), config.IsDNSChallenge); j.onDemand != nil && len(withoutDNS) > 0 {
+		types = withoutDNS // the issuer's DNS provider does not have the zones of customers
+	}
+	for _, challengeType := range types {
 		switch i := slices.IndexFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Type == challengeType }); {
 		case i < 0:
 		case authz.Challenges[i].Status == acme.StatusProcessing:
@@ -176,40 +183,19 @@ func (j *certificateJob) usableChallenges(is *issuer, authz *acme.Authorization)
 	return usable
 }
 
-// publishDNSRecords adds the records of the selected DNS-01 challenges by dynamic update. A validation whose update fails
-// moves on to its next challenge in the same order, because the CA has not tried anything yet.
-func (j *certificateJob) publishDNSRecords(ctx context.Context, s *caSession, validations []*validation) error {
-	validations = slices.DeleteFunc(slices.Clone(validations), func(v *validation) bool { return !s.needsDNSUpdate(v.selected()) })
-	if len(validations) == 0 {
-		return nil
+// skipChallenge takes a challenge type from a validation before the CA has tried it. It fails if no other remains.
+func (j *certificateJob) skipChallenge(v *validation, challengeType string, cause error) error {
+	failure := transientErrorf("%s", sanitizeForLog(cause.Error()))
+	wasSelected := v.candidates[0].Type == challengeType
+	v.candidates = slices.DeleteFunc(v.candidates, func(c acme.Challenge) bool { return c.Type == challengeType })
+	v.skipped += "; " + challengeType + " was skipped: " + failure.text
+	if len(v.candidates) == 0 {
+		return failure
 	}
-	// Store the challenges first, so that the next leader can remove their records after a crash.
-	for _, v := range validations {
-		j.order.addChallenge(v.selected())
+	if wasSelected {
+		j.logf(errorlog.Warn, "%v; trying %s instead", failure, v.candidates[0].Type)
 	}
-	if err := j.commit(ctx, j.order.toStoreWrite(j.conf.ID)); err != nil {
-		return err
-	}
-	updater := &dnsUpdater{issuer: s.issuer}
-	var delay time.Duration
-	for _, v := range validations {
-		c := v.selected()
-		v.dnsErr = updater.update(ctx, c, true)
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case v.dnsErr == nil:
-			delay = s.DNSUpdate.Delay
-			continue
-		}
-		j.order.Challenges = slices.DeleteFunc(j.order.Challenges, func(stored challenge) bool { return stored == c })
-		v.candidates = slices.DeleteFunc(v.candidates, func(c acme.Challenge) bool { return c.Type == config.ChallengeDNS01 })
-		if len(v.candidates) == 0 {
-			return v.dnsErr
-		}
-		j.logf(errorlog.Warn, "%v; trying %s instead", v.dnsErr, v.candidates[0].Type)
-	}
-	return sleep(ctx, delay)
+	return nil
 }
 
 // publishOnNodes stores the challenges that the nodes answer themselves, and returns the result of awaitConfirmations. The
@@ -253,9 +239,7 @@ func (j *certificateJob) awaitValidations(ctx context.Context, s *caSession, val
 		if v.authz.Status == acme.StatusPending {
 			abandoned = append(abandoned, v.authz.Location)
 		}
-		if v.dnsErr != nil {
-			failure.text += "; dns-01 was skipped: " + v.dnsErr.Error()
-		}
+		failure.text += v.skipped
 		if first == nil {
 			first = failure
 		}

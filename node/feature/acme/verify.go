@@ -63,19 +63,24 @@ func identifierOf(name string) acme.Identifier {
 	return acme.Identifier{Type: "dns", Value: name}
 }
 
+func splitIdentifiers(names []string) (dnsNames []string, addrs []net.IP) {
+	for _, name := range names {
+		if ip := net.ParseIP(name); ip != nil {
+			addrs = append(addrs, ip)
+		} else {
+			dnsNames = append(dnsNames, name)
+		}
+	}
+	return dnsNames, addrs
+}
+
 // maxCommonName is the length limit of a subject's common name (RFC 5280).
 const maxCommonName = 64
 
 // signingRequest returns the CSR for a certificate, in DER.
 func signingRequest(c *config.ACMECertificate, key crypto.Signer, withCommonName bool) ([]byte, error) {
 	var request x509.CertificateRequest
-	for _, name := range c.Names {
-		if ip := net.ParseIP(name); ip != nil {
-			request.IPAddresses = append(request.IPAddresses, ip)
-		} else {
-			request.DNSNames = append(request.DNSNames, name)
-		}
-	}
+	request.DNSNames, request.IPAddresses = splitIdentifiers(c.Names)
 	if withCommonName && len(c.Subject) <= maxCommonName && slices.Contains(request.DNSNames, c.Subject) {
 		request.Subject.CommonName = c.Subject
 	}

@@ -1,5 +1,6 @@
 // Package certs keeps managed TLS certificates in the replicated store and installs them in the balancer of every node.
-// They come from an ACME CA or from "weir cert add", and servers select them with "managed:ID".
+// They come from an ACME CA or from "weir cert add", and servers select them with "managed:ID". On-demand certificates have the
+// same documents, but the ACME client loads them.
 //
 // A certificate has up to four documents:
 //

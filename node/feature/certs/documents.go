@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -87,6 +88,22 @@ func GetCertificate(s *store.Store, id string) (*Certificate, error) {
 	return c, nil
 }
 
+// LoadCertificate returns a stored certificate as parse returns it, with the revision of its document, or nil if there is none.
+func LoadCertificate(s *store.Store, id string, parse func(chain, key []byte) (*tls.Certificate, error)) (*tls.Certificate, uint64, error) {
+	d, revision, err := keyPairDocument(id).Read(s)
+	if err != nil || revision == 0 {
+		return nil, 0, err
+	}
+	c, err := parse([]byte(d.Chain), []byte(d.Key))
+	return c, revision, err
+}
+
+// DocumentKey returns the key of the document whose revision changes with a certificate.
+func DocumentKey(id string) string { return keyPairDocumentPrefix + id }
+
+// Exists reports whether a certificate is stored.
+func Exists(s *store.Store, id string) bool { return s.Revision(DocumentKey(id)) != 0 }
+
 // PutCertificate returns the store write that saves a PEM certificate chain and its private key. It checks that they match, and
 // drops all other text, so that a key in the chain's file is not stored as part of the chain.
 func PutCertificate(id string, chain, key []byte) (store.Write, error) {
@@ -131,9 +148,16 @@ func RequestRenewal(id string) store.Write {
 
 // RenewalRequestRevision returns the store revision of the pending "weir cert renew" request for certificate id, or 0
 // if there is none.
-func RenewalRequestRevision(s *store.Store, id string) (revision uint64) {
-	_, revision, _ = s.Get(renewalRequestDocPrefix + id) // Get fails only on decryption, and renewal requests are not encrypted
-	return revision
+func RenewalRequestRevision(s *store.Store, id string) uint64 {
+	return s.Revision(renewalRequestDocPrefix + id)
+}
+
+// RenewalRequests returns the IDs with a prefix that have a pending "weir cert renew" request.
+func RenewalRequests(s *store.Store, prefix string) (ids []string) {
+	for _, e := range s.List(renewalRequestDocPrefix + prefix) {
+		ids = append(ids, strings.TrimPrefix(e.Key, renewalRequestDocPrefix))
+	}
+	return ids
 }
 
 // ClearRenewalRequest returns the write that removes a renewal request.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/tlsconfig"
@@ -46,7 +45,7 @@ func (svc *Service) addCertificate(ctx context.Context, w admin.WriteOptions, na
 	if err != nil {
 		return admin.Result{}, admin.Errorf(admin.BadRequest, "%v", err)
 	}
-	result, err := svc.writeCertificate(ctx, w, name, "added", write)
+	result, err := svc.Commit(ctx, w, name, "added", write)
 	if err != nil {
 		return result, err
 	}
@@ -77,6 +76,9 @@ func (svc *Service) removeCertificate(ctx context.Context, w admin.WriteOptions,
 	}
 	list := slices.DeleteFunc(svc.localCertificates(), func(c Info) bool { return c.Source == SourceFile || (c.Pending && !c.Unused) })
 	i := slices.IndexFunc(list, func(c Info) bool { return c.ID() == id })
+	if onDemand := svc.findOnDemand(id); i < 0 && onDemand != nil {
+		return svc.deleteCertificate(ctx, w, onDemand[0].ID())
+	}
 	if i < 0 {
 		return admin.Result{}, certificateNotFound(fmt.Sprintf("no stored certificate is named %q", id), list)
 	}
@@ -94,7 +96,11 @@ func (svc *Service) removeCertificate(ctx context.Context, w admin.WriteOptions,
 	if !svc.env.Cluster.RunsCommittedConfig() {
 		return admin.Result{}, svc.errUncommittedConfig(fmt.Sprintf("certificate %q may be in use", id))
 	}
-	result, err := svc.writeCertificate(ctx, w, id, "removed", DeleteCertificate(id)...)
+	return svc.deleteCertificate(ctx, w, id)
+}
+
+func (svc *Service) deleteCertificate(ctx context.Context, w admin.WriteOptions, id string) (admin.Result, error) {
+	result, err := svc.Commit(ctx, w, id, "removed", DeleteCertificate(id)...)
 	if err == nil {
 		result.Note = svc.describeNodesBehind(ctx, result.Index)
 	}
@@ -119,10 +125,13 @@ func (svc *Service) renewCertificate(ctx context.Context, w admin.WriteOptions, 
 	var writes []store.Write
 	var other *Info
 	list := svc.ConfiguredCertificates()
+	if cfg := svc.env.Balancer.Config(); cfg != nil && len(cfg.OnDemand) > 0 {
+		list = append(list, svc.findOnDemand(name)...)
+	}
 	for _, c := range list {
 		switch {
-		case c.ID() != name && !slices.ContainsFunc(c.Names, func(n string) bool { return ascii.EqualFold(n, name) }):
-		case c.Source == SourceACME:
+		case !c.hasName(name):
+		case c.isAutomatic():
 			ids = append(ids, c.ID())
 			writes = append(writes, RequestRenewal(c.ID()))
 		default:
@@ -131,27 +140,60 @@ func (svc *Service) renewCertificate(ctx context.Context, w admin.WriteOptions, 
 	}
 	switch {
 	case len(ids) > 0:
-		return svc.writeCertificate(ctx, w, strings.Join(ids, ", "), "renewal requested", writes...)
+		return svc.Commit(ctx, w, strings.Join(ids, ", "), "renewal requested", writes...)
 	case !svc.env.Cluster.RunsCommittedConfig():
 		return admin.Result{}, svc.errUncommittedConfig(fmt.Sprintf("cannot find certificate %q", name))
 	case other != nil:
 		return admin.Result{}, admin.Errorf(admin.BadRequest, "certificate %q is not from an ACME CA; %s", other.ID(), other.renewalAdvice())
 	}
-	list = slices.DeleteFunc(list, func(c Info) bool { return c.Source != SourceACME })
+	list = slices.DeleteFunc(list, func(c Info) bool { return !c.isAutomatic() })
 	return admin.Result{}, certificateNotFound(fmt.Sprintf("no ACME certificate has the ID or name %q", name), list)
 }
 
-func certificateNotFound(text string, known []Info) *admin.Error {
-	e := &admin.Error{Code: admin.CertificateNotFound, Text: text}
-	for _, c := range known {
-		e.Known = append(e.Known, c.ID())
+// FindRevocable returns the one stored certificate from an ACME CA that has nameOrID as its ID or as one of its names.
+func (svc *Service) FindRevocable(nameOrID string) (Info, error) {
+	issued := slices.DeleteFunc(append(svc.localCertificates(), svc.findOnDemand(nameOrID)...), func(c Info) bool { return c.Pending })
+	var found, revocable []Info
+	var other *Info
+	for _, c := range issued {
+		isFromCA := c.Source == SourceACME || c.Source == SourceOnDemand
+		if isFromCA {
+			revocable = append(revocable, c)
+		}
+		switch {
+		case !c.hasName(nameOrID):
+		case isFromCA:
+			found = append(found, c)
+		default:
+			other = &c
+		}
 	}
-	return e
+	switch {
+	case len(found) == 1:
+		return found[0], nil
+	case len(found) > 1:
+		return Info{}, admin.Errorf(admin.BadRequest, "several certificates have the name %q; give one of the IDs %s",
+			nameOrID, strings.Join(idsOf(found), ", "))
+	case other != nil:
+		return Info{}, admin.Errorf(admin.BadRequest, "certificate %q was not ordered from an ACME CA, so weir cannot revoke it", other.ID())
+	}
+	return Info{}, certificateNotFound(fmt.Sprintf("no issued ACME certificate has the ID or name %q", nameOrID), revocable)
 }
 
-// writeCertificate commits writes to the replicated store, updates this node's installed certificates, and logs what
+func certificateNotFound(text string, known []Info) *admin.Error {
+	return &admin.Error{Code: admin.CertificateNotFound, Text: text, Known: idsOf(known)}
+}
+
+func idsOf(list []Info) (ids []string) {
+	for _, c := range list {
+		ids = append(ids, c.ID())
+	}
+	return ids
+}
+
+// Commit commits writes to the replicated store, updates this node's installed certificates, and logs what
 // was done to certificate id.
-func (svc *Service) writeCertificate(ctx context.Context, w admin.WriteOptions, id, what string, writes ...store.Write) (admin.Result, error) {
+func (svc *Service) Commit(ctx context.Context, w admin.WriteOptions, id, what string, writes ...store.Write) (admin.Result, error) {
 	limit, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
 	defer cancel()
 	revision, err := svc.env.Cluster.Store().WriteOnce(limit, w.RequestID, writes...)

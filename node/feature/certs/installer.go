@@ -2,6 +2,8 @@ package certs
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 
@@ -18,13 +20,9 @@ type Installer struct {
 	previous     *previousCertificates
 
 	mu        sync.Mutex
-	installed map[string]installResult // by certificate ID
-}
-
-// installResult is the result of the latest attempt to install a certificate.
-type installResult struct {
-	revision uint64
-	err      string
+	cursor    store.Cursor
+	installed map[string]uint64 // store revisions, by certificate ID
+	errors    map[string]string // why the latest attempt to install a certificate has failed, by ID
 }
 
 // NewInstaller returns an Installer that has installed nothing yet.
@@ -34,7 +32,8 @@ func NewInstaller(s *store.Store, managed *tlsconfig.ManagedStore, log *errorlog
 		managedCerts: managed,
 		log:          log,
 		previous:     newPreviousCertificates(s, managed, log),
-		installed:    map[string]installResult{},
+		installed:    map[string]uint64{},
+		errors:       map[string]string{},
 	}
 }
 
@@ -56,43 +55,44 @@ func (in *Installer) Run(ctx context.Context) {
 func (in *Installer) Sync() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	entries := in.store.List(keyPairDocumentPrefix)
-	next := make(map[string]installResult, len(entries))
-	for _, e := range entries {
-		id := strings.TrimPrefix(e.Key, keyPairDocumentPrefix)
-		next[id] = in.installed[id]
-		if next[id] == (installResult{revision: e.Revision}) {
-			continue
-		}
-		result := in.install(id)
-		if result.err != "" && result.err != next[id].err {
-			in.log.Logf(errorlog.Error, 0, "cannot install certificate %q: %s", id, result.err)
-		}
-		next[id] = result
-	}
-	for id := range in.installed {
-		if _, stored := next[id]; !stored {
+	retries := slices.Collect(maps.Keys(in.errors))
+	for _, e := range in.store.Changes(&in.cursor, keyPairDocumentPrefix) {
+		switch id := strings.TrimPrefix(e.Key, keyPairDocumentPrefix); {
+		case isOnDemand(id): // the ACME client loads it at its first use
+		case e.Revision == 0:
 			in.managedCerts.Remove(id)
+			delete(in.installed, id)
+			delete(in.errors, id)
+		case e.Revision != in.installed[id] && in.errors[id] == "":
+			in.install(id)
 		}
 	}
-	in.installed = next
+	for _, id := range retries {
+		in.install(id)
+	}
 	in.previous.sync()
 }
 
-func (in *Installer) install(id string) installResult {
+func (in *Installer) install(id string) {
 	d, revision, err := keyPairDocument(id).Read(in.store)
 	if err == nil && revision != 0 {
 		err = in.managedCerts.Install(id, []byte(d.Chain), []byte(d.Key))
 	}
-	if err != nil {
-		return installResult{revision, err.Error()}
+	switch {
+	case err == nil && revision == 0:
+		delete(in.errors, id)
+	case err == nil:
+		in.installed[id] = revision
+		delete(in.errors, id)
+	case err.Error() != in.errors[id]:
+		in.errors[id] = err.Error()
+		in.log.Logf(errorlog.Error, 0, "cannot install certificate %q: %v", id, err)
 	}
-	return installResult{revision: revision}
 }
 
 // LastError returns why a stored certificate is not installed on this node, or "".
 func (in *Installer) LastError(id string) string {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.installed[id].err
+	return in.errors[id]
 }

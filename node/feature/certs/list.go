@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -16,6 +17,8 @@ import (
 type List struct {
 	admin.Coverage
 	Certificates []Info `json:"certificates"`
+	// OnDemand is the number of stored on-demand certificates, which are not in Certificates.
+	OnDemand int `json:"on_demand,omitempty"`
 	// Warning is set in the list of one node if it may differ from what the cluster has decided.
 	Warning string `json:"warning,omitempty"`
 }
@@ -33,7 +36,7 @@ type Info struct {
 
 // State is where a certificate comes from, and how its renewal is going.
 type State struct {
-	Source      string    `json:"source,omitempty"`      // SourceFile, SourceACME or SourceAddedManually
+	Source      string    `json:"source,omitempty"`      // one of the Source constants
 	Pending     bool      `json:"pending,omitempty"`     // the certificate is not issued or added yet, so it has no validity period
 	Unused      bool      `json:"unused,omitempty"`      // the certificate is stored, but the node's configuration does not use it
 	NextRenewal time.Time `json:"next_renewal,omitzero"` // after an error, the time of the retry
@@ -49,6 +52,8 @@ const (
 	SourceFile          = "file"
 	SourceACME          = "acme"
 	SourceAddedManually = "added" // added with "weir cert add"
+	SourceLocalCA       = "local"
+	SourceOnDemand      = "on_demand"
 )
 
 // ID returns the name by which commands refer to c: the ID of a managed certificate, or else the file.
@@ -59,10 +64,7 @@ func (c *Info) ID() string { return strings.TrimPrefix(c.File, config.ManagedCer
 func certificateOf(from lb.Certificate) Info {
 	c := Info{File: from.File, Names: []string{}, State: State{Source: SourceFile, Pending: from.Leaf == nil, LastError: from.LastError}}
 	if id, managed := config.ManagedCertificateID(c.File); managed {
-		c.Source = SourceAddedManually
-		if isACMEID(id) {
-			c.Source = SourceACME
-		}
+		c.Source = sourceOf(id, from.ACME)
 	}
 	switch leaf := from.Leaf; {
 	case leaf != nil:
@@ -78,6 +80,27 @@ func certificateOf(from lb.Certificate) Info {
 		c.Issuer = from.ACME.Issuer.Name
 	}
 	return c
+}
+
+// sourceOf returns the source of a managed certificate. order is nil unless the configuration has weir order it.
+func sourceOf(id string, order *config.ACMECertificate) string {
+	switch {
+	case isOnDemand(id):
+		return SourceOnDemand
+	case order != nil && order.Issuer.IsLocal():
+		return SourceLocalCA
+	case isACMEID(id):
+		return SourceACME
+	}
+	return SourceAddedManually
+}
+
+// isAutomatic reports whether weir obtains and renews c.
+func (c *Info) isAutomatic() bool { return c.Source != SourceFile && c.Source != SourceAddedManually }
+
+// hasName reports whether c has nameOrID as its ID or as one of its names.
+func (c *Info) hasName(nameOrID string) bool {
+	return c.ID() == nameOrID || slices.ContainsFunc(c.Names, func(name string) bool { return ascii.EqualFold(name, nameOrID) })
 }
 
 // leafNames returns the DNS names of a certificate, or else its common name, or else its IP addresses.
@@ -133,7 +156,7 @@ func (svc *Service) localCertificates() []Info {
 	}
 	for _, id := range IDs(svc.env.Cluster.Store()) {
 		stored := lb.Certificate{File: config.ManagedCertPrefix + id}
-		if configured[stored.File] {
+		if configured[stored.File] || isOnDemand(id) {
 			continue
 		}
 		if installed := svc.env.Balancer.ManagedCertificates().Certificate(id); installed != nil {

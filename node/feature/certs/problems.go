@@ -150,7 +150,7 @@ func (c *Info) stateProblem(now time.Time) (p admin.Problem) {
 // renewalAdvice returns instructions for the operator on how to replace c.
 func (c *Info) renewalAdvice() string {
 	switch c.Source {
-	case SourceACME:
+	case SourceACME, SourceLocalCA:
 		return fmt.Sprintf(`check "weir cert list" and the error log; after fixing the cause, run "weir cert renew %s"`, c.ID())
 	case SourceAddedManually:
 		return fmt.Sprintf(`run "weir cert add %s CERTIFICATE KEY" with a valid certificate`, c.ID())

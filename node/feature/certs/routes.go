@@ -113,7 +113,7 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 	}
 	if local {
 		coverage := admin.Coverage{Nodes: []string{svc.env.SelfName()}, Missing: []admin.MissingNode{}}
-		list := List{Coverage: coverage, Certificates: svc.localCertificates()}
+		list := List{Coverage: coverage, Certificates: svc.localCertificates(), OnDemand: CountOnDemand(svc.env.Cluster.Store())}
 		if reason := svc.env.Cluster.SelfCapabilities().Lacks(capability.Current); reason != "" {
 			list.Warning = fmt.Sprintf("node %s %s, so this list may be outdated", svc.env.SelfName(), reason)
 		}
@@ -128,5 +128,5 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Info) int { return a.NotAfter.Compare(b.NotAfter) })
-	return List{Coverage: coverage, Certificates: all}, nil
+	return List{Coverage: coverage, Certificates: all, OnDemand: CountOnDemand(svc.env.Cluster.Store())}, nil
 }

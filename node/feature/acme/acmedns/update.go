@@ -1,4 +1,4 @@
-package acme
+package acmedns
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/miekg/dns"
@@ -15,62 +16,73 @@ import (
 )
 
 const (
-	dnsTimeout   = 10 * time.Second
 	dnsRecordTTL = 10  // TTL of DNS-01 challenge records, in seconds
 	tsigFudge    = 300 // seconds of clock skew that the server should accept
-	maxAliases   = 8
 )
 
-// needsDNSUpdate reports whether c is published with dns_update, rather than answered by the nodes.
-func (is *issuer) needsDNSUpdate(c challenge) bool {
-	return c.Type == config.ChallengeDNS01 && is.DNSUpdate != nil
-}
-
-// dnsUpdater adds or removes the TXT records of one order. It does not ask a server again that has not responded, so that
-// an outage costs one timeout instead of one per name.
-type dnsUpdater struct {
-	*issuer
-	serverErr   error
-	resolverErr error
-}
-
-// update adds or removes the TXT record of a DNS-01 challenge.
-func (u *dnsUpdater) update(ctx context.Context, c challenge, add bool) error {
-	name := dnsChallengePrefix + c.Name
-	if err := u.updateNameOrAlias(ctx, name+".", c.toACME().DNS01KeyAuthorization(), add); err != nil {
-		return transientErrorf(`dynamic update of %s at %s failed: %v; check "dns_update" and the server's update policy`,
-			name, u.DNSUpdate.Server, err)
+// NewUpdater returns the Provider that sends dynamic updates, signed with tsigSecret.
+func NewUpdater(conf *config.DNSProvider, tsigSecret []byte, resolver *config.Resolver) Provider {
+	return func() Session {
+		return &updater{conf: conf, tsigSecret: tsigSecret, dialer: NewDialer(resolver), resolver: NewResolver(resolver)}
 	}
-	return nil
+}
+
+// updater implements Session. It does not ask a server again that has not responded, so that an outage costs one timeout instead of
+// one per name.
+type updater struct {
+	conf       *config.DNSProvider
+	tsigSecret []byte
+	dialer     *net.Dialer
+	resolver   *Resolver
+	serverErr  error
+}
+
+// Present implements Session.
+func (u *updater) Present(ctx context.Context, r Record) (Record, error) {
+	return u.update(ctx, r, true)
+}
+
+// CleanUp implements Session.
+func (u *updater) CleanUp(ctx context.Context, r Record) error {
+	_, err := u.update(ctx, r, false)
+	return err
+}
+
+func (u *updater) update(ctx context.Context, r Record, add bool) (Record, error) {
+	name, err := u.updateNameOrAlias(ctx, r.Name, r.Value, add)
+	if err != nil {
+		return r, fmt.Errorf(`dynamic update of %s at %s failed: %w; check "dns_update" and the server's update policy`,
+			strings.TrimSuffix(r.Name, "."), u.conf.Server, err)
+	}
+	return Record{Name: name, Value: r.Value}, nil
 }
 
 // updateNameOrAlias updates the first name in the CNAME chain from name for which the server accepts that. Trying before
 // following tells a CNAME record of the name itself, which makes the update fail, from one that a wildcard synthesizes,
 // which the new record overrides.
-func (u *dnsUpdater) updateNameOrAlias(ctx context.Context, name, value string, add bool) error {
+func (u *updater) updateNameOrAlias(ctx context.Context, name, value string, add bool) (updated string, err error) {
 	if _, ok := dns.IsDomainName(name); !ok {
-		return errors.New("the name is too long for DNS")
+		return "", errors.New("the name is too long for DNS")
 	}
 	for range maxAliases {
 		err := u.updateRecord(ctx, name, value, add)
 		if err == nil || u.serverErr != nil {
-			return err
+			return name, err
 		}
 		target, lookupErr := u.lookupCNAME(ctx, name)
 		if lookupErr != nil {
-			return fmt.Errorf("%w, and its CNAME record cannot be looked up: %w", err, lookupErr)
+			return "", fmt.Errorf("%w, and its CNAME record cannot be looked up: %w", err, lookupErr)
 		}
 		if target == "" {
-			return err
+			return name, err
 		}
 		name = target
 	}
-	return errors.New("too many CNAME records")
+	return "", errors.New("too many CNAME records")
 }
 
-// updateRecord adds or removes one TXT value of name. It keeps the other values, because validating a domain and its
-// wildcard needs two at once.
-func (u *dnsUpdater) updateRecord(ctx context.Context, name, value string, add bool) error {
+// updateRecord adds or removes one TXT value of name.
+func (u *updater) updateRecord(ctx context.Context, name, value string, add bool) error {
 	zone, err := u.findZone(ctx, name)
 	if err != nil {
 		return err
@@ -86,7 +98,7 @@ func (u *dnsUpdater) updateRecord(ctx context.Context, name, value string, add b
 	} else {
 		update.Remove(record)
 	}
-	response, err := u.exchange(ctx, update.SetTsig(u.DNSUpdate.KeyName, u.DNSUpdate.Algorithm+".", tsigFudge, time.Now().Unix()))
+	response, err := u.exchange(ctx, update.SetTsig(u.conf.KeyName, u.conf.Algorithm+".", tsigFudge, time.Now().Unix()))
 	switch {
 	case response != nil && response.IsTsig() != nil && response.IsTsig().Error != 0:
 		return fmt.Errorf("the name server rejected the TSIG signature with %s", dns.RcodeToString[int(response.IsTsig().Error)])
@@ -97,7 +109,7 @@ func (u *dnsUpdater) updateRecord(ctx context.Context, name, value string, add b
 }
 
 // findZone returns the server's zone that contains name.
-func (u *dnsUpdater) findZone(ctx context.Context, name string) (string, error) {
+func (u *updater) findZone(ctx context.Context, name string) (string, error) {
 	for _, labelStart := range dns.Split(name) {
 		ancestor := name[labelStart:]
 		response, err := u.exchange(ctx, new(dns.Msg).SetQuestion(ancestor, dns.TypeSOA))
@@ -118,7 +130,7 @@ func (u *dnsUpdater) findZone(ctx context.Context, name string) (string, error) 
 }
 
 // lookupCNAME returns the name for which name is an alias, or "". It asks the resolver unless name is in the server's zones.
-func (u *dnsUpdater) lookupCNAME(ctx context.Context, name string) (string, error) {
+func (u *updater) lookupCNAME(ctx context.Context, name string) (string, error) {
 	response, err := u.exchange(ctx, new(dns.Msg).SetQuestion(name, dns.TypeCNAME))
 	if err != nil {
 		return "", err
@@ -126,27 +138,7 @@ func (u *dnsUpdater) lookupCNAME(ctx context.Context, name string) (string, erro
 	if target := cnameTarget(response, name); target != "" || response.Authoritative {
 		return target, nil
 	}
-	if u.resolverErr != nil {
-		return "", u.resolverErr
-	}
-	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
-	defer cancel()
-	resolver := newResolver(u.Resolver)
-	if resolver == nil {
-		resolver = &net.Resolver{PreferGo: true} // with the C library, the result for a name without addresses varies
-	}
-	target, err := resolver.LookupCNAME(ctx, name)
-	dnsErr, isDNSErr := errors.AsType[*net.DNSError](err)
-	switch {
-	case ascii.EqualFold(target, name), isDNSErr && dnsErr.IsNotFound:
-		return "", nil
-	case isDNSErr:
-		err = errors.New(dnsErr.Err) // the full text names the system's name server, even if another one was asked
-		if dnsErr.IsTimeout {
-			u.resolverErr = err
-		}
-	}
-	return target, err
+	return u.resolver.lookupCNAME(ctx, name)
 }
 
 // cnameTarget returns the target of the CNAME record for name in a response, or "".
@@ -160,17 +152,17 @@ func cnameTarget(response *dns.Msg, name string) string {
 }
 
 // exchange sends a message to the server of dns_update. A response with an invalid signature comes with an error.
-func (u *dnsUpdater) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
+func (u *updater) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 	if u.serverErr != nil {
 		return nil, u.serverErr
 	}
 	client := dns.Client{
 		Net:        "tcp",
 		Timeout:    dnsTimeout,
-		Dialer:     newDialer(u.Resolver),
-		TsigSecret: map[string]string{u.DNSUpdate.KeyName: base64.StdEncoding.EncodeToString(u.tsigSecret)},
+		Dialer:     u.dialer,
+		TsigSecret: map[string]string{u.conf.KeyName: base64.StdEncoding.EncodeToString(u.tsigSecret)},
 	}
-	conn, err := client.DialContext(ctx, u.DNSUpdate.Server)
+	conn, err := client.DialContext(ctx, u.conf.Server)
 	if err != nil {
 		u.serverErr = err
 		return nil, err
