@@ -82,6 +82,8 @@ func rows() (list []row) {
 		row{operations: pair("cert-renew", "upgrade")},
 		row{operations: pair("cert-renew", "rotate-keys")},
 		row{operations: pair("cert-renew", "restore")},
+		row{operations: pair("cert-on-demand", "upgrade")},
+		row{operations: pair("cert-on-demand", "transfer")},
 		row{operations: pair("remove", "cert-order")},
 		row{operations: pair("keyval-set", "restore"), conflicting: true},
 		row{operations: pair("join", "rotate-keys")},

@@ -18,6 +18,11 @@ func certificateOperations() []*operation {
 	return []*operation{
 		{name: "cert-order", covers: []string{acme}, prepare: prepareOrder, permanent: true},
 		{name: "cert-renew", covers: []string{"POST /certificates/{name}/renew", acme}, prepare: prepareRenewal, permanent: true},
+		{name: "cert-revoke", covers: []string{"POST /certificates/{name}/revoke", acme}, prepare: prepareRevocation, newFeature: true, permanent: true},
+		{name: "cert-dns-hook", covers: []string{acme}, prepare: prepareHookOrder, newFeature: true, permanent: true},
+		{name: "cert-local", covers: []string{acme}, prepare: prepareLocalCertificate, newFeature: true, permanent: true},
+		{name: "cert-on-demand", covers: []string{acme}, prepare: prepareOnDemandOrder, newFeature: true, permanent: true},
+		{name: "cert-on-demand-renew", covers: []string{"on-demand renewal", acme}, prepare: prepareOnDemandRenewal, newFeature: true, permanent: true},
 		{name: "cert-to-acme", covers: []string{"previous certificates"}, prepare: prepareSwitchToACME, newFeature: true, permanent: true},
 		{name: "cert-replace", covers: []string{"PUT /certificates/{name}", "certificate installation"}, prepare: prepareReplacement},
 		{name: "cert-remove", covers: []string{"DELETE /certificates/{name}"}, prepare: prepareCertificateRemoval},
@@ -41,15 +46,18 @@ func (c *cluster) withACME(name string) func(*site) {
 	return func(s *site) { s.blocks = append(s.blocks, pebbleIssuer, tlsServer(name, "auto")) }
 }
 
-// issuedByCA returns the observe function for whether a name has a certificate from the CA.
-func issuedByCA(name string) func(*node) string {
+// issuedBy returns the observe function for whether a name has a certificate from a CA.
+func issuedBy(ca, name string) func(*node) string {
 	return func(n *node) string {
-		if leaf, err := n.certificate(name); err != nil || !strings.HasPrefix(leaf.Issuer.CommonName, "Pebble") {
+		if leaf, err := n.certificate(name); err != nil || !strings.HasPrefix(leaf.Issuer.CommonName, ca) {
 			return "not issued"
 		}
 		return "issued"
 	}
 }
+
+// issuedByCA is issuedBy for the ACME CA.
+func issuedByCA(name string) func(*node) string { return issuedBy("Pebble", name) }
 
 // certificateChange returns the change that replaces the certificate that a name has now or soon.
 func certificateChange(c *cluster, name string, run func(*node) result) change {
@@ -80,7 +88,11 @@ func prepareOrder(c *cluster, _ *node) change {
 	return change{run: skippingImpaired("config", "apply", file, "--now"), observe: issuedByCA(name), before: "not issued", after: "issued"}
 }
 
-func prepareRenewal(c *cluster, _ *node) change {
+func prepareRenewal(c *cluster, _ *node) change { return prepareReissue(c, "renew") }
+
+func prepareRevocation(c *cluster, _ *node) change { return prepareReissue(c, "revoke") }
+
+func prepareReissue(c *cluster, subcommand string) change {
 	const name = "www.shop.test"
 	c.mustApply(c.withACME(name))
 	c.await("the first order", func() error {
@@ -89,7 +101,58 @@ func prepareRenewal(c *cluster, _ *node) change {
 		}
 		return nil
 	})
-	return certificateChange(c, name, command("cert", "renew", name))
+	return certificateChange(c, name, command("cert", subcommand, name))
+}
+
+func prepareHookOrder(c *cluster, _ *node) change {
+	c.startCA()
+	hook := harness.NewDNSHook(c.t)
+	c.services.hook.Store(hook)
+	for _, n := range c.nodes {
+		n.MainConf += "acme_dns_hook provider " + hook.Program + ";\n"
+		n.WriteConf()
+		c.mustRun(n, "-s", "reload")
+	}
+	file, _ := c.writeSite(func(s *site) {
+		s.blocks = append(s.blocks, strings.Replace(pebbleIssuer, "challenge http", "dns_hook provider", 1), tlsServer("hosted.test *.hosted.test", "auto"))
+	})
+	return change{run: skippingImpaired("config", "apply", file, "--now"), observe: issuedByCA("any.hosted.test"), before: "not issued", after: "issued"}
+}
+
+func prepareLocalCertificate(c *cluster, _ *node) change {
+	const name = "app.internal"
+	file, _ := c.writeSite(func(s *site) { s.blocks = append(s.blocks, tlsServer(name, "auto")) })
+	run := skippingImpaired("config", "apply", file, "--now")
+	return change{run: run, observe: issuedBy("weir local CA", name), before: "not issued", after: "issued"}
+}
+
+const (
+	customerName   = "customer.shop.test"
+	onDemandServer = "server { listen 443 ssl; server_name ~^customer; acme_on_demand zone=flags; }"
+)
+
+// prepareOnDemandOrder approves a name, whose certificate the observing handshakes then order.
+func prepareOnDemandOrder(c *cluster, _ *node) change {
+	c.startCA()
+	c.mustApply(func(s *site) { s.blocks = append(s.blocks, pebbleIssuer, onDemandServer) })
+	return change{
+		run:      command("keyval", "set", "flags", customerName, "1"),
+		observe:  issuedByCA(customerName),
+		before:   "not issued",
+		after:    "issued",
+		problems: []string{"certificate_on_demand"},
+	}
+}
+
+// prepareOnDemandRenewal changes the CA's URL, upon which the use of a certificate makes a node request its renewal.
+func prepareOnDemandRenewal(c *cluster, via *node) change {
+	if r := prepareOnDemandOrder(c, via).run(via); r.exitCode != 0 {
+		c.t.Fatal(r.output)
+	}
+	file, _ := c.writeSite(func(s *site) { s.blocks[len(s.blocks)-2] = strings.Replace(pebbleIssuer, "/dir", "/dir?other", 1) })
+	renewal := certificateChange(c, customerName, skippingImpaired("config", "apply", file, "--now"))
+	renewal.problems = []string{"certificate_on_demand"}
+	return renewal
 }
 
 // prepareSwitchToACME replaces certificate files with a CA that is down, so that their certificate must stay in use.

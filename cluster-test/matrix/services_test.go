@@ -28,8 +28,9 @@ type services struct {
 	pages   sync.Map // the body of /cached/… paths
 	failing sync.Map // the paths for which the backend "b" responds with 500
 
-	moved       atomic.Bool                // the names in discovered.test resolve to the backends "moved", not "first"
-	validatedAt atomic.Pointer[netip.Addr] // the address of the names in shop.test, where the CA validates them
+	moved       atomic.Bool                     // the names in discovered.test resolve to the backends "moved", not "first"
+	validatedAt atomic.Pointer[netip.Addr]      // the address of the names in shop.test, where the CA validates them
+	hook        atomic.Pointer[harness.DNSHook] // has the TXT records of hosted.test
 	caStarted   bool
 }
 
@@ -100,8 +101,17 @@ func (s *services) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	}
 	response := new(dns.Msg).SetReply(q)
 	response.RecursionAvailable = true
-	if q.Question[0].Qtype == dns.TypeA {
-		response.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 1}, A: addr.AsSlice()}}
+	response.Authoritative = true
+	header := dns.RR_Header{Name: name, Rrtype: q.Question[0].Qtype, Class: dns.ClassINET, Ttl: 1}
+	switch hook := s.hook.Load(); {
+	case header.Rrtype == dns.TypeA:
+		response.Answer = []dns.RR{&dns.A{Hdr: header, A: addr.AsSlice()}}
+	case header.Rrtype == dns.TypeNS && name == "hosted.test.":
+		response.Answer = []dns.RR{&dns.NS{Hdr: header, Ns: "ns." + name}}
+	case header.Rrtype == dns.TypeTXT && hook != nil:
+		for _, value := range hook.Values(name, 0) {
+			response.Answer = append(response.Answer, &dns.TXT{Hdr: header, Txt: []string{value}})
+		}
 	}
 	_ = w.WriteMsg(response) // the client asks again
 }
