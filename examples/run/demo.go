@@ -20,7 +20,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/examples/selfsigned"
 	"github.com/weir-lb/weir/internal/testing/process"
 )
 
@@ -36,7 +35,7 @@ const (
 // demo holds the settings that are determined before any process starts.
 type demo struct {
 	root  string // repository root
-	dir   string // run/, or run/PORT for a non-default HTTP port; holds the certificate, backend logs and node directories
+	dir   string // run/, or run/PORT for a non-default HTTP port; holds the root certificate, backend logs and node directories
 	weir  string // binary
 	app   []string
 	about string // one-line description of the backends
@@ -46,7 +45,8 @@ type demo struct {
 	appPorts     [2]int
 	restartAfter time.Duration // delay before an exited process is restarted
 	nodes        []*node
-	client       *http.Client // trusts the example's certificate
+	client       *http.Client
+	roots        *x509.CertPool // what client trusts
 }
 
 // newDemo reads the settings from the environment. getenv is os.Getenv except in tests.
@@ -133,33 +133,30 @@ func (s *demo) chooseApp(backend string) error {
 	return nil
 }
 
-// prepare creates the directories, the certificate and each node's configuration.
+// prepare creates the directories and each node's configuration.
 func (s *demo) prepare() error {
 	if err := os.MkdirAll(filepath.Join(s.dir, "logs"), 0o755); err != nil {
 		return err
 	}
-	ssl := filepath.Join(s.dir, "ssl")
-	if !selfsigned.IsValid(ssl, "localhost") {
-		pair, err := selfsigned.Generate(selfsigned.ECDSA, "localhost", "127.0.0.1", "::1")
-		if err != nil {
-			return err
-		}
-		if err := pair.Write(ssl, "localhost"); err != nil {
-			return err
-		}
-	}
-	cert, err := os.ReadFile(filepath.Join(ssl, "localhost.crt"))
-	if err != nil {
-		return err
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(cert)
+	s.roots = x509.NewCertPool()
 	s.client = &http.Client{
 		Timeout:       5 * time.Second,
-		Transport:     &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true},
+		Transport:     &http.Transport{TLSClientConfig: &tls.Config{RootCAs: s.roots}, DisableKeepAlives: true},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return s.prepareNodes()
+}
+
+func (s *demo) rootPath() string { return filepath.Join(s.dir, "root.crt") }
+
+// trustLocalCA saves the root of the cluster's local CA for the user, and makes s.client trust it.
+func (s *demo) trustLocalCA() error {
+	root, err := exec.Command(s.weir, "cert", "root", "-c", s.nodes[0].confPath()).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("weir cert root: %w: %s", err, root)
+	}
+	s.roots.AppendCertsFromPEM(root)
+	return os.WriteFile(s.rootPath(), root, 0o644)
 }
 
 func (s *demo) startApp(i int) (*process.Process, error) {

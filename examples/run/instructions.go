@@ -17,12 +17,14 @@ func (s *demo) printInstructions(w io.Writer, services []*service) {
 weir is running: %d nodes in front of 2 backends, with health checks, a canary release and background traffic.
 
   Dashboard    http://localhost:%d/
-  Application  https://localhost:%d/webapp/  (self-signed certificate; the other nodes use ports up to %d)
+  Application  https://localhost:%d/webapp/  (the other nodes use ports up to %d)
+               Its certificate is from weir's local CA: accept the browser's warning, or use curl --cacert %s
 
 In another terminal, run:
 
   export PATH=%s:"$PATH" WEIR_CONF=%s
-`, nodeCount, first.dashboardPort, first.httpsPort, last.httpsPort, shellQuote(filepath.Dir(s.weir)), shellQuote(first.confPath()))
+`, nodeCount, first.dashboardPort, first.httpsPort, last.httpsPort, shellQuote(s.rootPath()),
+		shellQuote(filepath.Dir(s.weir)), shellQuote(first.confPath()))
 	fmt.Fprintf(w, `
 Then try these, and watch the dashboard or run "weir status" after each:
 

@@ -1,5 +1,5 @@
 // Command run implements `make run`. It starts two example backends and a three-node weir cluster in front of them, on
-// unprivileged ports of 127.0.0.1 with a self-signed certificate. It applies a shared configuration and starts a canary
+// unprivileged ports of 127.0.0.1 with a certificate from weir's local CA. It applies a shared configuration and starts a canary
 // release. It then prints things to try, sends background traffic, tails the access logs and restarts processes that exit.
 // Ctrl-C stops them all.
 //

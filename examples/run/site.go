@@ -39,7 +39,6 @@ func (s *demo) writeSite(withFeatures bool) error {
 		fmt.Sprint("$host:", defaultHTTPSPort), "$host:$https_port",
 		fmt.Sprint(":", defaultApp1Port), fmt.Sprint(":", s.appPorts[0]),
 		fmt.Sprint(":", defaultApp2Port), fmt.Sprint(":", s.appPorts[1]),
-		"../run/ssl/", "ssl/",
 	}
 	if withFeatures {
 		changes = append(changes,
@@ -88,6 +87,9 @@ func (s *demo) deploy(ctx context.Context, nodes []*service) error {
 		if err := nodes[0].AwaitReady(ctx, startTimeout, apply); err != nil { // refused until the nodes know each other's version
 			return first.withErrorLog(err)
 		}
+	}
+	if err := nodes[0].AwaitReady(ctx, startTimeout, s.trustLocalCA); err != nil {
+		return first.withErrorLog(err)
 	}
 	for i, n := range s.nodes {
 		if err := nodes[i].AwaitReady(ctx, startTimeout, n.checkServing); err != nil {

@@ -105,37 +105,3 @@ func (p KeyPair) Write(dir, name string) error {
 	}
 	return nil
 }
-
-// IsValid reports whether DIR/NAME.crt and its key exist, match and are valid for at least another day.
-func IsValid(dir, name string) bool {
-	cert, err := os.ReadFile(filepath.Join(dir, name+".crt"))
-	if err != nil {
-		return false
-	}
-	block, _ := pem.Decode(cert)
-	if block == nil {
-		return false
-	}
-	leaf, err := x509.ParseCertificate(block.Bytes)
-	if err != nil || time.Now().Add(24*time.Hour).After(leaf.NotAfter) {
-		return false
-	}
-	secret, err := os.ReadFile(filepath.Join(dir, name+".key"))
-	if err != nil {
-		return false
-	}
-	block, _ = pem.Decode(secret)
-	if block == nil {
-		return false
-	}
-	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-	if err != nil {
-		return false
-	}
-	signer, ok := key.(crypto.Signer)
-	if !ok {
-		return false
-	}
-	public, ok := signer.Public().(interface{ Equal(crypto.PublicKey) bool })
-	return ok && public.Equal(leaf.PublicKey)
-}

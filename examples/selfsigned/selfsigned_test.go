@@ -44,32 +44,18 @@ func TestGenerate(t *testing.T) {
 	}
 }
 
-func TestIsValid(t *testing.T) {
+func TestWriteProtectsTheKey(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "ssl")
-	if selfsigned.IsValid(dir, "a") {
-		t.Error("a missing certificate is fresh")
+	pair, err := selfsigned.Generate(selfsigned.ECDSA, "localhost")
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, name := range []string{"a", "b"} {
-		pair, err := selfsigned.Generate(selfsigned.ECDSA, "localhost")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := pair.Write(dir, name); err != nil {
-			t.Fatal(err)
-		}
-		if !selfsigned.IsValid(dir, name) {
-			t.Errorf("%s was just made, but is not fresh", name)
-		}
+	if err := pair.Write(dir, "a"); err != nil {
+		t.Fatal(err)
 	}
 	info, err := os.Stat(filepath.Join(dir, "a.key"))
 	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the key: %v %v, want mode 0600", info.Mode(), err)
-	}
-	if err := os.Rename(filepath.Join(dir, "b.key"), filepath.Join(dir, "a.key")); err != nil {
-		t.Fatal(err)
-	}
-	if selfsigned.IsValid(dir, "a") {
-		t.Error("a certificate with a foreign key is fresh")
+		t.Errorf("the key: %v %v, want mode 0600", info, err)
 	}
 }

@@ -166,24 +166,21 @@ func TestBrowser(t *testing.T) {
 	t.Parallel()
 	program.Require(t, "chromium")
 	f := &backendSet{WeirProcess: &harness.WeirProcess{Dir: t.TempDir(), Addr: harness.FreeAddress(t)}, t: t}
-	place := []string{"listen      127.0.0.1:8443 ssl;", "listen " + f.Addr + " ssl http2;", "../run/ssl/", "", "127.0.0.1:8080", harness.FreeAddress(t)}
+	place := []string{"listen      127.0.0.1:8443 ssl;", "listen " + f.Addr + " ssl http2;", "127.0.0.1:8080", harness.FreeAddress(t)}
 	for _, port := range []string{"3001", "3002"} {
 		s := &backendProcess{name: "n" + port, addr: harness.FreeAddress(t), script: filepath.Join(harness.RepoRoot, "examples", "app", "server.js")}
 		f.startServer(s)
 		place = append(place, "127.0.0.1:"+port, s.addr)
 	}
-	pair, err := selfsigned.Generate(selfsigned.ECDSA, "localhost")
-	if err == nil {
-		err = pair.Write(f.Dir, "localhost")
-	}
-	text, err2 := os.ReadFile(filepath.Join(harness.RepoRoot, "examples", "nodejs-basic.conf"))
-	if err != nil || err2 != nil {
-		t.Fatal(err, err2)
+	text, err := os.ReadFile(filepath.Join(harness.RepoRoot, "examples", "nodejs-basic.conf"))
+	if err != nil {
+		t.Fatal(err)
 	}
 	conf := fmt.Sprintf("error_log error.log notice;\npid weir.pid;\nevents {}\nhttp {\n"+
 		"log_format way '$connection $http2 $request';\naccess_log access.log way;\n%s}\n", strings.NewReplacer(place...).Replace(string(text)))
 	f.ReplaceConf(t, conf)
 	f.Start(t)
+	awaitLogLine(t, f, "error.log", "issued by the local CA")
 	script, err := os.ReadFile(filepath.Join("testdata", "browser.js"))
 	if err != nil {
 		t.Fatal(err)
