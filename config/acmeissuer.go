@@ -313,7 +313,7 @@ func (b *builder) canUseDNS01(is *ACMEIssuer) bool {
 
 // canValidateWildcards reports whether the issuer has a usable challenge for wildcards.
 func (b *builder) canValidateWildcards(is *ACMEIssuer) bool {
-	return is.IsLocal() || b.canUseDNS01(is) || slices.Contains(is.Challenges, ChallengeDNSPersist01)
+	return b.canUseDNS01(is) || slices.Contains(is.Challenges, ChallengeDNSPersist01)
 }
 
 // challengePorts returns the TCP ports on which weir can answer HTTP-01 and TLS-ALPN-01. CAs connect to 80 and 443, but

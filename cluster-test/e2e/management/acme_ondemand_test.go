@@ -26,7 +26,7 @@ import (
 const customersZone = "keyval_zone zone=customers:1m sync; "
 
 func onDemandServer(approval string) string {
-	return "server { listen TLS ssl; acme_on_demand " + approval + "; return 200 ok; } "
+	return "server { listen TLS ssl; acme_on_demand wait=1m " + approval + "; return 200 ok; } "
 }
 
 // approvalEndpoint approves the names that begin with "shop", and counts the questions.
@@ -111,7 +111,7 @@ func TestOnDemandLeaderKilled(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	c := newACMECluster(t, nil)
-	c.configure(onDemandServer("issuer=alpn wait=1m url=" + startApprovalEndpoint(t).URL))
+	c.configure(onDemandServer("issuer=alpn url=" + startApprovalEndpoint(t).URL))
 	c.Start()
 	leader := c.Leader()
 	followers := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *harness.Node) bool { return n == leader })
@@ -163,7 +163,7 @@ func TestOnDemandProtocols(t *testing.T) {
 	ca := startCA(t, nil)
 	e := ca.newEndpoint(t)
 	approval := startApprovalEndpoint(t)
-	directive := "acme_on_demand url=" + approval.URL + ";"
+	directive := "acme_on_demand wait=1m url=" + approval.URL + ";"
 	addr := harness.FreeAddress(t)
 	streamAddr := harness.FreeAddress(t)
 	w := startACMENode(t, ca, addr, e.issuer("ca", "challenge tls-alpn;")+plainServer+

@@ -141,7 +141,7 @@ func TestCloudflareErrors(t *testing.T) {
 }
 
 func FuzzParseToken(f *testing.F) {
-	for _, seed := range []string{"\ufeffSn3lZJTBX6kkg7Od-_\r\n", "dns_cloudflare_api_token = abc", "\xff\xfea\x00", ""} {
+	for _, seed := range []string{"\ufeffa-token_1\r\n", "dns_cloudflare_api_token = abc", "\xff\xfea\x00", ""} {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
