@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/examples/selfsigned"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
 )
