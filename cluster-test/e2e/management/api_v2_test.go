@@ -222,7 +222,11 @@ func TestAPIVersion2MatchesItsDocument(t *testing.T) {
 	checkLists := func() {
 		t.Helper()
 		for path, item := range doc.Paths.Map() {
-			if item.Get != nil && !strings.Contains(path, "{") && path != "/events" {
+			switch {
+			case item.Get == nil || strings.Contains(path, "{") || path == "/events":
+			case path == "/local-ca": // no server needs it
+				check("GET "+path, http.StatusNotFound)
+			default:
 				check("GET "+path, http.StatusOK)
 			}
 		}
