@@ -323,7 +323,7 @@ func TestACMECloudflare(t *testing.T) {
 	if err := zone.checkCount("_acme-challenge.a.b.hosted.test.", 0); err != nil {
 		t.Error(err)
 	}
-	c.Nodes[0].AwaitOutput("Cloudflare has no zone for _acme-challenge.elsewhere.test. that the token can read", "cert", "list")
+	c.Nodes[0].AwaitOutput("the token can read no Cloudflare zone for _acme-challenge.elsewhere.test.", "cert", "list")
 	c.Nodes[0].AwaitOutput("Invalid access token", "cert", "list")
 }
 

@@ -65,10 +65,10 @@ func (a *cloudflareAPI) change(ctx context.Context, r Record, add bool) error {
 		case err == nil, add && isDuplicateRecord(err):
 			return nil
 		case !isUnknownZone(err):
-			return fmt.Errorf("Cloudflare's API failed for %s: %w; check that the token has the permissions Zone:Read and DNS:Edit", r.Name, err)
+			return fmt.Errorf("the call to Cloudflare's API failed for %s: %w; check that the token has the permissions Zone:Read and DNS:Edit", r.Name, err)
 		}
 	}
-	return fmt.Errorf("Cloudflare has no zone for %s that the token can read", r.Name)
+	return fmt.Errorf("the token can read no Cloudflare zone for %s", r.Name)
 }
 
 func (a *cloudflareAPI) changeInZone(ctx context.Context, zone string, r Record, add bool) error {
