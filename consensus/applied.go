@@ -37,8 +37,8 @@ func (b *eventNotifier) notify() {
 // Raft replays its log from an empty state, and the intermediate states are ignored until it has caught up.
 type appliedStateHolder struct {
 	mu             sync.Mutex
-	latestState    *state.State
-	publishedIndex uint64 // index of the last state passed to OnStateChange
+	latestState    atomic.Pointer[state.State] // written under mu; requests read it without a lock
+	publishedIndex uint64                      // index of the last state passed to OnStateChange
 	history        changeHistory
 	publishPending chan struct{} // signals that a new state must be passed to OnStateChange
 	statePublished eventNotifier // notified after each call of OnStateChange
@@ -47,14 +47,12 @@ type appliedStateHolder struct {
 }
 
 func newAppliedState() *appliedStateHolder {
-	return &appliedStateHolder{latestState: &state.State{}, publishPending: make(chan struct{}, 1)}
+	a := &appliedStateHolder{publishPending: make(chan struct{}, 1)}
+	a.latestState.Store(&state.State{})
+	return a
 }
 
-func (a *appliedStateHolder) latest() *state.State {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.latestState
-}
+func (a *appliedStateHolder) latest() *state.State { return a.latestState.Load() }
 
 func (a *appliedStateHolder) lastPublishedIndex() uint64 {
 	a.mu.Lock()
@@ -66,12 +64,12 @@ func (a *appliedStateHolder) lastPublishedIndex() uint64 {
 // epoch) is always accepted: it comes from a different Raft log, so indexes are not comparable.
 func (a *appliedStateHolder) update(s *state.State) {
 	a.mu.Lock()
-	old := a.latestState
+	old := a.latest()
 	otherLog := (s.Cluster().ID != "" && old.Cluster().ID != "" && s.Cluster().ID != old.Cluster().ID) ||
 		s.Cluster().Epoch > old.Cluster().Epoch
 	newer := s.Index() > old.Index() && s.Cluster().Epoch >= old.Cluster().Epoch
 	if newer || otherLog {
-		a.latestState = s
+		a.latestState.Store(s)
 	}
 	a.mu.Unlock()
 	if newer || otherLog {
