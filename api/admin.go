@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/acme"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/keyvals"
+	"github.com/weir-lb/weir/node/feature/logins"
 	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/feature/servers"
@@ -26,6 +27,7 @@ type Admin struct {
 	Keyvals  *keyvals.Service
 	Certs    *certs.Service
 	ACME     *acme.Feature
+	Logins   *logins.Service
 	Monitor  *monitor.Service
 	Releases *release.Service
 	Rollouts *rollout.Service // nil on a standalone node

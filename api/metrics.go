@@ -72,6 +72,7 @@ func (s *Server) writeSiteMetrics(w *metricsWriter) {
 	if a := s.adminService.Load(); a != nil {
 		writeCertificateMetrics(w, a.Certs.ConfiguredCertificates())
 		writeOnDemandMetrics(w, a.ACME.OnDemand)
+		writeOIDCMetrics(w, a.Logins.Stats())
 	}
 }
 
@@ -133,6 +134,13 @@ var (
 		"Total TLS handshakes that found no valid on-demand certificate, by outcome.",
 		[]string{"outcome"},
 	}
+
+	oidcSessionsMetric  = metricSpec{"weir_oidc_sessions", "Stored OpenID Connect sessions in the cluster.", []string{"provider"}}
+	oidcStoreUsedMetric = metricSpec{"weir_oidc_store_used_bytes", "Size of the stored OpenID Connect sessions.", []string{"provider"}}
+	oidcStoreSizeMetric = metricSpec{"weir_oidc_store_size_bytes", "Size above which OpenID Connect sessions are ended early.", []string{"provider"}}
+	oidcLoginsTotal     = metricSpec{"weir_oidc_logins_total", "Total OpenID Connect callbacks, by outcome.", []string{"outcome", "provider"}}
+	oidcRefreshesTotal  = metricSpec{"weir_oidc_refreshes_total", "Total attempts to refresh a session, by outcome.", []string{"outcome", "provider"}}
+	oidcLogoutsTotal    = metricSpec{"weir_oidc_logouts_total", "Total OpenID Connect sessions that a logout has ended.", []string{"provider"}}
 
 	zoneRequestsTotal  = metricSpec{"weir_zone_requests_total", "Total HTTP requests or stream sessions in a status_zone.", []string{"kind", "zone"}}
 	zoneResponsesTotal = metricSpec{"weir_zone_responses_total", "Total responses in a status_zone, by status code.", []string{"code", "kind", "zone"}}

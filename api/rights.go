@@ -16,6 +16,7 @@ func (s *Server) newRequest(r *http.Request, responseHeader http.Header, write b
 	request := &admin.Request{Request: r, ResponseHeader: responseHeader, Caller: admin.NetworkCaller(r), Actor: changeAuthor(r)}
 	caller := &request.Caller
 	caller.Name = client.User
+	caller.LogoutURI = client.LogoutPath
 	hasToken := admin.TokenOf(r.Header) != ""
 	if hasToken {
 		s.authenticateToken(request)

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"maps"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -138,25 +137,8 @@ func setACMEIssuer(s *blockScope, d *Directive) error {
 	s.httpBlock.ACME.Issuers = append(s.httpBlock.ACME.Issuers, is)
 	s.acme.issuers = append(s.acme.issuers, is)
 	s.acme.hasIssuerBlock = true
-	specs := is.directiveSpecs()
-	block := s.childScope(d, s.blockType)
-	for _, line := range d.Block {
-		spec, known := specs[line.Name]
-		switch {
-		case !known:
-			return unknownDirective(line, slices.Sorted(maps.Keys(specs))...)
-		case line.Open:
-			return line.Pos.Errorf(`unexpected "{"`)
-		case !spec.allowedArgs.allows(len(line.Args)):
-			return argCountError(line)
-		}
-		err := block.checkDirectiveAgainstSpec(&spec, line, false)
-		if err == nil {
-			err = spec.apply(block, line)
-		}
-		if err != nil {
-			return err
-		}
+	if err := s.applyBlockWithOwnSpecs(d, is.directiveSpecs()); err != nil {
+		return err
 	}
 	if is.URI == "" {
 		return d.Pos.Errorf(`no "uri" is defined in "acme_issuer" "%s"`, is.Name)

@@ -152,7 +152,8 @@ func (l *Location) hasAccessControl() bool {
 	denies := slices.ContainsFunc(l.AccessRules, func(r AccessRule) bool { return !r.Allow })
 	basic := !l.AuthBasic.IsZero() && l.AuthBasic.Value != "off"
 	jwt := !l.JWT.Realm.IsZero() && l.JWT.Realm.Value != "off"
-	authenticates := basic || jwt || l.AuthRequest != ""
+	external := l.AuthRequest != "" || !l.OIDC.Provider.IsZero()
+	authenticates := basic || jwt || external
 	return denies || authenticates || len(l.Require) > 0
 }
 

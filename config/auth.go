@@ -12,6 +12,7 @@ type AuthSettings struct {
 	AuthDelay         time.Duration
 
 	JWT     JWT
+	OIDC    AuthOIDC
 	Require []AuthRequirement
 
 	SecureLink SecureLink
@@ -20,7 +21,7 @@ type AuthSettings struct {
 
 // authDirectives returns the directives for authentication, signed links and referer checks.
 func authDirectives() []directiveSpec {
-	return slices.Concat(jwtDirectives(), secureLinkDirectives(), refererDirectives(), []directiveSpec{
+	return slices.Concat(jwtDirectives(), oidcDirectives(), secureLinkDirectives(), refererDirectives(), []directiveSpec{
 		{
 			name:            "auth_basic",
 			allowedContexts: inHTTPServerLocation | InLimitExcept,

@@ -2,6 +2,8 @@ package config
 
 import (
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/weir-lb/weir/internal/ascii"
 )
@@ -25,6 +27,7 @@ type builder struct {
 
 	declarations map[declarationKey]any
 	acme         acmeBuildState
+	oidc         oidcBuildState
 }
 
 // refusedDirective is an unsupported directive that becomes an error if the configuration uses its feature. Whether it
@@ -128,6 +131,30 @@ func (s *blockScope) applyBlock(list []*Directive) (ok bool) {
 		s.addError(build())
 	}
 	return s.errorCount == before
+}
+
+// applyBlockWithOwnSpecs applies the block of d, whose directives exist nowhere else. It stops at the first error.
+func (s *blockScope) applyBlockWithOwnSpecs(d *Directive, specs map[string]directiveSpec) error {
+	block := s.childScope(d, s.blockType)
+	for _, line := range d.Block {
+		spec, known := specs[line.Name]
+		switch {
+		case !known:
+			return unknownDirective(line, slices.Sorted(maps.Keys(specs))...)
+		case line.Open:
+			return line.Pos.Errorf(`unexpected "{"`)
+		case !spec.allowedArgs.allows(len(line.Args)):
+			return argCountError(line)
+		}
+		err := block.checkDirectiveAgainstSpec(&spec, line, false)
+		if err == nil {
+			err = spec.apply(block, line)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // addError records a configuration error if err is not nil.

@@ -58,6 +58,7 @@ func TestFingerprintIgnoresNodeLocalSettings(t *testing.T) {
 		{"not implemented", atHTTP, "", "rewrite_log on;"},
 		{"unused CGI", atHTTP, "", "fastcgi_param A b; fastcgi_cache_path c keys_zone=c:1m; uwsgi_temp_path t; scgi_read_timeout 1s;"},
 		{"CGI elsewhere", "http { server { location /a { fastcgi_pass 127.0.0.1:1; } location /b { %s } } }", "", "fastcgi_param A b;"},
+		{"unused OIDC", atHTTP, "", "auth_oidc off; oidc_provider p { issuer https://a; client_id b; }"},
 		{"unused HTTP/3", atServer, "", "http3 off; quic_retry on; ssl_early_data on;"},
 	} {
 		if !c.isEqual(t) {
@@ -156,7 +157,7 @@ func TestFingerprintIsStable(t *testing.T) {
 	golden.RunScripts(t, "testdata/fingerprints.txt", func(t *testing.T, text string) string {
 		var out strings.Builder
 		fmt.Fprintf(&out, "# FingerprintVersion %d. Increment it if a fingerprint below changes, or a name is removed.\n\n", FingerprintVersion)
-		withoutEffect := map[string]bool{}
+		withoutEffect := map[string]bool{"oidc_provider": true} // it counts only beside auth_oidc, which older versions refuse
 		for _, spec := range allSpecs() {
 			d := &Directive{Name: spec.name, spec: &spec}
 			if !d.hasEffect() && spec.supportLevel != Refused && spec.allowedContexts&^(InMain|InEvents) != 0 {

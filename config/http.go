@@ -27,6 +27,8 @@ type HTTP struct {
 
 	OTel OTel
 	ACME ACME
+
+	OIDCProviders []*OIDCProvider // nil without auth_oidc
 }
 
 // newHTTP returns an http or stream block with nginx's defaults for http.

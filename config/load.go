@@ -138,6 +138,7 @@ func (b *builder) buildModel(tree []*Directive) {
 	}
 	b.resolveACME()
 	if b.cfg.HTTP != nil {
+		b.resolveOIDC()
 		b.checkHTTP()
 		b.lintHTTP()
 	}

@@ -57,6 +57,8 @@ type Location struct {
 	Internal bool
 
 	CachePurge *PurgeLocation // another content handler: proxy_cache_purge ZONE KEY
+
+	OIDCEndpoint *OIDCEndpoint // if set, it replaces the content handler and authentication
 }
 
 // locationDirectives returns the location block and the content handlers that have no settings.

@@ -14,6 +14,7 @@ import (
 type normalizer struct {
 	baseDirs []string // the directories from which relative paths start, with a trailing slash
 	usesQUIC bool
+	usesOIDC bool
 }
 
 // normalizedDirective is a directive in the form that is hashed.
@@ -28,6 +29,7 @@ func newNormalizer(cfg *Config) normalizer {
 	n := normalizer{baseDirs: []string{cfg.ConfPrefix, cfg.Prefix}}
 	if cfg.HTTP != nil {
 		n.usesQUIC = slices.ContainsFunc(cfg.HTTP.Servers, func(srv *Server) bool { return !srv.QUIC.IsZero() })
+		n.usesOIDC = len(cfg.HTTP.OIDCProviders) > 0
 	}
 	return n
 }
@@ -43,6 +45,7 @@ func (n *normalizer) appendBlock(list []normalizedDirective, block *Directive) [
 		case d.spec == nil:
 			list = append(list, normalizeEntry(block, d))
 		case !d.hasEffect(), isNodeLocal(d.Name), !n.usesQUIC && isHTTP3Setting(d.Name):
+		case !n.usesOIDC && (d.Name == "auth_oidc" || d.Name == "oidc_provider"):
 		case isUnusedCGISetting(block, d.Name, usedProtocols):
 		default:
 			list = n.appendDirective(list, d)
@@ -109,7 +112,7 @@ func normalizeTypes(block *Directive) []normalizedDirective {
 func normalizeEntry(block, d *Directive) normalizedDirective {
 	entry := normalizedDirective{name: d.Name, args: d.Args}
 	switch block.Name {
-	case "acme_issuer", "match", "otel_exporter":
+	case "acme_issuer", "match", "oidc_provider", "otel_exporter":
 		entry.orderGroup = d.Name
 	case "map", "num_map", "geo":
 		if d.Name == "default" || d.Name == "volatile" {

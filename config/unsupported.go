@@ -10,7 +10,6 @@ import (
 
 // Explanations shared by several unsupported directives.
 const (
-	reasonNoOIDC          = "OpenID Connect authentication is not implemented"
 	reasonNoTLSKeyLog     = "logging TLS session keys is not implemented"
 	reasonNoECH           = "Encrypted Client Hello (ECH) is not implemented"
 	reasonNoHLS           = "HLS and F4F streaming are not implemented"
@@ -76,7 +75,6 @@ func refusedDirectives() []directiveSpec {
 		}
 	}
 	return slices.Concat(
-		unlessOff(inHTTPServerLocation|InLimitExcept, reasonNoOIDC, "auth_oidc"),
 		refusedSpecs(InLocation, reasonNoHLS, "f4f hls"),
 		unlessOff(InLocation, reasonNoImageFilter, "image_filter"),
 		refusedSpecs(InLocation, reasonNoXSLT, "xslt_stylesheet"),
@@ -122,23 +120,11 @@ func notImplementedDirectives() []directiveSpec {
 			suppressNoEffectNote: true,
 		}, names)
 	}
-	block := func(reason, name string) directiveSpec {
-		return directiveSpec{
-			name:                 name,
-			allowedContexts:      InHTTP,
-			allowedArgs:          argsAny | argsBlock,
-			supportLevel:         NotImplemented,
-			supportNote:          reason,
-			repeatable:           true,
-			suppressNoEffectNote: true,
-		}
-	}
 	return slices.Concat(
 		[]directiveSpec{
 			noted(InMain, args1, "profiling with gperftools is not implemented", "google_perftools_profiles"),
 			noted(inRewriteContexts|InHTTP, argsFlag, `logging of rewrites is not implemented; use "weir explain"`, "rewrite_log"),
 			noted(inHTTPServer, argsFlag, "TLS certificate compression is not implemented", "ssl_certificate_compression"),
-			block(reasonNoOIDC, "oidc_provider"),
 		},
 		specsForNames(directiveSpec{
 			allowedContexts: inHTTPServerLocation,

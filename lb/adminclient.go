@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/access"
+	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/variable"
@@ -18,13 +19,15 @@ import (
 // (docs/internals/formats.md).
 type AdminClient struct {
 	Authenticated    bool   // a password, token or TLS client certificate was verified
-	User             string // from auth_basic, a JWT's subject or a client certificate's subject; short and printable
+	User             string // from auth_basic, auth_oidc, a JWT's subject or a client certificate's subject; short and printable
 	HostInServerName bool   // the request's Host header matches a server_name of the virtual server
 	Details          bool   // the api directive has details=on, which also shows client addresses, URIs and keyval entries
 
 	RequiresRole  bool   // the api directive has role= or tokens=on, so a client without a role is denied
 	Role          string // the value of role=; short and printable
 	AcceptsTokens bool   // the api directive has tokens=on
+
+	LogoutPath string // the logout_uri, if the client has logged in with auth_oidc
 }
 
 type adminClientKey struct{}
@@ -49,9 +52,9 @@ func (c *compiler) authUserVarSlot() int {
 
 // authUserRecorder wraps an authentication check. On success it stores the user name in the request's variable cache.
 type authUserRecorder struct {
-	authCheck        access.Checker
-	authUserVarSlot  int
-	userNameTemplate *variable.Template // nil if the check verifies no user name
+	authCheck       access.Checker
+	authUserVarSlot int
+	userName        variable.Getter // nil if the check verifies no user name
 }
 
 // Check implements access.Checker.
@@ -61,8 +64,9 @@ func (l *authUserRecorder) Check(r *request.Request) int {
 		return status
 	}
 	m := r.CachedVar(l.authUserVarSlot)
-	if l.userNameTemplate != nil {
-		*m = variable.CachedValue{Value: l.userNameTemplate.Value(r), Found: true}
+	if l.userName != nil {
+		name, _ := l.userName(r)
+		*m = variable.CachedValue{Value: name, Found: true}
 		return status
 	}
 	// auth_request may admit a client by its address alone, so count a login only if the request has an Authorization
@@ -85,20 +89,25 @@ func (c *compiler) wrapChecksToRecordUser(conf *config.Location, checks []access
 		return
 	}
 	for i, check := range checks {
-		var user *variable.Template
-		var err error
+		var user variable.Getter
 		switch check.(type) {
 		case *access.BasicAuth:
-			user, err = variable.Compile(c.g.varTable, "$remote_user")
+			user = c.builtinVariable("remote_user")
 		case *access.JWTAuth:
-			user, err = variable.Compile(c.g.varTable, "$jwt_claim_sub")
+			user = c.builtinVariable("jwt_claim_sub")
+		case *oidc.Auth:
+			user = c.oidcVariables.UserName()
 		case *access.AuthRequest:
 		default:
 			continue
 		}
-		c.addError(err)
 		checks[i] = &authUserRecorder{check, c.authUserVarSlot(), user}
 	}
+}
+
+func (c *compiler) builtinVariable(name string) variable.Getter {
+	v, _ := c.g.varTable.Find(name) // compileVariables has added it
+	return v.Get
 }
 
 // adminClientInfoFunc returns the function that describes the clients of a privileged API location.
@@ -115,6 +124,7 @@ func (c *compiler) adminClientInfoFunc(conf *config.Location) func(*request.Requ
 	if err != nil {
 		c.addError(conf.APIRole.Pos.Errorf("%v", err))
 	}
+	oidcAuth := c.locationScope.oidcAuth
 	return func(r *request.Request) AdminClient {
 		login := r.CachedVar(slot)
 		hasCertificate := r.Conn.TLS != nil && r.Conn.TLS.ClientVerify() == "SUCCESS"
@@ -123,7 +133,12 @@ func (c *compiler) adminClientInfoFunc(conf *config.Location) func(*request.Requ
 			user = subject.Value(r)
 		}
 		named, _, _ := names.Match(r.Host) // a regular expression that times out counts as no match
+		logoutPath := ""
+		if oidcAuth != nil {
+			logoutPath = oidcAuth.LogoutPath(r)
+		}
 		return AdminClient{
+			LogoutPath:       logoutPath,
 			Authenticated:    login.Found || hasCertificate,
 			User:             printableUserName(user),
 			HostInServerName: named,

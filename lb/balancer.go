@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/quicserver"
 	"github.com/weir-lb/weir/lb/stats"
@@ -49,6 +50,7 @@ type Balancer struct {
 	onDemandUpstreams  onDemandUpstreamCache
 	passwordFiles      *htpasswd.FileCache
 	jwtKeyFiles        *filecache.Cache[*jwt.KeySet]
+	oidc               *oidc.Service
 	keyvals            keyval.StoreSet
 	upgradeReplica     upgradeReplicaState
 	canaryReleases     canaryReleaseSet

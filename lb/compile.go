@@ -127,6 +127,9 @@ func (c *compiler) compileHTTPServers(h *config.HTTP) error {
 	if err := c.compileTracer(h.Trace); err != nil {
 		return err
 	}
+	if err := c.compileOIDCProviders(h); err != nil {
+		return err
+	}
 	c.g.limitZones = limit.NewZones(h.LimitZones, c.oldLimitZones)
 	c.limitZones = c.g.limitZones
 	for _, m := range h.Matches { // compile every match block, so that errors in unused ones are reported too
@@ -214,6 +217,7 @@ func (c *compiler) commitPoolsAndZones() {
 	c.g.configureLimitSync(c.b.clusterPublisher)
 	c.b.traces.add(maxTraces(c.g.conf), false) // trims the stored request traces to the new configuration's limit
 	c.b.keyvals.Activate(c.g.keyvals)
+	c.b.oidc.Activate(c.g.oidcProviders)
 	c.b.stickyKeys.setFileKeys(c.g.stickyKeys, c.g.conf.Cluster == nil)
 	if err := c.b.upstreamTable.Commit(changes); err != nil {
 		c.b.options.Log.Logf(errorlog.Alert, 0, "%v", err)

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/accesslog"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit"
+	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/static"
@@ -60,9 +61,11 @@ type compiler struct {
 
 	locationStatsSeries map[*config.Location]*stats.Series // stats series of the current server's locations; the nil key is for requests that match none
 
-	secureLinks  access.SecureLinksByLocation
-	referers     access.RefererRulesByLocation
-	jwtVariables *access.JWTVariables
+	secureLinks   access.SecureLinksByLocation
+	referers      access.RefererRulesByLocation
+	jwtVariables  *access.JWTVariables
+	oidcVariables *oidc.Variables
+	oidcProviders map[string]*oidc.Provider
 
 	lacksIPv6 func() bool
 }
@@ -131,5 +134,6 @@ type httpOrStreamBlockState struct {
 type locationScope struct {
 	server          *config.Server
 	location        *config.Location // the location being compiled; inside an if or limit_except block, the enclosing location
+	oidcAuth        *oidc.Auth       // the check of the location being compiled, or nil
 	authUserVarSlot *int             // index in the per-request variable cache that records a verified login; nil until a location needs one
 }

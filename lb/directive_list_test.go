@@ -126,6 +126,8 @@ func testedElsewhere() map[string]string {
 		"acme_dns_hook":                  "../cluster-test/e2e/management TestACMEDNSHook",
 		"acme_on_demand":                 "../cluster-test/e2e/management TestOnDemandCluster",
 		"acme_contact":                   "../config TestACMECertificates",
+		"auth_oidc":                      "oidc TestLogin",
+		"oidc_provider":                  "oidc TestLogin",
 		"otel_exporter":                  "otel TestTraceAcrossRetry",
 		"otel_service_name":              "otel TestTraceAcrossRetry",
 		"otel_resource_attr":             "otel TestTraceAcrossRetry",

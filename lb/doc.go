@@ -151,6 +151,8 @@
 // During a canary release, proxy/release.go moves a request to its side before step 8; see release.go and package
 // canary.
 //
+// auth_oidc is one of the checks of step 6; package oidc also serves its callback and logouts as locations.
+//
 // Package otel traces requests and upstream attempts through the hooks of request/observer.go.
 //
 // explain.go runs a hypothetical request through the same path, up to the pick, and reports each step.

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/quicserver"
@@ -41,6 +42,7 @@ type generation struct {
 	streamSite           *stream.Site // nil without a stream block
 	streamLimitZones     limit.Zones
 	stickyKeys           *sticky.KeyRing // from sticky_key files, or nil
+	oidcProviders        []*oidc.Provider
 
 	serverZones   map[string]*statuszone.Zone // status_zone in http servers, by name
 	locationZones map[string]*statuszone.Zone // status_zone in locations

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/lb/htpasswd"
 	"github.com/weir-lb/weir/lb/httpserver"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/quicserver"
 	"github.com/weir-lb/weir/lb/stats"
@@ -34,6 +35,7 @@ func New(o Options) (*Balancer, error) {
 		options: o, ticketKeys: tlsconfig.NewTicketKeys(), stickyKeys: newStickyKeys(o.ClusterSync, o.Tasks), clusterPublisher: newPublisher(o.ClusterSync),
 		passwordFiles: htpasswd.NewFileCache(warn), jwtKeyFiles: access.NewJWTKeyFileCache(warn), stop: make(chan struct{}),
 	}
+	b.oidc = oidc.NewService(o.Log, o.Tasks)
 	var share tlsconfig.ClusterOCSPFetchFunc
 	checks := health.CheckerOptions{Log: o.Log, Tasks: o.Tasks}
 	if o.ClusterSync != nil {
@@ -227,6 +229,7 @@ func (b *Balancer) Close() error {
 	b.healthChecker.Close()
 	b.watchCertificates(nil)
 	b.ocsp.Close()
+	b.oidc.Stop(0)
 	b.httpServer.Close()
 	err = errors.Join(err, b.quicServer.Close())
 	if g := b.currentGen.Load(); g != nil {
@@ -264,6 +267,7 @@ func (b *Balancer) maintenanceLoop() {
 					s.sessions.Expire(now.UnixNano())
 				}
 			}
+			b.oidc.Sweep(now)
 			b.onDemandUpstreams.sweep()
 			b.healthChecker.SweepIdleConns()
 		}

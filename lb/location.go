@@ -2,11 +2,13 @@ package lb
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/filter"
 	"github.com/weir-lb/weir/lb/limit"
+	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/route"
 	"github.com/weir-lb/weir/lb/site"
@@ -90,6 +92,12 @@ func (c *compiler) compileAccess(l *site.Location) (err error) {
 	if err := c.compileLimits(l); err != nil {
 		return err
 	}
+	if l.Conf.OIDCEndpoint != nil { // its clients cannot have authenticated yet, so only mandatory address rules apply
+		if len(l.Conf.AccessRules) > 0 && !l.Conf.SatisfyAny {
+			l.Handlers = append(l.Handlers, access.NewSatisfyHandler(l.Conf.Settings, c.inheritedLists.compileIPRules(l.Conf.AccessRules)))
+		}
+		return nil
+	}
 	checks, err := c.accessChecks(l)
 	c.wrapChecksToRecordUser(l.Conf, checks)
 	if len(checks) > 0 {
@@ -131,6 +139,7 @@ func (c *compiler) accessChecks(l *site.Location) (checks []access.Checker, err 
 	if len(l.Conf.AccessRules) > 0 {
 		checks = append(checks, c.inheritedLists.compileIPRules(l.Conf.AccessRules))
 	}
+	afterIPRules := len(checks)
 	basic, err := access.NewBasicAuth(&l.Conf.AuthSettings, c.g.varTable, c.b.passwordFiles, c.g.conf)
 	if err != nil {
 		return nil, err
@@ -149,10 +158,26 @@ func (c *compiler) accessChecks(l *site.Location) (checks []access.Checker, err 
 	if jwt != nil {
 		checks = append(checks, jwt)
 	}
-	return checks, err
+	c.locationScope.oidcAuth = nil
+	if err != nil || l.Conf.OIDC.Provider.IsZero() {
+		return checks, err
+	}
+	login, err := oidc.NewAuth(&l.Conf.OIDC, c.oidcProviders, c.g.varTable, c.oidcVariables)
+	if err != nil {
+		return nil, err
+	}
+	c.locationScope.oidcAuth = login
+	if l.Conf.SatisfyAny { // a redirect to the provider ends the request, so the other checks get their chance first
+		return append(checks, login), nil
+	}
+	return slices.Insert(checks, afterIPRules, access.Checker(login)), nil // the other checks can use its variables
 }
 
 func (c *compiler) compileContent(l *site.Location) error {
+	if l.Conf.OIDCEndpoint != nil {
+		l.Handlers = append(l.Handlers, oidc.NewEndpoint(l.Conf.OIDCEndpoint, c.oidcProviders))
+		return nil
+	}
 	if l.Conf.TryFiles != nil {
 		h, err := static.NewTryFiles(l.Conf.TryFiles, l.FileOpener, c.g.varTable)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/filter"
 	"github.com/weir-lb/weir/lb/keyval"
+	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/request"
@@ -31,6 +32,7 @@ func (c *compiler) compileVariables(h *config.HTTP) error {
 	}
 	c.secureLinks = access.NewSecureLinks(t)
 	c.referers = access.NewRefererRules(t)
+	c.oidcVariables = oidc.NewVariables(t)
 	c.jwtVariables = access.NewJWTVariables(t)
 	c.addError(c.jwtVariables.Declare(h.JWTVariables))
 	return c.compileVariableBlocks(h)

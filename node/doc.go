@@ -33,6 +33,7 @@
 //	jointokens single-use join tokens
 //	keyvals    key-value zones
 //	certs      TLS certificates; acme obtains and renews them, and acme/acmedns publishes its DNS records
+//	logins     the sessions of OpenID Connect
 //	rollout    versions of the shared configuration, their stored secrets, and their activation on all nodes
 //	release    canary releases
 //	outlier    outlier ejection

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/jointokens"
 	"github.com/weir-lb/weir/node/feature/keyvals"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/logins"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/outlier"
 	"github.com/weir-lb/weir/node/feature/purge"
@@ -58,6 +59,16 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 
 	n.setUpAudit(env, plane)
 	a.ACME = n.newACMEFeature(env, plane)
+	a.Logins = logins.New(logins.Options{
+		Store:   n.cluster.Store(),
+		Cluster: n.cluster,
+		Primary: plane.replication,
+		OIDC:    plane.OIDC(),
+		DataDir: n.cluster.DataDir(),
+		Log:     env.Log,
+		Tasks:   n.tasks,
+	})
+	plane.replication.OnReplicaLoginRequest = a.Logins.HandleReplicaRequest
 
 	env.Features = []admin.Feature{
 		membership,
@@ -67,6 +78,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		a.Keyvals,
 		a.Certs,
 		a.ACME,
+		a.Logins,
 		a.Releases,
 		outlier.NewFeature(env),
 		purges,

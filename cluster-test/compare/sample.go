@@ -258,7 +258,7 @@ func excludedDirectives() map[string]string {
 			"otel_service_name", "otel_span_attr", "otel_span_name", "otel_trace", "otel_trace_context",
 			"http2", "error_log_tag", "max_headers", "early_hints", "add_header_inherit",
 			"add_trailer_inherit", "ssl_reject_handshake", "proxy_cache_purge", "state", "sticky", "queue",
-			"health_check", "match", "least_time", "api", "status_zone", "auth_jwt",
+			"health_check", "match", "least_time", "api", "status_zone", "auth_oidc", "oidc_provider", "auth_jwt",
 			"auth_jwt_claim_set", "auth_jwt_header_set", "auth_jwt_key_cache", "auth_jwt_key_file",
 			"num_map", "mp4_limit_rate", "mp4_limit_rate_after", "proxy_allow_upstream",
 			"proxy_bind_dynamic", "tunnel_pass", "tunnel_allow_upstream", "tunnel_bind",

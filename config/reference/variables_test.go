@@ -2,12 +2,14 @@ package reference
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/filter"
+	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/proxy"
 	"github.com/weir-lb/weir/lb/request"
@@ -50,6 +52,13 @@ func TestEveryVariableHasText(t *testing.T) {
 	access.NewSecureLinks(httpTable)
 	access.NewRefererRules(httpTable)
 	access.NewJWTVariables(httpTable)
+	for _, name := range oidc.VariableNames() {
+		if prefix, isPrefix := strings.CutSuffix(name, "NAME"); isPrefix {
+			httpTable.AddPrefix(prefix, nil)
+		} else {
+			httpTable.Add(variable.Variable{Name: name})
+		}
+	}
 	request.AddSessionVariables(streamTable, request.ProcessInfo{})
 	if _, err := stream.NewPrereadVariables(streamTable); err != nil {
 		t.Fatal(err)

@@ -28,7 +28,10 @@ type JWTAuth struct {
 // NewJWTAuth compiles a location's settings, or returns nil if auth_jwt is off. Relative file names are resolved
 // against cfg.ConfPrefix.
 func (t *JWTVariables) NewJWTAuth(loc request.Location, conf *config.JWT, files *filecache.Cache[*jwt.KeySet], cfg *config.Config) (*JWTAuth, error) {
-	if conf.Realm.IsZero() || conf.Realm.Value == "off" {
+	// With "off", a token is only read. That is safe for one that weir itself has received from an OpenID provider.
+	isOff := conf.Realm.Value == "off"
+	hasTrustedToken := conf.Token.Value == "$oidc_id_token" || conf.Token.Value == "$oidc_access_token"
+	if conf.Realm.IsZero() || (isOff && !hasTrustedToken) {
 		return nil, nil
 	}
 	j := &JWTAuth{tokenType: conf.Type, leeway: conf.Leeway, vars: t}
@@ -44,6 +47,10 @@ func (t *JWTVariables) NewJWTAuth(loc request.Location, conf *config.JWT, files 
 		}
 		// The token expression may refer to the token's own claims, so guard against a cycle.
 		j.tokenGetter = variable.GuardAgainstCycles("token="+text.String(), func(s variable.Source) ([]byte, bool) { return text.Value(s), true })
+	}
+	t.byLocation[loc] = j
+	if isOff {
+		return nil, nil
 	}
 	for _, name := range conf.KeyFiles {
 		f, err := newCachedFileRef(name, t.table, files, cfg)
@@ -63,7 +70,6 @@ func (t *JWTVariables) NewJWTAuth(loc request.Location, conf *config.JWT, files 
 	if err != nil {
 		return nil, err
 	}
-	t.byLocation[loc] = j
 	return j, nil
 }
 

@@ -186,6 +186,8 @@ func (x *exchange) explainContentHandler(h request.Handler, last bool) {
 	switch {
 	case !last:
 		x.explainPreContentHandler(h)
+	case conf.OIDCEndpoint != nil:
+		x.r.Explainf("content: %s of oidc_provider %s", conf.OIDCEndpoint.Kind, strings.Join(conf.OIDCEndpoint.Providers, ", "))
 	case conf.API != config.APIOff:
 		x.r.Explainf("content: api")
 	case conf.Dashboard:

@@ -76,7 +76,7 @@ func LookupJSON(object []byte, names ...string) ([]byte, bool) {
 		}
 		value = all[name]
 	}
-	return formatJSONValue(value)
+	return FormatJSONValue(value)
 }
 
 // LookupJSONFold is like LookupJSON for one name, but falls back to a case-insensitive match.
@@ -93,10 +93,11 @@ func LookupJSONFold(object []byte, name string) ([]byte, bool) {
 			}
 		}
 	}
-	return formatJSONValue(all[found])
+	return FormatJSONValue(all[found])
 }
 
-func formatJSONValue(value json.RawMessage) ([]byte, bool) {
+// FormatJSONValue returns the text of a JSON value, as LookupJSON does.
+func FormatJSONValue(value json.RawMessage) ([]byte, bool) {
 	if len(value) == 0 {
 		return nil, false
 	}
@@ -114,7 +115,7 @@ func formatJSONValue(value json.RawMessage) ([]byte, bool) {
 		}
 		var joined [][]byte
 		for _, item := range list {
-			if one, ok := formatJSONValue(item); ok {
+			if one, ok := FormatJSONValue(item); ok {
 				joined = append(joined, one)
 			}
 		}

@@ -34,4 +34,6 @@ type Access struct {
 	Details bool   `json:"details"`
 	Role    Role   `json:"role,omitempty"`
 	Name    string `json:"name,omitempty"`
+	// LogoutURI is the path that ends the caller's OpenID Connect session.
+	LogoutURI string `json:"logout_uri,omitempty"`
 }

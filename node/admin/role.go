@@ -42,6 +42,8 @@ type Caller struct {
 	Address string
 	// Role is empty at an api location without roles, which grants each Right instead.
 	Role Role
+	// LogoutURI is the path at which a caller who has logged in with auth_oidc logs out. It may be empty.
+	LogoutURI string
 	// Rejection, if not nil, says why the caller could not be authenticated. Every operation then fails with it.
 	Rejection error
 }

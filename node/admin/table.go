@@ -199,10 +199,11 @@ func (t *Table) handleIndex(*Request, None) ([]string, error) {
 
 func handleAccess(r *Request, _ None) (Access, error) {
 	return Access{
-		Write:   r.Permit(RoleOperator, RightWrite) == nil,
-		Details: r.Permit(RoleOperator, RightDetails) == nil,
-		Role:    r.Caller.Role,
-		Name:    r.Caller.Name,
+		Write:     r.Permit(RoleOperator, RightWrite) == nil,
+		Details:   r.Permit(RoleOperator, RightDetails) == nil,
+		Role:      r.Caller.Role,
+		Name:      r.Caller.Name,
+		LogoutURI: r.Caller.LogoutURI,
 	}, nil
 }
 

@@ -62,7 +62,7 @@ func (c *checker) listNodeFile(path string, at config.Pos) {
 
 // missingDefinition matches the errors that more directives could resolve.
 var missingDefinition = regexp.MustCompile(`^no (".*" is defined|servers|handler|resolver|port in upstream|"charset_map"|\w+_certificate)|` +
-	`^unknown (".*" variable|log format|match|"acme_issuer"|.*zone)|^zero size shared memory zone|is unknown$|block is missing$|` +
+	`^unknown (".*" variable|log format|match|"acme_issuer"|"oidc_provider"|.*zone)|^zero size shared memory zone|is unknown$|block is missing$|` +
 	`^"health_check" requires|to be in shared memory$|requires a "zone"`)
 
 // addVersionError records an error of the version, or a warning if a node may not have that error.

@@ -54,6 +54,10 @@ func (c *checker) omitNodeFiles(cfg *config.Config) {
 		if e := h.OTel.Exporter; e != nil {
 			c.omit(cfg, &e.TrustedCertificate, e.Pos)
 		}
+		for _, p := range h.OIDCProviders {
+			c.omit(cfg, &p.TrustedCertificate, p.Pos)
+			c.omit(cfg, &p.CRL, p.Pos)
+		}
 		h.StickyKeys = slices.DeleteFunc(h.StickyKeys, func(k config.StickyKey) bool { return c.lacks(cfg, k.File, k.Pos) })
 	}
 	for _, s := range settings {

@@ -52,6 +52,9 @@ func configuredFiles(cfg *config.Config) []configuredFile {
 		if e := h.OTel.Exporter; e != nil {
 			uses = append(uses, configuredFile{e.TrustedCertificate, e.Pos, false})
 		}
+		for _, p := range h.OIDCProviders {
+			uses = append(uses, configuredFile{p.TrustedCertificate, p.Pos, false}, configuredFile{p.CRL, p.Pos, false})
+		}
 		for _, k := range h.StickyKeys {
 			uses = append(uses, configuredFile{k.File, k.Pos, false})
 		}

@@ -62,6 +62,8 @@ type Options struct {
 	OnReplicaPurge func(zone string, key []byte)
 	// OnReplicaAuditRecord, if set, receives on the primary what a replica has passed to ForwardAuditRecord.
 	OnReplicaAuditRecord func(json.RawMessage)
+	// OnReplicaLoginRequest serves on the primary what a replica has passed to ForwardLoginRequest.
+	OnReplicaLoginRequest func(ctx context.Context, body []byte) ([]byte, error)
 }
 
 // Replicator replicates state between a node's processes after an upgrade: from the primary, which holds the cluster
@@ -117,6 +119,7 @@ func New(o Options) *Replicator {
 	mux.HandleFunc("POST /limit", jsonHandler(p, p.handleRateLimitRequest))
 	mux.HandleFunc("POST /purge", jsonHandler(p, p.applyReplicaPurge))
 	mux.HandleFunc("POST /audit", jsonHandler(p, p.addAuditRecord))
+	mux.HandleFunc("POST /logins", jsonHandler(p, p.serveLoginRequest))
 	mux.HandleFunc("POST /stats", p.serveStats)
 	mux.HandleFunc("POST "+adminPath, p.serveForwarded)
 	mux.HandleFunc("POST "+adminPathWithRoles, p.serveForwarded)

@@ -12,9 +12,18 @@ import { refresh } from './poll.js';
 
 /** account renders the user's name and role, if the API location has roles. */
 export function account() {
-  const { name, role } = access() ?? {};
+  const { name, role, logout_uri: logoutURI } = access() ?? {};
+  const signOut = token() ? () => useToken('') : logoutURI && (() => location.assign(logoutURI));
   return role && h('span', { id: 'account' },
-    h('span', { class: 'dim', title: name }, name), tag(role), token() && button('Sign out', () => useToken('')));
+    h('span', { class: 'dim', title: name }, name), tag(role), signOut && button('Sign out', signOut));
+}
+
+/** signInAgain offers to load the page again, which leads to the identity provider. @returns {View} */
+export function signInAgain() {
+  const form = h('form', null,
+    h('p', { class: 'dim' }, 'You have logged out, or your session has expired.'),
+    button('Sign in', () => location.reload(), { class: 'primary' }));
+  return { title: 'Sign in', content: [panel('sign-in', 'Your session has ended', null, form)] };
 }
 
 /** useToken loads the page again, so that it keeps no data of the previous user. @param {string} value */

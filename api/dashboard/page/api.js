@@ -21,6 +21,9 @@ export const unknownVersion = 'UnknownVersion';
 /** unauthorized is the error code for a token that is missing, unknown, expired or revoked. */
 export const unauthorized = 'Unauthorized';
 
+/** loginRequired is the error code for a session of auth_oidc that has ended. */
+export const loginRequired = 'LoginRequired';
+
 const tokenKey = `token ${base}`;
 
 /** token returns the API token of this tab, or "". */
@@ -53,6 +56,7 @@ export async function request(method, path, body, timeout = 10000) {
     olderNodeSeenAt = Date.now();
     throw new APIError(response.status, 'The request reached a node that runs an older version of weir', unknownVersion);
   }
+  if (response.headers.get('WWW-Authenticate')?.includes('OIDC')) throw new APIError(response.status, 'Your session has ended', loginRequired);
   const hints = { 401: 'The API requires a user name and password', 403: 'The API location denies access from your address', 404: `No API found at ${base}` };
   throw new APIError(response.status, json?.error?.text ?? hints[/** @type {401} */ (response.status)] ?? `The API responded with status ${response.status}`, json?.error?.code ?? '');
 }

@@ -1,8 +1,8 @@
 // @ts-check
 // Entry point: the frame around the current view. Every update renders the whole page again.
 
-import { account, signIn } from './account.js';
-import { reachedOlderNode, unauthorized, unknownVersion } from './api.js';
+import { account, signIn, signInAgain } from './account.js';
+import { loginRequired, reachedOlderNode, unauthorized, unknownVersion } from './api.js';
 import { audit } from './audit.js';
 import { cluster } from './cluster.js';
 import { button, empty, icon, panel, severities } from './components.js';
@@ -41,6 +41,7 @@ function page() {
   // Request nothing else until the API has admitted the user, because each refusal is an entry in the audit log.
   const { data: rights, error: refusal } = accessState();
   if (refusal?.code === unauthorized) return accessPage(signIn(refusal));
+  if (refusal?.code === loginRequired) return accessPage(signInAgain());
   if (refusal?.status === 403) return accessPage({ title: 'Access denied', content: [panel('denied', 'The API refuses you', null, empty(refusal.message))] });
   return rights || refusal ? viewPage() : [];
 }

@@ -115,7 +115,7 @@ export interface ConfigVersion {
 export interface ConfigDiff { from: number; to: number; files: { name: string; change: string; hidden?: boolean; diff?: string }[] | null }
 
 // Access has a role only at an API location with roles.
-export interface Access { write: boolean; details: boolean; role?: 'viewer' | 'operator' | 'admin'; name?: string }
+export interface Access { write: boolean; details: boolean; role?: 'viewer' | 'operator' | 'admin'; name?: string; logout_uri?: string }
 
 export interface AuditEntry {
   time: string; person?: string; role?: string; source: string; address?: string; node: string; action: string; target?: string;

@@ -27,7 +27,7 @@ var Names jsonrename.Names = func(owner reflect.Type, field reflect.StructField)
 
 // oldNames maps the version 2 names of a type's fields to those of version 1.
 var oldNames = map[reflect.Type]map[string]string{
-	reflect.TypeFor[admin.Access](): {"role": jsonrename.Omit, "name": jsonrename.Omit},
+	reflect.TypeFor[admin.Access](): {"role": jsonrename.Omit, "name": jsonrename.Omit, "logout_uri": jsonrename.Omit},
 	reflect.TypeFor[admin.Error]():  {"request_id": "request", "unreachable": "missing"},
 	reflect.TypeFor[admin.Result](): {"request_id": "request", "key_rings": "rings"},
 	reflect.TypeFor[admin.Node](): {

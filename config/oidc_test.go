@@ -1,0 +1,28 @@
+package config
+
+import "testing"
+
+func TestOIDCSessionStore(t *testing.T) {
+	t.Parallel()
+	cfg, err := loadText(`http { keyval_zone zone=logins:32m state=/var/lib/nginx/logins.json; auth_oidc p; server { }
+		oidc_provider p { issuer https://idp.example/; client_id a; session_store logins; } }`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := cfg.HTTP.OIDCProviders[0]
+	if p.StoreSize != 32<<20 || cfg.Data != "/var/lib/nginx/weir" || p.ConfigURL != "https://idp.example/.well-known/openid-configuration" {
+		t.Errorf("data %q, provider %+v", cfg.Data, p)
+	}
+}
+
+func TestOIDCEndpointsBelongToTheServersThatUseThem(t *testing.T) {
+	t.Parallel()
+	cfg, err := loadText(`http { oidc_provider p { issuer https://idp.example; client_id a; logout_uri /logout; }
+		server { listen 81; } server { listen 82; location /a { auth_oidc p; } location = /logout { } } }`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if other, own := cfg.HTTP.Servers[0].Locations, cfg.HTTP.Servers[1].Locations; len(other) != 0 || len(own) != 3 || own[1].OIDCEndpoint == nil {
+		t.Errorf("got the locations %v and %v", other, own)
+	}
+}

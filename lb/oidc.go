@@ -1,0 +1,65 @@
+package lb
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/oidc"
+)
+
+// OIDC returns the state of the OpenID Connect providers.
+func (b *Balancer) OIDC() *oidc.Service { return b.oidc }
+
+func (c *compiler) compileOIDCProviders(h *config.HTTP) error {
+	if len(h.OIDCProviders) == 0 {
+		return nil
+	}
+	resolver, err := c.resolveNameServers(h.Resolver)
+	if err != nil {
+		return err
+	}
+	dial := c.b.providerDialer(resolver, h.ResolverTimeout)
+	c.oidcProviders = map[string]*oidc.Provider{}
+	for _, conf := range h.OIDCProviders {
+		tlsConfig, err := c.certFiles.NewHTTPSConfig(conf.TrustedCertificate, conf.CRL)
+		if err != nil {
+			c.addError(conf.Pos.Errorf(`"oidc_provider" "%s": %v`, conf.Name, err))
+		}
+		p := c.b.oidc.NewProvider(conf, tlsConfig, dial)
+		c.oidcProviders[conf.Name] = p
+		c.g.oidcProviders = append(c.g.oidcProviders, p)
+	}
+	return nil
+}
+
+// providerDialer returns a function that connects with the help of a resolver directive, or of the system if that is nil.
+func (b *Balancer) providerDialer(resolver *config.Resolver, resolverTimeout time.Duration) oidc.DialFunc {
+	dialer := &net.Dialer{Timeout: 3 * time.Second} // leaves time for another address
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		host, port, _ := net.SplitHostPort(addr) // net/http passes a valid address
+		_, notIP := netip.ParseAddr(host)
+		if resolver == nil || b.options.Resolver == nil || notIP == nil {
+			return dialer.DialContext(ctx, network, addr)
+		}
+		lookupCtx, cancel := context.WithTimeout(ctx, resolverTimeout)
+		defer cancel()
+		addrs, err := b.options.Resolver.Lookup(lookupCtx, host, resolver)
+		if err != nil {
+			return nil, fmt.Errorf("%s could not be resolved (%w)", host, err)
+		}
+		var firstErr error
+		for _, ip := range addrs {
+			conn, err := dialer.DialContext(ctx, network, net.JoinHostPort(ip.String(), port))
+			if err == nil {
+				return conn, nil
+			}
+			firstErr = cmp.Or(firstErr, err)
+		}
+		return nil, firstErr
+	}
+}

@@ -1,0 +1,115 @@
+package oidc
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/lb/request"
+)
+
+const (
+	attemptLifetime = 15 * time.Minute
+	// The cookies of a browser's attempts are limited, so that they leave room for others in a request header of 8 KB.
+	maxAttemptCookies     = 8
+	maxAttemptCookieBytes = 4096
+	maxReturnURILen       = 2048
+)
+
+// attempt is a login that has not reached its callback. It is kept in a cookie of its own, which is encrypted with the state
+// parameter. A client can thus make up an attempt, but not one that matches the nonce or the PKCE challenge of someone else's.
+type attempt struct {
+	Seed      string `json:"s"`
+	Expires   int64  `json:"e"` // in Unix seconds
+	UsesPKCE  bool   `json:"p"`
+	ReturnURI string `json:"-"` // follows the JSON, which would enlarge it by escaping
+}
+
+func newAttempt(uri string) *attempt {
+	seed := newSecret()
+	if len(uri) > maxReturnURILen {
+		uri, _, _ = strings.Cut(uri, "?")
+	}
+	return &attempt{Seed: string(seed[:]), Expires: time.Now().Add(attemptLifetime).Unix(), ReturnURI: localURI(uri)}
+}
+
+func (a *attempt) nonce() string        { return hashText("nonce " + a.Seed) }
+func (a *attempt) codeVerifier() string { return hashText("code verifier " + a.Seed) }
+
+// localURI returns uri if it is safe as a redirect to this site, and otherwise "/". Browsers take "//host" and "/\host" for
+// another site.
+func localURI(uri string) string {
+	isLocal := strings.HasPrefix(uri, "/") && !strings.HasPrefix(uri, "//") && !strings.HasPrefix(uri, `/\`)
+	hasControl := strings.ContainsFunc(uri, func(c rune) bool { return c <= ' ' || c == 0x7f })
+	if !isLocal || hasControl || len(uri) > maxReturnURILen {
+		return "/"
+	}
+	return uri
+}
+
+func (p *Provider) attemptCookiePrefix() string { return p.conf.CookieName + "_LOGIN_" }
+
+func (p *Provider) attemptCookieName(state secret) string {
+	return p.attemptCookiePrefix() + state.deriveText("cookie name")[:10]
+}
+
+// setAttemptCookie stores an attempt, and deletes the oldest ones beyond the limits.
+func (p *Provider) setAttemptCookie(r *request.Request, state secret, a *attempt) {
+	name := p.attemptCookieName(state)
+	value := base64.RawURLEncoding.EncodeToString(state.seal("attempt "+p.keyPrefix, a.encode()))
+	count := 1
+	size := len(name) + len(value)
+	for _, cookie := range slices.Backward(p.attemptCookies(r)) { // browsers send the oldest first
+		count++
+		size += len(cookie)
+		if count > maxAttemptCookies || size > maxAttemptCookieBytes {
+			oldName, _, _ := strings.Cut(cookie, "=")
+			p.deleteCookie(r, oldName)
+		}
+	}
+	p.setCookie(r, name, value, attemptLifetime)
+}
+
+// attemptCookies returns the request's cookies of attempts as NAME=VALUE.
+func (p *Provider) attemptCookies(r *request.Request) (list []string) {
+	prefix := []byte(p.attemptCookiePrefix())
+	for i := range r.Header.Fields {
+		if f := &r.Header.Fields[i]; f.ID == request.HeaderCookie {
+			for cookie := range bytes.SplitSeq(r.Header.Value(f), []byte(";")) {
+				cookie = bytes.Trim(cookie, " ")
+				if bytes.HasPrefix(cookie, prefix) {
+					list = append(list, string(cookie))
+				}
+			}
+		}
+	}
+	return list
+}
+
+// findAttempt returns the unexpired attempt that has the given state, or nil.
+func (p *Provider) findAttempt(r *request.Request, state secret) *attempt {
+	text, _ := r.Cookie(p.attemptCookieName(state))
+	sealed, _ := base64.RawURLEncoding.AppendDecode(nil, text) // invalid text fails to open
+	a := decodeAttempt(state.open("attempt "+p.keyPrefix, sealed))
+	if a == nil || time.Now().Unix() >= a.Expires {
+		return nil
+	}
+	return a
+}
+
+func (a *attempt) encode() []byte {
+	text, _ := json.Marshal(a) // cannot fail for these fields
+	return append(append(text, '\n'), a.ReturnURI...)
+}
+
+func decodeAttempt(text []byte) *attempt {
+	object, uri, _ := bytes.Cut(text, []byte("\n"))
+	a := &attempt{ReturnURI: localURI(string(uri))}
+	if json.Unmarshal(object, a) != nil {
+		return nil
+	}
+	return a
+}
