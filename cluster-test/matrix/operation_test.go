@@ -53,7 +53,7 @@ func (r row) name() string {
 
 func operations() []*operation {
 	return slices.Concat(configOperations(), serverOperations(), stateOperations(), releaseOperations(), certificateOperations(),
-		secretOperations(), tokenOperations(), membershipOperations(), processOperations())
+		secretOperations(), tokenOperations(), oidcOperations(), membershipOperations(), processOperations())
 }
 
 // rows returns every operation alone, and the pairs. A pair is prepared in order, so an operation comes last if it depends on
@@ -84,6 +84,8 @@ func rows() (list []row) {
 		row{operations: pair("cert-renew", "restore")},
 		row{operations: pair("cert-on-demand", "upgrade")},
 		row{operations: pair("cert-on-demand", "transfer")},
+		row{operations: pair("oidc-refresh", "upgrade")},
+		row{operations: pair("oidc-refresh", "transfer")},
 		row{operations: pair("remove", "cert-order")},
 		row{operations: pair("keyval-set", "restore"), conflicting: true},
 		row{operations: pair("join", "rotate-keys")},
