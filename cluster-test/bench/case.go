@@ -55,6 +55,7 @@ type benchCase struct {
 	clustered  bool   // weir runs as a cluster node
 	varyNodes  bool   // compare cluster sizes of weir instead of proxies
 	varySize   bool   // compare configuration sizes instead of proxies
+	varyLogin  bool   // compare weir without and with auth_oidc; the first header is the cookie
 	full       bool   // realistic, with limits; for weir also zones, metrics, health checks and sticky cookies
 	cached     bool   // every response but the first is a cache hit
 	noUpstream bool   // the proxy responds itself
@@ -196,6 +197,14 @@ func cases() []benchCase {
 			path:        "/1k",
 			varySize:    true,
 			baseline:    true,
+		},
+		{
+			name:        "oidc",
+			description: "1 KB GET without and with an OpenID Connect session, among 2,000; 64 connections",
+			conns:       64,
+			path:        "/1k",
+			headers:     []string{placeholderCookie},
+			varyLogin:   true,
 		},
 		{
 			name:        "h2-1k",

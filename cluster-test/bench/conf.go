@@ -118,15 +118,23 @@ events { worker_connections %[3]d; }
 	if s.gzip > 0 {
 		fmt.Fprintf(&b, "    gzip on;\n    gzip_comp_level %d;\n", s.gzip)
 	}
+	writeServers(&b, s)
+	b.WriteString("}\n")
+	return b.String()
+}
+
+func writeServers(b *strings.Builder, s setup) {
 	switch {
 	case s.sites > 0:
-		writeSites(&b, s)
+		writeSites(b, s)
 	case s.largeConf:
-		writeLargeConf(&b, s)
+		writeLargeConf(b, s)
 	case s.size != confSize{}:
-		writeSized(&b, s)
+		writeSized(b, s)
+	case s.varyLogin:
+		b.WriteString(loginServer(s))
 	case s.realistic:
-		writeRealisticServers(&b, s)
+		writeRealisticServers(b, s)
 	case s.site != plainProxy:
 		b.WriteString(siteServer(s))
 	case s.fastcgi:
@@ -136,8 +144,6 @@ events { worker_connections %[3]d; }
 	default:
 		b.WriteString("    server {\n" + nginxListen(s) + "        location / { proxy_pass http://backends; }\n    }\n")
 	}
-	b.WriteString("}\n")
-	return b.String()
 }
 
 // untunedHTTPBlock returns what a user writes for a proxy with keepalive connections. All limits and buffer sizes have their defaults.

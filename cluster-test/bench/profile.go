@@ -70,6 +70,7 @@ func (b *bench) withProfiler(ctx context.Context, c benchCase, out string, use f
 		weir.nodes = all[len(all)-1].nodes
 		weir.size = all[len(all)-1].size
 	}
+	weir.requiresLogin = c.varyLogin
 	in, err := b.startAndWarmUp(ctx, weir, &c)
 	if in != nil {
 		defer in.stop()

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testing/oidctest"
 	"github.com/weir-lb/weir/internal/testing/process"
 )
 
@@ -59,6 +60,9 @@ type setup struct {
 	seedPort     int    // cluster port of the first node; 0 on that node
 	secret       string // path of the cluster secret
 	sync         bool   // rate limits are cluster-wide
+
+	provider                 *oidctest.Server // nil unless a case needs it
+	varyLogin, requiresLogin bool             // see oidc.go
 }
 
 // proxy is a program to benchmark.
@@ -74,6 +78,7 @@ type proxy struct {
 	supports      func(c benchCase) bool
 	nodes         int      // cluster size; see conf_nodes.go
 	size          confSize // configuration size; see conf_sizes.go
+	requiresLogin bool     // see oidc.go
 }
 
 // proxies returns all programs that can be benchmarked; nginx is the reference. before is an optional second weir
@@ -167,6 +172,9 @@ func (p proxy) start(ctx context.Context, s setup, c benchCase, cpus string) (*i
 	if err != nil {
 		return nil, err
 	}
+	if p.requiresLogin { // logIn waits for it
+		return in, nil
+	}
 	if err := in.AwaitReady(ctx, 30*time.Second, func() error { return probe(in.addr, c) }); err != nil {
 		in.stop()
 		return nil, fmt.Errorf("%w%s", err, process.LastLines(filepath.Join(in.setup.dir, "logs", "error.log"), 5))
@@ -212,6 +220,8 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 	s.sync = c.varyNodes
 	s.logged = c.logged
 	s.size = p.size
+	s.varyLogin = c.varyLogin
+	s.requiresLogin = p.requiresLogin
 	s.spliced = c.path != "/1k"
 	s.healthChecks = s.largeConf || s.full
 	s.dir = filepath.Join(s.dir, p.name+"-"+c.name)

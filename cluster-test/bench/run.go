@@ -84,6 +84,9 @@ func (b *bench) prepare(ctx context.Context) (stop func(), err error) {
 	if slices.ContainsFunc(b.cases, func(c benchCase) bool { return c.site != plainProxy }) {
 		starts = append(starts, b.startApp)
 	}
+	if slices.ContainsFunc(b.cases, func(c benchCase) bool { return c.varyLogin }) {
+		starts = append(starts, b.startProvider)
+	}
 	stop = func() {}
 	for _, start := range starts {
 		stopThis, err := start(ctx)
@@ -170,6 +173,8 @@ func (b *bench) proxiesFor(c benchCase) []proxy {
 		return b.clusterSizes()
 	case c.nodes > 0, c.siteTLS: // nginx takes over 30 seconds to load that many certificates
 		return b.weirs()
+	case c.varyLogin:
+		return b.loginVariants()
 	case c.varySize && c.baseline:
 		return baselineSizes()
 	case c.varySize:
@@ -251,6 +256,11 @@ func (b *bench) startAndWarmUp(ctx context.Context, p proxy, c *benchCase) (*ins
 	}
 	if err := b.startOtherNodes(ctx, in, *c); err != nil {
 		return in, err
+	}
+	if p.requiresLogin {
+		if err := in.logIn(ctx, c); err != nil {
+			return in, err
+		}
 	}
 	if c.load == population || c.load == bursts { // each sample has its own warm-up, or is meant to include it
 		return in, nil
