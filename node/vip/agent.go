@@ -77,8 +77,9 @@ type Agent struct {
 	hooks               []hookStatus     // per virtual IP
 	cloudIPs            map[int]*cloudIP // by index, for the virtual IPs with "mode=cloud"
 	majority            majorityTracker
-	acquisitionOrder    []int       // indexes of all virtual IPs; of those on this machine, the most recently acquired is last
-	assignedVIPs        VIPIndexSet // the argument of the last VIPHolder.Hold
+	returnedAt          map[string]time.Time // by node ID, zero while it is unreachable; see doubtStaleClaims
+	acquisitionOrder    []int                // indexes of all virtual IPs; of those on this machine, the most recently acquired is last
+	assignedVIPs        VIPIndexSet          // the argument of the last VIPHolder.Hold
 	connectivity        Connectivity
 	lastVIPSyncTime     time.Time           // time of the last syncHeldVIPs
 	nextVIPSyncTime     time.Time           // when the next syncHeldVIPs is due
@@ -240,6 +241,7 @@ func (a *Agent) reconcile() time.Time {
 			contested = contested || n.Ready
 		}
 	}
+	a.doubtStaleClaims(&view)
 	owners := AssignVIPs(view.Nodes)
 	var want VIPIndexSet
 	for i := range a.opts.VirtualIPs {

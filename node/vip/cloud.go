@@ -25,6 +25,9 @@ const (
 	hookFailureBackoff = 30 * time.Second
 	// majoritySettleTime is how long a node waits after it has regained a majority, so that it learns who holds the address.
 	majoritySettleTime = 2 * time.Second
+	// staleClaimPeriod is how long the claims of a node that was unreachable may date from before that. It is shorter than
+	// majoritySettleTime, so that the node itself knows the holder before it may run its hook.
+	staleClaimPeriod = time.Second
 	// upgradeGracePeriod is how long the other nodes wait for a holder that is being upgraded.
 	upgradeGracePeriod = 15 * time.Second
 )
@@ -101,6 +104,35 @@ func (t *majorityTracker) update(view *ClusterView) (settled bool) {
 		t.since = now
 	}
 	return now.Sub(t.since) >= majoritySettleTime
+}
+
+// doubtStaleClaims marks the holders that have just become reachable again as unconfirmed. A process that resumes counts as alive
+// before it has done so itself, and must not displace the node that has taken its address.
+func (a *Agent) doubtStaleClaims(view *ClusterView) {
+	returnedAt := map[string]time.Time{}
+	for i := range view.Nodes {
+		n := &view.Nodes[i]
+		at, isTracked := a.returnedAt[n.ID]
+		switch {
+		case n.Unreachable:
+			returnedAt[n.ID] = time.Time{}
+		case isTracked && at.IsZero():
+			returnedAt[n.ID] = time.Now()
+		case isTracked && time.Since(at) < staleClaimPeriod:
+			returnedAt[n.ID] = at
+		default:
+			continue
+		}
+		n.Claims = slices.Clone(n.Claims)
+		for k := range a.cloudIPs {
+			for j := range n.Claims {
+				if c := &n.Claims[j]; c.Held && c.Addr == a.opts.VirtualIPs[k].Addr() {
+					c.Unconfirmed = true
+				}
+			}
+		}
+	}
+	a.returnedAt = returnedAt
 }
 
 // planCloudIPs applies an assignment to the virtual IPs with "mode=cloud", and returns those whose hook must be running.

@@ -131,6 +131,19 @@ func TestCloudFailover(t *testing.T) {
 	})
 }
 
+// A process that resumes counts as alive, with its old claims, before its agent has withdrawn them.
+func TestCloudHolderIgnoresTheOldClaimOfAReturningNode(t *testing.T) {
+	runCloud(t, func(s *simNetwork, h *host) {
+		s.freeze(h, false)
+		next := s.awaitTarget("frozen", gapDead, s.others(h)...)
+		s.checkSettlesOn("frozen", next, 0)
+		s.withLock(func() { h.gossipsWhileFrozen = true })
+		time.Sleep(350 * time.Millisecond)
+		s.unfreeze(h)
+		s.checkSettlesOn("thawed", next, 0)
+	})
+}
+
 func TestCloudHookNeedsAMajority(t *testing.T) {
 	runCloud(t, func(s *simNetwork, h *host) {
 		s.withLock(func() {

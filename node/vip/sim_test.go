@@ -44,27 +44,28 @@ var simGateway = netip.MustParseAddr("10.0.0.254")
 // host is a simulated machine with its weir process. It implements system.
 type host struct {
 	*simNetwork
-	id             int
-	partition      int
-	up             bool
-	ready          bool
-	left           bool // it has stopped cleanly
-	firewall       bool // drops all IP packets, but no ARP
-	mute           bool // the other hosts receive nothing from it
-	cannotOpenConn bool
-	hookFails      bool
-	hookHangs      bool
-	rejectsAddrs   bool          // its kernel rejects every address
-	frozen         chan struct{} // closed when the process resumes; nil while it runs
-	inAddOrRenew   bool          // the process freezes inside addOrRenew
-	claims         []VIPClaim
-	seen           map[int]time.Time
-	receivedClaims map[int][]VIPClaim
-	addrs          map[netip.Addr]time.Time // with their expiry times
-	conns          []*simConn
-	agent          *Agent
-	acquisitions   int
-	warned         int // lost addresses that were drained while the host still had them
+	id                 int
+	partition          int
+	up                 bool
+	ready              bool
+	left               bool // it has stopped cleanly
+	firewall           bool // drops all IP packets, but no ARP
+	mute               bool // the other hosts receive nothing from it
+	cannotOpenConn     bool
+	hookFails          bool
+	hookHangs          bool
+	rejectsAddrs       bool          // its kernel rejects every address
+	frozen             chan struct{} // closed when the process resumes; nil while it runs
+	inAddOrRenew       bool          // the process freezes inside addOrRenew
+	gossipsWhileFrozen bool          // gossip resumes before the agent does
+	claims             []VIPClaim
+	seen               map[int]time.Time
+	receivedClaims     map[int][]VIPClaim
+	addrs              map[netip.Addr]time.Time // with their expiry times
+	conns              []*simConn
+	agent              *Agent
+	acquisitions       int
+	warned             int // lost addresses that were drained while the host still had them
 }
 
 // newSimNetwork returns a network whose hosts run no agent yet.
@@ -170,7 +171,8 @@ func (s *simNetwork) gossip() {
 				split := time.Now().Before(s.rejoin) && time.Since(h.seen[o.id]) > deadAfter
 				// A firewall on input lets updates out, and each one makes its node count as alive again.
 				update := o.firewall && !slices.Equal(h.receivedClaims[o.id], o.claims)
-				if h.partition == o.partition && o.up && o.frozen == nil && !h.firewall && (!o.firewall || update) && !h.mute && !o.mute && !split {
+				isRunning := o.frozen == nil || o.gossipsWhileFrozen
+				if h.partition == o.partition && o.up && isRunning && !h.firewall && (!o.firewall || update) && !h.mute && !o.mute && !split {
 					h.seen[o.id] = time.Now()
 					h.receivedClaims[o.id] = o.claims
 				}
