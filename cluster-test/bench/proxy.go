@@ -85,9 +85,9 @@ type proxy struct {
 // binary.
 func proxies(weir, before string) []proxy {
 	all := func(benchCase) bool { return true }
-	nginx := func(c benchCase) bool { return c.load != http3Load && c.nodes == 0 }
+	nginx := func(c benchCase) bool { return c.load != http3Load && c.nodes == 0 && !c.varyLogin }
 	simple := func(c benchCase) bool {
-		if c.load == scale {
+		if c.load == scale || c.varyLogin {
 			return false
 		}
 		return !c.realistic && !c.logged && !c.cached && !c.noUpstream && c.gzip == 0 && !c.clustered && !c.varySize && !c.fastcgi && c.site == plainProxy
