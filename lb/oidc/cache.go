@@ -73,7 +73,7 @@ func (c *sessionCache) sweep(now time.Time) {
 func (p *Provider) lookUp(cookie secret, now int64) (*cachedSession, error) {
 	cached := p.cache.get(&cookie)
 	if cached != nil {
-		if e, err := p.service.store.Get(cached.key, cached.revision); err != nil || e.Revision != cached.revision {
+		if e, err := p.service.store().Get(cached.key, cached.revision); err != nil || e.Revision != cached.revision {
 			cached = nil
 			p.cache.set(&cookie, nil)
 		}

@@ -121,7 +121,7 @@ func (p *Provider) refresh(ctx context.Context, cookie secret) error {
 func (p *Provider) awaitChange(ctx context.Context, s *session, deadline time.Time) bool {
 	key := p.sessionKey(s.cookie)
 	for time.Now().Before(deadline) && !p.service.isStopping() && tick.Sleep(ctx, claimPollInterval) {
-		if e, err := p.service.store.Get(key, s.entry.Revision); err == nil && e.Revision != s.entry.Revision {
+		if e, err := p.service.store().Get(key, s.entry.Revision); err == nil && e.Revision != s.entry.Revision {
 			return true
 		}
 	}
@@ -220,10 +220,10 @@ func (p *Provider) endSession(ctx context.Context, s *session) error {
 }
 
 func (p *Provider) end(ctx context.Context, selector Selector) (int, error) {
-	if p.service.store == nil {
+	if p.service.store() == nil {
 		return 0, errNoStore
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	return p.service.store.End(ctx, selector)
+	return p.service.store().End(ctx, selector)
 }

@@ -19,9 +19,9 @@ import (
 type Service struct {
 	log   *errorlog.Logger
 	tasks *task.Supervisor
-	store Store
 
-	active atomic.Pointer[[]*Provider]
+	sessions atomic.Pointer[Store]
+	active   atomic.Pointer[[]*Provider]
 
 	ctx      context.Context // canceled when refreshes must give up
 	cancel   context.CancelFunc
@@ -39,8 +39,16 @@ func NewService(log *errorlog.Logger, tasks *task.Supervisor) *Service {
 	return s
 }
 
-// SetStore sets the store. It must be called before the first request.
-func (s *Service) SetStore(store Store) { s.store = store }
+// SetStore sets the store.
+func (s *Service) SetStore(store Store) { s.sessions.Store(&store) }
+
+// store returns nil before SetStore.
+func (s *Service) store() Store {
+	if store := s.sessions.Load(); store != nil {
+		return *store
+	}
+	return nil
+}
 
 // Provider is a compiled oidc_provider.
 type Provider struct {

@@ -65,21 +65,21 @@ func (p *Provider) openSession(cookie secret, e Entry) *session {
 
 // readLatest returns a session as the cluster has it now, or nil if it has ended.
 func (p *Provider) readLatest(ctx context.Context, cookie secret) (*session, error) {
-	if p.service.store == nil {
+	if p.service.store() == nil {
 		return nil, errNoStore
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	e, err := p.service.store.GetLatest(ctx, p.sessionKey(cookie))
+	e, err := p.service.store().GetLatest(ctx, p.sessionKey(cookie))
 	return p.openSession(cookie, e), err
 }
 
 // read returns a session, or nil if it has ended. If this node lacks it, read asks the cluster, where it may just have been created.
 func (p *Provider) read(ctx context.Context, cookie secret) (*session, error) {
-	if p.service.store == nil {
+	if p.service.store() == nil {
 		return nil, errNoStore
 	}
-	e, err := p.service.store.Get(p.sessionKey(cookie), 0)
+	e, err := p.service.store().Get(p.sessionKey(cookie), 0)
 	if err == nil && e.Revision == 0 {
 		return p.readLatest(ctx, cookie)
 	}
@@ -89,7 +89,7 @@ func (p *Provider) read(ctx context.Context, cookie secret) (*session, error) {
 // write stores s in place of the revision that it was read with, and updates that. It calls prepare, if not nil, before each
 // attempt. It returns errChanged if s is outdated, and otherwise retries until the outcome is known or ctx is done.
 func (p *Provider) write(ctx context.Context, s *session, prepare func()) error {
-	if p.service.store == nil {
+	if p.service.store() == nil {
 		return errNoStore
 	}
 	s.WriteID = rand.Text()
@@ -99,7 +99,7 @@ func (p *Provider) write(ctx context.Context, s *session, prepare func()) error 
 		}
 		text, _ := json.Marshal(s) // cannot fail for these fields
 		s.entry.Sealed = s.cookie.seal("session "+p.keyPrefix, text)
-		revision, err := p.service.store.Put(ctx, p.sessionKey(s.cookie), s.entry, p.conf.StoreSize)
+		revision, err := p.service.store().Put(ctx, p.sessionKey(s.cookie), s.entry, p.conf.StoreSize)
 		if err == nil {
 			s.entry.Revision = revision
 			return nil
