@@ -481,6 +481,18 @@ func TestStreamPass(t *testing.T) {
 	}
 }
 
+func TestStreamPassKeepsTheProxyHeader(t *testing.T) {
+	t.Parallel()
+	b := lbtest.New(t)
+	reload(t, b, fmt.Sprintf(`http { server { listen unix:%s/s; return 200 "$proxy_protocol_addr $proxy_protocol_server_port"; } }`, b.Dir)+
+		streamConf(`server { listen 127.0.0.1:9000 proxy_protocol; pass unix:%s/s; }`, b.Dir))
+	c := b.Dial("127.0.0.1:9000")
+	c.Send("PROXY TCP4 192.0.2.9 192.0.2.10 5000 444\r\nGET / HTTP/1.0\r\n\r\n")
+	if got := c.ReadAll(); !strings.HasSuffix(got, "\r\n\r\n192.0.2.9 444") {
+		t.Errorf("%q", got)
+	}
+}
+
 // TestStreamPreread checks that an MQTT CONNECT is parsed however it is fragmented, and that an oversized or missing
 // one ends the session.
 func TestStreamPreread(t *testing.T) {

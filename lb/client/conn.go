@@ -42,7 +42,7 @@ func (c *Conn) Init(set *ConnSet, nc net.Conn, socket *listen.Socket) error {
 	accepted, ok := nc.(*listen.Conn)
 	if ok {
 		c.Start = c.Start.Add(-accepted.TimeSinceDeferredAccept())
-		c.copyHandoffTLSInfo(accepted.Handoff)
+		c.copyHandoffInfo(accepted.Handoff)
 	}
 	if ok && accepted.Remote().IsValid() {
 		c.Remote = accepted.Remote()
@@ -61,13 +61,18 @@ func (c *Conn) Init(set *ConnSet, nc net.Conn, socket *listen.Socket) error {
 // original client connection. No handshake took place on this connection.
 type handoffTLSInfo struct{ TLSInfo }
 
-// copyHandoffTLSInfo copies the TLS information from the original client connection, if another listener of this process
-// passed c on.
-func (c *Conn) copyHandoffTLSInfo(h *listen.HandoffInfo) {
+// copyHandoffInfo copies the PROXY header and the TLS information from the original client connection, if another listener of this
+// process passed c on.
+func (c *Conn) copyHandoffInfo(h *listen.HandoffInfo) {
 	if h == nil {
 		return
 	}
-	if origin, ok := h.ClientInfo.(*ConnInfo); ok && origin.TLS != nil {
+	origin, ok := h.ClientInfo.(*ConnInfo)
+	if !ok {
+		return
+	}
+	c.Proxied = origin.Proxied
+	if origin.TLS != nil {
 		c.ConnInfo.TLS = handoffTLSInfo{origin.TLS}
 	}
 }
