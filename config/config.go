@@ -5,6 +5,8 @@ import (
 	"io"
 	"math"
 	"math/bits"
+
+	"github.com/weir-lb/weir/internal/confine"
 )
 
 // Config is a complete configuration, loaded from a main file and its includes. It is immutable after Load returns.
@@ -32,14 +34,18 @@ type Config struct {
 	Files    []File    // every file read, in the order opened
 
 	Shared *SharedConfig // nil if there is no shared_config block
-	// Own is the node's local configuration, if this Config was loaded from the cluster's shared configuration;
-	// otherwise it is nil. When it is set, HTTP, Stream, Files and the diagnostics describe the shared configuration.
+	// Own is the node's local configuration, if this Config was loaded from the cluster's shared configuration or from generated
+	// blocks; otherwise it is nil. When it is set, HTTP, Stream, Files and the diagnostics describe those.
 	Own *Config
+	// IsGenerated means that the Config is from LoadGenerated, so its positions name objects instead of files.
+	IsGenerated bool
 
 	fingerprint     func() Fingerprint // nil if Own is set
 	includePatterns []string           // the includes with wildcards
 	packedFiles     map[string][]byte  // contents of the shared configuration's files; see PackedFile
 	storedSecrets   map[string]string  // see StoredSecret
+	allowedSockets  *confine.Dirs      // see AllowedSockets
+	loadOptions     *Options           // nil if Own is set
 }
 
 // File is the text of one configuration file as it was read.

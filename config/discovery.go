@@ -123,7 +123,7 @@ func discoveryDirectives() []directiveSpec {
 
 // setDiscoveryProvider parses a discovery block.
 func setDiscoveryProvider(s *blockScope, d *Directive) error {
-	p := &DiscoveryProvider{Pos: d.Pos, Kind: ProviderKind(d.Args[0]), Name: d.Args[len(d.Args)-1], Timeout: 10 * time.Second}
+	p := &DiscoveryProvider{Pos: d.Pos, Kind: ProviderKind(d.Args[0]), Name: d.Args[len(d.Args)-1], Timeout: defaultDiscoveryTimeout}
 	switch {
 	case p.Kind != Consul && p.Kind != Kubernetes:
 		return d.Pos.Errorf(`unknown discovery provider "%s", it must be "consul" or "kubernetes"`, p.Kind)
@@ -169,6 +169,15 @@ func setDiscoveryProvider(s *blockScope, d *Directive) error {
 		p.useServiceAccount()
 	}
 	return p.check(s)
+}
+
+const defaultDiscoveryTimeout = 10 * time.Second
+
+// InClusterProvider returns the provider of an empty "discovery kubernetes" block.
+func InClusterProvider() *DiscoveryProvider {
+	p := &DiscoveryProvider{Kind: Kubernetes, Name: string(Kubernetes), Timeout: defaultDiscoveryTimeout}
+	p.useServiceAccount()
+	return p
 }
 
 // useServiceAccount fills in the in-cluster defaults from the pod's Kubernetes service account. They never apply to an

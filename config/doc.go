@@ -13,6 +13,9 @@
 // setters and checks. allSpecs joins the tables. Directives that weir does not need are in ignored.go, and those of
 // features that it lacks in unsupported.go.
 //
+// The http and stream blocks can also come from the cluster (sharedload.go), or from a program that builds directives as data
+// (generated.go). Both are confined to the files that come with them.
+//
 // Nodes compare hashes of the parsed directives to detect configuration drift (fingerprint.go, normalize.go).
 //
 // Settings are inherited by copying. Each http, server, location, if and limit_except block embeds a Settings and a

@@ -84,7 +84,7 @@ func Load(opts Options) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg := &Config{File: o.File, Prefix: withTrailingSlash(o.Prefix), ConfPrefix: withTrailingSlash(filepath.Dir(o.File))}
+	cfg := &Config{File: o.File, Prefix: withTrailingSlash(o.Prefix), ConfPrefix: withTrailingSlash(filepath.Dir(o.File)), loadOptions: o}
 	p := &parser{opts: o, includeBaseDir: cfg.ConfPrefix, lookalikeChars: map[Pos]*lookalikeChar{}}
 	tree := append(p.parseGlobals(o.Globals), p.parseFile(o.File, Pos{}, 0)...)
 	b := p.newBuilder(cfg)

@@ -55,6 +55,7 @@ type Location struct {
 	HealthChecks []HealthCheck // active health checks of the upstream that Proxy names
 
 	Internal bool
+	Origins  []Origin // of a generated location
 
 	CachePurge *PurgeLocation // another content handler: proxy_cache_purge ZONE KEY
 
@@ -113,6 +114,7 @@ func buildLocation(s *blockScope, d *Directive, loc *Location, in Context) error
 	if s.location != nil {
 		loc.Internal = s.location.Internal
 	}
+	loc.Origins = s.originsOf(d)
 	c := s.childScope(d, in)
 	defer c.release()
 	c.location = loc

@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// SecretCertPrefix starts the IDs of the managed certificates that the Ingress controller takes from Secrets.
+const SecretCertPrefix = "ingress.secret."
+
 // maxManagedCertNameLen limits the name of a managed certificate to the maximum length of a host name.
 const maxManagedCertNameLen = 253
 

@@ -49,7 +49,8 @@ type parser struct {
 	errs            []error                // parsing of a file stops at its first syntax error; other files continue
 	limitExceeded   bool                   // includes form a cycle or repeat too much; no more files are read
 	includeBaseDir  string                 // base directory for relative include paths
-	isStateFile     bool                   // parsing an upstream's state file; include is forbidden, because non-root users may write it
+	// includeForbiddenIn, if set, names the kind of text that is parsed, whose authors must not be able to read files.
+	includeForbiddenIn string
 
 	freeDirectives []Directive // see newDirective
 	freeArgs       []string
@@ -217,8 +218,8 @@ func (p *parser) parseChildBlock(d *Directive, l *lexer, depth int) error {
 // name must exist.
 func (p *parser) expandInclude(d *Directive, depth int) ([]*Directive, error) {
 	switch {
-	case p.isStateFile:
-		return nil, directiveError(d, "is not allowed in a state file")
+	case p.includeForbiddenIn != "":
+		return nil, directiveError(d, "is not allowed in "+p.includeForbiddenIn)
 	case d.Open:
 		return nil, d.Pos.Errorf(`directive "include" is not terminated by ";"`)
 	case len(d.Args) != 1:

@@ -27,6 +27,8 @@ type Server struct {
 	Tunnel    *ProxyPass // tunnel_pass for requests that match no location
 	HasTunnel bool       // the server or one of its locations has a tunnel_pass (CONNECT forward proxy)
 
+	Origins []Origin // of a generated server
+
 	ACMECertificateID string // ID of an element of Config.ACMECertificates, or empty
 
 	firstQUICListenErr error // the first error in a "listen … quic" directive, until checkQUIC reports it
@@ -137,7 +139,7 @@ func serverDirectives() []directiveSpec {
 // setServer builds a server once the http block's own settings are complete.
 func setServer(s *blockScope, d *Directive) error {
 	s.afterDirectivesFuncs = append(s.afterDirectivesFuncs, func() error {
-		srv := &Server{Pos: d.Pos, ServerSettings: new(s.httpBlock.ServerSettings)}
+		srv := &Server{Pos: d.Pos, ServerSettings: new(s.httpBlock.ServerSettings), Origins: s.originsOf(d)}
 		c := s.childScope(d, InServer)
 		defer c.release()
 		c.server = srv

@@ -57,11 +57,25 @@ type sharedConfigLoader struct {
 // LoadSharedConfig combines own, the node's local configuration, with the http and stream blocks of a version of the shared
 // configuration. own must have a shared_config block. The error is a *[LoadError].
 func LoadSharedConfig(own *Config, files SharedConfigFiles) (*Config, error) {
-	o := *own.Shared.loadOptions
+	p, cfg := newConfinedParser(own, own.Shared.loadOptions, own.Shared, files)
+	tree := p.parseFile(files.MainFile(), Pos{}, 0)
+	b := p.newBuilder(cfg)
+	tree = b.keepHTTPAndStreamBlocks(tree)
+	b.checkSocketArgs(tree)
+	b.resolveStoredSecrets(tree)
+	b.buildModel(tree)
+	b.checkSharedConfigPorts()
+	return b.finish()
+}
+
+// newConfinedParser returns the parser for http and stream blocks that may use only their files and what permissions allows, and
+// the Config that combines them with own.
+func newConfinedParser(own *Config, localOpts *Options, permissions *SharedConfig, files SharedConfigFiles) (*parser, *Config) {
+	o := *localOpts
 	v := &sharedConfigLoader{
 		files:           files,
-		permissions:     own.Shared,
-		localConfigOpts: own.Shared.loadOptions,
+		permissions:     permissions,
+		localConfigOpts: localOpts,
 		packedFiles:     map[string][]byte{},
 		mainFileDir:     filepath.Dir(files.MainFile()),
 	}
@@ -79,17 +93,10 @@ func LoadSharedConfig(own *Config, files SharedConfigFiles) (*Config, error) {
 		Own:         own,
 		packedFiles: v.packedFiles,
 
-		storedSecrets: map[string]string{},
+		storedSecrets:  map[string]string{},
+		allowedSockets: permissions.Connectable,
 	}
-	p := &parser{opts: &o, includeBaseDir: v.mainFileDir, lookalikeChars: map[Pos]*lookalikeChar{}}
-	tree := p.parseFile(files.MainFile(), Pos{}, 0)
-	b := p.newBuilder(cfg)
-	tree = b.keepHTTPAndStreamBlocks(tree)
-	b.checkSocketArgs(tree)
-	b.resolveStoredSecrets(tree)
-	b.buildModel(tree)
-	b.checkSharedConfigPorts()
-	return b.finish()
+	return &parser{opts: &o, includeBaseDir: v.mainFileDir, lookalikeChars: map[Pos]*lookalikeChar{}}, cfg
 }
 
 // RequestReferencedFiles discovers the files that a configuration needs: it loads the configuration and discards the result, so
@@ -121,13 +128,8 @@ func (c *Config) LocalConfig() *Config {
 }
 
 // AllowedSockets returns the Unix sockets to which requests may be passed. It is nil, which allows all, unless the
-// configuration is shared.
-func (c *Config) AllowedSockets() *confine.Dirs {
-	if c.Own == nil {
-		return nil
-	}
-	return c.Shared.Connectable
-}
+// configuration is shared or generated.
+func (c *Config) AllowedSockets() *confine.Dirs { return c.allowedSockets }
 
 // keepHTTPAndStreamBlocks returns only the http and stream blocks of tree, since the shared configuration cannot set
 // anything else. Other directives are dropped, not rejected, so that a node's existing file can be shared unchanged.

@@ -22,7 +22,7 @@ func setStateFile(s *blockScope, d *Directive) error {
 			return nil // no second error: writablePathFromPrefix has already reported the forbidden path
 		}
 	}
-	p := &parser{opts: opts, includeBaseDir: s.cfg.ConfPrefix, lookalikeChars: s.lookalikeChars, isStateFile: true}
+	p := &parser{opts: opts, includeBaseDir: s.cfg.ConfPrefix, lookalikeChars: s.lookalikeChars, includeForbiddenIn: "a state file"}
 	list := p.parseFile(u.State, d.Pos, 0)
 	for _, err := range p.errs {
 		if errors.Is(err, fs.ErrNotExist) {

@@ -21,6 +21,7 @@ type Upstream struct {
 	Keepalive Keepalive
 
 	Queue             Queue
+	UnavailableStatus int  // the status when no server is available; 0 means 502
 	MandatoryCheck    bool // has a mandatory health_check, which new servers must pass first
 	Sticky            Sticky
 	StickyAcceptNginx TriStateFlag // sticky sessions also accept the server IDs that nginx generates; FlagDefault inherits from the http block
@@ -98,6 +99,7 @@ func upstreamDirectives() []directiveSpec {
 		spec("resolver_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.upstream.ResolverTimeout })),
 		spec("queue", args1|args2, setQueue),
 		spec("state", args1, setStateFile),
+		spec("unavailable_status", args1, boundedNumberSetter(400, 599, func(s *blockScope) *int { return &s.upstream.UnavailableStatus })),
 		{
 			name:            "ntlm",
 			allowedContexts: InUpstream,

@@ -80,6 +80,13 @@ func (c *compiler) addError(err error) {
 	c.errs = append(c.errs, err)
 }
 
+// advise logs a remark on a valid configuration, unless that is generated. It is then reloaded so often that the remarks would fill the log.
+func (c *compiler) advise(level errorlog.Level, format string, args ...any) {
+	if !c.g.conf.IsGenerated {
+		c.b.options.Log.Logf(level, 0, format, args...)
+	}
+}
+
 // stopOnErrors returns the recorded errors after a step whose failures leave the later steps possible. Offline it returns nil,
 // so that those report their errors too.
 func (c *compiler) stopOnErrors() error {

@@ -119,6 +119,7 @@ func testedElsewhere() map[string]string {
 		"release_force":                  ". TestReleaseForce",
 		"outlier_detection":              "../cluster-test/e2e/management TestOutlierEjection",
 		"retry_budget":                   ". TestRetryBudget",
+		"unavailable_status":             ". TestUnavailableStatus",
 		"sticky_key":                     ". TestEncryptedCookies",
 		"sticky_accept":                  ". TestEncryptedCookies",
 		"acme_issuer":                    "../cluster-test/e2e/management TestACMEIssuerSettings",

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -166,6 +167,11 @@ func (g *generation) dryRunRequest(q *ExplainRequest) (*httpserver.DryRunRequest
 		return nil, err
 	}
 	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	if g.conf.IsGenerated && u.Port() == "" { // a Service maps the standard ports to those of the pod
+		if i := slices.IndexFunc(g.Addresses, func(a *site.Address) bool { return a.TLS == (u.Scheme == "https") }); i >= 0 {
+			port = strconv.Itoa(int(g.listenSpecs[g.Addresses[i].ListenIndex].Addr.Port()))
+		}
+	}
 	named, _ := netip.ParseAddr(u.Hostname())
 	var best *site.Address
 	rank := 0

@@ -24,8 +24,8 @@ func (g *generation) recordRoute(route *stats.Series, upstreams ...string) {
 func (s *indexedSeries) addUpstreams(names []string) {
 	s.isRoute = true
 	for _, name := range names {
-		if i, found := slices.BinarySearch(s.upstreams, name); !found {
-			s.upstreams = slices.Insert(s.upstreams, i, name)
+		if i, found := slices.BinarySearch(s.Upstreams, name); !found {
+			s.Upstreams = slices.Insert(s.Upstreams, i, name)
 		}
 	}
 }
@@ -36,7 +36,26 @@ func (c *compiler) addRoute(l *site.Location) {
 	isFallback := l.Stats.Location == stats.NoLocation && len(c.locationScope.server.Locations) > 0
 	if !l.IsMonitoringEndpoint && !isFallback {
 		c.g.recordRoute(l.Stats)
+		c.recordOrigins(l.Stats)
 	}
+}
+
+// originOf returns the object from which a directive was generated, or "" in a configuration from files.
+func (c *compiler) originOf(at config.Pos) string {
+	if !c.g.conf.IsGenerated {
+		return ""
+	}
+	return at.File
+}
+
+// recordOrigins records the origins of the location that is being compiled, and of its virtual server.
+func (c *compiler) recordOrigins(route *stats.Series) {
+	scope := &c.locationScope
+	if !c.g.conf.IsGenerated || route.Location == stats.NoLocation || scope.location == nil {
+		return
+	}
+	c.g.series.find(route.Key).Origin = c.originOf(scope.location.Pos)
+	c.g.series.find(stats.Key{Kind: stats.Server, Protocol: route.Protocol, Name: route.Name}).Origin = c.originOf(scope.server.Pos)
 }
 
 // compileLocationTarget is compileProxyTarget for the location that is being compiled.
@@ -49,13 +68,18 @@ func (c *compiler) compileLocationTarget(p *config.ProxyPass) (*proxy.Target, er
 	return target, err
 }
 
-// RouteUpstreams returns the upstreams that a virtual server or location names without variables. isRoute reports whether
-// the active configuration has it, other than for monitoring. The result is read-only.
-func (b *Balancer) RouteUpstreams(key stats.Key) (upstreams []string, isRoute bool) {
+// Route is what the configuration says about a virtual server or location.
+type Route struct {
+	Upstreams []string // those that it names without variables; sorted and read-only
+	Origin    string   // the object from which it was generated, such as "Ingress shop/web", if any
+}
+
+// Route describes a virtual server or location. isRoute reports whether the active configuration has it, other than for monitoring.
+func (b *Balancer) Route(key stats.Key) (route Route, isRoute bool) {
 	if g := b.currentGen.Load(); g != nil {
 		if s := g.series.find(key); s != nil {
-			return s.upstreams, s.isRoute
+			return s.Route, s.isRoute
 		}
 	}
-	return nil, false
+	return Route{}, false
 }

@@ -25,7 +25,8 @@ func TestRouteUpstreams(t *testing.T) {
 	stream { upstream db { server 127.0.0.1:1; } server { listen 127.0.0.1:81; proxy_pass db; } }`)
 	var got strings.Builder
 	for key := range b.Stats(lb.StatsFilter{}) {
-		if upstreams, isRoute := b.RouteUpstreams(key); isRoute {
+		if route, isRoute := b.Route(key); isRoute {
+			upstreams := route.Upstreams
 			fmt.Fprintln(&got, key.Protocol, regexp.MustCompile(`:\d+`).ReplaceAllString(key.Name, "")+key.Location, upstreams)
 		}
 	}

@@ -33,9 +33,9 @@ type seriesGroup struct {
 
 // indexedSeries is a series with what the generation's configuration says about it.
 type indexedSeries struct {
-	series    *stats.Series
-	isRoute   bool     // see Balancer.RouteUpstreams
-	upstreams []string // sorted
+	series  *stats.Series
+	isRoute bool // see Balancer.Route
+	Route
 }
 
 func seriesGroupKeyOf(k stats.Key) seriesGroupKey {

@@ -66,7 +66,7 @@ func tlsErrorPos(err error, conf *config.Server, from *config.TLS) config.Pos {
 
 // warnCertNameMismatch warns about server names that the certificate does not cover.
 func (c *compiler) warnCertNameMismatch(s *site.Server) {
-	if s.TLS.OrdersOnDemand() {
+	if s.TLS.OrdersOnDemand() || c.g.conf.IsGenerated { // see compiler.advise
 		return
 	}
 	var names []string
@@ -87,7 +87,7 @@ func (c *compiler) logUnsupportedTLSEntries(directive, kind string, ignored []st
 		return
 	}
 	c.warnedPositions[pos] = true
-	c.b.options.Log.Logf(errorlog.Notice, 0, `"%s" lists unsupported %s, which are ignored: %s in %s`,
+	c.advise(errorlog.Notice, `"%s" lists unsupported %s, which are ignored: %s in %s`,
 		directive, kind, strings.Join(ignored, ":"), pos)
 }
 

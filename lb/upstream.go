@@ -55,6 +55,9 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 			PeerPool:  p.upstream.PoolPointer(),
 			IdleConns: p.idleConns,
 			Stats:     c.upstreamSeries(cfg.Key),
+
+			UnavailableStatus: u.UnavailableStatus,
+			Origin:            c.originOf(u.Pos),
 		},
 	}
 	p.proxyTarget.Sticky, err = proxy.NewSticky(c.varTable, &u.Sticky)

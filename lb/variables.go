@@ -77,7 +77,7 @@ func (c *compiler) compileVariableBlocks(h *config.HTTP) error {
 func (c *compiler) logConfigWarnings(texts []config.Text) {
 	for _, x := range c.varTable.BacktrackingRegexes() {
 		reason, _ := x.UsesBacktracking()
-		c.b.options.Log.Logf(errorlog.Notice, 0, "regular expression %q needs backtracking (%s) and is matched with a timeout in %s", x, reason, x.Pos())
+		c.advise(errorlog.Notice, "regular expression %q needs backtracking (%s) and is matched with a timeout in %s", x, reason, x.Pos())
 	}
 	c.warnUnknownVariables(texts)
 }
@@ -89,7 +89,7 @@ func (c *compiler) warnUnknownVariables(texts []config.Text) {
 	for _, t := range texts {
 		if _, err := variable.CompileConfig(c.varTable, t); err != nil && !logged[err.Error()] {
 			logged[err.Error()] = true
-			c.b.options.Log.Logf(errorlog.Warn, 0, "%v", err)
+			c.advise(errorlog.Warn, "%v", err)
 		}
 	}
 }

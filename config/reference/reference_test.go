@@ -135,7 +135,7 @@ func defaultsOutsideModel() []string {
 	return []string{
 		// The field is zero, and the code that reads it supplies the default.
 		"pid", "userid_name", "userid_path", "modern_browser_value", "ancient_browser_value", "brotli_window", "mqtt_buffers",
-		"limit_req_status", "limit_req_log_level", "limit_conn_status", "limit_conn_log_level",
+		"limit_req_status", "limit_req_log_level", "limit_conn_status", "limit_conn_log_level", "unavailable_status",
 		// The field is zero, which means that an upstream inherits the value.
 		"sticky_accept", "resolver_timeout in upstream", "resolver_timeout in stream upstream",
 		// There is no default log, as the description says.

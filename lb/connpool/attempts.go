@@ -19,7 +19,9 @@ type UpstreamTarget struct {
 	IdleConns *ConnPool
 	HashKey   *variable.Template // the key for hash-based load balancing
 
-	RetryBudget *RetryBudget // nil without retry_budget
+	RetryBudget       *RetryBudget // nil without retry_budget
+	UnavailableStatus int          // see config.Upstream
+	Origin            string       // the object from which the upstream was generated, if any
 
 	Stats *stats.Series // nil for health checks and for upstreams created at run time from variables
 

@@ -105,6 +105,14 @@ func (x *exchange) explainServer() {
 		name = "(unnamed)"
 	}
 	x.r.Explainf("server: %s, %s, in %s", name, x.serverMatchReason(), x.srv.Conf.Pos)
+	x.explainOrigins(x.srv.Conf.Origins)
+}
+
+// explainOrigins reports where the directives of a generated block come from.
+func (x *exchange) explainOrigins(list []config.Origin) {
+	for _, o := range list {
+		x.r.Explainf("directives: %s, in %s", strings.Join(o.Directives, ", "), o.Name)
+	}
 }
 
 // serverMatchReason describes which server name matched.
@@ -177,6 +185,7 @@ func (x *exchange) explainLocation() {
 		how = "limit_except block for method " + string(x.r.MethodName())
 	}
 	x.r.Explainf("location: %s, in %s", how, conf.Pos)
+	x.explainOrigins(conf.Origins)
 }
 
 // explainContentHandler adds handler h to the `weir explain` output. If last is set, h is the location's content

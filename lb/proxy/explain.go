@@ -8,7 +8,11 @@ const maxExplainedPeers = 100
 // pickAndExplainPeer picks a peer and adds the reason to the `weir explain` output.
 func (x *upstreamFetch) pickAndExplainPeer() (*upstream.Peer, error) {
 	peer, list, err := x.Pool.PickExplained(&x.PickArgs)
-	x.r.Explainf("upstream: %s, %s", x.Target.Name, x.Pool.DescribeBalancing())
+	balancing := x.Pool.DescribeBalancing()
+	if x.Target.Origin != "" {
+		balancing += ", in " + x.Target.Origin
+	}
+	x.r.Explainf("upstream: %s, %s", x.Target.Name, balancing)
 	if text := x.Pool.DescribeLocality(x.PickArgs.Now); text != "" {
 		x.r.Explainf("locality: %s", text)
 	}

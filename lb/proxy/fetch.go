@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"sync"
@@ -194,8 +195,9 @@ func (x *upstreamFetch) Pick() (peer *upstream.Peer, err error) {
 
 // rejectNoPeer fails a request for which no peer is available.
 func (x *upstreamFetch) rejectNoPeer(err error) request.Action {
+	status := cmp.Or(x.Target.UnavailableStatus, 502)
 	x.r.Attempts = append(x.r.Attempts, request.Attempt{
-		Addr: x.Target.Name, UpstreamStats: x.Target.Stats, Status: 502, QueueTime: x.queueTime, ConnectTime: -1, HeaderTime: -1, ResponseTime: 0,
+		Addr: x.Target.Name, UpstreamStats: x.Target.Stats, Status: status, QueueTime: x.queueTime, ConnectTime: -1, HeaderTime: -1, ResponseTime: 0,
 	})
 	x.setLogURL(x.Target.Name)
 	if errors.Is(err, upstream.ErrClientGone) {
@@ -209,7 +211,7 @@ func (x *upstreamFetch) rejectNoPeer(err error) request.Action {
 	}
 	x.r.Logf(errorlog.Error, "%v "+phaseConnecting, err)
 	x.r.FetchFailure = request.FailureConnection
-	return x.r.Reject(502)
+	return x.r.Reject(status)
 }
 
 func (x *upstreamFetch) currentAttempt() *request.Attempt { return &x.r.Attempts[len(x.r.Attempts)-1] }

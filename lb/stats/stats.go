@@ -301,6 +301,7 @@ type Sample struct {
 	Key       Key           `json:"key" wire:"Key"`
 	Counts    CompactCounts `json:"counts" wire:"Counts"`
 	Upstreams []string      `json:"upstreams,omitempty" wire:"Upstreams"` // of a virtual server or location, if an RPC asks for them
+	Origin    string        `json:"origin,omitempty" wire:"Origin"`       // likewise
 }
 
 // Export returns the counts of list for transfer between the old and new process of a binary upgrade: all of them, or

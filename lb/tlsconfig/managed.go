@@ -93,6 +93,16 @@ func indexedNames(c *tls.Certificate) (names []string) {
 // Remove removes a certificate. Servers that select it have no certificate until a new one is installed.
 func (m *ManagedStore) Remove(id string) { m.replace(id, nil) }
 
+// Set sets a certificate from ParseKeyPair that only the servers that select id may serve.
+func (m *ManagedStore) Set(id string, c *tls.Certificate) { m.slot(id).set(c) }
+
+// Forget undoes Set for an ID that no configuration selects anymore. Servers of older ones keep the certificate.
+func (m *ManagedStore) Forget(id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.slots, id)
+}
+
 // SetPrevious makes the servers that select id keep serving the certificates that they had before, until it is called with
 // an empty list. For the names that they cover, these take precedence over an installed certificate, which may have expired.
 func (m *ManagedStore) SetPrevious(id string, list []*tls.Certificate) {

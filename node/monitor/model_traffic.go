@@ -28,6 +28,7 @@ type RouteStats struct {
 	Sent           uint64           `json:"sent"`     // bytes sent
 	Latency        LatencyHistogram `json:"latency"`
 	Upstreams      []string         `json:"upstreams,omitempty"` // those that a virtual server or location names without variables
+	Origin         string           `json:"origin,omitempty"`    // the object that it was generated from, such as "Ingress shop/web"
 }
 
 // ResponseCounts counts responses by status class.

@@ -31,7 +31,7 @@ type sampleRequest struct {
 	// most samplesPerPage series, the first ones whose keys follow After.
 	Histograms bool       `json:"histograms,omitempty"`
 	After      *stats.Key `json:"after,omitempty"`
-	Upstreams  bool       `json:"upstreams,omitempty"` // name the upstreams of each route
+	Upstreams  bool       `json:"upstreams,omitempty"` // name the upstreams and the origin of each route
 	Idle       bool       `json:"idle,omitempty"`      // include the series without traffic
 }
 
@@ -43,23 +43,24 @@ func (r sampleRequest) skips(key stats.Key) bool { return r.After != nil && key.
 // localSeries returns this node's series, sorted by key.
 func (svc *Service) localSeries(r sampleRequest) []stats.Sample {
 	filter := lb.StatsFilter{Kind: r.Kind, ActiveOnly: !r.Idle, After: r.After}
-	return r.page(svc.env.Balancer.Stats(filter), svc.env.Balancer.RouteUpstreams)
+	return r.page(svc.env.Balancer.Stats(filter), svc.env.Balancer.Route)
 }
 
 // page returns the series of source that r selects.
-func (r sampleRequest) page(source iter.Seq2[stats.Key, stats.Counts], upstreamsOf func(stats.Key) ([]string, bool)) (list []stats.Sample) {
+func (r sampleRequest) page(source iter.Seq2[stats.Key, stats.Counts], routeOf func(stats.Key) (lb.Route, bool)) (list []stats.Sample) {
 	for key, counts := range source {
 		if key.Kind != cmp.Or(r.Kind, key.Kind) || r.skips(key) {
 			continue
 		}
-		upstreams, isRoute := upstreamsOf(key)
+		route, isRoute := routeOf(key)
 		listedIfIdle := r.Idle && (isRoute || key.Kind == stats.Upstream)
 		if counts.IsZero() && !listedIfIdle {
 			continue
 		}
 		s := stats.Sample{Key: key, Counts: counts.Compact()}
 		if r.Upstreams {
-			s.Upstreams = upstreams
+			s.Upstreams = route.Upstreams
+			s.Origin = route.Origin
 		}
 		if !r.Histograms {
 			s.Counts.Latency.Histogram = nil
@@ -138,6 +139,7 @@ func (svc *Service) routeStats(ctx context.Context, q RouteQuery) (RouteStatsLis
 			route := newRouteStats(s.Key, &sum)
 			slices.Sort(upstreams)
 			route.Upstreams = slices.Compact(upstreams)
+			route.Origin = s.Origin
 			r.Routes = append(r.Routes, route)
 			sum = stats.Counts{}
 			upstreams = nil

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/history"
@@ -28,7 +29,7 @@ func TestSamplePagesCoverEachSeriesOnce(t *testing.T) {
 				if olderNode {
 					r = sampleRequest{Kind: r.Kind}
 				}
-				return r.page(source, func(stats.Key) ([]string, bool) { return nil, true }), nil
+				return r.page(source, func(stats.Key) (lb.Route, bool) { return lb.Route{}, true }), nil
 			}
 			request := sampleRequest{Histograms: true}
 			first, _ := query(request)

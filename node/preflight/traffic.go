@@ -98,8 +98,8 @@ func (m *TrafficMeter) mayHaveIPv6Clients() bool {
 
 // upstreamSessions returns the number of open sessions of the upstreams that a stream server names.
 func (m *TrafficMeter) upstreamSessions(server stats.Key) (n int) {
-	names, _ := m.Balancer.RouteUpstreams(server)
-	for _, name := range names {
+	route, _ := m.Balancer.Route(server)
+	for _, name := range route.Upstreams {
 		u := m.Balancer.Upstream(config.UpstreamKeyOf(config.InStream, name))
 		if u == nil { // a reload has just removed it
 			continue

@@ -38,9 +38,15 @@ function upstreamLinks({ protocol, upstreams = [] }) {
   return upstreams.length > 0 ? [links, upstreams.length > maxUpstreamLinks && ', …'] : '–';
 }
 
+/** subtitle names the virtual server of a location, and the object that a route was generated from. @param {ConfiguredRoute} r */
+function subtitle(r) {
+  const parts = [r.location && r.name, r.origin].filter(Boolean);
+  return parts.length > 0 && h('small', null, parts.join(' · '));
+}
+
 /** @param {string} header @returns {Column<Row>[]} */
 const columns = (header) => [
-  { header, kind: 'name', cell: (r) => [routeLink(r), protocolTag(r), r.location && h('small', null, r.name)] },
+  { header, kind: 'name', cell: (r) => [routeLink(r), protocolTag(r), subtitle(r)] },
   { header: 'Upstream', kind: 'state', cell: upstreamLinks },
   ...trafficColumns(),
 ];
@@ -68,7 +74,7 @@ function routeRows(kind, within) {
 /** routePanel lists the routes of a kind. @param {string} id @param {string} title @param {'server' | 'location'} kind @param {{ name?: string }} within */
 function routePanel(id, title, kind, within) {
   const { recent, loaded, rows: all } = routeRows(kind, within);
-  const rows = all.filter((r) => matchesSearch(`${r.name} ${r.location ?? ''} ${r.upstreams?.join(' ') ?? ''}`));
+  const rows = all.filter((r) => matchesSearch(`${r.name} ${r.location ?? ''} ${r.upstreams?.join(' ') ?? ''} ${r.origin ?? ''}`));
   const paged = kind === 'location';
   const page = { first: paged ? offset() : 0, size: pageSize };
   const placeholder = loaded ? empty(all.length > 0 ? 'No matching routes.' : 'The configuration has none.') : loading();
@@ -85,7 +91,10 @@ export function busiestRoutes(limit) {
   const configured = configuredRoutes('location');
   if (!recent) return loading();
   const busiest = recent.series.map((s) => ({ ...s, ...trafficOf(s) })).sort(busiestFirst).slice(0, limit)
-    .map((r) => ({ ...r, upstreams: configured?.find((c) => c.name === r.name && c.location === r.location)?.upstreams }));
+    .map((r) => {
+      const route = configured?.find((c) => c.name === r.name && c.location === r.location);
+      return { ...r, upstreams: route?.upstreams, origin: route?.origin };
+    });
   const note = incompleteNote(recent);
   return busiest.length > 0 ? [table(columns('Location'), busiest, routeKey), note] : note || empty(`No HTTP requests in the last ${range()}.`);
 }
@@ -97,7 +106,7 @@ function routeDetails(protocol, name, location) {
   const route = configuredRoutes(kind)?.find((r) => routeKey(r) === routeKey({ protocol, name, location }));
   return {
     title: [location || name, protocolTag({ protocol })], parent: [link(href('routes'), 'Routes'), location && routeLink({ protocol, name })], ranged: true, content: [
-      tiles([route?.upstreams ? ['Upstream', upstreamLinks(route)] : false, ...trafficTiles(recent, protocol)]),
+      tiles([route?.origin ? ['Origin', route.origin] : false, route?.upstreams ? ['Upstream', upstreamLinks(route)] : false, ...trafficTiles(recent, protocol)]),
       trafficDetails(recent, protocol),
       protocol === 'http' && !location && routePanel('locations', 'Locations', 'location', { name }),
     ],

@@ -20,7 +20,7 @@ export interface Health {
 export interface Route { kind: 'total' | 'server' | 'location' | 'upstream'; protocol: Protocol; name?: string; location?: string }
 
 // ConfiguredRoute is a route with the upstreams that its configuration names.
-export interface ConfiguredRoute extends Route { upstreams?: string[] }
+export interface ConfiguredRoute extends Route { upstreams?: string[]; origin?: string }
 
 export type Values = (number | null)[];
 

@@ -70,6 +70,7 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[monitor.HealthCheckSummary](): {"probed_here": "here"},
 	reflect.TypeFor[monitor.PeerRates]():          {"address": "addr", "in_flight": "requests_in_work"},
 	reflect.TypeFor[monitor.Rates]():              {"node": "who", "in_flight": "requests_in_work", "problems": jsonrename.Omit},
+	reflect.TypeFor[monitor.RouteStats]():         {"origin": jsonrename.Omit},
 	reflect.TypeFor[monitor.Status](): {
 		"data_dir":      "data",
 		"applied_index": "applied",

@@ -54,6 +54,7 @@ const (
 	SourceAddedManually = "added" // added with "weir cert add"
 	SourceLocalCA       = "local"
 	SourceOnDemand      = "on_demand"
+	SourceSecret        = "secret" // a Kubernetes Secret, or the Ingress controller's default
 )
 
 // ID returns the name by which commands refer to c: the ID of a managed certificate, or else the file.
@@ -85,6 +86,8 @@ func certificateOf(from lb.Certificate) Info {
 // sourceOf returns the source of a managed certificate. order is nil unless the configuration has weir order it.
 func sourceOf(id string, order *config.ACMECertificate) string {
 	switch {
+	case strings.HasPrefix(id, config.SecretCertPrefix):
+		return SourceSecret
 	case isOnDemand(id):
 		return SourceOnDemand
 	case order != nil && order.Issuer.IsLocal():
@@ -96,7 +99,9 @@ func sourceOf(id string, order *config.ACMECertificate) string {
 }
 
 // isAutomatic reports whether weir obtains and renews c.
-func (c *Info) isAutomatic() bool { return c.Source != SourceFile && c.Source != SourceAddedManually }
+func (c *Info) isAutomatic() bool {
+	return !slices.Contains([]string{SourceFile, SourceAddedManually, SourceSecret}, c.Source)
+}
 
 // hasName reports whether c has nameOrID as its ID or as one of its names.
 func (c *Info) hasName(nameOrID string) bool {

@@ -152,6 +152,8 @@ func (c *Info) renewalAdvice() string {
 	switch c.Source {
 	case SourceACME, SourceLocalCA:
 		return fmt.Sprintf(`check "weir cert list" and the error log; after fixing the cause, run "weir cert renew %s"`, c.ID())
+	case SourceSecret:
+		return "renew the certificate in its Kubernetes Secret; weir loads it at once"
 	case SourceAddedManually:
 		return fmt.Sprintf(`run "weir cert add %s CERTIFICATE KEY" with a valid certificate`, c.ID())
 	}
