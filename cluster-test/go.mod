@@ -15,6 +15,7 @@ require (
 	github.com/quic-go/quic-go v0.66.0
 	github.com/zitadel/oidc/v3 v3.53.0
 	go.yaml.in/yaml/v2 v2.4.2
+	go.yaml.in/yaml/v3 v3.0.6
 	golang.org/x/crypto v0.58.0
 	golang.org/x/net v0.62.0
 	golang.org/x/sys v0.50.0

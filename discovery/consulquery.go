@@ -105,7 +105,7 @@ func (d *consulDatacenter) status(ctx context.Context, path string) (int, error)
 		r.close()
 		return http.StatusOK, nil
 	}
-	if code := statusCode(err); code != 0 && code != http.StatusInternalServerError {
+	if code := StatusCode(err); code != 0 && code != http.StatusInternalServerError {
 		return code, nil
 	}
 	return 0, err

@@ -9,10 +9,13 @@
 // consul.go queries one service, and consulacl.go decides whether instances are gone or only hidden from the token. A few
 // services have a blocking query each. For more, consulcatalog.go watches their datacenter and tells them when to query.
 //
-// kubernetes.go lists and watches the EndpointSlices of a namespace, and endpointslice.go selects a Service's endpoints.
+// kubernetes.go follows the EndpointSlices of a namespace, and endpointslice.go selects a Service's endpoints. kuberneteswatch.go has
+// the list and watch requests.
 //
 // Both pass endpoints to registry.go, which resolves host names (hostname.go), limits the rate of updates, and keeps the last
 // good set after a failure.
+//
+// The Ingress controller uses the same client for any resource, as [KubernetesAPI], and gets its servers from [ServiceEndpoints].
 //
 // # DNS
 //

@@ -25,8 +25,8 @@ var errNamespaceTooLarge = fmt.Errorf("the namespace has more than %d endpoints"
 // endpointSlice is an EndpointSlice of discovery.k8s.io/v1.
 type endpointSlice struct {
 	Metadata struct {
-		Name, ResourceVersion boundedString
-		Labels                struct {
+		Name, Namespace boundedString
+		Labels          struct {
 			Service boundedString `json:"kubernetes.io/service-name"`
 		}
 	}
@@ -98,7 +98,6 @@ type endpointSliceCache struct {
 	serviceOf           map[boundedString]string // by the name of the EndpointSlice
 	entries, maxEntries int
 	errFull             error
-	resourceVersion     string
 }
 
 func newEndpointSliceCache(onlyService string) *endpointSliceCache {

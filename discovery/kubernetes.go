@@ -3,24 +3,23 @@ package discovery
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
-	"maps"
 	"net/http"
 	"net/url"
-	"strconv"
 	"sync"
 
 	"github.com/weir-lb/weir/internal/tick"
 )
 
-const (
-	serviceNameLabel = "kubernetes.io/service-name"
-	// endpointSlicePageSize is the number of EndpointSlices in one response of a list.
-	endpointSlicePageSize = 500
-)
+const serviceNameLabel = "kubernetes.io/service-name"
+
+// EndpointSlicePath returns the path of the EndpointSlices of a namespace, or of all if that is empty.
+func EndpointSlicePath(namespace string) string {
+	if namespace == "" {
+		return "/apis/discovery.k8s.io/v1/endpointslices"
+	}
+	return "/apis/discovery.k8s.io/v1/namespaces/" + namespace + "/endpointslices"
+}
 
 // errSelectorChanged ends the watch of a single Service when another one is needed.
 var errSelectorChanged = errors.New("the watch does not cover all Services")
@@ -37,16 +36,6 @@ type kubernetesNamespace struct {
 	restart     context.CancelCauseFunc            // ends the current list or watch
 	cache       *endpointSliceCache                // nil unless the watch is running
 	err         error                              // why it is not
-}
-
-// endpointSliceEvent is an event from a Kubernetes watch of EndpointSlices. Object is an EndpointSlice, or a Status if Type is
-// ERROR.
-type endpointSliceEvent struct {
-	Type   string
-	Object struct {
-		endpointSlice
-		statusError
-	}
 }
 
 func (scope registryScope) startKubernetesNamespace(ctx context.Context) *kubernetesNamespace {
@@ -106,7 +95,7 @@ func (n *kubernetesNamespace) publish(service string) {
 
 // setError reports a failed request to all watches.
 func (n *kubernetesNamespace) setError(err error) {
-	if statusCode(err) == http.StatusUnauthorized {
+	if StatusCode(err) == http.StatusUnauthorized {
 		n.client.closeIdleConns() // a renewed client certificate needs a new connection
 	}
 	n.mu.Lock()
@@ -126,7 +115,7 @@ func (n *kubernetesNamespace) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	path := "/apis/discovery.k8s.io/v1/namespaces/" + cmp.Or(n.name, namespace, "default") + "/endpointslices"
+	path := EndpointSlicePath(cmp.Or(n.name, namespace, "default"))
 	var limiter rateLimiter
 	for {
 		resumed, err := n.listAndWatch(ctx, path, &limiter)
@@ -135,7 +124,7 @@ func (n *kubernetesNamespace) follow(ctx context.Context) error {
 		}
 		// 410 Gone means that the resource version has expired. That is normal, unless it comes right after a list
 		// request.
-		if statusCode(err) != http.StatusGone {
+		if StatusCode(err) != http.StatusGone {
 			return err
 		}
 		if delay := limiter.reserve(minPublishInterval); delay > 0 && !resumed {
@@ -152,9 +141,12 @@ func (n *kubernetesNamespace) listAndWatch(ctx context.Context, path string, lim
 	cache := newEndpointSliceCache(n.onlyService)
 	n.restart = cancel
 	n.mu.Unlock()
-	err = n.list(ctx, path, cache)
+	resource := &kubernetesResource[endpointSlice]{client: n.client, path: path, selector: cache.query()}
+	err = resource.list(ctx, cache.maxEntries, cache.put)
+	// Publish nothing until the watch has started: if RBAC allows list but not watch, the status would flap between success and error.
+	started := func() { n.setCache(cache) }
 	for err == nil {
-		err = n.watch(ctx, path, cache)
+		err = resource.watch(ctx, started, func(slice *endpointSlice, isDeleted bool) error { return n.apply(cache, slice, isDeleted) })
 		if err == nil {
 			resumed = true
 			tick.Sleep(ctx, limiter.reserve(minPublishInterval))
@@ -169,85 +161,6 @@ func (c *endpointSliceCache) query() url.Values {
 		return url.Values{"labelSelector": {serviceNameLabel}}
 	}
 	return url.Values{"labelSelector": {serviceNameLabel + "=" + c.onlyService}}
-}
-
-// list fetches the EndpointSlices into c, page by page.
-func (n *kubernetesNamespace) list(ctx context.Context, path string, c *endpointSliceCache) error {
-	query := c.query()
-	query.Set("limit", strconv.Itoa(endpointSlicePageSize))
-	for range c.maxEntries / endpointSlicePageSize {
-		r, err := n.client.get(ctx, path, query, 0, 0)
-		if err != nil {
-			return err
-		}
-		next, err := c.decodePage(r)
-		r.close()
-		if err != nil || next == "" {
-			return err
-		}
-		query.Set("continue", next)
-	}
-	return errors.New("the list of EndpointSlices has too many pages")
-}
-
-// decodePage adds one page of a list to c, and returns the token for the next page, if any.
-func (c *endpointSliceCache) decodePage(r *registryResponse) (next string, err error) {
-	var metadata struct{ ResourceVersion, Continue string }
-	err = r.decodeElements('{', func(name string) error {
-		switch name {
-		case "metadata":
-			return r.decode(&metadata)
-		case "items":
-			return r.decodeElements('[', func(string) error {
-				var slice endpointSlice
-				if err := r.decode(&slice); err != nil {
-					return err
-				}
-				return c.put(&slice)
-			})
-		}
-		return r.decode(new(json.RawMessage))
-	})
-	if err != nil {
-		return "", err
-	}
-	if metadata.ResourceVersion == "" {
-		return "", errors.New("the response has no resourceVersion; check that the address is the Kubernetes API server")
-	}
-	r.drain()
-	c.resourceVersion = metadata.ResourceVersion
-	return metadata.Continue, nil
-}
-
-// watch puts c to use, and then applies and publishes the events after c.resourceVersion. It returns nil when the server ends
-// the watch.
-func (n *kubernetesNamespace) watch(ctx context.Context, path string, c *endpointSliceCache) error {
-	query := c.query()
-	maps.Copy(query, url.Values{
-		"watch":               {"1"},
-		"resourceVersion":     {c.resourceVersion},
-		"allowWatchBookmarks": {"true"},
-		"timeoutSeconds":      {strconv.Itoa(int(longPollTimeout.Seconds()))},
-	})
-	r, err := n.client.get(ctx, path, query, 0, longPollTimeout)
-	if err != nil {
-		return err // publish nothing until the watch request succeeds: if RBAC allows list but not watch, the status would flap between success and error
-	}
-	defer r.close()
-	n.setCache(c)
-	for {
-		var e endpointSliceEvent
-		err := r.decode(&e)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err == nil {
-			err = n.apply(c, &e)
-		}
-		if err != nil {
-			return err
-		}
-	}
 }
 
 // setCache publishes the endpoints of all Services if c is a new cache.
@@ -265,25 +178,14 @@ func (n *kubernetesNamespace) setCache(c *endpointSliceCache) {
 }
 
 // apply updates c with an event and publishes the result.
-func (n *kubernetesNamespace) apply(c *endpointSliceCache, e *endpointSliceEvent) error {
+func (n *kubernetesNamespace) apply(c *endpointSliceCache, slice *endpointSlice, isDeleted bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	slice := &e.Object.endpointSlice
-	c.resourceVersion = cmp.Or(string(slice.Metadata.ResourceVersion), c.resourceVersion)
 	oldService := c.serviceOf[slice.Metadata.Name]
-	switch e.Type {
-	case "ADDED", "MODIFIED":
-		if err := c.put(slice); err != nil {
-			return err
-		}
-	case "DELETED":
+	if isDeleted {
 		c.remove(slice.Metadata.Name)
-	case "BOOKMARK":
-		return nil
-	case "ERROR":
-		return &e.Object.statusError
-	default:
-		return fmt.Errorf("malformed response: unknown event type %.32q", e.Type)
+	} else if err := c.put(slice); err != nil {
+		return err
 	}
 	service := c.serviceOf[slice.Metadata.Name]
 	n.publish(service)

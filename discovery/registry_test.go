@@ -451,7 +451,7 @@ func FuzzRegistryResponse(f *testing.F) {
 	f.Add(`{"type":"ADDED","object":` + slice + `}`)
 	f.Fuzz(func(t *testing.T, body string) {
 		response := func() *registryResponse {
-			r := &registryResponse{body: strings.NewReader(body), jsonValueBytesLeft: maxJSONValueSize, ctx: t.Context()}
+			r := &registryResponse{body: strings.NewReader(body), maxValueSize: maxJSONValueSize, jsonValueBytesLeft: maxJSONValueSize, ctx: t.Context()}
 			r.decoder = json.NewDecoder(r)
 			return r
 		}
@@ -471,8 +471,12 @@ func FuzzRegistryResponse(f *testing.F) {
 		_, _ = decodeCheckDigests(response())
 		_, _ = decodeServiceDigests(response())
 		c := newEndpointSliceCache("web")
-		e := &endpointSliceEvent{}
-		if _, err := c.decodePage(response()); err == nil || (response().decode(e) == nil && new(kubernetesNamespace).apply(c, e) == nil) {
+		e := &watchEvent{}
+		resource := &kubernetesResource[endpointSlice]{}
+		apply := func(slice *endpointSlice, isDeleted bool) error {
+			return new(kubernetesNamespace).apply(c, slice, isDeleted)
+		}
+		if _, err := resource.decodePage(response(), c.put); err == nil || (response().decode(e) == nil && resource.applyEvent(e, apply) == nil) {
 			check(c.endpoints("web", config.ServiceSelector{}))
 		}
 	})

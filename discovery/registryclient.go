@@ -24,7 +24,12 @@ import (
 // decoded value by value, so this bounds the memory. Kubernetes stores no object over 1.5 MiB.
 const maxJSONValueSize = 2 << 20
 
-var errJSONValueTooLarge = fmt.Errorf("the discovery provider's response has an entry of more than %d MiB", maxJSONValueSize>>20)
+// valueTooLargeError is the limit that a JSON value has exceeded.
+type valueTooLargeError int
+
+func (e valueTooLargeError) Error() string {
+	return fmt.Sprintf("the discovery provider's response has an entry of more than %d MiB", int(e)>>20)
+}
 
 type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
@@ -32,7 +37,7 @@ type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 // counting Consul's blocking queries.
 const maxConcurrentRequests = 4
 
-// registryClient sends the GET requests for all services of a provider. It uses no HTTP proxy and follows no redirect, so that
+// registryClient sends the requests for all services of a provider. It uses no HTTP proxy and follows no redirect, so that
 // the token goes only to the configured address.
 type registryClient struct {
 	conf      *config.DiscoveryProvider
@@ -46,6 +51,7 @@ type registryClient struct {
 	// requestSlots makes a burst of requests reuse connections. Without it, each would dial before the first one has learned
 	// that the server multiplexes.
 	requestSlots chan struct{}
+	maxValueSize int // limits one JSON value of a response
 }
 
 func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]byte, error), dial dialFunc) *registryClient {
@@ -58,6 +64,7 @@ func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]
 		readFile:     readFile,
 		dial:         dial,
 		requestSlots: make(chan struct{}, maxConcurrentRequests),
+		maxValueSize: maxJSONValueSize,
 	}
 	c.transport = &http.Transport{
 		DialContext:            dial,
@@ -166,7 +173,7 @@ func (c *registryClient) readTokenOrNameFile(name string) (string, error) {
 	return word, err
 }
 
-// statusError is an HTTP status other than 200, or the equivalent event in a Kubernetes watch.
+// statusError is an HTTP status other than 200 or 201, or the equivalent event in a Kubernetes watch.
 type statusError struct {
 	Code    int
 	Message string
@@ -184,41 +191,47 @@ func (e *statusError) Error() string {
 	return text
 }
 
-// statusCode returns the code of a statusError, or 0 for any other error.
-func statusCode(err error) int {
+// StatusCode returns the HTTP status with which a registry has refused a request, or 0 for any other error.
+func StatusCode(err error) int {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.Code
 	}
 	return 0
 }
 
-// registryResponse is a response with status 200 whose body is JSON.
+// registryResponse is a successful response whose body is JSON.
 type registryResponse struct {
 	header             http.Header
 	token              string // the token of the request
 	decoder            *json.Decoder
 	body               io.Reader
 	readErr            error // the last error of body
-	jsonValueBytesLeft int   // bytes that may still be read for the JSON value being decoded
-	elements           int   // the number of elements that decodeElements has reached
+	maxValueSize       int
+	jsonValueBytesLeft int // bytes that may still be read for the JSON value being decoded
+	elements           int // the number of elements that decodeElements has reached
 	ctx                context.Context
 	close              func()
 }
 
-func (c *registryClient) newRequest(path string, query url.Values, token string) *http.Request {
+func (c *registryClient) newRequest(method, path string, query url.Values) *http.Request {
 	target := &url.URL{Scheme: "http", Host: c.address, Path: path, RawQuery: query.Encode()}
 	if c.conf.TLS {
 		target.Scheme = "https"
 	}
-	req := &http.Request{Method: http.MethodGet, URL: target, Header: http.Header{"Accept": {"application/json"}, "User-Agent": {"weir"}}}
+	return &http.Request{Method: method, URL: target, Header: http.Header{"Accept": {"application/json"}, "User-Agent": {"weir"}}}
+}
+
+// authorize adds the token to a request, and returns it.
+func (c *registryClient) authorize(req *http.Request) (token string, err error) {
+	token, err = c.readTokenOrNameFile(c.conf.TokenFile) // read for each request, because tokens rotate
 	switch {
-	case token == "":
+	case token == "" || err != nil:
 	case c.conf.Kind == config.Consul:
 		req.Header.Set("X-Consul-Token", token)
 	default:
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	return req
+	return token, err
 }
 
 // roundTrip sends a request. Unless it is a blocking query, it first waits for one of the requestSlots.
@@ -235,31 +248,36 @@ func (c *registryClient) roundTrip(req *http.Request, blocking bool) (*http.Resp
 	return c.queryTransport.RoundTrip(req)
 }
 
-// get sends a request. The headers must arrive within headerWait and the whole response within bodyWait, each plus the
-// configured timeout. The caller must close the response.
+// get sends a GET request; see send.
 func (c *registryClient) get(ctx context.Context, path string, query url.Values, headerWait, bodyWait time.Duration) (*registryResponse, error) {
-	token, err := c.readTokenOrNameFile(c.conf.TokenFile) // read for each request, because tokens rotate
+	return c.send(ctx, c.newRequest(http.MethodGet, path, query), headerWait, bodyWait)
+}
+
+// send sends a request. The headers must arrive within headerWait and the whole response within bodyWait, each plus the
+// configured timeout. The caller must close the response.
+func (c *registryClient) send(ctx context.Context, req *http.Request, headerWait, bodyWait time.Duration) (*registryResponse, error) {
+	token, err := c.authorize(req)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	start := time.Now()
 	deadline := time.AfterFunc(headerWait+c.conf.Timeout, func() { cancel(fmt.Errorf("request to %s timed out", c.address)) })
-	resp, err := c.roundTrip(c.newRequest(path, query, token).WithContext(ctx), headerWait > 0)
+	resp, err := c.roundTrip(req.WithContext(ctx), headerWait > 0)
 	if err != nil {
 		deadline.Stop()
 		defer cancel(nil)
 		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("request to %s failed: %w", c.address, withoutSocketAddresses(err)))
 	}
 	deadline.Reset(bodyWait + c.conf.Timeout - time.Since(start))
-	r := &registryResponse{header: resp.Header, token: token, body: resp.Body, jsonValueBytesLeft: maxJSONValueSize, ctx: ctx}
+	r := &registryResponse{header: resp.Header, token: token, body: resp.Body, maxValueSize: c.maxValueSize, jsonValueBytesLeft: c.maxValueSize, ctx: ctx}
 	r.close = func() {
 		deadline.Stop()
 		_ = resp.Body.Close() // a Close error does not matter for a response body
 		cancel(nil)
 	}
 	r.decoder = json.NewDecoder(r)
-	if resp.StatusCode == http.StatusOK {
+	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusCreated {
 		return r, nil
 	}
 	defer r.close()
@@ -280,10 +298,10 @@ func withoutSocketAddresses(err error) error {
 	return err
 }
 
-// Read reads from the body. It fails once the current JSON value exceeds maxJSONValueSize.
+// Read reads from the body. It fails once the current JSON value exceeds maxValueSize.
 func (r *registryResponse) Read(p []byte) (int, error) {
 	if r.jsonValueBytesLeft == 0 {
-		return 0, errJSONValueTooLarge
+		return 0, valueTooLargeError(r.maxValueSize)
 	}
 	n, err := r.body.Read(p[:min(len(p), r.jsonValueBytesLeft)])
 	r.jsonValueBytesLeft -= n
@@ -298,7 +316,7 @@ func (r *registryResponse) drain() {
 
 // decode decodes the next JSON value. The error wraps io.EOF if the response ended before it.
 func (r *registryResponse) decode(v any) error {
-	r.jsonValueBytesLeft = maxJSONValueSize
+	r.jsonValueBytesLeft = r.maxValueSize
 	return r.describeReadError(r.decoder.Decode(v))
 }
 
@@ -331,7 +349,7 @@ func (r *registryResponse) decodeElements(open json.Delim, each func(name string
 // describeReadError explains an error from reading the response.
 func (r *registryResponse) describeReadError(err error) error {
 	switch {
-	case err == nil, errors.Is(err, errJSONValueTooLarge):
+	case err == nil, errors.Is(err, valueTooLargeError(r.maxValueSize)):
 		return err
 	case r.ctx.Err() != nil:
 		return context.Cause(r.ctx)

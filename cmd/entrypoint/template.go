@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/weir-lb/weir/internal/resolvconf"
 )
 
 // expandTemplates generates configuration files from the templates in /etc/nginx/templates. It honors the same
@@ -47,25 +49,10 @@ func templateVars(environment []string, filter string) (map[string]string, error
 			values[name] = value
 		}
 	}
-	if servers := nameServers("/etc/resolv.conf"); os.Getenv("NGINX_ENTRYPOINT_LOCAL_RESOLVERS") != "" && servers != "" {
+	if servers := strings.Join(resolvconf.NameServers(resolvconf.SystemFile), " "); os.Getenv("NGINX_ENTRYPOINT_LOCAL_RESOLVERS") != "" && servers != "" {
 		values["NGINX_LOCAL_RESOLVERS"] = servers
 	}
 	return values, nil
-}
-
-// nameServers returns the name servers in a resolv.conf, formatted for the resolver directive.
-func nameServers(file string) string {
-	text, _ := os.ReadFile(file) // an unreadable resolv.conf yields no name servers
-	var servers []string
-	for line := range strings.Lines(string(text)) {
-		if words := strings.Fields(line); len(words) > 1 && words[0] == "nameserver" {
-			if strings.Contains(words[1], ":") {
-				words[1] = "[" + words[1] + "]"
-			}
-			servers = append(servers, words[1])
-		}
-	}
-	return strings.Join(servers, " ")
 }
 
 // expandTemplateDir expands each file under dir that has the suffix and writes it to the same path under out, without the

@@ -40,7 +40,10 @@ func dnsQueryOf(q lb.DNSQuery) state.DNSQuery {
 
 // providerOf returns the provider that answers a query.
 func (f *Syncer) providerOf(q *lb.DNSQuery) discovery.Provider {
-	if q.Provider != nil {
+	switch {
+	case f.isLocal(q):
+		return f.LocalProvider
+	case q.Provider != nil:
 		return &f.ServiceRegistries
 	}
 	return f.resolver
@@ -69,7 +72,7 @@ func (f *Syncer) committedRecords(q state.DNSQuery) ([]config.Record, bool) {
 func (f *Syncer) SetDNSWatches(queries []lb.DNSQuery) {
 	f.watchMu.Lock()
 	defer f.watchMu.Unlock()
-	before := f.replaceWatches(queries)
+	before := f.replaceWatches(f.setLocalWatches(queries))
 	defer func() { // only after the new watches have started, so that they take over the running lookups
 		for _, old := range before {
 			if old.stopLookups != nil {

@@ -4,6 +4,7 @@
 //	upstream edits, keyvals   Raft              apply.go
 //	sticky and ticket keys    Raft              keys.go
 //	discovered servers        Raft              discoverywatch.go, discoverycoordinator.go, endpoints.go
+//	endpoints of Ingresses    nothing           localdiscovery.go
 //	failed lookups            gossip            discoveryfailure.go
 //	health reports            gossip            health.go
 //	sessions, limit counts    gossip and RPC    sessions.go, rebalance.go
@@ -38,6 +39,10 @@ type Syncer struct {
 	Balancer           *lb.Balancer       // must be set before Attach
 	SharedConfigWaiter SharedConfigWaiter // may be nil; must be set before the cluster is opened
 	ServiceRegistries  discovery.Registries
+	// LocalProvider, if set, answers the queries for the discovery block LocalProviderName. Each node uses its own answers, which
+	// are neither stored nor shared.
+	LocalProvider     discovery.Provider
+	LocalProviderName string
 
 	resolver             *discovery.Resolver
 	log                  *errorlog.Logger
@@ -69,6 +74,8 @@ type Syncer struct {
 
 	watchMu sync.Mutex // serializes starting and stopping DNS and service discovery watches
 	applyMu sync.Mutex // held in applyRecords, so that older records cannot overwrite newer ones
+
+	localWatches map[state.DNSQuery]func() // the stop functions; guarded by watchMu
 
 	mu               sync.Mutex
 	discoveryWatches map[state.DNSQuery]*discoveryWatch

@@ -1,0 +1,126 @@
+package discovery
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
+)
+
+const (
+	// maxObjectSize limits the JSON of any object. It allows for 1.5 MiB of characters that each take six bytes when escaped, so
+	// that nobody can stop a watch by storing such an object.
+	maxObjectSize = 12 << 20
+	// maxListedObjects limits a list of a KubernetesAPI.
+	maxListedObjects = 5_000_000
+)
+
+// KubernetesAPI reads and writes any resources of a Kubernetes API server. It is safe for concurrent use.
+type KubernetesAPI struct {
+	client     *registryClient
+	pathPrefix string
+}
+
+// NewKubernetesAPI returns a client for a provider. pathPrefix is usually empty. readFile reads the provider's files.
+func NewKubernetesAPI(conf *config.DiscoveryProvider, pathPrefix string, readFile func(name string) ([]byte, error)) *KubernetesAPI {
+	client := newRegistryClient(conf, readFile, nil)
+	client.maxValueSize = maxObjectSize
+	return &KubernetesAPI{client: client, pathPrefix: pathPrefix}
+}
+
+// Close closes the idle connections.
+func (a *KubernetesAPI) Close() { a.client.closeIdleConns() }
+
+// Do sends a request with body as JSON, unless that is nil, and decodes the response into result, unless that is nil. The body of
+// a PATCH is a merge patch.
+func (a *KubernetesAPI) Do(ctx context.Context, method, path string, body, result any) error {
+	req := a.client.newRequest(method, a.pathPrefix+path, nil)
+	if body != nil {
+		text, err := json.Marshal(body)
+		if err != nil {
+			return err
+		}
+		req.Body = io.NopCloser(bytes.NewReader(text))
+		req.ContentLength = int64(len(text))
+		req.Header.Set("Content-Type", "application/json")
+		if method == http.MethodPatch {
+			req.Header.Set("Content-Type", "application/merge-patch+json")
+		}
+	}
+	r, err := a.client.send(ctx, req, 0, 0)
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	if result == nil {
+		result = new(json.RawMessage)
+	}
+	defer r.drain()
+	return r.decode(result)
+}
+
+// ListKubernetes returns the objects at a path that match a selector, which may be nil.
+func ListKubernetes[T any](ctx context.Context, a *KubernetesAPI, path string, selector url.Values) ([]*T, error) {
+	return listAll(ctx, &kubernetesResource[T]{client: a.client, path: a.pathPrefix + path, selector: selector})
+}
+
+func listAll[T any](ctx context.Context, resource *kubernetesResource[T]) (list []*T, err error) {
+	err = resource.list(ctx, maxListedObjects, func(object *T) error {
+		list = append(list, object)
+		return nil
+	})
+	return list, err
+}
+
+// KubernetesWatch follows the objects at a path. Its functions are called one at a time.
+type KubernetesWatch[T any] struct {
+	Path     string
+	Selector url.Values
+	Tasks    *task.Supervisor
+
+	Replace func(all []*T)                  // receives each complete list
+	Apply   func(object *T, isDeleted bool) // receives each change after that list
+	Report  func(err error)                 // receives why the objects may be outdated, and nil after each Replace
+}
+
+// Run lists and watches until ctx is done. It lists again after each failure.
+func (w *KubernetesWatch[T]) Run(ctx context.Context, a *KubernetesAPI) {
+	report := func(err error) {
+		if StatusCode(err) == http.StatusUnauthorized {
+			a.client.closeIdleConns() // a renewed client certificate needs a new connection
+		}
+		if StatusCode(err) != http.StatusGone { // the version has expired, which is normal
+			w.Report(err)
+		}
+	}
+	registryScope{tasks: w.Tasks}.retryWatch(ctx, func(ctx context.Context) error { return w.listAndWatch(ctx, a) }, report)
+}
+
+func (w *KubernetesWatch[T]) listAndWatch(ctx context.Context, a *KubernetesAPI) error {
+	resource := &kubernetesResource[T]{client: a.client, path: a.pathPrefix + w.Path, selector: w.Selector}
+	list, err := listAll(ctx, resource)
+	isReported := false
+	started := func() { // the list counts only now, or a missing permission to watch would seem to come and go
+		if !isReported {
+			w.Replace(list)
+			w.Report(nil)
+			list = nil
+			isReported = true
+		}
+	}
+	var limiter rateLimiter
+	for err == nil {
+		tick.Sleep(ctx, limiter.reserve(minPublishInterval))
+		err = resource.watch(ctx, started, func(object *T, isDeleted bool) error {
+			w.Apply(object, isDeleted)
+			return nil
+		})
+	}
+	return err
+}
