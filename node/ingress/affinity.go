@@ -1,0 +1,79 @@
+package ingress
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/weir-lb/weir/config"
+)
+
+// stickyCookie is the cookie of the annotation "affinity".
+type stickyCookie struct {
+	pos         config.Pos
+	name, path  string
+	lifetime    string   // in seconds; may be empty
+	flags       []string // as the sticky directive takes them, which is also how Set-Cookie does
+	definitions []definition
+}
+
+// stickyCookieOf returns the cookie of a route, or nil. A canary uses that of its primary route, unless it keeps no client on its side.
+func stickyCookieOf(r, primary *route, isSecure bool) *stickyCookie {
+	in := r.owner
+	if r != primary && keepsSide(r, primary) {
+		in = primary.owner
+	}
+	v := in.values["affinity"]
+	if !v.isSet() {
+		return nil
+	}
+	c := &stickyCookie{pos: v.pos, name: in.get("session-cookie-name").text, path: "/", flags: []string{"httponly"}}
+	if _, err := cookiePath(r.path); err == nil && !primary.isRegex {
+		c.path = r.path
+	}
+	c.path = cmp.Or(in.values["session-cookie-path"].text, c.path)
+	c.lifetime = in.values.first("session-cookie-max-age", "session-cookie-expires").text
+	if domain := in.values["session-cookie-domain"]; domain.isSet() {
+		c.flags = append(c.flags, "domain="+domain.text)
+	}
+	if isSecure || in.values["session-cookie-secure"].isTrue() {
+		c.flags = append(c.flags, "secure")
+	}
+	switch sameSite := in.values["session-cookie-samesite"]; {
+	case sameSite.text == "None" && in.values["session-cookie-conditional-samesite-none"].isTrue():
+		c.flags = append(c.flags, "samesite="+sameSiteNoneVariable)
+		c.definitions = []definition{sameSiteNone()}
+	case sameSite.isSet():
+		c.flags = append(c.flags, "samesite="+sameSite.text)
+	}
+	return c
+}
+
+// args returns the arguments of the sticky directive.
+func (c *stickyCookie) args() []string {
+	args := slices.Concat([]string{"cookie", c.name, "path=" + c.path}, c.flags)
+	if c.lifetime != "" {
+		args = append(args, "expires="+c.lifetime)
+	}
+	return args
+}
+
+// attributes returns what follows the value in Set-Cookie, with variables.
+func (c *stickyCookie) attributes() string {
+	text := "; path=" + escapeVariables(c.path) + "; " + strings.Join(c.flags, "; ")
+	if c.lifetime != "" {
+		text += "; max-age=" + c.lifetime
+	}
+	return text
+}
+
+const sameSiteNoneVariable = "$k8s_samesite_none"
+
+// sameSiteNone defines a variable that is empty for the browsers that reject or misread SameSite=None: Chrome 51 to 66, and those of
+// iOS 12 and macOS 10.14.
+func sameSiteNone() definition {
+	d := definition{name: sameSiteNoneVariable}
+	const incompatible = `~Chrom(?:e|ium)/(?:5[1-9]|6[0-6])\.|CPU (?:iPhone )?OS 12_|Mac OS X 10_14.*Version/.*Safari`
+	d.content.addMap(defaultsPos, "$http_user_agent", sameSiteNoneVariable, incompatible, "", "default", "None")
+	return d
+}

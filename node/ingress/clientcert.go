@@ -1,0 +1,55 @@
+package ingress
+
+import "github.com/weir-lb/weir/discovery/kube"
+
+// clientCertPolicy is what the auth-tls annotations add to a host.
+type clientCertPolicy struct {
+	server  directives
+	check   directives // for each location
+	headers headers
+}
+
+func (in *ingress) addClientCertificates() {
+	v := in.values["auth-tls-secret"]
+	if !v.isSet() {
+		return
+	}
+	secret := findNamed(in, kube.Secrets, v)
+	if secret == nil {
+		return
+	}
+	ca := in.addSecretFile(secret, "ca.crt")
+	if ca == "" {
+		in.reject(v, `the Secret has no "ca.crt"`)
+		return
+	}
+	p := &in.clientCert
+	p.server.add(v.pos, "ssl_client_certificate", ca)
+	if crl := in.addSecretFile(secret, "ca.crl"); crl != "" {
+		p.server.add(v.pos, "ssl_crl", crl)
+	}
+	mode := in.get("auth-tls-verify-client")
+	p.server.add(mode.pos, "ssl_verify_client", mode.text)
+	depth := in.get("auth-tls-verify-depth")
+	p.server.add(depth.pos, "ssl_verify_depth", depth.text)
+	if page := in.values["auth-tls-error-page"]; page.isSet() {
+		name := "@client-certificate-error"
+		p.server.add(page.pos, "error_page", "495", "496", "=", name)
+		p.server.addBlock(page.pos, one(page.pos, "return", "302", page.text), "location", name)
+	}
+	if subject := in.values["auth-tls-match-cn"]; subject.isSet() {
+		p.check.addIf(subject.pos, one(subject.pos, "return", "403", "client certificate unauthorized"), "$ssl_client_s_dn", "!~", subject.text)
+	}
+	p.headers.set(v.pos, "ssl-client-verify", "$ssl_client_verify")
+	p.headers.set(v.pos, "ssl-client-subject-dn", "$ssl_client_s_dn")
+	p.headers.set(v.pos, "ssl-client-issuer-dn", "$ssl_client_i_dn")
+	p.headers.set(v.pos, "ssl-client-cert", "")
+	if pass := in.values["auth-tls-pass-certificate-to-upstream"]; pass.isTrue() {
+		p.headers.set(pass.pos, "ssl-client-cert", "$ssl_client_escaped_cert")
+	}
+}
+
+// requiresClientCertificates reports whether the Ingress asks for them, even if it is closed.
+func (in *ingress) requiresClientCertificates() bool {
+	return in.object.Metadata.Annotations[in.settings.AnnotationPrefix+"/auth-tls-secret"] != ""
+}

@@ -1,0 +1,205 @@
+package ingress
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// host is a virtual server: what all Ingresses say about one host name.
+type host struct {
+	name      string     // empty for the default server
+	ingresses []*ingress // those that are not canaries, by precedence
+	routes    []*route
+	canaries  map[*route]*route // by the route that each is attached to
+	aliases   []string
+}
+
+// first returns the first open Ingress that has an annotation, and its value. Such annotations apply to the whole host.
+func (h *host) first(name string) (*ingress, value) {
+	for _, in := range h.ingresses {
+		if v := in.values[name]; v.isSet() && !v.isFalse() && !in.isClosed {
+			return in, v
+		}
+	}
+	return nil, value{}
+}
+
+// hasTLS reports whether an open Ingress asks for TLS. That does not depend on the Secrets, so that they can change without a reload.
+func (h *host) hasTLS() bool {
+	return slices.ContainsFunc(h.ingresses, func(in *ingress) bool {
+		return !in.isClosed && (len(in.object.Spec.TLS) > 0 || in.values["weir/acme"].isTrue())
+	})
+}
+
+// merger combines Ingresses into the blocks of a configuration.
+type merger struct {
+	*settings
+	lookup      *lookup
+	hosts       []*host // the default server, and then by their first Ingress
+	hostsByName map[string]*host
+	findings    map[*ingress]*findings // about conflicts between Ingresses
+
+	definitions  definitions
+	files        map[string][]byte
+	certificates map[string]certificateRequest // by ID
+}
+
+func newMerger(s *settings, l *lookup, sorted []*ingress) *merger {
+	m := &merger{
+		settings:     s,
+		lookup:       l,
+		hostsByName:  map[string]*host{},
+		findings:     map[*ingress]*findings{},
+		files:        map[string][]byte{},
+		certificates: map[string]certificateRequest{},
+	}
+	m.host("")
+	for _, in := range sorted {
+		if !in.isCanary() {
+			m.addIngress(in)
+		}
+	}
+	for _, h := range m.hosts {
+		m.closeRoutesWithoutClientCertificates(h)
+		m.addFallback(h)
+	}
+	for _, in := range sorted {
+		if in.isCanary() && !in.isClosed {
+			m.attachCanary(in)
+		}
+	}
+	return m
+}
+
+func (m *merger) report(in *ingress, subject string, outcome Outcome, format string, args ...any) {
+	if m.findings[in] == nil {
+		m.findings[in] = &findings{}
+	}
+	m.findings[in].add(subject, outcome, format, args...)
+}
+
+func (m *merger) host(name string) *host {
+	if m.hostsByName[name] == nil {
+		m.hostsByName[name] = &host{name: name}
+		m.hosts = append(m.hosts, m.hostsByName[name])
+	}
+	return m.hostsByName[name]
+}
+
+// mayUse reports whether an Ingress may add to a host.
+func (m *merger) mayUse(h *host, in *ingress) bool {
+	if !m.ExclusiveHosts || len(h.ingresses) == 0 || h.ingresses[0].ref.Namespace == in.ref.Namespace {
+		return true
+	}
+	m.report(in, cmp.Or(h.name, "*"), Warning, "the host belongs to another namespace, so its rules are ignored")
+	return false
+}
+
+func (m *merger) addIngress(in *ingress) {
+	for _, name := range in.hosts {
+		h := m.host(name)
+		if m.mayUse(h, in) && !h.endsWith(in) {
+			h.ingresses = append(h.ingresses, in)
+		}
+	}
+	for _, r := range in.routes {
+		h := m.hostsByName[r.host]
+		switch {
+		case !h.endsWith(in):
+		case in.isClosed:
+			h.routes = append(h.routes, r.closed())
+		default:
+			h.routes = append(h.routes, r)
+		}
+	}
+}
+
+func (h *host) endsWith(in *ingress) bool {
+	return len(h.ingresses) > 0 && h.ingresses[len(h.ingresses)-1] == in
+}
+
+// lostClientCertificates returns the closed Ingress that should require client certificates for the routes of in, or nil. It binds
+// its own namespace, and others only if it is the host's first Ingress, so that a newcomer's mistake does not close theirs.
+func (h *host) lostClientCertificates(in *ingress) *ingress {
+	if other, _ := h.first("auth-tls-secret"); other != nil {
+		return nil
+	}
+	for i, other := range h.ingresses {
+		if other.isClosed && other.requiresClientCertificates() && (i == 0 || other.ref.Namespace == in.ref.Namespace) {
+			return other
+		}
+	}
+	return nil
+}
+
+func (m *merger) closeRoutesWithoutClientCertificates(h *host) {
+	if !slices.ContainsFunc(h.ingresses, func(in *ingress) bool { return in.isClosed && in.requiresClientCertificates() }) {
+		return
+	}
+	for i, r := range h.routes {
+		if other := h.lostClientCertificates(r.owner); other != nil && !r.isClosed {
+			m.report(r.owner, r.subject(), Closed, "%s requires client certificates for this host, and is closed", other.pos)
+			h.routes[i] = r.closed()
+		}
+	}
+}
+
+// addFallback adds the default backend of the host's first Ingress. For the default server, any Ingress may have it.
+func (m *merger) addFallback(h *host) {
+	for _, in := range h.ingresses {
+		if in.fallback != nil {
+			r := *in.fallback
+			r.host = h.name
+			r.pattern = r.path
+			r.isClosed = r.isClosed || in.isClosed || h.lostClientCertificates(in) != nil
+			h.routes = append(h.routes, &r)
+			return
+		}
+		if h.name != "" {
+			return
+		}
+	}
+}
+
+func (m *merger) attachCanary(in *ingress) {
+	routes := in.routes
+	if in.fallback != nil && len(routes) == 0 {
+		routes = []*route{in.fallback}
+	}
+	for _, r := range routes {
+		h := cmp.Or(m.hostsByName[r.host], &host{})
+		i := slices.IndexFunc(h.routes, func(other *route) bool { return other.path == r.path && other.isFallback == r.isFallback })
+		switch {
+		case r.isClosed || !m.mayUse(h, in):
+		case i < 0:
+			m.report(in, r.subject(), Warning, "no other Ingress has this host and path")
+		case h.canaries[h.routes[i]] != nil:
+			m.report(in, r.subject(), Warning, "the path has an older canary")
+		case h.canaries == nil:
+			h.canaries = map[*route]*route{h.routes[i]: r}
+		default:
+			h.canaries[h.routes[i]] = r
+		}
+	}
+}
+
+// claimName reserves a further name for a host, unless another has it.
+func (m *merger) claimName(h *host, name string, in *ingress, v value) bool {
+	if other := m.hostsByName[name]; other != nil {
+		if other != h {
+			m.report(in, v.name, Warning, "%s is already the name of another host", name)
+		}
+		return false
+	}
+	m.hostsByName[name] = h
+	return true
+}
+
+// wwwCounterpart returns the name with "www." added or removed.
+func wwwCounterpart(name string) string {
+	if bare, ok := strings.CutPrefix(name, "www."); ok {
+		return bare
+	}
+	return "www." + name
+}

@@ -1,0 +1,98 @@
+package ingress
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+
+	"github.com/weir-lb/weir/discovery/kube"
+)
+
+// route sends the requests for a host and a path to a backend.
+type route struct {
+	owner   *ingress
+	host    string // empty for the default server
+	path    string
+	isExact bool
+	backend *backend
+
+	isRegex     bool // it puts its host into regex mode
+	isRewritten bool
+	isFallback  bool // it gets only what no other route claims
+	isClosed    bool
+	pattern     string // the path in regex mode
+}
+
+// subject names r in a finding.
+func (r *route) subject() string { return cmp.Or(r.host, "*") + r.path }
+
+var unusualPathCharacter = regexp.MustCompile(`[^A-Za-z0-9/._-]`)
+
+// addRoutes reads the rules and the default backend.
+func (in *ingress) addRoutes() {
+	spec := &in.object.Spec
+	for _, rule := range spec.Rules {
+		host, err := hostName(rule.Host)
+		if err != nil && rule.Host != "" {
+			in.findings.add(rule.Host, Closed, "invalid host: %v", err)
+			continue
+		}
+		in.hosts = append(in.hosts, host)
+		for _, p := range rule.HTTP.Paths {
+			in.addPath(host, &p)
+		}
+	}
+	if spec.DefaultBackend != nil {
+		in.fallback = &route{owner: in, path: "/", isFallback: true}
+		in.resolveBackend(in.fallback, spec.DefaultBackend)
+		if len(spec.Rules) == 0 {
+			in.hosts = []string{""}
+		}
+	}
+}
+
+func (in *ingress) addPath(host string, p *kube.Path) {
+	r := &route{owner: in, host: host, path: cmp.Or(p.Path, "/"), isExact: p.PathType == "Exact"}
+	if _, err := absolutePath(r.path); err != nil {
+		in.findings.add(r.subject(), Closed, "invalid path: %v", err)
+		return
+	}
+	target := in.values["rewrite-target"]
+	r.isRewritten = target.isSet() && target.text != r.path
+	r.isRegex = r.isRewritten || in.values["use-regex"].isTrue()
+	r.pattern = r.path
+	in.routes = append(in.routes, r)
+	in.resolveBackend(r, &p.Backend)
+	if !unusualPathCharacter.MatchString(r.path) {
+		return
+	}
+	if p.PathType == "Exact" || p.PathType == "Prefix" {
+		in.findings.add(r.subject(), Warning, "it is served, but such characters belong in a path of the type ImplementationSpecific")
+	}
+	switch _, err := regex(r.path); {
+	case err != nil && r.isRegex:
+		in.closeRoute(r, "invalid regular expression: "+messageOf(err))
+	case !r.isRegex && (err != nil || strings.Contains(r.path, "(?")): // another Ingress may start regex mode
+		r.pattern = regexp.QuoteMeta(r.path)
+	}
+}
+
+func (in *ingress) closeRoute(r *route, reason string) {
+	in.findings.add(r.subject(), Closed, "%s", reason)
+	*r = *r.closed()
+}
+
+// closed returns r as a route that returns 503. A regular expression shrinks to its literal beginning, so that it changes neither
+// the mode of its host nor the routes of others.
+func (r *route) closed() *route {
+	c := *r
+	c.isClosed = true
+	c.isRegex = false
+	if end := strings.IndexAny(r.path, `()[]{}*+?|^$\`); r.isRegex && end >= 0 {
+		c.path = strings.TrimSuffix(r.path[:end], ".")
+		c.pattern = regexp.QuoteMeta(c.path)
+		c.isExact = false
+		c.isFallback = true
+	}
+	return &c
+}

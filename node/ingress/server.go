@@ -1,0 +1,174 @@
+package ingress
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weir-lb/weir/config"
+)
+
+// listenDirectives returns the listen directives for a port on all addresses.
+func listenDirectives(port int, params ...string) (list directives) {
+	for _, address := range []string{"", "[::]:"} {
+		list.add(defaultsPos, "listen", append([]string{address + strconv.Itoa(port)}, params...)...)
+	}
+	return list
+}
+
+func (s *settings) internalHTTPSAddress() string {
+	return "127.0.0.1:" + strconv.Itoa(s.InternalHTTPSPort)
+}
+
+func (s *settings) clientPorts(params ...string) directives {
+	public := slices.Clone(params)
+	if s.values["use-proxy-protocol"].isTrue() {
+		public = append(public, "proxy_protocol")
+	}
+	list := listenDirectives(s.HTTPPort, public...)
+	if s.SSLPassthrough {
+		list.add(defaultsPos, "listen", append([]string{s.internalHTTPSAddress(), "ssl"}, params...)...)
+		return list
+	}
+	return append(list, listenDirectives(s.HTTPSPort, append(public, "ssl")...)...)
+}
+
+// serverName returns the argument of server_name. Unlike nginx's wildcard, that of an Ingress matches exactly one label.
+func serverName(host string) string {
+	if parent, ok := strings.CutPrefix(host, "*"); ok {
+		return `~^[^.]+` + regexp.QuoteMeta(parent) + "$"
+	}
+	if host == "" {
+		return "_"
+	}
+	return host
+}
+
+// buildServers returns the server blocks of all hosts.
+func (m *merger) buildServers() (list directives) {
+	ports := m.clientPorts()
+	for _, h := range m.hosts {
+		if in, v := h.first("server-alias"); in != nil && h.name != "" {
+			h.aliases = slices.DeleteFunc(v.words(), func(name string) bool { return !m.claimName(h, name, in, v) })
+		}
+	}
+	for _, h := range m.hosts {
+		at := defaultsPos
+		if len(h.ingresses) > 0 {
+			at = h.ingresses[0].pos
+		}
+		content := slices.Clone(ports)
+		if h.name == "" {
+			content = m.clientPorts("default_server")
+		}
+		list.addBlock(at, append(content, m.serverContent(h, at)...), "server")
+		in, v := h.first("from-to-www-redirect")
+		if name := wwwCounterpart(h.name); in != nil && h.name != "" && h.name[0] != '*' && m.claimName(&host{}, name, in, v) {
+			list.addBlock(v.pos, slices.Concat(ports, m.wwwRedirect(h, name, v.pos)), "server")
+		}
+	}
+	return list
+}
+
+func (m *merger) wwwRedirect(h *host, name string, at config.Pos) directives {
+	list := one(at, "server_name", name)
+	list.append(m.certificateDirectives(h, name, at)...)
+	list.add(at, "return", m.values["http-redirect-code"].text, m.scheme()+"://"+h.name+"$request_uri")
+	return list
+}
+
+func (m *merger) serverContent(h *host, at config.Pos) directives {
+	names := []string{serverName(h.name)}
+	for _, alias := range h.aliases {
+		names = append(names, serverName(alias))
+	}
+	list := one(at, "server_name", names...)
+	list.append(m.certificateDirectives(h, h.name, at)...)
+	if _, v := h.first("ssl-ciphers"); v.isSet() {
+		list.add(v.pos, "ssl_ciphers", v.text)
+	}
+	c := &serverContext{host: h, hasTLS: h.hasTLS(), variables: m.variables}
+	if in, v := h.first("auth-tls-secret"); in != nil {
+		c.clientCert = in.clientCert
+		m.reportShadowed(h, in, v)
+		list.append(c.clientCert.server...)
+	}
+	snippet := withoutRequestHeaders(m.serverSnippet)
+	if in, v := h.first("server-snippet"); in != nil {
+		snippet = slices.Concat(snippet, in.serverSnippet)
+		c.variables |= in.variables
+		m.reportShadowed(h, in, v)
+	}
+	list.append(snippet...)
+	if _, v := h.first("app-root"); v.isSet() {
+		list.addIf(v.pos, one(v.pos, "return", "302", m.scheme()+"://$http_host"+v.text), "$uri", "=", "/")
+	}
+	// One redirect for the whole server takes half the memory and reload time of one for each location.
+	if redirect, isCommon := m.commonRedirect(c); isCommon && len(snippet) == 0 {
+		c.redirectsItself = true
+		list.append(m.redirectDirectives(redirect)...)
+	}
+	return append(list, m.locations(c, at, locationsIn(snippet))...)
+}
+
+// reportShadowed warns the other Ingresses of a host that have an annotation which only the first can set.
+func (m *merger) reportShadowed(h *host, first *ingress, v value) {
+	for _, in := range h.ingresses {
+		if other := in.values[v.name]; in != first && other.isSet() && other.text != v.text && !in.isClosed {
+			m.report(in, v.name, Warning, "the host %s has the value of an older Ingress", serverName(h.name))
+		}
+	}
+}
+
+// commonRedirect returns the redirect to HTTPS of the first route, and whether all have the same.
+func (m *merger) commonRedirect(c *serverContext) (first httpsRedirect, isCommon bool) {
+	if len(c.routes) == 0 || c.name == "" {
+		return first, false
+	}
+	first = m.httpsRedirectOf(c.routes[0], c.hasTLS)
+	return first, !slices.ContainsFunc(c.routes, func(r *route) bool { return m.httpsRedirectOf(r, c.hasTLS).url != first.url })
+}
+
+// locationsIn returns the locations with literal paths that a snippet defines.
+func locationsIn(snippet directives) map[locationKey]bool {
+	taken := map[locationKey]bool{}
+	for _, d := range snippet {
+		if d.Name != "location" {
+			continue
+		}
+		text := strings.Join(d.Args, "")
+		if path, isExact := strings.CutPrefix(text, "="); isExact {
+			taken[locationKey{modifier: "=", pattern: path}] = true
+		} else {
+			taken[locationKey{pattern: strings.TrimPrefix(text, "^~")}] = true
+		}
+	}
+	return taken
+}
+
+func (m *merger) locations(c *serverContext, at config.Pos, taken map[locationKey]bool) (list directives) {
+	if health := (locationKey{modifier: "=", pattern: readinessPath}); c.name == "" && !taken[health] { // for a cloud's load balancer
+		taken[health] = true
+		list.addBlock(defaultsPos, append(one(defaultsPos, "ready"), one(defaultsPos, "access_log", "off")...), "location", health.args()...)
+	}
+	contents := map[*route]directives{}
+	for _, l := range m.locationsOf(c.host, taken) {
+		if contents[l.route] == nil {
+			contents[l.route] = m.locationContent(c, l.route)
+		}
+		list.addBlock(l.route.owner.pos, contents[l.route], "location", l.args()...)
+	}
+	if root := (locationKey{pattern: "/"}); !taken[root] {
+		list.addBlock(at, m.notFoundContent(), "location", root.args()...)
+	}
+	for _, in := range c.ingresses {
+		if !in.isClosed {
+			list.append(in.helpers...)
+			m.definitions.add(in.definitions...)
+			maps.Copy(m.files, in.files)
+		}
+	}
+	return list
+}
