@@ -46,7 +46,7 @@ func Check(o Options, c CheckOptions) error {
 	}
 	var cfg *config.Config
 	if err == nil {
-		cfg, err = sourceOf(local).check(local, logger)
+		cfg, err = o.sourceOf(local).check(local, logger)
 	}
 	if err != nil {
 		logger.logLoadError(&o, err)

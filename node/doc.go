@@ -17,6 +17,7 @@
 //	statesync   moves state between the balancer and Raft, gossip and DNS
 //	setup       the files and the token of "weir cluster init" and "weir cluster join"
 //	bundle      a configuration packed with the files that it names
+//	ingress     translates Kubernetes Ingresses into http and stream blocks
 //	preflight   tests a version of the shared configuration before its activation
 //	configcheck tests a version without a node, for "weir config check"
 //	privsep     the worker user and the privileged process
@@ -43,6 +44,8 @@
 //	backup     backup and restore
 //	lifecycle  reload, drain and upgrade of the process
 //
+// Only "weir ingress" has the feature ingresscontroller, which follows the objects of a Kubernetes cluster.
+//
 // # Lifecycle
 //
 //	load     load.go     parse the files into a config.Config; log warnings
@@ -55,8 +58,8 @@
 //
 // In a cluster the configuration is applied before the client ports open; see statesync/startup.go.
 //
-// The http and stream blocks come from a configSource (source.go): the local file, or the shared configuration
-// (sharedsource.go). The local file selects it in sourceOf; start, reload, upgrade and -t use only the interface. A
+// The http and stream blocks come from a configSource (source.go): the local file, the shared configuration
+// (sharedsource.go), or Ingresses (ingresssource.go). sourceOf selects it; start, reload, upgrade and -t use only the interface. A
 // source whose data has changed calls reloadFromSource.
 //
 // Check (-t), Signal (-s), FindRunningInstance and Explain serve the command line and do not start a node.

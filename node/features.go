@@ -89,6 +89,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		lifecycle.New(env, n),
 		a.Monitor,
 	}
+	env.Features = append(env.Features, n.ingressFeatures(plane)...)
 	a.Table = admin.NewTable(env, env.Features...)
 	n.admin = a
 	n.rollouts = a.Rollouts

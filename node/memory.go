@@ -219,10 +219,19 @@ func (n *Node) beginConfigLoad() (end func(retired <-chan struct{})) {
 			select {
 			case <-retired:
 				n.signalLargeLoadEnded()
+				if n.opts.Ingress != nil { // its next load may come at once, and should reuse the memory
+					collectRetiredConfig()
+				}
 			case <-n.shutdownDone:
 			}
 		})
 	}
+}
+
+// collectRetiredConfig frees the previous configuration. Pooled requests refer to it, and a pool takes two collections to empty.
+func collectRetiredConfig() {
+	runtime.GC()
+	runtime.GC()
 }
 
 func (n *Node) signalLargeLoadEnded() {

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/audit"
+	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/preflight"
 	"github.com/weir-lb/weir/node/privsep"
@@ -42,8 +43,9 @@ type Node struct {
 	loopback                *vip.Loopback // nil without addresses for it
 	speaker                 *bgp.Speaker  // nil without a bgp block
 	audit                   *audit.Service
-	rollouts                *rollout.Service // nil on a standalone node
-	sourceVersion           any              // the loadedConfig.version of cfg
+	rollouts                *rollout.Service              // nil on a standalone node
+	ingress                 *ingresscontroller.Controller // nil without Options.Ingress
+	sourceVersion           any                           // the loadedConfig.version of cfg
 	crashGuard              *preflight.CrashGuard
 	trialResults            preflight.TrialResults
 	trafficMeter            *preflight.TrafficMeter // nil on a standalone node

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/upgrade"
 )
 
@@ -94,6 +95,9 @@ type Options struct {
 
 	// NewBalancer creates the balancer. If nil, package lb is used.
 	NewBalancer func(BalancerOptions) (Balancer, error)
+
+	// Ingress, if not nil, makes the node an Ingress controller, whose objects replace the file's http and stream blocks.
+	Ingress *ingresscontroller.Options
 
 	// LoadConfig reads the configuration; config.Load if nil.
 	LoadConfig func(config.Options) (*config.Config, error)

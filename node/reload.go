@@ -66,7 +66,7 @@ func (pending *pendingConfig) load(n *Node) (err error) {
 		pending.cfg, err = pending.candidate(local)
 		return err
 	}
-	pending.loadedConfig, err = sourceOf(local).load(n, local)
+	pending.loadedConfig, err = n.opts.sourceOf(local).load(n, local)
 	return err
 }
 

@@ -22,9 +22,12 @@ type configSource interface {
 	check(local *config.Config, logger *nodeLogger) (*config.Config, error)
 }
 
-// sourceOf returns the source that a local configuration selects. A reload can change it.
-func sourceOf(local *config.Config) configSource {
-	if local.Shared != nil {
+// sourceOf returns the source that the options or a local configuration select. A reload can change it.
+func (o *Options) sourceOf(local *config.Config) configSource {
+	switch {
+	case o.Ingress != nil:
+		return ingressSource{}
+	case local.Shared != nil:
 		return sharedSource{}
 	}
 	return fileSource{}
@@ -58,7 +61,7 @@ func (fileSource) check(local *config.Config, _ *nodeLogger) (*config.Config, er
 // the client ports closed until then. During a binary upgrade it fails instead, so that the old process keeps serving.
 func (n *Node) prepareInitialConfig() (Generation, error) {
 	local := n.cfg
-	source := sourceOf(local)
+	source := n.opts.sourceOf(local)
 	if err := source.open(n); err != nil {
 		return nil, err
 	}

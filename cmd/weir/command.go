@@ -96,6 +96,10 @@ func commands() []command {
 			runWithoutServer: runExplain,
 		},
 		{
+			subcommand:       subcommand{name: "ingress", summary: "Run as a Kubernetes Ingress controller, or check Ingresses", argsUsage: ingressArguments},
+			runWithoutServer: runIngress,
+		},
+		{
 			subcommand: subcommand{
 				name:              "keygen",
 				summary:           "Generate a cluster secret or a key for sticky cookies",

@@ -201,6 +201,9 @@ func nginxFlagsHelp(file string) [][2]string {
 
 // optionsHelp describes the options that a command accepts.
 func (v *subcommand) optionsHelp() [][2]string {
+	if v.argsUsage == ingressArguments {
+		return ingressOptionsHelp()
+	}
 	return slices.DeleteFunc(v.allOptionsHelp(), func(o [2]string) bool {
 		name, _, _ := strings.Cut(o[0], " ")
 		return !slices.Contains(v.subcommandOptions, name) && (v.handler == nil || !slices.Contains(commonOptions(), name))

@@ -110,7 +110,10 @@ func serve(args []string, o node.Options, role string) int {
 	}
 	supervisor := os.Getenv(notifySocketEnvVar)
 	o.Binary = binaryPath(args[0])
-	o.UpgradeCommand = upgradeCommandFunc(args, supervisor != "")
+	isPod := o.Ingress != nil // Kubernetes replaces a pod instead of upgrading it, and asks it to stop with SIGTERM
+	if !isPod {
+		o.UpgradeCommand = upgradeCommandFunc(args, supervisor != "")
+	}
 	o.PrivilegedProcessCommand = func() (*exec.Cmd, error) { return privilegedProcessCommand(args, environment, daemon) }
 	started := make(chan struct{})
 	o.BeforeWritingPIDFile = func() { close(started) }
@@ -130,7 +133,7 @@ func serve(args []string, o node.Options, role string) int {
 		fmt.Fprintf(o.Stderr, "weir: %s\n", err)
 		return 1
 	}
-	return exitCode(n.Run(commandsFromSignals(daemon || role == roleUpgradeNewProcess, started, n.RecordCleanExit)))
+	return exitCode(n.Run(commandsFromSignals(daemon || role == roleUpgradeNewProcess, isPod, started, n.RecordCleanExit)))
 }
 
 // isSystemdNotifyService reports whether systemd has started this process as a service of Type=notify, which must not fork

@@ -16,7 +16,7 @@ const signalQueueSize = 16
 // reads no commands, so a stop or quit signal exits immediately: startup may be blocked on DNS. After that, commands
 // wait for the node, so that it removes its pid file. Only a daemon handles SIGWINCH, because in the foreground the
 // terminal sends it on resize.
-func commandsFromSignals(daemon bool, started <-chan struct{}, beforeExit func()) <-chan node.Command {
+func commandsFromSignals(daemon, drainsOnSIGTERM bool, started <-chan struct{}, beforeExit func()) <-chan node.Command {
 	// Keep running if the reader of stderr goes away.
 	discardSignals(syscall.SIGPIPE)
 	signals := make(chan os.Signal, signalQueueSize)
@@ -31,6 +31,9 @@ func commandsFromSignals(daemon bool, started <-chan struct{}, beforeExit func()
 			sig, ok := s.(syscall.Signal)
 			if !ok {
 				continue
+			}
+			if sig == syscall.SIGTERM && drainsOnSIGTERM {
+				sig = syscall.SIGQUIT
 			}
 			o := commandForSignal(sig)
 			select {

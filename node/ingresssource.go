@@ -1,0 +1,50 @@
+package node
+
+import (
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/ingresscontroller"
+	"github.com/weir-lb/weir/node/ingress"
+)
+
+// ingressSource serves the http and stream blocks that the Ingress controller has generated, or those of the local file until it has
+// listed all objects. It implements configSource.
+type ingressSource struct{}
+
+func (ingressSource) String() string { return "the Ingresses" }
+
+func (ingressSource) open(*Node) error { return nil }
+
+func (ingressSource) load(n *Node, local *config.Config) (loadedConfig, error) {
+	if n.ingress == nil || n.ingress.Config() == nil {
+		return loadedConfig{cfg: local}, nil
+	}
+	cfg, err := config.LoadGenerated(local, n.ingress.Config())
+	if err != nil {
+		return loadedConfig{}, err
+	}
+	// These would be logged for every Ingress at every reload. The controller logs what matters, once.
+	cfg.Notes = nil
+	cfg.Warnings = nil
+	return loadedConfig{cfg: cfg}, nil
+}
+
+func (ingressSource) check(local *config.Config, _ *nodeLogger) (*config.Config, error) {
+	return local, nil
+}
+
+// ingressFeatures returns the Ingress controller, if the node is one.
+func (n *Node) ingressFeatures(plane *dataPlane) []admin.Feature {
+	if n.opts.Ingress == nil {
+		return nil
+	}
+	n.ingress = ingresscontroller.New(*n.opts.Ingress, ingresscontroller.Node{
+		Reload:       n.reloadFromSource,
+		Certificates: plane.ManagedCertificates(),
+		Log:          n.logger.errorLogger(),
+		Tasks:        n.tasks,
+	})
+	n.syncer.LocalProvider = n.ingress.Endpoints()
+	n.syncer.LocalProviderName = ingress.ProviderName
+	return []admin.Feature{n.ingress}
+}
