@@ -31,7 +31,7 @@ SLOW      := WEIR_SLOW_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
 .PHONY: all help need-go build run packages dist package-tools debian-root test test-slow race fuzz test-scenarios test-matrix test-docs soak h2spec h2spec-fetch
-.PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs lint staticcheck vet cover tidy clean cluster pages crash
+.PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs manifest lint staticcheck vet cover tidy clean cluster pages crash
 
 all: build test
 
@@ -153,6 +153,9 @@ measure: build ## Run the long measurements, one package at a time. Results go t
 
 measure-docs: need-go ## Copy the results of make measure and BENCH=docs make bench into the tables of docs/reference/performance.md.
 	$(GO) run ./internal/testing/measured/render bin/measurements.jsonl docs/reference/performance.md
+
+manifest: need-go ## Generate examples/ingress/weir.yaml from the Helm chart.
+	$(SLOW) WEIR_NEED_PROGRAMS=1 $(GOTEST) -count=1 -run TestManifestMatchesChart ./cluster-test/e2e/ingress -update
 
 lint: vet ## Run vet, gofmt and staticcheck.
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); \

@@ -12,7 +12,7 @@ func packageLayers() [][]string {
 	return [][]string{
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/memo", "internal/task", "internal/testtier",
-			"internal/tick", "internal/worklist",
+			"internal/resolvconf", "internal/tick", "internal/worklist",
 		},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/hook", "internal/outcome", "internal/runas", "internal/suggest",
@@ -25,7 +25,7 @@ func packageLayers() [][]string {
 			"node/capability", "node/fdpass", "node/pidfile",
 		},
 		{
-			"config/reference", "consensus/state", "discovery", "discovery/zone", "gossip",
+			"config/reference", "consensus/state", "discovery", "discovery/kube", "discovery/zone", "gossip",
 			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
 			"lb/sticky", "lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
 			"node/bgp", "node/bundle", "node/feature/acme/acmedns", "node/transport", "node/vip",
@@ -46,13 +46,13 @@ func packageLayers() [][]string {
 		{"lb/health", "lb/proxy", "lb/site"},
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},
-		{"lb/lbtest", "node/statesync"},
+		{"lb/lbtest", "node/ingress", "node/statesync"},
 		{"node/admin"},
 		{
 			"node/feature/identity",
 			"node/feature/certs", "node/feature/keyvals", "node/feature/lifecycle", "node/feature/members", "node/feature/outlier",
 			"node/feature/purge", "node/feature/release", "node/feature/rollout", "node/feature/servers", "node/feature/tokens",
-			"node/feature/audit", "node/feature/logins",
+			"node/feature/audit", "node/feature/ingresscontroller", "node/feature/logins",
 		},
 		{"node/feature/acme", "node/feature/backup", "node/feature/jointokens", "node/monitor", "node/preflight"},
 		{"node/admin/compat", "node/configcheck"},
@@ -195,6 +195,7 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"github.com/prometheus/common":             {"api", "cluster-test"},
 		"github.com/prometheus/prometheus":         {"cluster-test"},
 		"go.yaml.in/yaml/v2":                       {"cluster-test"},
+		"go.yaml.in/yaml/v3":                       {"discovery/kube", "cluster-test"},
 		"github.com/getkin/kin-openapi":            {"cluster-test"},
 		"google.golang.org/grpc":                   {"cluster-test", "lb/otel"},
 		"go.opentelemetry.io/proto/otlp":           {"lb/otel"},

@@ -75,14 +75,7 @@ func startSizedCluster(t *testing.T, stored int) *sizedCluster {
 // cpuTime returns the time that the nodes' threads have run.
 func (c *sizedCluster) cpuTime(nodes ...*harness.Node) (total time.Duration) {
 	for _, n := range nodes {
-		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", n.CurrentPID())) // the pattern is valid
-		for _, file := range files {
-			var ran time.Duration
-			if text, err := os.ReadFile(file); err == nil {
-				_, _ = fmt.Sscan(string(text), &ran) // a thread that has just ended counts as 0
-			}
-			total += ran
-		}
+		total += measured.CPUTime(n.CurrentPID())
 	}
 	return total
 }

@@ -1,0 +1,84 @@
+package ingress
+
+import (
+	"bytes"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/cluster-test/kubernetes"
+	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/internal/testtier"
+)
+
+var update = flag.Bool("update", false, "write the manifest")
+
+const manifestHeader = `# weir as the Ingress controller of the class "nginx". Replace weir:0.1.0 with the image in your registry.
+# Generated from the chart with its default values by "make manifest".
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: weir
+  labels: {pod-security.kubernetes.io/enforce: restricted}
+`
+
+func TestManifestMatchesChart(t *testing.T) {
+	testtier.Slow(t)
+	helm := program.FindOrSkip(t, "helm")
+	if _, err := kubernetes.Output(exec.Command(helm, "lint", "--strict", chartDir(), "--set", "cluster=true")); err != nil {
+		t.Error(err)
+	}
+	out, err := kubernetes.Output(exec.Command(helm, "template", "weir", chartDir(), "--namespace", "weir"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := manifestHeader + withoutBlankLines(out)
+	file := filepath.Join(harness.RepoRoot, "examples/ingress/weir.yaml")
+	if *update {
+		err = os.WriteFile(file, []byte(want), 0o644)
+	}
+	if got, _ := os.ReadFile(file); string(got) != want || err != nil {
+		t.Errorf(`%s is outdated; run "make manifest" (%v)`, file, err)
+	}
+}
+
+func TestGuideValues(t *testing.T) {
+	testtier.Slow(t)
+	helm := program.FindOrSkip(t, "helm")
+	guide, err := os.ReadFile(filepath.Join(harness.RepoRoot, "docs/guides/kubernetes-ingress.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wants := []string{
+		`(?s)proxy-body-size"?: "8m".*--update-status=false`,
+		`(?s)acme_contact admin@example.com.*kind: StatefulSet`,
+		`(?s)shop/db:5432.*--enable-ssl-passthrough.*--udp-services-configmap`,
+	}
+	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(guide, -1)
+	if len(blocks) != len(wants) {
+		t.Fatalf("the guide has %d examples, want %d", len(blocks), len(wants))
+	}
+	for i, block := range blocks {
+		cmd := exec.Command(helm, "template", "weir", chartDir(), "-f", "-")
+		cmd.Stdin = bytes.NewReader(block[1])
+		out, err := kubernetes.Output(cmd)
+		if err != nil || !regexp.MustCompile(wants[i]).MatchString(out) {
+			t.Errorf("the values\n%s\ngive %v, and not %q:\n%s", block[1], err, wants[i], out)
+		}
+	}
+}
+
+// withoutBlankLines removes what differs between the versions of Helm.
+func withoutBlankLines(text string) (out string) {
+	for line := range strings.Lines(text) {
+		if strings.TrimSpace(line) != "" {
+			out += line
+		}
+	}
+	return out
+}

@@ -1,0 +1,271 @@
+package ingress
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/cluster-test/kubernetes"
+)
+
+const annotationPrefix = "nginx.ingress.kubernetes.io/"
+
+func chartDir() string { return filepath.Join(harness.RepoRoot, "examples/ingress/chart") }
+
+// controller is an installation of the chart, in a namespace that has the name of its class.
+type controller struct {
+	*environment
+	class    string
+	replicas int
+
+	hosts     atomic.Int64
+	barrierMu sync.Mutex
+	barriers  int
+}
+
+func (e *environment) install(class string, replicas int, values string) *controller {
+	e.T.Helper()
+	c := &controller{environment: e, class: class, replicas: replicas}
+	e.AddNamespace(class, "restricted")
+	c.upgrade(values)
+	_, err := e.AwaitPods(e.T.Context(), class, "weir", replicas)
+	e.Must(err)
+	return c
+}
+
+func (c *controller) upgrade(values string) {
+	c.T.Helper()
+	args := []string{"upgrade", "--install", "weir", chartDir(), "-n", c.class, "-f", c.WriteFile(c.class+".yaml", values)}
+	args = append(args, "--set", fmt.Sprint("replicas=", c.replicas))
+	if c.class != "nginx" {
+		args = append(args, "--set", "ingressClass.name="+c.class, "--set", "ingressClass.controller=example.test/"+c.class)
+	}
+	_, err := c.Helm(append(args, "--set", "shutdownDelay=1s")...)
+	c.Must(err)
+}
+
+// uninstall removes the controller and all Ingresses.
+func (c *controller) uninstall() {
+	c.T.Helper()
+	_, err := c.Helm("uninstall", "weir", "-n", c.class)
+	c.Must(err)
+	for _, namespace := range []string{"app", "tenant"} {
+		c.Must(c.Call(http.MethodDelete, ingressPath(namespace, ""), nil, nil))
+	}
+}
+
+func (c *controller) pods() []*kubernetes.Pod { return c.Pods(c.class, "weir") }
+
+func ingressPath(namespace, name string) string {
+	return kubernetes.Path("networking.k8s.io/v1", "Ingress", namespace, name)
+}
+
+// site is a host name that a test has to itself.
+type site struct {
+	*controller
+	t           *testing.T
+	host        string
+	ingresses   int
+	lastCreated time.Time
+}
+
+func (c *controller) newSite(t *testing.T) *site {
+	return &site{controller: c, t: t, host: fmt.Sprintf("%s%d.example.test", c.class, c.hosts.Add(1))}
+}
+
+// object builds an Ingress from a description such as "use-regex: true ;; path: /a". Besides annotations, it can have:
+//
+//	host, path, type  of the rule; the site's host, "/" and Prefix by default. "-" leaves out the host or the whole rule
+//	service           SERVICE or SERVICE:PORT, by default web:80
+//	fallback          the Service of spec.defaultBackend
+//	tls               the Secret of the host
+//	namespace, class  by default "app" and the controller's; "-" for no class
+//
+// HOST stands for the site's host, and AUTH for the URL of an authentication service.
+func (s *site) object(name, description string) (namespace string, _ kubernetes.Object) {
+	type object = kubernetes.Object
+	fields := map[string]string{
+		"host": s.host, "path": "/", "type": "Prefix", "service": "web", "namespace": "app", "class": s.class, "tls": "", "fallback": "",
+	}
+	annotations := map[string]string{}
+	for entry := range strings.SplitSeq(s.expand(description), " ;; ") {
+		key, value, _ := strings.Cut(entry, ": ")
+		switch _, isField := fields[key]; {
+		case isField:
+			fields[key] = value
+		case strings.Contains(key, "/"):
+			annotations[key] = value
+		case key != "":
+			annotations[annotationPrefix+key] = value
+		}
+	}
+	path := object{"path": fields["path"], "pathType": fields["type"], "backend": serviceBackend(fields["service"])}
+	spec := object{}
+	if fields["path"] != "-" {
+		spec["rules"] = []object{{"host": strings.TrimPrefix(fields["host"], "-"), "http": object{"paths": []object{path}}}}
+	}
+	if fields["class"] != "-" {
+		spec["ingressClassName"] = fields["class"]
+	}
+	if fields["tls"] != "" {
+		spec["tls"] = []object{{"hosts": []string{fields["host"]}, "secretName": fields["tls"]}}
+	}
+	if fields["fallback"] != "" {
+		spec["defaultBackend"] = serviceBackend(fields["fallback"])
+	}
+	metadata := object{"name": name, "annotations": annotations}
+	return fields["namespace"], object{"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec}
+}
+
+func (s *site) expand(text string) string {
+	return strings.NewReplacer("HOST", s.host, "AUTH", "http://other.app.svc.cluster.local:8080/auth").Replace(text)
+}
+
+func serviceBackend(text string) kubernetes.Object {
+	name, port, _ := strings.Cut(text, ":")
+	selector := kubernetes.Object{"name": port}
+	if n, err := strconv.Atoi(cmp.Or(port, "80")); err == nil {
+		selector = kubernetes.Object{"number": n}
+	}
+	return kubernetes.Object{"service": kubernetes.Object{"name": name, "port": selector}}
+}
+
+// add creates Ingresses, and waits until they are in effect. It returns the name of the last one. Earlier ones take precedence: within
+// one second and one namespace, because their names are greater.
+func (s *site) add(descriptions ...string) (name string) {
+	s.t.Helper()
+	for _, description := range descriptions {
+		if strings.Contains(description, "namespace: ") {
+			time.Sleep(time.Until(s.lastCreated.Truncate(time.Second).Add(time.Second)))
+		}
+		s.ingresses++
+		name = fmt.Sprintf("%s-%d", strings.TrimSuffix(s.host, ".example.test"), 1000-s.ingresses)
+		s.must(s.ApplyObject(s.object(name, description)))
+		s.lastCreated = time.Now()
+	}
+	s.sync()
+	return name
+}
+
+func (s *site) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// sync waits until every replica has applied the changes of Ingresses so far.
+func (s *site) sync() {
+	s.t.Helper()
+	s.barrierMu.Lock()
+	s.barriers++
+	mine := s.barriers
+	err := s.ApplyObject(s.object("barrier-"+s.class, fmt.Sprint("host: barrier.test ;; permanent-redirect: /", mine)))
+	s.barrierMu.Unlock()
+	s.must(err)
+	number := regexp.MustCompile(`barrier.test/([0-9]+)`)
+	for _, p := range s.pods() {
+		s.must(harness.WaitFor(s.t.Context(), func() error {
+			text := s.doAt(p, "/ | Host: barrier.test")
+			if n, _ := strconv.Atoi(append(number.FindStringSubmatch(text), "", "")[1]); n < mine {
+				return fmt.Errorf("%s has not reached barrier %d: %.300s", p.Name, mine, text)
+			}
+			return nil
+		}))
+	}
+}
+
+// do sends a request to the first replica; see parseRequest.
+func (s *site) do(request string) string { return s.doAt(s.pods()[0], request) }
+
+func (s *site) doAt(p *kubernetes.Pod, request string) string {
+	r := parseRequest(s.expand(request))
+	return s.send(p.Host.Addr.String()+map[string]string{"http": ":8080", "https": ":8443"}[r.scheme], s.host, r)
+}
+
+// matches reports whether text matches all regular expressions in want, which " && " separates. One that begins with "!" must not match.
+func (s *site) matches(text, want string) bool {
+	for pattern := range strings.SplitSeq(strings.ReplaceAll(want, "HOST", regexp.QuoteMeta(s.host)), " && ") {
+		pattern, isNegated := strings.CutPrefix(pattern, "!")
+		if regexp.MustCompile("(?m)"+pattern).MatchString(text) == isNegated {
+			return false
+		}
+	}
+	return true
+}
+
+// expect checks the responses to requests, each of which is followed by what it must match.
+func (s *site) expect(pairs ...string) {
+	s.t.Helper()
+	for i := 0; i < len(pairs); i += 2 {
+		if got := s.do(pairs[i]); !s.matches(got, pairs[i+1]) {
+			s.t.Errorf("%s: want %q, got:\n%.1500s", pairs[i], pairs[i+1], got)
+		}
+	}
+}
+
+// await waits until the result of probe matches want.
+func (s *site) await(want string, probe func() string) {
+	s.t.Helper()
+	s.must(harness.WaitFor(s.t.Context(), func() error {
+		if got := probe(); !s.matches(got, want) {
+			return fmt.Errorf("want %q, got:\n%.1500s", want, got)
+		}
+		return nil
+	}))
+}
+
+// awaitResponse waits until the response of each replica matches want.
+func (s *site) awaitResponse(request, want string) {
+	s.t.Helper()
+	for _, p := range s.pods() {
+		s.await(want, func() string { return s.doAt(p, request) })
+	}
+}
+
+// awaitEvent waits for an Event of an Ingress, in the form "TYPE REASON: MESSAGE".
+func (s *site) awaitEvent(namespace, name, want string) {
+	s.t.Helper()
+	s.await(want, func() (text string) {
+		var list struct {
+			Items []struct{ Type, Reason, Message string }
+		}
+		s.must(s.Call(http.MethodGet, kubernetes.Path("v1", "Event", namespace, "")+"?fieldSelector=involvedObject.name="+name, nil, &list))
+		for _, e := range list.Items {
+			text += fmt.Sprintf("%s %s: %s\n", e.Type, e.Reason, e.Message)
+		}
+		return text
+	})
+}
+
+// reloads returns how often the replicas have reloaded.
+func (s *site) reloads() (n int) {
+	for _, p := range s.pods() {
+		var process struct{ Generation int }
+		s.must(json.Unmarshal([]byte(s.getAPI(p, "/9/nginx")), &process))
+		n += process.Generation - 1
+	}
+	return n
+}
+
+// getAPI returns a resource of a replica's API, as "kubectl port-forward" would reach it.
+func (s *site) getAPI(p *kubernetes.Pod, path string) string {
+	client := &http.Client{Transport: &http.Transport{DialContext: p.Host.Dial, DisableKeepAlives: true}}
+	resp, err := client.Get("http://127.0.0.1:10255/api" + path)
+	s.must(err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	s.must(err)
+	return string(text)
+}
