@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-lb/weir/node/admin"
@@ -218,6 +219,8 @@ func TestCorrectionWhenNoNodeCanLoadVersion(t *testing.T) {
 			c.mustReach(c.apply("second", 0), Done)
 			for _, n := range c.nodes {
 				n.restartUnableToLoad("second")
+				// The limit below holds if the slow loads of all nodes begin together, so the first attempts must all be quick.
+				synctest.Wait()
 				n.change(func() { n.failureDelay = 20 * time.Second }) // a DNS timeout
 			}
 			<-time.After(time.Minute)
