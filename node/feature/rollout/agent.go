@@ -50,8 +50,9 @@ type localRolloutState struct {
 	baseline               canaryBaseline
 	traffic                trafficWindow
 
-	failedVersion versionID // the version that could not be activated
-	activationErr error     // why the activation failed, or nil
+	failedVersion versionID     // the version that could not be activated
+	activationErr error         // why the activation failed, or nil
+	failedAfter   time.Duration // how long that attempt took
 	retryAt       time.Time
 	retryDelay    time.Duration
 
@@ -213,10 +214,19 @@ func (s *Service) nextActivation(c *versionCatalog) (target versionID, due bool)
 	if a.activationErr == nil {
 		return target, !isActive
 	}
-	// A failing load can take long, as with DNS timeouts, and would delay the rollout that brings the correction.
-	r := c.runningRollout()
-	correctionIsComing := r != nil && (r.Phase == StoringFiles || r.Phase == Validating)
-	return target, !correctionIsComing && !time.Now().Before(a.retryAt)
+	return target, !s.retryWouldDelayLocked(c.runningRollout()) && !time.Now().Before(a.retryAt)
+}
+
+// retryWouldDelayLocked reports whether another attempt to load the failed version would delay r, which may be nil, and may bring the
+// correction. A failing load can take long, as with DNS timeouts.
+func (s *Service) retryWouldDelayLocked(r *storedRollout) bool {
+	switch {
+	case r == nil:
+		return false
+	case r.Phase == WatchingCanary && r.CanaryID != s.Cluster.SelfID():
+		return s.localState.failedAfter > time.Duration(r.WatchMS)*time.Millisecond
+	}
+	return r.Phase == StoringFiles || r.Phase == Validating
 }
 
 // Limits of the delay between two attempts to activate a version.
@@ -233,9 +243,11 @@ func (s *Service) activateTarget(ctx context.Context, c *versionCatalog) {
 	if !due {
 		return
 	}
+	began := time.Now()
 	if err := s.Host.Activate(ctx); err != nil && ctx.Err() == nil {
 		a.update(func() {
 			a.failedVersion = target
+			a.failedAfter = time.Since(began)
 			a.activationErr = err
 			a.retryDelay = min(max(2*a.retryDelay, time.Second), maxRetryDelay)
 			if a.activeVersion == (versionID{}) {

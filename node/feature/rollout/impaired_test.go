@@ -219,8 +219,6 @@ func TestCorrectionWhenNoNodeCanLoadVersion(t *testing.T) {
 			c.mustReach(c.apply("second", 0), Done)
 			for _, n := range c.nodes {
 				n.restartUnableToLoad("second")
-				// The limit below holds if the slow loads of all nodes begin together, so the first attempts must all be quick.
-				synctest.Wait()
 				n.change(func() { n.failureDelay = 20 * time.Second }) // a DNS timeout
 			}
 			<-time.After(time.Minute)
@@ -230,6 +228,37 @@ func TestCorrectionWhenNoNodeCanLoadVersion(t *testing.T) {
 				t.Errorf("the correction took %s, longer than one failing load", time.Since(start))
 			}
 			c.expectRunning(0, want)
+		})
+	}
+}
+
+// TestCorrectionWhenFailingLoadsAreOutOfStep makes the others' next attempts due just when the late node has validated the correction.
+func TestCorrectionWhenFailingLoadsAreOutOfStep(t *testing.T) {
+	for late := range 3 {
+		withCluster(t, func(t *testing.T, c *testCluster) {
+			c.mustReach(c.apply("second", 0), Done)
+			for i, n := range c.nodes {
+				if i != late {
+					n.restartUnableToLoad("second")
+				}
+			}
+			synctest.Wait()
+			for _, n := range c.nodes {
+				n.change(func() { n.failureDelay = 20 * time.Second })
+			}
+			<-time.After(4 * time.Second)
+			n := c.nodes[late]
+			n.change(func() { n.failureDelay = 0 })
+			n.restartUnableToLoad("second")
+			synctest.Wait()
+			n.change(func() { n.failureDelay = 20 * time.Second })
+			<-time.After(50 * time.Second)
+			start := time.Now()
+			c.mustReach(c.apply("third", time.Second), Done)
+			if time.Since(start) > 25*time.Second {
+				t.Errorf("with node %s late, the correction took %s, longer than one failing load", n.name, time.Since(start))
+			}
+			c.expectRunning(0, "third third third")
 		})
 	}
 }
