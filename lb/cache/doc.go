@@ -7,6 +7,7 @@
 //	cachecontrol.go     Cache-Control parsing
 //	cdncachecontrol.go  CDN-Cache-Control parsing
 //	freshness.go        cacheability and freshness lifetime
+//	usability.go        whether a stored response may be served
 //	vary.go             variant selection by Vary
 //	lock.go             cache lock: one fetch per key while other requests wait
 //	fetch.go            fetching a response and storing it as it streams

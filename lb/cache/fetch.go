@@ -98,7 +98,6 @@ func (l *cacheLookup) fetchAndStore(s request.CacheStatus) (request.ResponseBody
 	if body == nil {
 		return l.fetchAndStore(s)
 	}
-	l.releaseEntries()
 	return l.storeIfCacheable(body)
 }
 
@@ -147,7 +146,7 @@ func (l *cacheLookup) handleFetchError(action request.Action) (request.ResponseB
 	if l.canServeStaleOn(useStaleConditionForError(r.FetchFailure)) {
 		return l.serveEntry(l.detachStaleEntry(), request.CacheStale)
 	}
-	strict := l.c.followsRFC9111 && l.staleEntry.Meta().Flags&(flagMustRevalidate|flagSMaxAge|flagNoCache) != 0
+	strict := l.c.mustRevalidate(l.staleEntry.Meta())
 	l.releaseEntries()
 	if strict { // a response that must be revalidated yields 504 if the upstream fails (RFC 9111, 5.2.2.2)
 		return nil, r.Reject(http.StatusGatewayTimeout)
@@ -243,7 +242,9 @@ func (l *cacheLookup) startCacheFill(body request.ResponseBody, m store.Meta) (r
 	case err != nil:
 		return l.serveWithoutStoring(body, StoreFailed)
 	}
-	if l.fetchHoldingLock != nil && l.needsRangeInCacheKey(&m) { // this is a partial response, so release the cache lock: waiting requests may need other bytes
+	l.releaseEntries()
+	// Let the waiting requests go if this response is of no use to them. They may need other bytes than a partial response has.
+	if l.fetchHoldingLock != nil && (l.needsRangeInCacheKey(&m) || !mayShareFetch(&m, l.now)) {
 		l.z.inflightFetches.release(l.lockKey, l.fetchHoldingLock, false)
 		l.fetchHoldingLock = nil
 	}
@@ -276,6 +277,8 @@ func isBodylessStatus(status int) bool {
 // serveWithoutStoring forwards a response that is not stored. The upstream request omitted the client's conditional and Range
 // headers, so they are still evaluated here.
 func (l *cacheLookup) serveWithoutStoring(body request.ResponseBody, reason NotStoredReason) (request.ResponseBody, request.Action) {
+	l.deleteSupersededEntry(reason)
+	l.releaseEntries()
 	l.finishFetch(false)
 	l.explainNotStored(reason)
 	l.r.FetchOptions.IgnoreClientAbort = false

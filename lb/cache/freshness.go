@@ -20,6 +20,8 @@ const (
 	flagRangesUnsupported                    // the upstream does not support ranges
 	flagPartialContent                       // the entry is a 206 response and is served unchanged
 	flagHeadOnly                             // the entry is a response to HEAD and has no body
+	flagStoredByNginx                        // nginx would store the response too
+	flagNotStoredByNginx                     // nginx would not; an entry of an older release has neither flag
 )
 
 // cachePolicy holds the settings that decide what is cached and for how long.
@@ -72,10 +74,15 @@ func (p *cachePolicy) evaluateCacheability(k *candidateResponse) (t freshness, r
 	if k.header.Has(request.HeaderXAccelRedirect) && p.honorsHeader(request.HeaderXAccelRedirect) {
 		return t, AccelRedirected
 	}
+	reason = p.evaluateByNginxRules(k, &t)
+	nginxFlag := flagStoredByNginx
+	if reason != Stored {
+		nginxFlag = flagNotStoredByNginx
+	}
+	t.flags |= nginxFlag
 	if p.followsRFC9111 {
+		t = freshness{flags: nginxFlag}
 		reason = p.evaluateByRFC9111(k, &t)
-	} else {
-		reason = p.evaluateByNginxRules(k, &t)
 	}
 	t.flags |= flagsFromAcceptRanges(k.header)
 	if k.status == http.StatusPartialContent {
@@ -315,7 +322,9 @@ func (p *cachePolicy) setLifetimeByRFC9111(k *candidateResponse, lifetime int64,
 	mustRevalidate := t.flags&flagNoCache != 0
 	switch {
 	case lifetime >= 0 && !known:
-		lifetime = age // invalid Age: treat as expired
+		lifetime = min(lifetime, age) // invalid Age: treat as expired
+	case lifetime < 0 && t.flags&flagNotStoredByNginx != 0 && !mustRevalidate:
+		return NoFreshnessLifetime // a directive must not give a lifetime to what may be personal
 	case lifetime < 0:
 		lifetime = p.lifetimeForStatus(k.status)
 		if lifetime > 0 {
@@ -384,51 +393,4 @@ func isUnderstoodStatus(status int) bool {
 		return true
 	}
 	return false
-}
-
-// entryUsability says whether a stored response can satisfy a request.
-type entryUsability uint8
-
-const (
-	entryFresh             entryUsability = iota // the entry is fresh and can be served
-	entryExpired                                 // the entry has expired
-	entryNeedsRevalidation                       // the client demands revalidation
-	entryWithinMaxStale                          // expired, but within the client's max-stale
-)
-
-// checkFreshness returns the usability of a stored response for a request (RFC 9111, 4 and 5.2.1).
-func (p *cachePolicy) checkFreshness(m *store.Meta, requestControl *cacheControl, now int64) entryUsability {
-	if !p.followsRFC9111 {
-		if m.FreshUntil >= now {
-			return entryFresh
-		}
-		return entryExpired
-	}
-	age := m.Age + now - m.StoredAt
-	fresh := m.FreshUntil > now && m.Flags&flagNoCache == 0
-	// Clients can force revalidation of an entry at most once a second.
-	if now > m.StoredAt && (requestControl.noCache || (requestControl.maxAge >= 0 && age > requestControl.maxAge)) {
-		if !fresh {
-			return entryExpired
-		}
-		return entryNeedsRevalidation
-	}
-	switch {
-	case fresh && requestControl.minFresh >= 0 && m.FreshUntil-now < requestControl.minFresh:
-		return entryNeedsRevalidation
-	case fresh:
-		return entryFresh
-	case requestControl.maxStale >= 0 && m.Flags&(flagNoCache|flagMustRevalidate|flagSMaxAge) == 0 && now-m.FreshUntil <= requestControl.maxStale:
-		return entryWithinMaxStale
-	}
-	return entryExpired
-}
-
-// canServeStale reports whether a stale response may be served, either because proxy_cache_use_stale allows it
-// (configured) or because the response's own stale window, which ends at until, is still open.
-func (p *cachePolicy) canServeStale(m *store.Meta, configured bool, until, now int64) bool {
-	if now < until {
-		return !p.followsRFC9111 || m.Flags&flagNoCache == 0
-	}
-	return configured && (!p.followsRFC9111 || m.Flags&(flagNoCache|flagMustRevalidate|flagSMaxAge) == 0)
 }

@@ -198,6 +198,7 @@ const (
 func (l *cacheLookup) acquireLock() lockResult {
 	c := l.c
 	shouldWait := c.Lock || (l.staleEntry != nil && c.followsRFC9111 && l.requestCacheControl.forcesRevalidation())
+	shouldWait = shouldWait && !l.isWaitingFutile()
 	if !shouldWait && l.staleEntry == nil {
 		return lockFetchUpstream // without proxy_cache_lock each request fetches on its own, as in nginx
 	}
@@ -236,6 +237,16 @@ func (l *cacheLookup) acquireLock() lockResult {
 		return lockRetryLookup
 	}
 	return lockFetchUpstream // the lock holder's response is not being stored, so fetch separately
+}
+
+// isWaitingFutile reports whether the next response will probably be as unusable for this request as the stored one, because that
+// could not be shared even when it arrived, or because the request has already waited for it.
+func (l *cacheLookup) isWaitingFutile() bool {
+	if l.staleEntry == nil {
+		return false
+	}
+	m := l.staleEntry.Meta()
+	return !mayShareFetch(m, m.StoredAt) || (!l.lockWaitStart.IsZero() && m.StoredAt >= l.lockWaitStart.Unix())
 }
 
 // storedSinceLookup reports whether a fresh response is stored by now. Another request's fetch may end between this

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"bytes"
+	"net/http"
 	"sync"
 	"time"
 
@@ -38,7 +39,7 @@ func (l *cacheLookup) serveRevalidated(body request.ResponseBody) (request.Respo
 		if why != RequestNoStore && why != RequestHasAuthorization && why != NoFreshnessLifetime {
 			l.z.Delete(e)
 		}
-		l.finishFetch(true)
+		l.finishFetch(false)
 		l.explainNotStored(why)
 		return l.serveEntry(e, request.CacheRevalidated)
 	case l.c.followsRFC9111:
@@ -55,6 +56,30 @@ func (l *cacheLookup) serveRevalidated(body request.ResponseBody) (request.Respo
 	e.Release()
 	l.finishFetch(true)
 	return l.serveEntry(next, request.CacheRevalidated)
+}
+
+// deleteSupersededEntry deletes the expired entry after the upstream has sent a response that is not stored in its place, for the
+// given reason. Otherwise a page that was deleted, moved or made private would still be served stale.
+func (l *cacheLookup) deleteSupersededEntry(reason NotStoredReason) {
+	if l.staleEntry == nil || (!l.c.followsRFC9111 && !l.isBackgroundUpdate) {
+		return
+	}
+	m := l.staleEntry.Meta()
+	status := l.r.Response.Status
+	causedByRequest := reason == RequestNoStore || reason == RequestHasAuthorization || reason == ProxyNoCache
+	if m.FreshUntil > l.now || !describesResource(status) || (causedByRequest && status == m.Status) {
+		return
+	}
+	l.z.Delete(l.staleEntry)
+}
+
+// describesResource reports whether a status says something about the resource, rather than about the server or one request.
+func describesResource(status int) bool {
+	switch status {
+	case http.StatusBadRequest, http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusRequestHeaderFieldsTooLarge:
+		return false
+	}
+	return status >= http.StatusOK && status < http.StatusInternalServerError
 }
 
 // lifetimeHeadersAfter304 returns the headers that give an entry its next lifetime with proxy_cache_rfc off. As in nginx they are

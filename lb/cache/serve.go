@@ -159,8 +159,13 @@ func (l *cacheLookup) serveConcurrentFill() (body request.ResponseBody, action r
 		reader.Close()
 		return nil, l.abortClientClosed(), true
 	}
-	l.releaseEntries()
 	l.now = time.Now().Unix()
+	if !mayShareFetch(m, l.now) {
+		reader.Close()
+		body, action = l.fetchAndStore(l.missStatus())
+		return body, action, true
+	}
+	l.releaseEntries()
 	l.cacheStatus = request.CacheHit
 	l.r.Cache.Status = request.CacheHit
 	l.setResponseHeader(m, fill.Length())
