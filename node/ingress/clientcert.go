@@ -48,8 +48,3 @@ func (in *ingress) addClientCertificates() {
 		p.headers.set(pass.pos, "ssl-client-cert", "$ssl_client_escaped_cert")
 	}
 }
-
-// requiresClientCertificates reports whether the Ingress asks for them, even if it is closed.
-func (in *ingress) requiresClientCertificates() bool {
-	return in.object.Metadata.Annotations[in.settings.AnnotationPrefix+"/auth-tls-secret"] != ""
-}

@@ -18,5 +18,5 @@
 // destination.go keeps requests away from local addresses, and config.LoadGenerated allows no file of the host.
 //
 // A faulty annotation is ignored with a warning, unless it is an access rule. Then the Ingress is closed: its paths return 503, so
-// that their requests do not fall to another route, and none of its settings apply.
+// that their requests do not fall to another route. closed.go has what remains of it, and ownership.go keeps namespaces apart.
 package ingress

@@ -3,6 +3,7 @@ package ingress
 import (
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -30,9 +31,7 @@ func (in *ingress) addExternalAuth() {
 	if !url.isSet() || (a.isGlobal && in.values["enable-global-auth"].isFalse()) {
 		return
 	}
-	path := "/_external-auth-" + in.id
-	in.helpers.addBlock(url.pos, a.subrequestLocation(url), "location", "=", path)
-	in.auth.add(url.pos, "auth_request", path)
+	in.authRequest = a.newRequest(url)
 	in.auth.add(url.pos, "auth_request_set", authCookieVariable, "$upstream_http_set_cookie")
 	if v := a.get("auth-always-set-cookie"); v.isTrue() {
 		in.auth.add(v.pos, "add_header", "Set-Cookie", authCookieVariable, "always")
@@ -59,7 +58,34 @@ func declareVariable(name string) (d definition) {
 	return d
 }
 
-func (a externalAuth) subrequestLocation(url value) directives {
+// authRequest is the request to the authentication service, as far as it depends on neither the host nor the route.
+type authRequest struct {
+	url, cacheKey   value
+	content         directives
+	standardHeaders headers
+	customHeaders   headers
+}
+
+// directives returns the auth_request of a route, and adds the location that it names to the server. q may be nil.
+func (q *authRequest) directives(c *serverContext, r *route) directives {
+	if q == nil {
+		return nil
+	}
+	id := r.owner.id
+	content := slices.Clone(q.content)
+	if q.cacheKey.isSet() { // an approval holds only for the rule that asked for it
+		id = shortHash(id, q.url.text, r.path, r.pathType)
+		content.add(q.cacheKey.pos, "proxy_cache_key", id+" $host "+q.cacheKey.text)
+	}
+	content.append(slices.Concat(q.standardHeaders, c.clientCert.headers, q.customHeaders).directives("proxy_set_header")...)
+	path := "/_external-auth-" + id
+	location := definition{name: path}
+	location.content.addBlock(q.url.pos, content, "location", "=", path)
+	c.authLocations.add(location)
+	return one(q.url.pos, "auth_request", path)
+}
+
+func (a externalAuth) newRequest(url value) *authRequest {
 	at := url.pos
 	host, _ := splitURL(url.text)
 	var sent headers
@@ -89,20 +115,21 @@ func (a externalAuth) subrequestLocation(url value) directives {
 		list.add(v.pos, "proxy_buffer_size", v.text)
 		list.add(v.pos, "proxy_buffers", a.ingress.get("proxy-buffers-number").text, v.text)
 	}
-	list.append(a.cache(url)...)
+	list.append(a.cache()...)
+	q := &authRequest{url: url, cacheKey: a.get("auth-cache-key"), standardHeaders: sent}
 	snippet := a.settings.authSnippet
 	if !a.isGlobal {
-		sent = append(sent, a.headersFrom(a.values["auth-proxy-set-headers"], template)...)
+		q.customHeaders = a.headersFrom(a.values["auth-proxy-set-headers"], template)
 		snippet = a.readSnippet("auth-snippet")
 	}
-	sent = append(sent, takeHeaders(&snippet, "proxy_set_header")...)
-	list.append(sent.directives("proxy_set_header")...)
-	return append(list, snippet...)
+	q.customHeaders = append(q.customHeaders, takeHeaders(&snippet, "proxy_set_header")...)
+	q.content = append(list, snippet...)
+	return q
 }
 
 const authCacheZone = "k8s_auth"
 
-func (a externalAuth) cache(url value) (list directives) {
+func (a externalAuth) cache() (list directives) {
 	key := a.get("auth-cache-key")
 	if !key.isSet() {
 		return nil
@@ -112,7 +139,6 @@ func (a externalAuth) cache(url value) (list directives) {
 	a.definitions = append(a.definitions, definition{name: authCacheZone, content: zone})
 	list.add(key.pos, "proxy_buffering", "on")
 	list.add(key.pos, "proxy_cache", authCacheZone)
-	list.add(key.pos, "proxy_cache_key", shortHash(a.id, url.text)+" $host "+key.text)
 	durations := a.get("auth-cache-duration")
 	for entry := range strings.SplitSeq(durations.text, ",") {
 		if words := ascii.Fields(entry); len(words) > 0 {

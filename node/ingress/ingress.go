@@ -21,6 +21,8 @@ type ingress struct {
 	values   values
 	findings findings
 	isClosed bool
+	// isStripped is set if even the closed Ingress does not compile. Its hosts get only its names, its TLS and its literal paths.
+	isStripped bool
 
 	hosts    []string // of its rules, even those without paths
 	routes   []*route
@@ -45,7 +47,9 @@ type policy struct {
 	files         map[string][]byte
 	variables     variableSet
 	serverSnippet directives
+	snippetScope  snippetScope
 	clientCert    clientCertPolicy
+	authRequest   *authRequest // nil without external authentication
 }
 
 const ingressOriginPrefix = "Ingress "

@@ -96,7 +96,7 @@ func (m *merger) httpsRedirectOf(r *route, hasTLS bool) httpsRedirect {
 	if !cause.isTrue() && hasTLS {
 		cause = in.get("ssl-redirect")
 	}
-	if !cause.isTrue() || r.isClosed || m.isListed("no-tls-redirect-locations", r.path) {
+	if !cause.isTrue() || m.isListed("no-tls-redirect-locations", r.path) {
 		return httpsRedirect{}
 	}
 	url := "https://" + m.hostWithoutPort()
@@ -127,6 +127,7 @@ type serverContext struct {
 	redirectsItself bool // the server redirects to HTTPS, so its locations need not
 	clientCert      clientCertPolicy
 	variables       variableSet
+	authLocations   definitions
 }
 
 // locationContent returns the directives of a route's locations.
@@ -143,6 +144,7 @@ func (m *merger) locationContent(c *serverContext, r *route) directives {
 	list.append(in.common...)
 	if !m.isListed("no-auth-locations", r.path) {
 		list.append(c.clientCert.check...)
+		list.append(in.authRequest.directives(c, r)...)
 		list.append(in.auth...)
 	}
 	selection, pass := m.passDirectives(c, r, redirect.url != "" && c.hasTLS)

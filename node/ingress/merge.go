@@ -3,7 +3,6 @@ package ingress
 import (
 	"cmp"
 	"slices"
-	"strings"
 )
 
 // host is a virtual server: what all Ingresses say about one host name.
@@ -15,20 +14,20 @@ type host struct {
 	aliases   []string
 }
 
-// first returns the first open Ingress that has an annotation, and its value. Such annotations apply to the whole host.
+// first returns the first Ingress that has a usable annotation, and its value. Such annotations apply to the whole host.
 func (h *host) first(name string) (*ingress, value) {
 	for _, in := range h.ingresses {
-		if v := in.values[name]; v.isSet() && !v.isFalse() && !in.isClosed {
+		if v := in.values[name]; v.isSet() && !v.isFalse() && !in.hasLost(name) {
 			return in, v
 		}
 	}
 	return nil, value{}
 }
 
-// hasTLS reports whether an open Ingress asks for TLS. That does not depend on the Secrets, so that they can change without a reload.
+// hasTLS reports whether an Ingress asks for TLS. That does not depend on the Secrets, so that they can change without a reload.
 func (h *host) hasTLS() bool {
 	return slices.ContainsFunc(h.ingresses, func(in *ingress) bool {
-		return !in.isClosed && (len(in.object.Spec.TLS) > 0 || in.values["weir/acme"].isTrue())
+		return len(in.object.Spec.TLS) > 0 || in.values["weir/acme"].isTrue()
 	})
 }
 
@@ -40,6 +39,8 @@ type merger struct {
 	hostsByName map[string]*host
 	findings    map[*ingress]*findings // about conflicts between Ingresses
 
+	namespaceByName map[string]string // the owners of host names, with ExclusiveHosts
+
 	definitions  definitions
 	files        map[string][]byte
 	certificates map[string]certificateRequest // by ID
@@ -47,12 +48,13 @@ type merger struct {
 
 func newMerger(s *settings, l *lookup, sorted []*ingress) *merger {
 	m := &merger{
-		settings:     s,
-		lookup:       l,
-		hostsByName:  map[string]*host{},
-		findings:     map[*ingress]*findings{},
-		files:        map[string][]byte{},
-		certificates: map[string]certificateRequest{},
+		settings:        s,
+		lookup:          l,
+		hostsByName:     map[string]*host{},
+		namespaceByName: map[string]string{},
+		findings:        map[*ingress]*findings{},
+		files:           map[string][]byte{},
+		certificates:    map[string]certificateRequest{},
 	}
 	m.host("")
 	for _, in := range sorted {
@@ -61,7 +63,7 @@ func newMerger(s *settings, l *lookup, sorted []*ingress) *merger {
 		}
 	}
 	for _, h := range m.hosts {
-		m.closeRoutesWithoutClientCertificates(h)
+		m.closeUnprotectedRoutes(h)
 		m.addFallback(h)
 	}
 	for _, in := range sorted {
@@ -87,26 +89,20 @@ func (m *merger) host(name string) *host {
 	return m.hostsByName[name]
 }
 
-// mayUse reports whether an Ingress may add to a host.
-func (m *merger) mayUse(h *host, in *ingress) bool {
-	if !m.ExclusiveHosts || len(h.ingresses) == 0 || h.ingresses[0].ref.Namespace == in.ref.Namespace {
-		return true
-	}
-	m.report(in, cmp.Or(h.name, "*"), Warning, "the host belongs to another namespace, so its rules are ignored")
-	return false
-}
-
 func (m *merger) addIngress(in *ingress) {
 	for _, name := range in.hosts {
-		h := m.host(name)
-		if m.mayUse(h, in) && !h.endsWith(in) {
+		if !m.mayUse(name, in) {
+			continue
+		}
+		if h := m.host(name); !h.endsWith(in) {
 			h.ingresses = append(h.ingresses, in)
+			m.reserveNames(h, in)
 		}
 	}
 	for _, r := range in.routes {
 		h := m.hostsByName[r.host]
 		switch {
-		case !h.endsWith(in):
+		case h == nil || !h.endsWith(in):
 		case in.isClosed:
 			h.routes = append(h.routes, r.closed())
 		default:
@@ -119,32 +115,6 @@ func (h *host) endsWith(in *ingress) bool {
 	return len(h.ingresses) > 0 && h.ingresses[len(h.ingresses)-1] == in
 }
 
-// lostClientCertificates returns the closed Ingress that should require client certificates for the routes of in, or nil. It binds
-// its own namespace, and others only if it is the host's first Ingress, so that a newcomer's mistake does not close theirs.
-func (h *host) lostClientCertificates(in *ingress) *ingress {
-	if other, _ := h.first("auth-tls-secret"); other != nil {
-		return nil
-	}
-	for i, other := range h.ingresses {
-		if other.isClosed && other.requiresClientCertificates() && (i == 0 || other.ref.Namespace == in.ref.Namespace) {
-			return other
-		}
-	}
-	return nil
-}
-
-func (m *merger) closeRoutesWithoutClientCertificates(h *host) {
-	if !slices.ContainsFunc(h.ingresses, func(in *ingress) bool { return in.isClosed && in.requiresClientCertificates() }) {
-		return
-	}
-	for i, r := range h.routes {
-		if other := h.lostClientCertificates(r.owner); other != nil && !r.isClosed {
-			m.report(r.owner, r.subject(), Closed, "%s requires client certificates for this host, and is closed", other.pos)
-			h.routes[i] = r.closed()
-		}
-	}
-}
-
 // addFallback adds the default backend of the host's first Ingress. For the default server, any Ingress may have it.
 func (m *merger) addFallback(h *host) {
 	for _, in := range h.ingresses {
@@ -152,7 +122,8 @@ func (m *merger) addFallback(h *host) {
 			r := *in.fallback
 			r.host = h.name
 			r.pattern = r.path
-			r.isClosed = r.isClosed || in.isClosed || h.lostClientCertificates(in) != nil
+			loser, _ := h.lostHostRule(in)
+			r.isClosed = r.isClosed || in.isClosed || loser != nil
 			h.routes = append(h.routes, &r)
 			return
 		}
@@ -171,7 +142,7 @@ func (m *merger) attachCanary(in *ingress) {
 		h := cmp.Or(m.hostsByName[r.host], &host{})
 		i := slices.IndexFunc(h.routes, func(other *route) bool { return other.path == r.path && other.isFallback == r.isFallback })
 		switch {
-		case r.isClosed || !m.mayUse(h, in):
+		case r.isClosed || !m.mayUse(r.host, in):
 		case i < 0:
 			m.report(in, r.subject(), Warning, "no other Ingress has this host and path")
 		case h.canaries[h.routes[i]] != nil:
@@ -182,24 +153,4 @@ func (m *merger) attachCanary(in *ingress) {
 			h.canaries[h.routes[i]] = r
 		}
 	}
-}
-
-// claimName reserves a further name for a host, unless another has it.
-func (m *merger) claimName(h *host, name string, in *ingress, v value) bool {
-	if other := m.hostsByName[name]; other != nil {
-		if other != h {
-			m.report(in, v.name, Warning, "%s is already the name of another host", name)
-		}
-		return false
-	}
-	m.hostsByName[name] = h
-	return true
-}
-
-// wwwCounterpart returns the name with "www." added or removed.
-func wwwCounterpart(name string) string {
-	if bare, ok := strings.CutPrefix(name, "www."); ok {
-		return bare
-	}
-	return "www." + name
 }

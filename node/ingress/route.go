@@ -10,11 +10,12 @@ import (
 
 // route sends the requests for a host and a path to a backend.
 type route struct {
-	owner   *ingress
-	host    string // empty for the default server
-	path    string
-	isExact bool
-	backend *backend
+	owner    *ingress
+	host     string // empty for the default server
+	path     string
+	pathType string
+	isExact  bool
+	backend  *backend
 
 	isRegex     bool // it puts its host into regex mode
 	isRewritten bool
@@ -52,13 +53,13 @@ func (in *ingress) addRoutes() {
 }
 
 func (in *ingress) addPath(host string, p *kube.Path) {
-	r := &route{owner: in, host: host, path: cmp.Or(p.Path, "/"), isExact: p.PathType == "Exact"}
+	r := &route{owner: in, host: host, path: cmp.Or(p.Path, "/"), pathType: p.PathType, isExact: p.PathType == "Exact"}
 	if _, err := absolutePath(r.path); err != nil {
 		in.findings.add(r.subject(), Closed, "invalid path: %v", err)
 		return
 	}
-	target := in.values["rewrite-target"]
-	r.isRewritten = target.isSet() && target.text != r.path
+	target := in.annotationText("rewrite-target") // an invalid one closes the route, but must not change what it matches
+	r.isRewritten = target != "" && target != r.path
 	r.isRegex = r.isRewritten || in.values["use-regex"].isTrue()
 	r.pattern = r.path
 	in.routes = append(in.routes, r)
@@ -72,6 +73,7 @@ func (in *ingress) addPath(host string, p *kube.Path) {
 	switch _, err := regex(r.path); {
 	case err != nil && r.isRegex:
 		in.closeRoute(r, "invalid regular expression: "+messageOf(err))
+		r.shrinkToLiteral()
 	case !r.isRegex && (err != nil || strings.Contains(r.path, "(?")): // another Ingress may start regex mode
 		r.pattern = regexp.QuoteMeta(r.path)
 	}
@@ -79,20 +81,22 @@ func (in *ingress) addPath(host string, p *kube.Path) {
 
 func (in *ingress) closeRoute(r *route, reason string) {
 	in.findings.add(r.subject(), Closed, "%s", reason)
-	*r = *r.closed()
+	r.isClosed = true
 }
 
-// closed returns r as a route that returns 503. A regular expression shrinks to its literal beginning, so that it changes neither
-// the mode of its host nor the routes of others.
+// closed returns r as a route that returns 503.
 func (r *route) closed() *route {
 	c := *r
 	c.isClosed = true
-	c.isRegex = false
-	if end := strings.IndexAny(r.path, `()[]{}*+?|^$\`); r.isRegex && end >= 0 {
-		c.path = strings.TrimSuffix(r.path[:end], ".")
-		c.pattern = regexp.QuoteMeta(c.path)
-		c.isExact = false
-		c.isFallback = true
-	}
 	return &c
+}
+
+// shrinkToLiteral replaces an unusable regular expression with its literal beginning, which yields to an equal route of another Ingress.
+func (r *route) shrinkToLiteral() {
+	if end := strings.IndexAny(r.path, `()[]{}*+?|^$\`); end >= 0 && r.isRegex {
+		r.path = strings.TrimSuffix(r.path[:end], ".")
+		r.isExact = false
+		r.isFallback = true
+	}
+	r.pattern = regexp.QuoteMeta(r.path)
 }

@@ -64,8 +64,7 @@ func (m *merger) buildServers() (list directives) {
 			content = m.clientPorts("default_server")
 		}
 		list.addBlock(at, append(content, m.serverContent(h, at)...), "server")
-		in, v := h.first("from-to-www-redirect")
-		if name := wwwCounterpart(h.name); in != nil && h.name != "" && h.name[0] != '*' && m.claimName(&host{}, name, in, v) {
+		if in, name, v := h.wwwRedirectSource(); in != nil && m.claimName(&host{}, name, in, v) {
 			list.addBlock(v.pos, slices.Concat(ports, m.wwwRedirect(h, name, v.pos)), "server")
 		}
 	}
@@ -96,7 +95,11 @@ func (m *merger) serverContent(h *host, at config.Pos) directives {
 		list.append(c.clientCert.server...)
 	}
 	snippet := withoutRequestHeaders(m.serverSnippet)
-	if in, v := h.first("server-snippet"); in != nil {
+	if loser := h.loserOf("server-snippet"); loser != nil {
+		taken := locationsIn(snippet)
+		isTaken := func(d *config.Directive) bool { return taken[literalKey(d)] }
+		snippet = slices.Concat(snippet, slices.DeleteFunc(slices.Clone(loser.snippetScope.locations), isTaken))
+	} else if in, v := h.first("server-snippet"); in != nil {
 		snippet = slices.Concat(snippet, in.serverSnippet)
 		c.variables |= in.variables
 		m.reportShadowed(h, in, v)
@@ -135,17 +138,20 @@ func (m *merger) commonRedirect(c *serverContext) (first httpsRedirect, isCommon
 func locationsIn(snippet directives) map[locationKey]bool {
 	taken := map[locationKey]bool{}
 	for _, d := range snippet {
-		if d.Name != "location" {
-			continue
-		}
-		text := strings.Join(d.Args, "")
-		if path, isExact := strings.CutPrefix(text, "="); isExact {
-			taken[locationKey{modifier: "=", pattern: path}] = true
-		} else {
-			taken[locationKey{pattern: strings.TrimPrefix(text, "^~")}] = true
+		if d.Name == "location" {
+			taken[literalKey(d)] = true
 		}
 	}
 	return taken
+}
+
+// literalKey returns the key of a location directive, as if its path were literal.
+func literalKey(d *config.Directive) locationKey {
+	text := strings.Join(d.Args, "")
+	if path, isExact := strings.CutPrefix(text, "="); isExact {
+		return locationKey{modifier: "=", pattern: path}
+	}
+	return locationKey{pattern: strings.TrimPrefix(text, "^~")}
 }
 
 func (m *merger) locations(c *serverContext, at config.Pos, taken map[locationKey]bool) (list directives) {
@@ -163,10 +169,13 @@ func (m *merger) locations(c *serverContext, at config.Pos, taken map[locationKe
 	if root := (locationKey{pattern: "/"}); !taken[root] {
 		list.addBlock(at, m.notFoundContent(), "location", root.args()...)
 	}
+	list.append(c.authLocations.content...)
 	for _, in := range c.ingresses {
 		if !in.isClosed {
 			list.append(in.helpers...)
 			m.definitions.add(in.definitions...)
+		}
+		if !in.isStripped {
 			maps.Copy(m.files, in.files)
 		}
 	}

@@ -96,6 +96,7 @@ func (in *ingress) addSnippets() {
 	in.snippet = slices.Concat(in.readSnippet("configuration-snippet"), in.settings.pathSnippet)
 	in.headers = append(in.headers, takeHeaders(&in.snippet, in.protocol.prefix+"_set_header")...)
 	in.serverSnippet = withoutRequestHeaders(in.readSnippet("server-snippet"))
+	in.snippetScope = scopeOfSnippet(in.annotationText("server-snippet"), in.pos)
 	if v := in.values["auth-snippet"]; v.isSet() && !in.values["auth-url"].isSet() {
 		in.findings.add(v.name, Ignored, `it has no effect without "auth-url"`)
 	}

@@ -68,7 +68,7 @@ func (b *streamBuilder) addPassthrough() {
 	for _, h := range b.hosts {
 		in, v := h.first("ssl-passthrough")
 		i := slices.IndexFunc(h.routes, func(r *route) bool { return r.owner == in && r.path == "/" && !r.isClosed })
-		if in == nil {
+		if in == nil || in.isClosed {
 			continue
 		}
 		if i < 0 || h.name == "" || h.routes[i].backend.externalAddress != "" {

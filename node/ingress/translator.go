@@ -37,6 +37,7 @@ type Translator struct {
 	settingsFrom *kube.ConfigMap
 	parsed       map[kube.Ref]*ingress
 	refused      map[string]string // the reasons why origins have failed in the current call of Translate
+	refusedAgain map[string]bool   // the origins that have failed even when closed
 }
 
 // NewTranslator returns a Translator, which the caller must close. With isPartial, it assumes that the objects lack some kinds only
@@ -68,6 +69,7 @@ func (t *Translator) Translate(objects *kube.Objects, load func(*Translation) er
 	}
 	served, skipped := t.parseAll(objects)
 	t.refused = map[string]string{}
+	t.refusedAgain = map[string]bool{}
 	for {
 		result := t.merge(l, served, skipped)
 		result.SettingsErr = settingsErr
@@ -178,7 +180,7 @@ func (t *Translator) parse(object *kube.Ingress, objects *kube.Objects) *ingress
 	defer func() { l.objects = nil }() // the cache must not keep old sets
 	for {
 		in := parseIngress(object, t.settings, l, refused)
-		if in.isClosed || len(in.values) == 0 {
+		if len(in.values) == 0 && !in.isClosed {
 			return in
 		}
 		err := t.compileAlone(in)
@@ -186,10 +188,15 @@ func (t *Translator) parse(object *kube.Ingress, objects *kube.Objects) *ingress
 			return in
 		}
 		name, reason := in.blame(err)
-		if name == "" || refused[name] != "" {
-			return in.closedFor(reason)
+		if name != "" && refused[name] == "" {
+			refused[name] = reason
+			continue
 		}
-		refused[name] = reason
+		in = in.closedFor(reason)
+		if !in.isStripped && t.compileAlone(in) != nil {
+			in = in.closedFor(reason)
+		}
+		return in
 	}
 }
 
@@ -207,21 +214,6 @@ func (in *ingress) blame(err error) (annotation, reason string) {
 	return "", err.Error()
 }
 
-// closedFor returns a closed copy of the Ingress.
-func (in *ingress) closedFor(reason string) *ingress {
-	c := *in
-	c.isClosed = true
-	c.findings = slices.Clone(in.findings)
-	c.findings.add("spec", Closed, "%s", reason)
-	c.routes = nil
-	for _, r := range in.routes {
-		copied := *r
-		copied.owner = &c
-		c.routes = append(c.routes, &copied)
-	}
-	return &c
-}
-
 // compileAlone compiles an Ingress as the only one. A canary gets a copy of itself to attach to.
 func (t *Translator) compileAlone(in *ingress) error {
 	list := []*ingress{in}
@@ -235,12 +227,17 @@ func (t *Translator) compileAlone(in *ingress) error {
 	return t.compiler.check(generated)
 }
 
-// refuse records the Ingresses and ports that an error names, and reports whether one is new.
+// refuse records the Ingresses and ports that an error names, and reports whether another attempt would differ.
 func (t *Translator) refuse(err error) (isNew bool) {
+	before := maps.Clone(t.refused)
 	for _, e := range configErrors(err) {
 		origin, _, _ := strings.Cut(e.File, annotationOriginInfix)
-		if origin != "" && t.refused[origin] == "" {
+		switch {
+		case origin != "" && t.refused[origin] == "":
 			t.refused[origin] = messageOf(e)
+			isNew = true
+		case before[origin] != "" && !t.refusedAgain[origin]:
+			t.refusedAgain[origin] = true
 			isNew = true
 		}
 	}
@@ -252,6 +249,9 @@ func (t *Translator) merge(l *lookup, served []*ingress, skipped []*Report) *Tra
 	for i, in := range served {
 		if reason := t.refused[in.pos.File]; reason != "" {
 			served[i] = in.closedFor(reason)
+		}
+		if t.refusedAgain[in.pos.File] {
+			served[i] = served[i].closedFor(t.refused[in.pos.File])
 		}
 	}
 	m := newMerger(t.settings, l, served)

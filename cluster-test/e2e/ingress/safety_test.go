@@ -45,7 +45,7 @@ func testRejections(t *testing.T, c *controller) {
 		{"auth-url: http://127.0.0.1:10255/api", "loopback"},
 		{"auth-url: http://app_other_80/auth", "no valid host"},
 		{"auth-url: http://unix:/run/weir/weir.sock:/", "auth-url"},
-		{"use-regex: true ;; configuration-snippet: } location /x { return 200; ", `unexpected "}"`},
+		{"configuration-snippet: } location /x { return 200; ", `unexpected "}"`},
 		{"configuration-snippet: include /etc/passwd;", "not allowed"},
 		{"configuration-snippet: alias /run/secrets/;", "not allowed"},
 		{"configuration-snippet: proxy_pass http://127.0.0.1:10255;", "not allowed"},
@@ -62,7 +62,7 @@ func testRejections(t *testing.T, c *controller) {
 		s.awaitEvent(namespace, name, "Warning Rejected: .*"+tt.event)
 	}
 	s.add("use-regex: true ;; type: ImplementationSpecific ;; path: /(unclosed")
-	s.expect("/", fromWeb, "/exactly", fromWeb)
+	s.expect("/", fromWeb, "/exactly", fromOther) // like any Ingress with use-regex, it makes the host's paths regular expressions
 }
 
 // testLocalAddresses aims Ingresses at the dashboard's port in the controller's own pod, and at a link-local address of the test's network.
