@@ -120,6 +120,7 @@ func (w *pendingHealthCheck) build(c *compiler, s *config.Server) (*health.Check
 	}
 	return &health.Check{
 		Key:           w.settingsFingerprint(&o, p),
+		Criteria:      w.criteria(),
 		MatchName:     h.MatchName,
 		Description:   describeProbe(p.Header),
 		Interval:      h.Interval,
@@ -180,10 +181,14 @@ func probeHost(s *config.Server, upstream string) string {
 	return upstream
 }
 
-// describeProbe formats a probe's request line and host for the log.
+// describeProbe formats a probe's request line and host for the log and the API. Its query may hold a credential.
 func describeProbe(head []byte) string {
 	line, rest, _ := strings.Cut(string(head), "\r\n")
-	text := `request: "` + line + `"`
+	words := strings.Split(line, " ")
+	for i := range words {
+		words[i] = RedactURI(words[i])
+	}
+	text := `request: "` + strings.Join(words, " ") + `"`
 	for field := range strings.SplitSeq(rest, "\r\n") {
 		if name, value, _ := strings.Cut(field, ": "); ascii.EqualFold(name, "Host") {
 			return text + `, host: "` + value + `"`
@@ -204,6 +209,14 @@ func (w *pendingHealthCheck) settingsFingerprint(o *proxy.ProbeOptions, p *proxy
 	for _, f := range w.location.Conf.UpstreamSettings().SetHeaders {
 		fmt.Fprintf(&b, "field %q %q\n", f.Name, f.Value.Value)
 	}
+	return b.String() + w.criteria()
+}
+
+// criteria returns a string that identifies what a health check requests and accepts.
+func (w *pendingHealthCheck) criteria() string {
+	var b strings.Builder
+	h := w.conf
+	fmt.Fprintf(&b, "%q %d %t %q %v\n", h.URI, h.Port, h.GRPC, h.GRPCService, h.GRPCStatus)
 	m := h.Match
 	if m == nil {
 		return b.String()

@@ -69,25 +69,27 @@ func (c *compiler) buildStreamCheck(s *stream.Server, h *config.HealthCheck, slo
 	if version != 0 {
 		key += fmt.Sprintf(" PROXY %d", version)
 	}
+	criteria := fmt.Sprint(h.Port, h.UDP)
 	if h.Match != nil && h.Match.Session != nil {
 		m := h.Match.Session
 		p.Send = []byte(m.Send)
 		p.Expect = []byte(m.Expect)
-		description = fmt.Sprintf("send: %q", m.Send)
-		key += fmt.Sprintf(" %q %q", m.Send, m.Expect)
+		description = fmt.Sprintf("send: %d bytes", len(m.Send)) // they may hold a password
+		criteria += fmt.Sprintf(" %q %q", m.Send, m.Expect)
 		if m.Regex != nil {
 			p.ExpectRegex, err = variable.CompileRegex(c.varTable, *m.Regex)
 			if err != nil {
 				return nil, err
 			}
-			key += " ~ " + m.Regex.Pattern
+			criteria += " ~ " + m.Regex.Pattern
 			if m.Regex.NoCase {
-				key += " (any case)"
+				criteria += " (any case)"
 			}
 		}
 	}
 	return &health.Check{
-		Key: key, MatchName: h.MatchName, Description: description, Interval: h.Interval, Jitter: h.Jitter, FailThreshold: h.Fails, PassThreshold: h.Passes,
+		Key: key + criteria, Criteria: criteria, MatchName: h.MatchName, Description: description,
+		Interval: h.Interval, Jitter: h.Jitter, FailThreshold: h.Fails, PassThreshold: h.Passes,
 		IsNodeLocal: h.Local, Mandatory: h.Mandatory, Persistent: h.Persistent, Port: h.Port, Prober: p,
 	}, nil
 }

@@ -22,7 +22,9 @@ type Prober interface {
 
 // Check is a compiled health_check directive.
 type Check struct {
-	Key       string // a check with the same key keeps its state across a reload
+	Key string // a check with the same key keeps its state across a reload
+	// Criteria identifies what the check asks a peer and accepts from it. Unlike Key, it ignores timing and connection settings.
+	Criteria  string
 	MatchName string // name of the match block, for the log
 	// Description describes the probe for the log.
 	Description string
@@ -31,7 +33,7 @@ type Check struct {
 	FailThreshold, PassThreshold int
 	Mandatory                    bool
 	IsNodeLocal                  bool // every node probes the peers itself and ignores other nodes' health reports
-	// Persistent keeps a healthy peer healthy across a reload that changes the check.
+	// Persistent keeps a healthy peer healthy across a reload that changes the Criteria of a mandatory check.
 	Persistent    bool
 	Port          uint16 // 0 means the peer's port
 	KeepaliveTime time.Duration
@@ -166,8 +168,8 @@ func NewChecker(o CheckerOptions) *Checker {
 	return c
 }
 
-// Apply replaces the set of checks. Peers keep their results for unchanged checks, and peers that are no longer checked
-// become usable.
+// Apply replaces the set of checks. Peers keep their status until a new result replaces it, except as in inheritStatus. Peers
+// that are no longer checked become usable.
 func (c *Checker) Apply(plans []UpstreamChecks) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -298,13 +300,13 @@ func (c *Checker) syncChecks(s *checkedPeer) {
 		} else {
 			t = &probeTask{peer: s, heapIndex: -1, creationIndex: c.numTasksCreated}
 			c.numTasksCreated++
-			if healthy && check.Persistent {
-				t.statusTracker.status = StatusUp
-			}
 			fresh = append(fresh, t)
 		}
 		t.check = check
 		s.probeTasks = append(s.probeTasks, t)
+	}
+	for _, t := range fresh {
+		t.inheritStatus(before, healthy)
 	}
 	c.cancelTasks(before)
 	if !c.assignProbers(s) && s.isProbing() {
@@ -313,6 +315,23 @@ func (c *Checker) syncChecks(s *checkedPeer) {
 		}
 	}
 	s.setLocalStatus(combinedStatus(s.probeTasks))
+}
+
+// inheritStatus gives a new task the status of the tasks that it replaces. Only a mandatory check with new criteria makes a healthy peer
+// wait for its result.
+func (t *probeTask) inheritStatus(replaced []*probeTask, isHealthy bool) {
+	hasSameCriteria := func(old *probeTask) bool { return old.check.Criteria == t.check.Criteria }
+	isDown := func(old *probeTask) bool { return old.statusTracker.status == StatusDown }
+	i := slices.IndexFunc(replaced, hasSameCriteria)
+	switch {
+	case i >= 0:
+		t.statusTracker = replaced[i].statusTracker
+		t.counts = replaced[i].counts
+	case slices.ContainsFunc(replaced, isDown):
+		t.statusTracker.status = StatusDown
+	case isHealthy && t.check.Persistent:
+		t.statusTracker.status = StatusUp
+	}
 }
 
 // firstProbeTime returns when a newly added check sends its first probe: now, but at least firstProbeSpacing after that

@@ -216,6 +216,7 @@ func TestCheckerFastBounds(t *testing.T) {
 		}))
 		time.Sleep(250 * time.Millisecond)
 		s.expectProbes("0 1", "0.1 1", "0.2 1")
+		s.configure("1") // forgets that the peer is down
 		s.configure("1", newCheck(func(c *Check) {
 			c.Key = "slow"
 			c.Interval = time.Hour
@@ -328,12 +329,13 @@ func TestCheckerMandatory(t *testing.T) {
 	})
 }
 
-// A reload keeps the results of unchanged checks. A changed check starts over unless it is persistent.
+// A reload keeps the results. A healthy peer starts over only under a mandatory check with new criteria that is not persistent.
 func TestCheckerReload(t *testing.T) {
 	runScenario(t, func(s *scenario) {
 		with := func(key string, persistent bool) *Check {
 			return newCheck(func(c *Check) {
 				c.Key = key
+				c.Criteria = key[:1]
 				c.Mandatory = true
 				c.Persistent = persistent
 				c.PassThreshold = 2
@@ -348,14 +350,16 @@ func TestCheckerReload(t *testing.T) {
 		s.expect("up unhealthy")
 		s.expectProbes() // nothing is due
 		s.setProbeDuration(time.Second)
+		s.configure("1 2", with("a with another timeout", false))
+		s.expect("up unhealthy")
 		s.configure("1 2", with("b", false))
-		s.expect("checking checking")
+		s.expect("checking unhealthy")
 		s.setProbeDuration(0)
 		time.Sleep(3 * time.Second)
 		s.expect("up unhealthy")
 		s.setProbeDuration(time.Second)
 		s.configure("1 2", with("c", true))
-		s.expect("up checking")
+		s.expect("up unhealthy")
 		time.Sleep(3 * time.Second)
 		s.expect("up unhealthy")
 		s.configure("1 2")

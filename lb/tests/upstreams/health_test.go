@@ -2,6 +2,7 @@ package upstreams
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -250,7 +251,7 @@ func TestHealthCheckHost(t *testing.T) {
 				t.Errorf("probe %q, want %q", app.Probe, want)
 			}
 			_, host, _ := strings.Cut(strings.SplitN(want, "\n", 2)[0], " ")
-			b.Errors.Await(t, `in upstream "app", request: "GET /a?b=c HTTP/1.1", host: "`+host+`"`)
+			b.Errors.Await(t, `in upstream "app", request: "GET /a?b=… HTTP/1.1", host: "`+host+`"`)
 		})
 	}
 }
@@ -270,5 +271,18 @@ func TestHealthCheckScheme(t *testing.T) {
 	defer app.Mu.Unlock()
 	if !strings.Contains(app.Probe, "\nX-Forwarded-Proto: https\n") {
 		t.Errorf("probe %q", app.Probe)
+	}
+}
+
+func TestFailedCheckShowsNoQueryValue(t *testing.T) {
+	t.Parallel()
+	healthy := fixture.StartCheckedBackend(t)
+	faulty := fixture.StartCheckedBackend(t)
+	faulty.Unhealthy.Store(true)
+	b := lbtest.Start(t, checkedSite(healthy, faulty, "", "health_check uri=/h?token=hunter2;"))
+	fixture.AwaitHealth(t, b, "app", map[*fixture.CheckedBackend]upstream.HealthStatus{faulty: upstream.HealthUnhealthy})
+	b.Errors.Await(t, "/h?token=")
+	if shown := fmt.Sprintf("%+v %s", b.HealthCheckStatus("app"), b.Errors); strings.Contains(shown, "hunter2") {
+		t.Error(shown)
 	}
 }
