@@ -17,6 +17,8 @@ func (s *Server) newRequest(r *http.Request, responseHeader http.Header, write b
 	caller := &request.Caller
 	caller.Name = client.User
 	caller.LogoutURI = client.LogoutPath
+	caller.Session = client.Session
+	caller.Authentication = client.Authentication
 	hasToken := admin.TokenOf(r.Header) != ""
 	if hasToken {
 		s.authenticateToken(request)

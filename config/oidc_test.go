@@ -1,6 +1,10 @@
 package config
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
 
 func TestOIDCSessionStore(t *testing.T) {
 	t.Parallel()
@@ -24,5 +28,26 @@ func TestOIDCEndpointsBelongToTheServersThatUseThem(t *testing.T) {
 	}
 	if other, own := cfg.HTTP.Servers[0].Locations, cfg.HTTP.Servers[1].Locations; len(other) != 0 || len(own) != 3 || own[1].OIDCEndpoint == nil {
 		t.Errorf("got the locations %v and %v", other, own)
+	}
+}
+
+func TestSharedCacheOfPersonalPagesIsWarnedOf(t *testing.T) {
+	t.Parallel()
+	const personal = "proxy_cache z; proxy_set_header X-User $oidc_claim_sub;"
+	for directives, warns := range map[string]bool{
+		personal: true,
+		personal + "proxy_cache_key $oidc_claim_sub$uri;": false,
+		personal + "auth_oidc off;":                       false,
+		"proxy_cache z;":                                  false,
+		"proxy_set_header X-User $oidc_claim_sub;":        false,
+	} {
+		cfg, err := loadText(`http { proxy_cache_path c keys_zone=z:1m; oidc_provider p { issuer https://idp.example; client_id a; }
+			server { auth_oidc p; location / { proxy_pass http://127.0.0.1:1; ` + directives + ` } } }`)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(cfg.Warnings); strings.Contains(got, "all users share its cache") != warns {
+			t.Errorf("%s: the warnings are %s", directives, got)
+		}
 	}
 }

@@ -24,15 +24,17 @@ type OIDCProvider struct {
 	RedirectURI     string                    // a path or a URL
 	PostLogoutURI   string                    // a path or a URL; optional
 	LogoutTokenHint bool
+	ExtraLogoutArgs string // a query string
 
 	Scopes        []string
 	ExtraAuthArgs string       // a query string
 	PKCE          TriStateFlag // if unset, it follows the metadata
 	UserInfo      bool
 
-	CookieName     string
-	SessionTimeout time.Duration
-	StoreSize      int64 // the most bytes that the sessions may take
+	CookieName      string
+	SessionTimeout  time.Duration
+	SessionLifetime time.Duration // since the login; 0 means no limit
+	StoreSize       int64         // the most bytes that the sessions may take
 
 	TrustedCertificate string // absolute path; empty for the system's root CAs
 	CRL                string
@@ -59,6 +61,7 @@ func (p *OIDCProvider) directiveSpecs() map[string]directiveSpec {
 		"backchannel_logout_uri":  {allowedArgs: args1, apply: p.setEndpoint},
 		"post_logout_uri":         {allowedArgs: args1, apply: p.setPostLogoutURI},
 		"logout_token_hint":       flag(&p.LogoutTokenHint),
+		"extra_logout_args":       {allowedArgs: args1, apply: p.setExtraLogoutArgs},
 		"scope":                   {allowedArgs: args1OrMore, apply: p.setScopes},
 		"extra_auth_args":         {allowedArgs: args1, apply: p.setExtraAuthArgs},
 		"pkce":                    {allowedArgs: argsFlag, apply: p.setPKCE},
@@ -66,6 +69,7 @@ func (p *OIDCProvider) directiveSpecs() map[string]directiveSpec {
 		"cookie_name":             {allowedArgs: args1, apply: p.setCookieName},
 		"session_store":           {allowedArgs: args1, apply: textSetter(func(*blockScope) *Text { return &p.storeZone })},
 		"session_timeout":         {allowedArgs: args1, apply: secondsSetter(func(*blockScope) *time.Duration { return &p.SessionTimeout })},
+		"session_lifetime":        {allowedArgs: args1, apply: secondsSetter(func(*blockScope) *time.Duration { return &p.SessionLifetime })},
 		"ssl_trusted_certificate": file(&p.TrustedCertificate),
 		"ssl_crl":                 file(&p.CRL),
 	}
@@ -170,10 +174,24 @@ func (p *OIDCProvider) setScopes(_ *blockScope, d *Directive) error {
 	return nil
 }
 
-func (p *OIDCProvider) setExtraAuthArgs(_ *blockScope, d *Directive) error {
+func parseLiteralQuery(d *Directive) (url.Values, error) {
 	args, err := url.ParseQuery(d.Args[0])
 	if err != nil || hasVars(d.Args[0]) {
-		return d.Pos.Errorf(`invalid value "%s" in "%s": expected a query string such as "prompt=consent", without variables`, d.Args[0], d.Name)
+		return nil, d.Pos.Errorf(`invalid value "%s" in "%s": expected a query string such as "prompt=consent", without variables`, d.Args[0], d.Name)
+	}
+	return args, nil
+}
+
+func (p *OIDCProvider) setExtraLogoutArgs(_ *blockScope, d *Directive) error {
+	args, err := parseLiteralQuery(d)
+	p.ExtraLogoutArgs = args.Encode()
+	return err
+}
+
+func (p *OIDCProvider) setExtraAuthArgs(_ *blockScope, d *Directive) error {
+	args, err := parseLiteralQuery(d)
+	if err != nil {
+		return err
 	}
 	for _, name := range []string{"client_id", "code_challenge", "code_challenge_method", "nonce", "redirect_uri", "response_type", "scope", "state"} {
 		if args.Has(name) {

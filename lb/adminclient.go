@@ -1,6 +1,7 @@
 package lb
 
 import (
+	"bytes"
 	"context"
 	"net/http"
 	"strconv"
@@ -27,7 +28,9 @@ type AdminClient struct {
 	Role          string // the value of role=; short and printable
 	AcceptsTokens bool   // the api directive has tokens=on
 
-	LogoutPath string // the logout_uri, if the client has logged in with auth_oidc
+	LogoutPath     string // the logout_uri, if the client has logged in with auth_oidc
+	Session        string // the key of that login's session
+	Authentication string // how User was verified: basic, jwt, oidc or certificate
 }
 
 type adminClientKey struct{}
@@ -50,11 +53,12 @@ func (c *compiler) authUserVarSlot() int {
 	return *c.locationScope.authUserVarSlot
 }
 
-// authUserRecorder wraps an authentication check. On success it stores the user name in the request's variable cache.
+// authUserRecorder wraps an authentication check. On success it stores the method, a space and the user name in the request's variable cache.
 type authUserRecorder struct {
 	authCheck       access.Checker
 	authUserVarSlot int
 	userName        variable.Getter // nil if the check verifies no user name
+	method          string          // see AdminClient.Authentication
 }
 
 // Check implements access.Checker.
@@ -66,7 +70,7 @@ func (l *authUserRecorder) Check(r *request.Request) int {
 	m := r.CachedVar(l.authUserVarSlot)
 	if l.userName != nil {
 		name, _ := l.userName(r)
-		*m = variable.CachedValue{Value: name, Found: true}
+		*m = variable.CachedValue{Value: append([]byte(l.method+" "), name...), Found: true}
 		return status
 	}
 	// auth_request may admit a client by its address alone, so count a login only if the request has an Authorization
@@ -89,19 +93,22 @@ func (c *compiler) wrapChecksToRecordUser(conf *config.Location, checks []access
 		return
 	}
 	for i, check := range checks {
-		var user variable.Getter
+		recorder := &authUserRecorder{authCheck: check, authUserVarSlot: c.authUserVarSlot()}
 		switch check.(type) {
 		case *access.BasicAuth:
-			user = c.builtinVariable("remote_user")
+			recorder.method = "basic"
+			recorder.userName = c.builtinVariable("remote_user")
 		case *access.JWTAuth:
-			user = c.builtinVariable("jwt_claim_sub")
+			recorder.method = "jwt"
+			recorder.userName = c.builtinVariable("jwt_claim_sub")
 		case *oidc.Auth:
-			user = c.oidcVariables.UserName()
+			recorder.method = "oidc"
+			recorder.userName = c.oidcVariables.UserName()
 		case *access.AuthRequest:
 		default:
 			continue
 		}
-		checks[i] = &authUserRecorder{check, c.authUserVarSlot(), user}
+		checks[i] = recorder
 	}
 }
 
@@ -128,17 +135,21 @@ func (c *compiler) adminClientInfoFunc(conf *config.Location) func(*request.Requ
 	return func(r *request.Request) AdminClient {
 		login := r.CachedVar(slot)
 		hasCertificate := r.Conn.TLS != nil && r.Conn.TLS.ClientVerify() == "SUCCESS"
-		user := login.Value
+		method, user, _ := bytes.Cut(login.Value, []byte(" "))
 		if len(user) == 0 && hasCertificate {
+			method = []byte("certificate")
 			user = subject.Value(r)
 		}
 		named, _, _ := names.Match(r.Host) // a regular expression that times out counts as no match
-		logoutPath := ""
+		var logoutPath, session string
 		if oidcAuth != nil {
 			logoutPath = oidcAuth.LogoutPath(r)
+			session = oidcAuth.SessionKey(r)
 		}
 		return AdminClient{
 			LogoutPath:       logoutPath,
+			Session:          session,
+			Authentication:   string(method),
 			Authenticated:    login.Found || hasCertificate,
 			User:             printableUserName(user),
 			HostInServerName: named,

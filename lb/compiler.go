@@ -61,11 +61,13 @@ type compiler struct {
 
 	locationStatsSeries map[*config.Location]*stats.Series // stats series of the current server's locations; the nil key is for requests that match none
 
-	secureLinks   access.SecureLinksByLocation
-	referers      access.RefererRulesByLocation
-	jwtVariables  *access.JWTVariables
-	oidcVariables *oidc.Variables
-	oidcProviders map[string]*oidc.Provider
+	secureLinks         access.SecureLinksByLocation
+	referers            access.RefererRulesByLocation
+	jwtVariables        *access.JWTVariables
+	oidcVariables       *oidc.Variables
+	oidcProviders       map[string]*oidc.Provider
+	oidcProvidersByHost map[string][]*oidc.Provider // by server name
+	oidcServers         *oidc.ServerSet
 
 	lacksIPv6 func() bool
 }

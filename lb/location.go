@@ -166,6 +166,7 @@ func (c *compiler) accessChecks(l *site.Location) (checks []access.Checker, err 
 	if err != nil {
 		return nil, err
 	}
+	login.SetSite(c.oidcServers.Site(c.locationScope.server))
 	c.locationScope.oidcAuth = login
 	if l.Conf.SatisfyAny { // a redirect to the provider ends the request, so the other checks get their chance first
 		return append(checks, login), nil
@@ -175,7 +176,9 @@ func (c *compiler) accessChecks(l *site.Location) (checks []access.Checker, err 
 
 func (c *compiler) compileContent(l *site.Location) error {
 	if l.Conf.OIDCEndpoint != nil {
-		l.Handlers = append(l.Handlers, oidc.NewEndpoint(l.Conf.OIDCEndpoint, c.oidcProviders))
+		endpoint := oidc.NewEndpoint(l.Conf.OIDCEndpoint, c.oidcProviders)
+		endpoint.SetSite(c.oidcServers.Site(c.locationScope.server))
+		l.Handlers = append(l.Handlers, endpoint)
 		return nil
 	}
 	if l.Conf.TryFiles != nil {
@@ -207,6 +210,7 @@ func (c *compiler) compileContent(l *site.Location) error {
 			return err
 		}
 		fetcher := h.Source.(*proxy.Fetcher)
+		c.hideLoginCookies(fetcher)
 		if err := c.collectHealthChecks(l, fetcher); err != nil {
 			return err
 		}

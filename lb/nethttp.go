@@ -32,6 +32,8 @@ func (c *compiler) adminHandler(conf *config.Location) request.Handler {
 	h := httpAdapter{Handler: a.API(c.locationScope.location.Pattern, conf.API == config.APIWrite), adminRequestCount: &c.b.adminRequests}
 	if isPrivilegedAPI(conf) {
 		h.adminClientInfo = c.adminClientInfoFunc(conf)
+	} else if login := c.locationScope.oidcAuth; login != nil { // so that a logout ends its event streams
+		h.adminClientInfo = func(r *request.Request) AdminClient { return AdminClient{Session: login.SessionKey(r)} }
 	}
 	return h
 }

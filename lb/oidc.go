@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/oidc"
+	"github.com/weir-lb/weir/lb/proxy"
 )
 
 // OIDC returns the state of the OpenID Connect providers.
@@ -24,6 +26,7 @@ func (c *compiler) compileOIDCProviders(h *config.HTTP) error {
 		return err
 	}
 	dial := c.b.providerDialer(resolver, h.ResolverTimeout)
+	c.oidcServers = oidc.NewServerSet(h.Servers)
 	c.oidcProviders = map[string]*oidc.Provider{}
 	for _, conf := range h.OIDCProviders {
 		tlsConfig, err := c.certFiles.NewHTTPSConfig(conf.TrustedCertificate, conf.CRL)
@@ -34,7 +37,41 @@ func (c *compiler) compileOIDCProviders(h *config.HTTP) error {
 		c.oidcProviders[conf.Name] = p
 		c.g.oidcProviders = append(c.g.oidcProviders, p)
 	}
+	c.oidcProvidersByHost = map[string][]*oidc.Provider{}
+	for _, s := range h.Servers {
+		c.addOIDCHosts(s, s.Locations)
+	}
 	return nil
+}
+
+// addOIDCHosts records that the providers whose endpoints are among the locations set cookies for the names of a server.
+func (c *compiler) addOIDCHosts(s *config.Server, locations []*config.Location) {
+	for _, l := range locations {
+		c.addOIDCHosts(s, l.Locations)
+		if l.OIDCEndpoint == nil || l.OIDCEndpoint.Kind != config.OIDCCallback {
+			continue
+		}
+		for _, provider := range l.OIDCEndpoint.Providers {
+			for _, host := range s.Names {
+				c.oidcProvidersByHost[host.Name] = append(c.oidcProvidersByHost[host.Name], c.oidcProviders[provider])
+			}
+		}
+	}
+}
+
+// hideLoginCookies keeps weir's cookies from a backend of the current server. Browsers send them to every port of a host.
+func (c *compiler) hideLoginCookies(f *proxy.Fetcher) {
+	var providers []*oidc.Provider
+	for _, host := range c.locationScope.server.Names {
+		providers = append(providers, c.oidcProvidersByHost[host.Name]...)
+	}
+	if len(providers) == 0 {
+		return
+	}
+	providers = slices.Compact(providers)
+	f.HideCookies(func(name []byte) bool {
+		return slices.ContainsFunc(providers, func(p *oidc.Provider) bool { return p.OwnsCookie(name) })
+	})
 }
 
 // providerDialer returns a function that connects with the help of a resolver directive, or of the system if that is nil.

@@ -17,6 +17,7 @@ func oidcOperations() []*operation {
 		{name: "oidc-login", prepare: prepareLogin, newFeature: true, permanent: true},
 		{name: "oidc-refresh", covers: []string{"OIDC refresh"}, prepare: prepareRefresh, newFeature: true, permanent: true},
 		{name: "oidc-logout", covers: []string{"OIDC session cleanup"}, prepare: prepareLogout, newFeature: true, permanent: true},
+		{name: "oidc-end-user", covers: []string{"POST /oidc/logout"}, prepare: prepareUserLogout, newFeature: true, permanent: true},
 	}
 }
 
@@ -126,4 +127,10 @@ func prepareLogout(c *cluster, via *node) change {
 	c.must(err)
 	logOut := func(addr string) oidctest.Response { return b.Clone().Get(addr, "/logout") }
 	return change{run: browse("log out", logOut), observe: func(n *node) string { return n.session(b) }, before: "ann 0", after: "logged out"}
+}
+
+func prepareUserLogout(c *cluster, via *node) change {
+	logout := prepareLogout(c, via)
+	logout.run = command("oidc", "logout", "ann")
+	return logout
 }

@@ -78,7 +78,7 @@ func writeAuditEntries(w io.Writer, entries []audit.Entry) {
 		return
 	}
 	var t textTable
-	t.addRow("TIME", "PERSON", "SOURCE", "NODE", "ACTION", "TARGET", "OUTCOME", "REASON", "DETAILS")
+	t.addRow("TIME", "PERSON", "SOURCE", "NODE", "ACTION", "TARGET", "OUTCOME", "REASON", "DETAILS", "AUTHENTICATION")
 	for i := range entries {
 		entry := &entries[i]
 		outcome := string(entry.Outcome)
@@ -91,7 +91,7 @@ func writeAuditEntries(w io.Writer, entries []audit.Entry) {
 		source := cmp.Or(strings.TrimSpace(entry.Source+" "+entry.Address), "-")
 		details := strings.TrimPrefix(entry.Details+prefixIfNonEmpty("; ", entry.Error), "; ")
 		t.addRow(entry.Time.Local().Format(time.DateTime), cmp.Or(entry.Person, "-"), source, entry.Node, entry.Action,
-			cmp.Or(entry.Target, "-"), outcome, cmp.Or(entry.Reason, "-"), details)
+			cmp.Or(entry.Target, "-"), outcome, cmp.Or(entry.Reason, "-"), details, entry.Authentication)
 	}
 	t.write(w)
 }

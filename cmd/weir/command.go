@@ -54,6 +54,7 @@ func commands() []command {
 			subcommands: releaseSubcommands(),
 		},
 		{subcommand: subcommand{name: "token", summary: "Create, list and revoke API tokens"}, subcommands: tokenSubcommands()},
+		{subcommand: subcommand{name: "oidc", summary: "End the single sign-on sessions of a user"}, subcommands: oidcSubcommands()},
 		{subcommand: subcommand{name: "cluster", summary: "Inspect and manage the cluster"}, subcommands: clusterSubcommands()},
 		{subcommand: subcommand{name: "node", summary: "Drain this node for maintenance, or return it to service"}, subcommands: nodeSubcommands()},
 		{

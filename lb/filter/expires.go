@@ -24,7 +24,7 @@ func newExpiresFilter(conf *config.Settings, table *variable.Table) (f Filter, e
 	}
 	f.FilterHeader = func(r *request.Request) {
 		p := &r.Response
-		if !statusAllowsAddHeader(p.Status) {
+		if !statusAllowsAddHeader(p.Status) || p.IsCachingForbidden() {
 			return
 		}
 		x, ok := computeExpiry(conf.Expires, text.Value(r), time.Now(), p.ModTime())

@@ -103,7 +103,7 @@ func isSingleValued(id request.HeaderID) bool {
 
 // removeFrom removes the response headers that match h, whether they came from the upstream or weir generated them.
 func (h *editedHeader) removeFrom(p *request.Response) {
-	p.AddedHeaders = slices.DeleteFunc(p.AddedHeaders, func(a request.AddedHeader) bool { return matchesHeaderName(h, a.Name) })
+	p.AddedHeaders = slices.DeleteFunc(p.AddedHeaders, func(a request.AddedHeader) bool { return !a.IsMandatory && matchesHeaderName(h, a.Name) })
 	if p.Header != nil {
 		for i := range p.Header.Fields {
 			if f := &p.Header.Fields[i]; matchesHeaderName(h, p.Header.Name(f)) {

@@ -17,6 +17,10 @@ const (
 	maxAttemptCookies     = 8
 	maxAttemptCookieBytes = 4096
 	maxReturnURILen       = 2048
+	// Requests that are sent at once do not see each other's cookies, and so cannot apply those limits. A longer URI than this
+	// therefore goes into one of two cookies with fixed names, and one above maxSecondReturnURILen always into the first.
+	maxInlineReturnURILen = 128
+	maxSecondReturnURILen = 1024
 )
 
 // attempt is a login that has not reached its callback. It is kept in a cookie of its own, which is encrypted with the state
@@ -50,7 +54,10 @@ func localURI(uri string) string {
 	return uri
 }
 
-func (p *Provider) attemptCookiePrefix() string { return p.conf.CookieName + "_LOGIN_" }
+// What follows the name of the session cookie in those of a login.
+const attemptCookieInfix, returnCookieInfix = "_LOGIN_", "_RETURN_"
+
+func (p *Provider) attemptCookiePrefix() string { return p.conf.CookieName + attemptCookieInfix }
 
 func (p *Provider) attemptCookieName(state secret) string {
 	return p.attemptCookiePrefix() + state.deriveText("cookie name")[:10]
@@ -58,6 +65,9 @@ func (p *Provider) attemptCookieName(state secret) string {
 
 // setAttemptCookie stores an attempt, and deletes the oldest ones beyond the limits.
 func (p *Provider) setAttemptCookie(r *request.Request, state secret, a *attempt) {
+	if len(a.ReturnURI) > maxInlineReturnURILen {
+		p.moveLongReturnURI(r, state, a)
+	}
 	name := p.attemptCookieName(state)
 	value := base64.RawURLEncoding.EncodeToString(state.seal("attempt "+p.keyPrefix, a.encode()))
 	count := 1
@@ -71,6 +81,52 @@ func (p *Provider) setAttemptCookie(r *request.Request, state secret, a *attempt
 		}
 	}
 	p.setCookie(r, name, value, attemptLifetime)
+}
+
+// returnCookieNames returns the names of the cookies for long URIs.
+func (p *Provider) returnCookieNames() [2]string {
+	return [2]string{p.conf.CookieName + returnCookieInfix + "1", p.conf.CookieName + returnCookieInfix + "2"}
+}
+
+// moveLongReturnURI puts the URI of an attempt into a cookie of its own. If another login takes that over, this one returns to the path.
+func (p *Provider) moveLongReturnURI(r *request.Request, state secret, a *attempt) {
+	names := p.returnCookieNames()
+	name := names[0]
+	if _, isTaken := r.Cookie(name); isTaken && len(a.ReturnURI) <= maxSecondReturnURILen {
+		name = names[1]
+	}
+	p.setCookie(r, name, base64.RawURLEncoding.EncodeToString(state.seal("return URI", []byte(a.ReturnURI))), attemptLifetime)
+	a.ReturnURI, _, _ = strings.Cut(a.ReturnURI, "?")
+	if len(a.ReturnURI) > maxInlineReturnURILen {
+		a.ReturnURI = "/"
+	}
+}
+
+// takeLongReturnURI reverses moveLongReturnURI, if the browser still has the cookie.
+func (p *Provider) takeLongReturnURI(r *request.Request, state secret, a *attempt) {
+	for _, name := range p.returnCookieNames() {
+		if uri := openCookie(r, name, state, "return URI"); uri != nil {
+			a.ReturnURI = localURI(string(uri))
+			p.deleteCookie(r, name)
+		}
+	}
+}
+
+// openCookie decrypts a cookie. It returns nil if that fails.
+func openCookie(r *request.Request, name string, key secret, purpose string) []byte {
+	text, _ := r.Cookie(name)
+	sealed, _ := base64.RawURLEncoding.AppendDecode(nil, text) // invalid text fails to open
+	return key.open(purpose, sealed)
+}
+
+// OwnsCookie reports whether a cookie is that of a session or a login.
+func (p *Provider) OwnsCookie(name []byte) bool {
+	own := p.conf.CookieName
+	if len(name) < len(own) || !request.EqualFold(name[:len(own)], own) {
+		return false
+	}
+	rest := name[len(own):]
+	return len(rest) == 0 || bytes.HasPrefix(rest, []byte(attemptCookieInfix)) || bytes.HasPrefix(rest, []byte(returnCookieInfix))
 }
 
 // attemptCookies returns the request's cookies of attempts as NAME=VALUE.
@@ -91,9 +147,7 @@ func (p *Provider) attemptCookies(r *request.Request) (list []string) {
 
 // findAttempt returns the unexpired attempt that has the given state, or nil.
 func (p *Provider) findAttempt(r *request.Request, state secret) *attempt {
-	text, _ := r.Cookie(p.attemptCookieName(state))
-	sealed, _ := base64.RawURLEncoding.AppendDecode(nil, text) // invalid text fails to open
-	a := decodeAttempt(state.open("attempt "+p.keyPrefix, sealed))
+	a := decodeAttempt(openCookie(r, p.attemptCookieName(state), state, "attempt "+p.keyPrefix))
 	if a == nil || time.Now().Unix() >= a.Expires {
 		return nil
 	}

@@ -20,6 +20,7 @@ type Auth struct {
 	providers map[string]*Provider
 	redirect  config.OIDCRedirect
 	slot      int
+	site      Site
 }
 
 // NewAuth compiles an auth_oidc directive.
@@ -30,6 +31,9 @@ func NewAuth(conf *config.AuthOIDC, providers map[string]*Provider, t *variable.
 	}
 	return &Auth{name: name, providers: providers, redirect: conf.Redirect, slot: v.slot()}, nil
 }
+
+// SetSite sets the server block, whose sessions alone a is to accept.
+func (a *Auth) SetSite(s Site) { a.site = s }
 
 // Check admits a request with a session, and sets the variables. It returns 302 if it has started a login.
 func (a *Auth) Check(r *request.Request) int {
@@ -47,18 +51,25 @@ func (a *Auth) Check(r *request.Request) int {
 		r.Explainf("auth_oidc: a session with provider %s is required (none is looked up in a dry run)", name)
 		return http.StatusUnauthorized
 	}
-	if cookie, ok := p.sessionCookie(r); ok {
-		s, err := p.freshSession(cookie, r.Start.UnixMilli())
-		if err != nil {
-			p.logRequestf(r, errorlog.Error, "cannot look up the session: %v", err)
-			return http.StatusServiceUnavailable
-		}
-		if s != nil {
-			*r.CachedVar(a.slot) = variable.CachedValue{Value: s.variables, Valid: true, Found: true}
-			return http.StatusOK
-		}
+	cookie, s, err := p.sessionOf(r, &a.site)
+	if s != nil {
+		s, err = p.freshSession(cookie, s, r.Start.UnixMilli())
 	}
-	return a.requireLogin(r, p)
+	switch {
+	case err != nil:
+		p.logRequestf(r, errorlog.Error, "cannot look up the session: %v", err)
+		return http.StatusServiceUnavailable
+	case s == nil:
+		return a.requireLogin(r, p)
+	}
+	*r.CachedVar(a.slot) = variable.CachedValue{Value: s.variables, Valid: true, Found: true}
+	return http.StatusOK
+}
+
+// SessionKey returns the key in the Store of the session with which Check has admitted a request, or "".
+func (a *Auth) SessionKey(r *request.Request) string {
+	key, _ := variableTable(r.CachedVar(a.slot).Value).find(sessionKeyEntry)
+	return string(key)
 }
 
 // LogoutPath returns the logout_uri of the request's provider, or "".
@@ -80,7 +91,7 @@ func (p *Provider) logRequestf(r *request.Request, level errorlog.Level, format 
 
 // requireLogin responds to a request without a session.
 func (a *Auth) requireLogin(r *request.Request, p *Provider) int {
-	r.Response.Add("Cache-Control", []byte("no-store"))
+	r.Response.ForbidCaching()
 	if p.isEndpoint(r.URI()) { // a login would return here, and so never end
 		if r.ErrorPageStatusOverride >= http.StatusBadRequest {
 			return r.ErrorPageStatusOverride
@@ -119,7 +130,13 @@ func mayBeNavigation(r *request.Request) bool {
 		value, _ := r.Header.Find([]byte(name))
 		return string(value)
 	}
-	if destination := header("Sec-Fetch-Dest"); destination != "" {
+	switch destination := header("Sec-Fetch-Dest"); destination {
+	case "":
+	case "empty": // a script, or a service worker that passes a navigation on; with options for fetch, that has another mode
+		mode := header("Sec-Fetch-Mode")
+		acceptsPage := strings.HasPrefix(header("Accept"), "text/html")
+		return mode == "navigate" || (acceptsPage && (mode == "same-origin" || header("Upgrade-Insecure-Requests") != ""))
+	default:
 		return slices.Contains([]string{"document", "frame", "iframe"}, destination)
 	}
 	isWebSocket := ascii.EqualFold(header("Upgrade"), "websocket") || r.MethodID == request.MethodConnect

@@ -5,14 +5,19 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/request"
 )
 
 // cachedSession is what a request needs of one revision of a session.
 type cachedSession struct {
 	schedule
+	origin
 	key       string
 	revision  uint64
 	expires   int64 // in Unix milliseconds
+	loginAt   int64 // in Unix milliseconds
 	variables variableTable
 
 	isUsed  atomic.Bool  // since the last sweep
@@ -85,15 +90,34 @@ func (p *Provider) lookUp(cookie secret, now int64) (*cachedSession, error) {
 		}
 		cached = &cachedSession{
 			schedule:  s.schedule,
+			origin:    s.origin,
+			loginAt:   s.entry.LoginAt * 1000,
 			key:       p.sessionKey(cookie),
 			revision:  s.entry.Revision,
 			expires:   s.entry.Expires * 1000,
-			variables: newVariableTable(s),
+			variables: newVariableTable(s).add(sessionKeyEntry, []byte(p.sessionKey(cookie))),
 		}
 		p.cache.set(&cookie, cached)
 	}
 	if now >= min(cached.expires, cached.RefreshedAt+p.conf.SessionTimeout.Milliseconds()) { // a reload may have shortened the timeout
 		return nil, nil
 	}
+	if limit := p.conf.SessionLifetime; limit > 0 && now >= cached.loginAt+limit.Milliseconds() {
+		return nil, nil
+	}
 	return cached, nil
+}
+
+// sessionOf returns the session of a request, or nil if it has none that is valid at the site.
+func (p *Provider) sessionOf(r *request.Request, site *Site) (secret, *cachedSession, error) {
+	cookie, ok := p.sessionCookie(r)
+	if !ok {
+		return cookie, nil, nil
+	}
+	s, err := p.lookUp(cookie, r.Start.UnixMilli())
+	if s != nil && !site.accepts(&s.origin, r) {
+		p.logRequestf(r, errorlog.Info, "ignoring a session that began at another host, port or server: %q", s.Host)
+		s = nil
+	}
+	return cookie, s, err
 }

@@ -27,11 +27,17 @@ func invalidCallback(cause error) *loginError {
 }
 
 func providerFailure(cause error) *loginError {
-	text := "The identity provider has refused this site's request, or has returned an invalid token."
-	if isUnavailable(cause) {
-		text = "The identity provider is unavailable."
+	failure := &loginError{status: http.StatusBadGateway, text: "The identity provider has returned an invalid token.", cause: cause}
+	_, isRefusal := errors.AsType[refusalError](cause)
+	switch unavailable := asUnavailable(cause); {
+	case isRefusal, unavailable != nil && unavailable.isClientError: // anyone can make up a code, so this is no error of the server
+		failure.status = http.StatusBadRequest
+		failure.text = "The identity provider has refused this login."
+	case unavailable != nil:
+		failure.text = "The identity provider is unavailable, or has refused this site."
 	}
-	return &loginError{status: http.StatusBadGateway, text: text + " The server's error log has the details.", cause: cause}
+	failure.text += " The server's error log has the details."
+	return failure
 }
 
 // serveCallback completes a login. A failure gives a page and not another login, which might fail in the same way.
@@ -41,12 +47,18 @@ func (e *Endpoint) serveCallback(r *request.Request) request.Action {
 		for _, p := range e.providers {
 			if login := p.findAttempt(r, state); login != nil {
 				p.deleteCookie(r, p.attemptCookieName(state))
-				if failure := p.completeLogin(r, login, args); failure != nil {
+				p.takeLongReturnURI(r, state, login)
+				if failure := p.completeLogin(r, &e.site, login, args); failure != nil {
 					return p.failLogin(r, failure, login.ReturnURI)
 				}
 				p.logins.Add(1)
 				return redirect(r, p.absoluteURL(r, login.ReturnURI))
 			}
+		}
+	}
+	for _, p := range e.providers { // the user has gone back to the provider's page
+		if _, s, _ := p.sessionOf(r, &e.site); s != nil {
+			return redirect(r, p.absoluteURL(r, "/"))
 		}
 	}
 	cause := errors.New(`no login cookie matches the "state" of the callback: the login has expired, has ended or began at another host, ` +
@@ -65,7 +77,7 @@ func (p *Provider) failLogin(r *request.Request, failure *loginError, retryURI s
 }
 
 // completeLogin exchanges the authorization code, stores the session and sets its cookie.
-func (p *Provider) completeLogin(r *request.Request, login *attempt, args url.Values) *loginError {
+func (p *Provider) completeLogin(r *request.Request, site *Site, login *attempt, args url.Values) *loginError {
 	ctx := p.service.ctx
 	m, err := p.getMetadata(ctx)
 	if err != nil {
@@ -78,8 +90,11 @@ func (p *Provider) completeLogin(r *request.Request, login *attempt, args url.Va
 	if login.UsesPKCE {
 		form.Set("code_verifier", login.codeVerifier())
 	}
-	s := &session{cookie: newSecret(), Nonce: login.nonce()}
+	s := &session{cookie: newSecret(), origin: site.originOf(r), Nonce: login.nonce()}
 	tokens, err := p.requestTokens(ctx, m, form)
+	if isUnavailable(err) {
+		p.suspectOutage()
+	}
 	if err == nil {
 		err = p.acceptTokens(ctx, m, s, tokens)
 	}
@@ -91,6 +106,9 @@ func (p *Provider) completeLogin(r *request.Request, login *attempt, args url.Va
 	if err := p.write(ctx, s, nil); err != nil {
 		const text = "This site cannot store logins at the moment."
 		return &loginError{status: http.StatusServiceUnavailable, text: text, cause: fmt.Errorf("cannot store the session: %w", err)}
+	}
+	if replaced, ok := p.sessionCookie(r); ok { // no logout would end it anymore
+		_, _ = p.logOut(r, Selector{Key: p.sessionKey(replaced)}) // it logs the error
 	}
 	p.setCookie(r, p.conf.CookieName, string(s.cookie[:]), 0)
 	return nil
@@ -107,7 +125,7 @@ func (p *Provider) checkCallback(m *metadata, args url.Values) *loginError {
 	case args.Has("iss") && args.Get("iss") != p.conf.Issuer:
 		return invalidCallback(fmt.Errorf(`the callback is from another issuer ("iss"), %.200q`, args.Get("iss")))
 	case args.Has("error"):
-		status := http.StatusBadGateway
+		status := http.StatusBadRequest // anyone can make up the parameter
 		if args.Get("error") == "access_denied" {
 			status = http.StatusForbidden
 		}

@@ -23,23 +23,22 @@ const (
 // unavailableError means that a provider has given no answer, as opposed to a refusal or an invalid token.
 type unavailableError struct {
 	err            error
-	mayBeProcessed bool // the provider may have acted on the request
+	mayBeProcessed bool      // the provider may have acted on the request
+	isClientError  bool      // a 4xx status, which the request itself may have caused
+	retryAt        time.Time // the end of the pause that the provider has asked for, or zero
 }
 
 func (e *unavailableError) Error() string { return e.err.Error() }
 
 func (e *unavailableError) Unwrap() error { return e.err }
 
-func isUnavailable(err error) bool {
-	_, ok := errors.AsType[*unavailableError](err)
-	return ok
+// asUnavailable returns nil unless err is an *unavailableError.
+func asUnavailable(err error) *unavailableError {
+	failure, _ := errors.AsType[*unavailableError](err)
+	return failure
 }
 
-// unavailable records that the provider has failed, and returns the error for it.
-func (p *Provider) unavailable(err error, mayBeProcessed bool) error {
-	p.failure.Store(&Failure{At: time.Now(), Err: err})
-	return &unavailableError{err: err, mayBeProcessed: mayBeProcessed}
-}
+func isUnavailable(err error) bool { return asUnavailable(err) != nil }
 
 // checkRedirect follows a redirect only for a public document, and only with HTTPS.
 func checkRedirect(next *http.Request, via []*http.Request) error {
@@ -52,8 +51,18 @@ func checkRedirect(next *http.Request, via []*http.Request) error {
 
 // response is a provider's response.
 type response struct {
-	status int
-	body   []byte
+	status     int
+	body       []byte
+	retryAfter time.Duration
+}
+
+// unavailable returns the error for a response that is no answer.
+func (r *response) unavailable(err error) *unavailableError {
+	failure := &unavailableError{err: err}
+	if r.retryAfter > 0 {
+		failure.retryAt = time.Now().Add(r.retryAfter)
+	}
+	return failure
 }
 
 // send sends a request. The error is an *unavailableError.
@@ -69,7 +78,7 @@ func (p *Provider) send(ctx context.Context, method, target string, header http.
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("timed out")
 		}
-		return response{}, p.unavailable(fmt.Errorf("%s %s: %w", method, target, err), connected.Load())
+		return response{}, &unavailableError{err: fmt.Errorf("%s %s: %w", method, target, err), mayBeProcessed: connected.Load()}
 	}
 	req, err := http.NewRequestWithContext(ctx, method, target, body)
 	if err != nil {
@@ -90,21 +99,21 @@ func (p *Provider) send(ctx context.Context, method, target string, header http.
 	case len(text) > maxResponseSize:
 		return fail(fmt.Errorf("the response exceeds %d bytes", maxResponseSize))
 	}
-	return response{status: resp.StatusCode, body: text}, nil
+	return response{status: resp.StatusCode, body: text, retryAfter: retryAfter(resp)}, nil
 }
 
 // fetchDocument fetches and parses a public document. The error is an *unavailableError.
 func fetchDocument[T any](ctx context.Context, p *Provider, target string, parse func([]byte) (*T, error)) (*T, error) {
 	resp, err := p.send(ctx, http.MethodGet, target, http.Header{}, nil)
 	if err != nil {
-		return nil, err
+		return nil, p.recordOutage(err)
 	}
 	if resp.status != http.StatusOK {
-		return nil, p.unavailable(fmt.Errorf("GET %s: status %d", target, resp.status), false)
+		return nil, p.recordOutage(fmt.Errorf("GET %s: status %d", target, resp.status))
 	}
 	value, err := parse(resp.body)
 	if err != nil {
-		return nil, p.unavailable(fmt.Errorf("GET %s: %w", target, err), false)
+		return nil, p.recordOutage(fmt.Errorf("GET %s: %w", target, err))
 	}
 	return value, nil
 }

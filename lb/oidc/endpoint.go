@@ -11,6 +11,7 @@ import (
 type Endpoint struct {
 	kind      config.OIDCEndpointKind
 	providers []*Provider
+	site      Site
 }
 
 // NewEndpoint compiles an endpoint.
@@ -22,6 +23,9 @@ func NewEndpoint(conf *config.OIDCEndpoint, providers map[string]*Provider) *End
 	return e
 }
 
+// SetSite sets the server block, to which e binds the sessions that it begins.
+func (e *Endpoint) SetSite(s Site) { e.site = s }
+
 // Serve implements request.Handler.
 func (e *Endpoint) Serve(r *request.Request) request.Action {
 	if r.Explanation != nil {
@@ -31,7 +35,7 @@ func (e *Endpoint) Serve(r *request.Request) request.Action {
 	if r.Parent != nil { // a page that includes this path must not log its reader out
 		return r.Reject(http.StatusNotFound)
 	}
-	r.Response.Add("Cache-Control", []byte("no-store"))
+	r.Response.ForbidCaching()
 	switch e.kind {
 	case config.OIDCCallback:
 		return e.serveCallback(r)

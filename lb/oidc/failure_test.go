@@ -86,7 +86,8 @@ func failedLogins() []failedLogin {
 		{oidctest.Behavior{Intercept: respondAt("/token", 401, `{"error":"invalid_client"}`)}, 502, `error "invalid_client"`},
 		{oidctest.Behavior{Intercept: respondAt("/token", 200, "<html>")}, 502, "no OAuth response"},
 		{oidctest.Behavior{Intercept: respondAt("/token", 200, strings.Repeat(" ", 2<<20))}, 502, "response exceeds"},
-		{withCallback("code", "other"), 502, "unknown code"},
+		{withCallback("code", "other"), 400, "unknown code"},
+		{oidctest.Behavior{Intercept: respondAt("/token", 403, "<html>")}, 400, "status 403"},
 		{withCallback("code"), 400, `no "code"`},
 		{withCallback("code", "a", "b"), 400, `repeats "code"`},
 		{withCallback("iss", "https://other.test"), 400, "another issuer"},
@@ -94,7 +95,7 @@ func failedLogins() []failedLogin {
 		{withCallback("state"), 400, "no login cookie matches"},
 		{withCallback("state", strings.Repeat("a", 43)), 400, "no login cookie matches"},
 		{withCallback("error", "access_denied"), 403, `error "access_denied"`},
-		{withCallback("error", "<blink>\n"), 502, `error "<blink>\n"`},
+		{withCallback("error", "<blink>\n"), 400, `error "<blink>\n"`},
 	}
 }
 
@@ -140,7 +141,7 @@ func TestCallbackNeedsTheCookieOfItsLogin(t *testing.T) {
 	for i, c := range []struct {
 		b    *oidctest.Browser
 		want int
-	}{{s.browser(""), 400}, {victim, 400}, {changed, 400}, {b, 302}, {b, 400}, {replay, 502}} {
+	}{{s.browser(""), 400}, {victim, 400}, {changed, 400}, {b, 302}, {b, 302}, {replay, 400}} {
 		if got := c.b.Get(s.addr(), callback); got.Status != c.want {
 			t.Errorf("callback %d: got %v, want %d", i, got, c.want)
 		}

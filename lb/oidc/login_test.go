@@ -133,18 +133,21 @@ func TestClientsThatCannotLogInGet401(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1, "", defaultServer+"location /always { auth_oidc idp redirect=on; } location /never { auth_oidc idp redirect=off; }")
 	for request, want := range map[string]int{
-		"/":                                                    302,
-		"/ Accept */*":                                         302,
-		"/ Accept text/html,*/*":                               302,
-		"/ Sec-Fetch-Dest document":                            302,
-		"/ Sec-Fetch-Dest empty":                               401,
-		"/ Accept application/json":                            401,
-		"/ X-Requested-With XMLHttpRequest":                    401,
-		"/ Upgrade websocket":                                  401,
-		"/always Accept application/json":                      302,
-		"/never Sec-Fetch-Dest document":                       401,
-		"/ Cookie NGX_OIDC_SESSION=invented":                   302,
-		"/ Cookie NGX_OIDC_SESSION=" + strings.Repeat("a", 43): 302,
+		"/":                         302,
+		"/ Accept */*":              302,
+		"/ Accept text/html,*/*":    302,
+		"/ Sec-Fetch-Dest document": 302,
+		"/ Sec-Fetch-Dest empty":    401,
+		"/ Sec-Fetch-Dest empty Sec-Fetch-Mode navigate":                         302,
+		"/ Sec-Fetch-Dest empty Sec-Fetch-Mode same-origin Accept text/html,*/*": 302,
+		"/ Sec-Fetch-Dest empty Sec-Fetch-Mode cors Accept text/html,*/*":        401,
+		"/ Accept application/json":                                              401,
+		"/ X-Requested-With XMLHttpRequest":                                      401,
+		"/ Upgrade websocket":                                                    401,
+		"/always Accept application/json":                                        302,
+		"/never Sec-Fetch-Dest document":                                         401,
+		"/ Cookie NGX_OIDC_SESSION=invented":                                     302,
+		"/ Cookie NGX_OIDC_SESSION=" + strings.Repeat("a", 43):                   302,
 	} {
 		words := strings.Fields(request)
 		b := s.browser("")
@@ -179,7 +182,10 @@ func TestParallelLoginsAreLimited(t *testing.T) {
 	if n := len(b.Cookies()); n != 8 {
 		t.Errorf("the browser has %d cookies", n)
 	}
-	for i, want := range map[int]string{0: "", 12: "http://app.test/tab12", 19: "http://app.test/tab19"} {
+	if got := b.Get(s.addr(), callbacks[0]); got.Status != http.StatusBadRequest {
+		t.Errorf("the oldest tab has got %v", got)
+	}
+	for i, want := range map[int]string{12: "http://app.test/tab12", 19: "http://app.test/tab19"} {
 		if got := b.Get(s.addr(), callbacks[i]).Header.Get("Location"); got != want {
 			t.Errorf("tab %d returns to %q, want %q", i, got, want)
 		}

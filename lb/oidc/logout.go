@@ -1,10 +1,13 @@
 package oidc
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 
 	"github.com/weir-lb/weir/internal/errorlog"
@@ -15,18 +18,34 @@ import (
 // maxLogoutRequestSize limits the body of a back-channel logout, in bytes.
 const maxLogoutRequestSize = 64 << 10
 
-// logOut ends sessions, and logs an error. One that is ErrEndPending needs no retry.
-func (p *Provider) logOut(r *request.Request, selector Selector) error {
+// EndSessionsOf ends the sessions, with all providers, of the user who has the given subject or name. It returns their number.
+func (s *Service) EndSessionsOf(ctx context.Context, user string) (total int, err error) {
+	for _, p := range s.activeProviders() {
+		for _, selector := range []Selector{{Provider: p.keyPrefix, User: hashText(user)}, {Provider: p.keyPrefix, Name: hashUserName(user)}} {
+			count, endErr := p.end(ctx, selector)
+			p.logouts.Add(uint64(count))
+			total += count
+			err = cmp.Or(err, endErr)
+			if errors.Is(endErr, ErrEndPending) {
+				err = endErr
+			}
+		}
+	}
+	return total, err
+}
+
+// logOut ends sessions, returns their number, and logs an error. One that is ErrEndPending needs no retry.
+func (p *Provider) logOut(r *request.Request, selector Selector) (int, error) {
 	count, err := p.end(p.service.ctx, selector)
 	p.logouts.Add(uint64(count))
 	switch {
 	case errors.Is(err, ErrEndPending):
 		p.logRequestf(r, errorlog.Warn, "%v; it holds on the reachable nodes", err)
-		return nil
+		return count, nil
 	case err != nil:
 		p.logRequestf(r, errorlog.Error, "logout failed: %v", err)
 	}
-	return err
+	return count, err
 }
 
 // endOwnSession ends the session of the request's cookie, and deletes the cookie. Without a session, it returns nil and the first
@@ -46,7 +65,7 @@ func (e *Endpoint) endOwnSession(r *request.Request) (*Provider, *session, error
 		if s == nil {
 			continue
 		}
-		if err := p.logOut(r, Selector{Key: p.sessionKey(cookie)}); err != nil {
+		if _, err := p.logOut(r, Selector{Key: p.sessionKey(cookie)}); err != nil {
 			return p, nil, err
 		}
 		p.deleteCookie(r, p.conf.CookieName)
@@ -76,18 +95,33 @@ func (e *Endpoint) serveLogout(r *request.Request) request.Action {
 	}
 	switch {
 	case m.EndSessionEndpoint != "":
-		args := url.Values{"client_id": {p.conf.ClientID}}
-		if p.conf.PostLogoutURI != "" {
-			args.Set("post_logout_redirect_uri", p.absoluteURL(r, p.conf.PostLogoutURI))
-		}
-		if p.conf.LogoutTokenHint && s != nil {
-			args.Set("id_token_hint", s.IDToken)
-		}
-		return redirect(r, appendQuery(m.EndSessionEndpoint, args.Encode()))
+		return redirect(r, p.endSessionURL(r, m, s))
 	case p.conf.PostLogoutURI != "":
 		return redirect(r, p.absoluteURL(r, p.conf.PostLogoutURI))
 	}
 	return loggedOutPage().send(r)
+}
+
+// endSessionURL returns the URL of the provider's logout page. s may be nil.
+func (p *Provider) endSessionURL(r *request.Request, m *metadata, s *session) string {
+	args := url.Values{"client_id": {p.conf.ClientID}}
+	if p.conf.PostLogoutURI != "" {
+		args.Set(postLogoutParameter(p.conf.Issuer), p.absoluteURL(r, p.conf.PostLogoutURI))
+	}
+	if p.conf.LogoutTokenHint && s != nil {
+		args.Set("id_token_hint", s.IDToken)
+	}
+	return appendQuery(appendQuery(m.EndSessionEndpoint, args.Encode()), p.conf.ExtraLogoutArgs)
+}
+
+var cognitoIssuer = regexp.MustCompile(`^https://(issuer-)?cognito-idp\.[a-z0-9-]+\.amazonaws\.com/`)
+
+// postLogoutParameter returns the parameter that tells a provider where to send the browser after a logout.
+func postLogoutParameter(issuer string) string {
+	if cognitoIssuer.MatchString(issuer) {
+		return "logout_uri"
+	}
+	return "post_logout_redirect_uri"
 }
 
 func loggedOutPage() page {
@@ -97,20 +131,25 @@ func loggedOutPage() page {
 // serveFrontChannelLogout serves the frame that a provider's logout page loads (OpenID Connect Front-Channel Logout).
 func (e *Endpoint) serveFrontChannelLogout(r *request.Request) request.Action {
 	args, _ := url.ParseQuery(string(r.Args)) // a malformed parameter counts as missing
-	if !args.Has("iss") && !args.Has("sid") {
-		if _, _, err := e.endOwnSession(r); err != nil {
-			return r.Reject(http.StatusServiceUnavailable)
+	var providers []*Provider
+	if args.Has("iss") || args.Has("sid") {
+		providers = e.providersWithIssuer(cmp.Or(args.Get("iss"), e.providers[0].conf.Issuer))
+		isAmbiguous := args.Get("iss") == "" && len(providers) < len(e.providers)
+		if len(providers) == 0 || isAmbiguous || args.Get("sid") == "" {
+			e.providers[0].logRequestf(r, errorlog.Error, `a front-channel logout with parameters needs a "sid", and the provider's "iss" or only one issuer`)
+			return r.Reject(http.StatusBadRequest)
 		}
-		return loggedOutPage().send(r)
-	}
-	providers := e.providersWithIssuer(args.Get("iss"))
-	if len(providers) == 0 || args.Get("sid") == "" {
-		e.providers[0].logRequestf(r, errorlog.Error, `a front-channel logout needs the provider's "iss" and a "sid", or neither`)
-		return r.Reject(http.StatusBadRequest)
 	}
 	var err error
+	ended := 0
 	for _, p := range providers {
-		err = errors.Join(err, p.logOut(r, Selector{Provider: p.keyPrefix, SID: hashText(args.Get("sid"))}))
+		count, endErr := p.logOut(r, Selector{Provider: p.keyPrefix, SID: hashText(args.Get("sid"))})
+		ended += count
+		err = errors.Join(err, endErr)
+	}
+	if ended == 0 { // some providers send another "sid" than that of their ID tokens
+		_, _, ownErr := e.endOwnSession(r)
+		err = errors.Join(err, ownErr)
 	}
 	if err != nil {
 		return r.Reject(http.StatusServiceUnavailable)
@@ -143,7 +182,8 @@ func (e *Endpoint) serveBackChannelLogout(r *request.Request) request.Action {
 			p.logRequestf(r, errorlog.Error, "back-channel logout failed: %v", err)
 			return respond(r, http.StatusBadRequest, "application/json", []byte(`{"error":"invalid_request"}`))
 		}
-		if p.logOut(r, Selector{Provider: p.keyPrefix, User: hashText(c.Subject), SID: hashText(c.SID), LoginUntil: int64(c.IssuedAt)}) != nil {
+		selector := Selector{Provider: p.keyPrefix, User: hashText(c.Subject), SID: hashText(c.SID), LoginUntil: int64(c.IssuedAt)}
+		if _, err := p.logOut(r, selector); err != nil {
 			return r.Reject(http.StatusServiceUnavailable)
 		}
 	}

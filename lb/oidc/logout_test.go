@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/oidctest"
 	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/lb/oidc"
 )
 
 const logoutPaths = "logout_uri /logout; frontchannel_logout_uri /front; backchannel_logout_uri /bye;"
@@ -36,6 +37,7 @@ func TestLogout(t *testing.T) {
 		{want: "/logout?client_id=weir"},
 		{directives: "logout_token_hint on;", want: "/logout?client_id=weir&id_token_hint=eyJ"},
 		{directives: "post_logout_uri /gone;", want: "/logout?client_id=weir&post_logout_redirect_uri=http%3A%2F%2Fapp.test%2Fgone"},
+		{directives: `extra_logout_args "a=b c";`, want: "/logout?client_id=weir&a=b+c"},
 		{behavior: noEndpoint, directives: "post_logout_uri https://www.test/;", want: "https://www.test/"},
 		{behavior: noEndpoint, want: "Logged out"},
 	} {
@@ -62,7 +64,7 @@ func TestFrontChannelLogout(t *testing.T) {
 	phone := s.logInWithSID("ann", "phone")
 	issuer := "iss=" + url.QueryEscape(s.provider.Issuer)
 	index := s.log.State().Index()
-	for query, want := range map[string]int{"sid=laptop": 400, issuer: 400, "iss=other&sid=laptop": 400, issuer + "&sid=other": 200, "": 200} {
+	for query, want := range map[string]int{"sid=other": 200, issuer: 400, "iss=other&sid=laptop": 400, issuer + "&sid=other": 200, "": 200} {
 		if got := s.browser("").Get(s.addr(), "/front?"+query); got.Status != want || s.log.State().Index() != index {
 			t.Errorf("%q: got %v, want %d and no change", query, got, want)
 		}
@@ -182,4 +184,11 @@ func TestExpiredSessionsAreDeleted(t *testing.T) {
 	defer s.nodes[0].runCleanup()()
 	s.await("the cleanup", func() bool { return s.numSessions() == 1 })
 	s.expect(current, "200 bob")
+}
+
+func TestCognitoGetsItsOwnLogoutParameter(t *testing.T) {
+	t.Parallel()
+	if got := oidc.PostLogoutParameter("https://cognito-idp.eu-west-1.amazonaws.com/eu-west-1_AbC"); got != "logout_uri" {
+		t.Errorf("got %q", got)
+	}
 }

@@ -113,15 +113,6 @@ func (p *Provider) getMetadata(ctx context.Context) (*metadata, error) {
 	return nil, err
 }
 
-// probe returns an error unless the provider responds now, and has not failed for the given time.
-func (p *Provider) probe(ctx context.Context, sinceFailure time.Duration) error {
-	if f := p.failure.Load(); f != nil && time.Since(f.At) < sinceFailure {
-		return &unavailableError{err: f.Err}
-	}
-	_, err := p.metadataNewerThan(ctx, retryInterval)
-	return err
-}
-
 // getKeys returns the provider's signing keys. It fetches them again if isUsable rejects the cached ones.
 func (p *Provider) getKeys(ctx context.Context, m *metadata, isUsable func(*jwt.KeySet) bool) (*jwt.KeySet, error) {
 	isStale := func(keys *jwt.KeySet, age time.Duration) bool {

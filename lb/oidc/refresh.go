@@ -1,10 +1,11 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
@@ -32,71 +33,79 @@ const (
 	claimPollInterval      = 10 * time.Millisecond
 )
 
-// freshSession returns the session of a cookie, or nil if it has ended. It starts a refresh that is due. If the tokens have expired,
+// runningRefresh is a refresh that this process has begun.
+type runningRefresh struct {
+	waitUntil time.Time     // no request waits for it beyond this time
+	done      chan struct{} // closed at the end
+	// concernsOneSession says that the step at which it waits, or has failed, says nothing about the refreshes of other sessions.
+	concernsOneSession atomic.Bool
+}
+
+// freshSession returns the current revision of s, or nil if it has ended. It starts a refresh that is due. If the tokens have expired,
 // it waits for the result, and returns the old ones if there is none.
-func (p *Provider) freshSession(cookie secret, now int64) (*cachedSession, error) {
-	s, err := p.lookUp(cookie, now)
-	if s == nil {
-		return nil, err
-	}
+func (p *Provider) freshSession(cookie secret, s *cachedSession, now int64) (*cachedSession, error) {
 	hasExpired := now >= s.TokensExpire
 	isBeingRefreshed := now < s.ClaimedAt+refreshWait.Milliseconds()
 	isDue := now >= s.RefreshAt || (hasExpired && isBeingRefreshed)
 	if !isDue || now < s.retryAt.Load() {
 		return s, nil
 	}
-	done := p.startRefresh(cookie, s)
-	if !hasExpired || now < p.stalledAt.Load()+stallPeriod.Milliseconds() {
+	run := p.startRefresh(cookie, s)
+	if run == nil || !hasExpired || now < p.stalledAt.Load()+stallPeriod.Milliseconds() {
 		return s, nil
 	}
-	timer := time.NewTimer(refreshWait)
+	timer := time.NewTimer(time.Until(run.waitUntil))
 	defer timer.Stop()
 	select {
-	case <-done:
+	case <-run.done:
 	case <-timer.C:
-		p.stalledAt.Store(time.Now().UnixMilli())
+		p.recordStall(run)
 	}
 	return p.lookUp(cookie, time.Now().UnixMilli())
 }
 
-// startRefresh refreshes a session in the background, unless this process does so already. The channel is closed at the end.
-func (p *Provider) startRefresh(cookie secret, cached *cachedSession) <-chan struct{} {
+// startRefresh refreshes a session in the background, unless this process does so already. It returns nil if the process is stopping.
+func (p *Provider) startRefresh(cookie secret, cached *cachedSession) *runningRefresh {
 	svc := p.service
 	svc.mu.Lock()
 	defer svc.mu.Unlock()
-	if done := svc.refreshes[cached.key]; done != nil {
-		return done
+	if run := svc.refreshes[cached.key]; run != nil || svc.isStopping() {
+		return run
 	}
-	done := make(chan struct{})
-	if svc.isStopping() {
-		close(done)
-		return done
-	}
-	svc.refreshes[cached.key] = done
+	run := &runningRefresh{waitUntil: time.Now().Add(refreshWait), done: make(chan struct{})}
+	svc.refreshes[cached.key] = run
 	svc.running.Go(func() {
-		defer close(done)
-		err := svc.tasks.Run("OIDC refresh", func() error { return p.refresh(svc.ctx, cookie) })
+		defer close(run.done)
+		err := svc.tasks.Run("OIDC refresh", func() error { return p.refresh(svc.ctx, run, cookie) })
 		if err != nil {
 			cached.retryAt.Store(time.Now().Add(retryInterval).UnixMilli())
-			p.reportStall(err)
+			p.recordStall(run)
+			p.logFailedRefresh(err)
 		}
 		svc.mu.Lock()
 		defer svc.mu.Unlock()
 		delete(svc.refreshes, cached.key)
 	})
-	return done
+	return run
 }
 
-// reportStall records that a refresh has not succeeded, and logs the first of a series.
-func (p *Provider) reportStall(err error) {
+// recordStall keeps requests from waiting for refreshes, if the provider or the store has held up this one.
+func (p *Provider) recordStall(run *runningRefresh) {
+	if !run.concernsOneSession.Load() {
+		p.stalledAt.Store(time.Now().UnixMilli())
+	}
+}
+
+// logFailedRefresh logs the first of a series of failures.
+func (p *Provider) logFailedRefresh(err error) {
 	now := time.Now().UnixMilli()
-	if last := p.stalledAt.Swap(now); now >= last+stallPeriod.Milliseconds() {
+	if last := p.loggedAt.Swap(now); now >= last+stallPeriod.Milliseconds() {
 		p.logf(errorlog.Error, "cannot refresh sessions, which continue with their old tokens: %v", err)
 	}
 }
 
 // refresh brings a session up to date. After an error, the session continues with its old tokens.
-func (p *Provider) refresh(ctx context.Context, cookie secret) error {
+func (p *Provider) refresh(ctx context.Context, run *runningRefresh, cookie secret) error {
 	s, err := p.read(ctx, cookie)
 	switch {
 	case s == nil:
@@ -104,7 +113,7 @@ func (p *Provider) refresh(ctx context.Context, cookie secret) error {
 	case time.Now().UnixMilli() >= s.RefreshAt && s.RefreshToken == "":
 		return p.endIfLoginIsPossible(ctx, s)
 	case time.Now().UnixMilli() >= s.RefreshAt:
-		err := p.claimAndRefresh(ctx, s)
+		err := p.claimAndRefresh(ctx, run, s)
 		if !errors.Is(err, errChanged) {
 			return err
 		}
@@ -113,6 +122,7 @@ func (p *Provider) refresh(ctx context.Context, cookie secret) error {
 			return err
 		}
 	}
+	run.concernsOneSession.Store(true)
 	p.awaitChange(ctx, s, time.UnixMilli(s.ClaimedAt).Add(refreshWait))
 	return nil
 }
@@ -129,14 +139,14 @@ func (p *Provider) awaitChange(ctx context.Context, s *session, deadline time.Ti
 }
 
 // claimAndRefresh returns errChanged if another node has claimed the refresh.
-func (p *Provider) claimAndRefresh(ctx context.Context, s *session) error {
+func (p *Provider) claimAndRefresh(ctx context.Context, run *runningRefresh, s *session) error {
 	select {
 	case p.refreshSlots <- struct{}{}:
 		defer func() { <-p.refreshSlots }()
 	case <-p.service.stopping:
 		return nil
 	}
-	if p.failure.Load() != nil {
+	if p.failure.Load() != nil || p.isSuspected.Load() || p.tokenPause.check() != nil {
 		if err := p.probe(ctx, retryInterval); err != nil {
 			return err
 		}
@@ -155,44 +165,58 @@ func (p *Provider) claimAndRefresh(ctx context.Context, s *session) error {
 		return err
 	}
 	s.entry.Revision = claim.entry.Revision
-	return p.finishRefresh(ctx, m, s)
+	return p.finishRefresh(ctx, run, m, s)
 }
 
 // finishRefresh sends the refresh token of s, which this process has claimed, and stores the result.
-func (p *Provider) finishRefresh(ctx context.Context, m *metadata, s *session) error {
-	tokens, err := p.requestTokens(ctx, m, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {s.RefreshToken}})
-	if failure, ok := errors.AsType[*unavailableError](err); ok && failure.mayBeProcessed {
-		p.failedRefreshes.Add(1)
-		return fmt.Errorf("%w; the refresh token is not sent again, because the provider may have used it", err)
-	}
+func (p *Provider) finishRefresh(ctx context.Context, run *runningRefresh, m *metadata, s *session) error {
+	run.concernsOneSession.Store(true)
+	tokens, err := p.refreshTokens(ctx, m, s.RefreshToken)
 	if err == nil {
-		if tokens.RefreshToken != "" { // keep it even if the keys or the UserInfo are unavailable
-			s.RefreshToken = tokens.RefreshToken
-		}
 		err = p.acceptTokens(ctx, m, s, tokens)
 	}
+	failure := asUnavailable(err)
 	switch {
 	case err == nil:
 		p.refreshed.Add(1)
-	case isUnavailable(err):
-		p.failedRefreshes.Add(1)
-		s.RefreshAt = time.Now().Add(retryInterval).UnixMilli()
-	default:
+	case failure == nil || p.hasFailedAlone(ctx, s):
 		p.rejectedRefreshes.Add(1)
 		p.logf(errorlog.Error, "ending the session of %.100q, because its refresh has failed: %v", s.Subject, err)
 		return p.endSession(ctx, s)
+	default:
+		p.failedRefreshes.Add(1)
+		p.suspectOutage()
+		if failure.mayBeProcessed {
+			return fmt.Errorf("%w; the refresh token is not sent again, because the provider may have used it", err)
+		}
+		s.RefreshAt = time.Now().Add(retryInterval).UnixMilli()
+		s.FailingSince = cmp.Or(s.FailingSince, time.Now().UnixMilli())
 	}
+	run.concernsOneSession.Store(false)
 	if writeErr := p.write(ctx, s, nil); writeErr != nil {
 		return writeErr
 	}
+	run.concernsOneSession.Store(true)
 	if err == nil {
 		p.stalledAt.Store(0)
 	}
 	return err
 }
 
+// hasFailedAlone reports whether the refreshes of s have failed for so long, while the provider works, that they count as refused.
+func (p *Provider) hasFailedAlone(ctx context.Context, s *session) bool {
+	if s.FailingSince == 0 || time.Since(time.UnixMilli(s.FailingSince)) < lostAfter {
+		return false
+	}
+	p.isSuspected.Store(true)
+	return p.probe(ctx, recoveryPeriod) == nil
+}
+
 // endIfLoginIsPossible ends a session that cannot be refreshed, unless the provider or the store is unavailable.
 func (p *Provider) endIfLoginIsPossible(ctx context.Context, s *session) error {
+	if s.ClaimedAt != 0 { // the failure may have been on another node
+		p.isSuspected.Store(true)
+	}
 	if err := p.probe(ctx, recoveryPeriod); err != nil {
 		return err
 	}

@@ -132,12 +132,12 @@ func TestRefusedRefreshEndsTheSession(t *testing.T) {
 
 func TestSessionOutlastsAnOutageOfTheProvider(t *testing.T) {
 	t.Parallel()
-	for _, path := range []string{"/token", "/userinfo"} {
+	for path, want := range map[string]string{"/token": "200 ann 0", "/userinfo": "200 ann 1"} {
 		s := startSite(t, 1, "userinfo on;", defaultServer)
 		b := s.logIn("ann")
 		s.provider.Behave(oidctest.Behavior{Intercept: respondAt(path, 503, "")})
 		s.age(b, tokenLifetime)
-		s.expect(b, "200 ann 0")
+		s.expect(b, want)
 		s.nodes[0].Errors.Await(t, path+": status 503")
 		s.provider.Behave(oidctest.Behavior{})
 		s.age(b, time.Minute)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"html"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -18,10 +19,13 @@ func (p *Provider) usesHTTPS(r *request.Request) bool {
 	return r.Conn.TLS != nil || request.EqualFold(forwarded, "https") || !strings.HasPrefix(p.conf.RedirectURI, "/")
 }
 
-// absoluteURL returns a URL unchanged, and puts the scheme and host of the request before a path.
+// absoluteURL returns a URL unchanged, and puts the site's origin before a path: that of redirect_uri, or else that of the request.
 func (p *Provider) absoluteURL(r *request.Request, uri string) string {
 	if !strings.HasPrefix(uri, "/") {
 		return uri
+	}
+	if callback, err := url.Parse(p.conf.RedirectURI); err == nil && callback.Host != "" {
+		return callback.Scheme + "://" + callback.Host + uri
 	}
 	host := r.Header.Bytes(r.HostRaw)
 	if len(host) == 0 {

@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -28,13 +29,13 @@ type Service struct {
 	stopping chan struct{} // closed when no refresh may begin
 
 	mu        sync.Mutex
-	refreshes map[string]chan struct{} // by session key; each is closed when the refresh ends
+	refreshes map[string]*runningRefresh // by session key
 	running   sync.WaitGroup
 }
 
 // NewService returns a Service without a store, which has no sessions and cannot complete a login.
 func NewService(log *errorlog.Logger, tasks *task.Supervisor) *Service {
-	s := &Service{log: log, tasks: tasks, stopping: make(chan struct{}), refreshes: map[string]chan struct{}{}}
+	s := &Service{log: log, tasks: tasks, stopping: make(chan struct{}), refreshes: map[string]*runningRefresh{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
@@ -66,10 +67,15 @@ type providerState struct {
 	metadata     cachedDocument[metadata]
 	keys         cachedDocument[jwt.KeySet]
 	keyRefetchAt time.Time // see mayRefetchKeys; guarded by keys.mu
-	failure      atomic.Pointer[Failure]
+
+	failure                   atomic.Pointer[Failure] // see outage.go
+	isSuspected, isProbing    atomic.Bool
+	tokenProbe                cachedDocument[struct{}]
+	tokenPause, userInfoPause pause
 
 	refreshSlots chan struct{}
 	stalledAt    atomic.Int64 // when a refresh last could not proceed, in Unix milliseconds; 0 after a success
+	loggedAt     atomic.Int64 // when a failed refresh was last logged, in Unix milliseconds
 
 	logins, failedLogins, logouts                 atomic.Uint64
 	refreshed, rejectedRefreshes, failedRefreshes atomic.Uint64
@@ -156,7 +162,7 @@ func (s *Service) Status() (list []Status) {
 			Name:              p.conf.Name,
 			KeyPrefix:         p.keyPrefix,
 			Capacity:          p.conf.StoreSize,
-			Failure:           p.failure.Load(),
+			Failure:           p.lastFailure(),
 			Logins:            p.logins.Load(),
 			FailedLogins:      p.failedLogins.Load(),
 			Logouts:           p.logouts.Load(),
@@ -166,6 +172,13 @@ func (s *Service) Status() (list []Status) {
 		})
 	}
 	return list
+}
+
+func (p *Provider) lastFailure() *Failure {
+	if err := cmp.Or(p.tokenPause.check(), p.userInfoPause.check()); err != nil {
+		return &Failure{At: time.Now(), Err: err}
+	}
+	return p.failure.Load()
 }
 
 // logf logs a message about the provider that belongs to no request.

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/tick"
 )
 
@@ -28,13 +30,15 @@ const (
 type schedule struct {
 	RefreshedAt  int64 `json:"refreshed_at"` // when the tokens were received
 	TokensExpire int64 `json:"tokens_expire"`
-	RefreshAt    int64 `json:"refresh_at"` // when to refresh the tokens or, without a refresh token, to end the session
-	ClaimedAt    int64 `json:"claimed_at"` // when a node took the refresh token; 0 unless its refresh is unfinished
+	RefreshAt    int64 `json:"refresh_at"`              // when to refresh the tokens or, without a refresh token, to end the session
+	ClaimedAt    int64 `json:"claimed_at"`              // when a node took the refresh token; 0 unless its refresh is unfinished
+	FailingSince int64 `json:"failing_since,omitempty"` // when the first of its last refreshes got no answer
 }
 
 // session is a decrypted session. Its exported fields are what Record.Sealed holds.
 type session struct {
 	schedule
+	origin
 	IDToken      string `json:"id_token"`
 	AccessToken  string `json:"access_token"`
 	RefreshToken string `json:"refresh_token"`
@@ -125,18 +129,23 @@ func (p *Provider) acceptTokens(ctx context.Context, m *metadata, s *session, to
 	next := *s
 	now := time.Now()
 	lifetime := tokens.accessTokenLifetime()
-	switch {
-	case tokens.IDToken != "":
-		c, err := p.verifyIDToken(ctx, m, tokens.IDToken, s)
-		if err != nil {
+	isRefresh := s.IDToken != ""
+	var c *claims
+	if tokens.IDToken != "" {
+		var err error
+		c, err = p.verifyIDToken(ctx, m, tokens.IDToken, s)
+		if err != nil && (!isRefresh || !isUnavailable(err)) { // without the keys, a session keeps its old ID token
 			return err
 		}
+	}
+	switch {
+	case c != nil:
 		next.setIDToken(tokens.IDToken, c)
 		remaining := time.Duration(min(c.Expires*1000-float64(now.UnixMilli()), float64(maxTokenLifetime.Milliseconds()))) * time.Millisecond
 		if lifetime == 0 || remaining < lifetime {
 			lifetime = remaining
 		}
-	case s.IDToken == "":
+	case !isRefresh:
 		return errors.New(`the token endpoint has returned no ID token; check that the client may use the scope "openid"`)
 	case lifetime == 0:
 		lifetime = time.Duration(s.TokensExpire-s.RefreshedAt) * time.Millisecond
@@ -145,21 +154,41 @@ func (p *Provider) acceptTokens(ctx context.Context, m *metadata, s *session, to
 	if tokens.RefreshToken != "" {
 		next.RefreshToken = tokens.RefreshToken
 	}
-	next.UserInfo = ""
-	if p.conf.UserInfo {
-		userInfo, err := p.fetchUserInfo(ctx, m, next.AccessToken, next.Subject)
-		if err != nil {
-			return err
-		}
-		next.UserInfo = string(userInfo)
+	if err := p.updateUserInfo(ctx, m, &next, isRefresh); err != nil {
+		return err
 	}
 	if size := len(next.IDToken) + len(next.AccessToken) + len(next.RefreshToken) + len(next.UserInfo); size > maxSessionSize {
 		return fmt.Errorf("the tokens and claims have %d bytes, which exceeds the limit of %d; request fewer scopes or groups", size, maxSessionSize)
 	}
 	next.setLifetime(now, max(lifetime, minTokenLifetime))
 	next.entry.Expires = now.Add(p.conf.SessionTimeout).Unix() + 1
+	if limit := p.conf.SessionLifetime; limit > 0 {
+		next.entry.Expires = min(next.entry.Expires, next.entry.LoginAt+int64(limit.Seconds()))
+	}
+	next.entry.Name = hashUserName(string(newVariableTable(&next).userName()))
 	*s = next
 	return nil
+}
+
+func hashUserName(name string) string { return hashText(ascii.ToLower(name)) }
+
+// updateUserInfo fetches the UserInfo. If that is unavailable at a refresh, s keeps the old one, so that its new tokens are not lost.
+func (p *Provider) updateUserInfo(ctx context.Context, m *metadata, s *session, isRefresh bool) error {
+	if !p.conf.UserInfo {
+		s.UserInfo = ""
+		return nil
+	}
+	if isRefresh && p.userInfoPause.check() != nil {
+		return nil
+	}
+	userInfo, err := p.fetchUserInfo(ctx, m, s.AccessToken, s.Subject)
+	if isRefresh && isUnavailable(err) {
+		p.userInfoPause.beginIfAsked(err)
+		p.logf(errorlog.Warn, "the session of %.100q keeps its old UserInfo: %v", s.Subject, err)
+		return nil
+	}
+	s.UserInfo = string(userInfo)
+	return err
 }
 
 func (s *session) setIDToken(token string, c *claims) {

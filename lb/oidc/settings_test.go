@@ -44,7 +44,8 @@ func TestHTTP2AndHTTP3(t *testing.T) {
 
 	h3 := n.DialHTTP3(addr)
 	get := func() *lbtest.Response {
-		return h3.Do(lbtest.HTTP3Request("GET /", "cookie: a=b", "cookie: "+sessionCookie+"="+cookieValue(b, sessionCookie)))
+		return h3.Do(lbtest.HTTP3Headers(":method: GET", ":scheme: https", ":path: /", ":authority: "+oidctest.Host,
+			"cookie: a=b", "cookie: "+sessionCookie+"="+cookieValue(b, sessionCookie)))
 	}
 	if got := get(); got.Body != "ann 0" {
 		t.Errorf("HTTP/3: got %v", got)

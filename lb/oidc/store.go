@@ -30,10 +30,11 @@ var ErrEndPending = errors.New("the cluster has not committed the logout yet")
 // Record is a stored session.
 type Record struct {
 	Sealed  []byte `json:"sealed"`
-	Expires int64  `json:"expires"`  // in Unix seconds
-	LoginAt int64  `json:"login_at"` // the "iat" of the first ID token, and thus by the provider's clock
-	User    string `json:"user"`     // hash of the claim "sub"
-	SID     string `json:"sid"`      // hash of the claim "sid"; may be empty
+	Expires int64  `json:"expires"`        // in Unix seconds
+	LoginAt int64  `json:"login_at"`       // the "iat" of the first ID token, and thus by the provider's clock
+	User    string `json:"user"`           // hash of the claim "sub"
+	SID     string `json:"sid"`            // hash of the claim "sid"; may be empty
+	Name    string `json:"name,omitempty"` // hash of the user's name in lower case; empty if an earlier release has written the session
 }
 
 // Entry is a Record with its revision, which is 0 if the session does not exist.
@@ -42,12 +43,13 @@ type Entry struct {
 	Revision uint64 `json:"revision"`
 }
 
-// Selector names either one session by its key, or those of a provider that have a User, a SID or both.
+// Selector names either one session by its key, or those of a provider that have a User, a SID or both, or a Name.
 type Selector struct {
 	Key      string `json:"key,omitempty"`
 	Provider string `json:"provider,omitempty"` // the prefix of the keys
 	User     string `json:"user,omitempty"`
 	SID      string `json:"sid,omitempty"`
+	Name     string `json:"name,omitempty"`
 	// LoginUntil, unless it is 0, spares sessions with a later LoginAt, so that a replayed logout token ends no new session.
 	LoginUntil int64 `json:"login_until,omitempty"`
 }
@@ -57,5 +59,6 @@ func (s *Selector) Matches(r *Record) bool {
 	isUser := s.User == "" || s.User == r.User
 	isSID := s.SID == "" || s.SID == r.SID
 	isEarlier := s.LoginUntil == 0 || r.LoginAt <= s.LoginUntil
-	return isUser && isSID && isEarlier
+	isName := s.Name == "" || s.Name == r.Name
+	return isUser && isName && isSID && isEarlier
 }

@@ -50,6 +50,7 @@ func (p *Provider) requestTokens(ctx context.Context, m *metadata, form url.Valu
 	isJSON := json.Unmarshal(resp.body, tokens) == nil
 	if resp.status == http.StatusOK && isJSON && tokens.Error == "" {
 		p.failure.Store(nil)
+		p.isSuspected.Store(false)
 		return tokens, tokens.validate()
 	}
 	cause := "no OAuth response"
@@ -58,15 +59,27 @@ func (p *Provider) requestTokens(ctx context.Context, m *metadata, form url.Valu
 		cause = describeError(tokens.Error, tokens.ErrorDescription, secrets...)
 	}
 	err = fmt.Errorf("POST %s: status %d, %s", m.TokenEndpoint, resp.status, cause)
-	switch {
-	case resp.status == http.StatusServiceUnavailable, resp.status == http.StatusTooManyRequests, tokens.Error == "temporarily_unavailable":
-		return nil, p.unavailable(err, false)
-	case resp.status >= 500, resp.status < 300 && tokens.Error == "":
-		return nil, p.unavailable(err, true)
-	case tokens.Error == "": // from something in front of the provider
-		return nil, p.unavailable(err, false)
+	return nil, classifyTokenError(&resp, tokens.Error, err)
+}
+
+// refusalError means that the provider has refused a code or a refresh token.
+type refusalError struct{ error }
+
+// classifyTokenError returns err as a refusalError or an *unavailableError. code is the OAuth error, if the response has one.
+func classifyTokenError(resp *response, code string, err error) error {
+	failure := resp.unavailable(err)
+	switch status := resp.status; {
+	case status == http.StatusServiceUnavailable, status == http.StatusTooManyRequests, code == "temporarily_unavailable":
+	case status >= 500, status < 300 && code == "":
+		failure.mayBeProcessed = true
+	case code == "invalid_client", code == "unauthorized_client" && status == http.StatusUnauthorized: // the second is Keycloak's
+		failure.err = fmt.Errorf(`%w; check "client_id" and "client_secret", which may have expired`, err)
+	case code != "", status == http.StatusBadRequest, status == http.StatusUnauthorized: // not all providers send a body
+		return refusalError{err}
+	default: // from something in front of the provider
+		failure.isClientError = status >= 400
 	}
-	return nil, err
+	return failure
 }
 
 // validate keeps line breaks out of the variables, which are used in headers.
@@ -112,7 +125,7 @@ func (p *Provider) fetchUserInfo(ctx context.Context, m *metadata, accessToken, 
 		if resp.status == http.StatusUnauthorized || resp.status == http.StatusForbidden {
 			return nil, err
 		}
-		return nil, p.unavailable(err, false)
+		return nil, resp.unavailable(err)
 	}
 	claims, err := parseClaims(resp.body)
 	switch {

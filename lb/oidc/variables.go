@@ -22,7 +22,9 @@ const (
 	userInfoVariable    = "oidc_userinfo"
 	claimVariablePrefix = "oidc_claim_"
 
-	userNameEntry = "user name" // an entry of a variableTable that is no variable
+	// Entries of a variableTable that are no variables.
+	userNameEntry   = "user name"
+	sessionKeyEntry = "session key"
 )
 
 // VariableNames returns the names of the variables, with NAME for that of a claim.

@@ -81,10 +81,7 @@ func (p *Provider) verifySignature(ctx context.Context, m *metadata, token strin
 		return nil, fmt.Errorf("its algorithm %.20q is not in the provider's metadata", name)
 	}
 	keys, err := p.getKeys(ctx, m, func(keys *jwt.KeySet) bool {
-		if len(keyID) > 0 && keys.HasKey(string(keyID)) {
-			return true
-		}
-		_, err := keys.Verify([]byte(token), config.JWTSigned)
+		_, err := keys.Verify([]byte(token), config.JWTSigned) // a known key ID is not enough: a provider may give it to a new key
 		return err == nil
 	})
 	if err != nil {

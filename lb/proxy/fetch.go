@@ -48,6 +48,7 @@ type Fetcher struct {
 	bodyBuffering         request.BodyBufferOptions
 	maxRequestBodyVarSize int64 // an unbuffered body up to this size is copied for $request_body; 0 disables the copy
 	earlyHintsConditions  []*variable.Template
+	isHiddenCookie        func(name []byte) bool // nil if the upstream gets all cookies
 }
 
 // upstreamFetch is the upstream state of one request across all its attempts. As in request.Request, the fields of optional
@@ -103,9 +104,10 @@ type upstreamFetch struct {
 	stickyState          sticky.State
 	wallClockOffsetNanos int64 // offset from monotonic time (wire.Now) to Unix time, in ns; set only with sticky sessions
 
-	http2Client *http2.Client       // HTTP/2 only: a connection with a reserved stream, or nil
-	stream      *http2.ClientStream // the stream opened on http2Client
-	streamEnded bool                // the whole response has been read from the HTTP/2 stream
+	http2Client      *http2.Client       // HTTP/2 only: a connection with a reserved stream, or nil
+	stream           *http2.ClientStream // the stream opened on http2Client
+	needsFirstStream bool                // the peer has declined the request on shared connections, so it gets a new one
+	streamEnded      bool                // the whole response has been read from the HTTP/2 stream
 
 	fastCGIResponse fastCGIResponse
 }

@@ -96,6 +96,11 @@ func (x *upstreamFetch) writeHTTPHeader(hops int) {
 	}
 	if h.PassHeaders {
 		x.filterClientHeaders()
+		if h.isHiddenCookie != nil {
+			if cookies := x.takeVisibleCookies(); len(cookies) > 0 {
+				dst = append(append(append(dst, "Cookie: "...), cookies...), "\r\n"...)
+			}
+		}
 		dst = r.Header.AppendFields(dst)
 	}
 	x.requestBuf = append(dst, "\r\n"...)
@@ -114,6 +119,9 @@ func (x *upstreamFetch) appendSetHeaders(dst, defaultHost []byte) []byte {
 		value := f.value.Value(r)
 		if len(value) == 0 && f.id == request.HeaderHost {
 			value = defaultHost
+		}
+		if f.id == request.HeaderCookie && h.isHiddenCookie != nil {
+			value = x.withoutHiddenCookies(value)
 		}
 		if len(value) == 0 || (r.HeadersHiddenFromUpstream != 0 && x.wouldLeakHiddenHeader(f.id, value)) {
 			continue

@@ -64,6 +64,9 @@ func (x *upstreamFetch) writeParams(e cgiParamEncoder) *attemptFailure {
 	for i := range h.params {
 		p := &h.params[i]
 		value := p.value.Value(r)
+		if p.headerID == request.HeaderCookie && h.isHiddenCookie != nil {
+			value = x.withoutHiddenCookies(value)
+		}
 		if (len(value) == 0 && p.ifNotEmpty) || (r.HeadersHiddenFromUpstream != 0 && x.wouldLeakHiddenHeader(p.headerID, value)) {
 			continue
 		}
@@ -95,6 +98,12 @@ func (x *upstreamFetch) appendHeaderParams(buf []byte, e cgiParamEncoder) []byte
 	header.ClearForwardingSkips()
 	withheld := x.clientHeadersToOmit()
 	header.SkipForwardingSet(withheld)
+	if x.fetcher.isHiddenCookie != nil {
+		name := []byte("HTTP_COOKIE")
+		if cookies := x.takeVisibleCookies(); len(cookies) > 0 && !x.fetcher.isBlockedFromClient(name) {
+			buf = e.AppendParam(buf, name, cookies)
+		}
+	}
 	for i := range header.Fields {
 		if header.IsForwardingSkipped(&header.Fields[i]) {
 			continue

@@ -59,11 +59,23 @@ type Response struct {
 type AddedHeader struct {
 	Name  string
 	Value []byte
+	// IsMandatory keeps directives from removing the header.
+	IsMandatory bool
 }
 
 // Add appends a header to the response.
 func (p *Response) Add(name string, value []byte) {
-	p.AddedHeaders = append(p.AddedHeaders, AddedHeader{name, value})
+	p.AddedHeaders = append(p.AddedHeaders, AddedHeader{Name: name, Value: value})
+}
+
+// ForbidCaching adds "Cache-Control: no-store", which no directive replaces.
+func (p *Response) ForbidCaching() {
+	p.AddedHeaders = append(p.AddedHeaders, AddedHeader{Name: HeaderCacheControl.String(), Value: []byte("no-store"), IsMandatory: true})
+}
+
+// IsCachingForbidden reports whether ForbidCaching was called.
+func (p *Response) IsCachingForbidden() bool {
+	return slices.ContainsFunc(p.AddedHeaders, func(a AddedHeader) bool { return a.IsMandatory && a.Name == HeaderCacheControl.String() })
 }
 
 // Set replaces all headers with the given ID by value. An empty value deletes them.

@@ -2,6 +2,9 @@ package admin
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"net/http"
 	"strings"
 	"time"
@@ -22,6 +25,7 @@ type Action struct {
 	// InProgress announces an action. A later report with the same RequestID, Time and Node, or an OutcomeSource, gives its outcome.
 	InProgress bool
 	RequestID  string    // actions of a caller with the same name and request ID share an entry; optional
+	Digest     string    // differs between requests that cannot be retries of each other; optional
 	Time       time.Time // when the request arrived; now if zero
 	Node       string    // the node that received it; this one if empty
 }
@@ -68,6 +72,36 @@ const SourceAutomatic = "automatic"
 type Auditor interface {
 	// Record adds an action to the log. It never fails, and waits only briefly for other nodes and the disk.
 	Record(Action)
+}
+
+// RetryChecker is an Auditor that remembers what each request ID was used for.
+type RetryChecker interface {
+	// FindOtherRequest describes a recent request with the ID of a but another Digest, which may have taken effect. It returns "" if
+	// there is none.
+	FindOtherRequest(a Action) string
+}
+
+// checkRetry refuses a write that reuses the request ID of another. It would get that one's result, and change nothing.
+func (r *Request) checkRetry(body any) error {
+	checker, ok := r.audit.auditor.(RetryChecker)
+	if !ok || r.spec.Mode != Write || r.audit.action.DryRun {
+		return nil
+	}
+	a := &r.audit.action
+	parts := []any{r.Write.RequestID, a.Name, a.Target, a.Key}
+	if !r.spec.Role.Includes(RoleAdmin) { // other bodies hold secrets, or differ in a retry
+		parts = append(parts, body)
+	}
+	text, err := json.Marshal(parts)
+	if err != nil {
+		return err
+	}
+	sum := sha256.Sum256(text)
+	a.Digest = hex.EncodeToString(sum[:4])
+	if other := checker.FindOtherRequest(r.currentAction()); other != "" {
+		return Errorf(Conflict, "request ID %s was already used for another request (%s); use a new ID", r.Write.RequestID, other)
+	}
+	return nil
 }
 
 // Audit records an action that did not pass through the Table, which records the routes that have a Spec.Action.

@@ -127,6 +127,9 @@ func (e Endpoint[Body, Response]) handle(describe func(*Action, Params, Body), h
 		err := r.decodeBody(&body)
 		describe(&r.audit.action, r.Params, body)
 		r.audit.isDescribed = true
+		if err == nil {
+			err = r.checkRetry(body)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -140,8 +143,8 @@ func (e Endpoint[Body, Response]) handle(describe func(*Action, Params, Body), h
 		if written, ok := any(&response).(interface{ result() *Result }); ok {
 			r.reportWrite(written.result())
 		}
-		if stream, ok := any(&response).(*Stream); ok && r.tokens != nil {
-			stream.hasValidToken = r.hasValidToken
+		if stream, ok := any(&response).(*Stream); ok && (r.tokens != nil || r.sessions != nil) {
+			stream.hasValidCredentials = r.hasValidCredentials
 		}
 		return response, nil
 	}

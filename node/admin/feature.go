@@ -57,6 +57,12 @@ type RestoreAdjuster interface {
 	AdjustRestore(plan *store.Import) (warnings []string, err error)
 }
 
+// RecoveryWarner is a Feature for which a lost change is a risk that the operator must check after a recovery.
+type RecoveryWarner interface {
+	// RecoveryWarning returns what to check, or "".
+	RecoveryWarning() string
+}
+
 // NoticeSource is a Feature with health notices that follow from the replicated state. All nodes would report the same ones,
 // so only the queried node does.
 type NoticeSource interface {

@@ -49,7 +49,8 @@ type Request struct {
 	spec  *Spec
 	state State
 
-	tokens TokenConfirmer // nil unless the caller has a token
+	tokens   TokenConfirmer   // nil unless the caller has a token
+	sessions SessionConfirmer // nil unless the caller has a session
 }
 
 // The HTTP headers of the API.

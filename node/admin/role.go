@@ -44,6 +44,10 @@ type Caller struct {
 	Role Role
 	// LogoutURI is the path at which a caller who has logged in with auth_oidc logs out. It may be empty.
 	LogoutURI string
+	// Session is the key of that caller's session, or empty.
+	Session string
+	// Authentication says how Name was verified over the network: token, basic, jwt, oidc or certificate.
+	Authentication string
 	// Rejection, if not nil, says why the caller could not be authenticated. Every operation then fails with it.
 	Rejection error
 }

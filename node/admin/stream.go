@@ -22,22 +22,22 @@ type Stream struct {
 	Close   func()
 	Convert func(Update) Update // if not nil, it is applied to each update
 
-	hasValidToken func() bool // nil if the client has no token
+	hasValidCredentials func() bool // nil if the client has neither a token nor a session
 }
 
-// tokenCheckInterval is how often a Stream verifies its client's token.
-const tokenCheckInterval = 250 * time.Millisecond
+// credentialCheckInterval is how often a Stream verifies its client's credentials.
+const credentialCheckInterval = 250 * time.Millisecond
 
-// ServeHTTP sends updates until there are no more, the client disconnects or its token becomes invalid, and then closes s.
+// ServeHTTP sends updates until there are no more, the client disconnects or its credentials become invalid, and then closes s.
 func (s Stream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer s.Close()
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
 	out := http.NewResponseController(w)
 	_, err := fmt.Fprintf(w, "retry: %d\n\n", UpdateInterval.Milliseconds())
-	var checkToken <-chan time.Time
-	if s.hasValidToken != nil {
-		checkToken = time.Tick(tokenCheckInterval)
+	var checkCredentials <-chan time.Time
+	if s.hasValidCredentials != nil {
+		checkCredentials = time.Tick(credentialCheckInterval)
 	}
 	for err == nil && out.Flush() == nil {
 		select {
@@ -46,8 +46,8 @@ func (s Stream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 				return
 			}
 			_, err = w.Write(s.format(updates))
-		case <-checkToken:
-			if !s.hasValidToken() {
+		case <-checkCredentials:
+			if !s.hasValidCredentials() {
 				return
 			}
 		case <-r.Context().Done():

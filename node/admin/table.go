@@ -21,9 +21,10 @@ type State interface {
 
 // Table holds the routes of all features. It is safe for concurrent use.
 type Table struct {
-	state  State
-	routes []Route
-	tokens TokenConfirmer // nil if no feature is one
+	state    State
+	routes   []Route
+	tokens   TokenConfirmer // nil if no feature is one
+	sessions SessionConfirmer
 
 	auditor Auditor // nil if no feature is one
 }
@@ -77,6 +78,9 @@ func NewTable(state State, features ...Feature) *Table {
 	for _, feature := range features {
 		if tokens, ok := feature.(TokenConfirmer); ok {
 			t.tokens = tokens
+		}
+		if sessions, ok := feature.(SessionConfirmer); ok {
+			t.sessions = sessions
 		}
 		if auditor, ok := feature.(Auditor); ok {
 			t.auditor = auditor

@@ -11,6 +11,9 @@ import (
 // TokenPrefix starts every API token. It tells them from other bearer tokens, such as those of auth_jwt.
 const TokenPrefix = "weir_"
 
+// AuthenticationToken is the Caller.Authentication of an API token.
+const AuthenticationToken = "token"
+
 // TokenOf returns the API token in the Authorization header of a request, or "".
 func TokenOf(h http.Header) string {
 	scheme, token, _ := strings.Cut(h.Get("Authorization"), " ")
@@ -40,6 +43,7 @@ func (env *Env) Authenticate(ctx context.Context, token string) (name string, ro
 func (env *Env) AuthenticateRequest(r *Request) {
 	caller := &r.Caller
 	caller.Name, caller.Role, caller.Rejection = env.Authenticate(r.Context(), TokenOf(r.Header))
+	caller.Authentication = AuthenticationToken
 	r.Actor = TokenActor(caller.Name, r.RemoteAddr)
 }
 
@@ -67,10 +71,21 @@ type TokenConfirmer interface {
 	ConfirmToken(ctx context.Context, token string) error
 }
 
-// Admit is Request.Permit for a whole operation. If that needs more than RoleViewer, it also confirms the caller's token.
+// SessionConfirmer is the Feature that stores the sessions of auth_oidc. Like a token, a session may have ended elsewhere.
+type SessionConfirmer interface {
+	// HasSession reports whether a session is valid as far as this node knows.
+	HasSession(key string) bool
+	// ConfirmSession is like TokenConfirmer.ConfirmToken.
+	ConfirmSession(ctx context.Context, key string) error
+}
+
+// Admit is Request.Permit for a whole operation. If that needs more than RoleViewer, it also confirms the caller's token and session.
 func (t *Table) Admit(r *Request, role Role, right Right) error {
 	if r.Caller.Source != SourceSocket && TokenOf(r.Header) != "" {
 		r.tokens = t.tokens
+	}
+	if r.Caller.Session != "" {
+		r.sessions = t.sessions
 	}
 	return r.Admit(role, right)
 }
@@ -92,14 +107,26 @@ func (r *Request) PermitPart(role Role, right Right) error {
 
 func (r *Request) admit(ctx context.Context, role Role, right Right) error {
 	err := r.Permit(role, right)
-	if err != nil || r.tokens == nil || role == RoleViewer {
+	if err != nil || role == RoleViewer {
 		return err
 	}
-	return r.tokens.ConfirmToken(ctx, TokenOf(r.Header))
+	if r.tokens != nil {
+		err = r.tokens.ConfirmToken(ctx, TokenOf(r.Header))
+	}
+	if err == nil && r.sessions != nil {
+		err = r.sessions.ConfirmSession(ctx, r.Caller.Session)
+	}
+	return err
 }
 
-// hasValidToken verifies the caller's token again.
-func (r *Request) hasValidToken() bool {
+// hasValidCredentials verifies the caller's token and session again.
+func (r *Request) hasValidCredentials() bool {
+	if r.sessions != nil && !r.sessions.HasSession(r.Caller.Session) {
+		return false
+	}
+	if r.tokens == nil {
+		return true
+	}
 	_, _, err := r.tokens.Authenticate(r.Context(), TokenOf(r.Header))
 	return err == nil
 }

@@ -53,6 +53,7 @@ func (s *Server) authenticate(r *admin.Request, c *conn) {
 			`this port needs a token from "weir token create" in the header "Authorization: Bearer TOKEN"`)
 		return
 	}
+	caller.Authentication = admin.AuthenticationToken
 	caller.Name, caller.Role, caller.Rejection = s.opts.Authenticate(r.Context(), token)
 	if caller.Rejection == nil {
 		r.Actor = admin.TokenActor(caller.Name, r.RemoteAddr)

@@ -47,7 +47,7 @@ func TestGobFormat(t *testing.T) {
 		reflect.TypeFor[forwardedRequest](): "{Endpoint {Metrics bool; Base string; Write bool}; Method string; Host string; " +
 			"Path string; Query string; RequestURI string; RemoteAddr string; LocalAddr {IP []uint8; Port int; Zone string}; " +
 			"Client {Authenticated bool; User string; HostInServerName bool; Details bool; RequiresRole bool; Role string; " +
-			"AcceptsTokens bool; LogoutPath string}; Header map[string][]string; Body []uint8}",
+			"AcceptsTokens bool; LogoutPath string; Session string; Authentication string}; Header map[string][]string; Body []uint8}",
 	} {
 		if got := gobSchema(typ); got != want {
 			t.Errorf("%s:\n got %s\nwant %s", typ, got, want)

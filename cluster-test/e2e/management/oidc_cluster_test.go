@@ -20,6 +20,7 @@ import (
 // oidcServer shows the user and the number of refreshes of the session.
 const oidcServer = `server { listen LISTEN; auth_oidc idp;
 	location / { try_files /none @show; } location @show { return 200 "$oidc_claim_sub $oidc_claim_generation"; }
+	location /api { api role=admin; }
 	location = /metrics { auth_oidc off; metrics; } }`
 
 // oidcCluster is a cluster with a fake provider.

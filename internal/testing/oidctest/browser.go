@@ -1,6 +1,7 @@
 package oidctest
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -46,10 +47,10 @@ func (b *Browser) Do(method, addr, target, body string, header ...string) Respon
 	if err != nil {
 		return Response{Body: err.Error()}
 	}
-	req.Host = Host
 	for pair := range slices.Chunk(header, 2) {
 		req.Header.Set(pair[0], pair[1])
 	}
+	req.Host = cmp.Or(req.Header.Get("Host"), Host)
 	for _, c := range b.Cookies() {
 		req.AddCookie(c)
 	}

@@ -83,11 +83,16 @@ func (p *Provider) Behave(b Behavior) {
 }
 
 // RotateKey replaces the signing key.
-func (p *Provider) RotateKey() {
+func (p *Provider) RotateKey() { p.setKey(rand.Text()) }
+
+// ReplaceKey replaces the signing key, and keeps its ID.
+func (p *Provider) ReplaceKey() { p.setKey("") }
+
+func (p *Provider) setKey(id string) {
 	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader) // fails only if the random source does
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.key = jose.JSONWebKey{Key: key, KeyID: rand.Text(), Algorithm: string(jose.ES256), Use: "sig"}
+	p.key = jose.JSONWebKey{Key: key, KeyID: cmp.Or(id, p.key.KeyID), Algorithm: string(jose.ES256), Use: "sig"}
 }
 
 // Stats returns the counts so far.
@@ -104,11 +109,11 @@ func (p *Provider) Requests() map[string]int {
 	return maps.Clone(p.requests)
 }
 
-// UserOf returns the user to whom a token was issued, or "".
+// UserOf returns the user to whom a token or a code was issued, or "".
 func (p *Provider) UserOf(token string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if g := p.tokens[token]; g != nil {
+	if g := cmp.Or(p.tokens[token], p.codes[token]); g != nil {
 		return g.user
 	}
 	return ""

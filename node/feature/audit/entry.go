@@ -33,6 +33,8 @@ type Entry struct {
 	// Count is the number of requests, if the entry stands for several: retries, or repeated refusals.
 	Count int    `json:"count,omitempty"`
 	ID    string `json:"id"`
+	// Authentication says how Person was verified over the network; see admin.Caller.
+	Authentication string `json:"authentication,omitempty"`
 }
 
 // record is one revision of an Entry. It is immutable once it is in a log. Its JSON form is stored and sent to other nodes
@@ -44,6 +46,7 @@ type record struct {
 	// earlier one that the node knows, so that a wrong clock cannot make a new record look old.
 	Sequence  int64           `json:"sequence"`
 	RequestID string          `json:"request_id,omitempty"`
+	Digest    string          `json:"digest,omitempty"`     // see admin.Action
 	Key       string          `json:"key,omitempty"`        // see admin.Action
 	ErrorCode admin.ErrorCode `json:"error_code,omitempty"` // shown instead of Error to those without ErrorRole
 	ErrorRole admin.Role      `json:"error_role,omitempty"`
@@ -63,7 +66,7 @@ const maxSequence = 1 << 62
 
 // normalize makes the fields bounded and printable, and reports whether the record is valid.
 func (r *record) normalize() bool {
-	for _, name := range []*string{&r.ID, &r.Person, &r.Source, &r.Address, &r.Node, &r.Action, &r.Group, &r.RequestID} {
+	for _, name := range []*string{&r.ID, &r.Person, &r.Source, &r.Address, &r.Node, &r.Action, &r.Group, &r.RequestID, &r.Digest, &r.Authentication} {
 		*name = cleanText(*name, maxNameLen)
 	}
 	for _, text := range []*string{&r.Target, &r.Key, &r.Details, &r.Error} {
@@ -110,9 +113,9 @@ func cleanText[S ~string](text S, maxLen int) S {
 
 // maxEncodedSize returns an upper bound of the size of the record as JSON.
 func (r *record) maxEncodedSize() int {
-	const overhead, longestEscape = 400, len(`\u003c`)
+	const overhead, longestEscape = 440, len(`\u003c`)
 	size := len(r.Role) + len(r.Outcome) + len(r.ErrorCode) + len(r.ErrorRole)
-	for _, text := range []string{r.ID, r.Person, r.Source, r.Address, r.Node, r.Action, r.Group, r.RequestID} {
+	for _, text := range []string{r.ID, r.Person, r.Source, r.Address, r.Node, r.Action, r.Group, r.RequestID, r.Digest, r.Authentication} {
 		size += len(text)
 	}
 	for _, text := range []string{r.Target, r.Key, r.Details, r.Error, r.Reason} {

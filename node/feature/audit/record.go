@@ -53,25 +53,30 @@ func (s *Service) Record(a admin.Action) {
 
 func (s *Service) newRecord(a *admin.Action) *record {
 	group, _, _ := strings.Cut(a.Name, ".")
+	if a.Caller.Source == admin.SourceAutomatic { // thousands of renewals must not displace what people have done
+		group += "/" + admin.SourceAutomatic
+	}
 	r := &record{
 		Entry: Entry{
-			Time:       cmp.Or(a.Time, time.Now()).UTC().Truncate(time.Millisecond),
-			Person:     a.Caller.Name,
-			Role:       a.Caller.Role,
-			Source:     a.Caller.Source,
-			Address:    a.Caller.Address,
-			Node:       cmp.Or(a.Node, s.opts.Cluster.SelfName()),
-			Action:     a.Name,
-			Target:     a.Target,
-			Details:    a.Details,
-			Reason:     a.Reason,
-			Outcome:    a.Outcome(),
-			InProgress: a.InProgress,
-			ID:         hashID(cmp.Or(a.RequestID, admin.NewRequestID()), a.Name, a.Caller.Name),
+			Time:           cmp.Or(a.Time, time.Now()).UTC().Truncate(time.Millisecond),
+			Person:         a.Caller.Name,
+			Role:           a.Caller.Role,
+			Source:         a.Caller.Source,
+			Address:        a.Caller.Address,
+			Node:           cmp.Or(a.Node, s.opts.Cluster.SelfName()),
+			Action:         a.Name,
+			Target:         a.Target,
+			Details:        a.Details,
+			Reason:         a.Reason,
+			Outcome:        a.Outcome(),
+			InProgress:     a.InProgress,
+			Authentication: a.Caller.Authentication,
+			ID:             hashID(cmp.Or(a.RequestID, admin.NewRequestID()), a.Name, a.Caller.Name),
 		},
 		Group:     cmp.Or(group, "other"),
 		RequestID: a.RequestID,
 		Key:       a.Key,
+		Digest:    a.Digest,
 	}
 	if err := cmp.Or(a.Err, a.Caller.Rejection); err != nil && r.Outcome != admin.Succeeded {
 		r.Error = err.Error()
@@ -119,8 +124,31 @@ func isOtherRequest(previous, next *record) bool {
 	if next.Time.Sub(previous.Time) > retryWindow {
 		return true
 	}
+	if previous.Authentication != next.Authentication && previous.Authentication != "" && next.Authentication != "" {
+		return true
+	}
+	if previous.Digest != next.Digest && previous.Digest != "" && next.Digest != "" {
+		return true
+	}
 	bothSucceeded := previous.Outcome == admin.Succeeded && next.Outcome == admin.Succeeded
 	return bothSucceeded && !previous.isSameAttempt(next) && (previous.Target != next.Target || previous.Key != next.Key)
+}
+
+// FindOtherRequest implements admin.RetryChecker.
+func (s *Service) FindOtherRequest(a admin.Action) string {
+	since := time.Now().Add(-retryWindow).UnixMicro()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, group := range s.records.groups {
+		for i := len(group) - 1; i >= 0 && group[i].Sequence > since; i-- {
+			r := group[i]
+			mayHaveEffect := r.Outcome == admin.Succeeded || r.Outcome == admin.Unknown
+			if r.RequestID == a.RequestID && r.Digest != "" && r.Digest != a.Digest && mayHaveEffect {
+				return strings.TrimSpace(r.Action + " " + r.Target)
+			}
+		}
+	}
+	return ""
 }
 
 func (r *record) isSameAttempt(other *record) bool {

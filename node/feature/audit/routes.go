@@ -38,11 +38,19 @@ func (s *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 		return List{}, err
 	}
 	list := List{Coverage: s.catchUp(r.Context())}
-	list.Entries, list.More = s.find(&filter, r.Caller.Role)
+	list.Entries, list.More = s.find(&filter, confirmedRole(r))
 	if s.journal.path == "" {
 		list.Warning = `the audit log is lost when weir stops, because the configuration has no "data" directive`
 	}
 	return list, nil
+}
+
+// confirmedRole returns the caller's role, or that of a viewer if this node cannot confirm the caller's credentials.
+func confirmedRole(r *admin.Request) admin.Role {
+	if r.PermitPart(r.Caller.Role, admin.RightManage) != nil {
+		return admin.RoleViewer
+	}
+	return r.Caller.Role
 }
 
 // find returns the newest entries that match, as a reader with a role may see them.

@@ -91,7 +91,7 @@ func (x *sessionIndex) find(selector *oidc.Selector) []string {
 	defer x.mu.Unlock()
 	p := x.provider(selector.Provider)
 	keys := slices.Clone(p.bySID[selector.SID])
-	if selector.SID == "" && selector.User != "" {
+	if selector.SID == "" && (selector.User != "" || selector.Name != "") {
 		keys = slices.Collect(maps.Keys(p.byKey))
 	}
 	return slices.DeleteFunc(keys, func(key string) bool { return !selector.Matches(&p.byKey[key].Record) })

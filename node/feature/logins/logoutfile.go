@@ -31,8 +31,9 @@ type logoutFile struct {
 	log   *errorlog.Logger
 	tasks *task.Supervisor
 
-	last      []string // what was last read or passed to a write
-	isWriting atomic.Bool
+	isWriting atomic.Bool // while it is set, the write owns the other fields
+	last      []string    // what the file has, unless hasFailed
+	hasFailed bool
 }
 
 func (f *logoutFile) load() []string {
@@ -54,24 +55,27 @@ func (f *logoutFile) load() []string {
 	return saved.Keys
 }
 
-// save writes keys in the background, because the disk may hang. It returns false if it must be called again.
+// save writes keys in the background, because the disk may hang. It must be called again until it reports that the file has them.
 func (f *logoutFile) save(keys []string) bool {
 	slices.Sort(keys)
-	if f.path == "" || slices.Equal(keys, f.last) {
-		return true
-	}
-	if !f.isWriting.CompareAndSwap(false, true) {
+	if f.isWriting.Load() {
 		return false
 	}
-	f.last = keys
+	if f.path == "" || (!f.hasFailed && slices.Equal(keys, f.last)) {
+		return true
+	}
+	f.isWriting.Store(true)
 	go f.tasks.Do("OIDC session cleanup", func() {
 		defer f.isWriting.Store(false)
 		text, _ := json.Marshal(savedLogouts{Version: logoutFileVersion, Keys: keys}) // cannot fail for strings
-		if err := durable.WriteFile(f.path, text, 0o600); err != nil {
-			f.log.Logf(errorlog.Warn, 0, "cannot save the pending OIDC logouts in %q: %v", f.path, err)
+		err := durable.WriteFile(f.path, text, 0o600)
+		if err != nil && !f.hasFailed {
+			f.log.Logf(errorlog.Warn, 0, "cannot save the pending OIDC logouts in %q, retrying: %v", f.path, err)
 		}
+		f.last = keys
+		f.hasFailed = err != nil
 	})
-	return true
+	return false
 }
 
 // StateLoaded implements admin.StateListener.

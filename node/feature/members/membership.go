@@ -135,12 +135,17 @@ func (svc *Service) findNodeID(name string) (state.NodeID, error) {
 
 // recoverQuorum restores a lost quorum by making this node the only Raft voter of the cluster with the given ID. The
 // surviving nodes then rejoin it.
-func (svc *Service) recoverQuorum(clusterID string) error {
+func (svc *Service) recoverQuorum(clusterID string) (result admin.Result, err error) {
 	if err := svc.env.RequireCluster(); err != nil {
-		return err
+		return result, err
 	}
 	if err := svc.env.Raft().Recover(clusterID); err != nil {
-		return admin.Errorf(admin.Conflict, "%v", err)
+		return result, admin.Errorf(admin.Conflict, "%v", err)
 	}
-	return nil
+	for _, feature := range admin.FeaturesOf[admin.RecoveryWarner](svc.env) {
+		if warning := feature.RecoveryWarning(); warning != "" {
+			result.AddNote(warning)
+		}
+	}
+	return result, nil
 }

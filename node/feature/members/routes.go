@@ -110,7 +110,7 @@ func (svc *Service) Routes() []admin.Route {
 			return svc.removeNode(r.Context(), r.Write, string(svc.env.Cluster.SelfID()))
 		}),
 		RecoverEndpoint.HandleDescribed(describeRecovery, func(_ *admin.Request, body RecoverRequest) (admin.Result, error) {
-			return admin.Result{}, svc.recoverQuorum(body.Cluster)
+			return svc.recoverQuorum(body.Cluster)
 		}),
 		KeyRingsEndpoint.Handle(func(*admin.Request, admin.None) ([]KeyRing, error) { return svc.KeyRings(), nil }),
 		RotateKeysEndpoint.HandleDescribed(describeRotation, func(r *admin.Request, body RotateKeysRequest) (admin.Result, error) {

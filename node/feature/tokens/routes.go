@@ -144,6 +144,21 @@ func (svc *Service) AdjustRestore(plan *store.Import) (warnings []string, err er
 	return svc.registry.adjustRestore(plan)
 }
 
+// RecoveryWarning implements admin.RecoveryWarner.
+func (svc *Service) RecoveryWarning() string {
+	var names []string
+	for _, t := range svc.registry.newest().Tokens {
+		if !hasExpired(t.Expires, time.Now()) && !isRevoked(svc.registry.store, &t) {
+			names = append(names, t.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("these API tokens are valid: %s; revoke again any whose revocation this node had not received", strings.Join(names, ", "))
+}
+
 // Routes implements admin.Feature.
 func (svc *Service) Routes() []admin.Route {
 	return []admin.Route{

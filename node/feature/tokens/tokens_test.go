@@ -347,6 +347,24 @@ func TestRestoreBringsBackNoRevokedToken(t *testing.T) {
 	})
 }
 
+func TestRecoveryListsValidTokens(t *testing.T) {
+	inFakeTime(t, func(t *testing.T) {
+		n := newNode(t)
+		svc := &Service{registry: n.registry}
+		if warning := svc.RecoveryWarning(); warning != "" {
+			t.Errorf("without tokens: %s", warning)
+		}
+		n.create("expired", "1h")
+		n.create("revoked", "never")
+		n.create("ci", "never")
+		n.revoke("revoked")
+		passTime(time.Hour)
+		if warning := svc.RecoveryWarning(); !strings.Contains(warning, "are valid: ci;") {
+			t.Error(warning)
+		}
+	})
+}
+
 func TestExpiryNotices(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
