@@ -98,6 +98,8 @@ func certificateState(c *certs.Info, now time.Time) string {
 		return "failed"
 	case c.Pending:
 		return "pending"
+	case c.Revoked:
+		return "revoked"
 	case now.After(c.NotAfter):
 		return "expired"
 	case now.Before(c.NotBefore):
@@ -187,7 +189,8 @@ func printPersistRecords(ctx context.Context, e *commandInvocation) error {
 		}
 	})
 	if err == nil && len(list.UnknownIssuers) > 0 {
-		err = fmt.Errorf(`the issuer %s has not offered dns-persist-01 yet; "weir cert list" shows how its first order is going`,
+		err = fmt.Errorf(`the issuer %s has not offered dns-persist-01 yet, or not in the form of drafts 00 and 01, which weir supports; `+
+			`"weir cert list" shows how its first order is going`,
 			strings.Join(list.UnknownIssuers, ", "))
 	}
 	return err

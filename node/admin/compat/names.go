@@ -42,7 +42,7 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[backup.Summary]():                  {"uncommitted_config": jsonrename.Omit},
 	reflect.TypeFor[certs.Info]():                      {"node": jsonrename.Omit, "not_before": "from", "not_after": "until"},
 	reflect.TypeFor[certs.List]():                      {"warning": jsonrename.Omit},
-	reflect.TypeFor[certs.State]():                     {"previous_not_after": jsonrename.Omit},
+	reflect.TypeFor[certs.State]():                     {"previous_not_after": jsonrename.Omit, "revoked": jsonrename.Omit},
 	reflect.TypeFor[lifecycle.StopOldProcessRequest](): {"immediate": "at_once"},
 	reflect.TypeFor[members.ConfigComparison]():        {"config_hash": "hash", "config_loaded": "since", "config_diffs": "differs"},
 	reflect.TypeFor[members.KeyRing]():                 {"name": "ring"},

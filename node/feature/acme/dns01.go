@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/mholt/acmez/v3/acme"
 
@@ -83,6 +84,10 @@ func (j *certificateJob) publishDNSRecords(ctx context.Context, s *caSession, va
 			continue
 		}
 		_ = session.CleanUp(ctx, c.dnsRecord()) // the record may exist nevertheless, and a second error would tell nothing new
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			provider := strings.TrimSpace(string(s.DNSProvider.Kind) + " " + s.DNSProvider.Hook)
+			return transientErrorf(`the DNS provider "%s" has not added the records in time`, provider)
+		}
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -91,6 +96,7 @@ func (j *certificateJob) publishDNSRecords(ctx context.Context, s *caSession, va
 			return err
 		}
 	}
+	j.endHookTurn()
 	if len(records) == 0 {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 	"unicode"
@@ -161,12 +162,38 @@ func validationHint(challengeType, problemType, name string) string {
 	return fmt.Sprintf("check that all A and AAAA records of %s point to weir, and that no other server answers on port %d", name, port)
 }
 
-// sanitizeForLog shortens text from the CA and replaces its control characters, for logs and terminals.
+// link matches a URL with which a CA may end a long message, such as the one that unpauses an account.
+var link = regexp.MustCompile(`https://\S+`)
+
+// sanitizeForLog shortens text from the CA and replaces its control characters, for logs and terminals. It keeps the first link whole.
 func sanitizeForLog(text string) string {
-	return fmt.Sprintf("%.600s", strings.Map(func(r rune) rune {
+	const maxTextLen, maxLinkLen = 600, 4000
+	text = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return ' '
 		}
 		return r
-	}, text))
+	}, text)
+	short := fmt.Sprintf("%.*s", maxTextLen, text)
+	at := link.FindStringIndex(text)
+	switch {
+	case at == nil || at[1] <= len(short) || at[1]-at[0] > maxLinkLen:
+		return short
+	case at[0] <= len(short):
+		return text[:at[1]]
+	}
+	return short + " ... " + text[at[0]:at[1]]
+}
+
+// concernsOnlyNames reports whether a CA's message is about one of the names or its domain, rather than about the account. RFC 8555
+// has one problem type for all rate limits.
+func concernsOnlyNames(message string, names []string) bool {
+	for _, name := range names {
+		for ; strings.Contains(name, "."); _, name, _ = strings.Cut(name, ".") {
+			if strings.Contains(message, name) {
+				return true
+			}
+		}
+	}
+	return strings.Contains(message, "exact set")
 }

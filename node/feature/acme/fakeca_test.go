@@ -52,6 +52,8 @@ type caFaults struct {
 	// neverIssue leaves orders "processing", also after the fault has ended.
 	neverIssue    bool
 	issuanceDelay time.Duration
+	// reusesOrders returns an unfinished order for the same first name, as Boulder does.
+	reusesOrders bool
 }
 
 type validationResult struct{ authzStatus, challengeStatus, detail string }
@@ -222,6 +224,12 @@ func (ca *fakeCA) serveAccount(w http.ResponseWriter, r *caRequest, account *fak
 	case "new-account", "account":
 		w.Write(encode(acme.Account{Status: account.status}))
 	case "new-order":
+		isReusable := func(o *fakeOrder) bool { return o.chain == nil && o.authzs[0].Identifier == r.payload.Identifiers[0] }
+		if id := slices.IndexFunc(ca.orders, isReusable); id >= 0 && ca.faults.reusesOrders {
+			w.Header().Set("Location", ca.urlOf("order", id))
+			ca.writeOrder(w, id)
+			return
+		}
 		o := &fakeOrder{account: account}
 		for _, identifier := range r.payload.Identifiers {
 			o.authzs = append(o.authzs, ca.newAuthorization(identifier))
@@ -242,6 +250,10 @@ func (ca *fakeCA) serveAccount(w http.ResponseWriter, r *caRequest, account *fak
 		ca.startValidation(authz, c)
 		w.Write(encode(c))
 	case "finalize":
+		if ca.orders[r.id].chain != nil && ca.faults.reusesOrders {
+			writeProblem(w, http.StatusForbidden, "orderNotReady")
+			return
+		}
 		ca.issue(ca.orders[r.id], r.payload.CSR)
 		ca.writeOrder(w, r.id)
 	case "order":

@@ -208,7 +208,7 @@ func (is *issuer) selfAndFallback() []*issuer {
 }
 
 // recordAttempt pauses the issuer when several issuance attempts in a row are rate-limited. A single attempt may have
-// hit a per-domain limit, which must not delay other certificates.
+// hit a per-domain limit that its message does not show, which must not delay other certificates.
 func (is *issuer) recordAttempt(limitedUntil, now time.Time) {
 	is.rateLimitMu.Lock()
 	defer is.rateLimitMu.Unlock()
@@ -222,8 +222,9 @@ func (is *issuer) recordAttempt(limitedUntil, now time.Time) {
 	}
 }
 
-func (is *issuer) isPaused(now time.Time) bool {
+// remainingPause returns how long no attempt may start.
+func (is *issuer) remainingPause(now time.Time) time.Duration {
 	is.rateLimitMu.Lock()
 	defer is.rateLimitMu.Unlock()
-	return now.Before(is.pausedUntil)
+	return max(is.pausedUntil.Sub(now), 0)
 }

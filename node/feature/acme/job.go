@@ -1,7 +1,6 @@
 package acme
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -32,6 +31,8 @@ type certificateJob struct {
 	leaf             *x509.Certificate // the current certificate, or nil
 	renewalRequested bool              // this job serves a "weir cert renew" request
 	requestCleared   bool              // and has removed it from the store
+	hasPlacedOrder   bool              // the CA has answered a request of this job for a new order
+	endHookTurn      func()            // lets the next order call the DNS hook; set by awaitTurn
 }
 
 // run orders the certificate or checks its renewal window, whichever is due. A failed ACME order is recorded in the
@@ -164,20 +165,23 @@ func (j *certificateJob) tryIssuer(ctx context.Context, is *issuer) (*issuanceFa
 	if until := j.schedule.RateLimitedUntil[is.URI]; time.Now().Before(until) && time.Until(until) <= maxRetryAfter && !j.renewalRequested {
 		return &issuanceFailure{text: "the CA's rate limit lasts until " + formatTime(until), transient: true, rateLimitedUntil: until}, nil
 	}
-	if is.isPaused(time.Now()) && !j.renewalRequested {
+	if is.fallback != nil && is.remainingPause(time.Now()) > 0 && !j.renewalRequested {
 		return transientErrorf("the CA is rate-limiting this account"), nil
 	}
-	timeout := issuanceTimeout
-	if p := is.DNSProvider; p != nil {
-		timeout += *cmp.Or(p.Delay, &p.Timeout)
+	endTurn, err := j.awaitTurn(ctx, is)
+	if err != nil {
+		return nil, err
 	}
-	attemptCtx, cancel := context.WithTimeout(ctx, timeout)
+	defer endTurn()
+	attemptCtx, cancel := context.WithTimeout(ctx, j.attemptTimeout(is))
 	defer cancel()
 	s := newCASession(is, j.manager.opts.UserAgent)
-	err := j.obtainCertificate(attemptCtx, s)
+	err = j.obtainCertificate(attemptCtx, s)
 	switch {
 	case err == nil:
 		is.recordAttempt(time.Time{}, time.Now())
+		j.endHookTurn()
+		j.discardOrder(ctx)
 		return nil, nil
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
@@ -185,7 +189,9 @@ func (j *certificateJob) tryIssuer(ctx context.Context, is *issuer) (*issuanceFa
 		return nil, err
 	}
 	f := s.transport.classify(err, time.Now())
-	is.recordAttempt(f.rateLimitedUntil, time.Now())
+	if f.rateLimitedUntil.IsZero() || !concernsOnlyNames(f.text, j.conf.Names) {
+		is.recordAttempt(f.rateLimitedUntil, time.Now())
+	}
 	if !f.rateLimitedUntil.IsZero() {
 		if j.schedule.RateLimitedUntil == nil {
 			j.schedule.RateLimitedUntil = map[string]time.Time{}

@@ -32,6 +32,7 @@ type Manager struct {
 	generation    atomic.Uint64          // counts the activated configurations
 	configChanged chan struct{}
 	tlsALPNLocks  nameLocks
+	turns         nameLocks // see turn.go
 }
 
 // NewManager returns a Manager without a configuration.

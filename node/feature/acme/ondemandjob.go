@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/store"
 )
 
 const (
@@ -76,7 +77,18 @@ func (j *certificateJob) runRequest(ctx context.Context) error {
 	if err := j.run(ctx); err != nil || j.onDemand.requestRevision == 0 {
 		return err
 	}
-	_, err := j.store.Write(ctx, requestDocument(j.conf.Subject).Delete().If(j.onDemand.requestRevision))
+	done := requestDocument(j.conf.Subject).Delete().If(j.onDemand.requestRevision)
+	if j.hasPlacedOrder || j.onDemand.request.ApprovedAt.IsZero() {
+		_, err := j.store.Write(ctx, done)
+		return err
+	}
+	_, err := orderRatesDocument.Update(ctx, j.store, func(rates *orderRates) ([]store.Write, error) {
+		if j.store.Revision(requestKeyPrefix+j.conf.Subject) != j.onDemand.requestRevision {
+			return nil, store.ErrUnchanged
+		}
+		rates.refund(j.onDemand.config.approverByKey[j.onDemand.request.Approver])
+		return []store.Write{done}, nil
+	})
 	return err
 }
 

@@ -51,7 +51,10 @@ func (j *certificateJob) obtainCertificate(ctx context.Context, s *caSession) er
 			return err
 		}
 	}
-	j.removeDNSRecords(ctx) // now, because the next leader finds the records only while the order is stored
+	j.endHookTurn()
+	if !s.usesHook() { // the next leader finds the records only while the order is stored, but a hook is too slow to wait for
+		j.removeDNSRecords(ctx)
+	}
 	remote, err = j.finalize(ctx, s, remote, key)
 	if err != nil {
 		return err
@@ -119,6 +122,7 @@ func (j *certificateJob) placeOrder(ctx context.Context, s *caSession) (acme.Ord
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopGracePeriod, cancel) })()
 	remote, err := j.sendNewOrder(uninterrupted, s)
+	j.hasPlacedOrder = j.hasPlacedOrder || err == nil || s.isRejection(err)
 	if err != nil {
 		return remote, err
 	}
@@ -244,6 +248,5 @@ func (j *certificateJob) storeCertificate(ctx context.Context, is *issuer, chain
 		details := "issued by " + is.Name + ", valid until " + formatTime(leaf.NotAfter)
 		audit(admin.Action{Caller: admin.AutomaticCaller(), Name: "certificate.issue", Target: j.conf.ID, Details: details})
 	}
-	j.discardOrder(ctx)
 	return nil
 }

@@ -60,6 +60,13 @@ func (r *orderRates) admit(a *approver, now time.Time) error {
 	return nil
 }
 
+// refund undoes admit, for a request that has not led to an order. a is nil if its directive has changed since.
+func (r *orderRates) refund(a *approver) {
+	if a != nil && !r.EmptyAt[a.key].IsZero() {
+		r.EmptyAt[a.key] = r.EmptyAt[a.key].Add(-a.Period / time.Duration(a.MaxOrders))
+	}
+}
+
 func isRequested(st *store.Store, name string) bool { return st.Revision(requestKeyPrefix+name) != 0 }
 
 // requestOrder requests a certificate for a name that a has just approved, unless isNeeded says that another node was faster.

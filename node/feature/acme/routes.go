@@ -129,7 +129,11 @@ func (f *Feature) handleRevoke(r *admin.Request, body RevokeRequest) (admin.Resu
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	if err := f.revoke(ctx, c.ID(), reasonCode); err != nil {
+	record, err := certs.RecordRevocation(f.opts.Store, c.ID())
+	if err == nil {
+		err = f.revoke(ctx, c.ID(), reasonCode)
+	}
+	if err != nil {
 		return admin.Result{}, admin.Errorf(admin.CommandFailed, "cannot revoke certificate %q: %v", c.ID(), err)
 	}
 	writes := []store.Write{certs.RequestRenewal(c.ID())}
@@ -142,7 +146,7 @@ func (f *Feature) handleRevoke(r *admin.Request, body RevokeRequest) (admin.Resu
 		writes = certs.DeleteCertificate(c.ID())
 		note = "it is removed, because the configuration does not use it"
 	}
-	result, err := f.Certs.Commit(context.WithoutCancel(ctx), r.Write, c.ID(), "revoked ("+cause+")", writes...)
+	result, err := f.Certs.Commit(context.WithoutCancel(ctx), r.Write, c.ID(), "revoked ("+cause+")", append(writes, record...)...)
 	if err != nil {
 		return result, admin.Errorf(admin.CodeOf(err), "certificate %q is revoked, but still in use; repeat the command: %v", c.ID(), err)
 	}

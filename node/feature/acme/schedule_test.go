@@ -108,12 +108,12 @@ func TestIssuerPausesAfterRepeatedRateLimits(t *testing.T) {
 	limit := testTime(day)
 	for _, until := range []time.Time{limit, limit, {}, limit, limit} {
 		is.recordAttempt(until, now)
-		if is.isPaused(now) {
+		if is.remainingPause(now) > 0 {
 			t.Fatal("limits for single names have paused the issuer")
 		}
 	}
 	is.recordAttempt(limit, now)
-	if !is.isPaused(now) || is.isPaused(now.Add(time.Minute)) {
+	if is.remainingPause(now) != time.Minute {
 		t.Errorf("paused until %v, want for a minute", is.pausedUntil)
 	}
 }

@@ -3,7 +3,6 @@ package acme
 import (
 	"context"
 	"slices"
-	"sync"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/node/store"
@@ -11,50 +10,6 @@ import (
 
 // A TLS-ALPN-01 handshake carries a name but no token, so the nodes can answer only one challenge per name. Only the job
 // that holds a name's lock stores such a challenge, and it first withdraws those that other orders have left behind.
-
-// nameLocks is a set of mutexes, one per name. The zero value is ready to use.
-type nameLocks struct {
-	mu   sync.Mutex
-	held map[string]chan struct{} // closed on unlock
-}
-
-// lock waits until all names are free, and then takes them at once, so that two callers cannot deadlock.
-func (l *nameLocks) lock(ctx context.Context, names []string) (unlock func(), err error) {
-	unlocked := make(chan struct{})
-	for busy := l.tryLock(names, unlocked); busy != nil; busy = l.tryLock(names, unlocked) {
-		select {
-		case <-busy:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-	return func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for _, name := range names {
-			delete(l.held, name)
-		}
-		close(unlocked)
-	}, nil
-}
-
-// tryLock takes all names and returns nil, or returns the channel of a name that is taken.
-func (l *nameLocks) tryLock(names []string, unlocked chan struct{}) (busy <-chan struct{}) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, name := range names {
-		if busy := l.held[name]; busy != nil {
-			return busy
-		}
-	}
-	if l.held == nil {
-		l.held = map[string]chan struct{}{}
-	}
-	for _, name := range names {
-		l.held[name] = unlocked
-	}
-	return nil
-}
 
 // tlsALPNNames returns the names of the TLS-ALPN-01 challenges in list.
 func tlsALPNNames(list []challenge) (names []string) {

@@ -166,12 +166,7 @@ func (j *certificateJob) planValidations(ctx context.Context, s *caSession, urls
 // usableChallenges returns the challenges that both the CA and the issuer's settings allow, in the order in which to try
 // them. One that the CA is validating already comes first.
 func (j *certificateJob) usableChallenges(is *issuer, authz *acme.Authorization) (usable []acme.Challenge) {
-	name := authz.IdentifierValue()
-	types := j.schedule.orderChallengeTypes(is, name)
-	if withoutDNS := slices.DeleteFunc(slices.Clone(types), config.IsDNSChallenge); j.onDemand != nil && len(withoutDNS) > 0 {
-		types = withoutDNS // the issuer's DNS provider does not have the zones of customers
-	}
-	for _, challengeType := range types {
+	for _, challengeType := range j.challengeTypes(is, authz.IdentifierValue()) {
 		switch i := slices.IndexFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Type == challengeType }); {
 		case i < 0:
 		case authz.Challenges[i].Status == acme.StatusProcessing:
@@ -181,6 +176,15 @@ func (j *certificateJob) usableChallenges(is *issuer, authz *acme.Authorization)
 		}
 	}
 	return usable
+}
+
+// challengeTypes returns the challenge types for a name, in the order in which to try them.
+func (j *certificateJob) challengeTypes(is *issuer, name string) []string {
+	types := j.schedule.orderChallengeTypes(is, name)
+	if withoutDNS := slices.DeleteFunc(slices.Clone(types), config.IsDNSChallenge); j.onDemand != nil && len(withoutDNS) > 0 {
+		return withoutDNS // the issuer's DNS provider does not have the zones of customers
+	}
+	return types
 }
 
 // skipChallenge takes a challenge type from a validation before the CA has tried it. It fails if no other remains.

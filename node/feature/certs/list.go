@@ -43,6 +43,7 @@ type State struct {
 	Renewing    bool      `json:"renewal_requested,omitempty"`
 	LastError   string    `json:"last_error,omitempty"`
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+	Revoked     bool      `json:"revoked,omitempty"` // with "weir cert revoke"; it is served until its successor is issued
 	// PreviousNotAfter is set while the certificate from a server's earlier files is served in place of this one.
 	PreviousNotAfter time.Time `json:"previous_not_after,omitzero"`
 }
@@ -133,6 +134,7 @@ func (svc *Service) describeCertificate(from lb.Certificate) Info {
 	if err != nil {
 		status.LastError = err.Error()
 	}
+	c.Revoked = isRevoked(svc.env.Cluster.Store(), from.Leaf)
 	c.Renewing = RenewalRequestRevision(svc.env.Cluster.Store(), c.ID()) != 0
 	c.PreviousNotAfter = svc.installer.previous.notAfter(c.ID())
 	c.NextRenewal = status.NextRenewal

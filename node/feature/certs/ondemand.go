@@ -51,6 +51,10 @@ func readLeaf(s *store.Store, id string) (*x509.Certificate, error) {
 	if err != nil || revision == 0 {
 		return nil, err
 	}
+	return d.leaf()
+}
+
+func (d *keyPair) leaf() (*x509.Certificate, error) {
 	block, _ := pem.Decode([]byte(d.Chain))
 	if block == nil {
 		return nil, errors.New("the stored chain has no PEM certificate")

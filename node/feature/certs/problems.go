@@ -141,6 +141,12 @@ func (c *Info) stateProblem(now time.Time) (p admin.Problem) {
 		if c.LastError != "" && !now.Before(c.PreviousNotAfter) {
 			p.Severity = admin.Critical
 		}
+	case c.Revoked:
+		cause := cmp.Or(c.LastError, "its successor is being ordered")
+		p = problemKinds.New(KindCertificateRenewal, c.File, "clients get the revoked certificate "+c.label(), cause)
+		if c.LastError != "" {
+			p.Severity = admin.Critical
+		}
 	case c.LastError != "":
 		p = problemKinds.New(KindCertificateRenewal, c.File, fmt.Sprintf("renewal of %s has failed", c.label()), c.LastError)
 	}

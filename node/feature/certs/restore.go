@@ -12,7 +12,12 @@ import (
 
 // AdjustRestore implements admin.RestoreAdjuster.
 func (svc *Service) AdjustRestore(plan *store.Import) (warnings []string, err error) {
-	return keepLaterCertificates(svc.env.Cluster.Store(), plan, time.Now())
+	revoked, err := skipRevokedCertificates(svc.env.Cluster.Store(), plan)
+	if err != nil {
+		return nil, err
+	}
+	kept, err := keepLaterCertificates(svc.env.Cluster.Store(), plan, time.Now())
+	return append(revoked, kept...), err
 }
 
 // keepLaterCertificates removes from plan the certificates that would replace a valid, later one.

@@ -5,11 +5,15 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"math/big"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/weir-lb/weir/lb/tlsconfig"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
@@ -83,5 +87,42 @@ func TestRestoreKeepsValidLaterCertificate(t *testing.T) {
 		if restored := len(plan.Batches()) > 0; err != nil || restored != c.restored || (warnings == nil) != restored {
 			t.Errorf("%s: restored: %v, warnings: %q, error: %v", name, restored, warnings, err)
 		}
+	}
+}
+
+func TestRestoreSkipsRevokedCertificate(t *testing.T) {
+	t.Parallel()
+	l := storetest.NewLog(t)
+	s := l.NewNode(nil)
+	putIssued(t, s, "revoked", validity{-1, 5})
+	putIssued(t, s, "removed", validity{-1, 5})
+	archive, err := s.Export(l.State())
+	if err != nil {
+		t.Fatal(err)
+	}
+	writes, err := RecordRevocation(s, "revoked")
+	if err != nil {
+		t.Fatal(err)
+	}
+	commit(t, s, slices.Concat(writes, DeleteCertificate("revoked"), DeleteCertificate("removed"))...)
+	plan, err := s.PlanImport(archive)
+	if err != nil {
+		t.Fatal(err)
+	}
+	warnings, err := skipRevokedCertificates(s, plan)
+	for _, batch := range plan.Batches() {
+		commit(t, s, batch...)
+	}
+	if got := IDs(s); err != nil || len(warnings) != 1 || !slices.Equal(got, []string{"removed"}) || s.Count(revocationDocumentPrefix) != 1 {
+		t.Errorf("restored %q; warnings: %q, error: %v", got, warnings, err)
+	}
+}
+
+func TestServedRevokedCertificateIsAProblem(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	c := Info{File: "managed:a", NotBefore: now, NotAfter: now.Add(time.Hour), State: State{Source: SourceACME, Revoked: true, LastError: "no CA"}}
+	if got := ProblemsOf(now, []Info{c}); len(got) != 1 || got[0].Severity != admin.Critical || !strings.Contains(fmt.Sprint(got), "revoked") {
+		t.Errorf("problems: %+v", got)
 	}
 }
