@@ -27,7 +27,8 @@ type http2Conn struct {
 // pendingDial is a dial in progress that other requests can wait for.
 type pendingDial struct {
 	profile         *DialProfile
-	streamSlotsLeft int // how many more requests may wait for this dial and get a stream on its connection
+	streamSlotsLeft int  // how many more requests may wait for this dial and get a stream on its connection
+	isExclusive     bool // see DialFirstStream
 	done            chan struct{}
 	err             error // the dial error; valid once done is closed
 }
@@ -100,6 +101,12 @@ func (g *ConnPool) ReserveStreamOrDial(
 	}
 }
 
+// DialFirstStream dials a connection and reserves its first stream. A peer accepts that stream whatever its limits on concurrent
+// streams and on the requests of a connection.
+func (g *ConnPool) DialFirstStream(ctx context.Context, p *upstream.Peer, f *DialProfile, handshake time.Duration) (*http2.Client, error) {
+	return g.dialHTTP2(ctx, &pendingDial{profile: f, isExclusive: true, done: make(chan struct{})}, p, f, handshake)
+}
+
 // findPendingDial returns a pending dial for f that has spare capacity, or nil.
 func (s *peerConns) findPendingDial(f *DialProfile) *pendingDial {
 	for _, d := range s.pendingDials {
@@ -139,7 +146,7 @@ func (g *ConnPool) dialHTTP2(ctx context.Context, d *pendingDial, p *upstream.Pe
 	if d.err != nil {
 		return nil, d.err
 	}
-	limits := http2.ClientLimits{CloseWhenIdle: g.limits.MaxIdleConns == 0}
+	limits := http2.ClientLimits{CloseWhenIdle: g.limits.MaxIdleConns == 0, MustBeFirst: d.isExclusive}
 	if !c.client.ReserveStream(wire.Now(), &limits) {
 		return nil, errors.Join(io.ErrUnexpectedEOF, c.stream.Close())
 	}

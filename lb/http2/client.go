@@ -26,6 +26,8 @@ type ClientLimits struct {
 	MaxRequests   int           // per connection; 0 means no limit
 	MaxLifetime   time.Duration // 0 means no limit
 	CloseWhenIdle bool          // close as soon as no stream is active
+	// MustBeFirst, for the first reservation of a connection, refuses others until its stream is open.
+	MustBeFirst bool
 }
 
 const (
@@ -70,11 +72,12 @@ type Client struct {
 	idleSince     int64 // wire.Now when the last stream ended
 	lastReadAt    int64 // wire.Now when data last arrived
 
-	closeWhenIdle bool // close as soon as no stream is active
-	closing       bool // no new streams are allowed
-	sentGoAway    bool
-	writeErr      error // set once writing has failed
-	closeErr      error // set once the connection has ended
+	closeWhenIdle         bool // close as soon as no stream is active
+	isFirstStreamReserved bool // see ClientLimits.MustBeFirst
+	closing               bool // no new streams are allowed
+	sentGoAway            bool
+	writeErr              error // set once writing has failed
+	closeErr              error // set once the connection has ended
 
 	readState clientReadState
 }
@@ -110,11 +113,12 @@ func (c *Client) ReserveStream(now int64, limits *ClientLimits) bool {
 		c.closing = true
 		c.closeIfDone()
 		return false
-	case uint32(c.activeStreams) >= c.maxStreamsLocked():
+	case uint32(c.activeStreams) >= c.maxStreamsLocked(), c.isFirstStreamReserved:
 		return false
 	}
 	c.activeStreams++
 	c.totalRequests++
+	c.isFirstStreamReserved = limits.MustBeFirst
 	c.closeWhenIdle = limits.CloseWhenIdle
 	return true
 }

@@ -88,6 +88,7 @@ type ClientRequest struct {
 func (c *Client) Open(o *ClientRequest) (s *ClientStream, taken int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.isFirstStreamReserved = false
 	if c.closing || c.writeErr != nil || c.nextStreamID > maxStreamID {
 		c.releaseStreamSlot()
 		c.closeIfDone()

@@ -14,7 +14,7 @@ import (
 )
 
 // maxUnprocessedRequestRetries limits how often a request is resent to the same peer after the peer reports that it did not
-// process it.
+// process it. The last time, it is the first request of a new connection, so that the others of a burst cannot displace it.
 const maxUnprocessedRequestRetries = 2
 
 // Attempt implements connpool.Attempter.
@@ -71,6 +71,7 @@ func (x *upstreamFetch) attempt(peer *upstream.Peer) *attemptFailure {
 		if x.r.EvalFailed() {
 			return &attemptFailure{status: 500, isLocalError: true, cause: request.ErrEvaluation}
 		}
+		x.needsFirstStream = round >= maxUnprocessedRequestRetries
 		if f := x.proto.acquire(x, peer, fresh); f != nil {
 			return f
 		}
@@ -82,12 +83,15 @@ func (x *upstreamFetch) attempt(peer *upstream.Peer) *attemptFailure {
 		if f == nil {
 			f = x.awaitHeader()
 		}
-		switch {
-		case f == nil:
+		if f == nil {
 			return nil
-		case f.unprocessedByPeer && x.body.canResend():
+		}
+		canResend := f.unprocessedByPeer && x.rewindBody()
+		switch {
+		case canResend:
 			x.requestSent = false
-			if round == maxUnprocessedRequestRetries {
+			if x.needsFirstStream {
+				f.refusedRepeatedly = f.resetByPeer
 				return f
 			}
 		case x.canRetryStaleConn(f):
@@ -159,6 +163,7 @@ func (x *upstreamFetch) failureFromWaitError(err error) *attemptFailure {
 	}
 	if e, ok := errors.AsType[*http2.StreamFailure](err); ok {
 		f.unprocessedByPeer = e.UnprocessedByPeer
+		f.resetByPeer = e.ResetByPeer
 	}
 	return f
 }

@@ -21,9 +21,12 @@ type requestBody struct {
 	length             int64
 
 	maxRequestBodyVarSize int64  // maximum size in bytes of an unbuffered body that is copied for $request_body; 0 disables the copy
-	copyForRequestBodyVar []byte // copy for $request_body, set by the upload once the body is complete
+	copyForRequestBodyVar []byte // copy for $request_body, taken from an upload that has ended
 
 	upload *bodyUpload // sends the body while the response is awaited; nil if not started
+
+	recording       *bodyRecording // the start of a streamed body for an HTTP/2 peer; otherwise nil
+	detachedUploads []*bodyUpload  // earlier uploads, which may still be waiting for the client
 }
 
 // bodyUpload is the state of the goroutine that writes a request body to the peer.
@@ -33,7 +36,8 @@ type bodyUpload struct {
 	responseStarted atomic.Bool                   // the upstream's response has begun, so a later upload error must not interrupt it
 	clientErr       atomic.Pointer[request.Error] // why the client's body is incomplete; set before the upload to the peer is aborted
 	done            chan struct{}
-	err             error // result of the upload; valid once done is closed
+	err             error  // result of the upload; valid once done is closed
+	bodyCopy        []byte // the complete body for $request_body, or nil; valid once done is closed
 }
 
 // requestBodyWriter writes a request body in the framing of the peer's protocol.
@@ -126,14 +130,14 @@ func (b *requestBody) inMemory() []byte {
 // isChunked reports whether the length is unknown when the header is sent.
 func (b *requestBody) isChunked() bool { return b.length < 0 }
 
-// canResend reports whether the body can be sent from its start.
-func (b *requestBody) canResend() bool { return b.replayable || b.upload == nil }
-
 // startUpload writes the body, except for the first alreadySent bytes, on a new goroutine, because the response may
 // arrive before the body ends.
 func (b *requestBody) startUpload(to requestBodyWriter, alreadySent int) {
 	u := &bodyUpload{writer: to, done: make(chan struct{})}
 	b.upload = u
+	if b.recording != nil {
+		b.recording.attach(u)
+	}
 	if !b.replayable {
 		b.r.Body.Buffered = true // streaming consumes the body, so mark it as read; after an internal redirect (error_page, X-Accel-Redirect) no body is sent
 	}
@@ -187,9 +191,9 @@ func (b *requestBody) write(u *bodyUpload, alreadySent int) error {
 	}
 	var copied []byte
 	for sent := int64(0); ; {
-		p, err := b.r.Body.Next()
+		p, err := b.nextChunk(u)
 		if errors.Is(err, io.EOF) {
-			b.copyForRequestBodyVar = copied
+			u.bodyCopy = copied
 			if sent == b.length { // the whole declared length was sent, and its last chunk already marked the end of the body
 				return nil
 			}
@@ -205,12 +209,20 @@ func (b *requestBody) write(u *bodyUpload, alreadySent int) error {
 			copied = nil
 		}
 		if sent == b.length { // save the copy for $request_body now: an early response may stop the upload before Next returns EOF
-			b.copyForRequestBodyVar = copied
+			u.bodyCopy = copied
 		}
 		if err := u.send(p, sent == b.length); err != nil {
 			return err
 		}
 	}
+}
+
+// nextChunk returns the next part of a streamed body for u.
+func (b *requestBody) nextChunk(u *bodyUpload) ([]byte, error) {
+	if b.recording != nil {
+		return b.recording.next(u)
+	}
+	return b.r.Body.Next()
 }
 
 func (b *requestBody) writeBuffered(u *bodyUpload, alreadySent int) error {
@@ -263,22 +275,36 @@ func (b *requestBody) stopUpload() {
 	if b.upload == nil {
 		return
 	}
-	if b.upload.isRunning() {
-		b.upload.writer.abort()
-		reading := !b.replayable && b.r.Body.Source != nil
-		if reading {
-			b.r.Body.Source.Cancel()
-		}
-		<-b.upload.done
-		if reading && b.upload.err != nil { // an aborted upload left the client's body partly unread, so close the client connection
-			b.r.Response.CloseConn = true
-		}
-	}
+	b.abortUpload(b.upload)
+	b.copyForRequestBodyVar = b.upload.bodyCopy
 	b.upload = nil
+}
+
+func (b *requestBody) abortUpload(u *bodyUpload) {
+	if !u.isRunning() {
+		return
+	}
+	u.writer.abort()
+	reading := !b.replayable && b.r.Body.Source != nil
+	if reading {
+		b.r.Body.Source.Cancel()
+	}
+	<-u.done
+	if reading && u.err != nil { // an aborted upload left the client's body partly unread, so close the client connection
+		b.r.Response.CloseConn = true
+	}
 }
 
 // close releases the body at the end of the fetch.
 func (b *requestBody) close() {
+	isComplete := b.upload != nil && b.fullySent()
+	b.stopUpload()
+	for _, u := range b.detachedUploads {
+		if isComplete { // it is about to end, and the client's connection can be used again
+			<-u.done
+		}
+		b.abortUpload(u)
+	}
 	if b.copyForRequestBodyVar != nil {
 		b.r.Body.UnbufferedBodyCopy = b.copyForRequestBodyVar
 	}

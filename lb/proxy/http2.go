@@ -10,7 +10,10 @@ import (
 type http2Protocol struct{}
 
 func (http2Protocol) acquire(x *upstreamFetch, peer *upstream.Peer, _ bool) *attemptFailure {
-	x.http2Client = x.Target.IdleConns.ReserveStream(peer, x.connProfile, x.Now)
+	pool := x.Target.IdleConns
+	if !x.needsFirstStream {
+		x.http2Client = pool.ReserveStream(peer, x.connProfile, x.Now)
+	}
 	if x.http2Client != nil {
 		x.connReused = true
 		return nil
@@ -18,11 +21,16 @@ func (http2Protocol) acquire(x *upstreamFetch, peer *upstream.Peer, _ bool) *att
 	ctx := &lazyDialCtx{x: x}
 	defer ctx.stop()
 	x.streamHop.Announce()
-	client, fresh, err := x.Target.IdleConns.ReserveStreamOrDial(ctx.start(), peer, x.connProfile, x.fetcher.ReadTimeout)
+	var err error
+	fresh := true
+	if x.needsFirstStream {
+		x.http2Client, err = pool.DialFirstStream(ctx.start(), peer, x.connProfile, x.fetcher.ReadTimeout)
+	} else {
+		x.http2Client, fresh, err = pool.ReserveStreamOrDial(ctx.start(), peer, x.connProfile, x.fetcher.ReadTimeout)
+	}
 	if !fresh || err != nil {
 		x.streamHop.Cancel()
 	}
-	x.http2Client = client
 	x.connReused = !fresh
 	if err != nil {
 		return x.dialFailure(err)
@@ -65,7 +73,7 @@ func (http2Protocol) send(x *upstreamFetch) *attemptFailure {
 	}
 	x.errorLogPhase = phaseSending
 	s.SetReadTimeout(x.Now, 0) // the read timeout starts after the body is sent; see checkUploadFinished
-	x.body.startUpload(&http2BodyWriter{ClientStream: s, forwardTrailers: x.fetcher.forwardsRequestTrailers}, taken)
+	x.body.startResendableUpload(&http2BodyWriter{ClientStream: s, forwardTrailers: x.fetcher.forwardsRequestTrailers}, taken)
 	return nil
 }
 

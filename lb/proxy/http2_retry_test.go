@@ -47,20 +47,29 @@ func newFramePeer(t *testing.T, script func(c *frameConn, n int, stream uint32))
 // readRequest reads up to the end of a request.
 func (c *frameConn) readRequest() (stream uint32, ok bool) {
 	for {
-		h, _, rest, whole, err := c.reader.Next(c.in)
-		if err != nil {
+		h, _, ok := c.readFrame()
+		if !ok {
 			return 0, false
+		}
+		if h.Has(http2.FlagEndStream) && (h.Type == http2.FrameHeaders || h.Type == http2.FrameData) {
+			return h.Stream, true
+		}
+	}
+}
+
+func (c *frameConn) readFrame() (h http2.FrameHeader, payload []byte, ok bool) {
+	for {
+		h, payload, rest, whole, err := c.reader.Next(c.in)
+		if err != nil {
+			return h, nil, false
 		}
 		c.in = rest
 		if whole {
-			if h.Has(http2.FlagEndStream) && (h.Type == http2.FrameHeaders || h.Type == http2.FrameData) {
-				return h.Stream, true
-			}
-			continue
+			return h, payload, true
 		}
 		n, err := c.Read(c.buf[:])
 		if err != nil {
-			return 0, false
+			return h, nil, false
 		}
 		c.in = c.buf[:n]
 	}

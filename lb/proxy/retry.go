@@ -26,6 +26,8 @@ type attemptFailure struct {
 	maybeStaleConn bool                          // the connection may have been closed while idle
 	// unprocessedByPeer means that the peer reported that it did not process the request.
 	unprocessedByPeer bool
+	resetByPeer       bool // the peer has reset the HTTP/2 stream, and not sent GOAWAY
+	refusedRepeatedly bool // the peer has reset the stream as unprocessed as often as weir sends a request to one peer
 	isLocalError      bool // local error, such as resource exhaustion; not the peer's fault
 	causedByClient    bool // client disconnect or bad request body; not the peer's fault
 }
@@ -143,7 +145,7 @@ func (x *upstreamFetch) failAttempt(f *attemptFailure) (upstream.AttemptOutcome,
 	x.discardConn()
 	x.notifyAttemptEnded(f.message)
 	const notPeerFailure = config.NextUpstreamOnHTTP403 | config.NextUpstreamOnHTTP404 | config.NextUpstreamOnDenied
-	next := f.retryCondition&notPeerFailure != 0
+	next := f.retryCondition&notPeerFailure != 0 || (f.unprocessedByPeer && !f.refusedRepeatedly)
 	decision := connpool.GiveUp
 	if !f.causedByClient && !f.isLocalError && x.mayRetry(f.retryCondition) {
 		decision = connpool.Retry
