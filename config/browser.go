@@ -30,8 +30,8 @@ func browserDirectives() []directiveSpec {
 	return []directiveSpec{
 		repeatableHTTPSpec("modern_browser", args1|args2, setModernBrowser),
 		repeatableHTTPSpec("ancient_browser", args1OrMore, wordListSetter(func(s *blockScope) *[]string { return &s.settings.Browsers.Ancient })),
-		httpDirectiveSpec("modern_browser_value", args1, stringSetter(func(s *blockScope) *string { return &s.settings.Browsers.ModernValue })),
-		httpDirectiveSpec("ancient_browser_value", args1, stringSetter(func(s *blockScope) *string { return &s.settings.Browsers.AncientValue })),
+		repeatableHTTPSpec("modern_browser_value", args1, stringSetter(func(s *blockScope) *string { return &s.settings.Browsers.ModernValue })),
+		repeatableHTTPSpec("ancient_browser_value", args1, stringSetter(func(s *blockScope) *string { return &s.settings.Browsers.AncientValue })),
 	}
 }
 

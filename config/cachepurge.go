@@ -89,6 +89,10 @@ func setPurgeMethod(s *blockScope, d *Directive, c *CacheSettings) error {
 		return nil
 	case m.Name == "on":
 		m.Name = "PURGE"
+		if len(d.Args) == 1 { // the form that an earlier release read as a condition
+			s.warn(d.Pos, `with "`+d.Name+` on", only PURGE requests purge, and any client can send them`,
+				`to make every request purge, write "1"; to keep this behavior without the warning, write "PURGE"`)
+		}
 	case hasVars(m.Name):
 		return d.Pos.Errorf(`invalid method "%s"`, m.Name)
 	case m.Name != ascii.ToUpper(m.Name):

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -38,6 +39,26 @@ func TestCachePurgeForms(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s location / { %s }: got %s, want %s", c.server, c.location, got, c.want)
+		}
+	}
+}
+
+func TestCachePurgeOnWarnsOfItsMeaning(t *testing.T) {
+	t.Parallel()
+	for directive, warns := range map[string]bool{
+		"proxy_cache_purge on":          true,
+		"fastcgi_cache_purge on":        true,
+		"proxy_cache_purge yes":         true,
+		"proxy_cache_purge on from ::1": false,
+		"proxy_cache_purge PURGE":       false,
+		"proxy_cache_purge 1":           false,
+	} {
+		cfg, err := loadText("http { server { " + directive + "; } }")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(cfg.Warnings); strings.Contains(got, `write "1"`) != warns {
+			t.Errorf("%s: the warnings are %s", directive, got)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func cgiDirectives() []directiveSpec {
 	uwsgi := func(s *blockScope) *CGISettings { return &KindUWSGI.settingsIn(s).CGI }
 	specs := []directiveSpec{
 		httpDirectiveSpec("fastcgi_index", args1, stringSetter(func(s *blockScope) *string { return &s.settings.FastCGIScript.Index })),
-		httpDirectiveSpec("fastcgi_split_path_info", args1, func(s *blockScope, d *Directive) error {
+		repeatableHTTPSpec("fastcgi_split_path_info", args1, func(s *blockScope, d *Directive) error {
 			s.settings.FastCGIScript.SplitPathInfo = &Regex{Pattern: d.Args[0], Pos: d.Pos}
 			return nil
 		}),

@@ -130,3 +130,17 @@ func TestCGICacheWithoutKey(t *testing.T) {
 		t.Errorf("got cache paths %+v, want only the used one, with its temporary directory", paths)
 	}
 }
+
+func TestLastOfRepeatedDirectivesApplies(t *testing.T) {
+	t.Parallel()
+	cfg, err := loadText(`http { server { location / {
+		fastcgi_split_path_info ^(a)(b)$; fastcgi_split_path_info ^(c)(d)$;
+		modern_browser_value a; modern_browser_value modern; ancient_browser_value a; ancient_browser_value ancient; } } }`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := cfg.HTTP.Servers[0].Locations[0]
+	if got := l.FastCGIScript.SplitPathInfo.Pattern + " " + l.Browsers.ModernValue + " " + l.Browsers.AncientValue; got != "^(c)(d)$ modern ancient" {
+		t.Error(got)
+	}
+}
