@@ -57,7 +57,7 @@ func startTLS(t *testing.T, s *wire.Stream, remote net.Conn) net.Conn {
 	return startTLSVersion(t, tls.VersionTLS13, s, remote)
 }
 
-func startTLSVersion(t *testing.T, version uint16, s *wire.Stream, remote net.Conn) net.Conn {
+func serverTLSConfig(t *testing.T, version uint16) *tls.Config {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -68,7 +68,12 @@ func startTLSVersion(t *testing.T, version uint16, s *wire.Stream, remote net.Co
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := tls.Server(remote, &tls.Config{MaxVersion: version, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}})
+	return &tls.Config{MaxVersion: version, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}}
+}
+
+func startTLSVersion(t *testing.T, version uint16, s *wire.Stream, remote net.Conn) net.Conn {
+	t.Helper()
+	server := tls.Server(remote, serverTLSConfig(t, version))
 	shaken := make(chan error, 1)
 	go func() { shaken <- server.Handshake() }()
 	if err := s.StartTLS(&tls.Config{InsecureSkipVerify: true}, false, timeout); err != nil {
