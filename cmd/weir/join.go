@@ -41,7 +41,8 @@ func joinCluster(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
-	if err := e.confirmMemberBlock(join); err != nil {
+	warning, err := e.confirmMemberBlock(join)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandTimeout) // the user may have taken long to confirm
@@ -51,11 +52,15 @@ func joinCluster(ctx context.Context, e *commandInvocation) error {
 		err = e.applyJoin(ctx, join, running)
 	}
 	if err != nil {
-		return err
+		return fmt.Errorf("%w%s", err, prefixIfNonEmpty("; ", warning))
 	}
 	result := newSetupResult(join.PendingFileChanges, running)
 	result.Changed = e.opts.changedField(true)
+	result.Warning = warning
 	return e.printResult(result, func(w io.Writer) {
+		if warning != "" {
+			fmt.Fprintln(e.errOut, "warning:", escapeUnprintable(warning))
+		}
 		if result.Running {
 			fmt.Fprintf(w, "node %s at %s joined cluster %s\n", result.Node, result.Address, result.Cluster)
 		} else {
@@ -91,24 +96,26 @@ func readJoinToken(arg string) (*setup.Token, error) {
 	return setup.ParseToken(text)
 }
 
-// confirmMemberBlock returns an error if the join installs a member's shared_config block without the user's consent.
-func (e *commandInvocation) confirmMemberBlock(join *setup.Join) error {
+// confirmMemberBlock takes a member's shared_config block out of the join, unless the user consents to it. It returns a warning
+// in that case.
+func (e *commandInvocation) confirmMemberBlock(join *setup.Join) (warning string, err error) {
 	if join.MemberBlock == "" {
-		return nil
+		return "", nil
 	}
 	if e.opts.setup.acceptSharedConfig {
 		if !e.opts.printsJSON() {
 			fmt.Fprintf(e.out, "using the block of a member:\n%s", join.MemberBlock)
 		}
-		return nil
+		return "", nil
 	}
 	if !e.opts.printsJSON() && askOnTerminal("A member lets the shared configuration use these files and ports:\n\n"+join.MemberBlock+
 		"\nAnyone who can change that configuration gets this access. Grant it on this machine too?") {
-		return nil
+		return "", nil
 	}
-	return fmt.Errorf("nothing was changed, because a member's block grants the cluster access to files or ports: %s; "+
-		"repeat the command with --accept-shared-config to install it, or first add your own to %s",
+	warning = fmt.Sprintf("a member's block was not installed, because it grants the cluster access to files or ports: %s; "+
+		"this node refuses a version that needs that access; join with --accept-shared-config, or add your own block to %s",
 		strings.Join(strings.Fields(join.MemberBlock), " "), join.Config.File)
+	return warning, join.DeclineMemberBlock()
 }
 
 // askOnTerminal reports whether the user answers a question with yes. It uses the controlling terminal, because stdin may be a

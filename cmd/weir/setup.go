@@ -43,6 +43,7 @@ type setupResult struct {
 	Running bool   `json:"running"` // false if weir must still be started
 	Token   string `json:"token,omitempty"`
 	Changed *bool  `json:"changed,omitempty"`
+	Warning string `json:"warning,omitempty"`
 }
 
 func (r *setupResult) writeUnchanged(w io.Writer) {

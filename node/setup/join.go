@@ -163,6 +163,13 @@ func (j *Join) useMemberBlock(seed *survey) error {
 	return nil
 }
 
+// DeclineMemberBlock plans to install an empty shared_config block instead of MemberBlock.
+func (j *Join) DeclineMemberBlock() error {
+	j.sharedDirectives = nil
+	j.MemberBlock = ""
+	return j.render()
+}
+
 // checkSharedDirectives returns an error unless each line is a directive of the shared_config block with printable arguments.
 func checkSharedDirectives(directives [][]string) error {
 	isHidden := func(word string) bool {

@@ -159,7 +159,7 @@ func TestJoinWithSharedConfigThatNeedsFiles(t *testing.T) {
 
 	second := nodes[1]
 	original := second.read("weir.conf")
-	second.run(second.joinCommand(first), 1, "nothing was changed.*read "+www+";.*--accept-shared-config")
+	second.run(second.joinCommand(first), 1, "(?s)the join was undone.*not allowed.*read "+www+";.*--accept-shared-config")
 	if second.read("weir.conf") != original {
 		t.Error("the block was installed without consent")
 	}
@@ -182,6 +182,23 @@ func TestJoinWithSharedConfigThatNeedsFiles(t *testing.T) {
 	third := nodes[2]
 	third.run(third.joinCommand(first)+" --accept-shared-config", 0, "(?s)read +"+www+";.*joined")
 	third.checkResponse("")
+}
+
+func TestJoinWithoutMemberBlockThatNoVersionNeeds(t *testing.T) {
+	nodes := startMachines(t, 2)
+	first, second := nodes[0], nodes[1]
+	first.init()
+	grant := "read " + t.TempDir() + ";"
+	first.write("weir.conf", strings.Replace(first.read("weir.conf"), "shared_config {}", "shared_config { "+grant+" }", 1))
+	first.run("-s reload", 0, "")
+
+	out := second.run(second.joinCommand(first), 0, "node n2 .* joined")
+	if !strings.Contains(out, "warning: a member's block was not installed") || !strings.Contains(out, grant) {
+		t.Errorf("no warning names the block:\n%s", out)
+	}
+	if conf := second.read("weir.conf"); !strings.Contains(conf, "shared_config {}") {
+		t.Errorf("the block was installed without consent:\n%s", conf)
+	}
 }
 
 func TestJoinResumesAfterInterruption(t *testing.T) {
