@@ -13,7 +13,8 @@ zone=europe-west1-b # the zone of this VM
 
 region=${zone%-*}
 instance=$(hostname -s)
-PATH=$PATH:/snap/bin
+# The launcher in /snap/bin is setuid, so it cannot start under weir's systemd unit. The snap's own gcloud can.
+PATH=$PATH:/snap/google-cloud-cli/current/bin:/snap/google-cloud-sdk/current/bin
 CLOUDSDK_CONFIG=$(mktemp -d) # weir's systemd unit makes root's home directory read-only
 export CLOUDSDK_CONFIG
 trap 'rm -rf "$CLOUDSDK_CONFIG"' EXIT
