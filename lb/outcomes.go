@@ -15,6 +15,7 @@ func (b *Balancer) Outcomes() (t outcome.Traffic) {
 		if key.Protocol == "stream" {
 			t[outcome.Sessions] = sample
 		} else {
+			sample.Malformed = b.httpServer.MalformedRequests.Load()
 			t[outcome.Requests] = sample
 		}
 	}
@@ -22,6 +23,7 @@ func (b *Balancer) Outcomes() (t outcome.Traffic) {
 	failed += b.httpServer.BrokenProxyHeaders.Load()
 	missing := min(failed, b.httpServer.TLS.OutcomeCount(statuszone.NoServerCert))
 	t[outcome.Handshakes] = outcome.Sample{Served: done, Errors: missing, Rejected: failed - missing}
+	t[outcome.Handshakes].Malformed = b.httpServer.TLS.OutcomeCount(statuszone.NotTLS)
 	return t
 }
 

@@ -37,7 +37,7 @@ func (h rolloutHost) Validate(ctx context.Context, b *bundle.Bundle, o rollout.V
 		return nil, err
 	}
 	problems := h.findOutages(current, candidate)
-	if len(problems) > 0 && !o.Force {
+	if len(problems) > 0 && !o.Force && !o.UndoesCurrent {
 		return nil, rollout.OutageError(problems)
 	}
 	warnings = problems
@@ -90,6 +90,7 @@ func (n *Node) findOutages(current, candidate *config.Config) []string {
 		Managed:  plane.ManagedCertificates(),
 		ReadFile: n.privsep.ReadFile,
 		Active:   plane.Certificates(),
+		Current:  current,
 		Now:      time.Now(),
 	}
 	return slices.Concat(

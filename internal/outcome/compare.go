@@ -80,6 +80,9 @@ func (c Criteria) CompareRejections(candidate, baseline Sample, scale float64) R
 	expected := float64(baseline.Served) * scale
 	shortfall := expected - float64(candidate.Served)
 	hasFallen := shortfall > max(c.MinIncrease*expected, minShortfallZScore*math.Sqrt(expected*(1+scale)))
+	if float64(candidate.Malformed) < c.MinIncrease*expected { // too few to be the missing clients, so they are a scanner's
+		candidate = candidate.WithoutMalformed()
+	}
 	c.MinIncrease *= 1 - baseline.RejectionRate().Rate()
 	if !hasFallen {
 		c.MinIncrease = math.Inf(1)

@@ -38,10 +38,12 @@ func TestRejectionsCountOnlyIfFewerClientsAreServed(t *testing.T) {
 		candidate Sample
 		want      Verdict
 	}{
-		"all rejected":  {Sample{Rejected: 260}, Worse},
-		"half rejected": {Sample{Served: 125, Rejected: 135}, Worse},
-		"scanner":       {Sample{Served: 220, Rejected: 5000}, NotWorse},
-		"less traffic":  {Sample{Served: 50, Rejected: 10}, NotWorse},
+		"all rejected":    {Sample{Rejected: 260}, Worse},
+		"half rejected":   {Sample{Served: 125, Rejected: 135}, Worse},
+		"scanner":         {Sample{Served: 220, Rejected: 5000}, NotWorse},
+		"paused, scanner": {Sample{Rejected: 8, Malformed: 8}, NotWorse},
+		"all malformed":   {Sample{Rejected: 260, Malformed: 260}, Worse},
+		"less traffic":    {Sample{Served: 50, Rejected: 10}, NotWorse},
 	} {
 		if r := criteria.CompareRejections(c.candidate, baseline, 1.0/3); r.Verdict != c.want {
 			t.Errorf("%s: verdict %d, want %d: %s", name, r.Verdict, c.want, r.Reason())

@@ -10,6 +10,8 @@ type Sample struct {
 	// Rejected are the failures that a scanner causes as easily as a wrong configuration, such as 4xx responses, malformed
 	// requests and connections that are closed without a response.
 	Rejected uint64 `json:"rejected,omitempty"`
+	// Malformed is the part of Rejected in which the client did not speak the protocol.
+	Malformed uint64 `json:"malformed,omitempty"`
 }
 
 // SampleOf returns the Sample in which all of total that did not fail were served.
@@ -28,15 +30,26 @@ func (s Sample) RejectionRate() Proportion { return Proportion{Hits: s.Rejected,
 
 // Plus returns the sum of s and o.
 func (s Sample) Plus(o Sample) Sample {
-	return Sample{Served: s.Served + o.Served, Errors: s.Errors + o.Errors, Rejected: s.Rejected + o.Rejected}
+	return Sample{
+		Served:    s.Served + o.Served,
+		Errors:    s.Errors + o.Errors,
+		Rejected:  s.Rejected + o.Rejected,
+		Malformed: s.Malformed + o.Malformed,
+	}
+}
+
+// WithoutMalformed returns s without the clients that did not speak the protocol.
+func (s Sample) WithoutMalformed() Sample {
+	return Sample{Served: s.Served, Errors: s.Errors, Rejected: subtract(s.Rejected, s.Malformed)}
 }
 
 // Since returns the growth of cumulative counts. A count that has decreased yields 0.
 func (s Sample) Since(earlier Sample) Sample {
 	return Sample{
-		Served:   subtract(s.Served, earlier.Served),
-		Errors:   subtract(s.Errors, earlier.Errors),
-		Rejected: subtract(s.Rejected, earlier.Rejected),
+		Served:    subtract(s.Served, earlier.Served),
+		Errors:    subtract(s.Errors, earlier.Errors),
+		Rejected:  subtract(s.Rejected, earlier.Rejected),
+		Malformed: subtract(s.Malformed, earlier.Malformed),
 	}
 }
 

@@ -50,6 +50,7 @@ type Front struct {
 
 	TLS                statuszone.TLSCounters // handshake statistics for all connections
 	BrokenProxyHeaders atomic.Uint64          // connections that were closed because their PROXY header could not be read
+	MalformedRequests  atomic.Uint64          // requests whose header could not be parsed
 }
 
 // Options configures a Front.

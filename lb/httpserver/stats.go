@@ -136,7 +136,10 @@ func (x *exchange) recordStats() {
 // recordFailure counts a request that was not served.
 func (x *exchange) recordFailure() {
 	failure := stats.Rejected
-	if !x.requestMalformed && x.r.IsServerError(x.r.Response.Status) {
+	switch {
+	case x.requestMalformed:
+		x.c.front.MalformedRequests.Add(1)
+	case x.r.IsServerError(x.r.Response.Status):
 		failure = stats.ServerError
 	}
 	x.statsSeries.RecordFailure(failure)

@@ -1,6 +1,7 @@
 package site
 
 import (
+	"crypto/tls"
 	"errors"
 	"slices"
 	"strings"
@@ -12,9 +13,13 @@ import (
 	"github.com/weir-lb/weir/lb/wire"
 )
 
-// CountHandshake calls count with the outcome of a TLS handshake, and again if client certificate verification failed.
+// CountHandshake calls count with the outcome of a TLS handshake, and again if the client did not speak TLS or its certificate
+// failed the verification.
 func CountHandshake(err error, state client.TLSInfo, count func(statuszone.HandshakeOutcome)) {
 	count(handshakeOutcome(err, state))
+	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil { // Conn is set only for the first record
+		count(statuszone.NotTLS)
+	}
 	if info, ok := state.(*tlsconfig.ConnInfo); ok && err == nil {
 		if o, failed := clientCertFailure(&info.ClientVerification); failed {
 			count(o)

@@ -27,6 +27,7 @@ const (
 	OtherCertError
 
 	NoServerCert // the server had no certificate; counted in addition to OtherFailure
+	NotTLS       // the client sent something else; counted in addition to OtherFailure
 	numOutcomes  // binary upgrades transfer the counters by outcome number, so add new outcomes just above this line
 )
 

@@ -258,3 +258,30 @@ func TestHandshakesThatWouldFail(t *testing.T) {
 	stream := "stream { server { listen 443 ssl; ssl_certificate managed:shpo; return x; } }"
 	checkProblems(t, stream, check.Problems(load(t, stream)), "there is no certificate")
 }
+
+func TestOnlyNewHandshakeFailuresAreProblems(t *testing.T) {
+	t.Parallel()
+	check := TLSCheck{Managed: tlsconfig.NewManagedStore(nil), Now: time.Now()}
+	chain, key := ecdsaCertificate(t, check.Now.Add(time.Hour))
+	if err := check.Managed.Install("shop", chain, key); err != nil {
+		t.Fatal(err)
+	}
+	server := func(names, settings string) string {
+		return "server { listen 443 ssl; server_name " + names + "; " + settings + " }"
+	}
+	const works = "ssl_certificate managed:shop;"
+	const waits = "ssl_certificate managed:later;"
+	const misfits = works + "ssl_protocols TLSv1.2; ssl_ciphers ECDHE-RSA-AES128-GCM-SHA256;"
+	current := server("shop", works) + server("later", waits) + server("old", misfits)
+	check.Current = load(t, current)
+	for candidate, want := range map[string]string{
+		"gzip on; " + current:            "",
+		server("later www.later", waits): "",
+		server("shop", waits):            "there is no certificate",
+		server("shop later", waits):      "there is no certificate",
+		server("new", waits):             "there is no certificate",
+		server("shop", misfits):          "every TLS handshake would fail",
+	} {
+		checkProblems(t, candidate, check.Problems(load(t, candidate)), want)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -19,12 +20,97 @@ type TLSCheck struct {
 	Managed  *tlsconfig.ManagedStore // nil if the stored certificates are not known
 	ReadFile func(name string) ([]byte, error)
 	Active   []lb.Certificate // those that the node serves now
+	Current  *config.Config   // the configuration that the node serves now, or nil
 	Now      time.Time
 }
 
-// Problems describes the servers of a compiled configuration whose handshakes would fail. It cannot know the certificates
-// whose names contain variables, and those that ACME has yet to issue.
+// Problems describes the servers of a compiled configuration whose handshakes would fail, unless they fail already. It cannot know
+// the certificates whose names contain variables, and those that ACME has yet to issue.
 func (c *TLSCheck) Problems(cfg *config.Config) (problems []string) {
+	failsNow := sync.OnceValue(c.checkCurrentEndpoints)
+	run := c.newRun(cfg)
+	for _, s := range listTLSServers(cfg) {
+		err := run.checkServer(s.Server)
+		if err != nil && !s.failsAlready(failsNow()) && !slices.Contains(problems, err.Error()) {
+			problems = append(problems, err.Error())
+		}
+	}
+	return problems
+}
+
+// checkCurrentEndpoints reports for each endpoint of the current configuration whether its handshakes fail.
+func (c *TLSCheck) checkCurrentEndpoints() map[tlsEndpoint]bool {
+	if c.Current == nil {
+		return nil
+	}
+	fails := map[tlsEndpoint]bool{}
+	run := c.newRun(c.Current)
+	run.ignoresValidity = true // a file may have been replaced with a certificate that the node has not loaded
+	for _, s := range listTLSServers(c.Current) {
+		err := run.checkServer(s.Server)
+		for _, e := range s.endpoints {
+			fails[e] = err != nil
+		}
+	}
+	return fails
+}
+
+// tlsEndpoint is a host name at a listen address.
+type tlsEndpoint struct{ address, name string }
+
+// tlsServer is a virtual server that accepts TLS handshakes.
+type tlsServer struct {
+	*config.Server
+	endpoints []tlsEndpoint
+}
+
+func listTLSServers(cfg *config.Config) (list []*tlsServer) {
+	byConf := map[*config.Server]*tlsServer{}
+	for _, a := range indexAddresses(cfg).list {
+		for _, conf := range a.servers {
+			if !a.usesTLS || conf.TLS.RejectHandshake {
+				continue
+			}
+			s := byConf[conf]
+			if s == nil {
+				s = &tlsServer{Server: conf}
+				byConf[conf] = s
+				list = append(list, s)
+			}
+			if len(conf.Names) == 0 {
+				s.endpoints = append(s.endpoints, tlsEndpoint{address: a.listen.Key()})
+			}
+			for _, name := range conf.Names {
+				s.endpoints = append(s.endpoints, tlsEndpoint{address: a.listen.Key(), name: displayName(name)})
+			}
+		}
+	}
+	return list
+}
+
+// failsAlready reports whether some endpoints of s fail now, and none works.
+func (s *tlsServer) failsAlready(failsNow map[tlsEndpoint]bool) (someFail bool) {
+	for _, e := range s.endpoints {
+		fails, exists := failsNow[e]
+		if exists && !fails {
+			return false
+		}
+		someFail = someFail || fails
+	}
+	return someFail
+}
+
+// tlsCheckRun holds what the servers of one configuration share.
+type tlsCheckRun struct {
+	*TLSCheck
+	files      tlsconfig.FileLoader
+	ordered    map[string]bool  // the IDs of the ACME certificates
+	handshakes map[string]error // the result of tryHandshake, by the settings and key types
+
+	ignoresValidity bool
+}
+
+func (c *TLSCheck) newRun(cfg *config.Config) *tlsCheckRun {
 	run := &tlsCheckRun{TLSCheck: c, ordered: map[string]bool{}, handshakes: map[string]error{}}
 	run.files.ReadFile = func(name string) ([]byte, error) {
 		if data, ok := cfg.PackedFile(name); ok {
@@ -35,27 +121,7 @@ func (c *TLSCheck) Problems(cfg *config.Config) (problems []string) {
 	for _, order := range cfg.ACMECertificates {
 		run.ordered[order.ID] = true
 	}
-	checked := map[*config.Server]bool{}
-	for _, a := range indexAddresses(cfg).list {
-		for _, s := range a.servers {
-			if !a.usesTLS || checked[s] || s.TLS.RejectHandshake {
-				continue
-			}
-			checked[s] = true
-			if err := run.checkServer(s); err != nil && !slices.Contains(problems, err.Error()) {
-				problems = append(problems, err.Error())
-			}
-		}
-	}
-	return problems
-}
-
-// tlsCheckRun holds what the servers of one configuration share.
-type tlsCheckRun struct {
-	*TLSCheck
-	files      tlsconfig.FileLoader
-	ordered    map[string]bool  // the IDs of the ACME certificates
-	handshakes map[string]error // the result of tryHandshake, by the settings and key types
+	return run
 }
 
 func (c *tlsCheckRun) checkServer(s *config.Server) error {
@@ -84,7 +150,7 @@ func (c *tlsCheckRun) checkServer(s *config.Server) error {
 	if len(certs) == 0 { // it uses those of the default server
 		return nil
 	}
-	if !slices.ContainsFunc(certs, c.isValidOrActive) {
+	if !c.ignoresValidity && !slices.ContainsFunc(certs, c.isValidOrActive) {
 		err := tlsconfig.CheckValidity("the certificate", certs[0].Leaf, c.Now)
 		return s.TLS.Certificates[0].Pos.Errorf("clients would reject every TLS handshake: %v", err)
 	}

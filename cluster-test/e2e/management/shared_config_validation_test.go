@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -241,6 +242,18 @@ func TestVersionThatWouldFailClientsNeedsForce(t *testing.T) {
 	}
 	c.expect(n, 1, `there is no certificate "shop"`, "apply", c.site("tls", "listen "+loopback.FreeAddr(t).String()+" ssl; ssl_certificate managed:shop;"))
 	c.mustApply(n, "--now", without("idle"))
+
+	// The return to the previous version only warns, although the version before had its clients.
+	added := loopback.FreeAddr(t).String()
+	parts["shop"] += "server { listen " + added + "; return 500; }"
+	c.mustApply(n, "--now", without("nothing"))
+	resp, err := http.Get("http://" + added + "/")
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	c.expect(n, 0, "warning: the version closes "+added+", which is in use", "rollback")
+
 	c.expect(n, 1, "had 1 request since the node started; --force", "rollback", "1")
 	c.expect(n, 0, `warning: the version drops upstream "app_v2"`, "rollback", "1", "--force")
 }

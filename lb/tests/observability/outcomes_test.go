@@ -38,7 +38,7 @@ func TestMalformedRequestsAreNotServerErrors(t *testing.T) {
 		c.Send(request + "\r\nHost: a\r\nConnection: close\r\n\r\n")
 		c.ReadAll()
 	}
-	awaitOutcomes(t, b, outcome.Requests, outcome.Sample{Served: 1, Errors: 2, Rejected: 6})
+	awaitOutcomes(t, b, outcome.Requests, outcome.Sample{Served: 1, Errors: 2, Rejected: 6, Malformed: 3})
 	if s := b.CanarySamples(plan)[canary.Canary]; s.Errors != 1 || s.Rejected != 1 || s.Requests() != 2 {
 		t.Errorf("the release counts %d errors and %d rejections in %d requests", s.Errors, s.Rejected, s.Requests())
 	}
@@ -59,7 +59,7 @@ func TestMissingCertificateIsAServerError(t *testing.T) {
 	if _, err := b.DialHTTP3With("127.0.0.1:8443", &tls.Config{InsecureSkipVerify: true}, &quic.Config{}); err == nil {
 		t.Error("a QUIC handshake succeeded without a certificate")
 	}
-	awaitOutcomes(t, b, outcome.Handshakes, outcome.Sample{Errors: 3, Rejected: 3})
+	awaitOutcomes(t, b, outcome.Handshakes, outcome.Sample{Errors: 3, Rejected: 3, Malformed: 2})
 	awaitOutcomes(t, b, outcome.Sessions, outcome.Sample{Rejected: 2})
 }
 

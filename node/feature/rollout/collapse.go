@@ -103,10 +103,13 @@ func (c *collapse) ratesOfOtherNodes() (before, during float64) {
 // minFailuresInCollapse is low, because clients that fail may back off or give up.
 const minFailuresInCollapse = 3
 
-// failuresRose reports whether failures are more than twice as frequent as before.
+// failuresRose reports whether failures are more than twice as frequent as before. Malformed requests come from scanners at
+// any time, so they say nothing about the version.
 func (c *collapse) failuresRose(kind outcome.Kind) bool {
 	before, lengthBefore := c.baseline.sum(kind)
 	now, length := c.sinceActivation.sum(kind)
+	before = before.WithoutMalformed()
+	now = now.WithoutMalformed()
 	failed := now.Errors + now.Rejected
 	return failed >= minFailuresInCollapse && perSecond(failed, length) > 2*perSecond(before.Errors+before.Rejected, lengthBefore)
 }

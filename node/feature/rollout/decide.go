@@ -153,7 +153,7 @@ func (r storedRollout) nextPhaseAfterValidating(nodes []observedNode, elapsed ti
 		}
 	}
 	canary := chooseCanary(accepting)
-	r.Warnings = canary.report.Warnings
+	r.Warnings = collectWarnings(canary, accepting)
 	switch {
 	case r.DryRun:
 		r.Phase = DryRunPassed

@@ -96,7 +96,10 @@ func (n *testNode) kill() {
 
 func (n *testNode) Validate(_ context.Context, b *bundle.Bundle, o ValidateOptions) ([]string, error) {
 	<-time.After(loadTime)
-	if string(b.Files[0].Data) == "outage on "+n.name && !o.Force {
+	if string(b.Files[0].Data) == "outage on "+n.name {
+		if o.Force || o.UndoesCurrent {
+			return []string{"the version closes port 80"}, nil
+		}
 		return nil, OutageError{"the version closes port 80"}
 	}
 	if string(b.Files[0].Data) == "invalid on "+n.name {

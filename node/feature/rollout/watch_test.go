@@ -35,7 +35,12 @@ func (n *testNode) Traffic() outcome.Traffic {
 	}
 	for kind, r := range rates {
 		if !n.counted.IsZero() {
-			n.total[kind] = n.total[kind].Plus(outcome.Sample{Served: arrived(r.Served), Errors: arrived(r.Errors), Rejected: arrived(r.Rejected)})
+			n.total[kind] = n.total[kind].Plus(outcome.Sample{
+				Served:    arrived(r.Served),
+				Errors:    arrived(r.Errors),
+				Rejected:  arrived(r.Rejected),
+				Malformed: arrived(r.Malformed),
+			})
 		}
 	}
 	n.counted = now
@@ -86,6 +91,7 @@ func TestWatchJudgesWhatClientsExperience(t *testing.T) {
 	steady := requests(25, 0, 0)
 	fewer := requests(20, 0, 0)
 	https := traffic{{Served: 500}, {}, {Served: 5}}
+	garbage := outcome.Sample{Rejected: 3, Malformed: 3}
 	closePort := func(t *testClients) { t.ingress.ListenAddresses = []string{"*:8080"} }
 	for name, tc := range map[string]struct {
 		before, after, othersBefore, othersAfter traffic
@@ -93,24 +99,26 @@ func TestWatchJudgesWhatClientsExperience(t *testing.T) {
 		want                                     string // part of the failure, or of the note
 		passes                                   bool
 	}{
-		"unchanged":     {before: steady, after: steady, want: "errors were 0.0%", passes: true},
-		"closed port":   {before: steady, change: closePort, want: "a second, and the version does not listen on *:80"},
-		"closed, 1/s":   {before: requests(1, 0, 0), change: closePort, want: "does not listen"},
-		"closed stream": {before: traffic{{}, {Served: 5}}, change: closePort, want: "served stream sessions fell"},
-		"only here":     {before: steady, othersBefore: fewer, othersAfter: fewer, want: "other nodes still have traffic"},
-		"hanging":       {before: steady, othersBefore: fewer, change: func(t *testClients) { t.inFlight = 1 }, want: "still waiting"},
-		"ended":         {before: steady, want: "the traffic ended", passes: true},
-		"ended on all":  {before: steady, othersBefore: fewer, change: closePort, want: "the traffic ended", passes: true},
-		"halved":        {before: steady, after: requests(12, 0, 0), change: closePort, want: "errors were", passes: true},
-		"all 404":       {before: steady, after: requests(0, 0, 25), want: "4xx status or no response rose"},
-		"all 404, 1/s":  {before: requests(1, 0, 0), after: requests(0, 0, 1), want: "rejected"},
-		"half 404":      {before: steady, after: requests(12, 0, 13), want: "4xx status or no response rose"},
-		"scanner":       {before: steady, after: traffic{{Served: 25, Rejected: 500}, {Rejected: 9}, {Rejected: 500}}, want: "errors were", passes: true},
-		"idle, scanner": {before: requests(0, 0, 1), after: traffic{{Rejected: 500}, {}, {Rejected: 500}}, want: "errors were", passes: true},
-		"no cert":       {before: steady, after: traffic{{Served: 25}, {}, {Errors: 2}}, want: "lack of a certificate rose from none"},
-		"wrong cert":    {before: https, after: traffic{{Served: 500}, {}, {Rejected: 5}}, want: "failed TLS handshakes rose"},
-		"backing off":   {before: requests(500, 0, 0), after: traffic{{}, {}, {Rejected: 2}}, want: "more handshakes failed"},
-		"stream errors": {before: traffic{{Served: 900}, {Served: 2}}, after: traffic{{Served: 900}, {Errors: 2}}, want: "in stream sessions"},
+		"unchanged":      {before: steady, after: steady, want: "errors were 0.0%", passes: true},
+		"closed port":    {before: steady, change: closePort, want: "a second, and the version does not listen on *:80"},
+		"closed, 1/s":    {before: requests(1, 0, 0), change: closePort, want: "does not listen"},
+		"closed stream":  {before: traffic{{}, {Served: 5}}, change: closePort, want: "served stream sessions fell"},
+		"only here":      {before: steady, othersBefore: fewer, othersAfter: fewer, want: "other nodes still have traffic"},
+		"hanging":        {before: steady, othersBefore: fewer, change: func(t *testClients) { t.inFlight = 1 }, want: "still waiting"},
+		"ended":          {before: steady, want: "the traffic ended", passes: true},
+		"ended, garbage": {before: steady, after: traffic{garbage, {}, garbage}, want: "the traffic ended", passes: true},
+		"all malformed":  {before: steady, after: traffic{{Rejected: 25, Malformed: 25}}, want: "4xx status or no response rose"},
+		"ended on all":   {before: steady, othersBefore: fewer, change: closePort, want: "the traffic ended", passes: true},
+		"halved":         {before: steady, after: requests(12, 0, 0), change: closePort, want: "errors were", passes: true},
+		"all 404":        {before: steady, after: requests(0, 0, 25), want: "4xx status or no response rose"},
+		"all 404, 1/s":   {before: requests(1, 0, 0), after: requests(0, 0, 1), want: "rejected"},
+		"half 404":       {before: steady, after: requests(12, 0, 13), want: "4xx status or no response rose"},
+		"scanner":        {before: steady, after: traffic{{Served: 25, Rejected: 500}, {Rejected: 9}, {Rejected: 500}}, want: "errors were", passes: true},
+		"idle, scanner":  {before: requests(0, 0, 1), after: traffic{{Rejected: 500}, {}, {Rejected: 500}}, want: "errors were", passes: true},
+		"no cert":        {before: steady, after: traffic{{Served: 25}, {}, {Errors: 2}}, want: "lack of a certificate rose from none"},
+		"wrong cert":     {before: https, after: traffic{{Served: 500}, {}, {Rejected: 5}}, want: "failed TLS handshakes rose"},
+		"backing off":    {before: requests(500, 0, 0), after: traffic{{}, {}, {Rejected: 2}}, want: "more handshakes failed"},
+		"stream errors":  {before: traffic{{Served: 900}, {Served: 2}}, after: traffic{{Served: 900}, {Errors: 2}}, want: "in stream sessions"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *testCluster) {
