@@ -15,7 +15,8 @@ func packageLayers() [][]string {
 			"internal/resolvconf", "internal/tick", "internal/worklist",
 		},
 		{
-			"internal/confine", "internal/durable", "internal/errno", "internal/hook", "internal/outcome", "internal/runas", "internal/suggest",
+			"internal/confine", "internal/durable", "internal/errno", "internal/hook", "internal/hostsfile", "internal/outcome", "internal/runas",
+			"internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
 		{
@@ -25,7 +26,7 @@ func packageLayers() [][]string {
 			"node/capability", "node/fdpass", "node/pidfile",
 		},
 		{
-			"config/reference", "consensus/state", "discovery", "discovery/kube", "discovery/zone", "gossip",
+			"config/reference", "consensus/state", "discovery", "discovery/kube", "discovery/zone", "gossip", "internal/configfiles",
 			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
 			"lb/sticky", "lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
 			"node/bgp", "node/bundle", "node/feature/acme/acmedns", "node/transport", "node/vip",

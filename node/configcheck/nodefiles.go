@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/configfiles"
 	"github.com/weir-lb/weir/lb/tlsconfig"
-	"github.com/weir-lb/weir/node/privsep"
 )
 
 // A node reads some files from its own disk while it compiles a version. If this machine lacks one, the setting that needs it is
@@ -22,22 +22,24 @@ const emptyGeoIPDatabase = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00
 
 // omitNodeFiles changes cfg so that it needs no file that only the nodes have.
 func (c *checker) omitNodeFiles(cfg *config.Config) {
-	settings := privsep.AllSettings(cfg)
+	c.replaceRequiredFiles(cfg)
+	for _, in := range configfiles.Inputs(cfg) {
+		if in.IsOptional && c.lacks(cfg, *in.Path, in.Pos) {
+			*in.Path = ""
+		}
+	}
+}
+
+// replaceRequiredFiles substitutes the missing files that a setting cannot do without, or removes what needs them.
+func (c *checker) replaceRequiredFiles(cfg *config.Config) {
 	for _, h := range cfg.HTTPAndStreamBlocks() {
 		for _, s := range h.Servers {
-			c.omitServerTLSFiles(cfg, &s.TLS)
-			c.omit(cfg, &s.HTTP3.HostKeyFile, s.HTTP3.HostKeyPos)
+			c.replaceServerTLSFiles(cfg, &s.TLS)
 		}
 		for _, u := range h.Upstreams {
 			if u.State != "" {
 				c.addUnchecked(KindDirectory, filepath.Dir(u.State), u.StatePos)
 				u.State = ""
-			}
-			for _, s := range u.CheckServers {
-				settings = append(settings, privsep.BlockSettings{Settings: s.Settings, ProtocolSettings: s.ProtocolSettings})
-				for _, l := range s.Locations {
-					settings = append(settings, privsep.BlockSettings{Settings: l.Settings, ProtocolSettings: l.ProtocolSettings})
-				}
 			}
 		}
 		for _, z := range h.KeyvalZones {
@@ -51,23 +53,13 @@ func (c *checker) omitNodeFiles(cfg *config.Config) {
 				c.substitutes[g.File] = []byte(emptyGeoIPDatabase)
 			}
 		}
-		if e := h.OTel.Exporter; e != nil {
-			c.omit(cfg, &e.TrustedCertificate, e.Pos)
-		}
-		for _, p := range h.OIDCProviders {
-			c.omit(cfg, &p.TrustedCertificate, p.Pos)
-			c.omit(cfg, &p.CRL, p.Pos)
-		}
 		h.StickyKeys = slices.DeleteFunc(h.StickyKeys, func(k config.StickyKey) bool { return c.lacks(cfg, k.File, k.Pos) })
 	}
-	for _, s := range settings {
-		c.omitUpstreamTLSFiles(cfg, &s.ProxySettings.TLS)
-		c.omitUpstreamTLSFiles(cfg, &s.GRPCSettings.TLS)
+	for _, s := range configfiles.AllSettings(cfg) {
+		c.replaceUpstreamTLSFiles(cfg, &s.ProxySettings.TLS)
+		c.replaceUpstreamTLSFiles(cfg, &s.GRPCSettings.TLS)
 	}
 	for _, issuer := range cfg.ACMEIssuers() {
-		c.omit(cfg, &issuer.AccountKeyFile, issuer.Pos)
-		c.omit(cfg, &issuer.ExternalKey, issuer.Pos)
-		c.omit(cfg, &issuer.TrustedCertificate, issuer.Pos)
 		c.omitDNSProvider(cfg, issuer)
 	}
 }
@@ -99,15 +91,6 @@ func (c *checker) lacks(cfg *config.Config, path string, at config.Pos) bool {
 	return lacks
 }
 
-// omit clears the name of a file that this machine lacks, and reports whether it has done so.
-func (c *checker) omit(cfg *config.Config, path *string, at config.Pos) bool {
-	if !c.lacks(cfg, *path, at) {
-		return false
-	}
-	*path = ""
-	return true
-}
-
 // readFile reads a file that is not packed.
 func (c *checker) readFile(path string) ([]byte, error) {
 	if data, ok := c.substitutes[path]; ok {
@@ -116,8 +99,8 @@ func (c *checker) readFile(path string) ([]byte, error) {
 	return config.ReadFile(path)
 }
 
-func (c *checker) omitServerTLSFiles(cfg *config.Config, t *config.TLS) {
-	lacksPasswords := c.omit(cfg, &t.PasswordFile, t.Pos.PasswordFile)
+func (c *checker) replaceServerTLSFiles(cfg *config.Config, t *config.TLS) {
+	lacksPasswords := c.lacks(cfg, t.PasswordFile, t.Pos.PasswordFile)
 	t.Certificates = slices.Clone(t.Certificates) // other servers may share the lists
 	t.CertificateKeys = slices.Clone(t.CertificateKeys)
 	for i := range min(len(t.Certificates), len(t.CertificateKeys)) {
@@ -129,22 +112,17 @@ func (c *checker) omitServerTLSFiles(cfg *config.Config, t *config.TLS) {
 	t.SessionTicketKeys = slices.DeleteFunc(slices.Clone(t.SessionTicketKeys), func(path string) bool {
 		return c.lacks(cfg, path, t.Pos.SessionTicketKeys)
 	})
-	c.omit(cfg, &t.ClientCertificate, t.Pos.ClientCertificate)
-	c.omit(cfg, &t.TrustedCertificate, t.Pos.TrustedCertificate)
-	c.omit(cfg, &t.CRL, t.Pos.CRL)
-	c.omit(cfg, &t.OCSP.StapleFile, t.OCSP.StapleFilePos)
 }
 
-func (c *checker) omitUpstreamTLSFiles(cfg *config.Config, t *config.ProxyTLS) {
-	lacksPasswords := c.omit(cfg, &t.PasswordFile, t.Pos.PasswordFile)
+func (c *checker) replaceUpstreamTLSFiles(cfg *config.Config, t *config.ProxyTLS) {
+	lacksPasswords := c.lacks(cfg, t.PasswordFile, t.Pos.PasswordFile)
 	if c.lacksKeyPair(cfg, t.Certificate, t.CertificateKey) || lacksPasswords {
 		t.Certificate = config.Text{}
 		t.CertificateKey = config.Text{}
 	}
-	if c.omit(cfg, &t.TrustedCertificate, t.Pos.TrustedCertificate) {
+	if c.lacks(cfg, t.TrustedCertificate, t.Pos.TrustedCertificate) {
 		t.Verify = false
 	}
-	c.omit(cfg, &t.CRL, t.Pos.CRL)
 }
 
 // lacksKeyPair is lacks for a certificate and its key. If only the key is missing, it checks the certificate.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/configfiles"
 	"github.com/weir-lb/weir/internal/suggest"
-	"github.com/weir-lb/weir/node/privsep"
 )
 
 // listResources records the ports, logs, stored certificates and secrets that cfg needs.
@@ -32,7 +32,7 @@ func (c *checker) listResources(cfg *config.Config) {
 			}
 		}
 	}
-	for _, s := range privsep.AllSettings(cfg) {
+	for _, s := range configfiles.AllSettings(cfg) {
 		for _, l := range s.AccessLogs {
 			c.listLog(l.Path.Value, l.Syslog, l.Pos)
 		}

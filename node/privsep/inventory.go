@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/configfiles"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/pidfile"
 )
@@ -25,44 +26,14 @@ func configuredFiles(cfg *config.Config) []configuredFile {
 	for _, l := range cfg.AuditLogs {
 		uses = append(uses, configuredFile{l.Path, l.Pos, true})
 	}
-	for _, s := range AllSettings(cfg) {
+	for _, s := range configfiles.AllSettings(cfg) {
 		uses = append(uses, errorLogFiles(s.ErrorLogs)...)
 		for _, l := range s.AccessLogs {
 			uses = append(uses, configuredFile{l.Path.Value, l.Pos, true})
 		}
-		uses = append(uses, upstreamTLSFiles(&s.ProxySettings.TLS)...)
-		uses = append(uses, upstreamTLSFiles(&s.GRPCSettings.TLS)...)
 	}
-	for _, p := range cfg.Providers {
-		for _, name := range p.Files() {
-			uses = append(uses, configuredFile{name, p.Pos, false})
-		}
-	}
-	for _, h := range cfg.HTTPAndStreamBlocks() {
-		for _, s := range h.Servers {
-			uses = append(uses, serverTLSFiles(&s.TLS)...)
-			uses = append(uses, configuredFile{s.HTTP3.HostKeyFile, s.HTTP3.HostKeyPos, false})
-		}
-		for _, u := range h.Upstreams {
-			uses = append(uses, configuredFile{u.State, u.StatePos, false})
-		}
-		for _, g := range h.Databases {
-			uses = append(uses, configuredFile{g.File, g.Pos, false})
-		}
-		if e := h.OTel.Exporter; e != nil {
-			uses = append(uses, configuredFile{e.TrustedCertificate, e.Pos, false})
-		}
-		for _, p := range h.OIDCProviders {
-			uses = append(uses, configuredFile{p.TrustedCertificate, p.Pos, false}, configuredFile{p.CRL, p.Pos, false})
-		}
-		for _, k := range h.StickyKeys {
-			uses = append(uses, configuredFile{k.File, k.Pos, false})
-		}
-	}
-	for _, issuer := range cfg.ACMEIssuers() {
-		for _, name := range issuer.Files() {
-			uses = append(uses, configuredFile{name, issuer.Pos, false})
-		}
+	for _, in := range configfiles.Inputs(cfg) {
+		uses = append(uses, configuredFile{*in.Path, in.Pos, false})
 	}
 	uses = slices.DeleteFunc(uses, func(u configuredFile) bool { return !isLiteralFilePath(u.path) })
 	// Remove duplicates: an inherited setting names the same file in every block.
@@ -72,17 +43,6 @@ func configuredFiles(cfg *config.Config) []configuredFile {
 		seen[configuredFile{path: u.path, forWriting: u.forWriting}] = true
 		return known
 	})
-}
-
-// upstreamTLSFiles returns the files used for TLS to upstreams.
-func upstreamTLSFiles(t *config.ProxyTLS) []configuredFile {
-	return []configuredFile{
-		{t.Certificate.Value, t.Certificate.Pos, false},
-		{t.CertificateKey.Value, t.CertificateKey.Pos, false},
-		{t.PasswordFile, t.Pos.PasswordFile, false},
-		{t.TrustedCertificate, t.Pos.TrustedCertificate, false},
-		{t.CRL, t.Pos.CRL, false},
-	}
 }
 
 // isLiteralFilePath reports whether path is a literal file name: not empty, without variables, and neither inline data nor an
@@ -99,62 +59,13 @@ func errorLogFiles(list []config.ErrorLog) []configuredFile {
 	return uses
 }
 
-func serverTLSFiles(t *config.TLS) []configuredFile {
-	var uses []configuredFile
-	for _, text := range slices.Concat(t.Certificates, t.CertificateKeys) {
-		uses = append(uses, configuredFile{text.Value, text.Pos, false})
-	}
-	for _, name := range t.SessionTicketKeys {
-		uses = append(uses, configuredFile{name, t.Pos.SessionTicketKeys, false})
-	}
-	return append(uses,
-		configuredFile{t.PasswordFile, t.Pos.PasswordFile, false},
-		configuredFile{t.ClientCertificate, t.Pos.ClientCertificate, false},
-		configuredFile{t.TrustedCertificate, t.Pos.TrustedCertificate, false},
-		configuredFile{t.CRL, t.Pos.CRL, false})
-}
-
 // BlockSettings holds the inherited settings of one block.
-type BlockSettings struct {
-	*config.Settings
-	config.ProtocolSettings
-}
+type BlockSettings configfiles.BlockSettings
 
-// AllSettings returns the settings of every http, stream, server, location, "if" and "limit_except" block. Blocks that share
-// their settings may have one element.
+// AllSettings returns the settings of every block. Blocks that share their settings may have one element.
 func AllSettings(cfg *config.Config) (list []BlockSettings) {
-	for _, h := range cfg.HTTPAndStreamBlocks() {
-		list = append(list, BlockSettings{&h.Settings, h.ProtocolSettings})
-		for _, s := range h.Servers {
-			list = appendIfChanged(list, BlockSettings{s.Settings, s.ProtocolSettings})
-			list = appendSettings(list, s.Locations, s.Rewrite)
-		}
-	}
-	return list
-}
-
-// appendIfChanged appends s unless it equals the last element, as the settings of most blocks do.
-func appendIfChanged(list []BlockSettings, s BlockSettings) []BlockSettings {
-	if list[len(list)-1] == s {
-		return list
-	}
-	return append(list, s)
-}
-
-func appendSettings(list []BlockSettings, locations []*config.Location, rewrite []config.RewriteInstruction) []BlockSettings {
-	for _, step := range rewrite {
-		if i, ok := step.(*config.If); ok {
-			locations = append(locations[:len(locations):len(locations)], i.Body)
-		}
-	}
-	for _, l := range locations {
-		list = appendSettings(appendIfChanged(list, BlockSettings{l.Settings, l.ProtocolSettings}), l.Locations, l.Rewrite)
-		if l.Proxy != nil && l.Proxy.Kind.IsCGI() { // FastCGI and similar protocols keep their settings in l.Proxy, not l.Settings
-			list = append(list, BlockSettings{l.Settings, config.ProtocolSettings{ProxySettings: l.Proxy.UpstreamSettings, GRPCSettings: l.GRPCSettings}})
-		}
-		if l.LimitExcept != nil {
-			list = appendSettings(list, []*config.Location{l.LimitExcept.Body}, nil)
-		}
+	for _, s := range configfiles.AllSettings(cfg) {
+		list = append(list, BlockSettings(s))
 	}
 	return list
 }
@@ -162,7 +73,7 @@ func appendSettings(list []BlockSettings, locations []*config.Location, rewrite 
 // TempPaths returns the directories for temporary files.
 func TempPaths(cfg *config.Config) []string {
 	var list []string
-	for _, s := range AllSettings(cfg) {
+	for _, s := range configfiles.AllSettings(cfg) {
 		for _, path := range []string{s.ClientBodyTempPath.Path, s.ProxySettings.TempPath.Path} {
 			if !slices.Contains(list, path) {
 				list = append(list, path)

@@ -32,6 +32,9 @@ func TestFileUses(t *testing.T) {
 		CertificateKeys: []config.Text{{Value: "/c/a.key"}, {Value: "engine:pkcs11:id"}, {Value: "/c/a.key"}},
 		PasswordFile:    "/c/pass", CRL: "/c/crl.pem", SessionTicketKeys: []string{"/c/ticket"},
 	}
+	server.TLS.OCSP.StapleFile = "/c/staple.der"
+	check := newServer(newLocation())
+	check.Locations[0].ProxySettings.TLS.Certificate.Value = "/c/check.pem"
 	server.ErrorLogs = []config.ErrorLog{log, {Stderr: true}}
 	named := func(name string) *config.Location {
 		l := newLocation()
@@ -43,6 +46,7 @@ func TestFileUses(t *testing.T) {
 	cfg := &config.Config{
 		HTTP: &config.HTTP{ProtocolSettings: emptyProtocols(), Servers: []*config.Server{server}, StickyKeys: []config.StickyKey{{File: "/c/sticky"}}},
 	}
+	cfg.HTTP.Upstreams = []*config.Upstream{{CheckServers: []*config.Server{check}}}
 	cfg.ErrorLogs = []config.ErrorLog{log}
 	var got []string
 	for _, u := range configuredFiles(cfg) {
@@ -52,8 +56,8 @@ func TestFileUses(t *testing.T) {
 		}
 		got = append(got, word+u.path)
 	}
-	want := "w:/l/error.log w:/l/inner.log r:/c/ca.pem r:/c/grpc.pem w:/l/except.log " +
-		"w:/l/if.log r:/c/a.pem r:/c/a.key r:/c/ticket r:/c/pass r:/c/crl.pem r:/c/sticky"
+	want := "w:/l/error.log w:/l/inner.log w:/l/except.log w:/l/if.log r:/c/ca.pem r:/c/grpc.pem r:/c/check.pem " +
+		"r:/c/a.pem r:/c/a.key r:/c/ticket r:/c/pass r:/c/crl.pem r:/c/staple.der r:/c/sticky"
 	if strings.Join(got, " ") != want {
 		t.Errorf("got  %s\nwant %s", strings.Join(got, " "), want)
 	}

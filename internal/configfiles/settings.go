@@ -1,0 +1,56 @@
+package configfiles
+
+import (
+	"slices"
+
+	"github.com/weir-lb/weir/config"
+)
+
+// BlockSettings holds the inherited settings of one block.
+type BlockSettings struct {
+	*config.Settings
+	config.ProtocolSettings
+}
+
+// AllSettings returns the settings of every http, stream, server, location, "if" and "limit_except" block, and of the health checks
+// in upstream blocks. Blocks that share their settings may have one element.
+func AllSettings(cfg *config.Config) (list []BlockSettings) {
+	for _, h := range cfg.HTTPAndStreamBlocks() {
+		list = append(list, BlockSettings{&h.Settings, h.ProtocolSettings})
+		servers := slices.Clone(h.Servers)
+		for _, u := range h.Upstreams {
+			servers = append(servers, u.CheckServers...)
+		}
+		for _, s := range servers {
+			list = appendIfChanged(list, BlockSettings{s.Settings, s.ProtocolSettings})
+			list = appendSettings(list, s.Locations, s.Rewrite)
+		}
+	}
+	return list
+}
+
+// appendIfChanged appends s unless it equals the last element, as the settings of most blocks do.
+func appendIfChanged(list []BlockSettings, s BlockSettings) []BlockSettings {
+	if list[len(list)-1] == s {
+		return list
+	}
+	return append(list, s)
+}
+
+func appendSettings(list []BlockSettings, locations []*config.Location, rewrite []config.RewriteInstruction) []BlockSettings {
+	for _, step := range rewrite {
+		if i, ok := step.(*config.If); ok {
+			locations = append(locations[:len(locations):len(locations)], i.Body)
+		}
+	}
+	for _, l := range locations {
+		list = appendSettings(appendIfChanged(list, BlockSettings{l.Settings, l.ProtocolSettings}), l.Locations, l.Rewrite)
+		if l.Proxy != nil && l.Proxy.Kind.IsCGI() { // FastCGI and similar protocols keep their settings in l.Proxy, not l.Settings
+			list = append(list, BlockSettings{l.Settings, config.ProtocolSettings{ProxySettings: l.Proxy.UpstreamSettings, GRPCSettings: l.GRPCSettings}})
+		}
+		if l.LimitExcept != nil {
+			list = appendSettings(list, []*config.Location{l.LimitExcept.Body}, nil)
+		}
+	}
+	return list
+}
