@@ -86,15 +86,37 @@ func (s *blockScope) shareUnchangedSettings(outer *Settings) {
 // shareServerSettings lets servers share equal ServerSettings with h or with the previous server. It must run last, because
 // the checks of a server complete its TLS settings.
 func (h *HTTP) shareServerSettings() {
-	previous := &h.ServerSettings
+	common := new(h.ServerSettings) // see detachSettings
+	previous := common
 	for _, srv := range h.Servers {
 		switch {
-		case sameBytes(srv.ServerSettings, &h.ServerSettings):
-			srv.ServerSettings = &h.ServerSettings
+		case sameBytes(srv.ServerSettings, common):
+			srv.ServerSettings = common
 		case sameBytes(srv.ServerSettings, previous):
 			srv.ServerSettings = previous
 		}
 		previous = srv.ServerSettings
+	}
+	h.detachSettings()
+}
+
+// detachSettings gives the blocks that share h's settings a copy. A pointer into h would keep the whole configuration in memory
+// for as long as one request uses such a block.
+func (h *HTTP) detachSettings() {
+	common := new(h.Settings)
+	detach := func(settings **Settings) {
+		if *settings == &h.Settings {
+			*settings = common
+		}
+	}
+	var locations []*Location
+	for _, srv := range h.Servers {
+		detach(&srv.Settings)
+		// A location with the server's children also yields the bodies of the server's "if" blocks.
+		locations = appendWithDescendants(locations[:0], &Location{Locations: srv.Locations, Rewrite: srv.Rewrite})
+		for _, l := range locations {
+			detach(&l.Settings)
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/weir-lb/weir/internal/hostsfile"
 	"github.com/weir-lb/weir/internal/worklist"
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/connpool"
@@ -55,6 +56,7 @@ type Balancer struct {
 	upgradeReplica     upgradeReplicaState
 	canaryReleases     canaryReleaseSet
 	stats              *stats.Collector
+	systemResolver     *hostsfile.Resolver // for the names in a configuration
 	spanExporters      *otel.ExporterGroup
 
 	currentGen       atomic.Pointer[generation]

@@ -36,17 +36,18 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	numUpstreams := len(conf.Upstreams())
 	c.secretReplacer = newSecretReplacer(conf)
 	c.g = &generation{
-		conf:                 conf,
-		varTable:             newVariableTable(conf),
-		upstreams:            make(map[config.UpstreamKey]*upstreamState, numUpstreams),
-		upstreamsByLowerName: make(map[string]*upstreamState, numUpstreams),
-		sessionZones:         map[string]*stickyLearnZone{},
-		serverZones:          map[string]*statuszone.Zone{},
-		locationZones:        map[string]*statuszone.Zone{},
-		streamZones:          map[string]*statuszone.Zone{},
-		keyvals:              keyval.Zones{},
+		conf:                conf,
+		varTable:            newVariableTable(conf),
+		upstreams:           make(map[config.UpstreamKey]*upstreamState, numUpstreams),
+		targets:             make(proxyTargets, numUpstreams),
+		generationResources: &generationResources{},
+		sessionZones:        map[string]*stickyLearnZone{},
+		serverZones:         map[string]*statuszone.Zone{},
+		locationZones:       map[string]*statuszone.Zone{},
+		streamZones:         map[string]*statuszone.Zone{},
+		keyvals:             keyval.Zones{},
 	}
-	c.g.Generation = site.New(b.lastGenerationID.Add(1), c.g.close)
+	c.g.Generation = site.New(b.lastGenerationID.Add(1), c.g.generationResources.close)
 	if g := b.currentGen.Load(); g != nil {
 		c.g.series.groups = make(map[seriesGroupKey]*seriesGroup, len(g.series.groups))
 		c.oldUpstreams = g.upstreams
@@ -75,7 +76,12 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 	c.addTotalSeries()
 	c.g.certificates = certificateList{certSlots: c.certFiles.Slots(), watcher: c.certFiles.NewWatcher(), parsed: c.certFiles.ParsedKeyPairs()}
 	for name, z := range c.g.upstreams {
-		c.g.upstreamsByLowerName[ascii.ToLower(string(name))] = z
+		c.g.targets[ascii.ToLower(string(name))] = z.proxyTarget
+	}
+	c.g.EndCompilation()
+	c.g.varTable.EndCompilation()
+	for _, logs := range c.g.accessLogs {
+		logs.EndCompilation()
 	}
 	return c, nil
 }

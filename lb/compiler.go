@@ -3,7 +3,6 @@ package lb
 import (
 	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"strings"
 	"sync"
@@ -122,13 +121,7 @@ func (c *compiler) lookupHost(host string, at config.Pos) ([]netip.Addr, error) 
 	if lookup := c.b.options.LookupHost; lookup != nil {
 		return lookup(host, at)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), dnsLookupTimeout)
-	defer cancel()
-	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	for i := range addrs {
-		addrs[i] = addrs[i].Unmap()
-	}
-	return addrs, err
+	return c.b.systemResolver.Lookup(context.Background(), host)
 }
 
 // httpOrStreamBlockState is the compiler state that the http and stream blocks each have separately.

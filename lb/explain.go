@@ -2,7 +2,6 @@ package lb
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -65,7 +64,7 @@ func Explain(o Options, conf *config.Config, q ExplainRequest) (lines []string, 
 func (b *Balancer) Explain(q ExplainRequest) ([]string, error) {
 	g := b.currentGen.Load()
 	if g == nil {
-		return nil, errors.New("no configuration has been loaded yet")
+		return nil, errNoConfig
 	}
 	g.Retain()
 	defer g.Release()

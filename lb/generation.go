@@ -1,6 +1,7 @@
 package lb
 
 import (
+	"errors"
 	"sync"
 	"time"
 
@@ -29,20 +30,21 @@ import (
 // generation is one fully compiled, immutable configuration. Requests see only the embedded site.Generation.
 type generation struct {
 	*site.Generation
-	conf                 *config.Config
-	activatedAt          time.Time
-	varTable             *variable.Table
-	listenSpecs          []listen.AddressSpec // one per listen address
-	quicSettings         map[*site.Address]quicserver.Settings
-	upstreams            map[config.UpstreamKey]*upstreamState
-	upstreamsByLowerName map[string]*upstreamState   // upstreams by lowercase name, for case-insensitive lookup
-	sessionZones         map[string]*stickyLearnZone // sticky learn zones by name
-	limitZones           limit.Zones
-	keyvals              keyval.Zones
-	streamSite           *stream.Site // nil without a stream block
-	streamLimitZones     limit.Zones
-	stickyKeys           *sticky.KeyRing // from sticky_key files, or nil
-	oidcProviders        []*oidc.Provider
+	*generationResources
+	conf             *config.Config
+	activatedAt      time.Time
+	varTable         *variable.Table
+	listenSpecs      []listen.AddressSpec // one per listen address
+	quicSettings     map[*site.Address]quicserver.Settings
+	upstreams        map[config.UpstreamKey]*upstreamState
+	targets          proxyTargets
+	sessionZones     map[string]*stickyLearnZone // sticky learn zones by name
+	limitZones       limit.Zones
+	keyvals          keyval.Zones
+	streamSite       *stream.Site // nil without a stream block
+	streamLimitZones limit.Zones
+	stickyKeys       *sticky.KeyRing // from sticky_key files, or nil
+	oidcProviders    []*oidc.Provider
 
 	serverZones   map[string]*statuszone.Zone // status_zone in http servers, by name
 	locationZones map[string]*statuszone.Zone // status_zone in locations
@@ -52,14 +54,28 @@ type generation struct {
 
 	upstreamHealthChecks []health.UpstreamChecks // active health checks by upstream
 	certificates         certificateList
-	caches               cacheZoneSet
-	accessLogs           []*accesslog.LogSet // one set each for the http and stream blocks
-	errorLogs            []*errorlog.Logger  // closed with the generation
-	spanExporter         *otel.Exporter      // nil without otel_exporter
+}
+
+var errNoConfig = errors.New("no configuration has been loaded yet")
+
+// currentOrEmptyGeneration returns the active generation, or an empty one with the number 0 if no configuration is active yet.
+func (b *Balancer) currentOrEmptyGeneration() *generation {
+	if g := b.currentGen.Load(); g != nil {
+		return g
+	}
+	return &generation{Generation: site.New(0, func() {}), generationResources: &generationResources{}, conf: &config.Config{}}
+}
+
+// generationResources holds what stays open until the generation's last tunnel has ended. It does not refer to the rest.
+type generationResources struct {
+	caches       cacheZoneSet
+	accessLogs   []*accesslog.LogSet // one set each for the http and stream blocks
+	errorLogs    []*errorlog.Logger  // closed with the generation
+	spanExporter *otel.Exporter      // nil without otel_exporter
 }
 
 // flushAndUnbufferLogs flushes the spans and access logs, and disables the buffering of the logs.
-func (g *generation) flushAndUnbufferLogs() {
+func (g *generationResources) flushAndUnbufferLogs() {
 	g.spanExporter.Flush()
 	for _, l := range g.accessLogs {
 		l.DisableBuffering()
@@ -67,7 +83,7 @@ func (g *generation) flushAndUnbufferLogs() {
 }
 
 // close releases the generation's exporter, caches and logs.
-func (g *generation) close() {
+func (g *generationResources) close() {
 	g.spanExporter.Close()
 	g.caches.close()
 	for _, l := range g.accessLogs {

@@ -53,7 +53,7 @@ func (c *compiler) collectUpstreamHealthChecks(upstreams []*config.Upstream) err
 			}
 			h, err := proxy.New(s.Locations[0], &env)
 			if err == nil {
-				err = c.collectHealthChecks(&site.Location{Settings: settings, Conf: s.Locations[0], Generation: c.g.Generation}, h.Source.(*proxy.Fetcher))
+				err = c.collectHealthChecks(&site.Location{Settings: settings, Conf: s.Locations[0], Generation: c.g.Core()}, h.Source.(*proxy.Fetcher))
 			}
 			if err != nil {
 				return err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/hostsfile"
 	"github.com/weir-lb/weir/lb/access"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/htpasswd"
@@ -31,7 +32,7 @@ func New(o Options) (*Balancer, error) {
 		o.Hostname, _ = os.Hostname() // on error $hostname is empty
 	}
 	warn := func(err error) { o.Log.Logf(errorlog.Warn, 0, "%v", err) }
-	b := &Balancer{stats: stats.NewCollector(), spanExporters: otel.NewExporterGroup(),
+	b := &Balancer{systemResolver: hostsfile.NewResolver(dnsLookupTimeout), stats: stats.NewCollector(), spanExporters: otel.NewExporterGroup(),
 		options: o, ticketKeys: tlsconfig.NewTicketKeys(), stickyKeys: newStickyKeys(o.ClusterSync, o.Tasks), clusterPublisher: newPublisher(o.ClusterSync),
 		passwordFiles: htpasswd.NewFileCache(warn), jwtKeyFiles: access.NewJWTKeyFileCache(warn), stop: make(chan struct{}),
 	}

@@ -41,7 +41,7 @@ func (c *compiler) newLocation(conf *config.Location) *site.Location {
 		c.addError(c.compileResolver(s, conf.Settings))
 		c.compiledSettings[conf.Settings] = s
 	}
-	return &site.Location{Settings: s, Conf: conf, Generation: c.g.Generation}
+	return &site.Location{Settings: s, Conf: conf, Generation: c.g.Core()}
 }
 
 // compileRewrites compiles the rewrite script and the if and limit_except blocks.

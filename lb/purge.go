@@ -18,7 +18,7 @@ func (b *Balancer) OnPurgeRequest(f func(zone string, key []byte)) { b.caches.On
 func (b *Balancer) ApplyPurge(p Purge) (found bool, err error) {
 	g := b.currentGen.Load()
 	if g == nil {
-		return false, errors.New("no configuration has been loaded yet")
+		return false, errNoConfig
 	}
 	return g.caches.purge(p)
 }
@@ -49,5 +49,5 @@ func (s *cacheZoneSet) purge(p Purge) (found bool, err error) {
 
 // CacheZoneNames returns the sorted names of the active configuration's cache zones.
 func (b *Balancer) CacheZoneNames() []string {
-	return slices.Sorted(maps.Keys(b.currentGen.Load().caches.zones))
+	return slices.Sorted(maps.Keys(b.currentOrEmptyGeneration().caches.zones))
 }

@@ -28,6 +28,9 @@ type PurgeTargets struct {
 // an error if it finds no key.
 func (b *Balancer) PurgeTargets(q ExplainRequest) (PurgeTargets, error) {
 	g := b.currentGen.Load()
+	if g == nil {
+		return PurgeTargets{}, errNoConfig
+	}
 	g.Retain()
 	defer g.Release()
 	s := purgeSearch{b: b, g: g, isPrefix: strings.HasSuffix(q.URL, "*")}

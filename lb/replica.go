@@ -45,7 +45,7 @@ type Purge struct {
 // reports whether that process had the entry.
 func (b *Balancer) SetPurgeForwarder(f func(Purge) (found bool)) {
 	b.caches.SetPurgeForwarder(func(purged *cache.Zone, key string, explicit bool) bool {
-		for name, z := range b.currentGen.Load().caches.zones {
+		for name, z := range b.currentOrEmptyGeneration().caches.zones {
 			if z.Zone == purged {
 				return f(Purge{name, []byte(key), explicit})
 			}
@@ -144,7 +144,7 @@ func (b *Balancer) applyPrimaryHealth() {
 // process p, and stops writing state files.
 func (b *Balancer) BecomeReplica(p PrimaryProcess) {
 	b.upgradeReplica.isReplica.Store(true)
-	g := b.currentGen.Load()
+	g := b.currentOrEmptyGeneration()
 	for zone, s := range g.sessionZones {
 		s.sessions.SetPrimary(p.Sessions(zone))
 	}
@@ -159,7 +159,7 @@ func (b *Balancer) BecomeReplica(p PrimaryProcess) {
 // BecomePrimary undoes BecomeReplica after a binary upgrade is rolled back: this process owns the shared state again
 // and resumes writing state files.
 func (b *Balancer) BecomePrimary() (err error) {
-	g := b.currentGen.Load()
+	g := b.currentOrEmptyGeneration()
 	for _, s := range g.sessionZones {
 		s.sessions.SetPrimary(nil)
 	}
@@ -181,7 +181,7 @@ func (b *Balancer) BecomePrimary() (err error) {
 // SessionsUsedSince returns, by zone, the learned sessions that were used at or after t.
 func (b *Balancer) SessionsUsedSince(t time.Time) map[string][]sticky.Session {
 	zones := map[string][]sticky.Session{}
-	for zone, s := range b.currentGen.Load().sessionZones {
+	for zone, s := range b.currentOrEmptyGeneration().sessionZones {
 		if list := s.sessions.UsedSince(t.UnixNano()); len(list) > 0 {
 			zones[zone] = list
 		}
@@ -192,7 +192,7 @@ func (b *Balancer) SessionsUsedSince(t time.Time) map[string][]sticky.Session {
 // ImportSessions merges sessions that another process of this node has learned.
 func (b *Balancer) ImportSessions(zones map[string][]sticky.Session) {
 	for zone, list := range zones {
-		if s := b.currentGen.Load().sessionZones[zone]; s != nil {
+		if s := b.currentOrEmptyGeneration().sessionZones[zone]; s != nil {
 			s.sessions.Import(list, time.Now().UnixNano())
 		}
 	}
@@ -201,7 +201,7 @@ func (b *Balancer) ImportSessions(zones map[string][]sticky.Session) {
 // CountLimitReq counts, in a limit_req zone, a request served by the replica process of a binary upgrade. found is false
 // if this configuration has no such zone.
 func (b *Balancer) CountLimitReq(name string, key zone.Key, rate, burst int64) (excess int64, admitted, found bool) {
-	z := b.currentGen.Load().limitZones[name]
+	z := b.currentOrEmptyGeneration().limitZones[name]
 	if z == nil || z.Requests == nil {
 		return 0, false, false
 	}
@@ -212,7 +212,7 @@ func (b *Balancer) CountLimitReq(name string, key zone.Key, rate, burst int64) (
 // FindAndTouchSession looks up a sticky session on behalf of the other process of a binary upgrade, querying other
 // nodes if necessary, and records its use.
 func (b *Balancer) FindAndTouchSession(zone string, key sticky.SessionKey) (sticky.Session, bool) {
-	s := b.currentGen.Load().sessionZones[zone]
+	s := b.currentOrEmptyGeneration().sessionZones[zone]
 	if s == nil {
 		return sticky.Session{}, false
 	}

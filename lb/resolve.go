@@ -20,13 +20,13 @@ import (
 // addresses; a host name needs a resolver.
 func (c *compiler) targetResolver() proxy.ResolveFunc {
 	b := c.b
-	g := c.g
+	targets := c.g.targets
 	return func(r *request.Request, host string, port uint16) (*proxy.Target, int) {
 		if path, ok := strings.CutPrefix(host, "unix:"); ok {
 			return b.onDemandProxyTarget(r, proxyDestination{host: path, isUnixSocket: true}, nil)
 		}
-		if z := g.findUpstream(string(r.ProxyHost), port); z != nil {
-			return z.proxyTarget, 0
+		if target := targets.find(string(r.ProxyHost), port); target != nil {
+			return target, 0
 		}
 		if port == 0 {
 			r.LogError(errorlog.Error, `no port in upstream "`+host+`"`)
@@ -39,14 +39,17 @@ func (c *compiler) targetResolver() proxy.ResolveFunc {
 	}
 }
 
-// findUpstream returns the upstream that a URL refers to, ignoring case, or nil: an upstream block if the URL has no
-// port, or the host and port of another proxy_pass.
-func (g *generation) findUpstream(name string, port uint16) *upstreamState {
+// proxyTargets holds the upstreams of a generation by their lowercase keys.
+type proxyTargets map[string]*proxy.Target
+
+// find returns the upstream that a URL refers to, ignoring case, or nil: an upstream block if the URL has no port, or the host
+// and port of another proxy_pass.
+func (t proxyTargets) find(name string, port uint16) *proxy.Target {
 	name = ascii.ToLower(name)
-	if z := g.upstreamsByLowerName[name]; z != nil {
-		return z
+	if target := t[name]; target != nil {
+		return target
 	}
-	return g.upstreamsByLowerName[name+":"+strconv.Itoa(int(port))] // try name:port; this never matches if name already includes a port
+	return t[name+":"+strconv.Itoa(int(port))] // try name:port; this never matches if name already includes a port
 }
 
 func (b *Balancer) resolveTarget(r *request.Request, host string, port uint16) (*proxy.Target, int) {

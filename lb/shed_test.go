@@ -40,7 +40,10 @@ func TestShedIdleConns(t *testing.T) {
 		t.Fatal(err)
 	}
 	named := connpool.NewConnPool(connpool.KeepaliveLimits{MaxIdleConns: 8, MaxRequests: 100})
-	b.currentGen.Store(&generation{upstreams: map[config.UpstreamKey]*upstreamState{config.UpstreamKeyOf(config.InHTTP, "u"): {idleConns: named}}})
+	b.currentGen.Store(&generation{
+		generationResources: &generationResources{},
+		upstreams:           map[config.UpstreamKey]*upstreamState{config.UpstreamKeyOf(config.InHTTP, "u"): {idleConns: named}},
+	})
 	onDemand, err := b.onDemandUpstreams.getOrCreate(proxyDestination{host: "v"}, []netip.Addr{addr.AddrPort.Addr()})
 	if err != nil {
 		t.Fatal(err)

@@ -180,13 +180,17 @@ func (u *StatsUpdate) IsEmpty() bool { return len(u.Series)+len(u.Top)+len(u.Tra
 // ExportStats returns statistics for the other process of a binary upgrade: all of them if all is set, and otherwise
 // only those that it does not have yet.
 func (b *Balancer) ExportStats(all bool) StatsUpdate {
-	return StatsUpdate{b.stats.Export(b.currentGen.Load().series.all(), all), b.stats.ExportTopEntries(time.Now()), b.traces.export(all)}
+	g := b.currentGen.Load()
+	if g == nil {
+		return StatsUpdate{}
+	}
+	return StatsUpdate{b.stats.Export(g.series.all(), all), b.stats.ExportTopEntries(time.Now()), b.traces.export(all)}
 }
 
 // ImportStats adds statistics from the other process of a binary upgrade. shared means that the other process keeps its
 // copy, in case of a rollback, so they are marked not to be exported back to it.
 func (b *Balancer) ImportStats(u StatsUpdate, shared bool) {
-	g := b.currentGen.Load()
+	g := b.currentOrEmptyGeneration()
 	for i := range u.Series {
 		if s := b.findSeries(u.Series[i].Key); s != nil {
 			s.Import(&u.Series[i].Counts, shared)

@@ -155,7 +155,7 @@ func (b *Balancer) UpstreamTotals() map[config.UpstreamKey]upstream.PoolTotals {
 
 // ResetStatistics resets an upstream's counters.
 func (b *Balancer) ResetStatistics(key config.UpstreamKey) {
-	if u := b.currentGen.Load().upstreams[key]; u != nil {
+	if u := b.currentOrEmptyGeneration().upstreams[key]; u != nil {
 		u.upstream.Pool().ResetStatistics()
 	}
 }
@@ -189,9 +189,9 @@ type ProcessStats struct {
 	StreamLimits                           limit.Zones
 }
 
-// ProcessStats returns the current statistics. A configuration must be active.
+// ProcessStats returns the current statistics. Its Generation is 0 until a configuration is active.
 func (b *Balancer) ProcessStats() ProcessStats {
-	g := b.currentGen.Load()
+	g := b.currentOrEmptyGeneration()
 	a := ProcessStats{
 		Generation: g.Number, ConfigLoadedAt: g.activatedAt, TLS: &b.httpServer.TLS, ServerZones: g.serverZones, LocationZones: g.locationZones,
 		Caches: map[string]*cache.Zone{}, Limits: g.limitZones, StreamZones: g.streamZones, StreamLimits: g.streamLimitZones,

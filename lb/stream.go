@@ -63,6 +63,7 @@ func (c *compiler) compileStream(h *config.HTTP) error {
 	if err := c.buildStreamHealthChecks(append(checkServers, servers...), s.NumVariableSlots); err != nil {
 		return err
 	}
+	s.EndCompilation()
 	c.g.streamSite = s
 	c.logConfigWarnings(c.g.conf.StreamTexts)
 	return nil
@@ -73,7 +74,7 @@ func (c *compiler) compileStreamServer(conf *config.Server) (*stream.Server, err
 	own := &config.Location{Pos: conf.Pos, Settings: conf.Settings, ProtocolSettings: conf.ProtocolSettings}
 	own.ProxySettings = new(*conf.ProxySettings)
 	own.ProxySettings.IgnoreClientAbort = true // do not watch the client for a disconnect
-	s.DefaultLocation = &site.Location{Settings: &site.Settings{}, Conf: own, Generation: c.g.Generation, Stats: c.serverSeries("stream", conf)}
+	s.DefaultLocation = &site.Location{Settings: &site.Settings{}, Conf: own, Generation: c.g.Core(), Stats: c.serverSeries("stream", conf)}
 	c.g.recordRoute(s.DefaultLocation.Stats)
 	var err error
 	s.Script, err = c.compileScript(conf.Rewrite)

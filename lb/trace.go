@@ -27,7 +27,8 @@ const (
 // tracer applies one configuration's trace_requests settings.
 type tracer struct {
 	*traceBuffer
-	g         *generation
+	b         *Balancer
+	capacity  int // see maxTraces
 	conf      config.RequestTraceSettings
 	requestID *variable.Template
 	condition *variable.Template // the if= condition of trace_requests, or nil
@@ -42,7 +43,7 @@ func maxTraces(conf *config.Config) int {
 }
 
 func (c *compiler) compileTracer(conf config.RequestTraceSettings) (err error) {
-	t := &tracer{traceBuffer: &c.b.traces, g: c.g, conf: conf}
+	t := &tracer{traceBuffer: &c.b.traces, b: c.b, capacity: maxTraces(c.g.conf), conf: conf}
 	if conf.Off {
 		return nil
 	}
@@ -74,7 +75,7 @@ func (t *tracer) Ended(r *request.Request, route *stats.Series, elapsed time.Dur
 		o.Client = string(r.ClientAddrText)
 		o.Server = route.Name
 		o.Location = route.Location
-		t.add(maxTraces(t.g.conf), false, o)
+		t.add(t.capacity, false, o)
 	}
 }
 
@@ -113,12 +114,13 @@ func (t *tracer) newTrace(r *request.Request, elapsed time.Duration) *Traced {
 		}
 		o.Attempts = append(o.Attempts, attempt)
 	}
-	if u := t.g.upstreams[config.UpstreamKeyOf(config.InHTTP, string(r.ProxyHost))]; u != nil && len(r.Attempts) > 0 {
+	upstreams := t.b.currentGen.Load().upstreams // not those of the request's generation, which a long request would keep in memory
+	if u := upstreams[config.UpstreamKeyOf(config.InHTTP, string(r.ProxyHost))]; u != nil && len(r.Attempts) > 0 {
 		o.Upstream = string(r.ProxyHost)
 		// During a canary release, the upstream used may differ from the one in proxy_pass.
 		if last := r.Attempts[len(r.Attempts)-1].UpstreamStats; last != nil && u.proxyTarget.CanaryRelease.Load() != nil {
 			o.Upstream = last.Name
-			u = cmp.Or(t.g.upstreams[config.UpstreamKey(last.Name)], u)
+			u = cmp.Or(upstreams[config.UpstreamKey(last.Name)], u)
 		}
 		for _, p := range u.upstream.Pool().UnavailablePeers(wire.Now(), maxServersPerTrace) {
 			o.Excluded = append(o.Excluded, ExcludedServer{p.AddrText, p.State.String()})

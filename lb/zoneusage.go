@@ -16,7 +16,7 @@ const approxPeerBytes = 512
 // ZoneUsages returns the zones of upstreams, caches, limits, learned sessions and keyval by name. Zones with one name are
 // added up.
 func (b *Balancer) ZoneUsages() map[string]ZoneUsage {
-	g := b.currentGen.Load()
+	g := b.currentOrEmptyGeneration()
 	zones := map[string]ZoneUsage{}
 	add := func(name string, z ZoneUsage) {
 		sum := zones[name]

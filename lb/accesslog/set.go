@@ -220,3 +220,10 @@ func errorWithConfigPos(p config.Pos, err error) error {
 	}
 	return fmt.Errorf("%w in %s", err, p)
 }
+
+// EndCompilation drops what only Open needs, so that a Log does not keep all variables of its configuration in memory.
+func (s *LogSet) EndCompilation() {
+	s.opts.Variables = nil
+	s.opts.Formats = nil
+	s.formats = nil
+}

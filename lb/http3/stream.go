@@ -90,6 +90,7 @@ func (r *meteredReader) SetReadDeadline(t time.Time) error { return r.quic.SetRe
 func (s *Stream) serve() {
 	c := s.conn
 	err := translateError(s.reader.readHeader(s.HeaderTimeout, s.HostLimits))
+	s.HostLimits = nil // a long request must not keep all virtual servers in memory
 	if err == nil {
 		err = closeReason(s.quic)
 	}

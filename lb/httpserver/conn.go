@@ -47,16 +47,18 @@ func (f *Front) newConn(nc net.Conn, socket *listen.Socket) (*conn, error) {
 // attachConfigGeneration looks up the connection's listen address in configuration generation g. It returns false if g cannot
 // serve the connection, which must then be closed.
 func (c *conn) attachConfigGeneration(g *site.Generation) bool {
-	if c.ConfigGeneration == uint32(g.Number) {
+	if c.ConfigGeneration == uint32(g.Number) && !c.listenAddress.IsNarrow() {
 		return true
 	}
 	addr := g.FindAddress(c.Listener, c.LocalNetAddr())
 	if addr == nil || (c.listenAddress != nil && addr.TLS != c.listenAddress.TLS) {
+		c.narrowConfig() // its open requests may last long
 		return false
 	}
 	if c.listenAddress != nil && c.sniServer != nil {
 		next, _, err := addr.ServerForSNI(sniName(&c.ConnInfo))
 		if err != nil || !c.sniServer.TLS.SameClientAuth(next.TLS) {
+			c.narrowConfig()
 			return false
 		}
 		c.sniServer = next

@@ -82,6 +82,7 @@ func (x *http1Exchange) WriteHeader() error {
 	}
 	r.Out = out
 	p.HeadersSent = true
+	x.narrowConfigIfLongDownload()
 	p.HeaderBytesSent += int64(len(x.out) - from)
 	return nil
 }
@@ -337,6 +338,7 @@ func (x *http1Exchange) Tunnel() (request.Tunnel, bool) {
 	x.releaseOutput()
 	x.gen.ConvertToTunnelRef()
 	x.isTunnel = true
+	x.NarrowConfig()
 	return &http1Tunnel{x}, true
 }
 

@@ -303,7 +303,8 @@ func (x *http1Exchange) consumeRequestHeader(n int) {
 	x.readPos = n
 	x.headerEnd = n
 	x.c.front.unmarkReadingHeader(x)
-	x.bodyDecoder.Reset(r.Body.Framing, r.Body.DeclaredLength, &r.Body.Trailers, &x.c.listenAddress.DefaultServer.HTTP1Limits)
+	limits := &x.c.listenAddress.Narrow().DefaultServer.HTTP1Limits // the decoder keeps the server in memory
+	x.bodyDecoder.Reset(r.Body.Framing, r.Body.DeclaredLength, &r.Body.Trailers, limits)
 	r.Body.Source = x
 }
 

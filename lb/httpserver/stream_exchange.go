@@ -201,6 +201,7 @@ func (x *streamExchange) WriteHeader() error {
 	}
 	r.Out = out
 	p.HeadersSent = true
+	x.narrowConfigIfLongDownload()
 	return x.stream.WriteHeader(o)
 }
 
@@ -311,6 +312,7 @@ func (x *streamExchange) Tunnel() (request.Tunnel, bool) {
 	}
 	x.gen.ConvertToTunnelRef()
 	x.isTunnel = true
+	x.NarrowConfig()
 	return &streamTunnel{x.stream}, true
 }
 

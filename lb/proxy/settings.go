@@ -92,7 +92,7 @@ func New(conf *config.Location, env *CompileEnv) (*Handler, error) {
 func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 	pass := conf.Proxy
 	ps := conf.UpstreamSettings()
-	h := &Fetcher{resolveTarget: env.ResolveTarget, ownListeners: env.OwnListeners, proto: traitsByKind[pass.Kind].newProtocol(ps)}
+	h := &Fetcher{ownListeners: env.OwnListeners, proto: traitsByKind[pass.Kind].newProtocol(ps)}
 	c := compiler{varTable: env.VarTable}
 	h.fetchSettings = env.shared.compileFetchSettings(&c, pass.Kind, ps)
 	h.earlyHintsConditions = c.compileTemplates(conf.EarlyHints)
@@ -103,6 +103,7 @@ func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 	}
 	if pass.Vars {
 		h.urlTemplate = c.compileTemplate(pass.URL)
+		h.resolveTarget = env.ResolveTarget
 	}
 	if c.err != nil {
 		return nil, c.err

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/limit/zone"
+	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -36,6 +37,7 @@ func (x *upstreamFetch) handleSlowUpstream() {
 		x.peerConn.OnSlowRead(wire.Now(), slowUpstreamThreshold, x.onSlowUpstream) // the client has not accepted all output yet, so schedule another flush
 	}
 	x.watchClientDisconnect()
+	x.narrowConfig()
 	if x.body.upload != nil {
 		x.checkUploadFinished()
 	}
@@ -51,8 +53,16 @@ func (x *upstreamFetch) flushBeforeUpstreamRead() {
 	now := wire.Now()
 	if now-x.firstBodyReadAt >= int64(slowUpstreamThreshold) { // the body has been arriving for a while, so start watching for a client disconnect
 		x.watchClientDisconnect()
+		x.narrowConfig()
 	}
 	x.armSlowUpstreamCallback(now)
+}
+
+// narrowConfig keeps a long request, such as an event stream, from holding its whole configuration after a reload.
+func (x *upstreamFetch) narrowConfig() {
+	if n, ok := x.r.SubrequestRunner.(request.ConfigNarrower); ok {
+		n.NarrowConfig()
+	}
 }
 
 // checkUploadFinished runs periodically while the request body is being sent upstream, and starts proxy_read_timeout

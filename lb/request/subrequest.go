@@ -16,6 +16,12 @@ type SubrequestRunner interface {
 	Mirror(path []byte, body bool)
 }
 
+// ConfigNarrower is a SubrequestRunner that can drop the parts of the configuration that its request no longer needs.
+type ConfigNarrower interface {
+	// NarrowConfig is called on the request's goroutine when the request turns out to last long. It may be repeated.
+	NarrowConfig()
+}
+
 // Subrequest issues a GET subrequest without a body for path on r's virtual server, and writes the response body to out
 // without calling WriteHeader or End. If out is nil, only the header matters and Subrequest does not wait for more of
 // the body.

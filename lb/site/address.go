@@ -17,6 +17,8 @@ type Address struct {
 	Hosts             *route.HostTable[*Server]
 	headerLimits      headerLimits
 	RecordClientHello bool // keep the TLS ClientHello's data, because the configuration's variables use it
+
+	narrow *Address // see Narrow
 }
 
 // ServerForSNI returns the server for an SNI name and whether one of its server names matched. A nil name selects the

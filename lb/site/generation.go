@@ -23,7 +23,9 @@ type Generation struct {
 	Retired          chan struct{}                            // closed once this generation has been replaced and its last request has finished
 	Tracer           Tracer                                   // notified of each finished request; may be nil
 	Observer         request.Observer                         // nil without OpenTelemetry tracing
-	OpenFiles        static.OpenFileCaches
+	OpenFiles        static.OpenFileCaches                    // only those of Core are used
+
+	core *Generation // holds the fields below
 
 	_                    [64]byte     // keeps refs, which every request writes, off the cache lines of the fields above
 	refs                 atomic.Int64 // requests in flight, plus one while this is the current generation
@@ -40,10 +42,24 @@ type Tracer interface {
 
 // New returns a generation with one reference. close is called after its last request and tunnel have ended.
 func New(number uint64, close func()) *Generation {
-	g := &Generation{Number: number, OwnListeners: &connpool.OwnListenerSet{}, Retired: make(chan struct{}), onClose: close}
-	g.refs.Store(1)
-	g.refsIncludingTunnels.Store(1)
-	return g
+	core := &Generation{Number: number, OwnListeners: &connpool.OwnListenerSet{}, Retired: make(chan struct{}), onClose: close}
+	core.core = core
+	core.refs.Store(1)
+	core.refsIncludingTunnels.Store(1)
+	return &Generation{Number: number, OwnListeners: core.OwnListeners, Retired: core.Retired, core: core}
+}
+
+// Core returns the same generation without its addresses, from which no server can be reached. It shares the references of g.
+func (g *Generation) Core() *Generation { return g.core }
+
+// EndCompilation prepares the narrow forms of g and its addresses. Call it once all fields but SocketBindings are set.
+func (g *Generation) EndCompilation() {
+	g.core.NumVariableSlots = g.NumVariableSlots
+	g.core.Tracer = g.Tracer
+	g.core.Observer = g.Observer
+	for _, a := range g.Addresses {
+		a.narrow = newNarrowAddress(a)
+	}
 }
 
 // FindAddress returns the HTTP listen address of a connection, or nil if the generation does not listen there.
@@ -70,15 +86,16 @@ func (g *Generation) ListenSpecIndex(socket *listen.Socket, local net.Addr) int 
 }
 
 // Retain adds a reference, which keeps the generation alive until Release.
-func (g *Generation) Retain() { g.refs.Add(1) }
+func (g *Generation) Retain() { g.core.refs.Add(1) }
 
 // Release drops a reference. The last one retires the generation.
 func (g *Generation) Release() {
-	if g.refs.Add(-1) == 0 {
-		g.retireOnce.Do(func() {
-			g.OpenFiles.Close()
-			g.ReleaseTunnelRef()
-			close(g.Retired)
+	core := g.core
+	if core.refs.Add(-1) == 0 {
+		core.retireOnce.Do(func() {
+			core.OpenFiles.Close()
+			core.ReleaseTunnelRef()
+			close(core.Retired)
 		})
 	}
 }
@@ -86,13 +103,13 @@ func (g *Generation) Release() {
 // ConvertToTunnelRef is called instead of Release when a request becomes a tunnel, such as a WebSocket. The generation can
 // then be retired, but its logs stay open for the tunnel's log entry.
 func (g *Generation) ConvertToTunnelRef() {
-	g.refsIncludingTunnels.Add(1)
+	g.core.refsIncludingTunnels.Add(1)
 	g.Release()
 }
 
 // ReleaseTunnelRef drops a reference to the logs. The last one closes them.
 func (g *Generation) ReleaseTunnelRef() {
-	if g.refsIncludingTunnels.Add(-1) == 0 {
-		g.onClose()
+	if g.core.refsIncludingTunnels.Add(-1) == 0 {
+		g.core.onClose()
 	}
 }

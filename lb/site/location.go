@@ -21,7 +21,7 @@ import (
 type Location struct {
 	*Settings
 	Conf          *config.Location
-	Generation    *Generation
+	Generation    *Generation // see Generation.Core
 	RewriteScript *route.Script
 	IfBlocks      []*Location // a Location for each `if` block in this location; those Locations hold this same slice
 	LimitExcept   *LimitExcept

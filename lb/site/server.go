@@ -2,6 +2,7 @@ package site
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/http1"
@@ -27,6 +28,8 @@ type Server struct {
 	StatusZone *statuszone.Zone // status zone, or nil
 
 	DynamicCertificates *DynamicCertificates // nil unless the certificate file names contain variables
+
+	narrow atomic.Pointer[Server] // see Narrow; nil until first used
 }
 
 // VerifiesClients reports whether the server requests client certificates (mTLS).

@@ -58,7 +58,7 @@ func NewSettings(conf *config.Settings, g *Generation, table *variable.Table, re
 	report(s.compileSplitPathInfo(conf.FastCGIScript.SplitPathInfo, table))
 	s.Filters = filter.Compile(conf, table, report)
 	var err error
-	s.FileOpener, err = static.NewFileOpener(conf, &g.OpenFiles, table)
+	s.FileOpener, err = static.NewFileOpener(conf, &g.core.OpenFiles, table)
 	report(err)
 	s.Trailers, err = filter.NewAddedTrailers(conf, table)
 	report(err)

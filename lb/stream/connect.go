@@ -29,6 +29,9 @@ func (x *session) connectUpstream(dial func(*upstream.Peer, *connpool.DialProfil
 		return x.statusOrEvalError(status)
 	}
 	x.dial = dial
+	if r.Explanation == nil {
+		x.narrowConfig()
+	}
 	x.attempts.Begin(connpool.RetryLimits{Tries: conf.NextUpstreamTries, Timeout: conf.NextUpstreamTimeout}, r)
 	if r.Explanation != nil {
 		x.attempts.Pool = x.attempts.Pool.CloneForDryRun()

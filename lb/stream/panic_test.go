@@ -61,6 +61,8 @@ func TestPanicReleasesResources(t *testing.T) {
 			}
 			f.server.Conf.Stream.SessionDrop = true
 			f.attempts.Target = nil
+			s.currentSite.Store(held)
+			f.route.validatedAgainstGeneration = held.Number
 			if !f.ShouldClose() || panics != 2 {
 				t.Errorf("the session continues after %d panics", panics)
 			}

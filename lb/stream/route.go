@@ -11,11 +11,11 @@ import (
 
 // sessionRoute records a session's destination, and the configuration and peer pool against which it was last checked.
 type sessionRoute struct {
-	listenSocket         *listen.Socket
-	proxyPassValue       []byte // the proxy_pass target as evaluated for this session
-	peer                 *upstream.Peer
-	validatedAgainstSite *Site
-	validatedAgainstPool *upstream.Pool
+	listenSocket               *listen.Socket
+	proxyPassValue             []byte // the proxy_pass target as evaluated for this session
+	peer                       *upstream.Peer
+	validatedAgainstGeneration uint64
+	validatedAgainstPool       *upstream.Pool
 }
 
 // routeOutdated reports whether the session should be closed because a reload has denied the client or changed
@@ -23,7 +23,9 @@ type sessionRoute struct {
 // It is cheap while nothing has changed.
 func (x *session) routeOutdated() bool {
 	to := &x.route
-	if x.streams.currentSite.Load() != to.validatedAgainstSite && !x.validAfterReload() {
+	site := x.streams.currentSite.Load()
+	wasReloaded := site == nil || site.Number != to.validatedAgainstGeneration
+	if wasReloaded && !x.validAfterReload() {
 		return true
 	}
 	drop := x.server.Conf.Stream.SessionDrop
@@ -50,7 +52,7 @@ func (x *session) validAfterReload() bool {
 		return false
 	}
 	defer site.ReleaseTunnelRef()
-	x.route.validatedAgainstSite = site
+	x.route.validatedAgainstGeneration = site.Number
 	info := x.r.Conn
 	address := site.FindAddress(x.route.listenSocket, net.TCPAddrFromAddrPort(info.Local))
 	if address == nil || address.TLS != x.listenAddress.TLS {

@@ -20,6 +20,16 @@ type Site struct {
 	FirstListenIndex int        // index of Addresses[0] among all listen addresses, http and stream
 	Addresses        []*Address // the stream listen addresses, in listen index order
 	PrereadVars      PrereadVariables
+
+	narrow *Site // the same without addresses; see session.narrowConfig
+}
+
+// EndCompilation prepares the narrow forms of s and its addresses. Call it once all fields are set.
+func (s *Site) EndCompilation() {
+	s.narrow = &Site{Generation: s.Core(), NumVariableSlots: s.NumVariableSlots}
+	for _, a := range s.Addresses {
+		a.narrow = &Address{Name: a.Name, TLS: a.TLS}
+	}
 }
 
 // FindAddress returns the address that a connection arrived on, or nil if it is not a stream address.
@@ -40,6 +50,8 @@ type Address struct {
 	DefaultServer     *Server
 	Hosts             *route.HostTable[*Server]
 	RecordClientHello bool // keep the TLS ClientHello's data, because the configuration's variables use it
+
+	narrow *Address // the same without servers
 }
 
 // Server is one compiled server block.

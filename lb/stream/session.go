@@ -45,7 +45,7 @@ func (x *session) reset(s *Streams, site *Site, address *Address, socket *listen
 	x.handshakeFailed = false
 	x.sni = ""
 	x.preread = nil
-	x.route = sessionRoute{listenSocket: socket, validatedAgainstSite: site}
+	x.route = sessionRoute{listenSocket: socket, validatedAgainstGeneration: site.Number}
 }
 
 // initRequest prepares x.r so that variables can be evaluated.
@@ -62,6 +62,12 @@ func (x *session) setServer(s *Server) {
 	x.r.Location = s.DefaultLocation
 	x.r.Log = s.DefaultLocation.Log
 	x.r.Host = s.Name
+}
+
+// narrowConfig drops the other servers of the configuration, so that a reload can free them while the session lasts.
+func (x *session) narrowConfig() {
+	x.site = x.site.narrow
+	x.listenAddress = x.listenAddress.narrow
 }
 
 // countActiveInStatusZone counts the session as active in its server's status zone. Call it once server selection is

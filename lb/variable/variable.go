@@ -287,3 +287,13 @@ func (t *Table) newPrefixVariable(lower string) *Variable {
 	v.Name = lower
 	return &v
 }
+
+// EndCompilation drops what only the compilation of a configuration needs, because requests that look up variables by name keep t
+// in memory.
+func (t *Table) EndCompilation() {
+	t.Fallback = nil
+	t.templates = nil
+	t.regexes = nil
+	t.regexPrograms = nil
+	t.backtrackingRegexes = nil
+}
