@@ -53,7 +53,6 @@ func testRejections(t *testing.T, c *controller) {
 		{"configuration-snippet: set $k8s_upstream app_other_80;", "reserved"},
 		{"server-snippet: location /api { api; }", "not allowed"},
 		{"server-snippet: return 200 $unknown;", "unknown"},
-		{"rewrite-target: /$unknown", "unknown"},
 	} {
 		path := fmt.Sprint("/bad", i)
 		name := s.add(tt.description + " ;; path: " + path)
@@ -61,8 +60,14 @@ func testRejections(t *testing.T, c *controller) {
 		namespace, _ := s.object(name, tt.description)
 		s.awaitEvent(namespace, name, "Warning Rejected: .*"+tt.event)
 	}
+
+	// As when they are open, these make the host's paths regular expressions. Otherwise closing one would move requests to other routes.
+	name := s.add("rewrite-target: /$unknown ;; path: /rewritten")
+	s.expect("/rewritten", closed, "/", fromWeb, "/exactly", fromOther)
+	namespace, _ := s.object(name, "")
+	s.awaitEvent(namespace, name, "Warning Rejected: .*unknown")
 	s.add("use-regex: true ;; type: ImplementationSpecific ;; path: /(unclosed")
-	s.expect("/", fromWeb, "/exactly", fromOther) // like any Ingress with use-regex, it makes the host's paths regular expressions
+	s.expect("/", fromWeb, "/exactly", fromOther)
 }
 
 // testLocalAddresses aims Ingresses at the dashboard's port in the controller's own pod, and at a link-local address of the test's network.

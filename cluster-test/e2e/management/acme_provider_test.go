@@ -109,10 +109,14 @@ func TestACMEDNSHook(t *testing.T) {
 	if uid == 0 {
 		uid = 65534
 	}
-	for _, action := range []string{"present", "cleanup"} { // a change of leader repeats calls
-		if call := fmt.Sprintf("%d %s _acme-challenge.hosted.test.\n", uid, action); strings.Count(hook.Calls(), call) < 2 {
-			t.Errorf("the hook's calls:\n%swant twice:\n%s", hook.Calls(), call)
-		}
+	for _, action := range []string{"present", "cleanup"} { // the cleanup follows the issuance, and a change of leader repeats calls
+		call := fmt.Sprintf("%d %s _acme-challenge.hosted.test.\n", uid, action)
+		c.Await("two calls", func() error {
+			if strings.Count(hook.Calls(), call) < 2 {
+				return fmt.Errorf("the hook's calls:\n%swant twice:\n%s", hook.Calls(), call)
+			}
+			return nil
+		})
 	}
 
 	const record = "_acme-challenge.b.hosted.test."
@@ -124,9 +128,7 @@ func TestACMEDNSHook(t *testing.T) {
 	release()
 	c.awaitServed("any.b.hosted.test")
 	c.endpoint.checkOrders(t, 2)
-	if err := zone.checkCount(record, 0); err != nil {
-		t.Error(err)
-	}
+	c.Await("the cleanup", func() error { return zone.checkCount(record, 0) })
 }
 
 // TestACMEDNSHookFailures checks that the CA is not asked to validate a record that is missing, and that the operator learns why.

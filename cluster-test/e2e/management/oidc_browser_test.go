@@ -5,8 +5,12 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"io"
+	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,6 +39,7 @@ type browserSite struct {
 	keyPair  selfsigned.KeyPair
 	certPath string   // without the extension
 	tlsAddrs []string // by node
+	port     int      // of the front proxy
 }
 
 func newBrowserSite(t *testing.T) *browserSite {
@@ -52,14 +57,32 @@ func newBrowserSite(t *testing.T) *browserSite {
 	for range s.Nodes {
 		s.tlsAddrs = append(s.tlsAddrs, harness.FreeAddress(t))
 	}
+	s.startFrontProxy()
 	return s
 }
 
-func (s *browserSite) url(node int, path string) string {
-	return "https://app.test:" + s.tlsAddrs[node][strings.LastIndexByte(s.tlsAddrs[node], ':')+1:] + path
+// startFrontProxy gives the nodes one address, because a session is valid at only one. It sends each request to the next node.
+func (s *browserSite) startFrontProxy() {
+	var turn atomic.Int64
+	front := httptest.NewUnstartedServer(&httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme = "https"
+			r.Out.URL.Host = s.tlsAddrs[int(turn.Add(1))%len(s.tlsAddrs)]
+		},
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true},
+		ErrorLog:  log.New(io.Discard, "", 0), // the browser cancels requests
+	})
+	front.EnableHTTP2 = true
+	front.StartTLS()
+	s.T.Cleanup(func() {
+		front.CloseClientConnections()
+		front.Close()
+	})
+	s.port = front.Listener.Addr().(*net.TCPAddr).Port
 }
 
-// start starts the nodes. The second takes the callback, wherever a login begins.
+func (s *browserSite) url(path string) string { return fmt.Sprint("https://app.test:", s.port, path) }
+
 func (s *browserSite) start(issuer, directives string) {
 	for i, n := range s.Nodes {
 		n.HTTP = fmt.Sprintf(`oidc_provider idp { issuer %s; client_id %s; client_secret %q; ssl_trusted_certificate %s.crt;
@@ -73,7 +96,7 @@ func (s *browserSite) start(issuer, directives string) {
 				location = /bye { return 200 goodbye; }
 				location = /dashboard { dashboard; }
 				location /api { api role=$role; } }`,
-			issuer, oidctest.ClientID, oidctest.ClientSecret, s.certPath, s.url(1, "/oidc_callback"), directives, n.Addr, s.tlsAddrs[i])
+			issuer, oidctest.ClientID, oidctest.ClientSecret, s.certPath, s.url("/oidc_callback"), directives, n.Addr, s.tlsAddrs[i])
 		n.WriteConf()
 	}
 	s.Start()
@@ -92,10 +115,8 @@ func (s *browserSite) checkSession(w window, email string) {
 	w.awaitText("#user", email+" at /start?a=1")
 	w.awaitTrue("document.cookie === ''") // HttpOnly
 	tokens := map[string]bool{}
-	turn := 0
 	s.Await("two refreshes", func() error {
-		turn++
-		w.navigate(s.url(turn%len(s.Nodes), "/page"))
+		w.navigate(s.url("/page"))
 		w.awaitText("#user", email+" at /page")
 		token, err := chromedp.Run(w.ctx, chromedp.Evaluate[string]("document.querySelector('#token').innerText"))
 		tokens[token] = true
@@ -118,8 +139,8 @@ func startNodeProvider(t *testing.T, s *browserSite) (issuer string, output func
 	program.RequireNodeModules(t, dir)
 	addr := harness.FreeAddress(t)
 	client, err := json.Marshal(map[string]any{
-		"client_id": oidctest.ClientID, "client_secret": oidctest.ClientSecret, "redirect_uris": []string{s.url(1, "/oidc_callback")},
-		"post_logout_redirect_uris": []string{s.url(2, "/bye")}, "backchannel_logout_uri": "http://" + s.Nodes[0].Addr + "/backchannel",
+		"client_id": oidctest.ClientID, "client_secret": oidctest.ClientSecret, "redirect_uris": []string{s.url("/oidc_callback")},
+		"post_logout_redirect_uris": []string{s.url("/bye")}, "backchannel_logout_uri": "http://" + s.Nodes[0].Addr + "/backchannel",
 		"backchannel_logout_session_required": true,
 	})
 	if err != nil {
@@ -159,7 +180,7 @@ func TestOIDCWithNodeProvider(t *testing.T) {
 	issuer, output := startNodeProvider(t, s)
 	s.start(issuer, "scope email profile; post_logout_uri /bye; logout_token_hint on;")
 
-	w := open(s.url(0, "/start?a=1"), 1440, 900)
+	w := open(s.url("/start?a=1"), 1440, 900)
 	w.click("a", "[ Cancel ]")
 	w.awaitText("body", "access_denied")
 	w.eval(recordVersion1Requests)
@@ -168,7 +189,7 @@ func TestOIDCWithNodeProvider(t *testing.T) {
 	logInAtNodeProvider(w)
 	s.checkSession(w, "ann@example.com")
 
-	dashboard := open(s.url(2, "/dashboard"), 1440, 900)
+	dashboard := open(s.url("/dashboard"), 1440, 900)
 	dashboard.awaitText("#account", "ann@example.com")
 	dashboard.follow("Upstreams", "app")
 	dashboard.click("main button", "Edit")
@@ -182,7 +203,7 @@ func TestOIDCWithNodeProvider(t *testing.T) {
 	dashboard.awaitText("body", "goodbye")
 	w.awaitFetchStatus(http.StatusUnauthorized)
 
-	dashboard.navigate(s.url(1, "/dashboard"))
+	dashboard.navigate(s.url("/dashboard"))
 	logInAtNodeProvider(dashboard)
 	dashboard.awaitText("#account", "operator")
 	w.navigate(issuer + "/session/end") // only the back channel tells weir
@@ -237,7 +258,7 @@ func TestOIDCWithZitadel(t *testing.T) {
 	}
 	server := httptest.NewUnstartedServer(nil)
 	issuer := "https://" + server.Listener.Addr().String()
-	clients := map[string]*storage.Client{oidctest.ClientID: storage.WebClient(oidctest.ClientID, oidctest.ClientSecret, s.url(1, "/oidc_callback"))}
+	clients := map[string]*storage.Client{oidctest.ClientID: storage.WebClient(oidctest.ClientID, oidctest.ClientSecret, s.url("/oidc_callback"))}
 	users := &zitadelStorage{Storage: storage.NewStorageWithClients(storage.NewUserStore(issuer), clients)}
 	server.Config.Handler = exampleop.SetupServer(issuer, users, nil, false)
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{certificate}}
@@ -245,16 +266,16 @@ func TestOIDCWithZitadel(t *testing.T) {
 	t.Cleanup(server.Close)
 	s.start(issuer, "scope email offline_access; logout_token_hint on;")
 
-	w := open(s.url(0, "/start?a=1"), 1440, 900)
+	w := open(s.url("/start?a=1"), 1440, 900)
 	w.fill("[name=username]", "test-user2")
 	w.fill("[name=password]", "verysecure")
 	w.click("button", "Login")
 	s.checkSession(w, "test-user2@zitadel.ch")
-	w.navigate(s.url(2, "/dashboard"))
+	w.navigate(s.url("/dashboard"))
 	w.awaitText("h1", "Access denied") // the user has no role
-	w.navigate(s.url(0, "/logout"))
+	w.navigate(s.url("/logout"))
 	w.awaitText("body", "signed out successfully")
-	w.navigate(s.url(1, "/"))
+	w.navigate(s.url("/"))
 	w.awaitText("label", "Username")
 	if n := users.logouts.Load(); n != 1 {
 		t.Errorf("the provider has ended %d sessions", n)
