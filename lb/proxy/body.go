@@ -295,8 +295,8 @@ func (b *requestBody) abortUpload(u *bodyUpload) {
 	}
 }
 
-// close releases the body at the end of the fetch.
-func (b *requestBody) close() {
+// endUploads waits for the current and the detached uploads, and aborts those that are unfinished.
+func (b *requestBody) endUploads() {
 	isComplete := b.upload != nil && b.fullySent()
 	b.stopUpload()
 	for _, u := range b.detachedUploads {
@@ -304,6 +304,13 @@ func (b *requestBody) close() {
 			<-u.done
 		}
 		b.abortUpload(u)
+	}
+}
+
+// close releases the body at the end of the fetch.
+func (b *requestBody) close() {
+	if b.upload != nil || b.detachedUploads != nil {
+		b.endUploads()
 	}
 	if b.copyForRequestBodyVar != nil {
 		b.r.Body.UnbufferedBodyCopy = b.copyForRequestBodyVar
