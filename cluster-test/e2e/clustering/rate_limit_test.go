@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,12 +11,12 @@ import (
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// countAdmitted floods all nodes for a while and returns how many requests the cluster admits.
-func countAdmitted(c *harness.Cluster, lasting time.Duration) int64 {
+// floodNodes floods all nodes for a while. It returns how many requests the cluster admits, and when each of all was answered, in order.
+func floodNodes(c *harness.Cluster, lasting time.Duration) (admitted int, times []time.Time) {
 	c.T.Helper()
 	client := &http.Client{Timeout: harness.Timeout, Transport: &http.Transport{MaxIdleConnsPerHost: 1}}
 	defer client.CloseIdleConnections()
-	var passed atomic.Int64
+	var mu sync.Mutex
 	var clients sync.WaitGroup
 	for _, n := range c.Running() {
 		clients.Go(func() {
@@ -30,14 +29,32 @@ func countAdmitted(c *harness.Cluster, lasting time.Duration) int64 {
 					return
 				}
 				r.Body.Close()
+				mu.Lock()
+				times = append(times, time.Now())
 				if r.StatusCode == http.StatusOK {
-					passed.Add(1)
+					admitted++
 				}
+				mu.Unlock()
 			}
 		})
 	}
 	clients.Wait()
-	return passed.Load()
+	return admitted, times
+}
+
+// admittedByOneNode returns how many requests at the given times a single leaky bucket admits.
+func admittedByOneNode(times []time.Time, rate, burst float64) (admitted int) {
+	var level float64
+	var last time.Time
+	for _, at := range times {
+		level = max(level-rate*at.Sub(last).Seconds(), 0)
+		last = at
+		if level <= burst {
+			level++
+			admitted++
+		}
+	}
+	return admitted
 }
 
 // TestClusterWideRateLimit checks that with sync three nodes admit as many requests as one would, within 15%. Requests
@@ -54,15 +71,18 @@ func TestClusterWideRateLimit(t *testing.T) {
 		n.WriteConf()
 	}
 	c.Start()
-	// Further periods make up for a longer wait, whereas without sync the total stays three times too high.
-	started := time.Now()
-	var got, want int64
+	// The expectation follows the requests that were sent, because a busy machine delays them. Further periods make up for counts
+	// that arrive late, whereas without sync the total stays three times too high.
+	var got, want int
+	var allTimes []time.Time
 	for range 5 {
-		got += countAdmitted(c, lasting)
-		want = burst + 1 + int64(rate*time.Since(started).Seconds())
+		admitted, times := floodNodes(c, lasting)
+		got += admitted
+		allTimes = append(allTimes, times...)
+		want = admittedByOneNode(allTimes, rate, burst)
 		if got >= want*85/100 && got <= want*115/100 {
 			return
 		}
 	}
-	t.Errorf("got %d admitted requests, want about %d", got, want)
+	t.Errorf("got %d admitted requests of %d, want about %d", got, len(allTimes), want)
 }
