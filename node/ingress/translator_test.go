@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -118,22 +119,34 @@ func hostileValues() []string {
 		`a"; root /; #`, "a\n}\nserver { listen 1; }", "}", `\`, "~(", "/etc/passwd", "../../x", "unix:/run/weir/weir.sock", "http://127.0.0.1/",
 		"http://$host$request_uri", "99999999999999999999", "-s", "(hidden)", "add_header A b;", "location / { return 200; }", "set $uri 1;",
 		"location @signin-x {}", "proxy_set_header a;", "if ($a) {}", "return 200 $acme_certificate_key;", "a, b", "10.0.0.0/8, ::1", "\xff",
+		"deny all; typo;", "locatios / { return cat; }",
 	}
 }
 
-// checkIsolation translates a hostile Ingress beside two others, one of which has its host.
+// accessWords matches a snippet that may protect its host. If it is faulty, the host's other paths in its namespace must close too.
+var accessWords = regexp.MustCompile(`deny|auth_|internal|rewrite|return`)
+
+// checkIsolation translates a hostile Ingress beside three others. Two have its host, and one of those has another namespace.
 func (f *fixture) checkIsolation(context []string, name, text, path string) {
 	f.Helper()
 	clear(f.objects.Ingresses)
 	f.set("bystander", "bystander.test", "/", "auth-type", "basic", "auth-secret", "passwords")
 	f.set("neighbor", "shared.test", "/", "affinity", "cookie")
+	stranger := f.set("stranger", "shared.test", "/stranger", "permanent-redirect", "/x")
+	delete(f.objects.Ingresses, stranger.Metadata.Ref)
+	stranger.Metadata.Namespace = "third"
+	f.objects.Ingresses[stranger.Metadata.Ref] = stranger
 	before := f.translate()
 	f.set("hostile", "shared.test", path, append(slices.Clone(context), name, text)...)
 	after := f.translate()
 	if after.server("bystander.test") != before.server("bystander.test") || after.report("bystander").IsClosed() {
 		f.Fatalf("%s: %q has changed another host", name, text)
 	}
-	if after.report("neighbor").IsClosed() && name != "auth-tls-secret" {
+	if after.report("stranger").IsClosed() {
+		f.Fatalf("%s: %q has closed an Ingress of another namespace: %v", name, text, after.report("stranger").Findings)
+	}
+	protectsHost := name == "auth-tls-secret" || (name == "server-snippet" && accessWords.MatchString(text))
+	if after.report("neighbor").IsClosed() && !protectsHost {
 		f.Fatalf("%s: %q has closed another Ingress: %v", name, text, after.report("neighbor").Findings)
 	}
 	for file, data := range after.Config.Files {
