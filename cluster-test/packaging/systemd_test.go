@@ -121,3 +121,26 @@ func TestSystemdUnit(t *testing.T) {
 		t.Errorf("systemd had to kill the service:\n%s", log)
 	}
 }
+
+// TestHooksRunUnderSystemdUnit runs hooks in place of weir, whose restrictions they inherit.
+func TestHooksRunUnderSystemdUnit(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	program.RequireRoot(t)
+	node := program.Require(t, "node")
+	m := network.New(t, "10.88.17.0/24").Machine("shop", "10.88.17.1", harness.RepoRoot)
+	const gcloud = "/snap/google-cloud-cli/current/bin/gcloud"
+	harness.WriteTree(t, m.Path("/"), map[string]string{
+		gcloud:         "#!/bin/sh\necho $3 >>/run/calls\n",
+		"/etc/hook.js": `require("fs").appendFileSync("/run/calls", "node\n")`,
+		"/etc/systemd/system/weir.service.d/hooks.conf": "[Service]\nType=oneshot\nRestart=no\nExecStart=\n" +
+			"ExecStart=" + node + " /etc/hook.js\n" +
+			"ExecStart=/weir/examples/cloud/google-cloud.sh take 203.0.113.10 lo\n",
+	})
+	m.Run("rm -f /usr/bin/gcloud /usr/local/bin/gcloud /snap/bin/gcloud") // only from this machine's overlay
+	m.Run("chmod +x " + gcloud + " && cp /weir/cmd/package/linux/weir.service /etc/systemd/system/ && systemctl daemon-reload")
+	got := m.Run("systemctl start weir && cat /run/calls || journalctl -u weir --no-pager")
+	if want := "node\ndescribe\nset-target"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -181,6 +182,25 @@ func TestACMEDNSPersist(t *testing.T) {
 		n.CLI("cert", "renew", "hosted.test")
 		serial = c.awaitReplaced("any.hosted.test", serial)
 	}
+}
+
+func TestACMEDNSPersistNamesTheSupportedDrafts(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := newACMECluster(t, nil)
+	zone := startHostedZone(t, c.ca, func(string, time.Duration) []string { return nil })
+	c.endpoint.setFault(func(w http.ResponseWriter, r *http.Request, ca http.Handler) {
+		response := httptest.NewRecorder()
+		ca.ServeHTTP(response, r)
+		maps.Copy(w.Header(), response.Header())
+		w.Header().Del("Content-Length")
+		w.WriteHeader(response.Code)
+		fmt.Fprint(w, strings.ReplaceAll(response.Body.String(), "issuer-domain-names", "issuerDomainNames")) // as in a later draft
+	})
+	c.configure(zone.resolverLine() + c.endpoint.issuer("persist", "challenge dns-persist-01;") + autoServer("TLS", "hosted.test", "persist"))
+	c.Start()
+	c.Nodes[0].AwaitOutput("failed", "cert", "list")
+	c.Nodes[0].AwaitOutput("not in the form of drafts 00 and 01", "cert", "dns-record")
 }
 
 // awaitReplaced waits until all running nodes serve a certificate with another serial number than old, and returns that.
