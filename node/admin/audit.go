@@ -88,16 +88,17 @@ func (r *Request) checkRetry(body any) error {
 		return nil
 	}
 	a := &r.audit.action
+	digest := sha256.New()
 	parts := []any{r.Write.RequestID, a.Name, a.Target, a.Key}
-	if !r.spec.Role.Includes(RoleAdmin) { // other bodies hold secrets, or differ in a retry
+	if file, ok := body.(File); ok {
+		digest.Write(file) // JSON would copy it
+	} else if !r.spec.ComparesRetries {
 		parts = append(parts, body)
 	}
-	text, err := json.Marshal(parts)
-	if err != nil {
+	if err := json.NewEncoder(digest).Encode(parts); err != nil {
 		return err
 	}
-	sum := sha256.Sum256(text)
-	a.Digest = hex.EncodeToString(sum[:4])
+	a.Digest = hex.EncodeToString(digest.Sum(nil)[:4])
 	if other := checker.FindOtherRequest(r.currentAction()); other != "" {
 		return Errorf(Conflict, "request ID %s was already used for another request (%s); use a new ID", r.Write.RequestID, other)
 	}

@@ -22,6 +22,10 @@ type Spec struct {
 	SuccessStatus int   // 200 if zero
 	MaxBodyBytes  int64 // MaxRequestBodyBytes if zero
 
+	// ComparesRetries says that the operation itself tells a retry from another body with the same request ID. The audit log then keeps
+	// no hash of the body, which may hold a guessable secret, or options that differ in a retry.
+	ComparesRetries bool
+
 	// Body and Response are the types of the documents. Endpoint.Spec sets them.
 	Body, Response reflect.Type
 }

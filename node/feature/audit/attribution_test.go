@@ -11,7 +11,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 )
 
-// cutOffSessions has sessions, but cannot confirm them. It also has two writes.
+// cutOffSessions has sessions, but cannot confirm them. It also has some writes.
 type cutOffSessions struct{ admin.BaseFeature }
 
 func (cutOffSessions) HasSession(string) bool { return true }
@@ -24,7 +24,11 @@ func (cutOffSessions) Routes() (list []admin.Route) {
 		e.Action = "server." + name
 		list = append(list, e.Handle(func(*admin.Request, testEdit) (admin.None, error) { return admin.None{}, nil }))
 	}
-	return list
+	put := admin.Endpoint[testEdit, admin.None]{Method: "POST", Path: "/put", Role: admin.RoleAdmin, Mode: admin.Write, Action: "cert.put"}
+	load := admin.Endpoint[admin.File, admin.None]{Method: "POST", Path: "/load", Role: admin.RoleAdmin, Mode: admin.Write, Action: "backup.load"}
+	return append(list,
+		put.Handle(func(*admin.Request, testEdit) (admin.None, error) { return admin.None{}, nil }),
+		load.Handle(func(*admin.Request, admin.File) (admin.None, error) { return admin.None{}, nil }))
 }
 
 func TestUnconfirmedCallerSeesNoKey(t *testing.T) {
@@ -43,23 +47,29 @@ func TestRequestIDBelongsToOneRequest(t *testing.T) {
 	n := newTestCluster(t, 1, false).nodes[0]
 	table := admin.NewTable(nil, n.Service, cutOffSessions{})
 	for _, c := range []struct {
-		target, body string
-		want         admin.ErrorCode
+		id, target, body string
+		want             admin.ErrorCode
 	}{
-		{"/add/a", `{"key":"1"}`, ""},
-		{"/set/a", `{"key":"1"}`, admin.Conflict},
-		{"/add/b", `{"key":"1"}`, admin.Conflict},
-		{"/add/a", `{"key":"2"}`, admin.Conflict},
-		{"/add/a?reason=again", `{ "key": "1" }`, ""},
+		{"1", "/add/a", `{"key":"1"}`, ""},
+		{"1", "/set/a", `{"key":"1"}`, admin.Conflict},
+		{"1", "/add/b", `{"key":"1"}`, admin.Conflict},
+		{"1", "/add/a", `{"key":"2"}`, admin.Conflict},
+		{"1", "/add/a?reason=again", `{ "key": "1" }`, ""},
+		{"2", "/put", `{"key":"1"}`, ""},
+		{"2", "/put", `{"key":"2"}`, admin.Conflict},
+		{"2", "/put", `{"key":"1"}`, ""},
+		{"3", "/load", "one", ""},
+		{"3", "/load", "two", admin.Conflict},
+		{"3", "/load", "one", ""},
 	} {
 		r := &admin.Request{Request: httptest.NewRequest("POST", c.target, strings.NewReader(c.body)), ResponseHeader: http.Header{}}
 		r.Caller = admin.Caller{Name: "ann", Role: admin.RoleAdmin}
-		r.Header.Set(admin.HeaderRequestID, strings.Repeat("1", 32))
+		r.Header.Set(admin.HeaderRequestID, strings.Repeat(c.id, 32))
 		if _, err := table.Serve(r, admin.SplitPath(r.URL.Path)); admin.CodeOf(err) != c.want {
 			t.Errorf("%s %s: got %v", c.target, c.body, err)
 		}
 	}
-	if failed, _ := n.find(&Filter{Outcome: admin.Failed, Limit: 10}, admin.RoleAdmin); len(failed) != 3 {
+	if failed, _ := n.find(&Filter{Outcome: admin.Failed, Limit: 10}, admin.RoleAdmin); len(failed) != 5 {
 		t.Errorf("failed entries: %+v", failed)
 	}
 }

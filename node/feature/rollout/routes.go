@@ -54,6 +54,8 @@ var (
 		Mode:         admin.Write,
 		Summary:      "Store a version and start its rollout",
 		MaxBodyBytes: MaxRequestBytes,
+
+		ComparesRetries: true,
 	}
 	RollbackEndpoint = admin.Endpoint[RollbackRequest, Result]{
 		Method:  "POST",
@@ -63,6 +65,8 @@ var (
 		Action:  "config.rollback",
 		Mode:    admin.Write,
 		Summary: "Activate a stored version, or abort the rollout",
+
+		ComparesRetries: true, // by the version, which is its target
 	}
 	AwaitEndpoint = admin.Endpoint[admin.None, Rollout]{
 		Method:  "GET",

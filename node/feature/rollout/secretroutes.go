@@ -22,6 +22,8 @@ var (
 		Action:  "secret.set",
 		Mode:    admin.Write,
 		Summary: "Store the value of a secret, and start a rollout if it is in use",
+
+		ComparesRetries: true,
 	}
 	RemoveSecretEndpoint = admin.Endpoint[admin.None, SecretResult]{
 		Method:  "DELETE",
