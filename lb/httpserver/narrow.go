@@ -16,15 +16,19 @@ func (x *exchange) NarrowConfig() {
 	if r.Parent != nil || isUsedByOtherGoroutine {
 		return
 	}
-	x.gen = x.gen.Core()
-	x.listenAddress = x.listenAddress.Narrow()
-	x.sniServer = x.sniServer.Narrow()
+	x.dropOtherServers()
 	if !x.needsOtherLocations() {
 		x.srv = x.srv.Narrow()
 	}
 	if !r.Version.Multiplexed() { // a multiplexed connection follows each reload by itself
 		x.c.narrowConfig()
 	}
+}
+
+func (x *exchange) dropOtherServers() {
+	x.gen = x.gen.Core()
+	x.listenAddress = x.listenAddress.Narrow()
+	x.sniServer = x.sniServer.Narrow()
 }
 
 // narrowConfigIfLongDownload is called once the response header is final.

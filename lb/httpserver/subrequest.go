@@ -36,6 +36,8 @@ func (x *exchange) Subrequest(path, args []byte, out request.ResponseWriter) *re
 		s.r.HeadersHiddenFromUpstream |= request.RepresentationHeaders
 	}
 	s.serve()
+	s.dropOtherServers() // it stays attached to r, which may last long
+	s.srv = s.srv.Narrow()
 	return &s.r
 }
 

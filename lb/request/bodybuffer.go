@@ -83,6 +83,9 @@ func (b *Body) BufferIfFullyReceived(maxMemory int64) bool {
 const maxPreallocatedBody = 1 << 20
 
 func (b *Body) readAll(opts BodyBufferOptions) *Error {
+	if n, ok := b.Source.(ConfigNarrower); ok { // an upload may take long
+		n.NarrowConfig()
+	}
 	if b.DeclaredLength > 0 && opts.MaxMemory > 0 {
 		b.InMemory = make([]byte, 0, min(b.DeclaredLength, opts.MaxMemory, maxPreallocatedBody))
 	}

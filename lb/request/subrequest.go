@@ -16,7 +16,7 @@ type SubrequestRunner interface {
 	Mirror(path []byte, body bool)
 }
 
-// ConfigNarrower is a SubrequestRunner that can drop the parts of the configuration that its request no longer needs.
+// ConfigNarrower is a SubrequestRunner or BodySource that can drop the parts of the configuration that its request no longer needs.
 type ConfigNarrower interface {
 	// NarrowConfig is called on the request's goroutine when the request turns out to last long. It may be repeated.
 	NarrowConfig()

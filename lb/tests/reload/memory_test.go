@@ -34,9 +34,12 @@ const largeConfig = `events {} http {
 		location /events { proxy_pass http://app; proxy_buffering off; }
 		location /cached/events { proxy_pass http://app; proxy_cache pages; limit_conn conns 1000; }
 		location /download { proxy_pass http://app; proxy_buffering off; }
+		location /private/events { satisfy all; auth_basic off; auth_request /check; proxy_pass http://app; }
+		location /check { return 204; }
 		location /grpc { grpc_pass HTTP_BACKEND; }
 		LOCATIONS
 	}
+	server { listen 127.0.0.1:8083; location / { proxy_pass http://app; } } # until its response, a request needs all locations of its server
 	SITES
 }
 stream {
@@ -86,6 +89,10 @@ func longSessions(t *testing.T, b *lbtest.Balancer) []func() {
 		func() { request(b.Dial(fixture.Addr), "/events", "", "200") },
 		func() { request(dialTLS("127.0.0.1:8443"), "/cached/events", "", "200") },
 		func() { request(b.Dial(fixture.Addr), "/download", "", "200") },
+		func() { request(b.Dial(fixture.Addr), "/private/events", "", "200") },
+		func() {
+			request(b.Dial("127.0.0.1:8083"), "/upload", "Content-Length: 9\r\nExpect: 100-continue\r\n", "100")
+		},
 		func() {
 			client := fixture.NewH2Client(t, b, "127.0.0.1:8443")
 			client.Timeout = 0
@@ -150,11 +157,11 @@ func TestLongSessionsDoNotKeepOldConfigurations(t *testing.T) {
 		sessions[i%len(sessions)]()
 		fixture.Load(t, b, conf)
 	}
-	// One kind of session that keeps its configuration would add ten.
+	// One kind of session that keeps its configuration would add at least three.
 	var keptConfigs float64
 	lbtest.Await(t, func() bool {
 		keptConfigs = float64(heapSize()-before-sessionsSize) / float64(configSize)
-		return keptConfigs < 5
+		return keptConfigs < 4
 	}, func() string {
 		return fmt.Sprintf("the sessions keep %.1f times the %d bytes of a configuration", keptConfigs, configSize)
 	})
