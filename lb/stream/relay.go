@@ -32,6 +32,7 @@ func (c *conn) startRelay() {
 	c.relay.Client = &c.Stream.Socket
 	c.relay.Server = &c.upstreamConn.Stream.Socket
 	c.relay.AllowHalfClose = true
+	c.relay.CarriesTLS = conf.SSLPreread
 	c.relay.OnDone = c.onRelayDone
 	if c.mustReleasePeer { // true for proxy_pass; a session handed off by the pass directive gets its timeouts from the receiving listener
 		c.relay.IdleTimeout = conf.Timeout

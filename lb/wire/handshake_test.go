@@ -2,6 +2,7 @@ package wire_test
 
 import (
 	"crypto/tls"
+	"errors"
 	"syscall"
 	"testing"
 )
@@ -31,5 +32,25 @@ func TestServerDoesNotDelayTheLastACKOfAHandshake(t *testing.T) {
 		if quickACK == 0 {
 			t.Errorf("%s: the socket still delays ACKs", tls.VersionName(c.version))
 		}
+	}
+}
+
+func TestRelayDoesNotDelayTheLastACKOfAHandshake(t *testing.T) {
+	t.Parallel()
+	x, farClient, farServer := newTestRelay(t)
+	x.CarriesTLS = true
+	if err := x.Start(); err != nil {
+		t.Fatal(err)
+	}
+	serverConfig := serverTLSConfig(t, tls.VersionTLS13)
+	done := make(chan error, 1)
+	go func() { done <- tls.Client(farClient, &tls.Config{InsecureSkipVerify: true}).Handshake() }()
+	if err := errors.Join(tls.Server(farServer, serverConfig).Handshake(), <-done); err != nil {
+		t.Fatal(err)
+	}
+	quickACK := 0
+	x.Client.Control(func(fd int) { quickACK, _ = syscall.GetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_QUICKACK) })
+	if quickACK == 0 {
+		t.Error("the socket still delays ACKs")
 	}
 }

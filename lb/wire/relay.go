@@ -65,6 +65,7 @@ type Relay struct {
 	IdleTimeout          time.Duration
 	AllowHalfClose       bool   // propagate EOF from one side and keep the other direction open
 	EnforceWriteTimeouts bool   // end the relay if a write blocks for longer than that socket's write timeout
+	CarriesTLS           bool   // the server's first bytes are its part of a TLS handshake
 	OnDone               func() // called once, on any goroutine, when the relay has ended and no longer uses the sockets
 
 	BytesToServer, BytesFromServer int64
@@ -223,6 +224,9 @@ func (x *Relay) runBothDirections(e epoll.Event) error {
 		x.lastTransferAt = Now()
 		if received == 0 && x.toClient.bytesTransferred > 0 {
 			x.FirstServerByteAt = x.lastTransferAt
+			if x.CarriesTLS { // see Stream.acknowledgeHandshake; the server's own ACK does not reach the client
+				stopDelayingACKs(int(x.toClient.dstFD))
+			}
 		}
 	}
 	x.meterClient(x.toClient.isWriteBlocked(), x.toClient.bytesTransferred-received)

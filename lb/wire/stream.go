@@ -56,9 +56,12 @@ func (s *Stream) acknowledgeHandshake() {
 	if state := s.recordLayer.tls.ConnectionState(); state.Version < tls.VersionTLS13 && !state.DidResume {
 		return
 	}
-	s.Control(func(fd int) {
-		_ = syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_QUICKACK, 1) // it fails for a Unix socket, which has no ACKs
-	})
+	s.Control(stopDelayingACKs)
+}
+
+// stopDelayingACKs makes a socket acknowledge data at once, until it next sends some.
+func stopDelayingACKs(fd int) {
+	_ = syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_QUICKACK, 1) // it fails for a Unix socket, which has no ACKs
 }
 
 // TLS returns the TLS connection, or nil for a plaintext stream.
