@@ -17,7 +17,7 @@ import (
 // failed the verification.
 func CountHandshake(err error, state client.TLSInfo, count func(statuszone.HandshakeOutcome)) {
 	count(handshakeOutcome(err, state))
-	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil { // Conn is set only for the first record
+	if err != nil && isMalformedHandshake(err) {
 		count(statuszone.NotTLS)
 	}
 	if info, ok := state.(*tlsconfig.ConnInfo); ok && err == nil {
@@ -25,6 +25,19 @@ func CountHandshake(err error, state client.TLSInfo, count func(statuszone.Hands
 			count(o)
 		}
 	}
+}
+
+// isMalformedHandshake reports whether the client has sent what no configuration accepts.
+func isMalformedHandshake(err error) bool {
+	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+		return true
+	}
+	return containsAny(err.Error(), "local error: tls: error decoding message", "local error: tls: unexpected message",
+		"unexpected handshake message", "handshake message of length")
+}
+
+func containsAny(text string, words ...string) bool {
+	return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
 }
 
 // LacksCertificate reports whether a handshake failed with err because the server's configuration names a certificate that does
@@ -45,17 +58,14 @@ func handshakeOutcome(err error, state client.TLSInfo) statuszone.HandshakeOutco
 		return statuszone.FullHandshake
 	}
 	text := err.Error()
-	containsAny := func(words ...string) bool {
-		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(text, w) })
-	}
 	switch {
 	case errors.Is(err, wire.ErrTimeout):
 		return statuszone.TimedOut
-	case strings.HasPrefix(text, "remote error") && containsAny("certificate"):
+	case strings.HasPrefix(text, "remote error") && containsAny(text, "certificate"):
 		return statuszone.ServerCertRejected
-	case containsAny("unsupported versions", "older than TLS", "protocol version"):
+	case containsAny(text, "unsupported versions", "older than TLS", "protocol version"):
 		return statuszone.NoCommonProtocol
-	case containsAny("no cipher suite"):
+	case containsAny(text, "no cipher suite"):
 		return statuszone.NoCommonCipher
 	}
 	return statuszone.OtherFailure

@@ -63,6 +63,23 @@ func TestMissingCertificateIsAServerError(t *testing.T) {
 	awaitOutcomes(t, b, outcome.Sessions, outcome.Sample{Rejected: 2})
 }
 
+func TestInvalidClientHelloIsMalformed(t *testing.T) {
+	t.Parallel()
+	b := lbtest.Start(t, `http { server { listen 127.0.0.1:8443 ssl; ssl_certificate managed:shop; } }`)
+	for _, record := range []string{
+		"\x16\x03\x01\x00\x05\x01\x00\x00\x01x", // too short
+		"\x16\x03\x01\x00\x04\x63\x00\x00\x00",  // an unknown message
+		"\x16\x03\x01\x00\x04\x0e\x00\x00\x00",  // a server's message
+		"\x16\x03\x01\x00\x05hello",             // a message above the size limit
+		"\x16\x03\x01\xff\xff",                  // a record above the size limit
+	} {
+		c := b.Dial("127.0.0.1:8443")
+		c.Send(record)
+		c.ReadAll()
+	}
+	awaitOutcomes(t, b, outcome.Handshakes, outcome.Sample{Rejected: 5, Malformed: 5})
+}
+
 func TestStreamOutcomes(t *testing.T) {
 	t.Parallel()
 	b := lbtest.Start(t, `stream { server { listen 127.0.0.1:8081; return a; } server { listen 127.0.0.1:8082; deny all; return a; }
