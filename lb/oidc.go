@@ -59,18 +59,22 @@ func (c *compiler) addOIDCHosts(s *config.Server, locations []*config.Location) 
 	}
 }
 
-// hideLoginCookies keeps weir's cookies from a backend of the current server. Browsers send them to every port of a host.
+// hideLoginCookies keeps weir's cookies from a backend of the current server. Browsers send them to every port of a host, and thus also
+// to servers with other names, such as a wildcard. There the same name may be the backend's own cookie, so only the value tells.
 func (c *compiler) hideLoginCookies(f *proxy.Fetcher) {
-	var providers []*oidc.Provider
-	for _, host := range c.locationScope.server.Names {
-		providers = append(providers, c.oidcProvidersByHost[host.Name]...)
-	}
-	if len(providers) == 0 {
+	all := c.g.oidcProviders
+	if len(all) == 0 {
 		return
 	}
-	providers = slices.Compact(providers)
-	f.HideCookies(func(name []byte) bool {
-		return slices.ContainsFunc(providers, func(p *oidc.Provider) bool { return p.OwnsCookie(name) })
+	var own []*oidc.Provider
+	for _, host := range c.locationScope.server.Names {
+		own = append(own, c.oidcProvidersByHost[host.Name]...)
+	}
+	own = slices.Compact(own)
+	f.HideCookies(func(name, value []byte) bool {
+		return slices.ContainsFunc(all, func(p *oidc.Provider) bool {
+			return p.OwnsCookie(name) && (slices.Contains(own, p) || p.MayBeSession(value))
+		})
 	})
 }
 

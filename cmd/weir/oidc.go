@@ -21,7 +21,7 @@ func logOutUser(ctx context.Context, e *commandInvocation) error {
 		return explainOldVersionError(err)
 	}
 	if r.Ended == 0 {
-		return admin.Errorf(admin.NotFound, `%q has no session; give the user's e-mail address or name, or the claim "sub"`, user)
+		return admin.Errorf(admin.NotFound, `%q has no session; give the claim "sub" or the e-mail address, or the name of a user without one`, user)
 	}
 	err = e.printResult(r, func(w io.Writer) { fmt.Fprintf(w, "user %s: sessions ended: %d\n", escapeUnprintable(user), r.Ended) })
 	if err != nil || !r.Pending {

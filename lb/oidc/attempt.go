@@ -70,6 +70,9 @@ func (p *Provider) setAttemptCookie(r *request.Request, state secret, a *attempt
 	}
 	name := p.attemptCookieName(state)
 	value := base64.RawURLEncoding.EncodeToString(state.seal("attempt "+p.keyPrefix, a.encode()))
+	if !p.burst.admit(r, len(name)+len(value)) {
+		name = p.nextSharedCookieName(r)
+	}
 	count := 1
 	size := len(name) + len(value)
 	for _, cookie := range slices.Backward(p.attemptCookies(r)) { // browsers send the oldest first
@@ -145,13 +148,21 @@ func (p *Provider) attemptCookies(r *request.Request) (list []string) {
 	return list
 }
 
-// findAttempt returns the unexpired attempt that has the given state, or nil.
-func (p *Provider) findAttempt(r *request.Request, state secret) *attempt {
-	a := decodeAttempt(openCookie(r, p.attemptCookieName(state), state, "attempt "+p.keyPrefix))
-	if a == nil || time.Now().Unix() >= a.Expires {
-		return nil
+// takeAttempt returns the unexpired attempt that has the given state, or nil. It deletes the cookies of that attempt.
+func (p *Provider) takeAttempt(r *request.Request, state secret) *attempt {
+	names := []string{p.attemptCookieName(state)}
+	for i := range uint32(numSharedCookieNames) {
+		names = append(names, p.sharedCookieName(i))
 	}
-	return a
+	for _, name := range names {
+		a := decodeAttempt(openCookie(r, name, state, "attempt "+p.keyPrefix))
+		if a != nil && time.Now().Unix() < a.Expires {
+			p.deleteCookie(r, name)
+			p.takeLongReturnURI(r, state, a)
+			return a
+		}
+	}
+	return nil
 }
 
 func (a *attempt) encode() []byte {

@@ -108,6 +108,19 @@ func (p *Provider) lookUp(cookie secret, now int64) (*cachedSession, error) {
 	return cached, nil
 }
 
+// MayBeSession reports whether the value of a cookie belongs to a session that this node knows, or cannot be looked up.
+func (p *Provider) MayBeSession(value []byte) bool {
+	cookie, ok := parseSecret(value)
+	if !ok || p.service.store() == nil {
+		return false
+	}
+	if p.cache.get(&cookie) != nil {
+		return true
+	}
+	e, err := p.service.store().Get(p.sessionKey(cookie), 0)
+	return err != nil || e.Revision != 0
+}
+
 // sessionOf returns the session of a request, or nil if it has none that is valid at the site.
 func (p *Provider) sessionOf(r *request.Request, site *Site) (secret, *cachedSession, error) {
 	cookie, ok := p.sessionCookie(r)

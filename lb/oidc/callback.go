@@ -29,11 +29,11 @@ func invalidCallback(cause error) *loginError {
 func providerFailure(cause error) *loginError {
 	failure := &loginError{status: http.StatusBadGateway, text: "The identity provider has returned an invalid token.", cause: cause}
 	_, isRefusal := errors.AsType[refusalError](cause)
-	switch unavailable := asUnavailable(cause); {
-	case isRefusal, unavailable != nil && unavailable.isClientError: // anyone can make up a code, so this is no error of the server
+	switch {
+	case isRefusal: // anyone can make up a code, so this is no error of the server
 		failure.status = http.StatusBadRequest
 		failure.text = "The identity provider has refused this login."
-	case unavailable != nil:
+	case isUnavailable(cause):
 		failure.text = "The identity provider is unavailable, or has refused this site."
 	}
 	failure.text += " The server's error log has the details."
@@ -45,9 +45,7 @@ func (e *Endpoint) serveCallback(r *request.Request) request.Action {
 	args, _ := url.ParseQuery(string(r.Args)) // a malformed parameter counts as missing
 	if state, ok := parseSecret([]byte(args.Get("state"))); ok {
 		for _, p := range e.providers {
-			if login := p.findAttempt(r, state); login != nil {
-				p.deleteCookie(r, p.attemptCookieName(state))
-				p.takeLongReturnURI(r, state, login)
+			if login := p.takeAttempt(r, state); login != nil {
 				if failure := p.completeLogin(r, &e.site, login, args); failure != nil {
 					return p.failLogin(r, failure, login.ReturnURI)
 				}
@@ -92,8 +90,8 @@ func (p *Provider) completeLogin(r *request.Request, site *Site, login *attempt,
 	}
 	s := &session{cookie: newSecret(), origin: site.originOf(r), Nonce: login.nonce()}
 	tokens, err := p.requestTokens(ctx, m, form)
-	if isUnavailable(err) {
-		p.suspectOutage()
+	if isUnavailable(err) && p.worksForOthers(ctx, retryInterval) {
+		err = refusalError{err}
 	}
 	if err == nil {
 		err = p.acceptTokens(ctx, m, s, tokens)

@@ -24,7 +24,6 @@ const (
 type unavailableError struct {
 	err            error
 	mayBeProcessed bool      // the provider may have acted on the request
-	isClientError  bool      // a 4xx status, which the request itself may have caused
 	retryAt        time.Time // the end of the pause that the provider has asked for, or zero
 }
 

@@ -2,6 +2,7 @@
 //
 //	auth.go      the access check: it admits a session, or starts a login
 //	attempt.go   the cookie that holds a login until its callback
+//	burst.go     limits the cookies of logins that begin at once
 //	callback.go  completes a login
 //	logout.go    RP-initiated, front-channel and back-channel logout
 //	refresh.go   refreshes a session's tokens, once for the whole cluster

@@ -87,7 +87,7 @@ func failedLogins() []failedLogin {
 		{oidctest.Behavior{Intercept: respondAt("/token", 200, "<html>")}, 502, "no OAuth response"},
 		{oidctest.Behavior{Intercept: respondAt("/token", 200, strings.Repeat(" ", 2<<20))}, 502, "response exceeds"},
 		{withCallback("code", "other"), 400, "unknown code"},
-		{oidctest.Behavior{Intercept: respondAt("/token", 403, "<html>")}, 400, "status 403"},
+		{oidctest.Behavior{Intercept: respondAt("/token", 403, "<html>")}, 502, "status 403"},
 		{withCallback("code"), 400, `no "code"`},
 		{withCallback("code", "a", "b"), 400, `repeats "code"`},
 		{withCallback("iss", "https://other.test"), 400, "another issuer"},

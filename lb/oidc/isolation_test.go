@@ -22,7 +22,7 @@ func TestFailureOfOneUserChangesNothingForOthers(t *testing.T) {
 	for name, failure := range map[string]oidctest.Failure{
 		"500": oidctest.Respond(500, ""), "503": oidctest.Respond(503, ""), "firewall": oidctest.Respond(403, "<html>"),
 		"garbage": oidctest.Respond(200, "<html>"), "reset": oidctest.Reset, "slow": oidctest.Hang,
-		"invalid_client": oidctest.Respond(401, `{"error":"invalid_client"}`),
+		"invalid_client": oidctest.Respond(401, `{"error":"invalid_client"}`), "throttled": oidctest.Throttle,
 	} {
 		for _, victim := range []string{"victim", "visitor"} {
 			t.Run(name+"/"+victim, func(t *testing.T) {
@@ -40,7 +40,10 @@ func TestFailureOfOneUserChangesNothingForOthers(t *testing.T) {
 				go func() {
 					defer close(done)
 					if victim == "visitor" {
-						_, _ = s.browser(victim).LogIn(s.addr(), s.addr(), "/") // it is meant to fail
+						got, _ := s.browser(victim).LogIn(s.addr(), s.addr(), "/")
+						if name != "slow" && got.Status != http.StatusBadRequest { // a 5xx status could roll back a version
+							t.Errorf("the visitor has got status %d", got.Status)
+						}
 						return
 					}
 					users[victim].Get(s.addr(), "/")
@@ -115,7 +118,8 @@ func TestThrottledEndpointIsLeftAlone(t *testing.T) {
 		for _, b := range browsers {
 			s.expect(b, fmt.Sprintf(want, b.User))
 		}
-		if calls := s.provider.Requests()[path] - before; calls != 1 || len(s.nodes[0].logins.Problems()) != 1 {
+		wantCalls := map[string]int{"/token": 2, "/userinfo": 1}[path] // a probe confirms that the limit is not for one user
+		if calls := s.provider.Requests()[path] - before; calls != wantCalls || len(s.nodes[0].logins.Problems()) != 1 {
 			t.Errorf("%s: %d calls; problems: %+v", path, calls, s.nodes[0].logins.Problems())
 		}
 	}
@@ -128,6 +132,21 @@ func TestKeyIsReplacedUnderItsID(t *testing.T) {
 	s.provider.ReplaceKey()
 	s.age(b, tokenLifetime)
 	s.expect(b, "200 ann 1")
+}
+
+func TestSessionsOutlastANewKeyThatCannotBeFetched(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, "", defaultServer)
+	b := s.logIn("ann")
+	s.provider.ReplaceKey()
+	s.provider.Behave(oidctest.Behavior{Intercept: respondAt("/keys", 503, "")})
+	for i := range 6 { // more than may cause a fetch
+		s.age(b, tokenLifetime)
+		s.expect(b, "200 ann")
+		if refreshes := s.provider.Stats().Refreshes; refreshes != i+1 {
+			t.Fatalf("%d refreshes, want %d", refreshes, i+1)
+		}
+	}
 }
 
 func TestCallbackWithValidSessionReturnsToSite(t *testing.T) {
@@ -170,5 +189,33 @@ func TestSimultaneousLoginsLeaveRoomInHeader(t *testing.T) {
 		if target, _ := url.Parse(got.Header.Get("Location")); got.Status != http.StatusFound || target.Path != fmt.Sprint("/tab", i) {
 			t.Fatalf("tab %d: got %v", i, got)
 		}
+	}
+}
+
+func TestBurstOfLoginsLocksNobodyOut(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, "", defaultServer)
+	b := s.browser("ann")
+	var callbacks []string
+	for range 100 {
+		tab := s.browser("ann") // it has sent its request before any cookie was set
+		callback, err := tab.Authorize(tab.Get(s.addr(), "/"+strings.Repeat("p", 127)+"?"+strings.Repeat("q", 1900)))
+		s.must(err)
+		callbacks = append(callbacks, callback)
+		for _, c := range tab.Cookies() {
+			b.SetCookie(c)
+		}
+	}
+	got, err := s.browser("bob").LogIn(s.addr(), s.addr(), "/report")
+	if err != nil || !strings.HasSuffix(got.Header.Get("Location"), "/report") {
+		t.Errorf("another user at the same address: got %v, %v", got, err)
+	}
+	for i, callback := range callbacks {
+		if got := b.Get(s.addr(), callback); got.Status != http.StatusFound {
+			t.Fatalf("tab %d: got %v", i, got)
+		}
+	}
+	if cookies := b.Cookies(); len(cookies) != 1 {
+		t.Errorf("want only the cookie of the session, got %v", cookies)
 	}
 }

@@ -132,7 +132,8 @@ func loggedOutPage() page {
 func (e *Endpoint) serveFrontChannelLogout(r *request.Request) request.Action {
 	args, _ := url.ParseQuery(string(r.Args)) // a malformed parameter counts as missing
 	var providers []*Provider
-	if args.Has("iss") || args.Has("sid") {
+	_, hasCookie := e.providers[0].sessionCookie(r)
+	if args.Has("sid") || (args.Has("iss") && !hasCookie) {
 		providers = e.providersWithIssuer(cmp.Or(args.Get("iss"), e.providers[0].conf.Issuer))
 		isAmbiguous := args.Get("iss") == "" && len(providers) < len(e.providers)
 		if len(providers) == 0 || isAmbiguous || args.Get("sid") == "" {

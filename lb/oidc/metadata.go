@@ -116,7 +116,10 @@ func (p *Provider) getMetadata(ctx context.Context) (*metadata, error) {
 // getKeys returns the provider's signing keys. It fetches them again if isUsable rejects the cached ones.
 func (p *Provider) getKeys(ctx context.Context, m *metadata, isUsable func(*jwt.KeySet) bool) (*jwt.KeySet, error) {
 	isStale := func(keys *jwt.KeySet, age time.Duration) bool {
-		return age > maxDocumentAge || (!isUsable(keys) && p.mayRefetchKeys())
+		if age > maxDocumentAge {
+			return true
+		}
+		return !isUsable(keys) && (p.keys.err != nil || p.mayRefetchKeys()) // after a failed fetch, the old keys prove nothing
 	}
 	keys, err := p.keys.get(m.KeysURL, isStale, func() (*jwt.KeySet, error) { return fetchDocument(ctx, p, m.KeysURL, jwt.ParseKeySet) })
 	if err != nil && (keys == nil || !isUsable(keys)) {

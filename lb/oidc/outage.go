@@ -34,6 +34,12 @@ func (p *Provider) suspectOutage() {
 	})
 }
 
+// worksForOthers probes the provider after a token request has failed, and waits for the result.
+func (p *Provider) worksForOthers(ctx context.Context, sinceFailure time.Duration) bool {
+	p.isSuspected.Store(true)
+	return p.probe(ctx, sinceFailure) == nil
+}
+
 // probe returns an error unless the provider responds now, and has not failed for the given time.
 func (p *Provider) probe(ctx context.Context, sinceFailure time.Duration) error {
 	if f := p.failure.Load(); f != nil && time.Since(f.At) < sinceFailure {
@@ -55,19 +61,15 @@ func (p *Provider) probe(ctx context.Context, sinceFailure time.Duration) error 
 func (p *Provider) probeTokenEndpoint(ctx context.Context, m *metadata) error {
 	_, err := p.refreshTokens(ctx, m, "weir-probe-"+rand.Text())
 	if isUnavailable(err) {
+		p.tokenPause.beginIfAsked(err)
 		return p.recordOutage(err)
 	}
 	p.isSuspected.Store(false)
 	return nil
 }
 
-// refreshTokens sends a refresh token, and pauses all refreshes if the provider asks for that.
 func (p *Provider) refreshTokens(ctx context.Context, m *metadata, token string) (*tokenResponse, error) {
-	tokens, err := p.requestTokens(ctx, m, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {token}})
-	if p.tokenPause.beginIfAsked(err) {
-		_ = p.recordOutage(err) // err says the same
-	}
-	return tokens, err
+	return p.requestTokens(ctx, m, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {token}})
 }
 
 // The length of a pause if the provider states none, and its limit.
@@ -93,14 +95,11 @@ type pause struct {
 	cause atomic.Pointer[unavailableError]
 }
 
-// beginIfAsked reports whether err asks for a pause, and begins it.
-func (p *pause) beginIfAsked(err error) bool {
-	failure := asUnavailable(err)
-	if failure == nil || !time.Now().Before(failure.retryAt) {
-		return false
+// beginIfAsked begins the pause that err asks for, if any.
+func (p *pause) beginIfAsked(err error) {
+	if failure := asUnavailable(err); failure != nil && time.Now().Before(failure.retryAt) {
+		p.cause.Store(failure)
 	}
-	p.cause.Store(failure)
-	return true
 }
 
 // check returns the cause of the pause, or nil if there is none now.

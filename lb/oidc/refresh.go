@@ -189,7 +189,7 @@ func (p *Provider) finishRefresh(ctx context.Context, run *runningRefresh, m *me
 		if failure.mayBeProcessed {
 			return fmt.Errorf("%w; the refresh token is not sent again, because the provider may have used it", err)
 		}
-		s.RefreshAt = time.Now().Add(retryInterval).UnixMilli()
+		s.RefreshAt = time.Now().Add(max(retryInterval, time.Until(failure.retryAt))).UnixMilli()
 		s.FailingSince = cmp.Or(s.FailingSince, time.Now().UnixMilli())
 	}
 	run.concernsOneSession.Store(false)
@@ -208,8 +208,7 @@ func (p *Provider) hasFailedAlone(ctx context.Context, s *session) bool {
 	if s.FailingSince == 0 || time.Since(time.UnixMilli(s.FailingSince)) < lostAfter {
 		return false
 	}
-	p.isSuspected.Store(true)
-	return p.probe(ctx, recoveryPeriod) == nil
+	return p.worksForOthers(ctx, recoveryPeriod)
 }
 
 // endIfLoginIsPossible ends a session that cannot be refreshed, unless the provider or the store is unavailable.

@@ -76,7 +76,12 @@ func TestBackendsGetNoLoginCookie(t *testing.T) {
 			t.Errorf("%s: the backend has got:\n%s", path, got)
 		}
 	}
-	if got := b.Get(s.addr(), "/", "Host", "other.test").Body; !strings.Contains(got, sessionCookie) {
+	// A wildcard or a default server on another port also gets the cookies of app.test.
+	if got := b.Get(s.addr(), "/", "Host", "other.test").Body; strings.Contains(got, cookieValue(b, sessionCookie)) {
+		t.Errorf("the backend of another server has got the session:\n%s", got)
+	}
+	foreign := sessionCookie + "=" + strings.Repeat("x", len(cookieValue(b, sessionCookie)))
+	if got := s.browser("bob").Get(s.addr(), "/", "Host", "other.test", "Cookie", foreign).Body; !strings.Contains(got, sessionCookie) {
 		t.Errorf("the backend of a host without auth_oidc has lost its cookie:\n%s", got)
 	}
 }
@@ -151,4 +156,19 @@ func TestFrontChannelLogoutWithIncompleteParameters(t *testing.T) {
 	lemon := s.logInWithSID("ann", "phone")
 	lemon.Clone().Get(s.addr(), "/front?sid=unknown&iss="+url.QueryEscape(s.provider.Issuer))
 	s.expect(lemon, "302")
+	withoutSID := s.logIn("ann")
+	withoutSID.Clone().Get(s.addr(), "/front?iss="+url.QueryEscape(s.provider.Issuer))
+	s.expect(withoutSID, "302")
+}
+
+func TestRecoveryWarnsOfSessions(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, "", defaultServer)
+	if warning := s.nodes[0].logins.RecoveryWarning(); warning != "" {
+		t.Errorf("without sessions: %s", warning)
+	}
+	s.logIn("ann")
+	if warning := s.nodes[0].logins.RecoveryWarning(); !strings.Contains(warning, "weir oidc logout") {
+		t.Errorf("with a session: %q", warning)
+	}
 }

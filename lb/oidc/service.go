@@ -63,6 +63,7 @@ type Provider struct {
 type providerState struct {
 	keyPrefix string
 	cache     sessionCache
+	burst     burstMeter
 
 	metadata     cachedDocument[metadata]
 	keys         cachedDocument[jwt.KeySet]

@@ -77,7 +77,6 @@ func classifyTokenError(resp *response, code string, err error) error {
 	case code != "", status == http.StatusBadRequest, status == http.StatusUnauthorized: // not all providers send a body
 		return refusalError{err}
 	default: // from something in front of the provider
-		failure.isClientError = status >= 400
 	}
 	return failure
 }

@@ -48,7 +48,7 @@ type Fetcher struct {
 	bodyBuffering         request.BodyBufferOptions
 	maxRequestBodyVarSize int64 // an unbuffered body up to this size is copied for $request_body; 0 disables the copy
 	earlyHintsConditions  []*variable.Template
-	isHiddenCookie        func(name []byte) bool // nil if the upstream gets all cookies
+	isHiddenCookie        func(name, value []byte) bool // nil if the upstream gets all cookies
 }
 
 // upstreamFetch is the upstream state of one request across all its attempts. As in request.Request, the fields of optional
@@ -144,7 +144,7 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 		return nil, x.r.RejectBody(err)
 	}
 	if !h.upstreamKind.IsCGI() {
-		x.renderURI()
+		x.uri = x.fetcher.renderURI(x.r, x.uriFromVariables)
 	}
 
 	// During a canary release, the request may go to another upstream.

@@ -7,8 +7,8 @@ import (
 	"github.com/weir-lb/weir/lb/request"
 )
 
-// HideCookies keeps the cookies for whose names isHidden returns true from the upstream. Variables still have them.
-func (h *Fetcher) HideCookies(isHidden func(name []byte) bool) { h.isHiddenCookie = isHidden }
+// HideCookies keeps the cookies for which isHidden returns true from the upstream. Variables still have them.
+func (h *Fetcher) HideCookies(isHidden func(name, value []byte) bool) { h.isHiddenCookie = isHidden }
 
 // appendVisibleCookies appends the cookies of a Cookie header that are not hidden to the list in dst.
 func (h *Fetcher) appendVisibleCookies(dst, cookies []byte) []byte {
@@ -16,8 +16,8 @@ func (h *Fetcher) appendVisibleCookies(dst, cookies []byte) []byte {
 		var cookie []byte
 		cookie, cookies, _ = bytes.Cut(cookies, []byte(";"))
 		cookie = ascii.TrimSpace(cookie)
-		name, _, _ := bytes.Cut(cookie, []byte("="))
-		if len(cookie) == 0 || h.isHiddenCookie(ascii.TrimSpace(name)) {
+		name, value, _ := bytes.Cut(cookie, []byte("="))
+		if len(cookie) == 0 || h.isHiddenCookie(ascii.TrimSpace(name), ascii.TrimSpace(value)) {
 			continue
 		}
 		if len(dst) > 0 {

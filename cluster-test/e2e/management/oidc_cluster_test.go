@@ -155,7 +155,7 @@ func (u *activeUsers) awaitRefreshes(after string) {
 
 // TestOIDCSessionsSurviveRestartsAndFailures has 200 users with rotating refresh tokens, whose requests alternate between the nodes.
 func TestOIDCSessionsSurviveRestartsAndFailures(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Timed(t)
 	behavior := oidctest.Behavior{TokenLifetime: 4 * time.Second}
 	c := startOIDCCluster(t, behavior)
 	users := &activeUsers{c: c, generations: make([]atomic.Int64, 200)}
@@ -231,6 +231,9 @@ func TestOIDCRefreshOutlastsItsProcess(t *testing.T) {
 		background.Go(func() {
 			for n.CurrentPID() == pid && (n.Running.Load() || harness.ProbeTCP(n.Addr) == nil) {
 				time.Sleep(10 * time.Millisecond)
+			}
+			if name == "restart" {
+				time.Sleep(6 * time.Second) // the provider is slow, but within its time limit
 			}
 			release()
 		})

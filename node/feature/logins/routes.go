@@ -72,3 +72,11 @@ func (s *Service) ConfirmSession(ctx context.Context, key string) error {
 	}
 	return nil
 }
+
+// RecoveryWarning implements admin.RecoveryWarner.
+func (s *Service) RecoveryWarning() string {
+	if s.opts.Store.Count(oidc.KeyPrefix) == 0 {
+		return ""
+	}
+	return `an OIDC session is valid again if this node had not received its logout; end it with "weir oidc logout USER"`
+}

@@ -191,8 +191,9 @@ func (s *Service) wakeCleanup() {
 	}
 }
 
-// refreshStopTimeout is how long a stopping process waits for its refreshes.
-const refreshStopTimeout = 5 * time.Second
+// refreshStopTimeout is how long a stopping process waits for its refreshes. The provider has 10 seconds to respond, and the
+// systemd unit kills the process after 15.
+const refreshStopTimeout = 12 * time.Second
 
 // Controllers implements admin.Feature.
 func (s *Service) Controllers() []admin.Controller {
