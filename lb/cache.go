@@ -59,9 +59,7 @@ func (c *compiler) wrapWithCache(l *site.Location, upstream *proxy.Fetcher) (req
 	conf := &l.Conf.UpstreamSettings().Cache
 	switch {
 	case !conf.Zone.IsZero(), !conf.Store.On && cache.UsesSlices(l.Conf.UpstreamSettings()):
-		return cache.New(cache.Options{
-			Location: l.Conf, Variables: c.g.varTable, FindZone: c.g.caches.find, NextFetcher: upstream, SetProxyHost: upstream.SetProxyHost,
-		})
+		return cache.New(c.cacheOptions(l, upstream))
 	case conf.Store.On:
 		return cache.NewFileStore(cache.FileStoreOptions{
 			Location: l.Conf, Variables: c.g.varTable, BaseDir: c.g.conf.Prefix, NextFetcher: upstream,
@@ -72,11 +70,20 @@ func (c *compiler) wrapWithCache(l *site.Location, upstream *proxy.Fetcher) (req
 	return upstream, nil
 }
 
-// addPurgeHandler adds the handler for a purge location or purge method to l. setProxyHost is nil without an upstream.
-func (c *compiler) addPurgeHandler(l *site.Location, setProxyHost func(*request.Request)) error {
-	h, err := cache.NewPurgeHandler(cache.Options{
-		Location: l.Conf, Variables: c.g.varTable, FindZone: c.g.caches.find, SetProxyHost: setProxyHost,
-	})
+// cacheOptions returns the options for the cache of l. upstream is nil in a purge location.
+func (c *compiler) cacheOptions(l *site.Location, upstream *proxy.Fetcher) cache.Options {
+	o := cache.Options{Location: l.Conf, Variables: c.g.varTable, FindZone: c.g.caches.find}
+	if upstream != nil {
+		o.NextFetcher = upstream
+		o.SetProxyHost = upstream.SetProxyHost
+		o.KeySuffix = upstream.CacheKeySuffix
+	}
+	return o
+}
+
+// addPurgeHandler adds the handler for a purge location or purge method to l. upstream is nil for the former.
+func (c *compiler) addPurgeHandler(l *site.Location, upstream *proxy.Fetcher) error {
+	h, err := cache.NewPurgeHandler(c.cacheOptions(l, upstream))
 	if err != nil {
 		return err
 	}

@@ -215,7 +215,7 @@ func (c *compiler) compileContent(l *site.Location) error {
 			return err
 		}
 		if l.Conf.UpstreamSettings().Cache.PurgeMethod != nil {
-			c.addError(c.addPurgeHandler(l, fetcher.SetProxyHost))
+			c.addError(c.addPurgeHandler(l, fetcher))
 		}
 		h.Source, err = c.wrapWithCache(l, fetcher)
 		if err != nil {

@@ -23,6 +23,8 @@ type Options struct {
 	// SetProxyHost sets a request's $proxy_host and $proxy_port, which distinguish upstreams in cache keys. It is nil
 	// if the keys do not need them.
 	SetProxyHost func(*request.Request)
+	// KeySuffix returns what replaces the request's URI in the default key, or nil. It may be nil itself.
+	KeySuffix func(*request.Request) []byte
 }
 
 // Cache serves the requests of one location from stored responses and passes misses to another Fetcher. It is immutable
@@ -32,6 +34,7 @@ type Cache struct {
 	cachePolicy
 	next         request.Fetcher
 	setProxyHost func(*request.Request)
+	keySuffix    func(*request.Request) []byte
 	findZone     func(name string) *Zone
 	staticZone   *Zone // the cache zone, if its name in proxy_cache has no variables
 
@@ -61,7 +64,13 @@ type locationSettings struct {
 func New(o Options) (*Cache, error) {
 	ps := o.Location.UpstreamSettings()
 	conf := &ps.Cache
-	c := &Cache{next: o.NextFetcher, setProxyHost: o.SetProxyHost, findZone: o.FindZone, bodyBuffering: request.NewBufferOptions(o.Location.Settings)}
+	c := &Cache{
+		next:          o.NextFetcher,
+		setProxyHost:  o.SetProxyHost,
+		keySuffix:     o.KeySuffix,
+		findZone:      o.FindZone,
+		bodyBuffering: request.NewBufferOptions(o.Location.Settings),
+	}
 	c.locationSettings = locationSettings{
 		CacheSettings: conf, ifModifiedSince: o.Location.IfModifiedSince, maxRanges: o.Location.MaxRanges, proxyBuffering: ps.Buffering,
 		slicingEnabled: conf.Slice > 0, slicesWhenCacheOff: UsesSlices(ps), revalidatesInBackground: conf.RFC,

@@ -122,6 +122,9 @@ func (l *cacheLookup) prepareUpstreamRequest() (conditional bool) {
 		return false
 	}
 	m := l.staleEntry.Meta()
+	if needsExplicitPermission(m) && (m.Flags&flagAmbiguousValidator != 0 || mayConfuseUsers(r, m.ETag)) {
+		return false
+	}
 	if len(m.ETag) > 0 {
 		r.FetchOptions.ETag = r.Arena().Copy(m.ETag)
 	}
@@ -325,6 +328,12 @@ func (l *cacheLookup) buildMeta(header *request.Header, status int) (m store.Met
 	m = store.Meta{Status: status, StoredAt: l.now}
 	t.copyTo(&m)
 	setValidators(&m, header)
+	if needsExplicitPermission(&m) && mayConfuseUsers(l.r, m.ETag) {
+		if !mayShareFetch(&m, l.now) && m.StaleIfError <= l.now {
+			return m, ambiguousValidator
+		}
+		m.Flags |= flagAmbiguousValidator
+	}
 	if !l.c.honorsHeader(request.HeaderVary) {
 		return m, Stored
 	}

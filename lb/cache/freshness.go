@@ -13,15 +13,16 @@ import (
 
 // Flags of a stored response, kept in store.Meta.
 const (
-	flagNoCache           uint32 = 1 << iota // always revalidate before use
-	flagMustRevalidate                       // must-revalidate or proxy-revalidate: never serve stale
-	flagSMaxAge                              // s-maxage: serve stale only within the response's stale-while-revalidate or stale-if-error
-	flagAcceptRanges                         // the upstream supports ranges
-	flagRangesUnsupported                    // the upstream does not support ranges
-	flagPartialContent                       // the entry is a 206 response and is served unchanged
-	flagHeadOnly                             // the entry is a response to HEAD and has no body
-	flagStoredByNginx                        // nginx would store the response too
-	flagNotStoredByNginx                     // nginx would not; an entry of an older release has neither flag
+	flagNoCache            uint32 = 1 << iota // always revalidate before use
+	flagMustRevalidate                        // must-revalidate or proxy-revalidate: never serve stale
+	flagSMaxAge                               // s-maxage: serve stale only within the response's stale-while-revalidate or stale-if-error
+	flagAcceptRanges                          // the upstream supports ranges
+	flagRangesUnsupported                     // the upstream does not support ranges
+	flagPartialContent                        // the entry is a 206 response and is served unchanged
+	flagHeadOnly                              // the entry is a response to HEAD and has no body
+	flagStoredByNginx                         // nginx would store the response too
+	flagNotStoredByNginx                      // nginx would not; an entry of an older release has neither flag
+	flagAmbiguousValidator                    // see mayConfuseUsers
 )
 
 // cachePolicy holds the settings that decide what is cached and for how long.

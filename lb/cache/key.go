@@ -15,14 +15,24 @@ var urlVariablePattern = regexp.MustCompile(`(?i)\$\{?(scheme|(http_|proxy_)?hos
 // methodVariablePattern matches $request_method.
 var methodVariablePattern = regexp.MustCompile(`(?i)\$\{?request_method\b`)
 
-// cacheKey returns the key text for r. The default proxy_cache_key ends in the client's request URI; after a rewrite,
-// an internal redirect or in a subrequest, the current path replaces that URI.
+// cacheKey returns the key text for r. The default proxy_cache_key ends in the client's request URI. As in nginx, the URI for the
+// upstream replaces that if it differs: because of proxy_pass, a rewrite, an internal redirect or a subrequest.
 func (c *Cache) cacheKey(r *request.Request) []byte {
 	key := c.keyTemplate.Value(r)
-	if !c.Key.Pos.IsZero() || !r.URIChanged {
+	if !c.Key.Pos.IsZero() {
+		return key
+	}
+	var suffix []byte
+	if c.keySuffix != nil {
+		suffix = c.keySuffix(r)
+	}
+	if suffix == nil && !r.URIChanged {
 		return key
 	}
 	text := append(r.Arena().Scratch(), bytes.TrimSuffix(key, r.URI())...)
+	if suffix != nil {
+		return r.Arena().CommitScratch(append(text, suffix...))
+	}
 	text = append(text, (&url.URL{Path: string(r.Path)}).EscapedPath()...)
 	if len(r.Args) > 0 {
 		text = append(append(text, '?'), r.Args...)

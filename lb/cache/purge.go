@@ -40,7 +40,7 @@ func NewPurgeHandler(o Options) (*PurgeHandler, error) {
 	if p := o.Location.CachePurge; p != nil {
 		conf = &config.CacheSettings{Zone: p.Zone, Key: p.Key}
 	}
-	c := &Cache{setProxyHost: o.SetProxyHost, findZone: o.FindZone}
+	c := &Cache{setProxyHost: o.SetProxyHost, keySuffix: o.KeySuffix, findZone: o.FindZone}
 	c.CacheSettings = conf
 	return &PurgeHandler{cache: c, method: conf.PurgeMethod}, c.compileVariables(o.Variables, conf)
 }

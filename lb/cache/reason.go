@@ -33,6 +33,7 @@ const (
 	TooLarge                                       // exceeds max_size or the header size limit
 	StoreFailed                                    // the store returned an error, which it has logged
 	Truncated                                      // the body ended early
+	ambiguousValidator                             // it always needs a revalidation, which could confuse users
 	numNotStoredReasons
 )
 
@@ -65,6 +66,7 @@ var reasonTexts = [numNotStoredReasons]string{
 	TooLarge:                "too large",
 	StoreFailed:             "store failed",
 	Truncated:               "truncated response",
+	ambiguousValidator:      "credentials without a strong ETag",
 }
 
 // String returns the reason as it appears in the debug log.

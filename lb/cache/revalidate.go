@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/lb/cache/store"
 	"github.com/weir-lb/weir/lb/request"
 )
 
@@ -15,8 +16,7 @@ func (l *cacheLookup) serveRevalidated(body request.ResponseBody) (request.Respo
 	e := l.detachStaleEntry()
 	body.Close()
 	old := e.Meta()
-	if tag, ok := r.UpstreamHeader.Get(request.HeaderETag); ok && len(old.ETag) > 0 && !weakETagMatch(tag, old.ETag) {
-		// The 304 refers to a different version, so the stored one is useless.
+	if refersToOtherVersion(&r.UpstreamHeader, old) {
 		l.z.Delete(e)
 		e.Release()
 		r.FetchOptions = request.FetchOptions{}
@@ -56,6 +56,16 @@ func (l *cacheLookup) serveRevalidated(body request.ResponseBody) (request.Respo
 	e.Release()
 	l.finishFetch(true)
 	return l.serveEntry(next, request.CacheRevalidated)
+}
+
+// refersToOtherVersion reports whether the validator of a 304 differs from the stored one (RFC 9111, 4.3.4). Backends also send 304 for
+// an older file, which matters where that may be another user's.
+func refersToOtherVersion(notModified *request.Header, stored *store.Meta) bool {
+	v := validatorsFromHeader(notModified)
+	if len(v.ETag) > 0 && len(stored.ETag) > 0 {
+		return !weakETagMatch(v.ETag, stored.ETag)
+	}
+	return needsExplicitPermission(stored) && !v.LastModified.IsZero() && v.LastModified.Unix() < stored.LastModified
 }
 
 // deleteSupersededEntry deletes the expired entry after the upstream has sent a response that is not stored in its place, for the

@@ -1,7 +1,6 @@
 package cache_test
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -55,7 +54,7 @@ func personalResponses() []personalResponse {
 // personalOrigin responds with the name of the user, and the time at which it sent the headers.
 type personalOrigin struct {
 	response  personalResponse
-	validator bool
+	validator string // a header, or ""; only one with USER differs between users
 	latency   time.Duration
 	chunks    int // a second apart
 
@@ -79,12 +78,12 @@ func (o *personalOrigin) fetch(r *request.Request) (request.ResponseBody, reques
 		name, value, _ := strings.Cut(line, ": ")
 		r.UpstreamHeader.Add([]byte(name), []byte(value))
 	}
-	etag := fmt.Appendf(nil, "%q", user)
-	if o.validator {
-		r.UpstreamHeader.Add([]byte("ETag"), etag)
+	name, value, hasValidator := strings.Cut(strings.Replace(o.validator, "USER", string(user), 1), ": ")
+	if hasValidator {
+		r.UpstreamHeader.Add([]byte(name), []byte(value))
 	}
 	r.Response.ReasonPhrase = nil
-	if slices.Equal(r.FetchOptions.ETag, etag) {
+	if hasValidator && (string(r.FetchOptions.ETag) == value || string(r.FetchOptions.LastModified) == value) {
 		r.Response.Status = 304
 		r.Response.Length = 0
 		return &scriptBody{}, request.Next
@@ -108,8 +107,9 @@ func randomSubset(random *rand.Rand, list ...string) []string {
 func TestResponsesAreSharedOnlyIfAllowed(t *testing.T) {
 	t.Parallel()
 	responses := personalResponses()
+	validators := []string{"", `ETag: "USER"`, `ETag: "USER"`, `ETag: W/"size-and-time"`, "Last-Modified: Fri, 31 Dec 1999 23:00:00 GMT"}
 	shared := 0
-	for seed := range 16 * len(responses) {
+	for seed := range 24 * len(responses) {
 		random := rand.New(rand.NewPCG(uint64(seed), 0))
 		conf := strings.Join(randomSubset(random, "proxy_cache_valid 5s;", "proxy_cache_lock on;", "proxy_cache_background_update on;",
 			"proxy_cache_use_stale updating error timeout http_500;", "proxy_cache_revalidate on;"), " ")
@@ -118,7 +118,7 @@ func TestResponsesAreSharedOnlyIfAllowed(t *testing.T) {
 		}
 		origin := &personalOrigin{
 			response:    responses[seed%len(responses)],
-			validator:   random.IntN(4) > 0,
+			validator:   validators[random.IntN(len(validators))],
 			latency:     time.Duration(random.IntN(4)) * 300 * time.Millisecond,
 			chunks:      random.IntN(2) * random.IntN(6),
 			validatedAt: map[string]time.Time{},

@@ -1,6 +1,11 @@
 package cache
 
-import "github.com/weir-lb/weir/lb/cache/store"
+import (
+	"bytes"
+
+	"github.com/weir-lb/weir/lb/cache/store"
+	"github.com/weir-lb/weir/lb/request"
+)
 
 // entryUsability says whether a stored response can satisfy a request.
 type entryUsability uint8
@@ -71,4 +76,11 @@ func needsExplicitPermission(m *store.Meta) bool {
 // mayShareFetch reports whether a response that one request is still fetching may be served to those that wait for it.
 func mayShareFetch(m *store.Meta, now int64) bool {
 	return !needsExplicitPermission(m) || (m.Flags&flagNoCache == 0 && now < max(m.FreshUntil, m.StaleWhileRevalidate))
+}
+
+// mayConfuseUsers reports whether a revalidation for r could confirm the response of another user. A modification time and a weak ETag,
+// which Express derives from that time and the size, can be equal for the files of two users.
+func mayConfuseUsers(r *request.Request, etag []byte) bool {
+	isStrong := len(etag) > 0 && !bytes.HasPrefix(etag, []byte("W/"))
+	return !isStrong && (r.Header.Has(request.HeaderCookie) || r.Header.Has(request.HeaderAuthorization))
 }

@@ -48,6 +48,7 @@ type Fetcher struct {
 	bodyBuffering         request.BodyBufferOptions
 	maxRequestBodyVarSize int64 // an unbuffered body up to this size is copied for $request_body; 0 disables the copy
 	earlyHintsConditions  []*variable.Template
+	unixSocket            []byte                        // the path of a fixed target that is a Unix socket
 	isHiddenCookie        func(name, value []byte) bool // nil if the upstream gets all cookies
 }
 

@@ -118,6 +118,7 @@ func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 		return h, nil
 	}
 	h.proxyHost, h.proxyPort = proxyHostAndPort(pass)
+	h.unixSocket = []byte(pass.Unix)
 	if pass.HasURI {
 		h.replacementURI = []byte(pass.URI)
 		h.locationPrefix = []byte(pass.Prefix)

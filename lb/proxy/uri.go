@@ -1,6 +1,11 @@
 package proxy
 
-import "github.com/weir-lb/weir/lb/request"
+import (
+	"bytes"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/request"
+)
 
 // renderURI builds the upstream request URI by the rules of proxy_pass:
 //
@@ -8,22 +13,13 @@ import "github.com/weir-lb/weir/lb/request"
 //   - With a URI, that URI replaces the location's prefix. A path set by
 //     "rewrite … break" is sent unchanged.
 //   - With variables, it is their value, or the client's URI if they give none.
-func (x *upstreamFetch) renderURI() {
-	r := x.r
-	h := x.fetcher
+func (h *Fetcher) renderURI(r *request.Request, fromVariables []byte) []byte {
 	replace := h.replacementURI
-	whole := false
-	if h.urlTemplate != nil {
-		replace = x.uriFromVariables
-		whole = true
-	}
 	switch {
+	case fromVariables != nil:
+		return escapeUnsafe(r, fromVariables)
 	case replace == nil && !r.URIChanged:
-		x.uri = originFormTarget(r)
-		return
-	case whole && replace != nil:
-		x.uri = escapeUnsafe(r, replace)
-		return
+		return originFormTarget(r)
 	}
 	dst := r.Arena().Scratch()
 	path := r.Path
@@ -36,7 +32,34 @@ func (x *upstreamFetch) renderURI() {
 		dst = append(dst, '?')
 		dst = append(dst, r.Args...)
 	}
-	x.uri = r.Arena().CommitScratch(dst)
+	return r.Arena().CommitScratch(dst)
+}
+
+// CacheKeySuffix returns what identifies the upstream's resource besides $proxy_host: its URI, after the path of a Unix socket. It
+// returns nil if proxy_pass has neither, so that the request's own URI does.
+func (h *Fetcher) CacheKeySuffix(r *request.Request) []byte {
+	if h.upstreamKind != config.KindHTTP {
+		return nil
+	}
+	socket := h.unixSocket
+	var fromVariables []byte
+	if h.urlTemplate != nil {
+		u, _ := parseURL(h.urlTemplate.Value(r)) // Fetch reports the error
+		fromVariables = u.uri
+		if path, ok := bytes.CutPrefix(u.hostname, []byte("unix:")); ok {
+			socket = path
+		}
+	}
+	if len(socket) == 0 && fromVariables == nil && h.replacementURI == nil {
+		return nil
+	}
+	uri := h.renderURI(r, fromVariables)
+	if len(socket) == 0 {
+		return uri
+	}
+	dst := append(r.Arena().Scratch(), ':')
+	dst = append(append(dst, socket...), ':')
+	return r.Arena().CommitScratch(append(dst, uri...))
 }
 
 // escapeUnsafe percent-encodes spaces and control characters in a URI from variables, which may contain decoded client

@@ -241,3 +241,34 @@ func TestDefaultCacheKeyIncludesUpstream(t *testing.T) {
 		}
 	}
 }
+
+// nginx's default key is the URL that it requests from the upstream, and not the client's.
+func TestDefaultCacheKeyIncludesUpstreamURL(t *testing.T) {
+	t.Parallel()
+	respond := func(name string) func(*lbtest.Call) {
+		return func(c *lbtest.Call) { c.Respond(200, name+c.Target) }
+	}
+	dir := t.TempDir()
+	lbtest.StartUnixBackend(t, dir+"/a", respond("a"))
+	lbtest.StartUnixBackend(t, dir+"/b", respond("b"))
+	site := strings.ReplaceAll(`server { listen 127.0.0.1:8080; server_name NAME;
+		location /files/ { proxy_pass http://up/NAME/; }
+		location /me { proxy_pass http://up/users/$host; }
+		location /socket { proxy_pass http://unix:DIR/NAME; }
+		location /chosen { proxy_pass http://unix:DIR/$host; } }`, "DIR", dir)
+	b := lbtest.Start(t, `http { proxy_cache_path cache keys_zone=pages:1m; proxy_cache pages; proxy_cache_valid 1m; proxy_cache_purge PURGE;
+		add_header X-Cache $upstream_cache_status; upstream up { server `+lbtest.StartBackend(t, respond("")).Addr()+"; }"+
+		strings.ReplaceAll(site, "NAME", "a")+strings.ReplaceAll(site, "NAME", "b")+"}")
+	client := b.Dial(fixture.Addr)
+	for path, body := range map[string]string{"/files/x?y": "/NAME/x?y", "/me": "/users/NAME", "/socket": "NAME/socket", "/chosen": "NAME/chosen"} {
+		for _, step := range []struct{ method, host, status string }{
+			{"GET", "a", "MISS"}, {"GET", "b", "MISS"}, {"PURGE", "a", ""}, {"GET", "a", "MISS"}, {"GET", "b", "HIT"},
+		} {
+			r := client.Do(step.method + " " + path + " HTTP/1.1\nHost: " + step.host)
+			isRight := r.Header("X-Cache") == step.status && string(r.Body) == strings.ReplaceAll(body, "NAME", step.host)
+			if step.method == "GET" && !isRight {
+				t.Errorf("%s %+v: got %s %s", path, step, r.Header("X-Cache"), r.Body)
+			}
+		}
+	}
+}
