@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -111,31 +110,10 @@ func (b *builder) resolveOIDC() {
 	for _, p := range h.OIDCProviders {
 		b.addError(b.resolveSessionStore(p))
 	}
+	personal := findPersonalVariables(h)
 	for _, srv := range h.Servers {
 		b.addError(addOIDCEndpoints(srv, h.OIDCProviders))
-		for _, l := range appendWithDescendants(nil, srv.Locations...) {
-			b.warnIfUsersShareCache(l)
-		}
-	}
-}
-
-// identifiesUser matches a variable whose value may differ for each logged-in user.
-var identifiesUser = regexp.MustCompile(`(?i)\$\{?(oidc_|jwt_|cookie_|http_cookie)`)
-
-// warnIfUsersShareCache warns of a location that tells its backend who is logged in, and caches the response for everyone.
-func (b *builder) warnIfUsersShareCache(l *Location) {
-	if l.OIDC.Provider.IsZero() || l.Proxy == nil {
-		return
-	}
-	settings := l.UpstreamSettings()
-	cache := &settings.Cache
-	isPersonal := func(t Text) bool { return identifiesUser.MatchString(t.Value) }
-	if cache.Zone.IsZero() || isPersonal(cache.Key) || slices.ContainsFunc(cache.NoStore, isPersonal) {
-		return
-	}
-	if i := slices.IndexFunc(settings.SetHeaders, func(h SetHeader) bool { return isPersonal(h.Value) }); i >= 0 {
-		b.warn(l.Pos, `the location sends "`+settings.SetHeaders[i].Name+`" for each user of "auth_oidc", but all users share its cache`,
-			`add $oidc_claim_sub to the cache key, unless the backend marks personal responses as private`)
+		b.warnIfUsersShareCache(srv, personal)
 	}
 }
 

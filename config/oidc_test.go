@@ -36,12 +36,20 @@ func TestSharedCacheOfPersonalPagesIsWarnedOf(t *testing.T) {
 	const personal = "proxy_cache z; proxy_set_header X-User $oidc_claim_sub;"
 	for directives, warns := range map[string]bool{
 		personal: true,
-		personal + "proxy_cache_key $oidc_claim_sub$uri;": false,
-		personal + "auth_oidc off;":                       false,
-		"proxy_cache z;":                                  false,
-		"proxy_set_header X-User $oidc_claim_sub;":        false,
+		personal + "proxy_cache_key $oidc_claim_sub$uri;":                                                     false,
+		personal + "auth_oidc off;":                                                                           false,
+		"proxy_cache z; proxy_set_header X-User $mapped;":                                                     true,
+		"proxy_cache z; proxy_set_header X-User $nested;":                                                     true,
+		"proxy_cache z; set $user $mapped; proxy_set_body $user;":                                             true,
+		"proxy_cache z; proxy_set_header X-Site $mapped_host;":                                                false,
+		personal + "proxy_cache_key $mapped$uri;":                                                             false,
+		"} location @app { auth_oidc off; proxy_pass http://127.0.0.1:1; " + personal:                         true,
+		"} location /a { proxy_cache z; proxy_cache_key $uri; proxy_pass http://127.0.0.1:1/$oidc_claim_sub;": true,
+		"proxy_cache z;": false,
+		"proxy_set_header X-User $oidc_claim_sub;": false,
 	} {
 		cfg, err := loadText(`http { proxy_cache_path c keys_zone=z:1m; oidc_provider p { issuer https://idp.example; client_id a; }
+			map $oidc_claim_sub $mapped { ann 1; } map $host $mapped_host { a 1; } auth_jwt_claim_set $nested user id;
 			server { auth_oidc p; location / { proxy_pass http://127.0.0.1:1; ` + directives + ` } } }`)
 		if err != nil {
 			t.Fatal(err)
