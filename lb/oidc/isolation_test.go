@@ -134,7 +134,7 @@ func TestKeyIsReplacedUnderItsID(t *testing.T) {
 	s.expect(b, "200 ann 1")
 }
 
-func TestSessionsOutlastANewKeyThatCannotBeFetched(t *testing.T) {
+func TestSessionOutlastsKeyThatCannotBeFetched(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1, "", defaultServer)
 	b := s.logIn("ann")
