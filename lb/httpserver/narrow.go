@@ -42,6 +42,9 @@ func (x *exchange) needsOtherLocations() bool {
 	if x.isTunnel {
 		return false
 	}
+	if _, runsPostAction := x.r.Out.(request.DiscardWriter); runsPostAction {
+		return true
+	}
 	return !x.r.Response.HeadersSent || x.hasPostAction() || x.filtersRunSubrequests()
 }
 

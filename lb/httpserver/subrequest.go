@@ -36,8 +36,10 @@ func (x *exchange) Subrequest(path, args []byte, out request.ResponseWriter) *re
 		s.r.HeadersHiddenFromUpstream |= request.RepresentationHeaders
 	}
 	s.serve()
-	s.dropOtherServers() // it stays attached to r, which may last long
-	s.srv = s.srv.Narrow()
+	s.dropOtherServers()                               // it stays attached to r, which may last long
+	if r.Parent == nil && !x.filtersRunSubrequests() { // SSI runs the includes of a stub from the finished subrequest
+		s.srv = s.srv.Narrow()
+	}
 	return &s.r
 }
 

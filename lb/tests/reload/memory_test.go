@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/internal/testing/fixture"
 	"github.com/weir-lb/weir/lb"
@@ -166,4 +167,17 @@ func TestLongSessionsDoNotKeepOldConfigurations(t *testing.T) {
 		return fmt.Sprintf("the sessions keep %.1f times the %d bytes of a configuration", keptConfigs, configSize)
 	})
 	t.Logf("the sessions keep %.1f times the %d bytes of a configuration", keptConfigs, configSize)
+}
+
+// A post_action runs after the response, and may still be redirected after it has turned out to be slow.
+func TestSlowPostActionKeepsItsLocations(t *testing.T) {
+	t.Parallel()
+	backend := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		time.Sleep(400 * time.Millisecond)
+		c.Send("HTTP/1.1 200 OK\r\nX-Accel-Redirect: /missing\r\nContent-Length: 0\r\n\r\n")
+	})
+	b := lbtest.Start(t, `http { server { listen 127.0.0.1:8080; location / { post_action /report; return 200; }
+		location /report { proxy_pass http://`+backend.Addr()+`; } location /missing { root /nonexistent; } } }`)
+	b.Get(fixture.Addr, "/")
+	b.Errors.Await(t, "/nonexistent/missing")
 }
