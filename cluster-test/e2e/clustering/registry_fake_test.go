@@ -193,6 +193,9 @@ func TestRegistryInCluster(t *testing.T) {
 		}
 	}
 	first := c.Nodes[0]
+	for _, n := range c.Nodes {
+		awaitStoredEndpoints(n) // until then it uses its own answers, so a change may show without a commit
+	}
 	e[0].Terminating = true
 	set(e...)
 	first.CLI("upstream", "up", "app", "web") // does not revive a terminating endpoint
@@ -219,7 +222,6 @@ func TestRegistryInCluster(t *testing.T) {
 	}
 
 	// No node can remove most servers while the second one disagrees.
-	awaitStoredEndpoints(first)
 	for i, r := range registries {
 		r.SetEndpoints(e[2+i])
 	}
