@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/fixture"
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
@@ -171,6 +172,7 @@ func TestLongSessionsDoNotKeepOldConfigurations(t *testing.T) {
 
 // A post_action runs after the response, and may still be redirected after it has turned out to be slow.
 func TestSlowPostActionKeepsItsLocations(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	backend := lbtest.StartBackend(t, func(c *lbtest.Call) {
 		time.Sleep(400 * time.Millisecond)
