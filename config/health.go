@@ -183,14 +183,10 @@ func (b *builder) resolveHealthCheckMatch(block *HTTP, h *HealthCheck) error {
 	return nil
 }
 
-// attachToUpstream checks that upstream u supports health checks and records in u whether h is mandatory. u is nil if
-// no upstream has the given name.
+// attachToUpstream records in u whether h is mandatory. u is nil if no upstream has the given name.
 func (h *HealthCheck) attachToUpstream(u *Upstream, name string) error {
-	switch {
-	case u == nil:
+	if u == nil {
 		return h.Pos.Errorf(`"health_check" requires an upstream block, but no upstream "%s" is defined`, name)
-	case u.Zone == "":
-		return h.Pos.Errorf(`health checks require upstream "%s" to be in shared memory`, u.Name)
 	}
 	u.MandatoryCheck = u.MandatoryCheck || h.Mandatory
 	return nil

@@ -87,9 +87,9 @@ func (r *Resolver) parseArg(d *Directive, a string) error {
 }
 
 // checkResolveParam checks the requirements of the "resolve" parameter, after filling in the resolver settings that the
-// upstream inherits. Any upstream with a zone inherits them, because servers added at run time may need a resolver.
+// upstream inherits. Every upstream inherits them, because servers added at run time may need a resolver.
 func (h *HTTP) checkResolveParam(u *Upstream) error {
-	if u.Resolver == nil && u.Zone != "" {
+	if u.Resolver == nil {
 		u.Resolver = h.Resolver
 	}
 	if u.ResolverTimeout == 0 && u.Resolver != nil {

@@ -281,12 +281,16 @@ func setStickyAcceptNginx(s *blockScope, d *Directive) error {
 	return nil
 }
 
-// lintStickyCookies warns of cookies without a path, which browsers scope to the directory of each request (RFC 6265, 5.1.4).
+// lintStickyCookies warns of cookies without a path, which browsers scope to the directory of each request (RFC 6265, 5.1.4), and of
+// drain_removed without sticky sessions.
 func (b *builder) lintStickyCookies() {
 	for _, u := range b.cfg.HTTP.Upstreams {
 		if s := &u.Sticky; s.Kind == StickyCookieKind && s.Cookie.Path == "" {
 			b.warn(s.Pos, `"sticky cookie" without "path" makes browsers keep one cookie per directory, so a client may be sent to different servers`,
 				`add "path=/"`)
+		}
+		if u.DrainRemoved > 0 && u.Sticky.Kind == NotSticky {
+			b.warn(u.Pos, `"drain_removed" has no effect in an upstream without sticky sessions`, `add a "sticky" directive, or remove it`)
 		}
 	}
 }

@@ -25,11 +25,15 @@ type Upstream struct {
 	MandatoryCheck    bool // has a mandatory health_check, which new servers must pass first
 	Sticky            Sticky
 	StickyAcceptNginx TriStateFlag // sticky sessions also accept the server IDs that nginx generates; FlagDefault inherits from the http block
+	NoStickyBackup    bool         // sticky_backup off: clients of backup servers return to the primary servers
+
+	// DrainRemoved is how long a server that discovery no longer lists is kept for its sticky clients.
+	DrainRemoved time.Duration
 
 	State    string // absolute path of the state file; empty if the servers are in the block
 	StatePos Pos
 
-	// The effective resolver settings: the upstream's own or, if it has a zone, those of the http block.
+	// The effective resolver settings: the upstream's own, or else those of the http block.
 	Resolver        *Resolver
 	ResolverTimeout time.Duration
 
@@ -98,6 +102,8 @@ func upstreamDirectives() []directiveSpec {
 		spec("resolver", args1OrMore, resolverSetter(func(s *blockScope) **Resolver { return &s.upstream.Resolver })),
 		spec("resolver_timeout", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.upstream.ResolverTimeout })),
 		spec("queue", args1|args2, setQueue),
+		spec("drain_removed", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.upstream.DrainRemoved })),
+		spec("sticky_backup", args1, invertedFlagSetter(func(s *blockScope) *bool { return &s.upstream.NoStickyBackup })),
 		spec("state", args1, setStateFile),
 		spec("unavailable_status", args1, boundedNumberSetter(400, 599, func(s *blockScope) *int { return &s.upstream.UnavailableStatus })),
 		{

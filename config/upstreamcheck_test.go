@@ -9,7 +9,6 @@ func TestUpstreamHealthCheckErrors(t *testing.T) {
 	t.Parallel()
 	const upstream = "upstream u { zone u 64k; server 10.0.0.1:80; "
 	for text, want := range map[string]string{
-		"http { upstream u { server 10.0.0.1; health_check; } }":            `health checks require upstream "u" to be in shared memory`,
 		"http { " + upstream + "health_check match=m; } }":                  `unknown match "m"`,
 		"http { " + upstream + "health_check host=$host; } }":               `invalid parameter "host=$host"`,
 		"http { " + upstream + "health_check ssl ssl; } }":                  `invalid parameter "ssl"`,

@@ -28,6 +28,8 @@ type NodeMeta struct {
 	Addresses string
 	// HasBGPSession means that the node has a session with a router, so that it attracts clients whenever it is ready.
 	HasBGPSession bool
+	// KeepsServing means that a node that is Restarting has clients although it leaves, as during an upgrade.
+	KeepsServing bool
 }
 
 const (
@@ -36,8 +38,11 @@ const (
 	maxMetaStringLen = (maxMetaSize-12)/2 - 1 // maximum length of Name and of Link, in bytes
 )
 
-// metaFlagBGPSession is a bit of the optional flag byte that follows Addresses.
-const metaFlagBGPSession = 1
+// The bits of the optional flag byte that follows Addresses.
+const (
+	metaFlagBGPSession = 1 << iota
+	metaFlagKeepsServing
+)
 
 // encode returns at most maxMetaSize bytes, truncating strings if necessary.
 func (m NodeMeta) encode() []byte {
@@ -53,12 +58,19 @@ func (m NodeMeta) encode() []byte {
 	b = append(b, flags)
 	b = appendShortString(b, m.Name[:min(len(m.Name), maxMetaStringLen)])
 	b = appendShortString(b, m.Link[:min(len(m.Link), maxMetaStringLen)])
-	if (m.Addresses == "" && !m.HasBGPSession) || len(b) == maxMetaSize {
+	var moreFlags byte
+	if m.HasBGPSession {
+		moreFlags |= metaFlagBGPSession
+	}
+	if m.KeepsServing {
+		moreFlags |= metaFlagKeepsServing
+	}
+	if (m.Addresses == "" && moreFlags == 0) || len(b) == maxMetaSize {
 		return b
 	}
 	b = appendShortString(b, m.Addresses[:min(len(m.Addresses), maxMetaSize-len(b)-1)])
-	if m.HasBGPSession && len(b) < maxMetaSize {
-		b = append(b, metaFlagBGPSession)
+	if moreFlags != 0 && len(b) < maxMetaSize {
+		b = append(b, moreFlags)
 	}
 	return b
 }
@@ -88,7 +100,9 @@ func decodeMeta(b []byte) (NodeMeta, error) {
 		m.Addresses = r.shortString()
 	}
 	if r.hasMore() {
-		m.HasBGPSession = r.byte()&metaFlagBGPSession != 0
+		moreFlags := r.byte()
+		m.HasBGPSession = moreFlags&metaFlagBGPSession != 0
+		m.KeepsServing = moreFlags&metaFlagKeepsServing != 0
 	}
 	if r.failed || max(len(m.Name), len(m.Link)) > maxMetaStringLen {
 		return NodeMeta{}, errMalformed

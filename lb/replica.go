@@ -144,6 +144,7 @@ func (b *Balancer) applyPrimaryHealth() {
 // process p, and stops writing state files.
 func (b *Balancer) BecomeReplica(p PrimaryProcess) {
 	b.upgradeReplica.isReplica.Store(true)
+	b.stickyKeys.wasReplacedWithoutKeys.Store(b.stickyKeys.activeKeys.Load() == nil)
 	g := b.currentOrEmptyGeneration()
 	for zone, s := range g.sessionZones {
 		s.sessions.SetPrimary(p.Sessions(zone))
@@ -173,6 +174,9 @@ func (b *Balancer) BecomePrimary() (err error) {
 		if z.stateFile != nil {
 			z.stateFile.invalidate()
 		}
+	}
+	if b.stickyKeys.activeKeys.Load() == nil { // a key that a reload adds must take effect
+		b.stickyKeys.wasReplacedWithoutKeys.Store(false)
 	}
 	b.upgradeReplica.isReplica.Store(false)
 	return errors.Join(err, b.saveUpstreamStateFiles(g))

@@ -53,12 +53,15 @@ func (c *compiler) readStickyKey(file string) (key sticky.Key, err error) {
 
 func (c *compiler) compileSticky(u *config.Upstream) sticky.Config {
 	conf := &u.Sticky
-	out := sticky.Config{CookieName: conf.Cookie.Name, Lifetime: conf.Cookie.Expires}
+	out := sticky.Config{CookieName: conf.Cookie.Name, Lifetime: conf.Cookie.Expires, SkipsBackups: u.NoStickyBackup}
 	switch conf.Kind {
 	case config.StickyCookieKind:
 		out.Kind = sticky.Cookie
 		out.Keys = &c.b.stickyKeys.activeKeys
-		out.AcceptPlaintextIDs = c.acceptsNginxStickyIDs(u)
+		out.AcceptPlaintextIDs = c.stickyAcceptMode(u) == config.FlagOn
+		if c.stickyAcceptMode(u) != config.FlagOff {
+			out.PlaintextTransition = c.b.stickyKeys.plaintextTransitionOf(u.Key())
+		}
 		out.AwaitCookieKey = c.b.stickyKeys.awaitMissingKey
 	case config.StickyRouteKind:
 		out.Kind = sticky.Route
@@ -72,13 +75,12 @@ func (c *compiler) compileSticky(u *config.Upstream) sticky.Config {
 	return out
 }
 
-// acceptsNginxStickyIDs reports whether nginx's unencrypted server IDs are also accepted in sticky cookies.
-func (c *compiler) acceptsNginxStickyIDs(u *config.Upstream) bool {
-	mode := u.StickyAcceptNginx
-	if mode == config.FlagDefault {
-		mode = c.g.conf.HTTP.StickyAcceptNginx
+// stickyAcceptMode returns the value of sticky_accept that applies to an upstream.
+func (c *compiler) stickyAcceptMode(u *config.Upstream) config.TriStateFlag {
+	if u.StickyAcceptNginx == config.FlagDefault {
+		return c.g.conf.HTTP.StickyAcceptNginx
 	}
-	return mode == config.FlagOn
+	return u.StickyAcceptNginx
 }
 
 // sessionTable returns the session table of u's sticky learn zone, reusing that of the active configuration if the zone

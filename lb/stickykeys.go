@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/sticky"
 )
@@ -28,6 +29,10 @@ type stickyKeys struct {
 	activeKeys atomic.Pointer[sticky.KeyRing] // used by all upstreams; if nil, server IDs in sticky cookies are not encrypted
 	cluster    ClusterSync
 	tasks      *task.Supervisor
+
+	plainCookies atomic.Pointer[plainCookiePolicy] // may be nil
+	// wasReplacedWithoutKeys marks the old process of an upgrade that has issued unencrypted cookies. It may get keys from the new one.
+	wasReplacedWithoutKeys atomic.Bool
 
 	mu                sync.Mutex
 	clusterKeys       *sticky.KeyRing            // the generated keys; nil without a Raft log
@@ -60,6 +65,28 @@ func (k *stickyKeys) updateActive() {
 		k.activeKeys.Store(k.fileKeys.WithDecryptOnlyKeys(k.clusterKeys))
 	default:
 		k.activeKeys.Store(k.clusterKeys.WithDecryptOnlyKeys(k.fileKeys))
+	}
+}
+
+// plainCookiePolicy holds the arguments of SetPlainStickyCookies.
+type plainCookiePolicy struct {
+	until  map[config.UpstreamKey]time.Time
+	issues bool
+}
+
+// SetPlainStickyCookies makes upstreams accept unencrypted sticky cookies until the given times, although there are keys. With issue, they
+// also keep setting such cookies. The map must not be modified afterwards.
+func (b *Balancer) SetPlainStickyCookies(until map[config.UpstreamKey]time.Time, issue bool) {
+	b.stickyKeys.plainCookies.Store(&plainCookiePolicy{until: until, issues: issue})
+}
+
+// plaintextTransitionOf returns an upstream's sticky.Config.PlaintextTransition.
+func (k *stickyKeys) plaintextTransitionOf(key config.UpstreamKey) func(now int64) (accepts, issues bool) {
+	return func(now int64) (accepts, issues bool) {
+		if policy := k.plainCookies.Load(); policy != nil && now <= policy.until[key].Unix() {
+			return true, policy.issues
+		}
+		return k.wasReplacedWithoutKeys.Load(), false
 	}
 }
 

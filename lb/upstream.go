@@ -14,7 +14,7 @@ import (
 )
 
 func (c *compiler) compileUpstream(u *config.Upstream) error {
-	cfg := upstream.Config{Key: u.Key(), Method: u.Method, Sticky: c.compileSticky(u), AllowNoServers: u.Zone != "", FromStateFile: u.State != "",
+	cfg := upstream.Config{Key: u.Key(), Method: u.Method, Sticky: c.compileSticky(u), AllowNoServers: true, FromStateFile: u.State != "",
 		Queue: upstream.QueueConfig{MaxLength: u.Queue.Length, Timeout: u.Queue.Timeout}}
 	if u.PreferLocality.MinServers > 0 {
 		cfg.Locality = upstream.LocalityConfig{Name: c.g.conf.Locality, LocalityPreference: u.PreferLocality}

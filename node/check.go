@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -129,7 +128,7 @@ const listRuntimeChangesTimeout = 2 * time.Second
 // warnOfRuntimeOverrides warns on stderr about changes made at run time that override the configuration cfg. It gets them from
 // the running weir or, if there is none, from the data directory.
 func (l *nodeLogger) warnOfRuntimeOverrides(cfg *config.Config) {
-	if !slices.ContainsFunc(cfg.Upstreams(), func(u *config.Upstream) bool { return u.Zone != "" }) {
+	if len(cfg.Upstreams()) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), listRuntimeChangesTimeout)

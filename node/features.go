@@ -39,6 +39,8 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 
 	a := &api.Admin{Env: env, Servers: servers.New(env), Keyvals: keyvals.New(env), Certs: certs.New(env)}
 	plane.certs = a.Certs
+	plane.replication.SetOldProcess(n.oldProc.PID())
+	a.Servers.OldProcessUses = plane.replication.OldProcessUses
 	membership := members.New(env)
 	a.Monitor = monitor.New(monitor.Options{
 		Env:        env,
@@ -75,6 +77,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		identity.New(env),
 		jointokens.New(env, n.cfg),
 		a.Servers,
+		n.newPlainCookies(env),
 		a.Keyvals,
 		a.Certs,
 		a.ACME,

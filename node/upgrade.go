@@ -32,6 +32,9 @@ func (n *Node) dataPlane() *dataPlane { return n.balancer.(*dataPlane) }
 
 // handleOldProcessMessage handles what was received from l.oldProc.Messages.
 func (l *mainLoop) handleOldProcessMessage(m upgrade.HandoverMessage, open bool) {
+	if !open {
+		l.dataPlane().replication.SetOldProcess(0)
+	}
 	if l.oldProc.HandleMessage(m, open) {
 		l.finishTakeover()
 		sendResult(nil, l.stopOldProcessWaiters...)
@@ -178,7 +181,7 @@ func (n *Node) releaseExclusiveResources(standby, replicated bool) {
 		n.alertOnError("cannot hand over the virtual IPs", n.cluster.HandOverVIPs(vipHandoverTimeout))
 	}
 	n.alertOnError("cannot stop the pprof server", n.stopPprof())
-	n.alertOnError("cannot stop Raft and gossip", n.cluster.Close())
+	n.alertOnError("cannot stop Raft and gossip", n.cluster.CloseWhileServing())
 	n.cluster.ReportEmptyMemberList()
 	n.alertOnError("cannot close the data directory", n.clusterResources.Close())
 }
@@ -350,6 +353,7 @@ func (n *Node) awaitOldProcessResources() error {
 	n.oldProcessStatsHistory = in.StatsAndEventHistory
 	n.oldProcessLookupResults = in.LookupResults
 	n.oldProcessAuditLog = in.AuditLog
+	n.oldProcessLackedDataDir = len(in.RuntimeChanges) > 0
 	if len(in.VirtualIPs) > 0 {
 		n.alertOnError("upgrade: cannot read the state of the virtual IPs", json.Unmarshal(in.VirtualIPs, &n.oldProcessVIPs))
 	}

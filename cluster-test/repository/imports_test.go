@@ -12,7 +12,7 @@ func packageLayers() [][]string {
 	return [][]string{
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/memo", "internal/task", "internal/testtier",
-			"internal/resolvconf", "internal/tick", "internal/worklist",
+			"internal/idle", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/hook", "internal/hostsfile", "internal/outcome", "internal/runas",
@@ -68,7 +68,7 @@ func packageLayers() [][]string {
 func importAllowlists() map[string][]string {
 	return map[string][]string{
 		"lb/sticky":   {"config"},
-		"lb/upstream": {"config", "internal/worklist", "lb/sticky"},
+		"lb/upstream": {"config", "internal/idle", "internal/stickymiss", "internal/worklist", "lb/sticky"},
 		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire", "lb/worker"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
 		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},

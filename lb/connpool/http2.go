@@ -231,7 +231,7 @@ func (c *http2Conn) readLoop() error {
 	return cmp.Or(err, readErr)
 }
 
-// sweepHTTP2Conns retires connections that have been idle too long, exceed the idle limit, or belong to a removed peer.
+// sweepHTTP2Conns retires connections that have been idle too long, exceed the idle limit, or whose peer gets no traffic.
 func (g *ConnPool) sweepHTTP2Conns(now int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -240,7 +240,7 @@ func (g *ConnPool) sweepHTTP2Conns(now int64) {
 		c := g.http2Conns[i]
 		since, ok := c.client.IdleSince()
 		if !ok {
-			if c.peer.Retired() {
+			if !c.peer.WantsIdleConns() {
 				c.client.StopReuse()
 			}
 			continue
@@ -248,7 +248,7 @@ func (g *ConnPool) sweepHTTP2Conns(now int64) {
 		idle++
 		timeout := int64(g.limits.IdleTimeout)
 		switch {
-		case timeout > 0 && now-since >= timeout, c.peer.Retired(), idle > g.maxIdleConns(now):
+		case timeout > 0 && now-since >= timeout, !c.peer.WantsIdleConns(), idle > g.maxIdleConns(now):
 			c.client.StopReuse()
 		case now-since >= idleNanosBeforeMemoryTrim:
 			c.client.TrimMemory()

@@ -126,7 +126,7 @@ func (g *ConnPool) addIdle(c *Conn, now int64) (victim *Conn) {
 	g.numBusy--
 	limit := g.maxIdleConns(now)
 	switch {
-	case limit == 0 || c.Peer.Retired() || !c.isReusable(&g.limits, now):
+	case limit == 0 || !c.Peer.WantsIdleConns() || !c.isReusable(&g.limits, now):
 		victim = c
 	default:
 		if g.numIdle >= limit {
@@ -207,7 +207,7 @@ func (g *ConnPool) unlinkIdle(s *peerConns, c *Conn) {
 	g.numIdle--
 }
 
-// Sweep closes connections that have been idle too long, that the peer has closed, or whose peer was removed. It is called
+// Sweep closes connections that have been idle too long, that the peer has closed, or whose peer gets no traffic. It is called
 // about once a second.
 func (g *ConnPool) Sweep() {
 	now := wire.Now()
@@ -217,7 +217,7 @@ func (g *ConnPool) Sweep() {
 		if broken[c] && c.CheckIdle() != nil { // check again, because c may have been in use at the first check
 			return true
 		}
-		return c.idleExpired(g.limits.IdleTimeout, now) || c.Peer.Retired()
+		return c.idleExpired(g.limits.IdleTimeout, now) || !c.Peer.WantsIdleConns()
 	})
 }
 

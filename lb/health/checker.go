@@ -142,11 +142,12 @@ type probeTask struct {
 	isRunning            bool
 	canceled             bool
 	startedAt            time.Time
-	scheduleStaggered    bool // the one-time shift that spreads out checks that started together has been applied
-	useFastestInterval   bool // use the shortest probe interval while the peer's status is changing
-	rerunWhenProbeEnds   bool // start another probe as soon as the running probe ends
-	otherNodeWantsReport bool // another node asked for a report, so send one even if the status is unchanged
-	passedSinceMaxFails  bool // the last probe passed, and began after max_fails last disabled the peer
+	passedProbeBeganAt   time.Time // the start of the last finished probe; zero unless that has passed
+	scheduleStaggered    bool      // the one-time shift that spreads out checks that started together has been applied
+	useFastestInterval   bool      // use the shortest probe interval while the peer's status is changing
+	rerunWhenProbeEnds   bool      // start another probe as soon as the running probe ends
+	otherNodeWantsReport bool      // another node asked for a report, so send one even if the status is unchanged
+	passedSinceMaxFails  bool      // the last probe passed, and began after max_fails last disabled the peer
 	creationIndex        int
 	counts               CheckCounts
 }

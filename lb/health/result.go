@@ -62,6 +62,10 @@ func (c *Checker) handleProbeResult(t *probeTask, f ProbeResult) {
 	}
 	now := time.Now()
 	c.recordResult(t, f, now)
+	t.passedProbeBeganAt = time.Time{}
+	if f.Passed() {
+		t.passedProbeBeganAt = t.startedAt
+	}
 	t.passedSinceMaxFails = f.Passed() && !t.rerunWhenProbeEnds
 	if s.passesAllChecks() {
 		c.reenablePeer(s)

@@ -39,6 +39,8 @@ type PeerStatus struct {
 	// HoldDown is the remaining time for which flap damping keeps the peer out of service.
 	HoldDown time.Duration
 	Counts   CheckCounts // summed over all of the peer's checks
+	// PassedProbesBeganAt is the earliest start among the last probes of the peer's checks. It is zero unless they have all passed.
+	PassedProbesBeganAt time.Time
 }
 
 // failureDetail describes why a peer is unhealthy.
@@ -75,6 +77,9 @@ func (c *Checker) Status(key config.UpstreamKey) []PeerStatus {
 			st.HoldDown = max(0, time.Until(s.damping.holdDownEnd))
 		}
 		for i, t := range s.probeTasks {
+			if i == 0 || t.passedProbeBeganAt.Before(st.PassedProbesBeganAt) {
+				st.PassedProbesBeganAt = t.passedProbeBeganAt
+			}
 			st.Counts.Checks += t.counts.Checks
 			st.Counts.Fails += t.counts.Fails
 			st.Counts.Unhealthy += t.counts.Unhealthy

@@ -92,6 +92,7 @@ func (s *StickySettings) requestStickyID(r *request.Request) []byte {
 func (x *upstreamFetch) lookupStickyPeer() {
 	x.stickyID = x.sticky.requestStickyID(x.r)
 	x.wallClockOffsetNanos = time.Now().UnixNano() - x.Now
+	x.PickArgs.Now = x.Now
 	x.Pool.BindSticky(&x.PickArgs, &x.stickyState, x.stickyID, x.wallTime().Unix())
 }
 

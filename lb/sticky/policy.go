@@ -37,6 +37,11 @@ type Config struct {
 	AwaitCookieKey func(key uint16) bool
 	// AcceptPlaintextIDs accepts nginx's plaintext IDs in addition to encrypted ones.
 	AcceptPlaintextIDs bool
+	// PlaintextTransition reports whether, at a time in Unix seconds, plaintext IDs are still accepted and still issued, because
+	// Keys has only recently got its first key. It may be nil.
+	PlaintextTransition func(now int64) (accepts, issues bool)
+	// SkipsBackups returns the clients of backup servers to the primary servers as soon as one is available.
+	SkipsBackups bool
 	// Sessions is the session table if Kind is Learn.
 	Sessions *Table
 	// QueryCluster asks other nodes, with a short timeout, for a session that is not in Sessions. It is nil outside a
@@ -54,16 +59,21 @@ type Policy struct {
 
 // NewPolicy returns the policy of an upstream.
 func NewPolicy(s Config, upstream config.UpstreamKey) Policy {
-	lifetime := maxStickyIDLifetime
-	if s.Lifetime > 0 {
-		lifetime = min(lifetime, s.Lifetime)
-	}
+	lifetime := IDLifetime(s.Lifetime)
 	return Policy{
 		Config:            s,
 		aad:               aeadAdditionalData(upstream, s.CookieName),
 		lifetimeSeconds:   int64(lifetime / time.Second),
 		reissueAgeSeconds: int64(lifetime / (maxStickyIDLifetime / stickyIDReissueAge) / time.Second),
 	}
+}
+
+// IDLifetime returns how long the sticky ID in a cookie is valid. cookieLifetime is 0 for a session cookie.
+func IDLifetime(cookieLifetime time.Duration) time.Duration {
+	if cookieLifetime > 0 {
+		return min(cookieLifetime, maxStickyIDLifetime)
+	}
+	return maxStickyIDLifetime
 }
 
 // Peers are the servers that a sticky ID can name.
@@ -147,7 +157,7 @@ func (s *Policy) resolveEncrypted(ring *KeyRing, t *State, peers Peers, value []
 		t.canReuseCookieValue = o.keyState != KeyRetiring && age < s.reissueAgeSeconds && age > -int64(maxClockSkew/time.Second)
 		return o.server, nil
 	}
-	if reason == RejectMalformed && s.AcceptPlaintextIDs && peers.HasPlainID(value) {
+	if reason == RejectMalformed && s.acceptsPlaintext(now) && peers.HasPlainID(value) {
 		return 0, value
 	}
 	t.rejectReason = reason
@@ -173,7 +183,7 @@ func (s *Policy) NamesPeer(t *State, peers Peers, value []byte, now int64, query
 			s.AwaitCookieKey(tokenKeyID(&t.buf))
 			return s.NamesPeer(t, peers, value, now, false)
 		}
-		return reason == RejectMalformed && s.AcceptPlaintextIDs && peers.HasPlainID(value)
+		return reason == RejectMalformed && s.acceptsPlaintext(now) && peers.HasPlainID(value)
 	}
 }
 
@@ -184,10 +194,22 @@ func (s *Policy) AppendID(dst []byte, t *State, server ServerID, plainID string,
 		return append(dst, t.clientStickyID...)
 	}
 	ring := s.keyRing()
-	if ring == nil {
+	if _, issuesPlaintext := s.plaintextTransition(now); ring == nil || issuesPlaintext {
 		return append(dst, plainID...)
 	}
 	return ring.encrypt(dst, &t.buf, s.aad, server, now)
+}
+
+func (s *Policy) acceptsPlaintext(now int64) bool {
+	accepts, _ := s.plaintextTransition(now)
+	return accepts || s.AcceptPlaintextIDs
+}
+
+func (s *Policy) plaintextTransition(now int64) (accepts, issues bool) {
+	if s.PlaintextTransition == nil {
+		return false, false
+	}
+	return s.PlaintextTransition(now)
 }
 
 // Encrypts reports whether cookie values are encrypted.

@@ -31,6 +31,20 @@ func (p *Pool) applyAdminAndHealth(stateOf peerStateFunc) {
 	p.applyEjections()
 }
 
+// markPeersWithoutTraffic updates Peer.WantsIdleConns after p has become the active pool.
+func (p *Pool) markPeersWithoutTraffic() {
+	for _, g := range p.groups() {
+		for i := range g.peers {
+			peer := &g.peers[i]
+			hasStickyClients := peer.admissionPolicy == admitStickyOnly && p.IsSticky()
+			getsNone := peer.admissionPolicy != admitAll && !hasStickyClients
+			if peer.record.getsNoTraffic.Load() != getsNone {
+				peer.record.getsNoTraffic.Store(getsNone)
+			}
+		}
+	}
+}
+
 // cloneWithAdminAndHealth returns a replacement for p with the same peers but new admin states and health statuses. It shares
 // all immutable data with p, so a health change copies little more than the state that Pick reads.
 func (p *Pool) cloneWithAdminAndHealth(stateOf peerStateFunc) *Pool {

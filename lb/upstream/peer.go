@@ -80,18 +80,19 @@ type peerHotState struct {
 // timeUnset means "never" in failPeriodStart and lastFailureAtSeconds. nginx uses 0 with Unix time, but our clock may start at 0.
 const timeUnset = math.MinInt64 / 4
 
-// peerRecord is the peer state that survives reloads. All fields except idleConns and retired are guarded by the
+// peerRecord is the peer state that survives reloads. All fields except the atomic ones are guarded by the
 // upstream's lock.
 type peerRecord struct {
 	hotState             *peerHotState
 	identity             peerIdentity
 	idleConns            atomic.Value // the peer's idle keepalive connections; managed by package connpool
 	retired              atomic.Bool
-	lastFailureAtSeconds int64    // time of the last failure; nginx calls it "accessed"
-	slowStartBeganAt     int64    // start of slow start in ns, or timeUnset
-	minSlowStartNanos    int64    // minimum duration of the current slow start; set if it follows an outlier ejection
-	failureReportedAt    int64    // when a failure was last reported to the health checker, in ns
-	avgLatenciesMillis   [2]int64 // moving averages of response times, by timeMetricIndex; 0 until the first sample
+	getsNoTraffic        atomic.Bool // see Peer.WantsIdleConns
+	lastFailureAtSeconds int64       // time of the last failure; nginx calls it "accessed"
+	slowStartBeganAt     int64       // start of slow start in ns, or timeUnset
+	minSlowStartNanos    int64       // minimum duration of the current slow start; set if it follows an outlier ejection
+	failureReportedAt    int64       // when a failure was last reported to the health checker, in ns
+	avgLatenciesMillis   [2]int64    // moving averages of response times, by timeMetricIndex; 0 until the first sample
 	inflight             *inflightStats
 	rrState              *rrState
 	loadCache            *peerLoadCache // load cache of the active group that contains the peer
@@ -143,11 +144,12 @@ type peerCounters struct {
 	Downstart int64 // when max_fails disabled the peer, in ns; valid while peerCounters.Out is true
 	Out       bool  // currently disabled by max_fails
 	Selected  int64 // when the peer was last picked, in ns
+	Released  int64 // when its last attempt ended, in ns, or 0
 }
 
 // isEmpty reports whether nothing has been counted since the start or the last reset.
 func (c *peerCounters) isEmpty() bool {
-	hasAttempts := c.Requests > 0 || c.Responses.Few[0].N > 0
+	hasAttempts := c.Requests > 0 || c.Responses.Few[0].N > 0 || c.Released != 0
 	return !hasAttempts && !c.Out && c.Downtime == 0
 }
 
@@ -173,9 +175,12 @@ func (p *Peer) IsTerminating() bool { return p.stateInputs.Terminating }
 // Same reports whether p and q are the same peer, possibly in different pools.
 func (p *Peer) Same(q *Peer) bool { return p.record == q.record }
 
-// Retired reports whether the peer was removed from its upstream, so that its connections need not be kept alive.
-// Active requests still finish normally.
+// Retired reports whether the peer was removed from its upstream. Active requests still finish normally.
 func (p *Peer) Retired() bool { return p.record.retired.Load() }
+
+// WantsIdleConns reports whether connections to the peer are worth keeping alive: it is not removed, down, unhealthy or ejected, nor
+// draining without sticky sessions. An application that waits for its connections before it exits would be held up by them.
+func (p *Peer) WantsIdleConns() bool { return !p.record.getsNoTraffic.Load() }
 
 // isAvailable reports whether s can take a request at second now. It does not check whether the request has already
 // tried s.

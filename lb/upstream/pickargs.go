@@ -30,6 +30,7 @@ type PickArgs struct {
 	hashSeeded               bool     // PickArgs.hash has been initialized for this request by a hash balancing method
 	countedAsInflight        bool     // this attempt counts as in flight for least_time
 	peerHadFailures          bool     // the peer had failures when it was picked; see Pool.RecordAttemptAccepted
+	countedStickyMiss        bool     // the request has been counted as one that did not get its sticky server
 	pickRetries              uint8    // how often a hash or random method has drawn an unusable peer for this request
 	firstEjected             uint16   // the position in Pool.ejectedPeers, modulo its length, that the request tries first
 	numEjectedPassed         uint16   // how many ejected peers the request has tried or skipped

@@ -88,8 +88,9 @@ type sharedPoolState struct {
 	nextSlowStartStep    int64      // when slow-start weights are next updated, in ns, or timeNever
 	queue                waitQueue
 	stickyCounts         stickyCounts
-	owner                *Upstream // nil for a pool that belongs to no Table; set before the first pool is activated
-	wasUsed              bool      // a peer has been picked, perhaps by the old process of an upgrade
+	stickyMisses         *stickyMisses // nil until it is needed; see misses
+	owner                *Upstream     // nil for a pool that belongs to no Table; set before the first pool is activated
+	wasUsed              bool          // a peer has been picked, perhaps by the old process of an upgrade
 
 	ejections   []Ejection // addresses excluded as outliers; guarded by Upstream.mu; replaced, never modified
 	nextEjected uint16     // rotates the ejected peer that chooseEjected tries first
@@ -202,6 +203,9 @@ func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 	}
 	peer := p.pick(a)
 	if peer == nil {
+		if !p.HasQueue() { // otherwise the request may still get its peer
+			p.countUnavailableStickyPeer(a)
+		}
 		return nil, ErrNoLiveUpstreams
 	}
 	return peer, nil
@@ -222,7 +226,7 @@ func (p *Pool) pick(a *PickArgs) *Peer {
 	}
 	peer := g.recordPick(a, i)
 	if a.hasStickyServer() {
-		p.shared.stickyCounts.countAttempt(a, peer)
+		p.countStickyAttempt(a, peer)
 	}
 	if p.methodConfig.Inflight {
 		a.countedAsInflight = true
@@ -243,7 +247,7 @@ func (p *Pool) choosePeer(a *PickArgs) (*peerGroup, int) {
 		return p.primary, p.primary.pickSticky(a, now) // A draining peer still accepts its sticky requests.
 	}
 	g := p.group(a.usingBackups)
-	if a.hasStickyServer() {
+	if a.hasStickyServer() && !p.sticky.SkipsBackups {
 		if i := p.stickyBackupIndex(a, now); i >= 0 {
 			return p.backup, i
 		}

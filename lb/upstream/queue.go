@@ -105,6 +105,16 @@ const queuePollInterval = time.Second
 // ErrNoLiveUpstreams if there is no queue or no peer to wait for; the other errors are ErrQueueFull, ErrQueueTimeout and
 // ErrClientGone. It always returns the pool it last used, and it advances a.Now.
 func WaitForPeer(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
+	peer, p, err := waitInQueue(a, w)
+	if err != nil {
+		p.shared.mu.Lock()
+		defer p.shared.mu.Unlock()
+		p.countUnavailableStickyPeer(a)
+	}
+	return peer, p, err
+}
+
+func waitInQueue(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
 	p := w.Pool.Load()
 	entry, err := p.enqueue(a)
 	if err != nil {

@@ -74,6 +74,7 @@ func (p *Peer) recordFailure(t int64) bool {
 
 func (r *peerRecord) countOutcome(o *AttemptOutcome) {
 	c := r.counters
+	c.Released = max(c.Released, o.Now)
 	c.Responses.add(o.Status)
 	if o.HeaderTime >= 0 {
 		c.Latencies[latencyBucket(o.ResponseTime)]++

@@ -3,6 +3,8 @@ package upstream
 import (
 	"slices"
 	"time"
+
+	"github.com/weir-lb/weir/internal/stickymiss"
 )
 
 // SavedUpstream is the state of an upstream that is handed to the new process during a binary upgrade. Timestamps are
@@ -11,6 +13,7 @@ type SavedUpstream struct {
 	Overflows         uint64
 	Followed, Rebound uint64 // attempts of sticky requests that went to their sticky peer (Followed) and to another peer (Rebound)
 	Refused           []uint64
+	StickyMisses      []uint64 // by stickymiss.Cause
 	Peers             []SavedPeer
 }
 
@@ -37,6 +40,9 @@ func (u *Upstream) Save(epoch int64) SavedUpstream {
 		Followed:  counts.SentToBoundPeer,
 		Rebound:   counts.SentToOtherPeer,
 		Refused:   counts.RejectedIDs[:],
+	}
+	if misses := p.shared.stickyMisses; misses != nil {
+		saved.StickyMisses = slices.Clone(misses.requests[:])
 	}
 	for _, r := range p.records() {
 		known := SavedPeer{
@@ -71,6 +77,9 @@ func (k *SavedPeer) shiftTimes(never, replacement, by int64) {
 	move(&k.Usable, by)
 	move(&k.Counters.Downstart, by)
 	move(&k.Counters.Selected, by)
+	if k.Counters.Released != 0 {
+		k.Counters.Released += by
+	}
 	move(&k.Checked, by/int64(time.Second))
 	move(&k.Accessed, by/int64(time.Second))
 }
@@ -87,6 +96,9 @@ func (u *Upstream) Load(saved SavedUpstream, epoch int64) {
 	p.shared.stickyCounts.sentToOtherPeer.Add(saved.Rebound)
 	for i := range min(len(saved.Refused), len(p.shared.stickyCounts.rejectedIDs)) {
 		p.shared.stickyCounts.rejectedIDs[i].Add(saved.Refused[i])
+	}
+	for cause := range min(len(saved.StickyMisses), int(stickymiss.NumCauses)) {
+		p.shared.misses().requests[cause] += saved.StickyMisses[cause]
 	}
 	now := p.recordsByIdentity()
 	for i := range saved.Peers {

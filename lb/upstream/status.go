@@ -129,7 +129,7 @@ func (p *Pool) ResetStatistics() {
 	p.shared.queue.numRejectedWhenFull = 0
 	for _, peer := range p.Peers() {
 		if c := peer.record.counters; c != nil {
-			*c = peerCounters{Out: c.Out, Downstart: c.Downstart, Selected: c.Selected}
+			*c = peerCounters{Out: c.Out, Downstart: c.Downstart, Selected: c.Selected, Released: c.Released}
 		}
 	}
 }

@@ -13,13 +13,14 @@ type stickyCounts struct {
 	rejectedIDs                      [sticky.NumRejectReasons]atomic.Uint64
 }
 
-// countAttempt records whether an attempt of a sticky request went to its sticky peer or to another.
-func (c *stickyCounts) countAttempt(a *PickArgs, p *Peer) {
-	if a.IsStickyTo(p) {
-		c.sentToBoundPeer.Add(1)
-	} else {
-		c.sentToOtherPeer.Add(1)
+// countStickyAttempt records whether an attempt of a sticky request went to its sticky peer or to another. The lock must be held.
+func (p *Pool) countStickyAttempt(a *PickArgs, peer *Peer) {
+	if a.IsStickyTo(peer) {
+		p.shared.stickyCounts.sentToBoundPeer.Add(1)
+		return
 	}
+	p.shared.stickyCounts.sentToOtherPeer.Add(1)
+	p.countUnavailableStickyPeer(a)
 }
 
 // StickyStatus holds statistics about the sticky IDs that requests presented.
@@ -44,11 +45,15 @@ func (p *Pool) IsSticky() bool { return p.sticky.Kind != sticky.None }
 // BindSticky binds a request to the peer identified by value, its sticky ID. now is in Unix seconds. The request stays
 // unbound if value is empty or is rejected as forged, truncated, expired or issued for another upstream; rejections are
 // counted in the statistics. value must not change until the last call that uses t. Call BindSticky once per request,
-// before the first Pick.
+// before the first Pick, with a.Now set.
 func (p *Pool) BindSticky(a *PickArgs, t *sticky.State, value []byte, now int64) {
 	a.StickyServerID, a.PlainStickyID = p.sticky.Resolve(t, stickyPeers{p}, value, now)
-	if reason, rejected := t.Rejection(); rejected {
+	reason, rejected := t.Rejection()
+	if rejected {
 		p.shared.stickyCounts.rejectedIDs[reason].Add(1)
+	}
+	if rejected || (len(value) > 0 && !a.hasStickyServer()) {
+		p.CountStickyMiss(a, p.whyStickyIDIsIgnored(t, value))
 	}
 }
 

@@ -19,6 +19,7 @@ type Table struct {
 
 	peersRevision    atomic.Uint64
 	possiblyDegraded worklist.List[*Upstream]
+	pastUses         pastUses
 
 	writeMu sync.Mutex // serializes changes to multiple upstreams
 
@@ -48,6 +49,14 @@ func (t *Table) Find(key config.UpstreamKey) *Upstream {
 
 // PeersRevision returns a number that increases whenever an upstream gains or loses peers.
 func (t *Table) PeersRevision() uint64 { return t.peersRevision.Load() }
+
+// now returns the time on the clock of PickArgs.Now.
+func (t *Table) now() int64 {
+	if t.Now == nil {
+		return 0
+	}
+	return t.Now()
+}
 
 func (t *Table) currentOverlay() Overlay {
 	t.mu.Lock()
@@ -142,12 +151,14 @@ func (t *Table) Commit(changes []*PreparedChange) error {
 	before := t.upstreams
 	t.upstreams = remaining
 	t.mu.Unlock()
+	var retired []*Peer
 	for name, r := range before {
 		if remaining[name] == nil {
 			r.isRemoved.Store(true)
-			r.Pool().Retire()
+			retired = append(retired, r.Pool().Retire()...)
 		}
 	}
+	t.pastUses.addRemoved(retired, t.now())
 	return errs
 }
 

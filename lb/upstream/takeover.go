@@ -70,6 +70,7 @@ func (p *Pool) TakeOver(old *Pool) (retired []*Peer) {
 		p.previousPool = nil
 	}
 	p.updateRecordIndex(retired...)
+	p.rememberStickyIDs(retired)
 	return retired
 }
 
@@ -120,6 +121,7 @@ func (p *Pool) Retire() []*Peer {
 
 // retire marks p as removed. While p has active requests, it is counted in numRemovedPeersInUse.
 func (p *Peer) retire() {
+	p.record.getsNoTraffic.Store(true)
 	if !p.record.retired.Swap(true) && p.pickState.hotState.activeConns > 0 {
 		p.poolState.numRemovedPeersInUse++
 	}

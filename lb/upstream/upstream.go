@@ -52,12 +52,7 @@ func newUpstream(name config.UpstreamKey, table *Table) *Upstream {
 }
 
 // now returns the time on the clock of PickArgs.Now.
-func (u *Upstream) now() int64 {
-	if u.table.Now == nil {
-		return 0
-	}
-	return u.table.Now()
-}
+func (u *Upstream) now() int64 { return u.table.now() }
 
 // Key returns the key of the upstream.
 func (u *Upstream) Key() config.UpstreamKey { return u.name }
@@ -185,6 +180,7 @@ func (u *Upstream) applyAdminAndHealth() {
 		next := pool.cloneWithAdminAndHealth(u.inputs.peerState)
 		u.activePool.Store(next)
 		u.markPossiblyDegraded()
+		next.markPeersWithoutTraffic()
 		next.slowStartNewPeers(pool, u.now())
 		next.wakeQueue()
 	}
@@ -207,6 +203,8 @@ func (u *Upstream) swapPool(next *Pool) {
 	base := next.previousPool
 	added := next.addedPeerRecords
 	retired := next.TakeOver(before)
+	u.table.pastUses.addRemoved(retired, u.now())
+	next.markPeersWithoutTraffic()
 	next.slowStartNewPeers(before, u.now())
 	next.wakeQueue()
 	u.inputsRevision++

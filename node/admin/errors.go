@@ -23,7 +23,7 @@ const (
 	TokenNotFound       ErrorCode = "TokenNotFound"          // Error.Known lists the names of the API tokens
 	NodeNotFound        ErrorCode = "NodeNotFound"           // no node has this name or ID
 	NodeUnreachable     ErrorCode = "NodeUnreachable"        // the node does not respond
-	UpstreamHasNoZone   ErrorCode = "UpstreamStatic"         // the upstream has no zone, so it cannot be changed at runtime
+	UpstreamHasNoZone   ErrorCode = "UpstreamStatic"         // the upstream has no zone, so an api location without roles cannot change it
 	BadParameter        ErrorCode = "BadParameter"           // invalid value of a parameter
 	Conflict            ErrorCode = "Conflict"               // conflicts with the current state or a concurrent change
 	PreconditionFailed  ErrorCode = "PreconditionFailed"     // the upstream has changed since it was read

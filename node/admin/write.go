@@ -150,7 +150,7 @@ func (env *Env) RecordRequest(ctx context.Context, requestID string) error {
 func (env *Env) PlanAndPropose(ctx context.Context, w WriteOptions, command *state.Command, plan func() (state.Change, error)) (Result, error) {
 	var err error
 	command.Change, err = plan()
-	if code := CodeOf(err); code == BadParameter || code == UpstreamHasNoZone {
+	if CodeOf(err) == BadParameter {
 		return Result{}, err
 	}
 	if result, done := env.WriteResult(w.RequestID); done {

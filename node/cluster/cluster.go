@@ -74,6 +74,7 @@ type Cluster struct {
 	portsOpenedAt           atomic.Pointer[time.Time] // nil until SetReady
 	gaveUpTraffic           atomic.Bool               // see readiness.go
 	gossipStopped           atomic.Bool               // the node was removed from the cluster, or ReportEmptyMemberList was called
+	keepsServing            atomic.Bool               // see CloseWhileServing
 	admissionRecheckPending atomic.Bool               // a check for connected nodes that are no longer admitted is already scheduled
 
 	keysMu         sync.Mutex

@@ -182,8 +182,21 @@ func (c *Cluster) announceStop() bool {
 	if !raft.Removed() && raft.RejectionError() != nil {
 		return false
 	}
-	c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) { m.Restarting = true })
+	c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) {
+		m.Restarting = true
+		m.KeepsServing = c.keepsServing.Load()
+	})
 	return true
+}
+
+// CloseWhileServing is Close for a node that still has clients, as in an upgrade. It tells the other nodes so.
+func (c *Cluster) CloseWhileServing() error {
+	if c == nil {
+		return nil
+	}
+	c.keepsServing.Store(true)
+	defer c.keepsServing.Store(false)
+	return c.Close()
 }
 
 // metaBroadcastTimeout bounds the wait for a metadata update to be broadcast.

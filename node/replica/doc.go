@@ -7,7 +7,7 @@
 //     they have applied it (primary.go, follow.go).
 //   - A replica reads and writes learned sessions in the primary's tables (sessions.go), and counts limit_req there (limit.go).
 //   - A replica reads and writes OpenID Connect sessions through the primary (logins.go).
-//   - A replica reports the statistics of its requests to the primary (stats.go).
+//   - A replica reports the statistics of its requests to the primary (stats.go), and which upstream servers it uses (usage.go).
 //   - A replica forwards API and metrics requests to the primary (admin.go), and cache purges are repeated in every process (purge.go).
 //
 // Replicas reach the primary by HTTP over a [Queue] that is passed on in each upgrade. Only the primary accepts from it, so

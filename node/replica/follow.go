@@ -82,6 +82,7 @@ func (p *Replicator) followPrimary(ctx context.Context) error {
 	})
 	defer silence.Stop()
 	state := &state.State{}
+	var usageSentAt time.Time
 	for {
 		var u replicationUpdate
 		if err := in.Decode(&u); err != nil {
@@ -108,8 +109,11 @@ func (p *Replicator) followPrimary(ctx context.Context) error {
 		unsent = time.Now().Add(-primaryResponseTimeout)
 		silence.Reset(primaryResponseTimeout)
 		p.mu.Lock()
-		response := updateAck{Standby: p.mayBePromotedOnRollback}
+		response := updateAck{Standby: p.mayBePromotedOnRollback, ReportsUsage: true}
 		p.mu.Unlock()
+		now := time.Now()
+		response.Usage = p.usageSince(usageSentAt.Add(-heartbeatInterval)) // a request reads the clock shortly before it ends
+		usageSentAt = now
 		if err := out.Encode(response); err != nil {
 			return err
 		}

@@ -22,6 +22,9 @@ type (
 	}
 	updateAck struct {
 		Standby bool // set if rolling back the upgrade would make this process the primary again, so it needs all sticky sessions
+
+		ReportsUsage bool // false for a version without Usage
+		Usage        usageReport
 	}
 )
 
@@ -31,6 +34,7 @@ type replicaConn struct {
 	wake          chan struct{}
 	ackedSequence uint64 // the last Replicator.syncSequence that the replica has applied
 	lagging       bool
+	lastAck       updateAck
 	pendingPurges []lb.Purge // cache purges not yet sent to the replica
 }
 
@@ -135,6 +139,7 @@ func (p *Replicator) serveUpdateStream(w http.ResponseWriter, r *http.Request) {
 	defer p.mu.Unlock()
 	if p.replicas[pid] == f {
 		delete(p.replicas, pid)
+		p.usageKnownSince = time.Now()
 		p.wakeWaiters()
 	}
 }
@@ -178,7 +183,11 @@ func (p *Replicator) streamUpdates(f *replicaConn) error {
 		if err := in.Decode(&response); err != nil {
 			return err
 		}
+		for key, uses := range response.Usage {
+			p.Balancer.RecordServerUses(key, uses)
+		}
 		p.mu.Lock()
+		f.lastAck = response
 		f.ackedSequence = sequence
 		f.lagging = f.lagging && sequence < p.syncSequence
 		p.wakeWaiters()

@@ -89,6 +89,8 @@ type Replicator struct {
 	syncSequence            uint64        // incremented by each WaitForReplicas, which waits until the replicas acknowledge the new value
 	replicas                map[int]*replicaConn
 	lastStatsSeqBySender    map[string]uint64 // sequence number of the last statistics report, by sending process
+	oldProcessPID           int               // see SetOldProcess
+	usageKnownSince         time.Time         // before this, a process may have used the upstream servers without reporting it
 }
 
 // New returns a Replicator in the primary role.
@@ -160,6 +162,7 @@ func (p *Replicator) setRole(r processRole) {
 	if p.role != r {
 		p.role = r
 		p.roleChangedAt = time.Now()
+		p.usageKnownSince = p.roleChangedAt
 		p.wakeWaiters()
 	}
 }

@@ -125,9 +125,9 @@ func (r *restoreJob) plan(ctx context.Context, force bool) error {
 		KeyRings:    map[state.KeyRingKind]state.KeyRing{state.StickyKeyRing: r.backup.StickyKeys, state.TLSTicketKeyRing: r.backup.TicketKeys},
 	})
 	for _, u := range r.backup.Upstreams {
-		hasZone := func(conf *config.Upstream) bool { return conf.Key() == u.Name && conf.Zone != "" }
-		if isFinalConfig && !slices.ContainsFunc(cfg.Upstreams(), hasZone) {
-			r.warn(`upstream %q is missing from the configuration or has no "zone": its restored runtime changes are inactive until it has one`, u.Name)
+		hasName := func(conf *config.Upstream) bool { return conf.Key() == u.Name }
+		if isFinalConfig && !slices.ContainsFunc(cfg.Upstreams(), hasName) {
+			r.warn(`upstream %q is missing from the configuration: its restored runtime changes are inactive until it is added`, u.Name)
 		}
 	}
 	if r.env.Cluster.DataDir() == "" {

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )
 
@@ -115,11 +114,7 @@ func (svc *Service) editUpstream(
 	command := state.Command{}
 	note := ""
 	result, err := svc.env.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
-		e, err := newUpstreamEditor(conf, svc.env.Cluster.State())
-		if err != nil {
-			return nil, err
-		}
-		e.currentPeers = func() []*upstream.Peer { return svc.env.Balancer.PeersOf(conf.Key()) }
+		e := svc.newEditor(conf)
 		if len(w.IfMatch) > 0 {
 			if !slices.Contains(w.IfMatch, svc.etags.etag(e)) {
 				return nil, UpstreamModifiedError(conf.Name)

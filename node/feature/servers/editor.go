@@ -27,14 +27,18 @@ type upstreamEditor struct {
 	replacedServerID   state.ServerID                       // ID of the server that changeAddress is replacing
 }
 
-// newUpstreamEditor returns an editor for conf. An upstream without a zone cannot be changed at runtime.
-func newUpstreamEditor(conf *config.Upstream, s *state.State) (*upstreamEditor, error) {
-	if conf.Zone == "" {
-		return nil, admin.Errorf(admin.UpstreamHasNoZone, `upstream %q cannot be changed at runtime: it has no "zone" directive`, conf.Name)
-	}
+// newUpstreamEditor returns an editor for conf that knows no peers.
+func newUpstreamEditor(conf *config.Upstream, s *state.State) *upstreamEditor {
 	e := &upstreamEditor{conf: conf, currentPeers: func() []*upstream.Peer { return nil }}
 	e.committedEdits, _ = s.Upstream(conf.Key())
-	return e, nil
+	return e
+}
+
+// newEditor returns an editor for conf with this node's state and peers.
+func (svc *Service) newEditor(conf *config.Upstream) *upstreamEditor {
+	e := newUpstreamEditor(conf, svc.env.Cluster.State())
+	e.currentPeers = func() []*upstream.Peer { return svc.env.Balancer.PeersOf(conf.Key()) }
+	return e
 }
 
 func serverExistsError(upstream, server string) error {

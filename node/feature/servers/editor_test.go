@@ -146,10 +146,7 @@ func TestAddRejectsInvalidHostName(t *testing.T) {
 		"\xff":                  `invalid host name "\xff" in server address`,
 		strings.Repeat("a", 64): `invalid host name "` + strings.Repeat("a", 64) + `" in server address`,
 	} {
-		e, err := newUpstreamEditor(conf, &state.State{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		e := newUpstreamEditor(conf, &state.State{})
 		if _, err := e.addServer([]string{name}); fmt.Sprint(err) != cmp.Or(want, "<nil>") {
 			t.Errorf("%q: %v", name, err)
 		}
@@ -213,10 +210,7 @@ func TestUpstreamEdits(t *testing.T) {
 			u := upstreamNamed(t, cfg, "u")
 			a := testState{state: &state.State{}}
 			for text := range strings.SplitSeq(c.words, "; ") {
-				e, err := newUpstreamEditor(u, a.state)
-				if err != nil {
-					t.Fatal(err)
-				}
+				e := newUpstreamEditor(u, a.state)
 				change, err := parseEditCommand(e, text)
 				if err != nil {
 					if err.Error() != c.want {
@@ -231,14 +225,7 @@ func TestUpstreamEdits(t *testing.T) {
 			}
 		})
 	}
-	if _, err := newUpstreamEditor(upstreamNamed(t, cfg, "plain"), &state.State{}); err == nil ||
-		err.Error() != `upstream "plain" cannot be changed at runtime: it has no "zone" directive` {
-		t.Error(err)
-	}
-	e, err := newUpstreamEditor(upstreamNamed(t, cfg, "hashed"), &state.State{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	e := newUpstreamEditor(upstreamNamed(t, cfg, "hashed"), &state.State{})
 	if _, err := e.addServer([]string{"10.0.0.2:80", "backup"}); err == nil || err.Error() != `balancing method does not support parameter "backup"` {
 		t.Error(err)
 	}
@@ -263,10 +250,7 @@ func TestConcurrentAddAcceptsOne(t *testing.T) {
 		a := testState{state: &state.State{}}
 		plan := func(words string) state.Change {
 			t.Helper()
-			e, err := newUpstreamEditor(u, a.state)
-			if err != nil {
-				t.Fatal(err)
-			}
+			e := newUpstreamEditor(u, a.state)
 			change, err := parseEditCommand(e, words)
 			if err != nil {
 				t.Fatal(err)
@@ -307,10 +291,7 @@ func TestStateFileImportedOnce(t *testing.T) {
 	}
 	run := func(u *config.Upstream, words string) {
 		t.Helper()
-		e, err := newUpstreamEditor(u, a.state)
-		if err != nil {
-			t.Fatal(err)
-		}
+		e := newUpstreamEditor(u, a.state)
 		c, err := parseEditCommand(e, words)
 		if err != nil {
 			t.Fatal(err)
@@ -363,10 +344,7 @@ func TestImportLargeStateFile(t *testing.T) {
 // The balancer applies a removal shortly after it is committed, and still has the peer meanwhile.
 func TestRemovedServerDoesNotMatchAsAddress(t *testing.T) {
 	t.Parallel()
-	e, err := newUpstreamEditor(&config.Upstream{Name: "app", Zone: "app"}, &state.State{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	e := newUpstreamEditor(&config.Upstream{Name: "app", Zone: "app"}, &state.State{})
 	id := upstream.NewServerID("app", "192.0.2.1:80")
 	e.currentPeers = func() []*upstream.Peer {
 		return []*upstream.Peer{{AddrText: "192.0.2.1:80", ID: id, ServerLineID: id, AdminStateKey: id}}

@@ -16,8 +16,8 @@ import (
 const maxReadAttempts = 10
 
 // ReadUpstream calls read, possibly several times, and returns the ETag of the upstream's servers that the last call
-// saw, with the log index of their last change. The ETag is the same on all nodes, and empty for an upstream without a
-// zone. Because the balancer lags behind the replicated state, ReadUpstream takes the ETag, waits for the balancer to
+// saw, with the log index of their last change. The ETag is the same on all nodes.
+// Because the balancer lags behind the replicated state, ReadUpstream takes the ETag, waits for the balancer to
 // apply that state, calls read, and retries if the ETag has changed.
 func (svc *Service) ReadUpstream(ctx context.Context, name string, read func()) (etag string, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
@@ -43,10 +43,7 @@ func (svc *Service) etag(name string, s *state.State) (string, uint64) {
 	if err != nil {
 		return "", 0
 	}
-	e, err := newUpstreamEditor(conf, s)
-	if err != nil {
-		return "", 0
-	}
+	e := newUpstreamEditor(conf, s)
 	return svc.etags.etag(e), e.committedEdits.Modified
 }
 

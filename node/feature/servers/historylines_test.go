@@ -51,10 +51,7 @@ func (h *stateFileHistory) commit(c state.Command) {
 // edit commits a change. Versions that did not record the server's line are simulated without recordLine.
 func (h *stateFileHistory) edit(recordLine bool, plan func(*upstreamEditor) (state.Change, error)) {
 	h.t.Helper()
-	e, err := newUpstreamEditor(h.conf, h.state)
-	if err != nil {
-		h.t.Fatal(err)
-	}
+	e := newUpstreamEditor(h.conf, h.state)
 	change, err := plan(e)
 	if err != nil {
 		h.t.Fatal(err)

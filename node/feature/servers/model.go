@@ -11,7 +11,7 @@ import (
 // Upstream is a group of servers.
 type Upstream struct {
 	Name string `json:"name"`
-	// Changeable is set if the upstream has a zone, so its servers can be changed at runtime.
+	// Changeable is set if the upstream has a zone, so that the NGINX Plus API and "api write=on" can change its servers too.
 	Changeable bool `json:"changeable"`
 	Queued     int  `json:"queued,omitempty"` // requests waiting for a server
 	// Locality describes whether this node prefers upstream servers in its own locality, and why. It is empty without

@@ -91,7 +91,7 @@ func annotateWithConfigFile(changes []Override, upstreams []*config.Upstream) []
 		byKey[o.Upstream] = nil
 	}
 	for _, u := range upstreams {
-		if _, changed := byKey[string(u.Key())]; !changed || u.Zone == "" {
+		if _, changed := byKey[string(u.Key())]; !changed {
 			continue
 		}
 		byKey[string(u.Key())] = u

@@ -21,6 +21,7 @@ const (
 	KindDiscoveryFailing     = "discovery"
 	KindRuntimeOverride      = "override"
 	KindRetryBudgetExhausted = "retry_budget"
+	kindStickyMiss           = "sticky_miss"
 )
 
 var problemKinds = admin.ProblemKinds{
@@ -54,6 +55,10 @@ var problemKinds = admin.ProblemKinds{
 		Component: "upstream",
 		Action:    ResetOverridesHint,
 	},
+	kindStickyMiss: {
+		Severity:  admin.Notice,
+		Component: "upstream",
+	},
 	KindRetryBudgetExhausted: {
 		Severity:  admin.Warning,
 		Component: "upstream",
@@ -63,7 +68,7 @@ var problemKinds = admin.ProblemKinds{
 
 // Problems implements admin.Feature.
 func (svc *Service) Problems() []admin.Problem {
-	return findProblems(svc.upstreamHealth(), svc.env.Syncer.DNSProblems())
+	return append(findProblems(svc.upstreamHealth(), svc.env.Syncer.DNSProblems()), svc.stickyMissProblems()...)
 }
 
 // ProblemsOf derives the problems from the documents of a node that is too old to report them itself.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/node/admin"
 )
 
@@ -106,6 +107,28 @@ var (
 		Summary: "Search upstream servers, with each node's counters",
 		Query:   []string{"upstream", "protocol", "id", "plus_id", "search", "offset", "limit"},
 	}
+	AllUsageEndpoint = admin.Endpoint[admin.None, []idle.UpstreamUsage]{
+		Method:  "GET",
+		Path:    "/upstream-usage",
+		Role:    admin.RoleViewer,
+		Right:   admin.RightRead,
+		Summary: "List the use of all upstream servers, summed over all nodes",
+	}
+	UsageEndpoint = admin.Endpoint[admin.None, idle.UpstreamUsage]{
+		Method:  "GET",
+		Path:    "/upstreams/{upstream}/usage",
+		Role:    admin.RoleViewer,
+		Right:   admin.RightRead,
+		Summary: "Get the use of an upstream's servers by all nodes, and for how long they have been idle",
+		Query:   []string{"server", "roll"},
+	}
+	ConnectionEndpoint = admin.Endpoint[admin.None, idle.Connection]{
+		Method:  "GET",
+		Path:    "/upstreams/{upstream}/servers/{server}/connection",
+		Role:    admin.RoleOperator,
+		Right:   admin.RightManage,
+		Summary: "Test whether this node can connect to a server",
+	}
 )
 
 // Routes implements admin.Feature.
@@ -114,12 +137,21 @@ func (svc *Service) Routes() []admin.Route {
 		ListEndpoint.Handle(func(*admin.Request, admin.None) ([]Upstream, error) { return svc.Upstreams(""), nil }),
 		GetEndpoint.Handle(svc.handleGet),
 		AddEndpoint.HandleDescribed(describeAdd, func(r *admin.Request, body AddServerRequest) (admin.Result, error) {
+			if err := svc.permitChange(r, r.Params["upstream"]); err != nil {
+				return admin.Result{}, err
+			}
 			return svc.AddServer(r.Context(), r.Write, r.Params["upstream"], body)
 		}),
 		EditEndpoint.HandleDescribed(describeEdit, func(r *admin.Request, edit ServerEdit) (admin.Result, error) {
+			if err := svc.permitChange(r, r.Params["upstream"]); err != nil {
+				return admin.Result{}, err
+			}
 			return svc.EditServer(r.Context(), r.Write, r.Params["upstream"], r.Params["server"], edit)
 		}),
 		RemoveEndpoint.Handle(func(r *admin.Request, _ admin.None) (admin.Result, error) {
+			if err := svc.permitChange(r, r.Params["upstream"]); err != nil {
+				return admin.Result{}, err
+			}
 			return svc.RemoveServer(r.Context(), r.Write, r.Params["upstream"], r.Params["server"])
 		}),
 		ResetEndpoint.HandleDescribed(describeReset, func(r *admin.Request, _ admin.None) (ResetResult, error) {
@@ -132,7 +164,20 @@ func (svc *Service) Routes() []admin.Route {
 			return svc.upstreamStates(r.Params["upstream"], svc.healthViews(r.Context())), nil
 		}),
 		SearchEndpoint.Handle(svc.handleSearch),
+		AllUsageEndpoint.Handle(svc.handleAllUsage),
+		UsageEndpoint.Handle(svc.handleUsage),
+		ConnectionEndpoint.Handle(svc.handleConnection),
 	}
+}
+
+// permitChange returns an error if the caller may not change an upstream. As in the NGINX Plus API, an api location without roles may
+// change only those with a zone.
+func (svc *Service) permitChange(r *admin.Request, name string) error {
+	conf, err := svc.findUpstream(name)
+	if err != nil || conf.Zone != "" || r.Permit(admin.RoleOperator, admin.RightManage) == nil {
+		return nil // the change itself reports an unknown upstream
+	}
+	return admin.Errorf(admin.UpstreamHasNoZone, `upstream %q cannot be changed at runtime: it has no "zone" directive`, conf.Name)
 }
 
 func (svc *Service) handleGet(r *admin.Request, _ admin.None) (Upstream, error) {
@@ -165,6 +210,14 @@ func (svc *Service) handleUndo(r *admin.Request, _ admin.None) (admin.Result, er
 	index, err := ParseChangeIndex(r.Params["index"])
 	if err != nil {
 		return admin.Result{}, err
+	}
+	for _, change := range svc.env.Raft().History() {
+		if change.Index != index || len(change.Servers) == 0 {
+			continue
+		}
+		if err := svc.permitChange(r, string(change.Servers[0].Upstream)); err != nil {
+			return admin.Result{}, err
+		}
 	}
 	return svc.undo(r.Context(), r.Write, index)
 }

@@ -7,19 +7,28 @@
 //	override.go   runtime changes compared with the configuration file, and reset
 //	status.go     the upstreams as this node sees them
 //	states.go     the states of the servers on all nodes; search.go adds counters and pages
+//	usage.go      whether the cluster still uses a server; usage_node.go has each node's part
 //	problems.go   health problems; events.go has the events and the server-sent updates
 package servers
 
 import (
 	"net/url"
+	"time"
 
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/node/admin"
 )
 
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	admin.BaseFeature
+	// OldProcessUses is replica.Replicator.OldProcessUses. It must be set before the cluster is open, if the node can be upgraded.
+	OldProcessUses func() (map[config.UpstreamKey]idle.Uses, idle.Status)
+
 	env           *admin.Env
+	rolls         rollTracker
+	usageQuery    *admin.Query[usageRequest, nodeUsage]
 	etags         etagCache
 	viewQuery     *admin.Query[admin.None, PeerHealthView]
 	countersQuery *admin.Query[url.Values, nodeServerCounters]
@@ -30,5 +39,10 @@ func New(env *admin.Env) *Service {
 	svc := &Service{env: env}
 	svc.viewQuery = admin.NewQuery(env, "views", svc.localPeerHealthView)
 	svc.countersQuery = admin.NewPathQuery(env, "servers", svc.localServerCounters)
+	svc.usageQuery = admin.NewQuery(env, "usage", svc.localUsage)
+	svc.usageQuery.Timeout = usageTimeout
+	svc.OldProcessUses = func() (map[config.UpstreamKey]idle.Uses, idle.Status) {
+		return nil, idle.Status{IdleMS: time.Since(env.Started).Milliseconds()}
+	}
 	return svc
 }

@@ -14,10 +14,7 @@ import (
 // runCommand applies an admin command line to an upstream.
 func (a *testState) runCommand(t *testing.T, conf *upstreamEditor, words string) {
 	t.Helper()
-	e, err := newUpstreamEditor(conf.conf, a.state)
-	if err != nil {
-		t.Fatal(err)
-	}
+	e := newUpstreamEditor(conf.conf, a.state)
 	c, err := parseEditCommand(e, words)
 	if err != nil {
 		t.Fatal(err)
@@ -136,10 +133,7 @@ func TestOneOfManyServersCostsLittle(t *testing.T) {
 		{"remove", func(e *upstreamEditor) (state.Change, error) { n--; return e.removeServer(name(n + 1)) }, func() int { return n }},
 	} {
 		allocations := testing.AllocsPerRun(5, func() {
-			e, err := newUpstreamEditor(conf, a.state)
-			if err != nil {
-				t.Fatal(err)
-			}
+			e := newUpstreamEditor(conf, a.state)
 			change, err := tt.change(e)
 			if err != nil {
 				t.Fatal(err)

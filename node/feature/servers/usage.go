@@ -1,0 +1,273 @@
+package servers
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/admin"
+)
+
+// usageTimeout limits the query of all nodes. A node waits up to a second for its old processes.
+const usageTimeout = 1500 * time.Millisecond
+
+// clusterUsage holds the responses of all nodes to one usageRequest.
+type clusterUsage struct {
+	byNode map[string]nodeUsage
+	unused idle.Status // of a server that no node has used
+	time   time.Time
+}
+
+// collectUsage asks every node that may serve clients.
+func (svc *Service) collectUsage(ctx context.Context, request usageRequest) *clusterUsage {
+	c := &clusterUsage{byNode: map[string]nodeUsage{}, unused: idle.Status{IdleMS: math.MaxInt64}, time: time.Now()}
+	stoppedAt := map[string]time.Time{}
+	for _, m := range svc.env.Cluster.Members() {
+		if !m.Alive && m.Restarting && !m.KeepsServing {
+			stoppedAt[m.ID] = m.AliveChangedAt
+		}
+	}
+	var serving []admin.Node
+	for _, n := range svc.env.Nodes() {
+		if at, hasStopped := stoppedAt[n.ID]; hasStopped && !n.Self {
+			c.unused.IdleMS = min(c.unused.IdleMS, time.Since(at).Milliseconds()) // it may have used any server until then
+		} else {
+			serving = append(serving, n)
+		}
+	}
+	responses, coverage := svc.usageQuery.All(ctx, serving, request)
+	for _, missing := range coverage.Missing {
+		problem := missing.Reason
+		if problem == admin.ReasonUnreachable {
+			problem = "does not respond"
+		}
+		c.unused.Unknown = append(c.unused.Unknown, fmt.Sprintf("node %s %s", missing.Node, problem))
+	}
+	for i, node := range coverage.Nodes {
+		c.byNode[node] = responses[i]
+		c.unused.IdleMS = min(c.unused.IdleMS, responses[i].Unused.IdleMS)
+		for _, problem := range responses[i].Unused.Unknown {
+			c.unused.Unknown = append(c.unused.Unknown, fmt.Sprintf("node %s %s", node, problem))
+		}
+	}
+	return c
+}
+
+// upstream sums the nodes' figures for an upstream. It lists the addresses of peers, and then the other addresses that were used.
+func (c *clusterUsage) upstream(key config.UpstreamKey, peers []*upstream.Peer) idle.UpstreamUsage {
+	out := idle.UpstreamUsage{Name: string(key), Servers: []idle.ServerUsage{}, StickyMisses: map[string]uint64{}}
+	uses := idle.Uses{}
+	for _, node := range c.byNode {
+		for addr, use := range node.Upstreams[key].Uses {
+			uses.Add(addr, use)
+		}
+		for cause, n := range node.Upstreams[key].StickyMisses {
+			out.StickyMisses[cause] += n
+		}
+	}
+	isListed := map[string]bool{}
+	add := func(s idle.ServerUsage) {
+		if !isListed[s.Address] {
+			isListed[s.Address] = true
+			c.addFigures(&s, key, uses)
+			out.Servers = append(out.Servers, s)
+		}
+	}
+	for _, p := range peers {
+		if !p.IsTerminating() {
+			add(idle.ServerUsage{Address: p.AddrText, Backup: p.Backup})
+		}
+	}
+	for _, p := range peers {
+		add(idle.ServerUsage{Address: p.AddrText, Backup: p.Backup, Removed: true})
+	}
+	for _, addr := range slices.Sorted(maps.Keys(uses)) {
+		add(idle.ServerUsage{Address: addr, Removed: true})
+	}
+	out.Status = c.statusOf(out.Servers)
+	return out
+}
+
+func (c *clusterUsage) addFigures(s *idle.ServerUsage, key config.UpstreamKey, uses idle.Uses) {
+	s.Status = c.unused
+	if use, wasUsed := uses[s.Address]; wasUsed {
+		s.Status = s.Merge(use.Status())
+		s.LastUsed = c.time.Add(-use.Age).UTC().Truncate(time.Millisecond)
+	}
+	for _, node := range c.byNode {
+		s.Requests += node.Upstreams[key].Peers[s.Address].Requests
+		s.Fails += node.Upstreams[key].Peers[s.Address].Fails
+	}
+}
+
+func (c *clusterUsage) statusOf(servers []idle.ServerUsage) idle.Status {
+	status := c.unused
+	for i := range servers {
+		status = status.Merge(servers[i].Status)
+	}
+	return status
+}
+
+// addNodeDetails adds each node's view of the servers, and the rolls that the nodes have seen.
+func (c *clusterUsage) addNodeDetails(u *idle.UpstreamUsage) {
+	for i := range u.Servers {
+		s := &u.Servers[i]
+		s.Nodes = map[string]idle.NodeView{}
+		for name, node := range c.byNode {
+			if p, found := node.Upstreams[config.UpstreamKey(u.Name)].Peers[s.Address]; found {
+				s.Nodes[name] = p.NodeView
+			}
+		}
+	}
+	u.RollAgesMS = map[string]int64{}
+	for _, node := range c.byNode {
+		for id, age := range node.Rolls {
+			if known, found := u.RollAgesMS[id]; !found || age.Milliseconds() < known {
+				u.RollAgesMS[id] = age.Milliseconds()
+			}
+		}
+	}
+}
+
+// IdleStatus returns the use of an upstream by all nodes.
+func (svc *Service) IdleStatus(ctx context.Context, key config.UpstreamKey) idle.Status {
+	return svc.collectUsage(ctx, usageRequest{Upstream: key}).upstream(key, nil).Status
+}
+
+func (svc *Service) handleAllUsage(r *admin.Request, _ admin.None) ([]idle.UpstreamUsage, error) {
+	c := svc.collectUsage(r.Context(), usageRequest{})
+	list := []idle.UpstreamUsage{}
+	for _, u := range selectUpstreams(svc.env.Balancer.UpstreamConfigs(), "", "") {
+		list = append(list, c.upstream(u.Key(), svc.env.Balancer.PeersOf(u.Key())))
+	}
+	return list, nil
+}
+
+// maxRollIDLen limits the parameter "roll".
+const maxRollIDLen = 32
+
+func (svc *Service) handleUsage(r *admin.Request, _ admin.None) (out idle.UpstreamUsage, err error) {
+	conf, err := svc.findUpstream(r.Params["upstream"])
+	if err != nil {
+		return out, err
+	}
+	key := conf.Key()
+	roll := r.Params["roll"]
+	if err := r.Permit(admin.RoleOperator, admin.RightManage); roll != "" && err != nil {
+		return out, err
+	}
+	if err := admin.ValidatePrintable("roll", roll, maxRollIDLen); err != nil {
+		return out, err
+	}
+	var e *upstreamEditor
+	etag, _ := svc.ReadUpstream(r.Context(), string(key), func() { e = svc.newEditor(conf) })
+	c := svc.collectUsage(r.Context(), usageRequest{Upstream: key, Roll: roll})
+	out = c.upstream(key, e.currentPeers())
+	if name := r.Params["server"]; name != "" {
+		out.Servers, err = e.selectServers(out.Servers, name)
+		if err != nil {
+			return out, e.toError(err)
+		}
+		out.Status = c.statusOf(out.Servers)
+	}
+	out.ETag = etag
+	out.HasHealthChecks = svc.env.Balancer.HealthCheckStatus(key) != nil
+	c.addNodeDetails(&out)
+	e.addAdminStates(out.Servers)
+	svc.addOtherUpstreams(&out)
+	return out, nil
+}
+
+// selectServers returns the elements of list that a server's name, route, ID or address stands for.
+func (e *upstreamEditor) selectServers(list []idle.ServerUsage, name string) ([]idle.ServerUsage, error) {
+	selected := map[string]bool{canonicalAddress(name): true}
+	for _, p := range e.peersAtAddress(name) {
+		selected[p.AddrText] = true
+	}
+	lines := e.findServers(name)
+	for _, line := range lines {
+		id := upstream.ServerID(line.ID)
+		if edited, ok := e.committedEdits.Edited.Get(line.ID); ok && edited.Edit.Route != nil {
+			configured := e.lastMatchedLine[line.ID]
+			configured.ApplyEdit(&edited.Edit)
+			id = upstream.ConfigLineID(e.conf.Key(), &configured)
+		}
+		for _, p := range e.currentPeers() {
+			selected[p.AddrText] = selected[p.AddrText] || p.ServerLineID == id
+		}
+	}
+	list = slices.DeleteFunc(list, func(s idle.ServerUsage) bool { return !selected[s.Address] })
+	if _, hasAdminState := e.findAddressWithAdminState(name); len(list)+len(lines) == 0 && !hasAdminState {
+		return nil, unknownServerError(e.conf.Name, name)
+	}
+	return list, nil
+}
+
+// addAdminStates adds the admin state that a change of each address would replace.
+func (e *upstreamEditor) addAdminStates(list []idle.ServerUsage) {
+	keys := map[string]upstream.ServerID{}
+	for _, p := range slices.Backward(e.currentPeers()) {
+		keys[p.AddrText] = p.AdminStateKey
+	}
+	for i := range list {
+		s := &list[i]
+		key, found := keys[s.Address]
+		if !found {
+			key = upstream.NewServerID(e.conf.Key(), s.Address)
+		}
+		record, _ := e.committedEdits.AdminStates.Get(state.ServerID(key))
+		s.AdminState = string(record.State)
+		s.AdminStateReason = record.Reason
+		s.AdminStateActor = record.Actor
+	}
+}
+
+func (svc *Service) addOtherUpstreams(u *idle.UpstreamUsage) {
+	byAddr := map[string]*idle.ServerUsage{}
+	for i := range u.Servers {
+		byAddr[u.Servers[i].Address] = &u.Servers[i]
+	}
+	for _, p := range svc.env.Balancer.Peers() {
+		if s := byAddr[p.Addr]; s != nil && string(p.Upstream) != u.Name {
+			s.OtherUpstreams = append(s.OtherUpstreams, string(p.Upstream))
+		}
+	}
+	for _, s := range byAddr {
+		slices.Sort(s.OtherUpstreams)
+		s.OtherUpstreams = slices.Compact(s.OtherUpstreams)
+	}
+}
+
+// connectTimeout limits the attempt of ConnectionEndpoint.
+const connectTimeout = 2 * time.Second
+
+func (svc *Service) handleConnection(r *admin.Request, _ admin.None) (idle.Connection, error) {
+	conf, err := svc.findUpstream(r.Params["upstream"])
+	if err != nil {
+		return idle.Connection{}, err
+	}
+	peers := svc.newEditor(conf).peersAtAddress(r.Params["server"])
+	if len(peers) == 0 {
+		return idle.Connection{}, unknownServerError(conf.Name, r.Params["server"])
+	}
+	network := "tcp"
+	address := peers[0].AddrText
+	if path := peers[0].Addr.Path; path != "" {
+		network = "unix"
+		address = path
+	}
+	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(r.Context(), network, address)
+	if err != nil {
+		return idle.Connection{Reason: errno.Text(err)}, nil
+	}
+	return idle.Connection{Connected: true}, conn.Close()
+}

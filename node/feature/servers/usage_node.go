@@ -1,0 +1,126 @@
+package servers
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/upstream"
+)
+
+// usageRequest is the request of the RPC "usage".
+type usageRequest struct {
+	Upstream config.UpstreamKey `json:"upstream,omitempty"` // empty for all
+	Roll     string             `json:"roll,omitempty"`     // the ID of the roll that asks
+}
+
+// nodeUsage is the response of the RPC "usage".
+type nodeUsage struct {
+	// Unused is the status of a server that the node has never used.
+	Unused    idle.Status                              `json:"unused"`
+	Upstreams map[config.UpstreamKey]nodeUpstreamUsage `json:"upstreams"`
+	Rolls     map[string]time.Duration                 `json:"rolls,omitempty"` // by ID, the time since each roll of the upstream last asked
+}
+
+type nodeUpstreamUsage struct {
+	Uses         idle.Uses                `json:"uses,omitempty"`
+	Peers        map[string]nodePeerUsage `json:"peers,omitempty"` // by address
+	StickyMisses map[string]uint64        `json:"sticky_misses,omitempty"`
+}
+
+type nodePeerUsage struct {
+	idle.NodeView
+	Requests uint64 `json:"requests,omitempty"`
+	Fails    uint64 `json:"fails,omitempty"`
+}
+
+func (svc *Service) localUsage(request usageRequest) nodeUsage {
+	out := nodeUsage{Upstreams: map[config.UpstreamKey]nodeUpstreamUsage{}, Rolls: svc.rolls.touch(request.Upstream, request.Roll)}
+	// The states are read first. A server that is drained then, and unused afterwards, cannot have got a new client in between.
+	for _, u := range svc.env.Balancer.Upstreams(request.Upstream) {
+		key := u.Config.Key()
+		out.Upstreams[key] = nodeUpstreamUsage{Peers: svc.localPeerUsage(key, u.Pool.Peers), StickyMisses: svc.localStickyMisses(key)}
+	}
+	if _, found := out.Upstreams[request.Upstream]; !found && request.Upstream != "" {
+		out.Upstreams[request.Upstream] = nodeUpstreamUsage{} // an earlier configuration may still have requests on it
+	}
+	oldProcessUses, unused := svc.OldProcessUses()
+	out.Unused = unused
+	for key, u := range out.Upstreams {
+		u.Uses = svc.env.Balancer.ServerUses(key)
+		for addr, use := range oldProcessUses[key] {
+			u.Uses.Add(addr, use)
+		}
+		out.Upstreams[key] = u
+	}
+	return out
+}
+
+func (svc *Service) localPeerUsage(key config.UpstreamKey, peers []upstream.PeerStatus) map[string]nodePeerUsage {
+	if c := svc.env.Cluster; c.Config() != nil && !c.HasOpenedPorts() {
+		return nil // the node routes no client by its states, which may be outdated
+	}
+	byAddr := map[string]nodePeerUsage{}
+	slices.SortStableFunc(peers, func(a, b upstream.PeerStatus) int { return int(b.State) - int(a.State) })
+	for i := range peers { // of several peers with one address, the most usable one sets the state
+		p := &peers[i]
+		usage := byAddr[p.Addr]
+		usage.State = p.State.String()
+		usage.Requests += p.Requests
+		usage.Fails += p.Fails
+		byAddr[p.Addr] = usage
+	}
+	for _, check := range svc.env.Balancer.HealthCheckStatus(key) {
+		usage, found := byAddr[check.Peer.Addr]
+		if !found {
+			continue
+		}
+		usage.RunsChecks = check.IsProber
+		if !check.PassedProbesBeganAt.IsZero() {
+			usage.PassedCheckAgeMS = new(time.Since(check.PassedProbesBeganAt).Milliseconds())
+		}
+		byAddr[check.Peer.Addr] = usage
+	}
+	return byAddr
+}
+
+// rollTracker remembers when each roll last asked for the usage, so that another one can tell whether it still runs.
+type rollTracker struct {
+	mu       sync.Mutex
+	lastSeen map[trackedRoll]time.Time
+}
+
+type trackedRoll struct {
+	upstream config.UpstreamKey
+	id       string
+}
+
+// rollRetention is how long a silent roll is remembered.
+const rollRetention = time.Hour
+
+// maxTrackedRolls limits the rolls that a node remembers.
+const maxTrackedRolls = 1000
+
+// touch records a request of the roll with an ID, if that is not empty. It returns the time since the last request of each roll of
+// the upstream.
+func (t *rollTracker) touch(key config.UpstreamKey, id string) map[string]time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.lastSeen, func(_ trackedRoll, at time.Time) bool { return time.Since(at) > rollRetention })
+	if t.lastSeen == nil || len(t.lastSeen) > maxTrackedRolls { // the running ones return within a second
+		t.lastSeen = map[trackedRoll]time.Time{}
+	}
+	if id != "" {
+		t.lastSeen[trackedRoll{upstream: key, id: id}] = time.Now()
+	}
+	ages := map[string]time.Duration{}
+	for roll, at := range t.lastSeen {
+		if roll.upstream == key {
+			ages[roll.id] = time.Since(at)
+		}
+	}
+	return ages
+}

@@ -1,0 +1,112 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/lb/sticky"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/store"
+)
+
+// plainCookies keeps the unencrypted sticky cookies of a node valid when an upgrade gives it its first key, as "weir cluster init" does.
+// All nodes accept them for one lifetime of the cookie, and replace them.
+type plainCookies struct {
+	admin.BaseFeature
+	env *admin.Env
+
+	mu          sync.Mutex
+	uncommitted map[config.UpstreamKey]time.Time // what this node has yet to add to the document
+}
+
+// plainCookiesDocument holds, by upstream, the time until which unencrypted cookies are accepted.
+type plainCookiesDocument struct {
+	Until map[config.UpstreamKey]time.Time `json:"until"`
+}
+
+var storedPlainCookies = store.Document[plainCookiesDocument]{Key: "sticky/unencrypted", Version: 1}
+
+// plainCookiesRetryInterval is the delay between the attempts to store the document.
+const plainCookiesRetryInterval = 200 * time.Millisecond
+
+func (n *Node) newPlainCookies(env *admin.Env) *plainCookies {
+	c := &plainCookies{env: env}
+	if n.oldProcessLackedDataDir && n.cfg.Data != "" {
+		c.uncommitted = plainCookieExpiries(n.cfg)
+	}
+	env.Cluster.AddBeforeServingHook(c.StateLoaded)
+	return c
+}
+
+// plainCookieExpiries returns when the last unencrypted cookie of each upstream expires, if cfg has run without a data directory until now.
+func plainCookieExpiries(cfg *config.Config) map[config.UpstreamKey]time.Time {
+	until := map[config.UpstreamKey]time.Time{}
+	for _, u := range cfg.Upstreams() {
+		if u.Sticky.Kind == config.StickyCookieKind && len(cfg.HTTP.StickyKeys) == 0 {
+			until[u.Key()] = time.Now().Add(sticky.IDLifetime(u.Sticky.Cookie.Expires))
+		}
+	}
+	return until
+}
+
+// StateLoaded implements admin.StateListener. It passes the times to the balancer.
+func (c *plainCookies) StateLoaded() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	stored, _, _ := storedPlainCookies.Read(c.env.Cluster.Store()) // an unreadable document accepts no cookie
+	until := map[config.UpstreamKey]time.Time{}
+	maps.Copy(until, stored.Until)
+	maps.Copy(until, c.uncommitted)
+	c.env.Balancer.SetPlainStickyCookies(until, len(c.uncommitted) > 0)
+}
+
+// Controllers implements admin.Feature.
+func (c *plainCookies) Controllers() []admin.Controller {
+	return []admin.Controller{{Name: "unencrypted sticky cookies", Run: c.run}}
+}
+
+func (c *plainCookies) run(ctx context.Context) {
+	for !c.commit(ctx) && tick.Sleep(ctx, plainCookiesRetryInterval) {
+	}
+	for {
+		changed := c.env.Cluster.Store().Changed()
+		c.StateLoaded()
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// commit stores c.uncommitted, and reports whether that is done. It waits for the key to be committed first: the old process can decrypt
+// cookies only then, so this one must not issue any earlier.
+func (c *plainCookies) commit(ctx context.Context) bool {
+	if len(c.uncommitted) == 0 { // only this goroutine changes it
+		return true
+	}
+	if len(c.env.Cluster.State().KeyRing(state.StickyKeyRing)) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
+	defer cancel()
+	_, err := storedPlainCookies.Update(ctx, c.env.Cluster.Store(), func(d *plainCookiesDocument) ([]store.Write, error) {
+		if d.Until == nil {
+			d.Until = map[config.UpstreamKey]time.Time{}
+		}
+		maps.Copy(d.Until, c.uncommitted)
+		return nil, nil
+	})
+	if err != nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.uncommitted = nil
+	return true
+}
