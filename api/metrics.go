@@ -194,6 +194,11 @@ var (
 		[]string{"server", "upstream"},
 	}
 	upstreamQueuedRequests = metricSpec{"weir_upstream_queued_requests", "Requests waiting in the queue of an upstream.", []string{"upstream"}}
+	upstreamStickyMisses   = metricSpec{
+		"weir_upstream_sticky_misses_total",
+		"Total requests with a sticky session that did not get its server, by cause.",
+		[]string{"cause", "upstream"},
+	}
 
 	cacheResponsesTotal = metricSpec{"weir_cache_responses_total", "Total responses that used a cache, by cache status.", []string{"cache", "status"}}
 	cacheSentBytes      = metricSpec{"weir_cache_sent_bytes_total", "Total bytes of responses that used a cache, by cache status.", []string{"cache", "status"}}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -19,6 +20,7 @@ type upstreamSample struct {
 	key         config.UpstreamKey
 	states      []upstream.PeerState // sorted by address; peers that share one have the healthiest of their states
 	queued      int
+	isSticky    bool
 	hasCounters bool // see maxListedWithoutTraffic
 }
 
@@ -38,6 +40,7 @@ func writeUpstreamServerMetrics(w *metricsWriter, b *lb.Balancer) {
 			w.sample(uint64(u.queued), string(u.key))
 		}
 	}
+	writeStickyMissMetrics(w, b, upstreams)
 	w.beginFamily(serverStateMetric, gaugeType)
 	for _, u := range upstreams {
 		for _, p := range u.states {
@@ -75,6 +78,7 @@ func upstreamSamples(b *lb.Balancer) []upstreamSample {
 			key:         conf.Key(),
 			states:      slices.CompactFunc(states, func(a, b upstream.PeerState) bool { return a.Addr == b.Addr }),
 			queued:      pool.QueueLen(),
+			isSticky:    pool.IsSticky(),
 			hasCounters: len(configs) <= maxListedWithoutTraffic || pool.WasUsed(),
 		})
 	}
@@ -158,4 +162,21 @@ func serverLatencyBounds() (bounds []time.Duration) {
 		}
 	})
 	return bounds
+}
+
+// writeStickyMissMetrics lists every cause, so that increase() sees the first miss.
+func writeStickyMissMetrics(w *metricsWriter, b *lb.Balancer, upstreams []upstreamSample) {
+	w.beginFamily(upstreamStickyMisses, counterType)
+	for _, u := range upstreams {
+		if !u.isSticky || !u.hasCounters {
+			continue
+		}
+		var requests [stickymiss.NumCauses]uint64
+		for _, count := range b.StickyMisses(u.key) {
+			requests[count.Cause] = count.Requests
+		}
+		for cause := range stickymiss.NumCauses {
+			w.sample(requests[cause], cause.String(), string(u.key))
+		}
+	}
 }

@@ -16,7 +16,7 @@ func packageLayers() [][]string {
 		},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/hook", "internal/hostsfile", "internal/outcome", "internal/runas",
-			"internal/suggest",
+			"internal/roll", "internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
 		{

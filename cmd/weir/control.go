@@ -39,7 +39,8 @@ type commandInvocation struct {
 	out    io.Writer
 	errOut io.Writer // for warnings while out carries data
 
-	pollsRollout bool // the server is an api location without roles, which does not allow rollout.AwaitEndpoint
+	numLiteralArgs int  // how many of args follow "--"
+	pollsRollout   bool // the server is an api location without roles, which does not allow rollout.AwaitEndpoint
 }
 
 // commandOptions holds the options of a commandInvocation.
@@ -63,6 +64,7 @@ type commandOptions struct {
 	clusterID                string // cluster ID that the user passes to confirm an irreversible command
 	leaderWaitTimeout        *time.Duration
 	drainTimeout             *time.Duration
+	untilIdle                *time.Duration
 	upgradeBinary            string // binary to run for an upgrade (--binary)
 	upgradeStartTimeout      string
 	rollbackWindow           string
@@ -72,6 +74,7 @@ type commandOptions struct {
 	requestFilter            requestFilter
 	auditFilter              auditFilter
 	release                  releaseOptions
+	roll                     rollOptions
 	setup                    setupOptions
 	secretFile               string // weir secret set: the file with the value
 	keyvalTTL                *time.Duration
@@ -105,9 +108,9 @@ func runControlCommand(group string, subcommands []subcommand, args []string, st
 	if len(e.args) == 0 && e.opts.printsJSON() && !e.opts.showHelp {
 		return e.reportError(&usageError{fmt.Sprintf("usage: weir %s COMMAND [OPTION]...", group)}, stderr)
 	}
-	requested := e.opts.showHelp || wantsHelp(e.args)
-	if len(e.args) == 0 || wantsHelp(e.args) {
-		return printGroupHelp(group, subcommands, requested, stdout, stderr)
+	wantsGroupHelp := wantsHelp(e.args[:len(e.args)-e.numLiteralArgs])
+	if len(e.args) == 0 || wantsGroupHelp {
+		return printGroupHelp(group, subcommands, e.opts.showHelp || wantsGroupHelp, stdout, stderr)
 	}
 	v, err := findSubcommand(group, subcommands, e.args[0])
 	if err == nil && (e.opts.showHelp || (group == "" && wantsHelp(e.args[1:]))) {
@@ -183,6 +186,7 @@ func (e *commandInvocation) parseArgs(args []string) error {
 		args = args[1:]
 		if word == "--" {
 			e.args = append(e.args, args...)
+			e.numLiteralArgs = len(args)
 			break
 		}
 		if len(word) < 2 || word[0] != '-' {
@@ -227,6 +231,7 @@ func (o *commandOptions) targets() map[string]any {
 		"--watch":        &o.rollbackWindow,
 		"--wait":         &o.leaderWaitTimeout,
 		"--timeout":      &o.drainTimeout,
+		"--until-idle":   &o.untilIdle,
 		"--listen":       &o.setup.node.Listen,
 		"--node-name":    &o.setup.node.Name,
 		"--data":         &o.setup.node.DataDir,
@@ -234,6 +239,9 @@ func (o *commandOptions) targets() map[string]any {
 		"--virtual-ip":   &o.setup.virtualIPs,
 
 		"--accept-shared-config": &o.setup.acceptSharedConfig,
+		"--continue-on-timeout":  &o.roll.continueOnTimeout,
+		"--ready-timeout":        &o.roll.readyTimeout,
+		"--parallel":             &o.roll.parallel,
 
 		"--role":          &o.role,
 		"--expires":       &o.expires,

@@ -210,6 +210,13 @@ func (v *subcommand) optionsHelp() [][2]string {
 	})
 }
 
+func (v *subcommand) timeoutHelp() string {
+	if strings.HasPrefix(v.argsUsage, "UPSTREAM ") && (v.name == "drain" || v.name == "roll") {
+		return "Fail if a server is not idle after TIME (default: 15m)"
+	}
+	return "Stop waiting after TIME (default: no limit)"
+}
+
 // allOptionsHelp describes every option, in the words that suit this command.
 func (v *subcommand) allOptionsHelp() [][2]string {
 	return [][2]string{
@@ -226,7 +233,11 @@ func (v *subcommand) allOptionsHelp() [][2]string {
 		{"--json", "Like -o json, with the field names of API version 1"},
 		{"--linearizable", "Include every change committed so far on any node (needs a quorum)"},
 		{"--wait TIME", "How long to wait for a leader; 0 fails immediately (default: 5s)"},
-		{"--timeout TIME", "Stop waiting after TIME (default: no limit)"},
+		{"--until-idle TIME", "Wait until no node has used the drained servers for TIME"},
+		{"--timeout TIME", v.timeoutHelp()},
+		{"--continue-on-timeout", "Restart a server that is still in use at the timeout"},
+		{"--ready-timeout TIME", "Time for a server to start (default: --timeout, from 30s to 5m)"},
+		{"--parallel N", "Restart up to N servers at a time (default: 1)"},
 		{"--force", map[string]string{
 			"apply":    "Go on even if clients would fail, or a node has crashed loading it",
 			"rollback": "Go on even if clients would fail, or a node has crashed loading it",

@@ -18,10 +18,11 @@ import (
 // upstreamSubcommands returns the subcommands of `weir upstream`.
 func upstreamSubcommands() []subcommand {
 	return []subcommand{
-		{"list", "[UPSTREAM]", "List servers and their state as seen by this node", 0, 1, optionsForReadCommands(), listUpstreams},
+		{"list", "[UPSTREAM]", "List servers with their state and their use by all nodes", 0, 1, optionsForReadCommands(), listUpstreams},
 		{"add", "UPSTREAM ADDRESS [PARAMETER]...", "Add a server", 2, -1, append(optionsForWritesWithReason(), ifNotExistsOption), addServer},
 		{"set", "UPSTREAM SERVER PARAMETER...", "Change a server's parameters", 3, -1, optionsForWritesWithReason(), setServerParams},
-		{"drain", "UPSTREAM SERVER", "Send a server only the requests of its sticky sessions", 2, 2, optionsForWritesWithReason(), adminStateHandler("drain")},
+		{"drain", "UPSTREAM SERVER", "Send a server only the requests of its sticky sessions", 2, 2, drainOptionNames(), drainServer},
+		{"roll", "UPSTREAM -- COMMAND...", "Restart all servers in turn, each once it is idle", 2, -1, rollOptionNames(), rollUpstream},
 		{"down", "UPSTREAM SERVER", "Stop sending requests to a server", 2, 2, optionsForWritesWithReason(), adminStateHandler("down")},
 		{"up", "UPSTREAM SERVER", "Enable a server, even if it is configured as down", 2, 2, optionsForWritesWithReason(), adminStateHandler("up")},
 		{"remove", "UPSTREAM SERVER", "Remove a server", 2, 2, optionsForWritesWithReason(), removeServer},
@@ -45,8 +46,14 @@ func listUpstreams(ctx context.Context, e *commandInvocation) (err error) {
 	if err != nil {
 		return err
 	}
+	usage, err := fetchUsage(ctx, e.client, strings.Join(e.args, ""))
+	if err != nil {
+		return err
+	}
+	addUsage(list, usage)
 	return e.printResult(withOverrides(list, overrides), func(w io.Writer) {
 		writeUpstreams(w, list)
+		writeUsageNotes(w, usage)
 		writeOverrides(w, overrideLines(overrides))
 	})
 }
@@ -58,12 +65,9 @@ func writeUpstreams(w io.Writer, list []servers.Upstream) {
 	if !hasLocalities(list) {
 		header = header[:len(header)-1]
 	}
-	t.addRow(header...)
+	t.addRow(append(header, "LAST USED")...)
 	for _, u := range list {
 		name := u.Name
-		if !u.Changeable {
-			name += " (read-only)"
-		}
 		if len(u.Servers) == 0 {
 			t.addRow(name, "(none)")
 		}
@@ -75,6 +79,7 @@ func writeUpstreams(w io.Writer, list []servers.Upstream) {
 			}
 			for _, p := range s.Peers {
 				o := cmp.Or(p.AdminState, s.AdminState)
+				stats := peerStats(&p)
 				row := []string{
 					name,
 					s.Server,
@@ -82,14 +87,14 @@ func writeUpstreams(w io.Writer, list []servers.Upstream) {
 					peerStateText(&p),
 					stateChangeTimeText(o, p.Since),
 					peerStateReasonText(o, p.Reason),
-					strconv.Itoa(p.Active),
-					strconv.FormatUint(p.Requests, 10),
-					strconv.FormatUint(p.Fails, 10),
+					strconv.Itoa(stats.InFlight),
+					strconv.FormatUint(stats.Requests, 10),
+					strconv.FormatUint(stats.Fails, 10),
 					s.Source,
 					params,
 					p.Locality,
 				}
-				t.addRow(row[:len(header)]...)
+				t.addRow(append(row[:len(header)], lastUsedText(&stats))...)
 			}
 		}
 	}
@@ -197,13 +202,16 @@ func setServerParams(ctx context.Context, e *commandInvocation) error {
 // down` does.
 func adminStateHandler(kind string) func(context.Context, *commandInvocation) error {
 	return func(ctx context.Context, e *commandInvocation) error {
-		e.client.Reason = "" // it is in the body
-		o, err := servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, servers.ServerEdit{
-			AdminState: &kind,
-			Reason:     e.opts.changeReason,
-		})
+		o, err := e.setAdminState(ctx, kind)
 		return e.printChangeResult(o, err, "upstream %s: server %s set to %s", e.args[0], e.args[1], kind)
 	}
+}
+
+// setAdminState sets the admin state of the server that the arguments name.
+func (e *commandInvocation) setAdminState(ctx context.Context, kind string) (admin.Result, error) {
+	e.client.Reason = "" // it is in the body
+	edit := servers.ServerEdit{AdminState: &kind, Reason: e.opts.changeReason}
+	return servers.EditEndpoint.Send(ctx, e.client, admin.Params{"upstream": e.args[0], "server": e.args[1]}, edit)
 }
 
 func removeServer(ctx context.Context, e *commandInvocation) error {

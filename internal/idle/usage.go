@@ -21,13 +21,18 @@ type UpstreamUsage struct {
 	RollAgesMS map[string]int64 `json:"roll_ages_ms,omitempty"`
 }
 
-// ServerUsage is the use of one address of an upstream by all nodes.
-type ServerUsage struct {
-	Address string `json:"address"`
+// Stats holds the figures of all nodes for one address of an upstream.
+type Stats struct {
 	Status
 	LastUsed time.Time `json:"last_used,omitzero"` // omitted if no running node has used the server
 	Requests uint64    `json:"requests"`
 	Fails    uint64    `json:"fails"`
+}
+
+// ServerUsage is the use of one address of an upstream by all nodes.
+type ServerUsage struct {
+	Address string `json:"address"`
+	Stats
 	// Removed is set if the server has left the upstream, or is kept only for its sticky clients after discovery has withdrawn it.
 	Removed bool `json:"removed,omitempty"`
 	Backup  bool `json:"backup,omitempty"`

@@ -33,6 +33,8 @@ type Client struct {
 	LinearizableReads bool
 	// Reason is recorded with each audited operation.
 	Reason string
+	// IfMatch, if not empty, is the entity tag that the object of a write must still have.
+	IfMatch string
 	// LeaderWaitTimeout is how long writes wait for a leader, or nil for the default.
 	LeaderWaitTimeout *time.Duration
 }
@@ -90,6 +92,7 @@ type call struct {
 	spec           admin.Spec
 	params         admin.Params
 	requestID      string
+	ifMatch        string
 	body, response any
 }
 
@@ -113,6 +116,7 @@ func (c *Client) Do(ctx context.Context, spec admin.Spec, params admin.Params, b
 		spec:      spec,
 		params:    c.withOptions(&spec, params),
 		requestID: cmp.Or(c.RequestID, admin.NewRequestID()),
+		ifMatch:   c.IfMatch,
 		body:      body,
 		response:  response,
 	}
@@ -199,6 +203,9 @@ func (c *call) encode(ctx context.Context, p protocol, baseURL string) (*http.Re
 	}
 	if c.spec.Mode == admin.Write {
 		r.Header.Set(p.RequestIDHeader(), c.requestID)
+	}
+	if c.ifMatch != "" {
+		r.Header.Set("If-Match", `"`+c.ifMatch+`"`)
 	}
 	// A node that refuses the request closes the connection. Its response would be lost if the body were still being sent.
 	if len(text) > admin.MaxRequestBodyBytes {

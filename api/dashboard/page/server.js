@@ -7,7 +7,7 @@ import { servers } from './data.js';
 import { h } from './dom.js';
 import { editServer, writable } from './edit.js';
 import { eventList, serverObject } from './events.js';
-import { bytes, count, latency, rate, sum } from './format.js';
+import { bytes, count, duration, latency, rate, sum, timestamp } from './format.js';
 import { href } from './navigation.js';
 
 /** @import { Server, ServerCounters, ServerPage, ServerState, View } from './types.d.ts' */
@@ -31,6 +31,14 @@ export function serverState(s) {
     ...[...others].map(([state, views]) => `${labelOf(state).toLowerCase()} on ${views.map((v) => v.node || 'this node').join(', ')}`));
 }
 
+/** lastUsed renders when any node last had a request or connection on a server. @param {Server} s */
+export function lastUsed({ cluster }) {
+  if (cluster && cluster.in_flight > 0) return 'now';
+  if (cluster?.unknown) return h('span', { title: cluster.unknown.join(', ') }, 'unknown');
+  const at = cluster?.last_used;
+  return at ? h('time', { datetime: at, title: timestamp(at) }, `${duration(Math.max(0, Date.now() - Date.parse(at)))} ago`) : '–';
+}
+
 /** @param {string} protocol @param {string} name @param {string} plusID @returns {View} */
 export function serverDetails(protocol, name, plusID) {
   const { data: page, recent, error } = servers({ protocol, upstream: name, plus_id: plusID }, {}, 150);
@@ -44,7 +52,7 @@ export function serverDetails(protocol, name, plusID) {
     title: [s.server, s.backup && tag('backup')], parent: [link(href('upstreams'), 'Upstreams'), link(href('upstreams', upstream), s.upstream)], content: [
       panel('server', 'Server', writable && changeable && button('Edit', () => editServer(upstream, s)), properties([
         ['State', serverState(s)], ['Configured as', s.name !== s.server && s.name], ['Weight', s.weight], ['Sticky route', s.route],
-        ['Sent', bytes(total((c) => c.sent))], ['Received', bytes(total((c) => c.received))],
+        ['Last used', lastUsed(s)], ['Sent', bytes(total((c) => c.sent))], ['Received', bytes(total((c) => c.received))],
         ['Responses by status', codes.length > 0 && codes.map((code) => h('div', null, h('b', null, code), ` × ${count(total((c) => c.responses[code] ?? 0))}`))],
       ])),
       liveCharts(recent, s.id),

@@ -74,9 +74,13 @@ export interface Server extends ServerState {
   upstream: string; protocol: Protocol; id: string; plus_id: number; plus_parent?: number;
   server: string; name: string; weight: number; backup: boolean; route: string;
   views: (ServerState & { node: string })[]; counters: ServerCounters[];
+  cluster?: { in_flight: number; idle_ms: number; last_used?: string; unknown?: string[] };
 }
 
-export interface Upstream { name: string; protocol: Protocol; changeable: boolean; queued: number; states: Partial<Record<State, number>> }
+export interface Upstream {
+  name: string; protocol: Protocol; changeable: boolean; queued: number; states: Partial<Record<State, number>>;
+  sticky_misses?: Record<string, number>;
+}
 
 export interface ServerPage { upstreams: Upstream[]; matched: number; servers: Server[] }
 

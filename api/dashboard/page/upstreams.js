@@ -10,7 +10,7 @@ import { h } from './dom.js';
 import { editServer, writable } from './edit.js';
 import { count, latency, rate, sum } from './format.js';
 import { href, param } from './navigation.js';
-import { serverDetails, serverRates, serverState } from './server.js';
+import { lastUsed, serverDetails, serverRates, serverState } from './server.js';
 import { busiestFirst, incompleteNote, loadTraffic, routeKey, trafficColumns, trafficDetails, trafficTiles } from './traffic.js';
 
 /** @import { Column } from './components.js' */
@@ -28,6 +28,9 @@ export function upstreams() {
 
 /** @param {Upstream} u */
 export const serverCount = (u) => sum(Object.values(u.states), Number);
+
+/** @param {Upstream} u */
+const stickyMissCount = (u) => sum(Object.values(u.sticky_misses ?? {}), Number);
 
 /** serversUp renders how many servers are up, above a bar with the share of each state. @param {Upstream} u */
 function serversUp(u) {
@@ -47,6 +50,7 @@ function upstreamPanel(page) {
     { header: 'Upstream', kind: 'name', cell: (u) => [link(href('upstreams', { protocol: u.protocol, name: u.name }), u.name), protocolTag(u)] },
     { header: 'Servers', kind: 'state', cell: serversUp, sort: (u) => serverCount(u) - (u.states.up ?? 0) },
     ...trafficColumns(),
+    ...(page?.upstreams.some(stickyMissCount) ? [numberColumn('Sticky misses', stickyMissCount, count, { minor: true })] : []),
   ];
   const withMatch = new Set(page?.servers.map((s) => s.upstream));
   const rows = (page?.upstreams ?? []).filter((u) => matchesSearch(u.name) || withMatch.has(u.name)).map((u) => ({ ...u, ...trafficOf(u) }));
@@ -70,7 +74,8 @@ function serverPanel({ data: page, recent }, within) {
     numberColumn('Rate', (s) => s.rates?.requests, rate),
     numberColumn('Errors', (s) => s.rates?.errors, errors),
     numberColumn('Mean latency', (s) => s.rates?.latency, latency),
-    numberColumn('Active', (s) => sum(s.counters, (c) => c.active), count, { minor: true }),
+    numberColumn('Active', (s) => s.cluster?.in_flight ?? sum(s.counters, (c) => c.active), count, { minor: true }),
+    { header: 'Last used', kind: 'number', minor: true, cell: lastUsed, sort: (s) => s.cluster?.idle_ms },
     numberColumn('Weight', (s) => s.weight, count, { minor: true }),
     writable && {
       header: '', kind: 'action',
@@ -83,6 +88,34 @@ function serverPanel({ data: page, recent }, within) {
     writable && within && !within.changeable && h('footer', null, 'To change these servers here, add a "zone" directive to the upstream.'));
 }
 
+/** @type {Record<string, string>} */
+const stickyMissCauses = {
+  removed: 'The server had left the upstream',
+  down: 'The server was set down',
+  unhealthy: 'The server was unhealthy or ejected',
+  failed: 'Requests to the server failed',
+  max_conns: 'The server was at max_conns',
+  backup: 'The client returned from a backup server',
+  release: 'A release moved the client',
+  unknown_session: 'The session was not learned, or had expired',
+  unencrypted: 'The cookie was not encrypted',
+  expired: 'The cookie had expired',
+  invalid: 'The cookie or route named no server',
+};
+
+/** stickyMissPanel counts the sticky requests that did not get their server, by cause. @param {Upstream} u */
+function stickyMissPanel(u) {
+  const rows = Object.entries(u.sticky_misses ?? {}).map(([cause, requests]) => ({ cause, requests }));
+  if (rows.length === 0) return null;
+  /** @type {Column<typeof rows[0]>[]} */
+  const columns = [
+    { header: 'Cause', kind: 'name', cell: (r) => [h('b', null, r.cause), h('small', null, stickyMissCauses[r.cause])] },
+    numberColumn('Requests', (r) => r.requests, count),
+  ];
+  return panel('sticky-misses', 'Sticky misses', null, table(columns, rows, (r) => r.cause),
+    h('footer', null, 'Requests that did not get the server of their session, since each node started.'));
+}
+
 /** @param {Protocol} protocol @param {string} name @returns {View} */
 function upstreamDetails(protocol, name) {
   const page = servers({ protocol, upstream: name, limit: pageSize }, { search: param('search').trim(), offset: offset() });
@@ -93,6 +126,7 @@ function upstreamDetails(protocol, name) {
       tiles([['Servers', serversUp(upstream)], ...trafficTiles(recent, protocol)]),
       trafficDetails(recent, protocol),
       serverPanel(page, upstream),
+      stickyMissPanel(upstream),
     ] : [page.data ? empty('The configuration has no such upstream.') : loading()],
   };
 }

@@ -111,6 +111,10 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[servers.ServerSnapshot](): {"admin_state": "order"},
 	reflect.TypeFor[servers.ServerStates]():   {"id": jsonrename.Omit, "plus_id": "id", "plus_parent": "parent"},
 	reflect.TypeFor[servers.ServerUpdate]():   {"removed": "gone"},
+
+	reflect.TypeFor[servers.Peer]():               {"cluster": jsonrename.Omit},
+	reflect.TypeFor[servers.ServerWithCounters](): {"cluster": jsonrename.Omit},
+	reflect.TypeFor[servers.UpstreamSummary]():    {"sticky_misses": jsonrename.Omit},
 }
 
 // oldCodes holds the error codes that version 1 spells differently.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -69,6 +70,8 @@ type Peer struct {
 	// server.
 	AdminState *AdminStateInfo `json:"admin_state,omitempty" wire:"order"`
 	Locality   string          `json:"locality,omitempty"`
+	// Cluster holds the figures of all nodes. Only "weir upstream list" sets it, from UsageEndpoint.
+	Cluster *idle.Stats `json:"cluster,omitempty"`
 }
 
 // ServerIDPrefix precedes a server ID given in place of an upstream server's address. No address starts with it.

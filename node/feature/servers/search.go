@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -29,6 +31,8 @@ type UpstreamSummary struct {
 	Changeable bool           `json:"changeable"`
 	Queued     int            `json:"queued"` // queued requests, summed over all nodes
 	States     map[string]int `json:"states"`
+	// StickyMisses counts the sticky requests of all nodes that did not get their server, by cause.
+	StickyMisses map[string]uint64 `json:"sticky_misses,omitempty"`
 }
 
 // ServerWithCounters is an upstream server with its traffic counters from each cluster node that responded.
@@ -37,6 +41,7 @@ type ServerWithCounters struct {
 	Protocol string `json:"protocol"`
 	*ServerStates
 	Counters []ServerCounters `json:"counters"`
+	Cluster  *idle.Stats      `json:"cluster,omitempty"` // the figures of all nodes, with their old processes
 }
 
 // ServerCounters holds one cluster node's cumulative traffic counters for an upstream server.
@@ -71,10 +76,45 @@ func (svc *Service) handleSearch(r *admin.Request, _ admin.None) (ServerPage, er
 	slices.SortStableFunc(search.matches, func(a, b serverMatch) int { return b.severity - a.severity })
 	page.Matched = len(search.matches)
 	page.Servers = svc.describeMatches(admin.Paginate(q, search.matches), views)
+	request := usageRequestFor(&page)
+	var usage *clusterUsage
+	var queries task.Group
+	queries.Go(func() {
+		ctx, cancel := context.WithTimeout(r.Context(), svc.countersQuery.Timeout) // the dashboard must not wait longer for a node
+		defer cancel()
+		usage = svc.collectUsage(ctx, request)
+	})
 	if len(page.Servers) > 0 {
 		svc.fillCountersFromAllNodes(r.Context(), &page)
 	}
+	queries.Wait()
+	usage.addToPage(&page)
 	return page, nil
+}
+
+func upstreamKeyOf(protocol, name string) config.UpstreamKey {
+	if protocol == "stream" {
+		return config.UpstreamKeyOf(config.InStream, name)
+	}
+	return config.UpstreamKeyOf(config.InHTTP, name)
+}
+
+func usageRequestFor(page *ServerPage) usageRequest {
+	request := usageRequest{Addresses: map[config.UpstreamKey][]string{}}
+	for _, s := range page.Servers {
+		key := upstreamKeyOf(s.Protocol, s.Upstream)
+		request.Addresses[key] = append(request.Addresses[key], s.Server)
+	}
+	return request
+}
+
+func (c *clusterUsage) addToPage(page *ServerPage) {
+	for i, u := range page.Upstreams {
+		page.Upstreams[i].StickyMisses = c.stickyMisses(upstreamKeyOf(u.Protocol, u.Name))
+	}
+	for i, s := range page.Servers {
+		page.Servers[i].Cluster = new(c.stats(upstreamKeyOf(s.Protocol, s.Upstream), s.Server))
+	}
 }
 
 // selectUpstreams returns the upstreams with a protocol and a name, sorted by key. Empty values match everything.

@@ -46,25 +46,34 @@ var stickyMissRemedies = map[stickymiss.Cause]struct{ cause, action string }{
 // stickyMissProblems returns a notice for each avoidable cause for which sticky clients have recently lost their server on this node.
 func (svc *Service) stickyMissProblems() []admin.Problem {
 	var l problemList
+	svc.eachStickyMiss(func(u *config.Upstream, count stickymiss.Count) {
+		if remedy, isAvoidable := stickyMissRemedies[count.Cause]; isAvoidable && count.Age < stickyMissNoticeTime {
+			p := l.add(kindStickyMiss, u.Name, u.Name+": sticky clients have lost their server", remedy.cause, count.Cause.String())
+			p.Action = remedy.action
+		}
+	})
+	return l
+}
+
+// localStickyMisses returns this node's counts, by upstream and cause.
+func (svc *Service) localStickyMisses() map[config.UpstreamKey]map[string]uint64 {
+	counts := map[config.UpstreamKey]map[string]uint64{}
+	svc.eachStickyMiss(func(u *config.Upstream, count stickymiss.Count) {
+		if counts[u.Key()] == nil {
+			counts[u.Key()] = map[string]uint64{}
+		}
+		counts[u.Key()][count.Cause.String()] = count.Requests
+	})
+	return counts
+}
+
+func (svc *Service) eachStickyMiss(f func(*config.Upstream, stickymiss.Count)) {
 	for _, u := range svc.env.Balancer.UpstreamConfigs() {
 		if u.Sticky.Kind == config.NotSticky {
 			continue
 		}
 		for _, count := range svc.env.Balancer.StickyMisses(u.Key()) {
-			if remedy, isAvoidable := stickyMissRemedies[count.Cause]; isAvoidable && count.Age < stickyMissNoticeTime {
-				p := l.add(kindStickyMiss, u.Name, u.Name+": sticky clients have lost their server", remedy.cause, count.Cause.String())
-				p.Action = remedy.action
-			}
+			f(u, count)
 		}
 	}
-	return l
-}
-
-// localStickyMisses returns this node's counts for an upstream, by the name of the cause.
-func (svc *Service) localStickyMisses(key config.UpstreamKey) map[string]uint64 {
-	counts := map[string]uint64{}
-	for _, count := range svc.env.Balancer.StickyMisses(key) {
-		counts[count.Cause.String()] = count.Requests
-	}
-	return counts
 }

@@ -64,21 +64,16 @@ func (svc *Service) collectUsage(ctx context.Context, request usageRequest) *clu
 
 // upstream sums the nodes' figures for an upstream. It lists the addresses of peers, and then the other addresses that were used.
 func (c *clusterUsage) upstream(key config.UpstreamKey, peers []*upstream.Peer) idle.UpstreamUsage {
-	out := idle.UpstreamUsage{Name: string(key), Servers: []idle.ServerUsage{}, StickyMisses: map[string]uint64{}}
-	uses := idle.Uses{}
+	out := idle.UpstreamUsage{Name: string(key), Servers: []idle.ServerUsage{}, StickyMisses: c.stickyMisses(key)}
+	used := idle.Uses{}
 	for _, node := range c.byNode {
-		for addr, use := range node.Upstreams[key].Uses {
-			uses.Add(addr, use)
-		}
-		for cause, n := range node.Upstreams[key].StickyMisses {
-			out.StickyMisses[cause] += n
-		}
+		maps.Copy(used, node.Upstreams[key].Uses)
 	}
 	isListed := map[string]bool{}
 	add := func(s idle.ServerUsage) {
 		if !isListed[s.Address] {
 			isListed[s.Address] = true
-			c.addFigures(&s, key, uses)
+			s.Stats = c.stats(key, s.Address)
 			out.Servers = append(out.Servers, s)
 		}
 	}
@@ -90,23 +85,42 @@ func (c *clusterUsage) upstream(key config.UpstreamKey, peers []*upstream.Peer) 
 	for _, p := range peers {
 		add(idle.ServerUsage{Address: p.AddrText, Backup: p.Backup, Removed: true})
 	}
-	for _, addr := range slices.Sorted(maps.Keys(uses)) {
+	for _, addr := range slices.Sorted(maps.Keys(used)) {
 		add(idle.ServerUsage{Address: addr, Removed: true})
 	}
 	out.Status = c.statusOf(out.Servers)
 	return out
 }
 
-func (c *clusterUsage) addFigures(s *idle.ServerUsage, key config.UpstreamKey, uses idle.Uses) {
-	s.Status = c.unused
-	if use, wasUsed := uses[s.Address]; wasUsed {
-		s.Status = s.Merge(use.Status())
-		s.LastUsed = c.time.Add(-use.Age).UTC().Truncate(time.Millisecond)
-	}
+func (c *clusterUsage) stats(key config.UpstreamKey, addr string) idle.Stats {
+	s := idle.Stats{Status: c.unused}
 	for _, node := range c.byNode {
-		s.Requests += node.Upstreams[key].Peers[s.Address].Requests
-		s.Fails += node.Upstreams[key].Peers[s.Address].Fails
+		u := node.Upstreams[key]
+		s.Requests += u.Peers[addr].Requests
+		s.Fails += u.Peers[addr].Fails
+		use, wasUsed := u.Uses[addr]
+		if !wasUsed {
+			continue
+		}
+		s.Status = s.Merge(use.Status())
+		if at := c.time.Add(-use.Age).UTC().Truncate(time.Millisecond); at.After(s.LastUsed) {
+			s.LastUsed = at
+		}
 	}
+	return s
+}
+
+// stickyMisses returns the sum of the nodes' counts for an upstream, or nil.
+func (c *clusterUsage) stickyMisses(key config.UpstreamKey) (sum map[string]uint64) {
+	for _, node := range c.byNode {
+		for cause, n := range node.StickyMisses[key] {
+			if sum == nil {
+				sum = map[string]uint64{}
+			}
+			sum[cause] += n
+		}
+	}
+	return sum
 }
 
 func (c *clusterUsage) statusOf(servers []idle.ServerUsage) idle.Status {
@@ -167,6 +181,9 @@ func (svc *Service) handleUsage(r *admin.Request, _ admin.None) (out idle.Upstre
 	}
 	if err := admin.ValidatePrintable("roll", roll, maxRollIDLen); err != nil {
 		return out, err
+	}
+	if roll != "" {
+		svc.env.TryCatchUp(r.Context()) // it may have sent its last write to another node
 	}
 	var e *upstreamEditor
 	etag, _ := svc.ReadUpstream(r.Context(), string(key), func() { e = svc.newEditor(conf) })

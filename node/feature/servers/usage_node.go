@@ -11,24 +11,25 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// usageRequest is the request of the RPC "usage".
+// usageRequest is the request of the RPC "usage". Its zero value asks for all servers that have been used.
 type usageRequest struct {
-	Upstream config.UpstreamKey `json:"upstream,omitempty"` // empty for all
-	Roll     string             `json:"roll,omitempty"`     // the ID of the roll that asks
+	Upstream  config.UpstreamKey              `json:"upstream,omitempty"` // only this upstream
+	Addresses map[config.UpstreamKey][]string `json:"addresses,omitzero"` // only these servers
+	Roll      string                          `json:"roll,omitempty"`     // the ID of the roll that asks
 }
 
 // nodeUsage is the response of the RPC "usage".
 type nodeUsage struct {
 	// Unused is the status of a server that the node has never used.
-	Unused    idle.Status                              `json:"unused"`
-	Upstreams map[config.UpstreamKey]nodeUpstreamUsage `json:"upstreams"`
-	Rolls     map[string]time.Duration                 `json:"rolls,omitempty"` // by ID, the time since each roll of the upstream last asked
+	Unused       idle.Status                              `json:"unused"`
+	Upstreams    map[config.UpstreamKey]nodeUpstreamUsage `json:"upstreams"`
+	StickyMisses map[config.UpstreamKey]map[string]uint64 `json:"sticky_misses,omitempty"` // by upstream and cause
+	Rolls        map[string]time.Duration                 `json:"rolls,omitempty"`         // by ID, the time since each roll of the upstream last asked
 }
 
 type nodeUpstreamUsage struct {
-	Uses         idle.Uses                `json:"uses,omitempty"`
-	Peers        map[string]nodePeerUsage `json:"peers,omitempty"` // by address
-	StickyMisses map[string]uint64        `json:"sticky_misses,omitempty"`
+	Uses  idle.Uses                `json:"uses,omitempty"`
+	Peers map[string]nodePeerUsage `json:"peers,omitempty"` // by address
 }
 
 type nodePeerUsage struct {
@@ -38,14 +39,14 @@ type nodePeerUsage struct {
 }
 
 func (svc *Service) localUsage(request usageRequest) nodeUsage {
-	out := nodeUsage{Upstreams: map[config.UpstreamKey]nodeUpstreamUsage{}, Rolls: svc.rolls.touch(request.Upstream, request.Roll)}
-	// The states are read first. A server that is drained then, and unused afterwards, cannot have got a new client in between.
-	for _, u := range svc.env.Balancer.Upstreams(request.Upstream) {
-		key := u.Config.Key()
-		out.Upstreams[key] = nodeUpstreamUsage{Peers: svc.localPeerUsage(key, u.Pool.Peers), StickyMisses: svc.localStickyMisses(key)}
+	out := nodeUsage{
+		Upstreams:    map[config.UpstreamKey]nodeUpstreamUsage{},
+		StickyMisses: svc.localStickyMisses(),
+		Rolls:        svc.rolls.touch(request.Upstream, request.Roll),
 	}
-	if _, found := out.Upstreams[request.Upstream]; !found && request.Upstream != "" {
-		out.Upstreams[request.Upstream] = nodeUpstreamUsage{} // an earlier configuration may still have requests on it
+	// The states are read first. A server that is drained then, and unused afterwards, cannot have got a new client in between.
+	for _, key := range svc.requestedUpstreams(request) {
+		out.Upstreams[key] = nodeUpstreamUsage{Peers: svc.localPeerUsage(key)}
 	}
 	oldProcessUses, unused := svc.OldProcessUses()
 	out.Unused = unused
@@ -54,14 +55,47 @@ func (svc *Service) localUsage(request usageRequest) nodeUsage {
 		for addr, use := range oldProcessUses[key] {
 			u.Uses.Add(addr, use)
 		}
+		if wanted := request.Addresses[key]; wanted != nil {
+			u = nodeUpstreamUsage{Uses: selectKeys(u.Uses, wanted), Peers: selectKeys(u.Peers, wanted)}
+		}
 		out.Upstreams[key] = u
+		if len(u.Uses) == 0 && request.Upstream == "" {
+			delete(out.Upstreams, key)
+		}
 	}
 	return out
 }
 
-func (svc *Service) localPeerUsage(key config.UpstreamKey, peers []upstream.PeerStatus) map[string]nodePeerUsage {
+func (svc *Service) requestedUpstreams(request usageRequest) (keys []config.UpstreamKey) {
+	switch {
+	case request.Upstream != "": // even if this node lacks it, since requests of an earlier configuration may still use it
+		return []config.UpstreamKey{request.Upstream}
+	case request.Addresses != nil:
+		return slices.Collect(maps.Keys(request.Addresses))
+	}
+	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+		keys = append(keys, u.Key())
+	}
+	return keys
+}
+
+func selectKeys[V any](m map[string]V, keys []string) map[string]V {
+	selected := map[string]V{}
+	for _, key := range keys {
+		if value, found := m[key]; found {
+			selected[key] = value
+		}
+	}
+	return selected
+}
+
+func (svc *Service) localPeerUsage(key config.UpstreamKey) map[string]nodePeerUsage {
 	if c := svc.env.Cluster; c.Config() != nil && !c.HasOpenedPorts() {
 		return nil // the node routes no client by its states, which may be outdated
+	}
+	var peers []upstream.PeerStatus
+	for _, u := range svc.env.Balancer.Upstreams(key) {
+		peers = u.Pool.Peers
 	}
 	byAddr := map[string]nodePeerUsage{}
 	slices.SortStableFunc(peers, func(a, b upstream.PeerStatus) int { return int(b.State) - int(a.State) })
