@@ -221,14 +221,21 @@ func (n *Node) startCluster() error {
 	if err := n.cluster.Open(); err != nil {
 		return err
 	}
-	n.onStop("cannot stop Raft and gossip", n.cluster.Close)
+	closeCluster := n.cluster.Close
+	n.onStop("cannot stop Raft and gossip", func() error { return closeCluster() })
 	for _, feature := range admin.FeaturesOf[admin.StateListener](n.admin.Env) {
 		feature.StateLoaded()
 	}
 	plane.api.SetAdmin(n.admin)
 	plane.replication.State = n.cluster.State
 	plane.replication.ApplyState = n.cluster.ApplyStateFromPrimary
-	n.onStop("cannot stop replication to old processes", func() error { plane.replication.Stop(); return nil })
+	n.onStop("cannot stop replication to old processes", func() error {
+		if len(plane.replication.ReplicaPIDs()) > 0 { // they may outlive this process
+			closeCluster = n.cluster.CloseWhileServing
+		}
+		plane.replication.Stop()
+		return nil
+	})
 	return nil
 }
 

@@ -106,6 +106,9 @@ func (r *statusReport) write(w io.Writer) {
 		if p.Kind != servers.KindRuntimeOverride { // runtime overrides of the configuration are printed in their own section
 			fmt.Fprintln(w, escapeUnprintable("notice: "+p.Description()))
 		}
+		if p.Kind == servers.KindStickyMiss {
+			fmt.Fprintln(w, " ", escapeUnprintable(p.Action))
+		}
 	}
 	for _, line := range bgpLines(r.BGP) {
 		fmt.Fprintln(w, escapeUnprintable("bgp: "+line))

@@ -37,8 +37,9 @@ func (m marker) String() string {
 		return text
 	}
 	text += "; was " + m.former.State
-	if reason := m.former.Reason; reason != "" {
-		text += ": " + strings.ToValidUTF8(reason[:min(len(reason), maxFormerReasonLen)], "")
+	reason := strings.ToValidUTF8(m.former.Reason[:min(len(m.former.Reason), maxFormerReasonLen)], "")
+	if reason != "" {
+		text += ": " + reason
 	}
 	return text
 }

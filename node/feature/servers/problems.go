@@ -21,7 +21,7 @@ const (
 	KindDiscoveryFailing     = "discovery"
 	KindRuntimeOverride      = "override"
 	KindRetryBudgetExhausted = "retry_budget"
-	kindStickyMiss           = "sticky_miss"
+	KindStickyMiss           = "sticky_miss"
 )
 
 var problemKinds = admin.ProblemKinds{
@@ -55,7 +55,7 @@ var problemKinds = admin.ProblemKinds{
 		Component: "upstream",
 		Action:    ResetOverridesHint,
 	},
-	kindStickyMiss: {
+	KindStickyMiss: {
 		Severity:  admin.Notice,
 		Component: "upstream",
 	},

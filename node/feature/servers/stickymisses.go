@@ -48,7 +48,7 @@ func (svc *Service) stickyMissProblems() []admin.Problem {
 	var l problemList
 	svc.eachStickyMiss(func(u *config.Upstream, count stickymiss.Count) {
 		if remedy, isAvoidable := stickyMissRemedies[count.Cause]; isAvoidable && count.Age < stickyMissNoticeTime {
-			p := l.add(kindStickyMiss, u.Name, u.Name+": sticky clients have lost their server", remedy.cause, count.Cause.String())
+			p := l.add(KindStickyMiss, u.Name, u.Name+": sticky clients have lost their server", remedy.cause, count.Cause.String())
 			p.Action = remedy.action
 		}
 	})
