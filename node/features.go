@@ -51,6 +51,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		FirstStart: n.clusterResources.Identity.BootCount == 1,
 	})
 	a.Releases = release.New(env, a.Monitor.RecentCounts)
+	a.Releases.SetIdleStatus(a.Servers.IdleStatus)
 	purges := purge.NewFeature(env, plane.replication.ApplyPurge)
 	plane.replication.OnReplicaPurge = purges.Enqueue
 	var sharedConfig admin.Feature = rollout.Standalone{}

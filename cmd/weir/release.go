@@ -23,6 +23,7 @@ type releaseOptions struct {
 // releaseSubcommands returns the subcommands of `weir release`.
 func releaseSubcommands() []subcommand {
 	write := []string{"--request", "--reason"}
+	drain := []string{"--until-idle", "--timeout"}
 	change := func(action, summary string) subcommand {
 		return subcommand{action, "UPSTREAM", summary, 1, 1, write, func(ctx context.Context, e *commandInvocation) error {
 			s, err := release.ActionEndpoint.Call(ctx, e.client, admin.Params{"upstream": e.args[0], "action": action})
@@ -31,11 +32,12 @@ func releaseSubcommands() []subcommand {
 	}
 	return []subcommand{
 		{"start", "UPSTREAM --to UPSTREAM", "Start shifting an upstream's traffic to another upstream", 1, 1,
-			slices.Concat(write, []string{"--to", "--steps", "--interval", "--min-requests", "--latency-ratio"}), startRelease},
+			slices.Concat(write, drain, []string{"--to", "--steps", "--interval", "--min-requests", "--latency-ratio"}), startRelease},
 		{"status", "[UPSTREAM]", "Show the latest release of each upstream, with its statistics and decisions", 0, 1, optionsForReadCommands(), showReleases},
 		change("pause", "Stay at the current step; a failing canary is still rolled back"),
 		change("resume", "Continue a paused release"),
-		change("promote", "Send all clients to the canary now, including sticky sessions"),
+		{"promote", "UPSTREAM", "Send all clients to the canary, now or when the stable upstream is idle", 1, 1,
+			slices.Concat(write, drain), promoteRelease},
 		change("abort", "Send all clients back to the stable upstream"),
 	}
 }
@@ -80,7 +82,25 @@ func startRelease(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return &usageError{err.Error()}
 	}
+	if d := e.opts.untilIdle; d != nil {
+		spec.UntilIdleMS = d.Milliseconds()
+	}
+	if d := e.opts.drainTimeout; d != nil {
+		spec.TimeoutMS = d.Milliseconds()
+	}
 	s, err := release.StartEndpoint.Send(ctx, e.client, nil, spec)
+	return e.printRelease(&s, err)
+}
+
+func promoteRelease(ctx context.Context, e *commandInvocation) error {
+	params := admin.Params{"upstream": e.args[0], "action": "promote"}
+	if d := e.opts.untilIdle; d != nil {
+		params["until_idle_ms"] = strconv.FormatInt(d.Milliseconds(), 10)
+	}
+	if d := e.opts.drainTimeout; d != nil {
+		params["timeout_ms"] = strconv.FormatInt(d.Milliseconds(), 10)
+	}
+	s, err := release.ActionEndpoint.Call(ctx, e.client, params)
 	return e.printRelease(&s, err)
 }
 
@@ -99,6 +119,8 @@ func canaryReleaseSummary(s *release.Status) string {
 		clients = "clients"
 	}
 	switch {
+	case s.IsDraining():
+		text += fmt.Sprintf(", draining %s, new clients on %s", s.Upstream, s.To)
 	case s.InProgress():
 		text += fmt.Sprintf(", step %d of %d, %d%% of the clients on %s", s.Step, len(s.Steps), s.Percent, s.To)
 	case s.Problem != "":

@@ -19,7 +19,7 @@ import { poll } from './poll.js';
 /**
  * @typedef {{ id: string, upstream: string, to: string, steps: number[], step: number, interval_ms: number, state: ReleaseState, percent: number,
  *   sides?: Sides, waiting?: string, problem?: string, out_of_sync?: { node: string, reason: string }[],
- *   log: { time: string, state: ReleaseState, text: string }[] }} Release
+ *   until_idle_ms?: number, drain_started?: string, log: { time: string, state: ReleaseState, text: string }[] }} Release
  */
 
 /** @type {Record<ReleaseState, [Severity, string]>} */
@@ -27,6 +27,9 @@ const states = {
   running: ['wait', 'Running'], paused: ['draining', 'Paused'], promoted: ['good', 'Promoted'],
   rolled_back: ['bad', 'Rolled back'], aborted: ['off', 'Aborted'], completed: ['good', 'Completed'],
 };
+
+/** @type {[Severity, string]} */
+const draining = ['draining', 'Draining'];
 
 /** @returns {View} */
 export function releases() {
@@ -43,13 +46,14 @@ export function releases() {
 
 /** @param {Release} r */
 function card(r) {
-  const [severity, label] = states[r.state] ?? ['info', r.state];
+  const [severity, label] = r.state === 'running' && r.drain_started ? draining : states[r.state] ?? ['info', r.state];
   const inProgress = r.state === 'running' || r.state === 'paused';
   /** @type {(action: string, text: string) => Child} */
   const control = (action, text) => button(text, () => confirmAction(r, action, text), { disabled: busy });
   return panel(`release-${r.id}`, `${r.upstream} → ${r.to}`,
     writable && [r.state === 'running' && control('pause', 'Pause'), r.state === 'paused' && control('resume', 'Resume'),
-      inProgress && control('promote', 'Promote'), (inProgress || r.state === 'promoted') && control('abort', 'Abort')],
+      inProgress && control('promote', r.drain_started ? 'Promote now' : 'Promote'),
+      (inProgress || r.state === 'promoted') && control('abort', 'Abort')],
     h('div', { key: 'progress', class: 'release' },
       status(r.problem ? 'bad' : severity, h('b', null, label),
         r.problem ?? r.waiting ?? (r.state === 'promoted' && 'Make this permanent in the configuration.')),
@@ -80,17 +84,24 @@ function sideBySide(r, { stable, canary, baseline }) {
 
 const reasonField = () => h('label', { key: 'reason' }, 'Reason', h('input', { name: 'reason', maxlength: 200, placeholder: 'saved with the release', autocomplete: 'off' }));
 
-/** post sends a command with the form's reason. @param {string} path @param {FormData} form @param {object} [body] @returns {Promise<Release>} */
-const post = (path, form, body) => request('POST', `${path}?reason=${encode(String(form.get('reason')))}`, body);
+/**
+ * post sends a command with the form's reason.
+ * @param {string} path @param {FormData} form @param {object} [body] @param {string} [query] @returns {Promise<Release>}
+ */
+const post = (path, form, body, query = '') => request('POST', `${path}?reason=${encode(String(form.get('reason')))}${query}`, body);
 
 /** @param {Release} r @param {string} action @param {string} label */
 function confirmAction(r, action, label) {
   const effect = {
     pause: `${r.percent} % of the clients stay on ${r.to}. A failing canary is still rolled back.`, resume: 'The release advances again.',
-    promote: `All clients move to ${r.to}, including sticky sessions.`, abort: `All clients move back to ${r.upstream}.`,
+    promote: r.until_idle_ms && !r.drain_started
+      ? `New clients go to ${r.to}. Sticky sessions stay on ${r.upstream} until it is idle for ${duration(r.until_idle_ms)}.`
+      : `All clients move to ${r.to}, including sticky sessions.`,
+    abort: `All clients move back to ${r.upstream}.`,
   }[action];
+  const query = action === 'promote' && r.drain_started ? '&until_idle_ms=0' : '';
   const submit = (/** @type {FormData} */ form) => submitChange(async () => {
-    const { log } = await post(`weir/2/releases/${encode(r.upstream)}/${action}`, form);
+    const { log } = await post(`weir/2/releases/${encode(r.upstream)}/${action}`, form, undefined, query);
     return `Release of ${r.upstream}: ${log.at(-1)?.text}`;
   });
   openDialog(submit, () => [
@@ -106,6 +117,7 @@ function startRelease() {
       to: form.get('to'),
       steps: String(form.get('steps')).split(',').map(Number),
       interval_ms: Math.round(Number(form.get('minutes')) * 60000),
+      until_idle_ms: Math.round(Number(form.get('idle')) * 1000) || undefined,
     });
     return `Release of ${upstream} started`;
   });
@@ -118,6 +130,7 @@ function startRelease() {
       menu('upstream', 'Stable upstream'), menu('to', 'Canary upstream'),
       h('label', null, 'Steps in percent', h('input', { name: 'steps', required: true, value: '5,25,50,100', pattern: ' *\\d+ *(, *\\d+ *)*', autocomplete: 'off' })),
       h('label', null, 'Minutes per step', h('input', { type: 'number', name: 'minutes', required: true, value: 5, min: 0.1, step: 'any' })),
+      h('label', null, 'Drain until idle for, in seconds', h('input', { type: 'number', name: 'idle', min: 1, max: 86400, placeholder: 'do not drain' })),
       reasonField(), dialogButtons('Start', false),
     ];
   });

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/stats"
@@ -43,7 +44,8 @@ type Options struct {
 
 // Controller runs the canary releases on one node. Its methods are safe for concurrent use.
 type Controller struct {
-	opts Options
+	opts       Options
+	idleStatus func(context.Context, config.UpstreamKey) idle.Status // see Service.SetIdleStatus
 
 	mu                   sync.Mutex
 	appliedReleases      *releasesDocument // the releases last passed to the balancer; read-only; nil before the first ApplyStoredReleases
@@ -91,9 +93,20 @@ func (c *Controller) ApplyStoredReleases() []*Release {
 	return d.Releases
 }
 
-// contains reports whether d includes canary release r, with the same state and step.
+// contains reports whether d includes canary release r, with the same progress.
 func (d *releasesDocument) contains(r *Release) bool {
-	return slices.ContainsFunc(d.Releases, func(o *Release) bool { return o.ID == r.ID && o.State == r.State && o.Step == r.Step })
+	return slices.ContainsFunc(d.Releases, func(o *Release) bool { return o.ID == r.ID && o.progress() == r.progress() })
+}
+
+// progress is the part of a release that a decision changes.
+type progress struct {
+	state      State
+	step       int
+	isDraining bool
+}
+
+func (r *Release) progress() progress {
+	return progress{state: r.State, step: r.Step, isDraining: r.IsDraining()}
 }
 
 // evaluationInterval is how often the leader compares the canary upstream with the stable one.
@@ -141,13 +154,15 @@ func (c *Controller) evaluateAll(ctx context.Context) error {
 	changed := false
 	var ended []*Release
 	for _, r := range d.Releases {
-		state := r.State
-		step := r.Step
+		before := r.progress()
 		t := totals[r.ID]
 		if t != nil && t.missingUpstreamReason != "" && isCommitted {
 			c.endAfterGracePeriod(r, t.missingUpstreamReason)
 		} else {
 			delete(c.upstreamMissingSince, r.ID)
+		}
+		if t != nil && r.IsDraining() {
+			t.stableUse = c.stableUse(ctx, r, c.opts.UnconfirmedNodes(ctx, revision))
 		}
 		if t != nil && r.InProgress() {
 			t.decideNextStep(timestamp(), r)
@@ -155,8 +170,8 @@ func (c *Controller) evaluateAll(ctx context.Context) error {
 		if r.State == Promoted && isCommitted && c.rememberCanaryServers(r) {
 			changed = true
 		}
-		changed = changed || r.State != state || r.Step != step
-		if r.State != state {
+		changed = changed || r.progress() != before
+		if r.State != before.state {
 			ended = append(ended, r)
 		}
 	}
@@ -206,7 +221,7 @@ func timestamp() time.Time { return time.Now().UTC().Truncate(time.Millisecond) 
 
 func (c *Controller) writeReleases(ctx context.Context, d *releasesDocument, revision uint64) (newRevision uint64, err error) {
 	d.trim(store.MaxWriteSize)
-	newRevision, err = c.opts.Store.Write(ctx, storedReleases.Put(d).If(revision))
+	newRevision, err = c.opts.Store.Write(ctx, storedReleases.Put(d.storedForm()).If(revision))
 	c.ApplyStoredReleases()
 	return newRevision, err
 }
@@ -217,6 +232,8 @@ type Report struct {
 	Samples [2]canary.Sample `json:"samples"`
 	Missing string           `json:"missing,omitempty"` // error text that names an upstream missing from the node's configuration
 	Problem string           `json:"problem,omitempty"` // any reason, other than a missing upstream, why the canary must not get more clients
+	// SupportsDrain is false for a version that ignores Spec.UntilIdleMS.
+	SupportsDrain bool `json:"supports_drain,omitempty"`
 }
 
 // Report returns this node's request counts and problems for each canary plan.
@@ -224,6 +241,7 @@ func (c *Controller) Report(plans []canary.Plan) (list []Report) {
 	for _, p := range plans {
 		r := c.checkCanaryUpstreams(p)
 		r.Samples = c.opts.Balancer.CanarySamples(p)
+		r.SupportsDrain = true
 		list = append(list, r)
 	}
 	return list
@@ -274,9 +292,11 @@ func commonStickyRoute(a, b *lb.UpstreamStatus) string {
 // mergedCanaryReport combines the reports of all nodes on one canary release.
 type mergedCanaryReport struct {
 	stableAndCanarySamples [2]canary.Sample
-	missingUpstreamReason  string   // set if no node has both the stable and the canary upstream
-	problem                string   // set if any node lacks either upstream or has another problem with the canary
-	nodesWithoutCanary     []string // the nodes that have only the stable upstream
+	missingUpstreamReason  string      // set if no node has both the stable and the canary upstream
+	problem                string      // set if any node lacks either upstream or has another problem with the canary
+	nodesWithoutCanary     []string    // the nodes that have only the stable upstream
+	olderNode              string      // a node that cannot drain, if there is one
+	stableUse              idle.Status // set only while the release is draining
 }
 
 // collectClusterReports combines all nodes' reports on each canary plan and returns the results by release ID.
@@ -297,6 +317,9 @@ func (c *Controller) collectClusterReports(ctx context.Context, plans []canary.P
 			t.stableAndCanarySamples[canary.Stable].Add(&r.Samples[canary.Stable])
 			t.stableAndCanarySamples[canary.Canary].Add(&r.Samples[canary.Canary])
 			t.missingUpstreamReason = max(t.missingUpstreamReason, r.Missing)
+			if !r.SupportsDrain {
+				t.olderNode = max(t.olderNode, node)
+			}
 			complete = complete || r.Missing == ""
 			if r.Missing == missingUpstreamText(p.To) {
 				t.nodesWithoutCanary = append(t.nodesWithoutCanary, node)
@@ -320,6 +343,9 @@ func (t *mergedCanaryReport) decideNextStep(now time.Time, r *Release) (waiting 
 	next := *r
 	next.Log = slices.Clone(r.Log)
 	waiting = next.decideNextStep(now, &t.stableAndCanarySamples)
+	if r.IsDraining() && next.State == Running {
+		waiting = next.decidePromotion(now, t.stableUse, r.comparisonStats(&t.stableAndCanarySamples))
+	}
 	if t.problem != "" && next.State != RolledBack {
 		return t.problem
 	}
@@ -343,6 +369,9 @@ func (c *Controller) Statuses(ctx context.Context) ([]Status, error) {
 		}
 		switch t := totals[r.ID]; {
 		case r.InProgress():
+			if r.IsDraining() {
+				t.stableUse = c.stableUse(ctx, r, outOfSync)
+			}
 			s.Sides = r.comparisonStats(&t.stableAndCanarySamples)
 			s.Waiting = cmp.Or(t.decideNextStep(timestamp(), r), "waiting for the Raft leader to evaluate the canary")
 		case r.State == Promoted && len(t.nodesWithoutCanary) > 0 && c.permanenceOf(r) != permanent:
@@ -375,7 +404,12 @@ func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release)
 	local := c.checkCanaryUpstreams(r.trafficSplitPlan())
 	problem := cmp.Or(local.Missing, local.Problem)
 	if problem == "" {
-		problem = c.collectClusterReports(ctx, []canary.Plan{r.trafficSplitPlan()})[r.ID].problem
+		t := c.collectClusterReports(ctx, []canary.Plan{r.trafficSplitPlan()})[r.ID]
+		if r.UntilIdleMS > 0 && t.olderNode != "" {
+			return admin.Errorf(admin.NodeVersionsTooOld,
+				"node %q runs an older version of weir, which cannot tell when upstream %q is idle; upgrade it first", t.olderNode, r.Upstream)
+		}
+		problem = t.problem
 	}
 	if problem == "" {
 		return nil
@@ -405,9 +439,18 @@ func baselineSampleFromStats(c stats.Counts) *canary.Sample {
 
 // ApplyAction pauses, resumes, promotes or aborts the latest canary release of an upstream, as action specifies.
 func (c *Controller) ApplyAction(ctx context.Context, o CommandOrigin, upstream, action string) (Status, error) {
+	return c.applyAction(ctx, o, upstream, action, drainOverride{})
+}
+
+func (c *Controller) applyAction(ctx context.Context, o CommandOrigin, upstream, action string, drain drainOverride) (Status, error) {
 	return c.updateReleases(ctx, o, upstream, func(d *releasesDocument) error {
 		r := d.latestRelease(upstream)
 		promotes := r != nil && r.InProgress() && action == "promote"
+		if promotes {
+			if err := drain.applyTo(&r.Spec); err != nil {
+				return err
+			}
+		}
 		if err := d.applyAction(timestamp(), o, upstream, action); err != nil || !promotes {
 			return err
 		}

@@ -24,13 +24,15 @@ const (
 // releases from sharing an upstream.
 type releasesDocument struct {
 	Releases []*Release `json:"releases"` // newest first
+	// RunningIDs lists the releases that are paused only for older versions. It is set only in the result of storedForm.
+	RunningIDs []string `json:"running_ids,omitempty"`
 }
 
 var storedReleases = store.Document[releasesDocument]{
 	Key:             documentKey,
 	Version:         documentVersion,
 	IncludeInBackup: true,
-	Validate:        (*releasesDocument).validate,
+	Validate:        (*releasesDocument).finishDecoding,
 	WrapError: func(_ string, err error) error {
 		if version, ok := store.NewerVersion(err); ok {
 			return admin.Errorf(admin.Conflict, "the releases were stored by a newer version of weir (format %d); upgrade this node", version)
@@ -39,13 +41,15 @@ var storedReleases = store.Document[releasesDocument]{
 	},
 }
 
-func (d *releasesDocument) validate() error {
+// finishDecoding validates d and converts it from its stored form.
+func (d *releasesDocument) finishDecoding() error {
 	for _, r := range d.Releases {
 		hasValidStep := r != nil && r.Step >= 1 && r.Step <= len(r.Steps)
 		if !hasValidStep || len(r.Log) == 0 {
 			return errors.New("a release has an invalid current step or an empty event log")
 		}
 	}
+	d.restoreRunningStates()
 	return nil
 }
 
@@ -63,7 +67,7 @@ func (d *releasesDocument) trim(maxSize int) {
 			}
 			return !r.ControlsRouting() && ended > keep
 		})
-		if data, err := storedReleases.Encode(d); err != nil || len(data) <= maxSize {
+		if data, err := storedReleases.Encode(d.storedForm()); err != nil || len(data) <= maxSize {
 			return // the write reports an encoding error
 		}
 		if keep == 0 { // still too large: truncate each release's log, so that an abort can always be stored
@@ -147,6 +151,10 @@ func (d *releasesDocument) applyAction(now time.Time, o CommandOrigin, upstream,
 	case to == "":
 		return admin.Errorf(admin.BadParameter, "unknown action %q: want %s", action, strings.Join(Actions(), ", "))
 	case r.State == to, r.State == RolledBack && to == Aborted:
+	case r.InProgress() && to == Promoted && r.UntilIdleMS > 0:
+		if r.State == Paused || !r.IsDraining() {
+			r.startDrain(o.newLogEntry(now, fmt.Sprintf("drain of %s started at %d%%", r.Upstream, r.CanaryPercent())))
+		}
 	case r.InProgress(), r.State == Promoted && to == Aborted:
 		r.recordStateChange(to, o.newLogEntry(now, fmt.Sprintf("%sed at %d%%", strings.TrimSuffix(action, "e"), r.trafficSplitPlan().Percent)))
 	default:

@@ -15,7 +15,7 @@ type comparisonCriteria struct {
 	toleratedLatencyRatio float64
 	percent               int  // the canary's share of the clients
 	stableIsBaseline      bool // the sample of the stable upstream is from an earlier step
-	canaryWarmingUp       bool // the canary's caches may be cold, so its latency is not compared yet
+	ignoresLatency        bool // the canary's caches may be cold, or the stable upstream is draining and so has no load
 }
 
 // For the canary to fail, its difference from the stable upstream must be both statistically significant and large
@@ -57,7 +57,7 @@ func evaluate(stable, candidate *canary.Sample, c comparisonCriteria) (outcome.V
 	if c.percent == 100 && theirs.Total() < c.minRequests {
 		// The stable upstream gets no new clients. Count its missing requests as successes, and skip the latency comparison.
 		theirs.Served += c.minRequests - theirs.Total()
-		c.canaryWarmingUp = true
+		c.ignoresLatency = true
 		byErrors.Format = "5xx rate %[1]v on the canary; the stable upstream has too few requests to compare"
 	}
 	worst := byErrors.Compare(ours.ErrorRate(), theirs.ErrorRate())
@@ -70,7 +70,7 @@ func evaluate(stable, candidate *canary.Sample, c comparisonCriteria) (outcome.V
 	}
 	for _, q := range []float64{0.5, 0.95} {
 		latency := compareLatency(stable, candidate, q, c.toleratedLatencyRatio)
-		if latency.ZScore > max(worst.ZScore, borderlineCanaryZScore) && !c.canaryWarmingUp {
+		if latency.ZScore > max(worst.ZScore, borderlineCanaryZScore) && !c.ignoresLatency {
 			worst = latency
 			reason = describeLatency(stable, candidate, q)
 		}
@@ -79,7 +79,7 @@ func evaluate(stable, candidate *canary.Sample, c comparisonCriteria) (outcome.V
 	case worst.Verdict == outcome.Worse:
 	case worst.ZScore >= borderlineCanaryZScore && ours.Total() < borderlineMinRequestsFactor*c.minRequests:
 		return outcome.TooLittleData, "waiting for a larger sample: " + reason
-	case worst.ZScore < borderlineCanaryZScore && !c.canaryWarmingUp:
+	case worst.ZScore < borderlineCanaryZScore && !c.ignoresLatency:
 		reason += "; " + describeLatency(stable, candidate, 0.95)
 	}
 	return worst.Verdict, reason

@@ -47,6 +47,8 @@ func (svc *Service) ReplicatedNotices() (list []admin.Problem) {
 		text := ""
 		switch {
 		case seen[r.Upstream]:
+		case r.IsDraining() && r.State == Running:
+			text = fmt.Sprintf("%s is waiting until %s is idle", r.Name(), r.Upstream)
 		case r.InProgress():
 			text = fmt.Sprintf("%s is %s at step %d of %d", r.Name(), r.State, r.Step, len(r.Steps))
 		case r.State == Promoted:

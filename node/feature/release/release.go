@@ -5,6 +5,7 @@
 //	evaluate.go    the statistical comparison of both sides
 //	document.go    all releases as one replicated document, and the operator's commands
 //	controller.go  applies the document to the balancer; on the leader, collects the counts of all nodes and decides
+//	drain.go       the wait for an idle stable upstream before the promotion
 //	permanent.go   when a promoted release is complete
 //	status.go      the view for operators; notices.go has its health notices and events
 //	routes.go      the admin operations
@@ -46,6 +47,10 @@ type Spec struct {
 	IntervalMS   int64   `json:"interval_ms,omitempty"`   // minimum duration of a step
 	MinRequests  uint64  `json:"min_requests,omitempty"`  // requests that the canary and the stable upstream each need before a decision
 	LatencyRatio float64 `json:"latency_ratio,omitempty"` // tolerated latency of the canary, as a multiple of the stable upstream's
+	// UntilIdleMS, if not 0, delays the promotion until the stable upstream has been idle for this long.
+	UntilIdleMS int64 `json:"until_idle_ms,omitempty"`
+	// TimeoutMS, if not 0, promotes the release after it has waited this long for that.
+	TimeoutMS int64 `json:"timeout_ms,omitempty"`
 }
 
 const (
@@ -86,7 +91,7 @@ func (s Spec) withDefaults() (Spec, error) {
 			return s, admin.Errorf(admin.BadParameter, "invalid steps %v: want increasing percentages from 1 to 100, such as 5,25,50,100", s.Steps)
 		}
 	}
-	return s, nil
+	return s, s.validateDrain()
 }
 
 func (s *Spec) stepDuration() time.Duration { return time.Duration(s.IntervalMS) * time.Millisecond }
@@ -102,6 +107,8 @@ type Release struct {
 	// Baseline is the stable upstream's most recent sample with enough requests. The canary is compared with it while
 	// the stable upstream has too little traffic, as at the 100% step.
 	Baseline *canary.Sample `json:"baseline,omitempty"`
+	// DrainStarted is when the release began to wait for the stable upstream to become idle; see drain.go.
+	DrainStarted time.Time `json:"drain_started,omitzero"`
 	// CanaryServers names the canary's servers while the release is promoted; see permanent.go.
 	CanaryServers []string `json:"canary_servers,omitempty"`
 }
@@ -153,14 +160,17 @@ func (r *Release) trafficSplitPlan() canary.Plan {
 }
 
 // decideNextStep advances, promotes or rolls back a release in progress, given the counts of its current step. If the release stays
-// as it is, it returns what it is waiting for.
+// as it is, it returns what it is waiting for. It leaves the promotion of a draining release to decidePromotion.
 func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample) (waiting string) {
 	percent := r.Steps[r.Step-1]
 	left := r.StepStarted.Add(r.stepDuration()).Sub(now)
 	stable := r.stableOrBaselineSample(&samples[canary.Stable])
 	verdict, reason := evaluate(stable, &samples[canary.Canary], comparisonCriteria{
-		minRequests: r.MinRequests, toleratedLatencyRatio: r.LatencyRatio,
-		percent: percent, stableIsBaseline: stable == r.Baseline, canaryWarmingUp: left > r.stepDuration()/2,
+		minRequests:           r.MinRequests,
+		toleratedLatencyRatio: r.LatencyRatio,
+		percent:               percent,
+		stableIsBaseline:      stable == r.Baseline,
+		ignoresLatency:        left > r.stepDuration()/2 || r.IsDraining(),
 	})
 	rec := LogEntry{Time: now, Sides: r.comparisonStats(samples)}
 	switch {
@@ -169,10 +179,14 @@ func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample) (wait
 		r.recordStateChange(RolledBack, rec)
 	case r.State == Paused:
 		return `paused until "weir release resume"`
+	case r.IsDraining():
 	case verdict == outcome.TooLittleData:
 		return reason
 	case left > 0:
-		return fmt.Sprintf("the current release step ends in %s", (left + time.Second - 1).Truncate(time.Second))
+		return fmt.Sprintf("the current release step ends in %s", roundUpToSecond(left))
+	case r.Step == len(r.Steps) && r.UntilIdleMS > 0:
+		rec.Text = fmt.Sprintf("drain of %s started after %d%%: %s", r.Upstream, percent, reason)
+		r.startDrain(rec)
 	case r.Step == len(r.Steps):
 		rec.Text = fmt.Sprintf("promoted after %d%%: %s", percent, reason)
 		r.recordStateChange(Promoted, rec)
@@ -184,6 +198,10 @@ func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample) (wait
 		r.recordStateChange(Running, rec)
 	}
 	return ""
+}
+
+func roundUpToSecond(d time.Duration) time.Duration {
+	return (d + time.Second - 1).Truncate(time.Second)
 }
 
 // stableOrBaselineSample returns the sample that the canary is compared with: stable, or the earlier r.Baseline if stable has

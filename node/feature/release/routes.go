@@ -3,9 +3,11 @@ package release
 import (
 	"context"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
@@ -39,6 +41,7 @@ var (
 		Action:  "release.control",
 		Mode:    admin.Write,
 		Summary: "Pause, resume, promote or abort the canary release of an upstream",
+		Query:   []string{"until_idle_ms", "timeout_ms"},
 	}
 )
 
@@ -79,6 +82,11 @@ func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Dura
 	})
 	env.Cluster.AddBeforeServingHook(svc.StateLoaded)
 	return svc
+}
+
+// SetIdleStatus sets the function that returns the use of an upstream by all nodes. Call it before the cluster is opened.
+func (svc *Service) SetIdleStatus(status func(context.Context, config.UpstreamKey) idle.Status) {
+	svc.controller.idleStatus = status
 }
 
 // report returns this node's reports, unless it is starting or impaired. The node that asks learns that only later, by gossip.
@@ -142,10 +150,33 @@ func (svc *Service) handleStart(r *admin.Request, spec Spec) (Status, error) {
 }
 
 func (svc *Service) handleAction(r *admin.Request, _ admin.None) (Status, error) {
+	untilIdle, err := promotionParam(r.Params, "until_idle_ms")
+	if err != nil {
+		return Status{}, err
+	}
+	timeout, err := promotionParam(r.Params, "timeout_ms")
+	if err != nil {
+		return Status{}, err
+	}
 	upstream := r.Params["upstream"]
 	return svc.write(r, upstream, func(ctx context.Context, origin CommandOrigin) (Status, error) {
-		return svc.controller.ApplyAction(ctx, origin, upstream, r.Params["action"])
+		return svc.controller.applyAction(ctx, origin, upstream, r.Params["action"], drainOverride{untilIdleMS: untilIdle, timeoutMS: timeout})
 	})
+}
+
+// promotionParam returns a parameter of the action "promote", in milliseconds, or nil if it is absent.
+func promotionParam(params admin.Params, name string) (*int64, error) {
+	if params[name] == "" {
+		return nil, nil
+	}
+	if params["action"] != "promote" {
+		return nil, admin.Errorf(admin.BadParameter, `parameter %q applies only to the action "promote"`, name)
+	}
+	ms, err := strconv.ParseInt(params[name], 10, 64)
+	if err != nil {
+		return nil, admin.Errorf(admin.BadParameter, "invalid value %q for parameter %q: want milliseconds", params[name], name)
+	}
+	return &ms, nil
 }
 
 // write runs a command for an upstream. As with its servers, RightWrite suffices only if the upstream has a zone.

@@ -1,0 +1,114 @@
+package release
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/lb/lbtest"
+	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/store/storetest"
+)
+
+func TestDrainDecisions(t *testing.T) {
+	t.Parallel()
+	good := sample(1000, 0, 0)
+	unused := idle.Status{IdleMS: 30000}
+	busy := idle.Status{InFlight: 2}
+	for _, c := range []struct {
+		use                   idle.Status
+		elapsed               time.Duration
+		candidate             canary.Sample
+		action, problem, want string
+	}{
+		{use: unused, want: "promoted: app has been idle for 30s"},
+		{use: idle.Status{IdleMS: 4000}, want: "unused for 4s of the required 30s; the timeout promotes the release in 15m0s"},
+		{use: idle.Status{IdleMS: 30000, Unknown: []string{"node b does not respond"}}, want: "unknown, because node b"},
+		{use: busy, elapsed: time.Hour, want: "promoted at the timeout of 15m0s, although app is not idle: 2 requests"},
+		{use: busy, action: "promote", want: "waiting until app is idle"},
+		{use: unused, elapsed: time.Hour, action: "pause", want: "paused until"},
+		{use: unused, elapsed: time.Hour, problem: "no server", want: "no server"},
+		{use: unused, candidate: sample(100, 50, 0), want: "rolled back at 100%"},
+		{use: busy, elapsed: 10 * time.Minute, candidate: sample(100, 0, time.Second), want: "waiting until app is idle"},
+	} {
+		d, r := newRelease(t, Spec{Steps: []int{50}, UntilIdleMS: 30000, TimeoutMS: 900000})
+		start := time.Time{}.Add(time.Hour)
+		r.decideNextStep(start, &[2]canary.Sample{good, good})
+		if p := r.trafficSplitPlan(); !r.IsDraining() || p.Percent != 100 || p.Promoted {
+			t.Fatalf("after the last step: %+v", p)
+		}
+		if err := d.applyAction(start, CommandOrigin{}, "app", c.action); err != nil && c.action != "" {
+			t.Fatal(err)
+		}
+		report := mergedCanaryReport{stableAndCanarySamples: [2]canary.Sample{good, c.candidate}, stableUse: c.use, problem: c.problem}
+		got := report.decideNextStep(start.Add(c.elapsed), r)
+		if !r.InProgress() {
+			got = r.LastLogEntry().Text
+		}
+		if !strings.Contains(got, c.want) {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}
+
+func TestDrainWithOlderAndLaggingNodes(t *testing.T) {
+	t.Parallel()
+	var report Report
+	lagging := []admin.MissingNode{{Node: "b", Reason: "has not confirmed the change"}}
+	options := Options{
+		Store:                storetest.New(t),
+		Balancer:             lbtest.Start(t, "http { upstream app { server 127.0.0.1:1; } upstream v2 { server 127.0.0.1:2; } }").Balancer,
+		RecentUpstreamCounts: func(context.Context, string) stats.Counts { return stats.Counts{} },
+		RunsCommittedConfig:  func() bool { return true },
+		UnconfirmedNodes:     func(context.Context, uint64) []admin.MissingNode { return lagging },
+		CollectReports:       func(context.Context, []canary.Plan) map[string][]Report { return map[string][]Report{"b": {report}} },
+	}
+	c := NewController(options)
+	spec := Spec{Upstream: "app", To: "v2", UntilIdleMS: 1000}
+	if _, err := c.Start(t.Context(), CommandOrigin{}, spec); admin.CodeOf(err) != admin.NodeVersionsTooOld {
+		t.Fatalf("with an older node: %v", err)
+	}
+	report.SupportsDrain = true
+	if _, err := c.Start(t.Context(), CommandOrigin{}, spec); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.ApplyAction(t.Context(), CommandOrigin{}, "app", "promote"); err != nil {
+		t.Fatal(err)
+	}
+	var older struct {
+		Version  int
+		Releases []struct{ State, Step any }
+	}
+	data, _, _ := options.Store.Get(documentKey)
+	if err := json.Unmarshal(data, &older); err != nil || fmt.Sprint(older) != "{1 [{paused 4}]}" {
+		t.Errorf("an older version reads %v, %v", older, err)
+	}
+	for _, want := range []State{Running, Promoted} {
+		leader := NewController(options)
+		leader.idleStatus = func(context.Context, config.UpstreamKey) idle.Status { return idle.Status{IdleMS: 1000} }
+		if err := leader.evaluateAll(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.ApplyStoredReleases()[0].State; got != want {
+			t.Errorf("with the lagging nodes %v: got %s, want %s", lagging, got, want)
+		}
+		lagging = nil
+	}
+}
+
+func TestInvalidDrainParameters(t *testing.T) {
+	t.Parallel()
+	for _, ms := range [][2]int64{{-1, 0}, {1 << 62, 0}, {0, 1000}, {1000, -1}, {1000, 1 << 62}} {
+		spec := Spec{Upstream: "app", To: "v2", UntilIdleMS: ms[0], TimeoutMS: ms[1]}
+		if _, err := spec.withDefaults(); admin.CodeOf(err) != admin.BadParameter {
+			t.Errorf("%v: got %v", ms, err)
+		}
+	}
+}
