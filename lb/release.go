@@ -40,12 +40,22 @@ func (b *Balancer) SetCanaryReleases(plans []canary.Plan) {
 	for _, p := range plans {
 		next[p] = s.trafficSplits[p]
 		if next[p] == nil {
-			next[p] = canary.NewSplit(p)
+			next[p] = s.newSplit(p)
 		}
 	}
 	before := s.trafficSplits
 	s.trafficSplits = next
 	s.applySplitsToUpstreams(before)
+}
+
+// newSplit returns the split for a new release, or for the next step of one. s.mu must be held.
+func (s *canaryReleaseSet) newSplit(p canary.Plan) *canary.Split {
+	for _, previous := range s.trafficSplits {
+		if previous.ID == p.ID && !p.Promoted {
+			return previous.NextStep(p)
+		}
+	}
+	return canary.NewSplit(p)
 }
 
 // applyToGeneration installs the canary releases on the upstreams of a new configuration, before it serves requests.
@@ -90,6 +100,14 @@ func (b *Balancer) CanarySamples(p canary.Plan) (both [2]canary.Sample) {
 	return both
 }
 
+// CanaryClasses returns the counts of CanarySamples by class of request.
+func (b *Balancer) CanaryClasses(p canary.Plan) []canary.ClassCounts {
+	if split := b.canaryReleases.active()[p]; split != nil {
+		return split.Classes()
+	}
+	return nil
+}
+
 func (s *canaryReleaseSet) active() map[canary.Plan]*canary.Split {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,15 +120,22 @@ func (s *canaryReleaseSet) stateCodec() upgradeStateCodec {
 	type savedRelease struct {
 		Plan    canary.Plan
 		Samples [2]canary.CompactSample
+		Classes []canary.ClassCounts // nil from an older version
 	}
 	byID := map[string]*canary.Split{}
 	for p, split := range s.active() {
 		byID[p.ID] = split
 	}
-	return newSingleValueStateCodec("release", byID, func(split *canary.Split) savedRelease { return savedRelease{split.Plan, split.Save()} },
-		func(split *canary.Split, v savedRelease) {
-			if v.Plan == split.Plan {
-				split.Load(&v.Samples)
-			}
-		})
+	save := func(split *canary.Split) savedRelease {
+		return savedRelease{Plan: split.Plan, Samples: split.Save(), Classes: split.Classes()}
+	}
+	return newSingleValueStateCodec("release", byID, save, func(split *canary.Split, v savedRelease) {
+		switch {
+		case v.Plan != split.Plan:
+		case v.Classes != nil:
+			split.LoadClasses(v.Classes)
+		default:
+			split.Load(&v.Samples)
+		}
+	})
 }

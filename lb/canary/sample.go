@@ -93,3 +93,17 @@ func (s *Sample) UnmarshalJSON(data []byte) error {
 	*s = c.Expand()
 	return err
 }
+
+// EncodedSample is a CompactSample without the buckets for older versions.
+type EncodedSample struct {
+	Errors    uint64 `json:"errors,omitempty"`
+	Rejected  uint64 `json:"rejected,omitempty"`
+	Histogram []byte `json:"histogram,omitempty"`
+}
+
+// Decode returns the Sample that e stands for.
+func (e *EncodedSample) Decode() Sample {
+	s := Sample{Errors: e.Errors, Rejected: e.Rejected}
+	s.Latency.Decode(e.Histogram)
+	return s
+}

@@ -33,12 +33,18 @@ type Plan struct {
 // concurrent use.
 type Split struct {
 	Plan
-	seed     uint64
-	counters [2]Counters
+	seed    uint64
+	classes classTable
 }
 
 // NewSplit returns a Split whose counters are zero.
-func NewSplit(p Plan) *Split { return &Split{Plan: p, seed: fnv1a(14695981039346656037, []byte(p.ID))} }
+func NewSplit(p Plan) *Split {
+	s := &Split{Plan: p, seed: fnv1a(fnvOffsetBasis, []byte(p.ID))}
+	s.classes.otherWithSession.HasSession = true
+	return s
+}
+
+const fnvOffsetBasis = 14695981039346656037
 
 func fnv1a(h uint64, data []byte) uint64 {
 	for _, b := range data {
@@ -60,18 +66,14 @@ func (s *Split) SideForClientKey(key []byte) Side {
 	return Stable
 }
 
-// Counters returns the counters of the stable or the canary upstream.
-func (s *Split) Counters(side Side) *Counters { return &s.counters[side] }
+// Counters returns the counters of the stable or the canary upstream for requests whose class is not known.
+func (s *Split) Counters(side Side) *Counters { return &s.classes.other.sides[side] }
 
 // Samples returns the counts of the stable and the canary upstream, indexed by Side.
 func (s *Split) Samples() (both [2]Sample) {
-	for side := range both {
-		c := &s.counters[side]
-		both[side].Errors = c.errors.Load()
-		both[side].Rejected = c.rejected.Load()
-		for i := range c.latency {
-			both[side].Latency[i] = c.latency[i].Load()
-		}
+	for _, c := range s.classes.all() {
+		both[Stable].Add(new(c.sides[Stable].sample()))
+		both[Canary].Add(new(c.sides[Canary].sample()))
 	}
 	return both
 }
@@ -85,13 +87,7 @@ func (s *Split) Save() [2]CompactSample {
 // Load adds the result of Save in the other process of a binary upgrade.
 func (s *Split) Load(both *[2]CompactSample) {
 	for side := range both {
-		c := &s.counters[side]
-		sample := both[side].Expand()
-		c.errors.Add(sample.Errors)
-		c.rejected.Add(sample.Rejected)
-		for i, n := range sample.Latency {
-			c.latency[i].Add(n)
-		}
+		s.Counters(Side(side)).add(both[side].Expand())
 	}
 }
 
@@ -100,6 +96,27 @@ type Counters struct {
 	errors   atomic.Uint64
 	rejected atomic.Uint64
 	latency  [stats.NumBuckets]atomic.Uint64
+}
+
+func (c *Counters) sample() Sample {
+	s := Sample{Errors: c.errors.Load(), Rejected: c.rejected.Load()}
+	for i := range c.latency {
+		s.Latency[i] = c.latency[i].Load()
+	}
+	return s
+}
+
+func (c *Counters) encode() EncodedSample {
+	s := c.sample()
+	return EncodedSample{Errors: s.Errors, Rejected: s.Rejected, Histogram: s.Latency.Encode()}
+}
+
+func (c *Counters) add(s Sample) {
+	c.errors.Add(s.Errors)
+	c.rejected.Add(s.Rejected)
+	for i, n := range s.Latency {
+		c.latency[i].Add(n)
+	}
 }
 
 // Record counts a failed request as an error, and a successful one in the latency histogram.

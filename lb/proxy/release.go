@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -33,10 +34,32 @@ func (x *upstreamFetch) applyCanaryRelease() *canary.Counters {
 	if x.r.ExplainEnabled() {
 		x.r.Explainf("release: %s to %s at %d%%; the request goes to the %s side, %s: %s", rel.Upstream, rel.To, rel.Percent, side, x.Target.Name, reason)
 	}
+	if rel.Promoted && x.r.Explanation == nil {
+		x.countMovedSession()
+	}
 	if !evaluated || x.r.Explanation != nil {
 		return nil
 	}
-	return rel.Counters(side)
+	return rel.ClassCounters(side, x.r.MethodName(), x.r.URI(), reason == stickySessionReason)
+}
+
+const stickySessionReason = "the request's sticky session is on that upstream"
+
+// countMovedSession counts a sticky miss of the stable upstream if only that has the request's session.
+func (x *upstreamFetch) countMovedSession() {
+	targets := &x.canaryRelease.TargetsBySide
+	if x.hasSessionOn(targets[canary.Stable], false) && !x.hasSessionOn(targets[canary.Canary], false) {
+		x.PickArgs.Now = wire.Now()
+		targets[canary.Stable].PeerPool.Load().CountStickyMiss(&x.PickArgs, stickymiss.Release)
+	}
+}
+
+func (x *upstreamFetch) hasSessionOn(t *Target, queryCluster bool) bool {
+	if t.Sticky == nil {
+		return false
+	}
+	id := t.Sticky.requestStickyID(x.r)
+	return len(id) > 0 && t.PeerPool.Load().HasSession(&x.stickyState, id, x.r.Start.Unix(), queryCluster)
 }
 
 // chooseStableOrCanary selects the stable or the canary upstream for the request, and returns the reason for weir explain.
@@ -54,7 +77,7 @@ func (x *upstreamFetch) chooseStableOrCanary() (side canary.Side, reason string,
 		return canary.Canary, forcedSideReason, false
 	}
 	if side, found := x.canarySideOfStickySession(); found {
-		return side, "the request's sticky session is on that upstream", true
+		return side, stickySessionReason, true
 	}
 	if settings.SplitKey != nil {
 		if key := settings.SplitKey.Value(x.r); len(key) > 0 {
@@ -70,10 +93,7 @@ func (x *upstreamFetch) chooseStableOrCanary() (side canary.Side, reason string,
 func (x *upstreamFetch) canarySideOfStickySession() (side canary.Side, found bool) {
 	for _, queryCluster := range [...]bool{false, true} {
 		for side, t := range x.canaryRelease.TargetsBySide {
-			if t.Sticky == nil {
-				continue
-			}
-			if id := t.Sticky.requestStickyID(x.r); len(id) > 0 && t.PeerPool.Load().HasSession(&x.stickyState, id, x.r.Start.Unix(), queryCluster) {
+			if x.hasSessionOn(t, queryCluster) {
 				return canary.Side(side), true
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/internal/testing/fixture"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/canary"
@@ -131,8 +132,24 @@ func TestReleaseKeepsStickySessions(t *testing.T) {
 			}
 			s.SetCanaryReleases([]canary.Plan{{Upstream: "app", To: "v2", Percent: 100, Promoted: true}})
 			s.expect("v2", onStable)
+			s.expect("v2", onCanary)
+			if got := s.StickyMisses("app"); len(got) != 1 || got[0].Cause != stickymiss.Release || got[0].Requests != 1 {
+				t.Errorf("sticky misses of the stable upstream: %v", got)
+			}
+			if got := s.StickyMisses("v2"); got != nil {
+				t.Errorf("sticky misses of the canary: %v", got)
+			}
 			s.SetCanaryReleases(nil)
 			s.expect("app", onCanary)
+
+			// Making the release permanent keeps the canary's sessions.
+			before := s.Upstreams("v2")[0].Pool.Sticky.SentToBoundPeer
+			stableBlock := s.conf[strings.Index(s.conf, "upstream app"):strings.Index(s.conf, "upstream v2")]
+			s.reload(strings.NewReplacer(stableBlock, "", "http://app", "http://v2").Replace(s.conf))
+			s.expect("v2", onCanary)
+			if got := s.Upstreams("v2")[0].Pool.Sticky; got.SentToBoundPeer != before+1 {
+				t.Errorf("the session is lost in the permanent configuration: %+v", got)
+			}
 		})
 	}
 }
@@ -164,4 +181,7 @@ func TestReleaseAcrossReloadAndUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	next.expectCounts(p, "0/0 1/2")
+	if got, want := fmt.Sprint(next.CanaryClasses(p)), fmt.Sprint(s.CanaryClasses(p)); got != want {
+		t.Errorf("classes after the upgrade: got %s, want %s", got, want)
+	}
 }

@@ -232,6 +232,8 @@ type Report struct {
 	Samples [2]canary.Sample `json:"samples"`
 	Missing string           `json:"missing,omitempty"` // error text that names an upstream missing from the node's configuration
 	Problem string           `json:"problem,omitempty"` // any reason, other than a missing upstream, why the canary must not get more clients
+	// Classes holds Samples by class of request. An older version omits it. The pointer keeps Report comparable.
+	Classes *[]canary.ClassCounts `json:"classes,omitempty"`
 	// SupportsDrain is false for a version that ignores Spec.UntilIdleMS.
 	SupportsDrain bool `json:"supports_drain,omitempty"`
 }
@@ -241,6 +243,7 @@ func (c *Controller) Report(plans []canary.Plan) (list []Report) {
 	for _, p := range plans {
 		r := c.checkCanaryUpstreams(p)
 		r.Samples = c.opts.Balancer.CanarySamples(p)
+		r.Classes = new(c.opts.Balancer.CanaryClasses(p))
 		r.SupportsDrain = true
 		list = append(list, r)
 	}
@@ -292,6 +295,7 @@ func commonStickyRoute(a, b *lb.UpstreamStatus) string {
 // mergedCanaryReport combines the reports of all nodes on one canary release.
 type mergedCanaryReport struct {
 	stableAndCanarySamples [2]canary.Sample
+	classes                []*classSamples
 	missingUpstreamReason  string      // set if no node has both the stable and the canary upstream
 	problem                string      // set if any node lacks either upstream or has another problem with the canary
 	nodesWithoutCanary     []string    // the nodes that have only the stable upstream
@@ -314,8 +318,7 @@ func (c *Controller) collectClusterReports(ctx context.Context, plans []canary.P
 				continue
 			}
 			r := &reports[i]
-			t.stableAndCanarySamples[canary.Stable].Add(&r.Samples[canary.Stable])
-			t.stableAndCanarySamples[canary.Canary].Add(&r.Samples[canary.Canary])
+			t.addCounts(r)
 			t.missingUpstreamReason = max(t.missingUpstreamReason, r.Missing)
 			if !r.SupportsDrain {
 				t.olderNode = max(t.olderNode, node)
@@ -342,7 +345,7 @@ func (c *Controller) collectClusterReports(ctx context.Context, plans []canary.P
 func (t *mergedCanaryReport) decideNextStep(now time.Time, r *Release) (waiting string) {
 	next := *r
 	next.Log = slices.Clone(r.Log)
-	waiting = next.decideNextStep(now, &t.stableAndCanarySamples)
+	waiting = next.decideNextStep(now, &t.stableAndCanarySamples, t.classes...)
 	if r.IsDraining() && next.State == Running {
 		waiting = next.decidePromotion(now, t.stableUse, r.comparisonStats(&t.stableAndCanarySamples))
 	}
@@ -427,7 +430,7 @@ func (c *Controller) checkNodesCanRouteToCanary(ctx context.Context, r *Release)
 // statistics measure the duration of whole requests, not the time to the response header, so the baseline
 // overestimates latency and causes no false rollback.
 func baselineSampleFromStats(c stats.Counts) *canary.Sample {
-	s := &canary.Sample{Errors: c.Errors()}
+	s := &canary.Sample{Errors: c.Errors(), Rejected: c.Classes[4]}
 	successes := c.Requests() - c.Errors()
 	// Count only successful requests, taking them from the slowest buckets, since the histogram also includes failures.
 	for i, n := range slices.Backward(c.Latency[:]) {

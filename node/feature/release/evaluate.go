@@ -1,7 +1,10 @@
 package release
 
 import (
+	"cmp"
 	"fmt"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/internal/outcome"
@@ -11,6 +14,8 @@ import (
 
 // comparisonCriteria holds the parameters for comparing the canary upstream with the stable one.
 type comparisonCriteria struct {
+	baseline              *canary.Sample // the traffic before this step; may be empty
+	allRequests           uint64         // of both sides in this step
 	minRequests           uint64
 	toleratedLatencyRatio float64
 	percent               int  // the canary's share of the clients
@@ -29,6 +34,10 @@ const (
 	borderlineCanaryZScore      = 2
 	borderlineMinRequestsFactor = 10
 
+	// One class of requests needs more evidence to fail the canary by itself, because there are many of them.
+	classFailureZScore = 4.5
+	classFailureHits   = 10
+
 	toleratedErrorRateRatio    = 1.25  // the canary's 5xx rate may be this multiple of the stable upstream's
 	toleratedErrorRateIncrease = 0.001 // the canary's 5xx rate may exceed the stable upstream's by this much
 	latencyMargin              = 10 * time.Millisecond
@@ -39,50 +48,156 @@ const (
 	maxRejectedShareWithoutStable = 0.95
 )
 
+// comparison is one evaluation of a canary. The sides get different mixes of requests, so it compares them class by class.
+type comparison struct {
+	comparisonCriteria
+	stable, candidate *canary.Sample // the totals
+	pairs             []samplePair   // one for each class, or only the totals if the stable upstream's classes are not known
+	hasEnoughRequests bool
+}
+
+// latencyQuantiles lists the quantiles that are compared.
+var latencyQuantiles = [...]float64{0.5, 0.95}
+
 // evaluate compares the canary's requests with the stable upstream's, and returns the verdict and its reason.
-func evaluate(stable, candidate *canary.Sample, c comparisonCriteria) (outcome.Verdict, string) {
-	ours := outcomesOf(candidate)
-	theirs := outcomesOf(stable)
-	if rejections := compareRejections(ours, theirs, c); rejections.Verdict == outcome.Worse {
+func evaluate(stable, candidate *canary.Sample, classes []*classSamples, criteria comparisonCriteria) (outcome.Verdict, string) {
+	c := &comparison{comparisonCriteria: criteria, stable: stable, candidate: candidate, pairs: pairClasses(classes, criteria)}
+	c.hasEnoughRequests = candidate.Requests() >= c.minRequests && (c.percent == 100 || stable.Requests() >= c.minRequests)
+	if c.pairs == nil {
+		return c.compareTotals()
+	}
+	verdict, reason := c.comparePairs(c.errorCriteria())
+	if verdict == outcome.Worse {
+		return verdict, reason
+	}
+	if failure := cmp.Or(c.classFailure(), c.unmatchedFailure()); failure != "" {
+		return outcome.Worse, failure
+	}
+	return verdict, reason
+}
+
+// compareTotals evaluates a canary that has had all the traffic, and so has the same mix as the stable upstream had before.
+func (c *comparison) compareTotals() (outcome.Verdict, string) {
+	stable := *c.stable
+	byErrors := c.errorCriteria()
+	if c.percent == 100 && stable.Requests() < c.minRequests {
+		// The stable upstream gets no new clients. Count its missing requests as successes, and skip the latency comparison.
+		stable.Latency.Record(0, c.minRequests-stable.Requests())
+		c.ignoresLatency = true
+		byErrors.Format = uncomparedErrorsFormat
+	}
+	c.pairs = []samplePair{{stable: &stable, candidate: c.candidate}}
+	return c.comparePairs(byErrors)
+}
+
+const uncomparedErrorsFormat = "5xx rate %[1]v on the canary; the stable upstream has too few requests to compare"
+
+// comparePairs compares the sums of all pairs, weighted so that both sides have the same mix of them.
+func (c *comparison) comparePairs(byErrors outcome.Criteria) (outcome.Verdict, string) {
+	rejections := compareRejections(outcomesOf(c.candidate), outcomesOf(c.stable), c.comparisonCriteria)
+	if rejections.Verdict == outcome.Worse && c.rejectsLikeRequests() {
 		return outcome.Worse, rejections.Reason()
 	}
-	byErrors := outcome.Criteria{
-		Format:      "5xx rate %v on the canary, compared with %v on the stable upstream",
-		MinRatio:    toleratedErrorRateRatio,
-		MinIncrease: toleratedErrorRateIncrease,
-		MinZScore:   canaryFailureZScore,
-		MinTrials:   c.minRequests,
-		StopsEarly:  true,
+	ours, theirs := standardizedRates(outcome.Sample.ErrorRate, c.pairs...)
+	if theirs.Trials == 0 {
+		ours = outcomesOf(c.candidate).ErrorRate()
+		byErrors.Format = uncomparedErrorsFormat
 	}
-	if c.percent == 100 && theirs.Total() < c.minRequests {
-		// The stable upstream gets no new clients. Count its missing requests as successes, and skip the latency comparison.
-		theirs.Served += c.minRequests - theirs.Total()
-		c.ignoresLatency = true
-		byErrors.Format = "5xx rate %[1]v on the canary; the stable upstream has too few requests to compare"
-	}
-	worst := byErrors.Compare(ours.ErrorRate(), theirs.ErrorRate())
+	worst := byErrors.Compare(ours, theirs)
 	reason := worst.Reason()
+	requests := c.candidate.Requests()
+	const waitingFormat = "waiting for requests: the %s has received %d of the %d needed"
 	switch {
-	case worst.Verdict == outcome.TooLittleData && ours.Total() < c.minRequests:
-		return worst.Verdict, fmt.Sprintf("waiting for requests: the canary has received %d of the %d needed", ours.Total(), c.minRequests)
-	case worst.Verdict == outcome.TooLittleData:
-		return worst.Verdict, fmt.Sprintf("waiting for requests: the stable upstream has received %d of the %d needed", theirs.Total(), c.minRequests)
+	case worst.Verdict == outcome.Worse:
+		return worst.Verdict, reason
+	case requests < c.minRequests:
+		return outcome.TooLittleData, fmt.Sprintf(waitingFormat, "canary", requests, c.minRequests)
+	case !c.hasEnoughRequests:
+		return outcome.TooLittleData, fmt.Sprintf(waitingFormat, "stable upstream", c.stable.Requests(), c.minRequests)
 	}
-	for _, q := range []float64{0.5, 0.95} {
-		latency := compareLatency(stable, candidate, q, c.toleratedLatencyRatio)
-		if latency.ZScore > max(worst.ZScore, borderlineCanaryZScore) && !c.ignoresLatency {
+	comparesLatency := !c.ignoresLatency && theirs.Trials > 0
+	for _, q := range latencyQuantiles {
+		latency := c.latencyCriteria().Compare(c.slowRates(q, c.pairs...))
+		if comparesLatency && latency.ZScore > max(worst.ZScore, borderlineCanaryZScore) {
 			worst = latency
-			reason = describeLatency(stable, candidate, q)
+			reason = describeLatency(q, c.pairs...)
 		}
 	}
 	switch {
 	case worst.Verdict == outcome.Worse:
-	case worst.ZScore >= borderlineCanaryZScore && ours.Total() < borderlineMinRequestsFactor*c.minRequests:
+	case worst.ZScore >= borderlineCanaryZScore && requests < borderlineMinRequestsFactor*c.minRequests:
 		return outcome.TooLittleData, "waiting for a larger sample: " + reason
-	case worst.ZScore < borderlineCanaryZScore && !c.ignoresLatency:
-		reason += "; " + describeLatency(stable, candidate, 0.95)
+	case worst.ZScore < borderlineCanaryZScore && comparesLatency:
+		reason += "; " + describeLatency(0.95, c.pairs...)
 	}
 	return worst.Verdict, reason
+}
+
+// classFailure returns why the canary fails in a single class, which the sum of all can hide, or "".
+func (c *comparison) classFailure() string {
+	byErrors := forOneClass(c.errorCriteria())
+	for _, p := range slices.Concat(c.pairs, c.pairsAcrossSessions()) {
+		if r := byErrors.Compare(standardizedRates(outcome.Sample.ErrorRate, p)); r.Verdict == outcome.Worse {
+			return fmt.Sprintf("%s, for %v", r.Reason(), p)
+		}
+	}
+	if c.ignoresLatency {
+		return ""
+	}
+	byLatency := forOneClass(c.latencyCriteria())
+	for _, p := range c.pairs {
+		for _, q := range latencyQuantiles {
+			if byLatency.Compare(c.slowRates(q, p)).Verdict == outcome.Worse {
+				return fmt.Sprintf("%s, for %v", describeLatency(q, p), p)
+			}
+		}
+	}
+	return ""
+}
+
+func forOneClass(criteria outcome.Criteria) outcome.Criteria {
+	criteria.MinZScore = classFailureZScore
+	criteria.MinHits = classFailureHits
+	return criteria
+}
+
+// minTrials applies the minimum sample to the totals, since the sides may never have that many requests in common.
+func (c *comparison) minTrials() uint64 {
+	if c.hasEnoughRequests {
+		return 0
+	}
+	return math.MaxUint64
+}
+
+func (c *comparison) errorCriteria() outcome.Criteria {
+	return outcome.Criteria{
+		Format:      "5xx rate %v on the canary, compared with %v on the stable upstream",
+		MinRatio:    toleratedErrorRateRatio,
+		MinIncrease: toleratedErrorRateIncrease,
+		MinZScore:   canaryFailureZScore,
+		MinTrials:   c.minTrials(),
+		StopsEarly:  true,
+	}
+}
+
+func (c *comparison) latencyCriteria() outcome.Criteria {
+	return outcome.Criteria{MinZScore: canaryFailureZScore, MinTrials: c.minTrials()}
+}
+
+// standardizedRates returns a rate of both sides for the same mix of pairs.
+func standardizedRates(rate func(outcome.Sample) outcome.Proportion, pairs ...samplePair) (ours, theirs outcome.Proportion) {
+	var strata []outcome.Stratum
+	for _, p := range pairs {
+		strata = append(strata, outcome.StratumOf(rate(outcomesOf(p.candidate)), rate(outcomesOf(p.stable))))
+	}
+	return outcome.Standardize(strata...)
+}
+
+// rejectsLikeRequests reports whether the canary's 4xx rate is also too high for the same mix of requests.
+func (c *comparison) rejectsLikeRequests() bool {
+	ours, theirs := standardizedRates(outcome.Sample.RejectionRate, c.pairs...)
+	criteria := outcome.Criteria{MinIncrease: maxRejectedShare * (1 - theirs.Rate()), MinZScore: canaryFailureZScore}
+	return criteria.Compare(ours, theirs).Verdict == outcome.Worse
 }
 
 func outcomesOf(s *canary.Sample) outcome.Sample {
@@ -107,18 +222,41 @@ func compareRejections(ours, theirs outcome.Sample, c comparisonCriteria) outcom
 	return criteria.CompareRejections(ours, theirs, float64(ours.Total())/float64(max(theirs.Total(), 1)))
 }
 
-// compareLatency tests whether the canary's q-quantile latency exceeds the tolerated latency, that is, whether more than 1-q of
-// its requests are slower than that.
-func compareLatency(stable, candidate *canary.Sample, q, ratio float64) outcome.Result {
-	usual := stable.Latency.Quantile(q)
-	n := stable.Successes()
-	tolerated := max(time.Duration(float64(usual)*ratio), usual+latencyMargin)
-	slow := outcome.Proportion{Hits: candidate.Latency.CountAbove(tolerated), Trials: candidate.Successes()}
-	expected := outcome.Proportion{Hits: uint64((1-q)*float64(n) + 0.5), Trials: n}
-	return outcome.Criteria{MinZScore: canaryFailureZScore}.Compare(slow, expected)
+func (c *comparison) toleratedLatency(usual time.Duration) time.Duration {
+	return max(time.Duration(float64(usual)*c.toleratedLatencyRatio), usual+latencyMargin)
 }
 
-func describeLatency(stable, candidate *canary.Sample, q float64) string {
+// slowRates returns the share of the canary's requests that are slower than the q-quantile of their pair tolerates, and the share that
+// may be: about 1-q.
+func (c *comparison) slowRates(q float64, pairs ...samplePair) (slow, expected outcome.Proportion) {
+	var strata []outcome.Stratum
+	for _, p := range pairs {
+		n := p.stable.Successes()
+		tolerated := c.toleratedLatency(p.stable.Latency.Quantile(q))
+		strata = append(strata, outcome.Stratum{
+			Candidate:      outcome.Proportion{Hits: p.candidate.Latency.CountAbove(tolerated), Trials: p.candidate.Successes()},
+			BaselineRate:   1 - math.Ceil(q*float64(n))/float64(n+1), // the chance of exceeding that rank among n samples
+			BaselineTrials: n,
+		})
+	}
+	return outcome.Standardize(strata...)
+}
+
+// describeLatency words the q-quantiles of both sides for the same mix of pairs.
+func describeLatency(q float64, pairs ...samplePair) string {
+	const precision = 1000 // keeps the fractions of scaled counts
+	var stable, candidate stats.Histogram
+	addScaled := func(sum, h *stats.Histogram, size uint64) {
+		scale := precision * float64(size) / float64(max(h.Count(), 1))
+		for i, n := range h {
+			sum[i] += uint64(float64(n) * scale)
+		}
+	}
+	for _, p := range pairs {
+		size := min(p.stable.Successes(), p.candidate.Successes())
+		addScaled(&stable, &p.stable.Latency, size)
+		addScaled(&candidate, &p.candidate.Latency, size)
+	}
 	return fmt.Sprintf("p%.0f latency %g ms on the canary, compared with %g ms on the stable upstream",
-		100*q, stats.Milliseconds(candidate.Latency.Quantile(q)), stats.Milliseconds(stable.Latency.Quantile(q)))
+		100*q, stats.Milliseconds(candidate.Quantile(q)), stats.Milliseconds(stable.Quantile(q)))
 }

@@ -3,6 +3,7 @@
 //
 //	release.go     a release and its state transitions
 //	evaluate.go    the statistical comparison of both sides
+//	classes.go     the classes of requests that it compares; unmatched.go has those that reach only the canary
 //	document.go    all releases as one replicated document, and the operator's commands
 //	controller.go  applies the document to the balancer; on the leader, collects the counts of all nodes and decides
 //	drain.go       the wait for an idle stable upstream before the promotion
@@ -161,11 +162,13 @@ func (r *Release) trafficSplitPlan() canary.Plan {
 
 // decideNextStep advances, promotes or rolls back a release in progress, given the counts of its current step. If the release stays
 // as it is, it returns what it is waiting for. It leaves the promotion of a draining release to decidePromotion.
-func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample) (waiting string) {
+func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample, classes ...*classSamples) (waiting string) {
 	percent := r.Steps[r.Step-1]
 	left := r.StepStarted.Add(r.stepDuration()).Sub(now)
 	stable := r.stableOrBaselineSample(&samples[canary.Stable])
-	verdict, reason := evaluate(stable, &samples[canary.Canary], comparisonCriteria{
+	verdict, reason := evaluate(stable, &samples[canary.Canary], classes, comparisonCriteria{
+		baseline:              cmp.Or(r.Baseline, &canary.Sample{}),
+		allRequests:           samples[canary.Stable].Requests() + samples[canary.Canary].Requests(),
 		minRequests:           r.MinRequests,
 		toleratedLatencyRatio: r.LatencyRatio,
 		percent:               percent,
@@ -193,7 +196,9 @@ func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample) (wait
 	default:
 		r.Step = r.Step + 1
 		r.StepStarted = now
-		r.Baseline = stable
+		if stable != r.Baseline {
+			r.Baseline = nextBaseline(*stable, classes)
+		}
 		rec.Text = fmt.Sprintf("advanced from %d%% to %d%%: %s", percent, r.Steps[r.Step-1], reason)
 		r.recordStateChange(Running, rec)
 	}
