@@ -19,6 +19,7 @@ import (
 type DNSQuery struct {
 	Upstream config.UpstreamKey
 	config.Query
+	DrainsRemoved bool // the upstream has drain_removed
 }
 
 // DNSQueries returns the DNS queries of the active upstreams. They change on reload and with SetUpstreamOverlay.
@@ -37,6 +38,22 @@ func (b *Balancer) DNSQueries() []DNSQuery {
 func (b *Balancer) SetDNSAnswer(key config.UpstreamKey, q config.Question, records []config.Record) error {
 	if r := b.upstreamTable.Find(key); r != nil {
 		return r.SetDNSAnswer(q, records)
+	}
+	return nil
+}
+
+// RemovedServers returns the servers of a query that drain_removed keeps. The result is read-only.
+func (b *Balancer) RemovedServers(key config.UpstreamKey, q config.Question) []upstream.RemovedServer {
+	if r := b.upstreamTable.Find(key); r != nil {
+		return r.RemovedServers(q)
+	}
+	return nil
+}
+
+// SetRemovedServers replaces the servers of a query that drain_removed keeps; see upstream.Upstream.SetRemovedServers.
+func (b *Balancer) SetRemovedServers(key config.UpstreamKey, q config.Question, list []upstream.RemovedServer) error {
+	if r := b.upstreamTable.Find(key); r != nil {
+		return r.SetRemovedServers(q, list)
 	}
 	return nil
 }
@@ -78,7 +95,7 @@ func (z *upstreamState) buildDNSQueries(conf *config.Config, key config.Upstream
 			query.Provider = conf.FindProvider(q.Discovery.Provider)
 		}
 		if query.Provider != nil || query.Resolver != nil {
-			list = append(list, DNSQuery{key, query})
+			list = append(list, DNSQuery{Upstream: key, Query: query, DrainsRemoved: z.conf.DrainRemoved > 0})
 		}
 	}
 	return list

@@ -261,6 +261,9 @@ func (b *Balancer) maintenanceLoop() {
 			b.quicServer.Tick(now)
 			b.checkOverload()
 			b.streamServer.DropOutdatedSessions()
+			if err := b.upstreamTable.ExpireRemovedServers(now); err != nil {
+				b.options.Log.Logf(errorlog.Alert, 0, "cannot drop the servers whose drain_removed time has passed: %v", err)
+			}
 			b.idleConnSweeper.Sweep()
 			b.advanceRetryBudgets()
 			if g := b.currentGen.Load(); g != nil {

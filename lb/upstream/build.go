@@ -58,6 +58,9 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 		p.updateRecordIndex()
 	}
 	p.isSinglePeer = len(p.primary.peers) == 1 && p.backup == nil
+	if !p.isSinglePeer && len(p.primary.listedPeers()) == 1 && len(p.backup.listedPeers()) == 0 {
+		p.primary.pickStates[0].maxFails = noLimit // removed servers cannot replace the only listed one
+	}
 	p.hasSlowStart = cfg.Method.AllowsSlowStart() && !p.isSinglePeer &&
 		(cfg.Ejection.SlowStart > 0 || slices.ContainsFunc(cfg.Servers, func(s Server) bool { return s.SlowStart > 0 }))
 	p.applyAdminAndHealth(of)
@@ -273,6 +276,8 @@ func (g *peerGroup) initPeer(n int, upstream config.UpstreamKey, s *Server, at a
 		p.computeIDs(s)
 	}
 	p.stateInputs = StateInputs{Down: s.Down, Drain: s.Drain, Terminating: s.Terminating}
+	p.drainDeadline = s.drainDeadline
+	p.hashesByAddress = s.needsDNS() && (s.DNSQuery.Service == "" || len(s.Addrs) > 1)
 	p.Locality = s.Locality
 	p.maxConns = zeroToNoLimit(s.MaxConns)
 	p.weight = int32(s.Weight)
@@ -298,6 +303,7 @@ func (p *Peer) computeIDs(s *Server) {
 	p.AddrText = p.Addr.String()
 	p.StickyID = plainStickyID(s.Route, p.AddrText)
 	p.ID = NewServerID(p.upstream, s.serverIDHashInput(p.AddrText))
+	p.aliasID = s.aliasID(p.upstream, p.AddrText)
 	p.ServerLineID = s.ParentLineID
 	if p.ServerLineID == 0 {
 		p.ServerLineID = s.LineID(p.upstream)

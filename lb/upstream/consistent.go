@@ -28,7 +28,7 @@ const (
 )
 
 // hashRing is the consistent hash ring of a pool's primary or backup peers. All peers with the same server name, such
-// as the addresses of one host, share that name's points on the ring.
+// as the addresses of one host, share that name's points on the ring, unless they are resolved at run time.
 type hashRing struct {
 	points              []ringPoint // sorted by hash, without duplicates
 	peerIndexesByServer [][]int32   // peer indexes for each entry of serverNames
@@ -106,11 +106,15 @@ func (g *peerGroup) roundRobinAmong(members []int32, a *PickArgs, now int64) int
 // newRing returns a consistent hash ring with the server names of g and no points yet.
 func newRing(g *peerGroup) *hashRing {
 	r := &hashRing{}
-	index := make(map[string]uint32, len(g.peers))
-	names := make([]uint32, len(g.peers))
+	peers := g.listedPeers()
+	index := make(map[string]uint32, len(peers))
+	names := make([]uint32, len(peers))
 	sizes := []int{}
-	for i := range g.peers {
-		server := g.peers[i].ServerName
+	for i := range peers {
+		server := peers[i].ServerName
+		if peers[i].hashesByAddress {
+			server = peers[i].AddrText
+		}
 		name, ok := index[server]
 		if !ok {
 			name = uint32(len(r.serverNames))

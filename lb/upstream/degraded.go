@@ -38,7 +38,9 @@ func (u *Upstream) UnresolvedServers() (list []Server) {
 	}
 	hasPeers := map[ServerID]bool{}
 	for _, p := range u.Pool().Peers() {
-		hasPeers[p.ServerLineID] = true
+		if !p.IsUnlisted() {
+			hasPeers[p.ServerLineID] = true
+		}
 	}
 	for i := range servers.lines {
 		if s := &servers.lines[i]; !hasPeers[s.LineID(u.name)] {

@@ -104,7 +104,7 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []PickCandidate, error) {
 
 // IsStickyTo reports whether the request's sticky session is bound to peer p.
 func (a *PickArgs) IsStickyTo(p *Peer) bool {
-	return (a.StickyServerID != 0 && a.StickyServerID == p.ID) ||
+	return (a.StickyServerID != 0 && (a.StickyServerID == p.ID || a.StickyServerID == p.aliasID)) ||
 		(a.StickyServerID == 0 && len(a.PlainStickyID) > 0 && string(a.PlainStickyID) == p.StickyID)
 }
 

@@ -26,7 +26,7 @@ func (keyHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 	for table := g.methodState.(cumulativeWeights); ; {
 		a.hash += memcachedHash(a.rehashes, a.HashKey)
 		a.rehashes++
-		i := table.findPeerIndex(int64(a.hash) % g.totalWeight)
+		i := table.findPeerIndex(int64(a.hash) % table.total())
 		if s := &g.pickStates[i]; !a.triedPeers.has(i) && s.isAvailable(s.hotState, now) {
 			return i
 		}

@@ -20,14 +20,14 @@ func NewServerID(upstream config.UpstreamKey, name string) ServerID {
 
 // serverIDHashInput returns the string that is hashed into a peer's ServerID. It is the address if the server's name has
 // several or changing addresses, and otherwise the name. An SRV target with one address uses its name, so it keeps its
-// ID when the address changes.
+// ID when the address changes, except with drain_removed, where the old and the new address have different clients.
 //
 // With route=, the string is prefixed by the route and a slash; a server with one fixed address uses the route alone.
 func (s *Server) serverIDHashInput(addr string) string {
 	name := s.Name
 	several := len(s.Addrs) > 1
 	switch {
-	case s.DNSQuery.Service != "" && several:
+	case s.DNSQuery.Service != "" && (several || s.idHasAddress):
 		name += "/" + addr
 	case s.DNSQuery.Service != "":
 	case s.DNSQuery.Host != "" || several:
@@ -39,6 +39,17 @@ func (s *Server) serverIDHashInput(addr string) string {
 		return s.Route + "/" + name
 	}
 	return name
+}
+
+// aliasID returns the ID that an SRV target with one address has with the opposite setting of drain_removed, and 0 for other
+// servers. Its clients thus stay when the directive is added or removed, or when the target loses its other addresses.
+func (s *Server) aliasID(upstream config.UpstreamKey, addr string) ServerID {
+	if s.DNSQuery.Service == "" || len(s.Addrs) > 1 {
+		return 0
+	}
+	other := *s
+	other.idHasAddress = !s.idHasAddress
+	return NewServerID(upstream, other.serverIDHashInput(addr))
 }
 
 // PeerID identifies a peer across all Pools of its upstream. The peers of two identical server lines have the same

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"net/netip"
 	"sort"
 )
@@ -29,7 +30,7 @@ func (ipHash) pick(g *peerGroup, a *PickArgs, now int64) int {
 	h := a.hash
 	for table := g.methodState.(cumulativeWeights); ; {
 		h = hashClientAddr(h, a.ClientAddr)
-		i := table.findPeerIndex(int64(h) % g.totalWeight)
+		i := table.findPeerIndex(int64(h) % table.total())
 		if s := &g.pickStates[i]; !a.triedPeers.has(i) && s.isAvailable(s.hotState, now) {
 			a.hash = h
 			return i
@@ -59,18 +60,20 @@ func hashClientAddr(h uint32, addr netip.Addr) uint32 {
 	return h
 }
 
-// cumulativeWeights holds the cumulative weights of a group's peers: element i is the end of peer i's range.
+// cumulativeWeights holds the cumulative weights of a group's listed peers: element i is the end of peer i's range.
 type cumulativeWeights []int64
 
 func newCumulativeWeights(g *peerGroup) cumulativeWeights {
-	s := make(cumulativeWeights, len(g.pickStates))
+	s := make(cumulativeWeights, cmp.Or(len(g.listedPeers()), len(g.peers))) // a group with peers needs a total above 0
 	var end int64
-	for i := range g.pickStates {
+	for i := range s {
 		end += int64(g.pickStates[i].weight)
 		s[i] = end
 	}
 	return s
 }
+
+func (s cumulativeWeights) total() int64 { return s[len(s)-1] }
 
 // findPeerIndex returns the index of the peer that w, a value below the total weight, selects: the first whose
 // cumulative weight exceeds w.

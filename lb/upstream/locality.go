@@ -45,7 +45,7 @@ func (p *Pool) pickPreferringLocal(a *PickArgs, now int64) int {
 
 // countLocalPeers returns the number of primary peers in the node's locality, and how many of them can take a request.
 func (p *Pool) countLocalPeers(now int64) (available, total int) {
-	for i := range p.primary.peers {
+	for i := range p.primary.listedPeers() {
 		s := &p.primary.pickStates[i]
 		if p.primary.peers[i].Locality == p.locality.Name {
 			total++

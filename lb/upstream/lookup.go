@@ -9,29 +9,43 @@ type peerIndex struct {
 	byServerID atomic.Pointer[map[ServerID]int32] // index of the first peer with each server ID
 }
 
-// indexByStickyID returns the peer indexes by sticky ID.
+// indexByStickyID returns the peer indexes by sticky ID. Concurrent builds are harmless.
 func (g *peerGroup) indexByStickyID() map[string]int32 {
-	return lazyIndex(g, &g.idIndex.byStickyID, func(p *Peer) string { return p.StickyID })
-}
-
-// indexByServerID returns the peer indexes by stable ID.
-func (g *peerGroup) indexByServerID() map[ServerID]int32 {
-	return lazyIndex(g, &g.idIndex.byServerID, func(p *Peer) ServerID { return p.ID })
-}
-
-// lazyIndex returns the map stored in at, building it if needed. Concurrent builds are harmless.
-func lazyIndex[K comparable](g *peerGroup, at *atomic.Pointer[map[K]int32], key func(*Peer) K) map[K]int32 {
-	if m := at.Load(); m != nil {
+	if m := g.idIndex.byStickyID.Load(); m != nil {
 		return *m
 	}
-	m := make(map[K]int32, len(g.peers))
+	m := make(map[string]int32, len(g.peers))
 	for i := range g.peers {
-		if _, taken := m[key(&g.peers[i])]; !taken {
-			m[key(&g.peers[i])] = int32(i)
+		addIfAbsent(m, g.peers[i].StickyID, i)
+	}
+	g.idIndex.byStickyID.Store(&m)
+	return m
+}
+
+// indexByServerID returns the peer indexes by stable ID and by alias. Concurrent builds are harmless.
+func (g *peerGroup) indexByServerID() map[ServerID]int32 {
+	if m := g.idIndex.byServerID.Load(); m != nil {
+		return *m
+	}
+	m := make(map[ServerID]int32, len(g.peers))
+	for i := range g.peers {
+		addIfAbsent(m, g.peers[i].ID, i)
+	}
+	// Removed peers come first: a client that names only the SRV target is older than the target's new address.
+	firstRemoved := len(g.listedPeers())
+	for n := range g.peers {
+		if i := (firstRemoved + n) % len(g.peers); g.peers[i].aliasID != 0 {
+			addIfAbsent(m, g.peers[i].aliasID, i)
 		}
 	}
-	at.Store(&m)
+	g.idIndex.byServerID.Store(&m)
 	return m
+}
+
+func addIfAbsent[K comparable](m map[K]int32, key K, index int) {
+	if _, taken := m[key]; !taken {
+		m[key] = int32(index)
+	}
 }
 
 // prebuildIndexes builds each of g's ID indexes that was already built in the group that g replaces (before).

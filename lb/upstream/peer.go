@@ -42,6 +42,7 @@ type Peer struct {
 	Locality            string
 	Backup              bool
 	hasSingleStaticAddr bool // the server has one fixed address, so the peer's IDs depend only on its name, address and route
+	hashesByAddress     bool // its points on a consistent hash ring derive from AddrText, not from ServerName
 
 	pickState       *peerPickState
 	record          *peerRecord
@@ -54,6 +55,9 @@ type Peer struct {
 
 	weight         int32 // configured weight; peerPickState.weight is lower during slow start
 	slowStartNanos int64 // slow_start duration in ns
+
+	aliasID       ServerID // see Server.aliasID
+	drainDeadline int64    // see Server.drainDeadline
 }
 
 // peerPickState holds what a balancing method reads about a peer, packed so that a scan of a thousand peers stays in
@@ -169,7 +173,7 @@ func (p *Peer) InitIdleConns(v any) any {
 // LineIsDownOrDraining reports whether the peer's server line has the down or drain parameter.
 func (p *Peer) LineIsDownOrDraining() bool { return p.stateInputs.Down || p.stateInputs.Drain }
 
-// IsTerminating reports whether the discovery provider has announced that the server is shutting down.
+// IsTerminating reports whether the discovery provider has announced that the server is shutting down, or no longer lists it.
 func (p *Peer) IsTerminating() bool { return p.stateInputs.Terminating }
 
 // Same reports whether p and q are the same peer, possibly in different pools.

@@ -35,6 +35,8 @@ type Config struct {
 	Locality LocalityConfig
 	// Ejection limits outlier ejection.
 	Ejection EjectionConfig
+	// DrainRemoved is how long a server that an answer no longer lists is kept for its sticky clients.
+	DrainRemoved time.Duration
 	// Rand is the source for the random methods, or nil for a randomly seeded one. It is used under the upstream's
 	// lock.
 	Rand rand.Source
@@ -53,7 +55,7 @@ func (c *Config) buildsSamePool(o *Config) bool {
 	}
 	return c.Key == o.Key && withoutPositions(c.Method) == withoutPositions(o.Method) &&
 		c.AllowNoServers == o.AllowNoServers && c.FromStateFile == o.FromStateFile && c.InitialHealth == o.InitialHealth &&
-		c.Queue == o.Queue && c.Locality == o.Locality && c.Ejection == o.Ejection &&
+		c.Queue == o.Queue && c.Locality == o.Locality && c.Ejection == o.Ejection && c.DrainRemoved == o.DrainRemoved &&
 		slices.EqualFunc(c.Servers, o.Servers, func(a, b Server) bool { return a.equal(&b) })
 }
 

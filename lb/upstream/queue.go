@@ -75,10 +75,13 @@ func (q *waitQueue) notify(p *waiter) {
 	}
 }
 
-// canQueueRequest reports whether the upstream has a queue and a peer that the request has not tried yet.
+// canQueueRequest reports whether the upstream has a queue, and either no peer yet or one that the request has not tried.
 func (p *Pool) canQueueRequest(a *PickArgs) bool {
 	if !p.HasQueue() {
 		return false
+	}
+	if len(p.primary.peers) == 0 && p.backup == nil {
+		return true
 	}
 	left := len(p.group(a.usingBackups).peers) - a.triedPeers.n
 	if !a.usingBackups && p.backup != nil {

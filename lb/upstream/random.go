@@ -20,8 +20,9 @@ func (m random) pick(g *peerGroup, a *PickArgs, now int64) int {
 	if i := g.pickSticky(a, now); i >= 0 {
 		return i
 	}
+	table := g.methodState.(cumulativeWeights)
 	for {
-		i := g.methodState.(cumulativeWeights).findPeerIndex(m.rng.Int64N(g.totalWeight))
+		i := table.findPeerIndex(m.rng.Int64N(table.total()))
 		if s := &g.pickStates[i]; !a.triedPeers.has(i) && s.isAvailable(s.hotState, now) {
 			return i
 		}
@@ -49,8 +50,9 @@ func (m randomTwo) pick(g *peerGroup, a *PickArgs, now int64) int {
 		return i
 	}
 	first := -1
+	table := g.methodState.(cumulativeWeights)
 	for {
-		i := g.methodState.(cumulativeWeights).findPeerIndex(m.rng.Int64N(g.totalWeight))
+		i := table.findPeerIndex(m.rng.Int64N(table.total()))
 		if s := &g.pickStates[i]; i != first && !a.triedPeers.has(i) && s.isAvailable(s.hotState, now) {
 			if first >= 0 {
 				return m.lessLoaded(g, first, i, now)

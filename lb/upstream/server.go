@@ -27,6 +27,9 @@ type Server struct {
 	Locality    string
 	Terminating bool // the discovery provider reports that the server is shutting down
 
+	idHasAddress  bool  // an SRV target's ServerID depends on its address even if it has only one
+	drainDeadline int64 // when drain_removed drops the server, in Unix milliseconds; 0 while it is listed
+
 	config.ServerParams // the server line's parameters; without route=, the sticky ID is the MD5 of the address
 }
 
@@ -93,7 +96,7 @@ func (s *Server) LineID(upstream config.UpstreamKey) ServerID {
 func (s *Server) equal(o *Server) bool {
 	return s.ID == o.ID && s.Name == o.Name && slices.Equal(s.Addrs, o.Addrs) && s.DNSQuery == o.DNSQuery &&
 		s.Port == o.Port && s.ParentLineID == o.ParentLineID && s.ServerParams == o.ServerParams &&
-		s.Locality == o.Locality && s.Terminating == o.Terminating
+		s.Locality == o.Locality && s.Terminating == o.Terminating && s.idHasAddress == o.idHasAddress && s.drainDeadline == o.drainDeadline
 }
 
 func (s *Server) isValidFor(m *config.BalancingMethod) bool {

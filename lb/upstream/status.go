@@ -28,6 +28,7 @@ type PeerStatus struct {
 	Locality      string
 	// Terminating is set if the discovery provider reports that the server is shutting down.
 	Terminating    bool
+	DrainDeadline  time.Time // when Config.DrainRemoved drops the peer; zero while it is listed
 	Weight         int
 	MaxConns       int // 0 if unlimited
 	State          State
@@ -169,6 +170,9 @@ func (p *Peer) status(now int64, single bool) PeerStatus {
 		ResponseTime:   time.Duration(p.record.avgLatenciesMillis[timeMetricIndex(config.LeastTimeLastByte)]) * time.Millisecond,
 		ConnectTime:    time.Duration(c.Connect) * time.Millisecond,
 		FirstByteTime:  time.Duration(c.FirstByte) * time.Millisecond,
+	}
+	if p.IsUnlisted() {
+		st.DrainDeadline = time.UnixMilli(p.drainDeadline)
 	}
 	if p.maxConns != noLimit {
 		st.MaxConns = int(p.maxConns)

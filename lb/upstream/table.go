@@ -17,9 +17,10 @@ type Table struct {
 	// first use.
 	Now func() int64
 
-	peersRevision    atomic.Uint64
-	possiblyDegraded worklist.List[*Upstream]
-	pastUses         pastUses
+	peersRevision      atomic.Uint64
+	possiblyDegraded   worklist.List[*Upstream]
+	withRemovedServers worklist.List[*Upstream]
+	pastUses           pastUses
 
 	writeMu sync.Mutex // serializes changes to multiple upstreams
 

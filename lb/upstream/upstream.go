@@ -20,6 +20,7 @@ type Upstream struct {
 
 	isRemoved            atomic.Bool // a reload has removed the upstream
 	possiblyDegradedFlag worklist.Flag
+	removedServersFlag   worklist.Flag
 
 	mu             sync.Mutex // serializes writers; picking does not take it
 	inputs         poolInputs
@@ -35,6 +36,8 @@ type poolInputs struct {
 	dnsAnswers map[config.Question][]config.Record
 	edits      ServerEdits             // runtime edits and admin states
 	health     map[PeerID]HealthStatus // results of active health checks
+
+	removedServers map[config.Question][]RemovedServer // see removed.go; the lists are immutable and not empty
 
 	cachedServerList *serverList // built from cfg and edits; nil if stale
 }
@@ -81,9 +84,12 @@ func (u *Upstream) SetDNSAnswer(q config.Question, a []config.Record) error {
 	if !slices.ContainsFunc(u.inputs.serverLines(), func(s Server) bool { return s.DNSQuery == q }) {
 		return nil
 	}
+	removedBefore := u.inputs.removedServers[q]
+	u.inputs.setRemoved(q, u.inputs.removedAfter(q, a))
 	u.inputs.dnsAnswers[q] = a
 	next, err := u.inputs.buildPool(u.activePool.Load())
 	if err != nil {
+		u.inputs.setRemoved(q, removedBefore)
 		u.inputs.dnsAnswers[q] = before
 		if !known {
 			delete(u.inputs.dnsAnswers, q)
@@ -200,6 +206,9 @@ func (u *Upstream) swapPool(next *Pool) {
 	}
 	before := u.activePool.Swap(next)
 	u.markPossiblyDegraded()
+	if len(u.inputs.removedServers) > 0 {
+		u.table.withRemovedServers.Add(u, &u.removedServersFlag)
+	}
 	base := next.previousPool
 	added := next.addedPeerRecords
 	retired := next.TakeOver(before)
@@ -268,13 +277,16 @@ func (s *poolInputs) dnsQueries() []config.Question {
 	return list
 }
 
-// pruneDNSAnswers drops DNS answers that no line needs anymore.
+// pruneDNSAnswers drops the DNS answers and removed servers that no line needs anymore.
 func (s *poolInputs) pruneDNSAnswers() {
-	if len(s.dnsAnswers) == 0 {
+	if len(s.dnsAnswers) == 0 && len(s.removedServers) == 0 {
 		return
 	}
 	queries := s.dnsQueries()
 	maps.DeleteFunc(s.dnsAnswers, func(q config.Question, _ []config.Record) bool { return !slices.Contains(queries, q) })
+	maps.DeleteFunc(s.removedServers, func(q config.Question, _ []RemovedServer) bool {
+		return s.cfg.DrainRemoved == 0 || !slices.Contains(queries, q)
+	})
 }
 
 // resolvedServers returns the server lines in order, with DNS-based lines expanded from their answers. It has no side effects.
@@ -285,14 +297,19 @@ func (s *poolInputs) resolvedServers() []Server {
 		return lines
 	}
 	out := make([]Server, 0, len(lines))
+	var removed []Server
 	for _, line := range lines {
 		if line.DNSQuery == (config.Question{}) {
 			out = append(out, line)
 			continue
 		}
+		if s.cfg.DrainRemoved > 0 {
+			line.idHasAddress = true
+			removed = s.appendRemoved(removed, &line)
+		}
 		out = append(out, line.expandDNSRecords(s.cfg.Key, s.dnsAnswers[line.DNSQuery], s.cfg.Method.AllowsBackup())...)
 	}
-	return out
+	return append(out, removed...)
 }
 
 // peerState returns a peer's admin state and health status.

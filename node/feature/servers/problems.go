@@ -111,7 +111,7 @@ type upstreamHealth struct {
 // upstreamHealth returns the state of the upstreams that may have a problem.
 func (svc *Service) upstreamHealth() (list []upstreamHealth) {
 	for _, key := range svc.env.Balancer.DegradedUpstreams() {
-		h := upstreamHealth{name: string(key), peerCount: len(svc.env.Balancer.PeersOf(key)), unavailablePeers: svc.unavailablePeers(key)}
+		h := upstreamHealth{name: string(key), peerCount: svc.countListedPeers(key), unavailablePeers: svc.unavailablePeers(key)}
 		h.unresolvedNames, h.emptyDiscoveryServices = svc.unresolvedServers(key)
 		if budget := svc.env.Balancer.RetryBudget(key); budget != nil {
 			if text, exhausted := budget.Status(); exhausted {

@@ -39,7 +39,12 @@ func (svc *Service) Counts() (c Counts) {
 	}
 	c.ServersUp = c.Servers
 	for _, key := range b.DegradedUpstreams() {
-		c.ServersUp -= len(b.UnavailablePeers(key))
+		for _, p := range b.UnavailablePeers(key) {
+			c.ServersUp--
+			if p.IsUnlisted() {
+				c.Servers--
+			}
+		}
 	}
 	return c
 }
@@ -85,7 +90,7 @@ func (svc *Service) addHealthCheckDetails(u *Upstream) {
 		for j := range u.Servers[i].Peers {
 			if p := &u.Servers[i].Peers[j]; p.State == upstream.StateUnhealthy.String() {
 				c := checks[p.Addr]
-				p.Reason = c.Detail
+				p.Reason = cmp.Or(p.Reason, c.Detail)
 				p.Since = c.Since
 				p.HoldDownSeconds = int((c.HoldDown + time.Second - 1) / time.Second)
 			}
@@ -132,6 +137,9 @@ func upstreamStatus(u *lb.UpstreamStatus, edits *state.UpstreamEdits) Upstream {
 			peer.Reason = p.Ejection.Reason
 			peer.Since = p.Ejection.Since
 		}
+		if !p.DrainDeadline.IsZero() {
+			peer.Reason = "removed by discovery; kept until " + p.DrainDeadline.UTC().Format(time.RFC3339)
+		}
 		if p.ID != p.ServerLineID {
 			peer.AdminState = adminStates[state.ServerID(p.AdminStateKey)]
 		}
@@ -160,9 +168,20 @@ func addResponseStats(to *Peer, p *upstream.PeerStatus) {
 	to.ResponseMS = p.Latencies.Sum.Milliseconds()
 }
 
-// unavailablePeers returns the peers of an upstream that are not up, without their counters.
+// countListedPeers counts the peers of an upstream, without those that only drain_removed keeps.
+func (svc *Service) countListedPeers(key config.UpstreamKey) (n int) {
+	for _, p := range svc.env.Balancer.PeersOf(key) {
+		if !p.IsUnlisted() {
+			n++
+		}
+	}
+	return n
+}
+
+// unavailablePeers returns the listed peers of an upstream that are not up, without their counters.
 func (svc *Service) unavailablePeers(key config.UpstreamKey) (list []Peer) {
 	unavailable := svc.env.Balancer.UnavailablePeers(key)
+	unavailable = slices.DeleteFunc(unavailable, upstream.UnavailablePeer.IsUnlisted) // they are expected to stop
 	if len(unavailable) == 0 {
 		return nil
 	}
