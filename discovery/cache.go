@@ -65,6 +65,15 @@ func (c watchCache) queriesDueForRefresh(wanted []question) []question {
 // isDue reports whether to refresh the entry now. It is true slightly early, so that refreshes are batched.
 func (e *watchCacheEntry) isDue() bool { return time.Until(e.refreshAt) < minRefreshInterval/2 }
 
+// expire makes all answers due for a refresh. Failed queries keep their backoff.
+func (c watchCache) expire() {
+	for _, e := range c {
+		if e.err == nil {
+			e.refreshAt = time.Time{}
+		}
+	}
+}
+
 // untilNextRefresh returns the time until the next entry expires.
 func (c watchCache) untilNextRefresh(now time.Time) time.Duration {
 	wait := maxRefreshInterval
@@ -218,8 +227,9 @@ func (w *watcher) buildUpdate(targets []config.Record) WatchUpdate {
 	if len(records) > 0 {
 		return WatchUpdate{Records: records, Err: errs.err(), Failure: w.classifyFailure(&errs)}
 	}
-	if before := w.lastUpdate.Records; errs.lookupFailed || (w.key.keepRecordsOnNotFound && len(before) > 0) {
-		return WatchUpdate{Records: before, Err: errs.err(), Failure: TotalFailure}
+	// nxdomain=keep applies without previous records too: the subscriber may have servers from another node or process.
+	if errs.lookupFailed || w.key.keepRecordsOnNotFound {
+		return WatchUpdate{Records: w.lastUpdate.Records, Err: errs.err(), Failure: TotalFailure}
 	}
 	return WatchUpdate{NameNotFound: true, Err: errs.err()}
 }

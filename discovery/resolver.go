@@ -26,6 +26,7 @@ type Resolver struct {
 	serverSelector nameServerSelector
 	statusZones    statusZones
 	watches        watchTable[watchKey]
+	refreshSignals sharedTable[watchKey, signal]
 	tasks          *task.Supervisor
 
 	mu          sync.Mutex

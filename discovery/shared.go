@@ -36,6 +36,16 @@ func (t *sharedTable[K, V]) acquire(ctx context.Context, key K, create func(cont
 	return s.value
 }
 
+// find returns the value for key, if it has a user.
+func (t *sharedTable[K, V]) find(key K) (value V, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.byKey[key]; s != nil {
+		return s.value, true
+	}
+	return value, false
+}
+
 func (t *sharedTable[K, V]) release(key K, s *sharedValue[V]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -43,11 +43,7 @@ type watcher struct {
 
 // Watch implements Provider. It re-resolves a name whenever its records expire.
 func (r *Resolver) Watch(q config.Query, notify func(WatchUpdate)) (stop func()) {
-	host, ok := canonicalName(q.Host)
-	name := host
-	if q.Service != "" && ok {
-		name, ok = srvQueryName(q.Service, host)
-	}
+	name, ok := queryName(q.Question)
 	if !ok {
 		notify(WatchUpdate{NameNotFound: true, Err: errNotFound})
 		return func() {}
@@ -55,10 +51,42 @@ func (r *Resolver) Watch(q config.Query, notify func(WatchUpdate)) (stop func())
 	k := newWatchKey(name, q)
 	return r.watches.subscribe(k, notify, func(ctx context.Context, publish func(WatchUpdate)) {
 		w := &watcher{resolver: r, key: k, query: q, cache: watchCache{}, publish: publish}
-		for ctx.Err() == nil {
-			tick.Sleep(ctx, w.refresh(ctx))
-		}
+		w.run(ctx, r.refreshSignals.acquire(ctx, k, func(context.Context) signal { return newSignal() }))
 	})
+}
+
+// queryName returns the name to query for q, and whether it is valid.
+func queryName(q config.Question) (string, bool) {
+	host, ok := canonicalName(q.Host)
+	if q.Service != "" && ok {
+		return srvQueryName(q.Service, host)
+	}
+	return host, ok
+}
+
+// Refresh makes the watch of q, if there is one, resolve its name before the records expire, but at most once a second. It does not
+// wait for the result.
+func (r *Resolver) Refresh(q config.Query) {
+	name, _ := queryName(q.Question) // an invalid name has no watch
+	if requested, ok := r.refreshSignals.find(newWatchKey(name, q)); ok {
+		requested.notify()
+	}
+}
+
+// run resolves the name whenever its records expire or a refresh is requested, until ctx is done.
+func (w *watcher) run(ctx context.Context, requested signal) {
+	for ctx.Err() == nil {
+		expired := time.After(w.refresh(ctx))
+		earliest := time.Now().Add(minRefreshInterval)
+		select {
+		case <-ctx.Done():
+		case <-expired:
+		case <-requested:
+			tick.Sleep(ctx, time.Until(earliest))
+			requested.clear()
+			w.cache.expire()
+		}
+	}
 }
 
 // refresh resolves the watched name's expired DNS records again, publishes any change, and returns the time until the

@@ -1,0 +1,40 @@
+package discovery
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/weir-lb/weir/config"
+)
+
+func TestRefreshIgnoresTheTTLOnceASecond(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var queries atomic.Int32
+		r := New()
+		r.exchange = func(_ context.Context, _ string, q *dns.Msg) (*dns.Msg, error) {
+			queries.Add(1)
+			m := new(dns.Msg).SetReply(q)
+			header := dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 300}
+			m.Answer = []dns.RR{&dns.A{Hdr: header, A: net.IPv4(10, 0, 0, 1)}}
+			return m, nil
+		}
+		resolver := &config.Resolver{Servers: []string{"127.0.0.1:1"}, NoIPv6: true}
+		q := config.Query{Question: config.Question{Host: "app"}, Resolver: resolver, Timeout: time.Second}
+		defer r.Watch(q, func(WatchUpdate) {})()
+		for range 9 {
+			time.Sleep(100 * time.Millisecond)
+			r.Refresh(q)
+		}
+		time.Sleep(time.Minute)
+		if n := queries.Load(); n != 2 {
+			t.Errorf("%d queries, want 2", n)
+		}
+	})
+}
