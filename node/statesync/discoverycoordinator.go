@@ -26,7 +26,7 @@ const (
 	rolePerformLookup  lookupRole = 1 << iota // query DNS or the discovery provider
 	roleUseLocalResult                        // use this node's lookup result, not the one in the Raft state
 	roleProposeResult                         // propose the result to Raft
-	roleConfirmResult                         // confirm the primary resolver node's DNS answer, and take over if that node's lookups fail
+	roleConfirmResult                         // confirm the primary resolver's answer, and propose the changes that it misses
 	roleNone           lookupRole = 0
 )
 
@@ -37,9 +37,8 @@ const (
 	// handoverTimeout is how long a node that has used its own lookup result waits for Raft to commit the same one. It
 	// covers a failed proposal and its retry.
 	handoverTimeout = proposeRetryInterval + 2*time.Second
-	// primaryResolverCheckInterval is how often a name's secondary resolver node checks whether its primary resolver node
-	// is failing.
-	primaryResolverCheckInterval = 10 * time.Second
+	// requestedLookupDuration is how long a node keeps resolving a name after another node has asked for its result.
+	requestedLookupDuration = 3 * maxPollInterval
 	// proposeTimeout bounds one proposal. proposeRetryInterval is the delay after a failed one.
 	proposeTimeout       = 10 * time.Second
 	proposeRetryInterval = 3 * time.Second
@@ -50,12 +49,13 @@ const (
 
 // discoveryCoordinator shares the lookups of DNS names, and of Consul and Kubernetes services (see endpoints.go), among the
 // nodes. A primary resolver, chosen by rendezvous hashing of the name, queries the provider and proposes the answer. A
-// secondary also queries, to confirm answers that remove many servers. All nodes apply the committed answer. Impaired nodes and
+// secondary also queries, to confirm each change (discoveryvote.go). All nodes apply the committed answer. Impaired nodes and
 // nodes whose lookups fail are chosen last; see discoveryfailure.go. A nil discoveryCoordinator means a standalone node.
 type discoveryCoordinator struct {
 	selfID              string
 	aliveNodeIDs        func() []string // includes this node
 	currentNodeIDs      func() []string // the nodes that may act for the cluster (capability.Current)
+	nodeName            func(id string) string
 	committedState      func() *state.State
 	endpoints           *endpointStore
 	hasLeader           func() bool
@@ -67,14 +67,13 @@ type discoveryCoordinator struct {
 
 	wakeup chan struct{} // signals that there may be an answer to propose
 
-	mu                 sync.Mutex
-	leaderlessTimeout  time.Duration // a field so that tests can shorten it
-	lastLeaderSeen     time.Time
-	unconfirmedQueries map[state.DNSQuery]bool // names whose answer has been logged as awaiting a second node's confirmation
+	mu                sync.Mutex
+	leaderlessTimeout time.Duration // a field so that tests can shorten it
+	lastLeaderSeen    time.Time
+	disagreements     map[state.DNSQuery]string // see setDisagreement
 
-	lastFailoverCheck       time.Time                    // used only by runDiscoveryCoordinator
-	retryAt                 map[state.DNSQuery]time.Time // earliest retry of each failed proposal; used only by runDiscoveryCoordinator
-	publishedLookupFailures map[uint64]bool              // query hashes for which this node has published a failure; guarded by Syncer.watchMu
+	polls                   map[state.DNSQuery]*poll // used only by runDiscoveryCoordinator
+	publishedLookupFailures map[uint64]bool          // query hashes for which this node has published a failure; guarded by Syncer.watchMu
 }
 
 func (c *discoveryCoordinator) wake() {
@@ -188,15 +187,16 @@ func (f *Syncer) runDiscoveryCoordinator(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.wakeup:
+		case <-c.nextRound():
 		case <-tick.Next(time.Second):
 		}
-		if f.numWatches() == 0 && !hadWatches {
+		if f.numWatches() == 0 && !hadWatches && len(c.polls) == 0 {
 			c.isLeaderless() // only to note when a leader was last seen
 			continue
 		}
 		hadWatches = f.numWatches() > 0 // one more round withdraws what the last ones have published
 		f.reassignLookupRoles()
-		f.proposeAnswers(ctx)
+		c.proposeAnswers(ctx, f.uncommittedAnswers())
 		tick.Sleep(ctx, time.Duration(f.numWatches())*pausePerQuery)
 	}
 }
@@ -215,116 +215,12 @@ func (f *Syncer) reassignLookupRoles() {
 	f.applyLookupRoles()
 }
 
-// proposeAnswers proposes to Raft the DNS and service discovery answers that this node is responsible for. After a
-// failed proposal, only that name's retry is delayed.
-func (f *Syncer) proposeAnswers(ctx context.Context) {
-	c := f.discoveryCoordinator
-	if !slices.Contains(c.currentNodeIDs(), c.selfID) {
-		return // this node may have an outdated configuration, or compare with outdated answers
-	}
-	checkPrimary := time.Since(c.lastFailoverCheck) >= primaryResolverCheckInterval
-	if checkPrimary {
-		c.lastFailoverCheck = time.Now()
-	}
-	retryAt := map[state.DNSQuery]time.Time{}
-	var updates []endpointsUpdate
-	dnsAnswers := map[state.DNSQuery]discovery.WatchUpdate{}
-	for q, watch := range f.uncommittedAnswers() {
-		if time.Now().Before(c.retryAt[q]) {
-			retryAt[q] = c.retryAt[q]
-			continue
-		}
-		isResponsible := watch.role&roleProposeResult != 0 || (checkPrimary && c.isPrimaryResolverFailing(ctx, q, watch.localResult.Records))
-		switch {
-		case !isResponsible:
-		case q.Discovery.IsZero():
-			dnsAnswers[q] = watch.localResult
-		default:
-			updates = append(updates, c.endpoints.newUpdate(q, watch.localResult.Records))
-		}
-	}
-	for q, answer := range dnsAnswers {
-		if !c.proposeAnswer(ctx, q, answer) {
-			retryAt[q] = time.Now().Add(proposeRetryInterval)
-		}
-	}
-	for _, q := range c.proposeEndpoints(ctx, updates) {
-		retryAt[q] = time.Now().Add(proposeRetryInterval)
-	}
-	c.retryAt = retryAt
-}
-
-// uncommittedAnswers returns the DNS queries whose result on this node differs from the one committed to Raft.
-func (f *Syncer) uncommittedAnswers() map[state.DNSQuery]discoveryWatch {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	list := map[state.DNSQuery]discoveryWatch{} // copies of the watches, with only role and localResult set
-	for q, watch := range f.discoveryWatches {
-		if watch.role&(roleProposeResult|roleConfirmResult) == 0 || !watch.localResult.IsResolved() || watch.localResult.Failure == discovery.TotalFailure {
-			continue
-		}
-		if committed, ok := f.discoveryCoordinator.committedRecords(q); !ok || !sameRecords(committed, watch.localResult.Records) {
-			list[q] = discoveryWatch{role: watch.role, localResult: watch.localResult}
-		}
-	}
-	return list
-}
-
-// proposeAnswer proposes a DNS answer to Raft and reports whether it was accepted.
-func (c *discoveryCoordinator) proposeAnswer(ctx context.Context, q state.DNSQuery, update discovery.WatchUpdate) bool {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	accepted := c.proposeDNSRecords(ctx, q, update.Records)
-	if accepted {
-		c.markAnswerConfirmed(q)
-	}
-	return accepted
-}
-
-// proposeDNSRecords proposes DNS records to Raft and reports whether they were accepted. If the change needs a second
-// node's confirmation, it gets that first, because even a rejected proposal adds a Raft log entry.
-func (c *discoveryCoordinator) proposeDNSRecords(ctx context.Context, q state.DNSQuery, records []config.Record) bool {
-	change := &state.PutDNSAnswer{DNSQuery: q, Resolver: state.NodeID(c.selfID), Records: records}
-	if c.committedState().NeedsSecondNodeAnswer(change) {
-		confirms := func(remote []config.Record) bool { return sameRecords(remote, records) }
-		change.ConfirmedBy = state.NodeID(c.findConfirmingNode(ctx, q, confirms))
-		if change.ConfirmedBy == "" {
-			c.markAnswerUnconfirmed(q)
-			return false
-		}
-	}
-	result, err := c.propose(ctx, state.Command{Actor: "resolver " + c.selfID, Change: change})
-	return err == nil && result.Code == state.Accepted
-}
-
 // providerName returns the name of a query's discovery provider, for messages.
 func providerName(q state.DNSQuery) string {
 	if q.Discovery.IsZero() {
 		return "DNS"
 	}
 	return "discovery"
-}
-
-// markAnswerConfirmed records and logs that the answer for q no longer awaits a second node's confirmation.
-func (c *discoveryCoordinator) markAnswerConfirmed(q state.DNSQuery) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.unconfirmedQueries[q] {
-		delete(c.unconfirmedQueries, q)
-		c.log.Logf(errorlog.Notice, 0, "upstream %q: resumed updating the server list from %s lookups of %s", q.Upstream, providerName(q), q.Question)
-	}
-}
-
-// markAnswerUnconfirmed logs, once, that the answer for q awaits a second node's confirmation.
-func (c *discoveryCoordinator) markAnswerUnconfirmed(q state.DNSQuery) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.unconfirmedQueries[q] {
-		c.unconfirmedQueries[q] = true
-		c.log.Logf(errorlog.Error, 0,
-			"upstream %q: the %s answer for %q removes more than half of the servers; keeping them until a second node confirms the answer",
-			q.Upstream, providerName(q), q.Question)
-	}
 }
 
 // rpcLookupResult is the RPC method that returns a node's own lookup result for a name.
@@ -334,6 +230,7 @@ const rpcLookupResult = "name"
 type lookupRequest struct {
 	state.DNSQuery
 	Selector config.ServiceSelector `json:"discovery,omitzero"` // sent separately, because the JSON form of DNSQuery omits its Discovery field
+	Refresh  bool                   `json:"refresh,omitempty"`  // query DNS again, for a later request
 }
 
 // lookupResult is the response to rpcLookupResult.
@@ -341,39 +238,17 @@ type lookupResult struct {
 	Known   bool            `json:"known"`
 	Failing bool            `json:"failing"`
 	Records []config.Record `json:"records"`
+	// Unconfigured means that the node's configuration lacks the name, so that no result will follow.
+	Unconfigured bool `json:"unconfigured,omitempty"`
 	// Endpoints replaces Records for Consul and Kubernetes. It is compressed, because their lists may otherwise exceed
 	// the RPC size limit.
 	Endpoints []byte `json:"endpoints,omitempty"`
 }
 
-// findConfirmingNode asks the other nodes that resolve q for their DNS records. It returns the ID of a node for whose
-// records confirms returns true, or "".
-func (c *discoveryCoordinator) findConfirmingNode(ctx context.Context, q state.DNSQuery, confirms func([]config.Record) bool) string {
-	first, second := c.resolverNodes(queryHash(q), c.nodesView())
-	for _, other := range []string{first, second} {
-		if other == c.selfID || other == "" {
-			continue
-		}
-		if remote, err := c.fetchResult(ctx, other, q); err == nil && remote.Known && !remote.Failing && confirms(remote.Records) {
-			return other
-		}
-	}
-	return ""
-}
-
-// isPrimaryResolverFailing reports whether the node that normally resolves q for the cluster is unreachable, has no usable
-// result, or has not committed an answer that this node has too. The last covers impairments that it does not report.
-func (c *discoveryCoordinator) isPrimaryResolverFailing(ctx context.Context, q state.DNSQuery, uncommitted []config.Record) bool {
-	first, _ := c.resolverNodes(queryHash(q), c.nodesView())
-	remote, err := c.fetchResult(ctx, first, q)
-	hasResult := err == nil && remote.Known && !remote.Failing
-	return !hasResult || sameRecords(remote.Records, uncommitted)
-}
-
-func (c *discoveryCoordinator) fetchResult(ctx context.Context, node string, q state.DNSQuery) (remote lookupResult, err error) {
+func (c *discoveryCoordinator) fetchResult(ctx context.Context, node string, request lookupRequest) (remote lookupResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	body, err := json.Marshal(lookupRequest{q, q.Discovery})
+	body, err := json.Marshal(request)
 	if err != nil {
 		return remote, err
 	}
@@ -382,7 +257,7 @@ func (c *discoveryCoordinator) fetchResult(ctx context.Context, node string, q s
 		return remote, err
 	}
 	err = json.Unmarshal(answer, &remote)
-	if err == nil && remote.Known && !q.Discovery.IsZero() {
+	if err == nil && remote.Known && !request.Selector.IsZero() {
 		remote.Records, err = decodeEndpoints(remote.Endpoints)
 	}
 	return remote, err
@@ -396,13 +271,35 @@ func (f *Syncer) handleLookupResult(_ context.Context, body []byte) ([]byte, err
 	}
 	q := request.DNSQuery
 	q.Discovery = request.Selector
-	result := f.localLookupResult(q)
+	result, isWatched := f.requestLookup(q, request.Refresh)
+	if !isWatched {
+		return json.Marshal(lookupResult{Unconfigured: f.clientPortsOpen.Load()}) // a node that is starting may get the name yet
+	}
 	remote := lookupResult{Known: result.IsResolved(), Failing: result.Failure == discovery.TotalFailure, Records: result.Records}
 	if !q.Discovery.IsZero() {
 		remote.Endpoints = encodeEndpoints(remote.Records)
 		remote.Records = nil
 	}
 	return json.Marshal(remote)
+}
+
+// requestLookup returns this node's last result for q, and has the node resolve q for a while if it does not already.
+func (f *Syncer) requestLookup(q state.DNSQuery, refresh bool) (result discovery.WatchUpdate, isWatched bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	watch := f.discoveryWatches[q]
+	if watch == nil {
+		return result, false
+	}
+	if watch.role&(roleProposeResult|roleConfirmResult) == 0 {
+		watch.lookupRequestedUntil = time.Now().Add(requestedLookupDuration)
+	}
+	if watch.role&rolePerformLookup == 0 {
+		f.discoveryCoordinator.wake()
+	} else if refresh && q.Discovery.IsZero() {
+		f.resolver.Refresh(watch.query.Query)
+	}
+	return watch.localResult, true
 }
 
 // sameRecords reports whether two answers are equal, ignoring order.

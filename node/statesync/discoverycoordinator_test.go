@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/ed25519"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -102,13 +100,12 @@ func (a *fakeLog) propose(_ context.Context, c state.Command) (state.Result, err
 	return result, nil
 }
 
-// newFakeLog returns a log with two nodes, the first named one, and a committed answer.
-func newFakeLog(t *testing.T, one string, s state.DNSQuery, records []config.Record) *fakeLog {
+// newFakeLog returns the log of a cluster with the given nodes.
+func newFakeLog(t *testing.T, ids []string) *fakeLog {
 	t.Helper()
 	a := &fakeLog{state: &state.State{}}
-	answer := &state.PutDNSAnswer{DNSQuery: s, Resolver: state.NodeID(one), Records: records}
-	changes := []state.Change{answer}
-	for i, id := range []string{one, strings.Repeat("b", 32)} {
+	var changes []state.Change
+	for i, id := range ids {
 		key := bytes.Repeat([]byte{byte(i)}, ed25519.PublicKeySize)
 		changes = append(changes, &state.JoinNode{ID: state.NodeID(id), Name: id, PublicKey: key, Addr: "10.0.0.1:1", Boot: 1})
 	}
@@ -118,72 +115,6 @@ func newFakeLog(t *testing.T, one string, s state.DNSQuery, records []config.Rec
 		}
 	}
 	return a
-}
-
-// An answer that removes many servers is committed only if another node got the same. That node is queried first, so no
-// log entry is wasted.
-func TestMassRemovalNeedsConfirmation(t *testing.T) {
-	t.Parallel()
-	s := state.DNSQuery{Upstream: "app", Question: config.Question{Host: "app.example"}}
-	addrs := func(n byte) (list []config.Record) {
-		for i := range n {
-			list = append(list, config.Record{Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, i})}})
-		}
-		return list
-	}
-	self := strings.Repeat("a", 32)
-	other := strings.Repeat("b", 32)
-	for _, c := range []struct {
-		name     string
-		response lookupResult
-		err      error
-		accepted bool
-	}{
-		{"the same", lookupResult{Known: true, Records: addrs(1)}, nil, true},
-		{"something else", lookupResult{Known: true}, nil, false},
-		{"what it knew before", lookupResult{Known: true, Failing: true, Records: addrs(1)}, nil, false},
-		{"nothing", lookupResult{}, nil, false},
-		{"not there", lookupResult{}, errors.New("no route"), false},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
-			stderr := &output{}
-			committed := newFakeLog(t, self, s, addrs(4))
-			coordinator := &discoveryCoordinator{
-				selfID: self, aliveNodeIDs: func() []string { return []string{self, other} }, unconfirmedQueries: map[state.DNSQuery]bool{},
-				currentNodeIDs: func() []string { return []string{self, other} },
-				log:            errorlog.NewFuncLogger(errorlog.Info, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(stderr, message) }),
-				committedState: func() *state.State { return committed.state },
-				propose:        committed.propose,
-				requestLookupResult: func(_ context.Context, node string, _ []byte) ([]byte, error) {
-					if node != other {
-						t.Errorf("%s is asked", node)
-					}
-					body, err := json.Marshal(c.response)
-					return body, errors.Join(err, c.err)
-				},
-			}
-			for range 2 {
-				if got := coordinator.proposeAnswer(t.Context(), s, discovery.WatchUpdate{Records: addrs(1)}); got != c.accepted {
-					t.Errorf("accepted: %v", got)
-				}
-			}
-			for range 2 {
-				if !coordinator.proposeAnswer(t.Context(), s, discovery.WatchUpdate{Records: addrs(5)}) {
-					t.Error("what takes nothing away is doubtful")
-				}
-			}
-			if committed.refused > 0 {
-				t.Errorf("%d entries of the log in vain", committed.refused)
-			}
-			if n := strings.Count(stderr.String(), "resumed updating the server list from DNS lookups of app.example"); n == 1 == c.accepted || n > 1 {
-				t.Errorf("the end of it was told %d times", n)
-			}
-			if n := strings.Count(stderr.String(), "removes more than half of the servers"); n == 1 == c.accepted || n > 1 {
-				t.Errorf("told %d times", n)
-			}
-		})
-	}
 }
 
 // A node waits ten seconds for a leader before it resolves by itself, and stops as soon as there is one.
@@ -348,15 +279,14 @@ func newLeaderlessSync(t *testing.T, s state.DNSQuery, records []config.Record) 
 	a := testState{state: &state.State{}}
 	a.mustApply(t, &state.PutDNSAnswer{DNSQuery: s, Records: records})
 	f.discoveryCoordinator = &discoveryCoordinator{
-		selfID:             "c",
-		aliveNodeIDs:       func() []string { return []string{"a", "b"} },
-		currentNodeIDs:     func() []string { return []string{"a", "b"} },
-		committedState:     func() *state.State { return a.state },
-		hasLeader:          func() bool { return false },
-		lastLeaderSeen:     time.Now(),
-		leaderlessTimeout:  1,
-		wakeup:             make(chan struct{}, 1),
-		unconfirmedQueries: map[state.DNSQuery]bool{},
+		selfID:            "c",
+		aliveNodeIDs:      func() []string { return []string{"a", "b"} },
+		currentNodeIDs:    func() []string { return []string{"a", "b"} },
+		committedState:    func() *state.State { return a.state },
+		hasLeader:         func() bool { return false },
+		lastLeaderSeen:    time.Now(),
+		leaderlessTimeout: 1,
+		wakeup:            make(chan struct{}, 1),
 	}
 	return f, logged
 }

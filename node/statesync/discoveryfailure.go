@@ -65,33 +65,14 @@ func (c *discoveryCoordinator) groupByLookupFailure(hash uint64, nodes []string)
 	return groups
 }
 
-// localLookupResults returns the last results of this node's lookups.
-func (f *Syncer) localLookupResults() map[state.DNSQuery]discovery.WatchUpdate {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	results := make(map[state.DNSQuery]discovery.WatchUpdate, len(f.discoveryWatches))
-	for q, watch := range f.discoveryWatches {
-		results[q] = watch.localResult
-	}
-	return results
-}
-
-// localLookupResult returns the last result of this node's lookups of q, or the zero value.
-func (f *Syncer) localLookupResult(q state.DNSQuery) discovery.WatchUpdate {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if watch := f.discoveryWatches[q]; watch != nil {
-		return watch.localResult
-	}
-	return discovery.WatchUpdate{}
-}
-
 // watchedQuery is a DNS name or service with the outcome of this node's last lookup.
 type watchedQuery struct {
 	state.DNSQuery
 	hash    uint64
 	failure discovery.FailureExtent
 	err     error
+	// losesClients means that the answer is flapping, and that the upstream lacks drain_removed.
+	losesClients bool
 }
 
 func (f *Syncer) watchedQueries() []watchedQuery {
@@ -99,7 +80,13 @@ func (f *Syncer) watchedQueries() []watchedQuery {
 	defer f.mu.Unlock()
 	list := make([]watchedQuery, 0, len(f.discoveryWatches))
 	for q, watch := range f.discoveryWatches {
-		list = append(list, watchedQuery{DNSQuery: q, hash: watch.hash, failure: watch.localResult.Failure, err: watch.localResult.Err})
+		list = append(list, watchedQuery{
+			DNSQuery:     q,
+			hash:         watch.hash,
+			failure:      watch.localResult.Failure,
+			err:          watch.localResult.Err,
+			losesClients: !watch.query.DrainsRemoved && watch.flaps.isFlapping(),
+		})
 	}
 	return list
 }
@@ -125,14 +112,18 @@ func (f *Syncer) publishLookupFailures() {
 	c.publishedLookupFailures = failing
 }
 
-// DNSProblems returns status messages for the lookups that fail on any node, and for answers that wait for a second
-// node's confirmation.
+// DNSProblems returns status messages for the lookups that fail on any node, and for answers of this node that keep changing or
+// differ from those of other nodes.
 func (f *Syncer) DNSProblems() (list []string) {
 	add := func(q state.DNSQuery, format string, args ...any) {
 		list = append(list, fmt.Sprintf("%s: ", q.Upstream)+fmt.Sprintf(format, args...))
 	}
 	queries := f.watchedQueries()
 	for _, q := range queries {
+		if q.losesClients {
+			add(q.DNSQuery, `%s answer for %s keeps changing: servers leave and return, and lose their sticky clients without "drain_removed"`,
+				providerName(q.DNSQuery), q.Question)
+		}
 		if q.Discovery.IsZero() {
 			continue
 		}
@@ -151,6 +142,9 @@ func (f *Syncer) DNSProblems() (list []string) {
 	}
 	alive := f.discoveryCoordinator.aliveNodeIDs()
 	for _, q := range queries {
+		if text := f.discoveryCoordinator.disagreement(q.DNSQuery); text != "" {
+			add(q.DNSQuery, "%s", text)
+		}
 		var nodes []string
 		var cause string
 		for _, node := range alive {
@@ -167,18 +161,6 @@ func (f *Syncer) DNSProblems() (list []string) {
 			add(q.DNSQuery, "%s lookup of %s fails on %s: %s", providerName(q.DNSQuery), q.Question, strings.Join(nodes, ", "), cause)
 		}
 	}
-	for q := range f.uncommittedAnswers() {
-		if f.discoveryCoordinator.isAnswerUnconfirmed(q) {
-			add(q, "the %s answer for %s removes more than half of the servers; it is ignored until a second node confirms it", providerName(q), q.Question)
-		}
-	}
 	slices.Sort(list)
 	return list
-}
-
-// isAnswerUnconfirmed reports whether this node's last answer for a name found no second node to confirm it.
-func (c *discoveryCoordinator) isAnswerUnconfirmed(q state.DNSQuery) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.unconfirmedQueries[q]
 }

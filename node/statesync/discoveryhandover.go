@@ -10,15 +10,24 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/upstream"
 )
 
 // A node uses its own lookup results if it is standalone, if no answer is committed, or if there is no leader. In an upgrade it passes
-// them to the new process, which uses them until it has results of its own or may use committed ones.
+// them to the new process, which uses them until it has results of its own or may use committed ones. A reload passes them
+// to the new watches in the same way.
 
 // savedLookups is what the old process passes to the new one.
 type savedLookups struct {
-	Leaderless bool                `json:"leaderless"` // see discoveryCoordinator.isLeaderless
-	Results    []savedLookupResult `json:"results"`
+	Leaderless bool                  `json:"leaderless"` // see discoveryCoordinator.isLeaderless
+	Results    []savedLookupResult   `json:"results"`
+	Removed    []savedRemovedServers `json:"removed,omitempty"` // one for each query with drain_removed
+}
+
+type savedRemovedServers struct {
+	lookupRequest
+	Servers []upstream.RemovedServer `json:"servers"`
 }
 
 type savedLookupResult struct {
@@ -41,6 +50,14 @@ func (f *Syncer) SaveLookupResults(w io.Writer) error {
 			q := dnsQueryOf(watch.query)
 			request := lookupRequest{DNSQuery: q, Selector: q.Discovery}
 			saved.Results = append(saved.Results, savedLookupResult{lookupRequest: request, Endpoints: encodeEndpoints(records)})
+		}
+	}
+	for _, q := range f.Balancer.DNSQueries() {
+		if q.DrainsRemoved {
+			saved.Removed = append(saved.Removed, savedRemovedServers{
+				lookupRequest: lookupRequest{DNSQuery: dnsQueryOf(q), Selector: q.Discovery},
+				Servers:       f.Balancer.RemovedServers(q.Upstream, q.Question),
+			})
 		}
 	}
 	return json.NewEncoder(w).Encode(saved)
@@ -70,6 +87,13 @@ func (f *Syncer) LoadLookupResults(text []byte) error {
 		c.lastLeaderSeen = time.Now().Add(-c.leaderlessTimeout)
 		c.mu.Unlock()
 	}
+	f.applyMu.Lock()
+	defer f.applyMu.Unlock()
+	f.inheritedRemovedServers = map[state.DNSQuery][]upstream.RemovedServer{}
+	for _, removed := range saved.Removed {
+		removed.DNSQuery.Discovery = removed.Selector
+		f.inheritedRemovedServers[removed.DNSQuery] = removed.Servers
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.inheritedRecords = inherited
@@ -87,4 +111,15 @@ func (f *Syncer) inheritedRecordsOf(watch *discoveryWatch) ([]config.Record, boo
 	}
 	records, ok := f.inheritedRecords[q]
 	return records, ok
+}
+
+// initialRecords returns the records with which an upstream starts. Those of the old process come first, so that drain_removed
+// notices the servers that the first lookup of this process lacks.
+func (f *Syncer) initialRecords(q *lb.DNSQuery) ([]config.Record, bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if records, ok := f.inheritedRecords[dnsQueryOf(*q)]; ok {
+		return records, true
+	}
+	return f.committedRecords(q)
 }

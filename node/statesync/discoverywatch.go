@@ -31,6 +31,9 @@ type discoveryWatch struct {
 	localResultNewerThanRaft bool
 	// localResultNeededAt is the last time at which there was no leader or no committed answer; see isAwaitingHandover.
 	localResultNeededAt time.Time
+
+	lookupRequestedUntil time.Time // see Syncer.requestLookup
+	flaps                flapDetector
 }
 
 // dnsQueryOf returns the key of a query in the replicated state.
@@ -59,12 +62,12 @@ func (f *Syncer) CheckProviders(cfg *config.Config) error {
 	return nil
 }
 
-// committedRecords returns the records of a query in the Raft state. A standalone node stores no DNS answers.
-func (f *Syncer) committedRecords(q state.DNSQuery) ([]config.Record, bool) {
-	if !q.Discovery.IsZero() {
-		return f.endpoints.get(q)
+// committedRecords returns the records of a query in the Raft state.
+func (f *Syncer) committedRecords(q *lb.DNSQuery) ([]config.Record, bool) {
+	if f.storesEndpoints(q) {
+		return f.endpoints.get(dnsQueryOf(*q))
 	}
-	return f.discoveryCoordinator.committedRecords(q)
+	return f.discoveryCoordinator.committedRecords(dnsQueryOf(*q))
 }
 
 // SetDNSWatches replaces the set of DNS names and services that are kept resolved. Those in both the old and the new
@@ -80,6 +83,7 @@ func (f *Syncer) SetDNSWatches(queries []lb.DNSQuery) {
 			}
 		}
 	}()
+	f.pruneRemovalStates()
 	f.applyLookupRoles()
 }
 
@@ -95,10 +99,20 @@ func (f *Syncer) replaceWatches(queries []lb.DNSQuery) map[state.DNSQuery]*disco
 		if old := before[key]; old != nil {
 			watch.localResultNewerThanRaft = old.localResultNewerThanRaft
 			watch.localResultNeededAt = old.localResultNeededAt
+			watch.lookupRequestedUntil = old.lookupRequestedUntil
+			watch.flaps = old.flaps
+			if old.localResultNewerThanRaft && old.localResult.IsResolved() { // with other resolver settings, the lookups start afresh
+				f.inheritedRecords[key] = old.localResult.Records
+			}
 		}
 		f.discoveryWatches[key] = watch
 	}
 	maps.DeleteFunc(f.lookupErrors, func(q state.DNSQuery, _ string) bool { return f.discoveryWatches[q] == nil })
+	for key := range before {
+		if f.discoveryWatches[key] == nil {
+			delete(f.inheritedRecords, key)
+		}
+	}
 	return before
 }
 
@@ -113,6 +127,9 @@ func (f *Syncer) updateRoles() (begin, end []*discoveryWatch) {
 			watch.localResultNeededAt = time.Now()
 		} else if f.isAwaitingHandover(watch) {
 			role |= rolePerformLookup | roleUseLocalResult
+		}
+		if time.Now().Before(watch.lookupRequestedUntil) {
+			role |= rolePerformLookup
 		}
 		if role&rolePerformLookup != 0 && watch.stopLookups == nil {
 			begin = append(begin, watch)
@@ -151,7 +168,7 @@ func (f *Syncer) isAwaitingHandover(watch *discoveryWatch) bool {
 	if !watch.localResultNewerThanRaft || time.Since(watch.localResultNeededAt) >= f.discoveryCoordinator.handoverTimeout {
 		return false
 	}
-	committed, _ := f.committedRecords(dnsQueryOf(watch.query))
+	committed, _ := f.committedRecords(&watch.query)
 	return !sameRecords(committed, watch.localResult.Records)
 }
 
@@ -172,7 +189,7 @@ func (f *Syncer) activeRecords(watch *discoveryWatch) (records []config.Record, 
 		return inherited, true
 	}
 	if !isNewest {
-		records, ok = f.committedRecords(dnsQueryOf(watch.query))
+		records, ok = f.committedRecords(&watch.query)
 		if ok || !usable {
 			return records, ok
 		}
@@ -197,11 +214,13 @@ func (f *Syncer) applyRecords(watch *discoveryWatch) {
 	f.applyMu.Lock()
 	defer f.applyMu.Unlock()
 	q := &watch.query
-	records, ok := f.activeRecords(watch)
-	if !ok {
-		return
+	var err error
+	if q.DrainsRemoved && f.endpoints != nil {
+		err = f.applyWithRemovedServers(watch)
+	} else if records, ok := f.activeRecords(watch); ok {
+		err = f.Balancer.SetDNSAnswer(q.Upstream, q.Question, records)
 	}
-	if err := f.Balancer.SetDNSAnswer(q.Upstream, q.Question, records); err != nil {
+	if err != nil {
 		f.log.Logf(errorlog.Alert, 0, "cannot update upstream servers from the lookup result for %s: %v", q.Question, err)
 	}
 }
@@ -236,6 +255,9 @@ func (f *Syncer) setLocalResult(watch *discoveryWatch, update discovery.WatchUpd
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	watch.localResult = update
+	if update.IsResolved() {
+		watch.flaps.observe(update.Records)
+	}
 	oldErrText = f.lookupErrors[key]
 	f.lookupErrors[key] = errText
 	return watch.role, oldErrText
@@ -272,7 +294,7 @@ func (f *Syncer) logLookupError(watch *discoveryWatch, update discovery.WatchUpd
 // queries that have none.
 func (f *Syncer) FillCommittedDNSAnswers(p *lb.PreparedConfig) []lb.DNSQuery {
 	return slices.DeleteFunc(p.UnansweredDNSQueries(), func(q lb.DNSQuery) bool {
-		records, ok := f.committedRecords(dnsQueryOf(q))
+		records, ok := f.initialRecords(&q)
 		if ok {
 			p.SetDNSAnswer(q.Upstream, q.Question, records)
 		}

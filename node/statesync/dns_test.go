@@ -6,11 +6,13 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/internal/testtier"
 )
@@ -141,36 +143,78 @@ func TestDNSWithoutLeader(t *testing.T) {
 	})
 }
 
-// An answer that removes three of four servers changes nothing on any node until the secondary resolver gets it too.
-func TestMassRemovalWaitsForSecondResolver(t *testing.T) {
+// The secondary resolver and the third node outvote a primary resolver with an outdated answer.
+func TestStalePrimaryResolverIsOutvoted(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	s := newTestCluster(t)
-	s.startBackends(t, "one", "two", "three", "four")
-	nodes, servers := startWithSeparateDNS(t, s, s.net+"11", s.net+"12", s.net+"13", s.net+"14")
-	addresses := func(l *testNode) int {
-		n := 0
-		for _, u := range l.syncer.Balancer.Upstreams("app") {
-			n += len(u.Pool.Peers)
-		}
-		return n
+	nodes, servers := startWithSeparateDNS(t, s, s.net+"11", s.net+"12", s.net+"13")
+	for _, ns := range servers[1:] {
+		ns.SetHost("app.example", 1, s.net+"14")
 	}
-	all := func(want int) func() bool {
-		return func() bool {
-			return !slices.ContainsFunc(nodes, func(l *testNode) bool { return addresses(l) != want })
-		}
+	for _, n := range nodes {
+		n.awaitPeers(t, "14")
 	}
-	eventually(t, "four servers on each node", all(4))
-	servers[0].SetHost("app.example", 1, s.net+"13")
-	nodes[0].stderr.wait(t, "keeping them until a second node confirms")
-	if !all(4)() {
-		t.Error("the servers did not stay")
-	}
-	servers[1].SetHost("app.example", 1, s.net+"13")
-	eventually(t, "one server on each node", all(1))
-	for _, l := range nodes {
-		if got := l.get(t); got != "200 OK three" {
-			t.Error(got)
+}
+
+// awaitPeers waits until the peers of the upstream "app" have the given host numbers.
+func (l *testNode) awaitPeers(t *testing.T, want string) {
+	t.Helper()
+	eventually(t, "the peers "+want, func() bool {
+		var hosts []string
+		for _, p := range l.syncer.Balancer.PeersOf("app") {
+			hosts = append(hosts, fmt.Sprint(p.Addr.AddrPort.Addr().As4()[3]))
 		}
+		return strings.Join(hosts, " ") == want
+	})
+}
+
+func TestStandaloneRestartKeepsDiscoveredServers(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	s := newTestCluster(t)
+	ns := dnstest.Start(t)
+	conf := fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %[2]s ipv6=off nxdomain=keep;
+		upstream app { zone app 64k; server app.example resolve; sticky cookie srv; drain_removed 1h; } }`, s.dir, ns.Addr)
+	ns.SetHost("app.example", 1, s.net+"11")
+	n := s.startNode(t, 1, conf)
+	n.awaitPeers(t, "11")
+	ns.SetHost("app.example", 1, s.net+"12")
+	n.awaitPeers(t, "12 11")
+	removed := n.syncer.Balancer.RemovedServers("app", appQuery().Question)
+	eventually(t, "the stored servers", func() bool {
+		stored, _ := n.syncer.endpoints.get(appQuery())
+		return len(stored) == 1 && stored[0].Addrs[0].String() == s.net+"12" && len(n.syncer.removedServerWrites()) == 0
+	})
+	n.stop()
+
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.NameError})
+	n = s.startNode(t, 1, conf)
+	awaitDNSProblem(t, n, "Host not found")
+	n.awaitPeers(t, "12 11")
+	n.stop()
+
+	ns.SetHost("app.example", 1, s.net+"13")
+	n = s.startNode(t, 1, conf)
+	n.awaitPeers(t, "13 11") // the node cannot know when 12 was removed
+	if got := n.syncer.Balancer.RemovedServers("app", appQuery().Question); !slices.Equal(got, removed) {
+		t.Errorf("removed servers: %v, want %v", got, removed)
+	}
+}
+
+func TestStandaloneNodeReportsFlapping(t *testing.T) {
+	t.Parallel()
+	f := New(discovery.New(), nil)
+	watch := &discoveryWatch{}
+	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{appQuery(): watch}
+	for i := range 8 {
+		f.onLookupUpdate(watch, discovery.WatchUpdate{Records: numberedRecords(1 + i%2)})
+	}
+	if got := fmt.Sprint(f.DNSProblems()); !strings.Contains(got, "app.example keeps changing: ") {
+		t.Errorf("problems: %s", got)
+	}
+	watch.query.DrainsRemoved = true
+	if got := f.DNSProblems(); got != nil {
+		t.Errorf("with drain_removed: %s", got)
 	}
 }

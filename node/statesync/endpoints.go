@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -32,9 +32,6 @@ const (
 	maxEndpointsSize = 8 << 20
 	// unusedEndpointsTTL is how long the endpoints of a removed server line are kept, in case the change is reverted.
 	unusedEndpointsTTL = 10 * time.Minute
-	// Before it stores a mass removal of endpoints, a node polls a second node for up to removalConfirmTimeout to confirm it.
-	removalConfirmTimeout      = 750 * time.Millisecond
-	removalConfirmPollInterval = 25 * time.Millisecond
 )
 
 // endpointsDocument is the stored form of a service's endpoints, before compression.
@@ -92,8 +89,11 @@ func decodeEndpoints(data []byte) ([]config.Record, error) {
 	return records, nil
 }
 
-func endpointsKey(q state.DNSQuery) string {
-	return endpointsKeyPrefix + string(q.Upstream) + " " + q.Host + " " + q.Discovery.String()
+func endpointsKey(q state.DNSQuery) string { return endpointsKeyPrefix + queryKey(q) }
+
+// queryKey returns the part of a document's key that identifies a query.
+func queryKey(q state.DNSQuery) string {
+	return string(q.Upstream) + " " + q.Host + " " + q.Service + q.Discovery.String()
 }
 
 // endpointStore reads and writes the last known good endpoints of Consul and Kubernetes services in the replicated
@@ -236,89 +236,35 @@ func (s *endpointStore) problem(q state.DNSQuery) string {
 	return s.load(q).lastWriteError
 }
 
-// proposeEndpoints stores Consul and Kubernetes endpoint lists for all nodes, and returns the queries of those that were not
-// accepted. Mass removals wait for a second node, without holding up the other updates.
-func (c *discoveryCoordinator) proposeEndpoints(ctx context.Context, updates []endpointsUpdate) (failed []state.DNSQuery) {
-	var harmless, removals []endpointsUpdate
-	for _, u := range updates {
-		if c.committedState().IsMassServerRemoval(u.old.records, u.records) {
-			removals = append(removals, u)
-		} else {
-			harmless = append(harmless, u)
-		}
+// storesEndpoints reports whether the answers to q are stored as endpoints. A standalone node stores DNS answers only for
+// nxdomain=keep.
+func (f *Syncer) storesEndpoints(q *lb.DNSQuery) bool {
+	if !q.Discovery.IsZero() {
+		return true
 	}
-	failed = c.commitEndpoints(ctx, harmless)
-	deadline := time.Now().Add(removalConfirmTimeout)
-	for len(removals) > 0 {
-		isLastPoll := time.Now().After(deadline)
-		var confirmed, waiting []endpointsUpdate
-		for _, u := range removals {
-			switch {
-			case c.isRemovalConfirmed(ctx, u):
-				confirmed = append(confirmed, u)
-			case isLastPoll || c.isAnswerUnconfirmed(u.query):
-				c.markAnswerUnconfirmed(u.query)
-				failed = append(failed, u.query)
-			default:
-				waiting = append(waiting, u)
-			}
-		}
-		failed = append(failed, c.commitEndpoints(ctx, confirmed)...)
-		removals = waiting
-		if len(removals) > 0 && !tick.Sleep(ctx, removalConfirmPollInterval) {
-			break
-		}
-	}
-	return failed
+	return f.discoveryCoordinator == nil && q.Resolver != nil && q.Resolver.KeepNotFound
 }
 
-// commitEndpoints stores updates that need no further confirmation, and returns the queries of those that failed.
-func (c *discoveryCoordinator) commitEndpoints(ctx context.Context, updates []endpointsUpdate) (failed []state.DNSQuery) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	failed = c.endpoints.put(ctx, updates)
-	for _, u := range updates {
-		if c.isAnswerUnconfirmed(u.query) && !slices.Contains(failed, u.query) {
-			c.markAnswerConfirmed(u.query)
+// resultsToStore returns this node's last results of the queries whose answers are stored as endpoints.
+func (f *Syncer) resultsToStore() map[state.DNSQuery]discovery.WatchUpdate {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	results := map[state.DNSQuery]discovery.WatchUpdate{}
+	for q, watch := range f.discoveryWatches {
+		if f.storesEndpoints(&watch.query) {
+			results[q] = watch.localResult
 		}
 	}
-	return failed
-}
-
-// isRemovalConfirmed reports whether a second node agrees that the endpoints that u removes are gone. The two nodes' lists
-// need not be equal, since a busy service changes between their reads.
-func (c *discoveryCoordinator) isRemovalConfirmed(ctx context.Context, u endpointsUpdate) bool {
-	remaining := addressesOf(u.records)
-	confirms := func(remote []config.Record) bool {
-		remoteHas := addressesOf(remote)
-		return !slices.ContainsFunc(u.old.records, func(r config.Record) bool { return !remaining[addressOf(r)] && remoteHas[addressOf(r)] })
-	}
-	return c.findConfirmingNode(ctx, u.query, confirms) != ""
-}
-
-// addressOf returns the address of a record from Consul or Kubernetes, which has exactly one.
-func addressOf(r config.Record) (a netip.AddrPort) {
-	if len(r.Addrs) > 0 {
-		a = netip.AddrPortFrom(r.Addrs[0], r.Port)
-	}
-	return a
-}
-
-func addressesOf(records []config.Record) map[netip.AddrPort]bool {
-	set := make(map[netip.AddrPort]bool, len(records))
-	for _, r := range records {
-		set[addressOf(r)] = true
-	}
-	return set
+	return results
 }
 
 // saveEndpoints stores a standalone node's endpoints whenever they change, so that they survive a restart.
 func (f *Syncer) saveEndpoints(ctx context.Context) {
 	for {
 		var updates []endpointsUpdate
-		results := f.localLookupResults()
+		results := f.resultsToStore()
 		for q, result := range results {
-			if q.Discovery.IsZero() || !result.IsResolved() || result.Failure == discovery.TotalFailure {
+			if !result.IsResolved() || result.Failure == discovery.TotalFailure {
 				continue
 			}
 			if stored, ok := f.endpoints.get(q); !ok || !sameRecords(stored, result.Records) {
@@ -339,10 +285,10 @@ func (f *Syncer) saveEndpoints(ctx context.Context) {
 	}
 }
 
-// pruneEndpoints deletes the stored endpoints that cfg does not use, once the cluster has committed to cfg and all nodes
-// have the same configuration.
+// pruneEndpoints deletes the stored endpoints and removed servers that cfg does not use, once the cluster has committed to cfg
+// and all nodes have the same configuration.
 func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, isCommitted func() bool, delay time.Duration) {
-	used := map[string]bool{}
+	used := f.watchedDocumentKeys()
 	for _, u := range cfg.Upstreams() {
 		for i := range u.Servers {
 			if s := &u.Servers[i]; !s.Discovery.IsZero() {
@@ -351,7 +297,8 @@ func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, isCommi
 		}
 	}
 	s := f.endpoints
-	unused := slices.DeleteFunc(s.documents.List(endpointsKeyPrefix), func(e store.Entry) bool { return used[e.Key] })
+	stored := slices.Concat(s.documents.List(endpointsKeyPrefix), s.documents.List(removedServersKeyPrefix))
+	unused := slices.DeleteFunc(stored, func(e store.Entry) bool { return used[e.Key] })
 	for len(unused) > 0 && tick.Sleep(ctx, delay) {
 		if !isCommitted() || len(f.ConfigDiffs()) > 0 || f.hasIncomparableNode() {
 			continue
@@ -366,4 +313,20 @@ func (f *Syncer) pruneEndpoints(ctx context.Context, cfg *config.Config, isCommi
 		errs := s.writeAll(ctx, writes)
 		unused = slices.DeleteFunc(unused, func(e store.Entry) bool { return errs[e.Key] == nil })
 	}
+}
+
+// watchedDocumentKeys returns the keys of the documents that the watches use, including those of servers added at run time.
+func (f *Syncer) watchedDocumentKeys() map[string]bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	keys := map[string]bool{}
+	for q, watch := range f.discoveryWatches {
+		if f.storesEndpoints(&watch.query) {
+			keys[endpointsKey(q)] = true
+		}
+		if watch.query.DrainsRemoved {
+			keys[removedServersDocumentOf(q).Key] = true
+		}
+	}
+	return keys
 }

@@ -166,20 +166,24 @@ func newSyncerWithServices(t *testing.T, n int) (*Syncer, *storetest.Log) {
 	f.discoveryWatches = map[state.DNSQuery]*discoveryWatch{}
 	for i := range n {
 		watch := &discoveryWatch{role: roleProposeResult, localResult: discovery.WatchUpdate{Records: numberedRecords(1)}}
-		f.discoveryWatches[serviceQuery(fmt.Sprint("web", i))] = watch
+		q := serviceQuery(fmt.Sprint("web", i))
+		watch.query.Question = q.Question
+		f.discoveryWatches[q] = watch
 	}
 	return f, raft
 }
 
 func addCoordinator(f *Syncer, raft *storetest.Log) *discoveryCoordinator {
 	f.discoveryCoordinator = &discoveryCoordinator{
-		selfID:             "a",
-		aliveNodeIDs:       func() []string { return []string{"a", "b"} },
-		currentNodeIDs:     func() []string { return []string{"a", "b"} },
-		committedState:     raft.State,
-		endpoints:          f.endpoints,
-		log:                f.endpoints.log,
-		unconfirmedQueries: map[state.DNSQuery]bool{},
+		selfID:         "a",
+		aliveNodeIDs:   func() []string { return []string{"a", "b"} },
+		currentNodeIDs: func() []string { return []string{"a", "b"} },
+		committedState: raft.State,
+		endpoints:      f.endpoints,
+		log:            f.endpoints.log,
+		requestLookupResult: func(context.Context, string, []byte) ([]byte, error) {
+			return json.Marshal(lookupResult{Known: true, Endpoints: encodeEndpoints(numberedRecords(1))})
+		},
 	}
 	return f.discoveryCoordinator
 }
@@ -191,8 +195,7 @@ func TestManyServicesShareRaftWrites(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f, raft := newSyncerWithServices(t, services)
 			if clustered {
-				addCoordinator(f, raft)
-				f.proposeAnswers(t.Context())
+				addCoordinator(f, raft).proposeAnswers(t.Context(), f.uncommittedAnswers())
 			} else {
 				go f.saveEndpoints(t.Context())
 				synctest.Wait()
@@ -200,6 +203,7 @@ func TestManyServicesShareRaftWrites(t *testing.T) {
 			if stored := len(f.endpoints.documents.List(endpointsKeyPrefix)); stored != services || raft.State().Index() > 2 {
 				t.Errorf("clustered %v: %d services stored with %d writes", clustered, stored, raft.State().Index())
 			}
+			f.replaceWatches(nil)
 			f.pruneEndpoints(t.Context(), &config.Config{}, func() bool { return true }, 0)
 			if raft.State().HasDocuments() || raft.State().Index() > 4 {
 				t.Errorf("clustered %v: documents left: %v, %d writes", clustered, raft.State().HasDocuments(), raft.State().Index())
@@ -208,34 +212,19 @@ func TestManyServicesShareRaftWrites(t *testing.T) {
 	}
 }
 
-// Mass removals wait for the second node together, and only those that it confirms are stored.
-func TestMassRemovalsAreConfirmedTogether(t *testing.T) {
+func TestHungVoterDelaysManyServicesOnlyOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f, raft := newSyncerWithServices(t, 10)
+		f, raft := newSyncerWithServices(t, 100)
 		c := addCoordinator(f, raft)
-		members := newFakeLog(t, strings.Repeat("a", 32), appQuery(), numberedRecords(1))
-		c.committedState = func() *state.State { return members.state }
-		for q := range f.discoveryWatches {
-			putEndpoints(t, f.endpoints, q, numberedRecords(5))
+		c.requestLookupResult = func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
 		}
 		start := time.Now()
-		c.requestLookupResult = func(_ context.Context, _ string, body []byte) ([]byte, error) {
-			records := numberedRecords(5)
-			if bytes.Contains(body, []byte("web3")) && time.Since(start) > 100*time.Millisecond {
-				records = numberedRecords(1)
-			}
-			return json.Marshal(lookupResult{Known: true, Endpoints: encodeEndpoints(records)})
-		}
-		f.proposeAnswers(t.Context())
-		if took := time.Since(start); took > time.Second {
+		c.proposeAnswers(t.Context(), f.uncommittedAnswers())
+		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("other changes had to wait for %v", took)
-		}
-		for q := range f.discoveryWatches {
-			stored, _ := f.endpoints.get(q)
-			if confirmed := q.Host == "web3"; (len(stored) == 1) != confirmed || c.isAnswerUnconfirmed(q) == confirmed {
-				t.Errorf("%s has %d endpoints, unconfirmed: %v", q.Host, len(stored), c.isAnswerUnconfirmed(q))
-			}
 		}
 	})
 }

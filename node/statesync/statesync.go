@@ -3,7 +3,8 @@
 //	state                     carried by        file
 //	upstream edits, keyvals   Raft              apply.go
 //	sticky and ticket keys    Raft              keys.go
-//	discovered servers        Raft              discoverywatch.go, discoverycoordinator.go, endpoints.go
+//	discovered servers        Raft              discoverywatch.go, discoverycoordinator.go, discoveryproposal.go, endpoints.go
+//	servers of drain_removed  Raft              removedservers.go
 //	endpoints of Ingresses    nothing           localdiscovery.go
 //	failed lookups            gossip            discoveryfailure.go
 //	health reports            gossip            health.go
@@ -17,6 +18,7 @@ package statesync
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +30,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/statesync/overlay"
@@ -77,6 +80,9 @@ type Syncer struct {
 
 	localWatches map[state.DNSQuery]func() // the stop functions; guarded by watchMu
 
+	removalStates           map[state.DNSQuery]*removalState            // guarded by applyMu
+	inheritedRemovedServers map[state.DNSQuery][]upstream.RemovedServer // from the old process of an upgrade; guarded by applyMu
+
 	mu               sync.Mutex
 	discoveryWatches map[state.DNSQuery]*discoveryWatch
 	lookupErrors     map[state.DNSQuery]string          // last lookup error logged for each DNS name
@@ -89,8 +95,14 @@ func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 		ServiceRegistries: discovery.Registries{ReadFile: config.ReadFile, Resolver: resolver},
 		resolver:          resolver, log: log, lookupErrors: map[state.DNSQuery]string{},
 		lastAppliedKeyvalState: &state.State{}, cancelStateFileImport: func() {}, startupSyncProgress: make(chan struct{}, 1),
-		peerIndex:   peerIndex{unknownPeerReports: map[uint64][]gossip.HealthReport{}},
-		configDrift: configDrift{publishedByNode: map[string]publishedHash{}, diffsByNode: map[string]string{}, fingerprintFetchFailed: map[string]bool{}},
+		removalStates:    map[state.DNSQuery]*removalState{},
+		inheritedRecords: map[state.DNSQuery][]config.Record{},
+		peerIndex:        peerIndex{unknownPeerReports: map[uint64][]gossip.HealthReport{}},
+		configDrift: configDrift{
+			publishedByNode:        map[string]publishedHash{},
+			diffsByNode:            map[string]string{},
+			fingerprintFetchFailed: map[string]bool{},
+		},
 	}
 }
 
@@ -122,6 +134,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	}
 	f.discoveryCoordinator = &discoveryCoordinator{
 		selfID: self, committedState: c.State, endpoints: f.endpoints, log: f.log, gossipRecords: f, hasLeader: f.hasLeader,
+		nodeName:       c.NodeName,
 		aliveNodeIDs:   func() []string { return append(c.OtherAliveNodes(), self) },
 		currentNodeIDs: func() []string { return c.NodesWith(capability.Current) },
 		propose: func(ctx context.Context, cmd state.Command) (state.Result, error) {
@@ -130,7 +143,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 		requestLookupResult: func(ctx context.Context, node string, body []byte) ([]byte, error) {
 			return c.Call(ctx, node, rpcLookupResult, body)
 		},
-		wakeup: make(chan struct{}, 1), unconfirmedQueries: map[state.DNSQuery]bool{}, leaderlessTimeout: leaderlessTimeout, handoverTimeout: handoverTimeout,
+		wakeup: make(chan struct{}, 1), disagreements: map[state.DNSQuery]string{}, leaderlessTimeout: leaderlessTimeout, handoverTimeout: handoverTimeout,
 	}
 	c.HandleMembersOnly(rpcLookupResult, f.handleLookupResult)
 	c.Handle(rpcFindSession, func(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
@@ -228,7 +241,12 @@ func (f *Syncer) ApplyConfig(cfg *config.Config) {
 	f.cancelStateFileImport = cancel
 	f.cluster.Go("state file import", func() { f.importStateFiles(ctx, cfg) })
 	f.cluster.Go("endpoint cleanup", func() { f.pruneEndpoints(ctx, cfg, f.cluster.RunsCommittedConfig, unusedEndpointsTTL) })
-	if !f.isClustered() && len(cfg.Providers) > 0 {
+	upstreams := cfg.Upstreams()
+	if slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.DrainRemoved > 0 }) {
+		f.cluster.Go("removed server storage", func() { f.saveRemovedServers(ctx) })
+	}
+	keepsNotFound := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.Resolver != nil && u.Resolver.KeepNotFound })
+	if !f.isClustered() && (len(cfg.Providers) > 0 || keepsNotFound) {
 		f.cluster.Go("endpoint storage", func() { f.saveEndpoints(ctx) })
 	}
 }

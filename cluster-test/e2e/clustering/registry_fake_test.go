@@ -221,20 +221,21 @@ func TestRegistryInCluster(t *testing.T) {
 		}
 	}
 
-	// No node can remove most servers while the second one disagrees.
-	for i, r := range registries {
-		r.SetEndpoints(e[2+i])
-	}
+	// Each server stays only if two nodes find it.
+	registries[0].SetEndpoints(e[2], e[3])
+	registries[1].SetEndpoints(e[3], e[4])
+	registries[2].SetEndpoints(e[2], e[4])
+	awaitPeers(c, "127.0.0.3 127.0.0.4 127.0.0.5=down")
 	proposer := -1
-	c.Await("an unconfirmed removal", func() error {
-		proposer = slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return strings.Contains(n.Log(), "until a second node confirms") })
+	c.Await("a disagreement", func() error {
+		proposer = slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return strings.Contains(n.Log(), "differ between nodes") })
 		if proposer < 0 {
 			return errors.New("no node has logged it")
 		}
 		return nil
 	})
-	awaitPeers(c, "127.0.0.1=draining 127.0.0.2 127.0.0.3 127.0.0.4 127.0.0.5=down")
-	awaitDiscoveryProblem(c.Nodes[proposer], "removes more than half of the servers")
+	c.AwaitProblem("discovery_disagreement/app/discovery answers for web (discovery=kubernetes port=http) differ between nodes",
+		"but not by "+c.Nodes[1].Name, c.Nodes...)
 	set(e[3:]...)
 	awaitPeers(c, "127.0.0.4 127.0.0.5=down")
 

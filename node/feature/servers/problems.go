@@ -14,14 +14,16 @@ import (
 
 // The kinds of problems and notices.
 const (
-	KindUpstreamDown         = "upstream_down"
-	KindServerFailing        = "server_failing"
-	KindServerDraining       = "server_draining"
-	KindServerUnresolved     = "unresolved"
-	KindDiscoveryFailing     = "discovery"
-	KindRuntimeOverride      = "override"
-	KindRetryBudgetExhausted = "retry_budget"
-	KindStickyMiss           = "sticky_miss"
+	KindUpstreamDown          = "upstream_down"
+	KindServerFailing         = "server_failing"
+	KindServerDraining        = "server_draining"
+	KindServerUnresolved      = "unresolved"
+	KindDiscoveryFailing      = "discovery"
+	KindRuntimeOverride       = "override"
+	KindRetryBudgetExhausted  = "retry_budget"
+	kindDiscoveryDisagreement = "discovery_disagreement"
+	kindDiscoveryFlapping     = "discovery_flapping"
+	KindStickyMiss            = "sticky_miss"
 )
 
 var problemKinds = admin.ProblemKinds{
@@ -50,6 +52,16 @@ var problemKinds = admin.ProblemKinds{
 		Component: "upstream",
 		Action:    "check the name servers; the last known servers stay in use",
 	},
+	kindDiscoveryDisagreement: {
+		Severity:  admin.Warning,
+		Component: "upstream",
+		Action:    "check the name servers or the registry that these nodes use; a server is removed only when two nodes do not find it",
+	},
+	kindDiscoveryFlapping: {
+		Severity:  admin.Warning,
+		Component: "upstream",
+		Action:    `make every answer list all servers, or add "drain_removed" to an upstream with "sticky"`,
+	},
 	KindRuntimeOverride: {
 		Severity:  admin.Notice,
 		Component: "upstream",
@@ -68,7 +80,16 @@ var problemKinds = admin.ProblemKinds{
 
 // Problems implements admin.Feature.
 func (svc *Service) Problems() []admin.Problem {
-	return append(findProblems(svc.upstreamHealth(), svc.env.Syncer.DNSProblems()), svc.stickyMissProblems()...)
+	list := findProblems(svc.upstreamHealth(), svc.env.Syncer.DNSProblems())
+	for i, p := range list {
+		if p.Kind != kindDiscoveryFlapping {
+			continue
+		}
+		if u, ok := svc.env.Balancer.UpstreamServers(config.UpstreamKey(p.Object)); ok && u.Config.Sticky.Kind == config.NotSticky {
+			list[i].Severity = admin.Notice // there is no session to lose
+		}
+	}
+	return append(list, svc.stickyMissProblems()...)
 }
 
 // ProblemsOf derives the problems from the documents of a node that is too old to report them itself.
@@ -161,8 +182,15 @@ func (l *problemList) addDiscoveryProblem(text string) {
 		what, cause, _ = strings.Cut(text, "; ")
 	}
 	lookup, _, _ := strings.Cut(what, " on ") // strip the varying " on NODES" suffix, so that the problem ID stays stable
-	p := l.add(KindDiscoveryFailing, upstream, upstream+": "+what, cause, lookup)
-	if strings.Contains(what, "(discovery=") {
+	kind := KindDiscoveryFailing
+	switch {
+	case strings.HasSuffix(what, " differ between nodes"):
+		kind = kindDiscoveryDisagreement
+	case strings.HasSuffix(what, " keeps changing"):
+		kind = kindDiscoveryFlapping
+	}
+	p := l.add(kind, upstream, upstream+": "+what, cause, lookup)
+	if kind == KindDiscoveryFailing && strings.Contains(what, "(discovery=") {
 		p.Action = `check Consul or Kubernetes, and the "discovery" block; the last known servers stay in use`
 	}
 }
