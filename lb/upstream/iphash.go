@@ -64,7 +64,7 @@ func hashClientAddr(h uint32, addr netip.Addr) uint32 {
 type cumulativeWeights []int64
 
 func newCumulativeWeights(g *peerGroup) cumulativeWeights {
-	s := make(cumulativeWeights, cmp.Or(len(g.listedPeers()), len(g.peers))) // a group with peers needs a total above 0
+	s := make(cumulativeWeights, cmp.Or(len(g.listedPeers()), len(g.pickStates))) // a group with peers needs a total above 0
 	var end int64
 	for i := range s {
 		end += int64(g.pickStates[i].weight)

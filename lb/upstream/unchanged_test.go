@@ -33,6 +33,7 @@ func TestReloadRebuildsPoolForEveryField(t *testing.T) {
 		"AllowNoServers": func(c *Config) { c.AllowNoServers = true },
 		"FromStateFile":  func(c *Config) { c.FromStateFile = true },
 		"InitialHealth":  func(c *Config) { c.InitialHealth = HealthChecking },
+		"DrainRemoved":   func(c *Config) { c.DrainRemoved = 1 },
 		"Queue":          func(c *Config) { c.Queue.Timeout = time.Second },
 		"Locality":       func(c *Config) { c.Locality.Name = "a" },
 		"Ejection":       func(c *Config) { c.Ejection.MaxEjectedPercent = 1 },

@@ -296,10 +296,17 @@ func (f *Syncer) requestLookup(q state.DNSQuery, refresh bool) (result discovery
 	}
 	if watch.role&rolePerformLookup == 0 {
 		f.discoveryCoordinator.wake()
-	} else if refresh && q.Discovery.IsZero() {
-		f.resolver.Refresh(watch.query.Query)
+	} else if refresh {
+		f.refreshLookup(watch)
 	}
 	return watch.localResult, true
+}
+
+// refreshLookup has a DNS name resolved again before its TTL expires. Registries report their changes by themselves.
+func (f *Syncer) refreshLookup(watch *discoveryWatch) {
+	if watch.query.Discovery.IsZero() {
+		f.resolver.Refresh(watch.query.Query)
+	}
 }
 
 // sameRecords reports whether two answers are equal, ignoring order.

@@ -34,6 +34,7 @@ type uncommittedAnswer struct {
 	records    []config.Record
 	isPrimary  bool
 	isFlapping bool
+	refresh    func() // repeats the lookup, whose cached result may be the outdated one
 }
 
 // proposal is the outcome of a vote that changes the committed answer.
@@ -57,6 +58,7 @@ func (f *Syncer) uncommittedAnswers() (list []uncommittedAnswer) {
 				records:    result.Records,
 				isPrimary:  watch.role&roleProposeResult != 0,
 				isFlapping: watch.flaps.isFlapping(),
+				refresh:    func() { f.refreshLookup(watch) },
 			})
 		}
 	}
@@ -140,6 +142,9 @@ func (r *votingRound) run(ctx context.Context, answer uncommittedAnswer, p *poll
 	isScheduled := !time.Now().Before(p.nextRoundAt)
 	// A refresh after every changed result would make nodes with random answers trigger each other's lookups without a pause.
 	request := lookupRequest{DNSQuery: q, Selector: q.Discovery, Refresh: isScheduled && !p.nextRoundAt.IsZero()}
+	if request.Refresh {
+		answer.refresh()
+	}
 	change := &proposal{endpointsUpdate: endpointsUpdate{query: q}}
 	if !q.Discovery.IsZero() {
 		change.endpointsUpdate = r.endpoints.newUpdate(q, nil)

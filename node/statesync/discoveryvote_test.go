@@ -85,7 +85,13 @@ func (f *voteFixture) run(d time.Duration) string {
 			var answers []uncommittedAnswer
 			own := digitRecords(f.query, f.results[i])
 			if committed, ok := c.committedRecords(f.query); !ok || !sameRecords(committed, own) {
-				answers = append(answers, uncommittedAnswer{query: f.query, records: own, isPrimary: i == 0, isFlapping: f.isFlapping})
+				answers = append(answers, uncommittedAnswer{
+					query:      f.query,
+					records:    own,
+					isPrimary:  i == 0,
+					isFlapping: f.isFlapping,
+					refresh:    func() {},
+				})
 			}
 			c.proposeAnswers(f.t.Context(), answers)
 			if committed, ok := c.committedRecords(f.query); ok {
