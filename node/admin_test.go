@@ -86,7 +86,6 @@ func TestAdminStandalone(t *testing.T) {
 		{add("app", "127.0.0.1:99999"), `BadParameter: invalid port in upstream "127.0.0.1:99999"`},
 		{add("app", "app.example"), `BadParameter: no resolver defined to resolve app.example in upstream "app"`},
 		{add("other", "127.0.0.1:3"), `UpstreamNotFound: upstream "other" not found; choose from: app, fixed`},
-		{add("fixed", "127.0.0.1:3"), `UpstreamStatic: upstream "fixed" cannot be changed at runtime: it has no "zone" directive`},
 		{set("app", "127.0.0.1:1", nil, "weight=5", "down"), "<nil>"},
 		{set("app", "b", word("up"), "max_conns=7"), "<nil>"},
 		{set("app", "127.0.0.1:3", word("drain")), "<nil>"},

@@ -211,7 +211,10 @@ func (v *subcommand) optionsHelp() [][2]string {
 }
 
 func (v *subcommand) timeoutHelp() string {
-	if strings.HasPrefix(v.argsUsage, "UPSTREAM ") && (v.name == "drain" || v.name == "roll") {
+	switch {
+	case v.name == "start", v.name == "promote":
+		return "Promote after draining for TIME, even if not idle (default: no limit)"
+	case slices.Contains(v.subcommandOptions, "--until-idle"):
 		return "Fail if a server is not idle after TIME (default: 15m)"
 	}
 	return "Stop waiting after TIME (default: no limit)"

@@ -123,10 +123,9 @@ func writeRollResult(w io.Writer, upstream string, r *roll.Result) {
 	if len(r.Skipped) > 0 {
 		printf("skipped: %s", strings.Join(r.Skipped, ", "))
 	}
-	if len(r.Remaining) == 0 {
-		return
+	if len(r.Remaining) > 0 {
+		printf("not done: %s", strings.Join(r.Remaining, ", "))
 	}
-	printf("not done: %s", strings.Join(r.Remaining, ", "))
 	for _, address := range slices.Sorted(maps.Keys(r.AdminStates)) {
 		state := "draining"
 		if r.AdminStates[address] == "down" {
@@ -134,7 +133,7 @@ func writeRollResult(w io.Writer, upstream string, r *roll.Result) {
 		}
 		printf(`%s is left %s; repeat the roll, or return it to service with "weir upstream set %s %[1]s admin_state=none"`, address, state, upstream)
 	}
-	if len(r.AdminStates) == 0 {
+	if len(r.Remaining) > 0 && len(r.AdminStates) == 0 {
 		printf("this roll has left no server drained or down")
 	}
 }

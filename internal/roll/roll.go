@@ -98,7 +98,7 @@ func restartOrder(u *idle.UpstreamUsage) []string {
 	var left, unavailable, others []string
 	for i := range u.Servers {
 		switch s := &u.Servers[i]; {
-		case s.Removed:
+		case s.Removed && len(s.Nodes) == 0:
 		case markerOf(s).rollID != "":
 			left = append(left, s.Address)
 		case !isAvailable(s):
@@ -230,15 +230,12 @@ func (r *roller) claimNext(ctx context.Context, u *idle.UpstreamUsage) error {
 	}
 	address := r.pending[0]
 	s := u.Server(address)
-	switch {
-	case s == nil || (s.Removed && len(s.Nodes) == 0):
+	switch reason := whySkip(s); {
+	case reason != "":
 		r.pending = r.pending[1:]
-		r.skip(address, "it has left the upstream")
+		r.skip(address, reason)
 	case len(s.Nodes) == 0:
 		return errors.New("no node that accepts clients responds")
-	case markerOf(s).rollID == "" && len(nodesWithout(s, stateDown)) == 0:
-		r.pending = r.pending[1:]
-		r.skip(address, "it is down")
 	case canSpare(u, s):
 		claim := AdminState{State: "drain", Reason: marker{rollID: r.id, former: markerOf(s).former}.String()}
 		if s.AdminState == "down" {
@@ -249,6 +246,20 @@ func (r *roller) claimNext(ctx context.Context, u *idle.UpstreamUsage) error {
 		return fmt.Errorf("%s is the last available server of upstream %q; add or restore another one first", address, u.Name)
 	}
 	return nil
+}
+
+// whySkip returns why a server, which is nil if it no longer exists, is not restarted, or "".
+func whySkip(s *idle.ServerUsage) string {
+	switch {
+	case s == nil || (s.Removed && len(s.Nodes) == 0):
+		return "it has left the upstream"
+	case markerOf(s).rollID != "": // an earlier roll may be the cause of its state
+	case s.Removed:
+		return "discovery has withdrawn it"
+	case len(s.Nodes) > 0 && len(nodesWithout(s, stateDown)) == 0:
+		return "it is down"
+	}
+	return ""
 }
 
 // errUsageOutdated ends a step that wants to write a second time.

@@ -139,7 +139,11 @@ func (p *Pool) ResetStatistics() {
 func (p *Peer) state(now int64, single bool) State {
 	inputs := p.stateInputs
 	inputs.DisabledByMaxFails = !single && !p.pickState.withinFailLimit(p.pickState.hotState, now/int64(time.Second))
-	return ComputeState(inputs)
+	state := ComputeState(inputs)
+	if p.IsUnlisted() && state != StateDraining {
+		return StateDown // it is expected to stop, so that must raise no alert
+	}
+	return state
 }
 
 func (p *Peer) status(now int64, single bool) PeerStatus {

@@ -89,6 +89,6 @@ func TestRemovedServerKeepsSessionsInCluster(t *testing.T) {
 	ns.On(name, "SRV", record)
 	awaitPeers(c, "127.0.0.3 127.0.0.4=unhealthy 127.0.0.2=draining")
 	ns.SetHost("web.example", 1, "127.0.0.2", "127.0.0.3")
-	awaitPeers(c, "127.0.0.2 127.0.0.3 127.0.0.4=unhealthy")
+	awaitPeers(c, "127.0.0.2 127.0.0.3 127.0.0.4=down")
 	c.AwaitHealthy()
 }

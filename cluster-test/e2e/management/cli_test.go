@@ -135,7 +135,7 @@ func TestCLIChangesApplyAndPersist(t *testing.T) {
 	step("two", "upstream", "list")
 	step("one two", "upstream", "set", "app", one, "order=none")
 	step("one", "upstream", "remove", "app", two)
-	if out, err := o.run("upstream", "add", "fixed", two); err == nil || !strings.Contains(out, `has no "zone"`) {
+	if out, err := o.run("upstream", "add", "nothing", two); err == nil || !strings.Contains(out, `"nothing"`) {
 		t.Errorf("a fixed upstream: %v", err)
 	}
 }

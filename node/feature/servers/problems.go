@@ -133,6 +133,7 @@ type upstreamHealth struct {
 func (svc *Service) upstreamHealth() (list []upstreamHealth) {
 	for _, key := range svc.env.Balancer.DegradedUpstreams() {
 		h := upstreamHealth{name: string(key), peerCount: svc.countListedPeers(key), unavailablePeers: svc.unavailablePeers(key)}
+		h.unavailablePeers = slices.DeleteFunc(h.unavailablePeers, func(p Peer) bool { return p.Reason == unlistedReason })
 		h.unresolvedNames, h.emptyDiscoveryServices = svc.unresolvedServers(key)
 		if budget := svc.env.Balancer.RetryBudget(key); budget != nil {
 			if text, exhausted := budget.Status(); exhausted {

@@ -90,7 +90,7 @@ func (svc *Service) addHealthCheckDetails(u *Upstream) {
 		for j := range u.Servers[i].Peers {
 			if p := &u.Servers[i].Peers[j]; p.State == upstream.StateUnhealthy.String() {
 				c := checks[p.Addr]
-				p.Reason = cmp.Or(p.Reason, c.Detail)
+				p.Reason = c.Detail
 				p.Since = c.Since
 				p.HoldDownSeconds = int((c.HoldDown + time.Second - 1) / time.Second)
 			}
@@ -101,6 +101,9 @@ func (svc *Service) addHealthCheckDetails(u *Upstream) {
 // terminatingReason is the reason shown for a peer that is draining because service discovery reports it as
 // terminating.
 const terminatingReason = "the endpoint is terminating"
+
+// unlistedReason is the reason shown for a peer that only drain_removed keeps.
+const unlistedReason = "removed by discovery"
 
 // maxFailsReason is the reason shown for a peer in state unavail.
 const maxFailsReason = "too many failed requests (max_fails)"
@@ -138,7 +141,7 @@ func upstreamStatus(u *lb.UpstreamStatus, edits *state.UpstreamEdits) Upstream {
 			peer.Since = p.Ejection.Since
 		}
 		if !p.DrainDeadline.IsZero() {
-			peer.Reason = "removed by discovery; kept until " + p.DrainDeadline.UTC().Format(time.RFC3339)
+			peer.Reason = unlistedReason + "; kept until " + p.DrainDeadline.UTC().Format(time.RFC3339)
 		}
 		if p.ID != p.ServerLineID {
 			peer.AdminState = adminStates[state.ServerID(p.AdminStateKey)]
@@ -178,10 +181,9 @@ func (svc *Service) countListedPeers(key config.UpstreamKey) (n int) {
 	return n
 }
 
-// unavailablePeers returns the listed peers of an upstream that are not up, without their counters.
+// unavailablePeers returns the peers of an upstream that are not up, without their counters.
 func (svc *Service) unavailablePeers(key config.UpstreamKey) (list []Peer) {
 	unavailable := svc.env.Balancer.UnavailablePeers(key)
-	unavailable = slices.DeleteFunc(unavailable, upstream.UnavailablePeer.IsUnlisted) // they are expected to stop
 	if len(unavailable) == 0 {
 		return nil
 	}
@@ -202,6 +204,8 @@ func (svc *Service) unavailablePeers(key config.UpstreamKey) (list []Peer) {
 		}
 		c := checks[p.AddrText]
 		switch {
+		case p.IsUnlisted():
+			peer.Reason = unlistedReason
 		case p.State == upstream.StateUnavail:
 			peer.Reason = maxFailsReason
 			peer.Since = time.Now().Add(-p.DisabledFor)
