@@ -28,6 +28,7 @@ type fakeServer struct {
 	admin     AdminState
 	backup    bool
 	unhealthy bool
+	withdrawn bool
 	webSocket bool
 	usedUntil time.Time
 	startsAt  time.Time // it does not work before this
@@ -39,7 +40,7 @@ func (s *fakeServer) state() string {
 		return stateDown
 	case s.unhealthy:
 		return "unhealthy"
-	case s.admin.State == "drain":
+	case s.admin.State == "drain", s.withdrawn:
 		return stateDraining
 	}
 	return stateUp
@@ -111,6 +112,7 @@ func (f *fakeUpstream) usageOf(s *fakeServer) idle.ServerUsage {
 		s.usedUntil = time.Now().Add(sessionLength)
 	}
 	usage := idle.ServerUsage{Address: s.address, Backup: s.backup, AdminState: s.admin.State, AdminStateReason: s.admin.Reason}
+	usage.Removed = s.withdrawn
 	usage.Status = idle.Status{IdleMS: max(time.Since(s.usedUntil), 0).Milliseconds(), Unknown: f.unknown}
 	if s.webSocket {
 		usage.Status = usage.Merge(idle.Status{InFlight: 1})

@@ -54,6 +54,9 @@ type roller struct {
 	result  Result
 	failure error // the first one; only the restarts that have begun are completed then
 
+	// Discovery may list only some of the servers at a time. One that has returned is restarted even while it is withdrawn again.
+	wasWithdrawn, hasReturned map[string]bool
+
 	hasBegun         bool // no other roll was running, and this one now tells the nodes its ID
 	rivalFoundAt     map[string]time.Time
 	rivalWaits       progressLimiter
@@ -69,6 +72,8 @@ func Run(ctx context.Context, upstream Upstream, o Options) (Result, error) {
 		upstream:     upstream,
 		id:           fmt.Sprintf("%08x", rand.Uint32()),
 		result:       Result{Restarted: []string{}, Skipped: []string{}, Remaining: []string{}, AdminStates: map[string]string{}},
+		wasWithdrawn: map[string]bool{},
+		hasReturned:  map[string]bool{},
 		rivalFoundAt: map[string]time.Time{},
 		rivalWaits:   progressLimiter{print: o.Progress},
 	}
@@ -84,7 +89,10 @@ func Run(ctx context.Context, upstream Upstream, o Options) (Result, error) {
 	err = r.loop(ctx)
 	r.commands.Wait()
 	err = cmp.Or(r.failure, err)
-	if err != nil && r.hasBegun {
+	if !r.hasBegun {
+		return r.result, err
+	}
+	if err != nil {
 		r.releaseServers(context.WithoutCancel(ctx))
 	}
 	r.result.Remaining = slices.DeleteFunc(all, func(address string) bool {
@@ -143,6 +151,7 @@ func (r *roller) step(ctx context.Context) error {
 		return err
 	}
 	r.noteAdminStates(&u)
+	r.noteWithdrawals(&u)
 	r.startJobs(&u)
 	for _, j := range slices.Clone(r.jobs) {
 		if r.failure != nil && j.phase < restarting {
@@ -202,14 +211,32 @@ func (r *roller) noteAdminStates(u *idle.UpstreamUsage) {
 	}
 }
 
-// startJobs starts the job of the server that claimNext has marked.
-func (r *roller) startJobs(u *idle.UpstreamUsage) {
-	if len(r.pending) == 0 {
-		return
+// noteWithdrawals records which servers discovery has withdrawn and listed again. A withdrawn one goes last, which gives it time to return.
+func (r *roller) noteWithdrawals(u *idle.UpstreamUsage) {
+	for i := range u.Servers {
+		switch s := &u.Servers[i]; {
+		case !s.Removed && r.wasWithdrawn[s.Address]:
+			r.hasReturned[s.Address] = true
+		case s.Removed && !r.wasWithdrawn[s.Address]:
+			r.wasWithdrawn[s.Address] = true
+			if at := slices.Index(r.pending, s.Address); at >= 0 && markerOf(s).rollID == "" {
+				r.pending = append(slices.Delete(r.pending, at, at+1), s.Address)
+			}
+		}
 	}
-	if s := u.Server(r.pending[0]); s != nil && markerOf(s).rollID == r.id {
-		r.pending = r.pending[1:]
-		r.jobs = append(r.jobs, r.newJob(s))
+}
+
+// startJobs starts the jobs of the servers that claimNext has marked.
+func (r *roller) startJobs(u *idle.UpstreamUsage) {
+	for i := range u.Servers {
+		s := &u.Servers[i]
+		if markerOf(s).rollID != r.id {
+			continue
+		}
+		if at := slices.Index(r.pending, s.Address); at >= 0 {
+			r.pending = slices.Delete(r.pending, at, at+1)
+			r.jobs = append(r.jobs, r.newJob(s))
+		}
 	}
 }
 
@@ -230,7 +257,7 @@ func (r *roller) claimNext(ctx context.Context, u *idle.UpstreamUsage) error {
 	}
 	address := r.pending[0]
 	s := u.Server(address)
-	switch reason := whySkip(s); {
+	switch reason := r.whySkip(s); {
 	case reason != "":
 		r.pending = r.pending[1:]
 		r.skip(address, reason)
@@ -249,12 +276,12 @@ func (r *roller) claimNext(ctx context.Context, u *idle.UpstreamUsage) error {
 }
 
 // whySkip returns why a server, which is nil if it no longer exists, is not restarted, or "".
-func whySkip(s *idle.ServerUsage) string {
+func (r *roller) whySkip(s *idle.ServerUsage) string {
 	switch {
 	case s == nil || (s.Removed && len(s.Nodes) == 0):
 		return "it has left the upstream"
 	case markerOf(s).rollID != "": // an earlier roll may be the cause of its state
-	case s.Removed:
+	case s.Removed && !r.hasReturned[s.Address]:
 		return "discovery has withdrawn it"
 	case len(s.Nodes) > 0 && len(nodesWithout(s, stateDown)) == 0:
 		return "it is down"

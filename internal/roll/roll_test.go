@@ -57,6 +57,15 @@ func TestRollRestartsIdleServers(t *testing.T) {
 			restarts:    "a c",
 			adminStates: "b=down (broken)",
 		},
+		"withdrawn is skipped": {prepare: func(f *fakeUpstream, _ *Options) { f.server("a").withdrawn = true }, restarts: "b c"},
+		"listed now and then": {
+			prepare: func(f *fakeUpstream, _ *Options) {
+				f.server("a").withdrawn = true
+				f.after(time.Minute, func() { f.server("a").withdrawn = false })
+				f.after(2*time.Minute, func() { f.server("a").withdrawn = true })
+			},
+			restarts: "b c a",
+		},
 		"going on at the timeout": {
 			prepare: func(f *fakeUpstream, o *Options) {
 				f.server("b").webSocket = true

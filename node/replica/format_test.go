@@ -43,7 +43,7 @@ func TestGobFormat(t *testing.T) {
 			"Encrypted bool; SecretID uint16}}; Balancer {Keyvals map[string]{Reset bool; Set []{Key string; Value string; Until int64}; " +
 			"Removed []string}; Verdicts map[{Upstream string; Server string; Addr string}]uint8; Sessions map[string][]{Key []uint8; " +
 			"Server uint64; Seen int64}; Purges []{Zone string; Key []uint8; Explicit bool}}}",
-		reflect.TypeFor[updateAck](): "{Standby bool}",
+		reflect.TypeFor[updateAck](): "{Standby bool; ReportsUsage bool; Usage map[string]map[string]{InFlight int; Age int64}}",
 		reflect.TypeFor[forwardedRequest](): "{Endpoint {Metrics bool; Base string; Write bool}; Method string; Host string; " +
 			"Path string; Query string; RequestURI string; RemoteAddr string; LocalAddr {IP []uint8; Port int; Zone string}; " +
 			"Client {Authenticated bool; User string; HostInServerName bool; Details bool; RequiresRole bool; Role string; " +

@@ -202,6 +202,25 @@ func TestStandaloneRestartKeepsDiscoveredServers(t *testing.T) {
 	}
 }
 
+func TestStandaloneNodeWithDrainRemovedStartsWithItsLastAnswer(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	s := newTestCluster(t)
+	ns := dnstest.Start(t)
+	conf := fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %[2]s ipv6=off;
+		upstream app { zone app 64k; server app.example resolve; sticky cookie srv; drain_removed 1h; } }`, s.dir, ns.Addr)
+	ns.SetHost("app.example", 1, s.net+"11")
+	n := s.startNode(t, 1, conf)
+	eventually(t, "the stored servers", func() bool {
+		stored, _ := n.syncer.endpoints.get(appQuery())
+		return len(stored) == 1
+	})
+	n.stop()
+
+	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
+	s.startNode(t, 1, conf).awaitPeers(t, "11")
+}
+
 func TestStandaloneNodeReportsFlapping(t *testing.T) {
 	t.Parallel()
 	f := New(discovery.New(), nil)

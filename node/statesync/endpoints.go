@@ -237,12 +237,13 @@ func (s *endpointStore) problem(q state.DNSQuery) string {
 }
 
 // storesEndpoints reports whether the answers to q are stored as endpoints. A standalone node stores DNS answers only for
-// nxdomain=keep.
+// nxdomain=keep, and for drain_removed, whose sessions must survive the time until its first lookup.
 func (f *Syncer) storesEndpoints(q *lb.DNSQuery) bool {
 	if !q.Discovery.IsZero() {
 		return true
 	}
-	return f.discoveryCoordinator == nil && q.Resolver != nil && q.Resolver.KeepNotFound
+	keepsNotFound := q.Resolver != nil && q.Resolver.KeepNotFound
+	return f.discoveryCoordinator == nil && (keepsNotFound || q.DrainsRemoved)
 }
 
 // resultsToStore returns this node's last results of the queries whose answers are stored as endpoints.

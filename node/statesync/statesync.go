@@ -242,11 +242,13 @@ func (f *Syncer) ApplyConfig(cfg *config.Config) {
 	f.cluster.Go("state file import", func() { f.importStateFiles(ctx, cfg) })
 	f.cluster.Go("endpoint cleanup", func() { f.pruneEndpoints(ctx, cfg, f.cluster.RunsCommittedConfig, unusedEndpointsTTL) })
 	upstreams := cfg.Upstreams()
-	if slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.DrainRemoved > 0 }) {
+	drainsRemoved := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.DrainRemoved > 0 })
+	if drainsRemoved {
 		f.cluster.Go("removed server storage", func() { f.saveRemovedServers(ctx) })
 	}
 	keepsNotFound := slices.ContainsFunc(upstreams, func(u *config.Upstream) bool { return u.Resolver != nil && u.Resolver.KeepNotFound })
-	if !f.isClustered() && (len(cfg.Providers) > 0 || keepsNotFound) {
+	storesAnswers := len(cfg.Providers) > 0 || keepsNotFound || drainsRemoved
+	if !f.isClustered() && storesAnswers {
 		f.cluster.Go("endpoint storage", func() { f.saveEndpoints(ctx) })
 	}
 }

@@ -136,7 +136,7 @@ func TestCLIChangesApplyAndPersist(t *testing.T) {
 	step("one two", "upstream", "set", "app", one, "order=none")
 	step("one", "upstream", "remove", "app", two)
 	if out, err := o.run("upstream", "add", "nothing", two); err == nil || !strings.Contains(out, `"nothing"`) {
-		t.Errorf("a fixed upstream: %v", err)
+		t.Errorf("an unknown upstream: %v", err)
 	}
 }
 
