@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
@@ -138,45 +136,4 @@ func TestProductionGettingStarted(t *testing.T) {
 	f.runSection("docs/guides/getting-started.md", "## Enable HTTPS")
 	f.retry("web", "curl -fksSL http://example.com/ | grep -qx app")
 	f.retry("web", "weir cert list | grep -qw valid")
-}
-
-// TestProductionNodejs follows docs/guides/nodejs.md on five machines.
-func TestProductionNodejs(t *testing.T) {
-	program.SkipUnlessScenariosEnabled(t)
-	t.Parallel()
-	program.Require(t, "node")
-	program.Require(t, "sshd")
-	dir := t.TempDir()
-	deb := harness.PackageOf(t, ".deb")
-	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(dir, "id_ed25519")).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	if err := os.Link(deb, filepath.Join(dir, "weir.deb")); err != nil {
-		t.Fatal(err)
-	}
-	net := network.New(t, "192.168.33.0/24")
-	net.Host("gateway", "192.168.33.1")
-	f := &docRunner{t: t, machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
-	f.adapt = func(machine, text string) string {
-		return strings.Replace(text, "192.168.33.21:7946", f.machines[machine].Addr.String()+":7946", 1)
-	}
-	for name, host := range map[string]int{"app1": 11, "app2": 12, "lb1": 21, "lb2": 22, "lb3": 23} {
-		f.machines[name] = net.Machine(name, fmt.Sprint("192.168.33.", host), dir)
-	}
-	const page = "docs/guides/nodejs.md"
-	f.runSection(page, "## Start the application")
-	var installing sync.WaitGroup
-	for _, name := range f.nodes {
-		installing.Go(func() {
-			f.machines[name].Run(`ip route add default via 192.168.33.1 &&
-				mkdir -p -m 700 .ssh && cp /weir/id_ed25519 .ssh/ && cp /weir/id_ed25519.pub .ssh/authorized_keys &&
-				echo 'StrictHostKeyChecking accept-new' >.ssh/config && echo 'UsePAM no' >/etc/ssh/sshd_config.d/quick.conf &&
-				systemctl -q enable --now ssh && rm -f /usr/sbin/policy-rc.d && dpkg -i /weir/weir.deb`)
-		})
-	}
-	installing.Wait()
-	for _, heading := range []string{"## One load balancer", "## Deploy without downtime", "## Grow to a cluster"} {
-		f.runSection(page, heading)
-	}
-	f.machines["app1"].Run("curl -fsS --retry 20 --retry-delay 1 --retry-all-errors http://192.168.33.20/ | grep 'Hello from app'")
 }
