@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	_ "embed" // for restartScript
 	"errors"
 	"fmt"
 	"io"
@@ -30,7 +31,20 @@ const (
 	defaultDashboardPort = 8090
 	defaultApp1Port      = 3001
 	defaultApp2Port      = 3002
+	canaryPortInConf     = 3003 // the demo replaces it with a free one
 )
+
+// backendNames names the backends: those of the stable upstream, and then that of the canary.
+var backendNames = [...]string{"one", "two", "canary"}
+
+// canaryBackend is an index of backendNames.
+const canaryBackend = 2
+
+// demoUserAgent marks the requests that examples/weir.conf does not log.
+const demoUserAgent = "weir-demo"
+
+//go:embed restart-backend
+var restartScript []byte
 
 // demo holds the settings that are determined before any process starts.
 type demo struct {
@@ -42,11 +56,12 @@ type demo struct {
 
 	httpPort, httpsPort, dashboardPort, clusterPort int // of the first node
 
-	appPorts     [2]int
-	restartAfter time.Duration // delay before an exited process is restarted
-	nodes        []*node
-	client       *http.Client
-	roots        *x509.CertPool // what client trusts
+	appPorts       [len(backendNames)]int
+	nameServerAddr string
+	restartAfter   time.Duration // delay before an exited process is restarted
+	nodes          []*node
+	client         *http.Client
+	roots          *x509.CertPool // what client trusts
 }
 
 // newDemo reads the settings from the environment. getenv is os.Getenv except in tests.
@@ -89,6 +104,10 @@ func newDemo(getenv func(string) string) (*demo, error) {
 			}
 		}
 	}
+	s.appPorts[canaryBackend], err = freePort()
+	if err != nil {
+		return nil, err
+	}
 	s.dir = filepath.Join(root, "run")
 	if s.httpPort != defaultHTTPPort { // lets several demos run in one checkout
 		s.dir = filepath.Join(s.dir, strconv.Itoa(s.httpPort))
@@ -115,12 +134,20 @@ func checkPortFree(name string, port int) error {
 	return listener.Close()
 }
 
+func freePort() (int, error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return 0, err
+	}
+	return listener.Addr().(*net.TCPAddr).Port, listener.Close()
+}
+
 // chooseApp selects the Node.js backend if node works, and otherwise the Go one.
 func (s *demo) chooseApp(backend string) error {
 	if node, err := exec.LookPath("node"); err == nil {
 		if version, err := exec.Command(node, "--version").Output(); err == nil {
 			s.app = []string{node, filepath.Join(s.root, "examples", "app", "server.js")}
-			s.about = "starting two backends (examples/app/server.js) on Node.js " + strings.TrimSpace(string(version))
+			s.about = "starting two backends and a canary (examples/app/server.js) on Node.js " + strings.TrimSpace(string(version))
 			return nil
 		}
 	}
@@ -129,13 +156,16 @@ func (s *demo) chooseApp(backend string) error {
 		return fmt.Errorf("cannot start the backends: Node.js is not installed and examples/app/demo-backend is not built: %w", err)
 	}
 	s.app = []string{backend}
-	s.about = "starting two Go backends (examples/app/demo-backend), because Node.js is not installed"
+	s.about = "starting two Go backends and a canary (examples/app/demo-backend), because Node.js is not installed"
 	return nil
 }
 
-// prepare creates the directories and each node's configuration.
+// prepare creates the directories, the restart script and each node's configuration.
 func (s *demo) prepare() error {
 	if err := os.MkdirAll(filepath.Join(s.dir, "logs"), 0o755); err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(s.dir, "restart-backend"), restartScript, 0o755); err != nil {
 		return err
 	}
 	s.roots = x509.NewCertPool()
@@ -160,7 +190,7 @@ func (s *demo) trustLocalCA() error {
 }
 
 func (s *demo) startApp(i int) (*process.Process, error) {
-	name := [2]string{"one", "two"}[i]
+	name := backendNames[i]
 	env := []string{"HOST=127.0.0.1", fmt.Sprint("PORT=", s.appPorts[i]), "NAME=" + name}
 	return process.Start(process.Options{
 		Name: name, Program: s.app[0], Args: s.app[1:], Env: env, LogFile: filepath.Join(s.dir, "logs", "app-"+name+".log"),
@@ -175,7 +205,7 @@ func (s *demo) appProbe(i int) func() error {
 }
 
 // generateTraffic sends a few requests per second to each node until ctx is done, so that the dashboard has something to
-// show. The requests have no cookie, so they reach both backends, and name one of many users, so they reach both sides of
+// show. The requests have no cookie, so they reach all backends, and name one of many users, so they reach both sides of
 // the release.
 func (s *demo) generateTraffic(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -194,7 +224,7 @@ func (s *demo) checkStatus(url string, want int) error {
 	if err != nil {
 		return err
 	}
-	req.Header.Set("User-Agent", "weir-demo") // examples/weir.conf does not log these requests
+	req.Header.Set("User-Agent", demoUserAgent)
 	resp, err := s.client.Do(req)
 	if err != nil {
 		return err

@@ -143,6 +143,7 @@ func TestExampleEndToEnd(t *testing.T) {
 
 	e.checkStatusCommand(t)
 	e.checkFeatures(t)
+	e.checkRollingDeployment(t)
 	e.killNode(t)
 	e.killUnderLoad(t)
 	if err := e.AwaitReady(t.Context(), testTimeout, e.outputContains("backend one exited")); err != nil {
@@ -190,18 +191,65 @@ func (e *example) checkFeatures(t *testing.T) {
 	}
 }
 
-// checkStatusCommand runs the printed export line in another directory, and checks that commands then work without options
-// and that the background traffic reaches both backends.
+// printed returns the first match of a regular expression in the output.
+func (e *example) printed(pattern string) string {
+	return regexp.MustCompile(pattern).FindString(process.LastLines(e.output, 1000))
+}
+
+// awaitPrinted waits until the output matches a regular expression, and returns the match.
+func (e *example) awaitPrinted(t *testing.T, pattern string) string {
+	t.Helper()
+	if err := e.AwaitReady(t.Context(), testTimeout, func() error {
+		if e.printed(pattern) == "" {
+			return fmt.Errorf("nothing printed matches %q", pattern)
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return e.printed(pattern)
+}
+
+// runInShell runs the printed export line and then script, in another directory.
+func (e *example) runInShell(t *testing.T, script string) ([]byte, error) {
+	cmd := exec.Command("sh", "-ec", e.printed(`export .*`)+"; "+script)
+	cmd.Dir = t.TempDir()
+	return cmd.CombinedOutput()
+}
+
+// checkRollingDeployment runs the printed roll, which must lose no login, and then the printed plain restart, which must.
+func (e *example) checkRollingDeployment(t *testing.T) {
+	t.Helper()
+	const bothInUse = `users: [1-9]\d* on backend one, [1-9]\d* on backend two; `
+	e.awaitPrinted(t, bothInUse)
+	out, err := e.runInShell(t, e.awaitPrinted(t, `weir upstream roll .*`))
+	if err != nil || !strings.Contains(string(out), "2 of 2 servers restarted") {
+		t.Fatalf("the roll ended with error %v:\n%s", err, out)
+	}
+	for _, name := range backendNames[:canaryBackend] {
+		e.awaitPrinted(t, "(?s) 0 on backend "+name+".*backend "+name+" restarted.*"+bothInUse+"0 of")
+	}
+	// The users of a backend may all be about to leave, so one restart need not lose a login.
+	if err := e.AwaitReady(t.Context(), testTimeout, func() error {
+		if e.printed(`[1-9]\d* of \d+ logins lost`) != "" {
+			return nil
+		}
+		out, err := e.runInShell(t, e.awaitPrinted(t, `restart-backend \d+`))
+		time.Sleep(2 * maxUserPause) // until every user has clicked and the demo has printed the result
+		return fmt.Errorf("a plain restart lost no login; it ended with error %v and %q", err, out)
+	}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// checkStatusCommand checks that commands work without options, and that the background traffic reaches all backends.
 func (e *example) checkStatusCommand(t *testing.T) {
 	t.Helper()
-	export := regexp.MustCompile(`export .*`).FindString(process.LastLines(e.output, 1000))
 	if err := e.AwaitReady(t.Context(), testTimeout, func() error {
-		cmd := exec.Command("sh", "-ec", export+"; weir status; weir upstream list")
-		cmd.Dir = t.TempDir()
-		out, err := cmd.CombinedOutput()
-		// The last columns are REQUESTS, FAILS and SOURCE.
-		if busy := regexp.MustCompile(`(?m) [1-9]\d* +0 +[a-z]+$`).FindAll(out, -1); err != nil || len(busy) != 4 {
-			return fmt.Errorf("want a healthy cluster with requests on two backends of two upstreams, got error %v and:\n%s", err, out)
+		out, err := e.runInShell(t, "weir status; weir upstream list")
+		// The columns are REQUESTS, FAILS and SOURCE.
+		if busy := regexp.MustCompile(` [1-9]\d* +0 +[a-z]+ `).FindAll(out, -1); err != nil || len(busy) != len(backendNames) {
+			return fmt.Errorf("want a healthy cluster with requests on all backends, got error %v and:\n%s", err, out)
 		}
 		return nil
 	}); err != nil {
@@ -282,14 +330,16 @@ func (e *example) killUnderLoad(t *testing.T) {
 	all.Wait()
 }
 
-// kill sends SIGKILL to a process, using the PID that the example printed.
+// kill sends SIGKILL to a process, using the last PID that the example printed for it.
 func (e *example) kill(t *testing.T, name string) {
 	t.Helper()
-	m := regexp.MustCompile(`kill -9 (\d+) +# stop ` + name).FindStringSubmatch(process.LastLines(e.output, 1000))
-	if m == nil {
+	pattern := regexp.MustCompile(`kill -9 (\d+) +# stop ` + name + "|" + name + ` restarted.*kill -9 (\d+)`)
+	matches := pattern.FindAllStringSubmatch(process.LastLines(e.output, 1000), -1)
+	if matches == nil {
 		t.Fatalf("the output has no PID for %s", name)
 	}
-	pid, err := strconv.Atoi(m[1])
+	last := matches[len(matches)-1]
+	pid, err := strconv.Atoi(last[1] + last[2])
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ func (s *demo) printInstructions(w io.Writer, services []*service) {
 	backend := services[0]
 	node := services[len(services)-1]
 	fmt.Fprintf(w, `
-weir is running: %d nodes in front of 2 backends, with health checks, a canary release and background traffic.
+weir is running: %d nodes in front of 2 backends from DNS, with health checks, a canary release and simulated users.
 
   Dashboard    http://localhost:%d/
   Application  https://localhost:%d/webapp/  (the other nodes use ports up to %d)
@@ -22,9 +22,9 @@ weir is running: %d nodes in front of 2 backends, with health checks, a canary r
 
 In another terminal, run:
 
-  export PATH=%s:"$PATH" WEIR_CONF=%s
+  export PATH=%s:%s:"$PATH" WEIR_CONF=%s
 `, nodeCount, first.dashboardPort, first.httpsPort, last.httpsPort, shellQuote(s.rootPath()),
-		shellQuote(filepath.Dir(s.weir)), shellQuote(first.confPath()))
+		shellQuote(filepath.Dir(s.weir)), shellQuote(s.dir), shellQuote(first.confPath()))
 	fmt.Fprintf(w, `
 Then try these, and watch the dashboard or run "weir status" after each:
 
@@ -35,12 +35,20 @@ Then try these, and watch the dashboard or run "weir status" after each:
   weir release status                             # compare both sides; "weir release abort nodejs" ends the release
   weir keyval set blocked 127.0.0.1 1 --ttl 20s   # block yourself on all nodes
   weir config apply %s   # roll out your edits of this file
+`, backend.PID(), backend, node.PID(), node, shellQuote(s.sitePath()))
+	fmt.Fprintf(w, `
+Watch a rolling deployment, here and under Upstreams in the dashboard. It restarts each backend once its users
+have left, so close the Application page, whose WebSocket counts as a user:
 
+  weir upstream roll nodejs --until-idle %v -- restart-backend {port}
+  restart-backend %d   # for comparison: a plain restart loses logins
+`, rollIdleTime, s.appPorts[0])
+	fmt.Fprintf(w, `
 A stopped process restarts after %v. "weir help" lists all commands; errors are logged to
 %s.
 Your own requests are logged below. Ctrl-C stops everything.
 
-`, backend.PID(), backend, node.PID(), node, shellQuote(s.sitePath()), s.restartAfter, first.logPath("error.log"))
+`, s.restartAfter, first.logPath("error.log"))
 }
 
 // shellQuote quotes a word for pasting into a shell, if necessary.

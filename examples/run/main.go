@@ -1,7 +1,7 @@
-// Command run implements `make run`. It starts two example backends and a three-node weir cluster in front of them, on
+// Command run implements `make run`. It starts three example backends, a name server and a three-node weir cluster, on
 // unprivileged ports of 127.0.0.1 with a certificate from weir's local CA. It applies a shared configuration and starts a canary
-// release. It then prints things to try, sends background traffic, tails the access logs and restarts processes that exit.
-// Ctrl-C stops them all.
+// release. It then prints things to try, simulates users and background traffic, tails the access logs and restarts processes
+// that exit. Ctrl-C stops them all.
 //
 // Environment variables set the ports: HTTP_PORT (8080), HTTPS_PORT (8443) and DASHBOARD_PORT (8090) for the first
 // node, with the following ports for the others; CLUSTER_PORT (7946) and the next five for cluster traffic; APP1_PORT
@@ -43,6 +43,9 @@ func run() error {
 	if err := s.prepare(); err != nil {
 		return err
 	}
+	if err := s.startNameServer(); err != nil {
+		return err
+	}
 	fmt.Println(s.about)
 
 	services := s.services()
@@ -62,6 +65,7 @@ func run() error {
 		go tailFile(ctx, n.logPath("access.log"), &prefixWriter{name: n.name, to: os.Stdout})
 	}
 	s.printInstructions(os.Stdout, services)
+	go s.simulateUsers(ctx, os.Stdout)
 	err = supervise(ctx, services, s.restartAfter)
 	fmt.Println("\nstopping")
 	return err

@@ -126,7 +126,8 @@ func TestPortsInTheConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &demo{root: root, dir: t.TempDir(), httpPort: 81, httpsPort: 444, clusterPort: 90, appPorts: [2]int{82, 83}}
+	s := &demo{root: root, dir: t.TempDir(), httpPort: 81, httpsPort: 444, clusterPort: 90, appPorts: [...]int{82, 83, 84}}
+	s.nameServerAddr = "127.0.0.1:85"
 	s.addNodes()
 	second := s.nodes[1]
 	if err := second.prepare(); err != nil {
@@ -136,7 +137,9 @@ func TestPortsInTheConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := ""
-	for _, name := range []string{"n2/weir.conf", "n2/local/http.conf", "n2/local/https.conf", "site.conf", "nodejs-basic.conf", "dashboard.conf"} {
+	for _, name := range []string{
+		"n2/weir.conf", "n2/local/http.conf", "n2/local/https.conf", "site.conf", "nodejs-basic.conf", "dashboard.conf", "features.conf",
+	} {
 		text, err := os.ReadFile(filepath.Join(s.dir, name))
 		if err != nil {
 			t.Fatal(err)
@@ -146,7 +149,7 @@ func TestPortsInTheConfiguration(t *testing.T) {
 	for _, want := range []string{
 		"listen 127.0.0.1:82;", "listen 127.0.0.1:445 ssl;", "return 301 https://$host:$https_port$request_uri;",
 		"81 444;", "82 445;", "83 446;",
-		"server 127.0.0.1:82;", "server 127.0.0.1:83;", "ssl_certificate auto;",
+		"resolver 127.0.0.1:85;", "server app.test service=http resolve;", "drain_removed 10m;", "server 127.0.0.1:84;", "ssl_certificate auto;",
 		"include @local/http.conf;", "include @local/https.conf;", "include @local/dashboard.conf;",
 		"include features.conf;", "release_key", "if ($blocked)",
 		"node    n2;", "listen  127.0.0.1:92;", "join    127.0.0.1:90 127.0.0.1:92 127.0.0.1:94;",

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -17,17 +19,31 @@ type service struct {
 	probe      func() error
 	wrapError  func(error) error // adds details to a failed probe
 	stopSignal syscall.Signal
+	pidFile    string // for restart-backend; the file is empty while the backend is stopped
+}
+
+func (a *service) launch() (err error) {
+	a.Process, err = a.run()
+	if err != nil || a.pidFile == "" {
+		return err
+	}
+	return os.WriteFile(a.pidFile, fmt.Appendln(nil, a.PID()), 0o644)
+}
+
+func (a *service) clearPIDFile() {
+	_ = os.Truncate(a.pidFile, 0) // a node has none
 }
 
 // String returns the service's kind and name.
 func (a *service) String() string { return a.kind + " " + a.name }
 
-// services returns the two backend servers followed by the nodes.
+// services returns the backend servers followed by the nodes.
 func (s *demo) services() (list []*service) {
-	for i, name := range []string{"one", "two"} {
+	for i, name := range backendNames {
 		list = append(list, &service{
 			kind: "backend", name: name, stopSignal: syscall.SIGTERM,
-			run: func() (*process.Process, error) { return s.startApp(i) }, probe: s.appProbe(i), wrapError: func(err error) error { return err },
+			pidFile: filepath.Join(s.dir, fmt.Sprintf("backend-%d.pid", s.appPorts[i])),
+			run:     func() (*process.Process, error) { return s.startApp(i) }, probe: s.appProbe(i), wrapError: func(err error) error { return err },
 		})
 	}
 	for _, n := range s.nodes {
@@ -40,10 +56,9 @@ func (s *demo) services() (list []*service) {
 }
 
 // start starts the services concurrently and waits until all are ready.
-func start(ctx context.Context, services []*service) (err error) {
+func start(ctx context.Context, services []*service) error {
 	for _, a := range services {
-		a.Process, err = a.run()
-		if err != nil {
+		if err := a.launch(); err != nil {
 			return err
 		}
 	}
@@ -65,11 +80,12 @@ func stop(services []*service) {
 	for _, a := range services {
 		if a.Process != nil {
 			a.Stop(a.stopSignal, stopTimeout)
+			a.clearPIDFile()
 		}
 	}
 }
 
-// supervise restarts exited services after restartAfter, until ctx is done.
+// supervise restarts exited services after restartAfter, until ctx is done. A backend that has shut down gracefully restarts at once.
 func supervise(ctx context.Context, services []*service, restartAfter time.Duration) error {
 	exited := make(chan *service)
 	restart := make(chan *service)
@@ -94,14 +110,18 @@ func supervise(ctx context.Context, services []*service, restartAfter time.Durat
 		case <-ctx.Done():
 			return nil
 		case a := <-exited:
-			fmt.Printf("--- %s exited (%v); restarting it in %v\n", a, a.ExitStatus(), restartAfter)
-			time.AfterFunc(restartAfter, func() { notify(restart, a) })
+			a.clearPIDFile()
+			delay := restartAfter
+			if a.kind == "backend" && a.ExitStatus() == "exit status 0" {
+				delay = 0
+			} else {
+				fmt.Printf("--- %s exited (%v); restarting it in %v\n", a, a.ExitStatus(), delay)
+			}
+			time.AfterFunc(delay, func() { notify(restart, a) })
 		case a := <-restart:
-			p, err := a.run()
-			if err != nil {
+			if err := a.launch(); err != nil {
 				return err
 			}
-			a.Process = p
 			await(a)
 			fmt.Printf("--- %s restarted; to stop it again: kill -9 %d\n", a, a.PID())
 		}

@@ -19,8 +19,8 @@ func (s *demo) readMainConf() (main, http string, err error) {
 	return main, "http {\n" + http, err
 }
 
-// writeSite writes the shared configuration: the files in examples/ with the demo's ports. withFeatures adds the key-value
-// zone and the canary upstream of features.conf.
+// writeSite writes the shared configuration: the files in examples/ with the demo's ports and name server. withFeatures adds the
+// key-value zone and the canary upstream of features.conf.
 func (s *demo) writeSite(withFeatures bool) error {
 	_, http, err := s.readMainConf()
 	if err != nil {
@@ -37,8 +37,8 @@ func (s *demo) writeSite(withFeatures bool) error {
 	changes := []string{
 		"http {\n", "http {\n" + s.httpsPortMap(),
 		fmt.Sprint("$host:", defaultHTTPSPort), "$host:$https_port",
-		fmt.Sprint(":", defaultApp1Port), fmt.Sprint(":", s.appPorts[0]),
-		fmt.Sprint(":", defaultApp2Port), fmt.Sprint(":", s.appPorts[1]),
+		fmt.Sprintf("    server 127.0.0.1:%d;\n    server 127.0.0.1:%d;\n", defaultApp1Port, defaultApp2Port), s.discoveryDirectives(),
+		fmt.Sprint(":", canaryPortInConf), fmt.Sprint(":", s.appPorts[canaryBackend]),
 	}
 	if withFeatures {
 		changes = append(changes,
