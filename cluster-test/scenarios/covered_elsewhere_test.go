@@ -49,7 +49,7 @@ func coveredScenarios() []coveredScenario {
 			"gossip TestKeyRotation; cluster-test/e2e/clustering TestClusterRejectsForeignNodes"},
 		{"T28", "a node has a wrong certificate, or only the gossip key", "node TestUnauthenticatedNodesRejected; gossip TestImpostors"},
 		{"T30", "DNS times out, fails or gives inconsistent answers",
-			"discovery TestWatch TestUnresponsiveServerIsQueriedLast; node/statesync TestMassRemovalNeedsConfirmation"},
+			"discovery TestWatch TestUnresponsiveServerIsQueriedLast; node/statesync TestNodesVoteOnServers"},
 		{"T31", "DNS changes while there is no leader", "node/statesync TestDNSWithoutLeader"},
 		{"T33", "the virtual IP's holder stops, crashes, hangs or is partitioned",
 			"cluster-test/scenarios TestFailoverOfVirtualIP TestVirtualIPFirewall TestVirtualIPProcessFailures TestVirtualIPAfterPartition"},

@@ -192,6 +192,6 @@ func writeRelease(w io.Writer, s *release.Status) {
 		t.write(w)
 	}
 	for _, rec := range s.Log {
-		fmt.Fprintln(w, rec.Time.Local().Format(time.DateTime)+"  "+escapeUnprintable(rec.Text))
+		fmt.Fprintln(w, rec.Time.Local().Format(time.DateTime)+"  "+escapeUnprintable(rec.Text+prefixIfNonEmpty(": ", rec.Route)))
 	}
 }

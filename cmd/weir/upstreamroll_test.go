@@ -281,3 +281,26 @@ func TestServerIsIdleOnlyIfNoProcessOfAnyNodeUsesIt(t *testing.T) {
 	nodes[2].signal("quit")
 	caller.command(wait, 0)
 }
+
+func TestColdStartWithFirstKeyNamesStickyAccept(t *testing.T) {
+	t.Parallel()
+	s := startStickyInstance(t, startTunnelBackend(t, "A"), startTunnelBackend(t, "B"))
+	writeFile(t, s.conf, s.read(s.conf)+"data "+s.dir+"/data;\n")
+	if stderr, _ := s.weir("-s", "reload"); !strings.Contains(stderr, `use "weir upgrade" or "sticky_accept nginx"`) {
+		t.Errorf("the reload prints %q", stderr)
+	}
+	s.signal("quit")
+	s.waitForExit()
+	s.command("cluster init --listen 192.0.2.1", 0, "sticky_accept nginx")
+}
+
+func TestUpgradeThatAddsDataKeepsUnencryptedCookies(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	s := startStickyInstance(t, startTunnelBackend(t, "A"), startTunnelBackend(t, "B"))
+	writeFile(t, s.conf, s.read(s.conf)+"data "+s.dir+"/data;\n")
+	s.command("upgrade --watch 200ms", 0)
+	for range 4 {
+		s.eventually("encrypted cookie", func() bool { return !strings.Contains(s.expectResponse("GET /", "id=a", "200 A"), "id=a;") })
+	}
+}

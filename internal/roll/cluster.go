@@ -3,6 +3,7 @@ package roll
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/internal/idle"
@@ -53,4 +54,12 @@ func nodesWith(s *idle.ServerUsage, state string) []string {
 // nodesWithout returns the nodes on which a server has another state.
 func nodesWithout(s *idle.ServerUsage, state string) []string {
 	return s.NodesWhere(func(v idle.NodeView) bool { return v.State != state })
+}
+
+// onNodes returns the end of a sentence that names some of a server's nodes, or "" if it has only one.
+func onNodes(s *idle.ServerUsage, names ...string) string {
+	if len(s.Nodes) == 1 {
+		return ""
+	}
+	return " on " + strings.Join(names, ", ")
 }

@@ -49,7 +49,7 @@ func AwaitIdle(ctx context.Context, upstream Upstream, server string, o WaitOpti
 func whyInUse(status idle.Status, untilIdle time.Duration, servers ...idle.ServerUsage) string {
 	for i := range servers {
 		if nodes := nodesWith(&servers[i], stateUp); len(nodes) > 0 {
-			return "it still gets new clients on " + strings.Join(nodes, ", ")
+			return "it still gets new clients" + onNodes(&servers[i], nodes...)
 		}
 	}
 	return status.Remaining(untilIdle)

@@ -123,7 +123,7 @@ func (f *fakeUpstream) usageOf(s *fakeServer) idle.ServerUsage {
 	if !wasStarting && !s.unhealthy {
 		view.PassedCheckAgeMS = new(time.Since(checkedAt).Milliseconds())
 	}
-	usage.Nodes = map[string]idle.NodeView{"lb1": view}
+	usage.Nodes = map[string]idle.NodeView{"lb1": view, "lb3": view}
 	return usage
 }
 

@@ -151,7 +151,7 @@ func (j *job) waitUntilIdle(remaining string) error {
 func (j *job) awaitDown(ctx context.Context, s *idle.ServerUsage) error {
 	remaining := s.Remaining(0)
 	if nodes := nodesWithout(s, stateDown); len(nodes) > 0 {
-		remaining = "it is not down yet on " + strings.Join(nodes, ", ")
+		remaining = "it is not down yet" + onNodes(s, nodes...)
 	}
 	switch {
 	case !j.skipsIdleWait && !j.wasLeftDown && !s.IsIdleFor(j.UntilIdle): // a client has returned at the last moment
@@ -209,14 +209,14 @@ func whyNoCheckHasPassed(s *idle.ServerUsage, maxAge time.Duration) string {
 		return v.RunsChecks && (v.PassedCheckAgeMS == nil || *v.PassedCheckAgeMS >= maxAge.Milliseconds())
 	})
 	if len(pending) > 0 {
-		return "it has not passed a new health check on " + strings.Join(pending, ", ")
+		return "it has not passed a new health check" + onNodes(s, pending...)
 	}
 	return ""
 }
 
 func (j *job) awaitAdmission(s *idle.ServerUsage) error {
 	if nodes := nodesWithout(s, stateDraining); len(nodes) > 0 {
-		return j.waitUntilReady(fmt.Sprintf("it is still %s on %s", s.Nodes[nodes[0]].State, nodes[0]))
+		return j.waitUntilReady("it is still " + s.Nodes[nodes[0]].State + onNodes(s, nodes[0]))
 	}
 	if len(s.Unknown) > 0 && !j.skipsIdleWait && time.Since(j.phaseBeganAt) < missingNodeTimeout {
 		j.waits.waiting(j.address, strings.Join(s.Unknown, ", and "))

@@ -19,7 +19,7 @@ import { poll } from './poll.js';
 /**
  * @typedef {{ id: string, upstream: string, to: string, steps: number[], step: number, interval_ms: number, state: ReleaseState, percent: number,
  *   sides?: Sides, waiting?: string, problem?: string, out_of_sync?: { node: string, reason: string }[],
- *   until_idle_ms?: number, drain_started?: string, log: { time: string, state: ReleaseState, text: string }[] }} Release
+ *   until_idle_ms?: number, drain_started?: string, log: { time: string, state: ReleaseState, text: string, route?: string }[] }} Release
  */
 
 /** @type {Record<ReleaseState, [Severity, string]>} */
@@ -62,7 +62,7 @@ function card(r) {
         r.steps.map((p, i) => h('li', { class: i < r.step && 'reached', 'aria-current': inProgress && i + 1 === r.step && 'step' }, `${p} %`)))),
     r.sides && sideBySide(r, r.sides),
     h('ol', { key: 'log', class: 'events' }, r.log.toReversed().map((e) => h('li', null,
-      h('time', { datetime: e.time }, timestamp(e.time)), icon(e.state === 'rolled_back' ? 'bad' : 'info'), h('div', null, e.text)))));
+      h('time', { datetime: e.time }, timestamp(e.time)), icon(e.state === 'rolled_back' ? 'bad' : 'info'), h('div', null, e.text, e.route && `: ${e.route}`)))));
 }
 
 /** @param {Release} r @param {Sides} sides */

@@ -20,6 +20,8 @@ const (
 	clicksPerVisit  = 3
 	maxUserPause    = time.Second
 	responseTimeout = 30 * time.Second
+	// pageLoadTime follows the login. Nodes apply a new server or release milliseconds apart, which a client on loopback could outrun.
+	pageLoadTime = 200 * time.Millisecond
 )
 
 var errLoginLost = errors.New("the login is lost")
@@ -125,6 +127,7 @@ func (u *pausingUser) visit(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	tick.Sleep(ctx, pageLoadTime)
 	chat, err := u.openChat(ctx)
 	if err != nil {
 		return fmt.Errorf("opening socket.io: %w", err)

@@ -1,7 +1,6 @@
 package release
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -59,21 +58,28 @@ type comparison struct {
 // latencyQuantiles lists the quantiles that are compared.
 var latencyQuantiles = [...]float64{0.5, 0.95}
 
-// evaluate compares the canary's requests with the stable upstream's, and returns the verdict and its reason.
-func evaluate(stable, candidate *canary.Sample, classes []*classSamples, criteria comparisonCriteria) (outcome.Verdict, string) {
+// evaluate compares the canary's requests with the stable upstream's, and returns the verdict and its reason. route is set if a single
+// class fails the canary.
+func evaluate(
+	stable, candidate *canary.Sample, classes []*classSamples, criteria comparisonCriteria,
+) (verdict outcome.Verdict, reason, route string) {
 	c := &comparison{comparisonCriteria: criteria, stable: stable, candidate: candidate, pairs: pairClasses(classes, criteria)}
 	c.hasEnoughRequests = candidate.Requests() >= c.minRequests && (c.percent == 100 || stable.Requests() >= c.minRequests)
 	if c.pairs == nil {
-		return c.compareTotals()
+		verdict, reason = c.compareTotals()
+		return verdict, reason, ""
 	}
-	verdict, reason := c.comparePairs(c.errorCriteria())
+	verdict, reason = c.comparePairs(c.errorCriteria())
 	if verdict == outcome.Worse {
-		return verdict, reason
+		return verdict, reason, ""
 	}
-	if failure := cmp.Or(c.classFailure(), c.unmatchedFailure()); failure != "" {
-		return outcome.Worse, failure
+	if failure, route := c.classFailure(); failure != "" {
+		return outcome.Worse, failure + ", for one route", route
 	}
-	return verdict, reason
+	if failure := c.unmatchedFailure(); failure != "" {
+		return outcome.Worse, failure, ""
+	}
+	return verdict, reason, ""
 }
 
 // compareTotals evaluates a canary that has had all the traffic, and so has the same mix as the stable upstream had before.
@@ -134,25 +140,25 @@ func (c *comparison) comparePairs(byErrors outcome.Criteria) (outcome.Verdict, s
 }
 
 // classFailure returns why the canary fails in a single class, which the sum of all can hide, or "".
-func (c *comparison) classFailure() string {
+func (c *comparison) classFailure() (reason, route string) {
 	byErrors := forOneClass(c.errorCriteria())
 	for _, p := range slices.Concat(c.pairs, c.pairsAcrossSessions()) {
 		if r := byErrors.Compare(standardizedRates(outcome.Sample.ErrorRate, p)); r.Verdict == outcome.Worse {
-			return fmt.Sprintf("%s, for %v", r.Reason(), p)
+			return r.Reason(), p.String()
 		}
 	}
 	if c.ignoresLatency {
-		return ""
+		return "", ""
 	}
 	byLatency := forOneClass(c.latencyCriteria())
 	for _, p := range c.pairs {
 		for _, q := range latencyQuantiles {
 			if byLatency.Compare(c.slowRates(q, p)).Verdict == outcome.Worse {
-				return fmt.Sprintf("%s, for %v", describeLatency(q, p), p)
+				return describeLatency(q, p), p.String()
 			}
 		}
 	}
-	return ""
+	return "", ""
 }
 
 func forOneClass(criteria outcome.Criteria) outcome.Criteria {

@@ -122,6 +122,8 @@ type LogEntry struct {
 	Actor     string           `json:"actor,omitempty"` // who made the change; empty for automatic decisions
 	RequestID string           `json:"request_id,omitempty" wire:"request"`
 	Sides     *ComparisonStats `json:"sides,omitempty"` // the canary and stable statistics behind a decision
+	// Route is the class of requests that has caused a rollback by itself. Only callers that may see request paths get it.
+	Route string `json:"route,omitempty"`
 }
 
 // maxLogEntries limits the log of a release, which repeated pauses would otherwise grow without bound.
@@ -166,7 +168,7 @@ func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample, class
 	percent := r.Steps[r.Step-1]
 	left := r.StepStarted.Add(r.stepDuration()).Sub(now)
 	stable := r.stableOrBaselineSample(&samples[canary.Stable])
-	verdict, reason := evaluate(stable, &samples[canary.Canary], classes, comparisonCriteria{
+	verdict, reason, route := evaluate(stable, &samples[canary.Canary], classes, comparisonCriteria{
 		baseline:              cmp.Or(r.Baseline, &canary.Sample{}),
 		allRequests:           samples[canary.Stable].Requests() + samples[canary.Canary].Requests(),
 		minRequests:           r.MinRequests,
@@ -175,7 +177,7 @@ func (r *Release) decideNextStep(now time.Time, samples *[2]canary.Sample, class
 		stableIsBaseline:      stable == r.Baseline,
 		ignoresLatency:        left > r.stepDuration()/2 || r.IsDraining(),
 	})
-	rec := LogEntry{Time: now, Sides: r.comparisonStats(samples)}
+	rec := LogEntry{Time: now, Sides: r.comparisonStats(samples), Route: route}
 	switch {
 	case verdict == outcome.Worse:
 		rec.Text = fmt.Sprintf("rolled back at %d%%: %s", percent, reason)

@@ -135,6 +135,9 @@ func describeAction(a *admin.Action, p admin.Params, _ admin.None) {
 
 func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Status, error) {
 	list, err := svc.controller.Statuses(r.Context())
+	for i := range list {
+		list[i].hideRoutesFrom(r)
+	}
 	return list, svc.env.WriteError(r.Context(), err)
 }
 
@@ -196,7 +199,18 @@ func (svc *Service) write(r *admin.Request, upstream string, command func(contex
 	if err == nil {
 		status.OutOfSync = svc.env.UnconfirmedNodes(r.Context(), status.revision)
 	}
+	status.hideRoutesFrom(r)
 	return status, err
+}
+
+// hideRoutesFrom removes the request paths from s unless the caller may see them.
+func (s *Status) hideRoutesFrom(r *admin.Request) {
+	if r.Permit(admin.RoleOperator, admin.RightDetails) == nil {
+		return
+	}
+	for i := range s.Log {
+		s.Log[i].Route = ""
+	}
 }
 
 func (svc *Service) checkHTTPUpstream(name string) error {
