@@ -20,8 +20,9 @@ type plainCookies struct {
 	admin.BaseFeature
 	env *admin.Env
 
-	mu          sync.Mutex
-	uncommitted map[config.UpstreamKey]time.Time // what this node has yet to add to the document
+	mu           sync.Mutex
+	uncommitted  map[config.UpstreamKey]time.Time // what this node has yet to add to the document
+	cannotCommit bool                             // a node is too old for documents, so it will never accept the cookies
 }
 
 // plainCookiesDocument holds, by upstream, the time until which unencrypted cookies are accepted.
@@ -62,7 +63,7 @@ func (c *plainCookies) StateLoaded() {
 	until := map[config.UpstreamKey]time.Time{}
 	maps.Copy(until, stored.Until)
 	maps.Copy(until, c.uncommitted)
-	c.env.Balancer.SetPlainStickyCookies(until, len(c.uncommitted) > 0)
+	c.env.Balancer.SetPlainStickyCookies(until, len(c.uncommitted) > 0 && !c.cannotCommit)
 }
 
 // Controllers implements admin.Feature.
@@ -72,6 +73,7 @@ func (c *plainCookies) Controllers() []admin.Controller {
 
 func (c *plainCookies) run(ctx context.Context) {
 	for !c.commit(ctx) && tick.Sleep(ctx, plainCookiesRetryInterval) {
+		c.StateLoaded()
 	}
 	for {
 		changed := c.env.Cluster.Store().Changed()
@@ -102,11 +104,12 @@ func (c *plainCookies) commit(ctx context.Context) bool {
 		maps.Copy(d.Until, c.uncommitted)
 		return nil, nil
 	})
-	if err != nil {
-		return false
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if err != nil {
+		c.cannotCommit = c.env.Cluster.Store().CheckNodeVersions() != nil
+		return false
+	}
 	c.uncommitted = nil
 	return true
 }

@@ -19,7 +19,7 @@ import (
 func membershipOperations() []*operation {
 	rotate := []string{"POST /key-rings/rotate"}
 	return []*operation{
-		{name: "join", covers: []string{"POST /cluster/token-exports"}, prepare: joinWithToken(), permanent: true},
+		{name: "join", covers: []string{"POST /cluster/token-exports", "unencrypted sticky cookies"}, prepare: joinWithToken(), permanent: true},
 		{name: "join-single-use", prepare: joinWithToken("--expires", "1h"), newFeature: true, permanent: true},
 		{name: "join-token-create", covers: []string{"POST /cluster/join-tokens"}, prepare: prepareJoinTokenCreation, newFeature: true},
 		{name: "join-token-revoke", covers: []string{"DELETE /cluster/join-tokens/{id}"}, prepare: prepareJoinTokenRevocation, newFeature: true},
@@ -96,7 +96,8 @@ func prepareJoinTokenRevocation(c *cluster, via *node) change {
 // prepareJoin starts the spare machine as a standalone weir, and then gives it the members' shared_config block.
 func prepareJoin(c *cluster, token string) change {
 	spare := c.spare
-	standalone := "worker_processes 1; error_log error.log notice; pid weir.pid; events {} http { access_log off; " + spare.HTTP + " }\n"
+	sticky := "upstream sessions { server " + c.backend(9003) + "; sticky cookie id path=/; } " // the join then stores its cookies' expiry
+	standalone := "worker_processes 1; error_log error.log notice; pid weir.pid; events {} http { access_log off; " + sticky + spare.HTTP + " }\n"
 	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone), 0o644))
 	spare.launch()
 	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone+spare.MainConf), 0o644))
