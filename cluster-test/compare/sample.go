@@ -269,7 +269,7 @@ func excludedDirectives() map[string]string {
 		"the API of nginx's commercial version changes what it does": {"keyval", "keyval_zone"},
 		own: {"shared_config", "discovery", "locality", "prefer_locality", "metrics", "vhost_traffic_status_display", "trace_requests",
 			"dashboard", "proxy_cache_heuristic", "proxy_cache_rfc", "ready", "live", "shutdown_delay", "cluster", "data", "sticky_key",
-			"sticky_accept", "release_key", "release_force", "outlier_detection",
+			"sticky_accept", "sticky_backup", "drain_removed", "release_key", "release_force", "outlier_detection",
 			"unavailable_status", "retry_budget", "join", "expect", "address", "dns", "node", "name", "secret", "api_listen", "audit_log", "viewer_group",
 			"bgp", "local_as", "router_id", "hold_time", "announce", "community", "neighbor"},
 		scripts: {"ancient_browser", "ancient_browser_value", "log_subrequest", "modern_browser", "modern_browser_value", "random_index", "secure_link_secret",

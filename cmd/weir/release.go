@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -88,11 +89,17 @@ func startRelease(ctx context.Context, e *commandInvocation) error {
 	if d := e.opts.drainTimeout; d != nil {
 		spec.TimeoutMS = d.Milliseconds()
 	}
+	if err := e.checkReleaseCanDrain(ctx); err != nil {
+		return err
+	}
 	s, err := release.StartEndpoint.Send(ctx, e.client, nil, spec)
 	return e.printRelease(&s, err)
 }
 
 func promoteRelease(ctx context.Context, e *commandInvocation) error {
+	if err := e.checkReleaseCanDrain(ctx); err != nil {
+		return err
+	}
 	params := admin.Params{"upstream": e.args[0], "action": "promote"}
 	if d := e.opts.untilIdle; d != nil {
 		params["until_idle_ms"] = strconv.FormatInt(d.Milliseconds(), 10)
@@ -102,6 +109,18 @@ func promoteRelease(ctx context.Context, e *commandInvocation) error {
 	}
 	s, err := release.ActionEndpoint.Call(ctx, e.client, params)
 	return e.printRelease(&s, err)
+}
+
+// checkReleaseCanDrain returns an error if an older weir would ignore --until-idle, and so end the sessions.
+func (e *commandInvocation) checkReleaseCanDrain(ctx context.Context) error {
+	if e.opts.untilIdle == nil {
+		return nil
+	}
+	usage, err := fetchUsage(ctx, e.client, e.args[0])
+	if err == nil && usage == nil {
+		return errors.New(`the running weir is an older version that lacks --until-idle; run "weir upgrade" first`)
+	}
+	return err
 }
 
 // printRelease prints a canary release's status after a command, or returns err if the command failed.

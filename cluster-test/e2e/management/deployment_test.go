@@ -77,4 +77,8 @@ func TestOlderNodeMakesUseOfServersUnknown(t *testing.T) {
 	c.AwaitFormed()
 	c.Nodes[0].AwaitOutput("the counters are incomplete, because node "+old.Name+" runs an older version", "upstream", "list")
 	old.AwaitOutput("the counters are those of one node", "upstream", "list")
+	promote := exec.CommandContext(t.Context(), mixed.NewBinary, "release", "promote", "app", "--until-idle", "1s", "-p", old.Path(""), "-c", "weir.conf")
+	if out, err := promote.CombinedOutput(); err == nil || !strings.Contains(string(out), "lacks --until-idle") {
+		t.Errorf("the older node: %v: %s", err, out)
+	}
 }
