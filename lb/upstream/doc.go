@@ -1,6 +1,6 @@
 // Package upstream implements load balancing: it picks the peer for each attempt of a request and records the outcome.
-// It opens no sockets, knows nothing about HTTP and never reads a clock: callers pass the time, in nanoseconds on a
-// clock of their choice.
+// It opens no sockets and knows nothing about HTTP. Callers pass the time, in nanoseconds on a clock of their choice;
+// only removed.go reads the wall clock, because nodes share its deadlines.
 //
 // # Pools and peer records
 //
