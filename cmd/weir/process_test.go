@@ -38,6 +38,7 @@ type instance struct {
 // newInstance creates the directory and paths for a weir process.
 func newInstance(t *testing.T) *instance {
 	t.Helper()
+	testbuild.Weir(t) // a first build can take minutes, which must not count against a timeout
 	// Shorter than t.TempDir, because a unix socket path is limited to 107 bytes.
 	dir, err := os.MkdirTemp("", "weir")
 	if err != nil {
