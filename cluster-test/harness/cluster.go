@@ -329,6 +329,7 @@ func (c *Cluster) NewNodeOn(name string, host *network.Host) *Node {
 	if err := os.MkdirAll(n.Path(""), 0o700); err != nil {
 		c.T.Fatal(err)
 	}
+	c.T.Cleanup(n.logOutputIfFailed)
 	return n
 }
 

@@ -115,6 +115,16 @@ func (n *Node) Launch() {
 	t.Cleanup(func() { p.Stop(syscall.SIGTERM, Timeout) })
 }
 
+// logOutputIfFailed adds what the node wrote to its standard error, such as the cause of a crash, to the log of a failed test.
+func (n *Node) logOutputIfFailed() {
+	if !n.Cluster.T.Failed() {
+		return
+	}
+	if output, _ := os.ReadFile(n.Path("output")); len(output) > 0 {
+		n.Cluster.T.Logf("output of %s:\n%.2000s", n.Name, output)
+	}
+}
+
 // AwaitRejected waits until the node's status, health summary and log show that the cluster rejected it, and checks
 // that it accepts no clients.
 func (n *Node) AwaitRejected(why string) {
