@@ -207,17 +207,20 @@ func (env *Env) Propose(ctx context.Context, w WriteOptions, command state.Comma
 	if err != nil {
 		return Result{}, env.WriteError(ctx, err)
 	}
-	result := Result{Index: r.Index, Note: env.whyNotAppliedHere(r.Index)}
+	result := Result{Index: r.Index, Note: notAppliedNote(env.Cluster.SelfID(), env.Raft().Status(), command.Change, r.Index)}
 	if others := env.OutOfSyncNodes(); len(others) > 0 {
 		result.AddNote(NotInEffectNote(others))
 	}
 	return result, resultError(r)
 }
 
-// whyNotAppliedHere returns a caveat for Result.Note if this node has not applied the committed change at a Raft log index.
+// notAppliedNote returns a caveat for Result.Note if the node self has not applied the committed change at a Raft log index.
 // Otherwise it returns "".
-func (env *Env) whyNotAppliedHere(index uint64) string {
-	switch status := env.Raft().Status(); {
+func notAppliedNote(self state.NodeID, status consensus.Status, change state.Change, index uint64) string {
+	removal, isRemoval := change.(*state.RemoveNode)
+	switch {
+	case isRemoval && removal.ID == self: // Raft is meant to stop here, and may do so before or after the response
+		return ""
 	case status.StopReason != "":
 		return "the change was committed, but this node has not applied it because Raft is not running on it: " + status.StopReason
 	case status.Applied < index:
