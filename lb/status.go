@@ -41,18 +41,30 @@ func (u *UpstreamStatus) PeerErrorCount(p *upstream.PeerStatus) (n uint64) {
 // Upstreams returns the status of the active upstreams sorted by name, or only of the given one if key is not empty. It
 // briefly blocks requests to each upstream.
 func (b *Balancer) Upstreams(key config.UpstreamKey) []UpstreamStatus {
-	g := b.currentGen.Load()
-	if g == nil {
-		return nil
-	}
-	if key == "" {
+	if g := b.currentGen.Load(); g != nil && key == "" {
 		return g.upstreamStatuses(func(*upstreamState) bool { return true })
 	}
-	if u := g.upstreams[key]; u != nil && u.conf != nil {
-		return []UpstreamStatus{u.status()}
+	if status, found := b.PartialUpstream(key, anyPeer); found {
+		return []UpstreamStatus{status}
 	}
 	return nil
 }
+
+// PartialUpstream returns the status of an upstream with only the selected peers. It blocks requests only while it reads those.
+// It calls isSelected once for each peer, in the order of the result.
+func (b *Balancer) PartialUpstream(key config.UpstreamKey, isSelected func(*upstream.Peer) bool) (status UpstreamStatus, found bool) {
+	g := b.currentGen.Load()
+	if g == nil {
+		return status, false
+	}
+	u := g.upstreams[key]
+	if u == nil || u.conf == nil {
+		return status, false
+	}
+	return u.status(isSelected), true
+}
+
+func anyPeer(*upstream.Peer) bool { return true }
 
 // UsedUpstreams is like Upstreams, for those that have had a request.
 func (b *Balancer) UsedUpstreams() []UpstreamStatus {
@@ -66,19 +78,20 @@ func (b *Balancer) UsedUpstreams() []UpstreamStatus {
 func (g *generation) upstreamStatuses(isSelected func(*upstreamState) bool) (list []UpstreamStatus) {
 	for _, key := range slices.Sorted(maps.Keys(g.upstreams)) {
 		if u := g.upstreams[key]; u.conf != nil && isSelected(u) {
-			list = append(list, u.status())
+			list = append(list, u.status(anyPeer))
 		}
 	}
 	return list
 }
 
-func (u *upstreamState) status() UpstreamStatus {
+func (u *upstreamState) status(isSelected func(*upstream.Peer) bool) UpstreamStatus {
 	pool := u.upstream.Pool()
+	peers := slices.DeleteFunc(pool.Peers(), func(p *upstream.Peer) bool { return !isSelected(p) })
 	return UpstreamStatus{
 		Config:         u.conf,
 		Servers:        u.upstream.Servers(),
 		AdminStates:    u.upstream.AdminStates(),
-		Pool:           pool.Status(wire.Now()),
+		Pool:           pool.PartialStatus(wire.Now(), peers),
 		QueuedRequests: pool.QueueLen(),
 		IdleConns:      u.idleConns.NumIdle(),
 	}

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -98,8 +99,12 @@ func (l *LatencyHistogram) EachBucket(f func(bound time.Duration, upTo uint64)) 
 }
 
 // Status returns a snapshot of the pool and its peers at time now.
-func (p *Pool) Status(now int64) PoolStatus {
+func (p *Pool) Status(now int64) PoolStatus { return p.PartialStatus(now, p.Peers()) }
+
+// PartialStatus is like Status, with only the given peers of the pool.
+func (p *Pool) PartialStatus(now int64, peers []*Peer) PoolStatus {
 	locality := p.DescribeLocality(now)
+	statuses := slices.Grow([]PeerStatus(nil), len(peers)) // before the lock, for which requests wait
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	st := PoolStatus{
@@ -108,8 +113,9 @@ func (p *Pool) Status(now int64) PoolStatus {
 		QueueOverflows:    p.shared.queue.numRejectedWhenFull,
 		Sticky:            p.shared.stickyCounts.status(),
 		Locality:          locality,
+		Peers:             statuses,
 	}
-	for _, peer := range p.Peers() {
+	for _, peer := range peers {
 		st.Peers = append(st.Peers, peer.status(now, p.isSinglePeer))
 	}
 	return st

@@ -3,6 +3,7 @@ package servers
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/url"
 	"slices"
 	"strconv"
@@ -150,8 +151,7 @@ func newServerSearch(params admin.Params, page admin.Page, views []PeerHealthVie
 // serverMatch identifies a peer that a search has found.
 type serverMatch struct {
 	upstream config.UpstreamKey
-	index    int // among the peers of the upstream
-	id       upstream.ServerID
+	peer     *upstream.Peer
 	severity int // see problemSeverity
 }
 
@@ -159,9 +159,10 @@ type serverMatch struct {
 func (s *serverSearch) addUpstream(u *config.Upstream, peers []*upstream.Peer) UpstreamSummary {
 	protocol, name := u.Key().Split()
 	summary := UpstreamSummary{Name: name, Protocol: protocol, Changeable: u.Zone != "", States: map[string]int{}}
-	for i, p := range peers {
+	s.matches = slices.Grow(s.matches, len(peers))
+	for _, p := range peers {
 		id := FormatServerID(p.ID)
-		match := serverMatch{upstream: u.Key(), index: i, id: p.ID}
+		match := serverMatch{upstream: u.Key(), peer: p}
 		state := upstream.StateUp.String()
 		if s.notUp[id] {
 			states := peerStatesOnNodes(id, s.views)
@@ -184,25 +185,61 @@ func matchesPlusID(p *upstream.Peer, id string) bool {
 
 // describeMatches returns the servers of a page, without their counters. It skips those that have just been removed.
 func (svc *Service) describeMatches(matches []serverMatch, views []PeerHealthView) []ServerWithCounters {
-	list := []ServerWithCounters{}
-	byUpstream := map[config.UpstreamKey][]ServerStates{}
+	onPage := map[config.UpstreamKey][]*upstream.Peer{}
 	for _, m := range matches {
-		if byUpstream[m.upstream] == nil {
-			for _, u := range svc.env.Balancer.Upstreams(m.upstream) {
-				byUpstream[m.upstream] = svc.serverStates(&u, views)
-			}
-		}
-		servers := byUpstream[m.upstream]
-		isMatch := func(s ServerStates) bool { return s.PlusID == PlusID(m.id) }
-		if m.index >= len(servers) || !isMatch(servers[m.index]) {
-			m.index = slices.IndexFunc(servers, isMatch)
-		}
-		if m.index >= 0 {
+		onPage[m.upstream] = append(onPage[m.upstream], m.peer)
+	}
+	described := map[*upstream.Peer]*ServerStates{}
+	for key, peers := range onPage {
+		maps.Copy(described, svc.describePeers(key, peers, views))
+	}
+	list := []ServerWithCounters{}
+	for _, m := range matches {
+		if states := described[m.peer]; states != nil {
 			protocol, name := m.upstream.Split()
-			list = append(list, ServerWithCounters{Upstream: name, Protocol: protocol, ServerStates: &servers[m.index], Counters: []ServerCounters{}})
+			list = append(list, ServerWithCounters{Upstream: name, Protocol: protocol, ServerStates: states, Counters: []ServerCounters{}})
 		}
 	}
 	return list
+}
+
+// describePeers returns the states of those of the peers that are still in the upstream.
+func (svc *Service) describePeers(key config.UpstreamKey, peers []*upstream.Peer, views []PeerHealthView) map[*upstream.Peer]*ServerStates {
+	isWanted := map[upstream.ServerID]bool{}
+	for _, p := range peers {
+		isWanted[p.ID] = true
+	}
+	var selected []*upstream.Peer
+	u, found := svc.env.Balancer.PartialUpstream(key, func(p *upstream.Peer) bool {
+		if isWanted[p.ID] {
+			selected = append(selected, p)
+		}
+		return isWanted[p.ID]
+	})
+	if !found {
+		return nil
+	}
+	states := svc.serverStates(&u, views)
+	described := map[*upstream.Peer]*ServerStates{}
+	for _, p := range peers {
+		// Server lines with one address share an ID, so the ID is used only if the pool has just been replaced.
+		i := slices.Index(selected, p)
+		if i < 0 {
+			i = slices.IndexFunc(selected, func(other *upstream.Peer) bool { return other.ID == p.ID })
+		}
+		if i >= 0 {
+			described[p] = &states[i]
+		}
+	}
+	return described
+}
+
+func setOf(list []string) map[string]bool {
+	set := make(map[string]bool, len(list))
+	for _, element := range list {
+		set[element] = true
+	}
+	return set
 }
 
 // problemSeverity returns 2 if the server fails on any node, 1 if it is not up for another reason, and otherwise 0.
@@ -236,14 +273,18 @@ func (svc *Service) localServerCounters(wanted url.Values) nodeServerCounters {
 		if ids == nil && conf.Queue.Length == 0 {
 			continue
 		}
+		isWanted := setOf(ids)
+		u, found := svc.env.Balancer.PartialUpstream(conf.Key(), func(p *upstream.Peer) bool {
+			return isWanted[strconv.FormatUint(PlusID(p.ID), 10)]
+		})
+		if !found {
+			continue
+		}
 		checks := HealthCheckCounts(svc.env.Balancer, conf.Key())
-		for _, u := range svc.env.Balancer.Upstreams(conf.Key()) {
-			out.Queued[conf.Key()] = u.QueuedRequests
-			for i := range u.Pool.Peers {
-				if p := &u.Pool.Peers[i]; slices.Contains(ids, strconv.FormatUint(PlusID(p.ID), 10)) {
-					out.Servers[PlusID(p.ID)] = serverCountersOf(&u, p, checks[p.Addr])
-				}
-			}
+		out.Queued[conf.Key()] = u.QueuedRequests
+		for i := range u.Pool.Peers {
+			p := &u.Pool.Peers[i]
+			out.Servers[PlusID(p.ID)] = serverCountersOf(&u, p, checks[p.Addr])
 		}
 	}
 	return out

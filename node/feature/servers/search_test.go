@@ -35,7 +35,7 @@ func TestSearchCountsAllServersAndMatchesSome(t *testing.T) {
 		summary := s.addUpstream(&config.Upstream{Name: "x"}, peers)
 		got := ""
 		for _, m := range s.matches {
-			got += fmt.Sprint(peers[m.index].AddrText, m.severity, " ")
+			got += fmt.Sprint(m.peer.AddrText, m.severity, " ")
 		}
 		if got != want || fmt.Sprint(summary.States) != "map[down:1 up:2]" {
 			t.Errorf("%v: got %q and %v, want %q", params, got, summary.States, want)

@@ -46,7 +46,7 @@ func (svc *Service) localUsage(request usageRequest) nodeUsage {
 	}
 	// The states are read first. A server that is drained then, and unused afterwards, cannot have got a new client in between.
 	for _, key := range svc.requestedUpstreams(request) {
-		out.Upstreams[key] = nodeUpstreamUsage{Peers: svc.localPeerUsage(key)}
+		out.Upstreams[key] = nodeUpstreamUsage{Peers: svc.localPeerUsage(key, request.Addresses[key])}
 	}
 	oldProcessUses, unused := svc.OldProcessUses()
 	out.Unused = unused
@@ -56,7 +56,7 @@ func (svc *Service) localUsage(request usageRequest) nodeUsage {
 			u.Uses.Add(addr, use)
 		}
 		if wanted := request.Addresses[key]; wanted != nil {
-			u = nodeUpstreamUsage{Uses: selectKeys(u.Uses, wanted), Peers: selectKeys(u.Peers, wanted)}
+			u.Uses = selectUses(u.Uses, wanted)
 		}
 		out.Upstreams[key] = u
 		if len(u.Uses) == 0 && request.Upstream == "" {
@@ -79,24 +79,24 @@ func (svc *Service) requestedUpstreams(request usageRequest) (keys []config.Upst
 	return keys
 }
 
-func selectKeys[V any](m map[string]V, keys []string) map[string]V {
-	selected := map[string]V{}
-	for _, key := range keys {
-		if value, found := m[key]; found {
-			selected[key] = value
+func selectUses(uses idle.Uses, addrs []string) idle.Uses {
+	selected := idle.Uses{}
+	for _, addr := range addrs {
+		if use, found := uses[addr]; found {
+			selected[addr] = use
 		}
 	}
 	return selected
 }
 
-func (svc *Service) localPeerUsage(key config.UpstreamKey) map[string]nodePeerUsage {
+// localPeerUsage describes the peers of an upstream that have one of addrs, or all if that is nil.
+func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string) map[string]nodePeerUsage {
 	if c := svc.env.Cluster; c.Config() != nil && !c.HasOpenedPorts() {
 		return nil // the node routes no client by its states, which may be outdated
 	}
-	var peers []upstream.PeerStatus
-	for _, u := range svc.env.Balancer.Upstreams(key) {
-		peers = u.Pool.Peers
-	}
+	isWanted := setOf(addrs)
+	u, _ := svc.env.Balancer.PartialUpstream(key, func(p *upstream.Peer) bool { return addrs == nil || isWanted[p.AddrText] })
+	peers := u.Pool.Peers
 	byAddr := map[string]nodePeerUsage{}
 	slices.SortStableFunc(peers, func(a, b upstream.PeerStatus) int { return int(b.State) - int(a.State) })
 	for i := range peers { // of several peers with one address, the most usable one sets the state
