@@ -70,13 +70,18 @@ func (f *Syncer) applyWithRemovedServers(watch *discoveryWatch) (err error) {
 		err = f.Balancer.SetDNSAnswer(q.Upstream, q.Question, records)
 	}
 	active := f.Balancer.RemovedServers(q.Upstream, q.Question)
+	hasChanged := !slices.Equal(list, active)
 	if s.hasCurrentAnswer { // otherwise the servers that this answer has dropped may have been gone for weeks
 		list = active
 	}
 	s.hasCurrentAnswer = s.hasCurrentAnswer || isOwnResult
+	formerRevision := s.answerRevision
 	s.answerRevision = 0
 	if committed, revision := f.discoveryCoordinator.committedAnswer(q); revision != 0 && sameRecords(committed, records) {
 		s.answerRevision = revision
+	}
+	if hasChanged || s.answerRevision != formerRevision {
+		notify(f.removedServersChanged)
 	}
 	list = s.mergeStored(f.endpoints.documents, q, slices.Concat(inherited, list))
 	if slices.Equal(list, active) {
@@ -110,9 +115,16 @@ func (f *Syncer) pruneRemovalStates() {
 	})
 }
 
-// saveRemovedServers stores the lists that this node is responsible for whenever they change, until ctx is done.
+// saveRemovedServers stores the lists that this node is responsible for whenever they change, until ctx is done. It stores
+// a removal immediately, because a node that starts afterwards may become the primary resolver, and would store a wrong list.
 func (f *Syncer) saveRemovedServers(ctx context.Context) {
-	for tick.Await(ctx, time.Second) {
+	for {
+		select {
+		case <-f.removedServersChanged:
+		case <-tick.Next(time.Second): // for expired servers and changed roles
+		case <-ctx.Done():
+			return
+		}
 		writes := f.removedServerWrites()
 		if len(writes) == 0 || f.endpoints.documents.CheckNodeVersions() != nil {
 			continue

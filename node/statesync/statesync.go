@@ -82,6 +82,7 @@ type Syncer struct {
 
 	removalStates           map[state.DNSQuery]*removalState            // guarded by applyMu
 	inheritedRemovedServers map[state.DNSQuery][]upstream.RemovedServer // from the old process of an upgrade; guarded by applyMu
+	removedServersChanged   chan struct{}                               // wakes saveRemovedServers
 
 	mu               sync.Mutex
 	discoveryWatches map[state.DNSQuery]*discoveryWatch
@@ -95,9 +96,10 @@ func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 		ServiceRegistries: discovery.Registries{ReadFile: config.ReadFile, Resolver: resolver},
 		resolver:          resolver, log: log, lookupErrors: map[state.DNSQuery]string{},
 		lastAppliedKeyvalState: &state.State{}, cancelStateFileImport: func() {}, startupSyncProgress: make(chan struct{}, 1),
-		removalStates:    map[state.DNSQuery]*removalState{},
-		inheritedRecords: map[state.DNSQuery][]config.Record{},
-		peerIndex:        peerIndex{unknownPeerReports: map[uint64][]gossip.HealthReport{}},
+		removalStates:         map[state.DNSQuery]*removalState{},
+		removedServersChanged: make(chan struct{}, 1),
+		inheritedRecords:      map[state.DNSQuery][]config.Record{},
+		peerIndex:             peerIndex{unknownPeerReports: map[uint64][]gossip.HealthReport{}},
 		configDrift: configDrift{
 			publishedByNode:        map[string]publishedHash{},
 			diffsByNode:            map[string]string{},
