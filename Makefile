@@ -108,14 +108,14 @@ test-timed: runtests ## Run the tests that limit time or saturate the CPUs, one 
 	$(TIMED) $(GOTEST) -count=1 -p 1 -parallel 4 -run "^($$names)\$$" $(TESTFLAGS) $$(dirname $$files | uniq)
 
 # The race detector crashes when two threads run timers of one testing/synctest bubble at once (golang.org/issue/78156),
-# so packages that use synctest run on one thread. By default, each test binary would sleep for a second before it exits. The
-# repository's rules only read files.
+# so packages that use synctest run on one thread. Their tests run one at a time, or a test that computes would starve one that uses
+# real time. By default, each test binary would sleep for a second before it exits. The repository's rules only read files.
 RACETEST = CGO_ENABLED=1 GORACE='halt_on_error=1 atexit_sleep_ms=0' $(SLOW) $(GOTEST) -race
 race: runtests ## Run the fast and the slow tests with the race detector, except those that start weir as a process.
 	@list=$$(CGO_ENABLED=1 $(GO) list -race -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(PKG)) && [ -n "$$list" ] || exit 1; code=0; \
 	fake=$$(echo "$$list" | awk '/testing\/synctest/ { print $$1 }'); \
 	real=$$(echo "$$list" | awk '!/testing\/synctest/ && $$1 !~ /cluster-test\/repository$$/ { print $$1 }'); \
-	[ -z "$$fake" ] || $(RACETEST) -p 3 -parallel 4 -cpu 1 $(TESTFLAGS) $$fake || code=1; \
+	[ -z "$$fake" ] || $(RACETEST) -p 4 -parallel 1 -cpu 1 $(TESTFLAGS) $$fake || code=1; \
 	[ -z "$$real" ] || $(RACETEST) -p 3 -parallel 4 $(TESTFLAGS) $$real || code=1; \
 	exit $$code
 
