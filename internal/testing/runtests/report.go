@@ -5,12 +5,19 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 )
 
 const modulePrefix = "github.com/weir-lb/weir/"
+
+// maxSummaryMessages is how many of a failed test's last messages the summary repeats.
+const maxSummaryMessages = 8
+
+// messageStart matches the first line of what a test passes to Error, Fatal or Log.
+var messageStart = regexp.MustCompile(`^    \S+\.go:\d+: `)
 
 // event is one line of `go test -json`; see `go doc test2json`.
 type event struct {
@@ -42,6 +49,7 @@ type report struct {
 	seconds             map[testID]float64  // by top-level test
 	results             map[string]int      // the number of top-level tests, by action
 	failures            []string
+	messages            map[string][]string // the first line of each message, by element of failures
 }
 
 func newReport(out io.Writer) *report {
@@ -52,6 +60,7 @@ func newReport(out io.Writer) *report {
 		unfinished: map[testID][]string{},
 		seconds:    map[testID]float64{},
 		results:    map[string]int{},
+		messages:   map[string][]string{},
 	}
 }
 
@@ -102,6 +111,7 @@ func (r *report) addOutput(id testID, text string) {
 func (r *report) finishTest(id testID, e event) {
 	if e.Action == "fail" {
 		r.print(r.unfinished[id]...)
+		r.recordMessages(id)
 	}
 	delete(r.unfinished, id)
 	top := id.topLevel()
@@ -112,6 +122,16 @@ func (r *report) finishTest(id testID, e event) {
 	r.results[e.Action]++
 	if e.Action == "fail" {
 		r.failures = append(r.failures, id.String())
+	}
+}
+
+// recordMessages keeps the messages of a failed test for the summary. In its full output, they can be far apart, between the logs of nodes.
+func (r *report) recordMessages(id testID) {
+	name := id.topLevel().String()
+	for _, line := range r.unfinished[id] {
+		if messageStart.MatchString(line) {
+			r.messages[name] = append(r.messages[name], strings.TrimSuffix(line, "\n")+"\n") // a long line arrives in parts
+		}
 	}
 }
 
@@ -165,6 +185,8 @@ func (r *report) printSummary() {
 	}
 	for _, name := range r.failures {
 		r.print("failed: " + name + "\n")
+		messages := r.messages[name]
+		r.print(messages[max(0, len(messages)-maxSummaryMessages):]...)
 	}
 	r.print(fmt.Sprintf("%d passed, %d failed, %d skipped\n", r.results["pass"], len(r.failures), r.results["skip"]))
 }

@@ -42,6 +42,10 @@ func TestReport(t *testing.T) {
 			events: []string{"start a", "run a.T", "run a.T/x", "output a.T/x     wrong", "fail a.T/x", "fail a.T", "output a FAIL a", "fail a"},
 			want:   "    wrong|FAIL a|failed: a T|0 passed, 1 failed, 0 skipped",
 		},
+		"message before a log": {
+			events: []string{"run a.T", "run a.T/x", "output a.T/x     a.go:1: wrong", "output a.T/x         log", "fail a.T/x", "fail a.T"},
+			want:   "    a.go:1: wrong|        log|failed: a T|    a.go:1: wrong|0 passed, 1 failed, 0 skipped",
+		},
 		"panic": {
 			events: []string{"start a", "start b", "run b.T", "output b.T other", "run a.T", "output a.T panic: x", "output a FAIL a", "fail a"},
 			want:   "panic: x|FAIL a|unfinished: b|unfinished: b T|failed: a|0 passed, 1 failed, 0 skipped",
