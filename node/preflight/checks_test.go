@@ -152,12 +152,24 @@ func TestEstablishedConns(t *testing.T) {
 	}
 }
 
+func TestRepeatedConnCountsOnce(t *testing.T) {
+	t.Parallel()
+	const table = `0: 7F00007F:1F90 7F00007F:D3A2 01 00000000:00000000
+1: 7F00007F:1F90 7F00007F:D3A3 01 00000000:00000000
+2: 7F00007F:1F90 7F00007F:D3A2 01 00000000:00000001`
+	counts := map[netip.AddrPort]int{}
+	countEstablishedConns(counts, strings.NewReader(table))
+	if got := counts[netip.MustParseAddrPort("127.0.0.127:8080")]; got != 2 {
+		t.Errorf("got %d connections, want 2", got)
+	}
+}
+
 func FuzzParseEstablishedConn(f *testing.F) {
 	f.Add("0: 0100007F:1F90 0100007F:D3A2 01 00000000:00000000")
-	f.Add("0: 0000000000000000FFFF00000100007F:1F90 0:0 01")
+	f.Add("0: 0000000000000000FFFF00000100007F:1F90 0000000000000000FFFF00000100007F:D3A2 01")
 	f.Fuzz(func(t *testing.T, line string) {
-		if local, ok := parseEstablishedConn(line); ok && (!local.IsValid() || local.Addr().Is4In6()) {
-			t.Errorf("got %v", local)
+		if conn, ok := parseEstablishedConn(line); ok && (!conn.local.IsValid() || conn.local.Addr().Is4In6()) {
+			t.Errorf("got %v", conn)
 		}
 	})
 }

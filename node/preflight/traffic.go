@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/binary"
 	"encoding/hex"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -119,28 +120,46 @@ func establishedConns() map[netip.AddrPort]int {
 		if err != nil {
 			continue // the kernel has no IPv6, or a sandbox hides the table
 		}
-		for lines := bufio.NewScanner(f); lines.Scan(); {
-			if local, ok := parseEstablishedConn(lines.Text()); ok {
-				conns[local]++
-			}
-		}
+		countEstablishedConns(conns, f)
 		_ = f.Close() // it was only read
 	}
 	return conns
 }
 
-// parseEstablishedConn returns the local address in a line of /proc/net/tcp or tcp6, if the connection is established.
-func parseEstablishedConn(line string) (local netip.AddrPort, ok bool) {
+// countEstablishedConns adds the connections in a table of the kernel to counts. The table is not a snapshot: it repeats lines if other
+// sockets change between two reads.
+func countEstablishedConns(counts map[netip.AddrPort]int, table io.Reader) {
+	seen := map[tcpConn]bool{}
+	for lines := bufio.NewScanner(table); lines.Scan(); {
+		if conn, ok := parseEstablishedConn(lines.Text()); ok && !seen[conn] {
+			seen[conn] = true
+			counts[conn.local]++
+		}
+	}
+}
+
+// tcpConn identifies a TCP connection.
+type tcpConn struct{ local, remote netip.AddrPort }
+
+// parseEstablishedConn returns the connection in a line of /proc/net/tcp or tcp6, if it is established.
+func parseEstablishedConn(line string) (tcpConn, bool) {
 	const stateEstablished = "01"
 	fields := strings.Fields(line)
 	if len(fields) < 4 || fields[3] != stateEstablished {
-		return local, false
+		return tcpConn{}, false
 	}
-	ipText, portText, _ := strings.Cut(fields[1], ":")
+	local, localOK := parseHexAddr(fields[1])
+	remote, remoteOK := parseHexAddr(fields[2])
+	return tcpConn{local: local, remote: remote}, localOK && remoteOK
+}
+
+// parseHexAddr parses an address and port of /proc/net/tcp or tcp6.
+func parseHexAddr(text string) (netip.AddrPort, bool) {
+	ipText, portText, _ := strings.Cut(text, ":")
 	ip, ipErr := hex.DecodeString(ipText)
 	port, portErr := strconv.ParseUint(portText, 16, 16)
 	if ipErr != nil || portErr != nil {
-		return local, false
+		return netip.AddrPort{}, false
 	}
 	for word := ip; len(word) >= 4; word = word[4:] { // the kernel prints 32-bit words in host byte order
 		binary.NativeEndian.PutUint32(word, binary.BigEndian.Uint32(word))
