@@ -184,7 +184,11 @@ func (b *Balancer) ExportStats(all bool) StatsUpdate {
 	if g == nil {
 		return StatsUpdate{}
 	}
-	return StatsUpdate{b.stats.Export(g.series.all(), all), b.stats.ExportTopEntries(time.Now()), b.traces.export(all)}
+	return StatsUpdate{
+		Series: b.stats.Export(g.series.all(), all),
+		Top:    b.stats.ExportTop(time.Now(), all),
+		Traces: b.traces.export(all),
+	}
 }
 
 // ImportStats adds statistics from the other process of a binary upgrade. shared means that the other process keeps its
@@ -196,6 +200,6 @@ func (b *Balancer) ImportStats(u StatsUpdate, shared bool) {
 			s.Import(&u.Series[i].Counts, shared)
 		}
 	}
-	b.stats.ImportTopEntries(time.Now(), u.Top)
+	b.stats.ImportTop(time.Now(), u.Top, shared)
 	b.traces.add(maxTraces(g.conf), shared, u.Traces...)
 }

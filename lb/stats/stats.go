@@ -94,7 +94,7 @@ const (
 type counterShard struct {
 	mu          sync.Mutex
 	seriesCache [len(Kinds) * cacheSlotsPerKind]seriesCacheSlot
-	topKTables  [numTopKTables]topKTable
+	topKTables  topKTables
 
 	httpFailures, streamFailures [numFailures]uint64
 }
@@ -133,6 +133,7 @@ type Collector struct {
 	nextShard     atomic.Uint32
 	nextCacheSlot [len(Kinds)]atomic.Uint32
 	changed       worklist.List[*Series]
+	sharedTop     sharedTopTables
 }
 
 // NewCollector returns an empty Collector.

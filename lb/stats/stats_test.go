@@ -132,11 +132,31 @@ func TestTopWindowAndHandover(t *testing.T) {
 	}
 }
 
+// Older versions use ExportTopEntries and ImportTopEntries for the handover.
+func TestTopRollbackBetweenVersions(t *testing.T) {
+	now := time.Unix(6e8, 0)
+	for _, isDowngrade := range []bool{false, true} {
+		old := NewCollector()
+		failing := NewCollector()
+		old.NewSeries(Key{Kind: Total}, nil).Record(&RequestResult{EndUnixSec: now.Unix(), ClientAddr: []byte("a")})
+		if isDowngrade {
+			failing.ImportTopEntries(now, old.ExportTop(now, true))
+			old.ImportTop(now, failing.ExportTopEntries(now), false)
+		} else {
+			failing.ImportTop(now, old.ExportTopEntries(now), true)
+			old.ImportTopEntries(now, failing.ExportTop(now, false))
+		}
+		if rows := old.TopClientsAndPaths(now); len(rows) != 1 || rows[0].Requests != 1 {
+			t.Errorf("downgrade %t: got %+v, want one request", isDowngrade, rows)
+		}
+	}
+}
+
 func TestSampleFormat(t *testing.T) {
 	got, _ := json.Marshal([]any{jsonrename.Wire.Value(Sample{Key: Key{Location, "http", "a:80", "/"}}), ExportedTopEntry{}})
 	want := `[{"Key":{"kind":"location","protocol":"http","name":"a:80","location":"/"},"Counts":{"Classes":[0,0,0,0,0,0],"Received":0,"Sent":0,` +
 		`"FailedAttempts":0,"Latency":{"Buckets":[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0],"SumMicros":0}}},` +
-		`{"Table":0,"Server":"","Text":"","Minute":0,"Counts":[0,0,0,0,0]}]`
+		`{"Table":0,"Server":"","Text":"","Minute":0,"Counts":[0,0,0,0,0],"IsCopy":false}]`
 	if string(got) != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -129,72 +129,61 @@ func pathOf(target []byte) []byte {
 	return target
 }
 
-// ExportedTopEntry is an entry of a top table, as it is transferred between the old and new process of a binary
-// upgrade.
-type ExportedTopEntry struct {
-	Table        int
-	Server, Text string
-	Minute       int64                     // the minute, since the Unix epoch, that Counts[0] covers
-	Counts       [topKWindowMinutes]uint32 // one count per minute, newest first
-}
+// topKTables are the tables of top clients and paths, by requests and by errors.
+type topKTables [numTopKTables]topKTable
 
-// collectTopEntries returns the entries of all shards. If remove is true it empties the tables.
-func (c *Collector) collectTopEntries(now time.Time, remove bool) (list []ExportedTopEntry) {
-	c.eachShard(func(h *counterShard) {
-		for table := range h.topKTables {
-			t := &h.topKTables[table]
-			t.advanceWindow(now.Unix() / 60)
-			for i := range t.buckets {
-				s := &t.buckets[i]
-				for way, weight := range s.spaceSavingCounts {
-					e := &s.entries[way]
-					if weight > 0 {
-						list = append(list, ExportedTopEntry{
-							table,
-							e.serverName,
-							string(e.clientOrPath[:e.clientOrPathLen]),
-							t.currentMinute,
-							e.countsByMinute,
-						})
-					}
-				}
-				if remove {
-					s.keyHashes = [entriesPerTopKBucket]uint64{}
-					s.spaceSavingCounts = [entriesPerTopKBucket]uint64{}
-				}
-			}
-		}
-	})
-	return list
-}
-
-// ExportTopEntries empties the top tables and returns their entries, for ImportTopEntries in another process.
-func (c *Collector) ExportTopEntries(now time.Time) []ExportedTopEntry {
-	return c.collectTopEntries(now, true)
-}
-
-// ImportTopEntries adds entries from another process.
-func (c *Collector) ImportTopEntries(now time.Time, list []ExportedTopEntry) {
-	h := c.acquireShard()
-	defer c.releaseShard(h)
-	for _, in := range list {
-		if in.Table < 0 || in.Table >= numTopKTables {
-			continue
-		}
-		t := &h.topKTables[in.Table]
-		hash := maphash.String(c.hashSeed, in.Text)
-		if in.Table >= pathRequestsTable {
-			hash += maphash.String(c.hashSeed, in.Server)
-		}
+// entries returns the entries of all tables.
+func (tables *topKTables) entries(now time.Time) (list []ExportedTopEntry) {
+	for table := range tables {
+		t := &tables[table]
 		t.advanceWindow(now.Unix() / 60)
-		age := min(max(t.currentMinute-in.Minute, 0), topKWindowMinutes)
-		if counts := in.Counts[:topKWindowMinutes-age]; sum(counts) > 0 {
-			e := t.add(hash, in.Server, []byte(in.Text), sum(counts))
-			for i, n := range counts {
-				e.countsByMinute[int(age)+i] += n
+		for i := range t.buckets {
+			s := &t.buckets[i]
+			for way, weight := range s.spaceSavingCounts {
+				if weight == 0 {
+					continue
+				}
+				e := &s.entries[way]
+				list = append(list, ExportedTopEntry{
+					Table:  table,
+					Server: e.serverName,
+					Text:   string(e.clientOrPath[:e.clientOrPathLen]),
+					Minute: t.currentMinute,
+					Counts: e.countsByMinute,
+				})
 			}
 		}
 	}
+	return list
+}
+
+// merge adds the counts of an exported entry.
+func (tables *topKTables) merge(seed maphash.Seed, now time.Time, in ExportedTopEntry) {
+	if in.Table < 0 || in.Table >= numTopKTables {
+		return
+	}
+	t := &tables[in.Table]
+	hash := maphash.String(seed, in.Text)
+	if in.Table >= pathRequestsTable {
+		hash += maphash.String(seed, in.Server)
+	}
+	t.advanceWindow(now.Unix() / 60)
+	age := min(max(t.currentMinute-in.Minute, 0), topKWindowMinutes)
+	if counts := in.Counts[:topKWindowMinutes-age]; sum(counts) > 0 {
+		e := t.add(hash, in.Server, []byte(in.Text), sum(counts))
+		for i, n := range counts {
+			e.countsByMinute[int(age)+i] += n
+		}
+	}
+}
+
+// topEntries returns the entries of all shards, and those that are shared with another process.
+func (c *Collector) topEntries(now time.Time) []ExportedTopEntry {
+	c.sharedTop.mu.Lock()
+	defer c.sharedTop.mu.Unlock()
+	list := c.sharedTop.entries(now)
+	c.eachShard(func(h *counterShard) { list = append(list, h.topKTables.entries(now)...) })
+	return list
 }
 
 // TopKey identifies an entry in the statistics of top clients and paths: a client address, or a path of a virtual
@@ -216,7 +205,7 @@ type TopRow struct {
 // TopClientsAndPaths returns the clients and paths in the tables, in no particular order.
 func (c *Collector) TopClientsAndPaths(now time.Time) []TopRow {
 	var rows []TopRow
-	for _, e := range c.collectTopEntries(now, false) {
+	for _, e := range c.topEntries(now) {
 		row := TopRow{TopKey: TopKey{Client: e.Text}}
 		if e.Table >= pathRequestsTable {
 			row.TopKey = TopKey{Server: e.Server, Path: strings.ToValidUTF8(e.Text, "\uFFFD")}
