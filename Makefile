@@ -96,8 +96,9 @@ FAST_PKG = $(if $(filter file,$(origin PKG)),$$($(GO) list -e -find $(PKG) | gre
 test: runtests ## Run the fast tests. PKG=./lb/... selects packages and TESTFLAGS='-run Name' adds flags, here and in the next three targets.
 	@$(GOTEST) -p 4 -parallel 8 $(TESTFLAGS) $(FAST_PKG)
 
+# Many slow tests run a cluster under traffic. More of them at once save no time on two CPUs, and starve the nodes until Raft times out.
 test-slow: runtests ## Run the fast and the slow tests. The slow ones use real time, other programs, old releases or packages.
-	@$(SLOW) $(GOTEST) -p 4 -parallel 6 $(TESTFLAGS) $(PKG)
+	@$(SLOW) $(GOTEST) -p 4 -parallel 3 $(TESTFLAGS) $(PKG)
 
 # A timed test starts with testtier.Timed. With -p 1, the go command does not even link another package while one runs.
 test-timed: runtests ## Run the tests that limit time or saturate the CPUs, one at a time. Use an idle machine.
