@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -81,6 +82,7 @@ type Options struct {
 	Log *slog.Logger
 	// Tasks supervises the goroutines and the state machine. It is optional.
 	Tasks *task.Supervisor
+	Host  host.Host
 	// Timeouts overrides the Raft timing defaults. It is optional.
 	Timeouts Timeouts
 

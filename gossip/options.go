@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -64,6 +65,7 @@ type Options struct {
 	Log func(level, text string)
 	// Tasks supervises the goroutines and callbacks. It is optional.
 	Tasks *task.Supervisor
+	Host  host.Host
 
 	// Transport replaces memberlist's network transport in tests.
 	Transport memberlist.NodeAwareTransport

@@ -19,14 +19,14 @@ import (
 // unbuffered, so two nodes can deadlock.
 type network struct {
 	mu    sync.Mutex
-	hosts map[string]*host // by membership address, which streams also use
+	hosts map[string]*simHost // by membership address, which streams also use
 	rng   *rand.Rand
 	loss  float64 // packet loss ratio
 	udp   bool    // whether packets are delivered
 }
 
-// host is one node's attachment to the network.
-type host struct {
+// simHost is one node's attachment to the network.
+type simHost struct {
 	net           *network
 	addr          *net.UDPAddr
 	group         int // hosts in different groups cannot reach each other
@@ -44,14 +44,14 @@ type host struct {
 }
 
 // record starts or stops recording incoming packets.
-func (h *host) record(on bool) {
+func (h *simHost) record(on bool) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	h.recording = on
 }
 
 // replay delivers the recorded packets again and returns their number.
-func (h *host) replay() int {
+func (h *simHost) replay() int {
 	for _, p := range h.recorded {
 		h.packets <- p
 	}
@@ -64,12 +64,12 @@ const (
 )
 
 func newNetwork(seed uint64) *network {
-	return &network{hosts: map[string]*host{}, rng: rand.New(rand.NewPCG(seed, 1)), udp: true}
+	return &network{hosts: map[string]*simHost{}, rng: rand.New(rand.NewPCG(seed, 1)), udp: true}
 }
 
 // connect creates the host of the i-th node, replacing any previous one.
-func (n *network) connect(i int) *host {
-	h := &host{
+func (n *network) connect(i int) *simHost {
+	h := &simHost{
 		net: n, addr: &net.UDPAddr{IP: net.IPv4(10, 0, byte(i>>8), byte(i)), Port: 7946},
 		packets: make(chan *memberlist.Packet, simQueue), memberStreams: make(chan net.Conn, simQueue), streams: make(chan net.Conn, simQueue),
 		conns: map[*simConn]bool{}, closed: make(chan struct{}),
@@ -115,7 +115,7 @@ func (n *network) random(below int) int {
 }
 
 // reach returns the host at addr, if from can currently reach it.
-func (n *network) reach(from *host, addr string) *host {
+func (n *network) reach(from *simHost, addr string) *simHost {
 	to := n.hosts[addr]
 	if to == nil || to.down || from.down || to.group != from.group {
 		return nil
@@ -124,7 +124,7 @@ func (n *network) reach(from *host, addr string) *host {
 }
 
 // WriteToAddress implements memberlist.NodeAwareTransport.
-func (h *host) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+func (h *simHost) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	n := h.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -147,16 +147,16 @@ func (h *host) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error)
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
-func (h *host) DialAddressTimeout(a memberlist.Address, _ time.Duration) (net.Conn, error) {
-	return h.dial(a.Addr, func(to *host) chan net.Conn { return to.memberStreams })
+func (h *simHost) DialAddressTimeout(a memberlist.Address, _ time.Duration) (net.Conn, error) {
+	return h.dial(a.Addr, func(to *simHost) chan net.Conn { return to.memberStreams })
 }
 
 // Dial implements StreamLayer.
-func (h *host) Dial(_ context.Context, addr string) (net.Conn, error) {
-	return h.dial(addr, func(to *host) chan net.Conn { return to.streams })
+func (h *simHost) Dial(_ context.Context, addr string) (net.Conn, error) {
+	return h.dial(addr, func(to *simHost) chan net.Conn { return to.streams })
 }
 
-func (h *host) dial(addr string, backlog func(*host) chan net.Conn) (net.Conn, error) {
+func (h *simHost) dial(addr string, backlog func(*simHost) chan net.Conn) (net.Conn, error) {
 	time.Sleep(2*simDelay + time.Duration(h.dialDelay.Load())) // simulated handshake
 	n := h.net
 	n.mu.Lock()
@@ -179,7 +179,7 @@ func (h *host) dial(addr string, backlog func(*host) chan net.Conn) (net.Conn, e
 }
 
 // Accept implements StreamLayer.
-func (h *host) Accept() (net.Conn, error) {
+func (h *simHost) Accept() (net.Conn, error) {
 	select {
 	case c := <-h.streams:
 		return c, nil
@@ -189,7 +189,7 @@ func (h *host) Accept() (net.Conn, error) {
 }
 
 // Close implements StreamLayer. It closes all of the host's connections.
-func (h *host) Close() error {
+func (h *simHost) Close() error {
 	h.net.mu.Lock()
 	var all []*simConn
 	if !h.down {
@@ -208,25 +208,25 @@ func (h *host) Close() error {
 
 // The remaining methods of memberlist.NodeAwareTransport.
 
-func (h *host) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+func (h *simHost) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return h.addr.IP, h.addr.Port, nil
 }
-func (h *host) PacketCh() <-chan *memberlist.Packet { return h.packets }
-func (h *host) StreamCh() <-chan net.Conn           { return h.memberStreams }
-func (h *host) Shutdown() error                     { return h.Close() }
+func (h *simHost) PacketCh() <-chan *memberlist.Packet { return h.packets }
+func (h *simHost) StreamCh() <-chan net.Conn           { return h.memberStreams }
+func (h *simHost) Shutdown() error                     { return h.Close() }
 
-func (h *host) WriteTo(b []byte, addr string) (time.Time, error) {
+func (h *simHost) WriteTo(b []byte, addr string) (time.Time, error) {
 	return h.WriteToAddress(b, memberlist.Address{Addr: addr})
 }
 
-func (h *host) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
+func (h *simHost) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	return h.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
 // simConn is one end of a stream.
 type simConn struct {
 	net.Conn
-	owner, from, to *host
+	owner, from, to *simHost
 }
 
 func (c *simConn) Write(b []byte) (int, error) {
@@ -253,7 +253,7 @@ func (c *simConn) RemoteAddr() net.Addr {
 // simNode is a node of a simulation.
 type simNode struct {
 	*testNode
-	host *host
+	host *simHost
 	i    int
 	want int // number of reports expected
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/limit/zone"
@@ -22,6 +23,7 @@ type Options struct {
 	Logs        *errorlog.OutputSet // opens log files; if nil, none are opened
 	Log         *errorlog.Logger    // the main error log
 	Tasks       *task.Supervisor    // recovers panics of background tasks; may be nil
+	Host        host.Host
 	Version     string
 	Hostname    string              // $hostname; defaults to the system's
 	Resolver    Resolver            // if nil, host names from variables are not resolved

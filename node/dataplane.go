@@ -38,7 +38,7 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	acme := &acmeClient{readFile: o.ReadFile}
 	options := lb.Options{
 		Admin: replication, ACMEChallengeResponse: acme.respondToChallenge,
-		Logs: o.Logs, Log: o.Log, Tasks: o.Tasks, Version: o.Version, Resolver: resolver,
+		Logs: o.Logs, Log: o.Log, Tasks: o.Tasks, Host: o.Host, Version: o.Version, Resolver: resolver,
 		ReadFile: o.ReadFile, CertFileVersion: o.FileVersion, Bind: o.Bind, RemoveSocket: o.RemoveSocket, BlockNewConns: o.BlockNewConns,
 	}
 	if o.Clustered {

@@ -32,6 +32,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		Balancer: plane.Balancer,
 		Log:      n.logger.errorLogger(),
 		Tasks:    n.tasks,
+		Host:     n.opts.Host,
 		Version:  n.opts.Version,
 		Started:  plane.startTime,
 	}

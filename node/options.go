@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/feature/ingresscontroller"
@@ -37,6 +38,9 @@ type Options struct {
 	GlobalDirectives string // extra directives for the main context
 	ErrorLog         string // error log used until the configuration names one; config.DefaultErrorLog if empty
 	Version          string // the weir version, which is logged at startup
+
+	// Host is the machine that the node runs on; the real one if zero.
+	Host host.Host
 
 	// Stderr receives warnings and errors during startup, and the output of `error_log stderr` afterwards.
 	Stderr io.Writer
@@ -115,6 +119,7 @@ type BalancerOptions struct {
 	Logs    *errorlog.OutputSet // log files; the node reopens and closes them
 	Log     *errorlog.Logger    // main error log; stays valid across reloads
 	Tasks   *task.Supervisor
+	Host    host.Host
 	Version string
 	// Clustered enables sharing state with other nodes.
 	Clustered bool

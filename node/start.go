@@ -93,6 +93,7 @@ func (n *Node) startBalancer() error {
 		Logs:          n.logSet,
 		Log:           n.logger.errorLogger(),
 		Tasks:         n.tasks,
+		Host:          n.opts.Host,
 		Version:       n.opts.Version,
 		Clustered:     n.cfg.Cluster != nil,
 		ReadFile:      n.privsep.ReadFile,
@@ -173,7 +174,7 @@ func (n *Node) setUpProcess() error {
 	n.onStop("cannot stop the pprof server", n.stopPprof)
 
 	// Opening the data directory and the cluster port is the last step that needs the initial privileges.
-	n.clusterResources, err = cluster.OpenStartupResources(cfg, account.FileOwner(), account.RetryAsUser)
+	n.clusterResources, err = cluster.OpenStartupResourcesOn(n.opts.Host, cfg, account.FileOwner(), account.RetryAsUser)
 	if err != nil {
 		return err
 	}

@@ -12,10 +12,11 @@ func packageLayers() [][]string {
 	return [][]string{
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/memo", "internal/task", "internal/testtier",
-			"internal/idle", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
+			"internal/hook", "internal/idle", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
+		{"internal/host", "internal/retry"},
 		{
-			"internal/confine", "internal/durable", "internal/errno", "internal/hook", "internal/hostsfile", "internal/outcome", "internal/runas",
+			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile", "internal/outcome", "internal/runas",
 			"internal/roll", "internal/suggest",
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
@@ -136,6 +137,7 @@ func checkImportLayers(t *testing.T, h repository) {
 // importViolation returns why dir may not import to, or "" if it may.
 func importViolation(dir, to string, from int, levels map[string]int) string {
 	cluster := []string{"gossip", "consensus", "consensus/state", "discovery", "discovery/dnstest", "api", "node"}
+	basics := []string{"internal/ascii", "internal/host", "internal/retry", "internal/task", "internal/tick"}
 	allowed, limited := importAllowlists()[dir]
 	switch {
 	case isSupportPackage(dir), isSupportPackage(to) && dir == "lb/lbtest": // lbtest is test support too
@@ -144,7 +146,7 @@ func importViolation(dir, to string, from int, levels map[string]int) string {
 		return "it is only for examples and tests"
 	case levels[to] > from, levels[to] == from && !slices.Contains(allowed, to):
 		return "only lower layers may be imported"
-	case limited && !slices.Contains(allowed, to) && !slices.Contains([]string{"internal/ascii", "internal/task", "internal/tick"}, to):
+	case limited && !slices.Contains(allowed, to) && !slices.Contains(basics, to):
 		return "it may import only " + strings.Join(allowed, ", ")
 	case (dir == "lb" || strings.HasPrefix(dir, "lb/")) && slices.Contains(cluster, to):
 		return "lb must not depend on cluster packages"

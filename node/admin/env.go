@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/cluster"
@@ -22,6 +23,7 @@ type Env struct {
 	Balancer *lb.Balancer
 	Log      *errorlog.Logger
 	Tasks    *task.Supervisor
+	Host     host.Host
 	Version  string
 	Started  time.Time
 

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testtier"
@@ -74,7 +75,7 @@ func openFirstNode(t *testing.T, subnet string, secret *transport.Secret) *Clust
 	if err := os.WriteFile(cfg.Cluster.Secret, secret.Format(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	resources, err := OpenStartupResources(cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() })
+	resources, err := OpenStartupResourcesOn(host.Host{}, cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -321,7 +321,7 @@ func (c *Cluster) openLink() error {
 	l, err := transport.Open(transport.Options{
 		Listener: res.linkListener, Identity: res.Identity, Cluster: res.ClusterConfig.Name, Secrets: []*transport.Secret{res.configuredSecret},
 		AllowAddr: res.addrFilter(), AdmitNode: c.admitNode, AdmitRPCCaller: c.admitRPCCaller,
-		RPCHandlers: c.rpcHandlers, JoinHandler: c.joinHandler, Tasks: c.opts.Tasks,
+		RPCHandlers: c.rpcHandlers, JoinHandler: c.joinHandler, Tasks: c.opts.Tasks, Host: res.host,
 		Log: func(text string) { c.log.Logf(errorlog.Warn, 0, "cluster: %s", text) },
 	})
 	c.clusterSecrets = []*transport.Secret{res.configuredSecret}
@@ -360,7 +360,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 	options := consensus.Options{
 		Dir: res.DataDir, ID: c.SelfID(), PublicKey: res.Identity.PublicKey(), BootCount: res.Identity.BootCount, RunID: res.Identity.RunID,
 		InitialState: initial, OnStateChange: c.applyState, ValidateStore: c.checkRaftStore, Log: slog.New(errorlog.NewSlogHandler(c.log)),
-		Tasks: c.opts.Tasks,
+		Tasks: c.opts.Tasks, Host: res.host,
 	}
 	if res.ClusterConfig != nil {
 		options.Name = res.ClusterConfig.Node

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -20,16 +21,24 @@ type StartupResources struct {
 	DataDir          string // data directory; if empty, nothing is persisted
 	Identity         *transport.Identity
 	ClusterConfig    *config.Cluster // nil on a standalone node, as are the fields below; otherwise its Listen is set
+	host             host.Host
 	configuredSecret *transport.Secret
 	linkListener     net.Listener // TCP listener of the node-to-node link
 	hasSharedConfig  bool
 	bootstrap        bootstrapInfo
 }
 
-// OpenStartupResources opens the data directory, node identity and cluster port that cfg names, for a process that will
-// run as owner. retryAsUser must call its argument, and call it again as owner if permission is denied.
+// OpenStartupResources calls OpenStartupResourcesOn for the real machine.
+//
+// Deprecated: Use OpenStartupResourcesOn.
 func OpenStartupResources(cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
-	r := &StartupResources{DataDir: cfg.Data, ClusterConfig: cfg.Cluster, hasSharedConfig: cfg.Shared != nil}
+	return OpenStartupResourcesOn(host.Host{}, cfg, owner, retryAsUser)
+}
+
+// OpenStartupResourcesOn opens the data directory, node identity and cluster port that cfg names, for a process that will
+// run as owner. retryAsUser must call its argument, and call it again as owner if permission is denied.
+func OpenStartupResourcesOn(h host.Host, cfg *config.Config, owner transport.FileOwner, retryAsUser func(func() error) error) (*StartupResources, error) {
+	r := &StartupResources{DataDir: cfg.Data, ClusterConfig: cfg.Cluster, host: h, hasSharedConfig: cfg.Shared != nil}
 	var err error
 	if r.DataDir == "" {
 		r.Identity = transport.NewIdentity()
@@ -76,7 +85,7 @@ func (r *StartupResources) listen() (err error) {
 		return nil
 	}
 	addr := config.NodeTCPAddr(r.ClusterConfig.Listen)
-	r.linkListener, err = net.Listen("tcp", addr.String())
+	r.linkListener, err = r.host.Listen("tcp", addr.String())
 	if err != nil {
 		return fmt.Errorf("bind() to cluster port %s failed (%w)", addr, errno.Of(err))
 	}

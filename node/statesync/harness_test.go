@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/cluster"
@@ -84,7 +85,7 @@ func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...fun
 	if cfg.Cluster != nil {
 		balancer.ClusterSync = f
 	}
-	resources, err := cluster.OpenStartupResources(cfg, transport.FileOwner{UID: -1, GID: -1}, func(run func() error) error { return run() })
+	resources, err := cluster.OpenStartupResourcesOn(host.Host{}, cfg, transport.FileOwner{UID: -1, GID: -1}, func(run func() error) error { return run() })
 	check(err)
 	f.Balancer, err = lb.New(balancer)
 	check(err)

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -52,6 +53,7 @@ type Options struct {
 	Log func(text string)
 	// Tasks supervises the goroutines and the RPC handlers. It is optional.
 	Tasks *task.Supervisor
+	Host  host.Host
 }
 
 // Handler serves one RPC. The context ends at the caller's deadline.

@@ -1,0 +1,36 @@
+package host
+
+import (
+	"context"
+	"net"
+	"os"
+
+	"github.com/weir-lb/weir/internal/hook"
+)
+
+// realMachine is the Machine that this process runs on.
+type realMachine struct{}
+
+func (realMachine) Listen(network, address string) (net.Listener, error) {
+	return net.Listen(network, address)
+}
+
+func (realMachine) ListenPacket(network, address string) (net.PacketConn, error) {
+	return net.ListenPacket(network, address)
+}
+
+func (realMachine) Dial(ctx context.Context, options net.Dialer, network, address string) (net.Conn, error) {
+	return options.DialContext(ctx, network, address)
+}
+
+func (realMachine) InterfaceAddrs() ([]net.Addr, error) { return net.InterfaceAddrs() }
+
+func (realMachine) Resolver() *net.Resolver { return net.DefaultResolver }
+
+func (realMachine) RunHook(ctx context.Context, command hook.Command) (string, error) {
+	return command.Run(ctx)
+}
+
+func (realMachine) AccessDisk(DiskOp, string) error { return nil }
+
+func (realMachine) Poll(fd int, name string) Descriptor { return os.NewFile(uintptr(fd), name) }
