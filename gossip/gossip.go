@@ -106,7 +106,7 @@ func (g *Gossip) openMembership() error {
 	g.transport = g.opts.Transport
 	if g.transport == nil {
 		logError := func(err error) { g.logger.logThrottled("warn", "socket", "gossip: "+err.Error()) }
-		sockets, err := listenSockets(g.opts.Listen, g.opts.Tasks, logError)
+		sockets, err := listenSockets(g.opts.Host, g.opts.Listen, g.opts.Tasks, logError)
 		if err != nil {
 			return err
 		}

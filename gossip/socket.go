@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -28,8 +29,9 @@ const (
 // the CPU time of a large cluster.
 type socketTransport struct {
 	addr     netip.AddrPort
-	listener *net.TCPListener
-	udp      *net.UDPConn
+	listener net.Listener
+	udp      udpConn
+	host     host.Host
 	onError  func(error)
 	packets  chan *memberlist.Packet
 	streams  chan net.Conn
@@ -37,22 +39,31 @@ type socketTransport struct {
 	readers  sync.WaitGroup
 }
 
+// udpConn is the part of *net.UDPConn that gossip uses.
+type udpConn interface {
+	net.PacketConn
+	WriteToUDPAddrPort(packet []byte, to netip.AddrPort) (int, error)
+	SetReadBuffer(bytes int) error
+}
+
 // listenSockets opens the TCP and the UDP port. Port 0 picks a free one. onError receives the errors of reading from them.
-func listenSockets(addr netip.AddrPort, tasks *task.Supervisor, onError func(error)) (*socketTransport, error) {
-	listener, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(addr))
+func listenSockets(h host.Host, addr netip.AddrPort, tasks *task.Supervisor, onError func(error)) (*socketTransport, error) {
+	listener, err := h.Listen("tcp", addr.String())
 	if err != nil {
 		return nil, fmt.Errorf("gossip: cannot listen on %s: %w", addr, err)
 	}
 	addr = netip.AddrPortFrom(addr.Addr(), listener.Addr().(*net.TCPAddr).AddrPort().Port())
-	udp, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(addr))
+	packets, err := h.ListenPacket("udp", addr.String())
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("gossip: cannot listen on %s: %w", addr, err), listener.Close())
 	}
+	udp := packets.(udpConn)
 	_ = udp.SetReadBuffer(receiveBufferSize) // the default size works too
 	t := &socketTransport{
 		addr:     addr,
 		listener: listener,
 		udp:      udp,
+		host:     h,
 		onError:  onError,
 		packets:  make(chan *memberlist.Packet),
 		streams:  make(chan net.Conn),
@@ -144,7 +155,7 @@ func (t *socketTransport) DialTimeout(addr string, timeout time.Duration) (net.C
 	if to, err := netip.ParseAddrPort(addr); err == nil && to.Addr().Unmap().Is4() == t.addr.Addr().Is4() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(t.addr.Addr(), 0))
 	}
-	conn, err := d.DialContext(ctx, "tcp", addr)
+	conn, err := t.host.Dialer(d)(ctx, "tcp", addr)
 	if failed, ok := errors.AsType[*net.OpError](err); ok {
 		failed.Source = nil // omit the source address from the error: it has no port yet
 	}

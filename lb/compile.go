@@ -64,6 +64,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		ConfPrefix:         conf.ConfPrefix,
 		ShedIdle:           c.b.shedIdleConns,
 		Listeners:          c.b.sockets,
+		Host:               c.b.options.Host,
 		AllowedUnixSockets: conf.AllowedSockets(),
 	}
 	if err := errors.Join(c.compileHTTP(conf.HTTP), c.compileStream(conf.Stream)); err != nil {

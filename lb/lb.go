@@ -47,6 +47,7 @@ func New(o Options) (*Balancer, error) {
 	b.ocsp.Tasks = o.Tasks
 	b.sockets = listen.New(listen.Config{
 		Tasks: o.Tasks,
+		Host:  o.Host,
 		Bind:  b.bindSocket, RemoveSocketFile: o.RemoveSocket, BlockNewConns: o.BlockNewConns,
 		OnAccept:      func(nc net.Conn, s *listen.Socket) { b.httpServer.Accept(nc, s) },
 		ShedIdleConns: b.shedIdleConns,
@@ -54,13 +55,14 @@ func New(o Options) (*Balancer, error) {
 		ReportError:   b.logSocketError,
 	})
 	var err error
-	b.rsaSigningCPUSlots, err = yield.New()
+	b.rsaSigningCPUSlots, err = yield.NewOn(o.Host)
 	if err != nil {
 		return nil, err
 	}
 	b.managedCerts = tlsconfig.NewManagedStore(b.rsaSigningCPUSlots)
 	b.httpServer, err = httpserver.New(httpserver.Options{
 		Log: o.Log, Tasks: o.Tasks, Version: o.Version, CountConnsAwaitingData: b.sockets.NumConnsAwaitingData, ShedConns: b.shedIdleConns,
+		Host:         o.Host,
 		ServeNonHTTP: func(nc net.Conn, s *listen.Socket) bool { return b.streamServer.Serve(nc, s) },
 	})
 	if err != nil {

@@ -41,7 +41,7 @@ func (b *Balancer) updateQUICBudget() {
 // watchMemory closes slow clients and holds back new QUIC connections while memory is short. It covers what no estimate
 // can: response buffers, and data that a QUIC client sends out of order, which only quic-go sees.
 func (b *Balancer) watchMemory() {
-	if softMemoryLimit() == math.MaxInt64 {
+	if softMemoryLimit() == math.MaxInt64 || b.options.Host.IsSimulated() { // simulated nodes share one heap
 		return
 	}
 	clients := b.httpServer.Clients()

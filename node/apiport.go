@@ -22,6 +22,7 @@ func (n *Node) openAPIPort() error {
 		Bind:         n.privsep.Bind,
 		Log:          n.logger.errorLogger(),
 		Tasks:        n.tasks,
+		Host:         n.opts.Host,
 	})
 	n.onStop("cannot close the API port", n.apiPort.Close)
 	if err := n.apiPort.Inherit(n.oldProcessAPISockets); err != nil {

@@ -55,6 +55,12 @@ type Server struct {
 func Start(t testing.TB) *Server {
 	t.Helper()
 	udp, tcp := listen(t)
+	return Serve(t, udp, tcp)
+}
+
+// Serve is like Start, on the given sockets.
+func Serve(t testing.TB, udp net.PacketConn, tcp net.Listener) *Server {
+	t.Helper()
 	s := &Server{
 		Addr: udp.LocalAddr().String(), script: map[string][]Response{},
 		changed: make(chan struct{}), closed: make(chan struct{}),

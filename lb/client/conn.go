@@ -6,6 +6,7 @@ package client
 import (
 	"crypto/tls"
 	"net"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +31,9 @@ type Conn struct {
 	parkState              *parkState // nil until the connection first waits without a goroutine; see Park
 }
 
+// ipAddr is a net.Addr with an IP address.
+type ipAddr interface{ AddrPort() netip.AddrPort }
+
 // Init initializes c from an accepted connection.
 func (c *Conn) Init(set *ConnSet, nc net.Conn, socket *listen.Socket) error {
 	c.set = set
@@ -39,14 +43,15 @@ func (c *Conn) Init(set *ConnSet, nc net.Conn, socket *listen.Socket) error {
 	if err := c.Stream.Init(nc); err != nil {
 		return err
 	}
-	accepted, ok := nc.(*listen.Conn)
-	if ok {
+	if accepted, ok := nc.(*listen.Conn); ok {
 		c.Start = c.Start.Add(-accepted.TimeSinceDeferredAccept())
 		c.copyHandoffInfo(accepted.Handoff)
 	}
-	if ok && accepted.Remote().IsValid() {
-		c.Remote = accepted.Remote()
-		c.Local = accepted.Local()
+	if remote, ok := nc.RemoteAddr().(ipAddr); ok {
+		c.Remote = remote.AddrPort()
+		if local, ok := nc.LocalAddr().(ipAddr); ok { // not after a handoff to a Unix socket
+			c.Local = local.AddrPort()
+		}
 		c.RemoteText = c.Remote.Addr().AppendTo(make([]byte, 0, len("255.255.255.255")))
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -81,7 +82,7 @@ func TestAnyProtocol(t *testing.T) {
 
 func TestParked(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewIdleWatcher(nil, func() {})
+	w, err := wire.NewIdleWatcherOn(host.Host{}, nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

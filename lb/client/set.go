@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/wire"
@@ -29,6 +30,7 @@ type ConnSet struct {
 	memTrimmer          memoryTrimmer
 	quicBudget          quicBudget
 	onAllClosed         func()
+	host                host.Host
 
 	mu                sync.Mutex
 	listenersClosed   bool // Drain has closed the listeners, so no more connections are accepted
@@ -55,6 +57,9 @@ func NewSet(serve func(net.Conn, *listen.Socket), onClosed func()) *ConnSet {
 
 // SetTasks sets the supervisor of the goroutines that serve connections. Call it before Accept.
 func (s *ConnSet) SetTasks(tasks *task.Supervisor) { s.tasks = tasks }
+
+// SetHost sets the machine that the connections belong to. Call it before Accept.
+func (s *ConnSet) SetHost(h host.Host) { s.host = h }
 
 // Tasks returns the supervisor that was passed to SetTasks, or nil.
 func (s *ConnSet) Tasks() *task.Supervisor { return s.tasks }
@@ -188,7 +193,7 @@ func (s *ConnSet) RelayPool() (pool *wire.RelayPool, err error) {
 		return nil, net.ErrClosed
 	}
 	if s.relayPool == nil {
-		s.relayPool, err = wire.NewRelayPool(s.Tasks())
+		s.relayPool, err = wire.NewRelayPoolOn(s.host, s.Tasks())
 	}
 	return s.relayPool, err
 }
@@ -230,5 +235,7 @@ func (s *ConnSet) Count() (open, accepted int64) {
 // TrimMemory returns memory left by past connections to the OS. It is called once a second.
 func (s *ConnSet) TrimMemory() {
 	numReused := s.workers.StopIdle(numSpareWorkers)
-	s.memTrimmer.trim(numReused)
+	if !s.host.IsSimulated() { // simulated nodes share one heap
+		s.memTrimmer.trim(numReused)
+	}
 }

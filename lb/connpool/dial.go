@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/confine"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/lb/wire"
@@ -39,6 +40,8 @@ type DialProfile struct {
 	ShedIdleConns func() bool // optional; closes idle connections on EMFILE and reports whether there were any
 
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
+
+	host host.Host
 }
 
 // matches reports whether connections are interchangeable between f and o.
@@ -120,24 +123,32 @@ func IsResourceError(err error) bool {
 }
 
 func dialSocket(ctx context.Context, to *upstream.Addr, f *DialProfile, relay *wire.Relay) (net.Conn, error) {
+	if f.host.IsSimulated() {
+		return dialThroughHost(ctx, to, f)
+	}
 	if to.Path != "" && f.TLS == nil { // crypto/tls caches sessions by the remote address, which dialUnix does not record
 		return dialUnix(to.Path)
 	}
 	if to.Path == "" && !f.BindAddr.IsValid() && !f.TCPKeepalive && to.AddrPort.Addr().Zone() == "" {
 		return dialTCP(ctx, to.AddrPort, f, relay)
 	}
+	return dialThroughHost(ctx, to, f)
+}
+
+// dialThroughHost is slower than dialTCP and dialUnix, but supports all options.
+func dialThroughHost(ctx context.Context, to *upstream.Addr, f *DialProfile) (net.Conn, error) {
 	d := net.Dialer{KeepAlive: -1, Timeout: f.ConnectTimeout}
 	if f.TCPKeepalive {
 		d.KeepAlive = 0
 	}
 	if to.Path != "" {
-		return d.DialContext(ctx, "unix", to.Path)
+		return f.host.Dialer(d)(ctx, "unix", to.Path)
 	}
 	if f.BindAddr.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(f.BindAddr)
 		d.Control = f.setBindOptions
 	}
-	return d.DialContext(ctx, "tcp", to.AddrPort.String())
+	return f.host.Dialer(d)(ctx, "tcp", to.AddrPort.String())
 }
 
 // handshake runs the TLS handshake on the stream, so that the socket's own timeouts apply.

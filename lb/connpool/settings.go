@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/confine"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/lb/variable"
@@ -28,6 +29,7 @@ type DialOptions struct {
 	CertFileLoader     *tlsconfig.FileLoader // cache of loaded files; may be nil
 	ConfPrefix         string                // base directory for relative paths from variables
 	AllowedUnixSockets *confine.Dirs         // the Unix sockets that may be dialed; nil allows all
+	Host               host.Host
 
 	Bind                config.ProxyBind
 	TCPKeepalive        bool             // proxy_socket_keepalive
@@ -60,6 +62,7 @@ func NewSettings(o *DialOptions) (*DialSettings, error) {
 			ConnectTimeout:      o.ConnectTimeout,
 			ShedIdleConns:       o.ShedIdleConns,
 			BatchCloseSocketSet: o.BatchCloseSocketSet,
+			host:                o.Host,
 		},
 	}
 	s.plainProfile.AllowedUnixSockets = o.AllowedUnixSockets

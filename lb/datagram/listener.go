@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 	"github.com/weir-lb/weir/lb/wire"
@@ -128,7 +129,7 @@ func (l *Listener) init(fd int) (err error) {
 	if err != nil {
 		return err
 	}
-	l.epoll, err = epoll.Open()
+	l.epoll, err = epoll.OpenOn(host.Host{})
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"time"
 	"unsafe"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // The epoll(7) events and flags that weir uses.
@@ -27,15 +29,22 @@ const BatchSize = 64
 // Instance is an epoll instance. Add and Remove may be called from any
 // goroutine, but not after Close.
 type Instance struct {
-	file    *os.File // registered with the Go poller
+	file    host.Descriptor // registered with the Go poller
 	rawConn syscall.RawConn
 	fd      int
 
 	eventBuf [BatchSize]Event // used only by the goroutine that calls Wait
 }
 
-// Open creates an instance. It holds one descriptor until Close.
+// Open calls OpenOn for the real machine.
+//
+// Deprecated: Use OpenOn.
 func Open() (*Instance, error) {
+	return OpenOn(host.Host{})
+}
+
+// OpenOn creates an instance. It holds one descriptor until Close.
+func OpenOn(h host.Host) (*Instance, error) {
 	fd, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("epoll_create1", err)
@@ -43,7 +52,7 @@ func Open() (*Instance, error) {
 	if err := syscall.SetNonblock(fd, true); err != nil { // package os registers only non-blocking descriptors with the Go poller
 		return nil, errors.Join(err, syscall.Close(fd))
 	}
-	i := &Instance{file: os.NewFile(uintptr(fd), "epoll"), fd: fd}
+	i := &Instance{file: h.Poll(fd, "epoll"), fd: fd}
 	i.rawConn, err = i.file.SyscallConn()
 	if err != nil {
 		return nil, errors.Join(err, i.file.Close())

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
@@ -37,7 +38,7 @@ type waiter struct {
 
 func open(t *testing.T) *waiter {
 	t.Helper()
-	i, err := epoll.Open()
+	i, err := epoll.OpenOn(host.Host{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/listen"
@@ -57,6 +58,7 @@ type Front struct {
 type Options struct {
 	Log                    *errorlog.Logger // the main error log
 	Version                string
+	Host                   host.Host
 	Tasks                  *task.Supervisor // may be nil
 	CountConnsAwaitingData func() int64     // counts accepted connections that the listener has not handed over yet because they have sent no data
 	// ShedConns, if not nil, closes connections when descriptors run out, and reports whether there are any to close.
@@ -67,11 +69,11 @@ type Options struct {
 
 // New returns a Front that has no configuration until SetGeneration is called.
 func New(o Options) (*Front, error) {
-	watcher, err := wire.NewDisconnectWatcher(o.Tasks)
+	watcher, err := wire.NewDisconnectWatcherOn(o.Host, o.Tasks)
 	if err != nil {
 		return nil, err
 	}
-	throttleWatcher, err := wire.NewDisconnectWatcher(o.Tasks)
+	throttleWatcher, err := wire.NewDisconnectWatcherOn(o.Host, o.Tasks)
 	if err != nil {
 		return nil, errors.Join(err, watcher.Close())
 	}
@@ -84,19 +86,20 @@ func New(o Options) (*Front, error) {
 		limitRateDisconnectWatcher: throttleWatcher,
 		shedConns:                  o.ShedConns,
 	}
-	f.http2YieldSlots, err = yield.New()
+	f.http2YieldSlots, err = yield.NewOn(o.Host)
 	if err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close())
 	}
 	// The callback yields, so that when many idle connections become readable at once, responses to the first requests
 	// are relayed before more are read. Otherwise all would be in flight together, each with its own stack, buffers and
 	// upstream connection.
-	f.idleWatcher, err = wire.NewIdleWatcher(o.Tasks, func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() })
+	f.idleWatcher, err = wire.NewIdleWatcherOn(o.Host, o.Tasks, func() { f.http2YieldSlots.Acquire(); f.http2YieldSlots.Release() })
 	if err != nil {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close(), f.http2YieldSlots.Close())
 	}
 	f.clients = client.NewSet(f.serve, f.closeWatchers)
 	f.clients.SetTasks(o.Tasks)
+	f.clients.SetHost(o.Host)
 	f.streamWorkers.Tasks = o.Tasks
 	f.http1ExchangePool.New = func() any { return newHTTP1Exchange() }
 	f.outputBufferPool.New = func() any { out := make([]byte, outputBufferSize); return &out }

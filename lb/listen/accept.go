@@ -7,8 +7,6 @@ import (
 	"runtime"
 	"syscall"
 	"time"
-
-	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
@@ -26,7 +24,6 @@ type acceptor struct {
 	handleConn  func(*Conn, *Socket)
 	reportError func(error)
 	fdHeadroom  fdHeadroom
-	tasks       *task.Supervisor
 }
 
 // run accepts connections until the descriptor is closed, or stop is closed and the descriptor's deadline expires. An

@@ -42,7 +42,7 @@ func (l *fakeListener) run(a *acceptor) *listenFD {
 		a.fdHeadroom.shedIdle = func() bool { return false }
 	}
 	lane := &listenFD{ln: l}
-	lane.run(a)
+	lane.run(nil, a.run)
 	return lane
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 )
@@ -43,7 +44,7 @@ type connAwaitingData struct {
 }
 
 func newFirstBytesWaiter(tasks *task.Supervisor, handle func(net.Conn, *Socket), numDeferred *atomic.Int64) (*firstBytesWaiter, error) {
-	instance, err := epoll.Open()
+	instance, err := epoll.OpenOn(host.Host{})
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
@@ -191,7 +192,7 @@ func TestDeferralCloseRacesWithData(t *testing.T) {
 	t.Parallel()
 	h := newTestDeferral(t, false)
 	client, c := acceptOne(t, newFDReaper(), anyPort())
-	instance, err := epoll.Open()
+	instance, err := epoll.OpenOn(host.Host{})
 	if err != nil {
 		t.Fatal(err)
 	}

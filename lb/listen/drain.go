@@ -26,6 +26,9 @@ const (
 // second, when the port is closed or owned by another process. Sockets shared with a new process or a supervisor are
 // just closed, since another process will accept on them.
 func (s *SocketSet) Drain() error {
+	if s.config.Host.IsSimulated() { // it has no half-open connections
+		return s.Close()
+	}
 	s.mu.Lock()
 	blocked := !s.sharedWithOtherProcess && !s.closed && s.blockNewConnsOnAll()
 	s.newConnsBlocked = blocked

@@ -59,6 +59,11 @@ func newListener(file *os.File, r *fdReaper) (*listener, error) {
 // Addr implements boundSocket.
 func (l *listener) Addr() net.Addr { return l.addr }
 
+// listen implements boundSocket.
+func (l *listener) listen(spec *AddressSpec, report func(error)) error {
+	return configureAndListen(l, spec, report)
+}
+
 // Close implements boundSocket.
 func (l *listener) Close() error {
 	l.closed.Store(true)

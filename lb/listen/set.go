@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -39,6 +40,8 @@ type Config struct {
 	ReportError func(error)
 	// Tasks supervises the goroutines. It may be nil.
 	Tasks *task.Supervisor
+	// Host is the machine. A simulated one replaces Bind, and has only stream sockets.
+	Host host.Host
 	// ReusePortSockets is the number of sockets opened for an address with reuseport; 0 means GOMAXPROCS.
 	ReusePortSockets int
 	// BindTries is how often an address that is in use is tried before Open fails; 0 means nginx's 5. BindRetryDelay is the time between
@@ -111,6 +114,9 @@ func New(config Config) *SocketSet {
 }
 
 func (s *SocketSet) open(spec *AddressSpec) (boundSocket, error) {
+	if s.config.Host.IsSimulated() {
+		return bindSimulated(s.config.Host, spec)
+	}
 	file, err := s.config.Bind(spec)
 	if err != nil {
 		return nil, err
@@ -159,7 +165,7 @@ func (s *SocketSet) activateSocket(socket *Socket, spec *AddressSpec) error {
 	// With TCP_DEFER_ACCEPT the kernel has already waited for data.
 	socket.dispatchWithoutData.Store(spec.DispatchWithoutData || spec.Options.DeferAcceptTimeout > 0)
 	for _, l := range socket.fds {
-		if err := configureAndListen(l.ln, spec, s.reportError); err != nil {
+		if err := l.ln.listen(spec, s.reportError); err != nil {
 			return err
 		}
 	}
@@ -234,7 +240,7 @@ func (s *SocketSet) TestBind(specs []AddressSpec) error {
 	var errs []error
 	for _, b := range bindings {
 		spec := b.boundSpec(specs)
-		file, err := bindIfUnused(spec)
+		file, err := s.bindForTest(spec)
 		switch {
 		case err == nil:
 			errs = append(errs, removeFile(spec.UnixPath, os.Remove), file.Close())
@@ -246,6 +252,13 @@ func (s *SocketSet) TestBind(specs []AddressSpec) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func (s *SocketSet) bindForTest(spec *AddressSpec) (io.Closer, error) {
+	if s.config.Host.IsSimulated() {
+		return bindSimulated(s.config.Host, spec)
+	}
+	return bindIfUnused(spec)
 }
 
 // Sockets returns the active sockets in no particular order.
@@ -322,7 +335,7 @@ func (s *SocketSet) closeSocket(socket *Socket) error {
 }
 
 func (s *SocketSet) startAccepting(socket *Socket) {
-	if s.firstBytesWaiter.Load() == nil {
+	if s.firstBytesWaiter.Load() == nil && !s.config.Host.IsSimulated() {
 		d, err := newFirstBytesWaiter(s.config.Tasks, s.config.OnAccept, &s.numConnsAwaitingData)
 		if err != nil {
 			s.reportError(err) // without a firstBytesWaiter, connections are dispatched without waiting for their first bytes
@@ -330,21 +343,24 @@ func (s *SocketSet) startAccepting(socket *Socket) {
 		s.firstBytesWaiter.Store(d)
 	}
 	for _, l := range socket.fds {
+		if l.acceptLoopDone != nil {
+			continue // the accept goroutine is already running
+		}
 		switch ln := l.ln.(type) {
+		case *simulatedListener:
+			l.run(s.config.Tasks, func(<-chan struct{}) { ln.acceptAll(socket, s.config.OnAccept) })
 		case *udpSocket:
 			ln.run(socket, s.config.ServeUDP, s.reportError)
 		case *listener:
-			if l.acceptLoopDone != nil {
-				continue // the accept goroutine is already running
-			}
 			if err := ln.setNonblock(); err != nil { // a blocking accept could stall the whole process
 				s.reportError(&OptionError{Option: "O_NONBLOCK", Address: socket.Name(), Err: err})
 				continue
 			}
-			l.run(&acceptor{
-				socket: socket, accept: ln.accept, handleConn: s.dispatchConn, reportError: s.reportError, tasks: s.config.Tasks,
+			a := &acceptor{
+				socket: socket, accept: ln.accept, handleConn: s.dispatchConn, reportError: s.reportError,
 				fdHeadroom: fdHeadroom{shedIdle: s.shedIdle, reaper: s.reaper},
-			})
+			}
+			l.run(s.config.Tasks, a.run)
 		}
 	}
 }
@@ -381,7 +397,7 @@ func (s *SocketSet) reportError(err error) {
 
 // fdCount returns how many listening sockets an address needs: several with reuseport, otherwise one.
 func (s *SocketSet) fdCount(spec *AddressSpec) int {
-	if spec.Options.ReusePort && spec.UnixPath == "" {
+	if spec.Options.ReusePort && spec.UnixPath == "" && !s.config.Host.IsSimulated() {
 		return s.config.ReusePortSockets
 	}
 	return 1

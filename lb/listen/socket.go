@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // Socket is one listen address; with reuseport it has several descriptors. It survives reloads as long as its address
@@ -29,12 +31,14 @@ type Socket struct {
 	rebindTimer *time.Timer
 }
 
-// boundSocket is a bound socket: a *listener or a *udpSocket.
+// boundSocket is a bound socket: a *listener, a *udpSocket or a *simulatedListener.
 type boundSocket interface {
 	syscall.Conn
 	Addr() net.Addr
 	File() (*os.File, error)
 	Close() error
+	// listen applies the options of spec and starts to queue connections; see configureAndListen.
+	listen(spec *AddressSpec, report func(error)) error
 }
 
 // listenFD is one listening descriptor with its accept goroutine.
@@ -78,12 +82,12 @@ func (s *Socket) openFDs(spec *AddressSpec, n int, open func(*AddressSpec) (boun
 }
 
 // run starts the accept goroutine.
-func (l *listenFD) run(a *acceptor) {
+func (l *listenFD) run(tasks *task.Supervisor, accept func(stop <-chan struct{})) {
 	l.stopAccept = make(chan struct{})
 	l.acceptLoopDone = make(chan struct{})
 	go func() {
 		defer close(l.acceptLoopDone)
-		a.tasks.Loop(l.stopAccept, "accept loop", func() { a.run(l.stopAccept) })
+		tasks.Loop(l.stopAccept, "accept loop", func() { accept(l.stopAccept) })
 	}()
 }
 

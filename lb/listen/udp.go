@@ -93,3 +93,8 @@ func (p *udpSocket) File() (*os.File, error) {
 	syscall.CloseOnExec(fd)
 	return os.NewFile(uintptr(fd), "listener"), nil
 }
+
+// listen implements boundSocket.
+func (p *udpSocket) listen(spec *AddressSpec, report func(error)) error {
+	return configureAndListen(p, spec, report)
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/confine"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/listen"
@@ -68,6 +69,7 @@ type CompileEnv struct {
 	OwnListeners *connpool.OwnListenerSet
 
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
+	Host               host.Host
 
 	shared sharedSettings
 }

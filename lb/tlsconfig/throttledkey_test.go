@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/yield"
 )
 
 // At most GOMAXPROCS RSA signatures run at once; the next waits for a free slot.
 func TestRSASigningIsThrottled(t *testing.T) {
 	t.Parallel()
-	all, err := yield.New()
+	all, err := yield.NewOn(host.Host{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 )
@@ -31,10 +32,17 @@ type IdleWatch struct {
 
 const idleTaskName = "idle connection watcher"
 
-// NewIdleWatcher starts a watcher. It calls yield after each full batch of events, so that the caller can let other
-// network I/O run before the next batch.
+// NewIdleWatcher calls NewIdleWatcherOn for the real machine.
+//
+// Deprecated: Use NewIdleWatcherOn.
 func NewIdleWatcher(tasks *task.Supervisor, yield func()) (*IdleWatcher, error) {
-	instance, err := epoll.Open()
+	return NewIdleWatcherOn(host.Host{}, tasks, yield)
+}
+
+// NewIdleWatcherOn starts a watcher. It calls yield after each full batch of events, so that the caller can let other
+// network I/O run before the next batch.
+func NewIdleWatcherOn(h host.Host, tasks *task.Supervisor, yield func()) (*IdleWatcher, error) {
+	instance, err := epoll.OpenOn(h)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -23,7 +24,7 @@ type idleSocket struct {
 }
 
 func newIdleSocket(t *testing.T) *idleSocket {
-	watcher, err := wire.NewIdleWatcher(nil, func() {})
+	watcher, err := wire.NewIdleWatcherOn(host.Host{}, nil, func() {})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package wire_test
 import (
 	"testing"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -10,7 +11,7 @@ import (
 func TestDisconnectWatcherContinuesAfterCallbackPanics(t *testing.T) {
 	t.Parallel()
 	tasks := task.NewSupervisor(func(string) {})
-	w, err := wire.NewDisconnectWatcher(tasks)
+	w, err := wire.NewDisconnectWatcherOn(host.Host{}, tasks)
 	if err != nil {
 		t.Fatal(err)
 	}

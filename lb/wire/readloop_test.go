@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
@@ -29,7 +30,7 @@ func TestEachSeesFINWithoutCloseNotify(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Let the poller consume the events before Each begins to wait.
-		w, err := wire.NewDisconnectWatcher(nil)
+		w, err := wire.NewDisconnectWatcherOn(host.Host{}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

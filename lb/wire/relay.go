@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 )
@@ -33,11 +34,18 @@ type relayLoop struct {
 // relayTaskName identifies the event loops to the supervisor. A panic ends only the relay that caused it.
 const relayTaskName = "TCP relay"
 
-// NewRelayPool starts GOMAXPROCS event loops. Close stops them.
+// NewRelayPool calls NewRelayPoolOn for the real machine.
+//
+// Deprecated: Use NewRelayPoolOn.
 func NewRelayPool(tasks *task.Supervisor) (*RelayPool, error) {
+	return NewRelayPoolOn(host.Host{}, tasks)
+}
+
+// NewRelayPoolOn starts GOMAXPROCS event loops. Close stops them.
+func NewRelayPoolOn(h host.Host, tasks *task.Supervisor) (*RelayPool, error) {
 	r := &RelayPool{}
 	for range runtime.GOMAXPROCS(0) {
-		instance, err := epoll.Open()
+		instance, err := epoll.OpenOn(h)
 		if err != nil {
 			return nil, errors.Join(err, r.Close())
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -18,7 +19,7 @@ import (
 // newTestRelay returns an unstarted relay and the remote ends of its sockets.
 func newTestRelay(t *testing.T) (x *wire.Relay, client, server *net.TCPConn) {
 	t.Helper()
-	relays, err := wire.NewRelayPool(nil)
+	relays, err := wire.NewRelayPoolOn(host.Host{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
@@ -43,7 +44,7 @@ func (c retirableConn) CloseBatched() error { return c.Close() }
 // An already fetched event from an earlier watch on the same descriptor triggers no callback.
 func TestStaleEvent(t *testing.T) {
 	t.Parallel()
-	w, err := NewDisconnectWatcher(nil)
+	w, err := NewDisconnectWatcherOn(host.Host{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

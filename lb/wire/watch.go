@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/epoll"
 )
@@ -23,9 +24,16 @@ type DisconnectWatcher struct {
 
 const disconnectTaskName = "disconnect watcher"
 
-// NewDisconnectWatcher starts a watcher. Close stops it.
+// NewDisconnectWatcher calls NewDisconnectWatcherOn for the real machine.
+//
+// Deprecated: Use NewDisconnectWatcherOn.
 func NewDisconnectWatcher(tasks *task.Supervisor) (*DisconnectWatcher, error) {
-	instance, err := epoll.Open()
+	return NewDisconnectWatcherOn(host.Host{}, tasks)
+}
+
+// NewDisconnectWatcherOn starts a watcher. Close stops it.
+func NewDisconnectWatcherOn(h host.Host, tasks *task.Supervisor) (*DisconnectWatcher, error) {
+	instance, err := epoll.OpenOn(h)
 	if err != nil {
 		return nil, err
 	}

@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/wire"
 )
 
 // All nested watches are notified, and canceling an inner one keeps the outer one.
 func TestNestedWatches(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewDisconnectWatcher(nil)
+	w, err := wire.NewDisconnectWatcherOn(host.Host{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/wire"
 )
@@ -412,7 +413,7 @@ func TestFirstReadSkipsPoller(t *testing.T) {
 
 func TestWatcher(t *testing.T) {
 	t.Parallel()
-	w, err := wire.NewDisconnectWatcher(nil)
+	w, err := wire.NewDisconnectWatcherOn(host.Host{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,22 +14,31 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // CPUSlots is a semaphore with GOMAXPROCS slots. It is safe for concurrent use.
 type CPUSlots struct {
 	freeSlots   chan struct{}
-	eventFD     *os.File // an eventfd(2) that counts released slots
+	eventFD     host.Descriptor // an eventfd(2) that counts released slots
 	eventFDConn syscall.RawConn
 }
 
-// New returns a CPUSlots with all slots free. The caller must close it.
+// New calls NewOn for the real machine.
+//
+// Deprecated: Use NewOn.
 func New() (*CPUSlots, error) {
+	return NewOn(host.Host{})
+}
+
+// NewOn returns a CPUSlots with all slots free. The caller must close it.
+func NewOn(h host.Host) (*CPUSlots, error) {
 	fd, err := unix.Eventfd(0, unix.EFD_NONBLOCK|unix.EFD_CLOEXEC)
 	if err != nil {
 		return nil, os.NewSyscallError("eventfd", err)
 	}
-	s := &CPUSlots{freeSlots: make(chan struct{}, runtime.GOMAXPROCS(0)), eventFD: os.NewFile(uintptr(fd), "yield")}
+	s := &CPUSlots{freeSlots: make(chan struct{}, runtime.GOMAXPROCS(0)), eventFD: h.Poll(fd, "yield")}
 	s.eventFDConn, _ = s.eventFD.SyscallConn() // fails only for a nil file
 	s.addFreeSlots(uint64(cap(s.freeSlots)))
 	go func() {

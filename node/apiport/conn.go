@@ -35,7 +35,7 @@ func (l limitedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{TCPConn: accepted.(*net.TCPConn), server: l.server}
+	c := &conn{tcpConn: accepted.(tcpConn), server: l.server}
 	network := ipOf(c.RemoteAddr()).WithZone("")
 	if network.Is6() { // one client usually has a whole /64
 		network = netip.PrefixFrom(network, 64).Masked().Addr()
@@ -44,9 +44,15 @@ func (l limitedListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
+// tcpConn is the part of *net.TCPConn that the server uses.
+type tcpConn interface {
+	net.Conn
+	CloseWrite() error
+}
+
 // conn is a client's connection, below TLS.
 type conn struct {
-	*net.TCPConn
+	tcpConn
 	server      *Server
 	owner       owner // guarded by connLimiter.mu
 	hasRead     bool
@@ -61,7 +67,7 @@ type owner struct {
 
 func (c *conn) setOwner(o owner) {
 	if evicted := c.server.conns.assign(c, o); evicted != nil {
-		_ = evicted.TCPConn.Close()
+		_ = evicted.tcpConn.Close()
 		c.server.logRejection(evicted.RemoteAddr().String(), "too many connections")
 	}
 }
@@ -70,7 +76,7 @@ var errPlainHTTP = errors.New("plain HTTP request")
 
 // Read implements net.Conn. It responds to plain HTTP, which net/http does only for some methods.
 func (c *conn) Read(p []byte) (int, error) {
-	n, err := c.TCPConn.Read(p)
+	n, err := c.tcpConn.Read(p)
 	isFirst := !c.hasRead && n > 0
 	if !isFirst {
 		return n, err
@@ -82,11 +88,11 @@ func (c *conn) Read(p []byte) (int, error) {
 	c.server.logRejection(c.RemoteAddr().String(), errPlainHTTP.Error())
 	const body = `{"error":{"code":"BadRequest","text":"this port of weir needs TLS; use https:// in the URL, ` +
 		`and revoke any token that was sent without it"}}` + "\n"
-	_, _ = io.WriteString(c.TCPConn, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: application/json\r\n"+
+	_, _ = io.WriteString(c.tcpConn, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Type: application/json\r\n"+
 		"Content-Length: "+strconv.Itoa(len(body))+"\r\n\r\n"+body)
 	// Closing with unread data would reset the connection, and the client could lose the response.
 	_ = c.CloseWrite()
-	_, _ = io.CopyN(io.Discard, c.TCPConn, maxHeaderBytes)
+	_, _ = io.CopyN(io.Discard, c.tcpConn, maxHeaderBytes)
 	return 0, errPlainHTTP
 }
 
@@ -95,13 +101,13 @@ func (c *conn) Write(p []byte) (int, error) {
 	if err := c.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
 		return 0, err
 	}
-	return c.TCPConn.Write(p)
+	return c.tcpConn.Write(p)
 }
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
 	c.server.conns.remove(c)
-	return c.TCPConn.Close()
+	return c.tcpConn.Close()
 }
 
 // connLimiter tracks the open connections. At a limit it evicts one rather than refuse the new one, so that no client can

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/admin"
@@ -47,6 +48,7 @@ type Options struct {
 	Bind        func(*listen.AddressSpec) (*os.File, error)
 	Log         *errorlog.Logger
 	Tasks       *task.Supervisor
+	Host        host.Host // a simulated one replaces Bind
 }
 
 // Server serves the API ports of a node. It has none until Prepare adds them, and accepts no connection until Serve is called.
@@ -59,7 +61,7 @@ type Server struct {
 	accepting  sync.WaitGroup
 	serving    atomic.Bool // false while another process has the node's state
 
-	mu      sync.Mutex
+	mu      task.SlowMutex
 	sockets []*socket
 	closed  bool
 }
@@ -119,7 +121,7 @@ func (s *Server) startAccepting() error {
 		if socket.listener != nil {
 			continue
 		}
-		l, err := net.FileListener(socket.file)
+		l, err := socket.newListener(s.opts.Host)
 		if err != nil {
 			errs = append(errs, err)
 			continue

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/fdpass"
 )
@@ -19,8 +20,15 @@ import (
 // socket is a listening socket.
 type socket struct {
 	addr     netip.AddrPort
-	file     *os.File
+	file     *os.File     // nil on a simulated machine
 	listener net.Listener // a duplicate of file; nil while this process does not accept
+}
+
+func (s *socket) newListener(h host.Host) (net.Listener, error) {
+	if h.IsSimulated() {
+		return h.Listen("tcp", s.addr.String())
+	}
+	return net.FileListener(s.file)
 }
 
 func (s *socket) stopAccepting() {
@@ -140,6 +148,13 @@ func (s *Server) Prepare(listens []config.APIListen) (*Change, error) {
 // open returns a listening socket. When a port changes between a wildcard and single addresses, the old and the new sockets must
 // coexist until the commit, which Linux allows if all have SO_REUSEPORT during the bind.
 func (s *Server) open(addr netip.AddrPort, current []*socket) (*socket, error) {
+	if s.opts.Host.IsSimulated() {
+		l, err := s.opts.Host.Listen("tcp", addr.String())
+		if err != nil {
+			return nil, err
+		}
+		return &socket{addr: addr}, l.Close()
+	}
 	spec := &listen.AddressSpec{Addr: addr}
 	for _, old := range current {
 		if covers(old.addr, addr) || covers(addr, old.addr) {

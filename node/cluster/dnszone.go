@@ -17,12 +17,7 @@ func (c *Cluster) startDNSServer() error {
 		return nil
 	}
 	conf := c.Config().DNS
-	udp, err := c.opts.BindDNSSocket(&listen.AddressSpec{Addr: conf.Listen, UDP: true})
-	if err != nil {
-		return err
-	}
-	defer udp.Close()
-	packets, err := net.FilePacketConn(udp)
+	packets, err := c.listenDNSUDP(conf.Listen)
 	if err != nil {
 		return err
 	}
@@ -36,7 +31,22 @@ func (c *Cluster) startDNSServer() error {
 	return nil
 }
 
+func (c *Cluster) listenDNSUDP(at netip.AddrPort) (net.PacketConn, error) {
+	if h := c.startupResources.host; h.IsSimulated() {
+		return h.ListenPacket("udp", at.String())
+	}
+	udp, err := c.opts.BindDNSSocket(&listen.AddressSpec{Addr: at, UDP: true})
+	if err != nil {
+		return nil, err
+	}
+	defer udp.Close()
+	return net.FilePacketConn(udp)
+}
+
 func (c *Cluster) listenDNSTCP(at netip.AddrPort) (net.Listener, error) {
+	if h := c.startupResources.host; h.IsSimulated() {
+		return h.Listen("tcp", at.String())
+	}
 	spec := &listen.AddressSpec{Addr: at}
 	tcp, err := c.opts.BindDNSSocket(spec)
 	if err != nil {

@@ -147,7 +147,7 @@ func (l *Link) dialTCP(ctx context.Context, addr, protocol string) (net.Conn, er
 	if protocol == protocolRaft { // enable TCP keepalive for Raft, so that a dead node is detected even while only waiting for its response
 		d.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second}
 	}
-	raw, err := d.DialContext(ctx, "tcp", addr)
+	raw, err := l.opts.Host.Dialer(d)(ctx, "tcp", addr)
 	if failed, ok := errors.AsType[*net.OpError](err); ok {
 		failed.Source = nil // omit the source address from the error: it has no port yet
 	}
