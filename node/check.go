@@ -10,10 +10,10 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/apiport"
 	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/cluster"
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/privsep"
@@ -53,7 +53,7 @@ func Check(o Options, c CheckOptions) error {
 		return fmt.Errorf("configuration file %s: %w", file, err)
 	}
 	if !c.Quiet {
-		logger.warnOfRuntimeOverrides(cfg)
+		logger.warnOfRuntimeOverrides(o.Host, cfg)
 		logger.printf("configuration file %s test is successful", file)
 	}
 	if c.DumpWriter != nil {
@@ -115,7 +115,7 @@ func (o *Options) checkFilesCanBeOpened(cfg *config.Config, set *errorlog.Output
 	if err != nil {
 		return err
 	}
-	b, err := o.NewBalancer(BalancerOptions{Logs: set, Log: logger.errorLogger(), Version: o.Version})
+	b, err := o.NewBalancer(BalancerOptions{Logs: set, Log: logger.errorLogger(), Host: o.Host, Version: o.Version})
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
@@ -127,13 +127,13 @@ const listRuntimeChangesTimeout = 2 * time.Second
 
 // warnOfRuntimeOverrides warns on stderr about changes made at run time that override the configuration cfg. It gets them from
 // the running weir or, if there is none, from the data directory.
-func (l *nodeLogger) warnOfRuntimeOverrides(cfg *config.Config) {
+func (l *nodeLogger) warnOfRuntimeOverrides(h host.Host, cfg *config.Config) {
 	if len(cfg.Upstreams()) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), listRuntimeChangesTimeout)
 	defer cancel()
-	changes, err := servers.OverridesEndpoint.Call(ctx, &control.Client{SocketPath: controlSocketPath(cfg)}, nil)
+	changes, err := servers.OverridesEndpoint.Call(ctx, controlClient(h, cfg), nil)
 	if err != nil && cfg.Data != "" {
 		changes = servers.OverridesFromDataDir(cfg.Data)
 	}

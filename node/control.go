@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
@@ -37,13 +38,24 @@ func (n *Node) openControl() (err error) {
 	if !isPIDFile(n.pidFile) {
 		return nil
 	}
-	listener, err := n.listenBesidePIDFile()
-	if err != nil {
+	if err := n.openSocketBesidePIDFile(admin.RoleLocal); err != nil {
 		n.logger.logf(errorlog.Warn, `failed to create the control socket: %s; "weir -s reload" cannot report whether a reload succeeded`, err)
 		return nil
 	}
-	n.controlSocket, err = n.openControlSocket(control.Options{Listener: listener})
-	n.socketBesidePIDFile = n.controlSocket
+	n.controlSocket = n.socketBesidePIDFile
+	return nil
+}
+
+// openSocketBesidePIDFile opens n.socketBesidePIDFile, on which root and the user of this process have the given role.
+func (n *Node) openSocketBesidePIDFile(ownerRole admin.Role) (err error) {
+	o := control.Options{Path: pidfile.ControlSocketPath(n.pidFile), OwnerRole: ownerRole}
+	if !n.opts.Host.IsSimulated() { // a simulated node has no privileged process, and shares the path with no other process
+		o.Listener, err = n.listenBesidePIDFile()
+		if err != nil {
+			return err
+		}
+	}
+	n.socketBesidePIDFile, err = n.openControlSocket(o)
 	return err
 }
 
@@ -60,6 +72,7 @@ func (n *Node) listenBesidePIDFile() (*net.UnixListener, error) {
 
 // openControlSocket opens a control socket for this node, on the path or the listener of o.
 func (n *Node) openControlSocket(o control.Options) (*control.Socket, error) {
+	o.Host = n.opts.Host
 	o.Table = n.admin.Table
 	o.Tasks = n.tasks
 	o.Audit = n.admin.Env.Audit
@@ -162,34 +175,39 @@ func controlSocketBesidePIDFile(cfg *config.Config) bool {
 	return cfg.DataIsDefault && isPIDFile(cfg.PID)
 }
 
+// controlClient returns a client for the control socket of the weir that runs cfg.
+func controlClient(h host.Host, cfg *config.Config) *control.Client {
+	return &control.Client{Host: h, SocketPath: controlSocketPath(h, cfg)}
+}
+
 // controlSocketPath returns the path of the control socket of the weir that runs cfg; see openControl.
-func controlSocketPath(cfg *config.Config) string {
+func controlSocketPath(h host.Host, cfg *config.Config) string {
 	besidePIDFile := pidfile.ControlSocketPath(cfg.PID)
 	if cfg.Data == "" || controlSocketBesidePIDFile(cfg) || usesViewerSocket(cfg) {
 		return besidePIDFile
 	}
 	inDataDir := control.SocketPath(cfg.Data)
-	if _, err := os.Lstat(besidePIDFile); err != nil || !isPIDFile(cfg.PID) || acceptsConnections(inDataDir) {
+	if _, err := os.Lstat(besidePIDFile); err != nil || !isPIDFile(cfg.PID) || acceptsConnections(h, inDataDir) {
 		return inDataDir
 	}
-	if runsConfigFile(besidePIDFile, cfg.File) { // the data directory could not be written at startup
+	if runsConfigFile(h, besidePIDFile, cfg.File) { // the data directory could not be written at startup
 		return besidePIDFile
 	}
 	return inDataDir
 }
 
 // acceptsConnections reports whether a process listens on a control socket.
-func acceptsConnections(socket string) bool {
+func acceptsConnections(h host.Host, socket string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
 	defer cancel()
-	_, err := admin.IndexEndpoint.Call(ctx, &control.Client{SocketPath: socket}, nil)
+	_, err := admin.IndexEndpoint.Call(ctx, &control.Client{Host: h, SocketPath: socket}, nil)
 	return !errors.As(err, new(*control.UnreachableError))
 }
 
 // runsConfigFile reports whether a weir that was started with the configuration file responds on the socket.
-func runsConfigFile(socket, file string) bool {
+func runsConfigFile(h host.Host, socket, file string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
 	defer cancel()
-	running, err := lifecycle.ConfigEndpoint.Call(ctx, &control.Client{SocketPath: socket}, nil)
+	running, err := lifecycle.ConfigEndpoint.Call(ctx, &control.Client{Host: h, SocketPath: socket}, nil)
 	return err == nil && sameFile(running.File, file)
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/pidfile"
 )
@@ -47,7 +46,7 @@ func (o *Options) locateInstance() (*RunningInstance, error) {
 			cfg.PID = DefaultPIDFile
 		}
 	}
-	return &RunningInstance{ControlSocket: controlSocketPath(cfg), ConfigLoadErr: problem, cfg: cfg}, nil
+	return &RunningInstance{ControlSocket: controlSocketPath(o.Host, cfg), ConfigLoadErr: problem, cfg: cfg}, nil
 }
 
 // socketProbeTimeout bounds the wait for a response from each candidate control socket.
@@ -82,7 +81,7 @@ func (o *Options) findRunningInstancePaths() *config.Config {
 	}
 	for i, c := range append(named, candidateConfigs([]string{o.defaultPaths.pidFile}, []string{config.DefaultStateDir})...) {
 		ctx, cancel := context.WithTimeout(context.Background(), socketProbeTimeout)
-		running, err := lifecycle.ConfigEndpoint.Call(ctx, &control.Client{SocketPath: controlSocketPath(c)}, nil)
+		running, err := lifecycle.ConfigEndpoint.Call(ctx, controlClient(o.Host, c), nil)
 		cancel()
 		switch {
 		case err == nil && sameFile(running.File, o.ConfigFile):

@@ -8,17 +8,17 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/runas"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
-	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/privsep"
 )
 
 // sharedSource serves the http and stream blocks of the cluster's shared configuration, or those of the local file until
 // the first version is applied. It implements configSource.
-type sharedSource struct{}
+type sharedSource struct{ host host.Host }
 
 const (
 	msgLocalBlocksIgnored = `the http and stream blocks of %s are not used, because the cluster has a shared configuration; ` +
@@ -107,10 +107,10 @@ const sharedConfigQueryTimeout = 10 * time.Second
 
 // check fetches the current version from the running weir, which alone has it, and parses it together with local. The
 // files that directives name are not available, so they are not tested.
-func (sharedSource) check(local *config.Config, logger *nodeLogger) (*config.Config, error) {
+func (s sharedSource) check(local *config.Config, logger *nodeLogger) (*config.Config, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), sharedConfigQueryTimeout)
 	defer cancel()
-	current, err := rollout.ShowEndpoint.Call(ctx, &control.Client{SocketPath: controlSocketPath(local)}, admin.Params{"version": "0"})
+	current, err := rollout.ShowEndpoint.Call(ctx, controlClient(s.host, local), admin.Params{"version": "0"})
 	if err != nil {
 		logger.logf(errorlog.Notice, "the shared configuration was not tested: %v", err)
 		return local, nil

@@ -22,7 +22,7 @@ import (
 )
 
 // Signal sends a -s signal (stop, quit, reopen, reload) to the process in the configured pid file. It prints any error
-// to stderr before returning it.
+// to stderr before returning it. On a simulated Host, it fails unless the control socket takes the command.
 func Signal(o Options, name string) error {
 	if err := o.validate(); err != nil {
 		return err
@@ -41,7 +41,7 @@ func Signal(o Options, name string) error {
 	logger := openNodeLogger(&o, set)
 	location, err := o.locateInstance()
 	if err == nil && usesViewerSocket(location.cfg) {
-		return errors.Join(refuseViewerSignal(location.cfg, name, logger), logger.close())
+		return errors.Join(o.refuseViewerSignal(location.cfg, name, logger), logger.close())
 	}
 	if err == nil && name == "reload" {
 		err = location.ConfigLoadErr
@@ -55,14 +55,14 @@ func Signal(o Options, name string) error {
 	}
 	err = o.deliverSignal(location.cfg, name, sig, set, logger)
 	if err == nil && name == "reload" {
-		logger.warnOfRuntimeOverrides(location.cfg)
+		logger.warnOfRuntimeOverrides(o.Host, location.cfg)
 	}
 	return errors.Join(err, logger.close())
 }
 
 // refuseViewerSignal prints why a viewer cannot send a -s command. It lets the node refuse those that it can, for its audit log.
-func refuseViewerSignal(cfg *config.Config, name string, logger *nodeLogger) error {
-	err, handled := tryControlSocket(cfg, name, logger)
+func (o *Options) refuseViewerSignal(cfg *config.Config, name string, logger *nodeLogger) error {
+	err, handled := o.tryControlSocket(cfg, name, logger)
 	if !handled {
 		err = fmt.Errorf(`only root and the user that weir runs as may send signals; use "sudo weir -s %s"`, name)
 	}
@@ -90,7 +90,7 @@ func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Sig
 		return err
 	}
 	logger.logf(errorlog.Notice, "signal process started")
-	if result, handled := tryControlSocket(cfg, name, logger); handled {
+	if result, handled := o.tryControlSocket(cfg, name, logger); handled {
 		if result != nil {
 			for line := range strings.Lines(result.Error()) { // print only to stderr: the running weir has already logged the error
 				logger.printf("[emerg] %s", strings.TrimSuffix(line, "\n"))
@@ -99,11 +99,11 @@ func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Sig
 		return result
 	}
 	if sig == syscall.SIGTERM || sig == syscall.SIGQUIT {
-		if err := stopOldProcess(cfg, sig == syscall.SIGTERM); err != nil {
+		if err := o.stopOldProcess(cfg, sig == syscall.SIGTERM); err != nil {
 			logger.logf(errorlog.Error, "failed to stop the old process of the upgrade, which may still be running: %s", err)
 		}
 	}
-	if err := sendSignal(cfg.PID, sig); err != nil {
+	if err := o.sendSignal(cfg.PID, sig); err != nil {
 		level := errorlog.Error
 		if errors.Is(err, errKillFailed) {
 			level = errorlog.Alert
@@ -119,8 +119,8 @@ func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Sig
 
 // tryControlSocket sends reload or reopen through the control socket. handled is false if no weir, or an older version,
 // is listening.
-func tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (result error, handled bool) {
-	client := &control.Client{SocketPath: controlSocketPath(cfg)}
+func (o *Options) tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (result error, handled bool) {
+	client := controlClient(o.Host, cfg)
 	reload := func(ctx context.Context) error {
 		result, err := lifecycle.ReloadEndpoint.Call(ctx, client, nil)
 		for _, line := range result.NotApplied {
@@ -152,7 +152,7 @@ func tryControlSocket(cfg *config.Config, name string, logger *nodeLogger) (resu
 // stopOldProcess asks the new process of a binary upgrade to stop the old process, which would otherwise roll back and
 // keep serving. If the new process is not ready yet, stopOldProcess waits for it, unless immediate is set: an immediate
 // stop then ends both processes anyway.
-func stopOldProcess(cfg *config.Config, immediate bool) error {
+func (o *Options) stopOldProcess(cfg *config.Config, immediate bool) error {
 	deadline := time.Now().Add(lifecycle.DefaultUpgradeTimeout)
 	for time.Now().Before(deadline) {
 		old, err := pidfile.Read(pidfile.OldProcessPath(cfg.PID))
@@ -169,7 +169,7 @@ func stopOldProcess(cfg *config.Config, immediate bool) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), controlSocketHangTimeout)
 	defer cancel()
-	client := &control.Client{SocketPath: controlSocketPath(cfg)}
+	client := controlClient(o.Host, cfg)
 	_, err := lifecycle.StopOldProcessEndpoint.Send(ctx, client, nil, lifecycle.StopOldProcessRequest{Immediate: immediate})
 	return err
 }
@@ -213,10 +213,13 @@ func unresponsiveError(cfg *config.Config, name string) error {
 var errKillFailed = errors.New("kill")
 
 // sendSignal sends sig to the process in a pid file.
-func sendSignal(name string, sig syscall.Signal) error {
+func (o *Options) sendSignal(name string, sig syscall.Signal) error {
 	pid, err := pidfile.Read(name)
 	if err != nil {
 		return err
+	}
+	if o.Host.IsSimulated() { // the PID is that of the whole simulation
+		return fmt.Errorf("cannot send signal %d on a simulated machine", int(sig))
 	}
 	if err := privsep.Kill(pid, sig); err != nil {
 		return fmt.Errorf("%w(%d, %d) failed (%w)", errKillFailed, pid, int(sig), errno.Of(err))

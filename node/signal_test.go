@@ -21,7 +21,7 @@ func TestSendSignal(t *testing.T) {
 	if err := pidfile.Write(name, os.Getpid()); err != nil {
 		t.Fatal(err)
 	}
-	if err := sendSignal(name, syscall.SIGUSR1); err != nil {
+	if err := new(Options).sendSignal(name, syscall.SIGUSR1); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -34,7 +34,7 @@ func TestSendSignal(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := "kill(" + strconv.Itoa(unusedPID) + ", 1) failed (3: No such process)"
-	if err := sendSignal(name, syscall.SIGHUP); err == nil || err.Error() != want {
+	if err := new(Options).sendSignal(name, syscall.SIGHUP); err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}
 }

@@ -28,7 +28,7 @@ func (o *Options) sourceOf(local *config.Config) configSource {
 	case o.Ingress != nil:
 		return ingressSource{}
 	case local.Shared != nil:
-		return sharedSource{}
+		return sharedSource{host: o.Host}
 	}
 	return fileSource{}
 }

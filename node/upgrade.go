@@ -135,7 +135,7 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 
 // controlSocketPaths returns the paths at which clients reach this node.
 func (n *Node) controlSocketPaths() []string {
-	paths := []string{controlSocketPath(n.cfg)}
+	paths := []string{controlSocketPath(n.opts.Host, n.cfg)}
 	if n.viewerGroup.Name != "" {
 		paths = append(paths, pidfile.ControlSocketPath(n.pidFile))
 	}

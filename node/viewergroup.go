@@ -52,12 +52,7 @@ func (n *Node) admitViewers() error {
 	}
 	path := pidfile.ControlSocketPath(n.pidFile)
 	if n.socketBesidePIDFile == nil {
-		listener, err := n.listenBesidePIDFile()
-		if err != nil {
-			return err
-		}
-		n.socketBesidePIDFile, err = n.openControlSocket(control.Options{Listener: listener, OwnerRole: admin.RoleViewer})
-		if err != nil {
+		if err := n.openSocketBesidePIDFile(admin.RoleViewer); err != nil {
 			return err
 		}
 		n.socketBesidePIDFile.Serve()

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"syscall"
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
@@ -23,7 +24,7 @@ type ViewerGroup struct {
 
 // accessListener decides who may connect, and with which role.
 type accessListener struct {
-	*net.UnixListener
+	net.Listener
 	isOwner   func(uid int) bool // root and the user of this process
 	ownerRole admin.Role
 	log       func(text string)
@@ -36,20 +37,27 @@ type accessListener struct {
 	guests  map[*authenticatedConn]int // the connections of users other than the owner, each with the UID that it counts against
 }
 
-func newAccessListener(l *net.UnixListener, ownerRole admin.Role, log func(text string)) *accessListener {
+func newAccessListener(l net.Listener, ownerRole admin.Role, log func(text string)) *accessListener {
 	self := os.Geteuid()
 	return &accessListener{
-		UnixListener: l,
-		isOwner:      func(uid int) bool { return uid == 0 || uid == self },
-		ownerRole:    ownerRole,
-		log:          log,
-		guests:       map[*authenticatedConn]int{},
+		Listener:  l,
+		isOwner:   func(uid int) bool { return uid == 0 || uid == self },
+		ownerRole: ownerRole,
+		log:       log,
+		guests:    map[*authenticatedConn]int{},
 	}
+}
+
+// unixConn is an accepted connection: a *net.UnixConn, or its counterpart on a simulated machine.
+type unixConn interface {
+	net.Conn
+	syscall.Conn
+	CloseWrite() error // net/http uses it, so that a client can read the refusal of a request that it is still sending
 }
 
 // authenticatedConn is a connection with the user that opened it.
 type authenticatedConn struct {
-	*net.UnixConn
+	unixConn
 	listener  *accessListener
 	uid       int // of the user under whose name its requests are recorded
 	role      admin.Role
@@ -66,18 +74,19 @@ func (c *authenticatedConn) Close() error {
 	c.listener.mu.Lock()
 	delete(c.listener.guests, c)
 	c.listener.mu.Unlock()
-	return c.UnixConn.Close()
+	return c.unixConn.Close()
 }
 
 // Accept returns the next connection that is admitted, as a *authenticatedConn.
 func (l *accessListener) Accept() (net.Conn, error) {
 	for {
-		accepted, err := l.AcceptUnix()
+		accepted, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		if p, err := peerOf(accepted); err == nil {
-			c := &authenticatedConn{UnixConn: accepted, listener: l, uid: p.uid}
+		conn := accepted.(unixConn)
+		if p, err := peerOf(conn); err == nil {
+			c := &authenticatedConn{unixConn: conn, listener: l, uid: p.uid}
 			err := l.admit(c, p)
 			if err == nil {
 				return c, nil
@@ -141,7 +150,7 @@ func (l *accessListener) setViewerGroup(group ViewerGroup) {
 	}
 	l.viewers = group
 	for c := range l.guests {
-		_ = c.UnixConn.Close() // the HTTP server notices that, and closes c
+		_ = c.unixConn.Close() // the HTTP server notices that, and closes c
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/admin"
 )
 
@@ -19,7 +20,7 @@ func newGuestListener(t *testing.T, log func(string)) *accessListener {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	socket, err := listen(SocketPath(dir))
+	socket, err := listen(host.Host{}, SocketPath(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +132,7 @@ func TestExitedPeerIsNotMistakenForAnotherProcess(t *testing.T) {
 	}
 	defer self.Close()
 	for _, want := range []bool{false, true} {
-		c, err := l.AcceptUnix()
+		c, err := l.Listener.(*net.UnixListener).AcceptUnix()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/runas"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/admin/compat"
@@ -23,8 +24,9 @@ import (
 // Client sends requests to a node's control socket, or over the network. A request fails with an *admin.Error if the node rejects
 // it, and with an *UnreachableError if it cannot connect. Set the fields before the first use.
 type Client struct {
-	SocketPath string  // socket path
-	Remote     *Remote // if not nil, it is used instead of the socket
+	Host       host.Host // the machine that has the socket
+	SocketPath string    // socket path
+	Remote     *Remote   // if not nil, it is used instead of the socket
 	// RequestID is the idempotency key of writes: a retried write is applied at most once. If empty, each call gets a
 	// new ID.
 	RequestID string
@@ -248,9 +250,9 @@ func (c *call) decode(p protocol, response *http.Response) error {
 }
 
 func (c *Client) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	conn, err := dialRetryingDuringUpgrade(ctx, c.SocketPath, func() (conn net.Conn, err error) {
+	conn, err := dialRetryingDuringUpgrade(ctx, c.Host, c.SocketPath, func() (conn net.Conn, err error) {
 		err = runas.RetryAsOwner(c.SocketPath, func() error {
-			conn, err = new(net.Dialer).DialContext(ctx, "unix", c.SocketPath)
+			conn, err = c.Host.Dial(ctx, "unix", c.SocketPath)
 			return err
 		})
 		return conn, err

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 
@@ -23,23 +24,23 @@ const handoverRetryInterval = 20 * time.Millisecond
 
 // upgradeMarkerSocketAddr returns the address of the abstract socket that signals an upgrade in progress. Equivalent paths
 // of a control socket yield the same address.
-func upgradeMarkerSocketAddr(path string) *net.UnixAddr {
+func upgradeMarkerSocketAddr(path string) string {
 	if dir, err := os.Stat(filepath.Dir(path)); err == nil {
 		stat := dir.Sys().(*syscall.Stat_t)
 		path = fmt.Sprint(stat.Dev, ":", stat.Ino, ":", filepath.Base(path))
 	}
-	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprintf("@weir-upgrade-%x", sha256.Sum256([]byte(path)))}
+	return fmt.Sprintf("@weir-upgrade-%x", sha256.Sum256([]byte(path)))
 }
 
 // MarkUpgradeInProgress signals that an upgrade is in progress, so that clients wait for the control socket at path instead of
 // failing. Closing the result ends this.
 func MarkUpgradeInProgress(path string) (io.Closer, error) {
-	return net.ListenUnixgram("unixgram", upgradeMarkerSocketAddr(path))
+	return host.Host{}.ListenPacket("unixgram", upgradeMarkerSocketAddr(path)) // only a real process can be upgraded
 }
 
 // dialRetryingDuringUpgrade calls dial, and retries for up to admin.DefaultUpgradeTimeout while the socket is missing because of an
 // upgrade.
-func dialRetryingDuringUpgrade(ctx context.Context, path string, dial func() (net.Conn, error)) (net.Conn, error) {
+func dialRetryingDuringUpgrade(ctx context.Context, h host.Host, path string, dial func() (net.Conn, error)) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, lifecycle.DefaultUpgradeTimeout)
 	defer cancel()
 	for {
@@ -47,7 +48,7 @@ func dialRetryingDuringUpgrade(ctx context.Context, path string, dial func() (ne
 		if !errors.Is(err, syscall.ENOENT) && !errors.Is(err, syscall.ECONNREFUSED) {
 			return conn, err
 		}
-		marker, markerErr := net.DialUnix("unixgram", nil, upgradeMarkerSocketAddr(path))
+		marker, markerErr := h.Dial(context.WithoutCancel(ctx), "unixgram", upgradeMarkerSocketAddr(path))
 		if markerErr != nil {
 			return dial() // no upgrade is in progress; dial once more in case one has just ended
 		}

@@ -3,7 +3,6 @@ package control
 import (
 	"errors"
 	"math"
-	"net"
 	"os"
 	"slices"
 	"strconv"
@@ -25,7 +24,7 @@ type peer struct {
 func (p *peer) isInGroup(gid int) bool { return slices.Contains(p.groups, uint32(gid)) }
 
 // peerOf identifies the peer of c. It must be called right after the accept, while the process is likely to exist.
-func peerOf(c *net.UnixConn) (p peer, err error) {
+func peerOf(c syscall.Conn) (p peer, err error) {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return p, err

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/admin/compat"
@@ -19,6 +20,7 @@ import (
 
 // Options configures a Socket.
 type Options struct {
+	Host     host.Host         // the machine on which Open creates the socket
 	Path     string            // socket path
 	Listener *net.UnixListener // existing listener, or nil for Open to create one
 	Table    *admin.Table
@@ -43,10 +45,10 @@ type Socket struct {
 
 // Open creates the socket. Only root and the user of this process may connect. Connections wait until Serve is called.
 func Open(o Options) (*Socket, error) {
-	l := o.Listener
-	if l == nil {
+	var l net.Listener = o.Listener
+	if o.Listener == nil {
 		var err error
-		l, err = listen(o.Path)
+		l, err = listen(o.Host, o.Path)
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // SocketName is the name of the socket in the data directory.
@@ -22,17 +24,16 @@ func SocketPath(data string) string { return filepath.Join(data, SocketName) }
 
 // listen creates the socket with mode 0600. It replaces a stale socket left by a dead process, but not one that is in
 // use.
-func listen(path string) (*net.UnixListener, error) {
+func listen(h host.Host, path string) (net.Listener, error) {
 	if len(path) > maxSocketPathLen {
 		return nil, fmt.Errorf("control socket path %q is too long: %d bytes, the limit is %d", path, len(path), maxSocketPathLen)
 	}
-	addr := &net.UnixAddr{Name: path, Net: "unix"}
-	l, err := net.ListenUnix("unix", addr)
+	l, err := h.Listen("unix", path)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		if err := unlinkStale(addr); err != nil {
+		if err := unlinkStale(h, path); err != nil {
 			return nil, err
 		}
-		l, err = net.ListenUnix("unix", addr)
+		l, err = h.Listen("unix", path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("bind() to unix:%s failed (%w)", path, errno.Of(err))
@@ -45,19 +46,23 @@ func listen(path string) (*net.UnixListener, error) {
 }
 
 // unlinkStale removes a socket that no process listens on.
-func unlinkStale(addr *net.UnixAddr) error {
-	if info, err := os.Lstat(addr.Name); err == nil && info.Mode().Type() != os.ModeSocket {
-		return fmt.Errorf("cannot create control socket %q: a file that is not a socket exists at this path", addr.Name)
+func unlinkStale(h host.Host, path string) error {
+	if info, err := os.Lstat(path); err == nil && info.Mode().Type() != os.ModeSocket {
+		return fmt.Errorf("cannot create control socket %q: a file that is not a socket exists at this path", path)
 	}
-	c, err := net.DialUnix("unix", nil, addr)
+	c, err := h.Dial(context.Background(), "unix", path)
 	if !errors.Is(err, syscall.ECONNREFUSED) {
 		if err == nil {
 			err = c.Close()
 		}
-		return errors.Join(fmt.Errorf("control socket %q is in use by another weir process", addr.Name), err)
+		return errors.Join(fmt.Errorf("control socket %q is in use by another weir process", path), err)
 	}
-	if err := os.Remove(addr.Name); err != nil {
-		return fmt.Errorf("unlink() %q failed (%w)", addr.Name, errno.Of(err))
+	err = h.AccessDisk(host.DiskChange, path)
+	if err == nil {
+		err = os.Remove(path)
+	}
+	if err != nil {
+		return fmt.Errorf("unlink() %q failed (%w)", path, errno.Of(err))
 	}
 	return nil
 }

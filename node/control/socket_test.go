@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // TestSocketPermissionsAndStaleFile checks that only the owner can open the socket, that a stale socket is replaced,
@@ -18,7 +20,7 @@ func TestSocketPermissionsAndStaleFile(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	path := SocketPath(dir)
-	live, err := listen(path)
+	live, err := listen(host.Host{}, path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,20 +28,20 @@ func TestSocketPermissionsAndStaleFile(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info, err)
 	}
-	if _, err := listen(path); err == nil || !strings.Contains(err.Error(), "in use by another weir") {
+	if _, err := listen(host.Host{}, path); err == nil || !strings.Contains(err.Error(), "in use by another weir") {
 		t.Errorf("listen on a live socket: got %v", err)
 	}
 	file := filepath.Join(dir, "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listen(file); err == nil || !strings.Contains(err.Error(), "not a socket") {
+	if _, err := listen(host.Host{}, file); err == nil || !strings.Contains(err.Error(), "not a socket") {
 		t.Errorf("listen on a regular file: got %v", err)
 	}
-	if _, err := listen(filepath.Join(dir, strings.Repeat("a", 120))); err == nil || !strings.Contains(err.Error(), "the limit is 107") {
+	if _, err := listen(host.Host{}, filepath.Join(dir, strings.Repeat("a", 120))); err == nil || !strings.Contains(err.Error(), "the limit is 107") {
 		t.Errorf("long path: %v", err)
 	}
-	if _, err := listen(filepath.Join(dir, "none", "s")); err == nil || !strings.Contains(err.Error(), "2: No such file or directory") {
+	if _, err := listen(host.Host{}, filepath.Join(dir, "none", "s")); err == nil || !strings.Contains(err.Error(), "2: No such file or directory") {
 		t.Errorf("missing directory: %v", err)
 	}
 	stale := filepath.Join(dir, "stale")
@@ -51,7 +53,7 @@ func TestSocketPermissionsAndStaleFile(t *testing.T) {
 	if err := dead.Close(); err != nil {
 		t.Fatal(err)
 	}
-	l, err := listen(stale)
+	l, err := listen(host.Host{}, stale)
 	if err != nil {
 		t.Fatalf("listen on a stale socket: %v", err)
 	}
