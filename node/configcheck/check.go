@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/confine"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/acme"
@@ -27,6 +28,8 @@ type Options struct {
 	Globals  string
 	LocalDir string // if set, a copy of the node's "local" directory
 	Force    bool   // see rollout.ApplyRequest
+
+	Host host.Host // the machine that runs the check
 }
 
 // checker holds the state of one check.
@@ -244,6 +247,7 @@ func (c *checker) load(files *bundle.Bundle) (*config.Config, error) {
 func (c *checker) compile(cfg *config.Config) bool {
 	var logged []error
 	options := lb.Options{
+		Host: c.Host,
 		Log: errorlog.NewFuncLogger(errorlog.Warn, func(_ errorlog.Level, _ uint64, message string) {
 			logged = append(logged, errors.New(message))
 		}),

@@ -262,13 +262,14 @@ func (j *Join) dial() (*seedClient, error) {
 		return nil, err
 	}
 	// Connect from the node's listen address, which is the one that firewalls and the "allow" directive check.
-	listener, err := net.Listen("tcp", netip.AddrPortFrom(j.Listen.Addr(), 0).String())
+	listener, err := j.host.Listen("tcp", netip.AddrPortFrom(j.Listen.Addr(), 0).String())
 	if err != nil {
 		return nil, fmt.Errorf("bind() to %s failed (%w)", j.Listen.Addr(), errno.Of(err))
 	}
 	client.link, err = transport.Open(transport.Options{
 		Listener: listener, Identity: identity, Cluster: j.Config.Cluster.Name, Secrets: []*transport.Secret{j.secret},
-		Log: func(string) {},
+		Host: j.host,
+		Log:  func(string) {},
 	})
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())

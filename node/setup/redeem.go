@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -177,11 +176,11 @@ func (j *Join) checkMachine() error {
 		}
 	}
 	for _, addr := range tcpAddrs {
-		if err := checkBind(addr, func() (io.Closer, error) { return net.Listen("tcp", addr.String()) }); err != nil {
+		if err := checkBind(addr, func() (io.Closer, error) { return j.host.Listen("tcp", addr.String()) }); err != nil {
 			return err
 		}
 	}
-	return checkBind(j.Listen, func() (io.Closer, error) { return net.ListenPacket("udp", j.Listen.String()) })
+	return checkBind(j.Listen, func() (io.Closer, error) { return j.host.ListenPacket("udp", j.Listen.String()) })
 }
 
 func checkBind(addr netip.AddrPort, bind func() (io.Closer, error)) error {
@@ -248,6 +247,7 @@ func (j *Join) askMembers(ctx context.Context, request JoinRequest) (*JoinRespon
 
 func (j *Join) askMember(ctx context.Context, addr string, request JoinRequest) (response JoinResponse, err error) {
 	client := transport.JoinClient{
+		Host:    j.host,
 		Cluster: j.Config.Cluster.Name,
 		CAKey:   j.token.CAKey,
 		Key:     ed25519.NewKeyFromSeed(j.token.Key),

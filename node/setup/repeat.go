@@ -22,7 +22,7 @@ func FindInit(o config.Options, name string, virtualIPs []string, node NodeOptio
 	if c.Name != name {
 		return nil, errOtherCluster(c)
 	}
-	p := &PendingFileChanges{Config: cfg, before: cfg}
+	p := &PendingFileChanges{Config: cfg, host: node.Host, before: cfg}
 	p.Listen, err = p.checkNodeOptions(node)
 	if err != nil {
 		return nil, err

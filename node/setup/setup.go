@@ -21,6 +21,7 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -29,7 +30,11 @@ import (
 const secretFile = "cluster.secret"
 
 // NodeOptions holds the directives that are specific to a node. An empty field selects the default.
-type NodeOptions struct{ Name, Listen, DataDir, APIListen string }
+type NodeOptions struct {
+	Name, Listen, DataDir, APIListen string
+
+	Host host.Host // the node's machine
+}
 
 // PendingFileChanges holds the validated edits that make this machine a cluster node: the blocks to add to its configuration,
 // and the secret file.
@@ -37,6 +42,7 @@ type PendingFileChanges struct {
 	Config *config.Config // the configuration with the cluster block
 	Listen netip.AddrPort // the cluster address that the node will listen on
 
+	host             host.Host
 	loadOptions      config.Options
 	before           *config.Config
 	oldText, newText []byte // the configuration file before and after the edits
@@ -92,7 +98,7 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 	if err != nil {
 		return nil, err
 	}
-	p := &PendingFileChanges{loadOptions: o, before: before, addsSharedBlock: t.SharedConfig && before.Shared == nil}
+	p := &PendingFileChanges{host: node.Host, loadOptions: o, before: before, addsSharedBlock: t.SharedConfig && before.Shared == nil}
 	if !t.IsSingleUse() {
 		p.secret, err = transport.SecretFromBytes(t.Secret)
 		if err != nil {

@@ -16,6 +16,8 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // A machine with a single-use join token lacks the cluster secret, so it cannot issue itself a node certificate. It connects with
@@ -107,6 +109,7 @@ func isRemoteAlert(err error) bool {
 
 // JoinClient calls the members of a cluster with a single-use join token.
 type JoinClient struct {
+	Host    host.Host
 	Cluster string
 	CAKey   ed25519.PublicKey // Secret.CAPublicKey of the cluster
 	Key     ed25519.PrivateKey
@@ -143,7 +146,7 @@ func (c *JoinClient) dial(ctx context.Context, addr string) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	d := net.Dialer{LocalAddr: sourceAddr(&net.TCPAddr{IP: c.From.AsSlice(), Zone: c.From.Zone()}, addr), Control: setDialOptions}
-	raw, err := d.DialContext(ctx, "tcp", addr)
+	raw, err := c.Host.Dialer(d)(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
