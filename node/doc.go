@@ -79,7 +79,7 @@
 // A change sent to any node, such as "weir upstream add" on a follower, is committed through Raft and applied on every
 // node:
 //
-//	1  request  cmd/weir/upstream.go calls the control socket through control/client.go
+//	1  request  cmd/weir/cli/upstream.go calls the control socket through control/client.go
 //	2  decode   admin/table.go finds the route, checks the role and decodes the body;
 //	            the route is in feature/servers/routes.go
 //	3  plan     admin/write.go catches up with all acknowledged changes, and

@@ -18,6 +18,7 @@ func unsupervisedGoroutines() map[string]string {
 	)
 	return map[string]string{
 		"cmd/weir":                             noNode,
+		"cmd/weir/cli":                         noNode,
 		"internal/roll":                        noNode,
 		"node cancelWhenUnresponsive":          noNode,
 		"node servePprof":                      "net/http recovers the panics of handlers",

@@ -61,6 +61,7 @@ func packageLayers() [][]string {
 		{"api", "node/apiport", "node/control", "node/replica"},
 		{"node/upgrade"},
 		{"node"},
+		{"cmd/weir/cli"},
 		{"cmd/entrypoint", "cmd/package", "cmd/weir"},
 	}
 }
@@ -83,7 +84,7 @@ func importAllowlists() map[string][]string {
 
 // compatUsers lists the files through which version 1 of the admin interfaces is reached.
 func compatUsers() []string {
-	return []string{"api/compat.go", "cmd/weir/output.go", "node/control/client.go", "node/control/server.go"}
+	return []string{"api/compat.go", "cmd/weir/cli/output.go", "node/control/client.go", "node/control/server.go"}
 }
 
 // independentPackages lists groups of packages that must not import each other.
@@ -214,7 +215,7 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"github.com/osrg/gobgp/v4/pkg/packet/bgp":  {"node/bgp"},
 		"github.com/mdlayher/ndp":                  {"node/vip"},
 		"golang.org/x/text":                        {"lb/variable"},
-		"golang.org/x/term":                        {"cmd/weir"},
+		"golang.org/x/term":                        {"cmd/weir/cli"},
 	}
 	for _, s := range h.files {
 		user := s.dir

@@ -133,7 +133,7 @@ func TestClusterKeepsItsIdentity(t *testing.T) {
 	t.Parallel()
 	testtier.Slow(t)
 	secret := t.TempDir() + "/secret"
-	if runKeygen([]string{secret}, io.Discard, io.Discard) != 0 {
+	if run([]string{"weir", "keygen", secret}, io.Discard, io.Discard) != 0 {
 		t.Fatal("no secret")
 	}
 	nodes := []*instance{newInstance(t), newInstance(t)}

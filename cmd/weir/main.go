@@ -3,12 +3,13 @@
 
 // Command weir is a load balancer that runs an nginx configuration; see `weir help`.
 //
-// This package parses the command line, implements the CLI commands, translates signals into commands for the node, and
-// errors into exit codes. Package node does everything else.
+// This package runs the server process: it starts the daemon and the helper processes, and translates signals into commands
+// for the node. Package cli parses the command line and implements the commands. Package node does everything else.
 package main
 
+//go:generate sh -c "go run . help --markdown >../../docs/reference/commands.md"
+
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -17,7 +18,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/cmd/weir/cli"
 	"github.com/weir-lb/weir/node"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/preflight"
@@ -52,39 +53,30 @@ func run(args []string, stdout, stderr io.Writer) int {
 		}
 		return exitCode(err)
 	}
-	if code, known := runCommand(args[1:], stdout, stderr); known {
-		return code
+	program := &cli.Program{
+		Name:    filepath.Base(args[0]),
+		Version: version,
+		Stdout:  stdout,
+		Stderr:  stderr,
+		Serve:   func(o node.Options) int { return runServerProcess(args, o, role) },
 	}
-	f, err := parseFlags(args[1:])
-	if err != nil {
-		fmt.Fprintf(stderr, "weir: %s\n", err)
-		return 1
-	}
-	if f.showVersion {
-		f.printVersion(stderr, filepath.Base(args[0]) == "nginx")
-		if !f.testConfig {
-			return 0
-		}
-	}
-	o := f.toNodeOptions(stderr)
+	return program.Run(args[1:])
+}
+
+// runServerProcess runs a node, or its privileged process, which has the same command line.
+func runServerProcess(args []string, o node.Options, role string) int {
+	o.PprofAddr = os.Getenv("WEIR_PPROF")
+	o.RaftStoreCheckCommand = raftStoreCheckCommand
+	o.TrialLoadCommand = trialLoadCommand
 	switch {
+	case o.Ingress != nil:
+		return serve(args, o, "")
 	case role == rolePrivileged:
 		// false: the new process must be our child; as a sibling (CLONE_PARENT) it would be a child of the serving
 		// process, which would not reap it.
 		o.UpgradeCommand = upgradeCommandFunc(args, false)
 		o.SystemdSupervised = os.Getenv(notifySocketEnvVar) != ""
 		return runPrivilegedProcess(o)
-	case f.signal != "" && f.localOption() == "" && os.Getenv(serverEnvVar) != "":
-		fmt.Fprintf(stderr, "weir: %s\n", needsLocalNodeError("-s "+f.signal, false))
-		return 1
-	case f.signal != "":
-		return exitCode(node.Signal(o, f.signal))
-	case f.testConfig:
-		c := node.CheckOptions{Quiet: f.quiet}
-		if f.dumpConfig {
-			c.DumpWriter = stdout
-		}
-		return exitCode(node.Check(o, c))
 	}
 	return serve(args, o, role)
 }
@@ -150,22 +142,6 @@ func upgradeCommandFunc(args []string, service bool) func(binary string) (*exec.
 		return newProcessCommand(binary, args, environment, service), nil
 	}
 }
-
-// toNodeOptions converts the command line to node options.
-func (f *nginxFlags) toNodeOptions(stderr io.Writer) node.Options {
-	return node.Options{
-		ConfigFile: cmp.Or(f.configFile, defaultConfigFile()), Prefix: f.prefix, GlobalDirectives: f.globalDirectives, ErrorLog: f.errorLog,
-		Version:                version,
-		Stderr:                 stderr,
-		PprofAddr:              os.Getenv("WEIR_PPROF"),
-		RaftStoreCheckCommand:  raftStoreCheckCommand,
-		TrialLoadCommand:       trialLoadCommand,
-		ManagesProcessSettings: true,
-	}
-}
-
-// defaultConfigFile returns the configuration file to use without -c.
-func defaultConfigFile() string { return cmp.Or(os.Getenv("WEIR_CONF"), config.DefaultFile) }
 
 // exitCode returns 1 for an error, which has already been printed, and otherwise 0.
 func exitCode(err error) int {

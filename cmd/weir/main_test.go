@@ -16,6 +16,19 @@ const timeout = time.Minute
 
 func TestMain(m *testing.M) { testbuild.Main(m) }
 
+// The exit codes that the manual promises.
+const (
+	exitChangeRejected = 1
+	exitUsage          = 2
+	exitUnreachable    = 3
+	exitUnhealthy      = 6
+)
+
+const (
+	explainUsage = "usage: weir explain [-c FILE]"
+	keygenUsage  = "usage: weir keygen [sticky] FILE"
+)
+
 const usage = `weir version: weir/` + version + `
 Usage: weir [-?hvVtTq] [-s signal] [-p prefix]
             [-e filename] [-c filename] [-g directives]
@@ -129,67 +142,11 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-func TestCommit(t *testing.T) {
-	t.Parallel()
-	for module, want := range map[string]string{
-		"":                                   "",
-		"(devel)":                            "",
-		"v0.1.0":                             "",
-		"v0.0.0-20261218231500-ff70aba01234": " (commit ff70aba01234 of 2026-12-18)",
-		"v0.1.1-0.20261218231500-ff70aba01234+dirty": " (commit ff70aba01234 of 2026-12-18, modified)",
-	} {
-		if got := commitSuffix(module); got != want {
-			t.Errorf("%s: %q, want %q", module, got, want)
-		}
-	}
-}
-
-func TestEmptyArguments(t *testing.T) {
-	t.Parallel()
-	tests := []struct {
-		args []string
-		err  string
-	}{
-		{[]string{""}, `invalid option: ""; run "weir help" for usage`},
-		{[]string{"-c", ""}, `option "-c" requires file name`},
-		{[]string{"-s", ""}, `option "-s" requires parameter`},
-	}
-	for _, tt := range tests {
-		if _, err := parseFlags(tt.args); err == nil || err.Error() != tt.err {
-			t.Errorf("%q: %v", tt.args, err)
-		}
-	}
-}
-
 func writeFile(t *testing.T, name, text string) {
 	t.Helper()
 	if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// FuzzParseFlags checks that accepted flags have a known signal and no empty values.
-func FuzzParseFlags(f *testing.F) {
-	f.Add("-tc\x00weir.conf")
-	f.Add("-sreload\x00-p\x00/x\x00-e/y")
-	f.Fuzz(func(t *testing.T, line string) {
-		args := strings.Split(line, "\x00")
-		got, err := parseFlags(args)
-		if err != nil {
-			if got != (nginxFlags{}) || err.Error() == "" {
-				t.Errorf("%q: %+v with error %v", args, got, err)
-			}
-			return
-		}
-		if (got.dumpConfig && !got.testConfig) || (got.showHelp && !got.showVersion) {
-			t.Errorf("%q: %+v", args, got)
-		}
-		for _, value := range []string{got.configFile, got.prefix, got.errorLog, got.globalDirectives, got.signal} {
-			if !strings.Contains(line, value) {
-				t.Errorf("%q: made up %q", args, value)
-			}
-		}
-	})
 }
 
 // TestOrdinaryUser checks that a user who cannot write root's paths gets instructions for running without them.

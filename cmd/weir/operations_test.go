@@ -257,3 +257,9 @@ func checkRefusedJoins(s *instance, created setupResult, subnet string) {
 		s.t.Fatalf("the files have changed:\n%s", s.read(s.conf))
 	}
 }
+
+// setupResult is what the tests use of the JSON output of `weir cluster init`.
+type setupResult struct {
+	Address string `json:"address"`
+	Token   string `json:"token"`
+}

@@ -329,7 +329,7 @@ func TestGossipPortInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	if code := runKeygen([]string{s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
+	if code := run([]string{"weir", "keygen", s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
 		t.Fatal("no secret")
 	}
 	s.write("one", "user nobody; cluster { name shop; node lb1; listen "+taken.LocalAddr().String()+

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -21,7 +20,6 @@ import (
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
-	"github.com/weir-lb/weir/node/control"
 )
 
 // statefulInstance has every kind of runtime state: learned sessions, keyval zones, admin state and health.
@@ -56,7 +54,7 @@ func newStatefulInstance(t *testing.T, main string) *statefulInstance {
 	}
 	if strings.Contains(main, "cluster") {
 		main = strings.ReplaceAll(main, "CLUSTER", loopback.FreePortRange(t, 2).String())
-		if code := runKeygen([]string{s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
+		if code := run([]string{"weir", "keygen", s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
 			t.Fatal("no secret")
 		}
 	}
@@ -410,18 +408,6 @@ func TestUpgradeRollsBackHungProcess(t *testing.T) {
 		t.Errorf("process %d serves, the pid file names %d, want %d", c.pid, s.servingPID(), old)
 	}
 	s.eventually("exit of the hung process", func() bool { return s.exited(pid) }) // its sockets close before it has exited
-}
-
-// TestUpgradeOutlastsCommandTimeout checks that --watch may be longer than the timeout that other commands have.
-func TestUpgradeOutlastsCommandTimeout(t *testing.T) {
-	t.Parallel()
-	s := newUpgradeInstance(t, "")
-	ctx, cancel := context.WithTimeout(t.Context(), 0)
-	defer cancel()
-	e := &commandInvocation{client: &control.Client{SocketPath: s.dir + "/weir.control.sock"}, out: io.Discard, opts: commandOptions{rollbackWindow: "10ms"}}
-	if err := runUpgrade(ctx, e); err != nil {
-		t.Error(err)
-	}
 }
 
 // TestCommandsWaitForHandover runs commands while neither process has the control socket.

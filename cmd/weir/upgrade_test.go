@@ -79,7 +79,7 @@ func newUpgradeInstance(t *testing.T, main string) *upgradeInstance {
 	s := &upgradeInstance{instance: newInstance(t), address: loopback.FreeAddr(t).String()}
 	if strings.Contains(main, "cluster") {
 		main = strings.ReplaceAll(main, "CLUSTER", loopback.FreePortRange(t, 2).String())
-		if code := runKeygen([]string{s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
+		if code := run([]string{"weir", "keygen", s.dir + "/secret"}, io.Discard, io.Discard); code != 0 {
 			t.Fatal("no secret")
 		}
 	}

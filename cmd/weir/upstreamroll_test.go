@@ -22,19 +22,6 @@ import (
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 
-func TestExpandPlaceholders(t *testing.T) {
-	t.Parallel()
-	for address, want := range map[string]string{
-		"10.0.0.7:8080":       "10.0.0.7:8080|10.0.0.7|8080|{other}",
-		"[::1]:80":            "[::1]:80|::1|80|{other}",
-		"unix:/run/{port} $a": "unix:/run/{port} $a|/run/{port} $a||{other}",
-	} {
-		if got := expandPlaceholders("{address}|{host}|{port}|{other}", address); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
 // startTunnelBackend starts a backend that responds with its name, and holds upgraded connections until the client closes them.
 func startTunnelBackend(t *testing.T, name string) (addr string) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/monitor"
+)
+
+// requestFilter holds the options of `weir requests`.
+type requestFilter struct {
+	status, node, host, upstream, client, search, limit string
+	minDuration, maxAge                                 *time.Duration
+}
+
+func requestFilterOptions() []string {
+	return []string{"--status", "--slow", "--since", "--node", "--host", "--upstream", "--client", "--search", "--limit"}
+}
+
+// query converts the filter to the parameters that select request traces; see monitor.ParseTraceQuery.
+func (f *requestFilter) query(id string) admin.Params {
+	params := admin.Params{
+		"id":       id,
+		"status":   f.status,
+		"node":     f.node,
+		"host":     f.host,
+		"upstream": f.upstream,
+		"client":   f.client,
+		"search":   f.search,
+		"limit":    f.limit,
+	}
+	if f.minDuration != nil {
+		params["min_ms"] = strconv.FormatInt(f.minDuration.Milliseconds(), 10)
+	}
+	if f.maxAge != nil {
+		params["since"] = f.maxAge.String()
+	}
+	return params
+}
+
+// showRequests implements `weir requests`.
+func showRequests(ctx context.Context, e *commandInvocation) error {
+	id := strings.Join(e.args, "")
+	query := e.opts.requestFilter.query(id)
+	if _, err := monitor.ParseTraceQuery(query); err != nil {
+		return &usageError{err.Error()}
+	}
+	r, err := monitor.TracesEndpoint.Call(ctx, e.client, query)
+	switch {
+	case control.IsUnsupported(err):
+		return errors.New(`the running weir is an older version without "weir requests"; run "weir upgrade" first`)
+	case err != nil:
+		return err
+	case id != "" && len(r.Requests) == 0:
+		text := fmt.Sprintf("request %q not found among the recent failed, retried or slow requests", id)
+		for _, n := range r.Missing {
+			text += "; " + missingNodeText(n)
+		}
+		return admin.Errorf(admin.NotFound, "%s", text)
+	}
+	return e.printResult(r, func(w io.Writer) {
+		switch {
+		case id != "":
+			writeRequest(w, &r.Requests[0])
+		case len(r.Requests) > 0:
+			writeRequests(w, r.Requests)
+		case e.opts.requestFilter.minDuration != nil:
+			fmt.Fprintln(w, `no matching requests; successful slow requests are kept only with "trace_requests NUMBER slow=TIME"`)
+		default:
+			fmt.Fprintln(w, "no matching requests")
+		}
+		for _, n := range r.Missing {
+			fmt.Fprintln(w, escapeUnprintable("node "+missingNodeText(n)))
+		}
+	})
+}
+
+// maxURLWidth is the width at which the list truncates a URL.
+const maxURLWidth = 60
+
+func writeRequests(w io.Writer, list []monitor.TracedRequest) {
+	var t textTable
+	t.addRow("TIME", "NODE", "STATUS", "MS", "CLIENT", "REQUEST", "ATTEMPTS", "ID")
+	for i := range list {
+		r := &list[i]
+		var attempts []string
+		for _, a := range r.Attempts {
+			attempts = append(attempts, attemptText(r, &a))
+		}
+		if n := len(attempts); n > 3 {
+			attempts = []string{attempts[0], fmt.Sprint(n-2, " more"), attempts[n-1]}
+		}
+		t.addRow(r.Time.Local().Format(time.DateTime), r.Node, strconv.Itoa(r.Status), strconv.FormatInt(r.DurationMS, 10), cmp.Or(r.Client, "-"),
+			r.Method+" "+truncate(r.Host+r.URI, maxURLWidth), cmp.Or(strings.Join(attempts, ", "), "-"), r.ID)
+	}
+	t.write(w)
+}
+
+// attemptText returns "server: outcome" for one upstream attempt of a traced request.
+func attemptText(r *monitor.TracedRequest, a *lb.TracedAttempt) string {
+	if a.Server == r.Upstream && !strings.Contains(a.Server, ":") { // the trace records the upstream's name if no server was available
+		return a.Server + ": no server available"
+	}
+	return a.Server + ": " + cmp.Or(a.Error, "status "+strconv.Itoa(a.Status))
+}
+
+func writeRequest(w io.Writer, r *monitor.TracedRequest) {
+	var t textTable
+	for _, row := range [][]string{
+		{"request", r.Method + " " + r.Host + r.URI}, {"status", fmt.Sprintf("%d after %d ms", r.Status, r.DurationMS)},
+		{"time", r.Time.Local().Format(time.DateTime + ".000")}, {"node", r.Node}, {"client", r.Client},
+		{"route", strings.TrimSpace(r.Server + " " + r.Location)}, {"upstream", r.Upstream},
+	} {
+		if row[1] != "" {
+			t.addRow(row...)
+		}
+	}
+	for i, a := range r.Attempts {
+		text := attemptText(r, &a)
+		for j, ms := range []int64{a.ConnectMS, a.HeaderMS, a.ResponseMS} {
+			if ms >= 0 {
+				text += fmt.Sprintf(", %s %d ms", []string{"connect", "header", "total"}[j], ms)
+			}
+		}
+		t.addRow(fmt.Sprint("attempt ", i+1), text)
+	}
+	for _, s := range r.Excluded {
+		t.addRow("unavailable", s.Server+": "+s.Reason)
+	}
+	t.write(w)
+}
