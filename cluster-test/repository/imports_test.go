@@ -12,7 +12,7 @@ func packageLayers() [][]string {
 	return [][]string{
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/memo", "internal/task", "internal/testtier",
-			"internal/hook", "internal/idle", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
+			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
 		{"internal/host", "internal/retry"},
 		{

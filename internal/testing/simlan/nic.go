@@ -1,0 +1,90 @@
+package simlan
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-lb/weir/internal/netif"
+)
+
+// NIC is the interfaces eth0 and lo of one machine. It outlasts the machine's processes.
+type NIC struct {
+	lan     *LAN
+	own     netip.Prefix
+	mac     string
+	carrier atomic.Bool
+
+	mu       sync.Mutex
+	eth0, lo leases
+	conns    map[*probeConn]bool // the open ones, of all processes
+}
+
+// leases holds the addresses that were added to an interface, with their expiry times.
+type leases map[netip.Addr]time.Time
+
+func (l leases) has(a netip.Addr) bool { return time.Now().Before(l[a]) }
+
+// SetCarrier plugs or unplugs the cable of eth0. The addresses stay.
+func (n *NIC) SetCarrier(up bool) { n.carrier.Store(up) }
+
+// Addrs returns the unexpired addresses that were added to eth0 or lo, in ascending order.
+func (n *NIC) Addrs() []netip.Addr {
+	return slices.SortedFunc(maps.Keys(n.leased()), netip.Addr.Compare)
+}
+
+// Open returns the kernel as one process sees it. kill ends that process: its sockets close, and its calls fail and change nothing.
+// The addresses that it has added stay until their leases expire.
+func (n *NIC) Open() (kernel netif.Kernel, kill func()) {
+	p := &process{nic: n}
+	return p, p.kill
+}
+
+// leased returns the status of each address of Addrs.
+func (n *NIC) leased() map[netip.Addr]netif.AddrStatus {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	found := map[netip.Addr]netif.AddrStatus{}
+	for _, iface := range []leases{n.lo, n.eth0} {
+		for a, expires := range iface {
+			if iface.has(a) {
+				found[a] = netif.LeaseStatus(time.Until(expires))
+			}
+		}
+	}
+	return found
+}
+
+// has reports whether an address is on eth0.
+func (n *NIC) has(a netip.Addr) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return a == n.own.Addr() || n.eth0.has(a)
+}
+
+// broadcast sends a message to the other machines.
+func (n *NIC) broadcast(msg netif.ProbeMessage) {
+	for _, other := range n.lan.attached() {
+		if other != n && n.lan.passes(n.own.Addr(), other.own.Addr()) {
+			other.deliver(msg)
+		}
+	}
+}
+
+// deliver passes a message to the machine's sockets of its address family.
+func (n *NIC) deliver(msg netif.ProbeMessage) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for c := range n.conns {
+		if c.ipv6 != msg.Addr.Is6() {
+			continue
+		}
+		select {
+		case c.inbox <- msg:
+		default: // the receive buffer is full
+		}
+	}
+}
