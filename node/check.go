@@ -84,11 +84,11 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 		return err
 	}
 	if cfg.Cluster != nil {
-		for _, problem := range append(vip.CheckVirtualIPs(cfg.Cluster.Addresses), cluster.GatewayWarnings(cfg.Cluster)...) {
+		for _, problem := range append(vip.CheckVirtualIPsOn(o.Host, cfg.Cluster.Addresses), cluster.GatewayWarningsOn(o.Host, cfg.Cluster)...) {
 			logger.logf(errorlog.Warn, "%s", problem)
 		}
 	}
-	for _, problem := range vip.CheckLoopback(cfg.LoopbackAddrs()) {
+	for _, problem := range vip.CheckLoopbackOn(o.Host, cfg.LoopbackAddrs()) {
 		logger.logf(errorlog.Warn, "%s", problem)
 	}
 	if err := bgp.CheckPasswords(cfg.BGP); err != nil {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/vip"
@@ -14,12 +15,15 @@ const routeConvergenceDelay = time.Second
 
 // setUpRouting adds the addresses that the network routes to this node, and prepares to announce them.
 func (n *Node) setUpRouting() error {
+	if n.cfg.BGP != nil && n.opts.Host.IsSimulated() { // the speaker opens real sockets
+		return n.cfg.BGP.Pos.Errorf(`the "bgp" block is not supported on a simulated machine`)
+	}
 	plane, ok := n.balancer.(*dataPlane)
 	addrs := n.cfg.LoopbackAddrs()
 	if !ok || len(addrs) == 0 {
 		return nil
 	}
-	renew, err := n.privsep.LoopbackRenewer(addrs)
+	renew, err := n.privsep.LoopbackRenewerOn(n.opts.Host, addrs)
 	if err != nil {
 		return err
 	}
@@ -38,6 +42,11 @@ func (n *Node) setUpRouting() error {
 		Tasks:          n.tasks,
 	})
 	return nil
+}
+
+// openVIPHolder returns the object that adds and removes this node's virtual IPs.
+func (n *Node) openVIPHolder(list []config.VirtualIP) (vip.VIPHolder, error) {
+	return n.privsep.VIPHolderOn(n.opts.Host, list)
 }
 
 func notReadyReason(r lb.Readiness) string {

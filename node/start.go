@@ -208,7 +208,7 @@ func (n *Node) startCluster() error {
 		Tasks:                      n.tasks,
 		RaftStoreCheckCommand:      n.opts.RaftStoreCheckCommand,
 		BindDNSSocket:              n.privsep.Bind,
-		VIPHolder:                  n.privsep.VIPHolder,
+		VIPHolder:                  n.openVIPHolder,
 		DrainIPs:                   plane.DrainIPs,
 		Loopback:                   n.loopback,
 		InheritedVIPs:              n.oldProcessVIPs,

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/vip"
 )
@@ -25,7 +26,7 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 		}
 		return vip.EncodeClaims(list), nil
 	}
-	for _, warning := range GatewayWarnings(conf) {
+	for _, warning := range GatewayWarningsOn(c.startupResources.host, conf) {
 		c.log.Logf(errorlog.Warn, 0, "%s", warning)
 	}
 	holder, err := c.opts.VIPHolder(conf.Addresses)
@@ -44,14 +45,21 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 	return agent.InitialClaims(), nil
 }
 
-// GatewayWarnings returns a warning for each virtual IP without a gateway, unless the cluster has only this node.
-func GatewayWarnings(conf *config.Cluster) (list []string) {
+// GatewayWarnings is GatewayWarningsOn for the real machine.
+//
+// Deprecated: Use GatewayWarningsOn.
+func GatewayWarnings(conf *config.Cluster) []string {
+	return GatewayWarningsOn(host.Host{}, conf)
+}
+
+// GatewayWarningsOn returns a warning for each virtual IP without a gateway, unless the cluster has only this node.
+func GatewayWarningsOn(h host.Host, conf *config.Cluster) (list []string) {
 	if conf.Expect <= 1 && joinsOnlyItself(conf) {
 		return nil
 	}
 	for i := range conf.Addresses {
 		v := &conf.Addresses[i]
-		if text := vip.GatewayWarning(v); text != "" {
+		if text := vip.GatewayWarningOn(h, v); text != "" {
 			list = append(list, fmt.Sprintf("virtual IP %s: %s in %s", v.Addr(), text, v.Pos))
 		}
 	}
@@ -188,7 +196,7 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 		case v.Cloud && size == 2:
 			status.Warning = `with "mode=cloud", it cannot fail over after a crash, because one of two nodes is no majority`
 		case size > 1:
-			status.Warning = vip.GatewayWarning(v)
+			status.Warning = vip.GatewayWarningOn(c.startupResources.host, v)
 		}
 		here := false
 		standby := false

@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/fdpass"
@@ -251,7 +252,7 @@ func TestPrivsepKeepsInitialVIPs(t *testing.T) {
 		if i == 0 {
 			list = cfg.Cluster.Addresses
 		}
-		m, err := k.VIPHolder(list)
+		m, err := k.VIPHolderOn(host.Host{}, list)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/vip"
 )
@@ -14,11 +15,18 @@ import (
 // For the addresses that the network routes to a node, the privileged process renews them on the loopback interface, and opens the
 // sockets of BGP, so that the serving process never sees their passwords. It reads nothing from those sockets.
 
-// LoopbackRenewer returns the function that renews the addresses, which are the config.Config.LoopbackAddrs of the newest
-// configuration. It delegates to the privileged process, if there is one.
+// LoopbackRenewer is LoopbackRenewerOn for the real machine.
+//
+// Deprecated: Use LoopbackRenewerOn.
 func (c *Client) LoopbackRenewer(addrs []netip.Addr) (vip.LoopbackRenewer, error) {
-	if c == nil {
-		return func() ([]string, error) { return vip.RenewLoopback(addrs) }, nil
+	return c.LoopbackRenewerOn(host.Host{}, addrs)
+}
+
+// LoopbackRenewerOn returns the function that renews the addresses, which are the config.Config.LoopbackAddrs of the newest
+// configuration. It delegates to the privileged process, if there is one and h is the real machine.
+func (c *Client) LoopbackRenewerOn(h host.Host, addrs []netip.Addr) (vip.LoopbackRenewer, error) {
+	if c == nil || h.IsSimulated() {
+		return func() ([]string, error) { return vip.RenewLoopbackOn(h, addrs) }, nil
 	}
 	client, err := c.openVIPClient(opOpenLoopbackConn)
 	if err != nil {
@@ -36,14 +44,14 @@ func (s *privilegedServer) openLoopbackConn(inv *privilegedResources) (*os.File,
 	s.bgp = inv.bgp
 	return s.openSideConn(func(conn io.ReadWriter) {
 		serveVIPRequests(conn, func(vipRequest) (resp vipResponse, err error) {
-			resp.LoopbackProblems, err = vip.RenewLoopback(inv.loopbackAddrs)
+			resp.LoopbackProblems, err = vip.RenewLoopbackOn(host.Host{}, inv.loopbackAddrs)
 			return resp, err
 		})
 	})
 }
 
 // OpenBGPSocket starts a connection to the neighbor with an index in conf, which is the bgp block that the node has started with.
-// LoopbackRenewer must have been called.
+// LoopbackRenewerOn must have been called.
 func (c *Client) OpenBGPSocket(conf *config.BGP, neighbor int) (*os.File, error) {
 	if c == nil {
 		return bgp.OpenSocket(&conf.Neighbors[neighbor], config.ReadFile)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/vip"
 )
@@ -35,11 +36,18 @@ type vipResponse struct {
 	LoopbackProblems []string `json:",omitempty"` // on the connection of opOpenLoopbackConn
 }
 
-// VIPHolder returns the object that adds and removes the virtual IPs. It delegates to the privileged process, if there
-// is one.
+// VIPHolder is VIPHolderOn for the real machine.
+//
+// Deprecated: Use VIPHolderOn.
 func (c *Client) VIPHolder(list []config.VirtualIP) (vip.VIPHolder, error) {
-	if c == nil {
-		return vip.NewVIPManager(list), nil
+	return c.VIPHolderOn(host.Host{}, list)
+}
+
+// VIPHolderOn returns the object that adds and removes the virtual IPs. It delegates to the privileged process, if there
+// is one and h is the real machine.
+func (c *Client) VIPHolderOn(h host.Host, list []config.VirtualIP) (vip.VIPHolder, error) {
+	if c == nil || h.IsSimulated() {
+		return vip.NewVIPManagerOn(h, list), nil
 	}
 	return c.openVIPClient(opOpenVIPConn)
 }
@@ -128,7 +136,7 @@ func (s *privilegedServer) openVIPConn(inv *privilegedResources) (*os.File, erro
 	if s.virtualIPs == nil {
 		s.virtualIPs = inv.virtualIPs
 	}
-	m := vip.NewVIPManager(s.virtualIPs)
+	m := vip.NewVIPManagerOn(host.Host{}, s.virtualIPs)
 	return s.openSideConn(func(conn io.ReadWriter) {
 		defer m.Close()
 		serveVIPRequests(conn, func(req vipRequest) (resp vipResponse, err error) {

@@ -7,9 +7,11 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-lb/weir/internal/netif"
 )
 
-// arpConn is the probeConn for IPv4 (RFC 826, RFC 5227): a packet socket that receives only ARP.
+// arpConn is the netif.ProbeConn for IPv4 (RFC 826, RFC 5227): a packet socket that receives only ARP.
 //
 // It builds frames itself because github.com/mdlayher/arp cannot put a connectivityRank in a frame's padding, cannot
 // send an announcement for another machine's MAC address, and refuses an interface without an IPv4 address.
@@ -27,8 +29,8 @@ const (
 	arpReply          = 2
 )
 
-func openARP(l netInterface) (probeConn, error) {
-	mac, err := net.ParseMAC(l.mac)
+func openARP(l netif.Interface) (netif.ProbeConn, error) {
+	mac, err := net.ParseMAC(l.MAC)
 	if err != nil {
 		return nil, err
 	}
@@ -38,19 +40,19 @@ func openARP(l netInterface) (probeConn, error) {
 		return nil, os.NewSyscallError("socket", err)
 	}
 	a := &arpConn{os.NewFile(uintptr(fd), "arp"), mac}
-	if err := unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: protocol, Ifindex: l.index}); err != nil {
-		a.close()
+	if err := unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: protocol, Ifindex: l.Index}); err != nil {
+		a.Close()
 		return nil, os.NewSyscallError("bind", err)
 	}
 	return a, nil
 }
 
-func (a *arpConn) receive() (probeMessage, error) {
+func (a *arpConn) Receive() (netif.ProbeMessage, error) {
 	b := make([]byte, 2*arpFrameSize)
 	for {
 		n, err := a.file.Read(b)
 		if err != nil {
-			return probeMessage{}, err
+			return netif.ProbeMessage{}, err
 		}
 		if msg, ok := parseARP(b[:n]); ok {
 			return msg, nil
@@ -60,19 +62,19 @@ func (a *arpConn) receive() (probeMessage, error) {
 
 // parseARP parses an ARP frame. A request from 0.0.0.0 is a probe from a host that holds or is about to acquire the
 // address.
-func parseARP(b []byte) (probeMessage, bool) {
+func parseARP(b []byte) (netif.ProbeMessage, bool) {
 	if len(b) < arpFrameSize {
-		return probeMessage{}, false
+		return netif.ProbeMessage{}, false
 	}
 	operation := binary.BigEndian.Uint16(b[ethernetHeaderLen+6:])
 	sender := b[ethernetHeaderLen+8:]
 	target := b[ethernetHeaderLen+18:]
-	msg := probeMessage{addr: netip.AddrFrom4([4]byte(sender[6:10]))}
-	msg.mac = net.HardwareAddr(sender[:6]).String()
-	if msg.addr.IsUnspecified() && operation == arpRequest {
-		msg.addr = netip.AddrFrom4([4]byte(target[6:10]))
-		msg.isProbe = true
-		msg.rank = decodeRank(b[arpFrameSize:])
+	msg := netif.ProbeMessage{Addr: netip.AddrFrom4([4]byte(sender[6:10]))}
+	msg.MAC = net.HardwareAddr(sender[:6]).String()
+	if msg.Addr.IsUnspecified() && operation == arpRequest {
+		msg.Addr = netip.AddrFrom4([4]byte(target[6:10]))
+		msg.IsProbe = true
+		msg.Rank = decodeRank(b[arpFrameSize:])
 	}
 	return msg, true
 }
@@ -92,15 +94,15 @@ func (a *arpConn) buildFrame(operation uint16, mac net.HardwareAddr, sender, tar
 	return append(append(b, 0, 0, 0, 0, 0, 0), target.AsSlice()...)
 }
 
-// probe sends an ARP probe, which updates no ARP cache. The frame's padding, which other hosts ignore, carries r, which
+// Probe sends an ARP probe, which updates no ARP cache. The frame's padding, which other hosts ignore, carries rank, which
 // weir nodes use to decide who gets a contested virtual IP.
-func (a *arpConn) probe(addr netip.Addr, r connectivityRank) error {
-	_, err := a.file.Write(append(a.buildFrame(arpRequest, a.mac, netip.IPv4Unspecified(), addr), r.encode()...))
+func (a *arpConn) Probe(addr netip.Addr, rank uint8) error {
+	_, err := a.file.Write(append(a.buildFrame(arpRequest, a.mac, netip.IPv4Unspecified(), addr), encodeRank(rank)...))
 	return err
 }
 
-// announce sends a gratuitous ARP as both a request and a reply, because some hosts accept only one form.
-func (a *arpConn) announce(addr netip.Addr, mac net.HardwareAddr) error {
+// Announce sends a gratuitous ARP as both a request and a reply, because some hosts accept only one form.
+func (a *arpConn) Announce(addr netip.Addr, mac net.HardwareAddr) error {
 	if mac == nil {
 		mac = a.mac
 	}
@@ -111,4 +113,4 @@ func (a *arpConn) announce(addr netip.Addr, mac net.HardwareAddr) error {
 	return err
 }
 
-func (a *arpConn) close() { _ = a.file.Close() }
+func (a *arpConn) Close() { _ = a.file.Close() }

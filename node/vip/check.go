@@ -6,13 +6,12 @@ import (
 	"slices"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 )
 
-// CheckVirtualIPs returns one line for each currently detectable problem that would keep this machine from holding an address.
-func CheckVirtualIPs(list []config.VirtualIP) []string { return checkVirtualIPs(list, linuxKernel{}) }
-
-func checkVirtualIPs(list []config.VirtualIP, sys networkKernel) (problems []string) {
-	m := newVIPManager(list, sys)
+// CheckVirtualIPsOn returns one line for each currently detectable problem that would keep this machine from holding an address.
+func CheckVirtualIPsOn(h host.Host, list []config.VirtualIP) (problems []string) {
+	m := NewVIPManagerOn(h, list)
 	defer m.closeConns()
 	for i := range list {
 		v := &list[i]
@@ -21,7 +20,7 @@ func checkVirtualIPs(list []config.VirtualIP, sys networkKernel) (problems []str
 			reason = m.checkNetwork(i)
 		}
 		if reason == "" {
-			reason = unusableHookReason(v)
+			reason = m.hooks.unusableReason(v)
 		}
 		if reason != "" {
 			problems = append(problems, fmt.Sprintf("virtual IP %s: %s in %s", v.Addr(), reason, v.Pos))
@@ -33,7 +32,7 @@ func checkVirtualIPs(list []config.VirtualIP, sys networkKernel) (problems []str
 // checkNetwork returns why this machine could not add and announce virtual IP i, or "".
 func (m *VIPManager) checkNetwork(i int) string {
 	v := &m.vips[i]
-	present, err := m.kernel.addresses()
+	present, err := m.kernel.Addresses()
 	l, reason := m.checkEligible(v, present[v.Addr()])
 	if reason == "" {
 		reason = m.cannotAcquireReason(i, l)
@@ -44,8 +43,8 @@ func (m *VIPManager) checkNetwork(i int) string {
 		return reason
 	case err != nil:
 		return err.Error()
-	case !v.Prefix.IsSingleIP() && !slices.ContainsFunc(m.kernel.networks(l), func(p netip.Prefix) bool { return p.Masked() == network }):
-		return fmt.Sprintf("interface %q has no address in %s", l.name, network)
+	case !v.Prefix.IsSingleIP() && !slices.ContainsFunc(m.kernel.Networks(l), func(p netip.Prefix) bool { return p.Masked() == network }):
+		return fmt.Sprintf("interface %q has no address in %s", l.Name, network)
 	}
 	return ""
 }

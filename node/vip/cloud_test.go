@@ -4,26 +4,31 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/hook"
 	"github.com/weir-lb/weir/internal/tick"
 )
+
+// simHookPath is a program that only simulated hosts have.
+const simHookPath = "/nonexistent/move-address"
 
 // simProvider is the API of a cloud provider in a simNetwork, which guards it.
 type simProvider struct {
 	latency time.Duration
 	isDown  bool
-	target  *host // where the address points
+	target  *simHost // where the address points
 	moves   int
-	calls   map[*host]int
+	calls   map[*simHost]int
 }
 
-// runHook is the host's "run=" program.
-func (h *host) runHook(ctx context.Context, call hookCall) (string, error) {
+// RunHook calls the provider. Without one, it runs the test's script.
+func (h *simHost) RunHook(ctx context.Context, command hook.Command) (string, error) {
+	if h.provider == nil {
+		return command.Run(ctx)
+	}
 	var fails, hangs bool
 	h.withLock(func() {
 		h.provider.calls[h]++
@@ -31,20 +36,20 @@ func (h *host) runHook(ctx context.Context, call hookCall) (string, error) {
 		hangs = h.hookHangs
 	})
 	if hangs {
-		tick.Sleep(ctx, hookTimeout)
+		tick.Sleep(ctx, command.Timeout)
 		return "", errors.New("killed")
 	}
 	if !tick.Sleep(ctx, h.provider.latency) || fails {
 		return "access denied", errors.New("exit status 1")
 	}
-	if call.event != eventTake {
-		h.t.Errorf("the hook was called with %q", call.event)
+	if command.Args[0] != eventTake {
+		h.t.Errorf("the hook was called with %q", command.Args[0])
 	}
 	h.withLock(func() { h.provider.pointAt(h) })
 	return "", nil
 }
 
-func (p *simProvider) pointAt(h *host) {
+func (p *simProvider) pointAt(h *simHost) {
 	if p.target != h {
 		p.moves++
 	}
@@ -52,12 +57,8 @@ func (p *simProvider) pointAt(h *host) {
 }
 
 // runCloud runs f in a network of three hosts with one address in "mode=cloud", once for each host as its first holder.
-func runCloud(t *testing.T, f func(s *simNetwork, holder *host)) {
+func runCloud(t *testing.T, f func(s *simNetwork, holder *simHost)) {
 	t.Parallel()
-	hook := filepath.Join(t.TempDir(), "hook")
-	if err := os.WriteFile(hook, nil, 0o755); err != nil {
-		t.Fatal(err)
-	}
 	for i := range 3 {
 		runSimulation(t, 3, 1, func(s *simNetwork) {
 			holder := s.hosts[i]
@@ -72,9 +73,9 @@ func runCloud(t *testing.T, f func(s *simNetwork, holder *host)) {
 			s.checkSettlesOn("all are ready", holder, 0)
 			f(s, holder)
 		}, func(s *simNetwork) {
-			s.provider = &simProvider{latency: 100 * time.Millisecond, calls: map[*host]int{}}
+			s.provider = &simProvider{latency: 100 * time.Millisecond, calls: map[*simHost]int{}}
 			s.addresses[0].Cloud = true
-			s.addresses[0].Run = hook
+			s.addresses[0].Run = simHookPath
 			for _, h := range s.hosts {
 				h.ready = false
 			}
@@ -83,7 +84,7 @@ func runCloud(t *testing.T, f func(s *simNetwork, holder *host)) {
 }
 
 // awaitTarget waits until the provider points at one of the hosts, and returns that.
-func (s *simNetwork) awaitTarget(what string, limit time.Duration, hosts ...*host) (target *host) {
+func (s *simNetwork) awaitTarget(what string, limit time.Duration, hosts ...*simHost) (target *simHost) {
 	s.t.Helper()
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		s.withLock(func() { target = s.provider.target })
@@ -98,7 +99,7 @@ func (s *simNetwork) awaitTarget(what string, limit time.Duration, hosts ...*hos
 }
 
 // checkSettlesOn checks that after 10 s, and at most a number of moves, the provider points at h and only h claims to hold the address.
-func (s *simNetwork) checkSettlesOn(what string, h *host, maxMoves int) {
+func (s *simNetwork) checkSettlesOn(what string, h *simHost, maxMoves int) {
 	s.t.Helper()
 	s.withLock(func() { s.provider.moves = 0 })
 	time.Sleep(10 * time.Second)
@@ -114,12 +115,12 @@ func (s *simNetwork) checkSettlesOn(what string, h *host, maxMoves int) {
 	}
 }
 
-func (s *simNetwork) others(h *host) []*host {
-	return []*host{s.hosts[(h.id+1)%3], s.hosts[(h.id+2)%3]}
+func (s *simNetwork) others(h *simHost) []*simHost {
+	return []*simHost{s.hosts[(h.id+1)%3], s.hosts[(h.id+2)%3]}
 }
 
 func TestCloudFailover(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		s.freeze(h, false)
 		next := s.awaitTarget("frozen", gapDead, s.others(h)...)
 		s.checkSettlesOn("frozen", next, 0)
@@ -133,7 +134,7 @@ func TestCloudFailover(t *testing.T) {
 
 // A process that resumes counts as alive, with its old claims, before its agent has withdrawn them.
 func TestCloudHolderIgnoresTheOldClaimOfAReturningNode(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		s.freeze(h, false)
 		next := s.awaitTarget("frozen", gapDead, s.others(h)...)
 		s.checkSettlesOn("frozen", next, 0)
@@ -145,7 +146,7 @@ func TestCloudHolderIgnoresTheOldClaimOfAReturningNode(t *testing.T) {
 }
 
 func TestCloudHookNeedsAMajority(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		s.withLock(func() {
 			clear(s.provider.calls)
 			h.partition = 1
@@ -165,8 +166,8 @@ func TestCloudHookNeedsAMajority(t *testing.T) {
 }
 
 func TestCloudHolderRepeatsItsHookAfterAPartition(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
-		for _, cutOff := range [][]*host{s.others(h)[:1], s.others(h)} {
+	runCloud(t, func(s *simNetwork, h *simHost) {
+		for _, cutOff := range [][]*simHost{s.others(h)[:1], s.others(h)} {
 			s.withLock(func() {
 				for i, o := range cutOff {
 					o.partition = 1 + i
@@ -187,7 +188,7 @@ func TestCloudHolderRepeatsItsHookAfterAPartition(t *testing.T) {
 }
 
 func TestFailedCloudHookHandsTheAddressOn(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		var mostFailures uint64
 		for _, broken := range s.others(h) {
 			working := s.hosts[3-h.id-broken.id]
@@ -229,14 +230,14 @@ func TestFailedCloudHookHandsTheAddressOn(t *testing.T) {
 }
 
 func TestHungCloudHookIsNotRetried(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		s.withLock(func() { h.hookHangs = true })
 		s.awaitTarget("a hung hook", cloudRepeatInterval+hookTimeout+time.Second, s.others(h)...)
 	})
 }
 
 func TestCloudHooksAreRetriedWhileAllFail(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		s.withLock(func() {
 			s.provider.isDown = true
 			clear(s.provider.calls)
@@ -267,7 +268,7 @@ func TestCloudHooksAreRetriedWhileAllFail(t *testing.T) {
 }
 
 func TestPreferredNodeWithAFailedHookInterruptsNothing(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		preferred := s.others(h)[0]
 		preferred.agent.Close(func() {})
 		s.withLock(func() { preferred.hookFails = true })
@@ -281,7 +282,7 @@ func TestPreferredNodeWithAFailedHookInterruptsNothing(t *testing.T) {
 }
 
 func TestCloudAddressStaysDuringAnUpgrade(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		handOver := func() Handover {
 			state, err := h.agent.HandOver(upgradeGracePeriod)
 			if err != nil {
@@ -304,7 +305,7 @@ func TestCloudAddressStaysDuringAnUpgrade(t *testing.T) {
 }
 
 func TestShutdownWaitsUntilTheProviderHasMovedTheAddress(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		s.withLock(func() {
 			s.provider.latency = 8 * time.Second
 			h.ready = false
@@ -364,7 +365,7 @@ func TestLoopbackAddressIsTrustedOnlyWhileItIsRenewed(t *testing.T) {
 
 // A holder that repeats its hook just as another node takes the address may be the last to reach the provider.
 func TestCloudHolderRepeatsItsHookAfterItsPredecessorReleases(t *testing.T) {
-	runCloud(t, func(s *simNetwork, h *host) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
 		s.withLock(func() { h.ready = false })
 		next := s.awaitTarget("drained", gapMoved, s.others(h)...)
 		s.withLock(func() { s.provider.pointAt(h) })

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/netif"
 )
 
 // Connectivity describes how well a node is connected to the rest of its cluster.
@@ -52,13 +54,13 @@ const (
 // they fill the six bytes of an NDP nonce.
 const probePayloadMagic = "weir\x00"
 
-func (r connectivityRank) encode() []byte { return append([]byte(probePayloadMagic), byte(r)) }
+func encodeRank(rank uint8) []byte { return append([]byte(probePayloadMagic), rank) }
 
-func decodeRank(b []byte) connectivityRank {
+func decodeRank(b []byte) uint8 {
 	if len(b) <= len(probePayloadMagic) || string(b[:len(probePayloadMagic)]) != probePayloadMagic {
-		return rankUnknown
+		return uint8(rankUnknown)
 	}
-	return connectivityRank(b[len(probePayloadMagic)])
+	return b[len(probePayloadMagic)]
 }
 
 // vipContender is a machine that holds or wants a virtual IP.
@@ -92,14 +94,14 @@ type gatewayKey struct {
 
 // checkGateway returns whether the gateway of virtual IP v is reachable. It pings the gateway at most once per
 // heldVIPProbeInterval.
-func (m *VIPManager) checkGateway(v *config.VirtualIP, l netInterface) gatewayStatus {
-	key := gatewayKey{probeConnKey{l.index, v.Addr().Is6()}, v.Gateway}
+func (m *VIPManager) checkGateway(v *config.VirtualIP, l netif.Interface) gatewayStatus {
+	key := gatewayKey{probeConnKey{l.Index, v.Addr().Is6()}, v.Gateway}
 	u := m.gateways[key]
 	if time.Since(u.lastCheck) < heldVIPProbeInterval {
 		return u
 	}
 	u.gateway = gatewayOf(m.kernel, v, l)
-	if u.gateway.IsValid() && m.kernel.ping(l, u.gateway) {
+	if u.gateway.IsValid() && m.kernel.Ping(l, u.gateway, pingTimeout) {
 		u.lastPingReply = time.Now()
 	}
 	u.lastCheck = time.Now()
@@ -107,30 +109,31 @@ func (m *VIPManager) checkGateway(v *config.VirtualIP, l netInterface) gatewaySt
 	return u
 }
 
-func gatewayOf(sys networkKernel, v *config.VirtualIP, l netInterface) netip.Addr {
+func gatewayOf(sys netif.Kernel, v *config.VirtualIP, l netif.Interface) netip.Addr {
 	if v.Gateway.IsValid() {
 		return v.Gateway
 	}
-	return sys.gateway(l, v.Addr().Is6())
+	return sys.Gateway(l, v.Addr().Is6())
 }
 
 // selfContender returns this machine's MAC address and connectivity rank, which decide a conflict over virtual IP v.
-func (m *VIPManager) selfContender(v *config.VirtualIP, l netInterface) vipContender {
+func (m *VIPManager) selfContender(v *config.VirtualIP, l netif.Interface) vipContender {
 	switch {
 	case m.connectivity == InMajority:
-		return vipContender{l.mac, rankMajorityReachable}
+		return vipContender{l.MAC, rankMajorityReachable}
 	case time.Since(m.checkGateway(v, l).lastPingReply) < gatewaySilenceTimeout:
-		return vipContender{l.mac, rankGatewayReachable}
+		return vipContender{l.MAC, rankGatewayReachable}
 	}
-	return vipContender{l.mac, rankOnlyARPWorks}
+	return vipContender{l.MAC, rankOnlyARPWorks}
 }
 
-// GatewayWarning returns a warning if no gateway is known for virtual IP v, and otherwise "". It needs no privileges.
-func GatewayWarning(v *config.VirtualIP) string {
-	l, err := linuxKernel{}.findInterface(v)
-	if v.Cloud || err != nil || gatewayOf(linuxKernel{}, v, l).IsValid() {
+// GatewayWarningOn returns a warning if no gateway is known for virtual IP v, and otherwise "". It needs no privileges.
+func GatewayWarningOn(h host.Host, v *config.VirtualIP) string {
+	kernel := kernelOf(h)
+	l, err := kernel.FindInterface(v.Interface, v.Prefix)
+	if v.Cloud || err != nil || gatewayOf(kernel, v, l).IsValid() {
 		return ""
 	}
 	return fmt.Sprintf(`interface %q has no gateway, so this node releases the virtual IP if half of the nodes or more fail; `+
-		`set "gateway=" to a host that is always up`, l.name)
+		`set "gateway=" to a host that is always up`, l.Name)
 }

@@ -15,4 +15,7 @@
 //
 // A virtual IP with "mode=cloud" shares only the assignment with these. It is on the loopback interface of every node
 // (loopback.go), and the holder's "run=" hook points the provider at it (cloud.go). hook.go runs the hooks of both kinds.
+//
+// The package reaches the network interfaces through a netif.Kernel, which it takes from a host.Host (host.go). That is Linux on the
+// real machine (kernel.go), and the result of the machine's Interfaces method in a simulation.
 package vip

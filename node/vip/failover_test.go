@@ -7,10 +7,13 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/netif"
 )
 
 // moveTo moves the only address to a host by temporarily draining the others.
-func (s *simNetwork) moveTo(h *host) {
+func (s *simNetwork) moveTo(h *simHost) {
 	s.t.Helper()
 	for _, all := range []bool{false, true} {
 		s.withLock(func() {
@@ -23,23 +26,21 @@ func (s *simNetwork) moveTo(h *host) {
 }
 
 // checkOnly fails the test unless only h has the first address, and clients send to it.
-func (s *simNetwork) checkOnly(h *host) {
+func (s *simNetwork) checkOnly(h *simHost) {
 	s.t.Helper()
 	a := s.addresses[0].Addr()
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	for _, o := range s.hosts {
 		if o.has(a) != (o == h) {
 			s.t.Errorf("node %d has the address: %t; want it on node %d", o.id, o.has(a), h.id)
 		}
 	}
-	if s.arpCache[a] != h.mac() {
-		s.t.Errorf("clients send to %s, want %s", s.arpCache[a], h.mac())
+	if machine, _ := s.lan.Resolve(simGateway, a); machine != h.addr {
+		s.t.Errorf("clients send to %s, want %s", machine, h.addr)
 	}
 }
 
 // eachHolder runs f once for each host of a simulated network, with the only address on that host.
-func eachHolder(t *testing.T, nodes int, f func(s *simNetwork, h *host), prepare ...func(*simNetwork)) {
+func eachHolder(t *testing.T, nodes int, f func(s *simNetwork, h *simHost), prepare ...func(*simNetwork)) {
 	for i := range nodes {
 		t.Run(fmt.Sprintf("node %d of %d", i, nodes), func(t *testing.T) {
 			runSimulation(t, nodes, 1, func(s *simNetwork) {
@@ -53,7 +54,7 @@ func eachHolder(t *testing.T, nodes int, f func(s *simNetwork, h *host), prepare
 // TestFirewall checks that a holder that answers ARP but receives no IP loses the address, and never gets it back.
 func TestFirewall(t *testing.T) {
 	t.Parallel()
-	run := func(s *simNetwork, h *host) {
+	run := func(s *simNetwork, h *simHost) {
 		s.withLock(func() { h.firewall = true })
 		s.expect("firewall on the holder", 40*time.Second, gapDead, 0)
 		next := s.holder()
@@ -70,12 +71,31 @@ func TestFirewall(t *testing.T) {
 	eachHolder(t, 3, run, func(s *simNetwork) { s.noGateway = true })
 }
 
+func TestAddressLeavesAKilledNode(t *testing.T) {
+	t.Parallel()
+	eachHolder(t, 3, func(s *simNetwork, h *simHost) {
+		s.withLock(func() { h.up = false })
+		h.kill()
+		s.expect("killed", 5*time.Second, gapDead, 0)
+		s.checkOnly(s.holder())
+	})
+}
+
+func TestAddressLeavesAnInterfaceWithoutCarrier(t *testing.T) {
+	t.Parallel()
+	eachHolder(t, 2, func(s *simNetwork, h *simHost) {
+		h.nic.SetCarrier(false)
+		s.expect("unplugged", 5*time.Second, gapMoved, 0)
+		s.checkOnly(s.hosts[1-h.id])
+	})
+}
+
 // TestPartitionHeals checks that two holders become one within 2 s, whether or not gossip has recovered.
 func TestPartitionHeals(t *testing.T) {
 	t.Parallel()
 	for _, rejoin := range []time.Duration{0, time.Minute} {
 		for _, nodes := range []int{2, 3} {
-			eachHolder(t, nodes, func(s *simNetwork, h *host) {
+			eachHolder(t, nodes, func(s *simNetwork, h *simHost) {
 				s.withLock(func() { h.partition = 1 })
 				s.expect("split", 12*time.Second, gapDead, 0)
 				s.withLock(func() {
@@ -103,8 +123,8 @@ func TestWinnerIgnoresClaimOfHostThatYielded(t *testing.T) {
 			s := newSimNetwork(t, 2, 1)
 			s.bridged = true
 			s.hosts[0].partition = 1
-			loser := newVIPManager(s.addresses, s.hosts[0])
-			winner := newVIPManager(s.addresses, s.hosts[1])
+			loser := NewVIPManagerOn(host.Simulated(s.hosts[0]), s.addresses)
+			winner := NewVIPManagerOn(host.Simulated(s.hosts[1]), s.addresses)
 			defer loser.Close()
 			defer winner.Close()
 			hold := func(m *VIPManager, want VIPIndexSet, c Connectivity) VIPState {
@@ -137,7 +157,7 @@ func TestWinnerIgnoresClaimOfHostThatYielded(t *testing.T) {
 // TestOneWayPartition checks that a node whose packets get lost yields once, and does not take the address back.
 func TestOneWayPartition(t *testing.T) {
 	t.Parallel()
-	eachHolder(t, 3, func(s *simNetwork, h *host) {
+	eachHolder(t, 3, func(s *simNetwork, h *simHost) {
 		s.withLock(func() { h.mute = true })
 		s.expect("failing over", 5*time.Second, gapDead, time.Second)
 		s.expect("failed over", 30*time.Second, 0, 0)
@@ -148,7 +168,7 @@ func TestOneWayPartition(t *testing.T) {
 func TestLastNodeWithoutGateway(t *testing.T) {
 	t.Parallel()
 	noGateway := func(s *simNetwork) { s.noGateway = true }
-	eachHolder(t, 2, func(s *simNetwork, h *host) {
+	eachHolder(t, 2, func(s *simNetwork, h *simHost) {
 		last := s.hosts[1-h.id]
 		h.agent.Close(func() {})
 		s.withLock(func() {
@@ -166,7 +186,7 @@ func TestLastNodeWithoutGateway(t *testing.T) {
 		s.start(last)
 		s.expect("upgraded", 20*time.Second, 0, 0)
 	}, noGateway)
-	eachHolder(t, 2, func(s *simNetwork, h *host) {
+	eachHolder(t, 2, func(s *simNetwork, h *simHost) {
 		s.freeze(s.hosts[1-h.id], false)
 		if gap, _ := s.measureOutage(10 * time.Second); gap == 0 || h.agent.Status(0).Problem == "" {
 			s.t.Errorf("after the other node failed: %v without a holder, problem %q", gap, h.agent.Status(0).Problem)
@@ -194,7 +214,7 @@ func TestIneligibleNodeIsSkipped(t *testing.T) {
 func TestDeathDuringUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, after := range []time.Duration{0, 700 * time.Millisecond, 5 * time.Second} {
-		eachHolder(t, 3, func(s *simNetwork, h *host) {
+		eachHolder(t, 3, func(s *simNetwork, h *simHost) {
 			if _, err := h.agent.HandOver(15 * time.Second); err != nil {
 				s.t.Fatal(err)
 			}
@@ -212,7 +232,7 @@ func TestDeathDuringUpgrade(t *testing.T) {
 // TestDrainAfterUpgrade checks that the old process does not renew an address that the new one has released.
 func TestDrainAfterUpgrade(t *testing.T) {
 	t.Parallel()
-	eachHolder(t, 2, func(s *simNetwork, h *host) {
+	eachHolder(t, 2, func(s *simNetwork, h *simHost) {
 		if _, err := h.agent.HandOver(15 * time.Second); err != nil {
 			s.t.Fatal(err)
 		}
@@ -232,8 +252,8 @@ func FuzzParseARP(f *testing.F) {
 	f.Add(append(probe, make([]byte, 18)...), uint8(rankOnlyARPWorks))
 	f.Fuzz(func(t *testing.T, frame []byte, r uint8) {
 		parseARP(frame)
-		parsed, _ := parseARP(append(probe[:arpFrameSize:arpFrameSize], connectivityRank(r).encode()...))
-		if want := (probeMessage{simGateway, vipContender{a.mac.String(), connectivityRank(r)}, true}); parsed != want {
+		parsed, _ := parseARP(append(probe[:arpFrameSize:arpFrameSize], encodeRank(r)...))
+		if want := (netif.ProbeMessage{Addr: simGateway, MAC: a.mac.String(), Rank: r, IsProbe: true}); parsed != want {
 			t.Errorf("got %v, want %v", parsed, want)
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 const (
@@ -33,17 +34,9 @@ type hookCall struct {
 	event, iface string
 }
 
-// unusableHookReason returns why the "run=" program of v would not run although it must, or "".
-func unusableHookReason(v *config.VirtualIP) string {
-	if v.Cloud && v.Run == "" { // as after "weir cluster join", because a token must not make root run a program
-		return `"mode=cloud" requires "run=" with the program that moves the address`
-	}
-	return unsafeHookReason(v.Run)
-}
-
 // hookRunner runs the "run=" programs of virtual IPs and collects their results. It is safe for concurrent use.
 type hookRunner struct {
-	exec      func(ctx context.Context, call hookCall) (output string, err error)
+	host      host.Host
 	queue     chan hookCall
 	startOnce sync.Once
 	running   sync.WaitGroup
@@ -59,8 +52,8 @@ type hookProgress struct {
 	cancel  context.CancelFunc // of the call that setRunning has started, until its result is collected
 }
 
-func newHookRunner() *hookRunner {
-	return &hookRunner{exec: execHook, queue: make(chan hookCall, hookQueueLen), byVIP: map[*config.VirtualIP]*hookProgress{}}
+func newHookRunner(h host.Host) *hookRunner {
+	return &hookRunner{host: h, queue: make(chan hookCall, hookQueueLen), byVIP: map[*config.VirtualIP]*hookProgress{}}
 }
 
 // progressOf returns the state of the calls for v. h.mu must be held.
@@ -167,5 +160,9 @@ func (h *hookRunner) close() {
 	select {
 	case <-done:
 	case <-time.After(hookShutdownTimeout):
+	}
+	if h.host.IsSimulated() {
+		for range h.queue { // drop the calls that have not started, as the exit of a real process does
+		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/program"
 )
 
@@ -36,7 +37,7 @@ func TestHook(t *testing.T) {
 	output := filepath.Join(dir, "output")
 	writeScript(t, file, `echo "$@" >>`+output, 0o755)
 	v := config.VirtualIP{Prefix: netip.MustParsePrefix("10.0.0.9/24"), Run: file}
-	h := newHookRunner()
+	h := newHookRunner(host.Host{})
 	h.enqueue(hookCall{vip: &v, event: eventTake, iface: "eth0"})
 	h.enqueue(hookCall{vip: &v, event: eventRelease, iface: "eth0"})
 	h.close()
@@ -128,14 +129,14 @@ func TestCanceledHookIsKilledWithItsChildren(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	expectChildEnds(t, func(file string) { go execHook(ctx, cloudCall(file)) }, cancel)
+	expectChildEnds(t, func(file string) { go newHookRunner(host.Host{}).exec(ctx, cloudCall(file)) }, cancel)
 }
 
 func TestCloudHookEndsWithAKilledProcess(t *testing.T) {
 	t.Parallel()
 	const variable = "WEIR_TEST_HOOK"
 	if file := os.Getenv(variable); file != "" {
-		output, err := execHook(t.Context(), cloudCall(file))
+		output, err := newHookRunner(host.Host{}).exec(t.Context(), cloudCall(file))
 		t.Fatalf("the hook ended before the kill: %q, %v", output, err)
 	}
 	parent := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")

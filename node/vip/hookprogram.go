@@ -9,25 +9,37 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/hook"
 )
 
 // hookTimeout is the time after which a virtual IP's "run=" program is killed.
 const hookTimeout = 30 * time.Second
 
-// execHook runs a "run=" program and returns the end of its output. It kills the program and its children when ctx is done.
-func execHook(ctx context.Context, call hookCall) (output string, err error) {
-	if reason := unsafeHookReason(call.vip.Run); reason != "" {
+// exec runs a "run=" program and returns the end of its output. It kills the program and its children when ctx is done.
+func (h *hookRunner) exec(ctx context.Context, call hookCall) (output string, err error) {
+	if reason := h.unusableReason(call.vip); reason != "" {
 		return "", errors.New(reason)
 	}
-	return hook.Command{
+	return h.host.RunHook(ctx, hook.Command{
 		Path:    call.vip.Run,
 		Args:    []string{call.event, call.vip.Addr().String(), call.iface},
 		Env:     []string{hook.DefaultPath},
 		Timeout: hookTimeout,
 		// A late call would take the address from the next holder. Other hooks may finish, such as "release" after a shutdown.
 		KillOnExit: call.vip.Cloud,
-	}.Run(ctx)
+	})
+}
+
+// unusableReason returns why the "run=" program of v would not run although it must, or "".
+func (h *hookRunner) unusableReason(v *config.VirtualIP) string {
+	if v.Cloud && v.Run == "" { // as after "weir cluster join", because a token must not make root run a program
+		return `"mode=cloud" requires "run=" with the program that moves the address`
+	}
+	if h.host.IsSimulated() { // its programs are not files
+		return ""
+	}
+	return unsafeHookReason(v.Run)
 }
 
 // unsafeHookReason returns why the "run=" program at path must not run, or "". As root, weir runs only a file that root

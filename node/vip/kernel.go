@@ -11,65 +11,35 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-lb/weir/config"
-)
-
-// networkKernel abstracts the kernel operations that a VIPManager needs.
-type networkKernel interface {
-	findInterface(v *config.VirtualIP) (netInterface, error)               // returns the interface that v belongs on
-	addOrRenew(l netInterface, a netip.Addr, lifetime time.Duration) error // adds an address or extends its lease
-	remove(l netInterface, a netip.Addr) error
-	addresses() (map[netip.Addr]kernelAddrStatus, error)
-	gateway(l netInterface, ipv6 bool) netip.Addr // returns the interface's gateway, or the zero Addr
-	ping(l netInterface, host netip.Addr) bool
-	openProbeConn(l netInterface, ipv6 bool) (probeConn, error)
-	networks(l netInterface) []netip.Prefix // returns the prefixes of the interface's addresses
-	hasCapabilities() bool
-}
-
-// netInterface is a network interface.
-type netInterface struct {
-	name  string
-	index int
-	mac   string
-	up    bool // the interface is up and has a carrier
-}
-
-// kernelAddrStatus describes how an address is configured on this machine. The zero value means that it is absent.
-type kernelAddrStatus uint8
-
-const (
-	addrAddedByWeir     kernelAddrStatus = iota + 1 // added by weir, with a short kernel lifetime
-	addrLeaseExpiring                               // added by weir, and half of its kernel lifetime has passed
-	addrAddedExternally                             // added by something other than weir
+	"github.com/weir-lb/weir/internal/netif"
 )
 
 // maxVIPLifetime is an upper bound on the lifetime that any version of weir gives an address.
 const maxVIPLifetime = time.Minute
 
-// linuxKernel implements networkKernel with rtnetlink(7).
+// linuxKernel implements netif.Kernel with rtnetlink(7).
 type linuxKernel struct{}
 
-func (linuxKernel) findInterface(v *config.VirtualIP) (netInterface, error) {
+func (linuxKernel) FindInterface(name string, vip netip.Prefix) (netif.Interface, error) {
 	var found netlink.Link
 	var err error
-	if v.Interface != "" {
-		found, err = netlink.LinkByName(v.Interface)
+	if name != "" {
+		found, err = netlink.LinkByName(name)
 		if err != nil {
-			return netInterface{}, fmt.Errorf("look up network interface %q: %w", v.Interface, err)
+			return netif.Interface{}, fmt.Errorf("look up network interface %q: %w", name, err)
 		}
 	} else {
-		found, err = interfaceInNetwork(v.Prefix.Masked())
+		found, err = interfaceInNetwork(vip.Masked())
 		if err != nil {
-			return netInterface{}, err
+			return netif.Interface{}, err
 		}
 	}
 	const up = unix.IFF_UP | unix.IFF_RUNNING
 	attrs := found.Attrs()
-	if v.Addr().Is6() && isIPv6Disabled(attrs.Name) {
-		return netInterface{}, fmt.Errorf("IPv6 is disabled on interface %q", attrs.Name)
+	if vip.Addr().Is6() && isIPv6Disabled(attrs.Name) {
+		return netif.Interface{}, fmt.Errorf("IPv6 is disabled on interface %q", attrs.Name)
 	}
-	return netInterface{attrs.Name, attrs.Index, attrs.HardwareAddr.String(), attrs.RawFlags&up == up}, nil
+	return netif.Interface{Name: attrs.Name, Index: attrs.Index, MAC: attrs.HardwareAddr.String(), Up: attrs.RawFlags&up == up}, nil
 }
 
 func isIPv6Disabled(iface string) bool {
@@ -91,7 +61,7 @@ func interfaceInNetwork(network netip.Prefix) (netlink.Link, error) {
 	return nil, fmt.Errorf("no network interface has an address in %s", network)
 }
 
-func (linuxKernel) networks(l netInterface) (list []netip.Prefix) {
+func (linuxKernel) Networks(l netif.Interface) (list []netip.Prefix) {
 	addrs, err := netlink.AddrList(netlinkDevice(l), netlink.FAMILY_ALL)
 	if err != nil {
 		return nil
@@ -113,10 +83,10 @@ func prefixFromIPNet(n *net.IPNet) (netip.Prefix, bool) {
 	return netip.PrefixFrom(a.Unmap(), length), ok
 }
 
-// addOrRenew adds a virtual IP or extends its lifetime. It uses a host prefix (/32 or /128): if the IP shared a subnet
+// AddOrRenew adds a virtual IP or extends its lifetime. It uses a host prefix (/32 or /128): if the IP shared a subnet
 // with the machine's own address, removing either could remove both. The IP is marked deprecated, so outgoing
 // connections do not use it as their source (RFC 4862, 5.5.4).
-func (linuxKernel) addOrRenew(l netInterface, a netip.Addr, lifetime time.Duration) error {
+func (linuxKernel) AddOrRenew(l netif.Interface, a netip.Addr, lifetime time.Duration) error {
 	addr := &netlink.Addr{IPNet: singleAddrIPNet(a), ValidLft: int((lifetime + time.Second - 1) / time.Second)}
 	if a.Is6() {
 		addr.Flags = unix.IFA_F_NODAD // skip the kernel's duplicate address detection; weir has already probed
@@ -124,13 +94,13 @@ func (linuxKernel) addOrRenew(l netInterface, a netip.Addr, lifetime time.Durati
 	return os.NewSyscallError("add IP address to interface", netlink.AddrReplace(netlinkDevice(l), addr))
 }
 
-func (linuxKernel) remove(l netInterface, a netip.Addr) error {
+func (linuxKernel) Remove(l netif.Interface, a netip.Addr) error {
 	return netlink.AddrDel(netlinkDevice(l), &netlink.Addr{IPNet: singleAddrIPNet(a)})
 }
 
 // netlinkDevice returns a netlink reference to an interface.
-func netlinkDevice(l netInterface) netlink.Link {
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index, Name: l.name}}
+func netlinkDevice(l netif.Interface) netlink.Link {
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.Index, Name: l.Name}}
 }
 
 func singleAddrIPNet(a netip.Addr) *net.IPNet {
@@ -144,30 +114,28 @@ func netlinkFamily(ipv6 bool) int {
 	return netlink.FAMILY_V4
 }
 
-func (linuxKernel) addresses() (map[netip.Addr]kernelAddrStatus, error) {
+func (linuxKernel) Addresses() (map[netip.Addr]netif.AddrStatus, error) {
 	list, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil, err
 	}
-	found := map[netip.Addr]kernelAddrStatus{}
+	found := map[netip.Addr]netif.AddrStatus{}
 	for _, a := range list {
 		if p, ok := prefixFromIPNet(a.IPNet); ok {
 			switch left := time.Duration(a.ValidLft) * time.Second; {
 			case !p.IsSingleIP() || a.Flags&unix.IFA_F_PERMANENT != 0 || left > maxVIPLifetime:
-				found[p.Addr()] = addrAddedExternally
-			case left <= vipLeaseDuration/2:
-				found[p.Addr()] = addrLeaseExpiring
+				found[p.Addr()] = netif.AddedExternally
 			default:
-				found[p.Addr()] = addrAddedByWeir
+				found[p.Addr()] = netif.LeaseStatus(left)
 			}
 		}
 	}
 	return found, nil
 }
 
-// gateway returns the gateway of the interface's default route, or else of any of its routes.
-func (linuxKernel) gateway(l netInterface, ipv6 bool) (found netip.Addr) {
-	routes, err := netlink.RouteListFiltered(netlinkFamily(ipv6), &netlink.Route{LinkIndex: l.index}, netlink.RT_FILTER_OIF)
+// Gateway returns the gateway of the interface's default route, or else of any of its routes.
+func (linuxKernel) Gateway(l netif.Interface, ipv6 bool) (found netip.Addr) {
+	routes, err := netlink.RouteListFiltered(netlinkFamily(ipv6), &netlink.Route{LinkIndex: l.Index}, netlink.RT_FILTER_OIF)
 	if err != nil {
 		return found
 	}
@@ -187,17 +155,16 @@ func (linuxKernel) gateway(l netInterface, ipv6 bool) (found netip.Addr) {
 	return found
 }
 
-func (linuxKernel) openProbeConn(l netInterface, ipv6 bool) (probeConn, error) {
+func (linuxKernel) OpenProbeConn(l netif.Interface, ipv6 bool) (netif.ProbeConn, error) {
 	if ipv6 {
 		return openNDP(l)
 	}
 	return openARP(l)
 }
 
-// hasCapabilities reports whether this process may change addresses and send ARP packets.
-func (linuxKernel) hasCapabilities() bool {
-	return hasCapabilities(1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW)
-}
+func (linuxKernel) CanChangeAddrs() bool { return hasCapabilities(1 << unix.CAP_NET_ADMIN) }
+
+func (linuxKernel) CanProbe() bool { return hasCapabilities(1 << unix.CAP_NET_RAW) }
 
 // hasCapabilities reports whether this process has a set of capabilities.
 func hasCapabilities(needed uint32) bool {

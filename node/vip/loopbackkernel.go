@@ -10,26 +10,30 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/netif"
 )
 
 const loopbackInterface = "lo"
 
-// RenewLoopback is the LoopbackRenewer of a process with root privileges. It leaves alone the addresses that are configured
+// RenewLoopbackOn is the LoopbackRenewer of a process with root privileges. It leaves alone the addresses that are configured
 // statically.
-func RenewLoopback(addrs []netip.Addr) (problems []string, err error) {
-	present, err := linuxKernel{}.addresses()
+func RenewLoopbackOn(h host.Host, addrs []netip.Addr) (problems []string, err error) {
+	kernel := kernelOf(h)
+	present, err := kernel.Addresses()
 	if err != nil {
 		return nil, err
 	}
 	problems = make([]string, len(addrs))
 	for i, a := range addrs {
-		if present[a] == addrAddedExternally {
+		if present[a] == netif.AddedExternally {
 			continue
 		}
 		if a.Is4() && present[a] == 0 {
-			_ = hideHostScopeFromARP() // the address works without it
+			_ = kernel.HideLoopbackFromARP() // the address works without it
 		}
-		if err := addToLoopback(a); errors.Is(err, unix.EPERM) {
+		if err := kernel.AddToLoopback(a, loopbackLease); errors.Is(err, unix.EPERM) {
 			problems[i] = reasonNoLoopbackPrivileges
 		} else if err != nil {
 			problems[i] = err.Error()
@@ -41,28 +45,29 @@ func RenewLoopback(addrs []netip.Addr) (problems []string, err error) {
 const reasonNoLoopbackPrivileges = `no permission to manage IP addresses; start weir as root, grant it CAP_NET_ADMIN, ` +
 	`or add the address to "lo" yourself`
 
-// CheckLoopback returns one line for each address that RenewLoopback could not add for lack of privileges.
-func CheckLoopback(addrs []netip.Addr) (problems []string) {
-	if len(addrs) == 0 || hasCapabilities(1<<unix.CAP_NET_ADMIN) {
+// CheckLoopbackOn returns one line for each address that RenewLoopbackOn could not add for lack of privileges.
+func CheckLoopbackOn(h host.Host, addrs []netip.Addr) (problems []string) {
+	kernel := kernelOf(h)
+	if len(addrs) == 0 || kernel.CanChangeAddrs() {
 		return nil
 	}
-	present, _ := linuxKernel{}.addresses() // on error, no address counts as present
+	present, _ := kernel.Addresses() // on error, no address counts as present
 	for _, a := range addrs {
-		if present[a] != addrAddedExternally {
+		if present[a] != netif.AddedExternally {
 			problems = append(problems, fmt.Sprintf("cannot add %s to the loopback interface: %s", a, reasonNoLoopbackPrivileges))
 		}
 	}
 	return problems
 }
 
-// addToLoopback adds an address or extends its lease. Host scope, or for IPv6 the deprecation, keeps outgoing connections from using
+// AddToLoopback adds an address or extends its lease. Host scope, or for IPv6 the deprecation, keeps outgoing connections from using
 // it as their source.
-func addToLoopback(a netip.Addr) error {
+func (linuxKernel) AddToLoopback(a netip.Addr, lifetime time.Duration) error {
 	lo, err := netlink.LinkByName(loopbackInterface)
 	if err != nil {
 		return err
 	}
-	addr := &netlink.Addr{IPNet: singleAddrIPNet(a), Scope: unix.RT_SCOPE_HOST, ValidLft: int(loopbackLease / time.Second)}
+	addr := &netlink.Addr{IPNet: singleAddrIPNet(a), Scope: unix.RT_SCOPE_HOST, ValidLft: int(lifetime / time.Second)}
 	if a.Is6() {
 		addr.Flags = unix.IFA_F_NODAD
 		if isIPv6Disabled(loopbackInterface) {
@@ -79,9 +84,9 @@ type arpSetting struct {
 	value uint32
 }
 
-// hideHostScopeFromARP keeps the addresses with host scope out of ARP. By default, Linux answers for any local address on any
+// HideLoopbackFromARP keeps the addresses with host scope out of ARP. By default, Linux answers for any local address on any
 // interface, and names it as the sender of its own requests. Settings that the operator has made stay.
-func hideHostScopeFromARP() error {
+func (linuxKernel) HideLoopbackFromARP() error {
 	addrs, err := netlink.AddrList(nil, netlink.FAMILY_V4)
 	for _, a := range addrs {
 		link, linkErr := netlink.LinkByIndex(a.LinkIndex)
@@ -115,11 +120,11 @@ func (s arpSetting) apply(ifIndex int) error {
 	return err
 }
 
-// LeasedAddrs returns the addresses of this machine that a weir process has added.
-func LeasedAddrs() (list []netip.Addr) {
-	present, _ := linuxKernel{}.addresses() // on error, there are none
+// LeasedAddrsOn returns the addresses of this machine that a weir process has added.
+func LeasedAddrsOn(h host.Host) (list []netip.Addr) {
+	present, _ := kernelOf(h).Addresses() // on error, there are none
 	for a, status := range present {
-		if status != addrAddedExternally {
+		if status != netif.AddedExternally {
 			list = append(list, a)
 		}
 	}

@@ -5,15 +5,17 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
 	// vipLeaseDuration is how long the kernel keeps a virtual IP that is not renewed.
-	vipLeaseDuration = 2 * time.Second
+	vipLeaseDuration = netif.VIPLease
 	// Before acquiring a virtual IP, the machine sends conflictProbeCount ARP or NDP probes over conflictProbeDuration. It proceeds
 	// only if no host answers.
 	conflictProbeDuration = 150 * time.Millisecond
@@ -62,10 +64,10 @@ func (s VIPState) isLost() bool { return s.Held && s.Why != "" }
 // VIPManager adds addresses to the kernel and removes them. It needs root privileges. It is safe for concurrent use.
 type VIPManager struct {
 	vips   []config.VirtualIP
-	kernel networkKernel
+	kernel netif.Kernel
 	hooks  *hookRunner
 
-	mu                      sync.Mutex
+	mu                      task.SlowMutex  // held while probing, and while Close waits for hooks
 	localStates             []localVIPState // state of each address in vips
 	probeConns              map[probeConnKey]*recordingProbeConn
 	gateways                map[gatewayKey]gatewayStatus
@@ -76,7 +78,7 @@ type VIPManager struct {
 
 // localVIPState is the state of an address on this machine. The zero value means that it is not held.
 type localVIPState struct {
-	iface                      netInterface
+	iface                      netif.Interface
 	acquiredAt                 time.Time
 	renewedAt                  time.Time
 	announcedAt                time.Time
@@ -93,13 +95,15 @@ type localVIPState struct {
 
 func (h *localVIPState) isHeld() bool { return !h.acquiredAt.IsZero() }
 
-// NewVIPManager returns a VIPManager for the configured virtual IPs. It changes nothing yet.
-func NewVIPManager(list []config.VirtualIP) *VIPManager { return newVIPManager(list, linuxKernel{}) }
-
-func newVIPManager(list []config.VirtualIP, sys networkKernel) *VIPManager {
+// NewVIPManagerOn returns a VIPManager for the configured virtual IPs. It changes nothing yet.
+func NewVIPManagerOn(h host.Host, list []config.VirtualIP) *VIPManager {
 	return &VIPManager{
-		vips: list, kernel: sys, hooks: newHookRunner(), localStates: make([]localVIPState, len(list)),
-		probeConns: map[probeConnKey]*recordingProbeConn{}, gateways: map[gatewayKey]gatewayStatus{},
+		vips:        list,
+		kernel:      kernelOf(h),
+		hooks:       newHookRunner(h),
+		localStates: make([]localVIPState, len(list)),
+		probeConns:  map[probeConnKey]*recordingProbeConn{},
+		gateways:    map[gatewayKey]gatewayStatus{},
 	}
 }
 
@@ -121,7 +125,7 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 		m.partitionSuspectedSince = time.Now()
 	}
 	m.confirmConflicts()
-	present, err := m.kernel.addresses()
+	present, err := m.kernel.Addresses()
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +133,7 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 	var missing []int
 	for i := range m.vips {
 		if v := &m.vips[i]; v.Cloud {
-			reason := unusableHookReason(v)
+			reason := m.hooks.unusableReason(v)
 			states[i] = VIPState{Able: reason == "", Why: reason}
 			m.hooks.setRunning(hookCall{vip: v, event: eventTake, iface: loopbackInterface}, want.Has(i))
 			continue
@@ -147,7 +151,7 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 }
 
 // renewOrRelease renews or releases address i if this machine holds it, and returns its state.
-func (m *VIPManager) renewOrRelease(i int, wanted bool, found kernelAddrStatus) VIPState {
+func (m *VIPManager) renewOrRelease(i int, wanted bool, found netif.AddrStatus) VIPState {
 	v := &m.vips[i]
 	h := &m.localStates[i]
 	l, reason := m.checkEligible(v, found)
@@ -158,7 +162,7 @@ func (m *VIPManager) renewOrRelease(i int, wanted bool, found kernelAddrStatus) 
 	switch {
 	case !h.isHeld():
 		h.iface = l
-		s.Left = s.Able && (found == addrAddedByWeir || found == addrLeaseExpiring)
+		s.Left = s.Able && (found == netif.AddedByWeir || found == netif.LeaseExpiring)
 		if s.Left && wanted {
 			return m.adoptFromOldProcess(i)
 		}
@@ -169,7 +173,7 @@ func (m *VIPManager) renewOrRelease(i int, wanted bool, found kernelAddrStatus) 
 	case !wanted:
 		m.release(i)
 		return s
-	case l.index != h.iface.index:
+	case l.Index != h.iface.Index:
 		s.Why = "the network interface of the virtual IP has changed"
 	default:
 		s.Why = m.releaseReason(i)
@@ -191,24 +195,24 @@ func (m *VIPManager) renewOrRelease(i int, wanted bool, found kernelAddrStatus) 
 
 // checkEligible returns the interface for an address, or the reason why this machine cannot hold the address at
 // present.
-func (m *VIPManager) checkEligible(v *config.VirtualIP, found kernelAddrStatus) (l netInterface, reason string) {
-	l, err := m.kernel.findInterface(v)
+func (m *VIPManager) checkEligible(v *config.VirtualIP, found netif.AddrStatus) (l netif.Interface, reason string) {
+	l, err := m.kernel.FindInterface(v.Interface, v.Prefix)
 	switch {
 	case err != nil:
 		return l, err.Error()
-	case found == addrAddedExternally:
+	case found == netif.AddedExternally:
 		return l, "the IP address is already configured statically on this host; remove it from the interface so that weir can manage it"
-	case !m.kernel.hasCapabilities():
+	case !m.kernel.CanChangeAddrs() || !m.kernel.CanProbe():
 		return l, reasonNoPrivileges
-	case !l.up:
-		return l, fmt.Sprintf("interface %q is down", l.name)
+	case !l.Up:
+		return l, fmt.Sprintf("interface %q is down", l.Name)
 	}
 	return l, ""
 }
 
 // cannotAcquireReason returns why this machine cannot acquire a virtual IP although its interface is up. The node must
 // then not offer to hold the IP, or the IP could be assigned to it and go unserved.
-func (m *VIPManager) cannotAcquireReason(i int, l netInterface) string {
+func (m *VIPManager) cannotAcquireReason(i int, l netif.Interface) string {
 	if h := &m.localStates[i]; time.Since(h.addFailedAt) < vipAddFailureBackoff {
 		return h.addFailureReason
 	}
@@ -264,7 +268,7 @@ func (m *VIPManager) renew(i int) string {
 	before := h.renewedAt
 	now := time.Now()
 	if now.Sub(before) < vipLeaseDuration {
-		if err := m.kernel.addOrRenew(h.iface, m.vips[i].Addr(), vipLeaseDuration); err != nil {
+		if err := m.kernel.AddOrRenew(h.iface, m.vips[i].Addr(), vipLeaseDuration); err != nil {
 			return err.Error()
 		}
 		if time.Since(before) < vipLeaseDuration {
@@ -279,15 +283,15 @@ func (m *VIPManager) renew(i int) string {
 func (m *VIPManager) release(i int) {
 	h := &m.localStates[i]
 	a := m.vips[i].Addr()
-	_ = m.kernel.remove(h.iface, a) // on error the address is already gone, or its lease will expire
+	_ = m.kernel.Remove(h.iface, a) // on error the address is already gone, or its lease will expire
 	// After losing an address conflict, announce the winner's MAC address. Clients may have cached this machine's, and
 	// the winner may not have noticed the conflict.
 	if mac, err := net.ParseMAC(h.conflictWinnerMAC); err == nil {
 		if w, err := m.probeConnFor(h.iface, a.Is6()); err == nil {
-			_ = w.announce(a, mac) // on error, the winner's next announcement updates the clients
+			_ = w.Announce(a, mac) // on error, the winner's next announcement updates the clients
 		}
 	}
-	m.hooks.enqueue(hookCall{vip: &m.vips[i], event: eventRelease, iface: h.iface.name})
+	m.hooks.enqueue(hookCall{vip: &m.vips[i], event: eventRelease, iface: h.iface.Name})
 	*h = localVIPState{}
 }
 
@@ -310,7 +314,7 @@ func (m *VIPManager) acquire(missing []int, states []VIPState) {
 		if states[i].Why != "" {
 			continue
 		}
-		m.hooks.enqueue(hookCall{vip: v, event: eventTake, iface: m.localStates[i].iface.name})
+		m.hooks.enqueue(hookCall{vip: v, event: eventTake, iface: m.localStates[i].iface.Name})
 		states[i].Held = true
 	}
 }
@@ -339,14 +343,14 @@ func (m *VIPManager) probeBeforeAcquire(i int) {
 
 // probe sends an ARP or NDP probe for virtual IP v, and one for the gateway if this node may be partitioned. A lost
 // probe counts as unanswered.
-func (m *VIPManager) probe(w *recordingProbeConn, v *config.VirtualIP, l netInterface) {
-	r := m.selfContender(v, l).rank
-	_ = w.probe(v.Addr(), r)
+func (m *VIPManager) probe(w *recordingProbeConn, v *config.VirtualIP, l netif.Interface) {
+	r := uint8(m.selfContender(v, l).rank)
+	_ = w.Probe(v.Addr(), r)
 	if !m.connectivity.maybePartitioned() {
 		return
 	}
 	if gateway := m.checkGateway(v, l).gateway; gateway.IsValid() {
-		_ = w.probe(gateway, r)
+		_ = w.Probe(gateway, r)
 	}
 }
 
@@ -387,7 +391,7 @@ func (m *VIPManager) finishAcquire(i int, probeStart time.Time) string {
 // addAddress adds an address to the kernel and announces it, or returns why the kernel rejected it.
 func (m *VIPManager) addAddress(i int) string {
 	h := &m.localStates[i]
-	if err := m.kernel.addOrRenew(h.iface, m.vips[i].Addr(), vipLeaseDuration); err != nil {
+	if err := m.kernel.AddOrRenew(h.iface, m.vips[i].Addr(), vipLeaseDuration); err != nil {
 		h.addFailureReason = err.Error()
 		h.addFailedAt = time.Now()
 		return h.addFailureReason
@@ -410,7 +414,7 @@ func (m *VIPManager) announce(i int) {
 		return
 	}
 	a := m.vips[i].Addr()
-	if w, err := m.probeConnFor(h.iface, a.Is6()); err == nil && w.announce(a, nil) == nil {
+	if w, err := m.probeConnFor(h.iface, a.Is6()); err == nil && w.Announce(a, nil) == nil {
 		h.announcedAt = time.Now()
 	}
 }
@@ -423,7 +427,7 @@ func (m *VIPManager) HandOver() (pending bool, err error) {
 	defer m.mu.Unlock()
 	m.hooks.killRunning() // the next process runs them again
 	now := time.Now()
-	present, err := m.kernel.addresses()
+	present, err := m.kernel.Addresses()
 	if err != nil {
 		return true, err
 	}
@@ -431,11 +435,11 @@ func (m *VIPManager) HandOver() (pending bool, err error) {
 		h := &m.localStates[i]
 		a := m.vips[i].Addr()
 		switch found, age := present[a], now.Sub(h.renewedAt); {
-		case age >= vipLeaseDuration || (found != addrAddedByWeir && found != addrLeaseExpiring):
+		case age >= vipLeaseDuration || (found != netif.AddedByWeir && found != netif.LeaseExpiring):
 			// The virtual IP is not held, or the new process of the upgrade has released it.
 			*h = localVIPState{}
-		case h.isHeld() || found == addrLeaseExpiring:
-			err = errors.Join(err, m.kernel.addOrRenew(h.iface, a, vipLeaseDuration))
+		case h.isHeld() || found == netif.LeaseExpiring:
+			err = errors.Join(err, m.kernel.AddOrRenew(h.iface, a, vipLeaseDuration))
 			*h = localVIPState{iface: h.iface, renewedAt: time.Now(), handingOver: true}
 		case age > vipLeaseDuration/2+handoverPollInterval: // the virtual IP was renewed, but not by this process, so the new process has adopted it
 			*h = localVIPState{}
@@ -462,7 +466,7 @@ func (m *VIPManager) Close() error {
 
 func (m *VIPManager) closeConns() {
 	for _, w := range m.probeConns {
-		w.close()
+		w.Close()
 	}
 	clear(m.probeConns)
 }

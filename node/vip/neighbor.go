@@ -7,21 +7,23 @@ import (
 	"slices"
 
 	"github.com/mdlayher/ndp"
+
+	"github.com/weir-lb/weir/internal/netif"
 )
 
-// ndpConn is the probeConn for IPv6 (neighbor discovery, RFC 4861).
+// ndpConn is the netif.ProbeConn for IPv6 (neighbor discovery, RFC 4861).
 type ndpConn struct {
 	conn         *ndp.Conn
 	mac          net.HardwareAddr
 	joinedGroups map[netip.Addr]bool
 }
 
-func openNDP(l netInterface) (probeConn, error) {
-	mac, err := net.ParseMAC(l.mac)
+func openNDP(l netif.Interface) (netif.ProbeConn, error) {
+	mac, err := net.ParseMAC(l.MAC)
 	if err != nil {
 		return nil, err
 	}
-	iface, err := net.InterfaceByIndex(l.index)
+	iface, err := net.InterfaceByIndex(l.Index)
 	if err != nil {
 		return nil, err
 	}
@@ -32,11 +34,11 @@ func openNDP(l netInterface) (probeConn, error) {
 	return &ndpConn{conn, mac, map[netip.Addr]bool{}}, nil
 }
 
-func (n *ndpConn) receive() (probeMessage, error) {
+func (n *ndpConn) Receive() (netif.ProbeMessage, error) {
 	for {
 		message, _, _, err := n.conn.ReadFrom()
 		if err != nil {
-			return probeMessage{}, err
+			return netif.ProbeMessage{}, err
 		}
 		if msg, ok := parseNDP(message); ok {
 			return msg, nil
@@ -46,35 +48,35 @@ func (n *ndpConn) receive() (probeMessage, error) {
 
 // parseNDP parses a neighbor discovery message. A solicitation with a nonce is a probe from a host that holds or
 // is about to acquire the address (RFC 7527). Clients send no nonce.
-func parseNDP(message ndp.Message) (msg probeMessage, ok bool) {
+func parseNDP(message ndp.Message) (msg netif.ProbeMessage, ok bool) {
 	var options []ndp.Option
 	switch m := message.(type) {
 	case *ndp.NeighborAdvertisement:
-		msg.addr = m.TargetAddress
+		msg.Addr = m.TargetAddress
 		options = m.Options
 	case *ndp.NeighborSolicitation:
-		msg.addr = m.TargetAddress
+		msg.Addr = m.TargetAddress
 		options = m.Options
-		msg.isProbe = slices.ContainsFunc(options, func(o ndp.Option) bool { return o.Code() == nonceOption })
-		if !msg.isProbe {
+		msg.IsProbe = slices.ContainsFunc(options, func(o ndp.Option) bool { return o.Code() == nonceOption })
+		if !msg.IsProbe {
 			return msg, false
 		}
 	}
 	for _, o := range options {
 		switch o := o.(type) {
 		case *ndp.LinkLayerAddress:
-			msg.mac = o.Addr.String()
+			msg.MAC = o.Addr.String()
 		case *ndp.Nonce:
 			value, _ := hex.DecodeString(o.String()) // package ndp exposes the nonce only as a hex string
-			msg.rank = decodeRank(value)
+			msg.Rank = decodeRank(value)
 		}
 	}
-	return msg, msg.mac != ""
+	return msg, msg.MAC != ""
 }
 
 const nonceOption = 14 // NDP option type
 
-func (n *ndpConn) probe(a netip.Addr, r connectivityRank) error {
+func (n *ndpConn) Probe(a netip.Addr, rank uint8) error {
 	group, err := ndp.SolicitedNodeMulticast(a)
 	if err != nil {
 		return err
@@ -85,12 +87,12 @@ func (n *ndpConn) probe(a netip.Addr, r connectivityRank) error {
 	return n.conn.WriteTo(&ndp.NeighborSolicitation{
 		TargetAddress: a,
 		Options: []ndp.Option{
-			&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: n.mac}, &ndp.RawOption{Type: nonceOption, Length: 1, Value: r.encode()},
+			&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: n.mac}, &ndp.RawOption{Type: nonceOption, Length: 1, Value: encodeRank(rank)},
 		},
 	}, nil, group)
 }
 
-func (n *ndpConn) announce(a netip.Addr, mac net.HardwareAddr) error {
+func (n *ndpConn) Announce(a netip.Addr, mac net.HardwareAddr) error {
 	if mac == nil {
 		mac = n.mac
 	}
@@ -99,4 +101,4 @@ func (n *ndpConn) announce(a netip.Addr, mac net.HardwareAddr) error {
 	}, nil, netip.IPv6LinkLocalAllNodes())
 }
 
-func (n *ndpConn) close() { _ = n.conn.Close() }
+func (n *ndpConn) Close() { _ = n.conn.Close() }

@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/weir-lb/weir/internal/netif"
 )
 
 // ICMP message types (RFC 792, RFC 4443).
@@ -13,9 +15,9 @@ const (
 	echoRequest6, echoReply6 = 128, 129
 )
 
-// ping reports whether a host answers an ICMP echo request within pingTimeout. Unlike ARP, the request and its response
+// Ping reports whether a host answers an ICMP echo request within timeout. Unlike ARP, the request and its response
 // are subject to this machine's firewall.
-func (linuxKernel) ping(l netInterface, host netip.Addr) bool {
+func (linuxKernel) Ping(l netif.Interface, host netip.Addr, timeout time.Duration) bool {
 	// Type, code, checksum, identifier, sequence number. The kernel computes the checksum for IPv6.
 	network := "ip4:1"
 	request := []byte{echoRequest4, 0, 0x17, 0x27, 'w', 'e', 'i', 's'}
@@ -27,14 +29,14 @@ func (linuxKernel) ping(l netInterface, host netip.Addr) bool {
 	}
 	to := &net.IPAddr{IP: host.AsSlice()}
 	if host.Is6() && host.IsLinkLocalUnicast() {
-		to.Zone = l.name
+		to.Zone = l.Name
 	}
 	conn, err := net.DialIP(network, nil, to)
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
-	if _, err := conn.Write(request); err != nil || conn.SetReadDeadline(time.Now().Add(pingTimeout)) != nil {
+	if _, err := conn.Write(request); err != nil || conn.SetReadDeadline(time.Now().Add(timeout)) != nil {
 		return false
 	}
 	for b := make([]byte, 128); ; {

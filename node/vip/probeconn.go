@@ -2,37 +2,22 @@ package vip
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/internal/netif"
 )
 
-// probeConn probes for and announces addresses on one interface, using ARP for IPv4 and neighbor discovery for IPv6.
-type probeConn interface {
-	probe(a netip.Addr, r connectivityRank) error      // asks which host has address a
-	announce(a netip.Addr, mac net.HardwareAddr) error // announces that a is at mac, or on this machine if mac is nil
-	// receive waits for a message about an address from another machine. It fails if the socket is closed or broken.
-	receive() (probeMessage, error)
-	close()
-}
-
-// probeMessage is a received ARP or neighbor discovery message about an address.
-type probeMessage struct {
-	addr netip.Addr
-	vipContender
-	isProbe bool // an ARP or NDP probe: the sender holds the IP, or will acquire it unless a host answers
-}
-
-// probeConnKey identifies a probeConn by interface index, because a name can later refer to a different interface.
+// probeConnKey identifies a netif.ProbeConn by interface index, because a name can later refer to a different interface.
 type probeConnKey struct {
 	ifIndex int
 	ipv6    bool
 }
 
-// recordingProbeConn is a probeConn that records the messages of other machines.
+// recordingProbeConn is a netif.ProbeConn that records the messages of other machines.
 type recordingProbeConn struct {
-	probeConn
+	netif.ProbeConn
 	openedAt time.Time
 
 	mu               sync.Mutex
@@ -50,37 +35,38 @@ type receivedVIPMessage struct {
 // readLoop records the messages of other machines until the connection is closed.
 func (w *recordingProbeConn) readLoop(ownMAC string) {
 	for {
-		msg, err := w.receive()
+		msg, err := w.Receive()
 		w.mu.Lock()
 		if err != nil {
 			w.receiveFailed = true
 			w.mu.Unlock()
 			return
 		}
-		if _, tracked := w.lastHolderByAddr[msg.addr]; tracked && msg.mac != ownMAC {
+		if _, tracked := w.lastHolderByAddr[msg.Addr]; tracked && msg.MAC != ownMAC {
 			list := w.lastHolderByAddr
 			now := time.Now()
-			if msg.isProbe {
+			if msg.IsProbe {
 				list = w.lastProberByAddr
 			}
 			// If several hosts probe for the same virtual IP at once, record the one that would win the conflict.
-			known := list[msg.addr]
-			if !msg.isProbe || msg.mac == known.mac || msg.beats(known.vipContender) || now.Sub(known.receivedAt) > conflictProbeDuration {
-				list[msg.addr] = receivedVIPMessage{msg.vipContender, now}
+			sender := vipContender{mac: msg.MAC, rank: connectivityRank(msg.Rank)}
+			known := list[msg.Addr]
+			if !msg.IsProbe || msg.MAC == known.mac || sender.beats(known.vipContender) || now.Sub(known.receivedAt) > conflictProbeDuration {
+				list[msg.Addr] = receivedVIPMessage{sender, now}
 			}
 		}
 		w.mu.Unlock()
 	}
 }
 
-// probe sends a probe and starts tracking responses for the address.
-func (w *recordingProbeConn) probe(a netip.Addr, r connectivityRank) error {
+// Probe sends a probe and starts tracking responses for the address.
+func (w *recordingProbeConn) Probe(a netip.Addr, rank uint8) error {
 	w.mu.Lock()
 	if _, known := w.lastHolderByAddr[a]; !known {
 		w.lastHolderByAddr[a] = receivedVIPMessage{}
 	}
 	w.mu.Unlock()
-	return w.probeConn.probe(a, r)
+	return w.ProbeConn.Probe(a, rank)
 }
 
 // lastHolder returns the last machine that claimed to have an address.
@@ -111,25 +97,25 @@ func (w *recordingProbeConn) isReceiving() bool {
 }
 
 // probeConnFor returns the ARP or NDP socket of an interface, and opens it if needed.
-func (m *VIPManager) probeConnFor(l netInterface, ipv6 bool) (*recordingProbeConn, error) {
-	key := probeConnKey{l.index, ipv6}
+func (m *VIPManager) probeConnFor(l netif.Interface, ipv6 bool) (*recordingProbeConn, error) {
+	key := probeConnKey{l.Index, ipv6}
 	if w := m.probeConns[key]; w != nil {
 		if w.isReceiving() {
 			return w, nil
 		}
-		w.close()
+		w.Close()
 		delete(m.probeConns, key)
 	}
-	opened, err := m.kernel.openProbeConn(l, ipv6)
+	opened, err := m.kernel.OpenProbeConn(l, ipv6)
 	if err != nil {
 		protocol := "ARP"
 		if ipv6 {
 			protocol = "IPv6 neighbor discovery"
 		}
-		return nil, fmt.Errorf("%s is not available on interface %q: %w", protocol, l.name, err)
+		return nil, fmt.Errorf("%s is not available on interface %q: %w", protocol, l.Name, err)
 	}
 	w := &recordingProbeConn{
-		probeConn:        opened,
+		ProbeConn:        opened,
 		openedAt:         time.Now(),
 		lastHolderByAddr: map[netip.Addr]receivedVIPMessage{},
 		lastProberByAddr: map[netip.Addr]receivedVIPMessage{},
@@ -138,6 +124,6 @@ func (m *VIPManager) probeConnFor(l netInterface, ipv6 bool) (*recordingProbeCon
 		w.lastHolderByAddr[m.vips[i].Addr()] = receivedVIPMessage{}
 	}
 	m.probeConns[key] = w
-	go w.readLoop(l.mac)
+	go w.readLoop(l.MAC)
 	return w, nil
 }

@@ -1,10 +1,8 @@
 package vip
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -13,21 +11,24 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/internal/testing/simlan"
 )
 
 // simNetwork is a network of nodes in simulated time. Its gossip declares a silent node dead after deadAfter.
 type simNetwork struct {
 	t                *testing.T
 	addresses        []config.VirtualIP
+	lan              *simlan.LAN
 	mu               sync.Mutex
-	hosts            []*host
+	hosts            []*simHost
 	gatewayPartition int
-	arpCache         map[netip.Addr]string // the clients' ARP cache
-	noGateway        bool                  // the hosts have no gateway
-	noPing           bool                  // the gateway answers ARP only
-	bridged          bool                  // the gateway is reachable from all partitions
-	rejoin           time.Time             // when gossip resumes between healed partitions
-	provider         *simProvider          // nil unless the addresses have "mode=cloud"
+	noGateway        bool         // the hosts have no gateway
+	noPing           bool         // the gateway answers ARP only
+	bridged          bool         // the gateway is reachable from all partitions
+	rejoin           time.Time    // when gossip resumes between healed partitions
+	provider         *simProvider // nil unless the addresses have "mode=cloud"
 	end              chan struct{}
 	running          sync.WaitGroup
 }
@@ -39,11 +40,19 @@ const (
 	unconfirmedAfter = 9 * time.Second
 )
 
+// firstHostOctet ends the address of host 0.
+const firstHostOctet = 100
+
 var simGateway = netip.MustParseAddr("10.0.0.254")
 
-// host is a simulated machine with its weir process. It implements system.
-type host struct {
+// simHost is a simulated machine with its weir process. It adds faults to its kernel, and runs the hooks.
+type simHost struct {
 	*simNetwork
+	host.Machine // nil; package vip needs only RunHook
+	netif.Kernel
+	nic                *simlan.NIC
+	addr               netip.Addr
+	kill               func()
 	id                 int
 	partition          int
 	up                 bool
@@ -56,13 +65,11 @@ type host struct {
 	hookHangs          bool
 	rejectsAddrs       bool          // its kernel rejects every address
 	frozen             chan struct{} // closed when the process resumes; nil while it runs
-	inAddOrRenew       bool          // the process freezes inside addOrRenew
+	inAddOrRenew       bool          // the process freezes inside AddOrRenew
 	gossipsWhileFrozen bool          // gossip resumes before the agent does
 	claims             []VIPClaim
 	seen               map[int]time.Time
 	receivedClaims     map[int][]VIPClaim
-	addrs              map[netip.Addr]time.Time // with their expiry times
-	conns              []*simConn
 	agent              *Agent
 	acquisitions       int
 	warned             int // lost addresses that were drained while the host still had them
@@ -70,22 +77,42 @@ type host struct {
 
 // newSimNetwork returns a network whose hosts run no agent yet.
 func newSimNetwork(t *testing.T, nodes, addresses int) *simNetwork {
-	s := &simNetwork{t: t, end: make(chan struct{}), arpCache: map[netip.Addr]string{}}
+	s := &simNetwork{t: t, end: make(chan struct{})}
+	s.lan = simlan.New(simGateway, s.reaches)
 	for i := range addresses {
 		s.addresses = append(s.addresses, config.VirtualIP{Prefix: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 24), Interface: "eth0"})
 	}
 	for i := range nodes {
-		s.hosts = append(s.hosts, &host{
+		h := &simHost{
 			simNetwork:     s,
 			id:             i,
 			up:             true,
 			ready:          true,
 			seen:           map[int]time.Time{},
 			receivedClaims: map[int][]VIPClaim{},
-			addrs:          map[netip.Addr]time.Time{},
-		})
+			addr:           netip.AddrFrom4([4]byte{10, 0, 0, byte(firstHostOctet + i)}),
+		}
+		h.nic = s.lan.Attach(netip.PrefixFrom(h.addr, 24))
+		h.Kernel, h.kill = h.nic.Open()
+		s.hosts = append(s.hosts, h)
 	}
 	return s
+}
+
+func (s *simNetwork) hostAt(a netip.Addr) *simHost { return s.hosts[a.As4()[3]-firstHostOctet] }
+
+// reaches reports whether frames pass between two hosts, or a host and the gateway.
+func (s *simNetwork) reaches(from, to netip.Addr) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if from == simGateway {
+		from, to = to, from
+	}
+	sender := s.hostAt(from)
+	if to == simGateway {
+		return s.bridged || sender.partition == s.gatewayPartition
+	}
+	return sender.partition == s.hostAt(to).partition && !sender.mute
 }
 
 // runSimulation starts a simulated network and runs f in it.
@@ -112,12 +139,12 @@ func runSimulation(t *testing.T, nodes, addresses int, f func(s *simNetwork), pr
 	})
 }
 
-func (s *simNetwork) start(h *host) { s.startWith(h, func(*Options) {}) }
+func (s *simNetwork) start(h *simHost) { s.startWith(h, func(*Options) {}) }
 
 // startWith starts an agent with changed options.
-func (s *simNetwork) startWith(h *host, change func(*Options)) {
+func (s *simNetwork) startWith(h *simHost, change func(*Options)) {
 	name := fmt.Sprint("node", h.id)
-	manager := newVIPManager(s.addresses, h)
+	manager := NewVIPManagerOn(host.Simulated(h), s.addresses)
 	o := Options{
 		VirtualIPs: s.addresses, SelfID: name, NodeName: name, Holder: manager, GetClusterView: h.view,
 		GossipVIPClaims: func(msg string) {
@@ -144,8 +171,8 @@ func (s *simNetwork) startWith(h *host, change func(*Options)) {
 		},
 	}
 	if s.provider != nil {
-		manager.hooks.exec = h.runHook
-		o.Loopback = StartLoopback([]netip.Addr{s.addresses[0].Addr()}, func() ([]string, error) { return []string{""}, nil }, nil)
+		addrs := []netip.Addr{s.addresses[0].Addr()}
+		o.Loopback = StartLoopback(addrs, func() ([]string, error) { return RenewLoopbackOn(host.Simulated(h), addrs) }, nil)
 		s.t.Cleanup(func() { o.Loopback.Close() })
 	}
 	change(&o)
@@ -183,7 +210,7 @@ func (s *simNetwork) gossip() {
 	}
 }
 
-func (h *host) view() ClusterView {
+func (h *simHost) view() ClusterView {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var v ClusterView
@@ -214,16 +241,18 @@ func (h *host) view() ClusterView {
 	return v
 }
 
-// has reports whether the host's kernel has an address. h.mu must be held.
-func (h *host) has(a netip.Addr) bool { return time.Now().Before(h.addrs[a]) }
+// has reports whether the host's kernel has an address.
+func (h *simHost) has(a netip.Addr) bool { return slices.Contains(h.lan.Holders(a), h.addr) }
 
-func (h *host) findInterface(*config.VirtualIP) (netInterface, error) {
+func (h *simHost) Interfaces() netif.Kernel { return h }
+
+func (h *simHost) FindInterface(name string, vip netip.Prefix) (netif.Interface, error) {
 	h.waitIfFrozen(false)
-	return netInterface{"eth0", 2, h.mac(), true}, nil
+	return h.Kernel.FindInterface(name, vip)
 }
 
 // waitIfFrozen blocks while the process is frozen at this point.
-func (h *host) waitIfFrozen(inAddOrRenew bool) {
+func (h *simHost) waitIfFrozen(inAddOrRenew bool) {
 	h.mu.Lock()
 	frozen := h.frozen
 	if h.inAddOrRenew != inAddOrRenew {
@@ -235,7 +264,7 @@ func (h *host) waitIfFrozen(inAddOrRenew bool) {
 	}
 }
 
-func (h *host) addOrRenew(_ netInterface, a netip.Addr, lifetime time.Duration) error {
+func (h *simHost) AddOrRenew(l netif.Interface, a netip.Addr, lifetime time.Duration) error {
 	h.waitIfFrozen(true)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -245,122 +274,41 @@ func (h *host) addOrRenew(_ netInterface, a netip.Addr, lifetime time.Duration) 
 	if !h.has(a) {
 		h.acquisitions++
 	}
-	h.addrs[a] = time.Now().Add(lifetime)
-	return nil
+	return h.Kernel.AddOrRenew(l, a, lifetime)
 }
 
-func (h *host) remove(_ netInterface, a netip.Addr) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	delete(h.addrs, a)
-	return nil
-}
-
-func (h *host) addresses() (map[netip.Addr]kernelAddrStatus, error) {
+func (h *simHost) Addresses() (map[netip.Addr]netif.AddrStatus, error) {
 	if h.provider != nil {
-		h.waitIfFrozen(false) // findInterface is not called
+		h.waitIfFrozen(false) // FindInterface is not called
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	found := map[netip.Addr]kernelAddrStatus{}
-	for a := range h.addrs {
-		if time.Until(h.addrs[a]) > vipLeaseDuration/2 {
-			found[a] = addrAddedByWeir
-		} else if h.has(a) {
-			found[a] = addrLeaseExpiring
-		}
-	}
-	return found, nil
+	return h.Kernel.Addresses()
 }
 
-func (h *host) gateway(netInterface, bool) netip.Addr {
+func (h *simHost) Gateway(l netif.Interface, ipv6 bool) netip.Addr {
 	if h.noGateway {
 		return netip.Addr{}
 	}
-	return simGateway
+	return h.Kernel.Gateway(l, ipv6)
 }
 
-func (h *host) ping(netInterface, netip.Addr) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return (h.bridged || h.partition == h.gatewayPartition) && !h.firewall && !h.noPing
+func (h *simHost) Ping(l netif.Interface, to netip.Addr, timeout time.Duration) bool {
+	var isDropped bool
+	h.withLock(func() { isDropped = h.firewall || h.noPing })
+	return !isDropped && h.Kernel.Ping(l, to, timeout)
 }
 
-func (h *host) networks(netInterface) []netip.Prefix { return nil }
-func (h *host) hasCapabilities() bool                { return true }
-
-func (h *host) openProbeConn(netInterface, bool) (probeConn, error) {
-	w := &simConn{h, make(chan probeMessage, 100), make(chan struct{})}
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (h *simHost) OpenProbeConn(l netif.Interface, ipv6 bool) (netif.ProbeConn, error) {
 	if h.cannotOpenConn {
 		return nil, errors.New("no link-local address")
 	}
-	h.conns = append(h.conns, w)
-	return w, nil
+	return h.Kernel.OpenProbeConn(l, ipv6)
 }
-
-// simConn is the simulated ARP socket of a host.
-type simConn struct {
-	h      *host
-	inbox  chan probeMessage
-	closed chan struct{}
-}
-
-func (w *simConn) probe(a netip.Addr, r connectivityRank) error {
-	w.h.mu.Lock()
-	defer w.h.mu.Unlock()
-	if a == simGateway && (w.h.bridged || w.h.partition == w.h.gatewayPartition) {
-		w.inbox <- probeMessage{addr: a, vipContender: vipContender{mac: "02:ff"}}
-	}
-	for _, o := range w.h.hosts {
-		if o != w.h && o.partition == w.h.partition && o.has(a) && !o.mute && !w.h.mute {
-			w.inbox <- probeMessage{addr: a, vipContender: vipContender{mac: o.mac()}}
-		}
-	}
-	w.broadcast(probeMessage{a, vipContender{w.h.mac(), r}, true})
-	return nil
-}
-
-func (w *simConn) announce(a netip.Addr, mac net.HardwareAddr) error {
-	w.h.mu.Lock()
-	defer w.h.mu.Unlock()
-	w.h.arpCache[a] = cmp.Or(mac.String(), w.h.mac())
-	w.broadcast(probeMessage{a, vipContender{mac: w.h.arpCache[a]}, false})
-	return nil
-}
-
-func (h *host) mac() string { return fmt.Sprintf("02:00:00:00:00:%02x", h.id) }
-
-// broadcast delivers a message to the other hosts in the partition. The lock must be held.
-func (w *simConn) broadcast(msg probeMessage) {
-	for _, o := range w.h.hosts {
-		if o != w.h && o.partition == w.h.partition && !w.h.mute {
-			for _, other := range o.conns {
-				select {
-				case other.inbox <- msg:
-				default:
-				}
-			}
-		}
-	}
-}
-
-func (w *simConn) receive() (probeMessage, error) {
-	select {
-	case msg := <-w.inbox:
-		return msg, nil
-	case <-w.closed:
-		return probeMessage{}, errors.New("closed")
-	}
-}
-
-func (w *simConn) close() { close(w.closed) }
 
 // measureOutage advances time by d. Over all addresses, it returns the longest time without a holder in the gateway's
 // partition, and the longest time with two holders that can reach each other.
 func (s *simNetwork) measureOutage(d time.Duration) (gap, double time.Duration) {
 	const step = 5 * time.Millisecond
+	s.lan.Resolve(simGateway, s.addresses[0].Addr()) // fill the ARP cache, so that checkOnly depends on announcements
 	without := map[netip.Addr]time.Duration{}
 	twice := map[netip.Addr]time.Duration{}
 	for range d / step {
@@ -368,8 +316,8 @@ func (s *simNetwork) measureOutage(d time.Duration) (gap, double time.Duration) 
 		s.mu.Lock()
 		for _, v := range s.addresses {
 			holders := map[int]int{}
-			for _, h := range s.hosts {
-				if h.has(v.Addr()) && !h.firewall {
+			for _, machine := range s.lan.Holders(v.Addr()) {
+				if h := s.hostAt(machine); !h.firewall {
 					holders[h.partition]++
 				}
 			}
@@ -404,7 +352,7 @@ func (s *simNetwork) expect(what string, d, gap, double time.Duration) {
 }
 
 // holder returns the host that has the first address.
-func (s *simNetwork) holder() *host {
+func (s *simNetwork) holder() *simHost {
 	s.t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -423,14 +371,14 @@ func (s *simNetwork) withLock(f func()) {
 	f()
 }
 
-func (s *simNetwork) freeze(h *host, inAddOrRenew bool) {
+func (s *simNetwork) freeze(h *simHost, inAddOrRenew bool) {
 	s.withLock(func() {
 		h.frozen = make(chan struct{})
 		h.inAddOrRenew = inAddOrRenew
 	})
 }
 
-func (s *simNetwork) unfreeze(h *host) {
+func (s *simNetwork) unfreeze(h *simHost) {
 	s.withLock(func() {
 		if h.frozen != nil {
 			close(h.frozen)
@@ -471,16 +419,10 @@ func TestFailover(t *testing.T) {
 			h = s.holder()
 			s.withLock(func() { h.partition = 1 })
 			s.expect("cut off", 10*time.Second, gapDead, 0)
-			s.withLock(func() {
-				if len(h.addrs) > 0 && nodes > 1 {
-					for a := range h.addrs {
-						if h.has(a) {
-							t.Errorf("%v stays on a partitioned node", a)
-						}
-					}
-				}
-				h.partition = 0
-			})
+			if addrs := h.nic.Addrs(); len(addrs) > 0 {
+				t.Errorf("%v stay on a partitioned node", addrs)
+			}
+			s.withLock(func() { h.partition = 0 })
 			s.expect("whole again", 10*time.Second, gapMoved, 0)
 		})
 	}
@@ -524,7 +466,7 @@ func TestLastOfThree(t *testing.T) {
 			s.freeze(h, false)
 		}
 		s.expect("alone", 8*time.Second, gapDead, 0)
-		if n := len(s.hosts[0].addrs); n != 3 {
+		if n := len(s.hosts[0].nic.Addrs()); n != 3 {
 			t.Errorf("the last node has %d addresses", n)
 		}
 		s.withLock(func() { s.gatewayPartition = 7 })
@@ -548,7 +490,7 @@ func TestHandOver(t *testing.T) {
 	runSimulation(t, 3, 3, func(s *simNetwork) {
 		s.expect("beginning", 10*time.Second, gapDead, 0)
 		h := s.holder()
-		before := map[*host]int{}
+		before := map[*simHost]int{}
 		s.withLock(func() {
 			for _, h := range s.hosts {
 				before[h] = h.acquisitions
