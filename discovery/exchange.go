@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
 	"github.com/miekg/dns"
@@ -13,27 +12,26 @@ import (
 // ednsUDPSize is the advertised EDNS UDP payload size. It avoids fragmentation on all common paths.
 const ednsUDPSize = 1232
 
-// exchange sends one query to one name server over UDP, and retries over TCP if the response is truncated. If the
+// queryServer sends one query to one name server over UDP, and retries over TCP if the response is truncated. If the
 // server does not support EDNS, it retries without.
-func exchange(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
-	m, err := roundTrip(ctx, "udp", server, q)
+func (r *Resolver) queryServer(ctx context.Context, server string, q *dns.Msg) (*dns.Msg, error) {
+	m, err := r.roundTrip(ctx, "udp", server, q)
 	if err == nil && (m.Rcode == dns.RcodeFormatError || m.Rcode == dns.RcodeNotImplemented) && q.IsEdns0() != nil {
 		noEDNS := *q
 		noEDNS.Extra = nil
 		q = &noEDNS
-		m, err = roundTrip(ctx, "udp", server, q)
+		m, err = r.roundTrip(ctx, "udp", server, q)
 	}
 	if err == nil && m.Truncated {
-		return roundTrip(ctx, "tcp", server, q)
+		return r.roundTrip(ctx, "tcp", server, q)
 	}
 	return m, err
 }
 
 // roundTrip sends a query on a new socket, so that a spoofer also has to guess the source port. Unlike dns.Client, it
 // ignores packets that do not match the query and keeps waiting.
-func roundTrip(ctx context.Context, network, server string, q *dns.Msg) (*dns.Msg, error) {
-	var d net.Dialer
-	c, err := d.DialContext(ctx, network, server)
+func (r *Resolver) roundTrip(ctx context.Context, network, server string, q *dns.Msg) (*dns.Msg, error) {
+	c, err := r.host.Dial(ctx, network, server)
 	if err != nil {
 		return nil, err
 	}

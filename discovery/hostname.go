@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 )
@@ -74,9 +75,9 @@ type systemResolver struct {
 	slots       chan struct{} // limits the concurrent lookups
 }
 
-func newSystemResolver(lookup lookupNetIPFunc, tasks *task.Supervisor) *systemResolver {
+func newSystemResolver(h host.Host, lookup lookupNetIPFunc, tasks *task.Supervisor) *systemResolver {
 	if lookup == nil {
-		lookup = net.DefaultResolver.LookupNetIP
+		lookup = h.Resolver().LookupNetIP
 	}
 	return &systemResolver{lookupNetIP: lookup, tasks: tasks, slots: make(chan struct{}, maxConcurrentLookups)}
 }

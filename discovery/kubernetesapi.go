@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 )
@@ -25,13 +27,22 @@ const (
 type KubernetesAPI struct {
 	client     *registryClient
 	pathPrefix string
+	host       host.Host
 }
 
 // NewKubernetesAPI returns a client for a provider. pathPrefix is usually empty. readFile reads the provider's files.
 func NewKubernetesAPI(conf *config.DiscoveryProvider, pathPrefix string, readFile func(name string) ([]byte, error)) *KubernetesAPI {
-	client := newRegistryClient(conf, readFile, nil)
-	client.maxValueSize = maxObjectSize
-	return &KubernetesAPI{client: client, pathPrefix: pathPrefix}
+	a := &KubernetesAPI{pathPrefix: pathPrefix}
+	a.client = newRegistryClient(conf, readFile, a.dial)
+	a.client.maxValueSize = maxObjectSize
+	return a
+}
+
+// SetHost sets the machine that connects to the API server. Call it before the first request.
+func (a *KubernetesAPI) SetHost(h host.Host) { a.host = h }
+
+func (a *KubernetesAPI) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	return a.host.Dialer(net.Dialer{Timeout: a.client.conf.Timeout})(ctx, network, address)
 }
 
 // Close closes the idle connections.

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 )
@@ -47,8 +49,10 @@ type Registries struct {
 	Resolver *Resolver
 	// Tasks restarts a watch after a panic. It may be nil.
 	Tasks *task.Supervisor
+	// Host connects to the registries, and resolves host names for queries without a resolver.
+	Host host.Host
 
-	dial           dialFunc        // nil except in tests
+	dial           host.DialFunc   // nil except in tests
 	lookupNetIP    lookupNetIPFunc // nil except in tests
 	init           sync.Once
 	systemResolver *systemResolver
@@ -76,7 +80,7 @@ type registryScope struct {
 func (r *Registries) Watch(q config.Query, notify func(WatchUpdate)) (stop func()) {
 	key := registryWatchKey{provider: *q.Provider, question: q.Question}
 	key.provider.Pos = config.Pos{} // leave the source position out of the key, so that a reload that only moves the discovery block keeps the watch
-	r.init.Do(func() { r.systemResolver = newSystemResolver(r.lookupNetIP, r.Tasks) })
+	r.init.Do(func() { r.systemResolver = newSystemResolver(r.Host, r.lookupNetIP, r.Tasks) })
 	var hostResolver Provider = r.systemResolver
 	if q.Resolver != nil {
 		key.resolver = newWatchKey("", config.Query{Resolver: q.Resolver, Timeout: q.Timeout})
@@ -86,7 +90,7 @@ func (r *Registries) Watch(q config.Query, notify func(WatchUpdate)) (stop func(
 		w := &registryWatch{query: q, changed: newSignal()}
 		w.hosts = hostTable{resolver: hostResolver, query: config.Query{Resolver: q.Resolver, Timeout: q.Timeout}, changed: w.changed}
 		client := r.clients.acquire(ctx, key.provider, func(ctx context.Context) *registryClient {
-			c := newRegistryClient(&key.provider, r.ReadFile, r.dial)
+			c := newRegistryClient(&key.provider, r.ReadFile, r.dialer(&key.provider))
 			context.AfterFunc(ctx, c.closeIdleConns)
 			return c
 		})
@@ -100,6 +104,14 @@ func (r *Registries) Watch(q config.Query, notify func(WatchUpdate)) (stop func(
 		defer w.hosts.watch(nil)
 		r.Tasks.Loop(ctx.Done(), registryTask, func() { w.run(ctx, publish) })
 	})
+}
+
+// dialer returns the function that connects to a provider.
+func (r *Registries) dialer(conf *config.DiscoveryProvider) host.DialFunc {
+	if r.dial != nil {
+		return r.dial
+	}
+	return r.Host.Dialer(net.Dialer{Timeout: conf.Timeout})
 }
 
 // retryWatch calls watch until ctx is done. After each failure it calls report and backs off.

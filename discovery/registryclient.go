@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // maxJSONValueSize limits one JSON value of a response: a Consul instance, an EndpointSlice or a watch event. Responses are
@@ -31,8 +32,6 @@ func (e valueTooLargeError) Error() string {
 	return fmt.Sprintf("the discovery provider's response has an entry of more than %d MiB", int(e)>>20)
 }
 
-type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
-
 // maxConcurrentRequests limits the requests to a registry that are waiting for a connection or for the response headers, not
 // counting Consul's blocking queries.
 const maxConcurrentRequests = 4
@@ -43,7 +42,7 @@ type registryClient struct {
 	conf      *config.DiscoveryProvider
 	address   string // host:port
 	readFile  func(name string) ([]byte, error)
-	dial      dialFunc
+	dial      host.DialFunc
 	transport *http.Transport
 	// queryTransport sends the requests that take one of the requestSlots. For Consul it has at most one connection per slot.
 	// Otherwise each of thousands of queries could start a dial, and leave it running when another connection becomes idle.
@@ -54,10 +53,7 @@ type registryClient struct {
 	maxValueSize int // limits one JSON value of a response
 }
 
-func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]byte, error), dial dialFunc) *registryClient {
-	if dial == nil {
-		dial = (&net.Dialer{Timeout: conf.Timeout}).DialContext
-	}
+func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]byte, error), dial host.DialFunc) *registryClient {
 	c := &registryClient{
 		conf:         conf,
 		address:      providerAddress(conf),
@@ -66,15 +62,12 @@ func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]
 		requestSlots: make(chan struct{}, maxConcurrentRequests),
 		maxValueSize: maxJSONValueSize,
 	}
-	c.transport = &http.Transport{
-		DialContext:            dial,
-		DialTLSContext:         c.dialTLS,
-		ForceAttemptHTTP2:      true,
-		HTTP2:                  &http.HTTP2Config{SendPingTimeout: longPollTimeout / 2, PingTimeout: conf.Timeout},
-		MaxIdleConnsPerHost:    maxConcurrentRequests + maxBlockingQueries,
-		IdleConnTimeout:        2 * longPollTimeout,
-		MaxResponseHeaderBytes: 64 << 10,
-	}
+	c.transport = host.NewHTTPTransport(dial)
+	c.transport.DialTLSContext = c.dialTLS
+	c.transport.ForceAttemptHTTP2 = true
+	c.transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: longPollTimeout / 2, PingTimeout: conf.Timeout}
+	c.transport.MaxIdleConnsPerHost = maxConcurrentRequests + maxBlockingQueries
+	c.transport.IdleConnTimeout = 2 * longPollTimeout
 	c.queryTransport = c.transport // a Kubernetes watch keeps its connection after it has left its slot
 	if conf.Kind == config.Consul {
 		c.queryTransport = c.transport.Clone()
@@ -121,7 +114,7 @@ func (c *registryClient) dialTLS(ctx context.Context, network, addr string) (net
 
 // CheckCredentialFiles returns an error if a provider's token or certificates cannot be used. It sends no request.
 func (r *Registries) CheckCredentialFiles(conf *config.DiscoveryProvider) error {
-	c := newRegistryClient(conf, r.ReadFile, nil)
+	c := newRegistryClient(conf, r.ReadFile, r.dialer(conf))
 	_, err := c.loadTLSConfig()
 	if err == nil {
 		_, err = c.readTokenOrNameFile(conf.TokenFile)

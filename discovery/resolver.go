@@ -12,6 +12,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -28,6 +29,7 @@ type Resolver struct {
 	watches        watchTable[watchKey]
 	refreshSignals sharedTable[watchKey, signal]
 	tasks          *task.Supervisor
+	host           host.Host
 
 	mu          sync.Mutex
 	lookupCache map[cacheKey]*lookupEntry
@@ -38,6 +40,9 @@ func (r *Resolver) SetTasks(tasks *task.Supervisor) {
 	r.tasks = tasks
 	r.watches.tasks = tasks
 }
+
+// SetHost sets the machine that sends the queries. Call it before the first lookup or watch.
+func (r *Resolver) SetHost(h host.Host) { r.host = h }
 
 // cacheKey is a DNS name plus the resolver settings that affect its answer.
 type cacheKey struct {
@@ -60,11 +65,13 @@ type lookupEntry struct {
 
 // New returns a resolver with an empty cache.
 func New() *Resolver {
-	return &Resolver{
-		exchange: exchange, serverSelector: nameServerSelector{lastFailureByServer: map[string]time.Time{}},
-		statusZones: statusZones{byName: map[string]*statusZoneCounters{}},
-		lookupCache: map[cacheKey]*lookupEntry{},
+	r := &Resolver{
+		serverSelector: nameServerSelector{lastFailureByServer: map[string]time.Time{}},
+		statusZones:    statusZones{byName: map[string]*statusZoneCounters{}},
+		lookupCache:    map[cacheKey]*lookupEntry{},
 	}
+	r.exchange = r.queryServer
+	return r
 }
 
 // CachedAddrs returns the unexpired cached addresses of a host, without sending a query. The slice is shared and must not be

@@ -32,7 +32,7 @@ func New(o Options) (*Balancer, error) {
 		o.Hostname, _ = os.Hostname() // on error $hostname is empty
 	}
 	warn := func(err error) { o.Log.Logf(errorlog.Warn, 0, "%v", err) }
-	b := &Balancer{systemResolver: hostsfile.NewResolver(dnsLookupTimeout), stats: stats.NewCollector(), spanExporters: otel.NewExporterGroup(),
+	b := &Balancer{systemResolver: hostsfile.NewResolver(o.Host, dnsLookupTimeout), stats: stats.NewCollector(), spanExporters: otel.NewExporterGroup(),
 		options: o, ticketKeys: tlsconfig.NewTicketKeys(), stickyKeys: newStickyKeys(o.ClusterSync, o.Tasks), clusterPublisher: newPublisher(o.ClusterSync),
 		passwordFiles: htpasswd.NewFileCache(warn), jwtKeyFiles: access.NewJWTKeyFileCache(warn), stop: make(chan struct{}),
 	}
@@ -45,6 +45,7 @@ func New(o Options) (*Balancer, error) {
 	}
 	b.ocsp = tlsconfig.NewOCSPClient(func(text string) { o.Log.Logf(errorlog.Error, 0, "%s", text) }, share)
 	b.ocsp.Tasks = o.Tasks
+	b.ocsp.Host = o.Host
 	b.sockets = listen.New(listen.Config{
 		Tasks: o.Tasks,
 		Host:  o.Host,

@@ -80,12 +80,12 @@ func (c *compiler) hideLoginCookies(f *proxy.Fetcher) {
 
 // providerDialer returns a function that connects with the help of a resolver directive, or of the system if that is nil.
 func (b *Balancer) providerDialer(resolver *config.Resolver, resolverTimeout time.Duration) oidc.DialFunc {
-	dialer := &net.Dialer{Timeout: 3 * time.Second} // leaves time for another address
+	dial := b.options.Host.Dialer(net.Dialer{Timeout: 3 * time.Second}) // leaves time for another address
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		host, port, _ := net.SplitHostPort(addr) // net/http passes a valid address
 		_, notIP := netip.ParseAddr(host)
 		if resolver == nil || b.options.Resolver == nil || notIP == nil {
-			return dialer.DialContext(ctx, network, addr)
+			return dial(ctx, network, addr)
 		}
 		lookupCtx, cancel := context.WithTimeout(ctx, resolverTimeout)
 		defer cancel()
@@ -95,7 +95,7 @@ func (b *Balancer) providerDialer(resolver *config.Resolver, resolverTimeout tim
 		}
 		var firstErr error
 		for _, ip := range addrs {
-			conn, err := dialer.DialContext(ctx, network, net.JoinHostPort(ip.String(), port))
+			conn, err := dial(ctx, network, net.JoinHostPort(ip.String(), port))
 			if err == nil {
 				return conn, nil
 			}

@@ -13,6 +13,7 @@ func (c *compiler) compileOTel(h *config.HTTP) (err error) {
 		o := otel.Options{
 			Log:                c.b.options.Log,
 			Tasks:              c.b.options.Tasks,
+			Host:               c.b.options.Host,
 			Version:            c.b.options.Version,
 			Hostname:           c.b.options.Hostname,
 			ReadFile:           c.certFiles.Read,

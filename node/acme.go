@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
@@ -11,6 +12,7 @@ import (
 // acmeClient connects the balancer to the ACME client. Its manager and responder are nil in a dry run, which has no
 // cluster.
 type acmeClient struct {
+	host      host.Host
 	readFile  func(name string) ([]byte, error)
 	manager   *acme.Manager
 	responder *acme.Responder
@@ -61,7 +63,7 @@ func (a *acmeClient) respondToChallenge(token []byte) []byte {
 
 // prepare loads the files named by cfg's ACME issuers. Call activate once the balancer is serving with cfg.
 func (a *acmeClient) prepare(cfg *config.Config) (activate func(), err error) {
-	conf, err := acme.NewConfig(cfg, a.readFile)
+	conf, err := acme.NewConfigOn(a.host, cfg, a.readFile)
 	return func() {
 		if a.manager != nil {
 			a.manager.SetConfig(conf)

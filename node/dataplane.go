@@ -28,14 +28,16 @@ type dataPlane struct {
 func newDataPlane(o BalancerOptions) (Balancer, error) {
 	resolver := discovery.New()
 	resolver.SetTasks(o.Tasks)
+	resolver.SetHost(o.Host)
 	syncer := statesync.New(resolver, o.Log)
 	syncer.ServiceRegistries.Tasks = o.Tasks
+	syncer.ServiceRegistries.Host = o.Host
 	if o.ReadFile != nil {
 		syncer.ServiceRegistries.ReadFile = o.ReadFile
 	}
 	apiServer := &api.Server{Resolver: resolver, Version: o.Version}
 	replication := replica.New(replica.Options{Admin: apiServer, MaxAPIBodyBytes: apiServer.MaxBodyBytes, Log: o.Log, Tasks: o.Tasks})
-	acme := &acmeClient{readFile: o.ReadFile}
+	acme := &acmeClient{host: o.Host, readFile: o.ReadFile}
 	options := lb.Options{
 		Admin: replication, ACMEChallengeResponse: acme.respondToChallenge,
 		Logs: o.Logs, Log: o.Log, Tasks: o.Tasks, Host: o.Host, Version: o.Version, Resolver: resolver,

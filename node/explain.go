@@ -19,9 +19,12 @@ func Explain(o Options, query lifecycle.ExplainRequest) ([]string, error) {
 	}
 	q := query.ToBalancerRequest()
 	resolver := discovery.New()
+	resolver.SetHost(o.Host)
 	q.SupplyDNSAnswers = func(p *lb.PreparedConfig) {
-		stop := statesync.New(resolver, nil).PreResolve(p)
+		syncer := statesync.New(resolver, nil)
+		syncer.ServiceRegistries.Host = o.Host
+		stop := syncer.PreResolve(p)
 		stop()
 	}
-	return lb.Explain(lb.Options{Version: o.Version, Resolver: resolver}, cfg, q)
+	return lb.Explain(lb.Options{Host: o.Host, Version: o.Version, Resolver: resolver}, cfg, q)
 }

@@ -38,6 +38,7 @@ func (n *Node) ingressFeatures(plane *dataPlane) []admin.Feature {
 	if n.opts.Ingress == nil {
 		return nil
 	}
+	n.opts.Ingress.API.SetHost(n.opts.Host)
 	n.ingress = ingresscontroller.New(*n.opts.Ingress, ingresscontroller.Node{
 		Reload:       n.reloadFromSource,
 		Certificates: plane.ManagedCertificates(),

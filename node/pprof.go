@@ -3,17 +3,18 @@ package node
 import (
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/pprof"
 	"net/netip"
 	"time"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // startPprof starts the pprof server if one is configured.
 func (n *Node) startPprof() (err error) {
 	if n.opts.PprofAddr != "" {
-		n.pprofServer, err = servePprof(n.opts.PprofAddr)
+		n.pprofServer, err = servePprof(n.opts.Host, n.opts.PprofAddr)
 	}
 	return err
 }
@@ -29,7 +30,7 @@ func (n *Node) stopPprof() error {
 
 // servePprof serves net/http/pprof for `make profile`. Only loopback addresses are allowed, because profiles reveal
 // what the process handles.
-func servePprof(address string) (io.Closer, error) {
+func servePprof(h host.Host, address string) (io.Closer, error) {
 	addr, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return nil, fmt.Errorf("start pprof server: %w", err)
@@ -37,7 +38,7 @@ func servePprof(address string) (io.Closer, error) {
 	if !addr.Addr().IsLoopback() {
 		return nil, fmt.Errorf("start pprof server: %s is not a loopback address", address)
 	}
-	listener, err := net.Listen("tcp", address)
+	listener, err := h.Listen("tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("start pprof server: %w", err)
 	}

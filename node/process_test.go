@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 func TestEnvironment(t *testing.T) {
@@ -60,12 +61,12 @@ func TestReloadAddsProcessor(t *testing.T) {
 func TestProfileOnlyOnLoopback(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{"0.0.0.0:0", "[::]:0", "192.0.2.1:0", "localhost:0", ":0", "x"} {
-		if s, err := servePprof(address); err == nil {
+		if s, err := servePprof(host.Host{}, address); err == nil {
 			t.Errorf("%s was accepted", address)
 			s.Close()
 		}
 	}
-	s, err := servePprof("127.0.0.1:0")
+	s, err := servePprof(host.Host{}, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -176,7 +176,7 @@ func (n *Node) startTrafficMeter() {
 		return
 	}
 	plane := n.dataPlane()
-	n.trafficMeter = &preflight.TrafficMeter{Balancer: plane.Balancer}
+	n.trafficMeter = &preflight.TrafficMeter{Balancer: plane.Balancer, Host: n.opts.Host}
 	go n.tasks.Loop(n.shutdownStarted, "traffic sampling", func() {
 		tick := time.NewTicker(preflight.TrafficSampleInterval)
 		defer tick.Stop()

@@ -4,7 +4,6 @@ package hostsfile
 
 import (
 	"context"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/tick"
 )
 
@@ -28,8 +28,8 @@ type Resolver struct {
 }
 
 // NewResolver returns a Resolver whose DNS queries take at most timeout. Create it before the process first resolves a name.
-func NewResolver(timeout time.Duration) *Resolver {
-	return &Resolver{path: "/etc/hosts", createdAt: time.Now(), lookupNetIP: net.DefaultResolver.LookupNetIP, lookupTimeout: timeout}
+func NewResolver(h host.Host, timeout time.Duration) *Resolver {
+	return &Resolver{path: "/etc/hosts", createdAt: time.Now(), lookupNetIP: h.Resolver().LookupNetIP, lookupTimeout: timeout}
 }
 
 // Lookup returns the addresses of host. If the file has just changed and does not list host, it first waits for up to 5 seconds,

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 func TestLookupSeesAChangeAtOnce(t *testing.T) {
@@ -19,7 +21,7 @@ func TestLookupSeesAChangeAtOnce(t *testing.T) {
 	}
 	written := time.Now()
 	synctest.Test(t, func(t *testing.T) {
-		r := NewResolver(time.Second)
+		r := NewResolver(host.Host{}, time.Second)
 		r.path = path
 		<-time.After(time.Until(written))
 		r.lookupNetIP = func(context.Context, string, string) ([]netip.Addr, error) {

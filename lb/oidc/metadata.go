@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
-	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/jwt"
 )
 
@@ -62,7 +62,7 @@ func isHTTPSURL(text string) bool {
 
 // cachedDocument holds the last good version of a provider's document.
 type cachedDocument[T any] struct {
-	mu        sync.Mutex // held during a fetch, whose result the waiting callers then share
+	mu        task.SlowMutex // held during a fetch, whose result the waiting callers then share
 	url       string
 	value     *T
 	fetchedAt time.Time

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/jwt"
 )
@@ -87,8 +88,11 @@ type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 // NewProvider compiles a provider. It sends no request.
 func (s *Service) NewProvider(conf *config.OIDCProvider, tlsConfig *tls.Config, dial DialFunc) *Provider {
+	transport := host.NewHTTPTransport(dial)
+	transport.Proxy = http.ProxyFromEnvironment
+	transport.TLSClientConfig = tlsConfig
 	// Connections are not reused: if the provider closed one just then, it would be unknown whether a refresh token has arrived.
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial, TLSClientConfig: tlsConfig, DisableKeepAlives: true}
+	transport.DisableKeepAlives = true
 	p := &Provider{conf: conf, service: s, client: &http.Client{Transport: transport, CheckRedirect: checkRedirect}}
 	keyPrefix := KeyPrefix + hashText(conf.Name + "\x00" + conf.Issuer + "\x00" + conf.ClientID)[:16] + "/"
 	for _, old := range s.activeProviders() {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 const (
@@ -81,26 +82,24 @@ func newClient(conf *config.OTel, o *Options) (*client, error) {
 }
 
 func newTransport(e *config.OTelExporter, o *Options) (*http.Transport, error) {
-	t := &http.Transport{
-		Protocols:           new(http.Protocols),
-		DisableCompression:  true,
-		TLSHandshakeTimeout: exportTimeout,
-		IdleConnTimeout:     idleConnTimeout,
-		MaxIdleConnsPerHost: maxConcurrency(e),
-		HTTP2:               &http.HTTP2Config{SendPingTimeout: pingAfterSilence},
-	}
+	dial := o.Host.Dialer(net.Dialer{Timeout: exportTimeout})
+	t := host.NewHTTPTransport(dial)
+	t.DisableCompression = true
+	t.TLSHandshakeTimeout = exportTimeout
+	t.IdleConnTimeout = idleConnTimeout
+	t.MaxIdleConnsPerHost = maxConcurrency(e)
+	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: pingAfterSilence}
+	t.Protocols = new(http.Protocols)
 	isGRPC := e.HTTPPath == ""
 	t.Protocols.SetHTTP1(!isGRPC)
 	t.Protocols.SetHTTP2(e.TLS)
 	t.Protocols.SetUnencryptedHTTP2(isGRPC && !e.TLS)
-	dialer := &net.Dialer{Timeout: exportTimeout}
-	t.DialContext = dialer.DialContext
 	if path, ok := strings.CutPrefix(e.Endpoint, "unix:"); ok {
 		t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 			if !o.AllowedUnixSockets.Allows(path) {
 				return nil, errors.New(`"sockets" in the "shared_config" block does not allow this socket`)
 			}
-			return dialer.DialContext(ctx, "unix", path)
+			return dial(ctx, "unix", path)
 		}
 	}
 	if !e.TLS || e.TrustedCertificate == "" {

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/confine"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -35,6 +36,7 @@ var errQueueFull = errors.New(`the export queue is full; check the collector, or
 type Options struct {
 	Log      *errorlog.Logger
 	Tasks    *task.Supervisor
+	Host     host.Host
 	Version  string // weir's version
 	Hostname string
 	Node     string // the node's name in its cluster, or empty
@@ -51,7 +53,7 @@ type ExporterGroup struct {
 	ctx           context.Context // canceled when the shutdown has timed out
 	cancelExports context.CancelFunc
 
-	mu      sync.Mutex
+	mu      task.SlowMutex // Close holds it while the last exports finish
 	running map[*Exporter]bool
 }
 

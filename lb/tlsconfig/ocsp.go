@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"golang.org/x/crypto/ocsp"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -28,10 +30,11 @@ const (
 // generations and is safe for concurrent use.
 type OCSPClient struct {
 	Tasks *task.Supervisor // supervises the renewals; set it before the first use
+	Host  host.Host        // connects to the responders; set it before the first use
 
 	log             func(text string)
 	fetchViaCluster ClusterOCSPFetchFunc
-	client          http.Client
+	client          *http.Client
 	ctx             context.Context
 	cancel          context.CancelFunc
 	renewalsRunning sync.WaitGroup
@@ -46,10 +49,12 @@ func NewOCSPClient(log func(text string), share ClusterOCSPFetchFunc) *OCSPClien
 		share = func(_ context.Context, _ StapleID, fetch func() error, _ func([]byte) error) error { return fetch() }
 	}
 	r := &OCSPClient{log: log, fetchViaCluster: share, staplers: map[StapleID]*ocspStapler{}}
-	r.client = http.Client{
-		Timeout: responderTimeout, Transport: &http.Transport{DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // do not follow redirects
-	}
+	transport := host.NewHTTPTransport(func(ctx context.Context, network, address string) (net.Conn, error) {
+		return r.Host.Dial(ctx, network, address) // the method value would bind Host before it is set
+	})
+	transport.DisableKeepAlives = true
+	transport.ForceAttemptHTTP2 = true
+	r.client = host.NewHTTPClient(transport, responderTimeout)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }

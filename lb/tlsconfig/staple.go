@@ -9,11 +9,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/crypto/ocsp"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // StaplingOptions configure OCSP stapling for a server's certificates. The zero value disables it.
@@ -48,9 +49,9 @@ type ocspStapler struct {
 	currentResponse atomic.Pointer[stapledResponse]
 	nextRenewal     atomic.Int64 // when a handshake next starts renewing the OCSP response, in Unix seconds
 
-	fetchMu   sync.Mutex // held while querying the responder
-	nextFetch time.Time  // earliest time of the next query to the OCSP responder
-	lastErr   error      // result of the last query to the OCSP responder
+	fetchMu   task.SlowMutex // held while querying the responder
+	nextFetch time.Time      // earliest time of the next query to the OCSP responder
+	lastErr   error          // result of the last query to the OCSP responder
 }
 
 type stapledResponse struct {

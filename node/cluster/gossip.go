@@ -44,6 +44,7 @@ func (c *Cluster) openGossip() error {
 		ExpectedSize:     c.NumKnownNodes,
 		OnMembersChanged: c.onMembers,
 		Tasks:            c.opts.Tasks,
+		Host:             res.host,
 		Log:              func(level, text string) { c.logf(level, "%s", text) },
 	}
 	c.opts.Observer.Subscribe(&options)
@@ -252,7 +253,7 @@ func (c *Cluster) discoverNodes(ctx context.Context, resolved func()) {
 	c.Gossip().JoinLoop(ctx, func() []string {
 		limit, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		targets, err := resolveJoinAddrs(limit, net.DefaultResolver, conf)
+		targets, err := resolveJoinAddrs(limit, c.startupResources.host.Resolver(), conf)
 		if err != nil && err.Error() != lastErr {
 			lastErr = err.Error()
 			c.log.Logf(errorlog.Warn, 0, "cluster: %v", err)

@@ -9,26 +9,32 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/vip"
 )
 
-// joinLookupTimeout bounds the DNS lookups of ListenAddr.
+// joinLookupTimeout bounds the DNS lookups of ListenAddrOn.
 const joinLookupTimeout = 5 * time.Second
 
-// ListenAddr returns the address at which other nodes reach this one: that of the listen directive, or else one of
+// ListenAddr calls ListenAddrOn for the real machine.
+//
+// Deprecated: Use ListenAddrOn.
+func ListenAddr(conf *config.Cluster) (netip.AddrPort, error) { return ListenAddrOn(host.Host{}, conf) }
+
+// ListenAddrOn returns the address at which other nodes reach this one: that of the listen directive, or else one of
 // the host's addresses, chosen by selectListenAddr.
-func ListenAddr(conf *config.Cluster) (netip.AddrPort, error) {
+func ListenAddrOn(h host.Host, conf *config.Cluster) (netip.AddrPort, error) {
 	if conf.Listen.IsValid() {
 		return conf.Listen, nil
 	}
-	local, err := interfaceAddrs()
+	local, err := interfaceAddrs(h)
 	if err != nil {
 		return netip.AddrPort{}, conf.Pos.Errorf(`cannot list this host's addresses: %v; define "listen" in the "cluster" block`, err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), joinLookupTimeout)
 	defer cancel()
-	seeds, _ := resolveJoinAddrs(ctx, net.DefaultResolver, conf) // ignore failed lookups here; discoverNodes retries and logs them
-	return selectListenAddr(conf, local, seeds, sourceAddrForRoute)
+	seeds, _ := resolveJoinAddrs(ctx, h.Resolver(), conf) // ignore failed lookups here; discoverNodes retries and logs them
+	return selectListenAddr(conf, local, seeds, func(to netip.Addr) netip.Addr { return sourceAddrForRoute(h, to) })
 }
 
 // selectListenAddr chooses the cluster listen address among the host's addresses that the allow directive permits,
@@ -72,9 +78,9 @@ func selectListenAddr(conf *config.Cluster, local []netip.Prefix, seeds []netip.
 }
 
 // interfaceAddrs returns the addresses of the host's network interfaces, except those that weir has added.
-func interfaceAddrs() (list []netip.Prefix, err error) {
+func interfaceAddrs(h host.Host) (list []netip.Prefix, err error) {
 	leased := vip.LeasedAddrs()
-	addrs, err := net.InterfaceAddrs()
+	addrs, err := h.InterfaceAddrs()
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && !slices.Contains(leased, p.Addr()) {
 			list = append(list, p)
@@ -85,8 +91,8 @@ func interfaceAddrs() (list []netip.Prefix, err error) {
 
 // sourceAddrForRoute returns the source address of the route to an address, or the zero Addr if there is no route.
 // Connecting a UDP socket sends no packet.
-func sourceAddrForRoute(to netip.Addr) netip.Addr {
-	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to, config.DefaultClusterPort)))
+func sourceAddrForRoute(h host.Host, to netip.Addr) netip.Addr {
+	c, err := h.Dial(context.Background(), "udp", netip.AddrPortFrom(to, config.DefaultClusterPort).String())
 	if err != nil {
 		return netip.Addr{}
 	}

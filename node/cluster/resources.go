@@ -54,7 +54,7 @@ func OpenStartupResourcesOn(h host.Host, cfg *config.Config, owner transport.Fil
 		if err != nil {
 			return nil, cfg.RedactError(err)
 		}
-		conf.Listen, err = ListenAddr(&conf)
+		conf.Listen, err = ListenAddrOn(h, &conf)
 		if err != nil {
 			return nil, err
 		}

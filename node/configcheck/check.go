@@ -259,7 +259,7 @@ func (c *checker) compile(cfg *config.Config) bool {
 	}
 	balancer, err := lb.New(options)
 	if err == nil {
-		_, acmeErr := acme.NewConfig(cfg, nil)
+		_, acmeErr := acme.NewConfigOn(options.Host, cfg, nil)
 		err = errors.Join(acmeErr, balancer.Compile(cfg), balancer.Close())
 	}
 	for _, e := range splitErrors(err) {

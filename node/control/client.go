@@ -172,7 +172,9 @@ func (c *Client) send(ctx context.Context, p protocol, request *call) error {
 	if err != nil {
 		return err
 	}
-	transport := &http.Transport{DialContext: c.dial, DisableKeepAlives: true, ExpectContinueTimeout: time.Minute}
+	transport := host.NewHTTPTransport(c.dial)
+	transport.DisableKeepAlives = true
+	transport.ExpectContinueTimeout = time.Minute
 	response, err := (&http.Client{Transport: transport}).Do(r)
 	if unreachable, ok := errors.AsType[*UnreachableError](err); ok {
 		return unreachable

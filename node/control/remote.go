@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -21,6 +22,7 @@ type RemoteOptions struct {
 	Token     string // optional
 	Trust     Trust
 	UserAgent string
+	Host      host.Host
 }
 
 // Remote reaches a cluster over the network, through TLS ports or api locations. It stays with one server for as long as that

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/feature/identity"
 )
 
@@ -34,25 +35,21 @@ var errWrongPin = errors.New(`the server's certificate does not match the pin; c
 
 // newTransport returns the transport for all servers. The contexts of the requests limit its waits.
 func newTransport(o *RemoteOptions) *http.Transport {
-	t := &http.Transport{
-		TLSClientConfig:        &tls.Config{RootCAs: o.Trust.CAs},
-		TLSHandshakeTimeout:    time.Minute, // a handshake outlives the request that began it
-		ExpectContinueTimeout:  5 * time.Second,
-		MaxResponseHeaderBytes: 64 << 10,
-		Proxy: func(r *http.Request) (*url.URL, error) {
-			if r.URL.Scheme != "https" {
-				return nil, nil // a proxy would see the request
-			}
-			return http.ProxyFromEnvironment(r)
-		},
-		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			var dialer net.Dialer
-			if ctx.Value(loopbackOnlyKey{}) != nil {
-				dialer.Control = refuseUnlessLoopback
-			}
-			return dialer.DialContext(ctx, network, address)
-		},
+	dialLoopback := o.Host.Dialer(net.Dialer{Control: refuseUnlessLoopback})
+	t := host.NewHTTPTransport(func(ctx context.Context, network, address string) (net.Conn, error) {
+		if ctx.Value(loopbackOnlyKey{}) != nil {
+			return dialLoopback(ctx, network, address)
+		}
+		return o.Host.Dial(ctx, network, address)
+	})
+	t.ExpectContinueTimeout = 5 * time.Second
+	t.Proxy = func(r *http.Request) (*url.URL, error) {
+		if r.URL.Scheme != "https" {
+			return nil, nil // a proxy would see the request
+		}
+		return http.ProxyFromEnvironment(r)
 	}
+	t.TLSClientConfig = &tls.Config{RootCAs: o.Trust.CAs}
 	if len(o.Trust.Pins) > 0 {
 		t.TLSClientConfig.InsecureSkipVerify = o.Trust.CAs == nil // verifyPin takes the place of the standard check
 		t.TLSClientConfig.VerifyConnection = o.Trust.verifyPin

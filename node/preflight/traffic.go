@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/wire"
@@ -31,6 +32,7 @@ const (
 // ones and lags by a second. It is safe for concurrent use.
 type TrafficMeter struct {
 	Balancer *lb.Balancer
+	Host     host.Host
 
 	mu      sync.Mutex
 	samples []map[stats.Key]uint64 // the cumulative requests of the servers that have any, oldest first
@@ -88,7 +90,7 @@ func (m *TrafficMeter) recent() traffic {
 
 // mayHaveIPv6Clients reports whether the host has a routable IPv6 address, or one of the recent clients has an IPv6 address.
 func (m *TrafficMeter) mayHaveIPv6Clients() bool {
-	addrs, err := net.InterfaceAddrs()
+	addrs, err := m.Host.InterfaceAddrs()
 	isRoutable := func(a net.Addr) bool {
 		prefix, ok := a.(*net.IPNet)
 		return ok && prefix.IP.To4() == nil && prefix.IP.IsGlobalUnicast()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
 )
@@ -105,14 +106,14 @@ func New(o Options) *Replicator {
 	p.unackedStats.Sender = rand.Text()
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return p.connQueue.Dial(ctx) }
 	const maxConns = 64
-	p.keepaliveTransport = &http.Transport{
-		DialContext:         dial,
-		MaxConnsPerHost:     maxConns,
-		MaxIdleConnsPerHost: maxConns,
-		IdleConnTimeout:     time.Minute,
-		DisableCompression:  true,
-	}
-	p.noKeepaliveTransport = &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true, ResponseHeaderTimeout: apiWriteTimeout}
+	p.keepaliveTransport = host.NewHTTPTransport(dial)
+	p.keepaliveTransport.MaxConnsPerHost = maxConns
+	p.keepaliveTransport.MaxIdleConnsPerHost = maxConns
+	p.keepaliveTransport.DisableCompression = true
+	p.noKeepaliveTransport = host.NewHTTPTransport(dial)
+	p.noKeepaliveTransport.DisableKeepAlives = true
+	p.noKeepaliveTransport.DisableCompression = true
+	p.noKeepaliveTransport.ResponseHeaderTimeout = apiWriteTimeout
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ping", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /follow", p.serveUpdateStream)

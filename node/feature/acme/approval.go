@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/feature/acme/acmedns"
 )
 
@@ -46,23 +47,17 @@ func approverKey(o *config.OnDemand) string {
 	return hashOf(o.Zone, o.URL, o.Issuer.Name, o.Issuer.URI, o.KeyType, o.MaxOrders, o.Period)
 }
 
-func newApprover(conf *config.OnDemand, is *issuer) *approver {
+func newApprover(h host.Host, conf *config.OnDemand, is *issuer) *approver {
 	a := &approver{OnDemand: conf, key: approverKey(conf), issuer: is, refusal: fmt.Errorf("%w by %v", errNotApproved, conf)}
 	if conf.URL == "" {
 		return a
 	}
-	a.client = &http.Client{
-		Timeout:       approvalTimeout,
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // a login page must not approve
-		Transport: &http.Transport{
-			DialContext:            acmedns.NewDialer(conf.Resolver).DialContext,
-			TLSHandshakeTimeout:    approvalTimeout,
-			MaxConnsPerHost:        maxApprovalConns,
-			MaxIdleConnsPerHost:    maxApprovalConns,
-			IdleConnTimeout:        30 * time.Second,
-			MaxResponseHeaderBytes: maxApprovalBodySize,
-		},
-	}
+	transport := host.NewHTTPTransport(acmedns.Env{Host: h, Resolver: conf.Resolver}.Dialer())
+	transport.TLSHandshakeTimeout = approvalTimeout
+	transport.MaxConnsPerHost = maxApprovalConns
+	transport.MaxIdleConnsPerHost = maxApprovalConns
+	transport.IdleConnTimeout = 30 * time.Second
+	a.client = host.NewHTTPClient(transport, approvalTimeout) // follows no redirect: a login page must not approve
 	return a
 }
 

@@ -12,12 +12,13 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/feature/acme/acmedns"
 )
 
 // newDNSProvider loads what the issuer's DNS provider needs. The result is nil if it has none.
-func newDNSProvider(is *config.ACMEIssuer, main *config.Main, files *tlsconfig.FileLoader) (provider acmedns.Provider, secret []byte, err error) {
+func (is *issuer) newDNSProvider(main *config.Main, files *tlsconfig.FileLoader) (provider acmedns.Provider, secret []byte, err error) {
 	conf := is.DNSProvider
 	switch {
 	case conf == nil:
@@ -27,12 +28,14 @@ func newDNSProvider(is *config.ACMEIssuer, main *config.Main, files *tlsconfig.F
 		if err != nil {
 			return nil, nil, fmt.Errorf(`read the TSIG secret of "dns_update": %w`, err)
 		}
-		return acmedns.NewUpdater(conf, secret, is.Resolver), secret, nil
+		return is.dnsEnv.NewUpdater(conf, secret), secret, nil
 	case conf.Kind == config.DNSProviderCloudflare:
 		secret, err = readSecretText(conf.Secret, files)
 		if err == nil {
-			transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: acmedns.NewDialer(is.Resolver).DialContext, DisableKeepAlives: true}
-			provider, err = acmedns.NewCloudflare(conf, secret, is.Resolver, transport)
+			transport := host.NewHTTPTransport(is.dnsEnv.Dialer())
+			transport.Proxy = http.ProxyFromEnvironment
+			transport.DisableKeepAlives = true
+			provider, err = is.dnsEnv.NewCloudflare(conf, secret, transport)
 		}
 		if err != nil {
 			return nil, nil, fmt.Errorf(`read the token of "dns_cloudflare": %w`, err)
@@ -43,7 +46,7 @@ func newDNSProvider(is *config.ACMEIssuer, main *config.Main, files *tlsconfig.F
 	if hook == nil {
 		return nil, nil, fmt.Errorf(`unknown DNS hook %q; add "acme_dns_hook %s PROGRAM;" to the main context of each node's own file`, conf.Hook, conf.Hook)
 	}
-	provider, err = acmedns.NewHook(conf, hook.Program, is.Resolver)
+	provider, err = is.dnsEnv.NewHook(conf, hook.Program)
 	return provider, []byte(hook.Program), err
 }
 
@@ -109,7 +112,7 @@ func (j *certificateJob) awaitDNSRecords(ctx context.Context, is *issuer, record
 	if conf.Delay != nil {
 		return sleep(ctx, *conf.Delay)
 	}
-	checker := acmedns.NewChecker(is.Resolver)
+	checker := is.dnsEnv.NewChecker()
 	err := checker.Await(ctx, records, conf.Timeout)
 	if checker.Unchecked != nil && ctx.Err() == nil {
 		j.logf(errorlog.Warn, `%s; if the validation fails, give "%s" a "delay"`, sanitizeForLog(checker.Unchecked.Error()), conf.Kind)

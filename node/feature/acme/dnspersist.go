@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/node/feature/acme/acmedns"
 	"github.com/weir-lb/weir/node/store"
 )
 
@@ -59,7 +58,7 @@ func authorizesAccount(value string, issuerDomains []string, accountURL string, 
 
 // checkPersistRecords takes dns-persist-01 from the validations whose record is missing. The CA would count them as failures.
 func (j *certificateJob) checkPersistRecords(ctx context.Context, s *caSession, validations []*validation) error {
-	checker := acmedns.NewChecker(s.Resolver)
+	checker := s.dnsEnv.NewChecker()
 	for _, v := range validations {
 		i := slices.IndexFunc(v.candidates, func(c acme.Challenge) bool { return c.Type == config.ChallengeDNSPersist01 })
 		if i < 0 || len(v.candidates[i].IssuerDomainNames) == 0 {

@@ -16,12 +16,14 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 	"github.com/weir-lb/weir/node/feature/acme/acmedns"
 )
 
 // Config is the ACME part of a configuration, with the files that it names loaded.
 type Config struct {
+	host     host.Host
 	source   *config.Config
 	readFile func(name string) ([]byte, error)
 	issuers  map[*config.ACMEIssuer]*issuer
@@ -38,6 +40,7 @@ type issuer struct {
 	fallback           *issuer
 	accountKey         crypto.Signer // from account_key FILE, or nil
 	externalAccountKey []byte
+	dnsEnv             acmedns.Env
 	dnsProvider        acmedns.Provider // nil without DNSProvider
 	settingsHash       string           // hash of the settings that can make an order fail, including those of the fallback issuer
 	transport          *http.Transport
@@ -49,9 +52,16 @@ type issuer struct {
 	pausedUntil           time.Time // after repeated rate limiting, no issuance attempt with this CA starts before this time
 }
 
-// NewConfig loads the files of the issuers that cfg uses. readFile may be nil for config.ReadFile.
+// NewConfig calls NewConfigOn for the real machine.
+//
+// Deprecated: Use NewConfigOn.
 func NewConfig(cfg *config.Config, readFile func(name string) ([]byte, error)) (*Config, error) {
-	c := &Config{source: cfg, readFile: readFile, issuers: map[*config.ACMEIssuer]*issuer{}}
+	return NewConfigOn(host.Host{}, cfg, readFile)
+}
+
+// NewConfigOn loads the files of the issuers that cfg uses, which are then reached through h. readFile may be nil for config.ReadFile.
+func NewConfigOn(h host.Host, cfg *config.Config, readFile func(name string) ([]byte, error)) (*Config, error) {
+	c := &Config{host: h, source: cfg, readFile: readFile, issuers: map[*config.ACMEIssuer]*issuer{}}
 	files := c.newFileLoader()
 	for _, conf := range cfg.ACMEIssuers() {
 		is, err := c.loadIssuer(conf, files)
@@ -81,7 +91,7 @@ func (c *Config) newFileLoader() *tlsconfig.FileLoader {
 }
 
 func (c *Config) loadIssuer(conf *config.ACMEIssuer, files *tlsconfig.FileLoader) (*issuer, error) {
-	is, err := newIssuer(conf, &c.source.Main, files)
+	is, err := newIssuer(c.host, conf, &c.source.Main, files)
 	if err != nil {
 		return nil, c.source.RedactError(conf.Pos.Errorf(`"acme_issuer" "%s": %v`, conf.Name, err))
 	}
@@ -95,7 +105,7 @@ func (c *Config) addApprovers() {
 	for _, conf := range c.source.OnDemand {
 		a := c.approverByKey[approverKey(conf)]
 		if a == nil {
-			a = newApprover(conf, c.issuers[conf.Issuer])
+			a = newApprover(c.host, conf, c.issuers[conf.Issuer])
 			c.approvers = append(c.approvers, a)
 			c.approverByKey[a.key] = a
 		}
@@ -118,8 +128,8 @@ func (c *Config) approverFor(conf *config.OnDemand) *approver {
 	return c.approverByKey[approverKey(conf)]
 }
 
-func newIssuer(conf *config.ACMEIssuer, main *config.Main, files *tlsconfig.FileLoader) (*issuer, error) {
-	is := &issuer{ACMEIssuer: conf, accountLock: make(chan struct{}, 1)}
+func newIssuer(h host.Host, conf *config.ACMEIssuer, main *config.Main, files *tlsconfig.FileLoader) (*issuer, error) {
+	is := &issuer{ACMEIssuer: conf, dnsEnv: acmedns.Env{Host: h, Resolver: conf.Resolver}, accountLock: make(chan struct{}, 1)}
 	var roots *x509.CertPool
 	var err error
 	if conf.TrustedCertificate != "" {
@@ -142,7 +152,7 @@ func newIssuer(conf *config.ACMEIssuer, main *config.Main, files *tlsconfig.File
 		return nil, fmt.Errorf(`"external_account_key": %w`, err)
 	}
 	var dnsSecret []byte
-	is.dnsProvider, dnsSecret, err = newDNSProvider(conf, main, files)
+	is.dnsProvider, dnsSecret, err = is.newDNSProvider(main, files)
 	if err != nil {
 		return nil, err
 	}
@@ -151,13 +161,11 @@ func newIssuer(conf *config.ACMEIssuer, main *config.Main, files *tlsconfig.File
 	if is.accountKey != nil {
 		is.settingsHash = hashOf(is.settingsHash, is.accountPublicKey())
 	}
-	is.transport = &http.Transport{
-		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         acmedns.NewDialer(conf.Resolver).DialContext,
-		TLSClientConfig:     &tls.Config{RootCAs: roots, InsecureSkipVerify: conf.SkipVerify}, //nolint:gosec // "ssl_verify off"
-		MaxIdleConnsPerHost: maxJobsPerPool,
-		IdleConnTimeout:     30 * time.Second,
-	}
+	is.transport = host.NewHTTPTransport(is.dnsEnv.Dialer())
+	is.transport.Proxy = http.ProxyFromEnvironment
+	is.transport.TLSClientConfig = &tls.Config{RootCAs: roots, InsecureSkipVerify: conf.SkipVerify} //nolint:gosec // "ssl_verify off"
+	is.transport.MaxIdleConnsPerHost = maxJobsPerPool
+	is.transport.IdleConnTimeout = 30 * time.Second
 	return is, nil
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/examples/selfsigned"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
@@ -35,7 +36,7 @@ func loadConfig(issuer string, files map[string]string) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	return NewConfig(cfg, read)
+	return NewConfigOn(host.Host{}, cfg, read)
 }
 
 func newTestManager(t *testing.T, issuer string, cluster Cluster) *Manager {

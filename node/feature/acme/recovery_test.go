@@ -14,6 +14,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
@@ -62,7 +63,7 @@ func (n *testNode) loadConfig(settings, servers string) *Config {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	cfg, err := NewConfig(source, nil)
+	cfg, err := NewConfigOn(host.Host{}, source, nil)
 	if err != nil {
 		n.t.Fatal(err)
 	}

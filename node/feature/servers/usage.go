@@ -282,7 +282,8 @@ func (svc *Service) handleConnection(r *admin.Request, _ admin.None) (idle.Conne
 		network = "unix"
 		address = path
 	}
-	conn, err := (&net.Dialer{Timeout: connectTimeout}).DialContext(r.Context(), network, address)
+	dial := svc.env.Host.Dialer(net.Dialer{Timeout: connectTimeout})
+	conn, err := dial(r.Context(), network, address)
 	if err != nil {
 		return idle.Connection{Reason: errno.Text(err)}, nil
 	}

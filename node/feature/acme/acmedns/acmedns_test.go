@@ -60,8 +60,9 @@ func lookupRecords(records []dns.RR, name string, rrtype uint16) (answer []dns.R
 
 func TestAliasesAreFollowedUnlessSynthesized(t *testing.T) {
 	t.Parallel()
-	r := NewResolver(startNameServer(t,
-		"_acme-challenge.a.test. CNAME one.b.test.", "one.b.test. CNAME two.c.test.", "*.wild.test. CNAME cdn.example."))
+	resolver := startNameServer(t,
+		"_acme-challenge.a.test. CNAME one.b.test.", "one.b.test. CNAME two.c.test.", "*.wild.test. CNAME cdn.example.")
+	r := Env{Resolver: resolver}.NewResolver()
 	for name, want := range map[string]string{
 		"_acme-challenge.a.test.":    "two.c.test.",
 		"_acme-challenge.wild.test.": "_acme-challenge.wild.test.",
@@ -86,7 +87,7 @@ func TestCheckerAsksTheServersOfTheEnclosingZone(t *testing.T) {
 		{record: Record{"_c.lame.test.", "one"}, want: "<nil>", unchecked: "cannot ask the name server nowhere.test."},
 		{record: Record{"_c.unknown.", "one"}, want: "<nil>", unchecked: "no zone contains"},
 	} {
-		c := NewChecker(resolver)
+		c := Env{Resolver: resolver}.NewChecker()
 		_, port, _ := strings.Cut(resolver.Servers[0], ":")
 		_, _ = fmt.Sscan(port, &c.port) // the test would fail
 		err := c.Await(t.Context(), []Record{test.record}, time.Millisecond)
@@ -127,7 +128,7 @@ func TestCloudflareErrors(t *testing.T) {
 			}
 			return w.Result(), nil
 		})
-		provider, err := NewCloudflare(&config.DNSProvider{Timeout: time.Minute}, []byte("token\n"), resolver, transport)
+		provider, err := Env{Resolver: resolver}.NewCloudflare(&config.DNSProvider{Timeout: time.Minute}, []byte("token\n"), transport)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,8 +12,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/tick"
 )
 
@@ -42,15 +43,22 @@ type Checker struct {
 	// Unchecked is why some servers could not be asked, or nil. As a node may have no route to them, this is no reason to fail.
 	Unchecked error
 
+	dial          host.DialFunc
 	resolver      *Resolver
 	port          uint16
 	serversByName map[string][]string     // the host names of a record's servers
 	addrsByServer map[string][]netip.Addr // empty for a server that has not answered
 }
 
-// NewChecker returns a Checker that finds the servers with the configured resolver, which may be nil for the system's.
-func NewChecker(resolver *config.Resolver) *Checker {
-	return &Checker{resolver: NewResolver(resolver), port: 53, serversByName: map[string][]string{}, addrsByServer: map[string][]netip.Addr{}}
+// NewChecker returns a Checker that finds the servers with the resolver.
+func (e Env) NewChecker() *Checker {
+	return &Checker{
+		dial:          e.Host.Dialer(net.Dialer{Timeout: queryTimeout}),
+		resolver:      e.NewResolver(),
+		port:          53,
+		serversByName: map[string][]string{},
+		addrsByServer: map[string][]netip.Addr{},
+	}
 }
 
 // Await waits until all servers that answer have the records. It returns a *MissingError after the timeout, or the error of ctx.
@@ -116,7 +124,7 @@ func (c *Checker) queryServer(ctx context.Context, server, name string) (values 
 		}
 	}
 	for i, addr := range addrs {
-		values, err = queryTXT(ctx, netip.AddrPortFrom(addr, c.port), name)
+		values, err = c.queryTXT(ctx, netip.AddrPortFrom(addr, c.port), name)
 		if err == nil {
 			c.addrsByServer[server] = addrs[i:]
 			return values, true
@@ -131,12 +139,12 @@ func (c *Checker) queryServer(ctx context.Context, server, name string) (values 
 }
 
 // queryTXT asks an authoritative server, and repeats the query over TCP if the UDP response is lost or truncated.
-func queryTXT(ctx context.Context, server netip.AddrPort, name string) (values []string, err error) {
+func (c *Checker) queryTXT(ctx context.Context, server netip.AddrPort, name string) (values []string, err error) {
 	query := new(dns.Msg).SetQuestion(name, dns.TypeTXT).SetEdns0(maxUDPSize, false)
 	query.RecursionDesired = false
-	response, _, err := (&dns.Client{Timeout: queryTimeout}).ExchangeContext(ctx, query, server.String())
+	response, err := c.exchange(ctx, "udp", server, query)
 	if err != nil || response.Truncated {
-		response, _, err = (&dns.Client{Net: "tcp", Timeout: queryTimeout}).ExchangeContext(ctx, query, server.String())
+		response, err = c.exchange(ctx, "tcp", server, query)
 	}
 	if err != nil {
 		return nil, err
@@ -150,4 +158,15 @@ func queryTXT(ctx context.Context, server netip.AddrPort, name string) (values [
 		}
 	}
 	return values, nil
+}
+
+func (c *Checker) exchange(ctx context.Context, network string, server netip.AddrPort, query *dns.Msg) (*dns.Msg, error) {
+	conn, err := c.dial(ctx, network, server.String())
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	client := dns.Client{Timeout: queryTimeout}
+	response, _, err := client.ExchangeWithConnContext(ctx, query, &dns.Conn{Conn: conn})
+	return response, err
 }

@@ -23,7 +23,7 @@ const (
 )
 
 // NewCloudflare returns the Provider that calls Cloudflare's API. tokenFile is the text of the file with the API token.
-func NewCloudflare(conf *config.DNSProvider, tokenFile []byte, resolver *config.Resolver, transport http.RoundTripper) (Provider, error) {
+func (e Env) NewCloudflare(conf *config.DNSProvider, tokenFile []byte, transport http.RoundTripper) (Provider, error) {
 	token, err := parseToken(tokenFile)
 	if err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func NewCloudflare(conf *config.DNSProvider, tokenFile []byte, resolver *config.
 	return func() Session {
 		client := &cloudflareClient{http: &http.Client{Transport: transport}}
 		api := &cloudflareAPI{provider: &cloudflare.Provider{APIToken: token, HTTPClient: client}, client: client, timeout: conf.Timeout}
-		return newFollowingSession(resolver, api.change)
+		return e.newFollowingSession(api.change)
 	}, nil
 }
 

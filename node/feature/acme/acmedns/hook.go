@@ -8,13 +8,14 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/hook"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // maxReportedOutput is how many bytes from the end of a hook's output an error includes.
 const maxReportedOutput = 300
 
 // NewHook returns the Provider that runs a program.
-func NewHook(conf *config.DNSProvider, program string, resolver *config.Resolver) (Provider, error) {
+func (e Env) NewHook(conf *config.DNSProvider, program string) (Provider, error) {
 	info, err := os.Stat(program)
 	if err != nil {
 		return nil, fmt.Errorf("cannot find the program of the DNS hook %q: %w", conf.Hook, err)
@@ -22,11 +23,12 @@ func NewHook(conf *config.DNSProvider, program string, resolver *config.Resolver
 	if !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
 		return nil, fmt.Errorf("the program %q of the DNS hook %q is not an executable file", program, conf.Hook)
 	}
-	h := &hookProgram{conf: conf, path: program, turn: make(chan struct{}, 1)}
-	return func() Session { return newFollowingSession(resolver, h.run) }, nil
+	h := &hookProgram{host: e.Host, conf: conf, path: program, turn: make(chan struct{}, 1)}
+	return func() Session { return e.newFollowingSession(h.run) }, nil
 }
 
 type hookProgram struct {
+	host host.Host
 	conf *config.DNSProvider
 	path string
 	turn chan struct{} // holds a value during a call; scripts for lego expect one at a time, and many rewrite a whole record set
@@ -43,14 +45,14 @@ func (h *hookProgram) run(ctx context.Context, r Record, add bool) error {
 	if add {
 		action = "present"
 	}
-	output, err := hook.Command{
+	output, err := h.host.RunHook(ctx, hook.Command{
 		Path:         h.path,
 		Args:         []string{action, r.Name, r.Value},
 		Env:          append([]string{hook.DefaultPath}, os.Environ()...), // a later PATH wins
 		Timeout:      h.conf.Timeout,
 		Unprivileged: true,
 		KillOnExit:   true,
-	}.Run(ctx)
+	})
 	if err == nil {
 		return nil
 	}

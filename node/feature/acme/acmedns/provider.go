@@ -4,14 +4,13 @@
 //	update.go      dynamic updates (RFC 2136)
 //	hook.go        a program with the arguments of lego's exec provider
 //	cloudflare.go  Cloudflare's API, through libdns
+//	env.go         connections, through the node's machine and the configured resolver
 //	resolver.go    aliases and name servers, as the resolver sees them
 //	check.go       queries to the authoritative servers
 package acmedns
 
 import (
 	"context"
-
-	"github.com/weir-lb/weir/config"
 )
 
 // Record is one value of a TXT record.
@@ -50,6 +49,6 @@ func (s followingSession) CleanUp(ctx context.Context, r Record) error {
 	return s.change(ctx, r, false)
 }
 
-func newFollowingSession(resolver *config.Resolver, change func(context.Context, Record, bool) error) Session {
-	return followingSession{resolver: NewResolver(resolver), change: change}
+func (e Env) newFollowingSession(change func(context.Context, Record, bool) error) Session {
+	return followingSession{resolver: e.NewResolver(), change: change}
 }

@@ -8,12 +8,10 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
 
-	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 )
 
@@ -22,22 +20,6 @@ const (
 	maxAliases = 8
 )
 
-// NewDialer returns a dialer that looks up names with the configured resolver, which may be nil for the system's.
-func NewDialer(conf *config.Resolver) *net.Dialer {
-	return &net.Dialer{Timeout: 10 * time.Second, Resolver: newNetResolver(conf)}
-}
-
-// newNetResolver returns a resolver that asks the configured name servers in turn, or nil for the system's.
-func newNetResolver(conf *config.Resolver) *net.Resolver {
-	if conf == nil {
-		return nil
-	}
-	var queries atomic.Uint32
-	return &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, conf.Servers[queries.Add(1)%uint32(len(conf.Servers))])
-	}}
-}
-
 // Resolver makes the lookups of one order. After a timeout it asks no more, so that an outage costs one timeout instead of one
 // per name. It is not safe for concurrent use.
 type Resolver struct {
@@ -45,11 +27,12 @@ type Resolver struct {
 	timeoutErr error
 }
 
-// NewResolver returns a Resolver for the configured name servers, or for the system's if conf is nil.
-func NewResolver(conf *config.Resolver) *Resolver {
-	r := &Resolver{resolver: newNetResolver(conf)}
+// NewResolver returns a Resolver for the configured name servers, or for the system's if there are none.
+func (e Env) NewResolver() *Resolver {
+	r := &Resolver{resolver: e.newNetResolver()}
 	if r.resolver == nil {
-		r.resolver = &net.Resolver{PreferGo: true} // with the C library, the result for a name without addresses varies
+		// With the C library, the result for a name without addresses varies.
+		r.resolver = &net.Resolver{PreferGo: true, Dial: e.Host.Resolver().Dial}
 	}
 	return r
 }

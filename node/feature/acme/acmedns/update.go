@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 const (
@@ -21,9 +22,9 @@ const (
 )
 
 // NewUpdater returns the Provider that sends dynamic updates, signed with tsigSecret.
-func NewUpdater(conf *config.DNSProvider, tsigSecret []byte, resolver *config.Resolver) Provider {
+func (e Env) NewUpdater(conf *config.DNSProvider, tsigSecret []byte) Provider {
 	return func() Session {
-		return &updater{conf: conf, tsigSecret: tsigSecret, dialer: NewDialer(resolver), resolver: NewResolver(resolver)}
+		return &updater{conf: conf, tsigSecret: tsigSecret, dial: e.Dialer(), resolver: e.NewResolver()}
 	}
 }
 
@@ -32,7 +33,7 @@ func NewUpdater(conf *config.DNSProvider, tsigSecret []byte, resolver *config.Re
 type updater struct {
 	conf       *config.DNSProvider
 	tsigSecret []byte
-	dialer     *net.Dialer
+	dial       host.DialFunc
 	resolver   *Resolver
 	serverErr  error
 }
@@ -157,19 +158,17 @@ func (u *updater) exchange(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 		return nil, u.serverErr
 	}
 	client := dns.Client{
-		Net:        "tcp",
 		Timeout:    dnsTimeout,
-		Dialer:     u.dialer,
 		TsigSecret: map[string]string{u.conf.KeyName: base64.StdEncoding.EncodeToString(u.tsigSecret)},
 	}
-	conn, err := client.DialContext(ctx, u.conf.Server)
+	conn, err := u.dial(ctx, "tcp", u.conf.Server)
 	if err != nil {
 		u.serverErr = err
 		return nil, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })() // the DNS client observes ctx's deadline but not its cancellation
-	response, _, err := client.ExchangeWithConnContext(ctx, m, conn)
+	response, _, err := client.ExchangeWithConnContext(ctx, m, &dns.Conn{Conn: conn})
 	if errors.As(err, new(net.Error)) {
 		u.serverErr = err
 	}
