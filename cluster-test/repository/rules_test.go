@@ -113,6 +113,7 @@ func TestRepositoryRules(t *testing.T) {
 	for name, rule := range map[string]func(*testing.T, repository){
 		"import layers":           checkImportLayers,
 		"library users":           checkLibraryUsers,
+		"host boundary":           checkHostBoundary,
 		"package comments":        checkPackageComments,
 		"doc comments":            checkExportedDocComments,
 		"file length":             checkFileLength,
