@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
@@ -87,7 +86,6 @@ type Options struct {
 	Timeouts Timeouts
 
 	freeSpace     func(dir string) (uint64, error)    // returns free disk space in bytes; replaced in tests
-	checkWritable func(dir string) error              // checks that the disk is writable; replaced in tests
 	wrapStore     func(raftStore) raftStore           // lets tests wrap the Raft store; failStopStore then wraps the result
 	codec         state.Codec                         // encodes Raft commands; tests add their own change types
 	decodeCommand func([]byte) (state.Command, error) // decodes a Raft log entry; replaced in tests
@@ -134,8 +132,8 @@ type Consensus struct {
 	opts         Options
 	appliedState *appliedStateHolder
 
-	saveMu         sync.Mutex // serializes saveLastGood
-	lastGood       lastGoodWriter
+	saveMu         task.SlowMutex // serializes saveLastGood
+	lastGood       *lastGoodWriter
 	stateTooNewErr error           // set if the state saved on disk was written by a newer weir version
 	ctx            context.Context // canceled by Close
 	cancel         context.CancelFunc
@@ -231,10 +229,7 @@ func Open(o Options) (*Consensus, error) {
 		o.ValidateStore = CheckStore
 	}
 	if o.freeSpace == nil {
-		o.freeSpace = freeSpace
-	}
-	if o.checkWritable == nil {
-		o.checkWritable = durable.CheckWritable
+		o.freeSpace = o.Host.FreeSpace
 	}
 	if o.codec == nil {
 		o.codec = state.NewCodec()
@@ -246,6 +241,7 @@ func Open(o Options) (*Consensus, error) {
 		o.now = time.Now
 	}
 	c := &Consensus{opts: o, appliedState: newAppliedState(), raftStopErr: errStarting, admissionChecked: make(chan struct{})}
+	c.lastGood = newLastGoodWriter(o.Host, o.Dir)
 	c.markFollowing()
 	c.markAdmissionChecked = sync.OnceFunc(func() { close(c.admissionChecked) })
 	c.ctx, c.cancel = context.WithCancel(context.Background())

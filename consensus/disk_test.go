@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,7 +20,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/testing/disktest"
 )
 
 // failingDisk is a store whose writes call hook, if it is set.
@@ -121,21 +123,14 @@ func TestWriteOutlastsHungLeaderDisk(t *testing.T) {
 func TestDiskTurnsReadOnly(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
-		hooks := map[*testNode]*atomic.Pointer[func() error]{}
+		disks := map[*testNode]*disktest.Disk{}
 		for range 3 {
 			node := w.add(t.TempDir(), 3)
-			hook := node.injectDiskFaults()
-			node.o.checkWritable = func(dir string) error {
-				if f := hook.Load(); f != nil {
-					return (*f)()
-				}
-				return durable.CheckWritable(dir)
-			}
-			hooks[node] = hook
+			disks[node] = &disktest.Disk{}
+			node.o.Host = disks[node].Host()
 			node.start()
 		}
 		w.waitStable()
-		readOnly := func() error { return &fs.PathError{Op: "write", Path: "x", Err: syscall.EROFS} }
 		failures := map[*testNode]int{}
 		for _, what := range []string{"leader", "follower"} {
 			node, others := w.leader()
@@ -143,7 +138,7 @@ func TestDiskTurnsReadOnly(t *testing.T) {
 				node, others[0] = others[0], node
 			}
 			failures[node]++
-			hooks[node].Store(&readOnly)
+			disks[node].Fail(syscall.EROFS)
 			for id := state.ServerID(1); id < 4; id++ {
 				for _, via := range []*testNode{others[1], node} {
 					if r, err := via.up().Propose(t.Context(), addServer(id)); err != nil || r.Code != state.Accepted {
@@ -160,7 +155,7 @@ func TestDiskTurnsReadOnly(t *testing.T) {
 			if !hasServer(others[1].up().State(), 3) || node.up().State().Cluster().ID == "" {
 				t.Errorf("%s: a node lacks the committed state", what)
 			}
-			hooks[node].Store(nil)
+			disks[node].Fail(nil)
 			<-time.After(maxStoreReopenDelay)
 			w.eventually(what+": the node recovers", w.statesEqual)
 			w.eventually(what+": the failure is logged", func() bool {
@@ -427,10 +422,10 @@ func TestCheckStoreWithoutLog(t *testing.T) {
 	if err := CheckStore(t.TempDir()); err != nil {
 		t.Error(err)
 	}
-	if free, err := freeSpace(t.TempDir()); err != nil || free == 0 {
+	if free, err := (host.Host{}).FreeSpace(t.TempDir()); err != nil || free == 0 {
 		t.Errorf("%d, %v", free, err)
 	}
-	if _, err := freeSpace("/nowhere"); err == nil {
+	if _, err := (host.Host{}).FreeSpace("/nowhere"); err == nil {
 		t.Error("no error for a missing directory")
 	}
 }
@@ -439,14 +434,14 @@ func TestCheckStoreWithoutLog(t *testing.T) {
 func TestPreallocate(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "file")
-	if err := preallocate(path, 8); !errors.Is(err, fs.ErrNotExist) {
+	if err := preallocate(host.Host{}, path, 8); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("missing file: %v", err)
 	}
 	for _, c := range []struct{ before, after string }{{"abc", "abc\x00\x00\x00\x00\x00"}, {"abcdefgh", "abcdefgh"}, {"abcdefghi", "abcdefghi"}} {
 		if err := os.WriteFile(path, []byte(c.before), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := preallocate(path, 8); err != nil {
+		if err := preallocate(host.Host{}, path, 8); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := os.ReadFile(path); err != nil || string(got) != c.after {
@@ -469,4 +464,25 @@ func TestConfidentialDocumentIsSavedAtOnce(t *testing.T) {
 			t.Errorf("the document was not saved: %v", err)
 		}
 	})
+}
+
+func TestSnapshotIsDiscardedWhenDiskFills(t *testing.T) {
+	t.Parallel()
+	var disk disktest.Disk
+	o := &Options{Dir: t.TempDir(), Host: disk.Host(), Log: slog.New(slog.DiscardHandler)}
+	store, err := o.openSnapshotStore()
+	if err != nil {
+		t.Fatal(err)
+	}
+	sink, err := store.Create(1, 1, 1, raft.Configuration{}, 1, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	disk.Fail(syscall.ENOSPC)
+	if err := sink.Close(); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("Close = %v, want ENOSPC", err)
+	}
+	if left, err := os.ReadDir(store.dir); err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v, %v", left, err)
+	}
 }

@@ -4,8 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"syscall"
 	"time"
+
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // Thresholds of free disk space, in bytes.
@@ -38,7 +39,7 @@ func (o *Options) checkDisk() error {
 	if err := o.makeDirs(); err != nil {
 		return err
 	}
-	return o.checkWritable(o.raftDir()) // hashicorp/raft would fail with an error that cannot be classified
+	return durable.CheckWritable(o.Host, o.raftDir()) // hashicorp/raft would fail with an error that cannot be classified
 }
 
 // checkDiskSpace transfers leadership when disk space is low and another voter has enough, and stops Raft before the
@@ -104,13 +105,4 @@ func (c *Consensus) hasDiskSpaceToLead() bool {
 	}
 	free, err := c.opts.freeSpace(c.opts.Dir)
 	return err == nil && free >= minFreeDiskToLead
-}
-
-// freeSpace returns the available space on the file system of dir, in bytes.
-func freeSpace(dir string) (uint64, error) {
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(dir, &s); err != nil {
-		return 0, fmt.Errorf("check free disk space in %s: %w", dir, err)
-	}
-	return s.Bavail * uint64(s.Bsize), nil
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // storeTimeout limits one store operation. Heartbeats continue while the leader's disk hangs, so without a timeout no
@@ -75,7 +77,10 @@ func (s *failStopStore) do(op string, f func() error) error {
 		}
 		result <- err
 	})
-	err := s.awaitResult(result)
+	err := durable.Wait(result, s.timeout)
+	if errors.Is(err, durable.ErrTimeout) {
+		err = fmt.Errorf("disk operation timed out after %v", s.timeout)
+	}
 	if err == nil || isNotFound(err) {
 		return err // return "not found" unwrapped, because hashicorp/raft compares the error text
 	}
@@ -84,22 +89,6 @@ func (s *failStopStore) do(op string, f func() error) error {
 		s.onError(err)
 	}
 	return err
-}
-
-// awaitResult waits for a result until the timeout. It counts ticks rather than elapsed time, so that a paused process, as in
-// a VM migration, sees one tick instead of a hung disk.
-func (s *failStopStore) awaitResult(result <-chan error) error {
-	const ticksPerTimeout = 10
-	tick := time.NewTicker(s.timeout / ticksPerTimeout)
-	defer tick.Stop()
-	for range ticksPerTimeout {
-		select {
-		case err := <-result:
-			return err
-		case <-tick.C:
-		}
-	}
-	return fmt.Errorf("disk operation timed out after %v", s.timeout)
 }
 
 // isNotFound reports whether err means that an entry or key is missing, which is not a failure. Stores report a missing

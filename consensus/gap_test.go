@@ -206,7 +206,7 @@ func TestRecoveryFileFromNewerVersion(t *testing.T) {
 // withLog opens the log of a stopped node and calls f with it and its first and last index.
 func (n *testNode) withLog(t *testing.T, f func(log raft.LogStore, first, last uint64)) {
 	t.Helper()
-	log, err := openBolt(n.o.storePath())
+	log, err := openBolt(n.o.Host, n.o.storePath())
 	if err != nil {
 		t.Fatal(err)
 	}

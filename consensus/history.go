@@ -5,14 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // MaxHistoryEntries is the number of changes to upstream servers that the change history retains.
@@ -89,17 +88,10 @@ type storedHistory struct {
 
 // load reads the saved history. If the file is unreadable, it returns an error and keeps the entries that are already
 // in memory.
-func (h *changeHistory) load(dir string) error {
+func (h *changeHistory) load(machine host.Host, dir string) error {
 	path := filepath.Join(dir, historyFile)
-	text, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	var stored storedHistory
-	if err == nil {
-		err = durable.DecodeVersionedJSON(text, historyVersion, &stored)
-	}
-	if err != nil {
+	if err := durable.ReadVersionedJSON(machine, path, historyVersion, &stored); err != nil {
 		h.fileHasNewerFormat = errors.Is(err, durable.ErrNewerFormat)
 		return fmt.Errorf("load change history %s: %w; earlier changes will not be listed", path, err)
 	}
@@ -108,7 +100,7 @@ func (h *changeHistory) load(dir string) error {
 	return nil
 }
 
-func (h *changeHistory) save(dir string) error {
+func (h *changeHistory) save(machine host.Host, dir string) error {
 	h.mu.Lock()
 	list := slices.Clone(h.entries)
 	changed := h.dirty
@@ -119,7 +111,7 @@ func (h *changeHistory) save(dir string) error {
 	}
 	text, err := json.Marshal(storedHistory{historyVersion, list})
 	if err == nil {
-		err = durable.WriteFile(filepath.Join(dir, historyFile), text, 0o600)
+		err = durable.WriteFile(machine, filepath.Join(dir, historyFile), text, 0o600)
 	}
 	if err != nil { // the write failed, so mark the history dirty for the next save
 		h.mu.Lock()

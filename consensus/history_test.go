@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // Changes that a node missed are merged from other nodes, in order and without duplicates.
@@ -86,13 +87,13 @@ func TestHistoryOnAFullDisk(t *testing.T) {
 	h := changeHistory{}
 	again := changeHistory{}
 	h.merge([]state.HistoryEntry{{Index: 1, Servers: make([]state.ServerChange, 1)}})
-	if h.save(dir) == nil {
+	if h.save(host.Host{}, dir) == nil {
 		t.Fatal("save succeeded without the state directory")
 	}
 	if err := os.Mkdir(filepath.Join(dir, "state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(h.save(dir), again.load(dir)); err != nil || len(again.all()) != 1 {
+	if err := errors.Join(h.save(host.Host{}, dir), again.load(host.Host{}, dir)); err != nil || len(again.all()) != 1 {
 		t.Errorf("%v, %v", again.all(), err)
 	}
 }

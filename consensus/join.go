@@ -76,12 +76,12 @@ func (c *Consensus) hasRaftLogFile() bool {
 	if c.opts.Dir == "" {
 		return false
 	}
-	_, err := os.Stat(c.opts.storePath())
+	_, err := c.opts.Host.Stat(c.opts.storePath())
 	return err == nil
 }
 
 func (c *Consensus) clearLostLogMarker() error {
-	if err := os.Remove(c.opts.lostLogMarkerPath()); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := c.opts.Host.Remove(c.opts.lostLogMarkerPath()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return nil

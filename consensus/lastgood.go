@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/tick"
 )
 
@@ -27,11 +27,11 @@ func (c *Consensus) loadLastGood() error {
 	if err := c.opts.makeDirs(); err != nil && !durable.IsDiskError(err) { // checkDataDir retries, and reports a disk error
 		return fmt.Errorf("create data directory: %w", err)
 	}
-	if err := c.appliedState.history.load(c.opts.Dir); err != nil {
+	if err := c.appliedState.history.load(c.opts.Host, c.opts.Dir); err != nil {
 		c.opts.Log.Warn(err.Error())
 	}
 	path := filepath.Join(c.opts.Dir, lastGoodFile)
-	f, err := os.Open(path)
+	f, err := c.opts.Host.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (c *Consensus) loadLastGood() error {
 		return fmt.Errorf("load last known good state: %w", err)
 	}
 	defer f.Close()
-	s, err := readLastGood(c.opts.Dir, f)
+	s, err := readLastGood(c.opts.Host, c.opts.Dir, f)
 	switch {
 	case err == nil:
 		c.appliedState.update(s)
@@ -59,10 +59,10 @@ func (c *Consensus) loadLastGood() error {
 
 // makeDirs creates the subdirectories of the data directory.
 func (o *Options) makeDirs() error {
-	if err := durable.MkdirAll(o.raftDir(), 0o700); err != nil {
+	if err := durable.MkdirAll(o.Host, o.raftDir(), 0o700); err != nil {
 		return err
 	}
-	return durable.MkdirAll(filepath.Dir(filepath.Join(o.Dir, lastGoodFile)), 0o700)
+	return durable.MkdirAll(o.Host, filepath.Dir(filepath.Join(o.Dir, lastGoodFile)), 0o700)
 }
 
 // publishLoop passes new states to Options.OnStateChange.
@@ -82,7 +82,7 @@ func (c *Consensus) publishLoop() {
 // cannot block publishLoop. written is the state that needs no saving.
 func (c *Consensus) saveLastGoodLoop(written *state.State) {
 	failing := false
-	saveWith := func(write func(string, *state.State) error) {
+	saveWith := func(write func(*state.State) error) {
 		s := c.State()
 		err := c.saveLastGood(write)
 		e, _ := c.engine()
@@ -156,27 +156,32 @@ func minTicksBetweenSaves(written, s *state.State) int {
 }
 
 // saveLastGood saves the current state as the last known good one, with save: lastGoodWriter.write or lastGoodWriter.writeBase.
-func (c *Consensus) saveLastGood(save func(dir string, s *state.State) error) error {
+func (c *Consensus) saveLastGood(save func(*state.State) error) error {
 	c.saveMu.Lock()
 	defer c.saveMu.Unlock()
-	if err := save(c.opts.Dir, c.State()); err != nil {
+	if err := save(c.State()); err != nil {
 		return err
 	}
-	return c.appliedState.history.save(c.opts.Dir)
+	return c.appliedState.history.save(c.opts.Host, c.opts.Dir)
 }
 
 // ReadLastGoodState returns the last known good state and the history from a data directory, without locking or changing it.
 func ReadLastGoodState(dir string) (*state.State, []state.HistoryEntry, error) {
-	f, err := os.Open(filepath.Join(dir, lastGoodFile))
+	return ReadLastGoodStateOn(host.Host{}, dir)
+}
+
+// ReadLastGoodStateOn is like ReadLastGoodState for a data directory on h.
+func ReadLastGoodStateOn(h host.Host, dir string) (*state.State, []state.HistoryEntry, error) {
+	f, err := h.Open(filepath.Join(dir, lastGoodFile))
 	if err != nil {
 		return nil, nil, err
 	}
 	defer f.Close()
-	s, err := readLastGood(dir, f)
+	s, err := readLastGood(h, dir, f)
 	if err != nil {
 		return nil, nil, err
 	}
 	var history changeHistory
-	_ = history.load(dir) // ignore errors: the state is usable without the change history
+	_ = history.load(h, dir) // ignore errors: the state is usable without the change history
 	return s, history.all(), nil
 }

@@ -8,13 +8,13 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // The last known good state is a snapshot, the base, and a journal of the changes since. With the journal, saving one more
@@ -36,36 +36,44 @@ type journalRecord struct {
 	Delta *state.StateDelta
 }
 
-// lastGoodWriter saves the last known good state. The zero value starts with a base. It is not safe for concurrent use.
+// lastGoodWriter saves the last known good state, starting with a base. It is not safe for concurrent use.
 type lastGoodWriter struct {
-	saved       *state.State // what the files hold; nil if that is unknown
-	baseSize    int
-	journalSize int
-	hasJournal  atomic.Bool
+	host       host.Host
+	basePath   string
+	baseSize   int64
+	journal    durable.Journal
+	hasJournal atomic.Bool
+	saved      *state.State // what the files hold; nil if that is unknown
+}
+
+func newLastGoodWriter(h host.Host, dir string) *lastGoodWriter {
+	return &lastGoodWriter{
+		host:     h,
+		basePath: filepath.Join(dir, lastGoodFile),
+		journal:  durable.Journal{Host: h, Path: filepath.Join(dir, lastGoodJournal)},
+	}
 }
 
 // write saves s, in the journal if possible.
-func (w *lastGoodWriter) write(dir string, s *state.State) error {
+func (w *lastGoodWriter) write(s *state.State) error {
 	if w.saved == nil || w.baseSize < minJournaledBaseSize || s.Cluster().ID != w.saved.Cluster().ID {
-		return w.writeBase(dir, s)
+		return w.writeBase(s)
 	}
 	record, err := encodeJournalRecord(w.saved, s)
-	if err != nil || w.journalSize+len(record) > w.baseSize/baseSizePerJournalSize {
-		return w.writeBase(dir, s)
+	if err != nil || w.journal.Size()+int64(len(record)) > w.baseSize/baseSizePerJournalSize {
+		return w.writeBase(s)
 	}
 	w.saved = nil // after a failure, the journal may end with part of a record
 	w.hasJournal.Store(true)
-	path := filepath.Join(dir, lastGoodJournal)
-	if w.journalSize == 0 {
-		err = durable.WriteFile(path, append([]byte(journalHeader), record...), 0o600)
+	if w.journal.CanAppend() {
+		err = w.journal.Append(record)
 	} else {
-		err = appendAndSync(path, record)
+		err = w.journal.Rewrite(append([]byte(journalHeader), record...))
 	}
 	if err != nil {
 		return err
 	}
 	w.saved = s
-	w.journalSize += len(record)
 	return nil
 }
 
@@ -85,38 +93,28 @@ func encodeJournalRecord(from, to *state.State) ([]byte, error) {
 	return record, nil
 }
 
-func appendAndSync(path string, data []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	return errors.Join(err, f.Sync(), f.Close())
-}
-
 // writeBase atomically replaces the base with s, and removes the journal.
-func (w *lastGoodWriter) writeBase(dir string, s *state.State) error {
+func (w *lastGoodWriter) writeBase(s *state.State) error {
 	w.saved = nil
-	path := filepath.Join(dir, lastGoodFile)
-	size, err := writeSnapshotFile(path+".tmp", s)
+	temp := w.basePath + ".tmp"
+	size, err := writeSnapshotFile(w.host, temp, s)
 	if err == nil {
-		err = durable.Rename(path+".tmp", path)
+		err = durable.Rename(w.host, temp, w.basePath)
 	}
 	if err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(dir, lastGoodJournal)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := w.journal.Remove(); err != nil {
 		return err
 	}
 	w.saved = s
-	w.baseSize = int(size)
-	w.journalSize = 0
+	w.baseSize = size
 	w.hasJournal.Store(false)
 	return nil
 }
 
-func writeSnapshotFile(path string, s *state.State) (size int64, err error) {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+func writeSnapshotFile(h host.Host, path string, s *state.State) (size int64, err error) {
+	f, err := h.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return 0, err
 	}
@@ -137,12 +135,12 @@ func writeSnapshotFile(path string, s *state.State) (size int64, err error) {
 }
 
 // readLastGood reads the base and applies the journal in dir. Its errors are those of state.ReadSnapshot.
-func readLastGood(dir string, base io.Reader) (*state.State, error) {
+func readLastGood(h host.Host, dir string, base io.Reader) (*state.State, error) {
 	s, err := state.ReadSnapshot(bufio.NewReader(base))
 	if err != nil {
 		return nil, err
 	}
-	journal, _ := os.ReadFile(filepath.Join(dir, lastGoodJournal)) // without it the state is older, and the Raft log has the rest
+	journal, _ := h.ReadFile(filepath.Join(dir, lastGoodJournal)) // without it the state is older, and the Raft log has the rest
 	return applyJournal(s, journal)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 func withDocument(s *state.State, key string, size int) *state.State {
@@ -22,11 +23,12 @@ type savedState struct {
 	t      *testing.T
 	dir    string
 	state  *state.State
-	writer lastGoodWriter
+	writer *lastGoodWriter
 }
 
 func newSavedState(t *testing.T) *savedState {
 	s := &savedState{t: t, dir: t.TempDir(), state: &state.State{}}
+	s.writer = newLastGoodWriter(host.Host{}, s.dir)
 	s.must((&Options{Dir: s.dir}).makeDirs())
 	s.add("large", minJournaledBaseSize)
 	return s
@@ -41,7 +43,7 @@ func (s *savedState) must(err error) {
 
 func (s *savedState) add(key string, size int) {
 	s.state = withDocument(s.state, key, size)
-	s.must(s.writer.write(s.dir, s.state))
+	s.must(s.writer.write(s.state))
 }
 
 func (s *savedState) file(name string) []byte {
@@ -91,7 +93,7 @@ func TestDamagedOrOutdatedJournalIsIgnored(t *testing.T) {
 	s.must(os.WriteFile(path, journal[:len(journal)-1], 0o600))
 	s.checkLoaded(2)
 
-	s.must(s.writer.writeBase(s.dir, withDocument(s.state, "c", 100)))
+	s.must(s.writer.writeBase(withDocument(s.state, "c", 100)))
 	s.must(os.WriteFile(path, journal, 0o600)) // an older binary leaves it
 	s.checkLoaded(4)
 }
@@ -102,7 +104,7 @@ func TestFailedAppendIsFollowedByBase(t *testing.T) {
 	s.add("a", 100)
 	s.must(os.Remove(filepath.Join(s.dir, lastGoodJournal)))
 	s.state = withDocument(s.state, "b", 100)
-	if s.writer.write(s.dir, s.state) == nil {
+	if s.writer.write(s.state) == nil {
 		t.Fatal("a record was appended to a missing journal")
 	}
 	s.add("c", 100)

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -45,7 +43,7 @@ func (c *Consensus) Recover(cluster string) error {
 	}
 	text, err := json.Marshal(recoveryRecord{Epoch: own.Epoch + 1})
 	if err == nil {
-		err = durable.WriteFile(c.opts.recoveryPath(), text, 0o600)
+		err = durable.WriteFile(c.opts.Host, c.opts.recoveryPath(), text, 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("recover cluster: %w", err)
@@ -90,15 +88,8 @@ func (o *Options) pendingRecoveryEpoch() (uint32, error) {
 	if o.Dir == "" {
 		return 0, nil
 	}
-	text, err := os.ReadFile(o.recoveryPath())
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
 	var r recoveryRecord
-	if err == nil {
-		err = durable.DecodeVersionedJSON(text, recoveryFileVersion, &r)
-	}
-	if err != nil {
+	if err := durable.ReadVersionedJSON(o.Host, o.recoveryPath(), recoveryFileVersion, &r); err != nil {
 		return 0, fmt.Errorf("%s: %w", o.recoveryPath(), err)
 	}
 	return r.Epoch, nil
@@ -136,7 +127,7 @@ func (i *raftInstance) saveStateAsSnapshot(snapshots raft.SnapshotStore, self ra
 func (i *raftInstance) finishRecovery() {
 	i.recoveryEpoch = 0
 	to := i.opts.recoveryPath() + "." + time.Now().UTC().Format("20060102T150405")
-	if err := durable.Rename(i.opts.recoveryPath(), to); err != nil {
+	if err := durable.Rename(i.opts.Host, i.opts.recoveryPath(), to); err != nil {
 		i.opts.Log.Warn(fmt.Sprintf("cluster: cannot archive the recovery file: %v", err))
 	}
 }

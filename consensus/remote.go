@@ -3,10 +3,10 @@ package consensus
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // Remote talks to a cluster on behalf of a node that does not run Raft, as "weir cluster join" does.
@@ -62,5 +62,6 @@ func (r Remote) Leave(ctx context.Context, addr, actor string) error {
 
 // RemoveData deletes the Raft log and the last known good state from a data directory that is not in use.
 func RemoveData(dir string) error {
-	return errors.Join(os.RemoveAll(filepath.Join(dir, raftDirName)), os.RemoveAll(filepath.Join(dir, filepath.Dir(lastGoodFile))))
+	var h host.Host
+	return errors.Join(h.RemoveAll(filepath.Join(dir, raftDirName)), h.RemoveAll(filepath.Join(dir, filepath.Dir(lastGoodFile))))
 }

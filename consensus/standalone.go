@@ -79,7 +79,7 @@ func (c *Consensus) replay(l *storedLog) (err error) {
 // replayWithoutRaft applies the log on a disk that Raft cannot write to. The last known good state may lack the latest
 // changes: the disk can fill before it is saved.
 func (c *Consensus) replayWithoutRaft() error {
-	if err := c.opts.ValidateStore(c.opts.Dir); err != nil {
+	if err := c.opts.checkStore(); err != nil {
 		return err
 	}
 	l, err := c.readStandaloneLog()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testing/disktest"
 )
 
 // standaloneNode is a node with a data directory and no cluster.
@@ -122,8 +123,12 @@ func (n *standaloneNode) removeLastGood() { n.must(os.Remove(filepath.Join(n.o.D
 
 func TestStandaloneReplaysLogOnDiskThatCannotBeWritten(t *testing.T) {
 	for name, breakDisk := range map[string]func(*standaloneNode){
-		"full":      func(n *standaloneNode) { n.free.Store(0) },
-		"read-only": func(n *standaloneNode) { n.o.checkWritable = func(string) error { return syscall.EROFS } },
+		"full": func(n *standaloneNode) { n.free.Store(0) },
+		"read-only": func(n *standaloneNode) {
+			var disk disktest.Disk
+			disk.Fail(syscall.EROFS)
+			n.o.Host = disk.Host()
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // File and directory names in the data directory.
@@ -51,17 +51,6 @@ type closableStore interface {
 	abandon() error
 }
 
-// boltStore is the store in a data directory.
-type boltStore struct {
-	*raftboltdb.BoltStore
-	file *os.File
-}
-
-// abandon unlocks the file explicitly: bbolt's memory mapping is leaked, and would keep the lock.
-func (s *boltStore) abandon() error {
-	return errors.Join(syscall.Flock(int(s.file.Fd()), syscall.LOCK_UN), s.file.Close())
-}
-
 // memoryStore is the store of a node without a data directory.
 type memoryStore struct{ *raft.InmemStore }
 
@@ -75,21 +64,21 @@ func (o *Options) openStore() (closableStore, raft.SnapshotStore, error) {
 	if o.Dir == "" {
 		return memoryStore{raft.NewInmemStore()}, raft.NewInmemSnapshotStore(), nil
 	}
-	if err := durable.MkdirAll(o.raftDir(), 0o700); err != nil {
+	if err := durable.MkdirAll(o.Host, o.raftDir(), 0o700); err != nil {
 		return nil, nil, err
 	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(o.raftDir(), retainSnapshots, newRaftLogger(o.Log))
+	snapshots, err := o.openSnapshotStore()
 	if err != nil {
 		return nil, nil, fmt.Errorf("open Raft snapshot store: %w", err)
 	}
-	db, err := openBolt(o.storePath())
+	db, err := openBolt(o.Host, o.storePath())
 	if err != nil {
 		return nil, nil, err
 	}
 	store := gapFreeLogStore{db}
-	err = durable.SyncDir(o.raftDir()) // fsync the directory, in case the store file was just created
+	err = durable.SyncDir(o.Host, o.raftDir()) // fsync the directory, in case the store file was just created
 	if err == nil {
-		err = preallocate(o.storePath(), minStoreSize)
+		err = preallocate(o.Host, o.storePath(), minStoreSize)
 	}
 	if err == nil {
 		err = catchPanic(store.deleteEntriesBeforeGap)
@@ -107,8 +96,8 @@ const minStoreSize = 4 << 20
 // preallocate extends a file to size with zeros. Overwriting allocated blocks changes nothing else on disk, whereas
 // appending waits for the shared file system journal and for bbolt to grow the file. A 60 kB write takes 8 ms with
 // preallocation and 14 ms without.
-func preallocate(path string, size int64) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+func preallocate(h host.Host, path string, size int64) error {
+	f, err := h.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -124,29 +113,6 @@ func preallocate(path string, size int64) error {
 	return errors.Join(err, f.Truncate(at))
 }
 
-// openBolt opens the bbolt store, converting panics into errors.
-func openBolt(path string) (*boltStore, error) {
-	s := &boltStore{}
-	options := boltOptions(false)
-	options.OpenFile = func(name string, flag int, perm os.FileMode) (_ *os.File, err error) {
-		s.file, err = os.OpenFile(name, flag, perm)
-		return s.file, err
-	}
-	err := catchPanic(func() (err error) {
-		s.BoltStore, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options, MsgpackUseNewTimeFormat: true})
-		return err
-	})
-	switch {
-	case errors.Is(err, bolterrors.ErrTimeout):
-		return nil, fmt.Errorf("%s: %w", path, ErrStoreBusy)
-	case errors.As(err, new(*fs.PathError)): // a PathError already includes the path
-		return nil, err
-	case err != nil:
-		return nil, fmt.Errorf("open %s: %w", path, err)
-	}
-	return s, nil
-}
-
 // Errors returned by CheckStore.
 var (
 	// ErrStoreBusy means that another process has the store open. The store may be intact.
@@ -159,13 +125,14 @@ var (
 // directory without a log is valid. A corrupt file can crash the process unrecoverably, so CheckStore should run in a
 // subprocess. Any outcome other than success or ErrStoreBusy means that the store is corrupt.
 func CheckStore(dir string) error {
+	var h host.Host // a subprocess has no other; see Options.checkStore
 	dir = filepath.Join(dir, raftDirName)
-	snapshotIndex, err := checkSnapshots(dir)
+	snapshotIndex, err := checkSnapshots(h, dir)
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", dir, ErrStoreCorrupt, err)
 	}
 	path := filepath.Join(dir, storeFile)
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+	if _, err := h.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	err = catchPanic(func() error { return checkBolt(path, snapshotIndex) })
@@ -178,10 +145,18 @@ func CheckStore(dir string) error {
 	return fmt.Errorf("%s: %w: %w", path, ErrStoreCorrupt, err)
 }
 
+// checkStore calls ValidateStore, which reads the files directly.
+func (o *Options) checkStore() error {
+	if err := o.Host.AccessDisk(host.DiskRead, o.storePath()); err != nil {
+		return err
+	}
+	return o.ValidateStore(o.Dir)
+}
+
 // checkSnapshots returns the index of the newest readable snapshot, or 0 if there is none. A snapshot from a newer
 // version does not count as corrupt.
-func checkSnapshots(dir string) (snapshotIndex uint64, err error) {
-	list, err := listSnapshots(dir)
+func checkSnapshots(h host.Host, dir string) (snapshotIndex uint64, err error) {
+	list, err := listSnapshots(h, dir)
 	for _, s := range list {
 		err = s.verify()
 		if err == nil {
@@ -255,23 +230,23 @@ func checkLog(s raft.LogStore, snapshotIndex uint64) error {
 // quarantine moves a corrupt file or directory aside for an operator to inspect, and returns its new path.
 func (o *Options) quarantine(path string) (string, error) {
 	to := filepath.Join(o.Dir, quarantineDirName, time.Now().UTC().Format("20060102T150405.000"))
-	if err := durable.MkdirAll(to, 0o700); err != nil {
+	if err := durable.MkdirAll(o.Host, to, 0o700); err != nil {
 		return "", err
 	}
 	to = filepath.Join(to, filepath.Base(path))
-	return to, durable.Rename(path, to)
+	return to, durable.Rename(o.Host, path, to)
 }
 
 // removePartialSnapshots deletes the temporary files of unfinished snapshots.
 func (o *Options) removePartialSnapshots() error {
 	dir := filepath.Join(o.raftDir(), snapshotDirName)
-	entries, err := os.ReadDir(dir)
+	entries, err := o.Host.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), ".tmp") {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+			err = errors.Join(err, o.Host.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
 	return err

@@ -10,7 +10,6 @@ import (
 	"hash/crc64"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // This file reads Raft's files without writing, so it works on a full or read-only disk. raft.FileSnapshotStore cannot do
@@ -29,14 +29,15 @@ type storedSnapshot struct {
 	raft.SnapshotMeta
 	CRC []byte
 
+	host     host.Host
 	dataPath string
 }
 
 // listSnapshots returns the snapshots in a Raft directory, newest first. Like hashicorp/raft, it skips those that are
 // unfinished or have unreadable metadata.
-func listSnapshots(raftDir string) ([]storedSnapshot, error) {
+func listSnapshots(h host.Host, raftDir string) ([]storedSnapshot, error) {
 	dir := filepath.Join(raftDir, snapshotDirName)
-	entries, err := os.ReadDir(dir)
+	entries, err := h.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -45,8 +46,8 @@ func listSnapshots(raftDir string) ([]storedSnapshot, error) {
 		if strings.HasSuffix(e.Name(), ".tmp") {
 			continue
 		}
-		s := storedSnapshot{dataPath: filepath.Join(dir, e.Name(), "state.bin")}
-		meta, err := os.ReadFile(filepath.Join(dir, e.Name(), "meta.json"))
+		s := storedSnapshot{host: h, dataPath: filepath.Join(dir, e.Name(), "state.bin")}
+		meta, err := h.ReadFile(filepath.Join(dir, e.Name(), "meta.json"))
 		if err == nil && json.Unmarshal(meta, &s) == nil && s.Version <= raft.SnapshotVersionMax {
 			list = append(list, s)
 		}
@@ -59,7 +60,7 @@ func listSnapshots(raftDir string) ([]storedSnapshot, error) {
 
 // verify checks the snapshot's data against the checksum in its metadata.
 func (s *storedSnapshot) verify() error {
-	f, err := os.Open(s.dataPath)
+	f, err := s.host.Open(s.dataPath)
 	if err != nil {
 		return fmt.Errorf("%w: %w", state.ErrCorruptSnapshot, err)
 	}
@@ -76,7 +77,7 @@ func (s *storedSnapshot) verify() error {
 
 // decode returns the state in the snapshot.
 func (s *storedSnapshot) decode() (*state.State, error) {
-	f, err := os.Open(s.dataPath)
+	f, err := s.host.Open(s.dataPath)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +96,7 @@ type storedLog struct {
 
 // readStoredLog reads the log of a data directory that has passed Options.ValidateStore.
 func (o *Options) readStoredLog() (*storedLog, error) {
-	snapshots, err := listSnapshots(o.raftDir())
+	snapshots, err := listSnapshots(o.Host, o.raftDir())
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +106,7 @@ func (o *Options) readStoredLog() (*storedLog, error) {
 		l.lastIndex = l.snapshot.Index
 		l.servers = l.snapshot.Configuration.Servers
 	}
-	if _, err := os.Stat(o.storePath()); errors.Is(err, fs.ErrNotExist) {
+	if _, err := o.Host.Stat(o.storePath()); errors.Is(err, fs.ErrNotExist) {
 		return l, nil
 	}
 	l.hasStore = true

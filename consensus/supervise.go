@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -196,10 +195,10 @@ func (c *Consensus) quarantineIfCorrupt(err error) error {
 	}
 	to, moveErr := c.opts.quarantine(c.opts.raftDir())
 	if moveErr == nil {
-		moveErr = durable.MkdirAll(c.opts.raftDir(), 0o700)
+		moveErr = durable.MkdirAll(c.opts.Host, c.opts.raftDir(), 0o700)
 	}
 	if moveErr == nil {
-		moveErr = durable.WriteFile(c.opts.lostLogMarkerPath(), []byte(err.Error()+"\n"), 0o600)
+		moveErr = durable.WriteFile(c.opts.Host, c.opts.lostLogMarkerPath(), []byte(err.Error()+"\n"), 0o600)
 	}
 	switch {
 	case moveErr != nil:
@@ -233,7 +232,7 @@ func (c *Consensus) checkDataDir() (lost bool, err error) {
 		}
 		return false, err
 	}
-	if err := c.opts.ValidateStore(c.opts.Dir); err != nil {
+	if err := c.opts.checkStore(); err != nil {
 		return false, err
 	}
 	if err := c.opts.removePartialSnapshots(); err != nil {
@@ -242,10 +241,10 @@ func (c *Consensus) checkDataDir() (lost bool, err error) {
 	if c.opts.isStandalone() {
 		return false, c.repairStandaloneLog()
 	}
-	if _, err := os.Stat(c.opts.lostLogMarkerPath()); err == nil {
+	if _, err := c.opts.Host.Stat(c.opts.lostLogMarkerPath()); err == nil {
 		return true, nil
 	}
-	_, err = os.Stat(c.opts.storePath())
+	_, err = c.opts.Host.Stat(c.opts.storePath())
 	return errors.Is(err, fs.ErrNotExist) && c.State().Index() > 0, nil
 }
 

@@ -1,8 +1,11 @@
 package consensus
 
 import (
+	"errors"
 	"fmt"
 	"time"
+
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // warnIfSlow starts a timer that logs a "Raft stalled" warning naming the activity, unless the returned done is called
@@ -25,15 +28,9 @@ func (o *Options) stopWithTimeout(what string, stop func()) {
 
 // finishesWithin runs f in a goroutine and reports whether it returns before the timeout.
 func (o *Options) finishesWithin(timeout time.Duration, f func()) bool {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		o.Tasks.Do("Raft shutdown", f)
-	}()
-	select {
-	case <-done:
-		return true
-	case <-time.After(timeout):
-		return false
-	}
+	err := durable.Run(o.Tasks, "Raft shutdown", timeout, func() error {
+		f()
+		return nil
+	})
+	return !errors.Is(err, durable.ErrTimeout)
 }

@@ -36,6 +36,7 @@ func New(o Options) (*Balancer, error) {
 		options: o, ticketKeys: tlsconfig.NewTicketKeys(), stickyKeys: newStickyKeys(o.ClusterSync, o.Tasks), clusterPublisher: newPublisher(o.ClusterSync),
 		passwordFiles: htpasswd.NewFileCache(warn), jwtKeyFiles: access.NewJWTKeyFileCache(warn), stop: make(chan struct{}),
 	}
+	b.keyvals.Host = o.Host
 	b.oidc = oidc.NewService(o.Log, o.Tasks)
 	var share tlsconfig.ClusterOCSPFetchFunc
 	checks := health.CheckerOptions{Log: o.Log, Tasks: o.Tasks}

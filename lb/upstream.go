@@ -44,7 +44,7 @@ func (c *compiler) compileUpstream(u *config.Upstream) error {
 	if err != nil {
 		return err
 	}
-	p.stateFile, err = newStateFile(u)
+	p.stateFile, err = newStateFile(c.b.options.Host, u)
 	if err != nil {
 		return u.StatePos.Errorf("%v", err)
 	}

@@ -33,6 +33,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		Log:      n.logger.errorLogger(),
 		Tasks:    n.tasks,
 		Host:     n.opts.Host,
+		Files:    n.cluster.Files(),
 		Version:  n.opts.Version,
 		Started:  plane.startTime,
 	}
@@ -68,7 +69,7 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		Cluster: n.cluster,
 		Primary: plane.replication,
 		OIDC:    plane.OIDC(),
-		DataDir: n.cluster.DataDir(),
+		Files:   env.Files,
 		Log:     env.Log,
 		Tasks:   n.tasks,
 	})

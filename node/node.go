@@ -98,6 +98,7 @@ func New(o Options) (*Node, error) {
 	n.logger = openNodeLogger(&o, n.logSet)
 	n.tasks = task.NewSupervisor(func(message string) { n.logger.write(errorlog.Alert, 0, message) })
 	n.crashGuard = preflight.NewCrashGuard(n.logger.errorLogger(), n.tasks)
+	n.crashGuard.Host = n.opts.Host
 	return n, nil
 }
 

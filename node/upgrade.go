@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
@@ -79,21 +80,18 @@ const dataDirTimeout = 5 * time.Second
 
 // checkDataDir returns an error if the data directory, which may be "", is hung or denies access. The new process could not open
 // it, and neither could this one after the rollback. A full or read-only disk is no obstacle, because weir starts on one.
-func checkDataDir(tasks *task.Supervisor, dir string, checkWritable func(dir string) error, timeout time.Duration) error {
+func checkDataDir(h host.Host, tasks *task.Supervisor, dir string) error {
 	if dir == "" {
 		return nil
 	}
-	result := make(chan error, 1)
-	go func() { result <- tasks.Run("upgrade", func() error { return checkWritable(dir) }) }()
-	select {
-	case err := <-result:
-		if err == nil || durable.IsDiskError(err) {
-			return nil
-		}
-		return fmt.Errorf("cannot write to the data directory %q (%s); repair it before the upgrade", dir, errno.Text(err))
-	case <-time.After(timeout):
-		return fmt.Errorf("the data directory %q has not responded within %v; repair its disk before the upgrade", dir, timeout)
+	err := durable.Run(tasks, "upgrade", dataDirTimeout, func() error { return durable.CheckWritable(h, dir) })
+	switch {
+	case err == nil || durable.IsDiskError(err):
+		return nil
+	case errors.Is(err, durable.ErrTimeout):
+		return fmt.Errorf("the data directory %q has not responded within %v; repair its disk before the upgrade", dir, dataDirTimeout)
 	}
+	return fmt.Errorf("cannot write to the data directory %q (%s); repair it before the upgrade", dir, errno.Text(err))
 }
 
 // startUpgrade starts the new process. OnUpgradeCompleted or OnUpgradeRolledBack sends the result of the command.
@@ -105,7 +103,7 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 	if err != nil {
 		return err
 	}
-	if err := checkDataDir(l.tasks, l.clusterResources.DataDir, durable.CheckWritable, dataDirTimeout); err != nil {
+	if err := checkDataDir(l.opts.Host, l.tasks, l.clusterResources.DataDir); err != nil {
 		return err
 	}
 	path := cmp.Or(cmd.upgradeOpts.Binary, l.opts.Binary)

@@ -6,8 +6,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testing/disktest"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/upgrade"
 )
@@ -114,26 +116,25 @@ func TestFailedRejoinIsRetried(t *testing.T) {
 
 func TestUpgradeNeedsWorkingDataDirectory(t *testing.T) {
 	t.Parallel()
-	fails := func(err error) func(string) error { return func(string) error { return err } }
-	hangs := func(string) error {
-		<-t.Context().Done()
-		return nil
-	}
-	for name, test := range map[string]struct {
-		checkWritable func(string) error
-		timeout       time.Duration
-		want          string
-	}{
-		"working":   {fails(nil), time.Hour, "<nil>"},
-		"full":      {fails(syscall.ENOSPC), time.Hour, "<nil>"},
-		"read-only": {fails(syscall.EROFS), time.Hour, "<nil>"},
-		"denied":    {fails(syscall.EPERM), time.Hour, `cannot write to the data directory "data" (1: Operation not permitted)`},
-		"hung":      {hangs, time.Millisecond, `the data directory "data" has not responded within 1ms`},
-	} {
-		if got := fmt.Sprint(checkDataDir(nil, "data", test.checkWritable, test.timeout)); !strings.HasPrefix(got, test.want) {
-			t.Errorf("%s: got %s, want %s", name, got, test.want)
+	synctest.Test(t, func(t *testing.T) {
+		var disk disktest.Disk
+		for _, fault := range []error{nil, syscall.ENOSPC, syscall.EROFS} {
+			disk.Fail(fault)
+			if err := checkDataDir(disk.Host(), nil, t.TempDir()); err != nil {
+				t.Errorf("with the fault %v: %v", fault, err)
+			}
 		}
-	}
+		expect := func(want string) {
+			if got := fmt.Sprint(checkDataDir(disk.Host(), nil, "data")); !strings.HasPrefix(got, want) {
+				t.Errorf("got %s, want %s", got, want)
+			}
+		}
+		disk.Fail(syscall.EPERM)
+		expect(`cannot write to the data directory "data" (1: Operation not permitted)`)
+		repair := disk.Hang()
+		defer repair()
+		expect(`the data directory "data" has not responded within 5s`)
+	})
 }
 
 // An upgrade command can overtake the message with which the old process completes the previous upgrade.

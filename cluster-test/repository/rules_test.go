@@ -245,7 +245,8 @@ func checkFunctionLength(t *testing.T, h repository) {
 			if n := h.lineCount(f) - h.returnedTableLines(f); n > limit && !isTest {
 				t.Errorf("%s:%d: %s has %d lines, more than %d", s.path, h.line(f), f.Name.Name, n, limit)
 			}
-			if n := f.Type.Params.NumFields(); n > 5 && !s.test {
+			hasLibrarySignature := s.path == "consensus/snapshotstore.go" && f.Name.Name == "Create" // of raft.SnapshotStore
+			if n := f.Type.Params.NumFields(); n > 5 && !s.test && !hasLibrarySignature {
 				t.Errorf("%s:%d: %s has %d parameters: use an options struct", s.path, h.line(f), f.Name.Name, n)
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // A power loss cannot be simulated here. This checks that the file is written in full and no temporary file remains.
@@ -14,7 +16,7 @@ func TestWriteFile(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, "secret")
 	for _, text := range []string{"first", "", "another"} {
-		if err := WriteFile(name, []byte(text), 0o600); err != nil {
+		if err := WriteFile(host.Host{}, name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		got, err := os.ReadFile(name)
@@ -26,13 +28,13 @@ func TestWriteFile(t *testing.T) {
 	if err != nil || info.Mode() != 0o600 {
 		t.Errorf("%v, %v", info, err)
 	}
-	if err := WriteFile(filepath.Join(dir, "none", "file"), nil, 0o600); !errors.Is(err, fs.ErrNotExist) {
+	if err := WriteFile(host.Host{}, filepath.Join(dir, "none", "file"), nil, 0o600); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("missing directory: got %v, want ErrNotExist", err)
 	}
 	if err := os.Mkdir(filepath.Join(dir, "folder"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := WriteFile(filepath.Join(dir, "folder"), nil, 0o600); err == nil {
+	if err := WriteFile(host.Host{}, filepath.Join(dir, "folder"), nil, 0o600); err == nil {
 		t.Error("WriteFile replaced a directory")
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 2 {
@@ -45,7 +47,7 @@ func TestDirectoryOperations(t *testing.T) {
 	dir := t.TempDir()
 	deep := filepath.Join(dir, "a", "b", "c")
 	for range 2 { // the directory may already exist
-		if err := MkdirAll(deep, 0o700); err != nil {
+		if err := MkdirAll(host.Host{}, deep, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -53,24 +55,24 @@ func TestDirectoryOperations(t *testing.T) {
 		t.Errorf("%v, %v", info, err)
 	}
 	moved := filepath.Join(dir, "a", "moved")
-	if err := Rename(deep, moved); err != nil {
+	if err := Rename(host.Host{}, deep, moved); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(deep); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the directory still exists: %v", err)
 	}
-	if err := Rename(deep, moved); !errors.Is(err, fs.ErrNotExist) {
+	if err := Rename(host.Host{}, deep, moved); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("Rename of a missing path = %v, want ErrNotExist", err)
 	}
-	if err := SyncDir(deep); !errors.Is(err, fs.ErrNotExist) {
+	if err := SyncDir(host.Host{}, deep); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("SyncDir of a missing path = %v, want ErrNotExist", err)
 	}
 	file := filepath.Join(dir, "file")
-	if err := WriteFile(file, nil, 0o600); err != nil {
+	if err := WriteFile(host.Host{}, file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{file, filepath.Join(file, "below")} {
-		if err := MkdirAll(name, 0o700); err == nil {
+		if err := MkdirAll(host.Host{}, name, 0o700); err == nil {
 			t.Errorf("MkdirAll(%s) succeeded, want an error", name)
 		}
 	}

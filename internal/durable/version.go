@@ -1,9 +1,13 @@
 package durable
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // ErrNewerFormat indicates data written by a newer version of weir. This version must not use the data, because it could miss
@@ -36,4 +40,32 @@ func DecodeVersionedJSON(text []byte, maxVersion int, into any) error {
 		return &NewerFormatError{Version: header.Version, MaxVersion: maxVersion}
 	}
 	return json.Unmarshal(text, into)
+}
+
+// ReadVersionedJSON decodes the named file with DecodeVersionedJSON. It does nothing if the file does not exist.
+func ReadVersionedJSON(h host.Host, name string, maxVersion int, into any) error {
+	text, err := h.ReadFile(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return DecodeVersionedJSON(text, maxVersion, into)
+}
+
+// encodeVersionedJSON encodes a struct, with "version" as an additional first member.
+func encodeVersionedJSON(value any, version int) ([]byte, error) {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return nil, err
+	}
+	rest, isObject := bytes.CutPrefix(text, []byte("{"))
+	switch {
+	case !isObject:
+		return nil, fmt.Errorf("%T is not encoded as a JSON object", value)
+	case string(rest) == "}":
+		return fmt.Appendf(nil, `{"version":%d}`, version), nil
+	}
+	return fmt.Appendf(nil, `{"version":%d,%s`, version, rest), nil
 }

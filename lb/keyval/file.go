@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // A state file is one JSON object. A small one is replaced atomically on every change. A large one gets the change
@@ -25,7 +26,8 @@ import (
 //	}
 //
 // The last member with a key wins, and a deletion is an entry that expired long ago. Every released version reads the
-// file that way, so a downgrade needs no conversion, even after a crash.
+// file that way, so a downgrade needs no conversion, even after a crash. Because a change overwrites the closing brace, the file
+// is not a durable.Journal.
 
 const (
 	minFileSizeForAppend = 64 << 10 // in bytes; a smaller state file is rewritten on each change instead of appended to
@@ -57,12 +59,12 @@ func appendJSONMember(b []byte, p Entry) []byte {
 
 // persist writes a validated change to the state file before it is applied in memory. The caller holds writeMu.
 func (s *store) persist(name string, c *Change) error {
-	if len(c.Entries) == 1 && s.file.canAppend(name, s.sizeBytes) {
+	if len(c.Entries) == 1 && s.file.canAppend(s.host, name, s.sizeBytes) {
 		p := c.Entries[0]
 		if c.Op == OpDelete {
 			p = Entry{Key: p.Key, Until: tombstoneExpiry}
 		}
-		return s.file.append(name, p)
+		return s.file.append(s.host, name, p)
 	}
 	var list []Entry
 	// Keep the existing entries except the one that change c replaces or deletes; only its first key matters, since a
@@ -73,24 +75,24 @@ func (s *store) persist(name string, c *Change) error {
 	if c.Op != OpDelete {
 		list = append(list, c.Entries...)
 	}
-	return s.file.rewrite(name, list)
+	return s.file.rewrite(s.host, name, list)
 }
 
 // canAppend reports whether the file is unchanged, large, and not yet due for compaction. Compacting only after the
 // file has doubled keeps the amortized cost of a change constant.
-func (f *stateFile) canAppend(name string, liveSize int64) bool {
+func (f *stateFile) canAppend(h host.Host, name string, liveSize int64) bool {
 	if f.lastStat == nil || f.jsonMembersEndOffset < minFileSizeForAppend || f.jsonMembersEndOffset > 2*max(f.sizeAfterLastRewrite, liveSize) {
 		return false
 	}
-	now, err := os.Stat(name)
+	now, err := h.Stat(name)
 	return err == nil && os.SameFile(now, f.lastStat) && now.Size() == f.lastStat.Size() && now.ModTime().Equal(f.lastStat.ModTime())
 }
 
 // append adds entry p to the state file's JSON object and syncs the file.
-func (f *stateFile) append(name string, p Entry) error {
+func (f *stateFile) append(h host.Host, name string, p Entry) error {
 	size := f.lastStat.Size()
 	f.lastStat = nil
-	file, err := os.OpenFile(name, os.O_WRONLY, 0)
+	file, err := h.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -116,7 +118,7 @@ func (f *stateFile) append(name string, p Entry) error {
 }
 
 // rewrite atomically replaces the file. It sorts list in place.
-func (f *stateFile) rewrite(name string, list []Entry) error {
+func (f *stateFile) rewrite(h host.Host, name string, list []Entry) error {
 	f.lastStat = nil
 	sortEntries(list)
 	text := []byte("{")
@@ -126,20 +128,20 @@ func (f *stateFile) rewrite(name string, list []Entry) error {
 		}
 		text = appendJSONMember(append(text, "\n "...), p)
 	}
-	if err := durable.WriteFile(name, append(text, fileTrailer...), 0o600); err != nil {
+	if err := durable.WriteFile(h, name, append(text, fileTrailer...), 0o600); err != nil {
 		return err
 	}
 	f.jsonMembersEndOffset = int64(len(text))
 	f.sizeAfterLastRewrite = int64(len(text))
-	f.lastStat, _ = os.Stat(name) // if Stat fails, lastStat is nil and the next change rewrites the file
+	f.lastStat, _ = h.Stat(name) // if Stat fails, lastStat is nil and the next change rewrites the file
 	return nil
 }
 
 // load replaces the entries with those of a state file. A missing or empty file has none. The caller holds writeMu
 // or is the only user of the store.
 func (s *store) load(name string) error {
-	info, _ := os.Stat(name) // stat before reading, so that a concurrent write is detected later
-	raw, err := config.ReadFile(name)
+	info, _ := s.host.Stat(name) // stat before reading, so that a concurrent write is detected later
+	raw, err := s.readFile(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("open() %q failed (%s)", name, errno.Text(err))
 	}
@@ -155,6 +157,14 @@ func (s *store) load(name string) error {
 		s.file = stateFile{lastStat: info, jsonMembersEndOffset: int64(len(bytes.TrimRight(members, jsonSpace)))}
 	}
 	return nil
+}
+
+// readFile reads a state file with the limits of a configured file.
+func (s *store) readFile(name string) ([]byte, error) {
+	if err := s.host.AccessDisk(host.DiskRead, name); err != nil {
+		return nil, err
+	}
+	return config.ReadFile(name)
 }
 
 // parseState decodes a keyval state file. intact is false if raw was not valid JSON and had to be repaired first.

@@ -1,14 +1,17 @@
 package keyval
 
 import (
-	"sync"
-
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // StoreSet holds the stores of all zones across reloads.
 type StoreSet struct {
-	mu     sync.Mutex
+	// Host has the state files. It may be set before the first use.
+	Host host.Host
+
+	mu     task.SlowMutex
 	stores map[storeKey]*store
 }
 
@@ -34,10 +37,10 @@ func (s *StoreSet) Open(list []*config.KeyvalZone, shared bool) (Zones, error) {
 		case old != nil && old.keyType == conf.Type:
 			z.store = old
 		case old != nil:
-			z.store = newStore(conf.Type)
+			z.store = newStore(s.Host, conf.Type)
 			z.store.replaceAll(old.sortedEntries())
 		default:
-			z.store = newStore(conf.Type)
+			z.store = newStore(s.Host, conf.Type)
 			if conf.State != "" && !z.Shared {
 				if err := z.store.load(conf.State); err != nil {
 					return nil, conf.Pos.Errorf("%v", err)
@@ -75,7 +78,7 @@ func (s *StoreSet) Activate(zones Zones) {
 // Preload sets the entries with which the next configuration opens a zone that is not replicated. The active configuration
 // and the state file keep theirs.
 func (s *StoreSet) Preload(conf *config.KeyvalZone, list []Entry) {
-	next := newStore(conf.Type)
+	next := newStore(s.Host, conf.Type)
 	next.replaceAll(list)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +98,7 @@ func (s *StoreSet) ApplyCommittedEntry(zone, key string, p *Entry) {
 	at := storeKey{zone, true}
 	to := s.stores[at]
 	if to == nil {
-		to = newStore(config.KeyvalString)
+		to = newStore(s.Host, config.KeyvalString)
 		s.stores[at] = to
 	}
 	to.writeMu.Lock()

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/variable"
 )
 
@@ -45,9 +47,10 @@ type storedEntry struct {
 // store holds the entries of a zone. Requests never wait for the disk or for a scan of the zone: those happen under
 // writeMu, and mu is held only to publish one change.
 type store struct {
+	host    host.Host
 	keyType config.KeyvalType
 
-	writeMu         sync.Mutex // serializes writers; its holder may read entries without mu
+	writeMu         task.SlowMutex // serializes writers; its holder may read entries without mu
 	file            stateFile
 	writesSuspended bool
 
@@ -65,8 +68,8 @@ type entryTable struct {
 	entriesByExpiry     expiryHeap
 }
 
-func newStore(kind config.KeyvalType) *store {
-	s := &store{keyType: kind}
+func newStore(h host.Host, kind config.KeyvalType) *store {
+	s := &store{host: h, keyType: kind}
 	s.clear()
 	return s
 }
@@ -211,7 +214,7 @@ func (s *store) replaceAll(list []Entry) {
 // replaceAllLocked atomically replaces all entries, skipping expired ones and keys that are invalid for the zone's type. It
 // reports whether every key was canonical. The caller holds writeMu.
 func (s *store) replaceAllLocked(list []Entry) (canonical bool) {
-	next := newStore(s.keyType)
+	next := newStore(s.host, s.keyType)
 	now := time.Now().UnixMilli()
 	canonical = true
 	for _, p := range list {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -156,7 +155,7 @@ func (z *Zone) Replace(list []Entry) error {
 		return ErrWritesSuspended
 	}
 	if z.Conf.State != "" {
-		if err := s.file.rewrite(z.Conf.State, list); err != nil {
+		if err := s.file.rewrite(s.host, z.Conf.State, list); err != nil {
 			return z.writeError(err)
 		}
 	}
@@ -182,7 +181,7 @@ func (z *Zone) ResumeWrites() error {
 	if z.Shared || z.Conf.State == "" {
 		return nil
 	}
-	if _, err := os.Stat(z.Conf.State); errors.Is(err, fs.ErrNotExist) {
+	if _, err := s.host.Stat(z.Conf.State); errors.Is(err, fs.ErrNotExist) {
 		return nil // the state file does not exist yet, so the current entries stay
 	}
 	return s.load(z.Conf.State)

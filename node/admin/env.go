@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
@@ -27,6 +28,8 @@ type Env struct {
 	Version  string
 	Started  time.Time
 
+	// Files is the data directory, for durable.NewFile. The node flushes its files when it stops, and reports those that it cannot save.
+	Files *durable.Dir
 	// History holds this node's statistics and events of the last 24 hours.
 	History history.History
 	// Features lists all features. It is set once they are constructed.

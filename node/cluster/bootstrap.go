@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // A cluster is bootstrapped once. A node that may bootstrap alone would start a second cluster whenever it loses its data
@@ -48,7 +48,7 @@ type bootstrapInfo struct {
 // prepareBootstrap reads BootstrapFile, and reads or updates the members file. It adjusts r.ClusterConfig to them.
 func (r *StartupResources) prepareBootstrap() {
 	conf := r.ClusterConfig
-	if _, err := os.Lstat(filepath.Join(r.DataDir, BootstrapFile)); err == nil {
+	if _, err := r.host.Lstat(filepath.Join(r.DataDir, BootstrapFile)); err == nil {
 		conf.Expect = 1
 		r.bootstrap.hasBootstrapFile = true
 		return
@@ -56,31 +56,31 @@ func (r *StartupResources) prepareBootstrap() {
 	if conf.Expect != 1 {
 		return
 	}
-	if s, _, err := consensus.ReadLastGoodState(r.DataDir); err == nil && s.Cluster().ID != "" {
-		r.bootstrap.membersFileErr = writeMembersFile(membersFile(r.DataDir), otherGossipAddrs(s, state.NodeID(r.Identity.ID)))
+	if s, _, err := consensus.ReadLastGoodStateOn(r.host, r.DataDir); err == nil && s.Cluster().ID != "" {
+		r.bootstrap.membersFileErr = writeMembersFile(r.host, membersFile(r.DataDir), otherGossipAddrs(s, state.NodeID(r.Identity.ID)))
 		return
 	}
 	if r.hasSharedConfig && len(conf.Join) == 0 {
 		r.bootstrap.notBefore = time.Now().Add(memberContactDelay)
 	}
-	text, err := os.ReadFile(membersFile(r.DataDir))
+	text, err := r.host.ReadFile(membersFile(r.DataDir))
 	r.bootstrap.wasMember = err == nil
 	conf.Join = append(parseMembersFile(text), conf.Join...)
 }
 
 // writeMembersFile lists addrs in a members file, or removes the file if there are none.
-func writeMembersFile(path string, addrs map[string]string) error {
+func writeMembersFile(h host.Host, path string, addrs map[string]string) error {
 	if len(addrs) == 0 {
-		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		if _, err := h.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		return os.Remove(path)
+		return h.Remove(path)
 	}
 	text := "# The other nodes of this weir's cluster. While this file exists, the node does not start a new cluster.\n"
 	for _, addr := range addrs {
 		text += addr + "\n"
 	}
-	return durable.WriteFile(path, []byte(text), 0o644)
+	return durable.WriteFile(h, path, []byte(text), 0o644)
 }
 
 // parseMembersFile returns the addresses in a members file. It ignores other lines.
@@ -124,7 +124,7 @@ func (c *Cluster) removeBootstrapFile(s *state.State) {
 		return
 	}
 	info.hasBootstrapFile = false
-	if err := os.Remove(filepath.Join(c.DataDir(), BootstrapFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := c.startupResources.host.Remove(filepath.Join(c.DataDir(), BootstrapFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.log.Logf(errorlog.Warn, 0, "cluster: %v", err)
 	}
 }

@@ -7,17 +7,18 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 func TestMembersFileIsRemovedWithTheLastOtherMember(t *testing.T) {
 	t.Parallel()
 	path := membersFile(filepath.Join(t.TempDir(), "data") + "/")
-	err := writeMembersFile(path, map[string]string{"a": "[2001:db8::1]:7946"})
+	err := writeMembersFile(host.Host{}, path, map[string]string{"a": "[2001:db8::1]:7946"})
 	text, _ := os.ReadFile(path)
 	if got := parseMembersFile(text); err != nil || !slices.Equal(got, []config.JoinAddress{{Host: "2001:db8::1", Port: 7946}}) {
 		t.Errorf("got %v, %v", got, err)
 	}
-	err = writeMembersFile(path, nil)
+	err = writeMembersFile(host.Host{}, path, nil)
 	if _, statErr := os.Stat(path); err != nil || statErr == nil {
 		t.Errorf("the file remains: %v", err)
 	}

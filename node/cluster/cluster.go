@@ -20,6 +20,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery/zone"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/internal/task"
@@ -37,6 +38,7 @@ type Cluster struct {
 	startupResources   *StartupResources
 	log                *errorlog.Logger
 	store              *store.Store
+	files              *durable.Dir
 	rpcHandlers        map[string]transport.Handler
 	joinHandler        transport.JoinHandler
 	dnsTXTRecordSource zone.TXTSource
@@ -77,7 +79,7 @@ type Cluster struct {
 	keepsServing            atomic.Bool               // see CloseWhileServing
 	admissionRecheckPending atomic.Bool               // a check for connected nodes that are no longer admitted is already scheduled
 
-	keysMu         sync.Mutex
+	keysMu         task.SlowMutex
 	clusterSecrets []*transport.Secret // the first secret signs this node's TLS certificate
 	gossipKeyring  [][]byte            // gossip keys: the first encrypts, all decrypt
 }
@@ -135,6 +137,7 @@ func New(o Options) *Cluster {
 	}
 	c.store = store.New(raftLog{c}, c.startupResources.configuredSecret, func(err error) { c.log.Logf(errorlog.Error, 0, "cluster: %v", err) })
 	c.store.RunsCurrentVersion = func() bool { return c.versionState() != VersionMissing }
+	c.files = &durable.Dir{Host: c.startupResources.host, Path: c.DataDir(), Tasks: o.Tasks}
 	c.recentRPCContacts.byNodeID = map[string]nodeContact{}
 	c.Handle(RPCConsensus, c.handleConsensus)
 	c.Handle(RPCNodeNames, c.handleNodeNames)
@@ -195,6 +198,11 @@ func (c *Cluster) Reopen() error {
 func (c *Cluster) open(initial *state.State) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.ctx.Store(&ctx)
+	c.files.Reopen()
+	c.onStop("save files", func() error {
+		c.files.Close()
+		return nil
+	})
 	c.joinAddrsResolved = make(chan struct{})
 	start := c.openClustered
 	if c.Config() == nil {
@@ -312,6 +320,9 @@ func (c *Cluster) Config() *config.Cluster { return c.startupResources.ClusterCo
 
 // DataDir returns the data directory, or "" if nothing is persisted.
 func (c *Cluster) DataDir() string { return c.startupResources.DataDir }
+
+// Files returns the files that features keep in the data directory. They are not written between Close and Reopen.
+func (c *Cluster) Files() *durable.Dir { return c.files }
 
 // SelfID returns this node's ID.
 func (c *Cluster) SelfID() state.NodeID { return state.NodeID(c.startupResources.Identity.ID) }

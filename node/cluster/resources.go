@@ -44,7 +44,7 @@ func OpenStartupResourcesOn(h host.Host, cfg *config.Config, owner transport.Fil
 		r.Identity = transport.NewIdentity()
 		return r, nil
 	}
-	if err := retryAsUser(func() error { return durable.MkdirAll(r.DataDir, 0o700) }); err != nil {
+	if err := retryAsUser(func() error { return durable.MkdirAll(h, r.DataDir, 0o700) }); err != nil {
 		return nil, fmt.Errorf("mkdir() %q failed (%w)", r.DataDir, errno.Of(err))
 	}
 	if cfg.Cluster != nil {
@@ -59,12 +59,8 @@ func OpenStartupResourcesOn(h host.Host, cfg *config.Config, owner transport.Fil
 			return nil, err
 		}
 	}
-	openIdentity := transport.OpenIdentity
-	if cfg.Cluster == nil {
-		openIdentity = transport.OpenStandaloneIdentity
-	}
 	err = retryAsUser(func() (err error) {
-		r.Identity, err = openIdentity(r.DataDir, owner)
+		r.Identity, err = transport.OpenIdentityOn(h, r.DataDir, owner, cfg.Cluster == nil)
 		return err
 	})
 	if err != nil {

@@ -122,7 +122,7 @@ const RotatedSecretFile = "cluster.secret"
 // saveSecret writes a committed secret to the data directory, where an operator can copy it to new nodes.
 func (c *Cluster) saveSecret(s *transport.Secret) {
 	file := filepath.Join(c.startupResources.DataDir, RotatedSecretFile)
-	if err := durable.WriteFile(file, s.Format(), 0o600); err != nil {
+	if err := durable.WriteFile(c.startupResources.host, file, s.Format(), 0o600); err != nil {
 		c.log.Logf(errorlog.Alert, 0, "cluster: cannot save the rotated cluster secret: open() %q failed (%s)", file, errno.Text(err))
 		return
 	}

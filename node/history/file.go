@@ -8,12 +8,12 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // The file of an Archive is text. Its first line has the format version, and each other line has a CRC-32 and an Excerpt.
@@ -37,17 +37,26 @@ var ErrCorrupt = errors.New("the file is corrupt")
 type File struct {
 	Dir     string
 	Archive *Archive
+	Host    host.Host
 
-	appendable int // the bytes that may be appended before the next rewrite
+	journal durable.Journal // see currentJournal
+	maxSize int64           // the size from which the file is rewritten
 }
 
 // Path returns the path of the file.
 func (f *File) Path() string { return filepath.Join(f.Dir, FileName) }
 
+// currentJournal returns the journal for the exported fields, which callers set without a constructor.
+func (f *File) currentJournal() *durable.Journal {
+	f.journal.Host = f.Host
+	f.journal.Path = f.Path()
+	return &f.journal
+}
+
 // Load merges the file, if it exists, into the archive. After an error other than ErrCorrupt the file is unchanged, and
 // Save must not be called.
 func (f *File) Load() error {
-	text, err := readFile(f.Path())
+	text, err := f.read()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -59,13 +68,13 @@ func (f *File) Load() error {
 		return f.quarantine(err)
 	}
 	if err == nil {
-		f.removeTemporaryFiles()
+		f.currentJournal().RemoveTemporaryFiles()
 	}
 	return err
 }
 
-func readFile(path string) ([]byte, error) {
-	file, err := os.Open(path)
+func (f *File) read() ([]byte, error) {
+	file, err := f.Host.Open(f.Path())
 	if err != nil {
 		return nil, err
 	}
@@ -76,9 +85,9 @@ func readFile(path string) ([]byte, error) {
 // quarantine moves the file aside, in place of an earlier corrupt one.
 func (f *File) quarantine(cause error) error {
 	to := filepath.Join(f.Dir, "quarantine", FileName)
-	err := durable.MkdirAll(filepath.Dir(to), 0o700)
+	err := durable.MkdirAll(f.Host, filepath.Dir(to), 0o700)
 	if err == nil {
-		err = durable.Rename(f.Path(), to)
+		err = durable.Rename(f.Host, f.Path(), to)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot set the corrupt file aside: %w", err)
@@ -86,46 +95,24 @@ func (f *File) quarantine(cause error) error {
 	return fmt.Errorf("%w; moved it to %q", cause, to)
 }
 
-// removeTemporaryFiles removes what a process that was killed during a rewrite has left.
-func (f *File) removeTemporaryFiles() {
-	entries, _ := os.ReadDir(f.Dir) // on any error, the files only waste space until the next start
-	for _, entry := range entries {
-		if strings.HasPrefix(entry.Name(), "."+FileName+".") {
-			_ = os.Remove(filepath.Join(f.Dir, entry.Name()))
-		}
-	}
-}
-
 // Save appends what the archive has received since the last call, without waiting for it to reach the disk. It rewrites the
 // file instead on the first call, after an error, and when the file has doubled in size.
 func (f *File) Save() error {
 	list, complete := f.Archive.takeUnsaved()
-	appendable := f.appendable
-	f.appendable = 0
-	if complete && appendable > 0 {
+	journal := f.currentJournal()
+	if complete && journal.CanAppend() && journal.Size() < f.maxSize {
 		text, err := appendLines(nil, list)
-		if err == nil && appendToFile(f.Path(), text) == nil {
-			f.appendable = appendable - len(text)
+		if err == nil && journal.AppendWithoutSync(text) == nil {
 			return nil
 		}
 	}
+	f.maxSize = 0 // the file lacks list until a rewrite succeeds
 	text, err := appendLines(fmt.Appendf(nil, "%s%d\n", fileHeader, fileVersion), f.Archive.All())
-	if err == nil {
-		err = durable.WriteFile(f.Path(), text, 0o600)
-	}
-	if err == nil {
-		f.appendable = max(len(text), minCompactionBytes)
-	}
-	return err
-}
-
-func appendToFile(path string, text []byte) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return err
 	}
-	_, err = file.Write(text)
-	return errors.Join(err, file.Close())
+	f.maxSize = int64(len(text) + max(len(text), minCompactionBytes))
+	return journal.Rewrite(text)
 }
 
 func appendLines(text []byte, list []Excerpt) ([]byte, error) {

@@ -3,13 +3,12 @@ package monitor
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/history"
 )
@@ -38,7 +37,7 @@ type archiver struct {
 	archivedUntil int64     // used only by update
 	lastExpiry    time.Time // used only by update
 
-	fileMu  sync.Mutex             // held while the file is in use; on a hung disk that outlasts the controller
+	fileMu  task.SlowMutex         // held while the file is in use; on a hung disk that outlasts the controller
 	failure atomic.Pointer[string] // why the archive is not being saved, or nil
 }
 
@@ -70,16 +69,12 @@ func (a *archiver) run(ctx context.Context) {
 		return
 	}
 	const name = "statistics file"
-	done := make(chan struct{})
-	go a.env.Tasks.Do(name, func() {
-		defer close(done)
-		a.env.Tasks.Loop(ctx.Done(), name, func() { a.maintainFile(ctx, &history.File{Dir: dir, Archive: a.archive}) })
+	done := durable.Start(a.env.Tasks, name, func() error {
+		a.env.Tasks.Loop(ctx.Done(), name, func() { a.maintainFile(ctx, &history.File{Host: a.env.Host, Dir: dir, Archive: a.archive}) })
+		return nil
 	})
 	<-ctx.Done()
-	select {
-	case <-done:
-	case <-time.After(finalSaveTimeout):
-	}
+	_ = durable.Wait(done, finalSaveTimeout) // only the latest statistics are lost
 }
 
 // maintainFile loads the file, and then saves to it once a second and when ctx is done.
@@ -130,10 +125,7 @@ func (a *archiver) setFailure(file *history.File, err error) {
 		a.failure.Store(nil)
 		return
 	}
-	cause := err.Error()
-	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		cause = errno.Error() // without the name of a temporary file, which changes with each attempt
-	}
+	cause := durable.Cause(err)
 	previous := a.failure.Swap(&cause)
 	if previous == nil {
 		a.env.Log.Logf(errorlog.Warn, 0, "cannot save statistics and events in %q: %s", file.Path(), cause)
@@ -141,13 +133,15 @@ func (a *archiver) setFailure(file *history.File, err error) {
 }
 
 // Problems implements admin.Feature.
-func (svc *Service) Problems() []admin.Problem {
-	cause := svc.archiver.failure.Load()
-	if cause == nil {
-		return nil
-	}
+func (svc *Service) Problems() (list []admin.Problem) {
 	name := svc.env.SelfName()
-	return []admin.Problem{problemKinds.New(KindStatisticsNotSaved, name, "node "+name+" cannot save its statistics and events", *cause)}
+	if cause := svc.archiver.failure.Load(); cause != nil {
+		list = append(list, problemKinds.New(KindStatisticsNotSaved, name, "node "+name+" cannot save its statistics and events", *cause))
+	}
+	for _, file := range svc.env.Files.Failures() {
+		list = append(list, problemKinds.New(KindFileNotSaved, name, "node "+name+" cannot save "+file.Name, file.Cause, file.Name))
+	}
+	return list
 }
 
 // UpgradeCommitted tells the Service that the upgrade that started this process can no longer be rolled back.

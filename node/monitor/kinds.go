@@ -10,6 +10,7 @@ const (
 	KindRaftStopped        = "raft_stopped"
 	KindLowDiskSpace       = "low_disk_space"
 	KindStatisticsNotSaved = "statistics_not_saved"
+	KindFileNotSaved       = "file_not_saved"
 	KindTaskPanic          = "task_panic"
 	KindShortOfCPU         = "short_of_cpu"
 	KindClockSkew          = "clock_skew"
@@ -61,6 +62,11 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Notice,
 		Component: "node",
 		Action:    "check the node's disk; if a newer version wrote statistics.log, upgrade the node, or delete the file and restart",
+	},
+	KindFileNotSaved: {
+		Severity:  admin.Warning,
+		Component: "node",
+		Action:    "repair the disk of the data directory; if a newer version wrote the file, upgrade the node or delete the file",
 	},
 	KindShortOfCPU: {
 		Severity:  admin.Notice,

@@ -8,10 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -26,15 +27,18 @@ import (
 // The parts are hashes of the version's digest, of the ID of the rollout that was validating it, and of the kernel's boot ID.
 // A load that a reboot or a power loss has interrupted is no crash, so the markers need no fsync.
 type CrashGuard struct {
+	// Host has the data directory. It may be set before Open.
+	Host host.Host
+
 	dir, boot string
 	log       *errorlog.Logger
 	tasks     *task.Supervisor
 
-	mu        sync.Mutex
+	mu        task.SlowMutex
 	crashes   map[string]string // the hash of the rollout, by that of the version
 	loading   string            // the marker of the load in progress, or ""
 	closed    bool
-	lastWrite <-chan struct{} // closed when the latest change of the markers has ended; may be nil
+	lastWrite <-chan error // closed when the latest change of the markers has ended; may be nil
 }
 
 const (
@@ -60,7 +64,7 @@ func (g *CrashGuard) Open(dir string) {
 }
 
 func (g *CrashGuard) open(dir, bootID string) {
-	entries, err := os.ReadDir(dir)
+	entries, err := g.Host.ReadDir(dir)
 	g.warn(err)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -77,7 +81,7 @@ func (g *CrashGuard) open(dir, bootID string) {
 			g.log.Logf(errorlog.Alert, 0, "the previous process crashed or was killed while loading a version of the shared configuration; "+
 				`that version is not loaded again until "weir -s reload"`)
 			g.crashes[parts[1]] = parts[2]
-			g.write(func() error { return os.Rename(g.path(parts...), g.path(crashedMarker, parts[1], parts[2])) })
+			g.write(func() error { return g.Host.Rename(g.path(parts...), g.path(crashedMarker, parts[1], parts[2])) })
 		}
 	}
 }
@@ -126,7 +130,7 @@ func (g *CrashGuard) BeginLoad(digest, rolloutID string) {
 	}
 	marker := g.path(loadingMarker, shortHash(digest), shortHash(rolloutID), g.boot)
 	g.loading = marker
-	g.write(func() error { return os.WriteFile(marker, nil, 0o600) })
+	g.write(func() error { return g.Host.WriteFile(marker, nil, 0o600) })
 }
 
 // EndLoad records that the process has survived the load in progress, if there is one.
@@ -151,25 +155,19 @@ func (g *CrashGuard) path(parts ...string) string {
 	return filepath.Join(g.dir, strings.Join(parts, "."))
 }
 
-func (g *CrashGuard) remove(marker string) { g.write(func() error { return os.Remove(marker) }) }
+func (g *CrashGuard) remove(marker string) { g.write(func() error { return g.Host.Remove(marker) }) }
 
 // write runs change after all earlier ones, and waits for it up to markerTimeout. The caller holds mu.
 func (g *CrashGuard) write(change func() error) {
 	previous := g.lastWrite
-	done := make(chan struct{})
-	g.lastWrite = done
-	go func() {
-		defer g.tasks.Recover("crash marker")
-		defer close(done)
+	g.lastWrite = durable.Start(g.tasks, "crash marker", func() error {
 		if previous != nil {
 			<-previous
 		}
 		g.warn(change())
-	}()
-	select {
-	case <-done:
-	case <-time.After(markerTimeout):
-	}
+		return nil
+	})
+	_ = durable.Wait(g.lastWrite, markerTimeout) // a late change logs its own error
 }
 
 func (g *CrashGuard) warn(err error) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/testing/disktest"
 )
 
 // startGuard returns the guard of a new process.
@@ -68,15 +69,16 @@ func TestHungDiskDoesNotBlockLoad(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		g := startGuard(dir, "boot")
-		hung := make(chan struct{})
-		g.lastWrite = hung
+		var disk disktest.Disk
+		g.Host = disk.Host()
+		repair := disk.Hang()
 		start := time.Now()
 		g.BeginLoad("v", "")
 		g.EndLoad()
 		if elapsed := time.Since(start); elapsed != 2*markerTimeout {
 			t.Errorf("the load was delayed by %v", elapsed)
 		}
-		close(hung)
+		repair()
 		<-g.lastWrite
 		if err := startGuard(dir, "boot").Check("v"); err != nil {
 			t.Errorf("after the disk has recovered: %v", err)

@@ -296,16 +296,16 @@ func (p *PendingFileChanges) Apply() error {
 // createFiles creates the files that the cluster block needs.
 func (p *PendingFileChanges) createFiles() error {
 	if p.createsSecret {
-		if err := durable.WriteFile(p.Config.Cluster.Secret, p.secret.Format(), 0o600); err != nil {
+		if err := durable.WriteFile(host.Host{}, p.Config.Cluster.Secret, p.secret.Format(), 0o600); err != nil {
 			return fmt.Errorf("cannot create %q (%w)", p.Config.Cluster.Secret, errno.Of(err))
 		}
 	}
 	if !p.bootstraps {
 		return nil
 	}
-	err := durable.MkdirAll(p.Config.Data, 0o700)
+	err := durable.MkdirAll(host.Host{}, p.Config.Data, 0o700)
 	if err == nil {
-		err = durable.WriteFile(p.bootstrapFile(), nil, 0o600)
+		err = durable.WriteFile(host.Host{}, p.bootstrapFile(), nil, 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot create %q (%w)", p.bootstrapFile(), errno.Of(err))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 )
 
 // File names in the data directory.
@@ -39,9 +40,10 @@ type Identity struct {
 	// Replaced is why a standalone node's previous identity was unusable, or nil.
 	Replaced error
 
-	standalone        bool
-	dataDirLock       *os.File
-	deferredFileWrite func(*Identity, FileOwner) error // writes the identity file; nil if no write is pending
+	standalone  bool
+	host        host.Host
+	dataDirLock *host.File
+	unsavedDir  string // the data directory if its identity file is outdated, otherwise ""
 }
 
 // identityJSON is the format of the node's identity file. Every start rewrites the file and drops unknown fields, so a
@@ -70,49 +72,53 @@ func newRunID() uint64 {
 // FileOwner is the user and group ID to give a file. An ID of -1 keeps the process's own.
 type FileOwner struct{ UID, GID int }
 
-// OpenIdentity reads the identity in a data directory, or creates one if there is none. It increments the boot counter
-// on disk before it returns, unless the disk cannot be written: see PersistBootCount. The directory is locked until Close,
-// so that two processes cannot run as one node. An unreadable file is an error and never yields a new identity.
+// OpenIdentity calls OpenIdentityOn for a cluster node on the real machine.
 //
-// The files belong to owner, so that user can still use the directory if startup fails later.
+// Deprecated: Use OpenIdentityOn.
 func OpenIdentity(dir string, owner FileOwner) (*Identity, error) {
-	return openIdentity(dir, owner, false, writeIdentityTo(dir))
+	return OpenIdentityOn(host.Host{}, dir, owner, false)
 }
 
-// OpenStandaloneIdentity is like OpenIdentity for a node without a cluster. No other node knows its identity, so a corrupt
-// one is replaced, and a new one need not be on disk before the node starts.
+// OpenStandaloneIdentity calls OpenIdentityOn for a standalone node on the real machine.
+//
+// Deprecated: Use OpenIdentityOn.
 func OpenStandaloneIdentity(dir string, owner FileOwner) (*Identity, error) {
-	return openIdentity(dir, owner, true, writeIdentityTo(dir))
+	return OpenIdentityOn(host.Host{}, dir, owner, true)
 }
 
 // ReadIdentity returns the identity in a data directory, without locking or changing it.
 func ReadIdentity(dir string) (*Identity, error) {
-	return readIdentity(filepath.Join(dir, identityFile))
+	return readIdentity(host.Host{}, filepath.Join(dir, identityFile))
 }
 
 // RemoveIdentity locks a data directory, calls removeData, and deletes the identity if that succeeds.
 func RemoveIdentity(dir string, removeData func() error) error {
-	lock, err := lockDir(dir, FileOwner{-1, -1})
+	var h host.Host
+	lock, err := lockDir(h, dir, FileOwner{-1, -1})
 	if err != nil {
 		return err
 	}
 	err = removeData()
 	if err == nil {
-		err = errors.Join(os.Remove(filepath.Join(dir, identityFile)), os.Remove(filepath.Join(dir, lockFile)))
+		err = errors.Join(h.Remove(filepath.Join(dir, identityFile)), h.Remove(filepath.Join(dir, lockFile)))
 	}
 	return errors.Join(err, lock.Close())
 }
 
-func writeIdentityTo(dir string) func(*Identity, FileOwner) error {
-	return func(i *Identity, owner FileOwner) error { return i.write(dir, owner) }
-}
-
-func openIdentity(dir string, owner FileOwner, standalone bool, save func(*Identity, FileOwner) error) (*Identity, error) {
-	lock, err := lockDir(dir, owner)
+// OpenIdentityOn reads the identity in a data directory, or creates one if there is none. It increments the boot counter
+// on disk before it returns, unless the disk cannot be written: see PersistBootCount. The directory is locked until Close,
+// so that two processes cannot run as one node. An unreadable file is an error and never yields a new identity.
+//
+// No other node knows the identity of a standalone node, so a corrupt one is replaced, and a new one need not be on disk before the
+// node starts.
+//
+// The files belong to owner, so that user can still use the directory if startup fails later.
+func OpenIdentityOn(h host.Host, dir string, owner FileOwner, standalone bool) (*Identity, error) {
+	lock, err := lockDir(h, dir, owner)
 	if err != nil {
 		return nil, err
 	}
-	i, err := readIdentity(filepath.Join(dir, identityFile))
+	i, err := readIdentity(h, filepath.Join(dir, identityFile))
 	isNew := err != nil
 	switch {
 	case err == nil:
@@ -128,9 +134,10 @@ func openIdentity(dir string, owner FileOwner, standalone bool, save func(*Ident
 		const advice = `to rejoin as a new node, move the data directory away, run "weir cluster remove" on another node, and start this one again`
 		return nil, errors.Join(fmt.Errorf("%w; %s", err, advice), lock.Close())
 	}
-	err = save(i, owner)
+	i.host = h
+	err = i.write(dir, owner)
 	if durable.IsDiskError(err) && (standalone || !isNew) {
-		i.deferredFileWrite = save
+		i.unsavedDir = dir
 	} else if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -142,7 +149,7 @@ func openIdentity(dir string, owner FileOwner, standalone bool, save func(*Ident
 // Reopen locks the data directory again after Close. It increments BootCount, because another process may have run as
 // this node in between.
 func (i *Identity) Reopen(dir string) error {
-	next, err := openIdentity(dir, FileOwner{-1, -1}, i.standalone, writeIdentityTo(dir))
+	next, err := OpenIdentityOn(i.host, dir, FileOwner{-1, -1}, i.standalone)
 	if err != nil {
 		return err
 	}
@@ -152,7 +159,7 @@ func (i *Identity) Reopen(dir string) error {
 	i.BootCount = next.BootCount
 	i.RunID = next.RunID
 	i.dataDirLock = next.dataDirLock
-	i.deferredFileWrite = next.deferredFileWrite
+	i.unsavedDir = next.unsavedDir
 	return nil
 }
 
@@ -160,13 +167,13 @@ func (i *Identity) Reopen(dir string) error {
 // node may serve clients but must not take part in Raft, because its next start would reuse the same count. It is not
 // safe for concurrent use.
 func (i *Identity) PersistBootCount() error {
-	if i.deferredFileWrite == nil {
+	if i.unsavedDir == "" {
 		return nil
 	}
-	if err := i.deferredFileWrite(i, FileOwner{-1, -1}); err != nil {
+	if err := i.write(i.unsavedDir, FileOwner{-1, -1}); err != nil {
 		return fmt.Errorf("save the node's restart counter: %w", err)
 	}
-	i.deferredFileWrite = nil
+	i.unsavedDir = ""
 	return nil
 }
 
@@ -185,9 +192,9 @@ func (i *Identity) PublicKey() ed25519.PublicKey { return i.PrivateKey.Public().
 
 // openLockFile opens the file that locks a data directory. flock needs no write access, so a disk that cannot be written
 // does not keep the node from starting.
-func openLockFile(dir string, owner FileOwner) (*os.File, error) {
+func openLockFile(h host.Host, dir string, owner FileOwner) (*host.File, error) {
 	name := filepath.Join(dir, lockFile)
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
+	f, err := h.OpenFile(name, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
 	if err == nil {
 		if err := f.Chown(owner.UID, owner.GID); err != nil && !durable.IsDiskError(err) {
 			return nil, errors.Join(fmt.Errorf("fchown() %q failed (%w)", name, errno.Of(err)), f.Close())
@@ -195,9 +202,9 @@ func openLockFile(dir string, owner FileOwner) (*os.File, error) {
 		return f, nil
 	}
 	if durable.IsDiskError(err) {
-		f, err = os.OpenFile(name, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
+		f, err = h.OpenFile(name, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
 		if errors.Is(err, fs.ErrNotExist) {
-			f, err = os.Open(dir)
+			f, err = h.Open(dir)
 		}
 	}
 	if err != nil {
@@ -206,8 +213,8 @@ func openLockFile(dir string, owner FileOwner) (*os.File, error) {
 	return f, nil
 }
 
-func lockDir(dir string, owner FileOwner) (*os.File, error) {
-	f, err := openLockFile(dir, owner)
+func lockDir(h host.Host, dir string, owner FileOwner) (*host.File, error) {
+	f, err := openLockFile(h, dir, owner)
 	if err != nil {
 		return nil, err
 	}
@@ -218,8 +225,8 @@ func lockDir(dir string, owner FileOwner) (*os.File, error) {
 	return f, nil
 }
 
-func readIdentity(name string) (*Identity, error) {
-	text, err := os.ReadFile(name)
+func readIdentity(h host.Host, name string) (*Identity, error) {
+	text, err := h.ReadFile(name)
 	if err != nil {
 		return nil, fmt.Errorf("open() %q failed (%w)", name, errno.Of(err))
 	}
@@ -255,7 +262,7 @@ func (i *Identity) write(dir string, owner FileOwner) error {
 		return err
 	}
 	name := filepath.Join(dir, identityFile)
-	if err := durable.WriteFileWithOwner(name, append(text, '\n'), 0o600, owner.UID, owner.GID); err != nil {
+	if err := durable.WriteFileWithOwner(i.host, name, append(text, '\n'), 0o600, durable.Owner(owner)); err != nil {
 		return fmt.Errorf("write %q: %w", name, errno.Of(err))
 	}
 	return nil

@@ -3,7 +3,6 @@ package transport
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/testing/disktest"
 )
 
 // currentOwner leaves file ownership unchanged.
@@ -49,38 +49,33 @@ func TestIdentity(t *testing.T) {
 func TestIdentityOnFullDisk(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	full := true
-	count := func(i *Identity, owner FileOwner) error {
-		if full {
-			return fmt.Errorf("writing: %w", syscall.ENOSPC)
-		}
-		return i.write(dir, owner)
-	}
-	if _, err := openIdentity(dir, currentOwner, false, count); !errors.Is(err, syscall.ENOSPC) {
+	var disk disktest.Disk
+	disk.Fail(syscall.ENOSPC)
+	if _, err := OpenIdentityOn(disk.Host(), dir, currentOwner, false); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a new node: %v", err)
 	}
-	for _, full = range []bool{false, true, true} {
-		i, err := openIdentity(dir, currentOwner, false, count)
+	for _, fault := range []error{nil, syscall.ENOSPC, syscall.ENOSPC} {
+		disk.Fail(fault)
+		i, err := OpenIdentityOn(disk.Host(), dir, currentOwner, false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := i.PersistBootCount(); errors.Is(err, syscall.ENOSPC) != full {
+		if err := i.PersistBootCount(); !errors.Is(err, fault) {
 			t.Error(err)
 		}
 		if err := i.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	full = true
-	i, err := openIdentity(dir, currentOwner, false, count)
+	i, err := OpenIdentityOn(disk.Host(), dir, currentOwner, false)
 	if err != nil {
 		t.Fatal(err)
 	}
-	full = false
+	disk.Fail(nil)
 	if err := errors.Join(i.PersistBootCount(), i.PersistBootCount(), i.Close()); err != nil {
 		t.Error(err)
 	}
-	if j, err := readIdentity(filepath.Join(dir, identityFile)); err != nil || i.BootCount != 2 || j.BootCount != 2 {
+	if j, err := ReadIdentity(dir); err != nil || i.BootCount != 2 || j.BootCount != 2 {
 		t.Errorf("start %d, on disk %+v, %v", i.BootCount, j, err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/backup"
@@ -57,7 +58,7 @@ func writePrivateFile(name string, content []byte) error {
 	if target, err := filepath.EvalSymlinks(name); err == nil {
 		name = target
 	}
-	return durable.WriteFile(name, content, 0o600)
+	return durable.WriteFile(host.Host{}, name, content, 0o600)
 }
 
 func readBackup(name string) ([]byte, error) {

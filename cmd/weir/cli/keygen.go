@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -117,5 +118,5 @@ func createSecretFile(file string, text []byte) error {
 		return fmt.Errorf("open() %q failed (%w)", file, errno.Of(err))
 	}
 	_, err = f.Write(text)
-	return errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(file)))
+	return errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(host.Host{}, filepath.Dir(file)))
 }

@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
 
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // The journal is a header line and one record per line. Later revisions are appended, and a damaged line is skipped.
@@ -69,7 +69,7 @@ type journal struct {
 	loaded chan struct{} // closed after the first attempt to read the file
 
 	markLoaded func()
-	running    sync.Mutex // held by the journalWriter, which a hung disk can keep alive beyond its context
+	running    task.SlowMutex // held by the journalWriter, which a hung disk can keep alive beyond its context
 }
 
 func newJournal(dataDir string) *journal {
@@ -100,8 +100,8 @@ type journalWriter struct {
 	*Service
 	ctx      context.Context
 	isLoaded bool
-	loadErr  error    // not nil if the file has a newer format
-	file     *os.File // nil until it is needed, and after an error
+	loadErr  error // not nil if the file has a newer format
+	file     durable.Journal
 	lines    int
 }
 
@@ -109,8 +109,7 @@ type journalWriter struct {
 func (s *Service) runJournal(ctx context.Context) {
 	s.journal.running.Lock()
 	defer s.journal.running.Unlock()
-	w := &journalWriter{Service: s, ctx: ctx}
-	defer w.close()
+	w := &journalWriter{Service: s, ctx: ctx, file: durable.Journal{Host: s.opts.Host, Path: s.journal.path}}
 	s.journal.queue.run(ctx, w.write)
 }
 
@@ -129,7 +128,6 @@ func (w *journalWriter) write(list []*record, dropped int) (written int, err err
 		err = w.append(list)
 	}
 	if err != nil {
-		w.close()
 		return 0, err
 	}
 	if dropped > 0 && !holdsDataDir {
@@ -143,7 +141,7 @@ func (w *journalWriter) load() error {
 		return w.loadErr
 	}
 	defer w.journal.markLoaded()
-	text, err := os.ReadFile(w.journal.path)
+	text, err := w.opts.Host.ReadFile(w.journal.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -156,9 +154,8 @@ func (w *journalWriter) load() error {
 }
 
 func (w *journalWriter) rewrite() error {
-	w.close()
 	list := w.allRecords()
-	if err := durable.WriteFile(w.journal.path, encodeRecords(list), 0o600); err != nil {
+	if err := w.file.Rewrite(encodeRecords(list)); err != nil {
 		return err
 	}
 	w.lines = len(list)
@@ -168,48 +165,22 @@ func (w *journalWriter) rewrite() error {
 // append adds records to the file. It leaves routine ones to the kernel's writeback, because a sync per record would halve the speed of
 // a script. They survive a crash of weir, and the other nodes have them too.
 func (w *journalWriter) append(list []*record) error {
-	if w.file == nil {
-		if err := w.open(); err != nil {
+	if !w.file.CanAppend() {
+		if err := w.file.ResumeLines(encodeRecords(nil)); err != nil {
 			return err
 		}
 	}
-	if _, err := w.file.Write(appendRecords(nil, list)); err != nil {
+	write := w.file.AppendWithoutSync
+	if slices.ContainsFunc(list, func(r *record) bool { return !isRoutine(r) }) {
+		write = w.file.Append
+	}
+	if err := write(appendRecords(nil, list)); err != nil {
 		return err
 	}
 	w.lines += len(list)
-	if slices.ContainsFunc(list, func(r *record) bool { return !isRoutine(r) }) {
-		return w.file.Sync()
-	}
 	return nil
 }
 
 func isRoutine(r *record) bool {
 	return r.InProgress || slices.Contains([]string{"server", "keyval", "cache", "stats", refusedGroup, unauthenticatedGroup}, r.Group)
-}
-
-func (w *journalWriter) open() error {
-	file, err := os.OpenFile(w.journal.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
-	}
-	w.file = file
-	info, err := file.Stat()
-	if err != nil {
-		return err
-	}
-	if info.Size() > 0 {
-		_, err = file.WriteString("\n") // the last line may be unfinished
-		return err
-	}
-	if _, err := file.Write(encodeRecords(nil)); err != nil {
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(w.journal.path))
-}
-
-func (w *journalWriter) close() {
-	if w.file != nil {
-		_ = w.file.Close() // a failed write was already reported
-		w.file = nil
-	}
 }

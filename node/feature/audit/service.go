@@ -8,7 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
@@ -29,6 +31,7 @@ type Options struct {
 	DataDir string // if empty, the log is only in memory
 	Log     *errorlog.Logger
 	Tasks   *task.Supervisor
+	Host    host.Host
 	// LookUpOutcome asks each admin.OutcomeSource.
 	LookUpOutcome func(action, requestID string) (admin.ActionResult, bool)
 	// OpenLog opens the file of an audit_log directive; see errorlog.Options.
@@ -58,6 +61,7 @@ func New(env *admin.Env, openLog func(string) (*os.File, error), forwardToPrimar
 		DataDir:          env.Cluster.DataDir(),
 		Log:              env.Log,
 		Tasks:            env.Tasks,
+		Host:             env.Host,
 		LookUpOutcome:    env.LookUpOutcome,
 		OpenLog:          openLog,
 		ForwardToPrimary: forwardToPrimary,
@@ -101,22 +105,18 @@ func (s *Service) Controllers() []admin.Controller {
 // run saves the log and fetches from other nodes until ctx is done.
 func (s *Service) run(ctx context.Context) {
 	journalCtx, stopJournal := context.WithCancel(context.Background())
-	journalDone := make(chan struct{})
-	go func() {
-		defer close(journalDone)
+	journalDone := durable.Start(s.opts.Tasks, controllerName, func() error {
 		if s.journal.path != "" {
 			s.opts.Tasks.Loop(journalCtx.Done(), controllerName, func() { s.runJournal(journalCtx) })
 		}
-	}()
+		return nil
+	})
 	defer func() {
 		s.mu.Lock()
 		s.endRefusalPeriod()
 		s.mu.Unlock()
 		stopJournal()
-		select {
-		case <-journalDone:
-		case <-time.After(longWait): // the disk hangs
-		}
+		_ = durable.Wait(journalDone, longWait) // an upgrade hands over what a hung disk lacks
 	}()
 	s.awaitLoaded(ctx, longWait)
 	var pause time.Duration

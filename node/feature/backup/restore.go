@@ -173,16 +173,15 @@ func (r *restoreJob) backUpCurrentState() error {
 	if err != nil {
 		return err
 	}
-	written := make(chan error, 1)
-	write := func() error { return durable.WriteFile(filepath.Join(dir, preRestoreBackupFile), file, 0o600) }
-	go func() { written <- r.env.Tasks.Run("backup before a restore", write) }()
+	write := func() error {
+		return durable.WriteFile(r.env.Host, filepath.Join(dir, preRestoreBackupFile), file, 0o600)
+	}
 	timeout := diskTimeout + time.Duration(len(file)/minDiskBytesPerSecond)*time.Second
-	select {
-	case err := <-written:
-		return err
-	case <-time.After(timeout):
+	err = durable.Run(r.env.Tasks, "backup before a restore", timeout, write)
+	if errors.Is(err, durable.ErrTimeout) {
 		return fmt.Errorf("the disk of %q has not responded for %v", dir, timeout)
 	}
+	return err
 }
 
 // run writes the shared configuration last, so that no node serves it without the servers, entries and certificates of the backup.

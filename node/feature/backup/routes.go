@@ -1,10 +1,10 @@
 package backup
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/rollout"
@@ -48,7 +48,7 @@ type Service struct {
 	rollouts *rollout.Service // nil on a standalone node
 	audit    *audit.Service
 
-	restoreMu  sync.Mutex
+	restoreMu  task.SlowMutex
 	restoring  atomic.Value // the request ID of the latest restore
 	unfinished time.Time    // when the backup was created whose restore has failed partway, or zero
 }

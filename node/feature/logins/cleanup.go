@@ -69,9 +69,9 @@ func (s *Service) settleLogouts(ctx context.Context) (hasPending bool) {
 	if hasObsolete {
 		s.logouts.change(func(m map[string]logout) { maps.DeleteFunc(m, isObsolete) })
 	}
-	isSaved := s.logoutFile.save(slices.Concat(remaining, uncommitted))
+	s.saveLogouts(slices.Concat(remaining, uncommitted))
 	if len(uncommitted) > 0 {
 		_ = s.commitLogouts(ctx, uncommitted) // Problems reports a lasting failure
 	}
-	return hasPending || len(uncommitted) > 0 || !isSaved
+	return hasPending || len(uncommitted) > 0
 }

@@ -1,17 +1,12 @@
 package logins
 
 import (
-	"encoding/json"
-	"errors"
-	"io/fs"
-	"os"
+	"cmp"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/task"
 )
 
 const (
@@ -21,66 +16,33 @@ const (
 
 // savedLogouts is the content of the file.
 type savedLogouts struct {
-	Version int      `json:"version"`
-	Keys    []string `json:"keys"`
+	Keys []string `json:"keys"`
 }
 
-// logoutFile keeps the logouts that this node's copy of the state lacks, so that a restart without a quorum revives no session.
-type logoutFile struct {
-	path  string // empty if nothing is saved
-	log   *errorlog.Logger
-	tasks *task.Supervisor
-
-	isWriting atomic.Bool // while it is set, the write owns the other fields
-	last      []string    // what the file has, unless hasFailed
-	hasFailed bool
-}
-
-func (f *logoutFile) load() []string {
-	if f.path == "" {
-		return nil
-	}
-	var saved savedLogouts
-	text, err := os.ReadFile(f.path)
-	if err == nil {
-		err = durable.DecodeVersionedJSON(text, logoutFileVersion, &saved)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		f.log.Logf(errorlog.Error, 0, "cannot read the pending OIDC logouts in %q: %v", f.path, err)
-	}
-	if errors.Is(err, durable.ErrNewerFormat) {
-		f.path = ""
-	}
-	f.last = saved.Keys
-	return saved.Keys
-}
-
-// save writes keys in the background, because the disk may hang. It must be called again until it reports that the file has them.
-func (f *logoutFile) save(keys []string) bool {
-	slices.Sort(keys)
-	if f.isWriting.Load() {
-		return false
-	}
-	if f.path == "" || (!f.hasFailed && slices.Equal(keys, f.last)) {
-		return true
-	}
-	f.isWriting.Store(true)
-	go f.tasks.Do("OIDC session cleanup", func() {
-		defer f.isWriting.Store(false)
-		text, _ := json.Marshal(savedLogouts{Version: logoutFileVersion, Keys: keys}) // cannot fail for strings
-		err := durable.WriteFile(f.path, text, 0o600)
-		if err != nil && !f.hasFailed {
-			f.log.Logf(errorlog.Warn, 0, "cannot save the pending OIDC logouts in %q, retrying: %v", f.path, err)
-		}
-		f.last = keys
-		f.hasFailed = err != nil
+// newLogoutFile returns the file with the logouts that this node's copy of the state lacks, so that a restart without a quorum revives
+// no session.
+func newLogoutFile(o Options) *durable.File[savedLogouts] {
+	dir := cmp.Or(o.Files, &durable.Dir{Path: o.DataDir, Tasks: o.Tasks})
+	f := durable.NewFile[savedLogouts](dir, logoutFileName, logoutFileVersion)
+	f.OnFailure(func(err error) {
+		o.Log.Logf(errorlog.Warn, 0, "cannot save the pending OIDC logouts in %q, retrying: %v", f.Path(), err)
 	})
-	return false
+	return f
+}
+
+// saveLogouts sorts keys, so that the same ones are not written again, and saves them in the background.
+func (s *Service) saveLogouts(keys []string) {
+	slices.Sort(keys)
+	s.logoutFile.Set(savedLogouts{Keys: keys})
 }
 
 // StateLoaded implements admin.StateListener.
 func (s *Service) StateLoaded() {
-	if keys := s.logoutFile.load(); len(keys) > 0 {
-		s.rememberLogouts(keys, time.Now().Add(-commitGracePeriod))
+	saved, err := s.logoutFile.Load()
+	if err != nil {
+		s.opts.Log.Logf(errorlog.Error, 0, "cannot read the pending OIDC logouts in %q: %v", s.logoutFile.Path(), err)
+	}
+	if len(saved.Keys) > 0 {
+		s.rememberLogouts(saved.Keys, time.Now().Add(-commitGracePeriod))
 	}
 }

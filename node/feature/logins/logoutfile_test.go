@@ -3,31 +3,24 @@ package logins
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 func TestFailedSaveIsRepeated(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "missing")
-		f := &logoutFile{path: filepath.Join(dir, logoutFileName)}
-		keys := []string{"oidc/a/b"}
-		save := func() bool {
-			defer synctest.Wait()
-			return f.save(keys)
-		}
-		save()
-		if save() {
-			t.Error("the keys count as saved after a failed write")
-		}
+		s := &Service{logoutFile: newLogoutFile(Options{DataDir: dir})}
+		s.saveLogouts([]string{"oidc/a/c", "oidc/a/b"})
+		synctest.Wait()
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		save()
-		if !save() || !slices.Equal(f.load(), keys) {
-			t.Errorf("the file has %q", f.load())
+		<-time.After(time.Second)
+		if text, err := os.ReadFile(filepath.Join(dir, logoutFileName)); string(text) != `{"version":1,"keys":["oidc/a/b","oidc/a/c"]}` {
+			t.Errorf("the file has %s, %v", text, err)
 		}
 	})
 }

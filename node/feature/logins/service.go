@@ -9,11 +9,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/internal/task"
@@ -45,7 +45,8 @@ type Options struct {
 	Cluster Cluster
 	Primary Primary
 	OIDC    *oidc.Service
-	DataDir string // may be empty
+	Files   *durable.Dir
+	DataDir string // used if Files is nil; may be empty
 	Log     *errorlog.Logger
 	Tasks   *task.Supervisor
 }
@@ -57,7 +58,7 @@ type Service struct {
 	started    time.Time
 	index      sessionIndex
 	logouts    logoutSet
-	logoutFile logoutFile
+	logoutFile *durable.File[savedLogouts]
 	wake       chan struct{} // wakes the cleanup
 
 	followsUntil atomic.Int64 // see followsLog; a duration since started
@@ -73,9 +74,7 @@ type Service struct {
 func New(o Options) *Service {
 	s := &Service{opts: o, started: time.Now(), wake: make(chan struct{}, 1), syncTurn: make(chan struct{}, 1)}
 	s.index.documents = o.Store
-	if o.DataDir != "" {
-		s.logoutFile = logoutFile{path: filepath.Join(o.DataDir, logoutFileName), log: o.Log, tasks: o.Tasks}
-	}
+	s.logoutFile = newLogoutFile(o)
 	o.OIDC.SetStore(s)
 	o.Cluster.HandleMembersOnly(rpcSession, s.handleSessionRPC)
 	o.Cluster.HandleMembersOnly(rpcLogout, s.handleLogoutRPC)

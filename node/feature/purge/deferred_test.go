@@ -56,13 +56,31 @@ func TestHungDataDiskDoesNotBlockPurge(t *testing.T) {
 		c := newTestCluster(t)
 		a := c.nodes["a"]
 		c.nodes["c"].stop()
-		a.writeSlot <- struct{}{} // as a write that does not return would
+		repair := a.disk.Hang()
 		start := time.Now()
 		if _, err := a.Broadcast(t.Context(), nil, Purge{"z", []byte("/1")}); err != nil || time.Since(start) > diskTimeout {
 			t.Errorf("%v after %s", err, time.Since(start))
 		}
 		c.restart("c")
 		c.expect("c", "z /1")
-		<-a.writeSlot
+		repair()
+	})
+}
+
+func TestHungDataDiskDoesNotBlockExit(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t)
+		a := c.nodes["a"]
+		c.nodes["c"].stop()
+		repair := a.disk.Hang()
+		defer repair()
+		a.Enqueue(Purge{"z", []byte("/1")})
+		c.expect("b", "z /1")
+		start := time.Now()
+		a.stop()
+		if waited := time.Since(start); waited > exitDiskTimeout {
+			t.Errorf("waited %v", waited)
+		}
 	})
 }

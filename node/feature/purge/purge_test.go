@@ -13,7 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/testing/disktest"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
@@ -22,6 +24,7 @@ import (
 type testNode struct {
 	*Service
 	stop func()
+	disk disktest.Disk
 
 	mu      sync.Mutex
 	running bool
@@ -54,8 +57,10 @@ func (c *testCluster) start(id, dir string) {
 	n := c.nodes[id]
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	files := &durable.Dir{Host: n.disk.Host(), Path: dir}
+	c.t.Cleanup(files.Close)
 	n.Service = New(Options{
-		SelfID: id, DataDir: dir, Store: c.log.NewNode(nil), Log: errorlog.NewFuncLogger(errorlog.Notice, func(errorlog.Level, uint64, string) {}),
+		SelfID: id, Files: files, Store: c.log.NewNode(nil), Log: errorlog.NewFuncLogger(errorlog.Notice, func(errorlog.Level, uint64, string) {}),
 		OtherNodeIDs: func() []string {
 			return slices.DeleteFunc([]string{"a", "b", "c"}, func(o string) bool { return o == id })
 		},
@@ -96,7 +101,7 @@ func (c *testCluster) start(id, dir string) {
 
 func (c *testCluster) restart(id string) {
 	c.nodes[id].stop()
-	c.start(id, c.nodes[id].opts.DataDir)
+	c.start(id, c.nodes[id].opts.Files.Path)
 }
 
 // purged lets the cluster settle, and returns what a node has purged since the last call.
@@ -211,7 +216,7 @@ func TestFullOutboxPurgesWholeZone(t *testing.T) {
 		c.log.NoQuorum.Store(true)
 		c.nodes["c"].stop()
 		c.flood()
-		if info, err := os.Stat(filepath.Join(c.nodes["a"].opts.DataDir, stateFile)); err != nil || info.Size() > maxPendingPurgeBytes+1000 {
+		if info, err := os.Stat(filepath.Join(c.nodes["a"].opts.Files.Path, stateFile)); err != nil || info.Size() > maxPendingPurgeBytes+1000 {
 			t.Errorf("state file: %v, %v", info, err)
 		}
 		c.purged("b")
@@ -279,7 +284,7 @@ func TestNewerFormatsAreLeftUntouched(t *testing.T) {
 		const newer = `{"version":2}`
 		c := newTestCluster(t)
 		a := c.nodes["a"]
-		file := filepath.Join(a.opts.DataDir, stateFile)
+		file := filepath.Join(a.opts.Files.Path, stateFile)
 		_, err := a.opts.Store.Write(t.Context(), store.Write{Key: purgeLogHeaderKey, Data: []byte(newer)})
 		err = errors.Join(err, os.WriteFile(file, []byte(newer), 0o600))
 		if err != nil {

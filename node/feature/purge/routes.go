@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/capability"
@@ -78,7 +79,7 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 	}
 	f.service = New(Options{
 		SelfID:       string(env.Cluster.SelfID()),
-		DataDir:      env.Cluster.DataDir(),
+		Files:        env.Files,
 		Store:        env.Cluster.Store(),
 		Log:          env.Log,
 		Tasks:        env.Tasks,
@@ -178,7 +179,7 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 			return r, f.env.NotConfiguredError(unknown, "cache zone", k.Zone)
 		}
 		purged := PurgedKey{Zone: k.Zone, Key: k.Key}
-		if !errors.Is(localErr, errDiskTimeout) {
+		if !errors.Is(localErr, durable.ErrTimeout) {
 			purged.Found, err = f.purgeKey(k)
 			localErr = cmp.Or(err, localErr)
 		}
@@ -209,7 +210,7 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 // purgeKey purges this node's cache, without waiting for a disk that hangs.
 func (f *Feature) purgeKey(k lb.CacheKey) (found bool, err error) {
 	var wasCached atomic.Bool
-	err = awaitDisk(f.env.Tasks, func() error {
+	err = durable.Run(f.env.Tasks, "cache purge", diskTimeout, func() error {
 		found, err := f.purgeLocal(lb.Purge{Zone: k.Zone, Key: []byte(k.Key), Explicit: true})
 		wasCached.Store(found)
 		return err

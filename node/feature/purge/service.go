@@ -1,10 +1,12 @@
 package purge
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
 
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/store"
@@ -27,7 +29,8 @@ type Store interface {
 // Options holds the dependencies of a Service.
 type Options struct {
 	SelfID  string // this node's ID
-	DataDir string
+	Files   *durable.Dir
+	DataDir string // used if Files is nil
 	Store   Store
 	// OtherNodeIDs returns the IDs of all other members, whether or not they are reachable.
 	OtherNodeIDs func() []string
@@ -45,25 +48,30 @@ type Service struct {
 	wakeSender    chan struct{}
 	wakeCommitter chan struct{}
 
-	queueMu      sync.Mutex
+	queueMu      task.SlowMutex
 	unsentPurges batch // purge requests that have not been sent
 	running      bool
 
-	commitMu sync.Mutex // serializes flushOutbox
-	applyMu  sync.Mutex // serializes CatchUp
+	commitMu task.SlowMutex // serializes flushOutbox
+	applyMu  task.SlowMutex // serializes CatchUp
 
-	writeSlot chan struct{} // a lock with a timeout: it holds a value while the state file is being written
+	file *durable.File[savedState]
 
-	mu                        sync.Mutex
-	persistentState           savedState
-	unsaved                   bool                    // persistentState differs from the state file
-	stateFileFromNewerVersion bool                    // do not overwrite the state file: a newer version of weir wrote it
-	lastWarnings              [numWarningKinds]string // the last warning logged, indexed by warningKind
+	mu              sync.Mutex
+	persistentState savedState
+	unsaved         bool                    // persistentState has changed since it was passed to file
+	lastWarnings    [numWarningKinds]string // the last warning logged, indexed by warningKind
 }
 
 // New returns a Service that has not been started.
 func New(o Options) *Service {
-	return &Service{opts: o, wakeSender: make(chan struct{}, 1), wakeCommitter: make(chan struct{}, 1), writeSlot: make(chan struct{}, 1)}
+	dir := cmp.Or(o.Files, &durable.Dir{Path: o.DataDir, Tasks: o.Tasks})
+	return &Service{
+		opts:          o,
+		wakeSender:    make(chan struct{}, 1),
+		wakeCommitter: make(chan struct{}, 1),
+		file:          durable.NewFile[savedState](dir, stateFile, formatVersion),
+	}
 }
 
 // Start loads the saved purge state and runs the background goroutines with spawn. They end with ctx, and Start may
@@ -92,7 +100,7 @@ func (s *Service) open() {
 const commitRetryInterval = time.Second
 
 // runLogSyncLoop applies new entries of the replicated purge log, and commits to it the purges that other nodes have missed. It also
-// retries the deferred purges and the writing of the state file.
+// retries the deferred purges and saves the state file.
 func (s *Service) runLogSyncLoop(ctx context.Context) {
 	var retryDeferred <-chan time.Time
 	for ctx.Err() == nil {
@@ -103,9 +111,7 @@ func (s *Service) runLogSyncLoop(ctx context.Context) {
 			s.resendOutbox(ctx)
 			retry = time.After(commitRetryInterval)
 		}
-		if s.saveState() != nil {
-			retry = time.After(commitRetryInterval)
-		}
+		s.saveState()
 		if retryDeferred == nil && len(s.Deferred()) > 0 {
 			retryDeferred = time.After(deferredRetryInterval)
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -151,10 +150,10 @@ func (svc *Service) checkStateFileWritable(u *config.Upstream) error {
 	if u.State == "" || svc.env.Cluster.DataDir() != "" {
 		return nil
 	}
-	probe, err := os.CreateTemp(filepath.Dir(u.State), "."+filepath.Base(u.State)+".*")
+	probe, err := svc.env.Host.CreateTemp(filepath.Dir(u.State), "."+filepath.Base(u.State)+".*")
 	if err == nil {
-		_, err = probe.WriteString("\n") // write a byte: creating an empty file succeeds even on a full disk
-		err = errors.Join(err, probe.Close(), os.Remove(probe.Name()))
+		_, err = probe.Write([]byte("\n")) // write a byte: creating an empty file succeeds even on a full disk
+		err = errors.Join(err, probe.Close(), svc.env.Host.Remove(probe.Name()))
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write state file %q (%s); the change was not applied", u.State, errno.Text(err))
