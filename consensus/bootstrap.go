@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/tick"
 )
 
@@ -162,7 +163,7 @@ func (c *Consensus) joinOrBootstrap(ctx context.Context, i *raftInstance) {
 			return
 		}
 		// Back off while no other node appears: all waiting nodes may be asking the same few.
-		delay = min(delay*3/2, c.opts.Timeouts.Heartbeat)
+		delay = retry.Backoff{Max: c.opts.Timeouts.Heartbeat, Factor: 1.5}.Next(delay)
 		if len(others) > responders {
 			responders = len(others)
 			delay = 0

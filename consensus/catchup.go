@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 // hashicorp/raft is slow to bring a returning follower up to date. It backs off for up to 10 s after failed requests,
@@ -22,14 +23,14 @@ const maxAppendEntries = 64
 // backs off. It gives up when this node is no longer the leader in the given term, or the follower has left the Raft
 // configuration.
 func (i *raftInstance) retryAppend(to state.NodeID, term uint64, err error, send func() error) error {
-	minDelay := i.opts.Timeouts.Heartbeat / 10
-	for delay := minDelay / 2; err != nil; err = send() {
+	backoff := retry.Backoff{Min: i.opts.Timeouts.Heartbeat / 10, Max: i.opts.Timeouts.Heartbeat / 2}
+	for delay := time.Duration(0); err != nil; err = send() {
 		// Retry quickly after a failed TCP connect, which is cheap. Otherwise back off: a node that accepts and then
 		// closes costs a TLS handshake each time.
 		if _, system := errors.AsType[syscall.Errno](err); system && errors.Is(err, errDial) {
-			delay = minDelay
+			delay = backoff.Min
 		} else {
-			delay = min(2*delay, i.opts.Timeouts.Heartbeat/2)
+			delay = backoff.Next(delay)
 		}
 		select {
 		case <-time.After(delay):

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 // A write made on a follower completes only when that follower learns the new commit index. hashicorp/raft sends the
@@ -75,20 +76,21 @@ func (i *raftInstance) followersAwaiting(entry []byte) []raftServer {
 // commitNotifyLoop sends one follower the commit index on each wakeup. If the follower lacks the entries, it retries
 // with backoff until the delay reaches CommitTimeout, when hashicorp/raft sends the index anyway.
 func (i *raftInstance) commitNotifyLoop(to raftServer, wakeup <-chan struct{}) {
-	var retry <-chan time.Time
+	backoff := retry.Backoff{Max: i.opts.Timeouts.Heartbeat}
+	var retryDue <-chan time.Time
 	var delay time.Duration
 	for {
 		select {
 		case <-wakeup:
 			delay = time.Millisecond * time.Duration(1+i.numServers()/maxVoters/2) // entries take longer to reach more followers
-		case <-retry:
+		case <-retryDue:
 		case <-i.commitNotifier.stopped:
 			return
 		}
-		retry = nil
-		if i.sendCommitIndex(to) && delay < i.opts.Timeouts.Heartbeat {
-			retry = time.After(delay)
-			delay *= 2
+		retryDue = nil
+		if i.sendCommitIndex(to) && delay < backoff.Max {
+			retryDue = time.After(delay)
+			delay = backoff.Next(delay)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 // NotDeliveredError means that a request certainly was not handled, and will not be.
@@ -199,7 +200,8 @@ func (c *Consensus) callLeader(ctx context.Context, m rpcRequest, leaderTimeout 
 	began := time.Now()
 	var unknownErr error
 	triedOthers := false
-	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
+	for delay := backoff.Min; ; delay = backoff.Next(delay) {
 		changed := c.engineOrLeaderChanged.wait()
 		r, err := c.callLeaderOnce(ctx, m)
 		// Still no leader after an election's duration: another node may know one, so forward through it.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 )
@@ -36,7 +37,8 @@ func (c *Consensus) superviseRaft(mux *streamMux) {
 	if mux != nil {
 		defer mux.close()
 	}
-	delay := c.opts.Timeouts.StoreReopenDelay
+	backoff := retry.Backoff{Min: c.opts.Timeouts.StoreReopenDelay, Max: maxStoreReopenDelay}
+	delay := backoff.Min
 	for c.ctx.Err() == nil {
 		began := time.Now()
 		err := c.opts.Tasks.Run("Raft supervisor", func() error { return c.runInstance(mux) })
@@ -48,10 +50,10 @@ func (c *Consensus) superviseRaft(mux *streamMux) {
 			break
 		}
 		if time.Since(began) > 2*delay || errors.Is(err, errRestart) || errors.Is(err, errLowSpace) { // checking for free space is cheap
-			delay = c.opts.Timeouts.StoreReopenDelay
+			delay = backoff.Min
 		}
 		tick.Sleep(c.ctx, delay)
-		delay = min(2*delay, maxStoreReopenDelay)
+		delay = backoff.Next(delay)
 	}
 	<-c.ctx.Done()
 	c.setEngine(nil, errClosed)

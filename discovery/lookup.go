@@ -13,6 +13,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 )
@@ -126,7 +127,8 @@ var errCNAMEChain = errors.New("CNAME chain too long")
 func (l *lookup) query(ctx context.Context, name string, qtype uint16) (m *dns.Msg, err error) {
 	l.counters.countRequest(qtype)
 	defer func() { l.counters.countResponse(m, err) }()
-	for timeout := initialQueryTimeout; ; timeout = min(2*timeout, maxQueryTimeout) {
+	backoff := retry.Backoff{Min: initialQueryTimeout, Max: maxQueryTimeout}
+	for timeout := backoff.Min; ; timeout = backoff.Next(timeout) {
 		began := time.Now()
 		m, rcodeErr := l.queryRound(ctx, newQuery(name, qtype, 0), timeout)
 		if m != nil || rcodeErr != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/tick"
 )
 
@@ -120,6 +121,6 @@ func refreshDelay(ttl time.Duration) time.Duration {
 
 // retryDelay returns the backoff after a number of consecutive failures.
 func retryDelay(failures int) time.Duration {
-	wait := min(minRetryDelay<<min(failures-1, 10), maxRetryDelay)
-	return max(wait-time.Duration(rand.Int64N(int64(wait/2))), minRefreshInterval)
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay, Jitter: 0.5}
+	return max(backoff.Delay(failures), minRefreshInterval)
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 // Join contacts the given addresses and merges their member lists. It contacts them concurrently, so that an
@@ -65,7 +67,8 @@ func (g *Gossip) JoinLoop(ctx context.Context, targets func() []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.ctx, cancel)()
-	wait := minJoinDelay
+	backoff := retry.Backoff{Min: minJoinDelay, Max: maxJoinDelay}
+	wait := backoff.Min
 	lastConnected := time.Now()
 	for ctx.Err() == nil {
 		if missing := g.unjoinedAddrs(targets()); len(missing) > 0 {
@@ -77,14 +80,14 @@ func (g *Gossip) JoinLoop(ctx context.Context, targets func() []string) {
 		delay := wait
 		if g.members.size() > 1 {
 			delay = rejoinInterval
-			wait = minJoinDelay
+			wait = backoff.Min
 			lastConnected = time.Now()
 		}
 		select {
-		case <-time.After(delay/2 + rand.N(delay)):
+		case <-time.After(retry.Randomize(delay)):
 		case <-ctx.Done():
 		}
-		wait = min(2*wait, maxJoinDelay)
+		wait = backoff.Next(wait)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 const (
@@ -142,7 +144,8 @@ func (s *memberSender) stopIfDone() bool {
 
 // run connects and reconnects, with backoff, while data is pending.
 func (s *memberSender) run() {
-	backoff := minBackoff
+	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff}
+	delay := backoff.Min
 	for {
 		began := time.Now()
 		err := s.connect()
@@ -152,14 +155,14 @@ func (s *memberSender) run() {
 		if err != nil {
 			s.g.logger.logThrottled("info", "connect"+s.memberID.String(), "gossip: connection to node "+s.memberID.String()+": "+err.Error()+"; retrying")
 		}
-		if time.Since(began) > maxBackoff {
-			backoff = minBackoff
+		if time.Since(began) > backoff.Max {
+			delay = backoff.Min
 		}
 		select {
-		case <-time.After(backoff):
+		case <-time.After(delay):
 		case <-s.g.ctx.Done():
 		}
-		backoff = min(2*backoff, maxBackoff)
+		delay = backoff.Next(delay)
 	}
 }
 

@@ -19,6 +19,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 const (
@@ -87,7 +89,8 @@ func (s *Supervisor) Run(name string, f func() error) (err error) {
 // Loop calls f, and calls it again after each panic, with exponential backoff. It returns when f does, or when stop is
 // closed during a backoff. stop may be nil if f returns by itself once its component is closed.
 func (s *Supervisor) Loop(stop <-chan struct{}, name string, f func()) {
-	delay := minRestartDelay
+	backoff := retry.Backoff{Min: minRestartDelay, Max: maxRestartDelay}
+	delay := backoff.Min
 	for {
 		started := time.Now()
 		err := s.Run(name, func() error {
@@ -97,15 +100,15 @@ func (s *Supervisor) Loop(stop <-chan struct{}, name string, f func()) {
 		if err == nil {
 			return
 		}
-		if time.Since(started) > maxRestartDelay {
-			delay = minRestartDelay
+		if time.Since(started) > backoff.Max {
+			delay = backoff.Min
 		}
 		select {
 		case <-stop:
 			return
 		case <-time.After(delay):
 		}
-		delay = min(2*delay, maxRestartDelay)
+		delay = backoff.Next(delay)
 	}
 }
 

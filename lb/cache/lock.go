@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/lb/cache/store"
 	"github.com/weir-lb/weir/lb/request"
 )
@@ -118,7 +119,8 @@ func (l *cacheLookup) waitForSharedResponse(f *inflightFetch) lockResult {
 	if burstEnd := f.fillStartedAt.Add(minProgressPollInterval); burstEnd.After(since) {
 		since = burstEnd
 	}
-	for poll := minProgressPollInterval; !f.lastProgress().After(since); poll = min(2*poll, maxProgressPollInterval) {
+	backoff := retry.Backoff{Min: minProgressPollInterval, Max: maxProgressPollInterval}
+	for poll := backoff.Min; !f.lastProgress().After(since); poll = backoff.Next(poll) {
 		now := time.Now()
 		limit := min(l.c.LockTimeout-now.Sub(l.lockWaitStart), l.c.LockAge-f.idleTime(now))
 		switch result := waitForSignal(l.r, f.done, min(poll, limit)); {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -31,7 +32,7 @@ func (s flapDamping) afterFailure(now time.Time) flapDamping {
 	if s.recoveredAt.IsZero() || now.Sub(s.recoveredAt) >= stableUptimeToHoldDownRatio*max(s.holdDown, minHoldDown) {
 		return flapDamping{}
 	}
-	s.holdDown = min(max(2*s.holdDown, minHoldDown), maxHoldDown)
+	s.holdDown = retry.Backoff{Min: minHoldDown, Max: maxHoldDown}.Next(s.holdDown)
 	s.holdDownEnd = now.Add(s.holdDown)
 	return s
 }

@@ -3,9 +3,10 @@ package otel
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 const (
@@ -55,7 +56,7 @@ func (e *Exporter) exportWithRetries(b spanBatch) (accepted int, isBufferFree bo
 	defer cancel()
 	err = errThrottled
 	var backoff time.Duration
-	for e.throttle.wait(ctx, withJitter(backoff)) {
+	for e.throttle.wait(ctx, retry.Randomize(backoff)) {
 		accepted, err = e.client.export(ctx, b)
 		retryable, ok := errors.AsType[*retryableError](err)
 		if !ok {
@@ -65,10 +66,7 @@ func (e *Exporter) exportWithRetries(b spanBatch) (accepted int, isBufferFree bo
 		if ctx.Err() == nil {
 			e.logRetry(err)
 		}
-		backoff = min(max(2*backoff, minRetryDelay), maxRetryDelay)
+		backoff = retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}.Next(backoff)
 	}
 	return 0, false, err
 }
-
-// withJitter returns a random duration between 0.5 and 1.5 times d, so that nodes do not retry in step.
-func withJitter(d time.Duration) time.Duration { return d/2 + rand.N(d+1) }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"syscall"
 	"time"
+
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 const (
@@ -23,9 +25,10 @@ func RetryOutOfFDs(shed func() bool, open func() error) error {
 		return err
 	}
 	end := time.Now().Add(maxFDWait)
-	for delay := minFDRetryDelay; errors.Is(err, syscall.EMFILE) && time.Now().Before(end) && shed(); {
+	backoff := retry.Backoff{Min: minFDRetryDelay, Max: maxFDRetryDelay}
+	for delay := backoff.Min; errors.Is(err, syscall.EMFILE) && time.Now().Before(end) && shed(); {
 		time.Sleep(delay)
-		delay = min(2*delay, maxFDRetryDelay)
+		delay = backoff.Next(delay)
 		err = open()
 	}
 	return err

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/netip"
 	"os"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/tick"
 )
 
@@ -78,7 +78,8 @@ func (s *session) setState(state string) {
 
 // run serves one connection after another until ctx is done.
 func (s *session) run(ctx context.Context) {
-	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay, Jitter: 0.25}
+	for failures := 1; ; failures++ {
 		err := s.runConnection(ctx)
 		before := s.status.Load()
 		if s.detached != nil {
@@ -90,9 +91,9 @@ func (s *session) run(ctx context.Context) {
 		}
 		s.recordError(err, before)
 		if before.IsEstablished() && time.Since(before.Since) >= maxRetryDelay {
-			delay = minRetryDelay
+			failures = 1
 		}
-		if !tick.Sleep(ctx, delay-rand.N(delay/4)) {
+		if !tick.Sleep(ctx, backoff.Delay(failures)) {
 			return
 		}
 	}

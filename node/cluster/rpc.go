@@ -12,6 +12,7 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -152,12 +153,5 @@ func (c *Cluster) FetchChangeHistory() (fetched bool) {
 // lacks the change history; it retries because a node that has just joined or reconnected may not see the others in
 // gossip yet.
 func (c *Cluster) SyncChangeHistory() {
-	ctx := c.Context()
-	for backoff := 50 * time.Millisecond; !c.FetchChangeHistory(); backoff = min(2*backoff, 10*time.Second) {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(backoff):
-		}
-	}
+	retry.Backoff{Min: 50 * time.Millisecond, Max: 10 * time.Second}.Until(c.Context(), c.FetchChangeHistory)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/capability"
@@ -431,7 +432,8 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 	if err != nil {
 		return false, err
 	}
-	for delay := syncRetryInterval; ; delay = min(delay*5/4, maxSyncRetryInterval) {
+	backoff := retry.Backoff{Min: syncRetryInterval, Max: maxSyncRetryInterval, Factor: 1.25}
+	for delay := backoff.Min; ; delay = backoff.Next(delay) {
 		text, err := f.cluster.Link().Call(ctx, addr, rpcStartupSync, body)
 		if _, old := errors.AsType[*transport.HandlerError](err); old {
 			<-ctx.Done() // an older weir lacks this RPC but pushes its sticky sessions on its own, so wait for them until the deadline

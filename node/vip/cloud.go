@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 // With "mode=cloud", every node has the address, and the provider delivers its packets to the node whose hook has succeeded last.
@@ -202,8 +204,8 @@ func (c *cloudIP) endCall(r *HookResult, status *hookStatus) {
 	if r.Duration >= slowHookFailure {
 		status.failuresInRow = max(status.failuresInRow, maxHookAttempts)
 	}
-	doublings := min(status.failuresInRow-1, 10)
-	c.nextCallAt = time.Now().Add(min(minHookRetryDelay<<doublings, maxHookRetryDelay))
+	backoff := retry.Backoff{Min: minHookRetryDelay, Max: maxHookRetryDelay}
+	c.nextCallAt = time.Now().Add(backoff.Delay(status.failuresInRow))
 }
 
 // followCloudHook updates virtual IP i after a call of VIPHolder.Hold. It reports whether to call that again soon.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -22,6 +23,7 @@ const (
 	// storeRetryDelay is the delay after a job that could not read or write the store, and so could not record a retry
 	// time there.
 	storeRetryDelay            = 5 * time.Second
+	maxStoreRetryDelay         = 320 * time.Second
 	certificateCleanupInterval = time.Hour
 )
 
@@ -229,8 +231,8 @@ func (s *scheduler) finishJob(r jobResult) {
 		// Not a failure: another node has changed the certificate's renewal schedule, or the job was canceled.
 		state.retryAt = time.Now().Add(schedulerTickInterval)
 	default:
-		delay := storeRetryDelay << min(state.consecutiveErrors, 6)
-		state.consecutiveErrors = state.consecutiveErrors + 1
+		state.consecutiveErrors++
+		delay := retry.Backoff{Min: storeRetryDelay, Max: maxStoreRetryDelay}.Delay(state.consecutiveErrors)
 		state.retryAt = time.Now().Add(delay)
 		r.logf(errorlog.Error, "%v; next attempt in %v", r.err, delay)
 	}

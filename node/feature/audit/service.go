@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
@@ -120,7 +121,8 @@ func (s *Service) run(ctx context.Context) {
 	}()
 	s.awaitLoaded(ctx, longWait)
 	var pause time.Duration
-	for interval := firstSyncInterval; ; interval = min(interval*5/4, syncInterval) {
+	backoff := retry.Backoff{Min: firstSyncInterval, Max: syncInterval, Factor: 1.25}
+	for interval := backoff.Min; ; interval = backoff.Next(interval) {
 		select {
 		case <-ctx.Done():
 			return

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/store"
 )
@@ -70,7 +71,8 @@ func (d *ejectionDocument) ejectOutliers(now time.Time, conf *config.OutlierDete
 		}
 		length := conf.EjectionTime
 		if i >= 0 {
-			length = min(max(length, 2*d.Records[i].Until.Sub(d.Records[i].Since)), conf.MaxEjectionTime)
+			previous := d.Records[i].Until.Sub(d.Records[i].Since)
+			length = retry.Backoff{Min: conf.EjectionTime, Max: conf.MaxEjectionTime}.Next(previous)
 			d.Records = slices.Delete(d.Records, i, i+1)
 		}
 		d.Records = append(d.Records, ejectionRecord{

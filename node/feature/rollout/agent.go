@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/retry"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/capability"
@@ -249,7 +250,7 @@ func (s *Service) activateTarget(ctx context.Context, c *versionCatalog) {
 			a.failedVersion = target
 			a.failedAfter = time.Since(began)
 			a.activationErr = err
-			a.retryDelay = min(max(2*a.retryDelay, time.Second), maxRetryDelay)
+			a.retryDelay = retry.Backoff{Min: time.Second, Max: maxRetryDelay}.Next(a.retryDelay)
 			if a.activeVersion == (versionID{}) {
 				a.retryDelay = min(a.retryDelay, maxRetryDelayWithoutVersion)
 			}
