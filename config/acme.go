@@ -31,8 +31,8 @@ const (
 // ACME holds the ACME issuers and contacts declared in an http or stream block. Those declared in http can also be used
 // in stream, and vice versa.
 type ACME struct {
-	Issuers     []*ACMEIssuer
-	Contacts    []string // from acme_contact; the default for all issuers
+	Issuers     []*ACMEIssuer `files:"-"` // including those that no certificate uses
+	Contacts    []string      // from acme_contact; the default for all issuers
 	AcceptTerms bool
 }
 
@@ -261,8 +261,9 @@ func (b *builder) resolveServerACME(srv *Server) error {
 // treatAutoAsFileName treats "ssl_certificate auto" as a relative file name, which it is when ssl_certificate_key is also
 // set.
 func (b *builder) treatAutoAsFileName(t *TLS) {
-	if slices.ContainsFunc(t.Certificates, func(c Text) bool { return c.Value == sslCertificateAuto }) {
-		t.Certificates = withValueReplaced(t.Certificates, sslCertificateAuto, b.pathFromConfDir(sslCertificateAuto))
+	if i := slices.IndexFunc(t.Certificates, func(c Text) bool { return c.Value == sslCertificateAuto }); i >= 0 {
+		path := b.fileFromConfDir(t.Certificates[i].Pos, sslCertificateAuto, FileInput)
+		t.Certificates = withValueReplaced(t.Certificates, sslCertificateAuto, path)
 	}
 }
 

@@ -63,7 +63,8 @@ func addDNSHook(s *blockScope, d *Directive) error {
 	case d.Args[1] == "" || hasVars(d.Args[1]):
 		return directiveError(d, "invalid value")
 	}
-	s.mainConfig.DNSHooks = append(s.mainConfig.DNSHooks, &DNSHook{Pos: d.Pos, Name: name, Program: s.pathFromConfDir(d.Args[1])})
+	program := s.fileFromConfDir(d.Pos, d.Args[1], FileProgram)
+	s.mainConfig.DNSHooks = append(s.mainConfig.DNSHooks, &DNSHook{Pos: d.Pos, Name: name, Program: program})
 	return nil
 }
 
@@ -86,7 +87,7 @@ func (is *ACMEIssuer) setDNSCloudflare(s *blockScope, d *Directive) error {
 	if d.Args[0] == "" {
 		return directiveError(d, "invalid value")
 	}
-	return is.setDNSProvider(d, &DNSProvider{Kind: DNSProviderCloudflare, Secret: s.resolveSecretPath(d.Args[0])}, d.Args[1:])
+	return is.setDNSProvider(d, &DNSProvider{Kind: DNSProviderCloudflare, Secret: s.resolveSecretPath(d.Pos, d.Args[0], FileInput)}, d.Args[1:])
 }
 
 // setDNSUpdate parses "dns_update SERVER key=NAME secret=FILE [algorithm=NAME] [delay=TIME] [timeout=TIME]".
@@ -106,7 +107,7 @@ func (is *ACMEIssuer) setDNSUpdate(s *blockScope, d *Directive) error {
 			p.KeyName = value + "."
 			ok = isDomainName(value)
 		case "secret":
-			p.Secret = s.resolveSecretPath(value)
+			p.Secret = s.resolveSecretPath(d.Pos, value, FileInput)
 			ok = value != ""
 		case "algorithm":
 			p.Algorithm = value

@@ -167,7 +167,7 @@ func (is *ACMEIssuer) setAccountKey(s *blockScope, d *Directive) error {
 	} else if arg == "" || strings.HasPrefix(arg, "ecdsa:") || strings.HasPrefix(arg, "rsa:") {
 		return invalidKeyType(d, arg)
 	} else {
-		is.AccountKeyFile = s.pathFromConfDir(arg)
+		is.AccountKeyFile = s.fileFromConfDir(d.Pos, arg, FileOptionalInput)
 	}
 	return nil
 }
@@ -206,16 +206,16 @@ func (is *ACMEIssuer) setExternalKey(s *blockScope, d *Directive) error {
 		return directiveError(d, "invalid value")
 	}
 	is.ExternalKeyID = d.Args[0]
-	is.ExternalKey = s.resolveSecretPath(d.Args[1])
+	is.ExternalKey = s.resolveSecretPath(d.Pos, d.Args[1], FileOptionalInput)
 	return nil
 }
 
 // resolveSecretPath makes the path of a secret's file absolute. It returns an inline secret ("data:...") unchanged.
-func (b *builder) resolveSecretPath(arg string) string {
+func (b *builder) resolveSecretPath(at Pos, arg string, use FileUse) string {
 	if strings.HasPrefix(arg, "data:") {
 		return arg
 	}
-	return b.pathFromConfDir(arg)
+	return b.fileFromConfDir(at, arg, use)
 }
 
 func (is *ACMEIssuer) setProfile(_ *blockScope, d *Directive) error {

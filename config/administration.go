@@ -96,7 +96,7 @@ func setAuditLog(s *blockScope, d *Directive) error {
 	case d.Args[0] == "" || hasVars(d.Args[0]):
 		return directiveError(d, "invalid value")
 	default:
-		log.Path = s.logPath(d.Args[0])
+		log.Path = s.logFile(d.Pos, d.Args[0])
 	}
 	s.mainConfig.AuditLogs = append(s.mainConfig.AuditLogs, log)
 	return nil

@@ -41,12 +41,12 @@ func authDirectives() []directiveSpec {
 	})
 }
 
-// confFileName returns the first argument as a file name that may contain variables. Unless it begins with a variable,
-// it is resolved relative to the main file.
+// confFileName returns the first argument as the name of a FileRequestInput, which may contain variables. Unless it begins with a
+// variable, it is resolved relative to the main file.
 func (s *blockScope) confFileName(d *Directive) Text {
 	t := d.argText(0)
 	if !s.rejectVariablePath(t.Value) && t.Value[:min(1, len(t.Value))] != "$" {
-		t.Value = s.pathFromConfDir(t.Value)
+		t.Value = s.fileFromConfDir(d.Pos, t.Value, FileRequestInput)
 	}
 	return t
 }

@@ -59,19 +59,6 @@ func (b *BGP) Announces(a netip.Addr) bool {
 	return b != nil && slices.Contains(b.Addresses, a.Unmap())
 }
 
-// passwordFiles returns the neighbors' password files. b may be nil.
-func (b *BGP) passwordFiles() (list []string) {
-	if b == nil {
-		return nil
-	}
-	for _, n := range b.Neighbors {
-		if n.PasswordFile != "" {
-			list = append(list, n.PasswordFile)
-		}
-	}
-	return list
-}
-
 func bgpDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "bgp", allowedContexts: InMain, allowedArgs: args0 | argsBlock, apply: setBGP},
@@ -314,7 +301,7 @@ func (n *BGPNeighbor) parseParam(s *blockScope, p string) (ok bool) {
 		n.Source, _ = netip.ParseAddr(value) // an invalid address is rejected below
 		return isSessionAddr(n.Source) && n.Accepts(n.Source)
 	case name == "password_file" && n.PasswordFile == "":
-		n.PasswordFile = s.pathFromConfDir(value)
+		n.PasswordFile = s.fileFromConfDir(n.Pos, value, FileNodeSecret)
 		return true
 	}
 	return false

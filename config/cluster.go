@@ -230,6 +230,6 @@ func setSecretFile(s *blockScope, d *Directive) error {
 	if d.Args[0] == "" {
 		return directiveError(d, "invalid value")
 	}
-	s.cluster.Secret = s.pathFromConfDir(d.Args[0])
+	s.cluster.Secret = s.fileFromConfDir(d.Pos, d.Args[0], FileNodeSecret)
 	return nil
 }

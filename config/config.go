@@ -36,12 +36,13 @@ type Config struct {
 	Shared *SharedConfig // nil if there is no shared_config block
 	// Own is the node's local configuration, if this Config was loaded from the cluster's shared configuration or from generated
 	// blocks; otherwise it is nil. When it is set, HTTP, Stream, Files and the diagnostics describe those.
-	Own *Config
+	Own *Config `files:"-"`
 	// IsGenerated means that the Config is from LoadGenerated, so its positions name objects instead of files.
 	IsGenerated bool
 
 	fingerprint     func() Fingerprint // nil if Own is set
 	includePatterns []string           // the includes with wildcards
+	recordedFiles   []NamedFile        // see recordFile
 	packedFiles     map[string][]byte  // contents of the shared configuration's files; see PackedFile
 	storedSecrets   map[string]string  // see StoredSecret
 	allowedSockets  *confine.Dirs      // see AllowedSockets

@@ -79,7 +79,7 @@ func mainDirectives() []directiveSpec {
 				"the node reports that it is draining but accepts connections for this long",
 		},
 		{name: "pid", allowedContexts: InMain, allowedArgs: args1, apply: func(s *blockScope, d *Directive) error {
-			s.mainConfig.PID = s.writablePathFromPrefix(d.Args[0])
+			s.mainConfig.PID = s.writableFileFromPrefix(d.Pos, d.Args[0], FileOutput)
 			return nil
 		}},
 		{name: "daemon", allowedContexts: InMain, allowedArgs: argsFlag, apply: flagSetter(func(s *blockScope) *bool { return &s.mainConfig.Daemon }),

@@ -134,7 +134,10 @@ func setDiscoveryProvider(s *blockScope, d *Directive) error {
 	}
 	s.mainConfig.Providers = append(s.mainConfig.Providers, p)
 	file := func(at *string) directiveSetter {
-		return confFileSetter(func(*blockScope) (*string, *Pos) { return at, new(Pos) })
+		return func(s *blockScope, d *Directive) error {
+			*at = s.fileFromConfDir(d.Pos, d.Args[0], FileInput)
+			return nil
+		}
 	}
 	setters := map[string]directiveSetter{
 		"address": p.setAddress, "token_file": file(&p.TokenFile), "trusted_certificate": file(&p.TrustedCertificate),
@@ -166,7 +169,7 @@ func setDiscoveryProvider(s *blockScope, d *Directive) error {
 		}
 	}
 	if p.Kind == Kubernetes && p.Address == "" {
-		p.useServiceAccount()
+		p.useServiceAccount(func(path string) string { return s.recordFile(d.Pos, path, FileInput) })
 	}
 	return p.check(s)
 }
@@ -176,21 +179,21 @@ const defaultDiscoveryTimeout = 10 * time.Second
 // InClusterProvider returns the provider of an empty "discovery kubernetes" block.
 func InClusterProvider() *DiscoveryProvider {
 	p := &DiscoveryProvider{Kind: Kubernetes, Name: string(Kubernetes), Timeout: defaultDiscoveryTimeout}
-	p.useServiceAccount()
+	p.useServiceAccount(func(path string) string { return path })
 	return p
 }
 
 // useServiceAccount fills in the in-cluster defaults from the pod's Kubernetes service account. They never apply to an
 // explicitly configured address, which would otherwise receive the pod's token.
-func (p *DiscoveryProvider) useServiceAccount() {
+func (p *DiscoveryProvider) useServiceAccount(recordFile func(path string) string) {
 	p.Address = "kubernetes.default.svc:443"
 	p.TLS = true
-	p.NamespaceFile = serviceAccountDir + "namespace"
+	p.NamespaceFile = recordFile(serviceAccountDir + "namespace")
 	if p.TokenFile == "" {
-		p.TokenFile = serviceAccountDir + "token"
+		p.TokenFile = recordFile(serviceAccountDir + "token")
 	}
 	if p.TrustedCertificate == "" {
-		p.TrustedCertificate = serviceAccountDir + "ca.crt"
+		p.TrustedCertificate = recordFile(serviceAccountDir + "ca.crt")
 	}
 }
 

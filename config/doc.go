@@ -28,7 +28,8 @@
 // "in FILE:LINE" like the errors of this package.
 //
 // Paths of included files, certificates, keys and CA files are relative to the directory of the main file. Paths of
-// logs, roots, the pid file and temporary files are relative to the prefix. This package makes both kinds absolute.
+// logs, roots, the pid file and temporary files are relative to the prefix. This package makes both kinds absolute. It records each file
+// with its use (namedfile.go), and [Config.NamedFiles] lists those that the finished model still holds (pathwalk.go).
 //
 // The package does no I/O except for reading files through Options.
 package config

@@ -120,7 +120,7 @@ func (s *blockScope) addGeoIP(d *Directive, g *GeoIP) error {
 	if strings.HasSuffix(d.Args[0], ".dat") {
 		return d.Pos.Errorf(`GeoIP database "%s" is in the discontinued .dat format, use an .mmdb database instead`, d.Args[0])
 	}
-	g.File = s.pathFromConfDir(d.Args[0])
+	g.File = s.fileFromConfDir(d.Pos, d.Args[0], FileInput)
 	s.httpBlock.Databases = append(s.httpBlock.Databases, g)
 	return nil
 }

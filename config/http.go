@@ -5,7 +5,7 @@ type HTTP struct {
 	Pos Pos
 	Settings
 	ProtocolSettings
-	ServerSettings
+	ServerSettings `files:"-"` // they take effect only in the servers that inherit them
 	GeoIPSettings
 	KeyvalSettings
 

@@ -66,7 +66,7 @@ func setKeyvalZone(s *blockScope, d *Directive) error {
 				return d.Pos.Errorf(`zone "%s" is too small`, a)
 			}
 		case name == "state" && v != "":
-			z.State = s.writablePathFromPrefix(v)
+			z.State = s.writableFileFromPrefix(d.Pos, v, FileOutput)
 		case name == "timeout" && hasValue:
 			z.Timeout, ok = parseTime(v, true)
 			ok = ok && z.Timeout > 0

@@ -88,7 +88,8 @@ func Load(opts Options) (*Config, error) {
 	p := &parser{opts: o, includeBaseDir: cfg.ConfPrefix, lookalikeChars: map[Pos]*lookalikeChar{}}
 	tree := append(p.parseGlobals(o.Globals), p.parseFile(o.File, Pos{}, 0)...)
 	b := p.newBuilder(cfg)
-	cfg.ErrorLogs = []ErrorLog{{Path: o.ErrorLog, Level: "error"}}
+	o.AccessLog = b.recordFile(Pos{}, o.AccessLog, FileLog)
+	cfg.ErrorLogs = []ErrorLog{{Path: b.recordFile(Pos{}, o.ErrorLog, FileLog), Level: "error"}}
 	if o.ErrorLog == "stderr" {
 		cfg.ErrorLogs = []ErrorLog{{Stderr: true, Level: "error"}}
 	}

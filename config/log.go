@@ -107,7 +107,7 @@ func setErrorLog(s *blockScope, d *Directive) error {
 		}
 		e.Syslog = sys
 	default:
-		e.Path = s.logPath(target)
+		e.Path = s.logFile(d.Pos, target)
 	}
 	levels := d.Args[1:]
 	if i := slices.Index(levels, "json"); i >= 0 {
@@ -301,7 +301,7 @@ func setAccessLog(s *blockScope, d *Directive) error {
 	} else {
 		a.Path = d.argText(0)
 		if !s.rejectVariablePath(a.Path.Value) && !strings.HasPrefix(a.Path.Value, "$") {
-			a.Path.Value = s.logPath(a.Path.Value)
+			a.Path.Value = s.logFile(d.Pos, a.Path.Value)
 		}
 	}
 	if len(d.Args) == 1 && !s.hasLogFormat(a.Format) { // access_log needs a format name in a stream block, which has no default format

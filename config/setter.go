@@ -163,7 +163,7 @@ func wordListSetter(at func(*blockScope) *[]string) directiveSetter {
 	}
 }
 
-// confFileSetter returns a setter for the path of a certificate, key or similar file. It also stores the position, for later
+// confFileSetter returns a setter for a FileOptionalInput, such as a list of CAs. It also stores the position, for later
 // errors.
 func confFileSetter(at func(*blockScope) (*string, *Pos)) directiveSetter {
 	return func(s *blockScope, d *Directive) error {
@@ -171,7 +171,7 @@ func confFileSetter(at func(*blockScope) (*string, *Pos)) directiveSetter {
 		*pos = d.Pos
 		*name = d.Args[0]
 		if *name != "" {
-			*name = s.pathFromConfDir(d.Args[0])
+			*name = s.fileFromConfDir(d.Pos, d.Args[0], FileOptionalInput)
 		}
 		return nil
 	}
@@ -179,7 +179,7 @@ func confFileSetter(at func(*blockScope) (*string, *Pos)) directiveSetter {
 
 // pathFromConfDir resolves the name of a file that weir reads, relative to the directory of the main file. Every directive
 // must pass its file names through pathFromConfDir or writablePathFromPrefix, which restrict the paths that the cluster's shared
-// configuration can access.
+// configuration can access. Only directories use them directly; files use the wrappers in namedfile.go, which also record them.
 func (b *builder) pathFromConfDir(name string) string {
 	if b.opts.sharedConfigLoader != nil {
 		return b.sharedFilePath(name)
@@ -194,20 +194,12 @@ func (b *builder) writablePathFromPrefix(name string) string {
 	return path
 }
 
-// logPath is like writablePathFromPrefix for a log, which may also be a standard stream.
-func (b *builder) logPath(name string) string {
-	if isLogDevice(name) {
-		return name
-	}
-	return b.writablePathFromPrefix(name)
-}
-
 // confPathText returns the first argument as a path that may contain variables. A literal path is resolved relative to
 // the main file.
 func (s *blockScope) confPathText(d *Directive) Text {
 	t := d.argText(0)
 	if t.Value != "" && !strings.HasPrefix(t.Value, "data:") && !s.rejectVariablePath(t.Value) && !hasVars(t.Value) {
-		t.Value = s.pathFromConfDir(t.Value)
+		t.Value = s.fileFromConfDir(d.Pos, t.Value, FileInput)
 	}
 	return t
 }

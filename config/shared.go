@@ -114,7 +114,7 @@ func (s *blockScope) completeSharedConfig() error {
 	if s.errorCount > 0 {
 		return nil
 	}
-	protected := append([]string{cfg.Data, cfg.Cluster.Secret}, cfg.BGP.passwordFiles()...)
+	protected := append([]string{cfg.Data}, cfg.recordedPaths(FileNodeSecret)...)
 	readable := slices.Clone(c.Read)
 	if c.LocalDir != "" {
 		readable = append(readable, c.LocalDir)
@@ -141,9 +141,7 @@ func (c *SharedConfig) checkWriteDirs(cfg *Config, protected []string) error {
 			trusted = append(trusted, f.Name)
 		}
 	}
-	for _, v := range cfg.Cluster.Addresses {
-		trusted = append(trusted, v.Run)
-	}
+	trusted = append(trusted, cfg.recordedPaths(FileProgram)...)
 	for _, dir := range c.Write {
 		for _, path := range trusted {
 			if path != "" && confine.Contains(dir, path) {

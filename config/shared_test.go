@@ -148,7 +148,7 @@ func TestDirectivesResolvePathsThroughConfinement(t *testing.T) {
 		got := len(direct.FindAll(text, -1))
 		want := map[string]int{"setter.go": 2, "static.go": 1}[name]
 		if got != want && !strings.HasSuffix(name, "_test.go") {
-			t.Errorf("%s resolves %d file names directly, want %d; use confPath or prefixPath", name, got, want)
+			t.Errorf("%s resolves %d file names directly, want %d; use fileFromConfDir or writableFileFromPrefix", name, got, want)
 		}
 	}
 }

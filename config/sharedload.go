@@ -93,6 +93,7 @@ func newConfinedParser(own *Config, localOpts *Options, permissions *SharedConfi
 		Own:         own,
 		packedFiles: v.packedFiles,
 
+		recordedFiles:  slices.Clone(own.recordedFiles), // for the main context and the default access log
 		storedSecrets:  map[string]string{},
 		allowedSockets: permissions.Connectable,
 	}

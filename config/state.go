@@ -10,7 +10,7 @@ import (
 // setStateFile loads the servers that runtime changes saved to a state file. A missing file counts as empty.
 func setStateFile(s *blockScope, d *Directive) error {
 	u := s.upstream
-	u.State = s.writablePathFromPrefix(d.Args[0])
+	u.State = s.writableFileFromPrefix(d.Pos, d.Args[0], FileInput)
 	u.StatePos = d.Pos
 	if other := findDeclared[Upstream](s.builder, s.httpBlock, "state", u.State); other != nil {
 		return d.Pos.Errorf(`state file "%s" is already used by upstream "%s"`, u.State, other.Name)
@@ -19,7 +19,7 @@ func setStateFile(s *blockScope, d *Directive) error {
 	if v := opts.sharedConfigLoader; v != nil { // read an upstream's state file from this node's disk, even when loading the cluster's shared configuration
 		opts = v.localConfigOpts
 		if !v.permissions.Writable.Allows(u.State) {
-			return nil // no second error: writablePathFromPrefix has already reported the forbidden path
+			return nil // no second error: writableFileFromPrefix has already reported the forbidden path
 		}
 	}
 	p := &parser{opts: opts, includeBaseDir: s.cfg.ConfPrefix, lookalikeChars: s.lookalikeChars, includeForbiddenIn: "a state file"}

@@ -262,7 +262,7 @@ func setStickyKey(s *blockScope, d *Directive) error {
 	if d.Args[0] == "" {
 		return directiveError(d, "invalid value")
 	}
-	s.httpBlock.StickyKeys = append(s.httpBlock.StickyKeys, StickyKey{Pos: d.Pos, File: s.pathFromConfDir(d.Args[0])})
+	s.httpBlock.StickyKeys = append(s.httpBlock.StickyKeys, StickyKey{Pos: d.Pos, File: s.fileFromConfDir(d.Pos, d.Args[0], FileInput)})
 	return nil
 }
 

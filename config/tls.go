@@ -148,7 +148,7 @@ func tlsDirectives() []directiveSpec {
 			secret:          keyFileFrom(0),
 			apply: func(s *blockScope, d *Directive) error {
 				s.serverSettings.TLS.Pos.SessionTicketKeys = d.Pos
-				appendOverridingInherited(s, d.Name, &s.serverSettings.TLS.SessionTicketKeys, s.pathFromConfDir(d.Args[0]))
+				appendOverridingInherited(s, d.Name, &s.serverSettings.TLS.SessionTicketKeys, s.fileFromConfDir(d.Pos, d.Args[0], FileInput))
 				return nil
 			},
 			nginxDifference: "the key file format is the same, but weir and nginx cannot decrypt each other's session tickets",

@@ -117,7 +117,7 @@ func (v *VirtualIP) parseParam(s *blockScope, p string) (ok bool) {
 		v.Gateway, err = netip.ParseAddr(value)
 		return err == nil && v.Gateway.Is4() == v.Addr().Is4()
 	case name == "run" && v.Run == "":
-		v.Run = s.pathFromConfDir(value)
+		v.Run = s.fileFromConfDir(v.Pos, value, FileProgram)
 		return true
 	case name == "mode" && !v.Cloud:
 		v.Cloud = value == "cloud"

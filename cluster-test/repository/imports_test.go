@@ -28,7 +28,7 @@ func packageLayers() [][]string {
 			"node/capability", "node/fdpass", "node/pidfile",
 		},
 		{
-			"config/reference", "consensus/state", "discovery", "discovery/kube", "discovery/zone", "gossip", "internal/configfiles",
+			"config/reference", "consensus/state", "discovery", "discovery/kube", "discovery/zone", "gossip", "internal/configblocks",
 			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
 			"lb/sticky", "lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
 			"node/bgp", "node/bundle", "node/feature/acme/acmedns", "node/transport", "node/vip",

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/configfiles"
+	"github.com/weir-lb/weir/internal/configblocks"
 	"github.com/weir-lb/weir/lb/tlsconfig"
 )
 
@@ -23,11 +23,7 @@ const emptyGeoIPDatabase = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00
 // omitNodeFiles changes cfg so that it needs no file that only the nodes have.
 func (c *checker) omitNodeFiles(cfg *config.Config) {
 	c.replaceRequiredFiles(cfg)
-	for _, in := range configfiles.Inputs(cfg) {
-		if in.IsOptional && c.lacks(cfg, *in.Path, in.Pos) {
-			*in.Path = ""
-		}
-	}
+	cfg.ClearOptionalFiles(func(f config.NamedFile) bool { return c.lacks(cfg, f.Path, f.Pos) })
 }
 
 // replaceRequiredFiles substitutes the missing files that a setting cannot do without, or removes what needs them.
@@ -55,7 +51,7 @@ func (c *checker) replaceRequiredFiles(cfg *config.Config) {
 		}
 		h.StickyKeys = slices.DeleteFunc(h.StickyKeys, func(k config.StickyKey) bool { return c.lacks(cfg, k.File, k.Pos) })
 	}
-	for _, s := range configfiles.AllSettings(cfg) {
+	for _, s := range configblocks.AllSettings(cfg) {
 		c.replaceUpstreamTLSFiles(cfg, &s.ProxySettings.TLS)
 		c.replaceUpstreamTLSFiles(cfg, &s.GRPCSettings.TLS)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
-	"github.com/weir-lb/weir/internal/configfiles"
+	"github.com/weir-lb/weir/internal/configblocks"
 	"github.com/weir-lb/weir/internal/suggest"
 )
 
@@ -32,7 +32,7 @@ func (c *checker) listResources(cfg *config.Config) {
 			}
 		}
 	}
-	for _, s := range configfiles.AllSettings(cfg) {
+	for _, s := range configblocks.AllSettings(cfg) {
 		for _, l := range s.AccessLogs {
 			c.listLog(l.Path.Value, l.Syslog, l.Pos)
 		}

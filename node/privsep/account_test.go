@@ -67,10 +67,10 @@ func TestCheckUserWarns(t *testing.T) {
 	}
 	cfg.User = "nobody"
 	cfg.Group = "nobody"
-	server := newServer()
+	server := &config.Server{Settings: new(config.Settings), ServerSettings: new(config.ServerSettings)}
 	server.TLS.CertificateKeys = []config.Text{{Value: key, Pos: config.Pos{File: "f", Line: 7}}}
 	state := &config.Upstream{State: "/state", StatePos: config.Pos{File: "f", Line: 9}}
-	cfg.HTTP = &config.HTTP{ProtocolSettings: emptyProtocols(), Servers: []*config.Server{server}, Upstreams: []*config.Upstream{state}}
+	cfg.HTTP = &config.HTTP{Servers: []*config.Server{server}, Upstreams: []*config.Upstream{state}}
 	open := filepath.Join(dir, "open.conf")
 	if err := errors.Join(os.WriteFile(open, nil, 0o600), os.Chmod(open, 0o666)); err != nil {
 		t.Fatal(err)

@@ -177,7 +177,7 @@ func (c *Client) requestConfiguredResource(localErr error, buildRequest func(*pr
 // names. It returns localErr if none does.
 func (c *Client) requestConfiguredFile(localErr error, op uint32, name string) ([]byte, *os.File, error) {
 	return c.requestConfiguredResource(localErr, func(inv *privilegedResources) (privRequest, bool) {
-		item, named := inv.fileIndex[fileAccessKey{name, op == opOpenLog}]
+		item, named := inv.fileIndex[configuredFile{path: name, forWriting: op == opOpenLog}]
 		return privRequest{Op: op, Item: item}, named
 	})
 }

@@ -2,69 +2,27 @@ package privsep
 
 import (
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/internal/configfiles"
+	"github.com/weir-lb/weir/internal/configblocks"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/node/pidfile"
 )
 
-// configuredFile is a file that a configuration names.
+// configuredFile is a file that a configuration names, and its access mode.
 type configuredFile struct {
 	path       string
-	pos        config.Pos
 	forWriting bool // the file is opened for writing, not reading
 }
 
-// configuredFiles returns the files that are opened when cfg is loaded or logs are reopened. It omits names with variables,
-// which are opened per request.
-func configuredFiles(cfg *config.Config) []configuredFile {
-	uses := errorLogFiles(cfg.ErrorLogs)
-	for _, l := range cfg.AuditLogs {
-		uses = append(uses, configuredFile{l.Path, l.Pos, true})
-	}
-	for _, s := range configfiles.AllSettings(cfg) {
-		uses = append(uses, errorLogFiles(s.ErrorLogs)...)
-		for _, l := range s.AccessLogs {
-			uses = append(uses, configuredFile{l.Path.Value, l.Pos, true})
-		}
-	}
-	for _, in := range configfiles.Inputs(cfg) {
-		uses = append(uses, configuredFile{*in.Path, in.Pos, false})
-	}
-	uses = slices.DeleteFunc(uses, func(u configuredFile) bool { return !isLiteralFilePath(u.path) })
-	// Remove duplicates: an inherited setting names the same file in every block.
-	seen := map[configuredFile]bool{}
-	return slices.DeleteFunc(uses, func(u configuredFile) bool {
-		known := seen[configuredFile{path: u.path, forWriting: u.forWriting}]
-		seen[configuredFile{path: u.path, forWriting: u.forWriting}] = true
-		return known
-	})
-}
-
-// isLiteralFilePath reports whether path is a literal file name: not empty, without variables, and neither inline data nor an
-// engine key.
-func isLiteralFilePath(path string) bool {
-	return filepath.IsAbs(path) && !strings.Contains(path, "$")
-}
-
-func errorLogFiles(list []config.ErrorLog) []configuredFile {
-	var uses []configuredFile
-	for _, l := range list {
-		uses = append(uses, configuredFile{l.Path, l.Pos, true})
-	}
-	return uses
-}
-
 // BlockSettings holds the inherited settings of one block.
-type BlockSettings configfiles.BlockSettings
+type BlockSettings configblocks.BlockSettings
 
 // AllSettings returns the settings of every block. Blocks that share their settings may have one element.
 func AllSettings(cfg *config.Config) (list []BlockSettings) {
-	for _, s := range configfiles.AllSettings(cfg) {
+	for _, s := range configblocks.AllSettings(cfg) {
 		list = append(list, BlockSettings(s))
 	}
 	return list
@@ -73,7 +31,7 @@ func AllSettings(cfg *config.Config) (list []BlockSettings) {
 // TempPaths returns the directories for temporary files.
 func TempPaths(cfg *config.Config) []string {
 	var list []string
-	for _, s := range configfiles.AllSettings(cfg) {
+	for _, s := range configblocks.AllSettings(cfg) {
 		for _, path := range []string{s.ClientBodyTempPath.Path, s.ProxySettings.TempPath.Path} {
 			if !slices.Contains(list, path) {
 				list = append(list, path)
@@ -94,7 +52,7 @@ func TempPaths(cfg *config.Config) []string {
 // process build it from the same text, so requests can refer to items by index.
 type privilegedResources struct {
 	files         []configuredFile
-	fileIndex     map[fileAccessKey]uint32 // position of each file in files
+	fileIndex     map[configuredFile]uint32 // position of each file in files
 	listens       []config.Listen
 	pidFile       string
 	maxOpenFiles  int64 // descriptor limit derived from worker_rlimit_nofile
@@ -105,15 +63,9 @@ type privilegedResources struct {
 	sharedConfig  *config.SharedConfig // the shared_config block, which limits the files and ports that the cluster-wide configuration may use; may be nil
 }
 
-// fileAccessKey is a file and its access mode.
-type fileAccessKey struct {
-	path       string
-	forWriting bool
-}
-
 func listPrivilegedResources(cfg *config.Config) *privilegedResources {
 	inv := &privilegedResources{
-		files: configuredFiles(cfg), fileIndex: map[fileAccessKey]uint32{}, pidFile: cfg.PID,
+		fileIndex: map[configuredFile]uint32{}, pidFile: cfg.PID,
 		maxOpenFiles: totalOpenFileLimit(&cfg.Main), errorLogs: cfg.ErrorLogs, sharedConfig: cfg.Shared,
 		loopbackAddrs: cfg.LoopbackAddrs(), bgp: cfg.BGP,
 	}
@@ -126,8 +78,13 @@ func listPrivilegedResources(cfg *config.Config) *privilegedResources {
 	for _, l := range cfg.APIListens {
 		inv.listens = append(inv.listens, config.Listen{Addr: l.Addr})
 	}
-	for i, u := range inv.files {
-		inv.fileIndex[fileAccessKey{u.path, u.forWriting}] = uint32(i)
+	for _, f := range cfg.NamedFiles() {
+		switch f.Use {
+		case config.FileInput, config.FileOptionalInput:
+			inv.addFile(configuredFile{path: f.Path})
+		case config.FileLog:
+			inv.addFile(configuredFile{path: f.Path, forWriting: true})
+		}
 	}
 	for _, h := range cfg.HTTPAndStreamBlocks() {
 		for _, s := range h.Servers {
@@ -135,6 +92,15 @@ func listPrivilegedResources(cfg *config.Config) *privilegedResources {
 		}
 	}
 	return inv
+}
+
+// addFile adds a file once. It omits a name with variables, which is opened per request.
+func (inv *privilegedResources) addFile(f configuredFile) {
+	if _, known := inv.fileIndex[f]; known || strings.Contains(f.path, "$") {
+		return
+	}
+	inv.fileIndex[f] = uint32(len(inv.files))
+	inv.files = append(inv.files, f)
 }
 
 // findListen returns the index of a socket's listen directive.

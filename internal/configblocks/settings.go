@@ -1,4 +1,5 @@
-package configfiles
+// Package configblocks lists the settings of all blocks of a configuration.
+package configblocks
 
 import (
 	"slices"
