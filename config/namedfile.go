@@ -1,6 +1,7 @@
 package config
 
 import (
+	"reflect"
 	"strings"
 	"unsafe"
 )
@@ -33,7 +34,7 @@ type NamedFile struct {
 // Each call walks the whole model.
 func (c *Config) NamedFiles() (list []NamedFile) {
 	isUsed := make([]bool, len(c.recordedFiles))
-	c.visitFileSettings(func(index int, _ *string) { isUsed[index] = true })
+	c.visitFileSettings(func(index int, _ reflect.Value) { isUsed[index] = true })
 	for i, f := range c.recordedFiles {
 		if isUsed[i] {
 			list = append(list, f)
@@ -45,9 +46,9 @@ func (c *Config) NamedFiles() (list []NamedFile) {
 // ClearOptionalFiles clears each setting that names a FileOptionalInput for which isMissing returns true. It is for checking a
 // configuration on a machine that lacks the files; c must not be in use.
 func (c *Config) ClearOptionalFiles(isMissing func(NamedFile) bool) {
-	c.visitFileSettings(func(index int, setting *string) {
+	c.visitFileSettings(func(index int, setting reflect.Value) {
 		if f := c.recordedFiles[index]; f.Use == FileOptionalInput && isMissing(f) {
-			*setting = ""
+			setting.SetString("")
 		}
 	})
 }
@@ -89,14 +90,14 @@ func (c *Config) recordedPaths(use FileUse) (paths []string) {
 }
 
 // visitFileSettings calls visit for each string in the model that recordFile has returned, with its index in c.recordedFiles.
-func (c *Config) visitFileSettings(visit func(index int, setting *string)) {
+func (c *Config) visitFileSettings(visit func(index int, setting reflect.Value)) {
 	indexByAddress := make(map[*byte]int, len(c.recordedFiles))
 	for i, f := range c.recordedFiles {
 		indexByAddress[unsafe.StringData(f.Path)] = i
 	}
-	visitPaths(c, func(path *string) {
-		i, found := indexByAddress[unsafe.StringData(*path)]
-		if found && *path == c.recordedFiles[i].Path { // its directory may have the same address
+	visitPaths(c, func(path reflect.Value) {
+		i, found := indexByAddress[unsafe.StringData(path.String())]
+		if found && path.String() == c.recordedFiles[i].Path { // its directory may have the same address
 			visit(i, path)
 		}
 	})
