@@ -149,7 +149,7 @@ type Consensus struct {
 	admissionChecked     chan struct{} // closed once this node has asked the others whether the cluster accepts it
 	markAdmissionChecked func()
 
-	proposeMu               sync.RWMutex              // read-locked to propose a command; write-locked if the command has a precondition
+	proposeMu               task.SlowRWMutex          // read-locked to propose a command; write-locked if the command has a precondition
 	lastFollowed            atomic.Pointer[time.Time] // when this node last was caught up with the leader
 	lastExcused             atomic.Pointer[time.Time] // when a later check last failed during congestion, or nil
 	leavingNodes            leavingNodes

@@ -29,7 +29,7 @@ func (n *Node) openControl() (err error) {
 		return nil
 	}
 	if dir := n.clusterResources.DataDir; dir != "" && !controlSocketBesidePIDFile(n.cfg) {
-		n.controlSocket, err = n.openControlSocket(control.Options{Path: control.SocketPath(dir)})
+		n.controlSocket, err = n.openControlSocket(control.Options{Host: n.opts.Host, Path: control.SocketPath(dir)})
 		if !durable.IsDiskError(err) {
 			return err
 		}
@@ -48,7 +48,7 @@ func (n *Node) openControl() (err error) {
 
 // openSocketBesidePIDFile opens n.socketBesidePIDFile, on which root and the user of this process have the given role.
 func (n *Node) openSocketBesidePIDFile(ownerRole admin.Role) (err error) {
-	o := control.Options{Path: pidfile.ControlSocketPath(n.pidFile), OwnerRole: ownerRole}
+	o := control.Options{Host: n.opts.Host, Path: pidfile.ControlSocketPath(n.pidFile), OwnerRole: ownerRole}
 	if !n.opts.Host.IsSimulated() { // a simulated node has no privileged process, and shares the path with no other process
 		o.Listener, err = n.listenBesidePIDFile()
 		if err != nil {
@@ -72,7 +72,6 @@ func (n *Node) listenBesidePIDFile() (*net.UnixListener, error) {
 
 // openControlSocket opens a control socket for this node, on the path or the listener of o.
 func (n *Node) openControlSocket(o control.Options) (*control.Socket, error) {
-	o.Host = n.opts.Host
 	o.Table = n.admin.Table
 	o.Tasks = n.tasks
 	o.Audit = n.admin.Env.Audit

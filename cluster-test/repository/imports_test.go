@@ -12,10 +12,10 @@ func packageLayers() [][]string {
 	return [][]string{
 		{"internal/retry"},
 		{
-			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/memo", "internal/task", "internal/testtier",
+			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
-		{"internal/host"},
+		{"internal/host", "internal/memo"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile", "internal/outcome", "internal/runas",
 			"internal/roll", "internal/suggest",

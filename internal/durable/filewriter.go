@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 const (
@@ -120,12 +122,13 @@ func (w *fileWriter) endBackoff() {
 
 // run writes until nothing is unsaved.
 func (w *fileWriter) run() {
-	delay := minRetryDelay
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
+	delay := backoff.Min
 	for a := w.beginAttempt(); a != nil; a = w.beginAttempt() {
 		a.err = w.write(a)
 		isFirstFailure := w.endAttempt(a)
 		if a.err == nil || a.isDropped.Load() {
-			delay = minRetryDelay
+			delay = backoff.Min
 			continue
 		}
 		if isFirstFailure && w.onFailure != nil {
@@ -135,7 +138,7 @@ func (w *fileWriter) run() {
 		case <-w.wake:
 		case <-time.After(delay):
 		}
-		delay = min(2*delay, maxRetryDelay)
+		delay = backoff.Next(delay)
 	}
 }
 

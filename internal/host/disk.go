@@ -4,7 +4,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 )
 
 // DiskOp is a kind of file operation. The kinds differ in the faults that affect them.
@@ -33,17 +32,9 @@ func (h Host) accessDisk(op DiskOp, call, path string) error {
 	return nil
 }
 
-// FreeSpace returns the available bytes on the file system of dir. Like statfs, it does not wait for the disk. A Machine may have
-// a method of the same name to replace it.
+// FreeSpace returns the available bytes on the file system of dir. Like statfs, it does not wait for the disk.
 func (h Host) FreeSpace(dir string) (uint64, error) {
-	if m, ok := h.simulated.(interface{ FreeSpace(string) (uint64, error) }); ok {
-		return m.FreeSpace(dir)
-	}
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(dir, &s); err != nil {
-		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	return s.Bavail * uint64(s.Bsize), nil
+	return h.Machine().FreeSpace(dir)
 }
 
 // Open is like os.Open.

@@ -28,6 +28,8 @@ type Machine interface {
 	RunHook(ctx context.Context, command hook.Command) (output string, err error)
 	// AccessDisk precedes each operation on a file. The operation waits for it, and fails with its error.
 	AccessDisk(op DiskOp, path string) error
+	// FreeSpace returns the available bytes on the file system of dir.
+	FreeSpace(dir string) (uint64, error)
 	// Poll takes ownership of a non-blocking descriptor, on which goroutines can then wait.
 	Poll(fd int, name string) Descriptor
 }

@@ -2,8 +2,10 @@ package host
 
 import (
 	"context"
+	"io/fs"
 	"net"
 	"os"
+	"syscall"
 
 	"github.com/weir-lb/weir/internal/hook"
 )
@@ -34,3 +36,11 @@ func (realMachine) RunHook(ctx context.Context, command hook.Command) (string, e
 func (realMachine) AccessDisk(DiskOp, string) error { return nil }
 
 func (realMachine) Poll(fd int, name string) Descriptor { return os.NewFile(uintptr(fd), name) }
+
+func (realMachine) FreeSpace(dir string) (uint64, error) {
+	var s syscall.Statfs_t
+	if err := syscall.Statfs(dir, &s); err != nil {
+		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+	}
+	return s.Bavail * uint64(s.Bsize), nil
+}

@@ -2,13 +2,14 @@
 package memo
 
 import (
-	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // Value holds the latest result. The zero value is empty. It is safe for concurrent use.
 type Value[T any] struct {
-	mu         sync.Mutex // held while computing, so that concurrent callers share the result
+	mu         task.SlowMutex // held while computing, so that concurrent callers share the result
 	value      T
 	computedAt time.Time
 }

@@ -35,3 +35,28 @@ func (m *SlowMutex) Unlock() {
 		panic("unlock of an unlocked SlowMutex")
 	}
 }
+
+// SlowRWMutex is to sync.RWMutex what SlowMutex is to sync.Mutex.
+type SlowRWMutex struct {
+	writer  SlowMutex
+	readers sync.WaitGroup
+}
+
+// RLock waits for the writers that came earlier, and locks m for reading.
+func (m *SlowRWMutex) RLock() {
+	m.writer.Lock()
+	defer m.writer.Unlock()
+	m.readers.Add(1)
+}
+
+// RUnlock undoes RLock.
+func (m *SlowRWMutex) RUnlock() { m.readers.Done() }
+
+// Lock waits until m is free, and locks it for writing.
+func (m *SlowRWMutex) Lock() {
+	m.writer.Lock()
+	m.readers.Wait()
+}
+
+// Unlock undoes Lock.
+func (m *SlowRWMutex) Unlock() { m.writer.Unlock() }

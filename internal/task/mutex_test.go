@@ -28,3 +28,20 @@ func TestSlowMutexExcludesWhileFakeTimePasses(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowRWMutexIsSharedOnlyByReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu SlowRWMutex
+		start := time.Now()
+		for range 2 {
+			mu.RLock()
+			time.AfterFunc(time.Second, mu.RUnlock)
+		}
+		mu.Lock()
+		time.AfterFunc(time.Second, mu.Unlock)
+		mu.RLock()
+		if elapsed := time.Since(start); elapsed != 2*time.Second {
+			t.Errorf("two readers and a writer took %v, want 2s", elapsed)
+		}
+	})
+}

@@ -48,7 +48,7 @@ type Cluster struct {
 	memberIndex        atomic.Pointer[memberIndex]
 	joinAddrs          atomic.Pointer[[]netip.AddrPort]
 	selfMeta           atomic.Pointer[gossip.NodeMeta] // this node's gossip metadata
-	metaMu             sync.Mutex                      // serializes updates of selfMeta
+	metaMu             task.SlowMutex                  // serializes updates of selfMeta
 	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
 	vipHandover        vip.Handover                    // for the next vipAgent
 	newCallers         memo.Value[int]

@@ -79,7 +79,7 @@ func selectListenAddr(conf *config.Cluster, local []netip.Prefix, seeds []netip.
 
 // interfaceAddrs returns the addresses of the host's network interfaces, except those that weir has added.
 func interfaceAddrs(h host.Host) (list []netip.Prefix, err error) {
-	leased := vip.LeasedAddrs()
+	leased := vip.LeasedAddrsOn(h)
 	addrs, err := h.InterfaceAddrs()
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && !slices.Contains(leased, p.Addr()) {

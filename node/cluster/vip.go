@@ -54,7 +54,7 @@ func GatewayWarnings(conf *config.Cluster) []string {
 
 // GatewayWarningsOn returns a warning for each virtual IP without a gateway, unless the cluster has only this node.
 func GatewayWarningsOn(h host.Host, conf *config.Cluster) (list []string) {
-	if conf.Expect <= 1 && joinsOnlyItself(conf) {
+	if conf.Expect <= 1 && joinsOnlyItself(h, conf) {
 		return nil
 	}
 	for i := range conf.Addresses {
@@ -67,7 +67,7 @@ func GatewayWarningsOn(h host.Host, conf *config.Cluster) (list []string) {
 }
 
 // joinsOnlyItself reports whether a cluster block names no other node, like the one that "weir cluster init" writes.
-func joinsOnlyItself(conf *config.Cluster) bool {
+func joinsOnlyItself(h host.Host, conf *config.Cluster) bool {
 	if len(conf.Join) != 1 {
 		return len(conf.Join) == 0
 	}
@@ -75,7 +75,7 @@ func joinsOnlyItself(conf *config.Cluster) bool {
 	if err != nil {
 		return false
 	}
-	listen, err := ListenAddr(conf)
+	listen, err := ListenAddrOn(h, conf)
 	return err == nil && listen == netip.AddrPortFrom(addr, conf.Join[0].Port)
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/history"
@@ -28,7 +29,7 @@ type observer struct {
 	lastPacketLoss      time.Time
 	clockSkewSince      time.Time // when a health query first found the current clock skew
 
-	outOfSyncQueryMu     sync.Mutex
+	outOfSyncQueryMu     task.SlowMutex
 	lastOutOfSyncQueryAt time.Time
 	outOfSyncReasons     map[string]string // why each node was out of sync at the last probe, by node ID
 }

@@ -23,7 +23,6 @@ import (
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errno"
-	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -142,9 +141,9 @@ func (j *Join) savedClaim() string {
 
 func (j *Join) saveClaim() (string, error) {
 	claim := cmp.Or(j.savedClaim(), rand.Text())
-	err := durable.MkdirAll(host.Host{}, j.Config.Data, 0o700)
+	err := durable.MkdirAll(j.host, j.Config.Data, 0o700)
 	if err == nil {
-		err = durable.WriteFile(host.Host{}, j.claimPath(), []byte(j.token.ID()+" "+claim+"\n"), 0o600)
+		err = durable.WriteFile(j.host, j.claimPath(), []byte(j.token.ID()+" "+claim+"\n"), 0o600)
 	}
 	if err != nil {
 		return "", fmt.Errorf("cannot write to the data directory %q (%w); the token was not used", j.Config.Data, errno.Of(err))
@@ -163,7 +162,7 @@ func (j *Join) checkMachine() error {
 	}
 	if j.createsSecret {
 		path := j.Config.Cluster.Secret
-		if err := durable.CheckWritable(host.Host{}, filepath.Dir(path)); err != nil {
+		if err := durable.CheckWritable(j.host, filepath.Dir(path)); err != nil {
 			return fmt.Errorf("cannot create %q (%w)", path, errno.Of(err))
 		}
 	}

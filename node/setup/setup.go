@@ -128,7 +128,7 @@ func prepareFileChanges(o config.Options, t *Token, node NodeOptions) (*PendingF
 	if err := p.render(); err != nil {
 		return nil, err
 	}
-	p.Listen, err = cluster.ListenAddr(p.Config.Cluster)
+	p.Listen, err = cluster.ListenAddrOn(p.host, p.Config.Cluster)
 	if err != nil {
 		return nil, fmt.Errorf("%w, by passing --listen ADDRESS", stripFileAndLine(err))
 	}
@@ -171,7 +171,7 @@ func errOtherCluster(c *config.Cluster) error {
 // checkNodeOptions returns the address in the file's cluster block, or an error if node contradicts that block.
 func (p *PendingFileChanges) checkNodeOptions(node NodeOptions) (netip.AddrPort, error) {
 	c := p.before.Cluster
-	listen, err := cluster.ListenAddr(c)
+	listen, err := cluster.ListenAddrOn(p.host, c)
 	if err != nil {
 		return listen, err
 	}
@@ -296,16 +296,16 @@ func (p *PendingFileChanges) Apply() error {
 // createFiles creates the files that the cluster block needs.
 func (p *PendingFileChanges) createFiles() error {
 	if p.createsSecret {
-		if err := durable.WriteFile(host.Host{}, p.Config.Cluster.Secret, p.secret.Format(), 0o600); err != nil {
+		if err := durable.WriteFile(p.host, p.Config.Cluster.Secret, p.secret.Format(), 0o600); err != nil {
 			return fmt.Errorf("cannot create %q (%w)", p.Config.Cluster.Secret, errno.Of(err))
 		}
 	}
 	if !p.bootstraps {
 		return nil
 	}
-	err := durable.MkdirAll(host.Host{}, p.Config.Data, 0o700)
+	err := durable.MkdirAll(p.host, p.Config.Data, 0o700)
 	if err == nil {
-		err = durable.WriteFile(host.Host{}, p.bootstrapFile(), nil, 0o600)
+		err = durable.WriteFile(p.host, p.bootstrapFile(), nil, 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot create %q (%w)", p.bootstrapFile(), errno.Of(err))

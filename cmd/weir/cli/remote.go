@@ -92,7 +92,7 @@ func (o *commandOptions) newRemote(p *Program, name string) (*control.Remote, er
 	if o.needsLocalNode(name) {
 		return nil, needsLocalNodeError(name, o.remote.servers != nil)
 	}
-	options := control.RemoteOptions{URLs: splitList(valuesOrEnv(o.remote.servers, serverEnvVar)), UserAgent: "weir/" + p.Version}
+	options := control.RemoteOptions{URLs: splitList(valuesOrEnv(o.remote.servers, serverEnvVar)), UserAgent: "weir/" + p.Version, Host: p.Host}
 	var err error
 	options.Token, err = o.remote.token()
 	if err == nil {
