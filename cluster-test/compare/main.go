@@ -28,7 +28,7 @@ const usage = `usage: compare
   WEIR=file  the weir binary (bin/weir)`
 
 // paramsDir holds the packages' fastcgi_params and similar files.
-const paramsDir = "cmd/package/linux/params"
+const paramsDir = "internal/includes/params"
 
 func main() {
 	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)

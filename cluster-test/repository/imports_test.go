@@ -7,7 +7,7 @@ import (
 )
 
 // packageLayers lists the packages by layer, from the lowest to the highest. A package may import only lower layers. Every new
-// package must be added here.
+// package must be added here, except a feature.
 func packageLayers() [][]string {
 	return [][]string{
 		{"internal/retry"},
@@ -22,7 +22,7 @@ func packageLayers() [][]string {
 			"lb/epoll", "lb/preread", "lb/stats", "lb/statuszone", "lb/worker", "lb/yield",
 		},
 		{
-			"api/dashboard", "cmd/package/linux", "config", "discovery/dnstest",
+			"api/dashboard", "config", "discovery/dnstest", "internal/includes",
 			"internal/errorlog",
 			"lb/canary", "lb/filecache", "lb/listen", "lb/mp4", "lb/wire",
 			"node/capability", "node/fdpass", "node/pidfile",
@@ -51,21 +51,21 @@ func packageLayers() [][]string {
 		{"lb"},
 		{"lb/lbtest", "node/ingress", "node/statesync"},
 		{"node/admin"},
-		{
-			"node/feature/identity",
-			"node/feature/certs", "node/feature/keyvals", "node/feature/lifecycle", "node/feature/members", "node/feature/outlier",
-			"node/feature/purge", "node/feature/release", "node/feature/rollout", "node/feature/servers", "node/feature/tokens",
-			"node/feature/audit", "node/feature/ingresscontroller", "node/feature/logins",
-		},
-		{"node/feature/acme", "node/feature/backup", "node/feature/jointokens", "node/monitor", "node/preflight"},
+		{anyFeature},
+		{"node/monitor", "node/preflight"},
 		{"node/admin/compat", "node/configcheck"},
 		{"api", "node/apiport", "node/control", "node/replica"},
 		{"node/upgrade"},
 		{"node"},
 		{"cmd/weir/cli"},
-		{"cmd/entrypoint", "cmd/package", "cmd/weir"},
+		{"cmd/entrypoint", "cmd/package", "cmd/package/linux", "cmd/weir"},
 	}
 }
+
+// anyFeature stands for the packages below node/feature that packageLayers does not name. They may import each other.
+const anyFeature = "node/feature/*"
+
+func isFeaturePackage(dir string) bool { return strings.HasPrefix(dir, "node/feature/") }
 
 // importAllowlists lists the only internal imports of packages that are more restricted than their layer.
 func importAllowlists() map[string][]string {
@@ -113,6 +113,11 @@ func checkImportLayers(t *testing.T, h repository) {
 		}
 	}
 	for _, s := range h.files {
+		if _, isListed := levels[s.dir]; !isListed && isFeaturePackage(s.dir) {
+			levels[s.dir] = levels[anyFeature]
+		}
+	}
+	for _, s := range h.files {
 		if s.test {
 			continue
 		}
@@ -146,6 +151,10 @@ func importViolation(dir, to string, from int, levels map[string]int) string {
 		return ""
 	case isSupportPackage(to):
 		return "it is only for examples and tests"
+	case strings.HasPrefix(to, "cmd/") && !strings.HasPrefix(dir, "cmd/"):
+		return "only commands may import cmd; move what they share below internal"
+	case from == levels[anyFeature] && levels[to] == from:
+		return ""
 	case levels[to] > from, levels[to] == from && !slices.Contains(allowed, to):
 		return "only lower layers may be imported"
 	case limited && !slices.Contains(allowed, to) && !slices.Contains(basics, to):

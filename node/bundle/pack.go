@@ -10,8 +10,8 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/weir-lb/weir/cmd/package/linux"
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/includes"
 )
 
 // PackOptions describes the node that is to receive a bundle.
@@ -97,7 +97,7 @@ func (p *packer) add(path string) (*File, error) {
 // readStandardInclude returns a file such as mime.types: the node's copy, which the operator may have edited, or else the
 // packaged one. For any other name it returns notFound.
 func (p *packer) readStandardInclude(name string, notFound error) ([]byte, error) {
-	packaged, found := linux.StandardInclude(name)
+	packaged, found := includes.Standard(name)
 	if !found {
 		return nil, notFound
 	}
@@ -127,7 +127,7 @@ func (b *Bundle) AddStandardIncludes() error {
 			if found {
 				continue
 			}
-			if data, isStandard := linux.StandardInclude(name); isStandard {
+			if data, isStandard := includes.Standard(name); isStandard {
 				b.Files = slices.Insert(b.Files, i, File{Name: name, Data: data})
 			}
 		}

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/cmd/package/linux"
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/confine"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/includes"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/feature/acme"
@@ -158,7 +158,7 @@ func (c *checker) loadOwnFileWith(appended string) (*config.Config, error) {
 		if !isUnavailable(err) {
 			return text, err
 		}
-		text, isStandard := linux.StandardInclude(filepath.Base(name))
+		text, isStandard := includes.Standard(filepath.Base(name))
 		if !isStandard {
 			missing = append(missing, name)
 		}

@@ -131,7 +131,7 @@ func startWebServer(t *testing.T, name, conf string, replacements ...string) *we
 		main = "master_process off; " + main
 	} else {
 		binary = testbuild.Weir(t)
-		params = filepath.Join(harness.RepoRoot, "cmd/package/linux/params")
+		params = filepath.Join(harness.RepoRoot, "internal/includes/params")
 	}
 	params, err = filepath.Abs(params)
 	if err != nil {

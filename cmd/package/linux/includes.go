@@ -1,17 +1,9 @@
-// Package linux holds the files of weir's Linux packages. The program embeds those that configurations include.
+// Package linux holds the files of weir's Linux packages, except those that configurations include, which are in internal/includes.
 package linux
 
-import "embed"
-
-//go:embed mime.types params
-var includes embed.FS
+import "github.com/weir-lb/weir/internal/includes"
 
 // StandardInclude returns the packaged file with this name, such as mime.types or fastcgi_params.
-func StandardInclude(name string) (text []byte, found bool) {
-	path := "params/" + name
-	if name == "mime.types" {
-		path = name
-	}
-	text, err := includes.ReadFile(path)
-	return text, err == nil
-}
+//
+// Deprecated: Package bundle adds these files to a configuration that lacks them.
+func StandardInclude(name string) (text []byte, found bool) { return includes.Standard(name) }
