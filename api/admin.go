@@ -19,7 +19,7 @@ import (
 // adminAPIName is the first path segment of weir's own API. On any node, it describes the whole cluster.
 const adminAPIName = "weir"
 
-// Admin is the control plane of a node: its routes, and the features that the NGINX Plus API and the metrics use.
+// Admin is the control plane of a node: its routes, and the features that are used by name. A new feature needs no field here.
 type Admin struct {
 	Table    *admin.Table
 	Env      *admin.Env

@@ -3,11 +3,8 @@ package api
 import (
 	"bufio"
 	"compress/gzip"
-	"context"
 	"io"
 	"net/http"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,11 +17,6 @@ import (
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/statuszone"
-	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/capability"
-	"github.com/weir-lb/weir/node/feature/release"
-	"github.com/weir-lb/weir/node/feature/rollout"
-	"github.com/weir-lb/weir/node/monitor"
 )
 
 // Metrics implements lb.AdminHandlerFactory. It serves this node's counters in the Prometheus format.
@@ -45,7 +37,9 @@ func (s *Server) Metrics() http.Handler {
 		for _, f := range families {
 			_, _ = expfmt.MetricFamilyToText(out, f) // fails only if the client has disconnected
 		}
-		s.writeSiteMetrics(&metricsWriter{out: out})
+		streamed := &metricsWriter{out: out}
+		s.writeSiteMetrics(streamed)
+		s.writeFeatureMetrics(streamed)
 		_ = out.Flush() // fails only if the client has disconnected
 	})
 }
@@ -69,14 +63,9 @@ func (s *Server) writeSiteMetrics(w *metricsWriter) {
 	writeRouteMetrics(w, s.Balancer)
 	writeZoneMetrics(w, s.Balancer.ProcessStats())
 	writeUpstreamServerMetrics(w, s.Balancer)
-	if a := s.adminService.Load(); a != nil {
-		writeCertificateMetrics(w, a.Certs.ConfiguredCertificates())
-		writeOnDemandMetrics(w, a.ACME.OnDemand)
-		writeOIDCMetrics(w, a.Logins.Stats())
-	}
 }
 
-// metricsCollector is a prometheus.Collector that reads the balancer and the node on each scrape. It has the metrics that
+// metricsCollector is a prometheus.Collector that reads the balancer on each scrape. It has those of its metrics that
 // writeSiteMetrics lacks.
 type metricsCollector struct{ *Server }
 
@@ -95,52 +84,6 @@ var (
 	requestsTotal          = metricSpec{"weir_requests_total", "Total client requests received.", nil}
 	inFlightRequestsMetric = metricSpec{"weir_requests_in_flight", "Client requests currently in flight.", nil}
 	handshakesTotal        = metricSpec{"weir_tls_handshakes_total", "Total TLS handshakes with clients, by outcome.", []string{"outcome"}}
-
-	certExpiryMetric = metricSpec{
-		"weir_tls_certificate_expiry_timestamp_seconds",
-		"Unix time at which a server certificate expires; name is its first DNS name.",
-		[]string{"file", "name"},
-	}
-	certNotBeforeMetric = metricSpec{
-		"weir_tls_certificate_start_timestamp_seconds",
-		"Unix time from which a server certificate is valid.",
-		[]string{"file", "name"},
-	}
-	certRenewalTimeMetric = metricSpec{
-		"weir_tls_certificate_renewal_timestamp_seconds",
-		"Unix time of the next ACME order for a server certificate.",
-		[]string{"file", "name"},
-	}
-	certPendingMetric = metricSpec{
-		"weir_tls_certificate_pending",
-		"1 if a server certificate has not been issued or added yet, else 0.",
-		[]string{"file", "name"},
-	}
-	certRenewalFailedMetric = metricSpec{
-		"weir_tls_certificate_renewal_failed",
-		"1 if the last attempt to obtain or load a new server certificate failed, else 0.",
-		[]string{"file", "name"},
-	}
-	certificateInfo = metricSpec{
-		"weir_tls_certificate_info",
-		"Always 1; the labels are the issuer and the source (file, acme, local or added) of a server certificate.",
-		[]string{"file", "issuer", "name", "source"},
-	}
-	onDemandStoredMetric    = metricSpec{"weir_tls_on_demand_certificates", "Stored on-demand certificates.", nil}
-	onDemandPendingMetric   = metricSpec{"weir_tls_on_demand_pending_orders", "Requested orders and renewals of on-demand certificates in the cluster.", nil}
-	onDemandWaitingMetric   = metricSpec{"weir_tls_on_demand_waiting_handshakes", "TLS handshakes that wait for an approval or a certificate.", nil}
-	onDemandHandshakesTotal = metricSpec{
-		"weir_tls_on_demand_handshakes_total",
-		"Total TLS handshakes that found no valid on-demand certificate, by outcome.",
-		[]string{"outcome"},
-	}
-
-	oidcSessionsMetric  = metricSpec{"weir_oidc_sessions", "Stored OpenID Connect sessions in the cluster.", []string{"provider"}}
-	oidcStoreUsedMetric = metricSpec{"weir_oidc_store_used_bytes", "Size of the stored OpenID Connect sessions.", []string{"provider"}}
-	oidcStoreSizeMetric = metricSpec{"weir_oidc_store_size_bytes", "Size above which OpenID Connect sessions are ended early.", []string{"provider"}}
-	oidcLoginsTotal     = metricSpec{"weir_oidc_logins_total", "Total OpenID Connect callbacks, by outcome.", []string{"outcome", "provider"}}
-	oidcRefreshesTotal  = metricSpec{"weir_oidc_refreshes_total", "Total attempts to refresh a session, by outcome.", []string{"outcome", "provider"}}
-	oidcLogoutsTotal    = metricSpec{"weir_oidc_logouts_total", "Total OpenID Connect sessions that a logout has ended.", []string{"provider"}}
 
 	zoneRequestsTotal  = metricSpec{"weir_zone_requests_total", "Total HTTP requests or stream sessions in a status_zone.", []string{"kind", "zone"}}
 	zoneResponsesTotal = metricSpec{"weir_zone_responses_total", "Total responses in a status_zone, by status code.", []string{"code", "kind", "zone"}}
@@ -223,67 +166,12 @@ var (
 		"Total DNS responses received by a resolver, by outcome.",
 		[]string{"resolver", "outcome"},
 	}
-
-	healthProblemsMetric = metricSpec{
-		"weir_health_problems",
-		"Problems in the cluster's health summary, as in weir status, by severity: critical, warning or notice.",
-		[]string{"severity"},
-	}
-	healthProblemInfo = metricSpec{
-		"weir_health_problem_info",
-		"Always 1; the labels describe a problem or notice of the cluster's health summary.",
-		[]string{"severity", "kind", "object"},
-	}
-
-	configVersionMetric = metricSpec{"weir_configuration_version", "Version of the shared configuration that this node runs; 0 if it has none yet.", nil}
-	rolloutInfo         = metricSpec{
-		"weir_configuration_rollout_info",
-		"Always 1; the labels describe the latest rollout of the shared configuration.",
-		[]string{"version", "phase"},
-	}
-	releaseInfo = metricSpec{
-		"weir_release_info",
-		"Always 1; the labels describe the latest canary release of an upstream.",
-		[]string{"upstream", "canary", "state"},
-	}
-	releaseRatioMetric = metricSpec{
-		"weir_release_canary_ratio",
-		"Share of an upstream's clients that its latest release sends to the canary.",
-		[]string{"upstream", "canary"},
-	}
-
-	degradedNodesMetric  = metricSpec{"weir_cluster_nodes_degraded", "Degraded nodes, by the kind of problem.", []string{"problem"}}
-	nodeAliveMetric      = metricSpec{"weir_cluster_node_alive", "1 if a node is reachable from this node, else 0.", []string{"node"}}
-	nodeCapabilityMetric = metricSpec{"weir_cluster_capability", "1 if this node has a capability, else 0.", []string{"capability"}}
-	quorumMetric         = metricSpec{"weir_cluster_quorum", "1 if the cluster has a quorum and can commit changes, else 0.", nil}
-	leaderMetric         = metricSpec{"weir_cluster_leader", "1 if this node is the Raft leader, else 0.", nil}
-	appliedIndexMetric   = metricSpec{"weir_cluster_applied_index", "Raft log index of the last change applied on this node.", nil}
-)
-
-// The metrics of virtual IPs and BGP.
-var (
-	virtualIPHoldersMetric = metricSpec{"weir_cluster_address_nodes", "Nodes that hold a virtual IP; 1 except during a failover.", []string{"address"}}
-	hookFailuresTotal      = metricSpec{
-		"weir_virtual_ip_hook_failures_total",
-		"Total failed runs of a virtual IP's hook on this node.",
-		[]string{"address"},
-	}
-
-	bgpSessionUpMetric = metricSpec{"weir_bgp_session_up", "1 if the BGP session with a neighbor is established, else 0.", []string{"neighbor"}}
-	bgpRoutesMetric    = metricSpec{"weir_bgp_announced_routes", "Addresses that this node announces to a BGP neighbor.", []string{"neighbor"}}
-	bgpErrorsTotal     = metricSpec{"weir_bgp_session_errors_total", "Total failed attempts and lost sessions with a BGP neighbor.", []string{"neighbor"}}
-	bgpLastErrorMetric = metricSpec{
-		"weir_bgp_session_last_error_timestamp_seconds",
-		"Unix time of the last error with a BGP neighbor; reason is connect, closed, hold_timer, notification or protocol.",
-		[]string{"neighbor", "reason"},
-	}
 )
 
 // The deprecated metrics. Each has the same values as the metric that replaces it.
 var (
 	deprecatedInFlightRequests     = metricSpec{"weir_requests_in_work", deprecatedFor(inFlightRequestsMetric), nil}
 	deprecatedServerActiveRequests = metricSpec{"weir_upstream_server_requests_in_work", deprecatedFor(serverActiveRequests), serverActiveRequests.labels}
-	deprecatedDegradedNodes        = metricSpec{"weir_cluster_nodes_ailing", deprecatedFor(degradedNodesMetric), []string{"trouble"}}
 )
 
 // deprecatedFor returns the help text of a deprecated metric.
@@ -319,7 +207,6 @@ func (m *metricsCollector) Collect(out chan<- prometheus.Metric) {
 	c.emitCounter(spansExportedTotal, float64(exported))
 	c.emitCounter(spansDroppedTotal, float64(dropped))
 	c.collectResolvers()
-	c.collectCluster()
 }
 
 // metricsScrape is the state of one Collect call.
@@ -410,89 +297,4 @@ func (c *metricsScrape) collectCache(name string, z *cache.Zone) {
 	if size.MaxSize > 0 {
 		c.emitGauge(cacheMaxBytes, float64(size.MaxSize), name)
 	}
-}
-
-func (c *metricsScrape) collectCluster() {
-	a := c.adminService.Load()
-	if a == nil {
-		return
-	}
-	overview := a.Monitor.Overview(context.Background())
-	c.collectClusterHealth(overview.Problems)
-	c.collectReleases(a.Releases.Releases())
-	c.collectSharedConfig(a.Rollouts)
-	status := a.Monitor.LocalStatus()
-	c.emitGauge(appliedIndexMetric, float64(status.Applied))
-	c.collectBGP(status.BGP)
-	if status.Cluster == nil {
-		return
-	}
-	c.emitGauge(quorumMetric, boolToFloat(status.Cluster.Quorum))
-	c.emitGauge(leaderMetric, boolToFloat(status.Cluster.Role == admin.RoleLeader))
-	c.collectDegradedNodes(status.Cluster, overview.OutOfSync)
-	has := a.Env.Cluster.SelfCapabilities().Names()
-	for _, name := range capability.All.Names() {
-		c.emitGauge(nodeCapabilityMetric, boolToFloat(slices.Contains(has, name)), name)
-	}
-	c.collectVirtualIPs(status.Cluster.VirtualIPs)
-	for _, m := range a.Env.Nodes() {
-		c.emitGauge(nodeAliveMetric, boolToFloat(m.Alive), m.String())
-	}
-}
-
-func (c *metricsScrape) collectDegradedNodes(status *monitor.ClusterStatus, outOfSync int) {
-	emit := func(problem, deprecatedLabel string, nodes int) {
-		c.emitGauge(degradedNodesMetric, float64(nodes), problem)
-		c.emitGauge(deprecatedDegradedNodes, float64(nodes), deprecatedLabel)
-	}
-	emit("out_of_sync", "out_of_step", outOfSync)
-	emit("configuration_drift", "another_configuration", len(status.ConfigDiffs))
-	emit("older_version", "older_version", len(status.Outdated))
-}
-
-func (c *metricsScrape) collectClusterHealth(problems []admin.Problem) {
-	counts := map[admin.Severity]float64{}
-	distinct := map[[3]string]bool{} // the failing servers of an upstream share a series
-	for _, p := range problems {
-		counts[p.Severity]++
-		distinct[[3]string{string(p.Severity), p.Kind, p.Object}] = true
-	}
-	for labels := range distinct {
-		c.emitGauge(healthProblemInfo, 1, labels[:]...)
-	}
-	for _, severity := range admin.Severities() {
-		c.emitGauge(healthProblemsMetric, counts[severity], string(severity))
-	}
-}
-
-// collectReleases emits the latest release of each upstream. list is sorted newest first.
-func (c *metricsScrape) collectReleases(list []*release.Release) {
-	seen := map[string]bool{}
-	for _, r := range list {
-		if seen[r.Upstream] {
-			continue
-		}
-		seen[r.Upstream] = true
-		c.emitGauge(releaseInfo, 1, r.Upstream, r.To, string(r.State))
-		c.emitGauge(releaseRatioMetric, float64(r.CanaryPercent())/100, r.Upstream, r.To)
-	}
-}
-
-func (c *metricsScrape) collectSharedConfig(service *rollout.Service) {
-	if service == nil {
-		return
-	}
-	if version, shared := service.ActiveVersion(); shared {
-		c.emitGauge(configVersionMetric, float64(version))
-	}
-	if r := service.LatestRollout(); r != nil {
-		c.emitGauge(rolloutInfo, 1, strconv.Itoa(r.Version), string(r.Phase))
-	}
-}
-
-func boolToFloat(b bool) float64 {
-	if b {
-		return 1
-	}
-	return 0
 }

@@ -3,30 +3,11 @@ package node
 import (
 	"cmp"
 	"fmt"
-	"io"
-	"os"
 	"time"
 
-	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
-
-// setUpAudit constructs the audit log, with what the old process of an upgrade has handed over.
-func (n *Node) setUpAudit(env *admin.Env, plane *dataPlane) {
-	openLog := func(path string) (*os.File, error) { return n.privsep.OpenLog(path) }
-	n.audit = audit.New(env, openLog, plane.replication.ForwardAuditRecord)
-	n.onStop("cannot close the audit log", n.audit.Close)
-	plane.replication.OnReplicaAuditRecord = n.audit.AddForwarded
-	if err := n.audit.LoadHandover(n.oldProcessAuditLog); err != nil {
-		n.logger.logf(errorlog.Warn, "upgrade: failed to read the old process's unsaved entries of the audit log, which are lost: %s", err)
-	}
-	n.oldProcessAuditLog = nil
-}
-
-// WriteAuditLog implements upgrade.Node.
-func (l *mainLoop) WriteAuditLog(w io.Writer) error { return l.audit.WriteHandover(w) }
 
 // auditSignal records a command that came from a signal, or arranges for that to happen when it ends. The kernel does not tell a Go
 // program who has sent it.

@@ -3,7 +3,7 @@
 // its subpackages.
 //
 //	admin       the frame of the admin API: features, routes, roles, errors, queries of all nodes
-//	feature/*   one package per feature, with its model, controller, routes and health problems; features.go lists them
+//	feature/*   one package per feature, with its model, controller, routes, health problems and metrics; features.go lists them
 //	monitor     status, health summary, traffic and traces; it merges the problems and events of the features
 //	history     the last 24 hours of statistics and events, and the archive of them that survives a node
 //	control     the control socket, and the client for it and for servers on the network
@@ -26,24 +26,6 @@
 //	pidfile     pid files
 //	fdpass      passing file descriptors between processes
 //
-// The features are:
-//
-//	servers    upstream servers and their runtime changes
-//	members    the nodes of the cluster, leadership and key rings
-//	identity   the CA that clients of the API ports pin
-//	jointokens single-use join tokens
-//	keyvals    key-value zones
-//	certs      TLS certificates; acme obtains and renews them, and acme/acmedns publishes its DNS records
-//	logins     the sessions of OpenID Connect
-//	rollout    versions of the shared configuration, their stored secrets, and their activation on all nodes
-//	release    canary releases
-//	outlier    outlier ejection
-//	purge      cache purges on all nodes
-//	tokens     API tokens
-//	audit      the audit log
-//	backup     backup and restore
-//	lifecycle  reload, drain and upgrade of the process
-//
 // Only "weir ingress" has the feature ingresscontroller, which follows the objects of a Kubernetes cluster.
 //
 // # Lifecycle
@@ -52,7 +34,7 @@
 //	start    start.go    log → data directory → user → balancer → sockets → serve → pid file
 //	run      loop.go     handle one Command at a time, from a signal or the control socket (control.go)
 //	reload   reload.go   build the new configuration beside the old one, then swap
-//	upgrade  upgrade.go  hand over to a new process, or take over from an old one
+//	upgrade  upgrade.go  hand over to a new process, or take over from an old one; handover.go has the features' part
 //	quit     drain.go    stop accepting and wait for the last request
 //	stop     node.go     stop the components in reverse order
 //

@@ -2,12 +2,15 @@ package node
 
 import (
 	"context"
+	"os"
 	"sync"
 
 	"github.com/weir-lb/weir/api"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/backup"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/identity"
 	"github.com/weir-lb/weir/node/feature/jointokens"
 	"github.com/weir-lb/weir/node/feature/keyvals"
@@ -23,13 +26,14 @@ import (
 	"github.com/weir-lb/weir/node/monitor"
 )
 
-// setUpFeatures constructs all features. This is the only list of them. The cluster must not be open yet, because they register
-// their RPC methods.
-func (n *Node) setUpFeatures(plane *dataPlane) {
+// setUpFeatures constructs the features and connects what they register. The cluster must not be open yet, because they add their RPC
+// methods.
+func (n *Node) setUpFeatures(plane *dataPlane) error {
 	env := &admin.Env{
 		Cluster:  n.cluster,
 		Syncer:   n.syncer,
 		Balancer: plane.Balancer,
+		Primary:  plane.replication,
 		Log:      n.logger.errorLogger(),
 		Tasks:    n.tasks,
 		Host:     n.opts.Host,
@@ -38,44 +42,66 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		Started:  plane.startTime,
 	}
 	env.ServeAPIRequests(plane.api.Get)
+	a := &api.Admin{Env: env}
+	env.Features = append(n.newFeatures(a, plane), n.ingressFeatures(plane)...)
+	if n.opts.newTestFeature != nil {
+		env.Features = append(env.Features, n.opts.newTestFeature(env))
+	}
+	if err := env.CheckFeatures(); err != nil {
+		return err
+	}
+	for _, call := range env.ReplicaCalls() {
+		plane.replication.Handle(call)
+	}
+	a.Table = admin.NewTable(env, env.Features...)
+	n.admin = a
+	n.rollouts = a.Rollouts
+	return nil
+}
 
-	a := &api.Admin{Env: env, Servers: servers.New(env), Keyvals: keyvals.New(env), Certs: certs.New(env)}
+// newFeatures returns the features, and sets those that a names. This is the only list of them.
+func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
+	env := a.Env
+	a.Servers = servers.New(env)
+	a.Keyvals = keyvals.New(env)
+	a.Certs = certs.New(env)
 	plane.certs = a.Certs
 	plane.replication.SetOldProcess(n.oldProc.PID())
 	a.Servers.OldProcessUses = plane.replication.OldProcessUses
 	membership := members.New(env)
+	addresses := failover.New(env, n.speaker)
 	a.Monitor = monitor.New(monitor.Options{
 		Env:        env,
 		Servers:    a.Servers,
 		Members:    membership,
 		Certs:      a.Certs,
-		Speaker:    n.speaker,
+		Failover:   addresses,
 		FirstStart: n.clusterResources.Identity.BootCount == 1,
 	})
 	a.Releases = release.New(env, a.Monitor.RecentCounts)
 	a.Releases.SetIdleStatus(a.Servers.IdleStatus)
 	purges := purge.NewFeature(env, plane.replication.ApplyPurge)
-	plane.replication.OnReplicaPurge = purges.Enqueue
 	var sharedConfig admin.Feature = rollout.Standalone{}
 	if n.cluster.Config() != nil {
 		a.Rollouts = rollout.NewFeature(env, rolloutHost{n})
 		sharedConfig = a.Rollouts
 	}
 
-	n.setUpAudit(env, plane)
+	n.audit = audit.NewFeature(env, func(path string) (*os.File, error) { return n.privsep.OpenLog(path) })
+	n.onStop("cannot close the audit log", n.audit.Close)
 	a.ACME = n.newACMEFeature(env, plane)
 	a.Logins = logins.New(logins.Options{
 		Store:   n.cluster.Store(),
 		Cluster: n.cluster,
-		Primary: plane.replication,
+		Primary: logins.NewPrimary(env.Primary),
 		OIDC:    plane.OIDC(),
 		Files:   env.Files,
 		Log:     env.Log,
 		Tasks:   n.tasks,
 	})
-	plane.replication.OnReplicaLoginRequest = a.Logins.HandleReplicaRequest
 
-	env.Features = []admin.Feature{
+	return []admin.Feature{
+		addresses,
 		membership,
 		identity.New(env),
 		jointokens.New(env, n.cfg),
@@ -95,10 +121,6 @@ func (n *Node) setUpFeatures(plane *dataPlane) {
 		lifecycle.New(env, n),
 		a.Monitor,
 	}
-	env.Features = append(env.Features, n.ingressFeatures(plane)...)
-	a.Table = admin.NewTable(env, env.Features...)
-	n.admin = a
-	n.rollouts = a.Rollouts
 }
 
 // startControllers starts the controllers of all features. Those that are not PrimaryOnly run until shutdown.

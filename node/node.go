@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/apiport"
 	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/cluster"
@@ -56,10 +57,9 @@ type Node struct {
 	pidFile                 string
 	pprofServer             io.Closer    // nil unless pprof is served
 	oldProcessRaftState     *state.State // the old process's replicated state, received in a binary upgrade if there is no data directory; otherwise nil
-	oldProcessStatsHistory  []byte       // statistics and events from the old process; nil once loaded
 	oldProcessLookupResults []byte       // discovered servers from the old process of an upgrade, until they are loaded
 	oldProcessAPISockets    []int        // descriptors of the api_listen sockets of the old process
-	oldProcessAuditLog      []byte       // what the old process of an upgrade could not save, until it is loaded
+	oldProcessFeatureStates map[admin.HandoverKind][]byte
 	oldProcessLackedDataDir bool
 	oldProcessVIPs          vip.Handover        // from the old process of an upgrade
 	controlSocketFile       privsep.CreatedFile // the control socket, if it is next to the pid file

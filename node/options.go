@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb/listen"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/upgrade"
 )
@@ -107,6 +108,8 @@ type Options struct {
 	LoadConfig func(config.Options) (*config.Config, error)
 
 	preloadedConfig *config.Config // cached by WantsDaemon for startup
+
+	newTestFeature func(*admin.Env) admin.Feature // if not nil, constructs one more feature
 
 	// The default port and paths are chosen once at startup, so that a reload after dropping privileges does not choose
 	// different ones.

@@ -216,8 +216,10 @@ func (n *Node) startCluster() error {
 	})
 	n.cluster.SetSharedConfigBlock(n.cfg.Shared)
 	n.syncer.Attach(n.cluster)
-	n.setUpFeatures(plane)
-	n.loadOldProcessStatsHistory()
+	if err := n.setUpFeatures(plane); err != nil {
+		return err
+	}
+	n.loadFeatureStates()
 	n.loadOldProcessLookupResults()
 	if err := n.cluster.Open(); err != nil {
 		return err

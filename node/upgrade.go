@@ -111,7 +111,17 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 	if err != nil {
 		return err
 	}
-	l.newProc, err = upgrade.BeginHandover(conn, kill, upgrade.Options{
+	l.newProc, err = upgrade.BeginHandover(conn, kill, l.upgradeOptions(timeout, watch))
+	if err != nil {
+		return err
+	}
+	l.upgradeCommand = cmd
+	l.logger.logf(errorlog.Notice, "upgrade: starting new binary %q", path)
+	return nil
+}
+
+func (l *mainLoop) upgradeOptions(timeout, watch time.Duration) upgrade.Options {
+	return upgrade.Options{
 		Node:           l,
 		Balancer:       l.dataPlane().Balancer,
 		Replication:    l.dataPlane().replication,
@@ -120,15 +130,10 @@ func (l *mainLoop) startUpgrade(cmd Command) error {
 		Tasks:          l.tasks,
 		Version:        l.opts.Version,
 		ControlSockets: l.controlSocketPaths(),
+		Handovers:      l.handovers(),
 		Timeout:        timeout,
 		RollbackWindow: watch,
-	})
-	if err != nil {
-		return err
 	}
-	l.upgradeCommand = cmd
-	l.logger.logf(errorlog.Notice, "upgrade: starting new binary %q", path)
-	return nil
 }
 
 // controlSocketPaths returns the paths at which clients reach this node.
@@ -195,10 +200,6 @@ func (l *mainLoop) WriteRuntimeChanges(w io.Writer) error {
 	}
 	return l.cluster.State().WriteSnapshot(w)
 }
-
-// WriteHistory writes the history of statistics and events for the new process of a binary upgrade. It implements
-// upgrade.Node.
-func (l *mainLoop) WriteHistory(w io.Writer) error { return l.admin.Monitor.SaveHistory(w) }
 
 // WriteLookupResults implements upgrade.Node.
 func (l *mainLoop) WriteLookupResults(w io.Writer) error { return l.syncer.SaveLookupResults(w) }
@@ -348,9 +349,8 @@ func (n *Node) awaitOldProcessResources() error {
 	n.opts.InheritedSockets.Own = append(n.opts.InheritedSockets.Own, in.Sockets...)
 	n.opts.InheritedSockets.Activated = append(n.opts.InheritedSockets.Activated, in.ActivatedSockets...)
 	n.oldProcessAPISockets = in.APISockets
-	n.oldProcessStatsHistory = in.StatsAndEventHistory
+	n.oldProcessFeatureStates = in.FeatureStates
 	n.oldProcessLookupResults = in.LookupResults
-	n.oldProcessAuditLog = in.AuditLog
 	n.oldProcessLackedDataDir = len(in.RuntimeChanges) > 0
 	if len(in.VirtualIPs) > 0 {
 		n.alertOnError("upgrade: cannot read the state of the virtual IPs", json.Unmarshal(in.VirtualIPs, &n.oldProcessVIPs))
@@ -362,17 +362,6 @@ func (n *Node) awaitOldProcessResources() error {
 		}
 	}
 	return nil
-}
-
-// loadOldProcessStatsHistory loads the statistics and events that the old process of an upgrade has sent, if any.
-func (n *Node) loadOldProcessStatsHistory() {
-	if len(n.oldProcessStatsHistory) == 0 {
-		return
-	}
-	if err := n.admin.Monitor.LoadHistory(bytes.NewReader(n.oldProcessStatsHistory)); err != nil {
-		n.logger.logf(errorlog.Warn, "upgrade: failed to read the old process's history of statistics and events, which is lost: %s", err)
-	}
-	n.oldProcessStatsHistory = nil
 }
 
 // loadOldProcessLookupResults loads the discovered servers that the old process of an upgrade has sent, if any.
@@ -435,11 +424,9 @@ func (n *Node) notifyOldProcessServing() {
 	n.oldProc.NotifyServing(n.shutdownStarted)
 }
 
-// finishTakeover takes ownership of the Unix socket files and the statistics once a rollback is no longer possible.
+// finishTakeover takes ownership of the Unix socket files and the features' states once a rollback is no longer possible.
 func (n *Node) finishTakeover() {
-	if n.admin != nil {
-		n.admin.Monitor.UpgradeCommitted()
-	}
+	n.commitFeatureStates()
 	n.speaker.Commit()
 	n.dataPlane().TakeOverSocketFiles()
 	n.alertOnError("cannot take over the Unix socket files", n.privsep.AdoptUnixSocketFiles())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -192,7 +193,7 @@ func TestBGPSessionOptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.Start()
-	c.AwaitProblem(monitor.KindBGPSessionDown+"/weir/10.77.1.254", "password_file", n)
+	c.AwaitProblem(failover.KindBGPSessionDown+"/weir/10.77.1.254", "password_file", n)
 	c.awaitText(n, "/api/weir/2/bgp/sessions", `"reason":"connect"`)
 	if err := os.WriteFile(password, []byte("\ufeffs3cret\r\n"), 0o600); err != nil { // only root can read it
 		t.Fatal(err)
@@ -237,7 +238,7 @@ func TestBGPSessionOptions(t *testing.T) {
 	t.Cleanup(func() { syscall.Kill(privileged, syscall.SIGCONT) })
 	syscall.Kill(privileged, syscall.SIGSTOP)
 	c.awaitRoute()
-	c.AwaitProblem(monitor.KindBGPAddressUnavailable+"/weir", "does not respond", n)
+	c.AwaitProblem(failover.KindBGPAddressUnavailable+"/weir", "does not respond", n)
 	syscall.Kill(privileged, syscall.SIGCONT)
 	c.AwaitHealthy()
 	awaitBIRD(c.router, "show route protocol signed", routedAddr)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -112,7 +113,7 @@ func TestCloudVirtualIPWithFailingHook(t *testing.T) {
 	holder.CLI("node", "drain", "--timeout", "0")
 
 	// The last candidate keeps retrying, and meanwhile the draining holder serves.
-	c.AwaitProblem(monitor.KindVIPHookFailed+"/"+broken.Name+"/"+routedAddr, `take: exit status 1; output: "access denied"`, c.Nodes...)
+	c.AwaitProblem(failover.KindVIPHookFailed+"/"+broken.Name+"/"+routedAddr, `take: exit status 1; output: "access denied"`, c.Nodes...)
 	c.Await("five failures", func() error {
 		metrics, err := c.get(broken, "/metrics")
 		_, count, _ := strings.Cut(metrics, `weir_virtual_ip_hook_failures_total{address="`+routedAddr+`"} `)

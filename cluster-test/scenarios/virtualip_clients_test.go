@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/node/monitor"
+	"github.com/weir-lb/weir/node/feature/failover"
 )
 
 // vipSessions is a set of clients of a virtual IP and the backend behind it.
@@ -152,7 +152,7 @@ func TestClientsOfVirtualIP(t *testing.T) {
 	s.restart(s.checkShortSessionsSurvive("drained", sendSignal(syscall.SIGQUIT)))
 	s.restart(s.checkWaitingClientsClosed("stopped", maxPlannedOutage, sendSignal(syscall.SIGTERM)))
 	last := s.checkWaitingClientsClosed("cut off from all but its clients", 2*maxFailoverOutage, func(holder *vipNode) {
-		s.summary.expectOn(holder.Name, monitor.KindVIPUnassigned)
+		s.summary.expectOn(holder.Name, failover.KindVIPUnassigned)
 		s.otherNode(holder).killAll()
 		s.router.Unplug()
 	})

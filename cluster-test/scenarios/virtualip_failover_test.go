@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -136,7 +137,7 @@ func TestVirtualIPProcessFailures(t *testing.T) {
 	privileged := descendants(f.holder().cmd.Process.Pid)[0]
 	t.Cleanup(func() { syscall.Kill(privileged, syscall.SIGCONT) })
 	n := f.checkOutage("privileged process stopped", maxFailoverOutage, func(n *vipNode) {
-		f.summary.expect(monitor.KindCannotHoldVIP + "/" + n.Name)
+		f.summary.expect(failover.KindCannotHoldVIP + "/" + n.Name)
 		syscall.Kill(privileged, syscall.SIGSTOP)
 	}, true)
 	f.awaitStatus(n, "does not respond")
@@ -183,7 +184,7 @@ func TestVirtualIPWithoutGateway(t *testing.T) {
 	if out, err := f.cli(last, "node", "drain", "--timeout", "0", "--force"); err != nil {
 		t.Errorf("forced drain: %v: %s", err, out)
 	}
-	f.summary.expectOn(last.Name, last.Name, monitor.KindVIPUnassigned)
+	f.summary.expectOn(last.Name, last.Name, failover.KindVIPUnassigned)
 	f.awaitHolders(0)
 	f.summary.awaitDetection()
 	if out, err := f.cli(last, "node", "up"); err != nil {
@@ -262,7 +263,7 @@ func TestVirtualIPOnUnequalNodes(t *testing.T) {
 			}
 		}
 	})
-	f.summary.expect(monitor.KindCannotHoldVIP + "/lb1")
+	f.summary.expect(failover.KindCannotHoldVIP + "/lb1")
 	for _, n := range f.nodes {
 		f.awaitStatus(n, "IPv6 is disabled")
 		f.awaitStatus(n, `"address 10.77.0.201" in the cluster block`)

@@ -2,7 +2,9 @@
 // monitor, implements [Feature] and so adds its routes, health problems and controllers. The control socket, the TLS port and
 // api locations mount the same [Table].
 //
-//	feature.go   Feature, and the optional interfaces of a feature
+//	feature.go   Feature, and the optional interfaces of a feature; registration.go collects and checks what they register
+//	metric.go    a feature's Prometheus metrics
+//	upgrade.go   a feature's state in an upgrade, and its calls from an old process
 //	endpoint.go  Endpoint: one operation, as the server and the client see it; right.go has the rights
 //	role.go      roles and callers; token.go authenticates those with a token
 //	table.go     finds the route of a request, checks the role and the right, and calls the handler

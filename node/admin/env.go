@@ -19,14 +19,17 @@ import (
 
 // Env is the node as its features see it. Its methods are safe for concurrent use, once the cluster is open.
 type Env struct {
+	// Only the constructor of a feature uses these three. It keeps them as interfaces with the methods that the feature needs.
 	Cluster  *cluster.Cluster
 	Syncer   *statesync.Syncer
 	Balancer *lb.Balancer
-	Log      *errorlog.Logger
-	Tasks    *task.Supervisor
-	Host     host.Host
-	Version  string
-	Started  time.Time
+
+	Primary Primary
+	Log     *errorlog.Logger
+	Tasks   *task.Supervisor
+	Host    host.Host
+	Version string
+	Started time.Time
 
 	// Files is the data directory, for durable.NewFile. The node flushes its files when it stops, and reports those that it cannot save.
 	Files *durable.Dir
@@ -41,6 +44,9 @@ type Env struct {
 
 // Raft returns the Raft runtime, or nil if it is not open yet.
 func (env *Env) Raft() *consensus.Consensus { return env.Cluster.Raft() }
+
+// DataDir returns the node's data directory, or "" if it has none. Its files are reached through Host, and only by the primary process.
+func (env *Env) DataDir() string { return env.Cluster.DataDir() }
 
 // SelfName returns the display name of this node.
 func (env *Env) SelfName() string {

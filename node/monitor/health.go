@@ -110,6 +110,7 @@ func HealthFromStatus(now time.Time, status Status, list []members.Member, upstr
 		o.members = append(o.members, m.Node)
 	}
 	o.featureProblems = slices.Concat(
+		failoverProblems(&status),
 		servers.ProblemsOf(upstreams, status.DNSProblems),
 		certs.ProblemsOf(now, slices.Concat(status.Certificates, status.PendingCertificates)),
 	)

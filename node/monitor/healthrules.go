@@ -55,10 +55,6 @@ func (o *nodeHealthSnapshot) evaluate() []nodeProblem {
 	o.checkTasks()
 	if o.status.Cluster != nil {
 		o.checkCluster(o.status.Cluster)
-		o.checkVirtualIPs(o.status.Cluster.VirtualIPs)
-	}
-	if o.status.BGP != nil {
-		o.checkBGP(o.status.BGP)
 	}
 	for _, p := range o.featureProblems {
 		o.findings = append(o.findings, nodeProblem{Problem: p, Server: servers.FailingServer(&p)})
@@ -203,24 +199,3 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 }
 
 func unreachableText(node string) string { return fmt.Sprintf("node %s is unreachable", node) }
-
-func (o *nodeHealthSnapshot) checkVirtualIPs(list []VirtualIP) {
-	name, subject := o.selfName()
-	for _, a := range list {
-		switch {
-		case len(a.Nodes) == 0:
-			o.addFinding(KindVIPUnassigned, a.Address, fmt.Sprintf("virtual IP %s is not assigned to any node", a.Address), "no reachable node holds it")
-		case len(a.Nodes) > 1:
-			o.addFinding(KindVIPConflict, a.Address, fmt.Sprintf("virtual IP %s is assigned to several nodes", a.Address), admin.JoinNames(a.Nodes)+" hold it")
-		}
-		if a.Problem != "" {
-			o.addFinding(KindCannotHoldVIP, name, fmt.Sprintf("%s cannot hold virtual IP %s", subject, a.Address), a.Problem, a.Address)
-		}
-		if a.Hook != nil && a.Hook.Problem != "" {
-			o.addFinding(KindVIPHookFailed, name, fmt.Sprintf("the hook of virtual IP %s has failed on %s", a.Address, subject), a.Hook.Problem, a.Address)
-		}
-		if a.Warning != "" {
-			o.addFinding(KindVIPSetupWarning, a.Address, "virtual IP "+a.Address, a.Warning)
-		}
-	}
-}

@@ -22,14 +22,6 @@ const (
 	KindConfigDrift        = "configuration_drift"
 	KindNodeOutdated       = "older_version"
 	KindPacketLoss         = "packet_loss"
-	KindVIPUnassigned      = "virtual_ip_unassigned"
-	KindVIPConflict        = "virtual_ip_conflict"
-	KindCannotHoldVIP      = "virtual_ip_unavailable"
-	KindVIPSetupWarning    = "virtual_ip_risk"
-	KindVIPHookFailed      = "virtual_ip_hook_failed"
-
-	KindBGPSessionDown        = "bgp_session_down"
-	KindBGPAddressUnavailable = "bgp_address_unavailable"
 )
 
 var problemKinds = admin.ProblemKinds{
@@ -122,40 +114,5 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Notice,
 		Component: "cluster",
 		Action:    "check that the cluster port is open for UDP, and that no node is overloaded",
-	},
-	KindVIPUnassigned: {
-		Severity:  admin.Critical,
-		Component: "cluster",
-		Action:    "check the nodes' error logs for why they do not acquire the virtual IP",
-	},
-	KindVIPConflict: {
-		Severity:  admin.Critical,
-		Component: "cluster",
-		Action:    "check the network between the nodes that hold the virtual IP",
-	},
-	KindCannotHoldVIP: {
-		Severity:  admin.Warning,
-		Component: "node",
-		Action:    "check the node's network interface and error log",
-	},
-	KindVIPSetupWarning: {
-		Severity:  admin.Notice,
-		Component: "cluster",
-		Action:    `set gateway= in the "address" directive, or with mode=cloud add a third node`,
-	},
-	KindVIPHookFailed: {
-		Severity:  admin.Warning,
-		Component: "node",
-		Action:    `run the "run=" program by hand on the node, and check its credentials`,
-	},
-	KindBGPSessionDown: {
-		Severity:  admin.Warning,
-		Component: "node",
-		Action:    `compare the node's "bgp" block with the router's configuration, and check the router's log`,
-	},
-	KindBGPAddressUnavailable: {
-		Severity:  admin.Warning,
-		Component: "node",
-		Action:    "check the node's privileges and its privileged process",
 	},
 }

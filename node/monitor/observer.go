@@ -2,9 +2,6 @@ package monitor
 
 import (
 	"context"
-	"encoding/gob"
-	"io"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -162,46 +159,4 @@ func (svc *Service) RecordLifecycleEvent(what string, err error) {
 		e.Text = e.Text + " failed; see the error log"
 	}
 	svc.env.RecordEvent(e)
-}
-
-// savedHistory is the statistics and event history that the old process sends to the new one in an upgrade. The field
-// names are part of its format (docs/internals/formats.md).
-type savedHistory struct {
-	History history.Snapshot
-	Tracker problemTracker
-	NodeID  string // without a data directory, each process has another one
-	Archive []history.Excerpt
-}
-
-// SaveHistory writes the statistics and event history for the new process of a binary upgrade.
-func (svc *Service) SaveHistory(w io.Writer) error {
-	m := &svc.observer
-	m.mu.Lock()
-	saved := savedHistory{
-		History: svc.env.History.Save(),
-		Tracker: problemTracker{maps.Clone(m.problemTracker.Problems), maps.Clone(m.problemTracker.States)},
-		NodeID:  string(svc.env.Cluster.SelfID()),
-		Archive: svc.archive.All(),
-	}
-	m.mu.Unlock()
-	return gob.NewEncoder(w).Encode(&saved)
-}
-
-// LoadHistory reads the output of SaveHistory. It must be called before the cluster is open, and be followed by
-// UpgradeCommitted.
-func (svc *Service) LoadHistory(r io.Reader) error {
-	svc.archiver.provisional.Store(true)
-	var saved savedHistory
-	if err := gob.NewDecoder(r).Decode(&saved); err != nil {
-		return err
-	}
-	svc.env.History.Load(&saved.History)
-	svc.observer.problemTracker = saved.Tracker
-	for _, x := range saved.Archive {
-		if x.Origin.ID == saved.NodeID {
-			x.Origin.ID = string(svc.env.Cluster.SelfID())
-		}
-		svc.archive.Merge(x)
-	}
-	return nil
 }

@@ -28,13 +28,6 @@ var (
 		Right:   admin.RightRead,
 		Summary: "Get the cluster's leader, quorum and virtual IPs",
 	}
-	BGPSessionsEndpoint = admin.Endpoint[admin.None, BGPSessionList]{
-		Method:  "GET",
-		Path:    "/bgp/sessions",
-		Role:    admin.RoleViewer,
-		Right:   admin.RightRead,
-		Summary: "List the BGP sessions of all nodes",
-	}
 	HealthEndpoint = admin.Endpoint[admin.None, Health]{
 		Method:  "GET",
 		Path:    "/health",
@@ -108,7 +101,6 @@ func (svc *Service) Routes() []admin.Route {
 			return summaryOf(svc.LocalStatus().Cluster), nil
 		}),
 		HealthEndpoint.Handle(func(r *admin.Request, _ admin.None) (Health, error) { return svc.Health(r.Context()), nil }),
-		BGPSessionsEndpoint.Handle(svc.handleBGPSessions),
 		SeriesEndpoint.Handle(svc.handleSeries),
 		EventsEndpoint.Handle(svc.handleEvents),
 		RouteStatsEndpoint.Handle(svc.handleRouteStats),

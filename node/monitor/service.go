@@ -6,10 +6,11 @@
 //	health.go       the health summary: merges the problems of all nodes
 //	overview.go     what the metrics show of the cluster, which the nodes of a large one share
 //	healthrules.go  the problems of traffic, the node and the cluster; kinds.go lists them
-//	bgp.go          the BGP sessions and their problems
+//	metrics.go      the Prometheus metrics of health and of the cluster
+//	failover.go     the virtual IPs and BGP sessions in the status
 //	observer.go     observes this node once a second; tracker.go derives start times and events
 //	timeline.go     merges the recorded series and events of all nodes; gaps.go finds the periods that are unknown
-//	archiver.go     keeps totals and events on disk; copier.go copies them to other nodes
+//	archiver.go     keeps totals and events on disk; copier.go copies them to other nodes, and upgrade.go to a new process
 //	traffic.go      statistics of routes, top clients and paths; traces.go has recent failed requests
 //	rates.go        derives rates from two snapshots of the counters, for "weir top"
 //	stream.go       server-sent events; livestats.go has those about traffic
@@ -23,6 +24,7 @@ import (
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/feature/certs"
+	"github.com/weir-lb/weir/node/feature/failover"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/history"
@@ -30,11 +32,15 @@ import (
 
 // Options holds the dependencies of a Service.
 type Options struct {
-	Env     *admin.Env
-	Servers *servers.Service
-	Members *members.Service
-	Certs   *certs.Service
-	Speaker *bgp.Speaker // nil without a bgp block
+	Env      *admin.Env
+	Servers  *servers.Service
+	Members  *members.Service
+	Certs    *certs.Service
+	Failover *failover.Service
+	// Speaker is used if Failover is nil.
+	//
+	// Deprecated: Set Failover.
+	Speaker *bgp.Speaker
 	// FirstStart means that the node has never run before, so no earlier traffic of it can be missing.
 	FirstStart bool
 }
@@ -60,12 +66,14 @@ type Service struct {
 	activityQuery *admin.Query[sampleRequest, NodeActivity]
 	tracesQuery   *admin.Query[TraceQuery, []TracedRequest]
 	statsQuery    *admin.Query[url.Values, LiveStats]
-	bgpQuery      *admin.Query[admin.None, []bgp.SessionStatus]
 }
 
 // New returns the Service of a node whose cluster is not open yet.
 func New(o Options) *Service {
 	env := o.Env
+	if o.Failover == nil {
+		o.Failover = failover.New(env, o.Speaker)
+	}
 	svc := &Service{env: env, opts: o}
 	svc.observer.svc = svc
 	svc.archiver = archiver{env: env, archive: &svc.archive, firstStart: o.FirstStart}
@@ -83,7 +91,6 @@ func New(o Options) *Service {
 	svc.activityQuery = admin.NewQuery(env, "activity", svc.localActivity)
 	svc.tracesQuery = admin.NewQuery(env, "traces", svc.localTraces)
 	svc.statsQuery = admin.NewPathQuery(env, "figures", svc.localLiveStats)
-	svc.bgpQuery = admin.NewQuery(env, "bgp-sessions", func(admin.None) []bgp.SessionStatus { return o.Speaker.Status() })
 	return svc
 }
 

@@ -45,7 +45,7 @@ func (svc *Service) LocalStatus() Status {
 		ID: string(svc.env.Cluster.SelfID()), Version: svc.env.Version, DataDir: svc.env.Cluster.DataDir(), Applied: raftStatus.Applied,
 		RaftStopped: raftStatus.StopReason, PortsClosed: svc.env.Syncer.PortsClosedReason(), Draining: svc.env.Balancer.Readiness() == lb.Draining,
 	}
-	out.BGP = svc.bgpStatus()
+	out.BGP = (*BGPStatus)(svc.opts.Failover.BGP())
 	if conf == nil {
 		return out
 	}
@@ -128,20 +128,6 @@ func (svc *Service) gossipErrorCounts() GossipErrorCounts {
 		OverCapacity:    s.DroppedRecords,
 		TCPOnly:         s.TCPOnlyPings,
 	}
-}
-
-func (svc *Service) vipStatus() (list []VirtualIP) {
-	for _, v := range svc.env.Cluster.VIPStatus() {
-		status := VirtualIP{Address: v.Address, Nodes: []admin.NodeName{}, Problem: v.Problem, Warning: v.Warning, NoStandby: v.NoFailoverNode}
-		if v.HasHook {
-			status.Hook = &HookStatus{Problem: v.HookProblem, Failures: v.HookFailures}
-		}
-		for _, n := range v.Holders {
-			status.Nodes = append(status.Nodes, admin.NodeName{ID: n.ID, Name: n.Name})
-		}
-		list = append(list, status)
-	}
-	return list
 }
 
 // trafficStatus returns the client connection and request counters.

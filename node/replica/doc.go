@@ -6,7 +6,7 @@
 //   - The primary streams cluster state, keyval entries and health status to each replica, and acknowledges a change only when
 //     they have applied it (primary.go, follow.go).
 //   - A replica reads and writes learned sessions in the primary's tables (sessions.go), and counts limit_req there (limit.go).
-//   - A replica reads and writes OpenID Connect sessions through the primary (logins.go).
+//   - The features of a replica call those of the primary, as for OpenID Connect sessions and the audit log (calls.go).
 //   - A replica reports the statistics of its requests to the primary (stats.go), and which upstream servers it uses (usage.go).
 //   - A replica forwards API and metrics requests to the primary (admin.go), and cache purges are repeated in every process (purge.go).
 //

@@ -60,10 +60,16 @@ type Options struct {
 	State      func() *state.State
 	ApplyState func(*state.State)
 	// OnReplicaPurge, if set, is called on the primary after each purge request that a replica has received.
+	//
+	// Deprecated: Use Replicator.Handle.
 	OnReplicaPurge func(zone string, key []byte)
 	// OnReplicaAuditRecord, if set, receives on the primary what a replica has passed to ForwardAuditRecord.
+	//
+	// Deprecated: Use Replicator.Handle.
 	OnReplicaAuditRecord func(json.RawMessage)
 	// OnReplicaLoginRequest serves on the primary what a replica has passed to ForwardLoginRequest.
+	//
+	// Deprecated: Use Replicator.Handle.
 	OnReplicaLoginRequest func(ctx context.Context, body []byte) ([]byte, error)
 }
 
@@ -74,6 +80,7 @@ type Replicator struct {
 	Options
 	Balancer *lb.Balancer // set before the first use
 
+	mux                  *http.ServeMux
 	connQueue            *ConnQueue
 	replicationServer    *http.Server
 	keepaliveTransport   *http.Transport // for idempotent calls to the primary
@@ -120,12 +127,11 @@ func New(o Options) *Replicator {
 	mux.HandleFunc("POST /sessions/find", jsonHandler(p, p.findSession))
 	mux.HandleFunc("POST /sessions/put", jsonHandler(p, p.putSessions))
 	mux.HandleFunc("POST /limit", jsonHandler(p, p.handleRateLimitRequest))
-	mux.HandleFunc("POST /purge", jsonHandler(p, p.applyReplicaPurge))
-	mux.HandleFunc("POST /audit", jsonHandler(p, p.addAuditRecord))
-	mux.HandleFunc("POST /logins", jsonHandler(p, p.serveLoginRequest))
 	mux.HandleFunc("POST /stats", p.serveStats)
 	mux.HandleFunc("POST "+adminPath, p.serveForwarded)
 	mux.HandleFunc("POST "+adminPathWithRoles, p.serveForwarded)
+	p.mux = mux
+	p.handleDeprecatedOptions()
 	// Discard the HTTP server's error log: the replica process reports broken connections itself.
 	p.replicationServer = &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
 	return p

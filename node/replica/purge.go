@@ -6,19 +6,11 @@ import "github.com/weir-lb/weir/lb"
 const maxPendingPurges = 10_000
 
 // propagateCachePurge repeats a cache purge in this node's other processes, which share the cache files but keep their
-// own open entries. It reports whether the primary process, which holds the cluster state, had the entry.
+// own open entries. It reports whether the primary process, which holds the cluster state, had the entry. Package purge
+// serves the call.
 func (p *Replicator) propagateCachePurge(purge lb.Purge) (found bool) {
 	if p.callPrimary("/purge", purge, &found, purge.Explicit) == rolePrimary {
 		p.broadcastPurge(purge)
-	}
-	return found
-}
-
-// applyReplicaPurge applies, in the primary, a cache purge that a replica received from a client.
-func (p *Replicator) applyReplicaPurge(purge lb.Purge) (found bool) {
-	found, _ = p.ApplyPurge(purge) // ignore the error, which the cache has logged
-	if purge.Explicit && p.OnReplicaPurge != nil {
-		p.OnReplicaPurge(purge.Zone, purge.Key)
 	}
 	return found
 }

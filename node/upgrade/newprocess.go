@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/fdpass"
@@ -68,6 +69,8 @@ type Options struct {
 	Tasks          *task.Supervisor
 	Version        string   // this process's weir version
 	ControlSockets []string // the first is the one that root uses
+	// Handovers holds the state of the features. The kinds below admin.FirstHandoverKind are written by Node instead.
+	Handovers []admin.Handover
 
 	Timeout        time.Duration // how long the new process may take to start serving
 	RollbackWindow time.Duration // how long the old process stays ready to roll back once the new one serves
@@ -259,10 +262,24 @@ func (p *NewProcess) handOverResources() error {
 	apiSocketsErr := p.conn.sendFiles(msgAPISockets, p.opts.Node.APISockets())
 	auditErr := p.sendStream(msgAuditLog, p.opts.Node.WriteAuditLog)
 	vipErr := p.sendStream(msgVirtualIPs, p.opts.Node.WriteVirtualIPs)
-	if err := errors.Join(changesErr, historyErr, auditErr, lookupsErr, apiSocketsErr, vipErr); err != nil {
+	featuresErr := p.sendFeatureStates()
+	if err := errors.Join(changesErr, historyErr, auditErr, lookupsErr, apiSocketsErr, vipErr, featuresErr); err != nil {
 		return err
 	}
 	return errors.Join(p.conn.sendFiles(msgSockets, own), p.conn.sendFiles(msgActivatedSockets, activated), p.conn.send(msgHandoverDone, nil))
+}
+
+// sendFeatureStates sends the states that have no fixed place among the messages.
+func (p *NewProcess) sendFeatureStates() error {
+	for _, h := range p.opts.Handovers {
+		if h.Kind < admin.FirstHandoverKind {
+			continue
+		}
+		if err := p.sendStream(messageKind(h.Kind), h.Save); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // clearUpgradeInProgress removes the markers of the control sockets.

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/replica"
@@ -71,10 +72,13 @@ type InheritedResources struct {
 	Sockets, ActivatedSockets []int  // descriptors of listening sockets; ActivatedSockets came from socket activation
 	APISockets                []int  // descriptors of Node.APISockets
 	RuntimeChanges            []byte // the output of Node.WriteRuntimeChanges
-	StatsAndEventHistory      []byte // the output of Node.WriteHistory
 	LookupResults             []byte // the output of Node.WriteLookupResults
-	AuditLog                  []byte // the output of Node.WriteAuditLog
 	VirtualIPs                []byte // the output of Node.WriteVirtualIPs
+	// FeatureStates holds the output of each admin.Handover, including those that this version lacks.
+	FeatureStates map[admin.HandoverKind][]byte
+
+	// Deprecated: Use FeatureStates.
+	StatsAndEventHistory, AuditLog []byte
 }
 
 // AcquireResources asks the old process to release the data directory and the other exclusive resources, and receives
@@ -84,16 +88,13 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 		p.rollbackWindowEnded = true
 		return in, nil
 	}
+	in.FeatureStates = map[admin.HandoverKind][]byte{}
 	err = p.receiveUntil(msgHandoverDone, func(m *HandoverMessage) (err error) {
 		switch m.kind {
 		case msgHello:
 			return json.Unmarshal(m.body, &p.remoteHello)
 		case msgRuntimeChanges:
 			in.RuntimeChanges = append(in.RuntimeChanges, m.body...)
-		case msgStatsAndEventHistory:
-			in.StatsAndEventHistory = append(in.StatsAndEventHistory, m.body...)
-		case msgAuditLog:
-			in.AuditLog = append(in.AuditLog, m.body...)
 		case msgVirtualIPs:
 			in.VirtualIPs = append(in.VirtualIPs, m.body...)
 		case msgLookupResults:
@@ -110,9 +111,15 @@ func (p *OldProcess) AcquireResources() (in InheritedResources, err error) {
 		case msgActivatedSockets:
 			in.ActivatedSockets = append(in.ActivatedSockets, m.fds...)
 			m.fds = nil
+		default:
+			if kind := admin.HandoverKind(m.kind); kind.IsValid() {
+				in.FeatureStates[kind] = append(in.FeatureStates[kind], m.body...)
+			}
 		}
 		return err
 	})
+	in.StatsAndEventHistory = in.FeatureStates[admin.HistoryHandoverKind]
+	in.AuditLog = in.FeatureStates[admin.AuditHandoverKind]
 	return in, err
 }
 

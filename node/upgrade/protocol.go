@@ -23,7 +23,8 @@ const minProtocolForReplication = 2
 // messageKind is the type of a message. Receivers ignore unknown kinds.
 type messageKind uint32
 
-// Message kinds, in protocol order. The old process is the one that is serving when the upgrade begins.
+// Message kinds, in protocol order. The old process is the one that is serving when the upgrade begins. The kinds from
+// admin.FirstHandoverKind on are chunks of the features' states, which the old process sends before msgHandoverDone.
 const (
 	msgHello            messageKind = iota + 1 // sent by both processes: identifies the sender with a [helloBody]
 	msgRequestHandover                         // from the new process: the configuration is valid; release the cluster and the data directory

@@ -148,6 +148,7 @@ func TestWireFormat(t *testing.T) {
 		msgHello, msgRequestHandover, msgSockets, msgHandoverDone, msgReadyToAccept, msgBalancerState, msgStartAccepting, msgServing, msgCommitUpgrade,
 		msgReopenLogs, msgRollback, msgStartupFailed, msgActivatedSockets, msgNodeWasDraining,
 		msgRuntimeChanges, msgReplicaConnQueue, msgReloaded, msgDrainChanged, msgStatsAndEventHistory,
+		msgLookupResults, msgAPISockets, msgAuditLog, msgVirtualIPs, msgBGPSession,
 	} {
 		if int(k) != i+1 {
 			t.Errorf("kind %d now has number %d", i+1, k)
@@ -161,5 +162,20 @@ func TestWireFormat(t *testing.T) {
 	want := string([]byte{1, 0, 0, 0, byte(len(body)), 0, 0, 0}) + body
 	if got, err := io.ReadAll(b); string(got) != want {
 		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestFeatureStatesAreCollectedByKind(t *testing.T) {
+	t.Parallel()
+	a, b := newConnPair(t)
+	for i, k := range []messageKind{msgStatsAndEventHistory, msgAuditLog, 999, 1000, 1000, 1001, msgHandoverDone} {
+		if err := a.send(k, []byte{byte(i)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	in, err := (&OldProcess{conn: b}).AcquireResources()
+	const want = "map[19:[0] 22:[1] 1000:[3 4] 1001:[5]]"
+	if got := fmt.Sprint(in.FeatureStates); got != want || err != nil {
+		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 }

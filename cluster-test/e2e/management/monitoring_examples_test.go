@@ -2,6 +2,7 @@ package management
 
 import (
 	"encoding/json"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -32,7 +33,17 @@ func TestMonitoring(t *testing.T) {
 		"process_cpu_seconds_total":     true,
 		"process_resident_memory_bytes": true,
 	}
-	for _, m := range regexp.MustCompile(`metricSpec\{\s*"(weir_\w+)"`).FindAllStringSubmatch(read("api", "metrics.go"), -1) {
+	sources := read("api", "metrics.go") + read("node", "monitor", "metrics.go")
+	featureFiles, _ := fs.Glob(os.DirFS(harness.RepoRoot), "node/feature/*/*.go") // fails only for a malformed pattern
+	for _, file := range featureFiles {
+		if !strings.HasSuffix(file, "_test.go") {
+			sources += read(file)
+		}
+	}
+	for _, m := range regexp.MustCompile(`(?:metricSpec\{|\bName:)\s*"(weir_\w+)"`).FindAllStringSubmatch(sources, -1) {
+		if known[m[1]] {
+			t.Errorf("the metric %s is defined twice", m[1])
+		}
 		known[m[1]] = true
 		if !strings.Contains(page, "`"+m[1]+"`") {
 			t.Errorf("docs/reference/metrics.md does not document %s", m[1])
@@ -40,6 +51,9 @@ func TestMonitoring(t *testing.T) {
 	}
 	for _, m := range regexp.MustCompile(`newRouteMetricSpecs\("(weir_\w+)"`).FindAllStringSubmatch(read("api", "metrics.go"), -1) {
 		for _, suffix := range []string{"_requests_total", "_received_bytes_total", "_sent_bytes_total", "_latency_seconds"} {
+			if known[m[1]+suffix] {
+				t.Errorf("the metric %s is defined twice", m[1]+suffix)
+			}
 			known[m[1]+suffix] = true
 			if !strings.Contains(page, "`"+m[1]+suffix+"`") {
 				t.Errorf("docs/reference/metrics.md lacks %s", m[1]+suffix)

@@ -8,7 +8,7 @@
 //	peers.go     replication to the other nodes
 //	output.go    the audit_log directive
 //	queue.go     keeps a failing or hung disk off the caller's path
-//	transfer.go  backups and upgrades
+//	transfer.go  backups and upgrades; upgrade.go registers the latter with the node
 //	routes.go    the query; service.go has the wiring, the controller and the health problems
 //
 // The log is not in the Raft state. It must accept entries without a quorum and from a node that is leaving, and a document that
