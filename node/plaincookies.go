@@ -18,11 +18,18 @@ import (
 // All nodes accept them for one lifetime of the cookie, and replace them.
 type plainCookies struct {
 	admin.BaseFeature
-	env *admin.Env
+	cluster     plainCookiesCluster
+	setAccepted func(until map[config.UpstreamKey]time.Time, issue bool)
 
 	mu           sync.Mutex
 	uncommitted  map[config.UpstreamKey]time.Time // what this node has yet to add to the document
 	cannotCommit bool                             // a node is too old for documents, so it will never accept the cookies
+}
+
+// plainCookiesCluster is the part of cluster.Cluster that plainCookies uses.
+type plainCookiesCluster interface {
+	State() *state.State
+	Store() *store.Store
 }
 
 // plainCookiesDocument holds, by upstream, the time until which unencrypted cookies are accepted.
@@ -36,7 +43,7 @@ var storedPlainCookies = store.Document[plainCookiesDocument]{Key: "sticky/unenc
 const plainCookiesRetryInterval = 200 * time.Millisecond
 
 func (n *Node) newPlainCookies(env *admin.Env) *plainCookies {
-	c := &plainCookies{env: env}
+	c := &plainCookies{cluster: env.Cluster, setAccepted: env.Balancer.SetPlainStickyCookies}
 	if n.oldProcessLackedDataDir && n.cfg.Data != "" {
 		c.uncommitted = plainCookieExpiries(n.cfg)
 	}
@@ -59,11 +66,11 @@ func plainCookieExpiries(cfg *config.Config) map[config.UpstreamKey]time.Time {
 func (c *plainCookies) StateLoaded() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	stored, _, _ := storedPlainCookies.Read(c.env.Cluster.Store()) // an unreadable document accepts no cookie
+	stored, _, _ := storedPlainCookies.Read(c.cluster.Store()) // an unreadable document accepts no cookie
 	until := map[config.UpstreamKey]time.Time{}
 	maps.Copy(until, stored.Until)
 	maps.Copy(until, c.uncommitted)
-	c.env.Balancer.SetPlainStickyCookies(until, len(c.uncommitted) > 0 && !c.cannotCommit)
+	c.setAccepted(until, len(c.uncommitted) > 0 && !c.cannotCommit)
 }
 
 // Controllers implements admin.Feature.
@@ -76,7 +83,7 @@ func (c *plainCookies) run(ctx context.Context) {
 		c.StateLoaded()
 	}
 	for {
-		changed := c.env.Cluster.Store().Changed()
+		changed := c.cluster.Store().Changed()
 		c.StateLoaded()
 		select {
 		case <-ctx.Done():
@@ -92,12 +99,12 @@ func (c *plainCookies) commit(ctx context.Context) bool {
 	if len(c.uncommitted) == 0 { // only this goroutine changes it
 		return true
 	}
-	if len(c.env.Cluster.State().KeyRing(state.StickyKeyRing)) == 0 {
+	if len(c.cluster.State().KeyRing(state.StickyKeyRing)) == 0 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
 	defer cancel()
-	_, err := storedPlainCookies.Update(ctx, c.env.Cluster.Store(), func(d *plainCookiesDocument) ([]store.Write, error) {
+	_, err := storedPlainCookies.Update(ctx, c.cluster.Store(), func(d *plainCookiesDocument) ([]store.Write, error) {
 		if d.Until == nil {
 			d.Until = map[config.UpstreamKey]time.Time{}
 		}
@@ -107,7 +114,7 @@ func (c *plainCookies) commit(ctx context.Context) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil {
-		c.cannotCommit = c.env.Cluster.Store().CheckNodeVersions() != nil
+		c.cannotCommit = c.cluster.Store().CheckNodeVersions() != nil
 		return false
 	}
 	c.uncommitted = nil

@@ -27,6 +27,7 @@ const (
 // archiver passes this node's totals and events to the archive, and keeps the archive on disk.
 type archiver struct {
 	env        *admin.Env
+	cluster    clusterAPI
 	archive    *history.Archive
 	firstStart bool
 
@@ -43,10 +44,10 @@ type archiver struct {
 
 // update passes what the observer has recorded to the archive.
 func (a *archiver) update() {
-	if a.provisional.Load() || a.env.Cluster.Context().Err() != nil {
+	if a.provisional.Load() || a.cluster.Context().Err() != nil {
 		return
 	}
-	origin := history.Origin{ID: string(a.env.Cluster.SelfID()), Name: a.env.SelfName()}
+	origin := history.Origin{ID: string(a.cluster.SelfID()), Name: a.env.SelfName()}
 	if a.firstStart {
 		origin.FirstStart = a.env.History.Recorded().Start
 	}
@@ -64,7 +65,7 @@ func (a *archiver) update() {
 
 // run keeps the archive on disk until ctx is done. It returns soon after that, even if the disk hangs.
 func (a *archiver) run(ctx context.Context) {
-	dir := a.env.Cluster.DataDir()
+	dir := a.env.DataDir()
 	if dir == "" {
 		return
 	}

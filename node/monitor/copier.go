@@ -56,7 +56,7 @@ type holderState struct {
 // handleCopies makes this node accept the copies of others.
 func (svc *Service) handleCopies() {
 	receipt := copyReceipt{Process: rand.Text()}
-	svc.env.Cluster.HandleJSON(rpcHistoryCopy, func(ctx context.Context, body string) (any, error) {
+	svc.cluster.HandleJSON(rpcHistoryCopy, func(ctx context.Context, body string) (any, error) {
 		var x history.Excerpt
 		if err := json.Unmarshal([]byte(body), &x); err != nil {
 			return nil, err
@@ -81,14 +81,14 @@ func (svc *Service) sendCopy(ctx context.Context, to admin.Node, x history.Excer
 
 // runCopier updates the copies once a second, and when ctx is done.
 func (svc *Service) runCopier(ctx context.Context) {
-	if svc.env.Cluster.Config() == nil {
+	if svc.cluster.Config() == nil {
 		return
 	}
-	c := copier{archive: &svc.archive, selfID: string(svc.env.Cluster.SelfID()), send: svc.sendCopy}
+	c := copier{archive: &svc.archive, selfID: string(svc.cluster.SelfID()), send: svc.sendCopy}
 	var copiedAt time.Time
 	for awaitNextSecond(ctx, archiveDelay) {
-		canWait := time.Since(copiedAt) < idleCopyInterval && !svc.env.Cluster.IsFullMesh() && c.hasNoNewsSince(copiedAt)
-		if canWait || svc.env.Cluster.IsConverging() {
+		canWait := time.Since(copiedAt) < idleCopyInterval && !svc.cluster.IsFullMesh() && c.hasNoNewsSince(copiedAt)
+		if canWait || svc.cluster.IsConverging() {
 			continue
 		}
 		copiedAt = time.Now()

@@ -41,7 +41,7 @@ type UpstreamStats struct {
 
 func (svc *Service) localLiveStats(url.Values) LiveStats {
 	totals := lb.StatsFilter{Kind: stats.Total}
-	a := svc.env.Balancer.ProcessStats()
+	a := svc.balancer.ProcessStats()
 	stats := LiveStats{
 		Time:        admin.FormatTime(time.Now()),
 		Requests:    a.Requests - a.AdminRequests,
@@ -49,10 +49,10 @@ func (svc *Service) localLiveStats(url.Values) LiveStats {
 		HTTP:        map[string]uint64{},
 		Upstreams:   map[string]UpstreamStats{},
 	}
-	for key, t := range svc.env.Balancer.UpstreamTotals() {
+	for key, t := range svc.balancer.UpstreamTotals() {
 		stats.Upstreams[string(key)] = upstreamStatsOf(t)
 	}
-	for _, total := range svc.env.Balancer.Stats(totals) { // only the first element is used: the total of all HTTP traffic
+	for _, total := range svc.balancer.Stats(totals) { // only the first element is used: the total of all HTTP traffic
 		for class := 1; class < len(total.Classes); class++ {
 			stats.HTTP[strconv.Itoa(class)+"xx"] = total.Classes[class]
 		}

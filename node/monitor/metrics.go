@@ -119,7 +119,7 @@ func addProblemInfo(out admin.Samples, problems []admin.Problem) {
 }
 
 func (svc *Service) addCapabilities(out admin.Samples, _ *ClusterStatus) {
-	has := svc.env.Cluster.SelfCapabilities().Names()
+	has := svc.cluster.SelfCapabilities().Names()
 	for _, name := range capability.All.Names() {
 		out.AddBool(slices.Contains(has, name), name)
 	}

@@ -56,7 +56,7 @@ func (m *observer) run(ctx context.Context) {
 			m.record(second.Add(time.Second / 2))
 		}
 		// Stop observing once a new process has taken over, which cancels the cluster context.
-		if env.Cluster.Context().Err() == nil && second.Unix()%int64(1+env.Cluster.NumAliveNodes()/nodesPerObservedSecond) == 0 {
+		if m.svc.cluster.Context().Err() == nil && second.Unix()%int64(1+m.svc.cluster.NumAliveNodes()/nodesPerObservedSecond) == 0 {
 			m.checkLocalHealth(false)
 		}
 	}
@@ -66,11 +66,11 @@ func (m *observer) run(ctx context.Context) {
 // record adds the requests since the previous call to the second that contains at.
 func (m *observer) record(at time.Time) {
 	env := m.svc.env
-	if generation := env.Balancer.ProcessStats().Generation; generation != m.recordedGeneration {
-		env.History.ForgetRemovedSeries(env.Balancer.HasSeries)
+	if generation := m.svc.balancer.ProcessStats().Generation; generation != m.recordedGeneration {
+		env.History.ForgetRemovedSeries(m.svc.balancer.HasSeries)
 		m.recordedGeneration = generation
 	}
-	env.History.Record(at, env.Balancer)
+	env.History.Record(at, m.svc.balancer)
 	m.svc.archiver.update()
 }
 
@@ -111,9 +111,9 @@ func limitFindingsAboutOthers(findings []nodeProblem, self string) []nodeProblem
 func (m *observer) queryOutOfSyncNodes(force bool) map[string]string {
 	m.outOfSyncQueryMu.Lock()
 	defer m.outOfSyncQueryMu.Unlock()
-	interval := max(cluster.RPCTimeout, probeIntervalPerNode*time.Duration(m.svc.env.Cluster.NumAliveNodes()))
+	interval := max(cluster.RPCTimeout, probeIntervalPerNode*time.Duration(m.svc.cluster.NumAliveNodes()))
 	if (force || len(m.outOfSyncReasons) > 0) && time.Since(m.lastOutOfSyncQueryAt) > interval {
-		m.outOfSyncReasons = m.svc.env.Cluster.NodeProblems(m.svc.env.Cluster.Neighbors())
+		m.outOfSyncReasons = m.svc.cluster.NodeProblems(m.svc.cluster.Neighbors())
 		m.lastOutOfSyncQueryAt = time.Now()
 	}
 	return m.outOfSyncReasons
@@ -128,13 +128,13 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	defer m.mu.Unlock()
 	o := nodeHealthSnapshot{now: time.Now(), status: svc.LocalStatus(), members: svc.env.Nodes()}
 	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
-	o.isShortOfCPU = svc.env.Cluster.IsShortOfCPU()
+	o.isShortOfCPU = svc.cluster.IsShortOfCPU()
 	o.taskFailures = svc.env.Tasks.Failures()
-	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.env.Balancer)
+	o.errorCounts = svc.env.History.RecentErrors(o.now, svc.balancer)
 	for i := range o.members {
 		o.members[i].Problem = outOfSync[o.members[i].ID]
 	}
-	if lost := svc.env.Cluster.GossipStats().TCPOnlyPings; lost != m.lastLostPacketCount {
+	if lost := svc.cluster.GossipStats().TCPOnlyPings; lost != m.lastLostPacketCount {
 		m.lastLostPacketCount = lost
 		m.lastPacketLoss = o.now
 	}
@@ -144,7 +144,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	}
 	findings = o.evaluate()
 	grace := max(startupGracePeriod, startupGracePerNode*time.Duration(len(o.members)))
-	isSettled := o.now.Sub(svc.env.Started) > grace && !svc.env.Cluster.IsAdmittingCrowd()
+	isSettled := o.now.Sub(svc.env.Started) > grace && !svc.cluster.IsAdmittingCrowd()
 	for _, e := range m.problemTracker.update(&o, findings, isSettled) {
 		svc.env.RecordEvent(e)
 	}

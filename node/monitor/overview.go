@@ -27,7 +27,7 @@ type Overview struct {
 
 // Overview returns the cluster's problems. If the node that collects them does not respond, it returns those that this node observes.
 func (svc *Service) Overview(ctx context.Context) Overview {
-	if svc.env.Cluster.IsFullMesh() {
+	if svc.cluster.IsFullMesh() {
 		return svc.collectOverview()
 	}
 	ctx, cancel := context.WithTimeout(ctx, overviewTimeout)

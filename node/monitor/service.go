@@ -49,6 +49,9 @@ type Options struct {
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	cluster  clusterAPI
+	syncer   syncerAPI
+	balancer balancerAPI
 	opts     Options
 	observer observer
 	hub      updateHub
@@ -74,9 +77,9 @@ func New(o Options) *Service {
 	if o.Failover == nil {
 		o.Failover = failover.New(env, o.Speaker)
 	}
-	svc := &Service{env: env, opts: o}
+	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer, opts: o}
 	svc.observer.svc = svc
-	svc.archiver = archiver{env: env, archive: &svc.archive, firstStart: o.FirstStart}
+	svc.archiver = archiver{env: env, cluster: svc.cluster, archive: &svc.archive, firstStart: o.FirstStart}
 	svc.handleCopies()
 	svc.healthQuery = admin.NewQuery(env, "health-report", svc.observer.localHealthReport)
 	svc.healthQuery.Timeout = healthTimeout

@@ -13,7 +13,7 @@ import (
 func (svc *Service) Status() Status {
 	out := svc.LocalStatus()
 	out.Certificates, out.PendingCertificates = splitServedAndPending(svc.opts.Certs.ConfiguredCertificates())
-	out.DNSProblems = svc.env.Syncer.DNSProblems()
+	out.DNSProblems = svc.syncer.DNSProblems()
 	out.Upstreams = new(svc.opts.Servers.Counts())
 	out.Checks = svc.healthCheckSummary()
 	out.KeyRings = svc.opts.Members.KeyRings()
@@ -28,7 +28,7 @@ func (svc *Service) Status() Status {
 
 // probeAllNodes returns "NAME: PROBLEM" for each other node that is out of sync.
 func (svc *Service) probeAllNodes() (outOfSync []string) {
-	c := svc.env.Cluster
+	c := svc.cluster
 	for id, problem := range c.AllNodeProblems() {
 		outOfSync = append(outOfSync, c.NodeName(id)+": "+problem)
 	}
@@ -38,12 +38,12 @@ func (svc *Service) probeAllNodes() (outOfSync []string) {
 
 // LocalStatus is Status without the counters and the parts of other features, and without querying other nodes.
 func (svc *Service) LocalStatus() Status {
-	conf := svc.env.Cluster.Config()
-	s := svc.env.Cluster.State()
+	conf := svc.cluster.Config()
+	s := svc.cluster.State()
 	raftStatus := svc.env.Raft().Status()
 	out := Status{
-		ID: string(svc.env.Cluster.SelfID()), Version: svc.env.Version, DataDir: svc.env.Cluster.DataDir(), Applied: raftStatus.Applied,
-		RaftStopped: raftStatus.StopReason, PortsClosed: svc.env.Syncer.PortsClosedReason(), Draining: svc.env.Balancer.Readiness() == lb.Draining,
+		ID: string(svc.cluster.SelfID()), Version: svc.env.Version, DataDir: svc.env.DataDir(), Applied: raftStatus.Applied,
+		RaftStopped: raftStatus.StopReason, PortsClosed: svc.syncer.PortsClosedReason(), Draining: svc.balancer.Readiness() == lb.Draining,
 	}
 	out.BGP = (*BGPStatus)(svc.opts.Failover.BGP())
 	if conf == nil {
@@ -55,13 +55,13 @@ func (svc *Service) LocalStatus() Status {
 		Quorum: raftStatus.HasQuorum() && raftStatus.Leader != "", Voters: len(raftStatus.Voters), NonVoters: len(raftStatus.NonVoters),
 		Unreachable: svc.env.NodeNames(raftStatus.Unreachable), Outdated: svc.env.NodeNames(s.OutdatedNodes()),
 	}
-	for id, diff := range svc.env.Syncer.ConfigDiffs() {
-		out.Cluster.ConfigDiffs = append(out.Cluster.ConfigDiffs, svc.env.Cluster.NodeName(id)+": "+diff)
+	for id, diff := range svc.syncer.ConfigDiffs() {
+		out.Cluster.ConfigDiffs = append(out.Cluster.ConfigDiffs, svc.cluster.NodeName(id)+": "+diff)
 	}
 	slices.Sort(out.Cluster.ConfigDiffs)
 	out.Cluster.VirtualIPs = svc.vipStatus()
 	if raftStatus.Leader != "" {
-		out.Cluster.Leader = &admin.NodeName{ID: string(raftStatus.Leader), Name: svc.env.Cluster.NodeName(string(raftStatus.Leader))}
+		out.Cluster.Leader = &admin.NodeName{ID: string(raftStatus.Leader), Name: svc.cluster.NodeName(string(raftStatus.Leader))}
 	}
 	return out
 }
@@ -81,8 +81,8 @@ func splitServedAndPending(list []certs.Info) (served, pending []certs.Info) {
 // healthCheckSummary summarizes the health checks of all upstreams, or returns nil if there are none.
 func (svc *Service) healthCheckSummary() *HealthCheckSummary {
 	var sum HealthCheckSummary
-	for _, u := range svc.env.Balancer.UpstreamConfigs() {
-		for _, p := range svc.env.Balancer.HealthCheckStatus(u.Key()) {
+	for _, u := range svc.balancer.UpstreamConfigs() {
+		for _, p := range svc.balancer.HealthCheckStatus(u.Key()) {
 			sum.Peers++
 			if p.IsProber {
 				sum.ProbedHere++
@@ -102,11 +102,11 @@ func (svc *Service) healthCheckSummary() *HealthCheckSummary {
 
 // stickySessionStats returns statistics on learned sessions, or nil if none are shared.
 func (svc *Service) stickySessionStats() *StickySessionStats {
-	sessions := svc.env.Balancer.SessionSyncStats()
+	sessions := svc.balancer.SessionSyncStats()
 	if !sessions.HasSyncedZone {
 		return nil
 	}
-	stats := svc.env.Cluster.GossipStats()
+	stats := svc.cluster.GossipStats()
 	return &StickySessionStats{
 		Stored: sessions.Sessions, Capacity: sessions.Capacity, Evicted: sessions.Evicted,
 		UpdatesSent: stats.SessionsSent, UpdatesPending: stats.SessionsQueued, UpdatesDropped: stats.SessionsDropped + sessions.DroppedUpdates,
@@ -115,11 +115,11 @@ func (svc *Service) stickySessionStats() *StickySessionStats {
 }
 
 func (svc *Service) gossipErrorCounts() GossipErrorCounts {
-	s := svc.env.Cluster.GossipStats()
+	s := svc.cluster.GossipStats()
 	return GossipErrorCounts{
 		Unauthenticated: s.Unauthenticated,
 		KeyPending:      s.UnknownKeyInGrace,
-		Disallowed:      s.DisallowedAddr + svc.env.Cluster.Link().BlockedConnCount(),
+		Disallowed:      s.DisallowedAddr + svc.cluster.Link().BlockedConnCount(),
 		Malformed:       s.MalformedMessages,
 		Oversized:       s.OversizedStreams,
 		UnknownSender:   s.UnknownSender,
@@ -132,9 +132,9 @@ func (svc *Service) gossipErrorCounts() GossipErrorCounts {
 
 // trafficStatus returns the client connection and request counters.
 func (svc *Service) trafficStatus() TrafficStatus {
-	if !svc.env.Balancer.HasConfig() {
+	if !svc.balancer.HasConfig() {
 		return TrafficStatus{}
 	}
-	a := svc.env.Balancer.ProcessStats()
+	a := svc.balancer.ProcessStats()
 	return TrafficStatus{Accepted: a.AcceptedConns, Active: a.OpenConns, Idle: a.IdleConns, Requests: a.Requests, InFlight: a.RequestsInFlight}
 }

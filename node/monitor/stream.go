@@ -100,7 +100,7 @@ func (svc *Service) handleStream(*admin.Request, admin.None) (admin.Stream, erro
 func (svc *Service) pollUpdates(ctx context.Context) {
 	tick := time.NewTicker(admin.UpdateInterval)
 	defer tick.Stop()
-	balancer := svc.env.Balancer
+	balancer := svc.balancer
 	generation := balancer.ProcessStats().Generation
 	var pollers []func(context.Context) []admin.Update
 	for _, source := range admin.FeaturesOf[admin.UpdateSource](svc.env) {

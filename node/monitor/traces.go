@@ -115,7 +115,7 @@ func searchText(t *lb.Traced) string {
 
 // localTraces returns the matching traces of this node, newest first.
 func (svc *Service) localTraces(q TraceQuery) []TracedRequest {
-	b := svc.env.Balancer
+	b := svc.balancer
 	conf := b.Config()
 	configured := conf != nil && conf.HTTP != nil && conf.HTTP.Trace.Number > 0
 	list := []TracedRequest{}

@@ -43,7 +43,7 @@ func (r sampleRequest) skips(key stats.Key) bool { return r.After != nil && key.
 // localSeries returns this node's series, sorted by key.
 func (svc *Service) localSeries(r sampleRequest) []stats.Sample {
 	filter := lb.StatsFilter{Kind: r.Kind, ActiveOnly: !r.Idle, After: r.After}
-	return r.page(svc.env.Balancer.Stats(filter), svc.env.Balancer.Route)
+	return r.page(svc.balancer.Stats(filter), svc.balancer.Route)
 }
 
 // page returns the series of source that r selects.
@@ -97,11 +97,11 @@ func (svc *Service) newSampleQueryFunc(ctx context.Context, n admin.Node) func(s
 // nodesThatListIdleRoutes selects the nodes to ask for their routes without traffic. If those do not fit on one page, this node
 // answers for all that have its configuration.
 func (svc *Service) nodesThatListIdleRoutes(nodes []admin.Node) func(admin.Node) bool {
-	isLarge := svc.env.Balancer.NumSeries(stats.Location) > samplesPerPage
+	isLarge := svc.balancer.NumSeries(stats.Location) > samplesPerPage
 	if !isLarge || !slices.ContainsFunc(nodes, func(n admin.Node) bool { return n.Self }) {
 		return func(admin.Node) bool { return true }
 	}
-	diffs := svc.env.Syncer.ConfigDiffs()
+	diffs := svc.syncer.ConfigDiffs()
 	return func(n admin.Node) bool { return n.Self || diffs[n.ID] != "" }
 }
 
@@ -151,7 +151,7 @@ func (svc *Service) routeStats(ctx context.Context, q RouteQuery) (RouteStatsLis
 // localTopRows returns this node's top clients and paths. It returns more than MaxTopListLen of each, since one may
 // rank higher in the cluster than on any single node.
 func (svc *Service) localTopRows(admin.None) (rows []stats.TopRow) {
-	r := NewRankings(svc.env.Balancer.TopClientsAndPaths(), 2*MaxTopListLen)
+	r := NewRankings(svc.balancer.TopClientsAndPaths(), 2*MaxTopListLen)
 	seen := map[stats.TopKey]bool{}
 	for _, row := range slices.Concat(r.Clients, r.ClientsByErrors, r.Paths, r.PathsByErrors) {
 		if !seen[row.TopKey] {

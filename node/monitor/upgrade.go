@@ -38,7 +38,7 @@ func (svc *Service) SaveHistory(w io.Writer) error {
 	saved := savedHistory{
 		History: svc.env.History.Save(),
 		Tracker: problemTracker{maps.Clone(m.problemTracker.Problems), maps.Clone(m.problemTracker.States)},
-		NodeID:  string(svc.env.Cluster.SelfID()),
+		NodeID:  string(svc.cluster.SelfID()),
 		Archive: svc.archive.All(),
 	}
 	m.mu.Unlock()
@@ -57,7 +57,7 @@ func (svc *Service) LoadHistory(r io.Reader) error {
 	svc.observer.problemTracker = saved.Tracker
 	for _, x := range saved.Archive {
 		if x.Origin.ID == saved.NodeID {
-			x.Origin.ID = string(svc.env.Cluster.SelfID())
+			x.Origin.ID = string(svc.cluster.SelfID())
 		}
 		svc.archive.Merge(x)
 	}

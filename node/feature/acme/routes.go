@@ -142,7 +142,7 @@ func (f *Feature) handleRevoke(r *admin.Request, body RevokeRequest) (admin.Resu
 	case c.Source == certs.SourceOnDemand:
 		writes = certs.DeleteCertificate(c.ID())
 		note = "it is removed; the next handshake orders a new one if the name is approved"
-	case c.Unused && f.Env.Cluster.RunsCommittedConfig():
+	case c.Unused && f.opts.Cluster.RunsCommittedConfig():
 		writes = certs.DeleteCertificate(c.ID())
 		note = "it is removed, because the configuration does not use it"
 	}

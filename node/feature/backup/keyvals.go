@@ -22,7 +22,7 @@ type localZone struct {
 // planKeyvalZones checks the backup's zones against cfg, sets r.localZones, and returns the entries of the replicated zones. If cfg
 // is not the configuration that the cluster will run, a zone that it lacks is taken to be replicated.
 func (r *restoreJob) planKeyvalZones(cfg *config.Config, isFinalConfig bool) (map[string]map[string]state.KeyvalEntry, error) {
-	zones, err := emptyZones(cfg, r.env.Cluster.Config() != nil)
+	zones, err := emptyZones(cfg, r.cluster.Config() != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func unexpiredEntries(entries map[string]state.KeyvalEntry) (list []keyval.Entry
 }
 
 func (r *restoreJob) planLocalZone(conf *config.KeyvalZone, list []keyval.Entry) {
-	active := r.env.Balancer.Keyvals()[conf.Name]
+	active := r.balancer.Keyvals()[conf.Name]
 	if active == nil || active.Shared || !slices.Equal(list, active.SortedEntries()) {
 		r.localZones = append(r.localZones, localZone{conf, list})
 	}
@@ -88,14 +88,14 @@ func (r *restoreJob) planLocalZone(conf *config.KeyvalZone, list []keyval.Entry)
 // preloadLocalZones gives the restored configuration its entries from its first request on.
 func (r *restoreJob) preloadLocalZones() {
 	for _, z := range r.localZones {
-		r.env.Balancer.PreloadKeyvals(z.conf, z.entries)
+		r.balancer.PreloadKeyvals(z.conf, z.entries)
 	}
 }
 
 // replaceLocalZones sets the entries of the active zones, and writes their state files.
 func (r *restoreJob) replaceLocalZones() error {
 	for _, z := range r.localZones {
-		active := r.env.Balancer.Keyvals()[z.conf.Name]
+		active := r.balancer.Keyvals()[z.conf.Name]
 		if active == nil || active.Shared {
 			return fmt.Errorf("keyval zone %q: this node has not activated the configuration that defines it", z.conf.Name)
 		}

@@ -34,7 +34,7 @@ const (
 // restore replaces the runtime state with a backup. A backup from a cluster with another name requires force.
 // Everything that can be checked is checked before the first change.
 func (svc *Service) restore(ctx context.Context, w admin.WriteOptions, b *Backup, force bool) (result RestoreResult, err error) {
-	if conf := svc.env.Cluster.Config(); conf != nil && b.Cluster != "" && b.Cluster != conf.Name && !force {
+	if conf := svc.cluster.Config(); conf != nil && b.Cluster != "" && b.Cluster != conf.Name && !force {
 		return result, admin.Errorf(admin.Conflict,
 			"the backup is from cluster %q, but this is cluster %q; use --force to restore it anyway", b.Cluster, conf.Name)
 	}
@@ -93,8 +93,8 @@ type restoreJob struct {
 // plan checks the backup against the configuration that will be active after the restore, and computes the changes.
 func (r *restoreJob) plan(ctx context.Context, force bool) error {
 	r.isRepetition = !r.unfinished.IsZero() && r.unfinished.Equal(r.backup.Created)
-	cfg := r.env.Balancer.Config()
-	isFinalConfig := r.env.Cluster.RunsCommittedConfig()
+	cfg := r.balancer.Config()
+	isFinalConfig := r.cluster.RunsCommittedConfig()
 	documents, err := r.planDocuments()
 	switch {
 	case err != nil && !force:
@@ -119,7 +119,7 @@ func (r *restoreJob) plan(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	r.importCommands = r.env.Cluster.State().PlanImport(&state.SavedState{
+	r.importCommands = r.cluster.State().PlanImport(&state.SavedState{
 		Upstreams:   r.backup.Upstreams,
 		KeyvalZones: replicatedZones,
 		KeyRings:    map[state.KeyRingKind]state.KeyRing{state.StickyKeyRing: r.backup.StickyKeys, state.TLSTicketKeyRing: r.backup.TicketKeys},
@@ -130,7 +130,7 @@ func (r *restoreJob) plan(ctx context.Context, force bool) error {
 			r.warn(`upstream %q is missing from the configuration: its restored runtime changes are inactive until it is added`, u.Name)
 		}
 	}
-	if r.env.Cluster.DataDir() == "" {
+	if r.env.DataDir() == "" {
 		r.warn(`the configuration has no "data" directory: restored state that is not in a state file is lost when weir stops`)
 	}
 	return nil
@@ -138,7 +138,7 @@ func (r *restoreJob) plan(ctx context.Context, force bool) error {
 
 // planDocuments computes the writes of the backup's documents, as the features that own them want them restored.
 func (r *restoreJob) planDocuments() (*store.Import, error) {
-	plan, err := r.env.Cluster.Store().PlanImport(r.backup.Documents)
+	plan, err := r.cluster.Store().PlanImport(r.backup.Documents)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +161,7 @@ func (r *restoreJob) warn(format string, args ...any) {
 
 // backUpCurrentState writes a backup of the state that is about to be replaced. A repeated restore keeps the first one's.
 func (r *restoreJob) backUpCurrentState() error {
-	dir := r.env.Cluster.DataDir()
+	dir := r.env.DataDir()
 	if dir == "" || len(r.importCommands)+len(r.documentWrites)+len(r.localZones) == 0 {
 		return nil
 	}
@@ -226,7 +226,7 @@ func (r *restoreJob) writeDocuments(ctx context.Context) error {
 
 func (r *restoreJob) writeDocumentBatches(ctx context.Context) error {
 	for _, writes := range r.documentWrites {
-		revision, err := r.env.Cluster.Store().Write(ctx, writes...)
+		revision, err := r.cluster.Store().Write(ctx, writes...)
 		if err != nil {
 			return err
 		}

@@ -45,6 +45,8 @@ type RestoreResult struct {
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	cluster  clusterAPI
+	balancer balancerAPI
 	rollouts *rollout.Service // nil on a standalone node
 	audit    *audit.Service
 
@@ -55,7 +57,7 @@ type Service struct {
 
 // New returns the Service of a node. rollouts is nil without a cluster.
 func New(env *admin.Env, rollouts *rollout.Service, auditLog *audit.Service) *Service {
-	return &Service{env: env, rollouts: rollouts, audit: auditLog}
+	return &Service{env: env, cluster: env.Cluster, balancer: env.Balancer, rollouts: rollouts, audit: auditLog}
 }
 
 // Routes implements admin.Feature.

@@ -24,25 +24,25 @@ func (svc *Service) save(ctx context.Context, allowStale bool) ([]byte, error) {
 // encodeBackup returns the runtime state of this node as a backup file. All replicated data in it is taken at the same
 // Raft log index.
 func (svc *Service) encodeBackup(stale bool, auditLog *audit.Archive) ([]byte, error) {
-	svc.env.Cluster.FetchChangeHistory()
-	s := svc.env.Cluster.State()
-	documents, err := svc.env.Cluster.Store().Export(s)
+	svc.cluster.FetchChangeHistory()
+	s := svc.cluster.State()
+	documents, err := svc.cluster.Store().Export(s)
 	if err != nil {
 		return nil, err
 	}
 	b := &Backup{
 		Stale: stale, Documents: documents, Audit: auditLog,
 		Created: time.Now().UTC().Truncate(time.Millisecond), Version: svc.env.Version,
-		Upstreams: overlay.CloneWithStateFileServers(s, svc.env.Balancer.UpstreamConfigs()).ExportUpstreams(), Zones: map[string]map[string]state.KeyvalEntry{},
+		Upstreams: overlay.CloneWithStateFileServers(s, svc.balancer.UpstreamConfigs()).ExportUpstreams(), Zones: map[string]map[string]state.KeyvalEntry{},
 		StickyKeys: s.KeyRing(state.StickyKeyRing), TicketKeys: s.KeyRing(state.TLSTicketKeyRing),
 		History: slices.DeleteFunc(svc.env.Raft().History(), func(p state.HistoryEntry) bool { return p.Index > s.Index() }),
 	}
-	if conf := svc.env.Cluster.Config(); conf != nil {
+	if conf := svc.cluster.Config(); conf != nil {
 		b.Cluster = conf.Name
 		b.Node = conf.Node
 	}
-	b.UncommittedConfig = !svc.env.Cluster.RunsCommittedConfig()
-	zones := svc.env.Balancer.Keyvals()
+	b.UncommittedConfig = !svc.cluster.RunsCommittedConfig()
+	zones := svc.balancer.Keyvals()
 	for name, z := range zones {
 		b.Zones[name] = map[string]state.KeyvalEntry{}
 		if !z.Shared {

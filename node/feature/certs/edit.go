@@ -30,7 +30,7 @@ func (svc *Service) addCertificate(ctx context.Context, w admin.WriteOptions, na
 		return admin.Result{}, admin.Errorf(admin.BadRequest,
 			"invalid certificate name %q: names that end in a hyphen and 8 hexadecimal digits are reserved for ACME; add a suffix", name)
 	}
-	if svc.env.Cluster.DataDir() == "" {
+	if svc.env.DataDir() == "" {
 		return admin.Result{}, admin.Errorf(admin.BadRequest,
 			`cannot store the certificate: the configuration has no "data" directive, so it would be lost at the next restart`)
 	}
@@ -50,7 +50,7 @@ func (svc *Service) addCertificate(ctx context.Context, w admin.WriteOptions, na
 		return result, err
 	}
 	result.Note = svc.describeNodesBehind(ctx, result.Index)
-	if file := config.ManagedCertPrefix + name; svc.env.Cluster.RunsCommittedConfig() && !svc.usesCertificate(file) {
+	if file := config.ManagedCertPrefix + name; svc.cluster.RunsCommittedConfig() && !svc.usesCertificate(file) {
 		advice := fmt.Sprintf(`to use it, add "ssl_certificate %s;" to a server and reload`, file)
 		result.Note = strings.TrimPrefix(result.Note+"; "+advice, "; ")
 	}
@@ -93,7 +93,7 @@ func (svc *Service) removeCertificate(ctx context.Context, w admin.WriteOptions,
 		return admin.Result{}, admin.Errorf(admin.Conflict,
 			"certificate %q is in use on %s; remove it from the configuration and reload first", id, strings.Join(users, ", "))
 	}
-	if !svc.env.Cluster.RunsCommittedConfig() {
+	if !svc.cluster.RunsCommittedConfig() {
 		return admin.Result{}, svc.errUncommittedConfig(fmt.Sprintf("certificate %q may be in use", id))
 	}
 	return svc.deleteCertificate(ctx, w, id)
@@ -115,7 +115,7 @@ func (svc *Service) errUncommittedConfig(problem string) error {
 
 // usesCertificate reports whether this node's configuration names the certificate "managed:ID".
 func (svc *Service) usesCertificate(file string) bool {
-	return slices.ContainsFunc(svc.env.Balancer.Certificates(), func(c lb.Certificate) bool { return c.File == file })
+	return slices.ContainsFunc(svc.balancer.Certificates(), func(c lb.Certificate) bool { return c.File == file })
 }
 
 // renewCertificate asks the ACME client to order a certificate now. name is its ID, or a name that it covers; the
@@ -125,7 +125,7 @@ func (svc *Service) renewCertificate(ctx context.Context, w admin.WriteOptions, 
 	var writes []store.Write
 	var other *Info
 	list := svc.ConfiguredCertificates()
-	if cfg := svc.env.Balancer.Config(); cfg != nil && len(cfg.OnDemand) > 0 {
+	if cfg := svc.balancer.Config(); cfg != nil && len(cfg.OnDemand) > 0 {
 		list = append(list, svc.findOnDemand(name)...)
 	}
 	for _, c := range list {
@@ -141,7 +141,7 @@ func (svc *Service) renewCertificate(ctx context.Context, w admin.WriteOptions, 
 	switch {
 	case len(ids) > 0:
 		return svc.Commit(ctx, w, strings.Join(ids, ", "), "renewal requested", writes...)
-	case !svc.env.Cluster.RunsCommittedConfig():
+	case !svc.cluster.RunsCommittedConfig():
 		return admin.Result{}, svc.errUncommittedConfig(fmt.Sprintf("cannot find certificate %q", name))
 	case other != nil:
 		return admin.Result{}, admin.Errorf(admin.BadRequest, "certificate %q is not from an ACME CA; %s", other.ID(), other.renewalAdvice())
@@ -196,7 +196,7 @@ func idsOf(list []Info) (ids []string) {
 func (svc *Service) Commit(ctx context.Context, w admin.WriteOptions, id, what string, writes ...store.Write) (admin.Result, error) {
 	limit, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
 	defer cancel()
-	revision, err := svc.env.Cluster.Store().WriteOnce(limit, w.RequestID, writes...)
+	revision, err := svc.cluster.Store().WriteOnce(limit, w.RequestID, writes...)
 	if err != nil {
 		return admin.Result{}, svc.env.WriteError(ctx, err)
 	}

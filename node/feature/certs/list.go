@@ -130,12 +130,12 @@ func (svc *Service) describeCertificate(from lb.Certificate) Info {
 	if c.Source == SourceFile {
 		return c
 	}
-	status, err := GetStatus(svc.env.Cluster.Store(), c.ID())
+	status, err := GetStatus(svc.cluster.Store(), c.ID())
 	if err != nil {
 		status.LastError = err.Error()
 	}
-	c.Revoked = isRevoked(svc.env.Cluster.Store(), from.Leaf)
-	c.Renewing = RenewalRequestRevision(svc.env.Cluster.Store(), c.ID()) != 0
+	c.Revoked = isRevoked(svc.cluster.Store(), from.Leaf)
+	c.Renewing = RenewalRequestRevision(svc.cluster.Store(), c.ID()) != 0
 	c.PreviousNotAfter = svc.installer.previous.notAfter(c.ID())
 	c.NextRenewal = status.NextRenewal
 	c.LastErrorAt = status.LastErrorAt
@@ -145,7 +145,7 @@ func (svc *Service) describeCertificate(from lb.Certificate) Info {
 
 // ConfiguredCertificates returns the server certificates that this node's configuration names, including pending ones.
 func (svc *Service) ConfiguredCertificates() (list []Info) {
-	configured := svc.env.Balancer.Certificates()
+	configured := svc.balancer.Certificates()
 	list = slices.Grow(list, len(configured))
 	for _, c := range configured {
 		list = append(list, svc.describeCertificate(c))
@@ -161,12 +161,12 @@ func (svc *Service) localCertificates() []Info {
 	for _, c := range list {
 		configured[c.File] = true
 	}
-	for _, id := range IDs(svc.env.Cluster.Store()) {
+	for _, id := range IDs(svc.cluster.Store()) {
 		stored := lb.Certificate{File: config.ManagedCertPrefix + id}
 		if configured[stored.File] || isOnDemand(id) {
 			continue
 		}
-		if installed := svc.env.Balancer.ManagedCertificates().Certificate(id); installed != nil {
+		if installed := svc.balancer.ManagedCertificates().Certificate(id); installed != nil {
 			stored.Leaf = installed.Leaf
 		}
 		c := svc.describeCertificate(stored)

@@ -36,7 +36,7 @@ func OnDemandNames(s *store.Store) (names []string) {
 // DescribeOnDemand describes the on-demand certificate for a name, as pending if there is none.
 func (svc *Service) DescribeOnDemand(name string) Info {
 	id := config.OnDemandIDPrefix + name
-	leaf, err := readLeaf(svc.env.Cluster.Store(), id)
+	leaf, err := readLeaf(svc.cluster.Store(), id)
 	c := svc.describeCertificate(lb.Certificate{File: config.ManagedCertPrefix + id, Leaf: leaf})
 	c.Names = []string{name}
 	if err != nil {
@@ -66,7 +66,7 @@ func (d *keyPair) leaf() (*x509.Certificate, error) {
 func (svc *Service) findOnDemand(nameOrID string) []Info {
 	name := strings.TrimPrefix(ascii.ToLower(nameOrID), config.OnDemandIDPrefix)
 	id := config.OnDemandIDPrefix + name
-	if s := svc.env.Cluster.Store(); !Exists(s, id) && s.Revision(statusDocumentPrefix+id) == 0 {
+	if s := svc.cluster.Store(); !Exists(s, id) && s.Revision(statusDocumentPrefix+id) == 0 {
 		return nil
 	}
 	return []Info{svc.DescribeOnDemand(name)}

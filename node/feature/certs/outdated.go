@@ -26,7 +26,7 @@ type FileCertificate struct {
 
 // FileCertificates returns the certificates that this node loaded from files.
 func (svc *Service) FileCertificates() (list []FileCertificate) {
-	for _, from := range svc.env.Balancer.Certificates() {
+	for _, from := range svc.balancer.Certificates() {
 		if c := certificateOf(from); c.Source == SourceFile {
 			list = append(list, FileCertificate{File: c.File, Names: c.Names, NotAfter: c.NotAfter})
 		}

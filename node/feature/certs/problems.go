@@ -41,7 +41,7 @@ var problemKinds = admin.ProblemKinds{
 
 // Problems implements admin.Feature.
 func (svc *Service) Problems() []admin.Problem {
-	inputs := problemInputs{svc.env.Balancer.ProcessStats().Generation, svc.env.Cluster.Store().Changed()}
+	inputs := problemInputs{svc.balancer.ProcessStats().Generation, svc.cluster.Store().Changed()}
 	return svc.problems.get(time.Now(), inputs, svc.ConfiguredCertificates)
 }
 

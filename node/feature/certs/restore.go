@@ -12,11 +12,11 @@ import (
 
 // AdjustRestore implements admin.RestoreAdjuster.
 func (svc *Service) AdjustRestore(plan *store.Import) (warnings []string, err error) {
-	revoked, err := skipRevokedCertificates(svc.env.Cluster.Store(), plan)
+	revoked, err := skipRevokedCertificates(svc.cluster.Store(), plan)
 	if err != nil {
 		return nil, err
 	}
-	kept, err := keepLaterCertificates(svc.env.Cluster.Store(), plan, time.Now())
+	kept, err := keepLaterCertificates(svc.cluster.Store(), plan, time.Now())
 	return append(revoked, kept...), err
 }
 

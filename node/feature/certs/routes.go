@@ -54,6 +54,8 @@ var (
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	env       *admin.Env
+	cluster   clusterAPI
+	balancer  balancerAPI
 	installer *Installer
 	problems  problemCache
 	listQuery *admin.Query[url.Values, []Info]
@@ -62,7 +64,8 @@ type Service struct {
 
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env) *Service {
-	svc := &Service{env: env, installer: NewInstaller(env.Cluster.Store(), env.Balancer.ManagedCertificates(), env.Log)}
+	svc := &Service{env: env, cluster: env.Cluster, balancer: env.Balancer}
+	svc.installer = NewInstaller(env.Cluster.Store(), env.Balancer.ManagedCertificates(), env.Log)
 	svc.listQuery = admin.NewPathQuery(env, "certificates", func(url.Values) []Info { return svc.localCertificates() })
 	svc.usesQuery = admin.NewQuery(env, "uses-certificate", svc.usesCertificate)
 	env.Cluster.AddBeforeServingHook(svc.installer.Sync)
@@ -76,7 +79,7 @@ func (svc *Service) StateLoaded() { svc.env.Tasks.Do(installerTaskName, svc.inst
 
 // Controllers implements admin.Feature.
 func (svc *Service) Controllers() []admin.Controller {
-	storePrevious := func(ctx context.Context) { svc.installer.previous.run(ctx, svc.env.Cluster) }
+	storePrevious := func(ctx context.Context) { svc.installer.previous.run(ctx, svc.cluster) }
 	return []admin.Controller{
 		{Name: installerTaskName, Run: svc.installer.Run},
 		{Name: "previous certificates", Run: storePrevious, PrimaryOnly: true},
@@ -86,7 +89,7 @@ func (svc *Service) Controllers() []admin.Controller {
 // KeepPreviousCertificates lets the active certificate files stand in for the pending ACME certificates of next. It must be called
 // before each configuration starts.
 func (svc *Service) KeepPreviousCertificates(next *config.Config) {
-	svc.installer.previous.keep(next.ACMECertificates, svc.env.Balancer.FileKeyPairs())
+	svc.installer.previous.keep(next.ACMECertificates, svc.balancer.FileKeyPairs())
 }
 
 // Routes implements admin.Feature.
@@ -113,8 +116,8 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 	}
 	if local {
 		coverage := admin.Coverage{Nodes: []string{svc.env.SelfName()}, Missing: []admin.MissingNode{}}
-		list := List{Coverage: coverage, Certificates: svc.localCertificates(), OnDemand: CountOnDemand(svc.env.Cluster.Store())}
-		if reason := svc.env.Cluster.SelfCapabilities().Lacks(capability.Current); reason != "" {
+		list := List{Coverage: coverage, Certificates: svc.localCertificates(), OnDemand: CountOnDemand(svc.cluster.Store())}
+		if reason := svc.cluster.SelfCapabilities().Lacks(capability.Current); reason != "" {
 			list.Warning = fmt.Sprintf("node %s %s, so this list may be outdated", svc.env.SelfName(), reason)
 		}
 		return list, nil
@@ -128,5 +131,5 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) (List, error) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Info) int { return a.NotAfter.Compare(b.NotAfter) })
-	return List{Coverage: coverage, Certificates: all, OnDemand: CountOnDemand(svc.env.Cluster.Store())}, nil
+	return List{Coverage: coverage, Certificates: all, OnDemand: CountOnDemand(svc.cluster.Store())}, nil
 }

@@ -59,7 +59,7 @@ var problemKinds = admin.ProblemKinds{
 // Problems implements admin.Feature.
 func (svc *Service) Problems() []admin.Problem {
 	node := ""
-	if conf := svc.env.Cluster.Config(); conf != nil {
+	if conf := svc.cluster.Config(); conf != nil {
 		node = conf.Node
 	}
 	return ProblemsOf(node, svc.VirtualIPs(), svc.BGP())

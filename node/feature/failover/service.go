@@ -16,13 +16,14 @@ import (
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	cluster  clusterAPI
 	speaker  *bgp.Speaker
 	bgpQuery *admin.Query[admin.None, []bgp.SessionStatus]
 }
 
 // New returns the Service of a node whose cluster is not open yet. speaker is nil without a bgp block.
 func New(env *admin.Env, speaker *bgp.Speaker) *Service {
-	svc := &Service{env: env, speaker: speaker}
+	svc := &Service{env: env, cluster: env.Cluster, speaker: speaker}
 	svc.bgpQuery = admin.NewQuery(env, "bgp-sessions", func(admin.None) []bgp.SessionStatus { return speaker.Status() })
 	return svc
 }

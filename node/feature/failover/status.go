@@ -28,10 +28,10 @@ type HookStatus struct {
 
 // VirtualIPs returns the virtual IPs in this node's configuration.
 func (svc *Service) VirtualIPs() (list []VirtualIP) {
-	if svc.env.Cluster.Config() == nil {
+	if svc.cluster.Config() == nil {
 		return nil
 	}
-	for _, v := range svc.env.Cluster.VIPStatus() {
+	for _, v := range svc.cluster.VIPStatus() {
 		status := VirtualIP{Address: v.Address, Nodes: []admin.NodeName{}, Problem: v.Problem, Warning: v.Warning, NoStandby: v.NoFailoverNode}
 		if v.HasHook {
 			status.Hook = &HookStatus{Problem: v.HookProblem, Failures: v.HookFailures}
@@ -66,6 +66,6 @@ func (svc *Service) BGP() *BGPStatus {
 	return &BGPStatus{
 		Sessions:         svc.speaker.Status(),
 		AddressProblems:  svc.speaker.AddressProblems(),
-		NoOtherAnnouncer: !svc.env.Cluster.OtherNodeAnnounces(),
+		NoOtherAnnouncer: !svc.cluster.OtherNodeAnnounces(),
 	}
 }

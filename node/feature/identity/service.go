@@ -66,7 +66,7 @@ func (svc *Service) Certificate(ctx context.Context, local netip.Addr, serverNam
 }
 
 func (svc *Service) checkCanStore() error {
-	if svc.env.Cluster.DataDir() == "" {
+	if svc.env.DataDir() == "" {
 		return admin.Errorf(admin.BadRequest, `this node has no identity: the configuration has no "data" directive to store one`)
 	}
 	if err := svc.issuer.store.CheckNodeVersions(); err != nil {

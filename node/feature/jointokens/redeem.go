@@ -88,7 +88,7 @@ func decodeRequest(body []byte) (request setup.JoinRequest, err error) {
 
 // respond checks the token, and uses it if the request says so.
 func (svc *Service) respond(ctx context.Context, id string, from netip.Addr, request setup.JoinRequest) (setup.JoinResponse, error) {
-	c := svc.env.Cluster
+	c := svc.cluster
 	// A token never becomes valid again, so this node's copy suffices to refuse it.
 	err := svc.check(id, request)
 	if err == nil {
@@ -119,7 +119,7 @@ func (svc *Service) respond(ctx context.Context, id string, from netip.Addr, req
 
 func (svc *Service) check(id string, request setup.JoinRequest) error {
 	claim := request.Claim
-	if node, _ := svc.env.Cluster.State().Node(state.NodeID(request.NodeID)); node.Removed {
+	if node, _ := svc.cluster.State().Node(state.NodeID(request.NodeID)); node.Removed {
 		claim = "" // its join was completed, so this is no repetition
 	}
 	return svc.registry.lookUp(id).check(svc.generation(), claim)

@@ -76,6 +76,7 @@ type Created struct {
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	cluster  clusterAPI
 	registry *registry
 	config   atomic.Pointer[config.Config]
 
@@ -84,7 +85,7 @@ type Service struct {
 
 // New returns the Service of a node whose cluster is not open yet. cfg is the configuration that it has started with.
 func New(env *admin.Env, cfg *config.Config) *Service {
-	svc := &Service{env: env}
+	svc := &Service{env: env, cluster: env.Cluster}
 	svc.config.Store(cfg)
 	svc.registry = &registry{store: env.Cluster.Store(), generation: svc.generation}
 	env.Cluster.HandleJoin(svc)
@@ -95,7 +96,7 @@ func New(env *admin.Env, cfg *config.Config) *Service {
 func (svc *Service) ConfigChanged(cfg *config.Config) { svc.config.Store(cfg) }
 
 func (svc *Service) generation() generation {
-	return generation{CAKey: svc.env.Cluster.ActiveSecret().CAPublicKey(), Epoch: svc.env.Cluster.State().Cluster().Epoch}
+	return generation{CAKey: svc.cluster.ActiveSecret().CAPublicKey(), Epoch: svc.cluster.State().Cluster().Epoch}
 }
 
 // Routes implements admin.Feature.
@@ -126,7 +127,7 @@ func (svc *Service) handleCreate(r *admin.Request, body CreateRequest) (Created,
 	expires := now.Add(lifetime).Round(time.Second)
 	current := svc.generation()
 	cfg := *svc.config.Load()
-	cfg.Cluster = svc.env.Cluster.Config() // a reload does not apply the cluster block
+	cfg.Cluster = svc.cluster.Config() // a reload does not apply the cluster block
 	token := setup.NewSingleUseToken(&cfg, svc.seeds(), current.CAKey, expires)
 	r.Target = token.ID()
 	r.Details = "expires " + admin.FormatUTC(expires)
@@ -145,7 +146,7 @@ func (svc *Service) handleCreate(r *admin.Request, body CreateRequest) (Created,
 // seeds returns the gossip addresses of the members: this node's, then those of the nodes that follow the log, then the others.
 func (svc *Service) seeds() []string {
 	capable, others := svc.env.NodesWith(capability.Member | capability.FollowsLog)
-	seeds := []string{svc.env.Cluster.Config().Listen.String()}
+	seeds := []string{svc.cluster.Config().Listen.String()}
 	for _, n := range slices.Concat(capable, others) {
 		if n.Addr != "" && !n.Self {
 			seeds = append(seeds, n.Addr)
@@ -177,7 +178,7 @@ func (svc *Service) prepareWrite(r *admin.Request) error {
 	if err := svc.env.AwaitLeader(r.Context(), r.Write.LeaderWaitTimeout); err != nil {
 		return svc.writeError(r, err)
 	}
-	if err := svc.env.Cluster.Store().CheckNodeVersions(); err != nil {
+	if err := svc.cluster.Store().CheckNodeVersions(); err != nil {
 		return admin.Errorf(admin.NodeVersionsTooOld, "cannot store single-use join tokens: %v", err)
 	}
 	return nil

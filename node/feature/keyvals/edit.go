@@ -81,7 +81,7 @@ func (svc *Service) editKeyval(ctx context.Context, w admin.WriteOptions, zone s
 // keyvalHistory returns the recent changes of editKeyval and undoKeyval, newest first.
 func (svc *Service) keyvalHistory() []Change {
 	list := []Change{}
-	for _, doc := range svc.env.Cluster.State().Documents(keyvalHistoryPrefix) {
+	for _, doc := range svc.cluster.State().Documents(keyvalHistoryPrefix) {
 		if c, err := historyDocument.Decode(doc.Data); err == nil { // skip entries in a newer format
 			c.Index = doc.Revision
 			list = append(list, c)
@@ -118,7 +118,7 @@ func (svc *Service) undoKeyval(ctx context.Context, w admin.WriteOptions, index 
 
 // clusterNodeName returns this node's name, or "" if it is standalone.
 func (svc *Service) clusterNodeName() string {
-	if conf := svc.env.Cluster.Config(); conf != nil {
+	if conf := svc.cluster.Config(); conf != nil {
 		return conf.Node
 	}
 	return ""
@@ -154,7 +154,7 @@ func (svc *Service) replaceKeyval(ctx context.Context, w admin.WriteOptions, c C
 			}
 		}
 		// Already recorded: the client is retrying this request.
-		if doc := svc.env.Cluster.State().Document(keyvalHistoryPrefix + requestID); doc.Revision != 0 {
+		if doc := svc.cluster.State().Document(keyvalHistoryPrefix + requestID); doc.Revision != 0 {
 			recorded, err := historyDocument.Decode(doc.Data)
 			c = recorded
 			return admin.Result{Index: doc.Revision}, err
@@ -258,7 +258,7 @@ func (svc *Service) keyvalHistoryWrites(requestID string, c *Change) state.Batch
 	// Cannot fail: the document has only strings, numbers and valid times.
 	data, _ := historyDocument.Encode(c)
 	writes := state.Batch{&state.WriteDocument{Key: keyvalHistoryPrefix + requestID, Document: &state.Document{Data: data}}}
-	docs := maps.Collect(svc.env.Cluster.State().Documents(keyvalHistoryPrefix))
+	docs := maps.Collect(svc.cluster.State().Documents(keyvalHistoryPrefix))
 	size := len(data)
 	for i, key := range slices.SortedFunc(maps.Keys(docs), func(a, b string) int { return cmp.Compare(docs[b].Revision, docs[a].Revision) }) {
 		size += len(docs[key].Data)

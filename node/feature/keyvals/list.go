@@ -47,7 +47,7 @@ func (e *Entry) toZoneEntry() *keyval.Entry {
 }
 
 func (svc *Service) findKeyvalZone(name string) (*keyval.Zone, error) {
-	zones := svc.env.Balancer.Keyvals()
+	zones := svc.balancer.Keyvals()
 	if z := zones[name]; z != nil {
 		return z, nil
 	}
@@ -62,7 +62,7 @@ func (svc *Service) entries(zone, key string) ([]Zone, error) {
 	names := []string{zone}
 	list := []Zone{}
 	if zone == "" {
-		names = slices.Sorted(maps.Keys(svc.env.Balancer.Keyvals()))
+		names = slices.Sorted(maps.Keys(svc.balancer.Keyvals()))
 	}
 	for _, name := range names {
 		z, err := svc.findKeyvalZone(name)
@@ -105,7 +105,7 @@ type ZoneSummary struct {
 func (svc *Service) handleZones(*admin.Request, admin.None) ([]ZoneSummary, error) {
 	types := map[config.KeyvalType]string{config.KeyvalString: "string", config.KeyvalIP: "ip", config.KeyvalPrefix: "prefix"}
 	list := []ZoneSummary{}
-	for name, z := range svc.env.Balancer.Keyvals() {
+	for name, z := range svc.balancer.Keyvals() {
 		o := ZoneSummary{Name: name, Protocol: "http", Type: types[z.Conf.Type], Shared: z.Shared, TimeoutMS: z.Conf.Timeout.Milliseconds(), Size: z.Conf.Size}
 		if z.Conf.Stream {
 			o.Protocol = "stream"

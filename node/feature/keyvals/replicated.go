@@ -37,7 +37,7 @@ func (svc *Service) proposeKeyvalChange(ctx context.Context, w admin.WriteOption
 			return admin.Result{}, svc.env.WriteError(ctx, err)
 		}
 		p := &c.Entries[0]
-		old, found := svc.env.Cluster.State().Keyval(zone, p.Key)
+		old, found := svc.cluster.State().Keyval(zone, p.Key)
 		switch current := (keyval.Entry{Value: old.Value, Until: old.Until}); {
 		case !found:
 			return admin.Result{}, keyval.ErrNotFound

@@ -69,11 +69,15 @@ var (
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	admin.BaseFeature
-	env *admin.Env
+	env      *admin.Env
+	cluster  clusterAPI
+	balancer balancerAPI
 }
 
 // New returns the Service of a node.
-func New(env *admin.Env) *Service { return &Service{env: env} }
+func New(env *admin.Env) *Service {
+	return &Service{env: env, cluster: env.Cluster, balancer: env.Balancer}
+}
 
 // Routes implements admin.Feature.
 func (svc *Service) Routes() []admin.Route {

@@ -26,7 +26,7 @@ func ConfigDigest(cfg *config.Config) string {
 
 // configIdentity identifies the active configuration.
 func (svc *Service) configIdentity() (c ConfigIdentity) {
-	if cfg := svc.env.Balancer.Config(); cfg != nil {
+	if cfg := svc.balancer.Config(); cfg != nil {
 		c = ConfigIdentity{File: cfg.File, Digest: ConfigDigest(cfg), PIDFile: cfg.PID}
 	}
 	return c
@@ -51,7 +51,7 @@ func (svc *Service) Problems() []admin.Problem {
 	}
 	name := ""
 	subject := "this node"
-	if conf := svc.env.Cluster.Config(); conf != nil {
+	if conf := svc.cluster.Config(); conf != nil {
 		name = conf.Node
 		subject = "node " + name
 	}

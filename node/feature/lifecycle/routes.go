@@ -127,8 +127,10 @@ type Process interface {
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	admin.BaseFeature
-	env     *admin.Env
-	process Process
+	env      *admin.Env
+	cluster  clusterAPI
+	balancer balancerAPI
+	process  Process
 
 	processMu     sync.Mutex
 	processStatus ProcessStatus
@@ -136,7 +138,7 @@ type Service struct {
 
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env, process Process) *Service {
-	svc := &Service{env: env, process: process}
+	svc := &Service{env: env, cluster: env.Cluster, balancer: env.Balancer, process: process}
 	svc.processStatus.ProcessInfo = ProcessInfo{Version: env.Version, PID: os.Getpid()}
 	env.Cluster.HandleJSON(rpcProcessStatus, svc.handleProcessStatusRPC)
 	return svc
@@ -195,7 +197,7 @@ func commandError(err error) error {
 
 func (svc *Service) handleExplain(_ *admin.Request, q ExplainRequest) ([]string, error) {
 	q.Method = cmp.Or(q.Method, http.MethodGet)
-	steps, err := svc.env.Balancer.Explain(q.ToBalancerRequest())
+	steps, err := svc.balancer.Explain(q.ToBalancerRequest())
 	if err != nil {
 		return nil, admin.Errorf(admin.BadRequest, "%v", err)
 	}

@@ -31,7 +31,7 @@ func KeyRingNames() []string { return []string{"sticky", "ticket", "gossip", "se
 // KeyRings returns the key rings that have keys, without their secrets.
 func (svc *Service) KeyRings() []KeyRing {
 	list := []KeyRing{}
-	s := svc.env.Cluster.State()
+	s := svc.cluster.State()
 	for _, name := range KeyRingNames() {
 		ring := KeyRing{Name: name}
 		for _, k := range s.KeyRing(keyRingKindsByName()[name]) {
@@ -63,7 +63,7 @@ func (r *RotateKeysRequest) Validate() error {
 // rotateKeys generates a new key for each named key ring or, if rings is empty, for those that rotate periodically. It skips a ring
 // whose previous rotation is unfinished, unless the ring is named or all are. The leader activates the keys; see consensus/keys.go.
 func (svc *Service) rotateKeys(ctx context.Context, w admin.WriteOptions, rings []string) (admin.Result, error) {
-	standalone := svc.env.Cluster.Config() == nil
+	standalone := svc.cluster.Config() == nil
 	named := len(rings) > 0
 	if !named {
 		rings = []string{"sticky", "ticket", "gossip"}
@@ -81,7 +81,7 @@ func (svc *Service) rotateKeys(ctx context.Context, w admin.WriteOptions, rings 
 		rotated = nil
 		for _, name := range rings {
 			kind := keyRingKindsByName()[name]
-			ring := svc.env.Cluster.State().KeyRing(kind)
+			ring := svc.cluster.State().KeyRing(kind)
 			if slices.ContainsFunc(ring, func(k state.Key) bool { return k.State == state.KeyNext }) {
 				unfinished = cmp.Or(unfinished, svc.unfinishedRotationError(name))
 				continue

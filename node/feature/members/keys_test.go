@@ -29,7 +29,7 @@ func TestRotatePending(t *testing.T) {
 	if err := c.Open(); err != nil {
 		t.Fatal(err)
 	}
-	o := &Service{env: &admin.Env{Cluster: c}}
+	o := &Service{env: &admin.Env{Cluster: c}, cluster: c}
 	w := admin.WriteOptions{LeaderWaitTimeout: -1}
 	// Active, next, rejected.
 	for _, want := range []string{

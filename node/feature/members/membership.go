@@ -36,7 +36,7 @@ func (svc *Service) transferLeadership(ctx context.Context, w admin.WriteOptions
 		return admin.Result{}, nil
 	}
 	if isRepeated {
-		return admin.Result{Leader: svc.env.Cluster.NodeName(string(before))}, nil
+		return admin.Result{Leader: svc.cluster.NodeName(string(before))}, nil
 	}
 	leader, err := svc.env.Raft().TransferLeadership(ctx)
 	switch {
@@ -46,9 +46,9 @@ func (svc *Service) transferLeadership(ctx context.Context, w admin.WriteOptions
 		return admin.Result{}, nil
 	case leader == before:
 		return admin.Result{}, admin.Errorf(admin.Conflict, "cannot transfer leadership from node %q: no other node can take over",
-			svc.env.Cluster.NodeName(string(leader)))
+			svc.cluster.NodeName(string(leader)))
 	}
-	return admin.Result{Leader: svc.env.Cluster.NodeName(string(leader))}, nil
+	return admin.Result{Leader: svc.cluster.NodeName(string(leader))}, nil
 }
 
 const (
@@ -98,7 +98,7 @@ func (svc *Service) removeNode(ctx context.Context, w admin.WriteOptions, node s
 // prepareRemoval transfers leadership if the node is the only voter. It fails if no other node can lead, or if the
 // removal would lose the quorum, which only a forced recovery could restore.
 func (svc *Service) prepareRemoval(ctx context.Context, id state.NodeID) error {
-	name := svc.env.Cluster.NodeName(string(id))
+	name := svc.cluster.NodeName(string(id))
 	if slices.Equal(svc.env.Raft().VotersAfterRemovals(ctx), []state.NodeID{id}) {
 		leader, err := svc.env.Raft().TransferLeadership(ctx)
 		switch {
@@ -125,7 +125,7 @@ func (svc *Service) findNodeID(name string) (state.NodeID, error) {
 			continue
 		}
 		id := state.NodeID(m.ID)
-		if _, joined := svc.env.Cluster.State().Node(id); !joined {
+		if _, joined := svc.cluster.State().Node(id); !joined {
 			return "", admin.Errorf(admin.Conflict, "cannot remove node %q: it is still joining the cluster; retry when it has joined", name)
 		}
 		return id, nil

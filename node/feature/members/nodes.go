@@ -45,12 +45,12 @@ func (svc *Service) LocalInfo() NodeInfo {
 		Applied:   raftStatus.Applied,
 		UptimeMS:  time.Since(svc.env.Started).Milliseconds(),
 	}
-	if svc.env.Cluster.Config() != nil {
-		info.ConfigHash = svc.env.Syncer.ConfigHash()
-		info.ConfigPending = !svc.env.Cluster.RunsCommittedConfig()
+	if svc.cluster.Config() != nil {
+		info.ConfigHash = svc.syncer.ConfigHash()
+		info.ConfigPending = !svc.cluster.RunsCommittedConfig()
 	}
-	if svc.env.Balancer.HasConfig() {
-		info.ConfigLoaded = svc.env.Balancer.ProcessStats().ConfigLoadedAt.UTC().Truncate(time.Millisecond)
+	if svc.balancer.HasConfig() {
+		info.ConfigLoaded = svc.balancer.ProcessStats().ConfigLoadedAt.UTC().Truncate(time.Millisecond)
 	}
 	return info
 }
@@ -58,7 +58,7 @@ func (svc *Service) LocalInfo() NodeInfo {
 // handleInfoRPC serves admin.RPCNodeInfo. The ConfigHash is in the form that the caller's version can compare.
 func (svc *Service) handleInfoRPC(ctx context.Context, _ string) (any, error) {
 	info := svc.LocalInfo()
-	info.ConfigHash = svc.env.Syncer.ConfigHashFor(cluster.CallerID(ctx))
+	info.ConfigHash = svc.syncer.ConfigHashFor(cluster.CallerID(ctx))
 	return info, nil
 }
 
@@ -70,7 +70,7 @@ func (svc *Service) queryInfo(ctx context.Context, n admin.Node) (NodeInfo, erro
 	if err := svc.env.CallNode(ctx, n, admin.RPCNodeInfo, nil, &info); err != nil {
 		return NodeInfo{}, err
 	}
-	info.ConfigHash = svc.env.Syncer.ComparableConfigHash(n.ID, info.ConfigHash)
+	info.ConfigHash = svc.syncer.ComparableConfigHash(n.ID, info.ConfigHash)
 	return info, nil
 }
 
@@ -91,7 +91,7 @@ func (svc *Service) queryMembers(ctx context.Context) []Member {
 		}
 		return svc.queryInfo(ctx, m.Node)
 	})
-	diffs := svc.env.Syncer.ConfigDiffs()
+	diffs := svc.syncer.ConfigDiffs()
 	for i, response := range responses {
 		m := &list[i]
 		m.Info = response.Value

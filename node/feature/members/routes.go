@@ -107,7 +107,7 @@ func (svc *Service) Routes() []admin.Route {
 			return result, err
 		}),
 		LeaveEndpoint.HandleDescribed(svc.describeLeave, func(r *admin.Request, _ admin.None) (admin.Result, error) {
-			return svc.removeNode(r.Context(), r.Write, string(svc.env.Cluster.SelfID()))
+			return svc.removeNode(r.Context(), r.Write, string(svc.cluster.SelfID()))
 		}),
 		RecoverEndpoint.HandleDescribed(describeRecovery, func(_ *admin.Request, body RecoverRequest) (admin.Result, error) {
 			return svc.recoverQuorum(body.Cluster)
@@ -123,7 +123,7 @@ func (svc *Service) Routes() []admin.Route {
 
 // describeRemoval names the node also if the request has its ID.
 func (svc *Service) describeRemoval(a *admin.Action, p admin.Params, _ admin.None) {
-	if n, known := svc.env.Cluster.State().Node(state.NodeID(p["node"])); known {
+	if n, known := svc.cluster.State().Node(state.NodeID(p["node"])); known {
 		a.Target = n.Name
 	}
 }
@@ -145,7 +145,7 @@ func (svc *Service) handleList(r *admin.Request, _ admin.None) ([]Member, error)
 	}
 	var problems map[string]string
 	var probing task.Group // beside the query for details, so that a hung node costs only one timeout
-	probing.Go(func() { problems = svc.env.Cluster.AllNodeProblems() })
+	probing.Go(func() { problems = svc.cluster.AllNodeProblems() })
 	var list []Member
 	if withInfo {
 		list = svc.queryMembers(r.Context())

@@ -11,12 +11,15 @@ import "github.com/weir-lb/weir/node/admin"
 // Service implements the feature. It is safe for concurrent use.
 type Service struct {
 	admin.BaseFeature
-	env *admin.Env
+	env      *admin.Env
+	cluster  clusterAPI
+	syncer   syncerAPI
+	balancer balancerAPI
 }
 
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env) *Service {
-	svc := &Service{env: env}
+	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer}
 	env.Cluster.HandleJSON(admin.RPCNodeInfo, svc.handleInfoRPC)
 	return svc
 }

@@ -43,6 +43,7 @@ type Options struct {
 // Detector runs outlier detection on one node. Its methods are safe for concurrent use.
 type Detector struct {
 	opts          Options
+	balancer      balancerAPI
 	configChanged chan struct{}
 	windows       map[config.UpstreamKey]slidingWindow // recent attempt counts; used only by Run, on the leader
 	windowSeconds int                                  // for how long windows has been filled; an upstream without attempts in that time has none
@@ -58,7 +59,7 @@ type Detector struct {
 
 // NewDetector returns a Detector that has not applied any ejection yet.
 func NewDetector(o Options) *Detector {
-	return &Detector{opts: o, configChanged: make(chan struct{}, 1), lastErrors: map[string]string{}}
+	return &Detector{opts: o, balancer: o.Balancer, configChanged: make(chan struct{}, 1), lastErrors: map[string]string{}}
 }
 
 // monitoredConfig holds the upstreams of a configuration that have outlier detection.
@@ -69,7 +70,7 @@ type monitoredConfig struct {
 
 // monitoredUpstreams returns the active upstreams that have outlier detection. The result is read-only.
 func (d *Detector) monitoredUpstreams() map[config.UpstreamKey]*config.Upstream {
-	source := d.opts.Balancer.Config()
+	source := d.balancer.Config()
 	if source == nil {
 		return nil
 	}
@@ -137,12 +138,12 @@ func (d *Detector) Run(ctx context.Context) {
 // omits those that max_fails has disabled, so that an ejected server returns when the others fail outright.
 func (d *Detector) upOrEjectedAddrs(key config.UpstreamKey) map[string]bool {
 	addrs := map[string]bool{}
-	for _, p := range d.opts.Balancer.PeersOf(key) {
+	for _, p := range d.balancer.PeersOf(key) {
 		if !p.Backup {
 			addrs[p.AddrText] = true
 		}
 	}
-	for _, p := range d.opts.Balancer.UnavailablePeers(key) {
+	for _, p := range d.balancer.UnavailablePeers(key) {
 		if p.State != upstream.StateEjected {
 			delete(addrs, p.AddrText)
 		}
@@ -153,7 +154,7 @@ func (d *Detector) upOrEjectedAddrs(key config.UpstreamKey) map[string]bool {
 // omitUnrecovered removes from usable the servers without an ejection record that max_fails has disabled and that have not answered
 // since. Otherwise an ejection that was lifted for lack of other servers would return whenever fail_timeout ends.
 func (d *Detector) omitUnrecovered(key config.UpstreamKey, doc *ejectionDocument, usable map[string]bool) {
-	for _, p := range d.opts.Balancer.PeersOf(key) {
+	for _, p := range d.balancer.PeersOf(key) {
 		hasRecord := func(r ejectionRecord) bool { return r.Addr == p.AddrText }
 		if !p.Backup && p.IsDisabledByMaxFails() && !slices.ContainsFunc(doc.Records, hasRecord) {
 			delete(usable, p.AddrText)
@@ -196,7 +197,7 @@ func (d *Detector) applyEjections(now time.Time) {
 }
 
 func (d *Detector) setEjections(key config.UpstreamKey, list []upstream.Ejection) {
-	if u := d.opts.Balancer.Upstream(key); u != nil {
+	if u := d.balancer.Upstream(key); u != nil {
 		u.SetEjections(list)
 	}
 }
@@ -227,7 +228,7 @@ func (d *Detector) Report() Report {
 	report := Report{}
 	isRecent := time.Since(d.lastReportTime) < maxReportPeriod
 	for key, conf := range d.monitoredUpstreams() {
-		u := d.opts.Balancer.Upstream(key)
+		u := d.balancer.Upstream(key)
 		if u == nil || u.Pool() == nil {
 			continue
 		}

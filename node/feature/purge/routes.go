@@ -67,13 +67,15 @@ type PurgedKey struct {
 type Feature struct {
 	admin.BaseFeature
 	env        *admin.Env
+	cluster    clusterAPI
+	balancer   balancerAPI
 	purgeLocal func(lb.Purge) (found bool, err error)
 	service    *Service // nil on a standalone node
 }
 
 // NewFeature returns the Feature of a node whose cluster is not open yet. purgeLocal purges the cache in all of its processes.
 func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error)) *Feature {
-	f := &Feature{env: env, purgeLocal: purgeLocal}
+	f := &Feature{env: env, cluster: env.Cluster, balancer: env.Balancer, purgeLocal: purgeLocal}
 	if env.Cluster.Config() == nil {
 		return f
 	}
@@ -85,12 +87,12 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 		Tasks:        env.Tasks,
 		OtherNodeIDs: f.otherNodeIDs,
 		CallNode: func(ctx context.Context, node string, body []byte) error {
-			if !env.Cluster.Capabilities(node).Has(capability.Current) { // it may still respond, but must not delay the purges that follow
+			if !f.cluster.Capabilities(node).Has(capability.Current) { // it may still respond, but must not delay the purges that follow
 				var cancel context.CancelFunc
 				ctx, cancel = context.WithTimeout(ctx, cluster.RPCTimeout)
 				defer cancel()
 			}
-			_, err := env.Cluster.Call(ctx, node, PurgeRPC, body)
+			_, err := f.cluster.Call(ctx, node, PurgeRPC, body)
 			return err
 		},
 		PurgeLocalCache: func(p Purge) error {
@@ -161,7 +163,7 @@ func describePurge(a *admin.Action, _ admin.Params, q Request) {
 func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err error) {
 	targets := lb.PurgeTargets{Keys: []lb.CacheKey{{Zone: q.Zone, Key: q.Key}}}
 	if q.URL != "" {
-		targets, err = f.env.Balancer.PurgeTargets(lb.ExplainRequest{URL: q.URL, Header: q.Header})
+		targets, err = f.balancer.PurgeTargets(lb.ExplainRequest{URL: q.URL, Header: q.Header})
 		if err != nil {
 			return r, f.env.NotConfiguredError(admin.Errorf(admin.BadRequest, "%v", err), "the cache key of", q.URL)
 		}
@@ -174,7 +176,7 @@ func (f *Feature) purgeCache(ctx context.Context, q Request) (r Result, err erro
 	var purges []Purge
 	var localErr error
 	for _, k := range targets.Keys {
-		if zones := f.env.Balancer.CacheZoneNames(); !slices.Contains(zones, k.Zone) {
+		if zones := f.balancer.CacheZoneNames(); !slices.Contains(zones, k.Zone) {
 			unknown := &admin.Error{Code: admin.BadRequest, Text: fmt.Sprintf("%v %q", lb.ErrUnknownCacheZone, k.Zone), Known: zones}
 			return r, f.env.NotConfiguredError(unknown, "cache zone", k.Zone)
 		}

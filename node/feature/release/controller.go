@@ -45,6 +45,7 @@ type Options struct {
 // Controller runs the canary releases on one node. Its methods are safe for concurrent use.
 type Controller struct {
 	opts       Options
+	balancer   balancerAPI
 	idleStatus func(context.Context, config.UpstreamKey) idle.Status // see Service.SetIdleStatus
 
 	mu                   sync.Mutex
@@ -56,7 +57,7 @@ type Controller struct {
 
 // NewController returns a Controller that has not applied any release yet.
 func NewController(o Options) *Controller {
-	return &Controller{opts: o, upstreamMissingSince: map[string]time.Time{}}
+	return &Controller{opts: o, balancer: o.Balancer, upstreamMissingSince: map[string]time.Time{}}
 }
 
 // ApplyStoredReleases passes the stored releases to the balancer, logs what has changed, and returns them, newest first. The result is
@@ -77,7 +78,7 @@ func (c *Controller) ApplyStoredReleases() []*Release {
 		c.opts.Log.Logf(errorlog.Alert, 0, "cannot apply canary releases: %v", err)
 		d = cmp.Or(c.appliedReleases, d)
 	}
-	c.opts.Balancer.SetCanaryReleases(d.activePlans())
+	c.balancer.SetCanaryReleases(d.activePlans())
 	for _, r := range slices.Backward(d.Releases) {
 		if (c.appliedReleases == nil && !r.ControlsRouting()) || (c.appliedReleases != nil && c.appliedReleases.contains(r)) {
 			continue
@@ -242,8 +243,8 @@ type Report struct {
 func (c *Controller) Report(plans []canary.Plan) (list []Report) {
 	for _, p := range plans {
 		r := c.checkCanaryUpstreams(p)
-		r.Samples = c.opts.Balancer.CanarySamples(p)
-		r.Classes = new(c.opts.Balancer.CanaryClasses(p))
+		r.Samples = c.balancer.CanarySamples(p)
+		r.Classes = new(c.balancer.CanaryClasses(p))
 		r.SupportsDrain = true
 		list = append(list, r)
 	}
@@ -255,16 +256,16 @@ func (c *Controller) checkCanaryUpstreams(p canary.Plan) Report {
 	var sides [2]lb.UpstreamStatus
 	for i, name := range []string{p.Upstream, p.To} {
 		var found bool
-		sides[i], found = c.opts.Balancer.UpstreamServers(config.UpstreamKey(name))
+		sides[i], found = c.balancer.UpstreamServers(config.UpstreamKey(name))
 		if !found {
 			return Report{Missing: missingUpstreamText(name)}
 		}
 	}
 	key := sides[canary.Canary].Config.Key()
-	switch total := len(c.opts.Balancer.PeersOf(key)); {
+	switch total := len(c.balancer.PeersOf(key)); {
 	case total == 0:
 		return Report{Problem: fmt.Sprintf("upstream %q has no servers", p.To)}
-	case len(c.opts.Balancer.UnavailablePeers(key)) >= total:
+	case len(c.balancer.UnavailablePeers(key)) >= total:
 		return Report{Problem: fmt.Sprintf("no server of upstream %q is up", p.To)}
 	}
 	if route := commonStickyRoute(&sides[canary.Stable], &sides[canary.Canary]); route != "" {

@@ -26,7 +26,7 @@ var problemKinds = admin.ProblemKinds{
 func (svc *Service) Problems() (list []admin.Problem) {
 	for _, r := range svc.Releases() {
 		isDropped := r.State == Promoted && svc.controller.permanenceOf(r) == canaryDropped
-		if !isDropped || !svc.env.Cluster.SelfCapabilities().Has(capability.RunsCurrentVersion) {
+		if !isDropped || !svc.cluster.SelfCapabilities().Has(capability.RunsCurrentVersion) {
 			continue
 		}
 		text := fmt.Sprintf("%s is promoted, but its clients are back on %s", r.Name(), r.Upstream)

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/config"
-	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
@@ -25,7 +24,7 @@ func ServerName(s upstream.Server) string {
 }
 
 // enabledServers returns the sorted names of an upstream's servers that are not down.
-func enabledServers(b *lb.Balancer, key config.UpstreamKey) (names []string) {
+func enabledServers(b balancerAPI, key config.UpstreamKey) (names []string) {
 	u, _ := b.UpstreamServers(key)
 	for _, s := range u.Servers {
 		if !s.Down {
@@ -38,7 +37,7 @@ func enabledServers(b *lb.Balancer, key config.UpstreamKey) (names []string) {
 
 // rememberCanaryServers updates r.CanaryServers from the active configuration, and reports whether that changed them.
 func (c *Controller) rememberCanaryServers(r *Release) bool {
-	names := enabledServers(c.opts.Balancer, config.UpstreamKey(r.To))
+	names := enabledServers(c.balancer, config.UpstreamKey(r.To))
 	names = names[:min(len(names), maxCanaryServers)]
 	if len(names) == 0 || slices.Equal(names, r.CanaryServers) {
 		return false
@@ -49,7 +48,7 @@ func (c *Controller) rememberCanaryServers(r *Release) bool {
 
 // hasCanaryServers reports whether an upstream of the active configuration has all the servers that r remembers.
 func (c *Controller) hasCanaryServers(r *Release, key config.UpstreamKey) bool {
-	names := enabledServers(c.opts.Balancer, key)
+	names := enabledServers(c.balancer, key)
 	isAbsent := func(name string) bool { return !slices.Contains(names, name) }
 	return len(r.CanaryServers) > 0 && !slices.ContainsFunc(r.CanaryServers, isAbsent)
 }
@@ -66,8 +65,8 @@ const (
 
 // permanenceOf compares a promoted release with the active configuration.
 func (c *Controller) permanenceOf(r *Release) permanence {
-	_, hasStable := c.opts.Balancer.UpstreamServers(config.UpstreamKey(r.Upstream))
-	_, hasCanary := c.opts.Balancer.UpstreamServers(config.UpstreamKey(r.To))
+	_, hasStable := c.balancer.UpstreamServers(config.UpstreamKey(r.Upstream))
+	_, hasCanary := c.balancer.UpstreamServers(config.UpstreamKey(r.To))
 	switch {
 	case hasStable && hasCanary:
 		return notYetPermanent
@@ -77,7 +76,7 @@ func (c *Controller) permanenceOf(r *Release) permanence {
 		return canaryDropped
 	}
 	isRenamedCanary := func(u *config.Upstream) bool { return !u.Stream && c.hasCanaryServers(r, u.Key()) }
-	if slices.ContainsFunc(c.opts.Balancer.UpstreamConfigs(), isRenamedCanary) {
+	if slices.ContainsFunc(c.balancer.UpstreamConfigs(), isRenamedCanary) {
 		return permanent
 	}
 	return bothDropped

@@ -49,6 +49,8 @@ var (
 type Service struct {
 	admin.BaseFeature
 	env        *admin.Env
+	cluster    clusterAPI
+	balancer   balancerAPI
 	controller *Controller
 }
 
@@ -57,7 +59,7 @@ const baselinePeriod = 5 * time.Minute
 
 // New returns the Service of a node whose cluster is not open yet. recentCounts sums a series over all nodes.
 func New(env *admin.Env, recentCounts func(context.Context, stats.Key, time.Duration) stats.Counts) *Service {
-	svc := &Service{env: env}
+	svc := &Service{env: env, cluster: env.Cluster, balancer: env.Balancer}
 	query := admin.NewQuery(env, "release", svc.report)
 	svc.controller = NewController(Options{
 		Store:    env.Cluster.Store(),
@@ -91,7 +93,7 @@ func (svc *Service) SetIdleStatus(status func(context.Context, config.UpstreamKe
 
 // report returns this node's reports, unless it is starting or impaired. The node that asks learns that only later, by gossip.
 func (svc *Service) report(plans []canary.Plan) []Report {
-	c := svc.env.Cluster
+	c := svc.cluster
 	isStarting := c.Config() != nil && !c.HasOpenedPorts()
 	if isStarting || !c.SelfCapabilities().Has(capability.Current) {
 		return nil
@@ -184,7 +186,7 @@ func promotionParam(params admin.Params, name string) (*int64, error) {
 
 // write runs a command for an upstream. As with its servers, RightWrite suffices only if the upstream has a zone.
 func (svc *Service) write(r *admin.Request, upstream string, command func(context.Context, CommandOrigin) (Status, error)) (Status, error) {
-	u, found := svc.env.Balancer.UpstreamServers(config.UpstreamKey(upstream))
+	u, found := svc.balancer.UpstreamServers(config.UpstreamKey(upstream))
 	if found && u.Config.Zone == "" && r.Permit(admin.RoleOperator, admin.RightManage) != nil {
 		return Status{}, admin.Errorf(admin.UpstreamHasNoZone,
 			`upstream %q has no "zone" directive, so the API cannot change it; add one, or use "weir release"`, u.Config.Name)
@@ -216,7 +218,7 @@ func (s *Status) hideRoutesFrom(r *admin.Request) {
 func (svc *Service) checkHTTPUpstream(name string) error {
 	var known []string
 	err := error(nil)
-	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+	for _, u := range svc.balancer.UpstreamConfigs() {
 		switch {
 		case !u.Stream && u.Name == name:
 			return nil

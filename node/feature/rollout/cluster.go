@@ -9,7 +9,8 @@ import (
 
 // NewFeature returns the Service of a clustered node whose cluster is not open yet.
 func NewFeature(env *admin.Env, host Host) *Service {
-	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: envCluster{env}, Log: env.Log, Tasks: env.Tasks, Audit: env.Audit})
+	nodes := envCluster{envAPI: env, cluster: env.Cluster}
+	s := New(Options{Store: env.Cluster.Store(), Host: host, Cluster: nodes, Log: env.Log, Tasks: env.Tasks, Audit: env.Audit})
 	env.Cluster.HandleJSON(ReportRPC, s.HandleReportRPC)
 	env.Cluster.HandleJSON(ForwardRPC, s.HandleForwardRPC)
 	env.Cluster.HandleJSON(ConditionalForwardRPC, s.HandleForwardRPC)
@@ -19,9 +20,12 @@ func NewFeature(env *admin.Env, host Host) *Service {
 }
 
 // envCluster implements Cluster.
-type envCluster struct{ *admin.Env }
+type envCluster struct {
+	envAPI
+	cluster clusterAPI
+}
 
-func (c envCluster) SelfID() string { return string(c.Cluster.SelfID()) }
+func (c envCluster) SelfID() string { return string(c.cluster.SelfID()) }
 
 // unreachableNodeGracePeriod is how long a rollout waits for a node that gossip has declared unreachable. A node that is merely
 // slow, perhaps from loading the version, must neither be left out of the validation nor cause a rollback.

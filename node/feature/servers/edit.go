@@ -26,7 +26,7 @@ func (svc *Service) AddServer(ctx context.Context, w admin.WriteOptions, name st
 		return c, err
 	})
 	if admin.CodeOf(err) == admin.Conflict && result.Index != 0 {
-		e, _ := svc.env.Cluster.State().Upstream(config.UpstreamKey(name))
+		e, _ := svc.cluster.State().Upstream(config.UpstreamKey(name))
 		if _, added := e.Added.Get(id); added { // a concurrent request added the same server first
 			err = serverExistsError(name, s.Server)
 		}
@@ -71,7 +71,7 @@ func (svc *Service) EditServer(ctx context.Context, w admin.WriteOptions, name, 
 	// Changing the address replaces the server with a copy. Make the write conditional, so that a concurrent parameter
 	// change is not lost.
 	return admin.RetryOnPreconditionFailure(ctx, func() (admin.Result, error) {
-		etag, _ := svc.etag(name, svc.env.Cluster.State())
+		etag, _ := svc.etag(name, svc.cluster.State())
 		w.IfMatch = []string{etag}
 		return svc.editUpstream(ctx, w, name, plan)
 	})
@@ -135,7 +135,7 @@ func (svc *Service) editUpstream(
 // findUpstream returns an upstream of the active configuration.
 func (svc *Service) findUpstream(name string) (*config.Upstream, error) {
 	var known []string
-	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+	for _, u := range svc.balancer.UpstreamConfigs() {
 		if u.Key() == config.UpstreamKey(name) {
 			return u, nil
 		}
@@ -147,7 +147,7 @@ func (svc *Service) findUpstream(name string) (*config.Upstream, error) {
 // checkStateFileWritable returns an error if the file of u's "state" directive cannot be rewritten and would be the only
 // durable copy of a change. With a data directory, the Raft log keeps the change instead.
 func (svc *Service) checkStateFileWritable(u *config.Upstream) error {
-	if u.State == "" || svc.env.Cluster.DataDir() != "" {
+	if u.State == "" || svc.env.DataDir() != "" {
 		return nil
 	}
 	probe, err := svc.env.Host.CreateTemp(filepath.Dir(u.State), "."+filepath.Base(u.State)+".*")

@@ -36,8 +36,8 @@ func newUpstreamEditor(conf *config.Upstream, s *state.State) *upstreamEditor {
 
 // newEditor returns an editor for conf with this node's state and peers.
 func (svc *Service) newEditor(conf *config.Upstream) *upstreamEditor {
-	e := newUpstreamEditor(conf, svc.env.Cluster.State())
-	e.currentPeers = func() []*upstream.Peer { return svc.env.Balancer.PeersOf(conf.Key()) }
+	e := newUpstreamEditor(conf, svc.cluster.State())
+	e.currentPeers = func() []*upstream.Peer { return svc.balancer.PeersOf(conf.Key()) }
 	return e
 }
 

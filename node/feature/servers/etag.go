@@ -23,14 +23,14 @@ func (svc *Service) ReadUpstream(ctx context.Context, name string, read func()) 
 	ctx, cancel := context.WithTimeout(ctx, admin.QuorumTimeout)
 	defer cancel()
 	for range maxReadAttempts {
-		state := svc.env.Cluster.State()
+		state := svc.cluster.State()
 		etag, index = svc.etag(name, state)
 		err := svc.env.Raft().WaitIndex(ctx, state.Index())
 		read()
 		if err != nil {
 			return admin.NeverMatchingETag, index
 		}
-		if after, _ := svc.etag(name, svc.env.Cluster.State()); after == etag {
+		if after, _ := svc.etag(name, svc.cluster.State()); after == etag {
 			return etag, index
 		}
 	}

@@ -74,7 +74,7 @@ func (svc *Service) NewUpdatePoller() func(context.Context) []admin.Update {
 
 func (p *updatePoller) pollServers(ctx context.Context) (updates []admin.Update) {
 	views := p.svc.healthViews(ctx)
-	revision := p.svc.env.Balancer.PeersRevision()
+	revision := p.svc.balancer.PeersRevision()
 	if p.lastServers != nil && revision == p.lastRevision && reflect.DeepEqual(views, p.lastViews) {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 
 // recentChanges returns up to limit of the most recent server changes, newest first.
 func (svc *Service) recentChanges(limit int) []ServerChangeRecord {
-	s := svc.env.Cluster.State()
+	s := svc.cluster.State()
 	history := svc.env.Raft().History()
 	list := []ServerChangeRecord{}
 	lines := serverLineIndex{}
@@ -108,7 +108,7 @@ func (svc *Service) undo(ctx context.Context, w admin.WriteOptions, index uint64
 			return nil, admin.Errorf(admin.ChangeNotFound, "change %d not found in the recent change history", index)
 		}
 		command.Note = state.Note{Reason: w.Reason, Server: history[i].Server, Action: history[i].Action, Undoes: index}
-		c := svc.env.Cluster.State().UndoChange(&history[i])
+		c := svc.cluster.State().UndoChange(&history[i])
 		if c == nil {
 			return nil, admin.Errorf(admin.Conflict, "cannot undo change %d: the server was changed again afterwards; undo the later change first", index)
 		}

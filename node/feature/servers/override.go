@@ -36,8 +36,8 @@ func namesFromHistory(history []state.HistoryEntry) serverNames {
 // runtime changes.
 func (svc *Service) serverNames() serverNames {
 	names := namesFromHistory(svc.env.Raft().History())
-	svc.env.Cluster.State().EachUpstream(func(key config.UpstreamKey, _ state.UpstreamEdits) {
-		for _, p := range svc.env.Balancer.PeersOf(key) {
+	svc.cluster.State().EachUpstream(func(key config.UpstreamKey, _ state.UpstreamEdits) {
+		for _, p := range svc.balancer.PeersOf(key) {
 			if p.AdminStateKey != p.ServerLineID {
 				names[state.ServerID(p.AdminStateKey)] = p.AddrText
 			}
@@ -138,12 +138,12 @@ func isResolvedAddrAdminState(o *Override, u *config.Upstream) bool {
 
 // overrides returns the runtime changes of servers, compared with the active configuration.
 func (svc *Service) overrides() []Override {
-	return annotateWithConfigFile(runtimeChanges(svc.env.Cluster.State(), svc.serverNames()), svc.env.Balancer.UpstreamConfigs())
+	return annotateWithConfigFile(runtimeChanges(svc.cluster.State(), svc.serverNames()), svc.balancer.UpstreamConfigs())
 }
 
 // ConfigChanged implements admin.ConfigListener. It logs the runtime changes that override the configuration.
 func (svc *Service) ConfigChanged(cfg *config.Config) {
-	for _, line := range OverrideWarnings(runtimeChanges(svc.env.Cluster.State(), svc.serverNames()), cfg) {
+	for _, line := range OverrideWarnings(runtimeChanges(svc.cluster.State(), svc.serverNames()), cfg) {
 		svc.env.Log.Logf(errorlog.Warn, 0, "%s", line)
 	}
 }
@@ -177,7 +177,7 @@ func (svc *Service) resetOverrides(ctx context.Context, w admin.WriteOptions, na
 		var batch []Override
 		command := state.Command{}
 		result, err := svc.env.PlanAndPropose(ctx, w, &command, func() (state.Change, error) {
-			s := svc.env.Cluster.State()
+			s := svc.cluster.State()
 			e, list, err := svc.findOverridesToReset(s, name, server)
 			if err != nil {
 				return nil, err
@@ -210,7 +210,7 @@ func (svc *Service) findOverridesToReset(s *state.State, name, server string) (*
 	}
 	e := &upstreamEditor{
 		conf:         cmp.Or(conf, &config.Upstream{}),
-		currentPeers: func() []*upstream.Peer { return svc.env.Balancer.PeersOf(config.UpstreamKey(name)) },
+		currentPeers: func() []*upstream.Peer { return svc.balancer.PeersOf(config.UpstreamKey(name)) },
 	}
 	e.committedEdits, _ = s.Upstream(config.UpstreamKey(name))
 	if server == "" {

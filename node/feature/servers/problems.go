@@ -80,12 +80,12 @@ var problemKinds = admin.ProblemKinds{
 
 // Problems implements admin.Feature.
 func (svc *Service) Problems() []admin.Problem {
-	list := findProblems(svc.upstreamHealth(), svc.env.Syncer.DNSProblems())
+	list := findProblems(svc.upstreamHealth(), svc.syncer.DNSProblems())
 	for i, p := range list {
 		if p.Kind != kindDiscoveryFlapping {
 			continue
 		}
-		if u, ok := svc.env.Balancer.UpstreamServers(config.UpstreamKey(p.Object)); ok && u.Config.Sticky.Kind == config.NotSticky {
+		if u, ok := svc.balancer.UpstreamServers(config.UpstreamKey(p.Object)); ok && u.Config.Sticky.Kind == config.NotSticky {
 			list[i].Severity = admin.Notice // there is no session to lose
 		}
 	}
@@ -131,11 +131,11 @@ type upstreamHealth struct {
 
 // upstreamHealth returns the state of the upstreams that may have a problem.
 func (svc *Service) upstreamHealth() (list []upstreamHealth) {
-	for _, key := range svc.env.Balancer.DegradedUpstreams() {
+	for _, key := range svc.balancer.DegradedUpstreams() {
 		h := upstreamHealth{name: string(key), peerCount: svc.countListedPeers(key), unavailablePeers: svc.unavailablePeers(key)}
 		h.unavailablePeers = slices.DeleteFunc(h.unavailablePeers, func(p Peer) bool { return p.Reason == unlistedReason })
 		h.unresolvedNames, h.emptyDiscoveryServices = svc.unresolvedServers(key)
-		if budget := svc.env.Balancer.RetryBudget(key); budget != nil {
+		if budget := svc.balancer.RetryBudget(key); budget != nil {
 			if text, exhausted := budget.Status(); exhausted {
 				h.retryBudgetExhaustedText = text
 			}
@@ -148,7 +148,7 @@ func (svc *Service) upstreamHealth() (list []upstreamHealth) {
 // unresolvedServers returns the server lines of an upstream that have no address, and which of them use a discovery provider.
 func (svc *Service) unresolvedServers(key config.UpstreamKey) (names []string, services map[string]bool) {
 	services = map[string]bool{}
-	for _, s := range svc.env.Balancer.UnresolvedServers(key) {
+	for _, s := range svc.balancer.UnresolvedServers(key) {
 		names = append(names, s.Name)
 		services[s.Name] = !s.DNSQuery.Discovery.IsZero()
 	}

@@ -189,7 +189,7 @@ func (svc *Service) handleGet(r *admin.Request, _ admin.None) (Upstream, error) 
 		return list[0], nil
 	}
 	var known []string
-	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+	for _, u := range svc.balancer.UpstreamConfigs() {
 		known = append(known, string(u.Key()))
 	}
 	return Upstream{}, svc.env.NotConfiguredError(admin.UnknownUpstreamError(name, known), "upstream", name)

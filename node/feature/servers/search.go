@@ -71,8 +71,8 @@ func (svc *Service) handleSearch(r *admin.Request, _ admin.None) (ServerPage, er
 	views := svc.healthViews(r.Context())
 	search := newServerSearch(r.Params, q, views)
 	page := ServerPage{Upstreams: []UpstreamSummary{}}
-	for _, u := range selectUpstreams(svc.env.Balancer.UpstreamConfigs(), r.Params["protocol"], r.Params["upstream"]) {
-		page.Upstreams = append(page.Upstreams, search.addUpstream(u, svc.env.Balancer.PeersOf(u.Key())))
+	for _, u := range selectUpstreams(svc.balancer.UpstreamConfigs(), r.Params["protocol"], r.Params["upstream"]) {
+		page.Upstreams = append(page.Upstreams, search.addUpstream(u, svc.balancer.PeersOf(u.Key())))
 	}
 	slices.SortStableFunc(search.matches, func(a, b serverMatch) int { return b.severity - a.severity })
 	page.Matched = len(search.matches)
@@ -210,7 +210,7 @@ func (svc *Service) describePeers(key config.UpstreamKey, peers []*upstream.Peer
 		isWanted[p.ID] = true
 	}
 	var selected []*upstream.Peer
-	u, found := svc.env.Balancer.PartialUpstream(key, func(p *upstream.Peer) bool {
+	u, found := svc.balancer.PartialUpstream(key, func(p *upstream.Peer) bool {
 		if isWanted[p.ID] {
 			selected = append(selected, p)
 		}
@@ -267,20 +267,20 @@ type nodeServerCounters struct {
 // that wanted names as PROTOCOL/UPSTREAM=PLUS_ID.
 func (svc *Service) localServerCounters(wanted url.Values) nodeServerCounters {
 	out := nodeServerCounters{Queued: map[config.UpstreamKey]int{}, Servers: map[uint64]ServerCounters{}}
-	for _, conf := range svc.env.Balancer.UpstreamConfigs() {
+	for _, conf := range svc.balancer.UpstreamConfigs() {
 		protocol, name := conf.Key().Split()
 		ids := wanted[protocol+"/"+name]
 		if ids == nil && conf.Queue.Length == 0 {
 			continue
 		}
 		isWanted := setOf(ids)
-		u, found := svc.env.Balancer.PartialUpstream(conf.Key(), func(p *upstream.Peer) bool {
+		u, found := svc.balancer.PartialUpstream(conf.Key(), func(p *upstream.Peer) bool {
 			return isWanted[strconv.FormatUint(PlusID(p.ID), 10)]
 		})
 		if !found {
 			continue
 		}
-		checks := HealthCheckCounts(svc.env.Balancer, conf.Key())
+		checks := checkCountsByAddr(svc.balancer.HealthCheckStatus(conf.Key()))
 		out.Queued[conf.Key()] = u.QueuedRequests
 		for i := range u.Pool.Peers {
 			p := &u.Pool.Peers[i]

@@ -27,6 +27,9 @@ type Service struct {
 	OldProcessUses func() (map[config.UpstreamKey]idle.Uses, idle.Status)
 
 	env           *admin.Env
+	cluster       clusterAPI
+	syncer        syncerAPI
+	balancer      balancerAPI
 	rolls         rollTracker
 	usageQuery    *admin.Query[usageRequest, nodeUsage]
 	etags         etagCache
@@ -36,7 +39,7 @@ type Service struct {
 
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env) *Service {
-	svc := &Service{env: env}
+	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer}
 	svc.viewQuery = admin.NewQuery(env, "views", svc.localPeerHealthView)
 	svc.countersQuery = admin.NewPathQuery(env, "servers", svc.localServerCounters)
 	svc.usageQuery = admin.NewQuery(env, "usage", svc.localUsage)

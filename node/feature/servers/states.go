@@ -53,7 +53,7 @@ type PeerStateOnNode struct {
 // localPeerHealthView returns the peers that this node considers unavailable, with the reasons.
 func (svc *Service) localPeerHealthView(admin.None) PeerHealthView {
 	v := PeerHealthView{Node: svc.env.SelfName(), Down: map[string]PeerState{}}
-	for _, key := range svc.env.Balancer.DegradedUpstreams() {
+	for _, key := range svc.balancer.DegradedUpstreams() {
 		for _, p := range svc.unavailablePeers(key) {
 			// Round Since, which is recomputed on each call, so that it stays stable.
 			v.Down[p.ID] = PeerState{p.State, p.Reason, p.Since.UTC().Round(time.Second)}
@@ -71,8 +71,8 @@ func (svc *Service) healthViews(ctx context.Context) []PeerHealthView {
 // upstreamStates merges the nodes' views of one upstream, or of all if name is empty.
 func (svc *Service) upstreamStates(name string, views []PeerHealthView) []UpstreamStates {
 	out := []UpstreamStates{}
-	for _, conf := range selectUpstreams(svc.env.Balancer.UpstreamConfigs(), "", name) {
-		for _, u := range svc.env.Balancer.Upstreams(conf.Key()) {
+	for _, conf := range selectUpstreams(svc.balancer.UpstreamConfigs(), "", name) {
+		for _, u := range svc.balancer.Upstreams(conf.Key()) {
 			protocol, bare := u.Config.Key().Split()
 			out = append(out, UpstreamStates{Name: bare, Protocol: protocol, Servers: svc.serverStates(&u, views)})
 		}
@@ -82,7 +82,7 @@ func (svc *Service) upstreamStates(name string, views []PeerHealthView) []Upstre
 
 func (svc *Service) serverStates(u *lb.UpstreamStatus, views []PeerHealthView) []ServerStates {
 	healthySince := map[string]time.Time{} // keyed by peer address
-	for _, p := range svc.env.Balancer.HealthCheckStatus(u.Config.Key()) {
+	for _, p := range svc.balancer.HealthCheckStatus(u.Config.Key()) {
 		healthySince[p.Peer.Addr] = p.Since.UTC().Truncate(time.Millisecond)
 	}
 	routes := map[upstream.ServerID]string{}

@@ -15,12 +15,12 @@ import (
 // Upstreams returns the upstreams of the active configuration, sorted by name. If name is not empty, it returns only that
 // upstream, if it exists.
 func (svc *Service) Upstreams(name string) []Upstream {
-	return svc.describeUpstreams(svc.env.Balancer.Upstreams(config.UpstreamKey(name)))
+	return svc.describeUpstreams(svc.balancer.Upstreams(config.UpstreamKey(name)))
 }
 
 // UsedUpstreams returns the upstreams that have had a request, sorted by name.
 func (svc *Service) UsedUpstreams() []Upstream {
-	return svc.describeUpstreams(svc.env.Balancer.UsedUpstreams())
+	return svc.describeUpstreams(svc.balancer.UsedUpstreams())
 }
 
 // Counts counts upstreams and the addresses of their servers, as one node sees them.
@@ -32,7 +32,7 @@ type Counts struct {
 
 // Counts counts the upstreams of the active configuration.
 func (svc *Service) Counts() (c Counts) {
-	b := svc.env.Balancer
+	b := svc.balancer
 	for _, u := range b.UpstreamConfigs() {
 		c.Total++
 		c.Servers += len(b.PeersOf(u.Key()))
@@ -66,7 +66,7 @@ func CountsOf(upstreams []Upstream) Counts {
 }
 
 func (svc *Service) describeUpstreams(list []lb.UpstreamStatus) []Upstream {
-	s := svc.env.Cluster.State()
+	s := svc.cluster.State()
 	out := []Upstream{}
 	for _, u := range list {
 		edits, _ := s.Upstream(u.Config.Key())
@@ -81,7 +81,7 @@ func (svc *Service) describeUpstreams(list []lb.UpstreamStatus) []Upstream {
 // same address get the same details.
 func (svc *Service) addHealthCheckDetails(u *Upstream) {
 	checks := map[string]health.PeerStatus{}
-	for _, c := range svc.env.Balancer.HealthCheckStatus(config.UpstreamKey(u.Name)) {
+	for _, c := range svc.balancer.HealthCheckStatus(config.UpstreamKey(u.Name)) {
 		if c.Detail != "" || c.HoldDown > 0 {
 			checks[c.Peer.Addr] = c
 		}
@@ -173,7 +173,7 @@ func addResponseStats(to *Peer, p *upstream.PeerStatus) {
 
 // countListedPeers counts the peers of an upstream, without those that only drain_removed keeps.
 func (svc *Service) countListedPeers(key config.UpstreamKey) (n int) {
-	for _, p := range svc.env.Balancer.PeersOf(key) {
+	for _, p := range svc.balancer.PeersOf(key) {
 		if !p.IsUnlisted() {
 			n++
 		}
@@ -183,14 +183,14 @@ func (svc *Service) countListedPeers(key config.UpstreamKey) (n int) {
 
 // unavailablePeers returns the peers of an upstream that are not up, without their counters.
 func (svc *Service) unavailablePeers(key config.UpstreamKey) (list []Peer) {
-	unavailable := svc.env.Balancer.UnavailablePeers(key)
+	unavailable := svc.balancer.UnavailablePeers(key)
 	if len(unavailable) == 0 {
 		return nil
 	}
-	edits, _ := svc.env.Cluster.State().Upstream(key)
+	edits, _ := svc.cluster.State().Upstream(key)
 	checks := map[string]health.PeerStatus{}
 	if slices.ContainsFunc(unavailable, func(p upstream.UnavailablePeer) bool { return p.State == upstream.StateUnhealthy }) {
-		for _, c := range svc.env.Balancer.HealthCheckStatus(key) {
+		for _, c := range svc.balancer.HealthCheckStatus(key) {
 			if c.Health == upstream.HealthUnhealthy {
 				checks[c.Peer.Addr] = c
 			}
@@ -228,8 +228,12 @@ func (svc *Service) unavailablePeers(key config.UpstreamKey) (list []Peer) {
 
 // HealthCheckCounts returns the health check counters of an upstream's peers, by address.
 func HealthCheckCounts(b *lb.Balancer, key config.UpstreamKey) map[string]health.CheckCounts {
+	return checkCountsByAddr(b.HealthCheckStatus(key))
+}
+
+func checkCountsByAddr(peers []health.PeerStatus) map[string]health.CheckCounts {
 	checks := map[string]health.CheckCounts{}
-	for _, p := range b.HealthCheckStatus(key) {
+	for _, p := range peers {
 		checks[p.Peer.Addr] = p.Counts
 	}
 	return checks

@@ -68,11 +68,11 @@ func (svc *Service) localStickyMisses() map[config.UpstreamKey]map[string]uint64
 }
 
 func (svc *Service) eachStickyMiss(f func(*config.Upstream, stickymiss.Count)) {
-	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+	for _, u := range svc.balancer.UpstreamConfigs() {
 		if u.Sticky.Kind == config.NotSticky {
 			continue
 		}
-		for _, count := range svc.env.Balancer.StickyMisses(u.Key()) {
+		for _, count := range svc.balancer.StickyMisses(u.Key()) {
 			f(u, count)
 		}
 	}

@@ -31,7 +31,7 @@ type clusterUsage struct {
 func (svc *Service) collectUsage(ctx context.Context, request usageRequest) *clusterUsage {
 	c := &clusterUsage{byNode: map[string]nodeUsage{}, unused: idle.Status{IdleMS: math.MaxInt64}, time: time.Now()}
 	stoppedAt := map[string]time.Time{}
-	for _, m := range svc.env.Cluster.Members() {
+	for _, m := range svc.cluster.Members() {
 		if !m.Alive && m.Restarting && !m.KeepsServing {
 			stoppedAt[m.ID] = m.AliveChangedAt
 		}
@@ -160,8 +160,8 @@ func (svc *Service) IdleStatus(ctx context.Context, key config.UpstreamKey) idle
 func (svc *Service) handleAllUsage(r *admin.Request, _ admin.None) ([]idle.UpstreamUsage, error) {
 	c := svc.collectUsage(r.Context(), usageRequest{})
 	list := []idle.UpstreamUsage{}
-	for _, u := range selectUpstreams(svc.env.Balancer.UpstreamConfigs(), "", "") {
-		list = append(list, c.upstream(u.Key(), svc.env.Balancer.PeersOf(u.Key())))
+	for _, u := range selectUpstreams(svc.balancer.UpstreamConfigs(), "", "") {
+		list = append(list, c.upstream(u.Key(), svc.balancer.PeersOf(u.Key())))
 	}
 	return list, nil
 }
@@ -197,7 +197,7 @@ func (svc *Service) handleUsage(r *admin.Request, _ admin.None) (out idle.Upstre
 		out.Status = c.statusOf(out.Servers)
 	}
 	out.ETag = etag
-	out.HasHealthChecks = svc.env.Balancer.HealthCheckStatus(key) != nil
+	out.HasHealthChecks = svc.balancer.HealthCheckStatus(key) != nil
 	c.addNodeDetails(&out)
 	e.addAdminStates(out.Servers)
 	svc.addOtherUpstreams(&out)
@@ -253,7 +253,7 @@ func (svc *Service) addOtherUpstreams(u *idle.UpstreamUsage) {
 	for i := range u.Servers {
 		byAddr[u.Servers[i].Address] = &u.Servers[i]
 	}
-	for _, p := range svc.env.Balancer.Peers() {
+	for _, p := range svc.balancer.Peers() {
 		if s := byAddr[p.Addr]; s != nil && string(p.Upstream) != u.Name {
 			s.OtherUpstreams = append(s.OtherUpstreams, string(p.Upstream))
 		}

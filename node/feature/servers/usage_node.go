@@ -51,7 +51,7 @@ func (svc *Service) localUsage(request usageRequest) nodeUsage {
 	oldProcessUses, unused := svc.OldProcessUses()
 	out.Unused = unused
 	for key, u := range out.Upstreams {
-		u.Uses = svc.env.Balancer.ServerUses(key)
+		u.Uses = svc.balancer.ServerUses(key)
 		for addr, use := range oldProcessUses[key] {
 			u.Uses.Add(addr, use)
 		}
@@ -73,7 +73,7 @@ func (svc *Service) requestedUpstreams(request usageRequest) (keys []config.Upst
 	case request.Addresses != nil:
 		return slices.Collect(maps.Keys(request.Addresses))
 	}
-	for _, u := range svc.env.Balancer.UpstreamConfigs() {
+	for _, u := range svc.balancer.UpstreamConfigs() {
 		keys = append(keys, u.Key())
 	}
 	return keys
@@ -91,11 +91,11 @@ func selectUses(uses idle.Uses, addrs []string) idle.Uses {
 
 // localPeerUsage describes the peers of an upstream that have one of addrs, or all if that is nil.
 func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string) map[string]nodePeerUsage {
-	if c := svc.env.Cluster; c.Config() != nil && !c.HasOpenedPorts() {
+	if c := svc.cluster; c.Config() != nil && !c.HasOpenedPorts() {
 		return nil // the node routes no client by its states, which may be outdated
 	}
 	isWanted := setOf(addrs)
-	u, _ := svc.env.Balancer.PartialUpstream(key, func(p *upstream.Peer) bool { return addrs == nil || isWanted[p.AddrText] })
+	u, _ := svc.balancer.PartialUpstream(key, func(p *upstream.Peer) bool { return addrs == nil || isWanted[p.AddrText] })
 	peers := u.Pool.Peers
 	byAddr := map[string]nodePeerUsage{}
 	slices.SortStableFunc(peers, func(a, b upstream.PeerStatus) int { return int(b.State) - int(a.State) })
@@ -107,7 +107,7 @@ func (svc *Service) localPeerUsage(key config.UpstreamKey, addrs []string) map[s
 		usage.Fails += p.Fails
 		byAddr[p.Addr] = usage
 	}
-	for _, check := range svc.env.Balancer.HealthCheckStatus(key) {
+	for _, check := range svc.balancer.HealthCheckStatus(key) {
 		usage, found := byAddr[check.Peer.Addr]
 		if !found {
 			continue

@@ -58,21 +58,22 @@ const confirmTimeout = 2 * time.Second
 type Service struct {
 	admin.BaseFeature
 	env      *admin.Env
+	cluster  clusterAPI
 	registry *registry
 }
 
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env) *Service {
-	svc := &Service{env: env}
-	followsLog := func() bool { return env.Cluster.SelfCapabilities().Has(capability.FollowsLog) }
+	svc := &Service{env: env, cluster: env.Cluster}
+	followsLog := func() bool { return svc.cluster.SelfCapabilities().Has(capability.FollowsLog) }
 	svc.registry = newRegistry(env.Cluster.Store(), followsLog, svc.askOthers)
-	handleRPC(env, rpcTokens, func(ctx context.Context, revision uint64) (any, error) { return svc.registry.report(ctx, revision) })
-	handleRPC(env, rpcRefresh, func(ctx context.Context, revision uint64) (any, error) { return svc.fetch(ctx, revision), nil })
+	svc.handleRPC(rpcTokens, func(ctx context.Context, revision uint64) (any, error) { return svc.registry.report(ctx, revision) })
+	svc.handleRPC(rpcRefresh, func(ctx context.Context, revision uint64) (any, error) { return svc.fetch(ctx, revision), nil })
 	return svc
 }
 
-func handleRPC(env *admin.Env, method string, handler func(ctx context.Context, revision uint64) (any, error)) {
-	env.Cluster.HandleJSON(method, func(ctx context.Context, body string) (any, error) {
+func (svc *Service) handleRPC(method string, handler func(ctx context.Context, revision uint64) (any, error)) {
+	svc.cluster.HandleJSON(method, func(ctx context.Context, body string) (any, error) {
 		revision, err := strconv.ParseUint(body, 10, 64)
 		if err != nil {
 			return nil, err
@@ -82,7 +83,7 @@ func handleRPC(env *admin.Env, method string, handler func(ctx context.Context, 
 }
 
 func (svc *Service) askOthers(ctx context.Context, revision uint64) []report {
-	if svc.env.Cluster.Link() == nil {
+	if svc.cluster.Link() == nil {
 		return nil
 	}
 	others := slices.DeleteFunc(svc.env.AliveNodes(), func(n admin.Node) bool { return n.Self })
@@ -200,7 +201,7 @@ func (svc *Service) handleCreate(r *admin.Request, q CreateRequest) (result Crea
 	if err != nil {
 		return result, err
 	}
-	if svc.env.Cluster.DataDir() == "" {
+	if svc.env.DataDir() == "" {
 		result.AddNote(`the configuration has no "data" directive, so the token is lost when weir stops`)
 	}
 	r.ResponseHeader.Set("Cache-Control", "no-store")
@@ -230,7 +231,7 @@ func (svc *Service) handleRevoke(r *admin.Request, _ admin.None) (result admin.R
 
 // write runs a change of the tokens, and converts its error.
 func (svc *Service) write(r *admin.Request, change func(context.Context) error) error {
-	if err := svc.env.Cluster.Store().CheckNodeVersions(); err != nil {
+	if err := svc.cluster.Store().CheckNodeVersions(); err != nil {
 		return admin.Errorf(admin.NodeVersionsTooOld, "cannot store API tokens: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), admin.QuorumTimeout)

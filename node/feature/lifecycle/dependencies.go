@@ -1,0 +1,17 @@
+package lifecycle
+
+import (
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb"
+)
+
+// clusterAPI is the part of cluster.Cluster that the feature uses.
+type clusterAPI interface {
+	Config() *config.Cluster
+}
+
+// balancerAPI is the part of lb.Balancer that the feature uses.
+type balancerAPI interface {
+	Config() *config.Config
+	Explain(q lb.ExplainRequest) ([]string, error)
+}

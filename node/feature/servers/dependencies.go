@@ -1,0 +1,45 @@
+package servers
+
+import (
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/idle"
+	"github.com/weir-lb/weir/internal/stickymiss"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/connpool"
+	"github.com/weir-lb/weir/lb/health"
+	"github.com/weir-lb/weir/lb/upstream"
+)
+
+// clusterAPI is the part of cluster.Cluster that the feature uses.
+type clusterAPI interface {
+	Config() *config.Cluster
+	HasOpenedPorts() bool
+	Members() []gossip.Member
+	State() *state.State
+}
+
+// syncerAPI is the part of statesync.Syncer that the feature uses.
+type syncerAPI interface {
+	DNSProblems() []string
+}
+
+// balancerAPI is the part of lb.Balancer that the feature uses.
+type balancerAPI interface {
+	DegradedUpstreams() []config.UpstreamKey
+	HealthCheckStatus(name config.UpstreamKey) []health.PeerStatus
+	PartialUpstream(key config.UpstreamKey, isSelected func(*upstream.Peer) bool) (status lb.UpstreamStatus, found bool)
+	Peers() []upstream.PeerID
+	PeersOf(key config.UpstreamKey) []*upstream.Peer
+	PeersRevision() lb.PeersRevision
+	RetryBudget(key config.UpstreamKey) *connpool.RetryBudget
+	ServerUses(key config.UpstreamKey) idle.Uses
+	StickyMisses(key config.UpstreamKey) []stickymiss.Count
+	UnavailablePeers(key config.UpstreamKey) []upstream.UnavailablePeer
+	UnresolvedServers(key config.UpstreamKey) []upstream.Server
+	UpstreamConfigs() []*config.Upstream
+	UpstreamServers(key config.UpstreamKey) (lb.UpstreamStatus, bool)
+	Upstreams(key config.UpstreamKey) []lb.UpstreamStatus
+	UsedUpstreams() []lb.UpstreamStatus
+}

@@ -1,0 +1,17 @@
+package tokens
+
+import (
+	"context"
+
+	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/store"
+	"github.com/weir-lb/weir/node/transport"
+)
+
+// clusterAPI is the part of cluster.Cluster that the feature uses.
+type clusterAPI interface {
+	HandleJSON(method string, h func(ctx context.Context, body string) (any, error))
+	Link() *transport.Link
+	SelfCapabilities() capability.Set
+	Store() *store.Store
+}

@@ -1,0 +1,63 @@
+package monitor
+
+import (
+	"context"
+	"iter"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/health"
+	"github.com/weir-lb/weir/lb/stats"
+	"github.com/weir-lb/weir/lb/upstream"
+	"github.com/weir-lb/weir/node/capability"
+	"github.com/weir-lb/weir/node/transport"
+)
+
+// clusterAPI is the part of cluster.Cluster that the feature uses.
+type clusterAPI interface {
+	AllNodeProblems() map[string]string
+	Config() *config.Cluster
+	Context() context.Context
+	GossipStats() gossip.Stats
+	HandleJSON(method string, h func(ctx context.Context, body string) (any, error))
+	IsAdmittingCrowd() bool
+	IsConverging() bool
+	IsFullMesh() bool
+	IsShortOfCPU() bool
+	Link() *transport.Link
+	Neighbors() []string
+	NodeName(id string) string
+	NodeProblems(ids []string) map[string]string
+	NumAliveNodes() int
+	SelfCapabilities() capability.Set
+	SelfID() state.NodeID
+	State() *state.State
+}
+
+// syncerAPI is the part of statesync.Syncer that the feature uses.
+type syncerAPI interface {
+	ConfigDiffs() map[string]string
+	DNSProblems() []string
+	PortsClosedReason() string
+}
+
+// balancerAPI is the part of lb.Balancer that the feature uses.
+type balancerAPI interface {
+	ChangedStats(reset bool) iter.Seq2[stats.Key, stats.Counts]
+	Config() *config.Config
+	HasConfig() bool
+	HasSeries(k stats.Key) bool
+	HealthCheckStatus(name config.UpstreamKey) []health.PeerStatus
+	NumSeries(kind stats.SeriesKind) int
+	ProcessStats() lb.ProcessStats
+	Readiness() lb.Readiness
+	Route(key stats.Key) (route lb.Route, isRoute bool)
+	SessionSyncStats() lb.SessionSyncStats
+	Stats(f lb.StatsFilter) iter.Seq2[stats.Key, stats.Counts]
+	TopClientsAndPaths() []stats.TopRow
+	Traces(id string) []*lb.Traced
+	UpstreamConfigs() []*config.Upstream
+	UpstreamTotals() map[config.UpstreamKey]upstream.PoolTotals
+}
