@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weir-lb/weir/internal/retry"
 )
 
 const (
@@ -62,20 +64,21 @@ func (q *queue[T]) notify() {
 
 // run calls write at the start, for new items, again after a failure, and a last time when ctx is done.
 func (q *queue[T]) run(ctx context.Context, write writeFunc[T]) {
-	delay := minRetryDelay
+	backoff := retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
+	delay := backoff.Min
 	for ctx.Err() == nil {
 		wake := q.wake
-		var retry <-chan time.Time
+		var due <-chan time.Time
 		if q.flush(write) == nil {
-			delay = minRetryDelay
+			delay = backoff.Min
 		} else {
 			wake = nil
-			retry = time.After(delay)
-			delay = min(2*delay, maxRetryDelay)
+			due = time.After(delay)
+			delay = backoff.Next(delay)
 		}
 		select {
 		case <-wake:
-		case <-retry:
+		case <-due:
 		case <-ctx.Done():
 		}
 	}
