@@ -170,7 +170,7 @@ func (s *Service) runReconcileLoop(ctx context.Context) {
 // It returns when to run again, or 0 if only after a change.
 func (s *Service) reconcile(ctx context.Context) (interval time.Duration) {
 	a := &s.localState
-	c, err := readCatalog(s.Store)
+	c, err := s.sharedCatalog()
 	a.mu.Lock()
 	shared := a.localSharedConfigBlock != nil
 	validatedID := a.validation.rolloutID
@@ -413,7 +413,7 @@ func (s *Service) Problems() (list []admin.Problem) {
 	if failed {
 		list = append(list, s.versionNotActiveProblem())
 	}
-	c, err := readCatalog(s.Store)
+	c, err := s.sharedCatalog()
 	if err != nil {
 		return list
 	}
@@ -459,7 +459,7 @@ func (s *Service) currentPhase() rolloutPhase {
 
 // recordPhaseChange logs the phase of the latest rollout and adds it to the history of events, if it differs from last.
 func (s *Service) recordPhaseChange(last rolloutPhase) rolloutPhase {
-	c, err := readCatalog(s.Store)
+	c, err := s.sharedCatalog()
 	if err != nil || len(c.Rollouts) == 0 {
 		return last
 	}

@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -91,6 +92,28 @@ func readCatalog(s *store.Store) (*versionCatalog, error) {
 	c.revision = revision
 	c.markRollbacks()
 	return &c, nil
+}
+
+// decodedCatalog is a catalog with its stored form.
+type decodedCatalog struct {
+	catalog *versionCatalog
+	data    []byte
+}
+
+// sharedCatalog is like readCatalog, but its result must not be modified. It is for periodic work: decoding the catalog each time was a
+// third of the CPU time of the simulated scenario matrix.
+func (s *Service) sharedCatalog() (*versionCatalog, error) {
+	data, revision, err := s.Store.Get(catalogDocument.Key)
+	last := s.decodedCatalog.Load()
+	isUnchanged := last != nil && last.catalog.revision == revision && bytes.Equal(last.data, data) // a recovery can repeat a revision
+	if err == nil && isUnchanged {
+		return last.catalog, nil
+	}
+	c, err := readCatalog(s.Store)
+	if err == nil && c.revision == revision {
+		s.decodedCatalog.Store(&decodedCatalog{catalog: c, data: data})
+	}
+	return c, err
 }
 
 // markRollbacks restores Rollout.Rollback, which an older binary drops when it writes the catalog. Only a rollback uploads no files.

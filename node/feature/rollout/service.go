@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/consensus"
@@ -83,6 +84,7 @@ type Service struct {
 	Options
 	localState        localRolloutState
 	wakeReconcileLoop chan struct{}
+	decodedCatalog    atomic.Pointer[decodedCatalog]
 }
 
 // New returns a Service that does nothing until Run.

@@ -11,7 +11,7 @@ const maxActivationDelay = 30 * time.Second
 
 // versionState returns how this node's configuration relates to the shared configuration.
 func (s *Service) versionState() cluster.VersionState {
-	c, err := readCatalog(s.Store)
+	c, err := s.sharedCatalog()
 	local := &s.localState
 	local.mu.Lock()
 	defer local.mu.Unlock()
