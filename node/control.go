@@ -8,9 +8,9 @@ import (
 	"io/fs"
 	"net"
 	"os"
-	"strings"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/devpath"
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
@@ -165,7 +165,7 @@ func (n *Node) moveControlSocket() {
 }
 
 // isPIDFile reports whether name is a real pid file, next to which a socket can be created.
-func isPIDFile(name string) bool { return name != "" && !strings.HasPrefix(name, "/dev/") }
+func isPIDFile(name string) bool { return name != "" && !devpath.IsDevice(name) }
 
 // controlSocketBesidePIDFile reports whether the control socket belongs next to the pid file although there is a data
 // directory. That is so if the directory is a default one, used only for ACME certificates: adding or removing a

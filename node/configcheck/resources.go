@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/configblocks"
+	"github.com/weir-lb/weir/internal/devpath"
 	"github.com/weir-lb/weir/internal/suggest"
 )
 
@@ -74,7 +75,7 @@ func (c *checker) listListen(l *config.Listen) {
 func (c *checker) listLog(path string, syslog *config.Syslog, at config.Pos) {
 	isDefault := at.IsZero()
 	if syslog == nil {
-		if path != "" && !isDefault && !strings.HasPrefix(path, "/dev/") {
+		if path != "" && !isDefault && !devpath.IsDevice(path) {
 			c.addUnchecked(KindLog, path, at)
 		}
 		return
