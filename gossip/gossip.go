@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 )
 
@@ -49,7 +50,7 @@ type Gossip struct {
 	wakeNeighborPush chan struct{} // wakes neighborPushLoop to push new records over TCP
 	becameLarge      chan struct{} // wakes slowDownOnceLarge
 
-	leaveMu sync.Mutex // keeps the detector from being replaced during Leave and Close
+	leaveMu task.SlowMutex // keeps the detector from being replaced during Leave and Close
 	hasLeft bool
 
 	mu            sync.Mutex

@@ -28,6 +28,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -72,11 +73,11 @@ type Syncer struct {
 	startupSyncProgress   chan struct{}      // signals that the startup sync is progressing
 	clientPortsOpen       atomic.Bool        // the client ports are open
 
-	driftMu     sync.Mutex
+	driftMu     task.SlowMutex
 	configDrift configDrift
 
-	watchMu sync.Mutex // serializes starting and stopping DNS and service discovery watches
-	applyMu sync.Mutex // held in applyRecords, so that older records cannot overwrite newer ones
+	watchMu task.SlowMutex // serializes starting and stopping DNS and service discovery watches
+	applyMu task.SlowMutex // held in applyRecords, so that older records cannot overwrite newer ones
 
 	localWatches map[state.DNSQuery]func() // the stop functions; guarded by watchMu
 
