@@ -1,0 +1,108 @@
+package simhost
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"syscall"
+
+	"github.com/weir-lb/weir/internal/testing/simlan"
+)
+
+// The range of the ports that a machine chooses by itself.
+const (
+	firstEphemeralPort = 32768
+	numEphemeralPorts  = 28000
+)
+
+// Machine is a simulated computer.
+type Machine struct {
+	Addr netip.Addr
+	// NameServer is the address and port that the system's resolver asks. Set it before a process resolves a name.
+	NameServer string
+
+	network *Network
+	nic     *simlan.NIC
+	faults  faultList
+	hooks   sync.Map // Hook by path
+
+	// Network.mu guards these fields.
+	processes     []*Process
+	tcpPorts      portTable[*listener]
+	udpPorts      portTable[*packetConn]
+	unixListeners map[uint64]*listener // by inode
+	numPortsUsed  int
+}
+
+func newMachine(n *Network, addr netip.Addr) *Machine {
+	return &Machine{
+		Addr:          addr,
+		NameServer:    "127.0.0.1:53",
+		network:       n,
+		nic:           n.lan.Attach(netip.PrefixFrom(addr, n.subnet.Bits())),
+		tcpPorts:      portTable[*listener]{},
+		udpPorts:      portTable[*packetConn]{},
+		unixListeners: map[uint64]*listener{},
+	}
+}
+
+// Hook stands for an operator's program. It must return when ctx is done.
+type Hook func(ctx context.Context, args []string) (output string, err error)
+
+// InstallHook makes a function the program at path.
+func (m *Machine) InstallHook(path string, run Hook) { m.hooks.Store(path, run) }
+
+// Unplug removes the network cable.
+func (m *Machine) Unplug() (repair func()) {
+	m.nic.SetCarrier(false)
+	reconnect := m.Inject(Fault{Calls: Traffic, Hang: true})
+	return func() {
+		reconnect()
+		m.nic.SetCarrier(true)
+	}
+}
+
+func (m *Machine) hasAddr(addr netip.Addr) bool {
+	return addr == m.Addr || addr.IsLoopback() || slices.Contains(m.nic.Addrs(), addr)
+}
+
+func (m *Machine) killAll() {
+	m.network.mu.Lock()
+	processes := m.processes
+	m.network.mu.Unlock()
+	for _, p := range processes {
+		p.Kill()
+	}
+}
+
+// withPort replaces the port 0 with an ephemeral one. The caller holds Network.mu.
+func (m *Machine) withPort(addr netip.AddrPort) netip.AddrPort {
+	if addr.Port() != 0 {
+		return addr
+	}
+	m.numPortsUsed++
+	return netip.AddrPortFrom(addr.Addr(), uint16(firstEphemeralPort+m.numPortsUsed%numEphemeralPorts))
+}
+
+// portTable holds the bound sockets of one protocol.
+type portTable[T any] map[netip.AddrPort]T
+
+func (t portTable[T]) bind(addr netip.AddrPort, socket T) error {
+	for bound := range t {
+		hasWildcard := bound.Addr().IsUnspecified() || addr.Addr().IsUnspecified()
+		if bound == addr || (hasWildcard && bound.Port() == addr.Port()) {
+			return syscall.EADDRINUSE
+		}
+	}
+	t[addr] = socket
+	return nil
+}
+
+// find returns the socket that receives the packets for an address, or the zero value.
+func (t portTable[T]) find(addr netip.AddrPort) T {
+	if socket, ok := t[addr]; ok {
+		return socket
+	}
+	return t[netip.AddrPortFrom(netip.IPv4Unspecified(), addr.Port())]
+}
