@@ -25,13 +25,15 @@ type hostExceptionTable map[hostBypass]map[string]string
 // hostExceptions lists the code that may bypass the boundary.
 func hostExceptions() hostExceptionTable {
 	const (
-		privsep    = "privilege separation needs real processes"
-		upgrade    = "an upgrade needs real processes"
-		kernel     = "it uses an interface of the kernel"
-		otherFiles = "its files are outside the data directory"
-		socketFile = "it handles the file of the control socket"
-		offline    = "it compiles a configuration offline"
-		trial      = "it belongs to the trial load in a real process"
+		privsep     = "privilege separation needs real processes"
+		upgrade     = "an upgrade needs real processes"
+		kernel      = "it uses an interface of the kernel"
+		otherFiles  = "its files are outside the data directory"
+		socketFile  = "it handles the file of the control socket"
+		offline     = "it compiles a configuration offline"
+		command     = "a command uses the data directory without a running node"
+		realSockets = "a simulated machine has no such sockets"
+		trial       = "it belongs to the trial load in a real process"
 	)
 	return hostExceptionTable{
 		usesNetwork: {
@@ -45,6 +47,7 @@ func hostExceptions() hostExceptionTable {
 			"node/upgrade":             upgrade,
 		},
 		usesFiles: {
+			"consensus/boltstore.go":            "bbolt needs an *os.File; the store calls Host.AccessDisk first",
 			"discovery/kube":                    otherFiles,
 			"node/bundle":                       otherFiles,
 			"node/cluster/resources.go":         otherFiles,
@@ -54,7 +57,6 @@ func hostExceptions() hostExceptionTable {
 			"node/defaultpaths.go":              otherFiles,
 			"node/feature/acme/acmedns/hook.go": otherFiles,
 			"node/feature/audit/output.go":      otherFiles,
-			"node/feature/servers/edit.go":      otherFiles,
 			"node/locate.go":                    otherFiles,
 			"node/log.go":                       otherFiles,
 			"node/memory.go":                    kernel,
@@ -69,6 +71,12 @@ func hostExceptions() hostExceptionTable {
 			"node/vip/hookprogram.go":           otherFiles,
 		},
 		omitsHost: {
+			"consensus/lastgood.go":        command,
+			"consensus/remote.go":          command,
+			"consensus/store.go":           "the store is checked in a process of its own",
+			"lb/datagram/listener.go":      realSockets,
+			"lb/listen/deferral.go":        realSockets,
+			"node/transport/identity.go":   command,
 			"node/control/handover.go":     upgrade,
 			"node/ingress/compile.go":      offline,
 			"node/preflight/subprocess.go": trial,
@@ -137,7 +145,8 @@ func TestHostRuleFindsBypasses(t *testing.T) {
 	for want, bodies := range map[hostBypass][]string{
 		usesNetwork: {
 			"net.Listen(n, a)", "net.ListenPacket(n, a)", "dial := net.DialUDP", "net.LookupHost(a)", "net.ResolveUDPAddr(n, a)",
-			"use(net.DefaultResolver)", "net.InterfaceAddrs()", "var d net.Dialer", "use(net.Dialer{})", "new(net.ListenConfig)",
+			"use(net.DefaultResolver)", "net.InterfaceAddrs()", "new(net.ListenConfig)",
+			"var d net.Dialer; d.Dial(n, a)", "use((&net.Dialer{}).DialContext)", "d := net.Dialer{}; d.DialContext(ctx, n, a)",
 			"h.Dialer(net.Dialer{Resolver: net.DefaultResolver})", "use(&net.Resolver{PreferGo: true})", "tls.Dial(n, a, nil)",
 			"dns.Exchange(m, a)", "(&dns.Client{}).ExchangeContext(ctx, m, a)", "c := new(dns.Client); c.Dial(a)",
 			"use(&http.Transport{DialContext: h.Dial})", "new(http.Transport)", "var c http.Client", "use(http.Client{Timeout: 1})",

@@ -13,7 +13,7 @@ import (
 // The names that reach the real machine. Each starts with the last element of its import path.
 var (
 	networkNames = regexp.MustCompile(`^(` +
-		`net\.(Listen([A-Z]\w*)?|Dial\w*|Lookup\w+|Resolve\w+Addr|DefaultResolver|InterfaceAddrs)|tls\.(Dial\w*|Listen)|` +
+		`net\.(Listen([A-Z]\w*)?|(Dialer\.)?Dial([A-Z]\w*)?|Lookup\w+|Resolve\w+Addr|DefaultResolver|InterfaceAddrs)|tls\.(Dial\w*|Listen)|` +
 		`dns\.(Client\.)?(Dial\w*|Exchange|ExchangeContext)|http\.(DefaultClient|DefaultTransport|Get|Head|Post|PostForm)|` +
 		`.*\.ListenAndServe\w*)$`)
 	programNames = regexp.MustCompile(`^(exec\.Command(Context)?|os\.StartProcess|hook\.Command\.Run)$`)
@@ -98,9 +98,6 @@ func (b bypassFinder) inspect(file *fileScope, d ast.Decl, report func(ast.Node,
 func harmlessName(file *fileScope, call *ast.CallExpr) ast.Node {
 	if len(call.Args) == 0 {
 		return nil
-	}
-	if options, ok := call.Args[0].(*ast.CompositeLit); ok && lastName(call.Fun) == "Dialer" {
-		return options.Type
 	}
 	if fileNames.MatchString(file.nameOf(call.Fun)) && kernelPath.MatchString(types.ExprString(call.Args[0])) {
 		return call.Fun
@@ -198,7 +195,7 @@ func newFileScope(s sourceFile) *fileScope {
 }
 
 func (f *fileScope) declare(name, typeOrValue ast.Expr) {
-	if typeName := f.typeOf(typeOrValue); typeName == "dns.Client" || typeName == "hook.Command" {
+	if typeName := f.typeOf(typeOrValue); typeName == "dns.Client" || typeName == "net.Dialer" || typeName == "hook.Command" {
 		f.declared[lastName(name)] = typeName
 	}
 }

@@ -196,7 +196,7 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"golang.org/x/crypto":             {"lb/tlsconfig", "lb/sticky", "lb/htpasswd", "lb/preread", "cluster-test"},
 		"golang.org/x/sys": {"internal/fifo", "internal/hook", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield", "node/apiport", "node/control",
 			"lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/vip", "node/privsep", "node/upgrade", "node/bgp",
-			"cluster-test/network", "cluster-test"},
+			"cluster-test/network", "cluster-test", "internal/testing/simhost"},
 		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},
 		"github.com/andybalholm/brotli":            {"lb/filter", "lb/lbtest"},
 		"github.com/youmark/pkcs8":                 {"lb/tlsconfig"},

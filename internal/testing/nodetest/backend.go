@@ -1,0 +1,94 @@
+package nodetest
+
+import (
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+
+	"github.com/weir-lb/weir/discovery/dnstest"
+	"github.com/weir-lb/weir/internal/testing/simhost"
+)
+
+const backendPort = 8080
+
+// SessionCookie is the cookie of a backend's logins. Its value ends with a dot and the backend's name, for "sticky route".
+const SessionCookie = "sid"
+
+// Backend is an application server that keeps logins in memory. It responds with its name.
+//
+//	/login    starts a session
+//	/account  responds with 401 unless this run of the backend has the session
+//	/health   responds with 503 while Unhealthy is set
+type Backend struct {
+	Machine *simhost.Machine
+	Name    string
+	Addr    string // with the port
+
+	Unhealthy    atomic.Bool
+	HealthChecks atomic.Int64 // the requests for /health
+	Requests     atomic.Int64 // all others
+
+	cluster  *Cluster
+	process  *simhost.Process
+	sessions sync.Map
+}
+
+// AddBackend starts a backend on a new machine, and adds its HostName to the DNS.
+func (c *Cluster) AddBackend(name string) *Backend {
+	c.T.Helper()
+	b := &Backend{Machine: c.Network.AddMachine(), Name: name, cluster: c}
+	b.Addr = fmt.Sprint(b.Machine.Addr, ":", backendPort)
+	c.ChangeDNS(func(view *dnstest.Server) { view.SetHost(b.HostName(), recordTTL, b.Machine.Addr.String()) })
+	b.Start()
+	return b
+}
+
+// HostName returns the backend's name in the DNS.
+func (b *Backend) HostName() string { return b.Name + ".backend.test" }
+
+// Start starts a backend that was killed.
+func (b *Backend) Start() {
+	b.cluster.T.Helper()
+	b.process = b.Machine.NewProcess()
+	l, err := b.process.Listen("tcp", b.Addr)
+	b.cluster.Must(err)
+	go http.Serve(l, http.HandlerFunc(b.serveHTTP)) //nolint:errcheck // it ends with the process
+}
+
+// Kill ends the backend, which loses its sessions.
+func (b *Backend) Kill() {
+	b.process.Kill()
+	b.sessions.Clear()
+}
+
+func (b *Backend) serveHTTP(w http.ResponseWriter, r *http.Request) {
+	counter := &b.Requests
+	switch r.URL.Path {
+	case "/health":
+		counter = &b.HealthChecks
+		if b.Unhealthy.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	case "/login":
+		id := rand.Text() + "." + b.Name
+		b.sessions.Store(id, true)
+		http.SetCookie(w, &http.Cookie{Name: SessionCookie, Value: id})
+	case "/account":
+		if !b.hasSession(r) {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}
+	counter.Add(1)
+	fmt.Fprint(w, b.Name)
+}
+
+func (b *Backend) hasSession(r *http.Request) bool {
+	cookie, err := r.Cookie(SessionCookie)
+	if err != nil {
+		return false
+	}
+	_, found := b.sessions.Load(cookie.Value)
+	return found
+}
