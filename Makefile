@@ -152,8 +152,8 @@ RUN = $(if $(SCENARIO),TestScenarios/$(SCENARIO),TestScenarios|VirtualIP|TestBGP
 test-scenarios: runtests ## Run the failure scenarios, in network namespaces if root. SCENARIO=T05 selects one; SCENARIO=T21 ROUNDS=20 repeats upgrades and restarts.
 	@cd cluster-test/scenarios && $(SCENARIOS) $(GOTEST_SELECTED) -parallel 4 $(TESTFLAGS) -run '$(RUN)'
 
-test-matrix: runtests ## Run every operation under every fault, and resume an interrupted run. Needs root. Options: SEED=1, CELL=regexp, SAMPLE=1, CLUSTERS=8.
-	@cd cluster-test/matrix && $(SCENARIOS) $(GOTEST_SELECTED) -timeout 0 -run 'TestMatrix$$'
+test-matrix: runtests ## Run every operation under every fault. Options: BACKEND=simulation or processes (needs root), SEED=1, CELL=regexp, SAMPLE=50, CLUSTERS=8.
+	@cd cluster-test/matrix && $(SCENARIOS) $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run 'TestMatrix$$'
 
 test-docs: runtests ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
 	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant|TestAnsible'

@@ -12,6 +12,7 @@ type cell struct {
 	row       row
 	condition *condition
 	seed      uint64
+	backend   string // inSimulation or onProcesses
 }
 
 // scope says which nodes have a condition.
@@ -23,18 +24,27 @@ const (
 	onAll      scope = "all nodes"
 )
 
-// allCells returns the cells in an order that depends on the seed.
+// allCells returns the cells in an order that depends on the seed, each with its cheapest backend.
 func allCells(seed uint64) (cells []cell) {
 	for _, cond := range conditions() {
 		for _, r := range rows() {
 			if !cond.oldBinary || !slices.ContainsFunc(r.operations, func(o *operation) bool { return o.newFeature }) {
-				cells = append(cells, cell{row: r, condition: cond, seed: seed})
+				cells = append(cells, cell{row: r, condition: cond, seed: seed, backend: cheapestBackend(r, cond)})
 			}
 		}
 	}
 	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(cells), func(i, j int) { cells[i], cells[j] = cells[j], cells[i] })
 	return cells
 }
+
+func cheapestBackend(r row, cond *condition) string {
+	if cond.needsProcesses || slices.ContainsFunc(r.operations, func(o *operation) bool { return o.needsProcesses }) {
+		return onProcesses
+	}
+	return inSimulation
+}
+
+func (c cell) numNodes() int { return 3 + c.condition.extraNodes }
 
 func (c cell) name() string { return c.row.name() + "/" + c.condition.name }
 

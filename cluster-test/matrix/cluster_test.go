@@ -11,15 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/cluster-test/network"
-	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/keyvals"
 )
-
-// oldRelease is the commit that the condition old-binary runs.
-const oldRelease = testbuild.ThirdVersion
 
 const (
 	// awaitTimeout bounds the wait for an outcome. It covers a busy machine, and the 30 s between attempts to restart Raft.
@@ -29,14 +23,15 @@ const (
 	maxPollInterval = 3 * time.Second
 )
 
-// cluster is weir's nodes with virtual IPs, BGP, a shared configuration and the services that it uses, in a network of their own.
+// cluster is weir's nodes with virtual IPs, a shared configuration and the services that it uses, in a network of their own.
 type cluster struct {
 	t        *testing.T
-	machines *harness.Cluster
+	machines backend
+	clients  computer
 	nodes    []*node // the members
 	spare    *node   // a machine for the operations that change the membership
 	services *services
-	router   *harness.Router // nil with oldRelease, which has no routed addresses
+	isRouted bool // false with oldRelease, which has no routed addresses
 	site     site
 	client   *http.Client
 	record   *record // of the current cell
@@ -44,28 +39,28 @@ type cluster struct {
 	serial   int // for unique
 }
 
-// newCluster prepares the machines that a cell's condition needs.
-func newCluster(t *testing.T, first cell) *cluster {
-	machines := harness.NewClusterIn(t, network.New(t, subnet), 3+first.condition.extraNodes)
-	c := &cluster{t: t, machines: machines, services: startServices(machines)}
-	c.client = &http.Client{Timeout: requestTimeout, Transport: &http.Transport{DialContext: machines.Clients.Dial, DisableKeepAlives: true}}
-	machines.ClusterLines = fmt.Sprintf("address %s/24 gateway=%v;", virtualIP, c.services.host.Addr)
-	for _, n := range machines.Nodes {
-		c.nodes = append(c.nodes, c.newNode(n))
+// newCluster starts the services, and prepares the nodes for a cell.
+func newCluster(t *testing.T, machines backend, first *record) *cluster {
+	c := &cluster{t: t, machines: machines, clients: machines.clients(), record: first}
+	c.services = startServices(t, machines.addComputer("services"), c.clients)
+	c.client = &http.Client{Timeout: requestTimeout, Transport: &http.Transport{DialContext: c.clients.dial, DisableKeepAlives: true}}
+	all := machines.machines(c.services.host.ip)
+	for _, m := range all[:len(all)-1] {
+		c.nodes = append(c.nodes, c.newNode(m))
 	}
-	c.spare = c.newNode(machines.NewNode(9))
-	if !first.condition.oldBinary {
+	c.spare = c.newNode(all[len(all)-1])
+	if !first.cell.condition.oldBinary {
 		c.setUpRouting()
 	}
-	for i, n := range c.nodes {
-		if first.condition.ownDisk {
-			n.disk = harness.MountDisk(t, n.Path("data"))
-		}
-		if first.condition.oldBinary && (i == 0 || first.scope() == onAll) {
-			n.binary = testbuild.Commit(t, oldRelease)
-		}
-	}
 	return c
+}
+
+// runCell runs the cell of a record.
+func (c *cluster) runCell(r *record) {
+	c.record = r
+	defer c.finishCell()
+	c.start()
+	runTrial(c, r.cell)
 }
 
 // start forms the cluster and applies the site, unless an earlier cell has.
@@ -75,10 +70,10 @@ func (c *cluster) start() {
 	}
 	c.started = true
 	for _, n := range c.nodes {
-		n.WriteConf()
+		n.writeConf()
 		n.launch()
 	}
-	c.machines.AwaitFormed()
+	c.machines.awaitFormed()
 	c.mustApply(func(*site) {})
 	c.awaitConvergence(nil, func() error { return nil })
 }
@@ -217,7 +212,7 @@ func (c *cluster) arrangeLeader(n *node, leads bool) {
 
 // hasOldBinary reports whether a member runs oldRelease.
 func (c *cluster) hasOldBinary() bool {
-	return slices.ContainsFunc(c.nodes, func(n *node) bool { return n.binary != c.machines.Binary })
+	return slices.ContainsFunc(c.nodes, (*node).runsOldBinary)
 }
 
 // nodeAfter returns the member that follows n in a circle.

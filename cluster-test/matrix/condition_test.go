@@ -3,8 +3,6 @@ package matrix
 import (
 	"errors"
 	"os"
-
-	"github.com/weir-lb/weir/cluster-test/harness"
 )
 
 // condition is a column of the matrix: something that is wrong with some nodes.
@@ -24,32 +22,35 @@ type condition struct {
 	minorityOnly bool // all nodes cannot have it at once
 
 	// These fields describe the cluster.
-	ownDisk    bool // each data directory is on a disk of its own
-	oldBinary  bool // the nodes start with oldRelease
-	extraNodes int  // beyond three
+	needsProcesses bool // a simulation cannot have it
+	ownDisk        bool // each data directory is on a disk of its own
+	oldBinary      bool // the nodes start with oldRelease
+	extraNodes     int  // beyond three
 }
-
-const raftPort = "8201" // the second port of harness.Node.Listen
 
 func conditions() []*condition {
 	return []*condition{
 		{name: "healthy", harmless: true, impair: each(func(*node) func() { return func() {} })},
-		diskCondition("full-disk", (*harness.Disk).Fill),
-		diskCondition("read-only-disk", (*harness.Disk).MakeReadOnly),
-		diskCondition("hung-disk", (*harness.Disk).Hang),
+		diskCondition("full-disk", disk.Fill),
+		diskCondition("read-only-disk", disk.MakeReadOnly),
+		diskCondition("hung-disk", disk.Hang),
 		{name: "raft-port-blocked", cause: "reach|timed out", impair: each(blockRaftPort)},
 		{
 			name: "cannot-load", cause: "version|load|unknown directive", keepsRaft: true, stopsServing: true, restarts: true,
 			impair: restartWith(breakLocalInclude),
 		},
 		{name: "no-dns", cause: "version|load|not found", keepsRaft: true, stopsServing: true, restarts: true, impair: restartWith(blockDNS)},
-		{name: "frozen", cause: "reach|respond", stopsServing: true, impair: each(freeze)},
-		{name: "cut-off", cause: "reach", partitions: true, impair: each(cutOff)},
+		{name: "frozen", cause: "reach|respond", stopsServing: true, needsProcesses: true, impair: each(freeze)},
+		{name: "killed", cause: "reach|running", stopsServing: true, restarts: true, impair: each(kill)},
+		{name: "cut-off", cause: "reach", partitions: true, impair: each((*node).cutOff)},
 		{
 			name: "joining", cause: "member|join|current version", stopsServing: true, restarts: true, minorityOnly: true, extraNodes: 1,
 			impair: each(replaceWithJoiningNode),
 		},
-		{name: "old-binary", cause: "older", needs: "the commit " + oldRelease, harmless: true, oldBinary: true, impair: each(upgradeLater)},
+		{
+			name: "old-binary", cause: "older", needs: "the commit " + oldRelease, harmless: true, oldBinary: true, needsProcesses: true,
+			impair: each(upgradeLater),
+		},
 	}
 }
 
@@ -82,20 +83,20 @@ func restartWith(impair func(*node) (repair func())) func(*cluster, []*node) fun
 	}
 }
 
-func diskCondition(name string, fault func(*harness.Disk) (repair func())) *condition {
+func diskCondition(name string, fault func(disk) (repair func())) *condition {
 	return &condition{
 		name:    name,
 		cause:   "disk|space|Raft|not permitted",
 		needs:   "loop devices, ext4, e2fsprogs and fsfreeze",
 		ownDisk: true,
-		impair:  each(func(n *node) func() { return fault(n.disk) }),
+		impair:  each(func(n *node) func() { return fault(n.disk()) }),
 	}
 }
 
 // blockRaftPort drops the node's connections from and to that port. Gossip continues.
 func blockRaftPort(n *node) (repair func()) {
-	openInput := n.Host.Filter("input", "tcp dport "+raftPort+" drop")
-	openOutput := n.Host.Filter("output", "tcp dport "+raftPort+" drop")
+	openInput := n.dropIncoming(n.raftPort())
+	openOutput := n.dropOutgoing(n.raftPort())
 	return func() {
 		openInput()
 		openOutput()
@@ -107,25 +108,16 @@ func breakLocalInclude(n *node) (repair func()) {
 	return func() { n.c.must(os.Truncate(n.Path(localInclude), 0)) }
 }
 
-func blockDNS(n *node) (repair func()) {
-	return n.Host.Filter("output", "meta l4proto { tcp, udp } th dport 53 drop")
+func blockDNS(n *node) (repair func()) { return n.dropOutgoing(53) }
+
+func kill(n *node) (repair func()) {
+	n.Kill()
+	return n.launch
 }
 
 func freeze(n *node) (repair func()) {
-	n.Freeze()
-	return n.Thaw
-}
-
-// cutOff separates the node from all other nodes. Clients and services still reach it.
-func cutOff(n *node) (repair func()) {
-	net := n.Cluster.Net
-	for _, other := range n.c.allMachines() {
-		if other != n {
-			net.Block(n.Host, other.Host)
-			net.Block(other.Host, n.Host)
-		}
-	}
-	return net.Heal
+	n.process().Freeze()
+	return n.process().Thaw
 }
 
 // replaceWithJoiningNode replaces the node with an empty one that cannot finish joining, because the leader cannot connect to it.
@@ -139,7 +131,7 @@ func replaceWithJoiningNode(n *node) (repair func()) {
 		return nil
 	})
 	c.must(errors.Join(os.RemoveAll(n.Path("data")), os.RemoveAll(n.Path("cache/pages"))))
-	repair = n.Host.Filter("input", "tcp dport "+raftPort+" drop")
+	repair = n.dropIncoming(n.raftPort())
 	n.launch()
 	return repair
 }
@@ -147,10 +139,11 @@ func replaceWithJoiningNode(n *node) (repair func()) {
 // upgradeLater repairs a node that has run oldRelease from its start, unless the operation has upgraded it.
 func upgradeLater(n *node) (repair func()) {
 	return func() {
-		old := n.binary
-		n.binary = n.Cluster.Binary
-		if running, _ := n.executable(); running == old {
-			n.c.mustRun(n, "upgrade", "--binary", n.binary, "--watch", "500ms")
+		m := n.process()
+		old := m.binary
+		m.binary = m.Cluster.Binary
+		if running, _ := m.executable(); running == old {
+			n.c.mustRun(n, "upgrade", "--binary", m.binary, "--watch", "500ms")
 			n.trackUpgrade()
 		}
 	}

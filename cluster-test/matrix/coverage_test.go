@@ -1,20 +1,14 @@
 package matrix
 
 import (
-	"fmt"
-	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/internal/testing/loopback"
-	weir "github.com/weir-lb/weir/node"
+	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/transport"
 )
 
 // TestEveryWriteRouteAndControllerHasRow keeps a new feature from skipping the matrix.
@@ -63,42 +57,12 @@ func TestEveryChangingRouteIsAudited(t *testing.T) {
 	}
 }
 
-// clusterFeatures runs a cluster of one node in this process until the test ends, and returns its features.
-func clusterFeatures(t *testing.T) []admin.Feature {
-	dir, err := os.MkdirTemp("", "weir") // short, because socket paths are limited to 107 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	// With an access log, the node would create the host's /var/log/weir.
-	conf := "error_log stderr; events {} http { access_log off; } shared_config {} " +
-		fmt.Sprintf("cluster { name shop; listen %v; data data; secret secret; }", loopback.FreePortRange(t, 2))
-	harness.WriteTree(t, dir, map[string]string{"weir.conf": conf})
-	if err := os.WriteFile(filepath.Join(dir, "secret"), transport.NewSecret().Format(), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	ready := make(chan struct{})
-	n, err := weir.New(weir.Options{
-		ConfigFile: filepath.Join(dir, "weir.conf"),
-		ErrorLog:   weir.StderrLogName,
-		Version:    "test",
-		Stderr:     io.Discard,
-		OnReady:    func() error { close(ready); return nil },
+// clusterFeatures returns the features of a node with a shared configuration.
+func clusterFeatures(t *testing.T) (features []admin.Feature) {
+	nodetest.Run(t, 1, func(c *nodetest.Cluster) {
+		c.Nodes[0].MainConf = "shared_config {}"
+		c.Start("")
+		features = c.Nodes[0].Features()
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	commands := make(chan weir.Command)
-	done := make(chan error, 1)
-	go func() { done <- n.Run(commands) }()
-	select {
-	case <-ready:
-	case err := <-done:
-		t.Fatalf("weir does not start: %v", err)
-	}
-	t.Cleanup(func() {
-		close(commands)
-		<-done
-	})
-	return n.Features()
+	return features
 }

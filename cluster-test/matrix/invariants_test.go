@@ -117,13 +117,13 @@ func (t *trial) awaitDetection() {
 	t.await("the status to report "+fmt.Sprint(t.impaired), func() error {
 		// A failed disk is noticed at the next write.
 		via := t.reporter(t.nodes[0])
-		if !via.Frozen.Load() {
+		if !via.isFrozen() {
 			if err := t.setKey(via, "probe", t.unique("probe")); err != nil && !t.isImpaired(via) {
 				return fmt.Errorf("a write on %s fails: %w", via, err)
 			}
 		}
 		for _, n := range t.impaired {
-			if n.get("/") == "site" || (n.Frozen.Load() && !t.isImpaired(via)) {
+			if n.get("/") == "site" || (!n.IsRunning() && !t.isImpaired(via)) {
 				if err := t.checkReported(n); err != nil {
 					return err
 				}
@@ -271,7 +271,7 @@ func (t *trial) checkHolder(addr string) error {
 func (c *cluster) nodeServing(addr string) (*node, error) {
 	body, header := c.get(fmt.Sprint(addr, ":", httpPort), "/")
 	for _, n := range c.allMachines() {
-		if body == "site" && header.Get("X-Node") == n.Host.Addr.String() {
+		if body == "site" && header.Get("X-Node") == n.ip.String() {
 			return n, nil
 		}
 	}

@@ -1,43 +1,68 @@
 package matrix
 
 import (
-	"fmt"
+	"cmp"
 	"os"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/weir-lb/weir/cluster-test/network"
+	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
 )
 
-const (
-	// defaultClusters is how many clusters run at once. They mostly wait.
-	defaultClusters = 8
-	// A sample has sampleCells cells for each condition, and starts none after sampleTime.
-	sampleCells = 2
-	sampleTime  = 3 * time.Minute
-)
+// defaultClusters is how many clusters of processes run at once. They mostly wait.
+const defaultClusters = 8
 
 func TestMatrix(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
+	byBackend := map[string][]cell{}
+	for _, c := range selectCells(t) {
+		byBackend[c.backend] = append(byBackend[c.backend], c)
+	}
+	if cells := byBackend[inSimulation]; cells != nil {
+		debug.SetGCPercent(400) // the heap is small, and short-lived
+		t.Run(inSimulation, func(t *testing.T) { simulate(t, cells) })
+		printSummary(cells)
+	}
+	if cells := byBackend[onProcesses]; cells != nil {
+		t.Run(onProcesses, func(t *testing.T) { runOnProcesses(t, cells) })
+		printSummary(cells)
+	}
+}
+
+// TestFewSimulatedCells keeps the matrix itself working between runs of TestMatrix.
+func TestFewSimulatedCells(t *testing.T) {
+	names := []string{"apply-anyway/hung-disk", "server-add/cut-off"}
+	simulate(t, slices.DeleteFunc(allCells(1), func(c cell) bool { return !slices.Contains(names, c.name()) }))
+}
+
+// simulate runs each cell on a cluster of its own.
+func simulate(t *testing.T, cells []cell) {
+	for _, next := range cells {
+		t.Run(next.name(), func(t *testing.T) {
+			t.Parallel()
+			r := newRecord(next)
+			defer r.save(t)
+			nodetest.Run(t, next.numNodes(), func(simulation *nodetest.Cluster) {
+				newCluster(simulation.T, &simulatedBackend{simulation}, r).runCell(r)
+			})
+		})
+	}
+}
+
+func runOnProcesses(t *testing.T, cells []cell) {
 	network.New(t, subnet) // skips the test without the privileges
 	testbuild.Weir(t)
 	testbuild.Tool(t, "pebble")
 	t.Run("release", func(t *testing.T) { testbuild.Commit(t, oldRelease) })
 
-	seed := uint64(envNumber(t, "SEED", 1))
-	q := &queue{cells: selectCells(t, allCells(seed))}
-	if os.Getenv("SAMPLE") == "1" {
-		q.cells = sample(q.cells)
-		q.closes = time.Now().Add(sampleTime)
-	}
-	selected := len(q.cells)
-	fmt.Printf("seed %d: %d of %d cells are selected\n", seed, selected, len(allCells(seed)))
+	q := &queue{cells: slices.Clone(cells)}
 	var clusters sync.WaitGroup
 	for range envNumber(t, "CLUSTERS", defaultClusters) {
 		clusters.Go(func() {
@@ -47,11 +72,9 @@ func TestMatrix(t *testing.T) {
 		})
 	}
 	clusters.Wait()
-	fmt.Printf("seed %d: ran %d of %d cells; %d selected ones did not start in time\n", seed, selected-len(q.cells), len(allCells(seed)), len(q.cells))
-	printSummary(seed)
 }
 
-// runCells starts a cluster for a cell, and uses it for more cells of that condition. A failure ends only this cluster.
+// runCells starts processes for a cell, and uses them for more cells of that condition. A failure ends only this cluster.
 func runCells(t *testing.T, first cell, q *queue) {
 	var c *cluster
 	for next, ok := first, true; ok; next, ok = q.take(first.condition) {
@@ -59,12 +82,9 @@ func runCells(t *testing.T, first cell, q *queue) {
 			r := newRecord(next)
 			defer r.save(t)
 			if c == nil {
-				c = newCluster(t, next)
+				c = newCluster(t, newProcessBackend(t, next), r)
 			}
-			c.record = r
-			defer c.finishCell()
-			c.start()
-			runTrial(c, next)
+			c.runCell(r)
 		}()
 		if t.Failed() || next.needsOwnCluster() {
 			return
@@ -72,32 +92,44 @@ func runCells(t *testing.T, first cell, q *queue) {
 	}
 }
 
-// selectCells returns the cells that match CELL. A run of the whole matrix leaves out those that have passed before.
-func selectCells(t *testing.T, cells []cell) []cell {
-	if os.Getenv("CELL") == "" && os.Getenv("SAMPLE") != "1" {
-		return slices.DeleteFunc(cells, func(c cell) bool { return hasVerdict(c, passed) })
-	}
+// selectCells applies the options. A run of the whole matrix leaves out the cells that have passed on processes before.
+func selectCells(t *testing.T) []cell {
 	pattern, err := regexp.Compile(os.Getenv("CELL"))
 	if err != nil {
 		t.Fatalf("CELL: %v", err)
 	}
-	cells = slices.DeleteFunc(cells, func(c cell) bool { return !pattern.MatchString(c.name()) })
-	if len(cells) == 0 {
-		t.Fatalf("no cell matches CELL=%s; cells have names such as rollback/full-disk", pattern)
+	cells := slices.DeleteFunc(allCells(uint64(envNumber(t, "SEED", 1))), func(c cell) bool { return !pattern.MatchString(c.name()) })
+	switch os.Getenv("BACKEND") {
+	case "":
+	case inSimulation:
+		cells = slices.DeleteFunc(cells, func(c cell) bool { return c.backend != inSimulation })
+	case onProcesses:
+		slices.SortStableFunc(cells, func(a, b cell) int { return cmp.Compare(a.backend, b.backend) }) // those that need processes first
+		for i := range cells {
+			cells[i].backend = onProcesses
+		}
+	default:
+		t.Fatalf("BACKEND must be %s or %s", inSimulation, onProcesses)
 	}
-	return cells
+	if len(cells) == 0 {
+		t.Fatalf("no cell of this backend matches CELL=%s; cells have names such as rollback/full-disk", pattern)
+	}
+	if os.Getenv("CELL") == "" && os.Getenv("SAMPLE") == "" {
+		return slices.DeleteFunc(cells, func(c cell) bool { return c.backend == onProcesses && hasVerdict(c, passed) })
+	}
+	return sample(cells, envNumber(t, "SAMPLE", len(cells)))
 }
 
-// sample returns the first cells of each condition, all of different rows.
-func sample(cells []cell) (chosen []cell) {
-	perCondition := map[*condition]int{}
-	usedRows := map[string]bool{}
-	for _, c := range cells {
-		if perCondition[c.condition] < sampleCells && !usedRows[c.row.name()] {
-			perCondition[c.condition]++
-			usedRows[c.row.name()] = true
-			chosen = append(chosen, c)
-		}
+// sample returns up to size cells, spread evenly over the conditions and the rows.
+func sample(cells []cell, size int) (chosen []cell) {
+	uses := map[string]int{}
+	cost := func(c cell) int { return uses[c.condition.name] + uses[c.row.name()] }
+	for len(chosen) < size && len(cells) > 0 {
+		next := slices.MinFunc(cells, func(a, b cell) int { return cmp.Compare(cost(a), cost(b)) })
+		uses[next.condition.name]++
+		uses[next.row.name()]++
+		chosen = append(chosen, next)
+		cells = slices.DeleteFunc(cells, func(c cell) bool { return c.name() == next.name() })
 	}
 	return chosen
 }
@@ -115,9 +147,8 @@ func envNumber(t *testing.T, name string, fallback int) int {
 
 // queue holds the cells that have not started.
 type queue struct {
-	mu     sync.Mutex
-	cells  []cell
-	closes time.Time // no cell starts later, unless it is zero
+	mu    sync.Mutex
+	cells []cell
 }
 
 // take removes the next cell that has a condition, or any cell if it is nil.
@@ -125,7 +156,7 @@ func (q *queue) take(cond *condition) (next cell, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	i := slices.IndexFunc(q.cells, func(c cell) bool { return cond == nil || c.condition == cond })
-	if i < 0 || (!q.closes.IsZero() && time.Now().After(q.closes)) {
+	if i < 0 {
 		return cell{}, false
 	}
 	next = q.cells[i]

@@ -1,7 +1,6 @@
 package matrix
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,12 +9,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/controltest"
+	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/members"
 	"github.com/weir-lb/weir/node/monitor"
 	"github.com/weir-lb/weir/node/pidfile"
@@ -32,17 +33,21 @@ var errFrozen = errors.New("the node is frozen")
 
 // node is one machine of a cluster.
 type node struct {
-	*harness.Node
-	c      *cluster
-	binary string        // of its process and its commands
-	disk   *harness.Disk // nil unless the condition needs it
+	machine
+	Name        string
+	c           *cluster
+	ip          netip.Addr
+	clusterAddr netip.AddrPort
+
+	mainConf, clusterLines string // for writeConf
 }
 
-func (c *cluster) newNode(machine *harness.Node) *node {
-	n := &node{Node: machine, c: c, binary: c.machines.Binary}
-	n.Host.UseNameServer(c.services.host.Addr)
-	n.HTTP = ownServer
-	n.MainConf = fmt.Sprintf("shared_config { write %s; local %s; }\n", n.Path("cache"), n.Path("local"))
+func (c *cluster) newNode(m machine) *node {
+	n := &node{machine: m, c: c}
+	n.Name, n.clusterAddr = m.identity()
+	n.ip = n.clusterAddr.Addr()
+	n.mainConf = fmt.Sprintf("shared_config { write %s; local %s; }\n", n.Path("cache"), n.Path("local"))
+	n.clusterLines = fmt.Sprintf("address %s/24 gateway=%v;", virtualIP, c.services.host.ip)
 	harness.WriteTree(c.t, n.Path(""), map[string]string{localInclude: ""})
 	c.must(os.Mkdir(n.Path("cache"), 0o755))
 	return n
@@ -50,29 +55,17 @@ func (c *cluster) newNode(machine *harness.Node) *node {
 
 func (n *node) String() string { return n.Name }
 
+func (n *node) raftPort() uint16 { return n.clusterAddr.Port() + 1 }
+
+func (n *node) writeConf() { n.configure(n.mainConf, n.clusterLines, ownServer) }
+
 // launch starts the node and waits for its control socket. It may be unable to serve clients.
 func (n *node) launch() {
-	current := n.Cluster.Binary
-	n.Cluster.Binary = n.binary
 	n.Launch()
-	n.Cluster.Binary = current
-	n.MarkUp()
-	n.c.must(n.AwaitReady(n.c.t.Context(), awaitTimeout, func() error {
+	n.c.await("the control socket of "+n.Name, func() error {
 		_, err := n.health()
 		return err
-	}))
-}
-
-// trackUpgrade follows the node to the process that has replaced it, if there is one.
-func (n *node) trackUpgrade() {
-	if _, err := n.executable(); err == nil {
-		n.AdoptNewProcess()
-	}
-}
-
-// executable returns the binary of the process in the node's pid file.
-func (n *node) executable() (string, error) {
-	return os.Readlink(fmt.Sprintf("/proc/%d/exe", n.CurrentPID()))
+	})
 }
 
 // result is what a command has reported.
@@ -99,33 +92,24 @@ func (n *node) weir(args ...string) result {
 
 func (n *node) runUnrecorded(args ...string) result {
 	r := result{via: n, command: "weir " + strings.Join(args, " ")}
-	var output bytes.Buffer
-	cmd := n.Host.Command(n.binary, append(args[:len(args):len(args)], "-p", n.Path(""), "-c", "weir.conf")...)
-	cmd.Stdout = &output
-	cmd.Stderr = &output
-	if err := cmd.Start(); err != nil {
-		output.WriteString(err.Error())
-	} else {
-		defer time.AfterFunc(commandTimeout, func() { _ = cmd.Process.Kill() }).Stop() // it may just have exited
-		_ = cmd.Wait()                                                                 // the exit code is returned
-	}
-	r.exitCode = cmd.ProcessState.ExitCode()
-	r.output = output.String()
+	r.exitCode, r.output = n.run(args)
 	return r
 }
 
 // control returns a client for the control socket, which is next to the pid file if the node has started on a failed disk.
 func (n *node) control() *controltest.Client {
-	fallback := pidfile.ControlSocketPath(n.Path("weir.pid"))
-	if _, err := os.Stat(fallback); err == nil {
-		return controltest.NewClient(fallback)
+	path := pidfile.ControlSocketPath(n.Path("weir.pid"))
+	if _, err := os.Stat(path); err != nil {
+		path = control.SocketPath(n.Path("data"))
 	}
-	return n.Client()
+	client := controltest.NewClient(path)
+	client.Host = n.shell()
+	return client
 }
 
 // query calls the node's control socket.
 func query[T any](n *node, call func(*controltest.Client, context.Context) (T, error)) (response T, err error) {
-	if n.Frozen.Load() {
+	if n.isFrozen() {
 		return response, errFrozen
 	}
 	ctx, cancel := context.WithTimeout(n.c.t.Context(), requestTimeout)
@@ -156,10 +140,10 @@ func (n *node) members() (map[string]members.Member, error) {
 
 // get returns the body that a client gets from the node, or the error.
 func (n *node) get(path string) string {
-	if n.Frozen.Load() {
+	if n.isFrozen() {
 		return errFrozen.Error()
 	}
-	body, _ := n.c.get(n.Addr, path)
+	body, _ := n.c.get(fmt.Sprint(n.ip, ":", httpPort), path)
 	return body
 }
 
@@ -198,12 +182,12 @@ func (n *node) certificate(name string) (*x509.Certificate, error) {
 }
 
 func (n *node) certificateChain(port, name string) ([]*x509.Certificate, error) {
-	if n.Frozen.Load() {
+	if n.isFrozen() {
 		return nil, errFrozen
 	}
 	ctx, cancel := context.WithTimeout(n.c.t.Context(), requestTimeout)
 	defer cancel()
-	conn, err := n.Cluster.Clients.Dial(ctx, "tcp", net.JoinHostPort(n.Host.Addr.String(), port))
+	conn, err := n.c.clients.dial(ctx, "tcp", net.JoinHostPort(n.ip.String(), port))
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ type operation struct {
 	local          bool // it changes only the node that gets the command
 	likeRestart    bool // a restart of the node has the same effect
 	newFeature     bool // oldRelease lacks it, so it has no cell with that binary
+	needsProcesses bool // it needs an upgrade or an outside program
 	permanent      bool // no other cell can use the cluster afterwards
 }
 

@@ -16,13 +16,40 @@ const pebbleIssuer = "acme_issuer pebble { uri https://SERVICES:14000/dir; ssl_v
 func certificateOperations() []*operation {
 	const acme = "ACME manager"
 	return []*operation{
-		{name: "cert-order", covers: []string{acme}, prepare: prepareOrder, permanent: true},
-		{name: "cert-renew", covers: []string{"POST /certificates/{name}/renew", acme}, prepare: prepareRenewal, permanent: true},
-		{name: "cert-revoke", covers: []string{"POST /certificates/{name}/revoke", acme}, prepare: prepareRevocation, newFeature: true, permanent: true},
-		{name: "cert-dns-hook", covers: []string{acme}, prepare: prepareHookOrder, newFeature: true, permanent: true},
+		{name: "cert-order", covers: []string{acme}, prepare: prepareOrder, permanent: true, needsProcesses: true},
+		{
+			name:           "cert-renew",
+			covers:         []string{"POST /certificates/{name}/renew", acme},
+			prepare:        prepareRenewal,
+			permanent:      true,
+			needsProcesses: true,
+		},
+		{
+			name:           "cert-revoke",
+			covers:         []string{"POST /certificates/{name}/revoke", acme},
+			prepare:        prepareRevocation,
+			newFeature:     true,
+			permanent:      true,
+			needsProcesses: true,
+		},
+		{name: "cert-dns-hook", covers: []string{acme}, prepare: prepareHookOrder, newFeature: true, permanent: true, needsProcesses: true},
 		{name: "cert-local", covers: []string{acme}, prepare: prepareLocalCertificate, newFeature: true, permanent: true},
-		{name: "cert-on-demand", covers: []string{acme}, prepare: prepareOnDemandOrder, newFeature: true, permanent: true},
-		{name: "cert-on-demand-renew", covers: []string{"on-demand renewal", acme}, prepare: prepareOnDemandRenewal, newFeature: true, permanent: true},
+		{
+			name:           "cert-on-demand",
+			covers:         []string{acme},
+			prepare:        prepareOnDemandOrder,
+			newFeature:     true,
+			permanent:      true,
+			needsProcesses: true,
+		},
+		{
+			name:           "cert-on-demand-renew",
+			covers:         []string{"on-demand renewal", acme},
+			prepare:        prepareOnDemandRenewal,
+			newFeature:     true,
+			permanent:      true,
+			needsProcesses: true,
+		},
 		{name: "cert-to-acme", covers: []string{"previous certificates"}, prepare: prepareSwitchToACME, newFeature: true, permanent: true},
 		{name: "cert-replace", covers: []string{"PUT /certificates/{name}", "certificate installation"}, prepare: prepareReplacement},
 		{name: "cert-remove", covers: []string{"DELETE /certificates/{name}"}, prepare: prepareCertificateRemoval},
@@ -109,8 +136,8 @@ func prepareHookOrder(c *cluster, _ *node) change {
 	hook := harness.NewDNSHook(c.t)
 	c.services.hook.Store(hook)
 	for _, n := range c.nodes {
-		n.MainConf += "acme_dns_hook provider " + hook.Program + ";\n"
-		n.WriteConf()
+		n.mainConf += "acme_dns_hook provider " + hook.Program + ";\n"
+		n.writeConf()
 		c.mustRun(n, "-s", "reload")
 	}
 	file, _ := c.writeSite(func(s *site) {
@@ -194,7 +221,7 @@ func prepareReplacement(c *cluster, via *node) change {
 func prepareCertificateRemoval(c *cluster, via *node) change {
 	c.mustRun(via, addCertificateArgs(c, "unused")...)
 	observe := func(n *node) string {
-		if n.Frozen.Load() {
+		if n.isFrozen() {
 			return errFrozen.Error()
 		}
 		r := n.runUnrecorded("cert", "list")
@@ -212,8 +239,8 @@ func prepareCertificateRemoval(c *cluster, via *node) change {
 // prepareIdentityRotation gives each node an API port, which must then present the new identity.
 func prepareIdentityRotation(c *cluster, via *node) change {
 	for _, n := range c.nodes {
-		n.MainConf += "api_listen 7948;\n"
-		n.WriteConf()
+		n.mainConf += "api_listen 7948;\n"
+		n.writeConf()
 		c.mustRun(n, "-s", "reload")
 	}
 	var first string

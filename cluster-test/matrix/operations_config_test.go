@@ -24,7 +24,7 @@ func configOperations() []*operation {
 // skippingImpaired returns the run function of a command with the option to go on without impaired nodes, which oldRelease lacks.
 func skippingImpaired(args ...string) func(via *node) result {
 	return func(via *node) result {
-		if via.binary != via.Cluster.Binary {
+		if via.runsOldBinary() {
 			return via.weir(args...)
 		}
 		return via.weir(slices.Concat(args, []string{"--skip-impaired"})...)

@@ -97,12 +97,16 @@ func prepareJoinTokenRevocation(c *cluster, via *node) change {
 func prepareJoin(c *cluster, token string) change {
 	spare := c.spare
 	sticky := "upstream sessions { server " + c.backend(9003) + "; sticky cookie id path=/; } " // the join then stores its cookies' expiry
-	standalone := "worker_processes 1; error_log error.log notice; pid weir.pid; events {} http { access_log off; " + sticky + spare.HTTP + " }\n"
+	standalone := "worker_processes 1; error_log error.log notice; pid weir.pid; events {} http { access_log off; " + sticky + ownServer + " }\n"
 	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone), 0o644))
 	spare.launch()
-	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone+spare.MainConf), 0o644))
+	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone+spare.mainConf), 0o644))
 	join := func(*node) result {
-		return spare.weir("cluster", "join", token, "--node-name", spare.Name, "--listen", spare.Listen, "--data", spare.Path("data"))
+		if c.processes() == nil { // the command would restart a running weir by an upgrade
+			spare.Quit()
+			defer spare.Launch()
+		}
+		return spare.weir("cluster", "join", token, "--node-name", spare.Name, "--listen", spare.clusterAddr.String(), "--data", spare.Path("data"))
 	}
 	return change{
 		run:     join,
@@ -115,7 +119,7 @@ func prepareJoin(c *cluster, token string) change {
 }
 
 func (c *cluster) addSpare() {
-	c.spare.WriteConf()
+	c.spare.writeConf()
 	c.spare.launch()
 	c.await(c.spare.Name+" to join", func() error {
 		if spareMembership(c.nodes[0]) != "member" || !c.spare.isReady() {
@@ -156,7 +160,7 @@ func prepareLoss(c *cluster, _ *node) change {
 			return err.Error()
 		case !slices.ContainsFunc(list.Events, func(e history.Event) bool { return slices.Contains(e.Nodes, c.spare.Name) }):
 			return "no event"
-		case c.spare.Running.Load():
+		case c.spare.IsRunning():
 			return "the event of a running node"
 		}
 		return "the event of a lost node"

@@ -23,7 +23,7 @@ func oidcOperations() []*operation {
 
 // addOIDCServer starts a provider, and adds a server that requires a login with it.
 func (c *cluster) addOIDCServer() *oidctest.Server {
-	l, err := c.services.host.Listen("tcp4", fmt.Sprint(c.services.host.Addr, ":9443"))
+	l, err := c.services.host.listen("tcp4", fmt.Sprint(c.services.host.ip, ":9443"))
 	c.must(err)
 	provider, err := oidctest.Serve(l, c.t.TempDir())
 	c.must(err)
@@ -38,11 +38,11 @@ func (c *cluster) newBrowser(provider *oidctest.Server) *oidctest.Browser {
 	return &oidctest.Browser{User: "ann", Provider: provider.Provider, Transport: c.client.Transport}
 }
 
-func (n *node) oidcAddr() string { return fmt.Sprint(n.Host.Addr, ":", oidcPort) }
+func (n *node) oidcAddr() string { return fmt.Sprint(n.ip, ":", oidcPort) }
 
 // session returns the user and the number of refreshes that the node shows to a browser, or "logged out".
 func (n *node) session(b *oidctest.Browser) string {
-	if n.Frozen.Load() {
+	if n.isFrozen() {
 		return errFrozen.Error()
 	}
 	switch resp := b.Clone().Get(n.oidcAddr(), "/"); resp.Status {
@@ -61,7 +61,7 @@ func browse(what string, act func(addr string) oidctest.Response) func(*node) re
 		r := result{via: via, command: what}
 		logged := len(via.Log())
 		resp := oidctest.Response{Body: errFrozen.Error()}
-		if !via.Frozen.Load() {
+		if !via.isFrozen() {
 			resp = act(via.oidcAddr())
 		}
 		switch log := via.Log()[logged:]; {

@@ -17,9 +17,21 @@ func processOperations() []*operation {
 		{name: "undrain", covers: []string{"POST /process/undrain"}, prepare: prepareUndrain, local: true, likeRestart: true},
 		{name: "reload", covers: []string{"POST /process/reload"}, prepare: prepareReload, local: true},
 		{name: "reopen", covers: []string{"POST /process/reopen"}, prepare: prepareReopen, local: true, permanent: true},
-		{name: "upgrade", covers: []string{"POST /nodes/{node}/upgrade"}, prepare: prepareRollingUpgrade, needsAllNodes: true},
-		{name: "upgrade-node", covers: []string{"POST /process/upgrade"}, prepare: prepareNodeUpgrade, local: true},
-		{name: "stop-old-process", covers: []string{"POST /process/stop-old"}, prepare: prepareStopOfOldProcess, local: true},
+		{
+			name:           "upgrade",
+			covers:         []string{"POST /nodes/{node}/upgrade"},
+			prepare:        prepareRollingUpgrade,
+			needsAllNodes:  true,
+			needsProcesses: true,
+		},
+		{name: "upgrade-node", covers: []string{"POST /process/upgrade"}, prepare: prepareNodeUpgrade, local: true, needsProcesses: true},
+		{
+			name:           "stop-old-process",
+			covers:         []string{"POST /process/stop-old"},
+			prepare:        prepareStopOfOldProcess,
+			local:          true,
+			needsProcesses: true,
+		},
 	}
 }
 
@@ -97,10 +109,10 @@ func prepareReopen(*cluster, *node) change {
 
 // upgradeChange returns the change of a command that takes a new binary.
 func upgradeChange(c *cluster, args ...string) change {
-	binary := filepath.Join(c.machines.Dir, c.unique("binary"))
-	c.must(os.Link(c.machines.Binary, binary))
+	binary := filepath.Join(c.machines.dir(), c.unique("binary"))
+	c.must(os.Link(c.processes().Binary, binary))
 	observe := func(n *node) string {
-		running, err := n.executable()
+		running, err := n.process().executable()
 		switch {
 		case err != nil:
 			return err.Error()
@@ -137,8 +149,8 @@ func prepareStopOfOldProcess(c *cluster, _ *node) change {
 func stopOldProcess(ctx context.Context, n *node) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	for old := n.CurrentPID(); ctx.Err() == nil; <-tick.C {
-		if pid := n.CurrentPID(); pid != old && pid != 0 {
+	for old := n.process().CurrentPID(); ctx.Err() == nil; <-tick.C {
+		if pid := n.process().CurrentPID(); pid != old && pid != 0 {
 			_, _ = lifecycle.StopOldProcessEndpoint.Send(ctx, n.control(), nil, lifecycle.StopOldProcessRequest{}) // the upgrade has the result
 		}
 	}

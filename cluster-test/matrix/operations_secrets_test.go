@@ -17,8 +17,8 @@ func secretOperations() []*operation {
 // setSecretArgs returns the command that stores a value.
 func (c *cluster) setSecretArgs(name, value string) []string {
 	file := c.unique("value")
-	harness.WriteTree(c.t, c.machines.Dir, map[string]string{file: value})
-	return []string{"secret", "set", name, "--file", filepath.Join(c.machines.Dir, file)}
+	harness.WriteTree(c.t, c.machines.dir(), map[string]string{file: value})
+	return []string{"secret", "set", name, "--file", filepath.Join(c.machines.dir(), file)}
 }
 
 func prepareSecretChange(c *cluster, via *node) change {

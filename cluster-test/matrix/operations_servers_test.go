@@ -20,7 +20,7 @@ func serverOperations() []*operation {
 	}
 }
 
-func (c *cluster) backend(port int) string { return fmt.Sprint(c.services.host.Addr, ":", port) }
+func (c *cluster) backend(port int) string { return fmt.Sprint(c.services.host.ip, ":", port) }
 
 // mustCommit runs a command that prepares an operation, and returns the number of its change.
 func (c *cluster) mustCommit(via *node, args ...string) string {

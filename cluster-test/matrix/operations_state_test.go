@@ -64,7 +64,7 @@ func prepareAudit(c *cluster, via *node) change {
 }
 
 func prepareBackup(c *cluster, via *node) change {
-	file := filepath.Join(c.machines.Dir, c.unique("backup"))
+	file := filepath.Join(c.machines.dir(), c.unique("backup"))
 	checkFile := func(*node) string {
 		if _, err := os.Stat(file); err != nil {
 			return "no file"
@@ -79,7 +79,7 @@ func prepareBackup(c *cluster, via *node) change {
 
 // prepareRestore changes a key and the site after the backup. A restore must bring back both or neither.
 func prepareRestore(c *cluster, via *node) change {
-	file := filepath.Join(c.machines.Dir, c.unique("backup"))
+	file := filepath.Join(c.machines.dir(), c.unique("backup"))
 	key := c.unique("key")
 	saved := c.mustApply(func(*site) {})
 	c.mustRun(via, "keyval", "set", "flags", key, "saved")

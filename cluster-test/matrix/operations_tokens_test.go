@@ -18,7 +18,7 @@ func tokenOperations() []*operation {
 func prepareTokenCreation(c *cluster, _ *node) change {
 	name := c.unique("created") + ".token"
 	observe := func(n *node) string {
-		if n.Frozen.Load() {
+		if n.isFrozen() {
 			return errFrozen.Error()
 		}
 		r := n.runUnrecorded("token", "list")
@@ -42,10 +42,10 @@ func prepareTokenRevocation(c *cluster, via *node) change {
 	name := c.unique("revoked")
 	token := regexp.MustCompile(`weir_\w+`).FindString(c.mustRun(via, "token", "create", name, "--role", "viewer"))
 	observe := func(n *node) string {
-		if n.Frozen.Load() {
+		if n.isFrozen() {
 			return errFrozen.Error()
 		}
-		r, err := http.NewRequest(http.MethodGet, fmt.Sprintf("http://%v:%d/api/weir/2/access", n.Host.Addr, apiPort), nil)
+		r, err := http.NewRequest(http.MethodGet, fmt.Sprintf("http://%v:%d/api/weir/2/access", n.ip, apiPort), nil)
 		if err != nil {
 			return err.Error()
 		}

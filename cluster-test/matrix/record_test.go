@@ -37,7 +37,7 @@ func resultsDir(seed uint64) string {
 }
 
 // resultDir returns the directory of the cell's transcript and, after a failure, its nodes' logs.
-func (c cell) resultDir() string { return filepath.Join(resultsDir(c.seed), c.name()) }
+func (c cell) resultDir() string { return filepath.Join(resultsDir(c.seed), c.backend, c.name()) }
 
 func hasVerdict(c cell, v verdict) bool {
 	_, err := os.Stat(filepath.Join(c.resultDir(), string(v)))
@@ -78,21 +78,22 @@ func (r *record) save(t *testing.T) {
 	switch {
 	case t.Failed():
 		v = failed
-		details = fmt.Sprintf("%srepeat it: make test-matrix SEED=%d CELL='^%s$$'\nlogs of the nodes: %s\n",
-			&r.text, c.seed, regexp.QuoteMeta(c.name()), c.resultDir())
+		details = fmt.Sprintf("%srepeat it: make test-matrix BACKEND=%s SEED=%d CELL='^%s$$'\nlogs of the nodes: %s\n",
+			&r.text, c.backend, c.seed, regexp.QuoteMeta(c.name()), c.resultDir())
 	case t.Skipped():
 		v = skipped
 		details = "a prerequisite is missing: " + c.condition.needs + "\n"
 	}
-	fmt.Printf("%-7s %s on %s, seed %d, %.0fs\n%s", v, c.name(), c.scope(), c.seed, time.Since(r.started).Seconds(), details)
+	if v != passed || c.backend == onProcesses || testing.Verbose() {
+		fmt.Printf("%-7s %s on %s, seed %d, %.1fs\n%s", v, c.name(), c.scope(), c.seed, time.Since(r.started).Seconds(), details)
+	}
 	if err := r.write(string(v), []byte(r.text.String())); err != nil {
 		t.Error(err)
 	}
 }
 
-// printSummary prints the results of this and earlier runs with a seed.
-func printSummary(seed uint64) {
-	cells := allCells(seed)
+// printSummary prints the results of cells that have run on one backend.
+func printSummary(cells []cell) {
 	counts := map[verdict]int{}
 	for _, c := range cells {
 		for _, v := range []verdict{passed, failed, skipped} {
@@ -101,6 +102,7 @@ func printSummary(seed uint64) {
 			}
 		}
 	}
-	fmt.Printf("seed %d, with earlier runs: of %d cells, %d passed, %d failed and %d were skipped; see %s\n",
-		seed, len(cells), counts[passed], counts[failed], counts[skipped], resultsDir(seed))
+	first := cells[0]
+	fmt.Printf("seed %d, %s: ran %d of %d cells; %d passed, %d failed and %d were skipped; see %s\n", first.seed, first.backend,
+		len(cells), len(allCells(first.seed)), counts[passed], counts[failed], counts[skipped], resultsDir(first.seed))
 }

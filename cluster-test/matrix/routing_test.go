@@ -15,32 +15,41 @@ const (
 	anycastIP    = "203.0.113.20" // all nodes announce it
 )
 
-// setUpRouting gives the machines a virtual IP with mode=cloud and a bgp block.
+// setUpRouting gives the machines a virtual IP with mode=cloud, and processes also a bgp block.
 func (c *cluster) setUpRouting() {
+	c.isRouted = true
+	for _, n := range c.allMachines() {
+		n.clusterLines += fmt.Sprintf(" address %s mode=cloud run=%s;", cloudIP, n.cloudHook())
+	}
+	if c.processes() == nil {
+		return
+	}
 	const nodeAS = 65001
-	c.router = c.machines.NewRouter(routedPrefix)
+	router := c.processes().router
 	var machines []*harness.Node
 	for _, n := range c.allMachines() {
-		n.ClusterLines = fmt.Sprintf("address %s mode=cloud run=%s;", cloudIP, c.router.CloudHook(n.Node))
-		n.MainConf += fmt.Sprintf("bgp { local_as %d; announce %s; neighbor %v as=%d; }\n", nodeAS, anycastIP, c.router.Addr, harness.RouterAS)
-		machines = append(machines, n.Node)
+		n.mainConf += fmt.Sprintf("bgp { local_as %d; announce %s; neighbor %v as=%d; }\n", nodeAS, anycastIP, router.Addr, harness.RouterAS)
+		machines = append(machines, n.process().Node)
 	}
-	c.router.StartBIRD(harness.PeerWith(nodeAS, machines...))
+	router.StartBIRD(harness.PeerWith(nodeAS, machines...))
 }
 
 // checkRoutes checks that the router sends the clients of cloudIP to a ready node, and those of anycastIP to all of them.
 func (t *trial) checkRoutes() error {
-	if t.router == nil {
+	if !t.isRouted {
 		return nil
+	}
+	if t.processes() == nil {
+		return t.checkHolder(cloudIP)
 	}
 	var ready []*harness.Node
 	for _, n := range t.allMachines() {
 		if n.isReady() && (n != t.spare || n.hasBGP()) {
-			ready = append(ready, n.Node)
+			ready = append(ready, n.process().Node)
 		}
 	}
 	_, err := t.nodeServing(anycastIP)
-	return errors.Join(t.router.CheckRoute(anycastIP, ready...), err, t.checkHolder(cloudIP))
+	return errors.Join(t.processes().router.CheckRoute(anycastIP, ready...), err, t.checkHolder(cloudIP))
 }
 
 // hasBGP reports whether the node runs with its bgp block.

@@ -12,19 +12,20 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"testing"
 
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
 )
 
 // services are the backends, the name server and the CA of a cluster.
 type services struct {
-	machines *harness.Cluster
-	host     *network.Host
+	t         *testing.T
+	host      computer
+	otherHost computer // has the backends "moved"
 
 	pages   sync.Map // the body of /cached/… paths
 	failing sync.Map // the paths for which the backend "b" responds with 500
@@ -35,30 +36,30 @@ type services struct {
 	caStarted   bool
 }
 
-func startServices(machines *harness.Cluster) *services {
-	s := &services{machines: machines, host: machines.AddHost("services")}
+func startServices(t *testing.T, host, otherHost computer) *services {
+	s := &services{t: t, host: host, otherHost: otherHost}
 	for i, name := range []string{"site", "a", "b", "c"} {
 		s.startBackend(s.host, 9000+i, name)
 	}
 	for i := range discoveredNames {
 		s.startBackend(s.host, 9100+i, "first")
-		s.startBackend(machines.Clients, 9100+i, "moved")
+		s.startBackend(s.otherHost, 9100+i, "moved")
 	}
 	s.startNameServer()
 	return s
 }
 
-func (s *services) listen(host *network.Host, port int) net.Listener {
-	l, err := host.Listen("tcp4", fmt.Sprint(":", port))
+func (s *services) listen(host computer, port int) net.Listener {
+	l, err := host.listen("tcp4", fmt.Sprint(":", port))
 	if err != nil {
-		s.machines.T.Fatal(err)
+		s.t.Fatal(err)
 	}
-	s.machines.T.Cleanup(func() { l.Close() })
+	s.t.Cleanup(func() { l.Close() })
 	return l
 }
 
 // startBackend starts a backend that responds with its name, and with the address of the node in the header X-Node.
-func (s *services) startBackend(host *network.Host, port int, name string) {
+func (s *services) startBackend(host computer, port int, name string) {
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		from, _, _ := strings.Cut(r.RemoteAddr, ":")
 		w.Header().Set("X-Node", from)
@@ -72,19 +73,15 @@ func (s *services) startBackend(host *network.Host, port int, name string) {
 		}
 	})}
 	go server.Serve(s.listen(host, port)) //nolint:errcheck // it ends with the test
-	s.machines.T.Cleanup(func() { server.Close() })
+	s.t.Cleanup(func() { server.Close() })
 }
 
 func (s *services) startNameServer() {
-	var udp net.PacketConn
-	err := s.host.InNamespace(func() (err error) {
-		udp, err = net.ListenPacket("udp", netip.AddrPortFrom(s.host.Addr, 53).String())
-		return err
-	})
+	udp, err := s.host.listenPacket("udp", netip.AddrPortFrom(s.host.ip, 53).String())
 	if err != nil {
-		s.machines.T.Fatal(err)
+		s.t.Fatal(err)
 	}
-	s.machines.T.Cleanup(func() { udp.Close() })
+	s.t.Cleanup(func() { udp.Close() })
 	for _, server := range []*dns.Server{{PacketConn: udp, Handler: s}, {Listener: s.listen(s.host, 53), Handler: s}} {
 		go server.ActivateAndServe() //nolint:errcheck // it ends with the test
 	}
@@ -93,10 +90,10 @@ func (s *services) startNameServer() {
 // ServeDNS implements dns.Handler.
 func (s *services) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	name := q.Question[0].Name
-	addr := s.host.Addr
+	addr := s.host.ip
 	switch {
 	case strings.HasSuffix(name, ".discovered.test.") && s.moved.Load():
-		addr = s.machines.Clients.Addr
+		addr = s.otherHost.ip
 	case strings.HasSuffix(name, ".shop.test."):
 		addr = *s.validatedAt.Load()
 	}
@@ -139,15 +136,15 @@ func (c *cluster) startCA() {
 	p, err := process.Start(process.Options{
 		Name:    "pebble",
 		Program: testbuild.Tool(c.t, "pebble"),
-		Args:    []string{"-config", filepath.Join(dir, "pebble.json"), "-dnsserver", netip.AddrPortFrom(s.host.Addr, 53).String()},
+		Args:    []string{"-config", filepath.Join(dir, "pebble.json"), "-dnsserver", netip.AddrPortFrom(s.host.ip, 53).String()},
 		Env:     []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0"},
 		LogFile: filepath.Join(dir, "output"),
-		Command: s.host.Command,
+		Command: c.processes().Hosts["services"].Command,
 	})
 	c.must(err)
 	c.t.Cleanup(func() { p.Stop(syscall.SIGKILL, harness.Timeout) })
 	c.must(p.AwaitReady(c.t.Context(), awaitTimeout, func() error {
-		conn, err := s.host.Dial(c.t.Context(), "tcp", "127.0.0.1:14000")
+		conn, err := s.host.dial(c.t.Context(), "tcp", "127.0.0.1:14000")
 		if err == nil {
 			conn.Close()
 		}

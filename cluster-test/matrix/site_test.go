@@ -7,12 +7,13 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/nodetest"
 )
 
 const (
-	subnet    = "10.77.0.0/24" // as package harness expects
-	virtualIP = "10.77.0.100"
-	httpPort  = 8100 // the port of harness.Node.Addr
+	subnet    = nodetest.Subnet // package harness uses the same
+	virtualIP = nodetest.VirtualIP
+	httpPort  = 8100
 
 	// ownServer is in each node's own file. No client may get it from a member.
 	ownServer = `server { listen 8100; location = /ready { ready; } location / { return 200 "default page"; } }`
@@ -78,8 +79,8 @@ func (c *cluster) writeSite(change func(*site)) (string, site) {
 		fmt.Fprintf(&blocks, "    %s\n", block)
 	}
 	text := strings.NewReplacer("DISCOVERED", discovered.String(), "BLOCKS", blocks.String(), "MARKER", s.marker).Replace(siteTemplate)
-	dir := filepath.Join(c.machines.Dir, c.unique("site"))
-	harness.WriteTree(c.t, dir, map[string]string{"site.conf": strings.ReplaceAll(text, "SERVICES", c.services.host.Addr.String())})
+	dir := filepath.Join(c.machines.dir(), c.unique("site"))
+	harness.WriteTree(c.t, dir, map[string]string{"site.conf": strings.ReplaceAll(text, "SERVICES", c.services.host.ip.String())})
 	return filepath.Join(dir, "site.conf"), s
 }
 

@@ -110,7 +110,7 @@ func (t *trial) working() []*node {
 func (t *trial) isImpaired(n *node) bool { return slices.Contains(t.impaired, n) }
 
 // validateAt makes the CA send its requests to a node, as an external load balancer would.
-func (t *trial) validateAt(n *node) { t.services.validatedAt.Store(&n.Host.Addr) }
+func (t *trial) validateAt(n *node) { t.services.validatedAt.Store(&n.ip) }
 
 // run runs the attempts at once and judges their results.
 func (t *trial) run(attempts []*attempt) {
