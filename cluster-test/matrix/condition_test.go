@@ -19,6 +19,7 @@ type condition struct {
 	partitions   bool // the nodes cannot know that others serve, so they stay ready and may hold the virtual IP
 	stopsServing bool // the nodes cannot serve the site
 	restarts     bool // the nodes lose what they do not store
+	losesState   bool // the nodes are no members, and have stored nothing
 	minorityOnly bool // all nodes cannot have it at once
 
 	// These fields describe the cluster.
@@ -36,16 +37,19 @@ func conditions() []*condition {
 		diskCondition("hung-disk", disk.Hang),
 		{name: "raft-port-blocked", cause: "reach|timed out", impair: each(blockRaftPort)},
 		{
-			name: "cannot-load", cause: "version|load|unknown directive", keepsRaft: true, stopsServing: true, restarts: true,
+			name: "cannot-load", cause: "version|load|unknown directive|is starting", keepsRaft: true, stopsServing: true, restarts: true,
 			impair: restartWith(breakLocalInclude),
 		},
-		{name: "no-dns", cause: "version|load|not found", keepsRaft: true, stopsServing: true, restarts: true, impair: restartWith(blockDNS)},
+		{
+			name: "no-dns", cause: "version|load|not found|is starting", keepsRaft: true, stopsServing: true, restarts: true,
+			impair: restartWith(blockDNS),
+		},
 		{name: "frozen", cause: "reach|respond", stopsServing: true, needsProcesses: true, impair: each(freeze)},
-		{name: "killed", cause: "reach|running", stopsServing: true, restarts: true, impair: each(kill)},
+		{name: "killed", cause: "reach|running|No such process", stopsServing: true, restarts: true, impair: each(kill)},
 		{name: "cut-off", cause: "reach", partitions: true, impair: each((*node).cutOff)},
 		{
-			name: "joining", cause: "member|join|current version", stopsServing: true, restarts: true, minorityOnly: true, extraNodes: 1,
-			impair: each(replaceWithJoiningNode),
+			name: "joining", cause: "member|join|current version|is starting", stopsServing: true, restarts: true, losesState: true,
+			minorityOnly: true, extraNodes: 1, impair: each(replaceWithJoiningNode),
 		},
 		{
 			name: "old-binary", cause: "older", needs: "the commit " + oldRelease, harmless: true, oldBinary: true, needsProcesses: true,

@@ -182,7 +182,8 @@ func (t *trial) checkOutcome(a *attempt) error {
 			continue
 		}
 		err := fmt.Errorf("%s: %s shows %q, want %q", a.name, n, got, want)
-		if !t.isImpaired(n) || got == a.after {
+		isAhead := got == a.after && !t.cell.condition.losesState // an empty node lacks what the operation would remove
+		if !t.isImpaired(n) || isAhead {
 			errs = append(errs, err)
 		} else if reason := t.checkKnownAsOutdated(n, got == a.before, a.result, status); reason != nil {
 			errs = append(errs, fmt.Errorf("%w, and %w", err, reason))
@@ -194,7 +195,7 @@ func (t *trial) checkOutcome(a *attempt) error {
 // checkNamesImpairedNodes returns an error unless the command of an attempt has named a node for which its effect waits.
 func (t *trial) checkNamesImpairedNodes(a *attempt) error {
 	isNamed := func(n *node) bool { return mentions(a.result.output, n) }
-	mustWait := !t.cell.condition.keepsRaft && t.cell.condition.extraNodes == 0 // they are members that miss the change
+	mustWait := !t.cell.condition.keepsRaft && !t.cell.condition.losesState // they are members that miss the change
 	if !mustWait || t.isImpaired(a.via) || slices.ContainsFunc(t.impaired, isNamed) {
 		return nil
 	}

@@ -90,6 +90,22 @@ func (n *node) weir(args ...string) result {
 	return r
 }
 
+// editAndRun adds directives to the node's own file and runs a command. If that fails, it removes only these directives again.
+func (n *node) editAndRun(directives string, args ...string) result {
+	edit := func(change func(string) string) {
+		text, err := os.ReadFile(n.Path("weir.conf"))
+		if err := errors.Join(err, os.WriteFile(n.Path("weir.conf"), []byte(change(string(text))), 0o644)); err != nil {
+			n.c.t.Error(err)
+		}
+	}
+	edit(func(text string) string { return text + directives })
+	r := n.weir(args...)
+	if r.exitCode != 0 {
+		edit(func(text string) string { return strings.Replace(text, directives, "", 1) })
+	}
+	return r
+}
+
 func (n *node) runUnrecorded(args ...string) result {
 	r := result{via: n, command: "weir " + strings.Join(args, " ")}
 	r.exitCode, r.output = n.run(args)

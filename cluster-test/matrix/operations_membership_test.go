@@ -93,20 +93,20 @@ func prepareJoinTokenRevocation(c *cluster, via *node) change {
 	return change{run: command("cluster", "token", "revoke", token), observe: observeJoinTokens, before: creation.after, after: creation.before}
 }
 
-// prepareJoin starts the spare machine as a standalone weir, and then gives it the members' shared_config block.
+// prepareJoin starts the spare machine as a standalone weir. It gets the members' shared_config block for the join.
 func prepareJoin(c *cluster, token string) change {
 	spare := c.spare
 	sticky := "upstream sessions { server " + c.backend(9003) + "; sticky cookie id path=/; } " // the join then stores its cookies' expiry
 	standalone := "worker_processes 1; error_log error.log notice; pid weir.pid; events {} http { access_log off; " + sticky + ownServer + " }\n"
 	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone), 0o644))
 	spare.launch()
-	c.must(os.WriteFile(spare.Path("weir.conf"), []byte(standalone+spare.mainConf), 0o644))
 	join := func(*node) result {
 		if c.processes() == nil { // the command would restart a running weir by an upgrade
 			spare.Quit()
 			defer spare.Launch()
 		}
-		return spare.weir("cluster", "join", token, "--node-name", spare.Name, "--listen", spare.clusterAddr.String(), "--data", spare.Path("data"))
+		args := []string{"cluster", "join", token, "--node-name", spare.Name, "--listen", spare.clusterAddr.String(), "--data", spare.Path("data")}
+		return spare.editAndRun(spare.mainConf, args...)
 	}
 	return change{
 		run:     join,

@@ -2,8 +2,6 @@ package matrix
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -16,7 +14,7 @@ func processOperations() []*operation {
 		{name: "drain", covers: []string{"POST /process/drain"}, prepare: prepareDrain, local: true, permanent: true},
 		{name: "undrain", covers: []string{"POST /process/undrain"}, prepare: prepareUndrain, local: true, likeRestart: true},
 		{name: "reload", covers: []string{"POST /process/reload"}, prepare: prepareReload, local: true},
-		{name: "reopen", covers: []string{"POST /process/reopen"}, prepare: prepareReopen, local: true, permanent: true},
+		{name: "reopen", covers: []string{"POST /process/reopen"}, prepare: prepareReopen, local: true, likeRestart: true, permanent: true},
 		{
 			name:           "upgrade",
 			covers:         []string{"POST /nodes/{node}/upgrade"},
@@ -76,18 +74,7 @@ func fileState(name string) func(*node) string {
 // prepareReload adds an error log to the node's own file.
 func prepareReload(c *cluster, _ *node) change {
 	log := c.unique("log")
-	reload := func(via *node) result {
-		own, err := os.ReadFile(via.Path("weir.conf"))
-		edited := fmt.Appendf(nil, "%serror_log %s notice;\n", own, log)
-		if err := errors.Join(err, os.WriteFile(via.Path("weir.conf"), edited, 0o644)); err != nil {
-			return result{via: via, command: "edit weir.conf", exitCode: 1, output: err.Error()}
-		}
-		r := via.weir("-s", "reload")
-		if r.exitCode != 0 {
-			_ = os.WriteFile(via.Path("weir.conf"), own, 0o644) // it has just been written
-		}
-		return r
-	}
+	reload := func(via *node) result { return via.editAndRun("error_log "+log+" notice;\n", "-s", "reload") }
 	return change{run: reload, observe: fileState(log), before: "not written", after: "written"}
 }
 
