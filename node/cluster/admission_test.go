@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,8 +17,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/internal/testing/loopback"
-	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/node/transport"
 	"github.com/weir-lb/weir/node/vip"
 )
@@ -30,13 +29,15 @@ func (idleObserver) OnMembers([]gossip.Member) {}
 func (idleObserver) Subscribe(*gossip.Options) {}
 func (idleObserver) Run(ctx context.Context)   { <-ctx.Done() }
 
-// startPeersWithoutRaft starts the second and third node of a subnet. They let the first bootstrap the cluster and then report that
+// startPeersWithoutRaft starts the second and third node on new machines. They let the first bootstrap the cluster and then report that
 // it exists, but they never vote.
-func startPeersWithoutRaft(t *testing.T, subnet string, secret *transport.Secret, formed *atomic.Bool) {
+func startPeersWithoutRaft(t *testing.T, network *simhost.Network, secret *transport.Secret, formed *atomic.Bool) {
 	t.Helper()
 	ids := []string{strings.Repeat("f", 31) + "e", strings.Repeat("f", 32)}
-	for i, id := range ids {
-		addr := fmt.Sprint(subnet, i+2, ":7947")
+	for _, id := range ids {
+		machine := network.AddMachine()
+		h := machine.NewProcess().Host()
+		addr := fmt.Sprint(machine.Addr, ":7947")
 		respond := func(_ context.Context, from transport.RemoteNode, _ []byte) ([]byte, error) {
 			progress := fmt.Sprintf(`"chosen":[%q,%q,%q]`, from.ID, ids[0], ids[1])
 			if formed.Load() {
@@ -44,7 +45,7 @@ func startPeersWithoutRaft(t *testing.T, subnet string, secret *transport.Secret
 			}
 			return fmt.Appendf(nil, `{"hello":{"id":%q,"addr":%q,"cluster":"shop","expect":3,%s}}`, id, addr, progress), nil
 		}
-		listener, err := net.Listen("tcp", addr)
+		listener, err := h.Listen("tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -52,7 +53,7 @@ func startPeersWithoutRaft(t *testing.T, subnet string, secret *transport.Secret
 		identity.ID = id
 		link, err := transport.Open(transport.Options{
 			Listener: listener, Identity: identity, Cluster: "shop", Secrets: []*transport.Secret{secret},
-			RPCHandlers: map[string]transport.Handler{RPCConsensus: respond}, Log: func(string) {},
+			RPCHandlers: map[string]transport.Handler{RPCConsensus: respond}, Log: func(string) {}, Host: h,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -61,10 +62,10 @@ func startPeersWithoutRaft(t *testing.T, subnet string, secret *transport.Secret
 	}
 }
 
-func openFirstNode(t *testing.T, subnet string, secret *transport.Secret) *Cluster {
+func openFirstNode(t *testing.T, h host.Host, secret *transport.Secret) *Cluster {
 	t.Helper()
 	dir := t.TempDir()
-	text := fmt.Sprintf("http {} cluster { name shop; node n1; listen %[1]s1; join %[1]s2 %[1]s3; expect 3; data data; secret secret; }", subnet)
+	const text = "http {} cluster { name shop; node n1; listen 10.0.0.1; join 10.0.0.2 10.0.0.3; expect 3; data data; secret secret; }"
 	cfg, err := config.Load(config.Options{
 		File:     filepath.Join(dir, "weir.conf"),
 		ReadFile: func(string) ([]byte, error) { return []byte(text), nil },
@@ -75,7 +76,7 @@ func openFirstNode(t *testing.T, subnet string, secret *transport.Secret) *Clust
 	if err := os.WriteFile(cfg.Cluster.Secret, secret.Format(), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	resources, err := OpenStartupResourcesOn(host.Host{}, cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() })
+	resources, err := OpenStartupResourcesOn(h, cfg, transport.FileOwner{UID: -1, GID: -1}, func(f func() error) error { return f() })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,20 +106,21 @@ func eventually(t *testing.T, what string, done func() bool) {
 }
 
 func TestVoterWithoutAdmissionCompetesForVirtualIPsAsMinority(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	subnet := loopback.ReserveSubnet(t)
-	secret := transport.NewSecret()
-	var formed atomic.Bool
-	startPeersWithoutRaft(t, subnet, secret, &formed)
-	c := openFirstNode(t, subnet, secret)
-	eventually(t, "the bootstrap", func() bool { return len(c.Raft().Status().Voters) == 3 })
-	formed.Store(true)
-	eventually(t, "a report of the cluster", func() bool { return c.Raft().FoundClusterAddr() != "" })
-	if c.isJoiningExistingCluster() {
-		t.Error("the voter does not offer to hold virtual IPs")
-	}
-	if got := c.clusterViewForVIPs().Connectivity; got != vip.InMinority {
-		t.Errorf("one of three voters has the connectivity %d, want InMinority", got)
-	}
+	simhost.Test(t, func(t *testing.T) {
+		network := simhost.NewNetwork(t, netip.MustParsePrefix("10.0.0.0/24"))
+		secret := transport.NewSecret()
+		var formed atomic.Bool
+		startPeersWithoutRaft(t, network, secret, &formed)
+		c := openFirstNode(t, network.Gateway.NewProcess().Host(), secret)
+		eventually(t, "the bootstrap", func() bool { return len(c.Raft().Status().Voters) == 3 })
+		formed.Store(true)
+		eventually(t, "a report of the cluster", func() bool { return c.Raft().FoundClusterAddr() != "" })
+		if c.isJoiningExistingCluster() {
+			t.Error("the voter does not offer to hold virtual IPs")
+		}
+		if got := c.clusterViewForVIPs().Connectivity; got != vip.InMinority {
+			t.Errorf("one of three voters has the connectivity %d, want InMinority", got)
+		}
+	})
 }

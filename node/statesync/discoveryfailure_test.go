@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/discovery/dnstest"
-	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // awaitDNSProblem waits until the status of a node has a DNS problem with a text; for "", until it has none.
@@ -21,52 +20,53 @@ func awaitDNSProblem(t *testing.T, n *testNode, text string) {
 // TestDNSFailover checks that the third node takes over when both resolving nodes lose DNS, and that every node's status
 // reports the failure until it ends.
 func TestDNSFailover(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	s.startBackends(t, "one", "two")
-	nodes, servers := startWithSeparateDNS(t, s, s.net+"11")
-	var failing []string
-	for i, ns := range servers[:2] {
-		ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
-		failing = append(failing, nodes[i].cluster.Config().Node)
-	}
-	slices.Sort(failing)
-	servers[2].SetHost("app.example", 1, s.net+"12")
-	for _, n := range nodes {
-		eventually(t, "the new address on "+n.url, func() bool { return n.get(t) == "200 OK two" })
-		awaitDNSProblem(t, n, "app: DNS lookup of app.example fails on "+strings.Join(failing, ", ")+": 2: Server failure")
-	}
-	for _, ns := range servers[:2] {
-		ns.SetHost("app.example", 1, s.net+"12")
-	}
-	for _, n := range nodes {
-		awaitDNSProblem(t, n, "")
-	}
-	c := nodes[2].syncer.discoveryCoordinator
-	eventually(t, "the third node stops resolving", func() bool { return c.role(c.view(), appQuery(), queryHash(appQuery())) == roleNone })
+	simulate(t, func(t *testing.T, s *testCluster) {
+		s.startBackends(t, "one", "two")
+		nodes, servers := startWithSeparateDNS(t, s, subnet+"11")
+		var failing []string
+		for i, ns := range servers[:2] {
+			ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
+			failing = append(failing, nodes[i].cluster.Config().Node)
+		}
+		slices.Sort(failing)
+		servers[2].SetHost("app.example", 1, subnet+"12")
+		for _, n := range nodes {
+			eventually(t, "the new address on "+n.url, func() bool { return n.get(t) == "200 OK two" })
+			awaitDNSProblem(t, n, "app: DNS lookup of app.example fails on "+strings.Join(failing, ", ")+": 2: Server failure")
+		}
+		for _, ns := range servers[:2] {
+			ns.SetHost("app.example", 1, subnet+"12")
+		}
+		for _, n := range nodes {
+			awaitDNSProblem(t, n, "")
+		}
+		c := nodes[2].syncer.discoveryCoordinator
+		eventually(t, "the third node stops resolving", func() bool { return c.role(c.view(), appQuery(), queryHash(appQuery())) == roleNone })
+	})
 }
 
 // TestPartialDNSAnswerIsFollowed checks that changes are followed while AAAA queries fail, and that a node without a
 // cluster reports such a failure too.
 func TestPartialDNSAnswerIsFollowed(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	s.startBackends(t, "one", "two")
-	ns := dnstest.Start(t)
-	serve := func(addr string) {
-		ns.SetHost("app.example", 1, addr)
-		ns.On("app.example", "AAAA", dnstest.Response{Rcode: dnstest.ServerFailure})
-	}
-	ns.SetHost("app.example", 1, s.net+"11")
-	http := strings.Replace(resolvingUpstream(ns), " ipv6=off", "", 1)
-	n := s.startNode(t, 1, s.conf(1, 1, http))
-	eventually(t, "a committed answer", func() bool { _, ok := n.syncer.discoveryCoordinator.committedRecords(appQuery()); return ok })
-	serve(s.net + "11")
-	awaitDNSProblem(t, n, "fails on n1")
-	serve(s.net + "12")
-	eventually(t, "the new address", func() bool { return n.get(t) == "200 OK two" })
+	simulate(t, func(t *testing.T, s *testCluster) {
+		s.startBackends(t, "one", "two")
+		ns := s.startNameServer(t)
+		serve := func(addr string) {
+			ns.SetHost("app.example", 1, addr)
+			ns.On("app.example", "AAAA", dnstest.Response{Rcode: dnstest.ServerFailure})
+		}
+		ns.SetHost("app.example", 1, subnet+"11")
+		http := strings.Replace(resolvingUpstream(ns), " ipv6=off", "", 1)
+		n := s.startNode(t, 1, s.conf(1, 1, http))
+		eventually(t, "a committed answer", func() bool { _, ok := n.syncer.discoveryCoordinator.committedRecords(appQuery()); return ok })
+		serve(subnet + "11")
+		awaitDNSProblem(t, n, "fails on n1")
+		serve(subnet + "12")
+		eventually(t, "the new address", func() bool { return n.get(t) == "200 OK two" })
 
-	single := s.startNode(t, 2, "pid "+s.dir+"/pid2; error_log stderr; events {} http { "+http+" }")
-	awaitDNSProblem(t, single, "app: DNS lookup of app.example fails: 2: Server failure")
+		single := s.startNode(t, 2, "pid "+s.dir+"/pid2; error_log stderr; events {} http { "+http+" }")
+		awaitDNSProblem(t, single, "app: DNS lookup of app.example fails: 2: Server failure")
+	})
 }

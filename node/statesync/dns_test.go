@@ -2,9 +2,7 @@ package statesync
 
 import (
 	"fmt"
-	"net"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -14,23 +12,26 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/dnstest"
-	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // startBackends starts backends that return their names, at host addresses 11 and up.
 func (s *testCluster) startBackends(t *testing.T, names ...string) {
 	t.Helper()
 	for i, name := range names {
-		listener, err := net.Listen("tcp", fmt.Sprintf("%s%d:9000", s.net, 11+i))
-		if err != nil {
-			t.Fatal(err)
-		}
-		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("App", name) }))
-		_ = server.Listener.Close() // the default listener is not needed
-		server.Listener = listener
-		server.Start()
-		t.Cleanup(server.Close)
+		serveHTTP(t, s.machines[11+i], http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("App", name) }))
 	}
+}
+
+// startNameServer starts a name server on a new machine.
+func (s *testCluster) startNameServer(t *testing.T) *dnstest.Server {
+	t.Helper()
+	m := s.network.AddMachine()
+	tcp := listenTCP(t, m, 53)
+	udp, err := m.NewProcess().ListenPacket("udp", tcp.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dnstest.Serve(t, udp, tcp)
 }
 
 // resolvingUpstream returns an upstream that resolves app.example through ns.
@@ -45,43 +46,44 @@ func appQuery() state.DNSQuery {
 // All nodes get the same servers for a name that only two resolve, even after the primary resolver stops.
 func TestClusterSharesDNSAnswers(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	ns := dnstest.Start(t)
-	s.startBackends(t, "one", "two")
-	ns.SetHost("app.example", 1, s.net+"11")
-	var nodes []*testNode
-	for i := range 3 {
-		nodes = append(nodes, s.startNode(t, i+1, s.conf(i+1, 3, resolvingUpstream(ns))))
-	}
-	all := func(want string, nodes []*testNode) {
-		t.Helper()
-		for _, l := range nodes {
-			eventually(t, want+" on "+l.url, func() bool { return l.get(t) == want })
+	simulate(t, func(t *testing.T, s *testCluster) {
+		ns := s.startNameServer(t)
+		s.startBackends(t, "one", "two")
+		ns.SetHost("app.example", 1, subnet+"11")
+		var nodes []*testNode
+		for i := range 3 {
+			nodes = append(nodes, s.startNode(t, i+1, s.conf(i+1, 3, resolvingUpstream(ns))))
 		}
-	}
-	all("200 OK one", nodes)
-	name := appQuery()
-	for _, l := range nodes {
-		eventually(t, "a committed answer", func() bool { _, ok := l.syncer.discoveryCoordinator.committedRecords(name); return ok })
-	}
-	querying := func() (list []int) {
-		for i, l := range nodes {
-			if c := l.syncer.discoveryCoordinator; c.role(c.view(), name, queryHash(name))&rolePerformLookup != 0 {
-				list = append(list, i)
+		all := func(want string, nodes []*testNode) {
+			t.Helper()
+			for _, l := range nodes {
+				eventually(t, want+" on "+l.url, func() bool { return l.get(t) == want })
 			}
 		}
-		return list
-	}
-	eventually(t, "two nodes that query DNS", func() bool { return len(querying()) == 2 })
-	ns.SetHost("app.example", 1, s.net+"12")
-	all("200 OK two", nodes)
+		all("200 OK one", nodes)
+		name := appQuery()
+		for _, l := range nodes {
+			eventually(t, "a committed answer", func() bool { _, ok := l.syncer.discoveryCoordinator.committedRecords(name); return ok })
+		}
+		querying := func() (list []int) {
+			for i, l := range nodes {
+				if c := l.syncer.discoveryCoordinator; c.role(c.view(), name, queryHash(name))&rolePerformLookup != 0 {
+					list = append(list, i)
+				}
+			}
+			return list
+		}
+		eventually(t, "two nodes that query DNS", func() bool { return len(querying()) == 2 })
+		ns.SetHost("app.example", 1, subnet+"12")
+		all("200 OK two", nodes)
 
-	first, _ := chooseResolverNodes(queryHash(name), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
-	i := slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.cluster.SelfID()) == first })
-	nodes[i].stop()
-	rest := slices.Delete(slices.Clone(nodes), i, i+1)
-	ns.SetHost("app.example", 1, s.net+"11")
-	all("200 OK one", rest)
+		first, _ := chooseResolverNodes(queryHash(name), nodes[0].syncer.discoveryCoordinator.aliveNodeIDs())
+		i := slices.IndexFunc(nodes, func(l *testNode) bool { return string(l.cluster.SelfID()) == first })
+		nodes[i].stop()
+		rest := slices.Delete(slices.Clone(nodes), i, i+1)
+		ns.SetHost("app.example", 1, subnet+"11")
+		all("200 OK one", rest)
+	})
 }
 
 // startWithSeparateDNS starts three nodes, each with its own name server. It returns them by role: primary resolver,
@@ -89,7 +91,7 @@ func TestClusterSharesDNSAnswers(t *testing.T) {
 func startWithSeparateDNS(t *testing.T, s *testCluster, addrs ...string) (nodes []*testNode, servers []*dnstest.Server) {
 	t.Helper()
 	for i := range 3 {
-		ns := dnstest.Start(t)
+		ns := s.startNameServer(t)
 		ns.SetHost("app.example", 1, addrs...)
 		servers = append(servers, ns)
 		nodes = append(nodes, s.startNode(t, i+1, s.conf(i+1, 3, resolvingUpstream(ns))))
@@ -116,45 +118,45 @@ func startWithSeparateDNS(t *testing.T, s *testCluster, addrs ...string) (nodes 
 
 // A node without a leader eventually resolves names by itself, and returns to the committed answer when there is one.
 func TestDNSWithoutLeader(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	s.startBackends(t, "one", "two")
-	nodes, servers := startWithSeparateDNS(t, s, s.net+"11")
-	idle := nodes[2]
-	ns := servers[2]
-	ns.SetHost("app.example", 1, s.net+"12")
-	if got := idle.get(t); got != "200 OK one" {
-		t.Errorf("with a leader: %s", got)
-	}
-	c := idle.syncer.discoveryCoordinator
-	c.mu.Lock()
-	c.leaderlessTimeout = 500 * time.Millisecond
-	c.mu.Unlock()
-	for _, l := range nodes[:2] {
-		l.stop()
-	}
-	eventually(t, "its own answer", func() bool { return idle.get(t) == "200 OK two" })
-	for _, l := range nodes[:2] {
-		s.startNode(t, l.index, l.conf)
-	}
-	eventually(t, "the committed answer", func() bool {
-		return idle.get(t) == "200 OK one" && c.role(c.view(), appQuery(), queryHash(appQuery()))&roleUseLocalResult == 0
+	simulate(t, func(t *testing.T, s *testCluster) {
+		s.startBackends(t, "one", "two")
+		nodes, servers := startWithSeparateDNS(t, s, subnet+"11")
+		idle := nodes[2]
+		ns := servers[2]
+		ns.SetHost("app.example", 1, subnet+"12")
+		if got := idle.get(t); got != "200 OK one" {
+			t.Errorf("with a leader: %s", got)
+		}
+		c := idle.syncer.discoveryCoordinator
+		c.mu.Lock()
+		c.leaderlessTimeout = 500 * time.Millisecond
+		c.mu.Unlock()
+		for _, l := range nodes[:2] {
+			l.stop()
+		}
+		eventually(t, "its own answer", func() bool { return idle.get(t) == "200 OK two" })
+		for _, l := range nodes[:2] {
+			s.startNode(t, l.index, l.conf)
+		}
+		eventually(t, "the committed answer", func() bool {
+			return idle.get(t) == "200 OK one" && c.role(c.view(), appQuery(), queryHash(appQuery()))&roleUseLocalResult == 0
+		})
 	})
 }
 
 // The secondary resolver and the third node outvote a primary resolver with an outdated answer.
 func TestStalePrimaryResolverIsOutvoted(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	nodes, servers := startWithSeparateDNS(t, s, s.net+"11", s.net+"12", s.net+"13")
-	for _, ns := range servers[1:] {
-		ns.SetHost("app.example", 1, s.net+"14")
-	}
-	for _, n := range nodes {
-		n.awaitPeers(t, "14")
-	}
+	simulate(t, func(t *testing.T, s *testCluster) {
+		nodes, servers := startWithSeparateDNS(t, s, subnet+"11", subnet+"12", subnet+"13")
+		for _, ns := range servers[1:] {
+			ns.SetHost("app.example", 1, subnet+"14")
+		}
+		for _, n := range nodes {
+			n.awaitPeers(t, "14")
+		}
+	})
 }
 
 // awaitPeers waits until the peers of the upstream "app" have the given host numbers.
@@ -170,55 +172,55 @@ func (l *testNode) awaitPeers(t *testing.T, want string) {
 }
 
 func TestStandaloneRestartKeepsDiscoveredServers(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	ns := dnstest.Start(t)
-	conf := fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %[2]s ipv6=off nxdomain=keep;
+	simulate(t, func(t *testing.T, s *testCluster) {
+		ns := s.startNameServer(t)
+		conf := fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %[2]s ipv6=off nxdomain=keep;
 		upstream app { zone app 64k; server app.example resolve; sticky cookie srv; drain_removed 1h; } }`, s.dir, ns.Addr)
-	ns.SetHost("app.example", 1, s.net+"11")
-	n := s.startNode(t, 1, conf)
-	n.awaitPeers(t, "11")
-	ns.SetHost("app.example", 1, s.net+"12")
-	n.awaitPeers(t, "12 11")
-	removed := n.syncer.Balancer.RemovedServers("app", appQuery().Question)
-	eventually(t, "the stored servers", func() bool {
-		stored, _ := n.syncer.endpoints.get(appQuery())
-		return len(stored) == 1 && stored[0].Addrs[0].String() == s.net+"12" && len(n.syncer.removedServerWrites()) == 0
+		ns.SetHost("app.example", 1, subnet+"11")
+		n := s.startNode(t, 1, conf)
+		n.awaitPeers(t, "11")
+		ns.SetHost("app.example", 1, subnet+"12")
+		n.awaitPeers(t, "12 11")
+		removed := n.syncer.Balancer.RemovedServers("app", appQuery().Question)
+		eventually(t, "the stored servers", func() bool {
+			stored, _ := n.syncer.endpoints.get(appQuery())
+			return len(stored) == 1 && stored[0].Addrs[0].String() == subnet+"12" && len(n.syncer.removedServerWrites()) == 0
+		})
+		n.stop()
+
+		ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.NameError})
+		n = s.startNode(t, 1, conf)
+		awaitDNSProblem(t, n, "Host not found")
+		n.awaitPeers(t, "12 11")
+		n.stop()
+
+		ns.SetHost("app.example", 1, subnet+"13")
+		n = s.startNode(t, 1, conf)
+		n.awaitPeers(t, "13 11") // the node cannot know when 12 was removed
+		if got := n.syncer.Balancer.RemovedServers("app", appQuery().Question); !slices.Equal(got, removed) {
+			t.Errorf("removed servers: %v, want %v", got, removed)
+		}
 	})
-	n.stop()
-
-	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.NameError})
-	n = s.startNode(t, 1, conf)
-	awaitDNSProblem(t, n, "Host not found")
-	n.awaitPeers(t, "12 11")
-	n.stop()
-
-	ns.SetHost("app.example", 1, s.net+"13")
-	n = s.startNode(t, 1, conf)
-	n.awaitPeers(t, "13 11") // the node cannot know when 12 was removed
-	if got := n.syncer.Balancer.RemovedServers("app", appQuery().Question); !slices.Equal(got, removed) {
-		t.Errorf("removed servers: %v, want %v", got, removed)
-	}
 }
 
 func TestStandaloneNodeWithDrainRemovedStartsWithItsLastAnswer(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	ns := dnstest.Start(t)
-	conf := fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %[2]s ipv6=off;
+	simulate(t, func(t *testing.T, s *testCluster) {
+		ns := s.startNameServer(t)
+		conf := fmt.Sprintf(`pid %[1]s/pid; data %[1]s/data; error_log stderr; events {} http { access_log off; resolver %[2]s ipv6=off;
 		upstream app { zone app 64k; server app.example resolve; sticky cookie srv; drain_removed 1h; } }`, s.dir, ns.Addr)
-	ns.SetHost("app.example", 1, s.net+"11")
-	n := s.startNode(t, 1, conf)
-	eventually(t, "the stored servers", func() bool {
-		stored, _ := n.syncer.endpoints.get(appQuery())
-		return len(stored) == 1
-	})
-	n.stop()
+		ns.SetHost("app.example", 1, subnet+"11")
+		n := s.startNode(t, 1, conf)
+		eventually(t, "the stored servers", func() bool {
+			stored, _ := n.syncer.endpoints.get(appQuery())
+			return len(stored) == 1
+		})
+		n.stop()
 
-	ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
-	s.startNode(t, 1, conf).awaitPeers(t, "11")
+		ns.On("app.example", "A", dnstest.Response{Rcode: dnstest.ServerFailure})
+		s.startNode(t, 1, conf).awaitPeers(t, "11")
+	})
 }
 
 func TestStandaloneNodeReportsFlapping(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
@@ -20,7 +19,6 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/testing/registry"
-	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
@@ -104,39 +102,38 @@ func TestUnusedEndpointsAreDeleted(t *testing.T) {
 
 // A node that joins late gets the endpoints from the cluster. Without a quorum it follows its own registry.
 func TestEndpointsOnLateAndIsolatedNode(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	nodes := map[int]*testNode{}
-	var shared, own registry.Server
-	start := func(i int, r *registry.Server) {
-		server := httptest.NewServer(r)
-		t.Cleanup(server.Close)
-		nodes[i] = s.startNode(t, i, s.conf(i, 2, "upstream app { zone app; server web discovery=consul; }")+"discovery consul { address "+server.URL+"; }")
-	}
-	has := func(i int, addr string) func() bool {
-		return func() bool {
-			peers := nodes[i].syncer.Balancer.Peers()
-			return len(peers) == 1 && peers[0].Addr == addr
+	simulate(t, func(t *testing.T, s *testCluster) {
+		nodes := map[int]*testNode{}
+		var shared, own registry.Server
+		start := func(i int, r *registry.Server) {
+			url := serveHTTP(t, s.network.AddMachine(), r)
+			nodes[i] = s.startNode(t, i, s.conf(i, 2, "upstream app { zone app; server web discovery=consul; }")+"discovery consul { address "+url+"; }")
 		}
-	}
-	shared.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("127.0.0.1:1")})
-	own.SetCustomResponseHandler(http.NotFound)
-	start(1, &shared)
-	start(2, &shared)
-	eventually(t, "the first two nodes have the server", has(2, "127.0.0.1:1"))
-	start(3, &own)
-	eventually(t, "the late node has the server", has(3, "127.0.0.1:1"))
+		has := func(i int, addr string) func() bool {
+			return func() bool {
+				peers := nodes[i].syncer.Balancer.Peers()
+				return len(peers) == 1 && peers[0].Addr == addr
+			}
+		}
+		shared.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("127.0.0.1:1")})
+		own.SetCustomResponseHandler(http.NotFound)
+		start(1, &shared)
+		start(2, &shared)
+		eventually(t, "the first two nodes have the server", has(2, "127.0.0.1:1"))
+		start(3, &own)
+		eventually(t, "the late node has the server", has(3, "127.0.0.1:1"))
 
-	c := nodes[3].syncer.discoveryCoordinator
-	c.mu.Lock()
-	c.leaderlessTimeout = 1
-	c.mu.Unlock()
-	nodes[1].stop()
-	nodes[2].stop()
-	own.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("127.0.0.1:2")})
-	own.SetCustomResponseHandler(nil)
-	eventually(t, "the isolated node follows its registry", has(3, "127.0.0.1:2"))
+		c := nodes[3].syncer.discoveryCoordinator
+		c.mu.Lock()
+		c.leaderlessTimeout = 1
+		c.mu.Unlock()
+		nodes[1].stop()
+		nodes[2].stop()
+		own.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("127.0.0.1:2")})
+		own.SetCustomResponseHandler(nil)
+		eventually(t, "the isolated node follows its registry", has(3, "127.0.0.1:2"))
+	})
 }
 
 func FuzzDecodeEndpoints(f *testing.F) {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,7 +19,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
-	"github.com/weir-lb/weir/internal/testing/loopback"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/cluster"
 	"github.com/weir-lb/weir/node/transport"
@@ -25,35 +27,66 @@ import (
 
 const testTimeout = 30 * time.Second
 
-// testCluster gives a test's nodes a private loopback network and a directory.
+const (
+	subnet      = "10.0.0."
+	numMachines = 12 // nodes have the host numbers from 1, and backends those from 11
+)
+
+// testCluster gives a test's nodes simulated machines and a directory.
 type testCluster struct {
-	dir    string
-	net    string // 127.x.y.
-	secret string
+	dir      string
+	secret   string
+	network  *simhost.Network
+	machines map[int]*simhost.Machine // by host number
 
 	beforeOpen func(*cluster.Cluster) // may replace RPC handlers
 }
 
-func newTestCluster(t *testing.T) *testCluster {
+// simulate runs a test on fake time.
+func simulate(t *testing.T, test func(t *testing.T, s *testCluster)) {
 	t.Helper()
-	s := &testCluster{dir: t.TempDir(), net: loopback.ReserveSubnet(t)}
-	s.secret = filepath.Join(s.dir, "secret")
-	if err := os.WriteFile(s.secret, transport.NewSecret().Format(), 0o600); err != nil {
+	simhost.Test(t, func(t *testing.T) {
+		s := &testCluster{dir: t.TempDir(), network: simhost.NewNetwork(t, netip.MustParsePrefix(subnet+"0/24"))}
+		s.machines = map[int]*simhost.Machine{1: s.network.Gateway}
+		for i := 2; i <= numMachines; i++ {
+			s.machines[i] = s.network.AddMachine()
+		}
+		s.secret = filepath.Join(s.dir, "secret")
+		if err := os.WriteFile(s.secret, transport.NewSecret().Format(), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		test(t, s)
+	})
+}
+
+// listenTCP opens a port of a machine until the test ends.
+func listenTCP(t *testing.T, m *simhost.Machine, port uint16) net.Listener {
+	t.Helper()
+	listener, err := m.NewProcess().Listen("tcp", netip.AddrPortFrom(m.Addr, port).String())
+	if err != nil {
 		t.Fatal(err)
 	}
-	return s
+	return listener
+}
+
+// serveHTTP serves port 9000 of a machine until the test ends, and returns its URL.
+func serveHTTP(t *testing.T, m *simhost.Machine, handler http.Handler) string {
+	t.Helper()
+	listener := listenTCP(t, m, 9000)
+	go http.Serve(listener, handler)
+	return "http://" + listener.Addr().String()
 }
 
 // conf returns the configuration of node i, with http in its http block.
 func (s *testCluster) conf(i, expect int, http string) string {
 	join := ""
 	for other := 1; other <= expect; other++ {
-		join += fmt.Sprintf(" %s%d:7946", s.net, other)
+		join += fmt.Sprintf(" %s%d:7946", subnet, other)
 	}
 	return fmt.Sprintf("pid %[1]s/pid%[2]d; error_log stderr debug; events {}\n"+
 		"cluster { name test; node n%[2]d; listen %[3]s%[2]d:7946; join%[4]s; expect %[5]d; data %[1]s/data%[2]d; secret %[6]s; }\n"+
 		"http { access_log off; server { listen %[3]s%[2]d:8080; location / { proxy_pass http://app; } } %[7]s }\n",
-		s.dir, i, s.net, join, expect, s.secret, http)
+		s.dir, i, subnet, join, expect, s.secret, http)
 }
 
 // testNode is a balancer, its Syncer and its cluster, wired as package node does.
@@ -63,6 +96,7 @@ type testNode struct {
 	index   int
 	conf    string
 	url     string
+	client  *http.Transport
 	stderr  *output
 	stop    func()
 }
@@ -77,15 +111,19 @@ func (s *testCluster) startNode(t *testing.T, i int, conf string, options ...fun
 		}
 	}
 	cfg := parseAt(t, filepath.Join(s.dir, "weir.conf"), conf)
-	n := &testNode{index: i, conf: conf, url: fmt.Sprintf("http://%s%d:8080/", s.net, i), stderr: &output{}}
+	n := &testNode{index: i, conf: conf, url: fmt.Sprintf("http://%s%d:8080/", subnet, i), stderr: &output{}}
 	log := errorlog.NewFuncLogger(errorlog.Info, func(_ errorlog.Level, _ uint64, message string) { fmt.Fprintln(n.stderr, message) })
+	h := s.machines[i].NewProcess().Host()
+	n.client = host.NewHTTPTransport(h.Dial)
 	resolver := discovery.New()
+	resolver.SetHost(h)
 	f := New(resolver, log)
-	balancer := lb.Options{Logs: errorlog.NewOutputSet(errorlog.Options{Stderr: n.stderr}), Log: log, Resolver: resolver}
+	f.ServiceRegistries.Host = h
+	balancer := lb.Options{Logs: errorlog.NewOutputSet(errorlog.Options{Stderr: n.stderr}), Log: log, Resolver: resolver, Host: h}
 	if cfg.Cluster != nil {
 		balancer.ClusterSync = f
 	}
-	resources, err := cluster.OpenStartupResourcesOn(host.Host{}, cfg, transport.FileOwner{UID: -1, GID: -1}, func(run func() error) error { return run() })
+	resources, err := cluster.OpenStartupResourcesOn(h, cfg, transport.FileOwner{UID: -1, GID: -1}, func(run func() error) error { return run() })
 	check(err)
 	f.Balancer, err = lb.New(balancer)
 	check(err)
@@ -159,7 +197,7 @@ func (l *testNode) get(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := http.DefaultTransport.RoundTrip(r)
+	response, err := l.client.RoundTrip(r)
 	if err != nil {
 		return err.Error()
 	}

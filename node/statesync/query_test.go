@@ -40,14 +40,15 @@ func checkSessionQueries(t *testing.T, a, b *testNode) {
 // Nodes that restart together serve before gossip has announced them to each other.
 func TestQuerySessionBeforeGossipAnnounces(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	for _, n := range s.startThreeNodes(t, stickyLearnUpstream) {
-		n.stop()
-	}
-	a := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), withDelayedGossip)
-	a.syncer.clientPortsOpen.Store(false) // as if it were still starting, so that node 2 does not wait for it
-	b := s.startNode(t, 2, s.conf(2, 3, stickyLearnUpstream), withDelayedGossip)
-	checkSessionQueries(t, a, b)
+	simulate(t, func(t *testing.T, s *testCluster) {
+		for _, n := range s.startThreeNodes(t, stickyLearnUpstream) {
+			n.stop()
+		}
+		a := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), withDelayedGossip)
+		a.syncer.clientPortsOpen.Store(false) // as if it were still starting, so that node 2 does not wait for it
+		b := s.startNode(t, 2, s.conf(2, 3, stickyLearnUpstream), withDelayedGossip)
+		checkSessionQueries(t, a, b)
+	})
 }
 
 // Nodes serve before they are in the node table. Here the cluster still waits for its third node.
@@ -56,10 +57,11 @@ func TestQuerySessionBeforeRegistration(t *testing.T) {
 	for name, options := range map[string][]func(*cluster.Options){"announced": nil, "not announced": {withDelayedGossip}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newTestCluster(t)
-			a := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), options...)
-			b := s.startNode(t, 2, s.conf(2, 3, stickyLearnUpstream), options...)
-			checkSessionQueries(t, a, b)
+			simulate(t, func(t *testing.T, s *testCluster) {
+				a := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), options...)
+				b := s.startNode(t, 2, s.conf(2, 3, stickyLearnUpstream), options...)
+				checkSessionQueries(t, a, b)
+			})
 		})
 	}
 }

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/sticky"
@@ -26,6 +26,7 @@ import (
 // sessionCluster is a set of nodes that learn sessions, each with a table, gossip and an encrypted link over loopback.
 type sessionCluster struct {
 	t      *testing.T
+	host   host.Host
 	secret *transport.Secret
 	nodes  []*sessionNode
 	count  int // sessions learned so far
@@ -44,9 +45,9 @@ type sessionNode struct {
 }
 
 // startSessionCluster starts the nodes and waits until all see each other.
-func startSessionCluster(t *testing.T, nodes int) *sessionCluster {
+func startSessionCluster(t *testing.T, h host.Host, nodes int) *sessionCluster {
 	t.Helper()
-	w := &sessionCluster{t: t, secret: transport.NewSecret()}
+	w := &sessionCluster{t: t, host: h, secret: transport.NewSecret()}
 	for range nodes {
 		w.nodes = append(w.nodes, w.start())
 	}
@@ -61,7 +62,7 @@ func startSessionCluster(t *testing.T, nodes int) *sessionCluster {
 
 func (w *sessionCluster) start() *sessionNode {
 	w.t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := w.host.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -69,6 +70,7 @@ func (w *sessionCluster) start() *sessionNode {
 	id := transport.NewIdentity()
 	n := &sessionNode{table: sticky.NewTable(64<<20, time.Hour), pending: make(chan struct{}, 1), cancel: cancel}
 	n.link, err = transport.Open(transport.Options{
+		Host:     w.host,
 		Listener: listener,
 		Identity: id,
 		Cluster:  "shop",
@@ -91,7 +93,7 @@ func (w *sessionCluster) start() *sessionNode {
 		ID: id.ID, Cluster: "shop", Listen: netip.MustParseAddrPort("127.0.0.1:0"), EncryptionKeys: [][]byte{make([]byte, 32)},
 		Meta:   gossip.NodeMeta{Name: id.ID, Link: listener.Addr().String(), Boot: 1, Ready: true},
 		Stream: n.link.GossipLayer(), RemoteNodeID: func(c net.Conn) string { return c.(*transport.Conn).RemoteNode().ID },
-		OnMembersChanged: n.liveNodes.set, OnStickySessions: n.onSessions, Log: func(string, string) {},
+		OnMembersChanged: n.liveNodes.set, OnStickySessions: n.onSessions, Log: func(string, string) {}, Host: w.host,
 	})
 	if err != nil {
 		w.t.Fatal(err)
@@ -171,27 +173,23 @@ func nthSession(n int) (sticky.SessionKey, upstream.ServerID) {
 	return sticky.SessionKeyOf(binary.BigEndian.AppendUint64(nil, uint64(n))), upstream.ServerID(n%7 + 1)
 }
 
-// learn creates sessions round-robin across the nodes at the given rate. It returns the longest scheduling delay.
-func (w *sessionCluster) learn(perSecond int, lasting time.Duration) (late time.Duration) {
+// learn creates sessions round-robin across the nodes at the given rate.
+func (w *sessionCluster) learn(perSecond int, lasting time.Duration) {
 	const step = 5 * time.Millisecond
 	tick := time.NewTicker(step)
 	defer tick.Stop()
 	began := time.Now()
-	before := time.Now()
 	first := w.count
 	due := func(d time.Duration) int { return int(d.Seconds() * float64(perSecond)) }
 	for w.count < first+due(lasting) {
 		<-tick.C
 		now := time.Now()
-		late = max(late, now.Sub(before)-step)
-		before = now
 		// Create the sessions that are due, but limit the burst after a stall.
 		for end := min(first+due(min(now.Sub(began), lasting)), w.count+4*due(step)); w.count < end; w.count++ {
 			key, server := nthSession(w.count)
 			w.nodes[w.count%len(w.nodes)].table.Bind(key, server, true, time.Now().UnixNano())
 		}
 	}
-	return late
 }
 
 // countMissing counts the sessions below a number that the node does not have.
@@ -239,23 +237,22 @@ func (w *sessionCluster) dropped() (sessions uint64) {
 // TestSessionsAtRate has five nodes learn 5,000 sessions a second. When one is killed, the others have all but its most
 // recent sessions, and none were dropped.
 func TestSessionsAtRate(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	w := startSessionCluster(t, 5)
-	w.learn(5000, time.Second)
-	sure := w.count
-	// Run for one more second without a stall.
-	for try := 0; w.learn(5000, time.Second) > 100*time.Millisecond && try < 3; try++ {
-	}
-	dropped := w.dropped()
-	w.nodes[0].kill()
-	if lost := w.waitSettled(sure); lost > 0 || dropped > 0 {
-		t.Errorf("%d of %d sessions are lost a second later, %d were dropped", lost, sure, dropped)
-	}
-	t.Logf("%d of %d lost", w.waitSettled(w.count), w.count)
+	simulate(t, func(t *testing.T, s *testCluster) {
+		w := startSessionCluster(t, s.machines[1].NewProcess().Host(), 5)
+		w.learn(5000, time.Second)
+		sure := w.count
+		w.learn(5000, time.Second)
+		dropped := w.dropped()
+		w.nodes[0].kill()
+		if lost := w.waitSettled(sure); lost > 0 || dropped > 0 {
+			t.Errorf("%d of %d sessions are lost a second later, %d were dropped", lost, sure, dropped)
+		}
+		t.Logf("%d of %d lost", w.waitSettled(w.count), w.count)
+	})
 }
 
-// TestMeasureSessionsAtRate runs the same load for longer and also counts the most recent sessions. The nodes' memory
+// TestMeasureSessionsAtRate runs the same load in real time and for longer, and also counts the most recent sessions. The nodes' memory
 // is that of their tables.
 func TestMeasureSessionsAtRate(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
@@ -265,7 +262,7 @@ func TestMeasureSessionsAtRate(t *testing.T) {
 	most := int64(0)
 	for range kills {
 		before := heapInUse()
-		w := startSessionCluster(t, 5)
+		w := startSessionCluster(t, host.Host{}, 5)
 		w.learn(5000, lasting)
 		took := heapInUse() - before
 		dropped := w.dropped()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -17,7 +16,6 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
-	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/node/cluster"
@@ -40,7 +38,6 @@ func (l *testNode) hasSession(id string) bool {
 // fakeSyncNode plays another node in node 1's startup sync.
 type fakeSyncNode struct {
 	net.Listener
-	site  *testCluster
 	link  *transport.Link
 	mu    sync.Mutex
 	conns []net.Conn
@@ -53,11 +50,7 @@ func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(co
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := &fakeSyncNode{site: s}
-	i.Listener, err = net.Listen("tcp", fmt.Sprintf("%s%d:7947", s.net, number))
-	if err != nil {
-		t.Fatal(err)
-	}
+	i := &fakeSyncNode{Listener: listenTCP(t, s.machines[number], 7947)}
 	handlers := map[string]transport.Handler{rpcStartupSync: func(ctx context.Context, _ transport.RemoteNode, _ []byte) ([]byte, error) {
 		a, err := answer(ctx, i)
 		if err != nil {
@@ -68,6 +61,7 @@ func (s *testCluster) startFakeSyncNode(t *testing.T, number int, answer func(co
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.link, err = transport.Open(transport.Options{
+		Host:        s.machines[number].NewProcess().Host(),
 		Listener:    i,
 		Identity:    transport.NewIdentity(),
 		Cluster:     "test",
@@ -103,90 +97,88 @@ func (i *fakeSyncNode) closeConns() {
 
 // pushSession sends node 1 a session and returns a response that completes the sync.
 func (i *fakeSyncNode) pushSession(ctx context.Context, id string) (startupSyncResponse, error) {
-	_, err := i.link.Call(ctx, i.site.net+"1:7947", rpcPushSessions, gossip.EncodeSessions("sessions", toGossipSessions(oneSession(id))))
+	_, err := i.link.Call(ctx, subnet+"1:7947", rpcPushSessions, gossip.EncodeSessions("sessions", toGossipSessions(oneSession(id))))
 	return startupSyncResponse{stickyKeyResponse: stickyKeyResponse{Index: 1}}, err
 }
 
 func TestStartupSyncRetriesBrokenConnection(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	var requests atomic.Int32
-	s.startFakeSyncNode(t, 2, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
-		if requests.Add(1) <= 3 { // the link itself retries on an idle connection
-			i.closeConns()
-			return startupSyncResponse{}, net.ErrClosed
+	simulate(t, func(t *testing.T, s *testCluster) {
+		var requests atomic.Int32
+		s.startFakeSyncNode(t, 2, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
+			if requests.Add(1) <= 3 { // the link itself retries on an idle connection
+				i.closeConns()
+				return startupSyncResponse{}, net.ErrClosed
+			}
+			return i.pushSession(ctx, "a")
+		})
+		n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
+		if !n.hasSession("a") {
+			t.Errorf("node accepts clients without the session after %d sync requests", requests.Load())
 		}
-		return i.pushSession(ctx, "a")
 	})
-	began := time.Now()
-	n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
-	if !n.hasSession("a") && time.Since(began) < syncIdleTimeout { // the machine may be busy
-		t.Errorf("node accepts clients without the session after %d sync requests", requests.Load())
-	}
 }
 
 // The client ports stay closed while sessions keep arriving.
 func TestStartupSyncWaitsWhileSessionsArrive(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	s.startFakeSyncNode(t, 2, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
-		for began := time.Now(); time.Since(began) < syncIdleTimeout*3/2 && tick.Sleep(ctx, syncRetryInterval); {
-			if _, err := i.pushSession(ctx, "early"); err != nil {
-				return startupSyncResponse{}, err
+	simulate(t, func(t *testing.T, s *testCluster) {
+		s.startFakeSyncNode(t, 2, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
+			for began := time.Now(); time.Since(began) < syncIdleTimeout*3/2 && tick.Sleep(ctx, syncRetryInterval); {
+				if _, err := i.pushSession(ctx, "early"); err != nil {
+					return startupSyncResponse{}, err
+				}
 			}
+			return i.pushSession(ctx, "last")
+		})
+		if n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream)); !n.hasSession("last") {
+			t.Error("node accepts clients before the last session has arrived")
 		}
-		return i.pushSession(ctx, "last")
 	})
-	if n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream)); !n.hasSession("last") {
-		t.Error("node accepts clients before the last session has arrived")
-	}
 }
 
 // A node whose gossip knows no other node yet cannot tell which ones are down, so it waits for all of them. Otherwise it
 // would not ask the slower ones for the sessions that they learn next.
 func TestStartupSyncWaitsForAllWithoutGossip(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	s.startFakeSyncNode(t, 2, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
-		return i.pushSession(ctx, "fast")
+	simulate(t, func(t *testing.T, s *testCluster) {
+		s.startFakeSyncNode(t, 2, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
+			return i.pushSession(ctx, "fast")
+		})
+		s.startFakeSyncNode(t, 3, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
+			tick.Sleep(ctx, syncIdleTimeout/4)
+			return i.pushSession(ctx, "slow")
+		})
+		n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
+		if !n.hasSession("slow") {
+			t.Error("node accepts clients before the slower node has responded")
+		}
 	})
-	s.startFakeSyncNode(t, 3, func(ctx context.Context, i *fakeSyncNode) (startupSyncResponse, error) {
-		tick.Sleep(ctx, syncIdleTimeout/4)
-		return i.pushSession(ctx, "slow")
-	})
-	began := time.Now()
-	n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
-	if !n.hasSession("slow") && time.Since(began) < syncIdleTimeout { // the machine may be busy
-		t.Error("node accepts clients before the slower node has responded")
-	}
 }
 
 // A node killed before it saved its last known good state has no gossip keys until its log is open. The other nodes
 // defer its sync until then, and it waits.
 func TestStartupSyncWithSlowLog(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	nodes := s.startThreeNodes(t, stickyLearnUpstream)
-	nodes[1].stop()
-	if err := os.RemoveAll(s.dir + "/data1/state/lkg.bin"); err != nil {
-		t.Fatal(err)
-	}
-	for _, l := range []*testNode{nodes[2], nodes[3]} {
-		l.syncer.Balancer.MergeSessions("sessions", oneSession("a"))
-	}
-	n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), func(o *cluster.Options) {
-		o.RaftStoreCheckCommand = func(string) (*exec.Cmd, error) {
-			tick.Sleep(t.Context(), syncIdleTimeout*3/2)
-			return exec.Command("/bin/sh", "-c", "exit 0"), nil
+	simulate(t, func(t *testing.T, s *testCluster) {
+		nodes := s.startThreeNodes(t, stickyLearnUpstream)
+		nodes[1].stop()
+		if err := os.RemoveAll(s.dir + "/data1/state/lkg.bin"); err != nil {
+			t.Fatal(err)
+		}
+		for _, l := range []*testNode{nodes[2], nodes[3]} {
+			l.syncer.Balancer.MergeSessions("sessions", oneSession("a"))
+		}
+		n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream), func(o *cluster.Options) {
+			o.RaftStoreCheckCommand = func(string) (*exec.Cmd, error) {
+				tick.Sleep(t.Context(), syncIdleTimeout*3/2)
+				return exec.Command("/bin/sh", "-c", "exit 0"), nil
+			}
+		})
+		if !n.hasSession("a") {
+			t.Errorf("node accepts clients without the session, and sees %d other nodes", n.numAlive()-1)
 		}
 	})
-	if !n.hasSession("a") {
-		t.Errorf("node accepts clients without the session, and sees %d other nodes", n.numAlive()-1)
-	}
 }
 
 // notSyncedWarning is logged by a node that accepts clients without a startup sync.
@@ -194,84 +186,86 @@ const notSyncedWarning = "cluster: cannot fetch sticky sessions"
 
 // A node whose sync is always deferred eventually accepts clients and logs a warning.
 func TestStartupSyncDeferredForever(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	s.startFakeSyncNode(t, 2, func(context.Context, *fakeSyncNode) (startupSyncResponse, error) {
-		return startupSyncResponse{Later: true}, nil
+	simulate(t, func(t *testing.T, s *testCluster) {
+		s.startFakeSyncNode(t, 2, func(context.Context, *fakeSyncNode) (startupSyncResponse, error) {
+			return startupSyncResponse{Later: true}, nil
+		})
+		n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
+		if !strings.Contains(n.stderr.String(), notSyncedWarning) {
+			t.Error("log lacks the warning about the failed sync")
+		}
 	})
-	n := s.startNode(t, 1, s.conf(1, 2, stickyLearnUpstream))
-	if !strings.Contains(n.stderr.String(), notSyncedWarning) {
-		t.Error("log lacks the warning about the failed sync")
-	}
 }
 
 // A node warns if the other nodes are down, unless it has never known any.
 func TestStartupSyncWithOtherNodesDown(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	for i, l := range s.startThreeNodes(t, stickyLearnUpstream) {
-		l.stop()
-		if i == 1 && strings.Contains(l.stderr.String(), notSyncedWarning) {
-			t.Errorf("the first node of a new cluster misses others:\n%s", l.stderr)
+	simulate(t, func(t *testing.T, s *testCluster) {
+		for i, l := range s.startThreeNodes(t, stickyLearnUpstream) {
+			l.stop()
+			if i == 1 && strings.Contains(l.stderr.String(), notSyncedWarning) {
+				t.Errorf("the first node of a new cluster misses others:\n%s", l.stderr)
+			}
 		}
-	}
-	n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
-	if log := n.stderr.String(); !strings.Contains(log, notSyncedWarning) || !strings.Contains(log, "the other nodes are down") {
-		t.Error("log lacks the warning about the failed sync, or its cause")
-	}
+		n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
+		if log := n.stderr.String(); !strings.Contains(log, notSyncedWarning) || !strings.Contains(log, "the other nodes are down") {
+			t.Error("log lacks the warning about the failed sync, or its cause")
+		}
+	})
 }
 
 // A node that accepts clients without a sync keeps retrying. Gossip transfers sessions only once, so nothing else would
 // recover lost ones.
 func TestStartupSyncRetriesInBackground(t *testing.T) {
-	testtier.Slow(t)
 	t.Parallel()
-	s := newTestCluster(t)
-	nodes := s.startThreeNodes(t, stickyLearnUpstream)
-	nodes[1].stop()
-	nodes[3].stop()
-	other := nodes[2]
-	eventually(t, "it is alone", func() bool { return other.numAlive() == 1 })
-	other.syncer.clientPortsOpen.Store(false) // makes it respond that it is not synced
-	other.syncer.Balancer.MergeSessions("sessions", oneSession("handed over"))
-	n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
-	eventually(t, "gossip hands over", func() bool { return n.hasSession("handed over") })
-	other.syncer.Balancer.MergeSessions("sessions", oneSession("missed"))
-	other.syncer.clientPortsOpen.Store(true)
-	eventually(t, "the retry fetches the missed session", func() bool { return n.hasSession("missed") })
-	n.stderr.wait(t, "cluster: fetched sticky sessions")
+	simulate(t, func(t *testing.T, s *testCluster) {
+		nodes := s.startThreeNodes(t, stickyLearnUpstream)
+		nodes[1].stop()
+		nodes[3].stop()
+		other := nodes[2]
+		eventually(t, "it is alone", func() bool { return other.numAlive() == 1 })
+		other.syncer.clientPortsOpen.Store(false) // makes it respond that it is not synced
+		other.syncer.Balancer.MergeSessions("sessions", oneSession("handed over"))
+		n := s.startNode(t, 1, s.conf(1, 3, stickyLearnUpstream))
+		eventually(t, "gossip hands over", func() bool { return n.hasSession("handed over") })
+		other.syncer.Balancer.MergeSessions("sessions", oneSession("missed"))
+		other.syncer.clientPortsOpen.Store(true)
+		eventually(t, "the retry fetches the missed session", func() bool { return n.hasSession("missed") })
+		n.stderr.wait(t, "cluster: fetched sticky sessions")
+	})
 }
 
 // TestNewNodeFetchesHistory checks that a new node gets changes which are no longer in the log, even if its first request
 // for them fails.
 func TestNewNodeFetchesHistory(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
-	var refused atomic.Bool
-	s.beforeOpen = func(c *cluster.Cluster) {
-		c.HandleJSON("past", func(context.Context, string) (any, error) {
-			if refused.CompareAndSwap(false, true) {
-				return nil, errors.New("not yet")
-			}
-			return c.Raft().History(), nil
+	simulate(t, func(t *testing.T, s *testCluster) {
+		http := "upstream app { zone app 64k; server 127.0.0.1:1; }"
+		var refused atomic.Bool
+		s.beforeOpen = func(c *cluster.Cluster) {
+			c.HandleJSON("past", func(context.Context, string) (any, error) {
+				if refused.CompareAndSwap(false, true) {
+					return nil, errors.New("not yet")
+				}
+				return c.Raft().History(), nil
+			})
+		}
+		first := s.startNode(t, 1, s.conf(1, 1, http))
+		s.beforeOpen = nil
+		eventually(t, "a cluster", func() bool { return first.cluster.NumKnownNodes() == 1 })
+		first.cluster.Raft().MergeHistory([]state.HistoryEntry{{Index: 1, Actor: "compacted", Servers: make([]state.ServerChange, 1)}})
+		n := s.startNode(t, 2, s.conf(2, 2, http))
+		add := &state.AddServer{
+			Target: state.Target{Upstream: "app", ID: 1},
+			Server: config.ServerLine{Address: "127.0.0.1:2", ServerParams: config.DefaultServerParams()},
+		}
+		if _, err := n.cluster.Raft().Propose(t.Context(), state.Command{Change: add}); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "both changes", func() bool {
+			history := n.cluster.Raft().History()
+			return len(history) == 2 && history[0].Actor == "compacted"
 		})
-	}
-	first := s.startNode(t, 1, s.conf(1, 1, http))
-	s.beforeOpen = nil
-	eventually(t, "a cluster", func() bool { return first.cluster.NumKnownNodes() == 1 })
-	first.cluster.Raft().MergeHistory([]state.HistoryEntry{{Index: 1, Actor: "compacted", Servers: make([]state.ServerChange, 1)}})
-	n := s.startNode(t, 2, s.conf(2, 2, http))
-	add := &state.AddServer{
-		Target: state.Target{Upstream: "app", ID: 1},
-		Server: config.ServerLine{Address: "127.0.0.1:2", ServerParams: config.DefaultServerParams()},
-	}
-	if _, err := n.cluster.Raft().Propose(t.Context(), state.Command{Change: add}); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "both changes", func() bool {
-		history := n.cluster.Raft().History()
-		return len(history) == 2 && history[0].Actor == "compacted"
 	})
 }
