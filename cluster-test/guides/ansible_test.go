@@ -27,7 +27,7 @@ func TestAnsibleExample(t *testing.T) {
 		t.Fatal(err)
 	}
 	prepare := exec.Command("sh", "-ec", `cp "$0" .; apt-ftparchive packages . >Packages; ssh-keygen -q -t ed25519 -N '' -f id_ed25519`,
-		harness.PackageOf(t, ".deb"))
+		harness.DebianPackage(t))
 	prepare.Dir = dir
 	if out, err := prepare.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -15,7 +15,7 @@ import (
 // packageMachine starts a machine on which the Debian package is in /weir, not yet installed. It returns the command that installs it.
 func packageMachine(t *testing.T, name, addr string) (*network.Machine, string) {
 	t.Helper()
-	deb := harness.PackageOf(t, ".deb")
+	deb := harness.DebianPackage(t)
 	m := network.New(t, addr[:strings.LastIndexByte(addr, '.')]+".0/24").Machine(name, addr, filepath.Dir(deb))
 	return m, installCommand(deb)
 }
@@ -49,7 +49,7 @@ func TestProductionFromNginx(t *testing.T) {
 	for _, name := range []string{"nginx", "certbot", "pebble", "logrotate"} {
 		program.Require(t, name)
 	}
-	deb := harness.PackageOf(t, ".deb")
+	deb := harness.DebianPackage(t)
 	net := network.New(t, "10.88.3.0/24")
 	install := installCommand(deb)
 	m := net.Machine("web", "10.88.3.1", filepath.Dir(deb))

@@ -97,7 +97,7 @@ func startNodejsMachines(t *testing.T) *docRunner {
 	program.Require(t, "node")
 	program.Require(t, "sshd")
 	dir := t.TempDir()
-	deb := harness.PackageOf(t, ".deb")
+	deb := harness.DebianPackage(t)
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(dir, "id_ed25519")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

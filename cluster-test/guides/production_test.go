@@ -210,7 +210,7 @@ func startThreeMachines(t *testing.T) *docRunner {
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(dir, "id_ed25519")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	deb := harness.PackageOf(t, ".deb")
+	deb := harness.DebianPackage(t)
 	if err := os.Link(deb, filepath.Join(dir, filepath.Base(deb))); err != nil {
 		t.Fatal(err)
 	}

@@ -101,7 +101,7 @@ func makeSyncedDir(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	deb := harness.PackageOf(t, ".deb")
+	deb := harness.DebianPackage(t)
 	packages := filepath.Join(dir, "bin", "packages")
 	if err := os.MkdirAll(packages, 0o755); err != nil {
 		t.Fatal(err)

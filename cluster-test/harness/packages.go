@@ -19,13 +19,23 @@ const PackageVersion = "1.2~3"
 // PackageOf returns the current package file with the given suffix. The packages are built once for all tests of a process.
 func PackageOf(t *testing.T, suffix string) string {
 	t.Helper()
-	weir := testbuild.OptimizedWeir(t)
-	dir := testbuild.Once(t, "packages", func(output string) {
-		if err := MakePackages(t, RepoRoot, output, "-version", PackageVersion, "-program", weir); err != nil {
+	return OnlyFile(t, buildPackagesOnce(t, "packages"), suffix)
+}
+
+// DebianPackage returns the current Debian package. It is much faster than PackageOf, because it builds nothing else.
+func DebianPackage(t *testing.T) string {
+	t.Helper()
+	return OnlyFile(t, buildPackagesOnce(t, "deb", "-kind", "deb"), ".deb")
+}
+
+func buildPackagesOnce(t *testing.T, name string, flags ...string) (dir string) {
+	t.Helper()
+	flags = append(flags, "-version", PackageVersion, "-program", testbuild.OptimizedWeir(t))
+	return testbuild.Once(t, name, func(output string) {
+		if err := MakePackages(t, RepoRoot, output, flags...); err != nil {
 			t.Fatal(err)
 		}
 	})
-	return OnlyFile(t, dir, suffix)
 }
 
 // OnlyFile returns the one file in dir whose name has the given suffix.
