@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // Encoded quotients have the same order and equality as the fractions.
@@ -47,6 +48,7 @@ func (w *poolFixture) swapPool(next *Pool) {
 
 // A pool that caches loads picks the same peers as one that recomputes them every time.
 func TestLoadCacheMatchesRecomputation(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for nth, m := range []config.BalancingMethod{
 		{}, {Kind: config.LeastConn}, {Kind: config.LeastTime, Time: config.LeastTimeHeader}, {Kind: config.LeastTime, Time: config.LeastTimeLastByte},

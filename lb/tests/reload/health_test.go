@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/testing/fixture"
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/upstream"
 )
@@ -34,6 +35,7 @@ const checkedConfig = `events {}
 		server { listen 127.0.0.1:8081; proxy_pass app; health_check match=ok %[3]s CHECK; } }`
 
 func TestUnrelatedEditChangesNoHealth(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	for _, mode := range []string{"", "mandatory", "mandatory persistent"} {
 		t.Run(mode, func(t *testing.T) {
