@@ -140,6 +140,7 @@ func (e *endpoint) Write(p []byte) (n int, err error) {
 			err = cmp.Or[error](e.err, syscall.EPIPE)
 		default:
 			n, err = e.unsent.Write(p)
+			e.process.machine.BytesSent.Add(int64(n))
 			e.send()
 		}
 		return true

@@ -25,8 +25,11 @@ const (
 func (p *Process) Dial(ctx context.Context, options net.Dialer, network, address string) (net.Conn, error) {
 	ctx, stop := p.untilKilled(ctx)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(options.Timeout, connectTimeout))
-	defer cancel()
+	if options.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, options.Timeout)
+		defer cancel()
+	}
 	conn, err := p.dial(ctx, &options, network, address)
 	if err != nil {
 		time.Sleep(latency()) // a loop of failures must not stop the clock

@@ -3,6 +3,7 @@ package simhost
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -38,8 +39,12 @@ type Fault struct {
 	Path     string   // a prefix of the file or program
 
 	Err   error
-	Hang  bool // a packet is dropped, and any other call waits for the repair
-	Delay time.Duration
+	Hang  bool          // a packet is dropped, and any other call waits for the repair
+	Delay time.Duration // a write to a stream joins the data that is still under way, and arrives with it
+
+	// These fields affect only UDP.
+	Loss           float64       // the share of the packets that are dropped
+	DuplicateAfter time.Duration // each packet arrives again that much later
 }
 
 // call describes one call or packet.
@@ -67,13 +72,19 @@ func (f *Fault) affects(c call) bool {
 
 // effect is the sum of the faults that affect a call.
 type effect struct {
-	err   error
-	hangs bool
-	delay time.Duration
+	err            error
+	hangs          bool
+	delay          time.Duration
+	duplicateAfter time.Duration
 }
 
 func (e effect) and(other effect) effect {
-	return effect{err: cmp.Or(e.err, other.err), hangs: e.hangs || other.hangs, delay: e.delay + other.delay}
+	return effect{
+		err:            cmp.Or(e.err, other.err),
+		hangs:          e.hangs || other.hangs,
+		delay:          e.delay + other.delay,
+		duplicateAfter: max(e.duplicateAfter, other.duplicateAfter),
+	}
 }
 
 func (e effect) passes() bool { return e.err == nil && !e.hangs }
@@ -104,7 +115,8 @@ func (l *faultList) effectOn(c call) (sum effect) {
 	defer l.mu.Unlock()
 	for _, f := range l.active {
 		if f.affects(c) {
-			sum = sum.and(effect{err: f.Err, hangs: f.Hang, delay: f.Delay})
+			isLost := c.kind&Traffic != 0 && c.protocol == "udp" && rand.Float64() < f.Loss
+			sum = sum.and(effect{err: f.Err, hangs: f.Hang || isLost, delay: f.Delay, duplicateAfter: f.DuplicateAfter})
 		}
 	}
 	return sum

@@ -1,7 +1,7 @@
 package simhost
 
 import (
-	"errors"
+	"cmp"
 	"net"
 	"net/netip"
 	"os"
@@ -88,7 +88,11 @@ func (l *listener) bindUnix(path string) error {
 	defer m.network.mu.Unlock()
 	m.unixListeners[inode] = l
 	l.addr = &net.UnixAddr{Net: "unix", Name: path}
-	l.unbind = func() { delete(m.unixListeners, inode) }
+	l.unbind = func() {
+		if m.unixListeners[inode] == l { // the inode of a removed file is reused
+			delete(m.unixListeners, inode)
+		}
+	}
 	l.process.adopt(l)
 	return nil
 }
@@ -125,7 +129,7 @@ func (l *listener) Accept() (accepted net.Conn, err error) {
 		}
 		return true
 	})
-	return accepted, errors.Join(expired, err)
+	return accepted, opError("accept", l.addr, nil, cmp.Or(expired, err))
 }
 
 // Addr implements net.Listener.

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/weir-lb/weir/internal/testing/simlan"
@@ -21,6 +22,8 @@ type Machine struct {
 	Addr netip.Addr
 	// NameServer is the address and port that the system's resolver asks. Set it before a process resolves a name.
 	NameServer string
+	// BytesSent counts what the processes have written to sockets, whether or not it has arrived.
+	BytesSent atomic.Int64
 
 	network *Network
 	nic     *simlan.NIC

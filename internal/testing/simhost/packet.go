@@ -51,6 +51,7 @@ func (p *Process) bindUDP(local, remote netip.AddrPort) (*packetConn, error) {
 
 // WriteToUDPAddrPort is like that of *net.UDPConn.
 func (c *packetConn) WriteToUDPAddrPort(data []byte, addr netip.AddrPort) (int, error) {
+	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port()) // a net.IP often has 16 bytes
 	from := c.process.machine
 	to := from.network.destination(from, addr.Addr())
 	path := pathEffect(from, to, "udp", addr.Port())
@@ -62,9 +63,15 @@ func (c *packetConn) WriteToUDPAddrPort(data []byte, addr netip.AddrPort) (int, 
 	if path.err != nil {
 		return 0, opError("write", c.LocalAddr(), net.UDPAddrFromAddrPort(addr), path.err)
 	}
-	if !path.hangs {
-		data = bytes.Clone(data)
-		time.AfterFunc(latency()+path.delay, func() { c.deliver(data, to, addr) })
+	from.BytesSent.Add(int64(len(data)))
+	if path.hangs {
+		return len(data), nil
+	}
+	data = bytes.Clone(data)
+	deliver := func() { c.deliver(data, to, addr) }
+	time.AfterFunc(latency()+path.delay, deliver)
+	if path.duplicateAfter > 0 {
+		time.AfterFunc(latency()+path.delay+path.duplicateAfter, deliver)
 	}
 	return len(data), nil
 }
