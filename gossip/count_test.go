@@ -42,7 +42,7 @@ func TestCountAcksAreBatched(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		const messages = 200
 		var received, reads atomic.Int64
-		s := &simulation{t: t, net: newNetwork(1), nodes: make([]*simNode, 2)}
+		s := newSimulation(t, 2)
 		defer s.closeAll()
 		s.change = func(o *Options) {
 			o.Stream = countingStream{o.Stream, &reads}

@@ -33,7 +33,7 @@ func TestDelayMeter(t *testing.T) {
 // TestCountsCarryTheirDelay checks that counts which wait for a connection, or for a paused receiver, arrive with their delay.
 func TestCountsCarryTheirDelay(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 2, 1, func(s *simulation) {
+		simulate(t, 2, func(s *simulation) {
 			delays := make(chan time.Duration) // the receiver is paused until the test reads
 			s.change = func(o *Options) {
 				o.OnRateLimitCounts = func(_ string, _ []RateLimitCount, delay time.Duration) { delays <- delay }
@@ -56,10 +56,10 @@ func TestCountsCarryTheirDelay(t *testing.T) {
 			s.sleep(3 * time.Second)
 			expect("on time", 0, 0)
 			expect("behind a paused receiver", 2900*time.Millisecond, 3*time.Second)
-			s.net.partition(func(i int) int { return i })
+			heal := s.partition(1)
 			send()
 			s.sleep(600 * time.Millisecond)
-			s.net.partition(func(int) int { return 0 })
+			heal()
 			expect("after a partition", 500*time.Millisecond, rateLimitCountTTL)
 		})
 	})

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 )
 
 // seedMessages returns one message of each kind, as the fuzzing corpus.
@@ -121,15 +123,12 @@ func FuzzFrames(f *testing.F) {
 	for what, body := range seedMessages() {
 		f.Add(what, body)
 	}
-	n := newNetwork(1)
-	h := n.connect(0)
 	g, err := Open(Options{
 		ID:             idOf(0),
 		Cluster:        "shop",
 		EncryptionKeys: [][]byte{keyOf(1)},
 		Meta:           NodeMeta{Boot: 1},
-		Stream:         h,
-		Transport:      h,
+		Transport:      new(memberlist.MockNetwork).NewTransport("node0"),
 		Log:            func(string, string) {},
 	})
 	if err != nil {

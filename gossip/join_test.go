@@ -14,10 +14,10 @@ import (
 func TestNoOtherNodeIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &simulation{t: t, net: newNetwork(1), nodes: make([]*simNode, 1)}
+		s := newSimulation(t, 1)
 		defer s.closeAll()
 		n := s.startNode(0, 1)
-		go n.JoinLoop(t.Context(), func() []string { return []string{n.host.addr.String(), "10.9.9.9:7946"} })
+		go n.JoinLoop(t.Context(), func() []string { return []string{n.addr, "10.9.9.9:7946"} })
 		s.sleep(4 * time.Second)
 		if lines := n.linesWith(""); len(lines) != 0 {
 			t.Errorf("%q", lines)

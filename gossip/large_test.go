@@ -16,7 +16,7 @@ import (
 func TestLargeCluster(t *testing.T) {
 	testtier.Slow(t)
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 50, 50, func(s *simulation) {
+		simulate(t, 50, func(s *simulation) {
 			// Unchanged reports cause no traffic, and the nodes still confirm that they are in sync.
 			before := s.bytesSent()
 			s.sleep(20 * time.Second)
@@ -28,9 +28,9 @@ func TestLargeCluster(t *testing.T) {
 			checkBurstCost(t, "1,000 health updates of all", took, perNode)
 			took, perNode = s.publishBurst(1000, 1)
 			checkBurstCost(t, "1,000 health updates of one", took, perNode)
-			s.net.setLoss(0.2)
+			repair := s.losePackets(0.2)
 			s.measureLatencies(10).checkP90(t, "one health update, 20 % lost", 600*time.Millisecond, 5*time.Second)
-			s.net.setLoss(0)
+			repair()
 			s.nodes[7].Close()
 			died := time.Now()
 			s.await("the dead node is missed", 8*time.Second, func(n *simNode) bool { return n.i == 7 || n.seesAlive(49) })
@@ -48,8 +48,8 @@ func TestJoinStorm(t *testing.T) {
 	}{{0, 5 * time.Second}, {0.2, 15 * time.Second}} {
 		t.Run(fmt.Sprintf("%.0f %% lost", 100*c.loss), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T) {
-				s := &simulation{t: t, net: newNetwork(3), nodes: make([]*simNode, 50)}
-				s.net.setLoss(c.loss)
+				s := newSimulation(t, 50)
+				s.losePackets(c.loss)
 				for i := range s.nodes {
 					s.startNode(i, 1)
 				}
@@ -71,7 +71,8 @@ func TestJoinStorm(t *testing.T) {
 func TestGrowingClusterReplacesDetector(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
 		const size = LargeClusterThreshold + 2
-		s := &simulation{t: t, net: newNetwork(4), nodes: make([]*simNode, size), change: func(o *Options) { o.LargeCluster = false }}
+		s := newSimulation(t, size)
+		s.change = func(o *Options) { o.LargeCluster = false }
 		defer s.closeAll()
 		for i := range size {
 			n := s.startNode(i, 1)
@@ -118,7 +119,7 @@ func TestPacerAllowsBurstThenPaces(t *testing.T) {
 // During congestion, a node probes less. That must not look like a partition, which would release the virtual IPs.
 func TestStormSlowsProbesWithoutIsolation(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 40, 5, func(s *simulation) {
+		simulate(t, 40, func(s *simulation) {
 			n := s.nodes[0]
 			s.sleep(stormWindow)
 			for range 2 * stormChanges {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-lb/weir/internal/testing/simhost"
 )
 
 // seesMeta reports whether the node knows metadata of member i that satisfies ok.
@@ -22,7 +24,7 @@ func (n *simNode) seesMeta(i int, ok func(Member) bool) bool {
 // memberlist's queue can then drop one of the two broadcasts.
 func TestConcurrentMetaUpdates(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 2, 1, func(s *simulation) {
+		simulate(t, 2, func(s *simulation) {
 			s.nodes[1].Close()
 			s.sleep(50 * time.Millisecond) // so that the two nodes do not gossip at the same instants
 			if _, err := s.startNode(1, 2).Join(t.Context(), []string{s.nodes[0].addr}); err != nil {
@@ -54,12 +56,11 @@ func TestConcurrentMetaUpdates(t *testing.T) {
 // connections take longer than the broadcast.
 func TestCleanStopWithoutPackets(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 3, 1, func(s *simulation) {
-			s.net.mu.Lock()
-			s.net.udp = false
-			s.net.mu.Unlock()
+		simulate(t, 3, func(s *simulation) {
+			s.losePackets(1)
 			stopping := s.nodes[2]
-			stopping.host.dialDelay.Store(int64(800 * time.Millisecond))
+			repair := s.machines[2].Inject(simhost.Fault{Calls: simhost.Send, Port: simGossipPort, Delay: 800 * time.Millisecond})
+			time.AfterFunc(400*time.Millisecond, repair) // only the handshakes are slow
 			m := *stopping.localMeta.Load()
 			m.Restarting = true
 			stopping.SetMeta(m, time.Second)

@@ -26,14 +26,14 @@ func (s *simulation) awaitDraining(i int) {
 // TestLostMetaUpdateIsRepaired loses the broadcast and the TCP exchanges of an update, in an outage too short to cause a suspicion.
 func TestLostMetaUpdateIsRepaired(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 3, 1, func(s *simulation) {
+		simulate(t, 3, func(s *simulation) {
 			s.sleep(5 * time.Second)
 			for round := range 10 {
 				n := s.nodes[2]
-				s.net.partition(func(i int) int { return i / 2 })
+				heal := s.partition(2)
 				n.SetMeta(n.drainingMeta(), 0)
 				s.sleep(210 * time.Millisecond)
-				s.net.partition(func(int) int { return 0 })
+				heal()
 				s.awaitDraining(2)
 
 				m := n.drainingMeta()
@@ -48,7 +48,7 @@ func TestLostMetaUpdateIsRepaired(t *testing.T) {
 // TestDroppedMetaUpdateIsRepeated covers an update that memberlist drops because it is refuting a suspicion at that moment.
 func TestDroppedMetaUpdateIsRepeated(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 3, 1, func(s *simulation) {
+		simulate(t, 3, func(s *simulation) {
 			s.nodes[2].localMeta.Store(new(s.nodes[2].drainingMeta()))
 			s.awaitDraining(2)
 		})
@@ -66,7 +66,7 @@ func TestAckOfOlderVersionHasNoMetaHash(t *testing.T) {
 
 func TestDeliveredMetaUpdateCausesNoRepair(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 3, 1, func(s *simulation) {
+		simulate(t, 3, func(s *simulation) {
 			s.nodes[2].SetMeta(s.nodes[2].drainingMeta(), 0)
 			s.sleep(5 * time.Second)
 			since := time.Now().UnixNano()

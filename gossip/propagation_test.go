@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
@@ -37,7 +38,7 @@ func (w *propagationTracker) observe(node int, list []HealthReport) {
 func (s *simulation) measurePropagation() time.Duration {
 	s.key++
 	w := &propagationTracker{key: s.key, left: map[int]bool{}, done: make(chan time.Time, 1)}
-	writer := s.net.random(len(s.nodes))
+	writer := rand.IntN(len(s.nodes))
 	for i := range s.nodes {
 		if i != writer {
 			w.left[i] = true
@@ -63,7 +64,7 @@ type latencies []time.Duration
 func (s *simulation) measureLatencies(trials int) (took latencies) {
 	for range trials {
 		took = append(took, s.measurePropagation())
-		s.sleep(time.Duration(s.net.random(400)) * time.Millisecond)
+		s.sleep(time.Duration(rand.IntN(400)) * time.Millisecond)
 	}
 	slices.Sort(took)
 	return took
@@ -131,15 +132,15 @@ func TestSmallClusters(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T) {
-				simulate(t, nodes, uint64(nodes), func(s *simulation) {
+				simulate(t, nodes, func(s *simulation) {
 					s.measureLatencies(100).checkP99(t, "one health update", 100*time.Millisecond, 200*time.Millisecond)
 					took, perNode := s.publishBurst(1000, 1)
 					checkBurstCost(t, "1,000 health updates of one", took, perNode)
 					took, perNode = s.publishBurst(1000/nodes*nodes, nodes)
 					checkBurstCost(t, "1,000 health updates of all", took, perNode)
-					s.net.setLoss(0.2)
+					repair := s.losePackets(0.2)
 					s.measureLatencies(100).checkP90(t, "one health update, 20 % lost", 600*time.Millisecond, 5*time.Second)
-					s.net.setLoss(0)
+					repair()
 					s.sleep(10 * time.Second)
 					s.nodes[1].Close()
 					died := time.Now()
@@ -154,7 +155,7 @@ func TestSmallClusters(t *testing.T) {
 // TestBeyondMesh repeats the checks with more nodes than maxFullMeshNodes.
 func TestBeyondMesh(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, maxFullMeshNodes+2, 18, func(s *simulation) {
+		simulate(t, maxFullMeshNodes+2, func(s *simulation) {
 			s.measureLatencies(5).checkP99(t, "one health update", 400*time.Millisecond, 1500*time.Millisecond)
 			took, perNode := s.publishBurst(900, maxFullMeshNodes+2)
 			checkBurstCost(t, "900 health updates of all", took, perNode)
@@ -166,7 +167,7 @@ func TestBeyondMesh(t *testing.T) {
 func TestMeasurePropagation(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
 	const trials, storms = 200, 10
-	simulate(t, 50, 51, func(s *simulation) {
+	simulate(t, 50, func(s *simulation) {
 		v := s.measureLatencies(trials)
 		v.checkP99(t, "one health update", 400*time.Millisecond, 1500*time.Millisecond)
 		var took time.Duration
@@ -177,7 +178,7 @@ func TestMeasurePropagation(t *testing.T) {
 			perNode = max(perNode, bytes)
 		}
 		checkBurstCost(t, "1,000 health updates of all", took, perNode)
-		s.net.setLoss(0.2)
+		s.losePackets(0.2)
 		lossy := s.measureLatencies(trials)
 		lossy.checkP99(t, "one health update, 20 % lost", 600*time.Millisecond, 2500*time.Millisecond)
 		record := func(what string, v latencies) {

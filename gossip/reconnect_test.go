@@ -20,16 +20,16 @@ func TestReconnectAfterPartition(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T) {
-				simulate(t, 3, 1, func(s *simulation) {
-					s.net.mu.Lock()
-					s.net.udp = c.udp
-					s.net.mu.Unlock()
-					s.net.partition(func(i int) int { return i / 2 })
+				simulate(t, 3, func(s *simulation) {
+					if !c.udp {
+						s.losePackets(1)
+					}
+					heal := s.partition(2)
 					s.sleep(c.partition)
 					if !s.nodes[2].seesAlive(1) {
 						t.Fatal("the partition was not detected")
 					}
-					s.net.partition(func(int) int { return 0 })
+					heal()
 					s.await("all members are alive", c.limit, func(n *simNode) bool { return n.seesAlive(3) })
 				})
 			})
@@ -40,16 +40,16 @@ func TestReconnectAfterPartition(t *testing.T) {
 // TestReconnectAfterRestarts checks that nodes which were both restarted during a partition find each other when it heals.
 func TestReconnectAfterRestarts(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 2, 1, func(s *simulation) {
+		simulate(t, 2, func(s *simulation) {
 			expected := map[string]string{idOf(0): s.nodes[0].addr, idOf(1): s.nodes[1].addr}
 			s.change = func(o *Options) { o.ExpectedMembers = func() map[string]string { return expected } }
 			for i, n := range s.nodes {
 				n.Close()
 				s.startNode(i, 2)
 			}
-			s.net.partition(func(i int) int { return i })
+			heal := s.partition(1)
 			s.sleep(time.Minute)
-			s.net.partition(func(int) int { return 0 })
+			heal()
 			s.await("both members are alive", time.Second, func(n *simNode) bool { return n.seesAlive(2) })
 		})
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/weir-lb/weir/internal/testing/loopback"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 )
 
 // checkRejected checks that a rejection was counted and logged exactly once, and that the node's view is unchanged.
@@ -213,16 +214,16 @@ func TestBadStreams(t *testing.T) {
 // A node that claims a live member's ID, or is not admitted, is rejected. Records forged for other nodes are ignored.
 func TestImpostors(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 3, 1, func(s *simulation) {
+		simulate(t, 3, func(s *simulation) {
 			target := s.nodes[0]
-			duplicate := s.startNodeAt(1, 7, 1) // node 1's ID at another address
+			duplicate := s.startNodeAt(1, s.network.AddMachine(), 1) // node 1's ID at another address
 			defer duplicate.Close()
-			_, _ = duplicate.Join(t.Context(), []string{target.host.addr.String()})
+			_, _ = duplicate.Join(t.Context(), []string{target.addr})
 			s.sleep(time.Second)
 			if n := len(target.linesWith("duplicate node ID: node " + idOf(1))); n != 1 || target.Stats().UnknownSender == 0 {
 				t.Errorf("%d lines:\n%s", n, strings.Join(target.linesWith(""), "\n"))
 			}
-			if m := target.Members()[1]; m.Addr != s.nodes[1].host.addr.String() || !m.Alive {
+			if m := target.Members()[1]; m.Addr != s.nodes[1].addr || !m.Alive {
 				t.Errorf("node 1 is now %+v", m)
 			}
 			before := target.Stats().UnknownSender
@@ -273,18 +274,15 @@ func TestAdmit(t *testing.T) {
 // Replaying recorded packets has no effect.
 func TestReplay(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 2, 1, func(s *simulation) {
+		simulate(t, 2, func(s *simulation) {
 			a, b := s.nodes[0], s.nodes[1]
-			b.host.record(true)
+			const replayDelay = time.Second + 2*maxRetransmitAge
+			stopRecording := s.machines[1].Inject(simhost.Fault{Calls: simhost.Receive, DuplicateAfter: replayDelay})
 			a.PublishReport(HealthReport{PeerKey: 1, Status: 3})
 			s.sleep(time.Second)
-			b.host.record(false)
+			stopRecording()
 			a.PublishReport(HealthReport{PeerKey: 1, Status: 1})
-			s.sleep(2 * maxRetransmitAge)
-			if n := b.host.replay(); n == 0 {
-				t.Fatal("nothing was recorded")
-			}
-			s.sleep(time.Second)
+			s.sleep(replayDelay + time.Second)
 			if !b.hasReport(idOf(0), 1, 1) || b.Stats().ReplayedRecords == 0 || len(b.linesWith("replayed packets")) != 1 {
 				t.Errorf("%+v %+v\n%s", b.reports, b.Stats(), strings.Join(b.linesWith(""), "\n"))
 			}

@@ -5,13 +5,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/memberlist"
 )
 
 // startJoinLoops runs JoinLoop on all nodes until the scenario ends.
 func (s *simulation) startJoinLoops() {
 	var all []string
 	for _, n := range s.nodes {
-		all = append(all, n.host.addr.String())
+		all = append(all, n.addr)
 	}
 	for _, n := range s.nodes {
 		go n.JoinLoop(s.t.Context(), func() []string { return all })
@@ -31,11 +33,11 @@ func TestPartition(t *testing.T) {
 	for _, lasting := range []time.Duration{25 * time.Second, 10 * time.Minute} {
 		t.Run(lasting.String(), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T) {
-				simulate(t, 5, 1, func(s *simulation) {
+				simulate(t, 5, func(s *simulation) {
 					s.startJoinLoops()
 					s.nodes[0].PublishReport(HealthReport{PeerKey: 1, Status: 1})
 					s.sleep(time.Second)
-					s.net.partition(func(i int) int { return i / 3 })
+					heal := s.partition(3)
 					s.sleep(lasting)
 					for _, n := range s.nodes {
 						if alive := []int{3, 3, 3, 2, 2}[n.i]; !n.seesAlive(alive) {
@@ -48,7 +50,7 @@ func TestPartition(t *testing.T) {
 					if s.nodes[4].hasReport(idOf(0), 1, 3) || !s.nodes[1].hasReport(idOf(0), 1, 3) || !s.nodes[3].hasReport(idOf(4), 2, 3) {
 						t.Error("reports do not propagate exactly within each partition")
 					}
-					s.net.partition(func(int) int { return 0 })
+					heal()
 					s.await("everyone is back", time.Minute, func(n *simNode) bool { return n.seesAlive(5) })
 					s.await("everyone knows all", 3*time.Second, func(n *simNode) bool {
 						return (n.i == 0 || n.hasReport(idOf(0), 1, 3)) && (n.i == 4 || n.hasReport(idOf(4), 2, 3))
@@ -65,14 +67,14 @@ func TestRestart(t *testing.T) {
 	for _, away := range []time.Duration{0, time.Minute} {
 		t.Run(away.String(), func(t *testing.T) {
 			inFakeTime(t, func(t *testing.T) {
-				simulate(t, 3, 1, func(s *simulation) {
+				simulate(t, 3, func(s *simulation) {
 					s.nodes[1].PublishReport(HealthReport{PeerKey: 1, Status: 3})
 					s.nodes[1].PublishReport(HealthReport{PeerKey: 2, Status: 3})
 					s.sleep(time.Second)
 					s.nodes[1].Close()
 					s.sleep(away)
 					n := s.startNode(1, 2)
-					if _, err := n.Join(t.Context(), []string{s.nodes[0].host.addr.String()}); err != nil {
+					if _, err := n.Join(t.Context(), []string{s.nodes[0].addr}); err != nil {
 						t.Fatal(err)
 					}
 					n.PublishReport(HealthReport{PeerKey: 1, Status: 1})
@@ -98,7 +100,7 @@ func TestRestart(t *testing.T) {
 // A rolled-back data directory shows in the boot number, and the node's records are still accepted.
 func TestRolledBack(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 2, 1, func(s *simulation) {
+		simulate(t, 2, func(s *simulation) {
 			s.nodes[1].Close()
 			n := s.startNode(1, 7)
 			join := func() {
@@ -122,8 +124,8 @@ func TestRolledBack(t *testing.T) {
 // With only TCP, all nodes stay members and get all records, somewhat later. The problem is logged once.
 func TestUDPBlocked(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 5, 1, func(s *simulation) {
-			s.net.setLoss(1)
+		simulate(t, 5, func(s *simulation) {
+			s.losePackets(1)
 			s.sleep(20 * time.Second)
 			v := s.measureLatencies(20)
 			v.checkP99(t, "one health update by streams", 300*time.Millisecond, 3*time.Second)
@@ -139,7 +141,7 @@ func TestUDPBlocked(t *testing.T) {
 // No member is lost while keys rotate node by node. Afterwards the old key is rejected.
 func TestKeyRotation(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 5, 1, func(s *simulation) {
+		simulate(t, 5, func(s *simulation) {
 			steps := []func(*simNode) error{
 				func(n *simNode) error { return n.InstallKey(keyOf(2)) },
 				func(n *simNode) error { return n.UseKey(keyOf(2)) },
@@ -159,7 +161,7 @@ func TestKeyRotation(t *testing.T) {
 					t.Errorf("node %d: %+v", n.i, n.Stats())
 				}
 			}
-			late := s.startNodeAt(9, 9, 1) // it still has the first key
+			late := s.startNodeAt(9, s.network.AddMachine(), 1) // it still has the first key
 			defer late.Close()
 			for range 3 {
 				if _, err := late.Join(t.Context(), []string{s.nodes[0].addr}); err == nil {
@@ -181,10 +183,10 @@ func TestKeyRotation(t *testing.T) {
 // bounded.
 func TestSessionsForDeadMember(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		simulate(t, 3, 1, func(s *simulation) {
+		simulate(t, 3, func(s *simulation) {
 			a := s.nodes[0]
 			to := []string{idOf(1), idOf(2)}
-			s.net.partition(func(i int) int { return i })
+			heal := s.partition(1)
 			if err := a.SendSessions(to, "cart", []StickySession{{Server: 1}}); err != nil {
 				t.Fatal(err)
 			}
@@ -202,7 +204,7 @@ func TestSessionsForDeadMember(t *testing.T) {
 			s.nodes[1].Close()
 			s.nodes[2].Close()
 			s.sleep(20 * time.Second)
-			s.net.partition(func(int) int { return 0 })
+			heal()
 			n := s.startNode(1, 2)
 			if _, err := n.Join(t.Context(), []string{a.addr}); err != nil {
 				t.Fatal(err)
@@ -230,7 +232,7 @@ func TestSessionsForDeadMember(t *testing.T) {
 // A slow callback blocks nothing else, and eventually gets the latest state.
 func TestSlowCallback(t *testing.T) {
 	inFakeTime(t, func(t *testing.T) {
-		s := &simulation{t: t, net: newNetwork(1), nodes: make([]*simNode, 2)}
+		s := newSimulation(t, 2)
 		defer s.closeAll()
 		var mu sync.Mutex
 		calls := 0
@@ -287,7 +289,7 @@ func TestInvalidOptions(t *testing.T) {
 		"Meta.Boot":         func(o *Options) { o.Meta.Boot = 0 },
 		"Log is nil":        func(o *Options) { o.Log = nil },
 	} {
-		h := newNetwork(1).connect(0)
+		h := new(memberlist.MockNetwork).NewTransport("node0")
 		o := Options{ID: idOf(0), Cluster: "shop", EncryptionKeys: [][]byte{keyOf(1)}, Meta: NodeMeta{Boot: 1}, Transport: h, Log: func(string, string) {}}
 		invalidate(&o)
 		if _, err := Open(o); err == nil || !strings.Contains(err.Error(), words) {

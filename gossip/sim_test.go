@@ -5,255 +5,42 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/memberlist"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 )
-
-// network is a simulated in-process network: packets with bounded queues, delay and loss, streams with delay, and
-// partitions. It works in synctest fake time. memberlist's mock network is unsuitable because its queues are
-// unbuffered, so two nodes can deadlock.
-type network struct {
-	mu    sync.Mutex
-	hosts map[string]*simHost // by membership address, which streams also use
-	rng   *rand.Rand
-	loss  float64 // packet loss ratio
-	udp   bool    // whether packets are delivered
-}
-
-// simHost is one node's attachment to the network.
-type simHost struct {
-	net           *network
-	addr          *net.UDPAddr
-	group         int // hosts in different groups cannot reach each other
-	down          bool
-	packets       chan *memberlist.Packet
-	memberStreams chan net.Conn // memberlist's streams
-	streams       chan net.Conn // StreamLayer connections
-	conns         map[*simConn]bool
-	closed        chan struct{}
-	sent          atomic.Int64 // bytes
-	dialDelay     atomic.Int64 // extra nanoseconds for each connection that the host opens
-
-	recording bool // whether incoming packets are recorded
-	recorded  []*memberlist.Packet
-}
-
-// record starts or stops recording incoming packets.
-func (h *simHost) record(on bool) {
-	h.net.mu.Lock()
-	defer h.net.mu.Unlock()
-	h.recording = on
-}
-
-// replay delivers the recorded packets again and returns their number.
-func (h *simHost) replay() int {
-	for _, p := range h.recorded {
-		h.packets <- p
-	}
-	return len(h.recorded)
-}
 
 const (
-	simDelay = 500 * time.Microsecond // plus up to twice as much jitter
-	simQueue = 1024
+	simGossipPort = 7946
+	simStreamPort = 7947
+	simDelay      = 800 * time.Microsecond // on top of simhost's own latency
 )
 
-func newNetwork(seed uint64) *network {
-	return &network{hosts: map[string]*simHost{}, rng: rand.New(rand.NewPCG(seed, 1)), udp: true}
+// simStream is the StreamLayer of a simulated process.
+type simStream struct {
+	net.Listener
+	process *simhost.Process
 }
 
-// connect creates the host of the i-th node, replacing any previous one.
-func (n *network) connect(i int) *simHost {
-	h := &simHost{
-		net: n, addr: &net.UDPAddr{IP: net.IPv4(10, 0, byte(i>>8), byte(i)), Port: 7946},
-		packets: make(chan *memberlist.Packet, simQueue), memberStreams: make(chan net.Conn, simQueue), streams: make(chan net.Conn, simQueue),
-		conns: map[*simConn]bool{}, closed: make(chan struct{}),
-	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.hosts[h.addr.String()] = h
-	return h
+func (s simStream) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return s.process.Host().Dial(ctx, "tcp", addr)
 }
 
-// partition splits the nodes into isolated groups. A single group heals the network.
-func (n *network) partition(groupOf func(i int) int) {
-	n.mu.Lock()
-	for _, h := range n.hosts {
-		h.group = groupOf(int(h.addr.IP.To4()[2])<<8 | int(h.addr.IP.To4()[3]))
-	}
-	var broken []*simConn
-	for _, h := range n.hosts {
-		for c := range h.conns {
-			if c.from.group != c.to.group {
-				broken = append(broken, c)
-			}
-		}
-	}
-	n.mu.Unlock()
-	for _, c := range broken {
-		c.Close()
-	}
-}
-
-// setLoss sets the packet loss ratio.
-func (n *network) setLoss(share float64) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.loss = share
-}
-
-// random returns a random number in [0, below).
-func (n *network) random(below int) int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.rng.IntN(below)
-}
-
-// reach returns the host at addr, if from can currently reach it.
-func (n *network) reach(from *simHost, addr string) *simHost {
-	to := n.hosts[addr]
-	if to == nil || to.down || from.down || to.group != from.group {
-		return nil
-	}
-	return to
-}
-
-// WriteToAddress implements memberlist.NodeAwareTransport.
-func (h *simHost) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	n := h.net
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	h.sent.Add(int64(len(b)))
-	to := n.reach(h, a.Addr)
-	if to == nil || !n.udp || n.rng.Float64() < n.loss {
-		return time.Now(), nil
-	}
-	p := append([]byte(nil), b...)
-	if to.recording {
-		to.recorded = append(to.recorded, &memberlist.Packet{Buf: append([]byte(nil), b...), From: h.addr})
-	}
-	time.AfterFunc(simDelay+time.Duration(n.rng.Int64N(int64(2*simDelay))), func() {
-		select {
-		case to.packets <- &memberlist.Packet{Buf: p, From: h.addr, Timestamp: time.Now()}:
-		default:
-		}
-	})
-	return time.Now(), nil
-}
-
-// DialAddressTimeout implements memberlist.NodeAwareTransport.
-func (h *simHost) DialAddressTimeout(a memberlist.Address, _ time.Duration) (net.Conn, error) {
-	return h.dial(a.Addr, func(to *simHost) chan net.Conn { return to.memberStreams })
-}
-
-// Dial implements StreamLayer.
-func (h *simHost) Dial(_ context.Context, addr string) (net.Conn, error) {
-	return h.dial(addr, func(to *simHost) chan net.Conn { return to.streams })
-}
-
-func (h *simHost) dial(addr string, backlog func(*simHost) chan net.Conn) (net.Conn, error) {
-	time.Sleep(2*simDelay + time.Duration(h.dialDelay.Load())) // simulated handshake
-	n := h.net
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	to := n.reach(h, addr)
-	if to == nil {
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s is out of reach", addr)}
-	}
-	a, b := net.Pipe()
-	near := &simConn{Conn: a, owner: h, from: h, to: to}
-	far := &simConn{Conn: b, owner: to, from: h, to: to}
-	select {
-	case backlog(to) <- far:
-	default:
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s is too busy", addr)}
-	}
-	h.conns[near] = true
-	to.conns[far] = true
-	return near, nil
-}
-
-// Accept implements StreamLayer.
-func (h *simHost) Accept() (net.Conn, error) {
-	select {
-	case c := <-h.streams:
-		return c, nil
-	case <-h.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-// Close implements StreamLayer. It closes all of the host's connections.
-func (h *simHost) Close() error {
-	h.net.mu.Lock()
-	var all []*simConn
-	if !h.down {
-		close(h.closed)
-	}
-	h.down = true
-	for c := range h.conns {
-		all = append(all, c)
-	}
-	h.net.mu.Unlock()
-	for _, c := range all {
-		c.Close()
-	}
+// Close ends the process, so that a closed node cannot finish an exchange.
+func (s simStream) Close() error {
+	s.process.Kill()
 	return nil
-}
-
-// The remaining methods of memberlist.NodeAwareTransport.
-
-func (h *simHost) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	return h.addr.IP, h.addr.Port, nil
-}
-func (h *simHost) PacketCh() <-chan *memberlist.Packet { return h.packets }
-func (h *simHost) StreamCh() <-chan net.Conn           { return h.memberStreams }
-func (h *simHost) Shutdown() error                     { return h.Close() }
-
-func (h *simHost) WriteTo(b []byte, addr string) (time.Time, error) {
-	return h.WriteToAddress(b, memberlist.Address{Addr: addr})
-}
-
-func (h *simHost) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	return h.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
-}
-
-// simConn is one end of a stream.
-type simConn struct {
-	net.Conn
-	owner, from, to *simHost
-}
-
-func (c *simConn) Write(b []byte) (int, error) {
-	time.Sleep(simDelay) // simulated latency
-	n, err := c.Conn.Write(b)
-	c.owner.sent.Add(int64(n))
-	return n, err
-}
-
-func (c *simConn) Close() error {
-	c.owner.net.mu.Lock()
-	delete(c.owner.conns, c)
-	c.owner.net.mu.Unlock()
-	return c.Conn.Close()
-}
-
-func (c *simConn) RemoteAddr() net.Addr {
-	if c.owner == c.to {
-		return c.from.addr
-	}
-	return c.to.addr
 }
 
 // simNode is a node of a simulation.
 type simNode struct {
 	*testNode
-	host *simHost
 	i    int
 	want int // number of reports expected
 }
@@ -270,30 +57,77 @@ func (n *simNode) reportCount() (total int) {
 
 // simulation is a cluster in one process.
 type simulation struct {
-	t       *testing.T
-	net     *network
-	nodes   []*simNode
-	key     uint64
-	tracker atomic.Pointer[propagationTracker]
+	t        *testing.T
+	network  *simhost.Network
+	machines []*simhost.Machine // one for each node
+	nodes    []*simNode
+	key      uint64
+	tracker  atomic.Pointer[propagationTracker]
 	// change customizes a node's options.
 	change func(*Options)
+}
+
+// newSimulation returns the machines of a cluster, without starting its nodes.
+func newSimulation(t *testing.T, size int) *simulation {
+	s := &simulation{t: t, network: simhost.NewNetwork(t, netip.MustParsePrefix("10.0.0.0/24")), nodes: make([]*simNode, size)}
+	for range size {
+		s.machines = append(s.machines, s.network.AddMachine())
+	}
+	inject(s.machines, simhost.Fault{Calls: simhost.Send, Delay: simDelay})
+	return s
+}
+
+// inject adds faults to several machines.
+func inject(machines []*simhost.Machine, faults ...simhost.Fault) (repair func()) {
+	var repairs []func()
+	for _, m := range machines {
+		for _, fault := range faults {
+			repairs = append(repairs, m.Inject(fault))
+		}
+	}
+	return func() {
+		for _, repair := range repairs {
+			repair()
+		}
+	}
+}
+
+// losePackets drops a share of all UDP packets.
+func (s *simulation) losePackets(share float64) (repair func()) {
+	return inject(s.machines, simhost.Fault{Calls: simhost.Send, Loss: share})
+}
+
+// partition separates the first size nodes from the others. Connections fail, so that their data is lost rather than late.
+func (s *simulation) partition(size int) (heal func()) {
+	var faults []simhost.Fault
+	for _, peer := range s.machines[size:] {
+		faults = append(faults,
+			simhost.Fault{Calls: simhost.Traffic, Peer: peer, Protocol: "udp", Hang: true},
+			simhost.Fault{Calls: simhost.Traffic, Peer: peer, Protocol: "tcp", Err: syscall.EHOSTUNREACH})
+	}
+	return inject(s.machines[:size], faults...)
 }
 
 // startNode starts the i-th node with the given boot number.
 func (s *simulation) startNode(i int, boot uint64) *simNode {
 	s.t.Helper()
-	s.nodes[i] = s.startNodeAt(i, i, boot)
+	s.nodes[i] = s.startNodeAt(i, s.machines[i], boot)
 	return s.nodes[i]
 }
 
-// startNodeAt starts a node with the i-th ID on host number at.
-func (s *simulation) startNodeAt(i, at int, boot uint64) *simNode {
+// startNodeAt starts a node with the i-th ID on a machine.
+func (s *simulation) startNodeAt(i int, m *simhost.Machine, boot uint64) *simNode {
 	s.t.Helper()
-	h := s.net.connect(at)
-	n := &simNode{testNode: &testNode{}, host: h, i: i}
+	process := m.NewProcess()
+	listener, err := process.Listen("tcp", netip.AddrPortFrom(m.Addr, simStreamPort).String())
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	n := &simNode{testNode: &testNode{}, i: i}
 	o := Options{
-		ID: idOf(i), Cluster: "shop", EncryptionKeys: [][]byte{keyOf(1)}, LargeCluster: len(s.nodes) > 32, Stream: h, Transport: h,
-		Meta: NodeMeta{Name: fmt.Sprint("node", i), Boot: boot, Link: h.addr.String(), Ready: true},
+		ID: idOf(i), Cluster: "shop", EncryptionKeys: [][]byte{keyOf(1)}, LargeCluster: len(s.nodes) > 32,
+		Host: process.Host(), Listen: netip.AddrPortFrom(m.Addr, simGossipPort), Stream: simStream{Listener: listener, process: process},
+		Meta: NodeMeta{Name: fmt.Sprint("node", i), Boot: boot, Link: listener.Addr().String(), Ready: true},
 	}
 	n.recordCallbacks(&o)
 	note := o.OnHealthReports
@@ -315,13 +149,13 @@ func (s *simulation) startNodeAt(i, at int, boot uint64) *simNode {
 }
 
 // simulate starts a cluster, waits until all nodes know each other, and runs scenario.
-func simulate(t *testing.T, size int, seed uint64, scenario func(s *simulation)) {
-	s := &simulation{t: t, net: newNetwork(seed), nodes: make([]*simNode, size)}
+func simulate(t *testing.T, size int, scenario func(s *simulation)) {
+	s := newSimulation(t, size)
 	defer s.closeAll()
 	for i := range size {
 		n := s.startNode(i, 1)
 		if i > 0 {
-			if _, err := n.Join(t.Context(), []string{s.nodes[s.net.random(i)].host.addr.String()}); err != nil {
+			if _, err := n.Join(t.Context(), []string{s.nodes[rand.IntN(i)].addr}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -364,8 +198,8 @@ func (s *simulation) sleep(d time.Duration) { time.Sleep(d) }
 
 // bytesSent returns the total bytes sent by all nodes.
 func (s *simulation) bytesSent() (total int64) {
-	for _, n := range s.nodes {
-		total += n.host.sent.Load()
+	for _, m := range s.machines {
+		total += m.BytesSent.Load()
 	}
 	return total
 }
