@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"sync"
 	"syscall"
 	"testing"
@@ -16,12 +17,17 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 )
 
 // network connects in-process nodes in memory, and can partition them. Tests run it in fake time, so that a busy
 // machine causes no timeouts; see inFakeTime.
+//
+// Raft's connections run between simulated machines. The network itself stands for the layers that are outside this package: it
+// makes RPCs as function calls, and tells which nodes gossip would see.
 type network struct {
 	t     *testing.T
+	lan   *simhost.Network
 	mu    sync.Mutex
 	nodes []*testNode
 	cuts  map[[2]*testNode]bool
@@ -31,18 +37,18 @@ type network struct {
 
 // testNode is one node, which may be down.
 type testNode struct {
-	net  *network
-	o    Options
-	addr string
+	net     *network
+	o       Options
+	addr    string // as advertised; tests change it, so it is not that of the machine
+	machine *simhost.Machine
 
 	mu               sync.Mutex
 	c                *Consensus   // nil while the node is down
 	published        *state.State // the last state passed to OnStateChange
 	log              []string
 	starts           uint64
-	snapshotInstalls int         // number of OnSnapshotInstall calls
-	left             bool        // it has left gossip, which stops before Raft
-	stream           *testStream // of the latest start
+	snapshotInstalls int  // number of OnSnapshotInstall calls
+	left             bool // it has left gossip, which stops before Raft
 }
 
 // testTimeouts returns short timeouts, with some margin for a busy machine.
@@ -67,6 +73,7 @@ func newNetwork(t *testing.T) *network {
 	t.Helper()
 	t.TempDir() // cleanups run in reverse, so this is removed after the nodes stop
 	n := &network{t: t, cuts: map[[2]*testNode]bool{}, conns: map[net.Conn][2]*testNode{}}
+	n.lan = simhost.NewNetwork(t, netip.MustParsePrefix("172.16.0.0/16"))
 	t.Cleanup(func() {
 		var down sync.WaitGroup
 		for _, node := range n.all() {
@@ -83,7 +90,7 @@ func (n *network) add(dir string, expect int) *testNode {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	i := len(n.nodes) + 1
-	node := &testNode{net: n}
+	node := &testNode{net: n, machine: n.lan.AddMachine()}
 	node.o = Options{
 		Dir:             dir,
 		ID:              state.NodeID(fmt.Sprintf("%032x", i)),
@@ -131,7 +138,7 @@ func (n *network) addresses() (list []string) {
 // remoteID returns the node at the other end of a connection.
 func (n *network) remoteID(c net.Conn) state.NodeID {
 	for _, node := range n.all() {
-		if node.addr == c.RemoteAddr().String() && node.up() != nil {
+		if node.machine.Addr == c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr() && node.up() != nil {
 			return node.o.ID
 		}
 	}
@@ -146,10 +153,9 @@ func (n *testNode) start() *testNode {
 	n.left = false
 	n.o.BootCount = n.starts
 	n.o.RunID = rand.Uint64()
-	n.stream = &testStream{node: n, conns: make(chan net.Conn), closed: make(chan struct{})}
 	o := n.o
-	o.RaftStreams = n.stream
 	n.mu.Unlock()
+	o.RaftStreams = n.listen()
 	c, err := Open(o)
 	if err != nil {
 		n.net.t.Fatal(err)
@@ -294,22 +300,22 @@ func (n *testNode) call(ctx context.Context, addr string, body []byte) ([]byte, 
 
 // testStream is the Stream of one run of a node.
 type testStream struct {
-	node   *testNode
-	conns  chan net.Conn
-	once   sync.Once
-	closed chan struct{}
+	net.Listener
+	node    *testNode
+	process *simhost.Process
 }
 
-func (s *testStream) Accept() (net.Conn, error) {
-	select {
-	case c := <-s.conns:
-		return c, nil
-	case <-s.closed:
-		return nil, net.ErrClosed
+func (n *testNode) listenAddr() string { return netip.AddrPortFrom(n.machine.Addr, 7946).String() }
+
+func (n *testNode) listen() *testStream {
+	n.net.t.Helper()
+	process := n.machine.NewProcess()
+	listener, err := process.Listen("tcp", n.listenAddr())
+	if err != nil {
+		n.net.t.Fatal(err)
 	}
+	return &testStream{Listener: listener, node: n, process: process}
 }
-
-func (s *testStream) Close() error { s.once.Do(func() { close(s.closed) }); return nil }
 
 func (s *testStream) Addr() net.Addr { return raftAddr(s.node.addr) }
 
@@ -319,16 +325,9 @@ func (s *testStream) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	to.mu.Lock()
-	other := to.stream
-	to.mu.Unlock()
-	here, there := newPipe(s.node.addr, addr)
-	select {
-	case other.conns <- there:
-	case <-other.closed:
-		return nil, syscall.ECONNREFUSED
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	here, err := s.process.Host().Dial(ctx, "tcp", to.listenAddr())
+	if err != nil {
+		return nil, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

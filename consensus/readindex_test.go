@@ -3,8 +3,9 @@ package consensus
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/weir-lb/weir/internal/testing/simhost"
 )
 
 // TestReadIgnoresEarlierResponses simulates a leader that resumes after a pause. It finds responses to its old requests,
@@ -17,36 +18,18 @@ func TestReadIgnoresEarlierResponses(t *testing.T) {
 		if _, err := leader.up().Read(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		var pipes []*pipe
-		w.mu.Lock()
-		for c, ends := range w.conns {
-			if ends[0] == leader {
-				pipes = append(pipes, c.(*pipe))
-				c.(*pipe).in.hold(true)
-			}
-		}
-		w.mu.Unlock()
-		time.Sleep(testTimeouts().Heartbeat / 4) // long enough for a heartbeat to each follower
+		pause := testTimeouts().Heartbeat / 4 // long enough for a heartbeat to each follower
+		leader.machine.Inject(simhost.Fault{Calls: simhost.Receive, Delay: pause})
+		time.Sleep(pause)
 		w.mu.Lock()
 		for _, other := range others { // unlike isolate, keep the connections and their responses
 			w.cuts[[2]*testNode{leader, other}] = true
 			w.cuts[[2]*testNode{other, leader}] = true
 		}
 		w.mu.Unlock()
-		for _, p := range pipes {
-			p.out.hold(true)
-		}
+		leader.machine.Inject(simhost.Fault{Calls: simhost.Send, Delay: time.Hour}) // Hang would hold up the responses too
 
-		result := make(chan error)
-		go func() {
-			_, err := leader.up().Read(timeoutCtx(t, time.Second))
-			result <- err
-		}()
-		synctest.Wait()
-		for _, p := range pipes {
-			p.in.hold(false)
-		}
-		if err := <-result; !errors.As(err, new(*NoQuorumError)) {
+		if _, err := leader.up().Read(timeoutCtx(t, time.Second)); !errors.As(err, new(*NoQuorumError)) {
 			t.Errorf("Read on a leader that has reached no follower since the call: got %v, want no quorum", err)
 		}
 		w.isolate(leader)
