@@ -10,9 +10,15 @@ APIDIFF     ?= golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5
 FUZZTIME    ?= 10s
 SCENARIO    ?= $(STORY)
 
-# The go command starts the packages in this order, so those that wait longest come first. The package node runs whole clusters in one
-# process, which needs its share of the CPUs, so it starts after those that keep many processes busy.
-PKG ?= ./cluster-test/e2e/... ./cmd/... ./cluster-test/... ./...
+# The go command starts the packages in this order, so those that take longest come first.
+PKG ?= ./cluster-test/e2e/... ./cmd/... ./cluster-test/... ./consensus ./node/feature/rollout ./node/statesync ./node/vip ./...
+
+# CI passes long lists in these variables. Keep them out of the environment of the tests.
+unexport PKG TESTFLAGS
+MAKEOVERRIDES =
+
+# $(call ANY_OF,A B) is the quoted regular expression '^(A|B)$'.
+ANY_OF = '^($(subst $() ,|,$(strip $(1))))$$'
 
 # Stamp the commit into the binary, unless git refuses the checkout because another user owns it.
 VCS := $(shell git rev-parse HEAD >/dev/null 2>&1 && echo true || echo false)
@@ -30,10 +36,10 @@ export CGO_ENABLED := 0
 ISOLATE := sh "$(CURDIR)/cluster-test/isolate.sh"
 
 # The timeout allows for a cold build cache, because some tests build weir. `make lint` runs vet. Results are cached, except in the
-# packages that run other programs; TESTFLAGS=-count=1 runs all tests again. GOGC saves the compiler a tenth of its time. The
-# compiler has a low priority, so that it does not starve the clusters of tests that already run.
+# packages that run other programs; TESTFLAGS=-count=1 runs all tests again.
+TOOLEXEC = -toolexec 'sh "$(CURDIR)/cluster-test/toolexec.sh"'
 RUNTESTS = "$(CURDIR)/bin/runtests"
-TESTARGS = $(GO) test $(BUILDFLAGS) -toolexec 'nice env GOGC=200' -vet=off -timeout 30m
+TESTARGS = $(GO) test $(BUILDFLAGS) $(TOOLEXEC) -vet=off -timeout 30m
 GOTEST   = $(ISOLATE) $(RUNTESTS) $(TESTARGS)
 
 # For the targets that select tests by name, and whose tests print their own results. It fails if no test matches.
@@ -108,15 +114,36 @@ test-timed: runtests ## Run the tests that limit time or saturate the CPUs, one 
 	names=$$(grep -h -B 1 '^	testtier\.Timed(t)' $$files | sed -n 's/^func \(Test[A-Za-z0-9_]*\)(.*/\1/p' | paste -sd '|'); \
 	$(TIMED) $(GOTEST) -count=1 -p 1 -parallel 4 -run "^($$names)\$$" $(TESTFLAGS) $$(dirname $$files | uniq)
 
+# `make race` leaves out what is expensive and has little concurrency: packages that parse files or drive other programs, tests that
+# compute or measure memory, and tests of browsers and other programs.
+NO_RACE_PKG := config|config/reference|cluster-test/(apiv1|bench|compare|packaging|repository)
+NO_RACE := TestLoadCacheMatchesRecomputation TestIncrementalBuildMatchesFreshBuild TestSingleServerChangeIsCheap TestCapacityForAnyKeys
+NO_RACE += TestHashes TestCompressors TestDecompressorMemoryIsBounded TestLongSessionsDoNotKeepOldConfigurations
+NO_RACE += TestDamagedSnapshotsAreRefused TestImportMakesStatesEqual TestSnapshotReportsWriteError TestDocumentStaysSmall
+NO_RACE += TestHistogramsOfBusyRoutes TestPartsOfBusyDayFitInRPC TestOneOfManyServersCostsLittle
+NO_RACE += FuzzTranslation TestBreakingAnIngressAdmitsNoRequest TestAnnotationsFromManifests
+NO_RACE += TestReleaseDashboard TestStreamPostgres TestPromtool TestNodeProviderTypeCheck
+
+# Whole clusters are slow with the race detector, so of cluster-test/simulation it runs the first test of up to six files.
+RACE_SIMULATION = $(shell grep -shoP -m 1 '^func \KTest\w+(?=.t )' cluster-test/simulation/*_test.go | head -n 6)
+
 # The race detector crashes when two threads run timers of one testing/synctest bubble at once (golang.org/issue/78156),
-# so packages that use synctest run on one thread. Their tests run one at a time, or a test that computes would starve one that uses
-# real time. By default, each test binary would sleep for a second before it exits. The repository's rules only read files.
-RACETEST = CGO_ENABLED=1 GORACE='halt_on_error=1 atexit_sleep_ms=0' $(SLOW) $(GOTEST) -race
-race: runtests ## Run the fast and the slow tests with the race detector, except those that start weir as a process.
+# so packages that use fake time run on one thread. Their tests run one at a time, or a test that computes would starve one that uses
+# real time. By default, each test binary would sleep for a second before it exits.
+FAKE_TIME  := testing/(synctest|simhost|nodetest)
+ONE_THREAD := -parallel 1 -cpu 1
+RACE       := CGO_ENABLED=1 GORACE='halt_on_error=1 atexit_sleep_ms=0'
+RACETEST    = $(RACE) $(SLOW) $(GOTEST) -race -skip $(call ANY_OF,$(NO_RACE))
+race: runtests ## Run the fast and the slow tests with the race detector, except those that only compute or start weir as a process.
 	@list=$$(CGO_ENABLED=1 $(GO) list -race -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(PKG)) && [ -n "$$list" ] || exit 1; code=0; \
-	fake=$$(echo "$$list" | awk '/testing\/synctest/ { print $$1 }'); \
-	real=$$(echo "$$list" | awk '!/testing\/synctest/ && $$1 !~ /cluster-test\/repository$$/ { print $$1 }'); \
-	[ -z "$$fake" ] || $(RACETEST) -p 4 -parallel 1 -cpu 1 $(TESTFLAGS) $$fake || code=1; \
+	simulation=$$(echo "$$list" | cut -d ' ' -f 1 | grep '/cluster-test/simulation$$'); \
+	list=$$(echo "$$list" | grep -v -E '^github.com/weir-lb/weir/($(NO_RACE_PKG)|cluster-test/simulation) '); \
+	fake=$$(echo "$$list" | grep -E '$(FAKE_TIME)' | cut -d ' ' -f 1); \
+	real=$$(echo "$$list" | grep -v -E '$(FAKE_TIME)' | cut -d ' ' -f 1); \
+	[ -n "$$simulation$$fake$$real" ] || { echo 'NO_RACE_PKG leaves out all of these packages' >&2; exit 1; }; \
+	[ -z "$$simulation" ] || $(RACE) $(RUNTESTS) $(TESTARGS) -race $(ONE_THREAD) -run $(call ANY_OF,$(RACE_SIMULATION)) $(TESTFLAGS) $$simulation & \
+	[ -z "$$fake" ] || $(RACETEST) -p 4 $(ONE_THREAD) $(TESTFLAGS) $$fake || code=1; \
+	wait $$! || code=1; \
 	[ -z "$$real" ] || $(RACETEST) -p 3 -parallel 4 $(TESTFLAGS) $$real || code=1; \
 	exit $$code
 
@@ -126,19 +153,19 @@ RACE_SUITE += TestACMECluster TestOnDemandCluster
 RACE_SUITE += TestOIDCRefreshOutlastsItsProcess TestOIDCWithoutQuorumOrProvider
 RACE_SUITE += TestController
 race-processes: runtests ## Run rollouts, upgrades, certificates, logins and Ingresses on weir processes with the race detector. Any report fails.
-	@WEIR_RACE=1 $(SLOW) $(GOTEST) -p 2 -parallel 3 -run '^($(subst $() ,|,$(RACE_SUITE)))$$' $(TESTFLAGS) ./cluster-test/e2e/...
+	@WEIR_RACE=1 $(SLOW) $(GOTEST) -p 2 -parallel 3 -run $(call ANY_OF,$(RACE_SUITE)) $(TESTFLAGS) ./cluster-test/e2e/...
 
 # Each package is built once for all its targets. With SEED the mutator is seeded, one worker starts from the seed corpus alone,
 # and only weir's packages are instrumented, which also builds much faster. When a duration expires, Go's fuzzer sometimes
 # reports "context deadline exceeded" without a failing input; that is not a failure.
 FUZZBUILD = $(if $(SEED),-gcflags='github.com/weir-lb/weir/...=-d=libfuzzer $(QUICK_COMPILE)',-fuzz .)
 FUZZCACHE = $(CURDIR)/bin/fuzz/$(if $(SEED),seeded,cache)
-fuzz: need-go ## Fuzz each target for FUZZTIME (10s). SEED=1 FUZZTIME=2000x runs a fixed number of seeded mutations.
+fuzz: need-go ## Fuzz each target for FUZZTIME (10s). SEED=1 FUZZTIME=1000x runs a fixed number of seeded mutations.
 	@list=$$($(GO) list -f '{{.ImportPath}} {{.Dir}}' $(PKG)) && [ -n "$$list" ] || exit 1; \
 	rm -rf bin/fuzz/seeded; mkdir -p bin/fuzz; echo "$$list" | { while read -r pkg dir; do \
 	  targets=$$(sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' "$$dir"/*_test.go 2>/dev/null); \
 	  [ -n "$$targets" ] || continue; \
-	  $(GO) test $(BUILDFLAGS) -vet=off -ldflags=-w -c $(FUZZBUILD) -o bin/fuzz/test "$$pkg" || exit 1; \
+	  $(GO) test $(BUILDFLAGS) $(TOOLEXEC) -vet=off -ldflags=-w -c $(FUZZBUILD) -o bin/fuzz/test "$$pkg" || exit 1; \
 	  for target in $$targets; do \
 	    echo "fuzz $$pkg $$target"; \
 	    out=$$(cd "$$dir" && $(if $(SEED),GODEBUG=fuzzseed=$(SEED)) "$(CURDIR)/bin/fuzz/test" -test.run '^$$' -test.fuzz "^$$target\$$" \
@@ -225,8 +252,8 @@ tidy: need-go ## Run go mod tidy in both modules.
 	cd cluster-test && $(GO) mod edit -replace github.com/weir-lb/weir=.. && { $(GO) mod tidy; code=$$?; \
 	  $(GO) mod edit -dropreplace github.com/weir-lb/weir -droprequire github.com/weir-lb/weir; exit $$code; }
 
-clean: ## Remove build output and the files of make run.
-	rm -rf bin run
+clean: ## Remove build output, the kept test binaries and the files of make run.
+	rm -rf bin run "$$($(GO) env GOCACHE)/weir-test-binaries"
 
 # Former names of targets.
 cluster: test-scenarios

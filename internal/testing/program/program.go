@@ -59,7 +59,7 @@ func RequireNodeModules(t testing.TB, dir string) {
 	t.Skipf("SKIP-PROGRAM modules of %s: npm ci --prefix %s installs them", dir, dir)
 }
 
-// RequireRoot skips the test unless it runs as root. CI runs the fast tests as an ordinary user, and all tests as root.
+// RequireRoot skips the test unless it runs as root. CI runs the fast tests as an ordinary user, and those that skip there as root.
 func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {

@@ -5,7 +5,8 @@
 // The go command prints the packages in the order of its arguments, so one slow package hides all later results. runtests prints each
 // package when it ends, each failed test when it fails, and a line of progress when it has been silent for a while.
 //
-// If WEIR_TEST_TIMES names a file, it appends a line with the seconds and the name of each test.
+// If WEIR_TEST_TIMES names a file, it appends a line with the seconds and the name of each test. The line ends with "(skipped)" if the
+// test or one of its subtests was skipped; .ci/run runs those tests again as root.
 package main
 
 import (

@@ -47,6 +47,7 @@ type report struct {
 	started, lastOutput time.Time
 	unfinished          map[testID][]string // with their output so far
 	seconds             map[testID]float64  // by top-level test
+	hasSkipped          map[testID]bool     // by top-level test: it or a subtest was skipped
 	results             map[string]int      // the number of top-level tests, by action
 	failures            []string
 	messages            map[string][]string // the first line of each message, by element of failures
@@ -59,6 +60,7 @@ func newReport(out io.Writer) *report {
 		lastOutput: time.Now(),
 		unfinished: map[testID][]string{},
 		seconds:    map[testID]float64{},
+		hasSkipped: map[testID]bool{},
 		results:    map[string]int{},
 		messages:   map[string][]string{},
 	}
@@ -116,6 +118,9 @@ func (r *report) finishTest(id testID, e event) {
 	delete(r.unfinished, id)
 	top := id.topLevel()
 	r.seconds[top] = max(r.seconds[top], e.Elapsed) // the time of a test does not include its parallel subtests
+	if e.Action == "skip" {
+		r.hasSkipped[top] = true
+	}
 	if id != top {
 		return
 	}
@@ -195,7 +200,11 @@ func (r *report) printSummary() {
 func (r *report) times() string {
 	var text strings.Builder
 	for id, seconds := range r.seconds {
-		fmt.Fprintf(&text, "%6.1f s  %s\n", seconds, id)
+		mark := ""
+		if r.hasSkipped[id] {
+			mark = " (skipped)"
+		}
+		fmt.Fprintf(&text, "%6.1f s  %s%s\n", seconds, id, mark)
 	}
 	return text.String()
 }

@@ -71,6 +71,17 @@ func TestReport(t *testing.T) {
 	}
 }
 
+func TestTimesMarkSkippedTests(t *testing.T) {
+	t.Parallel()
+	r := newReport(io.Discard)
+	follow(r, strings.NewReader(encode(t, "pass a.Passed", "skip a.Skipped", "skip a.Partly/x", "pass a.Partly")))
+	for _, want := range []string{"a Passed\n", "a Skipped (skipped)\n", "a Partly (skipped)\n"} {
+		if !strings.Contains(r.times(), want) {
+			t.Errorf("no %q in:\n%s", want, r.times())
+		}
+	}
+}
+
 func TestTimeIncludesParallelSubtests(t *testing.T) {
 	t.Parallel()
 	r := newReport(io.Discard)
