@@ -12,7 +12,7 @@ import (
 
 // A connection that the DNS server has closed stays in TIME_WAIT for a minute. It must not keep the node from restarting.
 func TestDNSServerListensAgainAfterTCPQuery(t *testing.T) {
-	c := &Cluster{opts: Options{BindDNSSocket: listen.Bind}}
+	c := &Cluster{opts: Options{BindDNSSocket: listen.Bind}, startupResources: &StartupResources{}}
 	addr := netip.MustParseAddrPort(loopback.ReserveSubnet(t) + "1:5353")
 	for range 2 {
 		ln, err := c.listenDNSTCP(addr)

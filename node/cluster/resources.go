@@ -127,7 +127,7 @@ func (r *StartupResources) addrFilter() func(netip.Addr) bool {
 	return r.ClusterConfig.Allows
 }
 
-// CheckStartupResources checks what OpenStartupResources needs, without side effects.
+// CheckStartupResources checks what OpenStartupResourcesOn needs, without side effects.
 func CheckStartupResources(cfg *config.Config) error {
 	if cfg.Cluster == nil {
 		return nil
