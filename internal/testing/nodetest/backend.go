@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"crypto/md5"
 	"crypto/rand"
 	"fmt"
 	"net/http"
@@ -18,7 +19,7 @@ const SessionCookie = "sid"
 
 // Backend is an application server that keeps logins in memory. It responds with its name.
 //
-//	/login    starts a session
+//	/login    starts a session, and sets the cookie "route" to the default route of the backend's address
 //	/account  responds with 401 unless this run of the backend has the session
 //	/health   responds with 503 while Unhealthy is set
 type Backend struct {
@@ -33,6 +34,7 @@ type Backend struct {
 	cluster  *Cluster
 	process  *simhost.Process
 	sessions sync.Map
+	resumed  atomic.Pointer[chan struct{}] // requests wait until it is closed
 }
 
 // AddBackend starts a backend on a new machine, and adds its HostName to the DNS.
@@ -63,7 +65,19 @@ func (b *Backend) Kill() {
 	b.sessions.Clear()
 }
 
+// Hang makes the backend accept requests without responding.
+func (b *Backend) Hang() (repair func()) {
+	resumed := make(chan struct{})
+	b.resumed.Store(&resumed)
+	repair = sync.OnceFunc(func() { close(resumed) })
+	b.cluster.T.Cleanup(repair)
+	return repair
+}
+
 func (b *Backend) serveHTTP(w http.ResponseWriter, r *http.Request) {
+	if resumed := b.resumed.Load(); resumed != nil {
+		<-*resumed
+	}
 	counter := &b.Requests
 	switch r.URL.Path {
 	case "/health":
@@ -75,6 +89,7 @@ func (b *Backend) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		id := rand.Text() + "." + b.Name
 		b.sessions.Store(id, true)
 		http.SetCookie(w, &http.Cookie{Name: SessionCookie, Value: id})
+		http.SetCookie(w, &http.Cookie{Name: "route", Value: fmt.Sprintf("%x", md5.Sum([]byte(b.Addr)))})
 	case "/account":
 		if !b.hasSession(r) {
 			w.WriteHeader(http.StatusUnauthorized)

@@ -53,10 +53,13 @@ func (u *User) Get(addr, path string) string {
 	return text
 }
 
+// Close closes the user's idle connections.
+func (u *User) Close() { u.client.CloseIdleConnections() }
+
 // Get is like User.Get, on a new connection and without cookies.
 func (c *Cluster) Get(addr, path string) string {
 	u := c.NewUser()
-	defer u.client.CloseIdleConnections()
+	defer u.Close()
 	return u.Get(addr, path)
 }
 
