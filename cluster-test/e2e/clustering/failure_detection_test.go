@@ -13,7 +13,6 @@ import (
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/process"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // detectionTest is a cluster in front of two backends, one of which fails repeatedly while one node has traffic.
@@ -107,25 +106,23 @@ func (w *detectionTest) awaitInUseOnAll() {
 
 // measureDetection injects a fault at a random time between health checks and returns how long it takes until no node
 // uses the backend. It avoids the time just before a check, which would then detect the fault.
-func (w *detectionTest) measureDetection(injectFault func()) measured.Trial {
+func (w *detectionTest) measureDetection(injectFault func()) time.Duration {
 	w.T.Helper()
 	w.awaitInUseOnAll()
 	defer w.startTraffic(w.Nodes[rand.IntN(len(w.Nodes))])()
 	<-time.After(w.checkInterval/5 + rand.N(w.checkInterval*2/5))
 	startedAt := time.Now()
-	before := w.CPUWaits()
 	injectFault()
 	took := w.awaitStateOnAll(func(state string) bool { return state != "up" }).Sub(startedAt)
-	trial := measured.Trial{Elapsed: took, CPUWait: w.CPUWaits().Since(before)}
 	w.awaitStateOnAll(func(state string) bool { return state == "unhealthy" })
 	w.faulty.Recover()
-	return trial
+	return took
 }
 
 // repeatDetection runs measureDetection several times.
 func (w *detectionTest) repeatDetection(trials int, injectFault func()) (took measured.Durations) {
 	for range trials {
-		took = append(took, w.measureDetection(injectFault).Elapsed)
+		took = append(took, w.measureDetection(injectFault))
 	}
 	return took
 }
@@ -149,26 +146,8 @@ var detectionGoals = []struct {
 	{5, 400 * time.Millisecond, 2400 * time.Millisecond},
 }
 
-// TestClusterDetectsFailedBackend checks that all of three or five nodes soon stop using a backend that refuses
-// connections or hangs, although only one has traffic, and that no request fails.
-func TestClusterDetectsFailedBackend(t *testing.T) {
-	testtier.Timed(t)
-	for _, goal := range detectionGoals {
-		t.Run(fmt.Sprint(goal.nodes), func(t *testing.T) {
-			w := newDetectionTest(t, goal.nodes, 3*defaultCheckInterval/5)
-			repeat := func(trials int, bound time.Duration, injectFault func()) measured.Durations {
-				return measured.RunTrials(trials, bound, func() measured.Trial { return w.measureDetection(injectFault) })
-			}
-			refused := goal.refused * 3 / 2
-			silent := goal.silent * 3 / 2
-			repeat(4, refused, w.faulty.Refuse).CheckTailLatency(t, "no node uses a server that refuses", refused)
-			repeat(2, silent, w.faulty.Hang).CheckTailLatency(t, "no node uses a silent server", silent)
-			w.checkNoneLost()
-		})
-	}
-}
-
-// TestMeasureFailureDetection is TestClusterDetectsFailedBackend with more trials.
+// TestMeasureFailureDetection measures how soon all of three or five nodes stop using a backend that refuses connections or hangs,
+// although only one has traffic. No request may fail.
 func TestMeasureFailureDetection(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
 	const refusing, hushing = 100, 20

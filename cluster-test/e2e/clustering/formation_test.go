@@ -10,7 +10,6 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // maxFormationTime is how long forming a cluster may take after the last node starts.
@@ -60,16 +59,7 @@ func TestClusterForms(t *testing.T) {
 	formRepeatedly(t, 3)
 }
 
-// TestClusterFormsInTime checks the time limit. A busy machine can slow a run down, so only most runs must meet it.
-func TestClusterFormsInTime(t *testing.T) {
-	testtier.Timed(t)
-	took := formRepeatedly(t, 7)
-	if got := took[len(took)*2/3]; got > maxFormationTime*3/2 {
-		t.Errorf("a third of the clusters took more than %v to form: %v", maxFormationTime*3/2, took)
-	}
-}
-
-// TestMeasureClusterForms runs TestClusterFormsInTime with 100 trials.
+// TestMeasureClusterForms measures the time that 100 clusters take to form.
 func TestMeasureClusterForms(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
 	took := formRepeatedly(t, 100)

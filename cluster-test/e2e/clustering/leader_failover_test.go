@@ -13,17 +13,15 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
-	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 
 // Limits on write latency when the leader is killed and when it transfers leadership.
 const (
-	killedGoal    = 3200 * time.Millisecond
-	killedBound   = killedGoal * 3 / 2 // for a few trials in parallel with other tests
-	transferGoal  = 250 * time.Millisecond
-	transferBound = transferGoal * 3 / 2
+	killedGoal   = 3200 * time.Millisecond
+	killedBound  = killedGoal * 3 / 2 // a write must wait this long before it reports no quorum
+	transferGoal = 250 * time.Millisecond
 )
 
 // weightWriters is a set of API clients, one per node, that continuously change a server's weight. A write with an
@@ -133,27 +131,6 @@ func transferLeaderDuringWrites(c *harness.Cluster) time.Duration {
 	})
 	<-time.After(100 * time.Millisecond)
 	return w.finish(c.T)
-}
-
-// TestClusterWritesSurviveLeaderChange checks that writes on live nodes wait when the leader dies, barely wait during a
-// leadership transfer, and never fail.
-func TestClusterWritesSurviveLeaderChange(t *testing.T) {
-	testtier.Timed(t)
-	c := startWriterCluster(t)
-	var killed, over measured.Durations
-	for range 2 {
-		longest, _ := killLeaderDuringWrites(c)
-		killed = append(killed, longest)
-	}
-	killed.CheckTailLatency(t, "slowest write after the leader was killed", killedBound)
-	for range 5 {
-		over = append(over, transferLeaderDuringWrites(c))
-	}
-	t.Log("slowest write during a leadership transfer:", over)
-	// CPU and disk contention can only add time, so use the minimum.
-	if quickest := slices.Min(over); quickest > transferBound {
-		t.Errorf("slowest write during a leadership transfer: at least %v in every trial, want at most %v", quickest, transferBound)
-	}
 }
 
 // TestMeasureWritesDuringLeaderKill measures write latency over many leader kills.

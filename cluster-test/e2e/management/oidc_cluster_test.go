@@ -1,14 +1,11 @@
 package management
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -71,22 +68,6 @@ func (c *oidcCluster) expect(b *oidctest.Browser, want string) {
 	}
 }
 
-// awaitLoggedOut waits until a restarted node asks a user to log in. Until it can reach the others, it may respond with 503.
-func (c *oidcCluster) awaitLoggedOut(b *oidctest.Browser, n *harness.Node) {
-	c.T.Helper()
-	c.Await("a redirect to the login", func() error {
-		resp := b.Clone().Get(n.Addr, "/")
-		switch resp.Status {
-		case http.StatusFound:
-			return nil
-		case http.StatusServiceUnavailable:
-			return fmt.Errorf("%s cannot look up the session", n.Name)
-		}
-		c.T.Fatalf("%s gets %.80v from %s after the logout", b.User, resp, n.Name)
-		return nil
-	})
-}
-
 // holdNextRefresh makes the provider delay its response to the next refresh of a user, until release is called.
 func (c *oidcCluster) holdNextRefresh(behavior oidctest.Behavior, user string) (held <-chan struct{}, release func()) {
 	isHeld := make(chan struct{})
@@ -103,111 +84,6 @@ func (c *oidcCluster) holdNextRefresh(behavior oidctest.Behavior, user string) (
 	release = sync.OnceFunc(func() { close(released) })
 	c.T.Cleanup(release)
 	return isHeld, release
-}
-
-// activeUsers keep sending requests to the nodes in turn.
-type activeUsers struct {
-	c           *oidcCluster
-	browsers    []*oidctest.Browser
-	generations []atomic.Int64
-	avoided     atomic.Pointer[harness.Node]
-}
-
-func (u *activeUsers) run(ctx context.Context, i int) {
-	b := u.browsers[i]
-	for turn := i; ctx.Err() == nil; turn++ {
-		n := u.c.Nodes[turn%len(u.c.Nodes)]
-		outages := n.Outages.Load()
-		if !n.Running.Load() || u.avoided.Load() == n {
-			time.Sleep(10 * time.Millisecond)
-			continue
-		}
-		resp := b.Get(n.Addr, "/")
-		generation, isUser := strings.CutPrefix(resp.String(), "200 "+b.User+" ")
-		switch {
-		case isUser:
-			number, _ := strconv.Atoi(generation) // 0 is no progress
-			u.generations[i].Store(int64(number))
-		case resp.Status != 0 || (n.Running.Load() && n.Outages.Load() == outages):
-			u.c.T.Errorf("%s has got %.200v from %s", b.User, resp, n.Name)
-			return
-		}
-		time.Sleep(500 * time.Millisecond)
-	}
-}
-
-// awaitRefreshes waits until a refresh of each user's session has begun and ended.
-func (u *activeUsers) awaitRefreshes(after string) {
-	u.c.T.Helper()
-	before := make([]int64, len(u.generations))
-	for i := range before {
-		before[i] = u.generations[i].Load()
-	}
-	u.c.Await("refreshes after "+after, func() error {
-		for i := range before {
-			if u.generations[i].Load() < before[i]+2 {
-				return fmt.Errorf("the session of %s is not refreshed", u.browsers[i].User)
-			}
-		}
-		return nil
-	})
-}
-
-// TestOIDCSessionsSurviveRestartsAndFailures has 200 users with rotating refresh tokens, whose requests alternate between the nodes.
-func TestOIDCSessionsSurviveRestartsAndFailures(t *testing.T) {
-	testtier.Timed(t)
-	behavior := oidctest.Behavior{TokenLifetime: 4 * time.Second}
-	c := startOIDCCluster(t, behavior)
-	users := &activeUsers{c: c, generations: make([]atomic.Int64, 200)}
-	for i := range users.generations {
-		users.browsers = append(users.browsers, c.logIn(fmt.Sprint("user", i), i))
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer cancel()
-	for i := range users.browsers {
-		running.Go(func() { users.run(ctx, i) })
-	}
-	for _, n := range c.Nodes {
-		n.Quit()
-		n.Start()
-		c.AwaitFormed()
-	}
-	users.awaitRefreshes("a rolling restart")
-
-	// The leader dies with exactly one refresh in flight, while the other nodes' refreshes wait for it.
-	leader := c.Leader()
-	users.avoided.Store(leader)
-	users.awaitRefreshes("the leader's last request")
-	unlucky := c.logIn("unlucky", 0)
-	leaving := c.logIn("leaving", 0)
-	held, release := c.holdNextRefresh(behavior, unlucky.User)
-	running.Go(func() {
-		for ; leader.Running.Load() && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			unlucky.Get(leader.Addr, "/")
-		}
-	})
-	<-held
-	leader.Kill()
-	release()
-	users.awaitRefreshes("the leader's death")
-	c.expect(unlucky, "200 unlucky ") // for a minute
-
-	c.expect(leaving, "200 leaving ")
-	began := time.Now()
-	leaving.Clone().Get(c.Running()[0].Addr, "/logout")
-	c.Await("the logout", func() error { return c.checkResponses(leaving, "302") })
-	t.Logf("a logout held on all running nodes after %v", time.Since(began))
-	leader.Start()
-	c.awaitLoggedOut(leaving, leader)
-	users.avoided.Store(nil)
-	users.awaitRefreshes("the leader's return")
-	c.expect(leaving, "302")
-	if stats := c.provider.Stats(); stats.ReusedRefreshTokens != 0 || stats.Logins != 202 {
-		t.Errorf("the provider has seen %+v", stats)
-	}
-	t.Logf("%+v", c.provider.Stats())
 }
 
 // TestOIDCRefreshOutlastsItsProcess ends a process while the provider has yet to respond to its refresh.

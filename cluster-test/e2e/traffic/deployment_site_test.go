@@ -18,13 +18,10 @@ import (
 // stickySite is a virtual server with one sticky method, and its backends and users.
 type stickySite struct {
 	upstream string
-	sticky   string          // the directive's arguments; NAME stands for the upstream
-	backends []*loginBackend // those that should get new users
-	canaries []*loginBackend
+	sticky   string // the directive's arguments; NAME stands for the upstream
+	backends []*loginBackend
 	users    *siteUsers
 }
-
-func (s *stickySite) canaryUpstream() string { return s.upstream + "-v2" }
 
 // conf returns the site's part of the http block.
 func (s *stickySite) conf(listen string) string {
@@ -35,10 +32,9 @@ func (s *stickySite) conf(listen string) string {
 			drain_removed 10m;
 			sticky ` + s.sticky + `;
 			health_check uri=/health interval=1s;
-			release_key $http_x_user;
 		}`
 	server := fmt.Sprintf("\nserver { listen %s; server_name %s; location / { proxy_pass http://%s; } }", listen, s.users.host, s.upstream)
-	return strings.ReplaceAll(upstream, "NAME", s.upstream) + strings.ReplaceAll(upstream, "NAME", s.canaryUpstream()) + server
+	return strings.ReplaceAll(upstream, "NAME", s.upstream) + server
 }
 
 // loginBackend is an address at which testdata/login-chat.js runs.

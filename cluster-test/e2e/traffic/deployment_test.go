@@ -21,7 +21,6 @@ import (
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
-	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/feature/servers"
 )
 
@@ -31,8 +30,8 @@ const (
 	deploymentIdleTime = maxUserPause + 2*time.Second
 )
 
-// TestDeploymentsKeepLogins checks that users who pause between clicks lose no login and no request in any planned change of the
-// backends or of weir, with each sticky method.
+// TestDeploymentsKeepLogins checks that users who pause between clicks lose no login and no request while weir's processes are
+// replaced, with each sticky method. Its namesake in package simulation covers the changes that concern only the backends.
 func TestDeploymentsKeepLogins(t *testing.T) {
 	testtier.Timed(t)
 	d := newDeploymentTest(t)
@@ -43,10 +42,7 @@ func TestDeploymentsKeepLogins(t *testing.T) {
 		run  func()
 	}{
 		{"cluster init and two joins", d.growToCluster},
-		{"roll", func() { d.rollSites(func(int) {}) }},
 		{"roll during an upgrade", d.rollDuringUpgrade},
-		{"replacement of the SRV targets", d.replaceSRVTargets},
-		{"release", d.releaseCanaries},
 	} {
 		start := time.Now()
 		step.run()
@@ -82,7 +78,6 @@ func newDeploymentTest(t *testing.T) *deploymentTest {
 	}
 	for _, s := range d.sites {
 		s.backends = startSRVTargets(t, d.dns, s.upstream)
-		s.canaries = startSRVTargets(t, d.dns, s.canaryUpstream())
 		s.users = &siteUsers{host: s.upstream + ".test", pickNode: d.pickNode, visitsByPID: map[string]int{}}
 	}
 	for _, n := range d.Nodes {
@@ -98,7 +93,7 @@ func newDeploymentTest(t *testing.T) *deploymentTest {
 		}
 		harness.WriteTree(t, n.Path(""), map[string]string{"weir.conf": conf + "\n}\n"})
 		n.Start()
-		n.AwaitOutput("servers up: 12 of 12", "status")
+		n.AwaitOutput("servers up: 6 of 6", "status")
 	}
 	d.nodesInUse.Store(1)
 	return d
@@ -164,10 +159,8 @@ func (d *deploymentTest) checkNothingLost() {
 		if failures := s.users.takeFailures(); len(failures) > 0 {
 			d.T.Errorf("%s: %d visits failed, first:\n%v", s.upstream, len(failures), errors.Join(failures[:min(5, len(failures))]...))
 		}
-		for _, upstream := range []string{s.upstream, s.canaryUpstream()} {
-			if misses := d.usage(upstream).StickyMisses; len(misses) > 0 {
-				d.T.Errorf("%s: sticky misses: %v", upstream, misses)
-			}
+		if misses := d.usage(s.upstream).StickyMisses; len(misses) > 0 {
+			d.T.Errorf("%s: sticky misses: %v", s.upstream, misses)
 		}
 	}
 }
@@ -246,58 +239,12 @@ func (d *deploymentTest) rollDuringUpgrade() {
 	}
 }
 
-// replaceSRVTargets replaces all targets in one DNS answer, and stops each old one when weir reports it as idle.
-func (d *deploymentTest) replaceSRVTargets() {
-	old := map[*stickySite][]*loginBackend{}
-	for _, s := range d.sites {
-		old[s] = s.backends
-		s.backends = startSRVTargets(d.T, d.dns, s.upstream)
-	}
-	for _, s := range d.sites {
-		for _, b := range old[s] {
-			d.Await(b.addr.String()+" to be removed and idle", func() error {
-				u := d.usage(s.upstream)
-				server := u.Server(b.addr.String())
-				if server == nil || !server.Removed || !server.IsIdleFor(deploymentIdleTime) {
-					return fmt.Errorf("its usage is %+v", server)
-				}
-				return nil
-			})
-			b.stop()
-		}
-	}
-}
-
-// releaseCanaries moves each site to its second upstream, and stops the former backends after the promotion.
-func (d *deploymentTest) releaseCanaries() {
-	for i, s := range d.sites {
-		// Steps this short leave Node.js no time to warm up, hence the latency ratio.
-		d.Nodes[i].CLI("release", "start", s.upstream, "--to", s.canaryUpstream(), "--steps", "50,100", "--interval", "2s",
-			"--min-requests", "20", "--latency-ratio", "100", "--until-idle", deploymentIdleTime.String())
-	}
-	d.Await("the promotions", func() error {
-		list, err := d.Nodes[0].Client().CanaryReleases(d.T.Context())
-		for _, r := range list {
-			if r.State != release.Promoted {
-				return fmt.Errorf("the release of %s is %s: %s; %s", r.Upstream, r.State, r.LastLogEntry().Text, r.Waiting)
-			}
-		}
-		return err
-	})
-	for _, s := range d.sites {
-		for _, b := range s.backends {
-			b.stop()
-		}
-		s.backends = s.canaries
-	}
-}
-
 // checkPlainRestartLosesLogins is the control: both the users and weir's counters must notice a restart without a drain.
 func (d *deploymentTest) checkPlainRestartLosesLogins() {
 	for _, s := range d.sites {
 		s.backends[0].stop()
-		d.Await("a sticky miss of "+s.canaryUpstream(), func() error {
-			if misses := d.usage(s.canaryUpstream()).StickyMisses; misses["failed"]+misses["unhealthy"] == 0 {
+		d.Await("a sticky miss of "+s.upstream, func() error {
+			if misses := d.usage(s.upstream).StickyMisses; misses["failed"]+misses["unhealthy"] == 0 {
 				return fmt.Errorf("the counts are %v", misses)
 			}
 			return nil

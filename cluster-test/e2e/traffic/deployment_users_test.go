@@ -20,7 +20,7 @@ const (
 	clicksPerVisit  = 3
 	maxUserPause    = time.Second
 	responseTimeout = 30 * time.Second
-	// pageLoadTime follows the login. Nodes apply a new server or release milliseconds apart, which a client on loopback could outrun.
+	// pageLoadTime follows the login. Nodes apply a change of a server milliseconds apart, which a client on loopback could outrun.
 	pageLoadTime = 200 * time.Millisecond
 )
 
@@ -105,7 +105,6 @@ func (u *pausingUser) RoundTrip(req *http.Request) (*http.Response, error) {
 	u.lastNode = u.group.pickNode()
 	req = req.Clone(req.Context())
 	req.URL.Host = u.lastNode
-	req.Header.Set("X-User", strconv.Itoa(u.id))
 	resp, err := u.transport.RoundTrip(req)
 	u.lastSilence = time.Since(u.lastResponseAt)
 	u.lastResponseAt = time.Now()
