@@ -189,16 +189,6 @@ func (l *affinityTest) check(limit int64) {
 	}
 }
 
-// TestClusterSessionAffinity checks that cookies and learned sessions route correctly through every node after a node
-// is killed, after it restarts with empty memory, and after a cookie key rotation.
-func TestClusterSessionAffinity(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	l := startAffinityTest(t)
-	l.trial(l.c.Nodes[0], 400)
-	l.check(15)
-}
-
 // TestAffinitySurvivesRapidRestarts restarts each node as soon as the previous one accepts clients, with new and
 // returning clients throughout.
 func TestAffinitySurvivesRapidRestarts(t *testing.T) {

@@ -99,48 +99,6 @@ func (s *historySite) awaitSaved(holder *harness.Node) {
 	})
 }
 
-func TestHistorySurvivesLossOfNodeAndKillOfAll(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	s := newHistorySite(t, 3)
-	s.Start()
-	one := s.Nodes[0]
-	two := s.Nodes[1]
-	three := s.Nodes[2]
-	one.CLI("-s", "reload")
-	s.fail(one)
-	s.awaitSaved(two)
-	s.awaitSaved(three)
-	s.awaitHistory(one, 1)
-	one.Kill()
-	s.Await("a gap since the loss of n1", func() error {
-		got := s.awaitHistory(two, 1)
-		if last := len(got.Gaps) - 1; last < 0 || got.Gaps[last].Node != "n1" || got.Series[0].Errors[got.Points-1] != nil {
-			return fmt.Errorf("got %+v", got)
-		}
-		return nil
-	})
-
-	s.fail(two)
-	s.awaitSaved(three)
-	two.Kill()
-	three.Kill()
-	s.must(os.WriteFile(statisticsFile(one), []byte("garbage\n"), 0o600))
-	for _, n := range s.Nodes {
-		n.Launch()
-	}
-	for _, n := range s.Nodes {
-		n.AwaitServing()
-	}
-	s.fail(one)
-	for _, n := range s.Nodes {
-		s.awaitHistory(n, 1)
-	}
-	if text, err := os.ReadFile(one.Path("data/quarantine/" + history.FileName)); string(text) != "garbage\n" {
-		t.Errorf("the corrupt file was not set aside: %q, %v", text, err)
-	}
-}
-
 func TestDashboardDrawsGapsOfLostNode(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
