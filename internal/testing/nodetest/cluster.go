@@ -25,6 +25,7 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -176,7 +177,7 @@ func (c *Cluster) AwaitFormed() {
 		alive := 0
 		hasLeader := false
 		for _, m := range list {
-			if m.Alive && m.Role != admin.RoleNone {
+			if m.Role != admin.RoleNone && m.Capabilities.Has(capability.Member) { // a founder has a role before it has joined
 				alive++
 				hasLeader = hasLeader || m.Role == admin.RoleLeader
 			}
