@@ -21,14 +21,14 @@ func TestPageOfServersSnapshotsOnlyThatPage(t *testing.T) {
 	for i := range numServers {
 		fmt.Fprintf(&lines, "server 127.8.%d.%d:9;\n", i/100, i%100)
 	}
-	s := newAdminTestCluster(t)
-	s.startNode(t, 1, fmt.Sprintf("data %[1]s/data1; pid %[1]s/pid; events {} http { access_log off; upstream app { %[2]s } }", s.dir, &lines))
+	m := newRealMachine(t)
+	m.startNode(t, 1, fmt.Sprintf("data %[1]s/data1; pid %[1]s/pid; events {} http { access_log off; upstream app { %[2]s } }", m.dir, &lines))
 
 	least := uint64(math.MaxUint64) // the node's periodic work also allocates
 	for range 5 {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		page, err := servers.SearchEndpoint.Call(t.Context(), s.client(1), admin.Params{"offset": "5001", "limit": "10"})
+		page, err := servers.SearchEndpoint.Call(t.Context(), m.client(1), admin.Params{"offset": "5001", "limit": "10"})
 		runtime.ReadMemStats(&after)
 		if err != nil || len(page.Servers) != 10 {
 			t.Fatalf("got %d servers and error %v, want 10", len(page.Servers), err)

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/upgrade"
@@ -22,16 +24,51 @@ import (
 type visitCounter struct {
 	admin.BaseFeature
 	env         *admin.Env
+	file        *durable.File[savedVisits]
+	changed     chan struct{}
 	visits      atomic.Uint64
+	isLoaded    atomic.Bool // visits includes those of earlier processes
 	isCommitted atomic.Bool
+}
+
+type savedVisits struct {
+	Visits uint64 `json:"visits"`
 }
 
 func (c *visitCounter) add(ctx context.Context, visits uint64) (total uint64, err error) {
 	if !c.env.Primary.IsReplica() {
-		return c.visits.Add(visits), nil
+		total = c.visits.Add(visits)
+		select {
+		case c.changed <- struct{}{}:
+		default:
+		}
+		return total, nil
 	}
 	err = c.env.Primary.CallPrimary(ctx, "/visits", visits, &total)
 	return total, err
+}
+
+func (c *visitCounter) Controllers() []admin.Controller {
+	return []admin.Controller{{Name: "visit counter", Run: c.keepFile, PrimaryOnly: true}}
+}
+
+// keepFile loads the file and saves each change. A count from an upgrade is newer than the file.
+func (c *visitCounter) keepFile(ctx context.Context) {
+	saved, err := c.file.Load()
+	if err != nil {
+		c.env.Log.Logf(errorlog.Warn, 0, "cannot read the saved visits: %v", err)
+	}
+	if !c.isLoaded.Swap(true) {
+		c.visits.Add(saved.Visits)
+	}
+	for running := true; running; {
+		select {
+		case <-c.changed:
+		case <-ctx.Done():
+			running = false
+		}
+		c.file.Set(savedVisits{Visits: c.visits.Load()})
+	}
 }
 
 func (c *visitCounter) ReplicaCalls() []admin.ReplicaCall {
@@ -62,6 +99,7 @@ func (c *visitCounter) load(state []byte) error {
 		return fmt.Errorf("failed to read the old process's visits, which are lost: %w", err)
 	}
 	c.visits.Store(visits)
+	c.isLoaded.Store(true)
 	return nil
 }
 
@@ -72,17 +110,24 @@ func (c *visitCounter) addToNode(o *Options) {
 	}
 	o.newTestFeature = func(env *admin.Env) admin.Feature {
 		c.env = env
+		c.file = durable.NewFile[savedVisits](env.Files, "visits.json", 1)
+		c.changed = make(chan struct{}, 1)
 		return c
 	}
+}
+
+// metricsConf returns the configuration of a standalone node that serves its metrics.
+func (m *realMachine) metricsConf() string {
+	return fmt.Sprintf(`data %[1]s/data1; pid %[1]s/pid; error_log stderr notice; events {}
+		http { access_log off; server { listen %[2]s1:8080; location / { metrics; } } }`, m.dir, m.net)
 }
 
 // upgradeInProcess upgrades a node with the feature before to one with the feature after, and returns the latter. The upgrade is not
 // committed: it ends in the watch period.
 func upgradeInProcess(t *testing.T, before, after *visitCounter) (next *testNode, commit func()) {
-	s := newAdminTestCluster(t)
-	conf := fmt.Sprintf(`data %[1]s/data1; pid %[1]s/pid; error_log stderr notice; events {}
-		http { access_log off; server { listen %[2]s1:8080; location / { metrics; } } }`, s.dir, s.net)
-	old := s.startNode(t, 1, conf, before.addToNode)
+	m := newRealMachine(t)
+	conf := m.metricsConf()
+	old := m.startNode(t, 1, conf, before.addToNode)
 	ours, theirs, err := fdpass.SocketPair(syscall.SOCK_STREAM)
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +137,7 @@ func upgradeInProcess(t *testing.T, before, after *visitCounter) (next *testNode
 	if err != nil {
 		t.Fatal(err)
 	}
-	next = s.startNodeAsync(t, 1, conf, after.addToNode, func(o *Options) { o.OldProcessConn = theirs })
+	next = m.startNodeAsync(t, 1, conf, after.addToNode, func(o *Options) { o.OldProcessConn = theirs })
 	t.Cleanup(func() {
 		newProc.Stop()
 		old.stop(t)
@@ -140,11 +185,31 @@ func TestNewFeatureNeedsOnlyToBeListed(t *testing.T) {
 	if dir := after.env.DataDir(); filepath.Base(dir) != "data1" {
 		t.Errorf("the data directory is %q", dir)
 	}
+	eventually(t, "the new process saves the visits", func() bool {
+		return strings.Contains(readTestFile(t, after.file.Path()), `"visits":42`)
+	})
 	if after.isCommitted.Load() {
 		t.Error("the state is committed while a rollback is possible")
 	}
 	commit()
 	eventually(t, "the feature learns of the commit", after.isCommitted.Load)
+}
+
+func TestFeatureFileSurvivesRestart(t *testing.T) {
+	t.Parallel()
+	m := newRealMachine(t)
+	var before, after visitCounter
+	n := m.startNode(t, 1, m.metricsConf(), before.addToNode)
+	if _, err := before.add(t.Context(), 7); err != nil {
+		t.Fatal(err)
+	}
+	n.stop(t)
+	const want = `{"version":1,"visits":7}`
+	if got := readTestFile(t, filepath.Join(m.dir, "data1", "visits.json")); strings.TrimSpace(got) != want {
+		t.Fatalf("the file has %s, want %s", got, want)
+	}
+	m.startNode(t, 1, m.metricsConf(), after.addToNode)
+	eventually(t, "the visits are loaded", func() bool { return after.visits.Load() == 7 })
 }
 
 func TestUpgradeFromVersionWithoutFeature(t *testing.T) {

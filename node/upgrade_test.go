@@ -17,11 +17,11 @@ import (
 // After a failed upgrade the node rejoins its cluster, even if another process has taken its DNS port.
 func TestRollbackWithDNSPortTaken(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	at := s.net + "1:5353"
-	conf := s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }")
+	m := newRealMachine(t)
+	at := m.net + "1:5353"
+	conf := m.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }")
 	conf = strings.Replace(conf, "expect 1;", "expect 1; dns "+at+" zone=lb.example;", 1)
-	l := s.startNode(t, 1, conf)
+	l := m.startNode(t, 1, conf)
 	l.releaseExclusiveResources(true, false)
 	taken, err := net.ListenPacket("udp", at)
 	if err != nil {
@@ -40,8 +40,8 @@ func TestRollbackWithDNSPortTaken(t *testing.T) {
 // A rollback waits for resources that the failed process still holds, and handles commands meanwhile.
 func TestRollbackRetriesWithoutBlockingCommands(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	l := s.startNode(t, 1, s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
+	m := newRealMachine(t)
+	l := m.startNode(t, 1, m.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
 	ours, theirs, err := fdpass.SocketPair(syscall.SOCK_STREAM)
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestRollbackRetriesWithoutBlockingCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.newProc.HandleMessage(<-c.newProc.Messages(), true)
-	taken, err := net.Listen("tcp", s.net+"1:7947")
+	taken, err := net.Listen("tcp", m.net+"1:7947")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,11 +88,11 @@ func TestRollbackRetriesWithoutBlockingCommands(t *testing.T) {
 // The data directory or the cluster port may be unavailable for longer than a rollback waits.
 func TestFailedRejoinIsRetried(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	l := s.startNode(t, 1, s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
+	m := newRealMachine(t)
+	l := m.startNode(t, 1, m.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
 	c := &mainLoop{Node: l.Node}
 	c.releaseExclusiveResources(true, false)
-	taken, err := net.Listen("tcp", s.net+"1:7947")
+	taken, err := net.Listen("tcp", m.net+"1:7947")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestFailedRejoinIsRetried(t *testing.T) {
 	}
 	taken.Close()
 	c.retryRejoin()
-	if _, err := s.client(1).Status(t.Context()); err != nil || c.rejoinRetry != nil {
+	if _, err := m.client(1).Status(t.Context()); err != nil || c.rejoinRetry != nil {
 		t.Errorf("the control socket is not back, or the retries continue: %v", err)
 	}
 	if _, err := l.cluster.Raft().Read(t.Context()); err != nil {
@@ -140,8 +140,8 @@ func TestUpgradeNeedsWorkingDataDirectory(t *testing.T) {
 // An upgrade command can overtake the message with which the old process completes the previous upgrade.
 func TestUpgradeReadsPendingCommit(t *testing.T) {
 	t.Parallel()
-	s := newTestCluster(t)
-	l := s.startNode(t, 1, s.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
+	m := newRealMachine(t)
+	l := m.startNode(t, 1, m.conf(1, 1, "upstream app { zone app 64k; server 127.0.0.1:1; }"))
 	ours, theirs, err := fdpass.SocketPair(syscall.SOCK_STREAM)
 	if err != nil {
 		t.Fatal(err)

@@ -1,5 +1,3 @@
-// Package simulation tests whole nodes on simulated machines and fake time; see package nodetest, and "Simulated clusters" in the
-// README.md of the parent directory.
 package simulation
 
 import (

@@ -16,6 +16,7 @@ import (
 func testedElsewhere() map[string]string {
 	const proxy, node, process = "lb/proxy ", "node ", "cmd/weir "
 	const grpc, tunnel, attempt = proxy + "TestGRPCDirectives", proxy + "TestTunnelDirectives", proxy + "TestAllowAndBindArePerAttempt"
+	const simulation = "cluster-test/simulation "
 	const openFiles = "lb/tests/directives TestOpenFileCacheDirectives"
 	return map[string]string{
 		"discovery":                      "cluster-test/e2e/clustering TestServersFollowRegistry",
@@ -187,11 +188,11 @@ func testedElsewhere() map[string]string {
 		"api_listen":                     process + "TestAPIPortFollowsReloadsAndUpgrades",
 		"viewer_group":                   process + "TestViewerGroup",
 		"audit_log":                      "cluster-test/e2e/management TestAuditLogSurvivesFailures",
-		"cluster":                        node + "TestClusterReplicatesChanges",
-		"listen in cluster":              node + "TestClusterReplicatesChanges",
-		"join":                           node + "TestClusterReplicatesChanges",
-		"expect":                         node + "TestClusterReplicatesChanges",
-		"allow in cluster":               node + "TestClusterAllowList",
+		"cluster":                        simulation + "TestClusterReplicatesChanges",
+		"listen in cluster":              simulation + "TestClusterReplicatesChanges",
+		"join":                           simulation + "TestClusterReplicatesChanges",
+		"expect":                         simulation + "TestClusterReplicatesChanges",
+		"allow in cluster":               simulation + "TestClusterAllowList",
 		"address":                        "cluster-test/scenarios TestFailoverOfVirtualIP",
 		"bgp":                            "cluster-test/scenarios TestBGPSessionOptions",
 		"local_as":                       "cluster-test/scenarios TestBGPSessionOptions",
@@ -201,10 +202,10 @@ func testedElsewhere() map[string]string {
 		"community":                      "cluster-test/scenarios TestBGPSessionOptions",
 		"neighbor":                       "cluster-test/scenarios TestBGPSessionOptions",
 		"dns":                            "cluster-test/scenarios TestClusterDNSZone",
-		"data":                           node + "TestStandaloneNode",
-		"node":                           node + "TestConfigDriftIsLogged",
-		"name":                           node + "TestUnauthenticatedNodesRejected",
-		"secret":                         node + "TestUnauthenticatedNodesRejected",
+		"data":                           simulation + "TestStandaloneNode",
+		"node":                           simulation + "TestConfigDriftIsLogged",
+		"name":                           simulation + "TestUnauthenticatedNodesRejected",
+		"secret":                         simulation + "TestUnauthenticatedNodesRejected",
 	}
 }
 

@@ -1,0 +1,138 @@
+package simulation
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testtier"
+	"github.com/weir-lb/weir/node/feature/servers"
+)
+
+// decodeAPIResponse is like requestAPI, and decodes the response unless into is nil.
+func decodeAPIResponse(c *nodetest.Cluster, n *nodetest.Node, method, path, body string, into any) (status int) {
+	c.T.Helper()
+	status, text := requestAPI(c, n, method, path, body)
+	if into != nil {
+		if err := json.Unmarshal([]byte(text), into); err != nil {
+			c.T.Fatalf("%s %s: %d %s: %v", method, path, status, text, err)
+		}
+	}
+	return status
+}
+
+// subscribeEvents opens a node's event stream. The returned function waits for the given events, in any order.
+func subscribeEvents(c *nodetest.Cluster, n *nodetest.Node) func(want ...string) {
+	c.T.Helper()
+	response := sendAPIRequest(c, n, "GET", "weir/1/events", "")
+	c.T.Cleanup(func() { response.Body.Close() })
+	lines := bufio.NewScanner(response.Body)
+	return func(want ...string) {
+		c.T.Helper()
+		for len(want) > 0 && lines.Scan() {
+			want = slices.DeleteFunc(want, func(w string) bool { return strings.Contains(lines.Text(), w) })
+		}
+		if len(want) > 0 {
+			c.T.Fatalf("no events with %q: %v", want, lines.Err())
+		}
+	}
+}
+
+// Any node reports on all nodes, on each node's view of the servers and on the change history, and can undo a change.
+func TestClusterAPI(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		two := c.AddBackend("two").Addr
+		c.Start("upstream app { zone app 64k; server " + c.AddBackend("one").Addr + "; server 127.0.0.1:1 down; }" + proxyWithAPI)
+		var list []struct {
+			Name, State, Role string
+			Self              bool
+			Version           string
+			Term              uint64
+			ConfigHash        string `json:"configuration"`
+		}
+		awaitCondition(c, "all nodes report their details", func() bool {
+			decodeAPIResponse(c, c.Nodes[1], "GET", "weir/1/nodes", "", &list)
+			return len(list) == 3 && list[0].Version != "" && list[2].Version != "" && list[0].State == "up" && list[2].State == "up" && list[0].Term > 0
+		})
+		if !list[1].Self || list[0].Self || list[0].ConfigHash != list[2].ConfigHash || list[0].ConfigHash == "" {
+			c.T.Errorf("%+v", list)
+		}
+
+		events := subscribeEvents(c, c.Nodes[1])
+		events(`event: figures`)
+		const addPath = "9/http/upstreams/app/servers/?reason=more+of+them"
+		if status := decodeAPIResponse(c, c.Nodes[0], "POST", addPath, `{"server":"`+two+`"}`, nil); status != 201 {
+			c.T.Fatalf("adding: %d", status)
+		}
+		events(`event: server`, `"server":"`+two+`"`, `event: change`, `"reason":"more of them"`, `event: figures`, `"node":"n1"`, `"node":"n3"`)
+		var changes []servers.ServerChangeRecord
+		for _, n := range c.Nodes {
+			awaitCondition(c, "every node lists the change", func() bool {
+				decodeAPIResponse(c, n, "GET", "weir/1/changes", "", &changes)
+				return len(changes) == 1
+			})
+			change := changes[0]
+			if change.Action != "add" || change.Server != two || change.Before != nil || change.After.Server != two ||
+				!change.CanUndo || change.Reason != "more of them" || change.Node != "n1" || change.Protocol != "http" {
+				c.T.Errorf("%+v", change)
+			}
+		}
+		var upstreams []struct {
+			Name    string
+			Servers []struct {
+				Server, State string
+				Views         []struct{ Node, State string }
+			}
+		}
+		awaitCondition(c, "each node reports its health view", func() bool {
+			decodeAPIResponse(c, c.Nodes[2], "GET", "weir/1/upstreams?name=app", "", &upstreams)
+			return len(upstreams[0].Servers[1].Views) == 3
+		})
+		u := upstreams[0]
+		if len(u.Servers) != 3 || u.Servers[0].State != "up" || u.Servers[1].State != "down" ||
+			u.Servers[1].Views[2].Node != "n3" || u.Servers[1].Views[2].State != "down" {
+			c.T.Errorf("%+v", u)
+		}
+
+		var undone servers.ServerChangeRecord
+		path := fmt.Sprintf("weir/1/changes/%d/undo", changes[0].Index)
+		status := decodeAPIResponse(c, c.Nodes[1], "POST", path, "", &undone)
+		if status != 200 || undone.Action != "undo" || undone.After != nil || undone.Server != two {
+			c.T.Errorf("%d: %+v", status, undone)
+		}
+		if status := decodeAPIResponse(c, c.Nodes[2], "POST", path, "", nil); status != 409 {
+			c.T.Errorf("second undo: got status %d", status)
+		}
+
+		var served struct{ Build string }
+		if status := decodeAPIResponse(c, c.Nodes[1], "GET", "weir/1/nodes/n3/9/nginx?fields=build", "", &served); status != 200 || served.Build == "" {
+			c.T.Errorf("forwarded request: %d, %+v", status, served)
+		}
+		for _, path := range []string{"", "configuration", "keys", "certificates"} {
+			if status := decodeAPIResponse(c, c.Nodes[2], "GET", "weir/1/"+path, "", &[]any{}); status != 200 {
+				c.T.Errorf("%q: %d", path, status)
+			}
+		}
+		for path, want := range map[string]int{"n2/9/http/upstreams/app": 200, "n3/9/nothing": 404, "n4/9/nginx": 404} {
+			if status := decodeAPIResponse(c, c.Nodes[1], "GET", "weir/1/nodes/"+path, "", nil); status != want {
+				c.T.Errorf("%s: %d, not %d", path, status, want)
+			}
+		}
+		c.Nodes[0].Stop()
+		events(`event: node`, `"state":"left"`)
+		awaitCondition(c, "the stopped node is reported", func() bool {
+			decodeAPIResponse(c, c.Nodes[1], "GET", "weir/1/nodes", "", &list)
+			return list[0].State == "left"
+		})
+
+		added := c.AddNode()
+		added.Start()
+		awaitCondition(c, "a new node to list the changes", func() bool { return len(changeHistory(c, added)) == 2 })
+	})
+}
