@@ -17,7 +17,7 @@ import (
 	"github.com/weir-lb/weir/node/transport"
 )
 
-// testCluster connects Services in memory.
+// testCluster connects Services in memory. It is for floods and for made-up actions; cluster-test/simulation has whole nodes.
 type testCluster struct {
 	t         *testing.T
 	nodes     []*testNode
@@ -32,8 +32,8 @@ type testNode struct {
 	dataDir string
 	stop    func()
 
-	isCutOff, isFrozen, isRemoved atomic.Bool
-	pushes                        atomic.Int64
+	isCutOff, isRemoved atomic.Bool
+	pushes              atomic.Int64
 }
 
 // newTestCluster starts nodes. With withDisk they have data directories.
@@ -98,10 +98,6 @@ func (n *testNode) Neighbors() []admin.Node {
 
 func (n *testNode) CallNode(ctx context.Context, to admin.Node, method string, body []byte, into any) error {
 	other := n.cluster.nodes[to.ID[1]-'1']
-	if other.isFrozen.Load() {
-		<-ctx.Done()
-		return ctx.Err()
-	}
 	if method == rpcPush {
 		other.pushes.Add(1)
 	}

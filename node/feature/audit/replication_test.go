@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,53 +12,6 @@ import (
 
 	"github.com/weir-lb/weir/node/admin"
 )
-
-func TestEntryIsOnOtherNodesBeforeRecordReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, true)
-		c.nodes[0].Record(action("token.create", "deploy"))
-		c.nodes[0].isCutOff.Store(true)
-		c.nodes[1].check("ci token.create deploy succeeded")
-	})
-}
-
-func TestLogSurvivesRestartOfAllNodesAndATornLine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, true)
-		n := c.nodes[0]
-		n.Record(action("server.add", "one"))
-		n.stop()
-		path := filepath.Join(n.dataDir, journalFile)
-		text, _ := os.ReadFile(path)
-		if err := os.WriteFile(path, append(text, `{"time":"20`...), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		c.start()
-		n.Record(action("server.add", "two"))
-		n.stop()
-		c.start()
-		n.check("ci server.add one succeeded", "ci server.add two succeeded")
-	})
-}
-
-func TestNewerJournalIsLeftUntouched(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, true)
-		n := c.nodes[0]
-		n.stop()
-		path := filepath.Join(n.dataDir, journalFile)
-		if err := os.WriteFile(path, []byte("weir audit 2\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		c.start()
-		n.Record(action("server.add", "one"))
-		synctest.Wait()
-		n.check("ci server.add one succeeded")
-		if text, _ := os.ReadFile(path); string(text) != "weir audit 2\n" || len(n.Problems()) != 1 {
-			t.Errorf("the file has %q; problems: %v", text, n.Problems())
-		}
-	})
-}
 
 func TestFailingDiskDelaysNothingAndCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -87,26 +39,6 @@ func TestFailingDiskDelaysNothingAndCatchesUp(t *testing.T) {
 		n.stop()
 		c.start()
 		n.check("ci process.reload n1 succeeded")
-	})
-}
-
-func TestRecoveryDoesNotWaitForFrozenNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, false)
-		c.nodes[1].isFrozen.Store(true)
-		c.nodes[2].isFrozen.Store(true)
-		drain := action("process.drain", "n1")
-		drain.Role = admin.RoleLocal
-		start := time.Now()
-		c.nodes[0].Record(drain)
-		if waited := time.Since(start); waited > shortWait {
-			t.Errorf("waited %v", waited)
-		}
-		c.nodes[0].check("ci process.drain n1 succeeded")
-		c.nodes[1].isFrozen.Store(false)
-		c.nodes[2].isFrozen.Store(false)
-		c.nodes[1].fetchFromAny(t.Context())
-		c.nodes[2].check("ci process.drain n1 succeeded")
 	})
 }
 
