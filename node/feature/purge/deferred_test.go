@@ -5,7 +5,6 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
 )
 
 func (n *testNode) setFault(err error) {
@@ -46,41 +45,6 @@ func TestManyDeferredPurgesPurgeWholeZone(t *testing.T) {
 		c.nodes["c"].setFault(nil)
 		if got := c.purged("c"); len(got) == 0 || got[0] != "z *" {
 			t.Errorf("purged %.20q", got)
-		}
-	})
-}
-
-func TestHungDataDiskDoesNotBlockPurge(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t)
-		a := c.nodes["a"]
-		c.nodes["c"].stop()
-		repair := a.disk.Hang()
-		start := time.Now()
-		if _, err := a.Broadcast(t.Context(), nil, Purge{"z", []byte("/1")}); err != nil || time.Since(start) > diskTimeout {
-			t.Errorf("%v after %s", err, time.Since(start))
-		}
-		c.restart("c")
-		c.expect("c", "z /1")
-		repair()
-	})
-}
-
-func TestHungDataDiskDoesNotBlockExit(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t)
-		a := c.nodes["a"]
-		c.nodes["c"].stop()
-		repair := a.disk.Hang()
-		defer repair()
-		a.Enqueue(Purge{"z", []byte("/1")})
-		c.expect("b", "z /1")
-		start := time.Now()
-		a.stop()
-		if waited := time.Since(start); waited > exitDiskTimeout {
-			t.Errorf("waited %v", waited)
 		}
 	})
 }

@@ -15,7 +15,6 @@ import (
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
-	"github.com/weir-lb/weir/internal/testing/disktest"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
@@ -24,7 +23,6 @@ import (
 type testNode struct {
 	*Service
 	stop func()
-	disk disktest.Disk
 
 	mu      sync.Mutex
 	running bool
@@ -32,7 +30,7 @@ type testNode struct {
 	fault   error // makes its purges fail
 }
 
-// testCluster has the nodes "a", "b" and "c".
+// testCluster has the nodes "a", "b" and "c". It is for floods, edited logs and failing caches; cluster-test/simulation has whole nodes.
 type testCluster struct {
 	t     *testing.T
 	log   *storetest.Log
@@ -57,7 +55,7 @@ func (c *testCluster) start(id, dir string) {
 	n := c.nodes[id]
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	files := &durable.Dir{Host: n.disk.Host(), Path: dir}
+	files := &durable.Dir{Path: dir}
 	c.t.Cleanup(files.Close)
 	n.Service = New(Options{
 		SelfID: id, Files: files, Store: c.log.NewNode(nil), Log: errorlog.NewFuncLogger(errorlog.Notice, func(errorlog.Level, uint64, string) {}),
@@ -120,38 +118,6 @@ func (c *testCluster) expect(id string, want ...string) {
 	if got := c.purged(id); !slices.Equal(got, want) {
 		c.t.Errorf("node %s purged %.200q, want %q", id, got, want)
 	}
-}
-
-func TestConfirmedPurgeBypassesRaft(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t)
-		c.nodes["a"].Enqueue(Purge{"z", []byte("/\xff")})
-		c.expect("a")
-		c.expect("b", "z /\xff")
-		c.expect("c", "z /\xff")
-		if index := c.log.State().Index(); index != 0 {
-			t.Errorf("%d Raft writes", index)
-		}
-	})
-}
-
-func TestStoppedNodeCatchesUpOnce(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t)
-		c.nodes["c"].stop()
-		if failed, err := c.nodes["a"].Broadcast(t.Context(), nil, Purge{"z", []byte("/1")}); len(failed) != 1 || failed["c"] == nil || err != nil {
-			t.Errorf("failed: %v, commit error: %v", failed, err)
-		}
-		c.nodes["b"].Enqueue(Purge{"z", []byte("/2*")})
-		c.expect("a", "z /2*")
-		c.expect("b", "z /1")
-		c.restart("c")
-		c.expect("c", "z /1", "z /2*")
-		c.restart("c")
-		c.expect("c")
-	})
 }
 
 func TestOutboxSurvivesRestartWithoutQuorum(t *testing.T) {
