@@ -75,21 +75,6 @@ func TestOneOfConcurrentConditionalAppliesWins(t *testing.T) {
 	})
 }
 
-func TestForwardedRollbackKeepsItsCondition(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *testCluster) {
-		c.mustReach(c.apply("second", 0), Done)
-		lagging := c.nodes[1]
-		repair := lagging.stopRaft(diskIsFull)
-		c.mustReach(c.rollback(c.nodes[2], 1), Done)
-		_, err := lagging.service.rollbackOrForward(t.Context(), newWrite(), RollbackRequest{Version: 2, IfVersion: new(2)})
-		if admin.CodeOf(err) != admin.PreconditionFailed {
-			t.Errorf("forwarded rollback: %v", err)
-		}
-		repair()
-		c.expectRunning(maxRetryDelay+2*time.Second, "first first first")
-	})
-}
-
 func TestConditionalRollbackIsNotForwardedToOlderNodes(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		c.mustReach(c.apply("second", 0), Done)

@@ -77,60 +77,6 @@ func (c *testCluster) expectRunning(after time.Duration, want string) {
 	}
 }
 
-func TestRollbackNeedsOnlyQuorum(t *testing.T) {
-	for reason, impair := range map[string]func(*testNode) (repair func()){
-		"cannot store the Raft log": func(n *testNode) func() { return n.stopRaft(diskIsFull) },
-		"did not respond in time":   (*testNode).cutOff,
-		"cannot load the version": func(n *testNode) func() {
-			n.change(func() {
-				n.unloadable = []string{"first"}
-				n.failureDelay = time.Second // the rollback ends before the node's activation has failed
-			})
-			return func() { n.change(func() { n.unloadable = nil }) }
-		},
-	} {
-		withCluster(t, func(t *testing.T, c *testCluster) {
-			c.mustReach(c.apply("second", 0), Done)
-			repair := impair(c.nodes[1])
-			start := time.Now()
-			r := c.mustReach(c.rollback(c.nodes[2], 0), Done)
-			want := []NodeMessage{{"b", reason}}
-			if !slices.Equal(r.Unconfirmed, want) || time.Since(start) > 10*time.Second {
-				t.Errorf("unconfirmed after %s: %v, want %v", time.Since(start), r.Unconfirmed, want)
-			}
-			c.expectRunning(0, "first second first")
-			if again, err := c.service().Rollback(t.Context(), newWrite(), RollbackRequest{Version: 1}); err != nil || len(again.Unconfirmed) != 1 {
-				t.Errorf("a repeated rollback does not name the node that %s: %+v, %v", reason, again, err)
-			}
-			repair()
-			c.expectRunning(maxRetryDelay+2*time.Second, "first first first")
-			if status, err := c.service().Status(t.Context()); err != nil || status.Rollout.Unconfirmed != nil {
-				t.Errorf("status after the repair: %+v, %v", status.Rollout, err)
-			}
-		})
-	}
-}
-
-func TestRollbackOnImpairedNodeIsForwarded(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *testCluster) {
-		c.mustReach(c.apply("second", 0), Done)
-		impaired := c.nodes[1]
-		impaired.stopRaft(diskIsFull)
-		if _, err := impaired.service.rollbackOrForward(t.Context(), newWrite(), RollbackRequest{Version: 9}); admin.CodeOf(err) != admin.NotFound {
-			t.Errorf("an unknown version: %v", err)
-		}
-		result, err := impaired.service.rollbackOrForward(t.Context(), newWrite(), RollbackRequest{})
-		r := c.started(result, err)
-		for err == nil && !r.Phase.IsFinal() {
-			r, err = impaired.service.awaitOrForward(t.Context(), r.ID, r.Phase)
-		}
-		if err != nil || r.Phase != Done || r.Actor != "test (forwarded by b) on a" || len(result.Diff.Files) != 1 {
-			t.Errorf("got %+v, %+v, %v", r, result.Diff, err)
-		}
-		c.expectRunning(0, "first second first")
-	})
-}
-
 // A disk can fail between the commit of a command's first write and its application on the node.
 func TestCommandOnNodeThatMissesItsOwnWrite(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
@@ -166,37 +112,6 @@ func TestFailedApplyCanBeRepeatedAtOnce(t *testing.T) {
 		r := c.apply("second", 0)
 		c.log.Leader.Store(0)
 		c.mustReach(r, Done)
-	})
-}
-
-func TestApplyNamesImpairedNode(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *testCluster) {
-		repair := c.nodes[1].stopRaft(diskIsFull)
-		start := time.Now()
-		r := c.mustReach(c.apply("second", time.Second), FailedBeforeActivation)
-		if r.Failure != "node b cannot store the Raft log"+skipImpairedHint || time.Since(start) > 5*time.Second {
-			t.Errorf("refused after %s: %s", time.Since(start), r.Failure)
-		}
-		c.expectServed("[first] [first] [first]")
-
-		req := request("second", time.Second)
-		req.SkipImpaired = true
-		r = c.mustReach(c.started(c.service().Apply(t.Context(), newWrite(), req)), Done)
-		if got := fmt.Sprint(r.Skipped, r.Unconfirmed); got != "[b] [{b cannot store the Raft log}]" {
-			t.Errorf("skipped and unconfirmed: %s", got)
-		}
-		for _, n := range c.nodes {
-			status, err := n.service.Status(t.Context())
-			want := "2 [{a 2 current } {b 1 out_of_sync the node cannot store the Raft log} {c 2 current }]"
-			if got := fmt.Sprint(status.Current, status.Nodes); err != nil || got != want || status.Stale != (n.name == "b") {
-				t.Errorf("status on %s: %s, stale: %t, %v", n.name, got, status.Stale, err)
-			}
-			if status.Stale && status.Rollout != nil {
-				t.Errorf("node %s shows an outdated rollout as the latest: %+v", n.name, status.Rollout)
-			}
-		}
-		repair()
-		c.expectRunning(time.Second, "second second second")
 	})
 }
 
@@ -259,51 +174,6 @@ func TestCorrectionWhenFailingLoadsAreOutOfStep(t *testing.T) {
 				t.Errorf("with node %s late, the correction took %s, longer than one failing load", n.name, time.Since(start))
 			}
 			c.expectRunning(0, "third third third")
-		})
-	}
-}
-
-func TestVersionLoadsSoonAfterRepair(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *testCluster) {
-		severityOn := func(n *testNode) admin.Severity {
-			<-time.After(75 * time.Second)
-			return n.service.Problems()[0].Severity
-		}
-		c.nodes[0].restartUnableToLoad("first")
-		if got := severityOn(c.nodes[0]); got != admin.Warning {
-			t.Errorf("while others serve, the severity is %s", got)
-		}
-		c.nodes[1].restartUnableToLoad("first")
-		c.nodes[2].restartUnableToLoad("first")
-		if got := severityOn(c.nodes[0]); got != admin.Critical {
-			t.Errorf("while no node serves, the severity is %s", got)
-		}
-		for _, n := range c.nodes {
-			n.change(func() { n.unloadable = nil })
-		}
-		c.expectRunning(3*time.Second, "first first first")
-	})
-}
-
-func TestCanaryRevertsWithoutDecision(t *testing.T) {
-	for name, impair := range map[string]func(*testNode) (repair func()){
-		"cut off":      (*testNode).cutOff,
-		"Raft stopped": func(n *testNode) func() { return n.stopRaft(diskIsFull) },
-	} {
-		withCluster(t, func(t *testing.T, c *testCluster) {
-			c.log.Leader.Store(2)
-			r := c.mustReach(c.apply("second", time.Minute), WatchingCanary)
-			c.expectRunning(2*leaseDuration, "second first first")
-			repair := impair(c.nodes[0])
-			c.rollback(c.nodes[2], 0)
-			r = c.mustReach(r, RolledBack)
-			if len(r.Unconfirmed) != 1 || r.Unconfirmed[0].Node != "a" {
-				t.Errorf("%s: unconfirmed: %v", name, r.Unconfirmed)
-			}
-			c.expectRunning(leaseDuration+time.Second, "first first first")
-			repair()
-			<-time.After(time.Minute)
-			c.expectServed("[first second first] [first] [first]")
 		})
 	}
 }

@@ -22,7 +22,8 @@ import (
 	"github.com/weir-lb/weir/node/store/storetest"
 )
 
-// testCluster is three services on one in-memory log, in fake time.
+// testCluster is three services on one in-memory log, in fake time. It is for faults at an exact step, edited catalogs, older
+// nodes, and many versions or requests. cluster-test/simulation has rollouts on whole nodes.
 type testCluster struct {
 	t     *testing.T
 	log   *storetest.Log
@@ -30,7 +31,6 @@ type testCluster struct {
 	mu    sync.Mutex // guards the fields of the nodes
 
 	unsupportedRPC string // a method that all nodes lack
-	audited        []admin.Action
 }
 
 // testNode implements Host and Cluster. It refuses the text "invalid on NAME". Each load takes loadTime.
@@ -69,7 +69,6 @@ func withCluster(t *testing.T, test func(*testing.T, *testCluster)) {
 
 func (n *testNode) start() {
 	s := New(Options{Store: n.store, Host: n, Cluster: n, Log: errorlog.NewFuncLogger(errorlog.Emerg, func(errorlog.Level, uint64, string) {})})
-	s.Audit = func(a admin.Action) { n.change(func() { n.audited = append(n.audited, a) }) }
 	ctx, cancel := context.WithCancel(n.t.Context())
 	var running sync.WaitGroup
 	n.mu.Lock()
@@ -274,15 +273,6 @@ func TestRollout(t *testing.T) {
 	})
 }
 
-func TestAbort(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *testCluster) {
-		c.await(c.apply("second", MaxCanaryPeriod), WatchingCanary)
-		<-time.After(5 * time.Second)
-		c.mustReach(c.started(c.service().Rollback(t.Context(), newWrite(), RollbackRequest{})), RolledBack)
-		c.expectServed("[first second first] [first] [first]")
-	})
-}
-
 // The retry of an abort whose response was lost must not roll back the current version as well.
 func TestRepeatedAbort(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
@@ -318,17 +308,6 @@ func TestRestoreUnderNewLeader(t *testing.T) {
 		if contents, showErr := c.service().ShowVersion(0); err != nil || showErr != nil || contents.Files[0].Text != "first" {
 			t.Errorf("restored %+v: %v, %v", contents, err, showErr)
 		}
-	})
-}
-
-func TestCanaryRevertsWithoutQuorum(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *testCluster) {
-		r := c.await(c.apply("broken", DefaultCanaryPeriod), WatchingCanary)
-		c.log.NoQuorum.Store(true)
-		<-time.After(5 * time.Second)
-		c.expectServed("[first broken first] [first] [first]")
-		c.log.NoQuorum.Store(false)
-		c.mustReach(r, RolledBack)
 	})
 }
 
