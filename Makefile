@@ -124,8 +124,9 @@ NO_RACE += TestHistogramsOfBusyRoutes TestPartsOfBusyDayFitInRPC TestOneOfManySe
 NO_RACE += FuzzTranslation TestBreakingAnIngressAdmitsNoRequest TestAnnotationsFromManifests
 NO_RACE += TestReleaseDashboard TestStreamPostgres TestPromtool TestNodeProviderTypeCheck
 
-# Whole clusters are slow with the race detector, so of cluster-test/simulation it runs the first test of up to six files.
-RACE_SIMULATION = $(shell grep -shoP -m 1 '^func \KTest\w+(?=.t )' cluster-test/simulation/*_test.go | head -n 6)
+# Whole clusters are slow with the race detector, so it runs only these tests of cluster-test/simulation.
+RACE_SIMULATION := TestLoginsOutlastLeaderAndDisk TestLearnedSessionsAcrossNodes TestAdminCluster TestClusterAPI TestLeave
+RACE_SIMULATION += TestRestoreOfStandaloneNodeIntoCluster TestVirtualIPLeavesHolderThatReceivesNothing TestCanaryRevertsWhileNoNodeCanLead
 
 # The race detector crashes when two threads run timers of one testing/synctest bubble at once (golang.org/issue/78156),
 # so packages that use fake time run on one thread. Their tests run one at a time, or a test that computes would starve one that uses
@@ -141,7 +142,7 @@ race: runtests ## Run the fast and the slow tests with the race detector, except
 	fake=$$(echo "$$list" | grep -E '$(FAKE_TIME)' | cut -d ' ' -f 1); \
 	real=$$(echo "$$list" | grep -v -E '$(FAKE_TIME)' | cut -d ' ' -f 1); \
 	[ -n "$$simulation$$fake$$real" ] || { echo 'NO_RACE_PKG leaves out all of these packages' >&2; exit 1; }; \
-	[ -z "$$simulation" ] || $(RACE) $(RUNTESTS) $(TESTARGS) -race $(ONE_THREAD) -run $(call ANY_OF,$(RACE_SIMULATION)) $(TESTFLAGS) $$simulation & \
+	[ -z "$$simulation" ] || $(RACE) $(SLOW) $(RUNTESTS) $(TESTARGS) -race $(ONE_THREAD) -run $(call ANY_OF,$(RACE_SIMULATION)) $(TESTFLAGS) $$simulation & \
 	[ -z "$$fake" ] || $(RACETEST) -p 4 $(ONE_THREAD) $(TESTFLAGS) $$fake || code=1; \
 	wait $$! || code=1; \
 	[ -z "$$real" ] || $(RACETEST) -p 3 -parallel 4 $(TESTFLAGS) $$real || code=1; \

@@ -63,23 +63,29 @@ func isParallelCall(s ast.Stmt) bool {
 
 // checkRaceSuite requires that the tests which the Makefile lists for `make race-processes` exist.
 func checkRaceSuite(t *testing.T, h repository) {
+	checkListedTests(t, h, "RACE_SUITE", "cluster-test/e2e")
+	checkListedTests(t, h, "RACE_SIMULATION", "cluster-test/simulation")
+}
+
+// checkListedTests requires each name in a variable of the Makefile to be a test below dir.
+func checkListedTests(t *testing.T, h repository, variable, dir string) {
 	text, err := os.ReadFile(filepath.Join(repoRoot, "Makefile"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var names []string
-	for _, match := range regexp.MustCompile(`(?m)^RACE_SUITE .= (.*)`).FindAllStringSubmatch(string(text), -1) {
+	for _, match := range regexp.MustCompile(`(?m)^`+variable+` .= (.*)`).FindAllStringSubmatch(string(text), -1) {
 		names = append(names, strings.Fields(match[1])...)
 	}
 	if len(names) == 0 {
-		t.Fatal("the Makefile has no RACE_SUITE")
+		t.Fatalf("the Makefile has no %s", variable)
 	}
 	for _, name := range names {
 		hasTest := func(s sourceFile) bool {
-			return strings.HasPrefix(s.dir, "cluster-test/e2e/") && slices.Contains(s.lines, "func "+name+"(t *testing.T) {")
+			return strings.HasPrefix(s.dir, dir) && slices.Contains(s.lines, "func "+name+"(t *testing.T) {")
 		}
 		if !slices.ContainsFunc(h.files, hasTest) {
-			t.Errorf("RACE_SUITE has %s, which is not a test in cluster-test/e2e", name)
+			t.Errorf("%s has %s, which is not a test in %s", variable, name, dir)
 		}
 	}
 }
