@@ -153,7 +153,7 @@ func TestLargeTransferThroughSyscallConn(t *testing.T) {
 			f.Errorf("the %d bytes received differ from the %d sent: %v", len(received), len(sent), err)
 		}
 		f.must(client.Close())
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // simulated time, in which the sockets close
 		poller := f.network.poller
 		poller.mu.Lock()
 		defer poller.mu.Unlock()
