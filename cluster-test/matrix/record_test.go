@@ -84,8 +84,8 @@ func (r *record) save(t *testing.T) {
 		v = skipped
 		details = "a prerequisite is missing: " + c.condition.needs + "\n"
 	}
-	if v != passed || c.backend == onProcesses || testing.Verbose() {
-		fmt.Printf("%-7s %s on %s, seed %d, %.1fs\n%s", v, c.name(), c.scope(), c.seed, time.Since(r.started).Seconds(), details)
+	if v != passed || c.backend == onProcesses {
+		fmt.Printf("%-7s %s on %s, seed %d, %.0fs\n%s", v, c.name(), c.scope(), c.seed, time.Since(r.started).Seconds(), details)
 	}
 	if err := r.write(string(v), []byte(r.text.String())); err != nil {
 		t.Error(err)
