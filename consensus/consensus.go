@@ -154,14 +154,15 @@ type Consensus struct {
 	lastExcused             atomic.Pointer[time.Time] // when a later check last failed during congestion, or nil
 	leavingNodes            leavingNodes
 	reportedAddrs           selfReportedAddrs
-	warnedOtherClusterAddrs sync.Map               // addresses of nodes that were logged as belonging to another cluster
-	warnedClockSkewNodes    sync.Map               // IDs of nodes whose clock skew was logged
-	duplicateNodeAddr       atomic.Pointer[string] // address of another node that uses a copy of this node's data directory, or nil
-	checkedDataDir          bool                   // checkDataDir has run; accessed only by superviseRaft
-	lowDiskSpace            lowDiskSpaceState      // accessed only by maintenanceLoop
-	lowOnDiskSpace          atomic.Bool            // result of the last check by maintenanceLoop
-	logTimeInFutureSince    time.Time              // when the Raft log's latest timestamp got ahead of the local clock; accessed only by maintenanceLoop
-	maintenancePassDone     eventNotifier          // notified after each iteration of maintenanceLoop
+	warnedOtherClusterAddrs sync.Map                  // addresses of nodes that were logged as belonging to another cluster
+	warnedClockSkewNodes    sync.Map                  // IDs of nodes whose clock skew was logged
+	duplicateNodeAddr       atomic.Pointer[string]    // address of another node that uses a copy of this node's data directory, or nil
+	checkedDataDir          bool                      // checkDataDir has run; accessed only by superviseRaft
+	lowDiskSpace            lowDiskSpaceState         // accessed only by maintenanceLoop
+	lostOnlyLogAt           atomic.Pointer[time.Time] // when a standalone node last quarantined its log, or nil
+	lowOnDiskSpace          atomic.Bool               // result of the last check by maintenanceLoop
+	logTimeInFutureSince    time.Time                 // when the Raft log's latest timestamp got ahead of the local clock; accessed only by maintenanceLoop
+	maintenancePassDone     eventNotifier             // notified after each iteration of maintenanceLoop
 	bootstrap               bootstrapState
 	forecast                sizeForecast
 	leaderLogger            leaderLogger

@@ -132,8 +132,11 @@ func CheckStore(dir string) error {
 		return fmt.Errorf("%s: %w: %w", dir, ErrStoreCorrupt, err)
 	}
 	path := filepath.Join(dir, storeFile)
-	if _, err := h.Stat(path); errors.Is(err, fs.ErrNotExist) {
+	switch info, err := h.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist):
 		return nil
+	case err == nil && info.Size() == 0:
+		return fmt.Errorf("%s: %w: the file is empty", path, ErrStoreCorrupt)
 	}
 	err = catchPanic(func() error { return checkBolt(path, snapshotIndex) })
 	switch {

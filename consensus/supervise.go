@@ -206,11 +206,19 @@ func (c *Consensus) quarantineIfCorrupt(err error) error {
 	case moveErr != nil:
 		c.opts.Log.Error(fmt.Sprintf("cluster: cannot move the unusable Raft log to quarantine: %v", moveErr))
 	case c.opts.isStandalone():
-		c.opts.Log.Warn(fmt.Sprintf("moved the unusable Raft log to %s; continuing with the last known good state", to))
+		c.lostOnlyLogAt.Store(new(time.Now()))
+		c.opts.Log.Warn(fmt.Sprintf("moved the unusable Raft log to %s; continuing with the last known good state, "+
+			"which may lack the latest changes", to))
 	default:
 		c.opts.Log.Warn(fmt.Sprintf("cluster: moved the unusable Raft log to %s; this node will fetch a new one from the leader", to))
 	}
 	return err
+}
+
+// HasLostOnlyLogWithin reports whether this node is standalone and has recently replaced a corrupt log, of which there is no copy.
+func (c *Consensus) HasLostOnlyLogWithin(period time.Duration) bool {
+	at := c.lostOnlyLogAt.Load()
+	return at != nil && time.Since(*at) < period
 }
 
 // lostLogMarkerPath returns the path of a marker file that records that this node has lost its Raft log, and with it the

@@ -103,8 +103,13 @@ func (o *Options) checkConfigOnHost(cfg *config.Config, set *errorlog.OutputSet,
 	if _, err := findViewerGroup(cfg); err != nil {
 		return err
 	}
-	if err := apiport.Check(cfg.APIListens); err != nil {
+	if err := checkControlSocketPath(cfg, logger); err != nil {
 		return err
+	}
+	if !o.Host.IsSimulated() { // Check binds real sockets
+		if err := apiport.Check(cfg.APIListens); err != nil {
+			return err
+		}
 	}
 	return o.checkFilesCanBeOpened(cfg, set, logger)
 }

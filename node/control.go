@@ -46,9 +46,23 @@ func (n *Node) openControl() (err error) {
 	return nil
 }
 
+// checkControlSocketPath reports, for -t, a path that openControl would refuse.
+func checkControlSocketPath(cfg *config.Config, logger *nodeLogger) error {
+	if cfg.Data != "" && !controlSocketBesidePIDFile(cfg) {
+		return control.CheckSocketPath(control.SocketPath(cfg.Data))
+	}
+	if err := control.CheckSocketPath(pidfile.ControlSocketPath(cfg.PID)); err != nil {
+		logger.logf(errorlog.Warn, `%s; commands such as "weir status" need a shorter "pid" path`, err)
+	}
+	return nil
+}
+
 // openSocketBesidePIDFile opens n.socketBesidePIDFile, on which root and the user of this process have the given role.
 func (n *Node) openSocketBesidePIDFile(ownerRole admin.Role) (err error) {
 	o := control.Options{Host: n.opts.Host, Path: pidfile.ControlSocketPath(n.pidFile), OwnerRole: ownerRole}
+	if err := control.CheckSocketPath(o.Path); err != nil {
+		return err
+	}
 	if !n.opts.Host.IsSimulated() { // a simulated node has no privileged process, and shares the path with no other process
 		o.Listener, err = n.listenBesidePIDFile()
 		if err != nil {

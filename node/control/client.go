@@ -56,6 +56,8 @@ func (e *UnreachableError) Error() string {
 	switch {
 	case e.Path == "":
 		return e.Err.Error()
+	case CheckSocketPath(e.Path) != nil:
+		return CheckSocketPath(e.Path).Error()
 	case errors.Is(e.Err, ErrUnresponsive):
 		return fmt.Sprintf("weir does not respond on unix:%s: the process is hung or stopped; nothing was changed", e.Path)
 	case errors.Is(e.Err, syscall.ENOENT), errors.Is(e.Err, syscall.ECONNREFUSED):

@@ -22,11 +22,19 @@ const maxSocketPathLen = 107
 // SocketPath returns the path of the control socket in a data directory.
 func SocketPath(data string) string { return filepath.Join(data, SocketName) }
 
+// CheckSocketPath returns an error if the kernel cannot use path for a socket.
+func CheckSocketPath(path string) error {
+	if len(path) > maxSocketPathLen {
+		return fmt.Errorf("control socket path %q is too long: %d bytes, the limit is %d", path, len(path), maxSocketPathLen)
+	}
+	return nil
+}
+
 // listen creates the socket with mode 0600. It replaces a stale socket left by a dead process, but not one that is in
 // use.
 func listen(h host.Host, path string) (net.Listener, error) {
-	if len(path) > maxSocketPathLen {
-		return nil, fmt.Errorf("control socket path %q is too long: %d bytes, the limit is %d", path, len(path), maxSocketPathLen)
+	if err := CheckSocketPath(path); err != nil {
+		return nil, err
 	}
 	l, err := h.Listen("unix", path)
 	if errors.Is(err, syscall.EADDRINUSE) {

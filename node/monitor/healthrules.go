@@ -24,6 +24,7 @@ type nodeHealthSnapshot struct {
 	recentPacketLoss bool
 	isShortOfCPU     bool
 	diskSpaceWarning string
+	hasLostRaftLog   bool
 	taskFailures     []task.Failure
 
 	findings []nodeProblem
@@ -132,6 +133,9 @@ func (o *nodeHealthSnapshot) checkNode() {
 	}
 	if o.diskSpaceWarning != "" {
 		o.addFinding(KindLowDiskSpace, name, subject+" is low on disk space", o.diskSpaceWarning)
+	}
+	if o.hasLostRaftLog {
+		o.addFinding(kindRaftLogLost, name, subject+" may have lost recent changes", "its Raft log was corrupt")
 	}
 	if o.isShortOfCPU {
 		o.addFinding(KindShortOfCPU, name, subject+" is short of CPU time", "its timers keep running late")

@@ -10,6 +10,7 @@ const (
 	KindRaftStopped        = "raft_stopped"
 	KindLowDiskSpace       = "low_disk_space"
 	KindStatisticsNotSaved = "statistics_not_saved"
+	kindRaftLogLost        = "raft_log_lost"
 	KindFileNotSaved       = "file_not_saved"
 	KindTaskPanic          = "task_panic"
 	KindShortOfCPU         = "short_of_cpu"
@@ -59,6 +60,11 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Warning,
 		Component: "node",
 		Action:    "repair the disk of the data directory; if a newer version wrote the file, upgrade the node or delete the file",
+	},
+	kindRaftLogLost: {
+		Severity:  admin.Notice,
+		Component: "node",
+		Action:    `check the disk, and repeat the latest changes in "weir audit" if they are missing`,
 	},
 	KindShortOfCPU: {
 		Severity:  admin.Notice,
