@@ -116,13 +116,16 @@ test-timed: runtests ## Run the tests that limit time or saturate the CPUs, one 
 
 # `make race` leaves out what is expensive and has little concurrency: packages that parse files or drive other programs, tests that
 # compute or measure memory, and tests of browsers and other programs.
-NO_RACE_PKG := config|config/reference|cluster-test/(apiv1|bench|compare|packaging|repository)
+NO_RACE_PKG := config|config/reference|cluster-test/(apiv1|bench|compare|matrix|packaging|repository)
 NO_RACE := TestLoadCacheMatchesRecomputation TestIncrementalBuildMatchesFreshBuild TestSingleServerChangeIsCheap TestCapacityForAnyKeys
 NO_RACE += TestHashes TestCompressors TestDecompressorMemoryIsBounded TestLongSessionsDoNotKeepOldConfigurations
 NO_RACE += TestDamagedSnapshotsAreRefused TestImportMakesStatesEqual TestSnapshotReportsWriteError TestDocumentStaysSmall
 NO_RACE += TestHistogramsOfBusyRoutes TestPartsOfBusyDayFitInRPC TestOneOfManyServersCostsLittle
 NO_RACE += FuzzTranslation TestBreakingAnIngressAdmitsNoRequest TestAnnotationsFromManifests
 NO_RACE += TestReleaseDashboard TestStreamPostgres TestPromtool TestNodeProviderTypeCheck
+# These run long tables or long periods of fake time, through code that shorter tests of their packages also run.
+NO_RACE += TestWatchJudgesWhatClientsExperience TestRetention TestSecretChangesDoNotDisplaceEarlierFiles TestStateFromNewerVersion
+NO_RACE += TestLogTimeResetAfterLeaderClockSkew TestUnrelatedEditChangesNoHealth TestFullOutboxPurgesWholeZone
 
 # Whole clusters are slow with the race detector, so it runs only these tests of cluster-test/simulation.
 RACE_SIMULATION := TestLoginsOutlastLeaderAndDisk TestLearnedSessionsAcrossNodes TestAdminCluster TestClusterAPI TestLeave
