@@ -49,11 +49,12 @@ const (
 
 // Cluster is a simulated network with nodes, backends and clients.
 type Cluster struct {
-	T       *testing.T
-	Network *simhost.Network
-	Clients host.Host // of the machine that clients connect from
-	Nodes   []*Node
-	Dir     string // it has a directory for each node
+	T             *testing.T
+	Network       *simhost.Network
+	ClientMachine *simhost.Machine
+	Clients       host.Host // of ClientMachine
+	Nodes         []*Node
+	Dir           string // it has a directory for each node
 	// ClusterLines holds further directives of each node's cluster block.
 	ClusterLines string
 
@@ -66,7 +67,8 @@ func Run(t *testing.T, nodes int, test func(c *Cluster)) {
 	t.Helper()
 	simhost.Test(t, func(t *testing.T) {
 		c := &Cluster{T: t, Dir: tempDir(t), Network: simhost.NewNetwork(t, netip.MustParsePrefix(Subnet))}
-		c.Clients = c.Network.AddMachine().NewProcess().Host()
+		c.ClientMachine = c.Network.AddMachine()
+		c.Clients = c.ClientMachine.NewProcess().Host()
 		c.Must(os.WriteFile(c.SecretFile(), transport.NewSecret().Format(), 0o600))
 		for range nodes {
 			c.seeds = append(c.seeds, c.AddNode())

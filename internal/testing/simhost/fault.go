@@ -20,6 +20,8 @@ const (
 	Send    Calls = 1 << iota // packets that leave the machine
 	Receive                   // packets that arrive
 	Listen
+	Accept // of a TCP connection, which stays queued; only Err applies
+	Dial   // before it sends a packet
 	RunHook
 	DiskRead // see host.DiskOp
 	DiskWrite

@@ -116,6 +116,7 @@ func (l *listener) connect(client *endpoint) {
 // Accept implements net.Listener.
 func (l *listener) Accept() (accepted net.Conn, err error) {
 	expired := l.readable.await(func() bool {
+		fault := l.acceptFault()
 		l.process.network.mu.Lock()
 		defer l.process.network.mu.Unlock()
 		switch {
@@ -123,6 +124,8 @@ func (l *listener) Accept() (accepted net.Conn, err error) {
 			err = net.ErrClosed
 		case len(l.queue) == 0:
 			return false
+		case fault != nil:
+			err = os.NewSyscallError("accept4", fault)
 		default:
 			accepted = newConn(l.queue[0])
 			l.queue = l.queue[1:]
@@ -130,6 +133,14 @@ func (l *listener) Accept() (accepted net.Conn, err error) {
 		return true
 	})
 	return accepted, opError("accept", l.addr, nil, cmp.Or(expired, err))
+}
+
+func (l *listener) acceptFault() error {
+	addr, ok := l.addr.(*net.TCPAddr)
+	if !ok {
+		return nil
+	}
+	return l.process.machine.faults.effectOn(call{kind: Accept, protocol: "tcp", port: addr.AddrPort().Port()}).err
 }
 
 // Addr implements net.Listener.
