@@ -51,7 +51,7 @@ TIMED     := WEIR_SLOW_TESTS=1 WEIR_TIMED_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
 .PHONY: all help need-go build run packages dist package-tools debian-root
-.PHONY: runtests test test-slow test-timed race race-processes fuzz test-scenarios test-matrix test-docs soak h2spec h2spec-fetch
+.PHONY: runtests test test-slow test-timed race race-processes fuzz test-scenarios test-matrix simulate test-docs soak h2spec h2spec-fetch
 .PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs manifest lint staticcheck vet apidiff apidiff-fetch cover tidy clean cluster pages crash
 
 all: build test
@@ -95,7 +95,7 @@ runtests: need-go # build the program that reports on go test
 	@GOWORK=off $(GO) build $(BUILDFLAGS) -buildvcs=false -o $(RUNTESTS) ./internal/testing/runtests
 
 # These packages of cluster-test have few or no fast tests, and take long to link. `make test` leaves them out unless PKG is set.
-SLOW_PKG := apiv1|bench|compare|e2e/ingress|packaging|requestcost|scenarios
+SLOW_PKG := apiv1|bench|compare|e2e/ingress|packaging|requestcost|scenarios|search
 FAST_PKG = $(if $(filter file,$(origin PKG)),$$($(GO) list -e -find $(PKG) | grep -v -E '/cluster-test/($(SLOW_PKG))$$'),$(PKG))
 
 # Most tests wait for sockets and timers, so more of them run at once than there are CPUs.
@@ -116,7 +116,7 @@ test-timed: runtests ## Run the tests that limit time or saturate the CPUs, one 
 
 # `make race` leaves out what is expensive and has little concurrency: packages that parse files or drive other programs, tests that
 # compute or measure memory, and tests of browsers and other programs.
-NO_RACE_PKG := config|config/reference|cluster-test/(apiv1|bench|compare|matrix|packaging|repository)
+NO_RACE_PKG := config|config/reference|cluster-test/(apiv1|bench|compare|matrix|packaging|repository|search)
 NO_RACE := TestLoadCacheMatchesRecomputation TestIncrementalBuildMatchesFreshBuild TestSingleServerChangeIsCheap TestCapacityForAnyKeys
 NO_RACE += TestHashes TestCompressors TestDecompressorMemoryIsBounded TestLongSessionsDoNotKeepOldConfigurations
 NO_RACE += TestDamagedSnapshotsAreRefused TestImportMakesStatesEqual TestSnapshotReportsWriteError TestDocumentStaysSmall
@@ -185,6 +185,9 @@ test-scenarios: runtests ## Run the failure scenarios, in network namespaces if 
 
 test-matrix: runtests ## Run every operation under every fault. Options: BACKEND=simulation or processes (needs root), SEED=1, CELL=regexp, SAMPLE=50, CLUSTERS=8.
 	@cd cluster-test/matrix && $(SCENARIOS) $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run 'TestMatrix$$'
+
+simulate: runtests ## Search for failures in random histories of simulated clusters. Options: COUNT=100, SEED=1, CLUSTER='nodes=3', SHORTEN=0, or HISTORY=file to run one.
+	@cd cluster-test/search && $(SCENARIOS) HISTORY="$(abspath $(HISTORY))" $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run '^$(if $(HISTORY),TestHistory,TestSearch)$$'
 
 test-docs: runtests ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
 	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant|TestAnsible'

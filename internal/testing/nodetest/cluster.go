@@ -57,6 +57,8 @@ type Cluster struct {
 	Dir           string // it has a directory for each node
 	// ClusterLines holds further directives of each node's cluster block.
 	ClusterLines string
+	// LogLines is how much of each node's log a failed test shows. The default is 20.
+	LogLines int
 
 	seeds      []*Node
 	dnsChanges []func(*dnstest.Server) // for the nodes that are added later

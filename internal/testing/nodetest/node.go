@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -33,6 +34,8 @@ type Node struct {
 
 	// WriteConf uses these parts of the configuration.
 	MainConf, ClusterLines, HTTP string
+	// Join replaces the nodes that Run has created in this node's "join". It then never starts a cluster.
+	Join []*Node
 
 	cluster *Cluster
 	current atomic.Pointer[instance] // nil before the first start
@@ -76,15 +79,25 @@ func (n *Node) Conf() string {
 	c := n.cluster
 	state := "data data;"
 	if len(c.seeds) > 0 {
-		var join []string
-		for _, seed := range c.seeds {
-			join = append(join, seed.ClusterAddr().String())
-		}
-		state = fmt.Sprintf("cluster { name shop; node %s; listen %v; join %s; expect %d; data data; secret %s; %s %s }",
-			n.Name, n.ClusterAddr(), strings.Join(join, " "), len(join), c.SecretFile(), c.ClusterLines, n.ClusterLines)
+		state = fmt.Sprintf("cluster { name shop; node %s; listen %v; %s data data; secret %s; %s %s }",
+			n.Name, n.ClusterAddr(), n.joinLines(), c.SecretFile(), c.ClusterLines, n.ClusterLines)
 	}
 	const process = "worker_shutdown_timeout 2s; error_log error.log notice; pid weir.pid; events {}"
 	return fmt.Sprintf("%s\n%s\nhttp { access_log off; %s }\n%s", process, state, n.HTTP, n.MainConf)
+}
+
+func (n *Node) joinLines() string {
+	line := func(nodes []*Node) string {
+		text := "join"
+		for _, other := range nodes {
+			text += " " + other.ClusterAddr().String()
+		}
+		return text + ";"
+	}
+	if n.Join != nil {
+		return line(n.Join)
+	}
+	return fmt.Sprintf("%s expect %d;", line(n.cluster.seeds), len(n.cluster.seeds))
 }
 
 // WriteConf writes Conf to weir.conf.
@@ -216,6 +229,6 @@ func (n *Node) checkLog() {
 		t.Errorf("%s: panic%.3000s", n, report)
 	}
 	if t.Failed() && n.current.Load() != nil {
-		t.Logf("the log of %s:%s", n, process.LastLines(n.Path("error.log"), 20))
+		t.Logf("the log of %s:%s", n, process.LastLines(n.Path("error.log"), cmp.Or(n.cluster.LogLines, 20)))
 	}
 }

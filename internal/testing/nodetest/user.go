@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weir-lb/weir/internal/host"
 )
 
 const requestTimeout = 15 * time.Second
@@ -19,9 +21,12 @@ type User struct {
 }
 
 // NewUser returns a user without cookies.
-func (c *Cluster) NewUser() *User {
-	transport := &http.Transport{DialContext: c.Clients.Dial}
-	return &User{Cookies: map[string]string{}, client: &http.Client{Transport: transport, Timeout: requestTimeout}}
+func (c *Cluster) NewUser() *User { return NewUserOn(c.Clients, requestTimeout) }
+
+// NewUserOn returns a user on any machine, who gives up a request after a timeout.
+func NewUserOn(h host.Host, timeout time.Duration) *User {
+	transport := &http.Transport{DialContext: h.Dial}
+	return &User{Cookies: map[string]string{}, client: &http.Client{Transport: transport, Timeout: timeout}}
 }
 
 // Get requests a path from an address, which needs no port for 80. It returns the body if the status is 200, and otherwise the
