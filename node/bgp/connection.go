@@ -35,6 +35,8 @@ type connection struct {
 	isResumed     bool
 	mustResend    bool // the neighbor's routes may differ from SessionStatus.Announced
 	mustEndRIB    bool // the first routes have not been sent yet
+
+	sentExtendedOpen bool
 }
 
 func (s *session) newConnection(file *os.File) *connection {
@@ -102,11 +104,10 @@ func notificationFor(err error) *packet.BGPMessage {
 // sendOpen waits for the TCP handshake, and sends the OPEN.
 func (c *connection) sendOpen(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { _ = c.socket.file.Close() })() // it is closed again later
-	open, err := c.open()
+	c.sentExtendedOpen = c.extendedOpensLeft > 0
+	err := c.socket.send(c.open(c.sentExtendedOpen))
 	if err == nil {
-		err = c.socket.send(open)
-	}
-	if err == nil {
+		c.extendedOpensLeft = max(0, c.extendedOpensLeft-1)
 		c.setState(StateOpenSent)
 	}
 	return err
@@ -141,10 +142,13 @@ func (c *connection) step() error {
 // handle handles a message of the neighbor.
 func (c *connection) handle(body packet.BGPBody) error {
 	state := c.status.Load().State
+	if state == StateOpenSent {
+		c.chooseOpenFormat(body)
+	}
 	switch body := body.(type) {
 	case *packet.BGPNotification:
 		return &SessionError{Reason: ReasonNotification, Text: "the neighbor sent a NOTIFICATION: " + describeNotification(body)}
-	case *packet.BGPOpen:
+	case *openMessage:
 		if state == StateOpenSent {
 			c.setState(StateOpenConfirm)
 			return c.acceptOpen(body)
@@ -160,7 +164,9 @@ func (c *connection) handle(body packet.BGPBody) error {
 		}
 	case *packet.BGPRouteRefresh:
 		if state == StateEstablished {
-			c.mustResend = true
+			if body.Demarcation == 0 && packet.NewFamily(body.AFI, body.SAFI) == c.family() { // RFC 7313, 5; RFC 2918, 4
+				c.mustResend = true
+			}
 			return nil
 		}
 	case *packet.BGPUpdate:

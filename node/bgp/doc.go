@@ -5,6 +5,7 @@
 //	session.go     connecting again and again, and recording errors
 //	connection.go  the state machine of one connection, and announcing
 //	message.go     building and checking messages, with gobgp's packet package
+//	open.go        the two formats of an OPEN, and its capabilities
 //	socket.go      reading whole messages from a socket
 //	dial.go        opening a socket, which the privileged process may do
 //	handover.go    passing the sessions to the new process of an upgrade

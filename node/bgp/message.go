@@ -45,8 +45,17 @@ func nextMessageLength(b []byte) (int, error) {
 
 // parseMessage decodes a whole message. An UPDATE is returned empty: its routes are not needed, so they are not decoded.
 func parseMessage(b []byte) (packet.BGPBody, error) {
-	if b[packet.BGP_HEADER_LENGTH-1] == packet.BGP_MSG_UPDATE {
-		return &packet.BGPUpdate{}, checkUpdateLengths(b[packet.BGP_HEADER_LENGTH:])
+	body := b[packet.BGP_HEADER_LENGTH:]
+	switch b[packet.BGP_HEADER_LENGTH-1] {
+	case packet.BGP_MSG_OPEN:
+		open := new(openMessage)
+		return open, open.DecodeFromBytes(body)
+	case packet.BGP_MSG_UPDATE:
+		return &packet.BGPUpdate{}, checkUpdateLengths(body)
+	case packet.BGP_MSG_NOTIFICATION: // a truncated one must not be answered with another (RFC 4271, 6.4)
+		var codes [2]byte
+		n := copy(codes[:], body)
+		return &packet.BGPNotification{ErrorCode: codes[0], ErrorSubcode: codes[1], Data: body[n:]}, nil
 	}
 	m, err := packet.ParseBGPMessage(b)
 	if err != nil {
@@ -59,11 +68,12 @@ func parseMessage(b []byte) (packet.BGPBody, error) {
 func checkUpdateLengths(body []byte) error {
 	const lengthSize = 2
 	for range 2 {
-		if len(body) < lengthSize || int(binary.BigEndian.Uint16(body)) > len(body)-lengthSize {
+		_, rest, ok := cutField(body, lengthSize)
+		if !ok {
 			return protocolError(packet.BGP_ERROR_UPDATE_MESSAGE_ERROR, packet.BGP_ERROR_SUB_MALFORMED_ATTRIBUTE_LIST, nil,
 				"the lengths in an UPDATE exceed the message")
 		}
-		body = body[lengthSize+int(binary.BigEndian.Uint16(body)):]
+		body = rest
 	}
 	return nil
 }
@@ -75,6 +85,16 @@ func describeNotification(n *packet.BGPNotification) string {
 	hasReason := len(n.Data) > 1 && int(n.Data[0]) == len(n.Data)-1 // RFC 9003
 	if n.ErrorCode == packet.BGP_ERROR_CEASE && isShutdown && hasReason {
 		text += fmt.Sprintf(": %q", n.Data[1:])
+	}
+	if n.ErrorCode == packet.BGP_ERROR_OPEN_MESSAGE_ERROR {
+		switch n.ErrorSubcode {
+		case packet.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME:
+			text += `; raise "hold_time" to the neighbor's minimum, such as 20s, or lower that minimum`
+		case packet.BGP_ERROR_SUB_BAD_PEER_AS:
+			text += `; set "local_as" to the number that the neighbor expects`
+		case packet.BGP_ERROR_SUB_BAD_BGP_IDENTIFIER:
+			text += `; set "router_id" to a unique IPv4 address`
+		}
 	}
 	return text
 }
@@ -122,39 +142,36 @@ func (p *peering) twoByteAS() uint16 {
 	return uint16(p.conf.LocalAS)
 }
 
-func (p *peering) open() (*packet.BGPMessage, error) {
-	capabilities := packet.NewOptionParameterCapability([]packet.ParameterCapabilityInterface{
-		packet.NewCapMultiProtocol(p.family()),
-		packet.NewCapRouteRefresh(),
-		packet.NewCapFourOctetASNumber(p.conf.LocalAS),
-	})
-	return packet.NewBGPOpenMessage(p.twoByteAS(), uint16(p.conf.HoldTime/time.Second), p.routerID(), []packet.OptionParameterInterface{capabilities})
+func (p *peering) open(isExtended bool) *packet.BGPMessage {
+	open := &openMessage{
+		BGPOpen: packet.BGPOpen{Version: 4, MyAS: p.twoByteAS(), HoldTime: uint16(p.conf.HoldTime / time.Second), ID: p.routerID()},
+		capabilities: []packet.ParameterCapabilityInterface{
+			packet.NewCapMultiProtocol(p.family()),
+			packet.NewCapRouteRefresh(),
+			packet.NewCapFourOctetASNumber(p.conf.LocalAS),
+		},
+		isExtended: isExtended,
+	}
+	return &packet.BGPMessage{Header: packet.BGPHeader{Type: packet.BGP_MSG_OPEN}, Body: open}
 }
 
 // acceptOpen checks the neighbor's OPEN, and sets p.negotiated.
-func (p *peering) acceptOpen(open *packet.BGPOpen) error {
-	if _, err := packet.ValidateOpenMsg(open, p.peer.AS, p.conf.LocalAS, p.routerID()); err != nil {
+func (p *peering) acceptOpen(open *openMessage) error {
+	if _, err := packet.ValidateOpenMsg(open.plain(), p.peer.AS, p.conf.LocalAS, p.routerID()); err != nil {
 		return err
 	}
 	if open.HoldTime == 0 {
 		return protocolError(packet.BGP_ERROR_OPEN_MESSAGE_ERROR, packet.BGP_ERROR_SUB_UNACCEPTABLE_HOLD_TIME, nil,
-			"the neighbor's hold time is 0, so it would keep the routes of a failed node")
+			"the neighbor's hold time is 0, so it would keep the routes of a failed node; set 3 seconds or more on the neighbor")
 	}
 	p.HoldTime = min(p.conf.HoldTime, time.Duration(open.HoldTime)*time.Second)
 	var families []packet.Family
-	for _, param := range open.OptParams {
-		list, ok := param.(*packet.OptionParameterCapability)
-		if !ok {
-			return protocolError(packet.BGP_ERROR_OPEN_MESSAGE_ERROR, packet.BGP_ERROR_SUB_UNSUPPORTED_OPTIONAL_PARAMETER, nil,
-				"the OPEN has an unknown optional parameter")
-		}
-		for _, capability := range list.Capability {
-			switch capability := capability.(type) {
-			case *packet.CapMultiProtocol:
-				families = append(families, capability.CapValue)
-			case *packet.CapFourOctetASNumber:
-				p.FourByteAS = true
-			}
+	for _, capability := range open.capabilities {
+		switch capability := capability.(type) {
+		case *packet.CapMultiProtocol:
+			families = append(families, capability.CapValue)
+		case *packet.CapFourOctetASNumber:
+			p.FourByteAS = true
 		}
 	}
 	if families == nil { // a neighbor without RFC 4760

@@ -2,7 +2,9 @@ package bgp
 
 import (
 	"encoding/hex"
+	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,6 +92,11 @@ func FuzzMessages(f *testing.F) {
 	f.Add(encode(packet.NewTestBGPUpdateMessage()))
 	f.Add(encode(packet.NewBGPNotificationMessage(6, 2, []byte("\x02ab"))))
 	f.Add(encode(packet.NewBGPRouteRefreshMessage(1, 0, 1)))
+	for _, name := range slices.Sorted(maps.Keys(acceptableOpens())) {
+		f.Add(acceptableOpens()[name])
+	}
+	f.Add(openWith("ff ff 00"))
+	f.Add(hexMessage(packet.BGP_MSG_NOTIFICATION, "06"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		check := func(err error) {
 			if err != nil {
@@ -100,9 +107,12 @@ func FuzzMessages(f *testing.F) {
 		check(err)
 		for s := (&socket{unread: b[:whole]}); len(s.unread) > 0; {
 			body, err := parseMessage(s.nextUnread())
-			check(err)
+			if err != nil {
+				check(err)
+				continue
+			}
 			switch body := body.(type) {
-			case *packet.BGPOpen:
+			case *openMessage:
 				check(testPeering("192.0.2.21", routerAS, false).acceptOpen(body))
 			case *packet.BGPNotification:
 				if text := describeNotification(body); strings.ContainsAny(text, "\r\n") {

@@ -63,6 +63,13 @@ type routerConn struct {
 // accept waits for a connection and its OPEN.
 func (r *router) accept() *routerConn {
 	r.t.Helper()
+	c := r.acceptConn()
+	c.expect("open")
+	return c
+}
+
+func (r *router) acceptConn() *routerConn {
+	r.t.Helper()
 	r.listener.SetDeadline(time.Now().Add(testTimeout))
 	conn, err := r.listener.Accept()
 	if err != nil {
@@ -70,9 +77,7 @@ func (r *router) accept() *routerConn {
 	}
 	r.t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(testTimeout))
-	c := &routerConn{Conn: conn, t: r.t}
-	c.expect("open")
-	return c
+	return &routerConn{Conn: conn, t: r.t}
 }
 
 // establish accepts a connection and completes the handshake.

@@ -37,6 +37,8 @@ type session struct {
 	// The remaining fields are owned by the run goroutine while there is one.
 	detached    *detachedConn
 	openResults chan openResult // not nil while a call of Options.OpenSocket has not been answered
+
+	extendedOpensLeft int // how many more attempts send their OPEN in the format of RFC 9072
 }
 
 type openResult struct {
