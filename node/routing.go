@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/bgp"
 	"github.com/weir-lb/weir/node/vip"
@@ -23,7 +24,11 @@ func (n *Node) setUpRouting() error {
 	if !ok || len(addrs) == 0 {
 		return nil
 	}
-	renew, err := n.privsep.LoopbackRenewerOn(n.opts.Host, addrs)
+	renew, err := n.privsep.LoopbackRenewerWithLog(n.opts.Host, addrs, func(notices []string) {
+		for _, text := range notices {
+			n.logger.errorLogger().Logf(errorlog.Notice, 0, "loopback addresses: %s", text)
+		}
+	})
 	if err != nil {
 		return err
 	}

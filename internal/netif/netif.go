@@ -19,7 +19,7 @@ type Kernel interface {
 	// Addresses returns the addresses of all interfaces.
 	Addresses() (map[netip.Addr]AddrStatus, error)
 
-	// CanChangeAddrs reports whether the process has the privileges for the next four methods.
+	// CanChangeAddrs reports whether the process has the privileges for the next three methods.
 	CanChangeAddrs() bool
 	// AddOrRenew adds an address or extends its lease.
 	AddOrRenew(l Interface, a netip.Addr, lifetime time.Duration) error
@@ -27,8 +27,6 @@ type Kernel interface {
 	Remove(l Interface, a netip.Addr) error
 	// AddToLoopback is like AddOrRenew for the loopback interface.
 	AddToLoopback(a netip.Addr, lifetime time.Duration) error
-	// HideLoopbackFromARP keeps the addresses of AddToLoopback out of ARP.
-	HideLoopbackFromARP() error
 
 	// CanProbe reports whether the process has the privileges for the next two methods.
 	CanProbe() bool

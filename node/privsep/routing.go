@@ -25,8 +25,18 @@ func (c *Client) LoopbackRenewer(addrs []netip.Addr) (vip.LoopbackRenewer, error
 // LoopbackRenewerOn returns the function that renews the addresses, which are the config.Config.LoopbackAddrs of the newest
 // configuration. It delegates to the privileged process, if there is one and h is the real machine.
 func (c *Client) LoopbackRenewerOn(h host.Host, addrs []netip.Addr) (vip.LoopbackRenewer, error) {
+	return c.LoopbackRenewerWithLog(h, addrs, func([]string) {})
+}
+
+// LoopbackRenewerWithLog is like LoopbackRenewerOn, and passes the notices of each renewal to log.
+func (c *Client) LoopbackRenewerWithLog(h host.Host, addrs []netip.Addr, log func(notices []string)) (vip.LoopbackRenewer, error) {
 	if c == nil || h.IsSimulated() {
-		return func() ([]string, error) { return vip.RenewLoopbackOn(h, addrs) }, nil
+		manager := vip.NewLoopbackManager(h, addrs)
+		return func() ([]string, error) {
+			problems, notices, err := manager.Renew()
+			log(notices)
+			return problems, err
+		}, nil
 	}
 	client, err := c.openVIPClient(opOpenLoopbackConn)
 	if err != nil {
@@ -34,6 +44,7 @@ func (c *Client) LoopbackRenewerOn(h host.Host, addrs []netip.Addr) (vip.Loopbac
 	}
 	return func() ([]string, error) {
 		resp, err := client.call(vipRequest{})
+		log(resp.LoopbackNotices)
 		return resp.LoopbackProblems, err
 	}, nil
 }
@@ -43,8 +54,10 @@ func (c *Client) LoopbackRenewerOn(h host.Host, addrs []netip.Addr) (vip.Loopbac
 func (s *privilegedServer) openLoopbackConn(inv *privilegedResources) (*os.File, error) {
 	s.bgp = inv.bgp
 	return s.openSideConn(func(conn io.ReadWriter) {
+		manager := vip.NewLoopbackManager(host.Host{}, inv.loopbackAddrs)
+		defer manager.Close()
 		serveVIPRequests(conn, func(vipRequest) (resp vipResponse, err error) {
-			resp.LoopbackProblems, err = vip.RenewLoopbackOn(host.Host{}, inv.loopbackAddrs)
+			resp.LoopbackProblems, resp.LoopbackNotices, err = manager.Renew()
 			return resp, err
 		})
 	})

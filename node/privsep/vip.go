@@ -34,6 +34,7 @@ type vipResponse struct {
 	Error   string `json:",omitempty"`
 
 	LoopbackProblems []string `json:",omitempty"` // on the connection of opOpenLoopbackConn
+	LoopbackNotices  []string `json:",omitempty"` // likewise; for the log
 }
 
 // VIPHolder is VIPHolderOn for the real machine.
@@ -80,7 +81,9 @@ var errTimeout = errors.New(`the privileged process ("weir: keeper") does not re
 func (c *vipClient) call(req vipRequest) (resp vipResponse, err error) {
 	err = c.conn.SetDeadline(time.Now().Add(vip.VIPHolderCallTimeout))
 	if err == nil && c.awaitingResponse {
-		err = c.readResponse(new(vipResponse))
+		var late vipResponse
+		err = c.readResponse(&late)
+		resp.LoopbackNotices = late.LoopbackNotices // they are sent only once
 	}
 	if err == nil {
 		err = binary.Write(c.conn, binary.LittleEndian, req)

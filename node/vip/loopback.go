@@ -24,7 +24,7 @@ const (
 )
 
 // LoopbackRenewer adds addresses to the loopback interface or extends their leases. It returns for each why that has failed, or "".
-// It calls RenewLoopbackOn, or forwards to that in the privileged process.
+// It calls LoopbackManager.Renew, or forwards to that in the privileged process.
 type LoopbackRenewer func() (problems []string, err error)
 
 // Loopback keeps addresses on the loopback interface; see config.Config.LoopbackAddrs. It is safe for concurrent use.

@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-lb/weir/internal/host"
@@ -17,21 +16,51 @@ import (
 
 const loopbackInterface = "lo"
 
-// RenewLoopbackOn is the LoopbackRenewer of a process with root privileges. It leaves alone the addresses that are configured
-// statically.
+// LoopbackManager adds addresses to the loopback interface and hides them from ARP, which needs root privileges. It leaves alone the
+// addresses that are configured statically. It is not safe for concurrent use.
+type LoopbackManager struct {
+	host  host.Host
+	addrs []netip.Addr
+	arp   arpHider
+}
+
+// NewLoopbackManager returns a manager that has not changed anything yet.
+func NewLoopbackManager(h host.Host, addrs []netip.Addr) *LoopbackManager {
+	return &LoopbackManager{host: h, addrs: addrs}
+}
+
+// Renew is like a LoopbackRenewer. It also returns messages for the log about what it has done to ARP.
+func (m *LoopbackManager) Renew() (problems, notices []string, err error) {
+	m.arp.notices = nil
+	problems, err = renewLoopback(m.host, m.addrs, m.arp.hide)
+	return problems, m.arp.notices, err
+}
+
+// Close removes the ARP filter, as the end of the process does. The addresses stay until their leases expire.
+func (m *LoopbackManager) Close() { _ = m.arp.filter.Close() } // it may be nil
+
+// RenewLoopbackOn is a LoopbackRenewer without state. Unlike a LoopbackManager, it can hide the addresses from ARP only with sysctls.
 func RenewLoopbackOn(h host.Host, addrs []netip.Addr) (problems []string, err error) {
+	return renewLoopback(h, addrs, func(hidden []netip.Addr) {
+		if layout, err := readARPLayout(hidden); err == nil && len(layout.hidden) > 0 {
+			new(arpHider).setSysctls(layout)
+		}
+	})
+}
+
+func renewLoopback(h host.Host, addrs []netip.Addr, hideFromARP func([]netip.Addr)) (problems []string, err error) {
 	kernel := kernelOf(h)
 	present, err := kernel.Addresses()
 	if err != nil {
 		return nil, err
 	}
+	if !h.IsSimulated() && kernel.CanChangeAddrs() { // a simulated interface never answers for the addresses of lo
+		hideFromARP(slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return a.Is6() || present[a] == netif.AddedExternally }))
+	}
 	problems = make([]string, len(addrs))
 	for i, a := range addrs {
 		if present[a] == netif.AddedExternally {
 			continue
-		}
-		if a.Is4() && present[a] == 0 {
-			_ = kernel.HideLoopbackFromARP() // the address works without it
 		}
 		if err := kernel.AddToLoopback(a, loopbackLease); errors.Is(err, unix.EPERM) {
 			problems[i] = reasonNoLoopbackPrivileges
@@ -75,49 +104,6 @@ func (linuxKernel) AddToLoopback(a netip.Addr, lifetime time.Duration) error {
 		}
 	}
 	return netlink.AddrReplace(lo, addr)
-}
-
-// arpSetting is an IPv4 setting of an interface; see ip-sysctl.rst in the kernel's documentation.
-type arpSetting struct {
-	name  string
-	index int // IPV4_DEVCONF_… in linux/ip.h
-	value uint32
-}
-
-// HideLoopbackFromARP keeps the addresses with host scope out of ARP. By default, Linux answers for any local address on any
-// interface, and names it as the sender of its own requests. Settings that the operator has made stay.
-func (linuxKernel) HideLoopbackFromARP() error {
-	addrs, err := netlink.AddrList(nil, netlink.FAMILY_V4)
-	for _, a := range addrs {
-		link, linkErr := netlink.LinkByIndex(a.LinkIndex)
-		if linkErr != nil || link.Attrs().RawFlags&(unix.IFF_LOOPBACK|unix.IFF_NOARP) != 0 {
-			continue
-		}
-		for _, s := range []arpSetting{{name: "arp_announce", index: 18, value: 2}, {name: "arp_ignore", index: 19, value: 3}} {
-			if s.isUnset("all") && s.isUnset(link.Attrs().Name) {
-				err = errors.Join(err, s.apply(a.LinkIndex))
-			}
-		}
-	}
-	return err
-}
-
-func (s arpSetting) isUnset(iface string) bool {
-	text, _ := os.ReadFile("/proc/sys/net/ipv4/conf/" + iface + "/" + s.name) // an unknown value counts as set
-	return string(text) == "0\n"
-}
-
-// apply changes the setting through netlink, because /proc/sys is read-only in containers and in weir's systemd unit.
-func (s arpSetting) apply(ifIndex int) error {
-	request := nl.NewNetlinkRequest(unix.RTM_SETLINK, unix.NLM_F_ACK)
-	link := nl.NewIfInfomsg(unix.AF_UNSPEC)
-	link.Index = int32(ifIndex)
-	request.AddData(link)
-	spec := nl.NewRtAttr(unix.IFLA_AF_SPEC, nil)
-	spec.AddRtAttr(unix.AF_INET, nil).AddRtAttr(unix.IFLA_INET_CONF, nil).AddRtAttr(s.index, nl.Uint32Attr(s.value))
-	request.AddData(spec)
-	_, err := request.Execute(unix.NETLINK_ROUTE, 0)
-	return err
 }
 
 // LeasedAddrsOn returns the addresses of this machine that a weir process has added.

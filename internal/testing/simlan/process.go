@@ -94,9 +94,6 @@ func (p *process) AddToLoopback(a netip.Addr, lifetime time.Duration) error {
 	return p.change(func() { p.nic.lo[a] = time.Now().Add(lifetime) })
 }
 
-// HideLoopbackFromARP has nothing to change, because a NIC never answers for the addresses of lo.
-func (p *process) HideLoopbackFromARP() error { return p.change(func() {}) }
-
 func (p *process) CanProbe() bool { return !p.killed.Load() }
 
 func (p *process) Ping(_ netif.Interface, host netip.Addr, timeout time.Duration) bool {
