@@ -5,70 +5,106 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 )
 
-// fakeCloudCommand stands for the commands that the example hooks call. It answers their queries with $CURRENT, and records the rest.
-const fakeCloudCommand = `#!/bin/sh
-case "${0##*/} $*" in
-"cloud-init query instance_id" | "hostname -s") echo lb1 ;;
-"cloud-init query region") echo eu-west-1 ;;
-"cat /etc/weir/hcloud.token") echo token ;;
-*describe*) printf "$CURRENT\n"; exit "$QUERY_STATUS" ;;
-*) echo "${0##*/} $*"; exit "$MOVE_STATUS" ;;
-esac
-`
+// fakeCloud is a provider for one example hook. testdata/fakecloud.sh stands for its commands, and describes its state.
+type fakeCloud struct {
+	t         *testing.T
+	hook, dir string
+}
 
-// The example hooks move an address only if it is elsewhere, and fail if the provider's command does.
-func TestCloudHookExamples(t *testing.T) { // not parallel: a concurrent fork would keep the new script open for writing
-	bin := t.TempDir()
-	harness.WriteTree(t, bin, map[string]string{"fake": fakeCloudCommand})
-	if err := os.Chmod(filepath.Join(bin, "fake"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range []string{"aws", "gcloud", "hcloud", "cloud-init", "hostname", "cat"} {
-		if err := os.Symlink("fake", filepath.Join(bin, name)); err != nil {
+// newFakeCloud returns a provider with unassigned addresses, by the names of their resources.
+func newFakeCloud(t *testing.T, hook string, addrs map[string]string) *fakeCloud {
+	c := &fakeCloud{t: t, hook: hook, dir: t.TempDir()}
+	for _, name := range []string{"aws", "gcloud", "hcloud", "cloud-init", "hostname", "cat", "ip", "sleep"} {
+		if err := os.Symlink(filepath.Join(harness.RepoRoot, "cluster-test/packaging/testdata/fakecloud.sh"), filepath.Join(c.dir, name)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	const instances = "https://www.googleapis.com/compute/v1/projects/shop/zones/europe-west1-b/targetInstances/"
-	for _, c := range []struct{ hook, here, elsewhere, move string }{
-		{
-			hook:      "aws.sh",
-			here:      `eipalloc-1\tlb1`,
-			elsewhere: `eipalloc-1\tNone`,
-			move:      "aws ec2 associate-address --allocation-id eipalloc-1 --instance-id lb1 --allow-reassociation --output text",
-		},
-		{
-			hook:      "google-cloud.sh",
-			here:      instances + "lb1",
-			elsewhere: instances + "lb11",
-			move: "gcloud compute forwarding-rules set-target weir --region europe-west1 " +
-				"--target-instance lb1 --target-instance-zone europe-west1-b --quiet",
-		},
-		{hook: "hetzner.sh", here: "lb1", elsewhere: "", move: "hcloud floating-ip assign weir lb1"},
-	} {
-		for _, call := range []struct {
-			event, current, queryStatus, moveStatus, want string
-			fails                                         bool
-		}{
-			{event: "take", current: c.elsewhere, queryStatus: "0", moveStatus: "0", want: c.move},
-			{event: "take", current: c.here, queryStatus: "0", moveStatus: "0"},
-			{event: "take", current: c.elsewhere, queryStatus: "0", moveStatus: "1", want: c.move, fails: true},
-			{event: "take", current: c.here, queryStatus: "1", moveStatus: "0", fails: true},
-			{event: "release", current: c.elsewhere, queryStatus: "0", moveStatus: "0"},
-		} {
-			cmd := exec.Command(filepath.Join(harness.RepoRoot, "examples", "cloud", c.hook), call.event, "203.0.113.10", "lo")
-			cmd.Env = []string{
-				"PATH=" + bin + ":/usr/bin:/bin", "TMPDIR=" + bin,
-				"CURRENT=" + call.current, "QUERY_STATUS=" + call.queryStatus, "MOVE_STATUS=" + call.moveStatus,
-			}
-			out, err := cmd.CombinedOutput()
-			if got := strings.TrimSpace(string(out)); got != call.want || (err != nil) != call.fails {
-				t.Errorf("%s %+v: got %q, %v", c.hook, call, got, err)
-			}
-		}
+	for name, addr := range addrs {
+		harness.WriteTree(t, c.dir, map[string]string{"state/" + name: addr + "\n"})
 	}
+	return c
+}
+
+// run runs the hook on a machine. It must fail with wantError in its output, or succeed if that is empty.
+func (c *fakeCloud) run(machine, event, addr, wantError string, env ...string) {
+	c.t.Helper()
+	cmd := exec.Command(filepath.Join(harness.RepoRoot, "examples", "cloud", c.hook), event, addr, "lo")
+	cmd.Env = append(env, "PATH="+c.dir+":/usr/bin:/bin", "TMPDIR="+c.dir, "MACHINE="+machine)
+	out, err := cmd.CombinedOutput()
+	if (err != nil) != (wantError != "") || !strings.Contains(string(out), wantError) {
+		c.t.Errorf("%s %s %s on %s: %v: %s; want the error %q", c.hook, event, addr, machine, err, out, wantError)
+	}
+}
+
+// checkTargets checks the machine of each resource, in the order of their names. "-" stands for none.
+func (c *fakeCloud) checkTargets(want string) {
+	c.t.Helper()
+	var targets []string
+	files, _ := filepath.Glob(filepath.Join(c.dir, "state", "*")) // the pattern is valid
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		targets = append(targets, strings.Fields(string(text) + " -")[1])
+	}
+	if got := strings.Join(targets, " "); got != want {
+		c.t.Errorf("%s: the addresses point at %q, want %q", c.hook, got, want)
+	}
+}
+
+// The example hooks move only their address, and only if it is elsewhere. They fail if the provider's command does.
+func TestCloudHookExamples(t *testing.T) {
+	t.Parallel()
+	const first, second = "203.0.113.1", "203.0.113.10"
+	for _, hook := range []string{"aws.sh", "google-cloud.sh", "hetzner.sh"} {
+		c := newFakeCloud(t, hook, map[string]string{"a": first, "weir": second})
+		c.run("lb1", "release", first, "")
+		c.run("lb1", "take", first, "denied", "DENY=move")
+		c.run("lb1", "take", "203.0.113.99", "203.0.113.99")
+		c.checkTargets("- -")
+
+		var hooks sync.WaitGroup
+		for _, addr := range []string{first, second} {
+			hooks.Go(func() { c.run("lb11", "take", addr, "") })
+		}
+		hooks.Wait()
+		c.checkTargets("lb11 lb11")
+
+		c.run("lb1", "take", first, "")
+		c.run("lb1", "take", first, "", "DENY=move")
+		c.run("lb1", "take", first, "denied", "DENY=query")
+		c.checkTargets("lb1 lb11")
+		c.run("lb11", "take", first, "")
+		c.checkTargets("lb11 lb11")
+	}
+}
+
+func TestCloudHookReplacesNoElasticIP(t *testing.T) {
+	t.Parallel()
+	c := newFakeCloud(t, "aws.sh", map[string]string{"a": "203.0.113.1", "b": "203.0.113.2", "c": "203.0.113.3"})
+	c.run("lb1", "take", "203.0.113.1", "")
+	c.run("lb1", "take", "203.0.113.2", "")
+	c.run("lb2", "take", "203.0.113.3", "")
+	c.run("lb1", "take", "203.0.113.3", "add a secondary private address")
+	c.checkTargets("lb1 lb1 lb2")
+}
+
+func TestCloudHooksFindIPv6Ranges(t *testing.T) {
+	t.Parallel()
+	c := newFakeCloud(t, "hetzner.sh", map[string]string{"a": "2001:db8:1::/64", "b": "2001:db8:1:2::/64"})
+	c.run("lb1", "take", "2001:db8:1:2:3:4:5:6", "")
+	c.run("lb2", "take", "2001:db8:1::1", "")
+	c.checkTargets("lb2 lb1")
+
+	const shared = "2001:db8:0:1:8000:0:0:0/96"
+	c = newFakeCloud(t, "google-cloud.sh", map[string]string{"other": "2001:db8:0:1:8000:1:0:0/96", "tcp": shared, "udp": shared})
+	c.run("lb1", "take", "2001:db8:0:1:8000::", "")
+	c.checkTargets("- lb1 lb1")
 }

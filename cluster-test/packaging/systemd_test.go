@@ -131,7 +131,7 @@ func TestHooksRunUnderSystemdUnit(t *testing.T) {
 	m := network.New(t, "10.88.17.0/24").Machine("shop", "10.88.17.1", harness.RepoRoot)
 	const gcloud = "/snap/google-cloud-cli/current/bin/gcloud"
 	harness.WriteTree(t, m.Path("/"), map[string]string{
-		gcloud:         "#!/bin/sh\necho $3 >>/run/calls\n",
+		gcloud:         "#!/bin/sh\necho $3 >>/run/calls\necho 203.0.113.10 weir\n",
 		"/etc/hook.js": `require("fs").appendFileSync("/run/calls", "node\n")`,
 		"/etc/systemd/system/weir.service.d/hooks.conf": "[Service]\nType=oneshot\nRestart=no\nExecStart=\n" +
 			"ExecStart=" + node + " /etc/hook.js\n" +
@@ -140,7 +140,7 @@ func TestHooksRunUnderSystemdUnit(t *testing.T) {
 	m.Run("rm -f /usr/bin/gcloud /usr/local/bin/gcloud /snap/bin/gcloud") // only from this machine's overlay
 	m.Run("chmod +x " + gcloud + " && cp /weir/cmd/package/linux/weir.service /etc/systemd/system/ && systemctl daemon-reload")
 	got := m.Run("systemctl start weir && cat /run/calls || journalctl -u weir --no-pager")
-	if want := "node\ndescribe\nset-target"; got != want {
+	if want := "node\nlist\ndescribe\nset-target"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
