@@ -16,8 +16,18 @@ import (
 	"github.com/weir-lb/weir/internal/testing/testbuild"
 )
 
-// oldRelease is the commit that the condition old-binary runs.
-const oldRelease = testbuild.ThirdVersion
+// release is a version of weir that a node can run. A later one is greater.
+type release int
+
+const (
+	oldRelease release = iota + 1
+	previousRelease
+	unreleased // the working tree
+)
+
+func (r release) commit() string {
+	return map[release]string{oldRelease: testbuild.ThirdVersion, previousRelease: testbuild.FourthVersion}[r]
+}
 
 // processBackend runs the nodes as processes in network namespaces.
 type processBackend struct {
@@ -35,8 +45,8 @@ func newProcessBackend(t *testing.T, first cell) *processBackend {
 		if first.condition.ownDisk {
 			m.ownDisk = harness.MountDisk(t, n.Path("data"))
 		}
-		if first.condition.oldBinary && (i == 0 || first.scope() == onAll) {
-			m.binary = testbuild.Commit(t, oldRelease)
+		if first.condition.startsWithRelease() && (i == 0 || first.scope() == onAll) {
+			m.binary = testbuild.Commit(t, first.condition.release.commit())
 		}
 	}
 	b.addMachine(b.NewNode(9))
@@ -158,7 +168,7 @@ func (n *node) process() *processMachine {
 // runsOldBinary reports whether the node runs oldRelease.
 func (n *node) runsOldBinary() bool {
 	m := n.process()
-	return m != nil && m.binary != m.Cluster.Binary
+	return m != nil && m.binary != m.Cluster.Binary && n.c.record.cell.condition.release == oldRelease
 }
 
 func (n *node) isFrozen() bool { return n.process() != nil && n.process().Frozen.Load() }

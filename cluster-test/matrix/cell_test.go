@@ -28,7 +28,7 @@ const (
 func allCells(seed uint64) (cells []cell) {
 	for _, cond := range conditions() {
 		for _, r := range rows() {
-			if !cond.oldBinary || !slices.ContainsFunc(r.operations, func(o *operation) bool { return o.newFeature }) {
+			if !slices.ContainsFunc(r.operations, cond.lacks) {
 				cells = append(cells, cell{row: r, condition: cond, seed: seed, backend: cheapestBackend(r, cond)})
 			}
 		}
@@ -65,7 +65,7 @@ func (c cell) scope() scope {
 
 // needsOwnCluster reports whether the cluster is of no use to another cell afterwards.
 func (c cell) needsOwnCluster() bool {
-	return c.condition.oldBinary || slices.ContainsFunc(c.row.operations, func(o *operation) bool { return o.permanent })
+	return c.condition.startsWithRelease() || slices.ContainsFunc(c.row.operations, func(o *operation) bool { return o.permanent })
 }
 
 func TestConsecutiveSeedsImpairOtherNodes(t *testing.T) {

@@ -49,7 +49,7 @@ func newCluster(t *testing.T, machines backend, first *record) *cluster {
 		c.nodes = append(c.nodes, c.newNode(m))
 	}
 	c.spare = c.newNode(all[len(all)-1])
-	if !first.cell.condition.oldBinary {
+	if first.cell.condition.release != oldRelease {
 		c.setUpRouting()
 	}
 	return c

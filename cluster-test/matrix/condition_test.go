@@ -23,10 +23,10 @@ type condition struct {
 	minorityOnly bool // all nodes cannot have it at once
 
 	// These fields describe the cluster.
-	needsProcesses bool // a simulation cannot have it
-	ownDisk        bool // each data directory is on a disk of its own
-	oldBinary      bool // the nodes start with oldRelease
-	extraNodes     int  // beyond three
+	needsProcesses bool    // a simulation cannot have it
+	ownDisk        bool    // each data directory is on a disk of its own
+	release        release // the nodes start with it, if it is set
+	extraNodes     int     // beyond three
 }
 
 func conditions() []*condition {
@@ -51,12 +51,27 @@ func conditions() []*condition {
 			name: "joining", cause: "member|join|current version|is starting", stopsServing: true, restarts: true, losesState: true,
 			minorityOnly: true, extraNodes: 1, impair: each(replaceWithJoiningNode),
 		},
-		{
-			name: "old-binary", cause: "older", needs: "the commit " + oldRelease, harmless: true, oldBinary: true, needsProcesses: true,
-			impair: each(upgradeLater),
-		},
+		releaseCondition("old-binary", oldRelease),
+		releaseCondition("previous-binary", previousRelease),
 	}
 }
+
+func releaseCondition(name string, r release) *condition {
+	return &condition{
+		name:           name,
+		cause:          "older",
+		needs:          "the commit " + r.commit(),
+		harmless:       true,
+		release:        r,
+		needsProcesses: true,
+		impair:         each(upgradeLater),
+	}
+}
+
+func (c *condition) startsWithRelease() bool { return c.release != 0 }
+
+// lacks reports whether the nodes run a release without the operation.
+func (c *condition) lacks(o *operation) bool { return c.startsWithRelease() && c.release < o.since }
 
 // each returns a function that impairs one node after the other.
 func each(impair func(*node) (repair func())) func(*cluster, []*node) func() {
@@ -140,7 +155,7 @@ func replaceWithJoiningNode(n *node) (repair func()) {
 	return repair
 }
 
-// upgradeLater repairs a node that has run oldRelease from its start, unless the operation has upgraded it.
+// upgradeLater repairs a node that has run a release from its start, unless the operation has upgraded it.
 func upgradeLater(n *node) (repair func()) {
 	return func() {
 		m := n.process()

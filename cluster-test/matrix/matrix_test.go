@@ -60,7 +60,11 @@ func runOnProcesses(t *testing.T, cells []cell) {
 	network.New(t, subnet) // skips the test without the privileges
 	testbuild.Weir(t)
 	testbuild.Tool(t, "pebble")
-	t.Run("release", func(t *testing.T) { testbuild.Commit(t, oldRelease) })
+	for r := oldRelease; r < unreleased; r++ {
+		if slices.ContainsFunc(cells, func(c cell) bool { return c.condition.release == r }) {
+			t.Run("release", func(t *testing.T) { testbuild.Commit(t, r.commit()) })
+		}
+	}
 
 	q := &queue{cells: slices.Clone(cells)}
 	var clusters sync.WaitGroup

@@ -20,12 +20,12 @@ func membershipOperations() []*operation {
 	rotate := []string{"POST /key-rings/rotate"}
 	return []*operation{
 		{name: "join", covers: []string{"POST /cluster/token-exports", "unencrypted sticky cookies"}, prepare: joinWithToken(), permanent: true},
-		{name: "join-single-use", prepare: joinWithToken("--expires", "1h"), newFeature: true, permanent: true},
-		{name: "join-token-create", covers: []string{"POST /cluster/join-tokens"}, prepare: prepareJoinTokenCreation, newFeature: true},
-		{name: "join-token-revoke", covers: []string{"DELETE /cluster/join-tokens/{id}"}, prepare: prepareJoinTokenRevocation, newFeature: true},
+		{name: "join-single-use", prepare: joinWithToken("--expires", "1h"), since: previousRelease, permanent: true},
+		{name: "join-token-create", covers: []string{"POST /cluster/join-tokens"}, prepare: prepareJoinTokenCreation, since: previousRelease},
+		{name: "join-token-revoke", covers: []string{"DELETE /cluster/join-tokens/{id}"}, prepare: prepareJoinTokenRevocation, since: previousRelease},
 		{name: "remove", covers: []string{"DELETE /nodes/{node}"}, prepare: prepareRemoval, permanent: true},
 		{name: "leave", covers: []string{"POST /cluster/leave"}, prepare: prepareLeave, permanent: true},
-		{name: "lose-node", covers: []string{"statistics archive", "statistics copies"}, prepare: prepareLoss, newFeature: true, permanent: true},
+		{name: "lose-node", covers: []string{"statistics archive", "statistics copies"}, prepare: prepareLoss, since: previousRelease, permanent: true},
 		{name: "transfer", covers: []string{"POST /cluster/transfer"}, prepare: prepareTransfer},
 		{name: "recover-unconfirmed", covers: []string{"POST /cluster/recover"}, prepare: prepareUnconfirmedRecovery},
 		{name: "rotate-keys", covers: rotate, prepare: rotateKeys("sticky", "ticket"), permanent: true},

@@ -14,10 +14,10 @@ const oidcPort = 8320
 
 func oidcOperations() []*operation {
 	return []*operation{
-		{name: "oidc-login", prepare: prepareLogin, newFeature: true, permanent: true},
-		{name: "oidc-refresh", covers: []string{"OIDC refresh"}, prepare: prepareRefresh, newFeature: true, permanent: true},
-		{name: "oidc-logout", covers: []string{"OIDC session cleanup"}, prepare: prepareLogout, newFeature: true, permanent: true},
-		{name: "oidc-end-user", covers: []string{"POST /oidc/logout"}, prepare: prepareUserLogout, newFeature: true, permanent: true},
+		{name: "oidc-login", prepare: prepareLogin, since: previousRelease, permanent: true},
+		{name: "oidc-refresh", covers: []string{"OIDC refresh"}, prepare: prepareRefresh, since: previousRelease, permanent: true},
+		{name: "oidc-logout", covers: []string{"OIDC session cleanup"}, prepare: prepareLogout, since: previousRelease, permanent: true},
+		{name: "oidc-end-user", covers: []string{"POST /oidc/logout"}, prepare: prepareUserLogout, since: unreleased, permanent: true},
 	}
 }
 
