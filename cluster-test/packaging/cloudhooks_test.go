@@ -46,7 +46,7 @@ func (c *fakeCloud) run(machine, event, addr, wantError string, env ...string) {
 func (c *fakeCloud) checkTargets(want string) {
 	c.t.Helper()
 	var targets []string
-	files, _ := filepath.Glob(filepath.Join(c.dir, "state", "*")) // the pattern is valid
+	files, _ := filepath.Glob(filepath.Join(c.dir, "state", "[a-z]*")) // the pattern is valid
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
