@@ -70,6 +70,7 @@ func (a *appliedStateHolder) update(s *state.State) {
 	newer := s.Index() > old.Index() && s.Cluster().Epoch >= old.Cluster().Epoch
 	if newer || otherLog {
 		a.latestState.Store(s)
+		a.publishedIndex = min(a.publishedIndex, s.Index()-1) // an index of the former log must not satisfy WaitIndex
 	}
 	a.mu.Unlock()
 	if newer || otherLog {

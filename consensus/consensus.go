@@ -163,6 +163,8 @@ type Consensus struct {
 	lowOnDiskSpace          atomic.Bool               // result of the last check by maintenanceLoop
 	logTimeInFutureSince    time.Time                 // when the Raft log's latest timestamp got ahead of the local clock; accessed only by maintenanceLoop
 	maintenancePassDone     eventNotifier             // notified after each iteration of maintenanceLoop
+	stoppedWithEmptyLog     bool                      // the last Raft instance had no entries; accessed only by superviseRaft
+	fence                   epochFence
 	bootstrap               bootstrapState
 	forecast                sizeForecast
 	leaderLogger            leaderLogger
@@ -275,6 +277,7 @@ func (c *Consensus) start() error {
 	}
 	var mux *streamMux
 	if !c.opts.isStandalone() {
+		c.loadEpoch()
 		mux = newStreamMux(c)
 		c.startTask("node registration", c.registerNodeLoop)
 		c.startTask("greeting missing nodes", c.greetMissingNodesLoop)

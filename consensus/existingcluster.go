@@ -127,12 +127,12 @@ func (c *Consensus) noteCaller(h *helloMessage) {
 }
 
 // greetMissingNodesLoop sends hellos to members that may have lost their data, which otherwise learn of the cluster only from
-// their "join" addresses.
+// their "join" addresses, and to nodes that may be in another epoch.
 func (c *Consensus) greetMissingNodesLoop() {
 	for tick.Await(c.ctx, c.opts.Timeouts.Heartbeat) {
 		ctx, cancel := context.WithTimeout(c.ctx, c.opts.Timeouts.Heartbeat)
 		var wg task.Group
-		for _, addr := range c.missingNodeAddrs() {
+		for _, addr := range c.distinctRemoteAddrs(append(c.missingNodeAddrs(), c.takeEpochCheckAddrs()...)) {
 			wg.Go(func() { _, _ = c.callNode(ctx, addr, rpcRequest{Kind: rpcHello, Hello: c.localHello(nil)}) }) // the node may be down
 		}
 		wg.Wait()
@@ -155,7 +155,7 @@ func (c *Consensus) missingNodeAddrs() (addrs []string) {
 	alive := c.opts.AliveNodeAppliedIndexes()
 	c.State().EachNode(func(id state.NodeID, n state.Node) {
 		_, isAlive := alive[id]
-		isMissing := !isAlive
+		isMissing := !isAlive || c.IsInOtherEpoch(id)
 		if leader == "" {
 			isMissing = slices.ContainsFunc(servers, func(s raftServer) bool { return s.id == id && s.voter })
 		}

@@ -26,7 +26,7 @@ const congestionTimeoutFactor = 5
 // FollowsLog reports whether this node has the cluster's current state and can propose changes. A node that has just started is
 // assumed to, unless Raft has failed.
 func (c *Consensus) FollowsLog() bool {
-	if c.hasStopped() {
+	if c.hasStopped() || c.HasSupersededState() {
 		return false
 	}
 	since := cmp.Or(c.lastExcused.Load(), c.lastFollowed.Load())

@@ -18,6 +18,7 @@ func TestFormatsAreStable(t *testing.T) {
 	fmt.Fprintln(&out, "status", golden.FillAndMarshalJSON(t, &Status{}))
 	fmt.Fprintln(&out, historyFile, golden.FillAndMarshalJSON(t, &storedHistory{}))
 	fmt.Fprintln(&out, recoveryFile, golden.FillAndMarshalJSON(t, &recoveryRecord{}))
+	fmt.Fprintln(&out, epochFile, golden.FillAndMarshalJSON(t, &logEpoch{}))
 	fmt.Fprintf(&out, "%s %x\n", keyHardState, (&hardState{term: 1, voteTerm: 2, votedFor: []byte("a")}).encode())
 	fmt.Fprintf(&out, "kinds %q\n", []string{rpcHello, rpcPropose, rpcReadIndex, rpcTransferLeadership, rpcReplaceVoter, rpcReadmit, rpcBootstrapPromise})
 	fmt.Fprintf(&out, "codes %q\n", []string{codeOK, codeNoLeader, codeOutcomeUnknown, codeOutdatedNodes, codeRefused})

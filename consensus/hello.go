@@ -26,7 +26,9 @@ const (
 // localHello returns the hello message that describes this node. If requester is not nil, the message includes what
 // this node knows about the requester.
 func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
+	isSuperseded := c.HasSupersededState() // before State, which may be replaced in between
 	s := c.State()
+	epoch := c.currentEpoch()
 	h := &helloMessage{
 		ID:      c.opts.ID,
 		Name:    c.opts.Name,
@@ -37,7 +39,9 @@ func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
 		Run:     c.opts.RunID,
 	}
 	h.ClusterID = s.Cluster().ID
-	h.Epoch = s.Cluster().Epoch
+	h.Epoch = epoch.Number
+	h.RecoveredBy = epoch.RecoveredBy
+	h.Superseded = isSuperseded
 	h.Formed = c.isBootstrapped()
 	h.HasSpace = c.hasDiskSpaceToLead()
 	h.Clock = c.opts.now().UnixMilli()
@@ -47,7 +51,7 @@ func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
 	c.bootstrap.mu.Lock()
 	h.InitialMembers = c.bootstrap.initialMembers
 	c.bootstrap.mu.Unlock()
-	if requester != nil {
+	if requester != nil && !isSuperseded {
 		if n, ok := s.Node(requester.ID); ok {
 			h.KnownBoot = n.Boot
 			h.KnownRun = n.Run
@@ -96,7 +100,8 @@ func (c *Consensus) collectHellosUntil(ctx context.Context, addrs []string, isEn
 	return c.exchangeHellos(ctx, addrs)
 }
 
-// exchangeHellos sends a hello RPC to addrs concurrently and returns the responses. It omits nodes that do not respond in time.
+// exchangeHellos sends a hello RPC to addrs concurrently and returns the responses. It omits nodes that do not respond in time,
+// and those of an earlier or conflicting epoch.
 func (c *Consensus) exchangeHellos(ctx context.Context, addrs []string) (list []helloMessage) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeouts.Heartbeat)
 	defer cancel()
@@ -128,13 +133,14 @@ func (c *Consensus) exchangeHellos(ctx context.Context, addrs []string) (list []
 		})
 	}
 	wg.Wait()
+	list = slices.DeleteFunc(list, c.isFromOtherFork)
 	slices.SortFunc(list, func(a, b helloMessage) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
 
 // remoteAddrs returns the addresses to send hello RPCs to, the most promising first.
 func (c *Consensus) remoteAddrs() []string {
-	var addrs []string
+	addrs := c.recoveredNodeAddrs()
 	if n, known := c.State().Node(c.opts.ID); known {
 		// If this node runs on a copied data directory, the original responds at the address in the node table.
 		addrs = append(addrs, n.Addr)
@@ -205,7 +211,7 @@ func (c *Consensus) sendHello(call *helloCall, addr string, m rpcRequest) {
 // as this one. Such a node is logged once and otherwise ignored, so that it cannot disrupt this cluster.
 func (c *Consensus) isInOtherCluster(addr string, h *helloMessage) bool {
 	own := c.State().Cluster().ID
-	if own == "" || h.ClusterID == "" || own == h.ClusterID {
+	if !areDifferentClusters(own, h.ClusterID) {
 		return false
 	}
 	if _, warned := c.warnedOtherClusterAddrs.LoadOrStore(addr, true); !warned {

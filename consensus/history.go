@@ -46,6 +46,13 @@ func (h *changeHistory) record(p *state.HistoryEntry) {
 	h.dirty = true
 }
 
+func (h *changeHistory) clear() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.entries = nil
+	h.dirty = true
+}
+
 func (h *changeHistory) all() []state.HistoryEntry {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -64,7 +64,11 @@ func openInstance(o *Options, b *appliedStateHolder, mux *streamMux, changed *ev
 	i.fsm.onState = i.newFSMStateCallback(b)
 	i.fsm.history = &b.history
 	i.fsm.onRestore = func(s *state.State) {
-		if o.OnSnapshotInstall != nil && s.Index() > b.latest().Index() {
+		replacesOldEpoch := mux != nil && !i.hadRaftState && mux.consensus.HasSupersededState()
+		if replacesOldEpoch {
+			b.history.clear() // it may list changes that the recovery has discarded
+		}
+		if o.OnSnapshotInstall != nil && (replacesOldEpoch || s.Index() > b.latest().Index()) {
 			o.OnSnapshotInstall()
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/tick"
@@ -18,14 +19,26 @@ func (c *Consensus) verifyLocalDataWithPeers(lost bool) error {
 	if n, _ := c.State().Node(c.opts.ID); n.Removed {
 		return errNodeRemoved
 	}
+	if c.latestEpoch().RecoveredBy == c.opts.ID { // so that the hellos announce this node's recovery
+		if err := c.enterLatestEpoch(); err != nil {
+			return err
+		}
+	}
 	list := c.collectHellos(c.ctx)
 	if at := c.duplicateNodeAddr.Load(); at != nil {
 		return copiedDataDirError(*at)
 	}
 	own := c.State().Cluster()
 	if own.ID == "" && c.hasRaftLogFile() {
-		return nil // skip the check: without a cluster ID, this node cannot determine which responding nodes are in its cluster
+		// Skip the check: without a cluster ID, this node cannot determine which responding nodes are in its cluster.
+		return c.enterLatestEpoch()
 	}
+	for _, h := range list {
+		if h.ClusterID != "" { // observeEpoch cannot tell that a starting node has no log
+			c.raiseLatestEpoch(h.epoch())
+		}
+	}
+	list = slices.DeleteFunc(list, c.isFromOtherFork)
 	for _, h := range list {
 		if err := c.checkNotRemovedOrStale(h); err != nil {
 			return err
@@ -33,10 +46,10 @@ func (c *Consensus) verifyLocalDataWithPeers(lost bool) error {
 		if h.Refusal != "" {
 			c.setJoinErr(joinRejectedError(h))
 		}
-		if c.hasRaftLogFile() && h.ClusterID == own.ID && h.Epoch > own.Epoch {
-			return errMissedRecovery
-		}
 		lost = lost || (h.KnownBoot > 0 && !c.hasRaftLogFile())
+	}
+	if err := c.enterLatestEpoch(); err != nil {
+		return err
 	}
 	c.markAdmissionChecked()
 	if !lost {
@@ -50,10 +63,19 @@ func (c *Consensus) verifyLocalDataWithPeers(lost bool) error {
 func (c *Consensus) requestReadmission(list []helloMessage) error {
 	c.setEngine(nil, errors.New("this node's Raft log is lost; waiting for the leader to readmit it"))
 	for warned := false; ; warned = true {
-		if to, err := c.opts.pendingRecoveryEpoch(); to != 0 || err != nil {
+		if err := c.enterLatestEpoch(); err != nil {
 			return err
 		}
+		switch to, err := c.opts.pendingRecoveryEpoch(); {
+		case err != nil:
+			return err
+		case to != 0:
+			return c.clearLostLogMarker()
+		}
 		for _, h := range list {
+			if err := c.checkNotRemovedOrStale(h); err != nil {
+				return err
+			}
 			ctx, cancel := context.WithTimeout(c.ctx, c.opts.Timeouts.Write)
 			_, err := c.callNode(ctx, h.Addr, rpcRequest{Kind: rpcReadmit, Node: c.opts.ID})
 			cancel()
@@ -113,6 +135,7 @@ func (c *Consensus) readmitNodeWithLostLog(ctx context.Context, e commitEngine, 
 func (c *Consensus) registerNodeLoop() {
 	logged := ""
 	for {
+		newEpoch := c.fence.entered.wait()
 		done, err := c.registerNode()
 		if e, _ := c.engine(); e != nil { // update the join error only while Raft runs; otherwise no join request was sent
 			c.setJoinErr(err)
@@ -125,7 +148,10 @@ func (c *Consensus) registerNodeLoop() {
 		if !done {
 			delay = c.helloInterval()
 		}
-		if !tick.Sleep(c.ctx, delay) {
+		select {
+		case <-newEpoch:
+		case <-time.After(delay):
+		case <-c.ctx.Done():
 			return
 		}
 	}
@@ -163,7 +189,7 @@ func (c *Consensus) registerNode() (done bool, err error) {
 	}
 	if c.IsRegistered() && !c.forceJoinRequest.Load() {
 		if id, _ := c.Leader(); id == "" {
-			c.detectMissedRecovery()
+			c.detectRejection()
 		}
 		return true, nil
 	}
@@ -184,6 +210,9 @@ func (c *Consensus) registerNode() (done bool, err error) {
 		return false, nil // the cluster has no ID yet; registerNodeLoop retries soon
 	}
 	r, err := c.callLeaderOnce(ctx, m)
+	if err == nil {
+		c.forceJoinRequest.Store(false)
+	}
 	if err == nil && r.Result != nil && r.Result.Code != state.Accepted {
 		return false, joinRejectedError(helloMessage{Refusal: r.Result.Reason})
 	}
@@ -201,7 +230,7 @@ func (c *Consensus) requestJoin(ctx context.Context, m rpcRequest) (done bool, e
 		return false, nil
 	}
 	for _, h := range c.collectHellos(ctx) {
-		if !c.canJoinVia(h.ID) || h.Cluster != c.opts.Cluster {
+		if !c.canJoinVia(h.ID) || h.Cluster != c.opts.Cluster || !c.currentEpoch().matches(h.epoch()) {
 			continue
 		}
 		if err := c.checkNotRemovedOrStale(h); err != nil {
@@ -251,10 +280,11 @@ func (c *Consensus) newJoinNodeChange() *state.JoinNode {
 	}
 }
 
-// IsRegistered reports whether this node has registered in the replicated node table since it last started.
+// IsRegistered reports whether this node has registered in the replicated node table since it last started, and since the
+// last forced recovery.
 func (c *Consensus) IsRegistered() bool {
 	n, ok := c.State().Node(c.opts.ID)
-	if !ok || n.Removed {
+	if !ok || n.Removed || n.Epoch < c.latestEpoch().Number {
 		return false
 	}
 	sameRun := n.Boot == c.opts.BootCount && n.Run == c.opts.RunID
@@ -262,9 +292,8 @@ func (c *Consensus) IsRegistered() bool {
 	return sameRun && sameIdentity && n.Level == c.opts.codec.HighestFeatureLevel()
 }
 
-// detectMissedRecovery detects, while there is no leader, that the cluster went through a forced recovery without this
-// node.
-func (c *Consensus) detectMissedRecovery() {
+// detectRejection asks other nodes, while there is no leader, whether the cluster has gone on without this node.
+func (c *Consensus) detectRejection() {
 	e, _ := c.engine()
 	i, ok := e.(*raftInstance)
 	if !ok {
@@ -275,12 +304,8 @@ func (c *Consensus) detectMissedRecovery() {
 		collect = c.collectVoterHellos
 	}
 	for _, h := range collect(c.ctx) {
-		own := i.fsm.state().Cluster() // the cluster identity according to the Raft log, not the state cached on disk
-		id, _ := c.Leader()
 		if err := c.checkNotRemovedOrStale(h); err != nil {
 			i.fail(err)
-		} else if id == "" && h.Leader != "" && h.ClusterID == own.ID && h.Epoch > own.Epoch {
-			i.fail(errMissedRecovery)
 		}
 	}
 }

@@ -106,7 +106,7 @@ func (c *Consensus) saveLastGoodLoop(written *state.State) {
 	for checked := written; ; {
 		published := c.appliedState.statePublished.wait()
 		if s := c.State(); s != checked {
-			isNewCluster := s.Cluster().ID != checked.Cluster().ID // "weir cluster join" looks it up in the file
+			isNewCluster := s.Cluster() != checked.Cluster() // "weir cluster join" looks it up in the file
 			if isNewCluster || hasNewConfidentialDocument(s, checked) {
 				began := time.Now()
 				save()

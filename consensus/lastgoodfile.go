@@ -56,7 +56,7 @@ func newLastGoodWriter(h host.Host, dir string) *lastGoodWriter {
 
 // write saves s, in the journal if possible.
 func (w *lastGoodWriter) write(s *state.State) error {
-	if w.saved == nil || w.baseSize < minJournaledBaseSize || s.Cluster().ID != w.saved.Cluster().ID {
+	if w.saved == nil || w.baseSize < minJournaledBaseSize || s.Cluster() != w.saved.Cluster() {
 		return w.writeBase(s)
 	}
 	record, err := encodeJournalRecord(w.saved, s)

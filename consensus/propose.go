@@ -257,6 +257,8 @@ func (c *Consensus) callLeaderOnce(ctx context.Context, m rpcRequest) (rpcRespon
 	}
 	id, _ := e.leader()
 	switch {
+	case c.HasSupersededState():
+		return rpcResponse{}, fmt.Errorf("%w: %w", errNoLeader, errSupersededState)
 	case id == c.opts.ID:
 		return c.handleAsLeader(ctx, e, m)
 	case id == "":
@@ -290,6 +292,9 @@ func (c *Consensus) forwardViaOtherNodes(ctx context.Context, m rpcRequest, why 
 	}
 	m.Hops++
 	for _, addr := range listAddrs(ctx) {
+		if c.HasSupersededState() { // listAddrs may just have found that out
+			break
+		}
 		if r, callErr := c.callNode(ctx, addr, m); !errors.Is(callErr, errNoLeader) {
 			return r, callErr
 		}
@@ -300,7 +305,7 @@ func (c *Consensus) forwardViaOtherNodes(ctx context.Context, m rpcRequest, why 
 // aliveAddrs returns the addresses of the other nodes that gossip considers alive.
 func (c *Consensus) aliveAddrs(context.Context) (addrs []string) {
 	for id := range c.opts.AliveNodeAppliedIndexes() {
-		if n, known := c.State().Node(id); known && id != c.opts.ID {
+		if n, known := c.State().Node(id); known && id != c.opts.ID && !c.IsInOtherEpoch(id) {
 			addrs = append(addrs, c.resolveAddr(id, n.Addr))
 		}
 	}
@@ -378,6 +383,9 @@ func (c *Consensus) handleAsLeader(ctx context.Context, e commitEngine, m rpcReq
 		}
 		var result state.Result
 		result, err = c.proposeIfConditionHolds(ctx, e, &m)
+		if err == nil && c.HasSupersededState() {
+			return r, fmt.Errorf("%w: %w", errOutcomeUnknown, errSupersededState)
+		}
 		r.Result = &result
 		if ok && err == nil && !c.opts.isStandalone() {
 			i.notifyCommit(i.followersAwaiting(m.Entry))
@@ -436,6 +444,7 @@ func (c *Consensus) proposeIfConditionHolds(ctx context.Context, e commitEngine,
 func (c *Consensus) callNode(ctx context.Context, addr string, m rpcRequest) (rpcResponse, error) {
 	r, err := sendRequest(ctx, c.opts.SendRPC, addr, m)
 	c.forecast.record(r.Size)
+	c.observeEpoch(r.Hello)
 	return r, err
 }
 

@@ -26,8 +26,12 @@ func (o *Options) recoveryPath() string { return filepath.Join(o.Dir, recoveryFi
 
 // Recover restores a permanently lost quorum by making this node the only voter, with its current data. The operator
 // must supply the cluster ID. Surviving nodes quarantine their logs and rejoin as new members, so entries that only
-// they had are lost. Recover returns once the request is on disk.
+// they had are lost. That includes what they commit until they learn of the recovery. Recover returns once the request
+// is on disk. It refuses if there is a leader, unless another node was recovered separately.
 func (c *Consensus) Recover(cluster string) error {
+	c.fence.changeMu.Lock()
+	defer c.fence.changeMu.Unlock()
+	_, isSplit := c.findSeparateRecovery()
 	own := c.clusterIdentity()
 	id, _ := c.Leader()
 	e, why := c.engine()
@@ -38,10 +42,11 @@ func (c *Consensus) Recover(cluster string) error {
 		return errors.New("recover cluster: this node is standalone or has no data directory")
 	case own.ID == "" || cluster != own.ID:
 		return fmt.Errorf("recover cluster: %q is not the ID of this node's cluster", cluster)
-	case id != "":
+	case id != "" && !isSplit:
 		return fmt.Errorf("recover cluster: not needed, the cluster has a quorum (leader %s)", id)
 	}
-	text, err := json.Marshal(recoveryRecord{Epoch: own.Epoch + 1})
+	next := logEpoch{ClusterID: own.ID, Number: c.latestEpoch().Number + 1, RecoveredBy: c.opts.ID}
+	text, err := json.Marshal(recoveryRecord{Epoch: next.Number})
 	if err == nil {
 		err = durable.WriteFile(c.opts.Host, c.opts.recoveryPath(), text, 0o600)
 	}
@@ -49,7 +54,7 @@ func (c *Consensus) Recover(cluster string) error {
 		return fmt.Errorf("recover cluster: %w", err)
 	}
 	c.opts.Log.Warn(fmt.Sprintf("cluster: forcing recovery of cluster %s with this node as the only voter", cluster))
-	c.failRaftInstance(errRestart)
+	c.raiseLatestEpoch(next)
 	return nil
 }
 

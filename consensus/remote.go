@@ -63,5 +63,9 @@ func (r Remote) Leave(ctx context.Context, addr, actor string) error {
 // RemoveData deletes the Raft log and the last known good state from a data directory that is not in use.
 func RemoveData(dir string) error {
 	var h host.Host
-	return errors.Join(h.RemoveAll(filepath.Join(dir, raftDirName)), h.RemoveAll(filepath.Join(dir, filepath.Dir(lastGoodFile))))
+	return errors.Join(
+		h.RemoveAll(filepath.Join(dir, raftDirName)),
+		h.RemoveAll(filepath.Join(dir, filepath.Dir(lastGoodFile))),
+		h.RemoveAll(filepath.Join(dir, epochFile)),
+	)
 }

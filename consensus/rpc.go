@@ -85,6 +85,9 @@ type helloMessage struct {
 	KnownBoot uint64 `json:"known_boot,omitempty"`
 	KnownRun  uint64 `json:"known_run,omitempty"`
 	Removed   bool   `json:"removed,omitempty"`
+	// RecoveredBy is the node whose recovery began Epoch. Superseded is set while the sender serves the state of an earlier epoch.
+	RecoveredBy state.NodeID `json:"recovered_by,omitempty"`
+	Superseded  bool         `json:"superseded,omitempty"`
 }
 
 // decodeRequest parses a request from another node.

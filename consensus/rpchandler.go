@@ -23,11 +23,15 @@ func (c *Consensus) HandleRPC(ctx context.Context, from state.NodeID, body []byt
 	case err != nil:
 	case m.Kind == rpcHello:
 		c.noteCaller(m.Hello)
+		c.observeEpoch(m.Hello)
 		r.Hello = c.localHello(m.Hello)
 	case m.Kind == rpcBootstrapPromise:
 		err = c.handleBootstrapRequest(m)
 	default:
-		r, err = c.callLeaderOnce(ctx, m)
+		err = c.checkRequestEpoch(from, &m)
+		if err == nil {
+			r, err = c.callLeaderOnce(ctx, m)
+		}
 	}
 	switch {
 	case err == nil:
@@ -52,11 +56,11 @@ func (c *Consensus) authorize(from state.NodeID, m *rpcRequest) error {
 	switch {
 	case m.Kind == rpcHello:
 		return nil
-	case known && n.Removed:
+	case n.Removed && !c.HasSupersededState():
 		return errNodeRemoved
 	case (m.Kind == rpcBootstrapPromise || ((m.Kind == rpcReadmit || m.Kind == rpcReplaceVoter) && m.Hops == 0)) && m.Node != from:
 		return fmt.Errorf("%w: node %s may not send this request on behalf of node %s", errNodeRejected, from, m.Node)
-	case known || m.Kind == rpcBootstrapPromise || c.isJoinRequest(from, m):
+	case known, m.Kind == rpcBootstrapPromise, c.isJoinRequest(from, m), c.isReadmissionAfterRecovery(from, m):
 		return nil
 	}
 	return fmt.Errorf("%w for node %s, which has not joined the cluster", errNoLeader, from)

@@ -17,15 +17,15 @@ import (
 // streamMux routes connections from Options.RaftStreams, which outlives Raft restarts, to the current Raft instance.
 type streamMux struct {
 	stream      StreamTransport
-	resolveAddr func(id state.NodeID, addr string) string // returns a node's current address
-	remoteID    func(net.Conn) state.NodeID               // see Options.RemoteNodeID
+	consensus   *Consensus
+	remoteID    func(net.Conn) state.NodeID // see Options.RemoteNodeID
 	mu          sync.Mutex
 	activeLayer *streamLayer // if nil, new connections are closed
 	acceptWG    sync.WaitGroup
 }
 
 func newStreamMux(c *Consensus) *streamMux {
-	m := &streamMux{stream: c.opts.RaftStreams, resolveAddr: c.resolveAddr, remoteID: c.opts.RemoteNodeID}
+	m := &streamMux{stream: c.opts.RaftStreams, consensus: c, remoteID: c.opts.RemoteNodeID}
 	m.acceptWG.Go(func() { c.opts.Tasks.Loop(c.ctx.Done(), "Raft listener", m.acceptLoop) })
 	return m
 }
@@ -39,10 +39,14 @@ func (m *streamMux) acceptLoop() {
 		m.mu.Lock()
 		layer := m.activeLayer
 		m.mu.Unlock()
-		if layer == nil || !layer.deliver(c) {
+		if layer == nil || !m.isFromSameEpoch(c) || !layer.deliver(c) {
 			_ = c.Close() // no Raft instance can take the connection; the remote node will redial
 		}
 	}
+}
+
+func (m *streamMux) isFromSameEpoch(c net.Conn) bool {
+	return m.remoteID == nil || m.consensus.acceptsRaftFrom(m.remoteID(c))
 }
 
 func (m *streamMux) close() {
@@ -82,6 +86,22 @@ type trackedConn struct {
 	net.Conn
 	layer   *streamLayer
 	inbound bool
+}
+
+// dialedConn is an outbound connection. If it ends without a response, the other node may have refused it because of its epoch.
+type dialedConn struct {
+	net.Conn
+	onRefused func() // nil after the first Read
+}
+
+// Read implements net.Conn.
+func (c *dialedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n == 0 && c.onRefused != nil {
+		c.onRefused()
+	}
+	c.onRefused = nil
+	return n, err
 }
 
 // Close closes the connection.
@@ -142,7 +162,11 @@ func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 		}
 	}()
 	id, addr, _ := strings.Cut(string(to), "@")
-	c, err := l.mux.stream.Dial(ctx, l.mux.resolveAddr(state.NodeID(id), addr))
+	addr = l.mux.consensus.resolveAddr(state.NodeID(id), addr)
+	if err := l.mux.consensus.checkEpochBeforeDial(ctx, state.NodeID(id), addr); err != nil {
+		return nil, fmt.Errorf("%w: %w", errDial, err)
+	}
+	c, err := l.mux.stream.Dial(ctx, addr)
 	if err == nil {
 		err = l.mux.verifyRemoteID(c, state.NodeID(id))
 		if err != nil {
@@ -152,7 +176,7 @@ func (l *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
-	return l.track(c, false)
+	return l.track(&dialedConn{Conn: c, onRefused: func() { l.mux.consensus.fence.greetSoon(state.NodeID(id)) }}, false)
 }
 
 // Close closes the layer and its connections.

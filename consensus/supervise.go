@@ -49,7 +49,11 @@ func (c *Consensus) superviseRaft(mux *streamMux) {
 		if c.ctx.Err() != nil || isPermanentError(err) {
 			break
 		}
-		if time.Since(began) > 2*delay || errors.Is(err, errRestart) || errors.Is(err, errLowSpace) { // checking for free space is cheap
+		if errors.Is(err, errRestart) || (errors.Is(err, errMissedRecovery) && !c.hasRaftLogFile()) {
+			delay = backoff.Min
+			continue
+		}
+		if time.Since(began) > 2*delay || errors.Is(err, errLowSpace) { // checking for free space is cheap
 			delay = backoff.Min
 		}
 		tick.Sleep(c.ctx, delay)
@@ -149,6 +153,7 @@ func (c *Consensus) runInstance(mux *streamMux) error {
 	}
 	var i *raftInstance
 	if err == nil {
+		c.stoppedWithEmptyLog = false
 		i, err = openInstance(&c.opts, c.appliedState, mux, &c.engineOrLeaderChanged)
 	}
 	if err != nil {
@@ -157,6 +162,7 @@ func (c *Consensus) runInstance(mux *streamMux) error {
 		return c.quarantineIfCorrupt(err)
 	}
 	c.setEngine(i, nil)
+	c.restartIfEpochEnded() // it may have ended while the log was opened
 	c.markAdmissionChecked()
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
@@ -177,6 +183,7 @@ func (c *Consensus) runInstance(mux *streamMux) error {
 		c.markStopped(err)
 		cancel()
 		i.kill()
+		c.stoppedWithEmptyLog = errors.Is(err, errRestart) && i.raft.LastIndex() == 0
 	case <-c.ctx.Done():
 		i.close()
 	}

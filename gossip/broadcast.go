@@ -144,7 +144,7 @@ func (g *Gossip) deliverRecords(b recordBatch) {
 		r := wireReader{unread: e.value}
 		applied := r.uvarint()
 		if !r.failed {
-			g.members.update(b.originNode, func(m *Member) { m.AppliedIndex = max(m.AppliedIndex, applied) })
+			g.members.update(b.originNode, func(m *Member) { m.AppliedIndex = applied }) // it can fall after a forced recovery
 		}
 	}
 	g.dispatcher.queueRecords(b)

@@ -86,6 +86,9 @@ func (c *Cluster) MemberCapabilities(m gossip.Member) capability.Set {
 	if c.isInNodeTable(m.ID) { // the log announces a new member sooner than gossip does
 		has |= capability.Member
 	}
+	if c.isInOtherEpoch(m.ID) {
+		has &^= capability.FollowsLog
+	}
 	if m.Refused {
 		has &^= capability.Member | capability.FollowsLog
 	}

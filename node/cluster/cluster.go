@@ -40,6 +40,7 @@ type Cluster struct {
 	store              *store.Store
 	files              *durable.Dir
 	rpcHandlers        map[string]transport.Handler
+	membersOnlyRPCs    map[string]bool
 	joinHandler        transport.JoinHandler
 	dnsTXTRecordSource zone.TXTSource
 	link               atomic.Pointer[transport.Link]      // nil on a standalone node
@@ -132,6 +133,7 @@ func New(o Options) *Cluster {
 		log:              o.Log,
 		vipHandover:      o.InheritedVIPs,
 		rpcHandlers:      map[string]transport.Handler{},
+		membersOnlyRPCs:  map[string]bool{},
 		lastMemberStates: map[string]memberState{},
 		versionState:     func() VersionState { return VersionCommitted },
 	}
@@ -347,7 +349,7 @@ func (c *Cluster) admitNode(p transport.RemoteNode) error {
 	id := state.NodeID(p.ID)
 	n, known := s.Node(id)
 	switch {
-	case !known:
+	case !known, n.Removed && c.hasSupersededState():
 		return nil
 	case n.Removed:
 		return fmt.Errorf("node %q was removed from the cluster", n.Name)

@@ -100,6 +100,9 @@ func (c *Cluster) Member(id string) (gossip.Member, bool) {
 func (c *Cluster) appliedIndexes() map[state.NodeID]uint64 {
 	list := map[state.NodeID]uint64{}
 	for _, m := range c.Members() {
+		if c.isInOtherEpoch(m.ID) {
+			m.AppliedIndex = 0
+		}
 		if m.Alive && !m.Refused {
 			list[state.NodeID(m.ID)] = m.AppliedIndex
 		}

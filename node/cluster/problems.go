@@ -72,7 +72,9 @@ func (c *Cluster) NodeProblems(ids []string) map[string]string {
 		if !m.Alive || ctx.Err() != nil || (hasTimedOut(response.Err) && c.IsShortOfCPU()) {
 			continue
 		}
-		if why := nodeProblem(&m, leader, response.Value, response.Err); why != "" {
+		if err := c.checkEpoch(m.ID); err != nil {
+			problems[m.ID] = err.Error()
+		} else if why := nodeProblem(&m, leader, response.Value, response.Err); why != "" {
 			problems[m.ID] = why
 		}
 	}

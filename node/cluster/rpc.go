@@ -34,11 +34,15 @@ var ErrNotMember = errors.New("the calling node has not joined the cluster")
 // Handle registers an RPC handler for all callers that have the cluster secret. It must be called before Open.
 func (c *Cluster) Handle(method string, h transport.Handler) { c.rpcHandlers[method] = h }
 
-// HandleMembersOnly is like Handle, but rejects callers that have not joined.
+// HandleMembersOnly is like Handle, but rejects callers that have not joined. Such an RPC does not cross recovery epochs.
 func (c *Cluster) HandleMembersOnly(method string, h func(ctx context.Context, body []byte) ([]byte, error)) {
+	c.membersOnlyRPCs[method] = true
 	c.Handle(method, func(ctx context.Context, from transport.RemoteNode, body []byte) ([]byte, error) {
 		if !c.IsMember(from) {
 			return nil, ErrNotMember
+		}
+		if err := c.checkEpoch(from.ID); err != nil {
+			return nil, err
 		}
 		return h(context.WithValue(ctx, callerIDKey{}, from.ID), body)
 	})
@@ -88,10 +92,14 @@ func (c *Cluster) callConsensus(ctx context.Context, addr string, body []byte) (
 
 // Call sends an RPC to a live node.
 func (c *Cluster) Call(ctx context.Context, id, method string, body []byte) ([]byte, error) {
-	if addr := c.linkAddr(id); addr != "" {
-		return c.Link().Call(ctx, addr, method, body)
+	addr := c.linkAddr(id)
+	if addr == "" {
+		return nil, fmt.Errorf("node %s is unreachable", id)
 	}
-	return nil, fmt.Errorf("node %s is unreachable", id)
+	if err := c.checkEpoch(id); err != nil && c.membersOnlyRPCs[method] {
+		return nil, &transport.CallError{Addr: addr, Method: method, HandlerNotRun: true, Err: err}
+	}
+	return c.Link().Call(ctx, addr, method, body)
 }
 
 // callEach is QueryAllWithin RPCTimeout for an RPC without a request.

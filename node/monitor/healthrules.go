@@ -24,6 +24,7 @@ type nodeHealthSnapshot struct {
 	recentPacketLoss bool
 	isShortOfCPU     bool
 	diskSpaceWarning string
+	epochMismatch    string
 	hasLostRaftLog   bool
 	taskFailures     []task.Failure
 
@@ -158,6 +159,9 @@ func (o *nodeHealthSnapshot) checkTasks() {
 }
 
 func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
+	if o.epochMismatch != "" {
+		o.addFinding(kindEpochMismatch, "", "nodes serve different states after a recovery", o.epochMismatch)
+	}
 	if c.WaitingFor != "" {
 		text, cause, _ := strings.Cut(c.WaitingFor, ": ")
 		o.addFinding(KindClusterNotFormed, "", text, cause)

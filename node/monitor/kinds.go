@@ -17,6 +17,7 @@ const (
 	KindClockSkew          = "clock_skew"
 	KindClusterNotFormed   = "not_formed"
 	KindNoQuorum           = "no_quorum"
+	kindEpochMismatch      = "epoch_mismatch"
 	KindNodeUnreachable    = "node_unreachable"
 	KindNodeOutOfSync      = "out_of_sync"
 	KindNodeImpaired       = "node_impaired"
@@ -90,6 +91,11 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Critical,
 		Component: "cluster",
 		Action:    `start or reconnect the unreachable nodes; if they are lost, see "weir cluster recover --help"`,
+	},
+	kindEpochMismatch: {
+		Severity:  admin.Critical,
+		Component: "cluster",
+		Action:    "if a node does not rejoin, check its error log and the cluster ports; stop all such nodes of an older version, then start them",
 	},
 	KindNodeUnreachable: {
 		Severity:  admin.Warning,

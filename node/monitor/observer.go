@@ -128,6 +128,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	defer m.mu.Unlock()
 	o := nodeHealthSnapshot{now: time.Now(), status: svc.LocalStatus(), members: svc.env.Nodes()}
 	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
+	o.epochMismatch = svc.env.Raft().EpochMismatch()
 	o.hasLostRaftLog = svc.env.Raft().HasLostOnlyLogWithin(24 * time.Hour)
 	o.isShortOfCPU = svc.cluster.IsShortOfCPU()
 	o.taskFailures = svc.env.Tasks.Failures()

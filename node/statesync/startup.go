@@ -463,7 +463,9 @@ func (f *Syncer) requestSync(ctx context.Context, addr string) (leader bool, err
 		case resp.Later, resp.Index == 0:
 			return resp.Leader, errNotSynced
 		}
-		f.applyNewerStickyKeys(&resp.stickyKeyResponse)
+		if !f.cluster.Raft().IsInOtherEpoch(state.NodeID(resp.ID)) {
+			f.applyNewerStickyKeys(&resp.stickyKeyResponse)
+		}
 		return resp.Leader, nil
 	}
 }
@@ -481,6 +483,8 @@ func (f *Syncer) handleStartupSync(ctx context.Context, from transport.RemoteNod
 		// This node has not completed its own startup sync, so it has nothing to send.
 	case !s.IsMemberWithKey(state.NodeID(from.ID), from.PublicKey) || !f.isNodeIncarnationAlive(from.ID, q.Boot) || f.pushAllSessions(ctx, from.ID) != nil:
 		resp.Later = true
+	case f.cluster.Raft().HasSupersededState():
+		resp.Index = s.Index() // the sessions were sent, but the keys are obsolete
 	default:
 		resp.stickyKeyResponse = stickyKeyResponse{Index: s.Index(), Ring: s.KeyRing(state.StickyKeyRing)}
 	}

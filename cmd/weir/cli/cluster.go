@@ -248,7 +248,8 @@ func recoverCluster(ctx context.Context, e *commandInvocation) error {
 		}
 	}
 	o, err := members.RecoverEndpoint.Send(ctx, e.client, nil, members.RecoverRequest{Cluster: e.opts.clusterID})
-	return e.printChangeResult(o, err, "cluster recovered with this node as the only voter; surviving nodes rejoin automatically")
+	return e.printChangeResult(o, err, "cluster recovered with this node as the only voter; surviving nodes rejoin automatically "+
+		"and lose the changes that this node has not received, including those that they acknowledge until they reach it")
 }
 
 func rotateClusterKeys(ctx context.Context, e *commandInvocation) error {

@@ -142,6 +142,9 @@ func (svc *Service) recoverQuorum(clusterID string) (result admin.Result, err er
 	if err := svc.env.Raft().Recover(clusterID); err != nil {
 		return result, admin.Errorf(admin.Conflict, "%v", err)
 	}
+	if _, err := svc.env.Raft().Read(svc.env.Cluster.Context()); err != nil {
+		result.AddNote(`the recovery is saved, but this node accepts no changes yet; see "weir status"`)
+	}
 	for _, feature := range admin.FeaturesOf[admin.RecoveryWarner](svc.env) {
 		if warning := feature.RecoveryWarning(); warning != "" {
 			result.AddNote(warning)

@@ -1,0 +1,23 @@
+package cluster
+
+import "github.com/weir-lb/weir/consensus/state"
+
+// checkEpoch returns an error if a forced recovery forbids exchanging replicated state with node id.
+func (c *Cluster) checkEpoch(id string) error {
+	if raft := c.Raft(); raft != nil {
+		return raft.CheckEpoch(state.NodeID(id))
+	}
+	return nil
+}
+
+// isInOtherEpoch reports whether what node id gossips about the log refers to another log than this node's.
+func (c *Cluster) isInOtherEpoch(id string) bool {
+	raft := c.Raft()
+	return raft != nil && raft.IsInOtherEpoch(state.NodeID(id))
+}
+
+// hasSupersededState reports whether a forced recovery has voided the node table, and with it the removals of nodes.
+func (c *Cluster) hasSupersededState() bool {
+	raft := c.Raft()
+	return raft != nil && raft.HasSupersededState()
+}
