@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"encoding/binary"
 	"maps"
 	"slices"
@@ -30,6 +31,8 @@ type NodeMeta struct {
 	HasBGPSession bool
 	// KeepsServing means that a node that is Restarting has clients although it leaves, as during an upgrade.
 	KeepsServing bool
+	// Faults holds what keeps the node from serving clients; see package node/capability. Older binaries send none.
+	Faults uint8
 }
 
 const (
@@ -65,14 +68,12 @@ func (m NodeMeta) encode() []byte {
 	if m.KeepsServing {
 		moreFlags |= metaFlagKeepsServing
 	}
-	if (m.Addresses == "" && moreFlags == 0) || len(b) == maxMetaSize {
+	optional := bytes.TrimRight([]byte{moreFlags, m.Faults}, "\x00")
+	if (m.Addresses == "" && len(optional) == 0) || len(b) == maxMetaSize {
 		return b
 	}
 	b = appendShortString(b, m.Addresses[:min(len(m.Addresses), maxMetaSize-len(b)-1)])
-	if moreFlags != 0 && len(b) < maxMetaSize {
-		b = append(b, moreFlags)
-	}
-	return b
+	return append(b, optional[:min(len(optional), maxMetaSize-len(b))]...)
 }
 
 // decodeMeta parses the output of encode. It ignores trailing fields added by newer versions.
@@ -103,6 +104,9 @@ func decodeMeta(b []byte) (NodeMeta, error) {
 		moreFlags := r.byte()
 		m.HasBGPSession = moreFlags&metaFlagBGPSession != 0
 		m.KeepsServing = moreFlags&metaFlagKeepsServing != 0
+	}
+	if r.hasMore() {
+		m.Faults = r.byte()
 	}
 	if r.failed || max(len(m.Name), len(m.Link)) > maxMetaStringLen {
 		return NodeMeta{}, errMalformed

@@ -98,3 +98,13 @@ func TestMetaWithBGPSession(t *testing.T) {
 		}
 	}
 }
+
+func TestMetaWithFaults(t *testing.T) {
+	t.Parallel()
+	m := NodeMeta{Name: "lb1"}
+	want := string(m.encode()) + "\x00\x00\x04"
+	m.Faults = 4
+	if got, err := decodeMeta([]byte(want)); string(m.encode()) != want || got != m || err != nil {
+		t.Errorf("%+v is encoded as %q, and %q is decoded as %+v, %v", m, m.encode(), want, got, err)
+	}
+}

@@ -37,6 +37,7 @@ type generation struct {
 	listenSpecs      []listen.AddressSpec // one per listen address
 	quicSettings     map[*site.Address]quicserver.Settings
 	upstreams        map[config.UpstreamKey]*upstreamState
+	probeSettings    map[config.UpstreamKey]probeSettings // only those that are not zero
 	targets          proxyTargets
 	sessionZones     map[string]*stickyLearnZone // sticky learn zones by name
 	limitZones       limit.Zones

@@ -9,7 +9,11 @@ const (
 	Starting                   // waiting for the startup sync with other nodes
 	RefusedByCluster           // the cluster has rejected this node
 	Draining
-	OutOfSync // the node cannot follow the cluster's decisions, and other nodes can take its traffic
+	OutOfSync      // the node cannot follow the cluster's decisions, and other nodes can take its traffic
+	NoClientLink   // clients cannot reach the node, but can reach others
+	CannotAccept   // the node cannot accept connections, and others have room
+	MissesUpstream // another node reaches more upstreams
+	Flapping       // the node has recovered, but has failed repeatedly
 )
 
 // String returns the text that a `ready` location responds with.
@@ -23,6 +27,14 @@ func (r Readiness) String() string {
 		return "draining"
 	case OutOfSync:
 		return "out of sync with the cluster"
+	case NoClientLink:
+		return "unreachable for clients"
+	case CannotAccept:
+		return "unable to accept connections"
+	case MissesUpstream:
+		return "unable to reach an upstream"
+	case Flapping:
+		return "waiting after repeated failures"
 	}
 	return "ready"
 }

@@ -64,6 +64,9 @@ func (c *compiler) compileLocationTarget(p *config.ProxyPass) (*proxy.Target, er
 	if err == nil {
 		series := cmp.Or(c.locationStatsSeries[c.locationScope.location], c.locationStatsSeries[nil])
 		c.g.recordRoute(series, target.Stats.Name)
+		if l := c.locationScope.location; l != nil && l.UpstreamSettings() != nil {
+			c.g.recordProbeSettings(config.UpstreamKey(target.Stats.Name), l.UpstreamSettings().Bind, false)
+		}
 	}
 	return target, err
 }

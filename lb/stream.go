@@ -182,7 +182,9 @@ func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 			return err
 		}
 	}
+	isUDP := slices.ContainsFunc(s.Conf.Listens, func(l config.Listen) bool { return l.UDP })
 	if pass.Vars {
+		c.g.recordProbeSettings(anyStreamUpstream, config.ProxyBind{}, isUDP)
 		s.MayNeedDNSLookup = true
 		s.ResolveTarget = c.streamTargetResolver(s.ProxyPassValue)
 		return nil
@@ -193,6 +195,7 @@ func (c *compiler) compileStreamProxy(s *stream.Server) (err error) {
 	}
 	if s.DefaultLocation != nil { // nil for the health checks of an upstream block
 		c.g.recordRoute(s.DefaultLocation.Stats, target.Stats.Name)
+		c.g.recordProbeSettings(config.UpstreamKeyOf(config.InStream, target.Stats.Name), o.Bind, isUDP)
 	}
 	s.ResolveTarget = func(*request.Request) (*connpool.UpstreamTarget, int) { return &target.UpstreamTarget, 0 }
 	return nil

@@ -106,6 +106,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		identity.New(env),
 		jointokens.New(env, n.cfg),
 		a.Servers,
+		&readinessFeature{syncer: n.syncer, nodeName: env.SelfName, serverProblems: a.Servers.Problems},
 		n.newPlainCookies(env),
 		a.Keyvals,
 		a.Certs,

@@ -23,17 +23,21 @@ type acceptor struct {
 	accept      func(limit int) ([]*Conn, error) // waits for new connections and returns up to limit of them; see listener.accept
 	handleConn  func(*Conn, *Socket)
 	reportError func(error)
+	failure     *acceptFailure
 	fdHeadroom  fdHeadroom
 }
 
 // run accepts connections until the descriptor is closed, or stop is closed and the descriptor's deadline expires. An
 // accept(2) error never ends the loop: run reports it once, backs off and retries, since descriptors are freed as
 // connections close.
-func (a *acceptor) run(stop <-chan struct{}) {
+func (a *acceptor) run(stop <-chan struct{}) { a.repeat(stop, a.acceptBatch) }
+
+// repeat is run for any way to accept and dispatch connections.
+func (a *acceptor) repeat(stop <-chan struct{}, accept func() error) {
 	var reported string // text of the last reported error, to avoid repeating it
 	for {
 		pause := acceptBackoff
-		switch err := a.acceptBatch(); {
+		switch err := accept(); {
 		case err == nil:
 			reported = ""
 			continue
@@ -42,7 +46,9 @@ func (a *acceptor) run(stop <-chan struct{}) {
 		case errors.Is(err, syscall.EMFILE) && a.fdHeadroom.shedIdle():
 			pause = acceptPauseAfterShed
 		default:
-			if failure := (&AcceptError{Address: a.socket.Name(), Err: err}); failure.Error() != reported {
+			failure := &AcceptError{Address: a.socket.Name(), Err: err}
+			a.failure.record(failure)
+			if failure.Error() != reported {
 				reported = failure.Error()
 				a.reportError(failure)
 			}

@@ -37,6 +37,7 @@ func (l *fakeListener) Close() error { close(l.closed); return nil }
 func (l *fakeListener) run(a *acceptor) *listenFD {
 	a.socket = &Socket{name: "0.0.0.0:80"}
 	a.accept = l.accept
+	a.failure = &acceptFailure{}
 	a.fdHeadroom.reaper = &fdReaper{}
 	if a.fdHeadroom.shedIdle == nil {
 		a.fdHeadroom.shedIdle = func() bool { return false }

@@ -67,6 +67,7 @@ type SocketSet struct {
 	// Holds connections until their first bytes arrive; nil until accepting starts, or if it could not be created.
 	firstBytesWaiter     atomic.Pointer[firstBytesWaiter]
 	numConnsAwaitingData atomic.Int64
+	acceptFailure        acceptFailure
 	numAccepted          atomic.Int64
 
 	mu                     sync.Mutex
@@ -346,9 +347,14 @@ func (s *SocketSet) startAccepting(socket *Socket) {
 		if l.acceptLoopDone != nil {
 			continue // the accept goroutine is already running
 		}
+		a := &acceptor{
+			socket: socket, handleConn: s.dispatchConn, reportError: s.reportError, failure: &s.acceptFailure,
+			fdHeadroom: fdHeadroom{shedIdle: s.shedIdle, reaper: s.reaper},
+		}
 		switch ln := l.ln.(type) {
 		case *simulatedListener:
-			l.run(s.config.Tasks, func(<-chan struct{}) { ln.acceptAll(socket, s.config.OnAccept) })
+			accept := func() error { return ln.accept(socket, s.config.OnAccept) }
+			l.run(s.config.Tasks, func(stop <-chan struct{}) { a.repeat(stop, accept) })
 		case *udpSocket:
 			ln.run(socket, s.config.ServeUDP, s.reportError)
 		case *listener:
@@ -356,10 +362,7 @@ func (s *SocketSet) startAccepting(socket *Socket) {
 				s.reportError(&OptionError{Option: "O_NONBLOCK", Address: socket.Name(), Err: err})
 				continue
 			}
-			a := &acceptor{
-				socket: socket, accept: ln.accept, handleConn: s.dispatchConn, reportError: s.reportError,
-				fdHeadroom: fdHeadroom{shedIdle: s.shedIdle, reaper: s.reaper},
-			}
+			a.accept = ln.accept
 			l.run(s.config.Tasks, a.run)
 		}
 	}

@@ -39,18 +39,19 @@ func (l *simulatedListener) listen(*AddressSpec, func(error)) (err error) {
 	return err
 }
 
-// acceptAll accepts connections until l is closed or its deadline expires.
-func (l *simulatedListener) acceptAll(socket *Socket, handle func(net.Conn, *Socket)) {
-	for l.listener != nil {
-		conn, err := l.listener.Accept()
-		if err != nil {
-			return
-		}
+// accept waits for a connection and passes it to handle.
+func (l *simulatedListener) accept(socket *Socket, handle func(net.Conn, *Socket)) error {
+	if l.listener == nil {
+		return net.ErrClosed
+	}
+	conn, err := l.listener.Accept()
+	if err == nil {
 		handle(conn, socket)
 	}
+	return err
 }
 
-// SetDeadline sets the deadline for acceptAll.
+// SetDeadline sets the deadline for accept.
 func (l *simulatedListener) SetDeadline(t time.Time) error {
 	if l.listener == nil {
 		return nil

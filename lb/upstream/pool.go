@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -85,9 +86,10 @@ type Pool struct {
 
 // sharedPoolState is the state common to all Pools of an upstream.
 type sharedPoolState struct {
-	mu                   sync.Mutex // the upstream's lock; guards all peer records
-	numRemovedPeersInUse int        // peers removed from the upstream that still have active requests
-	nextSlowStartStep    int64      // when slow-start weights are next updated, in ns, or timeNever
+	mu                   sync.Mutex   // the upstream's lock; guards all peer records
+	unansweredSince      atomic.Int64 // when the first request since the last accepted attempt arrived, in ns, or 0
+	numRemovedPeersInUse int          // peers removed from the upstream that still have active requests
+	nextSlowStartStep    int64        // when slow-start weights are next updated, in ns, or timeNever
 	queue                waitQueue
 	stickyCounts         stickyCounts
 	stickyMisses         *stickyMisses // nil until it is needed; see misses
@@ -197,6 +199,9 @@ func (p *Pool) records() (all []*peerRecord) {
 func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 	if a.pool != p {
 		a.switchPool(p)
+	}
+	if p.shared.unansweredSince.Load() == 0 {
+		p.shared.recordUnanswered(a.Now)
 	}
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()

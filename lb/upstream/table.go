@@ -19,6 +19,7 @@ type Table struct {
 
 	peersRevision      atomic.Uint64
 	possiblyDegraded   worklist.List[*Upstream]
+	unanswered         worklist.List[*Upstream]
 	withRemovedServers worklist.List[*Upstream]
 	pastUses           pastUses
 

@@ -20,6 +20,7 @@ type Upstream struct {
 
 	isRemoved            atomic.Bool // a reload has removed the upstream
 	possiblyDegradedFlag worklist.Flag
+	unansweredFlag       worklist.Flag
 	removedServersFlag   worklist.Flag
 
 	mu             sync.Mutex // serializes writers; picking does not take it

@@ -27,6 +27,8 @@ type Node struct {
 	Self     bool      `json:"self,omitempty"`    // this is the node that produced the list
 	// Capabilities lists what the node can do. It is empty if the node is not alive.
 	Capabilities capability.Set `json:"capabilities"`
+	// NotReadyReason is set if the node has given up its traffic because others serve clients better, as in "is unable to reach an upstream".
+	NotReadyReason string `json:"not_ready_reason,omitempty"`
 	// VirtualIPs lists the virtual IPs that the node holds.
 	VirtualIPs []string `json:"virtual_ips,omitempty"`
 	// Problem is the reason why a live node is out of sync with the rest of the cluster. Env.Nodes leaves it empty.
@@ -59,8 +61,11 @@ func (n *Node) State() string {
 	return "up"
 }
 
-// IsImpaired reports whether the node is a member that takes no traffic because it cannot follow the cluster's decisions.
+// IsImpaired reports whether the node is a member that takes no traffic because it cannot serve or follow the cluster's decisions.
 func (n *Node) IsImpaired() bool {
+	if n.NotReadyReason != "" {
+		return true
+	}
 	return n.Alive && !n.Ready && n.Capabilities.Has(capability.Member) && !n.Capabilities.Has(capability.Current)
 }
 
@@ -148,6 +153,9 @@ func (env *Env) Nodes() []Node {
 		m.Draining = g.Draining
 		m.Capabilities = env.Cluster.MemberCapabilities(g)
 		m.Stopped = !g.Alive && g.Restarting
+		if g.Alive && !g.Ready {
+			m.NotReadyReason = capability.Faults(g.Faults).Reason()
+		}
 		if g.Alive {
 			m.VirtualIPs = cluster.HeldVIPs(&g.NodeMeta)
 		}

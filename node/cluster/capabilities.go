@@ -25,6 +25,9 @@ func (c *Cluster) RunsCommittedConfig() bool {
 	return c.versionState() == VersionCommitted && c.SelfCapabilities().Has(capability.Current)
 }
 
+// IsChangingVersion reports whether this node's VersionState is VersionChanging.
+func (c *Cluster) IsChangingVersion() bool { return c.versionState() == VersionChanging }
+
 // LacksCurrentVersion reports whether this node runs a fallback instead of the shared configuration: it cannot load the current
 // version, or has yet to join the cluster that has it.
 func (c *Cluster) LacksCurrentVersion() bool {

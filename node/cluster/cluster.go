@@ -76,6 +76,8 @@ type Cluster struct {
 
 	portsOpenedAt           atomic.Pointer[time.Time] // nil until SetReady
 	gaveUpTraffic           atomic.Bool               // see readiness.go
+	faults                  atomic.Uint32             // the capability.Faults that this node publishes
+	service                 serviceState              // see withdrawal.go
 	gossipStopped           atomic.Bool               // the node was removed from the cluster, or ReportEmptyMemberList was called
 	keepsServing            atomic.Bool               // see CloseWhileServing
 	admissionRecheckPending atomic.Bool               // a check for connected nodes that are no longer admitted is already scheduled

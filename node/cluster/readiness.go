@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -10,9 +11,9 @@ import (
 	"github.com/weir-lb/weir/node/vip"
 )
 
-// A node that cannot follow the cluster's decisions gives up its traffic if others can take it: it reports not ready, so that
-// virtual IPs, routes, DNS answers and external load balancers move to other nodes. Its ports stay open. It compares itself only with the
-// nodes that it can reach, so a fault that all nodes share, or a partition, closes nothing.
+// A node that serves clients worse than others, or cannot follow the cluster's decisions, gives up its traffic: it reports not ready, so
+// that virtual IPs, routes, DNS answers and external load balancers move to other nodes. Its ports stay open. It compares itself only with
+// the nodes that it can reach (trafficrank.go), so a fault that all nodes share, or a partition, closes nothing.
 
 // giveUpTrafficDelay is how long other nodes must have been more capable before this one gives up its traffic. When a fault hits
 // all nodes, their reports arrive within that time.
@@ -21,11 +22,16 @@ const giveUpTrafficDelay = 3 * time.Second
 // giveUpTrafficDelayPerNode lengthens that delay in a large cluster, where gossip is slower.
 const giveUpTrafficDelayPerNode = 90 * time.Millisecond
 
+// GiveUpTrafficDelay returns how long a difference between the nodes must last before it moves traffic.
+func (c *Cluster) GiveUpTrafficDelay() time.Duration {
+	return max(giveUpTrafficDelay, giveUpTrafficDelayPerNode*time.Duration(c.NumAliveNodes()))
+}
+
 // SetReady publishes in gossip that this node's client ports are open.
 func (c *Cluster) SetReady() {
 	// A node that starts with outdated state has no traffic yet, and should not attract any.
-	if !c.SelfCapabilities().Has(capability.FollowsLog) && c.othersCanTakeTraffic() {
-		c.setGaveUpTraffic(true)
+	if !c.SelfCapabilities().Has(capability.FollowsLog) && c.othersCanTakeTraffic(ServiceReport{}, rankHigher) {
+		c.setGaveUpTraffic(true, ServiceReport{})
 	}
 	c.portsOpenedAt.CompareAndSwap(nil, new(time.Now()))
 	c.updateGossipMeta(metaBroadcastTimeout, func(*gossip.NodeMeta) {})
@@ -55,15 +61,16 @@ func (c *Cluster) OtherNodeAnnounces() bool {
 func (c *Cluster) deriveStatus(m *gossip.NodeMeta) {
 	m.Refused = c.Raft().RejectionError() != nil
 	m.Impairments = uint8(c.localImpairments())
+	m.Faults = uint8(c.faults.Load())
 	m.HasBGPSession = c.opts.HasBGPSession != nil && c.opts.HasBGPSession()
 	m.Ready = c.HasOpenedPorts() && !c.gaveUpTraffic.Load() && !m.Draining && !m.Restarting
 }
 
 // reportStatus decides whether this node gives up its traffic, and publishes its capabilities if they have changed.
 func (c *Cluster) reportStatus(outranked *sustained) {
-	canTake := c.othersCanTakeTraffic()
-	isDue := outranked.update(canTake, time.Now()) >= max(giveUpTrafficDelay, giveUpTrafficDelayPerNode*time.Duration(c.NumAliveNodes()))
-	c.setGaveUpTraffic(canTake && c.HasOpenedPorts() && (isDue || c.gaveUpTraffic.Load()))
+	if !c.keepsInheritedWithdrawal() {
+		c.decideOnTraffic(outranked)
+	}
 	published := *c.selfMeta.Load()
 	current := published
 	c.deriveStatus(&current)
@@ -72,25 +79,59 @@ func (c *Cluster) reportStatus(outranked *sustained) {
 	}
 }
 
-func (c *Cluster) setGaveUpTraffic(gaveUp bool) {
+func (c *Cluster) decideOnTraffic(outranked *sustained) {
+	now := time.Now()
+	report := c.serviceReport()
+	withdrawal := c.Withdrawal()
+	hadGivenUp := c.gaveUpTraffic.Load()
+	// While its servers restart, no node reaches an upstream. That is no reason for a node that has missed it to return.
+	staysOut := report.Faults&capability.MissesUpstream != 0 || (report.Faults.Reason() == "" && withdrawal.isWaiting(now))
+	minRank := rankHigher
+	if hadGivenUp && staysOut {
+		minRank = rankEqual
+	}
+	canTake := c.othersCanTakeTraffic(report, minRank)
+	isCompared := report.Faults&(capability.MissesUpstream|capability.NoClientLink) != 0 // these faults already rule out a shared one
+	isDue := outranked.update(canTake, now) >= c.GiveUpTrafficDelay() || isCompared || hadGivenUp
+	givesUp := canTake && c.HasOpenedPorts() && isDue
+
+	wasWaiting := withdrawal.Faults == capability.Flapping
+	withdrawal.update(report.Faults, givesUp, now)
+	if withdrawal.Faults == capability.Flapping && !wasWaiting {
+		c.log.Logf(errorlog.Warn, 0, "cluster: this node has recovered, but has failed repeatedly; it takes traffic in %v", withdrawal.ReturnDelay)
+	}
+	if givesUp { // readers must not find a withdrawal without its reason
+		c.setWithdrawal(withdrawal)
+	}
+	c.setGaveUpTraffic(givesUp, report)
+	c.setWithdrawal(withdrawal)
+	c.faults.Store(uint32(report.Faults | withdrawal.Faults))
+}
+
+func (c *Cluster) setGaveUpTraffic(gaveUp bool, report ServiceReport) {
 	if c.gaveUpTraffic.Swap(gaveUp) == gaveUp {
 		return
 	}
-	problem := c.SelfCapabilities().Lacks(capability.Current)
+	problem := cmp.Or(report.Faults.Reason(), c.SelfCapabilities().Lacks(capability.Current))
+	if report.Cause != "" {
+		problem += " (" + report.Cause + ")"
+	}
 	switch {
 	case gaveUp:
 		c.log.Logf(errorlog.Warn, 0, "cluster: this node %s; it reports not ready and leaves its traffic to the other nodes", problem)
 	case problem != "":
 		c.log.Logf(errorlog.Warn, 0, "cluster: this node %s, but no other node can take its traffic; it reports ready again", problem)
+	case c.Withdrawal().Faults != 0:
+		c.log.Logf(errorlog.Notice, 0, "cluster: this node can serve clients; it reports ready again")
 	default:
 		c.log.Logf(errorlog.Notice, 0, "cluster: this node has caught up with the cluster; it reports ready again")
 	}
 }
 
-// othersCanTakeTraffic reports whether more capable nodes could serve this node's clients.
-func (c *Cluster) othersCanTakeTraffic() bool {
+// othersCanTakeTraffic reports whether nodes with at least minRank could serve this node's clients.
+func (c *Cluster) othersCanTakeTraffic(report ServiceReport, minRank rank) bool {
 	own := c.SelfCapabilities()
-	if own.Has(capability.Current) {
+	if own.Has(capability.Current) && report.Faults.Reason() == "" && minRank == rankHigher {
 		return false
 	}
 	if c.AwaitsAdmission() { // it has found the cluster only after opening its ports, and may not be in gossip yet
@@ -99,11 +140,19 @@ func (c *Cluster) othersCanTakeTraffic() bool {
 	var others []trafficTaker
 	followTimeout := c.Raft().FollowTimeout()
 	for _, m := range c.Members() {
-		if m.ID != string(c.SelfID()) && !isUnproven(m, c.portsOpenedAt.Load(), followTimeout) {
-			others = append(others, newTrafficTaker(c.MemberCapabilities(m), &m.NodeMeta))
+		if m.ID == string(c.SelfID()) || !m.Alive {
+			continue
 		}
+		other := newTrafficTaker(c.MemberCapabilities(m), &m.NodeMeta)
+		other.isUnproven = isUnproven(m, c.portsOpenedAt.Load(), followTimeout)
+		other.reachesMore = report.ReachMore[m.ID]
+		// Any failure of the other node is a reason to keep traffic, but only a lasting one is a reason to take it back.
+		other.reachesLess = report.ReachLess[m.ID] && (!c.gaveUpTraffic.Load() || other.faults&capability.MissesUpstream != 0)
+		others = append(others, other)
 	}
-	return newTrafficTaker(own, c.selfMeta.Load()).canLeaveTrafficTo(others)
+	self := newTrafficTaker(own, c.selfMeta.Load())
+	self.faults = report.Faults
+	return self.canLeaveTrafficTo(others, minRank)
 }
 
 // isUnproven reports whether a member may claim to follow the log only because it has just started. A node learns of all members
@@ -112,33 +161,13 @@ func isUnproven(m gossip.Member, portsOpenedAt *time.Time, followTimeout time.Du
 	return portsOpenedAt != nil && m.AliveChangedAt.After(*portsOpenedAt) && time.Since(m.AliveChangedAt) < followTimeout
 }
 
-// trafficTaker describes a node for the decision to give up traffic.
-type trafficTaker struct {
-	capabilities  capability.Set
-	claims        []vip.VIPClaim // the virtual IPs that the node can hold
-	hasBGPSession bool
-}
-
 func newTrafficTaker(capabilities capability.Set, m *gossip.NodeMeta) trafficTaker {
-	return trafficTaker{capabilities: capabilities, claims: vip.DecodeClaims(m.Addresses), hasBGPSession: m.HasBGPSession}
-}
-
-// canLeaveTrafficTo reports whether some of the other nodes serve clients, are strictly more capable than n, and together can hold
-// all of its virtual IPs and replace its routes. Two nodes therefore never leave their traffic to each other.
-func (n trafficTaker) canLeaveTrafficTo(others []trafficTaker) bool {
-	own := n.capabilities & capability.Current
-	better := slices.DeleteFunc(slices.Clone(others), func(other trafficTaker) bool {
-		return !other.capabilities.Has(own|capability.ServesClients) || other.capabilities&capability.Current == own
-	})
-	for _, claim := range n.claims {
-		canHold := func(other trafficTaker) bool {
-			return slices.ContainsFunc(other.claims, func(c vip.VIPClaim) bool { return !c.IsNodeOwnAddr && !c.HookFailed && c.Addr == claim.Addr })
-		}
-		if !claim.IsNodeOwnAddr && !slices.ContainsFunc(better, canHold) {
-			return false
-		}
+	return trafficTaker{
+		capabilities:  capabilities,
+		faults:        capability.Faults(m.Faults),
+		claims:        vip.DecodeClaims(m.Addresses),
+		hasBGPSession: m.HasBGPSession,
 	}
-	return slices.ContainsFunc(better, func(other trafficTaker) bool { return other.hasBGPSession || !n.hasBGPSession })
 }
 
 // sustained measures how long a condition has held without interruption.

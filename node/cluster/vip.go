@@ -153,6 +153,8 @@ func vipNode(id string, m *gossip.NodeMeta, alive bool) vip.Node {
 		n.NotReadyReason = "is rejected by the cluster"
 	case m.Restarting:
 		n.NotReadyReason = "is shutting down"
+	case !m.Ready && capability.Faults(m.Faults).Reason() != "":
+		n.NotReadyReason = capability.Faults(m.Faults).Reason()
 	case !m.Ready && m.Impairments != 0:
 		n.NotReadyReason = (capability.All &^ capability.Set(m.Impairments)).Lacks(capability.All)
 	case !m.Ready:

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -186,7 +187,7 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 			o.addFinding(KindNodeOutOfSync, name, fmt.Sprintf("out of sync: node %s", name), m.Problem)
 		}
 		if m.IsImpaired() && !m.Draining {
-			o.addFinding(KindNodeImpaired, name, "node "+name+" takes no traffic", "it "+m.Capabilities.Lacks(capability.Current))
+			o.addFinding(KindNodeImpaired, name, "node "+name+" takes no traffic", "it "+cmp.Or(m.NotReadyReason, m.Capabilities.Lacks(capability.Current)))
 		}
 		if m.Alive && m.Draining && !m.Self {
 			o.addFinding(KindNodeDraining, name, "node "+name+" is draining", nodeDrainingCause)

@@ -110,7 +110,7 @@ var problemKinds = admin.ProblemKinds{
 	KindNodeImpaired: {
 		Severity:  admin.Warning,
 		Component: "cluster",
-		Action:    "check the node's disk, cluster ports and error log; it takes traffic again once it has caught up",
+		Action:    "check the node's disk, network and error log; it takes traffic again once it has recovered",
 	},
 	KindConfigDrift: {
 		Severity:  admin.Warning,

@@ -107,6 +107,10 @@ func (f *Syncer) handleDirectiveHashes(context.Context, []byte) ([]byte, error) 
 // onGossipRecords handles the configuration hashes that other nodes publish in gossip.
 func (f *Syncer) onGossipRecords(list []gossip.Record) {
 	for _, r := range list {
+		if r.Kind == recordKindReach {
+			notify(f.service.wakeup)
+			continue
+		}
 		f.driftMu.Lock()
 		stored := f.configDrift.storeRecord(r)
 		f.driftMu.Unlock()

@@ -47,7 +47,8 @@ func (c *liveNodes) set(members []gossip.Member) {
 	for i := range members {
 		if m := &members[i]; m.Alive {
 			now[m.ID] = nodeIncarnation{m.Boot, m.AliveChangedAt}
-			starting[m.ID] = !m.Ready && !m.Draining && !m.Restarting
+			hasServed := m.Draining || m.Restarting || m.Faults != 0
+			starting[m.ID] = !m.Ready && !hasServed
 		}
 	}
 	c.mu.Lock()

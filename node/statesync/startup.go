@@ -239,6 +239,7 @@ func (f *Syncer) OpenClientPorts() {
 		f.log.Logf(errorlog.Notice, 0, "the cluster has admitted this node; now accepting clients")
 	}
 	f.clientPortsOpen.Store(true)
+	f.updateReadiness() // SetReady waits for gossip, and an inherited withdrawal must not lapse meanwhile
 	f.cluster.SetReady()
 	f.updateReadiness()
 }

@@ -7,6 +7,7 @@
 //	servers of drain_removed  Raft              removedservers.go
 //	endpoints of Ingresses    nothing           localdiscovery.go
 //	failed lookups            gossip            discoveryfailure.go
+//	reachable upstreams       gossip            service.go, reach.go, reachprobe.go, reachrecord.go
 //	health reports            gossip            health.go
 //	sessions, limit counts    gossip and RPC    sessions.go, rebalance.go
 //	configuration hashes      gossip and RPC    drift.go, fingerprint.go, legacydrift.go
@@ -63,6 +64,8 @@ type Syncer struct {
 	bootstrapStickyKey     []byte       // sticky key derived from the cluster secret
 	lastAppliedKeyvalState *state.State // the state whose keyval entries were last applied to the balancer
 
+	service serviceMonitor
+
 	applyingState bool // used only by OnState
 
 	sharesHealthChecks atomic.Bool // this node is one of several that check the peers
@@ -112,6 +115,10 @@ func New(resolver *discovery.Resolver, log *errorlog.Logger) *Syncer {
 // Attach connects f to the cluster that it observes, which must not be open yet.
 func (f *Syncer) Attach(c *cluster.Cluster) {
 	f.cluster = c
+	f.service = serviceMonitor{
+		reachTracker: reachTracker{balancer: f.Balancer, cluster: c, states: map[config.UpstreamKey]*reachState{}},
+		wakeup:       make(chan struct{}, 1),
+	}
 	f.endpoints = &endpointStore{documents: c.Store(), log: f.log, wakeup: make(chan struct{}, 1), byKey: map[string]*storedEndpoints{}}
 	if c.Config() == nil {
 		return
@@ -212,8 +219,8 @@ func (f *Syncer) updateReadiness() {
 	case f.cluster.Raft().RejectionError() != nil:
 		f.Balancer.SetReadiness(lb.RefusedByCluster)
 	case f.cluster.GaveUpTraffic():
-		f.Balancer.SetReadiness(lb.OutOfSync)
-	case readiness == lb.RefusedByCluster || readiness == lb.OutOfSync:
+		f.Balancer.SetReadiness(readinessAfterWithdrawal(f.cluster.Withdrawal().Faults))
+	case readiness != lb.Ready && readiness != lb.Starting && readiness != lb.Draining:
 		f.Balancer.SetReadiness(lb.Ready)
 	}
 }
@@ -239,6 +246,7 @@ func (f *Syncer) Rejoin() error {
 // upstream state files into Raft.
 func (f *Syncer) ApplyConfig(cfg *config.Config) {
 	f.updateFingerprint(cfg)
+	f.startServiceMonitor()
 	f.cancelStateFileImport()
 	ctx, cancel := context.WithCancel(f.cluster.Context())
 	f.cancelStateFileImport = cancel

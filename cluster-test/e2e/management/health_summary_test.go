@@ -42,9 +42,9 @@ func TestStatusReportsClientErrors(t *testing.T) {
 		metrics, metricsErr := n.Fetch("admin", "/metrics")
 		return errors.Join(apiErr, metricsErr,
 			harness.ContainsAll(fmt.Sprint(text, "exit ", code),
-				"requests fail with 5xx: 1 of the last 1 requests failed, most in location /", `"weir requests"`, "exit 6"),
+				"requests fail with 5xx: 1 of the last 1 requests failed, most in location /", `"weir requests"`, "no server is reachable", "exit 6"),
 			harness.ContainsAll(asJSON, `"well": false`, `"troubles"`, `"of": "traffic"`, `"since"`, `"action"`),
-			harness.ContainsAll(api, `"well":false,"severity":"critical"`), harness.ContainsAll(metrics, `weir_health_problems{severity="critical"} 1`))
+			harness.ContainsAll(api, `"well":false,"severity":"critical"`), harness.ContainsAll(metrics, `weir_health_problems{severity="critical"} 2`))
 	})
 	for _, query := range []string{
 		"history?range=25h", "history?range=x", "history?kind=x", "history?by=x", "history/events?limit=0", "history/events?kind=x",

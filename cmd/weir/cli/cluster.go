@@ -191,7 +191,7 @@ func writeMembers(w io.Writer, list []members.Member, now time.Time) {
 		if !m.Since.IsZero() {
 			since = now.Sub(m.Since).Round(time.Second).String()
 		}
-		row(cmp.Or(strings.Join(m.VirtualIPs, ","), "-"), m.Problem, name, cmp.Or(m.Addr, "-"),
+		row(cmp.Or(strings.Join(m.VirtualIPs, ","), "-"), cmp.Or(m.Problem, m.NotReadyReason), name, cmp.Or(m.Addr, "-"),
 			m.Role, memberState(&m), since, strconv.FormatUint(m.Applied, 10), m.ID)
 	}
 	t.write(w)

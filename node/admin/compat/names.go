@@ -37,6 +37,8 @@ var oldNames = map[reflect.Type]map[string]string{
 		"virtual_ips":   "addresses",
 		"problem":       "trouble",
 		"capabilities":  jsonrename.Omit,
+
+		"not_ready_reason": jsonrename.Omit,
 	},
 	reflect.TypeFor[canary.Sample]():                   {"rejected": jsonrename.Omit},
 	reflect.TypeFor[backup.Summary]():                  {"uncommitted_config": jsonrename.Omit},

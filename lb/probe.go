@@ -1,0 +1,82 @@
+package lb
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"syscall"
+	"time"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/lb/upstream"
+)
+
+// probeSettings says how requests connect to an upstream, so that a probe takes the same path.
+type probeSettings struct {
+	isUDP bool
+	bind  netip.Addr // from a proxy_bind without variables
+}
+
+// recordProbeSettings records the settings of a directive that passes requests to an upstream.
+func (g *generation) recordProbeSettings(key config.UpstreamKey, bind config.ProxyBind, isUDP bool) {
+	s := g.probeSettings[key]
+	s.isUDP = s.isUDP || isUDP
+	if addr, err := netip.ParseAddr(bind.Address.Value); err == nil && !bind.Transparent {
+		s.bind = addr
+	}
+	if s == (probeSettings{}) {
+		return
+	}
+	if g.probeSettings == nil {
+		g.probeSettings = map[config.UpstreamKey]probeSettings{}
+	}
+	g.probeSettings[key] = s
+}
+
+// anyStreamUpstream stands for the upstreams that a stream proxy_pass with variables may name.
+const anyStreamUpstream config.UpstreamKey = "stream/"
+
+// ProbePeer connects to a peer and closes the connection. With UDP, that only shows that there is a route.
+func (b *Balancer) ProbePeer(ctx context.Context, p *upstream.Peer) error {
+	g := b.currentOrEmptyGeneration()
+	key := p.PeerID().Upstream
+	s, found := g.probeSettings[key]
+	if block, _ := key.Split(); !found && block == "stream" {
+		s = g.probeSettings[anyStreamUpstream]
+	}
+	dialer := net.Dialer{KeepAlive: -1}
+	network, address := "tcp", p.AddrText
+	switch {
+	case p.Addr.Path != "" && !g.conf.AllowedSockets().Allows(p.Addr.Path):
+		return syscall.EACCES
+	case p.Addr.Path != "" && s.isUDP:
+		network, address = "unixgram", p.Addr.Path
+	case p.Addr.Path != "":
+		network, address = "unix", p.Addr.Path
+	case s.isUDP:
+		network = "udp"
+	case s.bind.IsValid():
+		dialer.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(s.bind, 0))
+	}
+	conn, err := b.options.Host.Dialer(dialer)(ctx, network, address)
+	if err == nil {
+		_ = conn.Close() // nothing was written
+	}
+	return err
+}
+
+// TakeUnansweredUpstreams calls upstream.Table.TakeUnanswered.
+func (b *Balancer) TakeUnansweredUpstreams(wait time.Duration) []*upstream.Upstream {
+	return b.upstreamTable.TakeUnanswered(wait)
+}
+
+// AllUpstreams returns the active upstreams, including those of a proxy_pass to an address, in no particular order.
+func (b *Balancer) AllUpstreams() (list []*upstream.Upstream) {
+	for _, u := range b.currentOrEmptyGeneration().upstreams {
+		list = append(list, u.upstream)
+	}
+	return list
+}
+
+// AcceptFailure calls listen.SocketSet.AcceptFailure.
+func (b *Balancer) AcceptFailure() error { return b.sockets.AcceptFailure() }

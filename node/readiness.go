@@ -1,0 +1,56 @@
+package node
+
+import (
+	"slices"
+
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/statesync"
+)
+
+const kindAcceptFailing = "accept_failing"
+
+var readinessProblemKinds = admin.ProblemKinds{
+	kindAcceptFailing: {
+		Severity:  admin.Critical,
+		Component: "node",
+		Action:    `raise "worker_rlimit_nofile" or add nodes, and check the node's error log`,
+	},
+	servers.KindUpstreamDown: {
+		Severity:  admin.Critical,
+		Component: "upstream",
+		Action:    "check the servers, and the routes and firewalls between the node and them",
+	},
+}
+
+const readinessHandoverKind = admin.FirstHandoverKind + 21
+
+// readinessFeature reports the faults that keep this node from serving clients, and passes them on in an upgrade.
+type readinessFeature struct {
+	admin.BaseFeature
+	syncer         *statesync.Syncer
+	nodeName       func() string
+	serverProblems func() []admin.Problem
+}
+
+// Problems implements admin.Feature.
+func (f *readinessFeature) Problems() (list []admin.Problem) {
+	for key, cause := range f.syncer.UnreachableUpstreams() {
+		list = append(list, readinessProblemKinds.New(servers.KindUpstreamDown, string(key), string(key)+": no server is reachable", cause))
+	}
+	if len(list) > 0 {
+		for _, known := range f.serverProblems() { // max_fails or health checks may have found the same
+			list = slices.DeleteFunc(list, func(p admin.Problem) bool { return p.ID == known.ID })
+		}
+	}
+	if cause := f.syncer.AcceptProblem(); cause != "" {
+		name := f.nodeName()
+		list = append(list, readinessProblemKinds.New(kindAcceptFailing, name, "node "+name+" cannot accept connections", cause))
+	}
+	return list
+}
+
+// Handover implements admin.HandoverSource.
+func (f *readinessFeature) Handover() admin.Handover {
+	return admin.Handover{Kind: readinessHandoverKind, Save: f.syncer.SaveReadiness, Load: f.syncer.LoadReadiness}
+}

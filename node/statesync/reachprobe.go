@@ -1,0 +1,133 @@
+package statesync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/weir-lb/weir/internal/errno"
+	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
+	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/connpool"
+	"github.com/weir-lb/weir/lb/upstream"
+)
+
+const (
+	// probeTimeout allows for one lost SYN.
+	probeTimeout = 1500 * time.Millisecond
+	// probeHeadStart is how long a probe waits for its first server before it tries the others, up to maxProbedPeers in all.
+	probeHeadStart = 100 * time.Millisecond
+	maxProbedPeers = 16
+)
+
+// probeOutcome says whether this node could pass a request to an upstream.
+type probeOutcome int
+
+const (
+	probeUnknown     probeOutcome = iota // not probed yet, or an operator has taken all servers out
+	probeReached                         // a usable server accepts connections
+	probeUnreachable                     // no server does, or none has an address
+	probeUnhealthy                       // a server does, but all fail their health checks
+	probeNoResources                     // this node cannot open a socket
+)
+
+type probeResult struct {
+	outcome           probeOutcome
+	cause             string
+	hasUnhealthyPeers bool
+	startedAt         time.Time
+}
+
+func (r probeResult) hasFailed() bool {
+	return r.outcome == probeUnreachable || r.outcome == probeUnhealthy
+}
+
+// peersByHealth returns the peers that an operator has not taken out.
+func peersByHealth(u *upstream.Upstream) (usable, unhealthy []*upstream.Peer) {
+	for _, p := range u.Pool().Peers() {
+		switch state := p.StateIgnoringFailures(); {
+		case !p.IsAdminUp():
+		case state == upstream.StateUnhealthy || state == upstream.StateChecking:
+			unhealthy = append(unhealthy, p)
+		default:
+			usable = append(usable, p)
+		}
+	}
+	return usable, unhealthy
+}
+
+// probeUpstream connects to the servers of an upstream until one accepts.
+func probeUpstream(ctx context.Context, b *lb.Balancer, u *upstream.Upstream) probeResult {
+	peers, unhealthy := peersByHealth(u)
+	r := probeResult{outcome: probeReached, hasUnhealthyPeers: len(unhealthy) > 0, startedAt: time.Now()}
+	var err error
+	switch {
+	case len(peers) > 0:
+		err = connectToAny(ctx, b, samplePeers(peers))
+	case len(unhealthy) > 0:
+		r.outcome = probeUnhealthy
+		r.cause = "health checks fail"
+		err = connectToAny(ctx, b, samplePeers(unhealthy))
+	case len(u.UnresolvedServers()) > 0:
+		err = errors.New("the servers' names are not resolved")
+	default:
+		r.outcome = probeUnknown
+	}
+	if err != nil {
+		r.outcome = probeUnreachable
+		r.cause = err.Error()
+	}
+	if connpool.IsResourceError(err) {
+		r.outcome = probeNoResources
+	}
+	return r
+}
+
+// samplePeers returns up to maxProbedPeers random peers. It prefers those that max_fails has not disabled.
+func samplePeers(peers []*upstream.Peer) []*upstream.Peer {
+	var enabled, disabled []*upstream.Peer
+	for _, i := range rand.Perm(len(peers)) {
+		if len(enabled) == maxProbedPeers {
+			break
+		}
+		if peers[i].IsDisabledByMaxFails() {
+			disabled = append(disabled, peers[i])
+		} else {
+			enabled = append(enabled, peers[i])
+		}
+	}
+	return append(enabled, disabled...)[:min(len(peers), maxProbedPeers)]
+}
+
+// connectToAny returns nil if one of the peers accepts a connection, and otherwise the error of the first one.
+func connectToAny(ctx context.Context, b *lb.Balancer, peers []*upstream.Peer) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	errs := make([]error, len(peers))
+	var attempts task.Group
+	for i, p := range peers {
+		attempts.Go(func() {
+			if i > 0 && !tick.Sleep(ctx, probeHeadStart) {
+				errs[i] = ctx.Err()
+				return
+			}
+			errs[i] = b.ProbePeer(ctx, p)
+			if errs[i] == nil {
+				cancel()
+			}
+		})
+	}
+	attempts.Wait()
+	if slices.Contains(errs, nil) {
+		return nil
+	}
+	if num, ok := errors.AsType[syscall.Errno](errs[0]); ok {
+		return fmt.Errorf("connect() to %s failed (%w)", peers[0].AddrText, errno.Of(num))
+	}
+	return fmt.Errorf("connect() to %s timed out", peers[0].AddrText)
+}
