@@ -59,6 +59,7 @@ func TestVirtualIPLeavesHolderWithoutRouteToBackends(t *testing.T) {
 	f.run(first.Host, testbuild.Weir(t), "upgrade", "--watch", "5s", "-c", filepath.Join(f.dir, first.Name+".conf"))
 	pid := harness.ReadPIDFile(filepath.Join(f.dir, first.Name+".pid"))
 	t.Cleanup(func() { syscall.Kill(pid, syscall.SIGKILL) })
+	first.done = nil // it belongs to the old process
 	f.awaitStatus(f.otherNode(first), "is unable to reach an upstream")
 	if log, err := os.ReadFile(filepath.Join(f.dir, first.Name+".log")); err != nil || strings.Contains(string(log), "ready again") {
 		t.Errorf("the upgrade has ended the withdrawal (%v)", err)
