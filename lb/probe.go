@@ -45,14 +45,17 @@ func (b *Balancer) ProbePeer(ctx context.Context, p *upstream.Peer) error {
 		s = g.probeSettings[anyStreamUpstream]
 	}
 	dialer := net.Dialer{KeepAlive: -1}
-	network, address := "tcp", p.AddrText
+	network := "tcp"
+	address := p.AddrText
 	switch {
 	case p.Addr.Path != "" && !g.conf.AllowedSockets().Allows(p.Addr.Path):
 		return syscall.EACCES
 	case p.Addr.Path != "" && s.isUDP:
-		network, address = "unixgram", p.Addr.Path
+		network = "unixgram"
+		address = p.Addr.Path
 	case p.Addr.Path != "":
-		network, address = "unix", p.Addr.Path
+		network = "unix"
+		address = p.Addr.Path
 	case s.isUDP:
 		network = "udp"
 	case s.bind.IsValid():

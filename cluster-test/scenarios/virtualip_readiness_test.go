@@ -35,7 +35,9 @@ func startProxyingVIPCluster(t *testing.T, mainConf string) (*vipCluster, *vipNo
 	go app.Serve(l)
 	t.Cleanup(func() { app.Close() })
 	f.startAll(2)
-	f.awaitStatus(f.nodes[0], ": healthy")
+	for _, n := range f.nodes {
+		f.awaitLog(n, "this node is a member of cluster")
+	}
 	f.awaitAppResponse()
 	return f, f.awaitHolders(1)[0]
 }

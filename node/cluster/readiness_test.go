@@ -30,7 +30,8 @@ func TestTrafficIsLeftOnlyToMoreCapableNodes(t *testing.T) {
 		return trafficTaker{capabilities: capability.All, faults: faults}
 	}
 	reaching := func(n trafficTaker, more, less bool) trafficTaker {
-		n.reachesMore, n.reachesLess = more, less
+		n.reachesMore = more
+		n.reachesLess = less
 		return n
 	}
 	failedHook := node(0, a)

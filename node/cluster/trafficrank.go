@@ -45,7 +45,8 @@ func (n trafficTaker) rankOf(other trafficTaker, hasRoom bool) rank {
 	if other.servesNobody() {
 		return rankLower
 	}
-	own, theirs := n.capabilities&capability.Current, other.capabilities&capability.Current
+	own := n.capabilities & capability.Current
+	theirs := other.capabilities & capability.Current
 	canRelieve := hasRoom && other.faults&capability.Full == 0
 	for _, criterion := range []struct{ isWorse, isBetter bool }{
 		{isBetter: n.servesNobody()},
