@@ -226,6 +226,7 @@ func (n *Node) startCluster() error {
 	}
 	closeCluster := n.cluster.Close
 	n.onStop("cannot stop Raft and gossip", func() error { return closeCluster() })
+	n.onStop("cannot hand back the virtual IPs", n.leaveVIPsToOldProcess)
 	for _, feature := range admin.FeaturesOf[admin.StateListener](n.admin.Env) {
 		feature.StateLoaded()
 	}

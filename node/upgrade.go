@@ -168,20 +168,21 @@ func (l *mainLoop) ReleaseResources(replicated bool) {
 	if l.pidFile != "" {
 		l.alertOnError("cannot write the .oldbin pid file", l.privsep.WriteOldProcessPIDFile(l.pidFile))
 	}
-	l.releaseExclusiveResources(true, replicated)
+	timeout, _, _ := l.upgradeCommand.upgradeOpts.Durations() // startUpgrade has checked them
+	l.releaseExclusiveResources(true, replicated, timeout+vipHandoverTimeout)
 }
 
 // releaseExclusiveResources releases the data directory, the cluster membership and the control socket, but not the pid
 // file, for the other process of a binary upgrade. This process then becomes a replica of that one's state; see
 // replica.Replicator.DemoteToReplica for the arguments. Errors are only logged: the other process detects any that
 // matter when it acquires the resources.
-func (n *Node) releaseExclusiveResources(standby, replicated bool) {
+func (n *Node) releaseExclusiveResources(standby, replicated bool, keepVIPsFor time.Duration) {
 	n.apiPort.Pause() // first, because its requests in flight need Raft
 	n.dataPlane().replication.DemoteToReplica(standby, replicated)
 	defer n.dataPlane().replication.StartFollowingPrimary()
 	n.stopControlListeners()
 	if n.cluster != nil {
-		n.alertOnError("cannot hand over the virtual IPs", n.cluster.HandOverVIPs(vipHandoverTimeout))
+		n.alertOnError("cannot hand over the virtual IPs", n.cluster.HandOverVIPs(keepVIPsFor))
 	}
 	n.alertOnError("cannot stop the pprof server", n.stopPprof())
 	n.alertOnError("cannot stop Raft and gossip", n.cluster.CloseWhileServing())
@@ -189,7 +190,7 @@ func (n *Node) releaseExclusiveResources(standby, replicated bool) {
 	n.alertOnError("cannot close the data directory", n.clusterResources.Close())
 }
 
-// vipHandoverTimeout limits how long this process renews its virtual IPs for a new process that has not adopted them.
+// vipHandoverTimeout limits how long this process renews virtual IPs that nobody has adopted, once the upgrade has failed.
 const vipHandoverTimeout = 15 * time.Second
 
 // WriteRuntimeChanges writes a snapshot of the replicated state for the new process of a binary upgrade, unless that
@@ -212,8 +213,10 @@ func (l *mainLoop) WriteVirtualIPs(w io.Writer) error {
 	return nil
 }
 
-// ReclaimFiles implements upgrade.Node. It takes back the pid file and the files that the privileged process created.
+// ReclaimFiles implements upgrade.Node. It takes back the pid file and the files that the privileged process created, and first the
+// virtual IPs, whose leases are running out.
 func (l *mainLoop) ReclaimFiles() {
+	l.alertOnError("cannot keep the virtual IPs after the failed upgrade", l.cluster.RetainVIPs(vipHandoverTimeout))
 	err := l.privsep.SetFilesHandedOver(false)
 	if l.pidFile != "" {
 		err = errors.Join(err, l.privsep.WritePID(l.pidFile), l.privsep.RemovePID(pidfile.OldProcessPath(l.pidFile)))
@@ -456,12 +459,20 @@ func (n *Node) returnResourcesToOldProcess(replicated bool) {
 	n.speaker.Detach()
 	n.alertOnError("cannot hand back the BGP sessions", n.speaker.Close())
 	n.alertOnError("cannot stop accepting clients", n.dataPlane().PauseAccept())
-	n.releaseExclusiveResources(false, replicated)
+	n.releaseExclusiveResources(false, replicated, vipHandoverTimeout)
 	n.apiPort.CloseSockets()
 	n.alertOnError("cannot hand back the pid file and Unix sockets", n.privsep.SetFilesHandedOver(true))
 	// The old process recreates the pid file and control socket, so do not remove them at exit.
 	n.pidFile = ""
 	n.controlSocketFile = privsep.CreatedFile{}
+}
+
+// leaveVIPsToOldProcess keeps a new process that stops during its upgrade from releasing the virtual IPs.
+func (n *Node) leaveVIPsToOldProcess() error {
+	if !n.oldProc.CanRollBack() {
+		return nil
+	}
+	return n.cluster.HandOverVIPs(vipHandoverTimeout)
 }
 
 // signalEarlierProcesses forwards a signal to all old processes from earlier upgrades that still have clients. It skips the

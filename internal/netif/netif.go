@@ -12,6 +12,8 @@ import (
 type Kernel interface {
 	// FindInterface returns the interface for vip: the named one or, if name is empty, the one that has an address in vip's network.
 	FindInterface(name string, vip netip.Prefix) (Interface, error)
+	// DefaultInterface returns the interface of the default route.
+	DefaultInterface(ipv6 bool) (Interface, error)
 	// Networks returns the prefixes of the interface's addresses.
 	Networks(l Interface) []netip.Prefix
 	// Gateway returns the interface's gateway, or the zero Addr.
@@ -69,6 +71,9 @@ func LeaseStatus(left time.Duration) AddrStatus {
 type ProbeConn interface {
 	// Probe asks which host has address a. Other weir nodes receive rank as ProbeMessage.Rank.
 	Probe(a netip.Addr, rank uint8) error
+	// Solicit asks for the MAC address of target as an ordinary neighbor does, so that target sees no address conflict. ARP sends the
+	// request from source, and only to mac unless that is nil.
+	Solicit(target, source netip.Addr, mac net.HardwareAddr) error
 	// Announce announces that a is at mac, or on this machine if mac is nil.
 	Announce(a netip.Addr, mac net.HardwareAddr) error
 	// Receive waits for a message about an address from another machine. It fails if the socket is closed or broken.
@@ -83,4 +88,5 @@ type ProbeMessage struct {
 	MAC     string // of the machine that has or wants Addr
 	Rank    uint8  // how well the sender of a probe is connected, or 0 if it does not say
 	IsProbe bool   // the sender holds Addr, or will acquire it unless a host answers
+	IsReply bool   // the message answers a request, so the link works in both directions
 }

@@ -52,6 +52,7 @@ type Cluster struct {
 	metaMu             task.SlowMutex                  // serializes updates of selfMeta
 	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
 	vipHandover        vip.Handover                    // for the next vipAgent
+	vipFlapFile        *durable.File[vip.FlapHistory]  // nil without virtual IPs
 	newCallers         memo.Value[int]
 	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable

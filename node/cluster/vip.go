@@ -8,6 +8,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/node/capability"
@@ -33,11 +34,16 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 	if err != nil {
 		return "", err
 	}
+	if c.vipFlapFile == nil {
+		c.vipFlapFile = durable.NewFile[vip.FlapHistory](c.files, "flaps.json", 1)
+	}
 	agent := vip.New(vip.Options{
 		VirtualIPs: conf.Addresses, ClientFacingAddrs: clients, SelfID: string(c.SelfID()), NodeName: conf.Node,
 		Holder: holder, GetClusterView: c.clusterViewForVIPs, Log: c.logf, Tasks: c.opts.Tasks, DrainIPs: c.opts.DrainIPs,
 		Loopback:        c.opts.Loopback,
 		Inherited:       c.vipHandover,
+		FlapFile:        c.vipFlapFile,
+		GaveUpTraffic:   c.GaveUpTraffic,
 		IsJoining:       c.isJoiningExistingCluster,
 		GossipVIPClaims: func(claims string) { c.updateGossipMeta(0, func(m *gossip.NodeMeta) { m.Addresses = claims }) },
 	})
@@ -106,6 +112,18 @@ func (c *Cluster) HandOverVIPs(limit time.Duration) error {
 		c.vipHandover = state
 	}
 	return err
+}
+
+// RetainVIPs keeps the virtual IPs of an upgrade's failed process on this machine for up to limit, until Reopen adopts them. c may be nil.
+func (c *Cluster) RetainVIPs(limit time.Duration) error {
+	if c == nil || c.vipAgent.Load() == nil {
+		return nil
+	}
+	holder, err := c.opts.VIPHolder(c.Config().Addresses)
+	if err != nil {
+		return err
+	}
+	return vip.Retain(holder, limit, c.opts.Tasks)
 }
 
 // VIPHandover returns what HandOverVIPs has left for the Options of a new process. c may be nil.

@@ -12,6 +12,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -65,7 +66,7 @@ type privilegedServer struct {
 	virtualIPs       []config.VirtualIP // set by the first opOpenVIPConn; a reload does not change the virtual IPs
 	bgp              *config.BGP        // set by opOpenLoopbackConn; only the goroutine that handles requests uses it
 	killNewProc      func()             // nil if no new process was started
-	inRollbackWindow bool               // an upgrade may still roll back, which returns the pid file and sockets to the old process
+	inRollbackWindow atomic.Bool        // an upgrade may still roll back, which returns the pid file and sockets to the old process
 }
 
 // incomingRequest is a request with its optional path and socket.
@@ -142,9 +143,7 @@ func (s *privilegedServer) handle(req *incomingRequest) (text []byte, f *os.File
 		}
 		return nil, nil, nil
 	case opBeginRollbackWindow:
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.inRollbackWindow = true
+		s.inRollbackWindow.Store(true)
 		return nil, nil, nil
 	case opKillNewProcess:
 		if s.killNewProc != nil {
@@ -403,7 +402,7 @@ func (s *privilegedServer) cleanUp() error {
 // logWorkerCrash logs that the serving process exited unexpectedly.
 func (s *privilegedServer) logWorkerCrash() error {
 	s.mu.Lock()
-	if s.inRollbackWindow {
+	if s.inRollbackWindow.Load() {
 		s.setFilesHandedOver(true) // do not remove the pid file and sockets at exit: the old process takes them back as it rolls back the upgrade
 	}
 	inv := s.resourcesByConfigNum[s.activeConfigNum]

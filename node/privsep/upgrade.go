@@ -37,7 +37,7 @@ func (s *privilegedServer) setFilesHandedOver(on bool) {
 // adoptUnixSocketFiles registers the configured Unix sockets for removal at exit, although the old process created them. s.mu
 // must be held.
 func (s *privilegedServer) adoptUnixSocketFiles(inv *privilegedResources) error {
-	s.inRollbackWindow = false
+	s.inRollbackWindow.Store(false)
 	var errs []error
 	for i := range inv.listens {
 		path := inv.listens[i].Unix

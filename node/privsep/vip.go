@@ -150,6 +150,9 @@ func (s *privilegedServer) openVIPConn(inv *privilegedResources) (*os.File, erro
 			}
 			return resp, err
 		})
+		if s.inRollbackWindow.Load() {
+			m.AwaitRollback()
+		}
 	})
 }
 

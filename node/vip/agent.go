@@ -1,6 +1,7 @@
 package vip
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -56,6 +58,9 @@ type Options struct {
 	// returned function once it has released them. If lost is set, connections close immediately, with no grace period
 	// for requests in flight.
 	DrainIPs func(addrs []netip.Addr, lost bool) (released func())
+
+	GaveUpTraffic func() bool                // reports whether the node is not ready because of a fault; may be nil
+	FlapFile      *durable.File[FlapHistory] // keeps the node's recent failures across restarts; may be nil
 }
 
 // Agent holds the virtual IPs that AssignVIPs gives to this node. It is safe for concurrent use.
@@ -71,6 +76,8 @@ type Agent struct {
 	handedOver      atomic.Bool              // HandOver was called and will close opts.Holder, so Close must not
 	statuses        atomic.Pointer[[]Status] // per virtual IP
 	awaitsSuccessor atomic.Bool              // another node is about to take a virtual IP with "mode=cloud" from this one
+
+	clientLinkProblem atomic.Value // a string
 
 	// The remaining fields are owned by the run goroutine.
 	vipStates           []VIPState
@@ -91,6 +98,13 @@ type Agent struct {
 	// reconnects.
 	vipClaimsWithdrawn bool
 	publishedClaims    string
+
+	links       []clientLink // per virtual IP
+	flaps       flapDamper
+	provenVIPs  VIPIndexSet // those that this process has been able to hold
+	failedVIPs  VIPIndexSet // those of provenVIPs that it cannot serve now
+	waitingVIPs VIPIndexSet // those that must not move to this node yet
+	unheldSince []time.Time // per virtual IP: since when no live node has held it
 }
 
 // New returns an agent that has read the machine's current state. It changes nothing until Start is called.
@@ -106,15 +120,20 @@ func New(o Options) *Agent {
 		acquirePendingSince: make([]time.Time, len(o.VirtualIPs)),
 		loggedProblems:      make([]string, len(o.VirtualIPs)),
 		lastHolderByVIP:     map[netip.Addr]Node{},
+		links:               make([]clientLink, len(o.VirtualIPs)),
+		flaps:               flapDamper{file: o.FlapFile},
+		unheldSince:         make([]time.Time, len(o.VirtualIPs)),
 	}
+	a.flaps.load(o.Inherited != nil)
 	for i, v := range o.VirtualIPs {
 		inherited := o.Inherited[v.Addr()]
 		a.acquisitionOrder = append(a.acquisitionOrder, i)
+		a.links[i].gatewayKnown = inherited.GatewayKnown
 		if v.Run != "" {
 			a.hooks[i] = inherited.Hook
 		}
 		if v.Cloud {
-			a.cloudIPs[i] = &cloudIP{held: inherited.Held, unconfirmed: inherited.Held, upgrading: inherited.Held}
+			a.cloudIPs[i] = newCloudIP(inherited)
 		}
 	}
 	a.syncHeldVIPs(0, InMajority)
@@ -128,6 +147,7 @@ func (a *Agent) Start() {
 	if a == nil {
 		return
 	}
+	a.flaps.save(true)
 	a.wg.Go(func() { a.opts.Tasks.Loop(a.stop, "virtual IP agent", a.run) })
 	a.wg.Go(func() { a.opts.Tasks.Loop(a.stop, "virtual IP announcement", a.publishLoop) })
 }
@@ -152,7 +172,7 @@ func (a *Agent) publishStatuses() {
 		if !a.holds(i) {
 			hook.expire()
 		}
-		list[i] = Status{Problem: a.loggedProblems[i], HookProblem: hook.Problem, HookFailures: hook.Failures}
+		list[i] = Status{Problem: cmp.Or(a.loggedProblems[i], a.links[i].problem), HookProblem: hook.Problem, HookFailures: hook.Failures}
 	}
 	a.statuses.Store(&list)
 }
@@ -226,6 +246,8 @@ func (a *Agent) run() {
 // reconcile acquires and releases virtual IPs to match the current assignment, and returns when to run next.
 func (a *Agent) reconcile() time.Time {
 	view := a.opts.GetClusterView()
+	next := a.compareLinks(&view)
+	a.dampFlaps(&view)
 	contested := false
 	for i := range view.Nodes {
 		if n := &view.Nodes[i]; n.ID == a.opts.SelfID {
@@ -258,12 +280,18 @@ func (a *Agent) reconcile() time.Time {
 	}
 	if now := time.Now(); want != a.assignedVIPs || view.Connectivity != a.connectivity || !now.Before(a.nextVIPSyncTime) {
 		before := a.vipStates
-		released := a.drainIPs(false, func(i int) bool { return !want.Has(i) })
+		// Requests in flight cannot finish on a link that has failed.
+		closed := a.drainIPs(true, func(i int) bool { return !want.Has(i) && a.links[i].isWorse })
+		released := a.drainIPs(false, func(i int) bool { return !want.Has(i) && !a.links[i].isWorse })
 		a.syncHeldVIPs(want, view.Connectivity)
 		released()
+		closed()
 		a.lastVIPSyncTime = now
 		a.nextVIPSyncTime = now.Add(leaseRenewInterval)
 		for i := range a.vipStates {
+			if before[i].Link != a.vipStates[i].Link {
+				next = now
+			}
 			if a.cloudIPs[i] != nil {
 				if a.followCloudHook(i, &view) {
 					a.nextVIPSyncTime = now.Add(acquireRetryInterval)
@@ -283,9 +311,9 @@ func (a *Agent) reconcile() time.Time {
 	a.publishClaims()
 	a.recordHolders(&view)
 	if contested {
-		return earliest(a.nextVIPSyncTime, a.lastVIPSyncTime.Add(acquireRetryInterval))
+		next = earliest(next, a.lastVIPSyncTime.Add(acquireRetryInterval))
 	}
-	return a.nextVIPSyncTime
+	return earliest(next, a.nextVIPSyncTime)
 }
 
 func earliest(a, b time.Time) time.Time {
@@ -356,6 +384,7 @@ func (a *Agent) ownClaims() (list []VIPClaim) {
 		if v.Cloud {
 			able = a.completeCloudClaim(i, &claim)
 		}
+		a.setClaimPriority(i, &claim)
 		if able && (!isJoining || claim.Held) {
 			list = append(list, claim)
 		}

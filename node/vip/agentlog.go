@@ -62,7 +62,7 @@ func (a *Agent) acquireReason(addr netip.Addr, view *ClusterView) string {
 	case i < 0:
 		return fmt.Sprintf("the virtual IP's previous holder, node %q, has left the cluster", former.Name)
 	case view.Nodes[i].Ready && hasFailedHook(&view.Nodes[i], addr):
-		return fmt.Sprintf("the hook of the virtual IP's previous holder, node %q, has failed", former.Name)
+		return fmt.Sprintf("the link or the hook of the virtual IP's previous holder, node %q, has failed", former.Name)
 	case !view.Nodes[i].Ready:
 		return fmt.Sprintf("the virtual IP's previous holder, node %q, %s", former.Name, view.Nodes[i].NotReadyReason)
 	}
@@ -78,6 +78,9 @@ func hasFailedHook(n *Node, addr netip.Addr) bool {
 func (a *Agent) releaseReason(i int, view *ClusterView, owners map[netip.Addr]string) string {
 	if reason := a.vipStates[i].Why; reason != "" {
 		return reason
+	}
+	if l := &a.links[i]; l.isWorse && l.problem != "" {
+		return "this node " + l.problem
 	}
 	self := Node{NotReadyReason: "is not a cluster member"}
 	next := Node{}

@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/weir-lb/weir/internal/task"
 )
 
 // Close releases all virtual IPs immediately and calls released. It then waits briefly for the hooks.
@@ -37,6 +39,9 @@ type Handover map[netip.Addr]handedOverIP
 type handedOverIP struct {
 	Held bool       `json:"held,omitempty"` // set only with "mode=cloud", because the other addresses are found on the interface
 	Hook hookStatus `json:"hook"`
+
+	InDoubt      bool `json:"in_doubt,omitempty"`      // see cloudIP.isInDoubt
+	GatewayKnown bool `json:"gateway_known,omitempty"` // see clientLink
 }
 
 // HandOver stops the agent for a binary upgrade. It keeps renewing the virtual IPs in the background until the next
@@ -48,30 +53,37 @@ func (a *Agent) HandOver(limit time.Duration) (Handover, error) {
 	a.stopAndWait()
 	state := Handover{}
 	for i, v := range a.opts.VirtualIPs {
-		ip := handedOverIP{Hook: a.hooks[i]}
+		ip := handedOverIP{Hook: a.hooks[i], GatewayKnown: a.links[i].gatewayKnown}
 		if c := a.cloudIPs[i]; c != nil {
 			c.upgrading = c.held && (c.assigned || c.upgrading)
 			ip.Held = c.held
+			ip.InDoubt = c.held && c.isInDoubt()
 		}
 		state[v.Addr()] = ip
 	}
 	if len(a.cloudIPs) > 0 {
 		a.opts.GossipVIPClaims(a.encodeClaims())
 	}
-	pending, err := a.opts.Holder.HandOver()
+	return state, renewUntilAdopted(a.opts.Holder, limit, a.opts.Tasks)
+}
+
+// renewUntilAdopted calls holder.HandOver in the background for at most limit, and then closes holder.
+func renewUntilAdopted(holder VIPHolder, limit time.Duration, tasks *task.Supervisor) error {
+	pending, err := holder.HandOver()
 	go func() {
-		defer a.opts.Tasks.Recover("virtual IP handover")
+		defer tasks.Recover("virtual IP handover")
 		// Errors are ignored: the address lease then expires and another node takes over the virtual IP.
 		for end := time.Now().Add(limit); pending && time.Now().Before(end); {
 			time.Sleep(handoverPollInterval)
-			pending, _ = a.opts.Holder.HandOver()
+			pending, _ = holder.HandOver()
 		}
-		_ = a.opts.Holder.Close()
+		_ = holder.Close()
 	}()
-	return state, err
+	return err
 }
 
 func (a *Agent) stopAndWait() {
 	a.stopOnce.Do(func() { close(a.stop) })
 	a.wg.Wait()
+	a.flaps.save(false)
 }

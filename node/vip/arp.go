@@ -71,6 +71,8 @@ func parseARP(b []byte) (netif.ProbeMessage, bool) {
 	target := b[ethernetHeaderLen+18:]
 	msg := netif.ProbeMessage{Addr: netip.AddrFrom4([4]byte(sender[6:10]))}
 	msg.MAC = net.HardwareAddr(sender[:6]).String()
+	isGratuitous := [4]byte(sender[6:10]) == [4]byte(target[6:10])
+	msg.IsReply = operation == arpReply && !isGratuitous
 	if msg.Addr.IsUnspecified() && operation == arpRequest {
 		msg.Addr = netip.AddrFrom4([4]byte(target[6:10]))
 		msg.IsProbe = true
@@ -98,6 +100,13 @@ func (a *arpConn) buildFrame(operation uint16, mac net.HardwareAddr, sender, tar
 // weir nodes use to decide who gets a contested virtual IP.
 func (a *arpConn) Probe(addr netip.Addr, rank uint8) error {
 	_, err := a.file.Write(append(a.buildFrame(arpRequest, a.mac, netip.IPv4Unspecified(), addr), encodeRank(rank)...))
+	return err
+}
+
+func (a *arpConn) Solicit(target, source netip.Addr, mac net.HardwareAddr) error {
+	frame := a.buildFrame(arpRequest, a.mac, source, target)
+	copy(frame, mac)
+	_, err := a.file.Write(frame)
 	return err
 }
 

@@ -32,7 +32,7 @@ func (n *Node) Claim(a netip.Addr) (VIPClaim, bool) {
 // AssignVIPs chooses a node for each address that some ready node can hold. It depends only on the nodes' claims, so all
 // nodes with the same view compute the same result:
 //
-//   - a node whose hook has failed counts only if the hooks of all nodes have;
+//   - a node that waits after a failure counts only if there is no stable one, and one whose hook or link has failed only if all have;
 //   - a preferred node holds its address;
 //   - otherwise an address stays with its holder, and with a confirmed one if there are several;
 //   - an address without a holder goes to the node that has the fewest;
@@ -48,14 +48,14 @@ func AssignVIPs(nodes []Node) map[netip.Addr]string {
 	holders := map[netip.Addr][]string{}
 	unconfirmedHolders := map[netip.Addr][]string{}
 	preferred := map[netip.Addr][]string{}
-	hasWorkingNode := addrsWithWorkingNode(nodes)
+	highest := highestPriorities(nodes)
 	for i := range nodes {
 		n := &nodes[i]
 		if !n.Ready {
 			continue
 		}
 		for _, c := range n.Claims {
-			if c.IsNodeOwnAddr || (c.HookFailed && hasWorkingNode[c.Addr]) {
+			if c.IsNodeOwnAddr || c.priority() < highest[c.Addr] {
 				continue
 			}
 			p.candidateNodes[c.Addr] = append(p.candidateNodes[c.Addr], n.ID)
@@ -96,13 +96,32 @@ func AssignVIPs(nodes []Node) map[netip.Addr]string {
 	return p.ownerByAddr
 }
 
-// addrsWithWorkingNode returns the addresses that a ready node can hold whose hook has not failed.
-func addrsWithWorkingNode(nodes []Node) map[netip.Addr]bool {
-	found := map[netip.Addr]bool{}
+// claimPriority orders the nodes that can hold an address.
+type claimPriority int
+
+const (
+	priorityLastResort claimPriority = iota
+	priorityWaiting
+	priorityNormal
+)
+
+func (c VIPClaim) priority() claimPriority {
+	switch {
+	case c.HookFailed:
+		return priorityLastResort
+	case c.Waiting:
+		return priorityWaiting
+	}
+	return priorityNormal
+}
+
+// highestPriorities returns the highest priority of a ready node for each address.
+func highestPriorities(nodes []Node) map[netip.Addr]claimPriority {
+	found := map[netip.Addr]claimPriority{}
 	for _, n := range nodes {
 		for _, c := range n.Claims {
-			if n.Ready && !c.IsNodeOwnAddr && !c.HookFailed {
-				found[c.Addr] = true
+			if n.Ready && !c.IsNodeOwnAddr {
+				found[c.Addr] = max(found[c.Addr], c.priority())
 			}
 		}
 	}

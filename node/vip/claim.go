@@ -10,13 +10,18 @@ type VIPClaim struct {
 	NodeIsPreferred bool // the address's "prefer" parameter names this node
 	IsNodeOwnAddr   bool // the node's own client-facing address, not a virtual IP
 
-	// The remaining fields are set only with "mode=cloud".
-	HookFailed  bool // the node has given up on its hook for now
+	// HookFailed makes the node the last resort: it has given up on its hook for now, or it has lost a gateway that others reach.
+	HookFailed bool
+
+	// The next two fields are set only with "mode=cloud".
 	Unconfirmed bool // the node holds the address, but another one may have run its hook since
 	Upgrading   bool // the node holds the address, and is not ready only because a new process is taking over
+
+	GatewayAnswers bool // the gateway of the address's interface answers the node
+	Waiting        bool // the node has failed recently, and takes the address only if no stable node can; never sent with Held or HookFailed
 }
 
-// Flags in the first byte of an encoded VIPClaim. Unknown bits are ignored.
+// Flags in the first byte of an encoded VIPClaim.
 const (
 	claimFlagIPv6 = 1 << iota // the address that follows has 16 bytes instead of 4
 	claimFlagHeld
@@ -25,6 +30,10 @@ const (
 	claimFlagHookFailed
 	claimFlagUnconfirmed
 	claimFlagUpgrading
+	claimFlagGatewayAnswers
+
+	// claimFlagsWaiting, without claimFlagHeld, encodes VIPClaim.Waiting. Older binaries read it as a failed hook.
+	claimFlagsWaiting = claimFlagHookFailed | claimFlagUnconfirmed
 )
 
 // EncodeClaims serializes claims for the node's gossip metadata.
@@ -33,13 +42,15 @@ func EncodeClaims(list []VIPClaim) string {
 	for _, c := range list {
 		var flags byte
 		for bit, on := range map[byte]bool{
-			claimFlagIPv6:        c.Addr.Is6(),
-			claimFlagHeld:        c.Held,
-			claimFlagPreferred:   c.NodeIsPreferred,
-			claimFlagNodeOwnAddr: c.IsNodeOwnAddr,
-			claimFlagHookFailed:  c.HookFailed,
-			claimFlagUnconfirmed: c.Unconfirmed,
-			claimFlagUpgrading:   c.Upgrading,
+			claimFlagIPv6:           c.Addr.Is6(),
+			claimFlagHeld:           c.Held,
+			claimFlagPreferred:      c.NodeIsPreferred,
+			claimFlagNodeOwnAddr:    c.IsNodeOwnAddr,
+			claimFlagHookFailed:     c.HookFailed,
+			claimFlagUnconfirmed:    c.Unconfirmed,
+			claimFlagUpgrading:      c.Upgrading,
+			claimFlagGatewayAnswers: c.GatewayAnswers,
+			claimFlagsWaiting:       c.Waiting,
 		} {
 			if on {
 				flags |= bit
@@ -62,6 +73,10 @@ func DecodeClaims(text string) (list []VIPClaim) {
 			break
 		}
 		addr, _ := netip.AddrFromSlice([]byte(text[1 : 1+size]))
+		isWaiting := flags&(claimFlagsWaiting|claimFlagHeld) == claimFlagsWaiting
+		if isWaiting {
+			flags &^= claimFlagsWaiting
+		}
 		list = append(list, VIPClaim{
 			Addr:            addr,
 			Held:            flags&claimFlagHeld != 0,
@@ -70,6 +85,8 @@ func DecodeClaims(text string) (list []VIPClaim) {
 			HookFailed:      flags&claimFlagHookFailed != 0,
 			Unconfirmed:     flags&claimFlagUnconfirmed != 0,
 			Upgrading:       flags&claimFlagUpgrading != 0,
+			GatewayAnswers:  flags&claimFlagGatewayAnswers != 0,
+			Waiting:         isWaiting,
 		})
 		text = text[1+size:]
 	}

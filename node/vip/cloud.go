@@ -12,7 +12,7 @@ import (
 // That node is the holder. It remains so until another node's hook succeeds, so a provider's API that is down interrupts nothing.
 //
 // The nodes cannot see where the provider points, and a call may take effect late. The holder therefore repeats its hook whenever
-// another node may have run its own, and periodically.
+// another node may have run its own, and periodically. A repeat that fails moves the address only if the holder is in doubt.
 
 const (
 	// cloudRepeatInterval is how often the holder repeats its hook without a reason.
@@ -46,6 +46,35 @@ type cloudIP struct {
 	nextCallAt    time.Time // zero if a call is due
 	others        otherClaims
 	upgradeSeenAt time.Time // when others.upgrading last grew
+
+	calledAt    time.Time // when the last call began
+	verifiedAt  time.Time // when the last successful call began
+	doubtedAt   time.Time // when another node's hook may last have taken effect
+	inheritedAt time.Time // when an upgrade passed the address to this process; zero once that may run the hook
+}
+
+func newCloudIP(inherited handedOverIP) *cloudIP {
+	c := &cloudIP{held: inherited.Held, unconfirmed: inherited.Held, upgrading: inherited.Held}
+	if inherited.Held {
+		c.inheritedAt = time.Now()
+	}
+	if inherited.InDoubt {
+		c.doubtedAt = time.Now()
+	}
+	return c
+}
+
+// isInDoubt reports whether another node's hook may have taken effect since this node's last did.
+func (c *cloudIP) isInDoubt() bool { return c.doubtedAt.After(c.verifiedAt) }
+
+// updateDoubt records whether the other nodes may be running their hooks. They do not while the address is assigned to this node by
+// a majority, nor while they wait for its upgrade.
+func (c *cloudIP) updateDoubt(isOwner bool) {
+	if isOwner {
+		c.inheritedAt = time.Time{}
+	} else if time.Since(c.inheritedAt) > upgradeGracePeriod {
+		c.doubtedAt = time.Now()
+	}
 }
 
 // otherClaims summarizes what the other nodes say about an address.
@@ -90,13 +119,16 @@ func summarizeOtherClaims(addr netip.Addr, nodes []Node, selfID, ownerID string)
 type majorityTracker struct {
 	since      time.Time // zero without a majority
 	lastUpdate time.Time
+	wasSettled bool // update has returned true before
 }
+
+func (t *majorityTracker) hasStalled() bool { return time.Since(t.lastUpdate) > vipLeaseDuration }
 
 // update reports whether the node has had a majority for majoritySettleTime. A process that has stalled starts again, because its
 // view is outdated.
 func (t *majorityTracker) update(view *ClusterView) (settled bool) {
 	now := time.Now()
-	hasStalled := now.Sub(t.lastUpdate) > vipLeaseDuration
+	hasStalled := t.hasStalled()
 	t.lastUpdate = now
 	switch {
 	case view.Unformed || view.Connectivity.maybePartitioned():
@@ -105,11 +137,13 @@ func (t *majorityTracker) update(view *ClusterView) (settled bool) {
 	case hasStalled || t.since.IsZero():
 		t.since = now
 	}
-	return now.Sub(t.since) >= majoritySettleTime
+	settled = now.Sub(t.since) >= majoritySettleTime
+	t.wasSettled = t.wasSettled || settled
+	return settled
 }
 
 // doubtStaleClaims marks the holders that have just become reachable again as unconfirmed. A process that resumes counts as alive
-// before it has done so itself, and must not displace the node that has taken its address.
+// before it has done so itself, and must not displace the node that has taken its address. Nor has it said yet that it waits.
 func (a *Agent) doubtStaleClaims(view *ClusterView) {
 	returnedAt := map[string]time.Time{}
 	for i := range view.Nodes {
@@ -126,10 +160,12 @@ func (a *Agent) doubtStaleClaims(view *ClusterView) {
 			continue
 		}
 		n.Claims = slices.Clone(n.Claims)
-		for k := range a.cloudIPs {
+		for k := range a.opts.VirtualIPs {
+			v := &a.opts.VirtualIPs[k]
 			for j := range n.Claims {
-				if c := &n.Claims[j]; c.Held && c.Addr == a.opts.VirtualIPs[k].Addr() {
-					c.Unconfirmed = true
+				if c := &n.Claims[j]; c.Addr == v.Addr() {
+					c.Unconfirmed = c.Held && v.Cloud
+					c.Waiting = c.Waiting || a.holds(k)
 				}
 			}
 		}
@@ -150,6 +186,12 @@ func (a *Agent) planCloudIPs(view *ClusterView, owners map[netip.Addr]string) (c
 			c.held = false
 			a.opts.Log("notice", "virtual IP %s released: node %q has taken it", addr, c.others.ownerName)
 		}
+		if isReplaced := c.held && c.unconfirmed && c.others.hasConfirmed; isReplaced && a.waitingVIPs.Has(i) {
+			c.held = false
+			c.assigned = false
+			a.opts.Log("notice", "virtual IP %s released: another node has taken it", addr)
+		}
+		c.updateDoubt(c.assigned && hasMajority)
 		c.upgrading = c.upgrading && c.held && !isReady
 		c.schedule(c.assigned && hasMajority && a.cloudProblem(i) == "")
 		if c.calling {
@@ -166,6 +208,9 @@ func (a *Agent) planCloudIPs(view *ClusterView, owners map[netip.Addr]string) (c
 func (c *cloudIP) observe(others otherClaims) {
 	if others.holders != c.others.holders || others.unreachable < c.others.unreachable {
 		c.nextCallAt = time.Time{}
+	}
+	if others.holders != c.others.holders {
+		c.doubtedAt = time.Now()
 	}
 	if others.upgrading > c.others.upgrading {
 		c.upgradeSeenAt = time.Now()
@@ -190,6 +235,7 @@ func (c *cloudIP) schedule(allowed bool) {
 		c.nextCallAt = time.Time{}
 	case !c.calling && !now.Before(c.nextCallAt):
 		c.calling = true
+		c.calledAt = now
 		c.nextCallAt = now.Add(cloudRepeatInterval)
 	}
 }
@@ -199,6 +245,7 @@ func (c *cloudIP) endCall(r *HookResult, status *hookStatus) {
 	c.calling = false
 	if r.Error == "" {
 		c.succeeded = true
+		c.verifiedAt = c.calledAt
 		return
 	}
 	if r.Duration >= slowHookFailure {
@@ -246,8 +293,10 @@ func (a *Agent) completeCloudClaim(i int, claim *VIPClaim) (publish bool) {
 	able := a.cloudProblem(i) == ""
 	hasGivenUp := hook.failuresInRow >= maxHookAttempts && time.Since(hook.FailedAt) < hookFailureBackoff
 	claim.Held = c.held
-	claim.Unconfirmed = c.held && c.unconfirmed
 	claim.Upgrading = c.upgrading
-	claim.HookFailed = hasGivenUp || !able
+	// A holder to which the provider still points needs no hook.
+	isServing := c.held && !c.isInDoubt() && a.opts.Loopback.Problem(claim.Addr) == ""
+	claim.HookFailed = (hasGivenUp || !able) && !isServing
+	claim.Unconfirmed = c.held && (c.unconfirmed || claim.HookFailed)
 	return able || c.held
 }

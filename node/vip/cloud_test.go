@@ -232,7 +232,39 @@ func TestFailedCloudHookHandsTheAddressOn(t *testing.T) {
 func TestHungCloudHookIsNotRetried(t *testing.T) {
 	runCloud(t, func(s *simNetwork, h *simHost) {
 		s.withLock(func() { h.hookHangs = true })
-		s.awaitTarget("a hung hook", cloudRepeatInterval+hookTimeout+time.Second, s.others(h)...)
+		s.putInDoubt(h)
+		s.awaitTarget("a hung hook", hookTimeout+time.Second, s.others(h)...)
+	})
+}
+
+// putInDoubt drains the holder for a moment, in which another node begins a call that may yet take effect.
+func (s *simNetwork) putInDoubt(h *simHost) {
+	s.withLock(func() {
+		s.provider.latency += time.Second
+		h.ready = false
+	})
+	time.Sleep(300 * time.Millisecond)
+	s.withLock(func() {
+		s.provider.latency -= time.Second
+		h.ready = true
+	})
+}
+
+func TestFailedRepeatMovesNothing(t *testing.T) {
+	runCloud(t, func(s *simNetwork, h *simHost) {
+		s.withLock(func() {
+			h.hookFails = true
+			h.hookHangs = h.id == 0
+		})
+		time.Sleep(cloudRepeatInterval + hookTimeout)
+		s.checkSettlesOn("a periodic repeat", h, 0)
+		if h.agent.Status(0).HookProblem == "" {
+			s.t.Error("the failure is not reported")
+		}
+		state, _ := h.agent.HandOver(upgradeGracePeriod)
+		s.startWith(h, func(o *Options) { o.Inherited = state })
+		time.Sleep(hookTimeout)
+		s.checkSettlesOn("a repeat after an upgrade", h, 0)
 	})
 }
 
@@ -242,6 +274,7 @@ func TestCloudHooksAreRetriedWhileAllFail(t *testing.T) {
 			s.provider.isDown = true
 			clear(s.provider.calls)
 		})
+		s.putInDoubt(h)
 		time.Sleep(3 * time.Minute)
 		s.checkSettlesOn("the API is down", h, 0)
 		for _, o := range s.hosts {

@@ -54,7 +54,11 @@ func (h *localVIPState) resolveConflict(self vipContender, holder, rival receive
 	}
 	// Yield the virtual IP to a better-connected host, but not right after acquiring it: a process that has just
 	// started may rank low only because it has not found the other nodes yet.
-	if rival.rank > self.rank && time.Since(h.acquiredAt) > vipLeaseDuration {
+	grace := vipLeaseDuration
+	if h.awaitsMajorityAfterUpgrade {
+		grace = upgradeGracePeriod
+	}
+	if rival.rank > self.rank && time.Since(h.acquiredAt) > grace {
 		return "this node cannot reach the cluster, and host " + rival.mac + ", which has better connectivity, is taking over the IP"
 	}
 	return ""

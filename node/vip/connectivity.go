@@ -119,6 +119,8 @@ func gatewayOf(sys netif.Kernel, v *config.VirtualIP, l netif.Interface) netip.A
 // selfContender returns this machine's MAC address and connectivity rank, which decide a conflict over virtual IP v.
 func (m *VIPManager) selfContender(v *config.VirtualIP, l netif.Interface) vipContender {
 	switch {
+	case m.gatewayProbeFor(v, l).isLost():
+		// A majority is of no use to clients that cannot reach this machine.
 	case m.connectivity == InMajority:
 		return vipContender{l.MAC, rankMajorityReachable}
 	case time.Since(m.checkGateway(v, l).lastPingReply) < gatewaySilenceTimeout:

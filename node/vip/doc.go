@@ -13,6 +13,9 @@
 // Split-brain protection: a node without a majority may be the one that is partitioned. It holds addresses only while
 // their gateway responds, and releases them to a higher-ranked node that probes for them.
 //
+// Every node probes the gateway of each address (gatewayprobe.go), and leaves the address to the others if only they get answers
+// (clientlink.go). A node that has failed waits before addresses move back to it (flap.go).
+//
 // A virtual IP with "mode=cloud" shares only the assignment with these. It is on the loopback interface of every node
 // (loopback.go), and the holder's "run=" hook points the provider at it (cloud.go). hook.go runs the hooks of both kinds.
 //

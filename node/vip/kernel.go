@@ -34,12 +34,31 @@ func (linuxKernel) FindInterface(name string, vip netip.Prefix) (netif.Interface
 			return netif.Interface{}, err
 		}
 	}
-	const up = unix.IFF_UP | unix.IFF_RUNNING
 	attrs := found.Attrs()
 	if vip.Addr().Is6() && isIPv6Disabled(attrs.Name) {
 		return netif.Interface{}, fmt.Errorf("IPv6 is disabled on interface %q", attrs.Name)
 	}
-	return netif.Interface{Name: attrs.Name, Index: attrs.Index, MAC: attrs.HardwareAddr.String(), Up: attrs.RawFlags&up == up}, nil
+	return interfaceOf(attrs), nil
+}
+
+func interfaceOf(attrs *netlink.LinkAttrs) netif.Interface {
+	const up = unix.IFF_UP | unix.IFF_RUNNING
+	return netif.Interface{Name: attrs.Name, Index: attrs.Index, MAC: attrs.HardwareAddr.String(), Up: attrs.RawFlags&up == up}
+}
+
+func (linuxKernel) DefaultInterface(ipv6 bool) (netif.Interface, error) {
+	routes, err := netlink.RouteListFiltered(netlinkFamily(ipv6), &netlink.Route{}, netlink.RT_FILTER_DST)
+	if err != nil {
+		return netif.Interface{}, err
+	}
+	if len(routes) == 0 {
+		return netif.Interface{}, errors.New("no default route")
+	}
+	link, err := netlink.LinkByIndex(routes[0].LinkIndex) // the first has the lowest metric
+	if err != nil {
+		return netif.Interface{}, err
+	}
+	return interfaceOf(link.Attrs()), nil
 }
 
 func isIPv6Disabled(iface string) bool {

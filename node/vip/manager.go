@@ -51,6 +51,8 @@ type VIPState struct {
 	Left bool   // an earlier weir process left the IP on the interface, and it has not expired
 	Why  string // why a wanted address cannot be held
 
+	Link linkState `json:",omitzero"`
+
 	HookResults []HookResult `json:",omitempty"` // of the runs of the "run=" program that have ended since the last state
 	HookPending bool         `json:",omitempty"` // the program is running or queued
 }
@@ -71,6 +73,7 @@ type VIPManager struct {
 	localStates             []localVIPState // state of each address in vips
 	probeConns              map[probeConnKey]*recordingProbeConn
 	gateways                map[gatewayKey]gatewayStatus
+	gatewayProbes           map[gatewayKey]*gatewayProbe
 	connectivity            Connectivity
 	partitionSuspectedSince time.Time   // when a partition was first suspected, or zero
 	vipsLostInConflict      VIPIndexSet // virtual IPs that this machine lost to another one and still wants
@@ -98,12 +101,13 @@ func (h *localVIPState) isHeld() bool { return !h.acquiredAt.IsZero() }
 // NewVIPManagerOn returns a VIPManager for the configured virtual IPs. It changes nothing yet.
 func NewVIPManagerOn(h host.Host, list []config.VirtualIP) *VIPManager {
 	return &VIPManager{
-		vips:        list,
-		kernel:      kernelOf(h),
-		hooks:       newHookRunner(h),
-		localStates: make([]localVIPState, len(list)),
-		probeConns:  map[probeConnKey]*recordingProbeConn{},
-		gateways:    map[gatewayKey]gatewayStatus{},
+		vips:          list,
+		kernel:        kernelOf(h),
+		hooks:         newHookRunner(h),
+		localStates:   make([]localVIPState, len(list)),
+		probeConns:    map[probeConnKey]*recordingProbeConn{},
+		gateways:      map[gatewayKey]gatewayStatus{},
+		gatewayProbes: map[gatewayKey]*gatewayProbe{},
 	}
 }
 
@@ -134,7 +138,7 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 	for i := range m.vips {
 		if v := &m.vips[i]; v.Cloud {
 			reason := m.hooks.unusableReason(v)
-			states[i] = VIPState{Able: reason == "", Why: reason}
+			states[i] = VIPState{Able: reason == "", Why: reason, Link: m.checkLink(v, netif.Interface{})}
 			m.hooks.setRunning(hookCall{vip: v, event: eventTake, iface: loopbackInterface}, want.Has(i))
 			continue
 		}
@@ -158,13 +162,13 @@ func (m *VIPManager) renewOrRelease(i int, wanted bool, found netif.AddrStatus) 
 	if reason == "" && !h.isHeld() {
 		reason = m.cannotAcquireReason(i, l)
 	}
-	s := VIPState{Able: reason == "", Why: reason}
+	s := VIPState{Able: reason == "", Why: reason, Link: m.checkLink(v, l)}
 	switch {
 	case !h.isHeld():
 		h.iface = l
 		s.Left = s.Able && (found == netif.AddedByWeir || found == netif.LeaseExpiring)
 		if s.Left && wanted {
-			return m.adoptFromOldProcess(i)
+			return m.adoptFromOldProcess(i, s.Link)
 		}
 		return s
 	case h.pendingReleaseReason != "":
@@ -321,12 +325,12 @@ func (m *VIPManager) acquire(missing []int, states []VIPState) {
 
 // adoptFromOldProcess takes over a virtual IP that the previous weir process left on this machine. It neither probes,
 // since the kernel has kept answering ARP or NDP for the IP, nor runs the "run=" hook, which that process has run.
-func (m *VIPManager) adoptFromOldProcess(i int) VIPState {
+func (m *VIPManager) adoptFromOldProcess(i int, link linkState) VIPState {
 	if reason := m.addAddress(i); reason != "" {
 		return VIPState{Why: reason}
 	}
 	m.localStates[i].awaitsMajorityAfterUpgrade = true
-	return VIPState{Able: true, Held: true}
+	return VIPState{Able: true, Held: true, Link: link}
 }
 
 // probeBeforeAcquire probes for an address that this machine is about to acquire.

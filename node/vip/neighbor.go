@@ -53,6 +53,7 @@ func parseNDP(message ndp.Message) (msg netif.ProbeMessage, ok bool) {
 	switch m := message.(type) {
 	case *ndp.NeighborAdvertisement:
 		msg.Addr = m.TargetAddress
+		msg.IsReply = m.Solicited
 		options = m.Options
 	case *ndp.NeighborSolicitation:
 		msg.Addr = m.TargetAddress
@@ -89,6 +90,18 @@ func (n *ndpConn) Probe(a netip.Addr, rank uint8) error {
 		Options: []ndp.Option{
 			&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: n.mac}, &ndp.RawOption{Type: nonceOption, Length: 1, Value: encodeRank(rank)},
 		},
+	}, nil, group)
+}
+
+// Solicit always uses the target's multicast group, because only then must the reply have a MAC address (RFC 4861, 7.2.4).
+func (n *ndpConn) Solicit(target, _ netip.Addr, _ net.HardwareAddr) error {
+	group, err := ndp.SolicitedNodeMulticast(target)
+	if err != nil {
+		return err
+	}
+	return n.conn.WriteTo(&ndp.NeighborSolicitation{
+		TargetAddress: target,
+		Options:       []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: n.mac}},
 	}, nil, group)
 }
 

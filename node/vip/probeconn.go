@@ -24,6 +24,7 @@ type recordingProbeConn struct {
 	receiveFailed    bool
 	lastHolderByAddr map[netip.Addr]receivedVIPMessage // per virtual IP: the last other host that claimed to hold it
 	lastProberByAddr map[netip.Addr]receivedVIPMessage // last host that probed for each address
+	lastReplyByAddr  map[netip.Addr]receivedVIPMessage // per gateway: its last reply
 }
 
 // receivedVIPMessage records the last message from another machine about an address. The zero value means that there was none.
@@ -41,6 +42,9 @@ func (w *recordingProbeConn) readLoop(ownMAC string) {
 			w.receiveFailed = true
 			w.mu.Unlock()
 			return
+		}
+		if _, tracked := w.lastReplyByAddr[msg.Addr]; tracked && msg.IsReply {
+			w.lastReplyByAddr[msg.Addr] = receivedVIPMessage{vipContender: vipContender{mac: msg.MAC}, receivedAt: time.Now()}
 		}
 		if _, tracked := w.lastHolderByAddr[msg.Addr]; tracked && msg.MAC != ownMAC {
 			list := w.lastHolderByAddr
@@ -67,6 +71,16 @@ func (w *recordingProbeConn) Probe(a netip.Addr, rank uint8) error {
 	}
 	w.mu.Unlock()
 	return w.ProbeConn.Probe(a, rank)
+}
+
+// lastReply returns the last reply of a gateway. The first call starts recording them.
+func (w *recordingProbeConn) lastReply(a netip.Addr) receivedVIPMessage {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if _, tracked := w.lastReplyByAddr[a]; !tracked {
+		w.lastReplyByAddr[a] = receivedVIPMessage{}
+	}
+	return w.lastReplyByAddr[a]
 }
 
 // lastHolder returns the last machine that claimed to have an address.
@@ -118,6 +132,7 @@ func (m *VIPManager) probeConnFor(l netif.Interface, ipv6 bool) (*recordingProbe
 		ProbeConn:        opened,
 		openedAt:         time.Now(),
 		lastHolderByAddr: map[netip.Addr]receivedVIPMessage{},
+		lastReplyByAddr:  map[netip.Addr]receivedVIPMessage{},
 		lastProberByAddr: map[netip.Addr]receivedVIPMessage{},
 	}
 	for i := range m.vips {

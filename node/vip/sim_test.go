@@ -61,6 +61,7 @@ type simHost struct {
 	firewall           bool // drops all IP packets, but no ARP
 	mute               bool // the other hosts receive nothing from it
 	cannotOpenConn     bool
+	linkDead           bool // no frames pass, but gossip does, as on another interface
 	hookFails          bool
 	hookHangs          bool
 	rejectsAddrs       bool          // its kernel rejects every address
@@ -109,10 +110,13 @@ func (s *simNetwork) reaches(from, to netip.Addr) bool {
 		from, to = to, from
 	}
 	sender := s.hostAt(from)
+	if sender.linkDead {
+		return false
+	}
 	if to == simGateway {
 		return s.bridged || sender.partition == s.gatewayPartition
 	}
-	return sender.partition == s.hostAt(to).partition && !sender.mute
+	return sender.partition == s.hostAt(to).partition && !sender.mute && !s.hostAt(to).linkDead
 }
 
 // runSimulation starts a simulated network and runs f in it.
@@ -317,7 +321,7 @@ func (s *simNetwork) measureOutage(d time.Duration) (gap, double time.Duration) 
 		for _, v := range s.addresses {
 			holders := map[int]int{}
 			for _, machine := range s.lan.Holders(v.Addr()) {
-				if h := s.hostAt(machine); !h.firewall {
+				if h := s.hostAt(machine); !h.firewall && !h.linkDead {
 					holders[h.partition]++
 				}
 			}

@@ -34,6 +34,19 @@ func (c *probeConn) Probe(a netip.Addr, rank uint8) error {
 	return nil
 }
 
+func (c *probeConn) Solicit(target, _ netip.Addr, to net.HardwareAddr) error {
+	if c.closed.Load() {
+		return net.ErrClosed
+	}
+	n := c.owner.nic
+	for _, mac := range n.lan.responders(n.own.Addr(), target) {
+		if to == nil || to.String() == mac {
+			n.deliver(netif.ProbeMessage{Addr: target, MAC: mac, IsReply: true})
+		}
+	}
+	return nil
+}
+
 func (c *probeConn) Announce(a netip.Addr, mac net.HardwareAddr) error {
 	if c.closed.Load() {
 		return net.ErrClosed

@@ -57,6 +57,10 @@ func (p *process) FindInterface(name string, vip netip.Prefix) (netif.Interface,
 	return netif.Interface{Name: interfaceName, Index: interfaceIndex, MAC: p.nic.mac, Up: p.nic.carrier.Load()}, nil
 }
 
+func (p *process) DefaultInterface(bool) (netif.Interface, error) {
+	return p.FindInterface(interfaceName, netip.Prefix{})
+}
+
 func (p *process) Networks(netif.Interface) []netip.Prefix {
 	if p.killed.Load() {
 		return nil
