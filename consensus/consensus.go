@@ -51,6 +51,10 @@ type Options struct {
 	AliveNodeAppliedIndexes func() map[state.NodeID]uint64
 	// NodesNotFollowing returns the live nodes that report that they do not follow the log; see FollowsLog. It may be nil.
 	NodesNotFollowing func() []state.NodeID
+	// Departure returns how a member has gone, or the zero value if it is alive. It may be nil.
+	Departure func(state.NodeID) Departure
+	// Locality returns a node's locality, or "". The voters are spread over the localities. It may be nil.
+	Locality func(state.NodeID) string
 	// NumNewCallers returns about how many nodes that are not members are connected to this one. It may be nil.
 	NumNewCallers func() int
 	// IsShortOfCPU reports whether this node's timeouts say little about the others. It may be nil.
@@ -215,6 +219,12 @@ func Open(o Options) (*Consensus, error) {
 	}
 	if o.NodesNotFollowing == nil {
 		o.NodesNotFollowing = func() []state.NodeID { return nil }
+	}
+	if o.Departure == nil {
+		o.Departure = func(state.NodeID) Departure { return Departure{} }
+	}
+	if o.Locality == nil {
+		o.Locality = func(state.NodeID) string { return "" }
 	}
 	if o.NumNewCallers == nil {
 		o.NumNewCallers = func() int { return 0 }

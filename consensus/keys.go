@@ -17,7 +17,7 @@ const deadNodeSecretWait = 10 * time.Minute
 //	sticky, ticket  only sessions, and only until it catches up: the nodes that follow the log
 //	gossip          its view of the others, so that it would take their virtual IPs: all live nodes
 //	secret          its connections, through which alone it could learn the new secret: all live nodes, and for
-//	                deadNodeSecretWait the other members too
+//	                deadNodeSecretWait the other members too, unless they were replaced
 func (c *Consensus) keyDistributionIndex(ring state.KeyRingKind) uint64 {
 	index := c.appliedState.lastPublishedIndex()
 	alive := c.opts.AliveNodeAppliedIndexes()
@@ -33,7 +33,7 @@ func (c *Consensus) keyDistributionIndex(ring state.KeyRingKind) uint64 {
 	}
 	if ring == state.ClusterSecretRing && slices.ContainsFunc(c.State().KeyRing(ring), isRecent) {
 		c.State().EachNode(func(id state.NodeID, n state.Node) {
-			if id != c.opts.ID && !n.Removed {
+			if id != c.opts.ID && !n.Removed && !c.opts.Departure(id).Replaced {
 				index = min(index, alive[id])
 			}
 		})

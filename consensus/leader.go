@@ -33,7 +33,7 @@ func (c *Consensus) maintenanceLoop(ctx context.Context, i *raftInstance) {
 			health.update(c, i)
 			c.runLeader(ctx, i, health)
 		} else {
-			clear(health.nodes)
+			health.updateAsFollower(c, i)
 		}
 		c.maintenancePassDone.notify()
 		select {
@@ -145,11 +145,38 @@ type nodeLiveness struct {
 }
 
 // livenessTracker is the leader's record of node liveness.
-type livenessTracker struct{ nodes map[state.NodeID]nodeLiveness }
+type livenessTracker struct {
+	nodes     map[state.NodeID]nodeLiveness
+	updatedAt time.Time
+}
+
+// maxLivenessGap is how long a livenessTracker stays valid without a leader, when no node can follow the log.
+const maxLivenessGap = 5 * time.Second
+
+// updateAsFollower keeps the record on a voter, so that the delays for moving a vote do not start again if it becomes the leader. The
+// delay for a removal does: a follower may be the only node that does not reach another.
+func (t *livenessTracker) updateAsFollower(c *Consensus, i *raftInstance) {
+	now := c.opts.now()
+	if now.Sub(t.updatedAt) > maxLivenessGap {
+		clear(t.nodes)
+	}
+	if leader, _ := i.leader(); leader == "" || !i.isVoter(c.opts.ID) {
+		return
+	}
+	t.update(c, i)
+	earliest := now.Add(-deadVoterReplaceDelay)
+	for id, n := range t.nodes {
+		if n.since.Before(earliest) {
+			n.since = earliest
+			t.nodes[id] = n
+		}
+	}
+}
 
 // update records which nodes are alive now.
 func (t *livenessTracker) update(c *Consensus, i *raftInstance) {
 	now := c.opts.now()
+	t.updatedAt = now
 	present := c.opts.AliveNodeAppliedIndexes()
 	notFollowing := c.opts.NodesNotFollowing()
 	index := i.fsm.state().Index()
@@ -243,7 +270,18 @@ func (c *Consensus) adjustVoters(ctx context.Context, i *raftInstance, servers m
 	}
 	nodes := health.list(servers, c.opts.ID, c.opts.now())
 	c.leavingNodes.markLeaving(nodes, i.fsm.state())
+	for at := range nodes {
+		n := &nodes[at]
+		n.Locality = c.opts.Locality(n.ID)
+		n.Stopped = c.opts.Departure(n.ID).Stopped
+		n.Leaving = n.Leaving || n.Stopped
+	}
 	step := nextMembershipStep(nodes)
+	if step.Kind == stepNone {
+		if id := c.nextObsoleteMember(i.fsm.state()); id != "" && !servers[id].voter {
+			step = membershipStep{stepRemove, id}
+		}
+	}
 	_, announced := i.fsm.state().Node(step.NodeID)
 	switch {
 	case step.Kind == stepPromote:

@@ -24,6 +24,7 @@ func (c *Consensus) HandleRPC(ctx context.Context, from state.NodeID, body []byt
 	case m.Kind == rpcHello:
 		c.noteCaller(m.Hello)
 		c.observeEpoch(m.Hello)
+		c.releaseReplacedName(ctx, from, m.Hello)
 		r.Hello = c.localHello(m.Hello)
 	case m.Kind == rpcBootstrapPromise:
 		err = c.handleBootstrapRequest(m)

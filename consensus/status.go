@@ -47,13 +47,13 @@ func (c *Consensus) Status() Status {
 		s.StopReason = why.Error()
 		return s
 	}
+	servers := e.servers() // first, so that LastIndex covers this configuration
 	if i, ok := e.(*raftInstance); ok {
 		s.Term = i.raft.CurrentTerm()
 		s.LastIndex = i.raft.LastIndex()
 	}
 	s.WaitingFor = c.currentBootstrapWaitReason()
 	s.Leader, _ = e.leader()
-	servers := e.servers()
 	alive := c.opts.AliveNodeAppliedIndexes()
 	for _, n := range servers {
 		if !n.voter {

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"slices"
 	"time"
 
 	"github.com/weir-lb/weir/consensus/state"
@@ -8,6 +9,9 @@ import (
 
 // maxVoters is the maximum number of voters. Further nodes are non-voters.
 const maxVoters = 5
+
+// minRedundantVoters is the smallest number of voters that tolerates a failure.
+const minRedundantVoters = 3
 
 // Delays before the Raft leader promotes a live node, or replaces or removes a dead one.
 const (
@@ -25,7 +29,23 @@ type raftServerHealth struct {
 	Reachable             bool          // the node runs, although it may be impaired
 	TimeSinceAliveChanged time.Duration // time since Alive last changed
 	// Leaving is set if the node is stopping or about to be removed.
-	Leaving bool
+	Leaving  bool
+	Stopped  bool   // it is Leaving because it was shut down, and not for an upgrade
+	Locality string // empty if unknown
+}
+
+// isRecentlyAlive reports whether the node is alive, or may only be restarting.
+func (n *raftServerHealth) isRecentlyAlive() bool {
+	return n.Alive || n.TimeSinceAliveChanged < deadVoterReplaceDelay
+}
+
+// isStableVoter reports whether the node has a vote that need not move.
+func (n *raftServerHealth) isStableVoter() bool { return n.Voter && !n.Leaving && n.isRecentlyAlive() }
+
+func (n *raftServerHealth) isCandidate() bool { return !n.Voter && n.Alive && !n.Leaving }
+
+func (n *raftServerHealth) isProvenCandidate() bool {
+	return n.isCandidate() && n.TimeSinceAliveChanged >= minUptimeForPromotion
 }
 
 // isLost reports whether the node has been gone for so long that it is removed. An impaired node never is, because it recovers once
@@ -51,53 +71,42 @@ type membershipStep struct {
 	NodeID state.NodeID
 }
 
-// nextMembershipStep returns the leader's next membership change; nodes must be sorted by ID. The target number of voters is
-// odd and at most five. A voter that is leaving or has been dead for a while keeps its vote until another node replaces
-// it, or until it has been dead for a day. No step leaves the live voters without a majority. If the majority would
-// depend on a newly promoted node, that node must have been alive for minUptimeForPromotion.
+// targetVoters returns the number of voters that the cluster should have, which is odd and at most maxVoters. Only live nodes raise
+// it. It falls below minRedundantVoters only with the number of members, because a single voter would be a single point of failure.
+func targetVoters(nodes []raftServerHealth) int {
+	voters := countNodes(nodes, func(n *raftServerHealth) bool { return n.Voter })
+	live := countNodes(nodes, func(n *raftServerHealth) bool { return n.Alive && !n.Leaving })
+	members := countNodes(nodes, func(n *raftServerHealth) bool { return !n.isLost() })
+	recent := countNodes(nodes, func(n *raftServerHealth) bool {
+		return n.isCandidate() || (n.Voter && !n.Stopped && n.isRecentlyAlive())
+	})
+	kept := min(voters, max(recent, min(members, minRedundantVoters)))
+	want := min(maxVoters, max(live, kept))
+	return want - (1 - want%2)
+}
+
+// nextMembershipStep returns the leader's next step toward targetVoters live voters that are spread over the localities; nodes must
+// be sorted by ID. No step leaves the live voters without a majority.
 func nextMembershipStep(nodes []raftServerHealth) membershipStep {
-	voters := 0
-	alive := 0
-	stable := 0
-	expected := 0
-	for _, n := range nodes {
-		if !n.isLost() {
-			expected++
-		}
-		if n.Voter {
-			voters++
-			if n.Alive {
-				alive++
-			}
-			if !n.Leaving && (n.Alive || n.TimeSinceAliveChanged < deadVoterReplaceDelay) {
-				stable++
-			}
-		}
-	}
-	want := min(maxVoters, expected)
-	want -= 1 - want%2
+	voters := countNodes(nodes, func(n *raftServerHealth) bool { return n.Voter })
+	alive := countNodes(nodes, func(n *raftServerHealth) bool { return n.Voter && n.Alive })
+	stable := countNodes(nodes, (*raftServerHealth).isStableVoter)
+	want := targetVoters(nodes)
 	if alive <= voters/2 {
 		return membershipStep{} // take no step: a membership change cannot commit without a quorum
 	}
+	var step membershipStep
 	if stable < want {
-		if s := nextPromotion(nodes, alive > (voters+1)/2); s.Kind != stepNone {
-			return s
-		}
+		step = nextPromotion(nodes, alive > (voters+1)/2)
 	}
-	if voters > want {
-		if s := stepForFirstMatch(nodes, stepDemote, func(n *raftServerHealth) bool {
-			return n.Voter && !n.Alive && (n.Leaving || n.TimeSinceAliveChanged >= deadVoterReplaceDelay)
-		}); s.Kind != stepNone {
-			return s
-		}
-		if alive-1 > (voters-1)/2 {
-			if s := stepForFirstMatch(nodes, stepDemote, func(n *raftServerHealth) bool { return n.Voter && n.Leaving && !n.Leader }); s.Kind != stepNone {
-				return s
-			}
-		}
-		if stable > want && alive-1 > (voters-1)/2 {
-			return stepForFirstMatch(nodes, stepDemote, func(n *raftServerHealth) bool { return n.Voter && n.Alive && !n.Leader })
-		}
+	if step.Kind == stepNone && voters > want {
+		step = nextDemotion(nodes, alive-1 > (voters-1)/2)
+	}
+	if voters == want && stable == want && alive == want {
+		step = nextLocalitySwap(nodes)
+	}
+	if step.Kind != stepNone {
+		return step
 	}
 	return stepForFirstMatch(nodes, stepRemove, func(n *raftServerHealth) bool { return !n.Voter && n.isLost() })
 }
@@ -106,18 +115,75 @@ func nextMembershipStep(nodes []raftServerHealth) membershipStep {
 // majority even if the new one fails. Without that margin, a candidate must have been alive for minUptimeForPromotion;
 // if all candidates are newer, the step instead demotes a voter that is leaving and no longer alive.
 func nextPromotion(nodes []raftServerHealth, hasMargin bool) membershipStep {
-	match := func(stable bool) func(*raftServerHealth) bool {
-		return func(n *raftServerHealth) bool {
-			return !n.Voter && n.Alive && !n.Leaving && (!stable || n.TimeSinceAliveChanged >= minUptimeForPromotion)
-		}
-	}
-	if s := stepForFirstMatch(nodes, stepPromote, match(!hasMargin)); s.Kind != stepNone || hasMargin {
+	nodes = sortedByLocalityVotes(nodes, fewestFirst)
+	if s := stepForFirstMatch(nodes, stepPromote, (*raftServerHealth).isCandidate); s.Kind == stepNone || hasMargin {
 		return s
 	}
-	if stepForFirstMatch(nodes, stepPromote, match(false)).Kind == stepNone {
-		return membershipStep{}
+	if s := stepForFirstMatch(nodes, stepPromote, (*raftServerHealth).isProvenCandidate); s.Kind != stepNone {
+		return s
 	}
 	return stepForFirstMatch(nodes, stepDemote, func(n *raftServerHealth) bool { return n.Voter && n.Leaving && !n.Alive })
+}
+
+// nextDemotion demotes the least useful of too many voters. hasMargin means that the quorum can spare a live one.
+func nextDemotion(nodes []raftServerHealth, hasMargin bool) membershipStep {
+	hasSurplus := countNodes(nodes, (*raftServerHealth).isStableVoter) > targetVoters(nodes)
+	followers := slices.DeleteFunc(sortedByLocalityVotes(nodes, mostFirst), func(n raftServerHealth) bool { return !n.Voter || n.Leader })
+	for _, match := range []func(*raftServerHealth) bool{
+		func(n *raftServerHealth) bool { return !n.Alive && !n.isStableVoter() },
+		func(n *raftServerHealth) bool { return hasMargin && n.Leaving },
+		func(n *raftServerHealth) bool { return hasSurplus && !n.Alive },
+		func(*raftServerHealth) bool { return hasSurplus && hasMargin },
+	} {
+		if s := stepForFirstMatch(followers, stepDemote, match); s.Kind != stepNone {
+			return s
+		}
+	}
+	return membershipStep{}
+}
+
+// nextLocalitySwap promotes a node whose locality has at least two votes fewer than another, which then loses one in nextDemotion.
+// Each swap makes the spread more even, so the swaps end.
+func nextLocalitySwap(nodes []raftServerHealth) membershipStep {
+	votes := votesByLocality(nodes)
+	most := 0
+	for _, count := range votes {
+		most = max(most, count)
+	}
+	return stepForFirstMatch(sortedByLocalityVotes(nodes, fewestFirst), stepPromote, func(n *raftServerHealth) bool {
+		return n.isProvenCandidate() && n.Locality != "" && votes[n.Locality]+1 < most
+	})
+}
+
+// votesByLocality counts the stable voters of each known locality.
+func votesByLocality(nodes []raftServerHealth) map[string]int {
+	votes := map[string]int{}
+	for _, n := range nodes {
+		if n.isStableVoter() && n.Locality != "" {
+			votes[n.Locality]++
+		}
+	}
+	return votes
+}
+
+// The orders of sortedByLocalityVotes.
+const fewestFirst, mostFirst = 1, -1
+
+// sortedByLocalityVotes returns a copy of nodes, sorted by the number of votes in their localities.
+func sortedByLocalityVotes(nodes []raftServerHealth, order int) []raftServerHealth {
+	votes := votesByLocality(nodes)
+	nodes = slices.Clone(nodes)
+	slices.SortStableFunc(nodes, func(a, b raftServerHealth) int { return order * (votes[a.Locality] - votes[b.Locality]) })
+	return nodes
+}
+
+func countNodes(nodes []raftServerHealth, match func(*raftServerHealth) bool) (count int) {
+	for i := range nodes {
+		if match(&nodes[i]) {
+			count++
+		}
+	}
+	return count
 }
 
 func stepForFirstMatch(nodes []raftServerHealth, kind membershipStepKind, match func(*raftServerHealth) bool) membershipStep {

@@ -10,10 +10,11 @@ import (
 )
 
 // parseNodes parses one word per node: L (leader), V (voter) or N (non-voter), in lower case if leaving, then how long
-// it has been alive, or dead if negative. The IDs are a, b, c, ...
+// it has been alive, or dead if negative, and optionally @ and its locality. The IDs are a, b, c, ...
 func parseNodes(t *testing.T, text string) (nodes []raftServerHealth) {
 	t.Helper()
 	for i, word := range strings.Fields(text) {
+		word, locality, _ := strings.Cut(word, "@")
 		d, err := time.ParseDuration(word[1:])
 		if err != nil {
 			t.Fatal(err)
@@ -21,6 +22,7 @@ func parseNodes(t *testing.T, text string) (nodes []raftServerHealth) {
 		kind := strings.ToUpper(word[:1])
 		nodes = append(nodes, raftServerHealth{
 			ID: state.NodeID(rune('a' + i)), Voter: kind != "N", Leader: kind == "L", Alive: d >= 0, TimeSinceAliveChanged: d.Abs(), Leaving: kind != word[:1],
+			Locality: locality,
 		})
 	}
 	return nodes
@@ -56,6 +58,19 @@ func TestNextVoterStep(t *testing.T) {
 		{"shrinking: dead voter is demoted first", "L1h V1h V-24h", "demote c"},
 		{"shrinking: then the surplus follower", "V1h L1h N-24h", "demote a"},
 		{"shrinking: then dead nodes are removed", "N1h L1h N-24h", "remove c"},
+		{"gone members do not raise the number", "L1h V1h V1h N1h N-1s N-1h", "nothing"},
+		{"nor from one voter", "L1h N1h N-1h", "nothing"},
+		{"five voters outlast a restart", "L1h V1h V1h V1h V-29s", "nothing"},
+		{"and an upgrade", "L1h V1h V1h V1h v-1s", "nothing"},
+		{"four live nodes shrink to three voters", "L1h V1h V1h V1h V-30s", "demote e"},
+		{"shrinking keeps the live voters", "L1h V1h V1h V-1s N-30s", "demote d"},
+		{"promotion prefers a new locality", "L1h@a V1h@b V-1h@c N1h@a N1h@c", "promote e"},
+		{"vote moves to a new locality", "L1h@a V1h@b V1h@a N10s@c", "promote d"},
+		{"from the one with most", "L1h@a V1h@b V1h@a V10s@c", "demote c"},
+		{"no swap without a gain", "L1h@a V1h@b V1h@a N1h@b", "nothing"},
+		{"no swap to an unknown locality", "L1h@a V1h@a V1h@a N1h", "nothing"},
+		{"no swap from an unknown locality", "L1h V1h V1h N1h@a", "nothing"},
+		{"no swap while a voter is down", "L1h@a V1h@a V-1s@a N1h@b", "nothing"},
 		{"no step in a minority", "L1h V-1h V-1h N1h", "nothing"},
 		{"no step with half of the voters", "L1h V-1h N1h N1h", "nothing"},
 	} {
@@ -73,7 +88,7 @@ func TestStepsKeepTheMajority(t *testing.T) {
 	for n := range 9 * 9 * 9 * 9 * 9 {
 		text := "L1h"
 		for i := n; i > 0; i /= 9 {
-			text += " " + raftLog[i%9]
+			text += " " + raftLog[i%9] + []string{"", "@a", "@a", "@b", "@c"}[i%5]
 		}
 		nodes := parseNodes(t, text)
 		was := hasLiveMajority(nodes)

@@ -117,3 +117,11 @@ func (g *preparedGeneration) Discard() {
 	g.stopPreResolve()
 	g.PreparedConfig.Discard()
 }
+
+// locality returns the "locality" of the current configuration.
+func (d *dataPlane) locality() string {
+	if conf := d.Config(); conf != nil {
+		return conf.Locality
+	}
+	return ""
+}

@@ -209,6 +209,7 @@ func (n *Node) startCluster() error {
 		RaftStoreCheckCommand:      n.opts.RaftStoreCheckCommand,
 		BindDNSSocket:              n.privsep.Bind,
 		VIPHolder:                  n.openVIPHolder,
+		Locality:                   plane.locality,
 		DrainIPs:                   plane.DrainIPs,
 		Loopback:                   n.loopback,
 		InheritedVIPs:              n.oldProcessVIPs,

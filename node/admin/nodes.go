@@ -25,6 +25,8 @@ type Node struct {
 	Applied  uint64    `json:"applied_index"`     // last Raft log index that the node reported as applied
 	Boot     uint64    `json:"boot,omitempty"`    // how many times the node has started
 	Self     bool      `json:"self,omitempty"`    // this is the node that produced the list
+	// Replaced is set if the node is gone and a newer one has taken its place.
+	Replaced bool `json:"replaced,omitempty"`
 	// Capabilities lists what the node can do. It is empty if the node is not alive.
 	Capabilities capability.Set `json:"capabilities"`
 	// NotReadyReason is set if the node has given up its traffic because others serve clients better, as in "is unable to reach an upstream".
@@ -107,9 +109,14 @@ func JoinNames(list []NodeName) string {
 	return strings.Join(names, ", ")
 }
 
-// Nodes returns the nodes recorded in the replicated state, plus those that only gossip knows so far, sorted by name. It
-// contacts none of them. A standalone node returns only itself.
+// Nodes is AllNodes without the replaced nodes, which nothing queries or waits for.
 func (env *Env) Nodes() []Node {
+	return slices.DeleteFunc(env.AllNodes(), func(n Node) bool { return n.Replaced })
+}
+
+// AllNodes returns the nodes recorded in the replicated state, plus those that only gossip knows so far, sorted by name. It
+// contacts none of them. A standalone node returns only itself.
+func (env *Env) AllNodes() []Node {
 	raftStatus := env.Raft().Status()
 	self := string(env.Cluster.SelfID())
 	if conf := env.Cluster.Config(); conf == nil || env.Raft().Removed() {
@@ -152,7 +159,7 @@ func (env *Env) Nodes() []Node {
 		m.Ready = g.Ready
 		m.Draining = g.Draining
 		m.Capabilities = env.Cluster.MemberCapabilities(g)
-		m.Stopped = !g.Alive && g.Restarting
+		m.Stopped = !g.Alive && g.KeepsServing // during an upgrade; Departure knows of a shutdown
 		if g.Alive && !g.Ready {
 			m.NotReadyReason = capability.Faults(g.Faults).Reason()
 		}
@@ -168,6 +175,11 @@ func (env *Env) Nodes() []Node {
 	own.Applied = raftStatus.Applied
 	var list []Node
 	for _, m := range known {
+		if d := env.Cluster.Departure(state.NodeID(m.ID)); !m.Alive && (d.Stopped || d.Replaced) {
+			m.Stopped = d.Stopped
+			m.Replaced = d.Replaced
+			m.Since = d.Time
+		}
 		list = append(list, *m)
 	}
 	slices.SortFunc(list, func(a, b Node) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
@@ -212,7 +224,7 @@ func (env *Env) NodesWith(need capability.Set) (capable, others []Node) {
 
 // FindNode returns the node with the given name or ID.
 func (env *Env) FindNode(node string) (Node, error) {
-	list := env.Nodes()
+	list := env.AllNodes()
 	i := slices.IndexFunc(list, func(m Node) bool { return m.DisplayName() == node || m.ID == node })
 	if i < 0 {
 		return Node{}, Errorf(NodeNotFound, "node %q not found", node)

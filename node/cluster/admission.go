@@ -33,7 +33,7 @@ func (c *Cluster) handleNodeNames(context.Context, transport.RemoteNode, []byte)
 func (c *Cluster) MemberNames() []string {
 	names := []string{c.Config().Node}
 	c.State().EachNode(func(id state.NodeID, n state.Node) {
-		if !n.Removed && id != c.SelfID() {
+		if !n.Removed && id != c.SelfID() && !c.Departure(id).Replaced {
 			names = append(names, n.Name)
 		}
 	})

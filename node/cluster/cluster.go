@@ -47,6 +47,7 @@ type Cluster struct {
 	consensus          atomic.Pointer[consensus.Consensus] // nil until opened
 	gossip             atomic.Pointer[gossip.Gossip]       // nil until opened
 	memberIndex        atomic.Pointer[memberIndex]
+	membership         atomic.Pointer[membership]
 	joinAddrs          atomic.Pointer[[]netip.AddrPort]
 	selfMeta           atomic.Pointer[gossip.NodeMeta] // this node's gossip metadata
 	metaMu             task.SlowMutex                  // serializes updates of selfMeta
@@ -125,6 +126,7 @@ type Options struct {
 	DrainIPs      func(addrs []netip.Addr, lost bool) (released func()) // drains the connections to virtual IPs that this node gives up
 	Loopback      *vip.Loopback                                         // nil unless the configuration has addresses for it
 	InheritedVIPs vip.Handover                                          // from the old process of an upgrade, or nil
+	Locality      func() string                                         // of the current configuration; may be nil
 	HasBGPSession func() bool                                           // may be nil
 }
 
@@ -148,6 +150,7 @@ func New(o Options) *Cluster {
 	c.Handle(RPCNodeNames, c.handleNodeNames)
 	c.Handle(RPCSharedConfigBlock, c.handleSharedConfigBlock)
 	c.HandleMembersOnly(rpcRaftStatus, c.handleRaftStatus)
+	c.HandleJSON(rpcRoster, func(context.Context, string) (any, error) { return c.currentMembership().Roster, nil })
 	c.HandleJSON(rpcChangeHistory, func(context.Context, string) (any, error) { return c.Raft().History(), nil })
 	return c
 }
@@ -228,6 +231,7 @@ func (c *Cluster) open(initial *state.State) error {
 
 func (c *Cluster) openClustered(ctx context.Context, initial *state.State) error {
 	c.warnIfMembersFileFailed()
+	members := c.loadMembership()
 	if err := c.openLink(); err != nil {
 		return err
 	}
@@ -242,6 +246,7 @@ func (c *Cluster) openClustered(ctx context.Context, initial *state.State) error
 	resolved := sync.OnceFunc(func() { close(c.joinAddrsResolved) })
 	c.Go("node discovery", func() { c.discoverNodes(ctx, resolved) })
 	c.Go("cluster maintenance", func() { c.runPeriodicTasks(ctx) })
+	c.Go("membership tracking", func() { members.run(ctx) })
 	c.Go("leader reachability", func() { c.stepDownWhileUnreachable(ctx) })
 	c.Go("state synchronization", func() { c.opts.Observer.Run(ctx) })
 	return nil
@@ -394,6 +399,8 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.NumNewCallers = c.numNewCallers
 		options.IsShortOfCPU = c.IsShortOfCPU
 		options.IsCongested = c.isCongested
+		options.Departure = c.Departure
+		options.Locality = c.localityOf
 		options.CanLead = c.canLead
 		options.SendRPC = c.callConsensus
 		options.RemoteNodeID = func(conn net.Conn) state.NodeID { return state.NodeID(conn.(*transport.Conn).RemoteNode().ID) }

@@ -137,24 +137,18 @@ func (c *Cluster) VIPHandover() vip.Handover {
 // clusterViewForVIPs returns the current gossip view of the cluster for virtual IP assignment.
 func (c *Cluster) clusterViewForVIPs() vip.ClusterView {
 	self := string(c.SelfID())
-	alive := 1
-	left := 0
+	isAlone := true
 	var v vip.ClusterView
 	for _, m := range c.Members() {
 		if m.ID == self {
 			continue
 		}
-		if m.Alive {
-			alive++
-		} else if _, known := c.State().Node(state.NodeID(m.ID)); known && m.Restarting {
-			left++
-		}
+		isAlone = isAlone && !m.Alive
+		m.Restarting = m.Restarting || (!m.Alive && c.Departure(state.NodeID(m.ID)).Stopped)
 		v.Nodes = append(v.Nodes, vipNode(m.ID, &m.NodeMeta, m.Alive))
 	}
 	v.Nodes = append(v.Nodes, vipNode(self, c.selfMeta.Load(), !c.gossipStopped.Load()))
-	size := max(c.NumKnownNodes(), len(c.Raft().Status().Voters)) // the initial voters are admitted only after the bootstrap
-	v.Unformed = size == 0
-	v.Connectivity = vip.ConnectivityOf(size, alive, left, alive > 1 && c.Gossip().Isolated())
+	c.setConnectivity(&v, isAlone)
 	return v
 }
 
@@ -209,12 +203,13 @@ func (c *Cluster) VIPStatus() (list []VIPStatus) {
 		return nil
 	}
 	nodes := c.clusterViewForVIPs().Nodes
+	size := len(c.activeMembers())
 	for i := range c.Config().Addresses {
 		v := &c.Config().Addresses[i]
 		status := VIPStatus{Status: c.vipAgent.Load().Status(i), Address: v.Addr().String(), HasHook: v.Run != "", Holders: holdersOf(v.Addr(), nodes)}
-		switch size := c.NumKnownNodes(); {
+		switch {
 		case v.Cloud && size == 2:
-			status.Warning = `with "mode=cloud", it cannot fail over after a crash, because one of two nodes is no majority`
+			status.Warning = `with "mode=cloud", it cannot fail over after a crash of the leader, because the other of two nodes is no majority`
 		case size > 1:
 			status.Warning = vip.GatewayWarningOn(c.startupResources.host, v)
 		}

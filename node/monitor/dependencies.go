@@ -20,6 +20,8 @@ type clusterAPI interface {
 	AllNodeProblems() map[string]string
 	Config() *config.Cluster
 	Context() context.Context
+	CriticalLocalities() []string
+	FailureTolerance() int
 	GossipStats() gossip.Stats
 	HandleJSON(method string, h func(ctx context.Context, body string) (any, error))
 	IsAdmittingCrowd() bool

@@ -48,6 +48,7 @@ func (svc *Service) Health(ctx context.Context) Health {
 	reports, coverage := svc.healthQuery.All(ctx, svc.env.Nodes(), admin.None{})
 	escalateRaftStopped(reports, coverage)
 	clusterWide := svc.observer.clockSkewProblems(began, time.Since(began), reports, coverage.Nodes)
+	clusterWide = append(clusterWide, replacedNodeNotices(svc.env.AllNodes(), reports)...)
 	for _, source := range admin.FeaturesOf[admin.NoticeSource](svc.env) {
 		clusterWide = append(clusterWide, source.ReplicatedNotices()...)
 	}

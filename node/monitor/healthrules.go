@@ -29,6 +29,8 @@ type nodeHealthSnapshot struct {
 	hasLostRaftLog   bool
 	taskFailures     []task.Failure
 
+	criticalLocalities []string
+
 	findings []nodeProblem
 }
 
@@ -58,6 +60,7 @@ func (o *nodeHealthSnapshot) evaluate() []nodeProblem {
 	o.checkTasks()
 	if o.status.Cluster != nil {
 		o.checkCluster(o.status.Cluster)
+		o.checkLocalities()
 	}
 	for _, p := range o.featureProblems {
 		o.findings = append(o.findings, nodeProblem{Problem: p, Server: servers.FailingServer(&p)})

@@ -19,6 +19,8 @@ const (
 	KindNoQuorum           = "no_quorum"
 	kindEpochMismatch      = "epoch_mismatch"
 	KindNodeUnreachable    = "node_unreachable"
+	kindNodeReplaced       = "node_replaced"
+	kindLocalityQuorum     = "locality_quorum"
 	KindNodeOutOfSync      = "out_of_sync"
 	KindNodeImpaired       = "node_impaired"
 	KindConfigDrift        = "configuration_drift"
@@ -101,6 +103,16 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Warning,
 		Component: "cluster",
 		Action:    `start weir on the node or check its network; if it is lost, run "weir cluster remove NODE"`,
+	},
+	kindNodeReplaced: {
+		Severity:  admin.Notice,
+		Component: "cluster",
+		Action:    `none is needed; "weir cluster remove NODE" removes the node now`,
+	},
+	kindLocalityQuorum: {
+		Severity:  admin.Notice,
+		Component: "cluster",
+		Action:    "spread the nodes evenly over at least three localities",
 	},
 	KindNodeOutOfSync: {
 		Severity:  admin.Warning,

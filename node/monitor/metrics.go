@@ -52,6 +52,12 @@ func (svc *Service) metricsOf(status func() Status, overview func() Overview) []
 			Collect: ifClustered(func(out admin.Samples, c *ClusterStatus) { out.AddBool(c.Quorum) }),
 		},
 		{
+			Name:    "weir_cluster_failure_tolerance",
+			Help:    "Number of further voters that can fail without the loss of the quorum.",
+			Type:    admin.Gauge,
+			Collect: ifClustered(addFailureTolerance),
+		},
+		{
 			Name:    "weir_cluster_leader",
 			Help:    "1 if this node is the Raft leader, else 0.",
 			Type:    admin.Gauge,
@@ -93,6 +99,12 @@ func (svc *Service) metricsOf(status func() Status, overview func() Overview) []
 				out.Add(uint64(overview().OutOfSync), "out_of_step")
 			}),
 		},
+	}
+}
+
+func addFailureTolerance(out admin.Samples, c *ClusterStatus) {
+	if c.FailureTolerance != nil {
+		out.Add(uint64(*c.FailureTolerance))
 	}
 }
 

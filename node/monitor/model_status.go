@@ -57,6 +57,9 @@ type ClusterStatus struct {
 	Quorum    bool            `json:"quorum"`
 	Voters    int             `json:"voters"`
 	NonVoters int             `json:"non_voters"`
+	// FailureTolerance is how many more voters can fail without the loss of the quorum. It is nil if the node runs an older version,
+	// or its Raft is stopped.
+	FailureTolerance *int `json:"failure_tolerance,omitempty"`
 	// WaitingFor describes what is still missing before the cluster can form, such as more nodes.
 	WaitingFor string `json:"waiting_for,omitempty"`
 	// Unreachable lists the unreachable voters.

@@ -127,6 +127,7 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	o := nodeHealthSnapshot{now: time.Now(), status: svc.LocalStatus(), members: svc.env.Nodes()}
+	o.criticalLocalities = svc.cluster.CriticalLocalities()
 	o.diskSpaceWarning = svc.env.Raft().DiskSpaceWarning()
 	o.epochMismatch = svc.env.Raft().EpochMismatch()
 	o.hasLostRaftLog = svc.env.Raft().HasLostOnlyLogWithin(24 * time.Hour)

@@ -55,6 +55,9 @@ func (svc *Service) LocalStatus() Status {
 		Quorum: raftStatus.HasQuorum() && raftStatus.Leader != "", Voters: len(raftStatus.Voters), NonVoters: len(raftStatus.NonVoters),
 		Unreachable: svc.env.NodeNames(raftStatus.Unreachable), Outdated: svc.env.NodeNames(s.OutdatedNodes()),
 	}
+	if raftStatus.StopReason == "" {
+		out.Cluster.FailureTolerance = new(svc.cluster.FailureTolerance())
+	}
 	for id, diff := range svc.syncer.ConfigDiffs() {
 		out.Cluster.ConfigDiffs = append(out.Cluster.ConfigDiffs, svc.cluster.NodeName(id)+": "+diff)
 	}

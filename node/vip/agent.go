@@ -38,6 +38,7 @@ type ClusterView struct {
 	Nodes        []Node // all known nodes, alive or not, including this one
 	Connectivity Connectivity
 	Unformed     bool // this node knows no cluster yet, so Connectivity means nothing
+	IsOnlyVoter  bool // this node is a majority by itself, whatever its Connectivity
 }
 
 // Options configures an Agent.

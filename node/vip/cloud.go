@@ -131,7 +131,7 @@ func (t *majorityTracker) update(view *ClusterView) (settled bool) {
 	hasStalled := t.hasStalled()
 	t.lastUpdate = now
 	switch {
-	case view.Unformed || view.Connectivity.maybePartitioned():
+	case view.Unformed || (view.Connectivity.maybePartitioned() && !view.IsOnlyVoter):
 		t.since = time.Time{}
 		return false
 	case hasStalled || t.since.IsZero():

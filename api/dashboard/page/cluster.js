@@ -22,7 +22,7 @@ export function cluster() {
   return {
     title: 'Cluster', content: [
       info?.name && tiles([
-        ['Name', info.name], ['Nodes alive', `${members.filter(isAlive).length} of ${members.length}`], ['Leader', info.leader ?? h('span', { class: 'bad' }, 'none')],
+        ['Name', info.name], ['Nodes alive', `${members.filter(isAlive).length} of ${members.filter((m) => !m.replaced).length}`], ['Leader', info.leader ?? h('span', { class: 'bad' }, 'none')],
         ['Quorum', info.quorum ? 'yes' : h('span', { class: 'bad' }, 'lost')],
       ]),
       nodePanel(members),

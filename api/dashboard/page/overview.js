@@ -26,7 +26,7 @@ export function overview() {
     title: 'Overview', ranged: true, content: [
       summary(),
       tiles([
-        ['Nodes alive', link(href('cluster'), `${members.filter(isAlive).length} of ${members.length}`)],
+        ['Nodes alive', link(href('cluster'), `${members.filter(isAlive).length} of ${members.filter((m) => !m.replaced).length}`)],
         upstreams.length > 0 && ['Servers up', link(href('upstreams'), `${count(sum(upstreams, (u) => u.states.up ?? 0))} of ${count(sum(upstreams, serverCount))}`)],
         ['Connections', count(sum(members, (n) => connections(n) ?? 0))],
         ...trafficTiles(total, protocol),

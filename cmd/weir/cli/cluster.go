@@ -153,7 +153,18 @@ func quorumText(c *monitor.ClusterStatus) string {
 	if !c.Quorum {
 		return "no, " + text + "; traffic is still served, but changes are rejected"
 	}
-	return "yes, " + text
+	return "yes, " + text + prefixIfNonEmpty("; ", toleranceText(c))
+}
+
+// toleranceText says how many more failures the quorum survives, or returns "" if there is none or that is unknown. c may be nil.
+func toleranceText(c *monitor.ClusterStatus) string {
+	switch {
+	case c == nil || !c.Quorum || c.FailureTolerance == nil:
+		return ""
+	case *c.FailureTolerance == 1:
+		return "tolerates 1 more failure"
+	}
+	return fmt.Sprintf("tolerates %d more failures", *c.FailureTolerance)
 }
 
 func keyRingText(r *members.KeyRing) string {
@@ -199,6 +210,8 @@ func writeMembers(w io.Writer, list []members.Member, now time.Time) {
 
 func memberState(m *members.Member) string {
 	switch {
+	case m.Replaced:
+		return "replaced"
 	case !m.Alive:
 		return "unreachable"
 	case m.Draining:

@@ -91,7 +91,7 @@ func drainNode(ctx context.Context, e *commandInvocation) error {
 func impairedNodes(ctx context.Context, c *control.Client) string {
 	list, _ := members.ListEndpoint.Call(ctx, c, nil) // the drain has succeeded regardless
 	var impaired []admin.MissingNode
-	for _, m := range list {
+	for _, m := range members.WithoutReplaced(list) {
 		if reason := impairmentOf(&m); reason != "" && !m.Self {
 			impaired = append(impaired, admin.MissingNode{Node: m.String(), Reason: reason})
 		}

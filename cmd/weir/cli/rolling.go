@@ -115,6 +115,7 @@ func (r *rollingUpgrade) sortAndCheckNodes(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	r.nodes = members.WithoutReplaced(r.nodes)
 	if r.opts.skipImpaired {
 		r.skipImpairedNodes()
 	}

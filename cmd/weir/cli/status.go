@@ -41,6 +41,7 @@ func fetchStatusReport(ctx context.Context, c *control.Client, withUpstreams boo
 			return r, err
 		}
 	}
+	r.members = members.WithoutReplaced(r.members)
 	if withUpstreams || r.Status.Upstreams == nil {
 		r.upstreams, err = servers.ListEndpoint.Call(ctx, c, nil)
 		if err != nil {
@@ -113,7 +114,7 @@ func (r *statusReport) write(w io.Writer) {
 	for _, line := range bgpLines(r.BGP) {
 		fmt.Fprintln(w, escapeUnprintable("bgp: "+line))
 	}
-	fmt.Fprintln(w, escapeUnprintable(r.summary()))
+	fmt.Fprintln(w, escapeUnprintable(r.summary())+prefixIfNonEmpty("; the quorum ", toleranceText(r.Cluster)))
 }
 
 // bgpLines describes each of a node's BGP sessions. status may be nil.

@@ -39,6 +39,7 @@ var oldNames = map[reflect.Type]map[string]string{
 		"capabilities":  jsonrename.Omit,
 
 		"not_ready_reason": jsonrename.Omit,
+		"replaced":         jsonrename.Omit,
 	},
 	reflect.TypeFor[canary.Sample]():                   {"rejected": jsonrename.Omit},
 	reflect.TypeFor[backup.Summary]():                  {"uncommitted_config": jsonrename.Omit},
@@ -52,6 +53,8 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[members.NodeInfo]():                {"config_pending": jsonrename.Omit},
 	reflect.TypeFor[members.RotateKeysRequest]():       {"key_rings": "rings"},
 	reflect.TypeFor[monitor.ClusterStatus](): {
+		"failure_tolerance": jsonrename.Omit,
+
 		"role":            "part",
 		"waiting_for":     "awaits",
 		"unreachable":     "missing",

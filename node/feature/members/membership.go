@@ -119,7 +119,7 @@ func (svc *Service) prepareRemoval(ctx context.Context, id state.NodeID) error {
 // findNodeID returns the ID of the node with the given name or ID.
 func (svc *Service) findNodeID(name string) (state.NodeID, error) {
 	unknown := admin.Errorf(admin.NodeNotFound, "node %q not found", name)
-	for _, m := range svc.env.Nodes() {
+	for _, m := range svc.env.AllNodes() {
 		if m.Name != name && m.ID != name {
 			unknown.Known = append(unknown.Known, m.Name)
 			continue

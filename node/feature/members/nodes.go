@@ -21,6 +21,11 @@ type Member struct {
 	ConfigDiff string   `json:"config_diff,omitempty"` // how the node's configuration differs from the reporting node's
 }
 
+// WithoutReplaced deletes the replaced nodes from list, and returns the rest.
+func WithoutReplaced(list []Member) []Member {
+	return slices.DeleteFunc(list, func(m Member) bool { return m.Replaced })
+}
+
 // NodeInfo holds the details that only the node itself knows.
 type NodeInfo struct {
 	Version   string `json:"version"`
@@ -76,7 +81,7 @@ func (svc *Service) queryInfo(ctx context.Context, n admin.Node) (NodeInfo, erro
 
 // knownMembers returns the nodes without contacting them.
 func (svc *Service) knownMembers() (list []Member) {
-	for _, n := range svc.env.Nodes() {
+	for _, n := range svc.env.AllNodes() {
 		list = append(list, Member{Node: n, State: n.State()})
 	}
 	return list

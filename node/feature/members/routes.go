@@ -96,7 +96,7 @@ func (svc *Service) Routes() []admin.Route {
 		ListEndpoint.Handle(svc.handleList),
 		PlusAPIEndpoint.Handle(svc.handlePlusAPI),
 		DriftEndpoint.Handle(func(r *admin.Request, _ admin.None) ([]ConfigComparison, error) {
-			return compareConfigs(svc.queryMembers(r.Context())), nil
+			return compareConfigs(WithoutReplaced(svc.queryMembers(r.Context()))), nil
 		}),
 		RemoveEndpoint.HandleDescribed(svc.describeRemoval, func(r *admin.Request, _ admin.None) (admin.Result, error) {
 			return svc.removeNode(r.Context(), r.Write, r.Params["node"])

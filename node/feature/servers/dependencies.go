@@ -2,8 +2,8 @@ package servers
 
 import (
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/consensus/state"
-	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/idle"
 	"github.com/weir-lb/weir/internal/stickymiss"
 	"github.com/weir-lb/weir/lb"
@@ -16,7 +16,7 @@ import (
 type clusterAPI interface {
 	Config() *config.Cluster
 	HasOpenedPorts() bool
-	Members() []gossip.Member
+	Departure(id state.NodeID) consensus.Departure
 	State() *state.State
 }
 

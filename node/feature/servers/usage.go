@@ -30,16 +30,10 @@ type clusterUsage struct {
 // collectUsage asks every node that may serve clients.
 func (svc *Service) collectUsage(ctx context.Context, request usageRequest) *clusterUsage {
 	c := &clusterUsage{byNode: map[string]nodeUsage{}, unused: idle.Status{IdleMS: math.MaxInt64}, time: time.Now()}
-	stoppedAt := map[string]time.Time{}
-	for _, m := range svc.cluster.Members() {
-		if !m.Alive && m.Restarting && !m.KeepsServing {
-			stoppedAt[m.ID] = m.AliveChangedAt
-		}
-	}
 	var serving []admin.Node
-	for _, n := range svc.env.Nodes() {
-		if at, hasStopped := stoppedAt[n.ID]; hasStopped && !n.Self {
-			c.unused.IdleMS = min(c.unused.IdleMS, time.Since(at).Milliseconds()) // it may have used any server until then
+	for _, n := range svc.env.AllNodes() {
+		if d := svc.cluster.Departure(state.NodeID(n.ID)); d.Stopped || d.Replaced {
+			c.unused.IdleMS = min(c.unused.IdleMS, max(0, time.Since(d.Time).Milliseconds())) // it may have used any server until then
 		} else {
 			serving = append(serving, n)
 		}

@@ -1,0 +1,157 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/gossip"
+)
+
+const (
+	// replacementLead is how long before a member goes its replacement may have joined.
+	replacementLead = 5 * time.Minute
+	// crashReplacementDelay is how long a member that did not announce its shutdown must be gone to count as replaced.
+	crashReplacementDelay = 30 * time.Second
+	// simultaneousJoinWindow is the time within which nodes count as having been started together.
+	simultaneousJoinWindow = 5 * time.Second
+	// minRedundantSize is the size up to which a node that joins a complete cluster enlarges it, and replaces no member.
+	minRedundantSize = 3
+)
+
+// roster records when the members came and went. It is not in the Raft state, because nodes also stop without a quorum. Each node
+// keeps its own and merges those of others into it. A roster that has been published is not modified.
+type roster map[state.NodeID]rosterEntry
+
+// rosterEntry describes a member. Its times are Unix milliseconds.
+type rosterEntry struct {
+	JoinedAt int64 `json:"joined_at,omitempty"` // 0 until a leader has seen the member
+	// Established means that the member cannot replace another: it is a founder, or has replaced one that was removed since.
+	Established bool      `json:"established,omitempty"`
+	Departure   departure `json:"departure,omitzero"` // zero while the member is alive
+}
+
+// departure describes the end of one start of a member.
+type departure struct {
+	Boot       uint64       `json:"boot"`
+	At         int64        `json:"at"`
+	Stopped    bool         `json:"stopped,omitempty"` // it announced its shutdown, and serves no clients
+	ReplacedBy state.NodeID `json:"replaced_by,omitempty"`
+}
+
+// updated returns d in the light of the member's entries in the node table and in gossip. m is zero if gossip does not know it.
+func (d departure) updated(n state.Node, m gossip.Member, now time.Time) departure {
+	if m.Alive {
+		return departure{}
+	}
+	if boot := max(n.Boot, m.Boot); d.At == 0 || d.Boot < boot {
+		d = departure{Boot: boot, At: now.UnixMilli()}
+	}
+	if m.Boot == d.Boot && m.Restarting && !m.KeepsServing {
+		d.Stopped = true
+		d.At = m.AliveChangedAt.UnixMilli()
+	}
+	return d
+}
+
+// observe returns a copy of r that has exactly the given members, with their current departures.
+func (r roster) observe(members map[state.NodeID]state.Node, find func(id string) (gossip.Member, bool), now time.Time) roster {
+	next := make(roster, len(members))
+	for id, n := range members {
+		m, _ := find(string(id))
+		e := r[id]
+		e.Departure = e.Departure.updated(n, m, now)
+		next[id] = e
+	}
+	for id, e := range r {
+		_, isMember := next[id]
+		if successor, ok := next[e.Departure.ReplacedBy]; ok && !isMember {
+			successor.Established = true
+			next[e.Departure.ReplacedBy] = successor
+		}
+	}
+	return next
+}
+
+// merge adds what another node knows. It never marks a member as gone, because that node may only have been cut off from it.
+func (r roster) merge(other roster) {
+	for id, e := range r {
+		if e.JoinedAt == 0 {
+			e.JoinedAt = other[id].JoinedAt
+			e.Established = e.Established || other[id].Established
+		}
+		own := &e.Departure
+		switch theirs := other[id].Departure; {
+		case own.At == 0 || theirs.At == 0:
+		case theirs.Boot > own.Boot:
+			*own = theirs
+		case theirs.Boot == own.Boot && (theirs.Stopped || theirs.ReplacedBy != ""):
+			own.At = min(own.At, theirs.At)
+			own.Stopped = own.Stopped || theirs.Stopped
+			own.ReplacedBy = max(own.ReplacedBy, theirs.ReplacedBy) // so that nodes agree after two leaders have decided
+		}
+		r[id] = e
+	}
+}
+
+// recordJoins sets the missing join times. If all are missing, the cluster is new or was upgraded, and its members are founders.
+func (r roster) recordJoins(now time.Time) {
+	isFirst := true
+	for _, e := range r {
+		isFirst = isFirst && e.JoinedAt == 0
+	}
+	for id, e := range r {
+		if e.JoinedAt == 0 {
+			e.JoinedAt = now.UnixMilli()
+			e.Established = e.Established || isFirst
+			r[id] = e
+		}
+	}
+}
+
+// recordReplacements pairs each gone non-voter with a later member that has taken its place. A member replaces at most one other.
+// byAge lists the members in the order of their joins, and baseSize is the size that the cluster is meant to have at least.
+func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, now time.Time) {
+	isSuccessor := map[state.NodeID]bool{}
+	var gone []state.NodeID
+	for _, id := range byAge {
+		d := r[id].Departure
+		isDue := d.Stopped || (d.At != 0 && now.Sub(time.UnixMilli(d.At)) >= crashReplacementDelay)
+		if d.ReplacedBy != "" {
+			isSuccessor[d.ReplacedBy] = true
+		} else if isDue && !slices.Contains(voters, id) {
+			gone = append(gone, id)
+		}
+	}
+	slices.SortStableFunc(gone, func(a, b state.NodeID) int { return cmp.Compare(r[a].Departure.At, r[b].Departure.At) })
+	for _, id := range gone {
+		old := r[id]
+		position := slices.Index(byAge, id)
+		size := 0 // without the candidate and later members
+		for i, candidate := range byAge {
+			if i > position && !isSuccessor[candidate] && r[candidate].canReplace(old, size >= baseSize) {
+				isSuccessor[candidate] = true
+				old.Departure.ReplacedBy = candidate
+				r[id] = old
+				break
+			}
+			if r[candidate].Departure.ReplacedBy == "" {
+				size++
+			}
+		}
+	}
+}
+
+// canReplace reports whether e joined at the right time to replace old. isSurplus means that the cluster was complete without e.
+func (e rosterEntry) canReplace(old rosterEntry, isSurplus bool) bool {
+	switch lead := old.Departure.At - e.JoinedAt; {
+	case e.Established:
+		return false
+	case lead < 0:
+		return true
+	case !isSurplus || lead > replacementLead.Milliseconds():
+		return false
+	}
+	return old.Departure.Stopped || e.JoinedAt-old.JoinedAt > simultaneousJoinWindow.Milliseconds()
+}

@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/gossip"
+)
+
+// replacementsAfter returns the replacements after events, which are a second apart: a node joins or returns (+), stops (-),
+// crashes (!), is upgraded (^) or is removed (/), or time passes. Node v keeps its vote.
+func replacementsAfter(events string) string {
+	var r roster
+	var byAge []state.NodeID
+	members := map[state.NodeID]state.Node{}
+	seen := map[string]gossip.Member{}
+	now := time.Unix(1e9, 0)
+	for event := range strings.FieldsSeq(events) {
+		pause, err := time.ParseDuration(event)
+		now = now.Add(max(pause, time.Second))
+		kind, id := event[0], state.NodeID(event[1:])
+		if _, known := members[id]; !known && kind == '+' {
+			members[id] = state.Node{}
+			byAge = append(byAge, id)
+		}
+		if err != nil {
+			meta := gossip.NodeMeta{Restarting: kind == '-' || kind == '^', KeepsServing: kind == '^'}
+			seen[string(id)] = gossip.Member{NodeMeta: meta, Alive: kind == '+', AliveChangedAt: now}
+		}
+		if kind == '/' {
+			delete(members, id)
+		}
+		r = r.observe(members, func(id string) (gossip.Member, bool) { return seen[id], true }, now)
+		r.recordJoins(now)
+		r.recordReplacements(byAge, []state.NodeID{"v"}, minRedundantSize, now)
+	}
+	var pairs []string
+	for _, id := range byAge {
+		if successor := r[id].Departure.ReplacedBy; successor != "" {
+			pairs = append(pairs, string(id+">"+successor))
+		}
+	}
+	return strings.Join(pairs, " ")
+}
+
+func TestWhichMembersAreReplaced(t *testing.T) {
+	t.Parallel()
+	for events, want := range map[string]string{
+		"-a 1h":             "",
+		"-a 1h +d":          "a>d",
+		"-v +d 1h":          "",
+		"+d -a":             "a>d",
+		"+d ^a":             "",
+		"+d -d":             "",
+		"+d 6m -a":          "",
+		"+d !a 1h":          "",
+		"1h +d !a 29s":      "",
+		"1h +d !a 30s":      "a>d",
+		"-b -a +d":          "b>d",
+		"-b -a +d /b":       "",
+		"+d -a +a -b":       "b>d",
+		"+d +e -a -b":       "a>d b>e",
+		"!a +d !d +e 1m":    "a>d d>e",
+		"-a +d +a 1h !a 1m": "",
+	} {
+		if got := replacementsAfter("+a +b +v " + events); got != want {
+			t.Errorf("%s: got %q, want %q", events, got, want)
+		}
+	}
+}
+
+func TestShutdownAppliesToOneStart(t *testing.T) {
+	t.Parallel()
+	stopped := rosterEntry{Departure: departure{Boot: 1, At: 1, Stopped: true}}
+	if d := stopped.Departure.updated(state.Node{Boot: 2}, gossip.Member{}, time.Now()); d.Stopped {
+		t.Error("a node that has registered again counts as stopped")
+	}
+	r := roster{"alive": {}, "same": {Departure: departure{Boot: 1, At: 2}}, "later": {Departure: departure{Boot: 2, At: 2}}}
+	r.merge(roster{"alive": stopped, "same": stopped, "later": stopped, "unknown": stopped})
+	for id, e := range r {
+		if e.Departure.Stopped != (id == "same") {
+			t.Errorf("%s: %+v", id, e)
+		}
+	}
+}
+
+func TestMembershipFormat(t *testing.T) {
+	t.Parallel()
+	const want = `{"voters":{"epoch":1,"index":2,"ids":["b"]},` +
+		`"roster":{"a":{"joined_at":3,"established":true,"departure":{"boot":4,"at":5,"stopped":true,"replaced_by":"b"}}}}`
+	var m membership
+	if err := json.Unmarshal([]byte(want), &m); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := json.Marshal(m); err != nil || string(got) != want {
+		t.Errorf("got %s, %v", got, err)
+	}
+}
+
+func FuzzVoterList(f *testing.F) {
+	f.Add([]byte("short"))
+	f.Add(bytes.Repeat([]byte{0xab}, voterListHeaderSize+nodeIDSize))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if l := decodeVoterList(b); l.IDs != nil && !bytes.Equal(l.encode(), b) {
+			t.Errorf("%x decodes to %+v", b, l)
+		}
+	})
+}
