@@ -174,6 +174,7 @@ var volatilePatterns = []struct {
 	{regexp.MustCompile(`\blb[0-9]\b`), "NODE"},
 	{regexp.MustCompile(` +(192\.168\.33\.20|-)$`), " HOLDS"},
 	{regexp.MustCompile(`; certificates: .*`), ""},
+	{regexp.MustCompile(`; the quorum tolerates .*`), ""}, // new nodes vote only after ten seconds
 	{regexp.MustCompile(`(^| )[0-9]+\b`), " N"},
 	{regexp.MustCompile(` +`), " "},
 }
