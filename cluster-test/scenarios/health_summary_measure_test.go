@@ -517,8 +517,8 @@ func replaceMachines(d *scenarioEnv) {
 	d.startHealthy()
 	for _, old := range d.Running() {
 		next := d.addNode()
-		d.inject(old.Quit, namedBy{"node_unreachable/" + old.Name: d.others(old)})
-		next.CLI("cluster", "remove", old.Name)
+		old.Quit()
+		next.AwaitOutput("node "+old.Name+" was replaced", "status")
 		d.checkClears()
 	}
 }

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -77,6 +78,7 @@ func (g scalingGroup) find(match func(admin.Node) bool) *nodetest.Node {
 }
 
 func (g scalingGroup) holder() *nodetest.Node {
+	time.Sleep(time.Second) // a claim spreads after its hook has run
 	return g.find(func(n admin.Node) bool { return len(n.VirtualIPs) > 0 })
 }
 
@@ -147,11 +149,15 @@ func TestStaleVoterListGivesNoMajority(t *testing.T) {
 		g.awaitOutput(0, g.Nodes[0], "status", "node n5 is unreachable")
 		g.Partition(g.Nodes[2:]...)
 		time.Sleep(3 * time.Second)
-		repair()
-		time.Sleep(10 * time.Second)
-		for _, n := range g.Nodes[2:] {
-			g.awaitOutput(0, n, "cluster status", "reaches no majority")
+		for _, n := range g.Nodes[3:] {
+			n.InstallHook(n.CloudHook(), func(context.Context, []string) (string, error) {
+				t.Errorf("%s runs the hook", n)
+				return "", nil
+			})
 		}
+		repair()
+		g.Nodes[2].MustRun("node", "drain", "--force") // so that the address is assigned to one of the two
+		time.Sleep(10 * time.Second)
 	})
 }
 

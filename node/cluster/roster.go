@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -16,6 +17,8 @@ const (
 	crashReplacementDelay = 30 * time.Second
 	// simultaneousJoinWindow is the time within which nodes count as having been started together.
 	simultaneousJoinWindow = 5 * time.Second
+	// formationPeriod is how long the admission of a large cluster's first nodes can take.
+	formationPeriod = time.Minute
 	// minRedundantSize is the size up to which a node that joins a complete cluster enlarges it, and replaces no member.
 	minRedundantSize = 3
 )
@@ -124,6 +127,9 @@ func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, n
 			gone = append(gone, id)
 		}
 	}
+	if initial := r.initialSize(byAge); initial > 2*baseSize { // too many to be replacements: "expect" counts only the seeds
+		baseSize = initial
+	}
 	slices.SortStableFunc(gone, func(a, b state.NodeID) int { return cmp.Compare(r[a].Departure.At, r[b].Departure.At) })
 	for _, id := range gone {
 		old := r[id]
@@ -141,6 +147,19 @@ func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, n
 			}
 		}
 	}
+}
+
+// initialSize returns how many members joined within formationPeriod of the first, and before any had gone.
+func (r roster) initialSize(byAge []state.NodeID) int {
+	end := int64(math.MaxInt64)
+	for i, id := range byAge {
+		e := r[id]
+		if e.JoinedAt > end {
+			return i
+		}
+		end = min(end, e.JoinedAt+formationPeriod.Milliseconds(), cmp.Or(e.Departure.At, end))
+	}
+	return len(byAge)
 }
 
 // canReplace reports whether e joined at the right time to replace old. isSurplus means that the cluster was complete without e.

@@ -55,6 +55,8 @@ func TestWhichMembersAreReplaced(t *testing.T) {
 		"-v +d 1h":          "",
 		"+d -a":             "a>d",
 		"+d ^a":             "",
+		"+d +e +f +g -a":    "",
+		"1h +d +e +f +g -a": "a>d",
 		"+d -d":             "",
 		"+d 6m -a":          "",
 		"+d !a 1h":          "",
