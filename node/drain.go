@@ -35,7 +35,8 @@ func (l *mainLoop) setNodeDrain(on bool) error {
 
 // startGracefulShutdown starts a graceful shutdown, bounded by worker_shutdown_timeout. For shutdown_delay the node first keeps
 // accepting clients while it reports itself as draining.
-func (n *Node) startGracefulShutdown() chan error {
+func (l *mainLoop) startGracefulShutdown() chan error {
+	n := l.Node
 	n.logger.logf(errorlog.Notice, "gracefully shutting down")
 	delay := n.cfg.ShutdownDelay
 	hadRoutes := n.speaker.WithdrawThen(n.syncer.AnnounceDrain)
@@ -44,13 +45,17 @@ func (n *Node) startGracefulShutdown() chan error {
 	}
 	limit := n.cfg.WorkerShutdown
 	done := make(chan error, 1)
+	released := make(chan struct{})
+	l.vipsReleased = released
 	go func() {
+		delayed := time.After(delay)
+		n.cluster.AwaitVIPRelease(n.shutdownStarted) // a closed port on a virtual IP would refuse clients that another node can serve
+		close(released)
 		select {
-		case <-time.After(delay):
+		case <-delayed:
 		case <-n.shutdownStarted: // an immediate stop cuts shutdown_delay short
 			return
 		}
-		n.cluster.AwaitVIPRelease(n.shutdownStarted) // a closed port on a virtual IP would refuse clients that another node can serve
 		ctx := context.Background()
 		if limit > 0 {
 			var cancel context.CancelFunc
@@ -60,6 +65,29 @@ func (n *Node) startGracefulShutdown() chan error {
 		done <- n.tasks.Run("graceful shutdown", func() error { return n.balancer.Drain(ctx) })
 	}()
 	return done
+}
+
+// finishVIPHandover delays a stop while a graceful shutdown waits for another node to take a virtual IP, because a supervisor sends
+// SIGTERM after a fixed time that is meant for open connections. A second stop ends the wait.
+func (l *mainLoop) finishVIPHandover(commands <-chan Command) {
+	if l.vipsReleased == nil {
+		return
+	}
+	notice := time.After(time.Second)
+	for {
+		select {
+		case <-l.vipsReleased:
+			return
+		case <-notice:
+			l.logger.logf(errorlog.Notice, "serving until another node has taken the virtual IPs; send SIGTERM again to exit now")
+		case cmd := <-l.controlCommands:
+			sendResult(errShuttingDown, cmd.resultCh)
+		case cmd, open := <-commands:
+			if !open || cmd.Kind == Stop {
+				return
+			}
+		}
+	}
 }
 
 // logDrainResult logs the result of a graceful shutdown. Cutting off requests after worker_shutdown_timeout is not an

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/backup"
 	"github.com/weir-lb/weir/node/feature/certs"
 	"github.com/weir-lb/weir/node/feature/failover"
+	"github.com/weir-lb/weir/node/feature/handover"
 	"github.com/weir-lb/weir/node/feature/identity"
 	"github.com/weir-lb/weir/node/feature/jointokens"
 	"github.com/weir-lb/weir/node/feature/keyvals"
@@ -120,6 +121,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		n.audit,
 		backup.New(env, a.Rollouts, n.audit),
 		lifecycle.New(env, n),
+		handover.New(env, addresses, n.Drain),
 		a.Monitor,
 	}
 }

@@ -17,6 +17,7 @@ type mainLoop struct {
 	*Node
 	reloadDone            chan *pendingConfig // the result of the reload in progress
 	drainDone             chan error          // receives the result of a graceful shutdown; nil until one starts
+	vipsReleased          chan struct{}       // closed when that shutdown no longer waits for a successor
 	waitForQuitAfterDrain bool                // once connections have drained, do not exit until a Quit command arrives
 	drainedAwaitingQuit   bool                // connections have drained, and the process waits for a Quit command
 
@@ -57,6 +58,7 @@ func (n *Node) runMainLoop(commands <-chan Command) error {
 			}
 			l.handleCommand(cmd)
 			if cmd.Kind == Stop {
+				l.finishVIPHandover(commands)
 				n.logger.logf(errorlog.Notice, "exiting")
 				return nil
 			}

@@ -17,6 +17,9 @@ import (
 	"github.com/weir-lb/weir/internal/task"
 )
 
+// TTLSeconds is how long resolvers may keep an answer.
+const TTLSeconds = recordTTLSeconds
+
 const (
 	recordTTLSeconds  = 5    // TTL of the zone's DNS records, in seconds
 	soaRefreshSeconds = 3600 // seconds; base of the SOA timers for secondary servers

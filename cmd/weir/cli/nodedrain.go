@@ -1,0 +1,269 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/handover"
+	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/monitor"
+)
+
+const (
+	// While a node drains, its clients are counted every drainPollInterval. There must be none for drainQuietPeriod.
+	drainPollInterval = 200 * time.Millisecond
+	drainQuietPeriod  = time.Second
+	// drainReportInterval is the minimum time between progress messages.
+	drainReportInterval = 2 * time.Second
+	// shortRequestsLimit is how long requests alone prolong a drain. They may come from a monitor that never stops.
+	shortRequestsLimit = 10 * time.Second
+
+	// A handover fails when an address has been pending for one of these times.
+	noSuccessorLimit = 2 * time.Second
+	stalledMoveLimit = 15 * time.Second
+	handoverLimit    = 75 * time.Second // two hooks may time out before a third succeeds
+	// minHandoverTime is how long the addresses may take even if --timeout is shorter.
+	minHandoverTime = 3 * time.Second
+)
+
+// drainResult is what remains on a node when the wait for its drain ends.
+type drainResult struct {
+	Connections int64                     `json:"connections"`
+	Requests    int64                     `json:"requests"` // requests in flight
+	Pending     []handover.PendingAddress `json:"pending,omitempty"`
+}
+
+func (r drainResult) describeTraffic() string {
+	return fmt.Sprintf("%d connections, %d requests in flight", r.Connections, r.Requests)
+}
+
+func (r drainResult) describePending() string {
+	var list []string
+	for _, p := range r.Pending {
+		list = append(list, p.Address+": "+p.Reason)
+	}
+	return escapeUnprintable(strings.Join(list, "; "))
+}
+
+// drainWatch follows the drain of a node.
+type drainWatch struct {
+	drainResult
+	progress handover.Progress
+
+	polledAt         time.Time
+	lastConnectionAt time.Time
+	lastRequestAt    time.Time // zero if none has arrived
+	lastPendingAt    time.Time
+	lastCompleteAt   time.Time // when no address was pending
+	pendingSince     map[handover.PendingAddress]time.Time
+}
+
+func drainNode(ctx context.Context, e *commandInvocation) error {
+	before, err := monitor.StatusEndpoint.Call(ctx, e.client, nil)
+	if err != nil {
+		return err
+	}
+	if err := e.startDrain(ctx); err != nil {
+		return err
+	}
+	ctx = context.WithoutCancel(ctx) // draining may outlast commandTimeout
+	w, err := e.waitForDrain(ctx)
+	if err != nil {
+		return err
+	}
+	if w.Pending == nil || e.opts.force || e.skipsDrainWait() {
+		return e.printResult(w.drainResult, func(out io.Writer) { w.print(out, impairedNodes(ctx, e.client)) })
+	}
+	state := "is still draining"
+	if !before.Draining {
+		state = "is in service again"
+		if _, err := lifecycle.UndrainEndpoint.Call(ctx, e.client, nil); err != nil {
+			state = fmt.Sprintf("could not be returned to service: %v", err)
+		}
+	}
+	return admin.Errorf(admin.Conflict, "drain failed: could not hand over %s; node %s %s", w.describePending(), before.Node, state)
+}
+
+func (e *commandInvocation) skipsDrainWait() bool {
+	return e.opts.drainTimeout != nil && *e.opts.drainTimeout == 0
+}
+
+func (e *commandInvocation) startDrain(ctx context.Context) error {
+	if !e.opts.force {
+		if _, err := handover.StartEndpoint.Call(ctx, e.client, nil); !control.IsUnsupported(err) {
+			return err
+		}
+		if err := checkAddressesCanFailOver(ctx, e.client); err != nil {
+			return err
+		}
+	}
+	_, err := lifecycle.DrainEndpoint.Call(ctx, e.client, nil)
+	return err
+}
+
+// waitForDrain waits until the addresses and the clients have moved, the handover has failed, or --timeout expires. It prints progress.
+func (e *commandInvocation) waitForDrain(ctx context.Context) (*drainWatch, error) {
+	start := time.Now()
+	w := &drainWatch{lastConnectionAt: start, lastPendingAt: start, lastCompleteAt: start}
+	var reported string
+	var reportedAt time.Time
+	for {
+		if err := w.poll(ctx, e.client); err != nil {
+			return nil, err
+		}
+		elapsed := w.polledAt.Sub(start)
+		timedOut := e.opts.drainTimeout != nil && elapsed >= *e.opts.drainTimeout
+		hasFailed := w.isStalled() || (w.Pending != nil && timedOut && elapsed >= minHandoverTime)
+		if e.skipsDrainWait() || (hasFailed && !e.opts.force) {
+			return w, nil
+		}
+		handoverEnded := hasFailed || w.isSettled()
+		if handoverEnded && (timedOut || w.isQuiet()) {
+			return w, nil
+		}
+		report := reported
+		if w.Connections > 0 {
+			report = "remaining: " + w.describeTraffic()
+		}
+		if w.Pending != nil && !hasFailed && elapsed >= drainReportInterval {
+			report = "waiting for " + w.describePending()
+		}
+		if !e.opts.printsJSON() && report != reported && time.Since(reportedAt) >= drainReportInterval {
+			fmt.Fprintf(e.out, "draining; %s\n", report)
+			reported = report
+			reportedAt = time.Now()
+		}
+		time.Sleep(drainPollInterval)
+	}
+}
+
+func (w *drainWatch) poll(ctx context.Context, c *control.Client) error {
+	s, err := monitor.StatusEndpoint.Call(ctx, c, nil)
+	if err != nil {
+		return err
+	}
+	if !s.Draining {
+		return admin.Errorf(admin.Conflict, "drain canceled: the node was returned to service, or weir was restarted")
+	}
+	progress, err := handover.ProgressEndpoint.Call(ctx, c, nil)
+	if control.IsUnsupported(err) {
+		progress = progressOfOlderNode(&s)
+	} else if err != nil {
+		return err
+	}
+	now := time.Now()
+	if s.Traffic.Active > 0 {
+		w.lastConnectionAt = now
+	}
+	if !w.polledAt.IsZero() && progress.Requests != w.progress.Requests {
+		w.lastRequestAt = now
+	}
+	if progress.Pending == nil {
+		w.lastCompleteAt = now
+	} else {
+		w.lastPendingAt = now
+	}
+	since := map[handover.PendingAddress]time.Time{}
+	for _, p := range progress.Pending {
+		since[p] = now
+		if earlier, ok := w.pendingSince[p]; ok {
+			since[p] = earlier
+		}
+	}
+	w.pendingSince = since
+	w.polledAt = now
+	w.progress = progress
+	w.drainResult = drainResult{Connections: s.Traffic.Active, Requests: s.Traffic.InFlight, Pending: progress.Pending}
+	return nil
+}
+
+// progressOfOlderNode stands in for handover.ProgressEndpoint, as far as the status tells.
+func progressOfOlderNode(s *monitor.Status) (p handover.Progress) {
+	if s.Cluster == nil {
+		return p
+	}
+	for _, ip := range s.Cluster.VirtualIPs {
+		pending := handover.PendingAddress{Address: "virtual IP " + ip.Address, State: handover.StateMoving, Reason: "no other node holds it"}
+		isHere := slices.ContainsFunc(ip.Nodes, func(n admin.NodeName) bool { return n.ID == s.ID })
+		if isHere && ip.Hook != nil {
+			pending.State = handover.StateHookRunning
+		}
+		if isHere || (len(ip.Nodes) == 0 && ip.Problem == "") {
+			p.Pending = append(p.Pending, pending)
+		}
+	}
+	if s.BGP != nil && s.BGP.NoOtherAnnouncer {
+		pending := handover.PendingAddress{Address: "the BGP routes", State: handover.StateNoSuccessor, Reason: "no other node announces"}
+		for _, session := range s.BGP.Sessions {
+			if session.IsEstablished() {
+				p.Pending = append(p.Pending, pending)
+				break
+			}
+		}
+	}
+	return p
+}
+
+// isStalled reports whether an address has been pending for too long.
+func (w *drainWatch) isStalled() bool {
+	for p, since := range w.pendingSince {
+		limit := stalledMoveLimit
+		switch p.State {
+		case handover.StateNoSuccessor:
+			limit = noSuccessorLimit
+		case handover.StateHookRunning:
+			limit = handoverLimit
+		}
+		if w.polledAt.Sub(since) >= limit {
+			return true
+		}
+	}
+	return w.polledAt.Sub(w.lastCompleteAt) >= handoverLimit
+}
+
+// isSettled reports whether all addresses lead to other nodes.
+func (w *drainWatch) isSettled() bool {
+	return w.Pending == nil && w.polledAt.Sub(w.lastPendingAt) >= time.Duration(w.progress.SettleSeconds)*time.Second
+}
+
+func (w *drainWatch) receivesRequests() bool {
+	return w.polledAt.Sub(w.lastRequestAt) < drainQuietPeriod
+}
+
+// isQuiet reports whether no client is left that is worth waiting for.
+func (w *drainWatch) isQuiet() bool {
+	awaitsRequests := w.Pending == nil && w.receivesRequests() && w.polledAt.Sub(w.lastPendingAt) < shortRequestsLimit
+	return !awaitsRequests && w.polledAt.Sub(w.lastConnectionAt) >= drainQuietPeriod
+}
+
+func (w *drainWatch) print(out io.Writer, impaired string) {
+	advice := `you can now stop weir ("weir -s quit") or reboot`
+	if !w.isSettled() || w.receivesRequests() {
+		advice = "clients may fail if the machine goes down now"
+	}
+	switch {
+	case w.Connections > 0:
+		fmt.Fprintf(out, "timed out waiting for the node to drain; remaining: %s\n", w.describeTraffic())
+	case w.receivesRequests():
+		fmt.Fprintln(out, `the node is draining, but still receives requests; "weir top" shows them`)
+	case !w.isSettled():
+		fmt.Fprintln(out, "the node is draining, but the handover of its addresses is not complete")
+	default:
+		fmt.Fprintln(out, "node drained: no client connections remain")
+	}
+	if w.Pending != nil {
+		fmt.Fprintf(out, "warning: not handed over: %s\n", w.describePending())
+	} else if w.progress.NoOtherReady {
+		fmt.Fprintln(out, "warning: no other node is ready to serve the clients")
+	}
+	if impaired != "" {
+		fmt.Fprintf(out, "warning: %s; stopping this node may lose the quorum\n", escapeUnprintable(impaired))
+	}
+	fmt.Fprintf(out, "%s; a restart or \"weir node up\" returns the node to service\n", advice)
+}
