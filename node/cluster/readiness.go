@@ -93,6 +93,9 @@ func (c *Cluster) decideOnTraffic(outranked *sustained) {
 	canTake := c.othersCanTakeTraffic(report, minRank)
 	isCompared := report.Faults&(capability.MissesUpstream|capability.NoClientLink) != 0 // these faults already rule out a shared one
 	isDue := outranked.update(canTake, now) >= c.GiveUpTrafficDelay() || isCompared || hadGivenUp
+	if isDue && !hadGivenUp && c.Gossip().Isolated() { // the other nodes may be dead, which takes gossip longer to conclude
+		isDue = false
+	}
 	givesUp := canTake && c.HasOpenedPorts() && isDue
 
 	wasWaiting := withdrawal.Faults == capability.Flapping

@@ -85,19 +85,11 @@ func (c *Cluster) serviceReport() ServiceReport {
 	c.service.mu.Lock()
 	r := c.service.report
 	c.service.mu.Unlock()
-	if problem := c.clientLinkProblem(); problem != "" {
+	if problem := c.vipAgent.Load().ClientLinkProblem(); problem != "" {
 		r.Faults |= capability.NoClientLink
 		r.Cause = problem
 	}
 	return r
-}
-
-// clientLinkProblem returns why clients cannot reach this node although they can reach another one, or "".
-func (c *Cluster) clientLinkProblem() string {
-	if agent, ok := any(c.vipAgent.Load()).(interface{ ClientLinkProblem() string }); ok {
-		return agent.ClientLinkProblem()
-	}
-	return ""
 }
 
 // Withdrawal returns the history of the traffic that this node has given up.
