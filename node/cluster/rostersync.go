@@ -120,7 +120,7 @@ func (s *membershipSync) update(ctx context.Context) {
 	if leader == c.SelfID() {
 		byAge := slices.SortedFunc(maps.Keys(members), func(a, b state.NodeID) int { return cmp.Compare(members[a].Joined, members[b].Joined) })
 		next.Roster.recordJoins(now)
-		next.Roster.recordReplacements(byAge, next.Voters.IDs, max(minRedundantSize, c.Config().Expect), now)
+		next.Roster.recordReplacements(byAge, next.Voters.IDs, max(next.Roster.minCompleteSize(), c.Config().Expect), now)
 	}
 	c.membership.Store(&next)
 	hasRosterChanged := !maps.Equal(next.Roster, before.Roster)
@@ -178,6 +178,22 @@ func (c *Cluster) membershipRecord(id string, key uint64) []byte {
 
 func (c *Cluster) localityOf(id state.NodeID) string {
 	return string(c.membershipRecord(string(id), keyLocality))
+}
+
+// Localities returns the locality of each live node that has one, by ID.
+func (c *Cluster) Localities() map[string]string {
+	byID := map[string]string{}
+	for _, m := range c.Members() {
+		if locality := c.localityOf(state.NodeID(m.ID)); m.Alive && locality != "" {
+			byID[m.ID] = locality
+		}
+	}
+	return byID
+}
+
+// IsLocalityRecord reports whether a gossip record can change the result of Localities.
+func IsLocalityRecord(r gossip.Record) bool {
+	return r.Kind == recordKindMembership && r.Key == keyLocality
 }
 
 // Departure returns how a member has gone. It is zero for one that is alive.

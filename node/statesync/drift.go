@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/node/cluster"
 )
 
 // recordKindConfigHash is the gossip record, with key 0, in which each node publishes the hash of its configuration.
@@ -107,6 +108,10 @@ func (f *Syncer) handleDirectiveHashes(context.Context, []byte) ([]byte, error) 
 // onGossipRecords handles the configuration hashes that other nodes publish in gossip.
 func (f *Syncer) onGossipRecords(list []gossip.Record) {
 	for _, r := range list {
+		if cluster.IsLocalityRecord(r) {
+			notify(f.liveNodes.wakeup)
+			continue
+		}
 		if r.Kind == recordKindReach {
 			notify(f.service.wakeup)
 			continue

@@ -83,6 +83,7 @@ func (c *liveNodes) get() (now map[string]nodeIncarnation, starting map[string]b
 // until ctx is done.
 func (s *sessionSync) runSessionRebalancer(ctx context.Context) {
 	before := map[string]nodeIncarnation{}
+	var localitiesBefore map[string]string
 	for {
 		select {
 		case <-ctx.Done():
@@ -90,10 +91,17 @@ func (s *sessionSync) runSessionRebalancer(ctx context.Context) {
 		case <-s.liveNodes.wakeup:
 		}
 		after, starting := s.liveNodes.get()
+		localities := s.localities()
+		if maps.Equal(before, after) && maps.Equal(localitiesBefore, localities) {
+			continue
+		}
 		m := newMemberChange(s.selfID, before, after)
+		m.localitiesBefore = localitiesBefore
+		m.localitiesAfter = localities
 		m.startingNodes = starting
 		s.transferSessions(ctx, m)
 		before = after
+		localitiesBefore = localities
 	}
 }
 
@@ -103,6 +111,8 @@ type memberChange struct {
 	nodesBefore, nodesAfter []string        // node IDs, including this node's
 	nodesNeedingSessions    map[string]bool // live nodes that may be missing sticky sessions
 	startingNodes           map[string]bool // nodes that just started; they send a sticky session only if no other node can
+
+	localitiesBefore, localitiesAfter map[string]string
 }
 
 func newMemberChange(self string, before, after map[string]nodeIncarnation) memberChange {
@@ -138,8 +148,8 @@ func (m *memberChange) isNoop() bool {
 // the session or may never have seen that node as dead.
 func (m *memberChange) sessionRecipients(key sticky.SessionKey) (list []string) {
 	var remaining []string
-	was := sessionOwners(key, m.nodesBefore)
-	for _, id := range sessionOwners(key, m.nodesAfter) {
+	was := sessionOwners(key, m.nodesBefore, m.localitiesBefore)
+	for _, id := range sessionOwners(key, m.nodesAfter, m.localitiesAfter) {
 		switch {
 		case !slices.Contains(was, id) || m.nodesNeedingSessions[id]:
 			list = append(list, id)

@@ -39,8 +39,9 @@ type balancerSharedState interface {
 // sticky keys and OCSP responses. It is safe for concurrent use.
 type sessionSync struct {
 	selfID                   string
-	otherNodeIDs             func() []string // lists the other live nodes
-	nodeIDsNotInGossip       func() []string // lists live nodes that gossip does not know yet
+	otherNodeIDs             func() []string          // lists the other live nodes
+	nodeIDsNotInGossip       func() []string          // lists live nodes that gossip does not know yet
+	localities               func() map[string]string // of the live nodes, by ID
 	balancer                 balancerSharedState
 	localOCSPResponse        func(tlsconfig.StapleID) ([]byte, error) // returns the local OCSP response
 	committedState           func() *state.State
@@ -84,12 +85,24 @@ type stickyKeyResponse struct {
 	Ring  state.KeyRing `json:"ring,omitempty"`
 }
 
-// sessionOwners returns those of nodes that must store the sticky session with the given key.
-func sessionOwners(key sticky.SessionKey, nodes []string) []string {
+// sessionOwners returns those of nodes that must store the sticky session with the given key. If the three owners are in one locality, a
+// fourth one is in another. It does not replace one of them, because older binaries look only there.
+func sessionOwners(key sticky.SessionKey, nodes []string, localities map[string]string) []string {
 	if len(nodes) <= maxNodesForFullReplication {
 		return nodes
 	}
-	return health.ProberNodesForPeer(binary.BigEndian.Uint64(key[:]), nodes)
+	hash := binary.BigEndian.Uint64(key[:])
+	owners := health.ProberNodesForPeer(hash, nodes)
+	locality := localities[owners[0]]
+	isElsewhere := func(id string) bool { return localities[id] != locality }
+	if locality == "" || slices.ContainsFunc(owners, isElsewhere) {
+		return owners
+	}
+	elsewhere := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return !isElsewhere(id) })
+	if len(elsewhere) == 0 {
+		return owners
+	}
+	return append(owners, health.ProberNodesForPeer(hash, elsewhere)[0])
 }
 
 // PublishSessions sends newly learned sessions to the nodes that own them. Sessions that overflow gossip's queue are
@@ -101,9 +114,10 @@ func (s *sessionSync) PublishSessions(zone string, list []sticky.Session) {
 		return
 	}
 	all := append(others, s.selfID)
+	localities := s.localities()
 	batches := map[string][]sticky.Session{}
 	for _, l := range list {
-		for _, to := range sessionOwners(l.Key, all) {
+		for _, to := range sessionOwners(l.Key, all, localities) {
 			batches[to] = append(batches[to], l)
 		}
 	}
@@ -159,7 +173,7 @@ func (s *sessionSync) onRateLimitCounts(name string, list []gossip.RateLimitCoun
 // that gossip has not announced yet, because they cannot have sent their sessions to this one.
 func (s *sessionSync) QuerySession(ctx context.Context, zone string, key sticky.SessionKey) (found sticky.Session, ok bool) {
 	targets := s.nodeIDsNotInGossip() // list the nodes not yet in gossip first, then gossip's members, so that a node joining in between is not missed
-	targets = append(targets, sessionOwners(key, append(s.otherNodeIDs(), s.selfID))...)
+	targets = append(targets, sessionOwners(key, append(s.otherNodeIDs(), s.selfID), s.localities())...)
 	body, err := json.Marshal(sessionQuery{zone, key[:]})
 	if err != nil {
 		return found, false
@@ -276,8 +290,9 @@ func (s *sessionSync) pushAllSessions(ctx context.Context, to string) (err error
 	if !slices.Contains(nodes, to) { // gossip may have just declared the recipient dead; include it anyway
 		nodes = append(nodes, to)
 	}
+	localities := s.localities()
 	s.balancer.ScanSyncedSessions(func(zone string, list []sticky.Session) (more bool) {
-		list = slices.DeleteFunc(list, func(l sticky.Session) bool { return !slices.Contains(sessionOwners(l.Key, nodes), to) })
+		list = slices.DeleteFunc(list, func(l sticky.Session) bool { return !slices.Contains(sessionOwners(l.Key, nodes, localities), to) })
 		if len(list) > 0 {
 			_, err = s.callNode(ctx, to, rpcPushSessions, gossip.EncodeSessions(zone, toGossipSessions(list)))
 		}

@@ -85,6 +85,7 @@ func (w *sessionCluster) start() *sessionNode {
 		balancer:     n,
 		liveNodes:    newLiveNodes(),
 		otherNodeIDs: n.aliveOthers,
+		localities:   noLocalities,
 		sendSessions: func(to []string, zone string, list []gossip.StickySession) error {
 			return n.gossip.SendSessions(to, zone, list)
 		},

@@ -75,7 +75,8 @@ func (w *fakeCluster) withLock(f func()) {
 func (w *fakeCluster) startNode(ctx context.Context, id string) *fakeNode {
 	c := &fakeNode{committed: testState{state: &state.State{}}, table: sticky.NewTable(1<<20, time.Hour)}
 	c.sessionSync = &sessionSync{
-		selfID: id, otherNodeIDs: func() []string { return w.others(id) }, balancer: c, committedState: func() *state.State { return c.committed.state },
+		localities: noLocalities,
+		selfID:     id, otherNodeIDs: func() []string { return w.others(id) }, balancer: c, committedState: func() *state.State { return c.committed.state },
 		nodeIDsNotInGossip:       func() []string { return nil },
 		deriveBootstrapStickyKey: func(*state.State) []byte { return nil },
 		sendSessions:             func(to []string, zone string, list []gossip.StickySession) error { return w.send(to, zone, list) },
@@ -278,7 +279,7 @@ func TestPushAllSessions(t *testing.T) {
 			}
 		}
 		for n := range sessions {
-			if _, has := fresh.FindSession("", sessionOf(n)); has != slices.Contains(sessionOwners(sessionOf(n), all), "fresh") {
+			if _, has := fresh.FindSession("", sessionOf(n)); has != slices.Contains(sessionOwners(sessionOf(n), all, nil), "fresh") {
 				t.Errorf("%d nodes, session %d: replicated: %t", nodes, n, has)
 			}
 		}
@@ -401,6 +402,22 @@ func TestCountBatchDelay(t *testing.T) {
 		gather := s.PublishCounts("zone", nil)
 		if perSecond := float64(updated) / gather.Seconds(); updated != others || perSecond > 50 || gather > time.Second {
 			t.Errorf("%d of %d other nodes are updated, with %.0f messages per second", updated, others, perSecond)
+		}
+	}
+}
+
+func noLocalities() map[string]string { return nil }
+
+func TestSessionOutlastsAnyLocality(t *testing.T) {
+	nodes := []string{"a", "b", "c", "d", "e", "f", "g"}
+	localities := map[string]string{"a": "east", "b": "east", "c": "east", "d": "east", "e": "west", "f": "west", "g": "west"}
+	for n := range 200 {
+		owners := sessionOwners(sessionOf(n), nodes, localities)
+		if !slices.ContainsFunc(owners, func(id string) bool { return localities[id] != localities[owners[0]] }) {
+			t.Fatalf("the owners %v are in one locality", owners)
+		}
+		if older := sessionOwners(sessionOf(n), nodes, nil); !slices.Equal(owners[:3], older) {
+			t.Fatalf("the owners are %v, but older binaries ask %v", owners, older)
 		}
 	}
 }

@@ -131,6 +131,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 		liveNodes:                newLiveNodes(),
 		callNode:                 c.Call,
 		otherNodeIDs:             c.OtherAliveNodes,
+		localities:               c.Localities,
 		nodeIDsNotInGossip:       c.AliveNodesNotInGossip,
 		committedState:           c.State,
 		localOCSPResponse:        f.Balancer.OCSPResponse,
