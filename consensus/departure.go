@@ -35,7 +35,8 @@ func (c *Consensus) nextObsoleteMember(s *state.State) state.NodeID {
 		if d := c.opts.Departure(id); d.Replaced {
 			count++
 			if d.Time.Before(oldestTime) {
-				oldest, oldestTime = id, d.Time
+				oldest = id
+				oldestTime = d.Time
 			}
 		}
 	})

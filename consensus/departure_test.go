@@ -23,7 +23,8 @@ func TestOldestOfTooManyReplacedMembersIsObsolete(t *testing.T) {
 			departures[n.o.ID] = Departure{Time: time.Now(), Replaced: true}
 		}
 		check("")
-		older, oldest := w.all()[0].o.ID, w.all()[1].o.ID
+		older := w.all()[0].o.ID
+		oldest := w.all()[1].o.ID
 		departures[older] = Departure{Time: time.Now().Add(-time.Hour), Replaced: true}
 		departures[oldest] = Departure{Time: time.Now().Add(-2 * time.Hour), Replaced: true}
 		check(oldest)

@@ -56,12 +56,15 @@ func (r *run) stop(method string, nodes ...*node) {
 		}
 	}
 	r.promises.nodesChanged(nodes...)
+	stuck := filter(nodes, func(n *node) bool { return n.starting && !r.has(n, store) })
 	r.observeWhile(func() {
 		inParallel(nodes, func(_ int, n *node) {
-			switch method {
-			case "quit":
+			switch {
+			case slices.Contains(stuck, n):
+				n.Kill()
+			case method == "quit":
 				n.Quit()
-			case "term":
+			case method == "term":
 				n.Stop()
 			default:
 				n.Kill()
@@ -127,7 +130,7 @@ func (r *run) replaceNode(args []string) {
 	method := args[0]
 	isPlanned := method == "quit" || method == "term"
 	nodes := r.resolve(args[1])
-	if len(nodes) == 0 {
+	if len(nodes) == 0 || r.settings.number("nodes") == 1 { // a node that joins the only one enlarges the cluster
 		return
 	}
 	old := nodes[0]

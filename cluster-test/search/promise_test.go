@@ -194,6 +194,10 @@ func (p *promises) allowFailures(limit time.Duration) {
 func (p *promises) nodesChanged(failed ...*node) {
 	p.failed = append(without(p.failed, failed), failed...)
 	p.fixedHolders = nil
+	mayLoseAllCopies := len(p.r.nodes) > 5 && len(p.failed) >= 3 && (countLocalities(p.failed) > 1 || countLocalities(p.settled) == 1)
+	if mayLoseAllCopies && p.r.settings.get("sticky") == "learn" {
+		p.excuseUsers(nil)
+	}
 	p.noteChange()
 }
 

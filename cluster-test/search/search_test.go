@@ -27,11 +27,15 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // resultsDir receives the history and the output of each failure.
 const resultsDir = "../../bin/simulate"
+
+func TestMain(m *testing.M) { testbuild.Main(m) }
 
 // TestRegressions runs the histories that have failed before.
 func TestRegressions(t *testing.T) {
@@ -47,11 +51,8 @@ func TestRegressions(t *testing.T) {
 
 // TestHistory runs the file that HISTORY names.
 func TestHistory(t *testing.T) {
-	file := os.Getenv("HISTORY")
-	if file == "" {
-		t.Skip("run by make simulate HISTORY=file")
-	}
-	runFile(t, file)
+	program.SkipUnlessScenariosEnabled(t)
+	runFile(t, os.Getenv("HISTORY"))
 }
 
 func runFile(t *testing.T, file string) {
@@ -68,9 +69,7 @@ func runFile(t *testing.T, file string) {
 
 // TestSearch runs the histories of COUNT consecutive seeds, one on each CPU.
 func TestSearch(t *testing.T) {
-	if os.Getenv("WEIR_SCENARIOS") == "" {
-		t.Skip("run by make simulate")
-	}
+	program.SkipUnlessScenariosEnabled(t)
 	first := numberFromEnv(t, "SEED", rand.N[uint64](1e9))
 	count := numberFromEnv(t, "COUNT", 100)
 	fixed, err := parseHistory("cluster " + os.Getenv("CLUSTER"))

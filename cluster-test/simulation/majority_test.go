@@ -18,7 +18,6 @@ import (
 type scalingGroup struct{ *nodetest.Cluster }
 
 func runScalingGroup(t *testing.T, nodes int, test func(g scalingGroup)) {
-	testtier.Slow(t)
 	t.Parallel()
 	nodetest.Run(t, nodes, func(c *nodetest.Cluster) {
 		for _, n := range c.Nodes {
@@ -83,6 +82,7 @@ func (g scalingGroup) holder() *nodetest.Node {
 }
 
 func TestReplacedClusterToleratesCrash(t *testing.T) {
+	testtier.Slow(t)
 	runScalingGroup(t, 3, func(g scalingGroup) {
 		for _, old := range g.Running() {
 			g.launch("a")
@@ -110,6 +110,7 @@ func TestReplacedClusterToleratesCrash(t *testing.T) {
 }
 
 func TestCloudAddressMovesWhileRaftHasQuorum(t *testing.T) {
+	testtier.Slow(t)
 	runScalingGroup(t, 3, func(g scalingGroup) {
 		g.Nodes[0].Kill()
 		time.Sleep(5 * time.Second)
@@ -123,6 +124,7 @@ func TestCloudAddressMovesWhileRaftHasQuorum(t *testing.T) {
 }
 
 func TestCleanShutdownIsRemembered(t *testing.T) {
+	testtier.Slow(t)
 	runScalingGroup(t, 3, func(g scalingGroup) {
 		g.Nodes[0].Quit()
 		late := g.launch("a")
@@ -138,6 +140,7 @@ func TestCleanShutdownIsRemembered(t *testing.T) {
 
 // Two nodes still have the list of five voters when a third one, which knows better, changes to their side.
 func TestStaleVoterListGivesNoMajority(t *testing.T) {
+	testtier.Slow(t)
 	runScalingGroup(t, 5, func(g scalingGroup) {
 		g.awaitOutput(15*time.Second, g.Nodes[0], "status", "tolerates 2 more failures")
 		repair := g.Partition(g.Nodes[3:]...)
@@ -162,6 +165,7 @@ func TestStaleVoterListGivesNoMajority(t *testing.T) {
 }
 
 func TestOnlyVoterTakesCloudAddress(t *testing.T) {
+	testtier.Slow(t)
 	runScalingGroup(t, 2, func(g scalingGroup) {
 		if g.holder() == g.Leader() {
 			g.Leader().MustRun("cluster", "transfer")
@@ -173,6 +177,7 @@ func TestOnlyVoterTakesCloudAddress(t *testing.T) {
 }
 
 func TestVotesSpreadOverLocalities(t *testing.T) {
+	testtier.Slow(t)
 	runScalingGroup(t, 3, func(g scalingGroup) {
 		other := g.launch("b")
 		g.awaitOutput(15*time.Second, other, "status", "the quorum depends on locality a")

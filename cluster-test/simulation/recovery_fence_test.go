@@ -23,7 +23,6 @@ type recoveryRun struct {
 
 // runRecovery cuts the first nodes off, and calls test once they have lost their leader.
 func runRecovery(t *testing.T, survivors, nodes int, test func(r *recoveryRun)) {
-	testtier.Slow(t)
 	t.Parallel()
 	nodetest.Run(t, nodes, func(c *nodetest.Cluster) {
 		c.Start(upstreamOfNewBackend(c, "base"))
@@ -74,6 +73,7 @@ func (r *recoveryRun) awaitEpochProblem(n *nodetest.Node, cause string) {
 }
 
 func TestRecoveryFencesRestartedMajority(t *testing.T) {
+	testtier.Slow(t)
 	runRecovery(t, 1, 3, func(r *recoveryRun) {
 		for _, n := range r.old {
 			n.Kill()
@@ -91,6 +91,7 @@ func TestRecoveryFencesRestartedMajority(t *testing.T) {
 }
 
 func TestRecoveryFencesHigherTermAndLongerLog(t *testing.T) {
+	testtier.Slow(t)
 	runRecovery(t, 2, 5, func(r *recoveryRun) {
 		for port := range 40 {
 			addAppServer(r.Cluster, r.old[0], fmt.Sprint("192.0.2.1:", 1+port), "down")
@@ -120,6 +121,7 @@ func TestRecoveryFencesHigherTermAndLongerLog(t *testing.T) {
 }
 
 func TestRecoveryFencesAfterCrashBeforeCommit(t *testing.T) {
+	testtier.Slow(t)
 	runRecovery(t, 1, 3, func(r *recoveryRun) {
 		r.add(r.old[0], "lost")
 		r.old[0].MustRun("cluster", "remove", r.survivor.Name)
@@ -136,6 +138,7 @@ func TestRecoveryFencesAfterCrashBeforeCommit(t *testing.T) {
 }
 
 func TestRecoveryFencesNodesThatJoinedEitherSide(t *testing.T) {
+	testtier.Slow(t)
 	runRecovery(t, 1, 3, func(r *recoveryRun) {
 		r.recoverOn(r.survivor)
 		r.add(r.survivor, "kept")
@@ -153,6 +156,7 @@ func TestRecoveryFencesNodesThatJoinedEitherSide(t *testing.T) {
 }
 
 func TestRecoveryFencesOverOneWayLink(t *testing.T) {
+	testtier.Slow(t)
 	for name, calls := range map[string]simhost.Calls{"inbound": simhost.Receive, "outbound": simhost.Send} {
 		t.Run(name, func(t *testing.T) {
 			runRecovery(t, 1, 3, func(r *recoveryRun) {
@@ -173,6 +177,7 @@ func TestRecoveryFencesOverOneWayLink(t *testing.T) {
 }
 
 func TestRecoveryOnTwoNodesIsCriticalUntilRepeated(t *testing.T) {
+	testtier.Slow(t)
 	runRecovery(t, 1, 3, func(r *recoveryRun) {
 		rival := r.old[0]
 		r.old[1].Kill()

@@ -22,7 +22,8 @@ func replacementsAfter(events string) string {
 	for event := range strings.FieldsSeq(events) {
 		pause, err := time.ParseDuration(event)
 		now = now.Add(max(pause, time.Second))
-		kind, id := event[0], state.NodeID(event[1:])
+		kind := event[0]
+		id := state.NodeID(event[1:])
 		if _, known := members[id]; !known && kind == '+' {
 			members[id] = state.Node{}
 			byAge = append(byAge, id)

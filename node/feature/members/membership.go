@@ -135,14 +135,14 @@ func (svc *Service) findNodeID(name string) (state.NodeID, error) {
 
 // recoverQuorum restores a lost quorum by making this node the only Raft voter of the cluster with the given ID. The
 // surviving nodes then rejoin it.
-func (svc *Service) recoverQuorum(clusterID string) (result admin.Result, err error) {
+func (svc *Service) recoverQuorum(ctx context.Context, clusterID string) (result admin.Result, err error) {
 	if err := svc.env.RequireCluster(); err != nil {
 		return result, err
 	}
 	if err := svc.env.Raft().Recover(clusterID); err != nil {
 		return result, admin.Errorf(admin.Conflict, "%v", err)
 	}
-	if _, err := svc.env.Raft().Read(svc.env.Cluster.Context()); err != nil {
+	if _, err := svc.env.Raft().Read(ctx); err != nil {
 		result.AddNote(`the recovery is saved, but this node accepts no changes yet; see "weir status"`)
 	}
 	for _, feature := range admin.FeaturesOf[admin.RecoveryWarner](svc.env) {

@@ -109,8 +109,8 @@ func (svc *Service) Routes() []admin.Route {
 		LeaveEndpoint.HandleDescribed(svc.describeLeave, func(r *admin.Request, _ admin.None) (admin.Result, error) {
 			return svc.removeNode(r.Context(), r.Write, string(svc.cluster.SelfID()))
 		}),
-		RecoverEndpoint.HandleDescribed(describeRecovery, func(_ *admin.Request, body RecoverRequest) (admin.Result, error) {
-			return svc.recoverQuorum(body.Cluster)
+		RecoverEndpoint.HandleDescribed(describeRecovery, func(r *admin.Request, body RecoverRequest) (admin.Result, error) {
+			return svc.recoverQuorum(r.Context(), body.Cluster)
 		}),
 		KeyRingsEndpoint.Handle(func(*admin.Request, admin.None) ([]KeyRing, error) { return svc.KeyRings(), nil }),
 		RotateKeysEndpoint.HandleDescribed(describeRotation, func(r *admin.Request, body RotateKeysRequest) (admin.Result, error) {
