@@ -149,20 +149,6 @@ func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, n
 	}
 }
 
-// minCompleteSize returns the size from which a node that joins may be a replacement. A pair is complete if it was founded as one.
-func (r roster) minCompleteSize() int {
-	founders := 0
-	for _, e := range r {
-		if e.Established {
-			founders++
-		}
-	}
-	if founders == 2 {
-		return founders
-	}
-	return minRedundantSize
-}
-
 // initialSize returns how many members joined within formationPeriod of the first, and before any had gone.
 func (r roster) initialSize(byAge []state.NodeID) int {
 	end := int64(math.MaxInt64)

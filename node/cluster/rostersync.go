@@ -120,7 +120,7 @@ func (s *membershipSync) update(ctx context.Context) {
 	if leader == c.SelfID() {
 		byAge := slices.SortedFunc(maps.Keys(members), func(a, b state.NodeID) int { return cmp.Compare(members[a].Joined, members[b].Joined) })
 		next.Roster.recordJoins(now)
-		next.Roster.recordReplacements(byAge, next.Voters.IDs, max(next.Roster.minCompleteSize(), c.Config().Expect), now)
+		next.Roster.recordReplacements(byAge, next.Voters.IDs, max(minRedundantSize, c.Config().Expect), now)
 	}
 	c.membership.Store(&next)
 	hasRosterChanged := !maps.Equal(next.Roster, before.Roster)
