@@ -46,6 +46,7 @@ export interface Member {
   name?: string; address?: string; state: 'up' | 'starting' | 'impaired' | 'draining' | 'unreachable' | 'left'; since?: string;
   role: 'leader' | 'voter' | 'non-voter' | 'none'; self?: boolean; applied_index: number; config_diff?: string;
   info?: { version: string; applied_index: number; uptime_ms: number; config_loaded?: string };
+  replaced?: boolean;
 }
 
 // ClusterNode is a Member with the name by which the other responses refer to it.
