@@ -30,16 +30,18 @@ func (h *simHost) RunHook(ctx context.Context, command hook.Command) (string, er
 		return command.Run(ctx)
 	}
 	var fails, hangs bool
+	var latency time.Duration
 	h.withLock(func() {
 		h.provider.calls[h]++
 		fails = h.hookFails || h.provider.isDown
 		hangs = h.hookHangs
+		latency = h.provider.latency
 	})
 	if hangs {
 		tick.Sleep(ctx, command.Timeout)
 		return "", errors.New("killed")
 	}
-	if !tick.Sleep(ctx, h.provider.latency) || fails {
+	if !tick.Sleep(ctx, latency) || fails {
 		return "access denied", errors.New("exit status 1")
 	}
 	if command.Args[0] != eventTake {
