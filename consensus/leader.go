@@ -276,7 +276,7 @@ func (c *Consensus) adjustVoters(ctx context.Context, i *raftInstance, servers m
 		n.Stopped = c.opts.Departure(n.ID).Stopped
 		n.Leaving = n.Leaving || n.Stopped
 	}
-	step := nextMembershipStep(nodes)
+	step := i.confirmedMembershipStep(ctx, nodes, servers)
 	if step.Kind == stepNone {
 		if id := c.nextObsoleteMember(i.fsm.state()); id != "" && !servers[id].voter {
 			step = membershipStep{stepRemove, id}

@@ -122,32 +122,9 @@ func (i *raftInstance) startTransfer(to *raftServer) raft.Future {
 // firstCaughtUpServer returns the first server to confirm that it has all committed entries, or nil on timeout. The
 // fastest is chosen as the next leader because all writes will wait for its disk.
 func (i *raftInstance) firstCaughtUpServer(ctx context.Context, voters []raftServer) *raftServer {
-	ctx, cancel := context.WithTimeout(ctx, i.opts.Timeouts.LeaderLease)
-	defer cancel()
-	req := i.commitIndexRequest()
-	if req == nil {
-		return nil
-	}
-	caughtUp := make(chan *raftServer, len(voters))
-	for _, s := range voters {
-		go func() {
-			defer i.opts.Tasks.Recover("Raft leadership transfer")
-			var resp raft.AppendEntriesResponse
-			if i.sendEmptyAppend(s, req, &resp) == nil && resp.Success {
-				caughtUp <- &s
-			} else {
-				caughtUp <- nil
-			}
-		}()
-	}
-	for range voters {
-		select {
-		case s := <-caughtUp:
-			if s != nil {
-				return s
-			}
-		case <-ctx.Done():
-			return nil
+	for s, isCaughtUp := range i.respondingServers(ctx, voters) {
+		if isCaughtUp {
+			return &s
 		}
 	}
 	return nil
