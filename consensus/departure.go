@@ -10,9 +10,10 @@ import (
 
 // Departure describes a member that is not alive.
 type Departure struct {
-	Time     time.Time // when it went, or else when this node first missed it
-	Stopped  bool      // it was shut down, and has not started since
-	Replaced bool      // a newer node has taken its place, so nothing waits for it
+	Time         time.Time // when it went, or else when this node first missed it
+	Stopped      bool      // it was shut down, and has not started since
+	HasSuccessor bool      // a newer node has taken its place
+	Replaced     bool      // it also has no vote, so nothing waits for it
 }
 
 // Replaced members can return, but Raft and gossip keep calling them. Beyond maxReplacedMembers, the leader therefore removes those

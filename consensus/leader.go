@@ -273,7 +273,9 @@ func (c *Consensus) adjustVoters(ctx context.Context, i *raftInstance, servers m
 	for at := range nodes {
 		n := &nodes[at]
 		n.Locality = c.opts.Locality(n.ID)
-		n.Stopped = c.opts.Departure(n.ID).Stopped
+		departure := c.opts.Departure(n.ID)
+		n.Stopped = departure.Stopped
+		n.HasSuccessor = departure.HasSuccessor
 		n.Leaving = n.Leaving || n.Stopped
 	}
 	step := i.confirmedMembershipStep(ctx, nodes, servers)

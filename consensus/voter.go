@@ -29,9 +29,10 @@ type raftServerHealth struct {
 	Reachable             bool          // the node runs, although it may be impaired
 	TimeSinceAliveChanged time.Duration // time since Alive last changed
 	// Leaving is set if the node is stopping or about to be removed.
-	Leaving  bool
-	Stopped  bool   // it is Leaving because it was shut down, and not for an upgrade
-	Locality string // empty if unknown
+	Leaving      bool
+	Stopped      bool   // it is Leaving because it was shut down, and not for an upgrade
+	HasSuccessor bool   // it is gone, and a newer node has taken its place
+	Locality     string // empty if unknown
 }
 
 // isRecentlyAlive reports whether the node is alive, or may only be restarting.
@@ -76,7 +77,7 @@ type membershipStep struct {
 func targetVoters(nodes []raftServerHealth) int {
 	voters := countNodes(nodes, func(n *raftServerHealth) bool { return n.Voter })
 	live := countNodes(nodes, func(n *raftServerHealth) bool { return n.Alive && !n.Leaving })
-	members := countNodes(nodes, func(n *raftServerHealth) bool { return !n.isLost() })
+	members := countNodes(nodes, func(n *raftServerHealth) bool { return !n.isLost() && !n.HasSuccessor })
 	recent := countNodes(nodes, func(n *raftServerHealth) bool {
 		return n.isCandidate() || (n.Voter && !n.Stopped && n.isRecentlyAlive())
 	})

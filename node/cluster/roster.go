@@ -19,7 +19,7 @@ const (
 	simultaneousJoinWindow = 5 * time.Second
 	// formationPeriod is how long the admission of a large cluster's first nodes can take.
 	formationPeriod = time.Minute
-	// minRedundantSize is the size up to which a node that joins a complete cluster enlarges it, and replaces no member.
+	// minRedundantSize is the size of the smallest cluster whose quorum tolerates a failure.
 	minRedundantSize = 3
 )
 
@@ -113,17 +113,25 @@ func (r roster) recordJoins(now time.Time) {
 	}
 }
 
-// recordReplacements pairs each gone non-voter with a later member that has taken its place. A member replaces at most one other.
-// byAge lists the members in the order of their joins, and baseSize is the size that the cluster is meant to have at least.
+// baseSizeFor returns the size that a cluster with a value of "expect" is meant to have at least. Most clusters that begin with one node grow.
+func baseSizeFor(expect int) int {
+	if expect <= 1 {
+		return minRedundantSize
+	}
+	return expect
+}
+
+// recordReplacements pairs each stopped member, and each crashed non-voter, with a later member that has taken its place. A member replaces
+// at most one other. byAge lists the members in the order of their joins, and baseSize is the result of baseSizeFor.
 func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, now time.Time) {
 	isSuccessor := map[state.NodeID]bool{}
 	var gone []state.NodeID
 	for _, id := range byAge {
 		d := r[id].Departure
-		isDue := d.Stopped || (d.At != 0 && now.Sub(time.UnixMilli(d.At)) >= crashReplacementDelay)
+		hasCrashed := d.At != 0 && now.Sub(time.UnixMilli(d.At)) >= crashReplacementDelay
 		if d.ReplacedBy != "" {
 			isSuccessor[d.ReplacedBy] = true
-		} else if isDue && !slices.Contains(voters, id) {
+		} else if d.Stopped || (hasCrashed && !slices.Contains(voters, id)) {
 			gone = append(gone, id)
 		}
 	}

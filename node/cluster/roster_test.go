@@ -53,7 +53,8 @@ func TestWhichMembersAreReplaced(t *testing.T) {
 	for events, want := range map[string]string{
 		"-a 1h":             "",
 		"-a 1h +d":          "a>d",
-		"-v +d 1h":          "",
+		"-v +d 1h":          "v>d",
+		"!v +d 1h":          "",
 		"+d -a":             "a>d",
 		"+d ^a":             "",
 		"+d +e +f +g -a":    "",

@@ -120,7 +120,7 @@ func (s *membershipSync) update(ctx context.Context) {
 	if leader == c.SelfID() {
 		byAge := slices.SortedFunc(maps.Keys(members), func(a, b state.NodeID) int { return cmp.Compare(members[a].Joined, members[b].Joined) })
 		next.Roster.recordJoins(now)
-		next.Roster.recordReplacements(byAge, next.Voters.IDs, max(minRedundantSize, c.Config().Expect), now)
+		next.Roster.recordReplacements(byAge, next.Voters.IDs, baseSizeFor(c.Config().Expect), now)
 	}
 	c.membership.Store(&next)
 	hasRosterChanged := !maps.Equal(next.Roster, before.Roster)
@@ -206,8 +206,9 @@ func (c *Cluster) Departure(id state.NodeID) consensus.Departure {
 	known := c.currentMembership()
 	d := known.Roster[id].Departure.updated(n, m, time.Now())
 	return consensus.Departure{
-		Time:     time.UnixMilli(d.At),
-		Stopped:  d.Stopped,
-		Replaced: d.ReplacedBy != "" && !slices.Contains(known.Voters.IDs, id),
+		Time:         time.UnixMilli(d.At),
+		Stopped:      d.Stopped,
+		HasSuccessor: d.ReplacedBy != "",
+		Replaced:     d.ReplacedBy != "" && !slices.Contains(known.Voters.IDs, id),
 	}
 }
