@@ -10,7 +10,7 @@ import (
 // package must be added here, except a feature.
 func packageLayers() [][]string {
 	return [][]string{
-		{"internal/devpath", "internal/retry"},
+		{"internal/devpath", "internal/retry", "internal/sustained"},
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
@@ -144,7 +144,7 @@ func checkImportLayers(t *testing.T, h repository) {
 // importViolation returns why dir may not import to, or "" if it may.
 func importViolation(dir, to string, from int, levels map[string]int) string {
 	cluster := []string{"gossip", "consensus", "consensus/state", "discovery", "discovery/dnstest", "api", "node"}
-	basics := []string{"internal/ascii", "internal/host", "internal/retry", "internal/task", "internal/tick"}
+	basics := []string{"internal/ascii", "internal/host", "internal/retry", "internal/sustained", "internal/task", "internal/tick"}
 	allowed, limited := importAllowlists()[dir]
 	switch {
 	case isSupportPackage(dir), isSupportPackage(to) && dir == "lb/lbtest": // lbtest is test support too

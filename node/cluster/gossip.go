@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/sustained"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -130,7 +131,7 @@ const (
 func (c *Cluster) runPeriodicTasks(ctx context.Context) {
 	secrets := time.NewTicker(secretExpiryInterval)
 	defer secrets.Stop()
-	var outranked sustained
+	var outranked sustained.Condition
 	for {
 		select {
 		case <-ctx.Done():

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/sustained"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/node/capability"
 )
@@ -23,7 +24,7 @@ const (
 
 // stepDownWhileUnreachable transfers leadership whenever no other voter can reach this leader, until ctx is done.
 func (c *Cluster) stepDownWhileUnreachable(ctx context.Context) {
-	var unreachable sustained
+	var unreachable sustained.Condition
 	due := tick.Next(statusInterval)
 	for {
 		select {
@@ -32,14 +33,14 @@ func (c *Cluster) stepDownWhileUnreachable(ctx context.Context) {
 		case <-due:
 		}
 		due = tick.Next(statusInterval)
-		if unreachable.update(c.isUnreachableLeader(), time.Now()) < unreachableLeaderDelay {
+		if unreachable.Update(c.isUnreachableLeader()) < unreachableLeaderDelay {
 			continue
 		}
 		c.log.Logf(errorlog.Warn, 0, "cluster: no other voter can connect to this leader at %s; transferring leadership", c.selfMeta.Load().Link)
 		if _, err := c.Raft().TransferLeadership(ctx); err != nil && ctx.Err() == nil {
 			c.log.Logf(errorlog.Warn, 0, "cluster: %v", err)
 		}
-		unreachable = sustained{}
+		unreachable.Update(false)
 		due = time.After(unreachableLeaderRetryInterval)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/gossip"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/sustained"
 	"github.com/weir-lb/weir/node/capability"
 	"github.com/weir-lb/weir/node/vip"
 )
@@ -67,7 +68,7 @@ func (c *Cluster) deriveStatus(m *gossip.NodeMeta) {
 }
 
 // reportStatus decides whether this node gives up its traffic, and publishes its capabilities if they have changed.
-func (c *Cluster) reportStatus(outranked *sustained) {
+func (c *Cluster) reportStatus(outranked *sustained.Condition) {
 	if !c.keepsInheritedWithdrawal() {
 		c.decideOnTraffic(outranked)
 	}
@@ -79,7 +80,7 @@ func (c *Cluster) reportStatus(outranked *sustained) {
 	}
 }
 
-func (c *Cluster) decideOnTraffic(outranked *sustained) {
+func (c *Cluster) decideOnTraffic(outranked *sustained.Condition) {
 	now := time.Now()
 	report := c.serviceReport()
 	withdrawal := c.Withdrawal()
@@ -92,7 +93,7 @@ func (c *Cluster) decideOnTraffic(outranked *sustained) {
 	}
 	canTake := c.othersCanTakeTraffic(report, minRank)
 	isCompared := report.Faults&(capability.MissesUpstream|capability.NoClientLink) != 0 // these faults already rule out a shared one
-	isDue := outranked.update(canTake, now) >= c.GiveUpTrafficDelay() || isCompared || hadGivenUp
+	isDue := outranked.Update(canTake) >= c.GiveUpTrafficDelay() || isCompared || hadGivenUp
 	if isDue && !hadGivenUp && c.Gossip().Isolated() { // the other nodes may be dead, which takes gossip longer to conclude
 		isDue = false
 	}
@@ -171,19 +172,4 @@ func newTrafficTaker(capabilities capability.Set, m *gossip.NodeMeta) trafficTak
 		claims:        vip.DecodeClaims(m.Addresses),
 		hasBGPSession: m.HasBGPSession,
 	}
-}
-
-// sustained measures how long a condition has held without interruption.
-type sustained struct{ since time.Time }
-
-// update records whether the condition holds now, and returns for how long it has.
-func (s *sustained) update(holds bool, now time.Time) time.Duration {
-	if !holds {
-		s.since = time.Time{}
-		return 0
-	}
-	if s.since.IsZero() {
-		s.since = now
-	}
-	return now.Sub(s.since)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/sustained"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -102,10 +103,10 @@ type Agent struct {
 
 	links       []clientLink // per virtual IP
 	flaps       flapDamper
-	provenVIPs  VIPIndexSet // those that this process has been able to hold
-	failedVIPs  VIPIndexSet // those of provenVIPs that it cannot serve now
-	waitingVIPs VIPIndexSet // those that must not move to this node yet
-	unheldSince []time.Time // per virtual IP: since when no live node has held it
+	provenVIPs  VIPIndexSet           // those that this process has been able to hold
+	failedVIPs  VIPIndexSet           // those of provenVIPs that it cannot serve now
+	waitingVIPs VIPIndexSet           // those that must not move to this node yet
+	unheld      []sustained.Condition // per virtual IP: no live node holds it
 }
 
 // New returns an agent that has read the machine's current state. It changes nothing until Start is called.
@@ -123,7 +124,7 @@ func New(o Options) *Agent {
 		lastHolderByVIP:     map[netip.Addr]Node{},
 		links:               make([]clientLink, len(o.VirtualIPs)),
 		flaps:               flapDamper{file: o.FlapFile},
-		unheldSince:         make([]time.Time, len(o.VirtualIPs)),
+		unheld:              make([]sustained.Condition, len(o.VirtualIPs)),
 	}
 	a.flaps.load(o.Inherited != nil)
 	for i, v := range o.VirtualIPs {

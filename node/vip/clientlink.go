@@ -3,6 +3,8 @@ package vip
 import (
 	"slices"
 	"time"
+
+	"github.com/weir-lb/weir/internal/sustained"
 )
 
 // Every node publishes whether the gateway of each address answers it. One whose gateway is silent while another node's answers
@@ -18,23 +20,11 @@ const (
 
 // clientLink compares this node's link to the clients of an address with those of the other nodes.
 type clientLink struct {
-	gatewayKnown bool      // the gateway has answered this node or another, so its silence is a problem
-	failingSince time.Time // zero unless the link has a problem
-	worseSince   time.Time // zero unless another node's link works meanwhile
-	isWorse      bool      // that has lasted for the settle time
-	problem      string    // the lasting silence of a known gateway, or ""
-}
-
-// trackSince keeps *since at the time from which a condition has held, or zero, and returns for how long it has.
-func trackSince(since *time.Time, holds bool) time.Duration {
-	if !holds {
-		*since = time.Time{}
-		return 0
-	}
-	if since.IsZero() {
-		*since = time.Now()
-	}
-	return time.Since(*since)
+	gatewayKnown bool                // the gateway has answered this node or another, so its silence is a problem
+	failing      sustained.Condition // the link has a problem
+	worse        sustained.Condition // another node's link works meanwhile
+	isWorse      bool                // that has lasted for the settle time
+	problem      string              // the lasting silence of a known gateway, or ""
 }
 
 // ClientLinkProblem returns why clients cannot reach this node, as a phrase such as "cannot reach gateway 192.0.2.1 on eth1". It
@@ -64,12 +54,12 @@ func (a *Agent) compareLinks(view *ClusterView) (next time.Time) {
 		otherWorks := isFailing && a.otherNodeClaims(i, view, func(c VIPClaim) bool {
 			return c.GatewayAnswers || (state.Down && !c.HookFailed)
 		})
-		l.isWorse = trackSince(&l.worseSince, otherWorks) >= settleTime
+		l.isWorse = l.worse.Update(otherWorks) >= settleTime
 		if otherWorks && !l.isWorse {
-			next = earliest(next, l.worseSince.Add(settleTime))
+			next = earliest(next, l.worse.Since().Add(settleTime))
 		}
 		l.gatewayKnown = l.gatewayKnown || state.GatewayAnswers || (l.isWorse && !state.Down)
-		isLasting := trackSince(&l.failingSince, isFailing && l.gatewayKnown) >= settleTime
+		isLasting := l.failing.Update(isFailing && l.gatewayKnown) >= settleTime
 		problem := ""
 		if !state.Down && (isLasting || l.isWorse) { // VIPState.Why reports an interface that is down
 			problem = state.Problem
@@ -109,7 +99,7 @@ func (a *Agent) otherNodeClaims(i int, view *ClusterView, matches func(VIPClaim)
 func (a *Agent) setClaimPriority(i int, claim *VIPClaim) {
 	l := &a.links[i]
 	claim.GatewayAnswers = a.vipStates[i].Link.GatewayAnswers
-	isStandbyWithWorseLink := !claim.Held && !l.worseSince.IsZero() // it need not wait, because its priority moves nothing
+	isStandbyWithWorseLink := !claim.Held && l.worse.Holds() // it need not wait, because its priority moves nothing
 	claim.HookFailed = claim.HookFailed || l.isWorse || isStandbyWithWorseLink
 	waits := a.waitingVIPs.Has(i)
 	claim.Waiting = waits && !claim.Held && !claim.HookFailed

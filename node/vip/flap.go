@@ -131,8 +131,8 @@ func (a *Agent) dampFlaps(view *ClusterView) {
 	for i := range a.links {
 		hasHolder := a.holds(i) || a.otherNodeClaims(i, view, func(c VIPClaim) bool { return c.Held })
 		isUnheld := !hasHolder && !isPartitioned && a.cloudIPs[i] == nil // a hook takes long, and its failure is published
-		isAbandoned := trackSince(&a.unheldSince[i], isUnheld) >= maxUnheldTime
-		isLinkFailing := !a.links[i].failingSince.IsZero()
+		isAbandoned := a.unheld[i].Update(isUnheld) >= maxUnheldTime
+		isLinkFailing := a.links[i].failing.Holds()
 		if (waits || isLinkFailing) && !isAbandoned {
 			a.waitingVIPs |= vipSetOfIndex(i)
 		}
