@@ -68,6 +68,9 @@ func (b *Balancer) ProbePeer(ctx context.Context, p *upstream.Peer) error {
 	return err
 }
 
+// RecheckHealth calls health.Checker.Recheck.
+func (b *Balancer) RecheckHealth(key config.UpstreamKey) { b.healthChecker.Recheck(key) }
+
 // TakeUnansweredUpstreams calls upstream.Table.TakeUnanswered.
 func (b *Balancer) TakeUnansweredUpstreams(wait time.Duration) []*upstream.Upstream {
 	return b.upstreamTable.TakeUnanswered(wait)

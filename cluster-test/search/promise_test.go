@@ -229,7 +229,7 @@ func (p *promises) faultEnds(f *fault) {
 		return
 	}
 	for _, n := range f.nodes {
-		if getLocally(n, "/ready") == "ready" { // one that has given up its traffic must wait until it can use all servers
+		if n.drained || getLocally(n, "/ready") == "ready" { // one that has given up its traffic must wait until it can use all servers
 			p.avoidsServersUntil[n] = time.Now().Add(serverRetryTime)
 			p.allowFailures(serverRetryTime)
 		}

@@ -140,6 +140,8 @@ type probeTask struct {
 	dueAt                time.Time
 	heapIndex            int // index in Checker.probeQueue; -1 if the task is not queued
 	isRunning            bool
+	abortProbe           context.CancelFunc // ends the running probe
+	isAbandoned          bool               // the running probe was aborted, so its result does not count
 	canceled             bool
 	startedAt            time.Time
 	passedProbeBeganAt   time.Time // the start of the last finished probe; zero unless that has passed

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"context"
 	"math/rand/v2"
 	"time"
 
@@ -26,10 +27,10 @@ func (j healthUpdates) apply() {
 	}
 }
 
-func (c *Checker) probe(t *probeTask, check *Check) {
+func (c *Checker) probe(ctx context.Context, t *probeTask, check *Check) {
 	err := c.opts.Tasks.Run("health check", func() error {
 		began := time.Now()
-		f := check.Prober.Probe(c.ctx, t.endpoint)
+		f := check.Prober.Probe(ctx, t.endpoint)
 		f.Latency = time.Since(began)
 		c.handleProbeResult(t, f)
 		return nil
@@ -61,6 +62,10 @@ func (c *Checker) handleProbeResult(t *probeTask, f ProbeResult) {
 		return
 	}
 	now := time.Now()
+	if t.isAbandoned {
+		c.scheduleProbe(t, now)
+		return
+	}
 	c.recordResult(t, f, now)
 	t.passedProbeBeganAt = time.Time{}
 	if f.Passed() {

@@ -2,6 +2,7 @@ package health
 
 import (
 	"container/heap"
+	"context"
 	"math"
 	"time"
 )
@@ -115,7 +116,13 @@ func (c *Checker) startDueProbes() time.Duration {
 		next.rerunWhenProbeEnds = false
 		next.startedAt = now
 		check := next.check // Read the pointer now, because a reload may replace next.check while the probe runs.
-		c.wg.Go(func() { c.probe(next, check) })
+		ctx, abort := context.WithCancel(c.ctx)
+		next.abortProbe = abort
+		next.isAbandoned = false
+		c.wg.Go(func() {
+			defer abort()
+			c.probe(ctx, next, check)
+		})
 	}
 	return idle
 }

@@ -54,6 +54,7 @@ func (c *Checker) handleReport(s *checkedPeer, r *PeerReport, now time.Time) {
 		s.suspectReportedAt = now
 		c.probeNow(s, now, true)
 	case r.Status == StatusUp && s.localStatus == StatusDown:
+		s.restartStalledProbes(r.Latency)
 		c.probeNow(s, now, false)
 	}
 }

@@ -204,6 +204,10 @@ func (t *reachTracker) probe(ctx context.Context, u *upstream.Upstream, s *reach
 	if ctx.Err() != nil {
 		return
 	}
+	connects := r.outcome == probeReached || r.outcome == probeUnhealthy
+	if connects && s.result.outcome == probeUnreachable && s.recoveringSince.IsZero() {
+		t.balancer.RecheckHealth(s.key)
+	}
 	wasOwnFault := s.result.hasFailed() && (!s.reachedElsewhereSince.IsZero() || t.cluster.GaveUpTraffic())
 	if r.outcome == probeReached && wasOwnFault {
 		// Clients would get errors, or lose their sticky servers, if they returned before the servers are in use again.
