@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,6 +74,35 @@ func TestVirtualIPWaitsForNodeInCrashLoop(t *testing.T) {
 		checkVIPStaysOn(c, restart(preferred.Kill), 25*time.Second)
 		time.Sleep(8 * time.Second)
 		checkVIPStaysOn(c, preferred, time.Second)
+	})
+}
+
+func TestVirtualIPLeavesNodeThatRestartsWithinItsLease(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		c.ClusterLines = "address " + nodetest.VirtualIP + "/24;"
+		startStickyApp(c, stickyByCookie)
+		time.Sleep(5 * time.Second)
+		crashing := c.Holder(nodetest.VirtualIP)
+		crash := func() {
+			crashing.Kill()
+			time.Sleep(200 * time.Millisecond)
+			crashing.Start()
+			time.Sleep(2500 * time.Millisecond)
+		}
+		crash()
+		crash()
+		successor := c.Holder(nodetest.VirtualIP)
+		if successor == crashing {
+			c.T.Fatalf("%s keeps the address after its second crash", crashing)
+		}
+		crash()
+		if exitCode, output := successor.RunWithin(time.Minute, "status"); exitCode == 0 || !strings.Contains(output, "has crashed") {
+			c.T.Errorf("after the third crash, the status has exit code %d:\n%s", exitCode, output)
+		}
+		checkVIPStaysOn(c, successor, 30*time.Second)
+		successor.MustRun("status")
 	})
 }
 

@@ -150,6 +150,7 @@ func (a *Agent) Start() {
 		return
 	}
 	a.flaps.save(true)
+	a.releaseAfterRepeatedCrash()
 	a.wg.Go(func() { a.opts.Tasks.Loop(a.stop, "virtual IP agent", a.run) })
 	a.wg.Go(func() { a.opts.Tasks.Loop(a.stop, "virtual IP announcement", a.publishLoop) })
 }
@@ -171,10 +172,12 @@ func (a *Agent) publishStatuses() {
 	list := make([]Status, len(a.hooks))
 	for i := range list {
 		hook := &a.hooks[i]
+		problem := cmp.Or(a.loggedProblems[i], a.links[i].problem)
 		if !a.holds(i) {
 			hook.expire()
+			problem = cmp.Or(problem, a.flaps.crashLoopProblem())
 		}
-		list[i] = Status{Problem: cmp.Or(a.loggedProblems[i], a.links[i].problem), HookProblem: hook.Problem, HookFailures: hook.Failures}
+		list[i] = Status{Problem: problem, HookProblem: hook.Problem, HookFailures: hook.Failures}
 	}
 	a.statuses.Store(&list)
 }

@@ -116,12 +116,15 @@ func gatewayOf(sys netif.Kernel, v *config.VirtualIP, l netif.Interface) netip.A
 	return sys.Gateway(l, v.Addr().Is6())
 }
 
+// rankRecoveryDelay is how long a node keeps its low rank after a partition, so that the holder on the other side wins the conflict.
+const rankRecoveryDelay = 3 * leaseRenewInterval
+
 // selfContender returns this machine's MAC address and connectivity rank, which decide a conflict over virtual IP v.
 func (m *VIPManager) selfContender(v *config.VirtualIP, l netif.Interface) vipContender {
 	switch {
 	case m.gatewayProbeFor(v, l).isLost():
 		// A majority is of no use to clients that cannot reach this machine.
-	case m.connectivity == InMajority:
+	case m.connectivity == InMajority && time.Since(m.cutOffAt) > rankRecoveryDelay:
 		return vipContender{l.MAC, rankMajorityReachable}
 	case time.Since(m.checkGateway(v, l).lastPingReply) < gatewaySilenceTimeout:
 		return vipContender{l.MAC, rankGatewayReachable}

@@ -104,6 +104,9 @@ func TestPartitionHeals(t *testing.T) {
 				})
 				s.expect("healing", 2*time.Second, 0, 1500*time.Millisecond)
 				s.checkOnly(s.holder())
+				if nodes == 3 && s.holder() == h {
+					s.t.Error("the node that was cut off has kept the address")
+				}
 				s.expect("healed", 20*time.Second, 0, 0)
 			}, func(s *simNetwork) { s.bridged = true })
 		}

@@ -1,6 +1,7 @@
 package vip
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -22,6 +23,9 @@ const (
 	// maxUnheldTime is how long a waiting node leaves an address without a holder to the others. They may be unable to acquire it, or
 	// too old to know that this node waits.
 	maxUnheldTime = 2 * time.Second
+	// A crash is reported for crashReportTime if it brings the number of failures to crashLoopFailures.
+	crashLoopFailures = 3
+	crashReportTime   = 30 * time.Second
 )
 
 // FlapHistory is the content of Options.FlapFile.
@@ -37,6 +41,7 @@ type flapDamper struct {
 	failures    int
 	lastFaultAt time.Time
 	isFaulty    bool
+	crashedAt   time.Time // when load found that the previous process had crashed, or zero
 }
 
 // load reads the history, and counts a crash of the previous process unless that took part in an upgrade.
@@ -50,6 +55,7 @@ func (d *flapDamper) load(isUpgrade bool) {
 	if saved.Running && !isUpgrade {
 		d.countFailure()
 		d.isFaulty = true
+		d.crashedAt = time.Now()
 	}
 }
 
@@ -90,6 +96,26 @@ func (d *flapDamper) delay() time.Duration {
 		return firstFlapDelay
 	}
 	return retry.Backoff{Min: minFlapDelay, Max: maxFlapDelay}.Delay(d.failures - 1)
+}
+
+// crashLoopProblem describes a recent crash that has followed other failures, or returns "".
+func (d *flapDamper) crashLoopProblem() string {
+	if d.failures < crashLoopFailures || time.Since(d.crashedAt) > crashReportTime {
+		return ""
+	}
+	return fmt.Sprintf("weir has crashed, and the node has failed %d times recently", d.failures)
+}
+
+// releaseAfterRepeatedCrash releases the addresses that a crashed process has left on the machine, unless that was the node's first failure.
+// A node that restarts within their leases would otherwise keep them through any number of crashes.
+func (a *Agent) releaseAfterRepeatedCrash() {
+	left := leftVIPs(a.vipStates)
+	if left == 0 || a.flaps.crashedAt.IsZero() || a.flaps.failures < 2 {
+		return
+	}
+	a.opts.Log("warn", "this node has crashed after an earlier failure, so it leaves its virtual IPs to the other nodes")
+	a.syncHeldVIPs(left, InMajority) // only an address that is held can be released
+	a.syncHeldVIPs(0, InMajority)
 }
 
 // hasFault reports whether this node has lost its addresses, or would have, in a way that nobody has planned.

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/internal/sustained"
 	"github.com/weir-lb/weir/internal/task"
 )
 
@@ -60,6 +61,16 @@ type VIPState struct {
 // isPresent reports whether this or an earlier weir process has put the virtual IP on the machine.
 func (s VIPState) isPresent() bool { return s.Held || s.Left }
 
+// leftVIPs returns the addresses that an earlier process has left on the machine.
+func leftVIPs(states []VIPState) (left VIPIndexSet) {
+	for i, s := range states {
+		if s.Left {
+			left |= vipSetOfIndex(i)
+		}
+	}
+	return left
+}
+
 // isLost reports whether the machine still has the virtual IP but must give it up, which the next VIPManager.Hold does.
 func (s VIPState) isLost() bool { return s.Held && s.Why != "" }
 
@@ -69,14 +80,15 @@ type VIPManager struct {
 	kernel netif.Kernel
 	hooks  *hookRunner
 
-	mu                      task.SlowMutex  // held while probing, and while Close waits for hooks
-	localStates             []localVIPState // state of each address in vips
-	probeConns              map[probeConnKey]*recordingProbeConn
-	gateways                map[gatewayKey]gatewayStatus
-	gatewayProbes           map[gatewayKey]*gatewayProbe
-	connectivity            Connectivity
-	partitionSuspectedSince time.Time   // when a partition was first suspected, or zero
-	vipsLostInConflict      VIPIndexSet // virtual IPs that this machine lost to another one and still wants
+	mu                 task.SlowMutex  // held while probing, and while Close waits for hooks
+	localStates        []localVIPState // state of each address in vips
+	probeConns         map[probeConnKey]*recordingProbeConn
+	gateways           map[gatewayKey]gatewayStatus
+	gatewayProbes      map[gatewayKey]*gatewayProbe
+	connectivity       Connectivity
+	partitionSuspected sustained.Condition
+	cutOffAt           time.Time   // when a lasting partition was last seen
+	vipsLostInConflict VIPIndexSet // virtual IPs that this machine lost to another one and still wants
 }
 
 // localVIPState is the state of an address on this machine. The zero value means that it is not held.
@@ -122,11 +134,8 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 	defer m.mu.Unlock()
 	m.connectivity = connectivity
 	m.vipsLostInConflict = m.vipsLostInConflict & want
-	switch {
-	case !connectivity.maybePartitioned():
-		m.partitionSuspectedSince = time.Time{}
-	case m.partitionSuspectedSince.IsZero():
-		m.partitionSuspectedSince = time.Now()
+	if m.partitionSuspected.Update(connectivity.maybePartitioned()) > gatewaySilenceTimeout {
+		m.cutOffAt = time.Now()
 	}
 	m.confirmConflicts()
 	present, err := m.kernel.Addresses()
@@ -251,7 +260,7 @@ func (m *VIPManager) releaseReason(i int) string {
 	case !gateway.IsValid() && m.connectivity == InMinority && !h.awaitsMajorityAfterUpgrade:
 		return reasonNoGateway
 	case gateway.IsValid() && time.Since(w.lastHolder(gateway).receivedAt) > gatewaySilenceTimeout &&
-		time.Since(m.partitionSuspectedSince) > gatewaySilenceTimeout:
+		time.Since(m.partitionSuspected.Since()) > gatewaySilenceTimeout:
 		return reasonPartitioned(gateway)
 	}
 	return ""

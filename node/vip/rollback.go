@@ -12,13 +12,7 @@ import (
 // passed. Rejoining the cluster can take longer than their leases last. Retain does not wait for that, and closes holder afterwards.
 func Retain(holder VIPHolder, limit time.Duration, tasks *task.Supervisor) error {
 	states, err := holder.Hold(0, InMajority)
-	var left VIPIndexSet
-	for i, s := range states {
-		if s.Left {
-			left |= vipSetOfIndex(i)
-		}
-	}
-	if left != 0 {
+	if left := leftVIPs(states); left != 0 {
 		_, err = holder.Hold(left, InMajority)
 	}
 	return errors.Join(err, renewUntilAdopted(holder, limit, tasks))
