@@ -44,7 +44,7 @@ func (c *Consensus) verifyLocalDataWithPeers(lost bool) error {
 			return err
 		}
 		if h.Refusal != "" {
-			c.setJoinErr(joinRejectedError(h))
+			c.setJoinErr(c.joinRejectedError(h.Refusal))
 		}
 		lost = lost || (h.KnownBoot > 0 && !c.hasRaftLogFile())
 	}
@@ -157,10 +157,10 @@ func (c *Consensus) registerNodeLoop() {
 	}
 }
 
-// joinRejectedError returns the error for a hello response that says the cluster would reject this node's join request.
-func joinRejectedError(h helloMessage) error {
-	return fmt.Errorf("%w: %s. If this machine lost its data directory, run \"weir cluster remove NAME\" on another node; "+
-		"otherwise give this node a different name", errNodeRejected, h.Refusal)
+// joinRejectedError returns the error for a join request that the cluster has rejected, or would reject.
+func (c *Consensus) joinRejectedError(reason string) error {
+	return fmt.Errorf("%w: %s. If this machine lost its data directory, run \"weir cluster remove %s\" on another node; "+
+		"otherwise give this node a different name", errNodeRejected, reason, c.opts.Name)
 }
 
 // setJoinErr records why the cluster rejects this node. err is nil if the node was admitted or found no cluster.
@@ -214,7 +214,7 @@ func (c *Consensus) registerNode() (done bool, err error) {
 		c.forceJoinRequest.Store(false)
 	}
 	if err == nil && r.Result != nil && r.Result.Code != state.Accepted {
-		return false, joinRejectedError(helloMessage{Refusal: r.Result.Reason})
+		return false, c.joinRejectedError(r.Result.Reason)
 	}
 	return err == nil, nil
 }
@@ -238,7 +238,7 @@ func (c *Consensus) requestJoin(ctx context.Context, m rpcRequest) (done bool, e
 			return false, nil
 		}
 		if h.Refusal != "" { // the hello response says that the join would be rejected; do not propose it, or such joins would fill the Raft log
-			return false, joinRejectedError(h)
+			return false, c.joinRejectedError(h.Refusal)
 		}
 		if h.ClusterID == "" {
 			continue

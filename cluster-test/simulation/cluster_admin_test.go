@@ -106,7 +106,7 @@ func TestAdminCluster(t *testing.T) {
 		// It may have been added on another node.
 		if _, err := client.RemoveServer(c.T.Context(), "app", "127.0.0.1:9"); !strings.HasPrefix(adminErrorText(err),
 			`NoQuorum: no quorum: 2 of 3 voters are unreachable (n2, n3); `+
-				`upstream "app" has no server "127.0.0.1:9" in this node's possibly stale state`) {
+				`in this node's possibly stale state, upstream "app" has no server "127.0.0.1:9"`) {
 			c.T.Errorf("%s", adminErrorText(err))
 		}
 		client.LinearizableReads = true

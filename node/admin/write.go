@@ -182,7 +182,7 @@ func (env *Env) PlanAndPropose(ctx context.Context, w WriteOptions, command *sta
 		return env.Propose(ctx, w, *command)
 	}
 	if e, ok := errors.AsType[*Error](err); ok && catchUpErr != nil {
-		err = env.RaftError(ctx, catchUpErr, e.Text+" in this node's possibly stale state")
+		err = env.RaftError(ctx, catchUpErr, "in this node's possibly stale state, "+e.Text)
 	}
 	return Result{}, err
 }

@@ -47,7 +47,7 @@ var problemKinds = admin.ProblemKinds{
 	KindRaftStopped: {
 		Severity:  admin.Warning,
 		Component: "node",
-		Action:    "check the node's disk and error log",
+		Action:    "check the node's disk, unless the cluster rejects the node; its error log says what to do",
 	},
 	KindLowDiskSpace: {
 		Severity:  admin.Warning,

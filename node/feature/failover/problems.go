@@ -22,7 +22,7 @@ var problemKinds = admin.ProblemKinds{
 	KindVIPUnassigned: {
 		Severity:  admin.Critical,
 		Component: "cluster",
-		Action:    "check the nodes' error logs for why they do not acquire the virtual IP",
+		Action:    "if this node is cut off or rejected, ask another; otherwise check the error logs for why no node acquires the virtual IP",
 	},
 	KindVIPConflict: {
 		Severity:  admin.Critical,
