@@ -58,8 +58,10 @@ func (c *Cluster) listenDNSTCP(at netip.AddrPort) (net.Listener, error) {
 
 // dnsZoneNodes returns the live nodes and the client addresses that they advertise.
 func (c *Cluster) dnsZoneNodes() (list []zone.Node) {
-	for _, n := range c.clusterViewForVIPs().Nodes {
-		one := zone.Node{Name: n.Name, Ready: n.Ready}
+	view := c.clusterViewForVIPs()
+	for _, n := range view.Nodes {
+		mayBeDead := view.IsIsolated && n.ID != string(c.SelfID())
+		one := zone.Node{Name: n.Name, Ready: n.Ready && !mayBeDead}
 		for _, claim := range n.Claims {
 			if claim.IsNodeOwnAddr {
 				one.Addrs = append(one.Addrs, claim.Addr)

@@ -118,10 +118,11 @@ func (c *Cluster) setConnectivity(v *vip.ClusterView, isAlone bool) {
 	}
 	size := max(c.NumKnownNodes(), len(voters)) // the initial voters are admitted only after the bootstrap
 	v.Unformed = size == 0
+	v.IsIsolated = !isAlone && c.Gossip().Isolated()
 	switch {
 	case !v.Unformed && reached < quorumSize(total):
 		v.Connectivity = vip.InMinority
-	case !isAlone && c.Gossip().Isolated():
+	case v.IsIsolated:
 		v.Connectivity = vip.Isolated
 	case !isAlone || size <= 1:
 		v.Connectivity = vip.InMajority

@@ -94,7 +94,8 @@ func (c *Cluster) decideOnTraffic(outranked *sustained.Condition) {
 	canTake := c.othersCanTakeTraffic(report, minRank)
 	isCompared := report.Faults&(capability.MissesUpstream|capability.NoClientLink) != 0 // these faults already rule out a shared one
 	isDue := outranked.Update(canTake) >= c.GiveUpTrafficDelay() || isCompared || hadGivenUp
-	if isDue && !hadGivenUp && c.Gossip().Isolated() { // the other nodes may be dead, which takes gossip longer to conclude
+	isOutOfService := hadGivenUp && report.Faults.Reason() != ""
+	if isDue && !isOutOfService && c.Gossip().Isolated() { // the other nodes may be dead, which takes gossip longer to conclude
 		isDue = false
 	}
 	givesUp := canTake && c.HasOpenedPorts() && isDue

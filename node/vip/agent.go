@@ -39,6 +39,7 @@ type ClusterView struct {
 	Nodes        []Node // all known nodes, alive or not, including this one
 	Connectivity Connectivity
 	Unformed     bool // this node knows no cluster yet, so Connectivity means nothing
+	IsIsolated   bool // no node answers, although some count as alive; Connectivity may be InMinority
 	IsOnlyVoter  bool // this node is a majority by itself, whatever its Connectivity
 }
 
@@ -254,10 +255,11 @@ func (a *Agent) reconcile() time.Time {
 	next := a.compareLinks(&view)
 	a.dampFlaps(&view)
 	contested := false
+	isIsolated := view.IsIsolated || view.Connectivity == Isolated
 	for i := range view.Nodes {
 		if n := &view.Nodes[i]; n.ID == a.opts.SelfID {
 			n.Claims = a.ownClaims()
-		} else if view.Connectivity == Isolated && n.Ready {
+		} else if isIsolated && n.Ready {
 			// This node is isolated, so treat node n as unreachable now: without a third node to confirm it, gossip
 			// takes 7 s to declare n dead. ARP or NDP probes still keep this node from taking a virtual IP that n
 			// holds.
