@@ -142,7 +142,7 @@ func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, n
 	for _, id := range gone {
 		old := r[id]
 		position := slices.Index(byAge, id)
-		size := 0 // without the candidate and later members
+		size := 0 // of the cluster before the candidate joined
 		for i, candidate := range byAge {
 			if i > position && !isSuccessor[candidate] && r[candidate].canReplace(old, size >= baseSize) {
 				isSuccessor[candidate] = true
@@ -150,7 +150,7 @@ func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, n
 				r[id] = old
 				break
 			}
-			if r[candidate].Departure.ReplacedBy == "" {
+			if !isSuccessor[candidate] {
 				size++
 			}
 		}
