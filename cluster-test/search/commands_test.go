@@ -109,6 +109,16 @@ func (r *run) applyConfig(n *node) {
 		"config", "apply", r.writeSharedConfig(version), "--now", "--skip-impaired", "--reason", version)
 }
 
+// retryInterruptedLoads acts like an operator who finds that a node was killed while it loaded the shared configuration.
+func (r *run) retryInterruptedLoads() {
+	r.observeFor(time.Second)
+	for _, n := range r.running() {
+		if strings.Contains(n.Log(), "killed while loading") {
+			r.command(n, "reload")
+		}
+	}
+}
+
 func (r *run) transferLeadership(n *node) {
 	before := r.clusterStatus(n).Leader
 	isIntact := r.promises.isIntact()

@@ -66,7 +66,7 @@ func (r *run) checkClients() {
 }
 
 func (r *run) checkLostLogin(v *visit) {
-	v.user.mayLoseLogin = v.user.mayLoseLogin || slices.ContainsFunc(v.nodes, r.promises.avoidsServers)
+	v.user.mayLoseLogin = v.user.mayLoseLogin || slices.ContainsFunc(v.nodes, r.promises.avoidsServers) || r.promises.mayMissSessionOwners()
 	if !v.user.mayLoseLogin {
 		r.violate(loginsKept, "a user of %s gets %q from %s on %v", v.user.Backend, v.response, v.entrance, v.nodes)
 	}

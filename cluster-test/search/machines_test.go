@@ -119,7 +119,12 @@ func (r *run) addNode(locality string) {
 	for _, member := range filter(r.nodes, func(n *node) bool { return !n.replaced }) {
 		machine.Join = append(machine.Join, member.Node)
 	}
+	isIntactPair := r.settings.number("nodes") == 2 && r.promises.isIntact()
 	n := r.configure(machine, locality)
+	if isIntactPair { // else two new nodes could start a second cluster
+		n.ClusterLines += "expect 2;"
+		n.WriteConf()
+	}
 	r.extendFaults()
 	r.start(n)
 }

@@ -194,8 +194,8 @@ func (p *promises) allowFailures(limit time.Duration) {
 func (p *promises) nodesChanged(failed ...*node) {
 	p.failed = append(without(p.failed, failed), failed...)
 	p.fixedHolders = nil
-	mayLoseAllCopies := len(p.r.nodes) > 5 && len(p.failed) >= 3 && (countLocalities(p.failed) > 1 || countLocalities(p.settled) == 1)
-	if mayLoseAllCopies && p.r.settings.get("sticky") == "learn" {
+	mayLoseAllCopies := len(p.failed) >= 3 && (countLocalities(p.failed) > 1 || countLocalities(p.settled) == 1)
+	if mayLoseAllCopies && p.hasSessionOwners() {
 		p.excuseUsers(nil)
 	}
 	p.noteChange()
@@ -274,6 +274,16 @@ func (p *promises) excuseUsers(b *nodetest.Backend) {
 func (p *promises) isLoginRisky() bool {
 	avoidsServers := slices.ContainsFunc(p.r.nodes, p.avoidsServers)
 	return p.poolHasChanged || avoidsServers || !p.isIntact()
+}
+
+// hasSessionOwners reports whether only some nodes may store each learned session.
+func (p *promises) hasSessionOwners() bool {
+	return len(p.r.nodes) > 5 && p.r.settings.get("sticky") == "learn"
+}
+
+// mayMissSessionOwners reports whether a node may be cut off from all nodes that store a session.
+func (p *promises) mayMissSessionOwners() bool {
+	return p.hasSessionOwners() && !p.r.allHave(reachPeers)
 }
 
 // avoidsServers reports whether a node may send a user to another server because it has failed to reach the right one.

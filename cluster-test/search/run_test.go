@@ -102,6 +102,7 @@ func (r *run) repairAll() {
 	r.observeFor(time.Second)
 	r.startStoppedNodes()
 	r.undrain()
+	r.retryInterruptedLoads()
 }
 
 func inParallel[T any](list []T, f func(i int, item T)) {
