@@ -98,8 +98,19 @@ func peerLinks(r *run, _ *node, others []*node) (links []simhost.Fault) {
 }
 
 func firstPeerLink(r *run, n *node, _ []*node) []simhost.Fault {
+	return peerLinks(r, n, r.firstPeer(n))
+}
+
+// firstPeer returns the oldest node other than n, if there is one.
+func (r *run) firstPeer(n *node) []*node {
 	others := without(r.nodes, []*node{n})
-	return peerLinks(r, n, others[:min(1, len(others))])
+	return others[:min(1, len(others))]
+}
+
+// isAtEndOfBrokenLink reports whether another node has a fault in its link to n alone.
+func (r *run) isAtEndOfBrokenLink(n *node) bool {
+	isLinked := func(other *node) bool { return slices.Contains(r.firstPeer(other), n) }
+	return slices.ContainsFunc(r.faults, func(f *fault) bool { return f.name == "one-peer" && slices.ContainsFunc(f.nodes, isLinked) })
 }
 
 func diskCalls(_ *run, n *node, _ []*node) []simhost.Fault {
@@ -118,6 +129,7 @@ const (
 // fault is a dependency that fails on some nodes.
 type fault struct {
 	dependency
+	name string // of the dependency
 	mode      string
 	nodes     []*node
 	repairs   []func() // empty while a flapping dependency works
@@ -133,7 +145,7 @@ func faultOperations() map[string]operation {
 }
 
 func (r *run) addFault(args []string) {
-	f := &fault{dependency: dependencies()[args[0]], mode: args[1], nodes: r.resolve(args[2])}
+	f := &fault{dependency: dependencies()[args[0]], name: args[0], mode: args[1], nodes: r.resolve(args[2])}
 	r.faults = append(r.faults, f)
 	r.inject(f)
 	r.promises.faultAdded(f)

@@ -114,7 +114,7 @@ func countLocalities(nodes []*node) int {
 
 // hasQuorum reports whether a node must be able to commit changes.
 func (p *promises) hasQuorum(n *node) bool {
-	return !n.starting && p.r.has(n, vote) && p.keepsQuorumWithout()
+	return !n.starting && p.r.has(n, vote) && !p.r.isAtEndOfBrokenLink(n) && p.keepsQuorumWithout()
 }
 
 // couldServe reports whether nothing keeps a node from taking clients and serving them.
