@@ -3,6 +3,8 @@ package matrix
 import (
 	"errors"
 	"os"
+
+	"github.com/weir-lb/weir/internal/testing/controltest"
 )
 
 // condition is a column of the matrix: something that is wrong with some nodes.
@@ -32,9 +34,9 @@ type condition struct {
 func conditions() []*condition {
 	return []*condition{
 		{name: "healthy", harmless: true, impair: each(func(*node) func() { return func() {} })},
-		diskCondition("full-disk", disk.Fill),
-		diskCondition("read-only-disk", disk.MakeReadOnly),
-		diskCondition("hung-disk", disk.Hang),
+		diskCondition("full-disk", fillDisk),
+		diskCondition("read-only-disk", func(n *node) func() { return n.disk().MakeReadOnly() }),
+		diskCondition("hung-disk", func(n *node) func() { return n.disk().Hang() }),
 		{name: "raft-port-blocked", cause: "reach|timed out", impair: each(blockRaftPort)},
 		{
 			name: "cannot-load", cause: "version|load|unknown directive|is starting", keepsRaft: true, stopsServing: true, restarts: true,
@@ -102,14 +104,27 @@ func restartWith(impair func(*node) (repair func())) func(*cluster, []*node) fun
 	}
 }
 
-func diskCondition(name string, fault func(disk) (repair func())) *condition {
+func diskCondition(name string, fault func(*node) (repair func())) *condition {
 	return &condition{
 		name:    name,
 		cause:   "disk|space|Raft|not permitted",
 		needs:   "loop devices, ext4, e2fsprogs and fsfreeze",
 		ownDisk: true,
-		impair:  each(func(n *node) func() { return fault(n.disk()) }),
+		impair:  each(fault),
 	}
+}
+
+// fillDisk waits for the node's periodic check. Until then its writes succeed, and a rolling upgrade would begin.
+func fillDisk(n *node) (repair func()) {
+	repair = n.disk().Fill()
+	n.c.await(n.Name+" to notice its full disk", func() error {
+		status, err := query(n, (*controltest.Client).Status)
+		if err == nil && status.RaftStopped == "" {
+			err = errors.New("it runs Raft")
+		}
+		return err
+	})
+	return repair
 }
 
 // blockRaftPort drops the node's connections from and to that port. Gossip continues.
