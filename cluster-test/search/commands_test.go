@@ -171,7 +171,7 @@ func (r *run) drain(args []string) {
 	for _, n := range nodes {
 		n.drained = true
 	}
-	mustSucceed := len(r.faults) == 0 && r.promises.isIntact() && slices.ContainsFunc(r.nodes, r.promises.couldServe)
+	mustSucceed := r.promises.hasHealed() && r.promises.isIntact() && slices.ContainsFunc(r.nodes, r.promises.couldServe)
 	r.promises.nodesChanged()
 	exitCodes := make([]int, len(nodes))
 	stillHeld := make([][]string, len(nodes))

@@ -129,7 +129,7 @@ const (
 // fault is a dependency that fails on some nodes.
 type fault struct {
 	dependency
-	name string // of the dependency
+	name      string // of the dependency
 	mode      string
 	nodes     []*node
 	repairs   []func() // empty while a flapping dependency works

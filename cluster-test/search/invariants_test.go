@@ -122,11 +122,7 @@ func (r *run) checkStatusDuringOutage(failure error) {
 
 // checkRepaired checks the cluster once all faults have ended.
 func (r *run) checkRepaired() {
-	limit := healingTime
-	if r.promises.hasFlapped {
-		limit += maxFlapDelay
-	}
-	r.awaitInvariant(truthfulStatus, limit, r.checkHealthy)
+	r.awaitInvariant(truthfulStatus, r.promises.healingLimit(), r.checkHealthy)
 	r.awaitInvariant(changesKept, reportTime, r.checkAgreement)
 	for _, c := range r.changes {
 		switch exists := c.existsOn(r.running()[0]); {

@@ -30,6 +30,7 @@ const (
 type promises struct {
 	r          *run
 	changedAt  time.Time // of the last step that has changed a node or a fault
+	repairedAt time.Time // of the last fault
 	servedFrom time.Time // requests may fail until then
 
 	settled     []*node // the nodes that worked when the votes last had time to settle
@@ -80,6 +81,19 @@ func (p *promises) allRun() bool {
 
 // isIntact reports whether all nodes run and vote.
 func (p *promises) isIntact() bool { return len(p.failed) == 0 && p.allRun() }
+
+// healingLimit returns how long after a repair all nodes must be in service again.
+func (p *promises) healingLimit() time.Duration {
+	if p.hasFlapped {
+		return healingTime + maxFlapDelay
+	}
+	return healingTime
+}
+
+// hasHealed reports whether no fault can still keep a node out of service.
+func (p *promises) hasHealed() bool {
+	return len(p.r.faults) == 0 && time.Since(p.repairedAt) > p.healingLimit()
+}
 
 // keepsQuorumWithout reports whether the cluster tolerates its failures so far, and those of further nodes.
 func (p *promises) keepsQuorumWithout(further ...*node) bool {
@@ -224,6 +238,7 @@ func (p *promises) faultAdded(f *fault) {
 }
 
 func (p *promises) faultEnds(f *fault) {
+	p.repairedAt = time.Now()
 	p.noteChange()
 	if f.provides&reachBackends == 0 {
 		return
