@@ -116,11 +116,11 @@ func (c *Checker) startDueProbes() time.Duration {
 		next.rerunWhenProbeEnds = false
 		next.startedAt = now
 		check := next.check // Read the pointer now, because a reload may replace next.check while the probe runs.
-		ctx, abort := context.WithCancel(c.ctx)
-		next.abortProbe = abort
+		ctx, cancel := context.WithCancel(c.ctx)
+		next.abortProbe = cancel
 		next.isAbandoned = false
 		c.wg.Go(func() {
-			defer abort()
+			defer cancel()
 			c.probe(ctx, next, check)
 		})
 	}
