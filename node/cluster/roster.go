@@ -124,13 +124,13 @@ func baseSizeFor(expect int) int {
 // recordReplacements pairs each stopped member, and each crashed non-voter, with a later member that has taken its place. A member replaces
 // at most one other. byAge lists the members in the order of their joins, and baseSize is the result of baseSizeFor.
 func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, now time.Time) {
-	isSuccessor := map[state.NodeID]bool{}
+	predecessors := map[state.NodeID]state.NodeID{}
 	var gone []state.NodeID
 	for _, id := range byAge {
 		d := r[id].Departure
 		hasCrashed := d.At != 0 && now.Sub(time.UnixMilli(d.At)) >= crashReplacementDelay
 		if d.ReplacedBy != "" {
-			isSuccessor[d.ReplacedBy] = true
+			predecessors[d.ReplacedBy] = id
 		} else if d.Stopped || (hasCrashed && !slices.Contains(voters, id)) {
 			gone = append(gone, id)
 		}
@@ -139,22 +139,56 @@ func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, n
 		baseSize = initial
 	}
 	slices.SortStableFunc(gone, func(a, b state.NodeID) int { return cmp.Compare(r[a].Departure.At, r[b].Departure.At) })
+	search := successorSearch{roster: r, byAge: byAge, baseSize: baseSize, predecessors: predecessors}
 	for _, id := range gone {
-		old := r[id]
-		position := slices.Index(byAge, id)
-		size := 0 // of the cluster before the candidate joined
-		for i, candidate := range byAge {
-			if i > position && !isSuccessor[candidate] && r[candidate].canReplace(old, size >= baseSize) {
-				isSuccessor[candidate] = true
-				old.Departure.ReplacedBy = candidate
-				r[id] = old
-				break
+		if successor := search.findFree(id); successor != "" {
+			predecessors[successor] = id
+			e := r[id]
+			e.Departure.ReplacedBy = successor
+			r[id] = e
+		}
+	}
+}
+
+// successorSearch finds members that can replace others.
+type successorSearch struct {
+	roster       roster
+	byAge        []state.NodeID
+	baseSize     int
+	predecessors map[state.NodeID]state.NodeID // by successor
+}
+
+// findFree returns a member that replaces nobody yet and makes up for id, or "". If all candidates for id are taken, a candidate for one of
+// their predecessors will do. That happens when a member that counted as replaced has returned.
+func (s *successorSearch) findFree(id state.NodeID) state.NodeID {
+	queue := []state.NodeID{id}
+	for i := 0; i < len(queue); i++ {
+		for _, candidate := range s.candidatesFor(queue[i]) {
+			predecessor, isTaken := s.predecessors[candidate]
+			if !isTaken {
+				return candidate
 			}
-			if !isSuccessor[candidate] {
-				size++
+			if !slices.Contains(queue, predecessor) {
+				queue = append(queue, predecessor)
 			}
 		}
 	}
+	return ""
+}
+
+// candidatesFor returns the members that joined at the right time to replace id, the oldest first.
+func (s *successorSearch) candidatesFor(id state.NodeID) (list []state.NodeID) {
+	position := slices.Index(s.byAge, id)
+	size := 0 // of the cluster before the candidate joined
+	for i, candidate := range s.byAge {
+		if i > position && s.roster[candidate].canReplace(s.roster[id], size >= s.baseSize) {
+			list = append(list, candidate)
+		}
+		if s.predecessors[candidate] == "" {
+			size++
+		}
+	}
+	return list
 }
 
 // initialSize returns how many members joined within formationPeriod of the first, and before any had gone.
