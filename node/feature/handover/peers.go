@@ -119,7 +119,7 @@ func (svc *Service) view() view {
 		return v
 	}
 	for i, status := range svc.cluster.VIPStatus() {
-		v.addVirtualIP(&svc.cluster.Config().Addresses[i], status.Warning == "")
+		v.addVirtualIP(&svc.cluster.Config().Addresses[i], status.Warning == "", others)
 	}
 	if announces := svc.failover.BGP().Announces(); announces || meta.HasBGPSession {
 		v.addresses = append(v.addresses, address{kind: byBGP, isHere: announces})
@@ -130,15 +130,20 @@ func (svc *Service) view() view {
 	return v
 }
 
-// addVirtualIP adds an address, unless this node neither holds it nor could acquire it.
-func (v *view) addVirtualIP(ip *config.VirtualIP, hasGateway bool) {
+// addVirtualIP adds an address, unless this node neither holds it nor could acquire it. others includes the nodes that are not alive.
+func (v *view) addVirtualIP(ip *config.VirtualIP, hasGateway bool, others []vip.Node) {
 	claim, canHold := v.self.Claim(ip.Addr())
 	a := address{kind: byARP, ip: ip.Addr(), isHere: claim.Held}
 	if ip.Cloud {
 		a.kind = byHook
 	}
 	mayAcquire := v.hasMajority || (a.kind == byARP && hasGateway)
-	if claim.Held || (canHold && mayAcquire) {
+	// A provider keeps pointing at a node that has restarted, which cannot find that out without a majority.
+	mayHold := ip.Cloud && !slices.ContainsFunc(others, func(n vip.Node) bool {
+		theirs, _ := n.Claim(a.ip)
+		return theirs.Held
+	})
+	if claim.Held || (canHold && (mayAcquire || mayHold)) {
 		v.addresses = append(v.addresses, a)
 	}
 }
