@@ -31,7 +31,7 @@ func commandOperations() map[string]operation {
 		"set-key":     onOneNode(4, (*run).setKey),
 		"add-server":  onOneNode(1, (*run).addServer),
 		"apply":       onOneNode(1, (*run).applyConfig),
-		"reload":      onOneNode(1, func(r *run, n *node) { r.command(n, "reload") }),
+		"reload":      onOneNode(1, func(r *run, n *node) { r.command(n, "-s", "reload") }),
 		"transfer":    onOneNode(1, (*run).transferLeadership),
 		"remove":      onOneNode(1, (*run).removeReplacedNode),
 		"rotate-keys": onOneNode(1, (*run).rotateKeys),
@@ -53,6 +53,9 @@ func (r *run) command(n *node, args ...string) (exitCode int) {
 func (r *run) runAndLog(n *node, args ...string) int {
 	exitCode, output := n.RunWithin(commandTimeout, args...)
 	r.logf("  %s: weir %s: exit code %d: %s", n, step(args), exitCode, strings.TrimSpace(output))
+	if strings.Contains(output, "invalid option") {
+		r.T.Errorf("weir %s is not a command", step(args))
+	}
 	return exitCode
 }
 
@@ -114,7 +117,7 @@ func (r *run) retryInterruptedLoads() {
 	r.observeFor(time.Second)
 	for _, n := range r.running() {
 		if strings.Contains(n.Log(), "killed while loading") {
-			r.command(n, "reload")
+			r.command(n, "-s", "reload")
 		}
 	}
 }
