@@ -21,6 +21,7 @@ const (
 	// deathGracePeriod is how long a member whose port is open may take to refute a doubtful death.
 	deathGracePeriod = 30 * time.Second
 	portCheckTimeout = 2 * time.Second
+	maxPortChecks    = 5
 	// A storm is stormChanges joins or updates of members within stormWindow, which go on into its second half. Nodes with spare CPU time
 	// find each other sooner.
 	stormChanges = 24
@@ -118,11 +119,19 @@ func (g *Gossip) onFailure(d *detector, id nodeID) {
 	})
 }
 
-// isPortOpen reports whether addr accepts a TCP connection. The kernel does that however busy the process is.
+// isPortOpen reports whether addr accepts a TCP connection. The kernel does that however busy the process is. An attempt that ends
+// well after its timeout is repeated, because this process may not have run in time to see the connection.
 func (g *Gossip) isPortOpen(addr string) bool {
-	conn, err := g.transport.DialTimeout(addr, portCheckTimeout)
-	if err == nil {
-		conn.Close()
+	for range maxPortChecks {
+		began := time.Now()
+		conn, err := g.transport.DialTimeout(addr, portCheckTimeout)
+		if err == nil {
+			conn.Close()
+			return true
+		}
+		if time.Since(began) < portCheckTimeout+portCheckTimeout/4 || g.ctx.Err() != nil {
+			break
+		}
 	}
-	return err == nil
+	return false
 }
