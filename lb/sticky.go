@@ -70,6 +70,7 @@ func (c *compiler) compileSticky(u *config.Upstream) sticky.Config {
 		out.Sessions = c.sessionTable(u)
 		if conf.Learn.Sync {
 			out.QueryCluster = c.b.clusterPublisher.remoteSessionLookupFunc(conf.Learn.Zone)
+			out.LastFaultAt = c.b.options.LastFaultAt
 		}
 	}
 	return out

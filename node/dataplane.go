@@ -45,6 +45,7 @@ func newDataPlane(o BalancerOptions) (Balancer, error) {
 	}
 	if o.Clustered {
 		options.ClusterSync = syncer
+		options.LastFaultAt = syncer.LastFaultAt
 	}
 	var err error
 	syncer.Balancer, err = lb.New(options)

@@ -47,6 +47,8 @@ type Config struct {
 	// QueryCluster asks other nodes, with a short timeout, for a session that is not in Sessions. It is nil outside a
 	// cluster.
 	QueryCluster func(SessionKey) (Session, bool)
+	// LastFaultAt returns when this node last left its traffic to others because it could not serve. It may be nil.
+	LastFaultAt func() time.Time
 }
 
 // Policy is a Config with precomputed values.

@@ -25,6 +25,7 @@ type PickArgs struct {
 	pickedPeer               *Peer    // the peer that was picked and not yet released
 	lastPeer                 *Peer    // the most recently picked peer
 	triedPeers               triedSet // peers tried in the current group
+	boundAt                  int64    // the time of Pool.BindSticky, in Unix seconds
 	triedStickyBackupPlusOne int32    // 1 + index of the sticky backup peer that was tried before the primary peers were exhausted, or 0
 	usingBackups             bool     // the primary servers are exhausted
 	hashSeeded               bool     // PickArgs.hash has been initialized for this request by a hash balancing method

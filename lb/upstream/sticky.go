@@ -48,6 +48,7 @@ func (p *Pool) IsSticky() bool { return p.sticky.Kind != sticky.None }
 // before the first Pick, with a.Now set.
 func (p *Pool) BindSticky(a *PickArgs, t *sticky.State, value []byte, now int64) {
 	a.StickyServerID, a.PlainStickyID = p.sticky.Resolve(t, stickyPeers{p}, value, now)
+	a.boundAt = now
 	reason, rejected := t.Rejection()
 	if rejected {
 		p.shared.stickyCounts.rejectedIDs[reason].Add(1)
@@ -74,16 +75,23 @@ func (p *Pool) AppendStickyID(dst []byte, a *PickArgs, t *sticky.State, now int6
 
 // LearnSession binds the session id to the last picked peer. create means that the response created the session; otherwise the
 // request presented it. now is in Unix nanoseconds.
-//
-// A request that did not find its session does not move it: the session may have arrived from another node since, and
-// the peer that was picked without it does not have the user's data.
 func (p *Pool) LearnSession(a *PickArgs, id []byte, create bool, now int64) {
 	if a.lastPeer == nil || len(id) == 0 || p.sticky.Sessions == nil {
 		return
 	}
-	if create || a.StickyServerID != 0 {
+	if create || a.StickyServerID == a.lastPeer.ID || p.mayMoveSession(a) {
 		p.sticky.Sessions.Learn(sticky.SessionKeyOf(id), a.lastPeer.ID, create, now)
 	}
+}
+
+// mayMoveSession reports whether a request that another peer has answered shows that the server of its session is unavailable.
+func (p *Pool) mayMoveSession(a *PickArgs) bool {
+	// The request did not find its session, which may have arrived from another node since.
+	if a.StickyServerID == 0 {
+		return false
+	}
+	// If this node was at fault, the client has gone on with its server through another node. A lasting fault is recorded every second.
+	return p.sticky.LastFaultAt == nil || p.sticky.LastFaultAt().Unix()+1 < a.boundAt
 }
 
 // IsSessionTableReplica reports whether, during a binary upgrade, another weir process holds the authoritative `sticky

@@ -291,3 +291,25 @@ func TestMissedSessionDoesNotMove(t *testing.T) {
 		t.Errorf("after a failover the session is bound to %d, want %d", got, peer.ID)
 	}
 }
+
+func TestRequestDuringFaultOfNodeDoesNotMoveSession(t *testing.T) {
+	t.Parallel()
+	const unreachableServer ServerID = 5
+	id := []byte("a session")
+	for startedAt, wantsMove := range map[int64]bool{40: false, 100: false, 102: true} {
+		conf := sticky.Config{
+			Kind:        sticky.Learn,
+			Sessions:    sticky.NewTable(1<<20, time.Hour),
+			LastFaultAt: func() time.Time { return time.Unix(100, 0) },
+		}
+		conf.Sessions.Bind(sticky.SessionKeyOf(id), unreachableServer, true, sec)
+		p := mustPool(t, Config{Key: "u", Servers: servers(3), Sticky: conf}, nil)
+		var a PickArgs
+		p.BindSticky(&a, &sticky.State{}, id, startedAt)
+		p.Pick(&a)
+		p.LearnSession(&a, id, false, 110*sec)
+		if moved := conf.Sessions.Find(sticky.SessionKeyOf(id), 110*sec) != unreachableServer; moved != wantsMove {
+			t.Errorf("the request of second %d moved the session: %v, want %v", startedAt, moved, wantsMove)
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package vip
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"time"
@@ -184,11 +183,13 @@ func (a *Agent) planCloudIPs(view *ClusterView, owners map[netip.Addr]string) (c
 		c.observe(summarizeOtherClaims(addr, view.Nodes, a.opts.SelfID, owners[addr]))
 		c.assigned = owners[addr] == a.opts.SelfID && !c.awaitsUpgrade()
 		if c.held && c.others.ownerHolds {
-			a.releaseCloudIP(i, fmt.Sprintf("node %q", c.others.ownerName))
+			c.held = false
+			a.opts.Log("notice", "virtual IP %s released: node %q has taken it", addr, c.others.ownerName)
 		}
 		if isReplaced := c.held && c.unconfirmed && c.others.hasConfirmed; isReplaced && a.waitingVIPs.Has(i) {
+			c.held = false
 			c.assigned = false
-			a.releaseCloudIP(i, "another node")
+			a.opts.Log("notice", "virtual IP %s released: another node has taken it", addr)
 		}
 		c.updateDoubt(c.assigned && hasMajority)
 		c.upgrading = c.upgrading && c.held && !isReady
@@ -200,17 +201,6 @@ func (a *Agent) planCloudIPs(view *ClusterView, owners map[netip.Addr]string) (c
 	}
 	a.awaitsSuccessor.Store(awaitsSuccessor)
 	return calls
-}
-
-// releaseCloudIP records that a successor has virtual IP i. Some providers keep delivering the open connections, so only a faulty node closes
-// them. It would not learn that their clients are gone, and their stalled requests could later bind sessions to other servers.
-func (a *Agent) releaseCloudIP(i int, successor string) {
-	addr := a.opts.VirtualIPs[i].Addr()
-	a.cloudIPs[i].held = false
-	a.opts.Log("notice", "virtual IP %s released: %s has taken it", addr, successor)
-	if a.hasGivenUpTraffic() {
-		a.opts.DrainIPs([]netip.Addr{addr}, true)()
-	}
 }
 
 // observe records what the other nodes say now, and makes a call due if one of them may have run its hook. That includes a holder

@@ -118,13 +118,9 @@ func (a *Agent) releaseAfterRepeatedCrash() {
 	a.syncHeldVIPs(0, InMajority)
 }
 
-func (a *Agent) hasGivenUpTraffic() bool {
-	return a.opts.GaveUpTraffic != nil && a.opts.GaveUpTraffic()
-}
-
 // hasFault reports whether this node has lost its addresses, or would have, in a way that nobody has planned.
 func (a *Agent) hasFault(view *ClusterView) bool {
-	if a.hasGivenUpTraffic() {
+	if a.opts.GaveUpTraffic != nil && a.opts.GaveUpTraffic() {
 		return true
 	}
 	// Every process starts without a majority.
