@@ -66,7 +66,8 @@ func (r *run) checkClients() {
 }
 
 func (r *run) checkLostLogin(v *visit) {
-	v.user.mayLoseLogin = v.user.mayLoseLogin || slices.ContainsFunc(v.nodes, r.promises.avoidsServers) || r.promises.mayMissSessionOwners()
+	mayLackSession := r.promises.mayMissSessionOwners() || slices.ContainsFunc(v.nodes, r.promises.cannotJoin)
+	v.user.mayLoseLogin = v.user.mayLoseLogin || mayLackSession || slices.ContainsFunc(v.nodes, r.promises.avoidsServers)
 	if !v.user.mayLoseLogin {
 		r.violate(loginsKept, "a user of %s gets %q from %s on %v", v.user.Backend, v.response, v.entrance, v.nodes)
 	}

@@ -301,6 +301,11 @@ func (p *promises) mayMissSessionOwners() bool {
 	return p.hasSessionOwners() && !p.r.allHave(reachPeers)
 }
 
+// cannotJoin reports whether a new node may lack the sessions and keys because no quorum admits it.
+func (p *promises) cannotJoin(n *node) bool {
+	return n.starting && !p.keepsQuorumWithout() && !slices.Contains(p.settled, n)
+}
+
 // avoidsServers reports whether a node may send a user to another server because it has failed to reach the right one.
 func (p *promises) avoidsServers(n *node) bool {
 	return !p.r.has(n, reachBackends) || time.Now().Before(p.avoidsServersUntil[n])

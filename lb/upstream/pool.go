@@ -89,6 +89,7 @@ type sharedPoolState struct {
 	mu                   sync.Mutex   // the upstream's lock; guards all peer records
 	unansweredSince      atomic.Int64 // when the first request since the last accepted attempt arrived, in ns, or 0
 	numRemovedPeersInUse int          // peers removed from the upstream that still have active requests
+	recoveredAt          int64        // the time of Upstream.ForgetFailures, in ns, or 0
 	nextSlowStartStep    int64        // when slow-start weights are next updated, in ns, or timeNever
 	queue                waitQueue
 	stickyCounts         stickyCounts

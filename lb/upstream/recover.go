@@ -40,6 +40,21 @@ func (u *Upstream) ReenablePeer(peer *Peer) bool {
 	return true
 }
 
+// ForgetFailures is for a node that has recovered from a fault of its own. It re-enables all peers, and keeps the attempts that are
+// still stalled from disabling them again.
+func (u *Upstream) ForgetFailures() {
+	p := u.Pool()
+	now := u.now()
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
+	p.shared.recoveredAt = now
+	for _, peer := range p.Peers() {
+		if peer.record.hotState.fails > 0 && peer.record.counters != nil {
+			p.reenablePeer(peer, now)
+		}
+	}
+}
+
 // reenablePeer clears a peer's max_fails count and wakes the first queued request, which Release would otherwise do.
 // The upstream's lock is held.
 func (p *Pool) reenablePeer(peer *Peer, now int64) {

@@ -33,6 +33,9 @@ func (p *Pool) Release(a *PickArgs, o AttemptOutcome) (disabled bool) {
 		peer.poolState.numRemovedPeersInUse--
 	}
 	if o.Failed {
+		if a.Now < peer.poolState.recoveredAt {
+			return false
+		}
 		disabled = !p.isSinglePeer && peer.recordFailure(o.Now)
 		peer.reportFailure(o.Now, disabled)
 		return disabled

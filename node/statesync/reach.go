@@ -211,9 +211,7 @@ func (t *reachTracker) probe(ctx context.Context, u *upstream.Upstream, s *reach
 	wasOwnFault := s.result.hasFailed() && (!s.reachedElsewhereSince.IsZero() || t.cluster.GaveUpTraffic())
 	if r.outcome == probeReached && wasOwnFault {
 		// Clients would get errors, or lose their sticky servers, if they returned before the servers are in use again.
-		for _, p := range u.Pool().Peers() {
-			u.ReenablePeer(p)
-		}
+		u.ForgetFailures()
 		s.recoveringSince = cmp.Or(s.recoveringSince, r.startedAt)
 		if t.cluster.GaveUpTraffic() && r.hasUnhealthyPeers && time.Since(s.recoveringSince) < healthCheckSkew {
 			s.result.startedAt = r.startedAt
