@@ -47,6 +47,10 @@ func (o *Options) memberlistConfig(isLarge bool) *memberlist.Config {
 		c.GossipNodes = 3
 		c.RetransmitMult = 3
 		c.IndirectChecks = 1
+	} else {
+		// A node that has lost most others distrusts itself. With the defaults of 8 and 6, two survivors of nine needed 25 s.
+		c.AwarenessMaxMultiplier = 2
+		c.SuspicionMaxTimeoutMult = 4
 	}
 	c.TCPTimeout = 5 * time.Second
 	c.DeadNodeReclaimTime = 5 * time.Second // a node may come back at another address

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -299,5 +300,22 @@ func TestInvalidOptions(t *testing.T) {
 	n := startNode(t, 0, nil)
 	if n.PutRecord(kindHealthReport, 1, nil) == nil || n.PutRecord(MinCustomRecordKind, 1, make([]byte, MaxRecordValueSize+1)) == nil {
 		t.Error("PutRecord accepted an invalid record")
+	}
+}
+
+// The survivors' indirect probes go unanswered too, which memberlist takes for a sign that they are at fault themselves.
+func TestLossOfMostNodesIsDetectedInTime(t *testing.T) {
+	for _, survivors := range []int{1, 2} {
+		t.Run(fmt.Sprint(survivors), func(t *testing.T) {
+			inFakeTime(t, func(t *testing.T) {
+				const size = 9
+				simulate(t, size, func(s *simulation) {
+					s.partition(survivors)
+					s.await("the other side is dead", time.Duration(8+size-survivors)*time.Second, func(n *simNode) bool {
+						return n.i >= survivors || n.seesAlive(survivors)
+					})
+				})
+			})
+		})
 	}
 }

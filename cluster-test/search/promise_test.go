@@ -187,6 +187,9 @@ func (p *promises) allowFailover() {
 	if p.r.entry == "dns" || len(p.failed) > 1 || !p.r.allHave(reachPeers) {
 		limit = detectionTime
 	}
+	if 2*len(p.failed) > len(p.settled) {
+		limit += time.Duration(len(p.failed)) * time.Second
+	}
 	for _, n := range p.r.running() {
 		if p.mustGiveUpTraffic(n) {
 			limit += giveUpTime

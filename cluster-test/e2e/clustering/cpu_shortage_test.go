@@ -58,7 +58,7 @@ func TestNodeShortOfCPUDoesNotReportOthers(t *testing.T) {
 	})
 	stop()
 
-	// Its probes now fail. Without a confirmation, a suspicion lasts 7 seconds.
+	// Its probes now fail. Without a confirmation, a suspicion lasts 5 seconds.
 	stop = starve(starved, 950*time.Millisecond, time.Millisecond)
 	tick.Sleep(t.Context(), 25*time.Second)
 	stop()
