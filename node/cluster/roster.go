@@ -135,7 +135,7 @@ func (r roster) recordReplacements(byAge, voters []state.NodeID, baseSize int, n
 			gone = append(gone, id)
 		}
 	}
-	if initial := r.initialSize(byAge); initial > 2*baseSize { // too many to be replacements: "expect" counts only the seeds
+	if initial := r.initialSize(byAge, predecessors); initial > 2*baseSize { // too many to be replacements: "expect" counts only the seeds
 		baseSize = initial
 	}
 	slices.SortStableFunc(gone, func(a, b state.NodeID) int { return cmp.Compare(r[a].Departure.At, r[b].Departure.At) })
@@ -191,17 +191,20 @@ func (s *successorSearch) candidatesFor(id state.NodeID) (list []state.NodeID) {
 	return list
 }
 
-// initialSize returns how many members joined within formationPeriod of the first, and before any had gone.
-func (r roster) initialSize(byAge []state.NodeID) int {
+// initialSize returns how many members joined within formationPeriod of the first, and before any had gone, without replacing another.
+func (r roster) initialSize(byAge []state.NodeID, predecessors map[state.NodeID]state.NodeID) (size int) {
 	end := int64(math.MaxInt64)
-	for i, id := range byAge {
+	for _, id := range byAge {
 		e := r[id]
 		if e.JoinedAt > end {
-			return i
+			break
+		}
+		if predecessors[id] == "" {
+			size++
 		}
 		end = min(end, e.JoinedAt+formationPeriod.Milliseconds(), cmp.Or(e.Departure.At, end))
 	}
-	return len(byAge)
+	return size
 }
 
 // canReplace reports whether e joined at the right time to replace old. isSurplus means that the cluster was complete without e.

@@ -80,6 +80,24 @@ func TestWhichMembersAreReplaced(t *testing.T) {
 	}
 }
 
+// A leader with "expect 7" has paired a with h. The next leader has no "expect", and must not take h for an eighth founder.
+func TestEarlySuccessorDoesNotEnlargeCluster(t *testing.T) {
+	t.Parallel()
+	byAge := []state.NodeID{"a", "b", "c", "d", "e", "f", "g", "h", "i"}
+	r := roster{}
+	for _, id := range byAge[:7] {
+		r[id] = rosterEntry{JoinedAt: 1, Established: true}
+	}
+	r["h"] = rosterEntry{JoinedAt: 10_000}
+	r["a"] = rosterEntry{JoinedAt: 1, Departure: departure{At: 20_000, Stopped: true, ReplacedBy: "h"}}
+	r["i"] = rosterEntry{JoinedAt: 30_000}
+	r["b"] = rosterEntry{JoinedAt: 1, Departure: departure{At: 40_000, Stopped: true}}
+	r.recordReplacements(byAge, nil, minRedundantSize, time.UnixMilli(50_000))
+	if got := r["b"].Departure.ReplacedBy; got != "i" {
+		t.Errorf("b is replaced by %q", got)
+	}
+}
+
 func TestShutdownAppliesToOneStart(t *testing.T) {
 	t.Parallel()
 	stopped := rosterEntry{Departure: departure{Boot: 1, At: 1, Stopped: true}}
