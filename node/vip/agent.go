@@ -131,7 +131,7 @@ func New(o Options) *Agent {
 	for i, v := range o.VirtualIPs {
 		inherited := o.Inherited[v.Addr()]
 		a.acquisitionOrder = append(a.acquisitionOrder, i)
-		a.links[i].gatewayKnown = inherited.GatewayKnown
+		a.links[i].gatewayKnown = inherited.GatewayKnown || slices.Contains(a.flaps.knownGateways, v.Addr())
 		if v.Run != "" {
 			a.hooks[i] = inherited.Hook
 		}

@@ -59,6 +59,9 @@ func (a *Agent) compareLinks(view *ClusterView) (next time.Time) {
 			next = earliest(next, l.worse.Since().Add(settleTime))
 		}
 		l.gatewayKnown = l.gatewayKnown || state.GatewayAnswers || (l.isWorse && !state.Down)
+		if l.gatewayKnown {
+			a.flaps.rememberGateway(a.opts.VirtualIPs[i].Addr())
+		}
 		isLasting := l.failing.Update(isFailing && l.gatewayKnown) >= settleTime
 		problem := ""
 		if !state.Down && (isLasting || l.isWorse) { // VIPState.Why reports an interface that is down

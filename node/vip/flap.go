@@ -2,6 +2,7 @@ package vip
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -33,6 +34,8 @@ type FlapHistory struct {
 	Failures    int       `json:"failures,omitempty"`
 	LastFaultAt time.Time `json:"last_fault_at,omitzero"`
 	Running     bool      `json:"running,omitempty"` // a process that finds this set follows a crash
+	// KnownGateways lists the virtual IPs whose gateway has ever answered; see clientLink.
+	KnownGateways []netip.Addr `json:"known_gateways,omitempty"`
 }
 
 // flapDamper counts the failures of this node.
@@ -42,6 +45,8 @@ type flapDamper struct {
 	lastFaultAt time.Time
 	isFaulty    bool
 	crashedAt   time.Time // when load found that the previous process had crashed, or zero
+
+	knownGateways []netip.Addr // see FlapHistory
 }
 
 // load reads the history, and counts a crash of the previous process unless that took part in an upgrade.
@@ -50,6 +55,7 @@ func (d *flapDamper) load(isUpgrade bool) {
 		return
 	}
 	saved, _ := d.file.Load() // without its history, the node only waits less
+	d.knownGateways = saved.KnownGateways
 	d.failures = max(saved.Failures, 0)
 	d.lastFaultAt = earliest(saved.LastFaultAt, time.Now())
 	if saved.Running && !isUpgrade {
@@ -62,7 +68,15 @@ func (d *flapDamper) load(isUpgrade bool) {
 // save writes the history in the background.
 func (d *flapDamper) save(isRunning bool) {
 	if d.file != nil {
-		d.file.Set(FlapHistory{Failures: d.failures, LastFaultAt: d.lastFaultAt, Running: isRunning})
+		d.file.Set(FlapHistory{Failures: d.failures, LastFaultAt: d.lastFaultAt, Running: isRunning, KnownGateways: d.knownGateways})
+	}
+}
+
+// rememberGateway saves that the gateway of a virtual IP has answered, so that its silence is a problem after a restart too.
+func (d *flapDamper) rememberGateway(addr netip.Addr) {
+	if !slices.Contains(d.knownGateways, addr) {
+		d.knownGateways = append(d.knownGateways, addr)
+		d.save(true)
 	}
 }
 
