@@ -82,6 +82,9 @@
 // whose body is incomplete, or that may switch protocols, takes the blocking path: the callback returns, the same
 // goroutine serves the request with ordinary reads, and a new callback starts.
 //
+// After a protocol switch, as for a WebSocket, the handler returns and an event loop relays the connection, with or without
+// TLS. A new goroutine runs step 12 when it has ended (httpserver/http1_tunnel.go).
+//
 // # HTTP/2
 //
 // A connection that negotiates HTTP/2, or starts with its preface, continues in httpserver/http2_conn.go. Its goroutine
@@ -117,7 +120,7 @@
 //
 // A port in the stream block has sessions instead of requests: bytes are relayed between client and upstream without
 // being parsed. Package stream serves them (see stream/doc.go) with the same upstreams, limits, access rules,
-// variables, certificates and logs as requests; stream.go compiles the block. A plain TCP session without a rate limit
+// variables, certificates and logs as requests; stream.go compiles the block. A TCP session without a rate limit
 // has no goroutine: one event loop per CPU relays all of them (wire/relay.go).
 //
 // # Generations and upstreams

@@ -185,7 +185,7 @@ func (s *ConnSet) SetDraining(on bool) {
 // Draining reports whether clients are being asked to disconnect.
 func (s *ConnSet) Draining() bool { return s.draining.Load() }
 
-// RelayPool returns the event loops that relay plaintext connections, and starts them on first use. Close stops them.
+// RelayPool returns the event loops that relay tunnels and TCP sessions, and starts them on first use. Close stops them.
 func (s *ConnSet) RelayPool() (pool *wire.RelayPool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -182,7 +182,7 @@ func (x *exchange) copyFile(out request.ResponseWriter, f *os.File, offset, n in
 	buf := x.c.front.getExchange()
 	defer x.c.front.putExchange(buf)
 	if len(buf.in) < inputBufferSize {
-		buf.growInput(inputBufferSize)
+		buf.resizeInput(inputBufferSize)
 	}
 	return request.CopyFile(out, f, offset, n, buf.in)
 }

@@ -37,6 +37,8 @@ type http1Exchange struct {
 	clientIsSlow      bool // the client did not accept all of the last non-blocking write
 	sendTimedOut      bool // send_timeout expired
 	bodyReadCancelled bool // reading the body was interrupted
+
+	relayedTunnel *http1Tunnel // set if the request continues in a relay after its handler
 }
 
 func newHTTP1Exchange() *http1Exchange {
@@ -78,16 +80,16 @@ func (x *http1Exchange) headerReadSpace(limit int) []byte {
 		if len(x.in) >= limit {
 			return nil
 		}
-		x.growInput(min(2*len(x.in), limit))
+		x.resizeInput(min(2*len(x.in), limit))
 	}
 	return x.in[x.inputEnd:]
 }
 
-// growInput replaces the input buffer with a larger one.
-func (x *http1Exchange) growInput(size int) {
-	larger := make([]byte, size)
-	copy(larger, x.in[:x.inputEnd])
-	x.in = larger
+// resizeInput replaces the input buffer with one of the given size.
+func (x *http1Exchange) resizeInput(size int) {
+	resized := make([]byte, size)
+	copy(resized, x.in[:x.inputEnd])
+	x.in = resized
 }
 
 // compactInput drops the previous request and moves any pipelined data to the front of the buffer.
@@ -160,7 +162,7 @@ func (x *http1Exchange) bodyReadSpace() []byte {
 		x.readPos = start
 	}
 	if len(x.in)-x.inputEnd < minFreeBufferBytes { // the header alone fills the buffer
-		x.growInput(len(x.in) + inputBufferSize)
+		x.resizeInput(len(x.in) + inputBufferSize)
 	}
 	return x.in[x.inputEnd:]
 }

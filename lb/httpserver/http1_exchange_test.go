@@ -8,7 +8,7 @@ func TestInputDoesNotGrowWithBody(t *testing.T) {
 	for _, head := range []int{100, inputBufferSize - 100} {
 		x := newHTTP1Exchange()
 		if head >= len(x.in) {
-			x.growInput(inputBufferSize)
+			x.resizeInput(inputBufferSize)
 		}
 		x.headerEnd = head
 		x.readPos = head

@@ -339,41 +339,5 @@ func (x *http1Exchange) Tunnel() (request.Tunnel, bool) {
 	x.gen.ConvertToTunnelRef()
 	x.isTunnel = true
 	x.NarrowConfig()
-	return &http1Tunnel{x}, true
+	return &http1Tunnel{x: x}, true
 }
-
-// http1Tunnel is a client connection that has switched protocols.
-type http1Tunnel struct{ x *http1Exchange }
-
-// ReadLoop implements request.Tunnel.
-func (t *http1Tunnel) ReadLoop(handle func(p []byte) error, deadline func() (until int64)) error {
-	x := t.x
-	if first := x.in[x.readPos:x.inputEnd]; len(first) > 0 {
-		x.readPos = x.inputEnd
-		if err := handle(first); err != nil {
-			return err
-		}
-	}
-	return x.c.ReadLoop(handle, deadline)
-}
-
-// PrepareRelay implements request.PlaintextTunnel.
-func (t *http1Tunnel) PrepareRelay(relay *wire.Relay) bool {
-	x := t.x
-	if !x.c.IsPlaintext() || x.readPos < x.inputEnd {
-		return false
-	}
-	pool, err := x.c.front.clients.RelayPool()
-	if err != nil {
-		return false // out of file descriptors; the tunnel also works without the shared relay pool
-	}
-	relay.Client = &x.c.Socket
-	pool.Add(relay)
-	return true
-}
-
-// Write implements request.Tunnel.
-func (t *http1Tunnel) Write(p []byte) (int, error) { return t.x.c.Stream.Write(p) }
-
-// Interrupt implements request.Tunnel.
-func (t *http1Tunnel) Interrupt() { t.x.c.Interrupt() }

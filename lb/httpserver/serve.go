@@ -95,6 +95,7 @@ const (
 	stepServeBlocking                 // serve a request that needs blocking reads
 	stepPark                          // release the goroutine and wait for data without one
 	stepSwitchToHTTP2                 // the client sent the HTTP/2 preface
+	stepRelay                         // release the goroutine and let an event loop relay the tunnel
 	stepClose
 )
 
@@ -130,8 +131,17 @@ func (c *conn) serveLoop() {
 		case stepSwitchToHTTP2:
 			parked = c.serveHTTP2(c.exchange.in[:c.exchange.inputEnd])
 			return
+		case stepRelay:
+			c.startRelay()
+			parked = true
+			return
 		}
 	}
+	c.closeAfterLastRequest()
+}
+
+// closeAfterLastRequest releases the exchange, if any, and closes the connection.
+func (c *conn) closeAfterLastRequest() {
 	var linger *site.Location
 	if c.exchange != nil {
 		linger = c.exchange.lingeringCloseLocation()
@@ -161,6 +171,7 @@ func (c *conn) recoverPanic() {
 		c.front.log.Logf(errorlog.Alert, c.Number, "panic serving connection: %v\n%s", panicValue, debug.Stack())
 		_ = c.Close() // best effort: the connection may be in any state after a panic
 		if c.exchange != nil {
+			c.exchange.releaseRelayedTunnel()
 			c.exchange.markInactive()
 			c.exchange.release()
 		}
@@ -187,8 +198,11 @@ func (c *conn) serveInReadCallback() connStep {
 // may switch protocols, and then any pipelined requests.
 func (c *conn) serveBlocking() connStep {
 	c.usedConcurrently = true
-	if !c.serveRequest() {
-		return stepClose
+	if r := &c.exchange.r; r.Header.Has(request.HeaderUpgrade) && r.Body.Framing == request.FramingNone {
+		c.exchange.shrinkInput()
+	}
+	if next := c.serveRequest(); next != stepRead {
+		return next
 	}
 	c.SetReadTimeout(wire.Now(), 0) // clear the read deadline, which may have passed; the read callback sets the next one
 	return c.serveBufferedRequests()
@@ -225,8 +239,8 @@ func (c *conn) readInput(fd uintptr) connStep {
 		c.MarkBusy()
 		c.idleDeadlineSet = false
 		x.inputEnd += n
-		if x.inputEnd == initialInputBufferSize && len(x.in) == initialInputBufferSize {
-			x.growInput(inputBufferSize)
+		if x.inputEnd == len(x.in) && len(x.in) < inputBufferSize {
+			x.resizeInput(inputBufferSize)
 			// The first read filled the small initial buffer, so read on to get a short body too; an error here recurs
 			// on the next read.
 			rest, _ := c.ReadNow(fd, x.in[x.inputEnd:])
@@ -274,15 +288,15 @@ func (c *conn) serveBufferedRequests() connStep {
 		if !x.isFullyBuffered() {
 			return stepServeBlocking
 		}
-		if !c.serveRequest() {
-			return stepClose
+		if next := c.serveRequest(); next != stepRead {
+			return next
 		}
 	}
 	return stepRead
 }
 
-// serveRequest runs one request through the phases and logs it. It returns false if the connection must close.
-func (c *conn) serveRequest() bool {
+// serveRequest runs one request through the phases and logs it. It returns stepRead if another may follow.
+func (c *conn) serveRequest() connStep {
 	x := c.exchange
 	x.markActive()
 	if body := &x.r.Body; body.ExpectContinue && body.Framing == request.FramingNone {
@@ -291,8 +305,14 @@ func (c *conn) serveRequest() bool {
 		_ = x.WriteInterim(100, nil) // if the client is gone, writing the response fails too
 	}
 	x.handle()
+	if x.relayedTunnel != nil {
+		return stepRelay
+	}
 	x.markInactive()
-	return x.finish()
+	if !x.finish() {
+		return stepClose
+	}
+	return stepRead
 }
 
 // consumeRequestHeader takes the first n input bytes as the request header and sets up the body decoder.

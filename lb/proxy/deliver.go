@@ -16,6 +16,7 @@ type responseDelivery struct {
 	noSplice bool   // do not use splice(2): the client is too slow, or the bytes must pass through user space
 
 	ownsHeaderBuf bool // r.UpstreamHeader.Buf has been copied for this request, so rewritten headers can be appended to it
+	bodyRelayed   bool // a relay has taken over the body, and closes it
 }
 
 // upstreamOf returns the fetch that body reads from, or nil if the bytes come from elsewhere or must pass through body.
@@ -99,5 +100,7 @@ func (d *responseDelivery) abortOnClientGone() request.Action {
 
 func (d *responseDelivery) close() {
 	_ = d.closeSpool(true) // the spool is still open only after a panic
-	d.body.Close()
+	if !d.bodyRelayed {
+		d.body.Close()
+	}
 }

@@ -24,9 +24,6 @@ func unrequestedUpgradeFailure() *attemptFailure {
 		message: "upstream sent 101 Switching Protocols without an Upgrade request while reading response header from upstream"}
 }
 
-// relayableBody is the body of a 101 response: an upgraded connection.
-type relayableBody interface{ relay(client request.Tunnel) }
-
 // tunnel relays bytes in both directions after a 101 response, until one side closes or the tunnel is idle for
 // proxy_read_timeout.
 func (d *responseDelivery) tunnel() request.Action {
@@ -35,7 +32,7 @@ func (d *responseDelivery) tunnel() request.Action {
 	r.Response.NoBody = true
 	d.filterHeaders()
 	r.Response.CloseConn = true
-	peer, ok := d.body.(relayableBody)
+	peer, ok := d.body.(*upstreamFetch)
 	if !ok {
 		return d.abortOnClientGone()
 	}
@@ -43,7 +40,11 @@ func (d *responseDelivery) tunnel() request.Action {
 	if !ok {
 		return d.abortOnClientGone()
 	}
-	peer.relay(client)
+	peer.conn.StopDelayingACKs()
+	d.bodyRelayed = peer.deferToRelay(client)
+	if !d.bodyRelayed {
+		peer.relay(client)
+	}
 	return request.Done
 }
 
@@ -52,10 +53,6 @@ func (d *responseDelivery) tunnel() request.Action {
 func (x *upstreamFetch) relay(client request.Tunnel) {
 	a := x.currentAttempt()
 	c := x.conn
-	c.StopDelayingACKs()
-	if plain, ok := client.(request.PlaintextTunnel); ok && c.IsPlaintext() && len(c.Buffered()) == 0 && x.relayInEventLoop(plain) {
-		return
-	}
 	var last atomic.Int64
 	last.Store(wire.Now())
 	deadline := func() int64 {
@@ -97,16 +94,25 @@ func (x *upstreamFetch) relay(client request.Tunnel) {
 	a.BytesSent += sent
 }
 
-// relayInEventLoop is like relay, but leaves the copying to an event loop, which takes 12% less CPU time for small WebSocket
-// messages. It reports false if it could not start.
-func (x *upstreamFetch) relayInEventLoop(client request.PlaintextTunnel) bool {
-	done := make(chan struct{})
-	relay := &wire.Relay{Server: &x.conn.Socket, IdleTimeout: x.fetcher.ReadTimeout, EnforceWriteTimeouts: true, OnDone: func() { close(done) }}
-	if !client.PrepareRelay(relay) || relay.Start() != nil {
+// deferToRelay leaves the copying to an event loop, if possible, and closes x when that has ended. Unlike relay, it returns at
+// once, and the tunnel holds no goroutine.
+func (x *upstreamFetch) deferToRelay(client request.Tunnel) bool {
+	tunnel, ok := client.(request.RelayTunnel)
+	isUploading := x.body.upload != nil && x.body.upload.isRunning() // that goroutine uses both connections
+	if !ok || isUploading {
+		return false
+	}
+	relay := &wire.Relay{IdleTimeout: x.fetcher.ReadTimeout, EnforceWriteTimeouts: true}
+	relay.SetServer(&x.conn.Stream, x.conn.Buffered())
+	if !tunnel.DeferToRelay(relay, func() { x.closeAfterRelay(relay) }) {
 		return false
 	}
 	x.conn.Free()
-	<-done
+	return true
+}
+
+// closeAfterRelay counts the relayed bytes and ends the upstream attempt.
+func (x *upstreamFetch) closeAfterRelay(relay *wire.Relay) {
 	a := x.currentAttempt()
 	response := &x.r.Response
 	a.BytesSent += relay.BytesToServer
@@ -114,5 +120,5 @@ func (x *upstreamFetch) relayInEventLoop(client request.PlaintextTunnel) bool {
 	a.BodyBytesReceived += relay.BytesFromServer
 	response.BodyBytesSent += relay.BytesFromServer
 	response.BytesSent += relay.BytesFromServer
-	return true
+	x.Close()
 }

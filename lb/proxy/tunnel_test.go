@@ -32,9 +32,8 @@ func openTunnel(t *testing.T, conf, early string, script func(c *rawConn)) (*tes
 	return f, c
 }
 
-// Data that arrives with the upgrade request makes a tunnel use goroutines instead of the relay pool. Both must count
-// the same bytes and obey send_timeout.
-func TestTunnelWithAndWithoutRelayPool(t *testing.T) {
+// A tunnel counts its bytes and obeys send_timeout, whether or not data arrives with the upgrade request.
+func TestTunnelWithAndWithoutEarlyData(t *testing.T) {
 	t.Parallel()
 	for _, early := range []string{"", "pi"} {
 		t.Run("byte counts, early "+early, func(t *testing.T) {

@@ -173,12 +173,20 @@ type Tunnel interface {
 	Interrupt()
 }
 
-// A PlaintextTunnel is a Tunnel whose client socket can, if it has no TLS, be handed directly to a wire.Relay.
+// A PlaintextTunnel is a Tunnel whose client socket can be handed directly to a wire.Relay.
+//
+// Deprecated: Use RelayTunnel.
 type PlaintextTunnel interface {
 	// PrepareRelay sets relay.Client to the client's socket and adds relay to a relay pool, which then does the
-	// copying. It reports false if the data must pass through ReadLoop and Write instead, because of TLS or because
-	// client data has already been read.
+	// copying. It reports false if the data must pass through ReadLoop and Write instead.
 	PrepareRelay(relay *wire.Relay) bool
+}
+
+// A RelayTunnel is a Tunnel that a wire.Relay can serve, so that it needs no goroutine.
+type RelayTunnel interface {
+	// DeferToRelay sets the client and OnDone of relay, and starts it once the handler has returned Done. The request stays
+	// active until the relay has ended, and onEnd runs before it is logged. If DeferToRelay reports false, it has done nothing.
+	DeferToRelay(relay *wire.Relay, onEnd func()) bool
 }
 
 // CopyFile writes n bytes of f, starting at offset, to out, using buf as the buffer.

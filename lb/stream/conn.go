@@ -104,8 +104,8 @@ func (c *conn) runPrereadAndContent() {
 }
 
 func (c *conn) connect(p *upstream.Peer, f *connpool.DialProfile) (err error) {
-	var relay *wire.Relay // the relay for the event loop pool; stays nil if the session will copy its data in user space, as with TLS
-	if c.streams.relayPool != nil && c.IsPlaintext() && f.TLS == nil {
+	var relay *wire.Relay // waits for the connect, unless a TLS handshake needs the Go poller anyway
+	if c.streams.relayPool != nil && f.TLS == nil {
 		relay = &c.relay
 	}
 	c.upstreamConn, err = connpool.DialForRelay(context.Background(), relay, p, f, f.ConnectTimeout)

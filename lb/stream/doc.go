@@ -12,7 +12,7 @@
 //	5  preread    parse the client's first bytes, if configured, in preread.go; after 4 or 5, step 3
 //	              is repeated for the server selected by name
 //	6  content    return, pass, or proxy_pass, for which connect.go tries upstream servers
-//	7  relay      relay.go; a plain TCP session without a rate limit needs no goroutine (package wire)
+//	7  relay      relay.go; a TCP session without a rate limit needs no goroutine (package wire)
 //	8  end        finish in conn.go closes the connections; end in session.go releases the peer, counts and logs
 //
 // UDP sessions are set up in flow.go and relayed by package datagram.

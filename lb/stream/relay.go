@@ -29,11 +29,14 @@ func (c *conn) startRelay() {
 			return
 		}
 	}
-	c.relay.Client = &c.Stream.Socket
-	c.relay.Server = &c.upstreamConn.Stream.Socket
+	c.relay.SetClient(&c.Stream, nil)
+	c.relay.SetServer(&c.upstreamConn.Stream, nil)
 	c.relay.AllowHalfClose = true
 	c.relay.CarriesTLS = conf.SSLPreread
 	c.relay.OnDone = c.onRelayDone
+	if !c.IsPlaintext() {
+		c.relay.OnDone = func() { go c.onRelayDone() } // close_notify may block, which the event loop must not
+	}
 	if c.mustReleasePeer { // true for proxy_pass; a session handed off by the pass directive gets its timeouts from the receiving listener
 		c.relay.IdleTimeout = conf.Timeout
 		c.relay.AllowHalfClose = conf.HalfClose
@@ -41,7 +44,7 @@ func (c *conn) startRelay() {
 			c.streams.registerDroppableConn(c)
 		}
 	}
-	if c.streams.relayPool != nil && rates == [2]int64{} && c.IsPlaintext() && c.upstreamConn.IsPlaintext() && c.relay.Start() == nil {
+	if c.streams.relayPool != nil && rates == [2]int64{} && c.relay.Start() == nil {
 		return // the relay pool has taken over, so the session needs no goroutine of its own
 	}
 	c.relay.AbortConnect()
@@ -92,8 +95,7 @@ func (c *conn) logDisconnect() {
 	c.r.LogError(errorlog.Info, side+" disconnected, bytes from/to client:"+up+"/"+down+", bytes from/to upstream:"+down+"/"+up)
 }
 
-// userSpaceRelay is a Relay that copies in user space, because one side uses TLS or a rate limit applies. It needs two
-// goroutines.
+// userSpaceRelay is a Relay that copies in user space, because a rate limit applies. It needs two goroutines.
 type userSpaceRelay struct {
 	*wire.Relay
 	clientAndServer [2]*wire.Stream // index 0 is the client's connection, 1 the upstream server's

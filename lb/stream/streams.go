@@ -19,7 +19,7 @@ import (
 type Streams struct {
 	log               *errorlog.Logger
 	clients           *client.ConnSet
-	relayPool         *wire.RelayPool // relays plaintext sessions; nil before the first SetSite, or if unavailable
+	relayPool         *wire.RelayPool // relays TCP sessions; nil before the first SetSite, or if unavailable
 	currentSite       atomic.Pointer[Site]
 	tlsStats          *statuszone.TLSCounters
 	handOffToListener func(string, *listen.HandoffInfo) (*listen.Conn, error)

@@ -29,6 +29,6 @@
 //	idlewatch.go waiting for data without a goroutine
 //	watch.go     detecting peer disconnects while no read is in progress
 //
-// relay.go, relay_connect.go and flow.go copy between two plaintext sockets in an event loop, for the stream
+// relay.go, relay_connect.go, relay_tls.go and flow.go copy between two streams in an event loop, for the stream
 // module's TCP sessions and for WebSockets.
 package wire

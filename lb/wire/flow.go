@@ -7,9 +7,11 @@ import (
 	"time"
 )
 
-// relayDirection is one direction of a Relay. Small messages are copied through user space and large ones are spliced.
+// relayDirection is one direction of a Relay. Small messages are copied through user space and large ones are spliced,
+// unless a side has TLS.
 type relayDirection struct {
 	srcFD, dstFD      int32
+	srcTLS, dstTLS    *relayTLS   // nil for plaintext
 	pipe              *splicePipe // non-nil while the pipe holds data that the destination has not accepted
 	unsent            []byte      // data read from the source that the destination has not accepted yet
 	bytesTransferred  int64
@@ -17,7 +19,7 @@ type relayDirection struct {
 	spliceNextChunk   bool  // if set, the next chunk is spliced instead of copied
 	sawHangup         bool  // epoll reported EOF or an error on the source; keep reading until a read returns it
 	reachedEOF        bool  // all data up to the source's EOF has been forwarded
-	forwardEOF        bool  // propagate EOF with shutdown(2)
+	forwardEOF        bool  // propagate EOF with shutdown(2) or close_notify
 	writeFailed       bool  // the error came from writing to the destination, not from reading the source
 	sawUrgentData     bool  // the source sent TCP urgent data, which cuts reads short and stops splicing for good
 	watchingWritable  bool  // the destination is registered for EPOLLOUT
@@ -31,8 +33,33 @@ const (
 	relayMaxReadsPerEvent = 16
 )
 
+func (f *relayDirection) setSource(s *Stream, received []byte) {
+	f.srcTLS = newRelayTLS(s)
+	if len(received) > 0 {
+		f.unsent = bytes.Clone(received)
+	}
+}
+
+// initialDstEvents returns the epoll events for which the destination is registered at the start.
+func (f *relayDirection) initialDstEvents() uint32 {
+	if f.hasBufferedData() {
+		return relayEpollEventsWithWritable
+	}
+	return relayEpollEvents
+}
+
 // isWriteBlocked reports whether data is waiting for the destination to become writable.
-func (f *relayDirection) isWriteBlocked() bool { return f.pipe != nil || f.unsent != nil }
+func (f *relayDirection) isWriteBlocked() bool {
+	return f.pipe != nil || f.unsent != nil || f.hasUnsentRecords()
+}
+
+func (f *relayDirection) hasUnsentRecords() bool { return f.dstTLS != nil && f.dstTLS.writeBlocked }
+
+// hasBufferedData reports whether data may have left the source's socket without reaching the destination's. Only an event of the
+// destination is then certain to come.
+func (f *relayDirection) hasBufferedData() bool {
+	return f.isWriteBlocked() || (f.srcTLS != nil && f.srcTLS.mayHaveInput)
+}
 
 // writeTimeLeft returns the time until a write timeout can expire, or noTimeout if timeout is 0.
 func (f *relayDirection) writeTimeLeft(now int64, timeout time.Duration) time.Duration {
@@ -50,8 +77,10 @@ func (f *relayDirection) writeTimeLeft(now int64, timeout time.Duration) time.Du
 func (f *relayDirection) transfer(buf []byte) (more bool, err error) {
 	for range relayMaxReadsPerEvent {
 		switch {
-		case f.unsent != nil:
+		case f.unsent != nil || f.hasUnsentRecords():
 			f.unsent, err = f.write(f.unsent, 0)
+		case f.srcTLS != nil || f.dstTLS != nil:
+			err = f.copyTLSChunk(buf)
 		case f.pipe != nil:
 			err = f.drainPipe()
 		case f.spliceNextChunk && !f.sawUrgentData:
@@ -81,9 +110,14 @@ func (f *relayDirection) copyChunk(chunk []byte) error {
 		flags = syscall.MSG_MORE
 		f.forwardEOF = true
 	}
-	rest, err := f.write(chunk[:n], flags)
+	return f.writeChunk(chunk[:n], flags, n < len(chunk))
+}
+
+// writeChunk writes the data of one read, and keeps what the destination does not accept.
+func (f *relayDirection) writeChunk(p []byte, flags uintptr, shortRead bool) error {
+	rest, err := f.write(p, flags)
 	f.unsent = bytes.Clone(rest)
-	if err == nil && !f.spliceNextChunk && !f.sawHangup && !f.sawUrgentData {
+	if err == nil && shortRead && !f.sawHangup && !f.sawUrgentData {
 		return syscall.EAGAIN // the source is drained; further data triggers a new epoll event
 	}
 	return err
@@ -91,6 +125,12 @@ func (f *relayDirection) copyChunk(chunk []byte) error {
 
 // write writes p without blocking and returns the unwritten part.
 func (f *relayDirection) write(p []byte, flags uintptr) (rest []byte, err error) {
+	if f.dstTLS != nil {
+		n, err := f.dstTLS.write(p)
+		f.bytesTransferred += int64(n)
+		f.writeFailed = err != nil
+		return nil, err
+	}
 	n, err := writeNonblocking(uintptr(f.dstFD), p, flags)
 	f.bytesTransferred += int64(n)
 	f.writeFailed = err != nil && err != syscall.EAGAIN
@@ -132,12 +172,12 @@ func (f *relayDirection) drainPipe() error {
 }
 
 // handleError returns err if it is a real failure, and nil for EAGAIN and EOF. After EOF or a failure, it shuts down
-// the destination's write side if forwardEOF is set.
+// a plaintext destination's write side if forwardEOF is set.
 func (f *relayDirection) handleError(err error) error {
 	if err == nil || err == syscall.EAGAIN {
 		return nil
 	}
-	if f.forwardEOF { // the shutdown(2) error is ignored: it means that the destination is gone, which the opposite relay direction detects
+	if f.forwardEOF && f.dstTLS == nil { // an error means that the destination is gone, which the opposite direction detects
 		_, _, _ = syscall.RawSyscall(syscall.SYS_SHUTDOWN, uintptr(f.dstFD), syscall.SHUT_WR, 0)
 	}
 	f.reachedEOF = err == io.EOF

@@ -84,18 +84,28 @@ func (c *tlsRecordConn) fill() (err error) {
 	if c.socketDrained {
 		return errWouldBlock
 	}
-	c.readPos = 0
 	if c.inServeCallback {
-		c.writePos, err = ReadNow(uintptr(c.socket.fd), c.AcquireBuffer())
+		err = c.fillNow()
 		c.socketDrained = c.writePos < recordBufferSize && !c.readUntilEAGAIN
 	} else {
-		c.writePos, err = c.socket.ReadPooled(c)
-	}
-	if err != nil && c.inBuf != nil {
-		c.ReleaseBuffer()
+		err = c.recordFill(c.socket.ReadPooled(c))
 	}
 	if err == syscall.EAGAIN {
 		return errWouldBlock
+	}
+	return err
+}
+
+// fillNow reads into the empty input buffer without blocking.
+func (c *tlsRecordConn) fillNow() error {
+	return c.recordFill(ReadNow(uintptr(c.socket.fd), c.AcquireBuffer()))
+}
+
+// recordFill applies the result of a read into the input buffer, and returns err.
+func (c *tlsRecordConn) recordFill(n int, err error) error {
+	c.readPos, c.writePos = 0, n
+	if err != nil && c.inBuf != nil {
+		c.ReleaseBuffer()
 	}
 	return err
 }
@@ -138,6 +148,11 @@ func (c *tlsRecordConn) uncork(write func([]byte) (int, error)) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.corked = false
+	return c.flush(write)
+}
+
+// flush sends the buffered records with write. Like unsentLen, it needs c.mu, unless a Relay has the only use of c.
+func (c *tlsRecordConn) flush(write func([]byte) (int, error)) error {
 	if c.outBuf == nil {
 		return nil
 	}
@@ -151,6 +166,13 @@ func (c *tlsRecordConn) uncork(write func([]byte) (int, error)) error {
 		c.outBuf = nil
 	}
 	return err
+}
+
+func (c *tlsRecordConn) unsentLen() int {
+	if c.outBuf == nil {
+		return 0
+	}
+	return c.outBuf.Len()
 }
 
 func (c *tlsRecordConn) hasUnsentRecords() bool {

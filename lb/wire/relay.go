@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb/epoll"
 )
 
-// A RelayPool copies data in both directions between pairs of plain sockets without a goroutine per pair. An idle pair
+// A RelayPool copies data in both directions between pairs of sockets without a goroutine per pair. An idle pair
 // costs only its Relay and two descriptors.
 type RelayPool struct {
 	loops    []*relayLoop
@@ -67,7 +67,7 @@ func (r *RelayPool) Close() error {
 
 // A Relay copies data between the Client and Server sockets until one closes or fails, or both are idle for IdleTimeout
 // (0 means no timeout). Set the fields Client through OnDone before Start, and read BytesToServer through Err after the
-// relay has ended.
+// relay has ended. A side that may have TLS must be set with SetClient or SetServer.
 type Relay struct {
 	Client, Server       *Socket
 	IdleTimeout          time.Duration
@@ -101,21 +101,35 @@ func (r *RelayPool) Add(x *Relay) {
 	x.connectCond.L = &x.mu
 }
 
+// SetClient sets Client to the socket of s, and makes the relay use the TLS connection of s, if any. received is data that has
+// already been read from s. It is copied, and forwarded first.
+func (x *Relay) SetClient(s *Stream, received []byte) {
+	x.Client = &s.Socket
+	x.toServer.setSource(s, received)
+}
+
+// SetServer is like SetClient for Server.
+func (x *Relay) SetServer(s *Stream, received []byte) {
+	x.Server = &s.Socket
+	x.toClient.setSource(s, received)
+}
+
 // Start starts relaying. If it returns an error, nothing was started.
 func (x *Relay) Start() (err error) {
 	client := x.Client.fd
 	server := x.Server.fd
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.toServer = relayDirection{srcFD: client, dstFD: server, forwardEOF: x.AllowHalfClose}
-	x.toClient = relayDirection{srcFD: server, dstFD: client, forwardEOF: x.AllowHalfClose}
+	x.toServer.srcFD, x.toServer.dstFD = client, server
+	x.toClient.srcFD, x.toClient.dstFD = server, client
+	x.toServer.dstTLS, x.toClient.dstTLS = x.toClient.srcTLS, x.toServer.srcTLS
 	if !x.connecting {
-		err = x.loop.add(x, server, relayEpollEvents)
-	} else if x.serverReadableBeforeStart {
-		err = x.loop.epoll.Modify(int(server), relayEpollEvents)
+		err = x.loop.add(x, server, x.toServer.initialDstEvents())
+	} else if x.serverReadableBeforeStart || x.toServer.hasBufferedData() {
+		err = x.loop.epoll.Modify(int(server), x.toServer.initialDstEvents())
 	}
 	if err == nil {
-		err = x.loop.add(x, client, relayEpollEvents)
+		err = x.loop.add(x, client, x.toClient.initialDstEvents())
 	}
 	if err != nil {
 		x.loop.remove(x)
@@ -124,6 +138,11 @@ func (x *Relay) Start() (err error) {
 	x.running = true
 	x.connecting = false
 	x.lastTransferAt = Now()
+	for _, f := range [...]*relayDirection{&x.toServer, &x.toClient} {
+		f.forwardEOF = x.AllowHalfClose
+		f.writeBlockedSince = x.lastTransferAt
+		f.srcTLS.setRelayed(true)
+	}
 	if left := x.timeLeft(x.lastTransferAt); left != noTimeout {
 		x.setTimer(left)
 	} else {
@@ -257,7 +276,7 @@ func (x *Relay) meterClient(blocked bool, n int64) {
 // runDirection transfers data in direction f if the event affects it, and rearms epoll if work remains. back is the
 // opposite direction.
 func (x *Relay) runDirection(f, back *relayDirection, e epoll.Event) error {
-	if (f.srcFD != e.Fd && !f.isWriteBlocked()) || f.reachedEOF {
+	if (f.srcFD != e.Fd && !f.hasBufferedData()) || f.reachedEOF {
 		return nil
 	}
 	if f.srcFD == e.Fd {
@@ -276,6 +295,8 @@ func (x *Relay) runDirection(f, back *relayDirection, e epoll.Event) error {
 		return err
 	case err != nil:
 		return err
+	case more && f.hasBufferedData():
+		return x.loop.epoll.Modify(int(f.dstFD), relayEpollEventsWithWritable)
 	case more:
 		return x.loop.epoll.Modify(int(f.srcFD), relayEpollEventsWithWritable)
 	case f.isWriteBlocked() && !f.watchingWritable:
@@ -302,6 +323,8 @@ func (x *Relay) finishAndUnlock(done bool, err error) (ended bool) {
 	x.loop.remove(x)
 	x.toServer.pipe.free()
 	x.toClient.pipe.free()
+	x.toServer.srcTLS.setRelayed(false)
+	x.toClient.srcTLS.setRelayed(false)
 	x.mu.Unlock()
 	return true
 }
