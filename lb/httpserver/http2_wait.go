@@ -22,6 +22,9 @@ func (m *http2Conn) prepareReadWait(now int64) (park bool) {
 	if m.readLoopDone {
 		return false
 	}
+	if !st.HadRequest {
+		m.AcknowledgePromptly() // not every frame before the first request gets a reply that would carry the ACK
+	}
 	switch {
 	case !st.PartialFrame:
 		m.partialFrameSince = 0

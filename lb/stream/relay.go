@@ -32,7 +32,6 @@ func (c *conn) startRelay() {
 	c.relay.SetClient(&c.Stream, nil)
 	c.relay.SetServer(&c.upstreamConn.Stream, nil)
 	c.relay.AllowHalfClose = true
-	c.relay.CarriesTLS = conf.SSLPreread
 	c.relay.OnDone = c.onRelayDone
 	if !c.IsPlaintext() {
 		c.relay.OnDone = func() { go c.onRelayDone() } // close_notify may block, which the event loop must not

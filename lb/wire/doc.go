@@ -25,6 +25,7 @@
 //	raw.go       the raw system calls
 //	stream.go    Stream: a Socket with optional TLS, whose records are buffered in recordconn.go
 //	splice.go    socket-to-socket copies through pipe.go; sendfile.go copies from a file
+//	ack.go       prompt ACKs while a connection is set up
 //	window.go    the TCP receive window
 //	idlewatch.go waiting for data without a goroutine
 //	watch.go     detecting peer disconnects while no read is in progress

@@ -22,6 +22,7 @@ type relayDirection struct {
 	forwardEOF        bool  // propagate EOF with shutdown(2) or close_notify
 	writeFailed       bool  // the error came from writing to the destination, not from reading the source
 	sawUrgentData     bool  // the source sent TCP urgent data, which cuts reads short and stops splicing for good
+	carriesTLS        bool  // the source's first bytes were a TLS handshake, which passes through
 	watchingWritable  bool  // the destination is registered for EPOLLOUT
 }
 
@@ -101,6 +102,9 @@ func (f *relayDirection) copyChunk(chunk []byte) error {
 	if err != nil {
 		f.sawHangup = false // either err is EOF, or the hangup event was stale (from an earlier socket with this descriptor)
 		return err
+	}
+	if f.bytesTransferred == 0 {
+		f.carriesTLS = startsTLSHandshake(chunk[:n])
 	}
 	var flags uintptr
 	f.spliceNextChunk = n == len(chunk)

@@ -41,6 +41,7 @@ type tlsRecordConn struct {
 	inServeCallback    bool                    // a Socket.Serve callback is running, so reads must not block
 	socketDrained      bool                    // a read in the current Serve callback emptied the socket; skip further reads
 	readUntilEAGAIN    bool                    // keep reading after a short read; see Stream.ReadLoop
+	hasReadData        bool                    // application data has been read, which ends the setup; see ack.go
 	capturedFirstBytes []byte                  // a copy of the first bytes read from the peer, up to the slice's capacity; see Stream.CaptureFirstBytes
 	inBuf              *[recordBufferSize]byte // inBuf[readPos:writePos] is not yet consumed by crypto/tls; nil if empty
 	readPos, writePos  int
@@ -81,6 +82,9 @@ func (c *tlsRecordConn) Read(p []byte) (int, error) {
 }
 
 func (c *tlsRecordConn) fill() (err error) {
+	if !c.hasReadData {
+		c.socket.AcknowledgePromptly()
+	}
 	if c.socketDrained {
 		return errWouldBlock
 	}

@@ -73,7 +73,7 @@ type Relay struct {
 	IdleTimeout          time.Duration
 	AllowHalfClose       bool   // propagate EOF from one side and keep the other direction open
 	EnforceWriteTimeouts bool   // end the relay if a write blocks for longer than that socket's write timeout
-	CarriesTLS           bool   // the server's first bytes are its part of a TLS handshake
+	CarriesTLS           bool   // the server's first bytes are its part of a TLS handshake; the relay also detects that itself
 	OnDone               func() // called once, on any goroutine, when the relay has ended and no longer uses the sockets
 
 	BytesToServer, BytesFromServer int64
@@ -81,14 +81,15 @@ type Relay struct {
 	EndedByServer                  bool  // the server closed or failed first
 	Err                            error // nil after EOF; otherwise ErrTimeout or the I/O error
 
-	loop           *relayLoop
-	mu             sync.Mutex
-	toServer       relayDirection
-	toClient       relayDirection
-	lastTransferAt int64 // when data was last transferred, as returned by Now
-	timer          *time.Timer
-	running        bool // started and not yet ended
-	waitsForClient bool // the client's WaitMeter counts the relay as waiting
+	loop            *relayLoop
+	mu              sync.Mutex
+	toServer        relayDirection
+	toClient        relayDirection
+	lastTransferAt  int64 // when data was last transferred, as returned by Now
+	timer           *time.Timer
+	running         bool  // started and not yet ended
+	waitsForClient  bool  // the client's WaitMeter counts the relay as waiting
+	handshakeWrites uint8 // see acknowledgeRelayedHandshake
 
 	connecting                bool      // Relay.Connect has registered the server socket with the event loop
 	connectCond               sync.Cond // wakes Relay.Connect on an event from the server socket
@@ -251,10 +252,10 @@ func (x *Relay) runBothDirections(e epoll.Event) error {
 		x.lastTransferAt = Now()
 		if received == 0 && x.toClient.bytesTransferred > 0 {
 			x.FirstServerByteAt = x.lastTransferAt
-			if x.CarriesTLS { // see Stream.acknowledgeHandshake; the server's own ACK does not reach the client
-				stopDelayingACKs(int(x.toClient.dstFD))
-			}
 		}
+	}
+	if x.toClient.bytesTransferred != received {
+		x.acknowledgeRelayedHandshake()
 	}
 	x.meterClient(x.toClient.isWriteBlocked(), x.toClient.bytesTransferred-received)
 	return err
@@ -296,16 +297,21 @@ func (x *Relay) runDirection(f, back *relayDirection, e epoll.Event) error {
 	case err != nil:
 		return err
 	case more && f.hasBufferedData():
-		return x.loop.epoll.Modify(int(f.dstFD), relayEpollEventsWithWritable)
+		return errors.Join(x.rearm(f.srcFD), x.rearm(f.dstFD))
 	case more:
-		return x.loop.epoll.Modify(int(f.srcFD), relayEpollEventsWithWritable)
+		return x.rearm(f.srcFD)
 	case f.isWriteBlocked() && !f.watchingWritable:
 		// Register for EPOLLOUT only once, because each epoll Modify call would trigger another event if the destination
 		// has unread input.
 		f.watchingWritable = true
-		return x.loop.epoll.Modify(int(f.dstFD), relayEpollEventsWithWritable)
+		return x.rearm(f.dstFD)
 	}
 	return nil
+}
+
+// rearm asks for an event as soon as fd is readable or writable.
+func (x *Relay) rearm(fd int32) error {
+	return x.loop.epoll.Modify(int(fd), relayEpollEventsWithWritable)
 }
 
 // finishAndUnlock ends the relay if done is set, and unlocks x.mu in either case.

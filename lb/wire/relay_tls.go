@@ -55,6 +55,7 @@ func (t *relayTLS) read(p []byte) (n int, drained bool, err error) {
 	}
 	unsent := t.conn.unsentLen()
 	n = t.decrypt(p)
+	t.conn.hasReadData = t.conn.hasReadData || n > 0
 	if added := t.conn.unsentLen() - unsent; added > 0 {
 		t.sendReplies(added)
 	}

@@ -45,23 +45,9 @@ func (s *Stream) StartTLS(cfg *tls.Config, server bool, timeout time.Duration) e
 	err := s.recordLayer.tls.HandshakeContext(context.Background())
 	s.readOp = nil // free the handshake's readOp; reads through Serve do not need it
 	if server && err == nil {
-		s.acknowledgeHandshake()
+		s.AcknowledgePromptly() // the start of the request may already be buffered
 	}
 	return err
-}
-
-// acknowledgeHandshake sends the pending ACK if the last message of the handshake was the client's. A client that uses Nagle's
-// algorithm would otherwise hold back its request until the delayed ACK, 40 ms later.
-func (s *Stream) acknowledgeHandshake() {
-	if state := s.recordLayer.tls.ConnectionState(); state.Version < tls.VersionTLS13 && !state.DidResume {
-		return
-	}
-	s.Control(stopDelayingACKs)
-}
-
-// stopDelayingACKs makes a socket acknowledge data at once, until it next sends some.
-func stopDelayingACKs(fd int) {
-	_ = syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, syscall.TCP_QUICKACK, 1) // it fails for a Unix socket, which has no ACKs
 }
 
 // TLS returns the TLS connection, or nil for a plaintext stream.
@@ -93,6 +79,7 @@ func (s *Stream) ReadNow(fd uintptr, p []byte) (int, error) {
 func (s *Stream) readTLS(p []byte) (int, error) {
 	n, err := s.recordLayer.tls.Read(p)
 	if n > 0 {
+		s.recordLayer.hasReadData = true
 		return n, nil
 	}
 	return 0, err

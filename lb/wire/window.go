@@ -16,11 +16,14 @@ func (s *Socket) GrowReceiveWindow(n int) {
 	_, _ = s.withFD(func(fd uintptr) (int, error) { return 0, errors.Join(setRcvLowat(fd, n), setRcvLowat(fd, 1)) })
 }
 
-// setRcvLowat sets SO_RCVLOWAT. The call does not block, so it bypasses the scheduler.
 func setRcvLowat(fd uintptr, n int) error {
-	mark := int32(n)
-	_, _, errno := syscall.RawSyscall6(syscall.SYS_SETSOCKOPT, fd, syscall.SOL_SOCKET, syscall.SO_RCVLOWAT,
-		uintptr(unsafe.Pointer(&mark)), unsafe.Sizeof(mark), 0)
+	return setOption(fd, syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, int32(n))
+}
+
+// setOption sets a socket option. The call does not block, so it bypasses the scheduler.
+func setOption(fd, level, name uintptr, value int32) error {
+	_, _, errno := syscall.RawSyscall6(syscall.SYS_SETSOCKOPT, fd, level, name,
+		uintptr(unsafe.Pointer(&value)), unsafe.Sizeof(value), 0)
 	if errno != 0 {
 		return errno
 	}

@@ -81,6 +81,7 @@ func TestTLSTunnelStaysActiveThroughReloadAndDrain(t *testing.T) {
 		t.Errorf("the tunnel holds no limit_conn slot: %v", r)
 	}
 	second.Close()
+	b.Access.AwaitLines(t, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := b.Drain(ctx); !errors.Is(err, context.DeadlineExceeded) {
