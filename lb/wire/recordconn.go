@@ -107,7 +107,8 @@ func (c *tlsRecordConn) fillNow() error {
 
 // recordFill applies the result of a read into the input buffer, and returns err.
 func (c *tlsRecordConn) recordFill(n int, err error) error {
-	c.readPos, c.writePos = 0, n
+	c.readPos = 0
+	c.writePos = n
 	if err != nil && c.inBuf != nil {
 		c.ReleaseBuffer()
 	}

@@ -121,9 +121,12 @@ func (x *Relay) Start() (err error) {
 	server := x.Server.fd
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.toServer.srcFD, x.toServer.dstFD = client, server
-	x.toClient.srcFD, x.toClient.dstFD = server, client
-	x.toServer.dstTLS, x.toClient.dstTLS = x.toClient.srcTLS, x.toServer.srcTLS
+	x.toServer.srcFD = client
+	x.toServer.dstFD = server
+	x.toClient.srcFD = server
+	x.toClient.dstFD = client
+	x.toServer.dstTLS = x.toClient.srcTLS
+	x.toClient.dstTLS = x.toServer.srcTLS
 	if !x.connecting {
 		err = x.loop.add(x, server, x.toServer.initialDstEvents())
 	} else if x.serverReadableBeforeStart || x.toServer.hasBufferedData() {

@@ -80,7 +80,8 @@ func send(t *testing.T, to io.Writer, text string) {
 func expect(t *testing.T, from io.Reader, want string) {
 	t.Helper()
 	got := make([]byte, len(want))
-	if n, err := io.ReadFull(from, got); string(got) != want {
+	n, err := io.ReadFull(from, got)
+	if string(got) != want {
 		t.Fatalf("read %d bytes %.40q, %v; want %d bytes %.40q", n, got, err, len(want), want)
 	}
 }
@@ -192,7 +193,8 @@ func TestTLSRelayTimesOutOnClientThatDoesNotRead(t *testing.T) {
 
 func TestTLSRelayWaitsToSendCloseNotify(t *testing.T) {
 	t.Parallel()
-	client, server := newRelayPeer(t, tls.VersionTLS12), newRelayPeer(t, 0)
+	client := newRelayPeer(t, tls.VersionTLS12)
+	server := newRelayPeer(t, 0)
 	filler := client.fillRelaySendBuffer(t)
 	must(t, server.closeWrite())
 	startRelay(t, &wire.Relay{AllowHalfClose: true}, client, server)
@@ -212,7 +214,7 @@ type recordSealer struct {
 
 func newRecordSealer(t *testing.T, p *relayPeer) *recordSealer {
 	if p.stream.TLS().ConnectionState().CipherSuite != tls.TLS_AES_128_GCM_SHA256 {
-		t.Skip("the CPU has no AES instructions")
+		t.Fatal("the test needs AES-GCM, which crypto/tls selects on a CPU with AES instructions")
 	}
 	_, line, _ := strings.Cut(p.keyLog.String(), "CLIENT_TRAFFIC_SECRET_0")
 	secret, err := hex.DecodeString(strings.Fields(line)[1])
@@ -253,7 +255,8 @@ func (s *recordSealer) keyUpdate() string {
 
 func TestTLSRelayReassemblesRecordsAcrossKeyUpdates(t *testing.T) {
 	t.Parallel()
-	client, server := newRelayPeer(t, tls.VersionTLS13), newRelayPeer(t, 0)
+	client := newRelayPeer(t, tls.VersionTLS13)
+	server := newRelayPeer(t, 0)
 	s := newRecordSealer(t, client)
 	wait := startRelay(t, &wire.Relay{}, client, server)
 	for cut := range 50 {
@@ -273,7 +276,8 @@ func TestTLSRelayReassemblesRecordsAcrossKeyUpdates(t *testing.T) {
 
 func TestTLSRelayEndsAtCorruptRecord(t *testing.T) {
 	t.Parallel()
-	client, server := newRelayPeer(t, tls.VersionTLS13), newRelayPeer(t, 0)
+	client := newRelayPeer(t, tls.VersionTLS13)
+	server := newRelayPeer(t, 0)
 	record := newRecordSealer(t, client).data("once")
 	x := &wire.Relay{}
 	wait := startRelay(t, x, client, server)
@@ -288,7 +292,8 @@ func TestTLSRelayEndsAtCorruptRecord(t *testing.T) {
 
 func TestTLSRelayLimitsUnreadKeyUpdates(t *testing.T) {
 	t.Parallel()
-	client, server := newRelayPeer(t, tls.VersionTLS13), newRelayPeer(t, 0)
+	client := newRelayPeer(t, tls.VersionTLS13)
+	server := newRelayPeer(t, 0)
 	s := newRecordSealer(t, client)
 	client.fillRelaySendBuffer(t)
 	wait := startRelay(t, &wire.Relay{}, client, server)

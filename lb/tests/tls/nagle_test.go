@@ -12,11 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weir-lb/weir/internal/testing/fixture"
 	"github.com/weir-lb/weir/lb/http2"
 	"github.com/weir-lb/weir/lb/lbtest"
+	"github.com/weir-lb/weir/lb/wire"
 )
 
 // minACKDelay is less than any delay of an ACK in Linux, which is 40 ms minus a timer tick.
@@ -27,8 +26,18 @@ const wholeRequest = "GET / HTTP/1.1\r\nHost: a\r\n\r\n"
 // nagleConn is the worst case of Nagle's algorithm: it sends each TLS record alone, once all earlier data is acknowledged.
 type nagleConn struct {
 	net.Conn
+	t         *testing.T
+	socket    wire.Socket
 	lastWrite time.Time
 	stalled   bool // an ACK may have been delayed
+}
+
+func newNagleConn(t *testing.T, conn net.Conn) *nagleConn {
+	c := &nagleConn{Conn: conn, t: t}
+	if err := c.socket.Init(conn); err != nil {
+		t.Error(err)
+	}
+	return c
 }
 
 func (c *nagleConn) Write(p []byte) (int, error) {
@@ -37,13 +46,9 @@ func (c *nagleConn) Write(p []byte) (int, error) {
 		if isRecord := size > 5 && rest[1] == 3; isRecord {
 			size = 5 + int(binary.BigEndian.Uint16(rest[3:]))
 		}
-		for !c.lastWrite.IsZero() && !c.stalled {
-			acknowledged := c.unackedBytes() == 0
+		if !c.lastWrite.IsZero() && !c.stalled {
+			lbtest.Await(c.t, func() bool { return c.socket.UnackedBytes() == 0 }, func() string { return "no ACK" })
 			c.stalled = time.Since(c.lastWrite) >= minACKDelay
-			if acknowledged {
-				break
-			}
-			<-time.After(100 * time.Microsecond)
 		}
 		c.lastWrite = time.Now()
 		if _, err := c.Conn.Write(rest[:size]); err != nil {
@@ -52,12 +57,6 @@ func (c *nagleConn) Write(p []byte) (int, error) {
 		rest = rest[size:]
 	}
 	return len(p), nil
-}
-
-func (c *nagleConn) unackedBytes() (n int) {
-	raw, _ := c.Conn.(*net.TCPConn).SyscallConn() // the next write reports any error
-	_ = raw.Control(func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
-	return n
 }
 
 // expectNoStall needs only one attempt without a stall. A busy machine slows some attempts, but a delayed ACK slows all.
@@ -107,7 +106,7 @@ func respondInTwoWrites(c net.Conn) {
 
 // requestWithNagle sends the parts of a request on a new connection, with TLS unless cfg is nil, and reads the response.
 func requestWithNagle(t *testing.T, b *lbtest.Balancer, cfg *tls.Config, parts []string) (stalled bool) {
-	nagle := &nagleConn{Conn: b.Dial(fixture.TLSAddr).Conn}
+	nagle := newNagleConn(t, b.Dial(fixture.TLSAddr).Conn)
 	defer nagle.Close()
 	_ = nagle.SetDeadline(time.Now().Add(lbtest.Timeout))
 	var c net.Conn = nagle
@@ -179,7 +178,7 @@ func TestFirstResponseOfTLSUpstreamWaitsForNoDelayedACK(t *testing.T) {
 	t.Parallel()
 	stalled := make(chan bool, 1)
 	addr := startTLSBackend(t, func(c net.Conn, cfg *tls.Config) {
-		nagle := &nagleConn{Conn: c}
+		nagle := newNagleConn(t, c)
 		respondInTwoWrites(tls.Server(nagle, cfg))
 		stalled <- nagle.stalled
 	})

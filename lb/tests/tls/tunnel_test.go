@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/fixture"
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/lbtest"
 )
 
@@ -96,6 +97,7 @@ func TestTLSTunnelStaysActiveThroughReloadAndDrain(t *testing.T) {
 }
 
 func TestIdleTLSTunnelEndsWithCloseNotify(t *testing.T) {
+	testtier.Slow(t)
 	t.Parallel()
 	b := fixture.StartTLS(t, webSocketConf(startWebSocketBackend(t), "limit_conn z 1; proxy_read_timeout 1s;"))
 	c := openWebSocket(t, b)
