@@ -21,22 +21,24 @@ const (
 type loadKind int
 
 const (
-	saturate   loadKind = iota // wrk: as many requests as the proxy can serve
-	steady                     // a fixed request rate
-	idle                       // idle keepalive connections; measures memory, not CPU
-	starts                     // time from process start to the first response
-	reloads                    // time until a reload takes effect, under load
-	datagrams                  // UDP: each client waits for its responses before sending again
-	population                 // many connections, each with occasional requests
-	bursts                     // h2load: many connections that all send at the same moment
-	http3Load                  // HTTP/3: as many requests as the proxy can serve
-	scale                      // one long run with several results; see scale.go
+	saturate       loadKind = iota // wrk: as many requests as the proxy can serve
+	steady                         // a fixed request rate
+	idle                           // idle keepalive connections; measures memory, not CPU
+	starts                         // time from process start to the first response
+	reloads                        // time until a reload takes effect, under load
+	datagrams                      // UDP: each client waits for its responses before sending again
+	population                     // many connections, each with occasional requests
+	bursts                         // h2load: many connections that all send at the same moment
+	http3Load                      // HTTP/3: as many requests as the proxy can serve
+	firstResponses                 // one new connection at a time; measures elapsed time, not CPU
+	scale                          // one long run with several results; see scale.go
 )
 
 // benchCase is one row of the table.
 type benchCase struct {
 	name        string
 	description string
+	goals       []goal
 
 	load         loadKind
 	conns        int     // client connections
@@ -50,6 +52,7 @@ type benchCase struct {
 
 	key        keyType
 	close      bool   // new connection and handshake for each request
+	nagle      bool   // the client does not set TCP_NODELAY
 	realistic  bool   // many servers, locations and header rules, and an access log
 	logged     bool   // unbuffered access log, as by default
 	clustered  bool   // weir runs as a cluster node
@@ -275,7 +278,7 @@ func cases() []benchCase {
 		},
 		{name: "udp", description: "UDP echo of 100 bytes, 64 clients", load: datagrams, conns: 64, relayed: true},
 		{name: "udp-burst", description: "UDP echo of 1,200 bytes in bursts of 16, 8 clients", load: datagrams, conns: 8, burst: 16, relayed: true},
-	}, slices.Concat(http3Cases(), productionCases(), scaleCases())...)
+	}, slices.Concat(http3Cases(), productionCases(), firstResponseCases(), scaleCases())...)
 }
 
 // selectCases returns the cases in the comma-separated list names or, if it is empty, the quick cases or all cases.

@@ -268,6 +268,9 @@ func haproxyConf(s setup) string {
 	if s.largeConf {
 		return haproxyLargeConf(s)
 	}
+	if s.site == webSockets {
+		s.backends = [2]int{s.appPort, s.appPort}
+	}
 	bind := fmt.Sprintf("bind 127.0.0.1:%d backlog 4096", s.port)
 	tls := ""
 	if s.key != plain {

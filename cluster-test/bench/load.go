@@ -60,6 +60,11 @@ func dial(addr string, c benchCase) (net.Conn, error) {
 	return tls.DialWithDialer(dialer, "tcp", addr, &tls.Config{InsecureSkipVerify: true})
 }
 
+// x25519Config returns a client's TLS settings that give all proxies the same key exchange. Only some support ML-KEM, Go's default.
+func x25519Config(protocols ...string) *tls.Config {
+	return &tls.Config{InsecureSkipVerify: true, NextProtos: protocols, CurvePreferences: []tls.CurveID{tls.X25519}}
+}
+
 // probe sends one request of the case on a new connection and checks the response's status and length.
 func probe(addr string, c benchCase) error {
 	if c.load == datagrams {

@@ -78,7 +78,12 @@ func openOne(addr string, c benchCase) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := roundTrip(conn, c.requestHeader(addr)); err != nil {
+	if c.site == webSockets {
+		err = webSocketRoundTrip(conn)
+	} else {
+		err = roundTrip(conn, c.requestHeader(addr))
+	}
+	if err != nil {
 		conn.Close()
 		return nil, err
 	}

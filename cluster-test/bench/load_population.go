@@ -6,13 +6,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
-	"net/http"
 	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -105,9 +102,6 @@ func connectAll(addr string, c benchCase) ([]func() error, error) {
 	return exchanges, nil
 }
 
-// webSocketMessage is a masked text frame with 32 bytes of payload.
-var webSocketMessage = []byte("\x81\xa0\x00\x00\x00\x00" + strings.Repeat("m", 32))
-
 func connectOne(addr string, c benchCase) (exchange func() error, err error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -115,25 +109,19 @@ func connectOne(addr string, c benchCase) (exchange func() error, err error) {
 	}
 	conn.(*net.TCPConn).SetLinger(0) // leave no port in TIME_WAIT
 	if c.streams > 0 {
-		return connectHTTP2(tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}, CurvePreferences: []tls.CurveID{tls.X25519}}), c)
+		return connectHTTP2(tls.Client(conn, x25519Config("h2")), c)
+	}
+	if c.key != plain {
+		conn = tls.Client(conn, x25519Config())
+	}
+	if c.site == webSockets {
+		return upgradeToWebSocket(conn)
 	}
 	counter := &countingReader{r: conn}
 	s := &steadyClient{conn: conn, r: bufio.NewReaderSize(counter, 256), request: []byte(c.requestHeader(addr))}
-	if c.site != webSockets {
-		err = s.exchange()
-		s.response = make([]byte, counter.n)
-		return s.fastExchange, err
-	}
-	io.WriteString(conn, "GET / HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\n")
-	if response, err := http.ReadResponse(s.r, nil); err != nil || response.StatusCode != http.StatusSwitchingProtocols {
-		return nil, fmt.Errorf("no WebSocket upgrade: %v, %v", response, err)
-	}
-	echo := make([]byte, len(webSocketMessage))
-	return func() error {
-		conn.Write(webSocketMessage)
-		_, err := io.ReadFull(s.r, echo)
-		return err
-	}, nil
+	err = s.exchange()
+	s.response = make([]byte, counter.n)
+	return s.fastExchange, err
 }
 
 // connectHTTP2 is a minimal HTTP/2 client for one request at a time.

@@ -49,13 +49,15 @@ func mainError(ctx context.Context, args []string) error {
 	switch command {
 	case "list":
 		for _, c := range cases() {
-			fmt.Printf("  %-16s %s\n", c.name, c.description)
+			fmt.Printf("  %-24s %s\n", c.name, c.description)
 		}
 		return nil
 	case "steady":
 		return loadMain(runSteady, args[1:])
 	case "population":
 		return loadMain(runPopulation, args[1:])
+	case "first-responses":
+		return loadMain(runFirstResponses, args[1:])
 	case "app":
 		return appMain(ctx, args[1:])
 	case "datagrams":
@@ -111,6 +113,7 @@ func mainError(ctx context.Context, args []string) error {
 			show(os.Stdout, requestRows)
 		}
 		printFigures(os.Stdout, rows)
+		printGoals(os.Stdout, b.cases, rows)
 	}
 	if err == nil && command == "docs" {
 		return b.recordDocs(rows)

@@ -64,6 +64,29 @@ func productionCases() []benchCase {
 			site:        webSockets,
 			path:        "/1k",
 		},
+		{
+			name:        "websockets-tls",
+			description: "4,000 WebSockets over TLS with a small message every second on average",
+			goals:       costGoal(1),
+			load:        population,
+			conns:       4000,
+			thinkTime:   1000 * ms,
+			site:        webSockets,
+			key:         ecdsa,
+			path:        "/1k",
+			allProxies:  true,
+		},
+		{
+			name:        "idle-websockets-tls",
+			description: "4,000 idle WebSockets over TLS, after one message each",
+			goals:       costGoal(0.5),
+			load:        idle,
+			conns:       4000,
+			site:        webSockets,
+			key:         ecdsa,
+			path:        "/1k",
+			allProxies:  true,
+		},
 		{name: "try-files", description: "1 KB GET through try_files that ends at the proxy, 64 connections", conns: 64, site: tryFiles, path: "/1k"},
 		{name: "static-1k", description: "1 KB static file, 64 connections", conns: 64, site: staticFiles, path: "/assets/1k"},
 		{name: "static-cached", description: "the same with open_file_cache", conns: 64, site: cachedFiles, path: "/assets/1k"},
@@ -176,9 +199,9 @@ func appMain(ctx context.Context, addrs []string) error {
 			case err != nil:
 				return
 			case len(line) > 2:
-				upgrade = upgrade || bytes.HasPrefix(line, []byte("Upgrade: websocket"))
+				upgrade = upgrade || bytes.HasSuffix(line, []byte(": websocket\r\n")) // HAProxy sends names in lower case
 			case upgrade:
-				io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\n")
+				io.WriteString(conn, webSocketResponse)
 				for frame := make([]byte, len(webSocketMessage)); err == nil; {
 					_, err = io.ReadFull(r, frame)
 					if err == nil {

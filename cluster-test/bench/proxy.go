@@ -92,7 +92,7 @@ func proxies(weir, before string) []proxy {
 		}
 		return !c.realistic && !c.logged && !c.cached && !c.noUpstream && c.gzip == 0 && !c.clustered && !c.varySize && !c.fastcgi && c.site == plainProxy
 	}
-	haproxy := func(c benchCase) bool { return simple(c) && nginx(c) && c.load != datagrams }
+	haproxy := func(c benchCase) bool { return c.site == webSockets || (simple(c) && nginx(c) && c.load != datagrams) }
 	// Caddy cannot disable session tickets, so wrk would resume sessions instead of doing full handshakes.
 	caddy := func(c benchCase) bool {
 		manyConns := c.load == population || c.load == bursts

@@ -36,7 +36,7 @@ type bench struct {
 type sample struct {
 	loadResult
 	cpu  time.Duration // CPU time of the proxy
-	cost float64       // µs per request, or KB per connection in idle cases
+	cost float64       // µs of CPU per request, µs until the first response, or KB per idle connection
 }
 
 // row holds the results of all rounds for one proxy in one case.
@@ -238,7 +238,7 @@ func (b *bench) round(ctx context.Context, rows []row, ready []*instance, order 
 			s, r.failure = b.sample(ctx, ready[i], r.benchCase, d)
 			r.samples = append(r.samples, s)
 		}
-		paced := slices.Contains([]loadKind{steady, population, bursts}, r.benchCase.load)
+		paced := slices.Contains([]loadKind{steady, population, bursts, firstResponses}, r.benchCase.load)
 		if b.slicer == nil || paced { // a paced load would catch up after each pause
 			takeSample(b.duration)
 		} else {
@@ -290,6 +290,8 @@ func (b *bench) sample(ctx context.Context, in *instance, c benchCase, d time.Du
 		o, err = b.runLoadProcess(ctx, "steady", in, c, d)
 	case c.load == population:
 		o, err = b.runLoadProcess(ctx, "population", in, c, d)
+	case c.load == firstResponses:
+		o, err = b.runLoadProcess(ctx, "first-responses", in, c, d)
 	case c.load == bursts:
 		o, err = b.runBursts(ctx, in, c, d)
 	case c.load == datagrams:
@@ -312,6 +314,9 @@ func (b *bench) sample(ctx context.Context, in *instance, c benchCase, d time.Du
 		return sample{}, fmt.Errorf("%s completed no request in %v; on a busy machine, raise SECONDS", in.Name(), d)
 	}
 	cpu := cmp.Or(o.CPU, after-before)
+	if c.load == firstResponses {
+		return sample{loadResult: o, cpu: cpu, cost: 1e6 * o.P50.Seconds()}, nil
+	}
 	return sample{loadResult: o, cpu: cpu, cost: float64(cpu.Nanoseconds()) / 1e3 / float64(o.Requests)}, nil
 }
 
