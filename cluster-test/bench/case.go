@@ -31,6 +31,8 @@ const (
 	bursts                         // h2load: many connections that all send at the same moment
 	http3Load                      // HTTP/3: as many requests as the proxy can serve
 	firstResponses                 // one new connection at a time; measures elapsed time, not CPU
+	poisson                        // random arrivals at several nodes, for backends that serve one request at a time; see balance.go
+	saturateNodes                  // as many requests as all nodes of a cluster can serve
 	scale                          // one long run with several results; see scale.go
 )
 
@@ -77,6 +79,9 @@ type benchCase struct {
 	siteTLS bool                                                              // each site has its own certificate
 	nodes   int                                                               // cluster size; see scale_cluster.go
 	measure func(*bench, context.Context, proxy, benchCase) ([]figure, error) // runs a scale case
+
+	workload workload // of the load poisson
+	maxConns int      // of each upstream server, with a queue; 0 for no limit
 
 	quick      bool // part of QUICK=1
 	baseline   bool // include the minimal relay of baseline.go
@@ -278,7 +283,7 @@ func cases() []benchCase {
 		},
 		{name: "udp", description: "UDP echo of 100 bytes, 64 clients", load: datagrams, conns: 64, relayed: true},
 		{name: "udp-burst", description: "UDP echo of 1,200 bytes in bursts of 16, 8 clients", load: datagrams, conns: 8, burst: 16, relayed: true},
-	}, slices.Concat(http3Cases(), productionCases(), firstResponseCases(), scaleCases())...)
+	}, slices.Concat(http3Cases(), productionCases(), firstResponseCases(), balanceCases(), syncCostCases(), scaleCases())...)
 }
 
 // selectCases returns the cases in the comma-separated list names or, if it is empty, the quick cases or all cases.

@@ -73,6 +73,9 @@ events { worker_connections %[3]d; }
 	if s.clustered {
 		b.WriteString(clusterConf(s))
 	}
+	if s.balancedPorts != nil {
+		return b.String() + balanceHTTPBlock(s)
+	}
 	if s.untuned {
 		return b.String() + untunedHTTPBlock(s)
 	}
@@ -267,6 +270,9 @@ func writeRealisticServers(b *strings.Builder, s setup) {
 func haproxyConf(s setup) string {
 	if s.largeConf {
 		return haproxyLargeConf(s)
+	}
+	if s.balancedPorts != nil {
+		return haproxyBalanceConf(s)
 	}
 	if s.site == webSockets {
 		s.backends = [2]int{s.appPort, s.appPort}

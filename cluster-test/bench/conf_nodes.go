@@ -47,7 +47,7 @@ func (s *setup) writeSecret() error {
 	return os.WriteFile(s.secret, transport.NewSecret().Format(), 0o600)
 }
 
-// startOtherNodes starts the rest of the cluster on all CPUs, then pins those nodes to the load generator's CPUs. Nodes
+// startOtherNodes starts the rest of the cluster on all CPUs, then pins those nodes to the CPUs that the case needs. Nodes
 // start one at a time, because a free port is not reserved until its node binds it. If an outgoing connection takes the
 // port first, the start is retried.
 func (b *bench) startOtherNodes(ctx context.Context, in *instance, c benchCase) error {
@@ -60,8 +60,15 @@ func (b *bench) startOtherNodes(ctx context.Context, in *instance, c benchCase) 
 			return err
 		}
 	}
+	cpus := b.loadCPUs
+	switch c.load {
+	case saturateNodes:
+		cpus = b.proxyCPUs
+	case poisson:
+		cpus = b.allCPUs()
+	}
 	for _, other := range in.otherNodes {
-		text, err := exec.CommandContext(ctx, "taskset", "-a", "-c", "-p", b.loadCPUs, fmt.Sprint(other.PID())).CombinedOutput()
+		text, err := exec.CommandContext(ctx, "taskset", "-a", "-c", "-p", cpus, fmt.Sprint(other.PID())).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("taskset: %w: %s", err, text)
 		}
@@ -69,18 +76,25 @@ func (b *bench) startOtherNodes(ctx context.Context, in *instance, c benchCase) 
 	return nil
 }
 
-// joinNode starts a node and waits until the first node sees more than known nodes.
+// joinNode starts a node and waits until the first node sees more than known nodes. A node that will get requests must also
+// respond. Nodes without a cluster, such as those of nginx, only do that.
 func (b *bench) joinNode(ctx context.Context, in *instance, c benchCase, known int) error {
 	s := in.setup
 	p := in.proxy
+	s.dir = b.base.dir // inside the first node's, the path of the control socket can be too long
 	s.seedPort = in.setup.clusterPort
 	p.name = fmt.Sprint(in.proxy.name, "-", known+1)
 	p.env = nil // only the first node is profiled
-	other, err := p.launch(s, c, b.proxyCPUs+","+b.loadCPUs)
+	other, err := p.launch(s, c, b.allCPUs())
 	if err != nil {
 		return err
 	}
 	err = other.AwaitReady(ctx, joinTimeout, func() error {
+		if c.loadsAllNodes() {
+			if err := probe(other.addr, c); err != nil || !s.clustered {
+				return err
+			}
+		}
 		alive, err := in.countAliveNodes(ctx, c)
 		if err == nil && alive <= known {
 			err = fmt.Errorf("the first node sees %d of %d nodes", alive, known+1)
@@ -91,7 +105,7 @@ func (b *bench) joinNode(ctx context.Context, in *instance, c benchCase, known i
 		other.Stop(syscall.SIGKILL, time.Second)
 		return err
 	}
-	in.otherNodes = append(in.otherNodes, other.Process)
+	in.otherNodes = append(in.otherNodes, other)
 	return nil
 }
 

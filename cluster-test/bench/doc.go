@@ -9,6 +9,7 @@
 // Files: main.go reads the options; run.go runs a benchmark; case.go lists the cases; proxy.go and conf*.go configure
 // and start the proxies; load*.go generate load; scale*.go measure many sites and nodes; procstat.go reads the
 // kernel's statistics; table.go prints results;
+// balance*.go measure how well several nodes share an upstream, and chart.go draws that; goal.go compares results with goals;
 // docs.go records them for the manual; profile.go profiles weir, and pgo.go does so for the compiler;
 // fastcgi.go is the FastCGI backend; baseline.go is a minimal relay that gives a lower bound;
 // http3.go has the reference and the baseline for HTTP/3.

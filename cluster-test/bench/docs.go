@@ -3,27 +3,30 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/weir-lb/weir/internal/testing/measured"
 )
 
-// The cases of docs/reference/performance.md. Each of docsRequestCases is a row, and each of docsScaleCases has a column per proxy.
+// The cases of docs/reference/performance.md. Each of docsRequestCases is a row, and each of the others has a column per proxy.
 const (
 	docsRequestCases = "get-1k,get-1k-c16,get-1k-c256,post-200,steady-4k,get-100k,https-1k,h2-1k,new-conn,handshake-ecdsa,handshake-rsa," +
-		"realistic-full,cache-1k,gzip-5,static-1k,static-cached,try-files,php-site,burst-2k,idle-20k,idle-20k-h2,websockets," +
-		"h2-2-workers,steady-2-workers,burst-2-workers,tcp-10m,idle,idle-tls,reload"
-	docsScaleCases = "sites-10k,sites-10k-tls,cluster-25,cluster-100"
+		"realistic-full,cache-1k,gzip-5,static-1k,static-cached,try-files,php-site,burst-2k,idle-20k,idle-20k-h2,websockets,websockets-tls," +
+		"h2-2-workers,steady-2-workers,burst-2-workers,tcp-10m,idle,idle-tls,idle-websockets-tls,reload," +
+		"first-response,first-response-nagle,first-response-tls,first-response-tls-nagle"
+	docsBalanceCases = "balance,balance-max-conns,balance-saturated,balance-fast,balance-unequal,sync-cost,sync-cost-max-conns"
+	docsScaleCases   = "sites-10k,sites-10k-tls,cluster-25,cluster-100"
 )
 
 // docsOptions are the options that "bench docs" uses unless the environment sets them. They keep the run short enough to repeat for
 // every release.
 var docsOptions = map[string]string{
-	"CASE": docsRequestCases + "," + docsScaleCases, "PROXIES": "weir,haproxy", "ROUNDS": "7", "SECONDS": "1",
+	"CASE": docsRequestCases + "," + docsBalanceCases + "," + docsScaleCases, "PROXIES": "weir,haproxy", "ROUNDS": "7", "SECONDS": "1",
 }
 
-// recordDocs records the results and the setup for make measure-docs. It records nothing if a proxy has failed.
+// recordDocs records the results and the setup for make measure-docs, and draws the chart. It records nothing if a proxy has failed.
 func (b *bench) recordDocs(rows []row) error {
 	var versions []string
 	for _, p := range b.proxies {
@@ -35,6 +38,14 @@ func (b *bench) recordDocs(rows []row) error {
 		if c.load == scale {
 			continue
 		}
+		if c.loadsAllNodes() {
+			figures, err := balanceDocsRows(c, rowsOf(rows, c))
+			if err != nil {
+				return err
+			}
+			table = append(table, figures...)
+			continue
+		}
 		r, err := docsRow(c, rows)
 		if err != nil {
 			return err
@@ -43,12 +54,19 @@ func (b *bench) recordDocs(rows []row) error {
 	}
 	for _, clustered := range []bool{false, true} {
 		figures, err := figureRows(slices.DeleteFunc(slices.Clone(rows), func(r row) bool {
-			return !r.isScale() || r.benchCase.clustered != clustered || (r.proxy != "nginx" && r.proxy != "weir")
+			return r.benchCase.load != scale || r.benchCase.clustered != clustered || (r.proxy != "nginx" && r.proxy != "weir")
 		}))
 		if err != nil {
 			return err
 		}
 		table = append(table, figures...)
+	}
+	for _, c := range b.cases {
+		if c.name == chartCase {
+			if err := os.WriteFile(chartFile, []byte(latencyChart(c, rowsOf(rows, c))), 0o644); err != nil {
+				return err
+			}
+		}
 	}
 	return measured.AppendRows(table...)
 }

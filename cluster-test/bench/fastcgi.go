@@ -113,14 +113,17 @@ func serveAll(ctx context.Context, addrs []string, serve func(net.Conn)) error {
 			return err
 		}
 		defer ln.Close()
-		go func() {
-			for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
-				go serve(conn)
-			}
-		}()
+		go acceptAll(ln, serve)
 	}
 	<-ctx.Done()
 	return nil
+}
+
+// acceptAll serves each connection in a goroutine, until ln is closed.
+func acceptAll(ln net.Listener, serve func(net.Conn)) {
+	for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
+		go serve(conn)
+	}
 }
 
 func serveFastCGI(conn net.Conn, response []byte) {

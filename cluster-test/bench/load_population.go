@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -17,8 +18,19 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// proxyPIDVariable passes the proxy's process ID to a load generator.
+// proxyPIDVariable passes the proxy's process ID to a load generator, or those of all loaded nodes with commas between them.
 const proxyPIDVariable = "BENCH_PROXY_PID"
+
+func proxyPIDs() (pids []int, err error) {
+	for text := range strings.SplitSeq(os.Getenv(proxyPIDVariable), ",") {
+		pid, err := strconv.Atoi(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", proxyPIDVariable, err)
+		}
+		pids = append(pids, pid)
+	}
+	return pids, nil
+}
 
 // populationWarmup lets connections become idle, and weir release the memory of their setup, before the measurement starts.
 const populationWarmup = 6 * time.Second
@@ -26,10 +38,11 @@ const populationWarmup = 6 * time.Second
 // runPopulation keeps many connections open, each with occasional requests. It measures the proxy itself, so that
 // connecting and disconnecting do not count. The open file limit may reduce the number of connections.
 func runPopulation(addr string, c benchCase, d time.Duration) (loadResult, error) {
-	pid, err := strconv.Atoi(os.Getenv(proxyPIDVariable))
+	pids, err := proxyPIDs()
 	if err != nil {
-		return loadResult{}, fmt.Errorf("%s: %w", proxyPIDVariable, err)
+		return loadResult{}, err
 	}
+	pid := pids[0]
 	exchanges, err := connectAll(addr, c)
 	if err != nil {
 		return loadResult{}, err

@@ -25,8 +25,16 @@ func (b *bench) runLoadProcess(ctx context.Context, kind string, in *instance, c
 	if err != nil {
 		return loadResult{}, err
 	}
-	cmd := exec.CommandContext(ctx, "taskset", "-c", b.loadCPUs, self, kind, c.name, in.addr, d.String(), strconv.Itoa(c.rate))
-	cmd.Env = append(os.Environ(), fmt.Sprint(proxyPIDVariable, "=", in.PID()))
+	addr := in.addr
+	pids := strconv.Itoa(in.PID())
+	if c.loadsAllNodes() {
+		for _, other := range in.otherNodes {
+			pids += fmt.Sprint(",", other.PID())
+		}
+		addr = strings.Join(in.addrs(), ",")
+	}
+	cmd := exec.CommandContext(ctx, "taskset", "-c", b.loadCPUs, self, kind, c.name, addr, d.String(), strconv.Itoa(c.rate))
+	cmd.Env = append(os.Environ(), proxyPIDVariable+"="+pids)
 	text, err := b.slicer.output(cmd)
 	if err != nil {
 		return loadResult{}, fmt.Errorf("%s load: %w: %s", kind, err, bytes.TrimSpace(text))

@@ -19,13 +19,14 @@ import (
 const usage = `usage: bench [list | cost | docs | profile | parts | pgo]
 
 cost alternates between the proxies every 40 ms. It resolves CPU cost ratios of 0.02, but measures no latency.
-docs measures the cases in docs/reference/performance.md and records them for make measure-docs.
+docs measures the cases in docs/reference/performance.md and records them for make measure-docs. It also draws the chart.
 pgo profiles weir in the main cases, for 30 seconds each, and writes the compiler's profile.
 
   CASE=a,b       measure these cases only (bench list lists them)
   QUICK=1        three cases in a minute
-  ROUNDS=n       rounds of each case (15)
-  SECONDS=n      length of one run (2)
+  ROUNDS=n       rounds of each case (15; 7 in the balance and sync-cost cases, or 1 with QUICK)
+  SECONDS=n      length of one run (2), except in those cases
+  SEED=n         selects the requests of the balance cases (1)
   PROXIES=a,b    measure these proxies only, in every case (nginx weir haproxy caddy baseline); nginx is always included
   WEIR=file      the weir binary (bin/weir)
   BEFORE=file    a second weir binary to compare with
@@ -58,6 +59,8 @@ func mainError(ctx context.Context, args []string) error {
 		return loadMain(runPopulation, args[1:])
 	case "first-responses":
 		return loadMain(runFirstResponses, args[1:])
+	case "saturate-nodes":
+		return loadMain(runSaturateNodes, args[1:])
 	case "app":
 		return appMain(ctx, args[1:])
 	case "datagrams":
@@ -104,16 +107,7 @@ func mainError(ctx context.Context, args []string) error {
 	fmt.Fprintf(b.progress, "this takes about %v\n", b.estimate().Round(10*time.Second))
 	rows, err := b.run(ctx)
 	if len(rows) > 0 {
-		printMachine(os.Stdout, b)
-		show := printTable
-		if b.slicer != nil {
-			show = printCosts
-		}
-		if requestRows := slices.DeleteFunc(slices.Clone(rows), row.isScale); len(requestRows) > 0 {
-			show(os.Stdout, requestRows)
-		}
-		printFigures(os.Stdout, rows)
-		printGoals(os.Stdout, b.cases, rows)
+		b.printResults(os.Stdout, rows)
 	}
 	if err == nil && command == "docs" {
 		return b.recordDocs(rows)
@@ -121,16 +115,42 @@ func mainError(ctx context.Context, args []string) error {
 	return err
 }
 
+func (b *bench) printResults(w io.Writer, rows []row) {
+	printMachine(w, b)
+	show := printTable
+	if b.slicer != nil {
+		show = printCosts
+	}
+	if requestRows := slices.DeleteFunc(slices.Clone(rows), row.hasFigures); len(requestRows) > 0 {
+		show(w, requestRows)
+	}
+	printFigures(w, rows)
+	printGoals(w, b.cases, rows)
+}
+
 // newBench reads the options from the environment and looks for the required programs.
 func newBench(getenv func(string) string) (*bench, error) {
-	b := &bench{rounds: 15, duration: 2 * time.Second, progress: os.Stderr, explicitProxies: getenv("PROXIES") != ""}
+	b := &bench{
+		rounds:          15,
+		balanceRounds:   7,
+		seed:            1,
+		duration:        2 * time.Second,
+		progress:        os.Stderr,
+		explicitProxies: getenv("PROXIES") != "",
+	}
 	quick := getenv("QUICK") != "" && getenv("QUICK") != "0"
 	if quick {
 		b.rounds = 5
+		b.balanceRounds = 1
 		b.duration = time.Second
 	}
 	for name, to := range map[string]func(n int){
-		"ROUNDS": func(n int) { b.rounds = n }, "SECONDS": func(n int) { b.duration = time.Duration(n) * time.Second },
+		"ROUNDS": func(n int) {
+			b.rounds = n
+			b.balanceRounds = n
+		},
+		"SEED":    func(n int) { b.seed = n },
+		"SECONDS": func(n int) { b.duration = time.Duration(n) * time.Second },
 	} {
 		if text := getenv(name); text != "" {
 			n, err := strconv.Atoi(text)
@@ -219,6 +239,10 @@ func (b *bench) estimate() time.Duration {
 	var sum time.Duration
 	for _, c := range b.cases {
 		n := time.Duration(len(b.proxiesFor(c)))
+		if c.loadsAllNodes() {
+			sum += b.estimateBalance(c)
+			continue
+		}
 		if c.load == scale {
 			sum += n * scaleDuration
 			continue

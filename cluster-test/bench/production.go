@@ -184,12 +184,14 @@ func (b *bench) startApp(ctx context.Context) (stop func(), err error) {
 	return b.startServers(ctx, "app", &b.base.appPort)
 }
 
+var response1K = "HTTP/1.1 200 OK\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024)
+
 // appDelay is how long "bench app" takes to respond.
 const appDelay = 20 * time.Millisecond
 
 // appMain implements "bench app ADDRESS": a slow HTTP backend that also echoes WebSocket frames.
 func appMain(ctx context.Context, addrs []string) error {
-	response := []byte("HTTP/1.1 200 OK\r\nContent-Length: 1024\r\n\r\n" + strings.Repeat("x", 1024))
+	response := []byte(response1K)
 	return serveAll(ctx, addrs, func(conn net.Conn) {
 		defer conn.Close()
 		r := bufio.NewReaderSize(conn, 512)

@@ -51,7 +51,7 @@ func (b *bench) profile(ctx context.Context, w io.Writer) error {
 
 // withProfiler runs weir for a case while it calls use, with a profiler that writes to the directory out.
 func (b *bench) withProfiler(ctx context.Context, c benchCase, out string, use func(profiler) error) error {
-	if c.load == idle || c.usesLargeConf() {
+	if c.load == idle || c.load == poisson || c.usesLargeConf() {
 		return fmt.Errorf("case %s generates no load to profile", c.name)
 	}
 	at := slices.IndexFunc(b.proxies, func(p proxy) bool { return p.name == "weir" })
@@ -65,9 +65,11 @@ func (b *bench) withProfiler(ctx context.Context, c benchCase, out string, use f
 	}
 	pprofAddr := fmt.Sprintf("127.0.0.1:%d", port)
 	weir.env = append(weir.env, "WEIR_PPROF="+pprofAddr)
-	if c.varyNodes || c.varySize { // the largest
+	if c.varyNodes || c.varySize || c.load == saturateNodes { // the largest, or the one with sync
 		all := b.proxiesFor(c)
 		weir.nodes = all[len(all)-1].nodes
+		weir.clustered = all[len(all)-1].clustered
+		weir.sync = all[len(all)-1].sync
 		weir.size = all[len(all)-1].size
 	}
 	weir.requiresLogin = c.varyLogin

@@ -59,7 +59,10 @@ type setup struct {
 	clusterPort  int
 	seedPort     int    // cluster port of the first node; 0 on that node
 	secret       string // path of the cluster secret
-	sync         bool   // rate limits are cluster-wide
+	sync         bool   // rate limits, or the load of balancedPorts, are cluster-wide
+
+	balancedPorts []int // of the upstream servers in conf_balance.go
+	maxConns      int
 
 	provider                 *oidctest.Server // nil unless a case needs it
 	varyLogin, requiresLogin bool             // see oidc.go
@@ -77,24 +80,34 @@ type proxy struct {
 	reload        syscall.Signal
 	supports      func(c benchCase) bool
 	nodes         int      // cluster size; see conf_nodes.go
+	clustered     bool     // the nodes form a cluster, whatever the case says
+	sync          bool     // the upstream zone has sync
 	size          confSize // configuration size; see conf_sizes.go
 	requiresLogin bool     // see oidc.go
 }
+
+func (p proxy) isWeir() bool { return p.name == "weir" || p.name == "before" }
 
 // proxies returns all programs that can be benchmarked; nginx is the reference. before is an optional second weir
 // binary.
 func proxies(weir, before string) []proxy {
 	all := func(benchCase) bool { return true }
-	nginx := func(c benchCase) bool { return c.load != http3Load && c.nodes == 0 && !c.varyLogin }
+	portable := func(c benchCase) bool { return c.load != http3Load && c.nodes == 0 && !c.varyLogin }
+	nginx := func(c benchCase) bool { return portable(c) && c.maxConns == 0 } // it has no queue
 	simple := func(c benchCase) bool {
 		if c.load == scale || c.varyLogin {
 			return false
 		}
 		return !c.realistic && !c.logged && !c.cached && !c.noUpstream && c.gzip == 0 && !c.clustered && !c.varySize && !c.fastcgi && c.site == plainProxy
 	}
-	haproxy := func(c benchCase) bool { return c.site == webSockets || (simple(c) && nginx(c) && c.load != datagrams) }
+	haproxy := func(c benchCase) bool {
+		return c.site == webSockets || (simple(c) && portable(c) && c.load != datagrams)
+	}
 	// Caddy cannot disable session tickets, so wrk would resume sessions instead of doing full handshakes.
 	caddy := func(c benchCase) bool {
+		if c.loadsAllNodes() {
+			return false
+		}
 		manyConns := c.load == population || c.load == bursts
 		return simple(c) && c.workers == 0 && !manyConns && !c.relayed && !c.usesLargeConf() && !(c.close && c.key != plain)
 	}
@@ -163,7 +176,16 @@ type instance struct {
 	addr  string
 	rate  float64 // requests per second in the last h2load run
 
-	otherNodes []*process.Process // the rest of its cluster
+	otherNodes []*instance // the rest of its cluster
+}
+
+// addrs returns the addresses of all nodes.
+func (in *instance) addrs() []string {
+	list := []string{in.addr}
+	for _, other := range in.otherNodes {
+		list = append(list, other.addr)
+	}
+	return list
 }
 
 // start starts a proxy and waits until it responds.
@@ -215,9 +237,13 @@ func (p proxy) launch(s setup, c benchCase, cpus string) (*instance, error) {
 	s.siteTLS = c.siteTLS
 	s.metrics = p.name != "nginx"
 	s.revision = 1
-	s.clustered = c.clustered
+	s.clustered = c.clustered || p.clustered
 	s.full = c.full
-	s.sync = c.varyNodes
+	s.sync = c.varyNodes || p.sync
+	s.maxConns = c.maxConns
+	if c.loadsAllNodes() && s.balancedPorts == nil {
+		s.balancedPorts = s.backends[:]
+	}
 	s.logged = c.logged
 	s.size = p.size
 	s.varyLogin = c.varyLogin

@@ -23,6 +23,8 @@ type bench struct {
 	proxies         []proxy
 	explicitProxies bool // PROXIES is set: each runs in every case it supports
 	rounds          int
+	balanceRounds   int // of the cases that load all nodes, whose rounds are longer
+	seed            int
 	duration        time.Duration // per sample
 	progress        io.Writer
 	slicer          *timeSlicer // nil if each proxy runs alone for a whole sample
@@ -31,6 +33,8 @@ type bench struct {
 	proxyCPUs, loadCPUs string
 	base                setup
 }
+
+func (b *bench) allCPUs() string { return b.proxyCPUs + "," + b.loadCPUs }
 
 // sample is one run of one proxy.
 type sample struct {
@@ -46,11 +50,11 @@ type row struct {
 	samples   []sample
 	ratios    []float64 // relative to nginx in the same round
 	rssKB     int
-	figures   []figure // of a scale case, instead of samples
+	figures   []figure // of a scale or balance case, instead of samples
 	failure   error    // why there is no result
 }
 
-func (r row) isScale() bool { return r.benchCase.load == scale }
+func (r row) hasFigures() bool { return r.benchCase.load == scale || r.benchCase.load == poisson }
 
 // prepare creates certificates and response bodies and starts the backends. Call stop to stop them.
 func (b *bench) prepare(ctx context.Context) (stop func(), err error) {
@@ -150,6 +154,10 @@ func (b *bench) run(ctx context.Context) ([]row, error) {
 		switch {
 		case c.load == scale:
 			rows = append(rows, b.measureScale(ctx, c)...)
+		case c.load == poisson:
+			rows = append(rows, b.measureBalance(ctx, c)...)
+		case c.load == saturateNodes:
+			rows = append(rows, b.measureSaturatedNodes(ctx, c)...)
 		case c.load == idle:
 			rows = append(rows, b.measureIdle(ctx, c)...)
 		case c.usesLargeConf():
@@ -169,6 +177,8 @@ func (b *bench) proxiesFor(c benchCase) []proxy {
 	switch {
 	case c.load == http3Load:
 		return http3Proxies(b.proxies)
+	case c.loadsAllNodes():
+		return b.balanceProxies(c)
 	case c.varyNodes:
 		return b.clusterSizes()
 	case c.nodes > 0, c.siteTLS: // nginx takes over 30 seconds to load that many certificates
@@ -181,14 +191,14 @@ func (b *bench) proxiesFor(c benchCase) []proxy {
 		return b.configurationSizes()
 	}
 	return slices.DeleteFunc(slices.Clone(b.proxies), func(p proxy) bool {
-		usual := p.name == "nginx" || p.name == "weir" || p.name == "before" || c.allProxies
+		usual := p.name == "nginx" || p.isWeir() || c.allProxies
 		return !p.supports(c) || (!usual && !b.explicitProxies)
 	})
 }
 
 // weirs returns the weir binaries among the proxies.
 func (b *bench) weirs() []proxy {
-	return slices.DeleteFunc(slices.Clone(b.proxies), func(p proxy) bool { return p.name != "weir" && p.name != "before" })
+	return slices.DeleteFunc(slices.Clone(b.proxies), func(p proxy) bool { return !p.isWeir() })
 }
 
 // measure runs all rounds of a case.
@@ -292,6 +302,8 @@ func (b *bench) sample(ctx context.Context, in *instance, c benchCase, d time.Du
 		o, err = b.runLoadProcess(ctx, "population", in, c, d)
 	case c.load == firstResponses:
 		o, err = b.runLoadProcess(ctx, "first-responses", in, c, d)
+	case c.load == saturateNodes:
+		o, err = b.runLoadProcess(ctx, "saturate-nodes", in, c, d)
 	case c.load == bursts:
 		o, err = b.runBursts(ctx, in, c, d)
 	case c.load == datagrams:

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// figure is one result of a scale case, which measures several things in one long run.
+// figure is one result of a scale or balance case, which measures several things in one long run.
 type figure struct {
 	name  string // what is measured; unique within the case
 	value float64
@@ -19,6 +19,7 @@ type figure struct {
 func (f figure) String() string {
 	decimals := 0
 	switch {
+	case f.unit == "": // a count
 	case f.value < 1 && f.value != 0:
 		decimals = 2
 	case f.value < 10 && f.value != 0:
@@ -83,9 +84,9 @@ func (b *bench) measureScale(ctx context.Context, c benchCase) (rows []row) {
 	return rows
 }
 
-// printFigures writes the results of the scale cases as Markdown.
+// printFigures writes the results of the scale and balance cases as Markdown.
 func printFigures(w io.Writer, rows []row) {
-	if !slices.ContainsFunc(rows, row.isScale) {
+	if !slices.ContainsFunc(rows, row.hasFigures) {
 		return
 	}
 	fmt.Fprintln(w, "\n| case | proxy | measurement | result |\n|---|---|---|--:|")
@@ -93,7 +94,7 @@ func printFigures(w io.Writer, rows []row) {
 		for _, f := range r.figures {
 			fmt.Fprintf(w, "| %s | %s | %s | %s |\n", r.benchCase.name, r.proxy, f.name, f)
 		}
-		if r.isScale() && r.failure != nil {
+		if r.hasFigures() && r.failure != nil {
 			fmt.Fprintf(w, "| %s | %s | failed: %s | |\n", r.benchCase.name, r.proxy, r.failureText())
 		}
 	}

@@ -123,6 +123,9 @@ func (r row) startLine(took float64, ratio, iqr string) string {
 // printMachine describes the hardware and software that produced the results.
 func printMachine(w io.Writer, b *bench) {
 	fmt.Fprintln(w, b.machine())
+	if slices.ContainsFunc(b.cases, benchCase.loadsAllNodes) {
+		fmt.Fprintf(w, "balance and sync-cost cases: %d rounds of their own length, seed %d\n", b.balanceRounds, b.seed)
+	}
 	for _, p := range b.proxies {
 		fmt.Fprintln(w, "-", p.versionLine())
 	}
