@@ -57,7 +57,7 @@ func limitDirectives() []directiveSpec {
 	specs := []directiveSpec{
 		{name: "limit_req_zone", allowedContexts: InHTTP, allowedArgs: args3 | args4, repeatable: true, apply: setLimitZone},
 		repeatableHTTPSpec("limit_req", args1OrMore, setLimitReq),
-		{name: "limit_conn_zone", allowedContexts: InHTTP, allowedArgs: args2, repeatable: true, apply: setLimitZone},
+		{name: "limit_conn_zone", allowedContexts: InHTTP, allowedArgs: args2 | args3, repeatable: true, apply: setLimitZone},
 		repeatableHTTPSpec("limit_conn", args2, setLimitConn),
 	}
 	for name, at := range map[string]func(*blockScope) *LimitRejection{
@@ -99,7 +99,7 @@ func setLimitZone(s *blockScope, d *Directive) error {
 			err = z.parseZone(a, v)
 		case name == "rate" && z.Rate != 0:
 			err = z.parseRate(a, v)
-		case a == "sync" && z.Rate != 0:
+		case a == "sync":
 			z.Sync = true
 		default:
 			err = invalidParam(d, a)

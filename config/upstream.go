@@ -16,6 +16,7 @@ type Upstream struct {
 	Stream    bool   // declared in the stream block
 	Zone      string // name of the shared memory zone; empty if none
 	ZoneSize  int64  // bytes; 0 if this block does not specify the size
+	ZoneSync  bool   // the nodes of a cluster share the load of the servers
 	Method    BalancingMethod
 	Servers   []UpstreamServer // in source order
 	Keepalive Keepalive
@@ -94,7 +95,7 @@ func upstreamDirectives() []directiveSpec {
 	return slices.Concat(balancingMethodDirectives(), releaseDirectives(), outlierDirectives(), []directiveSpec{
 		{name: "upstream", allowedContexts: InHTTP, allowedArgs: args1 | argsBlock, repeatable: true, apply: setUpstream},
 		{name: "server", allowedContexts: InUpstream, allowedArgs: args1OrMore, repeatable: true, apply: setUpstreamServer},
-		{name: "zone", allowedContexts: InUpstream, allowedArgs: args1 | args2, repeatable: true, apply: setUpstreamZone},
+		{name: "zone", allowedContexts: InUpstream, allowedArgs: args1 | args2 | args3, repeatable: true, apply: setUpstreamZone},
 		spec("keepalive", args1|args2, setKeepalive),
 		spec("keepalive_requests", args1, numberSetter(func(s *blockScope) *int { return &s.upstream.Keepalive.Requests })),
 		spec("keepalive_time", args1, msecSetter(func(s *blockScope) *time.Duration { return &s.upstream.Keepalive.Time })),
@@ -164,8 +165,16 @@ func setUpstreamZone(s *blockScope, d *Directive) error {
 	}
 	u.Zone = d.Args[0]
 	u.ZoneSize = 0
-	if len(d.Args) == 1 {
+	last := len(d.Args) - 1
+	u.ZoneSync = last > 0 && d.Args[last] == "sync"
+	if u.ZoneSync {
+		last--
+	}
+	switch last {
+	case 0:
 		return nil
+	case 2:
+		return invalidParam(d, d.Args[2])
 	}
 	n, ok := parseSize(d.Args[1])
 	if !ok {

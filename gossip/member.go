@@ -33,6 +33,8 @@ type NodeMeta struct {
 	KeepsServing bool
 	// Faults holds what keeps the node from serving clients; see package node/capability. Older binaries send none.
 	Faults uint8
+	// SharesLoadSince is when the node's process began to share its load, in Unix milliseconds, or 0.
+	SharesLoadSince uint64
 }
 
 const (
@@ -68,11 +70,14 @@ func (m NodeMeta) encode() []byte {
 	if m.KeepsServing {
 		moreFlags |= metaFlagKeepsServing
 	}
-	optional := bytes.TrimRight([]byte{moreFlags, m.Faults}, "\x00")
+	optional := bytes.TrimRight(binary.AppendUvarint([]byte{moreFlags, m.Faults}, m.SharesLoadSince), "\x00")
 	if (m.Addresses == "" && len(optional) == 0) || len(b) == maxMetaSize {
 		return b
 	}
 	b = appendShortString(b, m.Addresses[:min(len(m.Addresses), maxMetaSize-len(b)-1)])
+	if len(optional) > maxMetaSize-len(b) { // a number cannot be truncated
+		optional = optional[:min(len(optional), 2)]
+	}
 	return append(b, optional[:min(len(optional), maxMetaSize-len(b))]...)
 }
 
@@ -107,6 +112,9 @@ func decodeMeta(b []byte) (NodeMeta, error) {
 	}
 	if r.hasMore() {
 		m.Faults = r.byte()
+	}
+	if r.hasMore() {
+		m.SharesLoadSince = r.uvarint()
 	}
 	if r.failed || max(len(m.Name), len(m.Link)) > maxMetaStringLen {
 		return NodeMeta{}, errMalformed

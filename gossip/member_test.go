@@ -108,3 +108,13 @@ func TestMetaWithFaults(t *testing.T) {
 		t.Errorf("%+v is encoded as %q, and %q is decoded as %+v, %v", m, m.encode(), want, got, err)
 	}
 }
+
+func TestMetaWithSharedLoad(t *testing.T) {
+	t.Parallel()
+	m := NodeMeta{Name: "lb1"}
+	want := string(m.encode()) + "\x00\x00\x00\x80\x02"
+	m.SharesLoadSince = 256
+	if got, err := decodeMeta([]byte(want)); string(m.encode()) != want || got != m || err != nil {
+		t.Errorf("%+v is encoded as %q, and %q is decoded as %+v, %v", m, m.encode(), want, got, err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/loadsync"
 	"github.com/weir-lb/weir/lb/accesslog"
 	"github.com/weir-lb/weir/lb/cache"
 	"github.com/weir-lb/weir/lb/cache/store"
@@ -40,6 +41,7 @@ type generation struct {
 	probeSettings    map[config.UpstreamKey]probeSettings // only those that are not zero
 	targets          proxyTargets
 	sessionZones     map[string]*stickyLearnZone // sticky learn zones by name
+	sharedLoadZones  map[string]loadsync.Zone
 	limitZones       limit.Zones
 	keyvals          keyval.Zones
 	streamSite       *stream.Site // nil without a stream block

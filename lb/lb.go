@@ -142,6 +142,7 @@ func (b *Balancer) Prepare(conf *config.Config) (*PreparedConfig, error) {
 func (p *PreparedConfig) Start() (retired <-chan struct{}) {
 	b := p.b
 	p.c.commitPoolsAndZones()
+	p.c.g.configureSharedLoad(b.options.ClusterSync != nil)
 	b.updateQUICBudget()
 	p.c.g.activatedAt = time.Now()
 	p.c.g.caches.start()

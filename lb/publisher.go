@@ -104,7 +104,7 @@ func (l *clusterPublisher) remoteSessionLookupFunc(zone string) func(sticky.Sess
 // before the next batch.
 func (l *clusterPublisher) publishLimitCounts(g *generation) (batchDelay time.Duration) {
 	for name, z := range g.limitZones {
-		if !z.Conf.Sync {
+		if !z.Conf.Sync || z.Requests == nil {
 			continue
 		}
 		l.limitCountBuf = z.Requests.TakeUnsynced(l.limitCountBuf[:0])

@@ -162,7 +162,7 @@ func (b *Balancer) publishLimitCountsLoop() {
 // It ignores zones that this node's configuration lacks or does not synchronize.
 func (b *Balancer) AddRateLimitCounts(name string, list []zone.KeyRequestCount, delay time.Duration) {
 	if g := b.currentGen.Load(); g != nil {
-		if z := g.limitZones[name]; z != nil && z.Conf.Sync {
+		if z := g.limitZones[name]; z != nil && z.Conf.Sync && z.Requests != nil {
 			z.Requests.AddRemoteCounts(list, int64(z.Conf.Rate), (wire.Now()-int64(delay))/int64(time.Millisecond))
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/release"
 	"github.com/weir-lb/weir/node/feature/rollout"
 	"github.com/weir-lb/weir/node/feature/servers"
+	"github.com/weir-lb/weir/node/feature/sharedload"
 	"github.com/weir-lb/weir/node/feature/tokens"
 	"github.com/weir-lb/weir/node/monitor"
 )
@@ -115,6 +116,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		a.Logins,
 		a.Releases,
 		outlier.NewFeature(env),
+		sharedload.New(env),
 		purges,
 		sharedConfig,
 		tokens.New(env),

@@ -15,6 +15,7 @@ func serverOperations() []*operation {
 		{name: "server-remove", covers: []string{"DELETE " + server}, prepare: editPool("remove", 9002, "a")},
 		{name: "server-reset", covers: []string{"POST /upstreams/{upstream}/reset"}, prepare: prepareServerReset},
 		{name: "server-undo", covers: []string{"POST /changes/{index}/undo"}, prepare: prepareServerUndo},
+		{name: "shared-slots", covers: []string{"load sharing", "load coordinator"}, prepare: prepareSharedSlots, since: unreleased, permanent: true},
 		{name: "discovery", prepare: prepareDiscovery},
 		{name: "eject", covers: []string{"outlier detection", "health monitor"}, prepare: prepareEjection, permanent: true},
 	}
@@ -47,6 +48,13 @@ func prepareServerUndo(c *cluster, via *node) change {
 	c.mustRun(via, "upstream", "reset", "pool")
 	index := c.mustCommit(via, "upstream", "down", "pool", c.backend(9002))
 	return change{run: command("upstream", "undo", index), observe: bodies("/pool"), before: "a", after: "a b"}
+}
+
+// prepareSharedSlots replaces a server whose only slot all nodes take turns to use.
+func prepareSharedSlots(c *cluster, _ *node) change {
+	const block = "upstream limited { zone limited 64k sync; server %s max_conns=1; server %s max_conns=1 backup; }"
+	c.mustApply(func(s *site) { s.blocks = append(s.blocks, fmt.Sprintf(block, c.backend(9001), c.backend(9002))) })
+	return change{run: command("upstream", "down", "limited", c.backend(9001)), observe: bodies("/named?upstream=limited"), before: "a", after: "b"}
 }
 
 func prepareDiscovery(c *cluster, _ *node) change {

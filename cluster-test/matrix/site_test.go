@@ -55,6 +55,7 @@ DISCOVERED    }
         location /cached/      { proxy_pass http://main; proxy_cache pages; proxy_cache_valid 1h; }
         location = /pool       { proxy_pass http://pool; }
         location /release/     { proxy_pass http://stable; }
+        location = /named      { proxy_pass http://$arg_upstream; }
         location = /outliers   { proxy_pass http://outliers; }
         location = /discovered { proxy_pass http://discovered; }
     }

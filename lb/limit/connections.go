@@ -74,10 +74,12 @@ func (h *ConnLimiter) ApplyLimits(r *request.Request) request.Action {
 			main.LimitConnSlots = slices.Delete(main.LimitConnSlots, previous, previous+1)
 			earlier--
 		}
+		if !r.IsUDPSession {
+			l.AwaitRemoteCounts()
+		}
 		slot, result := l.Acquire(k, l.maxConns, main.LimitConnSlotHolder())
-		if result != zone.Acquired && result != zone.ZoneFull && !h.dryRun && r.Version >= request.HTTP10 {
-			time.Sleep(slotWaitBeforeReject)
-			slot, result = l.Acquire(k, l.maxConns, main.LimitConnSlotHolder())
+		if result == zone.LimitReached && !h.dryRun && !r.IsUDPSession {
+			slot, result = l.awaitSlot(r, k)
 		}
 		if result == zone.Acquired {
 			main.LimitConnStatus = zone.Passed
@@ -102,6 +104,20 @@ func (h *ConnLimiter) ApplyLimits(r *request.Request) request.Action {
 		break
 	}
 	return request.Next
+}
+
+// awaitSlot retries for as long as a connection that has ended may still be counted.
+func (l *connLimit) awaitSlot(r *request.Request, key zone.Key) (slot zone.Slot, result zone.AcquireResult) {
+	wait := l.RemoteDelay(key)
+	if r.Version >= request.HTTP10 {
+		wait += slotWaitBeforeReject
+	}
+	result = zone.LimitReached
+	for ; wait > 0 && result == zone.LimitReached; wait -= slotWaitBeforeReject {
+		time.Sleep(slotWaitBeforeReject)
+		slot, result = l.Acquire(key, l.maxConns, r.Main().LimitConnSlotHolder())
+	}
+	return slot, result
 }
 
 func (h *ConnLimiter) logRejection(r *request.Request, name string, result zone.AcquireResult) {

@@ -29,6 +29,9 @@ func (x *upstreamFetch) pickAndExplainPeer() (*upstream.Peer, error) {
 		}
 		x.r.Explainf("peer: %s", c)
 	}
+	if err != nil && x.Pool.HasQueue() {
+		x.r.Explainf("queue: the request waits for a server, and fails only if the queue is full or its timeout passes")
+	}
 	return peer, err
 }
 

@@ -11,7 +11,8 @@ import (
 // waitInQueue waits in the upstream's queue until a peer is available or the client disconnects. It blocks the
 // request's goroutine and starts no other.
 func (x *upstreamFetch) waitInQueue(reason error) (*upstream.Peer, error) {
-	if !x.Pool.HasQueue() || x.r.Explanation != nil {
+	canWait := x.Pool.HasQueue() || x.PickArgs.MustBorrowSlot()
+	if !canWait || x.r.Explanation != nil {
 		return nil, reason
 	}
 	canceled := make(chan struct{})

@@ -57,11 +57,19 @@ func (x *session) runAttempts() (status int) {
 }
 
 // Pick selects the upstream peer for the session's next connection attempt. It implements connpool.Attempter.
-func (x *session) Pick() (*upstream.Peer, error) {
+func (x *session) Pick() (peer *upstream.Peer, err error) {
+	a := &x.attempts
 	if x.r.ExplainEnabled() {
-		return x.pickPeerAndExplain()
+		peer, err = x.pickPeerAndExplain()
+	} else {
+		peer, err = a.Pool.Pick(&a.PickArgs)
 	}
-	return x.attempts.Pool.Pick(&x.attempts.PickArgs)
+	if a.PickArgs.MustBorrowSlot() {
+		peer, a.Pool, err = upstream.WaitForPeer(&a.PickArgs, upstream.WaitOptions{Pool: a.Target.PeerPool, Now: wire.Now})
+		a.Now = wire.Now()
+		a.AttemptStart = a.Now
+	}
+	return peer, err
 }
 
 // Attempt connects to peer p and returns the outcome and whether to try another peer. It implements connpool.Attempter.

@@ -96,14 +96,29 @@ func (p *flowOpener) Open(n *datagram.FlowOpenRequest) (to datagram.Flow, respon
 		x.finish(500)
 		return to, nil, false
 	}
-	if !x.server.MayNeedDNSLookup {
+	awaited := x.mayWaitFor()
+	if awaited == "" {
 		return x.open()
 	}
 	if !n.OpenAsync(x.open) {
-		x.r.LogError(errorlog.Error, "too many UDP sessions are waiting for DNS resolution")
+		x.r.LogError(errorlog.Error, "too many UDP sessions are waiting for "+awaited)
 		x.finish(503)
 	}
 	return to, nil, false
+}
+
+// mayWaitFor returns what open may have to wait for, or "".
+func (x *udpFlow) mayWaitFor() string {
+	if x.server.MayNeedDNSLookup {
+		return "DNS resolution"
+	}
+	if x.server.ProxyPassValue == nil {
+		return ""
+	}
+	if target, status := x.server.ResolveTarget(&x.r); status == 0 && target.PeerPool.Load().BorrowsSlots() {
+		return "a slot of max_conns"
+	}
+	return ""
 }
 
 // finish ends the session and returns it to the pool, which avoids garbage during a flood.

@@ -31,6 +31,7 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 	p := &Pool{
 		name:         cfg.Key,
 		methodConfig: cfg.Method,
+		sharesLoad:   cfg.SharesLoad,
 		queueConfig:  cfg.Queue,
 		ejection:     cfg.Ejection,
 		method:       newMethod(&cfg.Method, cfg.Rand),

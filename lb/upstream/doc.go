@@ -45,6 +45,11 @@
 // and it does so on the request's own goroutine. Any event that may free capacity wakes the first waiter. A peer with
 // slow_start ramps up its weight when it becomes usable; see slowstart.go.
 //
+// # Shared load
+//
+// With Config.SharesLoad, the methods compare the requests of all nodes, and a peer's max_conns is a set of slots that the nodes pass
+// around; see sharedload.go. A request whose slot is on another node waits for it in [WaitForPeer] (borrow.go).
+//
 // # Passive health checks
 //
 // Failure accounting follows nginx and compares times in whole seconds. A failure increments the peer's fails and sets

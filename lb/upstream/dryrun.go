@@ -28,6 +28,10 @@ func (g *peerGroup) deepCopy(s *sharedPoolState) *peerGroup {
 	next.loadCache.inActivePool = true
 	for i, old := range g.records {
 		h := *old.hotState
+		if old.shared.seemsFull() {
+			h.activeConns = old.shared.use.Limit
+			h.foreignLoad = 0
+		}
 		t := *old.rrState
 		f := *old.inflight
 		t.currentWeight = old.loadCache.loadIndex.currentWeight(int(old.indexInGroup))

@@ -117,7 +117,7 @@ func (p *Pool) candidates(a *PickArgs) (list []PickCandidate) {
 		for i := range g.peers {
 			c := PickCandidate{
 				Peer:           &g.peers[i],
-				ActiveRequests: int(g.pickStates[i].hotState.activeConns),
+				ActiveRequests: int(g.pickStates[i].hotState.requests()),
 				Weight:         int(g.peers[i].weight),
 				Reason:         p.skipReason(g, i, a, now),
 			}
@@ -151,7 +151,7 @@ func (p *Pool) skipReason(g *peerGroup, i int, a *PickArgs, now int64) PickReaso
 	switch {
 	case !p.isSinglePeer && !s.withinFailLimit(s.hotState, now):
 		return ReasonMaxFails
-	case s.hotState.activeConns >= peer.maxConns:
+	case s.hotState.activeConns >= peer.maxConns || peer.record.shared.seemsFull():
 		return ReasonMaxConns
 	}
 	return ReasonNotPreferred

@@ -18,5 +18,5 @@ func (leastConn) load(g *peerGroup, i int, at int64) (load, until int64) {
 	if load == unavailablePeerLoad {
 		return load, until
 	}
-	return g.weightedLoad(s, int64(s.hotState.activeConns)), timeNever
+	return g.weightedLoad(s, s.hotState.requests()), timeNever
 }

@@ -46,11 +46,11 @@ func (m leastTime) load(g *peerGroup, i int, at int64) (load, until int64) {
 	until = m.latencyDecayStart(s)
 	if ms >= until {
 		load, until = m.decayedLatencyBucket(s, g.records[i], at)
-		return g.weightedLoad(s, load*(1+int64(s.hotState.activeConns))), until
+		return g.weightedLoad(s, load*(1+s.hotState.requests())), until
 	}
 	f := g.inflight[i]
 	if !m.countInflight || f.numRequests == 0 {
-		return g.weightedLoad(s, int64(s.hotState.roundedAvgLatencies[timeMetricIndex(m.metric)])*(1+int64(s.hotState.activeConns))), until
+		return g.weightedLoad(s, int64(s.hotState.roundedAvgLatencies[timeMetricIndex(m.metric)])*(1+s.hotState.requests())), until
 	}
 	if !f.isAvgAgeStable(ms) {
 		f.sampleMeanAge(ms)
@@ -84,7 +84,7 @@ func (m leastTime) inflightLoad(g *peerGroup, i int) int64 {
 	if f.roundedAvgLatencies[which] == 0 {
 		f.roundedAvgLatencies[which] = int16(roundLatencyToBucket(max(g.records[i].avgLatenciesMillis[which], f.avgAgeMillis)))
 	}
-	return g.weightedLoad(s, int64(f.roundedAvgLatencies[which])*(1+int64(s.hotState.activeConns)))
+	return g.weightedLoad(s, int64(f.roundedAvgLatencies[which])*(1+s.hotState.requests()))
 }
 
 // updateInflightAverages samples the in-flight request age of each peer whose moving average of that age is still

@@ -76,10 +76,14 @@ type peerPickState struct {
 type peerHotState struct {
 	failPeriodStart int64 // start of the current fail_timeout period, in seconds; nginx calls it "checked"
 	activeConns     int32 // active requests
+	foreignLoad     int32 // requests of other nodes, and those that wait for a slot; see sharedLoad
 	fails           int32 // failures in the current period
 	// roundedAvgLatencies holds peerRecord.avgLatenciesMillis rounded by roundLatencyToBucket.
 	roundedAvgLatencies [2]int16
 }
+
+// requests returns the number of requests that the balancing methods compare.
+func (h *peerHotState) requests() int64 { return int64(h.activeConns) + int64(h.foreignLoad) }
 
 // timeUnset means "never" in failPeriodStart and lastFailureAtSeconds. nginx uses 0 with Unix time, but our clock may start at 0.
 const timeUnset = math.MinInt64 / 4
@@ -100,6 +104,7 @@ type peerRecord struct {
 	inflight             *inflightStats
 	rrState              *rrState
 	loadCache            *peerLoadCache // load cache of the active group that contains the peer
+	shared               *sharedPeer    // nil without Config.SharesLoad
 	indexInGroup         int32
 	counters             *peerCounters // nil until a peer of its group is picked; they take twice as much memory as the other fields
 }

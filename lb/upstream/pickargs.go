@@ -21,22 +21,30 @@ type PickArgs struct {
 	PlainStickyID  []byte
 	StickyServerID ServerID
 
-	pool                     *Pool    // the pool that the indexes in triedPeers refer to
-	pickedPeer               *Peer    // the peer that was picked and not yet released
-	lastPeer                 *Peer    // the most recently picked peer
-	triedPeers               triedSet // peers tried in the current group
-	boundAt                  int64    // the time of Pool.BindSticky, in Unix seconds
-	triedStickyBackupPlusOne int32    // 1 + index of the sticky backup peer that was tried before the primary peers were exhausted, or 0
-	usingBackups             bool     // the primary servers are exhausted
-	hashSeeded               bool     // PickArgs.hash has been initialized for this request by a hash balancing method
-	countedAsInflight        bool     // this attempt counts as in flight for least_time
-	peerHadFailures          bool     // the peer had failures when it was picked; see Pool.RecordAttemptAccepted
-	countedStickyMiss        bool     // the request has been counted as one that did not get its sticky server
-	pickRetries              uint8    // how often a hash or random method has drawn an unusable peer for this request
-	firstEjected             uint16   // the position in Pool.ejectedPeers, modulo its length, that the request tries first
-	numEjectedPassed         uint16   // how many ejected peers the request has tried or skipped
-	rehashes                 uint32
-	hash                     uint32
+	pool                     *Pool // the pool that the indexes in triedPeers refer to
+	pickedPeer               *Peer // the peer that was picked and not yet released
+	lastPeer                 *Peer // the most recently picked peer
+	boundAt                  int64 // the time of Pool.BindSticky, in Unix seconds
+	triedStickyBackupPlusOne int32 // 1 + index of the sticky backup peer that was tried before the primary peers were exhausted, or 0
+	countedAsInflight        bool  // this attempt counts as in flight for least_time
+	peerHadFailures          bool  // the peer had failures when it was picked; see Pool.RecordAttemptAccepted
+	countedStickyMiss        bool  // the request has been counted as one that did not get its sticky server
+
+	sharedAt int64     // when a sharedPeer counted the attempt, or 0
+	borrower *borrower // set between Pick and WaitForPeer
+	pickProgress
+}
+
+// pickProgress is the part of PickArgs that the search for a peer changes.
+type pickProgress struct {
+	triedPeers       triedSet // peers tried in the current group
+	usingBackups     bool     // the primary servers are exhausted
+	hashSeeded       bool     // PickArgs.hash has been initialized for this request by a hash balancing method
+	pickRetries      uint8    // how often a hash or random method has drawn an unusable peer for this request
+	firstEjected     uint16   // the position in Pool.ejectedPeers, modulo its length, that the request tries first
+	numEjectedPassed uint16   // how many ejected peers the request has tried or skipped
+	rehashes         uint32
+	hash             uint32
 }
 
 // Reset clears a for the next request but retains its memory.

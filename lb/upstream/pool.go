@@ -38,6 +38,8 @@ type Config struct {
 	Ejection EjectionConfig
 	// DrainRemoved is how long a server that an answer no longer lists is kept for its sticky clients.
 	DrainRemoved time.Duration
+	// SharesLoad makes the requests of other nodes count; see Upstream.SharedLoad.
+	SharesLoad bool
 	// Rand is the source for the random methods, or nil for a randomly seeded one. It is used under the upstream's
 	// lock.
 	Rand rand.Source
@@ -47,6 +49,9 @@ type Config struct {
 // settings have functions that cannot be compared.
 func (c *Config) buildsSamePool(o *Config) bool {
 	if c.Sticky.Kind != sticky.None || o.Sticky.Kind != sticky.None || c.Rand != o.Rand {
+		return false
+	}
+	if c.SharesLoad != o.SharesLoad {
 		return false
 	}
 	withoutPositions := func(m config.BalancingMethod) config.BalancingMethod {
@@ -69,6 +74,7 @@ type Pool struct {
 	backup       *peerGroup // nil if there are no backup servers
 	isSinglePeer bool       // one server and no backup: it is never disabled, and requests are not retried
 	hasSlowStart bool       // a server has slow_start and the method supports it
+	sharesLoad   bool
 	sticky       sticky.Policy
 	defaultTries int
 	queueConfig  QueueConfig
@@ -92,6 +98,7 @@ type sharedPoolState struct {
 	recoveredAt          int64        // the time of Upstream.ForgetFailures, in ns, or 0
 	nextSlowStartStep    int64        // when slow-start weights are next updated, in ns, or timeNever
 	queue                waitQueue
+	load                 *sharedLoad // nil without Config.SharesLoad
 	stickyCounts         stickyCounts
 	stickyMisses         *stickyMisses // nil until it is needed; see misses
 	owner                *Upstream     // nil for a pool that belongs to no Table; set before the first pool is activated
@@ -211,7 +218,7 @@ func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 	}
 	peer := p.pick(a)
 	if peer == nil {
-		if !p.HasQueue() { // otherwise the request may still get its peer
+		if !p.HasQueue() && !a.MustBorrowSlot() { // otherwise the request may still get its peer
 			p.countUnavailableStickyPeer(a)
 		}
 		return nil, ErrNoLiveUpstreams
@@ -221,18 +228,33 @@ func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 
 // pick chooses a peer and records the pick, or returns nil. The lock must be held.
 func (p *Pool) pick(a *PickArgs) *Peer {
+	if p.shared.borrowsSlots() {
+		return p.shared.load.pickWithSlot(p, a)
+	}
+	g, i := p.selectPeer(a)
+	if i < 0 {
+		return nil
+	}
+	return p.startAttempt(a, g, i)
+}
+
+// selectPeer is choosePeer with the current weights, and with the ejected peers as the last resort.
+func (p *Pool) selectPeer(a *PickArgs) (*peerGroup, int) {
 	if a.Now >= p.shared.nextSlowStartStep {
 		p.updateSlowStartWeights(a.Now)
 	}
-	g, i := p.choosePeer(a)
-	if i < 0 {
-		g = p.primary
-		i = p.chooseEjected(a)
-		if i < 0 {
-			return nil
-		}
+	if g, i := p.choosePeer(a); i >= 0 {
+		return g, i
 	}
+	return p.primary, p.chooseEjected(a)
+}
+
+// startAttempt records that the request uses peer i of g.
+func (p *Pool) startAttempt(a *PickArgs, g *peerGroup, i int) *Peer {
 	peer := g.recordPick(a, i)
+	if s := peer.record.shared; s != nil {
+		s.startRequest(a)
+	}
 	if a.hasStickyServer() {
 		p.countStickyAttempt(a, peer)
 	}

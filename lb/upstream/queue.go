@@ -4,6 +4,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-lb/weir/internal/loadsync"
 )
 
 // QueueConfig configures how requests wait when no peer is available. The zero value disables queueing.
@@ -33,6 +35,10 @@ type waiter struct {
 	wake       chan struct{} // buffers one wakeup
 	notified   bool
 	isRetry    bool // the request has already tried some peers and will not use them again
+
+	args        *PickArgs
+	since       loadsync.WaitStart
+	awaitedPeer *sharedPeer // the only peer that the request accepts for now, or nil
 }
 
 func (q *waitQueue) push(p *waiter) {
@@ -106,9 +112,9 @@ const queuePollInterval = time.Second
 
 // WaitForPeer queues a request for which Pick found no peer and blocks, in FIFO order, until a peer can take it. It returns
 // ErrNoLiveUpstreams if there is no queue or no peer to wait for; the other errors are ErrQueueFull, ErrQueueTimeout and
-// ErrClientGone. It always returns the pool it last used, and it advances a.Now.
+// ErrClientGone. It always returns the pool it last used, and it advances a.Now. If a.MustBorrowSlot, it first waits for that slot.
 func WaitForPeer(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
-	peer, p, err := waitInQueue(a, w)
+	peer, p, err := waitForSlotOrInQueue(a, w)
 	if err != nil {
 		p.shared.mu.Lock()
 		defer p.shared.mu.Unlock()
@@ -117,9 +123,15 @@ func WaitForPeer(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
 	return peer, p, err
 }
 
-func waitInQueue(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
+func waitForSlotOrInQueue(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
+	since := loadsync.WaitStart(a.Now)
+	if a.MustBorrowSlot() {
+		if peer, err := borrowSlot(a, w); peer != nil || err != nil {
+			return peer, a.pool, err
+		}
+	}
 	p := w.Pool.Load()
-	entry, err := p.enqueue(a)
+	entry, err := p.enqueue(a, since)
 	if err != nil {
 		return nil, p, err
 	}
@@ -148,7 +160,7 @@ func waitInQueue(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
 	}
 }
 
-func (p *Pool) enqueue(a *PickArgs) (*waiter, error) {
+func (p *Pool) enqueue(a *PickArgs, since loadsync.WaitStart) (*waiter, error) {
 	if a.pool != p {
 		a.switchPool(p)
 	}
@@ -162,24 +174,30 @@ func (p *Pool) enqueue(a *PickArgs) (*waiter, error) {
 		q.numRejectedWhenFull++
 		return nil, ErrQueueFull
 	}
-	entry := &waiter{wake: make(chan struct{}, 1), isRetry: a.triedPeers.n > 0 || a.triedStickyBackupPlusOne > 0 || a.usingBackups}
+	entry := &waiter{
+		wake:    make(chan struct{}, 1),
+		isRetry: a.triedPeers.n > 0 || a.triedStickyBackupPlusOne > 0 || a.usingBackups,
+		args:    a,
+		since:   since,
+	}
 	// The first queued request is a retry, so it may be ignoring a free peer that it has already tried. Wake it, so
 	// that it wakes the requests behind it, which may use that peer.
 	if q.first != nil && q.first.isRetry {
 		q.notify(q.first)
 	}
 	q.push(entry)
+	p.shared.load.queueChanged()
 	return entry, nil
 }
 
 // pickQueued tries to pick a peer for a queued request, if the request is at the head of the queue or has been woken.
 // On success it removes the request from the queue.
 func (p *Pool) pickQueued(a *PickArgs, entry *waiter) (peer *Peer, picked bool) {
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
 	if a.pool != p {
 		a.switchPool(p)
 	}
-	p.shared.mu.Lock()
-	defer p.shared.mu.Unlock()
 	q := &p.shared.queue
 	if q.first != entry && !entry.notified {
 		return nil, false
@@ -187,7 +205,12 @@ func (p *Pool) pickQueued(a *PickArgs, entry *waiter) (peer *Peer, picked bool) 
 	entry.notified = false
 	a.resetHashRetries()
 	next := entry.next
-	peer = p.pick(a)
+	if p.shared.borrowsSlots() {
+		defer p.shared.load.queueChanged()
+		peer = p.pickQueuedWithSlot(entry)
+	} else {
+		peer = p.pick(a)
+	}
 	if peer == nil {
 		if entry.isRetry { // the next queued request may be able to use a peer that this one has already tried
 			q.notify(next)
@@ -205,9 +228,10 @@ func (p *Pool) cancelWait(entry *waiter) {
 	q := &p.shared.queue
 	next := entry.next
 	q.remove(entry)
-	if entry.notified {
+	if entry.notified || entry.awaitedPeer != nil {
 		q.notify(next) // forward this request's unused wakeup to the next queued request
 	}
+	p.shared.load.queueChanged()
 }
 
 // wakeQueue notifies the first waiter after the peers may have changed.

@@ -78,7 +78,7 @@ func (m randomTwo) lessLoaded(g *peerGroup, i, j int, now int64) int {
 
 func (m randomTwo) load(g *peerGroup, i int, now int64) int64 {
 	s := &g.pickStates[i]
-	conns := int64(s.hotState.activeConns)
+	conns := s.hotState.requests()
 	if m.metric == config.LeastTimeNone {
 		return conns
 	}

@@ -48,6 +48,9 @@ func (u *Upstream) ForgetFailures() {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	p.shared.recoveredAt = now
+	if l := p.shared.load; l != nil {
+		l.suspendedUntil = 0
+	}
 	for _, peer := range p.Peers() {
 		if peer.record.hotState.fails > 0 && peer.record.counters != nil {
 			p.reenablePeer(peer, now)

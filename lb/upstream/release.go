@@ -32,6 +32,9 @@ func (p *Pool) Release(a *PickArgs, o AttemptOutcome) (disabled bool) {
 	if r.hotState.activeConns == 0 && r.retired.Load() {
 		peer.poolState.numRemovedPeersInUse--
 	}
+	if r.shared != nil {
+		r.shared.endRequest(a, o.Now)
+	}
 	if o.Failed {
 		if a.Now < peer.poolState.recoveredAt {
 			return false

@@ -87,7 +87,7 @@ func (p *Pool) whyStickyPeerIsUnavailable(a *PickArgs) stickymiss.Cause {
 		return stickymiss.Unhealthy
 	case peer.Backup && p.sticky.SkipsBackups && !a.usingBackups:
 		return stickymiss.Backup
-	case peer.pickState.hotState.activeConns >= peer.maxConns:
+	case peer.pickState.hotState.activeConns >= peer.maxConns || peer.record.shared.seemsFull():
 		return stickymiss.MaxConns
 	}
 	return stickymiss.Failed

@@ -112,6 +112,7 @@ func (p *Pool) deactivate() {
 func (p *Pool) Retire() []*Peer {
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
+	p.shared.endSharedLoad()
 	all := p.Peers()
 	for _, peer := range all {
 		peer.retire()

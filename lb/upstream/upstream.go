@@ -205,6 +205,7 @@ func (u *Upstream) swapPool(next *Pool) {
 	if next.shared.owner == nil {
 		next.shared.owner = u
 	}
+	next.updateSharedLoad()
 	before := u.activePool.Swap(next)
 	u.markPossiblyDegraded()
 	if len(u.inputs.removedServers) > 0 {

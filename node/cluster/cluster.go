@@ -79,6 +79,7 @@ type Cluster struct {
 	portsOpenedAt           atomic.Pointer[time.Time] // nil until SetReady
 	gaveUpTraffic           atomic.Bool               // see readiness.go
 	faults                  atomic.Uint32             // the capability.Faults that this node publishes
+	sharesLoadSince         atomic.Uint64             // see gossip.NodeMeta
 	service                 serviceState              // see withdrawal.go
 	gossipStopped           atomic.Bool               // the node was removed from the cluster, or ReportEmptyMemberList was called
 	keepsServing            atomic.Bool               // see CloseWhileServing
@@ -438,6 +439,7 @@ func (c *Cluster) ApplyStateFromPrimary(s *state.State) {
 	c.raftStateDuringUpgrade.Store(s)
 	c.opts.Observer.OnState(s)
 	c.store.OnState(s)
+	c.followSecrets(s)
 }
 
 // removedNodeDisconnectDelay is how long a removed node's connections stay open, so that it learns of its removal.

@@ -216,6 +216,21 @@ func (c *Cluster) updateGossipMeta(limit time.Duration, change func(*gossip.Node
 	c.Gossip().SetMeta(meta, limit)
 }
 
+// SetSharesLoad publishes in gossip whether this node takes part in load sharing.
+func (c *Cluster) SetSharesLoad(on bool) {
+	if on == (c.sharesLoadSince.Load() != 0) {
+		return
+	}
+	var since uint64
+	if on {
+		since = uint64(max(1, time.Now().UnixMilli()))
+	}
+	c.sharesLoadSince.Store(since)
+	if c.Gossip() != nil && !c.gossipStopped.Load() {
+		c.updateGossipMeta(0, func(*gossip.NodeMeta) {})
+	}
+}
+
 // SelfGossipMeta returns this node's gossip metadata.
 func (c *Cluster) SelfGossipMeta() gossip.NodeMeta { return *c.selfMeta.Load() }
 

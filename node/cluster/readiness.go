@@ -63,6 +63,7 @@ func (c *Cluster) deriveStatus(m *gossip.NodeMeta) {
 	m.Refused = c.Raft().RejectionError() != nil
 	m.Impairments = uint8(c.localImpairments())
 	m.Faults = uint8(c.faults.Load())
+	m.SharesLoadSince = c.sharesLoadSince.Load()
 	m.HasBGPSession = c.opts.HasBGPSession != nil && c.opts.HasBGPSession()
 	m.Ready = c.HasOpenedPorts() && !c.gaveUpTraffic.Load() && !m.Draining && !m.Restarting
 }

@@ -116,6 +116,16 @@ func (c *Cluster) applySecrets(s *state.State) {
 	c.gossipKeyring = keys
 }
 
+// followSecrets lets the old process of an upgrade connect to other nodes after a rotation; see transport.Link.LoadLayer.
+func (c *Cluster) followSecrets(s *state.State) {
+	if c.sharesLoadSince.Load() == 0 {
+		return
+	}
+	if err := c.Link().SetSecrets(validSecrets(s, c.startupResources.configuredSecret, time.Now())); err != nil {
+		c.log.Logf(errorlog.Alert, 0, "cluster: cannot apply the rotated cluster secret: %v", err)
+	}
+}
+
 // RotatedSecretFile, in the data directory, holds the cluster secret once it has been rotated.
 const RotatedSecretFile = "cluster.secret"
 

@@ -209,6 +209,9 @@ func (t *reachTracker) probe(ctx context.Context, u *upstream.Upstream, s *reach
 		t.balancer.RecheckHealth(s.key)
 	}
 	wasOwnFault := s.result.hasFailed() && (!s.reachedElsewhereSince.IsZero() || t.cluster.GaveUpTraffic())
+	if r.outcome == probeUnreachable && wasOwnFault {
+		u.SuspendSharedLoad()
+	}
 	if r.outcome == probeReached && wasOwnFault {
 		// Clients would get errors, or lose their sticky servers, if they returned before the servers are in use again.
 		u.ForgetFailures()

@@ -82,6 +82,8 @@ func (l *Link) serve(raw net.Conn) error {
 		l.serveJoin(c.Conn)
 	case protocolRaft:
 		l.raftLayer.enqueue(c)
+	case protocolLoad:
+		l.loadLayer.enqueue(c)
 	case protocolGossip:
 		l.gossipLayer.enqueue(c)
 	default:
@@ -120,7 +122,7 @@ func (l *Link) serverHandshake(raw net.Conn) (c *Conn, protocol string, err erro
 	ctx, cancel := context.WithTimeout(l.ctx, handshakeTimeout)
 	defer cancel()
 	c = &Conn{link: l, checkAdmission: l.opts.AdmitNode}
-	conf := l.tlsConfig(&c.remoteNode, protocolRPC, protocolRaft, protocolGossip)
+	conf := l.tlsConfig(&c.remoteNode, protocolRPC, protocolRaft, protocolGossip, protocolLoad)
 	var joinConf *tls.Config
 	var serverName string
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {

@@ -1,9 +1,10 @@
-// Package transport is the TCP transport between cluster nodes: one port, mutual TLS 1.3, and four protocols selected by
+// Package transport is the TCP transport between cluster nodes: one port, mutual TLS 1.3, and five protocols selected by
 // ALPN.
 //
 //	weir-call/1   size-limited RPC requests and responses: Call, Options.Handlers
 //	weir-raft/1   Raft streams: Raft
 //	weir-sync/1   gossip streams, for data too large for packets: Sync
+//	weir-load/1   streams of package loadsync: LoadLayer
 //	weir-join/1   one request of a machine that has a single-use join token: JoinClient, Options.JoinHandler
 //
 // Any holder of the cluster [Secret] can join. The CA key is derived from the secret, and each node issues its own

@@ -22,6 +22,7 @@ const (
 	protocolRPC    = "weir-call/1"
 	protocolRaft   = "weir-raft/1"
 	protocolGossip = "weir-sync/1"
+	protocolLoad   = "weir-load/1"
 	protocolJoin   = "weir-join/1"
 )
 
@@ -66,6 +67,7 @@ type Link struct {
 	acceptErrorThrottle errorlog.Throttle
 	raftLayer           *StreamLayer
 	gossipLayer         *StreamLayer
+	loadLayer           *StreamLayer
 	idleRPCConns        *connPool
 
 	ctx    context.Context // canceled by Close
@@ -98,6 +100,7 @@ func Open(o Options) (*Link, error) {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.raftLayer = newStreamLayer(l, protocolRaft)
 	l.gossipLayer = newStreamLayer(l, protocolGossip)
+	l.loadLayer = newStreamLayer(l, protocolLoad)
 	l.idleRPCConns = newConnPool()
 	if err := l.SetSecrets(o.Secrets); err != nil {
 		l.cancel()
@@ -148,6 +151,18 @@ func (l *Link) RaftLayer() *StreamLayer { return l.raftLayer }
 
 // GossipLayer returns the stream layer for gossip.
 func (l *Link) GossipLayer() *StreamLayer { return l.gossipLayer }
+
+// LoadLayer returns the stream layer for load sharing. It dials even after Close, which leaves its outbound connections open, because the
+// old process of an upgrade still has requests.
+func (l *Link) LoadLayer() *StreamLayer { return l.loadLayer }
+
+// dialLifetime returns the context that ends the dials for a protocol.
+func (l *Link) dialLifetime(protocol string) context.Context {
+	if protocol == protocolLoad {
+		return context.Background()
+	}
+	return l.ctx
+}
 
 // Close closes the listener and all connections, and waits for the handlers.
 func (l *Link) Close() error {

@@ -142,7 +142,7 @@ func connectError(addr string, cause error) error {
 func (l *Link) dialTCP(ctx context.Context, addr, protocol string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)()
+	defer context.AfterFunc(l.dialLifetime(protocol), cancel)()
 	d := net.Dialer{LocalAddr: sourceAddr(l.opts.Listener.Addr(), addr), Control: setDialOptions}
 	if protocol == protocolRaft { // enable TCP keepalive for Raft, so that a dead node is detected even while only waiting for its response
 		d.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second}
@@ -161,10 +161,14 @@ func (l *Link) dialTCP(ctx context.Context, addr, protocol string) (net.Conn, er
 func (l *Link) authenticate(ctx context.Context, raw net.Conn, addr, protocol string) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)()
+	defer context.AfterFunc(l.dialLifetime(protocol), cancel)()
 	c := &Conn{link: l, checkAdmission: l.opts.AdmitNode}
 	c.Conn = tls.Client(raw, l.tlsConfig(&c.remoteNode, protocol))
-	if err := l.clientHandshake(ctx, c, addr); err != nil {
+	err := l.clientHandshake(ctx, c, addr)
+	if err == nil && protocol != protocolLoad {
+		err = l.trackConn(c)
+	}
+	if err != nil {
 		_ = raw.Close() // ignore the close error: the handshake error is returned
 		return nil, connectError(addr, err)
 	}
@@ -203,5 +207,5 @@ func (l *Link) clientHandshake(ctx context.Context, c *Conn, addr string) error 
 	if err == nil && status != statusOK {
 		err = &RefusedError{addr, string(reason)}
 	}
-	return errors.Join(err, c.SetDeadline(time.Time{}), l.trackConn(c))
+	return errors.Join(err, c.SetDeadline(time.Time{}))
 }

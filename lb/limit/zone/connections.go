@@ -1,6 +1,9 @@
 package zone
 
-import "sync"
+import (
+	"sync"
+	"sync/atomic"
+)
 
 // bytesPerConnKey is how many bytes of a limit_conn_zone nginx uses for each client address. weir uses about the same.
 const bytesPerConnKey = 64
@@ -9,12 +12,14 @@ const bytesPerConnKey = 64
 type ConnCounts struct {
 	Tally
 	shards []connectionShard
+	shared atomic.Pointer[sharedConns] // nil without the sync parameter
 }
 
 type connectionShard struct {
 	mu         sync.Mutex
 	maxKeys    int
 	connsByKey map[Key]int32
+	shared     *sharedShard // nil unless the counts are being shared
 
 	slotHolders       []slotHolderWithKey // the owners of the connections that are counted now, indexed by Slot.holderIndex - 1
 	freeHolderIndexes []int32             // Slot.holderIndex values that can be reused
@@ -75,11 +80,14 @@ func (z *ConnCounts) Acquire(key Key, limit int, owner SlotHolder) (Slot, Acquir
 	switch {
 	case n == 0 && len(s.connsByKey) >= s.maxKeys:
 		return Slot{}, ZoneFull
-	case int(n) >= limit:
+	case int(n)+s.shared.remoteCount(key) >= limit:
 		s.abortDisconnectedHolders(key)
 		return Slot{}, LimitReached
 	}
 	s.connsByKey[key] = n + 1
+	if s.shared != nil {
+		s.shared.addChange(key, 1)
+	}
 	slot := Slot{zone: z, key: key}
 	if last := len(s.freeHolderIndexes) - 1; owner != nil && last >= 0 {
 		slot.holderIndex = s.freeHolderIndexes[last]
@@ -112,6 +120,9 @@ func (p *Slot) Release() {
 	if p.holderIndex != 0 {
 		s.slotHolders[p.holderIndex-1] = slotHolderWithKey{}
 		s.freeHolderIndexes = append(s.freeHolderIndexes, p.holderIndex)
+	}
+	if s.shared != nil {
+		s.shared.addChange(p.key, -1)
 	}
 	if n := s.connsByKey[p.key]; n > 1 {
 		s.connsByKey[p.key] = n - 1
