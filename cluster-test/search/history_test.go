@@ -38,6 +38,7 @@ var settingValues = map[string]choices{
 	"sticky":     {"cookie", "learn", "route", "hash"},
 	"discovery":  {"static", "srv", "srv", "host"},
 	"checks":     {"off", "on"},
+	"sync":       {"off", "on"},
 	"config":     {"local", "shared"},
 }
 

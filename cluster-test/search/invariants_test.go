@@ -19,6 +19,7 @@ const (
 	changesKept
 	truthfulStatus
 	truthfulCommands
+	slotsKept
 )
 
 // violate ends the run.
@@ -138,6 +139,7 @@ func (r *run) checkRepaired() {
 	for _, n := range r.running() {
 		r.checkServesAllUsers(n)
 	}
+	r.checkAllSlotsUsable()
 	r.promises.failed = nil
 	r.setKey(r.running()[0])
 	r.awaitInvariant(changesKept, reportTime, r.checkAgreement)

@@ -45,6 +45,7 @@ func (r *run) wait(args []string) {
 	duration, err := time.ParseDuration(args[0])
 	r.Must(err)
 	r.observeFor(duration)
+	r.checkSlots()
 }
 
 // Steps name nodes by their roles, because IDs and elections differ between runs. "same" means the nodes of the previous step, and

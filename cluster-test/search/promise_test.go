@@ -309,6 +309,12 @@ func (p *promises) cannotJoin(n *node) bool {
 	return n.starting && !p.keepsQuorumWithout() && !slices.Contains(p.settled, n)
 }
 
+// sharesSlots reports whether all nodes must have the same load coordinator.
+func (p *promises) sharesSlots() bool {
+	isConnected := p.r.allHave(reachPeers) && time.Since(p.repairedAt) > detectionTime
+	return isConnected && !slices.ContainsFunc(p.r.running(), p.cannotJoin)
+}
+
 // avoidsServers reports whether a node may send a user to another server because it has failed to reach the right one.
 func (p *promises) avoidsServers(n *node) bool {
 	return !p.r.has(n, reachBackends) || time.Now().Before(p.avoidsServersUntil[n])

@@ -22,6 +22,7 @@ type run struct {
 
 	backends       []*nodetest.Backend
 	listed, killed []*nodetest.Backend
+	limited        *nodetest.Backend // see slots_test.go; nil without sync
 	users          []*user
 	rounds         int // of requests
 	changes        []*change

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -41,6 +42,8 @@ var stickyDirectives = map[string]string{
 	"hash":   "hash $cookie_user consistent;",
 }
 
+var serverAddress = regexp.MustCompile(`server \S+`)
+
 const initialBackends = 3
 
 func (r *run) httpBlock(version string) string {
@@ -63,7 +66,12 @@ func (r *run) httpBlock(version string) string {
 		checks = "health_check uri=/health;"
 	}
 	sticky := stickyDirectives[r.settings.get("sticky")]
-	return strings.NewReplacer("STICKY", sticky, "SERVERS", servers, "CHECKS", checks, "VERSION", version).Replace(httpTemplate)
+	template := httpTemplate
+	if r.limited != nil {
+		template = strings.Replace(template, "zone app 64k", "zone app 64k sync", 1) + fmt.Sprintf(limitedTemplate, r.limited.Addr, maxConns)
+		servers = serverAddress.ReplaceAllString(servers, "$0 max_conns=1000")
+	}
+	return strings.NewReplacer("STICKY", sticky, "SERVERS", servers, "CHECKS", checks, "VERSION", version).Replace(template)
 }
 
 func (r *run) localityOf(index int) string {
@@ -81,6 +89,9 @@ func (r *run) writeSharedConfig(version string) string {
 func (r *run) startSite() {
 	for range initialBackends {
 		r.addBackend()
+	}
+	if r.settings.get("sync") == "on" {
+		r.limited = r.AddBackend("app-limited")
 	}
 	for i := range r.settings.number("addresses") {
 		switch r.entry {
@@ -108,7 +119,7 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 	n := &node{Node: machine, locality: locality}
 	n.MainConf = "locality " + locality + ";"
 	if r.settings.get("config") == "shared" {
-		n.MainConf += "shared_config { ports 80 81; }"
+		n.MainConf += "shared_config { ports 80 81 82; }"
 	} else {
 		n.HTTP = r.httpBlock("initial")
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/internal/testing/simhost"
@@ -21,6 +22,7 @@ const SessionCookie = "sid"
 //
 //	/login    starts a session, and sets the cookie "route" to the default route of the backend's address
 //	/account  responds with 401 unless this run of the backend has the session
+//	/slow     responds after the time in the query, such as /slow?50ms; see TakePeak
 //	/health   responds with 503 while Unhealthy is set
 type Backend struct {
 	Machine *simhost.Machine
@@ -35,6 +37,9 @@ type Backend struct {
 	process  *simhost.Process
 	sessions sync.Map
 	resumed  atomic.Pointer[chan struct{}] // requests wait until it is closed
+
+	mu           sync.Mutex
+	active, peak int // requests for /slow
 }
 
 // AddBackend starts a backend on a new machine, and adds its HostName to the DNS.
@@ -85,6 +90,8 @@ func (b *Backend) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		if b.Unhealthy.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
+	case "/slow":
+		b.delay(r)
 	case "/login":
 		id := rand.Text() + "." + b.Name
 		b.sessions.Store(id, true)
@@ -97,6 +104,32 @@ func (b *Backend) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	counter.Add(1)
 	fmt.Fprint(w, b.Name)
+}
+
+func (b *Backend) delay(r *http.Request) {
+	duration, _ := time.ParseDuration(r.URL.RawQuery) // the default is no delay
+	b.addActive(1)
+	defer b.addActive(-1)
+	select {
+	case <-time.After(duration):
+	case <-r.Context().Done():
+	}
+}
+
+func (b *Backend) addActive(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.active += n
+	b.peak = max(b.peak, b.active)
+}
+
+// TakePeak returns the most requests for /slow that the backend has had at once since the last call.
+func (b *Backend) TakePeak() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	peak := b.peak
+	b.peak = b.active
+	return peak
 }
 
 func (b *Backend) hasSession(r *http.Request) bool {
