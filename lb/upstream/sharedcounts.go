@@ -30,6 +30,7 @@ const (
 // countState is the part of a sharedLoad for the balancing methods.
 type countState struct {
 	sendsCounts  bool
+	countsRecent bool                   // recent requests had some weight in the last report
 	remoteCounts map[loadsync.Key]int64 // includes servers that this process does not have yet
 	periodStarts [2]int64               // of the current and the previous period
 }
@@ -77,6 +78,7 @@ func (l *sharedLoad) reportCounts(r *loadsync.ZoneReport, now int64) {
 		l.periodStarts = [2]int64{now + 1, l.periodStarts[0]}
 	}
 	discount := countScale - int64(l.trust(l.delay())*countScale)
+	l.countsRecent = l.sendsCounts && discount < countScale
 	for _, s := range l.peers {
 		if startsPeriod {
 			s.recent = [2]int32{0, s.recent[0]}

@@ -179,7 +179,7 @@ func (s *sharedPeer) startRequest(a *PickArgs) {
 	s.use.Active++
 	s.recent[0]++
 	a.sharedAt = max(a.Now, l.periodStarts[0])
-	l.requestReport(l.pause)
+	s.reportChange()
 }
 
 // endRequest undoes startRequest.
@@ -194,8 +194,18 @@ func (s *sharedPeer) endRequest(a *PickArgs, now int64) {
 	if startedAt != 0 {
 		s.recordDuration(startedAt, now)
 	}
-	l.requestReport(l.pause)
+	s.reportChange()
 	s.passSlotOn(now)
+}
+
+// reportChange requests a report after the start or end of a request. One that is likely to be empty is put off.
+func (s *sharedPeer) reportChange() {
+	l := s.load
+	if l.countsRecent || l.hasLimits || s.reportedCount > 0 {
+		l.requestReport(l.pause)
+	} else {
+		l.requestReport(loadsync.MaxPause)
+	}
 }
 
 func (l *sharedLoad) requestReport(pause time.Duration) {
