@@ -41,7 +41,8 @@ type DialProfile struct {
 
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
 
-	host host.Host
+	host    host.Host
+	redials bool // see ForHealthChecks
 }
 
 // matches reports whether connections are interchangeable between f and o.
@@ -87,6 +88,9 @@ func (f *DialProfile) checkUnixSocketAllowed(to *upstream.Addr) error {
 func dial(ctx context.Context, to *upstream.Addr, f *DialProfile, relay *wire.Relay) (net.Conn, error) {
 	if err := f.checkUnixSocketAllowed(to); err != nil {
 		return nil, err
+	}
+	if f.redials {
+		return dialRepeatedly(ctx, to, *f)
 	}
 	var nc net.Conn
 	err := wire.RetryOutOfFDs(f.ShedIdleConns, func() (err error) {

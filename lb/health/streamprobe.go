@@ -59,7 +59,7 @@ func (s *StreamProber) Probe(ctx context.Context, p *ProbeEndpoint) ProbeResult 
 // dial opens a connection or a datagram socket.
 func (s *StreamProber) dial(ctx context.Context, p *ProbeEndpoint) (io.ReadWriteCloser, error) {
 	if !s.UDP {
-		c, err := connpool.Dial(ctx, p.peer, s.ConnectProfile, s.Timeout)
+		c, err := connpool.Dial(ctx, p.peer, s.ConnectProfile.ForHealthChecks(s.Timeout), s.Timeout)
 		if err != nil {
 			return nil, err
 		}

@@ -53,7 +53,7 @@ func (h *Fetcher) Probe(o ProbeOptions) (*Probe, error) {
 			header = append(header, f[0]+": "+f[1]+"\r\n"...)
 		}
 	}
-	p := &Probe{Header: append(header, "\r\n"...), fetcher: *h, connProfile: x.connProfile, options: o}
+	p := &Probe{Header: append(header, "\r\n"...), fetcher: *h, connProfile: x.connProfile.ForHealthChecks(h.ConnectTimeout), options: o}
 	p.encodedRequest = p.Header
 	if h.upstreamKind.IsCGI() {
 		if f := h.proto.writeHeader(x, 0); f != nil {
