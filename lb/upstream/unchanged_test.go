@@ -34,6 +34,7 @@ func TestReloadRebuildsPoolForEveryField(t *testing.T) {
 		"FromStateFile":  func(c *Config) { c.FromStateFile = true },
 		"InitialHealth":  func(c *Config) { c.InitialHealth = HealthChecking },
 		"DrainRemoved":   func(c *Config) { c.DrainRemoved = 1 },
+		"SharesLoad":     func(c *Config) { c.SharesLoad = true },
 		"Queue":          func(c *Config) { c.Queue.Timeout = time.Second },
 		"Locality":       func(c *Config) { c.Locality.Name = "a" },
 		"Ejection":       func(c *Config) { c.Ejection.MaxEjectedPercent = 1 },
