@@ -52,6 +52,7 @@ func (r *run) checkClients() {
 			r.checkLostLogin(v)
 		} else if !isFromBackend(v.response) {
 			err = fmt.Errorf("%s on %v: %.100q", v.entrance, v.nodes, v.response)
+			r.promises.requestFailed(v.nodes, start)
 		}
 	}
 	if !r.promises.mustServe() {

@@ -17,6 +17,7 @@ type node struct {
 	removed  bool // it never returns
 	drained  bool
 	starting bool // it has not opened its ports as a member yet
+	unaware  bool // it has started with a fault that it finds only when it gets clients
 	replug   func()
 }
 

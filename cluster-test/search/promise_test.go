@@ -257,11 +257,21 @@ func (p *promises) faultEnds(f *fault) {
 // nodeStarts notes that a node needs the sessions and keys of the others.
 func (p *promises) nodeStarts(n *node) {
 	p.nodesChanged()
+	n.unaware = p.mustGiveUpTraffic(n)
 	hasSource := slices.ContainsFunc(p.r.running(), func(other *node) bool { return other != n && !other.starting })
 	canFetch := hasSource && p.r.allHave(reachPeers)
 	hasState := n.Log() != "" && !n.starting && !p.keysHaveChanged
 	if sticky := p.r.settings.get("sticky"); !canFetch && (sticky == "learn" || (sticky == "cookie" && !hasState)) {
 		p.excuseUsers(nil)
+	}
+}
+
+// requestFailed gives a restarted node its time to find a fault again. An address may return to it long after the start.
+func (p *promises) requestFailed(nodes []*node, sentAt time.Time) {
+	unaware := filter(nodes, func(n *node) bool { return n.unaware && p.mustGiveUpTraffic(n) })
+	if len(unaware) > 0 && sentAt.After(p.servedFrom) {
+		unaware[0].unaware = false
+		p.allowFailover()
 	}
 }
 
