@@ -74,7 +74,7 @@ func newStatefulInstance(t *testing.T, main string) *statefulInstance {
 		s.backends[0], s.backends[1], s.dir, state), 1))
 	s.start()
 	t.Cleanup(s.stopAll)
-	s.eventually("response", func() bool { return s.get() == "one" })
+	s.awaitPorts()
 	return s
 }
 

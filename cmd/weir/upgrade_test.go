@@ -91,8 +91,18 @@ func newUpgradeInstance(t *testing.T, main string) *upgradeInstance {
 		t.Fatal(stderr)
 	}
 	t.Cleanup(s.stopAll)
-	s.eventually("response", func() bool { return s.get() == "one" }) // a cluster node first syncs with the others
+	s.awaitPorts()
 	return s
+}
+
+// awaitPorts waits for the Unix socket and the TCP port. A cluster node opens them one after the other, once it has synced.
+func (s *upgradeInstance) awaitPorts() {
+	s.t.Helper()
+	s.eventually("response", func() bool { return s.get() == "one" })
+	s.eventually("the TCP port", func() bool {
+		conn, err := net.Dial("tcp", s.address)
+		return err == nil && conn.Close() == nil
+	})
 }
 
 // servingPID returns the PID in the pid file.
