@@ -212,7 +212,10 @@ func (t *reachTracker) probe(ctx context.Context, u *upstream.Upstream, s *reach
 	if r.outcome == probeUnreachable && wasOwnFault {
 		u.SuspendSharedLoad()
 	}
-	if r.outcome == probeReached && wasOwnFault {
+	if r.timedOut && hasRequestsInFlight(u) { // they may time out after the repair, which only a probe can show
+		s.suspectedAt = time.Now()
+	}
+	if r.outcome == probeReached && (wasOwnFault || s.result.timedOut) {
 		// Clients would get errors, or lose their sticky servers, if they returned before the servers are in use again.
 		u.ForgetFailures()
 		s.recoveringSince = cmp.Or(s.recoveringSince, r.startedAt)
@@ -223,6 +226,8 @@ func (t *reachTracker) probe(ctx context.Context, u *upstream.Upstream, s *reach
 	}
 	s.setResult(r)
 }
+
+func hasRequestsInFlight(u *upstream.Upstream) bool { return u.Pool().Totals().InFlight > 0 }
 
 func (s *reachState) setResult(r probeResult) {
 	if r.outcome != s.result.outcome {

@@ -36,10 +36,13 @@ const (
 	probeNoResources                     // this node cannot open a socket
 )
 
+var errProbeTimeout = errors.New("timed out")
+
 type probeResult struct {
 	outcome           probeOutcome
 	cause             string
 	hasUnhealthyPeers bool
+	timedOut          bool // packets are lost, so requests stall
 	startedAt         time.Time
 }
 
@@ -81,6 +84,7 @@ func probeUpstream(ctx context.Context, b *lb.Balancer, u *upstream.Upstream) pr
 	if err != nil {
 		r.outcome = probeUnreachable
 		r.cause = err.Error()
+		r.timedOut = errors.Is(err, errProbeTimeout)
 	}
 	if connpool.IsResourceError(err) {
 		r.outcome = probeNoResources
@@ -129,5 +133,5 @@ func connectToAny(ctx context.Context, b *lb.Balancer, peers []*upstream.Peer) e
 	if num, ok := errors.AsType[syscall.Errno](errs[0]); ok {
 		return fmt.Errorf("connect() to %s failed (%w)", peers[0].AddrText, errno.Of(num))
 	}
-	return fmt.Errorf("connect() to %s timed out", peers[0].AddrText)
+	return fmt.Errorf("connect() to %s %w", peers[0].AddrText, errProbeTimeout)
 }
