@@ -172,11 +172,12 @@ func (p *promises) mustGiveUpTraffic(n *node) bool {
 // isUndetectable reports whether only the link to the clients fails on a node that has no virtual IP, and so watches no gateway.
 func (p *promises) isUndetectable() bool {
 	isClientLink := func(f *fault) bool { return f.provides == reachClients }
+	noneIsReachable := !slices.ContainsFunc(p.r.running(), func(n *node) bool { return p.r.has(n, reachClients) })
 	switch p.r.entry {
 	case "dns":
-		return slices.ContainsFunc(p.r.faults, isClientLink)
+		return slices.ContainsFunc(p.r.faults, isClientLink) || (noneIsReachable && len(p.r.running()) == 1)
 	case "ready":
-		return !slices.ContainsFunc(p.r.running(), func(n *node) bool { return p.r.has(n, reachClients) })
+		return noneIsReachable
 	}
 	return false
 }

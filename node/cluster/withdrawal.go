@@ -71,6 +71,8 @@ type serviceState struct {
 	report      ServiceReport
 	withdrawal  Withdrawal
 	isInherited bool
+
+	cannotAcceptAt time.Time // of the last report with capability.CannotAccept
 }
 
 // ReportService records how well this node serves clients. The caller reports only faults that have lasted.
@@ -78,6 +80,19 @@ func (c *Cluster) ReportService(r ServiceReport) {
 	c.service.mu.Lock()
 	defer c.service.mu.Unlock()
 	c.service.report = r
+	if r.Faults&capability.CannotAccept != 0 {
+		c.service.cannotAcceptAt = time.Now()
+	}
+}
+
+// LastFaultAt returns when clients last had to leave this node: it had given up its traffic, or their connections were not accepted.
+func (c *Cluster) LastFaultAt() time.Time {
+	c.service.mu.Lock()
+	defer c.service.mu.Unlock()
+	if c.service.cannotAcceptAt.After(c.service.withdrawal.LastFaultAt) {
+		return c.service.cannotAcceptAt
+	}
+	return c.service.withdrawal.LastFaultAt
 }
 
 // serviceReport returns the argument of ReportService, with the state of the link to the clients.

@@ -227,7 +227,7 @@ func (f *Syncer) updateReadiness() {
 }
 
 // LastFaultAt implements lb.Options.LastFaultAt.
-func (f *Syncer) LastFaultAt() time.Time { return f.cluster.Withdrawal().LastFaultAt }
+func (f *Syncer) LastFaultAt() time.Time { return f.cluster.LastFaultAt() }
 
 // AnnounceDrain marks the node as draining in its readiness status and in gossip. f may be nil.
 func (f *Syncer) AnnounceDrain() {
