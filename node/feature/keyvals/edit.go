@@ -94,7 +94,11 @@ func (svc *Service) keyvalHistory() []Change {
 // undoKeyval restores the entry that a change replaced, with its original expiry time, unless the key has changed
 // again since.
 func (svc *Service) undoKeyval(ctx context.Context, w admin.WriteOptions, index uint64) (EditResult, error) {
-	svc.env.TryCatchUp(ctx)
+	if !svc.env.TryCatchUp(ctx) && index > svc.cluster.State().Index() { // this node cannot know yet whether the change exists
+		if err := svc.env.CatchUpForWrite(ctx); err != nil {
+			return EditResult{}, err
+		}
+	}
 	history := svc.keyvalHistory()
 	i := slices.IndexFunc(history, func(c Change) bool { return c.Index == index })
 	if i < 0 {
