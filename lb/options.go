@@ -33,7 +33,7 @@ type Options struct {
 	// ACMEChallengeResponse returns the response to an open HTTP-01 challenge, or nil for any other token.
 	ACMEChallengeResponse func(token []byte) []byte
 
-	// LastFaultAt returns when this node last left its traffic to others because it could not serve. It is nil without a cluster.
+	// LastFaultAt returns when this node last gave up its traffic for a fault, or could not accept. It is nil without a cluster.
 	LastFaultAt func() time.Time
 
 	// ReadFile reads the certificates, keys, passwords and lists named in a configuration; the default is config.ReadFile.

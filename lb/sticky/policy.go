@@ -47,7 +47,7 @@ type Config struct {
 	// QueryCluster asks other nodes, with a short timeout, for a session that is not in Sessions. It is nil outside a
 	// cluster.
 	QueryCluster func(SessionKey) (Session, bool)
-	// LastFaultAt returns when this node last left its traffic to others because it could not serve. It may be nil.
+	// LastFaultAt returns when this node last gave up its traffic for a fault, or could not accept. It may be nil.
 	LastFaultAt func() time.Time
 }
 
