@@ -196,7 +196,8 @@ func (r *run) drain(args []string) {
 		}
 	}
 	isLeft := slices.ContainsFunc(r.running(), func(n *node) bool { return !n.drained })
-	if len(nodes) > 0 && len(r.addresses) > 0 && !isLeft {
+	mayAcquire := func(n *node) bool { return r.entry != "cloud" || r.promises.hasQuorum(n) }
+	if slices.ContainsFunc(nodes, mayAcquire) && len(r.addresses) > 0 && !isLeft {
 		r.violate(truthfulCommands, "all nodes are reported as drained")
 	}
 	r.promises.nodesChanged()
