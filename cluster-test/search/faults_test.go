@@ -222,6 +222,7 @@ func (r *run) repairOldestFault() {
 	r.promises.faultEnds(f)
 	f.suspend()
 	r.faults = r.faults[1:]
+	r.promises.allowFailover() // clients may now reach a node with another fault
 }
 
 // has reports whether no fault takes any of some abilities from a node.

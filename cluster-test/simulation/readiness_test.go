@@ -227,6 +227,21 @@ func TestReadinessOfFlappingNodeIsDelayed(t *testing.T) {
 	})
 }
 
+func TestReadinessNoticesRelapseWithoutClients(t *testing.T) {
+	testtier.Slow(t)
+	runReadinessSite(t, 2, "", func(s *readinessSite) {
+		stop := s.sendRequests(s.first.Addr.String(), "/plain")
+		repair := s.first.Inject(noRouteToBackends)
+		s.awaitReadiness(10*time.Second, s.first, "unable to reach an upstream")
+		stop()
+		repair()
+		s.awaitReadiness(5*time.Second, s.first, "ready")
+		time.Sleep(20 * time.Second)
+		defer s.first.Inject(blackHoleToBackends)()
+		s.awaitReadiness(5*time.Second, s.first, "unable to reach an upstream")
+	})
+}
+
 func TestReadinessProblemsOfStandaloneNode(t *testing.T) {
 	testtier.Slow(t)
 	runReadinessSite(t, 0, "", func(s *readinessSite) {

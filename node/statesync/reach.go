@@ -28,6 +28,8 @@ const (
 	suspicionDelay = time.Second
 	// failureRetention is how long a failure matters after the last request, or after another node last reached the upstream.
 	failureRetention = 30 * time.Second
+	// relapseWindow is how long a node keeps probing an upstream that it has missed. Without clients, it would not notice that it flaps.
+	relapseWindow = time.Minute
 	// healthCheckSkew is how much later than elsewhere a server's recovery may show in this node's health checks.
 	healthCheckSkew = 10 * time.Second
 
@@ -50,6 +52,7 @@ type reachState struct {
 
 	requestedAt time.Time // when a request last got no response
 	suspectedAt time.Time // when this node last had a reason of its own to probe
+	regainedAt  time.Time // when it last reached the upstream after it had missed it
 
 	// These fields are zero unless the result has failed.
 	reachedElsewhereSince time.Time // zero while no other node reaches the upstream
@@ -59,6 +62,9 @@ type reachState struct {
 
 func (s *reachState) isMissed() bool    { return time.Since(s.missedAt) < failureRetention }
 func (s *reachState) isSuspected() bool { return time.Since(s.suspectedAt) < failureRetention }
+func (s *reachState) mayRelapse() bool  { return time.Since(s.regainedAt) < relapseWindow }
+
+func (s *reachState) needsProbes() bool { return s.isAsked || s.isSuspected() || s.mayRelapse() }
 
 // reachTracker finds out which upstreams this node reaches, and which the other nodes do.
 type reachTracker struct {
@@ -161,8 +167,11 @@ func (t *reachTracker) compareFailures(records map[string]reachRecord) (reachMor
 			delay = max(delay, healthCheckSkew)
 		}
 		hasLasted := now.Sub(s.reachedElsewhereSince) >= delay && s.result.startedAt.After(s.reachedElsewhereSince)
+		// A timeout is no brief restart of a server, and no shared fault if another node succeeds as soon as it is asked.
+		hasRelapsed := s.mayRelapse() && s.result.timedOut && s.reachedElsewhereSince.Sub(s.changedAt) < delay
+		isOwnFault := hasLasted || hasRelapsed
 		// The canary of a new version keeps its traffic, by which the rollout judges the version.
-		if s.isMissed() || (hasLasted && !t.cluster.IsChangingVersion()) {
+		if s.isMissed() || (isOwnFault && !t.cluster.IsChangingVersion()) {
 			s.missedAt = now
 			for _, id := range reachedBy[s.hash] {
 				reachMore[id] = true
@@ -182,7 +191,7 @@ func (t *reachTracker) startProbes(ctx context.Context) {
 		}
 		switch u := t.balancer.Upstream(s.key); {
 		case s.isProbing:
-		case u == nil || (!s.isAsked && !s.isSuspected()):
+		case u == nil || !s.needsProbes():
 			delete(t.states, s.key)
 		case time.Since(s.result.startedAt) >= interval && t.numProbing < maxConcurrentProbes:
 			s.isProbing = true
@@ -232,6 +241,12 @@ func hasRequestsInFlight(u *upstream.Upstream) bool { return u.Pool().Totals().I
 func (s *reachState) setResult(r probeResult) {
 	if r.outcome != s.result.outcome {
 		s.changedAt = time.Now()
+	}
+	if r.outcome == probeReached && s.isMissed() {
+		s.regainedAt = time.Now()
+	}
+	if r.hasFailed() && s.mayRelapse() {
+		s.suspectedAt = time.Now()
 	}
 	s.result = r
 	s.recoveringSince = time.Time{}
