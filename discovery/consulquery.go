@@ -75,7 +75,7 @@ func (d *consulDatacenter) query(ctx context.Context, path, filter string, index
 func (d *consulDatacenter) get(ctx context.Context, path string, params url.Values, index uint64) (r *registryResponse, stale bool, err error) {
 	if !d.hasLeader.Load() {
 		params.Set("stale", "")
-		r, err = d.client.get(ctx, path, params, 0, 0)
+		r, err = d.client.get(ctx, path, params, responseWait{})
 		if err != nil || r.header.Get("X-Consul-Knownleader") == "false" {
 			return r, true, err
 		}
@@ -90,7 +90,7 @@ func (d *consulDatacenter) get(ctx context.Context, path string, params url.Valu
 		params.Set("wait", longPollTimeout.String())
 		wait = longPollTimeout + longPollTimeout/16 // Consul adds up to 1/16 of the wait time as jitter
 	}
-	r, err = d.client.get(ctx, path, params, wait, wait)
+	r, err = d.client.get(ctx, path, params, responseWait{header: wait})
 	if err != nil && ctx.Err() == nil {
 		d.hasLeader.Store(false)
 	}
@@ -99,7 +99,7 @@ func (d *consulDatacenter) get(ctx context.Context, path string, params url.Valu
 
 // status returns the status code of a request to the agent itself. It returns an error if the agent fails.
 func (d *consulDatacenter) status(ctx context.Context, path string) (int, error) {
-	r, err := d.client.get(ctx, path, nil, 0, 0)
+	r, err := d.client.get(ctx, path, nil, responseWait{})
 	if err == nil {
 		r.drain()
 		r.close()

@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
-
-	"github.com/weir-lb/weir/internal/tick"
 )
 
 const serviceNameLabel = "kubernetes.io/service-name"
@@ -28,7 +26,8 @@ var errSelectorChanged = errors.New("the watch does not cover all Services")
 // only one Service, or else of all EndpointSlices.
 type kubernetesNamespace struct {
 	registryScope
-	started signal // the first Service has been added
+	started  signal                            // the first Service has been added
+	resource kubernetesResource[endpointSlice] // used only by follow
 
 	mu          sync.Mutex
 	watches     map[string]map[*registryWatch]bool // by the name of the Service
@@ -115,10 +114,11 @@ func (n *kubernetesNamespace) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	path := EndpointSlicePath(cmp.Or(n.name, namespace, "default"))
+	n.resource.client = n.client
+	n.resource.path = EndpointSlicePath(cmp.Or(n.name, namespace, "default"))
 	var limiter rateLimiter
 	for {
-		resumed, err := n.listAndWatch(ctx, path, &limiter)
+		resumed, err := n.listAndWatch(ctx, &limiter)
 		if errors.Is(err, errSelectorChanged) {
 			continue
 		}
@@ -133,24 +133,23 @@ func (n *kubernetesNamespace) follow(ctx context.Context) error {
 	}
 }
 
-// listAndWatch fills a new cache and keeps it up to date. resumed reports whether the server ended a watch normally before the error.
-func (n *kubernetesNamespace) listAndWatch(ctx context.Context, path string, limiter *rateLimiter) (resumed bool, err error) {
+// listAndWatch fills a new cache and keeps it up to date. resumed reports whether the error came after the first watch.
+func (n *kubernetesNamespace) listAndWatch(ctx context.Context, limiter *rateLimiter) (resumed bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	n.mu.Lock()
 	cache := newEndpointSliceCache(n.onlyService)
 	n.restart = cancel
 	n.mu.Unlock()
-	resource := &kubernetesResource[endpointSlice]{client: n.client, path: path, selector: cache.query()}
-	err = resource.list(ctx, cache.maxEntries, cache.put)
-	// Publish nothing until the watch has started: if RBAC allows list but not watch, the status would flap between success and error.
-	started := func() { n.setCache(cache) }
-	for err == nil {
-		err = resource.watch(ctx, started, func(slice *endpointSlice, isDeleted bool) error { return n.apply(cache, slice, isDeleted) })
-		if err == nil {
-			resumed = true
-			tick.Sleep(ctx, limiter.reserve(minPublishInterval))
-		}
+	n.resource.selector = cache.query()
+	err = n.resource.list(ctx, cache.maxEntries, cache.put)
+	if err == nil {
+		resumed, err = n.resource.follow(ctx, limiter, watchHandler[endpointSlice]{
+			// Publish nothing until the watch has started: if RBAC allows list but not watch, the status would flap between success and error.
+			started:     func() { n.setCache(cache) },
+			apply:       func(slice *endpointSlice, isDeleted bool) error { return n.apply(cache, slice, isDeleted) },
+			interrupted: n.setError,
+		})
 	}
 	return resumed, cmp.Or(context.Cause(ctx), err)
 }

@@ -8,11 +8,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"sync"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/task"
-	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
@@ -21,6 +22,8 @@ const (
 	maxObjectSize = 12 << 20
 	// maxListedObjects limits a list of a KubernetesAPI.
 	maxListedObjects = 5_000_000
+	// serverRequestTimeout is how long an API server works on a request by default.
+	serverRequestTimeout = time.Minute
 )
 
 // KubernetesAPI reads and writes any resources of a Kubernetes API server. It is safe for concurrent use.
@@ -35,6 +38,7 @@ func NewKubernetesAPI(conf *config.DiscoveryProvider, pathPrefix string, readFil
 	a := &KubernetesAPI{pathPrefix: pathPrefix}
 	a.client = newRegistryClient(conf, readFile, a.dial)
 	a.client.maxValueSize = maxObjectSize
+	a.client.maxSlotTime = time.Second
 	return a
 }
 
@@ -64,7 +68,7 @@ func (a *KubernetesAPI) Do(ctx context.Context, method, path string, body, resul
 			req.Header.Set("Content-Type", "application/merge-patch+json")
 		}
 	}
-	r, err := a.client.send(ctx, req, 0, 0)
+	r, err := a.client.send(ctx, req, responseWait{})
 	if err != nil {
 		return err
 	}
@@ -78,7 +82,18 @@ func (a *KubernetesAPI) Do(ctx context.Context, method, path string, body, resul
 
 // ListKubernetes returns the objects at a path that match a selector, which may be nil.
 func ListKubernetes[T any](ctx context.Context, a *KubernetesAPI, path string, selector url.Values) ([]*T, error) {
-	return listAll(ctx, &kubernetesResource[T]{client: a.client, path: a.pathPrefix + path, selector: selector})
+	resource := resourceAt[T](a, path, selector)
+	for {
+		isLastAttempt := resource.pageSize == minListPageSize
+		list, err := listAll(ctx, resource)
+		if isLastAttempt || !isTooSlow(err) {
+			return list, err
+		}
+	}
+}
+
+func resourceAt[T any](a *KubernetesAPI, path string, selector url.Values) *kubernetesResource[T] {
+	return &kubernetesResource[T]{client: a.client, path: a.pathPrefix + path, selector: selector, headerWait: serverRequestTimeout}
 }
 
 func listAll[T any](ctx context.Context, resource *kubernetesResource[T]) (list []*T, err error) {
@@ -97,10 +112,10 @@ type KubernetesWatch[T any] struct {
 
 	Replace func(all []*T)                  // receives each complete list
 	Apply   func(object *T, isDeleted bool) // receives each change after that list
-	Report  func(err error)                 // receives why the objects may be outdated, and nil after each Replace
+	Report  func(err error)                 // receives why the objects may be outdated, and nil after each Replace and when the watch has resumed
 }
 
-// Run lists and watches until ctx is done. It lists again after each failure.
+// Run lists and watches until ctx is done. It lists again if the watch cannot resume.
 func (w *KubernetesWatch[T]) Run(ctx context.Context, a *KubernetesAPI) {
 	report := func(err error) {
 		if StatusCode(err) == http.StatusUnauthorized {
@@ -110,28 +125,36 @@ func (w *KubernetesWatch[T]) Run(ctx context.Context, a *KubernetesAPI) {
 			w.Report(err)
 		}
 	}
-	registryScope{tasks: w.Tasks}.retryWatch(ctx, func(ctx context.Context) error { return w.listAndWatch(ctx, a) }, report)
+	resource := resourceAt[T](a, w.Path, w.Selector)
+	registryScope{tasks: w.Tasks}.retryWatch(ctx, func(ctx context.Context) error { return w.listAndWatch(ctx, resource) }, report)
 }
 
-func (w *KubernetesWatch[T]) listAndWatch(ctx context.Context, a *KubernetesAPI) error {
-	resource := &kubernetesResource[T]{client: a.client, path: a.pathPrefix + w.Path, selector: w.Selector}
+func (w *KubernetesWatch[T]) listAndWatch(ctx context.Context, resource *kubernetesResource[T]) error {
 	list, err := listAll(ctx, resource)
-	isReported := false
-	started := func() { // the list counts only now, or a missing permission to watch would seem to come and go
-		if !isReported {
-			w.Replace(list)
-			w.Report(nil)
-			list = nil
-			isReported = true
-		}
+	if err != nil {
+		return err
 	}
-	var limiter rateLimiter
-	for err == nil {
-		tick.Sleep(ctx, limiter.reserve(minPublishInterval))
-		err = resource.watch(ctx, started, func(object *T, isDeleted bool) error {
+	replace := sync.OnceFunc(func() {
+		w.Replace(list)
+		list = nil
+	})
+	isCurrent := false
+	_, err = resource.follow(ctx, new(rateLimiter), watchHandler[T]{
+		started: func() {
+			replace() // the list counts only now, or a missing permission to watch would seem to come and go
+			if !isCurrent {
+				w.Report(nil)
+			}
+			isCurrent = true
+		},
+		apply: func(object *T, isDeleted bool) error {
 			w.Apply(object, isDeleted)
 			return nil
-		})
-	}
+		},
+		interrupted: func(err error) {
+			isCurrent = false
+			w.Report(err)
+		},
+	})
 	return err
 }

@@ -8,19 +8,24 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"net/url"
 	"strconv"
-)
+	"time"
 
-// listPageSize is the number of objects in one response of a list.
-const listPageSize = 500
+	"github.com/weir-lb/weir/internal/tick"
+)
 
 // kubernetesResource lists and watches the objects at a path of the Kubernetes API, decoded as T.
 type kubernetesResource[T any] struct {
-	client   *registryClient
-	path     string
-	selector url.Values
-	version  string // the resourceVersion of the last list or event
+	client     *registryClient
+	path       string
+	selector   url.Values
+	headerWait time.Duration // see responseWait
+
+	version          string // the resourceVersion of the last list or event
+	pageSize         int    // of the next list; 0 for maxListPageSize
+	mayHaveRestarted bool   // the connection to the server has failed since version was checked
 }
 
 func (k *kubernetesResource[T]) query(params url.Values) url.Values {
@@ -28,68 +33,56 @@ func (k *kubernetesResource[T]) query(params url.Values) url.Values {
 	return params
 }
 
-// list passes all objects to put, page by page. It fails if there seem to be more than limit.
-func (k *kubernetesResource[T]) list(ctx context.Context, limit int, put func(*T) error) error {
-	query := k.query(url.Values{"limit": {strconv.Itoa(listPageSize)}})
-	for range limit / listPageSize {
-		r, err := k.client.get(ctx, k.path, query, 0, 0)
-		if err != nil {
-			return err
-		}
-		next, err := k.decodePage(r, put)
-		r.close()
-		if err != nil || next == "" {
-			return err
-		}
-		query.Set("continue", next)
-	}
-	return errors.New("the list has too many pages")
+// watchHandler receives what happens to a watch.
+type watchHandler[T any] struct {
+	started     func() // the server has accepted a request
+	apply       func(object *T, isDeleted bool) error
+	interrupted func(err error) // changes are missing until the next call of started
 }
 
-// decodePage passes the objects of one page to put, and returns the token for the next page, if any.
-func (k *kubernetesResource[T]) decodePage(r *registryResponse, put func(*T) error) (next string, err error) {
-	var metadata struct{ ResourceVersion, Continue string }
-	err = r.decodeElements('{', func(name string) error {
-		switch name {
-		case "metadata":
-			return r.decode(&metadata)
-		case "items":
-			return r.decodeElements('[', func(string) error {
-				object := new(T)
-				if err := r.decode(object); err != nil {
-					return err
-				}
-				return put(object)
-			})
+// follow applies the changes after k.version until it needs a new list. That costs a server far more than a watch, so follow resumes
+// after an overload or a lost connection. resumed reports whether it has sent more than one request.
+func (k *kubernetesResource[T]) follow(ctx context.Context, limiter *rateLimiter, h watchHandler[T]) (resumed bool, err error) {
+	k.mayHaveRestarted = false
+	for failures := 0; ctx.Err() == nil; resumed = true {
+		err := k.watch(ctx, h)
+		isDisconnected := errors.Is(err, errRequestFailed) || errors.Is(err, errRequestTimedOut) || errors.Is(err, errIncompleteResponse)
+		switch {
+		case err == nil:
+			failures = 0
+			tick.Sleep(ctx, limiter.reserve(minPublishInterval))
+		case isDisconnected, StatusCode(err) == http.StatusTooManyRequests:
+			failures++
+			k.mayHaveRestarted = k.mayHaveRestarted || isDisconnected
+			h.interrupted(err)
+			tick.Sleep(ctx, registryRetryDelay(failures, err))
+		default:
+			return resumed, err
 		}
-		return r.decode(new(json.RawMessage))
-	})
-	if err != nil {
-		return "", err
 	}
-	if metadata.ResourceVersion == "" {
-		return "", errors.New("the response has no resourceVersion; check that the address is the Kubernetes API server")
-	}
-	r.drain()
-	k.version = metadata.ResourceVersion
-	return metadata.Continue, nil
+	return resumed, ctx.Err()
 }
 
-// watch applies the changes after k.version. It calls started once the server has accepted the request, and returns nil when the
-// server ends the watch.
-func (k *kubernetesResource[T]) watch(ctx context.Context, started func(), apply func(object *T, isDeleted bool) error) error {
+// watch applies the changes after k.version. It returns nil when the server ends the watch.
+func (k *kubernetesResource[T]) watch(ctx context.Context, h watchHandler[T]) error {
 	query := k.query(url.Values{
 		"watch":               {"1"},
 		"resourceVersion":     {k.version},
 		"allowWatchBookmarks": {"true"},
 		"timeoutSeconds":      {strconv.Itoa(int(longPollTimeout.Seconds()))},
 	})
-	r, err := k.client.get(ctx, k.path, query, 0, longPollTimeout)
+	r, err := k.client.get(ctx, k.path, query, responseWait{header: k.headerWait, stream: longPollTimeout})
 	if err != nil {
 		return err
 	}
 	defer r.close()
-	started()
+	if k.mayHaveRestarted {
+		if err := k.checkVersion(ctx); err != nil {
+			return err
+		}
+		k.mayHaveRestarted = false
+	}
+	h.started()
 	for {
 		var e watchEvent
 		err := r.decode(&e)
@@ -97,7 +90,7 @@ func (k *kubernetesResource[T]) watch(ctx context.Context, started func(), apply
 			return nil
 		}
 		if err == nil {
-			err = k.applyEvent(&e, apply)
+			err = k.applyEvent(&e, h.apply)
 		}
 		if err != nil {
 			return err

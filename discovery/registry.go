@@ -27,6 +27,8 @@ const (
 	// maxBackoffSteps limits the exponential backoff after a failed registry request, to a delay of 8 seconds. That is
 	// short because a service's endpoints keep changing while the registry is unreachable.
 	maxBackoffSteps = 4
+	// maxRetryAfterSeconds limits the pause that a registry can ask for.
+	maxRetryAfterSeconds = 60
 	// longPollTimeout is how long Consul or Kubernetes may hold a watch request open. It bounds how long a hung request
 	// goes unnoticed.
 	longPollTimeout = 30 * time.Second
@@ -126,8 +128,17 @@ func (scope registryScope) retryWatch(ctx context.Context, watch func(context.Co
 		if time.Since(start) > 2*longPollTimeout { // reset the backoff only if the watch ran for a long time before it failed
 			failures = 1
 		}
-		tick.Sleep(ctx, retryDelay(min(failures, maxBackoffSteps)))
+		tick.Sleep(ctx, registryRetryDelay(failures, err))
 	}
+}
+
+// registryRetryDelay returns the pause after a number of failures in a row, of which err is the last.
+func registryRetryDelay(failures int, err error) time.Duration {
+	delay := retryDelay(min(failures, maxBackoffSteps))
+	if e, ok := errors.AsType[*statusError](err); ok && e.Details.RetryAfterSeconds > 0 {
+		return max(delay, time.Duration(min(e.Details.RetryAfterSeconds, maxRetryAfterSeconds))*time.Second)
+	}
+	return delay
 }
 
 // registryWatch turns the endpoints of one Consul or Kubernetes service into updates.

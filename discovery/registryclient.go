@@ -13,7 +13,9 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
@@ -51,6 +53,8 @@ type registryClient struct {
 	// that the server multiplexes.
 	requestSlots chan struct{}
 	maxValueSize int // limits one JSON value of a response
+	// maxSlotTime, unless 0, is the time after which a request leaves its slot, so that slow responses do not delay other requests.
+	maxSlotTime time.Duration
 }
 
 func newRegistryClient(conf *config.DiscoveryProvider, readFile func(string) ([]byte, error), dial host.DialFunc) *registryClient {
@@ -170,6 +174,7 @@ func (c *registryClient) readTokenOrNameFile(name string) (string, error) {
 type statusError struct {
 	Code    int
 	Message string
+	Details struct{ RetryAfterSeconds int }
 }
 
 // Error returns the status and the registry's message.
@@ -192,6 +197,13 @@ func StatusCode(err error) int {
 	return 0
 }
 
+// These errors mean that the network or a slow registry has failed a request. They are parts of longer messages.
+var (
+	errRequestFailed      = errors.New("failed")
+	errRequestTimedOut    = errors.New("timed out")
+	errIncompleteResponse = errors.New("incomplete response")
+)
+
 // registryResponse is a successful response whose body is JSON.
 type registryResponse struct {
 	header             http.Header
@@ -203,6 +215,7 @@ type registryResponse struct {
 	jsonValueBytesLeft int // bytes that may still be read for the JSON value being decoded
 	elements           int // the number of elements that decodeElements has reached
 	ctx                context.Context
+	onProgress         func() // called after each read of body; may be nil
 	close              func()
 }
 
@@ -234,36 +247,59 @@ func (c *registryClient) roundTrip(req *http.Request, blocking bool) (*http.Resp
 	}
 	select {
 	case c.requestSlots <- struct{}{}:
-		defer func() { <-c.requestSlots }()
 	case <-req.Context().Done():
 		return nil, req.Context().Err()
+	}
+	leaveSlot := sync.OnceFunc(func() { <-c.requestSlots })
+	defer leaveSlot()
+	if c.maxSlotTime > 0 {
+		defer time.AfterFunc(c.maxSlotTime, leaveSlot).Stop()
 	}
 	return c.queryTransport.RoundTrip(req)
 }
 
-// get sends a GET request; see send.
-func (c *registryClient) get(ctx context.Context, path string, query url.Values, headerWait, bodyWait time.Duration) (*registryResponse, error) {
-	return c.send(ctx, c.newRequest(http.MethodGet, path, query), headerWait, bodyWait)
+// responseWait is how much longer than the configured timeout a response may take.
+type responseWait struct {
+	header time.Duration
+	// stream limits the whole body of a watch. Without it, the body may pause for as long as the header may take, until maxResponseTime.
+	stream time.Duration
 }
 
-// send sends a request. The headers must arrive within headerWait and the whole response within bodyWait, each plus the
-// configured timeout. The caller must close the response.
-func (c *registryClient) send(ctx context.Context, req *http.Request, headerWait, bodyWait time.Duration) (*registryResponse, error) {
+// maxResponseTime limits a response that keeps making progress.
+const maxResponseTime = 5 * time.Minute
+
+// get sends a GET request; see send.
+func (c *registryClient) get(ctx context.Context, path string, query url.Values, wait responseWait) (*registryResponse, error) {
+	return c.send(ctx, c.newRequest(http.MethodGet, path, query), wait)
+}
+
+// send sends a request. The caller must close the response.
+func (c *registryClient) send(ctx context.Context, req *http.Request, wait responseWait) (*registryResponse, error) {
 	token, err := c.authorize(req)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	start := time.Now()
-	deadline := time.AfterFunc(headerWait+c.conf.Timeout, func() { cancel(fmt.Errorf("request to %s timed out", c.address)) })
-	resp, err := c.roundTrip(req.WithContext(ctx), headerWait > 0)
+	timeout := wait.header + c.conf.Timeout
+	deadline := time.AfterFunc(timeout, func() { cancel(fmt.Errorf("request to %s %w", c.address, errRequestTimedOut)) })
+	isBlockingQuery := c.conf.Kind == config.Consul && wait.header > 0
+	resp, err := c.roundTrip(req.WithContext(ctx), isBlockingQuery)
 	if err != nil {
 		deadline.Stop()
 		defer cancel(nil)
-		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("request to %s failed: %w", c.address, withoutSocketAddresses(err)))
+		return nil, cmp.Or(context.Cause(ctx), fmt.Errorf("request to %s %w: %w", c.address, errRequestFailed, withoutSocketAddresses(err)))
 	}
-	deadline.Reset(bodyWait + c.conf.Timeout - time.Since(start))
 	r := &registryResponse{header: resp.Header, token: token, body: resp.Body, maxValueSize: c.maxValueSize, jsonValueBytesLeft: c.maxValueSize, ctx: ctx}
+	if wait.stream > 0 {
+		deadline.Reset(wait.stream + c.conf.Timeout)
+	} else {
+		r.onProgress = func() {
+			if time.Since(start) < maxResponseTime {
+				deadline.Reset(timeout)
+			}
+		}
+	}
 	r.close = func() {
 		deadline.Stop()
 		_ = resp.Body.Close() // a Close error does not matter for a response body
@@ -277,7 +313,9 @@ func (c *registryClient) send(ctx context.Context, req *http.Request, headerWait
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // ignore read errors: the body only adds detail to the HTTP status error
 	status := struct{ Message string }{ascii.TrimSpace(string(text))}
 	_ = json.Unmarshal(text, &status) // ignore errors: only Kubernetes sends a JSON Status; Consul sends plain text
-	return nil, &statusError{resp.StatusCode, status.Message}
+	refusal := &statusError{Code: resp.StatusCode, Message: status.Message}
+	refusal.Details.RetryAfterSeconds, _ = strconv.Atoi(resp.Header.Get("Retry-After")) // neither registry sends a date
+	return nil, refusal
 }
 
 // withoutSocketAddresses removes the local port from a network error, so that a repeated failure has the same text.
@@ -299,6 +337,9 @@ func (r *registryResponse) Read(p []byte) (int, error) {
 	n, err := r.body.Read(p[:min(len(p), r.jsonValueBytesLeft)])
 	r.jsonValueBytesLeft -= n
 	r.readErr = err
+	if r.onProgress != nil {
+		r.onProgress()
+	}
 	return n, err
 }
 
@@ -347,7 +388,7 @@ func (r *registryResponse) describeReadError(err error) error {
 	case r.ctx.Err() != nil:
 		return context.Cause(r.ctx)
 	case errors.Is(err, r.readErr), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return fmt.Errorf("incomplete response: %w", withoutSocketAddresses(err))
+		return fmt.Errorf("%w: %w", errIncompleteResponse, withoutSocketAddresses(err))
 	}
 	return fmt.Errorf("malformed response: %.200s", err)
 }
