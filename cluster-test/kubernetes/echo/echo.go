@@ -166,6 +166,10 @@ func (e *echo) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if _, err := w.Write(append([]byte(text), bytes.Repeat([]byte(" "), padding)...)); err == nil && id != "" {
 		e.record(id, "finished\n")
 	}
+	for r.Header.Get("X-Echo-Interval") != "" && r.Context().Err() == nil && http.NewResponseController(w).Flush() == nil {
+		wait("X-Echo-Interval")
+		fmt.Fprintln(w, "event")
+	}
 }
 
 // serveSpecial plays the roles other than the application's, and reports whether the request was for one.
