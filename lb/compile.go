@@ -187,6 +187,7 @@ func (c *compiler) compileServer(conf *config.Server) (*site.Server, error) {
 	s.HTTP2ReadBuffers = c.http2RecvBufferPool(int(min(conf.HTTP2.RecvBufferSize, maxHTTP2RecvBufferSize)))
 	c.apiPath = findAPIPath(conf.Locations)
 	c.locationScope.server = conf
+	c.serverHasVariablePass = false
 	c.addLocationSeries(conf)
 	s.DefaultLocation = c.compileLocation(conf.DefaultLocation())
 	var err error
@@ -199,6 +200,9 @@ func (c *compiler) compileServer(conf *config.Server) (*site.Server, error) {
 			_, err := route.CompileLocations(c.g.varTable, conf.Locations[i:i+1], c.compileLocation)
 			c.addError(err)
 		}
+	}
+	if c.serverHasVariablePass {
+		s.Upstreams = c.g.targets
 	}
 	return s, err
 }

@@ -69,6 +69,8 @@ type compiler struct {
 	oidcServers         *oidc.ServerSet
 
 	lacksIPv6 func() bool
+
+	serverHasVariablePass bool // a location of the current server has a proxy_pass with variables
 }
 
 // addError records a configuration error so that all errors are reported together. It drops duplicates, since an

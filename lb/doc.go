@@ -130,7 +130,7 @@
 // pointer. Each request acquires the current generation and releases it when done, so a generation ends, and closes its
 // logs, with its last request. An upgraded connection releases its generation when the tunnel starts. Idle connections
 // hold none: httpserver/conn.go looks up their address in the generation of their next request, and a connection whose
-// address was removed is woken and closed.
+// address was removed is woken and closed. A long request keeps only its own route in memory (httpserver/narrow.go).
 //
 // A reload compiles everything again, so it must be cheap for thousands of sites. Blocks that share their settings in the
 // configuration share the compiled form (site/settings.go, proxy/shared.go, inherited.go), and so do equal templates and

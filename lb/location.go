@@ -209,6 +209,7 @@ func (c *compiler) compileContent(l *site.Location) error {
 		if err != nil {
 			return err
 		}
+		c.serverHasVariablePass = c.serverHasVariablePass || l.Conf.Proxy.Vars
 		fetcher := h.Source.(*proxy.Fetcher)
 		c.hideLoginCookies(fetcher)
 		if err := c.collectHealthChecks(l, fetcher); err != nil {

@@ -20,12 +20,11 @@ import (
 // addresses; a host name needs a resolver.
 func (c *compiler) targetResolver() proxy.ResolveFunc {
 	b := c.b
-	targets := c.g.targets
 	return func(r *request.Request, host string, port uint16) (*proxy.Target, int) {
 		if path, ok := strings.CutPrefix(host, "unix:"); ok {
 			return b.onDemandProxyTarget(r, proxyDestination{host: path, isUnixSocket: true}, nil)
 		}
-		if target := targets.find(string(r.ProxyHost), port); target != nil {
+		if target := r.Upstreams.(proxyTargets).find(string(r.ProxyHost), port); target != nil {
 			return target, 0
 		}
 		if port == 0 {

@@ -55,7 +55,7 @@ func (c *compiler) compileStream(h *config.HTTP) error {
 		return err
 	}
 	c.openOverriddenLogs(h)
-	s := &stream.Site{Generation: c.g.Generation, FirstListenIndex: len(c.g.listenSpecs), PrereadVars: first}
+	s := &stream.Site{Generation: c.g.Generation, FirstListenIndex: len(c.g.listenSpecs), PrereadVars: first, AllUpstreams: c.g.targets}
 	if err := c.groupStreamByAddress(s, servers); err != nil {
 		return err
 	}

@@ -115,5 +115,8 @@ func (c *conn) close(linger *site.Location) {
 		opts.LingerTime = closeLingerTime
 		opts.LingerTimeout = closeLingerTime
 	}
+	if c.front.mirrorBytesInFlight.Load() > 0 { // a mirror request keeps its connection in memory
+		c.narrowConfig()
+	}
 	c.CloseWith(opts)
 }

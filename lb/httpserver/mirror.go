@@ -28,6 +28,7 @@ func (x *exchange) Mirror(path []byte, body bool) {
 	}
 	m := &exchange{r: *r.CloneDetached()}
 	m.initState(x.c, x.gen, x.listenAddress, x.sniServer)
+	m.dropOtherServers() // the mirror may be slow
 	m.srv = x.srv
 	if body {
 		var err error

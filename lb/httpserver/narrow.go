@@ -5,23 +5,39 @@ import "github.com/weir-lb/weir/lb/request"
 // This file lets long-lived requests and connections drop the parts of their configuration that they no longer need, so that a
 // reload can free them. See site.Address.Narrow.
 
-// longDownloadSize is the length from which a response may take long to send, in bytes.
-const longDownloadSize = 8 << 20
-
 // NarrowConfig implements request.ConfigNarrower. It drops the other virtual servers, and the server's other locations if the
 // request can no longer be routed to one.
 func (x *exchange) NarrowConfig() {
 	r := &x.r
+	if r.Parent != nil {
+		x.narrowSubrequestConfig()
+		return
+	}
 	isUsedByOtherGoroutine := r.Response.WrittenByOtherGoroutine && x.filtersRunSubrequests()
-	if r.Parent != nil || isUsedByOtherGoroutine {
+	if isUsedByOtherGoroutine {
 		return
 	}
 	x.dropOtherServers()
 	if !x.needsOtherLocations() {
 		x.srv = x.srv.Narrow()
+		if !x.mayFetchAgain() {
+			r.Upstreams = nil
+		}
 	}
 	if !r.Version.Multiplexed() { // a multiplexed connection follows each reload by itself
 		x.c.narrowConfig()
+	}
+}
+
+// narrowSubrequestConfig narrows a slow subrequest, and the request that waits for it.
+func (x *exchange) narrowSubrequestConfig() {
+	parent := x.r.Parent
+	if parent.Response.HeadersSent { // a filter runs the subrequest, possibly on another goroutine
+		return
+	}
+	x.dropOtherServers()
+	if n, ok := parent.SubrequestRunner.(request.ConfigNarrower); ok { // the parent of a mirror has none
+		n.NarrowConfig()
 	}
 }
 
@@ -33,7 +49,7 @@ func (x *exchange) dropOtherServers() {
 
 // narrowConfigIfLongDownload is called once the response header is final.
 func (x *exchange) narrowConfigIfLongDownload() {
-	if x.r.Response.Length >= longDownloadSize {
+	if x.r.Response.Length >= request.LongResponseSize {
 		x.NarrowConfig()
 	}
 }
@@ -46,6 +62,15 @@ func (x *exchange) needsOtherLocations() bool {
 		return true
 	}
 	return !x.r.Response.HeadersSent || x.hasPostAction() || x.filtersRunSubrequests()
+}
+
+// mayFetchAgain reports whether the cache may need an upstream after the response header, as for the next slice.
+func (x *exchange) mayFetchAgain() bool {
+	if x.isTunnel {
+		return false
+	}
+	conf := x.loc.Conf.UpstreamSettings()
+	return !conf.Cache.Zone.IsZero() || conf.Cache.Slice > 0
 }
 
 func (x *exchange) filtersRunSubrequests() bool {

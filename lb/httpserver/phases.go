@@ -138,6 +138,7 @@ func (x *exchange) applyServerSettings() {
 
 func (x *exchange) enterLocation(loc *site.Location) {
 	x.loc = loc
+	x.r.Upstreams = x.srv.Upstreams
 	loc.AssignToRequest(&x.r)
 }
 

@@ -39,6 +39,7 @@ func (x *exchange) Subrequest(path, args []byte, out request.ResponseWriter) *re
 	s.dropOtherServers()                               // it stays attached to r, which may last long
 	if r.Parent == nil && !x.filtersRunSubrequests() { // SSI runs the includes of a stub from the finished subrequest
 		s.srv = s.srv.Narrow()
+		s.r.Upstreams = nil
 	}
 	return &s.r
 }

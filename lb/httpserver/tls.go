@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"unsafe"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
@@ -51,9 +52,10 @@ func (c *conn) selectTLSServer(hello *tls.ClientHelloInfo, helloInfo *tlsconfig.
 	return t
 }
 
-// normalizeSNI returns the normalized host in an SNI name, or nil if it is empty or invalid.
+// normalizeSNI returns the normalized host in an SNI name, or nil if it is empty or invalid. The result must not be modified.
 func normalizeSNI(name string) []byte {
-	if host, _, ok := http1.NormalizeHost(nil, []byte(name)); ok && name != "" {
+	raw := unsafe.Slice(unsafe.StringData(name), len(name)) // the request after a long response must not allocate
+	if host, _, ok := http1.NormalizeHost(nil, raw); ok && name != "" {
 		return host
 	}
 	return nil

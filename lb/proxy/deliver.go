@@ -34,10 +34,17 @@ func upstreamOf(body request.ResponseBody) *upstreamFetch {
 // before the last bytes are written.
 func (d *responseDelivery) copyBody() request.Action {
 	source := upstreamOf(d.body)
+	untilLong := int64(request.LongResponseSize)
 	for {
 		p, err := d.body.Next()
 		if err == io.EOF { // not errors.Is: the error of a truncated body may wrap io.EOF
 			return d.finish()
+		}
+		if untilLong > 0 {
+			untilLong -= max(int64(len(p.Bytes)), p.Length)
+			if untilLong <= 0 { // the header may have had no length
+				narrowConfig(d.r)
+			}
 		}
 		if err == nil {
 			err = d.forward(p)

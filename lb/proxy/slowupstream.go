@@ -37,7 +37,7 @@ func (x *upstreamFetch) handleSlowUpstream() {
 		x.peerConn.OnSlowRead(wire.Now(), slowUpstreamThreshold, x.onSlowUpstream) // the client has not accepted all output yet, so schedule another flush
 	}
 	x.watchClientDisconnect()
-	x.narrowConfig()
+	narrowConfig(x.r)
 	if x.body.upload != nil {
 		x.checkUploadFinished()
 	}
@@ -53,14 +53,14 @@ func (x *upstreamFetch) flushBeforeUpstreamRead() {
 	now := wire.Now()
 	if now-x.firstBodyReadAt >= int64(slowUpstreamThreshold) { // the body has been arriving for a while, so start watching for a client disconnect
 		x.watchClientDisconnect()
-		x.narrowConfig()
+		narrowConfig(x.r)
 	}
 	x.armSlowUpstreamCallback(now)
 }
 
 // narrowConfig keeps a long request, such as an event stream, from holding its whole configuration after a reload.
-func (x *upstreamFetch) narrowConfig() {
-	if n, ok := x.r.SubrequestRunner.(request.ConfigNarrower); ok {
+func narrowConfig(r *request.Request) {
+	if n, ok := r.SubrequestRunner.(request.ConfigNarrower); ok {
 		n.NarrowConfig()
 	}
 }

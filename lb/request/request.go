@@ -128,6 +128,9 @@ type Metadata struct {
 	AliasPrefixLen int
 	ServerName     []byte // the virtual server's first name ($server_name)
 	Location       Location
+	// Upstreams is the balancer's table of all upstreams, in which a proxy_pass with variables finds its own. It is not part of the
+	// location, so that a long request can drop it.
+	Upstreams any
 
 	// ConnRequestCount is the number of requests on the connection so far, including this one.
 	ConnRequestCount      uint64

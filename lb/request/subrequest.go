@@ -22,6 +22,9 @@ type ConfigNarrower interface {
 	NarrowConfig()
 }
 
+// LongResponseSize is the length from which a response may take long to send, in bytes. Socket buffers take most of a shorter one.
+const LongResponseSize = 128 << 10
+
 // Subrequest issues a GET subrequest without a body for path on r's virtual server, and writes the response body to out
 // without calling WriteHeader or End. If out is nil, only the header matters and Subrequest does not wait for more of
 // the body.

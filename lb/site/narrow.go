@@ -19,7 +19,7 @@ func newNarrowAddress(a *Address) *Address {
 	return &narrow
 }
 
-// Narrow returns a copy of s without its locations. It returns nil if s is nil.
+// Narrow returns a copy of s without its locations and upstreams. It returns nil if s is nil.
 func (s *Server) Narrow() *Server {
 	if s == nil {
 		return nil

@@ -20,6 +20,7 @@ type Server struct {
 	DefaultLocation  *Location // settings that apply if no location matches
 	Script           *route.Script
 	Locations        *route.LocationTable[*Location]
+	Upstreams        any               // for request.Metadata.Upstreams; nil unless a location has a proxy_pass with variables
 	TLS              *tlsconfig.Server // nil if the server has no ssl listen address
 	TLSWithHTTP2     *tlsconfig.Server // like TLS, but offers HTTP/2 through ALPN
 	HTTP2Limits      http2.Limits

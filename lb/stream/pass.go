@@ -33,6 +33,7 @@ func (c *conn) passToListener(to string) {
 		c.finish(500)
 		return
 	}
+	c.narrowConfig()
 	c.startRelay()
 }
 

@@ -20,6 +20,7 @@ type Site struct {
 	FirstListenIndex int        // index of Addresses[0] among all listen addresses, http and stream
 	Addresses        []*Address // the stream listen addresses, in listen index order
 	PrereadVars      PrereadVariables
+	AllUpstreams     any // for request.Metadata.Upstreams
 
 	narrow *Site // the same without addresses; see session.narrowConfig
 }

@@ -53,6 +53,7 @@ func (x *session) initRequest(info *client.ConnInfo) {
 	r := &x.r
 	r.Reset(info, x.site.NumVariableSlots)
 	r.Start = info.Start
+	r.Upstreams = x.site.AllUpstreams
 	r.ServerName = x.listenAddress.Name
 	x.setServer(x.listenAddress.DefaultServer)
 }
@@ -64,8 +65,9 @@ func (x *session) setServer(s *Server) {
 	x.r.Host = s.Name
 }
 
-// narrowConfig drops the other servers of the configuration, so that a reload can free them while the session lasts.
+// narrowConfig drops the other servers and upstreams, so that a reload can free them while the session lasts.
 func (x *session) narrowConfig() {
+	x.r.Upstreams = nil
 	x.site = x.site.narrow
 	x.listenAddress = x.listenAddress.narrow
 }

@@ -184,3 +184,29 @@ func TestSlowPostActionKeepsItsLocations(t *testing.T) {
 	b.Get(fixture.Addr, "/")
 	b.Errors.Await(t, "/nonexistent/missing")
 }
+
+// A long request drops the table of upstreams, but not while an error page or a slice may need it.
+func TestLongRequestFindsUpstreamsByName(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	body := strings.Repeat("x", 400<<10)
+	backend := fixture.H2CBackend(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/slow" {
+			time.Sleep(400 * time.Millisecond)
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(body))
+	})
+	b := lbtest.Start(t, `http { upstream app { server `+backend+`; } server { listen 127.0.0.1:8080;
+		set $name app; error_page 403 = /page;
+		location / { proxy_pass http://$name; }
+		location /intercepted { proxy_pass http://app/slow; proxy_intercept_errors on; }
+		location /denied { auth_request /slow; }
+		location /sliced { slice 150k; proxy_set_header Range $slice_range; proxy_pass http://$name; } } }`)
+	for _, path := range []string{"/intercepted", "/denied", "/sliced"} {
+		if r := b.Get(fixture.Addr, path); r.Body != body {
+			t.Errorf("%s: status %d with %d bytes", path, r.Status, len(r.Body))
+		}
+	}
+}
