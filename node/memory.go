@@ -216,20 +216,27 @@ func (n *Node) beginConfigLoad() (end func(retired <-chan struct{})) {
 		}
 		n.backgroundTasks.Go(func() {
 			defer n.tasks.Recover("idle memory release")
+			if n.opts.Ingress != nil { // its next load may come at once, and should reuse the memory
+				collectPreviousConfig(retired)
+			}
 			select {
 			case <-retired:
 				n.signalLargeLoadEnded()
-				if n.opts.Ingress != nil { // its next load may come at once, and should reuse the memory
-					collectRetiredConfig()
-				}
 			case <-n.shutdownDone:
 			}
 		})
 	}
 }
 
-// collectRetiredConfig frees the previous configuration. Pooled requests refer to it, and a pool takes two collections to empty.
-func collectRetiredConfig() {
+// maxRetirementWait is the time after which the remaining requests of a configuration, such as event streams, keep only their own routes.
+const maxRetirementWait = 250 * time.Millisecond
+
+// collectPreviousConfig frees the previous configuration. Pooled requests refer to it, and a pool takes two collections to empty.
+func collectPreviousConfig(retired <-chan struct{}) {
+	select {
+	case <-retired:
+	case <-time.After(maxRetirementWait):
+	}
 	runtime.GC()
 	runtime.GC()
 }

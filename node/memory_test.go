@@ -6,7 +6,10 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 	"time"
+
+	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 )
 
 func TestMemoryLimit(t *testing.T) {
@@ -129,4 +132,23 @@ func TestLargeLoadSignalsMemoryRelease(t *testing.T) {
 	if len(n.largeLoadEnded) != 1 {
 		t.Error("no signal after the previous configuration was retired")
 	}
+}
+
+// An event stream keeps its configuration from being retired. The test counts the collections of the process, so it does not run in parallel.
+func TestIngressReloadCollectsBeforeRetirement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &Node{opts: Options{Ingress: &ingresscontroller.Options{}}}
+		end := n.beginConfigLoad()
+		runtime.KeepAlive(make([]byte, minUnusedBytesToRelease))
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		retired := make(chan struct{})
+		defer close(retired)
+		end(retired)
+		time.Sleep(time.Second)
+		runtime.ReadMemStats(&after)
+		if after.NumForcedGC == before.NumForcedGC {
+			t.Error("no collection")
+		}
+	})
 }
