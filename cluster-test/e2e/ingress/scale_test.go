@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,12 +13,15 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/measured"
 	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 const (
 	scaleIngresses = 3000
 	scaleEndpoints = 10000
 	scaleTrials    = 20
+	scaleChanges   = 100
+	scrapeInterval = 5 * time.Second
 )
 
 // setEndpoints writes the EndpointSlice of a Service without a selector.
@@ -85,6 +89,55 @@ func (s *site) timeChange(change func() error, host, want string) time.Duration 
 	return 0
 }
 
+// startScraping fetches the metrics periodically, until stop is called.
+func (s *site) startScraping() (stop func()) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	pod := s.pods()[0]
+	var running sync.WaitGroup
+	running.Go(func() {
+		for tick.Sleep(ctx, scrapeInterval) {
+			if got := s.ask(pod, "10254", "/metrics"); !strings.HasPrefix(got, "200 ") {
+				s.t.Errorf("/metrics has returned %.200s", got)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// changeBesideWebSockets adds Ingresses one by one. It opens a WebSocket before each, and an event stream before some.
+func (s *site) changeBesideWebSockets() {
+	const common = " ;; tls: wildcard ;; ssl-redirect: false ;; proxy-read-timeout: 3600"
+	s.add("path: /0"+common, "path: /1 ;; auth-url: AUTH ;; affinity: cookie ;; limit-rps: 100"+common,
+		"path: /2"+common, "path: /2 ;; canary: true ;; canary-weight: 50 ;; service: other")
+	var sockets []io.ReadWriteCloser
+	for i := range scaleChanges {
+		request := fmt.Sprintf("%s /%d | Authorization: good", []string{"", "https"}[i%2], i%3)
+		socket, isUpgraded := s.openResponse(request + webSocketHeaders).(io.ReadWriteCloser)
+		if !isUpgraded {
+			s.t.Fatalf("%q has opened no WebSocket", request)
+		}
+		sockets = append(sockets, socket)
+		if i%5 == 0 {
+			s.openResponse(request + " | h2 | X-Echo-Interval: 1s")
+		}
+		name := fmt.Sprint("added", i)
+		host := name + ".example.test"
+		s.timeChange(func() error { return s.ApplyObject(s.object(name, "host: "+host)) }, host, "pod: web")
+	}
+	for i, socket := range sockets {
+		timeout := time.AfterFunc(harness.Timeout, func() { socket.Close() })
+		fmt.Fprint(socket, "ping")
+		got, err := io.ReadAll(io.LimitReader(socket, int64(len("ping"))))
+		timeout.Stop()
+		if string(got) != "ping" {
+			s.t.Fatalf("WebSocket %d has returned %q, %v", i, got, err)
+		}
+	}
+}
+
 func TestMeasureIngressScale(t *testing.T) {
 	program.SkipUnlessMeasuring(t)
 	e := startEnvironment(t)
@@ -118,6 +171,11 @@ func TestMeasureIngressScale(t *testing.T) {
 	endpoint.CheckTailLatency(t, "an endpoint change", 100*time.Millisecond)
 	duringReload.CheckTailLatency(t, "an endpoint change during a reload", 100*time.Millisecond)
 	ingress.CheckTailLatency(t, "a new Ingress", time.Second)
+	t.Logf("peak memory before the WebSockets: %d MB", harness.ProcessMemory(t, pid, "VmHWM")/1e6)
+
+	stopScraping := s.startScraping()
+	defer stopScraping()
+	c.newSite(t).changeBesideWebSockets()
 	peak := harness.ProcessMemory(t, pid, "VmHWM") / 1e6
 	t.Logf("peak memory: %d MB; now: %d MB", peak, harness.ResidentMemory(t, pid)/1e6)
 	if peak >= 300 {
