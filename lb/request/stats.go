@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/stats"
 )
 
@@ -19,7 +20,20 @@ func (r *Request) RecordStats(s *stats.Series, elapsed, latency time.Duration) {
 	s.Record(&stats.RequestResult{
 		Status: r.Response.Status, BytesReceived: r.BytesReceived(), BytesSent: r.Response.BytesSent, Latency: latency,
 		EndUnixSec: r.Start.Unix() + int64(elapsed/time.Second), ClientAddr: r.ClientAddrText, RequestTarget: r.URI(), UpstreamsTried: upstreams,
+		IsLimited: r.Response.Status >= 500 && r.isLimited(),
 	})
+}
+
+// isLimited reports whether the response is a 5xx status with which limit_req or limit_conn has rejected the request. If error_page
+// has passed the request to a backend, any status but 503 is that backend's failure.
+func (r *Request) isLimited() bool {
+	if r.LimitReqStatus != zone.Rejected && r.LimitConnStatus != zone.Rejected {
+		return false
+	}
+	if len(r.Attempts) > 0 {
+		return r.Response.Status == 503
+	}
+	return stats.IsError(r.Response.Status)
 }
 
 // IsServerError reports whether status, as the response to this request, is the server's fault. Any client can provoke a

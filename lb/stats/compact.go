@@ -13,6 +13,7 @@ type CompactCounts struct {
 	Sent           uint64         `json:"sent" wire:"Sent"`
 	FailedAttempts uint64         `json:"failed_attempts" wire:"FailedAttempts"`
 	Latency        CompactLatency `json:"latency" wire:"Latency"`
+	Limited        uint64         `json:"limited,omitempty" wire:"Limited"`
 }
 
 // CompactLatency holds the latencies of CompactCounts. Older versions read and write only Buckets and SumMicros.
@@ -35,6 +36,7 @@ func (c *Counts) Compact() CompactCounts {
 		Received:       c.Received,
 		Sent:           c.Sent,
 		FailedAttempts: c.FailedAttempts,
+		Limited:        c.Limited,
 		Latency:        CompactLatency{Buckets: c.Latency.Coarse(), SumMicros: c.LatencySumMicros, Histogram: c.Latency.Encode()},
 	}
 }
@@ -51,6 +53,7 @@ func (c *CompactCounts) expandInto(counts *Counts) {
 	counts.Received = c.Received
 	counts.Sent = c.Sent
 	counts.FailedAttempts = c.FailedAttempts
+	counts.Limited = c.Limited
 	counts.LatencySumMicros = c.Latency.SumMicros
 	if counts.Latency.Decode(c.Latency.Histogram) {
 		return
@@ -89,9 +92,9 @@ func (p packedCounts) unpack() (c Counts) {
 }
 
 // counterFields returns the fields of c other than the histogram.
-func (c *Counts) counterFields() [10]*uint64 {
+func (c *Counts) counterFields() [11]*uint64 {
 	k := &c.Classes
-	return [...]*uint64{&k[0], &k[1], &k[2], &k[3], &k[4], &k[5], &c.Received, &c.Sent, &c.FailedAttempts, &c.LatencySumMicros}
+	return [...]*uint64{&k[0], &k[1], &k[2], &k[3], &k[4], &k[5], &c.Received, &c.Sent, &c.FailedAttempts, &c.LatencySumMicros, &c.Limited}
 }
 
 // Encode returns the buckets of h as varints, up to the last one that has samples. A run of empty buckets is written as

@@ -14,6 +14,7 @@ type Counts struct {
 	FailedAttempts   uint64
 	LatencySumMicros uint64 // a time.Duration would overflow within weeks on a busy cluster
 	Latency          Histogram
+	Limited          uint64 // the part of the 5xx responses with which limit_req or limit_conn rejected a request
 }
 
 // IsError reports whether a response status counts as an error in the statistics, that is, whether it is 5xx.
@@ -47,6 +48,7 @@ func (c *Counts) combineCounters(o *Counts, f func(a, b uint64) uint64) {
 	c.Received = f(c.Received, o.Received)
 	c.Sent = f(c.Sent, o.Sent)
 	c.FailedAttempts = f(c.FailedAttempts, o.FailedAttempts)
+	c.Limited = f(c.Limited, o.Limited)
 	c.LatencySumMicros = f(c.LatencySumMicros, o.LatencySumMicros)
 }
 
@@ -63,6 +65,7 @@ type counters struct {
 	received, sent   uint64
 	failedAttempts   uint64
 	latencySumMicros uint64
+	limited          uint64
 }
 
 // seriesCounts is the form in which a Series keeps its Counts: with only the range of buckets that has been used, which
@@ -82,6 +85,7 @@ func addCounts[T uint8 | uint64](s *seriesCounts, c *counters, buckets []T) {
 	s.received += c.received
 	s.sent += c.sent
 	s.failedAttempts += c.failedAttempts
+	s.limited += c.limited
 	s.latencySumMicros += c.latencySumMicros
 	for i, n := range buckets {
 		if n > 0 {
@@ -131,6 +135,7 @@ func (s *seriesCounts) expand() (c Counts) {
 	c.Received = s.received
 	c.Sent = s.sent
 	c.FailedAttempts = s.failedAttempts
+	c.Limited = s.limited
 	c.LatencySumMicros = s.latencySumMicros
 	if s.overflow != nil {
 		c.Latency = *s.overflow

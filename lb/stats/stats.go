@@ -192,6 +192,7 @@ type RequestResult struct {
 	ClientAddr               []byte
 	RequestTarget            []byte // the request target, with its query; empty for a stream session
 	UpstreamsTried           []*Series
+	IsLimited                bool // see Counts.Limited
 }
 
 // Record counts a request for s, for its ancestors, and for the upstreams that it tried.
@@ -207,6 +208,11 @@ func (s *Series) Record(r *RequestResult) {
 	}
 	h := s.collector.acquireShard()
 	defer s.collector.releaseShard(h)
+	if r.IsLimited { // before add, which may flush, so that no reader takes the response for a failure
+		for to := s; to != nil; to = to.parent {
+			h.countsOf(to).limited++
+		}
+	}
 	for to := s; to != nil; to = to.parent {
 		h.add(to, &d)
 	}
@@ -335,7 +341,14 @@ func (s *Series) export(all bool) Counts {
 // is true, they are recorded as already known to that process, so an incremental Export does not send them back.
 func (s *Series) Import(compact *CompactCounts, shared bool) {
 	c := compact.Expand()
-	added := counters{classes: c.Classes, received: c.Received, sent: c.Sent, failedAttempts: c.FailedAttempts, latencySumMicros: c.LatencySumMicros}
+	added := counters{
+		classes:          c.Classes,
+		received:         c.Received,
+		sent:             c.Sent,
+		failedAttempts:   c.FailedAttempts,
+		latencySumMicros: c.LatencySumMicros,
+		limited:          c.Limited,
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	addCounts(s.countsForUpdate(), &added, c.Latency[:])

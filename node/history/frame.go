@@ -122,7 +122,7 @@ func compareRelevance(a, b *seriesCounts) int {
 	return a.key.Compare(b.key)
 }
 
-const numCounterFields = len(stats.Counts{}.Classes) + 3 + len(stats.CoarseBuckets{})
+const numCounterFields = len(stats.Counts{}.Classes) + 3 + len(stats.CoarseBuckets{}) + 1
 
 // counterFields returns pointers to the counters of c that the statistics history stores. Their order must not change:
 // it is part of the binary upgrade and RPC formats.
@@ -136,6 +136,7 @@ func counterFields(c *stats.CompactCounts) (list [numCounterFields]*uint64) {
 	for i := range c.Latency.Buckets {
 		list[3+len(c.Classes)+i] = &c.Latency.Buckets[i]
 	}
+	list[3+len(c.Classes)+len(c.Latency.Buckets)] = &c.Limited
 	return list
 }
 

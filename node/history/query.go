@@ -162,6 +162,7 @@ const (
 )
 
 // ErrorCount counts the recent requests of a virtual server, location or upstream, and the 5xx responses among them.
+// Both leave out the 5xx responses of limits, which are no failures and must not hide those of the admitted requests.
 type ErrorCount struct {
 	Key              stats.Key
 	Requests, Errors uint64
@@ -185,6 +186,7 @@ func (h *History) RecentErrors(now time.Time, source Source) (list []ErrorCount)
 			break
 		}
 		for key, c := range f.allEntries {
+			c.Classes[5] -= min(c.Limited, c.Classes[5])
 			sum := sums[key]
 			switch {
 			case age < recentErrorWindow:
