@@ -8,12 +8,15 @@ func (s *Server) writeFeatureMetrics(w *metricsWriter) {
 	}
 	for _, m := range a.Env.Metrics() {
 		w.beginFamily(metricSpec{name: m.Name, help: m.Help, labels: m.Labels}, string(m.Type))
-		m.Collect(featureSamples{w})
+		m.Collect(featureSamples{w: w, bounds: formatFloatBounds(m.Bounds)})
 	}
 }
 
-// featureSamples implements admin.Samples.
-type featureSamples struct{ w *metricsWriter }
+// featureSamples implements admin.HistogramSamples.
+type featureSamples struct {
+	w      *metricsWriter
+	bounds []string
+}
 
 func (s featureSamples) Add(value uint64, labelValues ...string) { s.w.sample(value, labelValues...) }
 
@@ -27,4 +30,8 @@ func (s featureSamples) AddBool(value bool, labelValues ...string) {
 	} else {
 		s.Add(0, labelValues...)
 	}
+}
+
+func (s featureSamples) AddHistogram(buckets []uint64, sum float64, labelValues ...string) {
+	s.w.histogram(s.bounds, buckets, sum, labelValues...)
 }

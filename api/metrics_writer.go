@@ -57,9 +57,17 @@ func (w *metricsWriter) histogram(bounds []string, buckets []uint64, sum float64
 }
 
 // formatBounds returns the "le" labels of a histogram with the given upper bounds and a last, unbounded bucket.
-func formatBounds(bounds []time.Duration) (labels []string) {
+func formatBounds(bounds []time.Duration) []string {
+	var seconds []float64
 	for _, bound := range bounds {
-		labels = append(labels, fmt.Sprintf(`,le="%g"`, bound.Seconds()))
+		seconds = append(seconds, bound.Seconds())
+	}
+	return formatFloatBounds(seconds)
+}
+
+func formatFloatBounds(bounds []float64) (labels []string) {
+	for _, bound := range bounds {
+		labels = append(labels, fmt.Sprintf(`,le="%g"`, bound))
 	}
 	return append(labels, `,le="+Inf"`)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-lb/weir/lb/oidc"
 	"github.com/weir-lb/weir/lb/otel"
 	"github.com/weir-lb/weir/lb/quicserver"
+	"github.com/weir-lb/weir/lb/site"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/lb/stream"
 	"github.com/weir-lb/weir/lb/tlsconfig"
@@ -58,6 +59,7 @@ type Balancer struct {
 	stats              *stats.Collector
 	systemResolver     *hostsfile.Resolver // for the names in a configuration
 	spanExporters      *otel.ExporterGroup
+	recorder           site.Recorder // may be nil
 
 	currentGen       atomic.Pointer[generation]
 	lastGenerationID atomic.Uint64 // number of the most recently compiled configuration

@@ -134,6 +134,9 @@ func (c *compiler) compileHTTPServers(h *config.HTTP) error {
 	if err := c.compileTracer(h.Trace); err != nil {
 		return err
 	}
+	if err := c.compileRecorder(); err != nil {
+		return err
+	}
 	if err := c.compileOIDCProviders(h); err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func packageLayers() [][]string {
 		{
 			"lb/access", "lb/cache", "lb/http1", "lb/http2", "lb/http3", "lb/limit", "lb/multiplex", "lb/oidc", "lb/route", "lb/static",
 		},
-		{"lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
+		{"internal/ingressmetrics", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
 		{"lb/health", "lb/proxy", "lb/site"},
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},

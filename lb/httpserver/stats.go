@@ -127,10 +127,23 @@ func (x *exchange) recordStats() {
 		if x.r.Response.Status >= 400 || x.r.Response.Aborted {
 			x.recordFailure()
 		}
+		if rec := x.gen.Recorder; rec != nil {
+			rec.Record(&x.r, x.matchingLocation(), elapsed, rec.Template)
+		}
 	}
 	if t := x.gen.Tracer; t != nil {
 		t.Ended(&x.r, x.statsSeries, elapsed)
 	}
+}
+
+// matchingLocation returns the location for which the request is counted, or without one, that which its path matches.
+func (x *exchange) matchingLocation() string {
+	if x.statsSeries.Location == stats.NoLocation && x.srv.Locations != nil && len(x.r.Path) > 0 {
+		if hit := x.srv.Locations.Find(x.r.Path, &x.r); hit.Found {
+			return hit.Value.Stats.Location
+		}
+	}
+	return x.statsSeries.Location
 }
 
 // recordFailure counts a request that was not served.

@@ -22,6 +22,7 @@ type Generation struct {
 	SocketBindings   map[*listen.Socket]*listen.SocketBinding // maps each socket to its listen addresses
 	Retired          chan struct{}                            // closed once this generation has been replaced and its last request has finished
 	Tracer           Tracer                                   // notified of each finished request; may be nil
+	Recorder         *BoundRecorder                           // may be nil
 	Observer         request.Observer                         // nil without OpenTelemetry tracing
 	OpenFiles        static.OpenFileCaches                    // only those of Core are used
 
@@ -56,6 +57,7 @@ func (g *Generation) Core() *Generation { return g.core }
 func (g *Generation) EndCompilation() {
 	g.core.NumVariableSlots = g.NumVariableSlots
 	g.core.Tracer = g.Tracer
+	g.core.Recorder = g.Recorder
 	g.core.Observer = g.Observer
 	for _, a := range g.Addresses {
 		a.narrow = newNarrowAddress(a)

@@ -12,8 +12,9 @@ type MetricType string
 
 // The types of metrics.
 const (
-	Counter MetricType = "counter"
-	Gauge   MetricType = "gauge"
+	Counter   MetricType = "counter"
+	Gauge     MetricType = "gauge"
+	Histogram MetricType = "histogram" // its Collect gets a HistogramSamples
 )
 
 // Metric is a Prometheus metric family.
@@ -24,6 +25,7 @@ type Metric struct {
 	Labels []string
 	// Collect adds the current samples, which must differ in their labels. A metric without samples is left out.
 	Collect func(Samples)
+	Bounds  []float64 // the upper bounds of a Histogram's buckets, without the last, unbounded one
 }
 
 // Samples receives the samples of one Metric. The label values are in the order of Metric.Labels.
@@ -31,6 +33,12 @@ type Samples interface {
 	Add(value uint64, labelValues ...string)
 	AddFloat(value float64, labelValues ...string)
 	AddBool(value bool, labelValues ...string) // as 1 or 0
+}
+
+// HistogramSamples receives the samples of a Histogram.
+type HistogramSamples interface {
+	Samples
+	AddHistogram(buckets []uint64, sum float64, labelValues ...string) // buckets are not cumulative
 }
 
 // CollectEach returns a Metric.Collect function that calls add for each element of a list.
