@@ -44,6 +44,8 @@ func (n *Node) ingressFeatures(plane *dataPlane) []admin.Feature {
 		Certificates: plane.ManagedCertificates(),
 		Log:          n.logger.errorLogger(),
 		Tasks:        n.tasks,
+		Traffic:      plane,
+		Version:      n.opts.Version,
 	})
 	n.syncer.LocalProvider = n.ingress.Endpoints()
 	n.syncer.LocalProviderName = ingress.ProviderName

@@ -12,6 +12,8 @@ type host struct {
 	routes    []*route
 	canaries  map[*route]*route // by the route that each is attached to
 	aliases   []string
+	locations []location
+	servers   []string // the first name of each of its server blocks
 }
 
 // first returns the first Ingress that has a usable annotation, and its value. Such annotations apply to the whole host.

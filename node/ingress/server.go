@@ -83,6 +83,7 @@ func (m *merger) serverContent(h *host, at config.Pos) directives {
 	for _, alias := range h.aliases {
 		names = append(names, serverName(alias))
 	}
+	h.servers = append(h.servers, names[0])
 	list := one(at, "server_name", names...)
 	list.append(m.certificateDirectives(h, h.name, at)...)
 	if _, v := h.first("ssl-ciphers"); v.isSet() {
@@ -160,7 +161,8 @@ func (m *merger) locations(c *serverContext, at config.Pos, taken map[locationKe
 		list.addBlock(defaultsPos, append(one(defaultsPos, "ready"), one(defaultsPos, "access_log", "off")...), "location", health.args()...)
 	}
 	contents := map[*route]directives{}
-	for _, l := range m.locationsOf(c.host, taken) {
+	c.locations = m.locationsOf(c.host, taken)
+	for _, l := range c.locations {
 		if contents[l.route] == nil {
 			contents[l.route] = m.locationContent(c, l.route)
 		}

@@ -21,6 +21,7 @@ type Translation struct {
 	Certificates map[string]*tls.Certificate // by managed ID; nil where a self-signed one is needed
 	Reports      []*Report                   // of the ConfigMaps, and of the Ingresses by namespace and name
 	Dependencies map[Dependency]bool         // the Services, Secrets and ConfigMaps that matter
+	MetricLabels MetricLabels
 
 	SettingsErr    error // why the controller's ConfigMap was refused in favor of an earlier version
 	CertificateErr error // why the default certificate is not the configured one
@@ -259,6 +260,7 @@ func (t *Translator) merge(l *lookup, served []*ingress, skipped []*Report) *Tra
 	result.Config, result.Reports = m.build(t.refused)
 	result.Digest = digestOf(result.Config)
 	result.Certificates, result.CertificateErr = m.selectCertificates(&t.keyPairs)
+	result.MetricLabels = m.metricLabels(result.Certificates, &t.keyPairs)
 	result.Dependencies = dependenciesOf(l)
 	if t.settingsFrom != nil {
 		result.Reports = slices.Insert(result.Reports, 0, newReport(kube.ConfigMaps.Name, t.options.ConfigMap, t.settings.findings))

@@ -20,6 +20,7 @@ func TestController(t *testing.T) {
 	run := func(name string, test func(*testing.T, *controller)) {
 		t.Run(name, func(t *testing.T) { test(t, standalone) })
 	}
+	run("Metrics", testMetrics) // first, while a scrape is small
 	run("Annotations", testAnnotations)
 	run("Defaults", testDefaults)
 	run("Paths", testPaths)

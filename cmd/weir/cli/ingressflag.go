@@ -76,6 +76,7 @@ func newIngressFlags() (*ingressFlags, *flag.FlagSet) {
 	f.namespace = "default"
 	text(&f.namespace, "namespace", "For files: `NAME` of the namespace of objects that have none")
 	text(&f.output, "o", "For check: `json` prints the result as JSON")
+	addIngressMetricsFlags(set, &f.Metrics)
 	return f, set
 }
 
@@ -104,7 +105,7 @@ func parseIngressFlags(args []string) (*ingressFlags, error) {
 	case f.Cluster.Join != "" && f.Cluster.SecretFile == "":
 		return nil, errors.New("--cluster-join needs --cluster-secret")
 	}
-	return f, nil
+	return f, checkIngressMetricsFlags(&f.Metrics)
 }
 
 func optionName(name string) string {

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-lb/weir/discovery"
 	"github.com/weir-lb/weir/discovery/kube"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/ingressmetrics"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/internal/tick"
 	"github.com/weir-lb/weir/lb/tlsconfig"
@@ -32,6 +33,8 @@ type Options struct {
 	PublishAddresses []string // the addresses themselves
 	Lease            kube.Ref // if zero, this replica always writes
 	Identity         string   // of this replica
+
+	Metrics ingressmetrics.Options
 }
 
 // Node is what a Controller needs of its node.
@@ -41,6 +44,8 @@ type Node struct {
 	Certificates *tlsconfig.ManagedStore
 	Log          *errorlog.Logger
 	Tasks        *task.Supervisor
+	Traffic      TrafficSource
+	Version      string
 }
 
 // Controller implements admin.Feature.
@@ -50,6 +55,7 @@ type Controller struct {
 	node      Node
 	objects   *objectStore
 	endpoints *discovery.ServiceEndpoints
+	metrics   metricState
 
 	config      atomic.Pointer[config.Generated]
 	active      atomic.Pointer[activeState]
@@ -81,6 +87,7 @@ func New(o Options, n Node) *Controller {
 		installed:   map[string]*tls.Certificate{},
 	}
 	c.objects = newObjectStore(&c.opts, c.writeWanted)
+	c.metrics.start(o.Metrics, n.Traffic)
 	return c
 }
 
@@ -142,6 +149,7 @@ func (c *Controller) load(ctx context.Context, t *ingress.Translation) error {
 	if err := c.installCertificates(t.Certificates); err != nil {
 		return err
 	}
+	c.metrics.prepare(t)
 	if active := c.active.Load(); active != nil && active.Digest == t.Digest {
 		t.Config = active.Config // keep only one copy
 		return nil
@@ -150,14 +158,17 @@ func (c *Controller) load(ctx context.Context, t *ingress.Translation) error {
 	err := c.node.Reload(ctx)
 	if err != nil {
 		c.config.Store(previous)
+		return err
 	}
-	return err
+	c.metrics.reloads.Add(1)
+	return nil
 }
 
 func (c *Controller) activate(s *activeState) {
 	if c.active.Swap(s) == nil {
 		c.logf(errorlog.Notice, "the first list of objects is in effect")
 	}
+	c.metrics.commit()
 	c.forgetCertificates(s.Certificates)
 	c.logFindings(s.Translation)
 	notify(c.writeWanted)
@@ -188,6 +199,9 @@ func (c *Controller) logFindings(t *ingress.Translation) {
 }
 
 func (c *Controller) setLoadErr(err error) {
+	if err != nil {
+		c.metrics.loadErrors.Add(1)
+	}
 	if recordError(&c.loadErr, err) {
 		c.logf(errorlog.Error, "cannot apply the current objects: %v", err)
 	}
