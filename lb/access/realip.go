@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
@@ -57,6 +58,7 @@ type RealIP struct {
 	headerName       []byte
 	useForwardedFor  bool // the header is X-Forwarded-For, so all its occurrences are read
 	useProxyProtocol bool
+	useHeader        bool // with useProxyProtocol, the source in the PROXY header is the sender of the header
 	recursive        bool
 }
 
@@ -69,11 +71,14 @@ func NewRealIP(c config.RealIP, lookup func(host string) ([]netip.Addr, error)) 
 	if err != nil {
 		return nil, err
 	}
+	header, usesBoth := strings.CutPrefix(c.Header, "proxy_protocol,")
+	usesHeader := !ascii.EqualFold(header, "proxy_protocol")
 	p := &RealIP{
 		trustedProxies:   trusted,
-		headerName:       []byte(c.Header),
-		useForwardedFor:  ascii.EqualFold(c.Header, request.HeaderXForwardedFor.String()),
-		useProxyProtocol: ascii.EqualFold(c.Header, "proxy_protocol"),
+		headerName:       []byte(header),
+		useForwardedFor:  ascii.EqualFold(header, request.HeaderXForwardedFor.String()),
+		useProxyProtocol: usesBoth || !usesHeader,
+		useHeader:        usesHeader,
 		recursive:        c.Recursive,
 	}
 	if c.Header == "" {
@@ -102,14 +107,24 @@ func (p *RealIP) Serve(r *request.Request) request.Action {
 // findClient returns the client address reported by the proxies.
 func (p *RealIP) findClient(r *request.Request) (client netip.AddrPort, found bool) {
 	direct := r.Conn.Remote.Addr()
-	switch {
-	case p.useProxyProtocol:
-		proxied := r.Conn.Proxied
-		if proxied == nil {
-			return client, false
+	if !p.useProxyProtocol {
+		return p.clientFromHeader(r, direct)
+	}
+	proxied := r.Conn.Proxied
+	if proxied == nil || !proxied.Source.IsValid() || !p.trustedProxies.Contains(direct) {
+		return client, false
+	}
+	if p.useHeader {
+		if client, found := p.clientFromHeader(r, proxied.Source.Addr()); found {
+			return client, true
 		}
-		return proxied.Source, proxied.Source.IsValid() && p.trustedProxies.Contains(direct)
-	case p.useForwardedFor:
+	}
+	return proxied.Source, true
+}
+
+// clientFromHeader returns the client address in the header, if direct, its sender, is trusted.
+func (p *RealIP) clientFromHeader(r *request.Request, direct netip.Addr) (client netip.AddrPort, found bool) {
+	if p.useForwardedFor {
 		return p.clientFromForwardedFor(&r.Header, direct)
 	}
 	value, ok := r.Header.Find(p.headerName)
