@@ -17,6 +17,12 @@ type Options struct {
 	ExclusiveHosts    bool // a host belongs to the namespace of its oldest Ingress
 	SSLPassthrough    bool
 
+	ServeClassByName     bool // also serve the IngressClass whose name is ClassAnnotation
+	DisableCatchAll      bool // skip the Ingresses with a defaultBackend
+	DisableExternalNames bool // close the Ingresses that use an ExternalName Service
+	DisableSyncEvents    bool
+	GeoIPDatabases       map[string][]byte // by file name, such as GeoLite2-City.mmdb
+
 	// These objects may be in any namespace. Each is zero if there is none.
 	ConfigMap, TCPServices, UDPServices kube.Ref
 	DefaultCertificate, DefaultBackend  kube.Ref
