@@ -5,6 +5,10 @@ import (
 	"io/fs"
 	"net/netip"
 	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
@@ -36,11 +40,27 @@ func newCompiler(o *Options) (*compiler, error) {
 
 // check returns the errors of g.
 func (c *compiler) check(g *config.Generated) error {
-	cfg, err := config.LoadGenerated(c.own, g)
+	offline := *g
+	offline.Blocks = withoutSyslog(g.Blocks)
+	cfg, err := config.LoadGenerated(c.own, &offline)
 	if err != nil {
 		return err
 	}
 	return c.balancer.Compile(cfg)
+}
+
+// withoutSyslog replaces the syslog servers, whose names compiling would look up. A failure of DNS would then close Ingresses.
+func withoutSyslog(list directives) directives {
+	list = slices.Clone(list)
+	for i, d := range list {
+		switch isLog := d.Name == "access_log" || d.Name == "error_log"; {
+		case d.Open:
+			list[i] = withContent(d, withoutSyslog(d.Block))
+		case isLog && len(d.Args) > 0 && strings.HasPrefix(d.Args[0], "syslog:"):
+			list[i] = &config.Directive{Name: d.Name, Args: append([]string{os.DevNull}, d.Args[1:]...), Pos: d.Pos}
+		}
+	}
+	return list
 }
 
 // configErrors returns the errors in err that have a position.
@@ -58,5 +78,13 @@ func configErrors(err error) (list []*config.Error) {
 		}
 		return list
 	}
-	return configErrors(errors.Unwrap(err))
+	list = configErrors(errors.Unwrap(err))
+	if match := messageWithKey.FindStringSubmatch(err.Error()); list == nil && match != nil {
+		line, _ := strconv.Atoi(match[3]) // 0 if there is none
+		list = append(list, &config.Error{Msg: match[1], File: match[2], Line: line})
+	}
+	return list
 }
+
+// messageWithKey matches the errors of loading, such as that of opening a log, which have their position only in their text.
+var messageWithKey = regexp.MustCompile(`^(.*) in (` + configMapOriginPrefix + `[\w./-]+, key [\w, -]+)(?::([0-9]+))?$`)

@@ -1,45 +1,69 @@
 package ingress
 
 import (
-	"net"
 	"path/filepath"
 	"slices"
-	"strings"
 
-	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/config"
 )
 
 // buildHTTP builds the directives of the http block that all servers inherit.
 func (s *settings) buildHTTP() {
-	at := defaultsPos
+	snippet := s.readSnippet("http-snippet")
 	s.defineVariables()
 	s.http.append(destinationCheck()...)
-	s.http.add(at, "client_body_temp_path", filepath.Join(s.RunDir, "body"))
-	s.http.add(at, "proxy_temp_path", filepath.Join(s.RunDir, "proxy"))
-	s.http.add(at, "fastcgi_temp_path", filepath.Join(s.RunDir, "fastcgi"))
-	s.http.add(at, "default_type", "text/html")
-	s.http.add(at, "gzip_proxied", "any")
-	s.http.add(at, "gzip_vary", "on")
-	if len(s.NameServers) > 0 {
-		s.http.add(at, "resolver", append(slices.Clone(s.NameServers), "valid=30s")...)
-	}
-	s.http.append(tuningDirectives(keysByName(), s.values, s.values, true)...)
-	s.http.add(s.values["ssl-ciphers"].pos, "ssl_ciphers", s.values["ssl-ciphers"].text)
+	s.http.append(withoutOverridden(s.singleDirectives(), snippet)...)
 	s.addClientAddress()
 	s.addRequestHeaders()
 	s.addResponseHeaders()
-	s.addLog()
-	if v := s.values["otlp-collector-host"]; v.isSet() {
-		s.http.addBlock(v.pos, one(v.pos, "endpoint", net.JoinHostPort(v.text, s.values["otlp-collector-port"].text)), "otel_exporter")
-		s.http.add(s.values["otel-service-name"].pos, "otel_service_name", s.values["otel-service-name"].text)
+	s.addLogs()
+	s.addExporter()
+	s.addGeoIP()
+	s.addBlocklists()
+	s.http.append(snippet...)
+}
+
+// singleDirectives returns the directives that the http block can have only once.
+func (s *settings) singleDirectives() directives {
+	at := defaultsPos
+	list := slices.Concat(s.resolverDirectives(), tuningDirectives(keysByName(), s.withRetries(s.values), s.values, true), s.tlsDirectives())
+	list.add(at, "client_body_temp_path", filepath.Join(s.RunDir, "body"))
+	list.add(at, "proxy_temp_path", filepath.Join(s.RunDir, "proxy"))
+	list.add(at, "fastcgi_temp_path", filepath.Join(s.RunDir, "fastcgi"))
+	list.add(at, "reset_timedout_connection", "on")
+	list.add(at, "gzip_proxied", "any")
+	list.add(at, "gzip_vary", "on")
+	if v := s.values["gzip-disable"]; v.isSet() {
+		list.add(v.pos, "gzip_disable", v.text)
 	}
-	s.http.append(s.readSnippet("http-snippet")...)
+	if v := s.values["server-tokens"]; !v.isTrue() {
+		list.add(v.pos, "server_tokens", "")
+	}
+	if v := s.values["grpc-buffer-size-kb"]; v.number() > 0 {
+		list = slices.DeleteFunc(list, func(d *config.Directive) bool { return d.Name == "grpc_buffer_size" })
+		list.add(v.pos, "grpc_buffer_size", v.text+"k")
+	}
+	return list
+}
+
+func (s *settings) resolverDirectives() directives {
+	if len(s.NameServers) == 0 {
+		return nil
+	}
+	args := append(slices.Clone(s.NameServers), "valid=30s")
+	if s.values["disable-ipv6-dns"].isTrue() {
+		args = append(args, "ipv6=off")
+	}
+	return one(defaultsPos, "resolver", args...)
 }
 
 // addClientAddress makes $remote_addr the address that a trusted proxy reports.
 func (s *settings) addClientAddress() {
 	v := s.values["forwarded-for-header"]
 	switch {
+	case s.values["use-proxy-protocol"].isTrue() && s.values["use-forwarded-headers"].isTrue():
+		s.http.add(v.pos, "real_ip_header", "proxy_protocol,"+v.text)
+		s.http.add(v.pos, "real_ip_recursive", "on")
 	case s.values["use-proxy-protocol"].isTrue():
 		s.http.add(s.values["use-proxy-protocol"].pos, "real_ip_header", "proxy_protocol")
 	case s.values["use-forwarded-headers"].isTrue() || s.values["enable-real-ip"].isTrue():
@@ -69,7 +93,7 @@ func (s *settings) addRequestHeaders() {
 			peer = "$proxy_protocol_addr"
 		}
 		s.forwardedFor = "$full_x_forwarded_for"
-		s.http.addMap(v.pos, received, s.forwardedFor, "", peer, "default", received+", "+peer)
+		s.http.addMap(v.pos, "$http_x_forwarded_for", s.forwardedFor, "", peer, "default", "$http_x_forwarded_for, "+peer)
 	}
 	for _, h := range [][2]string{
 		{"Host", "$best_http_host"},
@@ -84,10 +108,13 @@ func (s *settings) addRequestHeaders() {
 		{"X-Forwarded-Scheme", s.scheme()},
 		{"X-Scheme", s.scheme()},
 		{"X-Original-Forwarded-For", received},
-		{"X-Original-Forwarded-Host", "$http_x_forwarded_host"},
+		{"X-Original-Forwarded-Host", "$http_" + variableSuffix(s.values["forwarded-host-header"].text)},
 		{"Proxy", ""},
 	} {
 		s.headers.set(at, h[0], h[1])
+	}
+	if v := s.values["proxy-add-original-uri-header"]; v.isTrue() {
+		s.headers.set(v.pos, "X-Original-URI", "$request_uri")
 	}
 	s.headers = append(s.headers, s.readHeaders("proxy-set-headers")...)
 	s.http.append(s.headers.directives("proxy_set_header")...)
@@ -108,27 +135,11 @@ func (s *settings) addResponseHeaders() {
 		list.set(v.pos, "Strict-Transport-Security", "$k8s_hsts")
 	}
 	s.http.append(append(list, s.readHeaders("add-headers")...).responseDirectives()...)
+	if v := s.values["allow-backend-server-header"]; v.isTrue() {
+		s.http.add(v.pos, "proxy_pass_header", "Server")
+	}
 	hidden := s.values["hide-headers"]
 	for _, name := range hidden.words() {
 		s.http.add(hidden.pos, "proxy_hide_header", name)
 	}
-}
-
-func (s *settings) addLog() {
-	if v := s.values["disable-access-log"]; v.isTrue() {
-		s.http.add(v.pos, "access_log", "off")
-		delete(s.values, "log-format-upstream") // so that no location sets its variables
-		return
-	}
-	format := s.values["log-format-upstream"]
-	escape := "escape=default"
-	if s.values["log-format-escape-json"].isTrue() {
-		escape = "escape=json"
-	}
-	var lines []string
-	for line := range strings.Lines(format.text) {
-		lines = append(lines, ascii.TrimSpace(line))
-	}
-	s.http.add(format.pos, "log_format", "upstreaminfo", escape, strings.Join(lines, " "))
-	s.http.add(format.pos, "access_log", "/dev/stdout", "upstreaminfo")
 }

@@ -7,7 +7,10 @@ import (
 )
 
 // ownKeys returns the keys of the controller's ConfigMap that mirror no annotation.
-func ownKeys() []setting { return slices.Concat(clientKeys(), otherKeys()) }
+func ownKeys() []setting {
+	return slices.Concat(clientKeys(), connectionKeys(), tlsKeys(), blockKeys(), backendKeys(), responseKeys(), streamKeys(), logKeys(),
+		tracingKeys(), otherKeys(), unsupportedKeys())
+}
 
 // globalAuthPrefix starts the keys that mirror the annotations of external authentication.
 const globalAuthPrefix = "global-"
@@ -38,13 +41,12 @@ var keysByName = sync.OnceValue(func() map[string]*setting { return indexSetting
 const (
 	acmeChallengePath = "/.well-known/acme-challenge"
 
-	defaultLogFormat = `$remote_addr - $remote_user [$time_local] "$request" $status $body_bytes_sent "$http_referer" "$http_user_agent" ` +
-		`$request_length $request_time [$proxy_upstream_name] [$proxy_alternative_upstream_name] $upstream_addr $upstream_response_length ` +
-		`$upstream_response_time $upstream_status $req_id`
 	defaultGzipTypes = "text/css text/javascript text/plain text/xml application/javascript application/x-javascript application/json " +
 		"application/xml application/xhtml+xml application/atom+xml application/rss+xml image/svg+xml image/x-icon font/opentype " +
-		"application/x-font-ttf application/vnd.ms-fontobject"
+		"application/x-font-ttf application/vnd.ms-fontobject application/x-web-app-manifest+json text/x-component"
 )
+
+var timeSpan = matching(`([0-9]{1,9}(ms|[smhdwMy]))*([0-9]{1,9})?`, "a time such as 30s or 1h")
 
 func flagAsOnOff(text string) (string, error) {
 	text, err := boolean(text)
@@ -60,7 +62,7 @@ func clientKeys() []setting {
 			name: "compute-full-forwarded-for", syntax: boolean,
 			summary: "With `use-forwarded-headers`, appends to `X-Forwarded-For` instead of replacing it",
 		},
-		{name: "use-proxy-protocol", syntax: boolean, summary: "Requires the PROXY protocol on the HTTP and HTTPS ports"},
+		{name: "use-proxy-protocol", syntax: boolean, summary: "Requires the PROXY protocol for HTTP and HTTPS. Its port 443 means HTTPS"},
 		{
 			name: "proxy-real-ip-cidr", syntax: listOf(network), defaultValue: "0.0.0.0/0 ::/0", isAccessRule: true,
 			summary: "The proxies whose word on the client's address counts",
@@ -69,7 +71,6 @@ func clientKeys() []setting {
 		{name: "hsts-max-age", syntax: number(0, 2_000_000_000), defaultValue: "31536000", summary: "Its `max-age`"},
 		{name: "hsts-include-subdomains", syntax: boolean, defaultValue: "true", summary: "Adds `includeSubDomains`"},
 		{name: "hsts-preload", syntax: boolean, summary: "Adds `preload`"},
-		{name: "ssl-protocols", syntax: tlsVersions, defaultValue: "TLSv1.2 TLSv1.3", directive: "ssl_protocols", summary: "The versions of TLS"},
 		{name: "use-http2", syntax: flagAsOnOff, defaultValue: "on", directive: "http2", summary: "Offers HTTP/2"},
 		{
 			name: "http-redirect-code", syntax: redirectStatus, defaultValue: "308",
@@ -83,10 +84,22 @@ func clientKeys() []setting {
 			name: "no-auth-locations", syntax: listOf(plainPath), defaultValue: acmeChallengePath,
 			summary: "Paths that begin with one of these need no authentication",
 		},
+	}
+}
+
+func connectionKeys() []setting {
+	return []setting{
+		{name: "bind-address", syntax: listOf(listenAddress), summary: "The addresses to listen on, instead of all of their family"},
+		{name: "disable-ipv6", syntax: boolean, summary: "Accepts no clients over IPv6"},
 		{
-			name: "server-tokens", syntax: flagAsOnOff, defaultValue: "off", directive: "server_tokens",
-			summary: "Shows the version in the `Server` header",
+			name: "http2-max-concurrent-streams", syntax: number(1, 1_000_000), defaultValue: "128", directive: "http2_max_concurrent_streams",
+			summary: "The most requests at once on an HTTP/2 connection",
 		},
+		{
+			name: "ignore-invalid-headers", syntax: flagAsOnOff, directive: "ignore_invalid_headers",
+			summary: "`false` passes on request headers with unusual names",
+		},
+		{name: "limit-conn-zone-variable", syntax: template, summary: "What identifies a client for all limits, instead of its address"},
 		{
 			name: "enable-underscores-in-headers", syntax: flagAsOnOff, directive: "underscores_in_headers",
 			summary: "Passes on request headers with underscores",
@@ -122,15 +135,42 @@ func clientKeys() []setting {
 	}
 }
 
-func otherKeys() []setting {
+func backendKeys() []setting {
 	return []setting{
 		{
 			name: "upstream-keepalive-connections", syntax: number(0, 1_000_000), defaultValue: "320",
 			summary: "The most idle connections to the pods of a Service",
 		},
 		{name: "upstream-keepalive-timeout", syntax: seconds, defaultValue: "60", summary: "Seconds for which they stay open"},
+		{name: "upstream-keepalive-time", syntax: timeSpan, defaultValue: "1h", summary: "How long one connection is reused"},
+		{name: "upstream-keepalive-requests", syntax: number(1, 2_000_000_000), defaultValue: "10000", summary: "The most requests on it"},
+		{
+			name: "shared-load", syntax: boolean,
+			summary: "Only in weir, and only in a cluster: the replicas [share their load](clustering.md#shared-load). `limit-connections` and " +
+				"`ewma`, which becomes the default, count the requests of all replicas. TCP and UDP sessions go to the pod with the fewest",
+		},
+		{name: "retry-non-idempotent", syntax: boolean, summary: "Also retries POST, PATCH and LOCK"},
+		{name: "grpc-buffer-size-kb", syntax: number(0, 1_000_000), summary: "Kilobytes for a gRPC response header; by default `proxy-buffer-size`"},
+		{name: "disable-ipv6-dns", syntax: boolean, summary: "Looks up no IPv6 addresses"},
+		{
+			name: "proxy-set-headers", syntax: objectName,
+			summary: "A ConfigMap with headers for all backends. A header with an unusable value is removed from requests",
+		},
+		{name: "proxy-add-original-uri-header", syntax: boolean, summary: "Sends `X-Original-URI`"},
+		{name: "generate-request-id", syntax: boolean, defaultValue: "true", summary: "Creates `X-Request-ID` if the client has sent none"},
+		{
+			name: "forwarded-host-header", syntax: headerName, defaultValue: "X-Forwarded-Host",
+			summary: "The header to pass on as `X-Original-Forwarded-Host`",
+		},
+	}
+}
+
+func responseKeys() []setting {
+	return []setting{
 		{name: "add-headers", syntax: objectName, summary: "A ConfigMap with headers for all responses"},
-		{name: "proxy-set-headers", syntax: objectName, isAccessRule: true, summary: "A ConfigMap with headers for all backends"},
+		{name: "server-tokens", syntax: boolean, defaultValue: "false", summary: "Sends a `Server` header with weir's version"},
+		{name: "allow-backend-server-header", syntax: boolean, summary: "With `server-tokens`, sends that of the backend instead"},
+		{name: "default-type", syntax: literal, defaultValue: "text/html", directive: "default_type", summary: "The type of responses from snippets"},
 		{name: "hide-headers", syntax: listOf(headerName), summary: "Headers to remove from the responses of backends"},
 		{name: "use-gzip", syntax: flagAsOnOff, directive: "gzip", summary: "Compresses responses"},
 		{name: "gzip-level", syntax: number(1, 9), defaultValue: "1", directive: "gzip_comp_level", summary: "The level of compression"},
@@ -142,23 +182,44 @@ func otherKeys() []setting {
 			name: "gzip-types", syntax: wordsOf(literal), defaultValue: defaultGzipTypes, directive: "gzip_types",
 			summary: "The types to compress besides HTML; by default text, scripts, JSON, XML and fonts",
 		},
+		{name: "gzip-disable", syntax: regex, summary: "A regular expression for the `User-Agent` of clients that get no gzip"},
+		{name: "enable-brotli", syntax: flagAsOnOff, directive: "brotli", summary: "Compresses responses with Brotli"},
+		{name: "brotli-level", syntax: number(0, 11), defaultValue: "4", directive: "brotli_comp_level", summary: "Like `gzip-level`"},
 		{
-			name: "log-format-upstream", syntax: anyText, defaultValue: defaultLogFormat,
-			summary: "The format of the access log; by default that of ingress-nginx",
+			name: "brotli-min-length", syntax: number(0, 1_000_000_000), defaultValue: "20", directive: "brotli_min_length",
+			summary: "Like `gzip-min-length`",
 		},
-		{name: "log-format-escape-json", syntax: boolean, summary: "Escapes its variables for JSON"},
-		{name: "disable-access-log", syntax: boolean, summary: "Logs no requests"},
-		{name: "otlp-collector-host", syntax: domain, summary: "The OpenTelemetry collector, for OTLP over gRPC"},
-		{name: "otlp-collector-port", syntax: number(1, 65535), defaultValue: "4317", summary: "Its port"},
-		{name: "otel-service-name", syntax: literal, defaultValue: "nginx", summary: "The name of the service in traces"},
+		{
+			name: "brotli-types", syntax: wordsOf(literal), defaultValue: defaultGzipTypes + " application/xml+rss", directive: "brotli_types",
+			summary: "Like `gzip-types`",
+		},
+	}
+}
+
+func otherKeys() []setting {
+	return []setting{
+		{name: "worker-processes", syntax: matching(`auto|[1-9][0-9]{0,2}`, `a number or "auto"`), summary: "The most CPUs to use"},
+		{
+			name: "worker-shutdown-timeout", syntax: timeSpan, summary: "How long a replica that stops waits for its requests; by default 240s",
+			difference: "a reload closes no connection",
+		},
+		{name: "use-geoip2", syntax: boolean, summary: "Defines the `$geoip2_` variables from the MaxMind databases in `--geoip-dir`"},
+		{name: "nginx-status-ipv4-whitelist", syntax: listOf(network), summary: "Serves `/nginx_status` on the default host to these networks"},
+		{name: "nginx-status-ipv6-whitelist", syntax: listOf(network), summary: "The same for IPv6"},
+		{
+			name: "annotations-risk-level", syntax: oneOf("Low", "Medium", "High", "Critical"),
+			summary: "If set, an annotation that ingress-nginx rates higher closes its Ingress. Snippets are `Critical`",
+		},
+		{name: "annotation-value-word-blocklist", syntax: anyText, summary: "Words that close an Ingress which has one in an annotation"},
+		{
+			name: "global-allowed-response-headers", syntax: listOf(matching(`\S+`, "the name of a header")),
+			summary: "If set, any other header in `custom-headers` closes its Ingress",
+		},
+		{name: "stream-snippet", syntax: anyText, isAccessRule: true, summary: "Directives for the `stream` block"},
 		{name: "allow-snippet-annotations", syntax: boolean, summary: "Allows the annotations with snippets. Otherwise they close their Ingress"},
-		{name: "http-snippet", syntax: anyText, isAccessRule: true, summary: "Any directives for the `http` block that name no file"},
+		{name: "http-snippet", syntax: anyText, isAccessRule: true, summary: "Directives for the `http` block. They can read no file"},
 		{name: "server-snippet", syntax: anyText, isAccessRule: true, summary: "The same for each server"},
 		{name: "location-snippet", syntax: anyText, isAccessRule: true, summary: "The same for each location"},
-		{name: "enable-owasp-modsecurity-crs", isAccessRule: true, summary: noModSecurity},
-		{name: "block-cidrs", isAccessRule: true, summary: `use "denylist-source-range"`},
-		{name: "block-user-agents", isAccessRule: true, summary: `use the key "server-snippet"`},
-		{name: "block-referers", isAccessRule: true, summary: `use the key "server-snippet"`},
 		{name: "allow-cross-namespace-resources", summary: "an Ingress can use only the objects of its own namespace"},
 	}
 }

@@ -30,6 +30,18 @@ An unknown annotation, or an invalid value, is ignored with a warning. If it is 
 instead. **Key** means that the key of the same name in the controller's ConfigMap sets the default.
 `
 
+const keysIntro = "Besides these, and those marked above, each annotation of external authentication except `auth-proxy-set-headers` " +
+	"has a key such as\n`global-auth-url`." + `
+
+A key that weir cannot use is skipped, and the ConfigMap gets an Event. In a snippet, only the failing directive is skipped, or the map or
+server around it. What fails only in loading, such as a host name that does not resolve, is tried again every two minutes.
+
+If an access rule cannot be enforced, a running replica keeps the previous settings, and a new one does not become ready. In a snippet, the
+access rules are the directives that deny, authenticate, return, rewrite, verify certificates, determine the client's address or request
+headers, or keep responses out of a cache, and those that could: includes, ModSecurity, and Lua that handles requests.
+
+`
+
 // Reference returns the page that lists the annotations and the keys.
 func Reference() string {
 	var b strings.Builder
@@ -48,10 +60,7 @@ func Reference() string {
 		"and `$pass_port`. Besides `access_log off`, it may have these directives:\n\n```text%s\n```\n\n"+
 		"In an Ingress whose rules all have a host, also `%s`.\n",
 		strings.Join(routeVariables(), "`, `$"), strings.ReplaceAll(snippetDirectives, "\t", ""), strings.Join(ascii.Fields(connectionDirectives), "`, `"))
-	writeTable(&b, "ConfigMap keys", "Besides these, and those marked above, each annotation of external authentication except "+
-		"`auth-proxy-set-headers` has a key such as `global-auth-url`.\n"+
-		"If an access rule of the ConfigMap cannot be enforced, a running replica keeps the previous settings, and a new one "+
-		"does not become ready.\n\n", ownKeys())
+	writeTable(&b, "ConfigMap keys", keysIntro, ownKeys())
 	return b.String()
 }
 

@@ -9,15 +9,29 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery/kube"
+	"github.com/weir-lb/weir/internal/ascii"
 	"github.com/weir-lb/weir/internal/suggest"
 )
 
 // settings is the controller's ConfigMap with the defaults, and what follows from it.
 type settings struct {
 	*Options
+	source   *kube.ConfigMap // may be nil
 	values   values
 	findings findings
 	lookup   *lookup
+
+	parts      []config.Pos // those in use; see keyfault.go
+	faults     faults
+	loadFaults faults // the faults that only loading has shown
+
+	main          directives
+	stream        directives // what its servers inherit
+	streamSnippet directives
+	blocklists    directives // for the http block
+	blockChecks   directives // for each server
+	keyFiles      map[string][]byte
+	sampler       string // the argument of otel_trace
 
 	headers        headers // for the backends
 	forwardedFor   string  // the value of that header
@@ -29,9 +43,9 @@ type settings struct {
 	defaultBackend *backend    // nil without Options.DefaultBackend
 }
 
-// readSettings reads a ConfigMap, which may be nil. It fails if an access rule cannot be enforced.
-func readSettings(o *Options, source *kube.ConfigMap, l *lookup) (*settings, error) {
-	s := &settings{Options: o, values: values{}, lookup: l}
+// readSettings reads a ConfigMap, which may be nil, without the parts that have failed.
+func readSettings(o *Options, source *kube.ConfigMap, l *lookup, failed faults) *settings {
+	s := &settings{Options: o, source: source, values: values{}, lookup: l, faults: failed, keyFiles: map[string][]byte{}}
 	for name, key := range keysByName() {
 		if key.defaultValue != "" {
 			s.values[name] = value{name: name, text: key.defaultValue, pos: defaultsPos}
@@ -45,29 +59,70 @@ func readSettings(o *Options, source *kube.ConfigMap, l *lookup) (*settings, err
 	s.serverSnippet = s.readSnippet("server-snippet")
 	s.pathSnippet = s.readSnippet("location-snippet")
 	s.authSnippet = s.readSnippet("global-auth-snippet")
+	s.readSharedLoad()
+	for _, name := range []string{"worker-processes", "worker-shutdown-timeout"} {
+		if v := s.values[name]; v.isSet() {
+			s.main.add(v.pos, variableSuffix(name), v.text)
+		}
+	}
 	s.buildHTTP()
+	s.buildStream()
 	if o.DefaultBackend.Name != "" {
 		s.defaultBackend = resolveFirstPort(l, o.DefaultBackend)
 	}
 	for _, v := range s.values {
 		s.variables.addFrom(v.text)
 	}
-	var errs []error
-	for _, f := range s.findings {
-		if f.Outcome == Closed {
-			errs = append(errs, fmt.Errorf("%s in ConfigMap %s, key %s", f.Message, o.ConfigMap, f.Subject))
-		}
-	}
-	return s, errors.Join(errs...)
+	reportProxyHost(s.values, &s.findings)
+	return s
 }
 
 func (s *settings) readKey(name, text string) {
 	key := keysByName()[name]
 	if key == nil {
-		s.findings.add(name, Ignored, "unknown or unsupported key%s", didYouMean(name, keysByName()))
+		s.findings.add(name, Ignored, "%s", whyUnknown(name))
 		return
 	}
-	key.read(text, config.Pos{File: "ConfigMap " + s.ConfigMap.String() + ", key " + name}, s.values, &s.findings)
+	at := keyPos(s.ConfigMap, name)
+	fault := s.addPart(at)
+	switch missing := s.missingPrerequisite(name); {
+	case missing != "":
+		s.findings.add(name, Ignored, "it has no effect without %q", missing)
+	case fault != "":
+		key.reject(fault, &s.findings)
+	case text == "" && key.defaultValue == acmeChallengePath: // an empty list
+		delete(s.values, name)
+		s.findings.add(name, Supported, "")
+	default:
+		key.read(text, at, s.values, &s.findings)
+	}
+}
+
+// missingPrerequisite returns the key without which another does nothing, and so is no access rule either, if that key is off.
+func (s *settings) missingPrerequisite(name string) (key string) {
+	switch {
+	case name == "modsecurity-snippet" || name == "enable-owasp-modsecurity-crs":
+		key = "enable-modsecurity"
+	case strings.HasPrefix(name, "global-auth-") && name != "global-auth-url":
+		key = "global-auth-url"
+	case name == "allow-backend-server-header":
+		key = "server-tokens"
+	}
+	text := ascii.TrimSpace(s.source.Data[key])
+	if flag, _ := boolean(text); text == "" || flag == "false" {
+		return key
+	}
+	return ""
+}
+
+// mentions reports whether a key has a word, such as the name of a variable.
+func (s *settings) mentions(word string) bool {
+	for _, v := range s.values {
+		if strings.Contains(v.text, word) {
+			return true
+		}
+	}
+	return false
 }
 
 func didYouMean(name string, known map[string]*setting) string {
@@ -81,19 +136,6 @@ func didYouMean(name string, known map[string]*setting) string {
 	return ""
 }
 
-// readSnippet parses a snippet of the ConfigMap, whose author is trusted with all directives.
-func (s *settings) readSnippet(key string) directives {
-	v := s.values[key]
-	if !v.isSet() {
-		return nil
-	}
-	list, err := config.ParseSnippet(v.pos.File, v.text)
-	if err != nil {
-		s.findings.add(key, Closed, "%s", messageOf(err))
-	}
-	return list
-}
-
 // readHeaders returns the entries of the ConfigMap that a key names.
 func (s *settings) readHeaders(key string) (list headers) {
 	v := s.values[key]
@@ -102,15 +144,30 @@ func (s *settings) readHeaders(key string) (list headers) {
 	}
 	ref := refIn(s.ConfigMap.Namespace, v.text)
 	source, _ := find(s.lookup, kube.ConfigMaps, ref)
-	err := fmt.Errorf("the ConfigMap %s does not exist", ref)
-	if source != nil {
-		list, err = headersOf(source, template, v.pos)
+	if source == nil {
+		s.findings.add(key, Ignored, "the ConfigMap %s does not exist", ref)
+		return nil
 	}
-	if err != nil {
-		keysByName()[key].reject(err.Error(), &s.findings)
-	}
-	for _, h := range list {
-		s.variables.addFrom(h.value)
+	for _, name := range slices.Sorted(maps.Keys(source.Data)) {
+		if _, err := headerName(name); err != nil {
+			s.findings.add(key, Ignored, "the entry %.100q of the ConfigMap %s is not the name of a header", name, ref)
+			continue
+		}
+		at := partOf(v.pos, "header "+name)
+		fault := s.addPart(at)
+		text, err := template(ascii.TrimSpace(source.Data[name]))
+		if err != nil {
+			fault = err.Error()
+		}
+		if fault == "" {
+			list.set(at, name, text)
+			s.variables.addFrom(text)
+			continue
+		}
+		s.findings.add(key, Ignored, "the entry %q of the ConfigMap %s: %s", name, ref, fault)
+		if key == "proxy-set-headers" { // or the backend would get the client's value
+			list.set(v.pos, name, "")
+		}
 	}
 	return list
 }

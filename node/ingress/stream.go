@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery/kube"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // streamBuilder builds the stream block: TLS passthrough, and the ports of the TCP and UDP ConfigMaps.
@@ -16,23 +17,43 @@ type streamBuilder struct {
 	*merger
 	upstreams definitions
 	servers   directives
+	snippet   directives
 	reports   []*Report
 }
 
-// idleTimeout closes a TCP or UDP session without traffic.
-const idleTimeout = "600s"
+func streamKeys() []setting {
+	return []setting{
+		{name: "proxy-stream-timeout", syntax: timeSpan, defaultValue: "600s", summary: "Closes a TCP or UDP session without traffic"},
+		{name: "proxy-stream-next-upstream", syntax: flagAsOnOff, defaultValue: "on", summary: "Tries another pod if connecting fails"},
+		{name: "proxy-stream-next-upstream-timeout", syntax: timeSpan, defaultValue: "600s", summary: "After this time, no attempt begins"},
+		{name: "proxy-stream-next-upstream-tries", syntax: number(0, 1000), defaultValue: "3", summary: "The most attempts"},
+		{name: "proxy-stream-responses", syntax: number(0, 1_000_000_000), defaultValue: "1", summary: "The responses to a UDP datagram"},
+		{
+			name: "proxy-protocol-header-timeout", syntax: timeSpan, defaultValue: "5s",
+			summary: "How long the HTTPS port waits for the PROXY header, with `--enable-ssl-passthrough`",
+		},
+	}
+}
+
+// buildStream builds the directives of the stream block that all servers inherit.
+func (s *settings) buildStream() {
+	s.streamSnippet = s.readSnippet("stream-snippet")
+	list := s.resolverDirectives()
+	for _, name := range []string{"timeout", "next-upstream", "next-upstream-timeout", "next-upstream-tries"} {
+		v := s.values["proxy-stream-"+name]
+		list.add(v.pos, "proxy_"+variableSuffix(name), v.text)
+	}
+	s.stream = slices.Concat(withoutOverridden(list, s.streamSnippet), s.trustedProxies(), s.errorLog(value{}),
+		s.logFormat("log-format-stream", "log_stream", "default"), s.accessLog("stream", value{}, "log_stream"))
+	s.stream.addMap(defaultsPos, "", "$proxy_upstream_name", "default", "")
+}
 
 func (b *streamBuilder) content() directives {
-	if len(b.servers) == 0 {
+	if len(b.servers) == 0 && len(b.snippet) == 0 {
 		return nil
 	}
-	list := one(defaultsPos, "proxy_timeout", idleTimeout)
-	list.add(defaultsPos, "proxy_next_upstream_tries", "3")
-	list.append(b.trustedProxies()...)
-	if len(b.NameServers) > 0 {
-		list.add(defaultsPos, "resolver", append(slices.Clone(b.NameServers), "valid=30s")...)
-	}
-	return slices.Concat(list, b.upstreams.content, b.servers)
+	b.bindAddresses(b.servers)
+	return slices.Concat(b.stream, b.upstreams.content, b.servers, b.snippet)
 }
 
 // pass returns the directive that passes sessions to a backend.
@@ -41,7 +62,11 @@ func (b *streamBuilder) pass(at config.Pos, target *backend, protocol string, us
 	if usesClusterIP {
 		name += "_cluster"
 	}
-	content := append(one(at, "zone", "stream_"+name, "64k"), target.serverLine(at, usesClusterIP)...)
+	var method directives
+	if v := b.values["shared-load"]; v.isTrue() {
+		method = one(v.pos, "least_conn")
+	}
+	content := slices.Concat(b.upstreamZone(at, "stream_"+name, method), method, target.serverLine(at, usesClusterIP))
 	if target.externalAddress != "" && len(b.NameServers) > 0 {
 		content.add(at, "server", target.externalAddress, "resolve")
 	}
@@ -62,6 +87,9 @@ func (b *streamBuilder) addPassthrough() {
 		params = []string{"proxy_protocol"}
 	}
 	content := listenDirectives(b.HTTPSPort, append([]string{"default_server"}, params...)...)
+	timeout := b.values["proxy-protocol-header-timeout"]
+	content.add(timeout.pos, "proxy_protocol_timeout", timeout.text)
+	content.add(defaultsPos, "access_log", "off")
 	content.add(defaultsPos, "ssl_preread", "on")
 	content.add(defaultsPos, "pass", b.internalHTTPSAddress())
 	b.servers.addBlock(defaultsPos, content, "server")
@@ -76,6 +104,7 @@ func (b *streamBuilder) addPassthrough() {
 			continue
 		}
 		content := listenDirectives(b.HTTPSPort, params...)
+		content.add(defaultsPos, "access_log", "off")
 		content.add(in.pos, "server_name", serverName(h.name))
 		content.append(in.sourceRanges()...)
 		content.append(b.pass(v.pos, h.routes[i].backend, "TCP", in.get("service-upstream").isTrue())...)
@@ -94,7 +123,7 @@ func (b *streamBuilder) addPorts(ref kube.Ref, protocol string, refused map[stri
 	}
 	var list findings
 	for _, port := range slices.Sorted(maps.Keys(source.Data)) {
-		at := config.Pos{File: "ConfigMap " + ref.String() + ", key " + port}
+		at := keyPos(ref, port)
 		content, err := b.portContent(at, port, strings.Split(strings.TrimSpace(source.Data[port]), ":"), protocol, &list)
 		switch {
 		case err != nil:
@@ -134,8 +163,11 @@ func (b *streamBuilder) portContent(at config.Pos, key string, fields []string, 
 	switch {
 	case protocol == "UDP":
 		content = listenDirectives(port, "udp")
-		content.add(at, "proxy_responses", "1")
-	case fields[2] == "PROXY":
+		content.add(at, "proxy_responses", b.values["proxy-stream-responses"].text)
+	case ascii.EqualFold(fields[2], "PROXY"):
+		if !b.values["enable-real-ip"].isTrue() {
+			list.add(key, Different, `the address in the PROXY header counts as the client's even without the key "enable-real-ip"`)
+		}
 		content = listenDirectives(port, "proxy_protocol")
 	default:
 		content = listenDirectives(port)
@@ -143,8 +175,9 @@ func (b *streamBuilder) portContent(at config.Pos, key string, fields []string, 
 	for _, d := range content {
 		d.Pos = at // an error in opening the port belongs to this key
 	}
-	if protocol == "TCP" && fields[3] == "PROXY" {
+	if protocol == "TCP" && ascii.EqualFold(fields[3], "PROXY") {
 		content.add(at, "proxy_protocol", "on")
 	}
+	content.add(at, "set", "$proxy_upstream_name", ascii.ToLower(protocol)+"-"+target.logName())
 	return append(content, b.pass(at, target, protocol, false)...), nil
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery/kube"
@@ -25,6 +26,9 @@ type Translation struct {
 
 	SettingsErr    error // why the controller's ConfigMap was refused in favor of an earlier version
 	CertificateErr error // why the default certificate is not the configured one
+
+	RejectedSettings *Report   // of the ConfigMap that SettingsErr is about
+	RetryAt          time.Time // when to translate again, because a key or a port has failed to load; zero if none has
 }
 
 // Translator translates sets of objects, and reuses its work for those that have not changed. It is not safe for concurrent use.
@@ -34,8 +38,14 @@ type Translator struct {
 	compiler  *compiler
 	keyPairs  keyPairCache
 
-	settings     *settings
-	settingsFrom *kube.ConfigMap
+	isChecking   bool // use a rejected ConfigMap without its faulty parts
+	skipsNothing bool
+
+	settings     *settings // those in use: newest or loaded
+	newest       *settings // from the current ConfigMap, which may be rejected
+	loaded       *settings // those of the last translation that has succeeded
+	retryAt      time.Time
+	unopened     map[string]string // the reasons why the ports of origins could not be opened
 	parsed       map[kube.Ref]*ingress
 	refused      map[string]string // the reasons why origins have failed in the current call of Translate
 	refusedAgain map[string]bool   // the origins that have failed even when closed
@@ -47,7 +57,7 @@ func NewTranslator(o Options, isPartial bool, parse func(chain, key []byte) (*tl
 	if parse == nil {
 		parse = tlsconfig.ParseKeyPair
 	}
-	t := &Translator{options: o, isPartial: isPartial, keyPairs: keyPairCache{parse: parse}}
+	t := &Translator{options: o, isPartial: isPartial, keyPairs: keyPairCache{parse: parse}, unopened: map[string]string{}}
 	var err error
 	t.compiler, err = newCompiler(&t.options)
 	return t, err
@@ -56,26 +66,34 @@ func NewTranslator(o Options, isPartial bool, parse func(chain, key []byte) (*tl
 // Close releases the Translator's resources.
 func (t *Translator) Close() error { return t.compiler.balancer.Close() }
 
-// Translate returns the translation of objects, and passes it to load. If that fails for a reason in one Ingress or port, which can
-// happen only in combination with others, Translate leaves that out and tries again. load may be nil, for a check without a node.
+// Translate returns the translation of objects, and passes it to load. If that fails for a reason in one Ingress, port or key,
+// Translate leaves that out and tries again. load may be nil, for a check without a node.
 // If the controller's ConfigMap is unusable and there is no earlier one, the error is a *[SettingsError].
 func (t *Translator) Translate(objects *kube.Objects, load func(*Translation) error) (*Translation, error) {
-	l := newLookup(objects, t.isPartial)
-	settingsErr := t.updateSettings(l)
-	if t.settings == nil {
-		return &Translation{Dependencies: dependenciesOf(l)}, &SettingsError{settingsErr}
-	}
 	if load == nil {
 		load = func(result *Translation) error { return t.compiler.check(result.Config) }
 	}
-	served, skipped := t.parseAll(objects)
-	t.refused = map[string]string{}
+	t.retryIfDue()
+	l := newLookup(objects, t.isPartial)
+	t.refused = maps.Clone(t.unopened)
 	t.refusedAgain = map[string]bool{}
 	for {
+		t.selectSettings(l)
+		if t.settings == nil {
+			return &Translation{Dependencies: dependenciesOf(l)}, &SettingsError{t.newest.err()}
+		}
+		served, skipped := t.parseAll(objects)
 		result := t.merge(l, served, skipped)
-		result.SettingsErr = settingsErr
 		err := load(result)
-		if err == nil || !t.refuse(err) {
+		err = t.locatePortError(err, result.Config.Blocks)
+		switch {
+		case err == nil:
+			t.loaded = t.settings
+			return result, nil
+		case t.refuseKey(err, objects): // which may have been the cause for the others too
+			t.refused = maps.Clone(t.unopened)
+			clear(t.refusedAgain)
+		case !t.refuse(err):
 			return result, err
 		}
 	}
@@ -87,47 +105,6 @@ type SettingsError struct{ Err error }
 // Error returns the text of the cause.
 func (e *SettingsError) Error() string { return e.Err.Error() }
 
-// updateSettings reads the ConfigMap if it has changed. If it is unusable, the earlier one stays.
-func (t *Translator) updateSettings(l *lookup) error {
-	var source *kube.ConfigMap
-	if t.options.ConfigMap.Name != "" {
-		source, _ = find(l, kube.ConfigMaps, t.options.ConfigMap)
-	}
-	err := t.useSettings(source, l)
-	if err != nil && t.settings != nil {
-		_ = t.useSettings(t.settingsFrom, l) // for a changed default backend; after an error, the settings stay as they are
-	}
-	return err
-}
-
-func (t *Translator) useSettings(source *kube.ConfigMap, l *lookup) error {
-	if t.settings != nil && source == t.settingsFrom && t.settings.lookup.isCurrent(l.objects) {
-		maps.Copy(l.found, t.settings.lookup.found)
-		return nil
-	}
-	s, err := readSettings(&t.options, source, newLookup(l.objects, t.isPartial))
-	maps.Copy(l.found, s.lookup.found)
-	if err == nil {
-		err = t.compileAlone(parseIngress(probeIngress(), s, newLookup(l.objects, true), nil))
-	}
-	if err == nil {
-		s.lookup.objects = nil
-		t.settings = s
-		t.settingsFrom = source
-	}
-	return err
-}
-
-// probeIngress returns an Ingress without annotations, in which all settings take effect.
-func probeIngress() *kube.Ingress {
-	object := &kube.Ingress{}
-	object.Metadata.Ref = kube.Ref{Namespace: "any", Name: "any"}
-	object.Spec.DefaultBackend = &kube.Backend{}
-	object.Spec.DefaultBackend.Service.Name = "any"
-	object.Spec.DefaultBackend.Service.Port.Number = 80
-	return object
-}
-
 // whySkipped returns why an Ingress is not meant for this controller, or "".
 func (t *Translator) whySkipped(object *kube.Ingress, objects *kube.Objects) string {
 	o := &t.options
@@ -135,8 +112,14 @@ func (t *Translator) whySkipped(object *kube.Ingress, objects *kube.Objects) str
 	class := objects.IngressClasses[kube.Ref{Name: name}]
 	annotation, hasAnnotation := object.Metadata.Annotations[classAnnotation]
 	switch {
+	case t.skipsNothing:
+		return ""
 	case len(o.Namespaces) > 0 && !slices.Contains(o.Namespaces, object.Metadata.Namespace):
 		return "its namespace is not watched"
+	case o.DisableCatchAll && object.Spec.DefaultBackend != nil:
+		return "it has a defaultBackend, which --disable-catch-all forbids"
+	case class != nil && o.ServeClassByName && name == o.ClassAnnotation:
+		return ""
 	case class != nil && class.Spec.Controller != o.ControllerClass:
 		return fmt.Sprintf("its IngressClass %q has the controller %.100q", name, class.Spec.Controller)
 	case class != nil, t.isPartial && name == o.ClassAnnotation:
@@ -176,11 +159,13 @@ func (t *Translator) parseAll(objects *kube.Objects) (served []*ingress, skipped
 // parse translates an Ingress and compiles it alone, so that it can neither break others nor depend on them. It parses the Ingress
 // again without each annotation that fails.
 func (t *Translator) parse(object *kube.Ingress, objects *kube.Objects) *ingress {
-	refused := map[string]string{}
+	forbidden := t.settings.forbiddenAnnotations(object)
+	refused := maps.Clone(forbidden)
 	l := newLookup(objects, t.isPartial)
 	defer func() { l.objects = nil }() // the cache must not keep old sets
 	for {
 		in := parseIngress(object, t.settings, l, refused)
+		in.applyRestrictions(forbidden)
 		if len(in.values) == 0 && !in.isClosed {
 			return in
 		}
@@ -262,7 +247,12 @@ func (t *Translator) merge(l *lookup, served []*ingress, skipped []*Report) *Tra
 	result.Certificates, result.CertificateErr = m.selectCertificates(&t.keyPairs)
 	result.MetricLabels = m.metricLabels(result.Certificates, &t.keyPairs)
 	result.Dependencies = dependenciesOf(l)
-	if t.settingsFrom != nil {
+	result.RetryAt = t.retryAt
+	if t.settings != t.newest {
+		result.SettingsErr = t.newest.err()
+		result.RejectedSettings = newReport(kube.ConfigMaps.Name, t.options.ConfigMap, t.newest.findings)
+	}
+	if t.settings.source != nil {
 		result.Reports = slices.Insert(result.Reports, 0, newReport(kube.ConfigMaps.Name, t.options.ConfigMap, t.settings.findings))
 	}
 	reports := slices.Clone(skipped)
@@ -296,13 +286,15 @@ func dependenciesOf(l *lookup) map[Dependency]bool {
 }
 
 // build returns the http and stream blocks, and the reports of the ConfigMaps of ports. If refused is nil, it leaves out all that
-// does not come from an Ingress or the settings.
+// cannot affect whether an Ingress compiles.
 func (m *merger) build(refused map[string]string) (*config.Generated, []*Report) {
 	servers := m.buildServers()
 	stream := &streamBuilder{merger: m}
 	stream.addPassthrough()
 	if refused != nil {
-		servers.append(m.statusServers(true)...)
+		m.applyServerKeys(servers)
+		servers = slices.Concat(m.blocklists, servers, withOpenProbes(m.statusServers(true)))
+		stream.snippet = m.streamSnippet
 		stream.addPorts(m.TCPServices, "TCP", refused)
 		stream.addPorts(m.UDPServices, "UDP", refused)
 	}
@@ -311,6 +303,8 @@ func (m *merger) build(refused map[string]string) (*config.Generated, []*Report)
 	if content := stream.content(); content != nil {
 		blocks.addBlock(defaultsPos, content, "stream")
 	}
+	blocks.append(m.main...)
+	maps.Copy(m.files, m.keyFiles)
 	return &config.Generated{Blocks: blocks, Files: m.files, WritableDir: m.RunDir}, stream.reports
 }
 
@@ -318,13 +312,16 @@ func digestOf(g *config.Generated) (digest [sha256.Size]byte) {
 	h := sha256.New()
 	var text []byte
 	for _, block := range g.Blocks {
+		fmt.Fprintln(h, block.Name, block.Args)
 		for i := range block.Block {
 			text = config.AppendDirectives(append(text[:0], block.Name...), block.Block[i:i+1], true)
 			h.Write(text)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(g.Files)) {
-		fmt.Fprintf(h, "%s %d %s", name, len(g.Files[name]), g.Files[name])
+		if !strings.HasPrefix(name, geoIPFilePrefix) { // those are large, and never change
+			fmt.Fprintf(h, "%s %d %s", name, len(g.Files[name]), g.Files[name])
+		}
 	}
 	h.Sum(digest[:0])
 	return digest

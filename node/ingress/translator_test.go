@@ -255,8 +255,8 @@ func TestErrorInCombinationClosesOnlyItsIngress(t *testing.T) {
 func TestUnusableConfigMap(t *testing.T) {
 	t.Parallel()
 	for key, text := range map[string]string{
-		"enable-modsecurity": "true", "whitelist-source-range": "nonsense", "global-auth-url": "ftp://x", "http-snippet": "root /etc;",
-		"location-snippet": "content_by_lua_block {}", "server-snippet": "}", "log-format-upstream": "$unknown", "proxy-set-headers": "missing",
+		"enable-modsecurity": "true", "whitelist-source-range": "nonsense", "global-auth-url": "ftp://x", "http-snippet": "deny typo;",
+		"location-snippet": "content_by_lua_block {}", "server-snippet": "deny all; }", "block-user-agents": "~(", "block-cidrs": "10.0.0.0/33",
 	} {
 		f := newFixture(t)
 		f.set("a", "a.test", "/")

@@ -39,20 +39,33 @@ func tuningDirectives(known map[string]*setting, own, inherited values, withGRPC
 	return list
 }
 
+// withRetries returns own, with the key "retry-non-idempotent" applied to its "proxy-next-upstream".
+func (s *settings) withRetries(own values) values {
+	v := own["proxy-next-upstream"]
+	if !v.isSet() || !s.values["retry-non-idempotent"].isTrue() || strings.Contains(v.text, "non_idempotent") {
+		return own
+	}
+	v.text += " non_idempotent"
+	own = maps.Clone(own)
+	own[v.name] = v
+	return own
+}
+
 // addTuning adds the annotations that change how requests are passed on and recorded.
 func (in *ingress) addTuning() {
-	in.common.append(tuningDirectives(annotationsByName(), in.values, in.settings.values, in.protocol.prefix == "grpc")...)
+	in.common.append(tuningDirectives(annotationsByName(), in.settings.withRetries(in.values), in.settings.values, in.protocol.prefix == "grpc")...)
 	if v := in.values["upstream-vhost"]; v.isSet() {
 		in.headers.set(v.pos, "Host", v.text)
 	}
 	if v := in.values["connection-proxy-header"]; v.isSet() {
 		in.headers.set(v.pos, "Connection", v.text)
 	}
-	in.common.append(in.headersFrom(in.values["custom-headers"], literal).responseDirectives()...)
+	in.common.append(in.customHeaders().responseDirectives()...)
 	if v := in.values["enable-access-log"]; v.isFalse() {
 		in.common.add(v.pos, "access_log", "off")
 	}
 	in.addTracing()
+	reportProxyHost(in.values, &in.findings)
 }
 
 func (in *ingress) addTracing() {
@@ -64,7 +77,7 @@ func (in *ingress) addTracing() {
 		in.reject(v, `the ConfigMap has no "otlp-collector-host"`)
 		return
 	}
-	in.common.add(v.pos, "otel_trace", "on")
+	in.common.add(v.pos, "otel_trace", in.settings.sampler)
 	trust := in.get("opentelemetry-trust-incoming-span")
 	in.common.add(trust.pos, "otel_trace_context", map[bool]string{false: "inject", true: "propagate"}[trust.isTrue()])
 	if name := in.get("opentelemetry-operation-name"); name.isSet() {

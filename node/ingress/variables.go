@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -53,7 +54,17 @@ func (s *settings) defineVariables() {
 	for _, name := range append(routeVariables(), "proxy_alternative_upstream_name") {
 		s.http.addMap(at, "", "$"+name, "default", "")
 	}
-	s.http.addMap(at, "$http_x_request_id", "$req_id", "", "$request_id", "default", "$http_x_request_id")
+	s.http.addBlock(at, one(at, "default", "$"), "geo", "$literal_dollar")
+	generated := ""
+	if s.values["generate-request-id"].isTrue() {
+		generated = "$request_id"
+	}
+	s.http.addMap(at, "$http_x_request_id", "$req_id", "", generated, "default", "$http_x_request_id")
+	if v := s.values["limit-conn-zone-variable"]; v.isSet() {
+		s.http.addMap(v.pos, "", s.limitedClient(), "default", v.text)
+	}
+	s.http.addMap(at, "", "$pass_server_port", "default", "$pass_port")
+	s.defineScheme()
 	s.http.addMap(at, "$http_upgrade", "$connection_upgrade", "", "", "default", "upgrade")
 	s.http.addMap(at, "$request_uri", "$k8s_uri_without_slash", "~^(.*)/$", "$1", "default", "$request_uri")
 	// Clients see the ports of the Service, not those of the pod.
@@ -65,7 +76,6 @@ func (s *settings) defineVariables() {
 	forwarded := s.values["use-forwarded-headers"]
 	if !forwarded.isTrue() {
 		s.http.addMap(at, "$http_host", "$best_http_host", host...)
-		s.http.addMap(at, "", "$pass_access_scheme", "default", "$scheme")
 		s.http.addMap(at, "$scheme", "$pass_port", port...)
 		return
 	}
@@ -73,14 +83,46 @@ func (s *settings) defineVariables() {
 	s.http.addMap(at, "$http_host", "$k8s_own_host", host...)
 	s.http.addMap(at, "$scheme", "$k8s_own_port", port...)
 	s.http.addMap(at, "$http_x_forwarded_host", "$best_http_host", "", "$k8s_own_host", "~^([^,]+),", "$1", "default", "$http_x_forwarded_host")
-	s.http.addMap(at, "$http_x_forwarded_proto", "$pass_access_scheme", "", "$scheme", "default", "$http_x_forwarded_proto")
 	s.http.addMap(at, "$http_x_forwarded_port", "$pass_port", "", "$k8s_own_port", "default", "$http_x_forwarded_port")
 	s.http.addMap(at, "$best_http_host", "$k8s_host_without_port", "~^(.+):[0-9]+$", "$1", "default", "$best_http_host")
 }
 
+// defineScheme defines $pass_access_scheme. A load balancer that ends TLS and forwards TCP reveals that only by its port.
+func (s *settings) defineScheme() {
+	source := ""
+	entries := []string{"default", "$scheme"}
+	if s.values["use-forwarded-headers"].isTrue() {
+		source = "$http_x_forwarded_proto"
+		entries = []string{"", "$scheme", "default", source}
+	}
+	if v := s.values["use-proxy-protocol"]; v.isTrue() {
+		s.http.addMap(v.pos, source, "$k8s_request_scheme", entries...)
+		source = "$proxy_protocol_server_port"
+		entries = []string{"443", "https", "default", "$k8s_request_scheme"}
+	}
+	s.http.addMap(defaultsPos, source, "$pass_access_scheme", entries...)
+}
+
+// limitedClient returns the variable that identifies a client for the limits.
+func (s *settings) limitedClient() string {
+	if s.values["limit-conn-zone-variable"].isSet() {
+		return "$k8s_limited_client"
+	}
+	return "$binary_remote_addr"
+}
+
+// reportProxyHost marks the values that use $proxy_host, which ingress-nginx redefines.
+func reportProxyHost(all values, list *findings) {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if strings.Contains(all[name].text, "$proxy_host") {
+			list.add(name, Different, "$proxy_host is weir's name of the upstream; $proxy_upstream_name is that of ingress-nginx")
+		}
+	}
+}
+
 // scheme returns the variable with the scheme that the client has used.
 func (s *settings) scheme() string {
-	if s.values["use-forwarded-headers"].isTrue() {
+	if s.values["use-forwarded-headers"].isTrue() || s.values["use-proxy-protocol"].isTrue() {
 		return "$pass_access_scheme"
 	}
 	return "$scheme"

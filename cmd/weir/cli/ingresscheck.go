@@ -17,8 +17,8 @@ import (
 	"github.com/weir-lb/weir/node/ingress"
 )
 
-// translate translates the objects in the files that follow the subcommand, or else those of the cluster.
-func (f *ingressFlags) translate() (*ingress.Translation, error) {
+// readObjects reads the objects in the files that follow the subcommand, or else those of the cluster.
+func (f *ingressFlags) readObjects() (*kube.Objects, error) {
 	files := f.args[1:]
 	objects := kube.NewObjects()
 	var err error
@@ -34,7 +34,17 @@ func (f *ingressFlags) translate() (*ingress.Translation, error) {
 	if f.ConfigMap.Name != "" && objects.ConfigMaps[f.ConfigMap] == nil {
 		return nil, fmt.Errorf("the ConfigMap %s was not found", f.ConfigMap)
 	}
-	translator, err := ingress.NewTranslator(f.Options.Options, len(files) > 0, nil)
+	return objects, nil
+}
+
+func (f *ingressFlags) hasFiles() bool { return len(f.args) > 1 }
+
+func (f *ingressFlags) translate() (*ingress.Translation, error) {
+	objects, err := f.readObjects()
+	if err != nil {
+		return nil, err
+	}
+	translator, err := ingress.NewTranslator(f.Options.Options, f.hasFiles(), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -89,17 +99,27 @@ type ingressCheckResult struct {
 	Closed  int               `json:"closed"`
 	Skipped int               `json:"skipped"`
 	Objects []*ingress.Report `json:"objects"`
+	Warning string            `json:"warning,omitempty"`
 }
 
 // checkIngresses implements `weir ingress check`.
 func checkIngresses(f *ingressFlags, stdout io.Writer) (code int, err error) {
-	t, err := f.translate()
+	objects, err := f.readObjects()
 	if err != nil {
 		return 0, err
 	}
-	result := ingressCheckResult{Objects: append([]*ingress.Report{}, t.Reports...)}
-	for _, r := range t.Reports {
+	reports, err := ingress.Check(f.Options.Options, objects, f.hasFiles())
+	if err != nil {
+		return 0, err
+	}
+	result := ingressCheckResult{Objects: append([]*ingress.Report{}, reports...)}
+	for _, r := range reports {
+		if f.output != "json" {
+			writeIngressReport(stdout, r)
+		}
 		switch {
+		case r.Kind != kube.Ingresses.Name && r.IsClosed():
+			code = 1
 		case r.Kind != kube.Ingresses.Name:
 		case r.Skipped != "":
 			result.Skipped++
@@ -113,13 +133,16 @@ func checkIngresses(f *ingressFlags, stdout io.Writer) (code int, err error) {
 	if result.Served+result.Closed+result.Skipped == 0 {
 		return 0, errors.New(`found no Ingress (an object with "kind: Ingress" and "apiVersion: networking.k8s.io/v1")`)
 	}
+	if result.Served+result.Closed == 0 {
+		result.Warning = "none of these Ingresses would be served; see --ingress-class, --controller-class and --watch-ingress-without-class"
+	}
 	if f.output == "json" {
 		encoder := json.NewEncoder(stdout)
 		encoder.SetIndent("", "  ")
 		return code, encoder.Encode(result)
 	}
-	for _, r := range t.Reports {
-		writeIngressReport(stdout, r)
+	if result.Warning != "" {
+		fmt.Fprintf(stdout, "Warning: %s\n", result.Warning)
 	}
 	_, err = fmt.Fprintf(stdout, "Ingresses: %d served, %d with closed paths, %d skipped\n", result.Served, result.Closed, result.Skipped)
 	return code, err
@@ -128,6 +151,8 @@ func checkIngresses(f *ingressFlags, stdout io.Writer) (code int, err error) {
 func writeIngressReport(w io.Writer, r *ingress.Report) {
 	state := "served"
 	switch {
+	case r.Kind != kube.Ingresses.Name && r.IsClosed():
+		state = "rejected: an access rule cannot be enforced, so no new replica would become ready"
 	case r.Kind != kube.Ingresses.Name:
 		state = "used"
 	case r.Skipped != "":
