@@ -89,7 +89,7 @@ func (in *ingress) addLimits() {
 		name := "k8s_" + in.ref.Namespace + "_" + in.ref.Name + "_" + strings.TrimPrefix(v.name, "limit-")
 		zone := []string{in.limitKey(), "zone=" + name + ":" + limitZoneSize}
 		if limit.unit == "" {
-			in.definitions = append(in.definitions, definition{name: name, content: one(v.pos, "limit_conn_zone", zone...)})
+			in.definitions = append(in.definitions, definition{name: name, content: one(v.pos, "limit_conn_zone", in.settings.withSharedLoad(zone...)...)})
 			in.common.add(v.pos, "limit_conn", name, v.text)
 			continue
 		}
@@ -107,7 +107,7 @@ func (in *ingress) addLimits() {
 func (in *ingress) limitKey() string {
 	exempt := in.values.first("limit-allowlist", "limit-whitelist")
 	if !exempt.isSet() {
-		return "$binary_remote_addr"
+		return in.settings.limitedClient()
 	}
 	id := shortHash(exempt.text)
 	isExempt := "$k8s_is_exempt_" + id
@@ -117,7 +117,7 @@ func (in *ingress) limitKey() string {
 		networks.add(exempt.pos, network, "1")
 	}
 	content.addBlock(exempt.pos, networks, "geo", isExempt)
-	content.addMap(exempt.pos, isExempt, key, "1", "", "default", "$binary_remote_addr")
+	content.addMap(exempt.pos, isExempt, key, "1", "", "default", in.settings.limitedClient())
 	in.definitions = append(in.definitions, definition{name: key, content: content})
 	return key
 }

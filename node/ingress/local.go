@@ -75,5 +75,6 @@ func (o *Options) LocalConfig() []byte {
 
 // Render returns a configuration file that is equivalent to a translation. It names the files of Secrets, but has no secret.
 func (o *Options) Render(t *Translation) []byte {
-	return config.AppendDirectives(config.AppendDirectives(nil, o.mainContext(), false), t.Config.Blocks, true)
+	main := withoutOverridden(o.mainContext(), t.Config.Blocks)
+	return config.AppendDirectives(config.AppendDirectives(nil, main, false), t.Config.Blocks, true)
 }

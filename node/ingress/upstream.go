@@ -56,13 +56,9 @@ func (b *backend) serverLine(at config.Pos, usesClusterIP bool, params ...string
 
 // newUpstream returns an upstream block. method must precede the other directives.
 func (s *settings) newUpstream(name string, at config.Pos, method, content directives, unavailableStatus string) upstream {
-	block := slices.Concat(one(at, "zone", name, "64k"), method, content)
+	block := slices.Concat(s.upstreamZone(at, name, method), method, content)
 	block.add(at, "unavailable_status", unavailableStatus)
-	idle := s.values["upstream-keepalive-connections"]
-	block.add(idle.pos, "keepalive", idle.text)
-	if v := s.values["upstream-keepalive-timeout"]; v.pos != defaultsPos {
-		block.add(v.pos, "keepalive_timeout", v.text)
-	}
+	block.append(s.upstreamKeepalive()...)
 	d := definition{name: name}
 	d.content.addBlock(at, block, "upstream", name)
 	return upstream{address: name, definitions: []definition{d}}

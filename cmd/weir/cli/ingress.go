@@ -24,6 +24,7 @@ func (p *Program) runIngress(args []string) int {
 	}
 	f.NameServers = resolvconf.NameServers(resolvconf.SystemFile)
 	code := 0
+	f.applyIngressNginxFlags(p.Stderr)
 	switch {
 	case len(f.args) == 0:
 		code, err = p.serveIngresses(f)

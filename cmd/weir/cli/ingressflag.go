@@ -16,6 +16,7 @@ import (
 // ingressFlags is the command line of `weir ingress`. Where ingress-nginx has the same option, it has that name.
 type ingressFlags struct {
 	ingresscontroller.Options
+	ingressNginxFlags
 	kubeconfig, context string
 	globals             string
 	namespace           string // of the objects in files that name none
@@ -70,6 +71,7 @@ func newIngressFlags() (*ingressFlags, *flag.FlagSet) {
 	number(&f.Cluster.Expect, "cluster-expect", "`NUMBER` of replicas that start the cluster")
 	text(&f.Cluster.SecretFile, "cluster-secret", "`FILE` with the cluster secret")
 	text(&f.Cluster.DataDir, "cluster-data", "Data `DIR` of the cluster")
+	f.addIngressNginxFlags(set)
 	text(&f.globals, "g", "`DIRECTIVES` to add to the main context")
 	text(&f.kubeconfig, "kubeconfig", "Kubeconfig `FILE` (default: the pod's service account; for check and render, first kubectl's)")
 	text(&f.context, "context", "`NAME` of the context in it")
@@ -83,6 +85,7 @@ func newIngressFlags() (*ingressFlags, *flag.FlagSet) {
 // parseIngressFlags accepts options before, between and after the arguments.
 func parseIngressFlags(args []string) (*ingressFlags, error) {
 	f, set := newIngressFlags()
+	f.acceptUnsupportedOptions(set)
 	for len(args) > 0 {
 		if err := set.Parse(args); err != nil {
 			if name, isUnknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); isUnknown {

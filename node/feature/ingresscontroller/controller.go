@@ -123,7 +123,7 @@ func (c *Controller) runTranslation(ctx context.Context) {
 	}
 	defer translator.Close()
 	var dependencies map[ingress.Dependency]bool // nil means that a translation is due
-	for c.objects.awaitChange(ctx, dependencies) && tick.Sleep(ctx, settleDelay) {
+	for c.awaitChangeOrRetry(ctx, dependencies) && tick.Sleep(ctx, settleDelay) {
 		began := time.Now()
 		objects := c.objects.snapshot()
 		result, err := translator.Translate(objects, func(t *ingress.Translation) error { return c.load(ctx, t) })
@@ -142,6 +142,18 @@ func (c *Controller) runTranslation(ctx context.Context) {
 		}
 		tick.Sleep(ctx, min(pause, retryInterval))
 	}
+}
+
+// awaitChangeOrRetry also returns when a key that has failed to load is due for another attempt. It returns false if ctx is done.
+func (c *Controller) awaitChangeOrRetry(ctx context.Context, dependencies map[ingress.Dependency]bool) bool {
+	s := c.active.Load()
+	if s == nil || s.RetryAt.IsZero() {
+		return c.objects.awaitChange(ctx, dependencies)
+	}
+	limited, cancel := context.WithDeadline(ctx, s.RetryAt)
+	defer cancel()
+	c.objects.awaitChange(limited, dependencies)
+	return ctx.Err() == nil
 }
 
 // load installs the certificates of a translation, and reloads if its directives are new.

@@ -60,6 +60,7 @@ func (w *writer) writeAll(ctx context.Context, s *activeState) (firstErr error) 
 			delete(w.written, key)
 		}
 	}
+	firstErr = w.writeConfigMapEvents(ctx, s.Translation)
 	addresses := w.publishedAddresses()
 	before := w.synced
 	w.synced = map[kube.Ref]*kube.Ingress{}

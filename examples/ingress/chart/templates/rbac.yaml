@@ -43,6 +43,9 @@ rules:
   - apiGroups: [""]
     resources: [configmaps, services]
     verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
