@@ -12,11 +12,7 @@ import (
 // configure replaces the keys of the controller's ConfigMap, and waits until they are in effect.
 func (s *site) configure(keys string) {
 	s.t.Helper()
-	data := map[string]string{}
-	for entry := range strings.SplitSeq(s.expand(keys), " ;; ") {
-		key, value, _ := strings.Cut(entry, ": ")
-		data[key] = value
-	}
+	data := parseKeys(s.expand(keys))
 	current := 1 + s.reloads()
 	object := kubernetes.Object{"metadata": kubernetes.Object{"name": "weir-ingress"}, "data": data}
 	s.must(s.Call(http.MethodPut, kubernetes.Path("v1", "ConfigMap", s.class, "weir-ingress"), object, nil))
@@ -76,6 +72,18 @@ func testConfigMap(t *testing.T, e *environment) {
 	s.await("cannot apply the current objects: weir has no ModSecurity in ConfigMap keys/weir-ingress", c.pods()[0].Log)
 	s.add("path: /new ;; service: other")
 	s.expect("/new", fromOther+" && ^< X-Mapped: yes")
+	s.awaitEvent(c.class, "weir-ingress", "^Warning Rejected: enable-modsecurity: weir has no ModSecurity")
+
+	// Other faults, even one that only loading shows, cost neither the other keys nor a new replica.
+	s.configure("block-user-agents: bot ;; log-format-upstream: $status $geoip2_city ;; access-log-path: /run/weir/missing/log ;; " +
+		"http-snippet: proxy_cache_path /tmp/cache keys_zone=c:1m; ;; worker-processes: 1 ;; worker-shutdown-timeout: 1s")
+	s.awaitEvent(c.class, "weir-ingress", "^Warning KeyIgnored: access-log-path && ^Warning Incomplete: log-format-upstream: .*geoip2_city")
+	c.replicas = 2
+	c.upgrade("{sslPassthrough: true}")
+	_, err := e.AwaitPods(t.Context(), c.class, "weir", c.replicas)
+	s.must(err)
+	s.awaitResponse("/ | User-Agent: bot", `\A403`)
+	s.awaitResponse("/", fromWeb)
 }
 
 func testOptions(t *testing.T, e *environment) {
