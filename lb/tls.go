@@ -2,6 +2,7 @@ package lb
 
 import (
 	"errors"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -150,4 +151,9 @@ func (c *compiler) tlsServerOptions(t, from *config.TLS) *tlsconfig.ServerOption
 var verifyModes = map[config.VerifyClient]tlsconfig.VerifyMode{
 	config.VerifyClientOff: tlsconfig.VerifyOff, config.VerifyClientOn: tlsconfig.VerifyOn,
 	config.VerifyClientOptional: tlsconfig.VerifyOptional, config.VerifyClientOptionalNoCA: tlsconfig.VerifyOptionalNoCA,
+}
+
+// RestrictOCSPResponders limits the addresses to which the URL in a certificate can lead. Call it before a certificate is loaded.
+func (b *Balancer) RestrictOCSPResponders(isAllowed func(netip.Addr) bool) {
+	b.ocsp.IsAllowed = isAllowed
 }

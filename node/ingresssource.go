@@ -39,6 +39,7 @@ func (n *Node) ingressFeatures(plane *dataPlane) []admin.Feature {
 		return nil
 	}
 	n.opts.Ingress.API.SetHost(n.opts.Host)
+	plane.RestrictOCSPResponders(ingress.IsAllowedDestination)
 	n.ingress = ingresscontroller.New(*n.opts.Ingress, ingresscontroller.Node{
 		Reload:       n.reloadFromSource,
 		Certificates: plane.ManagedCertificates(),

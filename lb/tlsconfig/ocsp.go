@@ -5,13 +5,16 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/crypto/ocsp"
@@ -31,6 +34,8 @@ const (
 type OCSPClient struct {
 	Tasks *task.Supervisor // supervises the renewals; set it before the first use
 	Host  host.Host        // connects to the responders; set it before the first use
+	// IsAllowed, unless nil, limits the addresses of responders. Set it before the first use.
+	IsAllowed func(netip.Addr) bool
 
 	log             func(text string)
 	fetchViaCluster ClusterOCSPFetchFunc
@@ -50,13 +55,24 @@ func NewOCSPClient(log func(text string), share ClusterOCSPFetchFunc) *OCSPClien
 	}
 	r := &OCSPClient{log: log, fetchViaCluster: share, staplers: map[StapleID]*ocspStapler{}}
 	transport := host.NewHTTPTransport(func(ctx context.Context, network, address string) (net.Conn, error) {
-		return r.Host.Dial(ctx, network, address) // the method value would bind Host before it is set
+		return r.Host.Dialer(net.Dialer{Control: r.checkAddress})(ctx, network, address) // Host is not set yet
 	})
 	transport.DisableKeepAlives = true
 	transport.ForceAttemptHTTP2 = true
 	r.client = host.NewHTTPClient(transport, responderTimeout)
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
+}
+
+// checkAddress runs after the lookup of a responder's name, and before each attempt to connect.
+func (r *OCSPClient) checkAddress(_, address string, _ syscall.RawConn) error {
+	if r.IsAllowed == nil {
+		return nil
+	}
+	if at, err := netip.ParseAddrPort(address); err != nil || !r.IsAllowed(at.Addr()) {
+		return errors.New("an OCSP responder must not have this address")
+	}
+	return nil
 }
 
 // Close cancels the queries in flight and waits for background renewals to end.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -131,4 +132,21 @@ func TestResponderQueryInterval(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOCSPClientContactsOnlyAllowedAddresses(t *testing.T) {
+	t.Parallel()
+	responder := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer responder.Close()
+	withCertificate := httptest.NewTLSServer(nil)
+	withCertificate.Close()
+	c := withCertificate.Certificate()
+	for _, isAllowed := range []bool{true, false} {
+		client := NewOCSPClient(nil, nil)
+		client.IsAllowed = func(addr netip.Addr) bool { return isAllowed && addr.IsLoopback() }
+		if _, err := client.query(c, c, responder.URL); (err == nil) != isAllowed {
+			t.Errorf("allowed: %t, error: %v", isAllowed, err)
+		}
+		client.Close()
+	}
 }

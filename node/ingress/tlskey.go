@@ -25,7 +25,7 @@ func tlsKeys() []setting {
 		},
 		{
 			name: "enable-ocsp", syntax: flagAsOnOff, directive: "ssl_stapling",
-			summary: "Staples OCSP responses. weir then contacts the URL in any Ingress's certificate, even at a local address",
+			summary: "Staples OCSP responses, except from loopback, link-local and metadata addresses",
 		},
 	}
 }

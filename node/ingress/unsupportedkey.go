@@ -17,7 +17,7 @@ func unsupportedKeys() []setting {
 		{"max-worker-connections max-worker-open-files", "only the container's hard limit on open files limits connections"},
 		{"worker-cpu-affinity enable-multi-accept reuse-port enable-serial-reloads", "weir has no worker processes"},
 		{"enable-aio-write", "writing a file blocks no other request"},
-		{"debug-connections", `use "weir trace" to follow the requests of a client`},
+		{"debug-connections", `the log level applies to all clients; "weir requests" lists the failed requests`},
 		{"main-snippet", "pass directives for the main context with the option -g"},
 		{"lua-shared-dicts", "weir has no Lua"},
 		{"ssl-buffer-size", "TLS records are sized automatically"},
