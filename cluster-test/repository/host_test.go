@@ -78,7 +78,7 @@ func hostExceptions() hostExceptionTable {
 			"lb/listen/deferral.go":        realSockets,
 			"node/transport/identity.go":   command,
 			"node/control/handover.go":     upgrade,
-			"node/ingress/compile.go":      offline,
+			"node/ingress/options.go":      offline,
 			"node/preflight/subprocess.go": trial,
 			"node/privsep":                 privsep,
 			"node/upgrade":                 upgrade,

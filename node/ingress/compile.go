@@ -34,6 +34,7 @@ func newCompiler(o *Options) (*compiler, error) {
 			return []netip.Addr{netip.MustParseAddr("192.0.2.1")}, nil
 		},
 		Offline: true,
+		Host:    o.Host,
 	})
 	return &compiler{own: own, balancer: balancer}, err
 }

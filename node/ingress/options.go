@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/discovery/kube"
+	machine "github.com/weir-lb/weir/internal/host"
 )
 
 // Options holds the settings of the controller that are fixed at startup.
@@ -38,6 +39,7 @@ type Options struct {
 	ShutdownDelay time.Duration
 	LogLevel      string
 	Cluster       ClusterOptions
+	Host          machine.Host // the node sets it; zero for commands
 }
 
 // ClusterOptions makes the replicas a weir cluster, unless Join is empty.
@@ -47,6 +49,9 @@ type ClusterOptions struct {
 	Expect     int
 	SecretFile string
 	DataDir    string
+
+	Node        string   // the name of this replica; the host name if empty
+	StatefulSet kube.Ref // whose pods are the members; may be zero. It replaces Expect, and makes SecretFile optional
 }
 
 // ProviderName is the name of the discovery block that the upstreams of Services refer to.

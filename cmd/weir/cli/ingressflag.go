@@ -70,6 +70,7 @@ func newIngressFlags() (*ingressFlags, *flag.FlagSet) {
 	text(&f.Cluster.Address, "cluster-address", "`IP` at which the others reach this replica")
 	number(&f.Cluster.Expect, "cluster-expect", "`NUMBER` of replicas that start the cluster")
 	text(&f.Cluster.SecretFile, "cluster-secret", "`FILE` with the cluster secret")
+	object(&f.Cluster.StatefulSet, "cluster-statefulset", "StatefulSet whose pods are the members, as `NS/NAME`")
 	text(&f.Cluster.DataDir, "cluster-data", "Data `DIR` of the cluster")
 	f.addIngressNginxFlags(set)
 	text(&f.globals, "g", "`DIRECTIVES` to add to the main context")
@@ -105,8 +106,10 @@ func parseIngressFlags(args []string) (*ingressFlags, error) {
 		return nil, errors.New(`the only value of -o is "json"`)
 	case slices.ContainsFunc(f.Namespaces, isInvalid) || isInvalid(f.namespace):
 		return nil, errors.New("--watch-namespace or --namespace has an invalid name")
-	case f.Cluster.Join != "" && f.Cluster.SecretFile == "":
-		return nil, errors.New("--cluster-join needs --cluster-secret")
+	case f.Cluster.Join != "" && f.Cluster.SecretFile == "" && f.Cluster.StatefulSet.Name == "":
+		return nil, errors.New("--cluster-join needs --cluster-secret or --cluster-statefulset")
+	case f.Cluster.Join == "" && f.Cluster.StatefulSet.Name != "":
+		return nil, errors.New("--cluster-statefulset needs --cluster-join")
 	}
 	return f, checkIngressMetricsFlags(&f.Metrics)
 }
