@@ -40,6 +40,8 @@ type Options struct {
 	BootstrapExpect int
 	// BootstrapBlocker, if not nil, returns why this node must not bootstrap a cluster alone at present, or "".
 	BootstrapBlocker func() string
+	// RenewsIdentities means that a node may start with a new ID, no log, and the last known good state of its former ID.
+	RenewsIdentities bool
 	// InitialStickyKey is a new cluster's first key for encrypting sticky session cookies; nodes already use it before
 	// bootstrap. If it is unset, a random key is used.
 	InitialStickyKey state.Key

@@ -51,7 +51,7 @@ func (c *Consensus) localHello(requester *helloMessage) *helloMessage {
 	c.bootstrap.mu.Lock()
 	h.InitialMembers = c.bootstrap.initialMembers
 	c.bootstrap.mu.Unlock()
-	if requester != nil && !isSuperseded {
+	if requester != nil && !isSuperseded && !c.isInherited(s) {
 		if n, ok := s.Node(requester.ID); ok {
 			h.KnownBoot = n.Boot
 			h.KnownRun = n.Run

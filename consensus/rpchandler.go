@@ -63,6 +63,8 @@ func (c *Consensus) authorize(from state.NodeID, m *rpcRequest) error {
 		return fmt.Errorf("%w: node %s may not send this request on behalf of node %s", errNodeRejected, from, m.Node)
 	case known, m.Kind == rpcBootstrapPromise, c.isJoinRequest(from, m), c.isReadmissionAfterRecovery(from, m):
 		return nil
+	case c.opts.RenewsIdentities && m.Kind == rpcReadmit && m.Node == from:
+		return nil
 	}
 	return fmt.Errorf("%w for node %s, which has not joined the cluster", errNoLeader, from)
 }

@@ -38,7 +38,6 @@ func (n *Node) ingressFeatures(plane *dataPlane) []admin.Feature {
 	if n.opts.Ingress == nil {
 		return nil
 	}
-	n.opts.Ingress.API.SetHost(n.opts.Host)
 	plane.RestrictOCSPResponders(ingress.IsAllowedDestination)
 	n.ingress = ingresscontroller.New(*n.opts.Ingress, ingresscontroller.Node{
 		Reload:       n.reloadFromSource,
@@ -50,5 +49,26 @@ func (n *Node) ingressFeatures(plane *dataPlane) []admin.Feature {
 	})
 	n.syncer.LocalProvider = n.ingress.Endpoints()
 	n.syncer.LocalProviderName = ingress.ProviderName
-	return []admin.Feature{n.ingress}
+	if n.cluster.Config() == nil {
+		return []admin.Feature{n.ingress}
+	}
+	return []admin.Feature{n.ingress, ingresscontroller.NewReplica(n.ingress, n.cluster, n.quitForRestart)}
+}
+
+// prepareIngressReplica does what an Ingress controller needs before the data directory is opened.
+func (n *Node) prepareIngressReplica() error {
+	if n.opts.Ingress == nil {
+		return nil
+	}
+	n.opts.Ingress.Host = n.opts.Host
+	n.opts.Ingress.API.SetHost(n.opts.Host)
+	return ingresscontroller.PrepareReplica(n.opts.Ingress, n.logger.errorLogger())
+}
+
+// quitForRestart shuts the node down gracefully. Kubernetes then restarts its container.
+func (n *Node) quitForRestart() {
+	select {
+	case n.controlCommands <- Command{Kind: Quit, Cause: "the replica needs a new identity"}:
+	case <-n.shutdownStarted:
+	}
 }

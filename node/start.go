@@ -174,11 +174,9 @@ func (n *Node) setUpProcess() error {
 	n.onStop("cannot stop the pprof server", n.stopPprof)
 
 	// Opening the data directory and the cluster port is the last step that needs the initial privileges.
-	n.clusterResources, err = cluster.OpenStartupResourcesOn(n.opts.Host, cfg, account.FileOwner(), account.RetryAsUser)
-	if err != nil {
+	if err := n.openClusterResources(account); err != nil {
 		return err
 	}
-	n.onStop("cannot close the data directory", n.clusterResources.Close)
 	if account != nil {
 		cfg, err = n.switchUser(account)
 		if err != nil {
@@ -187,6 +185,18 @@ func (n *Node) setUpProcess() error {
 		n.cfg = cfg
 	}
 	n.checkTempDirs(cfg)
+	return nil
+}
+
+func (n *Node) openClusterResources(account *privsep.WorkerAccount) (err error) {
+	if err := n.prepareIngressReplica(); err != nil {
+		return err
+	}
+	n.clusterResources, err = cluster.OpenStartupResourcesOn(n.opts.Host, n.cfg, account.FileOwner(), account.RetryAsUser)
+	if err != nil {
+		return err
+	}
+	n.onStop("cannot close the data directory", n.clusterResources.Close)
 	return nil
 }
 

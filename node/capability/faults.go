@@ -15,6 +15,8 @@ const (
 	Flapping
 	// Full means that the node's clients use nearly all of its descriptors, or recently did. Alone, it moves no traffic.
 	Full
+	// Outdated means that the node is an Ingress controller that cannot follow the Kubernetes API server, although another one can.
+	Outdated
 )
 
 // Reason returns why a node with f takes no traffic, as a phrase that follows the node's name, or "".
@@ -24,6 +26,8 @@ func (f Faults) Reason() string {
 		return "is unreachable for clients"
 	case f&CannotAccept != 0:
 		return "is unable to accept connections"
+	case f&Outdated != 0:
+		return "is cut off from the Kubernetes API server"
 	case f&MissesUpstream != 0:
 		return "is unable to reach an upstream"
 	case f&Flapping != 0:

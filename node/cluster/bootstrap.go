@@ -95,7 +95,7 @@ func parseMembersFile(text []byte) (list []config.JoinAddress) {
 
 // warnIfMembersFileFailed logs that the node is not protected from starting a second cluster.
 func (c *Cluster) warnIfMembersFileFailed() {
-	if err := c.startupResources.bootstrap.membersFileErr; err != nil {
+	if err := c.startupResources.bootstrap.membersFileErr; err != nil && !c.isOrchestrated() {
 		c.log.Logf(errorlog.Warn, 0, `cluster: cannot update %q (%v), so this node may start a second cluster if it loses its data; `+
 			`list the other nodes in "join" and remove "expect 1"`, membersFile(c.DataDir()), errno.Of(err))
 	}
@@ -106,6 +106,8 @@ func (c *Cluster) warnIfMembersFileFailed() {
 func (c *Cluster) bootstrapBlocker() string {
 	info := &c.startupResources.bootstrap
 	switch {
+	case c.isOrchestrated():
+		return c.replica.BootstrapBlocker()
 	case info.wasMember:
 		return fmt.Sprintf(`this node was a member of a cluster and has lost its data; to rejoin, run "weir cluster remove %s" `+
 			`on another node; to start a new cluster instead, delete %q and restart weir`, c.Config().Node, membersFile(c.DataDir()))

@@ -58,6 +58,7 @@ type Cluster struct {
 	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable
 	versionState       func() VersionState
+	replica            Replica // nil unless the node is an Ingress controller
 	stopHooks          []stopHook
 	beforeServingHooks []func()
 	lastMemberStates   map[string]memberState // by node ID; used to log membership changes
@@ -392,6 +393,7 @@ func (c *Cluster) openConsensus(initial *state.State) error {
 		options.Cluster = res.ClusterConfig.Name
 		options.BootstrapExpect = res.ClusterConfig.Expect
 		options.BootstrapBlocker = c.bootstrapBlocker
+		options.RenewsIdentities = c.IsReplica()
 		key := res.configuredSecret.StickyKey()
 		options.InitialStickyKey = state.Key{ID: sticky.KeyID((*[sticky.KeySize]byte)(key)), Secret: key}
 		options.DiscoveryAddrs = c.LinkAddrs

@@ -115,6 +115,9 @@ func (c *Cluster) admitMember(m gossip.Member) error {
 	if n, _ := s.Node(state.NodeID(m.ID)); n.Removed {
 		return fmt.Errorf("node %q was removed from the cluster", n.Name)
 	}
+	if c.IsReplica() && m.ID == string(c.SelfID()) { // its state may still list its former identity
+		return nil
+	}
 	if owner, taken := s.NodeByName(m.Name); taken && owner != state.NodeID(m.ID) {
 		return fmt.Errorf("node name %q is already in use", m.Name)
 	}

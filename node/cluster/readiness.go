@@ -23,6 +23,9 @@ const giveUpTrafficDelay = 3 * time.Second
 // giveUpTrafficDelayPerNode lengthens that delay in a large cluster, where gossip is slower.
 const giveUpTrafficDelayPerNode = 90 * time.Millisecond
 
+// comparedFaults are reported only after a fault that all nodes share has been ruled out.
+const comparedFaults = capability.MissesUpstream | capability.NoClientLink | capability.Outdated
+
 // GiveUpTrafficDelay returns how long a difference between the nodes must last before it moves traffic.
 func (c *Cluster) GiveUpTrafficDelay() time.Duration {
 	return max(giveUpTrafficDelay, giveUpTrafficDelayPerNode*time.Duration(c.NumAliveNodes()))
@@ -66,6 +69,9 @@ func (c *Cluster) deriveStatus(m *gossip.NodeMeta) {
 	m.SharesLoadSince = c.sharesLoadSince.Load()
 	m.HasBGPSession = c.opts.HasBGPSession != nil && c.opts.HasBGPSession()
 	m.Ready = c.HasOpenedPorts() && !c.gaveUpTraffic.Load() && !m.Draining && !m.Restarting
+	if c.IsReplica() && !c.replica.HasRoutes() {
+		m.Ready = false
+	}
 }
 
 // reportStatus decides whether this node gives up its traffic, and publishes its capabilities if they have changed.
@@ -93,7 +99,7 @@ func (c *Cluster) decideOnTraffic(outranked *sustained.Condition) {
 		minRank = rankEqual
 	}
 	canTake := c.othersCanTakeTraffic(report, minRank)
-	isCompared := report.Faults&(capability.MissesUpstream|capability.NoClientLink) != 0 // these faults already rule out a shared one
+	isCompared := report.Faults&comparedFaults != 0
 	isDue := outranked.Update(canTake) >= c.GiveUpTrafficDelay() || isCompared || hadGivenUp
 	isOutOfService := hadGivenUp && report.Faults.Reason() != ""
 	if isDue && !isOutOfService && c.Gossip().Isolated() { // the other nodes may be dead, which takes gossip longer to conclude
@@ -149,14 +155,14 @@ func (c *Cluster) othersCanTakeTraffic(report ServiceReport, minRank rank) bool 
 		if m.ID == string(c.SelfID()) || !m.Alive {
 			continue
 		}
-		other := newTrafficTaker(c.MemberCapabilities(m), &m.NodeMeta)
+		other := newTrafficTaker(c.MemberCapabilities(m)|c.needlessForRouting(), &m.NodeMeta)
 		other.isUnproven = isUnproven(m, c.portsOpenedAt.Load(), followTimeout)
 		other.reachesMore = report.ReachMore[m.ID]
 		// Any failure of the other node is a reason to keep traffic, but only a lasting one is a reason to take it back.
 		other.reachesLess = report.ReachLess[m.ID] && (!c.gaveUpTraffic.Load() || other.faults&capability.MissesUpstream != 0)
 		others = append(others, other)
 	}
-	self := newTrafficTaker(own, c.selfMeta.Load())
+	self := newTrafficTaker(own|c.needlessForRouting(), c.selfMeta.Load())
 	self.faults = report.Faults
 	return self.canLeaveTrafficTo(others, minRank)
 }

@@ -30,6 +30,10 @@ func (n trafficTaker) servesNobody() bool {
 	return n.faults&capability.NoClientLink != 0 || (n.faults&capability.CannotAccept != 0 && !n.isOverloaded())
 }
 
+func (n trafficTaker) isMoreOutdatedThan(other trafficTaker) bool {
+	return (n.faults&^other.faults)&capability.Outdated != 0
+}
+
 // rank says how another node compares with this one.
 type rank int
 
@@ -50,7 +54,7 @@ func (n trafficTaker) rankOf(other trafficTaker, hasRoom bool) rank {
 	canRelieve := hasRoom && other.faults&capability.Full == 0
 	for _, criterion := range []struct{ isWorse, isBetter bool }{
 		{isBetter: n.servesNobody()},
-		{isWorse: other.reachesLess, isBetter: other.reachesMore},
+		{isWorse: other.reachesLess || other.isMoreOutdatedThan(n), isBetter: other.reachesMore || n.isMoreOutdatedThan(other)},
 		{isWorse: other.isOverloaded(), isBetter: n.isOverloaded() && canRelieve},
 		{isWorse: !theirs.Has(own), isBetter: !own.Has(theirs) && !other.isUnproven},
 	} {

@@ -100,6 +100,10 @@ func (c *Cluster) serviceReport() ServiceReport {
 	c.service.mu.Lock()
 	r := c.service.report
 	c.service.mu.Unlock()
+	if cause := c.outdatedCause(); cause != "" {
+		r.Faults |= capability.Outdated
+		r.Cause = cause
+	}
 	if problem := c.vipAgent.Load().ClientLinkProblem(); problem != "" {
 		r.Faults |= capability.NoClientLink
 		r.Cause = problem

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"cmp"
 	"net"
 	"path/filepath"
 	"strconv"
@@ -30,12 +31,24 @@ func (o *Options) mainContext() (list directives) {
 			cluster.add(at, "listen", net.JoinHostPort(c.Address, "7946"))
 		}
 		cluster.add(at, "join", c.Join)
-		cluster.add(at, "expect", strconv.Itoa(c.Expect))
-		cluster.add(at, "secret", c.SecretFile)
+		if c.Node != "" {
+			cluster.add(at, "node", c.Node)
+		}
+		expect := c.Expect
+		if c.StatefulSet.Name != "" {
+			expect = 1 // one replica starts the cluster, after it has heard from all pods
+		}
+		cluster.add(at, "expect", strconv.Itoa(expect))
+		cluster.add(at, "secret", o.ClusterSecretFile())
 		cluster.add(at, "data", c.DataDir)
 		list.addBlock(at, cluster, "cluster")
 	}
 	return list
+}
+
+// ClusterSecretFile returns the path of the cluster secret. Unless an option names it, the controller writes that file.
+func (o *Options) ClusterSecretFile() string {
+	return cmp.Or(o.Cluster.SecretFile, filepath.Join(o.RunDir, "cluster.secret"))
 }
 
 // statusServers returns the servers of the probes, the metrics and the dashboard. The API is only on the loopback address, which no

@@ -99,6 +99,10 @@ func (f *Syncer) StartupSync() <-chan struct{} {
 			return
 		}
 		defer markDone()
+		if f.cluster.IsReplica() {
+			f.startReplica(markDone)
+			return
+		}
 		for f.cluster.Context().Err() == nil {
 			summary, why := f.runSyncRound(syncTimeout)
 			if why == "" && f.cluster.AwaitsAdmission() {

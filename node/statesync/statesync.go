@@ -217,7 +217,7 @@ func (f *Syncer) runPeriodicTasks(ctx context.Context) {
 func (f *Syncer) updateReadiness() {
 	switch readiness := f.Balancer.Readiness(); {
 	case !f.clientPortsOpen.Load() || f.cluster.SelfGossipMeta().Draining:
-	case f.cluster.Raft().RejectionError() != nil:
+	case f.cluster.Raft().RejectionError() != nil && !f.cluster.IsReplica():
 		f.Balancer.SetReadiness(lb.RefusedByCluster)
 	case f.cluster.GaveUpTraffic():
 		f.Balancer.SetReadiness(readinessAfterWithdrawal(f.cluster.Withdrawal().Faults))

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -75,6 +76,10 @@ func (p *Program) serveIngresses(f *ingressFlags) (code int, err error) {
 	f.Identity, err = os.Hostname()
 	if err != nil {
 		return 0, err
+	}
+	f.Identity = cmp.Or(os.Getenv("POD_NAME"), f.Identity) // with hostNetwork, the host name is the machine's
+	if f.Cluster.StatefulSet.Name != "" {
+		f.Cluster.Node = f.Identity
 	}
 	f.Identity += fmt.Sprint("_", os.Getpid())
 	f.RunDir, err = filepath.Abs(f.RunDir)

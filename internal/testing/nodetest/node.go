@@ -19,6 +19,7 @@ import (
 	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/node"
 	"github.com/weir-lb/weir/node/admin"
+	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 )
 
 // version is that of the nodes and the commands.
@@ -36,6 +37,8 @@ type Node struct {
 	MainConf, ClusterLines, HTTP string
 	// Join replaces the nodes that Run has created in this node's "join". It then never starts a cluster.
 	Join []*Node
+	// Ingress, if not nil, makes the next run an Ingress controller.
+	Ingress *ingresscontroller.Options
 
 	cluster *Cluster
 	current atomic.Pointer[instance] // nil before the first start
@@ -130,6 +133,7 @@ func (n *Node) Launch() {
 		ErrorLog:   "error.log",
 		Version:    version,
 		Stderr:     io.Discard,
+		Ingress:    n.Ingress,
 		OnReady: func() error {
 			run.isReady.Store(true)
 			return nil

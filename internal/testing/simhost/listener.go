@@ -29,6 +29,12 @@ func (p *Process) Listen(network, address string) (net.Listener, error) {
 		err = l.bindTCP(address)
 	case "unix":
 		err = l.bindUnix(address)
+	case "tcp6": // nothing can connect to it
+		l.addr, err = net.ResolveTCPAddr(network, address)
+		l.unbind = func() {}
+		p.network.mu.Lock()
+		defer p.network.mu.Unlock()
+		p.adopt(l)
 	default:
 		err = syscall.EPROTONOSUPPORT
 	}

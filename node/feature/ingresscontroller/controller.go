@@ -1,6 +1,9 @@
 // Package ingresscontroller makes a node an Ingress controller. Each replica watches the API server itself (watch.go), has package
 // ingress translate the objects, and reloads if the result has changed (controller.go). Endpoints and certificates reach the balancer
 // without a reload. The replica that holds a Lease (lease.go) writes the status of Ingresses (status.go) and Events (event.go).
+//
+// Replicas that form a weir cluster also have a Replica (replica.go). It gives up the traffic of one that has lost the API server
+// (freshness.go). In a StatefulSet it does an operator's work too; see membership.go.
 package ingresscontroller
 
 import (

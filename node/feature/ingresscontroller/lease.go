@@ -70,8 +70,8 @@ func (c *Controller) setLeader(isLeader bool) {
 	}
 }
 
-func (e *election) collectionPath() string {
-	return "/apis/coordination.k8s.io/v1/namespaces/" + e.Lease.Namespace + "/leases"
+func leasesPath(namespace string) string {
+	return "/apis/coordination.k8s.io/v1/namespaces/" + namespace + "/leases"
 }
 
 // try takes or renews the Lease if it may.
@@ -79,7 +79,7 @@ func (e *election) try(ctx context.Context) (isHolder bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, leaseCallTimeout)
 	defer cancel()
 	var current lease
-	err = e.API.Do(ctx, http.MethodGet, e.collectionPath()+"/"+e.Lease.Name, nil, &current)
+	err = e.API.Do(ctx, http.MethodGet, leasesPath(e.Lease.Namespace)+"/"+e.Lease.Name, nil, &current)
 	if current != e.seen {
 		e.seen = current
 		e.seenAt = time.Now()
@@ -107,7 +107,7 @@ func (e *election) write(ctx context.Context, method, holder string) error {
 	next.Spec.HolderIdentity = holder
 	next.Spec.LeaseDurationSeconds = int(leaseDuration.Seconds())
 	next.Spec.RenewTime = time.Now().UTC().Format("2006-01-02T15:04:05.000000Z")
-	path := e.collectionPath()
+	path := leasesPath(e.Lease.Namespace)
 	if method == http.MethodPut {
 		path += "/" + e.Lease.Name
 	}

@@ -13,6 +13,8 @@ var problemKinds = admin.ProblemKinds{
 	"ingress_watch": {Severity: admin.Warning, Component: "node", Action: checkAccess},
 	"ingress_load":  {Severity: admin.Warning, Component: "node", Action: `correct the cause; "weir ingress check" tests the objects`},
 	"ingress_write": {Severity: admin.Warning, Component: "node", Action: checkAccess},
+	"ingress_membership": {Severity: admin.Warning, Component: "node",
+		Action: "check the pods of the StatefulSet and their access to the API server; delete a pod and its claim if its volume is lost"},
 	"ingress_closed": {Severity: admin.Notice, Component: "traffic",
 		Action: `run "kubectl get events -A --field-selector reason=Rejected", and correct the Ingresses`},
 }
