@@ -63,19 +63,34 @@ func Path(apiVersion, kind, namespace, name string) string {
 	path += "/" + strings.ToLower(kind)
 	if strings.HasSuffix(kind, "s") {
 		path += "e"
+	} else if stem, ok := strings.CutSuffix(path, "y"); ok {
+		path = stem + "ie"
 	}
 	return strings.TrimSuffix(path+"s/"+name, "/")
 }
 
 // ApplyObject creates or replaces an object. namespace is the default.
 func (c *Cluster) ApplyObject(namespace string, object Object) error {
+	return c.Call(http.MethodPatch, applyPath(namespace, object), object, nil)
+}
+
+// Validate has the API server check one YAML document without storing it.
+func (c *Cluster) Validate(namespace, document string) error {
+	var object Object
+	if err := yaml.Unmarshal([]byte(document), &object); err != nil {
+		return err
+	}
+	return c.Call(http.MethodPatch, applyPath(namespace, object)+"&dryRun=All", object, nil)
+}
+
+func applyPath(namespace string, object Object) string {
 	text := func(m Object, key string) string {
 		value, _ := m[key].(string)
 		return value
 	}
 	metadata, _ := object["metadata"].(Object)
 	path := Path(text(object, "apiVersion"), text(object, "kind"), cmp.Or(text(metadata, "namespace"), namespace), text(metadata, "name"))
-	return c.Call(http.MethodPatch, path+"?fieldManager=test&force=true&fieldValidation=Strict", object, nil)
+	return path + "?fieldManager=test&force=true&fieldValidation=Strict"
 }
 
 // Apply is ApplyObject for each document of a YAML text.

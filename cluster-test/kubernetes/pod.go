@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -24,6 +25,7 @@ type Pod struct {
 
 	object        *podObject
 	dir           string
+	claimDirs     []string
 	env           []string
 	process       *process.Process
 	hasStatus     bool
@@ -69,7 +71,8 @@ func (c *Cluster) startPod(o *podObject, addr string) (*Pod, error) {
 	p.env = []string{"KUBERNETES_SERVICE_HOST=" + c.Control.Addr.String(), "KUBERNETES_SERVICE_PORT=" + strconv.Itoa(apiPort)}
 	args := slices.Concat(spec.Command, spec.Args)
 	for _, v := range spec.Env {
-		value := map[string]string{"": v.Value, "status.podIP": addr, "metadata.name": p.Name}[v.ValueFrom.FieldRef.FieldPath]
+		fields := map[string]string{"": v.Value, "status.podIP": addr, "metadata.name": p.Name, "metadata.namespace": o.Metadata.Namespace}
+		value := fields[v.ValueFrom.FieldRef.FieldPath]
 		p.env = append(p.env, v.Name+"="+value)
 		for i := range args {
 			args[i] = strings.ReplaceAll(args[i], "$("+v.Name+")", value)
@@ -131,6 +134,7 @@ func (c *Cluster) prepareVolume(p *Pod, v *volume) (dir string, err error) {
 	switch {
 	case v.PersistentVolumeClaim.ClaimName != "":
 		dir = filepath.Join(c.Dir, "claims", namespace, v.PersistentVolumeClaim.ClaimName)
+		p.claimDirs = append(p.claimDirs, dir)
 	case v.Secret.SecretName != "":
 		err = c.Call(http.MethodGet, Path("v1", "Secret", namespace, v.Secret.SecretName), nil, &secret)
 	case v.Projected != nil:
@@ -178,6 +182,16 @@ func (p *Pod) terminate(deadline time.Time) bool {
 
 // Kill sends SIGKILL.
 func (p *Pod) Kill() { p.process.Signal(syscall.SIGKILL) }
+
+// LoseVolumes kills the pod and empties its claims.
+func (p *Pod) LoseVolumes() (err error) {
+	p.Kill()
+	<-p.process.Done()
+	for _, dir := range p.claimDirs {
+		err = errors.Join(err, os.RemoveAll(dir))
+	}
+	return err
+}
 
 // HasExited reports whether the process has ended.
 func (p *Pod) HasExited() bool {

@@ -6,15 +6,16 @@ metadata:
   name: weir
   labels: {pod-security.kubernetes.io/enforce: restricted}
 ---
-# Source: weir/templates/service.yaml
+# Source: weir/templates/scaling.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: weir-ingress
   namespace: "weir"
   labels:
-    app.kubernetes.io/name: weir
+    app.kubernetes.io/component: "controller"
     app.kubernetes.io/instance: "weir"
+    app.kubernetes.io/name: "weir"
 spec:
   maxUnavailable: 1
   selector:
@@ -29,8 +30,9 @@ metadata:
   name: weir-ingress
   namespace: "weir"
   labels:
-    app.kubernetes.io/name: weir
+    app.kubernetes.io/component: "controller"
     app.kubernetes.io/instance: "weir"
+    app.kubernetes.io/name: "weir"
 ---
 # Source: weir/templates/config.yaml
 apiVersion: v1
@@ -39,8 +41,9 @@ metadata:
   name: weir-ingress
   namespace: "weir"
   labels:
-    app.kubernetes.io/name: weir
+    app.kubernetes.io/component: "controller"
     app.kubernetes.io/instance: "weir"
+    app.kubernetes.io/name: "weir"
 ---
 # Source: weir/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -85,8 +88,9 @@ metadata:
   name: weir-ingress
   namespace: "weir"
   labels:
-    app.kubernetes.io/name: weir
+    app.kubernetes.io/component: "controller"
     app.kubernetes.io/instance: "weir"
+    app.kubernetes.io/name: "weir"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -103,8 +107,9 @@ metadata:
   name: weir-ingress
   namespace: "weir"
   labels:
-    app.kubernetes.io/name: weir
+    app.kubernetes.io/component: "controller"
     app.kubernetes.io/instance: "weir"
+    app.kubernetes.io/name: "weir"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weir-ingress}
 subjects:
   - kind: ServiceAccount
@@ -118,17 +123,22 @@ metadata:
   name: weir-ingress
   namespace: "weir"
   labels:
-    app.kubernetes.io/name: weir
+    app.kubernetes.io/component: "controller"
     app.kubernetes.io/instance: "weir"
+    app.kubernetes.io/name: "weir"
 spec:
   type: LoadBalancer
-  externalTrafficPolicy: Local
+  externalTrafficPolicy: "Local"
   selector:
     app.kubernetes.io/name: weir
     app.kubernetes.io/instance: "weir"
   ports:
-    - {name: http, port: 80, targetPort: http}
-    - {name: https, port: 443, targetPort: https}
+    - name: http
+      port: 80
+      targetPort: http
+    - name: https
+      port: 443
+      targetPort: https
 ---
 # Source: weir/templates/workload.yaml
 apiVersion: apps/v1
@@ -137,12 +147,13 @@ metadata:
   name: weir-ingress
   namespace: "weir"
   labels:
-    app.kubernetes.io/name: weir
+    app.kubernetes.io/component: "controller"
     app.kubernetes.io/instance: "weir"
+    app.kubernetes.io/name: "weir"
 spec:
   replicas: 3
-  strategy:
-    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  revisionHistoryLimit: 10
+  strategy: {"rollingUpdate":{"maxSurge":1,"maxUnavailable":0}}
   selector:
     matchLabels:
       app.kubernetes.io/name: weir
@@ -150,18 +161,20 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: weir
+        app.kubernetes.io/component: "controller"
         app.kubernetes.io/instance: "weir"
+        app.kubernetes.io/name: "weir"
     spec:
       serviceAccountName: weir-ingress
       terminationGracePeriodSeconds: 300
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 101
-        runAsGroup: 101
         fsGroup: 101
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsGroup: 101
+        runAsNonRoot: true
+        runAsUser: 101
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -181,32 +194,44 @@ spec:
             - --configmap=weir/weir-ingress
             - --lease=weir/weir-ingress
             - --shutdown-delay=10s
+            - --http-port=8080
+            - --https-port=8443
+            - --healthz-port=10254
+            - --dashboard-port=10255
+            - --service-https-port=443
             - --publish-service=weir/weir-ingress
           env:
             - {name: WEIR_CONF, value: /run/weir/weir.conf}  # for commands such as "weir status"
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
           ports:
             - {name: http, containerPort: 8080}
             - {name: https, containerPort: 8443}
             - {name: metrics, containerPort: 10254}
-          startupProbe:
-            httpGet: {path: /livez, port: metrics}
-            periodSeconds: 1
-            failureThreshold: 120
-          readinessProbe:
-            httpGet: {path: /healthz, port: metrics}
-            periodSeconds: 2
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
-            periodSeconds: 10
-            timeoutSeconds: 5
             failureThreshold: 6
+            periodSeconds: 10
+            successThreshold: 1
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /healthz, port: metrics}
+            failureThreshold: 3
+            periodSeconds: 2
+            successThreshold: 1
+            timeoutSeconds: 1
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            failureThreshold: 120
+            periodSeconds: 1
+            successThreshold: 1
+            timeoutSeconds: 1
           resources: {"requests":{"cpu":"100m","memory":"128Mi"}}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true}
           volumeMounts:
             - {name: run, mountPath: /run/weir}
       volumes:
@@ -218,5 +243,9 @@ apiVersion: networking.k8s.io/v1
 kind: IngressClass
 metadata:
   name: "nginx"
+  labels:
+    app.kubernetes.io/component: "controller"
+    app.kubernetes.io/instance: "weir"
+    app.kubernetes.io/name: "weir"
 spec:
   controller: "k8s.io/ingress-nginx"

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"bytes"
+	"encoding/json"
 	"flag"
 	"os"
 	"os/exec"
@@ -9,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/kubernetes"
@@ -30,6 +33,7 @@ metadata:
 func TestManifestMatchesChart(t *testing.T) {
 	testtier.Slow(t)
 	helm := program.RequireFromConda(t, "helm")
+	checkGenerated(t, filepath.Join(chartDir(), "defaults.json"), defaultsAsJSON(t))
 	if _, err := kubernetes.Output(exec.Command(helm, "lint", "--strict", chartDir(), "--set", "cluster=true")); err != nil {
 		t.Error(err)
 	}
@@ -37,8 +41,27 @@ func TestManifestMatchesChart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := manifestHeader + withoutBlankLines(out)
-	file := filepath.Join(harness.RepoRoot, "examples/ingress/weir.yaml")
+	checkGenerated(t, filepath.Join(harness.RepoRoot, "examples/ingress/weir.yaml"), manifestHeader+withoutBlankLines(out))
+}
+
+func defaultsAsJSON(t *testing.T) string {
+	var values kubernetes.Object
+	text, err := os.ReadFile(filepath.Join(chartDir(), "values.yaml"))
+	if err == nil {
+		err = yaml.Unmarshal(text, &values)
+	}
+	if err == nil {
+		text, err = json.MarshalIndent(values, "", "  ")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text) + "\n"
+}
+
+func checkGenerated(t *testing.T, file, want string) {
+	t.Helper()
+	var err error
 	if *update {
 		err = os.WriteFile(file, []byte(want), 0o644)
 	}

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -49,16 +50,18 @@ func testCluster(t *testing.T, e *environment) {
 	s.await(`^web\S+ web\S+$ && !`+sick.Name, func() string { return repeat(9, "/checked", pod)(s.virtualHost) })
 	c.ask(sick, "8080", "/_sick?off")
 
+	const lossOfPods = "the loss of all pods and two volumes"
 	replace := map[string]func(old []*kubernetes.Pod){
 		"a rolling update": func([]*kubernetes.Pod) { c.upgrade(values + ", podAnnotations: {revision: b}}") },
-		"the loss of all pods": func(old []*kubernetes.Pod) {
+		lossOfPods: func(old []*kubernetes.Pod) {
+			s.must(errors.Join(old[0].LoseVolumes(), old[1].LoseVolumes()))
 			for _, p := range old {
 				p.Kill()
 				s.must(c.Call(http.MethodDelete, kubernetes.Path("v1", "Pod", c.class, p.Name), nil, nil))
 			}
 		},
 	}
-	for _, what := range []string{"a rolling update", "the loss of all pods"} {
+	for _, what := range []string{"a rolling update", lossOfPods} {
 		old := c.pods()
 		replace[what](old)
 		_, err := c.AwaitPods(t.Context(), c.class, "weir", c.replicas, old...)

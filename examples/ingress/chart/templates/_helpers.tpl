@@ -1,32 +1,47 @@
-{{- define "weir.name" -}}
-{{ printf "%s-ingress" .Release.Name | trunc 45 | trimSuffix "-" }}
+{{/* The argument of these templates is the result of weir.values, or a list that begins with it. */}}
+
+{{- define "weir.appName" }}weir{{ end }}
+
+{{- define "weir.selector" -}}
+app.kubernetes.io/name: {{ include "weir.appName" . }}
+app.kubernetes.io/instance: {{ .release | quote }}
 {{- end }}
 
-{{/* The name of objects that have no namespace. */}}
-{{- define "weir.globalName" -}}
-{{ .Release.Namespace }}-{{ include "weir.name" . }}
+{{/* The labels and annotations of an object. It takes the values, further labels, and the annotations. */}}
+{{- define "weir.labelsAndAnnotations" -}}
+{{- $v := first . }}
+{{- $labels := merge (include "weir.selector" $v | fromYaml) (index . 1) $v.commonLabels (dict "app.kubernetes.io/component" "controller") -}}
+labels:
+  {{- include "weir.strings" $labels | trim | nindent 2 }}
+{{- with last . }}
+annotations:
+  {{- include "weir.strings" . | trim | nindent 2 }}
 {{- end }}
-
-{{- define "weir.labels" -}}
-app.kubernetes.io/name: weir
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "weir.metadata" -}}
-namespace: {{ .Release.Namespace | quote }}
-labels:
-  {{- include "weir.labels" . | nindent 2 }}
+namespace: {{ .namespace | quote }}
+{{ include "weir.labelsAndAnnotations" (list . dict dict) }}
 {{- end }}
 
-{{/* The pod's port for a port of tcp or udp. It cannot be below 1024, because weir does not run as root. */}}
-{{- define "weir.podPort" -}}
-{{ if lt (int .) 1024 }}{{ add (int .) 20000 }}{{ else }}{{ int . }}{{ end }}
+{{- define "weir.serviceAccount" -}}
+{{ .serviceAccount.name | default (empty .serviceAccount.create | ternary "default" .name) }}
 {{- end }}
 
 {{- define "weir.subject" -}}
 - kind: ServiceAccount
-  name: {{ include "weir.name" . }}
-  namespace: {{ .Release.Namespace | quote }}
+  name: {{ include "weir.serviceAccount" . }}
+  namespace: {{ .namespace | quote }}
+{{- end }}
+
+{{/* The Service whose addresses go into the status, if any. */}}
+{{- define "weir.publishedService" }}
+{{- if not .publishService.enabled }}
+{{- else if .publishService.pathOverride }}{{ replace "$(POD_NAMESPACE)" .namespace .publishService.pathOverride }}
+{{- else if not .service.enabled }}
+{{- else if .service.external.enabled }}{{ .namespace }}/{{ .name }}
+{{- else if .service.internal.enabled }}{{ .namespace }}/{{ .name }}-internal
+{{- end }}
 {{- end }}
 
 {{/* What the controller needs in a namespace whose Ingresses it serves. */}}
@@ -43,9 +58,55 @@ labels:
 - apiGroups: [""]
   resources: [events]
   verbs: [create]
-{{- if .Values.updateStatus }}
+{{- if .updateStatus }}
 - apiGroups: [networking.k8s.io]
   resources: [ingresses/status]
   verbs: [patch]
 {{- end }}
+{{- end }}
+
+{{/* The templates below take other arguments. */}}
+
+{{/* A scalar as text. Helm reads numbers as floats, which it would print with an exponent. */}}
+{{- define "weir.text" }}
+{{- if kindIs "float64" . }}{{ toJson . }}{{ else if not (kindIs "invalid" .) }}{{ . }}{{ end }}
+{{- end }}
+
+{{/* The entries of a map, as strings. */}}
+{{- define "weir.strings" }}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}
+{{ toYaml $key }}: {{ include "weir.text" $value | quote }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The entries of a map that are not empty. It takes the indentation and the map. */}}
+{{- define "weir.fields" }}
+{{- range $key, $value := last . }}
+{{- if $value }}
+{{- printf "%s: %s" $key (toJson $value) | nindent (first $) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The items of a list. It takes the indentation and the list. */}}
+{{- define "weir.items" }}
+{{- range last . }}
+{{- print "- " (toJson .) | nindent (first $) }}
+{{- end }}
+{{- end }}
+
+{{/* What the specs of all Services have in common. It takes the values of one. */}}
+{{- define "weir.serviceSpec" }}
+  type: {{ .type }}
+  {{- include "weir.fields" (list 2 (pick . "clusterIP" "clusterIPs" "externalIPs" "internalTrafficPolicy" "ipFamilies" "ipFamilyPolicy" "sessionAffinity" "trafficDistribution")) }}
+  {{- if ne .type "ClusterIP" }}
+  {{- include "weir.fields" (list 2 (pick . "externalTrafficPolicy")) }}
+  {{- end }}
+  {{- include "weir.fields" (list 2 (pick . "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges")) }}
+  {{- include "weir.fields" (list 2 (dict "healthCheckNodePort" (int .healthCheckNodePort))) }}
+  {{- if and (eq .type "LoadBalancer") (kindIs "bool" .allocateLoadBalancerNodePorts) }}
+  allocateLoadBalancerNodePorts: {{ .allocateLoadBalancerNodePorts }}
+  {{- end }}
 {{- end }}

@@ -1,40 +1,59 @@
-{{- $name := include "weir.name" . }}
+{{- $v := include "weir.values" . | fromJson }}
+{{- $config := dict }}
+{{- if $v.allowSnippetAnnotations }}
+  {{- $_ := set $config "allow-snippet-annotations" true }}
+{{- end }}
+{{- $others := dict "add-headers" $v.addHeaders "proxy-set-headers" $v.proxySetHeaders }}
+{{- range $key, $headers := $others }}
+  {{- if $headers }}
+    {{- $_ := set $config $key (printf "%s/%s-%s" $v.namespace $v.name $key) }}
+  {{- end }}
+{{- end }}
+{{- range $v.streams }}
+  {{- $_ := merge $others (dict .protocol (dict .podPort .target)) }}
+{{- end }}
+{{- range $v.warnings }}
+# {{ replace "\n" " " . }}
+{{- end }}
+{{- with $v.warnings }}
+  {{- /* Tools such as Argo CD show neither comments nor NOTES.txt. */}}
+  {{- $_ := set $v.configAnnotations "weir/chart-warnings" (join "\n" .) }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}
-  {{- include "weir.metadata" . | nindent 2 }}
-{{- with .Values.config }}
+  name: {{ $v.name }}
+  namespace: {{ $v.namespace | quote }}
+  {{- include "weir.labelsAndAnnotations" (list $v dict $v.configAnnotations) | nindent 2 }}
+{{- with mergeOverwrite $config $v.config }}
 data:
-  {{- range $key, $value := . }}
-  {{- /* Helm reads numbers as floats, which it would print with an exponent. */}}
-  {{ $key | quote }}: {{ ternary (toJson $value) (toString $value) (kindIs "float64" $value) | quote }}
-  {{- end }}
+  {{- include "weir.strings" . | trim | nindent 2 }}
 {{- end }}
-{{- range $protocol := list "tcp" "udp" }}
-{{- with index $.Values $protocol }}
+{{- range $suffix, $data := $others }}
+{{- if $data }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $name }}-{{ $protocol }}
-  {{- include "weir.metadata" $ | nindent 2 }}
+  name: {{ $v.name }}-{{ $suffix }}
+  {{- include "weir.metadata" $v | nindent 2 }}
 data:
-  {{- range $port, $service := . }}
-  {{ include "weir.podPort" $port | quote }}: {{ $service | quote }}
-  {{- end }}
+  {{- include "weir.strings" $data | trim | nindent 2 }}
 {{- end }}
 {{- end }}
-{{- if .Values.ingressClass.create }}
+{{- if $v.ingressClass.create }}
+{{- range $i, $name := prepend ($v.ingressClass.aliases | default list) $v.ingressClass.name }}
+{{- $annotations := merge dict ($v.ingressClass.annotations | default dict) }}
+{{- if and $v.ingressClass.default (eq $i 0) }}
+  {{- $_ := set $annotations "ingressclass.kubernetes.io/is-default-class" true }}
+{{- end }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
 metadata:
-  name: {{ .Values.ingressClass.name | quote }}
-  {{- if .Values.ingressClass.default }}
-  annotations:
-    ingressclass.kubernetes.io/is-default-class: "true"
-  {{- end }}
+  name: {{ $name | quote }}
+  {{- include "weir.labelsAndAnnotations" (list $v dict $annotations) | nindent 2 }}
 spec:
-  controller: {{ .Values.ingressClass.controller | quote }}
+  controller: {{ $v.ingressClass.controller | quote }}
+{{- end }}
 {{- end }}
