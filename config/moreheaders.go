@@ -36,7 +36,10 @@ func moreHeadersDirectives() []directiveSpec {
 			repeatable:      true,
 			apply: func(s *blockScope, d *Directive) error {
 				edit, err := parseHeaderEdit(s, d, ascii.Fields(options))
-				*at(s) = append(slices.Clip(*at(s)), edit) // a nested block appends to the inherited header edits instead of replacing them
+				if s.markDirectiveSeen("list " + name) { // a nested block appends to a copy of the inherited header edits
+					*at(s) = slices.Clip(*at(s))
+				}
+				*at(s) = append(*at(s), edit)
 				return err
 			},
 		}

@@ -83,5 +83,5 @@ func quoteArg(word string) string {
 	if word != "" && !strings.ContainsAny(word, " \t\r\n;{}\"'\\#$") {
 		return word
 	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(word) + `"`
+	return `"` + strings.ReplaceAll(strings.ReplaceAll(word, `\`, `\\`), `"`, `\"`) + `"`
 }
