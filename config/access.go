@@ -15,6 +15,9 @@ type AccessRule struct {
 	All    bool
 	Unix   bool         // the rule matches clients of unix sockets
 	Prefix netip.Prefix // network to match; used if neither All nor Unix is set
+
+	// Condition, if set, replaces Prefix. The rule matches if its value is neither empty nor "0".
+	Condition Text
 }
 
 // LimitExcept is a limit_except block: its body applies to every other method.
@@ -43,10 +46,12 @@ func accessDirectives() []directiveSpec {
 func addAccessRule(s *blockScope, d *Directive) error {
 	r := AccessRule{Pos: d.Pos, Allow: d.Name == "allow"}
 	ok := true
-	switch a := d.Args[0]; a {
-	case "all":
+	switch a := d.Args[0]; {
+	case strings.HasPrefix(a, "$"):
+		r.Condition = d.argText(0)
+	case a == "all":
 		r.All = true
-	case "unix:":
+	case a == "unix:":
 		r.Unix = true
 	default:
 		r.Prefix, ok = s.parseNetwork(d, a)

@@ -19,6 +19,11 @@ type Resolver struct {
 	StatusZone string
 	// KeepNotFound keeps an upstream's servers when their name resolves to NXDOMAIN.
 	KeepNotFound bool
+
+	// Search lists the domains to append to a name without a trailing dot, separated by commas.
+	Search string
+	// NDots is the number of dots from which a name is tried as it is before those domains, instead of after them.
+	NDots int
 }
 
 const defaultResolverTimeout = 30 * time.Second
@@ -45,6 +50,9 @@ func resolverSetter(at func(*blockScope) **Resolver) directiveSetter {
 		}
 		if r.NoIPv4 && r.NoIPv6 {
 			return d.Pos.Errorf(`"ipv4" and "ipv6" cannot both be "off"`)
+		}
+		if r.Search != "" && !slices.ContainsFunc(d.Args, func(a string) bool { return strings.HasPrefix(a, "ndots=") }) {
+			r.NDots = 1
 		}
 		*at(s) = r
 		return nil
@@ -74,6 +82,11 @@ func (r *Resolver) parseArg(d *Directive, a string) error {
 	case "status_zone":
 		r.StatusZone = v
 		ok = v != ""
+	case "search":
+		r.Search = v
+		ok = !slices.Contains(strings.Split(v, ","), "")
+	case "ndots":
+		r.NDots, ok = parseNumber(v)
 	case "nxdomain": // the nxdomain parameter is a weir extension
 		r.KeepNotFound = v == "keep"
 		ok = v == "keep" || v == "remove"

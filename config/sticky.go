@@ -40,6 +40,9 @@ type StickyCookie struct {
 	Domain, SameSite Text          // cookie attributes; may contain variables
 	Path             string
 	HTTPOnly, Secure bool
+
+	PathVariable   Text // path=$variable; if its value is empty, the response does not set the cookie
+	SecureVariable Text // secure=$variable
 }
 
 // StickyLearn holds the parameters of sticky learn.
@@ -128,7 +131,7 @@ func (c *StickyCookie) parse(d *Directive) error {
 		if hasValue {
 			known = []string{"domain", "path", "expires", "samesite"}
 		}
-		if !slices.Contains(known, name) {
+		if !slices.Contains(known, name) && !strings.HasPrefix(word, "secure=$") {
 			return d.Pos.Errorf(`unknown parameter "%s"`, word)
 		}
 		if seen[name] {
@@ -149,6 +152,9 @@ func (c *StickyCookie) setParam(d *Directive, name, value string) string {
 		c.Domain = d.text(value)
 	case "path":
 		c.Path = value
+		if strings.HasPrefix(value, "$") {
+			c.PathVariable = d.text(value)
+		}
 	case "expires":
 		return c.setExpires(value)
 	case "samesite":
@@ -159,7 +165,10 @@ func (c *StickyCookie) setParam(d *Directive, name, value string) string {
 	case "httponly":
 		c.HTTPOnly = true
 	case "secure":
-		c.Secure = true
+		c.Secure = value == ""
+		if !c.Secure {
+			c.SecureVariable = d.text(value)
+		}
 	}
 	if value == "" && (name == "domain" || name == "path") {
 		return `no value for "` + name + `"`

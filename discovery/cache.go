@@ -200,7 +200,7 @@ func (w *watcher) refreshAddrs(ctx context.Context, names []string) {
 // buildUpdate computes an Update from the cache. If a lookup failure leaves no records, the previous records are kept.
 func (w *watcher) buildUpdate(targets []config.Record) WatchUpdate {
 	var errs lookupErrorSummary
-	list := []config.Record{{Target: w.key.host}}
+	list := []config.Record{{Target: w.name()}}
 	if w.key.service != "" {
 		list = targets
 		if e := w.cache[question{w.key.host, dns.TypeSRV}]; e.err != nil {
@@ -245,7 +245,7 @@ func (w *watcher) classifyFailure(errs *lookupErrorSummary) FailureExtent {
 		qtypes = []uint16{dns.TypeSRV}
 	}
 	for _, qtype := range qtypes {
-		if e := w.cache[question{w.key.host, qtype}]; e.err == nil && !e.answer.isEmpty() {
+		if e := w.cache[question{w.name(), qtype}]; e.err == nil && !e.answer.isEmpty() {
 			return PartialFailure
 		}
 	}

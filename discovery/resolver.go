@@ -50,6 +50,8 @@ type cacheKey struct {
 	ttlOverride       time.Duration
 	noIPv4, noIPv6    bool
 	statusZone        string
+	search            string // empty for an absolute name
+	ndots             int
 }
 
 // lookupEntry is an in-flight or completed lookup.
@@ -81,7 +83,7 @@ func (r *Resolver) CachedAddrs(host string, conf *config.Resolver) ([]netip.Addr
 	if !ok {
 		return nil, false
 	}
-	k := newCacheKey(name, conf)
+	k := newCacheKey(name, conf).withSearch(host, conf)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	e := r.lookupCache[k]
@@ -99,7 +101,7 @@ func (r *Resolver) Lookup(ctx context.Context, host string, conf *config.Resolve
 	if !ok {
 		return nil, &Error{Code: NotFound}
 	}
-	k := newCacheKey(name, conf)
+	k := newCacheKey(name, conf).withSearch(host, conf)
 	e := r.acquireLookup(k, conf)
 	select {
 	case <-e.done:
@@ -167,7 +169,7 @@ func (r *Resolver) acquireLookup(k cacheKey, conf *config.Resolver) *lookupEntry
 func (e *lookupEntry) run(ctx context.Context, k cacheKey, tasks *task.Supervisor) {
 	defer e.cancel(nil)
 	got := lookupResult{err: &Error{Code: TimedOut}} // what the waiters get after a panic
-	tasks.Do("DNS lookup", func() { got = e.lookup.run(ctx, k.host) })
+	tasks.Do("DNS lookup", func() { _, got = e.lookup.search(ctx, k) })
 	if got.err == nil && !got.oneAddrFamilyFailed && k.ttlOverride > 0 {
 		got.ttl = k.ttlOverride
 	}

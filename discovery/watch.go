@@ -27,7 +27,11 @@ type watchKey struct {
 }
 
 func newWatchKey(name string, q config.Query) watchKey {
-	return watchKey{cacheKey: newCacheKey(name, q.Resolver), service: q.Service, timeout: q.Timeout, keepRecordsOnNotFound: q.Resolver.KeepNotFound}
+	k := newCacheKey(name, q.Resolver)
+	if q.Service == "" {
+		k = k.withSearch(q.Host, q.Resolver)
+	}
+	return watchKey{cacheKey: k, service: q.Service, timeout: q.Timeout, keepRecordsOnNotFound: q.Resolver.KeepNotFound}
 }
 
 // watcher periodically resolves one name. Only its own goroutine uses it.
@@ -38,6 +42,7 @@ type watcher struct {
 	cache    watchCache
 	publish  func(WatchUpdate)
 
+	foundName  string // the name with the search domain in which it was last found
 	lastUpdate WatchUpdate
 	hasUpdate  bool // lastUpdate has been set
 }
@@ -93,7 +98,8 @@ func (w *watcher) run(ctx context.Context, requested signal) {
 // refresh resolves the watched name's expired DNS records again, publishes any change, and returns the time until the
 // next refresh.
 func (w *watcher) refresh(ctx context.Context) time.Duration {
-	names := []string{w.key.host}
+	w.refreshSearch(ctx)
+	names := []string{w.name()}
 	var targets []config.Record
 	if w.key.service != "" {
 		targets = w.refreshSRV(ctx)

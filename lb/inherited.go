@@ -8,11 +8,12 @@ import (
 	"github.com/weir-lb/weir/lb/access"
 )
 
-// inheritedLists holds the compiled address lists of a configuration. They can have thousands of entries, so the
+// inheritedLists holds the compiled address and password lists of a configuration. They can have thousands of entries, so the
 // locations that inherit a list share its compiled form. The zero value is ready to use.
 type inheritedLists struct {
-	ipRules map[listIdentity[config.AccessRule]]*access.IPRules
-	realIPs map[realIPIdentity]*access.RealIP
+	ipRules    map[listIdentity[config.AccessRule]]*access.IPRules
+	realIPs    map[realIPIdentity]*access.RealIP
+	basicAuths map[basicAuthIdentity]*access.BasicAuth
 }
 
 // listIdentity identifies a list of a configuration. An inherited list is the same slice as the original.
@@ -35,13 +36,16 @@ type realIPIdentity struct {
 }
 
 // compileIPRules compiles allow and deny directives.
-func (l *inheritedLists) compileIPRules(rules []config.AccessRule) *access.IPRules {
+func (c *compiler) compileIPRules(rules []config.AccessRule) *access.IPRules {
+	l := &c.inheritedLists
 	if l.ipRules == nil {
 		l.ipRules = map[listIdentity[config.AccessRule]]*access.IPRules{}
 	}
 	key := identityOf(rules)
 	if l.ipRules[key] == nil {
-		l.ipRules[key] = access.CompileIPRules(rules)
+		compiled, err := access.NewIPRules(rules, c.varTable)
+		c.addError(err)
+		l.ipRules[key] = compiled
 	}
 	return l.ipRules[key]
 }
@@ -61,4 +65,24 @@ func (l *inheritedLists) compileRealIP(conf config.RealIP, lookup func(string, c
 	})
 	l.realIPs[key] = compiled
 	return compiled, err
+}
+
+type basicAuthIdentity struct{ realm, file config.Text }
+
+// compileBasicAuth compiles auth_basic, which parses the password file if that is part of the configuration. It returns nil if that is off.
+func (c *compiler) compileBasicAuth(conf *config.AuthSettings) (*access.BasicAuth, error) {
+	l := &c.inheritedLists
+	key := basicAuthIdentity{realm: conf.AuthBasic, file: conf.AuthBasicUserFile}
+	if compiled := l.basicAuths[key]; compiled != nil {
+		return compiled, nil
+	}
+	compiled, err := access.NewBasicAuth(conf, c.g.varTable, c.b.passwordFiles, c.g.conf)
+	if compiled == nil || err != nil {
+		return nil, err
+	}
+	if l.basicAuths == nil {
+		l.basicAuths = map[basicAuthIdentity]*access.BasicAuth{}
+	}
+	l.basicAuths[key] = compiled
+	return compiled, nil
 }

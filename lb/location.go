@@ -94,7 +94,7 @@ func (c *compiler) compileAccess(l *site.Location) (err error) {
 	}
 	if l.Conf.OIDCEndpoint != nil { // its clients cannot have authenticated yet, so only mandatory address rules apply
 		if len(l.Conf.AccessRules) > 0 && !l.Conf.SatisfyAny {
-			l.Handlers = append(l.Handlers, access.NewSatisfyHandler(l.Conf.Settings, c.inheritedLists.compileIPRules(l.Conf.AccessRules)))
+			l.Handlers = append(l.Handlers, access.NewSatisfyHandler(l.Conf.Settings, c.compileIPRules(l.Conf.AccessRules)))
 		}
 		return nil
 	}
@@ -137,10 +137,10 @@ func (c *compiler) compileLimits(l *site.Location) error {
 // accessChecks compiles the checks that `satisfy` combines, in nginx's order.
 func (c *compiler) accessChecks(l *site.Location) (checks []access.Checker, err error) {
 	if len(l.Conf.AccessRules) > 0 {
-		checks = append(checks, c.inheritedLists.compileIPRules(l.Conf.AccessRules))
+		checks = append(checks, c.compileIPRules(l.Conf.AccessRules))
 	}
 	afterIPRules := len(checks)
-	basic, err := access.NewBasicAuth(&l.Conf.AuthSettings, c.g.varTable, c.b.passwordFiles, c.g.conf)
+	basic, err := c.compileBasicAuth(&l.Conf.AuthSettings)
 	if err != nil {
 		return nil, err
 	}

@@ -34,6 +34,8 @@ type proxyDestination struct {
 	isUnixSocket   bool   // host is a socket path
 	nameServers    string // DNS servers that resolve host; empty if host is an IP address
 	noIPv4, noIPv6 bool
+	search         string
+	ndots          int
 }
 
 // onDemandUpstream is an upstream created at request time by a proxy_pass with variables.

@@ -67,6 +67,7 @@ func (b *Balancer) resolveTarget(r *request.Request, host string, port uint16) (
 	}
 	return b.onDemandProxyTarget(r, proxyDestination{
 		host: host, port: port, nameServers: strings.Join(conf.Servers, " "), noIPv4: conf.NoIPv4, noIPv6: conf.NoIPv6,
+		search: conf.Search, ndots: conf.NDots,
 	}, addrs)
 }
 

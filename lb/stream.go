@@ -130,7 +130,7 @@ func (c *compiler) compileStreamAccess(s *stream.Server) (err error) {
 		return err
 	}
 	if len(conf.AccessRules) > 0 {
-		s.Access = access.NewSatisfyHandler(conf.Settings, c.inheritedLists.compileIPRules(conf.AccessRules))
+		s.Access = access.NewSatisfyHandler(conf.Settings, c.compileIPRules(conf.AccessRules))
 	}
 	if len(conf.LimitConn) > 0 {
 		s.ConnLimit, err = limit.NewConnLimiter(&conf.LimitSettings, c.varTable, c.limitZones)

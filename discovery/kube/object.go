@@ -129,6 +129,18 @@ type ServicePort struct {
 	Name, Protocol string
 	Port           int
 	TargetPort     TargetPort
+	TargetPortName string `json:"-"` // if the pod's port is named
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (p *ServicePort) UnmarshalJSON(text []byte) error {
+	type plain ServicePort
+	var target struct{ TargetPort any }
+	if err := json.Unmarshal(text, &target); err != nil {
+		return err
+	}
+	p.TargetPortName, _ = target.TargetPort.(string)
+	return json.Unmarshal(text, (*plain)(p))
 }
 
 // TargetPort is the number of a pod's port, or 0 if it is named.

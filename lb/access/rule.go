@@ -3,9 +3,11 @@ package access
 import (
 	"net/http"
 	"net/netip"
+	"slices"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/request"
+	"github.com/weir-lb/weir/lb/variable"
 )
 
 // IPDecision is the result of matching a client address against IPRules.
@@ -23,6 +25,14 @@ const (
 type IPRules struct {
 	v4, v6             []ipRule // separate, so that a lookup scans only one address family
 	unixSocketDecision IPDecision
+	conditional        []conditionalRule // follow the above
+}
+
+// conditionalRule is a rule with a variable, and the rules with addresses that follow it.
+type conditionalRule struct {
+	condition *variable.Template
+	allows    bool
+	following *IPRules
 }
 
 type ipRule struct {
@@ -30,7 +40,28 @@ type ipRule struct {
 	decision IPDecision
 }
 
-// CompileIPRules compiles allow and deny directives, preserving their order.
+// NewIPRules is like CompileIPRules, but also compiles the rules that have a variable. Only Check applies them and those after them.
+func NewIPRules(rules []config.AccessRule, t *variable.Table) (*IPRules, error) {
+	var conditional []conditionalRule
+	end := len(rules)
+	for i, r := range slices.Backward(rules) {
+		if r.Condition.IsZero() {
+			continue
+		}
+		condition, err := variable.CompileConfig(t, r.Condition)
+		if err != nil {
+			return nil, err
+		}
+		conditional = append(conditional, conditionalRule{condition: condition, allows: r.Allow, following: CompileIPRules(rules[i+1 : end])})
+		end = i
+	}
+	slices.Reverse(conditional)
+	c := CompileIPRules(rules[:end])
+	c.conditional = conditional
+	return c, nil
+}
+
+// CompileIPRules compiles allow and deny directives without variables, preserving their order.
 func CompileIPRules(rules []config.AccessRule) *IPRules {
 	c := &IPRules{}
 	for _, r := range rules {
@@ -76,7 +107,18 @@ func (c *IPRules) Decide(client netip.Addr) IPDecision {
 
 // Check implements Checker, using the client address after realip.
 func (c *IPRules) Check(r *request.Request) int {
-	switch c.Decide(r.Client) {
+	decision := c.Decide(r.Client)
+	for i := 0; decision == Undecided && i < len(c.conditional); i++ {
+		switch rule := &c.conditional[i]; {
+		case !variable.IsTrue(rule.condition.Value(r)):
+			decision = rule.following.Decide(r.Client)
+		case rule.allows:
+			decision = Allowed
+		default:
+			decision = Denied
+		}
+	}
+	switch decision {
 	case Allowed:
 		return http.StatusOK
 	case Denied:

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -30,7 +31,9 @@ type stickyCookie struct {
 	domain          *variable.Template
 	sameSite        *variable.Template
 	flagAttributes  []byte
-	pathAttribute   []byte
+	path            []byte
+
+	pathVariable, secureVariable *variable.Template // nil unless the attribute depends on the request
 }
 
 // NewSticky compiles a sticky directive. It returns nil if there is none.
@@ -57,15 +60,13 @@ func (c *compiler) compileStickyCookie(conf *config.StickyCookie) *stickyCookie 
 	k := &stickyCookie{
 		namePrefix: []byte(conf.Name + "="), hasExpiry: conf.HasExpires, lifetime: conf.Expires, neverExpires: conf.ExpiresMax,
 		domain: c.compileTemplate(conf.Domain), sameSite: c.compileTemplate(conf.SameSite),
+		path: []byte(conf.Path), pathVariable: c.compileOptional(conf.PathVariable), secureVariable: c.compileOptional(conf.SecureVariable),
 	}
 	if conf.HTTPOnly {
 		k.flagAttributes = append(k.flagAttributes, "; httponly"...)
 	}
 	if conf.Secure {
 		k.flagAttributes = append(k.flagAttributes, "; secure"...)
-	}
-	if conf.Path != "" {
-		k.pathAttribute = []byte("; path=" + conf.Path)
 	}
 	return k
 }
@@ -134,6 +135,14 @@ func (x *upstreamFetch) learnSession() {
 // setCookie adds the sticky cookie to the response, with attributes in nginx's order.
 func (x *upstreamFetch) setCookie(k *stickyCookie) {
 	r := x.r
+	path := k.path
+	if k.pathVariable != nil {
+		path = k.pathVariable.Value(r)
+		if len(path) == 0 || slices.ContainsFunc(path, func(c byte) bool { return c < ' ' || c == ';' }) {
+			return
+		}
+	}
+	isSecure := k.secureVariable != nil && variable.IsTrue(k.secureVariable.Value(r))
 	domain := k.domain.Value(r)
 	sameSite := k.sameSiteOf(r)
 	now := x.wallTime()
@@ -152,10 +161,15 @@ func (x *upstreamFetch) setCookie(k *stickyCookie) {
 		out = append(append(out, "; domain="...), domain...)
 	}
 	out = append(out, k.flagAttributes...)
+	if isSecure {
+		out = append(out, "; secure"...)
+	}
 	if len(sameSite) > 0 {
 		out = append(append(out, "; samesite="...), sameSite...)
 	}
-	out = append(out, k.pathAttribute...)
+	if len(path) > 0 {
+		out = append(append(out, "; path="...), path...)
+	}
 	r.Response.Add("Set-Cookie", r.Arena().CommitScratch(out))
 }
 

@@ -36,6 +36,7 @@ type FileLoader struct {
 	params          map[tlsParamsKey]tlsParams
 	verifiers       map[verifierKey]*chainVerifier
 	caCerts         map[string][]*x509.Certificate
+	advertisedCAs   map[string]*x509.CertPool
 	crls            map[string]*crlSet
 }
 

@@ -107,14 +107,11 @@ func (s *Server) SameCAs(o *Server) bool {
 
 func (s *Server) setClientVerify(o *ServerOptions, files *FileLoader) error {
 	if o.ClientCAFile != "" {
-		advertised, err := files.loadCAs(o.ClientCAFile)
+		advertised, err := memoize(&files.advertisedCAs, o.ClientCAFile, func() (*x509.CertPool, error) { return files.LoadCertPool(o.ClientCAFile) })
 		if err != nil {
 			return err
 		}
-		s.config.ClientCAs = x509.NewCertPool() // these CAs are only advertised to clients; VerifyClient checks the certificate, not crypto/tls
-		for _, c := range advertised {
-			s.config.ClientCAs.AddCert(c)
-		}
+		s.config.ClientCAs = advertised // these CAs are only advertised to clients; VerifyClient checks the certificate, not crypto/tls
 	}
 	var err error
 	s.verifier, err = files.newVerifier([]string{o.ClientCAFile, o.TrustedCAFile}, o.CRLFile, o.VerifyDepth, x509.ExtKeyUsageClientAuth)

@@ -32,3 +32,19 @@ func programSize(re *syntax.Regexp) int {
 	}
 	return n + 1
 }
+
+// RegexSize estimates the number of instructions of a compiled pattern. Counted repetitions can make it far larger than the text.
+func RegexSize(pattern string) int {
+	if !strings.Contains(pattern, "{") {
+		return len(pattern)
+	}
+	tr, err := translatePCRE(pattern, false)
+	if err != nil {
+		return len(pattern)
+	}
+	tree, err := syntax.Parse(tr.text, syntax.Perl)
+	if err != nil {
+		return len(pattern)
+	}
+	return min(programSize(tree), len(tr.text)+maxRepetitionGrowth)
+}
