@@ -29,12 +29,15 @@ type Options struct {
 	DefaultCertificate, DefaultBackend  kube.Ref
 
 	HTTPPort, HTTPSPort int
+	ServiceHTTPSPort    int // the port that clients see instead of HTTPSPort; 0 if it is the same
 	StatusPort          int // probes and metrics
 	DashboardPort       int // on the loopback address, with the API; 0 for none
 	InternalHTTPSPort   int // on the loopback address, behind the port that SSLPassthrough shares
 
 	RunDir        string   // for the local configuration file, the control socket and temporary files
 	NameServers   []string // as the resolver directive takes them
+	SearchDomains []string // of resolv.conf, for ExternalName Services
+	NDots         int      // the option of resolv.conf
 	APIServer     string   // URL for the discovery block; empty in a pod
 	ShutdownDelay time.Duration
 	LogLevel      string

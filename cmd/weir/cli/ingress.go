@@ -24,6 +24,7 @@ func (p *Program) runIngress(args []string) int {
 		return exitUsage
 	}
 	f.NameServers = resolvconf.NameServers(resolvconf.SystemFile)
+	f.SearchDomains, f.NDots = resolvconf.Search(resolvconf.SystemFile)
 	code := 0
 	f.applyIngressNginxFlags(p.Stderr)
 	switch {

@@ -60,6 +60,7 @@ func newIngressFlags() (*ingressFlags, *flag.FlagSet) {
 	object(&f.Lease, "lease", "Lease that selects the replica which writes, as `NS/NAME`")
 	number(&f.HTTPPort, "http-port", "`PORT` for HTTP")
 	number(&f.HTTPSPort, "https-port", "`PORT` for HTTPS")
+	number(&f.ServiceHTTPSPort, "service-https-port", "`PORT` at which clients reach HTTPS, for redirects; 0 for that of --https-port")
 	number(&f.StatusPort, "healthz-port", "`PORT` for /healthz, /livez and /metrics")
 	number(&f.DashboardPort, "dashboard-port", "`PORT` on 127.0.0.1 for the dashboard and the read-only API; 0 for none")
 	number(&f.InternalHTTPSPort, "ssl-passthrough-proxy-port", "`PORT` on 127.0.0.1 for HTTPS behind passthrough")
