@@ -11,24 +11,13 @@ import (
 	"github.com/weir-lb/weir/internal/ascii"
 )
 
-// sourceRanges returns the allow and deny directives.
-func (in *ingress) sourceRanges() (list directives) {
-	denied := in.get("denylist-source-range")
-	for _, network := range denied.words() {
-		list.add(denied.pos, "deny", network)
-	}
-	allowed := cmp.Or(in.values["allowlist-source-range"], in.get("whitelist-source-range"))
-	for _, network := range allowed.words() {
-		list.add(allowed.pos, "allow", network)
-	}
-	if allowed.isSet() {
-		list.add(allowed.pos, "deny", "all")
-	}
-	return list
-}
-
 func (in *ingress) addSourceRanges() {
-	in.common.append(in.sourceRanges()...)
+	allowed := cmp.Or(in.values["allowlist-source-range"], in.get("whitelist-source-range"))
+	in.sourceRanges = append(in.networkRules("deny", in.get("denylist-source-range")), in.networkRules("allow", allowed)...)
+	if allowed.isSet() {
+		in.sourceRanges.add(allowed.pos, "deny", "all")
+	}
+	in.common.append(in.sourceRanges...)
 	if v := in.values["satisfy"]; v.isSet() {
 		in.common.add(v.pos, "satisfy", v.text)
 	}

@@ -17,12 +17,9 @@ type stickyCookie struct {
 	definitions []definition
 }
 
-// stickyCookieOf returns the cookie of a route, or nil. A canary uses that of its primary route, unless it keeps no client on its side.
+// stickyCookieOf returns the cookie that the Ingress of a route asks for, or nil. primary is the route itself, unless it is a canary.
 func stickyCookieOf(r, primary *route, isSecure bool) *stickyCookie {
 	in := r.owner
-	if r != primary && keepsSide(r, primary) {
-		in = primary.owner
-	}
 	v := in.values["affinity"]
 	if !v.isSet() {
 		return nil
@@ -49,9 +46,28 @@ func stickyCookieOf(r, primary *route, isSecure bool) *stickyCookie {
 	return c
 }
 
+// The attributes that each location sets, because routes share an upstream.
+const (
+	cookiePathVariable   = "$k8s_cookie_path"
+	cookieSecureVariable = "$k8s_cookie_secure"
+)
+
+// assignments returns the directives that make a location set the cookie. c may be nil.
+func (c *stickyCookie) assignments() directives {
+	if c == nil {
+		return nil
+	}
+	secure := "$https"
+	if slices.Contains(c.flags, "secure") {
+		secure = "on"
+	}
+	return append(one(c.pos, "set", cookiePathVariable, escapeVariables(c.path)), one(c.pos, "set", cookieSecureVariable, secure)...)
+}
+
 // args returns the arguments of the sticky directive.
 func (c *stickyCookie) args() []string {
-	args := slices.Concat([]string{"cookie", c.name, "path=" + c.path}, c.flags)
+	flags := slices.DeleteFunc(slices.Clone(c.flags), func(flag string) bool { return flag == "secure" })
+	args := slices.Concat([]string{"cookie", c.name, "path=" + cookiePathVariable, "secure=" + cookieSecureVariable}, flags)
 	if c.lifetime != "" {
 		args = append(args, "expires="+c.lifetime)
 	}
@@ -69,11 +85,11 @@ func (c *stickyCookie) attributes() string {
 
 const sameSiteNoneVariable = "$k8s_samesite_none"
 
-// sameSiteNone defines a variable that is empty for the browsers that reject or misread SameSite=None: Chrome 51 to 66, and those of
+// sameSiteNone defines a variable that is empty for the browsers that reject or misread SameSite=None: Chrome 40 to 69, and those of
 // iOS 12 and macOS 10.14.
 func sameSiteNone() definition {
 	d := definition{name: sameSiteNoneVariable}
-	const incompatible = `~Chrom(?:e|ium)/(?:5[1-9]|6[0-6])\.|CPU (?:iPhone )?OS 12_|Mac OS X 10_14.*Version/.*Safari`
+	const incompatible = `~Chrom(?:e|ium)/[4-6][0-9]\.|CPU (?:iPhone )?OS 12_|Mac OS X 10_14.*Version/.*Safari`
 	d.content.addMap(defaultsPos, "$http_user_agent", sameSiteNoneVariable, incompatible, "", "default", "None")
 	return d
 }

@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"errors"
+	"strings"
 	"sync"
 )
 
@@ -40,7 +41,7 @@ var annotationsByName = sync.OnceValue(func() map[string]*setting {
 })
 
 const (
-	appliesToOwnPaths     = "it applies only to the paths of this Ingress"
+	triesEachPodOnce      = "each pod is tried only once, so a Service with one pod gets no retry"
 	countsPerCluster      = "in a weir cluster, the replicas share one limit"
 	setsBothLifetimes     = "the cookie gets both Expires and Max-Age, and each response renews it"
 	onlyListedDirectives  = "only the listed directives are allowed"
@@ -58,8 +59,8 @@ var (
 	redirectStatus   = oneOf("301", "302", "303", "307", "308")
 	methodOrStar     = matching(`[A-Za-z]{1,30}|\*`, "a method such as GET")
 	headerNameOrStar = matching(`[A-Za-z0-9_-]{1,200}|\*`, "the name of a header")
-	origin           = matching(`\*|null|[a-z][a-z0-9+.-]*://(\*\.)?[A-Za-z0-9._-]+(:[0-9]+)?/?`, "an origin such as https://example.com")
-	cacheDurations   = matching(`(\s*(([0-9]{3}|any)\s+)*([0-9]+[smhdw]?)+\s*(,|$))+`, `statuses and a time, such as "200 401 5m"`)
+	origin           = matching(`\*|null|[a-z][a-z0-9+.-]*://(\*\.)?[A-Za-z0-9._-]+(:[0-9]+)?/?`, `"*" or an origin such as https://example.com`)
+	cacheDurations   = matching(`(\s*(([0-9]{3}|any)\s+)*([0-9]+(ms|[smhdwMy])?)+\s*(,|$))+`, `statuses and a time, such as "200 401 5m"`)
 	retryCondition   = oneOf("error", "timeout", "invalid_header", "http_500", "http_502", "http_503", "http_504", "http_403", "http_404",
 		"http_429", "non_idempotent", "off")
 )
@@ -67,6 +68,24 @@ var (
 func kilobytes(text string) (string, error) {
 	text, err := number(0, 1_000_000_000)(text)
 	return text + "k", err
+}
+
+// verifyDepth takes 0 for the default.
+func verifyDepth(text string) (string, error) {
+	text, err := number(0, 100)(text)
+	if text == "0" {
+		text = "1"
+	}
+	return text, err
+}
+
+var namedLocation = matching(`@[A-Za-z0-9_-]+`, "the name of a location")
+
+func errorPage(text string) (string, error) {
+	if strings.HasPrefix(text, "@") && !isHelperLocation(text) {
+		return namedLocation(text)
+	}
+	return redirectTarget(text)
 }
 
 func authType(text string) (string, error) {
@@ -85,16 +104,22 @@ func routingAnnotations() []setting {
 		},
 		{name: "x-forwarded-prefix", syntax: template, summary: "The header `X-Forwarded-Prefix` for rewritten requests"},
 		{name: "app-root", syntax: absolutePath, summary: "Redirects `/` to this path with 302"},
-		{name: "server-alias", syntax: listOf(hostName), summary: "Further names of the host. An alias never displaces a host"},
+		{
+			name: "server-alias", syntax: anyText,
+			summary: "Further names of the host, also with nginx's wildcards or as `~REGEX`. An alias never displaces a host",
+		},
 		{name: "ssl-redirect", syntax: boolean, defaultValue: "true", isInherited: true, summary: "Redirects HTTP to HTTPS if the host has TLS"},
 		{name: "force-ssl-redirect", syntax: boolean, isInherited: true, summary: "Redirects HTTP to HTTPS even without TLS"},
-		{name: "preserve-trailing-slash", syntax: boolean, summary: "Keeps a trailing slash in that redirect"},
+		{name: "preserve-trailing-slash", syntax: boolean, isInherited: true, summary: "Keeps a trailing slash in that redirect"},
 		{
 			name: "use-port-in-redirects", syntax: boolean, defaultValue: "false", isInherited: true,
-			summary: "Puts the port of the controller's pod into redirects",
+			summary: "Puts the port of `--service-https-port` into that redirect",
 		},
 		{name: "relative-redirects", syntax: boolean, isInherited: true, summary: "Leaves the scheme and the host out of redirects to a path"},
-		{name: "from-to-www-redirect", syntax: boolean, summary: "Redirects `www.HOST` to HOST, or the reverse if the host begins with `www.`"},
+		{
+			name: "from-to-www-redirect", syntax: boolean, summary: "Redirects `www.HOST` to HOST, or the reverse if the host begins with `www.`",
+			difference: "the redirect names no port, and keeps a trailing slash",
+		},
 		{name: "permanent-redirect", syntax: redirectTarget, isAccessRule: true, summary: "Redirects all requests to this URL"},
 		{name: "permanent-redirect-code", syntax: redirectStatus, defaultValue: "301", summary: "The status of that redirect"},
 		{name: "temporal-redirect", syntax: redirectTarget, isAccessRule: true, summary: "Like `permanent-redirect`, and takes precedence"},
@@ -113,11 +138,11 @@ func backendAnnotations() []setting {
 		{name: "connection-proxy-header", syntax: literal, summary: "The `Connection` header for the backend"},
 		{
 			name: "load-balance", syntax: oneOf("round_robin", "ewma"), isInherited: true,
-			summary: "`round_robin`, or `ewma` for the pod with the lowest latency", difference: appliesToOwnPaths,
+			summary: "`round_robin`, or `ewma` for the pod with the lowest latency",
 		},
 		{
 			name: "upstream-hash-by", syntax: template, summary: "The key of a consistent hash, such as `$request_uri`",
-			difference: appliesToOwnPaths + ", and keys map to other pods than in ingress-nginx",
+			difference: "keys map to other pods than in ingress-nginx",
 		},
 		{name: "default-backend", syntax: objectName, summary: "The Service for `custom-http-errors`, and for paths without endpoints"},
 		{
@@ -169,11 +194,12 @@ func tuningAnnotations() []setting {
 		},
 		{
 			name: "proxy-next-upstream", syntax: wordsOf(retryCondition), defaultValue: "error timeout", isInherited: true,
-			directive: "proxy_next_upstream", isForGRPC: true, summary: "When to try another pod",
+			directive: "proxy_next_upstream", isForGRPC: true, summary: "When to try another pod", difference: triesEachPodOnce,
 		},
 		{
-			name: "proxy-next-upstream-tries", syntax: number(0, 1000), defaultValue: "3", isInherited: true,
+			name: "proxy-next-upstream-tries", syntax: number(0, 1_000_000_000), defaultValue: "3", isInherited: true,
 			directive: "proxy_next_upstream_tries", isForGRPC: true, summary: "The most attempts; 0 means one for each pod",
+			difference: triesEachPodOnce,
 		},
 		{
 			name: "proxy-next-upstream-timeout", syntax: seconds, defaultValue: "0", isInherited: true,
@@ -227,7 +253,7 @@ func backendTLSAnnotations() []setting {
 			summary: "A Secret with `ca.crt`, and optionally a client certificate in `tls.crt` and `tls.key`",
 		},
 		{name: "proxy-ssl-verify", syntax: onOff, isAccessRule: true, summary: "Verifies the backend's certificate against `ca.crt`"},
-		{name: "proxy-ssl-verify-depth", syntax: number(0, 100), isAccessRule: true, summary: "The most intermediate certificates"},
+		{name: "proxy-ssl-verify-depth", syntax: verifyDepth, isAccessRule: true, summary: "The most intermediate certificates"},
 		{name: "proxy-ssl-name", syntax: template, isAccessRule: true, summary: "The name to verify and to send"},
 		{name: "proxy-ssl-server-name", syntax: onOff, summary: "Sends that name by SNI"},
 		{name: "proxy-ssl-protocols", syntax: tlsVersions, summary: "The versions of TLS"},
@@ -255,14 +281,15 @@ func clientTLSAnnotations() []setting {
 			summary: "`on`, `off`, `optional` or `optional_no_ca`",
 		},
 		{
-			name: "auth-tls-verify-depth", syntax: number(0, 100), defaultValue: "1", isAccessRule: true,
+			name: "auth-tls-verify-depth", syntax: verifyDepth, defaultValue: "1", isAccessRule: true,
 			summary: "The most intermediate certificates",
 		},
 		{
 			name: "auth-tls-match-cn", syntax: regex, isAccessRule: true,
-			summary: "A regular expression that the subject must match, such as `CN=admin`",
+			summary:    "A regular expression that the subject must match, such as `CN=admin`",
+			difference: "the redirect to HTTPS comes first, and the paths in no-auth-locations are exempt",
 		},
-		{name: "auth-tls-error-page", syntax: redirectTarget, summary: "Where to redirect a client without a valid certificate"},
+		{name: "auth-tls-error-page", syntax: errorPage, summary: "A URL, a path or a named location for a client without a valid certificate"},
 		{name: "auth-tls-pass-certificate-to-upstream", syntax: boolean, summary: "Sends the certificate in the header `ssl-client-cert`"},
 		{
 			name: "weir/acme", syntax: boolean,
@@ -333,8 +360,8 @@ func corsAnnotations() []setting {
 	return []setting{
 		{name: "enable-cors", syntax: boolean, summary: "Adds CORS headers, and answers preflight requests before authentication"},
 		{
-			name: "cors-allow-origin", syntax: listOf(origin), defaultValue: "*", isAccessRule: true,
-			summary: "The origins. In `https://*.example.com`, the star matches one label",
+			name: "cors-allow-origin", syntax: anyText, defaultValue: "*", isAccessRule: true,
+			summary: "The origins. In `https://*.example.com`, the star matches one label. An invalid entry is left out",
 		},
 		{name: "cors-allow-methods", syntax: listOf(methodOrStar), defaultValue: "GET PUT POST DELETE PATCH OPTIONS", summary: "The methods"},
 		{name: "cors-allow-headers", syntax: listOf(headerNameOrStar), defaultValue: defaultCORSHeaders, summary: "The request headers"},
@@ -347,7 +374,7 @@ func corsAnnotations() []setting {
 func affinityAnnotations() []setting {
 	return []setting{
 		{
-			name: "affinity", syntax: oneOf("cookie"), summary: "`cookie` binds a client to a pod",
+			name: "affinity", syntax: oneOf("cookie"), summary: "`cookie` binds a client to a pod. Other Ingresses for that port of the Service honor it",
 			difference: "the cookies of ingress-nginx are not recognized, so each client is balanced once more",
 		},
 		{name: "session-cookie-name", syntax: cookieName, defaultValue: "INGRESSCOOKIE", summary: "The name of the cookie"},
@@ -360,7 +387,7 @@ func affinityAnnotations() []setting {
 		},
 		{name: "session-cookie-samesite", syntax: oneOf("None", "Lax", "Strict"), summary: "`None`, `Lax` or `Strict`"},
 		{name: "session-cookie-conditional-samesite-none", syntax: boolean, summary: "Leaves `SameSite=None` out for old browsers that reject it"},
-		{name: "session-cookie-secure", syntax: boolean, summary: "Marks it `Secure`, which it always is if the host has TLS and redirects to it"},
+		{name: "session-cookie-secure", syntax: boolean, summary: "Marks it `Secure`, which it always is over HTTPS"},
 		{
 			name: "canary", syntax: boolean, isAccessRule: true,
 			summary: "Attaches the Ingress to another with the same host and path, whose annotations apply, except those for balancing",
@@ -373,7 +400,7 @@ func affinityAnnotations() []setting {
 			name: "canary-weight", syntax: number(0, 1_000_000_000),
 			summary: "The canary's share of the other requests, to a hundredth of a percent",
 		},
-		{name: "canary-weight-total", syntax: number(1, 1_000_000_000), defaultValue: "100", summary: "What that is a share of"},
+		{name: "canary-weight-total", syntax: number(1, 1_000_000_000), defaultValue: "100", summary: "What that is a share of; at least 100"},
 		{
 			name: "affinity-canary-behavior", syntax: oneOf("sticky", "legacy"), defaultValue: "sticky",
 			summary: "With `affinity`, `sticky` keeps a client on its side with a second cookie; `legacy` does not",

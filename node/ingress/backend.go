@@ -6,7 +6,9 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery/kube"
 )
 
@@ -24,8 +26,14 @@ type backend struct {
 
 // logName returns the name that ingress-nginx gives to the upstream.
 func (b *backend) logName() string {
+	if b.service.Name == "" {
+		return "upstream-default-backend"
+	}
 	return b.service.Namespace + "-" + b.service.Name + "-" + b.port.String()
 }
+
+// subject names b in a finding.
+func (b *backend) subject() string { return "Service " + b.service.Name + ":" + b.port.String() }
 
 // resolvePort finds a port of a Service. protocol is TCP or UDP.
 func resolvePort(l *lookup, ref kube.Ref, port kube.PortRef, protocol string) *backend {
@@ -91,7 +99,9 @@ func (in *ingress) resolveBackend(r *route, from *kube.Backend) {
 		in.closeRoute(r, "the backend is not a port of a Service")
 		return
 	}
-	r.backend = resolvePort(in.lookup, kube.Ref{Namespace: in.ref.Namespace, Name: name}, port, "TCP")
+	service := kube.Ref{Namespace: in.ref.Namespace, Name: name}
+	r.backend = resolvePort(in.lookup, service, in.servicePortFor(r, service, port), "TCP")
+	r.backend.port = port
 	isRedirect := in.values.first("permanent-redirect", "temporal-redirect").isSet()
 	switch {
 	case r.backend.isForbidden:
@@ -99,4 +109,39 @@ func (in *ingress) resolveBackend(r *route, from *kube.Backend) {
 	case r.backend.problem != "" && !isRedirect:
 		in.findings.add(r.subject(), Warning, "%s", r.backend.problem)
 	}
+}
+
+// servicePortFor returns the port of a Service that a route means, which may name its targetPort instead.
+func (in *ingress) servicePortFor(r *route, ref kube.Ref, port kube.PortRef) kube.PortRef {
+	service, _ := find(in.lookup, kube.Services, ref)
+	if service == nil || service.Spec.Type == "ExternalName" {
+		return port
+	}
+	matches := func(name string, number int) bool {
+		return (name != "" && name == port.Name) || (number != 0 && number == port.Number)
+	}
+	var byTarget kube.PortRef
+	for _, p := range service.Spec.Ports {
+		switch {
+		case cmp.Or(p.Protocol, "TCP") != "TCP":
+		case matches(p.Name, p.Port):
+			if byTarget.Number != 0 && !matches(p.TargetPortName, int(p.TargetPort)) {
+				in.findings.add(r.subject(), Different, "it uses the Service's port %s, not the earlier port %s with that targetPort", port, byTarget)
+			}
+			return port
+		case matches(p.TargetPortName, int(p.TargetPort)):
+			byTarget.Number = cmp.Or(byTarget.Number, p.Port)
+		}
+	}
+	return cmp.Or(byTarget, port)
+}
+
+// searchingResolver returns the resolver of the http block with the pod's search domains, or nothing if there are none.
+func (s *settings) searchingResolver() directives {
+	i := slices.IndexFunc(s.http, func(d *config.Directive) bool { return d.Name == "resolver" })
+	if i < 0 || len(s.SearchDomains) == 0 {
+		return nil
+	}
+	search := []string{"search=" + strings.Join(s.SearchDomains, ","), "ndots=" + strconv.Itoa(s.NDots)}
+	return one(defaultsPos, "resolver", slices.Concat(s.http[i].Args, search)...)
 }

@@ -1,7 +1,9 @@
 package ingress
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,8 +20,37 @@ func appliesToCanary(name string) bool {
 }
 
 // keepsSide reports whether a client stays with the canary or with the primary route once it has used one.
-func keepsSide(canary, primary *route) bool {
-	return primary.owner.values["affinity"].isSet() && canary.owner.get("affinity-canary-behavior").text == "sticky"
+func (m *merger) keepsSide(canary, primary *route) bool {
+	return m.affinityGroups[primary] != nil && canary.owner.get("affinity-canary-behavior").text == "sticky"
+}
+
+// pathKey is what a canary must have in common with its primary route.
+type pathKey struct {
+	path    string
+	isExact bool
+}
+
+// primaryOf returns the route that a canary attaches to, or nil. One of the same type comes first.
+func (h *host) primaryOf(canary *route) *route {
+	if h.routesByPath == nil {
+		h.routesByPath = map[pathKey]*route{}
+		for _, r := range slices.Backward(h.routes) {
+			if !r.isImplied && !(r.isFallback && r.isClosed) {
+				h.routesByPath[pathKey{path: r.path, isExact: r.isExact}] = r
+			}
+		}
+	}
+	sameType := h.routesByPath[pathKey{path: canary.path, isExact: canary.isExact}]
+	return cmp.Or(sameType, h.routesByPath[pathKey{path: canary.path, isExact: !canary.isExact}])
+}
+
+// canaryUpstream returns the upstream of a canary. It has the cookie of the primary route, unless it keeps no client on its side.
+func (m *merger) canaryUpstream(canary, primary *route, stable upstreamSpec) upstream {
+	spec := upstreamSpec{route: canary, balancer: canary.owner, backup: stable.route, cookie: stable.cookie, hasNoEndpointsPage: stable.hasNoEndpointsPage}
+	if !m.keepsSide(canary, primary) {
+		spec.cookie = m.cookieOf(canary, primary)
+	}
+	return spec.build()
 }
 
 // canarySelection builds the directives that set upstreamVariable. Later ones override earlier ones.
@@ -29,16 +60,23 @@ type canarySelection struct {
 }
 
 // selectCanary returns the directives that choose between the upstreams of a route and its canary.
-func selectCanary(primary, canary *route, stable, candidate upstream, isSecure bool) (directives, []definition) {
+func (m *merger) selectCanary(primary, canary *route, stable, candidate upstream) (directives, []definition) {
 	in := canary.owner
 	choose := func(at config.Pos, u upstream, logName string) directives {
 		return append(one(at, "set", upstreamVariable, u.address), one(at, "set", "$proxy_alternative_upstream_name", logName)...)
 	}
 	s := canarySelection{toPrimary: choose(primary.owner.pos, stable, ""), toCanary: choose(in.pos, candidate, canary.backend.logName())}
+	cookie := m.cookieOf(primary, primary)
+	if own := m.cookieOf(canary, primary); own != nil && !m.keepsSide(canary, primary) {
+		s.toCanary.append(own.assignments()...)
+		s.toPrimary.add(primary.owner.pos, "set", cookiePathVariable, "")
+		s.toPrimary.append(cookie.assignments()...)
+	}
 	s.list.append(s.toPrimary...)
 	definitions := s.addWeight(in)
 	if v := in.values["canary-by-cookie"]; v.isSet() {
-		s.addAlwaysOrNever(v.pos, "$cookie_"+v.text)
+		s.list.addIf(v.pos, s.toCanary, cookieCondition(v.text, "always")...)
+		s.list.addIf(v.pos, s.toPrimary, cookieCondition(v.text, "never")...)
 	}
 	header := in.values["canary-by-header"]
 	variable := "$http_" + variableSuffix(header.text)
@@ -49,24 +87,28 @@ func selectCanary(primary, canary *route, stable, candidate upstream, isSecure b
 	case pattern.isSet():
 		s.list.addIf(pattern.pos, s.toCanary, variable, "~", pattern.text)
 	default:
-		s.addAlwaysOrNever(header.pos, variable)
+		s.list.addIf(header.pos, s.toCanary, variable, "=", "always")
+		s.list.addIf(header.pos, s.toPrimary, variable, "=", "never")
 	}
-	if keepsSide(canary, primary) {
-		definitions = append(definitions, s.addSideCookie(stickyCookieOf(primary, primary, isSecure), in))
+	if m.keepsSide(canary, primary) {
+		definitions = append(definitions, s.addSideCookie(cmp.Or(cookie, m.affinityGroups[primary].cookie), in, cookie != nil))
 	}
 	return s.list, definitions
 }
 
-func (s *canarySelection) addAlwaysOrNever(at config.Pos, variable string) {
-	s.list.addIf(at, s.toCanary, variable, "=", "always")
-	s.list.addIf(at, s.toPrimary, variable, "=", "never")
+// cookieCondition returns the condition that a cookie has a value. Not every name of a cookie can be part of that of a variable.
+func cookieCondition(name, text string) []string {
+	if !strings.ContainsAny(name, "-.") {
+		return []string{"$cookie_" + name, "=", text}
+	}
+	return []string{"$http_cookie", "~", `(?:^|;) *(?i:` + regexp.QuoteMeta(name) + ")=" + text + "(?:;|$)"}
 }
 
 // addWeight sends a random share of the requests to the canary. All canaries with that share use one variable.
 func (s *canarySelection) addWeight(in *ingress) []definition {
 	const whole = 10_000 // hundredths of a percent, the precision of split_clients
 	weight := in.values["canary-weight"]
-	total := in.get("canary-weight-total").number()
+	total := max(in.get("canary-weight-total").number(), 100)
 	share := max(weight.number()*whole/total, 1)
 	switch {
 	case weight.number() == 0:
@@ -85,13 +127,15 @@ func (s *canarySelection) addWeight(in *ingress) []definition {
 
 // addSideCookie keeps a client on its side with a cookie like the sticky one. Its values name the canary Ingress, so that they mean
 // nothing to a later one.
-func (s *canarySelection) addSideCookie(sticky *stickyCookie, canary *ingress) definition {
+func (s *canarySelection) addSideCookie(sticky *stickyCookie, canary *ingress, setsCookie bool) definition {
 	name := sticky.name + "_SIDE"
 	id := shortHash(canary.id, canary.object.Metadata.UID)[:8]
-	s.list.addIf(sticky.pos, s.toCanary, "$cookie_"+name, "=", id+"-canary")
-	s.list.addIf(sticky.pos, s.toPrimary, "$cookie_"+name, "=", id+"-primary")
+	s.list.addIf(sticky.pos, s.toCanary, cookieCondition(name, id+"-canary")...)
+	s.list.addIf(sticky.pos, s.toPrimary, cookieCondition(name, id+"-primary")...)
 	d := definition{name: "$k8s_side"}
 	d.content.addMap(defaultsPos, "$proxy_alternative_upstream_name", d.name, "", "primary", "default", "canary")
-	s.list.add(sticky.pos, "more_set_headers", "-a", "Set-Cookie: "+name+"="+id+"-${k8s_side}"+sticky.attributes())
+	if setsCookie {
+		s.list.add(sticky.pos, "more_set_headers", "-a", "Set-Cookie: "+name+"="+id+"-${k8s_side}"+sticky.attributes())
+	}
 	return d
 }

@@ -1,6 +1,11 @@
 package ingress
 
-import "github.com/weir-lb/weir/discovery/kube"
+import (
+	"slices"
+	"strings"
+
+	"github.com/weir-lb/weir/discovery/kube"
+)
 
 // clientCertPolicy is what the auth-tls annotations add to a host.
 type clientCertPolicy struct {
@@ -32,7 +37,11 @@ func (in *ingress) addClientCertificates() {
 	p.server.add(mode.pos, "ssl_verify_client", mode.text)
 	depth := in.get("auth-tls-verify-depth")
 	p.server.add(depth.pos, "ssl_verify_depth", depth.text)
-	if page := in.values["auth-tls-error-page"]; page.isSet() {
+	switch page := in.values["auth-tls-error-page"]; {
+	case !page.isSet():
+	case page.text[0] == '/' || page.text[0] == '@': // a redirect to the same host would fail again
+		p.server.add(page.pos, "error_page", "495", "496", "=", page.text)
+	default:
 		name := "@client-certificate-error"
 		p.server.add(page.pos, "error_page", "495", "496", "=", name)
 		p.server.addBlock(page.pos, one(page.pos, "return", "302", page.text), "location", name)
@@ -47,4 +56,20 @@ func (in *ingress) addClientCertificates() {
 	if pass := in.values["auth-tls-pass-certificate-to-upstream"]; pass.isTrue() {
 		p.headers.set(pass.pos, "ssl-client-cert", "$ssl_client_escaped_cert")
 	}
+}
+
+// protectLocations returns a snippet whose locations begin with the check of the subject. Clients cannot request the named ones.
+func (p *clientCertPolicy) protectLocations(snippet directives) directives {
+	if len(p.check) == 0 {
+		return snippet
+	}
+	list := slices.Clone(snippet)
+	for i, d := range list {
+		if d.Name == "location" && !strings.HasPrefix(literalKey(d).pattern, "@") {
+			protected := *d
+			protected.Block = slices.Concat(p.check, p.protectLocations(d.Block))
+			list[i] = &protected
+		}
+	}
+	return list
 }

@@ -53,7 +53,7 @@ func checkHost(host string) error {
 	switch {
 	case (err == nil && !IsAllowedDestination(addr)) || host == "localhost" || strings.HasSuffix(host, ".localhost"):
 		return errors.New("loopback, link-local and metadata addresses are not allowed")
-	case host == "" || host == "unix" || (strings.Contains(host, "_") && !strings.Contains(host, "$")):
+	case host == "", host == "unix", strings.Contains(host, ".."), strings.Contains(host, "_") && !strings.Contains(host, "$"):
 		return errors.New("it has no valid host name")
 	}
 	return nil

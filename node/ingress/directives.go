@@ -3,6 +3,7 @@ package ingress
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -50,6 +51,21 @@ func (list directives) walk(visit func(*config.Directive)) {
 	}
 }
 
+// has reports whether the list has one of the named directives, outside its blocks.
+func (list directives) has(names ...string) bool {
+	return slices.ContainsFunc(list, func(d *config.Directive) bool { return slices.Contains(names, d.Name) })
+}
+
+// filter returns the directives that keep accepts. It does not look into blocks.
+func (list directives) filter(keep func(*config.Directive) bool) (kept directives) {
+	for _, d := range list {
+		if keep(d) {
+			kept.append(d)
+		}
+	}
+	return kept
+}
+
 // dollarVariable has the value "$", for which nginx's syntax has no escape.
 const dollarVariable = "k8s_dollar"
 
@@ -71,6 +87,7 @@ func shortHash(texts ...string) string {
 type definition struct {
 	name    string
 	content directives
+	build   func() directives // replaces content that is too large for each Ingress to keep a copy
 }
 
 // definitions collects each definition once.
@@ -87,6 +104,9 @@ func (set *definitions) add(list ...definition) {
 		if !set.names[d.name] {
 			set.names[d.name] = true
 			set.content.append(d.content...)
+			if d.build != nil {
+				set.content.append(d.build()...)
+			}
 		}
 	}
 }

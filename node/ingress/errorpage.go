@@ -20,8 +20,15 @@ func (in *ingress) addErrorPages() {
 		listed = value{}
 	}
 	statuses := slices.Compact(slices.Sorted(slices.Values(listed.words())))
-	if in.values["auth-signin"].isSet() || in.settings.values["global-auth-signin"].isSet() {
+	if a, url := in.externalAuth(); url.isSet() && a.get("auth-signin").isSet() {
 		statuses = slices.DeleteFunc(statuses, func(status string) bool { return status == "401" })
+	}
+	switch {
+	case len(statuses) == 0:
+	case target == nil:
+		in.findings.add(listed.name, Different, "without a default backend, these errors keep their status instead of becoming 404")
+	case hasOwn && !in.values[listed.name].isSet():
+		in.findings.add(own.name, Different, "it also gets the custom-http-errors of the ConfigMap")
 	}
 	for _, status := range statuses {
 		content := one(listed.pos, "return", status)
@@ -32,7 +39,7 @@ func (in *ingress) addErrorPages() {
 		in.addErrorPage(listed.pos, status, content)
 	}
 	if len(statuses) > 0 && !in.get("disable-proxy-intercept-errors").isTrue() {
-		in.common.add(listed.pos, in.protocol.prefix+"_intercept_errors", "on")
+		in.errorPages.add(listed.pos, in.protocol.prefix+"_intercept_errors", "on")
 	}
 	if hasOwn && !slices.Contains(statuses, "503") {
 		in.hasNoEndpointsPage = true
@@ -41,9 +48,21 @@ func (in *ingress) addErrorPages() {
 }
 
 func (in *ingress) addErrorPage(at config.Pos, status string, content directives) {
-	name := "@error-" + status + "-" + in.id
-	in.common.add(at, "error_page", status, "=", name)
+	name := in.errorPageName(status)
+	in.errorPages.add(at, "error_page", status, "=", name)
 	in.helpers.addBlock(at, content, "location", name)
+}
+
+func (in *ingress) errorPageName(status string) string { return "@error-" + status + "-" + in.id }
+
+// unavailablePage turns noEndpointsStatus back into 503, for a route that shares its upstream with an Ingress that has a page for it.
+func (c *serverContext) unavailablePage(in *ingress) directives {
+	page := definition{name: in.errorPageName("503")}
+	if !slices.ContainsFunc(in.helpers, func(d *config.Directive) bool { return d.Args[0] == page.name }) {
+		page.content.addBlock(in.pos, one(in.pos, "return", "503"), "location", page.name)
+		c.helpers.add(page)
+	}
+	return one(in.pos, "error_page", noEndpointsStatus, "=", page.name)
 }
 
 // noEndpointsStatus tells a missing endpoint from the other causes of a 503, such as a limit. No client gets it.

@@ -25,10 +25,18 @@ func (a externalAuth) get(name string) value {
 
 const authCookieVariable = "$k8s_auth_cookie"
 
+// externalAuth returns the authentication of the Ingress. url is zero if there is none.
+func (in *ingress) externalAuth() (a externalAuth, url value) {
+	a = externalAuth{ingress: in, isGlobal: !in.values["auth-url"].isSet()}
+	if a.isGlobal && in.values["enable-global-auth"].isFalse() {
+		return a, value{}
+	}
+	return a, a.get("auth-url")
+}
+
 func (in *ingress) addExternalAuth() {
-	a := externalAuth{ingress: in, isGlobal: !in.values["auth-url"].isSet()}
-	url := a.get("auth-url")
-	if !url.isSet() || (a.isGlobal && in.values["enable-global-auth"].isFalse()) {
+	a, url := in.externalAuth()
+	if !url.isSet() {
 		return
 	}
 	in.authRequest = a.newRequest(url)
@@ -81,7 +89,7 @@ func (q *authRequest) directives(c *serverContext, r *route) directives {
 	path := "/_external-auth-" + id
 	location := definition{name: path}
 	location.content.addBlock(q.url.pos, content, "location", "=", path)
-	c.authLocations.add(location)
+	c.helpers.add(location)
 	return one(q.url.pos, "auth_request", path)
 }
 

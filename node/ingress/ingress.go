@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery/kube"
+	"github.com/weir-lb/weir/internal/ascii"
 )
 
 // ingress is the translation of one Ingress, as far as it does not depend on others. It is immutable once parsed.
@@ -27,6 +28,8 @@ type ingress struct {
 	hosts    []string // of its rules, even those without paths
 	routes   []*route
 	fallback *route // from spec.defaultBackend
+
+	secretsByHost map[string][]string // from spec.tls
 	policy
 }
 
@@ -39,8 +42,15 @@ type policy struct {
 	cors     directives // rewrite-phase directives
 	snippet  directives
 
+	snippetPass    directives   // the part of snippet that replaces directives for passing requests
+	corsOnRedirect directives   // for the if block of the redirect to HTTPS
+	errorPages     directives   // for each location
+	sourceRanges   directives   // also part of common
+	networkLists   []definition // that source ranges and snippets refer to
+
 	fastCGIParams      headers
 	hasNoEndpointsPage bool
+	usesSubdomain      bool // an annotation needs the first label of a wildcard host
 
 	helpers       directives // named and internal locations that the above refer to
 	definitions   []definition
@@ -68,15 +78,19 @@ func parseIngress(object *kube.Ingress, s *settings, l *lookup, refused map[stri
 	}
 	in.readAnnotations(refused)
 	in.addRoutes()
+	in.indexSecrets()
+	in.keepValidEntries("server-alias", aliasName)
 	in.protocol = protocolOf(in.get("backend-protocol"))
 	if !in.isCanary() {
 		for _, add := range []func(){
 			in.addTuning, in.addBackendTLS, in.addFastCGI, in.addMirror, in.addErrorPages, in.addCORS, in.addSourceRanges, in.addLimits,
-			in.addBasicAuth, in.addExternalAuth, in.addClientCertificates, in.checkHostAnnotations, in.addSnippets,
+			in.addBasicAuth, in.addExternalAuth, in.addClientCertificates, in.checkHostAnnotations, in.addSnippets, in.hidePodPort,
 		} {
 			add()
 		}
 	}
+	in.checkSize()
+	in.reportDifferences()
 	return in
 }
 
@@ -102,8 +116,30 @@ func (in *ingress) readAnnotations(refused map[string]string) {
 			in.isClosed = true
 		default:
 			in.variables.addFrom(all[key])
+			in.usesSubdomain = in.usesSubdomain || usesVariable(all[key], "subdomain")
 		}
 	}
+}
+
+// keepValidEntries reads an annotation that is a list, and leaves out the entries that are invalid. None may remain.
+func (in *ingress) keepValidEntries(name string, entry syntax) {
+	v, ok := in.values[name]
+	if !ok {
+		return
+	}
+	var valid []string
+	for text := range strings.SplitSeq(v.text, ",") {
+		text = ascii.TrimSpace(text)
+		switch word, err := entry(text); {
+		case text == "":
+		case err != nil:
+			in.findings.add(name, Warning, "%.80q is left out: %v", text, err)
+		default:
+			valid = append(valid, word)
+		}
+	}
+	v.text = strings.Join(valid, " ")
+	in.values[name] = v
 }
 
 // get returns an annotation, or else its default.

@@ -9,7 +9,7 @@ import (
 // ownKeys returns the keys of the controller's ConfigMap that mirror no annotation.
 func ownKeys() []setting {
 	return slices.Concat(clientKeys(), connectionKeys(), tlsKeys(), blockKeys(), backendKeys(), responseKeys(), streamKeys(), logKeys(),
-		tracingKeys(), otherKeys(), unsupportedKeys())
+		tracingKeys(), otherKeys(), permissionKeys(), unsupportedKeys())
 }
 
 // globalAuthPrefix starts the keys that mirror the annotations of external authentication.
@@ -220,6 +220,5 @@ func otherKeys() []setting {
 		{name: "http-snippet", syntax: anyText, isAccessRule: true, summary: "Directives for the `http` block. They can read no file"},
 		{name: "server-snippet", syntax: anyText, isAccessRule: true, summary: "The same for each server"},
 		{name: "location-snippet", syntax: anyText, isAccessRule: true, summary: "The same for each location"},
-		{name: "allow-cross-namespace-resources", summary: "an Ingress can use only the objects of its own namespace"},
 	}
 }

@@ -45,9 +45,19 @@ func (m *merger) locationsOf(h *host, taken map[locationKey]bool) (list []locati
 	routes := slices.Clone(h.routes)
 	slices.SortStableFunc(routes, func(a, b *route) int { return compareBools(a.isFallback, b.isFallback) })
 	owners := map[locationKey]*ingress{}
+	hasExact := map[string]bool{}
+	for _, r := range routes {
+		if r.isExact && isRegexMode {
+			hasExact[r.path] = true
+		}
+	}
 	var implied []location
 	for _, r := range routes {
 		own, other := keysOf(r, isRegexMode)
+		isPlainPrefix := !r.isExact && !r.isRegex && !strings.HasSuffix(r.path, "/")
+		if isPlainPrefix && hasExact[r.path] && !taken[own] { // it leaves the path itself to the newer Exact one
+			own.pattern += "/"
+		}
 		if other.pattern != "" {
 			implied = append(implied, location{other, r})
 		}
@@ -56,8 +66,11 @@ func (m *merger) locationsOf(h *host, taken map[locationKey]bool) (list []locati
 			taken[own] = true
 			owners[own] = r.owner
 			list = append(list, location{own, r})
-		case owners[own] != r.owner && !r.isFallback:
-			m.report(r.owner, r.subject(), Warning, "an older Ingress or a server-snippet has this path")
+		case owners[own] == r.owner || r.isFallback:
+		case owners[own] != nil:
+			m.report(r.owner, r.subject(), Warning, "an older Ingress has this path")
+		default:
+			m.report(r.owner, r.subject(), Warning, "a server-snippet or the controller has this path")
 		}
 	}
 	if isRegexMode {
@@ -101,10 +114,10 @@ func (m *merger) httpsRedirectOf(r *route, hasTLS bool) httpsRedirect {
 	}
 	url := "https://" + m.hostWithoutPort()
 	if in.get("use-port-in-redirects").isTrue() {
-		url += ":" + strconv.Itoa(m.HTTPSPort)
+		url += ":" + strconv.Itoa(cmp.Or(m.ServiceHTTPSPort, m.HTTPSPort))
 	}
 	uri := "$k8s_uri_without_slash"
-	if in.values["preserve-trailing-slash"].isTrue() {
+	if in.get("preserve-trailing-slash").isTrue() {
 		uri = "$request_uri"
 	}
 	if cause.pos == defaultsPos {
@@ -113,11 +126,23 @@ func (m *merger) httpsRedirectOf(r *route, hasTLS bool) httpsRedirect {
 	return httpsRedirect{url: url + uri, pos: cause.pos}
 }
 
-func (m *merger) redirectDirectives(to httpsRedirect) (list directives) {
+func (m *merger) redirectDirectives(to httpsRedirect, headers directives) (list directives) {
 	if to.url != "" {
-		list.addIf(to.pos, one(to.pos, "return", m.values["http-redirect-code"].text, to.url), m.scheme(), "=", "http")
+		list.addIf(to.pos, slices.Concat(headers, one(to.pos, "return", m.values["http-redirect-code"].text, to.url)), m.scheme(), "=", "http")
 	}
 	return list
+}
+
+// hidesPodPorts reports whether clients see other ports than those on which the controller listens.
+func (o *Options) hidesPodPorts() bool {
+	return o.ServiceHTTPSPort != 0 && o.ServiceHTTPSPort != o.HTTPSPort
+}
+
+// hidePodPort keeps a port that clients cannot reach out of redirects to a path.
+func (in *ingress) hidePodPort() {
+	if in.settings.hidesPodPorts() {
+		in.common = in.common.filter(func(d *config.Directive) bool { return d.Name != "port_in_redirect" })
+	}
 }
 
 // serverContext is what the locations of a server have in common.
@@ -127,7 +152,8 @@ type serverContext struct {
 	redirectsItself bool // the server redirects to HTTPS, so its locations need not
 	clientCert      clientCertPolicy
 	variables       variableSet
-	authLocations   definitions
+	hasSnippet      bool
+	helpers         definitions // internal and named locations
 }
 
 // locationContent returns the directives of a route's locations.
@@ -137,60 +163,92 @@ func (m *merger) locationContent(c *serverContext, r *route) directives {
 		return one(in.pos, "return", "503")
 	}
 	list := (c.variables | in.variables).assignments(r)
-	redirect := m.httpsRedirectOf(r, c.hasTLS)
-	if !c.redirectsItself {
-		list.append(m.redirectDirectives(redirect)...)
-	}
 	list.append(in.common...)
+	if !r.isImplied || !in.values["default-backend"].isSet() {
+		list.append(in.errorPages...)
+	}
 	if !m.isListed("no-auth-locations", r.path) {
-		list.append(c.clientCert.check...)
 		list.append(in.authRequest.directives(c, r)...)
 		list.append(in.auth...)
 	}
-	selection, pass := m.passDirectives(c, r, redirect.url != "" && c.hasTLS)
+	selection, pass := m.passDirectives(c, r)
 	list.append(selection...)
-	list.append(in.cors...)
-	list.append(in.snippet...)
-	if target := in.values.first("temporal-redirect", "permanent-redirect"); target.isSet() {
-		list.add(target.pos, "return", in.get(target.name+"-code").text, target.text)
-		return list
+	list.append(m.rewriteDirectives(c, r)...)
+	if pass == nil {
+		return append(list, c.notFoundAfter(in, list)...)
 	}
 	extra := slices.Concat(c.clientCert.headers, in.headers)
-	if r.isRewritten {
-		target := in.values["rewrite-target"]
-		list.add(target.pos, "rewrite", "(?i)"+r.pattern, target.text, "break")
-		if v := in.values["x-forwarded-prefix"]; v.isSet() {
-			extra.set(v.pos, "X-Forwarded-Prefix", v.text)
-		}
+	if v := in.values["x-forwarded-prefix"]; v.isSet() && r.isRewritten {
+		extra.set(v.pos, "X-Forwarded-Prefix", v.text)
 	}
 	list.append(in.headerDirectives(extra)...)
-	return append(list, pass...)
+	return append(list, pass.filter(func(d *config.Directive) bool { return !in.snippetPass.has(d.Name) })...)
+}
+
+// rewriteDirectives returns the directives whose order matters. The redirect to HTTPS comes as late as it can, so that preflight
+// requests and other redirects are answered first, as in ingress-nginx.
+func (m *merger) rewriteDirectives(c *serverContext, r *route) directives {
+	in := r.owner
+	var redirect directives
+	if !c.redirectsItself {
+		redirect = m.redirectDirectives(m.httpsRedirectOf(r, c.hasTLS), in.corsOnRedirect)
+	}
+	list := slices.Concat(in.cors, c.clientCert.protectLocations(in.snippet))
+	if target := in.values.first("temporal-redirect", "permanent-redirect"); target.isSet() {
+		list.add(target.pos, "return", in.get(target.name+"-code").text, target.text)
+	} else if target := in.values["rewrite-target"]; r.isRewritten {
+		list.add(target.pos, "rewrite", "(?i)"+r.pattern, target.text, "break")
+	}
+	if len(c.clientCert.check) > 0 && !m.isListed("no-auth-locations", r.path) { // no HTTP request could pass it
+		return slices.Concat(redirect, c.clientCert.check, list)
+	}
+	if i := slices.IndexFunc(list, endsRewriting); i >= 0 {
+		return slices.Insert(list, i, redirect...)
+	}
+	return append(list, redirect...)
+}
+
+// endsRewriting reports whether a directive can skip those that follow it without answering the request.
+func endsRewriting(d *config.Directive) bool {
+	if d.Name == "rewrite" && len(d.Args) == 3 {
+		return (d.Args[2] == "break" || d.Args[2] == "last") && !isURL(d.Args[1])
+	}
+	return d.Name == "break" || (d.Name == "if" && slices.ContainsFunc(d.Block, endsRewriting))
+}
+
+func isURL(text string) bool {
+	return strings.HasPrefix(text, "http://") || strings.HasPrefix(text, "https://")
+}
+
+// affectsRedirect reports whether the Ingress has annotations that precede the redirect to HTTPS, or that apply to its response.
+func (in *ingress) affectsRedirect() bool {
+	v := in.values.first("enable-cors", "temporal-redirect", "permanent-redirect", "custom-headers", "enable-access-log")
+	return v.isSet() || len(in.snippet) > 0 || isURL(in.values["rewrite-target"].text)
 }
 
 // passDirectives returns the directives that select the upstream of a route, which must precede a rewrite, and those that use it.
-func (m *merger) passDirectives(c *serverContext, r *route, isSecure bool) (selection, pass directives) {
-	p := r.owner.protocol
-	u := upstreamOf(r, r, isSecure)
-	m.definitions.add(u.definitions...)
-	canary := c.canaries[r]
-	if canary == nil {
-		if u.isExternal {
-			return one(p.pos, "set", upstreamVariable, u.address), passToVariable(p, true)
-		}
-		return nil, u.pass(p)
+// Both are nil for an implied route without a default backend.
+func (m *merger) passDirectives(c *serverContext, r *route) (selection, pass directives) {
+	switch {
+	case r.isImplied && m.defaultBackend == nil:
+		return nil, nil
+	case r.isImplied:
+		return m.defaultUpstream().selectAndPass(plainHTTP)
 	}
-	candidate := upstreamOf(canary, r, isSecure)
-	selection, needed := selectCanary(r, canary, u, candidate, isSecure)
-	m.definitions.add(slices.Concat(candidate.definitions, needed)...)
-	return selection, passToVariable(p, u.isExternal || candidate.isExternal)
-}
-
-// notFoundContent returns the directives for the requests that match no path.
-func (m *merger) notFoundContent() directives {
-	if m.defaultBackend == nil {
-		return one(defaultsPos, "return", "404")
-	}
-	u := m.plainUpstream(m.defaultBackend)
+	in := r.owner
+	spec := m.upstreamSpecOf(r)
+	u := spec.build()
 	m.definitions.add(u.definitions...)
-	return u.pass(protocol{prefix: "proxy", scheme: "http://", pos: defaultsPos})
+	selection, pass = u.selectAndPass(in.protocol)
+	if canary := c.canaries[r]; canary != nil {
+		candidate := m.canaryUpstream(canary, r, spec)
+		var needed []definition
+		selection, needed = m.selectCanary(r, canary, u, candidate)
+		m.definitions.add(slices.Concat(candidate.definitions, needed)...)
+		pass = passToVariable(in.protocol, u, candidate)
+	}
+	if spec.hasNoEndpointsPage && !in.hasNoEndpointsPage {
+		selection.append(c.unavailablePage(in)...)
+	}
+	return append(m.cookieOf(r, r).assignments(), selection...), pass
 }

@@ -59,12 +59,16 @@ func refIn(namespace, text string) kube.Ref {
 	return kube.Ref{Namespace: namespace, Name: text}
 }
 
-// findNamed returns the object that an annotation names, which must be in the namespace of the Ingress. Otherwise it rejects the
+// findNamed returns the object that an annotation names, if the Ingress may use its namespace. Otherwise it rejects the
 // annotation and returns nil. It also returns nil, without rejecting it, for an object that is assumed to exist.
 func findNamed[T any](in *ingress, kind *kube.Kind[T], v value) *T {
 	ref := refIn(in.ref.Namespace, v.text)
-	if ref.Namespace != in.ref.Namespace {
+	if ref.Namespace != in.ref.Namespace && kind.Name == kube.Services.Name {
 		in.reject(v, fmt.Sprintf("the %s %s is in another namespace", kind.Name, ref))
+		return nil
+	}
+	if !in.mayUseNamespace(ref.Namespace) {
+		in.reject(v, fmt.Sprintf("the %s %s is in another namespace; the key %q allows that", kind.Name, ref, crossNamespaceKey))
 		return nil
 	}
 	object, isAssumed := find(in.lookup, kind, ref)

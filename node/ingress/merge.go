@@ -1,9 +1,6 @@
 package ingress
 
-import (
-	"cmp"
-	"slices"
-)
+import "cmp"
 
 // host is a virtual server: what all Ingresses say about one host name.
 type host struct {
@@ -11,9 +8,12 @@ type host struct {
 	ingresses []*ingress // those that are not canaries, by precedence
 	routes    []*route
 	canaries  map[*route]*route // by the route that each is attached to
-	aliases   []string
-	locations []location
-	servers   []string // the first name of each of its server blocks
+
+	routesByPath map[pathKey]*route // built for the first canary
+	aliases      []string           // as server_name takes them
+	regexAliases []string
+	locations    []location
+	servers      []string // the first name of each of its server blocks
 }
 
 // first returns the first Ingress that has a usable annotation, and its value. Such annotations apply to the whole host.
@@ -26,13 +26,6 @@ func (h *host) first(name string) (*ingress, value) {
 	return nil, value{}
 }
 
-// hasTLS reports whether an Ingress asks for TLS. That does not depend on the Secrets, so that they can change without a reload.
-func (h *host) hasTLS() bool {
-	return slices.ContainsFunc(h.ingresses, func(in *ingress) bool {
-		return len(in.object.Spec.TLS) > 0 || in.values["weir/acme"].isTrue()
-	})
-}
-
 // merger combines Ingresses into the blocks of a configuration.
 type merger struct {
 	*settings
@@ -41,7 +34,12 @@ type merger struct {
 	hostsByName map[string]*host
 	findings    map[*ingress]*findings // about conflicts between Ingresses
 
-	namespaceByName map[string]string // the owners of host names, with ExclusiveHosts
+	namespaceByName    map[string]string // the owners of host names, with ExclusiveHosts
+	namespaceByDomain  map[string]string // the same for all names below a wildcard alias
+	hasReservedAliases map[*ingress]bool
+
+	routesByPort   map[portKey][]*route // the open ones, by precedence
+	affinityGroups map[*route]*affinityGroup
 
 	definitions  definitions
 	files        map[string][]byte
@@ -50,13 +48,15 @@ type merger struct {
 
 func newMerger(s *settings, l *lookup, sorted []*ingress) *merger {
 	m := &merger{
-		settings:        s,
-		lookup:          l,
-		hostsByName:     map[string]*host{},
-		namespaceByName: map[string]string{},
-		findings:        map[*ingress]*findings{},
-		files:           map[string][]byte{},
-		certificates:    map[string]certificateRequest{},
+		settings:           s,
+		lookup:             l,
+		hostsByName:        map[string]*host{},
+		namespaceByName:    map[string]string{},
+		namespaceByDomain:  map[string]string{},
+		hasReservedAliases: map[*ingress]bool{},
+		findings:           map[*ingress]*findings{},
+		files:              map[string][]byte{},
+		certificates:       map[string]certificateRequest{},
 	}
 	m.host("")
 	for _, in := range sorted {
@@ -67,12 +67,15 @@ func newMerger(s *settings, l *lookup, sorted []*ingress) *merger {
 	for _, h := range m.hosts {
 		m.closeUnprotectedRoutes(h)
 		m.addFallback(h)
+		m.limitInheritance(h)
 	}
+	m.groupByPort()
 	for _, in := range sorted {
 		if in.isCanary() && !in.isClosed {
 			m.attachCanary(in)
 		}
 	}
+	m.reportMergeDifferences()
 	return m
 }
 
@@ -117,24 +120,6 @@ func (h *host) endsWith(in *ingress) bool {
 	return len(h.ingresses) > 0 && h.ingresses[len(h.ingresses)-1] == in
 }
 
-// addFallback adds the default backend of the host's first Ingress. For the default server, any Ingress may have it.
-func (m *merger) addFallback(h *host) {
-	for _, in := range h.ingresses {
-		if in.fallback != nil {
-			r := *in.fallback
-			r.host = h.name
-			r.pattern = r.path
-			loser, _ := h.lostHostRule(in)
-			r.isClosed = r.isClosed || in.isClosed || loser != nil
-			h.routes = append(h.routes, &r)
-			return
-		}
-		if h.name != "" {
-			return
-		}
-	}
-}
-
 func (m *merger) attachCanary(in *ingress) {
 	routes := in.routes
 	if in.fallback != nil && len(routes) == 0 {
@@ -142,17 +127,17 @@ func (m *merger) attachCanary(in *ingress) {
 	}
 	for _, r := range routes {
 		h := cmp.Or(m.hostsByName[r.host], &host{})
-		i := slices.IndexFunc(h.routes, func(other *route) bool { return other.path == r.path && other.isFallback == r.isFallback })
+		primary := h.primaryOf(r)
 		switch {
 		case r.isClosed || !m.mayUse(r.host, in):
-		case i < 0:
+		case primary == nil:
 			m.report(in, r.subject(), Warning, "no other Ingress has this host and path")
-		case h.canaries[h.routes[i]] != nil:
+		case h.canaries[primary] != nil:
 			m.report(in, r.subject(), Warning, "the path has an older canary")
 		case h.canaries == nil:
-			h.canaries = map[*route]*route{h.routes[i]: r}
+			h.canaries = map[*route]*route{primary: r}
 		default:
-			h.canaries[h.routes[i]] = r
+			h.canaries[primary] = r
 		}
 	}
 }

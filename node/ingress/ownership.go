@@ -20,6 +20,11 @@ func (m *merger) isFreeFor(name string, in *ingress) bool {
 	if _, parent, ok := strings.Cut(name, "."); ok && !isOwned {
 		namespace, isOwned = m.namespaceByName["*."+parent]
 	}
+	for domain := range parentDomains(name) {
+		if !isOwned {
+			namespace, isOwned = m.namespaceByDomain[domain]
+		}
+	}
 	return !isOwned || namespace == in.ref.Namespace
 }
 
@@ -29,15 +34,21 @@ func (m *merger) reserveNames(h *host, in *ingress) {
 		return
 	}
 	names := []string{h.name}
-	if first, v := h.first("server-alias"); first == in && h.name != "" {
+	if first, v := h.first("server-alias"); first == in && h.name != "" && !m.hasReservedAliases[in] {
+		m.hasReservedAliases[in] = true
 		names = append(names, v.words()...)
 	}
 	if first, name, _ := h.wwwRedirectSource(); first == in {
 		names = append(names, name)
 	}
 	for _, name := range names {
-		if m.isFreeFor(name, in) {
-			m.namespaceByName[name] = in.ref.Namespace
+		if !m.isFreeFor(name, in) {
+			continue
+		}
+		m.namespaceByName[name] = in.ref.Namespace
+		// A wildcard alias matches any number of labels. Nobody gets a whole top-level domain, though.
+		if domain, ok := strings.CutPrefix(name, "*."); ok && name != h.name && strings.Contains(domain, ".") {
+			m.namespaceByDomain[domain] = in.ref.Namespace
 		}
 	}
 }

@@ -20,6 +20,7 @@ type route struct {
 	isRegex     bool // it puts its host into regex mode
 	isRewritten bool
 	isFallback  bool // it gets only what no other route claims
+	isImplied   bool // a fallback to the controller's default backend
 	isClosed    bool
 	pattern     string // the path in regex mode
 }
@@ -32,13 +33,17 @@ var unusualPathCharacter = regexp.MustCompile(`[^A-Za-z0-9/._-]`)
 // addRoutes reads the rules and the default backend.
 func (in *ingress) addRoutes() {
 	spec := &in.object.Spec
+	seen := map[string]bool{}
 	for _, rule := range spec.Rules {
 		host, err := hostName(rule.Host)
 		if err != nil && rule.Host != "" {
 			in.findings.add(rule.Host, Closed, "invalid host: %v", err)
 			continue
 		}
-		in.hosts = append(in.hosts, host)
+		if !seen[host] {
+			seen[host] = true
+			in.hosts = append(in.hosts, host)
+		}
 		for _, p := range rule.HTTP.Paths {
 			in.addPath(host, &p)
 		}
@@ -74,7 +79,8 @@ func (in *ingress) addPath(host string, p *kube.Path) {
 	case err != nil && r.isRegex:
 		in.closeRoute(r, "invalid regular expression: "+messageOf(err))
 		r.shrinkToLiteral()
-	case !r.isRegex && (err != nil || strings.Contains(r.path, "(?")): // another Ingress may start regex mode
+	case r.isRegex:
+	case err != nil || strings.Contains(r.path, "(?") || isLargeRegex(r.path): // another Ingress may start regex mode
 		r.pattern = regexp.QuoteMeta(r.path)
 	}
 }

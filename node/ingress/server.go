@@ -49,25 +49,49 @@ func serverName(host string) string {
 // buildServers returns the server blocks of all hosts.
 func (m *merger) buildServers() (list directives) {
 	ports := m.clientPorts()
-	for _, h := range m.hosts {
-		if in, v := h.first("server-alias"); in != nil && h.name != "" {
-			h.aliases = slices.DeleteFunc(v.words(), func(name string) bool { return !m.claimName(h, name, in, v) })
-		}
+	m.assignAliases()
+	if m.values[snippetProxyKey].isTrue() {
+		m.definitions.add(declareVariable(emptyVariable))
 	}
+	// Regular expressions are tried in the order of their servers, so those of aliases follow those of wildcard hosts.
+	var withRegexAliases []*host
 	for _, h := range m.hosts {
-		at := defaultsPos
-		if len(h.ingresses) > 0 {
-			at = h.ingresses[0].pos
+		if len(h.regexAliases) > 0 {
+			withRegexAliases = append(withRegexAliases, h)
 		}
-		content := slices.Clone(ports)
-		if h.name == "" {
-			content = m.clientPorts("default_server")
+		if len(h.regexAliases) == 0 || h.isWildcard() {
+			list.append(m.server(h, ports, h.aliases)...)
 		}
-		list.addBlock(at, append(content, m.serverContent(h, at)...), "server")
 		if in, name, v := h.wwwRedirectSource(); in != nil && m.claimName(&host{}, name, in, v) {
 			list.addBlock(v.pos, slices.Concat(ports, m.wwwRedirect(h, name, v.pos)), "server")
 		}
 	}
+	slices.SortStableFunc(withRegexAliases, func(a, b *host) int {
+		first, _ := a.first("server-alias")
+		second, _ := b.first("server-alias")
+		return first.compare(second)
+	})
+	for _, h := range withRegexAliases {
+		names := h.regexAliases
+		if !h.isWildcard() {
+			names = slices.Concat(h.aliases, names)
+		}
+		list.append(m.server(h, ports, names)...)
+	}
+	return list
+}
+
+func (m *merger) server(h *host, ports directives, aliases []string) (list directives) {
+	names := append([]string{serverName(h.name)}, aliases...)
+	h.servers = append(h.servers, names[0])
+	at := defaultsPos
+	if len(h.ingresses) > 0 {
+		at = h.ingresses[0].pos
+	}
+	if h.name == "" {
+		ports = m.clientPorts("default_server")
+	}
+	list.addBlock(at, slices.Concat(ports, one(at, "server_name", names...), m.serverContent(h, at)), "server")
 	return list
 }
 
@@ -79,17 +103,11 @@ func (m *merger) wwwRedirect(h *host, name string, at config.Pos) directives {
 }
 
 func (m *merger) serverContent(h *host, at config.Pos) directives {
-	names := []string{serverName(h.name)}
-	for _, alias := range h.aliases {
-		names = append(names, serverName(alias))
-	}
-	h.servers = append(h.servers, names[0])
-	list := one(at, "server_name", names...)
-	list.append(m.certificateDirectives(h, h.name, at)...)
+	list := m.certificateDirectives(h, h.name, at)
 	if _, v := h.first("ssl-ciphers"); v.isSet() {
 		list.add(v.pos, "ssl_ciphers", v.text)
 	}
-	c := &serverContext{host: h, hasTLS: h.hasTLS(), variables: m.variables}
+	c := &serverContext{host: h, hasTLS: m.hasTLS(h), variables: m.variables}
 	if in, v := h.first("auth-tls-secret"); in != nil {
 		c.clientCert = in.clientCert
 		m.reportShadowed(h, in, v)
@@ -103,16 +121,23 @@ func (m *merger) serverContent(h *host, at config.Pos) directives {
 	} else if in, v := h.first("server-snippet"); in != nil {
 		snippet = slices.Concat(snippet, in.serverSnippet)
 		c.variables |= in.variables
+		m.definitions.add(in.networkLists...)
 		m.reportShadowed(h, in, v)
 	}
-	list.append(snippet...)
-	if _, v := h.first("app-root"); v.isSet() {
+	list.append(m.subdomainAssignment(h)...)
+	list.append(c.clientCert.protectLocations(snippet)...)
+	c.hasSnippet = len(snippet) > 0
+	if v := m.values["use-port-in-redirects"]; v.isTrue() && m.hidesPodPorts() && !snippet.has("port_in_redirect") {
+		list.add(v.pos, "port_in_redirect", "off")
+	}
+	if in, v := h.first("app-root"); v.isSet() {
+		m.reportShadowed(h, in, v)
 		list.addIf(v.pos, one(v.pos, "return", "302", m.scheme()+"://$http_host"+v.text), "$uri", "=", "/")
 	}
 	// One redirect for the whole server takes half the memory and reload time of one for each location.
 	if redirect, isCommon := m.commonRedirect(c); isCommon && len(snippet) == 0 {
 		c.redirectsItself = true
-		list.append(m.redirectDirectives(redirect)...)
+		list.append(m.redirectDirectives(redirect, nil)...)
 	}
 	return append(list, m.locations(c, at, locationsIn(snippet))...)
 }
@@ -132,7 +157,9 @@ func (m *merger) commonRedirect(c *serverContext) (first httpsRedirect, isCommon
 		return first, false
 	}
 	first = m.httpsRedirectOf(c.routes[0], c.hasTLS)
-	return first, !slices.ContainsFunc(c.routes, func(r *route) bool { return m.httpsRedirectOf(r, c.hasTLS).url != first.url })
+	return first, !slices.ContainsFunc(c.routes, func(r *route) bool {
+		return r.owner.affectsRedirect() || m.httpsRedirectOf(r, c.hasTLS).url != first.url
+	})
 }
 
 // locationsIn returns the locations with literal paths that a snippet defines.
@@ -156,7 +183,8 @@ func literalKey(d *config.Directive) locationKey {
 }
 
 func (m *merger) locations(c *serverContext, at config.Pos, taken map[locationKey]bool) (list directives) {
-	if health := (locationKey{modifier: "=", pattern: readinessPath}); c.name == "" && !taken[health] { // for a cloud's load balancer
+	health := locationKey{modifier: "=", pattern: readinessPath}
+	if c.name == "" && !taken[health] && !m.yieldsReadinessPath(c.host) { // for a cloud's load balancer
 		taken[health] = true
 		list.addBlock(defaultsPos, append(one(defaultsPos, "ready"), one(defaultsPos, "access_log", "off")...), "location", health.args()...)
 	}
@@ -171,15 +199,38 @@ func (m *merger) locations(c *serverContext, at config.Pos, taken map[locationKe
 	if root := (locationKey{pattern: "/"}); !taken[root] {
 		list.addBlock(at, m.notFoundContent(), "location", root.args()...)
 	}
-	list.append(c.authLocations.content...)
+	list.append(c.helpers.content...)
 	for _, in := range c.ingresses {
 		if !in.isClosed {
 			list.append(in.helpers...)
 			m.definitions.add(in.definitions...)
+			m.definitions.add(in.networkLists...)
 		}
 		if !in.isStripped {
 			maps.Copy(m.files, in.files)
 		}
 	}
 	return list
+}
+
+// yieldsReadinessPath reports whether an open route of the default server names the path of the readiness probe.
+func (m *merger) yieldsReadinessPath(h *host) bool {
+	var broader []*route
+	for _, r := range h.routes {
+		matches := r.path == readinessPath
+		if r.isRegex && !isLargeRegex(r.pattern) {
+			matches, _ = regexp.MatchString("(?i)^"+r.pattern, readinessPath) // the controller keeps the path if that is unknown
+		}
+		switch {
+		case !matches || r.isClosed:
+		case strings.Contains(r.path, readinessPath[1:]):
+			return true
+		default:
+			broader = append(broader, r)
+		}
+	}
+	for _, r := range broader {
+		m.report(r.owner, r.subject(), Different, "the controller still answers %s, unless a path names it", readinessPath)
+	}
+	return false
 }

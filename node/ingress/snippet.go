@@ -14,6 +14,7 @@ const snippetDirectives = `
 	brotli brotli_comp_level brotli_min_length brotli_types charset chunked_transfer_encoding client_body_buffer_size client_body_timeout
 	client_max_body_size default_type deny empty_gif error_page etag expires fastcgi_param fastcgi_read_timeout fastcgi_split_path_info
 	grpc_buffer_size grpc_connect_timeout grpc_hide_header grpc_read_timeout grpc_send_timeout grpc_set_header grpc_socket_keepalive
+	grpc_next_upstream grpc_next_upstream_tries grpc_ssl_ciphers grpc_ssl_name grpc_ssl_protocols grpc_ssl_server_name
 	gunzip gzip gzip_comp_level gzip_disable gzip_http_version gzip_min_length gzip_proxied gzip_types gzip_vary if internal
 	keepalive_requests keepalive_time keepalive_timeout limit_conn limit_conn_status limit_except limit_rate limit_rate_after limit_req
 	limit_req_status location log_not_found more_clear_headers more_clear_input_headers more_set_headers more_set_input_headers
@@ -21,7 +22,8 @@ const snippetDirectives = `
 	proxy_cookie_flags proxy_cookie_path proxy_hide_header proxy_http_version proxy_ignore_client_abort proxy_ignore_headers
 	proxy_intercept_errors proxy_max_temp_file_size proxy_method proxy_next_upstream proxy_next_upstream_timeout proxy_next_upstream_tries
 	proxy_pass_header proxy_pass_request_body proxy_pass_request_headers proxy_read_timeout proxy_redirect proxy_request_buffering
-	proxy_send_timeout proxy_set_header proxy_socket_keepalive proxy_ssl_name proxy_ssl_server_name real_ip_header real_ip_recursive
+	proxy_send_timeout proxy_set_header proxy_socket_keepalive proxy_ssl_ciphers proxy_ssl_name proxy_ssl_protocols
+	proxy_ssl_server_name proxy_ssl_session_reuse real_ip_header real_ip_recursive
 	return rewrite satisfy send_timeout server_name_in_redirect server_tokens set set_escape_uri set_real_ip_from set_unescape_uri
 	sub_filter sub_filter_last_modified sub_filter_once sub_filter_types valid_referers zstd zstd_comp_level zstd_min_length zstd_types`
 
@@ -51,20 +53,30 @@ func (in *ingress) readSnippet(name string) directives {
 	if !slices.Contains(in.hosts, "") {
 		allowed = append(allowed, ascii.Fields(connectionDirectives)...)
 	}
+	mayProxy := name != "auth-snippet" && in.settings.values[snippetProxyKey].isTrue()
+	if mayProxy {
+		allowed = append(allowed, "proxy_pass")
+	}
 	directives(list).walk(func(d *config.Directive) {
 		if err == nil {
 			err = checkSnippetDirective(d, allowed)
 		}
 	})
+	if err == nil && mayProxy {
+		list, err = in.confineProxyPasses(list, name == "server-snippet")
+	}
 	if err != nil {
 		in.reject(v, messageOf(err))
 		return nil
 	}
-	return list
+	return in.shareNetworkLists(list)
 }
 
 func checkSnippetDirective(d *config.Directive, allowed []string) error {
 	isLogOff := d.Name == "access_log" && slices.Equal(d.Args, []string{"off"})
+	if d.Name == "proxy_pass" && !slices.Contains(allowed, d.Name) {
+		return d.Pos.Errorf(`"proxy_pass" is not allowed; the key %q allows it in configuration-snippet and server-snippet`, snippetProxyKey)
+	}
 	if !isLogOff && !slices.Contains(allowed, d.Name) {
 		return d.Pos.Errorf("the directive %.60q is not allowed in a snippet", d.Name)
 	}
@@ -93,7 +105,15 @@ func isHelperLocation(pattern string) bool {
 }
 
 func (in *ingress) addSnippets() {
-	in.snippet = slices.Concat(in.readSnippet("configuration-snippet"), in.settings.pathSnippet)
+	own := in.readSnippet("configuration-snippet")
+	in.snippetPass = own.filter(func(d *config.Directive) bool {
+		return d.Name == "proxy_pass" || d.Name == "proxy_allow_upstream" || d.Name == "resolver"
+	})
+	in.snippet = slices.Concat(own, in.settings.pathSnippet)
+	if v := in.values["custom-headers"]; v.isSet() { // they override the headers of snippets
+		in.snippet.append(in.common.filter(func(d *config.Directive) bool { return d.Pos == v.pos })...)
+		in.common = in.common.filter(func(d *config.Directive) bool { return d.Pos != v.pos })
+	}
 	in.headers = append(in.headers, takeHeaders(&in.snippet, in.protocol.prefix+"_set_header")...)
 	in.serverSnippet = withoutRequestHeaders(in.readSnippet("server-snippet"))
 	in.snippetScope = scopeOfSnippet(in.annotationText("server-snippet"), in.pos)

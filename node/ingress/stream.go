@@ -69,6 +69,7 @@ func (b *streamBuilder) pass(at config.Pos, target *backend, protocol string, us
 	content := slices.Concat(b.upstreamZone(at, "stream_"+name, method), method, target.serverLine(at, usesClusterIP))
 	if target.externalAddress != "" && len(b.NameServers) > 0 {
 		content.add(at, "server", target.externalAddress, "resolve")
+		content.append(b.searchingResolver()...)
 	}
 	d := definition{name: name}
 	d.content.addBlock(at, content, "upstream", name)
@@ -106,7 +107,8 @@ func (b *streamBuilder) addPassthrough() {
 		content := listenDirectives(b.HTTPSPort, params...)
 		content.add(defaultsPos, "access_log", "off")
 		content.add(in.pos, "server_name", serverName(h.name))
-		content.append(in.sourceRanges()...)
+		content.append(in.sourceRanges...)
+		b.upstreams.add(in.networkLists...)
 		content.append(b.pass(v.pos, h.routes[i].backend, "TCP", in.get("service-upstream").isTrue())...)
 		b.servers.addBlock(v.pos, content, "server")
 	}

@@ -21,7 +21,8 @@ import (
 const baseObjects = `
 {apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: nginx}, spec: {controller: k8s.io/ingress-nginx}}
 ---
-{apiVersion: v1, kind: ConfigMap, metadata: {name: weir, namespace: weir}, data: {allow-snippet-annotations: "true", otlp-collector-host: otel.test}}
+{apiVersion: v1, kind: ConfigMap, metadata: {name: weir, namespace: weir}, data: {allow-snippet-annotations: "true",
+  allow-snippet-proxy-pass: "true", otlp-collector-host: otel.test}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: web}, spec: {clusterIP: 10.96.0.9, ports: [{name: http, port: 80}]}}
 ---
@@ -119,7 +120,8 @@ func hostileValues() []string {
 		`a"; root /; #`, "a\n}\nserver { listen 1; }", "}", `\`, "~(", "/etc/passwd", "../../x", "unix:/run/weir/weir.sock", "http://127.0.0.1/",
 		"http://$host$request_uri", "99999999999999999999", "-s", "(hidden)", "add_header A b;", "location / { return 200; }", "set $uri 1;",
 		"location @signin-x {}", "proxy_set_header a;", "if ($a) {}", "return 200 $acme_certificate_key;", "a, b", "10.0.0.0/8, ::1", "\xff",
-		"deny all; typo;", "locatios / { return cat; }",
+		"deny all; typo;", "locatios / { return cat; }", "location /p/ { proxy_pass http://p.test/q/; }", "location { proxy_pass; }",
+		`*.test, .test, a.*, ~^b\d$`,
 	}
 }
 
@@ -130,7 +132,8 @@ var accessWords = regexp.MustCompile(`deny|auth_|internal|rewrite|return`)
 func (f *fixture) checkIsolation(context []string, name, text, path string) {
 	f.Helper()
 	clear(f.objects.Ingresses)
-	f.set("bystander", "bystander.test", "/", "auth-type", "basic", "auth-secret", "passwords")
+	bystander := f.set("bystander", "bystander.test", "/", "auth-type", "basic", "auth-secret", "passwords")
+	bystander.Spec.Rules[0].HTTP.Paths[0].Backend.Service.Name = "own" // the Ingresses for one Service share affinity
 	f.set("neighbor", "shared.test", "/", "affinity", "cookie")
 	stranger := f.set("stranger", "shared.test", "/stranger", "permanent-redirect", "/x")
 	delete(f.objects.Ingresses, stranger.Metadata.Ref)

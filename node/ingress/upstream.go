@@ -10,8 +10,9 @@ import (
 
 // upstream is where a location passes requests.
 type upstream struct {
-	address     string // the name of an upstream block, or HOST:PORT
-	isExternal  bool   // address is looked up in DNS for each request
+	address     string     // the name of an upstream block, or HOST:PORT
+	isExternal  bool       // address is looked up in DNS for each request
+	resolver    directives // for that lookup
 	definitions []definition
 }
 
@@ -20,14 +21,22 @@ const upstreamVariable = "$k8s_upstream"
 
 // pass returns the directives that pass requests to u.
 func (u upstream) pass(p protocol) directives {
-	if !u.isExternal {
-		return one(p.pos, p.prefix+"_pass", p.scheme+u.address)
-	}
-	return append(one(p.pos, "set", upstreamVariable, u.address), passToVariable(p, true)...)
+	selection, pass := u.selectAndPass(p)
+	return append(selection, pass...)
 }
 
-func passToVariable(p protocol, mayBeExternal bool) (list directives) {
-	if mayBeExternal {
+// selectAndPass is like pass, but returns what must precede a rewrite separately.
+func (u upstream) selectAndPass(p protocol) (selection, pass directives) {
+	if !u.isExternal {
+		return nil, one(p.pos, p.prefix+"_pass", p.scheme+u.address)
+	}
+	return one(p.pos, "set", upstreamVariable, u.address), passToVariable(p, u)
+}
+
+// passToVariable returns the directives that pass requests to upstreamVariable, which holds the address of one of the candidates.
+func passToVariable(p protocol, candidates ...upstream) (list directives) {
+	if i := slices.IndexFunc(candidates, func(u upstream) bool { return u.isExternal }); i >= 0 {
+		list.append(candidates[i].resolver...)
 		list.add(p.pos, p.prefix+"_allow_upstream", allowedDestinationVariable)
 	}
 	list.add(p.pos, p.prefix+"_pass", p.scheme+upstreamVariable)
@@ -66,11 +75,15 @@ func (s *settings) newUpstream(name string, at config.Pos, method, content direc
 
 // plainUpstream returns the upstream that all routes to a backend share, unless their annotations change it.
 func (s *settings) plainUpstream(b *backend) upstream {
+	return s.unannotatedUpstream(b.upstreamName(), b, "503")
+}
+
+func (s *settings) unannotatedUpstream(name string, b *backend, unavailableStatus string) upstream {
 	if b.externalAddress != "" {
-		return upstream{address: b.externalAddress, isExternal: true}
+		return upstream{address: b.externalAddress, isExternal: true, resolver: s.searchingResolver()}
 	}
 	at := config.Pos{File: "Service " + b.service.String()}
-	return s.newUpstream(b.upstreamName(), at, balancingMethod(s.values["load-balance"]), b.serverLine(at, s.values["service-upstream"].isTrue()), "503")
+	return s.newUpstream(name, at, balancingMethod(s.values["load-balance"]), b.serverLine(at, s.values["service-upstream"].isTrue()), unavailableStatus)
 }
 
 func balancingMethod(v value) directives {
@@ -80,24 +93,45 @@ func balancingMethod(v value) directives {
 	return nil
 }
 
-// upstreamOf returns the upstream of a route. primary is the route itself, unless it is a canary.
-func upstreamOf(r, primary *route, isSecure bool) upstream {
-	in := r.owner
-	own := in.values.first("upstream-hash-by", "load-balance", "service-upstream", "weir/health-check")
-	sticky := stickyCookieOf(r, primary, isSecure)
-	isPlain := !own.isSet() && sticky == nil && r == primary && !in.hasNoEndpointsPage
-	if isPlain || r.backend.externalAddress != "" {
+// upstreamSpec describes an upstream that annotations have changed.
+type upstreamSpec struct {
+	route              *route   // supplies the backend and the name
+	balancer           *ingress // supplies the balancingAnnotations
+	backup             *route   // of a canary: its primary route
+	cookie             *stickyCookie
+	healthCheck        directives
+	hasNoEndpointsPage bool
+}
+
+// upstreamSpecOf describes the upstream of a route that is not a canary.
+func (m *merger) upstreamSpecOf(r *route) upstreamSpec {
+	if g := m.affinityGroups[r]; g != nil {
+		return upstreamSpec{route: g.leader, balancer: g.leader.owner, cookie: g.cookie, healthCheck: g.healthCheck, hasNoEndpointsPage: g.hasNoEndpointsPage}
+	}
+	return upstreamSpec{route: r, balancer: m.balancerOf(r), healthCheck: r.owner.healthCheck(r), hasNoEndpointsPage: r.owner.hasNoEndpointsPage}
+}
+
+func (spec upstreamSpec) build() upstream {
+	r := spec.route
+	in := spec.balancer
+	sticky := spec.cookie
+	own := cmp.Or(in.values.first(balancingAnnotations...), r.owner.values["weir/health-check"])
+	isPlain := !own.isSet() && sticky == nil && spec.backup == nil
+	if (isPlain && !spec.hasNoEndpointsPage) || r.backend.externalAddress != "" {
 		return in.settings.plainUpstream(r.backend)
 	}
-	name := r.backend.upstreamName() + "_" + in.ref.Name
-	at := cmp.Or(own.pos, in.pos)
-	content := r.backend.serverLine(in.pos, in.get("service-upstream").isTrue())
+	name := r.backend.upstreamName() + "_" + r.owner.ref.Name
+	at := cmp.Or(own.pos, r.owner.pos)
+	content := r.backend.serverLine(r.owner.pos, in.get("service-upstream").isTrue())
 	method := balancingMethod(in.get("load-balance"))
 	var variant []string
+	primary := spec.backup
 	if key := in.values["upstream-hash-by"]; key.isSet() && sticky == nil {
 		method = one(key.pos, "hash", key.text, "consistent")
-	} else if r != primary { // until the canary has endpoints, and when it has lost them
+	} else if primary != nil { // until the canary has endpoints, and when it has lost them
 		content.append(primary.backend.serverLine(primary.owner.pos, primary.owner.get("service-upstream").isTrue(), "backup")...)
+	}
+	if primary != nil {
 		variant = append(variant, primary.backend.upstreamName(), primary.owner.pos.File)
 	}
 	var definitions []definition
@@ -105,14 +139,14 @@ func upstreamOf(r, primary *route, isSecure bool) upstream {
 		at = sticky.pos
 		content.add(at, "sticky", sticky.args()...)
 		variant = append(variant, sticky.path, strings.Join(sticky.flags, " "))
-		definitions = sticky.definitions
+		definitions = append([]definition{declareVariable(cookiePathVariable), declareVariable(cookieSecureVariable)}, sticky.definitions...)
 	}
 	if len(variant) > 0 {
 		name += "_" + shortHash(variant...)[:8]
 	}
-	content.append(in.healthCheck(r)...)
+	content.append(spec.healthCheck...)
 	status := "503"
-	if primary.owner.hasNoEndpointsPage {
+	if spec.hasNoEndpointsPage {
 		status = noEndpointsStatus
 	}
 	u := in.settings.newUpstream(name, at, method, content, status)
