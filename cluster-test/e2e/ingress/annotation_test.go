@@ -30,8 +30,8 @@ type preparedCase struct {
 	with, without *virtualHost
 }
 
-// prepareCases passes the Ingresses of all cases to apply. It fails the test if a supported annotation has no case.
-func prepareCases(t *testing.T, newHost func() *virtualHost, apply func(namespace string, ingress kubernetes.Object) error) (list []preparedCase) {
+// prepareCases passes the Ingresses of the cases to apply.
+func prepareCases(cases []annotationCase, newHost func() *virtualHost, apply func(namespace string, ingress kubernetes.Object) error) (list []preparedCase) {
 	create := func(beside, description string) *virtualHost {
 		s := newHost()
 		name := strings.TrimSuffix(s.host, ".example.test")
@@ -41,25 +41,36 @@ func prepareCases(t *testing.T, newHost func() *virtualHost, apply func(namespac
 		s.must(apply(s.object(name+"-a", description)))
 		return s
 	}
+	for _, tt := range cases {
+		_, rest, _ := strings.Cut(tt.annotation, " ;; ")
+		list = append(list, preparedCase{annotationCase: tt, with: create(tt.beside, tt.annotation), without: create(tt.beside, rest)})
+	}
+	return list
+}
+
+// allAnnotationCases fails the test if a supported annotation has no case.
+func allAnnotationCases(t *testing.T) []annotationCase {
 	cases := slices.Concat(routingCases(), backendCases(), tuningCases(), tlsCases(), accessCases(), authCases(), corsCases(), affinityCases(),
 		canaryCases(), otherCases())
 	tested := map[string]bool{"weir/acme": true, "weir/health-check": true, "enable-global-auth": true} // by testCluster and testConfigMap
 	for _, tt := range cases {
 		name, _, _ := strings.Cut(tt.annotation, ":")
 		tested[name] = true
-		_, rest, _ := strings.Cut(tt.annotation, " ;; ")
-		list = append(list, preparedCase{annotationCase: tt, with: create(tt.beside, tt.annotation), without: create(tt.beside, rest)})
 	}
 	for _, name := range ingress.SupportedAnnotations() {
 		if !tested[name] {
 			t.Errorf("no case for %s", name)
 		}
 	}
-	return list
+	return cases
 }
 
+// testAnnotations runs the cases that depend on the pod or on the watches: DNS, temporary files, ports, logs and Secrets.
 func testAnnotations(t *testing.T, c *controller) {
-	cases := prepareCases(t, func() *virtualHost { return c.newSite(t).virtualHost }, c.ApplyObject)
+	needsPod := regexp.MustCompile(`^(auth-url|auth-cache-key|auth-secret|auth-tls-secret|custom-headers|ssl-passthrough|` +
+		`client-body-buffer-size|enable-access-log):`)
+	selected := slices.DeleteFunc(allAnnotationCases(t), func(tt annotationCase) bool { return !needsPod.MatchString(tt.annotation) })
+	cases := prepareCases(selected, func() *virtualHost { return c.newSite(t).virtualHost }, c.ApplyObject)
 	c.newSite(t).sync()
 	runCases(t, cases)
 }
@@ -69,7 +80,8 @@ func TestAnnotationsFromManifests(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	p := newManifestProxy(t)
-	cases := prepareCases(t, p.newHost, p.apply)
+	p.copiesServices = true
+	cases := prepareCases(allAnnotationCases(t), p.newHost, p.apply)
 	p.start()
 	runCases(t, cases)
 }

@@ -81,7 +81,7 @@ func backendCases() []annotationCase {
 		{annotation: "backend-protocol: GRPCS ;; service: web:443", request: "POST https / | h2", want: "^request: POST / HTTP/2.0 && ^tls: TLS"},
 		{annotation: "backend-protocol: FCGI ;; service: web:9000", request: "/a?b | timeout: 3s", want: `^request: GET /a\?b && ^fastcgi: `},
 		{annotation: "service-upstream: true", request: "/", want: "^pod: cluster-ip"},
-		{annotation: "upstream-vhost: $service_name.$namespace.svc", request: "/", want: "^> Host: web.app.svc$"},
+		{annotation: "upstream-vhost: $service_name.$namespace.svc", request: "/", want: "^> Host: web[^.]*.app.svc$"},
 		{annotation: "connection-proxy-header: keep-alive", request: "/", want: "^> Connection: keep-alive$"},
 		{annotation: "load-balance: ewma", probe: func(s *virtualHost) string { return s.explain("http://HOST/") }, want: "least_time"},
 		{annotation: "upstream-hash-by: $request_uri", probe: repeat(12, "/key", pod), want: onePod},
@@ -354,6 +354,7 @@ func canaryCases() []annotationCase {
 			probe:      repeat(3, "/", deployment),
 			want:       "^web$",
 		},
+		{annotation: "canary-weight: 50 ;; canary-weight-total: 50" + asCanary, beside: "path: /", probe: repeat(24, "/", deployment), want: "^other web$"},
 		{annotation: "canary-by-header: X-Try" + asCanary, beside: "path: /", request: "/ | X-Try: always", want: "^pod: other"},
 		{
 			annotation: "canary-by-header: X-Try ;; canary-by-cookie: try" + asCanary,
@@ -389,7 +390,7 @@ func otherCases() []annotationCase {
 			annotation: `configuration-snippet: more_set_headers "X-Route: $namespace $ingress_name $service_name ` +
 				`$service_port $location_path $proxy_upstream_name";`,
 			request: "/",
-			want:    `^< X-Route: app nginx\S+ web 80 / app-web-80$`,
+			want:    `^< X-Route: app nginx\S+ web\S* 80 / app-web\S*-80$`,
 		},
 		{
 			annotation: `configuration-snippet: proxy_set_header X-Vars "$req_id $best_http_host $pass_access_scheme $escaped_request_uri";`,

@@ -1,5 +1,5 @@
 // Package ingress tests the Ingress controller against a real control plane. It is installed with the Helm chart, and so runs with the
-// chart's permissions, arguments and user. The cases of the annotations also run from manifests, on a balancer in the test's process.
+// chart's permissions, arguments and user. The cases of routing and annotations run from manifests, on a balancer in the test's process.
 package ingress
 
 import (
@@ -22,9 +22,7 @@ func TestController(t *testing.T) {
 	}
 	run("Metrics", testMetrics) // first, while a scrape is small
 	run("Annotations", testAnnotations)
-	run("Defaults", testDefaults)
-	run("Paths", testPaths)
-	run("Merging", testMerging)
+	run("Services", testServices)
 	run("Classes", testClasses)
 	run("Certificates", testCertificates)
 	run("Ports", testPorts)

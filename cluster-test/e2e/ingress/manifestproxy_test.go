@@ -33,6 +33,10 @@ type manifestProxy struct {
 	objects  *kube.Objects
 	hosts    int
 
+	reports         []*ingress.Report // set by start
+	copiesServices  bool              // gives each new host Services of its own
+	forbidsLoopback bool              // keeps the check of destinations as it is in a pod
+
 	source    netip.Addr              // of the client
 	pods      map[string][]netip.Addr // by Deployment
 	silent    netip.AddrPort          // stands in for the port that drops packets
@@ -50,7 +54,7 @@ metadata: {name: settings}
 data: {allow-snippet-annotations: "true", otlp-collector-host: %s, otlp-collector-port: "8080"}
 `
 
-func newManifestProxy(t *testing.T) *manifestProxy {
+func newManifestProxy(t *testing.T, options ...func(*lb.Options)) *manifestProxy {
 	p := &manifestProxy{authority: newAuthority(t), t: t, objects: kube.NewObjects()}
 	p.startApplication()
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: p.source.AsSlice()}}
@@ -59,6 +63,9 @@ func newManifestProxy(t *testing.T) *manifestProxy {
 		names := fixedResolver(p.pods["other"])
 		o.Resolver = names
 		o.LookupHost = func(string, config.Pos) ([]netip.Addr, error) { return names, nil }
+		for _, apply := range options {
+			apply(o)
+		}
 	})
 
 	port := int(loopback.FreePortRange(t, 4).Port())
@@ -114,8 +121,22 @@ func (p *manifestProxy) startApplication() {
 
 func (p *manifestProxy) newHost() *virtualHost {
 	p.hosts++
-	return &virtualHost{t: p.t, host: fmt.Sprintf("nginx%d.example.test", p.hosts), ingressClass: "nginx", proxy: p}
+	s := &virtualHost{t: p.t, host: fmt.Sprintf("nginx%d.example.test", p.hosts), ingressClass: "nginx", proxy: p}
+	if !p.copiesServices {
+		return s
+	}
+	s.serviceSuffix = fmt.Sprint(copyInfix, p.hosts)
+	for ref, service := range p.objects.Services {
+		if !strings.Contains(ref.Name, copyInfix) {
+			copied := *service
+			copied.Metadata.Name += s.serviceSuffix
+			p.objects.Services[copied.Metadata] = &copied
+		}
+	}
+	return s
 }
+
+const copyInfix = "-copy"
 
 // apply adds an object as a manifest. It has no effect after start.
 func (p *manifestProxy) apply(namespace string, object kubernetes.Object) error {
@@ -133,6 +154,7 @@ func (p *manifestProxy) start() {
 	defer translator.Close()
 	translation, err := translator.Translate(p.objects, nil)
 	p.must(err)
+	p.reports = translation.Reports
 	for id, certificate := range translation.Certificates {
 		p.balancer.ManagedCertificates().Set(id, cmp.Or(certificate, &issue(p.t, nil, "default").Certificate))
 	}
@@ -153,7 +175,7 @@ func (p *manifestProxy) start() {
 func (p *manifestProxy) adaptToLoopback(list []*config.Directive) {
 	for _, d := range list {
 		switch {
-		case d.Name == "127.0.0.0/8": // in the list of forbidden destinations
+		case d.Name == "127.0.0.0/8" && !p.forbidsLoopback: // in the list of forbidden destinations
 			d.Args = []string{"1"}
 		case d.Name == "server" && !d.Open && d.Args[0] == clusterIP+":80":
 			d.Args[0] = p.clusterIP.String()
@@ -170,7 +192,8 @@ func (p *manifestProxy) endpoints(q config.Question) (records []config.Record) {
 		return []config.Record{{Addrs: []netip.Addr{p.silent.Addr()}, Port: p.silent.Port()}}
 	}
 	port := map[string]uint16{"http": 8080, "https": 8443, "fastcgi": 9000}[q.Discovery.Port]
-	for _, ip := range p.pods[q.Host] {
+	deployment, _, _ := strings.Cut(q.Host, copyInfix)
+	for _, ip := range p.pods[deployment] {
 		records = append(records, config.Record{Addrs: []netip.Addr{ip}, Port: port})
 	}
 	return records

@@ -92,13 +92,13 @@ func TestExclusiveHostsCoverEveryName(t *testing.T) {
 	s := p.addHost("server-alias: alias.HOST, *.more.HOST ;; from-to-www-redirect: true", "host: *.apps.HOST",
 		intruder+"host: alias.HOST", intruder+"host: www.HOST", intruder+"host: a.apps.HOST", intruder+"host: a.more.HOST",
 		intruder+"host: own.HOST ;; server-alias: b.apps.HOST, free.HOST", intruder+"host: www.c.apps.HOST ;; from-to-www-redirect: true",
-		"host: d.apps.HOST ;; service: other")
+		"host: d.apps.HOST ;; service: other", intruder+"host: b.a.more.HOST", intruder+"host: wide.HOST ;; server-alias: *.HOST, ~.")
 	p.start()
-	for _, name := range []string{"alias", "a.apps", "a.more", "b.apps", "c.apps"} {
+	for _, name := range []string{"alias", "a.apps", "a.more", "b.a.more", "x.more", "b.apps", "c.apps"} {
 		s.check("/ | Host: "+name+".HOST", fromWeb)
 	}
 	s.check("/ | Host: www.HOST", "^< Location: http://HOST/$", "/ | Host: d.apps.HOST", fromOther,
-		"/ | Host: own.HOST", "intruder", "/ | Host: free.HOST", "intruder")
+		"/ | Host: own.HOST", "intruder", "/ | Host: free.HOST", "intruder", "/ | Host: unknown.test", notFound)
 }
 
 // generateIngresses describes the Ingresses of one host.

@@ -10,7 +10,6 @@ import (
 )
 
 func testSafety(t *testing.T, c *controller) {
-	t.Run("RejectedIngressChangesNoOtherRoute", func(t *testing.T) { testRejections(t, c) })
 	t.Run("LocalAddresses", func(t *testing.T) { testLocalAddresses(t, c) })
 
 	s := c.newSite(t)
@@ -25,16 +24,18 @@ func testSafety(t *testing.T, c *controller) {
 	// A host whose client certificates cannot be verified anymore must not open.
 	mutual := c.newSite(t)
 	mutual.must(c.ApplyObject("app", secret("short-lived", map[string]string{"ca.crt": c.root.chainPEM()})))
-	mutual.add("auth-tls-secret: short-lived", "path: /second")
+	second := mutual.add("auth-tls-secret: short-lived", "path: /second")
 	mutual.awaitResponse("https /second", `\A400`)
 	mutual.must(c.Call(http.MethodDelete, kubernetes.Path("v1", "Secret", "app", "short-lived"), nil, nil))
 	mutual.awaitResponse("https /second", closed)
+	mutual.awaitEvent("app", second, "Warning Rejected: .*protects this host")
 }
 
-func testRejections(t *testing.T, c *controller) {
-	s := c.newSite(t)
-	s.add("path: /", "path: /exact ;; type: Exact ;; service: other")
-	for i, tt := range []struct{ description, event string }{
+func rejectionCases() (list []routeCase) {
+	beside := func(description string) []string {
+		return []string{"path: /", "path: /exact ;; type: Exact ;; service: other", description}
+	}
+	for _, tt := range []struct{ description, finding string }{
 		{"enable-modsecurity: true", "weir has no ModSecurity"},
 		{"auth-type: digest ;; auth-secret: passwords", "no digest authentication"},
 		{"auth-type: basic ;; auth-secret: missing", "app/missing does not exist"},
@@ -44,6 +45,8 @@ func testRejections(t *testing.T, c *controller) {
 		{"allowlist-source-range: 10.0.0.0/8; allow all", "CIDR"},
 		{"auth-url: http://127.0.0.1:10255/api", "loopback"},
 		{"auth-url: http://app_other_80/auth", "no valid host"},
+		{"auth-url: http://a..test/", "no valid host"},
+		{"proxy-ssl-verify: on" + toHTTPS, "needs the CA"},
 		{"auth-url: http://unix:/run/weir/weir.sock:/", "auth-url"},
 		{"configuration-snippet: } location /x { return 200; ", `unexpected "}"`},
 		{"configuration-snippet: include /etc/passwd;", "not allowed"},
@@ -54,20 +57,23 @@ func testRejections(t *testing.T, c *controller) {
 		{"server-snippet: location /api { api; }", "not allowed"},
 		{"server-snippet: return 200 $unknown;", "unknown"},
 	} {
-		path := fmt.Sprint("/bad", i)
-		name := s.add(tt.description + " ;; path: " + path)
-		s.expect(path, closed, "/", fromWeb, "/exact", fromOther, "/exactly", fromWeb)
-		namespace, _ := s.object(name, tt.description)
-		s.awaitEvent(namespace, name, "Warning Rejected: .*"+tt.event)
+		list = append(list, routeCase{
+			name:      "rejected: " + tt.finding,
+			ingresses: beside(tt.description + " ;; path: /bad"),
+			checks:    []string{"/bad", closed, "/", fromWeb, "/exact", fromOther, "/exactly", fromWeb},
+			findings:  "^2 closed .*" + tt.finding,
+		})
 	}
-
 	// As when they are open, these make the host's paths regular expressions. Otherwise closing one would move requests to other routes.
-	name := s.add("rewrite-target: /$unknown ;; path: /rewritten")
-	s.expect("/rewritten", closed, "/", fromWeb, "/exactly", fromOther)
-	namespace, _ := s.object(name, "")
-	s.awaitEvent(namespace, name, "Warning Rejected: .*unknown")
-	s.add("use-regex: true ;; type: ImplementationSpecific ;; path: /(unclosed")
-	s.expect("/", fromWeb, "/exactly", fromOther)
+	for _, description := range []string{"rewrite-target: /$unknown ;; path: /bad", regexPath + "/bad(unclosed"} {
+		list = append(list, routeCase{
+			name:      "rejected in regex mode",
+			ingresses: beside(description),
+			checks:    []string{"/bad", closed, "/", fromWeb, "/exactly", fromOther},
+			findings:  "^2 closed",
+		})
+	}
+	return list
 }
 
 // testLocalAddresses aims Ingresses at the dashboard's port in the controller's own pod, and at a link-local address of the test's network.

@@ -35,6 +35,9 @@ type virtualHost struct {
 	host         string
 	ingressClass string
 	proxy        proxy
+
+	// serviceSuffix selects copies of the Services, so that the affinity and balancing of other hosts do not reach this one.
+	serviceSuffix string
 }
 
 // do sends a request to the proxy; see parseRequest.
@@ -50,7 +53,7 @@ func (s *virtualHost) explain(url string) string { return s.proxy.explainURL(s.e
 //	host, path, type  of the rule; the test's host, "/" and Prefix by default. "-" leaves out the host or the whole rule
 //	service           SERVICE or SERVICE:PORT, by default web:80
 //	fallback          the Service of spec.defaultBackend
-//	tls               the Secret of the host
+//	tls, tls-host     the Secret, and the host for which it is listed if that is another
 //	namespace, class  by default "app" and the controller's; "-" for no class
 //
 // See expand for the words in capitals.
@@ -58,6 +61,7 @@ func (s *virtualHost) object(name, description string) (namespace string, _ kube
 	type object = kubernetes.Object
 	fields := map[string]string{
 		"host": s.host, "path": "/", "type": "Prefix", "service": "web", "namespace": "app", "class": s.ingressClass, "tls": "", "fallback": "",
+		"tls-host": "",
 	}
 	annotations := map[string]string{}
 	for entry := range strings.SplitSeq(s.expand(description), " ;; ") {
@@ -71,7 +75,7 @@ func (s *virtualHost) object(name, description string) (namespace string, _ kube
 			annotations[annotationPrefix+key] = value
 		}
 	}
-	path := object{"path": fields["path"], "pathType": fields["type"], "backend": serviceBackend(fields["service"])}
+	path := object{"path": fields["path"], "pathType": fields["type"], "backend": s.backend(fields["service"])}
 	spec := object{}
 	if fields["path"] != "-" {
 		spec["rules"] = []object{{"host": strings.TrimPrefix(fields["host"], "-"), "http": object{"paths": []object{path}}}}
@@ -80,10 +84,10 @@ func (s *virtualHost) object(name, description string) (namespace string, _ kube
 		spec["ingressClassName"] = fields["class"]
 	}
 	if fields["tls"] != "" {
-		spec["tls"] = []object{{"hosts": []string{fields["host"]}, "secretName": fields["tls"]}}
+		spec["tls"] = []object{{"hosts": []string{cmp.Or(fields["tls-host"], fields["host"])}, "secretName": fields["tls"]}}
 	}
 	if fields["fallback"] != "" {
-		spec["defaultBackend"] = serviceBackend(fields["fallback"])
+		spec["defaultBackend"] = s.backend(fields["fallback"])
 	}
 	metadata := object{"name": name, "annotations": annotations}
 	return fields["namespace"], object{"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec}
@@ -100,6 +104,11 @@ func (s *virtualHost) expand(text string) string {
 		"SUBNET", netip.PrefixFrom(client, 24).Masked().String(),
 		"TLSPORT", s.proxy.tlsPort(),
 	).Replace(text)
+}
+
+func (s *virtualHost) backend(text string) kubernetes.Object {
+	name, port, _ := strings.Cut(text, ":")
+	return serviceBackend(name + s.serviceSuffix + ":" + port)
 }
 
 func serviceBackend(text string) kubernetes.Object {
