@@ -152,7 +152,7 @@ func (c *StickyCookie) setParam(d *Directive, name, value string) string {
 		c.Domain = d.text(value)
 	case "path":
 		c.Path = value
-		if strings.HasPrefix(value, "$") {
+		if strings.HasPrefix(value, "$") && !strings.Contains(value, StoredSecretPrefix) { // clients see the path
 			c.PathVariable = d.text(value)
 		}
 	case "expires":

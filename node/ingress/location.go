@@ -196,7 +196,8 @@ func (m *merger) rewriteDirectives(c *serverContext, r *route) directives {
 	list := slices.Concat(in.cors, c.clientCert.protectLocations(in.snippet))
 	if target := in.values.first("temporal-redirect", "permanent-redirect"); target.isSet() {
 		list.add(target.pos, "return", in.get(target.name+"-code").text, target.text)
-	} else if target := in.values["rewrite-target"]; r.isRewritten {
+	} else if r.isRewritten {
+		target := in.values["rewrite-target"]
 		list.add(target.pos, "rewrite", "(?i)"+r.pattern, target.text, "break")
 	}
 	if len(c.clientCert.check) > 0 && !m.isListed("no-auth-locations", r.path) { // no HTTP request could pass it

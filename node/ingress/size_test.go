@@ -77,7 +77,10 @@ func TestCostOfAnIngressFollowsItsSize(t *testing.T) {
 		{name: "headers", paths: 100, annotations: []string{"configuration-snippet", headers(2000)}, isClosed: true},
 		{name: "headers by if", annotations: []string{"configuration-snippet", headers(1000) + numbered(1000, "if ($arg_%d) {expires 1;}")}, isClosed: true},
 		{name: "inherited headers", paths: 500, annotations: []string{"server-snippet", headers(2000)}, isClosed: true},
-		{name: "copied headers", paths: 100, annotations: []string{"auth-url", "http://a.test", "auth-response-headers", numbered(3000, "X%d,")}, isClosed: true},
+		{
+			name: "copied headers", paths: 100, isClosed: true,
+			annotations: []string{"auth-url", "http://a.test", "auth-response-headers", numbered(3000, "X%d,")},
+		},
 		{name: "locations by hosts", hosts: 100, annotations: []string{"server-snippet", numbered(3000, "location /%d {}")}, isClosed: true},
 		{name: "error pages", hosts: 200, annotations: []string{"default-backend", "web", "custom-http-errors", numbered(90, "5%02d,")}, isClosed: true},
 		{name: "repetitions", paths: 300, path: "/%da{1000}b{1000}c{1000}d{1000}", annotations: []string{"use-regex", "true"}, isClosed: true},
