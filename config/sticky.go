@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -43,6 +44,9 @@ type StickyCookie struct {
 
 	PathVariable   Text // path=$variable; if its value is empty, the response does not set the cookie
 	SecureVariable Text // secure=$variable
+
+	// From lists further upstreams whose encrypted cookies are valid, separated by commas.
+	From string
 }
 
 // StickyLearn holds the parameters of sticky learn.
@@ -129,7 +133,7 @@ func (c *StickyCookie) parse(d *Directive) error {
 		name, value, hasValue := strings.Cut(word, "=")
 		known := []string{"httponly", "secure"}
 		if hasValue {
-			known = []string{"domain", "path", "expires", "samesite"}
+			known = []string{"domain", "path", "expires", "samesite", "from"}
 		}
 		if !slices.Contains(known, name) && !strings.HasPrefix(word, "secure=$") {
 			return d.Pos.Errorf(`unknown parameter "%s"`, word)
@@ -145,6 +149,9 @@ func (c *StickyCookie) parse(d *Directive) error {
 	return nil
 }
 
+// maxStickySources limits the attempts to decrypt an invalid cookie.
+const maxStickySources = 8
+
 // setParam sets one parameter of "sticky cookie" and returns an error message, or "" on success.
 func (c *StickyCookie) setParam(d *Directive, name, value string) string {
 	switch name {
@@ -154,6 +161,11 @@ func (c *StickyCookie) setParam(d *Directive, name, value string) string {
 		c.Path = value
 		if strings.HasPrefix(value, "$") && !strings.Contains(value, StoredSecretPrefix) { // clients see the path
 			c.PathVariable = d.text(value)
+		}
+	case "from":
+		c.From = value
+		if names := strings.Split(value, ","); slices.Contains(names, "") || len(names) > maxStickySources {
+			return fmt.Sprintf(`"from" must name 1 to %d upstreams`, maxStickySources)
 		}
 	case "expires":
 		return c.setExpires(value)

@@ -2,6 +2,7 @@ package lb
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
@@ -63,6 +64,9 @@ func (c *compiler) compileSticky(u *config.Upstream) sticky.Config {
 			out.PlaintextTransition = c.b.stickyKeys.plaintextTransitionOf(u.Key())
 		}
 		out.AwaitCookieKey = c.b.stickyKeys.awaitMissingKey
+		for name := range strings.FieldsFuncSeq(conf.Cookie.From, func(c rune) bool { return c == ',' }) {
+			out.OtherUpstreams = append(out.OtherUpstreams, config.UpstreamKeyOf(config.InHTTP, name))
+		}
 	case config.StickyRouteKind:
 		out.Kind = sticky.Route
 	case config.StickyLearnKind:

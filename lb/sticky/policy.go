@@ -1,6 +1,7 @@
 package sticky
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -49,20 +50,30 @@ type Config struct {
 	QueryCluster func(SessionKey) (Session, bool)
 	// LastFaultAt returns when this node last gave up its traffic for a fault, or could not accept. It may be nil.
 	LastFaultAt func() time.Time
+	// OtherUpstreams lists further upstreams whose encrypted IDs are valid.
+	OtherUpstreams []config.UpstreamKey
+	// OwnIDs maps the IDs that the servers have in OtherUpstreams to those in this one.
+	OwnIDs func() map[ServerID]ServerID
 }
 
 // Policy is a Config with precomputed values.
 type Policy struct {
 	Config
-	aad               []byte // additional authenticated data for encrypted IDs
-	lifetimeSeconds   int64  // how long an encrypted ID is valid
+	aad               []byte   // additional authenticated data for encrypted IDs
+	otherAADs         [][]byte // the same for OtherUpstreams
+	lifetimeSeconds   int64    // how long an encrypted ID is valid
 	reissueAgeSeconds int64
 }
 
 // NewPolicy returns the policy of an upstream.
 func NewPolicy(s Config, upstream config.UpstreamKey) Policy {
 	lifetime := IDLifetime(s.Lifetime)
+	var otherAADs [][]byte
+	for _, other := range s.OtherUpstreams {
+		otherAADs = append(otherAADs, aeadAdditionalData(other, s.CookieName))
+	}
 	return Policy{
+		otherAADs:         otherAADs,
 		Config:            s,
 		aad:               aeadAdditionalData(upstream, s.CookieName),
 		lifetimeSeconds:   int64(lifetime / time.Second),
@@ -134,11 +145,11 @@ func (s *Policy) Resolve(t *State, peers Peers, value []byte, now int64) (server
 }
 
 func (s *Policy) resolveEncrypted(ring *KeyRing, t *State, peers Peers, value []byte, now int64) (server ServerID, plainID []byte) {
-	o, reason, ok := ring.decrypt(&t.buf, s.aad, value)
+	o, reason, ok := s.decrypt(ring, t, value)
 	if reason == RejectUnknownKey && !ok && s.AwaitCookieKey != nil {
 		mayExist := s.AwaitCookieKey(tokenKeyID(&t.buf))
 		if newer := s.keyRing(); newer != nil {
-			o, reason, ok = newer.decrypt(&t.buf, s.aad, value)
+			o, reason, ok = s.decrypt(newer, t, value)
 		}
 		if reason == RejectUnknownKey && !ok && mayExist {
 			// All nodes without the key choose the same server, and the cookie is left unchanged for nodes that have it.
@@ -156,7 +167,8 @@ func (s *Policy) resolveEncrypted(ring *KeyRing, t *State, peers Peers, value []
 	if ok {
 		t.clientStickyID = value
 		t.server = o.server
-		t.canReuseCookieValue = o.keyState != KeyRetiring && age < s.reissueAgeSeconds && age > -int64(maxClockSkew/time.Second)
+		isFresh := age < s.reissueAgeSeconds && age > -int64(maxClockSkew/time.Second)
+		t.canReuseCookieValue = isFresh && o.keyState != KeyRetiring && !o.isOfOtherUpstream
 		return o.server, nil
 	}
 	if reason == RejectMalformed && s.acceptsPlaintext(now) && peers.HasPlainID(value) {
@@ -164,6 +176,19 @@ func (s *Policy) resolveEncrypted(ring *KeyRing, t *State, peers Peers, value []
 	}
 	t.rejectReason = reason
 	return 0, nil
+}
+
+// decrypt authenticates an ID of this upstream or of one of OtherUpstreams.
+func (s *Policy) decrypt(ring *KeyRing, t *State, value []byte) (o decryptedStickyID, reason RejectReason, ok bool) {
+	o, reason, ok = ring.decrypt(&t.buf, s.aad, value)
+	for i := 0; reason == RejectForged && i < len(s.otherAADs); i++ {
+		o, reason, ok = ring.decrypt(&t.buf, s.otherAADs[i], value)
+		if ok {
+			o.server = cmp.Or(s.OwnIDs()[o.server], o.server)
+			o.isOfOtherUpstream = true
+		}
+	}
+	return o, reason, ok
 }
 
 // NamesPeer reports whether value, a sticky ID, names one of peers. It waits for other nodes only if queryCluster is set. t is
@@ -177,7 +202,7 @@ func (s *Policy) NamesPeer(t *State, peers Peers, value []byte, now int64, query
 	case ring == nil:
 		return peers.HasPlainID(value)
 	default:
-		o, reason, ok := ring.decrypt(&t.buf, s.aad, value)
+		o, reason, ok := s.decrypt(ring, t, value)
 		switch {
 		case ok:
 			return now-o.issuedAt <= s.lifetimeSeconds && peers.HasServer(o.server)

@@ -65,6 +65,8 @@ type decryptedStickyID struct {
 	server   ServerID
 	issuedAt int64 // when the sticky ID was issued, in Unix seconds
 	keyState KeyState
+
+	isOfOtherUpstream bool
 }
 
 // decrypt decodes and authenticates an encrypted ID, using buf as scratch space.

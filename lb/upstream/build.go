@@ -28,6 +28,7 @@ func newPool(cfg Config, old *Pool, of peerStateFunc) (*Pool, error) {
 	if cfg.Rand == nil {
 		cfg.Rand = rand.NewPCG(rand.Uint64(), rand.Uint64())
 	}
+	cfg.Sticky.OwnIDs = translateServerIDs(cfg.Servers, cfg.Sticky.OtherUpstreams, cfg.Key)
 	p := &Pool{
 		name:         cfg.Key,
 		methodConfig: cfg.Method,

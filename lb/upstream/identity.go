@@ -3,6 +3,7 @@ package upstream
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"sync"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/lb/sticky"
@@ -50,6 +51,25 @@ func (s *Server) aliasID(upstream config.UpstreamKey, addr string) ServerID {
 	other := *s
 	other.idHasAddress = !s.idHasAddress
 	return NewServerID(upstream, other.serverIDHashInput(addr))
+}
+
+// translateServerIDs returns sticky.Config.OwnIDs, or nil if from is empty.
+func translateServerIDs(servers []Server, from []config.UpstreamKey, to config.UpstreamKey) func() map[ServerID]ServerID {
+	if len(from) == 0 {
+		return nil
+	}
+	return sync.OnceValue(func() map[ServerID]ServerID {
+		ids := map[ServerID]ServerID{}
+		for i := range servers {
+			for _, addr := range servers[i].Addrs {
+				name := servers[i].serverIDHashInput(addr.String())
+				for _, other := range from {
+					ids[NewServerID(other, name)] = NewServerID(to, name)
+				}
+			}
+		}
+		return ids
+	})
 }
 
 // PeerID identifies a peer across all Pools of its upstream. The peers of two identical server lines have the same

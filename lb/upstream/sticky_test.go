@@ -146,6 +146,29 @@ func TestEncryptedIDs(t *testing.T) {
 }
 
 // The cookie's expires parameter limits the ID's lifetime, and the ID is reissued often enough for a returning client.
+func TestEncryptedIDOfListedUpstreamKeepsServer(t *testing.T) {
+	key := testKey(1, sticky.KeyActive)
+	former, ring := encryptedPool(t, "former", "srv", key)
+	unlisted, _ := encryptedPool(t, "unlisted", "srv", key)
+	without, _ := encryptedPool(t, "renamed", "srv", key)
+	renamed := mustPool(t, Config{
+		Key:     "renamed",
+		Servers: servers(2),
+		Sticky:  sticky.Config{Kind: sticky.Cookie, CookieName: "srv", Keys: ring, OtherUpstreams: []config.UpstreamKey{"other", "former"}},
+	}, nil)
+	want, cookie := requestWithCookie(t, former, "", today)
+	for range 4 {
+		got, replacement := requestWithCookie(t, renamed, cookie, today)
+		if got != want || !without.HasSession(new(sticky.State), []byte(replacement), today, false) {
+			t.Errorf("got %s, want %s and a cookie of the new upstream", got, want)
+		}
+	}
+	_, cookie = requestWithCookie(t, unlisted, "", today)
+	if renamed.HasSession(new(sticky.State), []byte(cookie), today, false) {
+		t.Error("the cookie of an unlisted upstream is valid")
+	}
+}
+
 func TestEncryptedIDLivesAsLongAsCookie(t *testing.T) {
 	t.Parallel()
 	ring := new(atomic.Pointer[sticky.KeyRing])

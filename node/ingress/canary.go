@@ -47,7 +47,9 @@ func (h *host) primaryOf(canary *route) *route {
 // canaryUpstream returns the upstream of a canary. It has the cookie of the primary route, unless it keeps no client on its side.
 func (m *merger) canaryUpstream(canary, primary *route, stable upstreamSpec) upstream {
 	spec := upstreamSpec{route: canary, balancer: canary.owner, backup: stable.route, cookie: stable.cookie, hasNoEndpointsPage: stable.hasNoEndpointsPage}
-	if !m.keepsSide(canary, primary) {
+	if m.keepsSide(canary, primary) {
+		spec.cookieSources = stable.cookieSources
+	} else {
 		spec.cookie = m.cookieOf(canary, primary)
 	}
 	return spec.build()

@@ -3,7 +3,6 @@ package ingress
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/weir-lb/weir/discovery/kube"
 )
@@ -17,15 +16,6 @@ type portKey struct {
 }
 
 func (b *backend) key() portKey { return portKey{service: b.service, port: b.port} }
-
-// affinityGroup holds the routes to a port that honor the same cookie. They need one upstream, because an encrypted cookie is valid
-// for no other.
-type affinityGroup struct {
-	leader             *route        // names the upstream: the shortest path of the oldest Ingress
-	cookie             *stickyCookie // of the leader
-	healthCheck        directives
-	hasNoEndpointsPage bool // true of at least one route
-}
 
 // groupByPort fills routesByPort and affinityGroups.
 func (m *merger) groupByPort() {
@@ -43,45 +33,6 @@ func (m *merger) groupByPort() {
 		if slices.ContainsFunc(routes, func(r *route) bool { return r.owner.values["affinity"].isSet() }) {
 			m.groupByCookie(routes)
 		}
-	}
-}
-
-// groupByCookie groups the routes to one port. One without affinity joins the oldest group of its host, or else the oldest of all.
-func (m *merger) groupByCookie(routes []*route) {
-	var oldest *affinityGroup
-	byCookie := map[string]*affinityGroup{}
-	byHost := map[string]*affinityGroup{}
-	for _, r := range routes {
-		cookie := m.cookieOf(r, r)
-		if cookie == nil {
-			continue
-		}
-		key := strings.Join(cookie.args(), " ")
-		g := cmp.Or(byCookie[key], &affinityGroup{leader: r, cookie: cookie})
-		byCookie[key] = g
-		byHost[r.host] = cmp.Or(byHost[r.host], g)
-		oldest = cmp.Or(oldest, g)
-		m.joinAffinityGroup(r, g)
-	}
-	for _, r := range routes {
-		switch own := r.owner.values; {
-		case m.affinityGroups[r] != nil:
-			if len(byCookie) > 1 {
-				m.report(r.owner, r.backend.subject(), Different, "each Ingress for this port keeps its own cookie, instead of that of the newest")
-			}
-		case own["upstream-hash-by"].isSet() || own["service-upstream"].isTrue():
-			m.report(r.owner, r.backend.subject(), Different, "this Ingress selects the pod itself, in spite of the affinity of %s", oldest.leader.owner.pos)
-		default:
-			m.joinAffinityGroup(r, cmp.Or(byHost[r.host], oldest))
-		}
-	}
-}
-
-func (m *merger) joinAffinityGroup(r *route, g *affinityGroup) {
-	m.affinityGroups[r] = g
-	g.hasNoEndpointsPage = g.hasNoEndpointsPage || r.owner.hasNoEndpointsPage
-	if g.healthCheck == nil {
-		g.healthCheck = r.owner.healthCheck(r)
 	}
 }
 

@@ -319,3 +319,18 @@ func TestSnippetDirectivesExist(t *testing.T) {
 		}
 	}
 }
+
+// A cluster encrypts a cookie for one upstream.
+func TestOtherIngressesDoNotRenameStickyUpstream(t *testing.T) {
+	f := newFixture(t)
+	shop := f.set("shop", "a.test", "/shop", "affinity", "cookie")
+	shop.Metadata.CreationTimestamp = time.Unix(100, 0)
+	upstream := regexp.MustCompile(`proxy_pass \S*app_web_80_shop_\w+`)
+	want := upstream.Find(f.options.Render(f.translate()))
+	f.set("older", "b.test", "/shop", "affinity", "cookie")
+	f.set("root", "a.test", "/", "affinity", "cookie")
+	text := f.options.Render(f.translate())
+	if want == nil || !slices.Equal(upstream.Find(text), want) || !strings.Contains(string(text), "from=app_web_80_root_") {
+		t.Errorf("want %s, which honors the cookie of /:\n%s", want, text)
+	}
+}

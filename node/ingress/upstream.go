@@ -99,6 +99,7 @@ type upstreamSpec struct {
 	balancer           *ingress // supplies the balancingAnnotations
 	backup             *route   // of a canary: its primary route
 	cookie             *stickyCookie
+	cookieSources      []*affinityGroup
 	healthCheck        directives
 	hasNoEndpointsPage bool
 }
@@ -106,9 +107,49 @@ type upstreamSpec struct {
 // upstreamSpecOf describes the upstream of a route that is not a canary.
 func (m *merger) upstreamSpecOf(r *route) upstreamSpec {
 	if g := m.affinityGroups[r]; g != nil {
-		return upstreamSpec{route: g.leader, balancer: g.leader.owner, cookie: g.cookie, healthCheck: g.healthCheck, hasNoEndpointsPage: g.hasNoEndpointsPage}
+		return upstreamSpec{
+			route:              g.leader,
+			balancer:           g.leader.owner,
+			cookie:             g.cookie,
+			cookieSources:      g.sources,
+			healthCheck:        g.healthCheck,
+			hasNoEndpointsPage: g.hasNoEndpointsPage,
+		}
 	}
 	return upstreamSpec{route: r, balancer: m.balancerOf(r), healthCheck: r.owner.healthCheck(r), hasNoEndpointsPage: r.owner.hasNoEndpointsPage}
+}
+
+// name returns the name of the upstream. Encrypted cookies depend on it, so it must stay the same in all versions.
+func (spec upstreamSpec) name() string {
+	var variant []string
+	if primary := spec.backup; primary != nil {
+		variant = append(variant, primary.backend.upstreamName(), primary.owner.pos.File)
+	}
+	if spec.cookie != nil {
+		variant = append(variant, spec.cookie.path, strings.Join(spec.cookie.flags, " "))
+	}
+	name := spec.route.backend.upstreamName() + "_" + spec.route.owner.ref.Name
+	if len(variant) > 0 {
+		name += "_" + shortHash(variant...)[:8]
+	}
+	return name
+}
+
+// stickyArgs returns the arguments of the sticky directive. A canary honors its own upstreams for the paths of the cookieSources.
+func (spec upstreamSpec) stickyArgs() []string {
+	var names []string
+	for _, g := range spec.cookieSources {
+		source := upstreamSpec{route: g.leader, cookie: g.cookie}
+		if spec.backup != nil {
+			source.route = spec.route
+			source.backup = g.leader
+		}
+		names = append(names, source.name())
+	}
+	if names == nil {
+		return spec.cookie.args()
+	}
+	return append(spec.cookie.args(), "from="+strings.Join(names, ","))
 }
 
 func (spec upstreamSpec) build() upstream {
@@ -120,36 +161,27 @@ func (spec upstreamSpec) build() upstream {
 	if (isPlain && !spec.hasNoEndpointsPage) || r.backend.externalAddress != "" {
 		return in.settings.plainUpstream(r.backend)
 	}
-	name := r.backend.upstreamName() + "_" + r.owner.ref.Name
 	at := cmp.Or(own.pos, r.owner.pos)
 	content := r.backend.serverLine(r.owner.pos, in.get("service-upstream").isTrue())
 	method := balancingMethod(in.get("load-balance"))
-	var variant []string
 	primary := spec.backup
 	if key := in.values["upstream-hash-by"]; key.isSet() && sticky == nil {
 		method = one(key.pos, "hash", key.text, "consistent")
 	} else if primary != nil { // until the canary has endpoints, and when it has lost them
 		content.append(primary.backend.serverLine(primary.owner.pos, primary.owner.get("service-upstream").isTrue(), "backup")...)
 	}
-	if primary != nil {
-		variant = append(variant, primary.backend.upstreamName(), primary.owner.pos.File)
-	}
 	var definitions []definition
 	if sticky != nil {
 		at = sticky.pos
-		content.add(at, "sticky", sticky.args()...)
-		variant = append(variant, sticky.path, strings.Join(sticky.flags, " "))
+		content.add(at, "sticky", spec.stickyArgs()...)
 		definitions = append([]definition{declareVariable(cookiePathVariable), declareVariable(cookieSecureVariable)}, sticky.definitions...)
-	}
-	if len(variant) > 0 {
-		name += "_" + shortHash(variant...)[:8]
 	}
 	content.append(spec.healthCheck...)
 	status := "503"
 	if spec.hasNoEndpointsPage {
 		status = noEndpointsStatus
 	}
-	u := in.settings.newUpstream(name, at, method, content, status)
+	u := in.settings.newUpstream(spec.name(), at, method, content, status)
 	u.definitions = append(u.definitions, definitions...)
 	return u
 }

@@ -38,11 +38,12 @@ func testCluster(t *testing.T, e *environment) {
 	c := e.install("cluster", 3, values+"}")
 	s := c.newSite(t)
 	const acmeHost = "weir-ingress.cluster.svc.cluster.local"
-	s.add("affinity: cookie", "path: /checked ;; weir/health-check: /health", "host: "+acmeHost+" ;; weir/acme: true")
+	s.add("affinity: cookie", "path: /own ;; affinity: cookie", "path: /ws",
+		"path: /checked ;; weir/health-check: /health", "host: "+acmeHost+" ;; weir/acme: true")
 	const issued = `\A200 && !^certificate: Kubernetes`
 	s.awaitResponse("https / | Host: "+acmeHost, issued)
 	first := s.do("/")
-	cookie := "/ | Cookie: " + regexp.MustCompile(`INGRESSCOOKIE=[^;]*`).FindString(first)
+	cookie := " | Cookie: " + regexp.MustCompile(`INGRESSCOOKIE=[^;]*`).FindString(first)
 	id := s.checkCluster()
 
 	sick := c.Pods("app", "web")[0]
@@ -70,7 +71,9 @@ func testCluster(t *testing.T, e *environment) {
 			t.Errorf("after %s the cluster is %s, not %s", what, got, id)
 		}
 		for _, p := range c.pods() {
-			s.expectAt(p, cookie, regexp.MustCompile(`(?m)^pod: .*`).FindString(first))
+			for _, path := range []string{"/", "/own", "/own", "/ws", "/ws"} {
+				s.expectAt(p, path+cookie, regexp.MustCompile(`(?m)^pod: .*`).FindString(first))
+			}
 			s.expectAt(p, "https / | Host: "+acmeHost, issued)
 		}
 	}

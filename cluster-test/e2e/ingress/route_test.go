@@ -167,13 +167,6 @@ func TestAffinityAndBalancingBelongToTheServicePort(t *testing.T) {
 		}
 	}
 	s.check("/ws", "!Set-Cookie", "/own", "httponly; path=/own$", "https /", "; secure; path=/$")
-	// A cluster encrypts the cookie for one upstream.
-	upstream := regexp.MustCompile(`app_web\S*_80_[\w-]+`).FindString(s.explain("http://HOST/"))
-	for _, url := range []string{"http://HOST/ws", "http://HOST/own"} {
-		if got := s.explain(url); upstream == "" || !strings.Contains(got, upstream) {
-			t.Errorf("%s does not use the upstream %q:\n%s", url, upstream, got)
-		}
-	}
 	if got, want := repeat(6, "/ws", pod)(hashed), repeat(1, "/", pod)(hashed); got != want {
 		t.Errorf("the second Ingress has reached %s, want %s", got, want)
 	}
