@@ -44,6 +44,9 @@ type podObject struct {
 
 func (o *podObject) path() string { return Path("v1", "Pod", o.Metadata.Namespace, o.Metadata.Name) }
 
+// AddImage adds the program of an image. No pod may be starting meanwhile.
+func (c *Cluster) AddImage(name, program string) { c.kubelet.images[name] = program }
+
 func (c *Cluster) startKubelet(images map[string]string) {
 	c.kubelet.images = images
 	c.Must(c.Apply("", "{apiVersion: v1, kind: Node, metadata: {name: "+nodeName+"}}"))

@@ -11,22 +11,24 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/kubernetes"
 	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 )
 
-// generatedSecretCommit has the last chart that generated the cluster secret itself.
-const generatedSecretCommit = "983fe817"
+// oldImage has the last version whose chart generated the cluster secret itself.
+const oldImage = "weir-old"
 
 // TestChartInstallation has what is too slow for TestController, which also runs with the race detector.
 func TestChartInstallation(t *testing.T) {
 	testtier.Slow(t)
 	oldChart := t.TempDir()
 	extract := exec.Command("tar", "-x", "-C", oldChart)
-	extract.Stdin = bytes.NewReader(program.GitArchive(t, chartDir(), generatedSecretCommit))
+	extract.Stdin = bytes.NewReader(program.GitArchive(t, chartDir(), testbuild.FourthVersion))
 	if _, err := kubernetes.Output(extract); err != nil {
 		t.Fatal(err)
 	}
 	e := startEnvironment(t)
+	e.AddImage(oldImage, testbuild.Commit(t, testbuild.FourthVersion))
 	t.Run("Validation", func(t *testing.T) { testChartValidation(t, e) })
 	for name, test := range map[string]func(*testing.T, *environment, string){"Helm": testHelmUpgrade, "Apply": testAppliedUpgrade} {
 		t.Run(name, func(t *testing.T) {
@@ -50,18 +52,18 @@ func testChartValidation(t *testing.T, e *environment) {
 	}
 }
 
-func (c *controller) clusterValues() string {
+func (c *controller) clusterValues(image string) string {
 	return fmt.Sprintf(`{cluster: true, replicas: %d, shutdownDelay: 0s, tcp: {8080: app/other:80},
-  ingressClass: {name: %s, controller: example.test/%[2]s}}`, c.replicas, c.class)
+  ingressClass: {name: %s, controller: example.test/%[2]s}, image: {repository: %[3]s}}`, c.replicas, c.class, image)
 }
 
 func testHelmUpgrade(t *testing.T, e *environment, oldChart string) {
 	s := (&controller{environment: e, class: "helm", replicas: 2}).newSite(t)
 	e.AddNamespace(s.class, "restricted")
-	_, err := e.Helm("install", "weir", oldChart, "-n", s.class, "-f", e.WriteFile("helm.yaml", s.clusterValues()))
+	_, err := e.Helm("install", "weir", oldChart, "-n", s.class, "-f", e.WriteFile("helm.yaml", s.clusterValues(oldImage)))
 	s.must(err)
 	s.checkUpgrade(func() error {
-		_, err := e.Helm("upgrade", "weir", chartDir(), "-n", s.class, "--reuse-values")
+		_, err := e.Helm("upgrade", "weir", chartDir(), "-n", s.class, "--reuse-values", "--set", "image.repository=weir")
 		return err
 	})
 
@@ -72,21 +74,27 @@ func testHelmUpgrade(t *testing.T, e *environment, oldChart string) {
 	s.await(`\A503`, func() string { return s.ask(impaired, "10254", "/healthz") })
 	e.Network.Heal()
 	s.await(`\A200`, func() string { return s.ask(impaired, "10254", "/healthz") })
+
+	_, err = e.Helm("rollback", "weir", "-n", s.class)
+	s.must(err)
+	s.awaitDataOnAll(impaired, healthy)
 }
 
 func testAppliedUpgrade(t *testing.T, e *environment, oldChart string) {
 	s := (&controller{environment: e, class: "applied", replicas: 3}).newSite(t)
 	e.AddNamespace(s.class, "restricted")
-	apply := func(dir string) error { return e.Apply(s.class, renderChart(t, dir, s.class, s.clusterValues())) }
-	s.must(apply(oldChart))
-	s.checkUpgrade(func() error { return apply(chartDir()) })
+	apply := func(dir, image string) error {
+		return e.Apply(s.class, renderChart(t, dir, s.class, s.clusterValues(image)))
+	}
+	s.must(apply(oldChart, oldImage))
+	s.checkUpgrade(func() error { return apply(chartDir(), "weir") })
 	for _, s.replicas = range []int{1, 5} {
-		s.must(apply(chartDir()))
+		s.must(apply(chartDir(), "weir"))
 		s.awaitDataOnAll()
 	}
 }
 
-// checkUpgrade checks that an upgrade replaces all pods, and keeps the secret and the replicated data.
+// checkUpgrade checks that an upgrade replaces all pods, and keeps the secret, the replicated data and the pods of sticky clients.
 func (s *site) checkUpgrade(upgrade func() error) {
 	s.t.Helper()
 	old, err := s.AwaitPods(s.t.Context(), s.class, "weir", s.replicas)
@@ -95,8 +103,14 @@ func (s *site) checkUpgrade(upgrade func() error) {
 	_, err = old[0].Exec("weir", "token", "create", "before-upgrade", "--role", "viewer")
 	s.must(err)
 	want := s.clusterSecret("weir-ingress")
+	s.add("affinity: cookie", "path: /own ;; affinity: cookie")
+	first := s.do("/own")
 	s.must(upgrade())
 	s.awaitDataOnAll(old...)
+	for range 3 {
+		request := "/own | Cookie: " + regexp.MustCompile(`INGRESSCOOKIE=[^;]*`).FindString(first)
+		s.expectAt(s.pods()[0], request, regexp.MustCompile(`(?m)^pod: .*`).FindString(first))
+	}
 	if want == "" || s.clusterSecret("weir-ingress") != want || s.clusterSecret("weir-ingress-cluster") != want {
 		s.t.Error("the upgrade has changed the secret")
 	}

@@ -34,7 +34,7 @@ func (e *environment) startPebble(t *testing.T) string {
 }
 
 func testCluster(t *testing.T, e *environment) {
-	values := fmt.Sprintf("{cluster: true, config: {http-snippet: %q}", e.startPebble(t))
+	values := fmt.Sprintf("{cluster: true, config: {shared-load: true, http-snippet: %q}", e.startPebble(t))
 	c := e.install("cluster", 3, values+"}")
 	s := c.newSite(t)
 	const acmeHost = "weir-ingress.cluster.svc.cluster.local"
@@ -45,6 +45,8 @@ func testCluster(t *testing.T, e *environment) {
 	first := s.do("/")
 	cookie := " | Cookie: " + regexp.MustCompile(`INGRESSCOOKIE=[^;]*`).FindString(first)
 	id := s.checkCluster()
+
+	c.newSite(t).checkSharedConnectionLimit()
 
 	sick := c.Pods("app", "web")[0]
 	c.ask(sick, "8080", "/_sick?on")
@@ -77,6 +79,20 @@ func testCluster(t *testing.T, e *environment) {
 			s.expectAt(p, "https / | Host: "+acmeHost, issued)
 		}
 	}
+}
+
+// checkSharedConnectionLimit checks that an open request at one replica counts at another.
+func (s *site) checkSharedConnectionLimit() {
+	s.add("limit-connections: 1 ;; service: other ;; proxy-buffering: off")
+	pods := s.pods()
+	stream := parseRequest("/ | X-Echo-Interval: 100ms")
+	transport := s.transport(pods[0].Host.Addr.String()+":8080", stream)
+	defer transport.CloseIdleConnections()
+	resp, err := s.open(s.t.Context(), transport, s.host, stream)
+	s.must(err)
+	s.await(closed, func() string { return s.doAt(pods[1], "/") })
+	resp.Body.Close()
+	s.await(fromOther, func() string { return s.doAt(pods[1], "/") })
 }
 
 func (s *site) expectAt(p *kubernetes.Pod, request, want string) {
