@@ -47,6 +47,7 @@ func fastCGIParams(at config.Pos, s *settings) (list headers) {
 		{"REQUEST_METHOD", "$request_method"}, {"REQUEST_URI", "$request_uri"}, {"REQUEST_SCHEME", s.scheme()}, {"HTTPS", "$https"},
 		{"QUERY_STRING", "$query_string"}, {"DOCUMENT_URI", "$document_uri"}, {"SCRIPT_NAME", "$fastcgi_script_name"},
 		{"CONTENT_TYPE", "$content_type"}, {"CONTENT_LENGTH", "$content_length"},
+		{"DOCUMENT_ROOT", "$document_root"}, {"SERVER_SOFTWARE", "nginx/$nginx_version"},
 		{"REMOTE_ADDR", "$remote_addr"}, {"REMOTE_PORT", "$remote_port"},
 		{"SERVER_ADDR", "$server_addr"}, {"SERVER_PORT", "$pass_port"}, {"SERVER_NAME", "$host"}, {"SERVER_PROTOCOL", "$server_protocol"},
 	} {

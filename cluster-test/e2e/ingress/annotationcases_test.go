@@ -79,7 +79,7 @@ func backendCases() []annotationCase {
 		{annotation: "backend-protocol: AUTO_HTTP ;; service: web:443", request: "https /", want: "^tls: TLS"},
 		{annotation: "backend-protocol: GRPC", request: "POST https / | h2", want: "^request: POST / HTTP/2.0 && ^> X-Real-Ip: CLIENT"},
 		{annotation: "backend-protocol: GRPCS ;; service: web:443", request: "POST https / | h2", want: "^request: POST / HTTP/2.0 && ^tls: TLS"},
-		{annotation: "backend-protocol: FCGI ;; service: web:9000", request: "/a?b | timeout: 3s", want: `^request: GET /a\?b && ^fastcgi: `},
+		{annotation: "backend-protocol: FCGI ;; service: web:9000", request: "/a?b | timeout: 3s", want: `^request: GET /a\?b && ^fastcgi: .*DOCUMENT_ROOT`},
 		{annotation: "service-upstream: true", request: "/", want: "^pod: cluster-ip"},
 		{annotation: "upstream-vhost: $service_name.$namespace.svc", request: "/", want: "^> Host: web[^.]*.app.svc$"},
 		{annotation: "connection-proxy-header: keep-alive", request: "/", want: "^> Connection: keep-alive$"},
