@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/discovery"
+	"github.com/weir-lb/weir/internal/durable"
 )
 
 // recordAnnotation holds the clusterRecord in a Lease. That kind of object needs no further permission to create.
@@ -17,6 +18,7 @@ const recordAnnotation = "weir/cluster"
 // clusterRecord says which volumes belong to the cluster. It is in Kubernetes, because pods that return with old volumes may reach only
 // each other, and would then have a quorum of their old log.
 type clusterRecord struct {
+	Version   int                     `json:"version,omitempty"` // absent in version 1
 	ClusterID string                  `json:"cluster_id"`        // empty while Founder bootstraps
 	Nodes     map[string]state.NodeID `json:"nodes"`             // by pod name; empty if there is no record
 	Founder   state.NodeID            `json:"founder,omitempty"` // the only node that may bootstrap or recover now
@@ -52,6 +54,9 @@ func (o *Options) readRecord(ctx context.Context) (r clusterRecord, version stri
 	err = o.API.Do(ctx, http.MethodGet, o.recordPath(), nil, &object)
 	if text := object.Metadata.Annotations[recordAnnotation]; err == nil && text != "" {
 		err = json.Unmarshal([]byte(text), &r)
+	}
+	if r.Version > 1 {
+		err = durable.ErrNewerFormat
 	}
 	if err != nil && discovery.StatusCode(err) != http.StatusNotFound {
 		return r, "", fmt.Errorf("cannot read the Lease %s: %w", o.clusterObjectName(), err)
