@@ -3,7 +3,8 @@
 //
 // A Translator (translator.go) works in three steps:
 //
-//	1  settings  settings.go reads the controller's ConfigMap, and http.go turns it into the defaults of the http block
+//	1  settings  settings.go reads the controller's ConfigMap, and http.go turns it into the defaults of the http block.
+//	             keyfault.go leaves out the parts that fail
 //	2  parse     ingress.go turns one Ingress into routes and a policy: the directives of its annotations, which annotation.go
 //	             lists. Each feature has a file. The result is compiled alone, and cached until one of its objects changes
 //	3  merge     merge.go groups the routes by host, and server.go, location.go and upstream.go build the blocks.

@@ -24,7 +24,8 @@ const referenceIntro = `# Ingress annotations and ConfigMap keys
 <!-- Generated from the tables of node/ingress by "go test ./node/ingress -run TestReference -update". Do not edit. -->
 
 The [Ingress controller](../guides/kubernetes-ingress.md) supports %d annotations of ingress-nginx. They have the prefix
-` + "`nginx.ingress.kubernetes.io/`, except those that begin with `weir/`" + `. An annotation can name only objects of its own namespace.
+` + "`nginx.ingress.kubernetes.io/`, except those that begin with `weir/`" + `. By default, an annotation can name only objects of its
+own namespace.
 
 An unknown annotation, or an invalid value, is ignored with a warning. If it is an **access rule**, the paths of its Ingress return 503
 instead. **Key** means that the key of the same name in the controller's ConfigMap sets the default.
