@@ -103,7 +103,8 @@ func TestListOfBusyAPIServerCompletes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o := watchObjects(t, c.server)
-				if _, requests := o.after(c.within); !o.isCurrent.Load() || o.objects.Load() != busyObjects {
+				_, requests := o.after(c.within)
+				if !o.isCurrent.Load() || o.objects.Load() != busyObjects {
 					t.Errorf("the watch has %d objects after %q", o.objects.Load(), requests)
 				}
 				c.server.requests.Store(0)

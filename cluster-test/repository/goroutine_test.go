@@ -31,6 +31,7 @@ func unsupervisedGoroutines() map[string]string {
 		"node/vip send":                        privileged,
 		"lb/worker":                            "each Task recovers its own panics",
 		"discovery acquire":                    "it only drops a reference",
+		"discovery roundTrip":                  noLogic,
 		"lb/client Park":                       noLogic,
 		"lb/listen countConnForBurstDetection": noLogic,
 		"lb/proxy Watch":                       noLogic,
