@@ -20,6 +20,8 @@ const (
 	writePause = 200 * time.Millisecond // between two rounds
 	// rewriteInterval is how long the same status is not written again, so that a second controller causes no storm of writes.
 	rewriteInterval = 30 * time.Second
+	// rivalMemory is how long a replaced status is remembered. If it returns meanwhile, another controller writes it.
+	rivalMemory = 3 * rewriteInterval
 )
 
 // writer writes the status and the Events of Ingresses.
@@ -27,6 +29,9 @@ type writer struct {
 	*Controller
 	written map[string]time.Time // when each write may be repeated
 	synced  map[kube.Ref]*kube.Ingress
+
+	rivalErr    error // names the last status that another controller has written
+	rivalSeenAt time.Time
 }
 
 func (c *Controller) runWriter(ctx context.Context) {
@@ -78,6 +83,9 @@ func (w *writer) writeAll(ctx context.Context, s *activeState) (firstErr error) 
 			break
 		}
 	}
+	if firstErr == nil && time.Since(w.rivalSeenAt) < rivalMemory {
+		return w.rivalErr
+	}
 	return firstErr
 }
 
@@ -103,15 +111,26 @@ func (w *writer) writeStatus(ctx context.Context, object *kube.Ingress, addresse
 	if len(addresses) == 0 || !exists || slices.Equal(current, addresses) {
 		return nil
 	}
-	return w.once(fmt.Sprint("status ", object.Metadata.UID, current, addresses), rewriteInterval, func() error {
+	key := fmt.Sprint("status ", object.Metadata.UID, current, addresses)
+	return w.once(key, rewriteInterval, func() error {
 		var status kube.LoadBalancerStatus
 		status.LoadBalancer.Ingress = addresses
 		path := kube.Ingresses.Path(ref.Namespace) + "/" + ref.Name + "/status"
 		if err := w.opts.API.Do(ctx, http.MethodPatch, path, map[string]any{"status": status}, nil); err != nil {
 			return fmt.Errorf("the status of Ingress %s: %w", ref, err)
 		}
+		w.detectRival("replaced "+key, ref)
 		return nil
 	})
+}
+
+// detectRival records that a status was replaced. external-dns would follow two controllers back and forth.
+func (w *writer) detectRival(key string, ref kube.Ref) {
+	if _, isRepeated := w.written[key]; isRepeated && w.objects.watchErr() == nil {
+		w.rivalErr = fmt.Errorf("another controller keeps replacing the status of Ingress %s; start one of them with --update-status=false", ref)
+		w.rivalSeenAt = time.Now()
+	}
+	w.written[key] = time.Now().Add(rivalMemory)
 }
 
 // publishedAddresses returns the addresses for the status, sorted. There are none while they are unknown, so that a load balancer
