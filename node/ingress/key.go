@@ -55,7 +55,14 @@ func flagAsOnOff(text string) (string, error) {
 
 func clientKeys() []setting {
 	return []setting{
-		{name: "use-forwarded-headers", syntax: boolean, summary: "Trusts `X-Forwarded-For`, `-Proto`, `-Host` and `-Port` from a proxy in front"},
+		{
+			name: "use-forwarded-headers", syntax: boolean,
+			summary: "Trusts `X-Forwarded-For` from `proxy-real-ip-cidr`, and `X-Forwarded-Proto`, `-Host` and `-Port` from any client",
+		},
+		{
+			name: "restrict-forwarded-headers", syntax: boolean, isAccessRule: true,
+			summary: "Only in weir: trusts those three only from `proxy-real-ip-cidr` too",
+		},
 		{name: "enable-real-ip", syntax: boolean, summary: "Trusts only `X-Forwarded-For`"},
 		{name: "forwarded-for-header", syntax: headerName, defaultValue: "X-Forwarded-For", summary: "The header with the client's address"},
 		{

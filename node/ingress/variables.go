@@ -64,6 +64,7 @@ func (s *settings) defineVariables() {
 		s.http.addMap(v.pos, "", s.limitedClient(), "default", v.text)
 	}
 	s.http.addMap(at, "", "$pass_server_port", "default", "$pass_port")
+	s.defineTrustedHeaders()
 	s.defineScheme()
 	s.http.addMap(at, "$http_upgrade", "$connection_upgrade", "", "", "default", "upgrade")
 	s.http.addMap(at, "$request_uri", "$k8s_uri_without_slash", "~^(.*)/$", "$1", "default", "$request_uri")
@@ -80,10 +81,12 @@ func (s *settings) defineVariables() {
 		return
 	}
 	at = forwarded.pos
+	forwardedHost := s.forwardedHeader("host")
+	forwardedPort := s.forwardedHeader("port")
 	s.http.addMap(at, "$http_host", "$k8s_own_host", host...)
 	s.http.addMap(at, "$scheme", "$k8s_own_port", port...)
-	s.http.addMap(at, "$http_x_forwarded_host", "$best_http_host", "", "$k8s_own_host", "~^([^,]+),", "$1", "default", "$http_x_forwarded_host")
-	s.http.addMap(at, "$http_x_forwarded_port", "$pass_port", "", "$k8s_own_port", "default", "$http_x_forwarded_port")
+	s.http.addMap(at, forwardedHost, "$best_http_host", "", "$k8s_own_host", "~^([^,]+),", "$1", "default", forwardedHost)
+	s.http.addMap(at, forwardedPort, "$pass_port", "", "$k8s_own_port", "default", forwardedPort)
 	s.http.addMap(at, "$best_http_host", "$k8s_host_without_port", "~^(.+):[0-9]+$", "$1", "default", "$best_http_host")
 }
 
@@ -92,7 +95,7 @@ func (s *settings) defineScheme() {
 	source := ""
 	entries := []string{"default", "$scheme"}
 	if s.values["use-forwarded-headers"].isTrue() {
-		source = "$http_x_forwarded_proto"
+		source = s.forwardedHeader("proto")
 		entries = []string{"", "$scheme", "default", source}
 	}
 	if v := s.values["use-proxy-protocol"]; v.isTrue() {

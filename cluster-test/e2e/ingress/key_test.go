@@ -90,7 +90,17 @@ func TestProxyProtocolKeys(t *testing.T) {
 		return "/ | X-Forwarded-For: 203.0.113.9, 198.51.100.1, 192.0.2.2 | prefix: PROXY TCP4 " + source + " 192.0.2.10 5000 " + port
 	}
 	const both = "use-forwarded-headers: true ;; use-proxy-protocol: true ;; proxy-real-ip-cidr: 192.0.2.0/24"
+	const restricted = "use-forwarded-headers: true ;; restrict-forwarded-headers: true ;; proxy-real-ip-cidr: "
+	const claims = " | X-Forwarded-Proto: https | X-Forwarded-Host: other.test | X-Forwarded-Port: 99"
+	const believed = "X-Forwarded-Proto: https && X-Forwarded-Host: other.test && X-Forwarded-Port: 99"
+	const ignored = "X-Forwarded-Proto: http$ && X-Forwarded-Host: nginx && X-Forwarded-Port: 80"
 	for _, tt := range []keyCase{
+		{keys: restricted + "SUBNET", exchanges: []string{"/ | X-Forwarded-For: 203.0.113.9" + claims, believed}},
+		{keys: restricted + "192.0.2.0/24", exchanges: []string{"/ | X-Forwarded-For: 192.0.2.1" + claims, ignored}},
+		{
+			keys:      both + ",SUBNET ;; restrict-forwarded-headers: true",
+			exchanges: []string{from("192.0.2.1", "80") + claims, believed, from("203.0.113.1", "80") + claims, ignored},
+		},
 		{
 			keys: "use-proxy-protocol: true", ingress: "force-ssl-redirect: true",
 			exchanges: []string{
