@@ -15,6 +15,8 @@ const (
 	replacementLead = 5 * time.Minute
 	// crashReplacementDelay is how long a member that did not announce its shutdown must be gone to count as replaced.
 	crashReplacementDelay = 30 * time.Second
+	// crashDetectionTime is how long gossip takes to notice a crash. A replacement can join sooner.
+	crashDetectionTime = 3 * time.Second
 	// simultaneousJoinWindow is the time within which nodes count as having been started together.
 	simultaneousJoinWindow = 5 * time.Second
 	// formationPeriod is how long the admission of a large cluster's first nodes can take.
@@ -41,6 +43,14 @@ type departure struct {
 	At         int64        `json:"at"`
 	Stopped    bool         `json:"stopped,omitempty"` // it announced its shutdown, and serves no clients
 	ReplacedBy state.NodeID `json:"replaced_by,omitempty"`
+}
+
+// earliestTime returns when the member may really have gone, or 0 if it has not.
+func (d departure) earliestTime() int64 {
+	if d.At == 0 || d.Stopped {
+		return d.At
+	}
+	return d.At - crashDetectionTime.Milliseconds()
 }
 
 // updated returns d in the light of the member's entries in the node table and in gossip. m is zero if gossip does not know it.
@@ -202,7 +212,7 @@ func (r roster) initialSize(byAge []state.NodeID, predecessors map[state.NodeID]
 		if predecessors[id] == "" {
 			size++
 		}
-		end = min(end, e.JoinedAt+formationPeriod.Milliseconds(), cmp.Or(e.Departure.At, end))
+		end = min(end, e.JoinedAt+formationPeriod.Milliseconds(), cmp.Or(e.Departure.earliestTime(), end))
 	}
 	return size
 }

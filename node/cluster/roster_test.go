@@ -98,6 +98,21 @@ func TestEarlySuccessorDoesNotEnlargeCluster(t *testing.T) {
 	}
 }
 
+func TestNodeThatJoinsBeforeCrashIsNoticedIsNoFounder(t *testing.T) {
+	t.Parallel()
+	byAge := []state.NodeID{"a", "b", "c", "d", "e", "f", "g", "h"}
+	r := roster{}
+	for _, id := range byAge[:7] {
+		r[id] = rosterEntry{JoinedAt: 1, Established: true}
+	}
+	r["h"] = rosterEntry{JoinedAt: 10_000}
+	r["a"] = rosterEntry{JoinedAt: 1, Departure: departure{At: 11_000}}
+	r.recordReplacements(byAge, nil, minRedundantSize, time.UnixMilli(50_000))
+	if got := r["a"].Departure.ReplacedBy; got != "h" {
+		t.Errorf("a is replaced by %q", got)
+	}
+}
+
 func TestShutdownAppliesToOneStart(t *testing.T) {
 	t.Parallel()
 	stopped := rosterEntry{Departure: departure{Boot: 1, At: 1, Stopped: true}}
