@@ -121,6 +121,8 @@ NO_RACE := TestLoadCacheMatchesRecomputation TestIncrementalBuildMatchesFreshBui
 NO_RACE += TestHashes TestCompressors TestDecompressorMemoryIsBounded TestLongSessionsDoNotKeepOldConfigurations
 NO_RACE += TestDamagedSnapshotsAreRefused TestImportMakesStatesEqual TestSnapshotReportsWriteError TestDocumentStaysSmall
 NO_RACE += TestHistogramsOfBusyRoutes TestPartsOfBusyDayFitInRPC TestOneOfManyServersCostsLittle
+NO_RACE += FuzzConfigMap TestOnlyAccessRulesRejectTheConfigMap TestKeysBecomeDirectives TestKeysChangeRequests TestRoutesFromManifests
+NO_RACE += TestRulesWithoutHost TestProxyProtocolKeys TestFaultyPartLeavesTheRestOfItsKey TestBlockKeys TestChartValues
 NO_RACE += FuzzTranslation TestBreakingAnIngressAdmitsNoRequest TestAnnotationsFromManifests
 NO_RACE += TestReleaseDashboard TestStreamPostgres TestPromtool TestNodeProviderTypeCheck
 # These run long tables or long periods of fake time, through code that shorter tests of their packages also run.
@@ -130,6 +132,7 @@ NO_RACE += TestLogTimeResetAfterLeaderClockSkew TestUnrelatedEditChangesNoHealth
 # Whole clusters are slow with the race detector, so it runs only these tests of cluster-test/simulation.
 RACE_SIMULATION := TestLoginsOutlastLeaderAndDisk TestLearnedSessionsAcrossNodes TestAdminCluster TestClusterAPI TestLeave
 RACE_SIMULATION += TestRestoreOfStandaloneNodeIntoCluster TestVirtualIPLeavesHolderThatReceivesNothing TestCanaryRevertsWhileNoNodeCanLead
+RACE_SIMULATION += TestRemovedReplicaRejoins
 
 # The race detector crashes when two threads run timers of one testing/synctest bubble at once (golang.org/issue/78156),
 # so packages that use fake time run on one thread. Their tests run one at a time, or a test that computes would starve one that uses
