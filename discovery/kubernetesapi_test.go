@@ -152,7 +152,7 @@ func TestKubernetesWatchResumesWithoutList(t *testing.T) {
 			w.WriteHeader(http.StatusTooManyRequests)
 		}, 3},
 		"429 as an event": {respondWith(200, `{"type":"ERROR","object":{"code":429,"details":{"retryAfterSeconds":30}}}`), 3},
-		"lost connection": {abortConnection, 15},
+		"lost connection": {abortConnection, 25}, // with jitter, the longest pause can be 4 s
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
