@@ -177,7 +177,10 @@ func (p *promises) isUndetectable() bool {
 	case "dns":
 		return slices.ContainsFunc(p.r.faults, isClientLink) || (noneIsReachable && len(p.r.running()) == 1)
 	case "ready":
-		return noneIsReachable
+		// An impaired node leaves its traffic to the others, which do not notice that clients cannot reach them.
+		staysReady := func(n *node) bool { return p.r.has(n, reachClients|vote) && !p.r.isAtEndOfBrokenLink(n) }
+		hasOnlyImpaired := slices.ContainsFunc(p.r.faults, isClientLink) && !slices.ContainsFunc(p.r.running(), staysReady)
+		return noneIsReachable || hasOnlyImpaired
 	}
 	return false
 }
