@@ -63,12 +63,20 @@ func (in *ingress) differenceOf(v value) string {
 		return "it applies even though the Ingress has no rules"
 	case usesVariable(v.text, "server_port") && in.settings.HTTPSPort != 443:
 		return "$server_port is the port of the pod; $pass_port is the one that clients see"
+	case v.name == "custom-headers" && !in.settings.values["global-allowed-response-headers"].isSet():
+		return `it applies even without the key "global-allowed-response-headers"`
 	case v.name == "app-root" && in.settings.scheme() != "$scheme":
 		return "the redirect has the scheme that the proxy in front reports"
 	case v.name == "upstream-hash-by" && in.isCanary():
 		return "keys map to other pods than in ingress-nginx, and the canary's requests get 503 while it has no endpoints"
 	}
 	return ""
+}
+
+func (s *settings) reportDifferences() {
+	if v := s.values["allow-snippet-annotations"]; v.isTrue() && !s.values["annotations-risk-level"].isSet() {
+		s.findings.add(v.name, Different, `snippets are allowed even without "annotations-risk-level: Critical"`)
+	}
 }
 
 func (m *merger) reportMergeDifferences() {

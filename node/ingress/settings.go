@@ -73,6 +73,7 @@ func readSettings(o *Options, source *kube.ConfigMap, l *lookup, failed faults) 
 	for _, v := range s.values {
 		s.variables.addFrom(v.text)
 	}
+	s.reportDifferences()
 	reportProxyHost(s.values, &s.findings)
 	return s
 }

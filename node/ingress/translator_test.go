@@ -334,3 +334,15 @@ func TestOtherIngressesDoNotRenameStickyUpstream(t *testing.T) {
 		t.Errorf("want %s, which honors the cookie of /:\n%s", want, text)
 	}
 }
+
+func TestPermissiveDefaultsAreReported(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.set("a", "a.test", "/", "custom-headers", "headers")
+	reports := f.translate().Reports
+	for i, subject := range []string{"allow-snippet-annotations", "custom-headers"} {
+		if !slices.ContainsFunc(reports[i].Findings, func(f Finding) bool { return f.Subject == subject && f.Outcome == Different }) {
+			t.Errorf("%s is no difference in %+v", subject, reports[i])
+		}
+	}
+}

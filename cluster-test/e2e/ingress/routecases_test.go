@@ -160,6 +160,7 @@ func unmatchedCases() []routeCase {
 			name:      "unmatched paths need the authentication of the first Ingress",
 			ingresses: []string{"path: /a ;; auth-url: AUTH ;; auth-signin: https://login.test/ ;; custom-headers: headers ;; enable-cors: true"},
 			checks:    []string{"/", `\A302`, "/ | Authorization: good", `\A404 && ^< X-Extra && Allow-Origin`, "OPTIONS /", `\A204`},
+			findings:  "!warning",
 		},
 		{
 			name:      "unmatched paths have its source ranges",
@@ -209,6 +210,7 @@ func orderCases() []routeCase {
 				"/ | Origin: https://a.test", `\A308 && Allow-Origin: https://a.test && X-Extra`,
 				"/ | Origin: https://b.test", `\A308 && !Allow-Origin`,
 			},
+			findings: "!warning",
 		},
 		{
 			name: "other redirects precede that to HTTPS",
