@@ -133,6 +133,9 @@ func (f *Feature) handleRevoke(r *admin.Request, body RevokeRequest) (admin.Resu
 	if err == nil {
 		err = f.revoke(ctx, c.ID(), reasonCode)
 	}
+	if err != nil && !f.opts.Cluster.RunsCommittedConfig() {
+		err = fmt.Errorf("this node does not run the current version of the configuration, and may lack its acme_issuer; try another node (%w)", err)
+	}
 	if err != nil {
 		return admin.Result{}, admin.Errorf(admin.CommandFailed, "cannot revoke certificate %q: %v", c.ID(), err)
 	}
