@@ -89,6 +89,9 @@ type Checker struct {
 	// peers that this node reported to the cluster after failed requests, although it is not assigned to probe them.
 	suspectedPeers []*checkedPeer
 	heldDownPeers  []*checkedPeer // peers held down by flap damping, without duplicates
+
+	peersDownInCluster  map[*checkedPeer]struct{}
+	nextCrossCheckSweep time.Time
 }
 
 // checkedUpstream is an upstream that has health checks.
@@ -117,12 +120,14 @@ type checkedPeer struct {
 	localStatus      CheckStatus // result of this node's checks
 	localStatusSince time.Time
 	lastPassedAt     time.Time  // time of the last passed probe
+	lastFailedAt     time.Time  // time of the last failed probe
 	lastSentReport   PeerReport // last report sent to other nodes
 
 	clusterStatus        CheckStatus // the peer's health as agreed by the nodes that probe it
 	clusterStatusSince   time.Time
 	confirmedDownLocally bool // local checks also failed after the cluster marked the peer down
 	damping              flapDamping
+	graceEnd             time.Time // until then, the peer stays in use although the cluster has marked it down
 
 	health            upstream.HealthStatus
 	healthSince       time.Time
@@ -368,6 +373,7 @@ func (c *Checker) removePeer(s *checkedPeer) {
 	c.retractReport(s)
 	c.receivedReports.prune(s.id)
 	c.heldDownPeers = slices.DeleteFunc(c.heldDownPeers, func(h *checkedPeer) bool { return h == s })
+	delete(c.peersDownInCluster, s)
 }
 
 // cancelTasks stops the given tasks for good. c.mu must be held.

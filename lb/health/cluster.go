@@ -6,28 +6,6 @@ import (
 	"github.com/weir-lb/weir/lb/upstream"
 )
 
-// maxCrossCheckProbesPerSec limits the extra probes that a node sends when other nodes' reports contradict its own
-// observations.
-const maxCrossCheckProbesPerSec = 50
-
-// crossCheckProbeLimiter is a token bucket for the extra probes that double-check other nodes' health reports. Its rate and
-// burst are both maxCrossCheckProbesPerSec.
-type crossCheckProbeLimiter struct {
-	tokensSpent float64
-	updatedAt   time.Time
-}
-
-// allow takes a token and reports whether one was available.
-func (b *crossCheckProbeLimiter) allow(now time.Time) bool {
-	b.tokensSpent = max(0, b.tokensSpent-maxCrossCheckProbesPerSec*now.Sub(b.updatedAt).Seconds())
-	b.updatedAt = now
-	if b.tokensSpent > maxCrossCheckProbesPerSec-1 {
-		return false
-	}
-	b.tokensSpent++
-	return true
-}
-
 // SetNodes sets the nodes that share the health checks. It is idempotent. A peer newly assigned to this node keeps the
 // status that the cluster knows for it, and is first probed at its regular time.
 func (c *Checker) SetNodes(n ClusterNodes) {
@@ -138,7 +116,10 @@ func (c *Checker) assignProbers(s *checkedPeer) bool {
 	}
 	s.isAssignedProber = assigned
 	if !assigned {
-		c.stopProbing(s)
+		s.isTemporaryProber = s.disagreesWithCluster()
+		if !s.isTemporaryProber {
+			c.stopProbing(s)
+		}
 		return true
 	}
 	now := time.Now()
@@ -227,7 +208,7 @@ func (c *Checker) collectHealthInputs(s *checkedPeer, now time.Time) HealthInput
 // checks have passed since then. If this node also saw the peer down, they must have passed for a full interval, and
 // flap damping must not be holding it down.
 func (s *checkedPeer) localPassOverridesClusterDown(now time.Time) bool {
-	if s.localStatus != StatusUp || s.clusterStatus != StatusDown || !s.lastPassedAt.After(s.clusterStatusSince) {
+	if s.localStatus != StatusUp || s.clusterStatus != StatusDown || s.lastPassedAt.Before(s.clusterStatusSince) {
 		return false
 	}
 	if !s.confirmedDownLocally {

@@ -19,6 +19,7 @@
 //	received.go   reports from other nodes
 //	cluster.go    sharing the work as nodes join and leave
 //	suspect.go    immediate probes after a failure
+//	crosscheck.go this node's own probes of peers that others report down
 //	reinstate.go  re-enabling peers disabled by max_fails
 //	evidence.go   computing the health status
 //	damping.go    flap damping

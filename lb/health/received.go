@@ -84,6 +84,13 @@ func (l *reportStore) lookup(peer upstream.PeerID, node string, now time.Time, t
 	return nil
 }
 
+// hasUpReport reports whether any node has a valid report that a peer is up.
+func (l *reportStore) hasUpReport(peer upstream.PeerID, now time.Time, ttl time.Duration) bool {
+	return slices.ContainsFunc(l.reportsByPeer[peer], func(h receivedReport) bool {
+		return h.Status == StatusUp && l.lookup(peer, h.Node, now, ttl) != nil
+	})
+}
+
 // prune drops the health reports on a peer that their sender withdrew or sent before it restarted. It is used for peers
 // that this node does not probe.
 func (l *reportStore) prune(peer upstream.PeerID) {

@@ -76,6 +76,7 @@ func (c *Checker) handleProbeResult(t *probeTask, f ProbeResult) {
 		c.reenablePeer(s)
 	}
 	if s.isTemporaryProber && !s.isAssignedProber && s.agreesWithCluster(f) {
+		s.confirmedDownLocally = s.clusterStatus == StatusDown
 		c.stopProbing(s)
 	} else {
 		c.scheduleProbe(t, c.nextProbeTime(t, now, rand.N(t.check.Jitter+1)))
@@ -109,6 +110,8 @@ func (c *Checker) recordResult(t *probeTask, f ProbeResult, now time.Time) {
 	if f.Passed() {
 		s.lastPassedAt = now
 	} else {
+		s.lastFailedAt = now
+		s.graceEnd = time.Time{}
 		s.lastFailure = f.describe() + t.logSuffix()
 	}
 	s.setLocalStatus(combinedStatus(s.probeTasks))
@@ -162,13 +165,18 @@ func (c *Checker) updateHealth(s *checkedPeer) bool {
 		s.confirmedDownLocally = cluster == StatusDown && s.localStatus == StatusDown
 		c.updateDamping(s, before, now)
 		e.PassesLocallyDespiteDown = false
+		s.graceEnd = time.Time{}
+		delete(c.peersDownInCluster, s)
 		switch {
-		case cluster == StatusDown && s.localStatus != StatusDown:
-			c.startCrossCheckProbe(s, now)
-		case cluster != StatusDown && s.localStatus != StatusDown && s.isTemporaryProber && !s.isAssignedProber:
+		case cluster == StatusDown:
+			c.crossCheckFailure(s, before, now)
+		case s.localStatus != StatusDown && s.isTemporaryProber && !s.isAssignedProber:
 			c.stopProbing(s)
 			e.LocalStatus = s.localStatus
 		}
+	}
+	if now.Before(s.graceEnd) {
+		cluster = StatusUp
 	}
 	health := e.LocalHealth(cluster)
 	s.unhealthyReason = c.unhealthyReasonOf(s, now, health)

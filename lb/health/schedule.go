@@ -95,7 +95,7 @@ func (c *Checker) startDueProbes() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	idle := min(c.expireReports(now), c.expireHoldDowns(now))
+	idle := min(c.expireReports(now), c.expireHoldDowns(now), c.sweepCrossChecks(now))
 	for len(c.probeQueue) > 0 {
 		next := c.probeQueue[0]
 		if wait := next.dueAt.Sub(now); wait > 0 {

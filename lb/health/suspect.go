@@ -83,28 +83,6 @@ func (c *Checker) probeNow(s *checkedPeer, now time.Time, reportRequested bool) 
 	}
 }
 
-// startCrossCheckProbe probes a peer immediately because other nodes' reports contradict what this node observes. It
-// returns false if no other node checks the peer or the rate limit is exceeded. c.mu must be held.
-func (c *Checker) startCrossCheckProbe(s *checkedPeer, now time.Time) bool {
-	if !c.isCheckedBySeveralNodes(s) || !c.crossCheckLimiter.allow(now) {
-		return false
-	}
-	s.becomeTemporaryProber()
-	c.probeNow(s, now, false)
-	return true
-}
-
-// becomeTemporaryProber makes this node check a peer temporarily, if it does not already.
-func (s *checkedPeer) becomeTemporaryProber() {
-	if s.isProbing() {
-		return
-	}
-	s.isTemporaryProber = true
-	for _, t := range s.probeTasks {
-		t.statusTracker = checkStatusTracker{status: StatusUp}
-	}
-}
-
 // expireReports expires StatusSuspect reports and those of nodes that have stopped reporting. It returns the time until
 // it must run again. c.mu must be held.
 func (c *Checker) expireReports(now time.Time) time.Duration {
