@@ -42,7 +42,7 @@ type Gossip struct {
 	numInboundStreams       atomic.Int64 // open connections to the gossip port
 	localClientConns        atomic.Uint32
 	lastInSyncUnixNanos     atomic.Int64 // when a sync with another member last found no missing records, in Unix nanoseconds
-	lastPingAckUnixNanos    atomic.Int64 // when the last ping ack with a version vector hash arrived, in Unix nanoseconds
+	lastPingAckUnixNanos    atomic.Int64 // when the last ping ack arrived, in Unix nanoseconds
 	lastMemberSyncUnixNanos atomic.Int64 // when member lists were last exchanged, in Unix nanoseconds
 
 	receivedPackets  chan []byte   // received packets waiting to be merged
@@ -130,6 +130,7 @@ func (g *Gossip) start() {
 	g.startLoop("gossip maintenance", g.maintenanceLoop)
 	g.startLoop("gossip events", g.dispatchLoop)
 	g.startLoop("gossip reconnect", g.reconnectLoop)
+	g.startLoop("gossip contact", g.contactLoop)
 	if g.opts.Stream != nil {
 		g.startLoop("gossip listener", g.acceptLoop)
 	}

@@ -1,6 +1,12 @@
 package gossip
 
-import "time"
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/internal/tick"
+)
 
 // A node counts as cut off from the cluster after four or five memberlist probe intervals without a ping ack.
 const (
@@ -16,7 +22,7 @@ func (g *Gossip) Isolated() bool {
 	if g.memberlist().isLarge {
 		limit = largeClusterIsolationTimeout
 	}
-	if time.Since(time.Unix(0, max(g.lastPingAckUnixNanos.Load(), g.logger.lastTCPOnlyPingAckTime.Load()))) < limit {
+	if g.sinceLastAck() < limit {
 		return false
 	}
 	others := g.members.otherAliveIDs()
@@ -26,4 +32,35 @@ func (g *Gossip) Isolated() bool {
 		}
 	}
 	return len(others) > 0
+}
+
+func (g *Gossip) sinceLastAck() time.Duration {
+	return time.Since(time.Unix(0, max(g.lastPingAckUnixNanos.Load(), g.logger.lastTCPOnlyPingAckTime.Load())))
+}
+
+const (
+	// After contactCheckDelay without an ack, a node pings up to maxContactPings members at once.
+	contactCheckDelay = isolationTimeout / 2
+	maxContactPings   = 8
+)
+
+// contactLoop looks for a member that answers while no acks arrive, until Close. memberlist probes one member at a time, so its probes
+// of failed members alone can last until isolationTimeout. A large cluster waits longer instead, because it may be congested.
+func (g *Gossip) contactLoop() {
+	for tick.Await(g.ctx, max(contactCheckDelay-g.sinceLastAck(), contactCheckDelay/2)) {
+		if g.sinceLastAck() < contactCheckDelay || g.memberlist().isLarge {
+			continue
+		}
+		others := g.members.otherAliveIDs()
+		var pings task.Group
+		for _, i := range rand.Perm(len(others))[:min(len(others), maxContactPings)] {
+			m, _ := g.members.find(others[i])
+			pings.Go(func() {
+				if g.ping(&m) == nil {
+					g.lastPingAckUnixNanos.Store(time.Now().UnixNano())
+				}
+			})
+		}
+		pings.Wait()
+	}
 }

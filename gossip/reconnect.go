@@ -68,10 +68,7 @@ func (g *Gossip) unreachableMembers() []Member {
 
 // rejoin exchanges member lists with a dead member if it responds to a ping.
 func (g *Gossip) rejoin(m *Member) {
-	addr, err := netip.ParseAddrPort(m.Addr)
-	if err == nil {
-		_, err = g.memberlist().Ping(m.ID, net.UDPAddrFromAddrPort(addr))
-	}
+	err := g.ping(m)
 	ctx, cancel := context.WithTimeout(g.ctx, time.Second)
 	defer cancel()
 	// Member lists must be exchanged twice: in the first exchange, each node learns that the other considers it dead
@@ -79,4 +76,14 @@ func (g *Gossip) rejoin(m *Member) {
 	for i := 0; i < 2 && err == nil; i++ {
 		_, err = g.Join(ctx, []string{m.Addr})
 	}
+}
+
+// ping waits for a member to answer one packet, for at most the failure detector's probe timeout.
+func (g *Gossip) ping(m *Member) error {
+	addr, err := netip.ParseAddrPort(m.Addr)
+	if err != nil {
+		return err
+	}
+	_, err = g.memberlist().Ping(m.ID, net.UDPAddrFromAddrPort(addr))
+	return err
 }
