@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // transferLeadership implements commitEngine. If this node is the only voter, it stays the leader. Writes during the
@@ -75,40 +78,48 @@ func (c *Consensus) stepDown(e commitEngine) error {
 	i.stepDownsInProgress.Add(1)
 	defer i.stepDownsInProgress.Add(-1)
 	for range maxStepDownAttempts {
-		candidate, err := c.promoteLeaderCandidate(i)
-		if err != nil {
+		if err := c.promoteLeaderCandidate(i); err != nil {
 			return err
 		}
-		if err := i.transferLeadership(); err != nil || candidate == nil || !i.isLeader() {
-			return err
+		if len(i.otherVoters()) > 0 {
+			err := i.transferLeadership()
+			if err != nil || !i.isLeader() || len(i.otherVoters()) > 0 {
+				return err
+			}
+		}
+		if len(c.promotionCandidates(i)) == 0 || !tick.Await(c.ctx, stepDownRetryDelay) {
+			break
 		}
 	}
-	return nil
+	return i.transferLeadership()
 }
 
-// maxStepDownAttempts limits how often stepDown promotes a node and tries to transfer to it.
-const maxStepDownAttempts = 3
+// stepDown makes several attempts. The only voter commits alone, so the other nodes may lack its last entry. A demotion that has
+// already begun may also take the other voter away.
+const (
+	maxStepDownAttempts = 3
+	stepDownRetryDelay  = 100 * time.Millisecond
+)
 
-// promoteLeaderCandidate promotes a caught-up non-voter if this node is the only voter. It returns nil if there is another
-// voter or no candidate.
-func (c *Consensus) promoteLeaderCandidate(i *raftInstance) (*raftServer, error) {
+// promoteLeaderCandidate promotes a caught-up non-voter if this node is the only voter.
+func (c *Consensus) promoteLeaderCandidate(i *raftInstance) error {
 	if len(i.otherVoters()) > 0 {
-		return nil, nil
+		return nil
 	}
 	candidates := c.promotionCandidates(i)
 	if len(candidates) == 0 || !i.isLeader() {
-		return nil, nil
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, c.opts.Timeouts.Write)
 	defer cancel()
 	candidate := i.firstCaughtUpServer(ctx, candidates)
 	if candidate == nil {
-		return nil, nil
+		return nil
 	}
 	if err := i.addServer(ctx, raftServer{candidate.id, candidate.addr, true}); err != nil {
-		return nil, fmt.Errorf("promote node %s to voter: %w: %w", candidate.id, errOutcomeUnknown, err)
+		return fmt.Errorf("promote node %s to voter: %w: %w", candidate.id, errOutcomeUnknown, err)
 	}
-	return candidate, nil
+	return nil
 }
 
 // startTransfer starts a leadership transfer. If to is nil, hashicorp/raft picks the voter.
