@@ -142,6 +142,7 @@ func (r *run) replaceNode(args []string) {
 	old := nodes[0]
 	if !r.promises.keepsQuorumWithout(old) {
 		r.observeFor(time.Until(r.promises.changedAt.Add(voterSettleTime + time.Second)))
+		r.promises.update()
 	}
 	canHandOver := isPlanned && r.promises.isIntact()
 	if !canHandOver && !r.promises.keepsQuorumWithout(old) {
