@@ -154,7 +154,7 @@ func TestStaleVoterListGivesNoMajority(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		for _, n := range g.Nodes[3:] {
 			n.InstallHook(n.CloudHook(), func(context.Context, []string) (string, error) {
-				t.Errorf("%s runs the hook", n)
+				g.T.Errorf("%s runs the hook", n)
 				return "", nil
 			})
 		}

@@ -61,7 +61,7 @@ func (c *Cluster) newestVoters() voterList {
 	status := c.Raft().Status()
 	own := voterList{Epoch: status.Cluster.Epoch, Index: status.LastIndex, IDs: status.Voters}
 	newest := c.currentMembership().Voters
-	if status.Leader != "" && len(own.IDs) > 0 {
+	if len(own.IDs) > 0 && c.isCurrentWithLeader(own, status.Leader) {
 		if own.hasSameVoters(newest) {
 			return newest // so that not every log entry changes the gossip record
 		}
@@ -76,6 +76,17 @@ func (c *Cluster) newestVoters() voterList {
 		}
 	}
 	return newest
+}
+
+// isCurrentWithLeader reports whether this node reaches a leader that knows no newer voters than own. A leader's heartbeat alone does
+// not show that: it carries no log entries, and TCP may deliver it long after a partition began.
+func (c *Cluster) isCurrentWithLeader(own voterList, leader state.NodeID) bool {
+	if leader == c.SelfID() {
+		return true
+	}
+	m, _ := c.Member(string(leader))
+	theirs := decodeVoterList(c.membershipRecord(string(leader), keyVoters))
+	return m.Alive && (theirs.hasSameVoters(own) || !theirs.supersedes(own))
 }
 
 // countVotes returns how many of the given nodes this one reaches, and how many count. A node abstains if it cannot be acting on the
