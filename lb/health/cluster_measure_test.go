@@ -29,7 +29,7 @@ var detectionGoals = []struct {
 	refused, silent time.Duration // goals
 }{
 	{"3", 3, 100 * time.Millisecond, 300 * time.Millisecond, 2300 * time.Millisecond},
-	{"5", 5, 180 * time.Millisecond, 400 * time.Millisecond, 2400*time.Millisecond + crossCheckGrace},
+	{"5", 5, 180 * time.Millisecond, 400 * time.Millisecond, 2400 * time.Millisecond},
 	{"50", 50, 300 * time.Millisecond, 800 * time.Millisecond, 3000 * time.Millisecond},
 }
 

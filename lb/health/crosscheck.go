@@ -5,8 +5,9 @@ import "time"
 // The nodes that report a peer down may be the ones at fault. Each other node therefore checks such a peer itself, and keeps its sessions
 // on it if that passes.
 
-// crossCheckGrace is how long a peer stays in use while this node waits for the result of its own probe.
-const crossCheckGrace = 250 * time.Millisecond
+// crossCheckGrace is how long a peer stays in use while this node waits for the result of its own probe. It adds to the time
+// until a hanging peer is avoided.
+const crossCheckGrace = 50 * time.Millisecond
 
 // maxCrossCheckProbesPerSec limits the extra probes that a node sends when other nodes' reports contradict its own
 // observations.
@@ -66,7 +67,13 @@ func (c *Checker) crossCheckFailure(s *checkedPeer, before CheckStatus, now time
 	if s.localStatus == StatusDown || !c.startCrossCheckProbe(s, now) || before != StatusUp {
 		return
 	}
-	s.graceEnd = now.Add(crossCheckGrace)
+	start := now
+	for _, t := range s.probeTasks {
+		if !t.isRunning && t.dueAt.After(start) { // it waits for minFastProbeInterval
+			start = t.dueAt
+		}
+	}
+	s.graceEnd = start.Add(crossCheckGrace)
 	c.sweepCrossChecksBy(s.graceEnd)
 	c.wakeLoop()
 }
