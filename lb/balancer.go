@@ -60,6 +60,7 @@ type Balancer struct {
 	systemResolver     *hostsfile.Resolver // for the names in a configuration
 	spanExporters      *otel.ExporterGroup
 	recorder           site.Recorder // may be nil
+	isSandbox          bool
 
 	currentGen       atomic.Pointer[generation]
 	lastGenerationID atomic.Uint64 // number of the most recently compiled configuration

@@ -126,42 +126,57 @@ func (b *Balancer) explainStreamSession(g *generation, q *ExplainRequest, at str
 	return nil, fmt.Errorf("no stream server listens on %s; configured listen addresses: %s", at, cmp.Or(strings.Join(all, ", "), "none"))
 }
 
+// splitURL returns the scheme and host of the URL, and its request target. The server validates the latter.
+func (q *ExplainRequest) splitURL() (origin *url.URL, target string, err error) {
+	_, rest, _ := strings.Cut(q.URL, "://")
+	if i := strings.IndexAny(rest, "/?#"); i >= 0 {
+		target = rest[i:]
+	}
+	origin, err = url.Parse(strings.TrimSuffix(q.URL, target))
+	isHTTP := err == nil && (origin.Scheme == "http" || origin.Scheme == "https")
+	if !isHTTP || origin.Host == "" || strings.ContainsAny(target, "\r\n") {
+		return nil, "", fmt.Errorf("invalid URL %q: want http://HOST/PATH or https://HOST/PATH", q.URL)
+	}
+	if origin.User != nil {
+		return nil, "", fmt.Errorf("invalid URL for %s: send credentials in an Authorization header", origin.Host)
+	}
+	if !strings.HasPrefix(target, "/") {
+		target = "/" + target
+	}
+	target, _, _ = strings.Cut(target, "#")
+	return origin, target, nil
+}
+
+func (q *ExplainRequest) hasHeader(name string) bool {
+	return slices.ContainsFunc(q.Header, func(line string) bool {
+		have, _, _ := strings.Cut(line, ":")
+		return ascii.EqualFold(have, name)
+	})
+}
+
 // rawHeader returns the request line and headers as a client would send them.
-func (q *ExplainRequest) rawHeader() ([]byte, error) {
-	u, err := url.Parse(q.URL)
-	if err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
-		return nil, fmt.Errorf("invalid URL %q: want http://HOST/PATH or https://HOST/PATH", q.URL)
-	}
-	_, path, _ := strings.Cut(q.URL, "://")
-	path = strings.TrimPrefix(path, u.Host)
-	if !strings.HasPrefix(path, "/") {
-		path = "/" + path
-	}
-	path, _, _ = strings.Cut(path, "#")
-	out := q.Method + " " + path + " HTTP/1.1\r\n"
-	named := false
+func (q *ExplainRequest) rawHeader(host, target string) ([]byte, error) {
+	out := fmt.Appendf(make([]byte, 0, 512), "%s %s HTTP/1.1\r\n", q.Method, target)
 	for _, h := range q.Header {
-		name, _, ok := strings.Cut(h, ":")
-		if !ok || strings.ContainsAny(h, "\r\n") {
+		if !strings.Contains(h, ":") || strings.ContainsAny(h, "\r\n") {
 			return nil, fmt.Errorf("invalid header %q: want NAME: VALUE", h)
 		}
-		named = named || ascii.EqualFold(name, "Host")
-		out += h + "\r\n"
+		out = append(append(out, h...), "\r\n"...)
 	}
-	if !named {
-		out += "Host: " + u.Host + "\r\n"
+	if !q.hasHeader("Host") {
+		out = fmt.Appendf(out, "Host: %s\r\n", host)
 	}
-	return []byte(out + "\r\n"), nil
+	return append(out, "\r\n"...), nil
 }
 
 // dryRunRequest selects the listen address that the request would reach. Among those with the URL's port it prefers the
-// one equal to the URL's host, then a wildcard, then the first.
+// one equal to the URL's host, then one with a server of that name, then a wildcard, then the first.
 func (g *generation) dryRunRequest(q *ExplainRequest) (*httpserver.DryRunRequest, error) {
-	header, err := q.rawHeader()
+	u, target, err := q.splitURL()
 	if err != nil {
 		return nil, err
 	}
-	u, err := url.Parse(q.URL)
+	header, err := q.rawHeader(u.Host, target)
 	if err != nil {
 		return nil, err
 	}
@@ -174,22 +189,24 @@ func (g *generation) dryRunRequest(q *ExplainRequest) (*httpserver.DryRunRequest
 	named, _ := netip.ParseAddr(u.Hostname())
 	var best *site.Address
 	rank := 0
-	var all []string
+	name := []byte(ascii.ToLower(u.Hostname()))
 	for _, a := range g.Addresses {
 		spec := &g.listenSpecs[a.ListenIndex]
-		all = append(all, spec.Name())
 		if !spec.Addr.IsValid() || strconv.Itoa(int(spec.Addr.Port())) != port {
 			continue
 		}
 		r := 1
 		switch {
 		case spec.Addr.Addr() == named:
-			r = 3
+			r = 5
 		case spec.Addr.Addr().IsUnspecified():
 			r = 2
 		}
+		if _, hasServer, _ := a.Hosts.Match(name); hasServer {
+			r += 2
+		}
 		if !a.QUIC { // prefer TCP addresses, because clients connect over TCP before they try QUIC
-			r += 3
+			r += 7
 		}
 		if r > rank {
 			best = a
@@ -197,6 +214,10 @@ func (g *generation) dryRunRequest(q *ExplainRequest) (*httpserver.DryRunRequest
 		}
 	}
 	if best == nil {
+		var all []string
+		for _, a := range g.Addresses {
+			all = append(all, g.listenSpecs[a.ListenIndex].Name())
+		}
 		return nil, fmt.Errorf("no server listens on port %s; configured listen addresses: %s", port, strings.Join(all, ", "))
 	}
 	if u.Scheme == "https" && !best.TLS {

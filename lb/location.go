@@ -99,7 +99,11 @@ func (c *compiler) compileAccess(l *site.Location) (err error) {
 		return nil
 	}
 	checks, err := c.accessChecks(l)
-	c.wrapChecksToRecordUser(l.Conf, checks)
+	if c.b.isSandbox {
+		wrapCredentialChecks(checks)
+	} else {
+		c.wrapChecksToRecordUser(l.Conf, checks)
+	}
 	if len(checks) > 0 {
 		l.Handlers = append(l.Handlers, access.NewSatisfyHandler(l.Conf.Settings, checks...))
 	}

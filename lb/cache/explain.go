@@ -21,16 +21,35 @@ func (c *Cache) explain(r *request.Request, z *Zone) (request.ResponseBody, requ
 	switch {
 	case anyConditionTrue(c.purgeConditions, r):
 		r.Explainf("cache %q: proxy_cache_purge matches, so the cached response would be purged", z.Name())
+		if e.Test != nil {
+			return nil, request.Done
+		}
 	case !c.cachesMethod(r.MethodID):
 		r.Explainf("cache %q: not used, the request method is not in proxy_cache_methods", z.Name())
 	case anyConditionTrue(c.bypassConditions, r):
 		r.Explainf("cache %q: bypassed by proxy_cache_bypass", z.Name())
+		if e.Test != nil {
+			return l.fetchForTest(request.CacheBypass)
+		}
 	case len(l.keyText) > store.MaxKeyLen:
 		r.Explainf("cache %q: %v", z.Name(), KeyTooLong)
+	case e.Test != nil:
+		return l.fetchForTest(request.CacheMiss)
 	default:
 		l.explainCachedEntry()
 	}
 	return c.next.Fetch(r)
+}
+
+// fetchForTest sends the request with which an empty cache would be filled. It neither reads nor writes the cache's files.
+func (l *cacheLookup) fetchForTest(status request.CacheStatus) (request.ResponseBody, request.Action) {
+	r := l.r
+	r.Cache.Key = l.keyText
+	r.Cache.Status = status
+	l.prepareUpstreamRequest()
+	body, action := l.c.next.Fetch(r)
+	r.FetchOptions = request.FetchOptions{}
+	return body, action
 }
 
 // explainCachedEntry describes what is stored for the request.

@@ -53,7 +53,7 @@ func (m *FileStore) Fetch(r *request.Request) (request.ResponseBody, request.Act
 		return body, action
 	}
 	target, ok := m.targetPath(r)
-	if !ok {
+	if !ok || r.Explanation != nil {
 		return body, action
 	}
 	file, err := m.createTemp(target)

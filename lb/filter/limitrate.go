@@ -15,7 +15,7 @@ import (
 // override the configured rate.
 func newLimitRateFilter(conf *config.Settings, table *variable.Table) (Filter, error) {
 	f := Filter{WrapBodyWriter: func(r *request.Request, next request.ResponseWriter) request.ResponseWriter {
-		if r.LimitRateBytesPerSec <= 0 {
+		if r.LimitRateBytesPerSec <= 0 || r.Explanation != nil {
 			return next
 		}
 		return &rateLimitedWriter{ResponseWriter: next, r: r}

@@ -1,13 +1,16 @@
 package httpserver
 
 import (
+	"crypto/tls"
 	"io"
 	"net/netip"
 	"strings"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/ascii"
+	"github.com/weir-lb/weir/internal/dryrun"
 	"github.com/weir-lb/weir/lb/access"
+	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/limit"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/route"
@@ -27,16 +30,33 @@ type DryRunRequest struct {
 	SNIName    string // SNI name
 	RawHeader  []byte
 
-	SkipsAccess bool // see request.Explanation
+	SkipsAccess bool             // see request.Explanation
+	Test        *dryrun.Exchange // likewise
 }
 
 // Explain traces a request through generation g, step by step, up to the peer that it would be sent to.
 func (f *Front) Explain(g *site.Generation, m *DryRunRequest) *request.Explanation {
 	x, ok := f.beginDryRun(g, m)
-	if ok {
+	e := x.r.Explanation
+	switch {
+	case !ok:
+	case m.Test != nil && m.TLS && x.rejectsHandshake():
+		x.r.Explainf("tls: ssl_reject_handshake rejects the name %s", m.SNIName)
+	default:
 		x.handle()
 	}
-	return x.r.Explanation
+	if m.Test != nil {
+		x.finishTest()
+	}
+	return e
+}
+
+// rejectsHandshake reports whether ssl_reject_handshake applies to the SNI name.
+func (x *dryRunExchange) rejectsHandshake() bool {
+	if s := x.sniServer; s != nil && (s.Conf.TLS.HasCertificates() || s.Conf.TLS.RejectHandshake) {
+		return s.Conf.TLS.RejectHandshake
+	}
+	return x.listenAddress.DefaultServer.Conf.TLS.RejectHandshake
 }
 
 // DryRunLocations returns the locations of the virtual server that a request would reach, and the one that its path
@@ -66,7 +86,7 @@ func (f *Front) ExplainContent(g *site.Generation, m *DryRunRequest, loc, conten
 
 // beginDryRun parses a request into a new exchange. ok is false if the request is malformed.
 func (f *Front) beginDryRun(g *site.Generation, m *DryRunRequest) (x *dryRunExchange, ok bool) {
-	x = &dryRunExchange{}
+	x = dryRunPool.Get().(*dryRunExchange)
 	c := &x.conn
 	c.front = f
 	c.listenAddress = m.Address
@@ -76,18 +96,30 @@ func (f *Front) beginDryRun(g *site.Generation, m *DryRunRequest) (x *dryRunExch
 	c.RemoteText = m.Client.AppendTo(nil)
 	if m.TLS {
 		c.sniServer, _, _ = m.Address.ServerForSNI([]byte(ascii.ToLower(m.SNIName)))
-		c.ConnInfo.TLS = &tlsconfig.ConnInfo{}
+		state := tls.ConnectionState{Version: tls.VersionTLS13, CipherSuite: tls.TLS_AES_128_GCM_SHA256, ServerName: m.SNIName}
+		asksForCertificate := c.sniServer != nil && c.sniServer.VerifiesClients()
+		hasCertificate := asksForCertificate && m.Test != nil && m.Test.Request.Authenticated
+		c.ConnInfo.TLS = tlsconfig.NewConnInfo(&state, tlsconfig.VerifyResult{CertPresent: hasCertificate})
+	}
+	if m.Address.ProxyProtocol {
+		c.Proxied = &client.ProxyHeader{Source: c.Remote, Destination: c.Local}
 	}
 	x.begin(c, &c.ConnInfo, g)
 	r := &x.r
-	r.Explanation = &request.Explanation{SkipsAccess: m.SkipsAccess}
+	r.Explanation = &request.Explanation{SkipsAccess: m.SkipsAccess, Test: m.Test}
 	r.Out = x
+	var body request.BodySource = x
+	if m.Test != nil {
+		recorder := &testClient{dryRunExchange: x, test: m.Test}
+		r.Out = recorder
+		body = recorder
+	}
 	r.Explainf("address: %s", m.ListenName)
 	if _, bad := m.Address.ParseRequest(r, m.RawHeader); bad != nil {
 		x.rejectMalformed(bad)
 		return x, false
 	}
-	r.Body.Source = x
+	r.Body.Source = body
 	return x, true
 }
 
@@ -100,6 +132,10 @@ type dryRunExchange struct {
 
 // explainServer reports which virtual server was selected and why.
 func (x *exchange) explainServer() {
+	x.recordTestServer()
+	if x.r.Explanation.OmitsLines() {
+		return
+	}
 	name := string(x.srv.Name)
 	if name == "" {
 		name = "(unnamed)"
@@ -160,6 +196,10 @@ func matchesRegex(n *config.ServerName, host string) bool {
 
 // explainLocation reports which location was selected and why.
 func (x *exchange) explainLocation() {
+	x.recordTestLocation()
+	if x.r.Explanation.OmitsLines() {
+		return
+	}
 	conf := x.loc.Conf
 	how := ""
 	switch conf.Kind {
@@ -195,6 +235,7 @@ func (x *exchange) explainContentHandler(h request.Handler, last bool) {
 	switch {
 	case !last:
 		x.explainPreContentHandler(h)
+	case x.r.Explanation.OmitsLines():
 	case conf.OIDCEndpoint != nil:
 		x.r.Explainf("content: %s of oidc_provider %s", conf.OIDCEndpoint.Kind, strings.Join(conf.OIDCEndpoint.Providers, ", "))
 	case conf.API != config.APIOff:
@@ -224,8 +265,10 @@ func (x *exchange) explainPreContentHandler(h request.Handler) {
 	case *access.RealIP:
 		x.r.Explainf("realip: connection address is %s", x.r.ClientAddrText)
 	case *limit.RateLimiter:
+		x.recordTestLimit(&x.loc.Conf.LimitReqRejection)
 		x.r.Explainf("limit_req: %d rate limits apply", len(x.loc.Conf.LimitReq))
 	case *limit.ConnLimiter:
+		x.recordTestLimit(&x.loc.Conf.LimitConnRejection)
 		x.r.Explainf("limit_conn: %d connection limits apply", len(x.loc.Conf.LimitConn))
 	case *access.SatisfyHandler:
 		if rules := len(x.loc.Conf.AccessRules); rules > 0 {

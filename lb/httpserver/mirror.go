@@ -17,6 +17,9 @@ func (x *exchange) Mirror(path []byte, body bool) {
 	f := x.c.front
 	if r.Explanation != nil {
 		r.Explainf("mirror: request is mirrored to %s", path)
+		if result := x.testResult(); result != nil {
+			result.Mirrors = append(result.Mirrors, string(path))
+		}
 		return
 	}
 	size := int64(mirrorOverheadBytes + len(r.Header.Buf) + len(r.Body.InMemory) + r.EvalBudget().ReservedBytes)

@@ -187,6 +187,7 @@ func (x *exchange) selectLocation() request.Action {
 		switch {
 		case !r.ExplainEnabled():
 		case hit.SlashRedirect != nil:
+			x.recordTestLocation()
 			r.Explainf("location: %s is redirected to the location with a trailing slash", r.Path)
 		default:
 			x.explainLocation()

@@ -35,7 +35,13 @@ func (x *exchange) Subrequest(path, args []byte, out request.ResponseWriter) *re
 	if out != nil {
 		s.r.HeadersHiddenFromUpstream |= request.RepresentationHeaders
 	}
+	if r.Explanation != nil {
+		r.Explainf("subrequest: start of %s", string(path))
+	}
 	s.serve()
+	if r.Explanation != nil {
+		r.Explainf("subrequest: end")
+	}
 	s.dropOtherServers()                               // it stays attached to r, which may last long
 	if r.Parent == nil && !x.filtersRunSubrequests() { // SSI runs the includes of a stub from the finished subrequest
 		s.srv = s.srv.Narrow()

@@ -7,6 +7,9 @@ const maxExplainedPeers = 100
 
 // pickAndExplainPeer picks a peer and adds the reason to the `weir explain` output.
 func (x *upstreamFetch) pickAndExplainPeer() (*upstream.Peer, error) {
+	if x.r.Explanation.OmitsLines() {
+		return x.Pool.Pick(&x.PickArgs)
+	}
 	peer, list, err := x.Pool.PickExplained(&x.PickArgs)
 	balancing := x.Pool.DescribeBalancing()
 	if x.Target.Origin != "" {

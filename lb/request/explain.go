@@ -3,6 +3,7 @@ package request
 import (
 	"fmt"
 
+	"github.com/weir-lb/weir/internal/dryrun"
 	"github.com/weir-lb/weir/internal/errorlog"
 )
 
@@ -14,7 +15,12 @@ type Explanation struct {
 
 	CacheZone, CacheKey string // empty unless the request reaches a cache
 	CacheSliced         bool   // the response is stored in slices, whose keys are CacheKey followed by "bytes=" and a range
+
+	Test *dryrun.Exchange // if set, a stand-in responds in place of the peer
 }
+
+// OmitsLines reports whether e, which may be nil, belongs to a test that needs no steps.
+func (e *Explanation) OmitsLines() bool { return e != nil && e.Test != nil && e.Test.Request.RouteOnly }
 
 // ExplainEnabled reports whether Explainf output is recorded, either in the request's Explanation or in a debug-level
 // error log. It is cheap; call it before building a message.
@@ -25,7 +31,9 @@ func (r *Request) SkipsAccess() bool { return r.Explanation != nil && r.Explanat
 
 // Explainf records, in one line, what a processing step does and why.
 func (r *Request) Explainf(format string, args ...any) {
-	r.LogError(errorlog.Debug, fmt.Sprintf(format, args...))
+	if !r.Explanation.OmitsLines() {
+		r.LogError(errorlog.Debug, fmt.Sprintf(format, args...))
+	}
 }
 
 // addLine appends an error log message to the explanation.
