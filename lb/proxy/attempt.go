@@ -19,9 +19,8 @@ const maxUnprocessedRequestRetries = 2
 
 // Attempt implements connpool.Attempter.
 func (x *upstreamFetch) Attempt(peer *upstream.Peer) (upstream.AttemptOutcome, connpool.RetryDecision) {
-	if x.r.Explanation != nil { // dry run for weir explain
-		x.explainCGIScriptParams()
-		return upstream.AttemptOutcome{Now: x.Now, HeaderTime: -1}, connpool.GiveUp
+	if x.r.Explanation != nil {
+		return x.attemptDryRun(peer)
 	}
 	x.lastFailure = x.attempt(peer)
 	if x.lastFailure == nil {

@@ -156,7 +156,7 @@ func (h *Fetcher) Fetch(r *request.Request) (request.ResponseBody, request.Actio
 
 	// Try peers until one responds.
 	x.Begin(connpool.RetryLimits{Tries: h.NextUpstreamTries, Timeout: h.NextUpstreamTimeout}, r)
-	if r.Explanation != nil {
+	if r.Explanation != nil && !r.Explanation.OmitsLines() {
 		x.Pool = x.Pool.CloneForDryRun()
 	}
 	x.PickArgs.ClientAddr = r.Client
