@@ -28,3 +28,6 @@ func Explain(o Options, query lifecycle.ExplainRequest) ([]string, error) {
 	}
 	return lb.Explain(lb.Options{Host: o.Host, Version: o.Version, Resolver: resolver}, cfg, q)
 }
+
+// HasSharedConfig reports whether the configuration file has a shared_config block, so that a version may replace its servers.
+func (l *RunningInstance) HasSharedConfig() bool { return l.cfg.Shared != nil }

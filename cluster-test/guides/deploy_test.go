@@ -87,9 +87,10 @@ func TestDeployFromGit(t *testing.T) {
 	drift := jobs[2]
 	site := deployGuideBlock(t, "## Set up the repository", "nginx")
 	harness.WriteTree(t, repo.dir, map[string]string{
-		"site.conf": site,
-		"node.conf": "shared_config {}",
-		"deploy.sh": strings.Replace(deployGuideBlock(t, "## Apply a merge", "sh"), "apply site.conf", "apply site.conf --now", 1),
+		"site.conf":  site,
+		"site.tests": deployGuideBlock(t, "## Set up the repository", "text"),
+		"node.conf":  "shared_config {}",
+		"deploy.sh":  strings.Replace(deployGuideBlock(t, "## Apply a merge", "sh"), "apply site.conf", "apply site.conf --now", 1),
 	})
 	_, shown, _ := strings.Cut(deployGuideBlock(t, "## Check a pull request", "console"), "\n")
 	repo.expect(0, shown, "git init -q -b main; "+check)
@@ -118,5 +119,11 @@ func TestDeployFromGit(t *testing.T) {
 	repo.expect(1, "lacks the last change (hotfix); to replace it, run: deploy.sh 4", deploy)
 	repo.expect(1, "expected version 3", deploy+" 3")
 	repo.expect(0, "version 5 is active", deploy+" 4; "+drift)
+
+	repo.expect(1, "site.tests:2: status: expected 200, got 404", "sed -i 's/proxy_pass.*/return 404;/' site.conf; "+check)
+	repo.expect(1, "nothing was changed: the tests have not passed", deploy)
+	repo.expect(1, "0 passed, 1 failed", onNode.Replace("unset WEIR_SERVER; weir config apply site.conf --test site.tests\n"))
+	repo.expect(0, "", "git checkout site.conf; "+drift)
+	repo.expect(0, "upstream: app", onNode.Replace("weir explain --offline http://"+n.Addr+"/\n"))
 	repo.expect(1, "site.conf:10: unknown", "sed -i s/secret_api_key/typo/ site.conf; "+check)
 }

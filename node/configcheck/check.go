@@ -42,11 +42,11 @@ type checker struct {
 	lacksFile       map[string]bool       // the results of lacks
 	substitutes     map[string][]byte     // the contents that stand in for missing files
 	hostAddrs       map[string]netip.Addr // the addresses that stand in for host names
+	isSandbox       bool                  // see Load
 }
 
-// Check tests the configuration whose main file is path.
-func Check(path string, o Options) *Report {
-	c := &checker{
+func newChecker(path string, o Options) *checker {
+	return &checker{
 		Options:         o,
 		reporter:        newReporter(path),
 		missingIncludes: map[string]bool{},
@@ -54,6 +54,11 @@ func Check(path string, o Options) *Report {
 		substitutes:     map[string][]byte{},
 		hostAddrs:       map[string]netip.Addr{},
 	}
+}
+
+// Check tests the configuration whose main file is path.
+func Check(path string, o Options) *Report {
+	c := newChecker(path, o)
 	c.run(path)
 	return c.finish()
 }
@@ -87,6 +92,9 @@ func (c *checker) run(path string) {
 	}
 	c.checkHandshakes(cfg)
 }
+
+// rootPort is the port of a server without a listen directive, if root starts weir.
+const rootPort = 80
 
 const defaultOwnFile = "shared_config {}"
 
@@ -138,7 +146,6 @@ func (c *checker) ownFilePath() string {
 
 // loadOwnFileWith loads the node's own file as root does, with text appended. An include that is not on this machine counts as empty.
 func (c *checker) loadOwnFileWith(appended string) (*config.Config, error) {
-	const rootPort = 80
 	o := config.Options{File: config.DefaultFile, Prefix: c.Prefix, Globals: c.Globals, Hostname: "node.invalid", DefaultPort: rootPort}
 	if c.OwnFile != "" {
 		o.File = c.ownFilePath()

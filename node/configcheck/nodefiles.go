@@ -78,7 +78,7 @@ func (c *checker) lacks(cfg *config.Config, path string, at config.Pos) bool {
 		return false
 	}
 	lacks, known := c.lacksFile[path]
-	if !known && c.mayBeMissing(path) {
+	if !known && (c.isSandbox || c.mayBeMissing(path)) {
 		c.addUnchecked(KindFile, cfg.RedactError(errors.New(path)).Error(), at)
 		_, err := config.ReadFile(path)
 		lacks = isUnavailable(err)

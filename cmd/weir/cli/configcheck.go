@@ -11,11 +11,11 @@ import (
 	"github.com/weir-lb/weir/node/configcheck"
 )
 
-// errConfigInvalid means that `weir config check` has found and printed errors.
+// errConfigInvalid means that `weir config check` or `test` has found and printed errors.
 var errConfigInvalid = errors.New("the configuration is invalid")
 
 // isOfflineCommand reports whether a subcommand works without a running weir.
-func isOfflineCommand(name string) bool { return name == "config check" }
+func isOfflineCommand(name string) bool { return name == "config check" || name == "config test" }
 
 // checkConfig implements `weir config check`.
 func checkConfig(_ context.Context, e *commandInvocation) error {
@@ -26,18 +26,9 @@ func checkConfig(_ context.Context, e *commandInvocation) error {
 	if e.args[0] == "" || (o.localDir == "" && slices.Contains(o.givenSubcommandOptions, "--local-dir")) {
 		return &usageError{"an argument is empty; usage: weir config check PATH [-c FILE] [--local-dir DIR]"}
 	}
-	report := configcheck.Check(e.args[0], configcheck.Options{
-		OwnFile:  o.configFile,
-		Prefix:   o.prefix,
-		Globals:  o.globalDirectives,
-		LocalDir: o.localDir,
-		Force:    o.force,
-		Host:     e.program.Host,
-	})
+	report := configcheck.Check(e.args[0], e.checkOptions())
 	err := e.printResult(report, func(w io.Writer) {
-		for _, f := range report.Warnings {
-			fmt.Fprintln(e.errOut, escapeUnprintable(f.Position()+": warning: "+f.Message))
-		}
+		writeLoadWarnings(e.errOut, report.Warnings)
 		for _, f := range report.Errors {
 			fmt.Fprintln(e.errOut, escapeUnprintable(f.Position()+": "+f.Message))
 		}
@@ -47,6 +38,18 @@ func checkConfig(_ context.Context, e *commandInvocation) error {
 		return errConfigInvalid
 	}
 	return err
+}
+
+func (e *commandInvocation) checkOptions() configcheck.Options {
+	o := &e.opts
+	return configcheck.Options{
+		OwnFile:  o.configFile,
+		Prefix:   o.prefix,
+		Globals:  o.globalDirectives,
+		LocalDir: o.localDir,
+		Force:    o.force,
+		Host:     e.program.Host,
+	}
 }
 
 // writeCheckSummary prints the verdict and what was not checked. No line has the form of an error, which a CI system would annotate.

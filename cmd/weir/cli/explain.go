@@ -5,21 +5,25 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/weir-lb/weir/node"
+	"github.com/weir-lb/weir/node/configcheck"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
+	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
 const explainUsage = "usage: weir explain " + explainArguments
 
-const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] [--offline] [-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
+const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] [--offline] [--fields] " +
+	"[-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
 
 func explainOptions() []string {
-	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o", "--offline", "-H", "-a")
+	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o", "--offline", "--fields", "-H", "-a")
 }
 
 // explainCommand is a parsed `weir explain …`.
@@ -44,8 +48,12 @@ func (p *Program) runExplain(args []string) int {
 	if err != nil {
 		return c.reportError(err, p.Stderr)
 	}
-	if c.opts.printsJSON() {
-		if c.writeJSON(p.Stdout, lines) != nil {
+	var document any = lines
+	if c.opts.explainFields {
+		document = newExplanation(lines)
+	}
+	if c.opts.printsJSON() || c.opts.explainFields {
+		if c.writeJSON(p.Stdout, document) != nil {
 			return exitChangeRejected
 		}
 		return 0
@@ -69,7 +77,7 @@ func (c *explainCommand) run() ([]string, error) {
 	case err != nil:
 		return nil, err
 	case c.opts.offline:
-		return node.Explain(o, c.request)
+		return c.explainFile(ctx, o)
 	case isRemote, c.opts.controlSocketPath != "":
 		if err := c.connect(c.program.Stderr, "explain"); err != nil {
 			return nil, err
@@ -80,7 +88,7 @@ func (c *explainCommand) run() ([]string, error) {
 	}
 	at, err := node.FindRunningInstance(o)
 	if err != nil {
-		return nil, err
+		return c.explainFile(ctx, o)
 	}
 	client := &control.Client{Host: c.program.Host, SocketPath: at.ControlSocket}
 	running, err := lifecycle.ConfigEndpoint.Call(ctx, client, nil)
@@ -102,7 +110,56 @@ func (c *explainCommand) run() ([]string, error) {
 		return lifecycle.ExplainEndpoint.Send(ctx, client, nil, c.request)
 	}
 	c.printNote(reason + "; evaluating the configuration file only, without runtime changes, health status, sessions or keyval changes")
-	return node.Explain(o, c.request)
+	return c.explainFile(ctx, o)
+}
+
+// explainFile evaluates the configuration file, unless it is a node's own file whose servers a version has replaced.
+func (c *explainCommand) explainFile(ctx context.Context, o node.Options) ([]string, error) {
+	if at, err := node.FindRunningInstance(o); err == nil && at.HasSharedConfig() {
+		const hint = "; to evaluate a version, pass its file with -c"
+		client := &control.Client{Host: c.program.Host, SocketPath: at.ControlSocket}
+		running, err := lifecycle.ConfigEndpoint.Call(ctx, client, nil)
+		same, _ := at.CompareConfig(running)
+		var status rollout.Status
+		if err == nil && same {
+			status, err = rollout.StatusEndpoint.Call(ctx, client, nil)
+		}
+		switch {
+		case err != nil || !same:
+			c.printNote("this is the result for the servers in " + o.ConfigFile + ", which are not used if the cluster has a shared configuration" + hint)
+		case status.Current != 0:
+			c.printNote("the servers in " + o.ConfigFile + " are not used; showing the result for the shared configuration in the running weir" + hint)
+			return lifecycle.ExplainEndpoint.Send(ctx, client, nil, c.request)
+		}
+	}
+	lines, err := node.Explain(o, c.request)
+	if err != nil {
+		return c.explainInSandbox(o.ConfigFile, err)
+	}
+	return lines, nil
+}
+
+// explainInSandbox evaluates a file that this machine could not serve, such as a version of the shared configuration.
+func (c *explainCommand) explainInSandbox(path string, cause error) ([]string, error) {
+	o := c.sandboxOptions()
+	o.OwnFile = ""
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(o.Prefix, path)
+	}
+	sandbox, report := configcheck.Load(path, o)
+	if sandbox == nil {
+		if first := report.Errors[0]; first.Line > 0 && !strings.Contains(cause.Error(), first.Message) {
+			return nil, errors.New(first.Message + " in " + first.Position())
+		}
+		return nil, cause
+	}
+	defer sandbox.Close()
+	lines, err := sandbox.Explain(c.request.ToBalancerRequest())
+	if err == nil {
+		c.printNote(`evaluating the file as "weir config test" does, with stand-ins for secrets, host names and missing files`)
+		writeLoadWarnings(c.program.Stderr, report.Warnings)
+	}
+	return lines, err
 }
 
 func (c *explainCommand) printNote(text string) {

@@ -49,7 +49,7 @@ func (m fakeMachine) respond(conn net.Conn) {
 	}
 	_, _ = io.Copy(io.Discard, r.Body) // the client reports a broken connection
 	if r.Method == http.MethodPost {
-		<-time.After(m.postDelay)
+		<-time.After(m.postDelay) // simulated
 	}
 	fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
 }
