@@ -10,7 +10,7 @@ import (
 // package must be added here, except a feature.
 func packageLayers() [][]string {
 	return [][]string{
-		{"internal/devpath", "internal/retry", "internal/sustained"},
+		{"internal/devpath", "internal/dryrun", "internal/retry", "internal/sustained"},
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
@@ -49,7 +49,7 @@ func packageLayers() [][]string {
 		{"lb/health", "lb/proxy", "lb/site"},
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},
-		{"lb/lbtest", "node/ingress", "node/statesync"},
+		{"internal/configtest", "lb/lbtest", "node/ingress", "node/statesync"},
 		{"node/admin"},
 		{anyFeature},
 		{"node/monitor", "node/preflight"},

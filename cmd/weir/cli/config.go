@@ -22,10 +22,11 @@ import (
 )
 
 func configSubcommands() []subcommand {
-	applyOptions := []string{"--now", "--watch", "--dry-run", "--skip-impaired", "--force", "--if-version", "--request", "--reason"}
+	applyOptions := []string{"--now", "--watch", "--dry-run", "--skip-impaired", "--force", "--if-version", "--request", "--reason", "--test", "--local-dir"}
 	rollbackOptions := []string{"--force", "--if-version", "--request", "--reason"}
 	return []subcommand{
 		{"check", "PATH", "Test a configuration file without a node", 1, 1, []string{"--local-dir", "--force"}, checkConfig},
+		configTestSubcommand(),
 		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, applyOptions, applyConfig},
 		{"status", "", "Show the current version, the latest rollout and the state of each node", 0, 0, optionsForReadCommands(), showConfigStatus},
 		{"version", "", "Print the number of the current version", 0, 0, optionsForReadCommands(), showCurrentConfigVersion},
@@ -99,6 +100,9 @@ func applyConfig(ctx context.Context, e *commandInvocation) error {
 	}
 	b, err := bundleConfigFiles(ctx, e, e.args[0])
 	if err != nil {
+		return err
+	}
+	if err := e.testBeforeApply(ctx, b); err != nil {
 		return err
 	}
 	result, err := rollout.ApplyEndpoint.Send(ctx, e.client, nil, rollout.ApplyRequest{

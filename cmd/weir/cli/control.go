@@ -70,6 +70,8 @@ type commandOptions struct {
 	upgradeStartTimeout      string
 	rollbackWindow           string
 	offline                  bool // weir explain: evaluate the configuration file even if weir is running
+	explainFields            bool
+	configTest               configTestOptions
 	requestHeaders           []string
 	clientIP                 string
 	requestFilter            requestFilter
@@ -256,6 +258,10 @@ func (o *commandOptions) targets() map[string]any {
 		"--local-dir":     &o.localDir,
 		"--exit-code":     &o.diffExitCode,
 		"--offline":       &o.offline,
+		"--fields":        &o.explainFields,
+		"--test":          &o.configTest.files,
+		"--from-log":      &o.configTest.logs,
+		"--url":           &o.configTest.urls,
 		"-H":              &o.requestHeaders,
 		"-a":              &o.clientIP,
 		"--status":        &o.requestFilter.status,

@@ -221,8 +221,10 @@ func (v *subcommand) timeoutHelp() string {
 // allOptionsHelp describes every option, in the words that suit this command.
 func (v *subcommand) allOptionsHelp() [][2]string {
 	return [][2]string{
-		{"-c FILE", cmp.Or(map[string]string{"check": "The nodes' own file, with their shared_config block"}[v.name],
-			"Configuration file of the running weir, to find its control socket")},
+		{"-c FILE", cmp.Or(map[string]string{
+			"check": "The nodes' own file, with their shared_config block",
+			"test":  "The nodes' own file, with their shared_config block",
+		}[v.name], "Configuration file of the running weir, to find its control socket")},
 		{"-p PREFIX", "Prefix path that weir was started with"},
 		{"-g DIRECTIVES", "Global directives that weir was started with"},
 		{"--socket PATH", "Control socket to connect to, instead of reading the configuration"},
@@ -283,6 +285,10 @@ func (v *subcommand) allOptionsHelp() [][2]string {
 		{"--min-requests N", "Minimum requests to both stable and canary for a decision (default: 100)"},
 		{"--latency-ratio N", "Roll back if the canary is more than N times as slow (default: 1.5)"},
 		{"--offline", "Evaluate the configuration file even if weir is running"},
+		{"--fields", "Print a JSON object with the route and status beside the steps"},
+		{"--test FILE", "Change nothing unless the tests in FILE pass; may be repeated"},
+		{"--from-log FILE", "Compare with an access log, and print tests for its requests"},
+		{"--url URL", "Scheme, host and port of the log's requests; may be repeated"},
 		{"-H 'NAME: VALUE'", "Request header; may be repeated"},
 		{"-a ADDRESS", "IP address of the client"},
 		{"--status CODE", "Only this status, such as 502, or class, such as 5xx"},
