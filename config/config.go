@@ -47,6 +47,8 @@ type Config struct {
 	storedSecrets   map[string]string  // see StoredSecret
 	allowedSockets  *confine.Dirs      // see AllowedSockets
 	loadOptions     *Options           // nil if Own is set
+
+	includeMatches map[string][]string // the files that match each of includePatterns
 }
 
 // File is the text of one configuration file as it was read.

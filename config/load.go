@@ -104,6 +104,7 @@ func Load(opts Options) (*Config, error) {
 func (p *parser) newBuilder(cfg *Config) *builder {
 	cfg.Files = p.files
 	cfg.includePatterns = p.includePatterns
+	cfg.includeMatches = p.namesByPattern
 	b := &builder{opts: p.opts, cfg: cfg, specsByName: indexSpecs(), lookalikeChars: p.lookalikeChars, declarations: map[declarationKey]any{}}
 	for _, err := range p.errs {
 		b.addError(err)
