@@ -4,14 +4,17 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/weir-lb/weir/internal/nginxdiff"
 )
 
 // knownReason returns the reason for an intentional difference in the trial t, or "" if d is unexpected.
+// A difference that an operator must know before a migration belongs in package nginxdiff.
 func knownReason(t *trial, d difference) string {
 	conf, _ := render(t.conf, t.removed)
 	streamsBodies := strings.Contains(conf, "request_buffering off")
 	if (d.what == "upstream" || d.what == differsInHTTP3) && streamsBodies && withoutRedirectedBody(d.nginx) == withoutRedirectedBody(d.weir) {
-		return "after an internal redirect, an unbuffered body is sent again only if all of it had arrived before the first request"
+		return nginxdiff.UnbufferedBodies.Text
 	}
 	if d.what == differsInHTTP3 {
 		return ""
@@ -28,13 +31,13 @@ func knownReason(t *trial, d difference) string {
 		return "after an X-Accel-Redirect, nginx waits for a request body that it has already forwarded"
 	}
 	if d.what == "upstream" && withoutConditionals(d.nginx) == withoutConditionals(d.weir) {
-		return "weir forwards HEAD and conditional headers if the response will not be cached, as with proxy_cache_min_uses"
+		return nginxdiff.CacheMisses.Text
 	}
 	if d.what == "upstream" && normalizeSubrequests(d.request, d.nginx) == normalizeSubrequests(d.request, d.weir) {
-		return "nginx passes the client's Accept-Encoding, Range and conditional headers to subrequests; weir does not"
+		return nginxdiff.Subrequests.Text
 	}
 	if d.what == "upstream" && withoutBody(d.nginx) == withoutBody(d.weir) {
-		return "nginx also sends the request body with subrequests such as add_before_body; weir does not"
+		return nginxdiff.Subrequests.Text
 	}
 	sameWithout := func(lines string) bool {
 		pattern := regexp.MustCompile(`(?m)^(` + lines + `).*\n`)
@@ -64,7 +67,7 @@ func knownReason(t *trial, d difference) string {
 			"weir's built-in pages and images have no charset, even after X-Accel-Redirect"},
 		{"fields", `trailer X-Trailer: .* \| `, `trailer X-Trailer: [^|]*$`, "nginx repeats a trailer after add_after_body"},
 		{"fields", `X-Own: 200`, `X-Own: 206`, "nginx evaluates add_header before it applies Range"},
-		{"upstream", `body: ""$`, `(?s)Content-Length: 25000\n.*body: "body`, "weir sets $request_body even if the body is buffered to a file"},
+		{"upstream", `body: ""$`, `(?s)Content-Length: 25000\n.*body: "body`, nginxdiff.RequestBody.Text},
 		{"end", "timeout", "connection closed", "return 444 over HTTP/2 leaves nginx's client waiting"},
 	} {
 		if d.what == k.what && regexp.MustCompile(k.nginx).MatchString(d.nginx) && regexp.MustCompile(k.weir).MatchString(d.weir) {
