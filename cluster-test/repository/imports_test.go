@@ -10,7 +10,7 @@ import (
 // package must be added here, except a feature.
 func packageLayers() [][]string {
 	return [][]string{
-		{"internal/devpath", "internal/dryrun", "internal/retry", "internal/sustained"},
+		{"internal/devpath", "internal/nginxdiff", "internal/dryrun", "internal/retry", "internal/sustained"},
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
@@ -45,7 +45,7 @@ func packageLayers() [][]string {
 		{
 			"lb/access", "lb/cache", "lb/http1", "lb/http2", "lb/http3", "lb/limit", "lb/multiplex", "lb/oidc", "lb/route", "lb/static",
 		},
-		{"internal/ingressmetrics", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
+		{"internal/configlint", "internal/ingressmetrics", "lb/cgi", "lb/connpool", "lb/filter", "lb/otel", "node/setup"},
 		{"lb/health", "lb/proxy", "lb/site"},
 		{"lb/httpserver", "lb/stream"},
 		{"lb"},

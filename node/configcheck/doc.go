@@ -7,4 +7,5 @@
 //	nodefiles.go  removes the certificates, keys and other files that only the nodes have from the model
 //	resources.go  the ports, logs, host names and secrets that only a node can check
 //	sandbox.go    loads a version or a complete file with the same substitutes, for "weir config test" and "weir explain"
+//	lint.go       applies package configlint to such a file, for "weir config lint"
 package configcheck

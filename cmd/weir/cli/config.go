@@ -26,6 +26,7 @@ func configSubcommands() []subcommand {
 	rollbackOptions := []string{"--force", "--if-version", "--request", "--reason"}
 	return []subcommand{
 		{"check", "PATH", "Test a configuration file without a node", 1, 1, []string{"--local-dir", "--force"}, checkConfig},
+		{"lint", "PATH", "Find risky patterns and differences from nginx in a file", 1, 1, []string{"--local-dir"}, lintConfig},
 		configTestSubcommand(),
 		{"apply", "PATH", "Roll out a configuration file to all nodes", 1, 1, applyOptions, applyConfig},
 		{"status", "", "Show the current version, the latest rollout and the state of each node", 0, 0, optionsForReadCommands(), showConfigStatus},

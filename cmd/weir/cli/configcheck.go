@@ -11,11 +11,13 @@ import (
 	"github.com/weir-lb/weir/node/configcheck"
 )
 
-// errConfigInvalid means that `weir config check` or `test` has found and printed errors.
+// errConfigInvalid means that `weir config check`, `lint` or `test` has found and printed errors.
 var errConfigInvalid = errors.New("the configuration is invalid")
 
 // isOfflineCommand reports whether a subcommand works without a running weir.
-func isOfflineCommand(name string) bool { return name == "config check" || name == "config test" }
+func isOfflineCommand(name string) bool {
+	return name == "config check" || name == "config lint" || name == "config test"
+}
 
 // checkConfig implements `weir config check`.
 func checkConfig(_ context.Context, e *commandInvocation) error {

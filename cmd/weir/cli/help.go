@@ -223,6 +223,7 @@ func (v *subcommand) allOptionsHelp() [][2]string {
 	return [][2]string{
 		{"-c FILE", cmp.Or(map[string]string{
 			"check": "The nodes' own file, with their shared_config block",
+			"lint":  "The nodes' own file, with their shared_config block",
 			"test":  "The nodes' own file, with their shared_config block",
 		}[v.name], "Configuration file of the running weir, to find its control socket")},
 		{"-p PREFIX", "Prefix path that weir was started with"},
