@@ -94,6 +94,7 @@ func TestDeployFromGit(t *testing.T) {
 	})
 	_, shown, _ := strings.Cut(deployGuideBlock(t, "## Check a pull request", "console"), "\n")
 	repo.expect(0, shown, "git init -q -b main; "+check)
+	repo.expect(0, "", "sed -i s/example.com/"+n.Addr+"/ site.tests")
 	commit := func(comment string) {
 		text := strings.NewReplacer("listen 80;", "listen "+n.Addr+"; access_log off; # "+comment, "192.168.33.11", host).Replace(site)
 		harness.WriteTree(t, repo.dir, map[string]string{"site.conf": text})

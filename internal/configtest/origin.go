@@ -38,6 +38,7 @@ func parseOrigin(text string) (origin, error) {
 type originTable struct {
 	given     []origin            // from the user
 	guessed   []origin            // for entries without a host
+	sites     []origin            // those of guessed whose servers do more than return
 	ambiguity error               // why guessed cannot be used
 	ports     map[origin][]string // by scheme and exact name, and by scheme alone
 }
@@ -68,6 +69,7 @@ func newOriginTable(servers []*config.Server) *originTable {
 		}
 	}
 	slices.SortStableFunc(sites, func(a, b origin) int { return strings.Compare(b.scheme, a.scheme) }) // https first
+	t.sites = sites
 	t.guessed = append(sites, others...)
 	switch {
 	case len(t.guessed) == 0:
@@ -131,7 +133,8 @@ func originsOf(s *config.Server) (list []origin) {
 }
 
 // find returns the candidates for an entry, the likeliest first. There are none if the user has asked for other hosts.
-func (t *originTable) find(e *logEntry) (list []origin, err error) {
+func (t *originTable) find(e *logEntry, logged int) (list []origin, err error) {
+	mayBeFromOtherServer := logged/100 == 3 || logged == statusNoResponse || t.sites == nil
 	switch {
 	case t.given != nil:
 		for _, o := range t.given {
@@ -140,8 +143,10 @@ func (t *originTable) find(e *logEntry) (list []origin, err error) {
 			}
 		}
 		return list, nil
-	case e.Host == "":
+	case e.Host == "" && mayBeFromOtherServer:
 		return t.guessed, t.ambiguity
+	case e.Host == "": // a server with "return 200" would hide every broken location
+		return t.sites, t.ambiguity
 	}
 	for _, name := range []string{e.Host, ""} {
 		for _, scheme := range []string{"https", "http"} {

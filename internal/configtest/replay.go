@@ -217,11 +217,11 @@ func (p *Replay) bestTrial(e *logEntry, logged int) (best trial, err error) {
 	if !e.isWellFormed() {
 		return best, nil
 	}
-	origins, err := p.origins.find(e)
+	origins, err := p.origins.find(e, logged)
 	if err != nil {
 		return best, err
 	}
-	if e.Host == "" && p.URLs == nil && p.summary.AssumedURLs == nil {
+	if e.Host == "" && p.URLs == nil && len(p.summary.AssumedURLs) < len(origins) {
 		p.summary.AssumedURLs = originNames(origins)
 	}
 	client, _ := netip.ParseAddr(e.Client)

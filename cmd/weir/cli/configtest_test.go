@@ -167,3 +167,12 @@ func TestConfigTestLogFormats(t *testing.T) {
 		d.expect(fromLog, 1, want)
 	}
 }
+
+func TestServerThatOnlyReturnsHidesNoDifference(t *testing.T) {
+	d := newSiteDir(t)
+	d.write("site.conf", `http { server { server_name a; location / { return 404; } }
+		server { server_name www.a; return 301 http://a/; } server { listen 81; return 200; } }`)
+	d.write("log", `::1 - - [t] "GET / HTTP/1.1" 200 0
+		::1 - - [t] "GET / HTTP/1.1" 301 0`)
+	d.expect("config test ./site.conf --from-log ./log", 1, "1 same, 0 proxied, 1 different", "GET http://www.a/")
+}
