@@ -151,6 +151,7 @@ func (p *PreparedConfig) Start() (retired <-chan struct{}) {
 	old := b.currentGen.Swap(p.c.g)
 	b.watchCertificates(p.c.g)
 	b.streamServer.SetSite(p.c.g.streamSite)
+	b.httpServer.CountByLocation(p.c.g.conf.Shared != nil)
 	b.httpServer.SetGeneration(p.c.g.Generation)
 	trySignal(b.clusterPublisher.sessionsPending) // publish the sticky sessions learned under the previous configuration
 	b.healthChecker.Apply(p.c.g.upstreamHealthChecks)

@@ -27,6 +27,9 @@ func (b *Balancer) Outcomes() (t outcome.Traffic) {
 	return t
 }
 
+// LocationOutcomes returns the outcomes of requests by location. They are counted only on a node with a shared_config block.
+func (b *Balancer) LocationOutcomes() outcome.LocationSource { return b.httpServer.LocationOutcomes() }
+
 // InFlight returns the number of HTTP requests, or of proxied stream sessions, that have begun and not ended.
 func (b *Balancer) InFlight(kind outcome.Kind) (n int) {
 	if kind == outcome.Requests {

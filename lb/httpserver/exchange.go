@@ -24,6 +24,10 @@ type exchange struct {
 	statsSeries   *stats.Series // the stats series of the location that this request is counted for; set by attributeStatsToLocation
 	endedAt       int64         // wire.Now when the request ended, or 0; see takeEndTime
 
+	requestedSeries *stats.Series // that of the location which the original path matches, or nil; see locationcounts.go
+	watchedSeries   *stats.Series // the same in the previous configuration, during the watch of a rollout
+
+	needsRequestedSeries     bool
 	noFurtherErrorPages      bool
 	requestMalformed         bool
 	isTunnel                 bool // the client connection has switched protocols, as for WebSocket
@@ -61,6 +65,8 @@ func (x *exchange) initState(c *conn, g *site.Generation, a *site.Address, sni *
 	x.srv = nil
 	x.loc = nil
 	x.statsSeries = nil
+	x.requestedSeries = nil
+	x.needsRequestedSeries = false
 	x.variableEvalFailures = 0
 	x.noFurtherErrorPages = false
 	x.requestMalformed = false

@@ -48,6 +48,7 @@ type Front struct {
 	connsReadingHeader  atomic.Int64 // HTTP/1 connections with an incomplete request header
 	mirrorBytesInFlight atomic.Int64 // estimated memory used by mirror subrequests in flight
 	requestCounters     [numCounterShards]requestCounters
+	locations           locationCounter
 
 	TLS                statuszone.TLSCounters // handshake statistics for all connections
 	BrokenProxyHeaders atomic.Uint64          // connections that were closed because their PROXY header could not be read
@@ -98,6 +99,7 @@ func New(o Options) (*Front, error) {
 		return nil, errors.Join(err, watcher.Close(), throttleWatcher.Close(), f.http2YieldSlots.Close())
 	}
 	f.clients = client.NewSet(f.serve, f.closeWatchers)
+	f.locations.currentGen = &f.currentGen
 	f.clients.SetTasks(o.Tasks)
 	f.clients.SetHost(o.Host)
 	f.streamWorkers.Tasks = o.Tasks

@@ -27,6 +27,9 @@ import (
 // handle runs a parsed request through all phases.
 func (x *exchange) handle() {
 	action := x.selectServer()
+	if x.c.front.locations.enabled.Load() {
+		x.beginLocationCount(action != request.Next)
+	}
 	if action == request.Next {
 		action = request.RepeatLocationLookup
 	}
@@ -155,7 +158,11 @@ func (x *exchange) runServerRewrite() request.Action {
 	if x.srv.Script == nil {
 		return request.Next
 	}
+	path := x.r.Path
 	o := x.srv.Script.Run(&x.r, x)
+	if x.needsRequestedSeries && (o.Action == route.Respond || string(path) != string(x.r.Path)) {
+		x.setRequestedSeries(seriesForPath(x.srv, path))
+	}
 	if o.Action == route.Respond {
 		return x.respondFromRewriteScript(&o)
 	}
@@ -179,6 +186,9 @@ func (x *exchange) selectLocation() request.Action {
 			return r.Reject(500)
 		}
 		loc := hit.Value
+		if x.needsRequestedSeries {
+			x.setRequestedSeries(loc.Stats)
+		}
 		x.enterLocation(loc)
 		if o := x.gen.Observer; o != nil && r.Parent == nil {
 			o.RequestStarted(r)

@@ -123,6 +123,9 @@ func (x *exchange) recordStats() {
 		latency = -1
 	}
 	if !x.loc.IsMonitoringEndpoint { // do not count requests to weir's monitoring endpoints; a failed readiness probe is not a client error
+		if x.requestedSeries != nil {
+			x.endLocationCount()
+		}
 		x.r.RecordStats(x.statsSeries, elapsed, latency)
 		if x.r.Response.Status >= 400 || x.r.Response.Aborted {
 			x.recordFailure()
