@@ -31,6 +31,10 @@ func (h rolloutHost) Activate(ctx context.Context) error { return h.reloadFromSo
 
 func (h rolloutHost) Traffic() outcome.Traffic { return h.dataPlane().Outcomes() }
 
+func (h rolloutHost) LocationOutcomes() outcome.LocationSource {
+	return h.dataPlane().LocationOutcomes()
+}
+
 func (h rolloutHost) InFlight(kind outcome.Kind) int { return h.dataPlane().InFlight(kind) }
 
 func (h rolloutHost) Ingress() rollout.Ingress {

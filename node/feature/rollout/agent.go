@@ -59,6 +59,7 @@ type localRolloutState struct {
 
 	validation        validationResult
 	canaryObservation canaryObservation
+	locationWatchID   string // the rollout for which the Host watches the locations, or ""
 	lease             lease
 }
 
@@ -181,13 +182,16 @@ func (s *Service) reconcile(ctx context.Context) (interval time.Duration) {
 		}
 		return 0
 	}
+	if !s.isCanary(c) {
+		a.withLock(func() { s.setLocationWatchLocked("") })
+	}
 	if shared {
 		interval = time.Second
 		switch r := c.runningRollout(); {
 		case r == nil:
 		case r.Phase == Validating && validatedID != r.ID:
 			s.validate(ctx, c, r)
-		case r.Phase == WatchingCanary && r.CanaryID == s.Cluster.SelfID():
+		case s.isCanary(c):
 			s.watchCanary(ctx, r.ID)
 			interval = pollInterval
 		}

@@ -89,7 +89,9 @@ type Service struct {
 
 // New returns a Service that does nothing until Run.
 func New(o Options) *Service {
-	return &Service{Options: o, localState: localRolloutState{changed: make(chan struct{})}, wakeReconcileLoop: make(chan struct{}, 1)}
+	s := &Service{Options: o, localState: localRolloutState{changed: make(chan struct{})}, wakeReconcileLoop: make(chan struct{}, 1)}
+	s.localState.traffic.locationCounts = s.locationCounts
+	return s
 }
 
 // Run applies rollouts on this node, and coordinates them while it is the leader, until ctx is done.

@@ -17,6 +17,8 @@ type trafficInterval struct {
 	Length  time.Duration   `json:"length_ns"`
 	Traffic outcome.Traffic `json:"traffic"`
 	version versionID       // the version that was active
+
+	locations map[outcome.Location]outcome.Sample
 }
 
 // trafficHistory holds consecutive intervals, oldest first.
@@ -72,12 +74,16 @@ type trafficWindow struct {
 	version   versionID // the active version
 	lastTotal outcome.Traffic
 	lastTime  time.Time
+
+	locationCounts func(reset bool) map[outcome.Location]outcome.Sample
 }
 
 // record ends an interval.
 func (w *trafficWindow) record(total outcome.Traffic) {
+	ended := w.openInterval(total)
+	ended.locations = w.locationCounts(true)
 	if !w.lastTime.IsZero() {
-		w.intervals = append(w.intervals[max(0, len(w.intervals)-maxIntervals+1):], w.openInterval(total))
+		w.intervals = append(w.intervals[max(0, len(w.intervals)-maxIntervals+1):], ended)
 	}
 	w.lastTotal = total
 	w.lastTime = time.Now()

@@ -26,6 +26,9 @@ const (
 	handOverTime = 3 * time.Second // how long clients take to show up on another node
 )
 
+// skipWatchHint follows a failure that an operator may have caused on purpose.
+const skipWatchHint = " (if that is intended, apply with --now)"
+
 // watchedKinds lists what the watch compares. The formats take the rate with the new version, and the rate before.
 var watchedKinds = []struct {
 	kind                     outcome.Kind
@@ -59,11 +62,15 @@ type canaryObservation struct {
 	needsHandOver          bool // another node should repeat the watch
 }
 
+// isCanary reports whether c has a version watched on this node.
+func (s *Service) isCanary(c *versionCatalog) bool {
+	r := c.runningRollout()
+	return r != nil && r.Phase == WatchingCanary && r.CanaryID == s.Cluster.SelfID()
+}
+
 // recordBaseline notes the traffic before a configuration is loaded, if c makes this running node the canary.
 func (s *Service) recordBaseline(c *versionCatalog) {
-	r := c.runningRollout()
-	isCanary := r != nil && r.Phase == WatchingCanary && r.CanaryID == s.Cluster.SelfID()
-	if _, isRunning := s.ActiveVersion(); !isCanary || !isRunning {
+	if _, isRunning := s.ActiveVersion(); !s.isCanary(c) || !isRunning {
 		return
 	}
 	before := canaryBaseline{ingress: s.Host.Ingress(), draining: s.Host.IsDraining(), inFlight: map[outcome.Kind]int{}}
@@ -74,7 +81,11 @@ func (s *Service) recordBaseline(c *versionCatalog) {
 	local := &s.localState
 	local.withLock(func() {
 		before.traffic = local.traffic.recent(local.traffic.ofActiveVersion(), total)
+		if n := len(before.traffic); n > 0 { // the last interval is still open
+			before.traffic[n-1].locations = s.locationCounts(false)
+		}
 		local.baseline = before
+		s.setLocationWatchLocked(c.runningRollout().ID)
 	})
 }
 
@@ -123,10 +134,19 @@ func (s *Service) evaluateWatch(ctx context.Context, w *canaryObservation, recen
 	}
 	isDiverted := w.diversion != ""
 
-	w.failureReason = compareErrors(w.before.traffic, after)
+	locations := s.failingLocations(w.before.traffic, after.Length)
+	if reason := compareErrors(w.before.traffic, withoutUnrelatedErrors(after, locations, isOver)); reason != "" {
+		newErrors := func(c *locationChange) float64 {
+			return float64(c.after.Errors-c.unrelatedErrors(isOver)) - c.expected(c.before.Errors)
+		}
+		w.failureReason = reason + describeWorstLocation(locations, newErrors) + skipWatchHint
+	}
 	if w.failureReason == "" && !isDiverted && w.summary == "" {
 		if isOver || after.Length >= settleTime {
-			w.failureReason = compareRejections(w.before.traffic, after)
+			w.failureReason = findCollapsedLocation(locations, isOver)
+			if reason := compareRejections(w.before.traffic, after); reason != "" {
+				w.failureReason = reason + describeWorstLocation(locations, (*locationChange).lost) + skipWatchHint
+			}
 		}
 		if w.failureReason == "" {
 			w.failureReason = s.findCollapse(ctx, w, recent, isOver)
@@ -230,7 +250,7 @@ func (s *Service) findCollapse(ctx context.Context, w *canaryObservation, recent
 			otherNodes:      s.trafficOfOtherNodes(ctx),
 		}
 		if cause := c.cause(); cause != "" {
-			return fmt.Sprintf("served %s fell from %.1f to %.1f a second, and %s (if that is intended, apply with --now)",
+			return fmt.Sprintf("served %s fell from %.1f to %.1f a second, and %s"+skipWatchHint,
 				k.name, baseline.servedPerSecond(k.kind), quiet.servedPerSecond(k.kind), cause)
 		}
 		w.endedByItself[k.kind] = true
@@ -250,15 +270,17 @@ func (s *Service) trafficOfOtherNodes(ctx context.Context) (list []trafficHistor
 
 // describeResult summarizes a watch that found no failure.
 func (w *canaryObservation) describeResult(after trafficInterval) string {
-	clients := func(h trafficHistory) outcome.Proportion {
+	clients := func(h trafficHistory) outcome.Sample {
 		requests, _ := h.sum(outcome.Requests)
 		sessions, _ := h.sum(outcome.Sessions)
-		return requests.Plus(sessions).ErrorRate()
+		return requests.Plus(sessions)
 	}
-	errors := clients(trafficHistory{after})
-	text := fmt.Sprintf("client-facing errors were %s with the new version, compared with %s before", errors, clients(w.before.traffic))
-	if errors.Trials < minRequestsToEvaluateCanary {
-		text = fmt.Sprintf("too little traffic to evaluate the new version: %d requests, %d errors", errors.Trials, errors.Hits)
+	now := clients(trafficHistory{after})
+	before := clients(w.before.traffic)
+	text := fmt.Sprintf("client-facing errors were %s with the new version, compared with %s before; rejections were %s, compared with %s",
+		now.ErrorRate(), before.ErrorRate(), now.RejectionRate(), before.RejectionRate())
+	if now.Total() < minRequestsToEvaluateCanary {
+		text = fmt.Sprintf("too little traffic to evaluate the new version: %d requests, %d errors, %d rejections", now.Total(), now.Errors, now.Rejected)
 	}
 	switch {
 	case w.diversion != "":

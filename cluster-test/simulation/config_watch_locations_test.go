@@ -1,0 +1,101 @@
+package simulation
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testtier"
+)
+
+const workingAPI = "location /api/ { return 200; }"
+
+// locationSite is a node whose paths below /api/ get a fifth of the requests, from the same client address as the others.
+type locationSite struct{ *versionedSite }
+
+func runLocationSite(t *testing.T, api string, test func(s locationSite)) {
+	runVersionedSite(t, 1, func(v *versionedSite) {
+		s := locationSite{v}
+		s.apply("--now", s.with(api))
+		defer s.send(50*time.Millisecond, "/page?client=192.0.2.1")()
+		defer s.send(200*time.Millisecond, "/api/users?client=192.0.2.1")()
+		time.Sleep(6 * time.Second)
+		test(s)
+	})
+}
+
+func (s locationSite) with(api string) string {
+	const format = `http { access_log off; limit_req_zone $arg_client zone=each:1m rate=10r/s;
+		server { listen 80; location = /page { return 200; } location / { return 404; } %s } }`
+	return s.Nodes[0].WriteFile("site.conf", fmt.Sprintf(format, api))
+}
+
+func (s locationSite) send(interval time.Duration, path string) (stop func()) {
+	user := s.NewUser()
+	return repeatInBackground(interval, func() { user.Get(s.Nodes[0].Addr.String(), path) })
+}
+
+func TestWatchRollsBackABrokenLocation(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	const rejected = "location /api/ of server *:80: rejections were 100.0%"
+	for name, tc := range map[string]struct{ before, after, want string }{
+		"changed":        {workingAPI, "location /api/ { return 404; }", rejected},
+		"renamed":        {workingAPI, "location /apu/ { return 200; }", rejected},
+		"deleted":        {workingAPI, "", rejected},
+		"shadowed":       {workingAPI, workingAPI + "location ~ users$ { deny all; }", rejected},
+		"5xx":            {workingAPI, workingAPI + "location /api/u { return 502; }", "location /api/ of server *:80: rejections were 0.0%"},
+		"server rewrite": {workingAPI, workingAPI + "rewrite ^/api/ /gone;", rejected},
+		"other server":   {workingAPI, workingAPI + "} server { listen 80 default_server; if ($uri = /page) { return 200; } return 403;", rejected},
+		"was rewritten":  {"location /api/ { rewrite ^ /page last; }", "", rejected},
+		"was by server":  {"rewrite ^/api/ /page; location /api/ {}", "", rejected},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLocationSite(t, tc.before, func(s locationSite) {
+				s.expect(1, tc.want, "apply", s.with(tc.after))
+				s.expect(1, tc.want, "apply", s.with(tc.after)) // the first attempt has not spoiled the baseline
+			})
+		})
+	}
+}
+
+func TestWatchKeepsAGoodVersionDespiteNoise(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	const fragileAPI = "location /api/ { if ($arg_404) { return 404; } if ($arg_500) { return 500; } limit_req zone=each burst=5 nodelay; empty_gif; }"
+	for name, tc := range map[string]struct{ api, noise string }{
+		"scanner":        {workingAPI, "/wp-admin"},
+		"scanner inside": {fragileAPI, "/api/?404=1"},
+		"provoked 5xx":   {fragileAPI, "/api/?500=1"},
+		"rate limit":     {fragileAPI, "/api/?client=noisy"},
+		"already 404":    {"location /api/ { return 404; }", "/api/"},
+		"already 5xx":    {"location /api/ { return 502; }", "/api/"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLocationSite(t, tc.api, func(s locationSite) {
+				noisy := nodetest.NewUserOn(s.Network.AddMachine().NewProcess().Host(), time.Second)
+				begin := time.Now().Add(time.Second)
+				defer repeatInBackground(25*time.Millisecond, func() {
+					if time.Now().After(begin) {
+						noisy.Get(s.Nodes[0].Addr.String(), tc.noise)
+					}
+				})()
+				s.apply(s.with("location ^~" + tc.api[len("location"):]))
+			})
+		})
+	}
+}
+
+func TestLocationCanBeClosedOnPurpose(t *testing.T) {
+	t.Parallel()
+	runLocationSite(t, workingAPI, func(s locationSite) {
+		s.expect(0, "; rejections were 0.0%", "apply", s.with("location ~ ^/api/ { return 200; }"))
+		s.expect(1, "before (if that is intended, apply with --now)", "apply", s.with(""))
+		s.apply("--now", s.with(""))
+		s.apply(s.with(workingAPI))
+		s.expect(0, "is active", "rollback")
+		time.Sleep(15 * time.Second)
+		s.expect(0, "", "diff", "--exit-code", s.with(""))
+	})
+}

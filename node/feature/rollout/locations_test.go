@@ -1,0 +1,80 @@
+package rollout
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/internal/outcome"
+)
+
+// seconds returns n intervals in which the zero Location has the same requests.
+func seconds(n int, each outcome.Sample) trafficHistory {
+	return slices.Repeat(trafficHistory{{Length: time.Second, locations: map[outcome.Location]outcome.Sample{{}: each}}}, n)
+}
+
+func TestLocationVerdict(t *testing.T) {
+	t.Parallel()
+	type s = outcome.Sample
+	steady := seconds(30, s{Served: 10})
+	for name, tc := range map[string]struct {
+		before          trafficHistory
+		after, worst    s
+		collapsed       bool
+		unrelatedErrors uint64
+	}{
+		"all rejected":         {before: steady, after: s{Rejected: 100}, worst: s{Rejected: 9}, collapsed: true},
+		"behind one proxy":     {before: steady, after: s{Served: 30, Rejected: 70}, worst: s{Served: 30, Rejected: 70}, collapsed: true},
+		"one a second":         {before: seconds(30, s{Served: 1}), after: s{Rejected: 10}, collapsed: true},
+		"broken, with scanner": {before: steady, after: s{Rejected: 900}, worst: s{Rejected: 800}, collapsed: true},
+		"errors come faster":   {before: steady, after: s{Errors: 900}, worst: s{Errors: 900}, collapsed: true},
+		"not busy":             {before: seconds(3, s{Served: 1}), after: s{Rejected: 100}},
+		"main client blocked":  {before: steady, after: s{Served: 10, Rejected: 90}, worst: s{Rejected: 90}},
+		"only scanner stays":   {before: seconds(30, s{Served: 10, Rejected: 5}), after: s{Rejected: 55}},
+		"ended earlier":        {before: slices.Concat(steady, seconds(6, s{})), after: s{Rejected: 100}},
+		"failed just before":   {before: slices.Concat(steady, seconds(1, s{Rejected: 10})), after: s{Rejected: 100}},
+		"one client adds 5xx":  {before: steady, after: s{Served: 90, Errors: 15}, worst: s{Errors: 15}, unrelatedErrors: 15},
+		"5xx for everyone":     {before: steady, after: s{Served: 100, Errors: 15}, worst: s{Served: 100, Errors: 15}},
+		"5xx replace served":   {before: steady, after: s{Served: 60, Errors: 40}, worst: s{Errors: 40}},
+	} {
+		c := newLocationChange(outcome.Location{}, tc.before, outcome.LocationSample{Sample: tc.after, WorstClient: tc.worst}, DefaultCanaryPeriod)
+		if c.hasCollapsed(true) != tc.collapsed || c.unrelatedErrors(true) != tc.unrelatedErrors {
+			t.Errorf("%s: collapsed is %t, with %d unrelated errors", name, c.hasCollapsed(true), c.unrelatedErrors(true))
+		}
+	}
+}
+
+// The scanner has the address of the other clients, as behind a proxy, so only their rate tells it from a broken location.
+func TestScannerAmongRandomArrivalsIsRarelyACollapse(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 2))
+	for _, rate := range []float64{0.4, 1, 3, 20} {
+		arrivals := func() (n uint64) {
+			for at := random.ExpFloat64(); at < rate; at += random.ExpFloat64() {
+				n++
+			}
+			return n
+		}
+		const watches = 500
+		rollbacks := 0
+		for range watches {
+			var before trafficHistory
+			for range 30 {
+				before = append(before, seconds(1, outcome.Sample{Served: arrivals()})...)
+			}
+			var after outcome.LocationSample
+			for elapsed := time.Second; elapsed <= DefaultCanaryPeriod; elapsed += time.Second {
+				after.Sample = after.Plus(outcome.Sample{Served: arrivals(), Rejected: 50})
+				after.WorstClient = after.Sample
+				if newLocationChange(outcome.Location{}, before, after, elapsed).hasCollapsed(elapsed == DefaultCanaryPeriod) {
+					rollbacks++
+					break
+				}
+			}
+		}
+		if rollbacks > watches/200 {
+			t.Errorf("%d of %d watches fail at %v requests a second", rollbacks, watches, rate)
+		}
+	}
+}
