@@ -160,10 +160,13 @@ func (b *builder) buildModel(tree []*Directive) {
 		// A configuration without http or stream is an error, so that reloading an accidentally emptied file does not
 		// close every port.
 		msg := `no "http" or "stream" section in configuration`
-		if b.cfg.Cluster != nil {
+		file := b.cfg.File
+		if v := b.opts.sharedConfigLoader; v != nil {
+			file = v.files.MainFile()
+		} else if b.cfg.Cluster != nil {
 			msg += ` (for a node that only votes and serves no traffic, add "http {}")`
 		}
-		b.addError(&Error{Msg: msg, File: b.cfg.File})
+		b.addError(&Error{Msg: msg, File: file})
 	}
 }
 

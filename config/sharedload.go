@@ -284,6 +284,9 @@ func (b *builder) rejectInSharedConfig(d *Directive, feature string) error {
 func (b *builder) pathNotAllowedError(at Pos, action, path, list string) error {
 	err := at.Errorf(`%s "%s" is not allowed in a shared configuration`, action, path)
 	err.Hint = `add its directory to "` + list + `" in the node's "shared_config" block`
+	if list == "write" {
+		err.Hint = b.opts.sharedConfigLoader.permissions.writeHint(b.opts.sharedConfigLoader.currentDirective.Name, path)
+	}
 	if readable := b.opts.sharedConfigLoader.permissions.Readable; readable != nil && readable.IsProtected(path) {
 		err.Hint = "the data directory, the cluster secret, the audit log and /proc are never allowed"
 	}
@@ -322,7 +325,7 @@ func (b *builder) checkSharedConfigPorts() {
 			for _, l := range s.Listens {
 				if l.Unix == "" && !b.cfg.Shared.AllowsPort(l.Port) {
 					err := l.Pos.Errorf("listening on port %d is not allowed in a shared configuration", l.Port)
-					err.Hint = `add it to "ports" in the node's "shared_config" block`
+					err.Hint = b.cfg.Shared.portsHint(l.Port)
 					b.addError(err)
 					break
 				}
