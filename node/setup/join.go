@@ -40,7 +40,7 @@ type Join struct {
 	*PendingFileChanges
 	HasQuorum bool // the cluster can admit a node now
 	IsMember  bool // the cluster has admitted the node in the data directory before
-	// MemberBlock is the shared_config block of a member, if Apply installs it and it differs from an empty one. It grants
+	// MemberBlock is the shared_config block of a member, if Apply installs it and it differs from a new cluster's. It grants
 	// access to this machine's files, so the user must confirm it.
 	MemberBlock string
 	// MemberBlockUnknown is set if Apply installs an empty block because the member is too old to report its own.
@@ -154,7 +154,7 @@ func (j *Join) useMemberBlock(seed *survey) error {
 	j.sharedDirectives = slices.DeleteFunc(directives, func(line []string) bool {
 		return slices.ContainsFunc(defaults, func(d []string) bool { return slices.Equal(d, line) })
 	})
-	if len(j.sharedDirectives) > 0 {
+	if slices.ContainsFunc(j.sharedDirectives, j.needsConsent) {
 		j.MemberBlock = formatBlock("shared_config", j.sharedDirectives)
 	}
 	if err := j.render(); err != nil {
@@ -163,9 +163,9 @@ func (j *Join) useMemberBlock(seed *survey) error {
 	return nil
 }
 
-// DeclineMemberBlock plans to install an empty shared_config block instead of MemberBlock.
+// DeclineMemberBlock plans to install only the lines of MemberBlock that need no consent.
 func (j *Join) DeclineMemberBlock() error {
-	j.sharedDirectives = nil
+	j.sharedDirectives = slices.DeleteFunc(j.sharedDirectives, j.needsConsent)
 	j.MemberBlock = ""
 	return j.render()
 }

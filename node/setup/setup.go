@@ -81,7 +81,7 @@ func PrepareInit(o config.Options, t *Token, node NodeOptions) (*PendingFileChan
 	// Without "join", the node would start another cluster whenever its data directory is empty.
 	p.clusterDirectives = slices.Insert(p.clusterDirectives, 1, []string{"join", p.Listen.String()})
 	p.bootstraps = true
-	if err := p.render(); err != nil {
+	if err := p.allowPackageDirs(); err != nil {
 		return nil, err
 	}
 	return p, p.checkSecretFile()
