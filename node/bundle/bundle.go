@@ -1,7 +1,7 @@
 // Package bundle packs a configuration with the files that it names into one value, and compares such values. A bundle
 // is the content of one version of the shared configuration; package rollout stores and activates it.
 //
-// A bundle is never unpacked to disk. Its file names are only keys, so no name can overwrite or reveal a file of a node.
+// A node never unpacks a bundle to disk. Its file names are only keys, so no name can overwrite or reveal a file of a node.
 package bundle
 
 import (
@@ -59,7 +59,7 @@ func (b *Bundle) Validate() error {
 		return errTooManyFiles
 	case b.Size() > MaxBytes:
 		return errTooLarge
-	case !filepath.IsAbs(b.Dir) || (b.Dir != "/" && !isValidName(b.Dir)):
+	case !isValidDir(b.Dir):
 		return fmt.Errorf("invalid directory %.200q: want a clean absolute path", b.Dir)
 	}
 	slices.SortFunc(b.Files, func(x, y File) int { return strings.Compare(x.Name, y.Name) })
@@ -76,6 +76,8 @@ func (b *Bundle) Validate() error {
 	}
 	return nil
 }
+
+func isValidDir(dir string) bool { return dir == "/" || (filepath.IsAbs(dir) && isValidName(dir)) }
 
 func isValidName(name string) bool {
 	return name != "." && len(name) <= maxNameLen && fs.ValidPath(strings.TrimPrefix(name, "/")) && !strings.ContainsFunc(name, unicode.IsControl)
@@ -97,6 +99,18 @@ func (b *Bundle) Digest() string {
 		fmt.Fprintf(h, "%q %t %x\n", f.Name, f.Hidden, sha256.Sum256(f.Data))
 	}
 	return fmt.Sprintf("%x", h.Sum(nil))
+}
+
+// ContentHashes returns two hashes of what Diff compares: one of the files as they are, and one with each CRLF replaced by LF. Their
+// definition is part of the API.
+func (b *Bundle) ContentHashes() (exact, lf string) {
+	exactHash := sha256.New()
+	lfHash := sha256.New()
+	for _, f := range b.Files {
+		fmt.Fprintf(exactHash, "%x  %s\n", sha256.Sum256(f.Data), f.Name)
+		fmt.Fprintf(lfHash, "%x  %s\n", sha256.Sum256(withLF(f.Data)), f.Name)
+	}
+	return fmt.Sprintf("%x", exactHash.Sum(nil)), fmt.Sprintf("%x", lfHash.Sum(nil))
 }
 
 // bundleNameOf returns the name in the bundle of an absolute path. absPathOf is its inverse.

@@ -27,6 +27,9 @@ func Pack(mainFile string, o PackOptions) (*Bundle, error) {
 		return nil, err
 	}
 	p := &packer{Bundle: &Bundle{Dir: filepath.Dir(path), Main: filepath.Base(path), NodeDirs: o.NodeDirs}, confDir: o.ConfDir}
+	if err := p.readOrigin(); err != nil {
+		return nil, err
+	}
 	loadErrors := config.RequestReferencedFiles(p)
 	if len(p.failures) == 0 {
 		return p.Bundle, p.Validate()
@@ -57,9 +60,10 @@ func (e *IncompleteError) Unwrap() error { return e.Errors[0] }
 // packer is a config.SharedConfigFiles that adds each requested file to a bundle.
 type packer struct {
 	*Bundle
-	confDir  string
-	size     int
-	failures []error
+	confDir   string
+	exportDir string // the directory that stands for Dir, or ""; see export.go
+	size      int
+	failures  []error
 }
 
 // fail records err and returns it.
@@ -82,7 +86,7 @@ func (p *packer) add(path string) (*File, error) {
 	if found {
 		return &p.Files[i], nil
 	}
-	data, err := p.read(path)
+	data, err := p.read(p.pathOnDisk(path))
 	if errors.Is(err, fs.ErrNotExist) && name != p.Main {
 		data, err = p.readStandardInclude(name, err)
 	}
@@ -184,7 +188,7 @@ func (p *packer) Glob(pattern string) ([]string, error) {
 	if p.IsNodeLocal(pattern) {
 		return nil, nil
 	}
-	names, err := config.StrictGlob(pattern)
+	names, err := p.globOnDisk(pattern)
 	if err != nil {
 		return nil, p.fail(err)
 	}

@@ -48,7 +48,7 @@ type FileChange struct {
 	Name   string `json:"name"`
 	Change string `json:"change"`           // Added, Removed or Changed
 	Hidden bool   `json:"hidden,omitempty"` // the difference is confidential or the file is too large, so Diff is empty
-	Diff   string `json:"diff,omitempty"`   // the hunks of a unified diff
+	Diff   string `json:"diff,omitempty"`   // the hunks of a unified diff, and a note if the line ends differ
 }
 
 // Diff returns the files that differ, sorted by name. from may be nil.
@@ -77,15 +77,36 @@ func Diff(from, to *Bundle) []FileChange {
 		case bytes.Equal(before.Data, after.Data):
 			continue
 		}
-		if !before.Hidden && !after.Hidden && !isTooLargeToDiff(before.Data, after.Data) {
-			oldText, newText := redactor.RedactChange(before.Data, after.Data)
-			unified := string(diff.Diff("", oldText, "", newText))
-			c.Diff = unified[strings.Index(unified, "\n@@")+1:]
-		}
+		c.Diff = diffFile(redactor, before, after)
 		c.Hidden = c.Diff == "" && len(before.Data)+len(after.Data) > 0
 		changes = append(changes, c)
 	}
 	return changes
+}
+
+// diffFile returns the text for FileChange.Diff. Line ends are invisible in hunks, so a note describes their change.
+func diffFile(redactor *config.Redactor, before, after *File) string {
+	oldText := before.Data
+	newText := after.Data
+	if !bytes.Equal(oldText, newText) && bytes.Equal(withLF(oldText), withLF(newText)) {
+		return lineEndsNote("only the line ends differ", oldText, newText)
+	}
+	if before.Hidden || after.Hidden || isTooLargeToDiff(oldText, newText) {
+		return ""
+	}
+	note := ""
+	oldEnds := lineEndsOf(oldText)
+	if newEnds := lineEndsOf(newText); oldEnds != newEnds && oldEnds != "" && newEnds != "" {
+		note = lineEndsNote("the line ends differ too", oldText, newText)
+		oldText = withLF(oldText)
+		newText = withLF(newText)
+	}
+	oldText, newText = redactor.RedactChange(oldText, newText)
+	unified := string(diff.Diff("", oldText, "", newText))
+	if unified == "" {
+		return ""
+	}
+	return unified[strings.Index(unified, "\n@@")+1:] + note
 }
 
 // A serving node displays files that no validation has accepted, and needs about 100 bytes for each of their lines and for

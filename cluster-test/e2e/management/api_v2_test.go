@@ -115,7 +115,7 @@ func TestAPILocationsHaveOnlyTheirRights(t *testing.T) {
 	if got := slices.Sorted(slices.Values(byRight["write"])); !slices.Equal(got, wantWrite) {
 		t.Errorf("write=on allows %q, want %q", got, wantWrite)
 	}
-	socketOnly := regexp.MustCompile(`process|upgrade|backup|restore|recover|token|^PUT /certificates/`)
+	socketOnly := regexp.MustCompile(`process|upgrade|backup|restore|recover|token|/export$|^PUT /certificates/`)
 	for right, names := range byRight {
 		for _, name := range names {
 			if socketOnly.MatchString(name) != (right == "local") {

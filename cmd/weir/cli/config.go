@@ -32,6 +32,7 @@ func configSubcommands() []subcommand {
 		{"status", "", "Show the current version, the latest rollout and the state of each node", 0, 0, optionsForReadCommands(), showConfigStatus},
 		{"version", "", "Print the number of the current version", 0, 0, optionsForReadCommands(), showCurrentConfigVersion},
 		{"show", "[VERSION]", "Print the files of a version", 0, 1, optionsForReadCommands(), showConfig},
+		{"export", "DIR [VERSION]", "Write the files of a version to a new directory", 1, 2, optionsForReadCommands(), exportConfig},
 		{"diff", "[PATH | [FROM] VERSION]", "Show what a file would change, or what a version changed", 0, 2, []string{"--exit-code"}, diffConfig},
 		{"history", "", "List the stored versions", 0, 0, optionsForReadCommands(), showConfigHistory},
 		{"rollback", "[VERSION]", "Return all nodes to an earlier version, or abort the rollout", 0, 1, rollbackOptions, rollbackConfig},
@@ -406,6 +407,9 @@ func diffConfig(ctx context.Context, e *commandInvocation) (err error) {
 	e.client.LinearizableReads = e.opts.diffExitCode // an outdated node must not deny a drift
 	var d rollout.Diff
 	if len(e.args) == 1 && strings.Trim(e.args[0], "0123456789") != "" {
+		if e.opts.diffExitCode && e.lacksAdminRole(ctx) {
+			return matchConfig(ctx, e, e.args[0])
+		}
 		var b *bundle.Bundle
 		b, err = bundleConfigFiles(ctx, e, e.args[0])
 		if err == nil {

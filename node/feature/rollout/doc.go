@@ -12,12 +12,13 @@
 //
 //	model.go    the types of the control socket and the API
 //	service.go  their operations: apply, show, diff; rollback.go and status.go have the others, condition.go their "if_version"
+//	export.go   the unredacted files of a version; match.go compares them with a hash
 //	forward.go  a rollback on a node that does not follow the Raft log
 //	catalog.go  the replicated document
 //	chunks.go   the files of the versions, by content hash
 //	secret.go   "weir secret", which rolls out a new value as a version; secretstore.go has the documents
 //	agent.go    on every node: validates and activates versions
-//	watch.go    on the canary: compares what clients experience with the time before (traffic.go, collapse.go)
+//	watch.go    on the canary: compares what clients experience with the time before (traffic.go, collapse.go, locations.go)
 //	lease.go    on every node: reverts an undecided version when the leader is gone
 //	leader.go   on the leader: collects the nodes' reports and commits the next phase
 //	decide.go   the pure function that chooses that phase, from what the leader knows about the nodes (observed.go)

@@ -83,6 +83,8 @@ func (s *Service) Routes() []admin.Route {
 	return append([]admin.Route{
 		StatusEndpoint.Handle(s.handleStatus),
 		ShowEndpoint.Handle(s.handleShow),
+		ExportEndpoint.Handle(s.handleExport),
+		MatchEndpoint.Handle(s.handleMatch),
 		DiffEndpoint.Handle(s.handleDiff),
 		DiffFilesEndpoint.Handle(func(_ *admin.Request, b bundle.Bundle) (Diff, error) { return s.DiffWithCurrent(&b) }),
 		ApplyEndpoint.HandleDescribed(describeApply, s.handleApply),
