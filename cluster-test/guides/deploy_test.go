@@ -84,7 +84,7 @@ func TestDeployFromGit(t *testing.T) {
 	}
 	check := jobs[0]
 	deploy := jobs[1]
-	drift := jobs[2]
+	drift := "WEIR_TOKEN=" + regexp.MustCompile(`weir_\S+`).FindAllString(credentials, -1)[1] + " " + jobs[2]
 	site := deployGuideBlock(t, "## Set up the repository", "nginx")
 	harness.WriteTree(t, repo.dir, map[string]string{
 		"site.conf":  site,
@@ -103,7 +103,7 @@ func TestDeployFromGit(t *testing.T) {
 	setSecret := deployGuideBlock(t, "## Keep secrets out of git", "sh")
 
 	commit("first")
-	repo.expect(7, "+++ site.conf", drift)
+	repo.expect(7, "no shared configuration yet", drift)
 	repo.expect(0, "stored secret", setSecret)
 	repo.expect(0, "version 1 is active", deploy)
 	repo.expect(0, "no changes", deploy+"; "+drift)
@@ -116,7 +116,7 @@ func TestDeployFromGit(t *testing.T) {
 	repo.expect(0, "no changes", deploy+"; "+drift)
 
 	repo.expect(0, "version 4 is active", "echo '# by hand' >>site.conf; weir config apply site.conf --now --reason hotfix; git checkout site.conf")
-	repo.expect(7, "-# by hand", drift)
+	repo.expect(7, "differ from version 4", drift)
 	repo.expect(1, "lacks the last change (hotfix); to replace it, run: deploy.sh 4", deploy)
 	repo.expect(1, "expected version 3", deploy+" 3")
 	repo.expect(0, "version 5 is active", deploy+" 4; "+drift)
