@@ -27,7 +27,7 @@ type Match struct {
 }
 
 func (s *Service) handleMatch(r *admin.Request, _ admin.None) (Match, error) {
-	if raw, err := hex.DecodeString(r.Params["hash"]); err != nil || len(raw) != sha256.Size {
+	if raw, err := hex.DecodeString(r.Params["hash"]); err != nil || (len(raw) > 0 && len(raw) != sha256.Size) {
 		return Match{}, admin.Errorf(admin.BadRequest, `invalid "hash": want 64 hexadecimal digits`)
 	}
 	v, b, err := s.loadVersion(0)
