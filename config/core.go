@@ -22,6 +22,8 @@ type Main struct {
 	Transparent        bool   // some directive binds with "transparent", which needs CAP_NET_RAW
 	Data               string // absolute path of the data directory; optional
 
+	DebugConnections []DebugConnection
+
 	Administration
 
 	Providers []*DiscoveryProvider
@@ -89,6 +91,7 @@ func mainDirectives() []directiveSpec {
 			s.childScope(d, InEvents).applyBlock(d.Block)
 			return nil
 		}},
+		{name: "debug_connection", allowedContexts: InEvents, allowedArgs: args1, repeatable: true, apply: addDebugConnection},
 		{name: "http", allowedContexts: InMain, allowedArgs: args0 | argsBlock, apply: setHTTP},
 	}
 }

@@ -78,7 +78,7 @@ func ignoredDirectives() []directiveSpec {
 		ignoredSpecs(InMain, args1, "weir reads the clock when it needs the time", validateTime, "timer_resolution"),
 		ignoredSpecs(InMain, argsFlag, "certificates are always reused across reloads", nil, "ssl_object_cache_inheritable"),
 		ignoredSpecs(InEvents, args1, "the number of connections is limited only by the open file limit", validateNumber, "worker_connections"),
-		ignoredSpecs(InEvents, args1, reasonEventLoop, nil, "use debug_connection"),
+		ignoredSpecs(InEvents, args1, reasonEventLoop, nil, "use"),
 		ignoredSpecs(InEvents, args1, reasonEventLoop, validateNumber, "worker_aio_requests"),
 		ignoredSpecs(InEvents, args1, reasonEventLoop, validateTime, "accept_mutex_delay stall_threshold"),
 		ignoredSpecs(InEvents, argsFlag, reasonEventLoop, nil, "accept_mutex multi_accept"),

@@ -74,6 +74,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		}
 		return nil, conf.RedactError(err)
 	}
+	c.applyDebugConnections()
 	c.addTotalSeries()
 	c.g.certificates = certificateList{certSlots: c.certFiles.Slots(), watcher: c.certFiles.NewWatcher(), parsed: c.certFiles.ParsedKeyPairs()}
 	for name, z := range c.g.upstreams {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"strconv"
 	"sync"
 	"time"
@@ -15,7 +16,8 @@ const maxLineLen = 2048
 // Logger writes to the outputs of one `error_log` setting. It is safe for
 // concurrent use. A nil Logger drops everything.
 type Logger struct {
-	mostVerboseOutputLevel Level // level of the most verbose output
+	mostVerboseOutputLevel Level                        // level of the most verbose output
+	forClient              func(netip.AddrPort) *Logger // nil without debug_connection
 	outputs                []output
 	pid                    int
 	bufPool                sync.Pool // holds *[]byte line buffers

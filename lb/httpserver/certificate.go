@@ -24,7 +24,7 @@ func (c *conn) findCertificate(s *site.Server, hello *tls.ClientHelloInfo, hello
 	r.Start = time.Now()
 	r.ServerName = s.Name
 	r.Location = s.DefaultLocation
-	r.Log = s.DefaultLocation.Log
+	r.Log = s.DefaultLocation.Log.ForClient(info.Remote)
 	found, err := s.DynamicCertificates.Find(r, hello)
 	if err != nil {
 		return nil, certificateLoadError{err}

@@ -96,7 +96,7 @@ func (c *conn) logf(level errorlog.Level, format string, args ...any) {
 	defer g.Release()
 	log := c.front.log
 	if c.attachConfigGeneration(g) { // use the default server's log, unless a reload has removed the listen address
-		log = c.listenAddress.DefaultServer.DefaultLocation.Log
+		log = c.listenAddress.DefaultServer.DefaultLocation.Log.ForClient(c.Remote)
 	}
 	if log.Enabled(level) {
 		log.Log(level, c.Number, fmt.Sprintf(format, args...)+", client: "+string(c.RemoteText)+", server: "+c.Listener.Name())

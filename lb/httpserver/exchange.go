@@ -49,7 +49,7 @@ func (x *exchange) begin(c *conn, info *client.ConnInfo, g *site.Generation) {
 	x.r.SetShedFunc(c.front.shedConns)
 	x.r.ConnRequestCount = uint64(c.requestCount)
 	x.r.Start = time.Now()
-	x.r.Log = c.listenAddress.DefaultServer.DefaultLocation.Log
+	x.r.Log = c.listenAddress.DefaultServer.DefaultLocation.Log.ForClient(info.Remote)
 	if c.requestCount == 1 {
 		c.proxyHops = uint8(c.listenAddress.OwnListener.TakeHopCount(info))
 	}

@@ -13,7 +13,7 @@ func (x *exchange) rejectMalformed(bad *request.Error) {
 	r := &x.r
 	r.ServerName = x.srv.Name
 	r.Location = x.loc
-	r.Log = x.loc.Log
+	r.Log = x.loc.Log.ForClient(r.Conn.Remote)
 	r.LogError(errorlog.Info, bad.Error())
 	r.Response.CloseConn = true
 	r.Body.Framing = request.FramingNone

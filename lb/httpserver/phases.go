@@ -143,6 +143,7 @@ func (x *exchange) enterLocation(loc *site.Location) {
 	x.loc = loc
 	x.r.Upstreams = x.srv.Upstreams
 	loc.AssignToRequest(&x.r)
+	x.r.Log = loc.Log.ForClient(x.r.Conn.Remote)
 }
 
 // runServerRewrite runs the server block's rewrite-module directives (rewrite, return, set, if). They run again after

@@ -61,7 +61,7 @@ func (x *session) initRequest(info *client.ConnInfo) {
 func (x *session) setServer(s *Server) {
 	x.server = s
 	x.r.Location = s.DefaultLocation
-	x.r.Log = s.DefaultLocation.Log
+	x.r.Log = s.DefaultLocation.Log.ForClient(x.r.Conn.Remote)
 	x.r.Host = s.Name
 }
 

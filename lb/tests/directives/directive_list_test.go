@@ -90,6 +90,7 @@ func testedElsewhere() map[string]string {
 		"status_zone":                    "cluster-test/e2e/management TestAPIClient",
 		"metrics":                        "cluster-test/e2e/management TestMetrics",
 		"dashboard":                      "cluster-test/e2e/management TestDashboard",
+		"debug_connection":               "lb/tests/observability TestDebugConnection",
 		"trace_requests":                 "cluster-test/e2e/management TestAPIRequestTraces",
 		"vhost_traffic_status_display":   "cluster-test/e2e/management TestTrafficStatusDisplay",
 		"live":                           "lb/tests/reload TestReadyReportsReason",
