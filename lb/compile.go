@@ -230,7 +230,7 @@ func (c *compiler) commitPoolsAndZones() {
 	}
 	c.g.configureSessionZones(c.b.clusterPublisher)
 	c.g.configureLimitSync(c.b.clusterPublisher)
-	c.b.traces.add(maxTraces(c.g.conf), false) // trims the stored request traces to the new configuration's limit
+	c.b.traces.trim(maxTraces(c.g.conf))
 	c.b.keyvals.Activate(c.g.keyvals)
 	c.b.oidc.Activate(c.g.oidcProviders)
 	c.b.stickyKeys.setFileKeys(c.g.stickyKeys, c.g.conf.Cluster == nil)

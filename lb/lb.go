@@ -39,6 +39,7 @@ func New(o Options) (*Balancer, error) {
 	b.keyvals.Host = o.Host
 	b.oidc = oidc.NewService(o.Log, o.Tasks)
 	var share tlsconfig.ClusterOCSPFetchFunc
+	b.traces.created = time.Now()
 	checks := health.CheckerOptions{Log: o.Log, Tasks: o.Tasks}
 	if o.ClusterSync != nil {
 		share = o.ClusterSync.ShareStaple

@@ -201,5 +201,5 @@ func (b *Balancer) ImportStats(u StatsUpdate, shared bool) {
 		}
 	}
 	b.stats.ImportTop(time.Now(), u.Top, shared)
-	b.traces.add(maxTraces(g.conf), shared, u.Traces...)
+	b.traces.addImported(maxTraces(g.conf), shared, u.Traces)
 }

@@ -2,6 +2,7 @@ package lb
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,7 +19,6 @@ const defaultMaxTraces = 100
 
 // Limits that bound the cost of tracing however many requests fail.
 const (
-	maxTracesPerSecond      = 100
 	maxTraceURILen          = 1024
 	maxTraceMethodOrHostLen = 255
 	maxServersPerTrace      = 20
@@ -32,6 +32,8 @@ type tracer struct {
 	conf      config.RequestTraceSettings
 	requestID *variable.Template
 	condition *variable.Template // the if= condition of trace_requests, or nil
+
+	minDuration time.Duration // no faster request is TraceSlow or TraceConfigured
 }
 
 // maxTraces returns the number of traces that a configuration keeps.
@@ -48,35 +50,34 @@ func (c *compiler) compileTracer(conf config.RequestTraceSettings) (err error) {
 		return nil
 	}
 	t.requestID, err = variable.Compile(c.g.varTable, "$request_id")
+	t.minDuration = min(request.SlowWait, cmp.Or(conf.Slow, request.SlowWait))
 	if err == nil && conf.If.Value != "" {
+		t.minDuration = 0
 		t.condition, err = variable.Compile(c.g.varTable, conf.If.Value)
 	}
 	c.g.Tracer = t
 	return err
 }
 
-// shouldTrace reports whether r failed, was retried, was slow or matches the configured condition.
-func (t *tracer) shouldTrace(r *request.Request, elapsed time.Duration) bool {
-	slow := t.conf.Slow != 0 && elapsed >= t.conf.Slow
-	if r.Response.Status >= 500 || len(r.Attempts) > 1 || slow {
-		return true
+// record adds a trace of r to those lists of its kinds whose rate limits admit it.
+func (t *tracer) record(r *request.Request, route *stats.Series, elapsed time.Duration, kinds []TraceKind) {
+	second := 1 + int64((r.Start.Sub(t.created)+elapsed)/time.Second)
+	group := traceGroupOf(r, route, kinds[0] == TraceFailed)
+	wait := upstreamWait(r)
+	lists := traceListsOf(kinds, wait)
+	for i, isWanted := range lists {
+		lists[i] = isWanted && t.lists[i].admit(second, maxTracesPerSecond(i), group)
 	}
-	return t.condition != nil && variable.IsTrue(t.condition.Value(r))
-}
-
-// Ended implements site.Tracer. It records a trace if the request failed, was retried, was slow or matches the
-// condition.
-func (t *tracer) Ended(r *request.Request, route *stats.Series, elapsed time.Duration) {
-	if !t.shouldTrace(r, elapsed) {
+	if lists == (traceListSet{}) {
 		return
 	}
-	if t.allowTrace(wire.MonoTime(r.Start.Add(elapsed)) / int64(time.Second)) {
-		o := t.newTrace(r, elapsed)
-		o.Client = string(r.ClientAddrText)
-		o.Server = route.Name
-		o.Location = route.Location
-		t.add(t.capacity, false, o)
-	}
+	o := t.newTrace(r, elapsed)
+	o.Kinds = append(o.Kinds, kinds...)
+	o.WaitMS = wait.Milliseconds()
+	o.Client = string(r.ClientAddrText)
+	o.Server = route.Name
+	o.Location = route.Location
+	t.add(t.capacity, lists, &traceEntry{Traced: o, group: group})
 }
 
 // newTrace copies the traced data out of r.
@@ -92,27 +93,9 @@ func (t *tracer) newTrace(r *request.Request, elapsed time.Duration) *Traced {
 		URI:        strings.Clone(uri[:min(len(uri), maxTraceURILen)]),
 		Status:     r.Response.Status,
 		DurationMS: elapsed.Milliseconds(),
-		Attempts:   []TracedAttempt{},
+		Attempts:   tracedAttempts(r),
+		Errors:     tracedErrors(r),
 		Excluded:   []ExcludedServer{},
-	}
-	for i := range r.Attempts[:min(len(r.Attempts), maxServersPerTrace)] {
-		a := &r.Attempts[i]
-		attempt := TracedAttempt{
-			Server:     a.Addr,
-			ConnectMS:  millisOrMinusOne(a.ConnectTime),
-			HeaderMS:   millisOrMinusOne(a.HeaderTime),
-			ResponseMS: millisOrMinusOne(a.ResponseTime),
-			Status:     a.Status,
-		}
-		switch {
-		case a.Status == 504:
-			attempt.Error = "timed out"
-		case a.ConnectTime < 0:
-			attempt.Error = "no connection"
-		case a.HeaderTime < 0:
-			attempt.Error = "no response"
-		}
-		o.Attempts = append(o.Attempts, attempt)
 	}
 	upstreams := t.b.currentGen.Load().upstreams // not those of the request's generation, which a long request would keep in memory
 	if u := upstreams[config.UpstreamKeyOf(config.InHTTP, string(r.ProxyHost))]; u != nil && len(r.Attempts) > 0 {
@@ -127,6 +110,35 @@ func (t *tracer) newTrace(r *request.Request, elapsed time.Duration) *Traced {
 		}
 	}
 	return o
+}
+
+// tracedAttempts returns the attempts of r in their order. Of too many, it returns the first ones and the last.
+func tracedAttempts(r *request.Request) []TracedAttempt {
+	attempts := slices.Clone(r.Attempts)
+	for _, extra := range slices.Backward(extraAttempts(r)) {
+		attempts = slices.Insert(attempts, min(extra.Position, len(attempts)), extra.Attempt)
+	}
+	if len(attempts) > maxServersPerTrace {
+		attempts = slices.Delete(attempts, maxServersPerTrace-1, len(attempts)-1)
+	}
+	traced := make([]TracedAttempt, len(attempts))
+	for i := range attempts {
+		a := &attempts[i]
+		traced[i] = TracedAttempt{
+			Server:     a.Addr,
+			QueueMS:    max(a.QueueTime, 0).Milliseconds(),
+			ConnectMS:  millisOrMinusOne(a.ConnectTime),
+			HeaderMS:   millisOrMinusOne(a.HeaderTime),
+			ResponseMS: millisOrMinusOne(a.ResponseTime),
+			Status:     a.Status,
+			Error:      redactError(r, a.Error),
+			ErrorClass: errorClassOf(a),
+		}
+		if a.UpstreamStats != nil {
+			traced[i].Upstream = a.UpstreamStats.Name
+		}
+	}
+	return traced
 }
 
 // redactedValue replaces a value that a trace must not show.

@@ -1,50 +1,104 @@
 package lb
 
 import (
+	"cmp"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/weir-lb/weir/lb/request"
 )
+
+// TraceKind says why a request was traced.
+type TraceKind string
+
+// The kinds of traces.
+const (
+	TraceFailed     TraceKind = "failed"     // the request or one of its attempts has failed, or it was retried
+	TraceSlow       TraceKind = "slow"       // it was slow, and has not failed
+	TraceConfigured TraceKind = "configured" // it matches a parameter of trace_requests
+	TraceSelected   TraceKind = "traced"     // it matches the TraceRule
+)
+
+// The lists of a traceBuffer. Slow requests have one for each doubling of their wait, so that a request of 3 s competes neither with
+// thousands of 200 ms nor with long polls, and no old record keeps it out. The first is for those that have hardly waited.
+const (
+	mainTraceList = iota // TraceFailed and TraceConfigured
+	ruleTraceList
+	firstSlowTraceList
+	numTraceLists = firstSlowTraceList + 11
+)
+
+type traceListSet [numTraceLists]bool
+
+func traceListsOf(kinds []TraceKind, wait time.Duration) (lists traceListSet) {
+	for _, kind := range kinds {
+		switch kind {
+		case TraceSlow:
+			lists[min(firstSlowTraceList+bits.Len64(uint64(wait/request.SlowWait)), numTraceLists-1)] = true
+		case TraceSelected:
+			lists[ruleTraceList] = true
+		default:
+			lists[mainTraceList] = true
+		}
+	}
+	return lists
+}
+
+// traceListCapacity returns the size of a list. configured is the result of maxTraces.
+func traceListCapacity(list, configured int) int {
+	switch {
+	case list == mainTraceList, configured == 0:
+		return configured
+	case list == ruleTraceList:
+		return 1000
+	}
+	return 20
+}
+
+func maxTracesPerSecond(list int) int64 {
+	if list >= firstSlowTraceList {
+		return 10
+	}
+	return 100
+}
 
 // traceBuffer holds the most recent traces. It survives reloads.
 type traceBuffer struct {
-	rateLimitedUntil atomic.Int64 // rate limit: no trace is recorded until this time, in seconds on the wire.Now clock
+	rule    atomic.Pointer[TraceRule]
+	created time.Time // the origin of the seconds of the rate limits
 
-	mu               sync.Mutex
-	entries          []traceEntry // oldest first
-	currentSecond    int64        // the one-second window to which tracesThisSecond applies
-	tracesThisSecond int
+	mu       sync.Mutex
+	lists    [numTraceLists]traceList
+	numAdded uint64
 }
 
+// traceEntry is a trace in one or more lists.
 type traceEntry struct {
 	*Traced
+	sequence                   uint64
+	group                      traceGroup
 	knownToOtherUpgradeProcess bool // the other process of a binary upgrade already has this trace
 }
 
-// allowTrace applies maxTracesPerSecond. Requests beyond the limit take no lock.
-func (t *traceBuffer) allowTrace(second int64) bool {
-	if second < t.rateLimitedUntil.Load() {
-		return false
-	}
+// add appends a trace to lists. configured is the result of maxTraces.
+func (t *traceBuffer) add(configured int, lists traceListSet, e *traceEntry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if second > t.currentSecond {
-		t.currentSecond = second
-		t.tracesThisSecond = 0
+	t.numAdded++
+	e.sequence = t.numAdded
+	for i, isWanted := range lists {
+		if isWanted {
+			t.lists[i].push(e)
+			t.lists[i].trim(traceListCapacity(i, configured))
+		}
 	}
-	t.tracesThisSecond++
-	if t.tracesThisSecond >= maxTracesPerSecond {
-		t.rateLimitedUntil.Store(t.currentSecond + 1)
-	}
-	return t.tracesThisSecond <= maxTracesPerSecond
 }
 
-// add appends request traces and drops the oldest beyond limit. shared marks them as known to the other process of a
-// binary upgrade.
-func (t *traceBuffer) add(limit int, shared bool, traces ...*Traced) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+// addImported adds traces from the other process of a binary upgrade. shared means that it keeps them.
+func (t *traceBuffer) addImported(configured int, shared bool, traces []*Traced) {
 	for _, o := range traces {
 		if o.Attempts == nil { // gob drops empty slices, and the API shows [] rather than null
 			o.Attempts = []TracedAttempt{}
@@ -52,42 +106,63 @@ func (t *traceBuffer) add(limit int, shared bool, traces ...*Traced) {
 		if o.Excluded == nil {
 			o.Excluded = []ExcludedServer{}
 		}
-		t.entries = append(t.entries, traceEntry{o, shared})
+		o.FillDerivedFields()
+		lists := traceListsOf(o.Kinds, time.Duration(o.WaitMS)*time.Millisecond)
+		t.add(configured, lists, &traceEntry{Traced: o, knownToOtherUpgradeProcess: shared})
 	}
-	excess := max(len(t.entries)-limit, 0)
-	clear(t.entries[:excess])
-	t.entries = t.entries[excess:]
+}
+
+// trim applies the limit of a new configuration.
+func (t *traceBuffer) trim(configured int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range t.lists {
+		t.lists[i].trim(traceListCapacity(i, configured))
+	}
+}
+
+// collect returns the traces that include accepts, oldest first. It calls include with the buffer locked.
+func (t *traceBuffer) collect(include func(*traceEntry) bool) (traces []*Traced) {
+	entries := t.filterEntries(include)
+	slices.SortFunc(entries, func(a, b *traceEntry) int { return cmp.Compare(a.sequence, b.sequence) })
+	for _, e := range slices.Compact(entries) {
+		traces = append(traces, e.Traced)
+	}
+	return traces
+}
+
+func (t *traceBuffer) filterEntries(include func(*traceEntry) bool) (entries []*traceEntry) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range t.lists {
+		for _, e := range t.lists[i].entries {
+			if include(e) {
+				entries = append(entries, e)
+			}
+		}
+	}
+	return entries
 }
 
 // export returns all traces, or only those that the other process of a binary upgrade lacks, and marks them as known to
 // it.
-func (t *traceBuffer) export(all bool) (traces []*Traced) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for i := range t.entries {
-		if e := &t.entries[i]; all || !e.knownToOtherUpgradeProcess {
-			e.knownToOtherUpgradeProcess = true
-			traces = append(traces, e.Traced)
-		}
-	}
-	return traces
+func (t *traceBuffer) export(all bool) []*Traced {
+	return t.collect(func(e *traceEntry) bool {
+		wasKnown := e.knownToOtherUpgradeProcess
+		e.knownToOtherUpgradeProcess = true
+		return all || !wasKnown
+	})
 }
 
 // Traces returns the recorded traces, newest first. If id is not empty it returns only that request's trace. The
 // caller must not modify them.
 func (b *Balancer) Traces(id string) (out []*Traced) {
-	t := &b.traces
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, e := range slices.Backward(t.entries) {
-		if id == "" || e.ID == id {
-			out = append(out, e.Traced)
-		}
-	}
+	out = b.traces.collect(func(e *traceEntry) bool { return id == "" || e.ID == id })
+	slices.Reverse(out)
 	return out
 }
 
-// Traced records a request that failed, was retried or was slow, or that matched the condition of trace_requests.
+// Traced records a request of some TraceKind.
 type Traced struct {
 	ID         string           `json:"id"`
 	Time       time.Time        `json:"time"`
@@ -103,6 +178,26 @@ type Traced struct {
 	Client   string `json:"client,omitempty"` // client address after realip processing
 	Server   string `json:"server,omitempty"` // Server and Location name the request's virtual server and location, as in stats.Key
 	Location string `json:"location,omitempty"`
+
+	Kinds  []TraceKind `json:"kinds,omitempty"`
+	WaitMS int64       `json:"wait_ms,omitempty"` // the part of the duration that it has waited for the response headers of upstream servers
+	Errors []string    `json:"errors,omitempty"`  // the first and the last error that belongs to no attempt
+}
+
+// FillDerivedFields completes a trace from an older version of weir, which has no Kinds, and only the class of each error.
+func (t *Traced) FillDerivedFields() {
+	if len(t.Kinds) > 0 {
+		return
+	}
+	t.Kinds = []TraceKind{TraceConfigured}
+	if t.Status >= 500 || len(t.Attempts) > 1 {
+		t.Kinds[0] = TraceFailed
+	}
+	for i := range t.Attempts {
+		a := &t.Attempts[i]
+		a.ErrorClass = cmp.Or(a.ErrorClass, a.Error)
+		a.Error = cmp.Or(a.Error, a.ErrorClass)
+	}
 }
 
 // TracedAttempt records one upstream attempt. The time of a phase that was not reached is -1.
@@ -112,7 +207,10 @@ type TracedAttempt struct {
 	HeaderMS   int64  `json:"header_ms"`
 	ResponseMS int64  `json:"response_ms"`
 	Status     int    `json:"status"`
-	Error      string `json:"error,omitempty"`
+	Error      string `json:"error,omitempty"`       // the error log's message, redacted by package logredact
+	ErrorClass string `json:"error_class,omitempty"` // see errorClassOf
+	Upstream   string `json:"upstream,omitempty"`
+	QueueMS    int64  `json:"queue_ms,omitempty"`
 }
 
 // ExcludedServer is a server that could not be picked, with the reason.

@@ -138,7 +138,7 @@ func (e *environment) normalizeArray(path string, array []any) []any {
 		if !isObject && varyingSeries.MatchString(path) {
 			return []any{-1}
 		}
-		if !slices.Contains(environmentalKinds, object["kind"]) {
+		if !slices.Contains(environmentalKinds, object["kind"]) && !isSlowTrace(object) {
 			out = append(out, e.normalizeValue(path, element))
 		}
 	}
@@ -146,6 +146,15 @@ func (e *environment) normalizeArray(path string, array []any) []any {
 		slices.SortFunc(out, func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 	}
 	return out
+}
+
+// isSlowTrace reports whether object is the trace of a successful request that a busy machine has delayed.
+func isSlowTrace(object map[string]any) bool {
+	attempts, isTrace := object["attempts"].([]any)
+	duration, _ := object["duration_ms"].(json.Number)
+	ms, _ := duration.Int64()
+	hasSucceeded := object["status"] == json.Number("200") && len(attempts) <= 1
+	return isTrace && hasSucceeded && ms >= 100
 }
 
 func (e *environment) normalizeString(path, text string) string {

@@ -30,6 +30,7 @@ type exchange struct {
 	needsRequestedSeries     bool
 	noFurtherErrorPages      bool
 	requestMalformed         bool
+	isDebugClient            bool // debug_connection selects the client
 	isTunnel                 bool // the client connection has switched protocols, as for WebSocket
 	requestTruncated         bool // the request never completed and gets no response
 	closeWithRST             bool // close the connection with a TCP RST
@@ -49,7 +50,9 @@ func (x *exchange) begin(c *conn, info *client.ConnInfo, g *site.Generation) {
 	x.r.SetShedFunc(c.front.shedConns)
 	x.r.ConnRequestCount = uint64(c.requestCount)
 	x.r.Start = time.Now()
-	x.r.Log = c.listenAddress.DefaultServer.DefaultLocation.Log.ForClient(info.Remote)
+	log := c.listenAddress.DefaultServer.DefaultLocation.Log
+	x.r.Log = log.ForClient(info.Remote)
+	x.isDebugClient = x.r.Log != log
 	if c.requestCount == 1 {
 		c.proxyHops = uint8(c.listenAddress.OwnListener.TakeHopCount(info))
 	}

@@ -85,7 +85,11 @@ func (x *exchange) findServer() request.Action {
 		r.Host = r.Arena().CommitScratch(http1.AppendLower(r.Arena().Scratch(), r.Host))
 	}
 	x.srv = x.listenAddress.Hosts.Find(r.Host, r)
-	x.applyServerSettings()
+	r.ServerName = x.srv.Name
+	x.setLocation(x.srv.DefaultLocation)
+	if x.isDebugClient {
+		x.useDebugLog()
+	}
 	x.countInStatusZone()
 	if r.ExplainEnabled() {
 		x.explainServer()
@@ -139,11 +143,20 @@ func (x *exchange) applyServerSettings() {
 	x.enterLocation(x.srv.DefaultLocation)
 }
 
+// enterLocation is too large for the compiler to inline, so findServer and selectLocation, which every request runs, repeat its body.
 func (x *exchange) enterLocation(loc *site.Location) {
+	x.setLocation(loc)
+	if x.isDebugClient {
+		x.useDebugLog()
+	}
+}
+
+func (x *exchange) useDebugLog() { x.r.Log = x.loc.Log.ForClient(x.r.Conn.Remote) }
+
+func (x *exchange) setLocation(loc *site.Location) {
 	x.loc = loc
 	x.r.Upstreams = x.srv.Upstreams
 	loc.AssignToRequest(&x.r)
-	x.r.Log = loc.Log.ForClient(x.r.Conn.Remote)
 }
 
 // runServerRewrite runs the server block's rewrite-module directives (rewrite, return, set, if). They run again after
@@ -190,7 +203,10 @@ func (x *exchange) selectLocation() request.Action {
 		if x.needsRequestedSeries {
 			x.setRequestedSeries(loc.Stats)
 		}
-		x.enterLocation(loc)
+		x.setLocation(loc)
+		if x.isDebugClient {
+			x.useDebugLog()
+		}
 		if o := x.gen.Observer; o != nil && r.Parent == nil {
 			o.RequestStarted(r)
 		}

@@ -42,6 +42,9 @@ func (x *exchange) Subrequest(path, args []byte, out request.ResponseWriter) *re
 	if r.Explanation != nil {
 		r.Explainf("subrequest: end")
 	}
+	for i := range s.r.Attempts {
+		s.r.RecordExtraAttempt(&s.r.Attempts[i])
+	}
 	s.dropOtherServers()                               // it stays attached to r, which may last long
 	if r.Parent == nil && !x.filtersRunSubrequests() { // SSI runs the includes of a stub from the finished subrequest
 		s.srv = s.srv.Narrow()
@@ -53,6 +56,7 @@ func (x *exchange) Subrequest(path, args []byte, out request.ResponseWriter) *re
 func (s *subrequestExchange) begin(x *exchange, path, args []byte) {
 	s.initState(x.c, x.gen, x.listenAddress, x.sniServer)
 	s.srv = x.srv
+	s.isDebugClient = x.isDebugClient
 	x.r.InitSubrequest(&s.r, path, args)
 	s.r.Out = s
 	s.r.SubrequestRunner = &s.exchange

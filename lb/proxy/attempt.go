@@ -95,6 +95,7 @@ func (x *upstreamFetch) attempt(peer *upstream.Peer) *attemptFailure {
 			}
 		case x.canRetryStaleConn(f):
 			fresh = true
+			x.recordResend(f)
 		default:
 			return f
 		}

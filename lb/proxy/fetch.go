@@ -212,7 +212,7 @@ func (x *upstreamFetch) rejectNoPeer(err error) request.Action {
 		}
 		return x.respondWithFailure()
 	}
-	x.r.Logf(errorlog.Error, "%v "+phaseConnecting, err)
+	x.r.LogAttemptError(errorlog.Error, err.Error()+" "+phaseConnecting)
 	x.r.FetchFailure = request.FailureConnection
 	return x.r.Reject(status)
 }

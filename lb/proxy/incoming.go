@@ -163,7 +163,7 @@ func (x *upstreamFetch) abortResponse(err error) error {
 		reqErr = e
 		level = errorlog.Info
 	}
-	x.r.LogError(level, reqErr.Error())
+	x.r.LogAttemptError(level, reqErr.Error())
 	x.attemptEnded = true
 	x.discardConn()
 	x.recordSuccess(reqErr.Error()) // as in nginx, errors after the header do not count toward max_fails

@@ -140,7 +140,7 @@ func (x *upstreamFetch) failAttempt(f *attemptFailure) (upstream.AttemptOutcome,
 	a.ResponseTime = x.elapsed()
 	if f.message != "" && !f.causedByClient {
 		x.setLogURL(a.Addr)
-		x.r.LogError(errorlog.Error, f.message)
+		x.r.LogAttemptError(errorlog.Error, f.message)
 	}
 	x.discardConn()
 	x.notifyAttemptEnded(f.message)
@@ -208,7 +208,7 @@ func (x *upstreamFetch) respondWithFailure() request.Action {
 	if f.causedByClient {
 		if f.message != "" {
 			x.setLogURL(x.currentAttempt().Addr)
-			x.r.LogError(errorlog.Info, f.message)
+			x.r.LogAttemptError(errorlog.Info, f.message)
 		}
 		x.r.Response.CloseConn = true
 		x.r.Response.Aborted = f.status == statusClientGone

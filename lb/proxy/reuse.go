@@ -30,6 +30,19 @@ func (x *upstreamFetch) canRetryStaleConn(f *attemptFailure) bool {
 	return f.maybeStaleConn && x.connReused && (!x.requestSent || x.isReplayable() || x.racedWithPeerClose(f))
 }
 
+// recordResend keeps the failure of a keepalive connection for the request's trace, unless the peer has not seen the request. Nothing
+// else reveals a peer that drops requests on such connections.
+func (x *upstreamFetch) recordResend(f *attemptFailure) {
+	if !x.requestSent || x.racedWithPeerClose(f) {
+		return
+	}
+	a := *x.currentAttempt()
+	a.Status = f.status
+	a.Error = f.message + " (resent on a new connection)"
+	a.ResponseTime = x.elapsed()
+	x.r.RecordExtraAttempt(&a)
+}
+
 // racedWithPeerClose reports whether the peer closed the connection before the request reached it. The peer's TCP FIN
 // acknowledges all data that it received, so if no byte of the request was acknowledged, the peer never saw it.
 func (x *upstreamFetch) racedWithPeerClose(f *attemptFailure) bool {

@@ -10,16 +10,24 @@ import (
 // LogEnabled reports whether the error log accepts this level. Hot paths call it before building a message.
 func (r *Request) LogEnabled(level errorlog.Level) bool { return r.Log.Enabled(level) }
 
-// Logf is like LogError with formatting, which it skips if the level is disabled.
+// Logf is like LogError with formatting, which it skips if nothing would keep the message.
 func (r *Request) Logf(level errorlog.Level, format string, args ...any) {
-	if r.Log.Enabled(level) || r.Explanation != nil {
+	if level <= errorlog.Error || r.Log.Enabled(level) || r.Explanation != nil {
 		r.LogError(level, fmt.Sprintf(format, args...))
 	}
 }
 
 // LogError writes message to the error log, followed by the request context in nginx's format: client, server, request,
-// upstream, host, referrer, and then the location's tags.
+// upstream, host, referrer, and then the location's tags. From level error on, the request's trace shows the message too, so text
+// from clients and backends must stand in double quotes; see package logredact.
 func (r *Request) LogError(level errorlog.Level, message string) {
+	if level <= errorlog.Error {
+		r.recordError(message)
+	}
+	r.writeErrorLog(level, message)
+}
+
+func (r *Request) writeErrorLog(level errorlog.Level, message string) {
 	if r.Explanation != nil {
 		r.Explanation.addLine(level, message)
 		return

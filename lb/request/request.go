@@ -3,6 +3,7 @@ package request
 import (
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lestrrat-go/strftime"
@@ -42,6 +43,7 @@ type Request struct {
 
 	LimitConnSlots    []zone.Slot // limit_conn slots held by the request
 	attachedResources []Resource
+	diagnostics       atomic.Pointer[Diagnostics]
 	arena             variable.Arena
 	evalBudget        variable.EvalBudget // limits on variable evaluation; subrequests use the main request's instead
 
@@ -186,6 +188,9 @@ func (r *Request) resetBuffers() {
 	r.UpstreamTrailers.Reset(nil)
 	r.arena.Reset()
 	r.evalBudget.Reset()
+	if r.diagnostics.Load() != nil { // an atomic store waits for all earlier writes
+		r.diagnostics.Store(nil)
+	}
 }
 
 // Arena implements variable.Source.
@@ -225,8 +230,10 @@ type Attempt struct {
 	ResponseTime          time.Duration
 	BytesSent             int64 // bytes sent to and received from the peer
 	BytesReceived         int64
-	BodyBytesReceived     int64 // body bytes received
-	AfterInternalRedirect bool  // an internal redirect occurred since the previous attempt
+	BodyBytesReceived     int64  // body bytes received
+	AfterInternalRedirect bool   // an internal redirect occurred since the previous attempt
+	EndedByClient         bool   // the client has caused Error
+	Error                 string // the error log's message, if the attempt has ended without a complete response
 
 	UpstreamStats *stats.Series // the upstream's statistics; nil for an upstream that is not named in the configuration
 }

@@ -84,7 +84,7 @@ func TestTopFindsHeavyHitters(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	s := c.NewSeries(Key{Kind: Location, Name: "site:80"}, nil)
 	record := func(client, target string, status int) {
-		s.Record(&RequestResult{Status: status, EndUnixSec: now.Unix(), ClientAddr: []byte(client), RequestTarget: []byte(target)})
+		s.Record(&RequestResult{Status: status, Latency: -1, EndUnixSec: now.Unix(), ClientAddr: []byte(client), RequestTarget: []byte(target)})
 	}
 	for i := range 100_000 {
 		record(fmt.Sprint("client", i), fmt.Sprint("/scan/", i), 404)
@@ -102,7 +102,7 @@ func TestTopFindsHeavyHitters(t *testing.T) {
 		}
 	}
 	for _, key := range []TopKey{{Client: "unlucky"}, {Server: "site:80", Path: "/broken"}} {
-		if got := RankTopRows(rows, key.Path != "", true, 10); !slices.Equal(got, []TopRow{{key, 3, 3}}) {
+		if got := RankTopRows(rows, key.Path != "", true, 10); !slices.Equal(got, []TopRow{{TopKey: key, Requests: 3, Errors: 3}}) {
 			t.Errorf("got %+v by errors, want %+v with 3", got, key)
 		}
 	}

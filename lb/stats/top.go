@@ -45,7 +45,8 @@ type topKHashBucket struct {
 }
 
 type topKEntry struct {
-	countsByMinute  [topKWindowMinutes]uint32 // newest minute first
+	countsByMinute  [topKWindowMinutes]uint32        // newest minute first
+	latencyByMinute [topKWindowMinutes]minuteLatency // only in pathRequestsTable
 	serverName      string
 	clientOrPathLen uint8
 	clientOrPath    [maxTopKeyLen]byte
@@ -69,6 +70,9 @@ func (t *topKTable) advanceWindow(minute int64) {
 				counts := s.entries[way].countsByMinute[:]
 				copy(counts[age:], counts)
 				clear(counts[:age])
+				latencies := s.entries[way].latencyByMinute[:]
+				copy(latencies[age:], latencies)
+				clear(latencies[:age])
 				s.spaceSavingCounts[way] = sum(counts)
 			}
 		}
@@ -85,6 +89,7 @@ func (t *topKTable) add(hash uint64, server string, text []byte, n uint64) *topK
 		e := &s.entries[way]
 		s.keyHashes[way] = hash
 		e.countsByMinute = [topKWindowMinutes]uint32{}
+		clear(e.latencyByMinute[:])
 		e.serverName = server
 		e.clientOrPathLen = uint8(copy(e.clientOrPath[:], text))
 	}
@@ -92,12 +97,14 @@ func (t *topKTable) add(hash uint64, server string, text []byte, n uint64) *topK
 	return &s.entries[way]
 }
 
-// count counts one request in the given minute.
-func (t *topKTable) count(minute int64, hash uint64, server string, text []byte) {
+// count counts one request in the given minute, and returns its entry.
+func (t *topKTable) count(minute int64, hash uint64, server string, text []byte) *topKEntry {
 	if minute != t.currentMinute {
 		t.advanceWindow(minute)
 	}
-	t.add(hash, server, text, 1).countsByMinute[0]++
+	e := t.add(hash, server, text, 1)
+	e.countsByMinute[0]++
+	return e
 }
 
 func (h *counterShard) recordClientAndPath(s *Series, r *RequestResult) {
@@ -112,7 +119,8 @@ func (h *counterShard) recordClientAndPath(s *Series, r *RequestResult) {
 		return
 	}
 	hash = maphash.Bytes(s.collector.hashSeed, path) + s.nameHash
-	h.topKTables[pathRequestsTable].count(minute, hash, s.Name, path)
+	e := h.topKTables[pathRequestsTable].count(minute, hash, s.Name, path)
+	e.latencyByMinute[0].record(r.Latency)
 	if IsError(r.Status) {
 		h.topKTables[pathErrorsTable].count(minute, hash, s.Name, path)
 	}
@@ -145,11 +153,12 @@ func (tables *topKTables) entries(now time.Time) (list []ExportedTopEntry) {
 				}
 				e := &s.entries[way]
 				list = append(list, ExportedTopEntry{
-					Table:  table,
-					Server: e.serverName,
-					Text:   string(e.clientOrPath[:e.clientOrPathLen]),
-					Minute: t.currentMinute,
-					Counts: e.countsByMinute,
+					Table:     table,
+					Server:    e.serverName,
+					Text:      string(e.clientOrPath[:e.clientOrPathLen]),
+					Minute:    t.currentMinute,
+					Counts:    e.countsByMinute,
+					Latencies: e.latencyByMinute,
 				})
 			}
 		}
@@ -173,6 +182,7 @@ func (tables *topKTables) merge(seed maphash.Seed, now time.Time, in ExportedTop
 		e := t.add(hash, in.Server, []byte(in.Text), sum(counts))
 		for i, n := range counts {
 			e.countsByMinute[int(age)+i] += n
+			e.latencyByMinute[int(age)+i].merge(in.Latencies[i])
 		}
 	}
 }
@@ -198,8 +208,9 @@ type TopKey struct {
 // are lower bounds.
 type TopRow struct {
 	TopKey
-	Requests uint64 `json:"requests"`
-	Errors   uint64 `json:"errors"`
+	Requests uint64     `json:"requests"`
+	Errors   uint64     `json:"errors"`
+	Latency  TopLatency `json:"latency,omitzero"` // only paths have one
 }
 
 // TopClientsAndPaths returns the clients and paths in the tables, in no particular order.
@@ -214,6 +225,7 @@ func (c *Collector) TopClientsAndPaths(now time.Time) []TopRow {
 			row.Errors = sum(e.Counts[:])
 		} else {
 			row.Requests = sum(e.Counts[:])
+			row.Latency = topLatencyOf(e.Latencies[:])
 		}
 		rows = append(rows, row)
 	}
@@ -227,6 +239,7 @@ func MergeTopRows(rows []TopRow) (merged []TopRow) {
 		if i, found := index[row.TopKey]; found {
 			merged[i].Requests += row.Requests
 			merged[i].Errors += row.Errors
+			merged[i].Latency.merge(row.Latency)
 		} else {
 			index[row.TopKey] = len(merged)
 			merged = append(merged, row)

@@ -13,6 +13,7 @@ type ExportedTopEntry struct {
 	Server, Text string
 	Minute       int64                     // the minute, since the Unix epoch, that Counts[0] covers
 	Counts       [topKWindowMinutes]uint32 // one count per minute, newest first
+	Latencies    [topKWindowMinutes]minuteLatency
 
 	// IsCopy means that the sender keeps the counts. Older versions give them away, and return all that they have after a rollback.
 	IsCopy bool

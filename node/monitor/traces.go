@@ -9,9 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-lb/weir/internal/logredact"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
+	"github.com/weir-lb/weir/node/feature/tracing"
 )
 
 // The default and the maximum of TraceQuery.Limit.
@@ -33,17 +35,23 @@ type TraceQuery struct {
 	// Details includes fields that are hidden by default: client addresses, and the host and URI of traces recorded
 	// without trace_requests. Filters never match hidden fields.
 	Details bool `json:"details,omitempty"`
+
+	Kind lb.TraceKind `json:"kind,omitempty"`
+	Path string       `json:"path,omitempty"` // a prefix of the URI
+	// Diverse fills Limit with the newest traces of each kind, cause and path in turn, so that a flood does not hide the others.
+	Diverse bool `json:"diverse,omitempty"`
 }
 
-// TraceFilterNames returns the query parameters of TracesEndpoint.
+// TraceFilterNames returns the query parameters of TracesEndpoint that version 1 of the API has too.
 func TraceFilterNames() []string {
 	return []string{"id", "status", "min_ms", "since", "node", "host", "upstream", "client", "search", "limit"}
 }
 
-// ParseTraceQuery parses the parameters in TraceFilterNames and ignores others.
+// ParseTraceQuery parses the parameters of TracesEndpoint and ignores others.
 func ParseTraceQuery(v admin.Params) (TraceQuery, error) {
 	q := TraceQuery{
 		ID: v["id"], Node: v["node"], Host: v["host"], Upstream: v["upstream"], Search: strings.ToLower(v["search"]), Limit: defaultTraceLimit,
+		Path: v["path"], Diverse: v["limit"] == "",
 	}
 	for _, p := range []struct {
 		name, want string
@@ -51,6 +59,8 @@ func ParseTraceQuery(v admin.Params) (TraceQuery, error) {
 	}{
 		{"status", "a code such as 502 or a class such as 5xx", q.parseStatus},
 		{"client", "an IP address or a CIDR range", q.parseClient},
+		{"kind", "failed, slow, configured or traced", q.parseKind},
+		{"path", "the start of a path, such as /api/", tracing.IsPathPrefix},
 		{"min_ms", "a number of milliseconds", func(s string) bool {
 			n, err := strconv.ParseInt(s, 10, 64)
 			q.MinMS = n
@@ -73,23 +83,27 @@ func ParseTraceQuery(v admin.Params) (TraceQuery, error) {
 }
 
 func (q *TraceQuery) parseStatus(text string) bool {
-	if class, found := strings.CutSuffix(strings.ToLower(text), "xx"); found {
-		q.MinStatus, _ = strconv.Atoi(class + "00") // an error yields a value that fails the range check
-		q.MaxStatus = q.MinStatus + 99
-	} else {
-		q.MinStatus, _ = strconv.Atoi(text) // an error yields a value that fails the range check
-		q.MaxStatus = q.MinStatus
-	}
-	return 100 <= q.MinStatus && q.MinStatus <= 999
+	q.MinStatus, q.MaxStatus = tracing.ParseStatus(text)
+	return q.MinStatus != 0
 }
 
 func (q *TraceQuery) parseClient(text string) bool {
-	if addr, err := netip.ParseAddr(text); err == nil {
-		q.Client = netip.PrefixFrom(addr.Unmap(), addr.Unmap().BitLen())
-	} else {
-		q.Client, _ = netip.ParsePrefix(text) // an error yields an invalid prefix, which is rejected below
-	}
+	q.Client = tracing.ParseClient(text)
 	return q.Client.IsValid()
+}
+
+func (q *TraceQuery) parseKind(text string) bool {
+	q.Kind = lb.TraceKind(text)
+	return slices.Contains([]lb.TraceKind{lb.TraceFailed, lb.TraceSlow, lb.TraceConfigured, lb.TraceSelected}, q.Kind)
+}
+
+// matchesKindAndPath applies the filters that older nodes ignore.
+func (q *TraceQuery) matchesKindAndPath(t *lb.Traced) bool {
+	return (q.Kind == "" || slices.Contains(t.Kinds, q.Kind)) && strings.HasPrefix(t.URI, q.Path)
+}
+
+func usedUpstream(t *lb.Traced, name string) bool {
+	return t.Upstream == name || slices.ContainsFunc(t.Attempts, func(a lb.TracedAttempt) bool { return a.Upstream == name })
 }
 
 func (q *TraceQuery) matches(t *lb.Traced) bool {
@@ -101,7 +115,7 @@ func (q *TraceQuery) matches(t *lb.Traced) bool {
 	return (q.ID == "" || t.ID == q.ID) &&
 		(q.MinStatus == 0 || (q.MinStatus <= t.Status && t.Status <= q.MaxStatus)) && t.DurationMS >= q.MinMS &&
 		(q.Since == 0 || time.Since(t.Time) <= q.Since) && (q.Host == "" || strings.EqualFold(t.Host, q.Host)) &&
-		(q.Upstream == "" || t.Upstream == q.Upstream) && (q.Search == "" || strings.Contains(searchText(t), q.Search))
+		(q.Upstream == "" || usedUpstream(t, q.Upstream)) && (q.Search == "" || strings.Contains(searchText(t), q.Search))
 }
 
 // searchText returns the fields of trace t that TraceQuery.Search matches, joined and in lower case.
@@ -110,7 +124,7 @@ func searchText(t *lb.Traced) string {
 	for _, a := range t.Attempts {
 		words = append(words, a.Server, a.Error)
 	}
-	return strings.ToLower(strings.Join(words, " "))
+	return strings.ToLower(strings.Join(append(words, t.Errors...), " "))
 }
 
 // localTraces returns the matching traces of this node, newest first.
@@ -124,20 +138,29 @@ func (svc *Service) localTraces(q TraceQuery) []TracedRequest {
 		if !q.Details {
 			t.Client = ""
 			if !configured {
-				t.Host = ""
-				t.URI = ""
+				hideHostsAndPaths(&t)
 			}
 		}
-		if q.matches(&t) {
+		if q.matchesKindAndPath(&t) && q.matches(&t) {
 			list = append(list, TracedRequest{Traced: t})
 		}
 	}
-	return newestTraces(list, q.Limit)
+	return q.applyLimit(list)
 }
 
-func newestTraces(list []TracedRequest, limit int) []TracedRequest {
-	slices.SortStableFunc(list, func(a, b TracedRequest) int { return b.Time.Compare(a.Time) })
-	return list[:min(len(list), max(limit, 0))]
+// hideHostsAndPaths removes them from a shallow copy of a trace.
+func hideHostsAndPaths(t *lb.Traced) {
+	t.Host = ""
+	t.URI = ""
+	t.Errors = slices.Clone(t.Errors)
+	for i, message := range t.Errors {
+		t.Errors[i] = logredact.Message(message, nil)
+	}
+	t.Errors = slices.Compact(t.Errors)
+	t.Attempts = slices.Clone(t.Attempts)
+	for i := range t.Attempts {
+		t.Attempts[i].Error = logredact.Message(t.Attempts[i].Error, nil)
+	}
 }
 
 // traces returns the matching traces of all nodes.
@@ -157,10 +180,13 @@ func (svc *Service) traces(ctx context.Context, q TraceQuery) (TraceList, error)
 	for i, list := range lists {
 		for j := range list {
 			list[j].Node = coverage.Nodes[i]
+			list[j].FillDerivedFields()
+			if q.matchesKindAndPath(&list[j].Traced) {
+				all = append(all, list[j])
+			}
 		}
-		all = append(all, list...)
 	}
-	return TraceList{coverage, newestTraces(all, q.Limit)}, nil
+	return TraceList{coverage, q.applyLimit(all)}, nil
 }
 
 // tracesFromOlderNode fetches traces from a node whose weir version lacks the RPC for them. If it gets none, it returns a

@@ -38,23 +38,24 @@ const traceTime = (ms) => (ms === 0 ? '<1 ms' : latency(ms));
 const requestLine = (r) => `${r.method} ${r.uri || r.location || ''}`;
 
 function tracePanel() {
-  const params = { search: param('search').trim(), status: param('status'), min_ms: param('min_ms'), node: param('node'), since: range(), limit: maxTraces };
+  const params = { search: param('search').trim(), kind: param('kind'), status: param('status'), min_ms: param('min_ms'), node: param('node'), since: range(), limit: maxTraces };
   /** @type {TraceList | undefined} */
   const traces = poll('weir/2/requests', { params, interval: 3000 }).data;
   const list = traces?.requests;
   const controls = [
     searchBox('Search requests'),
+    select('kind', 'Kind', [['', 'Any kind'], ['failed', 'Failed or retried'], ['slow', 'Slow'], ['traced', 'From weir trace']]),
     select('status', 'Status', [['', 'Any status'], ...['2xx', '3xx', '4xx', '5xx', '500', '502', '503', '504'].map((s) => [s, s])]),
     select('min_ms', 'Minimum duration', [['', 'Any duration'], ['100', '≥ 100 ms'], ['1000', '≥ 1 s'], ['10000', '≥ 10 s']]),
     select('node', 'Node', [['', 'All nodes'], ...nodes().map((n) => [n.name, n.name])]),
   ];
   return panel('requests', 'Failed, retried and slow requests', controls,
-    !list ? loading() : list.length === 0 ? empty(`No matching requests in the last ${range()}. To record slow requests too, use `, h('code', null, 'trace_requests'), '.') : [table([
+    !list ? loading() : list.length === 0 ? empty(`No matching requests in the last ${range()}. To record other requests, run `, h('code', null, 'weir trace start'), '.') : [table([
       { header: 'Request', kind: 'name', cell: (r) => [h('a', { class: 'clipped', href: href('requests', { id: r.id }) }, requestLine(r)), h('small', null, r.host || r.server)] },
       { header: 'Time', cell: (r) => h('span', { class: 'nowrap' }, timestamp(r.time)), sort: (r) => Date.parse(r.time) },
       list.some((r) => r.client) && { header: 'Client', cell: (r) => r.client },
       { header: 'Node', minor: true, cell: (r) => r.node },
-      { header: 'Upstream attempts', minor: true, cell: (r) => (r.attempts.length > 0 ? r.attempts.slice(0, 3).map((a) => outcome(a, `${a.server}: `)) : 'none') },
+      { header: 'Attempts and errors', kind: 'state', cell: causes },
       numberColumn('Status', (r) => r.status, statusCode),
       numberColumn('Duration', (r) => r.duration_ms, traceTime),
     ], list, (r) => `${r.node} ${r.id}`, { first: offset(), size: pageSize }), pager(list.length, pageSize)],
@@ -64,20 +65,32 @@ function tracePanel() {
 /** @param {Attempt} a @param {string} prefix */
 const outcome = (a, prefix) => status(!a.error && a.status > 0 && a.status < 500 ? 'good' : 'bad', prefix + (a.error || a.status));
 
+/** @param {Trace} r */
+function causes(r) {
+  const lines = [...r.attempts.slice(0, 3).map((a) => outcome(a, `${a.server}: `)), ...(r.errors ?? []).map((message) => status('bad', message))];
+  return lines.length > 0 ? lines : 'none';
+}
+
 function topPanels() {
   if (!access()?.details) return panel('top', 'Top clients and paths', null, detailsHint('client addresses and paths'));
   /** @type {Resource<Top>} */
   const { data: top, error } = poll('weir/2/top', { interval: 5000, optional: true });
   if (error) return panel('top', 'Top clients and paths', null, empty(error.message));
-  const order = param('top') ? '_by_errors' : '';
-  /** @type {(kind: 'clients' | 'paths', header: string, name: (e: TopEntry) => string | undefined) => import('./types.d.ts').Vnode} */
-  const topPanel = (kind, header, name) => panel(`top-${kind}`, `Top ${kind} in the last 5m`, select('top', 'Order', [['', 'By requests'], ['errors', 'By errors']]),
-    !top ? loading() : top[`${kind}${order}`].length === 0 ? empty(order ? 'No errors.' : 'No requests.') : table([
-      { header, kind: 'name', cell: (e) => [h('a', { class: 'clipped', href: href('requests', { search: name(e) }) }, name(e)), h('small', null, e.server)] },
-      numberColumn('Requests', (e) => e.requests, count),
-      numberColumn('5xx', (e) => e.errors, (n) => h('span', { class: n ? 'bad' : '' }, count(n))),
-    ], top[`${kind}${order}`], (e) => `${e.server} ${name(e)}`));
-  return h('div', { key: 'top', class: 'columns' }, topPanel('clients', 'Client', (e) => e.client), topPanel('paths', 'Path', (e) => e.path));
+  const order = param('top');
+  const orders = [['', 'By requests'], ['errors', 'By errors']];
+  const clients = order === 'errors' ? top?.clients_by_errors : top?.clients;
+  const paths = order === 'errors' ? top?.paths_by_errors : order === 'latency' ? top?.paths_by_latency : top?.paths;
+  /** @type {(list: TopEntry[] | undefined, header: string, name: (e: TopEntry) => string | undefined) => import('./types.d.ts').Vnode} */
+  const topTable = (list, header, name) => (!list ? loading() : list.length === 0 ? empty(order === 'errors' ? 'No errors.' : 'No requests.') : table([
+    { header, kind: 'name', cell: (e) => [h('a', { class: 'clipped', href: href('requests', { search: name(e) }) }, name(e)), h('small', null, e.server)] },
+    numberColumn('Requests', (e) => e.requests, count),
+    numberColumn('5xx', (e) => e.errors, (n) => h('span', { class: n ? 'bad' : '' }, count(n))),
+    list === paths && numberColumn('Mean', (e) => e.latency?.mean_ms ?? -1, latency),
+    list === paths && numberColumn('Max', (e) => e.latency?.max_ms ?? -1, latency),
+  ], list, (e) => `${e.server} ${name(e)}`));
+  return h('div', { key: 'top', class: 'columns' },
+    panel('top-clients', 'Top clients in the last 5m', select('top', 'Order', orders), topTable(clients, 'Client', (e) => e.client)),
+    panel('top-paths', 'Top paths in the last 5m', select('top', 'Order', [...orders, ['latency', 'By latency']]), topTable(paths, 'Path', (e) => e.path)));
 }
 
 /** @param {string} id @returns {View} */
@@ -99,9 +112,11 @@ function requestDetails(id) {
         ['Location', r.location && routeLink({ protocol: 'http', name: r.server, location: r.location })],
         ['Upstream', r.upstream && link(href('upstreams', { name: r.upstream }), r.upstream)], ['Request ID', r.id],
       ])),
+      r.errors && panel('errors', 'Errors', null, table([{ header: 'Message', kind: 'state', cell: (message) => status('bad', message) }], r.errors, (message) => message)),
       panel('attempts', 'Upstream attempts', null, r.attempts.length === 0 ? empty('The request was not sent to any server.') : table([
         { header: 'Server', kind: 'name', cell: (a) => link(href('upstreams', { search: a.server }), a.server) },
         { header: 'Result', kind: 'state', cell: (a) => outcome(a, '') },
+        r.attempts.some((a) => a.queue_ms) && numberColumn('Queue', (a) => a.queue_ms ?? 0, traceTime),
         numberColumn('Connect', (a) => a.connect_ms, traceTime),
         numberColumn('Headers', (a) => a.header_ms, traceTime),
         numberColumn('Total', (a) => a.response_ms, traceTime),

@@ -156,7 +156,7 @@ func TestClusterStats(t *testing.T) {
 	checkContains(t, "weir top", cliComplete(one, "top"), "P99", one.Addr+" /dead", two.Addr+" /dead", "203.0.113.7", "/dead/private")
 	list := cliComplete(two, "requests", "--status", "2xx", "--node", one.Name)
 	list = strings.ReplaceAll(list, c.Dir, "DIR") // its random name may contain that of a node
-	checkContains(t, "weir requests", list, "203.0.113.7", "/retry", "no connection", "!/dead", "!"+two.Name)
+	checkContains(t, "weir requests", list, "203.0.113.7", "/retry", "No such file or directory", "!/dead", "!"+two.Name)
 	words := strings.Fields(list)
 	checkContains(t, "weir requests ID", cliComplete(two, "requests", words[len(words)-1]), "attempt 2", app+": status 200")
 

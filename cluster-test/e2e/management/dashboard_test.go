@@ -382,10 +382,10 @@ func (d *dashboardTest) checkRequests() {
 		w.awaitText("#top-paths", markup)
 		w.awaitTrue("!document.body.innerText.includes('secret')")
 	})
-	d.desktop.fill("[name=status]", "504")
-	d.desktop.awaitText("#requests", "No matching requests")
-	d.desktop.fill("[name=status]", "5xx")
 	for _, w := range []window{d.desktop, d.phone} {
+		w.fill("[name=status]", "504")
+		w.awaitText("#requests", "No matching requests")
+		w.fill("[name=status]", "5xx")
 		w.awaitText("#requests td.name", "GET /api/")
 		w.eval("document.querySelector('#requests td a').click()")
 		w.awaitText("#request", "127.0.0.1")

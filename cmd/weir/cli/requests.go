@@ -11,19 +11,21 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb"
+	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
-// requestFilter holds the options of `weir requests`.
+// requestFilter holds the options of `weir requests` and `weir trace start`.
 type requestFilter struct {
-	status, node, host, upstream, client, search, limit string
-	minDuration, maxAge                                 *time.Duration
+	status, node, host, upstream, client, path, search, limit string
+	minDuration, maxAge, traceDuration                        *time.Duration
+	onlyFailed, onlyTraced                                    bool
 }
 
 func requestFilterOptions() []string {
-	return []string{"--status", "--slow", "--since", "--node", "--host", "--upstream", "--client", "--search", "--limit"}
+	return []string{"--failed", "--traced", "--status", "--slow", "--since", "--node", "--host", "--path", "--upstream", "--client", "--search", "--limit"}
 }
 
 // query converts the filter to the parameters that select request traces; see monitor.ParseTraceQuery.
@@ -38,6 +40,15 @@ func (f *requestFilter) query(id string) admin.Params {
 		"search":   f.search,
 		"limit":    f.limit,
 	}
+	if f.path != "" {
+		params["path"] = f.path
+	}
+	if f.onlyFailed {
+		params["kind"] = string(lb.TraceFailed)
+	}
+	if f.onlyTraced {
+		params["kind"] = string(lb.TraceSelected)
+	}
 	if f.minDuration != nil {
 		params["min_ms"] = strconv.FormatInt(f.minDuration.Milliseconds(), 10)
 	}
@@ -49,6 +60,9 @@ func (f *requestFilter) query(id string) admin.Params {
 
 // showRequests implements `weir requests`.
 func showRequests(ctx context.Context, e *commandInvocation) error {
+	if e.opts.requestFilter.onlyFailed && e.opts.requestFilter.onlyTraced {
+		return &usageError{"--failed and --traced cannot be combined; use --traced with --status"}
+	}
 	id := strings.Join(e.args, "")
 	query := e.opts.requestFilter.query(id)
 	if _, err := monitor.ParseTraceQuery(query); err != nil {
@@ -67,6 +81,9 @@ func showRequests(ctx context.Context, e *commandInvocation) error {
 		}
 		return admin.Errorf(admin.NotFound, "%s", text)
 	}
+	for i := range r.Requests {
+		r.Requests[i].FillDerivedFields()
+	}
 	return e.printResult(r, func(w io.Writer) {
 		switch {
 		case id != "":
@@ -74,7 +91,7 @@ func showRequests(ctx context.Context, e *commandInvocation) error {
 		case len(r.Requests) > 0:
 			writeRequests(w, r.Requests)
 		case e.opts.requestFilter.minDuration != nil:
-			fmt.Fprintln(w, `no matching requests; successful slow requests are kept only with "trace_requests NUMBER slow=TIME"`)
+			fmt.Fprintln(w, `no matching requests; "weir trace start --slow TIME" also keeps downloads, WebSockets and faster requests`)
 		default:
 			fmt.Fprintln(w, "no matching requests")
 		}
@@ -94,23 +111,48 @@ func writeRequests(w io.Writer, list []monitor.TracedRequest) {
 		r := &list[i]
 		var attempts []string
 		for _, a := range r.Attempts {
-			attempts = append(attempts, attemptText(r, &a))
+			attempts = append(attempts, attemptText(r, &a)+waitText(&a))
 		}
 		if n := len(attempts); n > 3 {
 			attempts = []string{attempts[0], fmt.Sprint(n-2, " more"), attempts[n-1]}
 		}
+		attempts = append(attempts, r.Errors...)
+		target := cmp.Or(r.Host+r.URI, r.Server+" "+r.Location) // a viewer sees only the route
 		t.addRow(r.Time.Local().Format(time.DateTime), r.Node, strconv.Itoa(r.Status), strconv.FormatInt(r.DurationMS, 10), cmp.Or(r.Client, "-"),
-			r.Method+" "+truncate(r.Host+r.URI, maxURLWidth), cmp.Or(strings.Join(attempts, ", "), "-"), r.ID)
+			r.Method+" "+truncate(target, maxURLWidth), cmp.Or(strings.Join(attempts, ", "), "-"), r.ID)
 	}
 	t.write(w)
 }
 
 // attemptText returns "server: outcome" for one upstream attempt of a traced request.
 func attemptText(r *monitor.TracedRequest, a *lb.TracedAttempt) string {
-	if a.Server == r.Upstream && !strings.Contains(a.Server, ":") { // the trace records the upstream's name if no server was available
+	hasNoServer := a.Server == r.Upstream && !strings.Contains(a.Server, ":")
+	if hasNoServer && a.Error == "no connection" { // from an older node, which does not record the cause
 		return a.Server + ": no server available"
 	}
 	return a.Server + ": " + cmp.Or(a.Error, "status "+strconv.Itoa(a.Status))
+}
+
+// waitText says what a slow attempt has waited for, or is empty.
+func waitText(a *lb.TracedAttempt) string {
+	slowMS := request.SlowWait.Milliseconds()
+	var waits []string
+	if a.QueueMS >= slowMS {
+		waits = append(waits, fmt.Sprintf("queued for %d ms", a.QueueMS))
+	}
+	if a.ConnectMS >= slowMS {
+		waits = append(waits, fmt.Sprintf("connected after %d ms", a.ConnectMS))
+	}
+	if a.HeaderMS-a.ConnectMS >= slowMS {
+		waits = append(waits, fmt.Sprintf("header after %d ms", a.HeaderMS))
+	}
+	if a.HeaderMS >= 0 && a.ResponseMS-a.HeaderMS >= slowMS {
+		waits = append(waits, fmt.Sprintf("body after %d ms", a.ResponseMS))
+	}
+	if waits == nil {
+		return ""
+	}
+	return " (" + strings.Join(waits, ", ") + ")"
 }
 
 func writeRequest(w io.Writer, r *monitor.TracedRequest) {
@@ -126,12 +168,18 @@ func writeRequest(w io.Writer, r *monitor.TracedRequest) {
 	}
 	for i, a := range r.Attempts {
 		text := attemptText(r, &a)
+		if a.QueueMS > 0 {
+			text += fmt.Sprintf(", queue %d ms", a.QueueMS)
+		}
 		for j, ms := range []int64{a.ConnectMS, a.HeaderMS, a.ResponseMS} {
 			if ms >= 0 {
 				text += fmt.Sprintf(", %s %d ms", []string{"connect", "header", "total"}[j], ms)
 			}
 		}
 		t.addRow(fmt.Sprint("attempt ", i+1), text)
+	}
+	for _, message := range r.Errors {
+		t.addRow("error", message)
 	}
 	for _, s := range r.Excluded {
 		t.addRow("unavailable", s.Server+": "+s.Reason)

@@ -198,11 +198,12 @@ func (v *topView) tables(width, height int) [][]string {
 	case 2:
 		return [][]string{v.visibleRows(f.upstreamTable(width), height)}
 	case 3:
-		return fitTablesToHeight(height, rankingTable("CLIENT", f.Clients, width), rankingTable("CLIENT BY ERRORS", f.ClientsByErrors, width))
+		return fitTablesToHeight(height, clientTable("CLIENT", f.Clients, width), clientTable("CLIENT BY ERRORS", f.ClientsByErrors, width))
 	case 4:
-		return fitTablesToHeight(height, rankingTable("PATH", f.Paths, width), rankingTable("PATH BY ERRORS", f.PathsByErrors, width))
+		return fitTablesToHeight(height, pathTable("PATH", f.Paths, width), pathTable("PATH BY ERRORS", f.PathsByErrors, width),
+			pathTable("PATH BY LATENCY", f.PathsByLatency, width))
 	}
-	return fitTablesToHeight(height, f.routeTable(width), f.upstreamTable(width), rankingTable("CLIENT", f.Clients, width))
+	return fitTablesToHeight(height, f.routeTable(width), f.upstreamTable(width), clientTable("CLIENT", f.Clients, width))
 }
 
 // visibleRows returns the header of table and the rows at the scroll position.

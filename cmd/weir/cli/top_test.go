@@ -42,6 +42,7 @@ func twoSamples() (before, now monitor.Snapshot) {
 		node.Top = []stats.TopRow{
 			{TopKey: stats.TopKey{Client: "203.0.113.7"}, Requests: 900}, {TopKey: stats.TopKey{Client: "203.0.113.8"}, Requests: 9, Errors: 9},
 			{TopKey: stats.TopKey{Server: "example.com:443", Path: "/api/\x1b[2J"}, Requests: 70, Errors: 1},
+			{TopKey: stats.TopKey{Server: "example.com:443", Path: "/report"}, Requests: 3, Latency: stats.TopLatency{Samples: 3, MeanMS: 1002, MaxMS: 3001}},
 		}
 		s := m.snapshot(takenAt)
 		s.Activity.Nodes = []string{"lb1", "lb2"}

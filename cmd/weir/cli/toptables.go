@@ -54,10 +54,11 @@ func (f *topStats) nonInteractiveLines() []string {
 		}
 	}
 	add(f.routeTable(0), maxRouteRows)
-	add(rankingTable("CLIENT", f.Clients, 0), maxRankingRows)
-	add(rankingTable("CLIENT BY ERRORS", f.ClientsByErrors, 0), maxRankingRows)
-	add(rankingTable("PATH", f.Paths, 0), maxRankingRows)
-	add(rankingTable("PATH BY ERRORS", f.PathsByErrors, 0), maxRankingRows)
+	add(clientTable("CLIENT", f.Clients, 0), maxRankingRows)
+	add(clientTable("CLIENT BY ERRORS", f.ClientsByErrors, 0), maxRankingRows)
+	add(pathTable("PATH", f.Paths, 0), maxRankingRows)
+	add(pathTable("PATH BY ERRORS", f.PathsByErrors, 0), maxRankingRows)
+	add(pathTable("PATH BY LATENCY", f.PathsByLatency, 0), maxRankingRows)
 	return lines
 }
 
@@ -128,13 +129,27 @@ func (f *topStats) upstreamTable(columns int) []string {
 	return formatRows(" %-9s %7s %7s %6s %6s %6s", columns, rows)
 }
 
-// rankingTable lists the top clients or paths.
-func rankingTable(title string, ranking []stats.TopRow, columns int) []string {
-	rows := [][]any{{fmt.Sprintf("%s (LAST %.0f MIN)", title, stats.TopKWindow.Minutes()), "REQUESTS", "5XX"}}
+// clientTable lists the top clients.
+func clientTable(title string, ranking []stats.TopRow, columns int) []string {
+	rows := [][]any{{titleWithWindow(title), "REQUESTS", "5XX"}}
 	for _, r := range ranking {
-		rows = append(rows, []any{strings.TrimSpace(r.Client + r.Server + " " + r.Path), r.Requests, r.Errors})
+		rows = append(rows, []any{r.Client, r.Requests, r.Errors})
 	}
 	return formatRows(" %10v %8v", columns, rows)
+}
+
+// pathTable lists the top paths.
+func pathTable(title string, ranking []stats.TopRow, columns int) []string {
+	rows := [][]any{{titleWithWindow(title), "REQUESTS", "5XX", "MEAN", "MAX"}}
+	for _, r := range ranking {
+		name := strings.TrimSpace(r.Server + " " + r.Path)
+		rows = append(rows, []any{name, r.Requests, r.Errors, formatLatency(r.Latency.MeanMS), formatLatency(r.Latency.MaxMS)})
+	}
+	return formatRows(" %10v %8v %7v %7v", columns, rows)
+}
+
+func titleWithWindow(title string) string {
+	return fmt.Sprintf("%s (LAST %.0f MIN)", title, stats.TopKWindow.Minutes())
 }
 
 // formatLatency formats a latency percentile in milliseconds. ms is 0 if there were no requests.

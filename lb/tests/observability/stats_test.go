@@ -70,7 +70,7 @@ upstream stream db 1 1 0`
 		t.Errorf("got %q after %v", got, after)
 	}
 	var traces []string
-	for _, o := range b.Traces("") {
+	for _, o := range failedTraces(b) {
 		traces = append(traces, fmt.Sprint(o.Status, " ", o.URI, " ", o.Location, " ", o.Client))
 	}
 	slices.Sort(traces)
