@@ -25,6 +25,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/servers"
 	"github.com/weir-lb/weir/node/feature/sharedload"
 	"github.com/weir-lb/weir/node/feature/tokens"
+	"github.com/weir-lb/weir/node/feature/tracing"
 	"github.com/weir-lb/weir/node/monitor"
 )
 
@@ -117,6 +118,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		a.Releases,
 		outlier.NewFeature(env),
 		sharedload.New(env),
+		tracing.New(env),
 		purges,
 		sharedConfig,
 		tokens.New(env),

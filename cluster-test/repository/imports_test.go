@@ -15,7 +15,7 @@ func packageLayers() [][]string {
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
-		{"internal/host", "internal/loadsync", "internal/memo"},
+		{"internal/host", "internal/loadsync", "internal/logredact", "internal/memo"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile", "internal/outcome", "internal/runas",
 			"internal/roll", "internal/suggest",

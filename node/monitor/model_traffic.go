@@ -77,12 +77,13 @@ type TopRankings struct {
 	Rankings
 }
 
-// Rankings holds the clients and paths with the most requests, and those with the most 5xx responses.
+// Rankings holds the clients and paths with the most requests, those with the most 5xx responses, and the slowest paths.
 type Rankings struct {
 	Clients         []stats.TopRow `json:"clients"`
 	ClientsByErrors []stats.TopRow `json:"clients_by_errors"`
 	Paths           []stats.TopRow `json:"paths"`
 	PathsByErrors   []stats.TopRow `json:"paths_by_errors"`
+	PathsByLatency  []stats.TopRow `json:"paths_by_latency"`
 }
 
 // NewRankings sums the per-client and per-path counts of several nodes and returns the top limit entries of each
@@ -94,6 +95,7 @@ func NewRankings(rows []stats.TopRow, limit int) Rankings {
 		stats.RankTopRows(rows, false, true, limit),
 		stats.RankTopRows(rows, true, false, limit),
 		stats.RankTopRows(rows, true, true, limit),
+		stats.RankSlowestPaths(rows, limit),
 	}
 }
 

@@ -153,7 +153,7 @@ func (svc *Service) routeStats(ctx context.Context, q RouteQuery) (RouteStatsLis
 func (svc *Service) localTopRows(admin.None) (rows []stats.TopRow) {
 	r := NewRankings(svc.balancer.TopClientsAndPaths(), 2*MaxTopListLen)
 	seen := map[stats.TopKey]bool{}
-	for _, row := range slices.Concat(r.Clients, r.ClientsByErrors, r.Paths, r.PathsByErrors) {
+	for _, row := range slices.Concat(r.Clients, r.ClientsByErrors, r.Paths, r.PathsByErrors, r.PathsByLatency) {
 		if !seen[row.TopKey] {
 			seen[row.TopKey] = true
 			rows = append(rows, row)

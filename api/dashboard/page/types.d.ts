@@ -38,8 +38,8 @@ export interface History { start: string; step_ms: number; points: number; missi
 
 export interface ClusterEvent { id: string; time: string; kind: string; severity: 'info' | 'warning' | 'critical'; object: string; text: string; key?: string; nodes?: string[] }
 
-export interface TopEntry { client?: string; server?: string; path?: string; requests: number; errors: number }
-export type Top = Record<'clients' | 'clients_by_errors' | 'paths' | 'paths_by_errors', TopEntry[]>;
+export interface TopEntry { client?: string; server?: string; path?: string; requests: number; errors: number; latency?: { mean_ms: number; max_ms: number } }
+export type Top = Record<'clients' | 'clients_by_errors' | 'paths' | 'paths_by_errors' | 'paths_by_latency', TopEntry[]>;
 
 // Member is an element of the API's list of nodes. A standalone node has no name, and one that did not respond has no info.
 export interface Member {
@@ -95,11 +95,11 @@ export interface Change {
 // WriteResult is the response to a write. index is that of its Change.
 export interface WriteResult { index: number }
 
-export interface Attempt { server: string; connect_ms: number; header_ms: number; response_ms: number; status: number; error?: string }
+export interface Attempt { server: string; connect_ms: number; header_ms: number; response_ms: number; status: number; error?: string; queue_ms?: number }
 
 export interface Trace {
   id: string; node: string; time: string; method: string; host: string; uri: string; status: number; duration_ms: number; upstream: string;
-  client?: string; server?: string; location?: string; attempts: Attempt[]; excluded: { server: string; reason: string }[];
+  client?: string; server?: string; location?: string; errors?: string[]; attempts: Attempt[]; excluded: { server: string; reason: string }[];
 }
 
 export interface TraceList { missing: Missing[] | null; requests: Trace[] }

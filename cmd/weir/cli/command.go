@@ -35,6 +35,7 @@ func commands() []command {
 				showRequests,
 			},
 		},
+		traceCommand(),
 		auditCommand(),
 		{
 			subcommand:  subcommand{name: "config", summary: "Apply, inspect and roll back the configuration that all nodes share"},

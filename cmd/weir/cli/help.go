@@ -292,6 +292,9 @@ func (v *subcommand) allOptionsHelp() [][2]string {
 		{"--url URL", "Scheme, host and port of the log's requests; may be repeated"},
 		{"-H 'NAME: VALUE'", "Request header; may be repeated"},
 		{"-a ADDRESS", "IP address of the client"},
+		{"--for TIME", "How long to trace (default: 10m, maximum: 24h)"},
+		{"--failed", "Only requests that failed or were retried"},
+		{"--traced", "Only requests that \"weir trace\" has selected"},
 		{"--status CODE", "Only this status, such as 502, or class, such as 5xx"},
 		{"--slow TIME", "Only requests that took at least TIME"},
 		{"--since TIME", cmp.Or(map[string]string{"audit": "Only entries since TIME: an age such as 2h or 7d, or a date and time"}[v.name],
@@ -303,11 +306,12 @@ func (v *subcommand) allOptionsHelp() [][2]string {
 		{"--outcome OUTCOME", "Only entries that are succeeded, failed, refused or unknown"},
 		{"--node NAME", "Only requests that this node received"},
 		{"--host NAME", "Only requests for this host"},
+		{"--path PREFIX", "Only requests whose path starts with PREFIX"},
 		{"--upstream NAME", "Only requests that were sent to this upstream"},
 		{"--client ADDRESS", "Only requests from this IP address or CIDR range"},
 		{"--search TEXT", "Only requests with TEXT in their URL, route, servers or errors"},
 		{"--limit N", cmp.Or(map[string]string{"audit": "Show the newest N entries (default: 100, maximum: 10000)"}[v.name],
-			"Show the newest N requests (default: 50, maximum: 1000)")},
+			"Show the newest N requests (default: a mix of 50, maximum: 1000)")},
 	}
 }
 

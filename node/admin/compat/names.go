@@ -6,7 +6,9 @@ import (
 	"strings"
 
 	"github.com/weir-lb/weir/internal/jsonrename"
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/canary"
+	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/backup"
 	"github.com/weir-lb/weir/node/feature/certs"
@@ -118,6 +120,11 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[servers.ServerSnapshot](): {"admin_state": "order"},
 	reflect.TypeFor[servers.ServerStates]():   {"id": jsonrename.Omit, "plus_id": "id", "plus_parent": "parent"},
 	reflect.TypeFor[servers.ServerUpdate]():   {"removed": "gone"},
+
+	reflect.TypeFor[lb.Traced]():        {"kinds": jsonrename.Omit, "wait_ms": jsonrename.Omit, "errors": jsonrename.Omit},
+	reflect.TypeFor[lb.TracedAttempt](): {"error": jsonrename.Omit, "error_class": "error", "upstream": jsonrename.Omit, "queue_ms": jsonrename.Omit},
+	reflect.TypeFor[monitor.Rankings](): {"paths_by_latency": jsonrename.Omit},
+	reflect.TypeFor[stats.TopRow]():     {"latency": jsonrename.Omit},
 
 	reflect.TypeFor[servers.Peer]():               {"cluster": jsonrename.Omit},
 	reflect.TypeFor[servers.ServerWithCounters](): {"cluster": jsonrename.Omit},
