@@ -33,6 +33,7 @@ func (x *exchange) Mirror(path []byte, body bool) {
 	m.initState(x.c, x.gen, x.listenAddress, x.sniServer)
 	m.dropOtherServers() // the mirror may be slow
 	m.srv = x.srv
+	m.isDebugClient = x.isDebugClient
 	if body {
 		var err error
 		m.r.Body, err = r.Body.Clone()
