@@ -1,6 +1,9 @@
 package upstream
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // DegradedUpstreams returns the upstreams that may have a peer that is not up, or a server without an address, in no particular
 // order. It visits only them and those that have changed since the last call.
@@ -48,4 +51,23 @@ func (u *Upstream) UnresolvedServers() (list []Server) {
 		}
 	}
 	return list
+}
+
+// UnresolvedCause says why the server lines from UnresolvedServers have no address.
+func UnresolvedCause(lines []Server) string {
+	var services []string
+	for i := range lines {
+		if q := lines[i].DNSQuery; !q.Discovery.IsZero() {
+			services = append(services, q.Host)
+		}
+	}
+	const unresolved = "the servers' names are not resolved"
+	if len(services) == 0 {
+		return unresolved
+	}
+	cause := "discovery has found no ready endpoints of the service " + strings.Join(services, ", ")
+	if len(services) < len(lines) {
+		cause += ", and " + unresolved
+	}
+	return cause
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/activity"
 )
 
 // Addr is a peer's address: an IP address and port, or a Unix socket if Path is set.
@@ -154,6 +155,8 @@ type peerCounters struct {
 	Out       bool  // currently disabled by max_fails
 	Selected  int64 // when the peer was last picked, in ns
 	Released  int64 // when its last attempt ended, in ns, or 0
+
+	recent activity.Counts // since Table.TakeActivity; not serialized
 }
 
 // isEmpty reports whether nothing has been counted since the start or the last reset.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/activity"
 	"github.com/weir-lb/weir/lb/sticky"
 )
 
@@ -104,6 +105,8 @@ type sharedPoolState struct {
 	owner                *Upstream     // nil for a pool that belongs to no Table; set before the first pool is activated
 	wasUsed              bool          // a peer has been picked, perhaps by the old process of an upgrade
 
+	rejection activity.Rejection // the first since Table.TakeActivity
+
 	ejections   []Ejection // addresses excluded as outliers; guarded by Upstream.mu; replaced, never modified
 	nextEjected uint16     // rotates the ejected peer that chooseEjected tries first
 
@@ -141,6 +144,8 @@ type AttemptOutcome struct {
 	// RetriedButPeerOK means that the request is retried on another peer although this one did not fail, as with
 	// proxy_next_upstream http_403 and http_404.
 	RetriedButPeerOK bool
+	// Truncated means that the peer did not complete its response, which does not count toward max_fails.
+	Truncated bool
 	// Status is the response status code, or 0 if there was none.
 	Status int
 	// HeaderTime and ResponseTime are measured from the start of the attempt to the response header and to the end of
@@ -220,6 +225,7 @@ func (p *Pool) Pick(a *PickArgs) (*Peer, error) {
 	if peer == nil {
 		if !p.HasQueue() && !a.MustBorrowSlot() { // otherwise the request may still get its peer
 			p.countUnavailableStickyPeer(a)
+			p.recordRejection(a, ErrNoLiveUpstreams)
 		}
 		return nil, ErrNoLiveUpstreams
 	}
@@ -336,6 +342,9 @@ func (g *peerGroup) recordPick(a *PickArgs, i int) *Peer {
 		h.failPeriodStart = now
 	}
 	h.activeConns++
+	if peer.maxConns != noLimit { // the upstream may be full now
+		peer.poolState.markActive()
+	}
 	a.peerHadFailures = h.fails > 0
 	if peer.record.loadFollowsRequests() {
 		peer.record.invalidateLoad()

@@ -119,6 +119,7 @@ func WaitForPeer(a *PickArgs, w WaitOptions) (*Peer, *Pool, error) {
 		p.shared.mu.Lock()
 		defer p.shared.mu.Unlock()
 		p.countUnavailableStickyPeer(a)
+		p.recordRejection(a, err)
 	}
 	return peer, p, err
 }

@@ -26,6 +26,7 @@ func (p *Pool) Release(a *PickArgs, o AttemptOutcome) (disabled bool) {
 		r.inflight.removeRequest(o.ResponseTime, o.Now)
 	}
 	r.countOutcome(&o)
+	peer.countActivity(&o)
 	r.updateAverageTimes(&p.methodConfig, &o)
 	r.hotState.activeConns--
 	peer.poolState.queue.notify(peer.poolState.queue.first)

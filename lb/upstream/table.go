@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/activity"
 	"github.com/weir-lb/weir/internal/worklist"
 )
 
@@ -21,7 +22,9 @@ type Table struct {
 	possiblyDegraded   worklist.List[*Upstream]
 	unanswered         worklist.List[*Upstream]
 	withRemovedServers worklist.List[*Upstream]
+	active             worklist.List[*Upstream]
 	pastUses           pastUses
+	onDiscoveryChange  atomic.Pointer[func(activity.DiscoveryChange)]
 
 	writeMu sync.Mutex // serializes changes to multiple upstreams
 

@@ -21,6 +21,7 @@ type Upstream struct {
 	isRemoved            atomic.Bool // a reload has removed the upstream
 	possiblyDegradedFlag worklist.Flag
 	unansweredFlag       worklist.Flag
+	activeFlag           worklist.Flag
 	removedServersFlag   worklist.Flag
 
 	mu             sync.Mutex // serializes writers; picking does not take it
@@ -98,6 +99,9 @@ func (u *Upstream) SetDNSAnswer(q config.Question, a []config.Record) error {
 		return err
 	}
 	u.swapPool(next)
+	if known {
+		u.reportDiscoveryChange(q, before, a)
+	}
 	return nil
 }
 
