@@ -190,6 +190,7 @@ func (x *upstreamFetch) recordSuccess(problem string) {
 	x.EndAttempt(upstream.AttemptOutcome{
 		Now: x.Now, Status: a.Status, HeaderTime: max(a.HeaderTime, 0), ResponseTime: a.ResponseTime,
 		BytesSent: a.BytesSent, BytesReceived: a.BytesReceived,
+		Truncated: problem != "" && x.body.clientError() == nil,
 	})
 }
 

@@ -36,6 +36,7 @@ func (x *upstreamFetch) recordResend(f *attemptFailure) {
 	if !x.requestSent || x.racedWithPeerClose(f) {
 		return
 	}
+	x.PickArgs.CountDroppedRequest()
 	a := *x.currentAttempt()
 	a.Status = f.status
 	a.Error = f.message + " (resent on a new connection)"
