@@ -6,6 +6,7 @@ import (
 	"runtime"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/lb/request"
@@ -69,7 +70,7 @@ func (n *Node) start() error {
 		}
 	}
 	if n.oldProc != nil {
-		n.recordLifecycleEvent("upgraded to version "+n.opts.Version, nil)
+		n.recordLifecycleEvent("upgraded to version "+n.opts.Version+", build "+buildinfo.ID(), nil)
 	} else {
 		n.recordLifecycleEvent("started version "+n.opts.Version, nil)
 	}

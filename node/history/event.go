@@ -16,6 +16,7 @@ const (
 	VirtualIPEvent     = "virtual_ip"
 	ReloadEvent        = "reload" // also used for process starts and upgrades
 	ServerChangeEvent  = "change"
+	DiscoveryEvent     = "discovery"
 	KeyvalEvent        = "keyval"
 	CanaryReleaseEvent = "release"
 	ProblemEvent       = "problem" // a health problem that no other event kind covers began or ended
@@ -23,7 +24,9 @@ const (
 
 // EventKinds returns the kinds of events.
 func EventKinds() []string {
-	return []string{ServerEvent, NodeEvent, LeaderEvent, VirtualIPEvent, ReloadEvent, ServerChangeEvent, KeyvalEvent, CanaryReleaseEvent, ProblemEvent}
+	return []string{
+		ServerEvent, NodeEvent, LeaderEvent, VirtualIPEvent, ReloadEvent, ServerChangeEvent, KeyvalEvent, CanaryReleaseEvent, ProblemEvent, DiscoveryEvent,
+	}
 }
 
 // Event is an entry of a node's event history, such as a reload or a leader change. Its field names must not change:

@@ -85,7 +85,7 @@ func (h *History) mergeIntoInterval(f intervalStats, added []seriesCounts) inter
 	var keys []*stats.Key
 	var data encodedCounts
 	var counterBytes, histogramBytes int // how much of data is within the limits
-	for i := range topSeriesByRelevance(list, maxSeriesPerInterval) {
+	for i := range topSeriesByRelevance(list, cmp.Or(h.seriesLimit, maxSeriesPerInterval)) {
 		data.add(&list[i].counts)
 		if len(data.counters)+pointerBytes*(i+1) > maxIntervalStatsBytes {
 			break

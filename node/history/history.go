@@ -45,6 +45,7 @@ type History struct {
 	intervalsByResolution [len(resolutions)][]intervalStats // request counts per time step, oldest first; steps without requests are omitted
 	lastRecordedCounts    map[stats.Key]recordedSeriesCounts
 	recorded              Span // from the first to the last second passed to Record
+	seriesLimit           int  // of one time step; 0 means maxSeriesPerInterval
 	lastErrorTime         time.Time
 	eventsByKind          map[string][]Event // by kind, oldest first
 }
@@ -75,6 +76,25 @@ func (h *History) Record(at time.Time, source Source) {
 	if hasErrors(added) {
 		h.lastErrorTime = at
 	}
+	h.addToSteps(at, added)
+}
+
+// maxErrorSeriesPerInterval limits the series in each time step of RecordErrors. They come and go, so the steps do not share their keys.
+const maxErrorSeriesPerInterval = 64
+
+// RecordErrors adds errors to the time step that contains at. A History is filled either by it or by Record.
+func (h *History) RecordErrors(at time.Time, errors map[stats.Key]uint64) {
+	added := make([]seriesCounts, 0, len(errors))
+	for key, n := range errors {
+		added = append(added, seriesCounts{key: key, counts: stats.CompactCounts{Classes: [6]uint64{5: n}}})
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.seriesLimit = maxErrorSeriesPerInterval
+	h.addToSteps(at, topSeriesByRelevance(added, h.seriesLimit))
+}
+
+func (h *History) addToSteps(at time.Time, added []seriesCounts) {
 	for i, r := range resolutions {
 		start := at.Truncate(r.step).Unix()
 		// Drop expired time steps, and future ones in case the clock was set back.

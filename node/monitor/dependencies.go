@@ -7,6 +7,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/gossip"
+	"github.com/weir-lb/weir/internal/activity"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/stats"
@@ -53,13 +54,16 @@ type balancerAPI interface {
 	HasSeries(k stats.Key) bool
 	HealthCheckStatus(name config.UpstreamKey) []health.PeerStatus
 	NumSeries(kind stats.SeriesKind) int
+	OnDiscoveryChange(f func(activity.DiscoveryChange))
 	ProcessStats() lb.ProcessStats
 	Readiness() lb.Readiness
 	Route(key stats.Key) (route lb.Route, isRoute bool)
 	SessionSyncStats() lb.SessionSyncStats
+	TakeUpstreamActivity() []activity.Upstream
 	Stats(f lb.StatsFilter) iter.Seq2[stats.Key, stats.Counts]
 	TopClientsAndPaths() []stats.TopRow
 	Traces(id string) []*lb.Traced
 	UpstreamConfigs() []*config.Upstream
+	Upstream(key config.UpstreamKey) *upstream.Upstream
 	UpstreamTotals() map[config.UpstreamKey]upstream.PoolTotals
 }

@@ -29,6 +29,8 @@ func TestRPCFormats(t *testing.T) {
 		{"history-series-request", history.Query{}},
 		{"history-totals", archivedTotals{}},
 		{"routes-request", sampleRequest{}},
+		{"server-attempts", comparison{}},
+		{"server-attempts-request", serverRef{}},
 		{"traces", TracedRequest{}},
 		{"traces-request", TraceQuery{}},
 	} {

@@ -35,6 +35,9 @@ type healthReport struct {
 	Quorum bool      `json:"quorum,omitempty"`
 
 	FingerprintVersion int `json:"fingerprint_version,omitempty"` // the node compares its configuration only within this version
+
+	Version string `json:"version,omitempty"` // empty from an older build
+	Build   string `json:"build,omitempty"`
 }
 
 // healthTimeout is how long Health waits for a node's report. That node may itself spend cluster.RPCTimeout querying
@@ -49,6 +52,7 @@ func (svc *Service) Health(ctx context.Context) Health {
 	escalateRaftStopped(reports, coverage)
 	clusterWide := svc.observer.clockSkewProblems(began, time.Since(began), reports, coverage.Nodes)
 	clusterWide = append(clusterWide, replacedNodeNotices(svc.env.AllNodes(), reports)...)
+	clusterWide = append(clusterWide, mixedBuildNotices(reports, coverage.Nodes)...)
 	for _, source := range admin.FeaturesOf[admin.NoticeSource](svc.env) {
 		clusterWide = append(clusterWide, source.ReplicatedNotices()...)
 	}
@@ -126,7 +130,7 @@ func summarizeHealth(now time.Time, self string, reports []healthReport, coverag
 	for _, r := range reports {
 		files = append(files, r.FileReport)
 	}
-	list := slices.Concat(mergeFindings(reports, coverage.Nodes), certs.OutdatedProblems(files, coverage.Nodes))
+	list := slices.Concat(withoutRedundantNotices(mergeFindings(reports, coverage.Nodes)), certs.OutdatedProblems(files, coverage.Nodes))
 	// Do not list a draining server twice; keep its runtime override notice, which shows who drained it and how to undo that.
 	list = slices.DeleteFunc(list, func(p admin.Problem) bool {
 		return p.Kind == servers.KindServerDraining &&

@@ -26,6 +26,13 @@ const (
 	KindConfigDrift        = "configuration_drift"
 	KindNodeOutdated       = "older_version"
 	KindPacketLoss         = "packet_loss"
+	kindMixedBuilds        = "mixed_builds"
+	kindServerErrors       = "server_errors"
+	kindRecentServerErrors = "recent_server_errors"
+	kindServerSlow         = "server_slow"
+	kindFailedAttempts     = "failed_attempts"
+	kindUpstreamFull       = "upstream_full"
+	kindUpstreamRejecting  = "upstream_rejecting"
 )
 
 var problemKinds = admin.ProblemKinds{
@@ -133,6 +140,26 @@ var problemKinds = admin.ProblemKinds{
 		Severity:  admin.Warning,
 		Component: "cluster",
 		Action:    `install the new version on the node and run "weir upgrade"`,
+	},
+	kindMixedBuilds: {
+		Severity:  admin.Notice,
+		Component: "cluster",
+		Action:    `finish the upgrade; "weir cluster members" shows the build of each node`,
+	},
+	// The actions of these four name the upstream.
+	kindServerErrors:       {Severity: admin.Warning, Component: "upstream"},
+	kindRecentServerErrors: {Severity: admin.Notice, Component: "upstream"},
+	kindServerSlow:         {Severity: admin.Notice, Component: "upstream"},
+	kindFailedAttempts:     {Severity: admin.Notice, Component: "upstream"},
+	kindUpstreamFull: {
+		Severity:  admin.Notice,
+		Component: "upstream",
+		Action:    `add servers or raise "max_conns"; "weir top" shows whether the servers have become slow`,
+	},
+	kindUpstreamRejecting: {
+		Severity:  admin.Warning,
+		Component: "upstream",
+		Action:    `add or restore servers, or raise "max_conns" or "queue"; "weir top" shows whether the servers have become slow`,
 	},
 	KindPacketLoss: {
 		Severity:  admin.Notice,

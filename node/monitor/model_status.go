@@ -12,6 +12,7 @@ type Status struct {
 	Node    string `json:"node,omitempty"` // node name; empty without a cluster
 	ID      string `json:"id"`
 	Version string `json:"version"`
+	Build   string `json:"build,omitempty"` // the release tag or commit; empty from an older build
 	DataDir string `json:"data_dir"`
 	// Cluster is nil if the configuration has no cluster block.
 	Cluster *ClusterStatus `json:"cluster"`

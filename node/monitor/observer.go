@@ -2,11 +2,13 @@ package monitor
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
@@ -22,6 +24,7 @@ type observer struct {
 
 	mu                  sync.Mutex
 	problemTracker      problemTracker
+	logged              problemLog
 	lastLostPacketCount uint64
 	lastPacketLoss      time.Time
 	clockSkewSince      time.Time // when a health query first found the current clock skew
@@ -48,6 +51,7 @@ const (
 // run records statistics and events until ctx is done.
 func (m *observer) run(ctx context.Context) {
 	env := m.svc.env
+	m.svc.balancer.OnDiscoveryChange(m.svc.recordDiscoveryChange)
 	for awaitNextSecond(ctx, 0) {
 		// The sample belongs to the second that has just ended. A node that restarts may have recorded its first second before,
 		// and an archive accepts each second only once, so those requests count in the next one.
@@ -71,12 +75,13 @@ func (m *observer) record(at time.Time) {
 		m.recordedGeneration = generation
 	}
 	env.History.Record(at, m.svc.balancer)
+	m.svc.recordServerErrors(at)
 	m.svc.archiver.update()
 }
 
 // localHealthReport returns this node's part of the health summary.
 func (m *observer) localHealthReport(admin.None) healthReport {
-	report := healthReport{FingerprintVersion: config.FingerprintVersion}
+	report := healthReport{FingerprintVersion: config.FingerprintVersion, Version: m.svc.env.Version, Build: buildinfo.ID()}
 	report.Findings, report.Quorum = m.checkLocalHealth(true)
 	report.Findings = limitFindingsAboutOthers(report.Findings, m.svc.env.SelfName())
 	report.Certificates = m.svc.opts.Certs.FileCertificates()
@@ -124,6 +129,8 @@ func (m *observer) queryOutOfSyncNodes(force bool) map[string]string {
 func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum bool) {
 	svc := m.svc
 	outOfSync := m.queryOutOfSyncNodes(probe)
+	var messages []string
+	defer func() { svc.logHealth(messages) }() // without the lock, because the log may be on a hung disk
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	o := nodeHealthSnapshot{now: time.Now(), status: svc.LocalStatus(), members: svc.env.Nodes()}
@@ -145,13 +152,28 @@ func (m *observer) checkLocalHealth(probe bool) (findings []nodeProblem, quorum 
 	for _, feature := range svc.env.Features {
 		o.featureProblems = append(o.featureProblems, feature.Problems()...)
 	}
+	o.featureProblems = append(o.featureProblems, svc.upstreams.check(o.now)...)
 	findings = o.evaluate()
 	grace := max(startupGracePeriod, startupGracePerNode*time.Duration(len(o.members)))
 	isSettled := o.now.Sub(svc.env.Started) > grace && !svc.cluster.IsAdmittingCrowd()
-	for _, e := range m.problemTracker.update(&o, findings, isSettled) {
-		svc.env.RecordEvent(e)
-	}
+	messages = m.recordChanges(&o, isSettled || o.status.Cluster == nil)
 	return findings, o.status.Cluster != nil && o.status.Cluster.Quorum
+}
+
+// recordChanges records events for what has changed since the last snapshot, and returns the messages for the error log.
+func (m *observer) recordChanges(o *nodeHealthSnapshot, isSettled bool) (messages []string) {
+	holders := maps.Clone(m.problemTracker.States)
+	for _, e := range m.problemTracker.update(o, o.findings, isSettled) {
+		m.svc.env.RecordEvent(e)
+		if previous := holders[e.Kind+e.Object]; previous != "" && isSettled {
+			messages = append(messages, "cluster change: "+e.Text+", in place of node "+previous)
+		}
+	}
+	var problems []admin.Problem
+	for _, f := range o.findings {
+		problems = append(problems, f.Problem)
+	}
+	return append(m.logged.update(o.now, problems, isSettled), messages...)
 }
 
 // RecordLifecycleEvent records a start, an upgrade or a reload of this node, which failed if err is not nil.

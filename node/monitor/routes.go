@@ -102,6 +102,7 @@ func (svc *Service) Routes() []admin.Route {
 		}),
 		HealthEndpoint.Handle(func(r *admin.Request, _ admin.None) (Health, error) { return svc.Health(r.Context()), nil }),
 		SeriesEndpoint.Handle(svc.handleSeries),
+		ServerErrorsEndpoint.Handle(svc.handleServerErrors),
 		EventsEndpoint.Handle(svc.handleEvents),
 		RouteStatsEndpoint.Handle(svc.handleRouteStats),
 		TopEndpoint.Handle(svc.handleTop),

@@ -9,6 +9,8 @@
 //	metrics.go      the Prometheus metrics of health and of the cluster
 //	failover.go     the virtual IPs and BGP sessions in the status
 //	observer.go     observes this node once a second; tracker.go derives start times and events
+//	problemlog.go   logs the start and end of problems; builds.go reports a mix of builds, and discovery.go records discovery events
+//	upstreamwatch.go  failing and slow servers, and full upstreams; serverwindow.go has the test, and servererrors.go the history
 //	timeline.go     merges the recorded series and events of all nodes; gaps.go finds the periods that are unknown
 //	archiver.go     keeps totals and events on disk; copier.go copies them to other nodes, and upgrade.go to a new process
 //	traffic.go      statistics of routes, top clients and paths; traces.go has recent failed requests
@@ -18,6 +20,7 @@ package monitor
 
 import (
 	"net/url"
+	"time"
 
 	"github.com/weir-lb/weir/internal/memo"
 	"github.com/weir-lb/weir/lb/stats"
@@ -59,6 +62,11 @@ type Service struct {
 	archiver archiver
 	overview memo.Value[Overview]
 
+	upstreams         upstreamWatch
+	serverErrors      history.History // apart from Env.History, so that servers and routes do not displace each other
+	attemptsQuery     *admin.Query[[]serverRef, []comparisons]
+	serverErrorsQuery *admin.Query[history.Query, []history.Series]
+
 	healthQuery   *admin.Query[admin.None, healthReport]
 	overviewQuery *admin.Query[admin.None, Overview]
 	seriesQuery   *admin.Query[history.Query, []history.Series]
@@ -79,6 +87,10 @@ func New(o Options) *Service {
 	}
 	svc := &Service{env: env, cluster: env.Cluster, syncer: env.Syncer, balancer: env.Balancer, opts: o}
 	svc.observer.svc = svc
+	svc.observer.logged = problemLog{}
+	svc.upstreams = upstreamWatch{take: svc.balancer.TakeUpstreamActivity, statesOf: svc.peerStates}
+	svc.attemptsQuery = admin.NewQuery(env, "server-attempts", func(list []serverRef) []comparisons { return svc.upstreams.compare(time.Now(), list) })
+	svc.serverErrorsQuery = admin.NewQuery(env, "history-server-errors", svc.localServerErrors)
 	svc.archiver = archiver{env: env, cluster: svc.cluster, archive: &svc.archive, firstStart: o.FirstStart}
 	svc.handleCopies()
 	svc.healthQuery = admin.NewQuery(env, "health-report", svc.observer.localHealthReport)
@@ -101,6 +113,7 @@ func New(o Options) *Service {
 func (svc *Service) Controllers() []admin.Controller {
 	return []admin.Controller{
 		{Name: "health monitor", Run: svc.observer.run},
+		{Name: "health comparison", Run: svc.compareNodes, PrimaryOnly: true},
 		{Name: "statistics archive", Run: svc.archiver.run, PrimaryOnly: true},
 		{Name: "statistics copies", Run: svc.runCopier, PrimaryOnly: true},
 	}

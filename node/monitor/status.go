@@ -3,6 +3,7 @@ package monitor
 import (
 	"slices"
 
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
@@ -45,6 +46,7 @@ func (svc *Service) LocalStatus() Status {
 		ID: string(svc.cluster.SelfID()), Version: svc.env.Version, DataDir: svc.env.DataDir(), Applied: raftStatus.Applied,
 		RaftStopped: raftStatus.StopReason, PortsClosed: svc.syncer.PortsClosedReason(), Draining: svc.balancer.Readiness() == lb.Draining,
 	}
+	out.Build = buildinfo.ID()
 	out.BGP = (*BGPStatus)(svc.opts.Failover.BGP())
 	if conf == nil {
 		return out

@@ -77,9 +77,13 @@ func (svc *Service) localTotals(q history.Query) archivedTotals {
 
 // queryHistory returns the time series of a node that match key, with their latency histograms.
 func (svc *Service) queryHistory(ctx context.Context, n admin.Node, w history.Window, key stats.Key) (list []history.Series, err error) {
+	query := svc.seriesQuery
+	if key.Kind == serverErrorsKind {
+		query = svc.serverErrorsQuery
+	}
 	for {
 		q := history.Query{Window: w, Key: key, Histograms: true, Offset: len(list)}
-		page, err := svc.seriesQuery.Node(ctx, n, q)
+		page, err := query.Node(ctx, n, q)
 		list = append(list, page...)
 		if len(page) == 0 || !page[len(page)-1].More {
 			return list, err

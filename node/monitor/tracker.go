@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/feature/servers"
@@ -37,7 +38,7 @@ func (t *problemTracker) update(o *nodeHealthSnapshot, findings []nodeProblem, s
 			f.Since = old.Finding.Since
 		}
 		e, isEvent := f.problemStartedEvent()
-		record := isEvent && (settled || (f.Component != "cluster" && f.Component != "node"))
+		record := isEvent && (settled || !isNormalAtStartup(&f.Problem))
 		if record && (!old.Recorded || old.Finding.Severity != f.Severity) {
 			events = append(events, e)
 		}
@@ -63,6 +64,11 @@ func (t *problemTracker) update(o *nodeHealthSnapshot, findings []nodeProblem, s
 	return events
 }
 
+// isNormalAtStartup reports whether a process may have the problem only because it has not found the other nodes yet.
+func isNormalAtStartup(p *admin.Problem) bool {
+	return p.Component == "cluster" || p.Component == "node"
+}
+
 // problemStartedEvent returns the event that records the start of health problem f. ok is false for notices, and for
 // configuration drift, which begins and ends with a reload.
 func (f *nodeProblem) problemStartedEvent() (e history.Event, ok bool) {
@@ -75,6 +81,10 @@ func (f *nodeProblem) problemStartedEvent() (e history.Event, ok bool) {
 		if f.Server != "" {
 			e.Object += " " + f.Server
 		}
+	case kindServerErrors:
+		e.Kind = history.ServerEvent
+		e.Object = f.Object + " " + strings.TrimPrefix(f.ID, f.Kind+"/"+f.Object+"/")
+		e.State = "errors"
 	case KindNodeUnreachable:
 		e.Kind = history.NodeEvent
 		e.Object = f.Object
@@ -95,6 +105,8 @@ func (o *nodeHealthSnapshot) problemEndedEvent(f *nodeProblem) (e history.Event,
 	e.State = "resolved"
 	e.Text = "resolved: " + f.Text
 	switch i := slices.IndexFunc(o.members, func(m admin.Node) bool { return m.DisplayName() == f.Object || m.ID == f.Object }); {
+	case f.Kind == kindServerErrors:
+		e.State = "errors_resolved"
 	case f.Server != "":
 		e.Text = f.Object + ": " + f.Server + " is no longer failing"
 	case e.Kind != history.NodeEvent:

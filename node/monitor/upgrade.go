@@ -29,6 +29,9 @@ type savedHistory struct {
 	Tracker problemTracker
 	NodeID  string // without a data directory, each process has another one
 	Archive []history.Excerpt
+
+	ServerErrors history.Snapshot
+	Logged       problemLog
 }
 
 // SaveHistory writes the statistics and event history for the new process of a binary upgrade.
@@ -40,6 +43,9 @@ func (svc *Service) SaveHistory(w io.Writer) error {
 		Tracker: problemTracker{maps.Clone(m.problemTracker.Problems), maps.Clone(m.problemTracker.States)},
 		NodeID:  string(svc.cluster.SelfID()),
 		Archive: svc.archive.All(),
+
+		ServerErrors: svc.serverErrors.Save(),
+		Logged:       maps.Clone(m.logged),
 	}
 	m.mu.Unlock()
 	return gob.NewEncoder(w).Encode(&saved)
@@ -55,6 +61,8 @@ func (svc *Service) LoadHistory(r io.Reader) error {
 	}
 	svc.env.History.Load(&saved.History)
 	svc.observer.problemTracker = saved.Tracker
+	svc.serverErrors.Load(&saved.ServerErrors)
+	maps.Copy(svc.observer.logged, saved.Logged)
 	for _, x := range saved.Archive {
 		if x.Origin.ID == saved.NodeID {
 			x.Origin.ID = string(svc.cluster.SelfID())

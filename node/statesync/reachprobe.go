@@ -77,7 +77,7 @@ func probeUpstream(ctx context.Context, b *lb.Balancer, u *upstream.Upstream) pr
 		r.cause = "health checks fail"
 		err = connectToAny(ctx, b, samplePeers(unhealthy))
 	case len(u.UnresolvedServers()) > 0:
-		err = errors.New("the servers' names are not resolved")
+		err = errors.New(upstream.UnresolvedCause(u.UnresolvedServers()))
 	default:
 		r.outcome = probeUnknown
 	}

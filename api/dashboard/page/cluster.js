@@ -41,7 +41,7 @@ function nodePanel(members) {
     { header: 'Node', kind: 'name', cell: (n) => [h('b', null, n.name), n.self && tag('this node'), h('small', null, n.address)] },
     { header: 'State', kind: 'state', cell: (n) => status(...nodeStates[n.state], !isAlive(n) && [n.state === 'left' && 'shut down, ', elapsed(n.since)]) },
     { header: 'Role', cell: (n) => (n.standalone ? 'standalone' : n.role) },
-    { header: 'Version', cell: (n) => n.info?.version || '–' },
+    { header: 'Version', cell: (n) => [n.info?.version || '–', n.info?.build && h('small', null, n.info.build)] },
     { header: 'Configuration', cell: configuration, sort: (n) => Date.parse(n.info?.config_loaded ?? '') },
     numberColumn('Rate', (n) => (isAlive(n) ? sum(series.filter((s) => s.node === n.name), (s) => s.rate) : null), rate),
     numberColumn('Connections', connections, count, { minor: true }),

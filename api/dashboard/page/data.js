@@ -6,7 +6,7 @@ import { range, ranges } from './navigation.js';
 import { poll, setClusterSize } from './poll.js';
 
 /** @import { Resource } from './poll.js' */
-/** @import { Access, ClusterNode, Health, History, Member, Params, Series, ServerPage } from './types.d.ts' */
+/** @import { Access, ClusterNode, Health, History, Member, Params, Series, ServerErrorHistory, ServerPage } from './types.d.ts' */
 
 /** health is also how the page detects that its own node is unreachable. @returns {Resource<Health>} */
 export function health() {
@@ -33,9 +33,16 @@ export const selfNode = () => nodes().find((n) => n.self);
 export const isAlive = (node) => node.state !== 'unreachable' && node.state !== 'left';
 
 /** history returns the selected series over the selected time range. @param {Params} selector @returns {History | undefined} */
-export function history(selector) {
+export const history = (selector) => pollRange(`weir/2/history?${query(selector)}`, false);
+
+/** serverErrors returns the servers that had errors in the selected time range. An older node has none. @param {Params} selector
+ * @returns {ServerErrorHistory | undefined} */
+export const serverErrors = (selector) => pollRange(`weir/2/history/server-errors?${query(selector)}`, true);
+
+/** @param {string} path @param {boolean} optional */
+function pollRange(path, optional) {
   const params = { range: range(), step: ranges.get(range())?.step };
-  return poll(`weir/2/history?${query(selector)}`, { params, interval: range() === '5m' ? 2000 : 10000 }).data;
+  return poll(path, { params, optional, interval: range() === '5m' ? 2000 : 10000 }).data;
 }
 
 const rateSeconds = 10;

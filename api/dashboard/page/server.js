@@ -3,12 +3,13 @@
 
 import { chart } from './chart.js';
 import { button, elapsed, empty, labelOf, link, loading, numberColumn, panel, properties, severityOf, status, table, tag } from './components.js';
-import { servers } from './data.js';
+import { serverErrors, servers } from './data.js';
 import { h } from './dom.js';
 import { editServer, writable } from './edit.js';
 import { eventList, serverObject } from './events.js';
 import { bytes, count, duration, latency, rate, sum, timestamp } from './format.js';
-import { href } from './navigation.js';
+import { href, range } from './navigation.js';
+import { errorChart } from './servererrors.js';
 
 /** @import { Server, ServerCounters, ServerPage, ServerState, View } from './types.d.ts' */
 
@@ -48,21 +49,25 @@ export function serverDetails(protocol, name, plusID) {
   const changeable = page.upstreams.some((u) => u.protocol === s.protocol && u.name === s.upstream && u.changeable);
   const total = (/** @type {(c: ServerCounters) => number} */ counter) => sum(s.counters, counter);
   const codes = [...new Set(s.counters.flatMap((c) => Object.keys(c.responses)))].sort();
+  const errors = serverErrors({ protocol: s.protocol, upstream: s.upstream, server: s.server });
   return {
+    ranged: true,
     title: [s.server, s.backup && tag('backup')], parent: [link(href('upstreams'), 'Upstreams'), link(href('upstreams', upstream), s.upstream)], content: [
       panel('server', 'Server', writable && changeable && button('Edit', () => editServer(upstream, s)), properties([
         ['State', serverState(s)], ['Configured as', s.name !== s.server && s.name], ['Weight', s.weight], ['Sticky route', s.route],
+        [`Errors in ${range()}`, errors && count(errors.servers[0]?.total ?? 0)],
         ['Last used', lastUsed(s)], ['Sent', bytes(total((c) => c.sent))], ['Received', bytes(total((c) => c.received))],
         ['Responses by status', codes.length > 0 && codes.map((code) => h('div', null, h('b', null, code), ` × ${count(total((c) => c.responses[code] ?? 0))}`))],
       ])),
       liveCharts(recent, s.id),
+      errorChart(errors, `Errors in the last ${range()}`),
       nodePanel(s),
       panel('latest', 'Events in the last 24h', null, eventList({ range: '24h', limit: 20, object: serverObject(s) })),
     ],
   };
 }
 
-/** liveCharts plots the responses polled since the view was opened. Nodes keep no history of individual servers. @param {{ at: number, data: ServerPage }[]} recent @param {string} id */
+/** liveCharts plots the responses polled since the view was opened. Of a single server, nodes keep only the errors. @param {{ at: number, data: ServerPage }[]} recent @param {string} id */
 function liveCharts(recent, id) {
   const rates = recent.map(({ data }, i) => {
     const s = data.servers.find((o) => o.id === id);

@@ -9,7 +9,7 @@ import { bytes, count, latency, percent, rate } from './format.js';
 import { range } from './navigation.js';
 
 /** @import { Column } from './components.js' */
-/** @import { Child, History, Params, Protocol, Route, Series, Totals } from './types.d.ts' */
+/** @import { Child, History, Params, Protocol, Route, Series, Timeline, Totals } from './types.d.ts' */
 
 /** tableColumns selects the history columns that trafficColumns needs. */
 const tableColumns = 'requests,errors';
@@ -20,13 +20,19 @@ export const maxSeries = 50;
 /** routeKey identifies a series among those of its kind. @param {Omit<Route, 'kind'>} r */
 export const routeKey = (r) => JSON.stringify([r.protocol, r.name ?? '', r.location ?? '']);
 
+/** timeAxis returns the times of the points, the gaps, and the values of a series without traffic. @param {Timeline} history */
+export function timeAxis(history) {
+  const times = Array.from({ length: history.points }, (_, i) => Date.parse(history.start) + i * history.step_ms);
+  const gaps = history.gaps.map((gap) => ({ start: Date.parse(gap.start), end: Date.parse(gap.end) }));
+  const zeros = times.map((t) => (gaps.some((gap) => gap.start < t + history.step_ms && t < gap.end) ? null : 0));
+  return { times, gaps, zeros };
+}
+
 /** trafficCharts renders the series of a protocol. @param {History | undefined} history @param {Protocol} protocol @returns {Child} */
 export function trafficCharts(history, protocol) {
   if (!history) return null;
   const series = history.series.find((s) => s.protocol === protocol);
-  const times = Array.from({ length: history.points }, (_, i) => Date.parse(history.start) + i * history.step_ms);
-  const gaps = history.gaps.map((gap) => ({ start: Date.parse(gap.start), end: Date.parse(gap.end) }));
-  const zeros = times.map((t) => (gaps.some((gap) => gap.start < t + history.step_ms && t < gap.end) ? null : 0));
+  const { times, gaps, zeros } = timeAxis(history);
   const http = protocol === 'http';
   const hasAttempts = series?.kind === 'total' || series?.kind === 'upstream';
   return h('div', { key: `charts ${protocol}`, class: 'charts' },
@@ -47,7 +53,7 @@ export function trafficCharts(history, protocol) {
     ], gaps));
 }
 
-/** incompleteNodes returns the nodes whose traffic is unknown in a part of the time range. @param {History | undefined} history */
+/** incompleteNodes returns the nodes whose traffic is unknown in a part of the time range. @param {Timeline | undefined} history */
 const incompleteNodes = (history) => [...new Set(history?.gaps.flatMap((gap) => gap.node ?? []))].sort();
 
 /** gapNote explains the shaded periods of charts. @param {History | undefined} history @returns {Child} */
@@ -58,7 +64,7 @@ export function gapNote(history) {
   return h('p', { key: 'gaps', class: 'note' }, icon('info'), text);
 }
 
-/** incompleteNote names the nodes whose traffic the totals of a table may lack. @param {History | undefined} history @returns {Child} */
+/** incompleteNote names the nodes whose traffic the totals of a table may lack. @param {Timeline | undefined} history @returns {Child} */
 export function incompleteNote(history) {
   const nodes = incompleteNodes(history);
   return nodes.length > 0 && h('p', { key: 'incomplete', class: 'note' }, icon('info'), `Incomplete: part of the traffic of ${nodes.join(', ')} is unknown.`);

@@ -34,7 +34,10 @@ export interface Series extends Route {
 // Gap is a period in which the traffic of a node is unknown. Without a node, no node has recorded it.
 export interface Gap { start: string; end: string; node?: string }
 
-export interface History { start: string; step_ms: number; points: number; missing: Missing[] | null; gaps: Gap[]; series: Series[] }
+export interface Timeline { start: string; step_ms: number; points: number; missing: Missing[] | null; gaps: Gap[] }
+export interface History extends Timeline { series: Series[] }
+export interface ServerErrors { protocol: Protocol; upstream: string; server: string; total: number; errors: Values }
+export interface ServerErrorHistory extends Timeline { servers: ServerErrors[] }
 
 export interface ClusterEvent { id: string; time: string; kind: string; severity: 'info' | 'warning' | 'critical'; object: string; text: string; key?: string; nodes?: string[] }
 
@@ -45,7 +48,7 @@ export type Top = Record<'clients' | 'clients_by_errors' | 'paths' | 'paths_by_e
 export interface Member {
   name?: string; address?: string; state: 'up' | 'starting' | 'impaired' | 'draining' | 'unreachable' | 'left'; since?: string;
   role: 'leader' | 'voter' | 'non-voter' | 'none'; self?: boolean; applied_index: number; config_diff?: string;
-  info?: { version: string; applied_index: number; uptime_ms: number; config_loaded?: string };
+  info?: { version: string; build?: string; applied_index: number; uptime_ms: number; config_loaded?: string };
   replaced?: boolean;
 }
 

@@ -366,6 +366,7 @@ func (d *dashboardTest) checkFailingBackends() {
 	d.visit("routes-broken", []string{"Routes"}, func(w window) { w.awaitPositive("#locations span.bad") })
 	d.visit("upstreams-broken", []string{"Upstreams"}, func(w window) {
 		w.awaitText("#upstreams", "1 of 2 up")
+		w.awaitPositive("#server-errors [data-label^=Errors]")
 		w.awaitText("#servers tr:first-child td.state", "Unhealthy")
 	})
 	d.visit("server-broken", []string{"Upstreams", d.one}, func(w window) {

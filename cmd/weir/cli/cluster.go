@@ -96,7 +96,7 @@ func writeClusterStatus(w io.Writer, s *monitor.Status) {
 		t.addRow("raft:", "stopped on this node: "+s.RaftStopped)
 	}
 	t.addRow("applied index:", strconv.FormatUint(s.Applied, 10))
-	t.addRow("version:", s.Version)
+	t.addRow("version:", s.Version+prefixIfNonEmpty(", build ", s.Build))
 	t.addRow("data directory:", cmp.Or(s.DataDir, "none (runtime changes are lost when weir stops)"))
 	for _, r := range s.KeyRings {
 		t.addRow(r.Name+" keys:", keyRingText(&r))
@@ -180,19 +180,28 @@ func listClusterMembers(ctx context.Context, e *commandInvocation) error {
 	if err != nil {
 		return err
 	}
+	if e.opts.output != jsonV1Output {
+		addNodeInfo(ctx, e.client, list)
+	}
 	return e.printResult(list, func(w io.Writer) { writeMembers(w, list, time.Now()) })
 }
 
 func writeMembers(w io.Writer, list []members.Member, now time.Time) {
 	var t textTable
 	hasVIPs := slices.ContainsFunc(list, func(m members.Member) bool { return len(m.VirtualIPs) > 0 })
-	row := func(vips, problem string, cells ...string) {
+	hasInfo := slices.ContainsFunc(list, func(m members.Member) bool { return m.Info.Version != "" })
+	row := func(vips, problem, version, build string, cells ...string) {
 		if hasVIPs {
 			cells = append(cells, vips)
 		}
-		t.addRow(append(cells, problem)...)
+		if hasInfo {
+			cells = append(cells, cmp.Or(problem, "-"), cmp.Or(version, "-"), cmp.Or(build, "-"))
+		} else {
+			cells = append(cells, problem)
+		}
+		t.addRow(cells...)
 	}
-	row("VIRTUAL-IP", "PROBLEM", "NODE", "ADDRESS", "ROLE", "STATE", "SINCE", "APPLIED", "ID")
+	row("VIRTUAL-IP", "PROBLEM", "VERSION", "BUILD", "NODE", "ADDRESS", "ROLE", "STATE", "SINCE", "APPLIED", "ID")
 	for _, m := range list {
 		name := m.String()
 		since := "-"
@@ -202,8 +211,8 @@ func writeMembers(w io.Writer, list []members.Member, now time.Time) {
 		if !m.Since.IsZero() {
 			since = now.Sub(m.Since).Round(time.Second).String()
 		}
-		row(cmp.Or(strings.Join(m.VirtualIPs, ","), "-"), cmp.Or(m.Problem, m.NotReadyReason), name, cmp.Or(m.Addr, "-"),
-			m.Role, memberState(&m), since, strconv.FormatUint(m.Applied, 10), m.ID)
+		row(cmp.Or(strings.Join(m.VirtualIPs, ","), "-"), cmp.Or(m.Problem, m.NotReadyReason), m.Info.Version, m.Info.Build,
+			name, cmp.Or(m.Addr, "-"), m.Role, memberState(&m), since, strconv.FormatUint(m.Applied, 10), m.ID)
 	}
 	t.write(w)
 }

@@ -277,7 +277,8 @@ func (r *rollingUpgrade) upgradeNode(ctx context.Context, m *members.Member) err
 	}
 	done := upgradedNode{m.String(), lifecycle.UpgradeResult{Before: before.ProcessInfo, After: p.currentProcess.ProcessInfo}, time.Since(start).Seconds()}
 	r.Done = append(r.Done, done)
-	r.printProgress("%s: weir/%s (PID %d) is ready after %.0fs", m, p.currentProcess.Version, p.currentProcess.PID, done.Seconds)
+	r.printProgress("%s: weir/%s (PID %d) is ready after %.0fs%s",
+		m, p.currentProcess.Version, p.currentProcess.PID, done.Seconds, buildChange(&done.UpgradeResult))
 	return nil
 }
 

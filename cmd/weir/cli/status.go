@@ -107,7 +107,7 @@ func (r *statusReport) write(w io.Writer) {
 		if p.Kind != servers.KindRuntimeOverride { // runtime overrides of the configuration are printed in their own section
 			fmt.Fprintln(w, escapeUnprintable("notice: "+p.Description()))
 		}
-		if p.Kind == servers.KindStickyMiss {
+		if p.Kind == servers.KindStickyMiss || strings.Contains(p.Action, `"weir requests `) {
 			fmt.Fprintln(w, " ", escapeUnprintable(p.Action))
 		}
 	}

@@ -29,11 +29,15 @@ func runUpgrade(ctx context.Context, e *commandInvocation) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within+watch+commandTimeout)
 	defer cancel()
+	buildBefore := runningBuild(ctx, e.client)
 	done, err := lifecycle.UpgradeEndpoint.Send(ctx, e.client, nil, request)
 	if err != nil {
 		return err
 	}
+	done.Before.Build = buildBefore
+	done.After.Build = runningBuild(ctx, e.client)
 	return e.printResult(done, func(w io.Writer) {
-		fmt.Fprintf(w, "upgraded from weir/%s (PID %d) to weir/%s (PID %d)\n", done.Before.Version, done.Before.PID, done.After.Version, done.After.PID)
+		fmt.Fprintf(w, "upgraded from weir/%s (PID %d) to weir/%s (PID %d)%s\n",
+			done.Before.Version, done.Before.PID, done.After.Version, done.After.PID, buildChange(&done))
 	})
 }

@@ -48,11 +48,12 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[certs.Info]():                      {"node": jsonrename.Omit, "not_before": "from", "not_after": "until"},
 	reflect.TypeFor[certs.List]():                      {"warning": jsonrename.Omit},
 	reflect.TypeFor[certs.State]():                     {"previous_not_after": jsonrename.Omit, "revoked": jsonrename.Omit},
+	reflect.TypeFor[lifecycle.ProcessInfo]():           {"build": jsonrename.Omit},
 	reflect.TypeFor[lifecycle.StopOldProcessRequest](): {"immediate": "at_once"},
 	reflect.TypeFor[members.ConfigComparison]():        {"config_hash": "hash", "config_loaded": "since", "config_diffs": "differs"},
 	reflect.TypeFor[members.KeyRing]():                 {"name": "ring"},
 	reflect.TypeFor[members.Member]():                  {"state": jsonrename.Omit, "info": jsonrename.Omit, "config_diff": jsonrename.Omit},
-	reflect.TypeFor[members.NodeInfo]():                {"config_pending": jsonrename.Omit},
+	reflect.TypeFor[members.NodeInfo]():                {"config_pending": jsonrename.Omit, "build": jsonrename.Omit},
 	reflect.TypeFor[members.RotateKeysRequest]():       {"key_rings": "rings"},
 	reflect.TypeFor[monitor.ClusterStatus](): {
 		"failure_tolerance": jsonrename.Omit,
@@ -87,6 +88,7 @@ var oldNames = map[reflect.Type]map[string]string{
 		"key_rings":     "rings",
 		"dns_problems":  "dns",
 		"upstreams":     jsonrename.Omit,
+		"build":         jsonrename.Omit,
 		"bgp":           jsonrename.Omit,
 	},
 	reflect.TypeFor[monitor.VirtualIP](): {"hook": jsonrename.Omit},
@@ -146,6 +148,7 @@ func oldError(e *admin.Error) *admin.Error {
 	old := *e
 	old.Status = e.HTTPStatus()
 	old.Code = cmp.Or(oldCodes[e.Code], e.Code)
+	old.Text = strings.Replace(e.Text, "release, problem, discovery", "release, problem", 1) // the kinds of events
 	if e.Code == admin.BadRequest {
 		old.Text = strings.NewReplacer(
 			`field "admin_state" cannot`, `field "order" cannot`,

@@ -44,6 +44,7 @@ type StopOldProcessRequest struct {
 type ProcessInfo struct {
 	Version string `json:"version"`
 	PID     int    `json:"pid"`
+	Build   string `json:"build,omitempty"` // empty if unknown
 }
 
 // ProcessStatus describes the process of a node.

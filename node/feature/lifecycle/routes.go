@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/node/admin"
 )
 
@@ -139,7 +140,7 @@ type Service struct {
 // New returns the Service of a node whose cluster is not open yet.
 func New(env *admin.Env, process Process) *Service {
 	svc := &Service{env: env, cluster: env.Cluster, balancer: env.Balancer, process: process}
-	svc.processStatus.ProcessInfo = ProcessInfo{Version: env.Version, PID: os.Getpid()}
+	svc.processStatus.ProcessInfo = ProcessInfo{Version: env.Version, PID: os.Getpid(), Build: buildinfo.ID()}
 	env.Cluster.HandleJSON(rpcProcessStatus, svc.handleProcessStatusRPC)
 	return svc
 }

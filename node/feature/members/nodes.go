@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-lb/weir/internal/buildinfo"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/cluster"
 )
@@ -29,6 +30,7 @@ func WithoutReplaced(list []Member) []Member {
 // NodeInfo holds the details that only the node itself knows.
 type NodeInfo struct {
 	Version   string `json:"version"`
+	Build     string `json:"build,omitempty"` // the release tag or commit; empty from an older build
 	Term      uint64 `json:"term"`
 	LastIndex uint64 `json:"last_index" wire:"index"`      // index of the last entry in the node's Raft log
 	Applied   uint64 `json:"applied_index" wire:"applied"` // Raft log index of the last change that the node has applied
@@ -45,6 +47,7 @@ func (svc *Service) LocalInfo() NodeInfo {
 	raftStatus := svc.env.Raft().Status()
 	info := NodeInfo{
 		Version:   svc.env.Version,
+		Build:     buildinfo.ID(),
 		Term:      raftStatus.Term,
 		LastIndex: raftStatus.LastIndex,
 		Applied:   raftStatus.Applied,
@@ -153,7 +156,8 @@ func updatesBetween(before, now []Member) (updates []admin.Update) {
 		if at := slices.IndexFunc(before, func(o Member) bool { return o.ID == m.ID }); at >= 0 {
 			old = before[at]
 		}
-		if m.State != old.State || m.Role != old.Role || m.Info.Version != old.Info.Version {
+		isUpgraded := m.Info.Version != old.Info.Version || m.Info.Build != old.Info.Build
+		if m.State != old.State || m.Role != old.Role || isUpgraded {
 			updates = append(updates, admin.Update{Name: "node", Data: m})
 		}
 		if m.Role == admin.RoleLeader && old.Role != admin.RoleLeader {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/lb/upstream"
 	"github.com/weir-lb/weir/node/admin"
 )
 
@@ -125,8 +126,9 @@ type upstreamHealth struct {
 	peerCount                int
 	unavailablePeers         []Peer
 	unresolvedNames          []string
-	retryBudgetExhaustedText string          // description of the retry counts if the retry budget is exhausted, or ""
-	emptyDiscoveryServices   map[string]bool // the unresolvedNames that are Consul or Kubernetes services
+	unresolvedLines          []upstream.Server // nil for a node of an older version
+	retryBudgetExhaustedText string            // description of the retry counts if the retry budget is exhausted, or ""
+	emptyDiscoveryServices   map[string]bool   // the unresolvedNames that are Consul or Kubernetes services
 }
 
 // upstreamHealth returns the state of the upstreams that may have a problem.
@@ -134,7 +136,8 @@ func (svc *Service) upstreamHealth() (list []upstreamHealth) {
 	for _, key := range svc.balancer.DegradedUpstreams() {
 		h := upstreamHealth{name: string(key), peerCount: svc.countListedPeers(key), unavailablePeers: svc.unavailablePeers(key)}
 		h.unavailablePeers = slices.DeleteFunc(h.unavailablePeers, func(p Peer) bool { return p.Reason == unlistedReason })
-		h.unresolvedNames, h.emptyDiscoveryServices = svc.unresolvedServers(key)
+		h.unresolvedLines = svc.balancer.UnresolvedServers(key)
+		h.unresolvedNames, h.emptyDiscoveryServices = namesOf(h.unresolvedLines)
 		if budget := svc.balancer.RetryBudget(key); budget != nil {
 			if text, exhausted := budget.Status(); exhausted {
 				h.retryBudgetExhaustedText = text
@@ -145,10 +148,10 @@ func (svc *Service) upstreamHealth() (list []upstreamHealth) {
 	return list
 }
 
-// unresolvedServers returns the server lines of an upstream that have no address, and which of them use a discovery provider.
-func (svc *Service) unresolvedServers(key config.UpstreamKey) (names []string, services map[string]bool) {
+// namesOf returns the names of server lines, and which of them use a discovery provider.
+func namesOf(lines []upstream.Server) (names []string, services map[string]bool) {
 	services = map[string]bool{}
-	for _, s := range svc.balancer.UnresolvedServers(key) {
+	for _, s := range lines {
 		names = append(names, s.Name)
 		services[s.Name] = !s.DNSQuery.Discovery.IsZero()
 	}
@@ -236,7 +239,7 @@ func (l *problemList) checkUpstream(u *upstreamHealth) {
 	case len(failing) > 0:
 		f.Cause = fmt.Sprintf("%d of %d servers are failing", len(failing), u.peerCount)
 	case len(u.unresolvedNames) > 0:
-		f.Cause = "the servers' names are not resolved"
+		f.Cause = upstream.UnresolvedCause(u.unresolvedLines)
 	case slices.ContainsFunc(u.unavailablePeers, func(p Peer) bool { return p.State == "checking" }):
 		f.Cause = "the servers have not passed their first health check yet"
 	default: // an operator took all servers out, as in a blue-green deployment; package monitor reports any resulting 5xx
@@ -249,13 +252,29 @@ func (l *problemList) checkUpstream(u *upstreamHealth) {
 func (l *problemList) addPeerProblems(kind string, u *upstreamHealth, list []Peer, adjective string) {
 	if len(list) > maxServersListed {
 		text := fmt.Sprintf("%s: %d of %d servers are %s", u.name, len(list), u.peerCount, adjective)
-		l.add(kind, u.name, text, "for example "+list[0].Addr+": "+list[0].Reason)
+		addFailedAttemptsHint(l.add(kind, u.name, text, "for example "+list[0].Addr+": "+list[0].Reason), &list[0])
 		return
 	}
 	for _, p := range list {
 		f := l.add(kind, u.name, u.name+": "+p.Addr+" is "+p.State, cmp.Or(p.Reason, "health checks fail"), p.Addr)
 		f.Since = p.Since
+		addFailedAttemptsHint(f, &p)
 	}
+}
+
+// addFailedAttemptsHint extends the action for a peer whose reason does not say why its requests fail.
+func addFailedAttemptsHint(problem *admin.Problem, p *Peer) {
+	if p.Reason == maxFailsReason || p.State == upstream.StateEjected.String() {
+		problem.Action = FailedAttemptsHint(problem.Object) + "; weir uses the server again when it recovers"
+	}
+}
+
+// FailedAttemptsHint tells the operator where to find the errors of the upstream with the given key.
+func FailedAttemptsHint(key string) string {
+	if protocol, _ := config.UpstreamKey(key).Split(); protocol == "stream" {
+		return "check the error log for the cause of each failed connection"
+	}
+	return `run "weir requests --upstream ` + key + `" to see the error of each failed attempt`
 }
 
 // maxOverridesListed limits how many runtime server changes the health summary lists: automation may have added
