@@ -17,7 +17,7 @@ func serverOperations() []*operation {
 		{name: "server-undo", covers: []string{"POST /changes/{index}/undo"}, prepare: prepareServerUndo},
 		{name: "shared-slots", covers: []string{"load sharing", "load coordinator"}, prepare: prepareSharedSlots, since: unreleased, permanent: true},
 		{name: "discovery", prepare: prepareDiscovery},
-		{name: "eject", covers: []string{"outlier detection", "health monitor"}, prepare: prepareEjection, permanent: true},
+		{name: "eject", covers: []string{"outlier detection", "health monitor", "health comparison"}, prepare: prepareEjection, permanent: true},
 	}
 }
 

@@ -13,6 +13,7 @@ func packageLayers() [][]string {
 		{"internal/devpath", "internal/nginxdiff", "internal/dryrun", "internal/retry", "internal/sustained"},
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
+			"internal/activity", "internal/buildinfo",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
 		{"internal/host", "internal/loadsync", "internal/logredact", "internal/memo"},
@@ -71,7 +72,7 @@ func isFeaturePackage(dir string) bool { return strings.HasPrefix(dir, "node/fea
 func importAllowlists() map[string][]string {
 	return map[string][]string{
 		"lb/sticky":   {"config"},
-		"lb/upstream": {"config", "internal/idle", "internal/loadsync", "internal/stickymiss", "internal/worklist", "lb/sticky"},
+		"lb/upstream": {"config", "internal/activity", "internal/idle", "internal/loadsync", "internal/stickymiss", "internal/worklist", "lb/sticky"},
 		"lb/client":   {"lb/tlsconfig", "lb/listen", "lb/wire", "lb/worker"}, // and therefore no HTTP
 		"lb/http1":    {"lb/request", "lb/variable"},
 		"lb/http3":    {"lb/multiplex", "lb/request", "lb/wire"},

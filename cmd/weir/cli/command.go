@@ -36,6 +36,7 @@ func commands() []command {
 			},
 		},
 		traceCommand(),
+		eventsCommand(),
 		auditCommand(),
 		{
 			subcommand:  subcommand{name: "config", summary: "Apply, inspect and roll back the configuration that all nodes share"},

@@ -76,6 +76,7 @@ type commandOptions struct {
 	clientIP                 string
 	requestFilter            requestFilter
 	auditFilter              auditFilter
+	events                   eventOptions
 	release                  releaseOptions
 	roll                     rollOptions
 	setup                    setupOptions
@@ -282,6 +283,8 @@ func (o *commandOptions) targets() map[string]any {
 		"--action":        &o.auditFilter.action,
 		"--target":        &o.auditFilter.target,
 		"--outcome":       &o.auditFilter.outcome,
+		"--kind":          &o.events.kind,
+		"--follow":        &o.events.follow,
 		"--to":            &o.release.targetUpstream,
 		"--steps":         &o.release.steps,
 		"--interval":      &o.release.interval,
@@ -295,6 +298,9 @@ func standardOptionName(name string) string {
 	if name == "--why" {
 		return "--reason"
 	}
+	if name == "-f" {
+		return "--follow"
+	}
 	return name
 }
 
@@ -302,7 +308,7 @@ func standardOptionName(name string) string {
 func (e *commandInvocation) parseOption(word string, rest []string) ([]string, error) {
 	o := &e.opts
 	targets := o.targets()
-	if len(e.args) > 0 && e.args[0] == "audit" { // it also takes a date
+	if len(e.args) > 0 && (e.args[0] == "audit" || e.args[0] == "events") { // they also take a date
 		targets["--since"] = &o.auditFilter.since
 	}
 	name, value, given := strings.Cut(word, "=")

@@ -202,6 +202,9 @@ func (v *subcommand) optionsHelp() [][2]string {
 	if v.argsUsage == ingressArguments {
 		return ingressOptionsHelp()
 	}
+	if v.name == "events" {
+		return append((&subcommand{subcommandOptions: commonOptions()}).optionsHelp(), eventOptionsHelp()...)
+	}
 	return slices.DeleteFunc(v.allOptionsHelp(), func(o [2]string) bool {
 		name, _, _ := strings.Cut(o[0], " ")
 		return !slices.Contains(v.subcommandOptions, name) && (v.handler == nil || !slices.Contains(commonOptions(), name))
