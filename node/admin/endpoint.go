@@ -26,6 +26,9 @@ type Spec struct {
 	// no hash of the body, which may hold a guessable secret, or options that differ in a retry.
 	ComparesRetries bool
 
+	// UsesETag says that a GET returns an ETag, or that a change honors If-Match.
+	UsesETag bool
+
 	// Body and Response are the types of the documents. Endpoint.Spec sets them.
 	Body, Response reflect.Type
 }
@@ -43,7 +46,7 @@ const (
 	ReadReplicated
 	// Command operations change something outside Raft. Without a response, their outcome is unknown.
 	Command
-	// Write operations commit a change. They accept the parameters "wait" and "reason", HeaderRequestID and If-Match.
+	// Write operations commit a change. They accept the parameters "wait" and "reason", and HeaderRequestID.
 	Write
 )
 

@@ -2,39 +2,96 @@ package admin
 
 import (
 	"cmp"
-	"encoding"
-	"encoding/json"
 	"net/http"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
+	"unicode"
 
 	"github.com/weir-lb/weir/internal/jsonrename"
-	"github.com/weir-lb/weir/node/capability"
 )
 
 // Object is a JSON object in an OpenAPI document.
 type Object = map[string]any
 
 func (t *Table) handleOpenAPI(r *Request, _ None) (Object, error) {
+	schemas := &schemaBuilder{components: Object{}, componentNames: map[schemaKey]string{}}
 	paths := map[string]Object{}
 	for _, spec := range t.Specs() {
-		operation := OpenAPIOperation(&spec, nil, reflect.TypeFor[ErrorBody]())
-		operation["x-weir-role"] = spec.Role
-		operation["x-weir-right"] = spec.Right
-		if spec.Body != reflect.TypeFor[None]() {
-			operation["requestBody"] = Object{"required": true, "content": contentOf(spec.Body, nil, false)}
-		}
 		path := strings.Replace(spec.Path, "...", "", 1)
 		if paths[path] == nil {
 			paths[path] = Object{}
 		}
-		paths[path][strings.ToLower(spec.Method)] = operation
+		paths[path][strings.ToLower(spec.Method)] = describeRoute(&spec, schemas)
 	}
-	return OpenAPIDocument(r, Object{"title": "weir admin API", "version": Version}, paths), nil
+	token := Object{"type": "http", "scheme": "bearer", "description": `An API token from "weir token create"`}
+	document := OpenAPIDocument(r, Object{"title": "weir admin API", "version": Version}, paths)
+	document["components"] = Object{"schemas": schemas.components, "securitySchemes": Object{"token": token}}
+	if r.Caller.Source != SourceSocket { // the socket takes no token
+		document["security"] = []Object{{"token": []string{}}, {}} // some api locations need none
+	}
+	return document, nil
 }
+
+// describeRoute describes an operation of the current version.
+func describeRoute(spec *Spec, schemas *schemaBuilder) Object {
+	operation := describeOperation(spec, schemas, reflect.TypeFor[ErrorBody]())
+	operation["operationId"] = operationID(spec)
+	operation["tags"] = []string{cmp.Or(strings.Split(spec.Path, "/")[1], "index")}
+	operation["x-weir-role"] = spec.Role
+	operation["x-weir-right"] = spec.Right
+	if spec.Body != reflect.TypeFor[None]() {
+		operation["requestBody"] = Object{"required": true, "content": schemas.contentOf(spec.Body, false)}
+	}
+	if spec.UsesETag && spec.Method != http.MethodGet {
+		ifMatch := describeHeader("The ETag of an earlier read. The response is 412 if the object has changed since")
+		ifMatch["name"] = "If-Match"
+		ifMatch["in"] = "header"
+		parameters, _ := operation["parameters"].([]Object)
+		operation["parameters"] = append(parameters, ifMatch)
+	}
+	if headers := responseHeaders(spec); len(headers) > 0 {
+		operation["responses"].(Object)[successStatus(spec)].(Object)["headers"] = headers
+	}
+	return operation
+}
+
+// operationID returns a name such as getUpstreamsByUpstreamUsage. It depends on no other route, so a new one renames nothing.
+func operationID(spec *Spec) string {
+	return strings.ToLower(spec.Method) + cmp.Or(pascalCase(strings.ReplaceAll(spec.Path, "{", "by ")), "Index")
+}
+
+// pascalCase joins the capitalized words of text.
+func pascalCase(text string) string {
+	words := strings.FieldsFunc(text, func(c rune) bool { return !unicode.IsLetter(c) && !unicode.IsDigit(c) })
+	for i, word := range words {
+		words[i] = strings.ToUpper(word[:1]) + word[1:]
+	}
+	return strings.Join(words, "")
+}
+
+func responseHeaders(spec *Spec) Object {
+	headers := Object{}
+	if spec.UsesETag && spec.Method == http.MethodGet {
+		headers["ETag"] = describeHeader("The value for If-Match")
+	}
+	if spec.Mode == Read || spec.Mode == ReadReplicated {
+		headers[HeaderAppliedIndex] = describeHeader("The last Raft log index that the node has applied")
+	}
+	if spec.Mode == ReadReplicated {
+		headers[HeaderStale] = describeHeader("Present if the node could not catch up with the leader")
+	}
+	if spec.Mode == Write {
+		headers[HeaderCommitIndex] = describeHeader("The Raft log index of the change, if it has one")
+	}
+	return headers
+}
+
+func describeHeader(description string) Object {
+	return Object{"description": description, "schema": Object{"type": "string"}}
+}
+
+func successStatus(spec *Spec) string { return strconv.Itoa(cmp.Or(spec.SuccessStatus, http.StatusOK)) }
 
 // OpenAPIDocument returns the document that responds to r.
 func OpenAPIDocument(r *Request, info Object, paths map[string]Object) Object {
@@ -42,14 +99,18 @@ func OpenAPIDocument(r *Request, info Object, paths map[string]Object) Object {
 	return Object{"openapi": "3.0.3", "info": info, "servers": []Object{{"url": base}}, "paths": paths}
 }
 
-// OpenAPIOperation describes the parameters and the responses of an operation.
+// OpenAPIOperation describes the parameters and the responses of an operation, with inline schemas that allow no further field.
 func OpenAPIOperation(spec *Spec, names jsonrename.Names, errorBody reflect.Type) Object {
-	success := strconv.Itoa(cmp.Or(spec.SuccessStatus, http.StatusOK))
+	return describeOperation(spec, &schemaBuilder{fieldNames: names}, errorBody)
+}
+
+func describeOperation(spec *Spec, schemas *schemaBuilder, errorBody reflect.Type) Object {
+	success := successStatus(spec)
 	operation := Object{
 		"summary": spec.Summary,
 		"responses": Object{
-			success:   Object{"description": spec.Summary, "content": contentOf(spec.Response, names, true)},
-			"default": Object{"description": "Error", "content": contentOf(errorBody, names, true)},
+			success:   Object{"description": spec.Summary, "content": schemas.contentOf(spec.Response, true)},
+			"default": Object{"description": "Error", "content": schemas.contentOf(errorBody, true)},
 		},
 	}
 	var parameters []Object
@@ -69,68 +130,4 @@ func OpenAPIOperation(spec *Spec, names jsonrename.Names, errorBody reflect.Type
 		operation["parameters"] = parameters
 	}
 	return operation
-}
-
-// contentOf describes a body of type t.
-func contentOf(t reflect.Type, names jsonrename.Names, isResponse bool) Object {
-	switch t {
-	case reflect.TypeFor[Stream]():
-		return Object{"text/event-stream": Object{"schema": Object{"type": "string"}}}
-	case reflect.TypeFor[File]():
-		return Object{"application/octet-stream": Object{"schema": Object{"type": "string", "format": "binary"}}}
-	}
-	return Object{"application/json": Object{"schema": schemaOf(t, names, isResponse)}}
-}
-
-// schemaOf returns the schema of the JSON encoding of t. A request may omit any member, so only a response has required ones.
-func schemaOf(t reflect.Type, names jsonrename.Names, isResponse bool) Object {
-	switch {
-	case t.Kind() == reflect.Pointer:
-		schema := schemaOf(t.Elem(), names, isResponse)
-		schema["nullable"] = true
-		return schema
-	case t == reflect.TypeFor[time.Time]():
-		return Object{"type": "string", "format": "date-time"}
-	case t == reflect.TypeFor[capability.Set]():
-		return Object{"type": "array", "items": Object{"type": "string"}}
-	case t == reflect.TypeFor[[]byte]():
-		return Object{"type": "string", "format": "byte"}
-	case t.Kind() == reflect.Interface, t == reflect.TypeFor[json.RawMessage]():
-		return Object{}
-	case t.Kind() == reflect.String, t.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
-		return Object{"type": "string"}
-	}
-	switch t.Kind() {
-	case reflect.Slice, reflect.Array:
-		return Object{"type": "array", "items": schemaOf(t.Elem(), names, isResponse)}
-	case reflect.Map:
-		return Object{"type": "object", "additionalProperties": schemaOf(t.Elem(), names, isResponse)}
-	case reflect.Struct:
-		return structSchemaOf(t, names, isResponse)
-	case reflect.Bool:
-		return Object{"type": "boolean"}
-	case reflect.Float32, reflect.Float64:
-		return Object{"type": "number"}
-	}
-	return Object{"type": "integer"}
-}
-
-func structSchemaOf(t reflect.Type, names jsonrename.Names, isResponse bool) Object {
-	properties := Object{}
-	var required []string
-	for _, f := range names.Fields(t) {
-		if f.OtherName == jsonrename.Omit {
-			continue
-		}
-		properties[f.OtherName] = schemaOf(f.Type, names, isResponse)
-		if isResponse && !strings.Contains(f.Options, "omit") {
-			required = append(required, f.OtherName)
-		}
-	}
-	schema := Object{"type": "object", "properties": properties, "additionalProperties": false}
-	if required != nil {
-		slices.Sort(required)
-		schema["required"] = required
-	}
-	return schema
 }

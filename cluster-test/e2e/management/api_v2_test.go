@@ -192,6 +192,9 @@ func TestAPIVersion2MatchesItsDocument(t *testing.T) {
 	}
 	_, text := send(t, client, request("GET /openapi"))
 	doc := loadOpenAPI(t, string(text))
+	for _, schema := range doc.Components.Schemas { // clients must accept new fields, but the document must list all present ones
+		schema.Value.AdditionalProperties.Has = new(false)
+	}
 	router, err := gorillamux.NewRouter(doc)
 	if err != nil {
 		t.Fatal(err)
