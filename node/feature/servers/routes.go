@@ -26,6 +26,8 @@ var (
 		Right:   admin.RightRead,
 		Mode:    admin.ReadReplicated,
 		Summary: "Get one upstream, with the ETag of its servers",
+
+		UsesETag: true,
 	}
 	AddEndpoint = admin.Endpoint[AddServerRequest, admin.Result]{
 		Method:        "POST",
@@ -36,6 +38,8 @@ var (
 		Mode:          admin.Write,
 		Summary:       "Add a server",
 		SuccessStatus: http.StatusCreated,
+
+		UsesETag: true,
 	}
 	EditEndpoint = admin.Endpoint[ServerEdit, admin.Result]{
 		Method:  "PATCH",
@@ -45,6 +49,8 @@ var (
 		Action:  "server.set",
 		Mode:    admin.Write,
 		Summary: "Change the parameters, address or admin state of a server",
+
+		UsesETag: true,
 	}
 	RemoveEndpoint = admin.Endpoint[admin.None, admin.Result]{
 		Method:  "DELETE",
@@ -54,6 +60,8 @@ var (
 		Action:  "server.remove",
 		Mode:    admin.Write,
 		Summary: "Remove a server",
+
+		UsesETag: true,
 	}
 	ResetEndpoint = admin.Endpoint[admin.None, ResetResult]{
 		Method:  "POST",
