@@ -22,6 +22,7 @@ type Logger struct {
 	pid                    int
 	bufPool                sync.Pool // holds *[]byte line buffers
 	stderr                 io.Writer // where errors in writing the log are reported
+	recent                 *Recent
 
 	writeErrLimiter WriteErrorLimiter
 }
@@ -60,7 +61,7 @@ type ContextField struct {
 // Open returns a Logger that writes to all targets. It shares files and sockets with other users of the OutputSet until
 // it is closed.
 func (s *OutputSet) Open(targets []Target) (*Logger, error) {
-	l := &Logger{pid: s.pid, stderr: s.stderr}
+	l := &Logger{pid: s.pid, stderr: s.stderr, recent: s.recent}
 	for _, t := range targets {
 		w, err := s.openTarget(t)
 		if err != nil {
@@ -109,8 +110,12 @@ func (l *Logger) Enabled(level Level) bool { return l != nil && level <= l.mostV
 // Log writes one line. conn is the connection number, or 0 if there is none.
 func (l *Logger) Log(level Level, conn uint64, message string, fields ...ContextField) {
 	if !l.Enabled(level) {
+		if l != nil && conn == 0 { // messages of the process are rare, so they are kept even if no output takes them
+			l.recent.add(level, conn, message, fields)
+		}
 		return
 	}
+	l.recent.add(level, conn, message, fields)
 	buf, ok := l.bufPool.Get().(*[]byte)
 	if !ok {
 		buf = new([]byte)

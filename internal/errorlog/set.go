@@ -18,6 +18,7 @@ type Options struct {
 	Stderr   io.Writer // os.Stderr if nil
 	PID      int       // os.Getpid() if 0
 	Hostname string    // sent to syslog; os.Hostname() if empty
+	Recent   *Recent   // if not nil, it gets the messages of all Loggers of the set
 
 	// Open opens a log file for appending, creating it if necessary. If nil, OpenAppend is used.
 	Open func(path string) (*os.File, error)
@@ -28,6 +29,7 @@ type OutputSet struct {
 	stderr   io.Writer
 	pid      int
 	hostname string
+	recent   *Recent
 	openFunc func(path string) (*os.File, error)
 
 	mu      sync.Mutex
@@ -39,7 +41,7 @@ type OutputSet struct {
 func NewOutputSet(o Options) *OutputSet {
 	s := &OutputSet{
 		stderr: cmp.Or[io.Writer](o.Stderr, os.Stderr), pid: cmp.Or(o.PID, os.Getpid()), hostname: o.Hostname, openFunc: o.Open,
-		files: map[string]*File{}, syslogs: map[SyslogOptions]*Syslog{},
+		files: map[string]*File{}, syslogs: map[SyslogOptions]*Syslog{}, recent: o.Recent,
 	}
 	if s.openFunc == nil {
 		s.openFunc = OpenAppend
