@@ -124,6 +124,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		tokens.New(env),
 		n.audit,
 		backup.New(env, a.Rollouts, n.audit),
+		n.newDebugFeature(a),
 		lifecycle.New(env, n),
 		handover.New(env, addresses, n.Drain),
 		a.Monitor,

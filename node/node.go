@@ -30,6 +30,7 @@ import (
 type Node struct {
 	opts                    Options
 	logSet                  *errorlog.OutputSet
+	recentLog               errorlog.Recent
 	logger                  *nodeLogger
 	tasks                   *task.Supervisor
 	balancer                Balancer
@@ -94,7 +95,11 @@ func New(o Options) (*Node, error) {
 		shutdownStarted: make(chan struct{}),
 		shutdownDone:    make(chan struct{}),
 	}
-	n.logSet = errorlog.NewOutputSet(errorlog.Options{Stderr: o.Stderr, Open: func(path string) (*os.File, error) { return n.privsep.OpenLog(path) }})
+	n.logSet = errorlog.NewOutputSet(errorlog.Options{
+		Stderr: o.Stderr,
+		Recent: &n.recentLog,
+		Open:   func(path string) (*os.File, error) { return n.privsep.OpenLog(path) },
+	})
 	n.logger = openNodeLogger(&o, n.logSet)
 	n.tasks = task.NewSupervisor(func(message string) { n.logger.write(errorlog.Alert, 0, message) })
 	n.crashGuard = preflight.NewCrashGuard(n.logger.errorLogger(), n.tasks)

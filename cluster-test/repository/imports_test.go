@@ -33,6 +33,7 @@ func packageLayers() [][]string {
 			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
 			"lb/sticky", "lb/tlsconfig", "lb/upstream", "lb/uwsgi", "lb/variable",
 			"node/bgp", "node/bundle", "node/feature/acme/acmedns", "node/transport", "node/vip",
+			"internal/redact",
 		},
 		{
 			"config/reference/generate", "consensus",

@@ -88,6 +88,7 @@ func commands() []command {
 				restoreBackup,
 			},
 		},
+		debugCommand(),
 		{
 			subcommand: subcommand{
 				name:              "explain",

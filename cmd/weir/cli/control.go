@@ -65,6 +65,7 @@ type commandOptions struct {
 	clusterID                string // cluster ID that the user passes to confirm an irreversible command
 	leaderWaitTimeout        *time.Duration
 	drainTimeout             *time.Duration
+	cpuProfile               *time.Duration
 	untilIdle                *time.Duration
 	upgradeBinary            string // binary to run for an upgrade (--binary)
 	upgradeStartTimeout      string
@@ -236,6 +237,7 @@ func (o *commandOptions) targets() map[string]any {
 		"--wait":         &o.leaderWaitTimeout,
 		"--timeout":      &o.drainTimeout,
 		"--until-idle":   &o.untilIdle,
+		"--cpu-profile":  &o.cpuProfile,
 		"--listen":       &o.setup.node.Listen,
 		"--node-name":    &o.setup.node.Name,
 		"--data":         &o.setup.node.DataDir,
