@@ -1,0 +1,53 @@
+package management
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/debugtest"
+	"github.com/weir-lb/weir/internal/testing/testbuild"
+	"github.com/weir-lb/weir/internal/testtier"
+)
+
+// TestDebugArchiveBesideOlderNode runs the command of the guide on real processes, with an error log that cannot be read back.
+func TestDebugArchiveBesideOlderNode(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := harness.NewCluster(t, 3)
+	mixed := &harness.MixedCluster{Cluster: c, OldBinary: testbuild.Commit(t, testbuild.SecondVersion), NewBinary: c.Binary}
+	c.Configure(`server { listen LISTEN; error_log stderr; location / { return 200; }
+		location /cart { proxy_pass http://127.0.0.1:9/$cookie_id/$http_authorization; } }`)
+	mixed.StartWith(c.Nodes[2], mixed.OldBinary)
+	c.Nodes[0].Start()
+	c.Nodes[1].Start()
+	c.AwaitFormed()
+	user := apiUser{t: t}.at(c.Nodes[1], "").with("Cookie", "id=planted", "Authorization", "planted", "Referer", "planted", "Host", "planted")
+	user.expect(http.MethodGet+" /cart?k=planted", "^502")
+
+	file := c.Nodes[0].Path("report.tar.gz")
+	command := strings.TrimPrefix(harness.CodeBlocks(t, "docs/guides/reporting-bugs.md", "")[0].Text, "sudo weir ")
+	args := strings.Fields(strings.Replace(command, "report.tar.gz", file, 1) + " --cpu-profile 100ms")
+	if output := c.Nodes[0].CLI(args...); !strings.Contains(output, "nodes: n1, n2\nmissing: nodes/n3: runs an older version\n") {
+		t.Error(output)
+	}
+	files := debugtest.ReadArchive(t, file)
+	for name, want := range map[string]string{"nodes/n2/error.log": "(111: Connection refused)", "nodes/n2/cpu.pprof": "nanoseconds"} {
+		if !strings.Contains(files[name], want) {
+			t.Errorf("%s lacks %q: %q", name, want, files[name])
+		}
+	}
+	for name, text := range files {
+		if strings.Contains(text, "planted") {
+			t.Errorf("%s has a secret: %q", name, text)
+		}
+	}
+
+	if output := c.Nodes[2].CLI(args...); !strings.Contains(output, "missing: nodes: the queried node runs an older version") {
+		t.Error(output)
+	}
+	if status := debugtest.ReadArchive(t, file)["cluster/status.json"]; !strings.Contains(status, `"node": "n3"`) {
+		t.Errorf("the status of the older node: %s", status)
+	}
+}

@@ -1,0 +1,16 @@
+package node
+
+import (
+	"github.com/weir-lb/weir/api"
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/node/feature/debug"
+)
+
+func (n *Node) newDebugFeature(a *api.Admin) *debug.Service {
+	return debug.New(a.Env, debug.Sources{
+		Log:              &n.recentLog,
+		GlobalDirectives: n.opts.GlobalDirectives,
+		Status:           func() any { return a.Monitor.Status() },
+		Generated:        func() *config.Generated { return n.ingress.Config() },
+	})
+}
