@@ -43,11 +43,16 @@ func describeRoute(spec *Spec, schemas *schemaBuilder) Object {
 	if spec.Body != reflect.TypeFor[None]() {
 		operation["requestBody"] = Object{"required": true, "content": schemas.contentOf(spec.Body, false)}
 	}
+	parameters, _ := operation["parameters"].([]Object)
+	for _, p := range parameters {
+		if p["in"] == "path" && p["name"] == "server" {
+			p["x-go-name"] = "UpstreamServer" // the clients of oapi-codegen have an argument "server" of their own
+		}
+	}
 	if spec.UsesETag && spec.Method != http.MethodGet {
 		ifMatch := describeHeader("The ETag of an earlier read. The response is 412 if the object has changed since")
 		ifMatch["name"] = "If-Match"
 		ifMatch["in"] = "header"
-		parameters, _ := operation["parameters"].([]Object)
 		operation["parameters"] = append(parameters, ifMatch)
 	}
 	if headers := responseHeaders(spec); len(headers) > 0 {
