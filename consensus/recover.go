@@ -5,17 +5,23 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/durable"
+	"github.com/weir-lb/weir/internal/tick"
 )
 
 // recoveryFileVersion is the highest version of recover.json that this binary reads. It writes version 1, which has no
 // version field.
 const recoveryFileVersion = 1
+
+// staleLeaderHeartbeats bounds how long a node names a leader that has lost its quorum, as a multiple of Timeouts.Heartbeat. The leader
+// steps down within one, and a follower notices within three more.
+const staleLeaderHeartbeats = 4
 
 // recoveryRecord is the content of recover.json, which exists while a forced recovery is in progress.
 type recoveryRecord struct {
@@ -27,13 +33,11 @@ func (o *Options) recoveryPath() string { return filepath.Join(o.Dir, recoveryFi
 // Recover restores a permanently lost quorum by making this node the only voter, with its current data. The operator
 // must supply the cluster ID. Surviving nodes quarantine their logs and rejoin as new members, so entries that only
 // they had are lost. That includes what they commit until they learn of the recovery. Recover returns once the request
-// is on disk. It refuses if there is a leader, unless another node was recovered separately.
+// is on disk. It refuses if this node or one that it reaches has a leader, unless another node was recovered separately.
 func (c *Consensus) Recover(cluster string) error {
 	c.fence.changeMu.Lock()
 	defer c.fence.changeMu.Unlock()
-	_, isSplit := c.findSeparateRecovery()
 	own := c.clusterIdentity()
-	id, _ := c.Leader()
 	e, why := c.engine()
 	switch {
 	case e == nil && isPermanentError(why):
@@ -42,20 +46,56 @@ func (c *Consensus) Recover(cluster string) error {
 		return errors.New("recover cluster: this node is standalone or has no data directory")
 	case own.ID == "" || cluster != own.ID:
 		return fmt.Errorf("recover cluster: %q is not the ID of this node's cluster", cluster)
-	case id != "" && !isSplit:
-		return fmt.Errorf("recover cluster: not needed, the cluster has a quorum (leader %s)", id)
+	}
+	if err := c.checkRecoveryIsNeeded(); err != nil {
+		return fmt.Errorf("recover cluster: %w", err)
 	}
 	next := logEpoch{ClusterID: own.ID, Number: c.latestEpoch().Number + 1, RecoveredBy: c.opts.ID}
-	text, err := json.Marshal(recoveryRecord{Epoch: next.Number})
-	if err == nil {
-		err = durable.WriteFile(c.opts.Host, c.opts.recoveryPath(), text, 0o600)
-	}
-	if err != nil {
+	if err := c.opts.saveRecovery(recoveryRecord{Epoch: next.Number}); err != nil {
 		return fmt.Errorf("recover cluster: %w", err)
 	}
 	c.opts.Log.Warn(fmt.Sprintf("cluster: forcing recovery of cluster %s with this node as the only voter", cluster))
 	c.raiseLatestEpoch(next)
 	return nil
+}
+
+// checkRecoveryIsNeeded returns an error if the cluster has a quorum. It asks the other nodes, because the fault may be this node's own.
+func (c *Consensus) checkRecoveryIsNeeded() error {
+	if _, isSplit := c.findSeparateRecovery(); isSplit {
+		return nil
+	}
+	deadline := time.Now().Add(staleLeaderHeartbeats * c.opts.Timeouts.Heartbeat)
+	for {
+		hellos := c.collectVoterHellos(c.ctx)
+		if id, _ := c.Leader(); id != "" {
+			return fmt.Errorf("not needed, the cluster has a quorum (leader %s)", id)
+		}
+		i := slices.IndexFunc(hellos, func(h helloMessage) bool { return h.Leader != "" })
+		switch {
+		case i < 0:
+			return c.ctx.Err()
+		case time.Now().After(deadline):
+			return fmt.Errorf(`not needed, the cluster has a quorum without this node; run "weir status" on %s`, hellos[i].Name)
+		}
+		if !tick.Await(c.ctx, c.helloInterval()) {
+			return c.ctx.Err()
+		}
+	}
+}
+
+// saveRecovery writes recover.json. A write that hangs cannot be canceled, and must not start a recovery when the disk returns. The file
+// therefore gets its name only if the write has ended in time.
+func (o *Options) saveRecovery(r recoveryRecord) error {
+	text, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	staged := o.recoveryPath() + ".new"
+	write := func() error { return durable.WriteFile(o.Host, staged, text, 0o600) }
+	if err := durable.Run(o.Tasks, "forced recovery", o.Timeouts.DiskOperation, write); err != nil {
+		return err
+	}
+	return durable.Rename(o.Host, staged, o.recoveryPath())
 }
 
 // clusterIdentity returns this node's cluster identity. It falls back to the Raft log if the node stopped before the
