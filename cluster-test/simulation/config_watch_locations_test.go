@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -82,6 +83,42 @@ func TestWatchKeepsAGoodVersionDespiteNoise(t *testing.T) {
 					}
 				})()
 				s.apply(s.with("location ^~" + tc.api[len("location"):]))
+			})
+		})
+	}
+}
+
+func TestWatchTellsAHungLocationFromLongPolls(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	const hung = "location /poll/ of server *:80: clients are still waiting"
+	for name, tc := range map[string]struct {
+		before, after string // the backend's delays
+		isOneClient   bool
+		exitCode      int
+		want          string
+	}{
+		"hung":       {"1ms", "15s", false, 1, hung},
+		"one client": {"1ms", "15s", true, 1, hung},
+		"long polls": {"14s", "15s", false, 0, "is active"},
+		"slower":     {"1ms", "2s", false, 0, "is active"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runLocationSite(t, workingAPI, func(s locationSite) {
+				version := func(delay string) string {
+					return s.with(workingAPI + "location /poll/ { proxy_pass http://" + s.backend.Addr + "/slow?" + delay + "; }")
+				}
+				s.apply("--now", version(tc.before))
+				var requests sync.WaitGroup
+				defer requests.Wait()
+				defer repeatInBackground(250*time.Millisecond, func() {
+					requests.Go(func() { nodetest.NewUserOn(s.Clients, time.Minute).Get(s.Nodes[0].Addr.String(), "/poll/") })
+					if tc.isOneClient {
+						requests.Wait()
+					}
+				})()
+				time.Sleep(20 * time.Second)
+				s.expect(tc.exitCode, tc.want, "apply", version(tc.after))
 			})
 		})
 	}

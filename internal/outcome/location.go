@@ -8,7 +8,12 @@ type LocationSample struct {
 	Sample
 	WorstClient Sample // the requests of the client address with the most failures
 	Limited     uint64 // the part of Errors that limit_req or limit_conn has rejected
+	Started     uint64 // including the requests that have not ended
+	Earlier     uint64 // requests that began under an earlier configuration, and have ended since it was replaced
 }
+
+// InFlight returns the number of requests that have not ended.
+func (s LocationSample) InFlight() uint64 { return s.Started - min(s.Started, s.Total()) }
 
 // LocationSource counts requests by the location that their host and original path match, wherever they end.
 type LocationSource interface {

@@ -105,6 +105,9 @@ func (x *exchange) beginLocationCount(isRejected bool) {
 	}
 	if w := x.c.front.locations.watch.Load(); w != nil {
 		x.watchedSeries = w.findSeries(x)
+		if x.watchedSeries != nil {
+			w.update(x, x.watchedSeries, countStarted)
+		}
 	}
 }
 
@@ -125,10 +128,11 @@ func (x *exchange) endLocationCount() {
 	}
 	c := &x.c.front.locations
 	c.shards[x.c.Number%numLocationShards].record(x.requestedSeries, result)
-	if x.watchedSeries == nil {
-		return
-	}
-	if w := c.watch.Load(); w != nil && w.covers(x) {
+	switch w := c.watch.Load(); {
+	case w == nil, c.currentGen.Load() == w.previous:
+	case !w.covers(x):
+		w.update(x, x.requestedSeries, countEarlier)
+	case x.watchedSeries != nil:
 		w.record(x, result)
 	}
 }

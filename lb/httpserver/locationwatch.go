@@ -77,6 +77,8 @@ func (h *watchShard) addTo(locations map[outcome.Location]outcome.LocationSample
 		l := locations[locationOf(series)]
 		l.Sample = l.Plus(sample.Sample)
 		l.Limited += sample.Limited
+		l.Started += sample.Started
+		l.Earlier += sample.Earlier
 		locations[locationOf(series)] = l
 	}
 	for client, sample := range h.clients {
@@ -100,6 +102,24 @@ func (w *locationWatch) findSeries(x *exchange) *stats.Series {
 		host = nil
 	}
 	return seriesForPath(address.Hosts.Find(host, nil), x.r.Path)
+}
+
+// update changes the counts of a location in the shard of x.
+func (w *locationWatch) update(x *exchange, series *stats.Series, change func(outcome.LocationSample) outcome.LocationSample) {
+	h := &w.shards[x.c.Number%numLocationShards]
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.locations[series] = change(h.locations[series])
+}
+
+func countStarted(s outcome.LocationSample) outcome.LocationSample {
+	s.Started++
+	return s
+}
+
+func countEarlier(s outcome.LocationSample) outcome.LocationSample {
+	s.Earlier++
+	return s
 }
 
 func (w *locationWatch) record(x *exchange, result requestResult) {

@@ -74,17 +74,17 @@ type locationChange struct {
 	scale   float64       // elapsed as a multiple of the length of history
 }
 
-// failingLocations returns the locations that have new failures, those with the most first.
+// failingLocations returns the locations that have new failures or hang, those with the most failures first.
 func (s *Service) failingLocations(baseline trafficHistory, elapsed time.Duration) (list []*locationChange) {
 	h, ok := s.Host.(locationHost)
 	if !ok {
 		return nil
 	}
 	for key, after := range h.LocationOutcomes().Watched() {
-		if after.Failures() == 0 {
+		if after.Failures() == 0 && after.InFlight() == 0 {
 			continue
 		}
-		if c := newLocationChange(key, baseline, after, elapsed); c.newFailures() > 0 {
+		if c := newLocationChange(key, baseline, after, elapsed); c.newFailures() > 0 || c.hangs() {
 			list = append(list, c)
 		}
 	}
@@ -116,9 +116,11 @@ func (c *locationChange) newFailures() float64 {
 func (c *locationChange) lost() float64 { return c.expected(c.before.Served) - float64(c.after.Served) }
 
 // hasLost reports whether the served requests have fallen by a share, and by more than chance explains.
-func (c *locationChange) hasLost(share float64) bool {
+func (c *locationChange) hasLost(share float64) bool { return c.isShortfall(c.lost(), share) }
+
+func (c *locationChange) isShortfall(missing, share float64) bool {
 	expected := c.expected(c.before.Served)
-	return c.lost() > max(share*expected, minLossZScore*math.Sqrt(expected*(1+c.scale)))
+	return missing > max(share*expected, minLossZScore*math.Sqrt(expected*(1+c.scale)))
 }
 
 func (c *locationChange) wasBusy() bool {
@@ -176,6 +178,20 @@ func (c *locationChange) hasCollapsed(isOver bool) bool {
 	return hasFallen && failsMore && c.newFailures() >= minFailedOfLost*c.lost()
 }
 
+// hangs reports whether the requests of a busy location no longer end. Requests that take long by nature, such as long polls, keep
+// ending at their usual rate, if those of the previous version are counted too.
+func (c *locationChange) hangs() bool {
+	if !c.wasBusy() || c.after.InFlight() == 0 || c.elapsed <= 2*c.longestPause() {
+		return false
+	}
+	expected := c.expected(c.before.Served)
+	missing := expected - float64(c.after.Total()+c.after.Earlier)
+	if c.after.Total() == 0 { // a fixed number of clients sends nothing more while it waits
+		return missing >= max(minTotalLoss, (1-quietShare)*expected)
+	}
+	return c.isShortfall(missing, minLostShare) && float64(c.after.InFlight()) >= minFailedOfLost*missing
+}
+
 // unrelatedErrors returns how many of the new errors are not the version's: those of a location that already failed, and those that
 // one client or a rate limit has added to the requests that are still served.
 func (c *locationChange) unrelatedErrors(isOver bool) uint64 {
@@ -195,20 +211,30 @@ func (c *locationChange) unrelatedErrors(isOver bool) uint64 {
 	return min(noise, uint64(added))
 }
 
+func (c *locationChange) name() string {
+	return "location " + truncate(c.Name, maxLocationNameLen) + " of server " + truncate(c.Server, maxLocationNameLen)
+}
+
 // String names the location with its counts.
 func (c *locationChange) String() string {
-	return fmt.Sprintf("location %s of server %s: rejections were %s and errors %s, compared with %s and %s before",
-		truncate(c.Name, maxLocationNameLen), truncate(c.Server, maxLocationNameLen),
-		c.after.RejectionRate(), c.after.ErrorRate(), c.before.RejectionRate(), c.before.ErrorRate())
+	return fmt.Sprintf("%s: rejections were %s and errors %s, compared with %s and %s before",
+		c.name(), c.after.RejectionRate(), c.after.ErrorRate(), c.before.RejectionRate(), c.before.ErrorRate())
 }
 
 // findCollapsedLocation returns how a location's served requests have collapsed, or "".
 func findCollapsedLocation(locations []*locationChange, isOver bool) string {
 	for _, c := range locations {
-		if c.hasCollapsed(isOver) {
-			return fmt.Sprintf("served requests fell from %.1f to %.1f a second in %s%s",
-				c.history.servedPerSecond(outcome.Requests), perSecond(c.after.Served, c.elapsed), c, skipWatchHint)
+		var detail string
+		switch {
+		case c.hasCollapsed(isOver):
+			detail = c.String()
+		case isOver && c.hangs():
+			detail = fmt.Sprintf("%s: clients are still waiting (%d of %d)", c.name(), c.after.InFlight(), c.after.Started)
+		default:
+			continue
 		}
+		return fmt.Sprintf("served requests fell from %.1f to %.1f a second in %s%s",
+			c.history.servedPerSecond(outcome.Requests), perSecond(c.after.Served, c.elapsed), detail, skipWatchHint)
 	}
 	return ""
 }
