@@ -51,7 +51,31 @@ func parseExpectation(line string) (e expectation, err error) {
 	} else {
 		err = e.parseValue(rest)
 	}
+	if err == nil && e.negated {
+		err = e.checkNegation()
+	}
 	return e, err
+}
+
+// checkNegation refuses what is probably mistyped. Such a value matches nothing, so the test could never fail.
+func (e *expectation) checkNegation() error {
+	text := e.value
+	if e.regex != nil {
+		text = strings.TrimPrefix(e.regex.String(), "(?i)")
+	} else if e.subject == "body" || e.subject == "server" {
+		return nil
+	}
+	switch {
+	case e.hasValue && text == "":
+		return errors.New(`remove the ":" to forbid any value, or write "~ ^$" to forbid an empty one`)
+	case e.name != "" && strings.HasPrefix(e.value, "~"):
+		return errors.New(`write a regular expression as "NAME ~ REGEX"`)
+	case strings.HasPrefix(text, `"`) && strings.HasSuffix(text, `"`):
+		return errors.New(`the quotes would be part of the value; remove them, or write them as \" in a regular expression`)
+	case strings.Contains(text, " #"):
+		return errors.New(`a comment needs a space after "#"; in a regular expression, write the character as \#`)
+	}
+	return nil
 }
 
 func (e *expectation) parseField(text string) error {

@@ -65,8 +65,8 @@ func parseLogLine(line []byte) (e logEntry, status int, ok bool) {
 // parseCombined parses `ADDRESS - USER [TIME] "REQUEST" STATUS BYTES "REFERER" "USER AGENT"`. The last two fields may be missing, and
 // more may follow.
 func parseCombined(line string) (e logEntry, ok bool) {
-	e.Client, _, _ = strings.Cut(line, " ")
-	if _, err := netip.ParseAddr(e.Client); err != nil && e.Client != "unix:" {
+	e.Client, ok = parseClient(line)
+	if !ok {
 		return e, false
 	}
 	_, rest, ok := strings.Cut(line, `] "`)
@@ -82,6 +82,17 @@ func parseCombined(line string) (e logEntry, ok bool) {
 		*field, rest = cutQuoted(rest)
 	}
 	return e, ok && len(status) == 3
+}
+
+// parseClient returns the first field of a line. Behind a proxy, that is often X-Forwarded-For, of which only the last address is certain.
+func parseClient(line string) (client string, ok bool) {
+	client, rest := cutWord(line)
+	for strings.HasSuffix(client, ",") {
+		client, rest = cutWord(rest)
+	}
+	client = client[strings.LastIndex(client, ",")+1:]
+	_, err := netip.ParseAddr(client)
+	return client, err == nil || client == "unix:" || client == "-"
 }
 
 // cutQuoted returns the text before a closing quote, with nginx's \xHH decoded, and what follows. "-" stands for no value.

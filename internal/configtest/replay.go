@@ -1,6 +1,7 @@
 package configtest
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -129,6 +130,9 @@ func (p *Replay) Read(name string, log io.Reader) error {
 		if len(line) == 0 {
 			return nil
 		}
+		if s.Lines == before.Lines && bytes.Contains(line, []byte("\r")) && !bytes.Contains(line, []byte{0}) { // NUL suggests UTF-16
+			return errors.New("the lines end with CR alone; convert them to LF")
+		}
 		s.Lines++
 		if s.Lines%1000 == 0 && p.Progress != nil {
 			p.Progress(s.Lines)
@@ -140,7 +144,8 @@ func (p *Replay) Read(name string, log io.Reader) error {
 	}
 	lines := s.Lines - before.Lines
 	if unreadable := s.Unreadable - before.Unreadable; 2*unreadable > lines {
-		return fmt.Errorf(`%s: %d of %d lines are not in the log format "combined" or "weir_json", in UTF-8`, name, unreadable, lines)
+		return fmt.Errorf(`%s: %d of %d lines are not in the log format "combined" or "weir_json", in UTF-8; `+
+			`remove any field before the client's address, for example with "cut -d ' ' -f 2-"`, name, unreadable, lines)
 	}
 	return nil
 }

@@ -166,6 +166,13 @@ func TestConfigTestLogFormats(t *testing.T) {
 		d.write("log", text)
 		d.expect(fromLog, 1, want)
 	}
+	const afterClient = ` - - [t] "GET / HTTP/1.1" 204 0`
+	d.write("log", "10.0.0.1, ::1"+afterClient+"\n10.0.0.1,::1"+afterClient+"\n-"+afterClient)
+	d.expect(fromLog+" --url http://a:81", 0, "3 same")
+	d.write("log", "a:81 ::1"+afterClient)
+	d.expect(fromLog, 1, "remove any field before")
+	d.write("log", "::1"+afterClient+"\r::1"+afterClient)
+	d.expect(fromLog, 1, "end with CR")
 }
 
 func TestServerThatOnlyReturnsHidesNoDifference(t *testing.T) {
