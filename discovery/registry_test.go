@@ -220,6 +220,8 @@ func TestRegistryChangesAndTokenRotation(t *testing.T) {
 		f.setFile("token", "second")
 		s.SetEndpoints(registry.Endpoint{Addr: netip.MustParseAddrPort("10.0.0.3:80"), NotReady: true})
 		f.expect(10*time.Second, "", "")
+		s.SetCustomResponseHandler(respondWith(403, "token second is unknown"))
+		f.expect(10*time.Second, "", `"token (hidden) is unknown"`)
 	})
 }
 

@@ -313,6 +313,9 @@ func (c *registryClient) send(ctx context.Context, req *http.Request, wait respo
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // ignore read errors: the body only adds detail to the HTTP status error
 	status := struct{ Message string }{ascii.TrimSpace(string(text))}
 	_ = json.Unmarshal(text, &status) // ignore errors: only Kubernetes sends a JSON Status; Consul sends plain text
+	if token != "" {                  // a proxy may quote the request
+		status.Message = strings.ReplaceAll(status.Message, token, "(hidden)")
+	}
 	refusal := &statusError{Code: resp.StatusCode, Message: status.Message}
 	refusal.Details.RetryAfterSeconds, _ = strconv.Atoi(resp.Header.Get("Retry-After")) // neither registry sends a date
 	return nil, refusal
