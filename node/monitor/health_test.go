@@ -45,6 +45,8 @@ func TestHealthRules(t *testing.T) {
 		"rare errors": {errors(errorsOf(stats.Server, "", 4, 100), errorsOf(stats.Location, "/", 4, 100)), ""},
 		"some errors": {errors(errorsOf(stats.Server, "", 5, 100)), "warning shop:80: requests fail with 5xx: 5 of the last 100 requests failed"},
 		"only errors": {errors(errorsOf(stats.Server, "", 1, 1)), "critical shop:80: requests fail with 5xx: 1 of the last 1 requests failed"},
+		"scattered errors": {errors(errorsOf(stats.Server, "", 8, 18), errorsOf(stats.Location, "/", 1, 3)),
+			"warning shop:80: requests fail with 5xx: 8 of the last 18 requests failed"},
 		"a failing location": {errors(errorsOf(stats.Server, "", 9, 9000), errorsOf(stats.Location, "/pay", 9, 9)),
 			"warning shop:80: requests fail with 5xx: 9 of the last 9000 requests failed, most in location /pay"},
 		"DNS": {nodeHealthSnapshot{featureProblems: servers.ProblemsOf(nil, []string{"app: DNS lookup of app.example fails on lb1: 2: Server failure"})},

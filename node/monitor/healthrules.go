@@ -102,7 +102,9 @@ func (o *nodeHealthSnapshot) checkErrorRates() {
 		}
 		f.Requests = e.Requests
 		f.Errors = e.Errors
-		f.Location = location.Key.Location
+		if locationFails || 2*location.Errors > e.Errors {
+			f.Location = location.Key.Location
+		}
 		f.setErrorRateCause()
 	}
 }
