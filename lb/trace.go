@@ -131,8 +131,8 @@ func tracedAttempts(r *request.Request) []TracedAttempt {
 			HeaderMS:   millisOrMinusOne(a.HeaderTime),
 			ResponseMS: millisOrMinusOne(a.ResponseTime),
 			Status:     a.Status,
-			Error:      redactError(r, a.Error),
-			ErrorClass: errorClassOf(a),
+			Error:      errorClassOf(a),
+			Message:    redactError(r, a.Error),
 		}
 		if a.UpstreamStats != nil {
 			traced[i].Upstream = a.UpstreamStats.Name

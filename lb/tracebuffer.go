@@ -195,8 +195,7 @@ func (t *Traced) FillDerivedFields() {
 	}
 	for i := range t.Attempts {
 		a := &t.Attempts[i]
-		a.ErrorClass = cmp.Or(a.ErrorClass, a.Error)
-		a.Error = cmp.Or(a.Error, a.ErrorClass)
+		a.Message = cmp.Or(a.Message, a.Error)
 	}
 }
 
@@ -207,8 +206,8 @@ type TracedAttempt struct {
 	HeaderMS   int64  `json:"header_ms"`
 	ResponseMS int64  `json:"response_ms"`
 	Status     int    `json:"status"`
-	Error      string `json:"error,omitempty"`       // the error log's message, redacted by package logredact
-	ErrorClass string `json:"error_class,omitempty"` // see errorClassOf
+	Error      string `json:"error,omitempty"`   // see errorClassOf
+	Message    string `json:"message,omitempty"` // that of the error log, redacted by package logredact
 	Upstream   string `json:"upstream,omitempty"`
 	QueueMS    int64  `json:"queue_ms,omitempty"`
 }

@@ -347,10 +347,10 @@ func (x *http1Exchange) isFullyBuffered() bool {
 // be reused.
 func (x *http1Exchange) finish() bool {
 	if x.clientGoneWhileThrottled {
-		x.r.LogError(errorlog.Info, errClientGone.Error())
+		x.r.LogClientError(errClientGone.Error())
 	}
 	if x.sendTimedOut {
-		x.r.LogError(errorlog.Info, msgSendTimeout)
+		x.r.LogClientError(msgSendTimeout)
 		x.markForRSTIfConfigured()
 	}
 	x.releaseOutput()

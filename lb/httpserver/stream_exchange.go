@@ -109,9 +109,9 @@ func (x *streamExchange) finish() {
 	case x.isTunnel:
 		_ = x.stream.Finish(true) // fails only if the client is gone
 	case errors.Is(x.stream.Err(), multiplex.ErrClientTimeout):
-		r.LogError(errorlog.Info, msgSendTimeout)
+		r.LogClientError(msgSendTimeout)
 	case x.clientGoneWhileThrottled:
-		r.LogError(errorlog.Info, errClientGone.Error())
+		r.LogClientError(errClientGone.Error())
 	}
 	if r.Response.CancelledByUpstream {
 		x.state.Canceled = true

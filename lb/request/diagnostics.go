@@ -19,6 +19,7 @@ const maxExtraAttempts = 10
 type Diagnostics struct {
 	// The first and the last message of level error or above that belongs to no attempt, even if no log accepts that level.
 	FirstError, LastError string
+	ClientError           string // why the client has not finished the request or the response
 	ExtraAttempts         []ExtraAttempt
 }
 
@@ -73,6 +74,15 @@ func (r *Request) LogAttemptError(level errorlog.Level, message string) {
 	a.Error = message
 	a.EndedByClient = level > errorlog.Error
 	r.writeErrorLog(level, message)
+}
+
+// LogClientError logs at level info why the client has ended the request early. A trace shows that, but does not count it as a failure.
+func (r *Request) LogClientError(message string) {
+	r.updateDiagnostics(func(d Diagnostics) Diagnostics {
+		d.ClientError = message
+		return d
+	})
+	r.writeErrorLog(errorlog.Info, message)
 }
 
 // HasFailed reports whether the attempt has ended with a 5xx status, or with an error that the client has not caused.

@@ -34,7 +34,7 @@ func (r *Request) RejectBody(err *Error) Action {
 	if err.Source == Internal {
 		r.LogError(errorlog.Crit, err.Error())
 	} else if err.Reason != "" {
-		r.LogError(errorlog.Info, err.Error())
+		r.LogClientError(err.Error())
 	}
 	r.Response.CloseConn = true
 	return r.Reject(err.Status)

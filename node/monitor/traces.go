@@ -122,7 +122,7 @@ func (q *TraceQuery) matches(t *lb.Traced) bool {
 func searchText(t *lb.Traced) string {
 	words := []string{t.ID, t.Method, t.Host + t.URI, t.Client, t.Server, t.Location, t.Upstream}
 	for _, a := range t.Attempts {
-		words = append(words, a.Server, a.Error)
+		words = append(words, a.Server, a.Error, a.Message)
 	}
 	return strings.ToLower(strings.Join(append(words, t.Errors...), " "))
 }
@@ -159,7 +159,7 @@ func hideHostsAndPaths(t *lb.Traced) {
 	t.Errors = slices.Compact(t.Errors)
 	t.Attempts = slices.Clone(t.Attempts)
 	for i := range t.Attempts {
-		t.Attempts[i].Error = logredact.Message(t.Attempts[i].Error, nil)
+		t.Attempts[i].Message = logredact.Message(t.Attempts[i].Message, nil)
 	}
 }
 

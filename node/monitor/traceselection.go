@@ -46,7 +46,7 @@ func causeOrPath(t *TracedRequest) string {
 		first = t.Attempts[0]
 	}
 	if t.Kinds[0] == lb.TraceFailed {
-		return fmt.Sprint(t.Server, t.Location, t.Status, first.Server, first.Error)
+		return fmt.Sprint(t.Server, t.Location, t.Status, first.Server, first.Message)
 	}
 	path, _, _ := strings.Cut(t.URI, "?")
 	return t.Server + t.Location + path + first.Server

@@ -63,7 +63,7 @@ function tracePanel() {
 }
 
 /** @param {Attempt} a @param {string} prefix */
-const outcome = (a, prefix) => status(!a.error && a.status > 0 && a.status < 500 ? 'good' : 'bad', prefix + (a.error || a.status));
+const outcome = (a, prefix) => status(!a.error && a.status > 0 && a.status < 500 ? 'good' : 'bad', prefix + (a.message || a.status));
 
 /** @param {Trace} r */
 function causes(r) {

@@ -98,7 +98,7 @@ export interface Change {
 // WriteResult is the response to a write. index is that of its Change.
 export interface WriteResult { index: number }
 
-export interface Attempt { server: string; connect_ms: number; header_ms: number; response_ms: number; status: number; error?: string; queue_ms?: number }
+export interface Attempt { server: string; connect_ms: number; header_ms: number; response_ms: number; status: number; error?: string; message?: string; queue_ms?: number }
 
 export interface Trace {
   id: string; node: string; time: string; method: string; host: string; uri: string; status: number; duration_ms: number; upstream: string;

@@ -19,8 +19,7 @@ import (
 
 const explainUsage = "usage: weir explain " + explainArguments
 
-const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] [--offline] [--fields] " +
-	"[-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
+const explainArguments = "[-c FILE] [-p PREFIX] [-g DIRECTIVES] [--socket PATH] [--offline] [-H 'NAME: VALUE']... [-a ADDRESS] [METHOD] URL"
 
 func explainOptions() []string {
 	return append(remoteOptionNames(), "-c", "-p", "-g", "--socket", "-o", "--offline", "--fields", "-H", "-a")

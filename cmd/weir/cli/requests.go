@@ -127,10 +127,11 @@ func writeRequests(w io.Writer, list []monitor.TracedRequest) {
 // attemptText returns "server: outcome" for one upstream attempt of a traced request.
 func attemptText(r *monitor.TracedRequest, a *lb.TracedAttempt) string {
 	hasNoServer := a.Server == r.Upstream && !strings.Contains(a.Server, ":")
-	if hasNoServer && a.Error == "no connection" { // from an older node, which does not record the cause
+	message := cmp.Or(a.Message, a.Error)
+	if hasNoServer && message == "no connection" { // from an older node, which does not record the cause
 		return a.Server + ": no server available"
 	}
-	return a.Server + ": " + cmp.Or(a.Error, "status "+strconv.Itoa(a.Status))
+	return a.Server + ": " + cmp.Or(message, "status "+strconv.Itoa(a.Status))
 }
 
 // waitText says what a slow attempt has waited for, or is empty.

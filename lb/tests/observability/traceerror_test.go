@@ -35,7 +35,7 @@ func expectCauses(t *testing.T, b *lbtest.Balancer, path, want string) {
 	c.ReadAll()
 	parts := []string{fmt.Sprint(o.Status)}
 	for _, a := range o.Attempts {
-		parts = append(parts, strings.TrimSpace(fmt.Sprint(a.Status, " ", a.Error)))
+		parts = append(parts, strings.TrimSpace(fmt.Sprint(a.Status, " ", a.Message)))
 	}
 	got := strings.Join(append(parts, o.Errors...), "|")
 	if !regexp.MustCompile("^"+strings.ReplaceAll(want, "|", `\|`)+"$").MatchString(got) || strings.Contains(strings.ToUpper(got), "SECRET") {
@@ -123,4 +123,30 @@ func TestTraceShowsRequestDroppedOnKeepaliveConnection(t *testing.T) {
 	b.Get("127.0.0.1:8080", "/first")
 	b.Access.Await(t, "/first")
 	expectCauses(t, b, "/second", "200|502 upstream prematurely closed .*resent on a new connection.|200")
+}
+
+func TestTracesNameClientAborts(t *testing.T) {
+	backend := lbtest.StartBackend(t, func(c *lbtest.Call) {
+		c.Send("HTTP/1.0 200 OK\r\n\r\n" + strings.Repeat("x", 16<<20))
+		c.Close()
+	})
+	for name, text := range map[string]string{
+		"upload":   "POST / HTTP/1.0\r\nContent-Length: 5000\r\n\r\nx",
+		"download": "GET / HTTP/1.0\r\n\r\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := lbtest.Start(t, `http { trace_requests if=$uri;
+				server { listen 127.0.0.1:8080; location / { proxy_pass http://`+backend.Addr()+`; proxy_buffering off; } } }`)
+			c := b.Dial("127.0.0.1:8080")
+			c.Send(text)
+			if name == "download" {
+				c.Expect("HTTP/1.1 200")
+			}
+			c.Close()
+			lbtest.Await(t, func() bool { return len(b.Traces("")) > 0 }, func() string { return "no trace" })
+			if got := fmt.Sprint(b.Traces("")[0]); !strings.Contains(got, "client prematurely closed") || len(failedTraces(b)) > 0 {
+				t.Errorf("got %s", got)
+			}
+		})
+	}
 }

@@ -124,7 +124,7 @@ var oldNames = map[reflect.Type]map[string]string{
 	reflect.TypeFor[servers.ServerUpdate]():   {"removed": "gone"},
 
 	reflect.TypeFor[lb.Traced]():        {"kinds": jsonrename.Omit, "wait_ms": jsonrename.Omit, "errors": jsonrename.Omit},
-	reflect.TypeFor[lb.TracedAttempt](): {"error": jsonrename.Omit, "error_class": "error", "upstream": jsonrename.Omit, "queue_ms": jsonrename.Omit},
+	reflect.TypeFor[lb.TracedAttempt](): {"message": jsonrename.Omit, "upstream": jsonrename.Omit, "queue_ms": jsonrename.Omit},
 	reflect.TypeFor[monitor.Rankings](): {"paths_by_latency": jsonrename.Omit},
 	reflect.TypeFor[stats.TopRow]():     {"latency": jsonrename.Omit},
 
