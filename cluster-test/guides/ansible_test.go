@@ -46,8 +46,9 @@ func TestAnsibleExample(t *testing.T) {
 		})
 	}
 	starting.Wait()
+	command := strings.TrimSpace(harness.CodeBlocks(t, "docs/guides/ansible.md", "")[0].Text)
 	for _, want := range []string{"4 2", "0 0"} {
-		out := machines[0].Run(`cd /weir && ANSIBLE_PIPELINING=1 ansible-playbook -i inventory.ini playbook.yml --limit lb1,lb2 \
+		out := machines[0].Run(`cd /weir && ANSIBLE_PIPELINING=1 ` + command + ` --limit lb1,lb2 \
 			-e 'watch=0 ansible_python_interpreter=/usr/bin/python3' </dev/null`)
 		var changed []string
 		for _, m := range regexp.MustCompile(`changed=(\d+)`).FindAllStringSubmatch(out, -1) {

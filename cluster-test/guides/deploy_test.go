@@ -82,9 +82,9 @@ func TestDeployFromGit(t *testing.T) {
 	for _, m := range regexp.MustCompile(`- run: (.*)`).FindAllStringSubmatch(deployGuideBlock(t, "## A GitHub workflow", "yaml"), -1) {
 		jobs = append(jobs, m[1])
 	}
-	check := jobs[0]
-	deploy := jobs[1]
-	drift := "WEIR_TOKEN=" + regexp.MustCompile(`weir_\S+`).FindAllString(credentials, -1)[1] + " " + jobs[2]
+	check := strings.Join(jobs[:3], "; ")
+	deploy := jobs[3]
+	drift := "WEIR_TOKEN=" + regexp.MustCompile(`weir_\S+`).FindAllString(credentials, -1)[1] + " " + jobs[4]
 	site := deployGuideBlock(t, "## Set up the repository", "nginx")
 	harness.WriteTree(t, repo.dir, map[string]string{
 		"site.conf":  site,

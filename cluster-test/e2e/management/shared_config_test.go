@@ -276,7 +276,9 @@ func TestSharedConfigGuide(t *testing.T) {
 	}
 	dir := t.TempDir()
 	blocks := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindAllStringSubmatch(string(page), 2)
-	harness.WriteTree(t, dir, map[string]string{"weir.conf": blocks[0][1], "site.conf": blocks[1][1]})
+	static := regexp.MustCompile("`(location /static/ .*?)`").FindStringSubmatch(string(page))[1]
+	site := strings.Replace(blocks[0][1], "location ", static+" location ", 1)
+	harness.WriteTree(t, dir, map[string]string{"site.conf": site, "weir.conf": blocks[1][1]})
 	own, ownErr := config.Load(config.Options{File: filepath.Join(dir, "weir.conf")})
 	b, err := bundle.Pack(filepath.Join(dir, "site.conf"), bundle.PackOptions{})
 	err = errors.Join(ownErr, err)
