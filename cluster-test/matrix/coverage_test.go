@@ -50,8 +50,8 @@ func TestEveryChangingRouteIsAudited(t *testing.T) {
 			if needsAction && route.Action == "" {
 				t.Errorf("%s changes or exports something, but has no Action", route.String())
 			}
-			if route.Action != "" && !strings.Contains(harness.ReadDoc(t, "guides/audit.md"), "`"+route.Action+"`") {
-				t.Errorf("docs/guides/audit.md does not list the action %s", route.Action)
+			if route.Action != "" && !strings.Contains(harness.ReadDoc(t, "reference/audit.md"), "`"+route.Action+"`") {
+				t.Errorf("docs/reference/audit.md does not list the action %s", route.Action)
 			}
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/examples/selfsigned"
 	"github.com/weir-lb/weir/internal/testing/loopback"
 	"github.com/weir-lb/weir/internal/testing/program"
@@ -130,6 +131,39 @@ func TestACMEDNSHook(t *testing.T) {
 	c.awaitServed("any.b.hosted.test")
 	c.endpoint.checkOrders(t, 2)
 	c.Await("the cleanup", func() error { return zone.checkCount(record, 0) })
+}
+
+// TestWildcardGuide runs the first example of docs/guides/wildcard-certificates.md with the test's CA and name servers.
+func TestWildcardGuide(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	ca := startCA(t, nil)
+	hook := harness.NewDNSHook(t)
+	zone := startHostedZone(t, ca, hook.Values)
+	e := ca.newEndpoint(t)
+	w := &harness.WeirProcess{Dir: t.TempDir(), Addr: harness.FreeAddress(t)}
+	addr := harness.FreeAddress(t)
+	conf := strings.NewReplacer(
+		config.LetsEncryptURI, e.URL+directoryPath+"?"+e.id+"; ssl_trusted_certificate "+e.trusted,
+		"/usr/local/bin/dns-hook", hook.Program,
+		"example.com", "hosted.test",
+		"listen 443", "listen "+addr,
+		"http {", "http { access_log off; "+zone.resolverLine()+"server { listen "+w.Addr+"; }",
+	).Replace(harness.CodeBlocks(t, "docs/guides/wildcard-certificates.md", "")[0].Text)
+	if !strings.Contains(conf, e.URL) || strings.Count(conf, "://") != 1 {
+		t.Fatalf("the site must use only the test's CA:\n%s", conf)
+	}
+	w.ReplaceConf(t, "error_log error.log; pid weir.pid; data data; "+conf)
+	w.Start(t)
+	for _, name := range []string{"hosted.test", "any.hosted.test"} {
+		if err := harness.WaitFor(t.Context(), func() error {
+			_, err := ca.handshake(addr, name)
+			return err
+		}); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+	}
+	e.checkOrders(t, 1)
 }
 
 // TestACMEDNSHookFailures checks that the CA is not asked to validate a record that is missing, and that the operator learns why.

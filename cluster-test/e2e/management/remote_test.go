@@ -143,7 +143,7 @@ func TestRemoteCommands(t *testing.T) {
 		"https://lb1:7948,https://lb2:7948,https://lb3:7948", strings.Join(l.servers, ","),
 		"sha256:HEX", strings.TrimSpace(first.CLI("cluster", "identity")),
 		"10.0.0.2:8080", "127.0.0.1:9",
-	).Replace(harness.CodeBlocks(t, "docs/guides/access.md", "## Run commands remotely")[0].Text)
+	).Replace(harness.CodeBlocks(t, "docs/guides/remote-commands.md", "## Run commands remotely")[0].Text)
 	writeTestFile(t, filepath.Join(l.dir, "ci.token"), l.createToken("ci", "operator")+"\n")
 	at("/write").expect(0, "upstream up app 127.0.0.1:9", "")
 	shell := exec.CommandContext(t.Context(), "sh", "-ec", `weir() { "$0" "$@"; }; `+example, l.Binary)
