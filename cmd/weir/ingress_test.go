@@ -29,7 +29,7 @@ func runIngressCommand(args ...string) (stdout, stderr string, code int) {
 func TestIngressGuideShowsTheOutputOfCheck(t *testing.T) {
 	t.Parallel()
 	stdout, stderr, code := runIngressCommand("check", exampleIngress)
-	if code != 0 || !strings.Contains(readText(t, "../../docs/guides/kubernetes-ingress.md"), "shop.yaml\n"+stdout+"```") {
+	if code != 0 || !strings.Contains(readText(t, "../../docs/guides/migrating-from-ingress-nginx.md"), "shop.yaml\n"+stdout+"```") {
 		t.Errorf("exit code %d, output:\n%s%s", code, stdout, stderr)
 	}
 }

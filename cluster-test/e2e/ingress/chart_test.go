@@ -21,7 +21,7 @@ import (
 
 var update = flag.Bool("update", false, "write the manifest")
 
-const manifestHeader = `# weir as the Ingress controller of the class "nginx". Replace weir:0.1.0 with the image in your registry.
+const manifestHeader = `# weir as the Ingress controller of the class "nginx". Replace weir:0.2.0 with the image in your registry.
 # Generated from the chart with its default values by "make manifest".
 apiVersion: v1
 kind: Namespace
@@ -73,18 +73,15 @@ func checkGenerated(t *testing.T, file, want string) {
 func TestGuideValues(t *testing.T) {
 	testtier.Slow(t)
 	helm := program.RequireFromConda(t, "helm")
-	guide, err := os.ReadFile(filepath.Join(harness.RepoRoot, "docs/guides/kubernetes-ingress.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	guides := harness.ReadDoc(t, "guides/migrating-from-ingress-nginx.md") + harness.ReadDoc(t, "guides/kubernetes-ingress.md")
 	wants := []string{
 		`(?s)proxy-body-size"?: "8m".*--update-status=false`,
 		`(?s)acme_contact admin@example.com.*kind: StatefulSet`,
 		`(?s)shop/db:5432.*--enable-ssl-passthrough.*--udp-services-configmap`,
 	}
-	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(guide, -1)
+	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch([]byte(guides), -1)
 	if len(blocks) != len(wants) {
-		t.Fatalf("the guide has %d examples, want %d", len(blocks), len(wants))
+		t.Fatalf("the guides have %d examples, want %d", len(blocks), len(wants))
 	}
 	for i, block := range blocks {
 		cmd := exec.Command(helm, "template", "weir", chartDir(), "-f", "-")
