@@ -57,6 +57,7 @@ var textReplacements = []replacement{
 	replace(`\d+ of the last \d+`, "<number> of the last <number>"),
 	replace(`^[A-Z2-7]{12}$`, "<base32>"),
 	replace(`\bversion \d+\.\S+`, "version <version>"),
+	replace(`^weir \d+\.\d+\.\d+,`, "weir <version>,"),
 	replace(`(Go value of type) \S+`, "$1 <type>"),
 	replace(`(is unreachable): .*`, "$1: <cause>"),
 	replace(`\b[0-9a-f]{64}\b`, "<hex64>"),
