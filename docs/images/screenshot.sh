@@ -1,5 +1,5 @@
 #!/bin/sh
-# Regenerates dashboard.png, the screenshot in README.md, from the demo of `make run`. Needs chromium and takes five minutes.
+# Regenerates dashboard.png, the screenshot in the monitoring guide, from the demo of `make run`. Needs chromium and takes five minutes.
 set -eu
 cd "$(dirname "$0")/../.."
 

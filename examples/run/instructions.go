@@ -22,9 +22,8 @@ weir is running: %d nodes in front of 2 backends from DNS, with health checks, a
 
 In another terminal, run:
 
-  export PATH=%s:%s:"$PATH" WEIR_CONF=%s
-`, nodeCount, first.dashboardPort, first.httpsPort, last.httpsPort, shellQuote(s.rootPath()),
-		shellQuote(filepath.Dir(s.weir)), shellQuote(s.dir), shellQuote(first.confPath()))
+  %s
+`, nodeCount, first.dashboardPort, first.httpsPort, last.httpsPort, shellQuote(s.rootPath()), s.exportCommand())
 	fmt.Fprintf(w, `
 Then try these, and watch the dashboard or run "weir status" after each:
 
@@ -40,15 +39,25 @@ Then try these, and watch the dashboard or run "weir status" after each:
 Watch a rolling deployment, here and under Upstreams in the dashboard. It restarts each backend once its users
 have left, so close the Application page, whose WebSocket counts as a user:
 
-  weir upstream roll nodejs --until-idle %v -- restart-backend {port}
+  %s
   restart-backend %d   # for comparison: a plain restart loses logins
-`, rollIdleTime, s.appPorts[0])
+`, rollCommand(), s.appPorts[0])
 	fmt.Fprintf(w, `
 A stopped process restarts after %v. "weir help" lists all commands; errors are logged to
 %s.
 Your own requests are logged below. Ctrl-C stops everything.
 
 `, s.restartAfter, first.logPath("error.log"))
+}
+
+// exportCommand returns the shell command after which the printed commands work in any directory.
+func (s *demo) exportCommand() string {
+	return fmt.Sprintf(`export PATH=%s:%s:"$PATH" WEIR_CONF=%s`,
+		shellQuote(filepath.Dir(s.weir)), shellQuote(s.dir), shellQuote(s.nodes[0].confPath()))
+}
+
+func rollCommand() string {
+	return fmt.Sprintf("weir upstream roll nodejs --until-idle %v -- restart-backend {port}", rollIdleTime)
 }
 
 // shellQuote quotes a word for pasting into a shell, if necessary.

@@ -7,6 +7,8 @@
 // node, with the following ports for the others; CLUSTER_PORT (7946) and the next five for cluster traffic; APP1_PORT
 // (3001) and APP2_PORT (3002). WEIR is the weir binary (bin/weir), DEMO_BACKEND the Go backend used if Node.js is missing
 // (bin/demo-backend), and RESTART_AFTER (30s) the delay before a restart.
+//
+// With ANIMATION=FILE, the demo performs a rolling deployment and kills a node, records that as an animated SVG, and exits.
 package main
 
 import (
@@ -65,7 +67,11 @@ func run() error {
 		go tailFile(ctx, n.logPath("access.log"), &prefixWriter{name: n.name, to: os.Stdout})
 	}
 	s.printInstructions(os.Stdout, services)
-	go s.simulateUsers(ctx, os.Stdout)
+	users := newSimulatedUsers(s)
+	go users.run(ctx, os.Stdout)
+	if path := os.Getenv("ANIMATION"); path != "" {
+		return s.recordAnimation(ctx, path, services, users)
+	}
 	err = supervise(ctx, services, s.restartAfter)
 	fmt.Println("\nstopping")
 	return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/internal/tick"
@@ -27,26 +29,38 @@ const (
 type simulatedUsers struct {
 	demo *demo
 
-	mu         sync.Mutex
-	signedIn   map[string]int // by backend, without zeros
-	logins     int
-	lostLogins int
+	mu sync.Mutex
+	userStats
 }
 
-// simulateUsers runs the users until ctx is done. It prints a line when a backend has got its first user or lost its last one, and when
+// userStats is what the simulated users have experienced.
+type userStats struct {
+	signedIn       map[string]int // by backend, without zeros
+	logins         int
+	lostLogins     int
+	requests       [nodeCount]int
+	failedRequests int
+	refusedConns   int
+	isRefusing     [nodeCount]bool // whether the node has refused the last connection
+}
+
+func newSimulatedUsers(s *demo) *simulatedUsers {
+	return &simulatedUsers{demo: s, userStats: userStats{signedIn: map[string]int{}}}
+}
+
+// run runs the users until ctx is done. It prints a line when a backend has got its first user or lost its last one, and when
 // logins were lost.
-func (s *demo) simulateUsers(ctx context.Context, w io.Writer) {
-	users := &simulatedUsers{demo: s, signedIn: map[string]int{}}
+func (u *simulatedUsers) run(ctx context.Context, w io.Writer) {
 	for range userCount {
 		go func() {
 			for tick.Sleep(ctx, rand.N(maxUserPause)) {
-				users.visit(ctx)
+				u.visit(ctx)
 			}
 		}()
 	}
 	printed := ""
 	for tick.Sleep(ctx, maxUserPause) {
-		if line, state := users.summary(); state != printed {
+		if line, state := u.summary(); state != printed {
 			fmt.Fprintln(w, line)
 			printed = state
 		}
@@ -65,6 +79,14 @@ func (u *simulatedUsers) summary() (line, state string) {
 	}
 	line = fmt.Sprintf("--- simulated users: %s; %d of %d logins lost", strings.Join(counts, ", "), u.lostLogins, u.logins)
 	return line, fmt.Sprint(slices.Sorted(maps.Keys(u.signedIn)), u.lostLogins)
+}
+
+func (u *simulatedUsers) snapshot() userStats {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	stats := u.userStats
+	stats.signedIn = maps.Clone(stats.signedIn)
+	return stats
 }
 
 func (u *simulatedUsers) visit(ctx context.Context) {
@@ -104,6 +126,21 @@ func (u *simulatedUsers) recordLogout(backend string, isLost bool) {
 	}
 }
 
+// recordAttempt counts the result of a request to one node. A broken connection is a failure even if another node then responds.
+func (u *simulatedUsers) recordAttempt(node int, resp *http.Response, err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.isRefusing[node] = errors.Is(err, syscall.ECONNREFUSED)
+	if u.isRefusing[node] {
+		u.refusedConns++
+		return
+	}
+	u.requests[node]++
+	if err != nil || resp.StatusCode >= http.StatusBadRequest {
+		u.failedRequests++
+	}
+}
+
 // send requests a page of the application from a random node that runs. The status is 0 if none responds.
 func (u *simulatedUsers) send(browser *http.Client, method, page, form string) (status int, backend string) {
 	for _, i := range rand.Perm(nodeCount) {
@@ -114,7 +151,9 @@ func (u *simulatedUsers) send(browser *http.Client, method, page, form string) (
 		}
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		req.Header.Set("User-Agent", demoUserAgent)
-		if resp, err := browser.Do(req); err == nil {
+		resp, err := browser.Do(req)
+		u.recordAttempt(i, resp, err)
+		if err == nil {
 			resp.Body.Close()
 			return resp.StatusCode, resp.Header.Get("X-Server")
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-lb/weir/cluster-test/harness"
 )
 
-// TestScreenshot writes the README's screenshot. It runs only from docs/images/screenshot.sh, which starts the demo
+// TestScreenshot writes the manual's screenshot. It runs only from docs/images/screenshot.sh, which starts the demo
 // cluster.
 func TestScreenshot(t *testing.T) {
 	t.Parallel()
