@@ -27,7 +27,7 @@ func TestReverseProxyGuide(t *testing.T) {
 	w := harness.StartGuideExample(t, "reverse-proxy.md", "", "192.168.33.11:8080", app, "/srv/www", root)
 	for _, c := range []struct{ path, upgrade, body, header, value string }{
 		{"/headers", "", "example.com [127.0.0.1] [http] [] []", "X-Powered-By", ""},
-		{"/headers", "websocket", "example.com [127.0.0.1] [http] [websocket] [upgrade]", "X-Content-Type-Options", "nosniff"},
+		{"/headers", "websocket", "example.com [127.0.0.1] [http] [] []", "X-Content-Type-Options", "nosniff"},
 		{"/api/users", "", "app/v2/users", "", ""},
 		{"/assets/app.js", "", "script", "Cache-Control", "max-age=604800"},
 		{"/blog/a", "", "301 Moved", "Location", "http://example.com" + w.Addr[strings.LastIndex(w.Addr, ":"):] + "/news/a"},
@@ -110,11 +110,13 @@ func TestProductionGettingStarted(t *testing.T) {
 	t.Parallel()
 	program.Require(t, "node")
 	program.Require(t, "pebble")
-	m, install := packageMachine(t, "web", "10.88.5.1")
+	m, install := packageMachine(t, "lb1", "10.88.5.1")
 	m.Run(`systemd-run node -e 'require("http").createServer((_, res) => res.end("app")).listen(3000)' &&
 		curl -sS --retry 20 --retry-delay 1 --retry-connrefused http://127.0.0.1:3000/`)
 	m.Run(install)
-	f := &docRunner{t: t, machines: map[string]*network.Machine{"web": m}, adapt: func(_, text string) string { return text }}
+	servers := strings.NewReplacer("192.168.33.11:8080", "127.0.0.1:3000", "192.168.33.12:8080", "127.0.0.2:3000")
+	f := &docRunner{t: t, machines: map[string]*network.Machine{"lb1": m}}
+	f.adapt = func(_, text string) string { return servers.Replace(text) }
 	f.runSection("docs/guides/getting-started.md", "## Proxy an application")
 	if got := m.Run("curl -fsS http://localhost/"); got != "app" {
 		t.Errorf("GET / = %q, want the application's response", got)
@@ -131,9 +133,14 @@ func TestProductionGettingStarted(t *testing.T) {
 		curl -ksS --retry 20 --retry-delay 1 --retry-connrefused https://127.0.0.1:14000/dir`)
 	f.adapt = func(_, text string) string {
 		const issuer = "acme_issuer pebble { uri https://127.0.0.1:14000/dir; ssl_trusted_certificate ca.crt; }"
-		return strings.Replace(text, "http {", "http { "+issuer, 1)
+		return strings.Replace(servers.Replace(text), "http {", "http { "+issuer, 1)
 	}
 	f.runSection("docs/guides/getting-started.md", "## Enable HTTPS")
-	f.retry("web", "curl -fksSL http://example.com/ | grep -qx app")
-	f.retry("web", "weir cert list | grep -qw valid")
+	f.retry("lb1", "curl -fksSL http://example.com/ | grep -qx app")
+	f.retry("lb1", "weir cert list | grep -qw valid")
+
+	// The next guide makes this http block the shared configuration.
+	m.Run(`sed -n '/^http {/,/^}/p' /etc/weir/weir.conf >/etc/weir/site.conf &&
+		weir cluster init shop --listen 10.88.5.1 && weir config apply --now /etc/weir/site.conf`)
+	f.retry("lb1", "curl -fksSL http://example.com/ | grep -qx app")
 }

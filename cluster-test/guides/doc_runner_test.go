@@ -173,6 +173,7 @@ var volatilePatterns = []struct {
 	{regexp.MustCompile(`\b(leader|follower|voter)\b`), "ROLE"},
 	{regexp.MustCompile(`\blb[0-9]\b`), "NODE"},
 	{regexp.MustCompile(` +(192\.168\.33\.20|-)$`), " HOLDS"},
+	{regexp.MustCompile(` ID +(?:192\.168\.33\.20|-) +(- +[0-9.]+) +\S{2,}$`), " ID HOLDS $1 BUILD"},
 	{regexp.MustCompile(`; certificates: .*`), ""},
 	{regexp.MustCompile(`; the quorum tolerates .*`), ""}, // new nodes vote only after ten seconds
 	{regexp.MustCompile(`(^| )[0-9]+\b`), " N"},

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -25,45 +26,87 @@ import (
 	"github.com/weir-lb/weir/internal/tick"
 )
 
-const nodejsGuide = "docs/guides/nodejs.md"
+const (
+	nodejsGuide = "docs/guides/nodejs.md"
+	lb1Address  = "192.168.33.21"
+)
 
-// TestProductionNodejs follows docs/guides/nodejs.md on five machines, exactly as printed, while users are logged in.
+// TestProductionNodejs follows docs/guides/nodejs.md while users are logged in.
 func TestProductionNodejs(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
 	t.Parallel()
-	f := startNodejsMachines(t)
-	f.runSection(nodejsGuide, "## Start the application")
-	f.runSection(nodejsGuide, "## One load balancer")
+	f := startNodejsMachines(t, harness.CodeBlocks(t, nodejsGuide, "## List the servers in DNS")[0].Text, "lb1")
+	f.checkGracefulShutdown()
+	f.machines["app2"].Run("systemctl kill --kill-who=main --signal=KILL app")
+	f.retry("app2", "systemctl show app | grep -qx NRestarts=1 && curl -fsS http://localhost:8080/")
+	f.runSection(nodejsGuide, "## Configure weir")
+	f.checkLoginsDuring([]string{lb1Address}, func() {
+		f.runSection(nodejsGuide, "## Deploy without losing a login")
+		returning := f.logInUsers(lb1Address)
+		f.machines["lb1"].Run("weir cluster init shop && weir config apply --now /etc/weir/weir.conf")
+		f.checkLoggedIn(returning)
+	})
+	f.checkNoStickyMisses("lb1")
+}
 
-	const firstNode = "192.168.33.21"
-	ctx, cancel := context.WithCancel(t.Context())
+// checkGracefulShutdown checks that app1 answers a request that is incomplete when systemd stops the application.
+func (f *docRunner) checkGracefulShutdown() {
+	f.t.Helper()
+	// Once curl has its response, the application has also read the start of the earlier request.
+	response := f.machines["app1"].Run(`timeout 60 bash -ec '
+		exec 3<>/dev/tcp/127.0.0.1/8080
+		printf "GET / HTTP/1.0\r\n" >&3
+		curl -fsS http://localhost:8080/health
+		systemctl stop --no-block app
+		while curl -so /dev/null http://localhost:8080/health; do :; done
+		printf "\r\n" >&3
+		cat <&3
+		systemctl start app'`)
+	if !strings.Contains(response, "Hello from app1") {
+		f.t.Errorf("response during the shutdown = %q, want the greeting", response)
+	}
+	f.retry("app1", "curl -fsS http://localhost:8080/")
+}
+
+// checkLoginsDuring checks that users who come and go through the nodes at addrs keep their logins while do runs.
+func (f *docRunner) checkLoginsDuring(addrs []string, do func()) {
+	ctx, cancel := context.WithCancel(f.t.Context())
 	var users sync.WaitGroup
 	defer users.Wait()
 	defer cancel()
-	for range 10 {
+	for i := range 10 {
+		addr := addrs[i%len(addrs)]
 		users.Go(func() {
-			for ctx.Err() == nil && !t.Failed() {
-				user := f.logIn(firstNode)
+			for ctx.Err() == nil && !f.t.Failed() {
+				user := f.logIn(addr)
 				for click := 0; click < 2 && tick.Sleep(ctx, 2*time.Second); click++ {
-					f.checkPage(user, firstNode, "/account")
+					f.checkPage(user, addr, "/account")
 				}
 			}
 		})
 	}
-	f.runSection(nodejsGuide, "## Deploy without losing a login")
+	do()
+}
 
-	// These users first return after the cluster has formed, with a cookie of the standalone node.
-	returning := map[*http.Client]string{}
+// logInUsers logs in users through lb1, and assigns each one of addrs for its return.
+func (f *docRunner) logInUsers(addrs ...string) map[*http.Client]string {
+	users := map[*http.Client]string{}
 	for i := range 16 {
-		returning[f.logIn(firstNode)] = fmt.Sprint("192.168.33.", 20+i%4)
+		users[f.logIn(lb1Address)] = addrs[i%len(addrs)]
 	}
-	f.runSection(nodejsGuide, "## Grow to a cluster")
-	f.retry("app1", "curl -fsS http://192.168.33.20/")
-	for user, addr := range returning {
+	return users
+}
+
+func (f *docRunner) checkLoggedIn(users map[*http.Client]string) {
+	for user, addr := range users {
 		f.checkPage(user, addr, "/account")
 	}
-	if list := f.machines["lb2"].Run("weir upstream list"); strings.Contains(list, "sticky misses") {
-		t.Errorf("want no sticky misses:\n%s", list)
+}
+
+func (f *docRunner) checkNoStickyMisses(node string) {
+	f.t.Helper()
+	if list := f.machines[node].Run("weir upstream list"); strings.Contains(list, "sticky misses") {
+		f.t.Errorf("want no sticky misses:\n%s", list)
 	}
 }
 
@@ -92,8 +135,9 @@ func (f *docRunner) checkPage(user *http.Client, addr, path string) {
 	}
 }
 
-// startNodejsMachines sets up what the guide assumes: the name server, SSH between the machines, and weir's package on the nodes.
-func startNodejsMachines(t *testing.T) *docRunner {
+// startNodejsMachines starts the guide's application, a name server for zone, and machines for the nodes. root can ssh between the
+// machines. All have the package file, and lb1 has installed it.
+func startNodejsMachines(t *testing.T, zone string, nodes ...string) *docRunner {
 	program.Require(t, "node")
 	program.Require(t, "sshd")
 	dir := t.TempDir()
@@ -101,29 +145,38 @@ func startNodejsMachines(t *testing.T) *docRunner {
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(dir, "id_ed25519")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if err := os.Link(deb, filepath.Join(dir, "weir.deb")); err != nil {
+	if err := os.Link(deb, filepath.Join(dir, filepath.Base(deb))); err != nil {
 		t.Fatal(err)
 	}
 	subnet := network.New(t, "192.168.33.0/24")
 	gateway := subnet.Host("gateway", "192.168.33.1")
-	serveZone(t, gateway, harness.CodeBlocks(t, nodejsGuide, "## List the servers in DNS")[0].Text)
-	f := &docRunner{t: t, client: gateway, machines: map[string]*network.Machine{}, adapt: func(_, text string) string { return text }}
-	for name, host := range map[string]int{"app1": 11, "app2": 12, "lb1": 21, "lb2": 22, "lb3": 23} {
-		f.machines[name] = subnet.Machine(name, fmt.Sprint("192.168.33.", host), dir)
+	serveZone(t, gateway, zone)
+	f := &docRunner{t: t, client: gateway, machines: map[string]*network.Machine{}, nodes: nodes}
+	f.lastOutput = map[string]*atomic.Pointer[string]{"lb1": {}}
+	f.adapt = func(machine, text string) string {
+		return strings.ReplaceAll(f.insertJoinToken(machine, text), "--until-idle 30s", "--until-idle 10s")
+	}
+	for i, name := range []string{"app1", "app2"} {
+		f.machines[name] = subnet.Machine(name, fmt.Sprint("192.168.33.", 11+i), dir)
+	}
+	for i, name := range nodes {
+		f.machines[name] = subnet.Machine(name, fmt.Sprint("192.168.33.", 21+i), dir)
 	}
 	var installing sync.WaitGroup
 	for name, m := range f.machines {
 		installing.Go(func() {
-			m.Run(`ip route add default via 192.168.33.1 &&
+			m.Run(`rm -f /usr/sbin/policy-rc.d && ip route add default via 192.168.33.1 && ln -s /weir/*.deb . &&
 				mkdir -p -m 700 .ssh && cp /weir/id_ed25519 .ssh/ && cp /weir/id_ed25519.pub .ssh/authorized_keys &&
 				echo 'StrictHostKeyChecking accept-new' >.ssh/config && echo 'UsePAM no' >/etc/ssh/sshd_config.d/quick.conf &&
 				systemctl -q enable --now ssh`)
-			if strings.HasPrefix(name, "lb") {
-				m.Run("rm -f /usr/sbin/policy-rc.d && dpkg -i /weir/weir.deb")
+			if name == "lb1" {
+				m.Run(installCommand(deb))
 			}
 		})
 	}
 	installing.Wait()
+	f.runSection(nodejsGuide, "## Start the application")
+	f.retry("lb1", "curl -fsS http://192.168.33.11:8080/ && curl -fsS http://192.168.33.12:8080/")
 	return f
 }
 

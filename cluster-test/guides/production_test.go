@@ -36,12 +36,12 @@ func TestProduction(t *testing.T) {
 
 	f.machines["lb1"].Run(`openssl req -x509 -newkey rsa:2048 -nodes -days 90 -keyout privkey.pem -out fullchain.pem \
 		-subj /CN=shop.example.com -addext subjectAltName=DNS:shop.example.com`)
-	f.runSection("docs/guides/certificates.md", "### Add a certificate to all nodes")
+	f.runSection("docs/guides/own-certificates.md", "## Add a certificate to all nodes")
 	f.awaitSite("https://192.168.33.20/")
 	f.addNode()
 	f.runSection("docs/guides/high-availability.md", "## Verify the cluster")
 	f.checkServedDuring(1, func() {
-		f.runSection("docs/guides/upgrades.md", "## Reboot a node")
+		f.runSection("docs/guides/cluster-nodes.md", "## Drain and reboot a node")
 		f.retry("lb1", "weir status") // the guide asks for a healthy cluster before an upgrade
 		one := *f                     // this takes ten seconds per node
 		one.nodes = f.nodes[:1]
@@ -52,9 +52,9 @@ func TestProduction(t *testing.T) {
 
 	f.machines["lb2"].PowerOff()
 	f.machines["lb3"].PowerOff()
-	f.runSection("docs/guides/troubleshooting.md", "## A majority of nodes is lost")
+	f.runSection("docs/guides/cluster-nodes.md", "## Recover a lost quorum")
 	f.retry("lb1", `weir cluster status | grep -q "^quorum: *yes"`)
-	f.runSection("docs/guides/backup.md", "## Replace one lost node")
+	f.runSection("docs/guides/cluster-nodes.md", "## Remove a node")
 	f.retry("lb1", "weir cluster remove lb2")
 	f.replaceMachine("lb3")
 	f.retry("lb1", "weir status")
@@ -172,6 +172,13 @@ func (f *docRunner) addNode() {
 	lb4.PowerOff()
 }
 
+// insertJoinToken replaces the example token with the machine's own, of those that lb1 has just printed.
+func (f *docRunner) insertJoinToken(machine, text string) string {
+	return regexp.MustCompile(`weir2-\w+…`).ReplaceAllStringFunc(text, func(string) string {
+		return strings.Fields(*f.lastOutput["lb1"].Load())[slices.Index(f.nodes, machine)-1]
+	})
+}
+
 // clusterID returns the cluster ID that a node reports.
 func (f *docRunner) clusterID(node string) string {
 	status, err := controltest.NewClient(f.machines[node].Path("/var/lib/weir/control.sock")).Status(f.t.Context())
@@ -216,9 +223,7 @@ func startThreeMachines(t *testing.T) *docRunner {
 	}
 	f := &docRunner{t: t, client: net.Host("client", "192.168.33.30"), machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
 	f.adapt = func(machine, text string) string {
-		text = regexp.MustCompile(`weir2-\w+…`).ReplaceAllStringFunc(text, func(string) string {
-			return strings.Fields(*f.lastOutput["lb1"].Load())[slices.Index(f.nodes, machine)-1]
-		})
+		text = f.insertJoinToken(machine, text)
 		text = strings.ReplaceAll(text, "--timeout 1m", "--timeout 2s")
 		return regexp.MustCompile(`--cluster-id [0-9a-f]+`).ReplaceAllStringFunc(text, func(string) string {
 			return "--cluster-id " + f.clusterID(machine)
@@ -235,5 +240,6 @@ func startThreeMachines(t *testing.T) *docRunner {
 		})
 	}
 	starting.Wait()
+	f.machines["lb1"].Run(installCommand(deb))
 	return f
 }

@@ -1,0 +1,53 @@
+package guides
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/program"
+)
+
+// TestProductionTutorialKeepsLogins follows the four guides from one node to a rolling deployment, on the same machines.
+func TestProductionTutorialKeepsLogins(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	const (
+		cluster    = "docs/guides/high-availability.md"
+		discovery  = "docs/guides/service-discovery.md"
+		deployment = "docs/guides/rolling-deployments.md"
+	)
+	addrs := []string{"192.168.33.20", lb1Address, "192.168.33.22", "192.168.33.23"}
+	f := startNodejsMachines(t, harness.CodeBlocks(t, discovery, "## SRV records")[0].Text, "lb1", "lb2", "lb3")
+	f.runSection("docs/guides/getting-started.md", "## Proxy an application")
+
+	// These users first return after the cluster has formed, with a cookie of the standalone node.
+	returning := f.logInUsers(addrs...)
+	f.checkLoginsDuring([]string{lb1Address}, func() {
+		f.runSection(cluster, "## Set up three nodes")
+		f.runSection(cluster, "## Apply a configuration")
+		f.runSection(cluster, "## Verify the cluster")
+	})
+	f.retry("app1", "curl -fsS http://192.168.33.20/")
+	f.checkLoggedIn(returning)
+
+	// The guide says to keep the old server lines until their users have left.
+	site := harness.CodeBlocks(t, discovery, "## Take the servers from DNS")[0]
+	site.Text = strings.Replace(site.Text, "resolve;", "resolve; server 192.168.33.11:8080 drain; server 192.168.33.12:8080 drain;", 1)
+	f.writeFile("lb1", site)
+	f.machines["lb1"].Run("weir config apply --now /etc/weir/site.conf")
+	f.checkLoggedIn(returning)
+	f.runSection(discovery, "## Take the servers from DNS")
+
+	f.checkLoginsDuring(addrs, func() {
+		f.runSection(deployment, "## Restart a whole pool")
+		output := *f.lastOutput["lb1"].Load()
+		for line := range strings.Lines(harness.CodeBlocks(t, deployment, "## How a roll works")[0].Text) {
+			if !strings.Contains(output, line) {
+				t.Errorf("the roll did not print %q", line)
+			}
+		}
+	})
+	f.runSection(deployment, "## Drain one server")
+	f.checkNoStickyMisses("lb2")
+}
