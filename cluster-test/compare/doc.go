@@ -4,7 +4,7 @@
 // upstream request.
 //
 // A case is a configuration and its requests, generated deterministically from a seed. A case that differs is rerun,
-// minimized and printed with its seed. Intentional differences are listed in known.go with their reasons.
+// minimized and printed with its seed. known.go recognizes the intentional differences, which package nginxdiff describes.
 //
 //	sample.go       sample arguments for each directive, and why the other directives are excluded
 //	conf.go         configuration generator

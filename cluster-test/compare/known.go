@@ -8,73 +8,79 @@ import (
 	"github.com/weir-lb/weir/internal/nginxdiff"
 )
 
-// knownReason returns the reason for an intentional difference in the trial t, or "" if d is unexpected.
-// A difference that an operator must know before a migration belongs in package nginxdiff.
-func knownReason(t *trial, d difference) string {
+// knownReason returns the reason for an intentional difference in the trial t, or nil if d is unexpected.
+// The reasons are defined in package nginxdiff, so that the manual lists each.
+func knownReason(t *trial, d difference) *nginxdiff.Difference {
 	conf, _ := render(t.conf, t.removed)
 	streamsBodies := strings.Contains(conf, "request_buffering off")
 	if (d.what == "upstream" || d.what == differsInHTTP3) && streamsBodies && withoutRedirectedBody(d.nginx) == withoutRedirectedBody(d.weir) {
-		return nginxdiff.UnbufferedBodies.Text
+		return &nginxdiff.UnbufferedBodies
 	}
 	if d.what == differsInHTTP3 {
-		return ""
+		return nil
 	}
-	for _, k := range []struct{ lines, reason string }{
-		{"Accept-Ranges: bytes", "weir sends Accept-Ranges wherever it serves ranges itself, including cached locations"},
-		{"Content-Length: 0 Transfer-Encoding: chunked", "weir sends Content-Length: 0 for an empty body"},
+	for _, k := range []struct {
+		lines  string
+		reason *nginxdiff.Difference
+	}{
+		{"Accept-Ranges: bytes", &nginxdiff.AcceptRanges},
+		{"Content-Length: 0 Transfer-Encoding: chunked", &nginxdiff.EmptyBodies},
 	} {
 		if d.what == "fields" && withoutLines(d.nginx, k.lines) == withoutLines(d.weir, k.lines) {
 			return k.reason
 		}
 	}
 	if d.request != nil && d.request.body != "" && d.nginx == "none" {
-		return "after an X-Accel-Redirect, nginx waits for a request body that it has already forwarded"
+		return &nginxdiff.AccelRedirect
 	}
 	if d.what == "upstream" && withoutConditionals(d.nginx) == withoutConditionals(d.weir) {
-		return nginxdiff.CacheMisses.Text
+		return &nginxdiff.CacheMisses
 	}
 	if d.what == "upstream" && normalizeSubrequests(d.request, d.nginx) == normalizeSubrequests(d.request, d.weir) {
-		return nginxdiff.Subrequests.Text
+		return &nginxdiff.Subrequests
 	}
 	if d.what == "upstream" && withoutBody(d.nginx) == withoutBody(d.weir) {
-		return nginxdiff.Subrequests.Text
+		return &nginxdiff.Subrequests
 	}
 	sameWithout := func(lines string) bool {
 		pattern := regexp.MustCompile(`(?m)^(` + lines + `).*\n`)
 		return pattern.ReplaceAllString(d.nginx+"\n", "") == pattern.ReplaceAllString(d.weir+"\n", "")
 	}
 	if d.what == "fields" && strings.Contains("\n"+d.weir, "\nAge: ") && sameWithout("Accept-Ranges: |Age: |Content-Length: |Transfer-Encoding: ") {
-		return "weir sends the age and the length of a cached response"
+		return &nginxdiff.CachedHeaders
 	}
 	if d.what == "fields" && d.request.protocol == "h2" && d.request.response.status == 204 && sameWithout("Content-Type: ") {
-		return "nginx drops the Content-Type of a 204 response over HTTP/2, but not over HTTP/1"
+		return &nginxdiff.EmptyBodies
 	}
 	if d.what == "fields" && d.request.response.status != 200 && sameWithout("Accept-Ranges: ") {
-		return "in a cached location, weir sends Accept-Ranges only with status 200"
+		return &nginxdiff.AcceptRanges
 	}
 	if d.what == "upstream" && strings.Count(d.nginx, "HTTP_HOST=") < strings.Count(d.weir, "HTTP_HOST=") && sameWithout("HTTP_HOST=") {
-		return "weir sends HTTP_HOST even with *_pass_request_headers off, as newer nginx does"
+		return &nginxdiff.HTTPHost
 	}
 	if d.what == "status" && d.nginx == "none" && slices.Contains(d.request.response.headers, "Content-Encoding: gzip") {
-		return "weir may already have sent the headers when gunzip finds invalid data"
+		return &nginxdiff.Streaming
 	}
-	for _, k := range []struct{ what, nginx, weir, reason string }{
-		{"chunk buffered", "true", "false", "weir forwards data as it arrives; nginx fills a buffer first unless the response is chunked"},
-		{"upstream", `Content-Length: \d+\nFraming: \n`, `\nFraming: chunked`, "nginx sends Content-Length for a chunked body that it has fully received"},
-		{"fields", `Accept-Ranges: bytes \| bytes`, `Accept-Ranges: bytes(\n|$)`, "nginx repeats the header"},
-		{"fields", `Expires: .* \| `, `Expires: [^|]*\n`, "nginx repeats a header that comes with X-Accel-Redirect and is set again"},
+	for _, k := range []struct {
+		what, nginx, weir string
+		reason            *nginxdiff.Difference
+	}{
+		{"chunk buffered", "true", "false", &nginxdiff.Streaming},
+		{"upstream", `Content-Length: \d+\nFraming: \n`, `\nFraming: chunked`, &nginxdiff.ChunkedRequests},
+		{"fields", `Accept-Ranges: bytes \| bytes`, `Accept-Ranges: bytes(\n|$)`, &nginxdiff.AcceptRanges},
+		{"fields", `Expires: .* \| `, `Expires: [^|]*\n`, &nginxdiff.RepeatedHeaders},
 		{"fields", `Content-Type: (text/html|image/gif); charset=(?i:utf-8)(\n|$)`, `Content-Type: (text/html|image/gif)(\n|$)`,
-			"weir's built-in pages and images have no charset, even after X-Accel-Redirect"},
-		{"fields", `trailer X-Trailer: .* \| `, `trailer X-Trailer: [^|]*$`, "nginx repeats a trailer after add_after_body"},
-		{"fields", `X-Own: 200`, `X-Own: 206`, "nginx evaluates add_header before it applies Range"},
-		{"upstream", `body: ""$`, `(?s)Content-Length: 25000\n.*body: "body`, nginxdiff.RequestBody.Text},
-		{"end", "timeout", "connection closed", "return 444 over HTTP/2 leaves nginx's client waiting"},
+			&nginxdiff.AccelRedirect},
+		{"fields", `trailer X-Trailer: .* \| `, `trailer X-Trailer: [^|]*$`, &nginxdiff.RepeatedHeaders},
+		{"fields", `X-Own: 200`, `X-Own: 206`, &nginxdiff.RangeStatus},
+		{"upstream", `body: ""$`, `(?s)Content-Length: 25000\n.*body: "body`, &nginxdiff.RequestBody},
+		{"end", "timeout", "connection closed", &nginxdiff.Return444},
 	} {
 		if d.what == k.what && regexp.MustCompile(k.nginx).MatchString(d.nginx) && regexp.MustCompile(k.weir).MatchString(d.weir) {
 			return k.reason
 		}
 	}
-	return ""
+	return nil
 }
 
 // withoutLines removes from text the lines listed in lines, as in "A: b C: d".

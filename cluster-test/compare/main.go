@@ -140,7 +140,7 @@ func (p *proxyPair) compareCase(ctx context.Context, number uint64, trials []tri
 			return false, err
 		}
 		for _, d := range list {
-			if knownReason(&t, d) != "" {
+			if knownReason(&t, d) != nil {
 				continue
 			}
 			smaller := t

@@ -16,7 +16,7 @@ func (p *proxyPair) shrink(ctx context.Context, t *trial, of difference) (*diffe
 			return false // the removed part is required
 		}
 		at := slices.IndexFunc(list, func(d difference) bool {
-			return d.what == of.what && d.request == of.request && knownReason(&smaller, d) == ""
+			return d.what == of.what && d.request == of.request && knownReason(&smaller, d) == nil
 		})
 		if at < 0 {
 			return false

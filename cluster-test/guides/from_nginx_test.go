@@ -41,7 +41,7 @@ func TestPackageOnOtherHosts(t *testing.T) {
 		systemctl show -p MainPID weir | grep -qx MainPID=$(cat /run/weir.pid) && systemctl show -p NRestarts weir | grep -qx NRestarts=0`)
 }
 
-// TestProductionFromNginx follows docs/guides/migrating-from-nginx.md on a machine where Debian's nginx serves a site with a certbot
+// TestProductionFromNginx follows the three migration guides on a machine where Debian's nginx serves a site with a certbot
 // certificate from Pebble. The site, log rotation and renewal must work after each switch. Then the server becomes a cluster.
 func TestProductionFromNginx(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
@@ -60,6 +60,7 @@ func TestProductionFromNginx(t *testing.T) {
 		systemd-run -E PEBBLE_VA_NOSLEEP=1 -E PEBBLE_WFE_NONCEREJECT=0 -E PEBBLE_AUTHZREUSE=0 pebble -config /root/pebble.json
 		echo 'add_header X-Snippet yes;' >/etc/nginx/snippets/shop.conf
 		cat >/etc/nginx/sites-enabled/shop <<-'EOF'
+			proxy_cache_path /var/cache/shop/ keys_zone=shop:1m;
 			server { listen 80; server_name shop.example; include snippets/shop.conf; location / { include proxy_params; proxy_pass http://127.0.0.1:3000; } }
 			server { listen 127.0.0.1:3000; return 200 "shop for $http_x_real_ip"; }
 		EOF
@@ -86,20 +87,27 @@ func TestProductionFromNginx(t *testing.T) {
 			t.Errorf("%s serves the old certificate after certbot renew", server)
 		}
 	}
-	f := &docRunner{t: t, machines: map[string]*network.Machine{"web": m}, adapt: func(_, text string) string { return text }}
-	m.Run(harness.CodeBlocks(t, "docs/guides/migrating-from-nginx.md", "## Check your configuration")[0].Text)
-	f.runSection("docs/guides/migrating-from-nginx.md", "## Switch a Debian server from nginx to weir")
+	// curl does not trust Pebble, and the site has another port, which the reader changes by hand for the trial.
+	edits := strings.NewReplacer("curl ", "curl -k ", "sed -Ei ", "sed -Ei -e 's|listen 127.0.0.1:3000|listen 127.0.0.1:3001|' ")
+	f := &docRunner{t: t, machines: map[string]*network.Machine{"web": m}, adapt: func(_, text string) string { return edits.Replace(text) }}
+	checks := harness.CodeBlocks(t, "docs/guides/migrating-from-nginx.md", "## Check your configuration")
+	m.Run(checks[0].Text)
+	m.Run(strings.TrimSpace(checks[1].Text) + " | grep 'differences from nginx'")
+	f.runSection("docs/guides/migrating-from-nginx.md", "## Run weir beside nginx")
+	m.Run("curl -kfsSI https://shop.example/ | grep '^Server: nginx' && ls -d /var/cache/shop-trial && grep 'GET / ' /var/log/weir/access.log")
+	m.Run("sed -i /proxy_cache_path/d /etc/nginx/sites-enabled/shop") // the cluster below does not allow its directory
+	f.runSection("docs/guides/switching-from-nginx.md", "## Switch a Debian server from nginx to weir")
 	works("weir")
-	f.runSection("docs/guides/migrating-from-nginx.md", "## Switch back to nginx")
+	f.runSection("docs/guides/switching-from-nginx.md", "## Switch back to nginx")
 	works("nginx")
 
-	f.runSection("docs/guides/migrating-from-nginx.md", "## Switch a Debian server from nginx to weir")
+	f.runSection("docs/guides/switching-from-nginx.md", "## Switch a Debian server from nginx to weir")
 	second := net.Machine("lb2", "10.88.3.2", filepath.Dir(deb))
 	second.Run("rm -rf /etc/nginx /etc/logrotate.d/nginx /var/log/nginx; mkdir -p /var/www; " + install)
 	second.Run("weir cluster join " + regexp.MustCompile(`weir1-\S+`).FindString(m.Run("weir cluster init shop")))
 	f.machines["lb2"] = second
 	f.nodes = []string{"web", "lb2"}
-	f.runSection("docs/guides/migrating-from-nginx.md", "## Extend the server to a cluster")
+	f.runSection("docs/guides/nginx-to-cluster.md", "")
 	f.retry("lb2", "curl -kfsS --resolve shop.example:443:127.0.0.1 https://shop.example/ | grep ^shop")
 	second.Run("logrotate -f /etc/logrotate.d/weir && ls /var/log/nginx/access.log.1*")
 }

@@ -135,11 +135,11 @@ func anchorRune(c rune) rune {
 	return -1
 }
 
-// TestTroubleshootingDoc checks that every message quoted in the tables of docs/guides/troubleshooting.md occurs in a string
+// TestTroubleshootingDoc checks that every message quoted in the tables of the troubleshooting guides occurs in a string
 // literal of weir, and that every alert is documented.
 func TestTroubleshootingDoc(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(repoRoot, "docs/guides/troubleshooting.md"))
+	pages, err := filepath.Glob(filepath.Join(repoRoot, "docs/guides/troubleshooting*.md"))
 	rules, err2 := os.ReadFile(filepath.Join(repoRoot, "examples/monitoring/alerts.yml"))
 	if err := errors.Join(err, err2); err != nil {
 		t.Fatal(err)
@@ -156,7 +156,11 @@ func TestTroubleshootingDoc(t *testing.T) {
 			}
 		}
 	}
-	symptoms, alerts, _ := strings.Cut(string(page), "## An alert fires")
+	symptoms := ""
+	for _, page := range pages {
+		symptoms += readDoc(t, "guides/"+filepath.Base(page))
+	}
+	alerts := readDoc(t, "guides/monitoring.md")
 	wildcard := regexp.MustCompile(`\b(NAME|NODE|ADDRESS|FILE|NUMBER|TIME)\b`)
 	quoted := 0
 	for _, cell := range regexp.MustCompile(`(?m)^\| [^|]*\|`).FindAllString(symptoms, -1) {

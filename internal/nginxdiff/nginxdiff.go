@@ -1,10 +1,10 @@
-// Package nginxdiff defines the differences from nginx that docs/guides/migrating-from-nginx.md lists, for that page, for
+// Package nginxdiff defines the differences from nginx that docs/reference/nginx-differences.md lists, for that page, for
 // "weir config lint" and for the comparison with nginx. Those of single directives are in package config/reference.
 //
 // After editing them, update the page with `go test ./internal/nginxdiff -update`.
 package nginxdiff
 
-// Difference is an intended difference from nginx. Its fields are Markdown, with links relative to docs/guides.
+// Difference is an intended difference from nginx. Its fields are Markdown, with links relative to docs/reference.
 type Difference struct {
 	Topic   string
 	Text    string
@@ -20,7 +20,7 @@ var (
 	}
 	Caching = Difference{
 		Topic:   "Caching",
-		Text:    "[Follows RFC 9111](caching.md#differences-from-nginx). For example, it honors the client's `Cache-Control`.",
+		Text:    "[Follows RFC 9111](cache.md#differences-from-nginx). For example, it honors the client's `Cache-Control`.",
 		Restore: "`proxy_cache_rfc off;`",
 	}
 	User = Difference{
@@ -33,19 +33,24 @@ var (
 		Text:    "Stays in the foreground. Under the packaged systemd service it always does.",
 		Restore: "`daemon on;`",
 	}
+	defaultPaths = Difference{
+		Topic:   "Default paths",
+		Text:    "Has [its own paths](process.md#files). The prefix is the directory of the main configuration file.",
+		Restore: "`-c`, `-p` and explicit paths",
+	}
 	StickyCookies = Difference{
 		Topic:   "Sticky cookies",
 		Text:    "Encrypts them in a cluster, or with `data`, ACME or `sticky_key`.",
-		Restore: "[`sticky_accept`](../reference/directives/upstream.md#sticky_accept) keeps existing sessions valid.",
+		Restore: "[`sticky_accept`](directives/upstream.md#sticky_accept) keeps existing sessions valid.",
 	}
 	Processes = Difference{
 		Topic: "Processes",
-		Text: "One process serves all clients. [`worker_processes`](../reference/directives/core.md#worker_processes) limits the CPUs " +
+		Text: "One process serves all clients. [`worker_processes`](directives/core.md#worker_processes) limits the CPUs " +
 			"that it uses.",
 	}
 	OpenFiles = Difference{
 		Topic: "Open files",
-		Text: "The limit is `worker_processes` times [`worker_rlimit_nofile`](../reference/directives/core.md#worker_rlimit_nofile). If" +
+		Text: "The limit is `worker_processes` times [`worker_rlimit_nofile`](directives/core.md#worker_rlimit_nofile). If" +
 			" `LimitNOFILE` or `fs.nr_open` allows fewer, weir uses that and logs it.",
 	}
 	Reloads = Difference{
@@ -60,20 +65,20 @@ var (
 	TLS = Difference{
 		Topic: "TLS",
 		Text: "weir uses Go's TLS library, which orders ciphers itself and resumes sessions only by tickets. See " +
-			"[TLS](tls.md#protocols-ciphers-and-session-resumption).",
+			"[TLS](../guides/tls.md#protocols-ciphers-and-session-resumption).",
 	}
 	HTTP2Backends = Difference{
 		Topic: "HTTP/2 and gRPC backends",
-		Text:  "Concurrent requests [share connections](http2-grpc.md#http2-to-backends); nginx uses one connection for each.",
+		Text:  "Concurrent requests [share connections](../guides/http2-grpc.md#http2-to-backends); nginx uses one connection for each.",
 	}
 	RegularExpressions = Difference{
 		Topic: "Regular expressions",
-		Text: "Those that need backtracking have a [time limit](../reference/limits.md#regular-expression-timeouts), and a timeout " +
+		Text: "Those that need backtracking have a [time limit](limits.md#regular-expression-timeouts), and a timeout " +
 			"gives 500.",
 	}
 	Variables = Difference{
 		Topic: "Variables",
-		Text:  "There are [limits per request and small differences in evaluation](../reference/limits.md).",
+		Text:  "There are [limits per request and small differences in evaluation](limits.md).",
 	}
 	MalformedRequests = Difference{
 		Topic: "Malformed requests",
@@ -97,12 +102,12 @@ var (
 	}
 	CGI = Difference{
 		Topic: "FastCGI, uwsgi, SCGI",
-		Text: "A client's `Proxy` header is [never passed](php-python.md#parameters). Responses to HEAD requests are not cached, and " +
+		Text: "A client's `Proxy` header is [never passed](protocols.md#fastcgi-uwsgi-and-scgi). Responses to HEAD requests are not cached, and " +
 			"`$proxy_host` is set.",
 	}
 	ForwardProxy = Difference{
 		Topic: "Forward proxy",
-		Text:  "`tunnel_pass` lets clients reach [only public addresses](reverse-proxy.md#forward-proxy) by default.",
+		Text:  "`tunnel_pass` lets clients reach [only public addresses](../guides/forward-proxy.md) by default.",
 	}
 	Subrequests = Difference{
 		Topic: "Subrequests",
@@ -123,10 +128,10 @@ var (
 	}
 )
 
-// All returns the differences in the order of the page.
+// All returns the differences, except the Details, in the order of the page.
 func All() []Difference {
 	return []Difference{
-		BackendConnections, Caching, User, DaemonMode, StickyCookies, Processes, OpenFiles, Reloads, IPv6, TLS, HTTP2Backends,
+		BackendConnections, Caching, User, DaemonMode, defaultPaths, StickyCookies, Processes, OpenFiles, Reloads, IPv6, TLS, HTTP2Backends,
 		RegularExpressions, Variables, MalformedRequests, HTTP09, PathTraversal, ContentLength, RequestBodyFile, CGI, ForwardProxy,
 		Subrequests, CacheMisses, RequestBody, UnbufferedBodies,
 	}
