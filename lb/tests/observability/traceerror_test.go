@@ -135,7 +135,7 @@ func TestTracesNameClientAborts(t *testing.T) {
 		"download": "GET / HTTP/1.0\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := lbtest.Start(t, `http { trace_requests if=$uri;
+			b := lbtest.Start(t, `http { trace_requests 10 if=$uri;
 				server { listen 127.0.0.1:8080; location / { proxy_pass http://`+backend.Addr()+`; proxy_buffering off; } } }`)
 			c := b.Dial("127.0.0.1:8080")
 			c.Send(text)
