@@ -10,13 +10,13 @@ import (
 // package must be added here, except a feature.
 func packageLayers() [][]string {
 	return [][]string{
-		{"internal/devpath", "internal/nginxdiff", "internal/dryrun", "internal/retry", "internal/sustained"},
+		{"docs", "internal/devpath", "internal/nginxdiff", "internal/dryrun", "internal/retry", "internal/sustained"},
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
 			"internal/activity", "internal/buildinfo",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
-		{"internal/host", "internal/loadsync", "internal/logredact", "internal/memo"},
+		{"internal/host", "internal/loadsync", "internal/logredact", "internal/manual", "internal/memo"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile", "internal/outcome", "internal/runas",
 			"internal/roll", "internal/suggest",
@@ -60,7 +60,7 @@ func packageLayers() [][]string {
 		{"node/upgrade"},
 		{"node"},
 		{"cmd/weir/cli"},
-		{"cmd/entrypoint", "cmd/package", "cmd/package/linux", "cmd/weir"},
+		{"cmd/entrypoint", "cmd/package", "cmd/package/linux", "cmd/weir", "internal/manual/siteindex"},
 	}
 }
 
@@ -172,8 +172,9 @@ func importViolation(dir, to string, from int, levels map[string]int) string {
 	return ""
 }
 
-func checkLibraryUsers(t *testing.T, h repository) {
-	homes := map[string][]string{
+// libraryUsers lists the packages that may import each library.
+func libraryUsers() map[string][]string {
+	return map[string][]string{
 		"github.com/hashicorp/memberlist":   {"gossip"},
 		"github.com/hashicorp/raft":         {"consensus"},
 		"github.com/hashicorp/raft-boltdb":  {"consensus"},
@@ -192,6 +193,7 @@ func checkLibraryUsers(t *testing.T, h repository) {
 			"lb/lbtest", "lb", "cluster-test", "cluster-test/bench", "cluster-test/compare"},
 		"github.com/quic-go/qpack":        {"lb/http3", "lb/lbtest", "cluster-test/bench"},
 		"golang.org/x/net/publicsuffix":   {"config"},
+		"golang.org/x/net/html":           {"cluster-test"},
 		"golang.org/x/net/ipv4":           {"lb/quicserver"},
 		"github.com/dlclark/regexp2":      {"lb/variable"},
 		"github.com/lestrrat-go/strftime": {"lb/request"},
@@ -229,6 +231,10 @@ func checkLibraryUsers(t *testing.T, h repository) {
 		"golang.org/x/text":                        {"lb/variable"},
 		"golang.org/x/term":                        {"cmd/weir/cli"},
 	}
+}
+
+func checkLibraryUsers(t *testing.T, h repository) {
+	homes := libraryUsers()
 	for _, s := range h.files {
 		user := s.dir
 		if isIntegrationTestPackage(s.dir) {
@@ -247,7 +253,7 @@ func checkLibraryUsers(t *testing.T, h repository) {
 			if strings.Contains(first, ".") && !strings.HasPrefix(path, module) && !slices.ContainsFunc(keys(homes), func(library string) bool {
 				return path == library || strings.HasPrefix(path, library+"/")
 			}) {
-				t.Errorf("%s imports %s, which is not listed in checkLibraryUsers", s.path, path)
+				t.Errorf("%s imports %s, which is not listed in libraryUsers", s.path, path)
 			}
 		}
 	}

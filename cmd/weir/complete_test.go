@@ -47,6 +47,8 @@ func TestCompletion(t *testing.T) {
 		{"help |proxy_ssl_ver", "proxy_ssl_verify proxy_ssl_verify_depth"},
 		{"help |upstr", "upstream"},
 		{"help directive |upstr", "upstream"},
+		{"help |guides/getting", "guides/getting-started"},
+		{"help reference/commands |syn", "synopsis"},
 		{"help upstream |li", "list"},
 		{"completion |", "bash zsh fish"},
 		{"-s |re", "reload reopen"},

@@ -122,8 +122,8 @@ func commands() []command {
 		{
 			subcommand: subcommand{
 				name:      "help",
-				summary:   "Show help for a command, directive or variable",
-				argsUsage: "[COMMAND [SUBCOMMAND] | [directive] NAME]",
+				summary:   "Show help for a command, directive, variable or topic",
+				argsUsage: "[COMMAND [SUBCOMMAND] | [directive] NAME | WORD... | topics | PAGE [SECTION]]",
 			},
 		},
 	}

@@ -128,7 +128,7 @@ func (p *Program) completionCandidates(before []string, last string) (list []com
 	return optionCandidates(last, nginxFlagsHelp(defaultConfigFile()))
 }
 
-// helpCandidates returns the completions after `weir help`. Directives are offered once a letter has been typed, so that
+// helpCandidates returns the completions after `weir help`. Directives and pages are offered once a letter has been typed, so that
 // they do not bury the commands.
 func (p *Program) helpCandidates(before []string, last string) (list []completionItem) {
 	directive := slices.Equal(before, []string{"directive"})
@@ -137,6 +137,10 @@ func (p *Program) helpCandidates(before []string, last string) (list []completio
 	}
 	if len(before) == 0 {
 		list = append(list, completionItem{"directive", "Show help for a directive that has the name of a command"})
+		list = append(list, completionItem{"topics", "List the pages of the manual"})
+	}
+	if len(before) > 0 || last != "" {
+		list = append(list, topicCandidates(before)...)
 	}
 	if directive || (len(before) == 0 && last != "") {
 		for _, name := range directiveNames() {

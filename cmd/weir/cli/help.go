@@ -26,7 +26,7 @@ func helpSection(name string) string {
 	return text
 }
 
-// runHelp implements `weir help [COMMAND]...`, as in weir help upstream add.
+// runHelp implements `weir help [WORD]...`, as in weir help upstream add.
 func (p *Program) runHelp(words []string) int {
 	switch {
 	case slices.Equal(words, []string{"--markdown"}):
@@ -34,13 +34,20 @@ func (p *Program) runHelp(words []string) int {
 	case len(words) == 0 || words[0] == "help" || strings.HasPrefix(words[0], "-"):
 		printVersion(p.Stdout, p.Version)
 		printHelp(p.Stdout)
+	case words[0] == "directive", namesSubcommand(words):
+		return p.printNamedHelp(words)
 	default:
-		if code, known := p.runCommand(append(slices.Clone(words), "--help")); known {
-			return code
-		}
-		return showDirectiveHelp(words, p.Stdout, p.Stderr)
+		return p.runTopicHelp(words)
 	}
 	return 0
+}
+
+// printNamedHelp prints the help of a command, directive or variable, or an error if words name none.
+func (p *Program) printNamedHelp(words []string) int {
+	if code, known := p.runCommand(append(slices.Clone(words), "--help")); known {
+		return code
+	}
+	return showDirectiveHelp(words, p.Stdout, p.Stderr)
 }
 
 // showDirectiveHelp implements `weir help [directive] NAME` for a directive or a variable. The word "directive" is needed
@@ -127,6 +134,7 @@ func printHelp(w io.Writer) {
 	writeDefinitionList(w, "Commands", list)
 	writeDefinitionList(w, "Options", nginxFlagsHelp(defaultConfigFile()))
 	fmt.Fprint(w, "\nRun \"weir help COMMAND\" for details, or \"weir help proxy_pass\" for a directive.\n")
+	fmt.Fprintln(w, `"weir help WORD..." searches the manual, and "weir help topics" lists its pages.`)
 }
 
 // printGroupHelp lists the subcommands of a group and returns the exit code, which is 0 only if help was requested.
