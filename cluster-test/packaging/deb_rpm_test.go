@@ -106,6 +106,7 @@ func TestRPM(t *testing.T) {
 			"/etc/weir/proxy_params\n/etc/weir/scgi_params\n/etc/weir/uwsgi_params",
 		"--requires": "/usr/sbin/useradd",
 		"--list":     "/usr/lib/systemd/system/weir.service",
+		"-l":         "/usr/share/doc/weir/docs/guides/getting-started.md",
 		"--scripts":  "systemctl --no-reload preset weir.service",
 	} {
 		if out, err := exec.Command(rpm, "-qp", query, file).CombinedOutput(); err != nil || !strings.Contains(string(out), want) {

@@ -173,7 +173,7 @@ func testDownloads(t *testing.T, signed string) {
 	}
 	mustRunScript(t, signed, keyring, "gpg --verify apt/dists/stable/Release.gpg apt/dists/stable/Release") // apt prefers InRelease
 	archive := harness.OnlyFile(t, signed, ".tar.gz")
-	out = mustRunScript(t, t.TempDir(), nil, "tar -xzf "+archive+" && cd weir_* && ./weir version && ls LICENSE copyright conf/proxy_params")
+	out = mustRunScript(t, t.TempDir(), nil, "tar -xzf "+archive+" && cd weir_* && ./weir version && ls LICENSE copyright conf/proxy_params docs/guides")
 	if !strings.Contains(out, "weir version: weir/") {
 		t.Errorf("the binary of the archive: %s", out)
 	}

@@ -12,7 +12,6 @@ func archiveName(version, arch string) string { return "weir_" + version + "_lin
 func (r *releaseBuilder) writeArchive(binary, arch string) error {
 	files := map[string]string{
 		"LICENSE":               "LICENSE",
-		"CHANGELOG.md":          "CHANGELOG.md",
 		"copyright":             filepath.Join(r.stagingDir, "copyright"),
 		"weir.service":          "cmd/package/linux/weir.service",
 		"weir.logrotate":        "cmd/package/linux/weir.logrotate",
@@ -31,6 +30,9 @@ func (r *releaseBuilder) writeArchive(binary, arch string) error {
 	}
 	for _, path := range params {
 		files["conf/"+filepath.Base(path)] = path
+	}
+	for _, path := range manualFiles() {
+		files[path] = path
 	}
 	top := archiveName(r.version, arch)
 	var a tarBuilder

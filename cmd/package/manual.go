@@ -15,9 +15,12 @@ import (
 	"github.com/weir-lb/weir/config/reference"
 )
 
-// stageDocs stages the shell completions, changelog and man pages. The binary generates the completions; the man pages
+// stageDocs stages the manual, shell completions, changelog and man pages. The binary generates the completions; the man pages
 // come from its help and from the directive reference.
 func (r *releaseBuilder) stageDocs() error {
+	if err := r.stageManual(); err != nil {
+		return err
+	}
 	for _, shell := range []string{"bash", "zsh", "fish"} {
 		script, err := commandOutput(r.hostBinaryPath, "completion", shell)
 		if err != nil {
@@ -51,6 +54,29 @@ func (r *releaseBuilder) stageDocs() error {
 	// Demote the headings, so that each directive is a man page subsection.
 	text = manPageBody(strings.ReplaceAll(reference.ManPageMarkdown(), "\n##", "\n####"))
 	return r.stageManPage("weir.conf", 5, "weir configuration file", "# EXAMPLE\n\n"+codeBlock(string(example))+"\n# DESCRIPTION\n"+text)
+}
+
+// manualFiles returns the pages and images of the manual. They are packaged under the same paths, so that their links work.
+func manualFiles() []string {
+	files := []string{"README.md", "CHANGELOG.md", "GLOSSARY.md", "SECURITY.md"}
+	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md", "images/*.svg", "images/*.png"} {
+		matches, _ := filepath.Glob("docs/" + pattern) // fails only for a malformed pattern
+		files = append(files, matches...)
+	}
+	return files
+}
+
+func (r *releaseBuilder) stageManual() error {
+	for _, file := range manualFiles() {
+		staged := filepath.Join(r.stagingDir, "manual", file)
+		if err := os.MkdirAll(filepath.Dir(staged), 0o755); err != nil {
+			return err
+		}
+		if err := copyFile(file, staged, 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func codeBlock(text string) string { return "```\n" + strings.Trim(text, "\n") + "\n```\n" }

@@ -26,6 +26,7 @@ contents:
   - {src: "${STAGE}/zsh", dst: /usr/share/zsh/site-functions/_weir, expand: true, file_info: {mode: 0644}, packager: rpm}
   - {src: "${STAGE}/copyright", dst: /usr/share/doc/weir/copyright, expand: true, file_info: {mode: 0644}}
   - {src: "${STAGE}/changelog.gz", dst: /usr/share/doc/weir/changelog.gz, expand: true, file_info: {mode: 0644}}
+  - {src: "${STAGE}/manual/", dst: /usr/share/doc/weir, expand: true, file_info: {mode: 0644}}
   - {src: cmd/package/linux/weir.service, dst: /usr/lib/systemd/system/weir.service, file_info: {mode: 0644}}
   - {src: cmd/package/linux/weir.conf, dst: /etc/weir/weir.conf, type: config|noreplace, file_info: {mode: 0644}}
   - {src: internal/includes/mime.types, dst: /etc/weir/mime.types, type: config|noreplace, file_info: {mode: 0644}}
