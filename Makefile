@@ -50,7 +50,7 @@ SLOW      := WEIR_SLOW_TESTS=1
 TIMED     := WEIR_SLOW_TESTS=1 WEIR_TIMED_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
-.PHONY: all help need-go build run packages dist package-tools debian-root
+.PHONY: all help need-go build run animation site packages dist package-tools debian-root
 .PHONY: runtests test test-slow test-timed race race-processes fuzz test-scenarios test-matrix simulate test-docs soak h2spec h2spec-fetch
 .PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs manifest lint staticcheck vet apidiff apidiff-fetch cover tidy clean cluster pages crash
 
@@ -72,6 +72,17 @@ run: build ## Run a demo until Ctrl-C: three weir nodes in front of two backends
 	@$(GO) build -o bin/demo-backend ./examples/app/demo-backend
 	@$(GO) build -o bin/run-example ./examples/run
 	@exec bin/run-example
+
+animation: ## Record the demo as docs/images/demo.svg, the animation of the README.
+	@ANIMATION=docs/images/demo.svg $(MAKE) --no-print-directory run
+
+SITE_DIR := bin/site
+site: need-go ## Build the manual as a static site with search, in bin/site. Needs MkDocs and its Material theme.
+	@mkdocs build --help 2>/dev/null | grep -q material || { \
+	  echo 'MkDocs or its Material theme is missing: on Debian or Ubuntu, run "sudo apt install mkdocs-material".' >&2; exit 1; }
+	@GOWORK=off $(GO) build $(BUILDFLAGS) -buildvcs=false -o bin/siteindex ./internal/manual/siteindex
+	@PYTHONDONTWRITEBYTECODE=1 mkdocs build -f docs/site/mkdocs.yml -d "$$(realpath -m "$(SITE_DIR)")"
+	@echo 'open $(SITE_DIR)/index.html in a browser'
 
 PACKAGE = GOWORK=off $(GO) run ./cmd/package $(if $(ARCH),-arch $(ARCH)) -nfpm $(NFPM) -md2man $(MD2MAN) -cyclonedx $(CYCLONEDX)
 packages: need-go ## Build .deb and .rpm packages, archives and a container image in bin/packages, for amd64 and arm64. ARCH=amd64 selects one.
@@ -124,7 +135,7 @@ NO_RACE += TestHistogramsOfBusyRoutes TestPartsOfBusyDayFitInRPC TestOneOfManySe
 NO_RACE += FuzzConfigMap TestOnlyAccessRulesRejectTheConfigMap TestKeysBecomeDirectives TestKeysChangeRequests TestRoutesFromManifests
 NO_RACE += TestRulesWithoutHost TestProxyProtocolKeys TestFaultyPartLeavesTheRestOfItsKey TestBlockKeys TestChartValues
 NO_RACE += FuzzTranslation TestBreakingAnIngressAdmitsNoRequest TestAnnotationsFromManifests
-NO_RACE += TestReleaseDashboard TestStreamPostgres TestPromtool TestNodeProviderTypeCheck
+NO_RACE += TestReleaseDashboard TestSite TestHelpFindsTopics TestStreamPostgres TestPromtool TestNodeProviderTypeCheck
 # These run long tables or long periods of fake time, through code that shorter tests of their packages also run.
 NO_RACE += TestWatchJudgesWhatClientsExperience TestRetention TestSecretChangesDoNotDisplaceEarlierFiles TestStateFromNewerVersion
 NO_RACE += TestLogTimeResetAfterLeaderClockSkew TestUnrelatedEditChangesNoHealth TestFullOutboxPurgesWholeZone

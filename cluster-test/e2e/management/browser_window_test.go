@@ -137,8 +137,14 @@ func (w window) checkPage(name string) {
 	w.awaitTrue("!document.querySelector('blink, path[d*=NaN]')")
 	w.awaitTrue("[...document.querySelectorAll('th')].every((e) => e.textContent === '' || e.querySelector('button'))") // every column sorts
 	w.eval("if (version1Requests.length > 0) throw new Error('the page requested ' + version1Requests[0]);")
+	w.saveScreenshot(name, chromedp.FullScreenshot(100))
+}
+
+// saveScreenshot saves the result of capture if WEIR_SCREENSHOTS names a directory.
+func (w window) saveScreenshot(name string, capture chromedp.Action[[]byte]) {
+	w.t.Helper()
 	if dir := os.Getenv("WEIR_SCREENSHOTS"); dir != "" {
-		png, err := chromedp.Run(w.ctx, chromedp.FullScreenshot(100))
+		png, err := chromedp.Run(w.ctx, capture)
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d.png", name, w.width)), png, 0o644)
 		}
