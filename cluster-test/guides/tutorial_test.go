@@ -31,13 +31,8 @@ func TestProductionTutorialKeepsLogins(t *testing.T) {
 	f.retry("app1", "curl -fsS http://192.168.33.20/")
 	f.checkLoggedIn(returning)
 
-	// The guide says to keep the old server lines until their users have left.
-	site := harness.CodeBlocks(t, discovery, "## Take the servers from DNS")[0]
-	site.Text = strings.Replace(site.Text, "resolve;", "resolve; server 192.168.33.11:8080 drain; server 192.168.33.12:8080 drain;", 1)
-	f.writeFile("lb1", site)
-	f.machines["lb1"].Run("weir config apply --now /etc/weir/site.conf")
-	f.checkLoggedIn(returning)
 	f.runSection(discovery, "## Take the servers from DNS")
+	f.checkLoggedIn(returning)
 
 	f.checkLoginsDuring(addrs, func() {
 		f.runSection(deployment, "## Restart a whole pool")

@@ -39,6 +39,33 @@ func TestIncompleteSRVAnswerOfOneNodeLogsNobodyOut(t *testing.T) {
 	})
 }
 
+// The nodes change one at a time, as in a rollout, and then change back.
+func TestSwitchFromAddressesToSRVLogsNobodyOut(t *testing.T) {
+	t.Parallel()
+	for name, method := range map[string]string{"cookie": "sticky cookie srv;", "learn": stickyByLearning} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+				targets := []*nodetest.Backend{c.AddBackend("a"), c.AddBackend("b")}
+				c.SetSRV(appSRVName, targets...)
+				site := func(servers string) string {
+					return "resolver " + nodetest.NameServer + " ipv6=off; upstream app { zone app 64k; " + servers + method + " }" + nodetest.ProxyToApp
+				}
+				fixed := site("server " + targets[0].Addr + "; server " + targets[1].Addr + ";")
+				c.Start(fixed)
+				users := c.LogIn(9)
+				for _, conf := range []string{site("server app.test service=http resolve;"), fixed} {
+					for _, n := range c.Nodes {
+						n.HTTP = conf
+						n.WriteConf()
+						n.MustRun("-s", "reload")
+						c.Must(c.CheckLogins(users))
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestOneNodeWithWorkingDNSDiscoversServersForAll(t *testing.T) {
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {

@@ -104,8 +104,10 @@ func (p *Pool) PickExplained(a *PickArgs) (*Peer, []PickCandidate, error) {
 
 // IsStickyTo reports whether the request's sticky session is bound to peer p.
 func (a *PickArgs) IsStickyTo(p *Peer) bool {
-	return (a.StickyServerID != 0 && (a.StickyServerID == p.ID || a.StickyServerID == p.aliasID)) ||
-		(a.StickyServerID == 0 && len(a.PlainStickyID) > 0 && string(a.PlainStickyID) == p.StickyID)
+	if id := a.StickyServerID; id != 0 {
+		return id == p.ID || id == p.aliasID || id == p.addressID()
+	}
+	return len(a.PlainStickyID) > 0 && string(a.PlainStickyID) == p.StickyID
 }
 
 // candidates lists all peers with the reason each cannot be picked now. Eligible peers get ReasonNotPreferred.

@@ -53,6 +53,10 @@ func (s *Server) aliasID(upstream config.UpstreamKey, addr string) ServerID {
 	return NewServerID(upstream, other.serverIDHashInput(addr))
 }
 
+// addressID returns the ID that a discovered peer would have as a server line with its address. Its clients thus stay when SRV records
+// replace such lines.
+func (p *Peer) addressID() ServerID { return p.AdminStateKey }
+
 // translateServerIDs returns sticky.Config.OwnIDs, or nil if from is empty.
 func translateServerIDs(servers []Server, from []config.UpstreamKey, to config.UpstreamKey) func() map[ServerID]ServerID {
 	if len(from) == 0 {

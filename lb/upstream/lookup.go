@@ -22,7 +22,7 @@ func (g *peerGroup) indexByStickyID() map[string]int32 {
 	return m
 }
 
-// indexByServerID returns the peer indexes by stable ID and by alias. Concurrent builds are harmless.
+// indexByServerID returns the peer indexes by stable ID, by alias and by address. Concurrent builds are harmless.
 func (g *peerGroup) indexByServerID() map[ServerID]int32 {
 	if m := g.idIndex.byServerID.Load(); m != nil {
 		return *m
@@ -37,6 +37,9 @@ func (g *peerGroup) indexByServerID() map[ServerID]int32 {
 		if i := (firstRemoved + n) % len(g.peers); g.peers[i].aliasID != 0 {
 			addIfAbsent(m, g.peers[i].aliasID, i)
 		}
+	}
+	for i := range g.peers {
+		addIfAbsent(m, g.peers[i].addressID(), i)
 	}
 	g.idIndex.byServerID.Store(&m)
 	return m

@@ -70,7 +70,16 @@ func (p *Pool) AppendStickyID(dst []byte, a *PickArgs, t *sticky.State, now int6
 	if a.lastPeer == nil {
 		return dst
 	}
-	return p.sticky.AppendID(dst, t, a.lastPeer.ID, a.lastPeer.StickyID, now)
+	return p.sticky.AppendID(dst, t, a.sessionServerID(), a.lastPeer.StickyID, now)
+}
+
+// sessionServerID returns the ID under which the session is bound to the last picked peer. A session that names it by address keeps
+// that ID, which nodes with the previous configuration also know.
+func (a *PickArgs) sessionServerID() ServerID {
+	if id := a.StickyServerID; id != 0 && id == a.lastPeer.addressID() {
+		return id
+	}
+	return a.lastPeer.ID
 }
 
 // LearnSession binds the session id to the last picked peer. create means that the response created the session; otherwise the
@@ -79,8 +88,8 @@ func (p *Pool) LearnSession(a *PickArgs, id []byte, create bool, now int64) {
 	if a.lastPeer == nil || len(id) == 0 || p.sticky.Sessions == nil {
 		return
 	}
-	if create || a.StickyServerID == a.lastPeer.ID || p.mayMoveSession(a) {
-		p.sticky.Sessions.Learn(sticky.SessionKeyOf(id), a.lastPeer.ID, create, now)
+	if create || a.StickyServerID == a.sessionServerID() || p.mayMoveSession(a) {
+		p.sticky.Sessions.Learn(sticky.SessionKeyOf(id), a.sessionServerID(), create, now)
 	}
 }
 
