@@ -193,3 +193,18 @@ func TestMembersShowTheirBuilds(t *testing.T) {
 		checkMatch(c, c.Nodes[0].MustRun("cluster", "members"), `VERSION +BUILD\n(.* test +\w\S+\n){2}$`)
 	})
 }
+
+func TestSurvivorsLogThatVirtualIPHasMoved(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		c.ClusterLines = "address " + nodetest.VirtualIP + "/24;"
+		startStickyApp(c, stickyByCookie)
+		time.Sleep(15 * time.Second)
+		first := c.Holder(nodetest.VirtualIP)
+		first.Unplug()
+		others := c.Others(first)
+		for _, n := range others {
+			awaitErrorLevelLog(c, n, "virtual IP "+nodetest.VirtualIP+".* to node ("+others[0].Name+"|"+others[1].Name+")")
+		}
+	})
+}

@@ -102,8 +102,8 @@ var (
 	}
 	CGI = Difference{
 		Topic: "FastCGI, uwsgi, SCGI",
-		Text: "A client's `Proxy` header is [never passed](protocols.md#fastcgi-uwsgi-and-scgi). Responses to HEAD requests are not cached, and " +
-			"`$proxy_host` is set.",
+		Text: "A client's `Proxy` header is [never passed](protocols.md#fastcgi-uwsgi-and-scgi). Responses to HEAD requests are cached only if " +
+			"the key has `$request_method`. `$proxy_host` is set.",
 	}
 	ForwardProxy = Difference{
 		Topic: "Forward proxy",
@@ -120,7 +120,7 @@ var (
 	}
 	RequestBody = Difference{
 		Topic: "`$request_body`",
-		Text:  "It is set even if the body is buffered to a file.",
+		Text:  "It can be set for a large body that nginx has already written to a file.",
 	}
 	UnbufferedBodies = Difference{
 		Topic: "Unbuffered request bodies",
