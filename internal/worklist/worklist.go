@@ -11,6 +11,9 @@ import (
 // Flag records whether an item is on a List. Each item has its own, which must not be copied.
 type Flag struct{ isListed atomic.Bool }
 
+// IsSet reports whether the item is listed. Unlike List.Add it is inlined, so the request path checks it first.
+func (f *Flag) IsSet() bool { return f.isListed.Load() }
+
 // List is a set of items, in no particular order. The zero value is empty. It is safe for concurrent use.
 type List[T any] struct {
 	filterMu sync.Mutex // held while entries are missing because Filter visits them

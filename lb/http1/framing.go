@@ -150,13 +150,14 @@ func parseContentLength(value []byte) (n int64, ok bool) {
 		return 0, false
 	}
 	for _, c := range value {
-		if !isDigit(c) || n > math.MaxInt64/10 {
+		digit := c - '0'
+		if digit > 9 || uint64(n) > math.MaxInt64/10 { // the conversion also catches an overflow by the previous digit
 			return 0, false
 		}
-		n = n*10 + int64(c-'0')
-		if n < 0 {
-			return 0, false
-		}
+		n = n*10 + int64(digit)
+	}
+	if n < 0 {
+		return 0, false
 	}
 	return n, true
 }

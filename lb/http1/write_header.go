@@ -191,9 +191,9 @@ func appendField[T string | []byte](dst []byte, name T, value []byte) []byte {
 
 // AppendSanitized appends a header value, replacing CR, LF and NUL with spaces (RFC 9110, 5.5).
 func AppendSanitized(dst, value []byte) []byte {
-	from := len(dst)
+	firstControlChar := len(dst) + indexControlChar(value)
 	dst = append(dst, value...)
-	for i := from + indexControlChar(dst[from:]); i < len(dst); i++ {
+	for i := firstControlChar; i < len(dst); i++ {
 		switch dst[i] {
 		case '\r', '\n', 0:
 			dst[i] = ' '

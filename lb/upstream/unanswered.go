@@ -6,7 +6,9 @@ import "time"
 func (s *sharedPoolState) recordUnanswered(now int64) {
 	if u := s.owner; u != nil {
 		s.unansweredSince.Store(max(now, 1))
-		u.table.unanswered.Add(u, &u.unansweredFlag)
+		if !u.unansweredFlag.IsSet() {
+			u.table.unanswered.Add(u, &u.unansweredFlag)
+		}
 	}
 }
 
