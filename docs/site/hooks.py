@@ -34,6 +34,7 @@ def on_config(config):
     # A script, because a page that was opened as a file cannot fetch JSON.
     Path(staging.name, "search-index.js").write_bytes(b"var searchIndex = " + index)
     config["docs_dir"] = staging.name
+    config["site_name"] += " " + re.search(r'version = "(.+)"', (ROOT / "cmd/weir/version.go").read_text("utf-8"))[1]
     config["nav"] = navigation()
     config["mdx_configs"]["toc"]["slugify"] = github_anchor
     return config
@@ -47,6 +48,13 @@ def on_page_markdown(markdown: str, **_) -> str:
 def on_page_content(content: str, **_) -> str:
     """Unescape bars in the code of table cells, as GitHub does."""
     return re.sub(r"<td.*?</td>", lambda cell: cell[0].replace(r"\|", "|"), content)
+
+
+def on_post_build(config) -> None:
+    """Remove the files with absolute links, unless the site's URL is known."""
+    if not config["site_url"]:
+        for name in ["404.html", "sitemap.xml", "sitemap.xml.gz"]:
+            Path(config["site_dir"], name).unlink(missing_ok=True)
 
 
 def github_anchor(heading: str, _separator: str) -> str:

@@ -1,6 +1,7 @@
 # The configuration of `make site`. hooks.py collects the pages, and takes the navigation from docs/README.md.
 site_name: weir
 site_description: The manual of weir, a load balancer that runs nginx configurations as a cluster
+site_url: !ENV [SITE_URL, ""] # only 404.html and the sitemap need it
 docs_dir: ..
 site_dir: ../../bin/site
 strict: true

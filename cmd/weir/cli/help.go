@@ -31,6 +31,8 @@ func (p *Program) runHelp(words []string) int {
 	switch {
 	case slices.Equal(words, []string{"--markdown"}):
 		writeMarkdownReference(p.Stdout)
+	case len(words) == 1 && isLongOption(words[0]):
+		return p.runTopicHelp(words)
 	case len(words) == 0 || words[0] == "help" || strings.HasPrefix(words[0], "-"):
 		printVersion(p.Stdout, p.Version)
 		printHelp(p.Stdout)

@@ -37,12 +37,15 @@ func (p *Program) runTopicHelp(words []string) int {
 	}
 
 	var topics []*manual.Section
-	if !strings.HasPrefix(query, "$") && !strings.Contains(query, " -") { // variables and options are not search terms
+	if !strings.HasPrefix(query, "$") && !strings.Contains(query, " -") { // variables and the options of a command are not search terms
 		topics = m.Search(query)
 	}
 	if len(topics) > 0 && !hasNamedHelp(words) {
 		printTopics(p.Stdout, fmt.Sprintf("Topics for %q:", query), topics, maxSearchResults)
 		return 0
+	}
+	if isLongOption(query) { // such as --for, which is too common a word to search for
+		return p.runHelp(nil)
 	}
 	code := p.printNamedHelp(words)
 	topics = slices.DeleteFunc(topics, func(s *manual.Section) bool { return topicCommand(s) == "weir help "+query })
@@ -68,6 +71,11 @@ func namesSubcommand(words []string) bool {
 	return len(words) > 1 && slices.ContainsFunc(commands(), func(c command) bool {
 		return c.name == words[0] && slices.ContainsFunc(c.subcommands, func(v subcommand) bool { return v.name == words[1] })
 	})
+}
+
+// isLongOption reports whether word is an option of some command, such as --until-idle.
+func isLongOption(word string) bool {
+	return strings.HasPrefix(word, "--") && new(commandOptions).targets()[word] != nil
 }
 
 // printPage prints one section of a page, or all of it if anchor is empty.
