@@ -21,6 +21,8 @@ const (
 	topKWindowMinutes    = 5
 	bucketsPerTopKTable  = 32
 	entriesPerTopKBucket = 8
+	entriesPerTopKTable  = bucketsPerTopKTable * entriesPerTopKBucket
+	maxTopClientLen      = 63  // enough for an IPv6 address with a zone
 	maxTopKeyLen         = 127 // in bytes; a longer path is truncated before it is counted
 )
 
@@ -33,96 +35,145 @@ const (
 	numTopKTables
 )
 
+// topKTables are the tables of top clients and paths, by requests and by errors. What only some of them need is stored beside them,
+// by the index of the entry.
+type topKTables struct {
+	currentMinute int64 // the minute, since the Unix epoch, that the first of each entry's counts and latencies covers
+	tables        [numTopKTables]topKTable
+	clients       [pathRequestsTable][entriesPerTopKTable]topClient
+	paths         [numTopKTables - pathRequestsTable][entriesPerTopKTable]topPath
+	latencies     [entriesPerTopKTable][topKWindowMinutes]minuteLatency // of pathRequestsTable
+}
+
+// topKTable is divided into hash buckets of adjacent entries.
 type topKTable struct {
-	currentMinute int64 // the minute, since the Unix epoch, that each entry's countsByMinute[0] covers
-	buckets       [bucketsPerTopKTable]topKHashBucket
+	keyHashes         [entriesPerTopKTable]uint64                    // keys are compared only by hash; clients cannot craft collisions because the seed is secret
+	spaceSavingCounts [entriesPerTopKTable]uint64                    // Space-Saving counters: an entry's count plus the counter of the entry that it evicted; 0 if unused
+	countsByMinute    [entriesPerTopKTable][topKWindowMinutes]uint32 // newest minute first
 }
 
-type topKHashBucket struct {
-	keyHashes         [entriesPerTopKBucket]uint64 // keys are compared only by hash; clients cannot craft collisions because the seed is secret
-	spaceSavingCounts [entriesPerTopKBucket]uint64 // Space-Saving counters: an entry's count plus the counter of the entry that it evicted; 0 if unused
-	entries           [entriesPerTopKBucket]topKEntry
+type topClient struct {
+	len  uint8
+	text [maxTopClientLen]byte
 }
 
-type topKEntry struct {
-	countsByMinute  [topKWindowMinutes]uint32        // newest minute first
-	latencyByMinute [topKWindowMinutes]minuteLatency // only in pathRequestsTable
-	serverName      string
-	clientOrPathLen uint8
-	clientOrPath    [maxTopKeyLen]byte
+type topPath struct {
+	serverName string
+	len        uint8
+	text       [maxTopKeyLen]byte
 }
 
-// advanceWindow shifts the entries' per-minute counts so that the newest one is for minute (since the Unix epoch).
-func (t *topKTable) advanceWindow(minute int64) {
-	age := minute - t.currentMinute
+// advanceWindow shifts the entries' per-minute values so that the newest one is for minute (since the Unix epoch).
+func (top *topKTables) advanceWindow(minute int64) {
+	age := minute - top.currentMinute
 	if age == 0 || age == -1 { // the same minute, or the previous one for a request recorded just after the minute changed
 		return
 	}
-	t.currentMinute = minute
+	top.currentMinute = minute
 	if age < 0 { // the clock was set back
 		return
 	}
 	age = min(age, topKWindowMinutes)
-	for i := range t.buckets {
-		s := &t.buckets[i]
-		for way, weight := range s.spaceSavingCounts {
-			if weight > 0 {
-				counts := s.entries[way].countsByMinute[:]
-				copy(counts[age:], counts)
-				clear(counts[:age])
-				latencies := s.entries[way].latencyByMinute[:]
-				copy(latencies[age:], latencies)
-				clear(latencies[:age])
-				s.spaceSavingCounts[way] = sum(counts)
+	for table := range top.tables {
+		t := &top.tables[table]
+		for i, weight := range &t.spaceSavingCounts {
+			if weight == 0 {
+				continue
+			}
+			shiftMinutes(t.countsByMinute[i][:], age)
+			t.spaceSavingCounts[i] = sum(t.countsByMinute[i][:])
+			if table == pathRequestsTable {
+				shiftMinutes(top.latencies[i][:], age)
 			}
 		}
 	}
 }
 
-// add adds n to the eviction weight of a client or path and returns its table entry. If the key is new and its hash
-// bucket is full, it evicts the entry with the lowest weight.
-func (t *topKTable) add(hash uint64, server string, text []byte, n uint64) *topKEntry {
-	s := &t.buckets[hash%bucketsPerTopKTable]
-	way := slices.Index(s.keyHashes[:], hash)
-	if way < 0 {
-		way = slices.Index(s.spaceSavingCounts[:], slices.Min(s.spaceSavingCounts[:]))
-		e := &s.entries[way]
-		s.keyHashes[way] = hash
-		e.countsByMinute = [topKWindowMinutes]uint32{}
-		clear(e.latencyByMinute[:])
-		e.serverName = server
-		e.clientOrPathLen = uint8(copy(e.clientOrPath[:], text))
-	}
-	s.spaceSavingCounts[way] += n
-	return &s.entries[way]
+func shiftMinutes[T any](values []T, age int64) {
+	copy(values[age:], values)
+	clear(values[:age])
 }
 
-// count counts one request in the given minute, and returns its entry.
-func (t *topKTable) count(minute int64, hash uint64, server string, text []byte) *topKEntry {
-	if minute != t.currentMinute {
-		t.advanceWindow(minute)
+// firstOfBucket returns the index of the first entry that a key may use.
+func firstOfBucket(hash uint64) int { return int(hash%bucketsPerTopKTable) * entriesPerTopKBucket }
+
+// find returns the index of the entry for a key, or -1.
+func (t *topKTable) find(hash uint64) int {
+	first := firstOfBucket(hash)
+	for i := first; i < first+entriesPerTopKBucket; i++ {
+		if t.keyHashes[i] == hash {
+			return i
+		}
 	}
-	e := t.add(hash, server, text, 1)
-	e.countsByMinute[0]++
-	return e
+	return -1
+}
+
+// insert adds a client or path, and returns the index of its entry. If its hash bucket is full, it evicts the entry with the lowest weight.
+func (top *topKTables) insert(table int, hash uint64, server string, text []byte) int {
+	t := &top.tables[table]
+	first := firstOfBucket(hash)
+	weights := t.spaceSavingCounts[first : first+entriesPerTopKBucket]
+	i := first + slices.Index(weights, slices.Min(weights))
+	t.keyHashes[i] = hash
+	clear(t.countsByMinute[i][:])
+	if table == pathRequestsTable {
+		clear(top.latencies[i][:])
+	}
+	top.setKey(table, i, server, text)
+	return i
+}
+
+func (top *topKTables) setKey(table, i int, server string, text []byte) {
+	if table < pathRequestsTable {
+		c := &top.clients[table][i]
+		c.len = uint8(copy(c.text[:], text))
+		return
+	}
+	p := &top.paths[table-pathRequestsTable][i]
+	p.serverName = server
+	p.len = uint8(copy(p.text[:], text))
+}
+
+func (top *topKTables) key(table, i int) (server, text string) {
+	if table < pathRequestsTable {
+		c := &top.clients[table][i]
+		return "", string(c.text[:c.len])
+	}
+	p := &top.paths[table-pathRequestsTable][i]
+	return p.serverName, string(p.text[:p.len])
+}
+
+// count counts one request in the current minute, and returns the index of its entry.
+func (top *topKTables) count(table int, hash uint64, server string, text []byte) int {
+	t := &top.tables[table]
+	i := t.find(hash)
+	if i < 0 {
+		i = top.insert(table, hash, server, text)
+	}
+	t.spaceSavingCounts[i]++
+	t.countsByMinute[i][0]++
+	return i
 }
 
 func (h *counterShard) recordClientAndPath(s *Series, r *RequestResult) {
-	minute := r.EndUnixSec / 60
+	top := &h.topKTables
+	if minute := r.EndUnixSec / 60; minute != top.currentMinute {
+		top.advanceWindow(minute)
+	}
 	hash := maphash.Bytes(s.collector.hashSeed, r.ClientAddr)
-	h.topKTables[clientRequestsTable].count(minute, hash, "", r.ClientAddr)
+	top.count(clientRequestsTable, hash, "", r.ClientAddr)
 	if IsError(r.Status) {
-		h.topKTables[clientErrorsTable].count(minute, hash, "", r.ClientAddr)
+		top.count(clientErrorsTable, hash, "", r.ClientAddr)
 	}
 	path := pathOf(r.RequestTarget)
 	if len(path) == 0 {
 		return
 	}
 	hash = maphash.Bytes(s.collector.hashSeed, path) + s.nameHash
-	e := h.topKTables[pathRequestsTable].count(minute, hash, s.Name, path)
-	e.latencyByMinute[0].record(r.Latency)
+	i := top.count(pathRequestsTable, hash, s.Name, path)
+	top.latencies[i][0].record(r.Latency)
 	if IsError(r.Status) {
-		h.topKTables[pathErrorsTable].count(minute, hash, s.Name, path)
+		top.count(pathErrorsTable, hash, s.Name, path)
 	}
 }
 
@@ -137,52 +188,51 @@ func pathOf(target []byte) []byte {
 	return target
 }
 
-// topKTables are the tables of top clients and paths, by requests and by errors.
-type topKTables [numTopKTables]topKTable
-
 // entries returns the entries of all tables.
-func (tables *topKTables) entries(now time.Time) (list []ExportedTopEntry) {
-	for table := range tables {
-		t := &tables[table]
-		t.advanceWindow(now.Unix() / 60)
-		for i := range t.buckets {
-			s := &t.buckets[i]
-			for way, weight := range s.spaceSavingCounts {
-				if weight == 0 {
-					continue
-				}
-				e := &s.entries[way]
-				list = append(list, ExportedTopEntry{
-					Table:     table,
-					Server:    e.serverName,
-					Text:      string(e.clientOrPath[:e.clientOrPathLen]),
-					Minute:    t.currentMinute,
-					Counts:    e.countsByMinute,
-					Latencies: e.latencyByMinute,
-				})
+func (top *topKTables) entries(now time.Time) (list []ExportedTopEntry) {
+	top.advanceWindow(now.Unix() / 60)
+	for table := range top.tables {
+		t := &top.tables[table]
+		for i, weight := range &t.spaceSavingCounts {
+			if weight == 0 {
+				continue
 			}
+			e := ExportedTopEntry{Table: table, Minute: top.currentMinute, Counts: t.countsByMinute[i]}
+			e.Server, e.Text = top.key(table, i)
+			if table == pathRequestsTable {
+				e.Latencies = top.latencies[i]
+			}
+			list = append(list, e)
 		}
 	}
 	return list
 }
 
 // merge adds the counts of an exported entry.
-func (tables *topKTables) merge(seed maphash.Seed, now time.Time, in ExportedTopEntry) {
+func (top *topKTables) merge(seed maphash.Seed, now time.Time, in ExportedTopEntry) {
 	if in.Table < 0 || in.Table >= numTopKTables {
 		return
 	}
-	t := &tables[in.Table]
 	hash := maphash.String(seed, in.Text)
 	if in.Table >= pathRequestsTable {
 		hash += maphash.String(seed, in.Server)
 	}
-	t.advanceWindow(now.Unix() / 60)
-	age := min(max(t.currentMinute-in.Minute, 0), topKWindowMinutes)
-	if counts := in.Counts[:topKWindowMinutes-age]; sum(counts) > 0 {
-		e := t.add(hash, in.Server, []byte(in.Text), sum(counts))
-		for i, n := range counts {
-			e.countsByMinute[int(age)+i] += n
-			e.latencyByMinute[int(age)+i].merge(in.Latencies[i])
+	top.advanceWindow(now.Unix() / 60)
+	age := int(min(max(top.currentMinute-in.Minute, 0), topKWindowMinutes))
+	counts := in.Counts[:topKWindowMinutes-age]
+	if sum(counts) == 0 {
+		return
+	}
+	t := &top.tables[in.Table]
+	i := t.find(hash)
+	if i < 0 {
+		i = top.insert(in.Table, hash, in.Server, []byte(in.Text))
+	}
+	t.spaceSavingCounts[i] += sum(counts)
+	for minute, n := range counts {
+		t.countsByMinute[i][age+minute] += n
+		if in.Table == pathRequestsTable {
+			top.latencies[i][age+minute].merge(in.Latencies[minute])
 		}
 	}
 }

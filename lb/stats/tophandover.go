@@ -11,9 +11,9 @@ import (
 type ExportedTopEntry struct {
 	Table        int
 	Server, Text string
-	Minute       int64                     // the minute, since the Unix epoch, that Counts[0] covers
-	Counts       [topKWindowMinutes]uint32 // one count per minute, newest first
-	Latencies    [topKWindowMinutes]minuteLatency
+	Minute       int64                            // the minute, since the Unix epoch, that Counts[0] covers
+	Counts       [topKWindowMinutes]uint32        // one count per minute, newest first
+	Latencies    [topKWindowMinutes]minuteLatency `json:",omitzero"`
 
 	// IsCopy means that the sender keeps the counts. Older versions give them away, and return all that they have after a rollback.
 	IsCopy bool
@@ -82,7 +82,7 @@ func (c *Collector) ImportTop(now time.Time, list []ExportedTopEntry, shared boo
 func (c *Collector) ExportTopEntries(now time.Time) (list []ExportedTopEntry) {
 	c.eachShard(func(h *counterShard) {
 		list = append(list, h.topKTables.entries(now)...)
-		clear(h.topKTables[:])
+		h.topKTables = topKTables{}
 	})
 	return list
 }
