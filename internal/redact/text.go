@@ -94,9 +94,7 @@ func splitPunctuation(token string) (before, word, after string) {
 		rest = token[len(token)-len(rest)-1:]
 	}
 	word = strings.TrimRight(rest, closers)
-	if strings.HasSuffix(word, "(") { // as in "connect()"
-		word = word[:len(word)-1]
-	}
+	word = strings.TrimSuffix(word, "(") // as in "connect()"
 	return token[:len(token)-len(rest)], word, rest[len(word):]
 }
 
