@@ -38,6 +38,9 @@ func (l *mainLoop) setNodeDrain(on bool) error {
 func (l *mainLoop) startGracefulShutdown() chan error {
 	n := l.Node
 	n.logger.logf(errorlog.Notice, "gracefully shutting down")
+	if n.admin != nil {
+		n.admin.Monitor.StopProblemLog()
+	}
 	delay := n.cfg.ShutdownDelay
 	hadRoutes := n.speaker.WithdrawThen(n.syncer.AnnounceDrain)
 	if hadRoutes {

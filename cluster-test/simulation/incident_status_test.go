@@ -208,3 +208,17 @@ func TestSurvivorsLogThatVirtualIPHasMoved(t *testing.T) {
 		}
 	})
 }
+
+func TestGracefulShutdownLogsNoError(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 1, func(c *nodetest.Cluster) {
+		n := c.Nodes[0]
+		n.MainConf = "shutdown_delay 3s;"
+		startStickyApp(c, stickyByCookie)
+		time.Sleep(10 * time.Second)
+		n.Quit()
+		if strings.Contains(n.Log(), "[error]") {
+			c.T.Error("the log has an error")
+		}
+	})
+}

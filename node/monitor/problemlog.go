@@ -46,8 +46,14 @@ func (l problemLog) update(now time.Time, problems []admin.Problem, settled bool
 	return messages
 }
 
+// StopProblemLog is called when the node begins to shut down, which would otherwise be logged as a problem.
+func (svc *Service) StopProblemLog() { svc.isProblemLogStopped.Store(true) }
+
 // logHealth writes messages at the least severe level that error_log shows by default.
 func (svc *Service) logHealth(messages []string) {
+	if svc.isProblemLogStopped.Load() || svc.cluster.Context().Err() != nil { // the latter once a new process has taken over
+		return
+	}
 	for _, message := range messages {
 		svc.env.Log.Log(errorlog.Error, 0, message)
 	}

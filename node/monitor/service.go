@@ -20,6 +20,7 @@ package monitor
 
 import (
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-lb/weir/internal/memo"
@@ -61,6 +62,8 @@ type Service struct {
 	archive  history.Archive
 	archiver archiver
 	overview memo.Value[Overview]
+
+	isProblemLogStopped atomic.Bool
 
 	upstreams         upstreamWatch
 	serverErrors      history.History // apart from Env.History, so that servers and routes do not displace each other
