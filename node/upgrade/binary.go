@@ -58,7 +58,7 @@ func checkResolvedBinary(path, resolved string) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), binaryCheckTimeout)
 	defer cancel()
-	if err := exec.CommandContext(ctx, resolved, "help", "upgrade").Run(); err != nil {
+	if err := exec.CommandContext(ctx, resolved, "upgrade", "--help").Run(); err != nil {
 		return fmt.Errorf("%q is a version of weir that does not support zero-downtime upgrades (%w); stop weir and start that binary instead", path, err)
 	}
 	return nil
