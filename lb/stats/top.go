@@ -47,8 +47,8 @@ type topKTables struct {
 
 // topKTable is divided into hash buckets of adjacent entries.
 type topKTable struct {
-	keyHashes         [entriesPerTopKTable]uint64                    // keys are compared only by hash; clients cannot craft collisions because the seed is secret
-	spaceSavingCounts [entriesPerTopKTable]uint64                    // Space-Saving counters: an entry's count plus the counter of the entry that it evicted; 0 if unused
+	keyHashes         [entriesPerTopKTable]uint64                    // only these are compared; the secret seed prevents crafted collisions
+	spaceSavingCounts [entriesPerTopKTable]uint64                    // an entry's count plus the counter of the one that it evicted; 0 if unused
 	countsByMinute    [entriesPerTopKTable][topKWindowMinutes]uint32 // newest minute first
 }
 
