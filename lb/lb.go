@@ -149,6 +149,7 @@ func (p *PreparedConfig) Start() (retired <-chan struct{}) {
 	p.c.g.caches.start()
 	b.applyDeferredPurges(&p.c.g.caches)
 	p.c.g.spanExporter.Start()
+	p.listenChange.QueueConnections()
 	old := b.currentGen.Swap(p.c.g)
 	b.watchCertificates(p.c.g)
 	b.streamServer.SetSite(p.c.g.streamSite)

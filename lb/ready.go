@@ -50,12 +50,15 @@ func (b *Balancer) Readiness() Readiness {
 // SetReadiness sets the value that Readiness returns. It does not open or close any port.
 func (b *Balancer) SetReadiness(r Readiness) { b.readiness.Store(int32(r)) }
 
+func (b *Balancer) setReadyIf(current Readiness) {
+	b.readiness.CompareAndSwap(int32(current), int32(Ready))
+}
+
 // SetDraining steers clients to other nodes: `ready` reports draining and each connection closes after its next
-// response. New clients are still served. SetDraining(false) undoes this.
+// response. New clients are still served. SetDraining(false) undoes this, but keeps any other reason not to be ready.
 func (b *Balancer) SetDraining(on bool) {
-	b.SetReadiness(Ready)
-	if on {
-		b.SetReadiness(Draining)
+	if !on {
+		b.setReadyIf(Draining)
 	}
 	b.httpServer.SetDraining(on)
 }
@@ -67,8 +70,11 @@ func (b *Balancer) DelayListen() {
 	b.sockets.DelayListen()
 }
 
-// Listen opens the ports that DelayListen kept closed.
+// Listen opens the ports that DelayListen kept closed. A node that was starting or refused becomes ready.
 func (b *Balancer) Listen() error {
-	b.SetReadiness(Ready)
+	// The ports listen first, because clients follow a successful probe at once. They accept last, because probes may be queued there.
+	b.sockets.QueueConnections()
+	b.setReadyIf(Starting)
+	b.setReadyIf(RefusedByCluster)
 	return b.sockets.StartListening()
 }

@@ -404,15 +404,14 @@ func (n *Node) takeOverClients() error {
 		return err
 	}
 	n.startSpeaker(inherited.BGPSessions)
-	if n.cluster != nil && n.cluster.Config() != nil {
-		n.syncer.OpenClientPorts()
-	} else if err := b.Listen(); err != nil {
-		return err
-	}
 	if inherited.Draining {
 		b.SetDraining(true)
-		n.cluster.SetDraining(true)
+		n.cluster.InheritDrain()
 	}
+	if n.cluster == nil || n.cluster.Config() == nil {
+		return b.Listen()
+	}
+	n.syncer.OpenClientPorts()
 	return nil
 }
 

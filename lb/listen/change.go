@@ -78,6 +78,18 @@ func (c *SocketSetChange) open(b *SocketBinding, spec *AddressSpec) error {
 	return nil
 }
 
+// QueueConnections makes the new sockets listen without accepting, unless [SocketSet.DelayListen] applies to them. Call it before the
+// new generation is active, so that no port refuses a client once another port serves that generation. Commit must follow.
+func (c *SocketSetChange) QueueConnections() {
+	c.set.mu.Lock()
+	defer c.set.mu.Unlock()
+	for socket, spec := range c.specsBySocket {
+		if !c.set.isListenDelayedFor(&spec) {
+			queueConnections(c.newFDs[socket], &spec)
+		}
+	}
+}
+
 // Commit applies the change: new sockets listen and accept (but see [SocketSet.DelayListen]), changed options are set,
 // and removed sockets are closed. Call it after the new generation is active, since connections may arrive at once. It
 // returns an error if a socket cannot listen or be closed; the change is applied regardless.
@@ -99,7 +111,7 @@ func (c *SocketSetChange) Commit() error {
 		s.sockets[socket.specKey] = socket
 		socket.fds = append(socket.fds, c.newFDs[socket]...)
 		spec := c.specsBySocket[socket]
-		if s.listenDelayed && (s.takingOverFromOldProcess || !spec.ExemptFromListenDelay) {
+		if s.isListenDelayedFor(&spec) {
 			s.socketsAwaitingListen[socket] = spec
 		} else {
 			errs = append(errs, s.activateSocket(socket, &spec))

@@ -141,6 +141,25 @@ func (s *SocketSet) DelayListen() {
 	s.listenDelayed = !s.closed
 }
 
+func (s *SocketSet) isListenDelayedFor(spec *AddressSpec) bool {
+	return s.listenDelayed && (s.takingOverFromOldProcess || !spec.ExemptFromListenDelay)
+}
+
+// QueueConnections makes the sockets that DelayListen has kept closed listen without accepting. StartListening must follow.
+func (s *SocketSet) QueueConnections() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for socket, spec := range s.socketsAwaitingListen {
+		queueConnections(socket.fds, &spec)
+	}
+}
+
+func queueConnections(fds []*listenFD, spec *AddressSpec) {
+	for _, l := range fds {
+		_ = l.ln.listen(spec, func(error) {}) // activateSocket repeats this call and reports its errors
+	}
+}
+
 // StartListening ends DelayListen. The error lists the sockets that cannot listen.
 func (s *SocketSet) StartListening() error {
 	s.mu.Lock()

@@ -45,9 +45,14 @@ func (c *Cluster) SetReady() {
 func (c *Cluster) HasOpenedPorts() bool { return c.portsOpenedAt.Load() != nil }
 
 // SetDraining publishes in gossip whether this node is draining.
-func (c *Cluster) SetDraining(on bool) {
+func (c *Cluster) SetDraining(on bool) { c.publishDraining(on, metaBroadcastTimeout) }
+
+// InheritDrain continues the drain of the old process of an upgrade. It does not wait for gossip, because no process accepts clients meanwhile.
+func (c *Cluster) InheritDrain() { c.publishDraining(true, 0) }
+
+func (c *Cluster) publishDraining(on bool, timeout time.Duration) {
 	if c != nil && c.Gossip() != nil && !c.gossipStopped.Load() {
-		c.updateGossipMeta(metaBroadcastTimeout, func(m *gossip.NodeMeta) { m.Draining = on })
+		c.updateGossipMeta(timeout, func(m *gossip.NodeMeta) { m.Draining = on })
 	}
 }
 

@@ -236,6 +236,9 @@ func (f *Syncer) OpenClientPorts() {
 		return
 	}
 	f.cluster.RunBeforeServingHooks()
+	if f.cluster.GaveUpTraffic() { // inherited in an upgrade
+		f.Balancer.SetReadiness(readinessAfterWithdrawal(f.cluster.Withdrawal().Faults))
+	}
 	if err := f.Balancer.Listen(); err != nil {
 		f.log.Logf(errorlog.Emerg, 0, "%v", err)
 	}

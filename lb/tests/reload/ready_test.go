@@ -2,9 +2,13 @@ package reload
 
 import (
 	"errors"
+	"fmt"
 	"net"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/internal/testing/fixture"
 	"github.com/weir-lb/weir/lb"
@@ -66,5 +70,98 @@ func TestProbesAreNotCounted(t *testing.T) {
 	}
 	if got := fixture.StatsText(b); got != "" {
 		t.Errorf("counted:\n%s", got)
+	}
+}
+
+const (
+	probeAddr      = "127.0.0.1:80"
+	numClientPorts = 200 // opening them takes much longer than a probe
+)
+
+func clientAddr(i int) string { return fmt.Sprint("127.0.0.1:", 1000+i) }
+
+func configWithClientPorts() string {
+	var listens strings.Builder
+	for i := range numClientPorts {
+		fmt.Fprintf(&listens, "listen %s;\n", clientAddr(i))
+	}
+	return fmt.Sprintf("http { server { listen %s; location / { ready; } } server { %s return 204; } }", probeAddr, &listens)
+}
+
+// checkReadyMeansOpen runs openPorts, and connects to all client ports as soon as a probe succeeds.
+func checkReadyMeansOpen(t *testing.T, b *lbtest.Balancer, openPorts func()) {
+	t.Helper()
+	probe := b.Dial(probeAddr)
+	var opening sync.WaitGroup
+	defer opening.Wait()
+	opening.Go(openPorts)
+	deadline := time.Now().Add(time.Minute)
+	for probe.Do("GET / HTTP/1.1\nHost: a\nConnection: close\n\n").Status != 200 {
+		if time.Now().After(deadline) {
+			t.Fatal("the balancer is not ready")
+		}
+		probe.AwaitClose()
+		_ = probe.Conn.Close()
+		probe = b.Dial(probeAddr)
+	}
+	for i := numClientPorts - 1; i >= 0; i-- {
+		conn, err := net.Dial("tcp", b.Addr(clientAddr(i)))
+		if err != nil {
+			t.Fatalf("the balancer is ready, but: %v", err)
+		}
+		_ = conn.Close() // only the connect mattered
+	}
+}
+
+func TestReloadOpensPortsBeforeItIsReady(t *testing.T) {
+	b := lbtest.Start(t, "http { server { listen "+probeAddr+"; return 503; } }")
+	cfg, err := b.Load(configWithClientPorts())
+	if err != nil {
+		t.Fatal(err)
+	}
+	prepared, err := b.Prepare(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkReadyMeansOpen(t, b, func() { prepared.Start() })
+}
+
+func TestListenOpensPortsBeforeItIsReady(t *testing.T) {
+	b := lbtest.New(t)
+	b.DelayListen()
+	fixture.Reload(t, b, configWithClientPorts())
+	checkReadyMeansOpen(t, b, func() {
+		if err := b.Listen(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestEndOfDrainKeepsOtherReasonsNotToBeReady(t *testing.T) {
+	t.Parallel()
+	b := lbtest.New(t)
+	for _, want := range []lb.Readiness{lb.Starting, lb.RefusedByCluster, lb.MissesUpstream, lb.Ready} {
+		b.SetReadiness(want)
+		b.SetDraining(true)
+		b.SetDraining(false)
+		if got := b.Readiness(); got != want {
+			t.Errorf("the balancer is %s, want %s", got, want)
+		}
+	}
+}
+
+func TestListenKeepsAWithdrawal(t *testing.T) {
+	t.Parallel()
+	for before, want := range map[lb.Readiness]lb.Readiness{
+		lb.RefusedByCluster: lb.Ready,
+		lb.MissesUpstream:   lb.MissesUpstream,
+		lb.Draining:         lb.Draining,
+	} {
+		b := lbtest.New(t)
+		b.DelayListen()
+		b.SetReadiness(before)
+		if err := b.Listen(); err != nil || b.Readiness() != want {
+			t.Errorf("the balancer was %s and is %s, want %s; error: %v", before, b.Readiness(), want, err)
+		}
 	}
 }
