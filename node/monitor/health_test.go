@@ -304,3 +304,12 @@ func TestReportsOfTroubledClusterStaySmallAndComplete(t *testing.T) {
 		t.Errorf("the summary has %d problems, want one per node", len(h.Problems))
 	}
 }
+
+func TestNoQuorumBlamesNoVotersBeforeAnyAreKnown(t *testing.T) {
+	t.Parallel()
+	joining := nodeHealthSnapshot{status: Status{Cluster: &ClusterStatus{}}}
+	h := summarizeHealth(noon, "lb1", []healthReport{{Findings: joining.evaluate()}}, admin.Coverage{Nodes: []string{"lb1"}}, nil)
+	if len(h.Problems) != 1 || h.Problems[0].Cause != "no leader is elected" {
+		t.Errorf("problems: %+v", h.Problems)
+	}
+}

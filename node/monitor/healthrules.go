@@ -173,7 +173,7 @@ func (o *nodeHealthSnapshot) checkCluster(c *ClusterStatus) {
 		o.addFinding(KindClusterNotFormed, "", text, cause)
 	} else if !c.Quorum && o.status.RaftStopped == "" {
 		cause := "no leader is elected"
-		if 2*len(c.Unreachable) >= c.Voters {
+		if c.Voters > 0 && 2*len(c.Unreachable) >= c.Voters {
 			cause = fmt.Sprintf("%d of %d voters are unreachable", len(c.Unreachable), c.Voters)
 		}
 		if impaired := admin.DescribeVotersWithoutStorage(o.members); impaired != "" {
