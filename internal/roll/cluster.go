@@ -3,6 +3,7 @@ package roll
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +46,16 @@ const (
 	stateDraining = "draining"
 	stateDown     = "down"
 )
+
+var errNoServingNode = errors.New("no node that accepts clients responds")
+
+// hasNoNodeViews reports whether an upstream has servers, but no node describes any, as while all nodes start. The lack of views then
+// does not mean that a server has left.
+func hasNoNodeViews(u *idle.UpstreamUsage) bool {
+	isListed := func(s idle.ServerUsage) bool { return !s.Removed }
+	hasViews := func(s idle.ServerUsage) bool { return len(s.Nodes) > 0 }
+	return slices.ContainsFunc(u.Servers, isListed) && !slices.ContainsFunc(u.Servers, hasViews)
+}
 
 // nodesWith returns the nodes on which a server has a state.
 func nodesWith(s *idle.ServerUsage, state string) []string {

@@ -56,6 +56,7 @@ type fakeUpstream struct {
 	unknown        []string
 	hasNoChecks    bool
 	outageEnd      time.Time
+	portsOpenAt    time.Time // until then, all nodes are starting
 	losesResponses bool
 	rollSeenAt     map[string]time.Time
 	restarts       []string // an address with "!" had users
@@ -123,7 +124,9 @@ func (f *fakeUpstream) usageOf(s *fakeServer) idle.ServerUsage {
 	if !wasStarting && !s.unhealthy {
 		view.PassedCheckAgeMS = new(time.Since(checkedAt).Milliseconds())
 	}
-	usage.Nodes = map[string]idle.NodeView{"lb1": view, "lb3": view}
+	if !time.Now().Before(f.portsOpenAt) {
+		usage.Nodes = map[string]idle.NodeView{"lb1": view, "lb3": view}
+	}
 	return usage
 }
 

@@ -167,6 +167,9 @@ func (r *roller) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if hasNoNodeViews(&u) {
+		return &TemporaryError{Err: errNoServingNode}
+	}
 	r.noteAdminStates(&u)
 	r.noteWithdrawals(&u)
 	r.startJobs(&u)
@@ -279,7 +282,7 @@ func (r *roller) claimNext(ctx context.Context, u *idle.UpstreamUsage) error {
 		r.pending = r.pending[1:]
 		r.skip(address, reason)
 	case len(s.Nodes) == 0:
-		return errors.New("no node that accepts clients responds")
+		return errNoServingNode
 	case canSpare(u, s):
 		claim := AdminState{State: "drain", Reason: marker{rollID: r.id, former: markerOf(s).former}.String()}
 		if s.AdminState == "down" {

@@ -44,6 +44,12 @@ func TestRollRestartsIdleServers(t *testing.T) {
 			},
 			restarts: "a b c",
 		},
+		"restart of all nodes": {
+			prepare: func(f *fakeUpstream, _ *Options) {
+				f.after(time.Minute, func() { f.portsOpenAt = time.Now().Add(5 * time.Second) })
+			},
+			restarts: "a b c",
+		},
 		"former states": {
 			prepare: func(f *fakeUpstream, _ *Options) {
 				f.server("a").admin = AdminState{State: "up"}
