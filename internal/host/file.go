@@ -39,7 +39,7 @@ func (f *File) Sync() error {
 	if err := f.host.accessDisk(DiskWrite, "sync", f.Name()); err != nil {
 		return err
 	}
-	return f.file.Sync()
+	return f.host.Machine().Sync(f.file)
 }
 
 // Truncate is like os.File.Truncate.

@@ -8,6 +8,7 @@ package host
 import (
 	"context"
 	"net"
+	"os"
 
 	"github.com/weir-lb/weir/internal/hook"
 )
@@ -28,6 +29,8 @@ type Machine interface {
 	RunHook(ctx context.Context, command hook.Command) (output string, err error)
 	// AccessDisk precedes each operation on a file. The operation waits for it, and fails with its error.
 	AccessDisk(op DiskOp, path string) error
+	// Sync is like the Sync method of f.
+	Sync(f *os.File) error
 	// FreeSpace returns the available bytes on the file system of dir.
 	FreeSpace(dir string) (uint64, error)
 	// Poll takes ownership of a non-blocking descriptor, on which goroutines can then wait.

@@ -35,6 +35,8 @@ func (realMachine) RunHook(ctx context.Context, command hook.Command) (string, e
 
 func (realMachine) AccessDisk(DiskOp, string) error { return nil }
 
+func (realMachine) Sync(f *os.File) error { return f.Sync() }
+
 func (realMachine) Poll(fd int, name string) Descriptor { return os.NewFile(uintptr(fd), name) }
 
 func (realMachine) FreeSpace(dir string) (uint64, error) {

@@ -24,12 +24,15 @@ const SessionCookie = "sid"
 //	/account  responds with 401 unless this run of the backend has the session
 //	/slow     responds after the time in the query, such as /slow?50ms; see TakePeak
 //	/health   responds with 503 while Unhealthy is set
+//	/page     responds with the value of Page
 type Backend struct {
 	Machine *simhost.Machine
 	Name    string
 	Addr    string // with the port
 
 	Unhealthy    atomic.Bool
+	Failing      atomic.Bool // all paths but /health respond with 500
+	Page         atomic.Int64
 	HealthChecks atomic.Int64 // the requests for /health
 	Requests     atomic.Int64 // all others
 
@@ -83,8 +86,15 @@ func (b *Backend) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if resumed := b.resumed.Load(); resumed != nil {
 		<-*resumed
 	}
+	if b.Failing.Load() && r.URL.Path != "/health" {
+		http.Error(w, b.Name, http.StatusInternalServerError)
+		return
+	}
 	counter := &b.Requests
 	switch r.URL.Path {
+	case "/page":
+		fmt.Fprint(w, b.Page.Load())
+		return
 	case "/health":
 		counter = &b.HealthChecks
 		if b.Unhealthy.Load() {

@@ -40,8 +40,9 @@ type Node struct {
 	// Ingress, if not nil, makes the next run an Ingress controller.
 	Ingress *ingresscontroller.Options
 
-	cluster *Cluster
-	current atomic.Pointer[instance] // nil before the first start
+	cluster   *Cluster
+	pageCache *simhost.PageCache       // nil before EnablePowerCuts
+	current   atomic.Pointer[instance] // nil before the first start
 }
 
 // instance is one run of weir.
@@ -189,11 +190,29 @@ func (n *Node) Quit() { n.stop(node.Quit) }
 func (n *Node) Stop() { n.stop(node.Stop) }
 
 // Kill ends weir like SIGKILL: from now on it neither sends a packet nor changes its data directory. Kill returns when its goroutines
-// have stopped, which can take a few seconds. Call Unplug first to simulate the loss of the machine.
+// have stopped, which can take a few seconds. PowerOff simulates the loss of the machine.
 func (n *Node) Kill() {
 	logSize := n.current.Load().disconnect()
 	n.Stop()
 	_ = os.Truncate(n.Path("error.log"), int64(logSize)) // the test may have moved the file
+}
+
+// EnablePowerCuts begins to track what is synced in the data directory, which slows down its writes.
+func (n *Node) EnablePowerCuts() {
+	n.pageCache = n.Disk.AddPageCache("raft.db", "snapshots")
+}
+
+// PowerOff is like Unplug and Kill, and the data directory loses what was not synced. It needs EnablePowerCuts before the first start.
+// powerOn plugs the machine in again, without starting weir.
+func (n *Node) PowerOff() (powerOn func()) {
+	powerOn = n.Unplug()
+	n.current.Load().disconnect()
+	time.Sleep(time.Nanosecond) // the system calls in progress end
+	if err := n.pageCache.Lose(); err != nil {
+		n.cluster.T.Errorf("the disk of %s: %v", n, err)
+	}
+	n.Kill()
+	return powerOn
 }
 
 func (n *Node) stop(kind node.CommandKind) {

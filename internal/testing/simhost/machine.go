@@ -30,6 +30,9 @@ type Machine struct {
 	faults  faultList
 	hooks   sync.Map // Hook by path
 
+	pageCache     atomic.Pointer[PageCache] // nil if the disk loses nothing
+	carrierFaults atomic.Int32
+
 	// Network.mu guards these fields.
 	processes     []*Process
 	tcpPorts      portTable[*listener]
@@ -56,14 +59,21 @@ type Hook func(ctx context.Context, args []string) (output string, err error)
 // InstallHook makes a function the program at path.
 func (m *Machine) InstallHook(path string, run Hook) { m.hooks.Store(path, run) }
 
-// Unplug removes the network cable.
+// Unplug removes all network cables.
 func (m *Machine) Unplug() (repair func()) {
-	m.nic.SetCarrier(false)
+	restoreCarrier := m.DropCarrier()
 	reconnect := m.Inject(Fault{Calls: Traffic, Hang: true})
 	return func() {
 		reconnect()
-		m.nic.SetCarrier(true)
+		restoreCarrier()
 	}
+}
+
+// DropCarrier takes down the link of the interface for virtual IPs. That stops only ARP, as if other traffic had a second interface.
+func (m *Machine) DropCarrier() (repair func()) {
+	m.carrierFaults.Add(1)
+	m.nic.SetCarrier(false)
+	return sync.OnceFunc(func() { m.nic.SetCarrier(m.carrierFaults.Add(-1) == 0) })
 }
 
 func (m *Machine) hasAddr(addr netip.Addr) bool {

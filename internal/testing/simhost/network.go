@@ -6,13 +6,14 @@
 //	machine.go     addresses, ports and hooks
 //	process.go     the host.Machine of one process, which can be killed
 //	fault.go       faults; disk.go has those of a disk
+//	pagecache.go   what a disk loses in a power cut
 //	dial.go        connecting; listener.go accepts
 //	conn.go        TCP and Unix connections, with retransmission, keepalive and TCP_USER_TIMEOUT
 //	packet.go      UDP
 //	socket.go      a real socket in front of a connection, for code that makes system calls on it
 //	descriptor.go  waiting for real descriptors on fake time; poller.go wakes the waiters
 //
-// It leaves out IPv6, flow control and the loss of unsynced data. Files are real.
+// It leaves out IPv6 and flow control. Files are real.
 package simhost
 
 import (

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"os"
 	"syscall"
 
 	"github.com/weir-lb/weir/internal/hook"
@@ -131,7 +132,17 @@ func (p *Process) RunHook(ctx context.Context, command hook.Command) (string, er
 // AccessDisk implements host.Machine.
 func (p *Process) AccessDisk(op host.DiskOp, path string) error {
 	kinds := [...]Calls{host.DiskRead: DiskRead, host.DiskWrite: DiskWrite, host.DiskChange: DiskChange}
-	return p.machine.faults.apply(p.alive, call{kind: kinds[op], path: path})
+	if err := p.machine.faults.apply(p.alive, call{kind: kinds[op], path: path}); err != nil {
+		return err
+	}
+	p.machine.pageCache.Load().writeBackIfDue()
+	return nil
+}
+
+// Sync implements host.Machine.
+func (p *Process) Sync(f *os.File) error {
+	p.machine.pageCache.Load().sync(f)
+	return f.Sync()
 }
 
 // FreeSpace implements host.Machine.
