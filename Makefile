@@ -13,12 +13,9 @@ SCENARIO    ?= $(STORY)
 # The go command starts the packages in this order, so those that take longest come first.
 PKG ?= ./cluster-test/e2e/... ./cmd/... ./cluster-test/... ./consensus ./node/feature/rollout ./node/statesync ./node/vip ./...
 
-# CI passes long lists in these variables. Keep them out of the environment of the tests.
+# Keep these variables out of the environment of the tests.
 unexport PKG TESTFLAGS
 MAKEOVERRIDES =
-
-# $(call ANY_OF,A B) is the quoted regular expression '^(A|B)$'.
-ANY_OF = '^($(subst $() ,|,$(strip $(1))))$$'
 
 # Stamp the commit into the binary, unless git refuses the checkout because another user owns it.
 VCS := $(shell git rev-parse HEAD >/dev/null 2>&1 && echo true || echo false)
@@ -42,6 +39,9 @@ RUNTESTS = "$(CURDIR)/bin/runtests"
 TESTARGS = $(GO) test $(BUILDFLAGS) $(TOOLEXEC) -vet=off -timeout 30m
 GOTEST   = $(ISOLATE) $(RUNTESTS) $(TESTARGS)
 
+# $(call GOTEST_OF,OPTION,PACKAGES) runs the tests that an option of runtests selects. A test declares its tier with package testtier.
+GOTEST_OF = $(ISOLATE) $(RUNTESTS) $(1) -packages '$(2)' $(TESTARGS)
+
 # For the targets that select tests by name, and whose tests print their own results. It fails if no test matches.
 GOTEST_SELECTED = sh "$(CURDIR)/cluster-test/require-tests.sh" $(ISOLATE) $(RUNTESTS) -stdout $(TESTARGS) -count=1
 
@@ -51,7 +51,7 @@ TIMED     := WEIR_SLOW_TESTS=1 WEIR_TIMED_TESTS=1
 SCENARIOS := WEIR_SLOW_TESTS=1 WEIR_SCENARIOS=1
 
 .PHONY: all help need-go build run animation site packages dist package-tools debian-root
-.PHONY: runtests test test-slow test-timed race race-processes fuzz test-scenarios test-matrix simulate test-docs soak h2spec h2spec-fetch
+.PHONY: runtests test test-slow test-remaining test-timed race race-processes fuzz test-scenarios test-matrix simulate planted-bugs test-docs soak h2spec h2spec-fetch
 .PHONY: bench pgo request-cost compare fuzz-config profile measure measure-docs manifest lint staticcheck vet apidiff apidiff-fetch cover tidy clean cluster pages crash
 
 all: build test
@@ -118,33 +118,16 @@ test: runtests ## Run the fast tests. PKG=./lb/... selects packages and TESTFLAG
 test-slow: runtests ## Run the fast and the slow tests. The slow ones use real time, other programs, old releases or packages.
 	@$(SLOW) $(GOTEST) -p 4 -parallel 3 $(TESTFLAGS) $(PKG)
 
-# A timed test starts with testtier.Timed. With -p 1, the go command does not even link another package while one runs.
+# .ci/run runs this as root, after `make test` as an ordinary user. Nearly all of these tests keep processes busy, so fewer run at once.
+test-remaining: runtests ## Run the tests that the file WEIR_TEST_TIMES does not list as complete, except those of race-processes.
+	@$(SLOW) $(call GOTEST_OF,-remaining,$(PKG)) -p 3 -parallel 3 $(TESTFLAGS)
+
+# With -p 1, the go command does not even link another package while one runs.
 test-timed: runtests ## Run the tests that limit time or saturate the CPUs, one at a time. Use an idle machine.
-	@dirs=$$($(GO) list -f '{{.Dir}}' $(PKG)) || exit 1; \
-	files=$$(for dir in $$dirs; do grep -ls '^	testtier\.Timed(t)' "$$dir"/*_test.go; done); \
-	[ -n "$$files" ] || { echo 'no package has timed tests' >&2; exit 1; }; \
-	names=$$(grep -h -B 1 '^	testtier\.Timed(t)' $$files | sed -n 's/^func \(Test[A-Za-z0-9_]*\)(.*/\1/p' | paste -sd '|'); \
-	$(TIMED) $(GOTEST) -count=1 -p 1 -parallel 4 -run "^($$names)\$$" $(TESTFLAGS) $$(dirname $$files | uniq)
+	@$(TIMED) $(call GOTEST_OF,-tier Timed,$(PKG)) -count=1 -p 1 -parallel 4 $(TESTFLAGS)
 
-# `make race` leaves out what is expensive and has little concurrency: packages that parse files or drive other programs, tests that
-# compute or measure memory, and tests of browsers and other programs.
-NO_RACE_PKG := config|config/reference|cluster-test/(apiv1|bench|compare|matrix|packaging|repository|search)
-NO_RACE := TestLoadCacheMatchesRecomputation TestIncrementalBuildMatchesFreshBuild TestSingleServerChangeIsCheap TestCapacityForAnyKeys
-NO_RACE += TestHashes TestCompressors TestDecompressorMemoryIsBounded TestLongSessionsDoNotKeepOldConfigurations
-NO_RACE += TestDamagedSnapshotsAreRefused TestImportMakesStatesEqual TestSnapshotReportsWriteError TestDocumentStaysSmall
-NO_RACE += TestHistogramsOfBusyRoutes TestPartsOfBusyDayFitInRPC TestOneOfManyServersCostsLittle
-NO_RACE += FuzzConfigMap TestOnlyAccessRulesRejectTheConfigMap TestKeysBecomeDirectives TestKeysChangeRequests TestRoutesFromManifests
-NO_RACE += TestRulesWithoutHost TestProxyProtocolKeys TestFaultyPartLeavesTheRestOfItsKey TestBlockKeys TestChartValues
-NO_RACE += FuzzTranslation TestBreakingAnIngressAdmitsNoRequest TestAnnotationsFromManifests
-NO_RACE += TestReleaseDashboard TestSite TestHelpFindsTopics TestStreamPostgres TestPromtool TestNodeProviderTypeCheck
-# These run long tables or long periods of fake time, through code that shorter tests of their packages also run.
-NO_RACE += TestWatchJudgesWhatClientsExperience TestRetention TestSecretChangesDoNotDisplaceEarlierFiles TestStateFromNewerVersion
-NO_RACE += TestLogTimeResetAfterLeaderClockSkew TestUnrelatedEditChangesNoHealth TestFullOutboxPurgesWholeZone
-
-# Whole clusters are slow with the race detector, so it runs only these tests of cluster-test/simulation.
-RACE_SIMULATION := TestLoginsOutlastLeaderAndDisk TestLearnedSessionsAcrossNodes TestAdminCluster TestClusterAPI TestLeave
-RACE_SIMULATION += TestRestoreOfStandaloneNodeIntoCluster TestVirtualIPLeavesHolderThatReceivesNothing TestCanaryRevertsWhileNoNodeCanLead
-RACE_SIMULATION += TestRemovedReplicaRejoins
+# `make race` does not compile the packages that only parse files or drive other programs.
+NO_RACE_PKG := config|config/reference|cluster-test/(apiv1|bench|compare|machines|matrix|packaging|planted|repository|search)
 
 # The race detector crashes when two threads run timers of one testing/synctest bubble at once (golang.org/issue/78156),
 # so packages that use fake time run on one thread. Their tests run one at a time, or a test that computes would starve one that uses
@@ -152,7 +135,7 @@ RACE_SIMULATION += TestRemovedReplicaRejoins
 FAKE_TIME  := testing/(synctest|simhost|nodetest)
 ONE_THREAD := -parallel 1 -cpu 1
 RACE       := CGO_ENABLED=1 GORACE='halt_on_error=1 atexit_sleep_ms=0'
-RACETEST    = $(RACE) $(SLOW) $(GOTEST) -race -skip $(call ANY_OF,$(NO_RACE))
+RACETEST    = $(RACE) $(SLOW) $(GOTEST) -race
 race: runtests ## Run the fast and the slow tests with the race detector, except those that only compute or start weir as a process.
 	@list=$$(CGO_ENABLED=1 $(GO) list -race -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(PKG)) && [ -n "$$list" ] || exit 1; code=0; \
 	simulation=$$(echo "$$list" | cut -d ' ' -f 1 | grep '/cluster-test/simulation$$'); \
@@ -160,19 +143,14 @@ race: runtests ## Run the fast and the slow tests with the race detector, except
 	fake=$$(echo "$$list" | grep -E '$(FAKE_TIME)' | cut -d ' ' -f 1); \
 	real=$$(echo "$$list" | grep -v -E '$(FAKE_TIME)' | cut -d ' ' -f 1); \
 	[ -n "$$simulation$$fake$$real" ] || { echo 'NO_RACE_PKG leaves out all of these packages' >&2; exit 1; }; \
-	[ -z "$$simulation" ] || $(RACE) $(SLOW) $(RUNTESTS) $(TESTARGS) -race $(ONE_THREAD) -run $(call ANY_OF,$(RACE_SIMULATION)) $(TESTFLAGS) $$simulation & \
+	[ -z "$$simulation" ] || $(RACE) $(SLOW) $(RUNTESTS) -tier Race -packages $$simulation $(TESTARGS) -race $(ONE_THREAD) $(TESTFLAGS) & \
 	[ -z "$$fake" ] || $(RACETEST) -p 4 $(ONE_THREAD) $(TESTFLAGS) $$fake || code=1; \
 	wait $$! || code=1; \
 	[ -z "$$real" ] || $(RACETEST) -p 3 -parallel 4 $(TESTFLAGS) $$real || code=1; \
 	exit $$code
 
-RACE_SUITE := TestSharedConfigLifecycle TestSharedConfigLeaderKilled TestStoredSecret
-RACE_SUITE += TestUpgradeKeepsClusterLogins TestRollingRestart
-RACE_SUITE += TestACMECluster TestOnDemandCluster
-RACE_SUITE += TestOIDCRefreshOutlastsItsProcess TestOIDCWithoutQuorumOrProvider
-RACE_SUITE += TestController
 race-processes: runtests ## Run rollouts, upgrades, certificates, logins and Ingresses on weir processes with the race detector. Any report fails.
-	@WEIR_RACE=1 $(SLOW) $(GOTEST) -p 2 -parallel 3 -run $(call ANY_OF,$(RACE_SUITE)) $(TESTFLAGS) ./cluster-test/e2e/...
+	@WEIR_RACE=1 $(SLOW) $(call GOTEST_OF,-tier RaceProcesses,./cluster-test/e2e/...) -p 2 -parallel 3 $(TESTFLAGS)
 
 # Each package is built once for all its targets. With SEED the mutator is seeded, one worker starts from the seed corpus alone,
 # and only weir's packages are instrumented, which also builds much faster. When a duration expires, Go's fuzzer sometimes
@@ -201,8 +179,12 @@ test-scenarios: runtests ## Run the failure scenarios, in network namespaces if 
 test-matrix: runtests ## Run every operation under every fault. Options: BACKEND=simulation or processes (needs root), SEED=1, CELL=regexp, SAMPLE=50, CLUSTERS=8.
 	@cd cluster-test/matrix && $(SCENARIOS) $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run 'TestMatrix$$'
 
-simulate: runtests ## Search for failures in random histories of simulated clusters. Options: COUNT=100, SEED=1, CLUSTER='nodes=3', SHORTEN=0, or HISTORY=file to run one.
+simulate: runtests ## Search for failures in random histories of simulated clusters. Options: TIME=10m, COUNT=100, SEED=1, CLUSTER='nodes=3', STOP=1, SHORTEN=0, or HISTORY=file to run one.
 	@cd cluster-test/search && $(SCENARIOS) HISTORY="$(abspath $(HISTORY))" $(GOTEST_SELECTED) -timeout 0 $(TESTFLAGS) -run '^$(if $(HISTORY),TestHistory,TestSearch)$$'
+
+planted-bugs: need-go ## Plant each bug of cluster-test/planted, and report which tests and histories find it. Options: BUG=regexp, PARTS=tests,search, TIME=15m, SEED=1.
+	@$(GO) build $(BUILDFLAGS) -buildvcs=false -o bin/planted-bugs ./cluster-test/planted
+	@exec bin/planted-bugs
 
 test-docs: runtests ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
 	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant|TestAnsible'

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // skewedStore shifts the timestamps of log entries to simulate a leader with a wrong clock.
@@ -26,6 +27,7 @@ func (s skewedStore) StoreLogs(logs []*raft.Log) error {
 // After the leader's clock briefly jumps ahead, log time and key timestamps return to the majority's time. A leader
 // whose own clock is behind resets nothing.
 func TestLogTimeResetAfterLeaderClockSkew(t *testing.T) {
+	testtier.NoRace(t)
 	inFakeTime(t, func(t *testing.T) {
 		w := newNetwork(t)
 		by := map[*testNode]*atomic.Int64{}

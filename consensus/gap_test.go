@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // compact makes the node take a snapshot and keep that many trailing entries.
@@ -144,6 +145,7 @@ func TestCorruptNewestSnapshot(t *testing.T) {
 
 // Data from a newer version is rejected as such and left unchanged, so that the newer version can still use it.
 func TestStateFromNewerVersion(t *testing.T) {
+	testtier.NoRace(t)
 	inFakeTime(t, func(t *testing.T) {
 		for _, what := range []string{"image", "snapshot"} {
 			w := startCluster(t, 3, t.TempDir)

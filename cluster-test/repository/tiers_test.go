@@ -1,10 +1,8 @@
 package repository
 
 import (
+	"fmt"
 	"go/ast"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -33,25 +31,39 @@ func checkTestMains(t *testing.T, h repository) {
 	}
 }
 
-// checkTimedTests requires that `make test-timed` finds each timed test, and that it runs alone.
-func checkTimedTests(t *testing.T, h repository) {
+// checkTierCalls requires that the make targets find each call that selects a test for them, and that a timed test runs alone.
+func checkTierCalls(t *testing.T, h repository) {
 	for _, s := range h.files {
 		for _, d := range s.ast.Decls {
-			f, ok := d.(*ast.FuncDecl)
-			if !ok || f.Body == nil {
-				continue
+			if f, ok := d.(*ast.FuncDecl); ok && f.Body != nil {
+				checkTiersOf(t, h, s, f)
 			}
-			for n := range ast.Preorder(f.Body) {
-				if calleeName(n) != "testtier.Timed" {
-					continue
-				}
-				if !strings.HasPrefix(f.Name.Name, "Test") || h.line(n) != h.line(f)+1 {
-					t.Errorf("%s:%d: testtier.Timed must be the first line of a top-level test", s.path, h.line(n))
-				}
-				if slices.ContainsFunc(f.Body.List, isParallelCall) {
-					t.Errorf("%s:%d: %s is timed, so it must not be parallel", s.path, h.line(f), f.Name.Name)
-				}
-			}
+		}
+	}
+}
+
+func checkTiersOf(t *testing.T, h repository, s sourceFile, f *ast.FuncDecl) {
+	dirs := map[string]string{"testtier.Timed": "", "testtier.Race": "cluster-test/simulation", "testtier.RaceProcesses": "cluster-test/e2e"}
+	for n := range ast.Preorder(f.Body) {
+		name := calleeName(n)
+		dir, selects := dirs[name]
+		if !selects {
+			continue
+		}
+		isCall := func(statement ast.Stmt) bool {
+			expression, ok := statement.(*ast.ExprStmt)
+			return ok && expression.X == n
+		}
+		at := fmt.Sprint(s.path, ":", h.line(n))
+		switch {
+		case !strings.HasPrefix(f.Name.Name, "Test") || !slices.ContainsFunc(f.Body.List, isCall):
+			t.Errorf("%s: %s must be a statement of a top-level test", at, name)
+		case !strings.HasPrefix(s.dir, dir):
+			t.Errorf("%s: %s has an effect only in %s", at, name, dir)
+		case name == "testtier.Timed" && !isCall(f.Body.List[0]):
+			t.Errorf("%s: %s must be the first statement", at, name)
+		case name == "testtier.Timed" && slices.ContainsFunc(f.Body.List, isParallelCall):
+			t.Errorf("%s: %s is timed, so it must not be parallel", at, f.Name.Name)
 		}
 	}
 }
@@ -59,33 +71,4 @@ func checkTimedTests(t *testing.T, h repository) {
 func isParallelCall(s ast.Stmt) bool {
 	call, ok := s.(*ast.ExprStmt)
 	return ok && calleeName(call.X) == "t.Parallel"
-}
-
-// checkRaceSuite requires that the tests which the Makefile lists for `make race-processes` exist.
-func checkRaceSuite(t *testing.T, h repository) {
-	checkListedTests(t, h, "RACE_SUITE", "cluster-test/e2e")
-	checkListedTests(t, h, "RACE_SIMULATION", "cluster-test/simulation")
-}
-
-// checkListedTests requires each name in a variable of the Makefile to be a test below dir.
-func checkListedTests(t *testing.T, h repository, variable, dir string) {
-	text, err := os.ReadFile(filepath.Join(repoRoot, "Makefile"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var names []string
-	for _, match := range regexp.MustCompile(`(?m)^`+variable+` .= (.*)`).FindAllStringSubmatch(string(text), -1) {
-		names = append(names, strings.Fields(match[1])...)
-	}
-	if len(names) == 0 {
-		t.Fatalf("the Makefile has no %s", variable)
-	}
-	for _, name := range names {
-		hasTest := func(s sourceFile) bool {
-			return strings.HasPrefix(s.dir, dir) && slices.Contains(s.lines, "func "+name+"(t *testing.T) {")
-		}
-		if !slices.ContainsFunc(h.files, hasTest) {
-			t.Errorf("%s has %s, which is not a test in %s", variable, name, dir)
-		}
-	}
 }

@@ -118,6 +118,7 @@ func TestRestoreRollsBackStandaloneNode(t *testing.T) {
 
 func TestRestoreOfStandaloneNodeIntoCluster(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		nodes := c.Nodes

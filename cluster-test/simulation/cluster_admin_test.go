@@ -41,6 +41,7 @@ func TestClusterReplicatesChanges(t *testing.T) {
 // A change sent to any node applies on all. Without a quorum the error names the unreachable voters, and one node can recover.
 func TestAdminCluster(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		one := c.AddBackend("one").Addr

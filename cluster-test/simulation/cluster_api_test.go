@@ -45,6 +45,7 @@ func subscribeEvents(c *nodetest.Cluster, n *nodetest.Node) func(want ...string)
 // Any node reports on all nodes, on each node's view of the servers and on the change history, and can undo a change.
 func TestClusterAPI(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		two := c.AddBackend("two").Addr

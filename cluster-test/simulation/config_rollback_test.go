@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/feature/rollout"
 )
 
@@ -68,6 +69,7 @@ func TestRollbackWhenNoNodeCanLoadCurrentVersion(t *testing.T) {
 }
 
 func TestCanaryRevertsWhileNoNodeCanLead(t *testing.T) {
+	testtier.Race(t)
 	t.Parallel()
 	runVersionedSite(t, 3, func(s *versionedSite) {
 		r, canary := s.startWatch("second", time.Hour)

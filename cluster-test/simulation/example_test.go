@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 func TestLoginsOutlastLeaderAndDisk(t *testing.T) {
+	testtier.Race(t)
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		c.SetSRV("_http._tcp.app.test", c.AddBackend("a"), c.AddBackend("b"))

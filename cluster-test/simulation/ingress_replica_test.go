@@ -172,6 +172,7 @@ func TestReplicasWaitForNewestCopy(t *testing.T) {
 
 func TestRemovedReplicaRejoins(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runStatefulSet(t, func(s *statefulSet) {
 		s.pods[0].MustRun("cluster", "remove", "weir-2")
 		s.pods[2].AwaitLog("exits to get a new one")

@@ -87,6 +87,7 @@ func awaitCriticalAfterDrain(c *nodetest.Cluster, n *nodetest.Node, text string)
 
 func TestNodeDrainInParallelLeavesOneNode(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	t.Parallel()
 	for kind, nodes := range map[string]int{"arp": 6, "cloud": 3, "dns": 2} {
 		t.Run(kind, func(t *testing.T) {
@@ -130,6 +131,7 @@ func TestNodeDrainInParallelLeavesOneNode(t *testing.T) {
 
 func TestNodeDrainWaitsForSlowHook(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runDrainTest(t, 3, "cloud", func(c *nodetest.Cluster) {
 		holder := impairSuccessorHooks(c, simhost.Fault{Delay: 20 * time.Second})
 		checkDrainFails(c, holder, 5*time.Second, drainCloudIP, "--timeout", "3s")
@@ -141,6 +143,7 @@ func TestNodeDrainWaitsForSlowHook(t *testing.T) {
 
 func TestNodeDrainFailsIfAllHooksFail(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runDrainTest(t, 3, "cloud", func(c *nodetest.Cluster) {
 		holder := impairSuccessorHooks(c, simhost.Fault{Err: errors.New("access denied")})
 		checkDrainFails(c, holder, 25*time.Second, "hook")
@@ -155,6 +158,7 @@ func TestNodeDrainFailsIfAllHooksFail(t *testing.T) {
 
 func TestNodeDrainFailsIfSuccessorDies(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runDrainTest(t, 2, "arp", func(c *nodetest.Cluster) {
 		holder := c.Holder(nodetest.VirtualIP)
 		time.AfterFunc(700*time.Millisecond, func() { c.Others(holder)[0].Unplug() })
@@ -170,6 +174,7 @@ func TestNodeDrainFailsIfSuccessorDies(t *testing.T) {
 
 func TestNodeDrainWithoutMajority(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	t.Parallel()
 	killAllButOneOther := func(c *nodetest.Cluster, holder *nodetest.Node) {
 		for _, n := range c.Others(holder)[1:] {
@@ -199,6 +204,7 @@ func TestNodeDrainWithoutMajority(t *testing.T) {
 
 func TestNodeDrainOfLastNodeWithoutAddressWarns(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runDrainTest(t, 2, "", func(c *nodetest.Cluster) {
 		for i, n := range c.Nodes {
 			if out := n.MustRun("node", "drain"); strings.Contains(out, "no other node is ready") != (i == 1) {
@@ -211,6 +217,7 @@ func TestNodeDrainOfLastNodeWithoutAddressWarns(t *testing.T) {
 
 func TestNodeDrainTellsShortRequestsFromProbes(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runDrainTest(t, 2, "", func(c *nodetest.Cluster) {
 		n := c.Nodes[0]
 		for path, want := range map[string]string{"/ready": safeToStop, "/": "still receives"} {
@@ -233,6 +240,7 @@ func TestNodeDrainTellsShortRequestsFromProbes(t *testing.T) {
 // The packaged systemd unit sends SIGTERM 5 seconds after SIGQUIT.
 func TestNodeDrainAtShutdownOutlastsStop(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runDrainTest(t, 3, "cloud", func(c *nodetest.Cluster) {
 		holder := impairSuccessorHooks(c, simhost.Fault{Delay: 12 * time.Second})
 		var stops sync.WaitGroup

@@ -32,6 +32,7 @@ func checkRemovedNode(c *nodetest.Cluster, n *nodetest.Node) {
 // A node that has left keeps serving and explains why it rejects changes. The remaining nodes still accept them.
 func TestLeave(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		c.Start(upstreamOfNewBackend(c, "one"))

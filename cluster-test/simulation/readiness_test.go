@@ -111,6 +111,7 @@ var (
 
 func TestReadinessFollowsService(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	const upstream, accept = "unable to reach an upstream", "unable to accept connections"
 	for name, c := range map[string]struct {
 		fault                      simhost.Fault
@@ -144,6 +145,7 @@ func TestReadinessFollowsService(t *testing.T) {
 
 func TestReadinessIgnoresSharedAndIncomparableFaults(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runReadinessSite(t, 2, "", func(s *readinessSite) {
 		defer s.sendRequests(nodetest.VirtualIP, "/plain")()
 		for _, outage := range []time.Duration{2 * time.Second, 9 * time.Second} {
@@ -170,6 +172,7 @@ func TestReadinessIgnoresSharedAndIncomparableFaults(t *testing.T) {
 
 func TestReadinessRanksServiceAboveTheLog(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runReadinessSite(t, 3, "", func(s *readinessSite) {
 		outdated := s.Follower()
 		outdated.Inject(simhost.Fault{Calls: simhost.Traffic, Protocol: "tcp", Port: nodetest.RaftPort, Hang: true})
@@ -184,6 +187,7 @@ func TestReadinessRanksServiceAboveTheLog(t *testing.T) {
 
 func TestReadinessReturnsWhenOverloadSpreads(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runReadinessSite(t, 3, "", func(s *readinessSite) {
 		overload := func(n *nodetest.Node) {
 			for range 12 {
@@ -205,6 +209,7 @@ func TestReadinessReturnsWhenOverloadSpreads(t *testing.T) {
 
 func TestReadinessOfFlappingNodeIsDelayed(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runReadinessSite(t, 2, "", func(s *readinessSite) {
 		defer s.sendRequests(s.first.Addr.String(), "/plain")()
 		flap := func() {
@@ -229,6 +234,7 @@ func TestReadinessOfFlappingNodeIsDelayed(t *testing.T) {
 
 func TestReadinessNoticesRelapseWithoutClients(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runReadinessSite(t, 2, "", func(s *readinessSite) {
 		stop := s.sendRequests(s.first.Addr.String(), "/plain")
 		repair := s.first.Inject(noRouteToBackends)
@@ -244,6 +250,7 @@ func TestReadinessNoticesRelapseWithoutClients(t *testing.T) {
 
 func TestReadinessProblemsOfStandaloneNode(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runReadinessSite(t, 0, "", func(s *readinessSite) {
 		defer s.sendRequests(s.first.Addr.String(), "/plain")()
 		for want, fault := range map[string]simhost.Fault{"no server is reachable": blackHoleToBackends, "Too many open files": acceptFailsOnPort80} {

@@ -74,6 +74,7 @@ func (r *recoveryRun) awaitEpochProblem(n *nodetest.Node, cause string) {
 
 func TestRecoveryFencesRestartedMajority(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runRecovery(t, 1, 3, func(r *recoveryRun) {
 		for _, n := range r.old {
 			n.Kill()
@@ -92,6 +93,7 @@ func TestRecoveryFencesRestartedMajority(t *testing.T) {
 
 func TestRecoveryFencesHigherTermAndLongerLog(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runRecovery(t, 2, 5, func(r *recoveryRun) {
 		for port := range 40 {
 			addAppServer(r.Cluster, r.old[0], fmt.Sprint("192.0.2.1:", 1+port), "down")
@@ -122,6 +124,7 @@ func TestRecoveryFencesHigherTermAndLongerLog(t *testing.T) {
 
 func TestRecoveryFencesAfterCrashBeforeCommit(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runRecovery(t, 1, 3, func(r *recoveryRun) {
 		r.add(r.old[0], "lost")
 		r.old[0].MustRun("cluster", "remove", r.survivor.Name)
@@ -139,6 +142,7 @@ func TestRecoveryFencesAfterCrashBeforeCommit(t *testing.T) {
 
 func TestRecoveryFencesNodesThatJoinedEitherSide(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runRecovery(t, 1, 3, func(r *recoveryRun) {
 		r.recoverOn(r.survivor)
 		r.add(r.survivor, "kept")
@@ -157,6 +161,7 @@ func TestRecoveryFencesNodesThatJoinedEitherSide(t *testing.T) {
 
 func TestRecoveryFencesOverOneWayLink(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	for name, calls := range map[string]simhost.Calls{"inbound": simhost.Receive, "outbound": simhost.Send} {
 		t.Run(name, func(t *testing.T) {
 			runRecovery(t, 1, 3, func(r *recoveryRun) {
@@ -178,6 +183,7 @@ func TestRecoveryFencesOverOneWayLink(t *testing.T) {
 
 func TestRecoveryOnTwoNodesIsCriticalUntilRepeated(t *testing.T) {
 	testtier.Slow(t)
+	testtier.Race(t)
 	runRecovery(t, 1, 3, func(r *recoveryRun) {
 		rival := r.old[0]
 		r.old[1].Kill()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/feature/members"
 )
 
@@ -84,6 +85,7 @@ func TestStickyCookiesAcrossNodes(t *testing.T) {
 }
 
 func TestLearnedSessionsAcrossNodes(t *testing.T) {
+	testtier.Race(t)
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		c.Start(stickyUpstream(c, "learn create=$upstream_cookie_sid lookup=$cookie_sid zone=sessions:64k sync"))

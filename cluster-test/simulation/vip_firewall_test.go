@@ -7,10 +7,12 @@ import (
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 	"github.com/weir-lb/weir/internal/testing/simhost"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // The firewall does not stop ARP, and the other nodes still hear the holder.
 func TestVirtualIPLeavesHolderThatReceivesNothing(t *testing.T) {
+	testtier.Race(t)
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		c.ClusterLines = "address " + nodetest.VirtualIP + "/24;"

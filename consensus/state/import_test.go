@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // applyEncoded applies a change as it would come from the log.
@@ -53,6 +54,7 @@ func saveAll(s *State) *SavedState {
 
 // TestImportMakesStatesEqual also covers the order of added servers, and differences that need several commands.
 func TestImportMakesStatesEqual(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	for seed := range uint64(30) {
 		r := rand.New(rand.NewPCG(seed, 0))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // populatedState returns a state with data of every type.
@@ -42,6 +43,7 @@ func populatedState(t testing.TB, servers int) *State {
 }
 
 func TestDamagedSnapshotsAreRefused(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	text := snapshot(t, populatedState(t, 2))
 	for i := range text {
@@ -94,6 +96,7 @@ func (f *failingWriter) Write(b []byte) (int, error) {
 }
 
 func TestSnapshotReportsWriteError(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	s := populatedState(t, 2)
 	for n := range len(snapshot(t, s)) {

@@ -1,4 +1,6 @@
 // Package testtier assigns tests to the make targets that run them. A test that calls nothing here runs in `make test`.
+//
+// The make targets find the calls of Timed, Race and RaceProcesses in the source, so those must be statements of a top-level test.
 package testtier
 
 import (
@@ -16,8 +18,7 @@ func Slow(t testing.TB) {
 }
 
 // Timed skips the test unless WEIR_TIMED_TESTS is 1, as set by `make test-timed`. It marks tests that limit elapsed or CPU time, or
-// that saturate the CPUs. They run alone, so they do not call t.Parallel. The call must be the first statement of a top-level
-// test, where the Makefile finds it.
+// that saturate the CPUs. They run alone, so they do not call t.Parallel.
 func Timed(t testing.TB) {
 	t.Helper()
 	if os.Getenv("WEIR_TIMED_TESTS") != "1" {
@@ -25,10 +26,21 @@ func Timed(t testing.TB) {
 	}
 }
 
-// SkipWithRaceDetector skips a test of another process in `make race`, where the detector would watch only the test.
-func SkipWithRaceDetector(t testing.TB) {
+// Race adds a test of cluster-test/simulation to `make race`, which leaves out the others because whole clusters are slow with the
+// race detector. It skips nothing.
+func Race(testing.TB) {}
+
+// RaceProcesses is like Slow, and adds the test to `make race-processes`, which builds weir with the race detector.
+func RaceProcesses(t testing.TB) {
+	t.Helper()
+	Slow(t)
+}
+
+// NoRace skips the test in `make race`. It marks tests that are expensive there and that give the detector little to find: those that
+// compute, measure memory or test another process, and long ones through code that shorter tests also run.
+func NoRace(t testing.TB) {
 	t.Helper()
 	if hasRaceDetector {
-		t.Skip("test of another process; run it with make test-slow or make race-processes")
+		t.Skip("test that gains nothing from the race detector; run it with make test-slow")
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/andybalholm/brotli"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/client"
 	"github.com/weir-lb/weir/lb/request"
 )
@@ -53,6 +54,7 @@ func decompressReader(t *testing.T, coding string, compressed io.Reader) io.Read
 
 // TestCompressors covers every level of every coding, using a compressor that already served another request.
 func TestCompressors(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	text := []byte(strings.Repeat("Once there was a page, and it was long. ", 5000))
 	for coding, pools := range compressorPools {
@@ -202,6 +204,7 @@ func TestDecompressorErrors(t *testing.T) {
 
 // 64 MB of zeros compress to 64 KB.
 func TestDecompressorMemoryIsBounded(t *testing.T) {
+	testtier.NoRace(t)
 	var bomb bytes.Buffer
 	z, err := gzip.NewWriterLevel(&bomb, gzip.BestCompression)
 	if err != nil {

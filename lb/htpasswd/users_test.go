@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // parseUsers parses text and also returns the reported errors.
@@ -21,6 +23,7 @@ func parseUsers(t testing.TB, text string) (*Users, string) {
 }
 
 func TestHashes(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	text, err := os.ReadFile("testdata/hashes.users")
 	if err != nil {

@@ -10,11 +10,13 @@ import (
 	"unsafe"
 
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // After random changes to one or a few lines, an incrementally built pool equals one built from scratch, and remaining
 // peers keep their records.
 func TestIncrementalBuildMatchesFreshBuild(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	for name, kind := range map[string]string{"round robin": "round_robin", "ring": "consistent"} {
 		t.Run(name, func(t *testing.T) {
@@ -153,6 +155,7 @@ func compareRetired(t *testing.T, before, now map[peerIdentity]*peerRecord, reti
 // Adding, changing or removing one server of thousands neither recomputes the IDs of the others nor allocates for each
 // of them.
 func TestSingleServerChangeIsCheap(t *testing.T) {
+	testtier.NoRace(t)
 	for _, name := range []string{"round_robin", "least_time", "hash", "consistent"} {
 		const many, most, few = 500, 200, 60 // it used to be five per server
 		var table Table

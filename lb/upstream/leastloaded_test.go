@@ -49,6 +49,7 @@ func (w *poolFixture) swapPool(next *Pool) {
 // A pool that caches loads picks the same peers as one that recomputes them every time.
 func TestLoadCacheMatchesRecomputation(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	for nth, m := range []config.BalancingMethod{
 		{}, {Kind: config.LeastConn}, {Kind: config.LeastTime, Time: config.LeastTimeHeader}, {Kind: config.LeastTime, Time: config.LeastTimeLastByte},

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/stats"
 	"github.com/weir-lb/weir/node/transport"
 )
@@ -116,6 +117,7 @@ func TestFullArchiveDropsTheNodeThatEndsFirst(t *testing.T) {
 }
 
 func TestPartsOfBusyDayFitInRPC(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	counts := new(stats.Counts{Classes: [6]uint64{1e6, 1e6, 1e6, 1e6, 1e6, 1e6}, Received: 1e12, Sent: 1e12})
 	for i := range counts.Latency {

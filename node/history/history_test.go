@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/stats"
 )
 
@@ -288,6 +289,7 @@ func wideHistogram() (h stats.Histogram) {
 
 // A hundred busy routes keep their histograms in every step. They do not fit in one result, so it has pages.
 func TestHistogramsOfBusyRoutes(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	const routes, seconds = 100, 100
 	var h History

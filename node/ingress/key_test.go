@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/discovery/kube"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // setKeys replaces the controller's ConfigMap with a text such as "hsts: false ;; use-gzip: true".
@@ -34,6 +35,7 @@ func newKeyFixture(t testing.TB) *fixture {
 
 // The keys with more logic than a directive have tests with requests in cluster-test/e2e/ingress.
 func TestKeysBecomeDirectives(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	f := newKeyFixture(t)
 	f.options.Cluster.Join = "replicas.test"
@@ -94,6 +96,7 @@ func TestKeysBecomeDirectives(t *testing.T) {
 }
 
 func TestOnlyAccessRulesRejectTheConfigMap(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	f := newKeyFixture(t)
 	for outcome, cases := range map[Outcome][]string{
@@ -173,6 +176,7 @@ func TestEachKeyIsDefinedOnce(t *testing.T) {
 }
 
 func FuzzConfigMap(f *testing.F) {
+	testtier.NoRace(f)
 	names := slices.Sorted(maps.Keys(keysByName()))
 	for i, text := range hostileValues() {
 		f.Add(uint8(i*5), text)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/discovery/kube"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 const baseObjects = `
@@ -173,6 +174,7 @@ func wordsOfTree(list directives) (words []string) {
 }
 
 func FuzzTranslation(f *testing.F) {
+	testtier.NoRace(f)
 	names := slices.Sorted(maps.Keys(annotationsByName()))
 	contexts := fuzzContexts()
 	for i, text := range hostileValues() {

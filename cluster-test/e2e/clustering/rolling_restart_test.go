@@ -55,7 +55,7 @@ func awaitDraining(c *harness.Cluster, want bool) {
 // TestRollingRestart drains and undrains a node, then restarts all nodes in sequence under load. No request or session
 // may be lost.
 func TestRollingRestart(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	c := harness.NewCluster(t, 3)
 	c.AwaitRequestsAtShutdown = true

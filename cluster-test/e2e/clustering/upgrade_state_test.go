@@ -43,7 +43,7 @@ func checkKeys(s *harness.LoginSite, n *harness.Node, zone string, keys []string
 
 // TestUpgradeKeepsClusterLogins logs in on each node and returns on the next, over keepalive connections, while all are upgraded.
 func TestUpgradeKeepsClusterLogins(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	s := harness.StartLoginSite(t, 3, testbuild.Weir(t))
 	var clients sync.WaitGroup

@@ -78,6 +78,7 @@ func testAnnotations(t *testing.T, c *controller) {
 // TestAnnotationsFromManifests needs neither Kubernetes nor root.
 func TestAnnotationsFromManifests(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	p := newManifestProxy(t)
 	p.copiesServices = true

@@ -80,6 +80,7 @@ func renderChart(t *testing.T, dir, namespace, values string) string {
 
 func TestChartValues(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	for _, test := range chartCases() {
 		out := renderChart(t, chartDir(), test.name, test.values)
 		if out != renderChart(t, chartDir(), test.name, test.values) {

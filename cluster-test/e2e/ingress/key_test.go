@@ -63,6 +63,7 @@ func runKeyCases(t *testing.T, cases []keyCase) {
 }
 
 func TestBlockKeys(t *testing.T) {
+	testtier.NoRace(t)
 	const blocked = `\A403`
 	runKeyCases(t, []keyCase{
 		{
@@ -85,6 +86,7 @@ func TestBlockKeys(t *testing.T) {
 
 func TestProxyProtocolKeys(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	from := func(source, port string) string {
 		return "/ | X-Forwarded-For: 203.0.113.9, 198.51.100.1, 192.0.2.2 | prefix: PROXY TCP4 " + source + " 192.0.2.10 5000 " + port
@@ -128,6 +130,7 @@ func TestProxyProtocolKeys(t *testing.T) {
 }
 
 func TestFaultyPartLeavesTheRestOfItsKey(t *testing.T) {
+	testtier.NoRace(t)
 	runKeyCases(t, []keyCase{
 		{
 			keys:      "log-format-upstream: $status [$geoip2_city_country_code] ${Unknown}x $opentelemetry_trace_id $namespace",
@@ -148,6 +151,7 @@ func TestFaultyPartLeavesTheRestOfItsKey(t *testing.T) {
 }
 
 func TestKeysChangeRequests(t *testing.T) {
+	testtier.NoRace(t)
 	const backendServer = "/ | X-Echo-Header: Server: pod"
 	const unknownHost = "/unknown | Host: a.test"
 	runKeyCases(t, []keyCase{

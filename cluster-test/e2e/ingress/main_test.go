@@ -13,7 +13,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // TestController runs all its subtests in one cluster, because a control plane takes long to start.
 func TestController(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	e := startEnvironment(t)
 	standalone := e.install("nginx", 2, `{sslPassthrough: true, tcp: {"7000": "app/web:7000", "7001": "app/web:tcp::PROXY"}, udp: {"7000": "app/web:7000"},
 		config: {allow-snippet-annotations: true, otlp-collector-host: other.app.svc.cluster.local, otlp-collector-port: 8080}}`)

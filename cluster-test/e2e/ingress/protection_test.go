@@ -139,6 +139,7 @@ func breakIngress(random *rand.Rand, description string) string {
 // TestBreakingAnIngressAdmitsNoRequest compares generated hosts with copies in which one Ingress is closed.
 func TestBreakingAnIngressAdmitsNoRequest(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	type pair struct {
 		intact, broken *virtualHost

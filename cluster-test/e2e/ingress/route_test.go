@@ -54,6 +54,7 @@ func (p *manifestProxy) enableKey(name string) {
 
 func TestRoutesFromManifests(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	p := newManifestProxy(t)
 	p.copiesServices = true
@@ -113,6 +114,7 @@ func TestDefaultsWithoutAnnotations(t *testing.T) {
 
 func TestRulesWithoutHost(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	const fromController = `\A200 && !pod`
 	for _, tt := range []routeCase{

@@ -104,7 +104,7 @@ func (c *acmeCluster) awaitServed(name string) (serial string) {
 // TestACMECluster orders with each challenge type while the CA validates at every node, and checks that nothing but a
 // new name causes another order.
 func TestACMECluster(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	c := newACMECluster(t, nil)
 	c.Start()

@@ -61,7 +61,7 @@ func (c *acmeCluster) mustHandshake(n *harness.Node, name string) string {
 
 // TestOnDemandCluster follows a certificate from its first handshakes through the failures of the CA and of the cluster.
 func TestOnDemandCluster(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	const name = "shop.customer.test"
 	c := newACMECluster(t, nil)

@@ -249,6 +249,7 @@ func TestReleaseAcrossKilledLeader(t *testing.T) {
 // TestReleaseDashboard starts, pauses and resumes a release in the browser, and watches its rollback.
 func TestReleaseDashboard(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	open := openBrowser(t)
 	canaryErrors := new(atomic.Int64)

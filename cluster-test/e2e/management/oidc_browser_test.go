@@ -218,6 +218,7 @@ func TestOIDCWithNodeProvider(t *testing.T) {
 
 func TestNodeProviderTypeCheck(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	dir := filepath.Join(harness.RepoRoot, "cluster-test/provider")
 	dashboard := filepath.Join(harness.RepoRoot, "api/dashboard")

@@ -90,7 +90,7 @@ func (c *oidcCluster) holdNextRefresh(behavior oidctest.Behavior, user string) (
 
 // TestOIDCRefreshOutlastsItsProcess ends a process while the provider has yet to respond to its refresh.
 func TestOIDCRefreshOutlastsItsProcess(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	short := oidctest.Behavior{TokenLifetime: 3 * time.Second}
 	c := startOIDCCluster(t, short)
@@ -135,7 +135,7 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 func TestOIDCWithoutQuorumOrProvider(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	c := startOIDCCluster(t, oidctest.Behavior{TokenLifetime: 3 * time.Second})
 	staying := c.logIn("staying", 0)

@@ -99,6 +99,7 @@ func promTest(column int, want map[string]int) map[string]any {
 // fires in a healthy cluster; during an outage every alert fires and every query has data.
 func TestPromtool(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	promtool := program.Require(t, "promtool")
 	dir := t.TempDir()

@@ -85,7 +85,7 @@ func (c *secretCluster) awaitKey(key string) {
 }
 
 func TestStoredSecret(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	c := newSecretCluster(t, 3)
 	c.start()

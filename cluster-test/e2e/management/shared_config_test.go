@@ -307,7 +307,7 @@ func checkNotStored(t *testing.T, dir, text string) {
 // TestSharedConfigLifecycle checks that a node has the current version whenever it serves: when it is new, and after an
 // absence, a reload, an upgrade and a start without a quorum.
 func TestSharedConfigLifecycle(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	c := newSharedCluster(t, 3, "")
 	c.start()
@@ -575,7 +575,7 @@ func TestMeasureSharedConfigTimes(t *testing.T) {
 
 // TestSharedConfigLeaderKilled kills the leader during the watch. TestMeasureSharedConfigLeaderKilled covers each phase.
 func TestSharedConfigLeaderKilled(t *testing.T) {
-	testtier.Slow(t)
+	testtier.RaceProcesses(t)
 	t.Parallel()
 	killLeaderIn(t, rollout.WatchingCanary)
 }

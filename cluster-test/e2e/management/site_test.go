@@ -26,6 +26,7 @@ import (
 // TestSite checks the documentation site that `make site` builds. To look at it, set WEIR_SCREENSHOTS to a directory.
 func TestSite(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	program.Require(t, "mkdocs")
 	dir := t.TempDir()

@@ -186,6 +186,7 @@ func openPsqlSession(t *testing.T, host, port string) *psqlSession {
 
 func TestStreamPostgres(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres") // Debian's location; the pattern is valid
 	if len(found) == 0 {

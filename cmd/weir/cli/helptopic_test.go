@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 func runHelpCommand(words ...string) (code int, stdout, stderr string) {
@@ -23,6 +25,7 @@ func listedTopics(output string) (topics [][]string) {
 }
 
 func TestHelpFindsTopics(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	for query, guide := range map[string]string{
 		"drain":           "runtime-changes",

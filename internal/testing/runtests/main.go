@@ -1,12 +1,16 @@
 // Command runtests runs `go test` for the Makefile, and reports on it while it runs.
 //
 //	runtests [-stdout] go test [FLAG]... [PACKAGE]...
+//	runtests {-tier NAME | -remaining} -packages 'PACKAGE...' go test [FLAG]...
 //
 // The go command prints the packages in the order of its arguments, so one slow package hides all later results. runtests prints each
 // package when it ends, each failed test when it fails, and a line of progress when it has been silent for a while.
 //
 // If WEIR_TEST_TIMES names a file, it appends a line with the seconds and the name of each test. The line ends with "(skipped)" if the
-// test or one of its subtests was skipped; .ci/run runs those tests again as root.
+// test or one of its subtests was skipped.
+//
+// -tier runs only the tests that call the named function of package testtier. -remaining runs those that WEIR_TEST_TIMES does not list
+// as complete, which .ci/run does as root. A -run among the flags narrows neither; it replaces the list of tests.
 package main
 
 import (
@@ -19,6 +23,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -28,20 +33,49 @@ const progressInterval = 15 * time.Second
 
 func main() {
 	showsStdout := flag.Bool("stdout", false, "print what the tests write to their standard output, as go test does for a single package")
+	tier := flag.String("tier", "", "run only the tests that call this function of package testtier")
+	remaining := flag.Bool("remaining", false, "run only the tests that WEIR_TEST_TIMES does not list as complete")
+	patterns := flag.String("packages", "", "where -tier and -remaining look for tests")
 	flag.Parse()
 	if flag.NArg() < 2 {
 		fmt.Fprintln(os.Stderr, "usage: runtests [-stdout] go test [FLAG]... [PACKAGE]...")
 		os.Exit(2)
 	}
+	command, err := withSelection(flag.Args(), *tier, *remaining, strings.Fields(*patterns))
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "runtests:", err)
+		os.Exit(1)
+	}
 	r := newReport(os.Stdout)
 	r.showsStdout = *showsStdout
 	r.isVerbose = slices.ContainsFunc(flag.Args(), func(arg string) bool { return arg == "-v" || hasAnyPrefix(arg, "-bench") })
-	err := errors.Join(run(r, flag.Args()), appendTimes(r, os.Getenv("WEIR_TEST_TIMES")))
+	err = errors.Join(run(r, command), appendTimes(r, os.Getenv("WEIR_TEST_TIMES")))
 	r.printSummary()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "runtests:", err)
 		os.Exit(1)
 	}
+}
+
+// withSelection adds the tests and packages of -tier or -remaining to a `go test` command.
+func withSelection(command []string, tier string, remaining bool, patterns []string) ([]string, error) {
+	isSelected := inTier(tier)
+	switch {
+	case remaining:
+		times, err := os.ReadFile(os.Getenv("WEIR_TEST_TIMES"))
+		if err != nil {
+			return nil, fmt.Errorf("WEIR_TEST_TIMES: %w", err)
+		}
+		isSelected = notRunYet(string(times))
+	case tier == "":
+		return command, nil
+	}
+	packages, err := loadPackages(command[0], patterns)
+	if err != nil {
+		return nil, err
+	}
+	run, paths, err := selectTests(packages, isSelected)
+	return slices.Concat(command[:2], []string{"-run", run}, command[2:], paths), err
 }
 
 // run runs a `go test` command, and passes its events to r.

@@ -24,7 +24,7 @@ func goTest(t *testing.T, env []string, args ...string) (string, error) {
 
 func TestResultsOfOtherProgramsAreNotCached(t *testing.T) {
 	testtier.Slow(t)
-	testtier.SkipWithRaceDetector(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	for pkg, wantCached := range map[string]bool{"cached": true, "requires": false, "racy": false} {
 		var out string
@@ -43,7 +43,7 @@ func TestResultsOfOtherProgramsAreNotCached(t *testing.T) {
 
 func TestRaceInChildProcessFailsPackage(t *testing.T) {
 	testtier.Slow(t)
-	testtier.SkipWithRaceDetector(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	program.Require(t, "gcc")
 	out, err := goTest(t, []string{"WEIR_RACE=1"}, "-exec", "env CGO_ENABLED=1", "./testdata/racy")

@@ -59,7 +59,7 @@ func Program(t *testing.T, pkg string) string {
 
 func buildWorkingTree(t *testing.T, name, pkg, flags string) string {
 	t.Helper()
-	testtier.SkipWithRaceDetector(t)
+	testtier.NoRace(t)
 	return buildOnce(t, processPath(t, name), func(output string) {
 		program.Require(t, "go")
 		must(t, copyFromWorkingTree(name, pkg, flags, output))
@@ -69,7 +69,7 @@ func buildWorkingTree(t *testing.T, name, pkg, flags string) string {
 // Commit returns the path of weir, built from a commit in the git history.
 func Commit(t *testing.T, commit string) string {
 	t.Helper()
-	testtier.SkipWithRaceDetector(t)
+	testtier.NoRace(t)
 	shared := buildOnce(t, sharedPath(commit), func(output string) {
 		program.Require(t, "go")
 		must(t, buildArchive(program.GitArchive(t, program.RepoRoot(), commit), output))

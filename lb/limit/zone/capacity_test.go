@@ -3,10 +3,13 @@ package zone
 import (
 	"fmt"
 	"testing"
+
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // TestCapacityForAnyKeys checks that a zone holds the documented number of keys, whatever they look like.
 func TestCapacityForAnyKeys(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	for name, value := range map[string]func(n int) []byte{
 		"numbered names": func(n int) []byte { return fmt.Appendf(nil, "user-%03d", n) },

@@ -36,6 +36,7 @@ const checkedConfig = `events {}
 
 func TestUnrelatedEditChangesNoHealth(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	t.Parallel()
 	for _, mode := range []string{"", "mandatory", "mandatory persistent"} {
 		t.Run(mode, func(t *testing.T) {

@@ -131,6 +131,7 @@ func heapSize() int64 {
 // The test measures the heap of the process, so it does not run in parallel.
 func TestLongSessionsDoNotKeepOldConfigurations(t *testing.T) {
 	testtier.Slow(t)
+	testtier.NoRace(t)
 	const reloads, many = 100, 200
 	conf := strings.NewReplacer(
 		"HTTP_BACKEND", fixture.H2CBackend(t, serveLongResponse),

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/durable"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/store"
 	"github.com/weir-lb/weir/node/store/storetest"
 )
@@ -183,6 +184,7 @@ func TestFullLogPurgesWholeZone(t *testing.T) {
 }
 
 func TestFullOutboxPurgesWholeZone(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/lb/canary"
 	"github.com/weir-lb/weir/lb/lbtest"
 	"github.com/weir-lb/weir/lb/stats"
@@ -159,6 +160,7 @@ func TestOverlappingReleasesAreRejected(t *testing.T) {
 }
 
 func TestDocumentStaysSmall(t *testing.T) {
+	testtier.NoRace(t)
 	t.Parallel()
 	d := &releasesDocument{}
 	origin := CommandOrigin{Reason: strings.Repeat("<", 500)}

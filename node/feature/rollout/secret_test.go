@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/store"
@@ -208,6 +209,7 @@ func TestSecretInUseCannotBeRemoved(t *testing.T) {
 }
 
 func TestSecretChangesDoNotDisplaceEarlierFiles(t *testing.T) {
+	testtier.NoRace(t)
 	withSecretInUse(t, func(t *testing.T, c *testCluster) {
 		for i := range maxVersions + 2 {
 			c.mustReach(c.rollOutKey(fmt.Sprint("value ", i), 0), Done)

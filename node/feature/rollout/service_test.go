@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/bundle"
 	"github.com/weir-lb/weir/node/capability"
@@ -344,6 +345,7 @@ func TestAbandonedUpload(t *testing.T) {
 }
 
 func TestRetention(t *testing.T) {
+	testtier.NoRace(t)
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		large := bundle.File{Name: "large", Data: append(bytes.Repeat([]byte("x"), 3*chunkSize), 'y')} // two distinct chunks
 		c.mustReach(c.apply("second", 0, large), Done)

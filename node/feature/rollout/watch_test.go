@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/outcome"
+	"github.com/weir-lb/weir/internal/testtier"
 )
 
 // testClients simulates the clients of a testNode. By default they send 100 requests per second, which all fail while the text of
@@ -87,6 +88,7 @@ func requests(served, errors, rejected uint64) outcome.Traffic {
 }
 
 func TestWatchJudgesWhatClientsExperience(t *testing.T) {
+	testtier.NoRace(t)
 	type traffic = outcome.Traffic
 	steady := requests(25, 0, 0)
 	fewer := requests(20, 0, 0)

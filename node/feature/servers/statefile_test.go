@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/consensus/state"
+	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/statesync/overlay"
 )
 
@@ -91,6 +92,7 @@ func TestStateFileEditedByHand(t *testing.T) {
 
 // Adding, changing or removing one of ten thousand servers in an upstream allocates nothing per other server.
 func TestOneOfManyServersCostsLittle(t *testing.T) {
+	testtier.NoRace(t)
 	const many, maxAllocs = 10_000, 400
 	name := func(n int) string { return fmt.Sprintf("10.0.%d.%d:80", n>>8, n&255) }
 	a := testState{state: &state.State{}}
