@@ -208,3 +208,19 @@ func (s *deployedSite) checkCrashIsNoticed() {
 		s.T.Errorf("the sticky misses are %v", misses)
 	}
 }
+
+func TestServerIsNotIdleWhileNodeIsCutOff(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		b := c.AddBackend("a")
+		c.Start("upstream app { zone app 64k; server " + b.Addr + "; }" + nodetest.ProxyToApp)
+		cutOff := c.Follower()
+		via := c.Leader()
+		c.Partition(cutOff)
+		defer repeatInBackground(500*time.Millisecond, func() { cutOff.Get("/") })()
+		exitCode, output := via.Run("upstream", "drain", "app", b.Addr, "--until-idle", "2s", "--timeout", "10s")
+		if exitCode != 1 || !strings.Contains(output, "node "+cutOff.Name+" does not respond") {
+			c.T.Errorf("exit code %d: %s", exitCode, output)
+		}
+	})
+}

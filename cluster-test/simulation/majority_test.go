@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/admin"
 )
@@ -196,5 +197,32 @@ func TestVotesSpreadOverLocalities(t *testing.T) {
 		g.Partition(other, spare)
 		time.Sleep(10 * time.Second)
 		addAppServer(g.Cluster, other, "127.0.0.1:3")
+	})
+}
+
+// Five voters are split two to two, and the one that still reaches both sides stops.
+func TestHalfOfVotesIsNoMajority(t *testing.T) {
+	runScalingGroup(t, 5, func(g scalingGroup) {
+		g.awaitOutput(15*time.Second, g.Nodes[0], "status", "tolerates 2 more failures")
+		half := g.Nodes[:2]
+		for _, n := range half {
+			for _, other := range g.Nodes[2:4] {
+				n.Inject(simhost.Fault{Calls: simhost.Traffic, Peer: other.Machine, Hang: true})
+			}
+		}
+		g.Nodes[4].Inject(simhost.Fault{Calls: simhost.Traffic, Port: nodetest.RaftPort, Hang: true})
+		time.Sleep(3 * time.Second) // no leader is left to change the voters
+		g.Nodes[4].Quit()
+		time.Sleep(10 * time.Second)
+		holder := g.Holder(nodetest.VirtualIP)
+		for _, n := range g.Others(holder) {
+			n.InstallHook(n.CloudHook(), func(context.Context, []string) (string, error) {
+				g.T.Errorf("%s takes the address from %s", n, holder)
+				return "", nil
+			})
+		}
+		if exitCode, output := holder.Run("node", "drain"); exitCode == 0 {
+			g.T.Errorf("the drain succeeds: %s", output)
+		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -116,6 +117,26 @@ func TestLoginsSurviveRepeatedCrashes(t *testing.T) {
 			victim.Start()
 			time.Sleep(rand.N(time.Second))
 		}
+		c.Must(c.CheckLogins(users))
+	})
+}
+
+// Only gossip refreshes a session on other nodes, and it cannot connect.
+func TestShutdownSendsLatestUseOfSessions(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 2, func(c *nodetest.Cluster) {
+		startStickyApp(c, "sticky learn create=$upstream_cookie_sid lookup=$cookie_sid zone=sessions:64k timeout=90s sync;")
+		time.Sleep(3 * time.Second)
+		victim := c.Follower()
+		users := slices.Concat(logInThroughNode(c, victim), logInThroughNode(c, victim))
+		time.Sleep(80 * time.Second) // idle connections close
+		victim.MustRun("status")     // it opens one for RPC
+		victim.Inject(simhost.Fault{Calls: simhost.Dial, Port: nodetest.RaftPort, Err: syscall.EHOSTUNREACH})
+		for _, u := range users {
+			u.Get(victim.Addr.String(), "/account")
+		}
+		victim.Stop()
+		time.Sleep(20 * time.Second)
 		c.Must(c.CheckLogins(users))
 	})
 }

@@ -49,12 +49,12 @@ func (p *Process) dial(ctx context.Context, options *net.Dialer, network, addres
 	default:
 		return nil, syscall.EPROTONOSUPPORT
 	}
-	if err := p.machine.faults.apply(ctx, call{kind: Dial}); err != nil {
-		return nil, os.NewSyscallError("socket", err)
-	}
 	to, err := resolve(ctx, cmp.Or(options.Resolver, p.resolver), address)
 	if err != nil {
 		return nil, err
+	}
+	if err := p.machine.faults.apply(ctx, call{kind: Dial, port: to.Port()}); err != nil {
+		return nil, os.NewSyscallError("socket", err)
 	}
 	if network == "udp" || network == "udp4" {
 		return p.bindUDP(p.sourceFor(to), to)

@@ -37,7 +37,7 @@ type Fault struct {
 	// These fields restrict the fault, unless they are zero. Packets within the machine are affected only by a fault with a Port.
 	Peer     *Machine // the other machine of a packet
 	Protocol string   // "tcp", "udp" or "arp"
-	Port     uint16   // that a packet is sent to, or that is listened on
+	Port     uint16   // that a packet is sent to, or that is dialed or listened on
 	Path     string   // a prefix of the file or program
 
 	Err   error
