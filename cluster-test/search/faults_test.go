@@ -22,9 +22,12 @@ const (
 	store
 	runHook
 	resolveNames
+	reachSearch // see minor_test.go
+	reachReports
 
-	serve = reachClients | reachBackends | accept
-	vote  = reachPeers | store
+	reachMinor = reachSearch | reachReports
+	serve      = reachClients | reachBackends | accept
+	vote       = reachPeers | store
 )
 
 // dependency is something that a node needs.
@@ -32,8 +35,9 @@ type dependency struct {
 	provides ability
 	// calls returns what a fault affects on a node. others are the nodes without the fault.
 	calls func(r *run, n *node, others []*node) []simhost.Fault
-	err   error         // of a call that is refused
-	delay time.Duration // of a slow call
+	err   error               // of a call that is refused
+	delay time.Duration       // of a slow call
+	suits func(settings) bool // nil if all clusters have it
 }
 
 const slowHookDelay = 12 * time.Second
@@ -47,17 +51,28 @@ func dependencies() map[string]dependency {
 			return []simhost.Fault{{Calls: calls, Protocol: protocol, Port: port}}
 		}
 	}
+	only := func(name, value string, d dependency) dependency {
+		d.suits = func(s settings) bool { return s.is(name, value) }
+		return d
+	}
+	nameServer := link(resolveNames, fixed(simhost.Traffic, "", 53))
+	nameServer.suits = hasDiscovery
+	hook := dependency{provides: runHook, calls: fixed(simhost.RunHook, "", 0), err: errors.New("exit status 1"), delay: slowHookDelay}
 	return map[string]dependency{
-		"network":   link(reachClients|reachBackends|reachPeers|runHook, allLinks),
-		"clients":   link(reachClients, clientLinks),
-		"backends":  link(reachBackends, backendLinks),
-		"peers":     link(reachPeers, peerLinks),
-		"one-peer":  link(reachPeers, firstPeerLink),
-		"raft-port": link(reachPeers, fixed(simhost.Traffic, "tcp", nodetest.RaftPort)),
-		"udp":       link(reachPeers, fixed(simhost.Traffic, "udp", nodetest.GossipPort)),
-		"dns":       link(resolveNames, fixed(simhost.Traffic, "", 53)),
-		"disk":      {provides: store, calls: diskCalls, err: syscall.ENOSPC, delay: 300 * time.Millisecond},
-		"hook":      {provides: runHook, calls: fixed(simhost.RunHook, "", 0), err: errors.New("exit status 1"), delay: slowHookDelay},
+		"network":         link(reachClients|reachBackends|reachMinor|reachPeers|runHook, allLinks),
+		"clients":         link(reachClients, clientLinks),
+		"inner-network":   only("networks", "2", link(reachBackends|reachMinor|reachPeers, innerLinks)),
+		"backends":        link(reachBackends|reachMinor, backendLinks),
+		"app-backends":    only("upstreams", "3", link(reachBackends, appLinks)),
+		"search-backend":  only("upstreams", "3", link(reachSearch, minorLinks(reachSearch))),
+		"reports-backend": only("upstreams", "3", link(reachReports, minorLinks(reachReports))),
+		"peers":           link(reachPeers, peerLinks),
+		"one-peer":        link(reachPeers, firstPeerLink),
+		"raft-port":       link(reachPeers, fixed(simhost.Traffic, "tcp", nodetest.RaftPort)),
+		"udp":             link(reachPeers, fixed(simhost.Traffic, "udp", nodetest.GossipPort)),
+		"dns":             nameServer,
+		"disk":            {provides: store, calls: diskCalls, err: syscall.ENOSPC, delay: 300 * time.Millisecond},
+		"hook":            only("entry", "cloud", hook),
 		// weir keeps a reserve of descriptors for everything but new clients.
 		"descriptors": {provides: accept, calls: fixed(simhost.Accept, "", 80), err: syscall.EMFILE},
 	}
@@ -68,17 +83,29 @@ func allLinks(*run, *node, []*node) []simhost.Fault {
 	return []simhost.Fault{{Calls: simhost.Traffic}, {Calls: simhost.RunHook}}
 }
 
-// clientLinks returns the interface with the virtual IPs and the gateway. The cluster and the backends are on another one.
+// clientLinks returns the way to the gateway. With two networks, that is the whole interface of the virtual IPs.
 func clientLinks(r *run, _ *node, _ []*node) []simhost.Fault {
-	return []simhost.Fault{
+	links := []simhost.Fault{
 		{Calls: simhost.Traffic, Peer: r.ClientMachine},
 		{Calls: simhost.Traffic, Peer: r.Network.Gateway},
-		{Calls: simhost.Traffic, Protocol: "arp"},
 	}
+	if r.settings.is("networks", "2") {
+		links = append(links, simhost.Fault{Calls: simhost.Traffic, Protocol: "arp"})
+	}
+	return links
 }
 
-func backendLinks(r *run, _ *node, _ []*node) (links []simhost.Fault) {
-	for _, b := range r.backends {
+// innerLinks returns the second interface, which has the other nodes and the backends.
+func innerLinks(r *run, n *node, _ []*node) []simhost.Fault {
+	return append(backendLinks(r, n, nil), peerLinks(r, n, without(r.nodes, []*node{n}))...)
+}
+
+func backendLinks(r *run, n *node, _ []*node) []simhost.Fault {
+	return append(appLinks(r, n, nil), minorLinks(reachMinor)(r, n, nil)...)
+}
+
+func appLinks(r *run, _ *node, _ []*node) (links []simhost.Fault) {
+	for _, b := range slices.Concat(r.pool.all, r.release.servers) {
 		links = append(links, simhost.Fault{Calls: simhost.Traffic, Peer: b.Machine})
 	}
 	return links
@@ -119,7 +146,8 @@ func diskCalls(_ *run, n *node, _ []*node) []simhost.Fault {
 
 // faultModes lists how a dependency fails. "dead" drops packets and blocks other calls, and "refusing" returns an error. "no-input"
 // and "no-output" drop packets in one direction. A "flapping" one is dead for flapDownTime, and then works for flapUpTime.
-var faultModes = choices{"dead", "dead", "refusing", "refusing", "slow", "no-input", "no-output", "flapping"}
+// An "unplugged" one is dead, and the interface of the virtual IPs has no carrier.
+var faultModes = choices{"dead", "dead", "dead", "refusing", "refusing", "slow", "no-input", "no-output", "flapping", "unplugged", "unplugged"}
 
 const (
 	flapDownTime = 5 * time.Second
@@ -136,19 +164,37 @@ type fault struct {
 	changedAt time.Time
 }
 
+// maxFaults limits the faults at a time, because little is promised beside many.
+const maxFaults = 4
+
 func faultOperations() map[string]operation {
-	names := append(slices.Sorted(maps.Keys(dependencies())), "peers", "peers", "backends", "hook")
+	names := append(slices.Sorted(maps.Keys(dependencies())), "peers", "peers", "peers", "peers", "network", "backends", "disk", "hook")
+	faults := func(r *run) []*fault { return r.faults }
 	return map[string]operation{
-		"break":  {weight: 18, parameters: []choices{names, faultModes, someNodes}, run: (*run).addFault},
-		"repair": withoutParameters(5, (*run).repairOldestFault),
+		"break":  {weight: 24, followUpWeight: 1, parameters: []choices{names, faultModes, someNodes}, prepare: (*run).prepareFault},
+		"repair": {weight: 2, followUpWeight: 2, prepare: onFirst(faults, (*run).repair)},
 	}
 }
 
-func (r *run) addFault(args []string) {
-	f := &fault{dependency: dependencies()[args[0]], name: args[0], mode: args[1], nodes: r.resolve(args[2])}
-	r.faults = append(r.faults, f)
-	r.inject(f)
-	r.promises.faultAdded(f)
+func (r *run) prepareFault(args []string) *plan {
+	f := &fault{dependency: dependencies()[args[0]], name: args[0], mode: args[1]}
+	hasCable := f.name == "network" || (f.name == "clients" && r.settings.is("networks", "2"))
+	switch {
+	case f.suits != nil && !f.suits(r.settings):
+	case f.mode == "unplugged" && !hasCable:
+	case f.provides == reachPeers && len(r.nodes) == 1:
+	case len(r.faults) >= maxFaults:
+	default:
+		f.nodes = r.resolve(args[2])
+	}
+	if len(f.nodes) == 0 {
+		return nil
+	}
+	return planOf(func() {
+		r.faults = append(r.faults, f)
+		r.inject(f)
+		r.promises.faultAdded(f)
+	}, f.nodes...)
 }
 
 func (r *run) inject(f *fault) {
@@ -156,6 +202,9 @@ func (r *run) inject(f *fault) {
 	for _, n := range f.nodes {
 		for _, calls := range f.calls(r, n, without(r.nodes, f.nodes)) {
 			f.repairs = append(f.repairs, n.Inject(f.applyMode(calls)))
+		}
+		if f.mode == "unplugged" {
+			f.repairs = append(f.repairs, n.DropCarrier())
 		}
 	}
 }
@@ -214,14 +263,10 @@ func (r *run) flap() {
 	}
 }
 
-func (r *run) repairOldestFault() {
-	if len(r.faults) == 0 {
-		return
-	}
-	f := r.faults[0]
+func (r *run) repair(f *fault) {
 	r.promises.faultEnds(f)
 	f.suspend()
-	r.faults = r.faults[1:]
+	r.faults = without(r.faults, []*fault{f})
 	r.promises.allowFailover() // clients may now reach a node with another fault
 }
 

@@ -3,11 +3,11 @@ package search
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // history is a cluster and what happens to it. As text, it has one line for the cluster and one for each step:
@@ -15,6 +15,10 @@ import (
 //	cluster nodes=5 entry=cloud
 //	break backends dead holder
 //	wait 20s
+//	interrupt 1ms stop power-off leader
+//	set-key standby
+//
+// A line with "interrupt" names a fault that strikes that long after the next step has begun.
 type history struct {
 	cluster settings
 	steps   []step
@@ -25,21 +29,44 @@ type step []string
 
 func (s step) String() string { return strings.Join(s, " ") }
 
+const interrupt = "interrupt"
+
+// strikes are the operations that can interrupt another.
+var strikes = choices{"stop", "restart", "restart", "break", "break"}
+
+func (s step) isValid() bool {
+	if s[0] != interrupt {
+		op, known := operations()[s[0]]
+		return known && slices.EqualFunc(op.parameters, s[1:], slices.Contains)
+	}
+	if len(s) < 3 || !slices.Contains(strikes, s[2]) {
+		return false
+	}
+	delay, err := time.ParseDuration(s[1])
+	return err == nil && delay >= 0 && s[2:].isValid()
+}
+
 // settings holds the properties of a cluster that differ from their defaults.
 type settings map[string]string
 
 // settingValues lists the values of each setting. The first is the default, and a repeated one is drawn more often.
 var settingValues = map[string]choices{
-	"nodes":      {"3", "3", "3", "3", "3", "3", "3", "1", "2", "2", "4", "4", "5", "5", "5", "6", "7", "8", "9"},
+	"nodes":      slices.Concat(slices.Repeat(words("3 3 3 3 3 3 3 2 2 2 2 4 5"), 3), words("1 1 6 7 8 9")),
+	"networks":   {"2", "1"}, // with two, the clients and the gateway have one of their own
 	"localities": {"1", "2", "3"},
 	"entry":      {"arp", "arp", "cloud", "cloud", "dns", "ready"}, // how clients find a node; see clients_test.go
 	"addresses":  {"1", "1", "2", "3"},
 	"prefer":     {"off", "off", "on"},
-	"sticky":     {"cookie", "learn", "route", "hash"},
+	"sticky":     {"cookie", "cookie", "learn", "learn", "learn", "route", "hash"},
+	"sessions":   {"long", "short"},
 	"discovery":  {"static", "srv", "srv", "host"},
+	"removed":    {"drop", "drain"}, // what becomes of a server that leaves the DNS
 	"checks":     {"off", "on"},
-	"sync":       {"off", "on"},
-	"config":     {"local", "shared"},
+	"sync":       {"off", "off", "off", "off", "on"},
+	"config":     {"local", "local", "shared"},
+	"upstreams":  {"1", "1", "1", "3"}, // see minor_test.go
+	"canary":     {"off", "off", "off", "off", "off", "off", "off", "on"},
+	"cache":      {"off", "off", "off", "off", "off", "off", "off", "on"},
 }
 
 func (s settings) get(name string) string {
@@ -48,6 +75,8 @@ func (s settings) get(name string) string {
 	}
 	return settingValues[name][0]
 }
+
+func (s settings) is(name, value string) bool { return s.get(name) == value }
 
 func (s settings) number(name string) int {
 	n, _ := strconv.Atoi(s.get(name)) // it is one of settingValues
@@ -65,63 +94,44 @@ func (h history) String() string {
 	return text + "\n"
 }
 
+func (h history) replay() stepSource {
+	return func(_ *run, yield func(step)) {
+		for _, s := range h.steps {
+			yield(s)
+		}
+	}
+}
+
 func parseHistory(text string) (history, error) {
 	h := history{cluster: settings{}}
 	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
 		line, _, _ = strings.Cut(line, "#")
-		switch words := strings.Fields(line); {
-		case len(words) == 0:
-		case words[0] == "cluster":
-			for _, word := range words[1:] {
+		switch fields := strings.Fields(line); {
+		case len(fields) == 0:
+		case fields[0] == "cluster":
+			for _, word := range fields[1:] {
 				name, value, _ := strings.Cut(word, "=")
 				if !slices.Contains(settingValues[name], value) {
 					return h, fmt.Errorf("unknown setting %q", word)
 				}
 				h.cluster[name] = value
 			}
+		case !step(fields).isValid():
+			return h, fmt.Errorf("invalid step %q", step(fields))
 		default:
-			op, known := operations()[words[0]]
-			if !known || !slices.EqualFunc(op.parameters, words[1:], slices.Contains) {
-				return h, fmt.Errorf("invalid step %q", step(words))
-			}
-			h.steps = append(h.steps, words)
+			h.steps = append(h.steps, fields)
 		}
 	}
 	return h, nil
 }
 
-// drawHistory returns the history of a seed. Each history uses only a few operations, so that one often happens several times.
-func drawHistory(seed uint64) history {
-	random := rand.New(rand.NewPCG(seed, 0))
-	h := history{cluster: settings{}}
-	for _, name := range slices.Sorted(maps.Keys(settingValues)) {
-		if value := settingValues[name].draw(random); value != h.cluster.get(name) {
-			h.cluster[name] = value
-		}
-	}
-	registered := operations()
-	var all, used choices
-	for _, name := range slices.Sorted(maps.Keys(registered)) {
-		all = append(all, slices.Repeat(choices{name}, registered[name].weight)...)
-	}
-	for range 2 + random.IntN(6) {
-		used = append(used, all.draw(random))
-	}
-	for range 3 + random.IntN(6) {
-		name := used.draw(random)
-		h.steps = append(h.steps, registered[name].draw(name, random))
-		if random.IntN(4) > 0 {
-			h.steps = append(h.steps, registered["wait"].draw("wait", random))
-		}
-	}
-	return h
-}
-
 func FuzzHistoryText(f *testing.F) {
-	for seed := range uint64(20) {
-		text := drawHistory(seed).String()
-		if h, err := parseHistory(text); err != nil || h.String() != drawHistory(seed).String() {
-			f.Fatalf("seed %d: %v; parsed\n%s\nas\n%s", seed, err, text, h)
+	for i, name := range slices.Sorted(maps.Keys(operations())) {
+		d := newDrawer(uint64(i))
+		interruption := append(step{interrupt, duringWrite.draw(d.random)}, d.drawStep(strikes.draw(d.random))...)
+		text := history{cluster: d.drawCluster(), steps: []step{interruption, d.drawStep(name)}}.String()
+		if h, err := parseHistory(text); err != nil || h.String() != text {
+			f.Fatalf("%v; parsed\n%s\nas\n%s", err, text, h)
 		}
 		f.Add(text)
 	}

@@ -3,8 +3,8 @@ package search
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/node/feature/failover"
@@ -42,42 +42,55 @@ type outage struct {
 func (r *run) checkClients() {
 	r.promises.update()
 	start := time.Now()
-	visits := r.visitAll()
-	var err error
-	if len(visits) == 0 {
-		err = errors.New("clients find no ready node")
+	r.rounds++
+	err := errors.New("clients find no ready node")
+	if entrances := r.entrances(); len(entrances) > 0 {
+		err = r.visitSite(entrances)
 	}
-	for _, v := range visits {
-		if isLoggedOut(v.response) {
-			r.checkLostLogin(v)
-		} else if !isFromBackend(v.response) {
-			err = fmt.Errorf("%s on %v: %.100q", v.entrance, v.nodes, v.response)
-			r.promises.requestFailed(v.nodes, start)
-		}
-	}
-	if !r.promises.mustServe() {
+	mayFail := r.promises.mayFailRequests()
+	if mayFail != promised {
 		r.promises.allowFailover()
 		r.outage.count = 0
 	}
-	r.checkOutage(start, err)
-	for address, holders := range r.promises.fixedHolders {
-		if now := r.nodesAt(address); !slices.Equal(now, holders) {
-			r.violate(clientsServed, "%s has moved from %v to %v without need, which ends its connections", address, holders, now)
-		}
+	r.checkOutage(start, mayFail, err)
+	for _, address := range r.addresses {
+		r.checkAddress(address)
 	}
+	r.checkOccupiedSlots()
 }
 
-func (r *run) checkLostLogin(v *visit) {
-	mayLackSession := r.promises.mayMissSessionOwners() || slices.ContainsFunc(v.nodes, r.promises.cannotJoin)
-	v.user.mayLoseLogin = v.user.mayLoseLogin || mayLackSession || slices.ContainsFunc(v.nodes, r.promises.avoidsServers)
-	if !v.user.mayLoseLogin {
-		r.violate(loginsKept, "a user of %s gets %q from %s on %v", v.user.Backend, v.response, v.entrance, v.nodes)
+// visitSite returns an error if a request for the main upstream has failed for lack of a node that serves it.
+func (r *run) visitSite(entrances []string) (err error) {
+	visits := r.nextVisits(entrances)
+	minorVisits := r.minorVisits(entrances)
+	r.send(slices.AppendSeq(slices.Clone(visits), maps.Values(minorVisits)))
+	for u, v := range minorVisits {
+		r.checkMinorVisit(u, v)
 	}
+	for _, v := range visits {
+		if v.path != accountPage {
+			r.checkChoiceOfServer(v)
+		}
+		if v.path != homePage {
+			r.checkLogin(v)
+		}
+		switch b := r.backendNamed(v.server()); {
+		case b == nil:
+			err = errors.New(v.String())
+			r.promises.requestFailed(v.nodes, v.sentAt)
+		case r.release.isBroken && slices.Contains(r.release.servers, b) && !r.release.hasEnded:
+			if r.isEnforced("a broken canary gets no client", r.mayFailOnCanary()) {
+				r.violate(clientsServed, "the release was not rolled back: %v", v)
+			}
+		}
+	}
+	return err
 }
 
 // checkOutage judges the result of the requests that were sent at a time.
-func (r *run) checkOutage(sentAt time.Time, err error) {
+func (r *run) checkOutage(sentAt time.Time, mayFail exception, err error) {
 	o := &r.outage
+	mustServe := r.isEnforced("clients are served", mayFail, failingOver.unless(sentAt.After(r.promises.servedFrom)))
 	if err == nil {
 		if !o.since.IsZero() {
 			r.logf("  clients are served again")
@@ -91,7 +104,7 @@ func (r *run) checkOutage(sentAt time.Time, err error) {
 		o.checkedAt = sentAt
 		o.count++
 	}
-	if sentAt.After(r.promises.servedFrom) {
+	if mustServe {
 		r.violate(clientsServed, "%v could serve, but %v", filter(r.nodes, r.promises.couldServe), err)
 	}
 	if flapping := r.countFlapping(); flapping > 0 && len(r.addresses) > 0 && o.count > maxFlapOutages*flapping {
@@ -114,7 +127,7 @@ func (r *run) countFlapping() (nodes int) {
 
 func (r *run) checkStatusDuringOutage(failure error) {
 	nodes := r.running()
-	if len(nodes) == 0 || r.promises.isUndetectable() {
+	if len(nodes) == 0 || !r.isEnforced("the status shows an outage", undetectable.when(r.promises.isUndetectable())) {
 		return
 	}
 	n := nodes[r.rounds%len(nodes)]
@@ -125,24 +138,23 @@ func (r *run) checkStatusDuringOutage(failure error) {
 
 // checkRepaired checks the cluster once all faults have ended.
 func (r *run) checkRepaired() {
+	r.checkReleaseEnds()
 	r.awaitInvariant(truthfulStatus, r.promises.healingLimit(), r.checkHealthy)
 	r.awaitInvariant(changesKept, reportTime, r.checkAgreement)
-	for _, c := range r.changes {
-		switch exists := c.existsOn(r.running()[0]); {
-		case c.exitCode == 0 && !exists && !c.mayBeLost:
-			r.violate(changesKept, "%q was acknowledged, and is lost", c.name)
-		case c.exitCode == exitNoQuorum && exists:
-			r.violate(truthfulCommands, "%q was reported as not applied, and has taken effect", c.name)
-		}
+	for _, reg := range r.changes.registers {
+		value, _ := reg.read(r.running()[0]) // checkAgreement has read it
+		r.checkValue(r.running()[0], reg, value)
 	}
+	r.awaitInvariant(changesKept, spreadTime, r.checkPurges)
+	r.promises.failed = nil
+	r.setKey(r.running()[0])
+	r.checkClosedServers()
 	r.awaitInvariant(clientsServed, voterSettleTime, r.checkDiscovery)
-	r.observeFor(time.Until(r.promises.servedFrom) + observeInterval)
+	r.observeFor(max(time.Until(r.promises.servedFrom), time.Until(r.promises.outOfStepAt.Add(spreadTime))) + observeInterval)
 	for _, n := range r.running() {
 		r.checkServesAllUsers(n)
 	}
 	r.checkAllSlotsUsable()
-	r.promises.failed = nil
-	r.setKey(r.running()[0])
 	r.awaitInvariant(changesKept, reportTime, r.checkAgreement)
 }
 
@@ -171,42 +183,10 @@ func (r *run) checkHealthy() error {
 	return nil
 }
 
-func (r *run) checkAgreement() error {
-	nodes := r.running()
-	for _, c := range r.changes {
-		if found := filter(nodes, c.existsOn); len(found) != 0 && len(found) != len(nodes) {
-			return fmt.Errorf("%q exists only on %v", c.name, found)
-		}
-	}
-	want := getLocally(nodes[0], "/version")
-	for _, n := range nodes[1:] {
-		if got := getLocally(n, "/version"); got != want {
-			return fmt.Errorf("%s runs %q, and %s runs %q", nodes[0], want, n, got)
-		}
-	}
-	return nil
-}
-
-func (r *run) checkDiscovery() error {
-	for _, n := range r.running() {
-		_, list := n.RunWithin(commandTimeout, "upstream", "list", "app")
-		for _, b := range r.backends {
-			if strings.Contains(list, b.Addr) != slices.Contains(r.listed, b) {
-				return fmt.Errorf("%s disagrees with the DNS about %s: %q", n, b.Addr, list)
-			}
-		}
-	}
-	return nil
-}
-
 func (r *run) checkServesAllUsers(n *node) {
-	for _, u := range r.users {
-		v := &visit{user: u, entrance: n.Addr.String(), nodes: []*node{n}}
-		v.response = get(u.User, v.entrance, "/account")
-		if isLoggedOut(v.response) {
-			r.checkLostLogin(v)
-		} else if !isFromBackend(v.response) {
-			r.violate(truthfulStatus, "the status is healthy, but %s responds %.100q", n, v.response)
+	for _, v := range r.visitWithAllUsers(n) {
+		if !isFromBackend(v.response) && !isLoggedOut(v.response) {
+			r.violate(truthfulStatus, "the status is healthy, but %v", v)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package search
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
@@ -12,63 +13,77 @@ type node struct {
 	*nodetest.Node
 	locality string
 
+	stops    int
 	stopped  bool
 	replaced bool // it stays stopped, unless it returns late
 	removed  bool // it never returns
 	drained  bool
 	starting bool // it has not opened its ports as a member yet
 	unaware  bool // it has started with a fault that it finds only when it gets clients
-	replug   func()
+	powerOn  func()
+
+	isBehind   bool // the servers or keys have changed, and it need not know that yet
+	mayBeStale bool // it is behind, and need not be catching up
 }
 
 func (n *node) isUp() bool { return !n.stopped && n.IsRunning() }
 
 func (r *run) running() []*node { return filter(r.nodes, (*node).isUp) }
 
-// stopMethods lists SIGQUIT, SIGTERM, SIGKILL and the loss of the machine.
-var stopMethods = choices{"quit", "term", "kill", "power-off"}
+// stopMethods lists SIGQUIT, SIGTERM, SIGKILL and the loss of power, with which the disk loses what was not synced.
+var stopMethods = choices{"quit", "quit", "term", "kill", "power-off", "power-off"}
 
-// maxNodes limits the nodes that run at once.
-const maxNodes = 9
+const (
+	// maxNodes limits the nodes that run at once.
+	maxNodes = 9
+	// usualStartupTime is how long a step waits for a starting node, to send it requests as soon as it accepts them.
+	usualStartupTime = time.Second
+)
 
 func machineOperations() map[string]operation {
+	stops := []choices{stopMethods, someNodes}
 	return map[string]operation{
-		"stop":           {weight: 6, parameters: []choices{stopMethods, someNodes}, run: (*run).stopNodes},
-		"restart":        {weight: 3, parameters: []choices{stopMethods, someNodes}, run: (*run).restartNodes},
-		"replace":        {weight: 5, parameters: []choices{stopMethods, oneNode}, run: (*run).replaceNode},
-		"start":          withoutParameters(3, (*run).startStoppedNodes),
-		"return":         withoutParameters(1, (*run).startReplacedNode),
-		"grow":           withoutParameters(1, (*run).grow),
-		"add-backend":    withoutParameters(1, (*run).deployBackend),
-		"retire-backend": withoutParameters(1, (*run).retireBackend),
-		"kill-backend":   withoutParameters(1, (*run).killBackend),
-		"login":          withoutParameters(1, (*run).logIn),
+		"stop":         {weight: 9, parameters: stops, prepare: onNodes((*run).stop)},
+		"restart":      {weight: 6, parameters: stops, prepare: onNodes((*run).restart)},
+		"restart-each": {weight: 2, parameters: []choices{stopMethods}, prepare: (*run).prepareRollingRestart},
+		"replace":      {weight: 4, parameters: []choices{stopMethods, oneNode}, prepare: (*run).prepareReplacement},
+		"start":        {weight: 1, followUpWeight: 2, prepare: (*run).prepareStart},
+		"return":       {followUpWeight: 1, prepare: onFirst((*run).replacedNodes, func(r *run, n *node) { r.start(n) })},
+		"grow":         {weight: 2, prepare: (*run).prepareGrowth},
 	}
 }
 
-func (r *run) stopNodes(args []string) { r.stop(args[0], r.resolve(args[1])...) }
+// onNodes returns the prepare function of an operation whose parameters are one of stopMethods and one of someNodes.
+func onNodes(action func(r *run, method string, nodes ...*node)) func(*run, []string) *plan {
+	return func(r *run, args []string) *plan {
+		nodes := r.resolve(args[1])
+		if len(nodes) == 0 {
+			return nil
+		}
+		return planOf(func() { action(r, args[0], nodes...) }, nodes...)
+	}
+}
 
 func (r *run) stop(method string, nodes ...*node) {
 	for _, n := range nodes {
+		r.promises.nodeStops(n)
+		n.stops++
 		n.stopped = true
 		n.drained = false
-		if method == "power-off" {
-			n.replug = n.Unplug()
-		}
 	}
 	r.promises.nodesChanged(nodes...)
 	stuck := filter(nodes, func(n *node) bool { return n.starting && !r.has(n, store) })
 	r.observeWhile(func() {
 		inParallel(nodes, func(_ int, n *node) {
 			switch {
-			case slices.Contains(stuck, n):
+			case method == "power-off":
+				n.powerOn = n.PowerOff()
+			case method == "kill" || slices.Contains(stuck, n):
 				n.Kill()
 			case method == "quit":
 				n.Quit()
-			case method == "term":
-				n.Stop()
 			default:
-				n.Kill()
+				n.Stop()
 			}
 		})
 	})
@@ -80,9 +95,9 @@ func (r *run) stop(method string, nodes ...*node) {
 func (r *run) start(nodes ...*node) {
 	for _, n := range nodes {
 		r.promises.nodeStarts(n)
-		if n.replug != nil {
-			n.replug()
-			n.replug = nil
+		if n.powerOn != nil {
+			n.powerOn()
+			n.powerOn = nil
 		}
 		n.stopped = false
 		n.replaced = false
@@ -90,29 +105,71 @@ func (r *run) start(nodes ...*node) {
 		n.Launch()
 		r.logf("  %s starts", n)
 	}
+	if len(nodes) == 1 {
+		r.checkFirstRequests(nodes[0])
+	}
 }
 
-func (r *run) restartNodes(args []string) {
-	nodes := r.resolve(args[1])
-	r.stop(args[0], nodes...)
+// checkFirstRequests checks that a node has the changes and the sessions at the moment at which it opens its ports.
+func (r *run) checkFirstRequests(n *node) {
+	if !r.isEnforced("a node opens its ports with all changes", r.promises.mayStartStale()) {
+		return
+	}
+	isOpen := false
+	r.observeWhile(func() {
+		for start := time.Now(); !isOpen && time.Since(start) < usualStartupTime; {
+			time.Sleep(2*time.Millisecond + time.Since(start)/10) // simulated
+			isOpen = !strings.Contains(getLocally(n, "/flag"), "refused")
+		}
+	})
+	if isOpen {
+		r.checkChangesOn(n, promised)
+		r.visitWithAllUsers(n)
+	}
+}
+
+func (r *run) restart(method string, nodes ...*node) {
+	r.stop(method, nodes...)
 	r.start(nodes...)
 }
 
-// startStoppedNodes includes those that a fault has kept from starting, as systemd would.
-func (r *run) startStoppedNodes() {
-	r.start(filter(r.nodes, func(n *node) bool { return (n.stopped || n.starting) && !n.IsRunning() && !n.replaced })...)
+// prepareRollingRestart restarts each node as soon as the previous one serves again.
+func (r *run) prepareRollingRestart(args []string) *plan {
+	if len(r.running()) < 2 {
+		return nil
+	}
+	return planOf(func() {
+		for _, n := range r.running() {
+			r.restart(args[0], n)
+			for start := time.Now(); n.starting && time.Since(start) < detectionTime; {
+				r.observeFor(observeInterval)
+			}
+		}
+	})
 }
 
-func (r *run) startReplacedNode() {
-	if i := slices.IndexFunc(r.nodes, func(n *node) bool { return n.replaced && !n.removed }); i >= 0 {
-		r.start(r.nodes[i])
-	}
+// stoppedNodes includes those that a fault has kept from starting, which systemd would start again.
+func (r *run) stoppedNodes() []*node {
+	return filter(r.nodes, func(n *node) bool { return (n.stopped || n.starting) && !n.IsRunning() && !n.replaced })
 }
 
-func (r *run) grow() {
-	if len(r.running()) < maxNodes {
-		r.addNode(r.localityOf(len(r.nodes)))
+func (r *run) prepareStart([]string) *plan {
+	nodes := r.stoppedNodes()
+	if len(nodes) == 0 {
+		return nil
 	}
+	return planOf(func() { r.start(nodes...) })
+}
+
+func (r *run) replacedNodes() []*node {
+	return filter(r.nodes, func(n *node) bool { return n.replaced && !n.removed })
+}
+
+func (r *run) prepareGrowth([]string) *plan {
+	if len(r.running()) >= maxNodes {
+		return nil
+	}
+	return planOf(func() { r.addNode(r.localityOf(len(r.nodes))) })
 }
 
 func (r *run) addNode(locality string) {
@@ -127,60 +184,43 @@ func (r *run) addNode(locality string) {
 		n.WriteConf()
 	}
 	r.extendFaults()
+	r.misleadNodes()
+	r.promises.nodeAdded(n)
 	r.start(n)
 }
 
-// replaceNode acts like an autoscaling group, which never runs "weir cluster remove". It adds a node before it shuts one down, or
-// after one has crashed. It does not destroy a quorum, which only an operator could recover.
-func (r *run) replaceNode(args []string) {
+// prepareReplacement acts like an autoscaling group, which never runs "weir cluster remove". It adds a node before it shuts one down,
+// or after one has crashed. It does not destroy a quorum, which only an operator could recover.
+func (r *run) prepareReplacement(args []string) *plan {
 	method := args[0]
 	isPlanned := method == "quit" || method == "term"
 	nodes := r.resolve(args[1])
 	if len(nodes) == 0 || r.settings.number("nodes") == 1 { // a node that joins the only one enlarges the cluster
-		return
+		return nil
 	}
 	old := nodes[0]
-	if !r.promises.keepsQuorumWithout(old) {
-		r.observeFor(time.Until(r.promises.changedAt.Add(voterSettleTime + time.Second)))
-		r.promises.update()
+	isSafe := func() bool { return r.promises.keepsQuorumWithout(old) || (isPlanned && r.promises.isIntact()) }
+	if !isSafe() && !r.promises.mustReplicate() {
+		return nil
 	}
-	canHandOver := isPlanned && r.promises.isIntact()
-	if !canHandOver && !r.promises.keepsQuorumWithout(old) {
-		r.logf("  skipped: the quorum could be lost for good")
-		return
-	}
-	if isPlanned {
-		r.addNode(old.locality)
-		r.observeFor(15 * time.Second)
-	}
-	old.replaced = true
-	r.stop(method, old)
-	if !isPlanned {
-		r.addNode(old.locality)
-	}
-}
-
-func (r *run) deployBackend() {
-	if r.settings.get("discovery") != "static" {
-		r.addBackend()
-		r.extendFaults()
-		r.promises.poolChanged(nil)
-	}
-}
-
-// retireBackend removes a backend from the DNS. The first one always stays.
-func (r *run) retireBackend() {
-	if r.settings.get("discovery") != "static" && len(r.listed) > 1 {
-		r.promises.poolChanged(r.listed[1])
-		r.listInDNS(without(r.listed, r.listed[1:2]))
-	}
-}
-
-func (r *run) killBackend() {
-	if alive := without(r.listed, r.killed); len(alive) > 1 {
-		b := alive[len(alive)-1]
-		r.promises.poolChanged(b)
-		r.killed = append(r.killed, b)
-		b.Kill()
-	}
+	return &plan{nodes: nodes[:1], run: func() bool {
+		if !r.promises.keepsQuorumWithout(old) {
+			r.observeFor(time.Until(r.promises.changedAt.Add(voterSettleTime + time.Second)))
+			r.promises.update()
+		}
+		if !isSafe() {
+			r.logf("  skipped: the quorum could be lost for good")
+			return false
+		}
+		if isPlanned {
+			r.addNode(old.locality)
+			r.observeFor(15 * time.Second)
+		}
+		old.replaced = true
+		r.stop(method, old)
+		if !isPlanned {
+			r.addNode(old.locality)
+		}
+		return true
+	}}
 }

@@ -16,45 +16,120 @@ type run struct {
 	entry     string
 	addresses []string // the virtual IPs
 
-	nodes    []*node
-	previous []*node // those of the last step
-	faults   []*fault
+	nodes     []*node
+	previous  []*node // those of the last step
+	faults    []*fault
+	strike    *strike // that waits for its time
+	recovered bool
 
-	backends       []*nodetest.Backend
-	listed, killed []*nodetest.Backend
-	limited        *nodetest.Backend // see slots_test.go; nil without sync
-	users          []*user
-	rounds         int // of requests
-	changes        []*change
-	recovered      bool
+	pool       pool
+	deployment deployment
+	release    canaryRelease
+	minor      []*minorUpstream
+	slots      slots
+	users      []*user
+	clients    int // the users and visitors so far
+	rounds     int // of requests
+	changes    changes
+	purges     purges
 
 	promises promises
 	outage   outage
+	moves    map[string]*addressMoves
+	tally    tally
+}
+
+// stepSource passes the steps of a history to yield, which runs them.
+type stepSource func(r *run, yield func(step))
+
+// strike is a step that interrupts another.
+type strike struct {
+	plan *plan
+	step step
+	at   time.Time
 }
 
 // observeInterval is the time between two rounds of requests. It is more than the second without clients that a drain waits for.
 const observeInterval = 1300 * time.Millisecond
 
-func runHistory(t *testing.T, h history) {
-	nodetest.Run(t, h.cluster.number("nodes"), func(c *nodetest.Cluster) {
+func runHistory(t *testing.T, cluster settings, steps stepSource) tally {
+	counts := tally{}
+	nodetest.Run(t, cluster.number("nodes"), func(c *nodetest.Cluster) {
 		c.LogLines = 400
-		r := &run{Cluster: c, settings: h.cluster, entry: h.cluster.get("entry")}
+		r := &run{Cluster: c, settings: cluster, entry: cluster.get("entry"), tally: counts}
 		r.startSite()
-		for _, s := range h.steps {
-			r.logf("%s", s)
-			operations()[s[0]].run(r, s[1:])
-		}
+		var interruption step
+		steps(r, func(s step) {
+			if s[0] == interrupt {
+				interruption = s
+				return
+			}
+			r.runStep(s, interruption)
+			interruption = nil
+		})
 		r.observeFor(time.Until(r.promises.servedFrom) + observeInterval)
 		r.writeThroughEachSide()
 		r.logf("repair everything")
 		r.repairAll()
 		r.checkRepaired()
 	})
+	return counts
+}
+
+// runStep runs a step, and meanwhile an interruption, which may be nil.
+func (r *run) runStep(s, interruption step) {
+	p := r.prepare(s)
+	if p == nil {
+		r.logf("%s: skipped", s)
+		return
+	}
+	if len(p.nodes) > 0 {
+		r.previous = p.nodes
+		r.occupySlots(without(r.running(), p.nodes))
+	}
+	if interruption != nil && operations()[s[0]].delays != nil {
+		if strikePlan := r.prepare(interruption[2:]); strikePlan != nil {
+			r.strike = &strike{plan: strikePlan, step: interruption[2:], at: time.Now().Add(r.duration(interruption[1]))}
+			r.tally.countStep(s[0], interrupted)
+		}
+	}
+	r.runPlan(s, p)
+	r.runStrike()
+}
+
+func (r *run) runPlan(s step, p *plan) {
+	r.logf("%s %v", s, p.nodes)
+	r.tally.countStep(s[0], drawn)
+	if p.run() {
+		r.tally.countStep(s[0], effective)
+	}
+}
+
+func (r *run) runStrike() {
+	if s := r.strike; s != nil {
+		r.strike = nil
+		r.previous = s.plan.nodes
+		r.runPlan(s.step, s.plan)
+	}
+}
+
+// postponeStrike stops the clock of the strike, if there is one, until resume is called.
+func (r *run) postponeStrike() (resume func()) {
+	s := r.strike
+	if s == nil {
+		return func() {}
+	}
+	delay := time.Until(s.at)
+	r.strike = nil
+	return func() {
+		s.at = time.Now().Add(delay)
+		r.strike = s
+	}
 }
 
 // logf adds a line to the transcript, with the time of the nodes' logs.
 func (r *run) logf(format string, args ...any) {
-	fmt.Fprintln(r.T.Output(), time.Now().Format("15:04:05.0"), fmt.Sprintf(format, args...))
+	fmt.Fprintln(r.T.Output(), time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 }
 
 // observeFor lets clients use the site for a while.
@@ -62,7 +137,7 @@ func (r *run) observeFor(duration time.Duration) {
 	r.observeWhile(func() { time.Sleep(duration) }) // simulated
 }
 
-// observeWhile lets clients use the site until action returns. The action must not change r.
+// observeWhile lets clients use the site until action returns, and runs a strike that is due. The action must not change r.
 func (r *run) observeWhile(action func()) {
 	done := make(chan struct{})
 	go func() {
@@ -70,21 +145,29 @@ func (r *run) observeWhile(action func()) {
 		action()
 	}()
 	defer func() { <-done }() // after a violation
-	for pause := 10 * time.Millisecond; ; pause = observeInterval {
+	nextRound := time.After(10 * time.Millisecond)
+	for {
+		var strikes <-chan time.Time
+		if r.strike != nil {
+			strikes = time.After(time.Until(r.strike.at))
+		}
 		select {
 		case <-done:
 			return
-		case <-time.After(pause):
+		case <-strikes:
+			r.runStrike()
+		case <-nextRound:
+			r.flap()
+			r.checkClients()
+			nextRound = time.After(observeInterval)
 		}
-		r.flap()
-		r.checkClients()
 	}
 }
 
 // writeThroughEachSide makes a change through a node that should have a quorum, and through one that need not.
 func (r *run) writeThroughEachSide() {
-	promised := filter(r.running(), r.promises.hasQuorum)
-	for _, side := range [][]*node{promised, without(r.running(), promised)} {
+	withQuorum := filter(r.running(), r.promises.hasQuorum)
+	for _, side := range [][]*node{withQuorum, without(r.running(), withQuorum)} {
 		if len(side) > 0 {
 			r.setKey(side[0])
 		}
@@ -94,14 +177,14 @@ func (r *run) writeThroughEachSide() {
 // repairAll undoes what the history has done to the machines. The nodes that were replaced stay away.
 func (r *run) repairAll() {
 	for len(r.faults) > 0 {
-		r.repairOldestFault()
+		r.repair(r.faults[0])
 	}
-	for _, b := range r.killed {
-		b.Start()
+	for _, b := range r.brokenBackends() {
+		r.repairBackend(b)
 	}
-	r.killed = nil
+	r.correctDNS()
 	r.observeFor(time.Second)
-	r.startStoppedNodes()
+	r.start(r.stoppedNodes()...)
 	r.undrain()
 	r.retryInterruptedLoads()
 }

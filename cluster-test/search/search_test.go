@@ -1,31 +1,36 @@
 // Package search looks for failures that nobody has thought of. It runs random histories on simulated clusters, and checks what users
 // experience. README.md in the parent directory explains how to run it.
 //
-//	history_test.go     the text of a history, and how one is drawn
-//	shorten_test.go     removes what a failure does not need
+//	history_test.go     the text of a history; shorten_test.go removes what a failure does not need
+//	draw_test.go        draws a history; focus_test.go has its subjects
 //	site_test.go        the cluster and its configuration
-//	operation_test.go   what a step can do; machines_test.go, faults_test.go and commands_test.go register the operations
+//	operation_test.go   what a step can do
 //	run_test.go         runs the steps, and then repairs everything
-//	clients_test.go     how clients find a node
-//	promise_test.go     what the manual promises under the current faults, with the exceptions
-//	invariants_test.go  the checks
+//	invariants_test.go  the checks of each round of requests, and those after the repair
+//	promise*_test.go    what the manual promises under the current faults, with the exceptions
+//	tally_test.go       counts the steps and the checks
+//
+// Each of the other files has the operations and the checks of one subject.
 package search
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
@@ -34,6 +39,9 @@ import (
 
 // resultsDir receives the history and the output of each failure.
 const resultsDir = "../../bin/simulate"
+
+// defaultTime is how long a search lasts without COUNT and TIME.
+const defaultTime = 10 * time.Minute
 
 func TestMain(m *testing.M) { testbuild.Main(m) }
 
@@ -45,17 +53,39 @@ func TestRegressions(t *testing.T) {
 		t.Fatalf("found no histories: %v", err)
 	}
 	for _, file := range files {
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) { runFile(t, file) })
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			h := readHistory(t, file)
+			runHistory(t, h.cluster, h.replay())
+		})
 	}
 }
 
-// TestHistory runs the file that HISTORY names.
+// TestHistory runs the file that HISTORY names. With DRAW, it takes only the cluster from there, and draws the steps from that seed.
 func TestHistory(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
-	runFile(t, os.Getenv("HISTORY"))
+	h := readHistory(t, os.Getenv("HISTORY"))
+	if os.Getenv("DRAW") == "" {
+		runHistory(t, h.cluster, h.replay())
+		return
+	}
+	d := newDrawer(numberFromEnv(t, "DRAW", 0))
+	d.drawCluster() // the steps take the numbers that follow
+	runHistory(t, h.cluster, printing(d.drawSteps)).encode(os.Stdout)
 }
 
-func runFile(t *testing.T, file string) {
+const stepPrefix = "drawn: "
+
+// printing prints each step before it runs, so that the search has the history even after a crash.
+func printing(steps stepSource) stepSource {
+	return func(r *run, yield func(step)) {
+		steps(r, func(s step) {
+			fmt.Println(stepPrefix + s.String())
+			yield(s)
+		})
+	}
+}
+
+func readHistory(t *testing.T, file string) history {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -64,32 +94,66 @@ func runFile(t *testing.T, file string) {
 	if err != nil {
 		t.Fatalf("%s: %v", file, err)
 	}
-	runHistory(t, h)
+	return h
 }
 
-// TestSearch runs the histories of COUNT consecutive seeds, one on each CPU.
+// search is the state of TestSearch.
+type search struct {
+	t     *testing.T
+	fixed settings
+	stop  context.CancelFunc
+
+	mu             sync.Mutex
+	nextSeed       uint64
+	remaining      uint64
+	passed, failed int
+	tally          tally
+}
+
+// TestSearch runs the histories of consecutive seeds, one on each CPU.
 func TestSearch(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
-	first := numberFromEnv(t, "SEED", rand.N[uint64](1e9))
-	count := numberFromEnv(t, "COUNT", 100)
 	fixed, err := parseHistory("cluster " + os.Getenv("CLUSTER"))
 	if err != nil {
 		t.Fatalf("CLUSTER: %v", err)
 	}
-	fmt.Printf("running the histories of the seeds %d to %d\n", first, first+count-1)
-	var started, passed atomic.Uint64
+	ctx, stop := context.WithTimeout(t.Context(), timeLimit(t))
+	defer stop()
+	s := &search{
+		t:         t,
+		fixed:     fixed.cluster,
+		stop:      stop,
+		nextSeed:  numberFromEnv(t, "SEED", rand.N[uint64](1e9)),
+		remaining: numberFromEnv(t, "COUNT", math.MaxUint64),
+		tally:     tally{},
+	}
+	fmt.Printf("running the histories from seed %d\n", s.nextSeed)
+	began := time.Now()
 	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
-			for i := started.Add(1); i <= count; i = started.Add(1) {
-				if trySeed(t, first+i-1, fixed.cluster) && passed.Add(1)%50 == 0 {
-					fmt.Printf("%d histories have passed\n", passed.Load())
-				}
+			for seed, ok := s.takeSeed(); ok && ctx.Err() == nil; seed, ok = s.takeSeed() {
+				s.try(seed)
 			}
 		})
 	}
 	workers.Wait()
-	fmt.Printf("%d of %d histories hold all invariants\n", passed.Load(), count)
+	fmt.Printf("\n%s\n", s.tally.report(slices.Sorted(maps.Keys(operations()))))
+	fmt.Printf("%d of %d histories hold all invariants, after %v\n", s.passed, s.passed+s.failed, time.Since(began).Round(time.Second))
+}
+
+func timeLimit(t *testing.T) time.Duration {
+	switch {
+	case os.Getenv("TIME") != "":
+		limit, err := time.ParseDuration(os.Getenv("TIME"))
+		if err != nil || limit <= 0 {
+			t.Fatalf("TIME is %q, want a duration such as 5m", os.Getenv("TIME"))
+		}
+		return limit
+	case os.Getenv("COUNT") != "":
+		return math.MaxInt64
+	}
+	return defaultTime
 }
 
 func numberFromEnv(t *testing.T, name string, fallback uint64) uint64 {
@@ -100,52 +164,96 @@ func numberFromEnv(t *testing.T, name string, fallback uint64) uint64 {
 	return n
 }
 
-func trySeed(t *testing.T, seed uint64, fixed settings) (passed bool) {
-	h := drawHistory(seed)
-	maps.Copy(h.cluster, fixed)
-	found := runInProcess(h)
-	if found == nil {
-		return true
+func (s *search) takeSeed() (seed uint64, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.remaining == 0 {
+		return 0, false
 	}
-	t.Fail()
+	s.remaining--
+	s.nextSeed++
+	return s.nextSeed - 1, true
+}
+
+func (s *search) try(seed uint64) {
+	h := history{cluster: newDrawer(seed).drawCluster()}
+	maps.Copy(h.cluster, s.fixed)
+	found := runInProcess(h, fmt.Sprint(seed))
+	s.count(found)
+	if found.err == nil {
+		return
+	}
+	s.t.Fail()
+	if os.Getenv("STOP") == "1" {
+		s.stop()
+	}
+	for line := range strings.Lines(found.output) {
+		if text, isStep := strings.CutPrefix(line, stepPrefix); isStep {
+			h.steps = append(h.steps, strings.Fields(text))
+		}
+	}
 	if os.Getenv("SHORTEN") != "0" {
 		h = shorten(h, func(shorter history) bool {
-			again := runInProcess(shorter)
-			if again == nil || again.invariant != found.invariant {
+			again := runInProcess(shorter, "")
+			if again.err == nil || again.invariant != found.invariant {
 				return false
 			}
 			found = again
 			return true
 		})
 	}
-	text := fmt.Sprintf("# Seed %d: %s\n%s", seed, found.message, h)
+	s.save(seed, h, found)
+}
+
+func (s *search) count(r result) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tally.add(r.output)
+	if r.err != nil {
+		s.failed++
+		return
+	}
+	s.passed++
+	if s.passed%50 == 0 {
+		fmt.Printf("%d histories have passed\n", s.passed)
+	}
+}
+
+func (s *search) save(seed uint64, h history, found result) {
+	text := fmt.Sprintf("# Seed %d: %v\n%s", seed, found.err, h)
 	path, _ := filepath.Abs(fmt.Sprint(resultsDir, "/", seed)) // without a working directory, the writes fail too
 	fmt.Printf("\n%s# Saved as %s.txt, with the output in %[2]s.log\n", text, path)
-	err := cmp.Or(os.MkdirAll(resultsDir, 0o755), os.WriteFile(path+".txt", []byte(text), 0o644), os.WriteFile(path+".log", found.output, 0o644))
+	err := cmp.Or(
+		os.MkdirAll(resultsDir, 0o755),
+		os.WriteFile(path+".txt", []byte(text), 0o644),
+		os.WriteFile(path+".log", []byte(found.output), 0o644),
+	)
 	if err != nil {
-		t.Error(err)
+		s.t.Error(err)
 	}
-	return false
 }
 
-// failure is the result of a history that has not passed.
-type failure struct {
-	invariant string // empty if the run has failed in another way
-	message   string
-	output    []byte
+// result is that of one history.
+type result struct {
+	err       error
+	invariant string // that is violated; empty if the run has failed in another way
+	output    string
 }
 
-// runInProcess runs a history in a process of its own, so that a crash or a stalled clock ends only that run. It returns nil if it passes.
-func runInProcess(h history) *failure {
+var violation = regexp.MustCompile(`invariant (\d) is violated: .*`)
+
+// runInProcess runs TestHistory in a process of its own, so that a crash or a stalled clock ends only that run.
+func runInProcess(h history, draw string) result {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestHistory$", "-test.timeout=20m")
-	cmd.Env = append(os.Environ(), "HISTORY=/dev/stdin", "GOMAXPROCS=1", "GOGC=400")
+	cmd.Env = append(os.Environ(), "HISTORY=/dev/stdin", "DRAW="+draw, "GOMAXPROCS=1", "GOGC=400")
 	cmd.Stdin = strings.NewReader(h.String())
 	output, err := cmd.CombinedOutput()
-	if err == nil {
-		return nil
+	r := result{output: string(output)}
+	if match := violation.FindStringSubmatch(r.output); match != nil {
+		r.err = fmt.Errorf("%s", match[0])
+		r.invariant = match[1]
+	} else if err != nil {
+		r.err = fmt.Errorf("the run has failed: %w", err)
 	}
-	if match := regexp.MustCompile(`invariant (\d) is violated: .*`).FindSubmatch(output); match != nil {
-		return &failure{invariant: string(match[1]), message: string(match[0]), output: output}
-	}
-	return &failure{message: fmt.Sprint("the run has failed: ", err), output: output}
+	return r
 }

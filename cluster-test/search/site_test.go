@@ -2,13 +2,12 @@ package search
 
 import (
 	"fmt"
+	"net/http"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
 
-	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 )
 
@@ -17,6 +16,8 @@ const (
 	dnsZonePort = "5353"
 	// localAddr is the port on which the test asks a node from its own machine.
 	localAddr = "127.0.0.1:81"
+	// shortSessionTime is the lifetime of an unused session with sessions=short.
+	shortSessionTime = time.Minute
 )
 
 // httpTemplate leaves all timeouts at their defaults.
@@ -26,27 +27,37 @@ const httpTemplate = `
 	keyval $arg_key $flag zone=flags;
 	upstream app { zone app 64k; STICKY SERVERS }
 	upstream unused { zone unused 64k; server 127.0.0.1:1; }
+	BLOCKS
 	server {
 		listen 80;
 		listen 81;
 		location = /ready   { ready; }
 		location = /flag    { return 200 "$flag"; }
 		location = /version { return 200 "VERSION"; }
+		location = /check   { return STATUS; }
 		location /          { proxy_pass http://app; CHECKS }
+		LOCATIONS
 	}`
-
-var stickyDirectives = map[string]string{
-	"cookie": "sticky cookie srv path=/;",
-	"learn":  "sticky learn create=$upstream_cookie_sid lookup=$cookie_sid zone=sessions:64k timeout=1h sync;",
-	"route":  "sticky route $cookie_route;",
-	"hash":   "hash $cookie_user consistent;",
-}
 
 var serverAddress = regexp.MustCompile(`server \S+`)
 
-const initialBackends = 3
+func (r *run) stickyDirective(upstream string) string {
+	lifetime := "1h"
+	if r.settings.is("sessions", "short") {
+		lifetime = fmt.Sprint(shortSessionTime.Seconds(), "s")
+	}
+	switch r.settings.get("sticky") {
+	case "cookie":
+		return "sticky cookie srv path=/ expires=" + lifetime + ";"
+	case "learn":
+		return "sticky learn create=$upstream_cookie_sid lookup=$cookie_sid zone=" + upstream + "-sessions:64k sync timeout=" + lifetime + ";"
+	case "route":
+		return "sticky route $cookie_route;"
+	}
+	return "hash $cookie_user consistent;"
+}
 
-func (r *run) httpBlock(version string) string {
+func (r *run) appServers() string {
 	servers := ""
 	switch r.settings.get("discovery") {
 	case "srv":
@@ -54,45 +65,66 @@ func (r *run) httpBlock(version string) string {
 	case "host":
 		servers = "server app.test:8080 resolve;"
 	default:
-		for i, b := range r.backends[:initialBackends] {
+		for i, b := range r.pool.all[:initialBackends] {
 			servers += fmt.Sprintf("server %s locality=%s; ", b.Addr, r.localityOf(i))
 		}
-		if r.settings.get("sticky") != "hash" {
+		if keepsSessions(r.settings) {
 			servers += "prefer_locality;"
 		}
 	}
-	checks := ""
-	if r.settings.get("checks") == "on" {
-		checks = "health_check uri=/health;"
+	if drainsRemovedServers(r.settings) {
+		servers += "drain_removed 1h;"
 	}
-	sticky := stickyDirectives[r.settings.get("sticky")]
-	template := httpTemplate
-	if r.limited != nil {
-		template = strings.Replace(template, "zone app 64k", "zone app 64k sync", 1) + fmt.Sprintf(limitedTemplate, r.limited.Addr, maxConns)
+	if r.settings.is("sync", "on") {
 		servers = serverAddress.ReplaceAllString(servers, "$0 max_conns=1000")
 	}
-	return strings.NewReplacer("STICKY", sticky, "SERVERS", servers, "CHECKS", checks, "VERSION", version).Replace(template)
+	if hasCanary(r.settings) {
+		servers += "release_key $cookie_user;"
+	}
+	return servers
+}
+
+// httpBlock returns a version of the site. The path /check responds with checkStatus.
+func (r *run) httpBlock(version string, checkStatus int) string {
+	template := httpTemplate
+	var blocks, locations, checks string
+	if r.settings.is("checks", "on") {
+		checks = "health_check uri=/health;"
+	}
+	if r.settings.is("sync", "on") {
+		template = strings.Replace(template, "zone app 64k", "zone app 64k sync", 1)
+		blocks += fmt.Sprintf(limitedTemplate, r.slots.server.Addr, maxConns)
+	}
+	if hasCanary(r.settings) {
+		servers := r.release.servers
+		blocks += fmt.Sprintf(canaryTemplate, r.stickyDirective("next"), servers[0].Addr, servers[1].Addr)
+	}
+	if hasCache(r.settings) {
+		blocks += cacheBlock
+		locations += fmt.Sprintf(cacheLocation, r.purges.origin.Addr)
+	}
+	for _, u := range r.minor {
+		blocks += fmt.Sprintf("upstream %s { zone %[1]s 64k; server %s; }", u.name, u.server.Addr)
+		locations += fmt.Sprintf("location = /%s { proxy_pass http://%[1]s; }", u.name)
+	}
+	return strings.NewReplacer(
+		"STICKY", r.stickyDirective("app"),
+		"SERVERS", r.appServers(),
+		"BLOCKS", blocks,
+		"VERSION", version,
+		"STATUS", fmt.Sprint(checkStatus),
+		"CHECKS", checks,
+		"LOCATIONS", locations,
+	).Replace(template)
 }
 
 func (r *run) localityOf(index int) string {
 	return fmt.Sprint("zone", 1+index%r.settings.number("localities"))
 }
 
-// writeSharedConfig returns the path of a version for "weir config apply".
-func (r *run) writeSharedConfig(version string) string {
-	path := filepath.Join(r.Dir, version+".conf")
-	r.Must(os.WriteFile(path, []byte("http { access_log off; "+r.httpBlock(version)+" }"), 0o600))
-	return path
-}
-
 // startSite starts the backends and the cluster, and logs users in.
 func (r *run) startSite() {
-	for range initialBackends {
-		r.addBackend()
-	}
-	if r.settings.get("sync") == "on" {
-		r.limited = r.AddBackend("app-limited")
-	}
+	r.startBackends()
 	for i := range r.settings.number("addresses") {
 		switch r.entry {
 		case "arp":
@@ -105,23 +137,44 @@ func (r *run) startSite() {
 		r.configure(machine, r.localityOf(i)).Launch()
 	}
 	r.AwaitFormed()
-	if r.settings.get("config") == "shared" {
-		r.nodes[0].MustRun("config", "apply", r.writeSharedConfig("initial"), "--now")
+	if hasSharedConfig(r.settings) {
+		r.nodes[0].MustRun("config", "apply", r.writeSharedConfig(initialVersion, http.StatusOK), "--now")
 	}
 	time.Sleep(5 * time.Second) // simulated; the addresses are spread
 	r.Await("a healthy cluster", r.checkHealthy)
 	r.promises.start(r)
-	r.logIn()
+	r.forgetMoves()
+	r.addRegularUsers()
+}
+
+func (r *run) startBackends() {
+	for range initialBackends {
+		r.addBackend()
+	}
+	if r.settings.is("sync", "on") {
+		r.slots.server = r.AddBackend("limited")
+	}
+	if hasCanary(r.settings) {
+		r.release.servers = []*backend{{Backend: r.AddBackend("canary1")}, {Backend: r.AddBackend("canary2")}}
+	}
+	if hasCache(r.settings) {
+		r.purges.origin = r.AddBackend("origin")
+	}
+	if r.settings.is("upstreams", "3") {
+		r.startMinorUpstreams()
+	}
 }
 
 // configure writes the configuration of a new node.
 func (r *run) configure(machine *nodetest.Node, locality string) *node {
 	n := &node{Node: machine, locality: locality}
+	n.EnablePowerCuts()
+	r.Must(os.Mkdir(n.Path("cache"), 0o700))
 	n.MainConf = "locality " + locality + ";"
-	if r.settings.get("config") == "shared" {
-		n.MainConf += "shared_config { ports 80 81 82; }"
+	if hasSharedConfig(r.settings) {
+		n.MainConf += "shared_config { ports 80 81 82; write " + n.Path("cache") + "; }"
 	} else {
-		n.HTTP = r.httpBlock("initial")
+		n.HTTP = r.httpBlock(initialVersion, http.StatusOK)
 	}
 	for i, address := range r.addresses {
 		if r.entry == "cloud" {
@@ -129,7 +182,7 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 		} else {
 			address += "/24"
 		}
-		if i == 0 && r.settings.get("prefer") == "on" {
+		if i == 0 && r.settings.is("prefer", "on") {
 			address += " prefer=n1"
 		}
 		n.ClusterLines += "address " + address + ";"
@@ -140,22 +193,4 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 	n.WriteConf()
 	r.nodes = append(r.nodes, n)
 	return n
-}
-
-// addBackend starts a backend, and lists it in the DNS.
-func (r *run) addBackend() *nodetest.Backend {
-	b := r.AddBackend(fmt.Sprint("app", len(r.backends)+1))
-	r.backends = append(r.backends, b)
-	r.listInDNS(append(r.listed, b))
-	return b
-}
-
-func (r *run) listInDNS(backends []*nodetest.Backend) {
-	r.listed = backends
-	var addrs []string
-	for _, b := range backends {
-		addrs = append(addrs, b.Machine.Addr.String())
-	}
-	r.SetSRV("_http._tcp.app.test", backends...)
-	r.ChangeDNS(func(view *dnstest.Server) { view.SetHost("app.test", 5, addrs...) })
 }

@@ -1,0 +1,118 @@
+package search
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// maxAttempts limits the draws for one step that can take effect.
+const maxAttempts = 40
+
+// drawer draws the history of one seed.
+type drawer struct {
+	random *rand.Rand
+	focus  focus
+}
+
+func newDrawer(seed uint64) *drawer {
+	random := rand.New(rand.NewPCG(seed, 0))
+	all := focuses()
+	return &drawer{random: random, focus: all[random.IntN(len(all))]}
+}
+
+func (d *drawer) drawCluster() settings {
+	cluster := settings{}
+	for _, name := range slices.Sorted(maps.Keys(settingValues)) {
+		values := d.focus.settings[name]
+		if values == nil {
+			values = settingValues[name]
+		}
+		if value := values.draw(d.random); value != cluster.get(name) {
+			cluster[name] = value
+		}
+	}
+	return cluster
+}
+
+// drawSteps is a stepSource. It draws each step when the previous one has run, from those that can take effect then.
+func (d *drawer) drawSteps(r *run, yield func(step)) {
+	used := d.drawOperations(r.settings)
+	for range 3 + d.random.IntN(6) {
+		s := d.drawPossible(r, used)
+		if s == nil {
+			continue
+		}
+		if delays := operations()[s[0]].delays; delays != nil && d.random.IntN(5) < 2 {
+			if strike := d.drawPossible(r, strikes); strike != nil {
+				yield(slices.Concat(step{interrupt, delays.draw(d.random)}, strike))
+			}
+		}
+		yield(s)
+		if d.random.IntN(3) > 0 {
+			yield(d.drawStep("wait"))
+		}
+	}
+	if len(r.faults) > 0 && d.random.IntN(2) == 0 {
+		yield(step{"wait", "70s"}) // all periodic work happens under the faults
+	}
+}
+
+// drawOperations returns a few operations that suit a cluster, so that one often happens several times, and all that follow up on others.
+func (d *drawer) drawOperations(cluster settings) (used choices) {
+	registered := operations()
+	var all choices
+	for _, name := range slices.Sorted(maps.Keys(registered)) {
+		op := registered[name]
+		if op.suits == nil || op.suits(cluster) {
+			all = append(all, slices.Repeat(choices{name}, op.weight)...)
+			used = append(used, slices.Repeat(choices{name}, op.followUpWeight)...)
+		}
+	}
+	for i := range 4 + d.random.IntN(4) {
+		from := d.focus.operations
+		if from == nil || i == 0 {
+			from = all
+		}
+		used = append(used, slices.Repeat(choices{from.draw(d.random)}, 2)...)
+	}
+	return used
+}
+
+// drawPossible returns nil if it finds no step that can take effect.
+func (d *drawer) drawPossible(r *run, names choices) step {
+	name := ""
+	for attempt := range maxAttempts {
+		if attempt%4 == 0 { // an operation keeps its weight if only some of its arguments are possible
+			name = names.draw(d.random)
+		}
+		if s := d.drawStep(name); r.prepare(s) != nil {
+			return s
+		}
+	}
+	return nil
+}
+
+func (d *drawer) drawStep(name string) step {
+	s := step{name}
+	for _, values := range operations()[name].parameters {
+		s = append(s, values.draw(d.random))
+	}
+	if name == "break" && d.focus.dependencies != nil && d.random.IntN(5) > 0 {
+		s[1] = d.focus.dependencies.draw(d.random)
+	}
+	return s
+}
+
+func TestPairsAreDrawnOften(t *testing.T) {
+	pairs := map[string]int{}
+	for seed := range uint64(1000) {
+		if cluster := newDrawer(seed).drawCluster(); cluster.number("nodes") == 2 {
+			pairs[cluster.get("networks")]++
+		}
+	}
+	if pairs["1"] < 100 || pairs["2"] < 100 {
+		t.Errorf("1000 clusters have these pairs, by their networks: %v", pairs)
+	}
+}

@@ -1,0 +1,94 @@
+package search
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// focus makes the conditions of one subject likely to meet. A history takes most of its steps and faults from one, and the others from all.
+type focus struct {
+	settings     map[string]choices // in place of settingValues
+	operations   choices
+	dependencies choices
+}
+
+func words(text string) choices { return strings.Fields(text) }
+
+func focuses() []focus {
+	const clusterLinks = "peers peers peers network raft-port one-peer udp"
+	addresses := focus{
+		settings:     map[string]choices{"entry": words("arp cloud"), "nodes": words("2 2 3 3 3 3 4 5")},
+		operations:   words("break break break stop stop stop restart drain drain replace"),
+		dependencies: words("peers peers peers peers peers network clients inner-network one-peer hook"),
+	}
+	sessions := focus{
+		settings:     map[string]choices{"sticky": words("learn")},
+		operations:   words("login login stop stop restart restart restart-each break break replace grow"),
+		dependencies: words(clusterLinks + " backends"),
+	}
+	changes := focus{
+		operations:   words("set-key set-key add-server delete-key close-server churn break break break stop restart restart recover transfer replace"),
+		dependencies: words(clusterLinks + " disk disk"),
+	}
+	return []focus{
+		addresses, addresses, addresses, sessions, sessions, changes, changes,
+		{ // readiness
+			settings:     map[string]choices{"upstreams": words("1 3")},
+			operations:   words("break break break break drain restart reload"),
+			dependencies: words("backends backends app-backends search-backend reports-backend inner-network descriptors disk raft-port clients"),
+		},
+		{ // cookies
+			settings:     map[string]choices{"sticky": words("cookie")},
+			operations:   words("rotate-sticky-key rotate-sticky-key rotate-gossip-key restart stop break grow"),
+			dependencies: words(clusterLinks + " disk"),
+		},
+		{ // discovery
+			settings:     map[string]choices{"discovery": words("srv srv host")},
+			operations:   words("mislead mislead add-backend retire-backend retire-backend stop restart restart break drain"),
+			dependencies: words("dns dns dns peers network"),
+		},
+		{ // health checks
+			settings:     map[string]choices{"checks": words("on")},
+			operations:   words("fail-backend fail-backend kill-backend break break stop restart drain reload"),
+			dependencies: words("peers udp backends backends"),
+		},
+		{ // deployments
+			settings:     map[string]choices{"sticky": words("cookie learn route")},
+			operations:   words("roll roll restart-server restart-server close-server break restart"),
+			dependencies: words(clusterLinks),
+		},
+		{ // releases
+			settings:     map[string]choices{"sticky": words("cookie learn route"), "canary": words("on")},
+			operations:   words("abort-release break stop restart transfer"),
+			dependencies: words(clusterLinks),
+		},
+		{ // rollouts
+			settings:     map[string]choices{"config": words("shared")},
+			operations:   words("apply apply apply break stop restart grow"),
+			dependencies: words(clusterLinks + " disk"),
+		},
+		{ // slots and purges
+			settings:     map[string]choices{"sync": words("on"), "cache": words("on")},
+			operations:   words("break break stop restart reload replace"),
+			dependencies: words(clusterLinks),
+		},
+		{},
+	}
+}
+
+func TestFocusesNameWhatExists(t *testing.T) {
+	for i, f := range focuses() {
+		unknown := slices.Concat(
+			without(f.operations, slices.Collect(maps.Keys(operations()))),
+			without(f.dependencies, slices.Collect(maps.Keys(dependencies()))),
+		)
+		for name, values := range f.settings {
+			unknown = append(unknown, without(values, settingValues[name])...)
+		}
+		if len(unknown) > 0 {
+			t.Errorf("focus %d has %q", i, unknown)
+		}
+	}
+}

@@ -1,0 +1,191 @@
+package search
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// updateNodeStates notes which nodes may lack a change of the servers or the keys.
+func (p *promises) updateNodeStates() {
+	r := p.r
+	if !p.mustReplicate() {
+		p.outOfStepAt = time.Now()
+	}
+	if !r.allHave(reachPeers) {
+		p.cutOffAt = time.Now()
+	}
+	if r.pool.misled != nil && !p.outvotesMisledNode() {
+		p.poolUncertainUntil = time.Now().Add(spreadTime + lookupRetryTime)
+	}
+	isDelayed := !r.allHave(resolveNames) && slices.ContainsFunc(r.running(), func(n *node) bool { return n.isBehind })
+	switch {
+	case isDelayed:
+		p.stateChanges(lookupRetryTime)
+	case r.waitsForUsers() || time.Now().Before(p.poolUncertainUntil):
+		p.stateChanges(0)
+	}
+	for _, n := range r.running() {
+		switch {
+		case !p.mustReplicate():
+			n.mayBeStale = n.isBehind
+		case p.isInStep() && !n.starting:
+			n.mayBeStale = false
+			n.isBehind = time.Since(p.stateChangedAt) < spreadTime
+		}
+	}
+	for _, n := range filter(r.nodes, func(n *node) bool { return !r.has(n, store) }) {
+		r.forgetSightings(n, time.Now().Add(-saveTime))
+	}
+}
+
+// outvotesMisledNode reports whether another node's lookups must count.
+func (p *promises) outvotesMisledNode() bool {
+	canLookUp := func(n *node) bool { return n != p.r.pool.misled && !n.starting && !n.drained }
+	return p.isInStep() && len(p.r.faults) == 0 && slices.ContainsFunc(p.r.running(), canLookUp)
+}
+
+// stateChanges notes that the servers or the keys change, now or within a delay.
+func (p *promises) stateChanges(delay time.Duration) {
+	if at := time.Now().Add(delay); at.After(p.stateChangedAt) {
+		p.stateChangedAt = at
+	}
+	for _, n := range p.r.nodes {
+		n.isBehind = true
+	}
+}
+
+func (p *promises) keysChanged() {
+	p.stateChanges(0)
+	p.updateNodeStates()
+}
+
+// poolChanged notes a change of the backends.
+func (p *promises) poolChanged() {
+	p.stateChanges(0)
+	p.updateNodeStates()
+	for _, u := range filter(p.r.users, func(u *user) bool { return u.server != nil }) {
+		u.mayMove = cmp.Or(u.mayMove, p.mayLeaveServer(u.server), hashChanged.unless(keepsSessions(p.r.settings)))
+	}
+}
+
+func (p *promises) nodeAdded(n *node) { n.isBehind = !p.stateChangedAt.IsZero() }
+
+// quorumRecovered notes that all nodes may return to earlier servers and keys.
+func (p *promises) quorumRecovered() {
+	if !p.stateChangedAt.IsZero() {
+		p.stateChanges(0)
+		p.excuseUsers(quorumRecovered)
+	}
+	p.r.deployment.mayHaveLeftServers = p.r.deployment.mayHaveLeftServers || !p.stateChangedAt.IsZero()
+}
+
+func (p *promises) excuseUsers(e exception) {
+	for _, u := range p.r.users {
+		if u.server != nil {
+			u.mayMove = cmp.Or(u.mayMove, e)
+		}
+	}
+}
+
+const hashChanged exception = "the servers of a hash have changed"
+
+// mayLeaveServer returns why the nodes may send the users of a server elsewhere.
+func (p *promises) mayLeaveServer(b *backend) exception {
+	if slices.Contains(p.r.release.servers, b) {
+		return cmp.Or(releaseAborted.when(p.r.release.mayAbort), exception("the release may be rolled back").when(p.r.release.mayMisread() != promised))
+	}
+	isGone := !slices.Contains(p.r.pool.listed, b) && !drainsRemovedServers(p.r.settings)
+	return cmp.Or(
+		serverFailed.when(isGone || b.isBroken() || time.Now().Before(b.unstableUntil)),
+		exception("a node that has found the server dead tries one request at a time").when(b.wasBroken && p.r.settings.is("checks", "off")),
+		exception("the server is set down").when(b.mayBeDown),
+		exception("a wrong DNS answer may apply").when(time.Now().Before(p.poolUncertainUntil)),
+	)
+}
+
+// mayHaveUnstableServers returns why a deployment may find a server unavailable.
+func (p *promises) mayHaveUnstableServers() exception {
+	return serverFailed.when(slices.ContainsFunc(p.r.pool.all, func(b *backend) bool { return !b.unstableUntil.IsZero() }))
+}
+
+// userLogsIn notes what is promised to a new session.
+func (p *promises) userLogsIn(v *visit) {
+	r := p.r
+	u := v.user
+	isHashUnstable := slices.ContainsFunc(r.running(), func(n *node) bool { return n.isBehind || p.avoidsServers(n) }) ||
+		slices.ContainsFunc(r.pool.all, func(b *backend) bool { return slices.Contains(r.pool.listed, b) && p.mayLeaveServer(b) != promised })
+	u.mayMove = cmp.Or(
+		p.mayLeaveServer(u.server),
+		hashChanged.when(!keepsSessions(r.settings) && isHashUnstable),
+		staleNode.when(slices.ContainsFunc(v.nodes, func(n *node) bool { return n.mayBeStale })),
+		notAdmitted.when(slices.ContainsFunc(v.nodes, p.cannotJoin)),
+	)
+	if r.settings.is("sticky", "learn") {
+		p.noteUnsharedUse(v)
+	}
+}
+
+// noteUnsharedUse notes that only one node may know of a learned session, or of its latest use.
+func (p *promises) noteUnsharedUse(v *visit) {
+	switch {
+	case time.Since(p.cutOffAt) > spreadTime && !slices.ContainsFunc(p.r.running(), p.cannotJoin):
+	case len(v.nodes) == 1 && v.nodes[0].isUp():
+		v.user.onlyNode = v.nodes[0]
+	default:
+		v.user.mayMove = cmp.Or(v.user.mayMove, cutOff)
+	}
+}
+
+// userClicks notes a request of a user who is logged in, and returns why it may reach another server.
+func (p *promises) userClicks(v *visit) exception {
+	r := p.r
+	u := v.user
+	if time.Since(p.cutOffAt) > 2*spreadTime && !slices.ContainsFunc(r.running(), p.cannotJoin) {
+		u.onlyNode = nil
+	}
+	isLearned := r.settings.is("sticky", "learn")
+	isShort := r.settings.is("sessions", "short")
+	p.notePause(u)
+	u.mayMove = cmp.Or(
+		u.mayMove,
+		p.mayLeaveServer(u.server),
+		exception("the session may have expired").when(isShort && time.Since(u.usedAt) > shortSessionTime/2-requestTimeout),
+		cutOff.when(u.onlyNode != nil && !slices.Equal(v.nodes, []*node{u.onlyNode})),
+		cutOff.when(p.hasSessionOwners() && !r.allHave(reachPeers)),
+		notAdmitted.when(slices.ContainsFunc(v.nodes, p.cannotJoin)),
+	)
+	if isLearned && isShort {
+		p.noteUnsharedUse(v)
+	}
+	mayBeStale := staleNode.when(slices.ContainsFunc(v.nodes, func(n *node) bool { return n.mayBeStale }))
+	if !isFromBackend(v.response) {
+		u.mayMove = cmp.Or(u.mayMove, mayBeStale)
+	}
+	return cmp.Or(u.mayMove, mayBeStale, exception("the node has failed to reach the server").when(slices.ContainsFunc(v.nodes, p.avoidsServers)))
+}
+
+// notePause notes that a deployment need not wait for a user.
+func (p *promises) notePause(u *user) {
+	if !p.r.waitsForUsers() || u.server == nil {
+		return
+	}
+	hasNewNodes := len(p.r.nodes) > p.r.settings.number("nodes")
+	e := cmp.Or(
+		exception("the user has paused for the idle time").when(time.Since(u.usedAt) >= idleTime),
+		exception("a node that is cut off may count as replaced").when(hasNewNodes && !p.r.allHave(reachPeers)),
+		quorumRecovered.when(p.r.recovered),
+	)
+	u.mayMove = cmp.Or(u.mayMove, e)
+	u.mayBeForgotten = cmp.Or(u.mayBeForgotten, e)
+}
+
+// hasSessionOwners reports whether only some nodes may store each learned session.
+func (p *promises) hasSessionOwners() bool {
+	return len(p.r.nodes) > 5 && p.r.settings.is("sticky", "learn")
+}
+
+// avoidsServers reports whether a node may send a user to another server because it has failed to reach the right one.
+func (p *promises) avoidsServers(n *node) bool {
+	return !p.r.has(n, reachBackends) || time.Now().Before(p.avoidsServersUntil[n])
+}

@@ -1,0 +1,170 @@
+package search
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// couldServe reports whether nothing keeps a node from taking clients and serving them.
+func (p *promises) couldServe(n *node) bool {
+	if !n.isUp() || n.starting || n.drained {
+		return false
+	}
+	if p.r.entry == "cloud" {
+		return p.r.has(n, serve|runHook) && p.hasQuorum(n)
+	}
+	return p.r.has(n, serve)
+}
+
+// mayFailRequests returns why requests may fail, even after the time for a failover.
+func (p *promises) mayFailRequests() exception {
+	// A node gives up its traffic only to nodes that it can reach, and that reach all the upstreams that it does.
+	keepsTraffic := func(n *node) bool {
+		isSuccessor := func(other *node) bool {
+			lacksUpstream := slices.ContainsFunc(p.r.minor, func(u *minorUpstream) bool { return !p.r.has(other, u.needs) })
+			return p.couldServe(other) && p.r.has(other, reachPeers) && !lacksUpstream
+		}
+		return p.mustGiveUpTraffic(n) && !(p.r.has(n, reachPeers) && slices.ContainsFunc(p.r.nodes, isSuccessor))
+	}
+	return cmp.Or(
+		noNodeCanServe.unless(slices.ContainsFunc(p.r.nodes, p.couldServe)),
+		undetectable.when(p.isUndetectable()),
+		noSuccessor.when(slices.ContainsFunc(p.r.running(), keepsTraffic)),
+	)
+}
+
+// mustGiveUpTraffic reports whether a node cannot serve the clients that it attracts.
+func (p *promises) mustGiveUpTraffic(n *node) bool {
+	isOffline := func(f *fault) bool {
+		return f.provides&reachClients != 0 && f.mode != "slow" && f.mode != "flapping" && slices.Contains(f.nodes, n)
+	}
+	if slices.ContainsFunc(p.r.faults, isOffline) {
+		return false
+	}
+	lacksServers := n.starting && !p.r.has(n, resolveNames)
+	return lacksServers || slices.ContainsFunc(p.r.faults, func(f *fault) bool {
+		return f.provides&(reachBackends|accept) != 0 && f.provides&reachClients == 0 && slices.Contains(f.nodes, n)
+	})
+}
+
+// isUndetectable reports whether only the link to the clients fails on a node that has no virtual IP, and so watches no gateway.
+func (p *promises) isUndetectable() bool {
+	isClientLink := func(f *fault) bool { return f.provides == reachClients }
+	noneIsReachable := !slices.ContainsFunc(p.r.running(), func(n *node) bool { return p.r.has(n, reachClients) })
+	switch p.r.entry {
+	case "dns":
+		return slices.ContainsFunc(p.r.faults, isClientLink) || (noneIsReachable && len(p.r.running()) == 1)
+	case "ready":
+		// An impaired node leaves its traffic to the others, which do not notice that clients cannot reach them.
+		staysReady := func(n *node) bool { return p.r.has(n, reachClients|reachMinor|vote) && !p.r.isAtEndOfBrokenLink(n) }
+		hasOnlyImpaired := slices.ContainsFunc(p.r.faults, isClientLink) && !slices.ContainsFunc(p.r.running(), staysReady)
+		return noneIsReachable || hasOnlyImpaired
+	}
+	return false
+}
+
+// allowFailover lets requests fail for the time of a failover.
+func (p *promises) allowFailover() { p.allowFailures(p.failoverLimit()) }
+
+// failoverLimit is longer for each node that may be tried in vain.
+func (p *promises) failoverLimit() time.Duration {
+	limit := failoverTime
+	if p.r.entry == "dns" || len(p.failed) > 1 || !p.r.allHave(reachPeers) {
+		limit = detectionTime
+	}
+	if 2*len(p.failed) > len(p.settled) {
+		limit += time.Duration(len(p.failed)) * time.Second
+	}
+	for _, n := range p.r.running() {
+		if p.mustGiveUpTraffic(n) {
+			limit += giveUpTime
+		}
+		if p.r.entry == "cloud" && !p.r.has(n, runHook) {
+			limit += hookTimeout
+		}
+	}
+	return limit
+}
+
+func (p *promises) allowFailures(limit time.Duration) {
+	if end := time.Now().Add(limit); end.After(p.servedFrom) {
+		p.servedFrom = end
+	}
+}
+
+// requestFailed gives a restarted node its time to find a fault again. An address may return to it long after the start.
+func (p *promises) requestFailed(nodes []*node, sentAt time.Time) {
+	unaware := filter(nodes, func(n *node) bool { return n.unaware && p.mustGiveUpTraffic(n) })
+	if len(unaware) > 0 && sentAt.After(p.servedFrom) {
+		unaware[0].unaware = false
+		p.allowFailover()
+	}
+}
+
+// mayFailMinor returns why a request for a minor upstream may fail.
+func (p *promises) mayFailMinor(v *visit) exception {
+	reachesAll := func(n *node) bool { return p.couldServe(n) && p.r.has(n, reachMinor) }
+	lacksMinor := !p.r.allHave(reachMinor)
+	return cmp.Or(
+		p.mayFailRequests(),
+		noNodeCanServe.unless(slices.ContainsFunc(p.r.nodes, reachesAll)),
+		noSuccessor.when(lacksMinor && !p.r.allHave(reachPeers)),
+		flapping.when(lacksMinor && p.hasFlapped),
+		failingOver.unless(v.sentAt.After(p.servedFrom)),
+	)
+}
+
+// minorUpstreamFailed allows for the moves that follow when a node finds that it cannot reach a minor upstream.
+func (p *promises) minorUpstreamFailed() {
+	lacking := filter(p.r.running(), func(n *node) bool { return !p.r.has(n, reachMinor) })
+	p.allowFailures(p.failoverLimit() + time.Duration(len(lacking))*giveUpTime)
+}
+
+func (p *promises) fixHolders() {
+	p.fixedHolders = map[string][]*node{}
+	for _, address := range p.r.addresses {
+		p.fixedHolders[address] = p.r.nodesAt(address)
+	}
+}
+
+// hasUnpreferredAddress reports whether the cluster has one address, which never moves back.
+func (p *promises) hasUnpreferredAddress() bool {
+	return len(p.r.addresses) == 1 && p.r.settings.is("prefer", "off")
+}
+
+// keepsHolder reports whether the address must stay, because only other nodes have stopped, started or drained.
+func (p *promises) keepsHolder() bool {
+	if !p.hasUnpreferredAddress() || !p.hasHealed() {
+		return false
+	}
+	holders := p.fixedHolders[p.r.addresses[0]]
+	return len(holders) == 1 && p.couldServe(holders[0]) && p.hasQuorum(holders[0])
+}
+
+// mayMoveAgain returns why an address may return to a node that has had it since the last change.
+func (p *promises) mayMoveAgain() exception {
+	return cmp.Or(
+		flapping.when(p.r.countFlapping() > 0),
+		quorumRecovered.when(p.r.recovered && !p.r.allHave(reachPeers)),
+		exception("a hook fails").unless(p.r.allHave(runHook)),
+		exception("a node finds its fault only when it gets clients").unless(p.r.allHave(accept|reachBackends)),
+	)
+}
+
+// mayUseClosedServer returns why a new client may get a server that is draining or down.
+func (p *promises) mayUseClosedServer(v *visit, b *backend) exception {
+	isRecent := v.sentAt.Sub(b.closedSince) < time.Second
+	mayLackLeader := time.Since(p.changedAt) < reportTime && p.changedAt.Sub(b.closedSince).Abs() < reportTime
+	return cmp.Or(
+		quorumRecovered.when(p.r.recovered),
+		staleNode.when(slices.ContainsFunc(v.nodes, func(n *node) bool { return n.mayBeStale || p.cannotJoin(n) })),
+		exception("the change is on its way").when(isRecent || mayLackLeader),
+	)
+}
+
+// mayUseFailingServer returns why a client may get a server that fails its health checks.
+func (p *promises) mayUseFailingServer(v *visit, b *backend) exception {
+	isRecent := v.sentAt.Sub(b.failingSince) < healthCheckTime || v.sentAt.Sub(p.changedAt) < healthCheckTime
+	return cmp.Or(exception("its checks have not run yet").when(isRecent), flapping.when(p.r.countFlapping() > 0))
+}
