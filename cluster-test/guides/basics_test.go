@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
-	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/program"
 )
 
@@ -115,9 +114,10 @@ func TestProductionGettingStarted(t *testing.T) {
 		curl -sS --retry 20 --retry-delay 1 --retry-connrefused http://127.0.0.1:3000/`)
 	m.Run(install)
 	servers := strings.NewReplacer("192.168.33.11:8080", "127.0.0.1:3000", "192.168.33.12:8080", "127.0.0.2:3000")
-	f := &docRunner{t: t, machines: map[string]*network.Machine{"lb1": m}}
-	f.adapt = func(_, text string) string { return servers.Replace(text) }
-	f.runSection("docs/guides/getting-started.md", "## Proxy an application")
+	f := newDocRunner(t)
+	f.Machines["lb1"] = m
+	f.Adapt = func(_, text string) string { return servers.Replace(text) }
+	f.RunSection("docs/guides/getting-started.md", "## Proxy an application")
 	if got := m.Run("curl -fsS http://localhost/"); got != "app" {
 		t.Errorf("GET / = %q, want the application's response", got)
 	}
@@ -131,11 +131,11 @@ func TestProductionGettingStarted(t *testing.T) {
 			"httpPort": 80, "tlsPort": 443}}' >pebble.json
 		systemd-run -E PEBBLE_VA_NOSLEEP=1 -E PEBBLE_WFE_NONCEREJECT=0 pebble -config /root/pebble.json
 		curl -ksS --retry 20 --retry-delay 1 --retry-connrefused https://127.0.0.1:14000/dir`)
-	f.adapt = func(_, text string) string {
+	f.Adapt = func(_, text string) string {
 		const issuer = "acme_issuer pebble { uri https://127.0.0.1:14000/dir; ssl_trusted_certificate ca.crt; }"
 		return strings.Replace(servers.Replace(text), "http {", "http { "+issuer, 1)
 	}
-	f.runSection("docs/guides/getting-started.md", "## Enable HTTPS")
+	f.RunSection("docs/guides/getting-started.md", "## Enable HTTPS")
 	f.retry("lb1", "curl -fksSL http://example.com/ | grep -qx app")
 	f.retry("lb1", "weir cert list | grep -qw valid")
 

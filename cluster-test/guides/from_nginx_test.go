@@ -89,25 +89,27 @@ func TestProductionFromNginx(t *testing.T) {
 	}
 	// curl does not trust Pebble, and the site has another port, which the reader changes by hand for the trial.
 	edits := strings.NewReplacer("curl ", "curl -k ", "sed -Ei ", "sed -Ei -e 's|listen 127.0.0.1:3000|listen 127.0.0.1:3001|' ")
-	f := &docRunner{t: t, machines: map[string]*network.Machine{"web": m}, adapt: func(_, text string) string { return edits.Replace(text) }}
+	f := newDocRunner(t)
+	f.Machines["web"] = m
+	f.Adapt = func(_, text string) string { return edits.Replace(text) }
 	checks := harness.CodeBlocks(t, "docs/guides/migrating-from-nginx.md", "## Check your configuration")
 	m.Run(checks[0].Text)
 	m.Run(strings.TrimSpace(checks[1].Text) + " | grep 'differences from nginx'")
-	f.runSection("docs/guides/migrating-from-nginx.md", "## Run weir beside nginx")
+	f.RunSection("docs/guides/migrating-from-nginx.md", "## Run weir beside nginx")
 	m.Run("curl -kfsSI https://shop.example/ | grep '^Server: nginx' && ls -d /var/cache/shop-trial && grep 'GET / ' /var/log/weir/access.log")
 	m.Run("sed -i /proxy_cache_path/d /etc/nginx/sites-enabled/shop") // the cluster below does not allow its directory
-	f.runSection("docs/guides/switching-from-nginx.md", "## Switch a Debian server from nginx to weir")
+	f.RunSection("docs/guides/switching-from-nginx.md", "## Switch a Debian server from nginx to weir")
 	works("weir")
-	f.runSection("docs/guides/switching-from-nginx.md", "## Switch back to nginx")
+	f.RunSection("docs/guides/switching-from-nginx.md", "## Switch back to nginx")
 	works("nginx")
 
-	f.runSection("docs/guides/switching-from-nginx.md", "## Switch a Debian server from nginx to weir")
+	f.RunSection("docs/guides/switching-from-nginx.md", "## Switch a Debian server from nginx to weir")
 	second := net.Machine("lb2", "10.88.3.2", filepath.Dir(deb))
 	second.Run("rm -rf /etc/nginx /etc/logrotate.d/nginx /var/log/nginx; mkdir -p /var/www; " + install)
 	second.Run("weir cluster join " + regexp.MustCompile(`weir1-\S+`).FindString(m.Run("weir cluster init shop")))
-	f.machines["lb2"] = second
-	f.nodes = []string{"web", "lb2"}
-	f.runSection("docs/guides/nginx-to-cluster.md", "")
+	f.Machines["lb2"] = second
+	f.Nodes = []string{"web", "lb2"}
+	f.RunSection("docs/guides/nginx-to-cluster.md", "")
 	f.retry("lb2", "curl -kfsS --resolve shop.example:443:127.0.0.1 https://shop.example/ | grep ^shop")
 	second.Run("logrotate -f /etc/logrotate.d/weir && ls /var/log/nginx/access.log.1*")
 }

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -37,13 +36,13 @@ func TestProductionNodejs(t *testing.T) {
 	t.Parallel()
 	f := startNodejsMachines(t, harness.CodeBlocks(t, nodejsGuide, "## List the servers in DNS")[0].Text, "lb1")
 	f.checkGracefulShutdown()
-	f.machines["app2"].Run("systemctl kill --kill-who=main --signal=KILL app")
+	f.Machines["app2"].Run("systemctl kill --kill-who=main --signal=KILL app")
 	f.retry("app2", "systemctl show app | grep -qx NRestarts=1 && curl -fsS http://localhost:8080/")
-	f.runSection(nodejsGuide, "## Configure weir")
+	f.RunSection(nodejsGuide, "## Configure weir")
 	f.checkLoginsDuring([]string{lb1Address}, func() {
-		f.runSection(nodejsGuide, "## Deploy without losing a login")
+		f.RunSection(nodejsGuide, "## Deploy without losing a login")
 		returning := f.logInUsers(lb1Address)
-		f.machines["lb1"].Run("weir cluster init shop && weir config apply --now /etc/weir/weir.conf")
+		f.Machines["lb1"].Run("weir cluster init shop && weir config apply --now /etc/weir/weir.conf")
 		f.checkLoggedIn(returning)
 	})
 	f.checkNoStickyMisses("lb1")
@@ -51,9 +50,9 @@ func TestProductionNodejs(t *testing.T) {
 
 // checkGracefulShutdown checks that app1 answers a request that is incomplete when systemd stops the application.
 func (f *docRunner) checkGracefulShutdown() {
-	f.t.Helper()
+	f.T.Helper()
 	// Once curl has its response, the application has also read the start of the earlier request.
-	response := f.machines["app1"].Run(`timeout 60 bash -ec '
+	response := f.Machines["app1"].Run(`timeout 60 bash -ec '
 		exec 3<>/dev/tcp/127.0.0.1/8080
 		printf "GET / HTTP/1.0\r\n" >&3
 		curl -fsS http://localhost:8080/health
@@ -63,21 +62,21 @@ func (f *docRunner) checkGracefulShutdown() {
 		cat <&3
 		systemctl start app'`)
 	if !strings.Contains(response, "Hello from app1") {
-		f.t.Errorf("response during the shutdown = %q, want the greeting", response)
+		f.T.Errorf("response during the shutdown = %q, want the greeting", response)
 	}
 	f.retry("app1", "curl -fsS http://localhost:8080/")
 }
 
 // checkLoginsDuring checks that users who come and go through the nodes at addrs keep their logins while do runs.
 func (f *docRunner) checkLoginsDuring(addrs []string, do func()) {
-	ctx, cancel := context.WithCancel(f.t.Context())
+	ctx, cancel := context.WithCancel(f.T.Context())
 	var users sync.WaitGroup
 	defer users.Wait()
 	defer cancel()
 	for i := range 10 {
 		addr := addrs[i%len(addrs)]
 		users.Go(func() {
-			for ctx.Err() == nil && !f.t.Failed() {
+			for ctx.Err() == nil && !f.T.Failed() {
 				user := f.logIn(addr)
 				for click := 0; click < 2 && tick.Sleep(ctx, 2*time.Second); click++ {
 					f.checkPage(user, addr, "/account")
@@ -104,9 +103,9 @@ func (f *docRunner) checkLoggedIn(users map[*http.Client]string) {
 }
 
 func (f *docRunner) checkNoStickyMisses(node string) {
-	f.t.Helper()
-	if list := f.machines[node].Run("weir upstream list"); strings.Contains(list, "sticky misses") {
-		f.t.Errorf("want no sticky misses:\n%s", list)
+	f.T.Helper()
+	if list := f.Machines[node].Run("weir upstream list"); strings.Contains(list, "sticky misses") {
+		f.T.Errorf("want no sticky misses:\n%s", list)
 	}
 }
 
@@ -126,12 +125,12 @@ func (f *docRunner) checkPage(user *http.Client, addr, path string) {
 	}
 	resp, err := user.Get("http://shop.test" + path)
 	if err != nil {
-		f.t.Errorf("%s: %v", addr, err)
+		f.T.Errorf("%s: %v", addr, err)
 		return
 	}
 	defer resp.Body.Close()
 	if body, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != http.StatusOK {
-		f.t.Errorf("%s: GET %s = %s, %q, %v", addr, path, resp.Status, body, err)
+		f.T.Errorf("%s: GET %s = %s, %q, %v", addr, path, resp.Status, body, err)
 	}
 }
 
@@ -151,19 +150,19 @@ func startNodejsMachines(t *testing.T, zone string, nodes ...string) *docRunner 
 	subnet := network.New(t, "192.168.33.0/24")
 	gateway := subnet.Host("gateway", "192.168.33.1")
 	serveZone(t, gateway, zone)
-	f := &docRunner{t: t, client: gateway, machines: map[string]*network.Machine{}, nodes: nodes}
-	f.lastOutput = map[string]*atomic.Pointer[string]{"lb1": {}}
-	f.adapt = func(machine, text string) string {
-		return strings.ReplaceAll(f.insertJoinToken(machine, text), "--until-idle 30s", "--until-idle 10s")
+	f := newDocRunner(t, nodes...)
+	f.client = gateway
+	f.Adapt = func(_, text string) string {
+		return strings.ReplaceAll(text, "--until-idle 30s", "--until-idle 10s")
 	}
 	for i, name := range []string{"app1", "app2"} {
-		f.machines[name] = subnet.Machine(name, fmt.Sprint("192.168.33.", 11+i), dir)
+		f.Machines[name] = subnet.Machine(name, fmt.Sprint("192.168.33.", 11+i), dir)
 	}
 	for i, name := range nodes {
-		f.machines[name] = subnet.Machine(name, fmt.Sprint("192.168.33.", 21+i), dir)
+		f.Machines[name] = subnet.Machine(name, fmt.Sprint("192.168.33.", 21+i), dir)
 	}
 	var installing sync.WaitGroup
-	for name, m := range f.machines {
+	for name, m := range f.Machines {
 		installing.Go(func() {
 			m.Run(`rm -f /usr/sbin/policy-rc.d && ip route add default via 192.168.33.1 && ln -s /weir/*.deb . &&
 				mkdir -p -m 700 .ssh && cp /weir/id_ed25519 .ssh/ && cp /weir/id_ed25519.pub .ssh/authorized_keys &&
@@ -175,7 +174,7 @@ func startNodejsMachines(t *testing.T, zone string, nodes ...string) *docRunner 
 		})
 	}
 	installing.Wait()
-	f.runSection(nodejsGuide, "## Start the application")
+	f.RunSection(nodejsGuide, "## Start the application")
 	f.retry("lb1", "curl -fsS http://192.168.33.11:8080/ && curl -fsS http://192.168.33.12:8080/")
 	return f
 }

@@ -19,30 +19,30 @@ func TestProductionTutorialKeepsLogins(t *testing.T) {
 	)
 	addrs := []string{"192.168.33.20", lb1Address, "192.168.33.22", "192.168.33.23"}
 	f := startNodejsMachines(t, harness.CodeBlocks(t, discovery, "## SRV records")[0].Text, "lb1", "lb2", "lb3")
-	f.runSection("docs/guides/getting-started.md", "## Proxy an application")
+	f.RunSection("docs/guides/getting-started.md", "## Proxy an application")
 
 	// These users first return after the cluster has formed, with a cookie of the standalone node.
 	returning := f.logInUsers(addrs...)
 	f.checkLoginsDuring([]string{lb1Address}, func() {
-		f.runSection(cluster, "## Set up three nodes")
-		f.runSection(cluster, "## Apply a configuration")
-		f.runSection(cluster, "## Verify the cluster")
+		f.RunSection(cluster, "## Set up three nodes")
+		f.RunSection(cluster, "## Apply a configuration")
+		f.RunSection(cluster, "## Verify the cluster")
 	})
 	f.retry("app1", "curl -fsS http://192.168.33.20/")
 	f.checkLoggedIn(returning)
 
-	f.runSection(discovery, "## Take the servers from DNS")
+	f.RunSection(discovery, "## Take the servers from DNS")
 	f.checkLoggedIn(returning)
 
 	f.checkLoginsDuring(addrs, func() {
-		f.runSection(deployment, "## Restart a whole pool")
-		output := *f.lastOutput["lb1"].Load()
+		f.RunSection(deployment, "## Restart a whole pool")
+		output := f.LastOutput("lb1")
 		for line := range strings.Lines(harness.CodeBlocks(t, deployment, "## How a roll works")[0].Text) {
 			if !strings.Contains(output, line) {
 				t.Errorf("the roll did not print %q", line)
 			}
 		}
 	})
-	f.runSection(deployment, "## Drain one server")
+	f.RunSection(deployment, "## Drain one server")
 	f.checkNoStickyMisses("lb2")
 }

@@ -26,8 +26,8 @@ func TestVagrant(t *testing.T) {
 	net := network.New(t, "192.168.33.0/24")
 	net.Host("host", "192.168.33.1") // the computer that runs Vagrant
 	weir := makeSyncedDir(t)
-	f := &docRunner{t: t, machines: map[string]*network.Machine{}, nodes: []string{"lb1", "lb2", "lb3"}}
-	f.adapt = func(_, text string) string {
+	f := newDocRunner(t, "lb1", "lb2", "lb3")
+	f.Adapt = func(_, text string) string {
 		return strings.NewReplacer("--timeout 1m", "--timeout 2s", "--binary /usr/sbin/weir", "--binary /usr/sbin/weir --watch 1s").Replace(text)
 	}
 	text, err := os.ReadFile(filepath.Join(harness.RepoRoot, "vagrant", "Vagrantfile"))
@@ -37,45 +37,45 @@ func TestVagrant(t *testing.T) {
 	var starting sync.WaitGroup
 	for _, m := range regexp.MustCompile(`"(\w+)" +=> \["([0-9.]+)", "(\w+\.sh)"\]`).FindAllStringSubmatch(string(text), -1) {
 		machine := net.Machine(m[1], m[2], weir)
-		f.machines[m[1]] = machine
+		f.Machines[m[1]] = machine
 		starting.Go(func() { machine.Run("/weir/vagrant/" + m[3] + " " + m[2]) })
 	}
 	starting.Wait()
-	if len(f.machines) != 7 {
-		t.Fatalf("%d machines in the Vagrantfile", len(f.machines))
+	if len(f.Machines) != 7 {
+		t.Fatalf("%d machines in the Vagrantfile", len(f.Machines))
 	}
-	f.client = f.machines["client"].Host
+	f.client = f.Machines["client"].Host
 
 	f.awaitSite("https://192.168.33.20/webapp/")
-	f.runSection("vagrant/README.md", "## Check the cluster")
+	f.RunSection("vagrant/README.md", "## Check the cluster")
 	f.powerOffHolderUnderLoad()
-	f.runSection("vagrant/README.md", "## Drain a node")
-	f.runSection("vagrant/README.md", "## Upgrade all nodes")
+	f.RunSection("vagrant/README.md", "## Drain a node")
+	f.RunSection("vagrant/README.md", "## Upgrade all nodes")
 	f.awaitSite("https://192.168.33.20/webapp/")
 }
 
 // powerOffHolderUnderLoad powers off the node that holds the virtual IP while the client sends requests.
 func (f *docRunner) powerOffHolderUnderLoad() {
-	f.t.Helper()
-	client := f.machines["client"]
+	f.T.Helper()
+	client := f.Machines["client"]
 	visits := client.Shell("echo $$ >/tmp/visit.pid; exec visit >/tmp/visits")
 	if err := visits.Start(); err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 	countResponses := func() int {
 		seen, _ := os.ReadFile(client.Path("/tmp/visits")) // missing until visit starts
 		return len(regexp.MustCompile(`response from app[12]`).FindAll(seen, -1))
 	}
 	awaitResponse := func(when string, earlier int) {
-		f.t.Helper()
-		err := harness.WaitFor(f.t.Context(), func() error {
+		f.T.Helper()
+		err := harness.WaitFor(f.T.Context(), func() error {
 			if countResponses() <= earlier {
 				return errors.New("the client was not served " + when)
 			}
 			return nil
 		})
 		if err != nil {
-			f.t.Fatalf("%v:\n%s", err, client.Run("cat /tmp/visits"))
+			f.T.Fatalf("%v:\n%s", err, client.Run("cat /tmp/visits"))
 		}
 	}
 	awaitResponse("before the failover", 0)
@@ -85,9 +85,9 @@ func (f *docRunner) powerOffHolderUnderLoad() {
 	awaitResponse("after the failover", before)
 	client.Run("kill $(cat /tmp/visit.pid)")
 	if err := visits.Wait(); err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
-	f.t.Logf("%s held the address; the client saw:\n%s", holder.Name, client.Run("cat /tmp/visits"))
+	f.T.Logf("%s held the address; the client saw:\n%s", holder.Name, client.Run("cat /tmp/visits"))
 	f.awaitSite("https://192.168.33.20/webapp/")
 	holder.PowerOn()
 }

@@ -256,14 +256,20 @@ func (m *Machine) Command(name string, args ...string) *exec.Cmd {
 // Shell returns a command that runs a bash script on the machine.
 func (m *Machine) Shell(script string) *exec.Cmd { return m.Command("/bin/bash", "-c", script) }
 
+// Output runs a script and returns its standard output and standard error.
+func (m *Machine) Output(script string) (string, error) {
+	out, err := m.Shell(script).CombinedOutput()
+	return string(out), err
+}
+
 // Run runs a script and returns its output. It fails the test if the script fails.
 func (m *Machine) Run(script string) string {
 	m.t.Helper()
-	out, err := m.Shell(script).CombinedOutput()
+	out, err := m.Output(script)
 	if err != nil {
 		m.t.Fatalf("%s: %s: %v: %s", m.Name, script, err, out)
 	}
-	return strings.TrimRight(string(out), "\n")
+	return strings.TrimRight(out, "\n")
 }
 
 // Path returns the path at which the test can access a file of a running machine.
