@@ -107,7 +107,7 @@ runtests: need-go # build the program that reports on go test
 	@GOWORK=off $(GO) build $(BUILDFLAGS) -buildvcs=false -o $(RUNTESTS) ./internal/testing/runtests
 
 # These packages of cluster-test have few or no fast tests, and take long to link. `make test` leaves them out unless PKG is set.
-SLOW_PKG := apiv1|bench|compare|e2e/ingress|packaging|requestcost|scenarios|search
+SLOW_PKG := apiv1|bench|compare|e2e/ingress|machines|packaging|requestcost|scenarios|search
 FAST_PKG = $(if $(filter file,$(origin PKG)),$$($(GO) list -e -find $(PKG) | grep -v -E '/cluster-test/($(SLOW_PKG))$$'),$(PKG))
 
 # Most tests wait for sockets and timers, so more of them run at once than there are CPUs.
@@ -188,6 +188,14 @@ planted-bugs: need-go ## Plant each bug of cluster-test/planted, and report whic
 
 test-docs: runtests ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
 	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant|TestAnsible'
+
+.PHONY: machine-image test-machines
+MACHINE_IMAGE := /var/tmp/weir-machine-image
+machine-image: ## Build the Debian system of the virtual machines in /var/tmp. Needs root, QEMU and mmdebstrap.
+	@sh cluster-test/machines/image.sh $(MACHINE_IMAGE)
+
+test-machines: runtests machine-image ## Test the Debian package on virtual machines: reboots, power cuts, bonds, VLANs. Needs root, QEMU, mmdebstrap and faketime. DEB=file skips its build.
+	@cd cluster-test/machines && WEIR_MACHINES=1 WEIR_MACHINE_IMAGE=$(MACHINE_IMAGE) DEB="$(abspath $(DEB))" $(GOTEST_SELECTED) -timeout 2h $(TESTFLAGS)
 
 soak: runtests ## Inject random failures into a cluster. SEED=n repeats a run; TIME=10m sets its duration.
 	@cd cluster-test/scenarios && $(SCENARIOS) SEED=$(SEED) TIME=$(TIME) $(GOTEST_SELECTED) -timeout 0 -run TestSoak

@@ -101,3 +101,11 @@ func SkipUnlessScenariosEnabled(t testing.TB) {
 
 // ScenariosEnabled reports whether the failure scenarios run.
 func ScenariosEnabled() bool { return os.Getenv("WEIR_SCENARIOS") == "1" }
+
+// SkipUnlessMachinesEnabled skips a test on virtual machines unless WEIR_MACHINES is 1, as set by `make test-machines`.
+func SkipUnlessMachinesEnabled(t testing.TB) {
+	t.Helper()
+	if os.Getenv("WEIR_MACHINES") != "1" {
+		t.Skip("test on virtual machines; run it with make test-machines")
+	}
+}
