@@ -189,13 +189,16 @@ planted-bugs: need-go ## Plant each bug of cluster-test/planted, and report whic
 test-docs: runtests ## Run the commands of the operations guides on test machines in network namespaces. Needs root.
 	@cd cluster-test/guides && $(SCENARIOS) $(GOTEST_SELECTED) -run 'TestProduction|TestVagrant|TestAnsible'
 
-.PHONY: machine-image test-machines
+.PHONY: machine-image test-machines vagrant-box
 MACHINE_IMAGE := /var/tmp/weir-machine-image
 machine-image: ## Build the Debian system of the virtual machines in /var/tmp. Needs root, QEMU and mmdebstrap.
 	@sh cluster-test/machines/image.sh $(MACHINE_IMAGE)
 
 test-machines: runtests machine-image ## Test the Debian package on virtual machines: reboots, power cuts, bonds, VLANs. Needs root, QEMU, mmdebstrap and faketime. DEB=file skips its build.
 	@cd cluster-test/machines && WEIR_MACHINES=1 WEIR_MACHINE_IMAGE=$(MACHINE_IMAGE) DEB="$(abspath $(DEB))" $(GOTEST_SELECTED) -timeout 2h $(TESTFLAGS)
+
+vagrant-box: machine-image ## Build bin/debian12.box, a Vagrant box for libvirt that needs no Internet access. Needs root, QEMU, mmdebstrap and Vagrant.
+	@vagrant/box.sh $(MACHINE_IMAGE) bin/debian12.box
 
 soak: runtests ## Inject random failures into a cluster. SEED=n repeats a run; TIME=10m sets its duration.
 	@cd cluster-test/scenarios && $(SCENARIOS) SEED=$(SEED) TIME=$(TIME) $(GOTEST_SELECTED) -timeout 0 -run TestSoak
