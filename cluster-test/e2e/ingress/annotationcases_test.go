@@ -2,6 +2,7 @@ package ingress
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"time"
 )
@@ -36,10 +37,13 @@ func afterGoodRequest(s *virtualHost) string {
 	return s.do(key)[:3]
 }
 
-// accessLog reports whether a request is logged by the time that a later one is.
+// accessLog reports whether a request is logged by the time that a later one is. Both use one connection, which orders their log lines.
 func accessLog(s *virtualHost) string {
-	s.do("/HOST")
-	s.do("/after-HOST | Host: unknown.test")
+	conn, err := s.proxy.client().dial(s.t.Context(), "tcp", s.proxy.listenAddr("http"))
+	s.must(err)
+	defer conn.Close()
+	_, err = io.WriteString(conn, s.expand("GET /HOST HTTP/1.1\r\nHost: HOST\r\n\r\nGET /after-HOST HTTP/1.1\r\nHost: unknown.test\r\n\r\n"))
+	s.must(err)
 	s.await("/after-HOST", s.proxy.accessLog)
 	if strings.Contains(s.proxy.accessLog(), "GET /"+s.host) {
 		return "logged"
