@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/consensus"
+	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
 	"github.com/weir-lb/weir/internal/testtier"
 	"github.com/weir-lb/weir/node/feature/members"
@@ -41,6 +43,8 @@ func addServerViaEachNode(v *harness.MixedCluster) {
 func recover(v *harness.MixedCluster, leader *harness.Node, programs map[*harness.Node]string) {
 	v.T.Helper()
 	for n := range programs {
+		// ff70aba finds a recovered cluster only by gossip, so it needs the key that the cluster has just created.
+		v.Await("a saved gossip key on "+n.Name, func() error { return checkGossipKeySaved(n) })
 		n.Kill()
 	}
 	v.Await("no quorum", func() error {
@@ -56,6 +60,14 @@ func recover(v *harness.MixedCluster, leader *harness.Node, programs map[*harnes
 		v.StartWith(n, program)
 	}
 	addServerViaEachNode(v)
+}
+
+func checkGossipKeySaved(n *harness.Node) error {
+	saved, _, err := consensus.ReadLastGoodState(n.Path("data"))
+	if err == nil && len(saved.KeyRing(state.GossipKeyRing)) == 0 {
+		return errors.New("the saved state has none")
+	}
+	return err
 }
 
 // TestMixedVersionCluster checks that the current binary and each release work in one cluster as leader, follower, and
