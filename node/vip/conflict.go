@@ -2,6 +2,9 @@ package vip
 
 import "time"
 
+// releaseProbeDuration is short, because new connections are already blocked. A kernel replies within a millisecond.
+const releaseProbeDuration = 10 * time.Millisecond
+
 // confirmConflicts probes again for the held virtual IPs that another host has claimed, so that only a repeated claim
 // counts. The other host may have released the IP since, and if this machine then yielded too, none would hold it.
 func (m *VIPManager) confirmConflicts() {
@@ -25,6 +28,33 @@ func (m *VIPManager) confirmConflicts() {
 	}
 	if probed {
 		time.Sleep(conflictProbeDuration / conflictProbeCount)
+	}
+}
+
+// findRemainingHolders probes for the virtual IPs that this machine is about to release. After a partition, another host may hold one
+// without having noticed the conflict. It would then not announce the IP, so release does that for it.
+func (m *VIPManager) findRemainingHolders(want VIPIndexSet) {
+	probeStart := time.Now()
+	conns := map[int]*recordingProbeConn{}
+	for i := range m.vips {
+		v := &m.vips[i]
+		h := &m.localStates[i]
+		if !h.isHeld() || want.Has(i) || h.pendingReleaseReason != "" {
+			continue
+		}
+		if w, err := m.probeConnFor(h.iface, v.Addr().Is6()); err == nil {
+			m.probe(w, v, h.iface)
+			conns[i] = w
+		}
+	}
+	if len(conns) == 0 {
+		return
+	}
+	time.Sleep(releaseProbeDuration)
+	for i, w := range conns {
+		if holder := w.lastHolder(m.vips[i].Addr()); !holder.receivedAt.Before(probeStart) {
+			m.localStates[i].conflictWinnerMAC = holder.mac
+		}
 	}
 }
 

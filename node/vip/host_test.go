@@ -86,3 +86,24 @@ func TestClosedManagerLeavesNoGoroutineDespiteHungHooks(t *testing.T) {
 		time.Sleep(hookTimeout)
 	})
 }
+
+// Gossip can reassign an address before either of its holders has probed again.
+func TestReleaseAfterPartitionSendsClientsToRemainingHolder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimNetwork(t, 2, 1)
+		remaining := NewVIPManagerOn(host.Simulated(s.hosts[0]), s.addresses)
+		defer remaining.Close()
+		leaving := NewVIPManagerOn(host.Simulated(s.hosts[1]), s.addresses)
+		defer leaving.Close()
+		remaining.Hold(1, InMajority)
+		s.setLinkDead(s.hosts[0], true)
+		leaving.Hold(1, InMajority)
+		if machine, _ := s.lan.Resolve(simGateway, s.addresses[0].Addr()); machine != s.hosts[1].addr {
+			t.Fatalf("during the partition, clients send to %s", machine)
+		}
+		s.setLinkDead(s.hosts[0], false)
+		leaving.Hold(0, InMajority)
+		s.checkOnly(s.hosts[0])
+	})
+}

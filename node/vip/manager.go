@@ -149,6 +149,7 @@ func (m *VIPManager) Hold(want VIPIndexSet, connectivity Connectivity) ([]VIPSta
 		m.cutOffAt = time.Now()
 	}
 	m.confirmConflicts()
+	m.findRemainingHolders(want)
 	present, err := m.kernel.Addresses()
 	if err != nil {
 		return nil, err
