@@ -16,7 +16,6 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
-	"github.com/weir-lb/weir/examples/app"
 	"github.com/weir-lb/weir/internal/testing/controltest"
 	"github.com/weir-lb/weir/internal/testing/program"
 )
@@ -195,16 +194,7 @@ func startThreeMachines(t *testing.T) *docRunner {
 	program.Require(t, "sshd")
 	net := network.New(t, "192.168.33.0/24")
 	net.Host("gateway", "192.168.33.1")
-	for i := range 2 {
-		host := net.Host(fmt.Sprint("app", i+1), fmt.Sprint("192.168.33.", 11+i))
-		l, err := host.Listen("tcp", ":8080")
-		if err != nil {
-			t.Fatal(err)
-		}
-		server := http.Server{Handler: app.New(host.Name)}
-		go server.Serve(l) //nolint:errcheck // it ends with the test
-		t.Cleanup(func() { server.Close() })
-	}
+	harness.StartGuideBackends(t, net)
 	dir := t.TempDir()
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(dir, "id_ed25519")).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -11,7 +11,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/examples/app"
 	"github.com/weir-lb/weir/examples/selfsigned"
 )
 
@@ -148,4 +150,19 @@ func LoadConfig(text string) (*config.Config, error) {
 			return []byte(text), nil
 		},
 	})
+}
+
+// StartGuideBackends starts the two backends that the guides assume, on hosts of a network with their addresses.
+func StartGuideBackends(t *testing.T, net *network.Network) {
+	t.Helper()
+	for i := range 2 {
+		host := net.Host(fmt.Sprint("app", i+1), fmt.Sprint("192.168.33.", 11+i))
+		l, err := host.Listen("tcp", ":8080")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := http.Server{Handler: app.New(host.Name)}
+		go server.Serve(l) //nolint:errcheck // it ends with the test
+		t.Cleanup(func() { server.Close() })
+	}
 }

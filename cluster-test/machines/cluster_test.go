@@ -3,7 +3,6 @@ package machines
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"regexp"
 	"strings"
 	"testing"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/cluster-test/network"
-	"github.com/weir-lb/weir/examples/app"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/tick"
 )
@@ -36,16 +34,7 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, network: network.New(t, "192.168.33.0/24")}
 	c.network.Host("gateway", "192.168.33.1")
 	c.client = newClient(c.network, "192.168.33.30")
-	for i := range 2 {
-		host := c.network.Host(fmt.Sprint("app", i+1), fmt.Sprint("192.168.33.", 11+i))
-		l, err := host.Listen("tcp", ":8080")
-		if err != nil {
-			t.Fatal(err)
-		}
-		server := http.Server{Handler: app.New(host.Name)}
-		go server.Serve(l) //nolint:errcheck // it ends with the test
-		t.Cleanup(func() { server.Close() })
-	}
+	harness.StartGuideBackends(t, c.network)
 	return c
 }
 
