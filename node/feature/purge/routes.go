@@ -90,6 +90,9 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 		Log:          env.Log,
 		Tasks:        env.Tasks,
 		OtherNodeIDs: f.otherNodeIDs,
+		HasReplacedNodes: func() bool {
+			return slices.ContainsFunc(env.AllNodes(), func(n admin.Node) bool { return n.Replaced })
+		},
 		CallNode: func(ctx context.Context, node string, body []byte) error {
 			if !f.cluster.Capabilities(node).Has(capability.Current) { // it may still respond, but must not delay the purges that follow
 				var cancel context.CancelFunc

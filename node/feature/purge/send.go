@@ -62,7 +62,7 @@ func (s *Service) runSender(ctx context.Context) {
 		s.unsentPurges = batch{}
 		s.running = running
 		s.queueMu.Unlock()
-		if len(s.send(ctx, list, nil)) > 0 {
+		if failed := s.send(ctx, list, nil); len(failed) > 0 || s.hasReplacedNodes() {
 			select {
 			case <-time.After(minSendInterval):
 			case <-ctx.Done():
@@ -97,12 +97,17 @@ func (s *Service) send(ctx context.Context, list []Purge, localErr error) map[st
 				b.Confirmed = append(b.Confirmed, id)
 			}
 		}
-		if len(failed) > 0 {
+		if len(failed) > 0 || s.hasReplacedNodes() {
 			unconfirmed = append(unconfirmed, b)
 		}
 	}
 	s.addToOutbox(unconfirmed)
 	return failed
+}
+
+// hasReplacedNodes reports whether purges must go to the purge log for nodes that nothing waits for.
+func (s *Service) hasReplacedNodes() bool {
+	return s.opts.HasReplacedNodes != nil && s.opts.HasReplacedNodes()
 }
 
 func (s *Service) callNode(ctx context.Context, id string, body []byte) error {
