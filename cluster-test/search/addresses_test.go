@@ -21,6 +21,10 @@ func (r *run) forgetMoves() {
 	}
 }
 
+func (r *run) holdsAddress(n *node) bool {
+	return slices.ContainsFunc(r.addresses, func(address string) bool { return slices.Contains(r.nodesAt(address), n) })
+}
+
 // checkAddress checks that an address has one holder, and moves only for a reason. Each move ends its connections.
 func (r *run) checkAddress(address string) {
 	holders := r.nodesAt(address)

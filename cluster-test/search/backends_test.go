@@ -18,9 +18,11 @@ const (
 
 // pool is the backends of the upstream "app". Only a roll ever stops the first one.
 type pool struct {
-	all    []*backend
-	listed []*backend // in the DNS
-	misled *node      // whose name server lists only the first backend
+	all       []*backend
+	listed    []*backend // in the DNS
+	misled    *node      // whose name server omits servers
+	omits     string     // "one", or "most": all but the first
+	changedAt time.Time  // when the DNS last changed
 }
 
 // backend is an application server with what the history has done to it.
@@ -43,13 +45,19 @@ func drainsRemovedServers(s settings) bool {
 func backendOperations() map[string]operation {
 	hasChecks := func(s settings) bool { return s.is("checks", "on") }
 	return map[string]operation{
-		"add-backend":    {weight: 2, suits: hasDiscovery, prepare: (*run).prepareNewBackend},
-		"retire-backend": {weight: 3, suits: hasDiscovery, prepare: onFirst((*run).spareBackends, (*run).retireBackend)},
+		"add-backend":    {weight: 2, suits: hasDiscovery, delays: duringWrite, prepare: (*run).prepareNewBackend},
+		"retire-backend": {weight: 3, suits: hasDiscovery, delays: duringWrite, prepare: onFirst((*run).spareBackends, (*run).retireBackend)},
 		"kill-backend":   {weight: 2, prepare: onFirst((*run).spareBackends, (*run).killBackend)},
-		"fail-backend":   {weight: 3, suits: hasChecks, prepare: onFirst((*run).spareBackends, (*run).failBackend)},
+		"fail-backend":   {weight: 3, suits: hasChecks, delays: duringWrite, prepare: onFirst((*run).spareBackends, (*run).failBackend)},
 		"repair-backend": {followUpWeight: 1, prepare: onFirst((*run).brokenBackends, (*run).repairBackend)},
-		"mislead":        {weight: 4, suits: hasDiscovery, parameters: []choices{oneNode}, prepare: (*run).prepareWrongDNS},
-		"correct-dns":    {followUpWeight: 1, prepare: (*run).prepareCorrectDNS},
+		"mislead": {
+			weight:     4,
+			suits:      hasDiscovery,
+			parameters: []choices{{"one", "one", "most"}, oneNode},
+			delays:     duringWrite,
+			prepare:    (*run).prepareWrongDNS,
+		},
+		"correct-dns": {followUpWeight: 1, prepare: (*run).prepareCorrectDNS},
 	}
 }
 
@@ -94,6 +102,7 @@ func (r *run) addBackend() {
 
 func (r *run) listInDNS(backends []*backend) {
 	r.pool.listed = backends
+	r.pool.changedAt = time.Now()
 	targets, addrs := records(backends)
 	r.SetSRV(srvName, targets...)
 	r.ChangeDNS(func(view *dnstest.Server) { view.SetHost("app.test", 5, addrs...) })
@@ -117,6 +126,7 @@ func (r *run) retireBackend(b *backend) {
 func (r *run) killBackend(b *backend) {
 	b.isKilled = true
 	b.Kill()
+	r.cutDownloads(r.nodes...)
 	r.promises.poolChanged()
 	for _, u := range r.users {
 		if u.server == b {
@@ -148,12 +158,13 @@ func (r *run) repairBackend(b *backend) {
 
 // prepareWrongDNS lets the name server of one node omit servers, which the other nodes must outvote.
 func (r *run) prepareWrongDNS(args []string) *plan {
-	nodes := r.resolve(args[0])
+	nodes := r.resolve(args[1])
 	if len(nodes) == 0 || r.pool.misled != nil || len(r.spareBackends()) == 0 {
 		return nil
 	}
 	return planOf(func() {
 		r.pool.misled = nodes[0]
+		r.pool.omits = args[0]
 		r.misleadNodes()
 		r.promises.update()
 	}, nodes[0])
@@ -161,7 +172,11 @@ func (r *run) prepareWrongDNS(args []string) *plan {
 
 func (r *run) misleadNodes() {
 	if n := r.pool.misled; n != nil {
-		targets, addrs := records(r.pool.listed[:1])
+		count := 1
+		if r.pool.omits == "one" {
+			count = max(1, len(r.pool.listed)-1)
+		}
+		targets, addrs := records(r.pool.listed[:count])
 		n.SetSRV(srvName, targets...)
 		n.DNS.SetHost("app.test", 5, addrs...)
 	}
@@ -192,23 +207,43 @@ func (r *run) checkChoiceOfServer(v *visit) {
 	}
 }
 
-// checkDiscovery checks that each node has the servers that the DNS lists, and with drain_removed the former ones too.
+// checkPools checks that discovery goes on while nodes or their name servers fail.
+func (r *run) checkPools() {
+	if !hasDiscovery(r.settings) || !r.isEnforced("the nodes follow the DNS", r.promises.mayHaveOldPool()) {
+		return
+	}
+	for _, n := range filter(r.running(), func(n *node) bool { return !n.starting }) {
+		if err := r.checkPool(n, func(state string) bool { return state != "absent" }); err != nil {
+			r.violate(clientsServed, "%v", err)
+		}
+	}
+}
+
+// checkDiscovery checks that each node uses the servers that the DNS lists.
 func (r *run) checkDiscovery() error {
 	for _, n := range r.running() {
-		states, err := r.serverStates(n, "app")
-		if err != nil {
+		if err := r.checkPool(n, func(state string) bool { return state == "up" }); err != nil {
 			return err
 		}
-		for _, b := range r.pool.all {
-			state := cmp.Or(states[b.Addr], "absent")
-			isListed := slices.Contains(r.pool.listed, b)
-			isDraining := state == "draining" && drainsRemovedServers(r.settings)
-			if isListed && state != "up" {
-				return fmt.Errorf("%s is %s on %s", b.Name, state, n)
-			}
-			if !isListed && state != "absent" && !isDraining {
-				return fmt.Errorf("%s has left the DNS, and is %s on %s", b.Name, state, n)
-			}
+	}
+	return nil
+}
+
+// checkPool checks that a node has the servers that the DNS lists in a suitable state, and with drain_removed the former ones too.
+func (r *run) checkPool(n *node, isSuitable func(state string) bool) error {
+	states, err := r.serverStates(n, "app")
+	if err != nil {
+		return err
+	}
+	for _, b := range r.pool.all {
+		state := cmp.Or(states[b.Addr], "absent")
+		isListed := slices.Contains(r.pool.listed, b)
+		isDraining := state != "up" && drainsRemovedServers(r.settings)
+		if isListed && !isSuitable(state) {
+			return fmt.Errorf("%s is %s on %s", b.Name, state, n)
+		}
+		if !isListed && state != "absent" && !isDraining {
+			return fmt.Errorf("%s has left the DNS, and is %s on %s", b.Name, state, n)
 		}
 	}
 	return nil

@@ -52,6 +52,7 @@ func changeOperations() map[string]operation {
 	setKey := func(r *run, n *node, _ []string) bool { return r.setKey(n) }
 	return map[string]operation{
 		"set-key":       command{weight: 7, followUpWeight: 1, delays: duringWrite, run: setKey}.operation(),
+		"set-keys":      command{weight: 4, delays: choices{"2ms", "4ms", "6ms"}, run: (*run).setKeys}.operation(),
 		"delete-key":    command{weight: 2, delays: duringWrite, isPossible: hasKey, run: (*run).deleteKey}.operation(),
 		"churn":         command{weight: 1, delays: choices{"50ms", "1s"}, run: (*run).churn}.operation(),
 		"add-server":    command{weight: 3, delays: duringWrite, run: (*run).addServer}.operation(),
@@ -118,17 +119,14 @@ func (r *run) write(n *node, reg *register, value string, args ...string) bool {
 	return exitCode == 0
 }
 
-// setKey must succeed where a quorum is promised. It tries again for as long as an election may take. It sets each key twice.
+// setKey must succeed where a quorum is promised. It tries again for as long as an election may take.
 func (r *run) setKey(n *node) bool {
 	for start := time.Now(); ; r.observeFor(time.Second) {
-		key := fmt.Sprint("key", r.changes.count/2)
-		value := fmt.Sprint("value", r.changes.count)
-		reg := r.register(key, absent, readPath("/flag?key="+key))
 		stops := n.stops
-		hasSucceeded := r.write(n, reg, value, "keyval", "set", "flags", key, value)
+		reg, value, hasSucceeded := r.writeNextKey(n)
 		if hasSucceeded && n.stops == stops && r.promises.isInStep() && !r.recovered {
 			if got, ok := reg.read(n); ok && got != value {
-				r.violate(truthfulCommands, "%s has acknowledged %s=%s, and serves %q", n, key, value, got)
+				r.violate(truthfulCommands, "%s has acknowledged %s=%s, and serves %q", n, reg.name, value, got)
 			}
 		}
 		if !r.isEnforced("a change is accepted", noQuorum.unless(n.isUp() && r.promises.hasQuorum(n))) || hasSucceeded {
@@ -138,6 +136,24 @@ func (r *run) setKey(n *node) bool {
 			r.violate(clientsServed, "%s rejects changes, although the cluster should tolerate its failures", n)
 		}
 	}
+}
+
+// setKeys makes changes back to back until one fails, so that a fault finds one in progress.
+func (r *run) setKeys(n *node, _ []string) bool {
+	for range 8 {
+		if _, _, hasSucceeded := r.writeNextKey(n); !hasSucceeded {
+			return false
+		}
+	}
+	return true
+}
+
+// writeNextKey sets each key twice.
+func (r *run) writeNextKey(n *node) (reg *register, value string, hasSucceeded bool) {
+	key := fmt.Sprint("key", r.changes.count/2)
+	value = fmt.Sprint("value", r.changes.count)
+	reg = r.register(key, absent, readPath("/flag?key="+key))
+	return reg, value, r.write(n, reg, value, "keyval", "set", "flags", key, value)
 }
 
 // churn makes enough changes for a node to write a snapshot when it stops.

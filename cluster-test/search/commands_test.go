@@ -1,7 +1,6 @@
 package search
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -10,10 +9,11 @@ import (
 
 // Exit codes of weir's commands.
 const (
-	exitKilled   = -1
-	exitFailure  = 1
-	exitUsage    = 2
-	exitNoQuorum = 4
+	exitKilled         = -1
+	exitFailure        = 1
+	exitUsage          = 2
+	exitNoQuorum       = 4
+	exitOutcomeUnknown = 5
 )
 
 // commandTimeout is how long an operator waits for a command.
@@ -25,12 +25,10 @@ func commandOperations() map[string]operation {
 	hasCookies := func(s settings) bool { return s.is("sticky", "cookie") }
 	return map[string]operation{
 		"transfer":          command{weight: 2, delays: duringWrite, isPossible: hasPeers, run: (*run).transferLeadership}.operation(),
-		"remove":            command{followUpWeight: 1, delays: duringWrite, isPossible: hasReplaced, run: (*run).removeReplacedNode}.operation(),
+		"remove":            command{followUpWeight: 2, delays: duringWrite, isPossible: hasReplaced, run: (*run).removeReplacedNode}.operation(),
 		"rotate-sticky-key": command{weight: 8, delays: duringSeconds, suits: hasCookies, run: (*run).rotateStickyKey}.operation(),
 		"rotate-gossip-key": command{weight: 2, delays: duringSeconds, run: (*run).rotateGossipKey}.operation(),
 		"recover":           {weight: 3, followUpWeight: 1, prepare: (*run).prepareRecovery},
-		"drain":             {weight: 6, parameters: []choices{someNodes}, delays: duringSeconds, prepare: (*run).prepareDrain},
-		"undrain":           {followUpWeight: 1, prepare: onFirst((*run).drainedNodes, func(r *run, _ *node) { r.undrain() })},
 	}
 }
 
@@ -121,71 +119,4 @@ func (r *run) recoverQuorum(n *node, clusterID string) bool {
 		r.setKey(others[0])
 	}
 	return true
-}
-
-func (r *run) prepareDrain(args []string) *plan {
-	nodes := filter(r.resolve(args[0]), func(n *node) bool { return !n.drained && !n.starting })
-	if len(nodes) == 0 {
-		return nil
-	}
-	return &plan{nodes: nodes, run: func() bool { return r.drain(nodes) }}
-}
-
-// drainResult is that of one node.
-type drainResult struct {
-	stops     int // before the command
-	exitCode  int
-	stillHeld []string
-}
-
-// drain runs on all its nodes at once, as Ansible does.
-func (r *run) drain(nodes []*node) bool {
-	results := make([]drainResult, len(nodes))
-	for i, n := range nodes {
-		n.drained = true
-		results[i].stops = n.stops
-	}
-	hasSuccessor := slices.ContainsFunc(r.nodes, r.promises.couldServe)
-	r.promises.nodesChanged()
-	mayFail := r.promises.mayDisturbCommand()
-	changes := r.promises.changes
-	r.observeWhile(func() {
-		inParallel(nodes, func(i int, n *node) {
-			results[i].exitCode = r.runAndLog(n, "node", "drain")
-			results[i].stillHeld = filter(r.addresses, func(address string) bool { return slices.Contains(r.Holders(address), n.Node) })
-		})
-	})
-	mustSucceed := r.isEnforced("a drain succeeds", mayFail(), exception("no other node can serve").unless(hasSuccessor))
-	for i, n := range nodes {
-		result := results[i]
-		n.drained = result.exitCode == 0 && n.stops == result.stops
-		switch {
-		case result.exitCode == exitKilled:
-			r.violate(truthfulCommands, "the drain of %s does not end", n)
-		case !n.drained && mustSucceed:
-			r.violate(truthfulCommands, "the drain of %s fails, although another node could take its traffic", n)
-		case n.drained && len(result.stillHeld) > 0:
-			r.violate(truthfulCommands, "%s is reported as drained, but still has %v", n, result.stillHeld)
-		case n.drained && getLocally(n, "/ready") == "ready":
-			r.violate(truthfulCommands, "%s is reported as drained, but is still ready", n)
-		}
-	}
-	mayAcquire := func(n *node) bool { return r.entry != "cloud" || r.promises.hasQuorum(n) }
-	mustKeepOne := len(r.addresses) > 0 && slices.ContainsFunc(nodes, mayAcquire) && r.promises.changes == changes
-	if mustKeepOne && len(r.drainedNodes()) == len(r.running()) {
-		r.violate(truthfulCommands, "all nodes are reported as drained")
-	}
-	r.promises.nodesChanged()
-	return slices.ContainsFunc(nodes, func(n *node) bool { return n.drained })
-}
-
-func (r *run) drainedNodes() []*node {
-	return filter(r.running(), func(n *node) bool { return n.drained })
-}
-
-func (r *run) undrain() {
-	for _, n := range r.drainedNodes() {
-		r.promises.nodesChanged()
-		n.drained = r.command(n, "node", "up") != 0
-	}
 }

@@ -26,7 +26,7 @@ func configOperations() map[string]operation {
 			run:        (*run).applyConfig,
 		}.operation(),
 		"rollback": command{
-			followUpWeight: 1,
+			followUpWeight: 3,
 			delays:         duringSeconds,
 			suits:          hasSharedConfig,
 			isPossible:     func(r *run) bool { return r.replacedVersion() != "" },

@@ -4,11 +4,22 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 )
 
 // maxAttempts limits the draws for one step that can take effect.
 const maxAttempts = 40
+
+// Most faults that meet an operation are complete, and hit its node or one that it depends on.
+var (
+	suddenFaults = choices{
+		"break peers dead", "break peers dead", "break peers dead", "break peers no-input", "break network dead",
+		"stop kill", "stop power-off", "stop quit", "restart kill", "restart power-off", "restart quit",
+	}
+	nearbyNodes = words("same same same leader leader holder standby others")
+)
 
 // drawer draws the history of one seed.
 type drawer struct {
@@ -44,11 +55,7 @@ func (d *drawer) drawSteps(r *run, yield func(step)) {
 		if s == nil {
 			continue
 		}
-		if delays := operations()[s[0]].delays; delays != nil && d.random.IntN(5) < 2 {
-			if strike := d.drawPossible(r, strikes); strike != nil {
-				yield(slices.Concat(step{interrupt, delays.draw(d.random)}, strike))
-			}
-		}
+		d.addFault(r, s, yield)
 		yield(s)
 		if d.random.IntN(3) > 0 {
 			yield(d.drawStep("wait"))
@@ -56,6 +63,27 @@ func (d *drawer) drawSteps(r *run, yield func(step)) {
 	}
 	if len(r.faults) > 0 && d.random.IntN(2) == 0 {
 		yield(step{"wait", "70s"}) // all periodic work happens under the faults
+	}
+}
+
+// addFault often makes a fault strike during a step, or so shortly before it that no node has noticed.
+func (d *drawer) addFault(r *run, s step, yield func(step)) {
+	delays := operations()[s[0]].delays
+	if delays == nil || d.random.IntN(5) < 2 {
+		return
+	}
+	fault := append(step(words(suddenFaults.draw(d.random))), nearbyNodes.draw(d.random))
+	if d.random.IntN(4) == 0 || r.prepare(fault) == nil {
+		fault = d.drawPossible(r, strikes)
+	}
+	switch {
+	case fault == nil:
+	case d.random.IntN(5) < 2:
+		yield(fault)
+	default:
+		delay := r.duration(delays.draw(d.random))
+		delay = delay/2 + time.Duration(d.random.Int64N(int64(delay)+1))
+		yield(slices.Concat(step{interrupt, strings.Replace(delay.Round(time.Microsecond).String(), "µ", "u", 1)}, fault))
 	}
 }
 

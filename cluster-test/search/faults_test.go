@@ -194,6 +194,9 @@ func (r *run) prepareFault(args []string) *plan {
 		r.faults = append(r.faults, f)
 		r.inject(f)
 		r.promises.faultAdded(f)
+		if f.provides&(reachClients|reachBackends) != 0 {
+			r.cutDownloads(f.nodes...)
+		}
 	}, f.nodes...)
 }
 

@@ -29,7 +29,7 @@ func focuses() []focus {
 		dependencies: words(clusterLinks + " backends"),
 	}
 	changes := focus{
-		operations:   words("set-key set-key add-server delete-key close-server churn break break break stop restart restart recover transfer replace"),
+		operations:   words("set-key set-keys set-keys add-server delete-key close-server churn break break stop restart recover transfer replace"),
 		dependencies: words(clusterLinks + " disk disk"),
 	}
 	return []focus{
@@ -46,7 +46,7 @@ func focuses() []focus {
 		},
 		{ // discovery
 			settings:     map[string]choices{"discovery": words("srv srv host")},
-			operations:   words("mislead mislead add-backend retire-backend retire-backend stop restart restart break drain"),
+			operations:   words("mislead mislead mislead add-backend add-backend retire-backend retire-backend stop restart break break drain"),
 			dependencies: words("dns dns dns peers network"),
 		},
 		{ // health checks

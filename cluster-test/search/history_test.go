@@ -64,7 +64,8 @@ var settingValues = map[string]choices{
 	"checks":     {"off", "on"},
 	"sync":       {"off", "off", "off", "off", "on"},
 	"config":     {"local", "local", "shared"},
-	"upstreams":  {"1", "1", "1", "3"}, // see minor_test.go
+	"upstreams":  {"1", "1", "1", "3"},        // see minor_test.go
+	"downloads":  {"off", "off", "off", "on"}, // they delay drains and shutdowns
 	"canary":     {"off", "off", "off", "off", "off", "off", "off", "on"},
 	"cache":      {"off", "off", "off", "off", "off", "off", "off", "on"},
 }

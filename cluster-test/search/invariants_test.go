@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -57,6 +58,7 @@ func (r *run) checkClients() {
 		r.checkAddress(address)
 	}
 	r.checkOccupiedSlots()
+	r.checkDownloads()
 }
 
 // visitSite returns an error if a request for the main upstream has failed for lack of a node that serves it.
@@ -77,13 +79,14 @@ func (r *run) visitSite(entrances []string) (err error) {
 		switch b := r.backendNamed(v.server()); {
 		case b == nil:
 			err = errors.New(v.String())
-			r.promises.requestFailed(v.nodes, v.sentAt)
+			r.promises.requestFailed(v)
 		case r.release.isBroken && slices.Contains(r.release.servers, b) && !r.release.hasEnded:
 			if r.isEnforced("a broken canary gets no client", r.mayFailOnCanary()) {
 				r.violate(clientsServed, "the release was not rolled back: %v", v)
 			}
 		}
 	}
+	r.promises.serversResponded(visits)
 	return err
 }
 
@@ -127,7 +130,8 @@ func (r *run) countFlapping() (nodes int) {
 
 func (r *run) checkStatusDuringOutage(failure error) {
 	nodes := r.running()
-	if len(nodes) == 0 || !r.isEnforced("the status shows an outage", undetectable.when(r.promises.isUndetectable())) {
+	mayMiss := cmp.Or(undetectable.when(r.promises.isUndetectable()), r.promises.mayOverlookNode())
+	if len(nodes) == 0 || !r.isEnforced("the status shows an outage", mayMiss) {
 		return
 	}
 	n := nodes[r.rounds%len(nodes)]
@@ -184,6 +188,9 @@ func (r *run) checkHealthy() error {
 }
 
 func (r *run) checkServesAllUsers(n *node) {
+	if len(n.untried) > 0 {
+		r.visitWithAllUsers(n)
+	}
 	for _, v := range r.visitWithAllUsers(n) {
 		if !isFromBackend(v.response) && !isLoggedOut(v.response) {
 			r.violate(truthfulStatus, "the status is healthy, but %v", v)

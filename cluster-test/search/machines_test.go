@@ -24,6 +24,8 @@ type node struct {
 
 	isBehind   bool // the servers or keys have changed, and it need not know that yet
 	mayBeStale bool // it is behind, and need not be catching up
+
+	untried []*backend // it may have found them dead, and have sent them no request since
 }
 
 func (n *node) isUp() bool { return !n.stopped && n.IsRunning() }
@@ -48,7 +50,7 @@ func machineOperations() map[string]operation {
 		"restart-each": {weight: 2, parameters: []choices{stopMethods}, prepare: (*run).prepareRollingRestart},
 		"replace":      {weight: 4, parameters: []choices{stopMethods, oneNode}, prepare: (*run).prepareReplacement},
 		"start":        {weight: 1, followUpWeight: 2, prepare: (*run).prepareStart},
-		"return":       {followUpWeight: 1, prepare: onFirst((*run).replacedNodes, func(r *run, n *node) { r.start(n) })},
+		"return":       {followUpWeight: 3, prepare: onFirst((*run).replacedNodes, func(r *run, n *node) { r.start(n) })},
 		"grow":         {weight: 2, prepare: (*run).prepareGrowth},
 	}
 }
@@ -65,13 +67,24 @@ func onNodes(action func(r *run, method string, nodes ...*node)) func(*run, []st
 }
 
 func (r *run) stop(method string, nodes ...*node) {
+	isClean := method == "quit" || method == "term"
+	handsOverVote := isClean && len(nodes) == 1 && r.promises.isSettledPair()
 	for _, n := range nodes {
 		r.promises.nodeStops(n)
 		n.stops++
 		n.stopped = true
 		n.drained = false
 	}
-	r.promises.nodesChanged(nodes...)
+	hasClients := len(r.addresses) == 0 || slices.ContainsFunc(nodes, r.holdsAddress)
+	if hasClients {
+		r.promises.nodesChanged(nodes...)
+	} else {
+		r.promises.nodesChangedAsPlanned(nodes...)
+	}
+	if method != "quit" {
+		r.cutDownloads(nodes...)
+	}
+	changes := r.promises.changes
 	stuck := filter(nodes, func(n *node) bool { return n.starting && !r.has(n, store) })
 	r.observeWhile(func() {
 		inParallel(nodes, func(_ int, n *node) {
@@ -87,8 +100,12 @@ func (r *run) stop(method string, nodes ...*node) {
 			}
 		})
 	})
-	if method == "quit" || method == "term" { // it may have served until now
+	if isClean && (hasClients || !r.promises.hasHealed()) { // it may have served until now
 		r.promises.allowFailover()
+	}
+	if handsOverVote && r.promises.changes == changes {
+		r.promises.settled = r.running()
+		r.promises.failed = nil
 	}
 }
 
@@ -102,6 +119,7 @@ func (r *run) start(nodes ...*node) {
 		n.stopped = false
 		n.replaced = false
 		n.starting = true
+		n.untried = nil
 		n.Launch()
 		r.logf("  %s starts", n)
 	}

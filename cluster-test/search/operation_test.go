@@ -33,7 +33,7 @@ type choices []string
 
 func (c choices) draw(random *rand.Rand) string { return c[random.IntN(len(c))] }
 
-// The delays of a fault, for operations of different lengths. It strikes at the end of an operation that is shorter.
+// The typical delays of a fault, for operations of different lengths. It strikes at the end of an operation that is shorter.
 var (
 	duringWrite   = choices{"0s", "300us", "600us", "1ms", "2ms", "1s", "1s"}
 	duringSeconds = choices{"1ms", "5ms", "50ms", "300ms", "1s", "3s", "8s", "20s"}
@@ -46,7 +46,7 @@ func operations() map[string]operation {
 		"wait": {parameters: []choices{{"1s", "5s", "5s", "20s", "20s", "20s", "50s", "70s"}}, prepare: (*run).prepareWait},
 	}
 	for _, subject := range []map[string]operation{
-		faultOperations(), machineOperations(), commandOperations(), changeOperations(), configOperations(),
+		faultOperations(), machineOperations(), commandOperations(), drainOperations(), changeOperations(), configOperations(),
 		backendOperations(), deploymentOperations(), releaseOperations(), userOperations(), purgeOperations(),
 	} {
 		maps.Copy(all, subject)
@@ -66,6 +66,7 @@ func (r *run) prepareWait(args []string) *plan {
 	return planOf(func() {
 		r.observeFor(r.duration(args[0]))
 		r.checkChanges()
+		r.checkPools()
 		r.checkSlots()
 	})
 }

@@ -45,6 +45,21 @@ func (p *promises) outvotesMisledNode() bool {
 	return p.isInStep() && len(p.r.faults) == 0 && slices.ContainsFunc(p.r.running(), canLookUp)
 }
 
+// mayHaveOldPool returns why a node may have other servers than the DNS lists.
+func (p *promises) mayHaveOldPool() exception {
+	r := p.r
+	resolvers := filter(r.running(), func(n *node) bool { return !n.starting && !n.drained && r.has(n, resolveNames) })
+	isCleanCut := func(f *fault) bool { return f.name == "peers" && f.mode == "dead" }
+	looksUpItself := r.allHave(resolveNames) && len(filter(r.faults, isCleanCut)) == len(r.faults)
+	return cmp.Or(
+		exception("the change is on its way").when(time.Since(r.pool.changedAt) < spreadTime),
+		failingOver.when(time.Since(p.changedAt) < spreadTime || time.Since(p.repairedAt) < lookupRetryTime),
+		exception("a wrong DNS answer may apply").when(r.pool.misled != nil || time.Now().Before(p.poolUncertainUntil)),
+		exception("too few nodes can look up").when(len(resolvers) == 0 || (len(resolvers) == 1 && 2*len(r.pool.listed) < len(r.pool.all))),
+		notReplicating.unless(p.isInStep() || looksUpItself),
+	)
+}
+
 // stateChanges notes that the servers or the keys change, now or within a delay.
 func (p *promises) stateChanges(delay time.Duration) {
 	if at := time.Now().Add(delay); at.After(p.stateChangedAt) {
@@ -88,7 +103,10 @@ func (p *promises) excuseUsers(e exception) {
 	}
 }
 
-const hashChanged exception = "the servers of a hash have changed"
+const (
+	hashChanged     exception = "the servers of a hash have changed"
+	triesOneRequest exception = "a node that has found the server dead tries one request at a time"
+)
 
 // mayLeaveServer returns why the nodes may send the users of a server elsewhere.
 func (p *promises) mayLeaveServer(b *backend) exception {
@@ -98,7 +116,7 @@ func (p *promises) mayLeaveServer(b *backend) exception {
 	isGone := !slices.Contains(p.r.pool.listed, b) && !drainsRemovedServers(p.r.settings)
 	return cmp.Or(
 		serverFailed.when(isGone || b.isBroken() || time.Now().Before(b.unstableUntil)),
-		exception("a node that has found the server dead tries one request at a time").when(b.wasBroken && p.r.settings.is("checks", "off")),
+		triesOneRequest.when(b.wasBroken && p.r.settings.is("checks", "off")),
 		exception("the server is set down").when(b.mayBeDown),
 		exception("a wrong DNS answer may apply").when(time.Now().Before(p.poolUncertainUntil)),
 	)
@@ -154,6 +172,7 @@ func (p *promises) userClicks(v *visit) exception {
 		cutOff.when(u.onlyNode != nil && !slices.Equal(v.nodes, []*node{u.onlyNode})),
 		cutOff.when(p.hasSessionOwners() && !r.allHave(reachPeers)),
 		notAdmitted.when(slices.ContainsFunc(v.nodes, p.cannotJoin)),
+		triesOneRequest.when(slices.ContainsFunc(v.nodes, func(n *node) bool { return slices.Contains(n.untried, u.server) })),
 	)
 	if isLearned && isShort {
 		p.noteUnsharedUse(v)
@@ -165,15 +184,21 @@ func (p *promises) userClicks(v *visit) exception {
 	return cmp.Or(u.mayMove, mayBeStale, exception("the node has failed to reach the server").when(slices.ContainsFunc(v.nodes, p.avoidsServers)))
 }
 
+// serversResponded notes the servers that have worked in a round of requests.
+func (p *promises) serversResponded(visits []*visit) {
+	for _, v := range filter(visits, func(v *visit) bool { return len(v.nodes) == 1 && !p.avoidsServers(v.nodes[0]) }) {
+		v.nodes[0].untried = without(v.nodes[0].untried, []*backend{p.r.backendNamed(v.server())})
+	}
+}
+
 // notePause notes that a deployment need not wait for a user.
 func (p *promises) notePause(u *user) {
 	if !p.r.waitsForUsers() || u.server == nil {
 		return
 	}
-	hasNewNodes := len(p.r.nodes) > p.r.settings.number("nodes")
 	e := cmp.Or(
 		exception("the user has paused for the idle time").when(time.Since(u.usedAt) >= idleTime),
-		exception("a node that is cut off may count as replaced").when(hasNewNodes && !p.r.allHave(reachPeers)),
+		p.mayOverlookNode(),
 		quorumRecovered.when(p.r.recovered),
 	)
 	u.mayMove = cmp.Or(u.mayMove, e)

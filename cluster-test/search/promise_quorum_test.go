@@ -13,6 +13,11 @@ func (p *promises) allRun() bool {
 // isIntact reports whether all nodes run and vote.
 func (p *promises) isIntact() bool { return len(p.failed) == 0 && p.allRun() }
 
+// isSettledPair reports whether either of two nodes can stop cleanly, and leave the quorum to the other.
+func (p *promises) isSettledPair() bool {
+	return len(p.r.nodes) == 2 && len(p.settled) == 2 && p.isIntact() && p.hasHealed() && !p.r.recovered
+}
+
 // keepsQuorumWithout reports whether the cluster tolerates its failures so far, and those of further nodes.
 func (p *promises) keepsQuorumWithout(further ...*node) bool {
 	failed := append(without(p.failed, further), further...)
@@ -97,4 +102,10 @@ func (p *promises) cannotJoin(n *node) bool {
 func (p *promises) maySplitSlots() exception {
 	isConnected := p.r.allHave(reachPeers) && time.Since(p.repairedAt) > detectionTime
 	return cmp.Or(cutOff.unless(isConnected), notAdmitted.when(slices.ContainsFunc(p.r.running(), p.cannotJoin)))
+}
+
+// mayOverlookNode returns why commands may ignore a node that still has clients.
+func (p *promises) mayOverlookNode() exception {
+	hasNewNodes := len(p.r.nodes) > p.r.settings.number("nodes")
+	return exception("a node that is cut off may count as replaced").when(hasNewNodes && !p.r.allHave(reachPeers))
 }

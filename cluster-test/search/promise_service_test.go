@@ -3,6 +3,7 @@ package search
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -93,10 +94,15 @@ func (p *promises) allowFailures(limit time.Duration) {
 	}
 }
 
-// requestFailed gives a restarted node its time to find a fault again. An address may return to it long after the start.
-func (p *promises) requestFailed(nodes []*node, sentAt time.Time) {
-	unaware := filter(nodes, func(n *node) bool { return n.unaware && p.mustGiveUpTraffic(n) })
-	if len(unaware) > 0 && sentAt.After(p.servedFrom) {
+// requestFailed gives a restarted node its time to find a fault again, and a repaired one its time to try the servers. An address may
+// return to either much later.
+func (p *promises) requestFailed(v *visit) {
+	triesServers := slices.ContainsFunc(v.nodes, func(n *node) bool { return len(n.untried) > 0 })
+	if triesServers && strings.HasPrefix(v.response, "502") {
+		p.allowFailures(0)
+	}
+	unaware := filter(v.nodes, func(n *node) bool { return n.unaware && p.mustGiveUpTraffic(n) })
+	if len(unaware) > 0 && v.sentAt.After(p.servedFrom) {
 		unaware[0].unaware = false
 		p.allowFailover()
 	}

@@ -93,7 +93,7 @@ func (p *promises) update() {
 	for _, n := range filter(p.r.running(), func(n *node) bool { return n.starting }) {
 		if role := p.r.clusterStatus(n).Role; role != "" && role != admin.RoleNone && getLocally(n, "/flag") == "" {
 			n.starting = false
-			p.nodesChanged()
+			p.nodesChangedAsPlanned()
 		}
 	}
 	p.updateNodeStates()
@@ -137,6 +137,15 @@ func (p *promises) nodesChanged(failed ...*node) {
 	p.noteChange()
 }
 
+// nodesChangedAsPlanned is nodesChanged for a step that by itself lets no request fail.
+func (p *promises) nodesChangedAsPlanned(failed ...*node) {
+	servedFrom := p.servedFrom
+	p.nodesChanged(failed...)
+	if p.hasHealed() && time.Now().After(servedFrom) {
+		p.servedFrom = servedFrom
+	}
+}
+
 func (p *promises) noteChange() {
 	p.changes++
 	p.changedAt = time.Now()
@@ -172,6 +181,9 @@ func (p *promises) faultEnds(f *fault) {
 		if n.drained || getLocally(n, "/ready") == "ready" { // one that has given up its traffic must wait until it can use all servers
 			p.avoidsServersUntil[n] = time.Now().Add(serverRetryTime)
 			p.allowFailures(serverRetryTime)
+			if p.r.settings.is("checks", "off") {
+				n.untried = slices.Concat(p.r.pool.all, p.r.release.servers)
+			}
 		}
 	}
 }
@@ -193,7 +205,7 @@ func (p *promises) nodeStops(n *node) {
 
 // nodeStarts notes that a node needs the sessions of the others.
 func (p *promises) nodeStarts(n *node) {
-	p.nodesChanged()
+	p.nodesChangedAsPlanned()
 	n.unaware = p.mustGiveUpTraffic(n)
 	hasSource := slices.ContainsFunc(p.r.running(), func(other *node) bool { return other != n && !other.starting })
 	canFetch := hasSource && p.r.allHave(reachPeers)

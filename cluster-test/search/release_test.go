@@ -24,6 +24,7 @@ type canaryRelease struct {
 	startedAt  time.Time
 	isBroken   bool
 	mayAbort   bool // a command has tried
+	wasAborted bool // a command has succeeded
 	hasEnded   bool
 	mayMisread func() exception // why the release may be judged wrongly
 }
@@ -74,6 +75,9 @@ func (r *run) startRelease(n *node, args []string) bool {
 		if state == "" || state == release.Aborted {
 			return string(state), err == nil
 		}
+		if state == release.RolledBack && c.wasAborted { // it was too late to change anything
+			return string(release.Aborted), true
+		}
 		return "started", true
 	})
 	r.promises.update()
@@ -83,7 +87,8 @@ func (r *run) startRelease(n *node, args []string) bool {
 
 func (r *run) abortRelease(n *node, _ []string) bool {
 	r.release.mayAbort = true
-	return r.write(n, r.release.register, string(release.Aborted), "release", "abort", "app")
+	r.release.wasAborted = r.write(n, r.release.register, string(release.Aborted), "release", "abort", "app")
+	return r.release.wasAborted
 }
 
 // mayFailOnCanary returns why a broken canary may still get requests.

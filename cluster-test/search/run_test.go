@@ -28,6 +28,7 @@ type run struct {
 	minor      []*minorUpstream
 	slots      slots
 	users      []*user
+	downloads  []*download
 	clients    int // the users and visitors so far
 	rounds     int // of requests
 	changes    changes
@@ -82,6 +83,9 @@ func (r *run) runStep(s, interruption step) {
 	if p == nil {
 		r.logf("%s: skipped", s)
 		return
+	}
+	if s[0] != "wait" {
+		r.startDownloads()
 	}
 	if len(p.nodes) > 0 {
 		r.previous = p.nodes

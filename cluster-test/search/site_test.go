@@ -171,6 +171,9 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 	n.EnablePowerCuts()
 	r.Must(os.Mkdir(n.Path("cache"), 0o700))
 	n.MainConf = "locality " + locality + ";"
+	if r.settings.is("downloads", "on") {
+		n.ShutdownTimeout = shortDownloadTime.String()
+	}
 	if hasSharedConfig(r.settings) {
 		n.MainConf += "shared_config { ports 80 81 82; write " + n.Path("cache") + "; }"
 	} else {

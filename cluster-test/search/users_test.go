@@ -133,6 +133,13 @@ func (r *run) send(visits []*visit) {
 	}
 	inParallel(visits, func(_ int, v *visit) {
 		v.response = get(v.user.User, v.entrance, v.path)
+		// Linux drops the SYNs to an address that is being handed over, and the client repeats them. The simulation has no such filter.
+		if slices.Contains(r.addresses, v.entrance) && strings.HasSuffix(v.response, "EOF") {
+			time.Sleep(time.Second) // simulated
+			if !slices.Equal(r.nodesAt(v.entrance), v.nodes) {
+				v.response = get(v.user.User, v.entrance, v.path)
+			}
+		}
 		v.nodes = append(v.nodes, without(r.nodesAt(v.entrance), v.nodes)...)
 	})
 }

@@ -35,6 +35,8 @@ type Node struct {
 
 	// WriteConf uses these parts of the configuration.
 	MainConf, ClusterLines, HTTP string
+	// ShutdownTimeout is the worker_shutdown_timeout. The default is 2s.
+	ShutdownTimeout string
 	// Join replaces the nodes that Run has created in this node's "join". It then never starts a cluster.
 	Join []*Node
 	// Ingress, if not nil, makes the next run an Ingress controller.
@@ -86,7 +88,7 @@ func (n *Node) Conf() string {
 		state = fmt.Sprintf("cluster { name shop; node %s; listen %v; %s data data; secret %s; %s %s }",
 			n.Name, n.ClusterAddr(), n.joinLines(), c.SecretFile(), c.ClusterLines, n.ClusterLines)
 	}
-	const process = "worker_shutdown_timeout 2s; error_log error.log notice; pid weir.pid; events {}"
+	process := "worker_shutdown_timeout " + cmp.Or(n.ShutdownTimeout, "2s") + "; error_log error.log notice; pid weir.pid; events {}"
 	return fmt.Sprintf("%s\n%s\nhttp { access_log off; %s }\n%s", process, state, n.HTTP, n.MainConf)
 }
 
