@@ -1,12 +1,9 @@
 package search
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/weir-lb/weir/discovery/dnstest"
 	"github.com/weir-lb/weir/internal/testing/nodetest"
 )
 
@@ -36,28 +33,13 @@ type backend struct {
 	unstableUntil time.Time // the nodes may differ about it until then
 }
 
-func hasDiscovery(s settings) bool { return !s.is("discovery", "static") }
-
-func drainsRemovedServers(s settings) bool {
-	return hasDiscovery(s) && keepsSessions(s) && s.is("removed", "drain")
-}
-
 func backendOperations() map[string]operation {
 	hasChecks := func(s settings) bool { return s.is("checks", "on") }
 	return map[string]operation{
-		"add-backend":    {weight: 2, suits: hasDiscovery, delays: duringWrite, prepare: (*run).prepareNewBackend},
-		"retire-backend": {weight: 3, suits: hasDiscovery, delays: duringWrite, prepare: onFirst((*run).spareBackends, (*run).retireBackend)},
 		"kill-backend":   {weight: 2, prepare: onFirst((*run).spareBackends, (*run).killBackend)},
 		"fail-backend":   {weight: 3, suits: hasChecks, delays: duringWrite, prepare: onFirst((*run).spareBackends, (*run).failBackend)},
+		"fail-backends":  {weight: 1, suits: hasChecks, prepare: (*run).prepareFailureOfMost},
 		"repair-backend": {followUpWeight: 1, prepare: onFirst((*run).brokenBackends, (*run).repairBackend)},
-		"mislead": {
-			weight:     4,
-			suits:      hasDiscovery,
-			parameters: []choices{{"one", "one", "most"}, oneNode},
-			delays:     duringWrite,
-			prepare:    (*run).prepareWrongDNS,
-		},
-		"correct-dns": {followUpWeight: 1, prepare: (*run).prepareCorrectDNS},
 	}
 }
 
@@ -82,47 +64,6 @@ func (r *run) spareBackends() []*backend {
 	return filter(r.pool.listed[1:], func(b *backend) bool { return !b.isBroken() })
 }
 
-func (r *run) prepareNewBackend([]string) *plan {
-	if len(r.pool.listed) >= maxBackends {
-		return nil
-	}
-	return planOf(func() {
-		r.addBackend()
-		r.extendFaults()
-		r.promises.poolChanged()
-	})
-}
-
-// addBackend starts a backend, and lists it in the DNS.
-func (r *run) addBackend() {
-	b := &backend{Backend: r.AddBackend(fmt.Sprint("app", len(r.pool.all)+1))}
-	r.pool.all = append(r.pool.all, b)
-	r.listInDNS(append(r.pool.listed, b))
-}
-
-func (r *run) listInDNS(backends []*backend) {
-	r.pool.listed = backends
-	r.pool.changedAt = time.Now()
-	targets, addrs := records(backends)
-	r.SetSRV(srvName, targets...)
-	r.ChangeDNS(func(view *dnstest.Server) { view.SetHost("app.test", 5, addrs...) })
-	r.misleadNodes()
-}
-
-func records(backends []*backend) (targets []*nodetest.Backend, addrs []string) {
-	for _, b := range backends {
-		targets = append(targets, b.Backend)
-		addrs = append(addrs, b.Machine.Addr.String())
-	}
-	return targets, addrs
-}
-
-// retireBackend removes a backend from the DNS.
-func (r *run) retireBackend(b *backend) {
-	r.listInDNS(without(r.pool.listed, []*backend{b}))
-	r.promises.poolChanged()
-}
-
 func (r *run) killBackend(b *backend) {
 	b.isKilled = true
 	b.Kill()
@@ -143,6 +84,21 @@ func (r *run) failBackend(b *backend) {
 	r.promises.poolChanged()
 }
 
+// prepareFailureOfMost fails all but the first, which a roll may have to return to service.
+func (r *run) prepareFailureOfMost([]string) *plan {
+	others := r.spareBackends()
+	if len(others) == 0 || r.release.register != nil {
+		return nil
+	}
+	return planOf(func() {
+		for _, b := range others {
+			r.failBackend(b)
+		}
+		r.deployment.hasLostServers = r.deployment.isRunning
+		r.promises.noteChange()
+	})
+}
+
 func (r *run) repairBackend(b *backend) {
 	if b.isKilled {
 		b.Start()
@@ -156,44 +112,6 @@ func (r *run) repairBackend(b *backend) {
 	r.promises.poolChanged()
 }
 
-// prepareWrongDNS lets the name server of one node omit servers, which the other nodes must outvote.
-func (r *run) prepareWrongDNS(args []string) *plan {
-	nodes := r.resolve(args[1])
-	if len(nodes) == 0 || r.pool.misled != nil || len(r.spareBackends()) == 0 {
-		return nil
-	}
-	return planOf(func() {
-		r.pool.misled = nodes[0]
-		r.pool.omits = args[0]
-		r.misleadNodes()
-		r.promises.update()
-	}, nodes[0])
-}
-
-func (r *run) misleadNodes() {
-	if n := r.pool.misled; n != nil {
-		count := 1
-		if r.pool.omits == "one" {
-			count = max(1, len(r.pool.listed)-1)
-		}
-		targets, addrs := records(r.pool.listed[:count])
-		n.SetSRV(srvName, targets...)
-		n.DNS.SetHost("app.test", 5, addrs...)
-	}
-}
-
-func (r *run) prepareCorrectDNS([]string) *plan {
-	if r.pool.misled == nil {
-		return nil
-	}
-	return planOf(r.correctDNS)
-}
-
-func (r *run) correctDNS() {
-	r.pool.misled = nil
-	r.listInDNS(r.pool.listed)
-}
-
 // checkChoiceOfServer judges the server that a new client has got.
 func (r *run) checkChoiceOfServer(v *visit) {
 	for _, b := range r.pool.all {
@@ -205,48 +123,6 @@ func (r *run) checkChoiceOfServer(v *visit) {
 			r.violate(clientsServed, "%s fails its health checks, but a new client gets it from %v", b.Name, v)
 		}
 	}
-}
-
-// checkPools checks that discovery goes on while nodes or their name servers fail.
-func (r *run) checkPools() {
-	if !hasDiscovery(r.settings) || !r.isEnforced("the nodes follow the DNS", r.promises.mayHaveOldPool()) {
-		return
-	}
-	for _, n := range filter(r.running(), func(n *node) bool { return !n.starting }) {
-		if err := r.checkPool(n, func(state string) bool { return state != "absent" }); err != nil {
-			r.violate(clientsServed, "%v", err)
-		}
-	}
-}
-
-// checkDiscovery checks that each node uses the servers that the DNS lists.
-func (r *run) checkDiscovery() error {
-	for _, n := range r.running() {
-		if err := r.checkPool(n, func(state string) bool { return state == "up" }); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkPool checks that a node has the servers that the DNS lists in a suitable state, and with drain_removed the former ones too.
-func (r *run) checkPool(n *node, isSuitable func(state string) bool) error {
-	states, err := r.serverStates(n, "app")
-	if err != nil {
-		return err
-	}
-	for _, b := range r.pool.all {
-		state := cmp.Or(states[b.Addr], "absent")
-		isListed := slices.Contains(r.pool.listed, b)
-		isDraining := state != "up" && drainsRemovedServers(r.settings)
-		if isListed && !isSuitable(state) {
-			return fmt.Errorf("%s is %s on %s", b.Name, state, n)
-		}
-		if !isListed && state != "absent" && !isDraining {
-			return fmt.Errorf("%s has left the DNS, and is %s on %s", b.Name, state, n)
-		}
-	}
-	return nil
 }
 
 // serverStates returns the states of an upstream's addresses on a node.

@@ -104,6 +104,9 @@ func (r *run) prepareRecovery([]string) *plan {
 }
 
 func (r *run) recoverQuorum(n *node, clusterID string) bool {
+	if majority := filter(r.running(), r.promises.hasQuorum); len(majority) > 0 && r.setKeys(majority[0], nil) {
+		r.setKeys(majority[0], nil) // its log is then longer than the recovered one
+	}
 	missing := r.writesMissingOn(n)
 	r.promises.nodesChanged(r.nodes...)
 	if r.command(n, "cluster", "recover", "--cluster-id", clusterID) != 0 {

@@ -25,6 +25,7 @@ const (
 type deployment struct {
 	isRunning          bool
 	mayHaveLeftServers bool // draining or down
+	hasLostServers     bool // all but the first have failed while it ran
 }
 
 // keepsSessions reports whether the site has sticky sessions. A hash method moves the users of a draining server at once.
@@ -119,11 +120,15 @@ func (r *run) roll(n *node, _ []string) bool {
 	backends := slices.Clone(r.pool.all)
 	var mu sync.Mutex
 	restarts := map[*backend]int{}
+	var firstRestartedAt time.Time
 	n.InstallHook(restartProgram, func(_ context.Context, args []string) (string, error) {
 		b := backends[slices.IndexFunc(backends, func(b *backend) bool { return b.Addr == args[0] })]
 		mu.Lock()
 		defer mu.Unlock()
 		restarts[b]++
+		if b == backends[0] {
+			firstRestartedAt = time.Now()
+		}
 		b.Kill()
 		time.AfterFunc(serverStartTime, b.Start) // "systemctl restart" returns before the program listens
 		return "", nil
@@ -131,7 +136,9 @@ func (r *run) roll(n *node, _ []string) bool {
 	isPoolKnown := !n.isBehind
 	return r.deploy(r.pool.listed[0], func() bool {
 		options := []string{"--until-idle", idleTime.String(), "--timeout", idleTimeout.String()}
-		if r.command(n, slices.Concat([]string{"upstream", "roll", "app"}, options, []string{"--", restartProgram, "{address}"})...) != 0 {
+		exitCode := r.command(n, slices.Concat([]string{"upstream", "roll", "app"}, options, []string{"--", restartProgram, "{address}"})...)
+		r.checkLastServerKept(firstRestartedAt)
+		if exitCode != 0 {
 			for _, b := range r.pool.all {
 				b.mayBeDown = true
 			}
@@ -147,6 +154,16 @@ func (r *run) roll(n *node, _ []string) bool {
 		}
 		return true
 	})
+}
+
+// checkLastServerKept checks that a roll has not restarted the first server long after the others had failed.
+func (r *run) checkLastServerKept(restartedAt time.Time) {
+	if !r.deployment.hasLostServers || len(r.brokenBackends()) == 0 {
+		return
+	}
+	if restartedAt.Sub(r.brokenBackends()[0].failingSince) > healthCheckTime {
+		r.violate(clientsServed, "the roll has restarted %s, although all other servers were failing", r.pool.listed[0].Name)
+	}
 }
 
 // deploy runs commands that wait until servers are idle. Meanwhile the users leave one by one, and one downloads a file

@@ -74,7 +74,10 @@ func (d *drawer) addFault(r *run, s step, yield func(step)) {
 	}
 	fault := append(step(words(suddenFaults.draw(d.random))), nearbyNodes.draw(d.random))
 	if d.random.IntN(4) == 0 || r.prepare(fault) == nil {
-		fault = d.drawPossible(r, strikes)
+		fault = d.drawPossible(r, without(strikes, choices{"fail-backends"}))
+	}
+	if s[0] == "roll" && d.random.IntN(3) == 0 && r.prepare(step{"fail-backends"}) != nil {
+		fault = step{"fail-backends"}
 	}
 	switch {
 	case fault == nil:
@@ -129,6 +132,9 @@ func (d *drawer) drawStep(name string) step {
 	}
 	if name == "break" && d.focus.dependencies != nil && d.random.IntN(5) > 0 {
 		s[1] = d.focus.dependencies.draw(d.random)
+	}
+	if name == "break" && s[1] == "dns" && d.random.IntN(2) == 0 { // the nodes often share their name servers
+		s[3] = "all"
 	}
 	return s
 }

@@ -191,9 +191,13 @@ func (r *run) prepareFault(args []string) *plan {
 		return nil
 	}
 	return planOf(func() {
+		mustKeepSessions := r.promises.givesUpWithoutMovingSessions(f)
 		r.faults = append(r.faults, f)
 		r.inject(f)
 		r.promises.faultAdded(f)
+		if mustKeepSessions {
+			r.stallRequests(f.nodes[0])
+		}
 		if f.provides&(reachClients|reachBackends) != 0 {
 			r.cutDownloads(f.nodes...)
 		}

@@ -26,14 +26,29 @@ func focuses() []focus {
 	sessions := focus{
 		settings:     map[string]choices{"sticky": words("learn")},
 		operations:   words("login login stop stop restart restart restart-each break break replace grow"),
-		dependencies: words(clusterLinks + " backends"),
+		dependencies: words(clusterLinks + " backends backends backends"),
 	}
 	changes := focus{
 		operations:   words("set-key set-keys set-keys add-server delete-key close-server churn break break stop restart recover transfer replace"),
 		dependencies: words(clusterLinks + " disk disk"),
 	}
+	discovery := focus{
+		settings:     map[string]choices{"discovery": words("srv srv host")},
+		operations:   words("mislead mislead add-backend move-backend move-backend retire-backend stop restart restart break break break drain"),
+		dependencies: words("dns dns dns peers network"),
+	}
 	return []focus{
-		addresses, addresses, addresses, sessions, sessions, changes, changes,
+		addresses, addresses, sessions, sessions, changes, changes, discovery, discovery,
+		{ // hooks
+			settings:     map[string]choices{"entry": words("cloud"), "nodes": words("3 3 3 4")},
+			operations:   words("break break stop stop drain"),
+			dependencies: words("hook hook hook network"),
+		},
+		{ // impaired nodes
+			settings:     map[string]choices{"entry": words("arp arp cloud ready"), "nodes": words("2 2 3")},
+			operations:   words("break break break drain drain stop"),
+			dependencies: words("disk disk disk raft-port backends backends descriptors"),
+		},
 		{ // readiness
 			settings:     map[string]choices{"upstreams": words("1 3")},
 			operations:   words("break break break break drain restart reload"),
@@ -44,19 +59,14 @@ func focuses() []focus {
 			operations:   words("rotate-sticky-key rotate-sticky-key rotate-gossip-key restart stop break grow"),
 			dependencies: words(clusterLinks + " disk"),
 		},
-		{ // discovery
-			settings:     map[string]choices{"discovery": words("srv srv host")},
-			operations:   words("mislead mislead mislead add-backend add-backend retire-backend retire-backend stop restart break break drain"),
-			dependencies: words("dns dns dns peers network"),
-		},
 		{ // health checks
 			settings:     map[string]choices{"checks": words("on")},
 			operations:   words("fail-backend fail-backend kill-backend break break stop restart drain reload"),
 			dependencies: words("peers udp backends backends"),
 		},
 		{ // deployments
-			settings:     map[string]choices{"sticky": words("cookie learn route")},
-			operations:   words("roll roll restart-server restart-server close-server break restart"),
+			settings:     map[string]choices{"sticky": words("cookie learn route"), "checks": words("on on off")},
+			operations:   words("roll roll roll restart-server restart-server close-server break restart"),
 			dependencies: words(clusterLinks),
 		},
 		{ // releases

@@ -32,7 +32,7 @@ func (s step) String() string { return strings.Join(s, " ") }
 const interrupt = "interrupt"
 
 // strikes are the operations that can interrupt another.
-var strikes = choices{"stop", "restart", "restart", "break", "break"}
+var strikes = choices{"stop", "restart", "restart", "break", "break", "fail-backends"}
 
 func (s step) isValid() bool {
 	if s[0] != interrupt {

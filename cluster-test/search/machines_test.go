@@ -68,6 +68,7 @@ func onNodes(action func(r *run, method string, nodes ...*node)) func(*run, []st
 
 func (r *run) stop(method string, nodes ...*node) {
 	isClean := method == "quit" || method == "term"
+	quitsAlone := method == "quit" && len(nodes) == 1 && r.promises.isIntact()
 	handsOverVote := isClean && len(nodes) == 1 && r.promises.isSettledPair()
 	for _, n := range nodes {
 		r.promises.nodeStops(n)
@@ -75,11 +76,11 @@ func (r *run) stop(method string, nodes ...*node) {
 		n.stopped = true
 		n.drained = false
 	}
-	hasClients := len(r.addresses) == 0 || slices.ContainsFunc(nodes, r.holdsAddress)
-	if hasClients {
-		r.promises.nodesChanged(nodes...)
-	} else {
+	isPlanned := len(r.addresses) > 0 && (quitsAlone || !slices.ContainsFunc(nodes, r.holdsAddress))
+	if isPlanned {
 		r.promises.nodesChangedAsPlanned(nodes...)
+	} else {
+		r.promises.nodesChanged(nodes...)
 	}
 	if method != "quit" {
 		r.cutDownloads(nodes...)
@@ -100,7 +101,7 @@ func (r *run) stop(method string, nodes ...*node) {
 			}
 		})
 	})
-	if isClean && (hasClients || !r.promises.hasHealed()) { // it may have served until now
+	if isClean && !(isPlanned && r.promises.hasHealed()) { // it may have served until now
 		r.promises.allowFailover()
 	}
 	if handsOverVote && r.promises.changes == changes {

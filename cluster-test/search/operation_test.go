@@ -47,7 +47,7 @@ func operations() map[string]operation {
 	}
 	for _, subject := range []map[string]operation{
 		faultOperations(), machineOperations(), commandOperations(), drainOperations(), changeOperations(), configOperations(),
-		backendOperations(), deploymentOperations(), releaseOperations(), userOperations(), purgeOperations(),
+		backendOperations(), discoveryOperations(), deploymentOperations(), releaseOperations(), userOperations(), purgeOperations(),
 	} {
 		maps.Copy(all, subject)
 	}
@@ -89,7 +89,7 @@ func planOf(action func(), nodes ...*node) *plan {
 // "others" the rest. A locality is that of the node, and "half" is the older half.
 var (
 	oneNode   = choices{"holder", "holder", "leader", "standby", "oldest", "newest", "same", "same"}
-	someNodes = append(choices{"holder", "leader", "holder-locality", "leader-locality", "others", "half", "all"}, oneNode...)
+	someNodes = append(choices{"holder", "leader", "holder-locality", "leader-locality", "others", "others", "others", "half", "all"}, oneNode...)
 )
 
 // resolve returns the running nodes that one of someNodes names.

@@ -184,6 +184,20 @@ func (p *promises) userClicks(v *visit) exception {
 	return cmp.Or(u.mayMove, mayBeStale, exception("the node has failed to reach the server").when(slices.ContainsFunc(v.nodes, p.avoidsServers)))
 }
 
+// givesUpWithoutMovingSessions reports whether a new fault cuts one node of a healthy cluster off from the servers.
+func (p *promises) givesUpWithoutMovingSessions(f *fault) bool {
+	isAlone := len(f.nodes) == 1 && len(p.r.running()) > 1 && len(p.r.drainedNodes()) == 0
+	isHealthy := p.hasHealed() && p.isIntact()
+	return p.r.settings.is("sticky", "learn") && f.name == "backends" && f.mode == "dead" && isAlone && isHealthy
+}
+
+// excuseStalledUsers notes that a node may have to keep its traffic, and then passes the stalled requests to other servers.
+func (p *promises) excuseStalledUsers() {
+	for _, u := range filter(p.r.users, func(u *user) bool { return u.hasStalled }) {
+		u.mayMove = cmp.Or(u.mayMove, "a stalled request may have moved the session")
+	}
+}
+
 // serversResponded notes the servers that have worked in a round of requests.
 func (p *promises) serversResponded(visits []*visit) {
 	for _, v := range filter(visits, func(v *visit) bool { return len(v.nodes) == 1 && !p.avoidsServers(v.nodes[0]) }) {

@@ -31,8 +31,16 @@ func (p *promises) mayFailRequests() exception {
 	return cmp.Or(
 		noNodeCanServe.unless(slices.ContainsFunc(p.r.nodes, p.couldServe)),
 		undetectable.when(p.isUndetectable()),
+		exception("the other servers have failed during a deployment").when(p.mayLackServers()),
 		noSuccessor.when(slices.ContainsFunc(p.r.running(), keepsTraffic)),
 	)
+}
+
+// mayLackServers reports whether only the first server works, and a deployment may have taken it out of service.
+func (p *promises) mayLackServers() bool {
+	mayFail := func(b *backend) bool { return b.isBroken() || time.Now().Before(b.unstableUntil) }
+	others := p.r.pool.listed[1:]
+	return p.r.deployment.hasLostServers && len(filter(others, mayFail)) == len(others)
 }
 
 // mustGiveUpTraffic reports whether a node cannot serve the clients that it attracts.
@@ -76,6 +84,9 @@ func (p *promises) failoverLimit() time.Duration {
 	}
 	if 2*len(p.failed) > len(p.settled) {
 		limit += time.Duration(len(p.failed)) * time.Second
+	}
+	if p.r.entry == "cloud" {
+		limit += hookTime
 	}
 	for _, n := range p.r.running() {
 		if p.mustGiveUpTraffic(n) {

@@ -126,6 +126,7 @@ func (p *promises) hasHealed() bool {
 
 // nodesChanged notes a step that may move addresses, and the nodes that it keeps from voting.
 func (p *promises) nodesChanged(failed ...*node) {
+	p.excuseStalledUsers()
 	p.failed = append(without(p.failed, failed), failed...)
 	if !p.keepsHolder() {
 		p.fixedHolders = nil
@@ -156,6 +157,7 @@ func (p *promises) noteChange() {
 }
 
 func (p *promises) faultAdded(f *fault) {
+	p.excuseStalledUsers()
 	p.hasFlapped = p.hasFlapped || f.mode == "flapping"
 	isShared := len(f.nodes) == len(p.r.nodes)
 	switch {
@@ -165,6 +167,12 @@ func (p *promises) faultAdded(f *fault) {
 		p.nodesChanged()
 	default:
 		p.noteChange()
+	}
+	if p.r.settings.is("sticky", "learn") {
+		isNew := func(u *user) bool { return u.login != nil && time.Since(u.login.sentAt) < time.Second }
+		for _, u := range filter(p.r.users, isNew) {
+			p.noteUnsharedUse(u.login)
+		}
 	}
 }
 

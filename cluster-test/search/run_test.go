@@ -163,9 +163,17 @@ func (r *run) observeWhile(action func()) {
 		case <-nextRound:
 			r.flap()
 			r.checkClients()
-			nextRound = time.After(observeInterval)
+			nextRound = time.After(r.pauseBetweenRounds())
 		}
 	}
+}
+
+// pauseBetweenRounds is short after a planned change, which must not let even a few requests fail.
+func (r *run) pauseBetweenRounds() time.Duration {
+	if len(r.addresses) > 0 && time.Since(r.promises.changedAt) < time.Second && time.Now().After(r.promises.servedFrom) {
+		return 170 * time.Millisecond
+	}
+	return observeInterval
 }
 
 // writeThroughEachSide makes a change through a node that should have a quorum, and through one that need not.

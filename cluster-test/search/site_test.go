@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/internal/testing/nodetest"
+	"github.com/weir-lb/weir/internal/testing/simhost"
 )
 
 const (
@@ -16,6 +17,8 @@ const (
 	dnsZonePort = "5353"
 	// localAddr is the port on which the test asks a node from its own machine.
 	localAddr = "127.0.0.1:81"
+	// hookTime is how long the provider takes to move a cloud address.
+	hookTime = 700 * time.Millisecond
 	// shortSessionTime is the lifetime of an unused session with sessions=short.
 	shortSessionTime = time.Minute
 )
@@ -189,6 +192,9 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 			address += " prefer=n1"
 		}
 		n.ClusterLines += "address " + address + ";"
+	}
+	if r.entry == "cloud" {
+		n.Inject(simhost.Fault{Calls: simhost.RunHook, Delay: hookTime})
 	}
 	if r.entry == "dns" {
 		n.ClusterLines = fmt.Sprintf("dns 0.0.0.0:%s zone=%s;", dnsZonePort, dnsZone)

@@ -3,6 +3,7 @@ package search
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +22,8 @@ const (
 	// longPause is more than idleTime, and less than half of shortSessionTime.
 	longPause = 22 * time.Second
 	maxUsers  = 50
+	// stallTime outlasts the default timeouts of two attempts.
+	stallTime = 130 * time.Second
 )
 
 // user is a browser that logs in, and then keeps clicking.
@@ -29,12 +32,14 @@ type user struct {
 	habit
 	number   int
 	entrance string
-	server   *backend  // nil before the login
+	server   *backend // nil before the login
+	login    *visit
 	usedAt   time.Time // when the last successful request was sent
 	leavesAt time.Time // zero unless a deployment waits for the user
 
 	mayMove        exception // why a node may choose another server
 	mayBeForgotten exception // why the server may lose the session
+	hasStalled     bool      // a request may still be waiting on a node that has lost the servers
 	onlyNode       *node     // if not nil, the others may lack the session
 }
 
@@ -153,6 +158,7 @@ func (r *run) checkLogin(v *visit) {
 			return
 		}
 		u.server = r.backendNamed(v.response)
+		u.login = v
 		u.usedAt = v.sentAt
 		r.promises.userLogsIn(v)
 		return
@@ -186,4 +192,14 @@ func (r *run) visitWithAllUsers(n *node) (visits []*visit) {
 		r.checkLogin(v)
 	}
 	return visits
+}
+
+// stallRequests gives some users a second request on a node that cannot reach the servers. Unlike a click, it waits for the response.
+func (r *run) stallRequests(n *node) {
+	for _, u := range filter(r.users, func(u *user) bool { return u.server != nil && u.number%2 == 0 }) {
+		u.hasStalled = true
+		tab := nodetest.NewUserOn(r.Clients, stallTime)
+		tab.Cookies = maps.Clone(u.Cookies)
+		go get(tab, n.Addr.String(), accountPage)
+	}
 }

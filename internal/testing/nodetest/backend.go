@@ -37,6 +37,8 @@ type Backend struct {
 	Requests     atomic.Int64 // all others
 
 	cluster  *Cluster
+	hostName string
+	port     int
 	process  *simhost.Process
 	sessions sync.Map
 	resumed  atomic.Pointer[chan struct{}] // requests wait until it is closed
@@ -48,15 +50,30 @@ type Backend struct {
 // AddBackend starts a backend on a new machine, and adds its HostName to the DNS.
 func (c *Cluster) AddBackend(name string) *Backend {
 	c.T.Helper()
-	b := &Backend{Machine: c.Network.AddMachine(), Name: name, cluster: c}
-	b.Addr = fmt.Sprint(b.Machine.Addr, ":", backendPort)
-	c.ChangeDNS(func(view *dnstest.Server) { view.SetHost(b.HostName(), recordTTL, b.Machine.Addr.String()) })
+	return c.launch(&Backend{Machine: c.Network.AddMachine(), Name: name, hostName: name + ".backend.test", port: backendPort})
+}
+
+// AddSuccessorOnNextPort starts another backend with the machine and the HostName of b.
+func (b *Backend) AddSuccessorOnNextPort(name string) *Backend {
+	return b.cluster.launch(&Backend{Machine: b.Machine, Name: name, hostName: b.hostName, port: b.port + 1})
+}
+
+// AddSuccessorOnNewMachine starts another backend with the port of b, and gives it the HostName of b in the DNS.
+func (b *Backend) AddSuccessorOnNewMachine(name string) *Backend {
+	return b.cluster.launch(&Backend{Machine: b.cluster.Network.AddMachine(), Name: name, hostName: b.hostName, port: b.port})
+}
+
+func (c *Cluster) launch(b *Backend) *Backend {
+	c.T.Helper()
+	b.cluster = c
+	b.Addr = fmt.Sprint(b.Machine.Addr, ":", b.port)
+	c.ChangeDNS(func(view *dnstest.Server) { view.SetHost(b.hostName, recordTTL, b.Machine.Addr.String()) })
 	b.Start()
 	return b
 }
 
 // HostName returns the backend's name in the DNS.
-func (b *Backend) HostName() string { return b.Name + ".backend.test" }
+func (b *Backend) HostName() string { return b.hostName }
 
 // Start starts a backend that was killed.
 func (b *Backend) Start() {

@@ -42,7 +42,7 @@ func (n *Node) SetSRV(name string, targets ...*Backend) {
 
 func srvResponse(name string, targets []*Backend) (response dnstest.Response) {
 	for _, b := range targets {
-		response.Records = append(response.Records, fmt.Sprintf("%s. %d IN SRV 0 1 %d %s.", name, recordTTL, backendPort, b.HostName()))
+		response.Records = append(response.Records, fmt.Sprintf("%s. %d IN SRV 0 1 %d %s.", name, recordTTL, b.port, b.HostName()))
 	}
 	return response
 }
