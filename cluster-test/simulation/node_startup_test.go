@@ -114,6 +114,26 @@ func TestServeWithoutQuorum(t *testing.T) {
 	})
 }
 
+// A node that is killed cannot save its state at exit, and without a leader it does not replay its log.
+func TestKilledNodeKeepsAddedServerWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
+		startStickyApp(c, stickyByCookie)
+		time.Sleep(5 * time.Second) // the saves that the formation of the cluster causes must not include the change
+		c.Leader().MustRun("upstream", "add", "app", c.AddBackend("d").Addr)
+		c.AwaitBackends("a b c d")
+		users := c.LogIn(12)
+		time.Sleep(15 * time.Second)
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		n := c.Nodes[0]
+		n.Start()
+		c.Must(c.CheckLogins(users))
+		c.Must(n.CheckBackends("a b c d"))
+	})
+}
+
 // The BGP speaker opens real sockets.
 func TestBGPIsStartupErrorOnSimulatedMachine(t *testing.T) {
 	t.Parallel()
