@@ -7,7 +7,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
+	"time"
 )
 
 // finding is the result of one way to look for a bug.
@@ -54,29 +56,64 @@ func judgeTests(output, logName string) (finding, error) {
 	return finding{}, fmt.Errorf("the tests have not run; see %s/%s", resultsDir, logName)
 }
 
-// runSearch counts a failed history only if it passes without the bug.
+// runSearch counts a failed history only if it passes without the bug. After any other, it searches on for the remaining time.
 func runSearch(b bug, dir string) (finding, error) {
-	logName := b.name + ".search.log"
-	output, err := runMake(dir, logName, "simulate", "STOP=1", "SHORTEN=0", "TIME="+cmp.Or(os.Getenv("TIME"), "15m"))
+	limit, err := time.ParseDuration(cmp.Or(os.Getenv("TIME"), "15m"))
 	if err != nil {
-		return finding{}, err
+		return finding{}, fmt.Errorf("TIME: %w", err)
+	}
+	var total searchResult
+	seed := os.Getenv("SEED")
+	for total.elapsed < limit {
+		result, err := searchOnce(b, dir, limit-total.elapsed, seed)
+		if err != nil {
+			return finding{}, err
+		}
+		total.histories += result.histories
+		total.elapsed += max(result.elapsed, time.Second)
+		if result.seed == "" {
+			break
+		}
+		history := filepath.Join(resultsDir, b.name+"."+result.seed+".txt")
+		if err := copyFile(filepath.Join(dir, "bin", "simulate", result.seed+".txt"), history); err != nil {
+			return finding{}, err
+		}
+		control, err := runMake(".", b.name+"."+result.seed+".control.log", "simulate", "HISTORY="+history, "TESTFLAGS=-count=3")
+		if err != nil || testTotals.MatchString(control) {
+			return finding{isFound: true, text: fmt.Sprintf("%v; %s", total, result.violation)}, err
+		}
+		fmt.Printf("  %s also fails without the bug\n", history)
+		seed = "" // a random one
+	}
+	return finding{text: fmt.Sprint("nothing found by ", total)}, nil
+}
+
+// searchResult is that of a search up to its first failure.
+type searchResult struct {
+	histories       int
+	elapsed         time.Duration
+	seed, violation string // empty if no history has failed
+}
+
+func (r searchResult) String() string {
+	return fmt.Sprintf("%d histories in %v", r.histories, r.elapsed)
+}
+
+func searchOnce(b bug, dir string, limit time.Duration, seed string) (result searchResult, err error) {
+	logName := b.name + ".search.log"
+	output, err := runMake(dir, logName, "simulate", "STOP=1", "SHORTEN=0", "TIME="+limit.String(), "SEED="+seed)
+	if err != nil {
+		return result, err
 	}
 	totals := searchTotals.FindStringSubmatch(output)
 	if totals == nil {
-		return finding{}, fmt.Errorf("the search has not run; see %s/%s", resultsDir, logName)
+		return result, fmt.Errorf("the search has not run; see %s/%s", resultsDir, logName)
 	}
-	effort := fmt.Sprintf("%s histories in %s", totals[1], totals[2])
-	failure := failedHistory.FindStringSubmatch(output)
-	if failure == nil {
-		return finding{text: "nothing found by " + effort}, nil
+	if failure := failedHistory.FindStringSubmatch(output); failure != nil {
+		result.seed = failure[1]
+		result.violation = failure[2]
 	}
-	history := filepath.Join(resultsDir, b.name+".txt")
-	if err := copyFile(filepath.Join(dir, "bin", "simulate", failure[1]+".txt"), history); err != nil {
-		return finding{}, err
-	}
-	control, err := runMake(".", b.name+".control.log", "simulate", "HISTORY="+history, "TESTFLAGS=-count=3")
-	if !testTotals.MatchString(control) {
-		return finding{text: history + " also fails without the bug"}, err
-	}
-	return finding{isFound: true, text: fmt.Sprintf("%s; %s", effort, failure[2])}, err
+	result.histories, _ = strconv.Atoi(totals[1]) // the pattern has only digits
+	result.elapsed, err = time.ParseDuration(totals[2])
+	return result, err
 }
