@@ -13,14 +13,15 @@ type node struct {
 	*nodetest.Node
 	locality string
 
-	stops    int
-	stopped  bool
-	replaced bool // it stays stopped, unless it returns late
-	removed  bool // it never returns
-	drained  bool
-	starting bool // it has not opened its ports as a member yet
-	unaware  bool // it has started with a fault that it finds only when it gets clients
-	powerOn  func()
+	stops     int
+	stopped   bool
+	stoppedAt time.Time
+	replaced  bool // it stays stopped, unless it returns late
+	removed   bool // it never returns
+	drained   bool
+	starting  bool // it has not opened its ports as a member yet
+	unaware   bool // it has started with a fault that it finds only when it gets clients
+	powerOn   func()
 
 	isBehind   bool // the servers or keys have changed, and it need not know that yet
 	mayBeStale bool // it is behind, and need not be catching up
@@ -74,6 +75,7 @@ func (r *run) stop(method string, nodes ...*node) {
 		r.promises.nodeStops(n)
 		n.stops++
 		n.stopped = true
+		n.stoppedAt = time.Now()
 		n.drained = false
 	}
 	isPlanned := len(r.addresses) > 0 && (quitsAlone || !slices.ContainsFunc(nodes, r.holdsAddress))

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -52,6 +53,7 @@ const (
 	releaseAborted     exception = "the release was aborted"
 	serverFailed       exception = "the server has failed or left"
 	staleNode          exception = "the node may have missed a change"
+	startedAlone       exception = "a node has started without the others"
 	undetectable       exception = "no node can notice the fault"
 )
 
@@ -169,9 +171,11 @@ func (p *promises) faultAdded(f *fault) {
 		p.noteChange()
 	}
 	if p.r.settings.is("sticky", "learn") {
-		isNew := func(u *user) bool { return u.login != nil && time.Since(u.login.sentAt) < time.Second }
-		for _, u := range filter(p.r.users, isNew) {
+		for _, u := range filter(p.r.users, (*user).isNew) {
 			p.noteUnsharedUse(u.login)
+		}
+		if f.provides&reachPeers != 0 && slices.ContainsFunc(p.r.running(), func(n *node) bool { return n.starting }) {
+			p.excuseUsers(startedAlone)
 		}
 	}
 }
@@ -205,6 +209,12 @@ func (p *promises) nodeStops(n *node) {
 	for _, u := range filter(p.r.users, func(u *user) bool { return u.onlyNode == n }) {
 		u.mayMove = cutOff
 	}
+	isSecond := slices.ContainsFunc(p.r.nodes, func(other *node) bool { return time.Since(other.stoppedAt) < time.Second })
+	if p.r.settings.is("sticky", "learn") && isSecond { // at first, only two nodes have a session
+		for _, u := range filter(p.r.users, (*user).isNew) {
+			u.mayMove = cmp.Or(u.mayMove, ownersLost)
+		}
+	}
 	hasSessions := func(other *node) bool { return other != n && !other.starting }
 	if p.r.settings.is("sticky", "learn") && !slices.ContainsFunc(p.r.running(), hasSessions) {
 		p.excuseUsers(ownersLost)
@@ -219,6 +229,6 @@ func (p *promises) nodeStarts(n *node) {
 	canFetch := hasSource && p.r.allHave(reachPeers)
 	hasKeys := n.Log() != "" && !n.starting
 	if sticky := p.r.settings.get("sticky"); !canFetch && (sticky == "learn" || (sticky == "cookie" && !hasKeys)) {
-		p.excuseUsers("a node has started without the others")
+		p.excuseUsers(startedAlone)
 	}
 }

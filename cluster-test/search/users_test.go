@@ -43,6 +43,9 @@ type user struct {
 	onlyNode       *node     // if not nil, the others may lack the session
 }
 
+// isNew reports whether the user's session may still be on its way to some nodes.
+func (u *user) isNew() bool { return u.login != nil && time.Since(u.login.sentAt) < time.Second }
+
 func userOperations() map[string]operation {
 	return map[string]operation{
 		"login": {weight: 3, delays: choices{"1s"}, prepare: func(r *run, _ []string) *plan {
