@@ -56,7 +56,7 @@ func judgeTests(output, logName string) (finding, error) {
 	return finding{}, fmt.Errorf("the tests have not run; see %s/%s", resultsDir, logName)
 }
 
-// runSearch counts a failed history only if it passes without the bug. After any other, it searches on for the remaining time.
+// runSearch searches on after a failure that the bug has not caused.
 func runSearch(b bug, dir string) (finding, error) {
 	limit, err := time.ParseDuration(cmp.Or(os.Getenv("TIME"), "15m"))
 	if err != nil {
@@ -74,18 +74,29 @@ func runSearch(b bug, dir string) (finding, error) {
 		if result.seed == "" {
 			break
 		}
-		history := filepath.Join(resultsDir, b.name+"."+result.seed+".txt")
-		if err := copyFile(filepath.Join(dir, "bin", "simulate", result.seed+".txt"), history); err != nil {
-			return finding{}, err
-		}
-		control, err := runMake(".", b.name+"."+result.seed+".control.log", "simulate", "HISTORY="+history, "TESTFLAGS=-count=3")
-		if err != nil || testTotals.MatchString(control) {
+		isCaused, err := isCausedByBug(b, dir, result)
+		if isCaused || err != nil {
 			return finding{isFound: true, text: fmt.Sprintf("%v; %s", total, result.violation)}, err
 		}
-		fmt.Printf("  %s also fails without the bug\n", history)
+		fmt.Printf("  seed %s fails for another reason; see %s\n", result.seed, resultsDir)
 		seed = "" // a random one
 	}
 	return finding{text: fmt.Sprint("nothing found by ", total)}, nil
+}
+
+// isCausedByBug saves a failed history, and reports whether it has violated an invariant, and passes without the bug.
+func isCausedByBug(b bug, dir string, result searchResult) (bool, error) {
+	name := b.name + "." + result.seed
+	for _, extension := range []string{".txt", ".log"} {
+		if err := copyFile(filepath.Join(dir, "bin", "simulate", result.seed+extension), filepath.Join(resultsDir, name+extension)); err != nil {
+			return false, err
+		}
+	}
+	if !strings.HasPrefix(result.violation, "invariant ") {
+		return false, nil
+	}
+	control, err := runMake(".", name+".control.log", "simulate", "HISTORY="+filepath.Join(resultsDir, name+".txt"), "TESTFLAGS=-count=3")
+	return testTotals.MatchString(control), err
 }
 
 // searchResult is that of a search up to its first failure.
