@@ -78,13 +78,16 @@ func runSearch(b bug, dir string) (finding, error) {
 		if isCaused || err != nil {
 			return finding{isFound: true, text: fmt.Sprintf("%v; %s", total, result.violation)}, err
 		}
-		fmt.Printf("  seed %s fails for another reason; see %s\n", result.seed, resultsDir)
+		fmt.Printf("  seed %s fails for another reason, or not again; see %s\n", result.seed, resultsDir)
 		seed = "" // a random one
 	}
 	return finding{text: fmt.Sprint("nothing found by ", total)}, nil
 }
 
-// isCausedByBug saves a failed history, and reports whether it has violated an invariant, and passes without the bug.
+// replays is how often a failed history runs with the bug and without it. A history does not fix the elections or Go's scheduler.
+const replays = 5
+
+// isCausedByBug saves a failed history, and reports whether it violates an invariant again with the bug, and never without it.
 func isCausedByBug(b bug, dir string, result searchResult) (bool, error) {
 	name := b.name + "." + result.seed
 	for _, extension := range []string{".txt", ".log"} {
@@ -95,7 +98,16 @@ func isCausedByBug(b bug, dir string, result searchResult) (bool, error) {
 	if !strings.HasPrefix(result.violation, "invariant ") {
 		return false, nil
 	}
-	control, err := runMake(".", name+".control.log", "simulate", "HISTORY="+filepath.Join(resultsDir, name+".txt"), "TESTFLAGS=-count=3")
+	history, err := filepath.Abs(filepath.Join(resultsDir, name+".txt"))
+	if err != nil {
+		return false, err
+	}
+	replay := []string{"simulate", "HISTORY=" + history, fmt.Sprint("TESTFLAGS=-failfast -count=", replays)}
+	again, err := runMake(dir, name+".again.log", replay...)
+	if err != nil || !strings.Contains(again, " is violated: ") {
+		return false, err
+	}
+	control, err := runMake(".", name+".control.log", replay...)
 	return testTotals.MatchString(control), err
 }
 
