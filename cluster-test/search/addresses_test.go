@@ -25,6 +25,11 @@ func (r *run) holdsAddress(n *node) bool {
 	return slices.ContainsFunc(r.addresses, func(address string) bool { return slices.Contains(r.nodesAt(address), n) })
 }
 
+// mayHoldAddress also counts an address that has no holder, because it may be on its way to the node.
+func (r *run) mayHoldAddress(n *node) bool {
+	return r.holdsAddress(n) || slices.ContainsFunc(r.addresses, func(address string) bool { return len(r.nodesAt(address)) == 0 })
+}
+
 // checkAddress checks that an address has one holder, and moves only for a reason. Each move ends its connections.
 func (r *run) checkAddress(address string) {
 	holders := r.nodesAt(address)

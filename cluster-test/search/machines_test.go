@@ -78,7 +78,7 @@ func (r *run) stop(method string, nodes ...*node) {
 		n.stoppedAt = time.Now()
 		n.drained = false
 	}
-	isPlanned := len(r.addresses) > 0 && (quitsAlone || !slices.ContainsFunc(nodes, r.holdsAddress))
+	isPlanned := len(r.addresses) > 0 && (quitsAlone || !slices.ContainsFunc(nodes, r.mayHoldAddress))
 	if isPlanned {
 		r.promises.nodesChangedAsPlanned(nodes...)
 	} else {
