@@ -97,7 +97,8 @@ type localVIPState struct {
 	acquiredAt                 time.Time
 	renewedAt                  time.Time
 	announcedAt                time.Time
-	movedAt                    time.Time // when the IP was acquired, or the MAC address of its interface changed
+	movedAt                    time.Time // when the fast announcements began
+	isUnheard                  bool      // the gateway was silent during the fast announcements
 	probedAt                   time.Time
 	lastConflictAt             time.Time // when the last conflict with another holder of this IP was seen
 	conflictSince              time.Time // when the current conflict was first seen, or zero
@@ -117,6 +118,21 @@ func (h *localVIPState) followMAC(mac string) {
 		return
 	}
 	h.iface.MAC = mac
+	h.restartAnnouncements()
+}
+
+// followLink restarts the announcements when a gateway that may have missed them answers.
+func (h *localVIPState) followLink(link linkState) {
+	switch {
+	case link.Problem != "" && time.Since(h.movedAt) < announceFastPeriod:
+		h.isUnheard = true
+	case link.GatewayAnswers && h.isUnheard:
+		h.isUnheard = false
+		h.restartAnnouncements()
+	}
+}
+
+func (h *localVIPState) restartAnnouncements() {
 	h.movedAt = time.Now()
 	h.announcedAt = time.Time{}
 }
@@ -202,6 +218,7 @@ func (m *VIPManager) renewOrRelease(i int, wanted bool, found netif.AddrStatus) 
 		s.Why = "the network interface of the virtual IP has changed"
 	default:
 		h.followMAC(l.MAC)
+		h.followLink(s.Link)
 		s.Why = m.releaseReason(i)
 		if s.Why == "" {
 			s.Why = m.renew(i)
