@@ -25,9 +25,11 @@ func (r *run) holdsAddress(n *node) bool {
 	return slices.ContainsFunc(r.addresses, func(address string) bool { return slices.Contains(r.nodesAt(address), n) })
 }
 
-// mayHoldAddress also counts an address that has no holder, because it may be on its way to the node.
+// mayHoldAddress also counts an address that may be on its way to the node: it has no holder, or the nodes have just changed.
 func (r *run) mayHoldAddress(n *node) bool {
-	return r.holdsAddress(n) || slices.ContainsFunc(r.addresses, func(address string) bool { return len(r.nodesAt(address)) == 0 })
+	lacksHolder := slices.ContainsFunc(r.addresses, func(address string) bool { return len(r.nodesAt(address)) == 0 })
+	mayMoveBack := !r.promises.hasUnpreferredAddress() && time.Since(r.promises.changedAt) < time.Second
+	return r.holdsAddress(n) || lacksHolder || mayMoveBack
 }
 
 // checkAddress checks that an address has one holder, and moves only for a reason. Each move ends its connections.
