@@ -84,15 +84,13 @@ func NewFeature(env *admin.Env, purgeLocal func(lb.Purge) (found bool, err error
 		return f
 	}
 	f.service = New(Options{
-		SelfID:       string(env.Cluster.SelfID()),
-		Files:        env.Files,
-		Store:        env.Cluster.Store(),
-		Log:          env.Log,
-		Tasks:        env.Tasks,
-		OtherNodeIDs: f.otherNodeIDs,
-		HasReplacedNodes: func() bool {
-			return slices.ContainsFunc(env.AllNodes(), func(n admin.Node) bool { return n.Replaced })
-		},
+		SelfID:           string(env.Cluster.SelfID()),
+		Files:            env.Files,
+		Store:            env.Cluster.Store(),
+		Log:              env.Log,
+		Tasks:            env.Tasks,
+		OtherNodeIDs:     f.otherNodeIDs,
+		HasUnlistedNodes: f.hasUnlistedNodes,
 		CallNode: func(ctx context.Context, node string, body []byte) error {
 			if !f.cluster.Capabilities(node).Has(capability.Current) { // it may still respond, but must not delay the purges that follow
 				var cancel context.CancelFunc
@@ -258,4 +256,10 @@ func (f *Feature) otherNodeIDs() (ids []string) {
 		}
 	}
 	return ids
+}
+
+// hasUnlistedNodes reports whether otherNodeIDs may omit members: they count as replaced, or this node is still joining.
+func (f *Feature) hasUnlistedNodes() bool {
+	_, isMember := f.env.Cluster.State().Node(f.env.Cluster.SelfID())
+	return !isMember || slices.ContainsFunc(f.env.AllNodes(), func(n admin.Node) bool { return n.Replaced })
 }

@@ -62,7 +62,7 @@ func (s *Service) runSender(ctx context.Context) {
 		s.unsentPurges = batch{}
 		s.running = running
 		s.queueMu.Unlock()
-		if failed := s.send(ctx, list, nil); len(failed) > 0 || s.hasReplacedNodes() {
+		if failed := s.send(ctx, list, nil); len(failed) > 0 || s.hasUnlistedNodes() {
 			select {
 			case <-time.After(minSendInterval):
 			case <-ctx.Done():
@@ -80,6 +80,7 @@ func (s *Service) send(ctx context.Context, list []Purge, localErr error) map[st
 		failed[s.opts.SelfID] = localErr
 		confirmed = nil
 	}
+	hasUnlistedNodes := s.hasUnlistedNodes() // first, because the list may be completed at any moment
 	peers := s.opts.OtherNodeIDs()
 	var unconfirmed []batch
 	for _, b := range splitIntoBatches(list, confirmed) {
@@ -97,7 +98,7 @@ func (s *Service) send(ctx context.Context, list []Purge, localErr error) map[st
 				b.Confirmed = append(b.Confirmed, id)
 			}
 		}
-		if len(failed) > 0 || s.hasReplacedNodes() {
+		if len(failed) > 0 || hasUnlistedNodes {
 			unconfirmed = append(unconfirmed, b)
 		}
 	}
@@ -105,9 +106,9 @@ func (s *Service) send(ctx context.Context, list []Purge, localErr error) map[st
 	return failed
 }
 
-// hasReplacedNodes reports whether purges must go to the purge log for nodes that nothing waits for.
-func (s *Service) hasReplacedNodes() bool {
-	return s.opts.HasReplacedNodes != nil && s.opts.HasReplacedNodes()
+// hasUnlistedNodes reports whether purges must go to the purge log for nodes that nothing waits for.
+func (s *Service) hasUnlistedNodes() bool {
+	return s.opts.HasUnlistedNodes != nil && s.opts.HasUnlistedNodes()
 }
 
 func (s *Service) callNode(ctx context.Context, id string, body []byte) error {

@@ -34,8 +34,8 @@ type Options struct {
 	Store   Store
 	// OtherNodeIDs returns the IDs of all other members, whether or not they are reachable.
 	OtherNodeIDs func() []string
-	// HasReplacedNodes reports whether there are members that OtherNodeIDs omits, and that may return. It may be nil.
-	HasReplacedNodes func() bool
+	// HasUnlistedNodes reports whether OtherNodeIDs may omit members. It may be nil.
+	HasUnlistedNodes func() bool
 	// CallNode passes body to HandleRPC on another node.
 	CallNode func(ctx context.Context, node string, body []byte) error
 	// PurgeLocalCache purges this node's cache. It fails for a zone that the node has not loaded.
