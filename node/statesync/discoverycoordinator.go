@@ -99,7 +99,8 @@ func (c *discoveryCoordinator) committedRecords(q state.DNSQuery) ([]config.Reco
 type clusterView struct {
 	currentNodeIDs  []string
 	impairedNodeIDs []string // the other live nodes; they can only confirm an answer
-	leaderless      bool
+	lacksLeader     bool     // at this moment
+	leaderless      bool     // for leaderlessTimeout
 }
 
 func (c *discoveryCoordinator) view() clusterView {
@@ -113,9 +114,10 @@ func (c *discoveryCoordinator) view() clusterView {
 
 // nodesView returns the part of the view that determines the resolver nodes.
 func (c *discoveryCoordinator) nodesView() clusterView {
+	lacksLeader := !c.hasLeader()
 	current := c.currentNodeIDs()
 	impaired := slices.DeleteFunc(c.aliveNodeIDs(), func(id string) bool { return slices.Contains(current, id) })
-	return clusterView{currentNodeIDs: current, impairedNodeIDs: impaired}
+	return clusterView{currentNodeIDs: current, impairedNodeIDs: impaired, lacksLeader: lacksLeader}
 }
 
 // role returns this node's role in resolving a DNS name or service. hash is queryHash(q).

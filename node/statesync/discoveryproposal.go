@@ -227,8 +227,9 @@ func (r *votingRound) run(ctx context.Context, answer uncommittedAnswer, p *poll
 
 // collectVotes asks the voters for their results. Once two have voted, it asks the third only if they differ and breakTie is set.
 func (r *votingRound) collectVotes(ctx context.Context, request lookupRequest, own vote, breakTie bool) *ballot {
-	b := &ballot{}
-	for _, node := range r.voters(queryHash(request.DNSQuery), r.nodes) {
+	voters := r.voters(queryHash(request.DNSQuery), r.nodes)
+	b := &ballot{hasPending: len(voters) == 1 && r.nodes.lacksLeader} // a starting node has not met the others yet
+	for _, node := range voters {
 		if node == r.selfID {
 			b.votes = append(b.votes, own)
 			continue

@@ -47,6 +47,7 @@ func newVoteFixture(t *testing.T, q state.DNSQuery, committed string, results []
 			selfID:         id,
 			aliveNodeIDs:   nodes,
 			currentNodeIDs: nodes,
+			hasLeader:      func() bool { return true },
 			nodeName:       func(id string) string { return []string{"n1", "n2", "n3"}[slices.Index(ids, id)] },
 			committedState: func() *state.State { return f.log.state },
 			propose:        f.log.propose,

@@ -175,6 +175,7 @@ func addCoordinator(f *Syncer, raft *storetest.Log) *discoveryCoordinator {
 		selfID:         "a",
 		aliveNodeIDs:   func() []string { return []string{"a", "b"} },
 		currentNodeIDs: func() []string { return []string{"a", "b"} },
+		hasLeader:      func() bool { return true },
 		committedState: raft.State,
 		endpoints:      f.endpoints,
 		log:            f.endpoints.log,

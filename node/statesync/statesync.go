@@ -154,7 +154,7 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 	f.discoveryCoordinator = &discoveryCoordinator{
 		selfID: self, committedState: c.State, endpoints: f.endpoints, log: f.log, gossipRecords: f, hasLeader: f.hasLeader,
 		nodeName:       c.NodeName,
-		aliveNodeIDs:   func() []string { return append(c.OtherAliveNodes(), self) },
+		aliveNodeIDs:   f.aliveNodeIDs,
 		currentNodeIDs: func() []string { return c.NodesWith(capability.Current) },
 		propose: func(ctx context.Context, cmd state.Command) (state.Result, error) {
 			return c.Raft().Propose(ctx, cmd)
@@ -185,13 +185,25 @@ func (f *Syncer) Attach(c *cluster.Cluster) {
 // isClustered reports whether the configuration has a cluster block. f may be nil.
 func (f *Syncer) isClustered() bool { return f != nil && f.sessionSync != nil }
 
-func (f *Syncer) hasLeader() bool {
+func (f *Syncer) hasLeader() bool { return f.leaderID() != "" }
+
+func (f *Syncer) leaderID() string {
 	raft := f.cluster.Raft()
 	if raft == nil {
-		return false
+		return ""
 	}
 	leader, _ := raft.Leader()
-	return leader != ""
+	return string(leader)
+}
+
+// aliveNodeIDs includes this node and the leader. A starting node can reach the leader before gossip lists any other node, and must
+// not take itself for the only one that looks up names.
+func (f *Syncer) aliveNodeIDs() []string {
+	ids := append(f.cluster.OtherAliveNodes(), f.selfID)
+	if leader := f.leaderID(); leader != "" && !slices.Contains(ids, leader) {
+		ids = append(ids, leader)
+	}
+	return ids
 }
 
 // Subscribe implements cluster.Observer.
