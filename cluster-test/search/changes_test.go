@@ -23,10 +23,11 @@ type register struct {
 
 // write is a command that sets a register, with what it has reported.
 type write struct {
-	value     string
-	outcome   outcome
-	endedAt   time.Time // zero while it runs
-	mayBeLost bool      // "weir cluster recover" has announced that
+	value       string
+	outcome     outcome
+	endedAt     time.Time // zero while it runs
+	mayBeLost   bool      // "weir cluster recover" has announced that
+	mayBeUndone exception // on a node that has had it
 }
 
 type outcome int
@@ -230,7 +231,7 @@ func (r *run) checkNotOlder(n *node, reg *register, value string) {
 	seen := reg.seen[n]
 	later := slices.IndexFunc(reg.writes[seen.index:], func(w *write) bool { return w.value == value })
 	isUnknown := slices.ContainsFunc(reg.writes, func(w *write) bool { return w.value == value && w.outcome == unknown })
-	if r.isEnforced("a node keeps its changes", quorumRecovered.when(r.recovered)) && later < 0 && !isUnknown {
+	if r.isEnforced("a node keeps its changes", quorumRecovered.when(r.recovered), reg.writes[seen.index].mayBeUndone) && later < 0 && !isUnknown {
 		r.violate(changesKept, "%s was %q on %s, and is %q again", reg.name, reg.writes[seen.index].value, n, value)
 	}
 	if later > 0 && reg.writes[seen.index+later].outcome == acknowledged {

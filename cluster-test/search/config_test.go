@@ -46,6 +46,17 @@ func (r *run) versionRegister() *register {
 	return r.register("the version", initialVersion, readPath("/version"))
 }
 
+// disturbActivation notes that a node may not learn that the latest version has become the current one.
+func (r *run) disturbActivation() {
+	if !hasSharedConfig(r.settings) {
+		return
+	}
+	writes := r.versionRegister().writes
+	if last := writes[len(writes)-1]; len(writes) > 1 && (last.endedAt.IsZero() || time.Since(last.endedAt) < time.Second) {
+		last.mayBeUndone = "a fault has struck during the activation of a version"
+	}
+}
+
 // applyConfig applies a version at once or with a watch. A broken one fails only /check, so that the other checks still apply.
 func (r *run) applyConfig(n *node, args []string) bool {
 	kind := args[0]

@@ -154,6 +154,7 @@ func (p *promises) noteChange() {
 	p.changedAt = time.Now()
 	p.r.outage.count = 0
 	p.r.forgetMoves()
+	p.r.disturbActivation()
 	p.updateNodeStates()
 	p.allowFailover()
 }
@@ -210,6 +211,9 @@ func (p *promises) nodeStops(n *node) {
 		u.mayMove = cutOff
 	}
 	isSecond := slices.ContainsFunc(p.r.nodes, func(other *node) bool { return time.Since(other.stoppedAt) < time.Second })
+	if isSecond {
+		p.r.slots.mayExceed = "two nodes have failed at once"
+	}
 	if p.r.settings.is("sticky", "learn") && isSecond { // at first, only two nodes have a session
 		for _, u := range filter(p.r.users, (*user).isNew) {
 			u.mayMove = cmp.Or(u.mayMove, ownersLost)

@@ -27,14 +27,16 @@ func purgeOperations() map[string]operation {
 }
 
 // purge has all nodes cache the page of this purge and that of the next, which they may miss. It then changes and purges the first.
-// A node that has not reached all others promises to retry.
+// A node that has not reached all others promises to retry, for which it needs its disk.
 func (r *run) purge(via *node, _ []string) bool {
 	version := r.purges.origin.Page.Load() + 1
 	resume := r.postponeStrike()
 	r.cachePages(version, version+1)
 	resume()
 	r.purges.origin.Page.Store(version)
-	if exitCode := r.command(via, "cache", "purge", "pages", fmt.Sprint(version)); exitCode != 0 && exitCode != exitOutcomeUnknown {
+	exitCode := r.command(via, "cache", "purge", "pages", fmt.Sprint(version))
+	isKept := exitCode == exitOutcomeUnknown && r.has(via, store)
+	if exitCode != 0 && !isKept {
 		return false
 	}
 	r.purges.acknowledged = append(r.purges.acknowledged, version)
