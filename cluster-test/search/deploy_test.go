@@ -121,11 +121,15 @@ func (r *run) roll(n *node, _ []string) bool {
 	var mu sync.Mutex
 	restarts := map[*backend]int{}
 	var firstRestartedAt time.Time
+	var listensAt time.Time // of the server that was restarted last
+	wasEarly := false
 	n.InstallHook(restartProgram, func(_ context.Context, args []string) (string, error) {
 		b := backends[slices.IndexFunc(backends, func(b *backend) bool { return b.Addr == args[0] })]
 		mu.Lock()
 		defer mu.Unlock()
 		restarts[b]++
+		wasEarly = wasEarly || time.Now().Before(listensAt)
+		listensAt = time.Now().Add(serverStartTime)
 		if b == backends[0] {
 			firstRestartedAt = time.Now()
 		}
@@ -134,6 +138,7 @@ func (r *run) roll(n *node, _ []string) bool {
 		return "", nil
 	})
 	isPoolKnown := !n.isBehind
+	poolChangedAt := r.pool.changedAt
 	return r.deploy(r.pool.listed[0], func() bool {
 		options := []string{"--until-idle", idleTime.String(), "--timeout", idleTimeout.String()}
 		exitCode := r.command(n, slices.Concat([]string{"upstream", "roll", "app"}, options, []string{"--", restartProgram, "{address}"})...)
@@ -146,7 +151,11 @@ func (r *run) roll(n *node, _ []string) bool {
 			return false
 		}
 		r.deployment.mayHaveLeftServers = false
-		isEnforced := r.isEnforced("a roll restarts each server once", exception("the pool has just changed").unless(isPoolKnown))
+		isPoolStable := isPoolKnown && r.pool.changedAt.Equal(poolChangedAt)
+		isEnforced := r.isEnforced("a roll restarts each server once, in turn", exception("the pool has just changed").unless(isPoolStable))
+		if isEnforced && (wasEarly || time.Now().Before(listensAt)) {
+			r.violate(truthfulCommands, "the roll has continued before a server was listening again")
+		}
 		for _, b := range r.pool.listed {
 			if isEnforced && restarts[b] != 1 {
 				r.violate(truthfulCommands, "the roll has succeeded, and has restarted %s %d times", b.Name, restarts[b])

@@ -50,7 +50,20 @@ func (d *drawer) drawCluster() settings {
 // drawSteps is a stepSource. It draws each step when the previous one has run, from those that can take effect then.
 func (d *drawer) drawSteps(r *run, yield func(step)) {
 	used := d.drawOperations(r.settings)
-	for range 3 + d.random.IntN(6) {
+	if d.focus.plots != nil && d.random.IntN(2) == 0 {
+		d.drawRandomSteps(r, used, d.random.IntN(2), yield)
+		d.drawPlot(r, d.focus.plots.draw(d.random), yield)
+		d.drawRandomSteps(r, used, d.random.IntN(2), yield)
+		return
+	}
+	d.drawRandomSteps(r, used, 3+d.random.IntN(6), yield)
+	if len(r.faults) > 0 && d.random.IntN(2) == 0 {
+		yield(step{"wait", "70s"}) // all periodic work happens under the faults
+	}
+}
+
+func (d *drawer) drawRandomSteps(r *run, used choices, count int, yield func(step)) {
+	for range count {
 		s := d.drawPossible(r, used)
 		if s == nil {
 			continue
@@ -60,9 +73,6 @@ func (d *drawer) drawSteps(r *run, yield func(step)) {
 		if d.random.IntN(3) > 0 {
 			yield(d.drawStep("wait"))
 		}
-	}
-	if len(r.faults) > 0 && d.random.IntN(2) == 0 {
-		yield(step{"wait", "70s"}) // all periodic work happens under the faults
 	}
 }
 
@@ -114,11 +124,17 @@ func (d *drawer) drawOperations(cluster settings) (used choices) {
 // drawPossible returns nil if it finds no step that can take effect.
 func (d *drawer) drawPossible(r *run, names choices) step {
 	name := ""
-	for attempt := range maxAttempts {
+	return drawUntilPossible(r, func(attempt int) step {
 		if attempt%4 == 0 { // an operation keeps its weight if only some of its arguments are possible
 			name = names.draw(d.random)
 		}
-		if s := d.drawStep(name); r.prepare(s) != nil {
+		return d.drawStep(name)
+	})
+}
+
+func drawUntilPossible(r *run, draw func(attempt int) step) step {
+	for attempt := range maxAttempts {
+		if s := draw(attempt); r.prepare(s) != nil {
 			return s
 		}
 	}

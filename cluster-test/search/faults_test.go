@@ -146,8 +146,8 @@ func diskCalls(_ *run, n *node, _ []*node) []simhost.Fault {
 
 // faultModes lists how a dependency fails. "dead" drops packets and blocks other calls, and "refusing" returns an error. "no-input"
 // and "no-output" drop packets in one direction. A "flapping" one is dead for flapDownTime, and then works for flapUpTime.
-// An "unplugged" one is dead, and the interface of the virtual IPs has no carrier.
-var faultModes = choices{"dead", "dead", "dead", "refusing", "refusing", "slow", "no-input", "no-output", "flapping", "unplugged", "unplugged"}
+// An "unplugged" one is dead, and the interface of the virtual IPs has no carrier. An "erring" name server responds with SERVFAIL.
+var faultModes = words("dead dead dead refusing refusing slow no-input no-output flapping unplugged unplugged erring erring")
 
 const (
 	flapDownTime = 5 * time.Second
@@ -182,6 +182,7 @@ func (r *run) prepareFault(args []string) *plan {
 	switch {
 	case f.suits != nil && !f.suits(r.settings):
 	case f.mode == "unplugged" && !hasCable:
+	case f.mode == "erring" && f.name != "dns":
 	case f.provides == reachPeers && len(r.nodes) == 1:
 	case len(r.faults) >= maxFaults:
 	default:
@@ -207,6 +208,10 @@ func (r *run) prepareFault(args []string) *plan {
 func (r *run) inject(f *fault) {
 	f.changedAt = time.Now()
 	for _, n := range f.nodes {
+		if f.mode == "erring" {
+			f.repairs = append(f.repairs, n.DNS.FailAll())
+			continue
+		}
 		for _, calls := range f.calls(r, n, without(r.nodes, f.nodes)) {
 			f.repairs = append(f.repairs, n.Inject(f.applyMode(calls)))
 		}

@@ -12,6 +12,7 @@ type focus struct {
 	settings     map[string]choices // in place of settingValues
 	operations   choices
 	dependencies choices
+	plots        choices // half of the histories follow one
 }
 
 func words(text string) choices { return strings.Fields(text) }
@@ -22,20 +23,29 @@ func focuses() []focus {
 		settings:     map[string]choices{"entry": words("arp cloud"), "nodes": words("2 2 3 3 3 3 4 5")},
 		operations:   words("break break break stop stop stop restart drain drain replace"),
 		dependencies: words("peers peers peers peers peers network clients inner-network one-peer hook"),
+		plots:        failoverPlots(),
 	}
 	sessions := focus{
 		settings:     map[string]choices{"sticky": words("learn")},
 		operations:   words("login login stop stop restart restart restart-each break break replace grow"),
 		dependencies: words(clusterLinks + " backends backends backends"),
+		plots:        plotsAround("login"),
 	}
 	changes := focus{
 		operations:   words("set-key set-keys set-keys add-server delete-key close-server churn break break stop restart recover transfer replace"),
 		dependencies: words(clusterLinks + " disk disk"),
+		plots:        plotsAround("set-key|set-keys|add-server|close-server|churn"),
 	}
 	discovery := focus{
 		settings:     map[string]choices{"discovery": words("srv srv host")},
 		operations:   words("mislead mislead add-backend move-backend move-backend retire-backend stop restart restart break break break drain"),
 		dependencies: words("dns dns dns peers network"),
+		plots: append(plotsAround("add-backend|move-backend|retire-backend"),
+			"mislead; wait 1s|20s; restart * same|same|others|leader; wait 20s",
+			"mislead; wait 1s|20s; reload|transfer|grow|add-backend|drain; wait 20s",
+			"break dns * all; wait 20s|70s; restart|reload|grow; wait 20s",
+			"break dns * holder|leader|standby; wait 5s; add-backend|move-backend|retire-backend; wait 50s",
+		),
 	}
 	return []focus{
 		addresses, addresses, sessions, sessions, changes, changes, discovery, discovery,
@@ -43,31 +53,41 @@ func focuses() []focus {
 			settings:     map[string]choices{"entry": words("cloud"), "nodes": words("3 3 3 4")},
 			operations:   words("break break stop stop drain"),
 			dependencies: words("hook hook hook network"),
+			plots:        successorPlots(),
 		},
 		{ // impaired nodes
 			settings:     map[string]choices{"entry": words("arp arp cloud ready"), "nodes": words("2 2 3")},
 			operations:   words("break break break drain drain stop"),
 			dependencies: words("disk disk disk raft-port backends backends descriptors"),
+			plots:        failoverPlots(),
 		},
 		{ // readiness
 			settings:     map[string]choices{"upstreams": words("1 3")},
 			operations:   words("break break break break drain restart reload"),
 			dependencies: words("backends backends app-backends search-backend reports-backend inner-network descriptors disk raft-port clients"),
+			plots:        failoverPlots(),
 		},
 		{ // cookies
 			settings:     map[string]choices{"sticky": words("cookie")},
 			operations:   words("rotate-sticky-key rotate-sticky-key rotate-gossip-key restart stop break grow"),
 			dependencies: words(clusterLinks + " disk"),
+			plots:        plotsAround("rotate-sticky-key|rotate-sticky-key|rotate-gossip-key"),
 		},
 		{ // health checks
 			settings:     map[string]choices{"checks": words("on")},
 			operations:   words("fail-backend fail-backend kill-backend break break stop restart drain reload"),
 			dependencies: words("peers udp backends backends"),
+			plots:        plotsAround("fail-backend|kill-backend"),
 		},
 		{ // deployments
 			settings:     map[string]choices{"sticky": words("cookie learn route"), "checks": words("on on off")},
 			operations:   words("roll roll roll restart-server restart-server close-server break restart"),
 			dependencies: words(clusterLinks),
+			plots: choices{
+				"break * * standby|holder; wait 1s|20s; roll|restart-server; wait 5s",
+				"restart|reload|restart-each|grow; roll|restart-server; wait 5s",
+				"fail-backend|kill-backend|add-backend; wait 5s|20s; roll; wait 5s",
+			},
 		},
 		{ // releases
 			settings:     map[string]choices{"sticky": words("cookie learn route"), "canary": words("on")},
@@ -78,11 +98,22 @@ func focuses() []focus {
 			settings:     map[string]choices{"config": words("shared")},
 			operations:   words("apply apply apply break stop restart grow"),
 			dependencies: words(clusterLinks + " disk"),
+			plots:        plotsAround("apply"),
 		},
 		{ // slots and purges
 			settings:     map[string]choices{"sync": words("on"), "cache": words("on")},
 			operations:   words("break break stop restart reload replace"),
 			dependencies: words(clusterLinks),
+			plots:        plotsAround("purge"),
+		},
+		{ // large clusters, in which only some nodes have each session
+			settings:     map[string]choices{"nodes": words("6 7 8"), "localities": words("2 2 3"), "sticky": words("learn")},
+			operations:   words("login stop restart break grow replace"),
+			dependencies: words("network peers"),
+			plots: choices{
+				"login; wait 20s; stop * leader-locality|holder-locality; wait 20s",
+				"login; stop * oldest; wait 20s; stop * oldest; wait 20s; stop * oldest; wait 20s",
+			},
 		},
 		{},
 	}

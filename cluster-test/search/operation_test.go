@@ -86,10 +86,10 @@ func planOf(action func(), nodes ...*node) *plan {
 }
 
 // Steps name nodes by their roles, because IDs and elections differ between runs. "same" means the nodes of the previous step, and
-// "others" the rest. A locality is that of the node, and "half" is the older half.
+// "others" the rest. A locality is that of the node, "standbys" are all but the holder, and "half" is the older half.
 var (
 	oneNode   = choices{"holder", "holder", "leader", "standby", "oldest", "newest", "same", "same"}
-	someNodes = append(choices{"holder", "leader", "holder-locality", "leader-locality", "others", "others", "others", "half", "all"}, oneNode...)
+	someNodes = append(choices{"holder", "leader", "holder-locality", "leader-locality", "others", "others", "others", "standbys", "half", "all"}, oneNode...)
 )
 
 // resolve returns the running nodes that one of someNodes names.
@@ -102,6 +102,8 @@ func (r *run) resolve(name string) []*node {
 		return filter(r.previous, (*node).isUp)
 	case name == "others":
 		return without(nodes, r.previous)
+	case name == "standbys":
+		return without(nodes, []*node{r.nodeWithRole("holder", nodes)})
 	case name == "half":
 		return nodes[:len(nodes)/2]
 	}

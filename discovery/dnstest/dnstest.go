@@ -47,6 +47,7 @@ type Server struct {
 	mu      sync.Mutex
 	script  map[string][]Response
 	queries []string
+	faults  int           // the calls of FailAll that are in effect
 	changed chan struct{} // closed and replaced on each query
 	closed  chan struct{}
 }
@@ -112,6 +113,18 @@ func (s *Server) On(name, qtype string, responses ...Response) {
 	s.script[strings.ToLower(dns.Fqdn(name))+" "+qtype] = responses
 }
 
+// FailAll responds to all queries with SERVFAIL, until repair is called.
+func (s *Server) FailAll() (repair func()) {
+	s.addFaults(1)
+	return func() { s.addFaults(-1) }
+}
+
+func (s *Server) addFaults(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.faults += n
+}
+
 // SetHost sets the A and AAAA records of a name, with a TTL in seconds.
 func (s *Server) SetHost(name string, ttl int, addrs ...string) {
 	var v4, v6 Response
@@ -163,7 +176,9 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 	close(s.changed)
 	s.changed = make(chan struct{})
 	response := Response{Rcode: dns.RcodeNameError}
-	if list := s.script[name]; len(list) > 0 {
+	if s.faults > 0 {
+		response.Rcode = ServerFailure
+	} else if list := s.script[name]; len(list) > 0 {
 		response = list[0]
 		if len(list) > 1 {
 			s.script[name] = list[1:]
