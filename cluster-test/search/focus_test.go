@@ -17,8 +17,12 @@ type focus struct {
 
 func words(text string) choices { return strings.Fields(text) }
 
-func focuses() []focus {
-	const clusterLinks = "peers peers peers network raft-port one-peer udp"
+const clusterLinks = "peers peers peers network raft-port one-peer udp"
+
+func focuses() []focus { return append(mainFocuses(), otherFocuses()...) }
+
+// mainFocuses are listed as often as they should be drawn.
+func mainFocuses() []focus {
 	addresses := focus{
 		settings:     map[string]choices{"entry": words("arp cloud"), "nodes": words("2 2 3 3 3 3 4 5")},
 		operations:   words("break break break stop stop stop restart drain drain replace"),
@@ -26,7 +30,7 @@ func focuses() []focus {
 		plots:        failoverPlots(),
 	}
 	sessions := focus{
-		settings:     map[string]choices{"sticky": words("learn")},
+		settings:     map[string]choices{"sticky": words("learn"), "entry": words("arp cloud dns ready")},
 		operations:   words("login login stop stop restart restart restart-each break break replace grow"),
 		dependencies: words(clusterLinks + " backends backends backends"),
 		plots:        plotsAround("login"),
@@ -40,15 +44,31 @@ func focuses() []focus {
 		settings:     map[string]choices{"discovery": words("srv srv host")},
 		operations:   words("mislead mislead add-backend move-backend move-backend retire-backend stop restart restart break break break drain"),
 		dependencies: words("dns dns dns peers network"),
-		plots: append(plotsAround("add-backend|move-backend|retire-backend"),
-			"mislead; wait 1s|20s; restart * same|same|others|leader; wait 20s",
-			"mislead; wait 1s|20s; reload|transfer|grow|add-backend|drain; wait 20s",
-			"break dns * all; wait 20s|70s; restart|reload|grow; wait 20s",
-			"break dns * holder|leader|standby; wait 5s; add-backend|move-backend|retire-backend; wait 50s",
-		),
+		plots:        plotsAround("add-backend|move-backend|retire-backend"),
 	}
+	nameServers := discovery
+	nameServers.plots = choices{
+		"mislead; wait 20s; restart * same; wait 20s",
+		"mislead; wait 1s|20s; restart|stop|reload|transfer|grow|add-backend|drain; wait 20s",
+		"break dns erring|erring|dead|refusing all; wait 20s|70s; restart|reload|grow; wait 20s",
+		"break dns erring|dead|refusing holder|leader|standbys; wait 5s; add-backend|move-backend|retire-backend; wait 50s",
+	}
+	deployments := focus{
+		settings:     map[string]choices{"sticky": words("cookie learn route"), "checks": words("on on off")},
+		operations:   words("roll roll roll restart-server restart-server close-server break restart"),
+		dependencies: words(clusterLinks),
+		plots: choices{
+			"roll; wait 5s",
+			"break * * standby|holder; wait 1s|20s; roll|restart-server; wait 5s",
+			"restart|reload|restart-each|grow; roll|restart-server; wait 5s",
+			"fail-backend|kill-backend|add-backend; wait 5s|20s; roll; wait 5s",
+		},
+	}
+	return []focus{addresses, addresses, sessions, sessions, changes, changes, discovery, nameServers, nameServers, deployments, deployments}
+}
+
+func otherFocuses() []focus {
 	return []focus{
-		addresses, addresses, sessions, sessions, changes, changes, discovery, discovery,
 		{ // hooks
 			settings:     map[string]choices{"entry": words("cloud"), "nodes": words("3 3 3 4")},
 			operations:   words("break break stop stop drain"),
@@ -78,16 +98,6 @@ func focuses() []focus {
 			operations:   words("fail-backend fail-backend kill-backend break break stop restart drain reload"),
 			dependencies: words("peers udp backends backends"),
 			plots:        plotsAround("fail-backend|kill-backend"),
-		},
-		{ // deployments
-			settings:     map[string]choices{"sticky": words("cookie learn route"), "checks": words("on on off")},
-			operations:   words("roll roll roll restart-server restart-server close-server break restart"),
-			dependencies: words(clusterLinks),
-			plots: choices{
-				"break * * standby|holder; wait 1s|20s; roll|restart-server; wait 5s",
-				"restart|reload|restart-each|grow; roll|restart-server; wait 5s",
-				"fail-backend|kill-backend|add-backend; wait 5s|20s; roll; wait 5s",
-			},
 		},
 		{ // releases
 			settings:     map[string]choices{"sticky": words("cookie learn route"), "canary": words("on")},
