@@ -94,14 +94,14 @@ func (m *machine) startQEMU() net.Conn {
 	// With -no-reboot, QEMU exits at a reboot. cache=unsafe spares the real disk: it only has to outlast QEMU.
 	args := strings.Fields(`-nodefaults -display none -no-reboot -m 768 -serial stdio -device virtio-rng-pci -device virtio-serial-pci
 		-chardev socket,id=ssh,fd=3 -device virtserialport,chardev=ssh,name=ssh -chardev socket,id=monitor,fd=4 -mon monitor`)
-	accelerator, env := m.accelerator()
+	env := m.slowClockEnv()
 	cmdline := "root=/dev/vda rw console=ttyS0 quiet panic=-1 net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check"
 	cmdline += fmt.Sprintf(" systemd.hostname=%s systemd.default_timeout_start_sec=%v", m.name, timeout.Seconds())
 	if m.qemu == nil { // the network is configured only after the first boot
 		cmdline += " systemd.mask=systemd-networkd-wait-online.service"
 	}
 	args = append(args,
-		"-accel", accelerator,
+		"-accel", "tcg", // in some virtual machines, /dev/kvm opens and runs no guest
 		"-drive", "if=virtio,format=qcow2,cache=unsafe,file="+m.disk,
 		"-kernel", imageFile(m.t, "vmlinuz"),
 		"-initrd", imageFile(m.t, "initrd.img"),
@@ -145,16 +145,12 @@ func (m *machine) startQEMU() net.Conn {
 // weir's timeouts, and the cluster would keep losing its leader.
 const slowdown = 4
 
-// accelerator returns the argument of QEMU's -accel, and the environment that goes with it.
-func (m *machine) accelerator() (name string, env []string) {
+// slowClockEnv returns the environment with which QEMU's clock runs slow.
+func (m *machine) slowClockEnv() []string {
 	m.t.Helper()
-	if kvm, err := os.OpenFile("/dev/kvm", os.O_RDWR, 0); err == nil {
-		kvm.Close()
-		return "kvm", nil
-	}
 	program.Require(m.t, "faketime") // its package has the library
 	now := m.epoch.Add(time.Since(m.epoch) / slowdown)
-	return "tcg", []string{
+	return []string{
 		"LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1",
 		fmt.Sprintf("FAKETIME=@%s x%v", now.UTC().Format(time.DateTime), 1.0/slowdown),
 		"TZ=UTC",
