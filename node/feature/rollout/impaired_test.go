@@ -125,6 +125,17 @@ func TestAwaitFailsOnNodeThatDoesNotFollowLog(t *testing.T) {
 	})
 }
 
+func TestFailedLoadIsRetriedWithoutRollout(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.mustReach(c.apply("second", 0), Done)
+		n := c.nodes[1]
+		n.restartUnableToLoad("second")
+		c.expectRunning(time.Minute, "second none second")
+		n.change(func() { n.unloadable = nil })
+		c.expectRunning(maxRetryDelay+time.Second, "second second second")
+	})
+}
+
 func TestCorrectionWhenNoNodeCanLoadVersion(t *testing.T) {
 	for want, correct := range map[string]func(*testCluster) Rollout{
 		"first first first": func(c *testCluster) Rollout { return c.rollback(c.nodes[2], 0) },
