@@ -3,6 +3,7 @@ package purge
 import (
 	"context"
 
+	"github.com/weir-lb/weir/consensus/state"
 	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/capability"
 )
@@ -12,6 +13,8 @@ type clusterAPI interface {
 	Call(ctx context.Context, id, method string, body []byte) ([]byte, error)
 	Capabilities(id string) capability.Set
 	MayRunVersion010(id string) bool
+	SelfID() state.NodeID
+	State() *state.State
 }
 
 // balancerAPI is the part of lb.Balancer that the feature uses.

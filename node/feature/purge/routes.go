@@ -260,6 +260,6 @@ func (f *Feature) otherNodeIDs() (ids []string) {
 
 // hasUnlistedNodes reports whether otherNodeIDs may omit members: they count as replaced, or this node is still joining.
 func (f *Feature) hasUnlistedNodes() bool {
-	_, isMember := f.env.Cluster.State().Node(f.env.Cluster.SelfID())
+	_, isMember := f.cluster.State().Node(f.cluster.SelfID())
 	return !isMember || slices.ContainsFunc(f.env.AllNodes(), func(n admin.Node) bool { return n.Replaced })
 }
