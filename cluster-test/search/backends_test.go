@@ -94,7 +94,7 @@ func (r *run) prepareFailureOfMost([]string) *plan {
 		for _, b := range others {
 			r.failBackend(b)
 		}
-		r.deployment.hasLostServers = r.deployment.isRunning
+		r.deployment.hasLostServers = r.deployment.mayHaveLeftServers
 		r.promises.noteChange()
 	})
 }

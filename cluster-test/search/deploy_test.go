@@ -25,7 +25,7 @@ const (
 type deployment struct {
 	isRunning          bool
 	mayHaveLeftServers bool // draining or down
-	hasLostServers     bool // all but the first have failed while it ran
+	hasLostServers     bool // all but the first have failed while that may have been out of service
 }
 
 // keepsSessions reports whether the site has sticky sessions. A hash method moves the users of a draining server at once.
