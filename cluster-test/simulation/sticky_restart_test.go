@@ -57,8 +57,13 @@ func TestLoginsSurviveCrashRestartAndKeyRotation(t *testing.T) {
 		victim.Start()
 		c.Must(c.CheckLogins(users))
 		c.AwaitFormed()
-		victim.MustRun("cluster", "keys", "rotate", "sticky")
-		c.Must(c.CheckLogins(users))
+		for range 2 { // the first key is special, because each node can derive it
+			users = append(users, c.LogIn(9)...)
+			victim.MustRun("cluster", "keys", "rotate", "sticky")
+			c.Must(c.CheckLogins(users))
+			time.Sleep(30 * time.Second) // the new key becomes the active one
+			c.Must(c.CheckLogins(users))
+		}
 	})
 }
 
