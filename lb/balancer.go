@@ -14,6 +14,7 @@ import (
 	"github.com/weir-lb/weir/lb/health"
 	"github.com/weir-lb/weir/lb/htpasswd"
 	"github.com/weir-lb/weir/lb/httpserver"
+	"github.com/weir-lb/weir/lb/internal/websocket"
 	"github.com/weir-lb/weir/lb/jwt"
 	"github.com/weir-lb/weir/lb/keyval"
 	"github.com/weir-lb/weir/lb/listen"
@@ -36,6 +37,7 @@ type Balancer struct {
 	httpServer         *httpserver.Front
 	quicServer         *quicserver.Server
 	streamServer       *stream.Streams
+	webSockets         websocket.Set
 	ticketKeys         *tlsconfig.TicketKeys
 	rsaSigningCPUSlots *yield.CPUSlots
 	managedCerts       *tlsconfig.ManagedStore

@@ -64,6 +64,7 @@ func (b *Balancer) compile(conf *config.Config) (*compiler, error) {
 		ConfPrefix:         conf.ConfPrefix,
 		ShedIdle:           c.b.shedIdleConns,
 		Listeners:          c.b.sockets,
+		WebSockets:         &c.b.webSockets,
 		Host:               c.b.options.Host,
 		AllowedUnixSockets: conf.AllowedSockets(),
 	}

@@ -43,4 +43,5 @@
 //	redirect.go  rewriting Location and Refresh
 //	cookie.go    rewriting Set-Cookie
 //	tunnel.go    WebSocket and other upgraded connections; tunnelcopy.go relays those of HTTP/2 and HTTP/3 clients
+//	websocket.go closing a WebSocket in tunnelcopy.go with a Close frame
 package proxy

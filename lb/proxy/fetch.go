@@ -13,6 +13,7 @@ import (
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
 	"github.com/weir-lb/weir/lb/http2"
+	"github.com/weir-lb/weir/lb/internal/websocket"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/sticky"
 	"github.com/weir-lb/weir/lb/upstream"
@@ -50,6 +51,7 @@ type Fetcher struct {
 	earlyHintsConditions  []*variable.Template
 	unixSocket            []byte                        // the path of a fixed target that is a Unix socket
 	isHiddenCookie        func(name, value []byte) bool // nil if the upstream gets all cookies
+	webSockets            *websocket.Set                // may be nil
 }
 
 // upstreamFetch is the upstream state of one request across all its attempts. As in request.Request, the fields of optional

@@ -60,7 +60,7 @@ func TestPanicInHelperGoroutine(t *testing.T) {
 		"tunnel": func(t *testing.T, r *request.Request) {
 			r.Attempts = make([]request.Attempt, 1)
 			x := &upstreamFetch{r: r, fetcher: &Fetcher{fetchSettings: &fetchSettings{}}, conn: silentPeer(t)}
-			x.copyTunnel(panickingTunnel{}, &wire.Relay{})
+			x.copyTunnel(panickingTunnel{}, &wire.Relay{}, nil)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

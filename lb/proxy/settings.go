@@ -10,6 +10,7 @@ import (
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/lb/connpool"
 	"github.com/weir-lb/weir/lb/http1"
+	"github.com/weir-lb/weir/lb/internal/websocket"
 	"github.com/weir-lb/weir/lb/listen"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/tlsconfig"
@@ -67,6 +68,8 @@ type CompileEnv struct {
 	Listeners  *listen.SocketSet // used to close upstream connections in batches; may be nil
 	// OwnListeners holds the configuration's listen addresses, for detecting proxy loops. It may be nil.
 	OwnListeners *connpool.OwnListenerSet
+	// WebSockets receives the open WebSockets, so that they can be closed. It may be nil.
+	WebSockets *websocket.Set
 
 	AllowedUnixSockets *confine.Dirs // the Unix sockets that may be dialed; nil allows all
 	Host               host.Host
@@ -94,7 +97,7 @@ func New(conf *config.Location, env *CompileEnv) (*Handler, error) {
 func newFetcher(conf *config.Location, env *CompileEnv) (*Fetcher, error) {
 	pass := conf.Proxy
 	ps := conf.UpstreamSettings()
-	h := &Fetcher{ownListeners: env.OwnListeners, proto: traitsByKind[pass.Kind].newProtocol(ps)}
+	h := &Fetcher{ownListeners: env.OwnListeners, webSockets: env.WebSockets, proto: traitsByKind[pass.Kind].newProtocol(ps)}
 	c := compiler{varTable: env.VarTable}
 	h.fetchSettings = env.shared.compileFetchSettings(&c, pass.Kind, ps)
 	h.earlyHintsConditions = c.compileTemplates(conf.EarlyHints)

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/errno"
 	"github.com/weir-lb/weir/internal/errorlog"
+	"github.com/weir-lb/weir/lb/internal/websocket"
 	"github.com/weir-lb/weir/lb/limit/zone"
 	"github.com/weir-lb/weir/lb/multiplex"
 	"github.com/weir-lb/weir/lb/request"
@@ -59,9 +60,13 @@ func (d *responseDelivery) tunnel() request.Action {
 	if peer.isWebSocket() {
 		relay.HalfClosedTimeout = halfClosedWebSocketTimeout
 	}
-	d.bodyRelayed = peer.deferToRelay(client, relay)
+	var webSockets *websocket.Set // nil for other protocols
+	if peer.switchesToWebSocket() {
+		webSockets = peer.fetcher.webSockets
+	}
+	d.bodyRelayed = peer.deferToRelay(client, relay, webSockets)
 	if !d.bodyRelayed {
-		peer.copyTunnel(client, relay)
+		peer.copyTunnel(client, relay, webSockets)
 		peer.endTunnel(client, relay)
 	}
 	return request.Done
@@ -83,8 +88,8 @@ func (x *upstreamFetch) isWebSocket() bool {
 }
 
 // deferToRelay leaves the copying to an event loop, if possible, and closes x when that has ended. Unlike copyTunnel, it returns at
-// once, and the tunnel holds no goroutine.
-func (x *upstreamFetch) deferToRelay(client request.DuplexTunnel, relay *wire.Relay) bool {
+// once, and the tunnel holds no goroutine. It is a member of webSockets while it lasts, unless that is nil.
+func (x *upstreamFetch) deferToRelay(client request.DuplexTunnel, relay *wire.Relay, webSockets *websocket.Set) bool {
 	tunnel, ok := client.(request.RelayTunnel)
 	isUploading := x.body.upload != nil && x.body.upload.isRunning() // that goroutine uses both connections
 	if !ok || isUploading {
@@ -92,11 +97,18 @@ func (x *upstreamFetch) deferToRelay(client request.DuplexTunnel, relay *wire.Re
 	}
 	relay.SetServer(&x.conn.Stream, x.conn.Buffered())
 	onEnd := func() {
+		if webSockets != nil {
+			webSockets.Remove(relay)
+		}
 		x.endTunnel(client, relay)
 		x.Close()
 	}
 	if !tunnel.DeferToRelay(relay, onEnd) {
 		return false
+	}
+	if webSockets != nil {
+		relay.TrackWebSocket()
+		webSockets.Add(relay, x.r.Conn.Local.Addr())
 	}
 	x.conn.Free()
 	return true

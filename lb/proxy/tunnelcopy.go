@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/lb/connpool"
+	"github.com/weir-lb/weir/lb/internal/websocket"
 	"github.com/weir-lb/weir/lb/multiplex"
 	"github.com/weir-lb/weir/lb/request"
 	"github.com/weir-lb/weir/lb/wire"
@@ -16,7 +17,8 @@ type tunnelCopier struct {
 	client        request.DuplexTunnel
 	upstream      *connpool.Conn
 	isWebSocket   bool
-	sawCloseFrame bool // the upstream's latest data ended its WebSocket
+	sawCloseFrame bool             // the upstream's latest data ended its WebSocket
+	webSocket     *copiedWebSocket // nil unless CloseWebSocket may be called
 
 	mu                   sync.Mutex
 	relay                *wire.Relay // holds the settings and the result
@@ -30,9 +32,14 @@ type tunnelWrites struct {
 	err      error // why the last one has failed
 }
 
-// copyTunnel returns when the tunnel has ended, with the result in relay.
-func (x *upstreamFetch) copyTunnel(client request.DuplexTunnel, relay *wire.Relay) {
+// copyTunnel returns when the tunnel has ended, with the result in relay. Until then it is a member of webSockets, unless that is nil.
+func (x *upstreamFetch) copyTunnel(client request.DuplexTunnel, relay *wire.Relay, webSockets *websocket.Set) {
 	t := &tunnelCopier{client: client, upstream: x.conn, isWebSocket: x.isWebSocket(), relay: relay, lastTransferAt: wire.Now()}
+	if webSockets != nil {
+		t.webSocket = &copiedWebSocket{}
+		webSockets.Add(t, x.r.Conn.Local.Addr())
+		defer t.endWebSocket(webSockets)
+	}
 	if x.r.Version.Multiplexed() { // the client may reset the stream while nobody reads it
 		x.r.Out.Watch(t.handleStreamReset)
 		defer x.r.Out.Unwatch()
@@ -68,10 +75,18 @@ func (t *tunnelCopier) copyToUpstream() error {
 
 // copyToClient returns the error that must end the other direction, if any.
 func (t *tunnelCopier) copyToClient() error {
-	err := t.writeToClient(t.upstream.Buffered()) // what arrived with the 101 response
+	forward := t.writeToClient
+	if t.webSocket != nil {
+		forward = t.forwardFrames
+	}
+	err := forward(t.upstream.Buffered()) // what arrived with the 101 response
 	t.upstream.Free()
 	if err == nil {
-		err = t.upstream.ReadLoop(t.writeToClient, t.idleDeadline)
+		err = t.readUpstream(forward, t.idleDeadline)
+	}
+	if err == errCloseFrameSent {
+		t.discardUpstream()
+		return t.write(&t.toClient, t.client.CloseWrite)
 	}
 	if writeErr := t.writeError(&t.toUpstream); err == io.EOF && writeErr != nil { // the write has taken the read's error
 		err = writeErr
@@ -158,6 +173,10 @@ func (t *tunnelCopier) idleDeadline() int64 {
 
 // awaitEnd waits until the direction to the upstream is done too, and enforces the timeout of a half-closed tunnel meanwhile.
 func (t *tunnelCopier) awaitEnd(done <-chan struct{}) {
+	if t.hasSentClose() {
+		t.awaitClientClose(done)
+		return
+	}
 	for limit := t.relay.HalfClosedTimeout; limit > 0; {
 		left := limit - time.Duration(wire.Now()-t.lastTransfer())
 		if left <= 0 {

@@ -11,9 +11,10 @@ import (
 // unless a side has TLS.
 type relayDirection struct {
 	srcFD, dstFD      int32
-	srcTLS, dstTLS    *relayTLS   // nil for plaintext
-	pipe              *splicePipe // non-nil while the pipe holds data that the destination has not accepted
-	unsent            []byte      // data read from the source that the destination has not accepted yet
+	srcTLS, dstTLS    *relayTLS       // nil for plaintext
+	webSocket         *relayWebSocket // nil unless the source is a WebSocket server; see Relay.TrackWebSocket
+	pipe              *splicePipe     // non-nil while the pipe holds data that the destination has not accepted
+	unsent            []byte          // data read from the source that the destination has not accepted yet
 	bytesTransferred  int64
 	writeBlockedSince int64 // when the blocked destination last accepted data or filled up, as returned by Now; valid while isWriteBlocked
 	spliceNextChunk   bool  // if set, the next chunk is spliced instead of copied
@@ -58,9 +59,10 @@ func (f *relayDirection) isWriteBlocked() bool {
 func (f *relayDirection) hasUnsentRecords() bool { return f.dstTLS != nil && f.dstTLS.writeBlocked }
 
 // hasBufferedData reports whether data may have left the source's socket without reaching the destination's. Only an event of the
-// destination is then certain to come.
+// destination is then certain to come. The same holds for a WebSocket's Close frame.
 func (f *relayDirection) hasBufferedData() bool {
-	return f.isWriteBlocked() || (f.srcTLS != nil && f.srcTLS.mayHaveInput)
+	hasTLSInput := f.srcTLS != nil && f.srcTLS.mayHaveInput
+	return f.isWriteBlocked() || hasTLSInput || f.webSocket.isCloseDue()
 }
 
 // writeTimeLeft returns the time until a write timeout can expire, or noTimeout if timeout is 0.
@@ -81,11 +83,13 @@ func (f *relayDirection) transfer(buf []byte) (more bool, err error) {
 		switch {
 		case f.unsent != nil || f.hasUnsentRecords():
 			f.unsent, err = f.write(f.unsent, 0)
-		case f.srcTLS != nil || f.dstTLS != nil:
-			err = f.copyTLSChunk(buf)
 		case f.pipe != nil:
 			err = f.drainPipe()
-		case f.spliceNextChunk && !f.sawUrgentData:
+		case f.webSocket.isCloseDue():
+			err = f.writeChunk(nil, 0, false)
+		case f.srcTLS != nil || f.dstTLS != nil:
+			err = f.copyTLSChunk(buf)
+		case f.spliceNextChunk && !f.sawUrgentData && f.webSocket.spliceLimit() >= relayChunkSize:
 			err = f.splice()
 		default:
 			err = f.copyChunk(buf)
@@ -120,6 +124,9 @@ func (f *relayDirection) copyChunk(chunk []byte) error {
 
 // writeChunk writes the data of one read, and keeps what the destination does not accept.
 func (f *relayDirection) writeChunk(p []byte, flags uintptr, shortRead bool) error {
+	if f.webSocket != nil {
+		p = f.webSocket.frames.Forward(p)
+	}
 	rest, err := f.write(p, flags)
 	f.unsent = bytes.Clone(rest)
 	if err == nil && shortRead && !f.sawHangup && !f.sawUrgentData {
@@ -152,8 +159,11 @@ func (f *relayDirection) splice() (err error) {
 		f.spliceNextChunk = false
 		return nil
 	}
-	p.bufferedBytes, err = splice(uintptr(f.srcFD), uintptr(p.writeFD), pipeSize)
+	p.bufferedBytes, err = splice(uintptr(f.srcFD), uintptr(p.writeFD), f.webSocket.spliceLimit())
 	if p.bufferedBytes > 0 {
+		if f.webSocket != nil {
+			f.webSocket.frames.Skip(p.bufferedBytes)
+		}
 		f.pipe = p
 		f.spliceNextChunk = p.bufferedBytes >= relayChunkSize
 		return f.drainPipe()

@@ -100,8 +100,8 @@ type Relay struct {
 	handshakeWrites uint8 // see acknowledgeRelayedHandshake
 
 	connecting                bool      // Relay.Connect has registered the server socket with the event loop
-	connectCond               sync.Cond // wakes Relay.Connect on an event from the server socket
 	serverReadableBeforeStart bool      // the server socket reported data or EOF before Start
+	connectCond               sync.Cond // wakes Relay.Connect on an event from the server socket
 }
 
 // Add assigns a relay to an event loop. It must be called before any method of the relay.
@@ -178,7 +178,7 @@ func (x *Relay) timeLeft(now int64) time.Duration {
 	if x.EnforceWriteTimeouts {
 		left = min(left, x.toServer.writeTimeLeft(now, x.Server.writeTimeout), x.toClient.writeTimeLeft(now, x.Client.writeTimeout))
 	}
-	return left
+	return min(left, x.toClient.webSocket.closeTimeLeft(now))
 }
 
 // setTimer schedules checkTimeout, or cancels it if after is 0.
@@ -248,6 +248,7 @@ func (x *Relay) handleEvent(e epoll.Event) (ended bool) {
 	}
 	wasHalfClosed := x.isHalfClosed()
 	err := x.loop.tasks.Run(relayTaskName, func() error { return x.runBothDirections(e) })
+	x.startCloseTimeout()
 	if err == nil && x.AllowHalfClose && x.isHalfClosed() {
 		err = x.watchHalfClosed(e, !wasHalfClosed)
 	}
@@ -343,6 +344,11 @@ func (x *Relay) finishAndUnlock(done bool, err error) (ended bool) {
 	}
 	x.running = false
 	x.Err = err
+	if x.toClient.webSocket.hasSentClose() { // it no longer matters how the peers end their connections
+		x.Err = nil
+		x.ErrAtServer = false
+		x.TimedOutIdle = false
+	}
 	x.ClientSentEOF = x.toServer.reachedEOF
 	x.ServerSentEOF = x.toClient.reachedEOF
 	x.BytesToServer = x.toServer.bytesTransferred
