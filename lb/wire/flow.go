@@ -162,7 +162,7 @@ func (f *relayDirection) splice() (err error) {
 	p.bufferedBytes, err = splice(uintptr(f.srcFD), uintptr(p.writeFD), f.webSocket.spliceLimit())
 	if p.bufferedBytes > 0 {
 		if f.webSocket != nil {
-			f.webSocket.frames.Skip(p.bufferedBytes)
+			f.webSocket.frames.Advance(p.bufferedBytes)
 		}
 		f.pipe = p
 		f.spliceNextChunk = p.bufferedBytes >= relayChunkSize

@@ -65,5 +65,5 @@ func (w *relayWebSocket) spliceLimit() int {
 	if w == nil {
 		return pipeSize
 	}
-	return min(pipeSize, w.frames.Skippable())
+	return min(pipeSize, w.frames.OpaqueBytes())
 }

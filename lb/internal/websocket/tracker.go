@@ -73,8 +73,8 @@ func (t *Tracker) Forward(p []byte) []byte {
 		case n == len(p), t.state == afterClose, t.state == invalid:
 			return p
 		case t.state == inPayload:
-			size := min(len(p)-n, t.Skippable())
-			t.Skip(size)
+			size := min(len(p)-n, t.OpaqueBytes())
+			t.Advance(size)
 			n += size
 		default:
 			t.readHeaderByte(p[n])
@@ -83,8 +83,8 @@ func (t *Tracker) Forward(p []byte) []byte {
 	}
 }
 
-// Skippable returns how many of the next bytes may go to the client without passing through Forward.
-func (t *Tracker) Skippable() int {
+// OpaqueBytes returns how many of the next bytes may go to the client without passing through Forward.
+func (t *Tracker) OpaqueBytes() int {
 	switch t.state {
 	case inPayload:
 		return int(min(t.payloadLeft, math.MaxInt))
@@ -94,8 +94,8 @@ func (t *Tracker) Skippable() int {
 	return 0
 }
 
-// Skip records that n bytes, at most Skippable, have bypassed Forward.
-func (t *Tracker) Skip(n int) {
+// Advance records that n bytes, at most OpaqueBytes, have bypassed Forward.
+func (t *Tracker) Advance(n int) {
 	if t.state == inPayload {
 		t.expectPayload(t.payloadLeft - uint64(n))
 	}

@@ -29,8 +29,8 @@ func forward(stream string, closeAt int, skip bool, nextSize func() int) (sent s
 	feed := func(p []byte) {
 		for len(p) > 0 {
 			n := min(len(p), nextSize())
-			if skip && t.Skippable() >= n {
-				t.Skip(n)
+			if skip && t.OpaqueBytes() >= n {
+				t.Advance(n)
 				out = append(out, p[:n]...)
 			} else {
 				out = append(out, t.Forward(p[:n])...)
