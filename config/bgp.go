@@ -16,8 +16,9 @@ type BGP struct {
 	RouterID         netip.Addr // if unset, each session derives it from its local address
 	HoldTime         time.Duration
 	Addresses        []netip.Addr
-	Communities      []uint32    // RFC 1997
-	LargeCommunities [][3]uint32 // RFC 8092
+	Distributed      []netip.Addr // those of Addresses that have "distribute"
+	Communities      []uint32     // RFC 1997
+	LargeCommunities [][3]uint32  // RFC 8092
 	Neighbors        []BGPNeighbor
 }
 
@@ -59,6 +60,11 @@ func (b *BGP) Announces(a netip.Addr) bool {
 	return b != nil && slices.Contains(b.Addresses, a.Unmap())
 }
 
+// Distributes reports whether b, which may be nil, announces a with "distribute".
+func (b *BGP) Distributes(a netip.Addr) bool {
+	return b != nil && slices.Contains(b.Distributed, a)
+}
+
 func bgpDirectives() []directiveSpec {
 	return []directiveSpec{
 		{name: "bgp", allowedContexts: InMain, allowedArgs: args0 | argsBlock, apply: setBGP},
@@ -96,6 +102,8 @@ func (c *Config) completeBGP() error {
 		return b.Pos.Errorf(`no "announce" is defined in the "bgp" block`)
 	case len(b.Neighbors) == 0:
 		return b.Pos.Errorf(`no "neighbor" is defined in the "bgp" block`)
+	case len(b.Distributed) > 0 && c.Cluster == nil:
+		return b.Pos.Errorf(`"distribute" requires a "cluster" block`)
 	}
 	for _, a := range b.Addresses {
 		if c.Cluster.IsVirtualIP(a) {
@@ -178,7 +186,12 @@ func setHoldTime(s *blockScope, d *Directive) error {
 
 func setAnnounce(s *blockScope, d *Directive) error {
 	b := s.cfg.BGP
-	for _, arg := range d.Args {
+	args := d.Args
+	distributes := len(args) > 1 && args[len(args)-1] == "distribute"
+	if distributes {
+		args = args[:len(args)-1]
+	}
+	for _, arg := range args {
 		a, err := netip.ParseAddr(arg)
 		if p, prefixErr := netip.ParsePrefix(arg); prefixErr == nil && p.IsSingleIP() {
 			a = p.Addr()
@@ -195,6 +208,9 @@ func setAnnounce(s *blockScope, d *Directive) error {
 			return d.Pos.Errorf(`too many addresses in the "bgp" block: the limit is %d`, maxBGPAddresses)
 		}
 		b.Addresses = append(b.Addresses, a)
+		if distributes {
+			b.Distributed = append(b.Distributed, a)
+		}
 	}
 	return nil
 }

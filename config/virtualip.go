@@ -20,7 +20,13 @@ type VirtualIP struct {
 	Run       string       // absolute path of a program to run when this node acquires or releases the virtual IP; optional
 	Cloud     bool         // "mode=cloud": Run moves the address through a provider's API, and ARP is not used
 	ARPRate   int          // the interface sends fewer ARP packets than this per second; 0 if not set
+
+	Distribute        bool // all ready nodes serve the address
+	ClosesConnections bool // "keep_connections=off": a move closes the connections
 }
+
+// KeepsConnections reports whether other nodes may pass on the packets of the address.
+func (a *VirtualIP) KeepsConnections() bool { return !a.Cloud && !a.ClosesConnections }
 
 // The range of "arp_rate=". Below it, a takeover does not fit beside the probes of the gateway.
 const (
@@ -110,6 +116,10 @@ func (v *VirtualIP) checkMode() error {
 		return v.Pos.Errorf(`"mode=cloud" does not allow a prefix length, "dev" or "gateway=": virtual IP "%s" is on the loopback interface`, a)
 	case v.ARPRate != 0 && (v.Cloud || a.Is6()):
 		return v.Pos.Errorf(`"arp_rate=" has no effect on virtual IP "%s", which does not move by ARP`, a)
+	case v.Cloud && (v.Distribute || v.ClosesConnections):
+		return v.Pos.Errorf(`"mode=cloud" does not allow "distribute" or "keep_connections=off": the provider routes virtual IP "%s"`, a)
+	case v.Distribute && v.ClosesConnections:
+		return v.Pos.Errorf(`"distribute" does not allow "keep_connections=off" for virtual IP "%s"`, a)
 	}
 	return nil
 }
@@ -117,8 +127,14 @@ func (v *VirtualIP) checkMode() error {
 func (v *VirtualIP) parseParam(s *blockScope, p string) (ok bool) {
 	name, value, _ := strings.Cut(p, "=")
 	switch {
+	case p == "distribute" && !v.Distribute:
+		v.Distribute = true
+		return true
 	case value == "":
 		return false
+	case name == "keep_connections" && !v.ClosesConnections:
+		v.ClosesConnections = value == "off"
+		return v.ClosesConnections || value == "on"
 	case name == "prefer" && v.Prefer == "":
 		v.Prefer = value
 		return isNodeName(value)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/internal/readiness"
+	"github.com/weir-lb/weir/node/internal/steering"
 )
 
 // setNodeDrain starts or stops directing clients to other nodes, for example before a reboot. The setting is not
@@ -35,6 +36,7 @@ func (l *mainLoop) setNodeDrain(on bool) error {
 
 // setDrained reports a drain or its end, and starts or stops asking clients to disconnect. It does not wait for gossip.
 func (n *Node) setDrained(on bool) {
+	n.steering.Load().SetDrained(on)
 	n.cluster.Readiness().Update(func(f *readiness.Facts) { f.Drained = on })
 	n.dataPlane().SetDraining(on)
 	n.syncer.CheckServiceNow()
@@ -60,6 +62,7 @@ func (l *mainLoop) startGracefulShutdown() chan error {
 	go func() {
 		delayed := time.After(delay)
 		n.cluster.AwaitVIPRelease(n.shutdownStarted) // a closed port on a virtual IP would refuse clients that another node can serve
+		limit = n.awaitKeptConnections(limit)
 		close(released)
 		select {
 		case <-delayed:
@@ -77,8 +80,20 @@ func (l *mainLoop) startGracefulShutdown() chan error {
 	return done
 }
 
-// finishVIPHandover delays a stop while a graceful shutdown waits for another node to take a virtual IP, because a supervisor sends
-// SIGTERM after a fixed time that is meant for open connections. A second stop ends the wait.
+// awaitKeptConnections serves the connections whose packets other nodes pass on. It takes worker_shutdown_timeout, and returns the rest
+// of it. Both are 0 if there is no limit.
+func (n *Node) awaitKeptConnections(limit time.Duration) (rest time.Duration) {
+	if limit == 0 {
+		n.steering.Load().AwaitKeptConnections(n.shutdownStarted, steering.DefaultKeepLimit)
+		return 0
+	}
+	began := time.Now()
+	n.steering.Load().AwaitKeptConnections(n.shutdownStarted, min(limit, steering.DefaultKeepLimit))
+	return max(limit-time.Since(began), time.Millisecond)
+}
+
+// finishVIPHandover delays a stop while a graceful shutdown waits for another node to take a virtual IP or for its connections, because
+// a supervisor sends SIGTERM after a fixed time that is meant for closed ports. A second stop ends the wait.
 func (l *mainLoop) finishVIPHandover(commands <-chan Command) {
 	if l.vipsReleased == nil {
 		return
@@ -89,7 +104,8 @@ func (l *mainLoop) finishVIPHandover(commands <-chan Command) {
 		case <-l.vipsReleased:
 			return
 		case <-notice:
-			l.logger.logf(errorlog.Notice, "serving until another node has taken the virtual IPs; send SIGTERM again to exit now")
+			l.logger.logf(errorlog.Notice, "serving until another node has taken the virtual IPs and their connections have ended; "+
+				"send SIGTERM again to exit now")
 		case cmd := <-l.controlCommands:
 			sendResult(errShuttingDown, cmd.resultCh)
 		case cmd, open := <-commands:

@@ -127,6 +127,7 @@ func (n *Node) newFeatures(a *api.Admin, plane *dataPlane) []admin.Feature {
 		outlier.NewFeature(env),
 		sharedload.New(env),
 		portcheck.New(env),
+		n.newSteering(env, plane),
 		tracing.New(env),
 		purges,
 		sharedConfig,

@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/weir-lb/weir/api"
 	"github.com/weir-lb/weir/config"
@@ -19,6 +20,7 @@ import (
 	"github.com/weir-lb/weir/node/feature/audit"
 	"github.com/weir-lb/weir/node/feature/ingresscontroller"
 	"github.com/weir-lb/weir/node/feature/rollout"
+	"github.com/weir-lb/weir/node/internal/steering"
 	"github.com/weir-lb/weir/node/preflight"
 	"github.com/weir-lb/weir/node/privsep"
 	"github.com/weir-lb/weir/node/statesync"
@@ -42,8 +44,9 @@ type Node struct {
 	syncer                  *statesync.Syncer
 	admin                   *api.Admin
 	apiPort                 *apiport.Server
-	loopback                *vip.Loopback // nil without addresses for it
-	speaker                 *bgp.Speaker  // nil without a bgp block
+	loopback                *vip.Loopback                    // nil without addresses for it
+	speaker                 *bgp.Speaker                     // nil without a bgp block
+	steering                atomic.Pointer[steering.Service] // nil until the features exist
 	audit                   *audit.Service
 	rollouts                *rollout.Service              // nil on a standalone node
 	ingress                 *ingresscontroller.Controller // nil without Options.Ingress

@@ -41,7 +41,7 @@ func (n *Node) setUpRouting() error {
 	n.speaker = bgp.New(bgp.Options{
 		Config:         conf,
 		OpenSocket:     func(neighbor int) (*os.File, error) { return n.privsep.OpenBGPSocket(conf, neighbor) },
-		NotReadyReason: func() string { return notReadyReason(plane.Readiness()) },
+		NotReadyReason: func() string { return n.routeNotReadyReason(plane.Readiness()) },
 		AddressProblem: n.loopback.Problem,
 		Log:            n.logger.errorLogger(),
 		Tasks:          n.tasks,
@@ -54,11 +54,15 @@ func (n *Node) openVIPHolder(list []config.VirtualIP) (vip.VIPHolder, error) {
 	return n.privsep.VIPHolderOn(n.opts.Host, list)
 }
 
-func notReadyReason(r lb.Readiness) string {
-	if r == lb.Ready {
-		return ""
+// routeNotReadyReason returns why the node must not announce its addresses, or "".
+func (n *Node) routeNotReadyReason(r lb.Readiness) string {
+	switch {
+	case r != lb.Ready:
+		return "the node is " + r.String()
+	case !n.steering.Load().IsPrepared():
+		return "the node is starting"
 	}
-	return "the node is " + r.String()
+	return ""
 }
 
 // startSpeaker starts the BGP sessions. Those that the old process of an upgrade has passed on continue.

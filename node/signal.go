@@ -16,6 +16,7 @@ import (
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/node/admin"
 	"github.com/weir-lb/weir/node/control"
+	"github.com/weir-lb/weir/node/feature/handover"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 	"github.com/weir-lb/weir/node/pidfile"
 	"github.com/weir-lb/weir/node/privsep"
@@ -98,6 +99,9 @@ func (o *Options) deliverSignal(cfg *config.Config, name string, sig syscall.Sig
 		}
 		return result
 	}
+	if sig == syscall.SIGTERM && cfg.Cluster != nil {
+		o.endKeptConnections(cfg)
+	}
 	if sig == syscall.SIGTERM || sig == syscall.SIGQUIT {
 		if err := o.stopOldProcess(cfg, sig == syscall.SIGTERM); err != nil {
 			logger.logf(errorlog.Error, "failed to stop the old process of the upgrade, which may still be running: %s", err)
@@ -147,6 +151,17 @@ func (o *Options) tryControlSocket(cfg *config.Config, name string, logger *node
 		return nil, false
 	}
 	return err, true
+}
+
+// endKeptConnections makes a graceful shutdown close the connections that it keeps. Otherwise it would take SIGTERM for a supervisor's, and
+// go on serving them.
+func (o *Options) endKeptConnections(cfg *config.Config) {
+	ctx, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+	defer cancel()
+	client := controlClient(o.Host, cfg)
+	if state, err := handover.ConnectionsEndpoint.Call(ctx, client, nil); err == nil && state.Stopping {
+		_, _ = handover.KeepLimitEndpoint.Send(ctx, client, nil, handover.KeepLimit{}) // a second stop ends the wait too
+	}
 }
 
 // stopOldProcess asks the new process of a binary upgrade to stop the old process, which would otherwise roll back and

@@ -242,6 +242,7 @@ func (n *Node) startCluster() error {
 	closeCluster := n.cluster.Close
 	n.onStop("cannot stop Raft and gossip", func() error { return closeCluster() })
 	n.onStop("cannot hand back the virtual IPs", n.leaveVIPsToOldProcess)
+	n.onStop("cannot stop passing on packets", n.stopSteering)
 	for _, feature := range admin.FeaturesOf[admin.StateListener](n.admin.Env) {
 		feature.StateLoaded()
 	}

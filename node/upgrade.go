@@ -125,6 +125,7 @@ func (l *mainLoop) upgradeOptions(timeout, watch time.Duration) upgrade.Options 
 		Node:           l,
 		Balancer:       l.dataPlane().Balancer,
 		SetDrained:     l.setDrained,
+		EndSteering:    func() { l.alertOnError("cannot stop passing on packets", l.steering.Load().End()) },
 		Replication:    l.dataPlane().replication,
 		Speaker:        l.speaker,
 		Log:            l.logger.errorLogger(),
@@ -182,6 +183,7 @@ func (n *Node) releaseExclusiveResources(standby, replicated bool, keepVIPsFor t
 	n.dataPlane().replication.DemoteToReplica(standby, replicated)
 	defer n.dataPlane().replication.StartFollowingPrimary()
 	n.stopControlListeners()
+	n.alertOnError("cannot hand over the passing on of packets", n.steering.Load().HandOver())
 	if n.cluster != nil {
 		n.alertOnError("cannot hand over the virtual IPs", n.cluster.HandOverVIPs(keepVIPsFor))
 	}

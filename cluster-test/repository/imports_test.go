@@ -10,13 +10,14 @@ import (
 // package must be added here, except a feature.
 func packageLayers() [][]string {
 	return [][]string{
-		{"docs", "internal/devpath", "internal/nginxdiff", "internal/dryrun", "internal/retry", "internal/sustained", "lb/internal/window"},
+		{"docs", "internal/devpath", "internal/nginxdiff", "internal/dryrun", "internal/retry", "internal/sustained", "lb/internal/window", "lb/internal/websocket"},
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
 			"internal/activity", "internal/buildinfo",
 			"internal/hook", "internal/idle", "internal/netif", "internal/resolvconf", "internal/stickymiss", "internal/tick", "internal/worklist",
 		},
-		{"internal/host", "internal/loadsync", "internal/logredact", "internal/manual", "internal/memo"},
+		{"node/internal/nft"},
+		{"node/internal/arptable", "internal/host", "internal/loadsync", "internal/logredact", "internal/manual", "internal/memo"},
 		{
 			"internal/confine", "internal/durable", "internal/errno", "internal/hostsfile", "internal/outcome", "internal/runas",
 			"internal/roll", "internal/suggest",
@@ -28,7 +29,7 @@ func packageLayers() [][]string {
 			"lb/canary", "lb/filecache", "lb/listen", "lb/mp4", "lb/wire",
 			"node/capability", "node/fdpass", "node/pidfile",
 		},
-		{"node/internal/readiness"},
+		{"node/internal/readiness", "node/internal/steerer"},
 		{
 			"config/reference", "consensus/state", "discovery", "discovery/kube", "discovery/zone", "gossip", "internal/configblocks",
 			"lb/cache/store", "lb/datagram", "lb/fastcgi", "lb/htpasswd", "lb/jwt", "lb/limit/zone", "lb/quicserver", "lb/scgi",
@@ -56,7 +57,7 @@ func packageLayers() [][]string {
 		{"internal/configtest", "lb/lbtest", "node/ingress", "node/statesync"},
 		{"node/admin"},
 		{anyFeature},
-		{"node/internal/upgradeorigin", "node/monitor", "node/preflight"},
+		{"node/internal/steering", "node/internal/upgradeorigin", "node/monitor", "node/preflight"},
 		{"node/admin/compat", "node/configcheck"},
 		{"api", "node/apiport", "node/control", "node/replica"},
 		{"node/upgrade"},

@@ -2,7 +2,9 @@
 package configblocks
 
 import (
+	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/weir-lb/weir/config"
 )
@@ -54,4 +56,20 @@ func appendSettings(list []BlockSettings, locations []*config.Location, rewrite 
 		}
 	}
 	return list
+}
+
+// SourceAddrs returns the constant addresses of proxy_bind and its relatives.
+func SourceAddrs(cfg *config.Config) map[netip.Addr]bool {
+	addrs := map[netip.Addr]bool{}
+	for _, s := range AllSettings(cfg) {
+		for _, bind := range []config.ProxyBind{s.ProxySettings.Bind, s.GRPCSettings.Bind} {
+			text := bind.Address.Value
+			if withPort, err := netip.ParseAddrPort(text); err == nil {
+				addrs[withPort.Addr()] = true
+			} else if addr, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
+				addrs[addr] = true
+			}
+		}
+	}
+	return addrs
 }

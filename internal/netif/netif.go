@@ -70,6 +70,13 @@ const (
 	AddedByWeir     AddrStatus = iota + 1 // added by weir, with a short kernel lifetime
 	LeaseExpiring                         // added by weir, and at most half of VIPLease is left
 	AddedExternally                       // added by something other than weir
+	OnlyOnLoopback                        // added by weir to the loopback interface, and to no other
+)
+
+// LoopbackName and LoopbackIndex identify the loopback interface.
+const (
+	LoopbackName  = "lo"
+	LoopbackIndex = 1
 )
 
 // VIPLease is how long the kernel keeps a virtual IP that is not renewed.

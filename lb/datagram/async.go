@@ -91,6 +91,7 @@ func (d *asyncOpenResult) drop() {
 func (l *Listener) runPendingWork() {
 	l.hasPendingWork.Store(false)
 	l.enforceFDBudget()
+	l.answerFlowQueries()
 	l.mu.Lock()
 	results := l.asyncOpenResults
 	l.asyncOpenResults = nil

@@ -60,8 +60,9 @@ type Listener struct {
 	datagramsByOpeningClient map[clientKey][][]byte // clients in OpenAsync, with their buffered datagrams
 	throttledFlows           []*activeFlow          // flows paused by their download rate, earliest due first
 
-	hasPendingWork    atomic.Bool // wakes the serve goroutine: an asynchronous open has finished, or the descriptor budget is exceeded
+	hasPendingWork    atomic.Bool // wakes the serve goroutine: an asynchronous open has finished, a query waits, or the descriptor budget is exceeded
 	mu                sync.Mutex
+	flowQueries       []chan []clientKey // see EachFlow
 	asyncOpenResults  []asyncOpenResult
 	asyncOpensStopped bool // the listener is shutting down and accepts no more asyncOpenResults
 }

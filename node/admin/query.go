@@ -101,12 +101,11 @@ func Collect[T any](ctx context.Context, nodes []Node, timeout time.Duration, qu
 // CallNode sends an RPC to another node and decodes the response.
 func (env *Env) CallNode(ctx context.Context, m Node, method string, body []byte, into any) error {
 	response, err := env.Cluster.Call(ctx, m.ID, method, body)
-	callErr, isCallErr := errors.AsType[*transport.CallError](err)
 	handlerErr, isHandlerErr := errors.AsType[*transport.HandlerError](err)
 	switch {
 	case err == nil:
 		err = cluster.DecodeResponse(response, into)
-	case isCallErr && callErr.HandlerNotRun && isHandlerErr:
+	case transport.IsUnsupported(err):
 		return Errorf(NodeVersionsTooOld, "node %q runs an older version of weir that does not support this request", m)
 	case isHandlerErr:
 		return Errorf(Conflict, "node %q rejected the request: %s", m, handlerErr)

@@ -57,6 +57,7 @@ type Cluster struct {
 	vipAgent           atomic.Pointer[vip.Agent]       // nil without virtual IPs
 	vipHandover        vip.Handover                    // for the next vipAgent
 	vipFlapFile        *durable.File[vip.FlapHistory]  // nil without virtual IPs
+	connectionKeeper   vip.ConnectionKeeper            // may be nil
 	newCallers         memo.Value[int]
 	allNodeProblems    memo.Value[map[string]string]
 	recentRPCContacts  recentContactTable

@@ -42,16 +42,20 @@ func (c *Cluster) prepareVIPs() (claims string, err error) {
 	agent := vip.New(vip.Options{
 		VirtualIPs: conf.Addresses, ClientFacingAddrs: clients, SelfID: string(c.SelfID()), NodeName: conf.Node,
 		Holder: holder, GetClusterView: c.clusterViewForVIPs, Log: c.logf, Tasks: c.opts.Tasks, DrainIPs: c.opts.DrainIPs,
-		Loopback:        c.opts.Loopback,
-		Inherited:       c.vipHandover,
-		FlapFile:        c.vipFlapFile,
-		Readiness:       c.readiness,
-		IsJoining:       c.isJoiningExistingCluster,
-		GossipVIPClaims: func(claims string) { c.sendMeta(0, func(m *gossip.NodeMeta) { m.Addresses = claims }) },
+		Loopback:         c.opts.Loopback,
+		ConnectionKeeper: c.connectionKeeper,
+		Inherited:        c.vipHandover,
+		FlapFile:         c.vipFlapFile,
+		Readiness:        c.readiness,
+		IsJoining:        c.isJoiningExistingCluster,
+		GossipVIPClaims:  func(claims string) { c.sendMeta(0, func(m *gossip.NodeMeta) { m.Addresses = claims }) },
 	})
 	c.vipAgent.Store(agent)
 	return agent.InitialClaims(), nil
 }
+
+// SetConnectionKeeper sets what keeps the connections of a virtual IP that moves. It must be called before Open.
+func (c *Cluster) SetConnectionKeeper(keeper vip.ConnectionKeeper) { c.connectionKeeper = keeper }
 
 // GatewayWarnings is GatewayWarningsOn for the real machine.
 //

@@ -256,13 +256,17 @@ func (c *Client) RemoveSocket(path string) error {
 // BlockNewConns blocks new connections to a listening socket. It does not wait for a busy privileged process, which would delay
 // the drain.
 func (c *Client) BlockNewConns(socket *os.File, to netip.Addr) error {
-	err := listen.BlockNewConns(socket, to)
-	if !c.shouldRetryPrivileged(err) || !c.mu.TryLock() {
-		return err
-	}
 	req := privRequest{Op: opBlockNewConns}
 	if to.IsValid() {
 		req.Address = to.As16()
+	}
+	return c.retryWithSocket(listen.BlockNewConns(socket, to), req, socket)
+}
+
+// retryWithSocket sends a request with a socket if err shows a lack of privileges, and the privileged process is not busy.
+func (c *Client) retryWithSocket(err error, req privRequest, socket *os.File) error {
+	if !c.shouldRetryPrivileged(err) || !c.mu.TryLock() {
+		return err
 	}
 	done := make(chan error, 1)
 	go func() {

@@ -18,7 +18,7 @@ import (
 
 // privRequest is a request to the privileged process. It holds only fixed-size numbers that select items of the
 // configuration, so it cannot name a path, except for a new binary (opStartNewProcess) and a log of a shared
-// configuration (opOpenSharedConfigLog). It may carry a socket (opBlockNewConns).
+// configuration (opOpenSharedConfigLog). It may carry a socket (opBlockNewConns, opMarkListener).
 type privRequest struct {
 	Op   uint32
 	Load uint32 // number that the privileged process assigned to the configuration when it read it
@@ -57,6 +57,8 @@ const (
 	opFileVersion          // return a file's tlsconfig.FileVersion
 	opOpenLoopbackConn     // open a connection for renewing the loopback addresses; see routing.go
 	opOpenBGPSocket        // start a connection to the BGP neighbor with the index in Item
+	opOpenSteeringConn     // open a connection for passing on packets; see steering.go
+	opMarkListener         // call steerer.MarkListener for the attached socket
 )
 
 // itemOldProcessPIDFile is the Item value with which opWritePID writes the old process's pid file.

@@ -61,12 +61,15 @@ type privilegedServer struct {
 	handedOverFiles      []CreatedFile // pid files and sockets that now belong to the new process of an upgrade
 	controlSocket        string        // path of the control socket, which is also in createdFiles
 
-	vipGoroutines    sync.WaitGroup     // goroutines that serve vipConns
-	vipConns         []*os.File         // connections for virtual IP requests
-	virtualIPs       []config.VirtualIP // set by the first opOpenVIPConn; a reload does not change the virtual IPs
-	bgp              *config.BGP        // set by opOpenLoopbackConn; only the goroutine that handles requests uses it
-	killNewProc      func()             // nil if no new process was started
-	inRollbackWindow atomic.Bool        // an upgrade may still roll back, which returns the pid file and sockets to the old process
+	vipGoroutines sync.WaitGroup     // goroutines that serve vipConns
+	vipConns      []*os.File         // connections for virtual IP requests
+	virtualIPs    []config.VirtualIP // set by the first opOpenVIPConn; a reload does not change the virtual IPs
+	bgp           *config.BGP        // set by opOpenLoopbackConn; only the goroutine that handles requests uses it
+	// steeringResources is set by the first opOpenSteeringConn, because a reload changes neither virtual IPs nor BGP.
+	steeringResources *privilegedResources
+	loadedResources   atomic.Pointer[[]*privilegedResources] // the values of resourcesByConfigNum, for the goroutines that cleanUp waits for
+	killNewProc       func()                                 // nil if no new process was started
+	inRollbackWindow  atomic.Bool                            // an upgrade may still roll back, which returns the pid file and sockets to the old process
 }
 
 // incomingRequest is a request with its optional path and socket.
@@ -153,6 +156,8 @@ func (s *privilegedServer) handle(req *incomingRequest) (text []byte, f *os.File
 	case opOpenBGPSocket:
 		f, err = s.openBGPSocket(req.Item)
 		return nil, f, err
+	case opMarkListener:
+		return nil, nil, s.markListener(req.socket)
 	case opBlockNewConns:
 		to := netip.AddrFrom16(req.Address).Unmap()
 		if to.IsUnspecified() {
@@ -208,6 +213,8 @@ func (s *privilegedServer) handleConfigScopedRequest(req *incomingRequest) (text
 		f, err = s.openVIPConn(inv)
 	case opOpenLoopbackConn:
 		f, err = s.openLoopbackConn(inv)
+	case opOpenSteeringConn:
+		f, err = s.openSteeringConn(inv)
 	case opRaiseFileLimit:
 		err = raiseFileLimit(s.workerPID, inv.maxOpenFiles)
 	case opMarkConfigActive:
@@ -222,6 +229,12 @@ func (s *privilegedServer) handleConfigScopedRequest(req *incomingRequest) (text
 
 func (s *privilegedServer) dropConfigsExcept(except uint32) {
 	maps.DeleteFunc(s.resourcesByConfigNum, func(load uint32, _ *privilegedResources) bool { return load != except })
+	s.publishResources()
+}
+
+func (s *privilegedServer) publishResources() {
+	loaded := slices.Collect(maps.Values(s.resourcesByConfigNum))
+	s.loadedResources.Store(&loaded)
 }
 
 // loadConfig reads the configuration and creates the directories that the serving process needs. It returns the file
@@ -244,6 +257,7 @@ func (s *privilegedServer) loadConfig() ([]byte, error) {
 	s.mu.Lock()
 	s.dropConfigsExcept(s.activeConfigNum)
 	s.resourcesByConfigNum[s.lastConfigNum] = listPrivilegedResources(cfg)
+	s.publishResources()
 	s.mu.Unlock()
 	// Errors are ignored here: the serving process reports a missing directory when it tries to use it.
 	_ = s.opts.MakeDefaultDirs(cfg)

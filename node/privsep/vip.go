@@ -7,12 +7,14 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"syscall"
 	"time"
 
 	"github.com/weir-lb/weir/config"
 	"github.com/weir-lb/weir/internal/host"
+	"github.com/weir-lb/weir/internal/netif"
 	"github.com/weir-lb/weir/node/fdpass"
 	"github.com/weir-lb/weir/node/internal/readiness"
 	"github.com/weir-lb/weir/node/vip"
@@ -41,6 +43,9 @@ type vipResponse struct {
 
 	LoopbackProblems []string `json:",omitempty"` // on the connection of opOpenLoopbackConn
 	LoopbackNotices  []string `json:",omitempty"` // likewise; for the log
+
+	Link     netif.SteeringLink `json:",omitzero"`  // on the connection of opOpenSteeringConn
+	Answered []netip.Addr       `json:",omitempty"` // likewise
 }
 
 // VIPHolder is VIPHolderOn for the real machine.
@@ -84,9 +89,13 @@ type vipClient struct {
 
 var errTimeout = errors.New(`the privileged process ("weir: keeper") does not respond; it may be stopped`)
 
-// call sends a virtual IP request to the privileged process and waits up to vip.VIPHolderCallTimeout for the
+func (c *vipClient) call(req vipRequest) (vipResponse, error) {
+	return c.roundTrip(func(conn io.Writer) error { return binary.Write(conn, binary.LittleEndian, req) })
+}
+
+// roundTrip sends a request to the privileged process and waits up to vip.VIPHolderCallTimeout for the
 // response. It does not queue a request behind an unanswered one, because it would be stale when executed.
-func (c *vipClient) call(req vipRequest) (resp vipResponse, err error) {
+func (c *vipClient) roundTrip(writeRequest func(io.Writer) error) (resp vipResponse, err error) {
 	err = c.conn.SetDeadline(time.Now().Add(vip.VIPHolderCallTimeout))
 	if err == nil && c.awaitingResponse {
 		var late vipResponse
@@ -94,7 +103,7 @@ func (c *vipClient) call(req vipRequest) (resp vipResponse, err error) {
 		resp.LoopbackNotices = late.LoopbackNotices // they are sent only once
 	}
 	if err == nil {
-		err = binary.Write(c.conn, binary.LittleEndian, req)
+		err = writeRequest(c.conn)
 	}
 	if err == nil {
 		err = c.readResponse(&resp)

@@ -232,3 +232,10 @@ func IsDialError(err error) bool {
 	failed, ok := errors.AsType[*net.OpError](err)
 	return ok && failed.Op == "dial"
 }
+
+// IsUnsupported reports whether the other node has refused a call without running a handler, as for a method that its version lacks.
+func IsUnsupported(err error) bool {
+	callErr, isCallErr := errors.AsType[*CallError](err)
+	_, isHandlerErr := errors.AsType[*HandlerError](err)
+	return isCallErr && callErr.HandlerNotRun && isHandlerErr
+}

@@ -64,6 +64,7 @@ type Options struct {
 	Node           Node
 	Balancer       *lb.Balancer
 	SetDrained     func(on bool) // nil for Balancer.SetDraining
+	EndSteering    func()        // called before the resources are released, if the new binary cannot pass on packets; may be nil
 	Replication    *replica.Replicator
 	Speaker        *bgp.Speaker // may be nil
 	Log            *errorlog.Logger
@@ -255,6 +256,9 @@ func (p *NewProcess) handOverResources() error {
 		if marker, err := control.MarkUpgradeInProgress(path); err == nil {
 			p.upgradeMarkers = append(p.upgradeMarkers, marker)
 		}
+	}
+	if !p.remoteHello.Steers && p.opts.EndSteering != nil {
+		p.opts.EndSteering()
 	}
 	p.opts.Node.ReleaseResources(p.remoteHello.supportsReplication())
 	changesErr := p.sendStream(msgRuntimeChanges, p.opts.Node.WriteRuntimeChanges)

@@ -61,6 +61,7 @@ type helloBody struct {
 	Protocol int    `json:"line"`
 	Version  string `json:"version"`
 	PID      int    `json:"pid"`
+	Steers   bool   `json:"steers,omitempty"` // the sender can take over the passing on of packets
 }
 
 // supportsReplication reports whether the sender's weir version can replicate cluster state between the old and the new
@@ -131,7 +132,7 @@ func (c *handoverConn) send(k messageKind, body []byte, files ...*os.File) error
 
 // sendHello identifies this process, which runs the given version of weir.
 func (c *handoverConn) sendHello(version string) error {
-	body, err := json.Marshal(helloBody{protocolVersion, version, os.Getpid()})
+	body, err := json.Marshal(helloBody{Protocol: protocolVersion, Version: version, PID: os.Getpid(), Steers: true})
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,15 @@ type VIPHolder interface {
 	Close() error
 }
 
+// ConnectionKeeper keeps the connections of a virtual IP alive while it moves.
+type ConnectionKeeper interface {
+	// Keep prepares the release of addresses, each to the node with an ID. It returns within a second, with those whose connections stay
+	// open. The agent then releases all of them.
+	Keep(successors map[netip.Addr]string) (kept []netip.Addr)
+	// SetHeld reports the addresses that are on their interfaces, after each renewal. It must not block.
+	SetHeld(addrs []netip.Addr)
+}
+
 // ClusterView is the cluster as this node sees it.
 type ClusterView struct {
 	Nodes        []Node // all known nodes, alive or not, including this one
@@ -59,6 +68,8 @@ type Options struct {
 	// returned function once it has released them. If lost is set, connections close immediately, with no grace period
 	// for requests in flight.
 	DrainIPs func(addrs []netip.Addr, lost bool) (released func())
+
+	ConnectionKeeper ConnectionKeeper // may be nil
 
 	Readiness     *readiness.Owner           // gets the agent's facts; if nil, the agent has an owner of its own
 	GaveUpTraffic func() bool                // reports a fault of the node that Readiness does not know; may be nil

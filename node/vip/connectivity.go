@@ -124,7 +124,7 @@ func (m *VIPManager) selfContender(i int) vipContender {
 
 // GatewayWarningOn returns a warning if no gateway is known for virtual IP v, and otherwise "". It needs no privileges.
 func GatewayWarningOn(h host.Host, v *config.VirtualIP) string {
-	kernel := kernelOf(h)
+	kernel := KernelOf(h)
 	l, err := kernel.FindInterface(v.Interface, v.Prefix)
 	if v.Cloud || err != nil {
 		return ""

@@ -8,8 +8,8 @@ import (
 	"github.com/weir-lb/weir/internal/netif"
 )
 
-// kernelOf returns the kernel of h. A simulated machine never gets the real one.
-func kernelOf(h host.Host) netif.Kernel {
+// KernelOf returns the kernel of h. A simulated machine never gets the real one.
+func KernelOf(h host.Host) netif.Kernel {
 	if !h.IsSimulated() {
 		return linuxKernel{}
 	}

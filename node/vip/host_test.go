@@ -54,7 +54,7 @@ func TestLoopbackAddressExpiresUnlessItIsStatic(t *testing.T) {
 func TestSimulatedMachineNeverGetsTheRealKernel(t *testing.T) {
 	t.Parallel()
 	h := host.Simulated(struct{ host.Machine }{})
-	if _, err := kernelOf(h).Addresses(); !errors.Is(err, errNoInterfaces) {
+	if _, err := KernelOf(h).Addresses(); !errors.Is(err, errNoInterfaces) {
 		t.Fatalf("got %v, want %v", err, errNoInterfaces)
 	}
 	list := []config.VirtualIP{{Prefix: netip.MustParsePrefix("10.0.0.1/24")}}

@@ -1,6 +1,7 @@
 package vip
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -129,6 +130,8 @@ func (linuxKernel) Addresses() (map[netip.Addr]netif.AddrStatus, error) {
 			switch left := time.Duration(a.ValidLft) * time.Second; {
 			case !p.IsSingleIP() || a.Flags&unix.IFA_F_PERMANENT != 0 || left > maxVIPLifetime:
 				found[p.Addr()] = netif.AddedExternally
+			case a.LinkIndex == netif.LoopbackIndex:
+				found[p.Addr()] = cmp.Or(found[p.Addr()], netif.OnlyOnLoopback)
 			default:
 				found[p.Addr()] = netif.LeaseStatus(left)
 			}

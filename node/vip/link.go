@@ -73,7 +73,8 @@ func (m *VIPManager) checkLink(i int, l netif.Interface, found netif.AddrStatus)
 		*link = addressLink{ifIndex: l.Index}
 	}
 	if time.Since(link.lookedUpAt) >= gatewayProbeInterval {
-		m.followRoute(i, l, found != 0)
+		isPresent := found != 0 && (v.Cloud || found != netif.OnlyOnLoopback)
+		m.followRoute(i, l, isPresent)
 	}
 	state := linkState{Route: link.route}
 	p := link.probe

@@ -1,8 +1,8 @@
 package vip
 
 import (
-	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"slices"
@@ -10,22 +10,22 @@ import (
 	"sync"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-lb/weir/internal/task"
+	"github.com/weir-lb/weir/node/internal/arptable"
+	"github.com/weir-lb/weir/node/internal/nft"
 )
 
-// arpHider keeps loopback addresses out of ARP. By default, Linux answers for any local address on any interface, and names it as the
-// sender of its own requests. The sysctls against that affect other addresses too, so they serve only where a filter is not possible.
+// arpHider keeps loopback addresses out of ARP. The sysctls for that affect other addresses too, so they serve only where a table is not
+// possible.
 type arpHider struct {
 	notices []string // not logged yet
 
-	mu        sync.Mutex // restoreTable shares the other fields
-	layout    arpLayout  // what the table or the sysctls were made for
-	writtenAt time.Time  // of the table; zero if it is not in use
-	events    *os.File   // of openTableEvents, or nil
+	mu        sync.Mutex      // restoreTable shares the other fields
+	layout    arptable.Layout // what the table or the sysctls were made for
+	writtenAt time.Time       // of the table; zero if it is not in use
+	events    io.Closer       // of watchTable, or nil
 }
 
 const (
@@ -33,78 +33,35 @@ const (
 	arpRenewInterval = 5 * time.Second
 	// arpHidingLease outlasts the lease of an address that was renewed without it.
 	arpHidingLease = loopbackLease + arpRenewInterval
-	// arpRestorePause limits the work that a program causes which keeps changing nftables.
-	arpRestorePause = 20 * time.Millisecond
 )
 
-// arpLayout is the part of the machine's addresses that hiding depends on.
-type arpLayout struct {
-	hidden  []netip.Addr
-	subnets []arpSubnet
-}
-
-// arpSubnet is a primary address of an interface that uses ARP.
-type arpSubnet struct {
-	prefix     netip.Prefix
-	linkIndex  int
-	linkName   string
-	isEthernet bool
-}
-
-// readARPLayout returns the layout for hiding IPv4 addresses. An address that is also on an interface with ARP stays visible: an upgrade
-// may have made it an ordinary virtual IP.
-func readARPLayout(addrs []netip.Addr) (arpLayout, error) {
-	layout := arpLayout{hidden: slices.Clone(addrs)}
-	present, err := netlink.AddrList(nil, netlink.FAMILY_V4)
-	if err != nil {
-		return layout, err
-	}
-	var link *netlink.LinkAttrs
-	for _, a := range present {
-		if link == nil || link.Index != a.LinkIndex {
-			found, err := netlink.LinkByIndex(a.LinkIndex)
-			if err != nil {
-				return layout, err
-			}
-			link = found.Attrs()
-		}
-		prefix, ok := prefixFromIPNet(a.IPNet)
-		if !ok || link.RawFlags&(unix.IFF_LOOPBACK|unix.IFF_NOARP) != 0 {
-			continue
-		}
-		layout.hidden = slices.DeleteFunc(layout.hidden, func(hidden netip.Addr) bool { return hidden == prefix.Addr() })
-		if a.Flags&(unix.IFA_F_SECONDARY|unix.IFA_F_DEPRECATED) == 0 && a.Scope <= unix.RT_SCOPE_LINK { // virtual IPs are deprecated
-			subnet := arpSubnet{prefix: prefix, linkIndex: link.Index, linkName: link.Name, isEthernet: link.EncapType == "ether"}
-			layout.subnets = append(layout.subnets, subnet)
-		}
-	}
-	return layout, nil
-}
+// arpTable is shared by all weir processes of a machine.
+const arpTable arptable.Table = "weir"
 
 // hide hides exactly the given IPv4 addresses. It must be called at each renewal of their leases.
 func (h *arpHider) hide(addrs []netip.Addr) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	previous := h.layout
-	if len(addrs)+len(previous.hidden) == 0 {
+	if len(addrs)+len(previous.Hidden) == 0 {
 		return
 	}
-	layout, err := readARPLayout(addrs)
+	layout, err := arptable.ReadLayout(addrs)
 	if err != nil { // the interfaces are changing; the next renewal tries again
 		layout = previous
 	}
 	usedTable := !h.writtenAt.IsZero()
-	isUnchanged := slices.Equal(layout.hidden, previous.hidden) && slices.Equal(layout.subnets, previous.subnets)
+	isUnchanged := slices.Equal(layout.Hidden, previous.Hidden) && slices.Equal(layout.Subnets, previous.Subnets)
 	if isUnchanged && (!usedTable || time.Since(h.writtenAt) < arpRenewInterval) {
 		return
 	}
 	h.layout = layout
 	h.watchTable()
-	list := strings.Trim(fmt.Sprint(layout.hidden), "[]")
-	revealed := slices.DeleteFunc(slices.Clone(previous.hidden), func(a netip.Addr) bool { return slices.Contains(layout.hidden, a) })
-	err = writeARPTable(layout, revealed)
+	list := strings.Trim(fmt.Sprint(layout.Hidden), "[]")
+	revealed := slices.DeleteFunc(slices.Clone(previous.Hidden), func(a netip.Addr) bool { return slices.Contains(layout.Hidden, a) })
+	err = arpTable.Write(layout, revealed, arpHidingLease)
 	switch {
-	case len(layout.hidden) == 0:
+	case len(layout.Hidden) == 0:
 		h.writtenAt = time.Time{}
 	case err == nil:
 		h.writtenAt = time.Now()
@@ -126,32 +83,14 @@ func (h *arpHider) watchTable() {
 	if h.events != nil {
 		return
 	}
-	events, err := openTableEvents()
-	if err != nil {
-		return
-	}
-	h.events = events
-	var tasks *task.Supervisor // the privileged process has none
-	go tasks.Loop(nil, "ARP table", func() {
-		buf := make([]byte, 64<<10)
-		for {
-			n, err := events.Read(buf)
-			if err != nil && !errors.Is(err, unix.ENOBUFS) {
-				return
-			}
-			if err != nil || reportsARPTableDeletion(buf[:n]) {
-				h.restoreTable()
-				time.Sleep(arpRestorePause)
-			}
-		}
-	})
+	h.events, _ = nft.WatchDeletions(h.restoreTable, unix.NFPROTO_ARP)
 }
 
 func (h *arpHider) restoreTable() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if time.Since(h.writtenAt) < arpHidingLease {
-		_ = writeARPTable(h.layout, nil) // the next renewal tries again
+		_ = arpTable.Write(h.layout, nil, arpHidingLease) // the next renewal tries again
 	}
 }
 
@@ -159,9 +98,11 @@ func (h *arpHider) restoreTable() {
 func (h *arpHider) close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	_ = h.events.Close() // it may be nil
+	if h.events != nil {
+		_ = h.events.Close() // it only receives
+	}
 	if !h.writtenAt.IsZero() {
-		_ = deleteARPTable() // its elements expire anyway
+		_ = arpTable.Delete() // its elements expire anyway
 	}
 	h.writtenAt = time.Time{}
 }
@@ -174,34 +115,34 @@ func (h *arpHider) notef(format string, args ...any) {
 
 // noteUnneededSysctls reports the values that 983fe817 set on every interface. They stay, because they may be the operator's.
 func (h *arpHider) noteUnneededSysctls() {
-	for _, s := range h.layout.subnets {
-		if readARPSysctl(s.linkName, "arp_ignore") == "3" {
+	for _, s := range h.layout.Subnets {
+		if readARPSysctl(s.LinkName, "arp_ignore") == "3" {
 			h.notef(`%s has arp_ignore=3, which weir does not need; if an earlier version has set it, undo that with `+
-				`"sysctl net/ipv4/conf/%[1]s/arp_ignore=0 net/ipv4/conf/%[1]s/arp_announce=0"`, s.linkName)
+				`"sysctl net/ipv4/conf/%[1]s/arp_ignore=0 net/ipv4/conf/%[1]s/arp_announce=0"`, s.LinkName)
 		}
 	}
 }
 
 // setSysctls hides the addresses without a filter. It suppresses replies only in their subnets, since no other host asks for them.
-func (h *arpHider) setSysctls(layout arpLayout) {
-	for _, s := range layout.subnets {
+func (h *arpHider) setSysctls(layout arptable.Layout) {
+	for _, s := range layout.Subnets {
 		h.setSysctl(s, arpSetting{name: "arp_announce", index: 18, value: 2})
-		if slices.ContainsFunc(layout.hidden, s.prefix.Contains) {
+		if slices.ContainsFunc(layout.Hidden, s.Prefix.Contains) {
 			h.setSysctl(s, arpSetting{name: "arp_ignore", index: 19, value: 3})
 		}
 	}
 }
 
 // setSysctl changes a setting of an interface, unless the operator has made it.
-func (h *arpHider) setSysctl(on arpSubnet, s arpSetting) {
-	if readARPSysctl("all", s.name) != "0" || readARPSysctl(on.linkName, s.name) != "0" {
+func (h *arpHider) setSysctl(on arptable.Subnet, s arpSetting) {
+	if readARPSysctl("all", s.name) != "0" || readARPSysctl(on.LinkName, s.name) != "0" {
 		return
 	}
-	if err := s.apply(on.linkIndex); err != nil {
-		h.notef("cannot set %s=%d on %s: %v", s.name, s.value, on.linkName, err)
+	if err := s.apply(on.LinkIndex); err != nil {
+		h.notef("cannot set %s=%d on %s: %v", s.name, s.value, on.LinkName, err)
 		return
 	}
-	h.notef(`set %s=%d on %s; until a reboot, it applies to all addresses and overrides a lower value for "all"`, s.name, s.value, on.linkName)
+	h.notef(`set %s=%d on %s; until a reboot, it applies to all addresses and overrides a lower value for "all"`, s.name, s.value, on.LinkName)
 }
 
 // readARPSysctl returns a setting of an interface, or "" if it is unknown.

@@ -12,9 +12,10 @@ import (
 
 	"github.com/weir-lb/weir/internal/host"
 	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/node/internal/arptable"
 )
 
-const loopbackInterface = "lo"
+const loopbackInterface = netif.LoopbackName
 
 // LoopbackManager adds addresses to the loopback interface and hides them from ARP, which needs root privileges. It leaves alone the
 // addresses that are configured statically. It is not safe for concurrent use.
@@ -42,14 +43,14 @@ func (m *LoopbackManager) Close() { m.arp.close() }
 // RenewLoopbackOn is a LoopbackRenewer without state. Unlike a LoopbackManager, it can hide the addresses from ARP only with sysctls.
 func RenewLoopbackOn(h host.Host, addrs []netip.Addr) (problems []string, err error) {
 	return renewLoopback(h, addrs, func(hidden []netip.Addr) {
-		if layout, err := readARPLayout(hidden); err == nil && len(layout.hidden) > 0 {
+		if layout, err := arptable.ReadLayout(hidden); err == nil && len(layout.Hidden) > 0 {
 			new(arpHider).setSysctls(layout)
 		}
 	})
 }
 
 func renewLoopback(h host.Host, addrs []netip.Addr, hideFromARP func([]netip.Addr)) (problems []string, err error) {
-	kernel := kernelOf(h)
+	kernel := KernelOf(h)
 	present, err := kernel.Addresses()
 	if err != nil {
 		return nil, err
@@ -76,7 +77,7 @@ const reasonNoLoopbackPrivileges = `no permission to manage IP addresses; start 
 
 // CheckLoopbackOn returns one line for each address that RenewLoopbackOn could not add for lack of privileges.
 func CheckLoopbackOn(h host.Host, addrs []netip.Addr) (problems []string) {
-	kernel := kernelOf(h)
+	kernel := KernelOf(h)
 	if len(addrs) == 0 || kernel.CanChangeAddrs() {
 		return nil
 	}
@@ -108,7 +109,7 @@ func (linuxKernel) AddToLoopback(a netip.Addr, lifetime time.Duration) error {
 
 // LeasedAddrsOn returns the addresses of this machine that a weir process has added.
 func LeasedAddrsOn(h host.Host) (list []netip.Addr) {
-	present, _ := kernelOf(h).Addresses() // on error, there are none
+	present, _ := KernelOf(h).Addresses() // on error, there are none
 	for a, status := range present {
 		if status != netif.AddedExternally {
 			list = append(list, a)

@@ -121,12 +121,12 @@ func (h *localVIPState) isHeld() bool { return !h.acquiredAt.IsZero() }
 func NewVIPManagerOn(h host.Host, list []config.VirtualIP) *VIPManager {
 	return &VIPManager{
 		vips:        list,
-		kernel:      kernelOf(h),
+		kernel:      KernelOf(h),
 		hooks:       newHookRunner(h),
 		localStates: make([]localVIPState, len(list)),
 		probeConns:  map[probeConnKey]*recordingProbeConn{},
 		links:       make([]addressLink, len(list)),
-		routes:      newRouteFinder(kernelOf(h)),
+		routes:      newRouteFinder(KernelOf(h)),
 	}
 }
 

@@ -87,7 +87,9 @@ func (a *Agent) apply(view *ClusterView, plan assignment) (hasLinkChanged bool) 
 	}
 	// Requests in flight cannot finish on a link that has failed.
 	closed := a.drainIPs(true, func(ip *address) bool { return !plan.want.Has(ip.index) && ip.link.isWorse })
-	released := a.drainIPs(false, func(ip *address) bool { return !plan.want.Has(ip.index) && !ip.link.isWorse })
+	isPlanned := func(ip *address) bool { return !plan.want.Has(ip.index) && !ip.link.isWorse }
+	kept := a.keepConnections(plan, isPlanned)
+	released := a.drainIPs(false, func(ip *address) bool { return isPlanned(ip) && !slices.Contains(kept, ip.Addr()) })
 	a.syncHeldVIPs(plan.want, view.Connectivity)
 	released()
 	closed()
@@ -149,6 +151,25 @@ func (a *Agent) publish(view *ClusterView) {
 	}
 }
 
+// keepConnections returns the virtual IPs whose connections survive their release.
+func (a *Agent) keepConnections(plan assignment, isReleased func(*address) bool) (kept []netip.Addr) {
+	successors := map[netip.Addr]string{}
+	for _, ip := range a.addresses {
+		if successor := plan.owners[ip.Addr()]; ip.state.Held && isReleased(ip) && successor != "" {
+			successors[ip.Addr()] = successor
+		}
+	}
+	if len(successors) == 0 || a.opts.ConnectionKeeper == nil {
+		return nil
+	}
+	began := time.Now()
+	kept = a.opts.ConnectionKeeper.Keep(successors)
+	if len(kept) < len(successors) && time.Since(began) > leaseRenewInterval { // the leases would not outlast the drain that follows
+		a.holdAssignedVIPs()
+	}
+	return kept
+}
+
 // drainIPs drains the client connections to each held virtual IP for which isReleased returns true.
 func (a *Agent) drainIPs(lost bool, isReleased func(*address) bool) (released func()) {
 	var addrs []netip.Addr
@@ -177,6 +198,16 @@ func (a *Agent) syncHeldVIPs(want VIPIndexSet, connectivity Connectivity) {
 		a.holdAssignedVIPs()
 		released()
 	}
+	if a.opts.ConnectionKeeper == nil {
+		return
+	}
+	var present []netip.Addr
+	for _, ip := range a.addresses {
+		if ip.state.isPresent() {
+			present = append(present, ip.Addr())
+		}
+	}
+	a.opts.ConnectionKeeper.SetHeld(present)
 }
 
 func (a *Agent) holdAssignedVIPs() {

@@ -38,6 +38,7 @@ type drainResult struct {
 	Requests    int64                     `json:"requests"` // requests in flight
 	Pending     []handover.PendingAddress `json:"pending,omitempty"`
 	Warnings    []string                  `json:"warnings,omitempty"` // about the successors
+	Closed      []string                  `json:"closed,omitempty"`   // why moves have closed connections
 }
 
 func (r drainResult) describeTraffic() string {
@@ -74,6 +75,9 @@ func drainNode(ctx context.Context, e *commandInvocation) error {
 		return err
 	}
 	ctx = context.WithoutCancel(ctx) // draining may outlast commandTimeout
+	if err := e.setKeepLimit(ctx); err != nil {
+		return err
+	}
 	w, err := e.waitForDrain(ctx)
 	if err != nil {
 		return err
@@ -106,6 +110,28 @@ func (e *commandInvocation) startDrain(ctx context.Context) error {
 	}
 	_, err := lifecycle.DrainEndpoint.Call(ctx, e.client, nil)
 	return err
+}
+
+// setKeepLimit makes the node keep the connections of its virtual IPs until --timeout, instead of for the default time.
+func (e *commandInvocation) setKeepLimit(ctx context.Context) error {
+	if e.opts.drainTimeout == nil || e.skipsDrainWait() {
+		return nil
+	}
+	state, err := connectionsOf(ctx, e.client)
+	if err != nil || len(state.Addresses) == 0 {
+		return err
+	}
+	_, err = handover.KeepLimitEndpoint.Send(ctx, e.client, nil, handover.KeepLimit{Seconds: e.opts.drainTimeout.Seconds()})
+	return err
+}
+
+// connectionsOf returns the zero value for an older node.
+func connectionsOf(ctx context.Context, c *control.Client) (handover.Connections, error) {
+	state, err := handover.ConnectionsEndpoint.Call(ctx, c, nil)
+	if control.IsUnsupported(err) {
+		return handover.Connections{}, nil
+	}
+	return state, err
 }
 
 // waitForDrain waits until the addresses and the clients have moved, the handover has failed, or --timeout expires. It prints progress.
@@ -172,8 +198,13 @@ func (w *drainWatch) poll(ctx context.Context, c *control.Client) error {
 	} else if err != nil {
 		return err
 	}
+	kept, err := connectionsOf(ctx, c)
+	if err != nil {
+		return err
+	}
+	w.Connections = max(s.Traffic.Active, w.followKeptConnections(kept))
 	now := time.Now()
-	if s.Traffic.Active > 0 {
+	if w.Connections > 0 {
 		w.lastConnectionAt = now
 	}
 	if !w.polledAt.IsZero() && progress.Requests != w.progress.Requests {
@@ -194,10 +225,22 @@ func (w *drainWatch) poll(ctx context.Context, c *control.Client) error {
 	w.pendingSince = since
 	w.polledAt = now
 	w.progress = progress
-	w.Connections = s.Traffic.Active
 	w.Requests = s.Traffic.InFlight
 	w.Pending = progress.Pending
 	return nil
+}
+
+// followKeptConnections records which moves have closed their connections, and returns the number of those that remain. It includes
+// closed ones whose data is still being sent.
+func (w *drainWatch) followKeptConnections(state handover.Connections) (kept int64) {
+	w.Closed = nil
+	for _, a := range state.Addresses {
+		kept += int64(a.KeptConnections)
+		if a.CloseReason != "" {
+			w.Closed = append(w.Closed, fmt.Sprintf("the move of %s could not keep its connections: %s", a.Address, a.CloseReason))
+		}
+	}
+	return kept
 }
 
 // progressOfOlderNode stands in for handover.ProgressEndpoint, as far as the status tells.
@@ -273,6 +316,9 @@ func (w *drainWatch) print(out io.Writer, impaired string) {
 		fmt.Fprintln(out, "the node is draining, but the handover of its addresses is not complete")
 	default:
 		fmt.Fprintln(out, "node drained: no client connections remain")
+	}
+	for _, text := range w.Closed {
+		fmt.Fprintf(out, "warning: %s\n", escapeUnprintable(text))
 	}
 	if w.Pending != nil {
 		fmt.Fprintf(out, "warning: not handed over: %s\n", w.describePending())

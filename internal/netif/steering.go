@@ -1,0 +1,98 @@
+package netif
+
+import (
+	"net/netip"
+	"time"
+)
+
+// Steerer makes the kernel pass the packets of a shared address to the node that has their connection. It is not safe for concurrent use.
+type Steerer interface {
+	// Link returns how the other nodes reach this one for a shared address.
+	Link(addr netip.Addr) (SteeringLink, error)
+	// Apply replaces the plan of an address.
+	Apply(plan SteeringPlan) error
+	// SetSessions replaces the list of this node's UDP sessions. The kernel adds those that have had a datagram within SessionMemory.
+	SetSessions(addr netip.Addr, sessions []Flow) error
+	// Probe sends each peer of the plan a packet with a foreign source, which that peer passes back like a client's. It returns at once,
+	// with the peers that have done so within ProbeMemory.
+	Probe(addr netip.Addr) (answered []netip.Addr, err error)
+	// Prompt makes the clients of TCP connections send a segment, which resets the connection unless some node has it.
+	Prompt(addr netip.Addr, connections []Flow) error
+	// Connections returns the TCP connections of all processes that may still carry data. It reads all sockets.
+	Connections(addr netip.Addr, ports []uint16, withHandshakes bool) ([]Flow, error)
+	// Remove undoes Apply, also that of an earlier process.
+	Remove(addr netip.Addr) error
+	// Detach leaves the plans to another process. Those that it does not replace expire.
+	Detach() error
+	// Close removes the plans.
+	Close() error
+}
+
+// The limits and times of a Steerer.
+const (
+	SessionMemory = 10 * time.Second
+	ProbeMemory   = 500 * time.Millisecond
+
+	MaxSteeringLease   = 15 * time.Second
+	MaxSteeringPeers   = 63
+	MaxSessions        = 1 << 16
+	MaxPromptsPerSec   = 25_000
+	MaxQUICIDsPerNode  = 16
+	MaxPortGroupsPerIP = 64
+)
+
+// Flow identifies a connection or UDP session of a known local address.
+type Flow struct {
+	Client netip.AddrPort
+	Port   uint16
+}
+
+// IsValidFor reports whether the client is another host that can reach addr.
+func (f Flow) IsValidFor(addr netip.Addr) bool {
+	client := f.Client.Addr()
+	return client.IsGlobalUnicast() && client.BitLen() == addr.BitLen() && client.Zone() == "" && client != addr
+}
+
+// SteeringLink is a node's place in the network of a shared address.
+type SteeringLink struct {
+	Addr     netip.Addr // the node's own address
+	MAC      string
+	Networks []netip.Prefix // the subnets in which it can have peers
+}
+
+// SteeringPlan says where the packets of a shared address go.
+type SteeringPlan struct {
+	Addr       netip.Addr
+	Lease      time.Duration // the plan has no effect after this time
+	OnLoopback bool          // the machine has the address on its loopback interface, hidden from ARP
+	QUICIDs    []uint32      // the first four bytes of the connection IDs that this node has issued
+	Peers      []SteeringPeer
+	Groups     []PortGroup
+}
+
+// SteeringPeer is another node in the subnet.
+type SteeringPeer struct {
+	Addr    netip.Addr
+	MAC     string
+	QUICIDs []uint32
+}
+
+// Protocol says how the node of a packet is found.
+type Protocol uint8
+
+// The values of Protocol.
+const (
+	TCP  Protocol = iota // by the sockets of each node
+	UDP                  // by the sessions of each node
+	QUIC                 // by the connection ID
+)
+
+// PortGroup is a set of ports that the same nodes serve.
+type PortGroup struct {
+	Protocol Protocol
+	Ports    []uint16
+	// Servers share the new connections. It may include this node, which gets all of them if the list is empty.
+	Servers []netip.Addr
+	// Search lists the peers that may have older connections, in ascending order.
+	Search []netip.Addr
+}

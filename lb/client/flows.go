@@ -1,0 +1,49 @@
+package client
+
+import (
+	"iter"
+	"net/netip"
+	"time"
+)
+
+// Flow is a connection or a UDP session, as the network sees it.
+type Flow struct {
+	Local  netip.AddrPort
+	Remote netip.AddrPort // zero for QUIC, whose client may change it
+	Start  time.Time      // zero for a UDP session
+	IsUDP  bool           // also for QUIC
+}
+
+// flowsPerLock limits how long Flows keeps others from accepting and closing connections.
+const flowsPerLock = 256
+
+// Flows returns the connections. One that begins or ends meanwhile may be missing.
+func (s *ConnSet) Flows() iter.Seq[Flow] {
+	return func(yield func(Flow) bool) {
+		batch := make([]Flow, 0, flowsPerLock)
+		yieldBatch := func() (proceed bool) {
+			s.mu.Unlock()
+			defer s.mu.Lock()
+			for _, f := range batch {
+				if !yield(f) {
+					return false
+				}
+			}
+			batch = batch[:0]
+			return true
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for c := range s.conns {
+			f := Flow{Local: c.Local, Start: c.Start, IsUDP: c.IsQUIC()}
+			if !f.IsUDP {
+				f.Remote = c.Remote
+			}
+			batch = append(batch, f)
+			if len(batch) == flowsPerLock && !yieldBatch() {
+				return
+			}
+		}
+		yieldBatch()
+	}
+}

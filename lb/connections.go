@@ -1,0 +1,48 @@
+package lb
+
+import (
+	"encoding/binary"
+	"iter"
+	"net/netip"
+	"os"
+	"slices"
+
+	"github.com/weir-lb/weir/lb/client"
+	"github.com/weir-lb/weir/lb/datagram"
+	"github.com/weir-lb/weir/lb/listen"
+)
+
+// This file has what other nodes must know to pass packets on to this one.
+
+// Client is a connection or a UDP session.
+type Client = client.Flow
+
+// Clients returns the TCP and QUIC connections of clients.
+func (b *Balancer) Clients() iter.Seq[Client] { return b.httpServer.Clients().Flows() }
+
+// UDPSessions returns the UDP sessions of stream servers.
+func (b *Balancer) UDPSessions() (list []Client) {
+	for _, server := range b.sockets.DatagramServers() {
+		if listener, ok := server.(*datagram.Listener); ok {
+			listener.EachFlow(func(local, remote netip.AddrPort) { list = append(list, Client{Local: local, Remote: remote, IsUDP: true}) })
+		}
+	}
+	return list
+}
+
+// QUICIDs returns the first four bytes of the connection IDs that this process and the old ones issue, in ascending order.
+func (b *Balancer) QUICIDs() (ids []uint32) {
+	for _, id := range b.quicServer.Save().Processes {
+		ids = append(ids, binary.BigEndian.Uint32(id[:]))
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Listeners returns the bound IP addresses.
+func (b *Balancer) Listeners() []listen.AddressSpec { return b.sockets.BoundSpecs() }
+
+// EachListenerOf calls do for each TCP socket that listens only on addr, and returns the first error.
+func (b *Balancer) EachListenerOf(addr netip.Addr, do func(*os.File) error) error {
+	return b.sockets.EachListenerOf(addr, do)
+}

@@ -1,0 +1,138 @@
+// Package nft writes nftables rules through netlink, so that weir needs no nft program. It has only what weir's tables use.
+//
+// An operator's saved ruleset includes those tables, and must load at any time. A table therefore has no owner, does not need any
+// interface to exist, and uses only what "nft list" prints in a form that "nft -f" reads.
+package nft
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+	"syscall"
+
+	"github.com/vishvananda/netlink/nl"
+	"golang.org/x/sys/unix"
+)
+
+// Table names a table.
+type Table struct {
+	Family uint8 // such as unix.NFPROTO_ARP
+	Name   string
+}
+
+// Batch is a transaction on the objects of a table.
+type Batch struct {
+	table     Table
+	messages  []byte
+	lastSetID int
+}
+
+// Update begins a transaction that creates the table if necessary, and replaces all of its rules.
+func (t Table) Update() *Batch {
+	b := t.Edit()
+	b.add(unix.NFT_MSG_NEWTABLE)
+	b.add(unix.NFT_MSG_DELRULE)
+	return b
+}
+
+// Recreate is like Update, but also discards the chains and the sets.
+func (t Table) Recreate() *Batch {
+	b := t.Edit()
+	b.add(unix.NFT_MSG_NEWTABLE)
+	b.add(unix.NFT_MSG_DELTABLE)
+	b.add(unix.NFT_MSG_NEWTABLE)
+	return b
+}
+
+// Edit begins a transaction on an existing table.
+func (t Table) Edit() *Batch { return &Batch{table: t} }
+
+// Delete deletes the table, if it exists.
+func (t Table) Delete() error {
+	b := t.Edit()
+	b.add(unix.NFT_MSG_DELTABLE)
+	if err := b.Commit(); !errors.Is(err, unix.ENOENT) {
+		return err
+	}
+	return nil
+}
+
+func (b *Batch) add(kind int, attrs ...[]byte) {
+	flags := unix.NLM_F_CREATE | unix.NLM_F_APPEND
+	if kind == unix.NFT_MSG_DELTABLE || kind == unix.NFT_MSG_DELRULE || kind == unix.NFT_MSG_DELSETELEM {
+		flags = 0
+	}
+	b.messages = append(b.messages, b.table.message(kind, flags, attrs...)...)
+}
+
+// AddChain adds a chain that only other chains lead to.
+func (b *Batch) AddChain(name string) {
+	b.add(unix.NFT_MSG_NEWCHAIN, text(unix.NFTA_CHAIN_NAME, name))
+}
+
+// AddHook adds a filter chain that gets the packets of a netfilter hook.
+func (b *Batch) AddHook(name string, hook, priority int) {
+	at := nested(unix.NFTA_CHAIN_HOOK, number(unix.NFTA_HOOK_HOOKNUM, hook), number(unix.NFTA_HOOK_PRIORITY, priority))
+	b.add(unix.NFT_MSG_NEWCHAIN, text(unix.NFTA_CHAIN_NAME, name), text(unix.NFTA_CHAIN_TYPE, "filter"), at)
+}
+
+// AddRule appends a rule to a chain.
+func (b *Batch) AddRule(chain string, steps ...Expr) {
+	b.add(unix.NFT_MSG_NEWRULE, text(unix.NFTA_RULE_CHAIN, chain), nested(unix.NFTA_RULE_EXPRESSIONS, slices.Concat(steps...)))
+}
+
+// Commit sends the transaction.
+func (b *Batch) Commit() error {
+	begin := message(b.table.Family, unix.NFNL_MSG_BATCH_BEGIN, 0)
+	end := message(b.table.Family, unix.NFNL_MSG_BATCH_END, 0)
+	return request(slices.Concat(begin, b.messages, end))
+}
+
+// request sends messages, and returns the first error. The kernel handles them during the write.
+func request(messages []byte) error {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
+	if err != nil {
+		return err
+	}
+	defer func() { go unix.Close(fd) }() // closing waits until the kernel has freed the replaced rules
+
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, len(messages)) // the default suffices for 200 kB
+	if _, err := unix.Write(fd, messages); err != nil {
+		return err
+	}
+	var response [unix.SizeofNlMsghdr + unix.SizeofNlMsgerr]byte
+	_, _, err = unix.Recvfrom(fd, response[:], unix.MSG_DONTWAIT)
+	switch {
+	case err == unix.EAGAIN:
+		return nil
+	case err != nil:
+		return err
+	case binary.NativeEndian.Uint16(response[4:]) != unix.NLMSG_ERROR:
+		return nil
+	}
+	return syscall.Errno(-int32(binary.NativeEndian.Uint32(response[unix.SizeofNlMsghdr:])))
+}
+
+func (t Table) message(kind, flags int, attrs ...[]byte) []byte {
+	table := text(unix.NFTA_TABLE_NAME, t.Name) // the attribute has the same number for all kinds of objects
+	return message(t.Family, unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags, table, slices.Concat(attrs...))
+}
+
+func message(family uint8, kind, flags int, attrs ...[]byte) []byte {
+	request := nl.NewNetlinkRequest(kind, flags)
+	request.AddRawData([]byte{family, unix.NFNETLINK_V0, 0, unix.NFNL_SUBSYS_NFTABLES}) // struct nfgenmsg
+	request.AddRawData(slices.Concat(attrs...))
+	return request.Serialize()
+}
+
+func attr(kind int, value []byte) []byte { return nl.NewRtAttr(kind, value).Serialize() }
+
+func text(kind int, s string) []byte { return attr(kind, nl.ZeroTerminated(s)) }
+
+func number(kind, n int) []byte { return attr(kind, nl.BEUint32Attr(uint32(n))) }
+
+func nested(kind int, attrs ...[]byte) []byte {
+	return attr(kind|unix.NLA_F_NESTED, slices.Concat(attrs...))
+}
+
+func data(kind int, value []byte) []byte { return nested(kind, attr(unix.NFTA_DATA_VALUE, value)) }

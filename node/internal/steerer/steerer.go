@@ -1,0 +1,261 @@
+package steerer
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/netip"
+	"reflect"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/node/internal/arptable"
+	"github.com/weir-lb/weir/node/internal/nft"
+)
+
+// hidingMargin is how long the ARP table outlasts the address that it hides. The kernel removes an expired address late.
+const hidingMargin = 3 * time.Second
+
+// Steerer implements netif.Steerer.
+type Steerer struct {
+	kernel netif.Kernel
+	limits Limits
+
+	mu        sync.Mutex // restore shares the other fields
+	addresses map[netip.Addr]*address
+	events    io.Closer // nil while there are no addresses
+	prompts   promptBudget
+}
+
+// address is the state of an address that has a plan.
+type address struct {
+	netif.SteeringPlan
+	link      link
+	expiresAt time.Time
+	sessions  []netif.Flow
+	guard     guard
+
+	probeNonce uint32                // only a node that has received a probe knows it
+	probePorts map[netip.Addr]uint16 // the source port of the probes for each peer
+	lastPort   uint16
+}
+
+// New returns a Steerer that has not changed anything yet.
+func New(kernel netif.Kernel, limits Limits) *Steerer {
+	return &Steerer{kernel: kernel, limits: limits, addresses: map[netip.Addr]*address{}}
+}
+
+func tableName(addr netip.Addr) string {
+	return "weir_" + strings.NewReplacer(".", "_", ":", "_").Replace(addr.String())
+}
+
+func tableOf(addr netip.Addr) nft.Table {
+	return nft.Table{Family: familyOf(addr).number, Name: tableName(addr)}
+}
+
+// Link implements netif.Steerer.
+func (s *Steerer) Link(addr netip.Addr) (netif.SteeringLink, error) {
+	l, err := s.findLink(addr)
+	return l.SteeringLink, err
+}
+
+// Apply implements netif.Steerer. After an error, the kernel passes no packets of the address.
+func (s *Steerer) Apply(plan netif.SteeringPlan) error {
+	l, err := s.findLink(plan.Addr)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err = s.checkPlan(&plan, &l)
+	if err == nil {
+		err = s.apply(plan, l)
+	}
+	if err != nil {
+		_ = s.remove(plan.Addr) // what remains expires
+	}
+	return err
+}
+
+func (s *Steerer) apply(plan netif.SteeringPlan, l link) error {
+	if err := s.watchTables(); err != nil {
+		return fmt.Errorf("watch nftables: %w", err)
+	}
+	a, exists := s.addresses[plan.Addr]
+	if !exists {
+		a = &address{probeNonce: rand.Uint32()}
+		s.addresses[plan.Addr] = a
+	}
+	mayBeOnLoopback := a.OnLoopback || !exists // an earlier process may have added it
+	hasOrderChanged := !reflect.DeepEqual(a.Groups, plan.Groups)
+	a.SteeringPlan = plan
+	a.link = l
+	a.expiresAt = time.Now().Add(plan.Lease)
+	a.assignProbePorts()
+	if err := a.writeTables(false); err != nil {
+		return err
+	}
+	if err := a.guard.renew(&plan); err != nil {
+		return fmt.Errorf("add an XFRM policy: %w", err)
+	}
+	if hasOrderChanged {
+		go endTimeWait(plan)
+	}
+	switch {
+	case plan.OnLoopback:
+		return s.kernel.AddToLoopback(plan.Addr, plan.Lease)
+	case mayBeOnLoopback:
+		return s.removeFromLoopback(plan.Addr)
+	}
+	return nil
+}
+
+// writeTables writes the rules, for the rest of the lease.
+func (a *address) writeTables(withSessions bool) error {
+	lease := time.Until(a.expiresAt)
+	write := func(b *nft.Batch) error {
+		addRules(b, a, lease)
+		if withSessions {
+			replaceSessions(b, a.sessions)
+		}
+		return b.Commit()
+	}
+	err := write(tableOf(a.Addr).Update())
+	if err != nil { // the nft program may have created the sets with other properties
+		withSessions = true
+		err = write(tableOf(a.Addr).Recreate())
+	}
+	if err == nil && a.OnLoopback && a.Addr.Is4() {
+		err = hideFromARP(a.Addr, lease+hidingMargin)
+	}
+	if err != nil {
+		return fmt.Errorf("write the nftables table %q: %w", tableName(a.Addr), err)
+	}
+	return nil
+}
+
+// hideFromARP hides an address even while it is still on its interface, so that no probe of the next holder gets an answer.
+func hideFromARP(addr netip.Addr, lease time.Duration) error {
+	layout, err := arptable.ReadLayout(nil)
+	if err != nil {
+		layout, err = arptable.ReadLayout(nil) // a change of addresses interrupts their listing
+	}
+	if err != nil {
+		return err
+	}
+	layout.Hidden = []netip.Addr{addr}
+	return arptable.Table(tableName(addr)).Write(layout, nil, lease)
+}
+
+// removeFromLoopback removes a virtual IP that Apply has added.
+func (s *Steerer) removeFromLoopback(addr netip.Addr) error {
+	if s.limits.virtualIP(addr) == nil {
+		return nil
+	}
+	if present, _ := s.kernel.Addresses(); present[addr] != netif.AddedExternally {
+		err := s.kernel.Remove(netif.Interface{Name: netif.LoopbackName, Index: netif.LoopbackIndex}, addr)
+		if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) {
+			return err
+		}
+	}
+	if addr.Is6() {
+		return nil
+	}
+	return arptable.Table(tableName(addr)).Delete()
+}
+
+func (s *Steerer) watchTables() (err error) {
+	if s.events == nil {
+		s.events, err = nft.WatchDeletions(s.restore, unix.NFPROTO_IPV4, unix.NFPROTO_IPV6, unix.NFPROTO_ARP)
+	}
+	return err
+}
+
+func (s *Steerer) restore() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, a := range s.addresses {
+		if time.Now().Before(a.expiresAt) && a.writeTables(true) == nil {
+			continue
+		}
+		_ = a.guard.remove(a.Addr) // otherwise it expires
+	}
+}
+
+// SetSessions implements netif.Steerer.
+func (s *Steerer) SetSessions(addr netip.Addr, sessions []netif.Flow) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a, err := s.planned(addr)
+	if err != nil {
+		return err
+	}
+	if err := a.checkFlows(sessions, netif.UDP, netif.MaxSessions); err != nil {
+		return err
+	}
+	a.sessions = sessions
+	b := tableOf(addr).Edit()
+	replaceSessions(b, sessions)
+	return b.Commit()
+}
+
+func (s *Steerer) planned(addr netip.Addr) (*address, error) {
+	a := s.addresses[addr]
+	if a == nil || time.Now().After(a.expiresAt) {
+		return nil, fmt.Errorf("%s has no nftables table", addr)
+	}
+	return a, nil
+}
+
+// Remove implements netif.Steerer.
+func (s *Steerer) Remove(addr netip.Addr) error {
+	if err := s.limits.checkAddr(addr); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.remove(addr)
+}
+
+func (s *Steerer) remove(addr netip.Addr) error {
+	delete(s.addresses, addr)
+	if len(s.addresses) == 0 {
+		s.stopWatching()
+	}
+	err := s.removeFromLoopback(addr)
+	if guardErr := new(guard).remove(addr); guardErr != nil { // it would drop packets without the table
+		return errors.Join(err, guardErr)
+	}
+	return errors.Join(err, tableOf(addr).Delete())
+}
+
+func (s *Steerer) stopWatching() {
+	if s.events != nil {
+		_ = s.events.Close() // it only receives
+		s.events = nil
+	}
+}
+
+// Detach implements netif.Steerer.
+func (s *Steerer) Detach() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.addresses)
+	s.stopWatching()
+	return nil
+}
+
+// Close implements netif.Steerer.
+func (s *Steerer) Close() (err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for addr := range s.addresses {
+		err = errors.Join(err, s.remove(addr))
+	}
+	return err
+}
