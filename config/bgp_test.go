@@ -72,6 +72,8 @@ func TestRoutedAddressErrors(t *testing.T) {
 		bgp("hold_time 65536;"):                                   "from 3s",
 		bgp("router_id 2001:db8::1;"):                             "must be an IPv4 address",
 		bgp("announce 203.0.113.0/24;"):                           "single IP addresses",
+		bgp("announce distribute;"):                               "single IP addresses",
+		bgp("announce 203.0.113.11 distribute;"):                  `requires a "cluster" block`,
 		bgp("announce 127.0.0.1;"):                                "cannot be announced",
 		bgp("announce 203.0.113.10;"):                             "duplicate address",
 		bgp("announce 2001:db8::10;"):                             `requires a "neighbor" with an IPv6 address`,
@@ -93,10 +95,29 @@ func TestRoutedAddressErrors(t *testing.T) {
 		fmt.Sprintf(cluster, "address 203.0.113.10/24 mode=cloud run=/a;"):                                                "does not allow",
 		fmt.Sprintf(cluster, "address 203.0.113.10 dev eth0 mode=cloud run=/a;"):                                          "does not allow",
 		fmt.Sprintf(cluster, "address 203.0.113.10 mode=cloud run=/a gateway=192.0.2.1;"):                                 "does not allow",
+		fmt.Sprintf(cluster, "address 203.0.113.10 mode=cloud run=/a distribute;"):                                        "does not allow",
+		fmt.Sprintf(cluster, "address 203.0.113.10/24 distribute keep_connections=off;"):                                  "does not allow",
+		fmt.Sprintf(cluster, "address 203.0.113.10/24 distribute distribute;"):                                            "invalid parameter",
+		fmt.Sprintf(cluster, "address 203.0.113.10/24 keep_connections=30s;"):                                             "invalid parameter",
 		bgp("neighbor 192.0.2.2 as=1 password_file=/srv/k;") + fmt.Sprintf(cluster, "") + "shared_config { write /srv; }": "must not contain",
 	} {
 		if _, err := loadMain(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.150s: got %v, want %q", text, err, want)
 		}
+	}
+}
+
+func TestDistributeAppliesToItsOwnLine(t *testing.T) {
+	t.Parallel()
+	cfg, err := loadMain(`cluster { name a; node b; data d; secret s; address 192.0.2.8/24 distribute; address 192.0.2.9/24 keep_connections=off; }
+		bgp { local_as 1; neighbor 192.0.2.1 as=2; announce 203.0.113.1 203.0.113.2 distribute; announce 203.0.113.3; }`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(cfg.BGP.Addresses, cfg.BGP.Distributed); got != "[203.0.113.1 203.0.113.2 203.0.113.3] [203.0.113.1 203.0.113.2]" {
+		t.Errorf("got %s", got)
+	}
+	if v := cfg.Cluster.Addresses; !v[0].Distribute || !v[0].KeepsConnections() || v[1].Distribute || v[1].KeepsConnections() {
+		t.Errorf("got %+v", v)
 	}
 }

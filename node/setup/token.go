@@ -131,6 +131,12 @@ func tokenWithSettings(cfg *config.Config, seeds []string) *Token {
 		if v.ARPRate != 0 {
 			line = append(line, fmt.Sprint("arp_rate=", v.ARPRate))
 		}
+		if v.Distribute {
+			line = append(line, "distribute")
+		}
+		if v.ClosesConnections {
+			line = append(line, "keep_connections=off")
+		}
 		t.Directives = append(t.Directives, line)
 	}
 	return t

@@ -25,7 +25,8 @@ type arpHider struct {
 	mu        sync.Mutex      // restoreTable shares the other fields
 	layout    arptable.Layout // what the table or the sysctls were made for
 	writtenAt time.Time       // of the table; zero if it is not in use
-	events    io.Closer       // of watchTable, or nil
+	conn      nft.Conn
+	events    io.Closer // of watchTable, or nil
 }
 
 const (
@@ -35,8 +36,10 @@ const (
 	arpHidingLease = loopbackLease + arpRenewInterval
 )
 
-// arpTable is shared by all weir processes of a machine.
-const arpTable arptable.Table = "weir"
+// arpTable is the name of the nftables table, which all weir processes of a machine share.
+const arpTable = "weir"
+
+func (h *arpHider) table() arptable.Table { return arptable.Table{Name: arpTable, Conn: &h.conn} }
 
 // hide hides exactly the given IPv4 addresses. It must be called at each renewal of their leases.
 func (h *arpHider) hide(addrs []netip.Addr) {
@@ -59,7 +62,7 @@ func (h *arpHider) hide(addrs []netip.Addr) {
 	h.watchTable()
 	list := strings.Trim(fmt.Sprint(layout.Hidden), "[]")
 	revealed := slices.DeleteFunc(slices.Clone(previous.Hidden), func(a netip.Addr) bool { return slices.Contains(layout.Hidden, a) })
-	err = arpTable.Write(layout, revealed, arpHidingLease)
+	err = h.table().Write(layout, revealed, arpHidingLease)
 	switch {
 	case len(layout.Hidden) == 0:
 		h.writtenAt = time.Time{}
@@ -90,7 +93,7 @@ func (h *arpHider) restoreTable() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if time.Since(h.writtenAt) < arpHidingLease {
-		_ = arpTable.Write(h.layout, nil, arpHidingLease) // the next renewal tries again
+		_ = h.table().Write(h.layout, nil, arpHidingLease) // the next renewal tries again
 	}
 }
 
@@ -102,8 +105,9 @@ func (h *arpHider) close() {
 		_ = h.events.Close() // it only receives
 	}
 	if !h.writtenAt.IsZero() {
-		_ = arpTable.Delete() // its elements expire anyway
+		_ = h.table().Delete() // its elements expire anyway
 	}
+	h.conn.Close()
 	h.writtenAt = time.Time{}
 }
 

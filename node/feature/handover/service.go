@@ -8,6 +8,8 @@
 //	grant.go      the agreement that leaves a fit node in service
 //	progress.go   the addresses that have not moved yet
 //	report.go     the holder and the possible successors of each address
+//
+// connections.go declares the operations of package node/internal/steering, which the command line cannot import.
 package handover
 
 import (

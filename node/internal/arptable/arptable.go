@@ -59,10 +59,15 @@ func ReadLayout(addrs []netip.Addr) (Layout, error) {
 	return layout, nil
 }
 
-// Table is the name of an nftables table of the ARP family.
-type Table string
+// Table is an nftables table of the ARP family.
+type Table struct {
+	Name string
+	Conn *nft.Conn
+}
 
-func (t Table) nft() nft.Table { return nft.Table{Family: unix.NFPROTO_ARP, Name: string(t)} }
+func (t Table) nft() nft.Table {
+	return nft.Table{Family: unix.NFPROTO_ARP, Name: t.Name, Conn: t.Conn}
+}
 
 // outputHook is NF_ARP_OUT.
 const outputHook = 1

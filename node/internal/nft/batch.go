@@ -5,10 +5,8 @@
 package nft
 
 import (
-	"encoding/binary"
 	"errors"
 	"slices"
-	"syscall"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
@@ -18,6 +16,7 @@ import (
 type Table struct {
 	Family uint8 // such as unix.NFPROTO_ARP
 	Name   string
+	Conn   *Conn
 }
 
 // Batch is a transaction on the objects of a table.
@@ -85,32 +84,7 @@ func (b *Batch) AddRule(chain string, steps ...Expr) {
 func (b *Batch) Commit() error {
 	begin := message(b.table.Family, unix.NFNL_MSG_BATCH_BEGIN, 0)
 	end := message(b.table.Family, unix.NFNL_MSG_BATCH_END, 0)
-	return request(slices.Concat(begin, b.messages, end))
-}
-
-// request sends messages, and returns the first error. The kernel handles them during the write.
-func request(messages []byte) error {
-	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
-	if err != nil {
-		return err
-	}
-	defer func() { go unix.Close(fd) }() // closing waits until the kernel has freed the replaced rules
-
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, len(messages)) // the default suffices for 200 kB
-	if _, err := unix.Write(fd, messages); err != nil {
-		return err
-	}
-	var response [unix.SizeofNlMsghdr + unix.SizeofNlMsgerr]byte
-	_, _, err = unix.Recvfrom(fd, response[:], unix.MSG_DONTWAIT)
-	switch {
-	case err == unix.EAGAIN:
-		return nil
-	case err != nil:
-		return err
-	case binary.NativeEndian.Uint16(response[4:]) != unix.NLMSG_ERROR:
-		return nil
-	}
-	return syscall.Errno(-int32(binary.NativeEndian.Uint32(response[unix.SizeofNlMsghdr:])))
+	return b.table.Conn.request(slices.Concat(begin, b.messages, end))
 }
 
 func (t Table) message(kind, flags int, attrs ...[]byte) []byte {

@@ -119,7 +119,7 @@ func milliseconds(kind int, d time.Duration) []byte {
 // Contains reports whether a set has an element.
 func (t Table) Contains(set string, key []byte) (bool, error) {
 	list := nested(unix.NFTA_SET_ELEM_LIST_ELEMENTS, element(key, nil))
-	err := request(t.message(unix.NFT_MSG_GETSETELEM, 0, text(unix.NFTA_SET_ELEM_LIST_SET, set), list))
+	err := t.Conn.request(t.message(unix.NFT_MSG_GETSETELEM, 0, text(unix.NFTA_SET_ELEM_LIST_SET, set), list))
 	if errors.Is(err, unix.ENOENT) {
 		return false, nil
 	}

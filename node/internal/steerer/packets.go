@@ -57,11 +57,16 @@ func (s *Steerer) Probe(addr netip.Addr) (answered []netip.Addr, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := a.sendProbes(); err != nil {
-		return nil, err
+	if s.packets == nil {
+		fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0) // it receives nothing
+		if err != nil {
+			return nil, os.NewSyscallError("socket", err)
+		}
+		s.packets = os.NewFile(uintptr(fd), "packet socket")
 	}
+	a.sendProbes(int(s.packets.Fd()))
 	for _, p := range a.Peers {
-		hasAnswered, err := tableOf(addr).Contains(setAnswered, portBytes(a.probePorts[p.Addr]))
+		hasAnswered, err := s.table(addr).Contains(setAnswered, portBytes(a.probePorts[p.Addr]))
 		if err != nil {
 			return nil, err
 		}
@@ -72,12 +77,7 @@ func (s *Steerer) Probe(addr netip.Addr) (answered []netip.Addr, err error) {
 	return answered, nil
 }
 
-func (a *address) sendProbes() error {
-	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
-	if err != nil {
-		return os.NewSyscallError("socket", err)
-	}
-	defer func() { go unix.Close(fd) }() // closing a packet socket takes milliseconds
+func (a *address) sendProbes(fd int) {
 	etherType := uint16(unix.ETH_P_IP)
 	if a.Addr.Is6() {
 		etherType = unix.ETH_P_IPV6
@@ -96,9 +96,8 @@ func (a *address) sendProbes() error {
 			sequence: binary.BigEndian.Uint32(probeTag(a.link.Addr)),
 			ack:      a.probeNonce,
 		}
-		_ = unix.Sendto(fd, probe.packet(), 0, to) // the peer then does not answer
+		_ = unix.Sendto(fd, probe.packet(), unix.MSG_DONTWAIT, to) // the peer then does not answer
 	}
-	return nil
 }
 
 // promptBudget enforces netif.MaxPromptsPerSec.
@@ -138,7 +137,7 @@ func (s *Steerer) Prompt(addr netip.Addr, connections []netif.Flow) error {
 		return err
 	}
 	defer unix.Close(fd)
-	b := tableOf(addr).Edit()
+	b := s.table(addr).Edit()
 	b.RenewElements(setPrompted, promptedMemory, flowKeys(connections)...)
 	if err := b.Commit(); err != nil {
 		return err

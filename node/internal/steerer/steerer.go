@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/netip"
+	"os"
 	"reflect"
 	"strings"
 	"sync"
@@ -30,15 +31,18 @@ type Steerer struct {
 	addresses map[netip.Addr]*address
 	events    io.Closer // nil while there are no addresses
 	prompts   promptBudget
+	conn      nft.Conn
+	packets   *os.File // sends the probes; nil until it is needed
 }
 
 // address is the state of an address that has a plan.
 type address struct {
 	netif.SteeringPlan
-	link      link
-	expiresAt time.Time
-	sessions  []netif.Flow
-	guard     guard
+	link            link
+	expiresAt       time.Time
+	sessions        []netif.Flow
+	guard           guard
+	mayBeOnLoopback bool
 
 	probeNonce uint32                // only a node that has received a probe knows it
 	probePorts map[netip.Addr]uint16 // the source port of the probes for each peer
@@ -54,8 +58,12 @@ func tableName(addr netip.Addr) string {
 	return "weir_" + strings.NewReplacer(".", "_", ":", "_").Replace(addr.String())
 }
 
-func tableOf(addr netip.Addr) nft.Table {
-	return nft.Table{Family: familyOf(addr).number, Name: tableName(addr)}
+func (s *Steerer) table(addr netip.Addr) nft.Table {
+	return nft.Table{Family: familyOf(addr).number, Name: tableName(addr), Conn: &s.conn}
+}
+
+func (s *Steerer) arpTable(addr netip.Addr) arptable.Table {
+	return arptable.Table{Name: tableName(addr), Conn: &s.conn}
 }
 
 // Link implements netif.Steerer.
@@ -64,7 +72,7 @@ func (s *Steerer) Link(addr netip.Addr) (netif.SteeringLink, error) {
 	return l.SteeringLink, err
 }
 
-// Apply implements netif.Steerer. After an error, the kernel passes no packets of the address.
+// Apply implements netif.Steerer.
 func (s *Steerer) Apply(plan netif.SteeringPlan) error {
 	l, err := s.findLink(plan.Addr)
 	if err != nil {
@@ -72,32 +80,24 @@ func (s *Steerer) Apply(plan netif.SteeringPlan) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err = s.checkPlan(&plan, &l)
-	if err == nil {
-		err = s.apply(plan, l)
+	if err := s.checkPlan(&plan, &l); err != nil {
+		return err
 	}
-	if err != nil {
-		_ = s.remove(plan.Addr) // what remains expires
-	}
-	return err
-}
-
-func (s *Steerer) apply(plan netif.SteeringPlan, l link) error {
 	if err := s.watchTables(); err != nil {
 		return fmt.Errorf("watch nftables: %w", err)
 	}
 	a, exists := s.addresses[plan.Addr]
 	if !exists {
-		a = &address{probeNonce: rand.Uint32()}
+		a = &address{probeNonce: rand.Uint32(), mayBeOnLoopback: true} // an earlier process may have added it
 		s.addresses[plan.Addr] = a
 	}
-	mayBeOnLoopback := a.OnLoopback || !exists // an earlier process may have added it
 	hasOrderChanged := !reflect.DeepEqual(a.Groups, plan.Groups)
 	a.SteeringPlan = plan
 	a.link = l
 	a.expiresAt = time.Now().Add(plan.Lease)
 	a.assignProbePorts()
-	if err := a.writeTables(false); err != nil {
+	if err := s.writeTables(a, false); err != nil {
+		_ = a.guard.remove(a.Addr) // the table may be gone
 		return err
 	}
 	if err := a.guard.renew(&plan); err != nil {
@@ -108,15 +108,17 @@ func (s *Steerer) apply(plan netif.SteeringPlan, l link) error {
 	}
 	switch {
 	case plan.OnLoopback:
-		return s.kernel.AddToLoopback(plan.Addr, plan.Lease)
-	case mayBeOnLoopback:
-		return s.removeFromLoopback(plan.Addr)
+		a.mayBeOnLoopback = true
+		err = s.kernel.AddToLoopback(plan.Addr, plan.Lease)
+	case a.mayBeOnLoopback:
+		err = s.removeFromLoopback(plan.Addr)
+		a.mayBeOnLoopback = err != nil
 	}
-	return nil
+	return err
 }
 
 // writeTables writes the rules, for the rest of the lease.
-func (a *address) writeTables(withSessions bool) error {
+func (s *Steerer) writeTables(a *address, withSessions bool) error {
 	lease := time.Until(a.expiresAt)
 	write := func(b *nft.Batch) error {
 		addRules(b, a, lease)
@@ -125,13 +127,13 @@ func (a *address) writeTables(withSessions bool) error {
 		}
 		return b.Commit()
 	}
-	err := write(tableOf(a.Addr).Update())
+	err := write(s.table(a.Addr).Update())
 	if err != nil { // the nft program may have created the sets with other properties
 		withSessions = true
-		err = write(tableOf(a.Addr).Recreate())
+		err = write(s.table(a.Addr).Recreate())
 	}
 	if err == nil && a.OnLoopback && a.Addr.Is4() {
-		err = hideFromARP(a.Addr, lease+hidingMargin)
+		err = s.hideFromARP(a.Addr, lease+hidingMargin)
 	}
 	if err != nil {
 		return fmt.Errorf("write the nftables table %q: %w", tableName(a.Addr), err)
@@ -140,7 +142,7 @@ func (a *address) writeTables(withSessions bool) error {
 }
 
 // hideFromARP hides an address even while it is still on its interface, so that no probe of the next holder gets an answer.
-func hideFromARP(addr netip.Addr, lease time.Duration) error {
+func (s *Steerer) hideFromARP(addr netip.Addr, lease time.Duration) error {
 	layout, err := arptable.ReadLayout(nil)
 	if err != nil {
 		layout, err = arptable.ReadLayout(nil) // a change of addresses interrupts their listing
@@ -149,7 +151,7 @@ func hideFromARP(addr netip.Addr, lease time.Duration) error {
 		return err
 	}
 	layout.Hidden = []netip.Addr{addr}
-	return arptable.Table(tableName(addr)).Write(layout, nil, lease)
+	return s.arpTable(addr).Write(layout, nil, lease)
 }
 
 // removeFromLoopback removes a virtual IP that Apply has added.
@@ -166,7 +168,7 @@ func (s *Steerer) removeFromLoopback(addr netip.Addr) error {
 	if addr.Is6() {
 		return nil
 	}
-	return arptable.Table(tableName(addr)).Delete()
+	return s.arpTable(addr).Delete()
 }
 
 func (s *Steerer) watchTables() (err error) {
@@ -180,7 +182,7 @@ func (s *Steerer) restore() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, a := range s.addresses {
-		if time.Now().Before(a.expiresAt) && a.writeTables(true) == nil {
+		if time.Now().Before(a.expiresAt) && s.writeTables(a, true) == nil {
 			continue
 		}
 		_ = a.guard.remove(a.Addr) // otherwise it expires
@@ -199,7 +201,7 @@ func (s *Steerer) SetSessions(addr netip.Addr, sessions []netif.Flow) error {
 		return err
 	}
 	a.sessions = sessions
-	b := tableOf(addr).Edit()
+	b := s.table(addr).Edit()
 	replaceSessions(b, sessions)
 	return b.Commit()
 }
@@ -225,20 +227,23 @@ func (s *Steerer) Remove(addr netip.Addr) error {
 func (s *Steerer) remove(addr netip.Addr) error {
 	delete(s.addresses, addr)
 	if len(s.addresses) == 0 {
-		s.stopWatching()
+		defer s.closeSockets()
 	}
 	err := s.removeFromLoopback(addr)
 	if guardErr := new(guard).remove(addr); guardErr != nil { // it would drop packets without the table
 		return errors.Join(err, guardErr)
 	}
-	return errors.Join(err, tableOf(addr).Delete())
+	return errors.Join(err, s.table(addr).Delete())
 }
 
-func (s *Steerer) stopWatching() {
+func (s *Steerer) closeSockets() {
 	if s.events != nil {
 		_ = s.events.Close() // it only receives
 		s.events = nil
 	}
+	_ = s.packets.Close() // it may be nil
+	s.packets = nil
+	s.conn.Close()
 }
 
 // Detach implements netif.Steerer.
@@ -246,7 +251,7 @@ func (s *Steerer) Detach() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.addresses)
-	s.stopWatching()
+	s.closeSockets()
 	return nil
 }
 

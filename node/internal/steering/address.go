@@ -113,8 +113,9 @@ func (a *address) holds() bool { return a.isHeld && a.kept == nil }
 
 // updateRole follows the agent of the virtual IPs and the node's readiness.
 func (s *Service) updateRole(a *address, f *facts) {
+	wasHeld := a.isHeld
 	a.isHeld = slices.Contains(f.held.addrs, a.addr)
-	if a.isHeld && a.kept == nil {
+	if a.isHeld && !wasHeld {
 		a.closeReason = ""
 	}
 	if !a.distributes {
@@ -197,16 +198,26 @@ func (s *Service) updateKernel(a *address, f *facts) {
 		s.probe(a)
 		err = s.applyPlan(a)
 	}
-	if err != nil {
-		a.appliedAt = time.Now()
-		a.linkAt = time.Time{}
-		a.plan = netif.SteeringPlan{}
+	failingFor := a.failing.Update(err != nil)
+	switch {
+	case err == nil:
+		a.err = nil
+	case !a.plan.Addr.IsValid() || failingFor >= renewInterval: // until then, the last plan is in effect
+		s.recordFailure(a, err)
 	}
-	if err != nil && a.err == nil && a.distributes {
+}
+
+func (s *Service) recordFailure(a *address, err error) {
+	if a.err == nil && a.distributes {
 		s.logf(errorlog.Warn, a, "cannot pass on packets: %v", err)
 	}
+	if a.plan.OnLoopback && !a.isHeld {
+		s.closeConnections(a)
+	}
+	s.removePlan(a)
 	a.err = err
-	a.failing.Update(err != nil)
+	a.appliedAt = time.Now()
+	a.linkAt = time.Time{}
 }
 
 func (s *Service) readOwnState(a *address, f *facts) error {
@@ -220,7 +231,7 @@ func (s *Service) readOwnState(a *address, f *facts) error {
 	if ids := s.balancer.QUICIDs(); len(a.ports.QUIC) > 0 {
 		a.quicIDs = ids[:min(len(ids), netif.MaxQUICIDsPerNode)]
 	}
-	if time.Since(a.linkAt) < renewInterval && !a.kept.isYoung() {
+	if time.Since(a.linkAt) < renewInterval {
 		return nil
 	}
 	link, err := s.steerer.Link(a.addr)

@@ -108,7 +108,7 @@ func (s *Service) updateOffers() {
 	var offers []offer
 	for _, a := range s.addresses {
 		switch {
-		case a.err != nil && a.linkAt.IsZero():
+		case a.err != nil:
 			offers = append(offers, offer{Addr: a.addr, Problem: a.err.Error()})
 		case !a.linkAt.IsZero():
 			offers = append(offers, a.offer())

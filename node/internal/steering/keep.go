@@ -174,11 +174,10 @@ func (s *Service) refuseMove(a *address, reason string) {
 	a.endKeeping()
 	a.closeReason = reason
 	level := errorlog.Notice
-	if s.takeCensus(0)[a.addr] > 0 {
+	if s.takeCensus(promptInterval)[a.addr] > 0 {
 		level = errorlog.Warn
 	}
 	s.logf(level, a, "the move closes its connections: %s", reason)
-	s.update()
 }
 
 // updateKept ends the keeping of an address's connections when that is due.
@@ -228,9 +227,9 @@ func (s *Service) closeReasonOf(a *address, f *facts, isOrphaned bool) string {
 		return "the time limit of the drain or shutdown has expired"
 	case f.isImpaired():
 		return "it " + cmp.Or(f.decision.Problem, f.decision.Reason)
-	case a.failing.Holds() && time.Since(a.failing.Since()) >= renewInterval:
+	case a.err != nil:
 		return a.err.Error()
-	case a.kept.HadRoute && !a.hasRoute:
+	case a.kept.HadRoute && !a.hasRoute && !a.linkAt.IsZero():
 		return "it has lost its default route"
 	case isOrphaned:
 		return "no node passes their packets on"
@@ -254,6 +253,9 @@ func (s *Service) countKept(a *address) {
 		if f.IsValidFor(a.addr) {
 			k.connections++
 		}
+	}
+	if len(a.quicIDs) > 1 { // an old process may have QUIC connections, which the kernel does not know
+		k.connections = max(k.connections, 1)
 	}
 }
 
@@ -339,6 +341,9 @@ func (s *Service) SetDrained(on bool) {
 	case !on:
 		s.setLimit(keepLimit{})
 	case s.limit.EndsAt.IsZero():
+		for _, a := range s.addresses {
+			a.closeReason = "" // that of an earlier move
+		}
 		s.setLimit(limitFromNow(DefaultKeepLimit))
 	}
 }
@@ -351,7 +356,7 @@ func (s *Service) AwaitKeptConnections(cancel <-chan struct{}, limit time.Durati
 	}
 	s.locked(func() {
 		s.isStopping = true
-		if s.limit.EndsAt.IsZero() || time.Until(s.limit.EndsAt) > limit {
+		if left := time.Until(s.limit.EndsAt); left <= 0 || left > limit {
 			s.setLimit(limitFromNow(limit))
 		}
 		s.update()

@@ -118,6 +118,33 @@ func (s *Service) distributionProblem(a *address) string {
 // Problems implements admin.Feature.
 func (s *Service) Problems() []admin.Problem { return s.snapshot.Load().problems }
 
+// Metrics implements admin.MetricSource.
+func (s *Service) Metrics() []admin.Metric {
+	addresses := func() []handover.AddressConnections { return s.snapshot.Load().status.Addresses }
+	return []admin.Metric{
+		{
+			Name:   "weir_address_kept_connections",
+			Help:   "Connections that this node still serves after an address or its share has moved.",
+			Type:   admin.Gauge,
+			Labels: []string{"address"},
+			Collect: admin.CollectEach(addresses, func(out admin.Samples, a handover.AddressConnections) {
+				out.Add(uint64(a.KeptConnections), a.Address)
+			}),
+		},
+		{
+			Name:   "weir_address_servers",
+			Help:   "Nodes that get new connections of an address with \"distribute\", as this node sees them.",
+			Type:   admin.Gauge,
+			Labels: []string{"address"},
+			Collect: admin.CollectEach(addresses, func(out admin.Samples, a handover.AddressConnections) {
+				if len(a.Servers) > 0 {
+					out.Add(uint64(len(a.Servers)), a.Address)
+				}
+			}),
+		},
+	}
+}
+
 // Routes implements admin.Feature.
 func (s *Service) Routes() []admin.Route {
 	describe := func(a *admin.Action, _ admin.Params, _ handover.KeepLimit) { a.Target = s.env.SelfName() }

@@ -1,0 +1,371 @@
+package scenarios
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/internal/testing/program"
+	"github.com/weir-lb/weir/internal/testing/testbuild"
+)
+
+// forBothFamilies runs a test with IPv4, a privileged process and "listen ADDRESS:PORT", and with IPv6, root and wildcard listeners.
+func forBothFamilies(t *testing.T, test func(t *testing.T, s *sharedSite)) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	t.Run("IPv4", func(t *testing.T) {
+		t.Parallel()
+		s := newSharedSite(t, "10.77.1.200", true)
+		s.runAsNobody()
+		test(t, s)
+	})
+	t.Run("IPv6", func(t *testing.T) {
+		t.Parallel()
+		test(t, newSharedSite(t, "fd77:1::200", false))
+	})
+}
+
+func drainInBackground(n *harness.Node) { n.CLI("node", "drain", "--timeout", "0") }
+
+// TestVirtualIPKeepsConnections moves an address three times in a row, and opens connections on each holder.
+func TestVirtualIPKeepsConnections(t *testing.T) {
+	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
+		s.setVirtualIP("prefer=n1")
+		s.start()
+		first := s.Nodes[0]
+		s.awaitServers(first)
+		s.awaitCleanKernels()
+		clients := s.startAllKinds()
+
+		drainInBackground(first)
+		second := s.awaitHolder(first)
+		s.awaitServers(second)
+		clients = append(clients, s.startLongClients(2, s.openWebSocket, s.openUpload(chunkSize), s.openHTTP3, s.openUDPSession))
+		second.Signal(syscall.SIGQUIT)
+		third := s.awaitHolder(first, second)
+		s.awaitServers(third)
+		clients = append(clients, s.startLongClients(2, s.openWebSocket, s.openUpload(chunkSize), s.openHTTP3, s.openUDPSession))
+		s.reloadFirewalls()
+
+		first.CLI("node", "up")
+		s.awaitServers(first)
+		if holder := s.awaitHolder(); holder != first {
+			t.Errorf("%s has the address on its interface", holder.Name)
+		}
+		s.checkAllComplete(clients...)
+		second.Quit()
+		s.awaitCleanKernels()
+	})
+}
+
+// TestVirtualIPKeepsConnectionsAcrossUpgrades upgrades the node that has the connections, and the one that passes their packets on.
+func TestVirtualIPKeepsConnectionsAcrossUpgrades(t *testing.T) {
+	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
+		s.setVirtualIP("")
+		s.start()
+		first := s.awaitHolder()
+		s.awaitServers(first)
+		clients := s.startLongClients(3, s.openWebSocket, s.openDownload, s.openUpload(chunkSize), s.openHTTP3)
+		drainInBackground(first)
+		second := s.awaitHolder(first)
+		first.CLI("node", "up") // no limit applies from now on
+		first.Upgrade()
+		second.Upgrade()
+		first.CLI("-s", "reload")
+		s.reloadFirewalls()
+		s.awaitServers(second)
+		s.Await("the new process to count the connections of the old one", func() error {
+			if state, err := s.stateOf(first); err != nil || state.KeptConnections < 9 {
+				return fmt.Errorf("%+v, %v", state, err)
+			}
+			return nil
+		})
+		s.checkAllComplete(clients)
+		s.awaitCleanKernels()
+	})
+}
+
+// TestVirtualIPPathMTU lowers the MTU toward the clients after a move. Only "packet too big" tells the former holder of that.
+func TestVirtualIPPathMTU(t *testing.T) {
+	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
+		s.setVirtualIP("")
+		s.start()
+		first := s.awaitHolder()
+		s.awaitServers(first)
+		clients := s.startLongClients(1, s.openDownload)
+		drainInBackground(first)
+		s.awaitServers(s.awaitHolder(first))
+		s.router.IP("link set eth0 mtu 1300")
+		client := map[bool]string{true: s.Clients.Addr.String(), false: "fd77::1"}[s.addr.Is4()]
+		s.Await("the former holder to learn the MTU", func() error {
+			return harness.ContainsAll(s.output(first.Host, "ip", "route", "get", client), "mtu 1300")
+		})
+		s.checkAllComplete(clients)
+	})
+}
+
+// TestVirtualIPTimeLimits checks how a drain and a shutdown end the connections that remain.
+func TestVirtualIPTimeLimits(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	s := newSharedSite(t, "10.77.1.200", false)
+	s.setVirtualIP("")
+	for _, n := range s.Nodes {
+		n.MainConf += "worker_shutdown_timeout 4s;\n"
+	}
+	s.start()
+	holder := s.awaitHolder()
+	s.awaitServers(holder)
+
+	own, err := s.Clients.Dial(t.Context(), "tcp", holder.Addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer own.Close()
+	ownTunnel, err := harness.OpenTunnel(own)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.checkTimeLimit(4*time.Second, func() { holder.CLI("node", "drain", "--timeout", "4s") })
+	if err := ownTunnel.Echo(); err != nil {
+		t.Errorf("the drain has closed a WebSocket of the node's own address: %v", err)
+	}
+	own.Close()
+	holder.CLI("node", "up")
+
+	holder = s.awaitHolder(holder)
+	s.checkTimeLimit(4*time.Second, func() {
+		holder.Signal(syscall.SIGQUIT)
+		s.awaitHolder(holder)
+		if _, err := holder.Fetch("a", "/"); err != nil {
+			t.Errorf("the ports are closed: %v", err)
+		}
+		holder.Stop(syscall.SIGTERM, harness.Timeout) // as systemd does after 5 seconds
+	})
+	holder.Start()
+
+	holder = s.awaitHolder(holder)
+	s.awaitServers(holder)
+	c, _ := s.dialWebSocket()
+	holder.Signal(syscall.SIGQUIT)
+	s.awaitHolder(holder)
+	began := time.Now()
+	waited := s.watchCPUWaits()
+	holder.CLI("-s", "stop")
+	if _, err := io.ReadAll(c.in); time.Since(began) > time.Second+waited() {
+		t.Errorf(`"weir -s stop" has closed the connection after %v: %v`, time.Since(began), err)
+	}
+	holder.Quit()
+	s.awaitCleanKernels()
+}
+
+// watchCPUWaits returns a function that says how long the processes of the test have waited for a CPU since, up to a limit.
+func (s *sharedSite) watchCPUWaits() func() time.Duration {
+	before := s.CPUWaits()
+	return func() time.Duration { return min(s.CPUWaits().Since(before), maxCPUWaitAllowance) }
+}
+
+// checkTimeLimit checks that end closes WebSockets one by one in the last quarter of limit, and other connections only after it.
+func (s *sharedSite) checkTimeLimit(limit time.Duration, end func()) {
+	s.T.Helper()
+	s.awaitServers(s.awaitHolder())
+	download := s.openDownload()
+	var closedAt []time.Time
+	var cutAt time.Time
+	var mu sync.Mutex
+	var waiting sync.WaitGroup
+	for range 10 {
+		c, _ := s.dialWebSocket()
+		waiting.Go(func() {
+			defer c.Close()
+			if err := c.expect(closeFrame); err != nil {
+				s.T.Errorf("a WebSocket got no close frame: %v", err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			closedAt = append(closedAt, time.Now())
+		})
+	}
+	waiting.Go(func() {
+		err := download.step()
+		for err == nil {
+			err = download.step()
+		}
+		cutAt = time.Now()
+		if !isCut(err) {
+			s.T.Errorf("the download has not been closed: %v", err)
+		}
+	})
+	began := time.Now()
+	waited := s.watchCPUWaits()
+	end()
+	waiting.Wait()
+	first := slices.MinFunc(closedAt, time.Time.Compare).Sub(began)
+	last := slices.MaxFunc(closedAt, time.Time.Compare).Sub(began)
+	if first < limit*3/4 || last-first < limit/16 {
+		s.T.Errorf("with a limit of %v, the WebSockets were closed between %v and %v", limit, first, last)
+	}
+	if after := cutAt.Sub(began); after < limit || after > limit+time.Second+waited() {
+		s.T.Errorf("with a limit of %v, the download was closed after %v", limit, after)
+	}
+}
+
+// TestVirtualIPClosesConnectionsWithoutPath checks that a move that cannot keep the connections closes them at once, and says why.
+func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	cases := map[string]struct {
+		prepare func(s *sharedSite, successor *harness.Node)
+		reason  string
+	}{
+		"source guard": {
+			prepare: func(s *sharedSite, successor *harness.Node) {
+				s.loadRules(successor.Host, fmt.Sprintf("table netdev switch { chain port { type filter hook egress device eth0 priority 0; "+
+					"ip saddr != { %s, %s } drop; }; }", successor.Host.Addr, s.addr))
+			},
+			reason: "a test packet with a foreign source address does not return from node n2",
+		},
+		"turned off": {
+			prepare: func(_ *sharedSite, successor *harness.Node) {
+				successor.ClusterLines = strings.Replace(successor.ClusterLines, ";", " keep_connections=off;", 1)
+			},
+			reason: `node n2 does not have the address, or has "keep_connections=off"`,
+		},
+		"older version": {reason: "node n2 runs an older version"},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSharedSite(t, "10.77.1.200", true)
+			s.Nodes = s.Nodes[:2]
+			s.setVirtualIP("prefer=n1")
+			holder, successor := s.Nodes[0], s.Nodes[1]
+			mixed := harness.MixedCluster{Cluster: s.Cluster, NewBinary: s.Binary}
+			binary := s.Binary
+			if c.prepare == nil {
+				binary = testbuild.Commit(t, testbuild.FifthVersion)
+			} else {
+				c.prepare(s, successor)
+			}
+			holder.WriteConf()
+			successor.WriteConf()
+			holder.Start()
+			mixed.StartWith(successor, binary)
+			s.AwaitFormed()
+			s.awaitServers(holder)
+			conn, _ := s.dialWebSocket()
+			if err := harness.ContainsAll(holder.CLI("node", "drain"), c.reason, "node drained"); err != nil {
+				t.Error(err)
+			}
+			if err := conn.expect(pongFrame); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
+				t.Errorf("the connection was not closed: %v", err)
+			}
+			if err := harness.CheckLogged("the move closes its connections: "+c.reason, holder); err != nil {
+				t.Error(err)
+			}
+			s.awaitServers(successor)
+			s.awaitCleanKernels()
+		})
+	}
+}
+
+// maxPromptDelay is how long after a failover the clients of lost connections may wait.
+const maxPromptDelay = 5 * time.Second
+
+// listeners has WebSockets whose clients send nothing, by the name of their node.
+type listeners map[string][]siteConn
+
+// openListeners returns once the connections are older than a second.
+func (s *sharedSite) openListeners(count int) listeners {
+	l := listeners{}
+	for range count {
+		c, node := s.dialWebSocket()
+		l[node] = append(l[node], c)
+	}
+	waited := s.watchCPUWaits()
+	sleepCtx(s.T.Context(), time.Second)
+	sleepCtx(s.T.Context(), waited())
+	return l
+}
+
+// checkReleased checks that the clients of a node learn of its crash, counting from now.
+func (s *sharedSite) checkReleased(l listeners, crashed *harness.Node) {
+	s.T.Helper()
+	began := time.Now()
+	waited := s.watchCPUWaits()
+	released := 0
+	for _, c := range l[crashed.Name] {
+		c.SetDeadline(began.Add(maxPromptDelay + waited()))
+		if _, err := c.in.ReadByte(); errors.Is(err, syscall.ECONNRESET) {
+			released++
+		}
+	}
+	s.T.Logf("%d clients were released within %v", released, time.Since(began).Round(time.Millisecond))
+	if released == 0 || released != len(l[crashed.Name]) {
+		s.T.Errorf("%d of %d clients have learned of the crash", released, len(l[crashed.Name]))
+	}
+	delete(l, crashed.Name)
+}
+
+func (s *sharedSite) checkAlive(l listeners) {
+	s.T.Helper()
+	for node, conns := range l {
+		for _, c := range conns {
+			if err := errors.Join(c.send(pingFrame), c.expect(pongFrame)); err != nil {
+				s.T.Fatalf("a connection of %s has failed: %v", node, err)
+			}
+		}
+	}
+}
+
+func TestVirtualIPReleasesClientsAfterPowerLoss(t *testing.T) {
+	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
+		s.setVirtualIP("")
+		s.start()
+		holder := s.awaitHolder()
+		s.awaitServers(holder)
+		s.AwaitHealthy()
+		clients := s.openListeners(60)
+		s.cutPower(holder)
+		s.awaitHolder(holder)
+		s.checkReleased(clients, holder)
+		for _, n := range s.Running() {
+			s.Await("a kernel without weir's rules", func() error { return s.leftovers(n) })
+		}
+	})
+}
+
+// TestVirtualIPKeepsConnectionsOfManyAddresses moves all addresses of a node at once, which must fit in the time for one.
+func TestVirtualIPKeepsConnectionsOfManyAddresses(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	s := newSharedSite(t, "10.77.1.200", false)
+	s.runAsNobody()
+	addrs := []netip.Addr{s.addr}
+	for len(addrs) < 16 {
+		addrs = append(addrs, addrs[len(addrs)-1].Next())
+	}
+	for _, addr := range addrs {
+		s.ClusterLines += fmt.Sprintf("address %s/24 prefer=n1; ", addr)
+	}
+	s.start()
+	var clients []*longClients
+	for _, s.addr = range addrs {
+		s.awaitServers(s.Nodes[0])
+		clients = append(clients, s.startLongClients(1, s.openWebSocket))
+	}
+	drainInBackground(s.Nodes[0])
+	for _, s.addr = range addrs {
+		s.awaitHolder(s.Nodes[0])
+	}
+	s.checkAllComplete(clients...)
+	s.awaitCleanKernels()
+}

@@ -1,0 +1,51 @@
+package privsep
+
+import (
+	"encoding/json"
+	"net/netip"
+	"testing"
+
+	"github.com/weir-lb/weir/config"
+	"github.com/weir-lb/weir/internal/netif"
+)
+
+func TestSteeringIsLimitedToConfiguredPorts(t *testing.T) {
+	t.Parallel()
+	at := netip.MustParseAddrPort
+	listens := []config.Listen{{Addr: at("0.0.0.0:80")}, {Addr: at("10.0.0.200:53"), UDP: true}, {Addr: at("10.0.0.1:443")}}
+	s := &privilegedServer{resourcesByConfigNum: map[uint32]*privilegedResources{1: {listens: listens}}}
+	s.publishResources()
+	for _, c := range []struct {
+		addr          string
+		isUDP, wanted bool
+	}{
+		{addr: "10.0.0.200:80", wanted: true},
+		{addr: "10.0.0.200:53", isUDP: true, wanted: true},
+		{addr: "10.0.0.200:80", isUDP: true},
+		{addr: "10.0.0.200:53"},
+		{addr: "10.0.0.200:443"},
+		{addr: "10.0.0.200:22"},
+	} {
+		if got := s.allowsPort(at(c.addr), c.isUDP); got != c.wanted {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+// FuzzSteeringRequest checks that no request has an effect on an address that the configuration lacks.
+func FuzzSteeringRequest(f *testing.F) {
+	addr := netip.MustParseAddr("192.0.2.1")
+	for _, method := range []string{"Link", "Apply", "SetSessions", "Probe", "Prompt", "Remove"} {
+		flows := []netif.Flow{{Client: netip.AddrPortFrom(addr.Next(), 1000), Port: 80}}
+		seed, _ := json.Marshal(steeringRequest{Method: method, Addr: addr, Plan: netif.SteeringPlan{Addr: addr}, Flows: flows})
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, request []byte) {
+		steerer := newSteerer(&privilegedResources{}, func(netip.AddrPort, bool) bool { return true })
+		var req steeringRequest
+		_ = json.Unmarshal(request, &req)
+		if callSteerer(steerer, request, &vipResponse{}) == nil && req.Method != "Close" && req.Method != "Detach" {
+			t.Errorf("%s was accepted", request)
+		}
+	})
+}
