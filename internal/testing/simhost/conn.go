@@ -42,7 +42,7 @@ func (e *endpoint) path() (to *Machine, out, back effect) {
 	}
 	local := e.local.(*net.TCPAddr).AddrPort()
 	if from.hasAddr(local.Addr()) { // it may have been a virtual IP
-		to = from.network.destination(from, remote.AddrPort().Addr())
+		to = e.destination()
 	}
 	return to, pathEffect(from, to, "tcp", remote.AddrPort().Port()), pathEffect(to, from, "tcp", local.Port())
 }
@@ -63,11 +63,14 @@ func (e *endpoint) transmit(pause time.Duration, deadline time.Time) {
 	e.process.network.mu.Lock()
 	defer e.process.network.mu.Unlock()
 	to, out, back := e.path()
+	retransmit := func() {
+		time.AfterFunc(min(pause, time.Until(deadline)), func() { e.transmit(min(2*pause, maxRetransmitTimeout), deadline) })
+	}
 	switch both := out.and(back); {
 	case !time.Now().Before(deadline):
 		e.fail(syscall.ETIMEDOUT)
 	case both.hangs:
-		time.AfterFunc(min(pause, time.Until(deadline)), func() { e.transmit(min(2*pause, maxRetransmitTimeout), deadline) })
+		retransmit()
 	case both.err != nil:
 		e.fail(both.err)
 	case to != e.peer.process.machine, e.peer.err != nil:
@@ -75,6 +78,9 @@ func (e *endpoint) transmit(pause time.Duration, deadline time.Time) {
 	case !e.peer.isOpen() && e.unsent.Len() > 0:
 		e.peer.deliver() // its last data precedes the reset
 		e.fail(syscall.ECONNRESET)
+	case e.hasVirtualIP() && e.peer.isOpen() && !e.peer.acknowledge():
+		e.deliver()
+		retransmit()
 	default:
 		e.isSending = false
 		e.deliver()

@@ -115,6 +115,7 @@ func (l *listener) connect(client *endpoint) {
 	client.peer = server
 	l.process.adopt(server)
 	client.process.adopt(client)
+	l.process.machine.trackAccepted(server)
 	l.queue = append(l.queue, server)
 	l.readable.notify()
 }

@@ -39,11 +39,12 @@ type Machine struct {
 	tcpPorts      portTable[*listener]
 	udpPorts      portTable[*packetConn]
 	unixListeners map[uint64]*listener // by inode
+	accepted      []*endpoint          // the connections to virtual IPs, also some that have ended
 	numPortsUsed  int
 }
 
 func newMachine(n *Network, addr netip.Addr) *Machine {
-	return &Machine{
+	m := &Machine{
 		Addr:          addr,
 		NameServer:    "127.0.0.1:53",
 		network:       n,
@@ -52,6 +53,8 @@ func newMachine(n *Network, addr netip.Addr) *Machine {
 		udpPorts:      portTable[*packetConn]{},
 		unixListeners: map[uint64]*listener{},
 	}
+	m.nic.SetTCPStack(tcpStack{machine: m})
+	return m
 }
 
 // Hook stands for an operator's program. It must return when ctx is done.

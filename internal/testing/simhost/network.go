@@ -9,6 +9,7 @@
 //	pagecache.go   what a disk loses in a power cut
 //	dial.go        connecting; listener.go accepts
 //	conn.go        TCP and Unix connections, with retransmission, keepalive and TCP_USER_TIMEOUT
+//	steering.go    TCP connections to a virtual IP, whose segments the machines pass on
 //	packet.go      UDP
 //	socket.go      a real socket in front of a connection, for code that makes system calls on it
 //	descriptor.go  waiting for real descriptors on fake time; poller.go wakes the waiters

@@ -18,14 +18,12 @@ type arpEntry struct {
 }
 
 // Resolve returns the machine to which a client sends its packets for vip, or the zero Addr if it finds none. ok reports whether that
-// machine responds: it has the address, and frames pass both ways.
+// machine responds: it answers ARP for the address, and frames pass both ways.
 //
 // The client stays with a machine until it receives an announcement, or has had no response for 30 seconds. Clients outside the
 // machines' networks share the ARP cache of the gateway.
 func (l *LAN) Resolve(client, vip netip.Addr) (machine netip.Addr, ok bool) {
-	if !slices.ContainsFunc(l.attached(), func(n *NIC) bool { return n.own.Contains(client) }) {
-		client = l.gateway
-	}
+	client = l.neighborFor(client)
 	if !client.IsValid() {
 		return netip.Addr{}, false
 	}
@@ -36,6 +34,14 @@ func (l *LAN) Resolve(client, vip netip.Addr) (machine netip.Addr, ok bool) {
 		}
 	}
 	return netip.Addr{}, false
+}
+
+// neighborFor returns the host that puts a client's packets on the LAN.
+func (l *LAN) neighborFor(client netip.Addr) netip.Addr {
+	if slices.ContainsFunc(l.attached(), func(n *NIC) bool { return n.own.Contains(client) }) {
+		return client
+	}
+	return l.gateway
 }
 
 // useARPEntry returns the MAC address that a client sends to, or "", and whether it is among the responders.

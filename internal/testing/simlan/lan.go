@@ -1,5 +1,6 @@
 // Package simlan simulates an Ethernet segment as far as virtual IPs need it: addresses with leases, ARP probes and announcements, pings,
-// and the ARP caches of clients. It carries no other traffic, and treats neighbor discovery like ARP.
+// the ARP caches of clients, and the plans by which machines pass on TCP segments. It carries no other traffic, and treats neighbor
+// discovery like ARP.
 //
 // Frames arrive without delay. The package starts no goroutine, and is safe for concurrent use.
 package simlan
@@ -29,7 +30,7 @@ type LAN struct {
 // New returns a LAN without machines. With the zero Addr, it has no gateway.
 //
 // reaches reports whether frames pass in one direction between two machines, clients or the gateway, named by their own addresses. It is
-// called with no lock held, and only by Resolve, pings, probes and announcements.
+// called with no lock held, and only by Resolve, Steer, pings, probes and announcements.
 func New(gateway netip.Addr, reaches func(from, to netip.Addr) bool) *LAN {
 	return &LAN{gateway: gateway, reaches: reaches, arpCaches: map[arpKey]arpEntry{}}
 }
@@ -40,11 +41,12 @@ func (l *LAN) Attach(own netip.Prefix) *NIC {
 	defer l.mu.Unlock()
 	number := len(l.nics)
 	n := &NIC{
-		lan:   l,
-		own:   own,
-		eth0:  leases{},
-		lo:    leases{},
-		conns: map[*probeConn]bool{},
+		lan:    l,
+		own:    own,
+		eth0:   leases{},
+		lo:     leases{},
+		conns:  map[*probeConn]bool{},
+		tables: map[netip.Addr]*table{},
 	}
 	n.SetMAC(net.HardwareAddr{2, 0, 0, 0, byte(number >> 8), byte(number)}.String())
 	n.SetCarrier(true)
@@ -69,6 +71,16 @@ func (l *LAN) attached() []*NIC {
 	return l.nics
 }
 
+// nicOf returns the NIC of the machine whose own address is addr, or nil.
+func (l *LAN) nicOf(addr netip.Addr) *NIC {
+	for _, n := range l.attached() {
+		if n.own.Addr() == addr {
+			return n
+		}
+	}
+	return nil
+}
+
 // passes reports whether a frame from one host arrives at another.
 func (l *LAN) passes(from, to netip.Addr) bool {
 	if from == to {
@@ -86,7 +98,7 @@ func (l *LAN) responders(from, target netip.Addr) (macs []string) {
 		macs = append(macs, gatewayMAC)
 	}
 	for _, n := range l.attached() {
-		if n.has(target) && l.passesBothWays(from, n.own.Addr()) {
+		if n.answersARP(target) && l.passesBothWays(from, n.own.Addr()) {
 			macs = append(macs, n.MAC())
 		}
 	}

@@ -17,12 +17,14 @@ type NIC struct {
 	own     netip.Prefix
 	mac     atomic.Pointer[string]
 	carrier atomic.Bool
+	tcp     TCPStack // may be nil
 
 	gateways atomic.Pointer[[]netip.Addr] // the next hops of the default route
 
 	mu       sync.Mutex
 	eth0, lo leases
 	conns    map[*probeConn]bool // the open ones, of all processes
+	tables   map[netip.Addr]*table
 }
 
 // leases holds the addresses that were added to an interface, with their expiry times.
@@ -48,7 +50,7 @@ func (n *NIC) Addrs() []netip.Addr {
 }
 
 // Open returns the kernel as one process sees it. kill ends that process: its sockets close, and its calls fail and change nothing.
-// The addresses that it has added stay until their leases expire.
+// The addresses and plans that it has added stay until their leases expire.
 func (n *NIC) Open() (kernel netif.Kernel, kill func()) {
 	p := &process{nic: n}
 	return p, p.kill
@@ -59,11 +61,14 @@ func (n *NIC) leased() map[netip.Addr]netif.AddrStatus {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	found := map[netip.Addr]netif.AddrStatus{}
-	for _, iface := range []leases{n.lo, n.eth0} {
-		for a, expires := range iface {
-			if iface.has(a) {
-				found[a] = netif.LeaseStatus(time.Until(expires))
-			}
+	for a := range n.lo {
+		if n.lo.has(a) {
+			found[a] = netif.OnlyOnLoopback
+		}
+	}
+	for a, expires := range n.eth0 {
+		if n.eth0.has(a) {
+			found[a] = netif.LeaseStatus(time.Until(expires))
 		}
 	}
 	return found
@@ -76,6 +81,15 @@ func (n *NIC) has(a netip.Addr) bool {
 	return a == n.own.Addr() || n.eth0.has(a)
 }
 
+// answersARP reports whether an address is on eth0, and no plan hides it.
+func (n *NIC) answersARP(a netip.Addr) bool {
+	n.mu.Lock()
+	t := n.tables[a]
+	isHidden := t != nil && time.Now().Before(t.hiddenUntil)
+	n.mu.Unlock()
+	return !isHidden && n.has(a)
+}
+
 // send sends a message to the machine with a MAC address, or to all others if that is "".
 func (n *NIC) send(msg netif.ProbeMessage, to string) {
 	for _, other := range n.lan.attached() {
@@ -83,7 +97,7 @@ func (n *NIC) send(msg netif.ProbeMessage, to string) {
 		if !isAddressed || !n.lan.passes(n.own.Addr(), other.own.Addr()) {
 			continue
 		}
-		if msg.IsProbe && other.has(msg.Addr) {
+		if msg.IsProbe && other.answersARP(msg.Addr) {
 			other.countFrame() // its kernel replies
 		}
 		other.deliver(msg)
