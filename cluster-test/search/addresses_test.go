@@ -25,14 +25,16 @@ func (r *run) holdsAddress(n *node) bool {
 	return slices.ContainsFunc(r.addresses, func(address string) bool { return slices.Contains(r.nodesAt(address), n) })
 }
 
-// mayHoldAddress also counts an address that may be on its way to the node: it has no holder, or the nodes have just changed.
+// mayHoldAddress also counts a share of an address, and an address that may be on its way to the node: it has no holder, or the nodes
+// have just changed.
 func (r *run) mayHoldAddress(n *node) bool {
 	lacksHolder := slices.ContainsFunc(r.addresses, func(address string) bool { return len(r.nodesAt(address)) == 0 })
 	mayMoveBack := !r.promises.hasUnpreferredAddress() && time.Since(r.promises.changedAt) < time.Second
-	return r.holdsAddress(n) || lacksHolder || mayMoveBack
+	hasClients := r.holdsAddress(n) || distributes(r.settings)
+	return hasClients || lacksHolder || mayMoveBack
 }
 
-// checkAddress checks that an address has one holder, and moves only for a reason. Each move ends its connections.
+// checkAddress checks that an address has one holder, and moves only for a reason.
 func (r *run) checkAddress(address string) {
 	holders := r.nodesAt(address)
 	before, isFixed := r.promises.fixedHolders[address]

@@ -51,7 +51,16 @@ func (r *run) nodesAt(entrance string) []*node {
 	return filter(r.nodes, func(n *node) bool { return slices.Contains(holders, n.Node) })
 }
 
-// get uses a new connection, because none survives a failover.
+// serversAt returns the nodes that may get a new connection to an entrance.
+func (r *run) serversAt(entrance string) []*node {
+	holders := r.nodesAt(entrance)
+	if !distributes(r.settings) || !slices.Contains(r.addresses, entrance) {
+		return holders
+	}
+	return append(holders, without(filter(r.nodes, func(n *node) bool { return n.IsRunning() }), holders)...)
+}
+
+// get uses a new connection, because none survives a crash.
 func get(u *nodetest.User, addr, path string) string {
 	defer u.Close()
 	return u.Get(addr, path)

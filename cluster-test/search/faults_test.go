@@ -202,6 +202,9 @@ func (r *run) prepareFault(args []string) *plan {
 		if f.provides&(reachClients|reachBackends) != 0 {
 			r.cutDownloads(f.nodes...)
 		}
+		if f.provides != resolveNames {
+			excuseUploads(r.uploads, "a link or a node has a fault")
+		}
 	}, f.nodes...)
 }
 

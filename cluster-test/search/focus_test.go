@@ -69,6 +69,16 @@ func mainFocuses() []focus {
 
 func otherFocuses() []focus {
 	return []focus{
+		{ // planned moves
+			settings:   map[string]choices{"entry": words("arp"), "uploads": words("10s 45s"), "prefer": words("off on")},
+			operations: words("drain drain drain stop restart restart-each replace grow reload"),
+			plots: choices{
+				"drain holder; undrain; wait 1s|5s; drain holder; wait 20s",
+				"restart quit holder; wait 1s|20s; restart quit holder|standby; wait 20s",
+				"stop quit holder; start; wait 5s|20s; stop quit|kill|power-off holder|standby; wait 20s",
+				"restart-each quit; wait 20s",
+			},
+		},
 		{ // hooks
 			settings:     map[string]choices{"entry": words("cloud"), "nodes": words("3 3 3 4")},
 			operations:   words("break break stop stop drain"),

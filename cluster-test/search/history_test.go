@@ -64,8 +64,10 @@ var settingValues = map[string]choices{
 	"checks":     {"off", "on"},
 	"sync":       {"off", "off", "off", "off", "on"},
 	"config":     {"local", "local", "shared"},
-	"upstreams":  {"1", "1", "1", "3"},        // see minor_test.go
-	"downloads":  {"off", "off", "off", "on"}, // they delay drains and shutdowns
+	"upstreams":  {"1", "1", "1", "3"},         // see minor_test.go
+	"downloads":  {"off", "off", "off", "on"},  // they delay drains and shutdowns
+	"uploads":    {"off", "off", "10s", "45s"}, // how long those to a virtual IP last, with entry=arp
+	"distribute": {"off", "off", "on"},         // with entry=arp
 	"canary":     {"off", "off", "off", "off", "off", "off", "off", "on"},
 	"cache":      {"off", "off", "off", "off", "off", "off", "off", "on"},
 }

@@ -62,6 +62,7 @@ func (r *run) checkClients() {
 	r.checkReadinessAgrees()
 	r.checkOccupiedSlots()
 	r.checkDownloads()
+	r.checkUploads()
 }
 
 // visitSite returns an error if a request for the main upstream has failed for lack of a node that serves it.

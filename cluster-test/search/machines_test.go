@@ -87,6 +87,7 @@ func (r *run) stop(method string, nodes ...*node) {
 	if method != "quit" {
 		r.cutDownloads(nodes...)
 	}
+	r.uploadsMeetStop(method, nodes)
 	changes := r.promises.changes
 	stuck := filter(nodes, func(n *node) bool { return n.starting && !r.has(n, store) })
 	r.observeWhile(func() {

@@ -119,12 +119,15 @@ func (p *promises) requestFailed(v *visit) {
 	}
 }
 
-// wasCutByMove reports whether a slow link has made a request one of the long connections that close when their address moves.
+// mayCloseOnMove reports whether a node may close the connections of an address that it releases.
+func (p *promises) mayCloseOnMove() bool { return p.r.entry == "cloud" || !p.hasHealed() }
+
+// wasCutByMove reports whether a slow link has made a request one of the long connections that close when a cloud address moves.
 func (p *promises) wasCutByMove(v *visit) bool {
 	slowsRequest := func(f *fault) bool {
 		return f.provides&reachClients != 0 && f.mode == "slow" && slices.Contains(f.nodes, v.nodes[0])
 	}
-	return len(v.nodes) > 1 && slices.ContainsFunc(p.r.faults, slowsRequest)
+	return p.r.entry == "cloud" && len(v.nodes) > 1 && slices.ContainsFunc(p.r.faults, slowsRequest)
 }
 
 // mayFailMinor returns why a request for a minor upstream may fail.

@@ -29,6 +29,7 @@ type run struct {
 	slots      slots
 	users      []*user
 	downloads  []*download
+	uploads    []*upload
 	clients    int // the users and visitors so far
 	rounds     int // of requests
 	changes    changes
@@ -70,6 +71,7 @@ func runHistory(t *testing.T, cluster settings, steps stepSource) tally {
 			interruption = nil
 		})
 		r.observeFor(time.Until(r.promises.servedFrom) + observeInterval)
+		r.awaitUploads()
 		r.writeThroughEachSide()
 		r.logf("repair everything")
 		r.traffic.commands++
@@ -88,6 +90,7 @@ func (r *run) runStep(s, interruption step) {
 	}
 	if s[0] != "wait" {
 		r.startDownloads()
+		r.startUploads()
 	}
 	if len(p.nodes) > 0 {
 		r.previous = p.nodes

@@ -177,6 +177,9 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 	if r.settings.is("downloads", "on") {
 		n.ShutdownTimeout = shortDownloadTime.String()
 	}
+	if hasUploads(r.settings) {
+		n.ShutdownTimeout = (2 * keepTime).String()
+	}
 	if hasSharedConfig(r.settings) {
 		n.MainConf += "shared_config { ports 80 81 82; write " + n.Path("cache") + "; }"
 	} else {
@@ -187,6 +190,9 @@ func (r *run) configure(machine *nodetest.Node, locality string) *node {
 			address += " mode=cloud run=" + n.CloudHook()
 		} else {
 			address += "/24"
+		}
+		if distributes(r.settings) {
+			address += " distribute"
 		}
 		if i == 0 && r.settings.is("prefer", "on") {
 			address += " prefer=n1"

@@ -82,7 +82,7 @@ type visit struct {
 	user     *user
 	path     string
 	entrance string
-	nodes    []*node // that had the entrance during the request
+	nodes    []*node // that served the entrance during the request
 	sentAt   time.Time
 	response string
 }
@@ -137,18 +137,19 @@ func (r *run) replaceUsers() {
 func (r *run) send(visits []*visit) {
 	for _, v := range visits {
 		v.sentAt = time.Now()
-		v.nodes = r.nodesAt(v.entrance)
+		v.nodes = r.serversAt(v.entrance)
 	}
+	mayCloseOnMove := r.promises.mayCloseOnMove()
 	inParallel(visits, func(_ int, v *visit) {
 		v.response = get(v.user.User, v.entrance, v.path)
 		// Linux drops the SYNs to an address that is being handed over, and the client repeats them. The simulation has no such filter.
-		if slices.Contains(r.addresses, v.entrance) && strings.HasSuffix(v.response, "EOF") {
+		if mayCloseOnMove && slices.Contains(r.addresses, v.entrance) && strings.HasSuffix(v.response, "EOF") {
 			time.Sleep(time.Second) // simulated
-			if !slices.Equal(r.nodesAt(v.entrance), v.nodes) {
+			if !slices.Equal(r.serversAt(v.entrance), v.nodes) {
 				v.response = get(v.user.User, v.entrance, v.path)
 			}
 		}
-		v.nodes = append(v.nodes, without(r.nodesAt(v.entrance), v.nodes)...)
+		v.nodes = append(v.nodes, without(r.serversAt(v.entrance), v.nodes)...)
 	})
 }
 
