@@ -20,11 +20,18 @@ type Client = client.Flow
 // Clients returns the TCP and QUIC connections of clients.
 func (b *Balancer) Clients() iter.Seq[Client] { return b.httpServer.Clients().Flows() }
 
+// CloseClients immediately closes the connections that match.
+func (b *Balancer) CloseClients(matches func(Client) bool) {
+	b.httpServer.Clients().CloseFlows(matches)
+}
+
 // UDPSessions returns the UDP sessions of stream servers.
 func (b *Balancer) UDPSessions() (list []Client) {
 	for _, server := range b.sockets.DatagramServers() {
 		if listener, ok := server.(*datagram.Listener); ok {
-			listener.EachFlow(func(local, remote netip.AddrPort) { list = append(list, Client{Local: local, Remote: remote, IsUDP: true}) })
+			listener.EachFlow(func(local, remote netip.AddrPort) {
+				list = append(list, Client{Local: local, Remote: remote, IsUDP: true})
+			})
 		}
 	}
 	return list

@@ -239,10 +239,11 @@ func (n *Node) startCluster() error {
 	if err := n.cluster.Open(); err != nil {
 		return err
 	}
+	n.onStop("cannot remove the rules that pass on packets", n.steering.Load().Close)
 	closeCluster := n.cluster.Close
 	n.onStop("cannot stop Raft and gossip", func() error { return closeCluster() })
 	n.onStop("cannot hand back the virtual IPs", n.leaveVIPsToOldProcess)
-	n.onStop("cannot stop passing on packets", n.stopSteering)
+	n.onStop("cannot stop passing on packets", n.withdrawSteering)
 	for _, feature := range admin.FeaturesOf[admin.StateListener](n.admin.Env) {
 		feature.StateLoaded()
 	}

@@ -31,10 +31,11 @@ func (n *Node) newSteering(env *admin.Env, plane *dataPlane) *steering.Service {
 	return service
 }
 
-// stopSteering ends the feature, or leaves its plans to an old process that rolls the upgrade back.
-func (n *Node) stopSteering() error {
+// withdrawSteering stops the feature, and leaves its plans to an old process that rolls the upgrade back.
+func (n *Node) withdrawSteering() error {
 	if n.oldProc.CanRollBack() {
 		return n.steering.Load().HandOver()
 	}
-	return n.steering.Load().Close()
+	n.steering.Load().Withdraw()
+	return nil
 }

@@ -10,7 +10,10 @@ import (
 // package must be added here, except a feature.
 func packageLayers() [][]string {
 	return [][]string{
-		{"docs", "internal/devpath", "internal/nginxdiff", "internal/dryrun", "internal/retry", "internal/sustained", "lb/internal/window", "lb/internal/websocket"},
+		{
+			"docs", "internal/devpath", "internal/nginxdiff", "internal/dryrun", "internal/retry", "internal/sustained",
+			"lb/internal/websocket", "lb/internal/window",
+		},
 		{
 			"internal/ascii", "internal/fifo", "internal/jsonescape", "internal/jsonrename", "internal/task", "internal/testtier",
 			"internal/activity", "internal/buildinfo",
@@ -203,7 +206,7 @@ func libraryUsers() map[string][]string {
 		"golang.org/x/crypto":             {"lb/tlsconfig", "lb/sticky", "lb/htpasswd", "lb/preread", "cluster-test"},
 		"golang.org/x/sys": {"internal/fifo", "internal/hook", "lb/listen", "lb/datagram", "lb/quicserver", "lb/yield", "node/apiport", "node/control",
 			"lb/wire", "lb/static", "lb/filecache", "lb/cache/store", "node/vip", "node/privsep", "node/upgrade", "node/bgp",
-			"internal/host",
+			"internal/host", "node/internal/arptable", "node/internal/nft", "node/internal/steerer",
 			"cluster-test/network", "cluster-test", "internal/testing/simhost"},
 		"github.com/klauspost/compress":            {"lb/filter", "lb/lbtest"},
 		"github.com/andybalholm/brotli":            {"lb/filter", "lb/lbtest"},
@@ -229,7 +232,7 @@ func libraryUsers() map[string][]string {
 		"google.golang.org/protobuf":               {"lb/otel"},
 		"github.com/dunglas/httpsfv":               {"lb/cache"},
 		"github.com/maxmind/mmdbwriter":            {"lb"},
-		"github.com/vishvananda/netlink":           {"node/vip"},
+		"github.com/vishvananda/netlink":           {"node/vip", "node/internal/arptable", "node/internal/nft", "node/internal/steerer"},
 		"github.com/osrg/gobgp/v4/pkg/packet/bgp":  {"node/bgp"},
 		"github.com/mdlayher/ndp":                  {"node/vip"},
 		"golang.org/x/text":                        {"lb/variable"},

@@ -3,6 +3,7 @@ package scenarios
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -51,6 +52,7 @@ func serveStream(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	switch r.URL.Path {
 	case "/":
+		w.Header().Set("Connection", "close") // so that each long connection has a new one to the backend
 		fmt.Fprint(w, node, " ", r.Header.Get("X-Real-IP"))
 	case "/download": // until the client leaves
 		w.Header().Set("X-Node", node)
@@ -119,9 +121,7 @@ func (s *sharedSite) startLongClients(count int, kinds ...func() *longClient) *l
 				if c.err == nil && s.T.Context().Err() == nil {
 					c.err = c.step()
 				}
-				if err := c.finish(); c.err == nil {
-					c.err = err
-				}
+				c.err = cmp.Or(c.err, c.finish())
 			})
 		}
 	}

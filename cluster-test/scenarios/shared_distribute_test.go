@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
 	"github.com/weir-lb/weir/internal/testing/program"
@@ -60,6 +61,29 @@ func (s *sharedSite) checkCrashBreaksOnlyOwn(n *harness.Node, failedOver func())
 	}
 }
 
+// checkAbruptEndBreaksOnlyOwn ends the process of a node while packets of the other nodes' connections arrive there. It then starts it again.
+func (s *sharedSite) checkAbruptEndBreaksOnlyOwn(n *harness.Node, signal syscall.Signal) {
+	s.T.Helper()
+	busy := s.startLongClients(60, s.openWebSocket)
+	slowRoute := fmt.Sprintf("%s via %s metric 1", s.addr, n.Host.Addr) // a router that takes a second to follow BGP
+	isRouted := s.addr.String() == routedAddr
+	if isRouted {
+		s.router.IP("route add " + slowRoute)
+	}
+	n.Stop(signal, harness.Timeout)
+	if isRouted {
+		sleepCtx(s.T.Context(), time.Second)
+		s.router.IP("route del " + slowRoute)
+	}
+	n.Start()
+	s.awaitServers(s.Nodes...)
+	for _, c := range busy.end() {
+		if c.node != n.Name {
+			s.T.Errorf("after %s was %v, %s of %s has failed: %v", n.Name, signal, c.kind, c.node, c.err)
+		}
+	}
+}
+
 func (s *sharedSite) restoreAndStart(n *harness.Node) {
 	n.Host.Replug()
 	n.Start()
@@ -97,6 +121,9 @@ func TestVirtualIPDistributesAfterCrash(t *testing.T) {
 		s.restoreAndStart(standby)
 		s.checkAllComplete(clients)
 		s.checkCrashBreaksOnlyOwn(holder, func() { s.awaitHolder(holder) })
+		s.restoreAndStart(holder)
+		s.checkAbruptEndBreaksOnlyOwn(s.awaitHolder(), syscall.SIGKILL)
+		s.checkAbruptEndBreaksOnlyOwn(s.awaitHolder(), syscall.SIGTERM)
 	})
 }
 
@@ -108,7 +135,9 @@ func TestVirtualIPDistributesOnlyToFitNodes(t *testing.T) {
 	s.runAsNobody()
 	s.setVirtualIP("prefer=n1")
 	s.start()
-	n1, n2, n3 := s.Nodes[0], s.Nodes[1], s.Nodes[2]
+	n1 := s.Nodes[0]
+	n2 := s.Nodes[1]
+	n3 := s.Nodes[2]
 	adopt := func(n *harness.Node) {
 		n.ClusterLines = strings.Replace(n.ClusterLines, ";", " distribute;", 1)
 		n.WriteConf()
@@ -178,4 +207,6 @@ func TestBGPDistributes(t *testing.T) {
 	if state, err := s.stateOf(crashed); err != nil || !slices.Equal(state.Servers, []string{"n1", "n2", "n3"}) {
 		t.Errorf("the node reports %+v, %v", state, err)
 	}
+	s.checkAbruptEndBreaksOnlyOwn(s.Nodes[0], syscall.SIGKILL)
+	s.checkAbruptEndBreaksOnlyOwn(s.Nodes[2], syscall.SIGTERM)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-lb/weir/cluster-test/harness"
+	"github.com/weir-lb/weir/cluster-test/network"
 	"github.com/weir-lb/weir/internal/testing/program"
 	"github.com/weir-lb/weir/internal/testing/testbuild"
 )
@@ -160,7 +162,8 @@ func TestVirtualIPTimeLimits(t *testing.T) {
 	began := time.Now()
 	waited := s.watchCPUWaits()
 	holder.CLI("-s", "stop")
-	if _, err := io.ReadAll(c.in); time.Since(began) > time.Second+waited() {
+	_, err = io.ReadAll(c.in)
+	if time.Since(began) > time.Second+waited() {
 		t.Errorf(`"weir -s stop" has closed the connection after %v: %v`, time.Since(began), err)
 	}
 	holder.Quit()
@@ -223,8 +226,10 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 	program.SkipUnlessScenariosEnabled(t)
 	t.Parallel()
 	cases := map[string]struct {
-		prepare func(s *sharedSite, successor *harness.Node)
-		reason  string
+		prepare    func(s *sharedSite, successor *harness.Node)
+		afterStart func(s *sharedSite, holder *harness.Node)
+		isOld      bool
+		reason     string
 	}{
 		"source guard": {
 			prepare: func(s *sharedSite, successor *harness.Node) {
@@ -239,7 +244,36 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 			},
 			reason: `node n2 does not have the address, or has "keep_connections=off"`,
 		},
-		"older version": {reason: "node n2 runs an older version"},
+		"destination NAT": {
+			prepare: func(s *sharedSite, _ *harness.Node) {
+				s.loadRules(s.router.Host, "table ip port { chain nat { type nat hook prerouting priority dstnat; tcp dport 80 dnat to :81; }; }")
+				for _, n := range s.Nodes {
+					s.loadRules(n.Host, "table ip port { chain nat { type nat hook prerouting priority dstnat; tcp dport 81 dnat to :80; }; }")
+				}
+			},
+			reason: "the firewall translates 10.77.1.200:81 to 10.77.1.200:80",
+		},
+		"source NAT": {
+			afterStart: func(s *sharedSite, holder *harness.Node) {
+				s.loadRules(holder.Host, "table ip source { chain nat { type nat hook postrouting priority srcnat; "+
+					"ip daddr 10.77.1.100 snat to 10.77.1.200; }; }")
+			},
+			reason: "the firewall makes it the source of this node's connections, as to 10.77.1.100:80",
+		},
+		"source route": {
+			afterStart: func(_ *sharedSite, holder *harness.Node) {
+				holder.Host.IP("route add 10.77.1.100 dev eth0 src 10.77.1.200")
+			},
+			reason: "it is the source of this node's connections, as to 10.77.1.100:80",
+		},
+		"route of a hook": {
+			prepare: func(s *sharedSite, successor *harness.Node) {
+				successor.Host.IP("route del default", "route add 10.77.0.0/24 via 10.77.1.254")
+				s.setVirtualIP("prefer=n1 run=/bin/true")
+			},
+			reason: `node n2 has no default route, so the "run=" program may remove that of this node`,
+		},
+		"older version": {isOld: true, reason: "node n2 runs an older version"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -250,9 +284,10 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 			holder, successor := s.Nodes[0], s.Nodes[1]
 			mixed := harness.MixedCluster{Cluster: s.Cluster, NewBinary: s.Binary}
 			binary := s.Binary
-			if c.prepare == nil {
+			if c.isOld {
 				binary = testbuild.Commit(t, testbuild.FifthVersion)
-			} else {
+			}
+			if c.prepare != nil {
 				c.prepare(s, successor)
 			}
 			holder.WriteConf()
@@ -261,6 +296,9 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 			mixed.StartWith(successor, binary)
 			s.AwaitFormed()
 			s.awaitServers(holder)
+			if c.afterStart != nil {
+				c.afterStart(s, holder)
+			}
 			conn, _ := s.dialWebSocket()
 			if err := harness.ContainsAll(holder.CLI("node", "drain"), c.reason, "node drained"); err != nil {
 				t.Error(err)
@@ -275,6 +313,77 @@ func TestVirtualIPClosesConnectionsWithoutPath(t *testing.T) {
 			s.awaitCleanKernels()
 		})
 	}
+}
+
+// TestVirtualIPLeavesOtherPortsToHolder runs another server on all nodes. A program on the former holder must never reach its own.
+func TestVirtualIPLeavesOtherPortsToHolder(t *testing.T) {
+	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
+		for _, n := range s.Nodes {
+			listener, err := n.Host.Listen("tcp", ":6379")
+			if err != nil {
+				t.Fatal(err)
+			}
+			server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, n.Name) })}
+			go server.Serve(listener)
+			defer server.Close()
+		}
+		askFrom := func(h *network.Host) (string, error) {
+			client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}}
+			return harness.GetBody(t.Context(), client, "http://"+s.hostPort(6379)+"/")
+		}
+		s.setVirtualIP("")
+		s.start()
+		first := s.awaitHolder()
+		s.awaitServers(first)
+		conn, _ := s.dialWebSocket()
+		s.dial("tcp", 6379, "") // an administrator's session is no obstacle
+		drainInBackground(first)
+		second := s.awaitHolder(first)
+		s.awaitServers(second)
+		if name, err := askFrom(s.Clients); name != second.Name {
+			t.Errorf("a client has reached %q: %v", name, err)
+		}
+		if err := errors.Join(conn.send(pingFrame), conn.expect(pongFrame)); err != nil {
+			t.Fatal(err)
+		}
+		s.Await("the former holder to reach the new one", func() error {
+			name, err := askFrom(first.Host)
+			if err == nil && name != second.Name {
+				t.Fatalf("it has reached %s", name)
+			}
+			return err
+		})
+		if err := harness.CheckLogged("a program on this node uses another port of the address", first); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// TestVirtualIPClosesConnectionsFromSuccessor checks that a waiting program on the next holder learns that its connection cannot continue.
+func TestVirtualIPClosesConnectionsFromSuccessor(t *testing.T) {
+	program.SkipUnlessScenariosEnabled(t)
+	t.Parallel()
+	s := newSharedSite(t, "10.77.1.200", false)
+	s.Nodes = s.Nodes[:2]
+	s.setVirtualIP("prefer=n1")
+	s.start()
+	s.awaitServers(s.Nodes[0])
+	conn, err := s.Nodes[1].Host.Dial(t.Context(), "tcp", s.hostPort(80))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := harness.OpenTunnel(conn); err != nil {
+		t.Fatal(err)
+	}
+	others := s.openListeners(1)
+	drainInBackground(s.Nodes[0])
+	conn.SetDeadline(time.Now().Add(10 * time.Second)) // before the time limit of the drain
+	if _, err := conn.Read(make([]byte, 1)); !isCut(err) {
+		t.Errorf("the connection was not closed: %v", err)
+	}
+	s.awaitServers(s.Nodes[1])
+	s.checkAlive(others)
 }
 
 // maxPromptDelay is how long after a failover the clients of lost connections may wait.
@@ -326,6 +435,7 @@ func (s *sharedSite) checkAlive(l listeners) {
 	}
 }
 
+// TestVirtualIPReleasesClientsAfterPowerLoss has clients behind NAT, which drops most segments outside a connection's window.
 func TestVirtualIPReleasesClientsAfterPowerLoss(t *testing.T) {
 	forBothFamilies(t, func(t *testing.T, s *sharedSite) {
 		s.setVirtualIP("")
@@ -333,6 +443,7 @@ func TestVirtualIPReleasesClientsAfterPowerLoss(t *testing.T) {
 		holder := s.awaitHolder()
 		s.awaitServers(holder)
 		s.AwaitHealthy()
+		s.loadRules(s.router.Host, "table inet home { chain nat { type nat hook postrouting priority srcnat; oif eth1 masquerade; }; }")
 		clients := s.openListeners(60)
 		s.cutPower(holder)
 		s.awaitHolder(holder)

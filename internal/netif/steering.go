@@ -20,11 +20,17 @@ type Steerer interface {
 	Prompt(addr netip.Addr, connections []Flow) error
 	// Connections returns the TCP connections of all processes that may still carry data. It reads all sockets.
 	Connections(addr netip.Addr, ports []uint16, withHandshakes bool) ([]Flow, error)
+	// FindObstacles takes the ports of some addresses. It returns for each address why its connections would fail after a move although
+	// their packets are passed on, as a clause, unless there is no reason. It reads all sockets.
+	FindObstacles(ports map[netip.Addr][]uint16) (map[netip.Addr]string, error)
+	// HasLocalClients reports whether a program of this machine has tried to reach another port of an address that is only on the
+	// loopback interface, within ProbeMemory. The kernel refuses that for TCP, because the program would not reach the holder.
+	HasLocalClients(addr netip.Addr) (bool, error)
 	// Remove undoes Apply, also that of an earlier process.
 	Remove(addr netip.Addr) error
 	// Detach leaves the plans to another process. Those that it does not replace expire.
 	Detach() error
-	// Close removes the plans.
+	// Close removes the plans of the addresses that have left the machine. The others expire.
 	Close() error
 }
 
@@ -64,7 +70,8 @@ type SteeringLink struct {
 type SteeringPlan struct {
 	Addr       netip.Addr
 	Lease      time.Duration // the plan has no effect after this time
-	OnLoopback bool          // the machine has the address on its loopback interface, hidden from ARP
+	OnLoopback bool          // the machine has the address on its loopback interface
+	IsHidden   bool          // it has it nowhere else, and must not answer ARP for it
 	QUICIDs    []uint32      // the first four bytes of the connection IDs that this node has issued
 	Peers      []SteeringPeer
 	Groups     []PortGroup

@@ -14,6 +14,25 @@ type Flow struct {
 	IsUDP  bool           // also for QUIC
 }
 
+func (c *Conn) flow() Flow {
+	f := Flow{Local: c.Local, Start: c.Start, IsUDP: c.IsQUIC()}
+	if !f.IsUDP {
+		f.Remote = c.Remote
+	}
+	return f
+}
+
+// CloseFlows immediately shuts down the connections that match.
+func (s *ConnSet) CloseFlows(matches func(Flow) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		if matches(c.flow()) {
+			s.shutdown(c)
+		}
+	}
+}
+
 // flowsPerLock limits how long Flows keeps others from accepting and closing connections.
 const flowsPerLock = 256
 
@@ -35,11 +54,7 @@ func (s *ConnSet) Flows() iter.Seq[Flow] {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for c := range s.conns {
-			f := Flow{Local: c.Local, Start: c.Start, IsUDP: c.IsQUIC()}
-			if !f.IsUDP {
-				f.Remote = c.Remote
-			}
-			batch = append(batch, f)
+			batch = append(batch, c.flow())
 			if len(batch) == flowsPerLock && !yieldBatch() {
 				return
 			}

@@ -25,8 +25,9 @@ import (
 type steeringRequest struct {
 	Method string
 	Addr   netip.Addr
-	Plan   netif.SteeringPlan `json:",omitzero"`
-	Flows  []netif.Flow       `json:",omitempty"`
+	Plan   netif.SteeringPlan      `json:",omitzero"`
+	Ports  map[netip.Addr][]uint16 `json:",omitempty"`
+	Flows  []netif.Flow            `json:",omitempty"`
 }
 
 // maxSteeringRequestSize is enough for netif.MaxSessions IPv6 sessions.
@@ -46,7 +47,9 @@ func (c *Client) OpenSteerer(cfg *config.Config) (netif.Steerer, error) {
 }
 
 func newSteerer(inv *privilegedResources, allowsPort func(netip.AddrPort, bool) bool) *steerer.Steerer {
-	return steerer.New(vip.KernelOf(host.Host{}), steerer.Limits{VirtualIPs: inv.virtualIPs, BGP: inv.bgp, AllowsPort: allowsPort})
+	s := steerer.New(vip.KernelOf(host.Host{}), steerer.Limits{VirtualIPs: inv.virtualIPs, BGP: inv.bgp, AllowsPort: allowsPort})
+	s.LoadModules()
+	return s
 }
 
 // MarkListener calls steerer.MarkListener, in the privileged process if necessary.
@@ -129,6 +132,10 @@ func callSteerer(steerer netif.Steerer, request []byte, resp *vipResponse) (err 
 		resp.Answered, err = steerer.Probe(req.Addr)
 	case "Prompt":
 		err = steerer.Prompt(req.Addr, req.Flows)
+	case "FindObstacles":
+		resp.Obstacles, err = steerer.FindObstacles(req.Ports)
+	case "HasLocalClients":
+		resp.HasLocalClients, err = steerer.HasLocalClients(req.Addr)
 	case "Remove":
 		err = steerer.Remove(req.Addr)
 	case "Detach":
@@ -177,6 +184,16 @@ func (c steeringClient) Prompt(addr netip.Addr, connections []netif.Flow) error 
 
 func (c steeringClient) Connections(addr netip.Addr, ports []uint16, withHandshakes bool) ([]netif.Flow, error) {
 	return steerer.Connections(addr, ports, withHandshakes)
+}
+
+func (c steeringClient) FindObstacles(ports map[netip.Addr][]uint16) (map[netip.Addr]string, error) {
+	resp, err := c.call(steeringRequest{Method: "FindObstacles", Ports: ports})
+	return resp.Obstacles, err
+}
+
+func (c steeringClient) HasLocalClients(addr netip.Addr) (bool, error) {
+	resp, err := c.call(steeringRequest{Method: "HasLocalClients", Addr: addr})
+	return resp.HasLocalClients, err
 }
 
 func (c steeringClient) Remove(addr netip.Addr) error {

@@ -35,7 +35,7 @@ func TestSteeringIsLimitedToConfiguredPorts(t *testing.T) {
 // FuzzSteeringRequest checks that no request has an effect on an address that the configuration lacks.
 func FuzzSteeringRequest(f *testing.F) {
 	addr := netip.MustParseAddr("192.0.2.1")
-	for _, method := range []string{"Link", "Apply", "SetSessions", "Probe", "Prompt", "Remove"} {
+	for _, method := range []string{"Link", "Apply", "SetSessions", "Probe", "Prompt", "HasLocalClients", "Remove"} {
 		flows := []netif.Flow{{Client: netip.AddrPortFrom(addr.Next(), 1000), Port: 80}}
 		seed, _ := json.Marshal(steeringRequest{Method: method, Addr: addr, Plan: netif.SteeringPlan{Addr: addr}, Flows: flows})
 		f.Add(seed)
@@ -44,7 +44,8 @@ func FuzzSteeringRequest(f *testing.F) {
 		steerer := newSteerer(&privilegedResources{}, func(netip.AddrPort, bool) bool { return true })
 		var req steeringRequest
 		_ = json.Unmarshal(request, &req)
-		if callSteerer(steerer, request, &vipResponse{}) == nil && req.Method != "Close" && req.Method != "Detach" {
+		namesNoAddr := req.Method == "Close" || req.Method == "Detach" || (req.Method == "FindObstacles" && len(req.Ports) == 0)
+		if !namesNoAddr && callSteerer(steerer, request, &vipResponse{}) == nil {
 			t.Errorf("%s was accepted", request)
 		}
 	})

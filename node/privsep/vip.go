@@ -44,8 +44,11 @@ type vipResponse struct {
 	LoopbackProblems []string `json:",omitempty"` // on the connection of opOpenLoopbackConn
 	LoopbackNotices  []string `json:",omitempty"` // likewise; for the log
 
-	Link     netif.SteeringLink `json:",omitzero"`  // on the connection of opOpenSteeringConn
-	Answered []netip.Addr       `json:",omitempty"` // likewise
+	// The results on the connection of opOpenSteeringConn.
+	Link            netif.SteeringLink    `json:",omitzero"`
+	Answered        []netip.Addr          `json:",omitempty"`
+	Obstacles       map[netip.Addr]string `json:",omitempty"`
+	HasLocalClients bool                  `json:",omitempty"`
 }
 
 // VIPHolder is VIPHolderOn for the real machine.

@@ -162,3 +162,17 @@ func FuzzMemberBlock(f *testing.F) {
 		}
 	})
 }
+
+func TestTokenCopiesParametersOfVirtualIPs(t *testing.T) {
+	t.Parallel()
+	const lines = "address 192.0.2.8/24 distribute; address 192.0.2.9/24 keep_connections=off;"
+	text := "http {} cluster { name shop; data d; secret s; " + lines + " }"
+	cfg, err := config.Load(config.Options{ReadFile: func(string) ([]byte, error) { return []byte(text), nil }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	block := formatBlock("cluster", tokenWithSettings(cfg, nil).Directives)
+	if !strings.Contains(strings.Join(strings.Fields(block), " "), lines) {
+		t.Errorf("got %s", block)
+	}
+}

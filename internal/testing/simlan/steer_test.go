@@ -19,6 +19,7 @@ func (m *machine) apply(t *testing.T, holder, peer *machine) netif.Steerer {
 		Addr:       vip,
 		Lease:      planLease,
 		OnLoopback: m != holder,
+		IsHidden:   m != holder,
 		Peers:      []netif.SteeringPeer{{Addr: peer.addr, MAC: peer.NIC.MAC()}},
 		Groups:     []netif.PortGroup{{Ports: []uint16{80}, Servers: []netip.Addr{holder.addr}, Search: []netip.Addr{peer.addr}}},
 	})

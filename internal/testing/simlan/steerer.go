@@ -90,6 +90,8 @@ func (s *steerer) Apply(plan netif.SteeringPlan) error {
 		delete(s.nic.lo, plan.Addr)
 		if plan.OnLoopback {
 			s.nic.lo[plan.Addr] = t.expires
+		}
+		if plan.IsHidden {
 			t.hiddenUntil = t.expires.Add(hidingMargin)
 		}
 	})
@@ -165,6 +167,13 @@ func (s *steerer) Connections(addr netip.Addr, ports []uint16, _ bool) ([]netif.
 	}
 	return slices.DeleteFunc(s.nic.tcp.Connections(addr), func(f netif.Flow) bool { return !slices.Contains(ports, f.Port) }), nil
 }
+
+// FindObstacles finds none, because the machine has no NAT and no routes with a source.
+func (s *steerer) FindObstacles(map[netip.Addr][]uint16) (map[netip.Addr]string, error) {
+	return nil, nil
+}
+
+func (s *steerer) HasLocalClients(netip.Addr) (bool, error) { return false, nil }
 
 func (s *steerer) Remove(addr netip.Addr) error {
 	return s.process.change(func() { s.removeLocked(addr) })

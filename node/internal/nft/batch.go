@@ -87,6 +87,11 @@ func (b *Batch) Commit() error {
 	return b.table.Conn.request(slices.Concat(begin, b.messages, end))
 }
 
+// Check is like Commit, but the kernel then discards the transaction.
+func (b *Batch) Check() error {
+	return b.table.Conn.request(slices.Concat(message(b.table.Family, unix.NFNL_MSG_BATCH_BEGIN, 0), b.messages))
+}
+
 func (t Table) message(kind, flags int, attrs ...[]byte) []byte {
 	table := text(unix.NFTA_TABLE_NAME, t.Name) // the attribute has the same number for all kinds of objects
 	return message(t.Family, unix.NFNL_SUBSYS_NFTABLES<<8|kind, flags, table, slices.Concat(attrs...))

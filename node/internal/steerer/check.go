@@ -94,7 +94,7 @@ func (s *Steerer) checkPlan(plan *netif.SteeringPlan, l *link) error {
 	switch {
 	case plan.Lease < time.Second || plan.Lease > netif.MaxSteeringLease:
 		return fmt.Errorf("invalid lease %v", plan.Lease)
-	case plan.OnLoopback && s.limits.virtualIP(plan.Addr) == nil:
+	case (plan.OnLoopback || plan.IsHidden) && s.limits.virtualIP(plan.Addr) == nil:
 		return fmt.Errorf("%s is not a virtual IP", plan.Addr)
 	case len(plan.Peers) > netif.MaxSteeringPeers:
 		return fmt.Errorf("more than %d nodes share %s", netif.MaxSteeringPeers+1, plan.Addr)

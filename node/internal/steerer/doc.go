@@ -8,5 +8,7 @@
 //	buckets.go  the hash table that spreads new connections
 //	guard.go    what happens while a firewall reload has deleted a table
 //	packets.go  probes of the path, and prompts for clients
+//	obstacles.go  uses of an address that passing on packets cannot preserve
+//	modules.go  loading the kernel's modules ahead of a move
 //	sockets.go  the machine's TCP sockets
 package steerer

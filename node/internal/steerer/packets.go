@@ -90,7 +90,8 @@ func (a *address) sendProbes(fd int) {
 		mac, _ := net.ParseMAC(p.MAC) // Apply has checked it
 		to := &unix.SockaddrLinklayer{Protocol: binary.NativeEndian.Uint16(portBytes(etherType)), Ifindex: a.link.iface.Index}
 		to.Halen = uint8(copy(to.Addr[:], mac))
-		probe := ackSegment{
+		probe := emptySegment{
+			flags:    flagACK,
 			from:     netip.AddrPortFrom(familyOf(a.Addr).probeSource, a.probePorts[p.Addr]),
 			to:       netip.AddrPortFrom(a.Addr, port),
 			sequence: binary.BigEndian.Uint32(probeTag(a.link.Addr)),
@@ -117,8 +118,8 @@ func (b *promptBudget) take(n int) bool {
 	return true
 }
 
-// Prompt implements netif.Steerer. A prompt is an ACK outside the window, which a client answers with its true sequence numbers
-// (RFC 9293, 3.10.7.4). A valid reset needs those.
+// Prompt implements netif.Steerer. A client answers a segment outside its window with its true sequence numbers (RFC 9293, 3.10.7.4),
+// which a valid reset needs. NAT on Linux drops such a segment unless it is a SYN-ACK, and other firewalls drop that, so both are sent.
 func (s *Steerer) Prompt(addr netip.Addr, connections []netif.Flow) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -143,9 +144,11 @@ func (s *Steerer) Prompt(addr netip.Addr, connections []netif.Flow) error {
 		return err
 	}
 	for _, c := range connections {
-		prompt := ackSegment{from: netip.AddrPortFrom(addr, c.Port), to: c.Client}
-		if err := unix.Sendto(fd, prompt.packet(), 0, sockaddrOf(c.Client.Addr())); errors.Is(err, unix.EAGAIN) {
-			return os.NewSyscallError("sendto", err) // other errors concern only one client
+		for _, flags := range []byte{flagACK, flagSYN | flagACK} {
+			prompt := emptySegment{from: netip.AddrPortFrom(addr, c.Port), to: c.Client, flags: flags}
+			if err := unix.Sendto(fd, prompt.packet(), 0, sockaddrOf(c.Client.Addr())); errors.Is(err, unix.EAGAIN) {
+				return os.NewSyscallError("sendto", err) // other errors concern only one client
+			}
 		}
 	}
 	return nil
@@ -173,20 +176,21 @@ func sockaddrOf(addr netip.Addr) unix.Sockaddr {
 	return &unix.SockaddrInet6{Addr: addr.As16()}
 }
 
-// ackSegment is a TCP segment that has only the flag ACK.
-type ackSegment struct {
+// emptySegment is a TCP segment without data.
+type emptySegment struct {
+	flags         byte
 	from, to      netip.AddrPort
 	sequence, ack uint32
 }
 
 // packet returns the segment with its IP header.
-func (s ackSegment) packet() []byte {
+func (s emptySegment) packet() []byte {
 	const window, checksumOffset = 1024, 16
 	addrs := slices.Concat(s.from.Addr().AsSlice(), s.to.Addr().AsSlice())
 	tcp := slices.Concat(portBytes(s.from.Port()), portBytes(s.to.Port()))
 	tcp = binary.BigEndian.AppendUint32(tcp, s.sequence)
 	tcp = binary.BigEndian.AppendUint32(tcp, s.ack)
-	tcp = append(tcp, tcpHeaderLen/4<<4, flagACK, window>>8, 0, 0, 0, 0, 0)
+	tcp = append(tcp, tcpHeaderLen/4<<4, s.flags, window>>8, 0, 0, 0, 0, 0)
 	pseudoHeader := slices.Concat(addrs, []byte{0, unix.IPPROTO_TCP, 0, tcpHeaderLen})
 	binary.BigEndian.PutUint16(tcp[checksumOffset:], checksum(slices.Concat(pseudoHeader, tcp)))
 	if s.from.Addr().Is6() {

@@ -41,6 +41,8 @@ const (
 	setSessions = "sessions" // see netif.Steerer.SetSessions
 	setRecent   = "recent"   // the UDP sessions that have had a datagram
 	setPrompted = "prompted" // see netif.Steerer.Prompt
+
+	setLocalClients = "local_clients" // the address; see netif.Steerer.HasLocalClients
 )
 
 const (
@@ -103,6 +105,7 @@ var (
 
 const (
 	flagSYN = 0x02
+	flagRST = 0x04
 	flagACK = 0x10
 )
 
@@ -121,13 +124,15 @@ func addRules(b *nft.Batch, a *address, lease time.Duration) {
 	b.AddSet(nft.Set{Name: setSessions, Key: flow})
 	b.AddSet(nft.Set{Name: setRecent, Key: flow, Expires: true, IsDynamic: true, MaxLen: netif.MaxSessions})
 	b.AddSet(nft.Set{Name: setPrompted, Key: flow, Expires: true})
+	b.AddSet(nft.Set{Name: setLocalClients, Key: r.key, Expires: true, IsDynamic: true, MaxLen: 16})
 	b.RenewElements(setLease, lease, a.Addr.AsSlice())
 
 	r.addPeerChains()
 	r.addConnectionChains()
 	r.addProbeChain()
+	r.addLocalChain()
 	b.AddChain("steer")
-	b.AddRule("steer", nft.MetaIs(unix.NFT_META_IIFTYPE, binary.NativeEndian.AppendUint16(nil, unix.ARPHRD_LOOPBACK)...), nft.Accept())
+	b.AddRule("steer", nft.MetaIs(unix.NFT_META_IIFTYPE, binary.NativeEndian.AppendUint16(nil, unix.ARPHRD_LOOPBACK)...), nft.Goto("local"))
 	b.AddRule("steer", r.source.Is(r.probeSource.AsSlice()...), nft.Goto("probe"))
 	for i := range a.Groups {
 		r.addGroup(fmt.Sprint("ports_", i), &a.Groups[i])
@@ -141,6 +146,13 @@ func addRules(b *nft.Batch, a *address, lease time.Duration) {
 func isProtocol(number byte) nft.Expr { return nft.MetaIs(unix.NFT_META_L4PROTO, number) }
 
 func isTCP() nft.Expr { return isProtocol(unix.IPPROTO_TCP) }
+
+func isTransportOf(protocol netif.Protocol) nft.Expr {
+	if protocol == netif.TCP {
+		return isTCP()
+	}
+	return isProtocol(unix.IPPROTO_UDP)
+}
 
 func (r rules) isFromClient() nft.Expr { return r.ttl.Exceeds(stageDirected) }
 
@@ -229,14 +241,29 @@ func (r rules) addProbeChain() {
 	r.AddRule("probe", nft.Drop())
 }
 
+// addLocalChain adds the chain for the packets that this machine sends to the address. They cannot leave it.
+func (r rules) addLocalChain() {
+	r.AddChain("local")
+	if !r.IsHidden {
+		return
+	}
+	for _, g := range r.Groups {
+		for _, field := range []nft.Field{destPort, sourcePort} {
+			r.AddRule("local", isTransportOf(g.Protocol), r.isOneOfPorts(field, g.Ports), nft.Accept())
+		}
+	}
+	for _, protocol := range []netif.Protocol{netif.TCP, netif.UDP} {
+		r.AddRule("local", isTransportOf(protocol), nft.Load(r.dest), nft.Remember(setLocalClients, netif.ProbeMemory))
+	}
+	r.AddRule("local", isTCP(), tcpFlags.HasBits([]byte{flagRST}, []byte{0}), nft.ResetTCP())
+}
+
 func (r rules) addGroup(chain string, g *netif.PortGroup) {
 	r.AddChain(chain)
 	r.addShare(chain+"_share", g.Servers)
 	share := nft.Jump(chain + "_share")
-	transport := isProtocol(unix.IPPROTO_UDP)
 	switch g.Protocol {
 	case netif.TCP:
-		transport = isTCP()
 		isSYN := slices.Concat(isTCP(), tcpFlags.HasBits([]byte{flagSYN | flagACK}, []byte{flagSYN}))
 		r.AddRule(chain, isSYN, r.isFromClient(), share)
 		r.AddRule(chain, isSYN, nft.Accept())
@@ -254,7 +281,7 @@ func (r rules) addGroup(chain string, g *netif.PortGroup) {
 		r.addQUIC(chain, g.Search)
 		r.AddRule(chain, r.isFromClient(), share)
 	}
-	r.AddRule("steer", transport, r.isOneOfPorts(destPort, g.Ports), nft.Goto(chain))
+	r.AddRule("steer", isTransportOf(g.Protocol), r.isOneOfPorts(destPort, g.Ports), nft.Goto(chain))
 }
 
 // addShare adds a chain that sends a packet to the server of its bucket, and returns if that is this node.

@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"sync"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
@@ -77,6 +76,18 @@ func (id *socketID) request(kind, flags int, states uint32) *nl.NetlinkRequest {
 	return request
 }
 
+// eachSocket visits the TCP sockets that are in one of the states.
+func eachSocket(family uint8, states uint32, visit func(*socketID)) error {
+	id := socketID{family: family}
+	request := id.request(unix.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, states)
+	return request.ExecuteIter(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY, func(message []byte) bool {
+		const idOffset = 4 // in a struct inet_diag_msg
+		copy(id.raw[:], message[min(idOffset, len(message)):])
+		visit(&id)
+		return true
+	})
+}
+
 // findSockets returns the TCP sockets of some ports of an address that are in one of the states.
 func findSockets(addr netip.Addr, ports map[uint16]bool, states uint32) (found []socketID, err error) {
 	families := []uint8{unix.AF_INET6} // an IPv6 socket may have an IPv4 connection
@@ -84,15 +95,10 @@ func findSockets(addr netip.Addr, ports map[uint16]bool, states uint32) (found [
 		families = append(families, unix.AF_INET)
 	}
 	for _, family := range families {
-		id := socketID{family: family}
-		request := id.request(unix.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, states)
-		err = request.ExecuteIter(unix.NETLINK_SOCK_DIAG, unix.SOCK_DIAG_BY_FAMILY, func(message []byte) bool {
-			const idOffset = 4 // in a struct inet_diag_msg
-			copy(id.raw[:], message[min(idOffset, len(message)):])
+		err = eachSocket(family, states, func(id *socketID) {
 			if id.local().Addr() == addr && ports[id.local().Port()] {
-				found = append(found, id)
+				found = append(found, *id)
 			}
-			return true
 		})
 	}
 	return found, err // that of the address's own family
@@ -120,18 +126,15 @@ func Connections(addr netip.Addr, ports []uint16, withHandshakes bool) (flows []
 	return flows, err
 }
 
-// timeWaitMu limits endTimeWait to one CPU.
-var timeWaitMu sync.Mutex
-
 // endTimeWait destroys the sockets in TIME_WAIT after the order in which packets visit the nodes has changed. A client may have used
 // the same port again on another node, and such a socket would take the packets of that connection. Linux can do that since 6.0.
-func endTimeWait(plan netif.SteeringPlan) {
+func (s *Steerer) endTimeWait(plan *netif.SteeringPlan) {
 	if !slices.ContainsFunc(plan.Groups, func(g netif.PortGroup) bool { return len(g.Search) > 0 }) {
 		return
 	}
-	timeWaitMu.Lock()
-	defer timeWaitMu.Unlock()
-	sockets, _ := findSockets(plan.Addr, portsOf(&plan, netif.TCP), timeWaitState) // the others end within a minute
+	s.timeWaitMu.Lock()
+	defer s.timeWaitMu.Unlock()
+	sockets, _ := findSockets(plan.Addr, portsOf(plan, netif.TCP), timeWaitState) // the others end within a minute
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return

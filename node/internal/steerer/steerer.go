@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-lb/weir/internal/netif"
+	"github.com/weir-lb/weir/internal/task"
 	"github.com/weir-lb/weir/node/internal/arptable"
 	"github.com/weir-lb/weir/node/internal/nft"
 )
@@ -26,6 +27,8 @@ const hidingMargin = 3 * time.Second
 type Steerer struct {
 	kernel netif.Kernel
 	limits Limits
+
+	timeWaitMu sync.Mutex // limits endTimeWait to one CPU
 
 	mu        sync.Mutex // restore shares the other fields
 	addresses map[netip.Addr]*address
@@ -52,6 +55,11 @@ type address struct {
 // New returns a Steerer that has not changed anything yet.
 func New(kernel netif.Kernel, limits Limits) *Steerer {
 	return &Steerer{kernel: kernel, limits: limits, addresses: map[netip.Addr]*address{}}
+}
+
+func inBackground(name string, run func()) {
+	var tasks *task.Supervisor // the privileged process has none
+	go tasks.Do(name, run)
 }
 
 func tableName(addr netip.Addr) string {
@@ -104,7 +112,7 @@ func (s *Steerer) Apply(plan netif.SteeringPlan) error {
 		return fmt.Errorf("add an XFRM policy: %w", err)
 	}
 	if hasOrderChanged {
-		go endTimeWait(plan)
+		inBackground("TIME_WAIT sockets", func() { s.endTimeWait(&plan) })
 	}
 	switch {
 	case plan.OnLoopback:
@@ -132,7 +140,7 @@ func (s *Steerer) writeTables(a *address, withSessions bool) error {
 		withSessions = true
 		err = write(s.table(a.Addr).Recreate())
 	}
-	if err == nil && a.OnLoopback && a.Addr.Is4() {
+	if err == nil && a.IsHidden && a.Addr.Is4() {
 		err = s.hideFromARP(a.Addr, lease+hidingMargin)
 	}
 	if err != nil {
@@ -141,16 +149,14 @@ func (s *Steerer) writeTables(a *address, withSessions bool) error {
 	return nil
 }
 
-// hideFromARP hides an address even while it is still on its interface, so that no probe of the next holder gets an answer.
 func (s *Steerer) hideFromARP(addr netip.Addr, lease time.Duration) error {
-	layout, err := arptable.ReadLayout(nil)
+	layout, err := arptable.ReadLayout([]netip.Addr{addr})
 	if err != nil {
-		layout, err = arptable.ReadLayout(nil) // a change of addresses interrupts their listing
+		layout, err = arptable.ReadLayout([]netip.Addr{addr}) // a change of addresses interrupts their listing
 	}
 	if err != nil {
 		return err
 	}
-	layout.Hidden = []netip.Addr{addr}
 	return s.arpTable(addr).Write(layout, nil, lease)
 }
 
@@ -255,12 +261,33 @@ func (s *Steerer) Detach() error {
 	return nil
 }
 
-// Close implements netif.Steerer.
+// Close implements netif.Steerer. While the machine has an address, packets of other nodes' connections may arrive, which its kernel would
+// reset without the plan. So Close waits for the release of the virtual IPs, and lets the plans of other addresses expire.
 func (s *Steerer) Close() (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for addr := range s.addresses {
-		err = errors.Join(err, s.remove(addr))
+		err = errors.Join(err, s.removeFromLoopback(addr))
 	}
+	deadline := time.Now().Add(netif.VIPLease / 2)
+	for addr := range s.addresses {
+		if s.limits.virtualIP(addr) != nil && s.awaitRelease(addr, deadline) {
+			err = errors.Join(err, s.remove(addr))
+		}
+	}
+	clear(s.addresses)
+	s.closeSockets()
 	return err
+}
+
+func (s *Steerer) awaitRelease(addr netip.Addr, deadline time.Time) (isReleased bool) {
+	for {
+		if present, err := s.kernel.Addresses(); err == nil && present[addr] == 0 {
+			return true
+		}
+		if time.Now().After(deadline) {
+			return false
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
 }

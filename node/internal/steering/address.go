@@ -35,10 +35,12 @@ type address struct {
 	addr        netip.Addr
 	isRouted    bool // BGP announces it
 	distributes bool
+	hasHook     bool
 
 	isHeld      bool
 	joinedAt    time.Time // since when the node has wanted a share, or zero
 	serves      bool      // it offers to take one
+	servedAt    time.Time // when serves was last true
 	kept        *keeping  // nil unless connections remain that the node no longer attracts
 	activeAt    time.Time // when isActive was last true
 	closeReason string    // why the last move has closed the connections, or ""
@@ -78,7 +80,7 @@ func addressesOf(cfg *config.Config) (list []*address) {
 	}
 	for _, v := range cfg.Cluster.Addresses {
 		if v.KeepsConnections() {
-			list = append(list, &address{addr: v.Addr(), distributes: v.Distribute})
+			list = append(list, &address{addr: v.Addr(), distributes: v.Distribute, hasHook: v.Run != ""})
 		}
 	}
 	if cfg.BGP != nil {
@@ -135,6 +137,7 @@ func (s *Service) updateRole(a *address, f *facts) {
 	// A server passes on the packets of older connections, so it must know all nodes first.
 	a.serves = a.serves || s.knowsAllPeers(a) || time.Since(a.joinedAt) > joinTimeout
 	if a.serves && a.isRouted {
+		a.servedAt = time.Now()
 		s.isPrepared.Store(true)
 	}
 }
@@ -184,7 +187,7 @@ func (s *Service) updateKernel(a *address, f *facts) {
 		a.linkAt = time.Time{}
 		a.err = nil
 		a.failing.Update(false)
-		s.removePlan(a)
+		s.removeUnneededPlan(a)
 		return
 	}
 	if a.err != nil && time.Since(a.appliedAt) < retryInterval {
@@ -194,7 +197,7 @@ func (s *Service) updateKernel(a *address, f *facts) {
 	if err == nil {
 		err = s.applyPlan(a)
 	}
-	if err == nil && a.isInKernel {
+	if err == nil && a.plan.Addr.IsValid() {
 		s.probe(a)
 		err = s.applyPlan(a)
 	}
@@ -228,8 +231,12 @@ func (s *Service) readOwnState(a *address, f *facts) error {
 		a.ports = portsOf(a.addr, f.listeners())
 	}
 	a.quicIDs = nil
-	if ids := s.balancer.QUICIDs(); len(a.ports.QUIC) > 0 {
+	if len(a.ports.QUIC) > 0 {
+		ids := s.balancer.QUICIDs()
 		a.quicIDs = ids[:min(len(ids), netif.MaxQUICIDsPerNode)]
+	}
+	if a.hasHook && a.kept != nil {
+		a.hasRoute = s.hasRoute(a)
 	}
 	if time.Since(a.linkAt) < renewInterval {
 		return nil
@@ -261,9 +268,13 @@ func (s *Service) applyPlan(a *address) error {
 	own := a.offer()
 	plan := makePlan(&own, s.neighborsOf(a))
 	plan.Lease = planLease
+	if a.isRouted { // the routers send packets to a node that hangs until their hold time has passed
+		plan.Lease = netif.MaxSteeringLease
+	}
 	plan.OnLoopback = !a.isRouted && (a.kept != nil || (a.isActive() && !a.isHeld))
+	plan.IsHidden = plan.OnLoopback && !a.isHeld // until then, ARP replies keep the successor from acquiring the address
 	if len(plan.Peers) == 0 && a.kept == nil && len(a.prompts) == 0 {
-		s.removePlan(a)
+		s.removeUnneededPlan(a)
 		return nil
 	}
 	if !reflect.DeepEqual(plan, a.plan) || time.Since(a.appliedAt) >= renewInterval {
@@ -310,6 +321,14 @@ func (s *Service) sessionsOf(a *address) (flows []netif.Flow) {
 	return flows[:min(len(flows), netif.MaxSessions)]
 }
 
+// removeUnneededPlan is like removePlan, but spares that of a killed process whose virtual IP this one has adopted. The nodes for which
+// it passes packets on need time to find this process.
+func (s *Service) removeUnneededPlan(a *address) {
+	if isInherited := a.isHeld && !a.plan.Addr.IsValid(); !isInherited || time.Since(s.beganAt) >= planLease {
+		s.removePlan(a)
+	}
+}
+
 func (s *Service) removePlan(a *address) {
 	if a.isInKernel && s.openSteerer() == nil {
 		_ = s.steerer.Remove(a.addr) // what remains expires
@@ -322,7 +341,7 @@ func (s *Service) removePlan(a *address) {
 // neighborsOf returns the peers in this node's subnet with which it may exchange packets, and updates the list of their paths.
 func (s *Service) neighborsOf(a *address) (list []neighbor) {
 	paths := map[string]*path{}
-	for _, id := range slices.Sorted(maps.Keys(s.peers)) {
+	for _, id := range s.peersByNeed(a) {
 		p := s.peers[id]
 		o := p.offerFor(a.addr)
 		isNeeded := o.IsActive || time.Since(a.activeAt) < lingerPeriod
@@ -344,6 +363,22 @@ func (s *Service) neighborsOf(a *address) (list []neighbor) {
 	}
 	a.paths = paths
 	return list
+}
+
+// peersByNeed returns the IDs of the peers, first of those that must be in a plan even if it has no room for all.
+func (s *Service) peersByNeed(a *address) []string {
+	var holders, active, standbys []string
+	for _, id := range slices.Sorted(maps.Keys(s.peers)) {
+		switch o := s.peers[id].offerFor(a.addr); {
+		case o.Holds || (a.kept != nil && a.kept.successorID == id):
+			holders = append(holders, id)
+		case o.IsActive:
+			active = append(active, id)
+		default:
+			standbys = append(standbys, id)
+		}
+	}
+	return slices.Concat(holders, active, standbys)
 }
 
 // checkOffer returns why no packets can be exchanged with the node of an offer, as a phrase that follows its name, or "".

@@ -20,10 +20,10 @@ const rpcOffers = "steering"
 
 const (
 	callTimeout = time.Second
-	// refreshInterval is the time between two exchanges with a node that shares an address. A failure ends that node's share.
-	refreshInterval = 500 * time.Millisecond
-	// idleInterval applies to the other nodes.
-	idleInterval = 10 * time.Second
+	// The times between two exchanges: with a node that has a share, which a failure ends; with one that has only offers; and with others.
+	serverInterval  = 500 * time.Millisecond
+	refreshInterval = 2 * time.Second
+	idleInterval    = 10 * time.Second
 	// offerLifetime is how long offers count without an exchange, unless a path to their node works.
 	offerLifetime   = 3 * time.Second
 	withdrawTimeout = 200 * time.Millisecond
@@ -128,14 +128,21 @@ func (s *Service) callPeers(members []gossip.Member) {
 		if p == nil || !p.isAlive || p.isCalling || (!isActive && !p.offers.isActive()) {
 			continue
 		}
-		interval := refreshInterval
-		if len(p.offers.Offers) == 0 && (p.err == nil || transport.IsUnsupported(p.err)) {
-			interval = idleInterval
-		}
-		if p.sentVersion != s.own.Version || p.calledBoot != m.Boot || time.Since(p.attemptedAt) >= interval {
+		if p.sentVersion != s.own.Version || p.calledBoot != m.Boot || time.Since(p.attemptedAt) >= p.callInterval() {
 			s.call(m.ID, p, m.Boot)
 		}
 	}
+}
+
+func (p *peer) callInterval() time.Duration {
+	hasFailed := p.err != nil && !transport.IsUnsupported(p.err)
+	switch {
+	case hasFailed || slices.ContainsFunc(p.offers.Offers, func(o offer) bool { return o.Serves }):
+		return serverInterval
+	case len(p.offers.Offers) > 0:
+		return refreshInterval
+	}
+	return idleInterval
 }
 
 func (s *Service) call(id string, p *peer, boot uint64) {

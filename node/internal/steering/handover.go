@@ -106,21 +106,22 @@ func (s *Service) HandOver() (err error) {
 	return errors.Join(err, steerer.Detach())
 }
 
-// End is like Close, before an upgrade to a version that cannot take the plans over. s may be nil.
+// End stops the feature and removes all plans, before an upgrade to a version that cannot take the plans over. s may be nil.
 func (s *Service) End() error {
 	if s == nil {
 		return nil
 	}
-	err := s.Close()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, a := range s.addresses {
-		if a.plan.OnLoopback {
-			s.logf(errorlog.Warn, a, "closing the connections that other nodes pass on: the new binary is of an older version")
+	s.Withdraw()
+	s.locked(func() {
+		for _, a := range s.addresses {
+			if a.plan.OnLoopback {
+				s.logf(errorlog.Warn, a, "closing the connections that other nodes pass on: the new binary is of an older version")
+			}
+			a.endKeeping()
+			a.serves = false
+			a.joinedAt = time.Time{}
+			s.removePlan(a)
 		}
-		a.endKeeping()
-		a.serves = false
-		a.joinedAt = time.Time{}
-	}
-	return err
+	})
+	return s.Close()
 }

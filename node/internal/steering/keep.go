@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-lb/weir/internal/errorlog"
 	"github.com/weir-lb/weir/internal/sustained"
+	"github.com/weir-lb/weir/lb"
 	"github.com/weir-lb/weir/node/transport"
 )
 
@@ -40,13 +41,15 @@ type keeping struct {
 	HadRoute bool      `json:"had_route"`
 
 	heldReport  uint64 // the number of the agent's last report before the release
+	successorID string
 	connections int
 	countedAt   time.Time
 	isReplaced  sustained.Condition // another node takes the new connections
 	isOrphaned  sustained.Condition
 	closedAt    time.Time // zero until the connections have been closed
 
-	stopClosing context.CancelFunc // nil unless the WebSockets are being closed
+	allowNewConns func()             // set with closedAt
+	stopClosing   context.CancelFunc // nil unless the WebSockets are being closed
 }
 
 func (k *keeping) isYoung() bool { return k != nil && time.Since(k.Since) < youngPeriod }
@@ -57,6 +60,9 @@ func (s *Service) beginKeeping(a *address, f *facts) {
 
 func (a *address) endKeeping() {
 	a.kept.cancelClosing()
+	if a.kept != nil && a.kept.allowNewConns != nil {
+		a.kept.allowNewConns()
+	}
 	a.kept = nil
 }
 
@@ -92,6 +98,7 @@ func (s *Service) prepareMove(successors map[netip.Addr]string) (kept []netip.Ad
 	began := time.Now()
 	var pending []*move
 	s.locked(func() { pending = s.beginMoves(successors) })
+	successorAddrs := map[netip.Addr]netip.Addr{}
 	for len(pending) > 0 {
 		s.locked(func() {
 			s.update()
@@ -100,6 +107,7 @@ func (s *Service) prepareMove(successors map[netip.Addr]string) (kept []netip.Ad
 				switch {
 				case isVerified:
 					kept = append(kept, m.addr)
+					successorAddrs[m.addr] = m.paths[m.successorID].Addr
 					s.logf(errorlog.Notice, m.address, "node %s will pass on the packets of this node's connections", s.peer(m.successorID).name)
 				case reason != "":
 					s.refuseMove(m.address, reason)
@@ -111,8 +119,21 @@ func (s *Service) prepareMove(successors map[netip.Addr]string) (kept []netip.Ad
 			time.Sleep(verifyPollInterval)
 		}
 	}
+	s.closeClientsOn(successorAddrs)
 	s.wakeLoop()
 	return kept
+}
+
+// closeClientsOn closes the connections that programs on each address's successor have made to it. That machine is about to deliver
+// their packets locally, and to ignore this node's. Short requests get the time until then.
+func (s *Service) closeClientsOn(successorAddrs map[netip.Addr]netip.Addr) {
+	if len(successorAddrs) == 0 {
+		return
+	}
+	acceptedBefore := time.Now().Add(-settlePeriod)
+	s.balancer.CloseClients(func(c lb.Client) bool {
+		return !c.IsUDP && c.Start.Before(acceptedBefore) && c.Remote.IsValid() && c.Remote.Addr() == successorAddrs[c.Local.Addr()]
+	})
 }
 
 func (s *Service) beginMoves(successors map[netip.Addr]string) (moves []*move) {
@@ -120,22 +141,36 @@ func (s *Service) beginMoves(successors map[netip.Addr]string) (moves []*move) {
 	if s.ctx == nil || f.isImpaired() {
 		return nil
 	}
-	for _, a := range s.addresses {
-		id, isReleased := successors[a.addr]
-		if !isReleased {
-			continue
-		}
-		if reason := s.obstacle(a); reason != "" {
+	released := slices.DeleteFunc(slices.Clone(s.addresses), func(a *address) bool { return successors[a.addr] == "" })
+	obstacles := s.findObstacles(released, &f)
+	for _, a := range released {
+		id := successors[a.addr]
+		if reason := cmp.Or(s.obstacle(a), obstacles[a.addr]); reason != "" {
 			s.refuseMove(a, reason)
 			continue
 		}
 		a.endKeeping()
 		a.err = nil
 		s.beginKeeping(a, &f)
+		a.kept.successorID = id
 		s.peer(id).attemptedAt = time.Time{}
 		moves = append(moves, &move{address: a, successorID: id})
 	}
 	return moves
+}
+
+// findObstacles returns why the kernel's state rules out keeping the connections of some addresses.
+func (s *Service) findObstacles(addresses []*address, f *facts) map[netip.Addr]string {
+	ports := map[netip.Addr][]uint16{}
+	for _, a := range addresses {
+		lists := portsOf(a.addr, f.listeners())
+		ports[a.addr] = slices.Concat(lists.TCP, lists.UDP, lists.QUIC)
+	}
+	if len(ports) == 0 || s.openSteerer() != nil {
+		return nil
+	}
+	obstacles, _ := s.steerer.FindObstacles(ports) // the plan then fails for the same reason
+	return obstacles
 }
 
 // checkMove reports whether the successor passes packets on, or why it will not. With neither result, the check must be repeated.
@@ -154,6 +189,8 @@ func (s *Service) checkMove(m *move, began time.Time) (isVerified bool, reason s
 		return false, fmt.Sprintf("node %s does not respond: %v", p.name, p.err)
 	case hasResponded && m.checkOffer(&theirs) != "":
 		return false, fmt.Sprintf("node %s %s", p.name, m.checkOffer(&theirs))
+	case hasResponded && m.hasHook && m.kept.HadRoute && !theirs.HasRoute:
+		return false, fmt.Sprintf(`node %s has no default route, so the "run=" program may remove that of this node`, p.name)
 	case hasResponded && m.paths[m.successorID].works():
 		return true, ""
 	case hasResponded && m.agreedAt.IsZero():
@@ -175,7 +212,7 @@ func (s *Service) refuseMove(a *address, reason string) {
 	a.closeReason = reason
 	level := errorlog.Notice
 	if s.takeCensus(promptInterval)[a.addr] > 0 {
-		level = errorlog.Warn
+		level = errorlog.Error
 	}
 	s.logf(level, a, "the move closes its connections: %s", reason)
 }
@@ -204,8 +241,13 @@ func (s *Service) updateKept(a *address, f *facts) {
 		a.endKeeping()
 	case a.isRouted: // it stays on the loopback interface anyway
 	case reason != "":
-		s.logf(errorlog.Warn, a, "closing the %d connections that this node has kept: %s", k.connections, reason)
-		s.closeConnections(a)
+		level := errorlog.Error
+		if s.limit.hasExpired() {
+			level = errorlog.Warn
+		}
+		s.logf(level, a, "closing the %d connections that this node has kept: %s", k.connections, reason)
+		k.cancelClosing()
+		k.allowNewConns = s.balancer.DrainIPs([]netip.Addr{a.addr}, true)
 		k.closedAt = time.Now()
 	default:
 		s.closeWebSocketsIfDue(a)
@@ -233,8 +275,18 @@ func (s *Service) closeReasonOf(a *address, f *facts, isOrphaned bool) string {
 		return "it has lost its default route"
 	case isOrphaned:
 		return "no node passes their packets on"
+	case !a.distributes && s.hasLocalClients(a):
+		return "a program on this node uses another port of the address, and could not reach the holder"
 	}
 	return ""
+}
+
+func (s *Service) hasLocalClients(a *address) bool {
+	if !a.plan.IsHidden {
+		return false
+	}
+	found, _ := s.steerer.HasLocalClients(a.addr) // the next update tries again
+	return found
 }
 
 // countKept counts the kept connections. Only the kernel knows those of old processes, and closed ones that still have data to send.
@@ -249,17 +301,13 @@ func (s *Service) countKept(a *address) {
 		return
 	}
 	flows, _ := s.steerer.Connections(a.addr, a.ports.TCP, k.isYoung()) // without sock_diag, the balancer's count is all there is
-	for _, f := range flows {
-		if f.IsValidFor(a.addr) {
-			k.connections++
-		}
-	}
+	k.connections = len(flows)
 	if len(a.quicIDs) > 1 { // an old process may have QUIC connections, which the kernel does not know
 		k.connections = max(k.connections, 1)
 	}
 }
 
-// census has the number of connections and UDP sessions of each local address, except those of local clients.
+// census has the number of connections and UDP sessions of each local address.
 type census struct {
 	counts  map[netip.Addr]int
 	takenAt time.Time
@@ -274,14 +322,10 @@ func (s *Service) takeCensus(maxAge time.Duration) map[netip.Addr]int {
 	}
 	counts := map[netip.Addr]int{}
 	for c := range s.balancer.Clients() {
-		if c.Remote.Addr() != c.Local.Addr() {
-			counts[c.Local.Addr()]++
-		}
+		counts[c.Local.Addr()]++
 	}
 	for _, c := range s.balancer.UDPSessions() {
-		if c.Remote.Addr() != c.Local.Addr() {
-			counts[c.Local.Addr()]++
-		}
+		counts[c.Local.Addr()]++
 	}
 	s.census = census{counts: counts, takenAt: time.Now()}
 	return counts

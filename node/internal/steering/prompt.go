@@ -1,6 +1,7 @@
 package steering
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -35,6 +36,7 @@ func promptDelays(isRouted bool) []time.Duration {
 // connectionList is the copy of another node's long connections.
 type connectionList struct {
 	connections map[flowKey]struct{}
+	ownerName   string
 	sequence    uint64
 	receivedAt  time.Time
 }
@@ -100,6 +102,9 @@ func (s *Service) findLostConnections(a *address) {
 			delete(a.lists, id)
 		}
 		owner := s.peer(id)
+		if owner.isAlive {
+			list.ownerName = owner.name
+		}
 		isSearched := owner.offerFor(a.addr).IsActive && a.paths[id] != nil && !owner.isSilent(a.paths[id])
 		if !getsPackets || isSearched || silence < listSilence || silence > listLifetime {
 			continue
@@ -110,7 +115,7 @@ func (s *Service) findLostConnections(a *address) {
 			job.connections = append(job.connections, key.flow())
 		}
 		a.prompts = append(a.prompts, job)
-		s.logf(errorlog.Notice, a, "prompting the clients of %d connections that node %s has lost", len(job.connections), owner.name)
+		s.logf(errorlog.Notice, a, "prompting the clients of %d connections that node %s has lost", len(job.connections), cmp.Or(list.ownerName, id))
 	}
 }
 

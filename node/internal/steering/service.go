@@ -39,6 +39,7 @@ type clusterAPI interface {
 // balancerAPI is the part of lb.Balancer that the feature uses.
 type balancerAPI interface {
 	Clients() iter.Seq[lb.Client]
+	CloseClients(matches func(lb.Client) bool)
 	CloseWebSockets(ctx context.Context, addrs []netip.Addr, period time.Duration)
 	DrainIPs(addrs []netip.Addr, lost bool) (removed func())
 	EachListenerOf(addr netip.Addr, do func(*os.File) error) error
@@ -75,6 +76,7 @@ type Service struct {
 
 	mu         task.SlowMutex  // held during calls of the Steerer
 	ctx        context.Context // nil unless the loop is running
+	beganAt    time.Time       // of the loop
 	steerer    netif.Steerer   // nil until it is needed
 	addresses  []*address      // the list does not change
 	peers      map[string]*peer
@@ -182,6 +184,7 @@ func (s *Service) locked(f func()) {
 // begin takes over from an earlier process, and removes what that has left for addresses that need no plan.
 func (s *Service) begin(ctx context.Context) {
 	s.ctx = ctx
+	s.beganAt = time.Now()
 	self, _, _ := s.cluster.AddressView()
 	s.selfID = self.ID
 	for _, a := range s.addresses {
@@ -281,28 +284,42 @@ func (s *Service) logf(level errorlog.Level, a *address, format string, args ...
 	s.env.Log.Logf(level, 0, "%s: "+format, append([]any{a}, args...)...)
 }
 
-// Close closes the connections that other nodes pass on, tells those nodes, and removes the plans. The cluster must still be open. s may
-// be nil.
-func (s *Service) Close() (err error) {
+// Withdraw stops the feature. It tells the other nodes, and closes the connections that they pass on. The cluster must still be open.
+// s may be nil.
+func (s *Service) Withdraw() {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx == nil {
+		return
+	}
+	s.withdrawOffers()
+	s.ctx = nil
+	for _, a := range s.addresses {
+		if a.plan.OnLoopback {
+			s.closeConnections(a)
+		}
+		if a.isRouted && time.Since(a.servedAt) >= lingerPeriod { // the routers send no more packets
+			s.removePlan(a)
+		}
+	}
+}
+
+// Close removes the plans, after Withdraw and the release of the virtual IPs. s may be nil.
+func (s *Service) Close() error {
 	if s == nil {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ctx != nil {
-		s.withdrawOffers()
-	}
 	s.ctx = nil
-	if s.steerer == nil {
-		return nil
-	}
-	for _, a := range s.addresses {
-		if a.plan.OnLoopback {
-			s.closeConnections(a)
-		}
-	}
 	steerer := s.steerer
 	s.steerer = nil
+	if steerer == nil {
+		return nil
+	}
 	return steerer.Close()
 }
 

@@ -52,7 +52,8 @@ func (s *Service) takeSnapshot() {
 			summary := fmt.Sprintf("%s is not distributed to all nodes", a)
 			next.problems = append(next.problems, problemKinds.New(KindNotDistributed, a.addr.String(), summary, cause))
 		}
-		if a.isHeld || a.isActive() {
+		// The clients of closed connections may not have learned of that. Without further messages, the holder prompts them.
+		if hasClosed := a.kept != nil && !a.kept.closedAt.IsZero(); !hasClosed && (a.isHeld || a.isActive()) {
 			next.served[a.addr] = &servedAddr{isRouted: a.isRouted, servers: s.otherServers(a)}
 		}
 	}
