@@ -139,7 +139,7 @@ func (c *cluster) holder(addr string) *machine {
 	c.await("one holder of "+addr, func() error {
 		holders = nil
 		for _, m := range c.nodes {
-			if m.IsOn() && m.run("ip -oneline address show to "+addr) != "" {
+			if m.IsOn() && m.hasVirtualIP(addr) {
 				holders = append(holders, m)
 			}
 		}
@@ -149,6 +149,12 @@ func (c *cluster) holder(addr string) *machine {
 		return nil
 	})
 	return holders[0]
+}
+
+// hasVirtualIP reports whether the node holds addr. The loopback interface does not count: it has addr while peers pass packets on.
+func (m *machine) hasVirtualIP(addr string) bool {
+	m.t.Helper()
+	return m.run("ip -brief address show to "+addr+" | sed '/^lo /d'") != ""
 }
 
 // await calls check until it succeeds. The pauses leave the CPUs to the machines.

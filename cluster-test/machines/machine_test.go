@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -268,6 +269,21 @@ func (m *machine) run(script string) string {
 		m.t.Fatalf("%s: %s: %v: %s", m.name, script, err, out)
 	}
 	return strings.TrimSpace(out)
+}
+
+// start runs a script in the background. wait waits for its end, and fails the test if a command has failed.
+func (m *machine) start(script string) (wait func()) {
+	var out string
+	var err error
+	var running sync.WaitGroup
+	running.Go(func() { out, err = m.Output("set -e\n" + script) })
+	return func() {
+		m.t.Helper()
+		running.Wait()
+		if err != nil {
+			m.t.Fatalf("%s: %s: %v: %s", m.name, script, err, out)
+		}
+	}
 }
 
 // writeFile creates or replaces a file of the machine.
