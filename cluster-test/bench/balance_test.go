@@ -133,6 +133,9 @@ func TestGoalsNameProxiesOfTheirCase(t *testing.T) {
 			if c.usesLink() {
 				figures, _ = rttResult{}.figures() // it has not failed
 			}
+			if c.name == distributeCase().name {
+				figures = distributeFigures(nil)
+			}
 			rows = append(rows, row{proxy: p.name, ratios: []float64{1}, figures: figures})
 		}
 		for _, g := range c.goals {

@@ -53,7 +53,8 @@ func (l *figureList) run(ctx context.Context, steps ...func(context.Context) err
 // scaleDuration is roughly how long a scale case takes for one proxy.
 const scaleDuration = 2 * time.Minute
 
-// scaleCases returns the cases that measure the size of a configuration or a cluster instead of the cost of a request.
+// scaleCases returns the cases that measure the size of a configuration or a cluster instead of the cost of a request, and others
+// that have their own method.
 func scaleCases() []benchCase {
 	return []benchCase{
 		{
@@ -77,6 +78,7 @@ func scaleCases() []benchCase {
 		},
 		{name: "cluster-25", description: "25 nodes with 100 checked servers", load: scale, clustered: true, nodes: 25, measure: (*bench).measureCluster},
 		{name: "cluster-100", description: "100 nodes with 100 checked servers", load: scale, clustered: true, nodes: 100, measure: (*bench).measureCluster},
+		distributeCase(),
 	}
 }
 
