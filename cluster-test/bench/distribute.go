@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"runtime"
+	"os/exec"
 	"slices"
+	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
+	"unsafe"
 )
 
 // The figures of the case "distribute" that have goals.
@@ -98,7 +98,7 @@ func distributeFigures(rounds []distributeRound) []figure {
 	return list.figures
 }
 
-// runDistributeRound moves its thread, which is the client, to a new network namespace and to the last CPU.
+// runDistributeRound moves its thread, which is the client, to a new network namespace and to the CPUs of the load.
 func (b *bench) runDistributeRound(ctx context.Context, p proxy) (round distributeRound, err error) {
 	s := &subnet{bench: b, weir: p}
 	defer s.close()
@@ -109,10 +109,9 @@ func (b *bench) runDistributeRound(ctx context.Context, p proxy) (round distribu
 	if err != nil {
 		return round, err
 	}
-	var lastCPU unix.CPUSet
-	lastCPU.Set(runtime.NumCPU() - 1)
-	if err := unix.SchedSetaffinity(0, &lastCPU); err != nil {
-		return round, os.NewSyscallError("sched_setaffinity", err)
+	pin := exec.CommandContext(ctx, "taskset", "-c", "-p", b.loadCPUs, fmt.Sprint(syscall.Gettid()))
+	if out, err := pin.CombinedOutput(); err != nil {
+		return round, fmt.Errorf("taskset: %w: %s", err, out)
 	}
 	if err := s.alternate(ctx, slices.Clone(paths)); err != nil {
 		return round, err
@@ -151,7 +150,7 @@ func (s *subnet) measureSlice(p *packetPath) error {
 	if err := sendRequests(p.conns, 2*len(p.conns)); err != nil {
 		return err
 	}
-	clocks := []int32{processClock(p.node.PID()), processClock(s.backend.PID()), unix.CLOCK_THREAD_CPUTIME_ID}
+	clocks := []int32{processClock(p.node.PID()), processClock(s.backend.PID()), threadClock}
 	before, err := readClocks(clocks)
 	if err != nil {
 		return err
@@ -171,6 +170,9 @@ func (s *subnet) measureSlice(p *packetPath) error {
 	return nil
 }
 
+// threadClock is CLOCK_THREAD_CPUTIME_ID.
+const threadClock = 3
+
 // processClock returns the clock of a process's CPU time, as clock_getcpuclockid(3) does. It is much faster to read than cpuTime.
 func processClock(pid int) int32 {
 	const schedulerClock = 2
@@ -179,9 +181,9 @@ func processClock(pid int) int32 {
 
 func readClocks(clocks []int32) (times []time.Duration, err error) {
 	for _, clock := range clocks {
-		var now unix.Timespec
-		if err := unix.ClockGettime(clock, &now); err != nil {
-			return nil, os.NewSyscallError("clock_gettime", err)
+		var now syscall.Timespec
+		if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, uintptr(clock), uintptr(unsafe.Pointer(&now)), 0); errno != 0 {
+			return nil, os.NewSyscallError("clock_gettime", errno)
 		}
 		times = append(times, time.Duration(now.Nano()))
 	}

@@ -6,45 +6,44 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
 // A rawConn is a blocking TCP socket. Unlike a net.Conn, it does all its work in the calling thread, whose CPU time is measured.
 type rawConn int
 
 func dialRaw(from, to netip.Addr) (rawConn, error) {
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return 0, os.NewSyscallError("socket", err)
 	}
-	timeout := &unix.Timeval{Sec: 5}
+	timeout := &syscall.Timeval{Sec: 5}
 	err = errors.Join(
-		unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, timeout),
-		unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, timeout),
-		unix.Bind(fd, &unix.SockaddrInet4{Addr: from.As4()}),
-		unix.Connect(fd, &unix.SockaddrInet4{Addr: to.As4(), Port: 80}),
+		syscall.SetsockoptTimeval(fd, syscall.SOL_SOCKET, syscall.SO_RCVTIMEO, timeout),
+		syscall.SetsockoptTimeval(fd, syscall.SOL_SOCKET, syscall.SO_SNDTIMEO, timeout),
+		syscall.Bind(fd, &syscall.SockaddrInet4{Addr: from.As4()}),
+		syscall.Connect(fd, &syscall.SockaddrInet4{Addr: to.As4(), Port: 80}),
 	)
 	if err != nil {
-		unix.Close(fd)
+		syscall.Close(fd)
 		return 0, fmt.Errorf("connect to %s: %w", to, err)
 	}
 	return rawConn(fd), nil
 }
 
-func (c rawConn) close() { unix.Close(int(c)) }
+func (c rawConn) close() { syscall.Close(int(c)) }
 
 func (c rawConn) sendRequest(path string) error {
-	_, err := unix.Write(int(c), []byte("GET "+path+" HTTP/1.1\r\nHost: bench\r\n\r\n"))
+	_, err := syscall.Write(int(c), []byte("GET "+path+" HTTP/1.1\r\nHost: bench\r\n\r\n"))
 	return os.NewSyscallError("write", err)
 }
 
 // readResponse reads a successful response with a body of the given size into buf, and returns that body.
 func (c rawConn) readResponse(buf []byte, size int) ([]byte, error) {
 	for filled := 0; ; {
-		n, err := unix.Read(int(c), buf[filled:])
+		n, err := syscall.Read(int(c), buf[filled:])
 		switch {
-		case errors.Is(err, unix.EINTR):
+		case errors.Is(err, syscall.EINTR):
 			continue
 		case err != nil:
 			return nil, os.NewSyscallError("read", err)

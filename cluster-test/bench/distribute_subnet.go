@@ -14,8 +14,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weir-lb/weir/internal/testing/process"
 )
 
@@ -67,7 +65,7 @@ func (s *subnet) close() {
 
 // unshareNetwork moves the thread to a new network namespace, and returns a path by which programs can open that.
 func (s *subnet) unshareNetwork() (string, error) {
-	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+	if err := syscall.Unshare(syscall.CLONE_NEWNET); err != nil {
 		return "", fmt.Errorf("create a network namespace, which needs root: %w", err)
 	}
 	file, err := os.Open("/proc/thread-self/ns/net")

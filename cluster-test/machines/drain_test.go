@@ -6,10 +6,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-lb/weir/internal/testing/program"
 )
 
 // TestDrainAndRebootOfEachNodeLosesNothing uses one cluster without and then with "distribute", because each boot takes long.
 func TestDrainAndRebootOfEachNodeLosesNothing(t *testing.T) {
+	program.SkipUnlessMachinesEnabled(t)
 	c := startCluster(t)
 	c.apply(siteWithNodeName(t))
 	c.awaitHealthy()
