@@ -6,12 +6,19 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/weir-lb/weir/node/feature/handover"
 	"github.com/weir-lb/weir/node/feature/lifecycle"
 )
 
 func processOperations() []*operation {
 	return []*operation{
-		{name: "drain", covers: []string{"POST /process/drain", "POST /process/handover"}, prepare: prepareDrain, local: true, permanent: true},
+		{
+			name:      "drain",
+			covers:    []string{"POST /process/drain", "POST /process/handover", "POST /process/connections/limit"},
+			prepare:   prepareDrain,
+			local:     true,
+			permanent: true,
+		},
 		{name: "undrain", covers: []string{"POST /process/undrain"}, prepare: prepareUndrain, local: true, likeRestart: true},
 		{name: "reload", covers: []string{"POST /process/reload", "virtual IP port check"}, prepare: prepareReload, local: true},
 		{name: "reopen", covers: []string{"POST /process/reopen"}, prepare: prepareReopen, local: true, likeRestart: true, permanent: true},
@@ -47,8 +54,22 @@ func drainState(n *node) string {
 }
 
 func prepareDrain(*cluster, *node) change {
+	drain := func(via *node) result {
+		r := via.weir("node", "drain", "--timeout", "30s")
+		if r.exitCode != 0 {
+			return r
+		}
+		// The command sets this limit only on a node with a virtual IP.
+		ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
+		defer cancel()
+		if _, err := handover.KeepLimitEndpoint.Send(ctx, via.control(), nil, handover.KeepLimit{Seconds: 30}); err != nil {
+			r.exitCode = 1
+			r.output = err.Error()
+		}
+		return r
+	}
 	return change{
-		run:      command("node", "drain", "--timeout", "30s"),
+		run:      drain,
 		observe:  drainState,
 		before:   "in service",
 		after:    "draining",

@@ -85,7 +85,7 @@ func TestVirtualIPKeepsConnectionsAcrossUpgrades(t *testing.T) {
 		s.reloadFirewalls()
 		s.awaitServers(second)
 		s.Await("the new process to count the connections of the old one", func() error {
-			if state, err := s.stateOf(first); err != nil || state.KeptConnections < 9 {
+			if state, err := s.stateOf(first); err != nil || state.RemainingConnections < 9 {
 				return fmt.Errorf("%+v, %v", state, err)
 			}
 			return nil

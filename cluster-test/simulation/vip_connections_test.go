@@ -206,7 +206,7 @@ func TestSecondMoveKeepsConnectionsOfBothEarlierHolders(t *testing.T) {
 	})
 }
 
-func TestKeptConnectionsNeedNeitherClusterNetworkNorQuorum(t *testing.T) {
+func TestRemainingConnectionsNeedNeitherClusterNetworkNorQuorum(t *testing.T) {
 	t.Parallel()
 	nodetest.Run(t, 3, func(c *nodetest.Cluster) {
 		preferred := startVIPSite(c, "prefer=n1")

@@ -171,7 +171,7 @@ func TestTokenCopiesParametersOfVirtualIPs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	block := formatBlock("cluster", tokenWithSettings(cfg, nil).Directives)
+	block := formatBlock("cluster", tokenWithSettings(cfg, []string{"192.0.2.2:7946"}).Directives)
 	if !strings.Contains(strings.Join(strings.Fields(block), " "), lines) {
 		t.Errorf("got %s", block)
 	}

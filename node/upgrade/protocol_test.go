@@ -158,7 +158,7 @@ func TestWireFormat(t *testing.T) {
 	if err := errors.Join(a.sendHello("1.0"), a.Close()); err != nil {
 		t.Fatal(err)
 	}
-	body := fmt.Sprintf(`{"line":2,"version":"1.0","pid":%d}`, os.Getpid())
+	body := fmt.Sprintf(`{"line":2,"version":"1.0","pid":%d,"steers":true}`, os.Getpid())
 	want := string([]byte{1, 0, 0, 0, byte(len(body)), 0, 0, 0}) + body
 	if got, err := io.ReadAll(b); string(got) != want {
 		t.Errorf("got %q, %v; want %q", got, err, want)

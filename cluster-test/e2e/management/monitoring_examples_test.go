@@ -33,7 +33,7 @@ func TestMonitoring(t *testing.T) {
 		"process_cpu_seconds_total":     true,
 		"process_resident_memory_bytes": true,
 	}
-	sources := read("api", "metrics.go") + read("node", "monitor", "metrics.go")
+	sources := read("api", "metrics.go") + read("node", "monitor", "metrics.go") + read("node", "internal", "steering", "status.go")
 	featureFiles, _ := fs.Glob(os.DirFS(harness.RepoRoot), "node/feature/*/*.go") // fails only for a malformed pattern
 	for _, file := range featureFiles {
 		if !strings.HasSuffix(file, "_test.go") {

@@ -235,7 +235,7 @@ func (w *drainWatch) poll(ctx context.Context, c *control.Client) error {
 func (w *drainWatch) followKeptConnections(state handover.Connections) (kept int64) {
 	w.Closed = nil
 	for _, a := range state.Addresses {
-		kept += int64(a.KeptConnections)
+		kept += int64(a.RemainingConnections)
 		if a.CloseReason != "" {
 			w.Closed = append(w.Closed, fmt.Sprintf("the move of %s could not keep its connections: %s", a.Address, a.CloseReason))
 		}

@@ -30,8 +30,8 @@ var (
 // Connections describes a node's part in the shared addresses.
 type Connections struct {
 	Addresses []AddressConnections `json:"addresses,omitempty"`
-	// KeptUntil is when a drain or a shutdown closes the kept connections of virtual IPs.
-	KeptUntil time.Time `json:"kept_until,omitzero"`
+	// Deadline is when a drain or a shutdown closes the kept connections of virtual IPs.
+	Deadline time.Time `json:"deadline,omitzero"`
 	// Stopping is set during a graceful shutdown.
 	Stopping bool `json:"stopping,omitempty"`
 }
@@ -42,8 +42,8 @@ type AddressConnections struct {
 	// Servers names the nodes that get the new connections of an address with "distribute".
 	Servers []string `json:"servers,omitempty"`
 	// Keeps is set while other nodes pass on the packets of connections that this node no longer attracts.
-	Keeps           bool `json:"keeps,omitempty"`
-	KeptConnections int  `json:"kept_connections"`
+	Keeps                bool `json:"keeps,omitempty"`
+	RemainingConnections int  `json:"remaining_connections"`
 	// CloseReason is why the last move from this node has closed the connections.
 	CloseReason string `json:"close_reason,omitempty"`
 }

@@ -40,12 +40,12 @@ type servedAddr struct {
 func (s *Service) takeSnapshot() {
 	next := &snapshot{served: map[netip.Addr]*servedAddr{}}
 	next.status.Stopping = s.isStopping
-	next.status.KeptUntil = s.limit.EndsAt
+	next.status.Deadline = s.limit.EndsAt
 	for _, a := range s.addresses {
 		status := handover.AddressConnections{Address: a.addr.String(), Servers: s.serverNames(a), CloseReason: a.closeReason}
 		if a.kept != nil {
 			status.Keeps = true
-			status.KeptConnections = a.kept.connections
+			status.RemainingConnections = a.kept.connections
 		}
 		next.status.Addresses = append(next.status.Addresses, status)
 		if cause := s.distributionProblem(a); cause != "" {
@@ -124,12 +124,12 @@ func (s *Service) Metrics() []admin.Metric {
 	addresses := func() []handover.AddressConnections { return s.snapshot.Load().status.Addresses }
 	return []admin.Metric{
 		{
-			Name:   "weir_address_kept_connections",
+			Name:   "weir_address_remaining_connections",
 			Help:   "Connections that this node still serves after an address or its share has moved.",
 			Type:   admin.Gauge,
 			Labels: []string{"address"},
 			Collect: admin.CollectEach(addresses, func(out admin.Samples, a handover.AddressConnections) {
-				out.Add(uint64(a.KeptConnections), a.Address)
+				out.Add(uint64(a.RemainingConnections), a.Address)
 			}),
 		},
 		{
