@@ -37,13 +37,14 @@ type address struct {
 	distributes bool
 	hasHook     bool
 
-	isHeld      bool
-	joinedAt    time.Time // since when the node has wanted a share, or zero
-	serves      bool      // it offers to take one
-	servedAt    time.Time // when serves was last true
-	kept        *keeping  // nil unless connections remain that the node no longer attracts
-	activeAt    time.Time // when isActive was last true
-	closeReason string    // why the last move has closed the connections, or ""
+	isHeld        bool
+	joinedAt      time.Time // since when the node has wanted a share, or zero
+	serves        bool      // it offers to take one
+	servedAt      time.Time // when serves was last true
+	kept          *keeping  // nil unless connections remain that the node no longer attracts
+	hasHadClients bool      // since the node has started
+	activeAt      time.Time // when isActive was last true
+	closeReason   string    // why the last move has closed the connections, or ""
 
 	link     netif.SteeringLink
 	hasRoute bool // to clients in other networks
@@ -120,6 +121,7 @@ func (s *Service) updateRole(a *address, f *facts) {
 	if a.isHeld && !wasHeld {
 		a.closeReason = ""
 	}
+	a.hasHadClients = a.hasHadClients || a.isHeld || a.serves || a.kept != nil
 	if !a.distributes {
 		return
 	}
@@ -136,8 +138,10 @@ func (s *Service) updateRole(a *address, f *facts) {
 	}
 	// A server passes on the packets of older connections, so it must know all nodes first.
 	a.serves = a.serves || s.knowsAllPeers(a) || time.Since(a.joinedAt) > joinTimeout
-	if a.serves && a.isRouted {
+	if a.serves {
 		a.servedAt = time.Now()
+	}
+	if a.serves && a.isRouted {
 		s.isPrepared.Store(true)
 	}
 }
@@ -273,6 +277,9 @@ func (s *Service) applyPlan(a *address) error {
 	}
 	plan.OnLoopback = !a.isRouted && (a.kept != nil || (a.isActive() && !a.isHeld))
 	plan.IsHidden = plan.OnLoopback && !a.isHeld // until then, ARP replies keep the successor from acquiring the address
+	if s.awaitsPeers(a) {
+		return nil
+	}
 	if len(plan.Peers) == 0 && a.kept == nil && len(a.prompts) == 0 {
 		s.removeUnneededPlan(a)
 		return nil
@@ -293,6 +300,15 @@ func (s *Service) applyPlan(a *address) error {
 	}
 	s.updateSessions(a)
 	return nil
+}
+
+// awaitsPeers reports whether the first plan of a BGP address would lack nodes. The plan of a killed process still has them, and its
+// peers may still pass packets through this machine.
+func (s *Service) awaitsPeers(a *address) bool {
+	if !a.isRouted || a.plan.Addr.IsValid() || time.Since(s.beganAt) >= joinTimeout {
+		return false
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Values(s.peers)), func(p *peer) bool { return p.isAlive && p.heardAt.IsZero() })
 }
 
 // updateSessions lists the UDP sessions in the kernel. It does so often after a change, because a firewall reload makes the kernel forget
@@ -321,10 +337,10 @@ func (s *Service) sessionsOf(a *address) (flows []netif.Flow) {
 	return flows[:min(len(flows), netif.MaxSessions)]
 }
 
-// removeUnneededPlan is like removePlan, but spares that of a killed process whose virtual IP this one has adopted. The nodes for which
-// it passes packets on need time to find this process.
+// removeUnneededPlan is like removePlan, but spares that of a killed process while the machine still has the address. Its peers need
+// time to find this process, and the kernel would reset the packets that they pass on until then.
 func (s *Service) removeUnneededPlan(a *address) {
-	if isInherited := a.isHeld && !a.plan.Addr.IsValid(); !isInherited || time.Since(s.beganAt) >= planLease {
+	if isInherited := (a.isHeld || a.isRouted) && !a.plan.Addr.IsValid(); !isInherited || time.Since(s.beganAt) >= planLease {
 		s.removePlan(a)
 	}
 }
@@ -430,6 +446,7 @@ func (a *address) offer() offer {
 		Ports:       a.ports,
 		QUICIDs:     a.quicIDs,
 		IsActive:    a.isActive(),
+		IsNew:       !a.hasHadClients && !a.serves && a.kept == nil,
 		Holds:       a.holds(),
 		Distributes: a.distributes,
 		Serves:      a.serves,

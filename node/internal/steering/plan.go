@@ -19,6 +19,7 @@ type offer struct {
 	QUICIDs  []uint32   `json:"quic_ids,omitempty"`
 
 	IsActive    bool `json:"active,omitempty"`      // it may have connections whose packets arrive elsewhere
+	IsNew       bool `json:"new,omitempty"`         // it has had no connections yet, and may not know all nodes
 	Holds       bool `json:"holds,omitempty"`       // it holds the virtual IP
 	Distributes bool `json:"distributes,omitempty"` // it has "distribute"
 	Serves      bool `json:"serves,omitempty"`      // it takes a share of the new connections
@@ -136,7 +137,7 @@ func serversOf(own *offer, neighbors []neighbor) (servers []netip.Addr) {
 // searchOf returns the peers that may have older connections. One that is not verified yet counts, because it may have verified the path.
 func searchOf(neighbors []neighbor) (search []netip.Addr) {
 	for _, n := range neighbors {
-		if n.IsActive && !n.isSilent {
+		if n.IsActive && !n.IsNew && !n.isSilent {
 			search = append(search, n.NodeAddr)
 		}
 	}

@@ -18,7 +18,8 @@ func nodeOffer(n byte, properties string) neighbor {
 		Addr:        netip.MustParseAddr("10.0.0.200"),
 		NodeAddr:    netip.AddrFrom4([4]byte{10, 0, 0, n}),
 		Ports:       portLists{TCP: []uint16{80}},
-		IsActive:    has("keeps") || has("serves"),
+		IsActive:    has("keeps") || has("serves") || has("joins"),
+		IsNew:       has("joins"),
 		Holds:       has("holds"),
 		Distributes: has("serves") || has("distributes"),
 		Serves:      has("serves"),
@@ -51,6 +52,7 @@ func TestPlanFollowsOffers(t *testing.T) {
 		{"holds serves", "serves unverified", "serves frozen", "[80] to [1], search [2 3]"},
 		{"holds serves", "serves unrouted", "serves", "[80] to [1 3], search [2 3]"},
 		{"holds serves unrouted", "serves unrouted", "serves", "[80] to [1 2 3], search [2 3]"},
+		{"holds serves", "distributes joins", "serves", "[80] to [1 3], search [3]"}, // a search through node 2 could miss node 3
 		{"holds", "serves", "serves", "[80] to [1], search [2 3]"},
 		{"serves", "holds", "serves", "[80] to [2], search [3]"},
 		{"holds serves 443", "serves 443", "serves", "[80] to [1 2 3], search [2 3]; [443] to [1 2], search [2]"},
