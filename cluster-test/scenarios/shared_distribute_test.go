@@ -16,7 +16,16 @@ import (
 func (s *sharedSite) checkEvenShares() {
 	s.T.Helper()
 	const connections = 3000
-	s.awaitServers(s.Nodes...)
+	s.AwaitHealthy()
+	for _, n := range s.Nodes { // with BGP, each of them spreads the connections that the router sends it
+		s.Await(n.Name+" to know all servers", func() error {
+			state, err := s.stateOf(n)
+			if err == nil && len(state.Servers) != len(s.Nodes) {
+				err = fmt.Errorf("it has %v", state.Servers)
+			}
+			return err
+		})
+	}
 	counts, err := s.countServers(connections)
 	if err != nil {
 		s.T.Fatal(err)
