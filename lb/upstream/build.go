@@ -305,6 +305,7 @@ func (s *Server) hasSingleStaticAddr() bool {
 // computeIDs sets the peer's address text and IDs.
 func (p *Peer) computeIDs(s *Server) {
 	p.AddrText = p.Addr.String()
+	p.OtherAddrText = s.otherAddrText(p.Addr)
 	p.StickyID = plainStickyID(s.Route, p.AddrText)
 	p.ID = NewServerID(p.upstream, s.serverIDHashInput(p.AddrText))
 	p.aliasID = s.aliasID(p.upstream, p.AddrText)

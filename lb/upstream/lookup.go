@@ -60,3 +60,18 @@ func (g *peerGroup) prebuildIndexes(before *peerGroup) {
 		g.indexByServerID()
 	}
 }
+
+// stickyPeerIndex returns the index of the request's sticky peer, or -1 if it is not in g.
+func (g *peerGroup) stickyPeerIndex(a *PickArgs) int {
+	i := int32(0)
+	ok := false
+	if a.StickyServerID != 0 {
+		i, ok = g.indexByServerID()[a.StickyServerID]
+	} else {
+		i, ok = g.indexByStickyID()[string(a.PlainStickyID)]
+	}
+	if !ok {
+		return -1
+	}
+	return int(i)
+}

@@ -30,12 +30,14 @@ func (a Addr) String() string {
 // Peer is one address of an upstream server in one Pool. Its fields are immutable; runtime state lives in a record
 // shared with the same peer in earlier and later Pools. A Peer is safe for concurrent use.
 type Peer struct {
-	ServerName   string // the configured server name
-	Addr         Addr
-	AddrText     string // Addr as a string, for logs and $upstream_addr
-	StickyID     string // sticky ID: the route, or the hex MD5 of AddrText
-	ID           ServerID
-	ServerLineID ServerID // ID of its server line; see Server.LineID
+	ServerName string // the configured server name
+	Addr       Addr
+	AddrText   string // Addr as a string, for logs and $upstream_addr
+	// OtherAddrText is the other address of a dual-stack backend, and "" if the backend has only this one.
+	OtherAddrText string
+	StickyID      string // sticky ID: the route, or the hex MD5 of AddrText
+	ID            ServerID
+	ServerLineID  ServerID // ID of its server line; see Server.LineID
 	// AdminStateKey is the key under which an operator's override (AdminState) for this one peer is stored. It is
 	// ServerLineID if the server line has one fixed address, and otherwise is derived from the peer's address. Unlike
 	// Peer.ID it does not depend on SRV targets, on route=, or on how many addresses a name has.

@@ -407,21 +407,6 @@ func (g *peerGroup) pickSticky(a *PickArgs, now int64) int {
 // hasStickyServer reports whether the request has a sticky server.
 func (a *PickArgs) hasStickyServer() bool { return a.StickyServerID != 0 || len(a.PlainStickyID) > 0 }
 
-// stickyPeerIndex returns the index of the request's sticky peer, or -1 if it is not in g.
-func (g *peerGroup) stickyPeerIndex(a *PickArgs) int {
-	i := int32(0)
-	ok := false
-	if a.StickyServerID != 0 {
-		i, ok = g.indexByServerID()[a.StickyServerID]
-	} else {
-		i, ok = g.indexByStickyID()[string(a.PlainStickyID)]
-	}
-	if !ok {
-		return -1
-	}
-	return int(i)
-}
-
 // acceptsSticky reports whether the peer at index i can take requests that are bound to it.
 func (g *peerGroup) acceptsSticky(i int, now int64) bool {
 	s := &g.pickStates[i]
